@@ -39,8 +39,10 @@ func (a *applier) openStateMachine() error {
 		return err
 	}
 	a.stateMachine, err = a.cfg.OpenMachine(v, store.StateMachineKeyPrefix(a.cfg.Group, a.log.KeyGeneration()))
-	if records, ok := a.stateMachine.(RecordStateMachine); ok && err == nil && records.Discarded() > a.appliedState.AppliedIndex {
-		err = fmt.Errorf("%w: retention has deleted the Raft log through index %d, but the replica has applied it only through index %d", store.ErrDamaged, records.Discarded(), a.appliedState.AppliedIndex)
+	if records, ok := a.stateMachine.(RecordStateMachine); ok && err == nil &&
+		records.Discarded() > a.appliedState.AppliedIndex {
+		err = fmt.Errorf("%w: retention has deleted the Raft log through index %d, but the replica has applied it "+
+			"only through index %d", store.ErrDamaged, records.Discarded(), a.appliedState.AppliedIndex)
 	}
 	if err == nil {
 		a.findDeadEntries(v)
@@ -70,7 +72,15 @@ func (a *applier) apply(m *raftpb.Message) {
 	a.truncateLog()
 	a.putAppliedState(w.Batch)
 	b := a.appliedOffsetBounds()
-	w.CompletionMessage = &WriteCompleted{ActorIncarnation: a.cfg.Incarnation, Responses: m.GetResponses(), IsStateMachineWrite: true, ReadableEndOffset: b.HighWatermark, logStart: b.LogStart, lastStable: b.LastStable, appliedIndex: a.appliedState.AppliedIndex}
+	w.CompletionMessage = &WriteCompleted{
+		ActorIncarnation:    a.cfg.Incarnation,
+		Responses:           m.GetResponses(),
+		IsStateMachineWrite: true,
+		ReadableEndOffset:   b.HighWatermark,
+		logStart:            b.LogStart,
+		lastStable:          b.LastStable,
+		appliedIndex:        a.appliedState.AppliedIndex,
+	}
 	a.disk.pendingWrites++
 	a.submitWrite(w)
 	a.linearizableReads.completeAppliedReads()
@@ -94,7 +104,8 @@ func (a *applier) applyEntry(e *raftpb.Entry, b *store.Batch, committedAtNanos i
 	if at.Index != a.appliedState.AppliedIndex+1 {
 		panic("cannot apply a Raft entry: its index does not follow the last applied index")
 	}
-	a.appliedState.AppliedEntriesHash = raftcore.AddEntryToLogHash(a.appliedState.AppliedEntriesHash, at, int32(e.GetType()), e.GetData())
+	a.appliedState.AppliedEntriesHash = raftcore.AddEntryToLogHash(a.appliedState.AppliedEntriesHash, at,
+		int32(e.GetType()), e.GetData())
 	a.appliedState.AppliedIndex = at.Index
 	a.appliedState.AppliedTerm = at.Term
 	a.cfg.Counters.Applied.Add(1)
@@ -140,7 +151,8 @@ func (a *applier) applyAtClusterVersion(e *raftcore.Entry, at raftcore.Position,
 	before := len(b.Ops())
 	outcomes := a.stateMachine.Apply(at, e, b)
 	if a.appliedState.ClusterVersion.Has(raftcore.FeatureStoredClusterVersion) {
-		a.appliedState.StateMachineHash = store.ExtendStateMachineHash(a.appliedState.StateMachineHash, b.Ops()[before:], store.StateMachineKeyPrefix(a.cfg.Group, a.log.KeyGeneration()))
+		a.appliedState.StateMachineHash = store.ExtendStateMachineHash(a.appliedState.StateMachineHash,
+			b.Ops()[before:], store.StateMachineKeyPrefix(a.cfg.Group, a.log.KeyGeneration()))
 	}
 	return outcomes
 }
@@ -173,7 +185,9 @@ func (a *applier) reloadFromSnapshot() {
 	b := a.appliedOffsetBounds()
 	a.cfg.Board.watches.resetBounds(b, a.cfg.Incarnation)
 	a.readWaiters.setReadableBounds(b)
-	a.cfg.Logger.Debug("reloaded the state machine from the installed snapshot", appendTraceID(a.traces.snapshotInstallSpan, "group", a.cfg.Group, "applied", a.appliedState.AppliedIndex, "end", b.HighWatermark)...)
+	a.cfg.Logger.Debug("reloaded the state machine from the installed snapshot",
+		appendTraceID(a.traces.snapshotInstallSpan, "group", a.cfg.Group, "applied", a.appliedState.AppliedIndex, "end",
+			b.HighWatermark)...)
 	a.traces.snapshotInstallSpan.End()
 	a.traces.snapshotInstallSpan = nil
 	if a.cfg.OnApplied != nil {

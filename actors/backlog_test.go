@@ -56,7 +56,8 @@ func TestPreVoteResponseSkipsWriteQueue(t *testing.T) {
 	r.diskStalled = true
 	r.queueForReplica(newInboundMessages(2, voteRequest(preVoteMsgType, 2, 7)))
 	if out := r.runUntilIdle(); countMessagesOfType(out, preVoteRespMsgType) != 1 || len(r.heldWrites) != 0 {
-		t.Fatalf("pre-vote with a stalled disk caused messages %v and %d writes, want 1 response and 0 writes", out, len(r.heldWrites))
+		t.Fatalf("pre-vote with a stalled disk caused messages %v and %d writes, want 1 response and 0 writes",
+			out, len(r.heldWrites))
 	}
 }
 
@@ -69,8 +70,10 @@ func TestResponseWaitsForEarlierSyncedWrite(t *testing.T) {
 	// the vote for node 2 is durable.
 	r.queueForReplica(newInboundMessages(2, voteRequest(voteMsgType, 2, 7)))
 	r.queueForReplica(newInboundMessages(3, voteRequest(voteMsgType, 3, 7)))
-	if out := slices.Concat(first, r.runUntilIdle()); countMessagesOfType(out, voteRespMsgType) != 0 || len(r.heldWrites) != 1 {
-		t.Fatalf("before the vote was fsynced: sent %v with %d writes pending, want no vote response and 1 write", out, len(r.heldWrites))
+	if out := slices.Concat(first, r.runUntilIdle()); countMessagesOfType(out, voteRespMsgType) != 0 ||
+		len(r.heldWrites) != 1 {
+		t.Fatalf("before the vote was fsynced: sent %v with %d writes pending, want no vote response and 1 write",
+			out, len(r.heldWrites))
 	}
 	if out := r.endDiskStall(); countMessagesOfType(out, voteRespMsgType) != 3 {
 		t.Fatalf("after the vote was fsynced: sent %v, want 3 vote responses", out)
@@ -102,7 +105,10 @@ func TestCampaignSuppressedByLogBacklog(t *testing.T) {
 			t.Fatalf("follower with a write backlog sent %v, want no pre-votes", out)
 		}
 	}
-	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, Term: 1}))
+	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+		Type: raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW,
+		Term: 1,
+	}))
 	if out := r.runUntilIdle(); countMessagesOfType(out, voteMsgType) != 0 {
 		t.Fatalf("follower with a write backlog sent %v after TimeoutNow, want no vote requests", out)
 	}
@@ -191,7 +197,10 @@ func TestLogWriterCommitsVotesFirst(t *testing.T) {
 		w.hardStateOnly = true
 		return w
 	}
-	for _, w := range []*WriteRequest{large("a", one), large("b", one), vote("vote of one", one), vote("vote of two", two), large("c", two), vote("later vote of two", two)} {
+	for _, w := range []*WriteRequest{
+		large("a", one), large("b", one), vote("vote of one", one), vote("vote of two", two), large("c", two),
+		vote("later vote of two", two),
+	} {
 		r.system.Root.Send(r.logWriterPID, w)
 	}
 	r.runUntilIdle()

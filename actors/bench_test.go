@@ -11,7 +11,10 @@ import (
 // duration metrics.
 func BenchmarkAppend(b *testing.B) {
 	epoch := time.Now()
-	for name, clock := range map[string]func() int64{"untimed": nil, "timed": func() int64 { return int64(time.Since(epoch)) }} {
+	for name, clock := range map[string]func() int64{
+		"untimed": nil,
+		"timed":   func() int64 { return int64(time.Since(epoch)) },
+	} {
 		for _, batch := range []int{1, 100} {
 			b.Run(fmt.Sprintf("%s/%d-per-turn", name, batch), func(b *testing.B) {
 				r := newFixture(b, nil)
@@ -22,7 +25,11 @@ func BenchmarkAppend(b *testing.B) {
 				for i := 0; b.Loop(); i++ {
 					since := r.counters.nowNanos()
 					for j := range ms {
-						ms[j] = &Propose{Payload: []byte("a record batch"), Reply: discardReply{}, AdmittedAtNanos: since}
+						ms[j] = &Propose{
+							Payload:         []byte("a record batch"),
+							Reply:           discardReply{},
+							AdmittedAtNanos: since,
+						}
 					}
 					r.tickAndAckAll(0, ms...)
 				}

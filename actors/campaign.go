@@ -161,7 +161,8 @@ func (c *campaigner) campaignInsteadOfCandidate(candidate uint64) {
 	if c.campaignAttemptsLeft == 0 {
 		lost = 0
 	}
-	rank, ok := positionInCampaignOrder(c.cfg.Group, c.appliedState.ConfState.GetVoters(), uint64(c.log.Replica()), candidate, lost)
+	rank, ok := positionInCampaignOrder(c.cfg.Group, c.appliedState.ConfState.GetVoters(), uint64(c.log.Replica()),
+		candidate, lost)
 	switch {
 	case !ok:
 	case c.campaignAttemptsLeft == 0:
@@ -187,12 +188,14 @@ func (c *campaigner) onNodeExited(n raftcore.NodeID, delayTicks int) {
 	}
 	if err := c.raftCore.ForgetLeader(); err != nil {
 		if !errors.Is(err, raftcore.ErrReplicaQuarantined) {
-			c.cfg.Logger.Warn("Raft leader's process has exited, but this follower cannot start an early election", "group", c.cfg.Group, "err", err)
+			c.cfg.Logger.Warn("Raft leader's process has exited, but this follower cannot start an early election",
+				"group", c.cfg.Group, "err", err)
 		}
 		return
 	}
 	c.cfg.Counters.LeadersGone.Add(1)
-	rank, ok := positionInCampaignOrder(c.cfg.Group, c.appliedState.ConfState.GetVoters(), uint64(c.log.Replica()), uint64(leader))
+	rank, ok := positionInCampaignOrder(c.cfg.Group, c.appliedState.ConfState.GetVoters(),
+		uint64(c.log.Replica()), uint64(leader))
 	if ok {
 		c.campaignAttemptsLeft = earlyCampaignAttemptsMax
 		c.ticksUntilCampaign = delayTicks + rank*campaignStaggerTicks

@@ -12,7 +12,11 @@ import (
 // and cannot win. The second voter must then campaign immediately, without its usual delay
 // (campaignStaggerTicks).
 func TestFailoverElectsLeaderWithoutTicks(t *testing.T) {
-	for name, behind := range map[string]raftcore.NodeID{"the first has all": 3, "the first lacks an entry": 2, "none lacks one": 1} {
+	for name, behind := range map[string]raftcore.NodeID{
+		"the first has all":        3,
+		"the first lacks an entry": 2,
+		"none lacks one":           1,
+	} {
 		t.Run(name, func(t *testing.T) {
 			g := newTestRaftGroup(t, Keep{})
 			g.propose("before")
@@ -27,7 +31,8 @@ func TestFailoverElectsLeaderWithoutTicks(t *testing.T) {
 				leader = 2
 			}
 			if st := g.nodes[leader].status(); st.Role != raftcore.Leader || st.Commit != st.Last {
-				t.Errorf("node %d after the leader exited = %+v, want a leader with its whole log committed", leader, st)
+				t.Errorf("node %d after the leader exited = %+v, want a leader with its whole log committed",
+					leader, st)
 			}
 		})
 	}
@@ -40,7 +45,8 @@ func TestCampaignOrderDiffersByRaftGroup(t *testing.T) {
 		for _, self := range []uint64{1, 3, 5, 8} {
 			turn, ok := positionInCampaignOrder(g, []uint64{1, 2, 3, 5, 8}, self, 2)
 			if !ok || turn < 0 || turn > 3 || turns[turn] {
-				t.Fatalf("positionInCampaignOrder(group %d, voter %d) = %d, %v, want a unique position from 0 to 3", g, self, turn, ok)
+				t.Fatalf("positionInCampaignOrder(group %d, voter %d) = %d, %v, want a unique position from 0 to 3",
+					g, self, turn, ok)
 			}
 			turns[turn] = true
 			if turn == 0 {
@@ -53,7 +59,9 @@ func TestCampaignOrderDiffersByRaftGroup(t *testing.T) {
 	}
 	for _, self := range []uint64{2, 4} {
 		if _, ok := positionInCampaignOrder(1, []uint64{1, 2}, self, 2); ok {
-			t.Errorf("positionInCampaignOrder(replica %d) returned a position, want none for the old leader or a non-voter", self)
+			t.Errorf(
+				"positionInCampaignOrder(replica %d) returned a position, "+
+					"want none for the old leader or a non-voter", self)
 		}
 	}
 }
@@ -70,7 +78,14 @@ func TestCampaignDeferredAfterGrantingPreVote(t *testing.T) {
 	term := g.nodes[3].status().Term
 	for range 3 * campaignStaggerTicks {
 		g.nodes[3].queueForReplica(&InboundMessages{From: 2, Envelopes: []*raftv1.Envelope{{
-			GroupId: uint64(testGroupID), Type: raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, FromReplica: 2, ToReplica: 3, Term: term + 1, Index: uint64(last), LogTerm: term}}})
+			GroupId:     uint64(testGroupID),
+			Type:        raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE,
+			FromReplica: 2,
+			ToReplica:   3,
+			Term:        term + 1,
+			Index:       uint64(last),
+			LogTerm:     term,
+		}}})
 		g.tick(1)
 	}
 	if st := g.nodes[3].status(); st.Role != raftcore.Follower || st.Leader != 0 {
@@ -106,7 +121,8 @@ func TestElectionSucceedsIfFirstCandidateLags(t *testing.T) {
 			g.runUntilIdle()
 		}
 		if st := g.nodes[3].status(); st.Leader != 3 && (st.Leader != 1 || c.away == 1) {
-			t.Errorf("status after a restart with node %d down (0: none) = %+v, want a running node 1 or 3 as leader", c.away, st)
+			t.Errorf("status after a restart with node %d down (0: none) = %+v, want a running node 1 or 3 as leader",
+				c.away, st)
 		}
 	}
 }

@@ -22,7 +22,9 @@ type catchUpThrottle struct {
 }
 
 // admit reports whether the follower may store the entries of a MsgApp now.
-func (t *catchUpThrottle) admit(m *raftpb.Message, space *Space, electionTicks int, isNeededForQuorum func() bool) bool {
+func (t *catchUpThrottle) admit(
+	m *raftpb.Message, space *Space, electionTicks int, isNeededForQuorum func() bool,
+) bool {
 	bytes := committedPackBytes(m)
 	if bytes == 0 {
 		return true

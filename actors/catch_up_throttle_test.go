@@ -12,7 +12,10 @@ func TestCatchUpWaitsForDiskSpace(t *testing.T) {
 	const electionTicks, total, low = 10, 64_000, 16_000
 	newAppend := func(prefix string, commit uint64) *raftpb.Message {
 		e := raftcore.Entry{Payloads: [][]byte{append([]byte(prefix), make([]byte, 1000)...)}}
-		return &raftpb.Message{Commit: &commit, Entries: []*raftpb.Entry{{Index: new(uint64(5)), Data: e.AppendTo(nil)}}}
+		return &raftpb.Message{
+			Commit:  &commit,
+			Entries: []*raftpb.Entry{{Index: new(uint64(5)), Data: e.AppendTo(nil)}},
+		}
 	}
 	missedPack := newAppend("mrreplace-records", 5)
 

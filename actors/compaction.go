@@ -97,11 +97,18 @@ type CompactionCounters struct {
 
 // Each calls f for every counter.
 func (c *CompactionCounters) Each(f func(name, label, value, help string, v uint64)) {
-	f("compaction_passes_total", "", "", "Log compaction passes completed on partitions that this node leads.", c.Passes.Load())
-	f("compaction_failures_total", "", "", "Log compaction passes on this node that stopped with an error, such as a full disk or corrupt data.", c.Failures.Load())
-	f("compaction_read_bytes_total", "", "", "Bytes of record batches that log compaction read on this node.", c.BytesRead.Load())
-	f("compaction_written_bytes_total", "", "", "Bytes that log compaction on this node wrote to Raft logs, before replication. --compaction-rate limits their rate.", c.BytesWritten.Load())
-	f("compaction_removed_records_total", "", "", "Superseded records and expired tombstones that log compaction removed from partitions that this node leads.", c.RecordsRemoved.Load())
+	f("compaction_passes_total", "", "", "Log compaction passes completed on partitions that this node leads.",
+		c.Passes.Load())
+	f("compaction_failures_total", "", "",
+		"Log compaction passes on this node that stopped with an error, such as a full disk or corrupt data.",
+		c.Failures.Load())
+	f("compaction_read_bytes_total", "", "", "Bytes of record batches that log compaction read on this node.",
+		c.BytesRead.Load())
+	f("compaction_written_bytes_total", "", "", "Bytes that log compaction on this node wrote to Raft logs, "+
+		"before replication. --compaction-rate limits their rate.", c.BytesWritten.Load())
+	f("compaction_removed_records_total", "", "",
+		"Superseded records and expired tombstones that log compaction removed from partitions "+
+			"that this node leads.", c.RecordsRemoved.Load())
 }
 
 // compactionScheduler creates compaction jobs on a partition's leader, and proposes their commands.
@@ -151,7 +158,8 @@ func (c *compactionScheduler) advanceTicks(ticks int) {
 		c.compactionInProgress = false
 		c.commandsAwaitingSettings = nil
 	}
-	if !c.cfg.Compaction.Enabled || c.leaderTerm == 0 || c.commandsInFlight != nil || c.cfg.Compact == nil || !c.cfg.Gate.Version().Has(raftcore.FeatureCompaction) {
+	if !c.cfg.Compaction.Enabled || c.leaderTerm == 0 || c.commandsInFlight != nil || c.cfg.Compact == nil ||
+		!c.cfg.Gate.Version().Has(raftcore.FeatureCompaction) {
 		return
 	}
 	records, ok := c.stateMachine.(CompactedStateMachine)
@@ -164,7 +172,13 @@ func (c *compactionScheduler) advanceTicks(ticks int) {
 	if isClean || !now.Agreed || !c.needsNewJob(s.RowBytes, now.Millis) {
 		return
 	}
-	c.job = &CompactionJob{Group: c.cfg.Group, Replica: c.selfPID, Board: c.cfg.Board, Policy: c.cfg.Compaction, NowMillis: now.Millis}
+	c.job = &CompactionJob{
+		Group:     c.cfg.Group,
+		Replica:   c.selfPID,
+		Board:     c.cfg.Board,
+		Policy:    c.cfg.Compaction,
+		NowMillis: now.Millis,
+	}
 	c.uncompactedBytesAtJobStart = s.RowBytes
 	c.cfg.Compact(c.job)
 }
@@ -174,7 +188,9 @@ func (c *compactionScheduler) needsNewJob(rowBytes, nowMillis int64) bool {
 		return true
 	}
 	recheckAtMillis, finished := c.job.Result()
-	return finished && (nowMillis >= recheckAtMillis || !c.job.failed.Load() && rowBytes-c.uncompactedBytesAtJobStart >= c.cfg.Compaction.RecheckBytes())
+	return finished &&
+		(nowMillis >= recheckAtMillis ||
+			!c.job.failed.Load() && rowBytes-c.uncompactedBytesAtJobStart >= c.cfg.Compaction.RecheckBytes())
 }
 
 // cancelJob abandons the current compaction job, for example because the leader or the compaction
@@ -223,7 +239,12 @@ func (c *compactionScheduler) proposeIfSettingsConfirmed() {
 	c.lastCommandIndex = 0
 	c.commandsAwaitingSettings = nil
 	for _, payload := range m.Payloads {
-		c.proposer.queuedProposals = append(c.proposer.queuedProposals, &Propose{Payload: payload, Reply: c, Term: c.leaderTerm, isCompactionCommand: true})
+		c.proposer.queuedProposals = append(c.proposer.queuedProposals, &Propose{
+			Payload:             payload,
+			Reply:               c,
+			Term:                c.leaderTerm,
+			isCompactionCommand: true,
+		})
 	}
 }
 
@@ -238,7 +259,8 @@ func (c *compactionScheduler) OnProposalResult(res ProposeResult) {
 	case errors.Is(res.Err, ErrOverloaded): // the leader was overloaded; the cleaner will retry
 	case res.Err == nil || errors.Is(res.Err, ErrPayloadTooLarge):
 		c.cfg.Counters.Compaction.Failures.Add(1)
-		c.cfg.Logger.Error("compaction command was rejected", "group", c.cfg.Group, "at", res.EntryPosition.Index, "err", res.Err)
+		c.cfg.Logger.Error("compaction command was rejected",
+			"group", c.cfg.Group, "at", res.EntryPosition.Index, "err", res.Err)
 		c.ticksUntilJobCheck = c.cfg.MinuteTicks
 		c.cancelJob()
 	default:
@@ -253,8 +275,12 @@ func (c *compactionScheduler) OnProposalResult(res ProposeResult) {
 // (the compaction actor), which then continues compacting.
 func (c *compactionScheduler) onAppliedStateStored(appliedIndex raftcore.Index) {
 	c.storedAppliedIndex = appliedIndex
-	if c.commandsInFlight != nil && c.completedCommandCount == len(c.commandsInFlight.Payloads) && appliedIndex >= c.lastCommandIndex {
-		c.rootContext.Send(c.commandsInFlight.Cleaner, &CompactionStored{Job: c.commandsInFlight.Job, AcceptedCommands: c.acceptedCommandCount})
+	if c.commandsInFlight != nil && c.completedCommandCount == len(c.commandsInFlight.Payloads) &&
+		appliedIndex >= c.lastCommandIndex {
+		c.rootContext.Send(c.commandsInFlight.Cleaner, &CompactionStored{
+			Job:              c.commandsInFlight.Job,
+			AcceptedCommands: c.acceptedCommandCount,
+		})
 		c.commandsInFlight = nil
 	}
 }

@@ -45,7 +45,8 @@ func (m *sharedState) recordCorruption(err error) {
 		// a replaced replica, or to a snapshot that is not installed.
 		return
 	}
-	m.cfg.Logger.Error("replica is corrupt and keeps running until the controller can safely replace it", "group", m.cfg.Group, "file", damage.File, "err", damage)
+	m.cfg.Logger.Error("replica is corrupt and keeps running until the controller can safely replace it",
+		"group", m.cfg.Group, "file", damage.File, "err", damage)
 	m.corruption = damage
 }
 
@@ -184,5 +185,6 @@ type RepairStatus struct {
 
 // IsRepairMessage reports whether an envelope is for the Repairer instead of a replica.
 func IsRepairMessage(e *raftv1.Envelope) bool {
-	return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_REQUEST || e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_RESPONSE
+	return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_REQUEST ||
+		e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_RESPONSE
 }

@@ -24,7 +24,8 @@ func newCorruptLeader(t *testing.T, configure func(*ReplicaConfig)) *fixture {
 	for _, p := range []string{"a", "b", "c"} {
 		ms, _ := newProposals(t, p)
 		r.queueForReplica(ms...)
-		r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
+		r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND,
+			2)))
 		r.runUntilIdle()
 	}
 	if n, err := kv.CorruptMatchingValues(testGroupID, rot.IsEntryKey); n < 3 || err != nil {
@@ -35,7 +36,11 @@ func newCorruptLeader(t *testing.T, configure func(*ReplicaConfig)) *fixture {
 
 // laggingFollowerAck returns the response of a follower that has only the first entry of the term.
 func laggingFollowerAck(r *fixture) *InboundMessages {
-	return newInboundMessages(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: r.status().Term, Index: 2})
+	return newInboundMessages(3, &raftv1.Envelope{
+		Type:  raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE,
+		Term:  r.status().Term,
+		Index: 2,
+	})
 }
 
 // A leader keeps leading even if it cannot read the entries that a follower needs. It sends no
@@ -54,11 +59,15 @@ func TestCorruptLeaderKeepsLeading(t *testing.T) {
 // so the replica cannot assume that the Raft group would survive without it.
 func TestCorruptReplicaKeepsRunning(t *testing.T) {
 	r := newCorruptLeader(t, func(*ReplicaConfig) {})
-	r.queueForReplica(heartbeatResponse(r, 2), heartbeatResponse(r, 3), &CorruptionDetected{&store.CorruptionError{Group: testGroupID, File: rot.CorruptFileName}})
+	r.queueForReplica(heartbeatResponse(r, 2), heartbeatResponse(r, 3), &CorruptionDetected{
+		&store.CorruptionError{Group: testGroupID, File: rot.CorruptFileName},
+	})
 	r.runUntilIdle()
 	st := r.status()
 	if len(r.panics) != 0 || st.Damage != rot.CorruptFileName || st.Failure != "" || !st.Standing().Corrupt {
-		t.Fatalf("after CorruptionDetected, panics = %v, status = %+v, want a running replica that reports the corrupt file", r.panics, st)
+		t.Fatalf(
+			"after CorruptionDetected, panics = %v, status = %+v, want a running replica that "+
+				"reports the corrupt file", r.panics, st)
 	}
 	wantAppendSucceeds(t, r)
 }
@@ -66,7 +75,11 @@ func TestCorruptReplicaKeepsRunning(t *testing.T) {
 func TestRepairStatusIsPublished(t *testing.T) {
 	r := newFixture(t, nil)
 	r.runUntilIdle()
-	for _, want := range []RepairStatus{{testGroupID, Repairing, rot.CorruptFileName, r.replicaActor.log.KeyGeneration()}, {testGroupID, RepairStalled, rot.CorruptFileName, r.replicaActor.log.KeyGeneration()}, {Group: testGroupID}} {
+	for _, want := range []RepairStatus{
+		{testGroupID, Repairing, rot.CorruptFileName, r.replicaActor.log.KeyGeneration()},
+		{testGroupID, RepairStalled, rot.CorruptFileName, r.replicaActor.log.KeyGeneration()},
+		{Group: testGroupID},
+	} {
 		r.queueForReplica(&want)
 		r.runUntilIdle()
 		if r.status().Repair != want.State || r.status().Damage != want.File {
@@ -80,10 +93,13 @@ func TestRepairStatusIsPublished(t *testing.T) {
 func TestRepairOfReplacedReplicaIsIgnored(t *testing.T) {
 	r := newFixture(t, nil)
 	r.runUntilIdle()
-	r.queueForReplica(&RepairStatus{testGroupID, RepairStalled, rot.CorruptFileName, r.replicaActor.log.KeyGeneration() + 1})
+	r.queueForReplica(&RepairStatus{
+		testGroupID, RepairStalled, rot.CorruptFileName, r.replicaActor.log.KeyGeneration() + 1,
+	})
 	r.runUntilIdle()
 	if r.status().Repair != NoRepair || r.status().Damage != "" {
-		t.Errorf("status after a RepairStatus of another generation = %+v, want no repair and no corruption", r.status())
+		t.Errorf("status after a RepairStatus of another generation = %+v, want no repair and no corruption",
+			r.status())
 	}
 }
 
@@ -99,5 +115,8 @@ func wantAppendSucceeds(t *testing.T, r *fixture) {
 }
 
 func heartbeatResponse(r *fixture, from raftcore.NodeID) *InboundMessages {
-	return newInboundMessages(from, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: r.status().Term})
+	return newInboundMessages(from, &raftv1.Envelope{
+		Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE,
+		Term: r.status().Term,
+	})
 }

@@ -63,7 +63,11 @@ func (d *diskWriteTracker) submitStorageAppend(effects *raftcore.Effects, u *Raf
 		case d.isRedundantAck(m, resp):
 		default:
 			if node := d.nodeOf(raftcore.ReplicaID(resp.GetTo())); node != 0 {
-				w.PeerResponses = append(w.PeerResponses, OutboundMessage{Node: node, Envelope: raftcore.ToEnvelope(d.cfg.Group, resp), traceContexts: d.traces.startVoteSpan(resp)})
+				w.PeerResponses = append(w.PeerResponses, OutboundMessage{
+					Node:          node,
+					Envelope:      raftcore.ToEnvelope(d.cfg.Group, resp),
+					traceContexts: d.traces.startVoteSpan(resp),
+				})
 			} else {
 				d.cfg.Counters.UnknownMember.Add(1)
 			}
@@ -163,7 +167,8 @@ func (d *diskWriteTracker) transferLeadershipIfStalled() {
 	}
 	d.stallTicksBeforeTransfer = d.stallTicks + d.cfg.ElectionTicks
 	d.cfg.Counters.StallHandovers.Add(1)
-	d.cfg.Logger.Warn("disk stalled; transferring leadership to another node", "group", d.cfg.Group, "ticks", d.stallTicks, "to", d.appliedState.Members[to])
+	d.cfg.Logger.Warn("disk stalled; transferring leadership to another node",
+		"group", d.cfg.Group, "ticks", d.stallTicks, "to", d.appliedState.Members[to])
 	d.leaderTransfer.beginTransfer(&TransferLeadership{ToReplica: to})
 	// A leadership transfer normally waits for pending appends to commit first. Skip that wait,
 	// because the stalled disk blocks them.

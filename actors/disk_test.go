@@ -55,8 +55,10 @@ func TestDiskNotStalledWhileMakingProgress(t *testing.T) {
 	// The leader should send one heartbeat per tick to each of its two followers, for five election
 	// timeouts.
 	const both = 2 * 5 * ElectionTicksDefault
-	if n := beats(5*ElectionTicksDefault, true); n != both || r.status().Stalled || r.counters.StallHandovers.Load() != 0 {
-		t.Fatalf("while other writes complete: %d heartbeats in %d ticks, %d leader transfers, stalled %v, want 2 per tick, 0, false", n, both/2, r.counters.StallHandovers.Load(), r.status().Stalled)
+	if n := beats(5*ElectionTicksDefault, true); n != both || r.status().Stalled ||
+		r.counters.StallHandovers.Load() != 0 {
+		t.Fatalf("while other writes complete: %d heartbeats in %d ticks, %d leader transfers, stalled %v, "+
+			"want 2 per tick, 0, false", n, both/2, r.counters.StallHandovers.Load(), r.status().Stalled)
 	}
 	progress := uint64(0)
 	log.Progress = func() uint64 {
@@ -69,7 +71,8 @@ func TestDiskNotStalledWhileMakingProgress(t *testing.T) {
 	log.Progress = nil
 	beats(ElectionTicksDefault+1, false)
 	if !r.status().Stalled || r.counters.StallHandovers.Load() != 1 {
-		t.Fatalf("after an election timeout without disk progress: %d leader transfers, stalled %v, want 1, true", r.counters.StallHandovers.Load(), r.status().Stalled)
+		t.Fatalf("after an election timeout without disk progress: %d leader transfers, stalled %v, want 1, true",
+			r.counters.StallHandovers.Load(), r.status().Stalled)
 	}
 }
 
@@ -140,7 +143,8 @@ func TestFollowerMarksEntriesAsRarelyRead(t *testing.T) {
 		c.append(r)
 		r.runUntilIdle()
 		if len(kv.coldFlags) != 1 || kv.coldFlags[0] != c.cold || gate.Version() != c.version {
-			t.Errorf("%s: entry written with cold flags %v at cluster version %d, want [%v] at %d", name, kv.coldFlags, gate.Version(), c.cold, c.version)
+			t.Errorf("%s: entry written with cold flags %v at cluster version %d, want [%v] at %d",
+				name, kv.coldFlags, gate.Version(), c.cold, c.version)
 		}
 	}
 }

@@ -11,7 +11,8 @@ import (
 var (
 	// ErrNoEligibleNewLeader means that the requested new leader is lagging or unreachable. If the
 	// request named no replica, it means that every other voter is lagging or unreachable.
-	ErrNoEligibleNewLeader = errors.New("cannot transfer leadership: no eligible voter is reachable and caught up with the leader")
+	ErrNoEligibleNewLeader = errors.New(
+		"cannot transfer leadership: no eligible voter is reachable and caught up with the leader")
 	// ErrTransferTimeout means that no replica took over within an election timeout. The old leader
 	// continues, or an election is in progress.
 	ErrTransferTimeout = errors.New("leadership transfer did not complete within an election timeout")
@@ -35,7 +36,8 @@ var (
 	ErrDiskStalled = errors.New("the leader's disk has stalled")
 	// ErrVoterClocksUnknown means that a majority of the voters have not reported their clocks
 	// since the leader's node started. Nothing was stored.
-	ErrVoterClocksUnknown = errors.New("the leader cannot accept appends yet: it cannot timestamp records until a majority of the voters have reported their clock time")
+	ErrVoterClocksUnknown = errors.New("the leader cannot accept appends yet: " +
+		"it cannot timestamp records until a majority of the voters have reported their clock time")
 	// ErrPayloadTooLarge means that the payload does not fit into an entry. Nothing was stored.
 	ErrPayloadTooLarge = errors.New("payload exceeds the maximum size of a Raft log entry")
 	// ErrStopped means that the replica has stopped or failed. If a proposal fails with ErrStopped,
@@ -44,7 +46,8 @@ var (
 	// ErrAckedEntriesLost means that this replica's log lacks entries that it had acknowledged.
 	ErrAckedEntriesLost = errors.New("the replica is quarantined: its log is missing entries that it had acknowledged")
 	// ErrReadTimeout means that the leader could not confirm its leadership in time.
-	ErrReadTimeout = errors.New("read timed out: the leader could not confirm its leadership with a majority of replicas")
+	ErrReadTimeout = errors.New(
+		"read timed out: the leader could not confirm its leadership with a majority of replicas")
 )
 
 // NotLeaderError means that the replica is not the leader. Nothing was stored. Leader is the node

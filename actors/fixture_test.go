@@ -126,10 +126,20 @@ func newFixture(t testing.TB, wrapStore func(store.KV) store.KV) *fixture {
 // newFixtureWith is like newFixture, but calls configure to modify the replica's configuration.
 func newFixtureWith(t testing.TB, wrapStore func(store.KV) store.KV, configure func(*ReplicaConfig)) *fixture {
 	t.Helper()
-	r := &fixture{t: t, dispatcher: &queueDispatcher{}, stateMachine: &payloadListMachine{}, publishedStatus: &Board{}, ticks: &TickCount{}}
+	r := &fixture{
+		t:               t,
+		dispatcher:      &queueDispatcher{},
+		stateMachine:    &payloadListMachine{},
+		publishedStatus: &Board{},
+		ticks:           &TickCount{},
+	}
 	r.kv = store.NewMem()
 	b := new(store.Batch)
-	store.PutBirth(b, store.Birth{Group: testGroupID, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}})
+	store.PutBirth(b, store.Birth{
+		Group:   testGroupID,
+		Replica: 1,
+		Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3},
+	})
 	if err := r.kv.Commit(b, true); err != nil {
 		t.Fatal(err)
 	}
@@ -138,27 +148,51 @@ func newFixtureWith(t testing.TB, wrapStore func(store.KV) store.KV, configure f
 	}
 	silent := slog.New(slog.NewTextHandler(io.Discard, nil))
 	r.system = actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return silent }))
-	opts := []actor.PropsOption{actor.WithDispatcher(r.dispatcher), actor.WithGuardian(NewStopAndReportSupervisor(func(_ *actor.PID, reason any) { r.panics = append(r.panics, reason) }))}
+	opts := []actor.PropsOption{
+		actor.WithDispatcher(r.dispatcher),
+		actor.WithGuardian(NewStopAndReportSupervisor(func(_ *actor.PID, reason any) {
+			r.panics = append(r.panics, reason)
+		})),
+	}
 	var asked ReplicaConfig
 	configure(&asked)
 	r.logWriterPID = r.system.Root.Spawn(LogWriterProps(LogWriterConfig{
-		Log: r.kv, Sender: r, Tracing: asked.Tracing, OnFailure: func(err error) { r.writerErrors = append(r.writerErrors, err) }, Counters: &r.counters, Gate: asked.Gate, Backlog: asked.Backlog,
+		Log:       r.kv,
+		Sender:    r,
+		Tracing:   asked.Tracing,
+		OnFailure: func(err error) { r.writerErrors = append(r.writerErrors, err) },
+		Counters:  &r.counters,
+		Gate:      asked.Gate,
+		Backlog:   asked.Backlog,
 	}, opts...))
 	gate := r.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		w, ok := ctx.Message().(*WriteRequest)
 		if !ok {
 			return
 		}
-		if done, ok := w.CompletionMessage.(*WriteCompleted); r.diskStalled || ok && done.IsStateMachineWrite && r.holdStateMachineWrites {
+		if done, ok := w.CompletionMessage.(*WriteCompleted); r.diskStalled ||
+			ok && done.IsStateMachineWrite && r.holdStateMachineWrites {
 			r.heldWrites = append(r.heldWrites, w)
 			return
 		}
 		ctx.Send(r.logWriterPID, w)
 	}, opts...))
 	cfg := ReplicaConfig{
-		Group: testGroupID, Node: 1, Start: 1, Incarnation: 1, Log: r.kv, Writer: gate, Sender: r, Clock: r,
+		Group:       testGroupID,
+		Node:        1,
+		Start:       1,
+		Incarnation: 1,
+		Log:         r.kv,
+		Writer:      gate,
+		Sender:      r,
+		Clock:       r,
 		OpenMachine: func(store.View, []byte) (Machine, error) { return r.stateMachine, nil },
-		Campaign:    true, Board: r.publishedStatus, Ticks: r.ticks, Counters: &r.counters, Core: &r.raftCounters, Logger: silent,
+		Campaign:    true,
+		Board:       r.publishedStatus,
+		Ticks:       r.ticks,
+		Counters:    &r.counters,
+		Core:        &r.raftCounters,
+		Logger:      silent,
 	}
 	configure(&cfg)
 	opts = append(opts, actor.WithMailbox(func() actor.Mailbox { return newBatchingMailbox(0) }))
@@ -228,7 +262,11 @@ func (r *fixture) electAsLeader() {
 // newAppendAck returns node 2's acknowledgment of an append.
 func newAppendAck(app *raftv1.Envelope) *InboundMessages {
 	last := app.Index + uint64(len(app.Entries))
-	return newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: app.Term, Index: last})
+	return newInboundMessages(2, &raftv1.Envelope{
+		Type:  raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE,
+		Term:  app.Term,
+		Index: last,
+	})
 }
 
 // requireOneMessage returns the message of the given type to the given node, and fails the test

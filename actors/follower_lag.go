@@ -126,12 +126,15 @@ func (t *followerLagTracker) isInSync(st raftcore.Status, quiesced bool) bool {
 		t.ticksSinceLeaderMessage = 0
 		t.reconnectWaitTicksLeft = 0
 	}
-	if st.Role != raftcore.Follower || st.Leader == 0 || st.Term != t.lastLeaderMessageTerm || t.ticksSinceLeaderMessage >= t.cfg.ElectionTicks {
+	if st.Role != raftcore.Follower || st.Leader == 0 || st.Term != t.lastLeaderMessageTerm ||
+		t.ticksSinceLeaderMessage >= t.cfg.ElectionTicks {
 		t.recordLostLeaderContact()
 		return false
 	}
-	return t.reconnectWaitTicksLeft == 0 && st.Term >= t.termNeededForSync && st.Applied >= t.appliedIndexNeededForSync && t.appliedState.AppliedTerm == st.Term &&
-		t.fatalErr == nil && !t.reloadingSnapshot && slices.Contains(t.appliedState.ConfState.GetVoters(), uint64(t.log.Replica()))
+	return t.reconnectWaitTicksLeft == 0 && st.Term >= t.termNeededForSync &&
+		st.Applied >= t.appliedIndexNeededForSync && t.appliedState.AppliedTerm == st.Term &&
+		t.fatalErr == nil && !t.reloadingSnapshot &&
+		slices.Contains(t.appliedState.ConfState.GetVoters(), uint64(t.log.Replica()))
 }
 
 func (t *followerLagTracker) advanceTicks(ticks int) {
@@ -191,9 +194,15 @@ func (t *followerLagTracker) announceNewTerm() {
 }
 
 func (t *followerLagTracker) sendLagNotice(to raftcore.ReplicaID, m FollowerLagNotice) {
-	if to != t.log.Replica() && t.cfg.Group != raftcore.MetadataGroup && t.cfg.Gate.Version().Has(raftcore.FeatureFollowerFetch) {
+	if to != t.log.Replica() && t.cfg.Group != raftcore.MetadataGroup &&
+		t.cfg.Gate.Version().Has(raftcore.FeatureFollowerFetch) {
 		t.cfg.Sender.SendControl(t.nodeOf(to), &raftv1.Control{
-			Kind: raftv1.Control_KIND_BEHIND, GroupId: uint64(t.cfg.Group), ReplicaId: uint64(to), Term: m.Term, Commit: uint64(m.Commit)})
+			Kind:      raftv1.Control_KIND_BEHIND,
+			GroupId:   uint64(t.cfg.Group),
+			ReplicaId: uint64(to),
+			Term:      m.Term,
+			Commit:    uint64(m.Commit),
+		})
 	}
 }
 

@@ -128,8 +128,11 @@ func TestFollowerInSyncUnderLowerTermLeader(t *testing.T) {
 		g.nodes[id].dropsIncoming = func(e *raftv1.Envelope) bool { return e.GetFromReplica() == 1 }
 	}
 	abandonedTerm := g.nodes[1].status().Term + 10
-	g.nodes[1].queueForReplica(&InboundMessages{From: 2, Envelopes: []*raftv1.Envelope{{GroupId: uint64(testGroupID), FromReplica: 2, ToReplica: 1,
-		Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: abandonedTerm}}})
+	g.nodes[1].queueForReplica(&InboundMessages{
+		From: 2,
+		Envelopes: []*raftv1.Envelope{{GroupId: uint64(testGroupID), FromReplica: 2, ToReplica: 1,
+			Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: abandonedTerm}},
+	})
 	g.runUntilIdle()
 	g.tick(1)
 	g.wantInSync(false, false, false) // nodes 2 and 3 have learned that node 1 was deposed
@@ -162,13 +165,15 @@ func TestIdleFollowerStaysInSyncWithoutMessages(t *testing.T) {
 	g.tick(3 * retentionCheckTicksDefault)
 	g.wantInSync(false, true, true)
 	if g.sentMessageCount != before || watcher.visibleChanges != 0 || !g.allQuiesced() {
-		t.Fatalf("idle group sent %d messages and %d notifications, want none and all replicas quiesced", g.sentMessageCount-before, watcher.visibleChanges)
+		t.Fatalf("idle group sent %d messages and %d notifications, want none and all replicas quiesced",
+			g.sentMessageCount-before, watcher.visibleChanges)
 	}
 	follower.queueForReplica(&FollowerLagNotice{Term: follower.status().Term, Commit: follower.status().Commit + 1})
 	g.runUntilIdle()
 	g.wantInSync(false, true, false)
 	if watcher.visibleChanges != 1 || !g.allQuiesced() {
-		t.Errorf("after FollowerLagNotice: %d watcher notifications, quiesced %v, want 1, true", watcher.visibleChanges, g.allQuiesced())
+		t.Errorf("after FollowerLagNotice: %d watcher notifications, quiesced %v, want 1, true",
+			watcher.visibleChanges, g.allQuiesced())
 	}
 }
 

@@ -42,8 +42,14 @@ func newClusterVersion2Fixture(t *testing.T, blockOlderBuilds func(raftcore.Vers
 // the entry e directly after the given log position, and commits it.
 func appendFromLeader(after raftcore.Position, e *raftcore.Entry) *InboundMessages {
 	next := uint64(after.Index) + 1
-	return newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: uint64(after.Index), LogTerm: after.Term,
-		Commit: next, Entries: []*raftv1.LogEntry{{Term: 5, Index: next, Data: e.AppendTo(nil)}}})
+	return newInboundMessages(2, &raftv1.Envelope{
+		Type:    raftv1.MessageType_MESSAGE_TYPE_APPEND,
+		Term:    5,
+		Index:   uint64(after.Index),
+		LogTerm: after.Term,
+		Commit:  next,
+		Entries: []*raftv1.LogEntry{{Term: 5, Index: next, Data: e.AppendTo(nil)}},
+	})
 }
 
 var initialPosition = raftcore.Position{Index: 1, Term: 1}
@@ -55,7 +61,8 @@ func TestVersionGateBlocksOldBuildsBeforeWrite(t *testing.T) {
 		closed = append(closed, v)
 		last := r.publishedStatus.Load().Last
 		if len(r.stateMachine.payloads) != 1 || storedVersion(t, r.kv) != raftcore.Version2 {
-			t.Errorf("older builds were blocked with %v applied and last index %d, want 1 payload and the store still at version 2", r.stateMachine.payloads, last)
+			t.Errorf("older builds were blocked with %v applied and last index %d, want 1 payload and the store "+
+				"still at version 2", r.stateMachine.payloads, last)
 		}
 		return nil
 	})
@@ -63,24 +70,36 @@ func TestVersionGateBlocksOldBuildsBeforeWrite(t *testing.T) {
 	r.queueForReplica(appendFromLeader(initialPosition, &raftcore.Entry{Payloads: [][]byte{[]byte("early")}}))
 	r.runUntilIdle()
 	if closed != nil || gate.Version() != raftcore.Version2 || r.status().Version != 0 {
-		t.Fatalf("after an unversioned entry: blockOlderBuilds calls %v, gate version %d, replica version %d, want none, 2, 0", closed, gate.Version(), r.status().Version)
+		t.Fatalf("after an unversioned entry: blockOlderBuilds calls %v, gate version %d, "+
+			"replica version %d, want none, 2, 0", closed, gate.Version(), r.status().Version)
 	}
-	r.queueForReplica(appendFromLeader(raftcore.Position{Index: 2, Term: 5}, &raftcore.Entry{Version: raftcore.Version3, Payloads: [][]byte{[]byte("late")}}))
+	r.queueForReplica(appendFromLeader(raftcore.Position{Index: 2, Term: 5}, &raftcore.Entry{
+		Version:  raftcore.Version3,
+		Payloads: [][]byte{[]byte("late")},
+	}))
 	r.runUntilIdle()
-	if !slices.Equal(closed, []raftcore.Version{raftcore.Version3}) || gate.Version() != raftcore.Version3 || storedVersion(t, r.kv) != raftcore.Version3 {
-		t.Errorf("after a version 3 entry: blockOlderBuilds calls %v, gate version %d, store version %d, want [3], 3, 3", closed, gate.Version(), storedVersion(t, r.kv))
+	if !slices.Equal(closed, []raftcore.Version{raftcore.Version3}) || gate.Version() != raftcore.Version3 ||
+		storedVersion(t, r.kv) != raftcore.Version3 {
+		t.Errorf(
+			"after a version 3 entry: blockOlderBuilds calls %v, gate version %d, store version %d, want [3], 3, 3",
+			closed, gate.Version(), storedVersion(t, r.kv))
 	}
 	if r.status().Version != raftcore.Version3 || len(r.stateMachine.payloads) != 2 {
-		t.Errorf("replica applied %v at version %d, want 2 payloads at version 3", r.stateMachine.payloads, r.status().Version)
+		t.Errorf("replica applied %v at version %d, want 2 payloads at version 3",
+			r.stateMachine.payloads, r.status().Version)
 	}
 }
 
 func TestFailedVersionUpgradeStoresNothing(t *testing.T) {
 	r, gate := newClusterVersion2Fixture(t, func(raftcore.Version) error { return errors.New("planted") })
 	r.runUntilIdle()
-	r.queueForReplica(appendFromLeader(initialPosition, &raftcore.Entry{Version: raftcore.Version3, Payloads: [][]byte{[]byte("late")}}))
+	r.queueForReplica(appendFromLeader(initialPosition, &raftcore.Entry{
+		Version:  raftcore.Version3,
+		Payloads: [][]byte{[]byte("late")},
+	}))
 	if out := r.runUntilIdle(); len(out) > 0 || len(r.writerErrors) != 1 || gate.Version() != raftcore.Version2 {
-		t.Errorf("after a failed upgrade: sent %v, writer errors %v, version %d, want no messages, 1 error, version 2", out, r.writerErrors, gate.Version())
+		t.Errorf("after a failed upgrade: sent %v, writer errors %v, version %d, want no messages, 1 error, version 2",
+			out, r.writerErrors, gate.Version())
 	}
 }
 
@@ -114,10 +133,15 @@ func TestProposalUsesStoreClusterVersion(t *testing.T) {
 func TestApplyUnknownVersionStopsReplica(t *testing.T) {
 	r, _ := newClusterVersion2Fixture(t, nil)
 	r.runUntilIdle()
-	r.queueForReplica(appendFromLeader(initialPosition, &raftcore.Entry{Version: raftcore.LatestSupportedVersion + 1, Payloads: [][]byte{[]byte("much later")}}))
+	r.queueForReplica(appendFromLeader(initialPosition, &raftcore.Entry{
+		Version:  raftcore.LatestSupportedVersion + 1,
+		Payloads: [][]byte{[]byte("much later")},
+	}))
 	r.runUntilIdle()
 	var newer *raftcore.NewerVersionError
 	if len(r.panics) != 1 || !errors.As(r.panics[0].(error), &newer) || storedVersion(t, r.kv) != raftcore.Version2 {
-		t.Errorf("after an entry of an unknown version: panics %v, store version %d, want 1 NewerVersionError and version 2", r.panics, storedVersion(t, r.kv))
+		t.Errorf(
+			"after an entry of an unknown version: panics %v, store version %d, "+
+				"want 1 NewerVersionError and version 2", r.panics, storedVersion(t, r.kv))
 	}
 }

@@ -75,7 +75,9 @@ func (c *groupCoordinator) handleRequest(m *ConsumerGroupRequest) {
 	// offset, and the consumer would then read records twice.
 	_, fetches := r.(*coordinator.OffsetFetchRequest)
 	if fetches || c.processResumedAtMillis != 0 && !m.isOffsetMonitoringRequest() {
-		c.linearizableReads.pendingReads = append(c.linearizableReads.pendingReads, requestAwaitingReadIndex{c, r, c.processResumedAtMillis})
+		c.linearizableReads.pendingReads = append(c.linearizableReads.pendingReads, requestAwaitingReadIndex{
+			c, r, c.processResumedAtMillis,
+		})
 		return
 	}
 	c.activeCoordinator.Serve(r)
@@ -138,7 +140,8 @@ func (c *groupCoordinator) activateIfLeader() {
 		return
 	}
 	c.rebalancesAlreadyCounted, c.lastPauseCheckMillis, c.processResumedAtMillis = 0, c.clock.SteadyMillis(), 0
-	c.activeCoordinator = coordinator.NewCoordinator(machine, c.leaderTerm, c.cfg.Coordinator, c.cfg.Topics, c.proposeCommand)
+	c.activeCoordinator = coordinator.NewCoordinator(machine, c.leaderTerm, c.cfg.Coordinator, c.cfg.Topics,
+		c.proposeCommand)
 	waiting := c.requestsAwaitingActivation
 	c.requestsAwaitingActivation = nil
 	for _, m := range waiting {
@@ -154,7 +157,11 @@ func (c *groupCoordinator) blocksLeaderTransfer(m *TransferLeadership) bool {
 }
 
 func (c *groupCoordinator) proposeCommand(command []byte, callback func(error)) {
-	c.proposer.queuedProposals = append(c.proposer.queuedProposals, &Propose{Payload: command, Term: c.leaderTerm, Reply: coordinatorCommandReply{c, callback}})
+	c.proposer.queuedProposals = append(c.proposer.queuedProposals, &Propose{
+		Payload: command,
+		Term:    c.leaderTerm,
+		Reply:   coordinatorCommandReply{c, callback},
+	})
 }
 
 // coordinatorCommandReply receives the result of a proposed coordinator command, and queues it for
@@ -240,7 +247,8 @@ func (c *groupCoordinator) fillStatus(s *Status) {
 // hasPendingWork reports whether requests or callbacks are waiting, or a consumer group has
 // members. The members' session timeouts need ticks, so the Raft group must not quiesce.
 func (c *groupCoordinator) hasPendingWork() bool {
-	return c.activeCoordinator != nil && c.activeCoordinator.HasActiveGroups() || len(c.requestsAwaitingActivation) > 0 || len(c.undeliveredCommandResults) > 0
+	return c.activeCoordinator != nil && c.activeCoordinator.HasActiveGroups() ||
+		len(c.requestsAwaitingActivation) > 0 || len(c.undeliveredCommandResults) > 0
 }
 
 func (c *groupCoordinator) shutdown() { c.deactivate(ErrStopped) }

@@ -24,7 +24,14 @@ type replyRecorder struct{ errs []error }
 func (a *replyRecorder) reply(err error) { a.errs = append(a.errs, err) }
 
 func (a *replyRecorder) offsetCommitRequest() *ConsumerGroupRequest {
-	return &ConsumerGroupRequest{Request: &coordinator.OffsetCommitRequest{Group: "g", Generation: -1, Offsets: []*coordinatorv1.Committed{{TopicId: 1, Offset: 5}}, Reply: a.reply}}
+	return &ConsumerGroupRequest{
+		Request: &coordinator.OffsetCommitRequest{
+			Group:      "g",
+			Generation: -1,
+			Offsets:    []*coordinatorv1.Committed{{TopicId: 1, Offset: 5}},
+			Reply:      a.reply,
+		},
+	}
 }
 
 func TestCoordinatorCommitWaitsForQuorum(t *testing.T) {
@@ -75,11 +82,20 @@ func TestCoordinatorStepDownFailsWaiters(t *testing.T) {
 	r := newCoordinatorFixture(t)
 	got := &replyRecorder{}
 	r.electAsLeader()
-	join := &coordinator.JoinRequest{Group: "h", GeneratedMemberID: "a", SessionTimeoutMillis: 10_000, ProtocolType: "consumer", Protocols: []*coordinatorv1.Protocol{{Name: "range"}},
-		Reply: func(_ coordinator.JoinResponse, err error) { got.reply(err) }}
+	join := &coordinator.JoinRequest{
+		Group:                "h",
+		GeneratedMemberID:    "a",
+		SessionTimeoutMillis: 10_000,
+		ProtocolType:         "consumer",
+		Protocols:            []*coordinatorv1.Protocol{{Name: "range"}},
+		Reply:                func(_ coordinator.JoinResponse, err error) { got.reply(err) },
+	}
 	r.queueForReplica(got.offsetCommitRequest(), &ConsumerGroupRequest{Request: join})
 	r.runUntilIdle()
-	r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1}))
+	r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{
+		Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
+		Term: r.status().Term + 1,
+	}))
 	r.runUntilIdle()
 	if len(got.errs) != 2 || !errors.Is(got.errs[0], ErrOutcomeUnknown) || got.errs[1] == nil {
 		t.Errorf("offset commit and join after a step-down = %v, want ErrOutcomeUnknown and an error", got.errs)
@@ -103,7 +119,11 @@ func TestCoordinatorConfirmsLeaderAfterPause(t *testing.T) {
 	r.queueForReplica(ticksPending{})
 	r.runUntilIdle()
 	surveyed := false
-	r.queueForReplica(&ConsumerGroupRequest{Request: &coordinator.GroupOffsetsRequest{Reply: func(coordinator.GroupOffsetsResponse, error) { surveyed = true }}})
+	r.queueForReplica(&ConsumerGroupRequest{
+		Request: &coordinator.GroupOffsetsRequest{
+			Reply: func(coordinator.GroupOffsetsResponse, error) { surveyed = true },
+		},
+	})
 	r.runUntilIdle()
 	if !surveyed {
 		t.Error("GroupOffsetsRequest got no response after the pause, want one without a leadership check")
@@ -111,12 +131,19 @@ func TestCoordinatorConfirmsLeaderAfterPause(t *testing.T) {
 	r.queueForReplica(beat)
 	ask := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
 	if len(got.errs) != 1 {
-		t.Fatalf("consumer heartbeat responses before leadership was confirmed = %v, want only the 1 from before the pause", got.errs)
+		t.Fatalf(
+			"consumer heartbeat responses before leadership was confirmed = %v, "+
+				"want only the 1 from before the pause", got.errs)
 	}
-	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: ask.Term, Context: ask.Context}))
+	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+		Type:    raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE,
+		Term:    ask.Term,
+		Context: ask.Context,
+	}))
 	r.runUntilIdle()
 	if len(got.errs) != 2 || !errors.Is(got.errs[1], coordinator.ErrUnknownMember) {
-		t.Fatalf("consumer heartbeat responses after leadership was confirmed = %v, want 2, the last ErrUnknownMember", got.errs)
+		t.Fatalf("consumer heartbeat responses after leadership was confirmed = %v, want 2, the last ErrUnknownMember",
+			got.errs)
 	}
 	r.queueForReplica(beat)
 	r.runUntilIdle()
@@ -129,13 +156,22 @@ func TestConsumerRebalanceBlocksLeaderBalancing(t *testing.T) {
 	r := newCoordinatorFixture(t)
 	got := &replyRecorder{}
 	r.electAsLeader()
-	r.queueForReplica(&ConsumerGroupRequest{Request: &coordinator.JoinRequest{Group: "g", GeneratedMemberID: "a", SessionTimeoutMillis: 10_000, ProtocolType: "consumer", Protocols: []*coordinatorv1.Protocol{{Name: "range"}},
-		Reply: func(_ coordinator.JoinResponse, err error) { got.reply(err) }}})
+	r.queueForReplica(&ConsumerGroupRequest{
+		Request: &coordinator.JoinRequest{
+			Group:                "g",
+			GeneratedMemberID:    "a",
+			SessionTimeoutMillis: 10_000,
+			ProtocolType:         "consumer",
+			Protocols:            []*coordinatorv1.Protocol{{Name: "range"}},
+			Reply:                func(_ coordinator.JoinResponse, err error) { got.reply(err) },
+		},
+	})
 	r.runUntilIdle()
 	balance := r.requestLeaderTransfer(TransferLeadership{ToReplica: 2, Term: r.status().Term})
 	stop := r.requestLeaderTransfer(TransferLeadership{ToNode: 2})
 	r.runUntilIdle()
 	if !errors.Is(balance.err, coordinator.ErrRebalancing) || stop.completed {
-		t.Errorf("during a consumer rebalance, balancing transfer = %+v, explicit transfer = %+v, want ErrRebalancing and pending", balance, stop)
+		t.Errorf("during a consumer rebalance, balancing transfer = %+v, explicit transfer = %+v, "+
+			"want ErrRebalancing and pending", balance, stop)
 	}
 }

@@ -26,11 +26,12 @@ type persistentMachine struct {
 
 func openPersistentMachine(v store.View, prefix []byte) (Machine, error) {
 	m := &persistentMachine{prefix: slices.Clone(prefix)}
-	return m, v.Scan(append(slices.Clone(prefix), 0), append(slices.Clone(prefix), 1), false, func(key, value []byte) bool {
-		m.lastAppliedIndex = raftcore.Index(binary.BigEndian.Uint64(value))
-		m.payloads = append(m.payloads, string(value[8:]))
-		return true
-	})
+	return m, v.Scan(append(slices.Clone(prefix), 0), append(slices.Clone(prefix), 1), false,
+		func(key, value []byte) bool {
+			m.lastAppliedIndex = raftcore.Index(binary.BigEndian.Uint64(value))
+			m.payloads = append(m.payloads, string(value[8:]))
+			return true
+		})
 }
 
 func (m *persistentMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.Batch) []raftcore.Outcome {
@@ -41,7 +42,8 @@ func (m *persistentMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *st
 		}
 		m.lastAppliedIndex = at.Index
 		n := len(m.payloads)
-		b.Set(binary.BigEndian.AppendUint64(append(slices.Clone(m.prefix), 0), uint64(n)), append(binary.BigEndian.AppendUint64(nil, uint64(at.Index)), p...))
+		b.Set(binary.BigEndian.AppendUint64(append(slices.Clone(m.prefix), 0), uint64(n)),
+			append(binary.BigEndian.AppendUint64(nil, uint64(at.Index)), p...))
 		outcomes = append(outcomes, raftcore.Outcome{Offset: raftcore.Offset(n), Count: 1})
 		m.payloads = append(m.payloads, string(p))
 	}
@@ -108,15 +110,31 @@ func newTestRaftGroup(t *testing.T, logLimits Keep) *testRaftGroup {
 func newGroupWithQuiescence(t *testing.T, logLimits Keep, enableQuiescence bool) *testRaftGroup {
 	t.Helper()
 	silent := slog.New(slog.NewTextHandler(io.Discard, nil))
-	g := &testRaftGroup{t: t, dispatcher: &queueDispatcher{}, nodes: map[raftcore.NodeID]*testNode{}, isolatedNodes: map[raftcore.NodeID]bool{}, dropControlMessagesTo: map[raftcore.NodeID]bool{}, downNodes: map[raftcore.NodeID]bool{}, delayCommitUpdatesTo: map[raftcore.NodeID]bool{}, logLimits: logLimits, quiescenceEnabled: enableQuiescence}
+	g := &testRaftGroup{
+		t:                     t,
+		dispatcher:            &queueDispatcher{},
+		nodes:                 map[raftcore.NodeID]*testNode{},
+		isolatedNodes:         map[raftcore.NodeID]bool{},
+		dropControlMessagesTo: map[raftcore.NodeID]bool{},
+		downNodes:             map[raftcore.NodeID]bool{},
+		delayCommitUpdatesTo:  map[raftcore.NodeID]bool{},
+		logLimits:             logLimits,
+		quiescenceEnabled:     enableQuiescence,
+	}
 	g.system = actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return silent }))
 	for id := raftcore.NodeID(1); id <= testVoterCount; id++ {
 		b := new(store.Batch)
-		store.PutBirth(b, store.Birth{Group: testGroupID, Replica: raftcore.ReplicaID(id), Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}})
+		store.PutBirth(b, store.Birth{
+			Group:   testGroupID,
+			Replica: raftcore.ReplicaID(id),
+			Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3},
+		})
 		g.addNode(id, b)
 	}
 	g.runUntilIdle()
-	g.tickUntil("node 1 leads", func() bool { return g.nodes[1].status().Role == raftcore.Leader && g.nodes[2].status().Leader == 1 })
+	g.tickUntil("node 1 leads", func() bool {
+		return g.nodes[1].status().Role == raftcore.Leader && g.nodes[2].status().Leader == 1
+	})
 	t.Cleanup(func() {
 		for _, p := range g.panics {
 			t.Errorf("an actor panicked: %v", p)
@@ -141,23 +159,46 @@ func (m *testNode) start() {
 	m.startCount++
 	m.publishedStatus = &Board{}
 	m.ticks = &TickCount{}
-	opts := []actor.PropsOption{actor.WithDispatcher(m.group.dispatcher), actor.WithGuardian(NewStopAndReportSupervisor(func(_ *actor.PID, reason any) { m.group.panics = append(m.group.panics, reason) }))}
+	opts := []actor.PropsOption{
+		actor.WithDispatcher(m.group.dispatcher),
+		actor.WithGuardian(NewStopAndReportSupervisor(func(_ *actor.PID, reason any) {
+			m.group.panics = append(m.group.panics, reason)
+		})),
+	}
 	m.logWriterPID = m.group.system.Root.Spawn(LogWriterProps(LogWriterConfig{
-		Log: m.kv, Sender: m, OnFailure: func(err error) { m.group.t.Errorf("LogWriter of node %d failed: %v", m.id, err) }, Counters: &m.counters,
+		Log:       m.kv,
+		Sender:    m,
+		OnFailure: func(err error) { m.group.t.Errorf("LogWriter of node %d failed: %v", m.id, err) },
+		Counters:  &m.counters,
 	}, opts...))
 	m.replicaPID = m.group.system.Root.Spawn(ReplicaProps(ReplicaConfig{
-		Group: testGroupID, Node: m.id, Start: m.startCount, Incarnation: m.startCount, Log: m.kv, Writer: m.logWriterPID, Sender: m, Snapshots: m, Clock: m,
+		Group:       testGroupID,
+		Node:        m.id,
+		Start:       m.startCount,
+		Incarnation: m.startCount,
+		Log:         m.kv,
+		Writer:      m.logWriterPID,
+		Sender:      m,
+		Snapshots:   m,
+		Clock:       m,
 		OpenMachine: func(v store.View, prefix []byte) (Machine, error) {
 			opened, err := openPersistentMachine(v, prefix)
 			m.stateMachine = opened.(*persistentMachine)
 			return opened, err
 		},
-		Gone:     func(n raftcore.NodeID) bool { return m.group.downNodes[n] },
-		Vouch:    func(r raftcore.ReplicaID, n raftcore.NodeID) bool { return uint64(r) == uint64(n) },
-		Campaign: m.id == 1 && m.startCount == 1, Keep: m.group.logLimits, CacheBytes: 1, GoesQuiet: m.group.quiescenceEnabled,
-		Gate:  &m.versionGate,
-		Space: &m.space,
-		Board: m.publishedStatus, Ticks: m.ticks, Counters: &m.counters, Core: &m.raftCounters, Logger: slog.New(slog.DiscardHandler),
+		Gone:       func(n raftcore.NodeID) bool { return m.group.downNodes[n] },
+		Vouch:      func(r raftcore.ReplicaID, n raftcore.NodeID) bool { return uint64(r) == uint64(n) },
+		Campaign:   m.id == 1 && m.startCount == 1,
+		Keep:       m.group.logLimits,
+		CacheBytes: 1,
+		GoesQuiet:  m.group.quiescenceEnabled,
+		Gate:       &m.versionGate,
+		Space:      &m.space,
+		Board:      m.publishedStatus,
+		Ticks:      m.ticks,
+		Counters:   &m.counters,
+		Core:       &m.raftCounters,
+		Logger:     slog.New(slog.DiscardHandler),
 	}, opts...))
 }
 
@@ -178,8 +219,11 @@ func (m *testNode) Send(to raftcore.NodeID, env *raftv1.Envelope) {
 			return
 		}
 		env = proto.Clone(env).(*raftv1.Envelope)
-		if m.group.delayCommitUpdatesTo[to] && env.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && len(env.GetEntries()) == 0 {
-			m.group.delayedCommitUpdates = append(m.group.delayedCommitUpdates, func() { target.queueForReplica(&InboundMessages{From: m.id, Envelopes: []*raftv1.Envelope{env}}) })
+		if m.group.delayCommitUpdatesTo[to] && env.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND &&
+			len(env.GetEntries()) == 0 {
+			m.group.delayedCommitUpdates = append(m.group.delayedCommitUpdates, func() {
+				target.queueForReplica(&InboundMessages{From: m.id, Envelopes: []*raftv1.Envelope{env}})
+			})
 			return
 		}
 		m.group.system.Root.Send(target.replicaPID, &InboundMessages{From: m.id, Envelopes: []*raftv1.Envelope{env}})
@@ -194,7 +238,11 @@ func (m *testNode) SendControl(to raftcore.NodeID, c *raftv1.Control) {
 	}
 	switch c.GetKind() { // convert control messages to actor messages, as the Router does
 	case raftv1.Control_KIND_QUIESCE:
-		m.group.nodes[to].queueForReplica(&LeaderQuiesced{From: m.id, Term: c.GetTerm(), Commit: raftcore.Index(c.GetCommit())})
+		m.group.nodes[to].queueForReplica(&LeaderQuiesced{
+			From:   m.id,
+			Term:   c.GetTerm(),
+			Commit: raftcore.Index(c.GetCommit()),
+		})
 	case raftv1.Control_KIND_BEHIND:
 		m.group.nodes[to].queueForReplica(&FollowerLagNotice{Term: c.GetTerm(), Commit: raftcore.Index(c.GetCommit())})
 	case raftv1.Control_KIND_WAKE:
@@ -262,7 +310,12 @@ type snapshotStream struct {
 
 // SendSnapshot implements SnapshotSender.
 func (m *testNode) SendSnapshot(to raftcore.NodeID, s *SnapshotSource) {
-	m.group.snapshotStreams = append(m.group.snapshotStreams, &snapshotStream{group: m.group, from: m.id, to: to, source: s})
+	m.group.snapshotStreams = append(m.group.snapshotStreams, &snapshotStream{
+		group:  m.group,
+		from:   m.id,
+		to:     to,
+		source: s,
+	})
 }
 
 // snapshotChunkResult records the response to a snapshot chunk.

@@ -97,7 +97,9 @@ func (h *leaderTransfer) pickSuccessor(avoid []raftcore.NodeID) raftcore.Replica
 	out := func(n raftcore.NodeID) bool {
 		return slices.Contains(avoid, n) || isTrueForNode(h.cfg.Leaving, n) || isTrueForNode(h.cfg.Silent, n)
 	}
-	to := h.raftCore.BestTransferTarget(func(n raftcore.NodeID) bool { return out(n) || isTrueForNode(h.cfg.Returned, n) })
+	to := h.raftCore.BestTransferTarget(func(n raftcore.NodeID) bool {
+		return out(n) || isTrueForNode(h.cfg.Returned, n)
+	})
 	if to != 0 {
 		return to
 	}

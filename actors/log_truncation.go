@@ -112,7 +112,8 @@ func (a *applier) truncateLog() bool {
 		a.recordCorruption(err)
 		return false
 	}
-	a.cfg.Logger.Debug("discarding applied Raft log entries", "group", a.cfg.Group, "from", a.appliedState.LastTruncated.Index+1, "to", to)
+	a.cfg.Logger.Debug("discarding applied Raft log entries",
+		"group", a.cfg.Group, "from", a.appliedState.LastTruncated.Index+1, "to", to)
 	a.cfg.Counters.Discards.Add(1)
 	a.cfg.Counters.Discarded.Add(uint64(to - a.appliedState.LastTruncated.Index))
 	a.appliedState.LastTruncated = raftcore.Position{Index: to, Term: term}
@@ -222,7 +223,8 @@ func (a *applier) keepEntriesForLaggingMember(to raftcore.Index) raftcore.Index 
 		waitTicksMax = min(waitTicksMax, scarceSpaceDelayElectionTimeouts*a.cfg.ElectionTicks)
 	}
 	snapshotIsCheaper := w.appliedBytes-w.appliedBytesAtWaitStart > max(s.RowBytes+s.PackBytes, catchUpBytesMin)
-	if w.nowTicks-w.waitStartTick >= int64(waitTicksMax) || snapshotIsCheaper || a.cfg.Space.Level() == DiskSpaceCritical {
+	if w.nowTicks-w.waitStartTick >= int64(waitTicksMax) || snapshotIsCheaper ||
+		a.cfg.Space.Level() == DiskSpaceCritical {
 		return to
 	}
 	return slowest

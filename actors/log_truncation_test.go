@@ -21,8 +21,15 @@ func TestTruncationNotDelayedIfLogIsCorrupt(t *testing.T) {
 	t.Parallel()
 	const matched, discarded = 10, 50
 	a := &applier{
-		sharedState:       &sharedState{cfg: ReplicaConfig{MinuteTicks: 600}, log: &store.Log{}, stateMachine: compactedOnceMachine{}, leaderTerm: 2},
-		membershipChanger: &membershipChanger{memberProgress: []raftcore.Progress{{Match: discarded}, {Match: matched}}},
+		sharedState: &sharedState{
+			cfg:          ReplicaConfig{MinuteTicks: 600},
+			log:          &store.Log{},
+			stateMachine: compactedOnceMachine{},
+			leaderTerm:   2,
+		},
+		membershipChanger: &membershipChanger{
+			memberProgress: []raftcore.Progress{{Match: discarded}, {Match: matched}},
+		},
 		outgoingSnapshots: new(outgoingSnapshots),
 	}
 	if got := a.keepEntriesForLaggingMember(discarded); got != matched {
@@ -40,8 +47,15 @@ func TestScarceSpaceDelaysTruncationOnlyBrieflyAndForActiveMembers(t *testing.T)
 	cfg := ReplicaConfig{MinuteTicks: 600, ElectionTicks: 10, Space: new(Space)}
 	cfg.Space.Update(5<<30, 100<<30)
 	a := &applier{
-		sharedState:       &sharedState{cfg: cfg, log: &store.Log{}, stateMachine: compactedOnceMachine{}, leaderTerm: 2},
-		membershipChanger: &membershipChanger{memberProgress: []raftcore.Progress{{Match: down}, {Match: slow, Active: true}}},
+		sharedState: &sharedState{
+			cfg:          cfg,
+			log:          &store.Log{},
+			stateMachine: compactedOnceMachine{},
+			leaderTerm:   2,
+		},
+		membershipChanger: &membershipChanger{
+			memberProgress: []raftcore.Progress{{Match: down}, {Match: slow, Active: true}},
+		},
 		outgoingSnapshots: new(outgoingSnapshots),
 	}
 	if got := a.keepEntriesForLaggingMember(discarded); got != slow {
@@ -59,7 +73,12 @@ func TestTruncationNotDelayedAfterRefusal(t *testing.T) {
 	const discarded = 50
 	cfg := ReplicaConfig{MinuteTicks: 600}
 	a := &applier{
-		sharedState:       &sharedState{cfg: cfg, log: &store.Log{}, stateMachine: compactedOnceMachine{}, leaderTerm: 2},
+		sharedState: &sharedState{
+			cfg:          cfg,
+			log:          &store.Log{},
+			stateMachine: compactedOnceMachine{},
+			leaderTerm:   2,
+		},
 		membershipChanger: &membershipChanger{memberProgress: []raftcore.Progress{{Replica: 4, Active: true}}},
 		outgoingSnapshots: &outgoingSnapshots{refusals: []SnapshotRefusal{{replica: 4, count: 1}}},
 	}

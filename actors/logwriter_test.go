@@ -50,7 +50,12 @@ func TestLogWriterAcksNothingAfterFailure(t *testing.T) {
 			ms, results := newProposals(t, "a")
 			r.queueForReplica(ms...)
 			app := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
-			r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, Term: app.Term + 1, Index: 9, LogTerm: app.Term}))
+			r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+				Type:    raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE,
+				Term:    app.Term + 1,
+				Index:   9,
+				LogTerm: app.Term,
+			}))
 			r.runUntilIdle()
 			// The disk recovers, but the LogWriter must not write again.
 			kv.commitsBeforeFailure = 1 << 30
@@ -58,7 +63,8 @@ func TestLogWriterAcksNothingAfterFailure(t *testing.T) {
 			r.queueForReplica(ms...)
 			r.runUntilIdle()
 			if len(r.writerErrors) != 1 || len(r.panics) != 0 {
-				t.Fatalf("a failed commit caused %d OnFailure calls and %d panics, want 1 and 0", len(r.writerErrors), len(r.panics))
+				t.Fatalf("a failed commit caused %d OnFailure calls and %d panics, want 1 and 0",
+					len(r.writerErrors), len(r.panics))
 			}
 			if results[0].completed || more[0].completed {
 				t.Fatalf("proposals after a failed commit = %+v, %+v, want both pending", results[0], more[0])

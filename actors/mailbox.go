@@ -104,7 +104,8 @@ func (b *batchingMailbox) runUntilEmpty() {
 	for {
 		b.deliverQueuedMessages()
 		b.running.Store(false)
-		more := b.systemMessageCount.Load() > 0 || (b.stopped.Load() || !b.suspended.Load()) && b.undeliveredCount.Load() > 0
+		more := b.systemMessageCount.Load() > 0 ||
+			(b.stopped.Load() || !b.suspended.Load()) && b.undeliveredCount.Load() > 0
 		if !more || !b.running.CompareAndSwap(false, true) {
 			return
 		}

@@ -54,13 +54,18 @@ func (p *producerExpiry) advanceTicks(ticks int) {
 	if p.leaderTerm == 0 || p.expiryInFlight {
 		return
 	}
-	f, ok := producers.BuildProducerExpiry(p.highWatermarkHistory.highWatermarkTicksAgo(p.millisToTicks(producers.ProducerIdleMillis())))
+	f, ok := producers.BuildProducerExpiry(p.highWatermarkHistory.highWatermarkTicksAgo(
+		p.millisToTicks(producers.ProducerIdleMillis())))
 	if !ok {
 		return
 	}
-	p.cfg.Logger.Debug("proposing to expire idle producer state", "group", p.cfg.Group, "before", f.ExpireSessionsBefore, "short", f.TrimDedupWindowsBefore)
+	p.cfg.Logger.Debug("proposing to expire idle producer state",
+		"group", p.cfg.Group, "before", f.ExpireSessionsBefore, "short", f.TrimDedupWindowsBefore)
 	p.expiryInFlight = true
-	p.proposer.queuedProposals = append(p.proposer.queuedProposals, &Propose{Payload: f.AppendTo(nil), Reply: producerExpiryReply{p}})
+	p.proposer.queuedProposals = append(p.proposer.queuedProposals, &Propose{
+		Payload: f.AppendTo(nil),
+		Reply:   producerExpiryReply{p},
+	})
 }
 
 func (p *producerExpiry) hasPendingWork() bool { return p.expiryInFlight }
@@ -75,7 +80,8 @@ type producerExpiryReply struct{ expiry *producerExpiry }
 func (e producerExpiryReply) OnProposalResult(res ProposeResult) {
 	e.expiry.expiryInFlight = false
 	if res.Err == nil && res.Outcome.Verdict == raftcore.Invalid {
-		e.expiry.cfg.Logger.Error("command to expire producer state was rejected", "group", e.expiry.cfg.Group, "at", res.EntryPosition.Index)
+		e.expiry.cfg.Logger.Error("command to expire producer state was rejected",
+			"group", e.expiry.cfg.Group, "at", res.EntryPosition.Index)
 	}
 }
 

@@ -47,7 +47,8 @@ func (r *fixture) proposeFirstBatch(producer int64, ticksAgo int64) raftcore.Ver
 func (r *fixture) wantFirstBatchResult(producer, ticksAgo int64, want raftcore.Verdict) {
 	r.t.Helper()
 	if got := r.proposeFirstBatch(producer, ticksAgo); got != want {
-		r.t.Fatalf("result of producer %d's first batch, first sent %d ticks ago = %v, want %v", producer, ticksAgo, got, want)
+		r.t.Fatalf("result of producer %d's first batch, first sent %d ticks ago = %v, want %v",
+			producer, ticksAgo, got, want)
 	}
 }
 

@@ -118,7 +118,9 @@ func (a *proposer) shutdown() {
 
 // completeProposals replies to the proposals in an applied entry. committedAtNanos is the monotonic
 // time at which the replica learned that the entry was committed.
-func (a *proposer) completeProposals(e *raftcore.Entry, at raftcore.Position, outcomes []raftcore.Outcome, committedAtNanos int64) {
+func (a *proposer) completeProposals(
+	e *raftcore.Entry, at raftcore.Position, outcomes []raftcore.Outcome, committedAtNanos int64,
+) {
 	// Report at least a majority, because the entry is committed. Raft's own count can be lower if
 	// this replica has just lost leadership and no longer tracks its followers.
 	fsynced := max(a.raftCore.CountFsyncedVoters(at.Index), len(a.appliedState.ConfState.GetVoters())/2+1)
@@ -127,7 +129,12 @@ func (a *proposer) completeProposals(e *raftcore.Entry, at raftcore.Position, ou
 	proposed := int64(0)
 	for i := range outcomes {
 		if w, ok := a.waiters.popAndFailSkippedWaiters(e.FirstSeq + uint64(i)); ok {
-			w.OnProposalResult(ProposeResult{Outcome: outcomes[i], EntryPosition: at, FsyncedReplicas: fsynced, CompletedAtNanos: now})
+			w.OnProposalResult(ProposeResult{
+				Outcome:          outcomes[i],
+				EntryPosition:    at,
+				FsyncedReplicas:  fsynced,
+				CompletedAtNanos: now,
+			})
 			settled = settled + 1
 			proposed = w.proposedAtNanos
 		}
@@ -210,7 +217,12 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 	}
 	rest := slices.Grow((*buf)[:0], total+(total/a.cfg.EntryBytesMax+2)*raftcore.EntryOverheadBytesMax(len(proposals)))
 	*buf = rest
-	e := raftcore.Entry{Origin: a.proposalOrigin, FirstSeq: a.nextProposalSeq, Time: nowMillis, Version: a.cfg.Gate.Version()}
+	e := raftcore.Entry{
+		Origin:   a.proposalOrigin,
+		FirstSeq: a.nextProposalSeq,
+		Time:     nowMillis,
+		Version:  a.cfg.Gate.Version(),
+	}
 	size := 0
 	cut := func() {
 		encoded := e.AppendTo(rest)
@@ -222,8 +234,10 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 		size = 0
 	}
 	for i, p := range proposals {
-		needsNewEntry := i > 0 && (partition.IsReplacement(p.Payload) || partition.IsReplacement(proposals[i-1].Payload))
-		if needsNewEntry || size > 0 && size+len(p.Payload) > a.cfg.EntryBytesMax || len(e.Payloads) == a.cfg.TurnMessagesMax {
+		needsNewEntry := i > 0 &&
+			(partition.IsReplacement(p.Payload) || partition.IsReplacement(proposals[i-1].Payload))
+		if needsNewEntry || size > 0 && size+len(p.Payload) > a.cfg.EntryBytesMax ||
+			len(e.Payloads) == a.cfg.TurnMessagesMax {
 			cut()
 		}
 		e.Payloads = append(e.Payloads, p.Payload)

@@ -59,14 +59,21 @@ type quiescence struct {
 // other members to quiesce too. It must run before Raft is ticked. The tick would send a heartbeat,
 // which would arrive after the request and wake the members again.
 func (q *quiescence) tryQuiesceLeader(hasPendingWork func() bool) bool {
-	if !q.cfg.GoesQuiet || q.leaderTerm == 0 || q.mustTickBeforeQuiescing || hasPendingWork() || q.membershipChanger.isLearnerPromotionPending() || !q.raftCore.CanQuiesceLeader(q.lastStateChangeTick, q.cfg.Gone) {
+	if !q.cfg.GoesQuiet || q.leaderTerm == 0 || q.mustTickBeforeQuiescing || hasPendingWork() ||
+		q.membershipChanger.isLearnerPromotionPending() ||
+		!q.raftCore.CanQuiesceLeader(q.lastStateChangeTick, q.cfg.Gone) {
 		return false
 	}
 	st := q.raftCore.Status()
 	for _, id := range slices.Concat(q.appliedState.ConfState.GetVoters(), q.appliedState.ConfState.GetLearners()) {
 		if raftcore.ReplicaID(id) != q.log.Replica() {
 			q.cfg.Sender.SendControl(q.nodeOf(raftcore.ReplicaID(id)), &raftv1.Control{
-				Kind: raftv1.Control_KIND_QUIESCE, GroupId: uint64(q.cfg.Group), ReplicaId: id, Term: st.Term, Commit: uint64(st.Commit)})
+				Kind:      raftv1.Control_KIND_QUIESCE,
+				GroupId:   uint64(q.cfg.Group),
+				ReplicaId: id,
+				Term:      st.Term,
+				Commit:    uint64(st.Commit),
+			})
 		}
 	}
 	// Update the followers' replication progress in the published Status one last time. A follower
@@ -95,7 +102,8 @@ func (q *quiescence) tryQuiesceFollower(hasPendingWork func() bool) {
 	switch {
 	// Ignore the request to quiesce if the replica has failed or is already quiesced, or if its
 	// leader or log has changed since the request was sent.
-	case q.fatalErr != nil || q.quiesced || q.nodeOf(st.Leader) != m.From || st.Term == m.Term && st.LastIndex > m.Commit:
+	case q.fatalErr != nil || q.quiesced || q.nodeOf(st.Leader) != m.From ||
+		st.Term == m.Term && st.LastIndex > m.Commit:
 	case !hasPendingWork() && q.raftCore.CanQuiesceFollower(m.Term, m.Commit):
 		q.quiesce(math.MaxInt32)
 	case st.Term == m.Term && st.LastIndex == m.Commit && q.ticksSinceQuiesceRequest < commitUpdateWaitTicksMax:
@@ -128,7 +136,9 @@ func wakesReplica(msg any) bool {
 	switch m := msg.(type) {
 	case *ConsumerGroupRequest:
 		return !m.isOffsetMonitoringRequest()
-	case mailboxDrained, ticksPending, loopIterationRequest, *InspectReplica, *WaitReadableRequest, *CancelWaitReadable, *SetRetention, *LeaderQuiesced, *FollowerLagNotice, *PeerUnreachable, *NodeSuspectedDown, *NodeReachable, actor.AutoReceiveMessage, actor.SystemMessage:
+	case mailboxDrained, ticksPending, loopIterationRequest, *InspectReplica, *WaitReadableRequest, *CancelWaitReadable,
+		*SetRetention, *LeaderQuiesced, *FollowerLagNotice, *PeerUnreachable, *NodeSuspectedDown, *NodeReachable,
+		actor.AutoReceiveMessage, actor.SystemMessage:
 		return false
 	}
 	return true
@@ -146,13 +156,16 @@ func (q *quiescence) isLateResponse(msg any) bool {
 		return false
 	}
 	last := q.raftCore.Status().LastIndex
-	if !slices.ContainsFunc(q.membershipChanger.memberProgress, func(p raftcore.Progress) bool { return p.Node == in.From && p.Match == last }) {
+	if !slices.ContainsFunc(q.membershipChanger.memberProgress, func(p raftcore.Progress) bool {
+		return p.Node == in.From && p.Match == last
+	}) {
 		return false
 	}
 	return !slices.ContainsFunc(in.Heartbeats, func(h *raftv1.GroupHeartbeat) bool {
 		return !h.GetResponse() || h.GetTerm() != q.leaderTerm
 	}) && !slices.ContainsFunc(in.Envelopes, func(e *raftv1.Envelope) bool {
-		return e.GetType() != raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE || e.GetTerm() != q.leaderTerm || e.GetReject() || e.GetIndex() != uint64(last)
+		return e.GetType() != raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE || e.GetTerm() != q.leaderTerm ||
+			e.GetReject() || e.GetIndex() != uint64(last)
 	})
 }
 
@@ -194,7 +207,8 @@ func (q *quiescence) wakeForMessage(msg any) {
 	leaderAwake := q.leaderAwaitsResponse(msg)
 	q.wake()
 	switch msg.(type) {
-	case *Propose, *ProposeCompaction, *ReadEndOffset, *ConsumerGroupRequest, *TransactionRequest, *TransactionalOffsetCommit, *TransactionMessage:
+	case *Propose, *ProposeCompaction, *ReadEndOffset, *ConsumerGroupRequest, *TransactionRequest,
+		*TransactionalOffsetCommit, *TransactionMessage:
 	default:
 		q.mustTickBeforeQuiescing = true
 	}
@@ -245,6 +259,10 @@ func (q *quiescence) takeSkippedTicks() int {
 
 func (q *quiescence) sendWakeToLeader(leader raftcore.NodeID) {
 	if leader != 0 {
-		q.cfg.Sender.SendControl(leader, &raftv1.Control{Kind: raftv1.Control_KIND_WAKE, GroupId: uint64(q.cfg.Group), ReplicaId: uint64(q.log.Replica())})
+		q.cfg.Sender.SendControl(leader, &raftv1.Control{
+			Kind:      raftv1.Control_KIND_WAKE,
+			GroupId:   uint64(q.cfg.Group),
+			ReplicaId: uint64(q.log.Replica()),
+		})
 	}
 }

@@ -49,7 +49,8 @@ func TestQuiesceStopsMessagesUntilAppend(t *testing.T) {
 	}
 	g.tickUntil("all replicas are quiesced again", g.allQuiesced)
 	if st := g.nodes[2].status(); st.Term != term || len(g.nodes[2].stateMachine.payloads) != 2 {
-		t.Errorf("follower status = %+v with payloads %q, want term %d and 2 payloads", st, g.nodes[2].stateMachine.payloads, term)
+		t.Errorf("follower status = %+v with payloads %q, want term %d and 2 payloads",
+			st, g.nodes[2].stateMachine.payloads, term)
 	}
 }
 
@@ -78,11 +79,13 @@ func TestQuiesceRecoversFromLostCommitUpdate(t *testing.T) {
 	term := g.nodes[1].status().Term
 	g.tick(1)
 	if !g.nodes[1].status().Quiet || g.nodes[3].status().Quiet {
-		t.Fatalf("quiesced: leader %v, follower that missed the commit %v; want true, false", g.nodes[1].status().Quiet, g.nodes[3].status().Quiet)
+		t.Fatalf("quiesced: leader %v, follower that missed the commit %v; want true, false",
+			g.nodes[1].status().Quiet, g.nodes[3].status().Quiet)
 	}
 	g.tick(ElectionTicksDefault - 2)
 	if st := g.nodes[3].status(); !g.allQuiesced() || st.Term != term || st.Commit != g.nodes[1].status().Commit {
-		t.Errorf("follower status after a lost commit update = %+v, want the leader's commit index, term %d and all replicas quiesced", st, term)
+		t.Errorf("follower status after a lost commit update = %+v, want the leader's commit index, "+
+			"term %d and all replicas quiesced", st, term)
 	}
 }
 
@@ -96,14 +99,16 @@ func TestQuiesceWaitsForLateCommitUpdate(t *testing.T) {
 	g.runUntilIdle()
 	before := g.sentMessageCount
 	if m.status().Quiet || m.status().Last != st.Commit || m.status().Commit == st.Commit {
-		t.Fatalf("follower status before the commit update = %+v, want awake with last entry %d uncommitted", m.status(), st.Commit)
+		t.Fatalf("follower status before the commit update = %+v, want awake with last entry %d uncommitted",
+			m.status(), st.Commit)
 	}
 	for _, tell := range g.delayedCommitUpdates {
 		tell()
 	}
 	g.runUntilIdle()
 	if !m.status().Quiet || g.sentMessageCount != before {
-		t.Errorf("after the late commit update: quiesced = %v, %d messages sent, want true, 0", m.status().Quiet, g.sentMessageCount-before)
+		t.Errorf("after the late commit update: quiesced = %v, %d messages sent, want true, 0",
+			m.status().Quiet, g.sentMessageCount-before)
 	}
 }
 
@@ -132,7 +137,8 @@ func TestQuiesceRequiresMatchingLeaderAndLog(t *testing.T) {
 	m.queueForReplica(&LeaderQuiesced{1, st.Term, st.Commit})
 	g.runUntilIdle()
 	if !m.status().Quiet || g.nodes[1].status().Quiet {
-		t.Errorf("after LeaderQuiesced, follower quiesced = %v, leader quiesced = %v, want true, false", m.status().Quiet, g.nodes[1].status().Quiet)
+		t.Errorf("after LeaderQuiesced, follower quiesced = %v, leader quiesced = %v, want true, false",
+			m.status().Quiet, g.nodes[1].status().Quiet)
 	}
 }
 
@@ -175,7 +181,9 @@ func (g *testRaftGroup) startTransferToIsolatedNode() {
 // requestMoveToMissingNode sets a target membership that includes node 4, which does not exist.
 func (g *testRaftGroup) requestMoveToMissingNode() {
 	for _, m := range g.nodes {
-		m.queueForReplica(&SetTargetMembership{raftcore.TargetMembership{ID: 1, Voters: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 4: 4}}})
+		m.queueForReplica(&SetTargetMembership{
+			raftcore.TargetMembership{ID: 1, Voters: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 4: 4}},
+		})
 	}
 }
 
@@ -244,7 +252,9 @@ func TestQuiesceSkipsDownMemberUntilItReturns(t *testing.T) {
 	for _, id := range []raftcore.NodeID{1, 2} {
 		g.nodes[id].queueForReplica(&NodeSuspectedDown{Node: 3})
 	}
-	g.tickUntil("nodes 1 and 2 are quiesced", func() bool { return g.nodes[1].status().Quiet && g.nodes[2].status().Quiet })
+	g.tickUntil("nodes 1 and 2 are quiesced", func() bool {
+		return g.nodes[1].status().Quiet && g.nodes[2].status().Quiet
+	})
 	if st := g.nodes[1].status(); !st.UnderReplicated() || st.Role != raftcore.Leader {
 		t.Fatalf("quiesced status with node 3 down = %+v, want an under-replicated leader", st)
 	}
@@ -290,8 +300,18 @@ func TestQuiescedLeaderIgnoresLateResponses(t *testing.T) {
 	// A late response to a ReadIndex heartbeat must not wake the leader either.
 	answer(&raftv1.GroupHeartbeat{Term: term, Context: make([]byte, 8)})
 	stored := func(reject bool) {
-		leader.queueForReplica(&InboundMessages{From: 2, Envelopes: []*raftv1.Envelope{{GroupId: uint64(testGroupID), FromReplica: 2, ToReplica: 1, Term: term,
-			Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Index: uint64(leader.status().Last), Reject: reject}}})
+		leader.queueForReplica(&InboundMessages{
+			From: 2,
+			Envelopes: []*raftv1.Envelope{{
+				GroupId:     uint64(testGroupID),
+				FromReplica: 2,
+				ToReplica:   1,
+				Term:        term,
+				Type:        raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE,
+				Index:       uint64(leader.status().Last),
+				Reject:      reject,
+			}},
+		})
 		g.runUntilIdle()
 	}
 	stored(false)
@@ -322,7 +342,9 @@ func TestQuiesceRecoversFromLostMessage(t *testing.T) {
 	g.dropControlMessagesTo[3] = true
 	g.propose("one")
 	term := g.nodes[1].status().Term
-	g.tickUntil("nodes 1 and 2 are quiesced", func() bool { return g.nodes[1].status().Quiet && g.nodes[2].status().Quiet })
+	g.tickUntil("nodes 1 and 2 are quiesced", func() bool {
+		return g.nodes[1].status().Quiet && g.nodes[2].status().Quiet
+	})
 	g.dropControlMessagesTo[3] = false
 	g.tickUntil("all replicas are quiesced", g.allQuiesced)
 	if st := g.nodes[1].status(); st.Role != raftcore.Leader || st.Term != term {
@@ -334,7 +356,8 @@ func TestQuiescedLeaderWakesForRetention(t *testing.T) {
 	r := newQuiescedPartition(t)
 	r.tickRespectingQuiescence(10 * testRetentionCheckTicks)
 	if n := r.counters.Truncations.Load(); n != 1 || r.status().LogStart != 2 || r.status().Quiet {
-		t.Errorf("quiesced leader made %d retention truncations, status %+v, want 1, log start 2 and awake", n, r.status())
+		t.Errorf("quiesced leader made %d retention truncations, status %+v, want 1, log start 2 and awake",
+			n, r.status())
 	}
 }
 
@@ -347,7 +370,8 @@ func TestFrequentWakeupsDoNotDelayRetention(t *testing.T) {
 		r.commitPayload(encodeTestBatch(1))
 	}
 	if n := r.counters.Truncations.Load(); n != 1 || r.status().LogStart != 2 {
-		t.Errorf("frequently woken leader made %d retention truncations, status %+v, want 1 and log start 2", n, r.status())
+		t.Errorf("frequently woken leader made %d retention truncations, status %+v, want 1 and log start 2",
+			n, r.status())
 	}
 }
 
@@ -388,15 +412,20 @@ func TestQuiescedGroupIgnoresStatusPolls(t *testing.T) {
 	g := newQuiescedGroup(t)
 	asked := 0
 	count := func() { asked++ }
-	g.nodes[1].queueForReplica(&ConsumerGroupRequest{Request: &coordinator.GroupOffsetsRequest{Reply: func(coordinator.GroupOffsetsResponse, error) { count() }}})
+	g.nodes[1].queueForReplica(&ConsumerGroupRequest{
+		Request: &coordinator.GroupOffsetsRequest{Reply: func(coordinator.GroupOffsetsResponse, error) { count() }},
+	})
 	g.runUntilIdle()
 	if asked != 1 || !g.allQuiesced() {
 		t.Errorf("GroupOffsetsRequest got %d responses, quiesced = %v, want 1, true", asked, g.allQuiesced())
 	}
-	g.nodes[1].queueForReplica(&ConsumerGroupRequest{Request: &coordinator.DescribeGroupRequest{Reply: func(coordinator.GroupDescription, error) { count() }}})
+	g.nodes[1].queueForReplica(&ConsumerGroupRequest{
+		Request: &coordinator.DescribeGroupRequest{Reply: func(coordinator.GroupDescription, error) { count() }},
+	})
 	g.runUntilIdle()
 	if asked != 2 || g.nodes[1].status().Quiet {
-		t.Errorf("DescribeGroupRequest got %d responses, quiesced = %v, want 1, false", asked-1, g.nodes[1].status().Quiet)
+		t.Errorf("DescribeGroupRequest got %d responses, quiesced = %v, want 1, false",
+			asked-1, g.nodes[1].status().Quiet)
 	}
 }
 

@@ -48,7 +48,11 @@ func TestLinearizableReadHasCompactedOffset(t *testing.T) {
 	read := &compactedOffsetRecorder{}
 	r.queueForReplica(&ReadEndOffset{read})
 	beat := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
-	r.queueForReplica(ack, newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: beat.Term, Context: beat.Context}))
+	r.queueForReplica(ack, newInboundMessages(2, &raftv1.Envelope{
+		Type:    raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE,
+		Term:    beat.Term,
+		Context: beat.Context,
+	}))
 	r.runUntilIdle()
 	if read.compactedUpTo != 1 {
 		t.Errorf("ReadEndOffset = %+v, want compacted offset 1", read)

@@ -208,7 +208,8 @@ func (l *watchList) markStopped() {
 // notifyIfLeadershipChanged ends all watches if the new status affects the replica's ability to
 // serve consumers. That is the case if Leader, Term, AppliedTerm, Failure or InSync has changed.
 func (l *watchList) notifyIfLeadershipChanged(before, after *Status) {
-	if before != nil && before.Leader == after.Leader && before.Term == after.Term && before.AppliedTerm == after.AppliedTerm && before.Failure == after.Failure && before.InSync == after.InSync {
+	if before != nil && before.Leader == after.Leader && before.Term == after.Term &&
+		before.AppliedTerm == after.AppliedTerm && before.Failure == after.Failure && before.InSync == after.InSync {
 		return
 	}
 	l.mu.Lock()

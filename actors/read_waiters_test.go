@@ -33,11 +33,14 @@ func TestWatchReportsOneWrite(t *testing.T) {
 	for _, payload := range []string{"a", "b"} {
 		ms, _ := newProposals(t, payload)
 		r.queueForReplica(ms...)
-		r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
+		r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND,
+			2)))
 		r.runUntilIdle()
 	}
-	if want := []bool{false, true}; !slices.Equal(firstWatcher.notifications, want) || !slices.Equal(lastWatcher.notifications, want) || canceledWatcher.notifications != nil {
-		t.Errorf("watchers got %v and %v, the canceled watcher %v, want %v for both and none", firstWatcher, lastWatcher, canceledWatcher, want)
+	if want := []bool{false, true}; !slices.Equal(firstWatcher.notifications, want) ||
+		!slices.Equal(lastWatcher.notifications, want) || canceledWatcher.notifications != nil {
+		t.Errorf("watchers got %v and %v, the canceled watcher %v, want %v for both and none",
+			firstWatcher, lastWatcher, canceledWatcher, want)
 	}
 	got := b.StoredBounds()
 	want := (StoredBounds{LastStable: 2, HighWatermark: 2, Current: true})
@@ -49,7 +52,10 @@ func TestWatchReportsOneWrite(t *testing.T) {
 func TestWatchReportsLossOfLeadership(t *testing.T) {
 	for name, change := range map[string]func(*fixture){
 		"new leader": func(r *fixture) {
-			r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1}))
+			r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{
+				Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
+				Term: r.status().Term + 1,
+			}))
 		},
 		"failure": func(r *fixture) { r.publishedStatus.Fail(1, 1, 1, "panic") },
 		"stop":    func(r *fixture) { r.system.Root.Stop(r.replicaPID) },
@@ -60,7 +66,8 @@ func TestWatchReportsLossOfLeadership(t *testing.T) {
 		change(r)
 		r.runUntilIdle()
 		if !slices.Equal(watcher.notifications, []bool{true}) || r.publishedStatus.Stopped() != (name == "stop") {
-			t.Errorf("%s: notifications = %v, Stopped() = %v, want [true], %v", name, watcher.notifications, r.publishedStatus.Stopped(), name == "stop")
+			t.Errorf("%s: notifications = %v, Stopped() = %v, want [true], %v",
+				name, watcher.notifications, r.publishedStatus.Stopped(), name == "stop")
 		}
 	}
 }

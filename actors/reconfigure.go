@@ -54,11 +54,13 @@ func (s *membershipChanger) advanceTicks(ticks int) {
 	// These errors are temporary, and the next tick retries the change.
 	case errors.Is(err, raftcore.ErrNotLeader), errors.Is(err, raftcore.ErrProposalDropped):
 	case err != nil:
-		s.cfg.Logger.Error("cannot change Raft group membership", "group", s.cfg.Group, "target", s.targetMembership.ID, "err", err)
+		s.cfg.Logger.Error("cannot change Raft group membership",
+			"group", s.cfg.Group, "target", s.targetMembership.ID, "err", err)
 	case s.lastMembershipStep.Change != nil:
 		s.cfg.Counters.Changes.Add(1)
 		s.traces.startConfChangeSpan(s.lastMembershipStep.Change)
-		s.cfg.Logger.Debug("membership change proposed", appendTraceID(s.traces.confChangeSpan, "group", s.cfg.Group, "target", s.targetMembership.ID, "change", s.lastMembershipStep.Change.String())...)
+		s.cfg.Logger.Debug("membership change proposed", appendTraceID(s.traces.confChangeSpan, "group", s.cfg.Group,
+			"target", s.targetMembership.ID, "change", s.lastMembershipStep.Change.String())...)
 	case s.lastMembershipStep.TransferLeaderTo != 0:
 		s.leaderTransfer.beginTransfer(&TransferLeadership{ToReplica: s.lastMembershipStep.TransferLeaderTo})
 	}

@@ -28,7 +28,11 @@ func (r *fixture) tickAndCollectMessages(ticks int) (all []sentMessage) {
 				switch {
 				case s.to != 2:
 				case s.env.Type == raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT:
-					answers = append(answers, newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: s.env.Term, Context: s.env.Context}))
+					answers = append(answers, newInboundMessages(2, &raftv1.Envelope{
+						Type:    raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE,
+						Term:    s.env.Term,
+						Context: s.env.Context,
+					}))
 				case s.env.Type == raftv1.MessageType_MESSAGE_TYPE_APPEND:
 					answers = append(answers, newAppendAck(s.env))
 				}
@@ -70,10 +74,22 @@ func (r *fixture) requestLeaderTransfer(m TransferLeadership) *leaderTransferRes
 // makeNode2Leader makes replica 2 the leader of the next term, as if it had received TimeoutNow.
 func (r *fixture) makeNode2Leader() {
 	st := r.status()
-	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_VOTE, Term: st.Term + 1, Index: uint64(st.Last), LogTerm: st.Term, Context: []byte("CampaignTransfer")}))
+	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+		Type:    raftv1.MessageType_MESSAGE_TYPE_VOTE,
+		Term:    st.Term + 1,
+		Index:   uint64(st.Last),
+		LogTerm: st.Term,
+		Context: []byte("CampaignTransfer"),
+	}))
 	r.runUntilIdle()
-	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: st.Term + 1, Index: uint64(st.Last), LogTerm: st.Term, Commit: uint64(st.Last),
-		Entries: []*raftv1.LogEntry{{Term: st.Term + 1, Index: uint64(st.Last) + 1}}}))
+	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+		Type:    raftv1.MessageType_MESSAGE_TYPE_APPEND,
+		Term:    st.Term + 1,
+		Index:   uint64(st.Last),
+		LogTerm: st.Term,
+		Commit:  uint64(st.Last),
+		Entries: []*raftv1.LogEntry{{Term: st.Term + 1, Index: uint64(st.Last) + 1}},
+	}))
 	r.runUntilIdle()
 }
 
@@ -165,8 +181,10 @@ func TestTransferRejectsInvalidRequests(t *testing.T) {
 	unknown := r.requestLeaderTransfer(TransferLeadership{ToNode: 9})
 	old := r.requestLeaderTransfer(TransferLeadership{ToNode: 2, Term: term - 1})
 	r.runUntilIdle()
-	if !errors.Is(silent.err, ErrNoEligibleNewLeader) || !errors.Is(unknown.err, ErrNoEligibleNewLeader) || !errors.As(old.err, &not) {
-		t.Fatalf("transfer to an unresponsive node = %v, to an unknown node = %v, in an old term = %v, want ErrNoEligibleNewLeader twice, then NotLeaderError", silent.err, unknown.err, old.err)
+	if !errors.Is(silent.err, ErrNoEligibleNewLeader) || !errors.Is(unknown.err, ErrNoEligibleNewLeader) ||
+		!errors.As(old.err, &not) {
+		t.Fatalf("transfer to an unresponsive node = %v, to an unknown node = %v, in an old term = %v, "+
+			"want ErrNoEligibleNewLeader twice, then NotLeaderError", silent.err, unknown.err, old.err)
 	}
 	first := r.requestLeaderTransfer(TransferLeadership{ToNode: 2})
 	same := r.requestLeaderTransfer(TransferLeadership{ToReplica: 2, Term: term})
@@ -174,7 +192,9 @@ func TestTransferRejectsInvalidRequests(t *testing.T) {
 	best := r.requestLeaderTransfer(TransferLeadership{})
 	r.runUntilIdle()
 	if !errors.Is(other.err, ErrTransferInProgress) || first.completed || same.completed || best.completed {
-		t.Fatalf("conflicting transfer = %v, compatible transfers = %+v, %+v, %+v, want ErrTransferInProgress and 3 pending", other.err, first, same, best)
+		t.Fatalf(
+			"conflicting transfer = %v, compatible transfers = %+v, %+v, %+v, "+
+				"want ErrTransferInProgress and 3 pending", other.err, first, same, best)
 	}
 	r.system.Root.Stop(r.replicaPID)
 	late := r.requestLeaderTransfer(TransferLeadership{ToNode: 2})
@@ -187,7 +207,9 @@ func TestTransferRejectsInvalidRequests(t *testing.T) {
 }
 
 func TestTransferAvoidsStoppingNodeByDefault(t *testing.T) {
-	r := newFixtureWith(t, nil, func(cfg *ReplicaConfig) { cfg.Leaving = func(n raftcore.NodeID) bool { return n == 2 } })
+	r := newFixtureWith(t, nil, func(cfg *ReplicaConfig) {
+		cfg.Leaving = func(n raftcore.NodeID) bool { return n == 2 }
+	})
 	r.electAsLeader() // only node 2 responds, and it is stopping
 	best := r.requestLeaderTransfer(TransferLeadership{})
 	r.runUntilIdle()
@@ -200,7 +222,9 @@ func TestTransferAvoidsStoppingNodeByDefault(t *testing.T) {
 
 func TestTransferRejectsUnresponsiveNode(t *testing.T) {
 	silent := false
-	r := newFixtureWith(t, nil, func(cfg *ReplicaConfig) { cfg.Silent = func(n raftcore.NodeID) bool { return silent && n == 2 } })
+	r := newFixtureWith(t, nil, func(cfg *ReplicaConfig) {
+		cfg.Silent = func(n raftcore.NodeID) bool { return silent && n == 2 }
+	})
 	r.electAsLeader()
 	silent = true
 	ms, early := newProposals(t, "a")
@@ -213,12 +237,15 @@ func TestTransferRejectsUnresponsiveNode(t *testing.T) {
 	// The rejected transfers must not block appends.
 	next := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 	if !errors.Is(named.err, ErrNoEligibleNewLeader) || !errors.Is(best.err, ErrNoEligibleNewLeader) {
-		t.Fatalf("transfer to unresponsive node 2 = %+v, to any node = %+v, want ErrNoEligibleNewLeader for both", named, best)
+		t.Fatalf("transfer to unresponsive node 2 = %+v, to any node = %+v, want ErrNoEligibleNewLeader for both",
+			named, best)
 	}
 	r.queueForReplica(newAppendAck(app), newAppendAck(next))
 	r.runUntilIdle()
 	if !early[0].completed || !late[0].completed || late[0].Err != nil {
-		t.Fatalf("appends before and after a rejected transfer = %+v, %+v, want both completed, the second without an error", early[0], late[0])
+		t.Fatalf(
+			"appends before and after a rejected transfer = %+v, %+v, want both completed, "+
+				"the second without an error", early[0], late[0])
 	}
 }
 
@@ -234,7 +261,8 @@ func TestTransferAbortsWhenTargetGoesDown(t *testing.T) {
 	r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.runUntilIdle()
 	if !errors.Is(end.err, ErrTransferAbandoned) || !held[0].completed || held[0].Err != nil {
-		t.Fatalf("after the target went down, transfer = %+v, held append = %+v, want ErrTransferAbandoned and success", end, held[0])
+		t.Fatalf("after the target went down, transfer = %+v, held append = %+v, want ErrTransferAbandoned and success",
+			end, held[0])
 	}
 }
 
@@ -242,7 +270,11 @@ func TestTransferAvoidsJustRestartedNode(t *testing.T) {
 	r := newFixture(t, nil)
 	r.electAsLeader()
 	st := r.status()
-	r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: st.Term, Index: uint64(st.Last)}))
+	r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{
+		Type:  raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE,
+		Term:  st.Term,
+		Index: uint64(st.Last),
+	}))
 	r.runUntilIdle()
 	for returned, want := range map[raftcore.NodeID]raftcore.ReplicaID{2: 3, 3: 2} {
 		r.replicaActor.cfg.Returned = func(n raftcore.NodeID) bool { return n == returned }
@@ -273,8 +305,10 @@ func TestReconfigureMakesOneChangeAtATime(t *testing.T) {
 	}
 	r.tickAndCollectMessages(3)
 	st := r.status()
-	if !slices.Equal(st.LearnerIDs, []raftcore.ReplicaID{4}) || st.Joint || st.FollowedTarget != 1 || st.Waits != raftcore.WaitForLearnerCatchUp || st.WaitsFor != 4 {
-		t.Fatalf("status after SetTargetMembership = %+v, want target 1 waiting for learner 4 to catch up, not joint", st)
+	if !slices.Equal(st.LearnerIDs, []raftcore.ReplicaID{4}) || st.Joint || st.FollowedTarget != 1 ||
+		st.Waits != raftcore.WaitForLearnerCatchUp || st.WaitsFor != 4 {
+		t.Fatalf("status after SetTargetMembership = %+v, want target 1 waiting for learner 4 to catch up, not joint",
+			st)
 	}
 	r.tickAndCollectMessages(20)
 	if r.counters.Changes.Load() != 1 {
@@ -284,15 +318,21 @@ func TestReconfigureMakesOneChangeAtATime(t *testing.T) {
 	if i < 0 || r.status().Progress[i].Node != 4 {
 		t.Fatalf("published progress = %+v, want it to include replica 4 on node 4", r.status().Progress)
 	}
-	r.queueForReplica(newInboundMessages(4, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: st.Term, Index: uint64(st.Last)}))
+	r.queueForReplica(newInboundMessages(4, &raftv1.Envelope{
+		Type:  raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE,
+		Term:  st.Term,
+		Index: uint64(st.Last),
+	}))
 	r.tickAndCollectMessages(1)
 	st = r.status()
-	if !st.Joint || !slices.Equal(st.VoterIDs, []raftcore.ReplicaID{1, 2, 4}) || !slices.Equal(st.OutgoingIDs, []raftcore.ReplicaID{1, 2, 3}) {
+	if !st.Joint || !slices.Equal(st.VoterIDs, []raftcore.ReplicaID{1, 2, 4}) ||
+		!slices.Equal(st.OutgoingIDs, []raftcore.ReplicaID{1, 2, 3}) {
 		t.Fatalf("status after the learner caught up = %+v, want joint voters [1 2 4] and outgoing [1 2 3]", st)
 	}
 	r.tickAndCollectMessages(3)
 	if r.status().Joint || r.counters.Changes.Load() != 3 || r.status().Role != raftcore.Leader {
-		t.Fatalf("%d membership changes with status %+v, want 3 and a leader that has left joint consensus", r.counters.Changes.Load(), r.status())
+		t.Fatalf("%d membership changes with status %+v, want 3 and a leader that has left joint consensus",
+			r.counters.Changes.Load(), r.status())
 	}
 	r.tickAndCollectMessages(20)
 	if r.counters.Changes.Load() != 3 {
@@ -303,14 +343,23 @@ func TestReconfigureMakesOneChangeAtATime(t *testing.T) {
 // applyConfChange makes replica 2 the leader and has it commit a membership change.
 func (r *fixture) applyConfChange(changes ...*raftpb.ConfChangeSingle) {
 	r.t.Helper()
-	data, err := proto.Marshal(&raftpb.ConfChangeV2{Transition: raftpb.ConfChangeTransitionJointExplicit.Enum(), Changes: changes})
+	data, err := proto.Marshal(&raftpb.ConfChangeV2{
+		Transition: raftpb.ConfChangeTransitionJointExplicit.Enum(),
+		Changes:    changes,
+	})
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	r.dispatcher.runUntilIdle()
 	conf := raftv1.EntryType_ENTRY_TYPE_CONF_CHANGE_V2
-	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 9, Index: 1, LogTerm: 1, Commit: 3,
-		Entries: []*raftv1.LogEntry{{Term: 9, Index: 2, Type: conf, Data: data}, {Term: 9, Index: 3, Type: conf}}}))
+	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+		Type:    raftv1.MessageType_MESSAGE_TYPE_APPEND,
+		Term:    9,
+		Index:   1,
+		LogTerm: 1,
+		Commit:  3,
+		Entries: []*raftv1.LogEntry{{Term: 9, Index: 2, Type: conf, Data: data}, {Term: 9, Index: 3, Type: conf}},
+	}))
 	r.runUntilIdle()
 	if st := r.status(); st.Applied != 3 || st.Joint {
 		r.t.Fatalf("status after the membership change = %+v, want applied index 3, not joint", st)
@@ -323,13 +372,21 @@ func (r *fixture) wantNoCampaign() {
 	r.t.Helper()
 	r.queueForReplica(&NodeExited{Node: 2})
 	out := append(r.runUntilIdle(), r.tickAndCollectMessages(100)...)
-	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: 9, Commit: 3}))
+	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+		Type:   raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
+		Term:   9,
+		Commit: 3,
+	}))
 	out = append(out, r.runUntilIdle()...)
-	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, Term: 9}))
+	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+		Type: raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW,
+		Term: 9,
+	}))
 	out = append(out, r.runUntilIdle()...)
 	out = append(out, r.tickAndCollectMessages(100)...)
 	for _, s := range out {
-		if s.env.Type == raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE || s.env.Type == raftv1.MessageType_MESSAGE_TYPE_VOTE {
+		if s.env.Type == raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE ||
+			s.env.Type == raftv1.MessageType_MESSAGE_TYPE_VOTE {
 			r.t.Fatalf("non-voter sent %v, want no vote requests", s.env)
 		}
 	}
@@ -364,7 +421,14 @@ func TestResponseReachesNonMemberLeader(t *testing.T) {
 		c.Vouch = func(id raftcore.ReplicaID, n raftcore.NodeID) bool { return id == 8 && n == 5 }
 	})
 	r.dispatcher.runUntilIdle()
-	app := &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 9, Index: 1, LogTerm: 1, Commit: 1, Entries: []*raftv1.LogEntry{{Term: 9, Index: 2}}}
+	app := &raftv1.Envelope{
+		Type:    raftv1.MessageType_MESSAGE_TYPE_APPEND,
+		Term:    9,
+		Index:   1,
+		LogTerm: 1,
+		Commit:  1,
+		Entries: []*raftv1.LogEntry{{Term: 9, Index: 2}},
+	}
 	in := newInboundMessages(8, app)
 	in.From = 5
 	r.queueForReplica(in)
@@ -386,7 +450,8 @@ func TestCheckQuorumKeepsFollowersActive(t *testing.T) {
 	for tick := range 40 {
 		g.tick(1)
 		if st := g.nodes[1].status(); st.UnderReplicated() {
-			t.Fatalf("UnderReplicated() = true after %d ticks with healthy followers, want false; progress %+v", tick+1, st.Progress)
+			t.Fatalf("UnderReplicated() = true after %d ticks with healthy followers, want false; progress %+v",
+				tick+1, st.Progress)
 		}
 	}
 	g.isolatedNodes[3] = true

@@ -95,7 +95,8 @@ func (r *Replica) Receive(ctx actor.Context) {
 	case *SetRetention, *RetentionSettingsConfirmed, *RecheckRetentionSettings, *ProposeCompaction:
 		r.handleCleanupPolicyMessage(m)
 	case *ReadAppliedIndex:
-		r.linearizableReads.pendingReads = append(r.linearizableReads.pendingReads, appliedIndexReplyAdapter{&r.sharedState, m.Reply})
+		r.linearizableReads.pendingReads = append(r.linearizableReads.pendingReads,
+			appliedIndexReplyAdapter{&r.sharedState, m.Reply})
 	case *PeerUnreachable:
 		r.reportUnreachable(m.Node)
 	case *NodeExited:
@@ -210,10 +211,32 @@ func newReplica(cfg ReplicaConfig) *Replica {
 	r := new(Replica)
 	r.cfg = cfg.withDefaults()
 	m := &r.sharedState
-	r.proposer = proposer{sharedState: m, disk: &r.disk, leaderTransfer: &r.leaderTransfer, metrics: &r.metrics, traces: &r.traces}
+	r.proposer = proposer{
+		sharedState:    m,
+		disk:           &r.disk,
+		leaderTransfer: &r.leaderTransfer,
+		metrics:        &r.metrics,
+		traces:         &r.traces,
+	}
 	r.linearizableReads.sharedState = m
-	r.disk = diskWriteTracker{sharedState: m, raftRPCs: &r.raftRPCs, leaderTransfer: &r.leaderTransfer, snapshotReceiver: &r.snapshotReceiver, metrics: &r.metrics, traces: &r.traces}
-	r.applier = applier{sharedState: m, proposer: &r.proposer, disk: &r.disk, readWaiters: &r.readWaiters, linearizableReads: &r.linearizableReads, outgoingSnapshots: &r.outgoingSnapshots, membershipChanger: &r.membershipChanger, traces: &r.traces}
+	r.disk = diskWriteTracker{
+		sharedState:      m,
+		raftRPCs:         &r.raftRPCs,
+		leaderTransfer:   &r.leaderTransfer,
+		snapshotReceiver: &r.snapshotReceiver,
+		metrics:          &r.metrics,
+		traces:           &r.traces,
+	}
+	r.applier = applier{
+		sharedState:       m,
+		proposer:          &r.proposer,
+		disk:              &r.disk,
+		readWaiters:       &r.readWaiters,
+		linearizableReads: &r.linearizableReads,
+		outgoingSnapshots: &r.outgoingSnapshots,
+		membershipChanger: &r.membershipChanger,
+		traces:            &r.traces,
+	}
 	r.campaigner.sharedState = m
 	r.leaderTransfer = leaderTransfer{sharedState: m, proposer: &r.proposer, traces: &r.traces}
 	r.membershipChanger = membershipChanger{
@@ -222,11 +245,26 @@ func newReplica(cfg ReplicaConfig) *Replica {
 	r.outgoingSnapshots = outgoingSnapshots{sharedState: m, traces: &r.traces}
 	r.snapshotReceiver = snapshotReceiver{sharedState: m, traces: &r.traces}
 	r.retention = retentionEnforcer{sharedState: m, proposer: &r.proposer, settingsChecker: &r.settingsChecker}
-	r.settingsChecker = retentionSettingsChecker{sharedState: m, linearizableReads: &r.linearizableReads, retention: &r.retention, compaction: &r.compaction}
+	r.settingsChecker = retentionSettingsChecker{
+		sharedState:       m,
+		linearizableReads: &r.linearizableReads,
+		retention:         &r.retention,
+		compaction:        &r.compaction,
+	}
 	r.compaction = compactionScheduler{sharedState: m, proposer: &r.proposer, settingsChecker: &r.settingsChecker}
 	r.producerExpiry = producerExpiry{sharedState: m, proposer: &r.proposer}
-	r.groupCoordinator = groupCoordinator{sharedState: m, proposer: &r.proposer, linearizableReads: &r.linearizableReads, clock: WithMonotonicClock(r.cfg.Clock)}
-	r.transactions = transactionLeader{sharedState: m, proposer: &r.proposer, linearizableReads: &r.linearizableReads, groupCoordinator: &r.groupCoordinator}
+	r.groupCoordinator = groupCoordinator{
+		sharedState:       m,
+		proposer:          &r.proposer,
+		linearizableReads: &r.linearizableReads,
+		clock:             WithMonotonicClock(r.cfg.Clock),
+	}
+	r.transactions = transactionLeader{
+		sharedState:       m,
+		proposer:          &r.proposer,
+		linearizableReads: &r.linearizableReads,
+		groupCoordinator:  &r.groupCoordinator,
+	}
 	r.raftRPCs.sharedState = m
 	r.quiescence = quiescence{sharedState: m, campaigner: &r.campaigner, membershipChanger: &r.membershipChanger}
 	r.followerLag = followerLagTracker{sharedState: m, membershipChanger: &r.membershipChanger}
@@ -247,10 +285,20 @@ func (r *Replica) openLogAndRaft() (err error) {
 	r.proposalOrigin = raftcore.Origin{Replica: r.log.Replica(), Start: r.cfg.Start}
 	r.proposer.nextProposalSeq = r.cfg.FirstProposal
 	r.raftCore, err = raftcore.New(raftcore.Config{
-		Group: r.cfg.Group, SelfID: r.log.Replica(), Storage: &raftStorage{Log: r.log, replicaState: &r.sharedState, disk: &r.disk}, AppliedIndex: r.appliedState.AppliedIndex,
-		ElectionTicks: r.cfg.ElectionTicks,
-		Members:       r.appliedState.Members, MembershipTargetID: r.appliedState.LastAssignmentID, IsReplicaInMetadata: r.cfg.Vouch, Counters: r.cfg.Core, IsSnapshotReceived: r.snapshotReceiver.isFullyReceived,
-		EntryBytesMax: r.cfg.EntryBytesMax + max(raftcore.EntryOverheadBytesMax(r.cfg.TurnMessagesMax), raftcore.EntryOverheadBytesMax(1)+partition.ReplacementOverheadMax), Limits: r.cfg.Raft,
+		Group:               r.cfg.Group,
+		SelfID:              r.log.Replica(),
+		Storage:             &raftStorage{Log: r.log, replicaState: &r.sharedState, disk: &r.disk},
+		AppliedIndex:        r.appliedState.AppliedIndex,
+		ElectionTicks:       r.cfg.ElectionTicks,
+		Members:             r.appliedState.Members,
+		MembershipTargetID:  r.appliedState.LastAssignmentID,
+		IsReplicaInMetadata: r.cfg.Vouch,
+		Counters:            r.cfg.Core,
+		IsSnapshotReceived:  r.snapshotReceiver.isFullyReceived,
+		EntryBytesMax: r.cfg.EntryBytesMax +
+			max(raftcore.EntryOverheadBytesMax(r.cfg.TurnMessagesMax),
+				raftcore.EntryOverheadBytesMax(1)+partition.ReplacementOverheadMax),
+		Limits: r.cfg.Raft,
 	})
 	return err
 }
@@ -314,8 +362,10 @@ type replicaComponent interface {
 //     coordinator runs the callbacks of all commands.
 func (r *Replica) components() [17]replicaComponent {
 	return [...]replicaComponent{
-		&r.disk, &r.campaigner, &r.proposer, &r.leaderTransfer, &r.linearizableReads, &r.settingsChecker, &r.readWaiters,
-		&r.membershipChanger, &r.followerLag, &r.outgoingSnapshots, &r.snapshotReceiver, &r.raftRPCs, &r.retention, &r.compaction, &r.producerExpiry, &r.transactions, &r.groupCoordinator,
+		&r.disk, &r.campaigner, &r.proposer, &r.leaderTransfer, &r.linearizableReads,
+		&r.settingsChecker, &r.readWaiters,
+		&r.membershipChanger, &r.followerLag, &r.outgoingSnapshots, &r.snapshotReceiver, &r.raftRPCs, &r.retention,
+		&r.compaction, &r.producerExpiry, &r.transactions, &r.groupCoordinator,
 	}
 }
 
@@ -333,7 +383,9 @@ func NewStopAndReportSupervisor(report func(child *actor.PID, reason any)) actor
 }
 
 // HandleFailure implements actor.SupervisorStrategy.
-func (s *stopAndReportSupervisor) HandleFailure(_ *actor.ActorSystem, sup actor.Supervisor, child *actor.PID, _ *actor.RestartStatistics, reason, _ any) {
+func (s *stopAndReportSupervisor) HandleFailure(
+	_ *actor.ActorSystem, sup actor.Supervisor, child *actor.PID, _ *actor.RestartStatistics, reason, _ any,
+) {
 	sup.StopChildren(child)
 	s.report(child, reason)
 }

@@ -58,7 +58,9 @@ func (t *replicaMetrics) startReplicationTimer(m *raftpb.Message) {
 	if n == 0 || c.Nanos == nil || m.GetType() != raftpb.MsgApp || t.findTimedAppend(m.GetTo()) >= 0 {
 		return
 	}
-	t.appendsBeingTimed = append(t.appendsBeingTimed, timedAppend{raftcore.ReplicaID(m.GetTo()), m.GetEntries()[n-1].GetIndex(), c.nowNanos()})
+	t.appendsBeingTimed = append(t.appendsBeingTimed, timedAppend{
+		raftcore.ReplicaID(m.GetTo()), m.GetEntries()[n-1].GetIndex(), c.nowNanos(),
+	})
 }
 
 // recordReplicationLatency records the replication latency once the follower has acknowledged the

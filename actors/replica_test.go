@@ -40,8 +40,14 @@ func TestFollowerAckWaitsForFsync(t *testing.T) {
 	r := newFixture(t, nil)
 	r.dispatcher.runUntilIdle() // the replica opens and campaigns, and gets no response
 	term := r.status().Term + 5
-	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: term, Index: 1, LogTerm: 1, Commit: 1,
-		Entries: []*raftv1.LogEntry{{Term: term, Index: 2}}}))
+	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+		Type:    raftv1.MessageType_MESSAGE_TYPE_APPEND,
+		Term:    term,
+		Index:   1,
+		LogTerm: 1,
+		Commit:  1,
+		Entries: []*raftv1.LogEntry{{Term: term, Index: 2}},
+	}))
 	// Run only the replica. The response must come from the LogWriter, which has not run yet.
 	r.sentMessages = nil
 	f := r.dispatcher.queue[0]
@@ -53,7 +59,8 @@ func TestFollowerAckWaitsForFsync(t *testing.T) {
 	syncs := r.counters.Syncs.Load()
 	resp := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, 2)
 	if resp.Index != 2 || resp.Reject || r.counters.Syncs.Load() != syncs+1 {
-		t.Fatalf("append response = %v after %d fsyncs, want index 2 accepted after 1", resp, r.counters.Syncs.Load()-syncs)
+		t.Fatalf("append response = %v after %d fsyncs, want index 2 accepted after 1",
+			resp, r.counters.Syncs.Load()-syncs)
 	}
 }
 
@@ -63,7 +70,10 @@ func TestStepDownReturnsOutcomeUnknown(t *testing.T) {
 	ms, results := newProposals(t, "a", "b")
 	r.queueForReplica(ms...)
 	r.runUntilIdle()
-	r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1}))
+	r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{
+		Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
+		Term: r.status().Term + 1,
+	}))
 	r.runUntilIdle()
 	for _, res := range results {
 		if !res.completed || !errors.Is(res.Err, ErrOutcomeUnknown) {
@@ -97,14 +107,30 @@ func TestInvalidMessagesChangeNothing(t *testing.T) {
 	before := *r.status()
 	for _, env := range []*raftv1.Envelope{
 		{Type: raftv1.MessageType_MESSAGE_TYPE_UNSPECIFIED, Term: 9},
-		{Type: raftv1.MessageType_MESSAGE_TYPE_VOTE, Term: ^uint64(0), Index: 9, LogTerm: 9, Context: []byte("CampaignTransfer")},
+		{
+			Type:    raftv1.MessageType_MESSAGE_TYPE_VOTE,
+			Term:    ^uint64(0),
+			Index:   9,
+			LogTerm: 9,
+			Context: []byte("CampaignTransfer"),
+		},
 		{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: 0, Commit: 1000},
-		{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: before.Term, Index: 1, LogTerm: 1, Entries: []*raftv1.LogEntry{{Term: 1, Index: 7}}},
+		{
+			Type:    raftv1.MessageType_MESSAGE_TYPE_APPEND,
+			Term:    before.Term,
+			Index:   1,
+			LogTerm: 1,
+			Entries: []*raftv1.LogEntry{{Term: 1, Index: 7}},
+		},
 		{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: before.Term + 1, ToReplica: 9},
 	} {
 		r.queueForReplica(newInboundMessages(3, env))
 	}
-	r.queueForReplica(newInboundMessages(99, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: before.Term + 1, Commit: 1000}))
+	r.queueForReplica(newInboundMessages(99, &raftv1.Envelope{
+		Type:   raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
+		Term:   before.Term + 1,
+		Commit: 1000,
+	}))
 	if out := r.runUntilIdle(); len(out) != 0 {
 		t.Fatalf("responses to invalid messages = %v, want none", out)
 	}
@@ -119,7 +145,11 @@ func TestInvalidMessagesChangeNothing(t *testing.T) {
 func TestCommitBeyondLogMarksReplicaCorrupt(t *testing.T) {
 	r := newFixture(t, nil)
 	r.dispatcher.runUntilIdle()
-	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1, Commit: 1000}))
+	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+		Type:   raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
+		Term:   r.status().Term + 1,
+		Commit: 1000,
+	}))
 	r.runUntilIdle()
 	if len(r.panics) != 1 {
 		t.Fatalf("a commit index beyond the log caused %d panics, want 1", len(r.panics))
@@ -136,10 +166,15 @@ func TestTwoVoterLogLossIsNotMarkedCorrupt(t *testing.T) {
 	r := newFixture(t, nil)
 	r.dispatcher.runUntilIdle()
 	r.replicaActor.appliedState.ConfState.Voters = []uint64{1, 2}
-	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1, Commit: 1000}))
+	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+		Type:   raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
+		Term:   r.status().Term + 1,
+		Commit: 1000,
+	}))
 	r.runUntilIdle()
 	if s := r.status(); s.Failure == "" || s.Damage != "" || len(r.panics) > 0 {
-		t.Fatalf("after log loss with 2 voters, status = %+v, panics = %v, want a failure without corruption or panics", s, r.panics)
+		t.Fatalf("after log loss with 2 voters, status = %+v, panics = %v, want a failure without corruption or panics",
+			s, r.panics)
 	}
 }
 
@@ -184,9 +219,14 @@ func TestConcurrentReadsShareOneReadIndex(t *testing.T) {
 	r.queueForReplica(&ReadEndOffset{reads[0]}, &ReadEndOffset{reads[1]})
 	beat := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
 	if len(beat.Context) != 8 || reads[0].completed {
-		t.Fatalf("ReadIndex heartbeat = %v, read completed = %v, want an 8-byte context and false", beat, reads[0].completed)
+		t.Fatalf("ReadIndex heartbeat = %v, read completed = %v, want an 8-byte context and false",
+			beat, reads[0].completed)
 	}
-	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: beat.Term, Context: beat.Context}))
+	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+		Type:    raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE,
+		Term:    beat.Term,
+		Context: beat.Context,
+	}))
 	r.runUntilIdle()
 	for _, b := range reads {
 		if !b.completed || b.err != nil || b.highWatermark != 1 {
@@ -216,7 +256,8 @@ func TestWaitReadableWakesAfterCommit(t *testing.T) {
 	r.electAsLeader()
 	done := make(chan error, 1)
 	gone := make(chan error, 1)
-	r.queueForReplica(&WaitReadableRequest{ID: 1, Offset: 0, Reply: done}, &WaitReadableRequest{ID: 2, Offset: 0, Reply: gone}, &CancelWaitReadable{ID: 2})
+	r.queueForReplica(&WaitReadableRequest{ID: 1, Offset: 0, Reply: done},
+		&WaitReadableRequest{ID: 2, Offset: 0, Reply: gone}, &CancelWaitReadable{ID: 2})
 	ms, _ := newProposals(t, "a")
 	r.queueForReplica(ms...)
 	app := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
@@ -226,7 +267,8 @@ func TestWaitReadableWakesAfterCommit(t *testing.T) {
 	r.queueForReplica(newAppendAck(app))
 	r.runUntilIdle()
 	if len(done) != 1 || <-done != nil || len(gone) != 0 {
-		t.Fatalf("after the commit, %d notifications are unread and %d went to the canceled waiter, want only one nil for the active waiter", len(done), len(gone))
+		t.Fatalf("after the commit, %d notifications are unread and %d went to the canceled waiter, "+
+			"want only one nil for the active waiter", len(done), len(gone))
 	}
 }
 
@@ -234,7 +276,10 @@ func TestNodeExitStartsElectionImmediately(t *testing.T) {
 	r := newFixture(t, nil)
 	r.dispatcher.runUntilIdle()
 	term := r.status().Term + 3
-	r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: term}))
+	r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{
+		Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
+		Term: term,
+	}))
 	r.runUntilIdle()
 	r.queueForReplica(&NodeExited{Node: 2})
 	if out := r.runUntilIdle(); len(out) != 0 || r.status().Leader != 3 {
@@ -247,7 +292,10 @@ func TestNodeExitStartsElectionImmediately(t *testing.T) {
 	}
 	// The leader is alive after all, although NodeExited reported that its process had exited. Its
 	// next heartbeat must end the campaign.
-	r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: term}))
+	r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{
+		Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
+		Term: term,
+	}))
 	r.runUntilIdle()
 	for range 5 {
 		r.ticks.addTick()
@@ -275,7 +323,10 @@ func TestDiskStallSuppressesLeaderMessages(t *testing.T) {
 			for _, s := range r.runUntilIdle() {
 				if s.to == 2 && s.env.Type == raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT {
 					n++
-					r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: s.env.Term}))
+					r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+						Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE,
+						Term: s.env.Term,
+					}))
 				}
 			}
 		}
@@ -358,9 +409,13 @@ func TestStepDownCommitReportsMajorityFsynced(t *testing.T) {
 	ms, ends := newProposals(t, "a")
 	r.queueForReplica(ms...)
 	app := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
-	r.queueForReplica(newAppendAck(app), newInboundMessages(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: app.Term + 1}))
+	r.queueForReplica(newAppendAck(app), newInboundMessages(3, &raftv1.Envelope{
+		Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
+		Term: app.Term + 1,
+	}))
 	r.runUntilIdle()
 	if s := r.status(); s.Role == raftcore.Leader || ends[0].Err != nil || ends[0].FsyncedReplicas != 2 {
-		t.Fatalf("proposal committed during a step-down = %+v with role %v, want success, 2 fsynced replicas and a non-leader", ends[0].ProposeResult, s.Role)
+		t.Fatalf("proposal committed during a step-down = %+v with role %v, want success, "+
+			"2 fsynced replicas and a non-leader", ends[0].ProposeResult, s.Role)
 	}
 }

@@ -72,7 +72,10 @@ func (r *retentionEnforcer) advanceTicks(ticks int) {
 	r.cfg.Logger.Debug("proposing log truncation for retention", "group", r.cfg.Group, "to", t.To, "discard", t.Discard)
 	r.cfg.Counters.Truncations.Add(1)
 	r.truncationInFlight = true
-	r.proposer.queuedProposals = append(r.proposer.queuedProposals, &Propose{Payload: t.AppendTo(nil), Reply: truncationReply{r}})
+	r.proposer.queuedProposals = append(r.proposer.queuedProposals, &Propose{
+		Payload: t.AppendTo(nil),
+		Reply:   truncationReply{r},
+	})
 }
 
 func (r *retentionEnforcer) hasPendingWork() bool { return r.truncationInFlight }
@@ -82,7 +85,9 @@ func (r *retentionEnforcer) shutdown() {}
 // buildTruncationIfDue returns the command that deletes the records which exceed the retention
 // limits, if there are any. It reads the store only if the cached oldestRecord is out of date or
 // exceeds the limits.
-func (r *retentionEnforcer) buildTruncationIfDue(records RecordStateMachine) (t partition.Truncation, ok bool, err error) {
+func (r *retentionEnforcer) buildTruncationIfDue(
+	records RecordStateMachine,
+) (t partition.Truncation, ok bool, err error) {
 	start, _ := records.Bounds()
 	keep, now := r.effectiveRetention()
 	known := r.oldestRecord.Offset == start && r.oldestRecord.TimeMillis != math.MaxInt64
@@ -146,6 +151,7 @@ type truncationReply struct{ retention *retentionEnforcer }
 func (e truncationReply) OnProposalResult(res ProposeResult) {
 	e.retention.truncationInFlight = false
 	if res.Err == nil && res.Outcome.Verdict == raftcore.Invalid {
-		e.retention.cfg.Logger.Error("log truncation for retention was rejected", "group", e.retention.cfg.Group, "at", res.EntryPosition.Index)
+		e.retention.cfg.Logger.Error("log truncation for retention was rejected",
+			"group", e.retention.cfg.Group, "at", res.EntryPosition.Index)
 	}
 }

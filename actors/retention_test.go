@@ -61,7 +61,11 @@ func (r *fixture) ackUntilIdle(out []sentMessage) {
 			case s.env.Type == raftv1.MessageType_MESSAGE_TYPE_APPEND:
 				r.queueForReplica(newAppendAck(s.env))
 			case s.env.Type == raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT:
-				r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: s.env.Term, Context: s.env.Context}))
+				r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+					Type:    raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE,
+					Term:    s.env.Term,
+					Context: s.env.Context,
+				}))
 			}
 		}
 		out = r.runUntilIdle()
@@ -117,17 +121,21 @@ func TestRetentionTruncatesExpiredRecords(t *testing.T) {
 	if n := r.counters.Truncations.Load(); n != 1 {
 		t.Fatalf("%d truncations after 2 batches expired, want 1", n)
 	}
-	if s := r.status(); s.LogStart != 5 || s.HighWatermark != 9 || s.FirstIndex != second+1 || s.Bytes != int64(len(encodeTestBatch(4))) {
-		t.Fatalf("status after 2 batches expired = %+v, want offsets [5, 9), first index %d and only the third batch's bytes", s, second+1)
+	if s := r.status(); s.LogStart != 5 || s.HighWatermark != 9 || s.FirstIndex != second+1 ||
+		s.Bytes != int64(len(encodeTestBatch(4))) {
+		t.Fatalf("status after 2 batches expired = %+v, want offsets [5, 9), first index %d and only the "+
+			"third batch's bytes", s, second+1)
 	}
 	entries, st := r.storedLog()
 	if entries[0] != third || st.LastTruncated.Index != second || st.LastTruncated.Term != r.status().Term {
-		t.Fatalf("stored entries = %v, last truncated = %+v, want entries from %d, and index %d in the current term", entries, st.LastTruncated, third, second)
+		t.Fatalf("stored entries = %v, last truncated = %+v, want entries from %d, and index %d in the current term",
+			entries, st.LastTruncated, third, second)
 	}
 	r.nowMillis = 10_000
 	r.tickWithFollowerAcks(3 * testRetentionCheckTicks)
 	if s := r.status(); s.LogStart != 9 || s.Bytes != 0 || r.counters.Truncations.Load() != 2 {
-		t.Fatalf("after all records expired: status %+v, %d truncations, want log start 9, 0 bytes and 2 truncations", s, r.counters.Truncations.Load())
+		t.Fatalf("after all records expired: status %+v, %d truncations, want log start 9, 0 bytes and 2 truncations",
+			s, r.counters.Truncations.Load())
 	}
 }
 
@@ -154,13 +162,15 @@ func TestRetentionTruncatesRejectedBatches(t *testing.T) {
 	refuse()
 	r.tickWithFollowerAcks(10 * testRetentionCheckTicks)
 	if entries, _ := r.storedLog(); len(entries) != 1 || r.counters.Truncations.Load() != 1 {
-		t.Errorf("log of only rejected batches has entries %v after %d truncations, want 1 entry after 1", entries, r.counters.Truncations.Load())
+		t.Errorf("log of only rejected batches has entries %v after %d truncations, want 1 entry after 1",
+			entries, r.counters.Truncations.Load())
 	}
 	refuse()
 	first := r.commitPayload(encodeTestBatch(1))
 	r.tickWithFollowerAcks(10 * testRetentionCheckTicks)
 	if entries, _ := r.storedLog(); entries[0] != first || r.counters.Truncations.Load() != 2 {
-		t.Errorf("log has entries %v after %d truncations, want it to start at the first record's entry %d after 2", entries, r.counters.Truncations.Load(), first)
+		t.Errorf("log has entries %v after %d truncations, want it to start at the first record's entry %d after 2",
+			entries, r.counters.Truncations.Load(), first)
 	}
 	if s := r.status(); s.LogStart != 0 || s.HighWatermark != 1 {
 		t.Errorf("offsets after truncating rejected batches = [%d, %d), want [0, 1)", s.LogStart, s.HighWatermark)
@@ -192,18 +202,31 @@ func TestRetentionIsNotProposedByFollower(t *testing.T) {
 	r.nowMillis = 1 << 40
 	for range 4 * testRetentionCheckTicks {
 		r.ticks.addTick()
-		r.queueForReplica(ticksPending{}, newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: 3, LogTerm: 5, Commit: 3}))
+		r.queueForReplica(ticksPending{}, newInboundMessages(2, &raftv1.Envelope{
+			Type:    raftv1.MessageType_MESSAGE_TYPE_APPEND,
+			Term:    5,
+			Index:   3,
+			LogTerm: 5,
+			Commit:  3,
+		}))
 		r.runUntilIdle()
 	}
 	if s := r.status(); s.Leader != 2 || s.LogStart != 0 || r.counters.Truncations.Load() != 0 {
-		t.Fatalf("follower with expired records has status %+v and %d truncations, want leader 2, log start 0 and none", s, r.counters.Truncations.Load())
+		t.Fatalf("follower with expired records has status %+v and %d truncations, want leader 2, log start 0 and none",
+			s, r.counters.Truncations.Load())
 	}
 }
 
 // replicateFromNode2 delivers an append from node 2, which acts as the leader in the given term.
 // The append stores the entries starting at index 2, and commits them.
 func (r *fixture) replicateFromNode2(term uint64, entries ...[]byte) {
-	app := &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: term, Index: 1, LogTerm: 1, Commit: 1 + uint64(len(entries))}
+	app := &raftv1.Envelope{
+		Type:    raftv1.MessageType_MESSAGE_TYPE_APPEND,
+		Term:    term,
+		Index:   1,
+		LogTerm: 1,
+		Commit:  1 + uint64(len(entries)),
+	}
 	for i, data := range entries {
 		app.Entries = append(app.Entries, &raftv1.LogEntry{Term: term, Index: uint64(2 + i), Data: data})
 	}
@@ -218,9 +241,11 @@ func TestTruncationWaitsForRaftAppliedIndex(t *testing.T) {
 	r.dispatcher.runUntilIdle()
 	r.holdStateMachineWrites = true
 	r.replicateFromNode2(5, encodeTestEntry(1, encodeTestBatch(1)), encodeTestEntry(2, encodeTestBatch(1)),
-		encodeTestEntry(3, partition.Truncation{To: 1, Bytes: uint64(len(encodeTestBatch(1))), Discard: 2}.AppendTo(nil)))
+		encodeTestEntry(3,
+			partition.Truncation{To: 1, Bytes: uint64(len(encodeTestBatch(1))), Discard: 2}.AppendTo(nil)))
 	if s := r.status(); s.LogStart != 1 || s.FirstIndex != 2 {
-		t.Fatalf("with the state machine write blocked: log start %d, first index %d, want 1 and 2", s.LogStart, s.FirstIndex)
+		t.Fatalf("with the state machine write blocked: log start %d, first index %d, want 1 and 2",
+			s.LogStart, s.FirstIndex)
 	}
 	for range 30 {
 		r.ticks.addTick()
@@ -228,7 +253,8 @@ func TestTruncationWaitsForRaftAppliedIndex(t *testing.T) {
 		r.runUntilIdle()
 	}
 	if len(r.panics) > 0 || r.status().Failure != "" {
-		t.Fatalf("campaign with a pending truncation caused panics %v and failure %q, want neither", r.panics, r.status().Failure)
+		t.Fatalf("campaign with a pending truncation caused panics %v and failure %q, want neither",
+			r.panics, r.status().Failure)
 	}
 	if role := r.status().Role; role != raftcore.PreCandidate {
 		t.Fatalf("role after 30 ticks without a leader = %v, want PreCandidate", role)
@@ -240,7 +266,9 @@ func TestTruncationWaitsForRaftAppliedIndex(t *testing.T) {
 	r.runUntilIdle()
 	entries, st := r.storedLog()
 	if r.status().FirstIndex != 3 || st.LastTruncated.Index != 2 || !slices.Equal(entries, []raftcore.Index{3, 4}) {
-		t.Fatalf("after the state machine write: first index %d, last truncated %+v, entries %v, want 3, index 2, [3 4]", r.status().FirstIndex, st.LastTruncated, entries)
+		t.Fatalf(
+			"after the state machine write: first index %d, last truncated %+v, entries %v, want 3, index 2, [3 4]",
+			r.status().FirstIndex, st.LastTruncated, entries)
 	}
 }
 
@@ -267,19 +295,37 @@ func TestTruncationWaitsForSnapshotTransfer(t *testing.T) {
 				s.source.highestTruncatableIndex.Store(uint64(c.snapshot))
 				r.replicaActor.outgoingSnapshots.transfers = []*outgoingSnapshot{s}
 			}
-			r.replicateFromNode2(5, encodeTestEntry(1, encodeTestBatch(1)), encodeTestEntry(2, encodeTestBatch(1)), encodeTestEntry(3, encodeTestBatch(1)))
-			app := &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: 4, LogTerm: 5, Commit: 5,
-				Entries: []*raftv1.LogEntry{{Term: 5, Index: 5, Data: encodeTestEntry(4, partition.Truncation{To: 2, Bytes: uint64(2 * len(encodeTestBatch(1))), Discard: 3}.AppendTo(nil))}}}
+			r.replicateFromNode2(5, encodeTestEntry(1, encodeTestBatch(1)), encodeTestEntry(2, encodeTestBatch(1)),
+				encodeTestEntry(3, encodeTestBatch(1)))
+			app := &raftv1.Envelope{
+				Type:    raftv1.MessageType_MESSAGE_TYPE_APPEND,
+				Term:    5,
+				Index:   4,
+				LogTerm: 5,
+				Commit:  5,
+				Entries: []*raftv1.LogEntry{{
+					Term:  5,
+					Index: 5,
+					Data: encodeTestEntry(4,
+						partition.Truncation{
+							To:      2,
+							Bytes:   uint64(2 * len(encodeTestBatch(1))),
+							Discard: 3,
+						}.AppendTo(nil)),
+				}},
+			}
 			r.queueForReplica(newInboundMessages(2, app))
 			r.runUntilIdle()
 			if s := r.status(); s.LogStart != 2 || s.FirstIndex != c.first {
-				t.Fatalf("after the truncation: log start %d, first index %d, want 2 and %d", s.LogStart, s.FirstIndex, c.first)
+				t.Fatalf("after the truncation: log start %d, first index %d, want 2 and %d",
+					s.LogStart, s.FirstIndex, c.first)
 			}
 			r.replicaActor.outgoingSnapshots.transfers = nil
 			r.queueForReplica(loopIterationRequest{})
 			r.runUntilIdle()
 			if entries, _ := r.storedLog(); r.status().FirstIndex != 4 || entries[0] != 4 {
-				t.Fatalf("with no snapshot in flight: first index %d, stored entries %v, want both to start at 4", r.status().FirstIndex, entries)
+				t.Fatalf("with no snapshot in flight: first index %d, stored entries %v, want both to start at 4",
+					r.status().FirstIndex, entries)
 			}
 		})
 	}
@@ -298,12 +344,19 @@ func TestNearlyFullFollowerDropsLargeAppends(t *testing.T) {
 	}
 	space.Set(DiskSpaceCritical)
 	third := func(data []byte) *InboundMessages {
-		return newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: 2, LogTerm: 5, Commit: 2,
-			Entries: []*raftv1.LogEntry{{Term: 5, Index: 3, Data: data}}})
+		return newInboundMessages(2, &raftv1.Envelope{
+			Type:    raftv1.MessageType_MESSAGE_TYPE_APPEND,
+			Term:    5,
+			Index:   2,
+			LogTerm: 5,
+			Commit:  2,
+			Entries: []*raftv1.LogEntry{{Term: 5, Index: 3, Data: data}},
+		})
 	}
 	r.queueForReplica(third(large))
 	if out := r.runUntilIdle(); len(out) > 0 || r.status().Last != 2 || r.counters.AppendsShort.Load() != 1 {
-		t.Fatalf("large append at DiskSpaceCritical: sent %v, last index %d, %d dropped, want no messages, 2, 1", out, r.status().Last, r.counters.AppendsShort.Load())
+		t.Fatalf("large append at DiskSpaceCritical: sent %v, last index %d, %d dropped, want no messages, 2, 1",
+			out, r.status().Last, r.counters.AppendsShort.Load())
 	}
 	r.queueForReplica(third(small))
 	requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, 2)
@@ -339,7 +392,10 @@ func TestDiskStallTransfersLeadership(t *testing.T) {
 					// stalled.
 					case raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT:
 						if s.to == 2 {
-							r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: s.env.Term}))
+							r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+								Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE,
+								Term: s.env.Term,
+							}))
 						}
 					case raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW:
 						asked++
@@ -354,7 +410,8 @@ func TestDiskStallTransfersLeadership(t *testing.T) {
 		r.diskStalled = true
 		ms, _ := newProposals(t, "a")
 		r.queueForReplica(ms...)
-		r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
+		r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND,
+			2)))
 		r.runUntilIdle()
 		pass(9)
 		if asked > 0 || r.status().Stalled {
@@ -362,7 +419,9 @@ func TestDiskStallTransfersLeadership(t *testing.T) {
 		}
 		pass(3)
 		if asked != 1 || r.counters.StallHandovers.Load() != 1 || !r.status().Stalled {
-			t.Errorf("phase %d: disk stall caused %d TimeoutNow, %d leader transfers, status %+v, want 1, 1 and Stalled", phase, asked, r.counters.StallHandovers.Load(), r.status())
+			t.Errorf(
+				"phase %d: disk stall caused %d TimeoutNow, %d leader transfers, status %+v, want 1, 1 and Stalled",
+				phase, asked, r.counters.StallHandovers.Load(), r.status())
 		}
 	}
 }
@@ -384,7 +443,9 @@ func TestOpenRejectsTruncationPastAppliedIndex(t *testing.T) {
 	// to entry 1, and must fail to open if it is truncated up to entry 2.
 	for to, opens := range map[raftcore.Index]bool{1: true, 2: false} {
 		r := newFixtureWith(t, nil, func(c *ReplicaConfig) {
-			c.OpenMachine = func(store.View, []byte) (Machine, error) { return &fixedTruncationMachine{truncatedIndex: to}, nil }
+			c.OpenMachine = func(store.View, []byte) (Machine, error) {
+				return &fixedTruncationMachine{truncatedIndex: to}, nil
+			}
 		})
 		r.runUntilIdle()
 		if opens != (len(r.panics) == 0) {

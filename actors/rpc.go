@@ -136,8 +136,10 @@ func (r *Replica) installSnapshot(u *RaftRPC) {
 		}
 	}
 	in := r.snapshotReceiver.incoming
-	if in != nil && (in.key == snapshotKeyOf(u.From, u.Snapshot) || in.key.lastIncluded.Index <= r.raftCore.Status().Commit) {
-		r.cfg.Logger.Debug("discarding a received snapshot that the replica no longer needs", "group", r.cfg.Group, "snapshot", in.key.snapshotID, "index", in.key.lastIncluded.Index)
+	if in != nil &&
+		(in.key == snapshotKeyOf(u.From, u.Snapshot) || in.key.lastIncluded.Index <= r.raftCore.Status().Commit) {
+		r.cfg.Logger.Debug("discarding a received snapshot that the replica no longer needs",
+			"group", r.cfg.Group, "snapshot", in.key.snapshotID, "index", in.key.lastIncluded.Index)
 		r.snapshotReceiver.discardIncomingSnapshot()
 	}
 }
@@ -150,7 +152,8 @@ func (r *Replica) onSnapshotTransferEnded(m *snapshotTransferEnded) {
 		return // the transfer was already abandoned
 	}
 	s := r.outgoingSnapshots.transfers[i]
-	r.cfg.Logger.Debug("snapshot transfer to a follower ended", "group", r.cfg.Group, "to", s.source.toReplica, "snapshot", s.source.snapshotID,
+	r.cfg.Logger.Debug("snapshot transfer to a follower ended",
+		"group", r.cfg.Group, "to", s.source.toReplica, "snapshot", s.source.snapshotID,
 		"success", m.resp.GetSuccess(), "term", m.resp.GetTerm(), "err", m.err)
 	s.endSpan(m)
 	r.recordCorruption(m.err)
@@ -171,9 +174,15 @@ func (r *Replica) onSnapshotTransferEnded(m *snapshotTransferEnded) {
 // rpcNames maps Raft message types to their RPC names in the Raft paper. Other types are not
 // logged.
 var rpcNames = map[raftpb.MessageType]string{
-	raftpb.MsgApp: "AppendEntries", raftpb.MsgHeartbeat: "AppendEntries", raftpb.MsgAppResp: "AppendEntriesResponse", raftpb.MsgHeartbeatResp: "AppendEntriesResponse",
-	raftpb.MsgVote: "RequestVote", raftpb.MsgPreVote: "RequestVote", raftpb.MsgVoteResp: "RequestVoteResponse", raftpb.MsgPreVoteResp: "RequestVoteResponse",
-	raftpb.MsgSnap: "InstallSnapshot",
+	raftpb.MsgApp:           "AppendEntries",
+	raftpb.MsgHeartbeat:     "AppendEntries",
+	raftpb.MsgAppResp:       "AppendEntriesResponse",
+	raftpb.MsgHeartbeatResp: "AppendEntriesResponse",
+	raftpb.MsgVote:          "RequestVote",
+	raftpb.MsgPreVote:       "RequestVote",
+	raftpb.MsgVoteResp:      "RequestVoteResponse",
+	raftpb.MsgPreVoteResp:   "RequestVoteResponse",
+	raftpb.MsgSnap:          "InstallSnapshot",
 }
 
 // debugEnabled reports whether the logger is at debug level, in which case every RPC is logged. The
@@ -190,11 +199,14 @@ func (r *Replica) logRPC(from raftcore.NodeID, m *raftpb.Message, err error) {
 	args := []any{"group", r.cfg.Group, "from_node", from, "from_replica", m.GetFrom(), "term", m.GetTerm()}
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat:
-		args = append(args, "prev_log_index", m.GetIndex(), "prev_log_term", m.GetLogTerm(), "entries", len(m.GetEntries()), "leader_commit", m.GetCommit())
+		args = append(args, "prev_log_index", m.GetIndex(), "prev_log_term", m.GetLogTerm(), "entries",
+			len(m.GetEntries()), "leader_commit", m.GetCommit())
 	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp:
-		args = append(args, "success", !m.GetReject(), "match_index", m.GetIndex(), "heartbeat", m.GetType() == raftpb.MsgHeartbeatResp)
+		args = append(args, "success", !m.GetReject(), "match_index", m.GetIndex(), "heartbeat",
+			m.GetType() == raftpb.MsgHeartbeatResp)
 	case raftpb.MsgVote, raftpb.MsgPreVote:
-		args = append(args, "last_log_index", m.GetIndex(), "last_log_term", m.GetLogTerm(), "pre_vote", m.GetType() == raftpb.MsgPreVote)
+		args = append(args, "last_log_index", m.GetIndex(), "last_log_term", m.GetLogTerm(), "pre_vote",
+			m.GetType() == raftpb.MsgPreVote)
 	case raftpb.MsgVoteResp, raftpb.MsgPreVoteResp:
 		args = append(args, "vote_granted", !m.GetReject(), "pre_vote", m.GetType() == raftpb.MsgPreVoteResp)
 	case raftpb.MsgSnap:

@@ -42,7 +42,8 @@ func TestSettingsConfirmedBeforeRetentionDeletes(t *testing.T) {
 	if !slices.Equal(*questions, []uint64{1}) {
 		t.Errorf("AskSettings request IDs = %v, want [1]", *questions)
 	}
-	r.queueForReplica(&SetRetention{Retention: partition.Retention{Millis: 20_000}}, &RetentionSettingsConfirmed{RequestID: 1})
+	r.queueForReplica(&SetRetention{Retention: partition.Retention{Millis: 20_000}},
+		&RetentionSettingsConfirmed{RequestID: 1})
 	r.tickWithFollowerAcks(5 * testRetentionCheckTicks)
 	r.wantLogStart("after retention was extended", 0)
 	r.nowMillis = 30_000
@@ -61,7 +62,8 @@ func TestSettingsStaleResponseIsIgnored(t *testing.T) {
 	r.tickWithFollowerAcks(5 * testRetentionCheckTicks)
 	r.wantLogStart("after a stale confirmation", 0)
 	if end.err != nil || !slices.Equal(*questions, []uint64{1, 2}) {
-		t.Errorf("RecheckRetentionSettings = %v with AskSettings request IDs %v, want nil and [1 2]", end.err, *questions)
+		t.Errorf("RecheckRetentionSettings = %v with AskSettings request IDs %v, want nil and [1 2]",
+			end.err, *questions)
 	}
 	r.queueForReplica(&RetentionSettingsConfirmed{RequestID: 2})
 	r.ackUntilIdle(r.runUntilIdle())
@@ -80,7 +82,8 @@ func TestSettingsRecheckWaitsForTruncation(t *testing.T) {
 	out = append(out, r.runUntilIdle()...)
 	r.wantLogStart("truncation in progress", 0)
 	if !r.replicaActor.retention.truncationInFlight || !errors.Is(end.err, errNoReplyYet) {
-		t.Fatalf("truncation in flight = %v, RecheckRetentionSettings = %v, want true and no reply yet", r.replicaActor.retention.truncationInFlight, end.err)
+		t.Fatalf("truncation in flight = %v, RecheckRetentionSettings = %v, want true and no reply yet",
+			r.replicaActor.retention.truncationInFlight, end.err)
 	}
 	r.ackUntilIdle(out)
 	r.tickWithFollowerAcks(1)
@@ -122,7 +125,8 @@ func TestSettingsRecheckPausesCompaction(t *testing.T) {
 		r.queueForReplica(&RetentionSettingsConfirmed{RequestID: requestID})
 		r.runUntilIdle()
 		if proposed := r.counters.Proposals.Load() > before; proposed == changed || job.Canceled() != changed {
-			t.Errorf("settings changed = %v: compaction proposed = %v, canceled = %v, want %v, %v", changed, proposed, job.Canceled(), !changed, changed)
+			t.Errorf("settings changed = %v: compaction proposed = %v, canceled = %v, want %v, %v",
+				changed, proposed, job.Canceled(), !changed, changed)
 		}
 	}
 }

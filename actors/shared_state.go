@@ -126,6 +126,8 @@ func (m *sharedState) scheduleLoopIteration() { m.rootContext.Send(m.selfPID, lo
 
 func (m *sharedState) groupSpanAttrs(at raftcore.Position) []trace.Attr {
 	return []trace.Attr{
-		trace.Number(trace.AttrGroup, uint64(m.cfg.Group)), trace.Number(trace.AttrTerm, at.Term), trace.Number(trace.AttrIndex, uint64(at.Index)),
+		trace.Number(trace.AttrGroup, uint64(m.cfg.Group)),
+		trace.Number(trace.AttrTerm, at.Term),
+		trace.Number(trace.AttrIndex, uint64(at.Index)),
 	}
 }

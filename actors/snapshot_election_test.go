@@ -21,9 +21,15 @@ func TestElectionWinKeepsNewSnapshotTransfer(t *testing.T) {
 	var sent snapshotRecorder
 	r := newFixtureWith(t, nil, func(c *ReplicaConfig) { c.Snapshots = &sent })
 	ask := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, 2)
-	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE, Term: ask.Term}))
+	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+		Type: raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE,
+		Term: ask.Term,
+	}))
 	term := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_VOTE, 2).Term
-	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE, Term: term}),
+	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+		Type: raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE,
+		Term: term,
+	}),
 		// The vote and the append response arrive in the same event loop iteration.
 		newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: term}))
 	r.runUntilIdle()
@@ -33,7 +39,10 @@ func TestElectionWinKeepsNewSnapshotTransfer(t *testing.T) {
 	if sent[0].cancelled.Load() || len(r.replicaActor.outgoingSnapshots.transfers) != 1 {
 		t.Error("the election win canceled the snapshot from the same Ready, want the transfer to continue")
 	}
-	r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: term + 1}))
+	r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{
+		Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
+		Term: term + 1,
+	}))
 	r.runUntilIdle()
 	if !sent[0].cancelled.Load() || len(r.replicaActor.outgoingSnapshots.transfers) != 0 {
 		t.Error("snapshot transfer continues after its term ended")

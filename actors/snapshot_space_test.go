@@ -31,7 +31,8 @@ func TestSnapshotRestartsToFreeDiskSpace(t *testing.T) {
 		c.source.diskSpace.Set(step.level)
 		view.retainsSpace = step.keeps
 		if a := c.sendNextChunk(); !errors.Is(a.Err, step.want) {
-			t.Fatalf("snapshot chunk at space level %v (view retains space: %t) = %+v, want error %v", step.level, step.keeps, a, step.want)
+			t.Fatalf("snapshot chunk at space level %v (view retains space: %t) = %+v, want error %v",
+				step.level, step.keeps, a, step.want)
 		}
 	}
 	c.endTransfer(RaftRPCResponse{Err: ErrNoSpace})

@@ -54,7 +54,8 @@ func (g *testRaftGroup) wantCaughtUp(id raftcore.NodeID) {
 		g.t.Fatalf("node %d applied %d payloads, want the same %d payloads as node 1", id, len(got), len(want))
 	}
 	if c := &g.nodes[1].counters; c.SnapshotsAnnounced.Load() != c.SnapshotsSent.Load()+c.SnapshotsFailed.Load() {
-		g.t.Fatalf("%d snapshots started, %d sent and %d failed, want started = sent + failed", c.SnapshotsAnnounced.Load(), c.SnapshotsSent.Load(), c.SnapshotsFailed.Load())
+		g.t.Fatalf("%d snapshots started, %d sent and %d failed, want started = sent + failed",
+			c.SnapshotsAnnounced.Load(), c.SnapshotsSent.Load(), c.SnapshotsFailed.Load())
 	}
 }
 
@@ -97,11 +98,13 @@ func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 	c := g.awaitSnapshot()
 	resp := c.sendRemainingChunks()
 	if !resp.GetSuccess() || resp.GetMatchIndex() != c.baseRequest.GetLastIncludedIndex() || c.nextChunk < 2 {
-		t.Fatalf("snapshot response = %v at chunk %d, want success with match index %d at chunk 2 or later", resp, c.nextChunk, c.baseRequest.GetLastIncludedIndex())
+		t.Fatalf("snapshot response = %v at chunk %d, want success with match index %d at chunk 2 or later",
+			resp, c.nextChunk, c.baseRequest.GetLastIncludedIndex())
 	}
 	after := g.nodes[3].status()
 	if after.Applied <= before.Applied || after.Commit < raftcore.Index(resp.GetMatchIndex()) {
-		t.Fatalf("want the snapshot to advance the applied index and commit index %d:\nbefore %+v\nafter  %+v", resp.GetMatchIndex(), before, after)
+		t.Fatalf("want the snapshot to advance the applied index and commit index %d:\nbefore %+v\nafter  %+v",
+			resp.GetMatchIndex(), before, after)
 	}
 	g.wantCaughtUp(3)
 	g.nodes[3].wantOnlyOneDataCopy(2)
@@ -122,7 +125,13 @@ func TestSnapshotInitializesEmptyReplica(t *testing.T) {
 	if st := joiner.status(); st.Role != raftcore.Follower || st.Term != 0 {
 		t.Fatalf("status before any message: got %+v, want a follower in term 0", st)
 	}
-	g.nodes[1].queueForReplica(&SetTargetMembership{Target: raftcore.TargetMembership{ID: 1, Voters: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}, Learners: map[raftcore.ReplicaID]raftcore.NodeID{4: 4}}})
+	g.nodes[1].queueForReplica(&SetTargetMembership{
+		Target: raftcore.TargetMembership{
+			ID:       1,
+			Voters:   map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3},
+			Learners: map[raftcore.ReplicaID]raftcore.NodeID{4: 4},
+		},
+	})
 	resp := g.awaitSnapshot().sendRemainingChunks()
 	if !resp.GetSuccess() {
 		t.Fatalf("snapshot to an empty replica = %v, want success", resp)
@@ -149,7 +158,10 @@ func TestSnapshotResumesAtNextOffset(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, offset := range map[string]uint64{"a chunk that came before": where - uint64(len(data)), "one too far": where + 1} {
+	for name, offset := range map[string]uint64{
+		"a chunk that came before": where - uint64(len(data)),
+		"one too far":              where + 1,
+	} {
 		a := c.sendChunk(offset, data, false)
 		if a.Err != nil || a.Snapshot == nil || a.Snapshot.GetSuccess() || a.Snapshot.GetNextOffset() != where {
 			t.Fatalf("out-of-order snapshot chunk (%s) = %+v, want a rejection with next offset %d", name, a, where)
@@ -230,7 +242,8 @@ func TestSnapshotInvalidRequestStoresNothing(t *testing.T) {
 		spoil func(*raftv1.InstallSnapshotRequest)
 		want  raftcore.Reason
 	}{
-		"for another replica": {func(r *raftv1.InstallSnapshotRequest) { r.Header.ToReplica = 2 }, raftcore.ReasonWrongRecipient},
+		"for another replica": {func(r *raftv1.InstallSnapshotRequest) { r.Header.ToReplica = 2 },
+			raftcore.ReasonWrongRecipient},
 		"from an unknown peer": {func(r *raftv1.InstallSnapshotRequest) {
 			r.Header.FromReplica = 9
 			r.LeaderId = 9
@@ -239,14 +252,22 @@ func TestSnapshotInvalidRequestStoresNothing(t *testing.T) {
 			r.Header.FromReplica = 2
 			r.LeaderId = 2
 		}, raftcore.ReasonWrongSenderNode},
-		"a leader by another name":   {func(r *raftv1.InstallSnapshotRequest) { r.LeaderId = 2 }, raftcore.ReasonSenderIDMismatch},
-		"term 0":                     {func(r *raftv1.InstallSnapshotRequest) { r.Term = 0 }, raftcore.ReasonInvalidTerm},
-		"a term that kills a group":  {func(r *raftv1.InstallSnapshotRequest) { r.Term = 1 << 60 }, raftcore.ReasonInvalidTerm},
-		"without a membership":       {func(r *raftv1.InstallSnapshotRequest) { r.ConfState = nil }, raftcore.ReasonInvalidConfState},
-		"an entry of a later term":   {func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedTerm = r.Term + 1 }, raftcore.ReasonInvalidSnapshot},
-		"without a position":         {func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedIndex = 0 }, raftcore.ReasonInvalidSnapshot},
-		"an entry of an older term":  {func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedTerm = 1 }, raftcore.ReasonConflictsWithCommitted},
-		"a membership without sense": {func(r *raftv1.InstallSnapshotRequest) { r.ConfState.Learners = []uint64{1} }, raftcore.ReasonInvalidConfState},
+		"a leader by another name": {func(r *raftv1.InstallSnapshotRequest) { r.LeaderId = 2 },
+			raftcore.ReasonSenderIDMismatch},
+		"term 0": {func(r *raftv1.InstallSnapshotRequest) { r.Term = 0 },
+			raftcore.ReasonInvalidTerm},
+		"a term that kills a group": {func(r *raftv1.InstallSnapshotRequest) { r.Term = 1 << 60 },
+			raftcore.ReasonInvalidTerm},
+		"without a membership": {func(r *raftv1.InstallSnapshotRequest) { r.ConfState = nil },
+			raftcore.ReasonInvalidConfState},
+		"an entry of a later term": {func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedTerm = r.Term + 1 },
+			raftcore.ReasonInvalidSnapshot},
+		"without a position": {func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedIndex = 0 },
+			raftcore.ReasonInvalidSnapshot},
+		"an entry of an older term": {func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedTerm = 1 },
+			raftcore.ReasonConflictsWithCommitted},
+		"a membership without sense": {func(r *raftv1.InstallSnapshotRequest) { r.ConfState.Learners = []uint64{1} },
+			raftcore.ReasonInvalidConfState},
 	} {
 		c.baseRequest = nil
 		g.modifyChunk = func(_ *snapshotStream, req *raftv1.InstallSnapshotRequest) { row.spoil(req) }
@@ -272,8 +293,11 @@ func TestSnapshotInvalidRequestStoresNothing(t *testing.T) {
 // advanceTermOfNode3 sends node 3 an append from a later term, and returns that term.
 func (g *testRaftGroup) advanceTermOfNode3() uint64 {
 	term := g.nodes[3].status().Term + 3
-	g.nodes[3].queueForReplica(&InboundMessages{From: 2, Envelopes: []*raftv1.Envelope{{GroupId: uint64(testGroupID), FromReplica: 2, ToReplica: 3,
-		Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: term, Index: 1, LogTerm: 1, Commit: 1}}})
+	g.nodes[3].queueForReplica(&InboundMessages{
+		From: 2,
+		Envelopes: []*raftv1.Envelope{{GroupId: uint64(testGroupID), FromReplica: 2, ToReplica: 3,
+			Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: term, Index: 1, LogTerm: 1, Commit: 1}},
+	})
 	return term
 }
 
@@ -301,11 +325,13 @@ func TestSnapshotIgnoredByRaftIsDropped(t *testing.T) {
 	a := c.sendNextChunk()
 	g.onChunkStaged = nil
 	if a.Err != nil || a.Snapshot.GetSuccess() || a.Snapshot.GetTerm() != term || !c.sentLastChunk {
-		t.Fatalf("snapshot chunk during a term change = %+v (final: %t), want the final chunk rejected with term %d", a, c.sentLastChunk, term)
+		t.Fatalf("snapshot chunk during a term change = %+v (final: %t), want the final chunk rejected with term %d",
+			a, c.sentLastChunk, term)
 	}
 	m := g.nodes[3]
 	if m.counters.SnapshotsDropped.Load() != 1 || m.counters.SnapshotsInstalled.Load() != 0 || m.status().Applied > 6 {
-		t.Fatalf("%d snapshots dropped, %d installed, status %+v, want 1, 0 and applied index at most 6", m.counters.SnapshotsDropped.Load(), m.counters.SnapshotsInstalled.Load(), m.status())
+		t.Fatalf("%d snapshots dropped, %d installed, status %+v, want 1, 0 and applied index at most 6",
+			m.counters.SnapshotsDropped.Load(), m.counters.SnapshotsInstalled.Load(), m.status())
 	}
 	m.wantOnlyOneDataCopy(1)
 	c.endTransfer(a)
@@ -398,7 +424,8 @@ func TestSnapshotInFlightLimitsTruncation(t *testing.T) {
 	}
 	s, err := store.OpenSnapshot(v, testGroupID)
 	if err != nil || uint64(s.State.LastTruncated.Index) > at {
-		t.Fatalf("OpenSnapshot() = log truncated to %d, %v, want at most index %d of the snapshot in flight", s.State.LastTruncated.Index, err, at)
+		t.Fatalf("OpenSnapshot() = log truncated to %d, %v, want at most index %d of the snapshot in flight",
+			s.State.LastTruncated.Index, err, at)
 	}
 	if resp := c.sendRemainingChunks(); !resp.GetSuccess() {
 		t.Fatalf("snapshot with concurrent appends = %v, want success", resp)
@@ -436,7 +463,8 @@ func TestTruncationKeepsConfiguredEntries(t *testing.T) {
 			}
 			kept := int(s.State.AppliedIndex - s.State.LastTruncated.Index)
 			if kept < row.want || kept > row.want+row.want/4+1 {
-				t.Errorf("with limits %+v, node %d keeps %d entries, want %d to %d", row.keep, id, kept, row.want, row.want+row.want/4+1)
+				t.Errorf("with limits %+v, node %d keeps %d entries, want %d to %d",
+					row.keep, id, kept, row.want, row.want+row.want/4+1)
 			}
 			if err := v.Close(); err != nil {
 				t.Fatal(err)
@@ -455,8 +483,19 @@ func TestSnapshotMessageWithoutDataIsRejected(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	env := raftcore.ToEnvelope(testGroupID, &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: new(uint64(1)), To: new(uint64(3)), Term: new(open.GetTerm()),
-		Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(open.GetLastIncludedIndex()), Term: new(open.GetLastIncludedTerm()), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}}}}})
+	env := raftcore.ToEnvelope(testGroupID, &raftpb.Message{
+		Type: raftpb.MsgSnap.Enum(),
+		From: new(uint64(1)),
+		To:   new(uint64(3)),
+		Term: new(open.GetTerm()),
+		Snapshot: &raftpb.Snapshot{
+			Metadata: &raftpb.SnapshotMetadata{
+				Index:     new(open.GetLastIncludedIndex()),
+				Term:      new(open.GetLastIncludedTerm()),
+				ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}},
+			},
+		},
+	})
 	g.nodes[3].queueForReplica(&InboundMessages{From: 1, Envelopes: []*raftv1.Envelope{env}})
 	g.runUntilIdle()
 	if n := g.nodes[3].raftCounters.Refused(raftcore.ReasonSnapshotNotReceived); n != 1 {
@@ -487,8 +526,10 @@ func TestSnapshotInstallIsAtomicForReaders(t *testing.T) {
 			t.Fatal(err)
 		}
 		read := opened.(*persistentMachine)
-		if read.lastAppliedIndex > state.AppliedIndex || len(read.payloads) != before && len(read.payloads) != len(g.nodes[1].stateMachine.payloads) {
-			t.Fatalf("generation %d, applied index %d: read %d payloads up to entry %d, want the complete state from before or after the snapshot", gen, state.AppliedIndex, len(read.payloads), read.lastAppliedIndex)
+		if read.lastAppliedIndex > state.AppliedIndex ||
+			len(read.payloads) != before && len(read.payloads) != len(g.nodes[1].stateMachine.payloads) {
+			t.Fatalf("generation %d, applied index %d: read %d payloads up to entry %d, want the complete state from "+
+				"before or after the snapshot", gen, state.AppliedIndex, len(read.payloads), read.lastAppliedIndex)
 		}
 		if _, _, err := store.ReadEntryData(v, testGroupID, gen, state.AppliedIndex); err != nil {
 			t.Fatalf("generation %d: reading the last applied entry failed: %v", gen, err)

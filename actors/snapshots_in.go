@@ -66,8 +66,15 @@ type snapshotChunkStored struct {
 func snapshotKeyOf(from raftcore.NodeID, req *raftv1.InstallSnapshotRequest) snapshotKey {
 	h := req.GetHeader()
 	return snapshotKey{
-		senderNode: from, senderReplica: h.GetFromReplica(), senderRestartCount: h.GetStartNumber(), senderBootID: string(h.GetBootId()), snapshotID: req.GetSnapshotId(),
-		lastIncluded: raftcore.Position{Index: raftcore.Index(req.GetLastIncludedIndex()), Term: req.GetLastIncludedTerm()},
+		senderNode:         from,
+		senderReplica:      h.GetFromReplica(),
+		senderRestartCount: h.GetStartNumber(),
+		senderBootID:       string(h.GetBootId()),
+		snapshotID:         req.GetSnapshotId(),
+		lastIncluded: raftcore.Position{
+			Index: raftcore.Index(req.GetLastIncludedIndex()),
+			Term:  req.GetLastIncludedTerm(),
+		},
 	}
 }
 
@@ -104,7 +111,8 @@ func (s *snapshotReceiver) receiveChunk(u *RaftRPC) (needed bool) {
 		return true
 	}
 	if err := in.addChunk(w.Batch, req); err != nil {
-		s.cfg.Logger.Warn("rejected a snapshot from the leader", "group", s.cfg.Group, "from", u.From, "snapshot", req.GetSnapshotId(), "err", err)
+		s.cfg.Logger.Warn("rejected a snapshot from the leader",
+			"group", s.cfg.Group, "from", u.From, "snapshot", req.GetSnapshotId(), "err", err)
 		s.discardIncomingSnapshot()
 		s.cfg.Counters.ChunksRefused.Add(1)
 		u.Reply.OnRPCResponse(RaftRPCResponse{Err: err})
@@ -118,10 +126,12 @@ func (s *snapshotReceiver) receiveChunk(u *RaftRPC) (needed bool) {
 
 func checkChunk(req *raftv1.InstallSnapshotRequest) error {
 	if n := len(req.GetData()); n > SnapshotChunkBytesMax {
-		return fmt.Errorf("%w: the chunk has %d bytes, but the limit is %d", ErrSnapshotChunkTooLarge, n, SnapshotChunkBytesMax)
+		return fmt.Errorf("%w: the chunk has %d bytes, but the limit is %d",
+			ErrSnapshotChunkTooLarge, n, SnapshotChunkBytesMax)
 	}
 	if sum := SnapshotChecksum(req.GetData()); sum != req.GetChecksum() {
-		return fmt.Errorf("%w: the received data has checksum %08x, but the sender computed %08x", ErrSnapshotChecksum, sum, req.GetChecksum())
+		return fmt.Errorf("%w: the received data has checksum %08x, but the sender computed %08x",
+			ErrSnapshotChecksum, sum, req.GetChecksum())
 	}
 	return nil
 }
@@ -132,12 +142,16 @@ func (s *snapshotReceiver) startReceiving(b *store.Batch, u *RaftRPC) {
 	key := snapshotKeyOf(u.From, u.Snapshot)
 	s.incoming.failSpan(ErrSnapshotCancelled)
 	s.incoming.releaseSpace()
-	s.incoming = &incomingSnapshot{key: key, staging: s.log.StageSnapshot(b, key.lastIncluded, u.raftMessage.GetSnapshot().GetMetadata().GetConfState())}
+	s.incoming = &incomingSnapshot{
+		key:     key,
+		staging: s.log.StageSnapshot(b, key.lastIncluded, u.raftMessage.GetSnapshot().GetMetadata().GetConfState()),
+	}
 	if u.Trace.Valid() {
 		s.traces.startSnapshotReceiveSpan(s.incoming, u)
 	}
 	s.cfg.Counters.SnapshotsBegun.Add(1)
-	s.cfg.Logger.Debug("receiving a snapshot from the leader", "group", s.cfg.Group, "from", u.From, "snapshot", key.snapshotID,
+	s.cfg.Logger.Debug("receiving a snapshot from the leader",
+		"group", s.cfg.Group, "from", u.From, "snapshot", key.snapshotID,
 		"index", key.lastIncluded.Index, "term", u.raftMessage.GetTerm())
 }
 
@@ -209,7 +223,8 @@ func (s *snapshotReceiver) advanceTicks(ticks int) {
 	}
 	s.incoming.idleTicks += ticks
 	if s.incoming.idleTicks >= snapshotIdleElectionTimeouts*s.cfg.ElectionTicks {
-		s.cfg.Logger.Warn("discarded a partly received snapshot: timed out waiting for the next chunk", "group", s.cfg.Group, "snapshot", s.incoming.key.snapshotID)
+		s.cfg.Logger.Warn("discarded a partly received snapshot: timed out waiting for the next chunk",
+			"group", s.cfg.Group, "snapshot", s.incoming.key.snapshotID)
 		s.discardIncomingSnapshot()
 	}
 }
@@ -233,5 +248,6 @@ func (s *snapshotReceiver) onSnapshotInstalled(m *raftpb.Message) {
 	s.incoming = nil
 	s.reloadingSnapshot = true
 	s.cfg.Counters.SnapshotsInstalled.Add(1)
-	s.cfg.Logger.Debug("replacing the Raft log with the received snapshot", "group", s.cfg.Group, "index", at.GetIndex(), "generation", s.log.KeyGeneration())
+	s.cfg.Logger.Debug("replacing the Raft log with the received snapshot",
+		"group", s.cfg.Group, "index", at.GetIndex(), "generation", s.log.KeyGeneration())
 }

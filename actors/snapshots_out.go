@@ -37,10 +37,12 @@ var (
 	ErrSnapshotCancelled = errors.New("the snapshot transfer was canceled")
 	// ErrCannotSendSnapshot means that this node has no SnapshotSender or does not know the
 	// follower's node.
-	ErrCannotSendSnapshot = errors.New("cannot send the snapshot: the leader does not know which node hosts the follower, or snapshot transfer is not configured")
+	ErrCannotSendSnapshot = errors.New("cannot send the snapshot: " +
+		"the leader does not know which node hosts the follower, or snapshot transfer is not configured")
 	// ErrSnapshotTooOld means that the leader has not yet stored the membership change that adds
 	// the follower. A later snapshot will include the change.
-	ErrSnapshotTooOld = errors.New("cannot send the snapshot yet: the leader must first store the membership change that adds the follower to the Raft group")
+	ErrSnapshotTooOld = errors.New("cannot send the snapshot yet: " +
+		"the leader must first store the membership change that adds the follower to the Raft group")
 )
 
 // Errors in receiving a snapshot.
@@ -118,7 +120,9 @@ func (s *SnapshotSource) Open() (*raftv1.InstallSnapshotRequest, error) {
 		return nil, err
 	}
 	if s.content.SourceReplica != s.fromReplica {
-		return nil, fmt.Errorf("%w: the replica that was sending the snapshot has been replaced by replica %d on the same node", ErrSnapshotCancelled, s.content.SourceReplica)
+		return nil, fmt.Errorf(
+			"%w: the replica that was sending the snapshot has been replaced by replica %d on the same node",
+			ErrSnapshotCancelled, s.content.SourceReplica)
 	}
 	if s.content.State.Members[s.toReplica] == 0 {
 		return nil, ErrSnapshotTooOld
@@ -133,8 +137,12 @@ func (s *SnapshotSource) Open() (*raftv1.InstallSnapshotRequest, error) {
 	s.highestTruncatableIndex.Store(uint64(at.Index))
 	s.chunkCursors = []store.SnapshotCursor{{}}
 	return &raftv1.InstallSnapshotRequest{
-		Header: &raftv1.Header{GroupId: uint64(s.group), FromReplica: uint64(s.fromReplica), ToReplica: uint64(s.toReplica)},
-		Term:   s.term, LeaderId: uint64(s.fromReplica), LastIncludedIndex: uint64(at.Index), LastIncludedTerm: at.Term,
+		Header: &raftv1.Header{
+			GroupId:     uint64(s.group),
+			FromReplica: uint64(s.fromReplica),
+			ToReplica:   uint64(s.toReplica),
+		},
+		Term: s.term, LeaderId: uint64(s.fromReplica), LastIncludedIndex: uint64(at.Index), LastIncludedTerm: at.Term,
 		ConfState: raftcore.ToConfState(s.content.State.ConfState), SnapshotId: s.snapshotID,
 		StoredBytes:     size.Bytes,
 		NeededForQuorum: s.neededForQuorum, OthersHealthy: s.othersHealthy,
@@ -236,8 +244,15 @@ func (o *outgoingSnapshots) startSnapshotTransfer(m *raftpb.Message) {
 	})
 	o.lastSnapshotID++
 	source := &SnapshotSource{
-		kv: o.cfg.Log, diskSpace: o.cfg.Space, group: o.cfg.Group, fromReplica: o.log.Replica(), toReplica: to, term: m.GetTerm(),
-		snapshotID: o.cfg.Incarnation<<32 | o.lastSnapshotID, chunkBytes: o.cfg.ChunkBytes, notifyEnded: func(m *snapshotTransferEnded) { o.rootContext.Send(o.selfPID, m) },
+		kv:          o.cfg.Log,
+		diskSpace:   o.cfg.Space,
+		group:       o.cfg.Group,
+		fromReplica: o.log.Replica(),
+		toReplica:   to,
+		term:        m.GetTerm(),
+		snapshotID:  o.cfg.Incarnation<<32 | o.lastSnapshotID,
+		chunkBytes:  o.cfg.ChunkBytes,
+		notifyEnded: func(m *snapshotTransferEnded) { o.rootContext.Send(o.selfPID, m) },
 	}
 	source.highestTruncatableIndex.Store(m.GetSnapshot().GetMetadata().GetIndex())
 	o.describeNeed(source)
@@ -247,8 +262,9 @@ func (o *outgoingSnapshots) startSnapshotTransfer(m *raftpb.Message) {
 		o.traces.startSnapshotSendSpan(s, m)
 	}
 	o.cfg.Counters.SnapshotsAnnounced.Add(1)
-	o.cfg.Logger.Debug("sending a snapshot to a follower", appendTraceID(s.span, "group", o.cfg.Group, "to", to, "node", s.node,
-		"index", m.GetSnapshot().GetMetadata().GetIndex(), "term", m.GetTerm(), "snapshot", source.snapshotID)...)
+	o.cfg.Logger.Debug("sending a snapshot to a follower",
+		appendTraceID(s.span, "group", o.cfg.Group, "to", to, "node", s.node,
+			"index", m.GetSnapshot().GetMetadata().GetIndex(), "term", m.GetTerm(), "snapshot", source.snapshotID)...)
 	if s.node == 0 || o.cfg.Snapshots == nil {
 		source.Ended(nil, ErrCannotSendSnapshot)
 		return
@@ -293,7 +309,8 @@ func (o *outgoingSnapshots) advanceTicks(ticks int) {
 		}
 		s.idleTicks += ticks
 		if s.idleTicks >= snapshotIdleElectionTimeouts*o.cfg.ElectionTicks {
-			o.cfg.Logger.Warn("aborted a snapshot transfer to a follower: timed out without progress", "group", o.cfg.Group, "to", s.source.toReplica, "snapshot", s.source.snapshotID)
+			o.cfg.Logger.Warn("aborted a snapshot transfer to a follower: timed out without progress",
+				"group", o.cfg.Group, "to", s.source.toReplica, "snapshot", s.source.snapshotID)
 			s.source.cancelled.Store(true)
 			o.reportResultToRaft(i, false)
 		}

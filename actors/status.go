@@ -149,9 +149,17 @@ func (r *Replica) publishStatus() {
 	st := r.raftCore.Status()
 	last := r.cfg.Board.Load()
 	s := Status{
-		Group: r.cfg.Group, Node: r.cfg.Node, Replica: r.log.Replica(),
-		Role: st.Role, Term: st.Term, Leader: r.nodeOf(st.Leader),
-		Last: st.LastIndex, Commit: st.Commit, Applied: r.appliedState.AppliedIndex, AppliedTerm: r.appliedState.AppliedTerm, Hash: r.appliedState.AppliedEntriesHash,
+		Group:       r.cfg.Group,
+		Node:        r.cfg.Node,
+		Replica:     r.log.Replica(),
+		Role:        st.Role,
+		Term:        st.Term,
+		Leader:      r.nodeOf(st.Leader),
+		Last:        st.LastIndex,
+		Commit:      st.Commit,
+		Applied:     r.appliedState.AppliedIndex,
+		AppliedTerm: r.appliedState.AppliedTerm,
+		Hash:        r.appliedState.AppliedEntriesHash,
 	}
 	s.Version = r.appliedState.ClusterVersion
 	s.MachineHash = r.appliedState.StateMachineHash
@@ -181,7 +189,8 @@ func (r *Replica) publishStatus() {
 		s.Failure = r.fatalErr.Error()
 		s.Leader = 0
 	}
-	s.FollowedTarget, s.Told, s.Quiet = r.appliedState.LastAssignmentID, r.raftCore.MajorityKnowsConfChangeCommitted(), r.quiescence.quiesced
+	s.FollowedTarget, s.Told, s.Quiet =
+		r.appliedState.LastAssignmentID, r.raftCore.MajorityKnowsConfChangeCommitted(), r.quiescence.quiesced
 	r.fillMembership(&s, last)
 	s.Target = r.membershipChanger.targetMembership.ID
 	r.membershipChanger.updateProgressOfNewLeader()
@@ -219,11 +228,16 @@ func (s *Status) Lag() (maxLag raftcore.Index) {
 
 func (s *Status) equal(o *Status) bool {
 	return s.Role == o.Role && s.Term == o.Term && s.Leader == o.Leader && s.Last == o.Last && s.Commit == o.Commit &&
-		s.Applied == o.Applied && s.Hash == o.Hash && s.Version == o.Version && s.MachineHash == o.MachineHash && s.LogStart == o.LogStart && s.HighWatermark == o.HighWatermark &&
+		s.Applied == o.Applied && s.Hash == o.Hash && s.Version == o.Version && s.MachineHash == o.MachineHash &&
+		s.LogStart == o.LogStart && s.HighWatermark == o.HighWatermark &&
 		s.FirstStoredIndex == o.FirstStoredIndex &&
-		s.FirstIndex == o.FirstIndex && s.Quiet == o.Quiet && s.Target == o.Target && s.Stalled == o.Stalled && s.Bytes == o.Bytes && s.DeadBytes == o.DeadBytes &&
-		s.Failure == o.Failure && s.Damage == o.Damage && s.Repair == o.Repair && s.Joint == o.Joint && s.FollowedTarget == o.FollowedTarget && s.Told == o.Told && s.Transfer == o.Transfer && s.Waits == o.Waits && s.WaitsFor == o.WaitsFor &&
-		s.ConsumerGroups == o.ConsumerGroups && s.Consumers == o.Consumers && s.TransactionalIDs == o.TransactionalIDs && s.OpenTransactions == o.OpenTransactions &&
+		s.FirstIndex == o.FirstIndex && s.Quiet == o.Quiet && s.Target == o.Target && s.Stalled == o.Stalled &&
+		s.Bytes == o.Bytes && s.DeadBytes == o.DeadBytes &&
+		s.Failure == o.Failure && s.Damage == o.Damage && s.Repair == o.Repair && s.Joint == o.Joint &&
+		s.FollowedTarget == o.FollowedTarget && s.Told == o.Told && s.Transfer == o.Transfer && s.Waits == o.Waits &&
+		s.WaitsFor == o.WaitsFor &&
+		s.ConsumerGroups == o.ConsumerGroups && s.Consumers == o.Consumers &&
+		s.TransactionalIDs == o.TransactionalIDs && s.OpenTransactions == o.OpenTransactions &&
 		s.InSync == o.InSync && s.ledForElectionTimeout == o.ledForElectionTimeout &&
 		slices.Equal(s.VoterIDs, o.VoterIDs) && slices.Equal(s.LearnerIDs, o.LearnerIDs) &&
 		slices.Equal(s.OutgoingIDs, o.OutgoingIDs) && slices.Equal(s.Progress, o.Progress) &&
@@ -253,7 +267,8 @@ func (r *Replica) fillMembership(s, last *Status) {
 		return
 	}
 	if before, now := last.membershipRole(), s.membershipRole(); before != now {
-		r.cfg.Logger.Info("replica's role in its Raft group changed to "+now, "group", s.Group, "replica", s.Replica, "was", before)
+		r.cfg.Logger.Info("replica's role in its Raft group changed to "+now,
+			"group", s.Group, "replica", s.Replica, "was", before)
 	}
 }
 
@@ -370,9 +385,18 @@ type ReplicaInspection struct {
 // lock.
 func (r *Replica) inspect(m *InspectReplica) {
 	in := &ReplicaInspection{
-		Status: *r.cfg.Board.Load(), MailboxLength: r.cfg.Board.Waiting(), VotedFor: raftcore.ReplicaID(r.raftCore.Status().Vote), Members: r.raftCore.InspectMembers(), LastEntries: r.summarizeLastEntries(),
-		PendingProposals: r.proposer.waiters.len() + len(r.proposer.queuedProposals), PendingLinearizableReads: len(r.linearizableReads.pendingReads), PendingLongPolls: len(r.readWaiters.waitingReads) + r.cfg.Board.watches.count(),
-		PendingWrites: r.disk.pendingWrites, OutgoingSnapshots: len(r.outgoingSnapshots.transfers), ReceivingSnapshot: r.snapshotReceiver.incoming != nil, StoreGeneration: r.log.KeyGeneration(),
+		Status:                   *r.cfg.Board.Load(),
+		MailboxLength:            r.cfg.Board.Waiting(),
+		VotedFor:                 raftcore.ReplicaID(r.raftCore.Status().Vote),
+		Members:                  r.raftCore.InspectMembers(),
+		LastEntries:              r.summarizeLastEntries(),
+		PendingProposals:         r.proposer.waiters.len() + len(r.proposer.queuedProposals),
+		PendingLinearizableReads: len(r.linearizableReads.pendingReads),
+		PendingLongPolls:         len(r.readWaiters.waitingReads) + r.cfg.Board.watches.count(),
+		PendingWrites:            r.disk.pendingWrites,
+		OutgoingSnapshots:        len(r.outgoingSnapshots.transfers),
+		ReceivingSnapshot:        r.snapshotReceiver.incoming != nil,
+		StoreGeneration:          r.log.KeyGeneration(),
 	}
 	for _, round := range r.linearizableReads.readBatches {
 		in.PendingLinearizableReads += len(round.replies)
@@ -384,7 +408,8 @@ func (r *Replica) inspect(m *InspectReplica) {
 // unreadable.
 func (r *Replica) summarizeLastEntries() (all []raftcore.EntrySummary) {
 	last, err := r.log.LastIndex()
-	for bytes := 0; err == nil && len(all) < inspectEntriesMax && bytes < inspectBytesMax && last > uint64(r.appliedState.LastTruncated.Index); last-- {
+	for bytes := 0; err == nil && len(all) < inspectEntriesMax && bytes < inspectBytesMax &&
+		last > uint64(r.appliedState.LastTruncated.Index); last-- {
 		ents, fault := r.log.Entries(last, last+1, 1)
 		if fault != nil || len(ents) == 0 {
 			break

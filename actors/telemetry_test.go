@@ -60,7 +60,11 @@ func (r *fixture) tickAndAckAll(ticks int, ms ...any) {
 				in.Envelopes[0].FromReplica = uint64(s.to)
 				r.queueForReplica(in)
 			case raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT:
-				r.queueForReplica(newInboundMessages(s.to, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: s.env.GetTerm(), Context: s.env.GetContext()}))
+				r.queueForReplica(newInboundMessages(s.to, &raftv1.Envelope{
+					Type:    raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE,
+					Term:    s.env.GetTerm(),
+					Context: s.env.GetContext(),
+				}))
 			}
 		}
 	}
@@ -82,12 +86,14 @@ func TestMetricsRecordAppendStageLatencies(t *testing.T) {
 	}
 	for _, stage := range []string{"queue", "fsync", "commit", "apply"} {
 		if got := readHistogram(&r.counters, "append_stage_duration_seconds", stage); got.Count() != 3 || got.Sum <= 0 {
-			t.Errorf("latency histogram of stage %s has %d appends totaling %v s, want 3 and a positive total", stage, got.Count(), got.Sum)
+			t.Errorf("latency histogram of stage %s has %d appends totaling %v s, want 3 and a positive total",
+				stage, got.Count(), got.Sum)
 		}
 	}
 	after := r.counters.EntryAppends.Read()
 	if after.Count()-before.Count() != 1 || after.Sum-before.Sum != 3 {
-		t.Errorf("EntryAppends recorded %d entries with %v appends, want 1 with 3", after.Count()-before.Count(), after.Sum-before.Sum)
+		t.Errorf("EntryAppends recorded %d entries with %v appends, want 1 with 3",
+			after.Count()-before.Count(), after.Sum-before.Sum)
 	}
 	if got := readHistogram(&r.counters, "replica_replication_duration_seconds", ""); got.Count() == 0 {
 		t.Error("replica_replication_duration_seconds has no observations, want at least 1")
@@ -121,7 +127,8 @@ func TestMetricsTrackWriteQueue(t *testing.T) {
 	}
 	w := r.heldWrites[0].(*WriteRequest)
 	r.system.Root.Send(r.logWriterPID, w) // the write stays queued until runUntilIdle
-	if n, b := r.counters.QueueWrites.Load(), r.counters.QueueBytes.Load(); n != 1 || b != int64(w.Batch.Bytes()) || b == 0 {
+	if n, b := r.counters.QueueWrites.Load(), r.counters.QueueBytes.Load(); n != 1 || b != int64(w.Batch.Bytes()) ||
+		b == 0 {
 		t.Errorf("write queue = %d writes, %d bytes, want 1 non-empty write of %d bytes", n, b, w.Batch.Bytes())
 	}
 	r.runUntilIdle()

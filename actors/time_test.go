@@ -42,8 +42,10 @@ func TestAppendWaitsForVoterClocks(t *testing.T) {
 	}{
 		{"peer clock arrives late", Time{}, Time{Millis: 5, Known: true, Agreed: true}, 3, true, nil},
 		{"no peer clock arrives", Time{}, Time{}, 10, true, ErrVoterClocksUnknown},
-		{"a third clock resolves a disagreement", Time{Millis: 9, Known: true}, Time{Millis: 5, Known: true, Agreed: true}, 3, true, nil},
-		{"two are apart, and there is no third", Time{Millis: 9, Known: true}, Time{Millis: 9, Known: true}, 10, true, nil},
+		{"a third clock resolves a disagreement",
+			Time{Millis: 9, Known: true}, Time{Millis: 5, Known: true, Agreed: true}, 3, true, nil},
+		{"two are apart, and there is no third",
+			Time{Millis: 9, Known: true}, Time{Millis: 9, Known: true}, 10, true, nil},
 		{"all are apart", Time{Millis: 9, Known: true, Final: true}, Time{}, 0, false, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -85,9 +85,13 @@ func TestTraceSpansFailOnStepDown(t *testing.T) {
 	r.queueForReplica(p)
 	app := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 	if len(rec.sentContexts[2]) < 2 || rec.sentContexts[2][len(rec.sentContexts[2])-1].Index != app.Entries[0].Index {
-		t.Fatalf("trace contexts sent to node 2 = %v, want at least 2, the last for the appended entry", rec.sentContexts[2])
+		t.Fatalf("trace contexts sent to node 2 = %v, want at least 2, the last for the appended entry",
+			rec.sentContexts[2])
 	}
-	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: app.Term + 1}))
+	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+		Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
+		Term: app.Term + 1,
+	}))
 	r.runUntilIdle()
 	if !res.completed || res.Err != ErrOutcomeUnknown {
 		t.Fatalf("proposal after a step-down = %+v, want ErrOutcomeUnknown", res.ProposeResult)
@@ -117,7 +121,10 @@ func TestTraceEndsIfFollowerNeverAcks(t *testing.T) {
 	}
 	for range spanWaitElectionTimeoutsMax*ElectionTicksDefault + 1 {
 		r.ticks.addTick()
-		r.queueForReplica(ticksPending{}, newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: r.status().Term}))
+		r.queueForReplica(ticksPending{}, newInboundMessages(2, &raftv1.Envelope{
+			Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE,
+			Term: r.status().Term,
+		}))
 		r.runUntilIdle()
 	}
 	f := rec.failuresOf(trace.SpanReplicate)
@@ -142,7 +149,10 @@ func TestTraceStateIsBounded(t *testing.T) {
 	}
 	var arrived []IncomingTracedEntry
 	for i := range 3 * tracedWritesMax {
-		arrived = append(arrived, IncomingTracedEntry{Index: raftcore.Index(i), MailboxSpan: rec.Start(trace.SpanMailbox, trace.Context{})})
+		arrived = append(arrived, IncomingTracedEntry{
+			Index:       raftcore.Index(i),
+			MailboxSpan: rec.Start(trace.SpanMailbox, trace.Context{}),
+		})
 	}
 	r.replicaActor.traces.recordIncomingWriteTraces(arrived)
 	if n := len(r.replicaActor.traces.incomingWrites); n != tracedWritesMax {
@@ -198,13 +208,24 @@ func TestDebugLogShowsRPCsWithTraceIDs(t *testing.T) {
 	rec.fixture = r
 	r.electAsLeader()
 	term := r.status().Term
-	in := newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: term + 1, Index: uint64(r.status().Last), LogTerm: term,
-		Entries: []*raftv1.LogEntry{{Term: term + 1, Index: uint64(r.status().Last) + 1}}})
+	in := newInboundMessages(2, &raftv1.Envelope{
+		Type:    raftv1.MessageType_MESSAGE_TYPE_APPEND,
+		Term:    term + 1,
+		Index:   uint64(r.status().Last),
+		LogTerm: term,
+		Entries: []*raftv1.LogEntry{{Term: term + 1, Index: uint64(r.status().Last) + 1}},
+	})
 	at := trace.Context{TraceID: [16]byte{0xab}, SpanID: [8]byte{1}}
-	in.TracedEntries = []IncomingTracedEntry{{Index: r.status().Last + 1, MailboxSpan: rec.Start(trace.SpanMailbox, at)}}
+	in.TracedEntries = []IncomingTracedEntry{{
+		Index:       r.status().Last + 1,
+		MailboxSpan: rec.Start(trace.SpanMailbox, at),
+	}}
 	r.queueForReplica(in)
 	r.runUntilIdle()
-	for _, want := range []string{"msg=RequestVoteResponse", "pre_vote=true", "msg=AppendEntriesResponse", "success=true", "msg=AppendEntries ", "entries=1", "trace_id=" + at.ID()} {
+	for _, want := range []string{
+		"msg=RequestVoteResponse", "pre_vote=true", "msg=AppendEntriesResponse", "success=true", "msg=AppendEntries ",
+		"entries=1", "trace_id=" + at.ID(),
+	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("debug log lacks %q:\n%s", want, &out)
 		}
@@ -219,7 +240,8 @@ func TestTraceDisabledDoesNotAllocate(t *testing.T) {
 	r.runUntilIdle()
 	app := &raftpb.Message{Type: raftpb.MsgApp.Enum()}
 	if per := testing.AllocsPerRun(100, func() {
-		if r.replicaActor.traces.hasOpenTraces() && r.replicaActor.traces.traceContextsFor(app) != nil || r.replicaActor.traces.pendingProposals != nil || r.replicaActor.traces.incomingWrites != nil {
+		if r.replicaActor.traces.hasOpenTraces() && r.replicaActor.traces.traceContextsFor(app) != nil ||
+			r.replicaActor.traces.pendingProposals != nil || r.replicaActor.traces.incomingWrites != nil {
 			t.Error("replica has trace state with tracing disabled, want none")
 		}
 		r.replicaActor.traces.advanceTicks(1)

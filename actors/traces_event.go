@@ -13,7 +13,8 @@ import (
 
 var (
 	errNoVoteResponse          = errors.New("no response to the vote request before the election ended")
-	errLeaderChangedDuringMove = errors.New("leadership changed during the replica move; the new leader continues the move")
+	errLeaderChangedDuringMove = errors.New(
+		"leadership changed during the replica move; the new leader continues the move")
 )
 
 // eventTraces creates trace spans for infrequent events: elections, membership changes, replica
@@ -55,7 +56,8 @@ func (t *eventTraces) startVoteSpan(m *raftpb.Message) []trace.Carried {
 		return nil
 	}
 	preVote := kind == raftpb.MsgPreVote
-	s := t.cfg.Tracing.startSpan(trace.SpanVote, e.span.At()).Set(trace.Number(trace.AttrTo, uint64(t.nodeOf(raftcore.ReplicaID(m.GetTo())))),
+	s := t.cfg.Tracing.startSpan(trace.SpanVote, e.span.At()).Set(
+		trace.Number(trace.AttrTo, uint64(t.nodeOf(raftcore.ReplicaID(m.GetTo())))),
 		trace.Text(trace.AttrPreVote, fmt.Sprint(preVote)), trace.Number(trace.AttrTerm, m.GetTerm()))
 	e.voteSpans = append(e.voteSpans, voteSpan{raftcore.ReplicaID(m.GetTo()), preVote, s})
 	return []trace.Carried{{Context: s.At()}}
@@ -119,12 +121,19 @@ func (t *eventTraces) addVoteWriteSpans(m *raftpb.Message, w *writeRequestTrace)
 		switch resp.GetType() {
 		case raftpb.MsgVote:
 			if e := t.election; e != nil && len(w.spans) == 0 {
-				w.spans = append(w.spans, t.cfg.Tracing.startSpan(trace.SpanWrite, e.span.At()).Set(trace.Number(trace.AttrTerm, m.GetTerm())))
+				w.spans = append(w.spans,
+					t.cfg.Tracing.startSpan(trace.SpanWrite, e.span.At()).Set(
+						trace.Number(trace.AttrTerm, m.GetTerm())))
 			}
 		case raftpb.MsgVoteResp, raftpb.MsgPreVoteResp:
 			for _, a := range t.writes.incomingWrites {
-				if a.index == 0 && !slices.ContainsFunc(w.responseSpanParents, func(other incomingWriteTrace) bool { return other == a }) {
-					w.spans = append(w.spans, t.cfg.Tracing.startSpan(trace.SpanWrite, a.parent).Set(trace.Number(trace.AttrTerm, m.GetTerm())))
+				if a.index == 0 &&
+					!slices.ContainsFunc(w.responseSpanParents, func(other incomingWriteTrace) bool {
+						return other == a
+					}) {
+					w.spans = append(w.spans,
+						t.cfg.Tracing.startSpan(trace.SpanWrite, a.parent).Set(
+							trace.Number(trace.AttrTerm, m.GetTerm())))
 					w.responseSpanParents = slices.Insert(w.responseSpanParents, 0, a)
 				}
 			}
@@ -160,14 +169,20 @@ func (t *eventTraces) startConfChangeSpan(change *raftpb.ConfChangeV2) {
 			s := t.cfg.Tracing.startSpan(trace.SpanMove, parent)
 			s.Context = parent
 			s.Parent = [8]byte{}
-			t.replicaMove = &replicaMoveTrace{t.membershipChanger.targetMembership.ID, s.Set(trace.Number(trace.AttrGroup, uint64(t.cfg.Group)), trace.Number(trace.AttrTarget, t.membershipChanger.targetMembership.ID))}
+			t.replicaMove = &replicaMoveTrace{
+				t.membershipChanger.targetMembership.ID,
+				s.Set(trace.Number(trace.AttrGroup, uint64(t.cfg.Group)),
+					trace.Number(trace.AttrTarget, t.membershipChanger.targetMembership.ID)),
+			}
 		}
 	}
 	// If the span of an earlier change is still open, Raft has silently dropped that change.
 	t.confChangeSpan.Fail(ErrOutcomeUnknown)
 	t.confChangeSpan.End()
-	t.confChangeSpan = t.cfg.Tracing.startSpan(trace.SpanMembership, parent).Set(trace.Number(trace.AttrGroup, uint64(t.cfg.Group)),
-		trace.Number(trace.AttrTarget, t.membershipChanger.targetMembership.ID), trace.Text(trace.AttrChange, raftpb.ConfChangesToString(change.GetChanges())))
+	t.confChangeSpan = t.cfg.Tracing.startSpan(trace.SpanMembership, parent).Set(
+		trace.Number(trace.AttrGroup, uint64(t.cfg.Group)),
+		trace.Number(trace.AttrTarget, t.membershipChanger.targetMembership.ID),
+		trace.Text(trace.AttrChange, raftpb.ConfChangesToString(change.GetChanges())))
 }
 
 // endConfChangeSpan ends the span of a membership change that has been applied.
@@ -175,7 +190,9 @@ func (t *eventTraces) endConfChangeSpan(cs *raftpb.ConfState) {
 	if t.confChangeSpan == nil {
 		return
 	}
-	t.confChangeSpan.Set(trace.Text(trace.AttrResult, fmt.Sprintf("voters %v learners %v outgoing %v", cs.GetVoters(), cs.GetLearners(), cs.GetVotersOutgoing()))).End()
+	t.confChangeSpan.Set(trace.Text(trace.AttrResult,
+		fmt.Sprintf("voters %v learners %v outgoing %v", cs.GetVoters(), cs.GetLearners(), cs.GetVotersOutgoing()))).
+		End()
 	t.confChangeSpan = nil
 }
 
@@ -183,7 +200,9 @@ func (t *eventTraces) endConfChangeSpan(cs *raftpb.ConfState) {
 // reached the move's target membership, or if a newer move has replaced it.
 func (t *eventTraces) endFinishedReplicaMoveSpan() {
 	m := t.replicaMove
-	if m.targetMembershipID == t.membershipChanger.targetMembership.ID && t.raftCore.MembershipTargetID() >= m.targetMembershipID && t.membershipChanger.targetMembership.MatchesConfState(t.appliedState.ConfState) {
+	if m.targetMembershipID == t.membershipChanger.targetMembership.ID &&
+		t.raftCore.MembershipTargetID() >= m.targetMembershipID &&
+		t.membershipChanger.targetMembership.MatchesConfState(t.appliedState.ConfState) {
 		m.span.End()
 		t.replicaMove = nil
 	} else if m.targetMembershipID != t.membershipChanger.targetMembership.ID {
@@ -208,7 +227,8 @@ func (t *eventTraces) endReplicaMoveSpan(cause error) {
 // startLeaderTransferSpan starts the span of a leadership transfer.
 func (t *eventTraces) startLeaderTransferSpan(to raftcore.ReplicaID) {
 	t.leaderTransferSpan = t.cfg.Tracing.startSpan(trace.SpanTransfer, t.currentReplicaMoveContext()).Set(
-		trace.Number(trace.AttrGroup, uint64(t.cfg.Group)), trace.Number(trace.AttrTerm, t.leaderTerm), trace.Number(trace.AttrTo, uint64(t.nodeOf(to))))
+		trace.Number(trace.AttrGroup, uint64(t.cfg.Group)), trace.Number(trace.AttrTerm, t.leaderTerm),
+		trace.Number(trace.AttrTo, uint64(t.nodeOf(to))))
 }
 
 func (t *eventTraces) endLeaderTransferSpan(err error) {
@@ -228,8 +248,12 @@ func (t *eventTraces) currentReplicaMoveContext() trace.Context {
 
 // startSnapshotSendSpan starts the span of an outgoing snapshot.
 func (t *eventTraces) startSnapshotSendSpan(s *outgoingSnapshot, m *raftpb.Message) {
-	s.span = t.cfg.Tracing.startSpan(trace.SpanSnapshot, t.currentReplicaMoveContext()).Set(trace.Number(trace.AttrTo, uint64(s.node)), trace.Number(trace.AttrSnapshot, s.source.snapshotID)).
-		Set(t.groupSpanAttrs(raftcore.Position{Index: raftcore.Index(m.GetSnapshot().GetMetadata().GetIndex()), Term: m.GetTerm()})...)
+	s.span = t.cfg.Tracing.startSpan(trace.SpanSnapshot, t.currentReplicaMoveContext()).Set(
+		trace.Number(trace.AttrTo, uint64(s.node)), trace.Number(trace.AttrSnapshot, s.source.snapshotID)).
+		Set(t.groupSpanAttrs(raftcore.Position{
+			Index: raftcore.Index(m.GetSnapshot().GetMetadata().GetIndex()),
+			Term:  m.GetTerm(),
+		})...)
 	s.source.traceContext = s.span.At()
 }
 
@@ -251,7 +275,8 @@ func (s *outgoingSnapshot) failSpan(cause error) {
 // startSnapshotReceiveSpan starts the span for receiving a snapshot. It is called only if the
 // leader traces the transfer.
 func (t *eventTraces) startSnapshotReceiveSpan(in *incomingSnapshot, u *RaftRPC) {
-	in.span = t.cfg.Tracing.startSpan(trace.SpanSnapshotIn, u.Trace).Set(trace.Number(trace.AttrFrom, uint64(u.From)), trace.Number(trace.AttrSnapshot, in.key.snapshotID)).Set(t.groupSpanAttrs(in.key.lastIncluded)...)
+	in.span = t.cfg.Tracing.startSpan(trace.SpanSnapshotIn, u.Trace).Set(trace.Number(trace.AttrFrom, uint64(u.From)),
+		trace.Number(trace.AttrSnapshot, in.key.snapshotID)).Set(t.groupSpanAttrs(in.key.lastIncluded)...)
 }
 
 // failSpan ends the receive span with an error. It accepts a nil receiver.
@@ -268,7 +293,8 @@ func (t *eventTraces) startSnapshotInstallSpan(in *incomingSnapshot) {
 	if in == nil || in.span == nil {
 		return
 	}
-	t.snapshotInstallSpan = t.cfg.Tracing.startSpan(trace.SpanInstall, in.span.Above()).Set(t.groupSpanAttrs(in.key.lastIncluded)...)
+	t.snapshotInstallSpan = t.cfg.Tracing.startSpan(trace.SpanInstall, in.span.Above()).Set(
+		t.groupSpanAttrs(in.key.lastIncluded)...)
 	in.span.End()
 }
 

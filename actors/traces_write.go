@@ -106,7 +106,10 @@ func (t *writeTraces) traceEntry(e *raftpb.Entry, parent trace.Context) {
 func (t *writeTraces) traceAppend(e *tracedEntry, parent trace.Context) {
 	if len(e.tracedAppends) < tracedWritesMax {
 		commit := t.cfg.Tracing.startSpan(trace.SpanCommit, parent)
-		e.tracedAppends = append(e.tracedAppends, tracedAppend{parent: parent, commitSpan: commit.Set(t.groupSpanAttrs(e.position)...)})
+		e.tracedAppends = append(e.tracedAppends, tracedAppend{
+			parent:     parent,
+			commitSpan: commit.Set(t.groupSpanAttrs(e.position)...),
+		})
 	}
 }
 
@@ -157,10 +160,15 @@ func (t *writeTraces) startReplicateSpans(m *raftpb.Message) []trace.Carried {
 			w := &e.tracedAppends[i]
 			s := w.spanForFollower(to)
 			if s == nil {
-				s = t.cfg.Tracing.startSpan(trace.SpanReplicate, w.parent).Set(trace.Number(trace.AttrTo, uint64(t.nodeOf(to)))).Set(t.groupSpanAttrs(e.position)...)
+				s = t.cfg.Tracing.startSpan(trace.SpanReplicate, w.parent).Set(
+					trace.Number(trace.AttrTo, uint64(t.nodeOf(to)))).Set(t.groupSpanAttrs(e.position)...)
 				w.followerSpans = append(w.followerSpans, followerSpan{to, s})
 			}
-			contexts = append(contexts, trace.Carried{Index: sent.GetIndex(), Context: s.At(), Sending: t.cfg.Tracing.startSpan(trace.SpanSend, s.At())})
+			contexts = append(contexts, trace.Carried{
+				Index:   sent.GetIndex(),
+				Context: s.At(),
+				Sending: t.cfg.Tracing.startSpan(trace.SpanSend, s.At()),
+			})
 		}
 	}
 	return contexts
@@ -197,7 +205,10 @@ func (t *writeTraces) recordRaftRPCTrace(u *RaftRPC) {
 	}
 	for i := range u.Append.GetEntries() {
 		if len(t.incomingWrites) < tracedWritesMax {
-			t.incomingWrites = append(t.incomingWrites, incomingWriteTrace{raftcore.Index(u.Append.GetPrevLogIndex()) + 1 + raftcore.Index(i), u.Trace})
+			t.incomingWrites = append(t.incomingWrites, incomingWriteTrace{
+				raftcore.Index(u.Append.GetPrevLogIndex()) + 1 + raftcore.Index(i),
+				u.Trace,
+			})
 		}
 	}
 }

@@ -100,7 +100,9 @@ func (t Tracing) startResponseSpans(w *writeRequestTrace, env *raftv1.Envelope) 
 		return nil
 	}
 	for len(w.responseSpanParents) > 0 && uint64(w.responseSpanParents[0].index) <= upTo {
-		contexts = append(contexts, trace.Carried{Sending: t.startSpan(trace.SpanAnswer, w.responseSpanParents[0].parent)})
+		contexts = append(contexts, trace.Carried{
+			Sending: t.startSpan(trace.SpanAnswer, w.responseSpanParents[0].parent),
+		})
 		w.responseSpanParents = w.responseSpanParents[1:]
 	}
 	return contexts
@@ -145,7 +147,8 @@ func (t *traces) matchProposalsToEntries(m *raftpb.Message) {
 			if p.seq < entry.FirstSeq || p.seq-entry.FirstSeq >= uint64(len(entry.Payloads)) {
 				return false
 			}
-			p.proposeSpan.Set(t.groupSpanAttrs(placed.position)...).Set(trace.Number(trace.AttrMerged, len(entry.Payloads)))
+			p.proposeSpan.Set(t.groupSpanAttrs(placed.position)...).Set(
+				trace.Number(trace.AttrMerged, len(entry.Payloads)))
 			t.proposeSpansToEnd = append(t.proposeSpansToEnd, p.proposeSpan)
 			t.traceAppend(placed, p.proposeSpan.Above())
 			return true

@@ -243,7 +243,14 @@ func (t *transactionLeader) activate() {
 	if t.participant != nil {
 		return
 	}
-	cfg := transaction.Config{Group: t.cfg.Group, Term: t.leaderTerm, Replica: t, Cluster: t.cfg.TransactionCluster, Limits: t.cfg.Transactions, Counters: &t.cfg.Counters.Transactions}
+	cfg := transaction.Config{
+		Group:    t.cfg.Group,
+		Term:     t.leaderTerm,
+		Replica:  t,
+		Cluster:  t.cfg.TransactionCluster,
+		Limits:   t.cfg.Transactions,
+		Counters: &t.cfg.Counters.Transactions,
+	}
 	if tracer := t.cfg.Tracing.Tracer; tracer != nil {
 		var coordinated *transaction.CoordinatorState
 		if m, ok := t.stateMachine.(*coordinator.StateMachine); ok {
@@ -259,7 +266,9 @@ func (t *transactionLeader) activate() {
 		if !now.Agreed {
 			now.Millis = 0
 		}
-		t.participant, t.coordinator = transaction.NewParticipant(m.OffsetCommitTransactions(), cfg), transaction.NewCoordinator(m.Transactions(), cfg, now.Millis)
+		t.participant, t.coordinator =
+			transaction.NewParticipant(m.OffsetCommitTransactions(), cfg),
+			transaction.NewCoordinator(m.Transactions(), cfg, now.Millis)
 	}
 }
 
@@ -283,14 +292,18 @@ func (t *transactionLeader) deactivate(err error) {
 }
 
 // ProposeCoordinatorCommand implements transaction.Replica.
-func (t *transactionLeader) ProposeCoordinatorCommand(c *coordinatorv1.TransactionCommand, then func(transaction.CommandResult, error)) {
+func (t *transactionLeader) ProposeCoordinatorCommand(
+	c *coordinatorv1.TransactionCommand, then func(transaction.CommandResult, error),
+) {
 	payload, err := proto.Marshal(&coordinatorv1.Command{Command: &coordinatorv1.Command_Transaction{Transaction: c}})
 	span, then := t.traces.TraceCoordinatorCommand(c, then)
 	proposeTransactionCommand(t, payload, err, span, then)
 }
 
 // ProposeParticipantCommand implements transaction.Replica.
-func (t *transactionLeader) ProposeParticipantCommand(c *coordinatorv1.ParticipantCommand, then func(transaction.Effect, error)) {
+func (t *transactionLeader) ProposeParticipantCommand(
+	c *coordinatorv1.ParticipantCommand, then func(transaction.Effect, error),
+) {
 	span, then := t.traces.TraceParticipantCommand(c, then)
 	if _, ok := t.stateMachine.(TransactionalStateMachine); ok {
 		payload, err := partition.EncodeTransactionCommand(c)
@@ -304,7 +317,9 @@ func (t *transactionLeader) ProposeParticipantCommand(c *coordinatorv1.Participa
 // proposeTransactionCommand proposes payload, and passes the state machine's result (Outcome.Value)
 // to the callback. If encodeErr is not nil, it proposes nothing and the callback receives
 // encodeErr. span is nil unless the command is traced.
-func proposeTransactionCommand[T any](t *transactionLeader, payload []byte, encodeErr error, span *trace.Span, then func(T, error)) {
+func proposeTransactionCommand[T any](
+	t *transactionLeader, payload []byte, encodeErr error, span *trace.Span, then func(T, error),
+) {
 	reply := transactionCommandReply[T]{t.groupCoordinator, then}
 	if encodeErr != nil {
 		reply.OnProposalResult(ProposeResult{Err: encodeErr})
@@ -336,7 +351,8 @@ func (r transactionCommandReply[T]) OnProposalResult(res ProposeResult) {
 
 // ConfirmLeadership implements transaction.Replica.
 func (t *transactionLeader) ConfirmLeadership(then func(error)) {
-	t.linearizableReads.pendingReads = append(t.linearizableReads.pendingReads, leadershipCheckReply{t.groupCoordinator, then})
+	t.linearizableReads.pendingReads = append(t.linearizableReads.pendingReads,
+		leadershipCheckReply{t.groupCoordinator, then})
 }
 
 type leadershipCheckReply struct {
@@ -362,7 +378,8 @@ func (t *transactionLeader) advanceTicks(ticks int) {
 // The timeouts of waiting writes are not advanced here. The ticks may cover an idle period before a
 // write arrived, and that time must not count against the write.
 func (t *transactionLeader) advanceExpiryTimers(ticks int) {
-	if ticks == 0 || t.leaderTerm == 0 || t.appliedState.AppliedTerm != t.leaderTerm || t.cfg.TransactionCluster == nil {
+	if ticks == 0 || t.leaderTerm == 0 || t.appliedState.AppliedTerm != t.leaderTerm ||
+		t.cfg.TransactionCluster == nil {
 		return
 	}
 	if t.coordinator != nil {
@@ -404,7 +421,8 @@ func (t *transactionLeader) fillStatus(s *Status) {
 // timeout needs ticks. A participant (a Raft group that the transaction writes to) may quiesce
 // while the transaction is open.
 func (t *transactionLeader) hasPendingWork() bool {
-	return t.coordinator != nil && t.coordinator.NeedsTicks() || t.participant != nil && t.participant.NeedsTicks() || len(t.messagesAwaitingActivation) > 0
+	return t.coordinator != nil && t.coordinator.NeedsTicks() || t.participant != nil && t.participant.NeedsTicks() ||
+		len(t.messagesAwaitingActivation) > 0
 }
 
 func (t *transactionLeader) shutdown() { t.deactivate(ErrStopped) }

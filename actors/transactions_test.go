@@ -58,7 +58,11 @@ func (r *fixture) queueTransactionalAppend(waitErr error) *appendWaitRecorder {
 	}
 	recordbatch.SetTransactional(b, true)
 	a := &appendWaitRecorder{proposalResult: proposalResult{t: r.t}, waitErr: waitErr}
-	r.queueForReplica(&Propose{Payload: b, Reply: a, Transaction: &transaction.Writer{ID: "id", Producer: transaction.Producer{ID: 1}}})
+	r.queueForReplica(&Propose{
+		Payload:     b,
+		Reply:       a,
+		Transaction: &transaction.Writer{ID: "id", Producer: transaction.Producer{ID: 1}},
+	})
 	return a
 }
 
@@ -68,16 +72,24 @@ func TestTransactionalAppendAwaitsCoordinator(t *testing.T) {
 	a := r.queueTransactionalAppend(nil)
 	r.runUntilIdle()
 	if !errors.Is(refused.Err, ErrOverloaded) || !a.isWaiting || a.completed || len(cluster.sentMessages) != 1 {
-		t.Fatalf("transactional appends = %+v and %+v, coordinator requests = %v, want ErrOverloaded, a waiting append and 1 request", refused, a, cluster.sentMessages)
+		t.Fatalf("transactional appends = %+v and %+v, coordinator requests = %v, want ErrOverloaded, "+
+			"a waiting append and 1 request", refused, a, cluster.sentMessages)
 	}
 	request := cluster.sentMessages[0].GetBeginRequest()
-	begin := &coordinatorv1.ParticipantCommand{Id: "id", Producer: request.GetProducer(), Number: &coordinatorv1.TransactionNumber{Sequence: 1}}
-	r.queueForReplica(&TransactionMessage{Message: &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_BeginResponse_{
-		BeginResponse: &coordinatorv1.TransactionMessage_BeginResponse{Request: request, Begin: begin}}}})
+	begin := &coordinatorv1.ParticipantCommand{
+		Id:       "id",
+		Producer: request.GetProducer(),
+		Number:   &coordinatorv1.TransactionNumber{Sequence: 1},
+	}
+	r.queueForReplica(&TransactionMessage{
+		Message: &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_BeginResponse_{
+			BeginResponse: &coordinatorv1.TransactionMessage_BeginResponse{Request: request, Begin: begin}}},
+	})
 	r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.runUntilIdle()
 	s := r.status()
-	if a.isWaiting || !a.completed || a.Err != nil || s.HighWatermark != 1 || s.LastStable != 0 || s.OldestTransaction.GetCommand().GetId() != "id" {
+	if a.isWaiting || !a.completed || a.Err != nil || s.HighWatermark != 1 || s.LastStable != 0 ||
+		s.OldestTransaction.GetCommand().GetId() != "id" {
 		t.Errorf("append after BeginResponse = %+v with status %+v, want 1 record in an open transaction", a, s)
 	}
 }
@@ -86,7 +98,10 @@ func TestTransactionalAppendFailsOnStepDown(t *testing.T) {
 	r, _ := newTransactionFixture(t, raftcore.Version8)
 	a := r.queueTransactionalAppend(nil)
 	r.runUntilIdle()
-	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1}))
+	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+		Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
+		Term: r.status().Term + 1,
+	}))
 	r.runUntilIdle()
 	if !a.completed || a.Err == nil {
 		t.Errorf("transactional append after a step-down = %+v, want an error", a)
@@ -98,6 +113,7 @@ func TestTransactionalAppendNeedsVersion8(t *testing.T) {
 	a := r.queueTransactionalAppend(nil)
 	r.runUntilIdle()
 	if !errors.Is(a.Err, transaction.ErrNotEnabled) || len(cluster.sentMessages) > 0 {
-		t.Errorf("transactional append at version 7 = %v and sent %v, want ErrNotEnabled and no messages", a.Err, cluster.sentMessages)
+		t.Errorf("transactional append at version 7 = %v and sent %v, want ErrNotEnabled and no messages",
+			a.Err, cluster.sentMessages)
 	}
 }

@@ -58,7 +58,8 @@ func TestVoteRPCResponseWaitsForFsync(t *testing.T) {
 	other := r.requestVote(3, 7)
 	r.runUntilIdle()
 	if !again.Vote.GetVoteGranted() || other.Vote.GetVoteGranted() || other.Vote.GetTerm() != 7 {
-		t.Fatalf("RequestVote = %+v for node 2 again and %+v for node 3, want granted, and rejected in term 7", again.Vote, other.Vote)
+		t.Fatalf("RequestVote = %+v for node 2 again and %+v for node 3, want granted, and rejected in term 7",
+			again.Vote, other.Vote)
 	}
 }
 
@@ -88,7 +89,12 @@ func TestAppendRPCsGetSeparateResponses(t *testing.T) {
 			prevTerm = 1
 		}
 		r.queueForReplica(&RaftRPC{From: 2, Reply: res, Append: &raftv1.AppendEntriesRequest{
-			Header: newRPCHeader(2), Term: 7, LeaderId: 2, PrevLogIndex: 1 + i, PrevLogTerm: prevTerm, Entries: []*raftv1.LogEntry{{Term: 7}},
+			Header:       newRPCHeader(2),
+			Term:         7,
+			LeaderId:     2,
+			PrevLogIndex: 1 + i,
+			PrevLogTerm:  prevTerm,
+			Entries:      []*raftv1.LogEntry{{Term: 7}},
 		}})
 	}
 	r.runUntilIdle()

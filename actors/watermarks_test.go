@@ -19,7 +19,8 @@ func TestWatermarkHistoryStaysAccurateAndSmall(t *testing.T) {
 			got := w.highWatermarkTicksAgo(int64(ago) * minute)
 			want := max(0, m-ago)
 			if got > want || got < want-ago/sampleAgeToSpacingRatio-1 {
-				t.Fatalf("minute %d: high watermark %d minutes ago = %d, want %d to %d", m, ago, got, want-ago/sampleAgeToSpacingRatio-1, want)
+				t.Fatalf("minute %d: high watermark %d minutes ago = %d, want %d to %d",
+					m, ago, got, want-ago/sampleAgeToSpacingRatio-1, want)
 			}
 		}
 	}

@@ -49,7 +49,13 @@ func deriveSCRAMKeys(password string) (all []*multiraftv1.PasswordKeys, err erro
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, &multiraftv1.PasswordKeys{Mechanism: string(m), Salt: k.Salt, Iterations: uint32(k.Iterations), StoredKey: k.Stored, ServerKey: k.Server})
+		all = append(all, &multiraftv1.PasswordKeys{
+			Mechanism:  string(m),
+			Salt:       k.Salt,
+			Iterations: uint32(k.Iterations),
+			StoredKey:  k.Stored,
+			ServerKey:  k.Server,
+		})
 	}
 	return all, nil
 }
@@ -88,7 +94,13 @@ func (c *Client) CreateUserOf(ctx context.Context, req *multiraftv1.CreateUserRe
 		return err
 	})
 	if isRetryRejected(err, UserExists) {
-		return &Error{Op: op, Code: codes.Aborted, Reason: OutcomeUnknown, Message: "the user already exists; an earlier attempt of this request may have created the user, but its response was lost"}
+		return &Error{
+			Op:     op,
+			Code:   codes.Aborted,
+			Reason: OutcomeUnknown,
+			Message: "the user already exists; an earlier attempt of this request may have created the user, " +
+				"but its response was lost",
+		}
 	}
 	return err
 }
@@ -100,29 +112,32 @@ func (c *Client) SetPassword(ctx context.Context, name, password string) error {
 	if err != nil {
 		return err
 	}
-	return c.rpcClient.callAccessService(ctx, "change the password of user "+name, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
-		_, err := s.AlterUser(ctx, &multiraftv1.AlterUserRequest{Name: name, Keys: keys})
-		return err
-	})
+	return c.rpcClient.callAccessService(ctx, "change the password of user "+name,
+		func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
+			_, err := s.AlterUser(ctx, &multiraftv1.AlterUserRequest{Name: name, Keys: keys})
+			return err
+		})
 }
 
 // SetQuota limits the combined produce and consume byte rates of a user's clients on each node. An
 // empty name sets the default quota, which applies to users without their own quota and to
 // unauthenticated clients.
 func (c *Client) SetQuota(ctx context.Context, name string, q *multiraftv1.UserQuota) error {
-	return c.rpcClient.callAccessService(ctx, "set the quota for "+cmp.Or(name, "all users"), func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
-		_, err := s.AlterUser(ctx, &multiraftv1.AlterUserRequest{Name: name, Quota: q})
-		return err
-	})
+	return c.rpcClient.callAccessService(ctx, "set the quota for "+cmp.Or(name, "all users"),
+		func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
+			_, err := s.AlterUser(ctx, &multiraftv1.AlterUserRequest{Name: name, Quota: q})
+			return err
+		})
 }
 
 // DeleteUser deletes a user and all ACLs for that user. It returns the number of deleted ACLs.
 func (c *Client) DeleteUser(ctx context.Context, name string) (deletedACLs uint32, err error) {
-	err = c.rpcClient.callAccessService(ctx, "delete user "+name, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
-		resp, err := s.DeleteUser(ctx, &multiraftv1.DeleteUserRequest{Name: name})
-		deletedACLs = resp.GetRules()
-		return err
-	})
+	err = c.rpcClient.callAccessService(ctx, "delete user "+name,
+		func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
+			resp, err := s.DeleteUser(ctx, &multiraftv1.DeleteUserRequest{Name: name})
+			deletedACLs = resp.GetRules()
+			return err
+		})
 	if isRetryRejected(err, UnknownUser) {
 		return 0, nil // an earlier attempt deleted the user
 	}
@@ -131,10 +146,11 @@ func (c *Client) DeleteUser(ctx context.Context, name string) (deletedACLs uint3
 
 // ListUsers lists all users. The response also reports whether authorization is enabled.
 func (c *Client) ListUsers(ctx context.Context) (resp *multiraftv1.ListUsersResponse, err error) {
-	err = c.rpcClient.callAccessService(ctx, "list users", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
-		resp, err = s.ListUsers(ctx, &multiraftv1.ListUsersRequest{})
-		return err
-	})
+	err = c.rpcClient.callAccessService(ctx, "list users",
+		func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
+			resp, err = s.ListUsers(ctx, &multiraftv1.ListUsersRequest{})
+			return err
+		})
 	return resp, err
 }
 
@@ -142,10 +158,11 @@ func (c *Client) ListUsers(ctx context.Context) (resp *multiraftv1.ListUsersResp
 // backups. The cluster never stores passwords. The call fails with [NotAllowed] unless
 // authorization is enabled and the caller is a super user (listed in the nodes' --admins).
 func (c *Client) UsersWithKeys(ctx context.Context) (resp *multiraftv1.ListUsersResponse, err error) {
-	err = c.rpcClient.callAccessService(ctx, "list users with their SCRAM credentials", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
-		resp, err = s.ListUsers(ctx, &multiraftv1.ListUsersRequest{WithKeys: true})
-		return err
-	})
+	err = c.rpcClient.callAccessService(ctx, "list users with their SCRAM credentials",
+		func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
+			resp, err = s.ListUsers(ctx, &multiraftv1.ListUsersRequest{WithKeys: true})
+			return err
+		})
 	return resp, err
 }
 
@@ -157,15 +174,18 @@ func (c *Client) UsersWithKeys(ctx context.Context) (resp *multiraftv1.ListUsers
 // The error is [InvalidArgument] if a new ACL could never match, for example because its Host is a
 // host name. It is [UpgradeIncomplete] if an ACL names a CIDR range or a transactional ID and the
 // cluster version is below 8.
-func (c *Client) ChangeRules(ctx context.Context, add, remove []*multiraftv1.AccessRule) (resp *multiraftv1.ChangeRulesResponse, err error) {
+func (c *Client) ChangeRules(
+	ctx context.Context, add, remove []*multiraftv1.AccessRule,
+) (resp *multiraftv1.ChangeRulesResponse, err error) {
 	add, err = normalizeACLHosts(ctx, c, "change ACLs", add)
 	if err != nil {
 		return nil, err
 	}
-	err = c.rpcClient.callAccessService(ctx, "change ACLs", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
-		resp, err = s.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{Add: add, Remove: remove})
-		return err
-	})
+	err = c.rpcClient.callAccessService(ctx, "change ACLs",
+		func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
+			resp, err = s.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{Add: add, Remove: remove})
+			return err
+		})
 	return resp, err
 }
 
@@ -192,7 +212,9 @@ func (c *Client) RemoveRules(
 // normalizeACLHosts returns a copy of the given ACLs, prepared for sending to the cluster. It sets
 // HostIsRange if an ACL's host is a CIDR range, and converts a single IP address to its canonical
 // form.
-func normalizeACLHosts(ctx context.Context, c *Client, op string, rules []*multiraftv1.AccessRule) ([]*multiraftv1.AccessRule, error) {
+func normalizeACLHosts(
+	ctx context.Context, c *Client, op string, rules []*multiraftv1.AccessRule,
+) ([]*multiraftv1.AccessRule, error) {
 	rules = slices.Clone(rules)
 	for i, r := range rules {
 		if strings.Contains(r.GetHost(), "/") && !r.GetVerbatim() {
@@ -229,27 +251,32 @@ func requireClusterVersion(ctx context.Context, c *Client, op, feature string, m
 		return err
 	}
 	return &Error{Op: op, Code: codes.FailedPrecondition, Reason: UpgradeIncomplete,
-		Message: fmt.Sprintf("%s requires cluster version %d: upgrade all nodes, then run mrctl cluster finalize", feature, minVersion)}
+		Message: fmt.Sprintf("%s requires cluster version %d: upgrade all nodes, then run mrctl cluster finalize",
+			feature, minVersion)}
 }
 
 // ListRules lists the ACLs for a principal such as "User:billing", or all ACLs if principal is
 // empty.
 func (c *Client) ListRules(ctx context.Context, principal string) ([]*multiraftv1.AccessRule, error) {
 	var resp *multiraftv1.ListRulesResponse
-	err := c.rpcClient.callAccessService(ctx, "list ACLs", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
-		resp, err = s.ListRules(ctx, &multiraftv1.ListRulesRequest{Principal: principal})
-		return err
-	})
+	err := c.rpcClient.callAccessService(ctx, "list ACLs",
+		func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
+			resp, err = s.ListRules(ctx, &multiraftv1.ListRulesRequest{Principal: principal})
+			return err
+		})
 	return resp.GetRules(), err
 }
 
 // ExplainAccess reports whether a principal is allowed to perform an operation, and which ACL
 // determines the result.
-func (c *Client) ExplainAccess(ctx context.Context, req *multiraftv1.ExplainAccessRequest) (resp *multiraftv1.ExplainAccessResponse, err error) {
-	err = c.rpcClient.callAccessService(ctx, "check a principal's permissions", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
-		resp, err = s.ExplainAccess(ctx, req)
-		return err
-	})
+func (c *Client) ExplainAccess(
+	ctx context.Context, req *multiraftv1.ExplainAccessRequest,
+) (resp *multiraftv1.ExplainAccessResponse, err error) {
+	err = c.rpcClient.callAccessService(ctx, "check a principal's permissions",
+		func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
+			resp, err = s.ExplainAccess(ctx, req)
+			return err
+		})
 	return resp, err
 }
 
@@ -258,10 +285,11 @@ func (c *Client) ExplainAccess(ctx context.Context, req *multiraftv1.ExplainAcce
 // [NotAllowed] if the caller would lose access. Disabling fails with [NotAllowed] while the cluster
 // requires authentication.
 func (c *Client) SetAuthorization(ctx context.Context, on bool) error {
-	return c.rpcClient.callAccessService(ctx, "enable or disable authorization", func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
-		_, err := s.SetAuthorization(ctx, &multiraftv1.SetAuthorizationRequest{On: on})
-		return err
-	})
+	return c.rpcClient.callAccessService(ctx, "enable or disable authorization",
+		func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
+			_, err := s.SetAuthorization(ctx, &multiraftv1.SetAuthorizationRequest{On: on})
+			return err
+		})
 }
 
 // SetAuthenticationRequired sets whether the cluster rejects unauthenticated clients on all
@@ -278,13 +306,23 @@ func (c *Client) SetAuthenticationRequired(ctx context.Context, required bool) e
 	return c.rpcClient.callAccessService(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
 		// Set On for the sake of older builds. They read only On, and would disable authorization
 		// if it were false. Current builds ignore On when AuthenticationRequired is set.
-		_, err := s.SetAuthorization(ctx, &multiraftv1.SetAuthorizationRequest{On: true, AuthenticationRequired: &required})
+		_, err := s.SetAuthorization(ctx, &multiraftv1.SetAuthorizationRequest{
+			On:                     true,
+			AuthenticationRequired: &required,
+		})
 		return err
 	})
 }
 
-func (c *rpcClient) callAccessService(ctx context.Context, op string, call func(context.Context, multiraftv1.AccessServiceClient) error) error {
-	return c.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: rpcAttemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
-		return call(ctx, multiraftv1.NewAccessServiceClient(conn))
-	}})
+func (c *rpcClient) callAccessService(
+	ctx context.Context, op string, call func(context.Context, multiraftv1.AccessServiceClient) error,
+) error {
+	return c.callWithRetries(ctx, unaryRequest{
+		operationName:  op,
+		attemptTimeout: rpcAttemptTimeout,
+		changesState:   true,
+		call: func(ctx context.Context, conn *grpc.ClientConn) error {
+			return call(ctx, multiraftv1.NewAccessServiceClient(conn))
+		},
+	})
 }

@@ -23,8 +23,15 @@ func ExampleClient_CreateUser() {
 	}
 	defer os.RemoveAll(dir)
 	n, err := node.Start(ctx, node.Config{ // an embedded node stands in for a cluster
-		ID: 1, DataDir: dir, ClientAddr: "127.0.0.1:0", PeerAddr: "127.0.0.1:0", Bootstrap: map[raftcore.NodeID]string{1: "127.0.0.1:0"},
-		Authorization: true, Admins: []string{"User:root"}, User: "root", Password: "first",
+		ID:            1,
+		DataDir:       dir,
+		ClientAddr:    "127.0.0.1:0",
+		PeerAddr:      "127.0.0.1:0",
+		Bootstrap:     map[raftcore.NodeID]string{1: "127.0.0.1:0"},
+		Authorization: true,
+		Admins:        []string{"User:root"},
+		User:          "root",
+		Password:      "first",
 	})
 	if err != nil {
 		log.Fatal(err)
@@ -41,7 +48,8 @@ func ExampleClient_CreateUser() {
 	if _, _, err := admin.CreateTopic(ctx, "orders.eu", 1, 1); err != nil {
 		log.Fatal(err)
 	}
-	if err := admin.CreateUser(ctx, "billing", "second", client.Allow("billing", "read", "topic:orders.*")); err != nil {
+	if err := admin.CreateUser(ctx, "billing", "second",
+		client.Allow("billing", "read", "topic:orders.*")); err != nil {
 		log.Fatal(err)
 	}
 

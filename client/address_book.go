@@ -32,7 +32,11 @@ type addrFailure struct {
 }
 
 func newAddressBook(seeds []string) *addressBook {
-	return &addressBook{seedAddrs: slices.Compact(slices.Clone(seeds)), addrByNode: make(map[uint64]string), failedAddrs: make(map[string]addrFailure)}
+	return &addressBook{
+		seedAddrs:   slices.Compact(slices.Clone(seeds)),
+		addrByNode:  make(map[uint64]string),
+		failedAddrs: make(map[string]addrFailure),
+	}
 }
 
 // setNodeAddrs replaces the known node addresses. An empty list changes nothing.
@@ -83,7 +87,8 @@ func (d *addressBook) addrsToTry(node uint64, now time.Time) []string {
 	all = append(all[n:], all[:n]...)
 	preferred := d.addrByNode[node]
 	slices.SortStableFunc(all, func(a, b string) int {
-		return cmp.Or(d.failedAddrs[a].backoffEnd(now).Compare(d.failedAddrs[b].backoffEnd(now)), comparePreferredFirst(a, b, preferred))
+		return cmp.Or(d.failedAddrs[a].backoffEnd(now).Compare(d.failedAddrs[b].backoffEnd(now)),
+			comparePreferredFirst(a, b, preferred))
 	})
 	return all
 }
@@ -130,7 +135,11 @@ func (d *addressBook) markFailed(addr string, now time.Time, cause *Error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	o := d.failedAddrs[addr]
-	d.failedAddrs[addr] = addrFailure{backoffUntil: now.Add(backoffDelay(o.consecutiveFailures, 0)), consecutiveFailures: o.consecutiveFailures + 1, lastError: cause.Message}
+	d.failedAddrs[addr] = addrFailure{
+		backoffUntil:        now.Add(backoffDelay(o.consecutiveFailures, 0)),
+		consecutiveFailures: o.consecutiveFailures + 1,
+		lastError:           cause.Message,
+	}
 	if d.outage.startedAt.IsZero() && !slices.ContainsFunc(d.allAddrs(), d.isHealthy) {
 		d.outage.startedAt = now
 	}

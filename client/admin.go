@@ -14,13 +14,23 @@ import (
 // Describe returns a topic's ID and the leader, replicas and offsets of the given partitions, or of
 // all partitions if none are given. If linearizable is true, each high watermark comes from the
 // partition's leader and is current. Otherwise the offsets may be slightly stale, or -1 if unknown.
-func (c *Client) Describe(ctx context.Context, topic string, linearizable bool, partitions ...uint32) (*multiraftv1.DescribeResponse, error) {
-	req := &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: topic}, Linearizable: linearizable, Partitions: partitions}
+func (c *Client) Describe(
+	ctx context.Context, topic string, linearizable bool, partitions ...uint32,
+) (*multiraftv1.DescribeResponse, error) {
+	req := &multiraftv1.DescribeRequest{
+		Topic:        &multiraftv1.DescribeRequest_Name{Name: topic},
+		Linearizable: linearizable,
+		Partitions:   partitions,
+	}
 	var resp *multiraftv1.DescribeResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "describe " + topic, attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-		resp, err = multiraftv1.NewLogServiceClient(conn).Describe(ctx, req)
-		return err
-	}})
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
+		operationName:  "describe " + topic,
+		attemptTimeout: rpcAttemptTimeout,
+		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+			resp, err = multiraftv1.NewLogServiceClient(conn).Describe(ctx, req)
+			return err
+		},
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -44,20 +54,28 @@ func (c *Client) listTopics(
 	ctx context.Context, req *multiraftv1.ListTopicsRequest,
 ) ([]*multiraftv1.TopicSummary, error) {
 	var resp *multiraftv1.ListTopicsResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "list topics", attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-		resp, err = multiraftv1.NewAdminServiceClient(conn).ListTopics(ctx, req)
-		return err
-	}})
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
+		operationName:  "list topics",
+		attemptTimeout: rpcAttemptTimeout,
+		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+			resp, err = multiraftv1.NewAdminServiceClient(conn).ListTopics(ctx, req)
+			return err
+		},
+	})
 	return resp.GetTopics(), err
 }
 
 // ClusterStatus returns the state of the cluster as seen by the node that serves the request.
 func (c *Client) ClusterStatus(ctx context.Context) (*multiraftv1.ClusterStatusResponse, error) {
 	var resp *multiraftv1.ClusterStatusResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "get cluster status", attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-		resp, err = multiraftv1.NewAdminServiceClient(conn).ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
-		return err
-	}})
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
+		operationName:  "get cluster status",
+		attemptTimeout: rpcAttemptTimeout,
+		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+			resp, err = multiraftv1.NewAdminServiceClient(conn).ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
+			return err
+		},
+	})
 	return resp, err
 }
 
@@ -65,24 +83,34 @@ func (c *Client) ClusterStatus(ctx context.Context) (*multiraftv1.ClusterStatusR
 // cause and a suggested fix.
 func (c *Client) ClusterHealth(ctx context.Context) (*multiraftv1.ClusterHealthResponse, error) {
 	var resp *multiraftv1.ClusterHealthResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "get cluster health", attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-		resp, err = multiraftv1.NewAdminServiceClient(conn).ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
-		return err
-	}})
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
+		operationName:  "get cluster health",
+		attemptTimeout: rpcAttemptTimeout,
+		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+			resp, err = multiraftv1.NewAdminServiceClient(conn).ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
+			return err
+		},
+	})
 	return resp, err
 }
 
 // FinalizeUpgrade raises the cluster version to the highest version that all nodes support, and
 // returns that version. After finalization, nodes cannot be rolled back to an earlier build.
 func (c *Client) FinalizeUpgrade(ctx context.Context) (version uint32, err error) {
-	err = c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "finalize the cluster upgrade", attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
-		resp, err := multiraftv1.NewAdminServiceClient(conn).FinalizeUpgrade(ctx, &multiraftv1.FinalizeUpgradeRequest{})
-		version = resp.GetVersion()
-		return err
-	}})
+	err = c.rpcClient.callWithRetries(ctx, unaryRequest{
+		operationName:  "finalize the cluster upgrade",
+		attemptTimeout: rpcAttemptTimeout,
+		call: func(ctx context.Context, conn *grpc.ClientConn) error {
+			resp, err := multiraftv1.NewAdminServiceClient(conn).FinalizeUpgrade(ctx,
+				&multiraftv1.FinalizeUpgradeRequest{})
+			version = resp.GetVersion()
+			return err
+		},
+	})
 	var e *Error
 	if errors.As(err, &e) && e.Code == codes.Unimplemented && !e.addrLacksClientAPI() {
-		return 0, fmt.Errorf("%w: the node runs a build that is too old to finalize an upgrade; upgrade all nodes first", err)
+		return 0, fmt.Errorf(
+			"%w: the node runs a build that is too old to finalize an upgrade; upgrade all nodes first", err)
 	}
 	return version, err
 }
@@ -91,19 +119,28 @@ func (c *Client) FinalizeUpgrade(ctx context.Context) (version uint32, err error
 // cluster metadata.
 func (c *Client) DescribeGroup(ctx context.Context, group uint64) (*multiraftv1.DescribeGroupResponse, error) {
 	var resp *multiraftv1.DescribeGroupResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: fmt.Sprintf("describe Raft group %d", group), attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-		resp, err = multiraftv1.NewAdminServiceClient(conn).DescribeGroup(ctx, &multiraftv1.DescribeGroupRequest{GroupId: group})
-		return err
-	}})
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
+		operationName:  fmt.Sprintf("describe Raft group %d", group),
+		attemptTimeout: rpcAttemptTimeout,
+		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+			resp, err = multiraftv1.NewAdminServiceClient(conn).DescribeGroup(ctx,
+				&multiraftv1.DescribeGroupRequest{GroupId: group})
+			return err
+		},
+	})
 	return resp, err
 }
 
 // initProducer allocates a new producer ID. Retrying is safe: at worst it wastes an ID.
 func (c *rpcClient) initProducer(ctx context.Context) (*multiraftv1.InitProducerResponse, error) {
 	var resp *multiraftv1.InitProducerResponse
-	err := c.callWithRetries(ctx, unaryRequest{operationName: "init producer", attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-		resp, err = multiraftv1.NewLogServiceClient(conn).InitProducer(ctx, &multiraftv1.InitProducerRequest{})
-		return err
-	}})
+	err := c.callWithRetries(ctx, unaryRequest{
+		operationName:  "init producer",
+		attemptTimeout: rpcAttemptTimeout,
+		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+			resp, err = multiraftv1.NewLogServiceClient(conn).InitProducer(ctx, &multiraftv1.InitProducerRequest{})
+			return err
+		},
+	})
 	return resp, err
 }

@@ -34,7 +34,9 @@ type unaryAppender struct {
 
 // lookupTopicAndAppend looks up the topic and appends the records. cached reports whether the
 // topic's metadata came from the cache.
-func (a *unaryAppender) lookupTopicAndAppend(ctx context.Context, topic string, partition int, records []Record) (r Receipt, cached bool, err error) {
+func (a *unaryAppender) lookupTopicAndAppend(
+	ctx context.Context, topic string, partition int, records []Record,
+) (r Receipt, cached bool, err error) {
 	desc, cached, err := a.lookupTopic(ctx, topic)
 	if err != nil {
 		return Receipt{}, false, err
@@ -46,9 +48,13 @@ func (a *unaryAppender) lookupTopicAndAppend(ctx context.Context, topic string, 
 	return r, cached, err
 }
 
-func (a *unaryAppender) appendToKnownTopic(ctx context.Context, desc *multiraftv1.DescribeResponse, partition int, records []Record) (Receipt, error) {
+func (a *unaryAppender) appendToKnownTopic(
+	ctx context.Context, desc *multiraftv1.DescribeResponse, partition int, records []Record,
+) (Receipt, error) {
 	if partition < 0 || partition >= len(desc.GetPartitions()) {
-		return Receipt{}, newClientSideAppendError(UnknownPartition, codes.NotFound, "topic %s has only partitions 0 to %d; partition %d does not exist", desc.GetName(), len(desc.GetPartitions())-1, partition)
+		return Receipt{}, newClientSideAppendError(UnknownPartition, codes.NotFound,
+			"topic %s has only partitions 0 to %d; partition %d does not exist",
+			desc.GetName(), len(desc.GetPartitions())-1, partition)
 	}
 	item, err := newAppendItem(desc, partition, records)
 	if err != nil {
@@ -57,7 +63,11 @@ func (a *unaryAppender) appendToKnownTopic(ctx context.Context, desc *multiraftv
 	span := a.client.startAppendSpan(desc.GetName(), uint32(partition), len(records), trace.Context{})
 	item.Traceparent = span.At().Traceparent()
 	var receipt *multiraftv1.Receipt
-	err = a.client.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "append", preferredNodeID: desc.GetPartitions()[partition].GetLeader(), attemptTimeout: appendTimeout, atMostOnce: true,
+	err = a.client.rpcClient.callWithRetries(ctx, unaryRequest{
+		operationName:         "append",
+		preferredNodeID:       desc.GetPartitions()[partition].GetLeader(),
+		attemptTimeout:        appendTimeout,
+		atMostOnce:            true,
 		unknownOutcomeMessage: unknownAppendMessage,
 		call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			r, e := callAppendOnceRPC(ctx, multiraftv1.NewLogServiceClient(conn), item)
@@ -66,17 +76,21 @@ func (a *unaryAppender) appendToKnownTopic(ctx context.Context, desc *multiraftv
 			}
 			receipt = r
 			return nil
-		}})
+		},
+	})
 	endAppendSpan(span, receiptFromProto(receipt), err)
 	return receiptFromProto(receipt), err
 }
 
-func newAppendItem(desc *multiraftv1.DescribeResponse, partition int, records []Record) (*multiraftv1.AppendItem, error) {
+func newAppendItem(
+	desc *multiraftv1.DescribeResponse, partition int, records []Record,
+) (*multiraftv1.AppendItem, error) {
 	now := time.Now().UnixMilli()
 	stamped := append([]Record(nil), records...)
 	for i := range stamped {
 		if limit := int(desc.GetRecordBytesMax()); limit > 0 && stamped[i].Bytes() > limit {
-			return nil, newClientSideAppendError(RecordTooLarge, codes.InvalidArgument, "a record of %d bytes exceeds the limit of %d bytes", stamped[i].Bytes(), limit)
+			return nil, newClientSideAppendError(RecordTooLarge, codes.InvalidArgument,
+				"a record of %d bytes exceeds the limit of %d bytes", stamped[i].Bytes(), limit)
 		}
 		if stamped[i].TimestampMillis == 0 {
 			stamped[i].TimestampMillis = now
@@ -86,12 +100,18 @@ func newAppendItem(desc *multiraftv1.DescribeResponse, partition int, records []
 	if err != nil {
 		return nil, errors.Join(InvalidBatch, err)
 	}
-	return &multiraftv1.AppendItem{TopicId: desc.GetTopicId(), Partition: uint32(partition), Content: &multiraftv1.AppendItem_Batch{Batch: batch}}, nil
+	return &multiraftv1.AppendItem{
+		TopicId:   desc.GetTopicId(),
+		Partition: uint32(partition),
+		Content:   &multiraftv1.AppendItem_Batch{Batch: batch},
+	}, nil
 }
 
 // lookupTopic returns the topic's metadata, which stays cached until an append fails. cached
 // reports whether the metadata came from the cache.
-func (a *unaryAppender) lookupTopic(ctx context.Context, topic string) (desc *multiraftv1.DescribeResponse, cached bool, err error) {
+func (a *unaryAppender) lookupTopic(
+	ctx context.Context, topic string,
+) (desc *multiraftv1.DescribeResponse, cached bool, err error) {
 	a.client.mu.Lock()
 	desc = a.topicCache[topic]
 	a.client.mu.Unlock()

@@ -14,10 +14,15 @@ import (
 // block.
 func (c *Client) ListAutoCreateBlocks(ctx context.Context) (*multiraftv1.ListAutoCreateBlocksResponse, error) {
 	var resp *multiraftv1.ListAutoCreateBlocksResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "list blocked topic names", attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-		resp, err = multiraftv1.NewAdminServiceClient(conn).ListAutoCreateBlocks(ctx, &multiraftv1.ListAutoCreateBlocksRequest{})
-		return err
-	}})
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
+		operationName:  "list blocked topic names",
+		attemptTimeout: rpcAttemptTimeout,
+		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+			resp, err = multiraftv1.NewAdminServiceClient(conn).ListAutoCreateBlocks(ctx,
+				&multiraftv1.ListAutoCreateBlocksRequest{})
+			return err
+		},
+	})
 	return resp, err
 }
 
@@ -35,9 +40,14 @@ type Unblock struct {
 // that is not blocked is not an error.
 func (c *Client) UnblockAutoCreate(ctx context.Context, u Unblock) (*multiraftv1.UnblockAutoCreateResponse, error) {
 	var resp *multiraftv1.UnblockAutoCreateResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "unblock topic auto-creation", attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-		resp, err = multiraftv1.NewAdminServiceClient(conn).UnblockAutoCreate(ctx, &multiraftv1.UnblockAutoCreateRequest{Name: u.Name, All: u.All})
-		return err
-	}})
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
+		operationName:  "unblock topic auto-creation",
+		attemptTimeout: rpcAttemptTimeout,
+		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+			resp, err = multiraftv1.NewAdminServiceClient(conn).UnblockAutoCreate(ctx,
+				&multiraftv1.UnblockAutoCreateRequest{Name: u.Name, All: u.All})
+			return err
+		},
+	})
 	return resp, err
 }

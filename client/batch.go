@@ -121,7 +121,12 @@ type batch struct {
 }
 
 func newBatch(q *partitionQueue, now time.Time) *batch {
-	return &batch{queue: q, reservedBufferBytes: recordbatch.HeaderBytes, ack: Ack{Partition: q.partition, Queued: now}, ackDelivered: make(chan struct{})}
+	return &batch{
+		queue:               q,
+		reservedBufferBytes: recordbatch.HeaderBytes,
+		ack:                 Ack{Partition: q.partition, Queued: now},
+		ackDelivered:        make(chan struct{}),
+	}
 }
 
 // addRecord encodes r into the batch and returns the record's index in the batch. The caller can

@@ -31,9 +31,19 @@ type Client struct {
 
 func newClient(cfg Config, addrs *addressBook, cluster *clusterBinding) *Client {
 	c := &Client{cfg: cfg, addressBook: addrs}
-	c.rpcClient = rpcClient{cfg: &c.cfg, addressBook: addrs, clusterBinding: cluster, mu: &c.mu, connsByAddr: make(map[string]*grpc.ClientConn)}
+	c.rpcClient = rpcClient{
+		cfg:            &c.cfg,
+		addressBook:    addrs,
+		clusterBinding: cluster,
+		mu:             &c.mu,
+		connsByAddr:    make(map[string]*grpc.ClientConn),
+	}
 	c.unaryAppender = unaryAppender{client: c, topicCache: make(map[string]*multiraftv1.DescribeResponse)}
-	c.nodeProber = nodeProber{interval: healthCheckInterval, timeout: healthCheckTimeout, probes: make(map[*grpc.ClientConn]*nodeProbe)}
+	c.nodeProber = nodeProber{
+		interval: healthCheckInterval,
+		timeout:  healthCheckTimeout,
+		probes:   make(map[*grpc.ClientConn]*nodeProbe),
+	}
 	return c
 }
 

@@ -45,7 +45,8 @@ func TestCreateTopicRetryIsIdempotent(t *testing.T) {
 		})
 		id, ready, err := c.CreateTopic(testContext(t), "t", 3, 2)
 		if err != nil || id != 1 || !ready || calls != 1 {
-			t.Fatalf("CreateTopic() with a lost response = ID %d, ready %v, %v after %d creations, want ID 1, ready after 1 creation", id, ready, err, calls)
+			t.Fatalf("CreateTopic() with a lost response = ID %d, ready %v, %v after %d creations, want ID 1, "+
+				"ready after 1 creation", id, ready, err, calls)
 		}
 		if _, _, err := c.CreateTopic(testContext(t), "t", 3, 2); !errors.Is(err, TopicExists) {
 			t.Errorf("CreateTopic(existing topic) = %v, want TopicExists", err)
@@ -117,7 +118,10 @@ func TestAppendOnceNeverRetriesUnknownOutcome(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		cluster, c := startCluster(t, 2)
 		cluster.CreateTopic("t", 1)
-		for i, fault := range []clienttest.Fault{clienttest.NotLeader, clienttest.NoLeader, clienttest.Overloaded, clienttest.UnknownStored, clienttest.BreakAfter} {
+		for i, fault := range []clienttest.Fault{
+			clienttest.NotLeader, clienttest.NoLeader, clienttest.Overloaded, clienttest.UnknownStored,
+			clienttest.BreakAfter,
+		} {
 			calls := 0
 			cluster.SetFault(func(clienttest.Call) clienttest.Fault {
 				calls++
@@ -129,11 +133,13 @@ func TestAppendOnceNeverRetriesUnknownOutcome(t *testing.T) {
 			receipt, err := c.AppendOnce(testContext(t), "t", 0, Record{Value: []byte("x")})
 			unknown := fault >= clienttest.UnknownStored
 			if errors.Is(err, OutcomeUnknown) != unknown || unknown && calls != 1 {
-				t.Errorf("fault %d: AppendOnce() = %v after %d attempts, want OutcomeUnknown = %v and no retry of an unknown outcome", fault, err, calls, unknown)
+				t.Errorf("fault %d: AppendOnce() = %v after %d attempts, want OutcomeUnknown = %v and no retry of "+
+					"an unknown outcome", fault, err, calls, unknown)
 			}
 			records, rerr := cluster.Records("t", 0)
 			if rerr != nil || len(records) != i+1 || err == nil && receipt.Offset != int64(i) {
-				t.Errorf("fault %d: after AppendOnce, Records() = %d records, %v and the receipt is %+v, want %d records and offset %d on success", fault, len(records), rerr, receipt, i+1, i)
+				t.Errorf("fault %d: after AppendOnce, Records() = %d records, %v and the receipt is %+v, "+
+					"want %d records and offset %d on success", fault, len(records), rerr, receipt, i+1, i)
 			}
 		}
 	})
@@ -144,10 +150,17 @@ func TestErrorClassification(t *testing.T) {
 	if !errors.Is(plain, ErrUnreachable) || !plain.retriable() || !plain.mayHaveBeenStored() {
 		t.Errorf("errorFromStatus(Unavailable) = %+v, want ErrUnreachable, retriable and possibly stored", plain)
 	}
-	refused := &Error{Op: "append", Code: codes.Unavailable, Reason: NotLeader, Metadata: map[string]string{"leader_id": "3", "leader_addr": "c:1"}}
+	refused := &Error{
+		Op:       "append",
+		Code:     codes.Unavailable,
+		Reason:   NotLeader,
+		Metadata: map[string]string{"leader_id": "3", "leader_addr": "c:1"},
+	}
 	node, addr := refused.leaderHint()
 	if node != 3 || addr != "c:1" || errors.Is(refused, ErrUnreachable) || refused.mayHaveBeenStored() {
-		t.Errorf("NotLeader error has leader hint %d, %q, want 3, \"c:1\", and neither ErrUnreachable nor possibly stored", node, addr)
+		t.Errorf(
+			"NotLeader error has leader hint %d, %q, want 3, \"c:1\", and neither ErrUnreachable "+
+				"nor possibly stored", node, addr)
 	}
 	if !errors.Is(fmt.Errorf("x: %w", refused), NotLeader) || errors.Is(refused, NoLeader) {
 		t.Error("errors.Is misclassified a NotLeader error, want it to match NotLeader when wrapped and not NoLeader")
@@ -180,13 +193,15 @@ func TestAddressBookTriesFailedNodesLast(t *testing.T) {
 }
 
 func TestStreamErrorWithRetryAfterIsRetriable(t *testing.T) {
-	busy, err := status.New(codes.ResourceExhausted, "busy").WithDetails(&errdetails.ErrorInfo{Reason: string(Overloaded), Domain: errorDomain},
+	busy, err := status.New(codes.ResourceExhausted, "busy").WithDetails(
+		&errdetails.ErrorInfo{Reason: string(Overloaded), Domain: errorDomain},
 		&errdetails.RetryInfo{RetryDelay: durationpb.New(time.Millisecond)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if e := appendStreamError(busy.Err()); !e.retriable() || !e.mayHaveBeenStored() {
-		t.Errorf("appendStreamError(Overloaded with RetryInfo) = %+v, retriable %v, possibly stored %v, want both true", e, e.retriable(), e.mayHaveBeenStored())
+		t.Errorf("appendStreamError(Overloaded with RetryInfo) = %+v, retriable %v, possibly stored %v, want both true",
+			e, e.retriable(), e.mayHaveBeenStored())
 	}
 	if e := appendStreamError(status.Error(codes.ResourceExhausted, "a message above the limit")); e.retriable() {
 		t.Errorf("appendStreamError(ResourceExhausted without RetryInfo) = %+v, want a non-retriable error", e)

@@ -99,7 +99,14 @@ func (b *clusterBinding) learnOrVerifyClusterID(header metadata.MD, err error) b
 	return known == nil || *known == id[0]
 }
 
-func (b *clusterBinding) interceptUnary(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+func (b *clusterBinding) interceptUnary(
+	ctx context.Context,
+	method string,
+	req, reply any,
+	conn *grpc.ClientConn,
+	call grpc.UnaryInvoker,
+	opts ...grpc.CallOption,
+) error {
 	for {
 		ctx, known := b.withClusterID(ctx)
 		var header metadata.MD
@@ -121,7 +128,8 @@ func (b *clusterBinding) interceptUnary(ctx context.Context, method string, req,
 // disaster recovery. Its reason is WrongCluster, because such a node effectively belongs to another
 // cluster.
 var errNodeMissedDisasterRecovery = func() error {
-	st := status.New(codes.FailedPrecondition, "this node was left out of a disaster recovery of the cluster, so its data directory is stale and must not be used")
+	st := status.New(codes.FailedPrecondition, "this node was left out of a disaster recovery of the cluster, "+
+		"so its data directory is stale and must not be used")
 	detailed, err := st.WithDetails(&errdetails.ErrorInfo{Domain: errorDomain, Reason: string(WrongCluster)})
 	if err != nil { // fails only if the details cannot be encoded
 		panic(err)
@@ -131,7 +139,14 @@ var errNodeMissedDisasterRecovery = func() error {
 
 // interceptStream adds the cluster ID to a streaming RPC. The ID is already known, because the
 // Client looks up the topic with a unary RPC before it opens a stream.
-func (b *clusterBinding) interceptStream(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (b *clusterBinding) interceptStream(
+	ctx context.Context,
+	desc *grpc.StreamDesc,
+	conn *grpc.ClientConn,
+	method string,
+	open grpc.Streamer,
+	opts ...grpc.CallOption,
+) (grpc.ClientStream, error) {
 	ctx, _ = b.withClusterID(ctx)
 	return open(ctx, desc, conn, method, opts...)
 }

@@ -38,7 +38,11 @@ func wantWrongCluster(t *testing.T, err error) {
 	if !errors.Is(err, WrongCluster) {
 		t.Fatalf("request to a different cluster returned %v, want WrongCluster", err)
 	}
-	for _, words := range []string{`belongs to cluster "another"`, `for cluster "6f1b0a52-`, "addresses now belong to a different cluster"} {
+	for _, words := range []string{
+		`belongs to cluster "another"`,
+		`for cluster "6f1b0a52-`,
+		"addresses now belong to a different cluster",
+	} {
 		if !strings.Contains(err.Error(), words) {
 			t.Errorf("error %q does not contain %q", err, words)
 		}
@@ -159,7 +163,10 @@ func TestClientPicksClusterThatHasTheTopic(t *testing.T) {
 		cluster, _ := startCluster(t, 1)
 		cluster.CreateTopic("t", 1)
 		users := startOtherCluster(t, testkit.ReserveAddr(t))
-		for i, addrs := range [][]string{slices.Concat(cluster.Addrs(), users.Addrs()), slices.Concat(users.Addrs(), cluster.Addrs())} {
+		for i, addrs := range [][]string{
+			slices.Concat(cluster.Addrs(), users.Addrs()),
+			slices.Concat(users.Addrs(), cluster.Addrs()),
+		} {
 			c, err := Open(onTestNetwork(t, Config{Addrs: addrs}))
 			if err != nil {
 				t.Fatal(err)
@@ -218,7 +225,14 @@ func TestRetryNeverWritesToSecondCluster(t *testing.T) {
 		cluster, _ := startCluster(t, 1)
 		users := startOtherCluster(t, testkit.ReserveAddr(t))
 		lost := false
-		lose := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		lose := func(
+			ctx context.Context,
+			method string,
+			req, reply any,
+			conn *grpc.ClientConn,
+			call grpc.UnaryInvoker,
+			opts ...grpc.CallOption,
+		) error {
 			if method != multiraftv1.AdminService_CreateTopic_FullMethodName || lost {
 				return call(ctx, method, req, reply, conn, opts...)
 			}
@@ -230,17 +244,22 @@ func TestRetryNeverWritesToSecondCluster(t *testing.T) {
 			}
 			return status.Error(codes.Unavailable, "the answer is lost")
 		}
-		c, err := Open(onTestNetwork(t, Config{Addrs: []string{cluster.Addrs()[0], users.Addrs()[0]}, DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(lose)}}))
+		c, err := Open(onTestNetwork(t, Config{
+			Addrs:       []string{cluster.Addrs()[0], users.Addrs()[0]},
+			DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(lose)},
+		}))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
 		_, _, err = c.CreateTopic(testContext(t), "new", 1, 1)
 		if !lost || !errors.Is(err, WrongCluster) {
-			t.Errorf("CreateTopic() = %v (first response dropped: %v), want WrongCluster after a dropped response", err, lost)
+			t.Errorf("CreateTopic() = %v (first response dropped: %v), want WrongCluster after a dropped response",
+				err, lost)
 		}
 		if n := len(cluster.Topics()) + len(users.Topics()); n != 2 {
-			t.Errorf("after CreateTopic the clusters have topics %v and %v, want 2 in total", cluster.Topics(), users.Topics())
+			t.Errorf("after CreateTopic the clusters have topics %v and %v, want 2 in total",
+				cluster.Topics(), users.Topics())
 		}
 	})
 }
@@ -276,7 +295,9 @@ func TestClientRejectsNodeThatMissedRecovery(t *testing.T) {
 			cluster.SetRecovery(tt.recovery)
 			_, err := c.ClusterStatus(t.Context())
 			if (err == nil) != tt.accepted || err != nil && !errors.Is(err, WrongCluster) {
-				t.Errorf("ClusterStatus() from a node at recovery %d = %v, want accepted = %v (WrongCluster if rejected)", tt.recovery, err, tt.accepted)
+				t.Errorf(
+					"ClusterStatus() from a node at recovery %d = %v, "+
+						"want accepted = %v (WrongCluster if rejected)", tt.recovery, err, tt.accepted)
 			}
 		}
 	})

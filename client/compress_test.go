@@ -26,7 +26,14 @@ type appendRecorder struct {
 	items []*multiraftv1.AppendItem
 }
 
-func (w *appendRecorder) interceptStream(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (w *appendRecorder) interceptStream(
+	ctx context.Context,
+	desc *grpc.StreamDesc,
+	conn *grpc.ClientConn,
+	method string,
+	open grpc.Streamer,
+	opts ...grpc.CallOption,
+) (grpc.ClientStream, error) {
 	s, err := open(ctx, desc, conn, method, opts...)
 	return &recordedStream{s, w}, err
 }
@@ -40,7 +47,10 @@ func (t *recordedStream) SendMsg(m any) error {
 	if req, ok := m.(*multiraftv1.AppendRequest); ok {
 		t.recorder.mu.Lock()
 		for _, it := range req.GetItems() {
-			t.recorder.items = append(t.recorder.items, &multiraftv1.AppendItem{Traceparent: it.GetTraceparent(), Content: &multiraftv1.AppendItem_Batch{Batch: bytes.Clone(it.GetBatch())}})
+			t.recorder.items = append(t.recorder.items, &multiraftv1.AppendItem{
+				Traceparent: it.GetTraceparent(),
+				Content:     &multiraftv1.AppendItem_Batch{Batch: bytes.Clone(it.GetBatch())},
+			})
 		}
 		t.recorder.mu.Unlock()
 	}
@@ -51,7 +61,10 @@ func (t *recordedStream) SendMsg(m any) error {
 func openRecordingClient(t *testing.T, cluster *clienttest.Cluster) (*Client, *appendRecorder) {
 	t.Helper()
 	w := &appendRecorder{}
-	c := openTestClient(t, Config{Addrs: cluster.Addrs(), DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(w.interceptStream)}})
+	c := openTestClient(t, Config{
+		Addrs:       cluster.Addrs(),
+		DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(w.interceptStream)},
+	})
 	return c, w
 }
 
@@ -86,7 +99,8 @@ func TestCompressedExactlyOnceUnderFaults(t *testing.T) {
 			testkit.WithFakeClock(t, func(t *testing.T) {
 				cluster, _ := startCluster(t, 3)
 				cluster.CreateTopic("t", 1)
-				cluster.SetFault(randomFaults(uint64(compression), clienttest.NotLeader, clienttest.Overloaded, clienttest.UnknownLost, clienttest.UnknownStored, clienttest.BreakBefore, clienttest.BreakAfter))
+				cluster.SetFault(randomFaults(uint64(compression), clienttest.NotLeader, clienttest.Overloaded,
+					clienttest.UnknownLost, clienttest.UnknownStored, clienttest.BreakBefore, clienttest.BreakAfter))
 				c, sent := openRecordingClient(t, cluster)
 				p := newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 4 << 10, Compression: compression})
 				appendNumberedRecords(t, p, 0, 5000)
@@ -94,7 +108,8 @@ func TestCompressedExactlyOnceUnderFaults(t *testing.T) {
 				// Require only half of the batches to be compressed. Small batches are sent
 				// uncompressed, because compression would enlarge them.
 				if all, n := cluster.Batches("t", 0), cluster.Compressed("t", 0); !p.Compresses() || n < all/2 {
-					t.Errorf("%d of %d stored batches are compressed, want at least half and Compresses() = true", n, all)
+					t.Errorf("%d of %d stored batches are compressed, want at least half and Compresses() = true",
+						n, all)
 				}
 				if sent.countRetries(t) == 0 {
 					t.Error("no batch was resent, want the injected faults to cause a retry")
@@ -113,7 +128,8 @@ func TestCompressionStartsAfterUpgrade(t *testing.T) {
 		p := newTestProducer(t, c, "t", ProducerConfig{Compression: Zstd})
 		appendNumberedRecords(t, p, 0, 1000)
 		if n := cluster.Compressed("t", 0); n > 0 || p.Compresses() {
-			t.Fatalf("cluster without compression support stored %d compressed batches, want 0 and Compresses() = false", n)
+			t.Fatalf(
+				"cluster without compression support stored %d compressed batches, want 0 and Compresses() = false", n)
 		}
 		cluster.SetPlainOnly(false)
 		p.mu.Lock()
@@ -198,13 +214,17 @@ func TestCopyingBatchesPreservesCompression(t *testing.T) {
 }
 
 func TestCompressedBatchKeepsTraceparent(t *testing.T) {
-	const sampled, not = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
+	const sampled, not = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
+		"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
 	cluster, _ := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
 	c, sent := openRecordingClient(t, cluster)
 	p := newTestProducer(t, c, "t", ProducerConfig{Compression: Zstd, Linger: time.Hour})
 	for _, header := range []string{"no context", not, sampled} {
-		_, err := p.Append(testContext(t), 0, Record{Value: []byte(strings.Repeat("v", 1000)), Headers: []Header{{Key: traceparentKey, Value: []byte(header)}}})
+		_, err := p.Append(testContext(t), 0, Record{
+			Value:   []byte(strings.Repeat("v", 1000)),
+			Headers: []Header{{Key: traceparentKey, Value: []byte(header)}},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -224,7 +244,12 @@ func BenchmarkCompress(b *testing.B) {
 		b.Run(compression.String(), func(b *testing.B) {
 			var records []Record
 			for i := range 2000 {
-				records = append(records, Record{TimestampMillis: int64(i), Value: fmt.Appendf(nil, "2026-12-23T21:55:%02d.%03dZ INFO request served path=/orders/%d status=200 bytes=%d", i%60, i%1000, i*7919%100_000, i*31%9000)})
+				records = append(records, Record{
+					TimestampMillis: int64(i),
+					Value: fmt.Appendf(nil,
+						"2026-12-23T21:55:%02d.%03dZ INFO request served path=/orders/%d status=200 bytes=%d",
+						i%60, i%1000, i*7919%100_000, i*31%9000),
+				})
 			}
 			var size int
 			for b.Loop() {

@@ -160,16 +160,19 @@ type ProducerConfig struct {
 func (c *ProducerConfig) Validate() error {
 	var errs []error
 	if c.BatchBytes < 0 || c.BufferBytes < 0 {
-		errs = append(errs, errors.New("client: ProducerConfig.BatchBytes and ProducerConfig.BufferBytes must not be negative"))
+		errs = append(errs,
+			errors.New("client: ProducerConfig.BatchBytes and ProducerConfig.BufferBytes must not be negative"))
 	}
 	if c.InFlight < 0 || c.InFlight > dedupWindowSize {
-		errs = append(errs, fmt.Errorf("client: ProducerConfig.InFlight is %d, but must be between 0 and %d", c.InFlight, dedupWindowSize))
+		errs = append(errs, fmt.Errorf("client: ProducerConfig.InFlight is %d, but must be between 0 and %d",
+			c.InFlight, dedupWindowSize))
 	}
 	if c.DeliveryTimeout < 0 {
 		errs = append(errs, errors.New("client: ProducerConfig.DeliveryTimeout must not be negative"))
 	}
 	if !c.Compression.Valid() {
-		errs = append(errs, fmt.Errorf("client: ProducerConfig.Compression is %v, which is not a supported codec", c.Compression))
+		errs = append(errs,
+			fmt.Errorf("client: ProducerConfig.Compression is %v, which is not a supported codec", c.Compression))
 	}
 	return errors.Join(errs...)
 }

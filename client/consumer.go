@@ -67,14 +67,19 @@ type Consumer struct {
 
 // NewConsumer joins a consumer group and subscribes to topics. The consumer group is created if it
 // does not exist. ctx limits only this call. Close the Consumer before closing the Client.
-func (c *Client) NewConsumer(ctx context.Context, group string, topics []string, cfg ConsumerConfig) (*Consumer, error) {
+func (c *Client) NewConsumer(
+	ctx context.Context, group string, topics []string, cfg ConsumerConfig,
+) (*Consumer, error) {
 	return newConsumer(ctx, c, group, topics, cfg, false)
 }
 
 // newConsumer joins a consumer group. isTransactional is true for the Consumer of a Transactor.
-func newConsumer(ctx context.Context, c *Client, group string, topics []string, cfg ConsumerConfig, isTransactional bool) (*Consumer, error) {
+func newConsumer(
+	ctx context.Context, c *Client, group string, topics []string, cfg ConsumerConfig, isTransactional bool,
+) (*Consumer, error) {
 	if len(topics) == 0 || cfg.From.kind == positionOffset {
-		return nil, errors.New("client: NewConsumer requires at least one topic and a start position (ConsumerConfig.From) of Start, End or a Time, not an Offset")
+		return nil, errors.New("client: NewConsumer requires at least one topic and a start position " +
+			"(ConsumerConfig.From) of Start, End or a Time, not an Offset")
 	}
 	setDefault(&cfg.ReleaseTimeout, time.Minute)
 	m := newConsumerGroupMember(c, group, topics, cfg, isTransactional)

@@ -61,7 +61,10 @@ type consumerAssignment struct {
 
 func newConsumerAssignment(isTransactional bool) *consumerAssignment {
 	return &consumerAssignment{partitions: map[topicPartition]*assignedPartition{}, endOfRecords: make(chan struct{}),
-		consumerTransactionState: consumerTransactionState{isTransactional: isTransactional, resumeOffsets: map[topicPartition]int64{}}}
+		consumerTransactionState: consumerTransactionState{
+			isTransactional: isTransactional,
+			resumeOffsets:   map[topicPartition]int64{},
+		}}
 }
 
 // markRecordInProgress records that the application is processing a record of partition s.
@@ -151,7 +154,11 @@ func (a *consumerAssignment) uncommittedOffsets() map[uint64][]*multiraftv1.Offs
 		// Compare with != instead of >. After a disaster recovery has truncated the partition, the
 		// processed offset can be below the committed offset, and must still be committed.
 		if s.startOffsetCommitDone != nil || s.nextOffsetToProcess >= 0 && s.nextOffsetToProcess != s.committedOffset {
-			all[s.topicID] = append(all[s.topicID], &multiraftv1.OffsetToCommit{TopicId: s.topicID, Partition: s.partition, Offset: s.nextOffsetToProcess})
+			all[s.topicID] = append(all[s.topicID], &multiraftv1.OffsetToCommit{
+				TopicId:   s.topicID,
+				Partition: s.partition,
+				Offset:    s.nextOffsetToProcess,
+			})
 		}
 	}
 	return all
@@ -179,7 +186,8 @@ func (a *consumerAssignment) releaseRevokedPartitions() (owned []*multiraftv1.Pa
 	defer a.mu.Unlock()
 	topics := map[uint64]*multiraftv1.PartitionsOfTopic{}
 	for key, s := range a.partitions { // the result is a set, so the order does not matter
-		if s.isRevoked && s != a.currentRecordPartition && !s.inTransaction && (a.isTransactional || s.nextOffsetToProcess <= s.committedOffset) {
+		if s.isRevoked && s != a.currentRecordPartition && !s.inTransaction &&
+			(a.isTransactional || s.nextOffsetToProcess <= s.committedOffset) {
 			delete(a.partitions, key)
 			continue
 		}
@@ -198,7 +206,9 @@ func (a *consumerAssignment) releaseRevokedPartitions() (owned []*multiraftv1.Pa
 // that are no longer assigned as revoked, and returns the newly assigned partitions. canRelease
 // reports whether the member can give up a revoked partition now, which it can if the application
 // is not processing a record of that partition.
-func (a *consumerAssignment) applyAssignment(topics []*multiraftv1.PartitionsOfTopic) (added map[topicPartition]*assignedPartition, canRelease bool) {
+func (a *consumerAssignment) applyAssignment(
+	topics []*multiraftv1.PartitionsOfTopic,
+) (added map[topicPartition]*assignedPartition, canRelease bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	assigned := map[topicPartition]bool{}
@@ -208,7 +218,13 @@ func (a *consumerAssignment) applyAssignment(topics []*multiraftv1.PartitionsOfT
 			key := topicPartition{t.GetTopicId(), p}
 			assigned[key] = true
 			if a.partitions[key] == nil {
-				added[key] = &assignedPartition{topicPartition: key, topic: t.GetTopic(), nextOffsetToProcess: -1, committedOffset: -1, cancelFetch: func() {}}
+				added[key] = &assignedPartition{
+					topicPartition:      key,
+					topic:               t.GetTopic(),
+					nextOffsetToProcess: -1,
+					committedOffset:     -1,
+					cancelFetch:         func() {},
+				}
 			}
 		}
 	}
@@ -225,7 +241,9 @@ func (a *consumerAssignment) applyAssignment(topics []*multiraftv1.PartitionsOfT
 
 // setInitialOffsets sets the offset at which to start reading each newly assigned partition. That
 // is the committed offset or, if there is none, the partition's entry in resumeOffsets.
-func (a *consumerAssignment) setInitialOffsets(added map[topicPartition]*assignedPartition, committed []*multiraftv1.ConsumerPosition) {
+func (a *consumerAssignment) setInitialOffsets(
+	added map[topicPartition]*assignedPartition, committed []*multiraftv1.ConsumerPosition,
+) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for key, s := range added { // the order of partitions does not matter
@@ -268,7 +286,8 @@ func (a *consumerAssignment) dropAllPartitions() (willRedeliver bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, s := range a.partitions { // the order of partitions does not matter
-		willRedeliver = willRedeliver || s.committedOffset >= 0 && s.nextOffsetToProcess > s.committedOffset || s == a.currentRecordPartition
+		willRedeliver = willRedeliver || s.committedOffset >= 0 && s.nextOffsetToProcess > s.committedOffset ||
+			s == a.currentRecordPartition
 		if s.inTransaction {
 			a.hasLostPartitions = true
 			a.rewindPartition(s)

@@ -54,11 +54,22 @@ type fetchResult struct {
 // run reads partition s and sends its batches to f.batches until ctx ends or the read fails. leader
 // is the ID of the node to try first.
 func (f *fetcher) run(ctx context.Context, s *assignedPartition, cfg ReadConfig, leader uint64) {
-	r := &Reader{client: f.client, cfg: cfg, topic: s.topic, topicID: s.topicID, leaderNodeID: leader, startPosition: cfg.From, endOffset: -1, reportsOffsetGaps: true, cancel: func() {}}
+	r := &Reader{
+		client:            f.client,
+		cfg:               cfg,
+		topic:             s.topic,
+		topicID:           s.topicID,
+		leaderNodeID:      leader,
+		startPosition:     cfg.From,
+		endOffset:         -1,
+		reportsOffsetGaps: true,
+		cancel:            func() {},
+	}
 	defer r.disconnect()
 	r.onOffsetRewound = func(to int64) { f.assignment.rewindProcessedOffset(s, to) }
 	r.SkipTruncated(func(first, next int64) {
-		f.client.cfg.Logger.Warn("multiraftd: retention deleted records before the consumer group read them", "topic", s.topic, "partition", s.partition, "from", first, "before", next)
+		f.client.cfg.Logger.Warn("multiraftd: retention deleted records before the consumer group read them",
+			"topic", s.topic, "partition", s.partition, "from", first, "before", next)
 	})
 	for {
 		c := f.fetchNextBatch(ctx, s, r)
@@ -162,7 +173,8 @@ func (c *fetchResult) decodeRecords() ([]Record, error) {
 //     memory, and that must not affect other calls.
 func (c *Client) newFetchClient() *Client {
 	cfg := c.cfg
-	cfg.DialOptions = append(append([]grpc.DialOption{}, cfg.DialOptions...), grpc.WithStaticStreamWindowSize(fetchStreamWindowBytes))
+	cfg.DialOptions = append(append([]grpc.DialOption{}, cfg.DialOptions...),
+		grpc.WithStaticStreamWindowSize(fetchStreamWindowBytes))
 	fetchClient := newClient(cfg, c.addressBook, c.rpcClient.clusterBinding)
 	fetchClient.rack = c.rack
 	return fetchClient

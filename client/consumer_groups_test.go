@@ -11,7 +11,11 @@ func TestConsumerGroupCommitAndDelete(t *testing.T) {
 	cluster, c := startCluster(t, 2)
 	ctx := testContext(t)
 	cluster.CreateTopic("t", 2)
-	for _, o := range []*multiraftv1.OffsetToCommit{{TopicId: 1, Partition: 1, Offset: 3}, {TopicId: 1, Offset: 5}, {TopicId: 1, Partition: 1, Offset: 4}} {
+	for _, o := range []*multiraftv1.OffsetToCommit{
+		{TopicId: 1, Partition: 1, Offset: 3},
+		{TopicId: 1, Offset: 5},
+		{TopicId: 1, Partition: 1, Offset: 4},
+	} {
 		if err := c.CommitOffsets(ctx, "g", o); err != nil {
 			t.Fatal(err)
 		}

@@ -75,10 +75,21 @@ type consumerGroupMember struct {
 	wg     sync.WaitGroup
 }
 
-func newConsumerGroupMember(c *Client, group string, topics []string, cfg ConsumerConfig, isTransactional bool) *consumerGroupMember {
+func newConsumerGroupMember(
+	c *Client, group string, topics []string, cfg ConsumerConfig, isTransactional bool,
+) *consumerGroupMember {
 	program := filepath.Base(os.Args[0])
-	m := &consumerGroupMember{client: c, cfg: cfg, groupName: group, topics: topics, memberID: program + "-" + rand.Text(), assignment: newConsumerAssignment(isTransactional), partitionLeaders: map[topicPartition]uint64{},
-		commitRequests: make(chan chan error), heartbeatRequested: make(chan struct{}, 1)}
+	m := &consumerGroupMember{
+		client:             c,
+		cfg:                cfg,
+		groupName:          group,
+		topics:             topics,
+		memberID:           program + "-" + rand.Text(),
+		assignment:         newConsumerAssignment(isTransactional),
+		partitionLeaders:   map[topicPartition]uint64{},
+		commitRequests:     make(chan chan error),
+		heartbeatRequested: make(chan struct{}, 1),
+	}
 	m.ctx, m.cancel = context.WithCancelCause(context.Background())
 	m.fetcher = &fetcher{client: c.newFetchClient(), batches: make(chan fetchResult), assignment: m.assignment}
 	if isTransactional && cfg.From != Start() {
@@ -160,8 +171,13 @@ func (m *consumerGroupMember) runHeartbeatCycle(ctx context.Context) (interval t
 func (m *consumerGroupMember) commitErrorToReport(err error) error {
 	if err == nil && m.wasRemovedBeforeCommit {
 		m.wasRemovedBeforeCommit = false
-		return &Error{Op: "commit offsets of consumer group " + m.groupName, Code: codes.FailedPrecondition, Reason: ConsumerReplaced,
-			Message: "this member timed out and was removed from the consumer group; records since the last commit may be redelivered"}
+		return &Error{
+			Op:     "commit offsets of consumer group " + m.groupName,
+			Code:   codes.FailedPrecondition,
+			Reason: ConsumerReplaced,
+			Message: "this member timed out and was removed from the consumer group; " +
+				"records since the last commit may be redelivered",
+		}
 	}
 
 	if !m.wasRemovedBeforeCommit && len(m.assignment.uncommittedOffsets()) == 0 {
@@ -202,22 +218,37 @@ func (m *consumerGroupMember) commitAndHeartbeat(ctx context.Context) (interval 
 	}
 }
 
-func (m *consumerGroupMember) heartbeat(ctx context.Context, epoch int32) (*multiraftv1.ConsumerHeartbeatResponse, error) {
-	return m.client.rpcClient.consumerHeartbeat(ctx, &multiraftv1.ConsumerHeartbeatRequest{Group: m.groupName, MemberId: m.memberID, MemberEpoch: epoch, Topics: m.topics,
-		ClientId: filepath.Base(os.Args[0]), ReleaseTimeoutMs: uint32(m.cfg.ReleaseTimeout.Milliseconds()), Reads: m.assignment.releaseRevokedPartitions()})
+func (m *consumerGroupMember) heartbeat(
+	ctx context.Context, epoch int32,
+) (*multiraftv1.ConsumerHeartbeatResponse, error) {
+	return m.client.rpcClient.consumerHeartbeat(ctx, &multiraftv1.ConsumerHeartbeatRequest{
+		Group:            m.groupName,
+		MemberId:         m.memberID,
+		MemberEpoch:      epoch,
+		Topics:           m.topics,
+		ClientId:         filepath.Base(os.Args[0]),
+		ReleaseTimeoutMs: uint32(m.cfg.ReleaseTimeout.Milliseconds()),
+		Reads:            m.assignment.releaseRevokedPartitions(),
+	})
 }
 
 // handleRemovalFromGroup drops all partitions after the coordinator has removed this member.
 func (m *consumerGroupMember) handleRemovalFromGroup() {
 	m.wasRemovedBeforeCommit = m.assignment.dropAllPartitions() || m.wasRemovedBeforeCommit
-	m.client.cfg.Logger.Warn("multiraftd: this member timed out and was removed from the consumer group; rejoining", "group", m.groupName, "member", m.memberID)
+	m.client.cfg.Logger.Warn("multiraftd: this member timed out and was removed from the consumer group; rejoining",
+		"group", m.groupName, "member", m.memberID)
 }
 
 // commitProcessedOffsets commits the offsets of processed records. It sends one request per topic,
 // so that a deleted topic does not fail the commits of the others.
 func (m *consumerGroupMember) commitProcessedOffsets(ctx context.Context) error {
 	for _, offsets := range m.assignment.uncommittedOffsets() { // topic order does not matter
-		err := m.client.rpcClient.commitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: m.groupName, MemberId: m.memberID, MemberEpoch: m.memberEpoch, Offsets: offsets})
+		err := m.client.rpcClient.commitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{
+			Group:       m.groupName,
+			MemberId:    m.memberID,
+			MemberEpoch: m.memberEpoch,
+			Offsets:     offsets,
+		})
 		last := lastAttemptError(err)
 		if err != nil && !errors.Is(last, UnknownTopic) && !errors.Is(last, UnknownPartition) {
 			return err
@@ -266,7 +297,9 @@ func (m *consumerGroupMember) startFetch(s *assignedPartition) {
 
 // stopIfAllPartitionsRead implements ConsumerConfig.ToEnd. If this member has read all its
 // partitions to the end and no rebalance is in progress, it makes Consumer.Next return io.EOF.
-func (m *consumerGroupMember) stopIfAllPartitionsRead(ctx context.Context, interval time.Duration) (time.Duration, error) {
+func (m *consumerGroupMember) stopIfAllPartitionsRead(
+	ctx context.Context, interval time.Duration,
+) (time.Duration, error) {
 	if !m.assignment.allPartitionsReadToEnd() || !m.partitionWaitStartedAt.IsZero() {
 		return interval, nil
 	}
@@ -295,7 +328,9 @@ func (m *consumerGroupMember) trackPartitionWait(isWaiting bool, now time.Time) 
 		m.partitionWaitStartedAt = now
 	case !m.hasLoggedPartitionWait && now.Sub(m.partitionWaitStartedAt) > outageLogDelay:
 		m.hasLoggedPartitionWait = true
-		m.client.cfg.Logger.Info("multiraftd: this consumer is waiting for an open transaction that commits offsets of its consumer group", "group", m.groupName)
+		m.client.cfg.Logger.Info(
+			"multiraftd: this consumer is waiting for an open transaction that commits offsets of "+
+				"its consumer group", "group", m.groupName)
 	}
 }
 
@@ -307,7 +342,9 @@ func (m *consumerGroupMember) logRebalanceWait(now time.Time) {
 		m.rebalanceWaitStartedAt = now
 	case !m.hasLoggedRebalanceWait && now.Sub(m.rebalanceWaitStartedAt) > outageLogDelay:
 		m.hasLoggedRebalanceWait = true
-		m.client.cfg.Logger.Info("multiraftd: this consumer reached the end of its partitions and is waiting for the consumer group to finish rebalancing. If another member has crashed, the wait can last up to 45 s", "group", m.groupName)
+		m.client.cfg.Logger.Info("multiraftd: this consumer reached the end of its partitions and is waiting for the "+
+			"consumer group to finish rebalancing. If another member has crashed, the wait can last up to 45 s",
+			"group", m.groupName)
 	}
 }
 

@@ -64,7 +64,8 @@ func (s recordCountsByPartition) consumeOne(t *testing.T, k *Consumer) {
 func (s recordCountsByPartition) checkAndCountRecord(t *testing.T, r Consumed) {
 	t.Helper()
 	if r.Topic != "t" || string(r.Value) != fmt.Sprint(r.Offset) || r.Offset > s[r.Partition] {
-		t.Fatalf("consumed %s/%d value %q at offset %d, want topic t, the offset as value and offset <= %d", r.Topic, r.Partition, r.Value, r.Offset, s[r.Partition])
+		t.Fatalf("consumed %s/%d value %q at offset %d, want topic t, the offset as value and offset <= %d",
+			r.Topic, r.Partition, r.Value, r.Offset, s[r.Partition])
 	}
 	s[r.Partition] = max(s[r.Partition], r.Offset+1)
 }
@@ -153,7 +154,9 @@ func TestConsumersSharePartitions(t *testing.T) {
 			}()
 		}
 		awaitConsumerGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool {
-			return !slices.ContainsFunc(d.GetPositions(), func(p *multiraftv1.ConsumerPosition) bool { return p.GetCommitted() < 100 })
+			return !slices.ContainsFunc(d.GetPositions(), func(p *multiraftv1.ConsumerPosition) bool {
+				return p.GetCommitted() < 100
+			})
 		})
 		cancel()
 		a, b := <-counts, <-counts
@@ -317,7 +320,9 @@ func TestCommittedOffsetOverridesStartPosition(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		cluster, c := startClusterWithRecords(t, 1, 100)
 		k := newTestConsumer(t, c, ConsumerConfig{From: End()})
-		awaitConsumerGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool { return d.GetPositions()[0].Committed != nil })
+		awaitConsumerGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool {
+			return d.GetPositions()[0].Committed != nil
+		})
 		closeConsumer(t, k) // commits the end offset, so that the next consumer starts there
 		p := newTestProducer(t, c, "t", ProducerConfig{})
 		if _, err := p.Append(testContext(t), 0, Record{Value: []byte("100")}); err != nil {
@@ -347,12 +352,17 @@ func TestConsumerReportsOffsetOutOfRange(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := c.CommitOffsets(testContext(t), "g", &multiraftv1.OffsetToCommit{TopicId: topic.GetTopicId(), Offset: 99}); err != nil {
+		if err := c.CommitOffsets(testContext(t), "g", &multiraftv1.OffsetToCommit{
+			TopicId: topic.GetTopicId(),
+			Offset:  99,
+		}); err != nil {
 			t.Fatal(err)
 		}
 		k := newTestConsumer(t, c, ConsumerConfig{})
-		if _, err := k.Next(testContext(t)); !errors.Is(err, OffsetOutOfRange) || !strings.Contains(err.Error(), "consumer group g: t/0") {
-			t.Errorf("Next() with a committed offset past the end = %v, want OffsetOutOfRange naming group g and t/0", err)
+		if _, err := k.Next(testContext(t)); !errors.Is(err, OffsetOutOfRange) ||
+			!strings.Contains(err.Error(), "consumer group g: t/0") {
+			t.Errorf("Next() with a committed offset past the end = %v, want OffsetOutOfRange naming group g and t/0",
+				err)
 		}
 		closeConsumer(t, k)
 		for _, topics := range [][]string{nil, {"t", "none"}} {
@@ -367,7 +377,14 @@ func TestConsumerLeavesAfterCanceledJoin(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		cluster, c := startClusterWithRecords(t, 1, 10)
 		ctx, cancel := context.WithCancel(testContext(t))
-		lost := func(call context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		lost := func(
+			call context.Context,
+			method string,
+			req, reply any,
+			conn *grpc.ClientConn,
+			invoke grpc.UnaryInvoker,
+			opts ...grpc.CallOption,
+		) error {
 			err := invoke(call, method, req, reply, conn, opts...)
 			if r, ok := req.(*multiraftv1.ConsumerHeartbeatRequest); ok && r.GetMemberEpoch() == joinMemberEpoch {
 				cancel()
@@ -375,12 +392,17 @@ func TestConsumerLeavesAfterCanceledJoin(t *testing.T) {
 			}
 			return err
 		}
-		impatient := openTestClient(t, Config{Addrs: cluster.Addrs(), DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(lost)}})
+		impatient := openTestClient(t, Config{
+			Addrs:       cluster.Addrs(),
+			DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(lost)},
+		})
 		_, err := impatient.NewConsumer(ctx, "g", []string{"t"}, ConsumerConfig{})
 		if !errors.Is(err, context.Canceled) {
 			t.Fatalf("NewConsumer() canceled while joining = %v, want context.Canceled", err)
 		}
-		awaitConsumerGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool { return len(d.GetMembers()) == 0 })
+		awaitConsumerGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool {
+			return len(d.GetMembers()) == 0
+		})
 	})
 }
 

@@ -66,7 +66,8 @@ func (m *consumerGroupMember) commitStartOffset(ctx context.Context, s *assigned
 	case <-committed:
 		return nil
 	case <-timeout:
-		return fmt.Errorf("commit the start offset: no coordinator has confirmed it within %v: %w", m.cfg.RetryTimeout, ErrUnreachable)
+		return fmt.Errorf("commit the start offset: no coordinator has confirmed it within %v: %w",
+			m.cfg.RetryTimeout, ErrUnreachable)
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -94,7 +95,9 @@ func (a *consumerAssignment) setMemberEpoch(epoch int32) {
 // transaction must commit. memberEpoch is an epoch in which this member owned the partitions of
 // those offsets. ok is false if the member has lost a partition that is part of the transaction.
 // The transaction must then abort.
-func (a *consumerAssignment) offsetsForTransaction() (offsets []*multiraftv1.OffsetToCommit, memberEpoch int32, ok bool) {
+func (a *consumerAssignment) offsetsForTransaction() (
+	offsets []*multiraftv1.OffsetToCommit, memberEpoch int32, ok bool,
+) {
 	a.markRecordProcessed()
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -106,7 +109,11 @@ func (a *consumerAssignment) offsetsForTransaction() (offsets []*multiraftv1.Off
 		}
 		if s.inTransaction {
 			s.transactionCommitOffset = s.nextOffsetToProcess
-			offsets = append(offsets, &multiraftv1.OffsetToCommit{TopicId: s.topicID, Partition: s.partition, Offset: s.transactionCommitOffset})
+			offsets = append(offsets, &multiraftv1.OffsetToCommit{
+				TopicId:   s.topicID,
+				Partition: s.partition,
+				Offset:    s.transactionCommitOffset,
+			})
 		}
 	}
 	return offsets, a.memberEpoch, !a.hasLostPartitions

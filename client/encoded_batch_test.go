@@ -44,7 +44,8 @@ func TestNextBatchResumesAfterFaults(t *testing.T) {
 		r := newTestReader(t, c, ReadConfig{ResponseBytes: 1000})
 		got := readAllBatches(t, r)
 		if len(got) != want || r.Offset() != 2000 {
-			t.Fatalf("NextBatch returned %d batches up to offset %d, want %d up to offset 2000", len(got), r.Offset(), want)
+			t.Fatalf("NextBatch returned %d batches up to offset %d, want %d up to offset 2000",
+				len(got), r.Offset(), want)
 		}
 		records, err := cluster.Records("t", 0)
 		if err != nil {
@@ -74,8 +75,10 @@ func TestFirstBatchMayPrecedeStartOffset(t *testing.T) {
 		t.Fatal(err)
 	}
 	info, err := recordbatch.ParseHeader(first)
-	if err != nil || info.BaseOffset > 7 || info.BaseOffset+int64(info.Count) <= 7 || r.Offset() != info.BaseOffset+int64(info.Count) {
-		t.Fatalf("first batch has header %+v, %v and Offset() = %d, want a batch containing offset 7 and Offset() at its end", info, err, r.Offset())
+	if err != nil || info.BaseOffset > 7 || info.BaseOffset+int64(info.Count) <= 7 ||
+		r.Offset() != info.BaseOffset+int64(info.Count) {
+		t.Fatalf("first batch has header %+v, %v and Offset() = %d, want a batch containing offset 7 and "+
+			"Offset() at its end", info, err, r.Offset())
 	}
 }
 
@@ -106,7 +109,8 @@ func TestAppendBatchExactlyOnceUnderFaults(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		cluster, c := startCluster(t, 3)
 		cluster.CreateTopic("t", 1)
-		cluster.SetFault(randomFaults(3, clienttest.NotLeader, clienttest.Overloaded, clienttest.UnknownLost, clienttest.UnknownStored, clienttest.BreakBefore, clienttest.BreakAfter))
+		cluster.SetFault(randomFaults(3, clienttest.NotLeader, clienttest.Overloaded, clienttest.UnknownLost,
+			clienttest.UnknownStored, clienttest.BreakBefore, clienttest.BreakAfter))
 		p := newTestProducer(t, c, "t", ProducerConfig{})
 		batches, records := encodeBatches(t, 100)
 		for _, b := range batches {
@@ -155,7 +159,8 @@ func wantStoredBatches(t *testing.T, cluster *clienttest.Cluster, batches, recor
 	t.Helper()
 	got, err := cluster.Records("t", 0)
 	if n := cluster.Batches("t", 0); err != nil || n != batches || len(got) != records {
-		t.Fatalf("partition has %d batches and %d records (error %v), want %d and %d", n, len(got), err, batches, records)
+		t.Fatalf("partition has %d batches and %d records (error %v), want %d and %d",
+			n, len(got), err, batches, records)
 	}
 	for i, r := range got {
 		if string(r.Value) != fmt.Sprint(i) || r.TimestampMillis != int64(i) || r.Offset != int64(i) {
@@ -208,7 +213,12 @@ func TestAppendBatchRejectsInvalidInput(t *testing.T) {
 			partition int
 			batch     []byte
 			want      Reason
-		}{{0, nil, InvalidBatch}, {0, bad, InvalidBatch}, {1, good, UnknownPartition}, {AnyPartition, good, UnknownPartition}} {
+		}{
+			{0, nil, InvalidBatch},
+			{0, bad, InvalidBatch},
+			{1, good, UnknownPartition},
+			{AnyPartition, good, UnknownPartition},
+		} {
 			if _, err := p.AppendBatch(testContext(t), tt.partition, tt.batch); !errors.Is(err, tt.want) {
 				t.Errorf("AppendBatch(partition %d, %d bytes) = %v, want %s", tt.partition, len(tt.batch), err, tt.want)
 			}

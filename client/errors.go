@@ -216,7 +216,8 @@ func (e *Error) Is(target error) bool {
 	if r, ok := target.(Reason); ok {
 		return e.Reason == r
 	}
-	return target == ErrUnreachable && e.isUnreachable() || e.lastAttemptErr != nil && errors.Is(e.lastAttemptErr, target)
+	return target == ErrUnreachable && e.isUnreachable() ||
+		e.lastAttemptErr != nil && errors.Is(e.lastAttemptErr, target)
 }
 
 // isUnreachable reports whether e is a transport failure in which no node responded.
@@ -225,7 +226,9 @@ func (e *Error) isUnreachable() bool { return e.Reason == "" && e.Code == codes.
 // retriable reports whether the same request may succeed later or on another node.
 func (e *Error) retriable() bool {
 	if e.Reason == "" {
-		return e.RetryAfter > 0 || slices.Contains([]codes.Code{codes.Unavailable, codes.Aborted, codes.DeadlineExceeded, codes.Canceled}, e.Code)
+		return e.RetryAfter > 0 ||
+			slices.Contains([]codes.Code{codes.Unavailable, codes.Aborted, codes.DeadlineExceeded, codes.Canceled},
+				e.Code)
 	}
 	return e.RetryAfter > 0 || slices.Contains(retriableReasons, e.Reason)
 }
@@ -295,18 +298,31 @@ func errorFromStatus(op string, err error) *Error {
 // covers TLS misconfiguration, wrong addresses and missing credentials.
 var troubleshootingHints = []struct{ match, fix string }{
 	{"the client speaks plaintext", "to connect with TLS, set --tls-ca (Config.TLS in Go)"},
-	{"first record does not look like a TLS handshake", "the node does not use TLS; remove the --tls-* options (Config.TLS in Go)"},
-	{"tls: certificate required", "the node requires a client certificate; set --tls-cert and --tls-key (Config.TLS.Certificates in Go)"},
-	{"tls: unknown certificate authority", "the node does not trust the CA that signed the client's certificate; --tls-cert must be signed by a CA in the node's --client-tls-ca"},
+	{"first record does not look like a TLS handshake",
+		"the node does not use TLS; remove the --tls-* options (Config.TLS in Go)"},
+	{"tls: certificate required",
+		"the node requires a client certificate; set --tls-cert and --tls-key (Config.TLS.Certificates in Go)"},
+	{"tls: unknown certificate authority",
+		"the node does not trust the CA that signed the client's certificate; " +
+			"--tls-cert must be signed by a CA in the node's --client-tls-ca"},
 	{"tls: expired certificate", "the client's certificate (--tls-cert) has expired"},
-	{"certificate signed by unknown authority", "the node's certificate is not signed by a CA in --tls-ca (Config.TLS.RootCAs in Go)"},
-	{"x509: certificate is valid for", "the node's certificate does not cover this host; connect with a name in the certificate, or set that name as --tls-server-name (Config.TLS.ServerName in Go)"},
-	{"cannot validate certificate for", "the node's certificate does not cover this IP address; connect with a name in the certificate, or set that name as --tls-server-name (Config.TLS.ServerName in Go)"},
+	{"certificate signed by unknown authority",
+		"the node's certificate is not signed by a CA in --tls-ca (Config.TLS.RootCAs in Go)"},
+	{"x509: certificate is valid for",
+		"the node's certificate does not cover this host; connect with a name in the certificate, " +
+			"or set that name as --tls-server-name (Config.TLS.ServerName in Go)"},
+	{"cannot validate certificate for",
+		"the node's certificate does not cover this IP address; connect with a name in the certificate, " +
+			"or set that name as --tls-server-name (Config.TLS.ServerName in Go)"},
 	{"unknown service multiraft.", "this may be a node's peer address; use the node's --client-addr instead"},
-	{"looked like an HTTP/1.1 header", "this address does not serve gRPC and may be a node's --http-addr; use the node's --client-addr instead"},
-	{"and the call is for cluster", "the node addresses now belong to a different cluster; restart the client to use that cluster"},
-	{"who has not logged in", "to authenticate, set --user and --password-file (Config.User and Config.Password in Go)"},
-	{"certificate has expired or is not yet valid", "the node's certificate has expired; renew the node's --client-tls-cert"},
+	{"looked like an HTTP/1.1 header",
+		"this address does not serve gRPC and may be a node's --http-addr; use the node's --client-addr instead"},
+	{"and the call is for cluster",
+		"the node addresses now belong to a different cluster; restart the client to use that cluster"},
+	{"who has not logged in",
+		"to authenticate, set --user and --password-file (Config.User and Config.Password in Go)"},
+	{"certificate has expired or is not yet valid",
+		"the node's certificate has expired; renew the node's --client-tls-cert"},
 }
 
 // withTroubleshootingHint appends troubleshooting advice to an error message, if the message
@@ -322,6 +338,12 @@ func withTroubleshootingHint(message string) string {
 
 // errorFromAppendResult turns the error of one item of an append stream into an *Error.
 func errorFromAppendResult(a *multiraftv1.AppendError) *Error {
-	return &Error{Op: "append", Code: codes.Code(a.GetCode()), Reason: Reason(strings.TrimSpace(a.GetReason())),
-		Message: a.GetMessage(), Metadata: a.GetMetadata(), RetryAfter: time.Duration(a.GetRetryAfterMs()) * time.Millisecond}
+	return &Error{
+		Op:         "append",
+		Code:       codes.Code(a.GetCode()),
+		Reason:     Reason(strings.TrimSpace(a.GetReason())),
+		Message:    a.GetMessage(),
+		Metadata:   a.GetMetadata(),
+		RetryAfter: time.Duration(a.GetRetryAfterMs()) * time.Millisecond,
+	}
 }

@@ -27,7 +27,8 @@ func onTestNetwork(t *testing.T, cfg Config) Config {
 
 func startCluster(t *testing.T, nodes int) (*clienttest.Cluster, *Client) {
 	t.Helper()
-	cluster, err := clienttest.StartOn(testkit.NetworkOf(t).Listen, clienttest.DefaultClusterID, unusedAddrs(t, nodes)...)
+	cluster, err := clienttest.StartOn(testkit.NetworkOf(t).Listen, clienttest.DefaultClusterID,
+		unusedAddrs(t, nodes)...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,8 @@ import (
 // For example, gRPC must not treat the host in "unix:7071" as a URI scheme.
 func FuzzAddress(f *testing.F) {
 	for _, addr := range []string{
-		"127.0.0.1:7071", "localhost:7071", "[::1]:7071", "[fe80::1%lo]:7071", ":7071", "", "a", "a:", "unix:7071", "dns:7071", "passthrough:7071",
+		"127.0.0.1:7071", "localhost:7071", "[::1]:7071", "[fe80::1%lo]:7071", ":7071", "", "a", "a:", "unix:7071",
+		"dns:7071", "passthrough:7071",
 		"127.0.0.1:7071?x=y", "127.0.0.1:7071#x", "127.0.0.1/x:7071", "%41:7071", "a b:7071", "127.0.0.1:http",
 	} {
 		f.Add(addr)

@@ -23,7 +23,9 @@ type basicAuth struct {
 
 func (c *Config) validateLogin() (errs []error) {
 	if (c.User == "") != (c.Password == "") {
-		errs = append(errs, errors.New("client: Config.User and Config.Password must be set together; omit both to authenticate with a client certificate"))
+		errs = append(errs,
+			errors.New("client: Config.User and Config.Password must be set together; "+
+				"omit both to authenticate with a client certificate"))
 	}
 	if strings.Contains(c.User, ":") {
 		errs = append(errs, errors.New("client: the user name (Config.User) must not contain a colon"))
@@ -37,7 +39,12 @@ func (c *Config) loginOptions(addr string) []grpc.DialOption {
 		return nil
 	}
 	token := base64.StdEncoding.EncodeToString([]byte(c.User + ":" + c.Password))
-	return []grpc.DialOption{grpc.WithPerRPCCredentials(&basicAuth{header: map[string]string{"authorization": "Basic " + token}, isLoopbackAddr: isLoopback(addr)})}
+	return []grpc.DialOption{
+		grpc.WithPerRPCCredentials(&basicAuth{
+			header:         map[string]string{"authorization": "Basic " + token},
+			isLoopbackAddr: isLoopback(addr),
+		}),
+	}
 }
 
 func isLoopback(addr string) bool {
@@ -51,7 +58,8 @@ func (l *basicAuth) GetRequestMetadata(ctx context.Context, _ ...string) (map[st
 	if l.isLoopbackAddr || credentials.CheckSecurityLevel(call.AuthInfo, credentials.PrivacyAndIntegrity) == nil {
 		return l.header, nil
 	}
-	refusal, err := status.New(codes.Unauthenticated, "cannot send a password to a remote host in plaintext; enable TLS with --tls-ca (Config.TLS in Go)").
+	refusal, err := status.New(codes.Unauthenticated,
+		"cannot send a password to a remote host in plaintext; enable TLS with --tls-ca (Config.TLS in Go)").
 		WithDetails(&errdetails.ErrorInfo{Domain: errorDomain, Reason: string(LoginFailed)})
 	if err != nil {
 		return nil, err

@@ -32,11 +32,15 @@ func TestCredentialsSentWithEveryCall(t *testing.T) {
 		c := openClientAs(t, cluster, "ada", "a:b ü")
 		appendNumberedRecords(t, newTestProducer(t, c, "t", ProducerConfig{}), 0, 10)
 		wantReadRange(t, newTestReader(t, c, ReadConfig{}), 0, 10)
-		for name, other := range map[string]*Client{"no credentials": anonymous, "wrong password": openClientAs(t, cluster, "ada", "b")} {
+		for name, other := range map[string]*Client{
+			"no credentials": anonymous,
+			"wrong password": openClientAs(t, cluster, "ada", "b"),
+		} {
 			began := time.Now()
 			_, err := other.ListTopics(testContext(t))
 			if !errors.Is(err, LoginFailed) || time.Since(began) > rpcAttemptTimeout {
-				t.Errorf("%s: ListTopics() = %v after %v, want LoginFailed within %v", name, err, time.Since(began), rpcAttemptTimeout)
+				t.Errorf("%s: ListTopics() = %v after %v, want LoginFailed within %v",
+					name, err, time.Since(began), rpcAttemptTimeout)
 			}
 		}
 	})
@@ -134,21 +138,30 @@ func TestAuthDenialIsRetriedBriefly(t *testing.T) {
 }
 
 func TestAuthRequiresTLSForRemoteNodes(t *testing.T) {
-	plain := credentials.NewContextWithRequestInfo(context.Background(), credentials.RequestInfo{AuthInfo: plaintextAuthInfo(t)})
-	secure := credentials.NewContextWithRequestInfo(context.Background(), credentials.RequestInfo{AuthInfo: credentials.TLSInfo{
-		CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}})
+	plain := credentials.NewContextWithRequestInfo(context.Background(), credentials.RequestInfo{
+		AuthInfo: plaintextAuthInfo(t),
+	})
+	secure := credentials.NewContextWithRequestInfo(context.Background(), credentials.RequestInfo{
+		AuthInfo: credentials.TLSInfo{
+			CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}},
+	})
 	for _, tt := range []struct {
 		addr   string
 		ctx    context.Context
 		passes bool
 	}{
-		{"127.0.0.1:7071", plain, true}, {"localhost:7071", plain, true}, {"[::1]:7071", plain, true},
-		{"10.0.0.1:7071", plain, false}, {"machine-1.example:7071", plain, false}, {"machine-1.example:7071", secure, true},
+		{"127.0.0.1:7071", plain, true},
+		{"localhost:7071", plain, true},
+		{"[::1]:7071", plain, true},
+		{"10.0.0.1:7071", plain, false},
+		{"machine-1.example:7071", plain, false},
+		{"machine-1.example:7071", secure, true},
 	} {
 		l := &basicAuth{header: map[string]string{"authorization": "x"}, isLoopbackAddr: isLoopback(tt.addr)}
 		header, err := l.GetRequestMetadata(tt.ctx)
 		if (err == nil) != tt.passes || (len(header) > 0) != tt.passes {
-			t.Errorf("GetRequestMetadata() for %s = %v, %v, want credentials sent = %v", tt.addr, header, err, tt.passes)
+			t.Errorf("GetRequestMetadata() for %s = %v, %v, want credentials sent = %v",
+				tt.addr, header, err, tt.passes)
 		}
 		if err != nil && !errors.Is(errorFromStatus("list topics", err), LoginFailed) {
 			t.Errorf("GetRequestMetadata() for %s = %v, want LoginFailed", tt.addr, err)

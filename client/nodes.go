@@ -12,38 +12,48 @@ import (
 )
 
 // callAdmin makes an idempotent AdminService call, with retries.
-func callAdmin[T any](ctx context.Context, c *Client, op string, call func(context.Context, multiraftv1.AdminServiceClient) (T, error)) (T, error) {
+func callAdmin[T any](
+	ctx context.Context, c *Client, op string, call func(context.Context, multiraftv1.AdminServiceClient) (T, error),
+) (T, error) {
 	var resp T
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: rpcAttemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-		resp, err = call(ctx, multiraftv1.NewAdminServiceClient(conn))
-		return err
-	}})
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
+		operationName:  op,
+		attemptTimeout: rpcAttemptTimeout,
+		changesState:   true,
+		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+			resp, err = call(ctx, multiraftv1.NewAdminServiceClient(conn))
+			return err
+		},
+	})
 	return resp, err
 }
 
 // DrainNode starts moving all replicas off a node, or cancels the drain if cancel is true. It
 // returns what remains on the node without waiting. Call it again to poll the progress.
 func (c *Client) DrainNode(ctx context.Context, node uint64, cancel bool) (*multiraftv1.DrainNodeResponse, error) {
-	return callAdmin(ctx, c, fmt.Sprintf("drain node %d", node), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.DrainNodeResponse, error) {
-		return a.DrainNode(ctx, &multiraftv1.DrainNodeRequest{NodeId: node, Cancel: cancel})
-	})
+	return callAdmin(ctx, c, fmt.Sprintf("drain node %d", node),
+		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.DrainNodeResponse, error) {
+			return a.DrainNode(ctx, &multiraftv1.DrainNodeRequest{NodeId: node, Cancel: cancel})
+		})
 }
 
 // RemoveNode permanently removes a node from the cluster. Set force to remove a lost node that
 // still has replicas assigned to it.
 func (c *Client) RemoveNode(ctx context.Context, node uint64, force bool) error {
-	_, err := callAdmin(ctx, c, fmt.Sprintf("remove node %d", node), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.RemoveNodeResponse, error) {
-		return a.RemoveNode(ctx, &multiraftv1.RemoveNodeRequest{NodeId: node, Force: force})
-	})
+	_, err := callAdmin(ctx, c, fmt.Sprintf("remove node %d", node),
+		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.RemoveNodeResponse, error) {
+			return a.RemoveNode(ctx, &multiraftv1.RemoveNodeRequest{NodeId: node, Force: force})
+		})
 	return err
 }
 
 // CanStop reports whether every Raft group would stay available if the node were stopped. If not,
 // the response gives the reasons.
 func (c *Client) CanStop(ctx context.Context, node uint64) (*multiraftv1.CanStopResponse, error) {
-	return callAdmin(ctx, c, fmt.Sprintf("check whether node %d can stop", node), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.CanStopResponse, error) {
-		return a.CanStop(ctx, &multiraftv1.CanStopRequest{NodeId: node})
-	})
+	return callAdmin(ctx, c, fmt.Sprintf("check whether node %d can stop", node),
+		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.CanStopResponse, error) {
+			return a.CanStop(ctx, &multiraftv1.CanStopRequest{NodeId: node})
+		})
 }
 
 // CanStopRack is like [Client.CanStop] for stopping all nodes of a rack together.
@@ -51,12 +61,14 @@ func (c *Client) CanStopRack(ctx context.Context, rack string) (*multiraftv1.Can
 	if rack == "" {
 		return nil, errors.New("check whether a rack can stop: the rack name is empty")
 	}
-	resp, err := callAdmin(ctx, c, fmt.Sprintf("check whether rack %q can stop", rack), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.CanStopResponse, error) {
-		return a.CanStop(ctx, &multiraftv1.CanStopRequest{Rack: rack})
-	})
+	resp, err := callAdmin(ctx, c, fmt.Sprintf("check whether rack %q can stop", rack),
+		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.CanStopResponse, error) {
+			return a.CanStop(ctx, &multiraftv1.CanStopRequest{Rack: rack})
+		})
 	// A node of an older build ignores the Rack field, and responds that node 0 does not exist.
 	if e := (*Error)(nil); errors.As(err, &e) && e.Code == codes.NotFound {
-		return nil, fmt.Errorf("%w: the node runs a build that is too old to check a rack; upgrade the nodes first", err)
+		return nil, fmt.Errorf("%w: the node runs a build that is too old to check a rack; upgrade the nodes first",
+			err)
 	}
 	return resp, err
 }
@@ -66,35 +78,53 @@ func (c *Client) CanStopRack(ctx context.Context, rack string) (*multiraftv1.Can
 //
 // The move replaces any move that automatic rebalancing has started for the partition. It also pins
 // the partition: rebalancing skips it until [Client.UnpinPartition] is called.
-func (c *Client) MovePartition(ctx context.Context, topic string, partition uint32, nodes []uint64) (*multiraftv1.MovePartitionResponse, error) {
+func (c *Client) MovePartition(
+	ctx context.Context, topic string, partition uint32, nodes []uint64,
+) (*multiraftv1.MovePartitionResponse, error) {
 	return c.movePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, Nodes: nodes})
 }
 
 // CancelMove cancels a partition move that is in progress, even if the move is waiting for a node
 // that is down. It returns the partition's current placement without waiting for the move to be
 // rolled back. Use [Client.MoveProgress] to follow the rollback.
-func (c *Client) CancelMove(ctx context.Context, topic string, partition uint32) (*multiraftv1.MovePartitionResponse, error) {
+func (c *Client) CancelMove(
+	ctx context.Context, topic string, partition uint32,
+) (*multiraftv1.MovePartitionResponse, error) {
 	return c.movePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, Cancel: true})
 }
 
 // MoveProgress returns the progress of a partition move. targetID identifies the move: pass the
 // TargetId from the response of MovePartition or CancelMove.
-func (c *Client) MoveProgress(ctx context.Context, topic string, partition uint32, targetID uint64) (*multiraftv1.MovePartitionResponse, error) {
-	return c.movePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, TargetId: targetID})
+func (c *Client) MoveProgress(
+	ctx context.Context, topic string, partition uint32, targetID uint64,
+) (*multiraftv1.MovePartitionResponse, error) {
+	return c.movePartition(ctx, &multiraftv1.MovePartitionRequest{
+		Topic:     topic,
+		Partition: partition,
+		TargetId:  targetID,
+	})
 }
 
-func (c *Client) movePartition(ctx context.Context, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
-	return callAdmin(ctx, c, fmt.Sprintf("move %s/%d", req.GetTopic(), req.GetPartition()), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.MovePartitionResponse, error) {
-		return a.MovePartition(ctx, req)
-	})
+func (c *Client) movePartition(
+	ctx context.Context, req *multiraftv1.MovePartitionRequest,
+) (*multiraftv1.MovePartitionResponse, error) {
+	return callAdmin(ctx, c, fmt.Sprintf("move %s/%d", req.GetTopic(), req.GetPartition()),
+		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.MovePartitionResponse, error) {
+			return a.MovePartition(ctx, req)
+		})
 }
 
 // TransferLeader transfers the leadership of a partition to a node and returns the new leader. If
 // node is 0, the cluster chooses the node.
 func (c *Client) TransferLeader(ctx context.Context, topic string, partition uint32, node uint64) (uint64, error) {
-	resp, err := callAdmin(ctx, c, fmt.Sprintf("transfer leadership of %s/%d", topic, partition), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.TransferLeaderResponse, error) {
-		return a.TransferLeader(ctx, &multiraftv1.TransferLeaderRequest{Topic: topic, Partition: partition, NodeId: node})
-	})
+	resp, err := callAdmin(ctx, c, fmt.Sprintf("transfer leadership of %s/%d", topic, partition),
+		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.TransferLeaderResponse, error) {
+			return a.TransferLeader(ctx, &multiraftv1.TransferLeaderRequest{
+				Topic:     topic,
+				Partition: partition,
+				NodeId:    node,
+			})
+		})
 	return resp.GetLeader(), err
 }
 
@@ -103,18 +133,24 @@ func (c *Client) TransferLeader(ctx context.Context, topic string, partition uin
 // version 8.
 func (c *Client) DescribeRebalancing(ctx context.Context) (*multiraftv1.DescribeRebalancingResponse, error) {
 	var resp *multiraftv1.DescribeRebalancingResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "describe rebalancing", attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-		resp, err = multiraftv1.NewAdminServiceClient(conn).DescribeRebalancing(ctx, &multiraftv1.DescribeRebalancingRequest{})
-		return err
-	}})
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
+		operationName:  "describe rebalancing",
+		attemptTimeout: rpcAttemptTimeout,
+		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+			resp, err = multiraftv1.NewAdminServiceClient(conn).DescribeRebalancing(ctx,
+				&multiraftv1.DescribeRebalancingRequest{})
+			return err
+		},
+	})
 	return resp, addRebalancingUpgradeHint(err)
 }
 
 // SetRebalancing turns automatic replica moves on or off. Moves in progress continue.
 func (c *Client) SetRebalancing(ctx context.Context, enabled bool) error {
-	_, err := callAdmin(ctx, c, "turn rebalancing on or off", func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.SetRebalancingResponse, error) {
-		return a.SetRebalancing(ctx, &multiraftv1.SetRebalancingRequest{Enabled: enabled})
-	})
+	_, err := callAdmin(ctx, c, "turn rebalancing on or off",
+		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.SetRebalancingResponse, error) {
+			return a.SetRebalancing(ctx, &multiraftv1.SetRebalancingRequest{Enabled: enabled})
+		})
 	return addRebalancingUpgradeHint(err)
 }
 
@@ -131,9 +167,10 @@ func (c *Client) UnpinTopic(ctx context.Context, topic string) (unpinned uint32,
 }
 
 func (c *Client) unpinPartitions(ctx context.Context, req *multiraftv1.UnpinPartitionsRequest) (uint32, error) {
-	resp, err := callAdmin(ctx, c, "unpin partitions of "+req.GetTopic(), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.UnpinPartitionsResponse, error) {
-		return a.UnpinPartitions(ctx, req)
-	})
+	resp, err := callAdmin(ctx, c, "unpin partitions of "+req.GetTopic(),
+		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.UnpinPartitionsResponse, error) {
+			return a.UnpinPartitions(ctx, req)
+		})
 	return resp.GetUnpinned(), addRebalancingUpgradeHint(err)
 }
 
@@ -141,7 +178,8 @@ func (c *Client) unpinPartitions(ctx context.Context, req *multiraftv1.UnpinPart
 // automatic rebalancing.
 func addRebalancingUpgradeHint(err error) error {
 	if e := (*Error)(nil); errors.As(err, &e) && e.Code == codes.Unimplemented && !e.addrLacksClientAPI() {
-		return fmt.Errorf("%w: the node runs a build without automatic rebalancing; upgrade all nodes, then run mrctl cluster finalize", err)
+		return fmt.Errorf("%w: the node runs a build without automatic rebalancing; "+
+			"upgrade all nodes, then run mrctl cluster finalize", err)
 	}
 	return err
 }

@@ -28,7 +28,8 @@ func (c *rpcClient) logOutage(op string, now time.Time) {
 	case over:
 		c.cfg.Logger.Info("multiraftd: the cluster is reachable again")
 	case due:
-		c.cfg.Logger.Warn("multiraftd: no node is reachable; retrying", "call", op, "for", now.Sub(since).Round(time.Second), "asked", c.addressBook.failureSummary())
+		c.cfg.Logger.Warn("multiraftd: no node is reachable; retrying",
+			"call", op, "for", now.Sub(since).Round(time.Second), "asked", c.addressBook.failureSummary())
 	}
 }
 
@@ -59,7 +60,8 @@ func (d *addressBook) withOutageDetails(e *Error) *Error {
 		return e
 	}
 	explained := *e
-	explained.Message = "no node is reachable: " + summary + "; check that the nodes are running and that each address is a node's client address"
+	explained.Message = "no node is reachable: " + summary +
+		"; check that the nodes are running and that each address is a node's client address"
 	return &explained
 }
 

@@ -43,10 +43,16 @@ func openTestClient(t *testing.T, cfg Config) *Client {
 func TestUnreachableErrorListsAddresses(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		addrs := unusedAddrs(t, 3)
-		c := openTestClient(t, Config{Addrs: addrs, UnreachableTimeout: time.Nanosecond, Logger: slog.New(slog.DiscardHandler)})
+		c := openTestClient(t, Config{
+			Addrs:              addrs,
+			UnreachableTimeout: time.Nanosecond,
+			Logger:             slog.New(slog.DiscardHandler),
+		})
 		_, err := c.ListTopics(testContext(t))
-		want := "no node is reachable: " + strings.Join(addrs, ", ") + ": connection refused; check that the nodes are running"
-		if !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "desc =") {
+		want := "no node is reachable: " + strings.Join(addrs, ", ") +
+			": connection refused; check that the nodes are running"
+		if !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), want) ||
+			strings.Contains(err.Error(), "desc =") {
 			t.Errorf("ListTopics() = %v, want ErrUnreachable containing %q and no raw gRPC status", err, want)
 		}
 	})
@@ -67,7 +73,9 @@ func TestDeadlineDuringBackoffKeepsUnreachableError(t *testing.T) {
 		inner, cancel := context.WithCancel(testContext(t))
 		defer cancel()
 		ctx := &lateContext{Context: inner}
-		failAttempt := func(context.Context, string, any, any, *grpc.ClientConn, grpc.UnaryInvoker, ...grpc.CallOption) error {
+		failAttempt := func(
+			context.Context, string, any, any, *grpc.ClientConn, grpc.UnaryInvoker, ...grpc.CallOption,
+		) error {
 			if ctx.expired.Swap(true) {
 				cancel()
 				return status.Error(codes.DeadlineExceeded, "context deadline exceeded")
@@ -75,7 +83,10 @@ func TestDeadlineDuringBackoffKeepsUnreachableError(t *testing.T) {
 			time.AfterFunc(500*time.Millisecond, cancel) // much later than the first retry is due
 			return status.Error(codes.Unavailable, "connection refused")
 		}
-		c := openTestClient(t, Config{Addrs: unusedAddrs(t, 1), DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(failAttempt)}})
+		c := openTestClient(t, Config{
+			Addrs:       unusedAddrs(t, 1),
+			DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(failAttempt)},
+		})
 		if _, err := c.ListTopics(ctx); !errors.Is(err, ErrUnreachable) {
 			t.Errorf("ListTopics() with a deadline during backoff = %v, want ErrUnreachable", err)
 		}
@@ -85,7 +96,8 @@ func TestDeadlineDuringBackoffKeepsUnreachableError(t *testing.T) {
 func TestOutageIsLoggedPeriodically(t *testing.T) {
 	var log bytes.Buffer
 	c := openTestClient(t, Config{Addrs: []string{"a:1", "b:1"}, Logger: slog.New(slog.NewTextHandler(&log, nil))})
-	refused := errorFromStatus("x", status.Error(codes.Unavailable, `connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:1: connect: connection refused"`))
+	refused := errorFromStatus("x", status.Error(codes.Unavailable,
+		`connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:1: connect: connection refused"`))
 	lines := func(want int, last string) {
 		t.Helper()
 		if n := strings.Count(log.String(), "\n"); n != want || !strings.Contains(log.String(), last) {
@@ -136,8 +148,11 @@ func TestClientSkipsAddressWithoutClientAPI(t *testing.T) {
 		wrong := lis.Addr().String()
 		alone := openTestClient(t, Config{Addrs: []string{wrong}})
 		_, err = alone.ListTopics(testContext(t))
-		if err == nil || errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), wrong+" is not the client address of a node") || !strings.Contains(err.Error(), "peer address") {
-			t.Errorf("ListTopics() on a peer address = %v, want a \"not the client address\" error with a peer address hint, not ErrUnreachable", err)
+		if err == nil || errors.Is(err, ErrUnreachable) ||
+			!strings.Contains(err.Error(), wrong+" is not the client address of a node") ||
+			!strings.Contains(err.Error(), "peer address") {
+			t.Errorf("ListTopics() on a peer address = %v, want a \"not the client address\" error with a peer "+
+				"address hint, not ErrUnreachable", err)
 		}
 		cluster, direct := startCluster(t, 1)
 		cluster.CreateTopic("t", 1)
@@ -159,10 +174,16 @@ func TestClientSkipsAddressWithoutClientAPI(t *testing.T) {
 			}
 		}
 		cluster.StopNode(1)
-		down := openTestClient(t, Config{Addrs: append([]string{wrong}, cluster.Addrs()...), UnreachableTimeout: time.Nanosecond, Logger: slog.New(slog.DiscardHandler)})
+		down := openTestClient(t, Config{
+			Addrs:              append([]string{wrong}, cluster.Addrs()...),
+			UnreachableTimeout: time.Nanosecond,
+			Logger:             slog.New(slog.DiscardHandler),
+		})
 		want := wrong + ": unknown service"
-		if _, err := down.ListTopics(testContext(t)); !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "connection refused") {
-			t.Errorf("ListTopics() with a peer address and a stopped node = %v, want ErrUnreachable containing %q and \"connection refused\"", err, want)
+		if _, err := down.ListTopics(testContext(t)); !errors.Is(err, ErrUnreachable) ||
+			!strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "connection refused") {
+			t.Errorf("ListTopics() with a peer address and a stopped node = %v, want ErrUnreachable containing %q "+
+				"and \"connection refused\"", err, want)
 		}
 	})
 }
@@ -194,10 +215,12 @@ func TestReaderSkipsRecordsDeletedByRetention(t *testing.T) {
 		cluster.Truncate("t", 0)
 		second, err := r.Next(testContext(t))
 		if !skips && !errors.Is(err, OffsetOutOfRange) {
-			t.Errorf("Next() after offset %d and a truncation = %v, %v, want OffsetOutOfRange", first.Offset, second, err)
+			t.Errorf("Next() after offset %d and a truncation = %v, %v, want OffsetOutOfRange",
+				first.Offset, second, err)
 		}
 		if skips && (err != nil || from != first.Offset+1 || next != from+1 || second.Offset != next) {
-			t.Errorf("Next() with SkipTruncated = offset %d, %v, gap [%d, %d), want offset %d, gap [%d, %d)", second.Offset, err, from, next, first.Offset+2, first.Offset+1, first.Offset+2)
+			t.Errorf("Next() with SkipTruncated = offset %d, %v, gap [%d, %d), want offset %d, gap [%d, %d)",
+				second.Offset, err, from, next, first.Offset+2, first.Offset+1, first.Offset+2)
 		}
 		if err := r.Close(); err != nil {
 			t.Error(err)

@@ -178,7 +178,8 @@ func testErrorsWithoutEffect(f *transactionFixture) {
 	wantOutcome(f.t, "ListTopics() with a lost response", err, client.ErrUnreachable, false)
 
 	t := f.newTransactor(onRPC("EndTransaction", func(func() error) error { return errConnection }))
-	wantOutcome(f.t, "Do() with an unsent commit", t.Do(f.shortContext(), f.appendInTransaction), client.ErrAborted, false)
+	wantOutcome(f.t, "Do() with an unsent commit",
+		t.Do(f.shortContext(), f.appendInTransaction), client.ErrAborted, false)
 	t.Close()
 
 	c := f.newClient(failFirstAttempt("CreateTopic", func() error { return f.nodeError(client.OutcomeUnknown, "") }))
@@ -239,7 +240,8 @@ func testConsumerCommitOutcome(f *transactionFixture) {
 		return k.Commit(ctx)
 	}
 
-	wantOutcome(f.t, "Commit() with a lost response", consumeAndCommit(f.shortContext()), context.DeadlineExceeded, true)
+	wantOutcome(f.t, "Commit() with a lost response",
+		consumeAndCommit(f.shortContext()), context.DeadlineExceeded, true)
 	testkit.Must(f.t, k.Commit(f.ctx))
 
 	deniesHeartbeats.Store(true)

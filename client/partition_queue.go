@@ -86,7 +86,8 @@ func (q *partitionQueue) enqueue(b *batch, now time.Time) {
 // and be sent now. If inFlightMax batches are already pending, the batch could not be sent anyway,
 // so it keeps accepting records.
 func (q *partitionQueue) shouldCloseOpenBatch(now time.Time, linger time.Duration, inFlightMax int) bool {
-	return q.openBatch != nil && len(q.closedBatches) < inFlightMax && (q.flushRequested || !now.Before(q.openBatch.ack.Queued.Add(linger)))
+	return q.openBatch != nil && len(q.closedBatches) < inFlightMax &&
+		(q.flushRequested || !now.Before(q.openBatch.ack.Queued.Add(linger)))
 }
 
 // nextSendableBatch returns the next batch that can be sent now, or nil.
@@ -127,7 +128,8 @@ func (q *partitionQueue) assignSequenceNumber(b *batch, isTransactional bool) er
 }
 
 func (q *partitionQueue) markSent(b *batch, sender appendSender, requestID uint64, now time.Time) {
-	b.inFlightSender, b.requestID, b.lastSentAt, b.mayOvertakeOlderBatch = sender, requestID, now, b != q.oldestPendingBatch()
+	b.inFlightSender, b.requestID, b.lastSentAt, b.mayOvertakeOlderBatch =
+		sender, requestID, now, b != q.oldestPendingBatch()
 	if b.firstSentAt.IsZero() {
 		b.firstSentAt = now
 	}

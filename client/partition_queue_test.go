@@ -31,7 +31,12 @@ type queueFixture struct {
 }
 
 func newQueueFixture(t *testing.T, batches int) *queueFixture {
-	qt := &queueFixture{T: t, queue: &partitionQueue{producerIDAndSequence: recordbatch.Producer{ID: 7}}, now: testStartTime, sender: &fakeSender{"a"}}
+	qt := &queueFixture{
+		T:      t,
+		queue:  &partitionQueue{producerIDAndSequence: recordbatch.Producer{ID: 7}},
+		now:    testStartTime,
+		sender: &fakeSender{"a"},
+	}
 	for i := range batches {
 		qt.addBatch(i)
 	}
@@ -50,7 +55,8 @@ func (t *queueFixture) markSendableBatchesSent() []*batch {
 	t.Helper()
 	var out []*batch
 	t.queue.resumeAfterError()
-	for b := t.queue.nextSendableBatch(t.now, testInFlightLimit); b != nil; b = t.queue.nextSendableBatch(t.now, testInFlightLimit) {
+	for b := t.queue.nextSendableBatch(t.now,
+		testInFlightLimit); b != nil; b = t.queue.nextSendableBatch(t.now, testInFlightLimit) {
 		if err := t.queue.assignSequenceNumber(b, false); err != nil {
 			t.Fatal(err)
 		}
@@ -118,7 +124,9 @@ func TestQueueResendsSameBytesInOrder(t *testing.T) {
 func TestQueueBacksOffWhileOverloaded(t *testing.T) {
 	qt := newQueueFixture(t, 3)
 	const asked = 50 * time.Millisecond
-	for _, least := range []time.Duration{asked, 2 * asked, 4 * asked, 8 * asked, 16 * asked, overloadBackoffMax, overloadBackoffMax} {
+	for _, least := range []time.Duration{
+		asked, 2 * asked, 4 * asked, 8 * asked, 16 * asked, overloadBackoffMax, overloadBackoffMax,
+	} {
 		out := qt.markSendableBatchesSent()
 		qt.wantCount("sent", len(out), 3)
 		if s := qt.baseSequences(out); s[0] != 0 || s[1] != 2 || s[2] != 4 {
@@ -255,12 +263,14 @@ func TestQueueRetryReportsTimeSinceFirstSend(t *testing.T) {
 		qt.now = qt.now.Add(time.Minute)
 		qt.wantCount("resent", len(qt.markSendableBatchesSent()), 1)
 		if ago := b.millisSinceFirstSend(qt.now); ago == nil || *ago != (minutes+2)*60_000 {
-			t.Fatalf("millisSinceFirstSend() after %d minutes = %v, want a pointer to %d", minutes+2, ago, (minutes+2)*60_000)
+			t.Fatalf("millisSinceFirstSend() after %d minutes = %v, want a pointer to %d",
+				minutes+2, ago, (minutes+2)*60_000)
 		}
 	}
 	qt.queue.handleError(b, newTestAppendError(UnknownProducer, 0), qt.now)
 	if !b.completed || !errors.Is(b.ack.Err, OutcomeUnknown) {
-		t.Fatalf("possibly stored batch after UnknownProducer: completed %v, error %v, want true, OutcomeUnknown", b.completed, b.ack.Err)
+		t.Fatalf("possibly stored batch after UnknownProducer: completed %v, error %v, want true, OutcomeUnknown",
+			b.completed, b.ack.Err)
 	}
 }
 
@@ -273,7 +283,8 @@ func TestQueueTimeoutReportsUnknownOutcome(t *testing.T) {
 	for i, b := range popped {
 		sent := i < testInFlightLimit
 		if errors.Is(b.ack.Err, OutcomeUnknown) != sent || errors.Is(b.ack.Err, ErrTimedOut) == sent {
-			t.Fatalf("batch %d (sent %v) timed out with %v, want only OutcomeUnknown if sent, else only ErrTimedOut", i, sent, b.ack.Err)
+			t.Fatalf("batch %d (sent %v) timed out with %v, want only OutcomeUnknown if sent, else only ErrTimedOut",
+				i, sent, b.ack.Err)
 		}
 	}
 }

@@ -133,21 +133,33 @@ const keepOffsetsMinClusterVersion = 8
 func (c *Client) checkCanKeepOffsets(ctx context.Context) error {
 	st, err := c.ClusterStatus(ctx)
 	if err == nil && st.GetVersion() < keepOffsetsMinClusterVersion {
-		return newClientSideAppendError(UpgradeIncomplete, codes.FailedPrecondition, "ProducerConfig.KeepOffsets requires cluster version %d, but the cluster has version %d; upgrade all nodes, then run mrctl cluster finalize", keepOffsetsMinClusterVersion, st.GetVersion())
+		return newClientSideAppendError(UpgradeIncomplete, codes.FailedPrecondition,
+			"ProducerConfig.KeepOffsets requires cluster version %d, but the cluster has version %d; "+
+				"upgrade all nodes, then run mrctl cluster finalize", keepOffsetsMinClusterVersion, st.GetVersion())
 	}
 	return err
 }
 
 func newProducer(c *Client, cfg ProducerConfig, desc *multiraftv1.DescribeResponse, id recordbatch.Producer) *Producer {
-	p := &Producer{client: c, cfg: cfg, topic: desc.GetName(), topicID: desc.GetTopicId(), recordBytesMax: int(desc.GetRecordBytesMax()),
-		sendersByAddr: make(map[string]appendSender), inFlightBatches: make(map[uint64]*batch), bufferSpaceFreed: make(chan struct{}), closeDone: make(chan struct{}),
-		wakeTimerLoop: make(chan struct{}, 1)}
+	p := &Producer{
+		client:           c,
+		cfg:              cfg,
+		topic:            desc.GetName(),
+		topicID:          desc.GetTopicId(),
+		recordBytesMax:   int(desc.GetRecordBytesMax()),
+		sendersByAddr:    make(map[string]appendSender),
+		inFlightBatches:  make(map[uint64]*batch),
+		bufferSpaceFreed: make(chan struct{}),
+		closeDone:        make(chan struct{}),
+		wakeTimerLoop:    make(chan struct{}, 1),
+	}
 	p.metadataRefresher = metadataRefresher{producer: p, wake: make(chan struct{}, 1)}
 	p.ackNotifier = ackNotifier{producer: p, wake: make(chan struct{}, 1)}
 	p.compressor = compressor{producer: p, wake: make(chan struct{}, 1)}
-	p.keepsLogAppendTime = cfg.KeepTimestamps && slices.ContainsFunc(desc.GetSettings(), func(s *multiraftv1.TopicSetting) bool {
-		return s.GetName() == "message.timestamp.type" && s.GetValue() == "LogAppendTime"
-	})
+	p.keepsLogAppendTime = cfg.KeepTimestamps &&
+		slices.ContainsFunc(desc.GetSettings(), func(s *multiraftv1.TopicSetting) bool {
+			return s.GetName() == "message.timestamp.type" && s.GetValue() == "LogAppendTime"
+		})
 	if p.recordBytesMax == 0 {
 		p.recordBytesMax = math.MaxInt32 // no limit reported; the node checks record sizes
 	}
@@ -163,7 +175,12 @@ func newProducer(c *Client, cfg ProducerConfig, desc *multiraftv1.DescribeRespon
 // batches, and schedules the next refresh.
 func (p *Producer) applyMetadata(desc *multiraftv1.DescribeResponse, id recordbatch.Producer) {
 	for _, info := range desc.GetPartitions()[min(len(p.partitionQueues), len(desc.GetPartitions())):] {
-		p.partitionQueues = append(p.partitionQueues, &partitionQueue{partition: info.GetPartition(), leaderNodeID: info.GetLeader(), leaderTerm: info.GetTerm(), producerIDAndSequence: id})
+		p.partitionQueues = append(p.partitionQueues, &partitionQueue{
+			partition:             info.GetPartition(),
+			leaderNodeID:          info.GetLeader(),
+			leaderTerm:            info.GetTerm(),
+			producerIDAndSequence: id,
+		})
 	}
 	// Once set, clusterAcceptsCompression stays set. A later response that reports no support for
 	// compression can only come from a node with stale metadata.
@@ -178,7 +195,9 @@ func (c *rpcClient) newProducerID(ctx context.Context) (recordbatch.Producer, er
 		return recordbatch.None, err
 	}
 	if resp.GetEpoch() < 0 || resp.GetEpoch() > math.MaxInt16 || resp.GetProducerId() < 1 {
-		return recordbatch.None, fmt.Errorf("client: the node returned an invalid producer ID or epoch (ID %d, epoch %d)", resp.GetProducerId(), resp.GetEpoch())
+		return recordbatch.None, fmt.Errorf(
+			"client: the node returned an invalid producer ID or epoch (ID %d, epoch %d)",
+			resp.GetProducerId(), resp.GetEpoch())
 	}
 	return recordbatch.Producer{ID: resp.GetProducerId(), Epoch: int16(resp.GetEpoch())}, nil
 }
@@ -206,7 +225,8 @@ func (p *Producer) RecordBytesMax() int { return p.recordBytesMax }
 // Ticket, ProducerConfig.OnAck and Flush.
 func (p *Producer) Append(ctx context.Context, partition int, r Record) (Ticket, error) {
 	if p.cfg.KeepOffsets {
-		return Ticket{}, newClientSideAppendError(InvalidArgument, codes.InvalidArgument, "a Producer with KeepOffsets accepts only encoded batches; use AppendBatch")
+		return Ticket{}, newClientSideAppendError(InvalidArgument, codes.InvalidArgument,
+			"a Producer with KeepOffsets accepts only encoded batches; use AppendBatch")
 	}
 	if partition != AnyPartition {
 		if err := p.checkPartition(partition); err != nil {
@@ -214,7 +234,8 @@ func (p *Producer) Append(ctx context.Context, partition int, r Record) (Ticket,
 		}
 	}
 	if n := r.Bytes(); n > p.recordBytesMax {
-		return Ticket{}, newClientSideAppendError(RecordTooLarge, codes.InvalidArgument, "a record of %d bytes exceeds the limit of %d bytes", n, p.recordBytesMax)
+		return Ticket{}, newClientSideAppendError(RecordTooLarge, codes.InvalidArgument,
+			"a record of %d bytes exceeds the limit of %d bytes", n, p.recordBytesMax)
 	}
 	bytes := r.EncodedBytesMax()
 	p.mu.Lock()
@@ -301,7 +322,8 @@ func (p *Producer) decompressIfUnsupported(b []byte) ([]byte, error) {
 
 func (p *Producer) checkPartition(partition int) error {
 	if n := p.Partitions(); partition < 0 || partition >= n {
-		return newClientSideAppendError(UnknownPartition, codes.NotFound, "topic %s has only partitions 0 to %d; partition %d does not exist", p.topic, n-1, partition)
+		return newClientSideAppendError(UnknownPartition, codes.NotFound,
+			"topic %s has only partitions 0 to %d; partition %d does not exist", p.topic, n-1, partition)
 	}
 	return nil
 }

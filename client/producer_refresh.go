@@ -45,7 +45,10 @@ func (r *metadataRefresher) refreshPartitionLeaders() {
 	now := time.Now()
 	r.failBatchesIfFatal(err, now)
 	if err == nil && desc.GetTopicId() == r.producer.topicID {
-		r.producer.applyMetadata(desc, recordbatch.Producer{ID: r.producer.partitionQueues[0].producerIDAndSequence.ID, Epoch: r.producer.partitionQueues[0].producerIDAndSequence.Epoch})
+		r.producer.applyMetadata(desc, recordbatch.Producer{
+			ID:    r.producer.partitionQueues[0].producerIDAndSequence.ID,
+			Epoch: r.producer.partitionQueues[0].producerIDAndSequence.Epoch,
+		})
 	}
 	for i, q := range r.producer.partitionQueues {
 		if err == nil && i < len(desc.GetPartitions()) && desc.GetTopicId() == r.producer.topicID {

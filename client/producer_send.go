@@ -87,8 +87,16 @@ func (p *Producer) sendBatch(q *partitionQueue, b *batch, sender appendSender, n
 	p.lastRequestID++
 	p.inFlightBatches[p.lastRequestID] = b
 	q.markSent(b, sender, p.lastRequestID, now)
-	item := &multiraftv1.AppendItem{RequestId: p.lastRequestID, TopicId: p.topicID, Partition: q.partition, FirstSentMsAgo: b.millisSinceFirstSend(now),
-		KeepTimestamps: p.cfg.KeepTimestamps, KeepOffsets: p.cfg.KeepOffsets, TransactionalId: p.transactionalID, Content: &multiraftv1.AppendItem_Batch{Batch: b.encodedWithSequence}}
+	item := &multiraftv1.AppendItem{
+		RequestId:       p.lastRequestID,
+		TopicId:         p.topicID,
+		Partition:       q.partition,
+		FirstSentMsAgo:  b.millisSinceFirstSend(now),
+		KeepTimestamps:  p.cfg.KeepTimestamps,
+		KeepOffsets:     p.cfg.KeepOffsets,
+		TransactionalId: p.transactionalID,
+		Content:         &multiraftv1.AppendItem_Batch{Batch: b.encodedWithSequence},
+	}
 	if p.client.cfg.Tracer != nil {
 		p.traceBatch(b)
 		item.Traceparent = b.span.At().Traceparent()
@@ -151,7 +159,9 @@ func (p *Producer) collectCompletedBatches(q *partitionQueue, now time.Time) {
 	}
 	for _, b := range popped {
 		if p.cfg.KeepOffsets && b.ack.Err != nil && q.offsetPreservationErr == nil {
-			q.offsetPreservationErr = fmt.Errorf("append: an earlier batch for partition %d has failed, and ProducerConfig.KeepOffsets is set: %w", q.partition, b.ack.Err)
+			q.offsetPreservationErr = fmt.Errorf(
+				"append: an earlier batch for partition %d has failed, and ProducerConfig.KeepOffsets is set: %w",
+				q.partition, b.ack.Err)
 		}
 	}
 	p.ackNotifier.undeliveredBatches = append(p.ackNotifier.undeliveredBatches, popped...)

@@ -47,7 +47,12 @@ func TestProducerKeepsNilAndEmptyDistinct(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
 	p := newTestProducer(t, c, "t", ProducerConfig{})
-	sent := []Record{{Key: []byte{}, Value: []byte{}}, {}, {Key: []byte("k")}, {Value: []byte{}, Headers: []Header{{Key: "h", Value: []byte{}}, {Key: "n"}}}}
+	sent := []Record{
+		{Key: []byte{}, Value: []byte{}},
+		{},
+		{Key: []byte("k")},
+		{Value: []byte{}, Headers: []Header{{Key: "h", Value: []byte{}}, {Key: "n"}}},
+	}
 	for _, r := range sent {
 		if _, err := p.Append(testContext(t), 0, r); err != nil {
 			t.Fatal(err)
@@ -220,7 +225,10 @@ func TestProducerRetriesDiskFull(t *testing.T) {
 
 func TestProducerCloseReportsUnknownOutcome(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		for fault, want := range map[clienttest.Fault]error{clienttest.SwallowedReply: OutcomeUnknown, clienttest.NoLeader: ErrClosed} {
+		for fault, want := range map[clienttest.Fault]error{
+			clienttest.SwallowedReply: OutcomeUnknown,
+			clienttest.NoLeader:       ErrClosed,
+		} {
 			cluster, c := startCluster(t, 1)
 			cluster.CreateTopic("t", 1)
 			cluster.SetRetryAfter(time.Minute)
@@ -332,7 +340,8 @@ func TestProducerFullBufferBlocksAppend(t *testing.T) {
 			_, err = p.Append(ctx, 0, Record{Value: make([]byte, 100)})
 		}
 		if !errors.Is(err, context.Canceled) || taken > 10 {
-			t.Fatalf("Append call %d without a leader = %v, want a full buffer and context.Canceled by call 10", taken, err)
+			t.Fatalf("Append call %d without a leader = %v, want a full buffer and context.Canceled by call 10",
+				taken, err)
 		}
 		cluster.MoveLeader("t", 0, 1)
 		if _, err := p.Append(testContext(t), 0, Record{Value: make([]byte, 100)}); err != nil {

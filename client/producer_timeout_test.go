@@ -30,7 +30,10 @@ func TestProducerTimeoutIncludesCause(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		// Map order does not matter.
-		for fault, cause := range map[clienttest.Fault]error{clienttest.NoLeader: NoLeader, clienttest.DiskFull: DiskFull} {
+		for fault, cause := range map[clienttest.Fault]error{
+			clienttest.NoLeader: NoLeader,
+			clienttest.DiskFull: DiskFull,
+		} {
 			cluster, c := startCluster(t, 1)
 			cluster.CreateTopic("t", 1)
 			cluster.SetFault(func(clienttest.Call) clienttest.Fault { return fault })

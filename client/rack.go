@@ -67,11 +67,14 @@ func (c *Client) warnIfRackUnknown(nodes []*multiraftv1.NodeAddress) {
 		return
 	}
 	if len(racks) == 0 {
-		c.cfg.Logger.Warn("multiraftd: the nodes have no racks or run an older release; reading from the partition leaders", "rack", c.rack)
+		c.cfg.Logger.Warn(
+			"multiraftd: the nodes have no racks or run an older release; reading from the partition leaders",
+			"rack", c.rack)
 		return
 	}
 	slices.Sort(racks)
-	c.cfg.Logger.Warn("multiraftd: no node is in this rack; reading from the partition leaders", "rack", c.rack, "known", strings.Join(slices.Compact(racks), " "))
+	c.cfg.Logger.Warn("multiraftd: no node is in this rack; reading from the partition leaders",
+		"rack", c.rack, "known", strings.Join(slices.Compact(racks), " "))
 }
 
 // readRedirectState tracks the redirects of one Reader. A redirect is a node's instruction to read

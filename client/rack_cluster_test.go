@@ -34,7 +34,10 @@ type rackCluster struct {
 func rackOf(id raftcore.NodeID) string { return fmt.Sprint("rack-", id) }
 
 func startRackCluster(t *testing.T, size int, options ...nodes.Option) *rackCluster {
-	c := &rackCluster{t: t, Cluster: nodes.Start(t, size, append(options, func(cfg *node.Config) { cfg.Rack = rackOf(cfg.ID) })...)}
+	c := &rackCluster{
+		t:       t,
+		Cluster: nodes.Start(t, size, append(options, func(cfg *node.Config) { cfg.Rack = rackOf(cfg.ID) })...),
+	}
 	c.admin = c.Client(client.Config{})
 	_, _, err := c.admin.CreateTopic(testkit.Context(t), "t", 1, 3)
 	testkit.Must(t, err)
@@ -71,7 +74,14 @@ func (s nodeTrackingStream) RecvMsg(m any) error {
 // newReader returns a reader whose client is in the same rack as the node with the given ID.
 func (c *rackCluster) newReader(id raftcore.NodeID) *rackReader {
 	r := &rackReader{cluster: c}
-	track := func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	track := func(
+		ctx context.Context,
+		desc *grpc.StreamDesc,
+		conn *grpc.ClientConn,
+		method string,
+		open grpc.Streamer,
+		opts ...grpc.CallOption,
+	) (grpc.ClientStream, error) {
 		s, err := open(ctx, desc, conn, method, opts...)
 		return nodeTrackingStream{s, conn.Target(), &r.lastServingNodeAddr}, err
 	}
@@ -93,7 +103,10 @@ func (r *rackReader) reopen() {
 		testkit.Must(t, r.reader.Close())
 	}
 	var err error
-	r.reader, err = r.client.NewReader(testkit.Context(t), "t", client.ReadConfig{From: client.Offset(r.nextOffset), Follow: true})
+	r.reader, err = r.client.NewReader(testkit.Context(t), "t", client.ReadConfig{
+		From:   client.Offset(r.nextOffset),
+		Follow: true,
+	})
 	testkit.Must(t, err)
 }
 
@@ -117,7 +130,8 @@ func (r *rackReader) appendAndRead(id raftcore.NodeID) bool {
 
 func (r *rackReader) awaitReadsFrom(id raftcore.NodeID) {
 	r.cluster.t.Helper()
-	testkit.Eventually(r.cluster.t, fmt.Sprint("records come from node ", id), func() bool { return r.appendAndRead(id) }, testkit.WaitTimeout(2*time.Minute))
+	testkit.Eventually(r.cluster.t, fmt.Sprint("records come from node ", id),
+		func() bool { return r.appendAndRead(id) }, testkit.WaitTimeout(2*time.Minute))
 }
 
 // A Reader with a rack reads from a follower in that rack, on a cluster of real nodes. The test
@@ -144,7 +158,9 @@ func TestReaderUsesFollowerInRealCluster(t *testing.T) {
 		r := c.newReader(9)
 		testkit.Eventually(t, "a node counts bytes for another rack", func() bool {
 			r.appendAndRead(9)
-			return slices.ContainsFunc(c.IDs(), func(id raftcore.NodeID) bool { return c.hasReadBytesMetric(id, "other") })
+			return slices.ContainsFunc(c.IDs(), func(id raftcore.NodeID) bool {
+				return c.hasReadBytesMetric(id, "other")
+			})
 		})
 	})
 }

@@ -67,12 +67,21 @@ func newRackFixture(t *testing.T, rack string, options ...grpc.DialOption) *rack
 	return f
 }
 
-func (f *rackFixture) intercept(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (f *rackFixture) intercept(
+	ctx context.Context,
+	desc *grpc.StreamDesc,
+	conn *grpc.ClientConn,
+	method string,
+	open grpc.Streamer,
+	opts ...grpc.CallOption,
+) (grpc.ClientStream, error) {
 	s, err := open(ctx, desc, conn, method, opts...)
 	if err != nil || method != multiraftv1.LogService_Read_FullMethodName {
 		return s, err
 	}
-	node := slices.IndexFunc(f.cluster.Addrs(), func(addr string) bool { return strings.HasSuffix(conn.Target(), addr) }) + 1
+	node := slices.IndexFunc(f.cluster.Addrs(), func(addr string) bool {
+		return strings.HasSuffix(conn.Target(), addr)
+	}) + 1
 	return &observedReadStream{ClientStream: s, fixture: f, node: uint64(node)}, nil
 }
 
@@ -141,7 +150,8 @@ func TestRackReaderUsesReplicaInRack(t *testing.T) {
 				f.wantServingNodes(t, tt.wantSource)
 				log := f.log.String()
 				if !strings.Contains(log, tt.wantWarning) || strings.Count(log, "\n") != min(len(tt.wantWarning), 1) {
-					t.Errorf("client log = %q, want only the warning %q, once (no output if empty)", log, tt.wantWarning)
+					t.Errorf("client log = %q, want only the warning %q, once (no output if empty)",
+						log, tt.wantWarning)
 				}
 			})
 		})
@@ -181,7 +191,9 @@ func TestConsumerReadsFromReplicaInRack(t *testing.T) {
 // RetryTimeout.
 func TestRackReaderUsesLeaderAfterFollowerError(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		for _, fault := range []clienttest.Fault{clienttest.NoLeader, clienttest.Behind, clienttest.Denied, clienttest.BreakBefore} {
+		for _, fault := range []clienttest.Fault{
+			clienttest.NoLeader, clienttest.Behind, clienttest.Denied, clienttest.BreakBefore,
+		} {
 			f := newRackFixture(t, "c")
 			var injected atomic.Bool
 			f.cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
@@ -191,7 +203,8 @@ func TestRackReaderUsesLeaderAfterFollowerError(t *testing.T) {
 				injected.Store(true)
 				return fault
 			})
-			wantReadRange(t, newTestReader(t, f.client, ReadConfig{RetryTimeout: time.Nanosecond}), 0, rackTestRecordCount)
+			wantReadRange(t, newTestReader(t, f.client, ReadConfig{RetryTimeout: time.Nanosecond}), 0,
+				rackTestRecordCount)
 			f.wantServingNodes(t, 1)
 			if !injected.Load() {
 				t.Errorf("fault %d was not injected, want the reader to try follower 3", fault)
@@ -223,12 +236,22 @@ func (s *failingReadStream) RecvMsg(m any) error {
 func TestRackReaderWaitsForLeader(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		for _, reason := range []Reason{NoLeader, NotLeader} {
-			refusal, err := status.New(codes.Unavailable, "not in sync").WithDetails(&errdetails.ErrorInfo{Reason: string(reason), Domain: errorDomain})
+			refusal, err := status.New(codes.Unavailable, "not in sync").WithDetails(&errdetails.ErrorInfo{
+				Reason: string(reason),
+				Domain: errorDomain,
+			})
 			if err != nil {
 				t.Fatal(err)
 			}
 			refusalsLeft := 2
-			refuse := func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+			refuse := func(
+				ctx context.Context,
+				desc *grpc.StreamDesc,
+				conn *grpc.ClientConn,
+				method string,
+				open grpc.Streamer,
+				opts ...grpc.CallOption,
+			) (grpc.ClientStream, error) {
 				s, err := open(ctx, desc, conn, method, opts...)
 				if err != nil || refusalsLeft == 0 {
 					return s, err
@@ -237,7 +260,8 @@ func TestRackReaderWaitsForLeader(t *testing.T) {
 				return &failingReadStream{ClientStream: s, err: refusal.Err()}, nil
 			}
 			f := newRackFixture(t, "a", grpc.WithChainStreamInterceptor(refuse))
-			wantReadRange(t, newTestReader(t, f.client, ReadConfig{Follow: true, RetryTimeout: time.Nanosecond}), 0, rackTestRecordCount)
+			wantReadRange(t, newTestReader(t, f.client, ReadConfig{Follow: true, RetryTimeout: time.Nanosecond}), 0,
+				rackTestRecordCount)
 		}
 	})
 }
@@ -323,8 +347,16 @@ func TestRackReaderLeavesUnresponsiveFollower(t *testing.T) {
 		}
 		// Shorten the timeout only for health checks of the muted node, so that the checks of other
 		// nodes do not time out on a slow machine.
-		shortenProbe := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-			if method != healthv1.Health_Check_FullMethodName || !strings.HasSuffix(conn.Target(), f.cluster.Addrs()[2]) {
+		shortenProbe := func(
+			ctx context.Context,
+			method string,
+			req, reply any,
+			conn *grpc.ClientConn,
+			call grpc.UnaryInvoker,
+			opts ...grpc.CallOption,
+		) error {
+			if method != healthv1.Health_Check_FullMethodName ||
+				!strings.HasSuffix(conn.Target(), f.cluster.Addrs()[2]) {
 				return call(ctx, method, req, reply, conn, opts...)
 			}
 			if !muted.Load() {
@@ -345,7 +377,8 @@ func TestRackReaderLeavesUnresponsiveFollower(t *testing.T) {
 		muted.Store(true)
 		appendNumberedRecords(t, producer, 0, 1)
 		if rec, err := r.Next(testContext(t)); err != nil || rec.Offset != rackTestRecordCount {
-			t.Fatalf("Next() with an unresponsive follower = offset %d, %v, want offset %d", rec.Offset, err, rackTestRecordCount)
+			t.Fatalf("Next() with an unresponsive follower = offset %d, %v, want offset %d",
+				rec.Offset, err, rackTestRecordCount)
 		}
 		f.wantServingNodes(t, 3, 1)
 		if !probeTimedOut.Load() {

@@ -148,19 +148,34 @@ type Reader struct {
 // the first call to Next or NextBatch.
 func (c *Client) NewReader(ctx context.Context, topic string, cfg ReadConfig) (*Reader, error) {
 	if cfg.To.kind == positionTime {
-		return nil, errors.New("client: the position at which to stop reading (ReadConfig.To) must be an Offset or End, not a Time")
+		return nil, errors.New(
+			"client: the position at which to stop reading (ReadConfig.To) must be an Offset or End, not a Time")
 	}
 	desc, err := c.Describe(ctx, topic, false)
 	if err != nil {
 		return nil, err
 	}
 	if int(cfg.Partition) >= len(desc.GetPartitions()) {
-		return nil, &Error{Op: "read", Code: codes.NotFound, Reason: UnknownPartition, Message: fmt.Sprintf("topic %s has only partitions 0 to %d; partition %d does not exist",
-			topic, len(desc.GetPartitions())-1, cfg.Partition)}
+		return nil, &Error{
+			Op:     "read",
+			Code:   codes.NotFound,
+			Reason: UnknownPartition,
+			Message: fmt.Sprintf("topic %s has only partitions 0 to %d; partition %d does not exist",
+				topic, len(desc.GetPartitions())-1, cfg.Partition),
+		}
 	}
 	c.warnIfRackUnknown(desc.GetNodes())
-	return &Reader{client: c, cfg: cfg, topic: topic, topicID: desc.GetTopicId(), startPosition: cfg.From, endOffset: -1, disasterRecoveryNumber: cfg.Recovery,
-		leaderNodeID: desc.GetPartitions()[cfg.Partition].GetLeader(), cancel: func() {}}, nil
+	return &Reader{
+		client:                 c,
+		cfg:                    cfg,
+		topic:                  topic,
+		topicID:                desc.GetTopicId(),
+		startPosition:          cfg.From,
+		endOffset:              -1,
+		disasterRecoveryNumber: cfg.Recovery,
+		leaderNodeID:           desc.GetPartitions()[cfg.Partition].GetLeader(),
+		cancel:                 func() {},
+	}, nil
 }
 
 // TopicID returns the ID of the Reader's topic. A topic that is deleted and re-created with the
@@ -388,5 +403,6 @@ func (r *Reader) wrapDecodeError(err error) error {
 }
 
 func (r *Reader) offsetGapError(baseOffset int64) error {
-	return fmt.Errorf("read %s/%d: %w: received offset %d after offset %d", r.topic, r.cfg.Partition, ErrGap, baseOffset, r.nextOffset-1)
+	return fmt.Errorf("read %s/%d: %w: received offset %d after offset %d",
+		r.topic, r.cfg.Partition, ErrGap, baseOffset, r.nextOffset-1)
 }

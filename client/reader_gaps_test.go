@@ -27,7 +27,13 @@ func (s *scriptedReadStream) Recv() (*multiraftv1.ReadResponse, error) {
 // newScriptedReader returns a Reader for the offsets [0, 10). Instead of reading from a node, the
 // Reader receives the given responses.
 func newScriptedReader(responses ...*multiraftv1.ReadResponse) *Reader {
-	return &Reader{topic: "t", startOffsetKnown: true, endOffset: 10, stream: &scriptedReadStream{responses: responses}, cancel: func() {}}
+	return &Reader{
+		topic:            "t",
+		startOffsetKnown: true,
+		endOffset:        10,
+		stream:           &scriptedReadStream{responses: responses},
+		cancel:           func() {},
+	}
 }
 
 func TestReaderDetectsGapBetweenResponses(t *testing.T) {
@@ -53,10 +59,14 @@ func TestConsumerCommitSkipsOffsetGapAtEnd(t *testing.T) {
 	for revoked, want := range map[bool]int64{false: 10, true: 3} {
 		s := &assignedPartition{nextOffsetToProcess: 3, isRevoked: revoked}
 		k := &Consumer{member: &consumerGroupMember{assignment: &consumerAssignment{}}}
-		k.currentBatch = new(fetcher).fetchNextBatch(t.Context(), s, newScriptedReader(&multiraftv1.ReadResponse{FromOffset: new(int64(0)), NextOffset: 12}))
+		k.currentBatch = new(fetcher).fetchNextBatch(t.Context(), s, newScriptedReader(&multiraftv1.ReadResponse{
+			FromOffset: new(int64(0)),
+			NextOffset: 12,
+		}))
 		k.decodeCurrentBatch()
 		if !s.isReadToEnd || s.nextOffsetToProcess != want {
-			t.Errorf("partition after a response without records = %+v, want isReadToEnd and nextOffsetToProcess %d", s, want)
+			t.Errorf("partition after a response without records = %+v, want isReadToEnd and nextOffsetToProcess %d",
+				s, want)
 		}
 	}
 }

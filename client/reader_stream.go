@@ -74,7 +74,8 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 	if r.handleRedirect(redirect, e, time.Now()) {
 		return nil
 	}
-	if e.Reason == OffsetOutOfRange && r.startPosition.kind == positionStart && r.startOffsetKnown && !r.hasReadRecords {
+	if e.Reason == OffsetOutOfRange && r.startPosition.kind == positionStart && r.startOffsetKnown &&
+		!r.hasReadRecords {
 		// Retention deleted the first record before it was read. Look up the log start offset
 		// again.
 		r.startOffsetKnown = false
@@ -84,7 +85,8 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 		return nil
 	}
 	othersMayKnow := e.Reason == UnknownTopic || e.Reason == WrongCluster || e.addrLacksClientAPI()
-	retry := e.retriable() || othersMayKnow && r.consecutiveFailures < unknownTopicTriesMax || e.isAccessDenied() && r.consecutiveFailures < accessDeniedTriesMax
+	retry := e.retriable() || othersMayKnow && r.consecutiveFailures < unknownTopicTriesMax ||
+		e.isAccessDenied() && r.consecutiveFailures < accessDeniedTriesMax
 	if !errors.Is(err, io.EOF) && !retry {
 		r.terminalErr = e
 		return r.terminalErr
@@ -181,10 +183,13 @@ func (r *Reader) handleRecoveryTruncation(first *multiraftv1.ReadResponse) error
 	requested := r.buildReadRequest().GetOffset()
 	to := first.GetNextOffset()
 	if to < requested && !r.cfg.Follow {
-		return fmt.Errorf("read %s/%d at offset %d: %w: records already read from offset %d onward may have been lost or replaced", r.topic, r.cfg.Partition, requested, ErrLogRewound, to)
+		return fmt.Errorf(
+			"read %s/%d at offset %d: %w: records already read from offset %d onward may have "+
+				"been lost or replaced", r.topic, r.cfg.Partition, requested, ErrLogRewound, to)
 	}
 	if to < requested {
-		r.client.cfg.Logger.Warn("multiraftd: a disaster recovery of the cluster truncated the partition; reading continues at an earlier offset",
+		r.client.cfg.Logger.Warn("multiraftd: a disaster recovery of the cluster truncated the partition; "+
+			"reading continues at an earlier offset",
 			"topic", r.topic, "partition", r.cfg.Partition, "from", requested, "to", to)
 		r.nextOffset = to
 		if r.onOffsetRewound != nil {
@@ -198,7 +203,19 @@ func (r *Reader) handleRecoveryTruncation(first *multiraftv1.ReadResponse) error
 }
 
 func (r *Reader) buildReadRequest() *multiraftv1.ReadRequest {
-	req := &multiraftv1.ReadRequest{TopicId: r.topicID, Partition: r.cfg.Partition, Follow: r.cfg.Follow, MaxBytes: r.cfg.ResponseBytes, TakesCompressed: true, TakesLogAppendTime: true, TakesGaps: true, LogTimes: r.cfg.LogTimes, MemberId: r.cfg.memberID, Recovery: r.disasterRecoveryNumber, Uncommitted: r.cfg.Uncommitted}
+	req := &multiraftv1.ReadRequest{
+		TopicId:            r.topicID,
+		Partition:          r.cfg.Partition,
+		Follow:             r.cfg.Follow,
+		MaxBytes:           r.cfg.ResponseBytes,
+		TakesCompressed:    true,
+		TakesLogAppendTime: true,
+		TakesGaps:          true,
+		LogTimes:           r.cfg.LogTimes,
+		MemberId:           r.cfg.memberID,
+		Recovery:           r.disasterRecoveryNumber,
+		Uncommitted:        r.cfg.Uncommitted,
+	}
 	req.Rack, req.RedirectAfterMs = r.client.rack, r.redirect.remainingBackoffMillis(time.Now())
 	switch r.startPosition.kind {
 	case positionOffset:

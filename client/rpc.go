@@ -59,13 +59,19 @@ func (c *rpcClient) dialOptions() []grpc.DialOption {
 		grpc.WithTransportCredentials(creds),
 		grpc.WithChainUnaryInterceptor(c.clusterBinding.interceptUnary, recordAttempt),
 		grpc.WithChainStreamInterceptor(c.clusterBinding.interceptStream),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax), grpc.MaxCallSendMsgSize(responseBytesMax)),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax),
+			grpc.MaxCallSendMsgSize(responseBytesMax)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveInterval, Timeout: keepaliveTimeout}),
 		// Use static flow-control windows. To size them dynamically, gRPC sends a ping after each
 		// response, which delays the next record.
 		grpc.WithStaticStreamWindowSize(streamWindowBytes), grpc.WithStaticConnWindowSize(connWindowBytes),
 		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: retryDelayMin, Multiplier: 1.6, Jitter: 0.2, MaxDelay: reconnectDelayMax},
+			Backoff: backoff.Config{
+				BaseDelay:  retryDelayMin,
+				Multiplier: 1.6,
+				Jitter:     0.2,
+				MaxDelay:   reconnectDelayMax,
+			},
 			MinConnectTimeout: connectTimeout,
 		}),
 	}
@@ -106,7 +112,8 @@ func (c *rpcClient) retryUntilFinal(ctx context.Context, r unaryRequest) error {
 		if res.anyNodeResponded {
 			unreachableSince = time.Now()
 			if !logged && time.Since(start) >= outageLogDelay {
-				c.cfg.Logger.Warn("multiraftd: the request was rejected with a temporary error; retrying", "because", res.err)
+				c.cfg.Logger.Warn("multiraftd: the request was rejected with a temporary error; retrying",
+					"because", res.err)
 				logged = true
 			}
 		} else if t := c.cfg.UnreachableTimeout; t > 0 && time.Since(unreachableSince) >= t {
@@ -154,7 +161,10 @@ func (c *rpcClient) tryAllNodes(ctx context.Context, r unaryRequest) tryAllNodes
 			continue
 		}
 		if ctx.Err() != nil {
-			return tryAllNodesResult{err: fmt.Errorf("%w: %w", ctx.Err(), c.addressBook.withOutageDetails(e)), isFinal: true}
+			return tryAllNodesResult{
+				err:     fmt.Errorf("%w: %w", ctx.Err(), c.addressBook.withOutageDetails(e)),
+				isFinal: true,
+			}
 		}
 		if !e.isUnreachable() || !res.anyNodeResponded {
 			// Remember this error, unless it is a connection failure and an earlier node has

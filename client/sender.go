@@ -52,7 +52,9 @@ type streamSender struct {
 	wake         chan struct{} // signals that pendingItems is not empty; capacity 1
 }
 
-func newStreamSender(parent context.Context, conn *grpc.ClientConn, addr string, handler appendResultHandler, wg *sync.WaitGroup) *streamSender {
+func newStreamSender(
+	parent context.Context, conn *grpc.ClientConn, addr string, handler appendResultHandler, wg *sync.WaitGroup,
+) *streamSender {
 	ctx, cancel := context.WithCancel(parent)
 	s := &streamSender{addr: addr, handler: handler, ctx: ctx, cancel: cancel, wake: make(chan struct{}, 1)}
 	wg.Go(func() { s.run(multiraftv1.NewLogServiceClient(conn), wg) })
@@ -114,7 +116,9 @@ func (s *streamSender) takePendingItems() []*multiraftv1.AppendItem {
 	return items
 }
 
-func (s *streamSender) receiveResults(rpc grpc.BidiStreamingClient[multiraftv1.AppendRequest, multiraftv1.AppendResponse]) {
+func (s *streamSender) receiveResults(
+	rpc grpc.BidiStreamingClient[multiraftv1.AppendRequest, multiraftv1.AppendResponse],
+) {
 	defer s.cancel()
 	for {
 		resp, err := rpc.Recv()
@@ -160,9 +164,18 @@ type unarySender struct {
 	cancel  context.CancelFunc
 }
 
-func newUnarySender(parent context.Context, conn *grpc.ClientConn, addr string, handler appendResultHandler, wg *sync.WaitGroup) *unarySender {
+func newUnarySender(
+	parent context.Context, conn *grpc.ClientConn, addr string, handler appendResultHandler, wg *sync.WaitGroup,
+) *unarySender {
 	ctx, cancel := context.WithCancel(parent)
-	return &unarySender{addr: addr, client: multiraftv1.NewLogServiceClient(conn), handler: handler, wg: wg, ctx: ctx, cancel: cancel}
+	return &unarySender{
+		addr:    addr,
+		client:  multiraftv1.NewLogServiceClient(conn),
+		handler: handler,
+		wg:      wg,
+		ctx:     ctx,
+		cancel:  cancel,
+	}
 }
 
 func (c *unarySender) address() string { return c.addr }
@@ -181,7 +194,9 @@ func (c *unarySender) send(item *multiraftv1.AppendItem) {
 
 // callAppendOnceRPC makes one unary append RPC. If the RPC never got a connection, the error has
 // requestNotSent set.
-func callAppendOnceRPC(ctx context.Context, client multiraftv1.LogServiceClient, item *multiraftv1.AppendItem) (*multiraftv1.Receipt, *Error) {
+func callAppendOnceRPC(
+	ctx context.Context, client multiraftv1.LogServiceClient, item *multiraftv1.AppendItem,
+) (*multiraftv1.Receipt, *Error) {
 	var p peer.Peer
 	resp, err := client.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: item}, grpc.Peer(&p))
 	if err == nil {

@@ -26,7 +26,9 @@ func (c *Client) DeleteTopic(ctx context.Context, name string) (id uint64, err e
 
 // DeleteTopicKept is like [Client.DeleteTopic], but also returns how long the topic can be
 // undeleted. A duration of 0 means that the deletion is permanent.
-func (c *Client) DeleteTopicKept(ctx context.Context, name string) (id uint64, undeletePeriod time.Duration, err error) {
+func (c *Client) DeleteTopicKept(
+	ctx context.Context, name string,
+) (id uint64, undeletePeriod time.Duration, err error) {
 	defer c.unaryAppender.evictCachedTopic(name)
 	id, err = c.withTopicID(ctx, name, func(id uint64) (err error) {
 		undeletePeriod, err = c.rpcClient.deleteTopicByID(ctx, name, id, false)
@@ -74,18 +76,29 @@ func (c *Client) DropDeletedTopic(ctx context.Context, id uint64) error {
 	return err
 }
 
-func (c *rpcClient) deleteTopicByID(ctx context.Context, name string, id uint64, permanently bool) (undeletePeriod time.Duration, err error) {
+func (c *rpcClient) deleteTopicByID(
+	ctx context.Context, name string, id uint64, permanently bool,
+) (undeletePeriod time.Duration, err error) {
 	op := "delete topic " + name
-	err = c.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
-		resp, err := multiraftv1.NewAdminServiceClient(conn).DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{
-			Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: id}, Now: permanently})
-		undeletePeriod = time.Duration(resp.GetKeptMs()) * time.Millisecond
-		if resp.GetWasDeleted() && !outcomeOf(ctx).mayHaveTakenEffect {
-			// The topic was already deleted, and not by an earlier attempt of this call.
-			return &Error{Op: op, Code: codes.NotFound, Reason: UnknownTopic, Message: fmt.Sprintf("the topic with ID %d has already been deleted", id)}
-		}
-		return err
-	}})
+	err = c.callWithRetries(ctx, unaryRequest{
+		operationName:  op,
+		attemptTimeout: rpcAttemptTimeout,
+		call: func(ctx context.Context, conn *grpc.ClientConn) error {
+			resp, err := multiraftv1.NewAdminServiceClient(conn).DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{
+				Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: id}, Now: permanently})
+			undeletePeriod = time.Duration(resp.GetKeptMs()) * time.Millisecond
+			if resp.GetWasDeleted() && !outcomeOf(ctx).mayHaveTakenEffect {
+				// The topic was already deleted, and not by an earlier attempt of this call.
+				return &Error{
+					Op:      op,
+					Code:    codes.NotFound,
+					Reason:  UnknownTopic,
+					Message: fmt.Sprintf("the topic with ID %d has already been deleted", id),
+				}
+			}
+			return err
+		},
+	})
 	return undeletePeriod, err
 }
 
@@ -94,10 +107,15 @@ func (c *rpcClient) deleteTopicByID(ctx context.Context, name string, id uint64,
 // support has been finalized.
 func (c *Client) ListDeletedTopics(ctx context.Context) (*multiraftv1.ListDeletedTopicsResponse, error) {
 	var resp *multiraftv1.ListDeletedTopicsResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "list deleted topics", attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-		resp, err = multiraftv1.NewAdminServiceClient(conn).ListDeletedTopics(ctx, &multiraftv1.ListDeletedTopicsRequest{})
-		return err
-	}})
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
+		operationName:  "list deleted topics",
+		attemptTimeout: rpcAttemptTimeout,
+		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+			resp, err = multiraftv1.NewAdminServiceClient(conn).ListDeletedTopics(ctx,
+				&multiraftv1.ListDeletedTopicsRequest{})
+			return err
+		},
+	})
 	return resp, err
 }
 
@@ -129,25 +147,38 @@ func (c *Client) UndeleteTopic(ctx context.Context, u Undelete) (*multiraftv1.Un
 			}
 		}
 	}
-	req := &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: u.ID}, NewName: u.As}
+	req := &multiraftv1.UndeleteTopicRequest{
+		Topic:   &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: u.ID},
+		NewName: u.As,
+	}
 	if u.ID == 0 {
 		// No deleted topic has this name. Send the name anyway, so that the node returns a
 		// descriptive error.
 		req.Topic = &multiraftv1.UndeleteTopicRequest_Name{Name: u.Name}
 	}
 	var resp *multiraftv1.UndeleteTopicResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: createTopicTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-		resp, err = multiraftv1.NewAdminServiceClient(conn).UndeleteTopic(ctx, req)
-		return err
-	}})
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
+		operationName:  op,
+		attemptTimeout: createTopicTimeout,
+		changesState:   true,
+		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+			resp, err = multiraftv1.NewAdminServiceClient(conn).UndeleteTopic(ctx, req)
+			return err
+		},
+	})
 	return resp, err
 }
 
 // KeepDeletedTopics sets how long deleted topics can be undeleted. The setting applies to the whole
 // cluster, including topics that are already deleted. A duration of 0 makes deletions permanent.
 func (c *Client) KeepDeletedTopics(ctx context.Context, keep time.Duration) error {
-	return c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "set how long deleted topics are kept", attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
-		_, err := multiraftv1.NewAdminServiceClient(conn).KeepDeletedTopics(ctx, &multiraftv1.KeepDeletedTopicsRequest{KeepMs: keep.Milliseconds()})
-		return err
-	}})
+	return c.rpcClient.callWithRetries(ctx, unaryRequest{
+		operationName:  "set how long deleted topics are kept",
+		attemptTimeout: rpcAttemptTimeout,
+		call: func(ctx context.Context, conn *grpc.ClientConn) error {
+			_, err := multiraftv1.NewAdminServiceClient(conn).KeepDeletedTopics(ctx,
+				&multiraftv1.KeepDeletedTopicsRequest{KeepMs: keep.Milliseconds()})
+			return err
+		},
+	})
 }

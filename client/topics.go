@@ -38,14 +38,18 @@ func retentionFromProto(r *multiraftv1.Retention) Retention {
 }
 
 // CreateTopic creates a topic with unlimited retention. See [Client.CreateTopicWith].
-func (c *Client) CreateTopic(ctx context.Context, name string, partitions, replicas uint32) (id uint64, ready bool, err error) {
+func (c *Client) CreateTopic(
+	ctx context.Context, name string, partitions, replicas uint32,
+) (id uint64, ready bool, err error) {
 	return c.CreateTopicWith(ctx, name, partitions, replicas, Retention{})
 }
 
 // CreateTopicWith creates a topic with the given partition count, replication factor and retention,
 // and returns its ID. ready is false if some partition has no leader yet. All retries use the same
 // request ID, so [TopicExists] always means that a different call created the topic.
-func (c *Client) CreateTopicWith(ctx context.Context, name string, partitions, replicas uint32, retention Retention) (id uint64, ready bool, err error) {
+func (c *Client) CreateTopicWith(
+	ctx context.Context, name string, partitions, replicas uint32, retention Retention,
+) (id uint64, ready bool, err error) {
 	var requestID [RequestIDBytes]byte
 	if _, err := rand.Read(requestID[:]); err != nil {
 		return 0, false, fmt.Errorf("client: generate request ID: %w", err)
@@ -60,8 +64,15 @@ const RequestIDBytes = 16
 // CreateTopicAs is like [Client.CreateTopicWith], but the caller supplies the request ID. If any
 // client has created a topic with that request ID and the topic still exists, CreateTopicAs returns
 // that topic instead of creating one.
-func (c *Client) CreateTopicAs(ctx context.Context, requestID [RequestIDBytes]byte, name string, partitions, replicas uint32, retention Retention) (id uint64, ready bool, err error) {
-	return c.CreateTopicOf(ctx, requestID, NewTopic{Name: name, Partitions: partitions, Replicas: replicas, Retention: retention})
+func (c *Client) CreateTopicAs(
+	ctx context.Context, requestID [RequestIDBytes]byte, name string, partitions, replicas uint32, retention Retention,
+) (id uint64, ready bool, err error) {
+	return c.CreateTopicOf(ctx, requestID, NewTopic{
+		Name:       name,
+		Partitions: partitions,
+		Replicas:   replicas,
+		Retention:  retention,
+	})
 }
 
 // NewTopic describes a topic for [Client.CreateTopicOf] to create.
@@ -92,8 +103,16 @@ type NewTopic struct {
 }
 
 func (t *NewTopic) toCreateRequest(requestID []byte) *multiraftv1.CreateTopicRequest {
-	return &multiraftv1.CreateTopicRequest{Name: t.Name, Partitions: t.Partitions, Replicas: t.Replicas, RequestId: requestID, Retention: t.Retention.toProto(),
-		FirstOffsets: t.FirstOffsets, Settings: settingsToProto(t.Settings), Compacting: t.Compacting}
+	return &multiraftv1.CreateTopicRequest{
+		Name:         t.Name,
+		Partitions:   t.Partitions,
+		Replicas:     t.Replicas,
+		RequestId:    requestID,
+		Retention:    t.Retention.toProto(),
+		FirstOffsets: t.FirstOffsets,
+		Settings:     settingsToProto(t.Settings),
+		Compacting:   t.Compacting,
+	}
 }
 
 func settingsToProto(settings map[string]string) (sorted []*multiraftv1.TopicSetting) {
@@ -108,7 +127,8 @@ func settingsToProto(settings map[string]string) (sorted []*multiraftv1.TopicSet
 func (t *NewTopic) checkFirstOffsets(offsets []int64) error {
 	for p := range int(t.Partitions) {
 		if want, has := offsetOrZero(t.FirstOffsets, p), offsetOrZero(offsets, p); has != want {
-			return fmt.Errorf("create topic %s: %w: partition %d starts at offset %d, but offset %d was requested", t.Name, ErrFirstOffsets, p, has, want)
+			return fmt.Errorf("create topic %s: %w: partition %d starts at offset %d, but offset %d was requested",
+				t.Name, ErrFirstOffsets, p, has, want)
 		}
 	}
 	return nil
@@ -123,13 +143,20 @@ func offsetOrZero(offsets []int64, i int) int64 {
 
 // CreateTopicOf is like [Client.CreateTopicAs], but can also set topic configs, start offsets and
 // compaction.
-func (c *Client) CreateTopicOf(ctx context.Context, requestID [RequestIDBytes]byte, t NewTopic) (id uint64, ready bool, err error) {
+func (c *Client) CreateTopicOf(
+	ctx context.Context, requestID [RequestIDBytes]byte, t NewTopic,
+) (id uint64, ready bool, err error) {
 	req := t.toCreateRequest(requestID[:])
 	var resp *multiraftv1.CreateTopicResponse
-	err = c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "create topic " + t.Name, attemptTimeout: createTopicTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-		resp, err = multiraftv1.NewAdminServiceClient(conn).CreateTopic(ctx, req)
-		return err
-	}})
+	err = c.rpcClient.callWithRetries(ctx, unaryRequest{
+		operationName:  "create topic " + t.Name,
+		attemptTimeout: createTopicTimeout,
+		changesState:   true,
+		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+			resp, err = multiraftv1.NewAdminServiceClient(conn).CreateTopic(ctx, req)
+			return err
+		},
+	})
 	if err == nil {
 		err = t.checkFirstOffsets(resp.GetFirstOffsets())
 	}
@@ -143,12 +170,19 @@ func (c *Client) CreateTopicOf(ctx context.Context, requestID [RequestIDBytes]by
 // looks the topic up by ID, because a node with stale metadata may know a deleted topic of the same
 // name.
 func (c *rpcClient) checkTopicIsCompacted(ctx context.Context, name string, id uint64) error {
-	req := &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: id}, Partitions: []uint32{0}}
+	req := &multiraftv1.DescribeRequest{
+		Topic:      &multiraftv1.DescribeRequest_TopicId{TopicId: id},
+		Partitions: []uint32{0},
+	}
 	var desc *multiraftv1.DescribeResponse
-	err := c.callWithRetries(ctx, unaryRequest{operationName: "check that the new topic " + name + " is compacted", attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-		desc, err = multiraftv1.NewLogServiceClient(conn).Describe(ctx, req)
-		return err
-	}})
+	err := c.callWithRetries(ctx, unaryRequest{
+		operationName:  "check that the new topic " + name + " is compacted",
+		attemptTimeout: rpcAttemptTimeout,
+		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+			desc, err = multiraftv1.NewLogServiceClient(conn).Describe(ctx, req)
+			return err
+		},
+	})
 	if err != nil {
 		return wrapAsUnknownOutcome("create topic "+name, "the topic was created, but may not be compacted", err)
 	}
@@ -162,7 +196,8 @@ func (c *rpcClient) checkTopicIsCompacted(ctx context.Context, name string, id u
 // node runs an earlier release.
 func olderReleaseError(op, outcome, feature string) error {
 	return &Error{Op: op, Code: codes.FailedPrecondition, Reason: UpgradeIncomplete,
-		Message: fmt.Sprintf("%s, because a node runs an earlier release that does not support %s; upgrade all nodes, then run mrctl cluster finalize", outcome, feature)}
+		Message: fmt.Sprintf("%s, because a node runs an earlier release that does not support %s; "+
+			"upgrade all nodes, then run mrctl cluster finalize", outcome, feature)}
 }
 
 // RetentionChange holds the new [Retention] limits for [Client.AlterTopic]. A nil field leaves that
@@ -174,7 +209,9 @@ type RetentionChange struct {
 
 // AlterTopic changes a topic's retention. It returns the topic's ID and the retention now in
 // effect.
-func (c *Client) AlterTopic(ctx context.Context, name string, change RetentionChange) (id uint64, current Retention, err error) {
+func (c *Client) AlterTopic(
+	ctx context.Context, name string, change RetentionChange,
+) (id uint64, current Retention, err error) {
 	id, resp, err := c.alterTopic(ctx, name, &TopicChange{Retention: change})
 	return id, retentionFromProto(resp.GetRetention()), err
 }
@@ -197,16 +234,21 @@ type TopicChange struct {
 //
 // A node of an earlier release may apply only the changes that it supports. The call then fails
 // although some changes have taken effect.
-func (c *Client) AlterTopicWith(ctx context.Context, name string, change TopicChange) (*multiraftv1.AlterTopicResponse, error) {
+func (c *Client) AlterTopicWith(
+	ctx context.Context, name string, change TopicChange,
+) (*multiraftv1.AlterTopicResponse, error) {
 	_, resp, err := c.alterTopic(ctx, name, &change)
 	// A node of an earlier release may know none of the request's fields. It then rejects the
 	// request as empty, with a message that starts with "retention_ms: ".
 	e, ok := errors.AsType[*Error](err)
-	rejectedAsEmpty := ok && e.Reason == InvalidArgument && strings.HasPrefix(e.Message, "retention_ms: ") && change.Retention == RetentionChange{}
+	rejectedAsEmpty := ok && e.Reason == InvalidArgument && strings.HasPrefix(e.Message, "retention_ms: ") &&
+		change.Retention == RetentionChange{}
 	switch op := "alter topic " + name; {
-	case rejectedAsEmpty && len(change.Settings)+len(change.ResetSettings) > 0, err == nil && len(change.Settings) > 0 && len(resp.GetSettings()) == 0:
+	case rejectedAsEmpty && len(change.Settings)+len(change.ResetSettings) > 0,
+		err == nil && len(change.Settings) > 0 && len(resp.GetSettings()) == 0:
 		return nil, olderReleaseError(op, "the settings were not changed", "topic settings")
-	case rejectedAsEmpty && change.Compacting != nil, err == nil && change.Compacting != nil && *change.Compacting != resp.GetCompacting():
+	case rejectedAsEmpty && change.Compacting != nil,
+		err == nil && change.Compacting != nil && *change.Compacting != resp.GetCompacting():
 		return nil, olderReleaseError(op, "compaction was not changed", "log compaction")
 	}
 	return resp, err
@@ -225,8 +267,14 @@ func (c *Client) SetCompaction(ctx context.Context, name string, on bool) error 
 	return err
 }
 
-func (c *Client) alterTopic(ctx context.Context, name string, change *TopicChange) (id uint64, resp *multiraftv1.AlterTopicResponse, err error) {
-	req := &multiraftv1.AlterTopicRequest{RetentionBytes: change.Retention.Bytes, Settings: settingsToProto(change.Settings), Compacting: change.Compacting}
+func (c *Client) alterTopic(
+	ctx context.Context, name string, change *TopicChange,
+) (id uint64, resp *multiraftv1.AlterTopicResponse, err error) {
+	req := &multiraftv1.AlterTopicRequest{
+		RetentionBytes: change.Retention.Bytes,
+		Settings:       settingsToProto(change.Settings),
+		Compacting:     change.Compacting,
+	}
 	if age := change.Retention.Age; age != nil {
 		req.RetentionMs = proto.Int64(age.Milliseconds())
 	}
@@ -235,10 +283,14 @@ func (c *Client) alterTopic(ctx context.Context, name string, change *TopicChang
 	}
 	id, err = c.withTopicID(ctx, name, func(id uint64) error {
 		req.Topic = &multiraftv1.AlterTopicRequest_TopicId{TopicId: id}
-		return c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "alter topic " + name, attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			resp, err = multiraftv1.NewAdminServiceClient(conn).AlterTopic(ctx, req)
-			return err
-		}})
+		return c.rpcClient.callWithRetries(ctx, unaryRequest{
+			operationName:  "alter topic " + name,
+			attemptTimeout: rpcAttemptTimeout,
+			call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+				resp, err = multiraftv1.NewAdminServiceClient(conn).AlterTopic(ctx, req)
+				return err
+			},
+		})
 	})
 	return id, resp, err
 }
@@ -253,10 +305,15 @@ func (c *Client) AlterReplicas(ctx context.Context, name string, replicas uint32
 	req := &multiraftv1.AlterTopicRequest{Replicas: &replicas}
 	return c.withTopicID(ctx, name, func(id uint64) error {
 		req.Topic = &multiraftv1.AlterTopicRequest_TopicId{TopicId: id}
-		return c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "alter topic " + name, attemptTimeout: rpcAttemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
-			_, err := multiraftv1.NewAdminServiceClient(conn).AlterTopic(ctx, req)
-			return err
-		}})
+		return c.rpcClient.callWithRetries(ctx, unaryRequest{
+			operationName:  "alter topic " + name,
+			attemptTimeout: rpcAttemptTimeout,
+			changesState:   true,
+			call: func(ctx context.Context, conn *grpc.ClientConn) error {
+				_, err := multiraftv1.NewAdminServiceClient(conn).AlterTopic(ctx, req)
+				return err
+			},
+		})
 	})
 }
 
@@ -268,12 +325,20 @@ func (c *Client) AlterReplicas(ctx context.Context, name string, replicas uint32
 // change, create a new topic instead.
 func (c *Client) AddPartitions(ctx context.Context, name string, n uint32) (id uint64, ready bool, err error) {
 	id, err = c.withTopicID(ctx, name, func(id uint64) error {
-		req := &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_TopicId{TopicId: id}, Partitions: n}
-		return c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "add partitions to topic " + name, attemptTimeout: createTopicTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
-			resp, err := multiraftv1.NewAdminServiceClient(conn).AddPartitions(ctx, req)
-			ready = resp.GetReady()
-			return err
-		}})
+		req := &multiraftv1.AddPartitionsRequest{
+			Topic:      &multiraftv1.AddPartitionsRequest_TopicId{TopicId: id},
+			Partitions: n,
+		}
+		return c.rpcClient.callWithRetries(ctx, unaryRequest{
+			operationName:  "add partitions to topic " + name,
+			attemptTimeout: createTopicTimeout,
+			changesState:   true,
+			call: func(ctx context.Context, conn *grpc.ClientConn) error {
+				resp, err := multiraftv1.NewAdminServiceClient(conn).AddPartitions(ctx, req)
+				ready = resp.GetReady()
+				return err
+			},
+		})
 	})
 	return id, ready, err
 }

@@ -50,7 +50,8 @@ func TestDeleteTopicRetryIsIdempotent(t *testing.T) {
 			return clienttest.None
 		})
 		if id, err := c.DeleteTopic(testContext(t), "t"); err != nil || id != 1 || calls.Load() != 2 {
-			t.Fatalf("DeleteTopic() with a lost response = ID %d, %v after %d attempts, want ID 1 after 2", id, err, calls.Load())
+			t.Fatalf("DeleteTopic() with a lost response = ID %d, %v after %d attempts, want ID 1 after 2",
+				id, err, calls.Load())
 		}
 		if _, err := c.DeleteTopic(testContext(t), "t"); !errors.Is(err, UnknownTopic) {
 			t.Fatalf("DeleteTopic(deleted topic) = %v, want UnknownTopic", err)
@@ -167,7 +168,12 @@ func TestCreateTopicChecksFirstOffsets(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	ctx := testContext(t)
 	create := func(request byte, offsets ...int64) error {
-		_, _, err := c.CreateTopicOf(ctx, [RequestIDBytes]byte{request}, NewTopic{Name: "t" + string('0'+rune(request)), Partitions: 2, Replicas: 1, FirstOffsets: offsets})
+		_, _, err := c.CreateTopicOf(ctx, [RequestIDBytes]byte{request}, NewTopic{
+			Name:         "t" + string('0'+rune(request)),
+			Partitions:   2,
+			Replicas:     1,
+			FirstOffsets: offsets,
+		})
 		return err
 	}
 	for range 2 {
@@ -200,16 +206,32 @@ func TestTopicChangesFailOnOlderRelease(t *testing.T) {
 	ctx := testContext(t)
 	compact := map[string]string{"cleanup.policy": "compact"}
 	retention := RetentionChange{Bytes: new(int64(5))}
-	if _, _, err := c.CreateTopicOf(ctx, [RequestIDBytes]byte{1}, NewTopic{Name: "t", Partitions: 1, Replicas: 1, Settings: compact, Compacting: new(true)}); !errors.Is(err, UpgradeIncomplete) {
+	if _, _, err := c.CreateTopicOf(ctx, [RequestIDBytes]byte{1}, NewTopic{
+		Name:       "t",
+		Partitions: 1,
+		Replicas:   1,
+		Settings:   compact,
+		Compacting: new(true),
+	}); !errors.Is(err, UpgradeIncomplete) {
 		t.Errorf("create with compaction: got %v, want UpgradeIncomplete", err)
 	}
-	if _, _, err := c.CreateTopicOf(ctx, [RequestIDBytes]byte{2}, NewTopic{Name: "u", Partitions: 1, Replicas: 1, Compacting: new(false)}); err != nil {
+	if _, _, err := c.CreateTopicOf(ctx, [RequestIDBytes]byte{2}, NewTopic{
+		Name:       "u",
+		Partitions: 1,
+		Replicas:   1,
+		Compacting: new(false),
+	}); err != nil {
 		t.Errorf("CreateTopicOf(no compaction) on an old node = %v, want nil", err)
 	}
 	if err := c.SetCompaction(ctx, "t", true); !errors.Is(err, UpgradeIncomplete) {
 		t.Errorf("SetCompaction: got %v, want UpgradeIncomplete", err)
 	}
-	for i, change := range []TopicChange{{Settings: compact}, {ResetSettings: []string{"segment.ms"}}, {Retention: retention, Settings: compact}, {Retention: retention, Compacting: new(true)}} {
+	for i, change := range []TopicChange{
+		{Settings: compact},
+		{ResetSettings: []string{"segment.ms"}},
+		{Retention: retention, Settings: compact},
+		{Retention: retention, Compacting: new(true)},
+	} {
 		if _, err := c.AlterTopicWith(ctx, "t", change); !errors.Is(err, UpgradeIncomplete) {
 			t.Errorf("AlterTopicWith(change %d) on an old node = %v, want UpgradeIncomplete", i, err)
 		}

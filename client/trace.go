@@ -21,8 +21,10 @@ func (c *Client) startAppendSpan(topic string, partition uint32, records int, pa
 		return nil
 	}
 	return span.As(trace.Producer).Set(
-		trace.Text(trace.AttrMessagingSystem, "multiraft"), trace.Text(trace.AttrMessagingOperation, "append"), trace.Text(trace.AttrMessagingType, "send"),
-		trace.Text(trace.AttrDestination, topic), trace.Text(trace.AttrPartition, strconv.FormatUint(uint64(partition), 10)),
+		trace.Text(trace.AttrMessagingSystem, "multiraft"), trace.Text(trace.AttrMessagingOperation, "append"),
+		trace.Text(trace.AttrMessagingType, "send"),
+		trace.Text(trace.AttrDestination, topic),
+		trace.Text(trace.AttrPartition, strconv.FormatUint(uint64(partition), 10)),
 		trace.Number(trace.AttrBatchCount, records))
 }
 
@@ -31,7 +33,8 @@ func endAppendSpan(span *trace.Span, r Receipt, err error) {
 		return
 	}
 	if err == nil {
-		span.Set(trace.Number(trace.AttrOffset, r.Offset), trace.Number(trace.AttrTerm, r.Term), trace.Number(trace.AttrIndex, r.Index))
+		span.Set(trace.Number(trace.AttrOffset, r.Offset), trace.Number(trace.AttrTerm, r.Term),
+			trace.Number(trace.AttrIndex, r.Index))
 	}
 	span.Fail(err)
 	span.End()

@@ -87,7 +87,9 @@ func (tx *Tx) addProducer(ctx context.Context, topic string) error {
 		p.startGoroutines()
 		t.producers[topic] = p
 	}
-	p.beginTransaction(recordbatch.Producer{ID: t.producerIDAndEpoch.GetProducerId(), Epoch: int16(t.producerIDAndEpoch.GetEpoch())}, tx.span.At())
+	p.beginTransaction(
+		recordbatch.Producer{ID: t.producerIDAndEpoch.GetProducerId(), Epoch: int16(t.producerIDAndEpoch.GetEpoch())},
+		tx.span.At())
 	tx.producers[topic] = p
 	return nil
 }
@@ -126,20 +128,31 @@ func (tx *Tx) finishWrites(ctx context.Context, cause error) error {
 func (tx *Tx) commitOffsets(ctx context.Context, m *consumerGroupMember) error {
 	offsets, epoch, ok := m.assignment.offsetsForTransaction()
 	if !ok {
-		return &Error{Op: "commit offsets of consumer group " + m.groupName, Code: codes.FailedPrecondition, Reason: ConsumerReplaced,
-			Message: "this member has left or was removed from the consumer group since it received the transaction's records"}
+		return &Error{
+			Op:     "commit offsets of consumer group " + m.groupName,
+			Code:   codes.FailedPrecondition,
+			Reason: ConsumerReplaced,
+			Message: "this member has left or was removed from the consumer group since it received the " +
+				"transaction's records",
+		}
 	}
 	if len(offsets) == 0 {
 		return nil
 	}
 	t := tx.transactor
 	req := &multiraftv1.CommitTransactionOffsetsRequest{TransactionalId: t.id, Producer: t.producerIDAndEpoch,
-		Commit: &multiraftv1.CommitOffsetsRequest{Group: m.groupName, MemberId: m.memberID, MemberEpoch: epoch, Offsets: offsets}}
+		Commit: &multiraftv1.CommitOffsetsRequest{
+			Group:       m.groupName,
+			MemberId:    m.memberID,
+			MemberEpoch: epoch,
+			Offsets:     offsets,
+		}}
 	tx.hasWrites = true
-	err := t.callTransactionService(ctx, "commit offsets of consumer group "+m.groupName+" in transaction of", 0, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
-		_, err := s.CommitTransactionOffsets(ctx, req)
-		return err
-	})
+	err := t.callTransactionService(ctx, "commit offsets of consumer group "+m.groupName+" in transaction of",
+		0, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
+			_, err := s.CommitTransactionOffsets(ctx, req)
+			return err
+		})
 	return lastAttemptError(err) // the abort discards the offsets of an earlier attempt
 }
 
@@ -172,5 +185,7 @@ func (p *Producer) discard() {
 // producer ID. The producer ID cannot change in the middle of a transaction, so those batches must
 // fail.
 func cannotContinueTransactionError(partition uint32) error {
-	return newClientSideAppendError(UnknownProducer, codes.FailedPrecondition, "the transaction cannot continue in partition %d: an earlier batch has failed, or the partition has expired the producer's state", partition)
+	return newClientSideAppendError(UnknownProducer, codes.FailedPrecondition,
+		"the transaction cannot continue in partition %d: an earlier batch has failed, or the partition has expired "+
+			"the producer's state", partition)
 }

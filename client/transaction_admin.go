@@ -12,21 +12,30 @@ import (
 // ListTransactions lists the unfinished transactions whose transactional ID starts with prefix,
 // oldest first. If includeIdle is true, it then lists the transactional IDs that have no unfinished
 // transaction. The response has at most 2000 entries, and reports how many more were omitted.
-func (c *Client) ListTransactions(ctx context.Context, prefix string, includeIdle bool) (resp *multiraftv1.ListTransactionsResponse, err error) {
-	err = c.rpcClient.callTransactionAdminService(ctx, "list transactions", func(ctx context.Context, s multiraftv1.TransactionAdminServiceClient) (err error) {
-		resp, err = s.ListTransactions(ctx, &multiraftv1.ListTransactionsRequest{Prefix: prefix, IncludeIdle: includeIdle})
-		return err
-	})
+func (c *Client) ListTransactions(
+	ctx context.Context, prefix string, includeIdle bool,
+) (resp *multiraftv1.ListTransactionsResponse, err error) {
+	err = c.rpcClient.callTransactionAdminService(ctx, "list transactions",
+		func(ctx context.Context, s multiraftv1.TransactionAdminServiceClient) (err error) {
+			resp, err = s.ListTransactions(ctx, &multiraftv1.ListTransactionsRequest{
+				Prefix:      prefix,
+				IncludeIdle: includeIdle,
+			})
+			return err
+		})
 	return resp, err
 }
 
 // DescribeTransaction returns the state of a transactional ID and the partitions of its unfinished
 // transaction. The error is [UnknownTransactionalID] if the ID does not exist.
-func (c *Client) DescribeTransaction(ctx context.Context, id string) (resp *multiraftv1.DescribeTransactionResponse, err error) {
-	err = c.rpcClient.callTransactionAdminService(ctx, fmt.Sprintf("describe transactional ID %.80q", id), func(ctx context.Context, s multiraftv1.TransactionAdminServiceClient) (err error) {
-		resp, err = s.DescribeTransaction(ctx, &multiraftv1.DescribeTransactionRequest{TransactionalId: id})
-		return err
-	})
+func (c *Client) DescribeTransaction(
+	ctx context.Context, id string,
+) (resp *multiraftv1.DescribeTransactionResponse, err error) {
+	err = c.rpcClient.callTransactionAdminService(ctx, fmt.Sprintf("describe transactional ID %.80q", id),
+		func(ctx context.Context, s multiraftv1.TransactionAdminServiceClient) (err error) {
+			resp, err = s.DescribeTransaction(ctx, &multiraftv1.DescribeTransactionRequest{TransactionalId: id})
+			return err
+		})
 	return resp, err
 }
 
@@ -49,8 +58,15 @@ func (c *Client) AbortTransaction(ctx context.Context, id string) error {
 	})
 }
 
-func (c *rpcClient) callTransactionAdminService(ctx context.Context, op string, call func(context.Context, multiraftv1.TransactionAdminServiceClient) error) error {
-	return c.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: rpcAttemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
-		return call(ctx, multiraftv1.NewTransactionAdminServiceClient(conn))
-	}})
+func (c *rpcClient) callTransactionAdminService(
+	ctx context.Context, op string, call func(context.Context, multiraftv1.TransactionAdminServiceClient) error,
+) error {
+	return c.callWithRetries(ctx, unaryRequest{
+		operationName:  op,
+		attemptTimeout: rpcAttemptTimeout,
+		changesState:   true,
+		call: func(ctx context.Context, conn *grpc.ClientConn) error {
+			return call(ctx, multiraftv1.NewTransactionAdminServiceClient(conn))
+		},
+	})
 }

@@ -60,7 +60,9 @@ func (f *transactionFixture) newTransactor(interceptors ...grpc.UnaryClientInter
 }
 
 func (f *transactionFixture) newClient(interceptors ...grpc.UnaryClientInterceptor) *client.Client {
-	return f.cluster.Client(client.Config{DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(interceptors...)}})
+	return f.cluster.Client(client.Config{
+		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(interceptors...)},
+	})
 }
 
 func (f *transactionFixture) appendOutsideTransaction() {
@@ -90,7 +92,9 @@ func testConsumerCommitsStartOffset(f *transactionFixture) {
 		first, err = k.Next(ctx)
 		return err
 	})
-	if err := t.Do(f.ctx, func(*client.Tx) error { return errors.New("rejected") }); !errors.Is(err, client.ErrAborted) {
+	if err := t.Do(f.ctx, func(*client.Tx) error {
+		return errors.New("rejected")
+	}); !errors.Is(err, client.ErrAborted) {
 		f.t.Errorf("Do(failing callback) = %v, want ErrAborted", err)
 	}
 	testkit.Must(f.t, k.Close())
@@ -112,7 +116,14 @@ func (f *transactionFixture) appendInTransaction(tx *client.Tx) error {
 // producer's next transaction.
 func testAbortIsNotRepeated(f *transactionFixture) {
 	attempts := 0
-	operator := f.newClient(func(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	operator := f.newClient(func(
+		ctx context.Context,
+		method string,
+		req, resp any,
+		conn *grpc.ClientConn,
+		invoke grpc.UnaryInvoker,
+		opts ...grpc.CallOption,
+	) error {
 		err := invoke(ctx, method, req, resp, conn, opts...)
 		if method == v1.TransactionAdminService_AbortTransaction_FullMethodName && (err == nil || attempts > 0) {
 			attempts++
@@ -125,7 +136,8 @@ func testAbortIsNotRepeated(f *transactionFixture) {
 	err := f.newTransactor().Do(f.ctx, func(tx *client.Tx) error {
 		testkit.Must(f.t, f.appendInTransaction(tx))
 		if err := operator.AbortTransaction(f.ctx, f.name); !errors.Is(err, client.OutcomeUnknown) || attempts != 1 {
-			f.t.Errorf("AbortTransaction() with a lost response = %v after %d attempts, want OutcomeUnknown after 1", err, attempts)
+			f.t.Errorf("AbortTransaction() with a lost response = %v after %d attempts, want OutcomeUnknown after 1",
+				err, attempts)
 		}
 		return nil
 	})
@@ -140,8 +152,16 @@ func testAbortIsNotRepeated(f *transactionFixture) {
 func testTransactorEndsUnconfirmedCommit(f *transactionFixture) {
 	ctx, cancel := context.WithCancel(f.ctx)
 	defer cancel()
-	t := f.newTransactor(func(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-		if method == v1.TransactionService_EndTransaction_FullMethodName && req.(*v1.EndTransactionRequest).GetCommit() {
+	t := f.newTransactor(func(
+		ctx context.Context,
+		method string,
+		req, resp any,
+		conn *grpc.ClientConn,
+		invoke grpc.UnaryInvoker,
+		opts ...grpc.CallOption,
+	) error {
+		if method == v1.TransactionService_EndTransaction_FullMethodName &&
+			req.(*v1.EndTransactionRequest).GetCommit() {
 			cancel()
 			return status.Error(codes.Canceled, "the request was lost")
 		}
@@ -187,9 +207,17 @@ func testRebalanceWaitsForOpenTransaction(f *transactionFixture) {
 	testkit.Must(f.t, f.client.CommitOffsets(f.ctx, f.name, &v1.OffsetToCommit{TopicId: f.topicID()}))
 	conn := f.dial()
 	transactions := v1.NewTransactionServiceClient(conn)
-	started, err := transactions.InitTransactions(f.ctx, &v1.InitTransactionsRequest{TransactionalId: f.name, TimeoutMs: 3_600_000})
+	started, err := transactions.InitTransactions(f.ctx, &v1.InitTransactionsRequest{
+		TransactionalId: f.name,
+		TimeoutMs:       3_600_000,
+	})
 	testkit.Must(f.t, err)
-	req := &v1.ConsumerHeartbeatRequest{Group: f.name, MemberId: "member", Topics: []string{f.name}, ReleaseTimeoutMs: 60_000}
+	req := &v1.ConsumerHeartbeatRequest{
+		Group:            f.name,
+		MemberId:         "member",
+		Topics:           []string{f.name},
+		ReleaseTimeoutMs: 60_000,
+	}
 	heartbeat := func(wantTopics int) {
 		f.t.Helper()
 		resp, err := v1.NewConsumerServiceClient(conn).ConsumerHeartbeat(f.ctx, req)
@@ -205,8 +233,16 @@ func testRebalanceWaitsForOpenTransaction(f *transactionFixture) {
 		}
 	}
 	heartbeat(1)
-	_, err = transactions.CommitTransactionOffsets(f.ctx, &v1.CommitTransactionOffsetsRequest{TransactionalId: f.name, Producer: started.GetProducer(),
-		Commit: &v1.CommitOffsetsRequest{Group: f.name, MemberId: req.GetMemberId(), MemberEpoch: req.GetMemberEpoch(), Offsets: []*v1.OffsetToCommit{{TopicId: f.topicID()}}}})
+	_, err = transactions.CommitTransactionOffsets(f.ctx, &v1.CommitTransactionOffsetsRequest{
+		TransactionalId: f.name,
+		Producer:        started.GetProducer(),
+		Commit: &v1.CommitOffsetsRequest{
+			Group:       f.name,
+			MemberId:    req.GetMemberId(),
+			MemberEpoch: req.GetMemberEpoch(),
+			Offsets:     []*v1.OffsetToCommit{{TopicId: f.topicID()}},
+		},
+	})
 	testkit.Must(f.t, err)
 	// The consumer group is still stable. Offsets that an open transaction has committed delay a
 	// rebalance only when the partition moves to a new member.
@@ -217,7 +253,11 @@ func testRebalanceWaitsForOpenTransaction(f *transactionFixture) {
 	req.MemberEpoch = 0
 	heartbeat(0)
 	wantState(v1.ConsumerGroupState_CONSUMER_GROUP_STATE_RECONCILING)
-	_, err = transactions.EndTransaction(f.ctx, &v1.EndTransactionRequest{TransactionalId: f.name, Producer: started.GetProducer(), Commit: true})
+	_, err = transactions.EndTransaction(f.ctx, &v1.EndTransactionRequest{
+		TransactionalId: f.name,
+		Producer:        started.GetProducer(),
+		Commit:          true,
+	})
 	testkit.Must(f.t, err)
 	wantState(v1.ConsumerGroupState_CONSUMER_GROUP_STATE_RECONCILING)
 	heartbeat(1)
@@ -253,7 +293,8 @@ func testOldReaderFailsAtOpenTransaction(f *transactionFixture) {
 				batches += len(resp.GetBatches())
 			}
 			if batches != tt.wantBatches || status.Code(err) != tt.want {
-				f.t.Errorf("Read(%v) = %d batches, %v, want %d batches, code %v", tt.req, batches, err, tt.wantBatches, tt.want)
+				f.t.Errorf("Read(%v) = %d batches, %v, want %d batches, code %v",
+					tt.req, batches, err, tt.wantBatches, tt.want)
 			}
 		}
 		return nil

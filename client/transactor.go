@@ -37,7 +37,8 @@ type TransactorConfig struct {
 func (c *TransactorConfig) Validate() error {
 	errs := []error{c.Producer.Validate()}
 	if c.Timeout != 0 && (c.Timeout < time.Millisecond || c.Timeout.Milliseconds() > math.MaxInt32) {
-		errs = append(errs, fmt.Errorf("client: TransactorConfig.Timeout is %v, but must be between 1 ms and the cluster's maximum", c.Timeout))
+		errs = append(errs, fmt.Errorf(
+			"client: TransactorConfig.Timeout is %v, but must be between 1 ms and the cluster's maximum", c.Timeout))
 	}
 	if c.Producer.KeepOffsets {
 		errs = append(errs, errors.New("client: ProducerConfig.KeepOffsets cannot be used in transactions"))
@@ -85,7 +86,8 @@ func (c *Client) NewTransactor(ctx context.Context, id string, cfg TransactorCon
 	err := t.initProducer(ctx)
 	if e, ok := errors.AsType[*Error](err); ok && e.addrLacksClientAPI() {
 		return nil, &Error{Op: e.Op, Code: codes.FailedPrecondition, Reason: UpgradeIncomplete,
-			Message: "no node at the client's addresses supports transactions; upgrade all nodes, then run mrctl cluster finalize (" + e.Message + ")"}
+			Message: "no node at the client's addresses supports transactions; " +
+				"upgrade all nodes, then run mrctl cluster finalize (" + e.Message + ")"}
 	}
 	if err != nil {
 		return nil, err
@@ -107,7 +109,9 @@ func (c *Client) NewTransactor(ctx context.Context, id string, cfg TransactorCon
 // Once the Consumer has returned a record, a rebalance cannot move the record's partition until the
 // transaction ends, or until ConsumerConfig.ReleaseTimeout has passed. Read from the Consumer and
 // call Do in the same goroutine. Do not call NewConsumer inside Do.
-func (t *Transactor) NewConsumer(ctx context.Context, group string, topics []string, cfg ConsumerConfig) (*Consumer, error) {
+func (t *Transactor) NewConsumer(
+	ctx context.Context, group string, topics []string, cfg ConsumerConfig,
+) (*Consumer, error) {
 	if err := t.acquireSemaphore(ctx); err != nil {
 		return nil, err
 	}
@@ -239,11 +243,21 @@ func (t *Transactor) abort(ctx context.Context, tx *Tx, cause error) error {
 
 // callTransactionService makes a TransactionService RPC with retries. All RPCs of that service are
 // safe to repeat.
-func (t *Transactor) callTransactionService(ctx context.Context, op string, preferredNode uint64, rpc func(context.Context, multiraftv1.TransactionServiceClient) error) error {
-	return t.client.rpcClient.callWithRetries(ctx, unaryRequest{operationName: fmt.Sprintf("%s %q", op, t.id), preferredNodeID: preferredNode, attemptTimeout: rpcAttemptTimeout, changesState: true,
+func (t *Transactor) callTransactionService(
+	ctx context.Context,
+	op string,
+	preferredNode uint64,
+	rpc func(context.Context, multiraftv1.TransactionServiceClient) error,
+) error {
+	return t.client.rpcClient.callWithRetries(ctx, unaryRequest{
+		operationName:   fmt.Sprintf("%s %q", op, t.id),
+		preferredNodeID: preferredNode,
+		attemptTimeout:  rpcAttemptTimeout,
+		changesState:    true,
 		call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			return rpc(ctx, multiraftv1.NewTransactionServiceClient(conn))
-		}})
+		},
+	})
 }
 
 // discardProducers stops the given Producers without sending their remaining batches.
@@ -294,7 +308,8 @@ func (t *Transactor) Close() {
 func (t *Transactor) newTx() *Tx {
 	tx := &Tx{transactor: t, producers: map[string]*Producer{}}
 	if tracer := t.client.cfg.Tracer; tracer != nil {
-		tx.span = tracer.Start(trace.SpanClientTransaction, trace.Context{}).As(trace.Client).Set(trace.Text(trace.AttrTransactionalID, t.id))
+		tx.span = tracer.Start(trace.SpanClientTransaction, trace.Context{}).As(trace.Client).
+			Set(trace.Text(trace.AttrTransactionalID, t.id))
 	}
 	return tx
 }
@@ -322,7 +337,8 @@ func (e *abortedError) Error() string {
 // abort. For example, the cause may be an append with an unknown outcome, but the aborted
 // transaction certainly has no effect.
 func (e *abortedError) Is(target error) bool {
-	return target == ErrAborted || target != error(OutcomeUnknown) && target != error(ProducerFenced) && errors.Is(e.cause, target)
+	return target == ErrAborted ||
+		target != error(OutcomeUnknown) && target != error(ProducerFenced) && errors.Is(e.cause, target)
 }
 
 // As lets errors.As match the error that caused the abort.

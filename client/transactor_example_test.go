@@ -42,7 +42,8 @@ func ExampleTransactor() {
 		_, _, err := c.CreateTopic(ctx, topic, 1, 1)
 		check(err)
 	}
-	_, err = c.AppendOnce(ctx, "orders", 0, client.Record{Value: []byte("a chair")}, client.Record{Value: []byte("a table")})
+	_, err = c.AppendOnce(ctx, "orders", 0, client.Record{Value: []byte("a chair")},
+		client.Record{Value: []byte("a table")})
 	check(err)
 	check(writeInvoices(ctx, c))
 	// Output:

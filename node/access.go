@@ -36,11 +36,14 @@ func (c *Config) validateAuthSettings(reportProblem func(string, ...any)) {
 		return
 	}
 	if len(c.Admins) == 0 {
-		reportProblem("--admins is missing: --authorization on requires at least one super user (User:NAME) who can create the first ACL")
+		reportProblem("--admins is missing: --authorization on requires at least one super user (User:NAME) who can " +
+			"create the first ACL")
 	}
 	if len(c.Bootstrap) > 1 && (!c.ClientTLS.Set() || c.ClientTLS.CA == "") {
-		reportProblem("--authorization on requires --client-tls-cert, --client-tls-key and --client-tls-ca in a multi-node cluster, " +
-			"because nodes authenticate to each other with certificates. To create a node's certificate, run mrctl cert node DIR ID HOST")
+		reportProblem("--authorization on requires --client-tls-cert, --client-tls-key and --client-tls-ca in a " +
+			"multi-node cluster, " +
+			"because nodes authenticate to each other with certificates. To create a node's certificate, " +
+			"run mrctl cert node DIR ID HOST")
 	}
 }
 
@@ -91,7 +94,8 @@ func (c *Config) withCredentials(ctx context.Context) context.Context {
 // isCreatingFirstUser reports whether a new cluster has yet to create its first user. No client can
 // log in until then.
 func (h *sharedNodeState) isCreatingFirstUser() bool {
-	return h.cfg.Authorization && h.cfg.User != "" && h.core.Version().Has(raftcore.FeatureAccessControl) && h.core.Table().Meta.Access().Revision() == 0
+	return h.cfg.Authorization && h.cfg.User != "" && h.core.Version().Has(raftcore.FeatureAccessControl) &&
+		h.core.Table().Meta.Access().Revision() == 0
 }
 
 // startAccessControl starts two goroutines. One creates the first user of a new cluster, and the
@@ -108,7 +112,8 @@ func (n *Node) logAuthorizationMode(ctx context.Context) {
 		return // The node is stopping. The cause is logged elsewhere.
 	}
 	if n.authorizer.On() {
-		n.cfg.Logger.Info("authorization is on: client requests are checked against ACLs", "admins", strings.Join(n.cfg.Admins, ","))
+		n.cfg.Logger.Info("authorization is on: client requests are checked against ACLs",
+			"admins", strings.Join(n.cfg.Admins, ","))
 		return
 	}
 	n.cfg.Logger.Info("authorization is off: any client that can connect has full access")

@@ -71,15 +71,24 @@ func scramKeys(t *testing.T, password string) (all []*multiraftv1.PasswordKeys) 
 	t.Helper()
 	k, err := scram.SHA256.New(password)
 	must(t, err)
-	return append(all, &multiraftv1.PasswordKeys{Mechanism: string(scram.SHA256), Salt: k.Salt, Iterations: uint32(k.Iterations), StoredKey: k.Stored, ServerKey: k.Server})
+	return append(all, &multiraftv1.PasswordKeys{
+		Mechanism:  string(scram.SHA256),
+		Salt:       k.Salt,
+		Iterations: uint32(k.Iterations),
+		StoredKey:  k.Stored,
+		ServerKey:  k.Server,
+	})
 }
 
 var testUserReadACL = []*multiraftv1.AccessRule{{Principal: "User:ada", Operation: "read", Kind: "topic", Name: "t"}}
 
 // describeTopicAsTestUser describes the topic on one node as user ada, with her initial password.
 func (g *authCluster) describeTopicAsTestUser(id raftcore.NodeID) codes.Code {
-	ctx := metadata.AppendToOutgoingContext(g.ctx, "authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("ada:secret")))
-	_, err := multiraftv1.NewLogServiceClient(g.conns[id]).Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "t"}})
+	ctx := metadata.AppendToOutgoingContext(g.ctx, "authorization",
+		"Basic "+base64.StdEncoding.EncodeToString([]byte("ada:secret")))
+	_, err := multiraftv1.NewLogServiceClient(g.conns[id]).Describe(ctx, &multiraftv1.DescribeRequest{
+		Topic: &multiraftv1.DescribeRequest_Name{Name: "t"},
+	})
 	return status.Code(err)
 }
 
@@ -89,7 +98,9 @@ func (g *authCluster) awaitStatusCodeOnAllNodes(what string, want codes.Code) {
 	g.t.Helper()
 	began := time.Now()
 	for id := range g.Nodes { // map order does not matter
-		testkit.Eventually(g.t, fmt.Sprintf("node %d returns %v after %s", id, want, what), func() bool { return g.describeTopicAsTestUser(id) == want })
+		testkit.Eventually(g.t, fmt.Sprintf("node %d returns %v after %s", id, want, what), func() bool {
+			return g.describeTopicAsTestUser(id) == want
+		})
 	}
 	g.t.Logf("%s: in effect on all nodes after %v", what, time.Since(began).Round(time.Millisecond))
 }
@@ -100,7 +111,11 @@ func TestRevokedAccessAppliesToOpenConnections(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := startAuthCluster(t)
 		create := func() error {
-			_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Keys: scramKeys(t, "secret"), Rules: testUserReadACL})
+			_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{
+				Name:  "ada",
+				Keys:  scramKeys(t, "secret"),
+				Rules: testUserReadACL,
+			})
 			return err
 		}
 		rules := func(add, remove []*multiraftv1.AccessRule) error {
@@ -154,20 +169,27 @@ func TestLastAdminSurvivesConcurrentDeletes(t *testing.T) {
 		names := []string{"ada", "bob"}
 		for _, name := range names {
 			mayAlter := []*multiraftv1.AccessRule{{Principal: "User:" + name, Operation: "alter", Kind: "cluster"}}
-			_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: name, Keys: scramKeys(t, "secret"), Rules: mayAlter})
+			_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{
+				Name:  name,
+				Keys:  scramKeys(t, "secret"),
+				Rules: mayAlter,
+			})
 			must(t, err)
 		}
 		loginAs := func(name string) context.Context {
-			return metadata.AppendToOutgoingContext(g.ctx, "authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(name+":secret")))
+			return metadata.AppendToOutgoingContext(g.ctx, "authorization",
+				"Basic "+base64.StdEncoding.EncodeToString([]byte(name+":secret")))
 		}
 		for id := range raftcore.NodeID(3) {
 			testkit.Eventually(t, "the node knows both users", func() bool {
-				_, err := multiraftv1.NewAccessServiceClient(g.conns[id+1]).ListUsers(loginAs("bob"), &multiraftv1.ListUsersRequest{})
+				_, err := multiraftv1.NewAccessServiceClient(g.conns[id+1]).ListUsers(loginAs("bob"),
+					&multiraftv1.ListUsersRequest{})
 				return err == nil
 			})
 		}
 		deleteSelf := func(name string, id raftcore.NodeID) error {
-			_, err := multiraftv1.NewAccessServiceClient(g.conns[id]).DeleteUser(loginAs(name), &multiraftv1.DeleteUserRequest{Name: name})
+			_, err := multiraftv1.NewAccessServiceClient(g.conns[id]).DeleteUser(loginAs(name),
+				&multiraftv1.DeleteUserRequest{Name: name})
 			return err
 		}
 		errs := make([]error, len(names))
@@ -183,7 +205,8 @@ func TestLastAdminSurvivesConcurrentDeletes(t *testing.T) {
 		for id := range raftcore.NodeID(3) {
 			err := deleteSelf(last, id+1)
 			if status.Code(err) != codes.PermissionDenied || !strings.Contains(err.Error(), "last administrator") {
-				t.Errorf(`node %d: DeleteUser(%s) = %v, want PermissionDenied with "last administrator"`, id+1, last, err)
+				t.Errorf(`node %d: DeleteUser(%s) = %v, want PermissionDenied with "last administrator"`,
+					id+1, last, err)
 			}
 		}
 		// The last administrator cannot delete itself, but a super user (Config.Admins) may delete it.
@@ -199,7 +222,11 @@ func TestRestartedNodeIgnoresRevokedACL(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := startAuthCluster(t)
-		_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Keys: scramKeys(t, "secret"), Rules: testUserReadACL})
+		_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{
+			Name:  "ada",
+			Keys:  scramKeys(t, "secret"),
+			Rules: testUserReadACL,
+		})
 		must(t, err)
 		g.awaitStatusCodeOnAllNodes("a user is made", codes.OK)
 		down := raftcore.NodeID(3)

@@ -20,10 +20,16 @@ func (g *authCluster) openAnonymousStreams(conn *grpc.ClientConn) []func() error
 	log := multiraftv1.NewLogServiceClient(conn)
 	var topic *multiraftv1.DescribeResponse
 	testkit.Eventually(g.t, "anonymous clients may describe the topic", func() (err error) {
-		topic, err = log.Describe(g.ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "t"}})
+		topic, err = log.Describe(g.ctx, &multiraftv1.DescribeRequest{
+			Topic: &multiraftv1.DescribeRequest_Name{Name: "t"},
+		})
 		return err
 	})
-	read, err := log.Read(g.ctx, &multiraftv1.ReadRequest{TopicId: topic.GetTopicId(), Follow: true, From: &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_END}})
+	read, err := log.Read(g.ctx, &multiraftv1.ReadRequest{
+		TopicId: topic.GetTopicId(),
+		Follow:  true,
+		From:    &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_END},
+	})
 	g.must(err)
 	_, err = read.Recv()
 	g.must(err)
@@ -53,8 +59,11 @@ func TestRequiredAuthenticationOnAllNodes(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := startAuthCluster(t)
-		_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Keys: scramKeys(t, "secret"),
-			Rules: []*multiraftv1.AccessRule{{Principal: "User:*", Operation: "all", Kind: "topic", Name: "*"}}})
+		_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{
+			Name:  "ada",
+			Keys:  scramKeys(t, "secret"),
+			Rules: []*multiraftv1.AccessRule{{Principal: "User:*", Operation: "all", Kind: "topic", Name: "*"}},
+		})
 		must(t, err)
 		down := raftcore.NodeID(3)
 		if g.replicaStatus(1, raftcore.MetadataGroup).Leader == down {
@@ -62,11 +71,14 @@ func TestRequiredAuthenticationOnAllNodes(t *testing.T) {
 		}
 		streams := g.openAnonymousStreams(g.conns[1])
 		g.Stop(down)
-		_, err = g.accessClient.SetAuthorization(g.ctx, &multiraftv1.SetAuthorizationRequest{AuthenticationRequired: new(true)})
+		_, err = g.accessClient.SetAuthorization(g.ctx, &multiraftv1.SetAuthorizationRequest{
+			AuthenticationRequired: new(true),
+		})
 		must(t, err)
 		for i, wait := range streams {
 			if err := wait(); status.Code(err) != codes.Unauthenticated {
-				t.Errorf("anonymous stream %d ended with %v after authentication became required, want Unauthenticated", i, err)
+				t.Errorf("anonymous stream %d ended with %v after authentication became required, want Unauthenticated",
+					i, err)
 			}
 		}
 		g.Start(down)
@@ -74,7 +86,8 @@ func TestRequiredAuthenticationOnAllNodes(t *testing.T) {
 		for _, id := range g.IDs() {
 			testkit.Eventually(t, "the node requires authentication", g.Nodes[id].authorizer.RequiresAuthentication)
 			// ListTopics needs no ACL, so only the missing authentication can make it fail.
-			if _, err := multiraftv1.NewAdminServiceClient(g.conns[id]).ListTopics(g.ctx, &multiraftv1.ListTopicsRequest{}); status.Code(err) != codes.Unauthenticated {
+			if _, err := multiraftv1.NewAdminServiceClient(g.conns[id]).ListTopics(g.ctx,
+				&multiraftv1.ListTopicsRequest{}); status.Code(err) != codes.Unauthenticated {
 				t.Errorf("node %d: anonymous ListTopics() = %v, want Unauthenticated", id, err)
 			}
 			_, err = healthv1.NewHealthClient(g.conns[id]).Check(g.ctx, &healthv1.HealthCheckRequest{})
@@ -104,7 +117,9 @@ func TestRequiredAuthenticationOverHTTP(t *testing.T) {
 		}
 		paths := []string{"/v1/topics", "/metrics", "/debug/groups", "/debug/pprof/cmdline"}
 		wantStatus("", http.StatusOK, paths...)
-		_, err = n.grpcServices.SetAuthorization(t.Context(), &multiraftv1.SetAuthorizationRequest{AuthenticationRequired: new(true)})
+		_, err = n.grpcServices.SetAuthorization(t.Context(), &multiraftv1.SetAuthorizationRequest{
+			AuthenticationRequired: new(true),
+		})
 		must(t, err)
 		wantStatus("", http.StatusUnauthorized, append(paths, "/")...)
 		wantStatus("root:secret", http.StatusOK, append(paths, "/")...)

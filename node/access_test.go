@@ -42,7 +42,11 @@ func newTestCA(t *testing.T) *testCA {
 
 func (o *testCA) writeCertFiles(name string, p issue.Pair, err error) tlsfiles.Paths {
 	o.t.Helper()
-	paths := tlsfiles.Paths{Cert: filepath.Join(o.dir, name+".crt"), Key: filepath.Join(o.dir, name+".key"), CA: filepath.Join(o.dir, "ca.crt")}
+	paths := tlsfiles.Paths{
+		Cert: filepath.Join(o.dir, name+".crt"),
+		Key:  filepath.Join(o.dir, name+".key"),
+		CA:   filepath.Join(o.dir, "ca.crt"),
+	}
 	must(o.t, errors.Join(err, p.Write(paths.Cert, paths.Key)))
 	return paths
 }
@@ -125,7 +129,8 @@ func (l *inProcessCluster) enableAuthorization(adminTLS *tls.Config, addr string
 	conn, err := dialGRPC(l.t, addr, credentials.NewTLS(adminTLS))
 	l.must(err)
 	defer conn.Close()
-	_, err = multiraftv1.NewAccessServiceClient(conn).SetAuthorization(l.ctx, &multiraftv1.SetAuthorizationRequest{On: true})
+	_, err = multiraftv1.NewAccessServiceClient(conn).SetAuthorization(l.ctx,
+		&multiraftv1.SetAuthorizationRequest{On: true})
 	l.must(err)
 }
 
@@ -139,7 +144,10 @@ func (l *inProcessCluster) awaitNodesConnected(adminTLS *tls.Config) {
 		l.must(err)
 		for _, to := range l.IDs() {
 			testkit.Eventually(l.t, fmt.Sprintf("node %d reaches node %d", from, to), func() error {
-				req := &multiraftv1.NodeStatusRequest{NodeId: uint64(to), GroupIds: []uint64{uint64(raftcore.MetadataGroup)}}
+				req := &multiraftv1.NodeStatusRequest{
+					NodeId:   uint64(to),
+					GroupIds: []uint64{uint64(raftcore.MetadataGroup)},
+				}
 				_, err := multiraftv1.NewAdminServiceClient(conn).NodeStatus(l.ctx, req)
 				return err
 			})
@@ -155,7 +163,8 @@ func TestAuthorizationEnforcedFromBootstrap(t *testing.T) {
 		ctx := testkit.Context(t)
 		n := startNode(t, withAuthorization)
 		c := openClient(t, client.Config{Addrs: []string{n.ClientAddr()}})
-		if _, _, err := c.CreateTopic(ctx, "t", 1, 1); !errors.Is(err, client.NotAllowed) || !strings.Contains(err.Error(), "User:ANONYMOUS is not authorized to create topic:t") {
+		if _, _, err := c.CreateTopic(ctx, "t", 1, 1); !errors.Is(err, client.NotAllowed) ||
+			!strings.Contains(err.Error(), "User:ANONYMOUS is not authorized to create topic:t") {
 			t.Errorf("anonymous CreateTopic() = %v, want NotAllowed for User:ANONYMOUS on topic:t", err)
 		}
 		awaitFirstUser(t, n)
@@ -174,8 +183,17 @@ func TestJoinUsesPasswordUntilNodeHasCert(t *testing.T) {
 		o := newTestCA(t)
 		first := startNodeWithAuthorization(t, o, func(c *Config) { c.PeerTLS = c.ClientTLS })
 		own := o.nodeCert(0, "127.0.0.1")
-		cfg := Config{KV: store.NewMem(), ClientAddr: testkit.ReserveAddr(t), PeerAddr: testkit.ReserveAddr(t),
-			ClientTLS: own, PeerTLS: own, Admins: []string{"User:root"}, User: "root", Password: "secret", Join: []string{first.ClientAddr()}}
+		cfg := Config{
+			KV:         store.NewMem(),
+			ClientAddr: testkit.ReserveAddr(t),
+			PeerAddr:   testkit.ReserveAddr(t),
+			ClientTLS:  own,
+			PeerTLS:    own,
+			Admins:     []string{"User:root"},
+			User:       "root",
+			Password:   "secret",
+			Join:       []string{first.ClientAddr()},
+		}
 		second, err := Start(t.Context(), onTestNetwork(t, cfg))
 		must(t, err)
 		defer second.Close()

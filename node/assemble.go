@@ -84,14 +84,41 @@ func Assemble(self store.Node, p Parts) *dispatch.Core {
 	p.Controller.Cluster = self.Cluster
 	cfg := dispatch.Config{
 		Replica: actors.ReplicaConfig{
-			Node: self.NodeID, Start: self.Start, Log: p.KV, Clock: p.Clock, Snapshots: p.Snapshots, Space: p.Space, Tracing: p.Tracing,
-			ElectionTicks: ticksPerElectionTimeout, GoesQuiet: true, MinuteTicks: p.Controller.MinuteTicks, EntryBytesMax: cmp.Or(p.EntryBytesMax, entryBytesMax), CacheBytes: p.CacheBytes, Recent: p.Recent, ChunkBytes: p.ChunkBytes, RetentionTicks: p.RetentionTicks,
-			Counters: p.ActorCounters, Core: p.CoreCounters, Logger: p.Logger, Gate: actors.NewVersionGate(self.Version(), p.Raise),
+			Node:           self.NodeID,
+			Start:          self.Start,
+			Log:            p.KV,
+			Clock:          p.Clock,
+			Snapshots:      p.Snapshots,
+			Space:          p.Space,
+			Tracing:        p.Tracing,
+			ElectionTicks:  ticksPerElectionTimeout,
+			GoesQuiet:      true,
+			MinuteTicks:    p.Controller.MinuteTicks,
+			EntryBytesMax:  cmp.Or(p.EntryBytesMax, entryBytesMax),
+			CacheBytes:     p.CacheBytes,
+			Recent:         p.Recent,
+			ChunkBytes:     p.ChunkBytes,
+			RetentionTicks: p.RetentionTicks,
+			Counters:       p.ActorCounters,
+			Core:           p.CoreCounters,
+			Logger:         p.Logger,
+			Gate:           actors.NewVersionGate(self.Version(), p.Raise),
 		},
-		Sender: p.Sender, Tables: dispatch.NewTables(), Counters: p.RouterCounters,
-		Writer: actors.LogWriterConfig{OnFailure: p.OnFailure, CommitBytesMax: p.CommitBytesMax, Counters: p.ActorCounters},
-		Props:  props, PartitionProps: partitions, WriterProps: disk, MetadataKeep: p.MetadataKeep, Controller: p.Controller,
-		KnownSince: self.Known.Since, InformedMax: aclStalenessMax,
+		Sender:   p.Sender,
+		Tables:   dispatch.NewTables(),
+		Counters: p.RouterCounters,
+		Writer: actors.LogWriterConfig{
+			OnFailure:      p.OnFailure,
+			CommitBytesMax: p.CommitBytesMax,
+			Counters:       p.ActorCounters,
+		},
+		Props:          props,
+		PartitionProps: partitions,
+		WriterProps:    disk,
+		MetadataKeep:   p.MetadataKeep,
+		Controller:     p.Controller,
+		KnownSince:     self.Known.Since,
+		InformedMax:    aclStalenessMax,
 	}
 	if p.Adjust != nil {
 		p.Adjust(&cfg)
@@ -112,19 +139,37 @@ func (n *Node) actorDependencies() Parts {
 		disk = workers.YieldingDispatcher{GoroutineCache: &n.actorGoroutines}
 	}
 	return Parts{
-		KV: n.kv, Sender: transportSender{n.peerTransport}, Snapshots: transportSender{n.peerTransport}, Space: &n.diskSpace, MetadataKeep: n.cfg.metadataLogRetention, Clock: n.clock, Dispatcher: run, Partitions: partitions, Disk: disk,
-		OnFailure: n.onStoreFailure, Raise: n.raiseClusterVersion, Logger: n.cfg.Logger, Tracing: actors.Tracing{Tracer: n.tracer, Carrier: transportSender{n.peerTransport}, Seed: n.self.Cluster},
+		KV:           n.kv,
+		Sender:       transportSender{n.peerTransport},
+		Snapshots:    transportSender{n.peerTransport},
+		Space:        &n.diskSpace,
+		MetadataKeep: n.cfg.metadataLogRetention,
+		Clock:        n.clock,
+		Dispatcher:   run,
+		Partitions:   partitions,
+		Disk:         disk,
+		OnFailure:    n.onStoreFailure,
+		Raise:        n.raiseClusterVersion,
+		Logger:       n.cfg.Logger,
+		Tracing:      actors.Tracing{Tracer: n.tracer, Carrier: transportSender{n.peerTransport}, Seed: n.self.Cluster},
 		Controller: actors.ControllerConfig{
-			ReplaceAfterTicks: n.durationToTicks(max(0, n.cfg.ReplaceAfter)), RebalanceAfterTicks: n.durationToTicks(n.cfg.RebalanceAfter),
-			MinuteTicks: n.durationToTicks(time.Minute), RaiseAfter: clusterVersionUpgradeDelay,
+			ReplaceAfterTicks:   n.durationToTicks(max(0, n.cfg.ReplaceAfter)),
+			RebalanceAfterTicks: n.durationToTicks(n.cfg.RebalanceAfter),
+			MinuteTicks:         n.durationToTicks(time.Minute),
+			RaiseAfter:          clusterVersionUpgradeDelay,
 		},
-		CacheBytes: n.memoryBudget.partitionEntryCacheBytes, Recent: n.entryCache, CommitBytesMax: n.memoryBudget.memtableBytes / writeBatchesPerMemtable, RetentionTicks: n.cfg.retentionCheckTicks,
+		CacheBytes:     n.memoryBudget.partitionEntryCacheBytes,
+		Recent:         n.entryCache,
+		CommitBytesMax: n.memoryBudget.memtableBytes / writeBatchesPerMemtable,
+		RetentionTicks: n.cfg.retentionCheckTicks,
 		Adjust: func(c *dispatch.Config) {
 			c.Replica.Coordinator.SessionMillis = n.cfg.ConsumerSessionTimeout.Milliseconds()
 			c.Partitions.ExpiryMillis = n.cfg.ProducerExpiry.Milliseconds()
 			c.Cleaner.BytesPerSecond = int64(n.cfg.CompactionBytesPerSecond)
 			c.Cleaner.KeyMapBytes = n.memoryBudget.compactionKeyMapBytes
 		},
-		ActorCounters: &n.counters.actors, CoreCounters: &n.counters.raftCore, RouterCounters: &n.counters.router,
+		ActorCounters:  &n.counters.actors,
+		CoreCounters:   &n.counters.raftCore,
+		RouterCounters: &n.counters.router,
 	}
 }

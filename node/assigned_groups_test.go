@@ -47,12 +47,26 @@ func metadataWithTopicOnNode(t *testing.T, n uint64) *metadata.State {
 	machine, err := metadata.Open(view, store.StateMachineKeyPrefix(raftcore.MetadataGroup, 1))
 	must(t, err)
 	for _, c := range []*metav1.Command{
-		{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{NodeId: n, StoreId: "s", StartNumber: 1}}}},
-		{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{Name: "t", Partitions: 2, Replicas: 1, RequestId: []byte("0123456789abcdef")}}},
+		{
+			Command: &metav1.Command_RegisterNode{
+				RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{NodeId: n, StoreId: "s", StartNumber: 1}},
+			},
+		},
+		{
+			Command: &metav1.Command_CreateTopic{
+				CreateTopic: &metav1.CreateTopic{
+					Name:       "t",
+					Partitions: 2,
+					Replicas:   1,
+					RequestId:  []byte("0123456789abcdef"),
+				},
+			},
+		},
 	} {
 		payload, err := proto.Marshal(c)
 		must(t, err)
-		machine.Apply(raftcore.Position{Index: 2, Term: 1}, &raftcore.Entry{Payloads: [][]byte{payload}}, new(store.Batch))
+		machine.Apply(raftcore.Position{Index: 2, Term: 1}, &raftcore.Entry{Payloads: [][]byte{payload}},
+			new(store.Batch))
 	}
 	return machine.State()
 }

@@ -96,9 +96,17 @@ func (a *auditLog) reopen() error {
 // record queues an audit event for writing. It never waits for the disk, and drops the event if the
 // queue is full.
 func (a *auditLog) record(e access.Event) {
-	line := auditLine{Time: time.Now().UTC().Format("2006-01-02T15:04:05.000Z"), Node: a.nodeID.Load(), Principal: truncateAuditField(callerName(e.Who), auditFieldBytesMax),
-		RemoteHost: truncateAuditField(e.Who.Host, auditFieldBytesMax), Action: truncateAuditField(e.Act, auditFieldBytesMax), Decision: e.Decision,
-		Operation: e.Operation, Target: truncateAuditField(e.Target, auditFieldBytesMax), Details: truncateAuditField(e.Details, auditDetailsBytesMax)}
+	line := auditLine{
+		Time:       time.Now().UTC().Format("2006-01-02T15:04:05.000Z"),
+		Node:       a.nodeID.Load(),
+		Principal:  truncateAuditField(callerName(e.Who), auditFieldBytesMax),
+		RemoteHost: truncateAuditField(e.Who.Host, auditFieldBytesMax),
+		Action:     truncateAuditField(e.Act, auditFieldBytesMax),
+		Decision:   e.Decision,
+		Operation:  e.Operation,
+		Target:     truncateAuditField(e.Target, auditFieldBytesMax),
+		Details:    truncateAuditField(e.Details, auditDetailsBytesMax),
+	}
 	if e.Why != nil {
 		line.Reason = truncateAuditField(e.Why.Error(), auditFieldBytesMax)
 	}
@@ -148,7 +156,14 @@ func (l auditLine) encode() []byte {
 func (p *httpHandlers) checkAndAuditConsoleRequest(r *http.Request, caller access.Caller) error {
 	err := p.checkClientOnSameHost(r, caller)
 	if err != nil && r.Method == http.MethodPost {
-		p.authorizer.Note(access.Event{Who: caller, Act: "submit-form " + r.URL.Path, Decision: access.Refused, Why: err, Operation: "submit-form", Target: r.URL.Path})
+		p.authorizer.Note(access.Event{
+			Who:       caller,
+			Act:       "submit-form " + r.URL.Path,
+			Decision:  access.Refused,
+			Why:       err,
+			Operation: "submit-form",
+			Target:    r.URL.Path,
+		})
 	}
 	return err
 }
@@ -207,5 +222,6 @@ func (a *auditLog) Each(f func(name, label, value, help string, v uint64)) {
 	if a != nil {
 		lost = a.droppedLines.Load()
 	}
-	f("audit_lines_lost_total", "", "", "Audit log lines dropped because the disk was too slow or a write failed.", lost)
+	f("audit_lines_lost_total", "", "", "Audit log lines dropped because the disk was too slow or a write failed.",
+		lost)
 }

@@ -17,7 +17,14 @@ func TestAuditLogEscapesAndTruncatesNames(t *testing.T) {
 	a, err := openAuditLog(file, new(Config).withDefaults().Logger)
 	must(t, err)
 	const name = "é\"}\n\r\u0085\u2028\u202e\x7f\x1b\U000e0001{\"decision\":\"done\"}"
-	a.record(access.Event{Who: access.Caller{User: name}, Act: name, Decision: access.Failed, Why: errors.New(name), Target: name, Details: name})
+	a.record(access.Event{
+		Who:      access.Caller{User: name},
+		Act:      name,
+		Decision: access.Failed,
+		Why:      errors.New(name),
+		Target:   name,
+		Details:  name,
+	})
 	a.record(access.Event{Target: "a" + strings.Repeat("é", auditFieldBytesMax)})
 	a.close()
 	lines := awaitAuditLines(t, file, 2)
@@ -44,6 +51,8 @@ func TestAuditQueueReservesSpaceForAdminActions(t *testing.T) {
 	}
 	queued := string(a.queuedText[auditQueueBytesMax/2:])
 	if a.droppedLines.Load() != 2 || !strings.Contains(queued, `"done"`) || !strings.Contains(queued, `"unknown"`) {
-		t.Errorf(`half-full audit queue dropped %d lines and queued %s, want 2 dropped, and "done" and "unknown" queued`, a.droppedLines.Load(), queued)
+		t.Errorf(
+			`half-full audit queue dropped %d lines and queued %s, want 2 dropped, and "done" and "unknown" queued`,
+			a.droppedLines.Load(), queued)
 	}
 }

@@ -44,7 +44,11 @@ func (f *compactedBackupFixture) testRestoreOmitsDeletedKey() {
 	_, err := rand.Read(id[:])
 	must(f, err)
 	topicID, _, err := f.client.CreateTopicOf(f.ctx, id, client.NewTopic{Name: "table", Partitions: 1, Replicas: 3,
-		Settings: map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1", "delete.retention.ms": "0"}})
+		Settings: map[string]string{
+			"cleanup.policy":        "compact",
+			"max.compaction.lag.ms": "1",
+			"delete.retention.ms":   "0",
+		}})
 	must(f, err)
 	f.appendBatch("a", "0", "deleted", "0", "b", "0", "c", "0")
 	f.appendBatch("a", "1")

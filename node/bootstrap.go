@@ -135,39 +135,60 @@ func (f *bootstrapper) probeNode(ctx context.Context, id raftcore.NodeID) (*raft
 // continue.
 func (f *bootstrapper) checkProbeResponse(id raftcore.NodeID, a *raftv1.ProbeResponse) error {
 	if a.GetNodeId() != uint64(id) {
-		return &DataError{fmt.Sprintf("--bootstrap lists node %d at %s, but the node at that address is node %d", id, f.peerAddrs[id], a.GetNodeId())}
+		return &DataError{
+			fmt.Sprintf("--bootstrap lists node %d at %s, but the node at that address is node %d",
+				id, f.peerAddrs[id], a.GetNodeId()),
+		}
 	}
 	formed := a.GetState() == raftv1.StoreState_STORE_STATE_FORMED
 	if formed && f.self.State == raftv1.StoreState_STORE_STATE_EMPTY {
-		return &DataError{fmt.Sprintf("cluster %s already exists (node %d is a member), but this data directory is empty. "+
-			"This node (node %d) cannot rejoin without its data, because it may have lost writes that it acknowledged. "+
-			"Restore the data directory of node %d, or replace the node. To replace it, run mrctl node remove %d --force, "+
-			"then start it on an empty data directory with --join %s instead of --node-id and --bootstrap", a.GetClusterId(), id, f.self.NodeID, f.self.NodeID, f.self.NodeID, quote.Word(f.peerAddrs[id]))}
+		return &DataError{
+			fmt.Sprintf("cluster %s already exists (node %d is a member), but this data directory is empty. "+
+				"This node (node %d) cannot rejoin without its data, because it may have lost writes that "+
+				"it acknowledged. "+
+				"Restore the data directory of node %d, or replace the node. "+
+				"To replace it, run mrctl node remove %d --force, "+
+				"then start it on an empty data directory with --join %s instead of --node-id and --bootstrap",
+				a.GetClusterId(), id, f.self.NodeID, f.self.NodeID, f.self.NodeID, quote.Word(f.peerAddrs[id])),
+		}
 	}
 	if !formed && !bytes.Equal(a.GetBootstrapHash(), hashBootstrapList(f.self.Bootstrap)) {
-		return &DataError{fmt.Sprintf("node %d at %s was started with a different --bootstrap list than this node (%s): all nodes must use the same list", id, f.peerAddrs[id], f.self.Bootstrap)}
+		return &DataError{
+			fmt.Sprintf("node %d at %s was started with a different --bootstrap list than this node (%s): "+
+				"all nodes must use the same list", id, f.peerAddrs[id], f.self.Bootstrap),
+		}
 	}
 	if f.self.Cluster != "" && a.GetClusterId() != "" && a.GetClusterId() != f.self.Cluster {
-		return &DataError{fmt.Sprintf("node %d at %s belongs to cluster %s, but this node belongs to cluster %s", id, f.peerAddrs[id], a.GetClusterId(), f.self.Cluster)}
+		return &DataError{
+			fmt.Sprintf("node %d at %s belongs to cluster %s, but this node belongs to cluster %s",
+				id, f.peerAddrs[id], a.GetClusterId(), f.self.Cluster),
+		}
 	}
 	return nil
 }
 
 // chooseClusterID adopts the cluster ID from a peer or generates one. It then changes the node's
 // saved bootstrap state from EMPTY to FOUNDING (bootstrapping).
-func (f *bootstrapper) chooseClusterID(responses map[raftcore.NodeID]*raftv1.ProbeResponse) (waitReason string, err error) {
+func (f *bootstrapper) chooseClusterID(
+	responses map[raftcore.NodeID]*raftv1.ProbeResponse,
+) (waitReason string, err error) {
 	next := f.self
 	for _, id := range sortedIDs(f.peerAddrs) {
 		if uuid := responses[id].GetClusterId(); uuid != "" {
 			if next.Cluster != "" && next.Cluster != uuid {
-				return "", &DataError{fmt.Sprintf("the nodes in --bootstrap have two different cluster IDs, %s and %s: choose one cluster to keep, and empty the data directories of the nodes that have the other ID", next.Cluster, uuid)}
+				return "", &DataError{
+					fmt.Sprintf("the nodes in --bootstrap have two different cluster IDs, %s and %s: "+
+						"choose one cluster to keep, and empty the data directories of the nodes that "+
+						"have the other ID", next.Cluster, uuid),
+				}
 			}
 			next.Cluster = uuid
 		}
 	}
 	if next.Cluster == "" {
 		if lowest := sortedIDs(f.peerAddrs); len(lowest) > 0 && lowest[0] < f.self.NodeID {
-			return fmt.Sprintf("node %d, which has the lowest ID in --bootstrap, has not generated the cluster ID yet", lowest[0]), nil
+			return fmt.Sprintf("node %d, which has the lowest ID in --bootstrap, has not generated the cluster ID yet",
+				lowest[0]), nil
 		}
 		next.Cluster = f.newClusterID()
 	}
@@ -178,12 +199,15 @@ func (f *bootstrapper) chooseClusterID(responses map[raftcore.NodeID]*raftv1.Pro
 
 // completeBootstrap changes the node's saved bootstrap state from FOUNDING (bootstrapping) to
 // FORMED (complete). The same atomic write stores the initial state of the metadata Raft group.
-func (f *bootstrapper) completeBootstrap(responses map[raftcore.NodeID]*raftv1.ProbeResponse) (waitReason string, err error) {
+func (f *bootstrapper) completeBootstrap(
+	responses map[raftcore.NodeID]*raftv1.ProbeResponse,
+) (waitReason string, err error) {
 	members := map[raftcore.ReplicaID]raftcore.NodeID{raftcore.ReplicaID(f.self.NodeID): f.self.NodeID}
 	version := raftcore.LatestSupportedVersion
 	for _, id := range sortedIDs(f.peerAddrs) {
 		if responses[id].GetState() == raftv1.StoreState_STORE_STATE_EMPTY {
-			return fmt.Sprintf("node %d has not stored the cluster ID yet; the cluster starts when every node in --bootstrap has stored the ID", id), nil
+			return fmt.Sprintf("node %d has not stored the cluster ID yet; "+
+				"the cluster starts when every node in --bootstrap has stored the ID", id), nil
 		}
 		members[raftcore.ReplicaID(id)] = id
 		version = min(version, raftcore.Version(responses[id].GetVersion()))
@@ -191,7 +215,11 @@ func (f *bootstrapper) completeBootstrap(responses map[raftcore.NodeID]*raftv1.P
 	next := f.self
 	next.State = raftv1.StoreState_STORE_STATE_FORMED
 	b := new(store.Batch)
-	store.PutBirth(b, store.Birth{Group: raftcore.MetadataGroup, Replica: raftcore.ReplicaID(f.self.NodeID), Members: members})
+	store.PutBirth(b, store.Birth{
+		Group:   raftcore.MetadataGroup,
+		Replica: raftcore.ReplicaID(f.self.NodeID),
+		Members: members,
+	})
 	// The new cluster starts with the highest cluster version (the version of the storage and
 	// replication formats) that all initial nodes support.
 	if version.Has(raftcore.FeatureStoredClusterVersion) {
@@ -212,6 +240,7 @@ func (f *bootstrapper) saveBootstrapState(b *store.Batch, next store.Node) error
 	}
 	f.self = next
 	f.onStateSaved(next)
-	f.log.Info("bootstrapping the cluster", "state", strings.TrimPrefix(next.State.String(), "STORE_STATE_"), "cluster", next.Cluster)
+	f.log.Info("bootstrapping the cluster",
+		"state", strings.TrimPrefix(next.State.String(), "STORE_STATE_"), "cluster", next.Cluster)
 	return nil
 }

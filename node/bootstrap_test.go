@@ -28,8 +28,11 @@ type bootstrapFixture struct {
 
 func newBootstrapFixture(t *testing.T) *bootstrapFixture {
 	f := &bootstrapFixture{
-		t: t, peerAddrs: map[raftcore.NodeID]string{1: "a:1", 2: "b:1", 3: "c:1"}, kvs: map[raftcore.NodeID]*store.MemKV{},
-		nodes: map[raftcore.NodeID]*bootstrapper{}, isDown: map[raftcore.NodeID]bool{},
+		t:         t,
+		peerAddrs: map[raftcore.NodeID]string{1: "a:1", 2: "b:1", 3: "c:1"},
+		kvs:       map[raftcore.NodeID]*store.MemKV{},
+		nodes:     map[raftcore.NodeID]*bootstrapper{},
+		isDown:    map[raftcore.NodeID]bool{},
 	}
 	for id := range f.peerAddrs {
 		f.kvs[id] = store.NewMem()
@@ -52,7 +55,12 @@ func (f *bootstrapFixture) restartFromStore(id raftcore.NodeID) {
 		}
 	}
 	f.nodes[id] = &bootstrapper{
-		self: self, kv: f.kvs[id], peerAddrs: peers, probe: f.probe, onStateSaved: func(store.Node) {}, log: slog.New(slog.DiscardHandler),
+		self:         self,
+		kv:           f.kvs[id],
+		peerAddrs:    peers,
+		probe:        f.probe,
+		onStateSaved: func(store.Node) {},
+		log:          slog.New(slog.DiscardHandler),
 		newClusterID: func() string {
 			f.clusterIDsGenerated++
 			return fmt.Sprintf("cluster-%d", f.clusterIDsGenerated)
@@ -65,7 +73,12 @@ func (f *bootstrapFixture) probe(_ context.Context, addr string) (*raftv1.ProbeR
 	for id, a := range f.peerAddrs {
 		if a == addr && !f.isDown[id] {
 			self := f.nodes[id].self
-			return &raftv1.ProbeResponse{State: self.State, ClusterId: self.Cluster, NodeId: uint64(self.NodeID), BootstrapHash: hashBootstrapList(self.Bootstrap)}, nil
+			return &raftv1.ProbeResponse{
+				State:         self.State,
+				ClusterId:     self.Cluster,
+				NodeId:        uint64(self.NodeID),
+				BootstrapHash: hashBootstrapList(self.Bootstrap),
+			}, nil
 		}
 	}
 	return nil, errors.New("down")
@@ -103,14 +116,16 @@ func (f *bootstrapFixture) wantSameClusterID() {
 	f.t.Helper()
 	for id := range f.peerAddrs {
 		if !f.isBootstrapComplete(id) || f.nodes[id].self.Cluster != f.nodes[1].self.Cluster {
-			f.t.Fatalf("identity of node %d = %+v, want a completed bootstrap with node 1's cluster ID", id, f.nodes[id].self)
+			f.t.Fatalf("identity of node %d = %+v, want a completed bootstrap with node 1's cluster ID",
+				id, f.nodes[id].self)
 		}
 		v, err := f.kvs[id].View()
 		if err != nil {
 			f.t.Fatal(err)
 		}
 		groups, err := store.LoadReplicas(v)
-		if err != nil || len(groups) != 1 || groups[0].Group != raftcore.MetadataGroup || uint64(groups[0].Replica) != uint64(id) {
+		if err != nil || len(groups) != 1 || groups[0].Group != raftcore.MetadataGroup ||
+			uint64(groups[0].Replica) != uint64(id) {
 			f.t.Fatalf("node %d: LoadReplicas() = %+v, %v, want only metadata replica %[1]d", id, groups, err)
 		}
 		v.Close()
@@ -181,7 +196,8 @@ func TestBootstrapRejectsWipedNode(t *testing.T) {
 				t.Fatalf("after wiping nodes %v, probe round on node %d = %v, want a DataError", wiped, id, err)
 			}
 			if f.nodes[id].self.State != raftv1.StoreState_STORE_STATE_EMPTY {
-				t.Fatalf("after wiping nodes %v, identity of node %d = %+v, want STORE_STATE_EMPTY", wiped, id, f.nodes[id].self)
+				t.Fatalf("after wiping nodes %v, identity of node %d = %+v, want STORE_STATE_EMPTY",
+					wiped, id, f.nodes[id].self)
 			}
 		}
 		if f.clusterIDsGenerated != 1 {
@@ -199,7 +215,8 @@ func TestWipedNodesDoNotBootstrapNewCluster(t *testing.T) {
 	for range 10 {
 		for _, id := range []raftcore.NodeID{2, 3} {
 			if waitReason, err := f.runProbeRound(id); err != nil || waitReason == "" {
-				t.Fatalf("probe round on wiped node %d with node 1 down = %q, %v, want a wait reason and no error", id, waitReason, err)
+				t.Fatalf("probe round on wiped node %d with node 1 down = %q, %v, want a wait reason and no error",
+					id, waitReason, err)
 			}
 		}
 	}
@@ -223,7 +240,8 @@ func TestWipedNodeCannotRejoinViaLaggingPeer(t *testing.T) {
 	f.wipeStore(3)
 	f.isDown[2] = true
 	if waitReason, err := f.runProbeRound(3); err != nil || waitReason == "" {
-		t.Fatalf("probe round on wiped node 3 with node 2 down = %q, %v, want a wait reason and no error", waitReason, err)
+		t.Fatalf("probe round on wiped node 3 with node 2 down = %q, %v, want a wait reason and no error",
+			waitReason, err)
 	}
 	f.isDown[2] = false
 	if _, err := f.runProbeRound(3); err == nil {
@@ -251,8 +269,13 @@ func TestBootstrapResumesWithStoredNodeList(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		kv := store.NewMem()
 		b := new(store.Batch)
-		store.PutNodeRecord(b, store.Node{Cluster: "c-1", StoreID: "s-1", NodeID: 1, State: raftv1.StoreState_STORE_STATE_FOUNDING,
-			Bootstrap: "1=127.0.0.1:1,2=" + testkit.ReserveAddr(t) + ",3=" + testkit.ReserveAddr(t)})
+		store.PutNodeRecord(b, store.Node{
+			Cluster:   "c-1",
+			StoreID:   "s-1",
+			NodeID:    1,
+			State:     raftv1.StoreState_STORE_STATE_FOUNDING,
+			Bootstrap: "1=127.0.0.1:1,2=" + testkit.ReserveAddr(t) + ",3=" + testkit.ReserveAddr(t),
+		})
 		if err := kv.Commit(b, true); err != nil {
 			t.Fatal(err)
 		}
@@ -301,29 +324,41 @@ func TestBootstrapOrJoinFindsExistingCluster(t *testing.T) {
 	f.isDown[2] = false
 	f.nodes[2].self = store.Node{State: raftv1.StoreState_STORE_STATE_EMPTY}
 	if waitReason, err := f.runProbeRound(1); waitReason == "" || err != nil {
-		t.Errorf("probe round that reaches only a joining node = %q, %v, want a wait reason and no error", waitReason, err)
+		t.Errorf("probe round that reaches only a joining node = %q, %v, want a wait reason and no error",
+			waitReason, err)
 	}
 	f.isDown[2], f.isDown[3] = true, false
 	if _, err := f.runProbeRound(1); !errors.Is(err, errClusterExists) || f.clusterIDsGenerated != 1 {
-		t.Errorf("probe round with a reachable member = %v with %d cluster IDs generated, want errClusterExists and 1", err, f.clusterIDsGenerated)
+		t.Errorf("probe round with a reachable member = %v with %d cluster IDs generated, want errClusterExists and 1",
+			err, f.clusterIDsGenerated)
 	}
 }
 
 func TestBootstrapOrJoinChoosesNodeID(t *testing.T) {
-	cfg := Config{BootstrapOrJoin: true, Bootstrap: map[raftcore.NodeID]string{1: "a:1", 2: "b:1"}, AdvertisePeer: "b:1"}
-	if self, err := resolveIdentity(store.Node{}, false, cfg); err != nil || self.NodeID != 2 || self.Bootstrap != "1=a:1,2=b:1" {
+	cfg := Config{
+		BootstrapOrJoin: true,
+		Bootstrap:       map[raftcore.NodeID]string{1: "a:1", 2: "b:1"},
+		AdvertisePeer:   "b:1",
+	}
+	if self, err := resolveIdentity(store.Node{}, false, cfg); err != nil || self.NodeID != 2 ||
+		self.Bootstrap != "1=a:1,2=b:1" {
 		t.Errorf("resolveIdentity(listed node) = %+v, %v, want node 2 with the list 1=a:1,2=b:1", self, err)
 	}
-	if self, err := resolveIdentity(store.Node{NodeID: 7, Bootstrap: "7=c:1"}, true, cfg); err != nil || self.NodeID != 7 {
+	if self, err := resolveIdentity(store.Node{NodeID: 7, Bootstrap: "7=c:1"}, true, cfg); err != nil ||
+		self.NodeID != 7 {
 		t.Errorf("resolveIdentity(existing member) = %+v, %v, want node 7", self, err)
 	}
 	cfg.AdvertisePeer = "c:1"
 	if self, err := resolveIdentity(store.Node{}, false, cfg); err != nil || self.NodeID != 0 || self.Bootstrap != "" {
 		t.Errorf("resolveIdentity(unlisted node) = %+v, %v, want no node ID and no bootstrap list", self, err)
 	}
-	for _, invalid := range []Config{{BootstrapOrJoin: true}, {BootstrapOrJoin: true, ID: 1, Bootstrap: cfg.Bootstrap}} {
+	for _, invalid := range []Config{
+		{BootstrapOrJoin: true},
+		{BootstrapOrJoin: true, ID: 1, Bootstrap: cfg.Bootstrap},
+	} {
 		if err := invalid.Validate(); err == nil || !strings.Contains(err.Error(), "--bootstrap-or-join requires") {
-			t.Errorf(`Validate(ID %d, list %v) = %v, want "--bootstrap-or-join requires"`, invalid.ID, invalid.Bootstrap, err)
+			t.Errorf(`Validate(ID %d, list %v) = %v, want "--bootstrap-or-join requires"`,
+				invalid.ID, invalid.Bootstrap, err)
 		}
 	}
 }

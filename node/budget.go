@@ -45,9 +45,16 @@ func memoryBudgetFor(bytes int64) memoryBudget {
 	}
 	part := func(full, floor int) int { return max(int(int64(full)*bytes/memoryBytesForFullBuffers), floor) }
 	return memoryBudget{
-		nodeInFlightBytesMax: part(256<<20, 32<<20), partitionInFlightBytesMax: part(64<<20, 16<<20), receiveBufferBytesMax: part(128<<20, 40<<20), unreadResponseBytesMax: part(64<<20, 20<<20),
-		peerSendQueueBytes: part(64<<20, 16<<20), memtableBytes: part(64<<20, 8<<20), blockCacheBytes: part(64<<20, 4<<20), partitionEntryCacheBytes: part(16<<20, 1<<20), sharedEntryCacheBytes: part(128<<20, 16<<20),
-		compactionKeyMapBytes: int(min(max(bytes/compactionMemoryDivisor, 1), compaction.KeyMapBytesDefault)),
+		nodeInFlightBytesMax:      part(256<<20, 32<<20),
+		partitionInFlightBytesMax: part(64<<20, 16<<20),
+		receiveBufferBytesMax:     part(128<<20, 40<<20),
+		unreadResponseBytesMax:    part(64<<20, 20<<20),
+		peerSendQueueBytes:        part(64<<20, 16<<20),
+		memtableBytes:             part(64<<20, 8<<20),
+		blockCacheBytes:           part(64<<20, 4<<20),
+		partitionEntryCacheBytes:  part(16<<20, 1<<20),
+		sharedEntryCacheBytes:     part(128<<20, 16<<20),
+		compactionKeyMapBytes:     int(min(max(bytes/compactionMemoryDivisor, 1), compaction.KeyMapBytesDefault)),
 	}
 }
 

@@ -22,10 +22,13 @@ func TestMemoryBudgetBufferSizesAreWithinBounds(t *testing.T) {
 	frame.EnvelopeBytesMax = 16 * mib
 	for _, size := range []int64{256, 512, 1024, 2047} {
 		b := memoryBudgetFor(size * mib)
-		if b.partitionInFlightBytesMax < appendBytesMax || b.nodeInFlightBytesMax < b.partitionInFlightBytesMax || b.unreadResponseBytesMax/2 < appendBytesMax || b.peerSendQueueBytes < frame.EnvelopeBytesMax || b.receiveBufferBytesMax/2 < frame.FrameBytesMax() {
+		if b.partitionInFlightBytesMax < appendBytesMax || b.nodeInFlightBytesMax < b.partitionInFlightBytesMax ||
+			b.unreadResponseBytesMax/2 < appendBytesMax || b.peerSendQueueBytes < frame.EnvelopeBytesMax ||
+			b.receiveBufferBytesMax/2 < frame.FrameBytesMax() {
 			t.Errorf("memoryBudgetFor(%d MiB) = %+v, want every buffer to fit the largest message", size, b)
 		}
-		held := b.nodeInFlightBytesMax + 2*b.receiveBufferBytesMax + b.unreadResponseBytesMax + 2*b.peerSendQueueBytes*5/4 + 4*b.memtableBytes + b.blockCacheBytes + b.sharedEntryCacheBytes
+		held := b.nodeInFlightBytesMax + 2*b.receiveBufferBytesMax + b.unreadResponseBytesMax +
+			2*b.peerSendQueueBytes*5/4 + 4*b.memtableBytes + b.blockCacheBytes + b.sharedEntryCacheBytes
 		if most := int(max(size, 400)) * mib * 7 / 10; held > most {
 			t.Errorf("buffers of memoryBudgetFor(%d MiB) total %d MiB, want at most %d", size, held/mib, most/mib)
 		}

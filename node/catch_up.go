@@ -31,7 +31,11 @@ type learnerCatchUpTracker struct {
 var catchUpStages = [...]string{"", "learner", "learner -> caught up", "learner -> caught up -> voter"}
 
 func newLearnerCatchUpTracker(report func(string, raftcore.GroupID)) *learnerCatchUpTracker {
-	return &learnerCatchUpTracker{reportStage: report, isVoter: map[raftcore.GroupID]bool{}, lastReportedStage: map[raftcore.GroupID]int{}}
+	return &learnerCatchUpTracker{
+		reportStage:       report,
+		isVoter:           map[raftcore.GroupID]bool{},
+		lastReportedStage: map[raftcore.GroupID]int{},
+	}
 }
 
 func (p *learnerCatchUpTracker) reportStageChanges(t *dispatch.Table) {
@@ -99,7 +103,12 @@ const peerGoneAfterElectionTimeouts = 10
 func (h *sharedNodeState) clusterViewForRollingRestart() *rollout.ClusterView {
 	t := h.core.Table()
 	live := h.core.Liveness()
-	c := &rollout.ClusterView{SelfID: h.ID(), LocalRaftGroups: assignedRaftGroups(t, h.ID()), LiveNodes: []raftcore.NodeID{h.ID()}, QueryNodeStatus: h.grpcServices.NodeStatus}
+	c := &rollout.ClusterView{
+		SelfID:          h.ID(),
+		LocalRaftGroups: assignedRaftGroups(t, h.ID()),
+		LiveNodes:       []raftcore.NodeID{h.ID()},
+		QueryNodeStatus: h.grpcServices.NodeStatus,
+	}
 	c.IsNodeGone = func(n raftcore.NodeID) bool {
 		silentTicks, isKnown := live.Silence(n)
 		return live.Leaving(n) || !isKnown || silentTicks >= peerGoneAfterElectionTimeouts*ticksPerElectionTimeout

@@ -26,10 +26,24 @@ func (c *certCounters) Each(f func(name, label, value, help string, v uint64)) {
 // loadCerts loads the client and peer certificates, and returns a message for every problem.
 func (c *Config) loadCerts(counters *certCounters) (all listenerCerts, faults []string) {
 	var more []string
-	all.client, faults = tlsfiles.Load(tlsfiles.Config{Paths: c.ClientTLS, Name: "client-tls", Optional: c.TLSOptional, Lenient: c.isClientCertOptional,
-		Dial: c.Dial, Logger: c.Logger, Counters: &counters.client})
-	all.peer, more = tlsfiles.Load(tlsfiles.Config{Paths: c.PeerTLS, Name: "peer-tls", Mutual: true, Optional: c.TLSOptional,
-		Dial: c.Dial, Logger: c.Logger, Counters: &counters.peer})
+	all.client, faults = tlsfiles.Load(tlsfiles.Config{
+		Paths:    c.ClientTLS,
+		Name:     "client-tls",
+		Optional: c.TLSOptional,
+		Lenient:  c.isClientCertOptional,
+		Dial:     c.Dial,
+		Logger:   c.Logger,
+		Counters: &counters.client,
+	})
+	all.peer, more = tlsfiles.Load(tlsfiles.Config{
+		Paths:    c.PeerTLS,
+		Name:     "peer-tls",
+		Mutual:   true,
+		Optional: c.TLSOptional,
+		Dial:     c.Dial,
+		Logger:   c.Logger,
+		Counters: &counters.peer,
+	})
 	return all, append(faults, more...)
 }
 

@@ -22,7 +22,11 @@ import (
 func newCertFiles(t *testing.T, id uint64) tlsfiles.Paths {
 	t.Helper()
 	dir := t.TempDir()
-	p := tlsfiles.Paths{Cert: filepath.Join(dir, "n.crt"), Key: filepath.Join(dir, "n.key"), CA: filepath.Join(dir, "ca.crt")}
+	p := tlsfiles.Paths{
+		Cert: filepath.Join(dir, "n.crt"),
+		Key:  filepath.Join(dir, "n.key"),
+		CA:   filepath.Join(dir, "ca.crt"),
+	}
 	ca, root, err := issue.NewAuthority(time.Now().Add(time.Hour))
 	if err != nil {
 		t.Fatal(err)
@@ -40,7 +44,8 @@ func TestPublicPeerAddrNeedsTLSOrInsecureFlag(t *testing.T) {
 		change func(*Config)
 		want   string
 	}{
-		"neither":              {func(*Config) {}, "--peer-addr 0.0.0.0:7081 is not a loopback address, and peers are not authenticated: set --peer-tls-cert"},
+		"neither": {func(*Config) {},
+			"--peer-addr 0.0.0.0:7081 is not a loopback address, and peers are not authenticated: set --peer-tls-cert"},
 		"TLS":                  {func(c *Config) { c.PeerTLS = secure }, ""},
 		"TLS for clients only": {func(c *Config) { c.ClientTLS = secure }, "is not a loopback address"},
 		"insecure":             {func(c *Config) { c.Insecure = true }, ""},
@@ -59,7 +64,12 @@ func TestPublicPeerAddrNeedsTLSOrInsecureFlag(t *testing.T) {
 		}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cfg := Config{DataDir: t.TempDir(), ClientAddr: "127.0.0.1:0", PeerAddr: "0.0.0.0:7081", AdvertisePeer: "a:7081"}
+			cfg := Config{
+				DataDir:       t.TempDir(),
+				ClientAddr:    "127.0.0.1:0",
+				PeerAddr:      "0.0.0.0:7081",
+				AdvertisePeer: "a:7081",
+			}
 			tc.change(&cfg)
 			err := cfg.Validate()
 			if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
@@ -85,12 +95,15 @@ func TestJoinWithTLSFallsBackToClientAddr(t *testing.T) {
 			asked := ""
 			j := joiner{usesTLS: tc.secure, log: slog.New(slog.DiscardHandler),
 				probePeer: func(context.Context, string) (*raftv1.ProbeResponse, error) { return nil, failed },
-				callJoinNode: func(_ context.Context, addr string, _ *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error) {
+				callJoinNode: func(
+					_ context.Context, addr string, _ *multiraftv1.JoinNodeRequest,
+				) (*multiraftv1.JoinNodeResponse, error) {
 					asked = addr
 					return &multiraftv1.JoinNodeResponse{}, tc.joined
 				}}
 			_, err := j.tryJoin(t.Context(), "here")
-			if asked != tc.asked || (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
+			if asked != tc.asked || (err == nil) != (tc.want == "") ||
+				err != nil && !strings.Contains(err.Error(), tc.want) {
 				t.Errorf("tryJoin() = %v with JoinNode sent to %q, want error %q and %q", err, asked, tc.want, tc.asked)
 			}
 			if final := j.fatalJoinError(err) != nil; err != nil && final != (name == "refused") {

@@ -51,12 +51,16 @@ func TestCompactedKeyStaysDeletedAfterOutage(t *testing.T) {
 		bySnapshot.appendKeyValues("changed="+strings.Repeat("x", 2<<20), "changed=3")
 		bySnapshot.awaitCompacted(2)
 		leader := bySnapshot.leader()
-		testkit.Eventually(t, "the leader has truncated its log", func() bool { return c.replicaStatus(leader, bySnapshot.group).FirstIndex > last+1 })
+		testkit.Eventually(t, "the leader has truncated its log", func() bool {
+			return c.replicaStatus(leader, bySnapshot.group).FirstIndex > last+1
+		})
 
 		c.startNodes(down)
 		forBoth(func(l *compactedTestTopic) { l.awaitCompacted(3) })
-		if byLog.mustLoadReplica(down).storageKeyVersion != logGeneration || bySnapshot.mustLoadReplica(down).storageKeyVersion == snapshotGeneration {
-			t.Errorf("want a snapshot only of the second partition, got %+v and %+v", byLog.mustLoadReplica(down), bySnapshot.mustLoadReplica(down))
+		if byLog.mustLoadReplica(down).storageKeyVersion != logGeneration ||
+			bySnapshot.mustLoadReplica(down).storageKeyVersion == snapshotGeneration {
+			t.Errorf("want a snapshot only of the second partition, got %+v and %+v",
+				byLog.mustLoadReplica(down), bySnapshot.mustLoadReplica(down))
 		}
 		forBoth(func(l *compactedTestTopic) { l.moveLeaderTo(down) })
 	})
@@ -105,9 +109,14 @@ func TestCompactedTopicEndToEnd(t *testing.T) {
 		var concurrent sync.WaitGroup
 		defer concurrent.Wait()
 		for name, test := range map[string]func(*testing.T, *proxiedCluster){ // the order does not matter
-			"new replica": testAddReplicaToCompactedTopic, "corrupt pack": testRepairOfCompactedRecords, "undelete and recreate": testUndeleteCompactedTopic,
-			"largest batch": testCompactionOfLargestBatch, "idle": testIdleTopicIsNotRecompacted, "policy delete": testDeletePolicyStopsCompaction,
-			"reader": testReaderOnCompactedTopic, "consumer": testConsumerOnCompactedTopic,
+			"new replica":           testAddReplicaToCompactedTopic,
+			"corrupt pack":          testRepairOfCompactedRecords,
+			"undelete and recreate": testUndeleteCompactedTopic,
+			"largest batch":         testCompactionOfLargestBatch,
+			"idle":                  testIdleTopicIsNotRecompacted,
+			"policy delete":         testDeletePolicyStopsCompaction,
+			"reader":                testReaderOnCompactedTopic,
+			"consumer":              testConsumerOnCompactedTopic,
 		} {
 			step := func() { testkit.Step(t, name, func(t *testing.T) { test(t, c) }) }
 			if isOnRealTime(t) { // only there is each step a subtest that can fail on its own goroutine
@@ -236,13 +245,17 @@ func testDeletePolicyStopsCompaction(t *testing.T, c *proxiedCluster) {
 	conn, err := dialGRPC(t, c.Configs[1].ClientAddr, insecure.NewCredentials())
 	must(t, err)
 	l.appendKeyValues("a=3", "a=4")
-	_, err = multiraftv1.NewAdminServiceClient(conn).AlterTopic(c.ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: l.name},
-		Settings: []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("delete")}}})
+	_, err = multiraftv1.NewAdminServiceClient(conn).AlterTopic(c.ctx, &multiraftv1.AlterTopicRequest{
+		Topic:    &multiraftv1.AlterTopicRequest_Name{Name: l.name},
+		Settings: []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("delete")}},
+	})
 	must(t, errors.Join(err, conn.Close()))
 	// A compaction command from before the cleanup.policy change may still be in flight. Append a
 	// record and wait for it: the Raft log applies any such command first.
 	l.appendKeyValues("b=1")
-	testkit.Eventually(t, "node 1 has stored the append", func() bool { return l.mustLoadReplica(1).endOffset == l.endOffset })
+	testkit.Eventually(t, "node 1 has stored the append", func() bool {
+		return l.mustLoadReplica(1).endOffset == l.endOffset
+	})
 	before := l.mustLoadReplica(1).CompactionState
 	l.appendKeyValues("a=5", "a=6")
 	awaitTwoCompactions(t, c, "to-delete-control")

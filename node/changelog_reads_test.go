@@ -17,15 +17,27 @@ import (
 )
 
 // openClientWithReadHook opens a client that passes each of its Read streams through wrap.
-func openClientWithReadHook(t *testing.T, c *proxiedCluster, wrap func(grpc.ClientStream) grpc.ClientStream) *client.Client {
-	intercept := func(ctx context.Context, d *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func openClientWithReadHook(
+	t *testing.T, c *proxiedCluster, wrap func(grpc.ClientStream) grpc.ClientStream,
+) *client.Client {
+	intercept := func(
+		ctx context.Context,
+		d *grpc.StreamDesc,
+		conn *grpc.ClientConn,
+		method string,
+		open grpc.Streamer,
+		opts ...grpc.CallOption,
+	) (grpc.ClientStream, error) {
 		s, err := open(ctx, d, conn, method, opts...)
 		if err != nil || method != multiraftv1.LogService_Read_FullMethodName {
 			return s, err
 		}
 		return wrap(s), nil
 	}
-	return openClient(t, client.Config{Addrs: clientAddrs(c.testCluster), DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(intercept)}})
+	return openClient(t, client.Config{
+		Addrs:       clientAddrs(c.testCluster),
+		DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(intercept)},
+	})
 }
 
 // failAfterOneResponseStream is a gRPC stream that simulates a broken connection. It delivers one
@@ -62,7 +74,8 @@ func testReaderOnCompactedTopic(t *testing.T, c *proxiedCluster) {
 		}}
 	})
 	if got := l.read(broken, client.ReadConfig{}); got != l.expectedCompactedRecords() || between.IsZero() {
-		t.Errorf("read %s (reconnected: %t), want %s after a reconnect", got, !between.IsZero(), l.expectedCompactedRecords())
+		t.Errorf("read %s (reconnected: %t), want %s after a reconnect",
+			got, !between.IsZero(), l.expectedCompactedRecords())
 	}
 	for _, x := range []struct {
 		cfg  client.ReadConfig

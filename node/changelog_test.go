@@ -44,8 +44,16 @@ func withStableLeaders(cfg *Config) {
 
 func newCompactedTestTopic(t *testing.T, c *proxiedCluster, name string, replicas uint32) *compactedTestTopic {
 	t.Helper()
-	_, _, err := c.client.CreateTopicOf(c.ctx, [client.RequestIDBytes]byte([]byte(rand.Text())), client.NewTopic{Name: name, Partitions: 1, Replicas: replicas,
-		Settings: map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1", "delete.retention.ms": "1"}})
+	_, _, err := c.client.CreateTopicOf(c.ctx, [client.RequestIDBytes]byte([]byte(rand.Text())), client.NewTopic{
+		Name:       name,
+		Partitions: 1,
+		Replicas:   replicas,
+		Settings: map[string]string{
+			"cleanup.policy":        "compact",
+			"max.compaction.lag.ms": "1",
+			"delete.retention.ms":   "1",
+		},
+	})
 	must(t, err)
 	l := &compactedTestTopic{t: t, ctx: c.ctx, cluster: c, name: name, latestByKey: map[string]client.Record{}}
 	l.awaitTopicInMetadata()
@@ -97,8 +105,12 @@ func parseKeyValueRecords(changes []string) (records []client.Record) {
 
 // expectedCompactedRecords returns the records that remain once compaction is complete.
 func (l *compactedTestTopic) expectedCompactedRecords() string {
-	all := slices.SortedFunc(maps.Values(l.latestByKey), func(a, b client.Record) int { return cmp.Compare(a.Offset, b.Offset) })
-	return formatKeyValueRecords(slices.DeleteFunc(all, func(r client.Record) bool { return r.Value == nil && r.Offset < l.endOffset-1 }))
+	all := slices.SortedFunc(maps.Values(l.latestByKey), func(a, b client.Record) int {
+		return cmp.Compare(a.Offset, b.Offset)
+	})
+	return formatKeyValueRecords(slices.DeleteFunc(all, func(r client.Record) bool {
+		return r.Value == nil && r.Offset < l.endOffset-1
+	}))
 }
 
 func formatKeyValueRecords(records []client.Record) string {
@@ -130,7 +142,8 @@ func (l *compactedTestTopic) loadReplica(id raftcore.NodeID) (s storedReplica, e
 	}
 	prefix := store.StateMachineKeyPrefix(l.group, s.storageKeyVersion)
 	pack, _, packErr := partition.FindPack(v, prefix, 0, nil)
-	chunk, err := partition.Read(v, prefix, partition.NewRaftEntrySource(v, l.group, s.storageKeyVersion), 0, partition.ReadOptions{MaxBytes: math.MaxInt})
+	chunk, err := partition.Read(v, prefix, partition.NewRaftEntrySource(v, l.group, s.storageKeyVersion), 0,
+		partition.ReadOptions{MaxBytes: math.MaxInt})
 	var all []client.Record
 	for _, b := range chunk.Batches {
 		records, decodeErr := recordbatch.Decode(b)
@@ -160,9 +173,11 @@ func (l *compactedTestTopic) awaitCompacted(replicas int) {
 		var problems []error
 		for id := range l.cluster.Nodes { // the order does not matter
 			if l.cluster.replicaStatus(id, l.group).CleanEnd != raftcore.Offset(l.endOffset) {
-				problems = append(problems, fmt.Errorf("node %d has not compacted its whole log: %+v", id, *l.cluster.replicaStatus(id, l.group)))
+				problems = append(problems, fmt.Errorf("node %d has not compacted its whole log: %+v",
+					id, *l.cluster.replicaStatus(id, l.group)))
 			} else if s, err := l.loadReplica(id); err != nil || s.records != want || int64(s.CleanEnd) != l.endOffset {
-				problems = append(problems, fmt.Errorf("node %d does not store the expected compacted records: %+v, %v", id, s, err))
+				problems = append(problems,
+					fmt.Errorf("node %d does not store the expected compacted records: %+v, %v", id, s, err))
 			}
 		}
 		if len(l.cluster.Nodes)-len(problems) >= replicas {

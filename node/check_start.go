@@ -69,8 +69,11 @@ func (c *Config) checkAuditLogPath() error {
 		return err
 	}
 	const separator = string(filepath.Separator)
-	if c.KV == nil && (filepath.Dir(file) == dataDir && !isAllowedInDataDir(filepath.Base(file)) || strings.HasPrefix(dataDir+separator, file+separator)) {
-		return fmt.Errorf("%s overlaps the data directory %s, which must contain only the node's data; put the audit log in another directory", c.AuditLog, c.DataDir)
+	if c.KV == nil &&
+		(filepath.Dir(file) == dataDir && !isAllowedInDataDir(filepath.Base(file)) ||
+			strings.HasPrefix(dataDir+separator, file+separator)) {
+		return fmt.Errorf("%s overlaps the data directory %s, which must contain only the node's data; "+
+			"put the audit log in another directory", c.AuditLog, c.DataDir)
 	}
 	return hostcheck.CheckFileWritable(c.AuditLog)
 }
@@ -94,8 +97,10 @@ func resolvePath(name string) (string, error) {
 func (c *Config) checkDataDirUsable() (isRunning bool, err error) {
 	lockFile := filepath.Join(c.DataDir, storeDir, storeLockFile)
 	isRunning, lockErr := hostcheck.MayBeLocked(lockFile)
-	if err := cmp.Or(checkDataDir(c.DataDir), checkNotExcludedByRecovery(c.DataDir), hostcheck.CheckDirWritable(c.DataDir),
-		hostcheck.CheckDirWritable(filepath.Join(c.DataDir, storeDir)), hostcheck.CheckDirWritable(filepath.Join(c.DataDir, journalDir)), lockErr); err != nil {
+	if err := cmp.Or(checkDataDir(c.DataDir), checkNotExcludedByRecovery(c.DataDir),
+		hostcheck.CheckDirWritable(c.DataDir),
+		hostcheck.CheckDirWritable(filepath.Join(c.DataDir, storeDir)),
+		hostcheck.CheckDirWritable(filepath.Join(c.DataDir, journalDir)), lockErr); err != nil {
 		return isRunning, err
 	}
 	if isRunning {
@@ -105,7 +110,8 @@ func (c *Config) checkDataDirUsable() (isRunning bool, err error) {
 		if !ok {
 			return true, nil
 		}
-		return true, c.checkPeerCertMatchesNode(resolveIdentity(store.Node{NodeID: last.NodeID, Bootstrap: last.Bootstrap}, true, *c))
+		return true, c.checkPeerCertMatchesNode(resolveIdentity(
+			store.Node{NodeID: last.NodeID, Bootstrap: last.Bootstrap}, true, *c))
 	}
 	if _, err := os.Stat(filepath.Join(c.DataDir, storeDir)); errors.Is(err, fs.ErrNotExist) {
 		return false, c.checkPeerCertMatchesNode(resolveIdentity(store.Node{}, false, *c))
@@ -117,7 +123,11 @@ func (c *Config) checkDataDirUsable() (isRunning bool, err error) {
 // its identity and metadata are valid. It opens the store as Start does, but changes nothing on
 // disk.
 func (c *Config) checkStoreOfStoppedNode() (err error) {
-	kv, err := store.OpenReadOnly(store.PebbleOptions{Dir: filepath.Join(c.DataDir, storeDir), JournalDir: filepath.Join(c.DataDir, journalDir), ReadWithoutLock: true})
+	kv, err := store.OpenReadOnly(store.PebbleOptions{
+		Dir:             filepath.Join(c.DataDir, storeDir),
+		JournalDir:      filepath.Join(c.DataDir, journalDir),
+		ReadWithoutLock: true,
+	})
 	if err != nil {
 		return storeOpenError(err, c.DataDir, c.ID)
 	}
@@ -161,14 +171,17 @@ func (c *Config) listenAddrProblems(isRunning bool) (problems []string) {
 	for i, l := range all {
 		overlaps := func(other string) bool { return listenAddrsOverlap(l.addr, other) }
 		if j := slices.IndexFunc(all[:i], func(other listenAddr) bool { return overlaps(other.addr) }); j >= 0 {
-			problems = append(problems, fmt.Sprintf("%s %s uses the same port as %s %s: give each listener its own port", l.flag, l.addr, all[j].flag, all[j].addr))
+			problems = append(problems, fmt.Sprintf(
+				"%s %s uses the same port as %s %s: give each listener its own port",
+				l.flag, l.addr, all[j].flag, all[j].addr))
 			continue
 		}
 		lis, err := c.listen(l.addr)
 		if err == nil {
 			err = lis.Close()
 		}
-		isOwnAddr := errors.Is(err, syscall.EADDRINUSE) && isRunning && (!hasRecord || slices.ContainsFunc(last.ListenAddrs, overlaps))
+		isOwnAddr := errors.Is(err, syscall.EADDRINUSE) && isRunning &&
+			(!hasRecord || slices.ContainsFunc(last.ListenAddrs, overlaps))
 		if err != nil && !isOwnAddr {
 			problems = append(problems, fmt.Sprintf("%s: %v", l.flag, err))
 		}
@@ -180,7 +193,8 @@ func (c *Config) listenAddrProblems(isRunning bool) (problems []string) {
 func listenAddrsOverlap(a, b string) bool {
 	x, errX := net.ResolveTCPAddr("tcp", a)
 	y, errY := net.ResolveTCPAddr("tcp", b)
-	return errX == nil && errY == nil && x.Port != 0 && x.Port == y.Port && (x.IP.Equal(y.IP) || isWildcardAddr(a) || isWildcardAddr(b))
+	return errX == nil && errY == nil && x.Port != 0 && x.Port == y.Port &&
+		(x.IP.Equal(y.IP) || isWildcardAddr(a) || isWildcardAddr(b))
 }
 
 // checkTraceExporter validates the tracing settings, including the OTEL_* environment variables, by

@@ -46,7 +46,8 @@ func (n *Node) close() error {
 		case err := <-ended:
 			errs = append(errs, err)
 		case <-time.After(failedStorageCloseTimeout):
-			errs = append(errs, fmt.Errorf("%w after %v; the storage has failed and is blocking that read or write", ErrStoreInUse, failedStorageCloseTimeout))
+			errs = append(errs, fmt.Errorf("%w after %v; the storage has failed and is blocking that read or write",
+				ErrStoreInUse, failedStorageCloseTimeout))
 		}
 		n.stopTracing()
 		return errors.Join(append(errs, n.closeListeners())...)

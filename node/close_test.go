@@ -74,6 +74,9 @@ func (a proposalResultChan) OnProposalResult(r actors.ProposeResult) { a <- r }
 
 func proposeToMetadataGroup(n *Node) proposalResultChan {
 	a := make(proposalResultChan, 1)
-	n.core.Dispatch(dispatch.Routed{Group: raftcore.MetadataGroup, Msg: &actors.Propose{Payload: []byte("x"), Reply: a}})
+	n.core.Dispatch(dispatch.Routed{
+		Group: raftcore.MetadataGroup,
+		Msg:   &actors.Propose{Payload: []byte("x"), Reply: a},
+	})
 	return a
 }

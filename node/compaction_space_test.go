@@ -35,14 +35,20 @@ func TestMinimumLagKeepsNoReplacedPacks(t *testing.T) {
 		c := openClient(t, client.Config{Addrs: clientAddrs(cluster)})
 		ctx := testkit.Context(t)
 		settings := map[string]string{
-			"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "min.compaction.lag.ms": "8000", "segment.ms": "100",
+			"cleanup.policy":            "compact",
+			"min.cleanable.dirty.ratio": "0",
+			"min.compaction.lag.ms":     "8000",
+			"segment.ms":                "100",
 		}
 		_, _, err := c.CreateTopicOf(ctx, [client.RequestIDBytes]byte{1},
 			client.NewTopic{Name: "t", Partitions: 1, Replicas: 3, Settings: settings})
 		must(t, err)
 
 		write := func(key int) {
-			_, err := c.AppendOnce(ctx, "t", 0, client.Record{Key: fmt.Append(nil, key), Value: make([]byte, valueBytes)})
+			_, err := c.AppendOnce(ctx, "t", 0, client.Record{
+				Key:   fmt.Append(nil, key),
+				Value: make([]byte, valueBytes),
+			})
 			must(t, err)
 		}
 		for key := range keys {

@@ -238,7 +238,9 @@ func (c *Config) Validate() error {
 	}
 	c.validateAddrs(reportProblem)
 	for _, f := range []struct{ flag, text string }{
-		{"--rack", c.Rack}, {"--advertise-client", cmp.Or(c.AdvertiseClient, c.ClientAddr)}, {"--advertise-peer", c.advertisedPeerAddr()},
+		{"--rack", c.Rack},
+		{"--advertise-client", cmp.Or(c.AdvertiseClient, c.ClientAddr)},
+		{"--advertise-peer", c.advertisedPeerAddr()},
 	} {
 		if n := len(f.text); n > metadata.NodeFieldBytesMax {
 			reportProblem("%s is %d bytes long: the maximum is %d", f.flag, n, metadata.NodeFieldBytesMax)
@@ -253,16 +255,19 @@ func (c *Config) Validate() error {
 	c.validateBootstrap(reportProblem)
 	c.validateJoin(reportProblem)
 	if t := c.ElectionTimeout; t != 0 && (t < electionTimeoutMin || t > electionTimeoutMax) {
-		reportProblem("--election-timeout %v is out of range: the Raft election timeout must be between %v and %v", t, electionTimeoutMin, electionTimeoutMax)
+		reportProblem("--election-timeout %v is out of range: the Raft election timeout must be between %v and %v",
+			t, electionTimeoutMin, electionTimeoutMax)
 	}
 	if t := c.ConsumerSessionTimeout; t != 0 && (t < consumerSessionTimeoutMin || t > consumerSessionTimeoutMax) {
-		reportProblem("Config.ConsumerSessionTimeout %v is out of range: the timeout must be between %v and %v", t, consumerSessionTimeoutMin, consumerSessionTimeoutMax)
+		reportProblem("Config.ConsumerSessionTimeout %v is out of range: the timeout must be between %v and %v",
+			t, consumerSessionTimeoutMin, consumerSessionTimeoutMax)
 	}
 	if t := c.ProducerExpiry; t != 0 && t < time.Second {
 		reportProblem("--producer-expiry %v is out of range: producer state must be kept for at least 1s", t)
 	}
 	if n := c.RecordBytesMax; n < 0 || n > configurableRecordBytesMax {
-		reportProblem("--record-bytes-max %d is out of range: the maximum record size must be between 1 and %d bytes", n, configurableRecordBytesMax)
+		reportProblem("--record-bytes-max %d is out of range: the maximum record size must be between 1 and %d bytes",
+			n, configurableRecordBytesMax)
 	}
 	if c.SnapshotBytesPerSecond < 0 {
 		reportProblem("--snapshot-rate must not be negative, but is %d", c.SnapshotBytesPerSecond)
@@ -310,12 +315,15 @@ func (c *Config) validateAddrs(reportProblem func(string, ...any)) {
 		{"client", c.ClientAddr, c.AdvertiseClient}, {"peer", c.PeerAddr, c.AdvertisePeer},
 	} {
 		if advertised := cmp.Or(a.advertise, a.addr); isWildcardAddr(advertised) {
-			reportProblem("--advertise-%s must be a host:port that other hosts can connect to, not the wildcard address %s", a.flag, advertised)
+			reportProblem(
+				"--advertise-%s must be a host:port that other hosts can connect to, not the wildcard address %s",
+				a.flag, advertised)
 		}
 	}
 	host, _, err := net.SplitHostPort(c.PeerAddr)
 	if err == nil && !c.Insecure && c.PeerTLS.Set() && c.TLSOptional && !isLoopback(host) {
-		reportProblem("--tls-optional leaves --peer-addr %s open to unauthenticated plaintext connections: add --insecure to accept this risk while you migrate to TLS", c.PeerAddr)
+		reportProblem("--tls-optional leaves --peer-addr %s open to unauthenticated plaintext connections: "+
+			"add --insecure to accept this risk while you migrate to TLS", c.PeerAddr)
 	} else if err == nil && !c.Insecure && !c.PeerTLS.Set() && !isLoopback(host) {
 		reportProblem("--peer-addr %s is not a loopback address, and peers are not authenticated: "+
 			"set --peer-tls-cert, --peer-tls-key and --peer-tls-ca, or --insecure on a trusted network", c.PeerAddr)
@@ -324,13 +332,15 @@ func (c *Config) validateAddrs(reportProblem func(string, ...any)) {
 
 func (c *Config) validateBootstrap(reportProblem func(string, ...any)) {
 	if c.BootstrapOrJoin && (len(c.Bootstrap) == 0 || c.ID != 0) {
-		reportProblem("--bootstrap-or-join requires --bootstrap and cannot be combined with --node-id: the node finds its ID by its peer address")
+		reportProblem("--bootstrap-or-join requires --bootstrap and cannot be combined with --node-id: " +
+			"the node finds its ID by its peer address")
 	}
 	if len(c.Bootstrap) == 0 {
 		return
 	}
 	if len(c.Bootstrap) > bootstrapNodesMax {
-		reportProblem("--bootstrap lists %d nodes: the maximum is %d; add further nodes with --join", len(c.Bootstrap), bootstrapNodesMax)
+		reportProblem("--bootstrap lists %d nodes: the maximum is %d; add further nodes with --join",
+			len(c.Bootstrap), bootstrapNodesMax)
 	}
 	seen := map[string]raftcore.NodeID{}
 	for _, id := range sortedIDs(c.Bootstrap) {
@@ -351,8 +361,10 @@ func (c *Config) validateBootstrap(reportProblem func(string, ...any)) {
 	case !ok:
 		reportProblem("--node-id %d is not in --bootstrap, which lists %v", c.ID, sortedIDs(c.Bootstrap))
 	case own != c.advertisedPeerAddr():
-		reportProblem("--bootstrap lists node %d at %s, but its peer address is %s: make the --bootstrap entry match --advertise-peer (default: --peer-addr). "+
-			"To change the address of an existing node, start it without --bootstrap", c.ID, own, c.advertisedPeerAddr())
+		reportProblem("--bootstrap lists node %d at %s, but its peer address is %s: "+
+			"make the --bootstrap entry match --advertise-peer (default: --peer-addr). "+
+			"To change the address of an existing node, start it without --bootstrap",
+			c.ID, own, c.advertisedPeerAddr())
 	}
 }
 
@@ -366,7 +378,8 @@ func (c *Config) validateJoin(reportProblem func(string, ...any)) {
 		}
 	}
 	if len(c.Join) > 0 && len(c.Bootstrap) > 0 {
-		reportProblem("--join and --bootstrap cannot be combined: use --bootstrap for a new cluster or --join for an existing one")
+		reportProblem("--join and --bootstrap cannot be combined: " +
+			"use --bootstrap for a new cluster or --join for an existing one")
 	}
 }
 

@@ -34,7 +34,8 @@ func connectionLimitFor(memoryBytes, openFilesMax uint64) int {
 	if memoryBytes == 0 || openFilesMax == 0 {
 		return 0
 	}
-	return int(max(1, min(memoryBytes/memoryToConnBudgetRatio/bytesPerConnection, openFilesMax/fileLimitToConnLimitRatio)))
+	return int(max(1,
+		min(memoryBytes/memoryToConnBudgetRatio/bytesPerConnection, openFilesMax/fileLimitToConnLimitRatio)))
 }
 
 // checkConnectionLimit rejects a connection limit that would leave the store too few file
@@ -42,7 +43,12 @@ func connectionLimitFor(memoryBytes, openFilesMax uint64) int {
 func (c *Config) checkConnectionLimit() error {
 	_, openFilesMax := memoryAndOpenFileLimits()
 	if most := openFilesMax / fileLimitToConnLimitRatio; openFilesMax > 0 && uint64(c.ClientConnectionsMax) > most {
-		return &UsageError{[]string{fmt.Sprintf("--client-connections-max %d exceeds half of the open file limit of %d: lower the setting, or raise the limit (ulimit -n, LimitNOFILE=)", c.ClientConnectionsMax, openFilesMax)}}
+		return &UsageError{
+			[]string{
+				fmt.Sprintf("--client-connections-max %d exceeds half of the open file limit of %d: lower the "+
+					"setting, or raise the limit (ulimit -n, LimitNOFILE=)", c.ClientConnectionsMax, openFilesMax),
+			},
+		}
 	}
 	return nil
 }

@@ -31,7 +31,8 @@ func withNodeReplacementHint(err error, id raftcore.NodeID) error {
 		name = "ID"
 		hint = " (to find this node's ID, look for the node that mrctl cluster status shows as down)"
 	}
-	return fmt.Errorf("%w. Replace this node: run mrctl node remove %s --force%s, then multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join ADDR", err, name, hint)
+	return fmt.Errorf("%w. Replace this node: run mrctl node remove %s --force%s, then multiraftd start --data-dir "+
+		"NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join ADDR", err, name, hint)
 }
 
 // checkMetadataIntact returns a *StorageError if the metadata replica is marked as corrupt.
@@ -48,6 +49,13 @@ func checkMetadataIntact(kv store.KV, id raftcore.NodeID) error {
 	if i < 0 {
 		return nil
 	}
-	damage := &store.CorruptionError{Group: raftcore.MetadataGroup, File: marks[i].File, Err: errors.New(cmp.Or(marks[i].Reason, "unknown"))}
-	return &StorageError{withNodeReplacementHint(fmt.Errorf("cannot start this node's replica of the metadata Raft group: %w", damage), id)}
+	damage := &store.CorruptionError{
+		Group: raftcore.MetadataGroup,
+		File:  marks[i].File,
+		Err:   errors.New(cmp.Or(marks[i].Reason, "unknown")),
+	}
+	return &StorageError{
+		withNodeReplacementHint(fmt.Errorf("cannot start this node's replica of the metadata Raft group: %w", damage),
+			id),
+	}
 }

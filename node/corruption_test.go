@@ -114,7 +114,8 @@ func (r *corruptibleCluster) corruptAndAwaitReplacement(id raftcore.NodeID, g ra
 	detect()
 	testkit.Eventually(r.t, fmt.Sprintf("node %d has replaced replica %d of group %d", id, old, g), func() bool {
 		now := r.replicaStatus(id, g)
-		return now.Replica > old && now.Failure == "" && slices.Contains(now.VoterIDs, now.Replica) && len(now.VoterIDs) == 3 && !now.Joint
+		return now.Replica > old && now.Failure == "" && slices.Contains(now.VoterIDs, now.Replica) &&
+			len(now.VoterIDs) == 3 && !now.Joint
 	})
 	for id, n := range r.Nodes { // nodes are independent: the order does not matter
 		if n.Err() != nil {
@@ -131,7 +132,10 @@ func (r *corruptibleCluster) readFromNode(id raftcore.NodeID, topic string) {
 	defer func() { must(r.t, conn.Close()) }()
 	desc, err := r.client.Describe(r.ctx, topic, false)
 	must(r.t, err)
-	stream, err := multiraftv1.NewLogServiceClient(conn).Read(r.ctx, &multiraftv1.ReadRequest{TopicId: desc.GetTopicId(), From: &multiraftv1.ReadRequest_Offset{}})
+	stream, err := multiraftv1.NewLogServiceClient(conn).Read(r.ctx, &multiraftv1.ReadRequest{
+		TopicId: desc.GetTopicId(),
+		From:    &multiraftv1.ReadRequest_Offset{},
+	})
 	must(r.t, err)
 	for err == nil {
 		_, err = stream.Recv()
@@ -210,7 +214,8 @@ func TestRepairTwoCorruptReplicas(t *testing.T) {
 		g := r.raftGroupOf("t")
 		r.stopNode3AndAppend(g)
 		last := r.replicaStatus(1, g).Applied
-		for id, index := range map[raftcore.NodeID]raftcore.Index{1: last - 3, 2: last - 1} { // nodes are independent: the order does not matter
+		// nodes are independent: the order does not matter
+		for id, index := range map[raftcore.NodeID]raftcore.Index{1: last - 3, 2: last - 1} {
 			n, err := r.corruptibleStores[id].CorruptMatchingValues(g, rot.MatchEntryAt(index))
 			if n != 1 || err != nil {
 				t.Fatalf("CorruptMatchingValues(entry %d) = %d, %v, want 1 entry", index, n, err)
@@ -221,7 +226,8 @@ func TestRepairTwoCorruptReplicas(t *testing.T) {
 			return r.corruptibleStores[1].ReportAllCorruption()+r.corruptibleStores[2].ReportAllCorruption() == 0
 		})
 		testkit.Eventually(t, "all replicas are equal and healthy", func() bool {
-			return r.replicaStatus(3, g).Applied >= last && r.replicaStatus(1, g).Damage+r.replicaStatus(2, g).Damage == ""
+			return r.replicaStatus(3, g).Applied >= last &&
+				r.replicaStatus(1, g).Damage+r.replicaStatus(2, g).Damage == ""
 		})
 		r.stopProducerAndVerify("t")
 		for id := raftcore.NodeID(1); id <= 2; id++ {
@@ -254,7 +260,9 @@ func TestRepairMetadataEntries(t *testing.T) {
 		if n == 0 || err != nil {
 			t.Fatalf("CorruptMatchingValues(metadata entry 2) = %d, %v, want at least 1 entry", n, err)
 		}
-		testkit.Eventually(t, "the entry is repaired", func() bool { return r.corruptibleStores[2].ReportAllCorruption() == 0 })
+		testkit.Eventually(t, "the entry is repaired", func() bool {
+			return r.corruptibleStores[2].ReportAllCorruption() == 0
+		})
 		must(t, r.Nodes[2].Err())
 	})
 }
@@ -266,7 +274,8 @@ func TestCorruptMetadataStopsNode(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		r := newCorruptibleCluster(t)
 		r.Stop(2)
-		if n, err := r.corruptibleStores[2].CorruptMatchingValues(raftcore.MetadataGroup, rot.IsAppliedStateKey); n == 0 || err != nil {
+		if n, err := r.corruptibleStores[2].CorruptMatchingValues(raftcore.MetadataGroup,
+			rot.IsAppliedStateKey); n == 0 || err != nil {
 			t.Fatalf("CorruptMatchingValues(applied state) = %d, %v, want at least 1 value", n, err)
 		}
 		r.StartWithoutWaiting(2)
@@ -278,8 +287,10 @@ func TestCorruptMetadataStopsNode(t *testing.T) {
 		wantOut := func(err error) {
 			t.Helper()
 			var storage *StorageError
-			if !errors.As(err, &storage) || !strings.Contains(err.Error(), rot.CorruptFileName) || !strings.Contains(err.Error(), "mrctl node remove 2 --force, then multiraftd start") {
-				t.Errorf("node error with corrupt metadata = %v, want a StorageError with the file name and the remedy", err)
+			if !errors.As(err, &storage) || !strings.Contains(err.Error(), rot.CorruptFileName) ||
+				!strings.Contains(err.Error(), "mrctl node remove 2 --force, then multiraftd start") {
+				t.Errorf("node error with corrupt metadata = %v, want a StorageError with the file name and the remedy",
+					err)
 			}
 		}
 		wantOut(r.Nodes[2].Err())
@@ -309,12 +320,17 @@ func TestOnlyReplicaKeepsServingWhenCorrupt(t *testing.T) {
 			t.Fatalf("CorruptMatchingValues(all entries) = %d, %v, want at least 1 entry", n, err)
 		}
 		r.corruptibleStores[id].ReportAllCorruption()
-		testkit.Eventually(r.t, "replicas_damaged is 1", func() bool { return r.metricValue(id, "replicas_damaged") == 1 })
+		testkit.Eventually(r.t, "replicas_damaged is 1", func() bool {
+			return r.metricValue(id, "replicas_damaged") == 1
+		})
 		r.appendRecords("t", 10, 20, 10)
 		health, err := r.client.ClusterHealth(r.ctx)
 		must(t, err)
-		want := fmt.Sprintf("the replica of Raft group %d (topic t, partition 0) on node %d is corrupt: %s", g, id, rot.CorruptFileName)
-		if !slices.ContainsFunc(health.GetReasons(), func(h *multiraftv1.HealthReason) bool { return h.GetWhat() == want }) {
+		want := fmt.Sprintf("the replica of Raft group %d (topic t, partition 0) on node %d is corrupt: %s",
+			g, id, rot.CorruptFileName)
+		if !slices.ContainsFunc(health.GetReasons(), func(h *multiraftv1.HealthReason) bool {
+			return h.GetWhat() == want
+		}) {
 			t.Errorf("got health reasons %v, want %q", health.GetReasons(), want)
 		}
 	})

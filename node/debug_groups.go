@@ -33,15 +33,18 @@ type httpHandlers struct {
 // get more details. Both endpoints return text. If the request has ?format=json or Accept:
 // application/json, they return multiraft.v1 protobuf messages as JSON instead.
 func (p *httpHandlers) registerRaftGroupEndpoints(mux *http.ServeMux) {
-	mux.HandleFunc("GET /debug/groups", p.requireNodeStarted(p.requirePermission(p.checkMayListAllResources, p.serveRaftGroupList)))
-	mux.HandleFunc("GET /debug/groups/{id}", p.requireNodeStarted(p.requirePermission(p.checkMayListAllResources, p.serveRaftGroupDetail)))
+	mux.HandleFunc("GET /debug/groups",
+		p.requireNodeStarted(p.requirePermission(p.checkMayListAllResources, p.serveRaftGroupList)))
+	mux.HandleFunc("GET /debug/groups/{id}",
+		p.requireNodeStarted(p.requirePermission(p.checkMayListAllResources, p.serveRaftGroupDetail)))
 }
 
 // requireNodeStarted responds with status 503 until the node has started its replicas.
 func (p *httpHandlers) requireNodeStarted(page http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !p.actorsStarted.Load() {
-			http.Error(w, "cannot show Raft groups: the node is still starting or has not joined a cluster", http.StatusServiceUnavailable)
+			http.Error(w, "cannot show Raft groups: the node is still starting or has not joined a cluster",
+				http.StatusServiceUnavailable)
 			return
 		}
 		page(w, r)
@@ -53,8 +56,10 @@ func (p *httpHandlers) serveRaftGroupList(w http.ResponseWriter, r *http.Request
 	writeTextOrJSON(w, r, &multiraftv1.DescribeGroupResponse{Replicas: all}, func(t io.Writer) {
 		fmt.Fprintln(t, "GROUP\tHOLDS\tROLE\tLEADER\tTERM\tLAST\tCOMMIT\tAPPLIED\tMAILBOX\tQUIET\tLAGGING\tFAILURE")
 		for _, st := range all {
-			fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%s\t%s\t%s\n", st.GetGroupId(), p.raftGroupName(st.GetGroupId()), roleName(st), idOrDash(st.GetLeader()),
-				st.GetTerm(), st.GetLastIndex(), st.GetCommit(), st.GetApplied(), st.GetMailboxMessages(), yesNo(st.GetQuiet()), formatLaggingReplicas(st), textOrDash(st.GetFailure()))
+			fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%s\t%s\t%s\n", st.GetGroupId(),
+				p.raftGroupName(st.GetGroupId()), roleName(st), idOrDash(st.GetLeader()),
+				st.GetTerm(), st.GetLastIndex(), st.GetCommit(), st.GetApplied(), st.GetMailboxMessages(),
+				yesNo(st.GetQuiet()), formatLaggingReplicas(st), textOrDash(st.GetFailure()))
 		}
 	})
 }
@@ -62,7 +67,8 @@ func (p *httpHandlers) serveRaftGroupList(w http.ResponseWriter, r *http.Request
 func (p *httpHandlers) serveRaftGroupDetail(w http.ResponseWriter, r *http.Request) {
 	id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
 	if err != nil {
-		http.Error(w, fmt.Sprintf("the Raft group ID must be a number, not %q", r.PathValue("id")), http.StatusBadRequest)
+		http.Error(w, fmt.Sprintf("the Raft group ID must be a number, not %q", r.PathValue("id")),
+			http.StatusBadRequest)
 		return
 	}
 	st := p.grpcServices.Replica(r.Context(), raftcore.GroupID(id))
@@ -74,24 +80,31 @@ func (p *httpHandlers) serveRaftGroupDetail(w http.ResponseWriter, r *http.Reque
 }
 
 func (p *httpHandlers) writeReplicaStatus(t io.Writer, st *multiraftv1.ReplicaStatus) {
-	fmt.Fprintf(t, "Raft group %d (%s), replica %d on node %d\n\n", st.GetGroupId(), p.raftGroupName(st.GetGroupId()), st.GetReplicaId(), st.GetNodeId())
+	fmt.Fprintf(t, "Raft group %d (%s), replica %d on node %d\n\n",
+		st.GetGroupId(), p.raftGroupName(st.GetGroupId()), st.GetReplicaId(), st.GetNodeId())
 	if st.GetFailure() != "" {
 		fmt.Fprintf(t, "failed\t%s\n", st.GetFailure())
 	}
 	d := st.GetDetail()
 	fmt.Fprintf(t, "state\t%s in term %d, leader %s\n", roleName(st), st.GetTerm(), idOrDash(st.GetLeader()))
-	fmt.Fprintf(t, "log\tentry indexes: first %d, last %d, committed %d, applied %d, hash %016x\n", st.GetFirstIndex(), st.GetLastIndex(), st.GetCommit(), st.GetApplied(), st.GetHash())
-	fmt.Fprintf(t, "records\toffsets %d to %d (exclusive), %d bytes\n", st.GetLogStart(), st.GetHighWatermark(), st.GetRecordBytes())
-	fmt.Fprintf(t, "mailbox\t%d messages queued, quiesced (idle): %s, disk stalled: %s\n", st.GetMailboxMessages(), yesNo(st.GetQuiet()), yesNo(st.GetStalled()))
-	fmt.Fprintf(t, "members\tvoters on nodes %v, learners on nodes %v, in joint consensus: %s\n", st.GetVoters(), st.GetLearners(), yesNo(st.GetJoint()))
+	fmt.Fprintf(t, "log\tentry indexes: first %d, last %d, committed %d, applied %d, hash %016x\n",
+		st.GetFirstIndex(), st.GetLastIndex(), st.GetCommit(), st.GetApplied(), st.GetHash())
+	fmt.Fprintf(t, "records\toffsets %d to %d (exclusive), %d bytes\n",
+		st.GetLogStart(), st.GetHighWatermark(), st.GetRecordBytes())
+	fmt.Fprintf(t, "mailbox\t%d messages queued, quiesced (idle): %s, disk stalled: %s\n",
+		st.GetMailboxMessages(), yesNo(st.GetQuiet()), yesNo(st.GetStalled()))
+	fmt.Fprintf(t, "members\tvoters on nodes %v, learners on nodes %v, in joint consensus: %s\n",
+		st.GetVoters(), st.GetLearners(), yesNo(st.GetJoint()))
 	if d == nil {
-		fmt.Fprintln(t, "\nthe replica did not respond to the status query, so the values above are the last ones that it reported")
+		fmt.Fprintln(t,
+			"\nthe replica did not respond to the status query, so the values above are the last ones that it reported")
 		return
 	}
 	fmt.Fprintf(t, "vote\t%s, generation %d\n", idOrDash(d.GetVote()), d.GetGeneration())
 	fmt.Fprintf(t, "waiting\t%d proposals, %d end offset queries, %d readers, %d unsynced writes\n",
 		d.GetProposalsWaiting(), d.GetReadsWaiting(), d.GetReadersWaiting(), d.GetWritesUnsynced())
-	fmt.Fprintf(t, "snapshots\t%d being sent, receiving a snapshot: %s\n", d.GetSnapshotsSending(), yesNo(d.GetSnapshotReceiving()))
+	fmt.Fprintf(t, "snapshots\t%d being sent, receiving a snapshot: %s\n",
+		d.GetSnapshotsSending(), yesNo(d.GetSnapshotReceiving()))
 	fmt.Fprintln(t, "\nREPLICA\tNODE\tVOTER\tSTATE\tMATCH\tNEXT\tACTIVE\tPAUSED\tINFLIGHT\tSNAPSHOT")
 	for _, m := range d.GetMembers() {
 		// The state is unspecified if this replica is not the leader. Only a leader tracks the
@@ -100,7 +113,8 @@ func (p *httpHandlers) writeReplicaStatus(t io.Writer, st *multiraftv1.ReplicaSt
 			fmt.Fprintf(t, "%d\t%d\t%s\t-\t-\t-\t-\t-\t-\t-\n", m.GetReplicaId(), m.GetNodeId(), yesNo(m.GetVoter()))
 			continue
 		}
-		fmt.Fprintf(t, "%d\t%d\t%s\t%s\t%d\t%d\t%s\t%s\t%d\t%s\n", m.GetReplicaId(), m.GetNodeId(), yesNo(m.GetVoter()), memberStateName(m), m.GetMatch(), m.GetNext(),
+		fmt.Fprintf(t, "%d\t%d\t%s\t%s\t%d\t%d\t%s\t%s\t%d\t%s\n", m.GetReplicaId(), m.GetNodeId(), yesNo(m.GetVoter()),
+			memberStateName(m), m.GetMatch(), m.GetNext(),
 			yesNo(m.GetActive()), yesNo(m.GetPaused()), m.GetInflight(), idOrDash(m.GetPendingSnapshot()))
 	}
 	fmt.Fprintln(t, "\nINDEX\tTERM\tKIND\tAPPENDS\tBYTES\tTIME")
@@ -109,7 +123,8 @@ func (p *httpHandlers) writeReplicaStatus(t io.Writer, st *multiraftv1.ReplicaSt
 		if e.GetTimeMs() != 0 {
 			at = time.UnixMilli(e.GetTimeMs()).UTC().Format(time.RFC3339Nano)
 		}
-		fmt.Fprintf(t, "%d\t%d\t%s\t%d\t%d\t%s\n", e.GetIndex(), e.GetTerm(), e.GetKind(), e.GetAppends(), e.GetBytes(), at)
+		fmt.Fprintf(t, "%d\t%d\t%s\t%d\t%d\t%s\n", e.GetIndex(), e.GetTerm(), e.GetKind(), e.GetAppends(),
+			e.GetBytes(), at)
 	}
 }
 

@@ -86,8 +86,14 @@ func TestDiskFullStopsNodeWithoutDataLoss(t *testing.T) {
 func startWithFakeFreeSpace(ctx context.Context, t *testing.T, dir, peer string) (*Node, *client.Client) {
 	t.Helper()
 	plenty := func(string) (uint64, uint64, error) { return 1 << 40, 1 << 20, nil }
-	n, err := Start(ctx, Config{ID: 1, DataDir: dir, Bootstrap: map[raftcore.NodeID]string{1: peer}, ClientAddr: testkit.ReserveAddr(t), PeerAddr: peer,
-		FreeSpace: plenty})
+	n, err := Start(ctx, Config{
+		ID:         1,
+		DataDir:    dir,
+		Bootstrap:  map[raftcore.NodeID]string{1: peer},
+		ClientAddr: testkit.ReserveAddr(t),
+		PeerAddr:   peer,
+		FreeSpace:  plenty,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,11 +21,13 @@ const exclusionMarkerFileName = "EXCLUDED-BY-RECOVERY"
 // node with an error. It is called when a peer reports that a disaster recovery has rebuilt the
 // cluster without this node's data.
 func (r *registration) markExcludedAndStopNode(peer uint64) {
-	reason := fmt.Sprintf("node %d reports that the cluster was recovered without this data directory (%s) in a disaster recovery. This node is no longer part of the cluster and "+
+	reason := fmt.Sprintf("node %d reports that the cluster was recovered without this data directory (%s) in a "+
+		"disaster recovery. This node is no longer part of the cluster and "+
 		"must not be started again. Start a replacement with --join on an empty data directory", peer, r.cfg.DataDir)
 	if r.cfg.KV == nil {
 		if err := writeFileSynced(r.cfg.DataDir, exclusionMarkerFileName, reason+"\n"); err != nil {
-			reason += fmt.Sprintf(". The node also failed to mark its data directory as excluded from the cluster: %v", err)
+			reason += fmt.Sprintf(". The node also failed to mark its data directory as excluded from the cluster: %v",
+				err)
 		}
 	}
 	r.fail(&DataError{reason})
@@ -39,8 +41,11 @@ func checkNotExcludedByRecovery(dir string) error {
 	} else if err != nil {
 		return &DataError{fmt.Sprintf("cannot read the data directory: %v", err)}
 	}
-	return &DataError{fmt.Sprintf("this node cannot rejoin the cluster, because a disaster recovery (multiraftd recover) excluded it. The exclusion is recorded in data directory %s, in the file %s. "+
-		"Start a replacement with --join on an empty data directory", dir, exclusionMarkerFileName)}
+	return &DataError{
+		fmt.Sprintf("this node cannot rejoin the cluster, because a disaster recovery (multiraftd recover) excluded "+
+			"it. The exclusion is recorded in data directory %s, in the file %s. "+
+			"Start a replacement with --join on an empty data directory", dir, exclusionMarkerFileName),
+	}
 }
 
 // ReadmitOffline lets a node start again on a data directory that an earlier disaster recovery

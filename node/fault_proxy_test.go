@@ -39,7 +39,14 @@ type faultProxy struct {
 func newFaultProxy(t *testing.T, to string) *faultProxy {
 	l, err := testkit.NetworkOf(t).Listen("127.0.0.1:0")
 	must(t, err)
-	w := &faultProxy{t: t, listener: l, targetAddr: to, openConns: map[net.Conn]bool{}, random: rand.New(rand.NewPCG(1, 2)), bytesUntilFault: 600 << 10}
+	w := &faultProxy{
+		t:               t,
+		listener:        l,
+		targetAddr:      to,
+		openConns:       map[net.Conn]bool{},
+		random:          rand.New(rand.NewPCG(1, 2)),
+		bytesUntilFault: 600 << 10,
+	}
 	w.goroutines.Go(w.acceptLoop)
 	t.Cleanup(func() {
 		must(t, l.Close())

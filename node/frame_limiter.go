@@ -63,7 +63,14 @@ type inboundFrameLimiter struct {
 }
 
 func newInboundFrameLimiter(ctx context.Context, c *dispatch.Core, isKnown func(uint64) bool) *inboundFrameLimiter {
-	return &inboundFrameLimiter{Core: c, deliverFrame: c.FrameThen, ctx: ctx, isRegisteredNode: isKnown, unknownPeerRateLimiter: transport.RateLimiter{BytesPerSecond: unknownPeersBytesPerSecond}, queuedBytesByPeer: map[uint64]int64{}}
+	return &inboundFrameLimiter{
+		Core:                   c,
+		deliverFrame:           c.FrameThen,
+		ctx:                    ctx,
+		isRegisteredNode:       isKnown,
+		unknownPeerRateLimiter: transport.RateLimiter{BytesPerSecond: unknownPeersBytesPerSecond},
+		queuedBytesByPeer:      map[uint64]int64{},
+	}
 }
 
 // Frame implements transport.Receiver. It blocks while the peer has too many bytes queued. A large
@@ -76,7 +83,8 @@ func (i *inboundFrameLimiter) Frame(from uint64, f *raftv1.Frame) {
 	}
 	for _, piece := range splitFrame(f) {
 		size := estimateFrameBytes(piece)
-		if peerKey == sharedKeyForUnknownPeers && i.unknownPeerRateLimiter.Wait(i.ctx, int(size)) != nil || !i.reserveQueueBytes(peerKey, size) {
+		if peerKey == sharedKeyForUnknownPeers && i.unknownPeerRateLimiter.Wait(i.ctx, int(size)) != nil ||
+			!i.reserveQueueBytes(peerKey, size) {
 			return // the node is stopping
 		}
 		i.deliverFrame(from, piece, func() { i.releaseQueueBytes(peerKey, size) })
@@ -172,7 +180,8 @@ func (i *inboundFrameLimiter) releaseQueueBytes(peerKey uint64, size int64) {
 }
 
 func estimateFrameBytes(f *raftv1.Frame) int64 {
-	n := frameOverheadBytes + len(f.GetHeartbeats())*estimatedHeartbeatBytes + len(f.GetControls())*estimatedControlMessageBytes
+	n := frameOverheadBytes + len(f.GetHeartbeats())*estimatedHeartbeatBytes +
+		len(f.GetControls())*estimatedControlMessageBytes
 	for _, e := range f.GetEnvelopes() {
 		n += estimatedEnvelopeBytes + len(e.GetEntries())*estimatedEntryBytes
 		for _, entry := range e.GetEntries() {

@@ -29,7 +29,9 @@ func newLimiterWithManualRelease(ctx context.Context) (i *inboundFrameLimiter, d
 
 // frameWithEntryBytes returns a frame with n bytes of entry data.
 func frameWithEntryBytes(n int) *raftv1.Frame {
-	return &raftv1.Frame{Envelopes: []*raftv1.Envelope{nil, {Entries: []*raftv1.LogEntry{nil, {Data: make([]byte, n)}}}}}
+	return &raftv1.Frame{
+		Envelopes: []*raftv1.Envelope{nil, {Entries: []*raftv1.LogEntry{nil, {Data: make([]byte, n)}}}},
+	}
 }
 
 func TestFrameLimiterIsolatesPeers(t *testing.T) {
@@ -55,7 +57,9 @@ func TestFrameLimiterIsolatesPeers(t *testing.T) {
 		}()
 		synctest.Wait()
 		if through.Load() != 0 || len(done[1]) != 1 || len(done[2]) != 2 || len(done[11]) != 1 {
-			t.Fatalf("over-limit counter = %d, frames by peer = %v, want 0, and 1, 2 and 1 frames from peers 1, 2 and 11", through.Load(), done)
+			t.Fatalf(
+				"over-limit counter = %d, frames by peer = %v, want 0, and 1, 2 and 1 frames from peers 1, "+
+					"2 and 11", through.Load(), done)
 		}
 		done[1][0]()
 		synctest.Wait()
@@ -105,7 +109,8 @@ func TestFrameLimiterSplitsLargeFrameInOrder(t *testing.T) {
 		if n := len(f.GetHeartbeats()) + len(f.GetEnvelopes()) + len(f.GetControls()); n > messagesPerSubframeMax {
 			t.Errorf("subframe has %d messages, want at most %d", n, messagesPerSubframeMax)
 		}
-		if len(got.GetEnvelopes()) > 0 && len(f.GetHeartbeats()) > 0 || len(got.GetControls()) > 0 && len(f.GetEnvelopes()) > 0 {
+		if len(got.GetEnvelopes()) > 0 && len(f.GetHeartbeats()) > 0 ||
+			len(got.GetControls()) > 0 && len(f.GetEnvelopes()) > 0 {
 			t.Error("subframes are out of order, want heartbeats, then envelopes, then controls")
 		}
 		got.Heartbeats = append(got.Heartbeats, f.GetHeartbeats()...)
@@ -113,7 +118,9 @@ func TestFrameLimiterSplitsLargeFrameInOrder(t *testing.T) {
 		got.Controls = append(got.Controls, f.GetControls()...)
 		got.Traces = append(got.Traces, f.GetTraces()...)
 		for _, tr := range f.GetTraces() {
-			if !slices.ContainsFunc(f.GetEnvelopes(), func(e *raftv1.Envelope) bool { return e.GetGroupId() == tr.GetGroupId() }) {
+			if !slices.ContainsFunc(f.GetEnvelopes(), func(e *raftv1.Envelope) bool {
+				return e.GetGroupId() == tr.GetGroupId()
+			}) {
 				t.Errorf("trace context of group %d is not in the same subframe as its envelope", tr.GetGroupId())
 			}
 		}
@@ -131,7 +138,8 @@ func TestFrameLimiterSplitsLargeFrameInOrder(t *testing.T) {
 	}
 	f.Traces = []*raftv1.TraceContext{{GroupId: 1}, {GroupId: 1000}, {GroupId: 1001}, {GroupId: 2999}}
 	i.Frame(1, f)
-	if !slices.Equal(got.GetHeartbeats(), f.GetHeartbeats()) || !slices.Equal(got.GetEnvelopes(), f.GetEnvelopes()) || !slices.Equal(got.GetControls(), f.GetControls()) || !slices.Equal(got.GetTraces(), f.GetTraces()) {
+	if !slices.Equal(got.GetHeartbeats(), f.GetHeartbeats()) || !slices.Equal(got.GetEnvelopes(), f.GetEnvelopes()) ||
+		!slices.Equal(got.GetControls(), f.GetControls()) || !slices.Equal(got.GetTraces(), f.GetTraces()) {
 		t.Error("splitting a frame lost, duplicated or reordered messages")
 	}
 	if len(reports) != 1 || reports[0] != f.GetReport() {

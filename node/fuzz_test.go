@@ -15,8 +15,10 @@ import (
 // of their lists during bootstrap. The test also validates a Config with the list.
 func FuzzParseBootstrap(f *testing.F) {
 	for _, s := range []string{
-		"1=127.0.0.1:7081,2=127.0.0.1:7082,3=127.0.0.1:7083", "2=b:1,1=a:1", "1=a:1", "1=[::1]:1", "01=a:1", "", ",", "1=a:1,", "1=a:1,1=b:1", "0=a:1", "1", "=a:1",
-		"1=a=b:1", "4294967296=a:1", "4294967295=a:1", "1=a:1, 2=b:1", "-1=a:1", "1=a:70000", "1=:1,2=:1", "1=a:1,2=b:1,3=c:1,4=d:1,5=e:1,6=f:1",
+		"1=127.0.0.1:7081,2=127.0.0.1:7082,3=127.0.0.1:7083", "2=b:1,1=a:1", "1=a:1", "1=[::1]:1", "01=a:1", "", ",",
+		"1=a:1,", "1=a:1,1=b:1", "0=a:1", "1", "=a:1",
+		"1=a=b:1", "4294967296=a:1", "4294967295=a:1", "1=a:1, 2=b:1",
+		"-1=a:1", "1=a:70000", "1=:1,2=:1", "1=a:1,2=b:1,3=c:1,4=d:1,5=e:1,6=f:1",
 	} {
 		f.Add(s)
 	}
@@ -31,13 +33,21 @@ func FuzzParseBootstrap(f *testing.F) {
 		canonical := FormatBootstrap(set)
 		again, err := ParseBootstrap(canonical)
 		if err != nil || !maps.Equal(again, set) || FormatBootstrap(again) != canonical {
-			t.Errorf("ParseBootstrap(%q) = %v, but its canonical form %q parses as %v, %v, want the same list", s, set, canonical, again, err)
+			t.Errorf("ParseBootstrap(%q) = %v, but its canonical form %q parses as %v, %v, want the same list",
+				s, set, canonical, again, err)
 		}
 		if len(set) == 0 || set[0] != "" {
 			t.Errorf("ParseBootstrap(%q) = %v, want a non-empty list without node 0", s, set)
 		}
 		for id, addr := range set {
-			checkBootstrapConfig(t, Config{ID: id, DataDir: "d", ClientAddr: "127.0.0.1:0", PeerAddr: addr, Insecure: true, Bootstrap: set})
+			checkBootstrapConfig(t, Config{
+				ID:         id,
+				DataDir:    "d",
+				ClientAddr: "127.0.0.1:0",
+				PeerAddr:   addr,
+				Insecure:   true,
+				Bootstrap:  set,
+			})
 			break
 		}
 	})

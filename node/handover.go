@@ -25,7 +25,8 @@ type HandoverError struct {
 
 // Error returns the number of remaining Raft groups and the last transfer error.
 func (e *HandoverError) Error() string {
-	return fmt.Sprintf("leadership transfer is incomplete: this node still leads %d Raft groups: %v", len(e.Groups), e.Err)
+	return fmt.Sprintf("leadership transfer is incomplete: this node still leads %d Raft groups: %v",
+		len(e.Groups), e.Err)
 }
 
 // Unwrap returns the last transfer error.
@@ -50,7 +51,8 @@ func (n *Node) Handover(ctx context.Context) error {
 	for {
 		led := n.raftGroupsToHandOver()
 		if len(led) == 0 {
-			n.cfg.Logger.Info("leadership handed over", "node", n.ID(), "groups", moved, "took", time.Since(begin).Round(time.Millisecond))
+			n.cfg.Logger.Info("leadership handed over",
+				"node", n.ID(), "groups", moved, "took", time.Since(begin).Round(time.Millisecond))
 			return nil
 		}
 		for len(led) > 0 && ctx.Err() == nil {

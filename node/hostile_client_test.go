@@ -31,7 +31,11 @@ func encodeBatch(p recordbatch.Producer, values ...string) []byte {
 }
 
 func newAppendItem(topic uint64, partition uint32, b []byte) *multiraftv1.AppendItem {
-	return &multiraftv1.AppendItem{TopicId: topic, Partition: partition, Content: &multiraftv1.AppendItem_Batch{Batch: b}}
+	return &multiraftv1.AppendItem{
+		TopicId:   topic,
+		Partition: partition,
+		Content:   &multiraftv1.AppendItem_Batch{Batch: b},
+	}
 }
 
 // invalidAppendCases returns test cases with invalid appends. Each append is sent through both
@@ -43,7 +47,9 @@ func (s *hostileClient) invalidAppendCases() (all []invalidInputCase) {
 				_, err := s.logClient().AppendOnce(s.ctx, &multiraftv1.AppendOnceRequest{Item: it()})
 				return err
 			}},
-			invalidInputCase{"LogService.Append", input, s.followerID, func() error { return s.sendOnAppendStream(it()) }})
+			invalidInputCase{
+				"LogService.Append", input, s.followerID, func() error { return s.sendOnAppendStream(it()) },
+			})
 	}
 	good := encodeBatch(recordbatch.None, "x")
 	batch := func(input string, b []byte) {
@@ -58,7 +64,10 @@ func (s *hostileClient) invalidAppendCases() (all []invalidInputCase) {
 	at("partition 2^32-1", s.topicID, math.MaxUint32)
 	add("no content", func() *multiraftv1.AppendItem { return &multiraftv1.AppendItem{TopicId: s.topicID} })
 	add("no records", func() *multiraftv1.AppendItem {
-		return &multiraftv1.AppendItem{TopicId: s.topicID, Content: &multiraftv1.AppendItem_Records{Records: &multiraftv1.RecordList{}}}
+		return &multiraftv1.AppendItem{
+			TopicId: s.topicID,
+			Content: &multiraftv1.AppendItem_Records{Records: &multiraftv1.RecordList{}},
+		}
 	})
 	batch("bytes that are no batch", []byte("hello"))
 	batch("half a batch", good[:len(good)/2])
@@ -66,9 +75,12 @@ func (s *hostileClient) invalidAppendCases() (all []invalidInputCase) {
 	flipped[len(flipped)-1] ^= 1
 	batch("a flipped bit", flipped)
 	batch("a record above the limit", encodeBatch(recordbatch.None, strings.Repeat("x", recordBytesMaxDefault+1)))
-	batch("a batch above the limit", encodeBatch(recordbatch.None, strings.Repeat("x", 3<<20), strings.Repeat("x", 3<<20), strings.Repeat("x", 3<<20)))
-	batch("a producer that nobody knows, in the middle", encodeBatch(recordbatch.Producer{ID: 1 << 40, Sequence: 5}, "x"))
-	batch("producer 2^63-1, epoch and sequence at their limits", encodeBatch(recordbatch.Producer{ID: math.MaxInt64, Epoch: math.MaxInt16, Sequence: math.MaxInt32}, "x"))
+	batch("a batch above the limit", encodeBatch(recordbatch.None, strings.Repeat("x", 3<<20),
+		strings.Repeat("x", 3<<20), strings.Repeat("x", 3<<20)))
+	batch("a producer that nobody knows, in the middle",
+		encodeBatch(recordbatch.Producer{ID: 1 << 40, Sequence: 5}, "x"))
+	batch("producer 2^63-1, epoch and sequence at their limits",
+		encodeBatch(recordbatch.Producer{ID: math.MaxInt64, Epoch: math.MaxInt16, Sequence: math.MaxInt32}, "x"))
 	all = append(all, invalidInputCase{"LogService.AppendOnce", "no item", s.followerID, func() error {
 		_, err := s.logClient().AppendOnce(s.ctx, &multiraftv1.AppendOnceRequest{})
 		return err
@@ -77,10 +89,23 @@ func (s *hostileClient) invalidAppendCases() (all []invalidInputCase) {
 		for i := range list.Records {
 			list.Records[i] = &multiraftv1.Record{}
 		}
-		_, err := s.logClient().AppendOnce(s.ctx, &multiraftv1.AppendOnceRequest{Item: &multiraftv1.AppendItem{TopicId: s.topicID, Content: &multiraftv1.AppendItem_Records{Records: list}}})
+		_, err := s.logClient().AppendOnce(s.ctx, &multiraftv1.AppendOnceRequest{
+			Item: &multiraftv1.AppendItem{TopicId: s.topicID, Content: &multiraftv1.AppendItem_Records{Records: list}},
+		})
 		return err
-	}}, invalidInputCase{"LogService.Append", "100000 empty items", s.followerID, func() error { return s.sendOnAppendStream(make([]*multiraftv1.AppendItem, 100_000)...) }},
-		invalidInputCase{"LogService.Append", "8193 items", s.followerID, func() error { return s.sendOnAppendStream(make([]*multiraftv1.AppendItem, 8193)...) }})
+	}},
+		invalidInputCase{
+			"LogService.Append",
+			"100000 empty items",
+			s.followerID,
+			func() error { return s.sendOnAppendStream(make([]*multiraftv1.AppendItem, 100_000)...) },
+		},
+		invalidInputCase{
+			"LogService.Append",
+			"8193 items",
+			s.followerID,
+			func() error { return s.sendOnAppendStream(make([]*multiraftv1.AppendItem, 8193)...) },
+		})
 	return all
 }
 
@@ -113,7 +138,8 @@ func (s *hostileClient) sendOnAppendStream(items ...*multiraftv1.AppendItem) err
 	if e == nil {
 		return nil
 	}
-	st, err := status.New(codes.Code(e.GetCode()), e.GetMessage()).WithDetails(&errdetails.ErrorInfo{Reason: e.GetReason()})
+	st, err := status.New(codes.Code(e.GetCode()), e.GetMessage()).WithDetails(
+		&errdetails.ErrorInfo{Reason: e.GetReason()})
 	if err != nil {
 		return err
 	}
@@ -170,9 +196,17 @@ func (s *hostileClient) invalidReadCases() (all []invalidInputCase) {
 	describe("no topic", &multiraftv1.DescribeRequest{})
 	describe("a name that is not there", named("../../etc/passwd"))
 	describe("a name of 1 MiB", named(strings.Repeat("n", 1<<20)))
-	describe("topic 2^64-1", &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: math.MaxUint64}})
-	describe("partition 2^32-1", &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: s.topicID}, Partitions: []uint32{math.MaxUint32}})
-	describe("a partition a million times", &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: s.topicID}, Partitions: make([]uint32, 1_000_000)})
+	describe("topic 2^64-1", &multiraftv1.DescribeRequest{
+		Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: math.MaxUint64},
+	})
+	describe("partition 2^32-1", &multiraftv1.DescribeRequest{
+		Topic:      &multiraftv1.DescribeRequest_TopicId{TopicId: s.topicID},
+		Partitions: []uint32{math.MaxUint32},
+	})
+	describe("a partition a million times", &multiraftv1.DescribeRequest{
+		Topic:      &multiraftv1.DescribeRequest_TopicId{TopicId: s.topicID},
+		Partitions: make([]uint32, 1_000_000),
+	})
 	return all
 }
 
@@ -182,7 +216,12 @@ func (s *hostileClient) invalidAdminCases() (all []invalidInputCase) {
 	}
 	create := func(input, name string, partitions, replicas uint32, id string) {
 		add("CreateTopic", input, func() error {
-			_, err := s.adminClient().CreateTopic(s.ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: partitions, Replicas: replicas, RequestId: []byte(id)})
+			_, err := s.adminClient().CreateTopic(s.ctx, &multiraftv1.CreateTopicRequest{
+				Name:       name,
+				Partitions: partitions,
+				Replicas:   replicas,
+				RequestId:  []byte(id),
+			})
 			return err
 		})
 	}
@@ -201,7 +240,13 @@ func (s *hostileClient) invalidAdminCases() (all []invalidInputCase) {
 	create("the name of another's topic", "t", 1, 3, id)
 	begin := func(input string, offsets ...int64) {
 		add("CreateTopic", input, func() error {
-			_, err := s.adminClient().CreateTopic(s.ctx, &multiraftv1.CreateTopicRequest{Name: "u", Partitions: 1, Replicas: 3, RequestId: []byte(id), FirstOffsets: offsets})
+			_, err := s.adminClient().CreateTopic(s.ctx, &multiraftv1.CreateTopicRequest{
+				Name:         "u",
+				Partitions:   1,
+				Replicas:     3,
+				RequestId:    []byte(id),
+				FirstOffsets: offsets,
+			})
 			return err
 		})
 	}
@@ -243,8 +288,14 @@ func sliceOfOnes(n int) []uint64 {
 func (s *hostileClient) invalidRegisterNodeCases() (all []invalidInputCase) {
 	add := func(input string, mutate func(*multiraftv1.RegisterNodeRequest)) {
 		all = append(all, invalidInputCase{"AdminService.RegisterNode", input, s.followerID, func() error {
-			req := &multiraftv1.RegisterNodeRequest{NodeId: uint64(s.secondFollower), StoreId: s.storeIDOf(s.secondFollower), StartNumber: s.peerIdentityHeader(s.secondFollower).GetStartNumber(), BootId: s.peerIdentityHeader(s.secondFollower).GetBootId(),
-				ClientAddr: s.clientAddr(s.secondFollower), PeerAddr: s.peerAddr(s.secondFollower)}
+			req := &multiraftv1.RegisterNodeRequest{
+				NodeId:      uint64(s.secondFollower),
+				StoreId:     s.storeIDOf(s.secondFollower),
+				StartNumber: s.peerIdentityHeader(s.secondFollower).GetStartNumber(),
+				BootId:      s.peerIdentityHeader(s.secondFollower).GetBootId(),
+				ClientAddr:  s.clientAddr(s.secondFollower),
+				PeerAddr:    s.peerAddr(s.secondFollower),
+			}
 			mutate(req)
 			_, err := s.adminClient().RegisterNode(s.ctx, req)
 			return err

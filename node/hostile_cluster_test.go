@@ -70,7 +70,8 @@ func startInProcessCluster(t *testing.T, options ...func(*Config)) *inProcessClu
 		told := false
 		for _, n := range l.Nodes {
 			h, ok := n.core.Table().Hosted(raftcore.MetadataGroup)
-			if !ok || h.Board.Load() == nil || h.Board.Load().FollowedTarget == 0 || n.core.Table().Meta.Coordinators() == nil {
+			if !ok || h.Board.Load() == nil || h.Board.Load().FollowedTarget == 0 ||
+				n.core.Table().Meta.Coordinators() == nil {
 				return false
 			}
 			told = told || h.Board.Load().Told
@@ -90,7 +91,9 @@ func (l *inProcessCluster) must(err error) {
 // appendRecord appends one record with the well-behaved client.
 func (l *inProcessCluster) appendRecord() {
 	l.t.Helper()
-	receipt, err := l.client.AppendOnce(l.ctx, "t", 0, client.Record{Value: fmt.Appendf(nil, "record %d", l.appendedRecordCount)})
+	receipt, err := l.client.AppendOnce(l.ctx, "t", 0, client.Record{
+		Value: fmt.Appendf(nil, "record %d", l.appendedRecordCount),
+	})
 	l.must(err)
 	if receipt.Offset != int64(l.appendedRecordCount) {
 		l.t.Fatalf("AppendOnce() = offset %d, want %d", receipt.Offset, l.appendedRecordCount)
@@ -159,7 +162,8 @@ func (l *inProcessCluster) awaitReplicasInSync() raftGroupStatuses {
 		})
 		for id := range l.Nodes {
 			if r := l.replicaStatus(id, g); r.Applied == s[g].Applied && r.Hash != s[g].Hash {
-				l.t.Fatalf("group %d at index %d: log hash on node %d = %x, want %x", g, r.Applied, id, r.Hash, s[g].Hash)
+				l.t.Fatalf("group %d at index %d: log hash on node %d = %x, want %x",
+					g, r.Applied, id, r.Hash, s[g].Hash)
 			}
 		}
 	}
@@ -217,8 +221,9 @@ func (l *inProcessCluster) clientAddr(id raftcore.NodeID) string { return l.Conf
 func (l *inProcessCluster) dial(addr string, opts ...grpc.DialOption) *grpc.ClientConn {
 	l.t.Helper()
 	opts = append([]grpc.DialOption{dialOption(l.t)}, opts...)
-	conn, err := grpc.NewClient("passthrough:///"+addr, append(opts, grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(128<<20), grpc.MaxCallRecvMsgSize(128<<20)))...)
+	conn, err := grpc.NewClient("passthrough:///"+addr,
+		append(opts, grpc.WithTransportCredentials(insecure.NewCredentials()),
+			grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(128<<20), grpc.MaxCallRecvMsgSize(128<<20)))...)
 	l.must(err)
 	l.topLevelTest.Cleanup(func() {
 		if err := conn.Close(); err != nil {
@@ -251,7 +256,12 @@ func (l *inProcessCluster) dialRawHTTP2(addr string, settings ...http2.Setting) 
 // fields are not secret, because nodes send them in handshakes.
 func (l *inProcessCluster) peerIdentityHeader(id raftcore.NodeID) *raftv1.Header {
 	n := l.Nodes[id]
-	return &raftv1.Header{ClusterId: n.Cluster(), FromNode: uint64(id), StartNumber: n.self.Start, BootId: n.self.BootID}
+	return &raftv1.Header{
+		ClusterId:   n.Cluster(),
+		FromNode:    uint64(id),
+		StartNumber: n.self.Start,
+		BootId:      n.self.BootID,
+	}
 }
 
 // counterValue reads one of a node's counters; label may be empty.

@@ -55,7 +55,12 @@ func (s *hostileClient) sendHandshake(to raftcore.NodeID, h *raftv1.Handshake) e
 // validHandshake returns the handshake that a real node would send. from is the sender's node ID,
 // and to is the receiver's.
 func (s *hostileClient) validHandshake(from, to raftcore.NodeID) *raftv1.Handshake {
-	return &raftv1.Handshake{Header: s.peerIdentityHeader(from), StoreId: s.storeIDOf(from), ToNode: uint64(to), Version: uint32(raftcore.LatestSupportedVersion)}
+	return &raftv1.Handshake{
+		Header:  s.peerIdentityHeader(from),
+		StoreId: s.storeIDOf(from),
+		ToNode:  uint64(to),
+		Version: uint32(raftcore.LatestSupportedVersion),
+	}
 }
 
 func (s *hostileClient) invalidHandshakeCases() (all []invalidInputCase) {
@@ -79,7 +84,9 @@ func (s *hostileClient) invalidHandshakeCases() (all []invalidInputCase) {
 	shake("from no store", func(h *raftv1.Handshake) { h.StoreId = "" })
 	shake("start number 0", func(h *raftv1.Handshake) { h.Header.StartNumber = 0 })
 	shake("a lower start number", func(h *raftv1.Handshake) { h.Header.StartNumber = 1 })
-	shake("the same start number with another boot id", func(h *raftv1.Handshake) { h.Header.BootId = bytes.Repeat([]byte{7}, 16) })
+	shake("the same start number with another boot id", func(h *raftv1.Handshake) {
+		h.Header.BootId = bytes.Repeat([]byte{7}, 16)
+	})
 	shake("a boot id of 3 bytes", func(h *raftv1.Handshake) { h.Header.BootId = []byte("abc") })
 	shake("a build from before the version in use", func(h *raftv1.Handshake) { h.Version = uint32(raftcore.Version2) })
 	shake("a handshake of 1 MiB", func(h *raftv1.Handshake) { h.StoreId = strings.Repeat("s", 1<<20) })
@@ -115,7 +122,9 @@ func (s *hostileClient) invalidHandshakeCases() (all []invalidInputCase) {
 			return s.sendOnExchangeStream(s.follower, append([]*raftv1.ExchangeRequest{handshakeRequest(h)}, ms...)...)
 		})
 	}
-	add("nothing in the first message", func() error { return s.sendOnExchangeStream(s.follower, &raftv1.ExchangeRequest{}) })
+	add("nothing in the first message", func() error {
+		return s.sendOnExchangeStream(s.follower, &raftv1.ExchangeRequest{})
+	})
 	add("a frame before the handshake", func() error {
 		return s.sendOnExchangeStream(s.follower, frameRequest(&raftv1.Frame{Header: s.peerIdentityHeader(s.leader)}))
 	})
@@ -149,7 +158,15 @@ func (s *hostileClient) sendFrame(from, to raftcore.NodeID, f *raftv1.Frame) err
 		return err
 	}
 	f.Header = header
-	for _, m := range []*raftv1.ExchangeRequest{handshakeRequest(&raftv1.Handshake{Header: header, StoreId: s.storeIDOf(from), ToNode: uint64(to), Version: uint32(raftcore.LatestSupportedVersion)}), frameRequest(f)} {
+	for _, m := range []*raftv1.ExchangeRequest{
+		handshakeRequest(&raftv1.Handshake{
+			Header:  header,
+			StoreId: s.storeIDOf(from),
+			ToNode:  uint64(to),
+			Version: uint32(raftcore.LatestSupportedVersion),
+		}),
+		frameRequest(f),
+	} {
 		if err := stream.Send(m); err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
@@ -163,7 +180,9 @@ func (s *hostileClient) sendFrame(from, to raftcore.NodeID, f *raftv1.Frame) err
 		_, err = stream.Recv()
 	}
 	if up {
-		testkit.Eventually(s.t, "the real node has reconnected its Exchange stream", func() bool { return s.Nodes[from].peerTransport.Connected(uint64(to)) })
+		testkit.Eventually(s.t, "the real node has reconnected its Exchange stream", func() bool {
+			return s.Nodes[from].peerTransport.Connected(uint64(to))
+		})
 	}
 	return nil
 }
@@ -188,21 +207,35 @@ func (f frameCaseBuilder) addCaseFromSecondFollower(input string, mutate func(*r
 	f.addEnvelopeCase(input, func() raftcore.NodeID { return f.secondFollower }, f.followerID, mutate)
 }
 
-func (f frameCaseBuilder) addEnvelopeCase(input string, from, to func() raftcore.NodeID, mutate func(*raftv1.Envelope)) {
+func (f frameCaseBuilder) addEnvelopeCase(
+	input string, from, to func() raftcore.NodeID, mutate func(*raftv1.Envelope),
+) {
 	*f.cases = append(*f.cases, invalidInputCase{"RaftService.Exchange", input, to, func() error {
 		h := f.replicaMessageHeader(from(), to())
 		b := f.replicaStatus(to(), f.partitionRaftGroup)
-		e := &raftv1.Envelope{GroupId: h.GetGroupId(), FromReplica: h.GetFromReplica(), ToReplica: h.GetToReplica(), Term: b.Term}
+		e := &raftv1.Envelope{
+			GroupId:     h.GetGroupId(),
+			FromReplica: h.GetFromReplica(),
+			ToReplica:   h.GetToReplica(),
+			Term:        b.Term,
+		}
 		mutate(e)
 		return f.sendFrame(from(), to(), &raftv1.Frame{Envelopes: []*raftv1.Envelope{e}})
 	}})
 }
 
-func (f frameCaseBuilder) addHeartbeatCase(input string, from, to func() raftcore.NodeID, mutate func(*raftv1.GroupHeartbeat)) {
+func (f frameCaseBuilder) addHeartbeatCase(
+	input string, from, to func() raftcore.NodeID, mutate func(*raftv1.GroupHeartbeat),
+) {
 	*f.cases = append(*f.cases, invalidInputCase{"RaftService.Exchange", input, to, func() error {
 		h := f.replicaMessageHeader(from(), to())
 		b := f.replicaStatus(to(), f.partitionRaftGroup)
-		e := &raftv1.GroupHeartbeat{GroupId: h.GetGroupId(), FromReplica: h.GetFromReplica(), ToReplica: h.GetToReplica(), Term: b.Term}
+		e := &raftv1.GroupHeartbeat{
+			GroupId:     h.GetGroupId(),
+			FromReplica: h.GetFromReplica(),
+			ToReplica:   h.GetToReplica(),
+			Term:        b.Term,
+		}
 		mutate(e)
 		return f.sendFrame(from(), to(), &raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{e}})
 	}})

@@ -42,10 +42,16 @@ type rawExchangeStream struct {
 // member.
 func (l *inProcessCluster) openStreamAsUnknownPeer(ctx context.Context, id uint64) *rawExchangeStream {
 	l.t.Helper()
-	stream, err := l.dial(l.peerAddr(1)).NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/multiraft.raft.v1.RaftService/Exchange", grpc.ForceCodecV2(rawCodec{}))
+	stream, err := l.dial(l.peerAddr(1)).NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true},
+		"/multiraft.raft.v1.RaftService/Exchange", grpc.ForceCodecV2(rawCodec{}))
 	l.must(err)
 	h := &raftv1.Header{ClusterId: l.Nodes[1].Cluster(), FromNode: id, StartNumber: 1, BootId: make([]byte, 16)}
-	b, err := proto.Marshal(handshakeRequest(&raftv1.Handshake{Header: h, StoreId: "another", ToNode: 1, Version: uint32(raftcore.LatestSupportedVersion)}))
+	b, err := proto.Marshal(handshakeRequest(&raftv1.Handshake{
+		Header:  h,
+		StoreId: "another",
+		ToNode:  1,
+		Version: uint32(raftcore.LatestSupportedVersion),
+	}))
 	l.must(err)
 	l.must(stream.SendMsg(b))
 	l.must(stream.RecvMsg(new([]byte)))
@@ -124,7 +130,9 @@ func floodUnknownRaftGroups(l *inProcessCluster, atPeak func()) {
 	for n := 0; n < groups; n += perFrame {
 		l.must(x.SendMsg(x.encodeHeartbeatFrame(perFrame, func(i int) uint64 { return uint64(1_000_000 + n + i) })))
 	}
-	testkit.Eventually(l.t, "all messages for unknown groups are counted", func() bool { return l.counterValue(1, "router_messages_unknown_group_total", "") == counted+groups })
+	testkit.Eventually(l.t, "all messages for unknown groups are counted", func() bool {
+		return l.counterValue(1, "router_messages_unknown_group_total", "") == counted+groups
+	})
 	// The flooding peer never reads the node's "unknown group" replies. The node's send queue
 	// therefore fills, and most replies are dropped.
 	if d := l.counterValue(1, "transport_controls_dropped_total", "queue_full") - dropped; d < groups/2 {
@@ -138,7 +146,8 @@ func floodUnknownRaftGroups(l *inProcessCluster, atPeak func()) {
 	after, err := countStoredRaftGroups(l.Nodes[1])
 	l.must(err)
 	if now := len(l.Nodes[1].core.Table().Groups()); now != table || after != stored {
-		l.t.Errorf("after the flood, node has %d hosted and %d stored groups, want unchanged %d and %d", now, after, table, stored)
+		l.t.Errorf("after the flood, node has %d hosted and %d stored groups, want unchanged %d and %d",
+			now, after, table, stored)
 	}
 }
 
@@ -150,7 +159,8 @@ func floodInvalidHeartbeats(l *inProcessCluster, atPeak func()) {
 	ctx, cancel := context.WithCancel(l.ctx)
 	defer cancel()
 	refused := func() uint64 {
-		return l.counterValue(1, "raft_messages_refused_total", "node") + l.counterValue(1, "raft_messages_refused_total", "to")
+		return l.counterValue(1, "raft_messages_refused_total", "node") +
+			l.counterValue(1, "raft_messages_refused_total", "to")
 	}
 	before := refused()
 	var sent sync.WaitGroup
@@ -165,7 +175,9 @@ func floodInvalidHeartbeats(l *inProcessCluster, atPeak func()) {
 	}
 	atPeak()
 	sent.Wait()
-	testkit.Eventually(l.t, "all flood messages are rejected", func() bool { return refused() == before+uint64(connections*frames*perFrame) })
+	testkit.Eventually(l.t, "all flood messages are rejected", func() bool {
+		return refused() == before+uint64(connections*frames*perFrame)
+	})
 }
 
 func floodStreamsOnOneConn(l *inProcessCluster, atPeak func()) {
@@ -204,7 +216,9 @@ func floodStreamsOnManyConns(l *inProcessCluster, atPeak func()) {
 		}
 	})
 	want := uint64(len(cs)*900 - 4096 - 8*len(cs))
-	testkit.Eventually(l.t, "the excess calls are rejected", func() bool { return l.counterValue(1, "router_shed_total", "call") >= shed+want })
+	testkit.Eventually(l.t, "the excess calls are rejected", func() bool {
+		return l.counterValue(1, "router_shed_total", "call") >= shed+want
+	})
 	atPeak()
 	l.must(cs[0].Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
 		for id, how := range seen.StreamOutcomes {
@@ -223,7 +237,8 @@ func floodStreamsOnManyConns(l *inProcessCluster, atPeak func()) {
 func floodConnections(l *inProcessCluster, atPeak func()) {
 	const clientsMin = clientConnectionLimit * 3 / 5
 	shed := func() (clients, peers uint64) {
-		return l.counterValue(1, "router_shed_total", "connection"), l.counterValue(1, "transport_shed_total", "connection")
+		return l.counterValue(1, "router_shed_total", "connection"),
+			l.counterValue(1, "transport_shed_total", "connection")
 	}
 	clientsBefore, peersBefore := shed()
 	clients, end := l.dialManyRawHTTP2(clientConnectionLimit, l.clientAddr(1))
@@ -253,11 +268,16 @@ func floodConnections(l *inProcessCluster, atPeak func()) {
 	operator := l.dial(l.clientAddr(1), grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) {
 		return guardtest.DialTCP(ctx, l.floodSourceIP, to)
 	}))
-	_, err := multiraftv1.NewAdminServiceClient(operator).ClusterStatus(l.ctx, &multiraftv1.ClusterStatusRequest{}, grpc.WaitForReady(true))
+	_, err := multiraftv1.NewAdminServiceClient(operator).ClusterStatus(l.ctx, &multiraftv1.ClusterStatusRequest{},
+		grpc.WaitForReady(true))
 	l.must(err)
-	_, err = multiraftv1.NewLogServiceClient(operator).Describe(l.ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "t"}})
+	_, err = multiraftv1.NewLogServiceClient(operator).Describe(l.ctx, &multiraftv1.DescribeRequest{
+		Topic: &multiraftv1.DescribeRequest_Name{Name: "t"},
+	})
 	if status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "--client-connections-max") {
-		l.t.Errorf("Describe() over the connection limit = %v, want ResourceExhausted that names --client-connections-max", err)
+		l.t.Errorf(
+			"Describe() over the connection limit = %v, want ResourceExhausted that names --client-connections-max",
+			err)
 	}
 }
 
@@ -283,7 +303,9 @@ func floodStreamResets(l *inProcessCluster, atPeak func()) {
 		}
 	}
 	flood(l.ctx)
-	testkit.Eventually(l.t, "the stream reset flood is counted", func() bool { return l.counterValue(1, "router_shed_total", "resets") > shed })
+	testkit.Eventually(l.t, "the stream reset flood is counted", func() bool {
+		return l.counterValue(1, "router_shed_total", "resets") > shed
+	})
 	stop := repeatInBackground(l.ctx, flood)
 	defer stop()
 	atPeak()
@@ -294,13 +316,16 @@ func floodStreamResets(l *inProcessCluster, atPeak func()) {
 // and the peer address.
 func floodIncompleteRequests(l *inProcessCluster, atPeak func()) {
 	for _, at := range []struct{ addr, path, shed string }{
-		{l.clientAddr(1), appendOncePath, "router_shed_total"}, {l.peerAddr(1), "/multiraft.raft.v1.RaftService/AppendEntries", "transport_shed_total"},
+		{l.clientAddr(1), appendOncePath, "router_shed_total"},
+		{l.peerAddr(1), "/multiraft.raft.v1.RaftService/AppendEntries", "transport_shed_total"},
 	} {
 		before := l.counterValue(1, at.shed, "upload")
 		cs, end := l.dialManyRawHTTP2(chooseFloodSize(40, 3), at.addr)
 		defer end()
 		forEachConn(cs, func(c *guardtest.Client) { l.sendIncompleteRequests(c, at.path) })
-		testkit.Eventually(l.t, "an upload is shed", func() bool { return l.counterValue(1, at.shed, "upload") > before })
+		testkit.Eventually(l.t, "an upload is shed", func() bool {
+			return l.counterValue(1, at.shed, "upload") > before
+		})
 	}
 	atPeak()
 }
@@ -333,7 +358,8 @@ func floodWithEmptyAppends(l *inProcessCluster, atPeak func()) {
 	}
 	conn := l.dial(l.clientAddr(1))
 	send := func(ctx context.Context) {
-		stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, appendPath, grpc.ForceCodecV2(rawCodec{}))
+		stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, appendPath,
+			grpc.ForceCodecV2(rawCodec{}))
 		if err == nil {
 			err = stream.SendMsg(empty)
 		}
@@ -362,7 +388,11 @@ func floodWithEmptyAppends(l *inProcessCluster, atPeak func()) {
 // floodCompressionBombs starts many never-ending Read calls. Each request is 15 KiB of gzip that
 // decompresses to a 15 MiB unknown protobuf field.
 func floodCompressionBombs(l *inProcessCluster, atPeak func()) {
-	req, err := proto.Marshal(&multiraftv1.ReadRequest{TopicId: l.topicID, From: &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_END}, Follow: true})
+	req, err := proto.Marshal(&multiraftv1.ReadRequest{
+		TopicId: l.topicID,
+		From:    &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_END},
+		Follow:  true,
+	})
 	l.must(err)
 	req = protowire.AppendBytes(protowire.AppendTag(req, 99, protowire.BytesType), make([]byte, 15<<20))
 	small := gzipBytes(req)
@@ -376,15 +406,25 @@ func floodCompressionBombs(l *inProcessCluster, atPeak func()) {
 			l.must(c.Send(id, append(guardtest.GRPCLengthPrefix(true, len(small)), small...), true))
 		}
 	})
-	testkit.Eventually(l.t, "the excess compressed requests are rejected", func() bool { return l.counterValue(1, "router_shed_total", "inflated") >= refused+uint64(len(cs)*10-8) })
+	testkit.Eventually(l.t, "the excess compressed requests are rejected", func() bool {
+		return l.counterValue(1, "router_shed_total", "inflated") >= refused+uint64(len(cs)*10-8)
+	})
 	atPeak()
 }
 
 func floodSlowReaders(l *inProcessCluster, atPeak func()) {
-	req, err := guardtest.EncodeMessage(&multiraftv1.ReadRequest{TopicId: l.slowReaderTopicID, From: &multiraftv1.ReadRequest_Offset{}, Follow: true, MaxBytes: 8 << 20})
+	req, err := guardtest.EncodeMessage(&multiraftv1.ReadRequest{
+		TopicId:  l.slowReaderTopicID,
+		From:     &multiraftv1.ReadRequest_Offset{},
+		Follow:   true,
+		MaxBytes: 8 << 20,
+	})
 	l.must(err)
 	connect := func() (cs []*guardtest.Client, end func()) {
-		cs, end = l.dialManyRawHTTP2(chooseFloodSize(40, 4), l.clientAddr(1), http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1})
+		cs, end = l.dialManyRawHTTP2(chooseFloodSize(40, 4), l.clientAddr(1), http2.Setting{
+			ID:  http2.SettingInitialWindowSize,
+			Val: 1,
+		})
 		forEachConn(cs, func(c *guardtest.Client) {
 			for range 100 {
 				id, err := c.OpenStream(readPath)
@@ -398,13 +438,20 @@ func floodSlowReaders(l *inProcessCluster, atPeak func()) {
 	severed := l.counterValue(1, "router_shed_total", "stalled_reader")
 	_, end := connect()
 	defer end()
-	testkit.Eventually(l.t, "a stalled reader is disconnected", func() bool { return l.counterValue(1, "router_shed_total", "stalled_reader") > severed })
+	testkit.Eventually(l.t, "a stalled reader is disconnected", func() bool {
+		return l.counterValue(1, "router_shed_total", "stalled_reader") > severed
+	})
 	_, endMore := connect()
 	defer endMore()
-	testkit.Eventually(l.t, "the node buffers over 24 MiB for clients", func() bool { return l.Nodes[1].grpcServices.HeldBytes() > 24<<20 })
+	testkit.Eventually(l.t, "the node buffers over 24 MiB for clients", func() bool {
+		return l.Nodes[1].grpcServices.HeldBytes() > 24<<20
+	})
 	atPeak()
 	// During the flood, the node must still serve a client that reads its responses.
-	rpc, err := multiraftv1.NewLogServiceClient(l.dial(l.clientAddr(1))).Read(l.ctx, &multiraftv1.ReadRequest{TopicId: l.slowReaderTopicID, From: &multiraftv1.ReadRequest_Offset{}})
+	rpc, err := multiraftv1.NewLogServiceClient(l.dial(l.clientAddr(1))).Read(l.ctx, &multiraftv1.ReadRequest{
+		TopicId: l.slowReaderTopicID,
+		From:    &multiraftv1.ReadRequest_Offset{},
+	})
 	l.must(err)
 	for next := int64(0); ; {
 		resp, err := rpc.Recv()
@@ -426,7 +473,10 @@ func floodAppendsWithoutReading(l *inProcessCluster, atPeak func()) {
 	}
 	b, err := guardtest.EncodeMessage(req)
 	l.must(err)
-	cs, end := l.dialManyRawHTTP2(chooseFloodSize(50, 4), l.clientAddr(1), http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1})
+	cs, end := l.dialManyRawHTTP2(chooseFloodSize(50, 4), l.clientAddr(1), http2.Setting{
+		ID:  http2.SettingInitialWindowSize,
+		Val: 1,
+	})
 	defer end()
 	forEachConn(cs, func(c *guardtest.Client) {
 		for range 40 {
@@ -437,7 +487,9 @@ func floodAppendsWithoutReading(l *inProcessCluster, atPeak func()) {
 			}
 		}
 	})
-	testkit.Eventually(l.t, "the node buffers over 24 MiB for clients", func() bool { return l.Nodes[1].grpcServices.HeldBytes() > 24<<20 })
+	testkit.Eventually(l.t, "the node buffers over 24 MiB for clients", func() bool {
+		return l.Nodes[1].grpcServices.HeldBytes() > 24<<20
+	})
 	atPeak()
 }
 
@@ -455,7 +507,9 @@ func floodOversizedHeaders(l *inProcessCluster, atPeak func()) {
 		for range 10 { // each stream has more than 8 KiB of headers
 			id, err := cs[0].OpenStream(appendPath, headers(100)...)
 			l.must(err)
-			l.must(cs[0].Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.StreamOutcomes[id] == "RST FRAME_SIZE_ERROR" }))
+			l.must(cs[0].Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
+				return seen.StreamOutcomes[id] == "RST FRAME_SIZE_ERROR"
+			}))
 		}
 		_, err := cs[0].OpenStream(appendPath, hpack.HeaderField{Name: "x-long", Value: strings.Repeat("x", 9000)})
 		l.must(err)

@@ -80,7 +80,9 @@ func TestFloodsUseBoundedMemory(t *testing.T) {
 			outer := l.t
 			l.t = t
 			defer func() { l.t = outer }()
-			testkit.Eventually(l.t, "the previous flood's memory is freed", func() bool { return liveHeapBytes()-before < retainedHeapBytesMax })
+			testkit.Eventually(l.t, "the previous flood's memory is freed", func() bool {
+				return liveHeapBytes()-before < retainedHeapBytesMax
+			})
 			began := time.Now()
 			var cost int64
 			held := false
@@ -100,7 +102,9 @@ func TestFloodsUseBoundedMemory(t *testing.T) {
 			t.Logf("%v; at its worst %d MiB; others went on", time.Since(began).Round(time.Millisecond), cost)
 		})
 	}
-	testkit.Eventually(l.t, "the memory of all floods is freed", func() bool { return liveHeapBytes()-before < retainedHeapBytesMax })
+	testkit.Eventually(l.t, "the memory of all floods is freed", func() bool {
+		return liveHeapBytes()-before < retainedHeapBytesMax
+	})
 	t.Logf("%d MiB before the floods, %d after them", before>>20, liveHeapBytes()>>20)
 	l.awaitReplicasInSync()
 	l.assertAppendedRecordsStored()
@@ -112,9 +116,12 @@ func (l *inProcessCluster) assertNormalClientIsServed() {
 	l.t.Helper()
 	log := multiraftv1.NewLogServiceClient(l.dial(l.clientAddr(1)))
 	for range 10 {
-		_, err := log.Describe(l.ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: l.topicID}})
+		_, err := log.Describe(l.ctx, &multiraftv1.DescribeRequest{
+			Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: l.topicID},
+		})
 		if code := status.Code(err); code == codes.ResourceExhausted || code == codes.Internal {
-			l.t.Errorf("Describe() by a normal client during the flood = %v, want neither ResourceExhausted nor Internal", err)
+			l.t.Errorf(
+				"Describe() by a normal client during the flood = %v, want neither ResourceExhausted nor Internal", err)
 		}
 	}
 }
@@ -156,7 +163,9 @@ func (l *inProcessCluster) createSlowReaderTopic() {
 
 // dialManyRawHTTP2 opens n raw HTTP/2 connections from floodSourceIP. The returned function closes
 // them.
-func (l *inProcessCluster) dialManyRawHTTP2(n int, addr string, settings ...http2.Setting) (all []*guardtest.Client, end func()) {
+func (l *inProcessCluster) dialManyRawHTTP2(
+	n int, addr string, settings ...http2.Setting,
+) (all []*guardtest.Client, end func()) {
 	l.t.Helper()
 	for range n {
 		c, err := guardtest.Dial(l.ctx, l.floodSourceIP, addr, settings...)

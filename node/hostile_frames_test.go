@@ -39,11 +39,14 @@ func (s *hostileClient) convertToAppendEntries(e *raftv1.Envelope, es ...*raftv1
 // not validate them first.
 func (s *hostileClient) harmfulRaftMessageCases() (all []invalidInputCase) {
 	f := frameCaseBuilder{s, &all}
-	f.addHeartbeatCase("a heartbeat of a replica that nobody knows, commit 1000", s.leaderID, s.followerID, func(h *raftv1.GroupHeartbeat) {
-		h.FromReplica = 99
-		h.Commit = 1000
+	f.addHeartbeatCase("a heartbeat of a replica that nobody knows, commit 1000",
+		s.leaderID, s.followerID, func(h *raftv1.GroupHeartbeat) {
+			h.FromReplica = 99
+			h.Commit = 1000
+		})
+	f.addHeartbeatCase("a heartbeat for another replica", s.leaderID, s.followerID, func(h *raftv1.GroupHeartbeat) {
+		h.ToReplica = 7
 	})
-	f.addHeartbeatCase("a heartbeat for another replica", s.leaderID, s.followerID, func(h *raftv1.GroupHeartbeat) { h.ToReplica = 7 })
 	f.addCaseFromLeader("a vote in term 2^64-1 of a replica that nobody knows, by transfer", func(e *raftv1.Envelope) {
 		e.Type = kindVote
 		e.FromReplica = 99
@@ -59,12 +62,18 @@ func (s *hostileClient) harmfulRaftMessageCases() (all []invalidInputCase) {
 		e.Index = math.MaxUint64
 		e.Context = []byte("CampaignTransfer")
 	})
-	f.addCaseFromLeader("a vote in a term 2^32+1 ahead", func(e *raftv1.Envelope) { e.Type, e.Term = kindVote, e.GetTerm()+excessiveTermIncrease })
+	f.addCaseFromLeader("a vote in a term 2^32+1 ahead", func(e *raftv1.Envelope) {
+		e.Type, e.Term = kindVote, e.GetTerm()+excessiveTermIncrease
+	})
 	f.addCaseFromLeader("an append with a gap", func(e *raftv1.Envelope) {
-		s.convertToAppendEntries(e, &raftv1.LogEntry{Index: 1_000_007, Term: e.GetTerm()}, &raftv1.LogEntry{Index: 1_000_009, Term: e.GetTerm()})
+		s.convertToAppendEntries(e, &raftv1.LogEntry{Index: 1_000_007, Term: e.GetTerm()}, &raftv1.LogEntry{
+			Index: 1_000_009,
+			Term:  e.GetTerm(),
+		})
 	})
 	f.addCaseFromLeader("an append at index 2^64-2", func(e *raftv1.Envelope) {
-		e.Type, e.Index, e.LogTerm, e.Commit, e.Entries = kindAppend, math.MaxUint64-1, 1, math.MaxUint64, []*raftv1.LogEntry{{Index: 5, Term: 1}}
+		e.Type, e.Index, e.LogTerm, e.Commit, e.Entries =
+			kindAppend, math.MaxUint64-1, 1, math.MaxUint64, []*raftv1.LogEntry{{Index: 5, Term: 1}}
 	})
 	f.addCaseFromLeader("a snapshot whose learner is a voter", func(e *raftv1.Envelope) {
 		convertToSnapshotMessage(e, &raftv1.ConfState{Voters: []uint64{1, 2}, Learners: []uint64{1}})
@@ -74,7 +83,8 @@ func (s *hostileClient) harmfulRaftMessageCases() (all []invalidInputCase) {
 		e.Type, e.Entries = 99, []*raftv1.LogEntry{{Type: raftv1.EntryType_ENTRY_TYPE_CONF_CHANGE}}
 	})
 	f.addCaseFromLeader("a refused vote that says another entry is committed", func(e *raftv1.Envelope) {
-		e.Type, e.Reject, e.Commit, e.CommitTerm = kindVoteResponse, true, uint64(s.replicaStatus(s.follower, s.partitionRaftGroup).Applied), e.GetTerm()+1
+		e.Type, e.Reject, e.Commit, e.CommitTerm =
+			kindVoteResponse, true, uint64(s.replicaStatus(s.follower, s.partitionRaftGroup).Applied), e.GetTerm()+1
 		e.Term++
 	})
 	f.addCaseFromLeader("a granted vote that says an entry is committed", func(e *raftv1.Envelope) {
@@ -92,7 +102,9 @@ func (s *hostileClient) harmfulRaftMessageCases() (all []invalidInputCase) {
 		e.Index = 1
 		e.LogTerm = 1
 	})
-	f.addCaseFromLeader("an order of this node to itself", func(e *raftv1.Envelope) { e.Type = raftv1.MessageType_MESSAGE_TYPE_UNSPECIFIED })
+	f.addCaseFromLeader("an order of this node to itself", func(e *raftv1.Envelope) {
+		e.Type = raftv1.MessageType_MESSAGE_TYPE_UNSPECIFIED
+	})
 	return all
 }
 
@@ -112,18 +124,29 @@ func (s *hostileClient) casesThatWouldPanicRaft() (all []invalidInputCase) {
 	f.addCaseFromLeader("an append that skips its first entry", func(e *raftv1.Envelope) {
 		s.convertToAppendEntries(e, &raftv1.LogEntry{Index: 1_000_000, Term: e.GetTerm()})
 	})
-	f.addHeartbeatCase("a read round of 7 bytes at the leader", s.followerID, s.leaderID, func(h *raftv1.GroupHeartbeat) {
-		h.Response = true
-		h.Context = make([]byte, 7)
+	f.addHeartbeatCase("a read round of 7 bytes at the leader",
+		s.followerID, s.leaderID, func(h *raftv1.GroupHeartbeat) {
+			h.Response = true
+			h.Context = make([]byte, 7)
+		})
+	f.addHeartbeatCase("a read round of 1 byte", s.leaderID, s.followerID, func(h *raftv1.GroupHeartbeat) {
+		h.Context = make([]byte, 1)
 	})
-	f.addHeartbeatCase("a read round of 1 byte", s.leaderID, s.followerID, func(h *raftv1.GroupHeartbeat) { h.Context = make([]byte, 1) })
 	f.addCaseFromFollower("a proposal without entries", func(e *raftv1.Envelope) { e.Type = 98 })
 	f.addCaseFromLeader("a membership change that can't be decoded", func(e *raftv1.Envelope) {
-		s.convertToAppendEntries(e, &raftv1.LogEntry{Index: uint64(s.replicaStatus(s.follower, s.partitionRaftGroup).Last) + 1, Term: e.GetTerm(),
-			Type: raftv1.EntryType_ENTRY_TYPE_CONF_CHANGE, Data: []byte{0xff}})
+		s.convertToAppendEntries(e, &raftv1.LogEntry{
+			Index: uint64(s.replicaStatus(s.follower, s.partitionRaftGroup).Last) + 1,
+			Term:  e.GetTerm(),
+			Type:  raftv1.EntryType_ENTRY_TYPE_CONF_CHANGE,
+			Data:  []byte{0xff},
+		})
 	})
-	f.addCaseFromLeader("an entry that is empty", func(e *raftv1.Envelope) { s.convertToAppendEntries(e, &raftv1.LogEntry{}) })
-	f.addCaseFromLeader("an append of the replica itself", func(e *raftv1.Envelope) { e.Type, e.FromReplica = kindAppend, e.GetToReplica() })
+	f.addCaseFromLeader("an entry that is empty", func(e *raftv1.Envelope) {
+		s.convertToAppendEntries(e, &raftv1.LogEntry{})
+	})
+	f.addCaseFromLeader("an append of the replica itself", func(e *raftv1.Envelope) {
+		e.Type, e.FromReplica = kindAppend, e.GetToReplica()
+	})
 	f.addCaseFromLeader("an append of nobody", func(e *raftv1.Envelope) {
 		e.Type = kindAppend
 		e.FromReplica = 0
@@ -151,7 +174,9 @@ func (s *hostileClient) malformedFrameCases() (all []invalidInputCase) {
 		e.FromReplica = 9
 	})
 	f.addCaseFromLeader("a type that does not exist", func(e *raftv1.Envelope) { e.Type = math.MaxInt32 })
-	f.addCaseFromLeader("a heartbeat with entries", func(e *raftv1.Envelope) { e.Type, e.Entries = kindHeartbeat, []*raftv1.LogEntry{{Index: 1, Term: 1}} })
+	f.addCaseFromLeader("a heartbeat with entries", func(e *raftv1.Envelope) {
+		e.Type, e.Entries = kindHeartbeat, []*raftv1.LogEntry{{Index: 1, Term: 1}}
+	})
 	f.addCaseFromLeader("an append with a snapshot", func(e *raftv1.Envelope) {
 		convertToSnapshotMessage(e, nil)
 		e.Type = kindAppend
@@ -168,14 +193,25 @@ func (s *hostileClient) malformedFrameCases() (all []invalidInputCase) {
 		e.Type = kindAppend
 		e.Index = 2
 	})
-	f.addCaseFromLeader("a log term above the term", func(e *raftv1.Envelope) { e.Type, e.Index, e.LogTerm = kindAppend, 9, e.GetTerm()+1 })
+	f.addCaseFromLeader("a log term above the term", func(e *raftv1.Envelope) {
+		e.Type, e.Index, e.LogTerm = kindAppend, 9, e.GetTerm()+1
+	})
 	f.addCaseFromLeader("entries above the term", func(e *raftv1.Envelope) {
-		s.convertToAppendEntries(e, &raftv1.LogEntry{Index: uint64(s.replicaStatus(s.follower, s.partitionRaftGroup).Last) + 1, Term: e.GetTerm() + 1})
+		s.convertToAppendEntries(e, &raftv1.LogEntry{
+			Index: uint64(s.replicaStatus(s.follower, s.partitionRaftGroup).Last) + 1,
+			Term:  e.GetTerm() + 1,
+		})
 	})
 	f.addCaseFromLeader("an entry of unknown type", func(e *raftv1.Envelope) {
-		s.convertToAppendEntries(e, &raftv1.LogEntry{Index: uint64(s.replicaStatus(s.follower, s.partitionRaftGroup).Last) + 1, Term: e.GetTerm(), Type: 99})
+		s.convertToAppendEntries(e, &raftv1.LogEntry{
+			Index: uint64(s.replicaStatus(s.follower, s.partitionRaftGroup).Last) + 1,
+			Term:  e.GetTerm(),
+			Type:  99,
+		})
 	})
-	f.addCaseFromLeader("a snapshot without voters", func(e *raftv1.Envelope) { convertToSnapshotMessage(e, &raftv1.ConfState{Learners: []uint64{1}}) })
+	f.addCaseFromLeader("a snapshot without voters", func(e *raftv1.Envelope) {
+		convertToSnapshotMessage(e, &raftv1.ConfState{Learners: []uint64{1}})
+	})
 	f.addCaseFromLeader("a snapshot with voter 2^64-1", func(e *raftv1.Envelope) {
 		convertToSnapshotMessage(e, &raftv1.ConfState{Voters: []uint64{1, math.MaxUint64}})
 	})
@@ -186,9 +222,15 @@ func (s *hostileClient) malformedFrameCases() (all []invalidInputCase) {
 // replica's log or term, name unknown Raft groups, or report a false replica state.
 func (s *hostileClient) inconsistentRaftMessageCases() (all []invalidInputCase) {
 	f := frameCaseBuilder{s, &all}
-	f.addCaseFromSecondFollower("an append of a second leader of the term", func(e *raftv1.Envelope) { s.convertToAppendEntries(e) })
-	f.addCaseFromSecondFollower("an order to campaign that is not the leader's", func(e *raftv1.Envelope) { e.Type = kindTimeoutNow })
-	f.addCaseFromLeader("an order to campaign in a later term", func(e *raftv1.Envelope) { e.Type, e.Term = kindTimeoutNow, e.GetTerm()+1 })
+	f.addCaseFromSecondFollower("an append of a second leader of the term", func(e *raftv1.Envelope) {
+		s.convertToAppendEntries(e)
+	})
+	f.addCaseFromSecondFollower("an order to campaign that is not the leader's", func(e *raftv1.Envelope) {
+		e.Type = kindTimeoutNow
+	})
+	f.addCaseFromLeader("an order to campaign in a later term", func(e *raftv1.Envelope) {
+		e.Type, e.Term = kindTimeoutNow, e.GetTerm()+1
+	})
 	f.addCaseFromLeader("an append that contradicts what is applied", func(e *raftv1.Envelope) {
 		s.convertToAppendEntries(e)
 		e.LogTerm--
@@ -205,7 +247,9 @@ func (s *hostileClient) inconsistentRaftMessageCases() (all []invalidInputCase) 
 		h.Response = true
 		h.Context = []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
 	})
-	f.addCaseFromLeader("a snapshot whose data nobody has sent", func(e *raftv1.Envelope) { convertToSnapshotMessage(e, &raftv1.ConfState{Voters: []uint64{1, 2, 3}}) })
+	f.addCaseFromLeader("a snapshot whose data nobody has sent", func(e *raftv1.Envelope) {
+		convertToSnapshotMessage(e, &raftv1.ConfState{Voters: []uint64{1, 2, 3}})
+	})
 	f.addCaseFromLeader("a group that is not here", func(e *raftv1.Envelope) {
 		e.Type = kindVote
 		e.GroupId = 4711
@@ -220,16 +264,39 @@ func (s *hostileClient) inconsistentRaftMessageCases() (all []invalidInputCase) 
 	})
 	control := func(input string, c *raftv1.Control) {
 		all = append(all, invalidInputCase{"RaftService.Exchange", input, s.followerID, func() error {
-			return s.sendFrame(s.leader, s.follower, &raftv1.Frame{Controls: []*raftv1.Control{c}, Traces: []*raftv1.TraceContext{{GroupId: math.MaxUint64, Traceparent: "x"}}})
+			return s.sendFrame(s.leader, s.follower, &raftv1.Frame{
+				Controls: []*raftv1.Control{c},
+				Traces:   []*raftv1.TraceContext{{GroupId: math.MaxUint64, Traceparent: "x"}},
+			})
 		}})
 	}
 	g := uint64(s.partitionRaftGroup)
-	control("a control that says the group is unknown", &raftv1.Control{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: g})
-	control("a control that says the leader's replica has failed", &raftv1.Control{Kind: raftv1.Control_KIND_REPLICA_FAILED, GroupId: g, ReplicaId: 1})
+	control("a control that says the group is unknown", &raftv1.Control{
+		Kind:    raftv1.Control_KIND_GROUP_UNKNOWN,
+		GroupId: g,
+	})
+	control("a control that says the leader's replica has failed", &raftv1.Control{
+		Kind:      raftv1.Control_KIND_REPLICA_FAILED,
+		GroupId:   g,
+		ReplicaId: 1,
+	})
 	st := s.replicaStatus(s.follower, s.partitionRaftGroup)
-	control("a control that says the group goes quiet, of another term", &raftv1.Control{Kind: raftv1.Control_KIND_QUIESCE, GroupId: g, Term: st.Term + 1, Commit: uint64(st.Commit)})
-	control("a control that says the group goes quiet, of entries that are not here", &raftv1.Control{Kind: raftv1.Control_KIND_QUIESCE, GroupId: g, Term: st.Term, Commit: math.MaxUint64})
-	control("a control that says the group may not be quiet", &raftv1.Control{Kind: raftv1.Control_KIND_WAKE, GroupId: g})
+	control("a control that says the group goes quiet, of another term", &raftv1.Control{
+		Kind:    raftv1.Control_KIND_QUIESCE,
+		GroupId: g,
+		Term:    st.Term + 1,
+		Commit:  uint64(st.Commit),
+	})
+	control("a control that says the group goes quiet, of entries that are not here", &raftv1.Control{
+		Kind:    raftv1.Control_KIND_QUIESCE,
+		GroupId: g,
+		Term:    st.Term,
+		Commit:  math.MaxUint64,
+	})
+	control("a control that says the group may not be quiet", &raftv1.Control{
+		Kind:    raftv1.Control_KIND_WAKE,
+		GroupId: g,
+	})
 	control("a control of unknown kind", &raftv1.Control{Kind: math.MaxInt32, GroupId: math.MaxUint64})
 	return all
 }

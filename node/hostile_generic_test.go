@@ -46,7 +46,8 @@ func newHostileClient(l *inProcessCluster) *hostileClient {
 }
 
 func (s *hostileClient) stopSecondFollower() {
-	s.stoppedNodeHeader, s.stoppedReplicaID = s.peerIdentityHeader(s.secondFollower), uint64(s.replicaStatus(s.secondFollower, s.partitionRaftGroup).Replica)
+	s.stoppedNodeHeader, s.stoppedReplicaID =
+		s.peerIdentityHeader(s.secondFollower), uint64(s.replicaStatus(s.secondFollower, s.partitionRaftGroup).Replica)
 	s.Stop(s.secondFollower)
 }
 
@@ -112,7 +113,8 @@ func (rawCodec) Unmarshal(mem.BufferSlice, any) error { return nil }
 func (s *hostileClient) callWithRawBytes(addr, method string, b []byte) error {
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
-	stream, err := s.cachedConn(addr).NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, method, grpc.ForceCodecV2(rawCodec{}))
+	stream, err := s.cachedConn(addr).NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, method,
+		grpc.ForceCodecV2(rawCodec{}))
 	if err != nil {
 		return err
 	}
@@ -200,11 +202,17 @@ func (s *hostileClient) casesForEveryRPC() (all []invalidInputCase) {
 			add := func(input string, send func() error) {
 				all = append(all, invalidInputCase{rpc, input, s.followerID, send})
 			}
-			add(malformedInputName, func() error { return s.callWithRawBytes(addr(s.follower), path, []byte{0xff, 0xff}) })
-			add(oversizedInputName, func() error { return s.callWithRawBytes(addr(s.follower), path, make([]byte, 20<<20)) })
+			add(malformedInputName, func() error {
+				return s.callWithRawBytes(addr(s.follower), path, []byte{0xff, 0xff})
+			})
+			add(oversizedInputName, func() error {
+				return s.callWithRawBytes(addr(s.follower), path, make([]byte, 20<<20))
+			})
 			add(compressionBombInputName, func() error { return s.sendCompressionBomb(addr(s.follower), path) })
 			if i == 0 {
-				add(wrongListenerInputName, func() error { return s.callWithRawBytes(elsewhere(s.follower), path, nil) })
+				add(wrongListenerInputName, func() error {
+					return s.callWithRawBytes(elsewhere(s.follower), path, nil)
+				})
 			}
 		}
 	}

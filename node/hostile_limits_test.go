@@ -26,8 +26,16 @@ func TestListenersAdvertiseHTTP2Limits(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		l := startInProcessCluster(t)
 		for addr, want := range map[string]map[http2.SettingID]uint32{
-			l.clientAddr(1): {http2.SettingMaxConcurrentStreams: 1000, http2.SettingMaxHeaderListSize: 8 << 10, http2.SettingInitialWindowSize: 64 << 10},
-			l.peerAddr(1):   {http2.SettingMaxConcurrentStreams: 16, http2.SettingMaxHeaderListSize: 8 << 10, http2.SettingInitialWindowSize: 8 << 20},
+			l.clientAddr(1): {
+				http2.SettingMaxConcurrentStreams: 1000,
+				http2.SettingMaxHeaderListSize:    8 << 10,
+				http2.SettingInitialWindowSize:    64 << 10,
+			},
+			l.peerAddr(1): {
+				http2.SettingMaxConcurrentStreams: 16,
+				http2.SettingMaxHeaderListSize:    8 << 10,
+				http2.SettingInitialWindowSize:    8 << 20,
+			},
 		} {
 			c := l.dialRawHTTP2(addr)
 			l.must(c.Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
@@ -70,7 +78,10 @@ func TestDecompressionStopsAtLimit(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		l := startInProcessCluster(t)
-		for addr, path := range map[string]string{l.clientAddr(1): appendPath, l.peerAddr(1): "/multiraft.raft.v1.RaftService/Exchange"} {
+		for addr, path := range map[string]string{
+			l.clientAddr(1): appendPath,
+			l.peerAddr(1):   "/multiraft.raft.v1.RaftService/Exchange",
+		} {
 			before := registeredZerosCompressor.decompressedBytes.Load()
 			c := l.dialRawHTTP2(addr)
 			id, err := c.OpenStream(path, hpack.HeaderField{Name: "grpc-encoding", Value: "bomb"})
@@ -116,7 +127,8 @@ func TestInvalidCommitIndexStopsOnlyOneReplica(t *testing.T) {
 			testkit.AdvanceClock(t, 10*time.Millisecond)
 		}
 		if shown(raftcore.MetadataGroup).Failure != "" {
-			t.Error("an invalid commit index also stopped the metadata replica, want only the partition replica stopped")
+			t.Error(
+				"an invalid commit index also stopped the metadata replica, want only the partition replica stopped")
 		}
 		for range 20 {
 			l.appendRecord()
@@ -127,7 +139,8 @@ func TestInvalidCommitIndexStopsOnlyOneReplica(t *testing.T) {
 		})
 		after := l.awaitReplicasInSync()
 		if after[group].Applied < before[group].Applied+20 {
-			t.Errorf("20 appends changed the status from %+v to %+v, want at least 20 more entries applied", before[group], after[group])
+			t.Errorf("20 appends changed the status from %+v to %+v, want at least 20 more entries applied",
+				before[group], after[group])
 		}
 		l.assertAppendedRecordsStored()
 	})
@@ -140,7 +153,14 @@ func (s *hostileClient) sendTooHighCommitIndex(victim *Node) {
 	h, _ := victim.core.Table().Hosted(s.partitionRaftGroup)
 	b := h.Board.Load()
 	lead, _ := s.Nodes[s.leader].core.Table().Hosted(s.partitionRaftGroup)
-	f := &raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{{GroupId: uint64(s.partitionRaftGroup), FromReplica: uint64(lead.Board.Load().Replica), ToReplica: uint64(b.Replica),
-		Term: b.Term, Commit: 1 << 40}}}
+	f := &raftv1.Frame{
+		Heartbeats: []*raftv1.GroupHeartbeat{{
+			GroupId:     uint64(s.partitionRaftGroup),
+			FromReplica: uint64(lead.Board.Load().Replica),
+			ToReplica:   uint64(b.Replica),
+			Term:        b.Term,
+			Commit:      1 << 40,
+		}},
+	}
 	s.must(s.sendFrame(s.leader, s.follower, f))
 }

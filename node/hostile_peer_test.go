@@ -19,7 +19,9 @@ const excessiveTermIncrease = 1<<32 + 1000
 // test partition.
 func (s *hostileClient) replicaMessageHeader(from, to raftcore.NodeID) *raftv1.Header {
 	h := s.peerIdentityHeader(from)
-	h.GroupId, h.FromReplica, h.ToReplica = uint64(s.partitionRaftGroup), uint64(s.replicaStatus(from, s.partitionRaftGroup).Replica), uint64(s.replicaStatus(to, s.partitionRaftGroup).Replica)
+	h.GroupId, h.FromReplica, h.ToReplica =
+		uint64(s.partitionRaftGroup), uint64(s.replicaStatus(from, s.partitionRaftGroup).Replica),
+		uint64(s.replicaStatus(to, s.partitionRaftGroup).Replica)
 	return h
 }
 
@@ -52,7 +54,8 @@ func (s *hostileClient) invalidHeaderMutations() []struct {
 			h.StartNumber = 1
 		}},
 		{"the same start number with another boot id", func(h *raftv1.Header) {
-			h.FromNode, h.StartNumber, h.BootId = uint64(s.secondFollower), s.peerIdentityHeader(s.secondFollower).GetStartNumber(), make([]byte, 16)
+			h.FromNode, h.StartNumber, h.BootId =
+				uint64(s.secondFollower), s.peerIdentityHeader(s.secondFollower).GetStartNumber(), make([]byte, 16)
 		}},
 		{"start number 2^64-1 while the node is connected", func(h *raftv1.Header) { h.StartNumber = math.MaxUint64 }},
 		{"a boot id of 3 bytes", func(h *raftv1.Header) { h.BootId = []byte("abc") }},
@@ -68,7 +71,13 @@ func (s *hostileClient) invalidHeaderMutations() []struct {
 func (s *hostileClient) emptyAppendEntriesRequest(from raftcore.NodeID) *raftv1.AppendEntriesRequest {
 	h := s.replicaMessageHeader(from, s.follower)
 	b := s.replicaStatus(s.follower, s.partitionRaftGroup)
-	return &raftv1.AppendEntriesRequest{Header: h, Term: b.Term, LeaderId: h.GetFromReplica(), PrevLogIndex: uint64(b.Last), PrevLogTerm: b.Term}
+	return &raftv1.AppendEntriesRequest{
+		Header:       h,
+		Term:         b.Term,
+		LeaderId:     h.GetFromReplica(),
+		PrevLogIndex: uint64(b.Last),
+		PrevLogTerm:  b.Term,
+	}
 }
 
 func (s *hostileClient) invalidAppendEntriesCases() (all []invalidInputCase) {
@@ -107,17 +116,26 @@ func (s *hostileClient) invalidAppendEntriesCases() (all []invalidInputCase) {
 		r.PrevLogIndex = r.GetPrevLogIndex() + 10
 		r.LeaderCommit = math.MaxUint64
 	})
-	add("another leader of this term", func() raftcore.NodeID { return s.secondFollower }, func(*raftv1.AppendEntriesRequest) {})
+	add("another leader of this term",
+		func() raftcore.NodeID { return s.secondFollower }, func(*raftv1.AppendEntriesRequest) {})
 	entries := func(input string, es func(next, term uint64) []*raftv1.LogEntry) {
-		add(input, s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.Entries = es(r.GetPrevLogIndex()+1, r.GetTerm()) })
+		add(input, s.leaderID, func(r *raftv1.AppendEntriesRequest) {
+			r.Entries = es(r.GetPrevLogIndex()+1, r.GetTerm())
+		})
 	}
 	entries("entries with a gap", func(next, term uint64) []*raftv1.LogEntry {
 		return []*raftv1.LogEntry{{Term: term, Index: next}, {Term: term, Index: next + 2}}
 	})
-	entries("entries of falling terms", func(_, term uint64) []*raftv1.LogEntry { return []*raftv1.LogEntry{{Term: term}, {Term: term - 1}} })
-	entries("entries above the term", func(_, term uint64) []*raftv1.LogEntry { return []*raftv1.LogEntry{{Term: term + 1}} })
+	entries("entries of falling terms", func(_, term uint64) []*raftv1.LogEntry {
+		return []*raftv1.LogEntry{{Term: term}, {Term: term - 1}}
+	})
+	entries("entries above the term", func(_, term uint64) []*raftv1.LogEntry {
+		return []*raftv1.LogEntry{{Term: term + 1}}
+	})
 	entries("an entry that is empty", func(_, _ uint64) []*raftv1.LogEntry { return []*raftv1.LogEntry{{}} })
-	entries("an entry of unknown type", func(_, term uint64) []*raftv1.LogEntry { return []*raftv1.LogEntry{{Term: term, Type: 99}} })
+	entries("an entry of unknown type", func(_, term uint64) []*raftv1.LogEntry {
+		return []*raftv1.LogEntry{{Term: term, Type: 99}}
+	})
 	entries("a membership change that can't be decoded", func(_, term uint64) []*raftv1.LogEntry {
 		return []*raftv1.LogEntry{{Term: term, Type: raftv1.EntryType_ENTRY_TYPE_CONF_CHANGE_V2, Data: []byte{0xff}}}
 	})
@@ -140,7 +158,13 @@ func (s *hostileClient) invalidRequestVoteCases() (all []invalidInputCase) {
 	add := func(input string, mutate func(*raftv1.RequestVoteRequest)) {
 		all = append(all, invalidInputCase{"RaftService.RequestVote", input, s.followerID, func() error {
 			b := s.emptyAppendEntriesRequest(s.leader)
-			req := &raftv1.RequestVoteRequest{Header: b.GetHeader(), Term: b.GetTerm() + 1, CandidateId: b.GetLeaderId(), LastLogIndex: b.GetPrevLogIndex(), LastLogTerm: b.GetPrevLogTerm()}
+			req := &raftv1.RequestVoteRequest{
+				Header:       b.GetHeader(),
+				Term:         b.GetTerm() + 1,
+				CandidateId:  b.GetLeaderId(),
+				LastLogIndex: b.GetPrevLogIndex(),
+				LastLogTerm:  b.GetPrevLogTerm(),
+			}
 			mutate(req)
 			resp, err := s.raftClient(s.follower).RequestVote(s.ctx, req)
 			if err == nil && resp.GetVoteGranted() {
@@ -177,10 +201,15 @@ func (s *hostileClient) invalidRequestVoteCases() (all []invalidInputCase) {
 		r.CommitIndex = math.MaxUint64
 		r.CommitTerm = 1
 	})
-	add("a committed entry above the term", func(r *raftv1.RequestVoteRequest) { r.CommitIndex, r.CommitTerm = 1, r.GetTerm()+1 })
-	add("a committed entry that is another one here", func(r *raftv1.RequestVoteRequest) { r.CommitIndex, r.CommitTerm = r.GetLastLogIndex(), r.GetTerm() })
+	add("a committed entry above the term", func(r *raftv1.RequestVoteRequest) {
+		r.CommitIndex, r.CommitTerm = 1, r.GetTerm()+1
+	})
+	add("a committed entry that is another one here", func(r *raftv1.RequestVoteRequest) {
+		r.CommitIndex, r.CommitTerm = r.GetLastLogIndex(), r.GetTerm()
+	})
 	add("a committed entry that is not here, an older log, by transfer", func(r *raftv1.RequestVoteRequest) {
-		r.Term, r.CommitIndex, r.CommitTerm, r.LastLogIndex, r.LastLogTerm, r.LeadershipTransfer = r.GetTerm()-1, r.GetLastLogIndex()+1000, r.GetTerm()-1, 1, 1, true
+		r.Term, r.CommitIndex, r.CommitTerm, r.LastLogIndex, r.LastLogTerm, r.LeadershipTransfer =
+			r.GetTerm()-1, r.GetLastLogIndex()+1000, r.GetTerm()-1, 1, 1, true
 	})
 	add("a pre-vote by transfer", func(r *raftv1.RequestVoteRequest) {
 		r.PreVote = true
@@ -200,7 +229,12 @@ func (s *hostileClient) invalidRequestVoteCases() (all []invalidInputCase) {
 // test's stream before a large message had arrived.
 func (s *hostileClient) casesImpersonatingStoppedNode() (all []invalidInputCase) {
 	h := s.replicaMessageHeader(s.leader, s.follower)
-	e := &raftv1.Envelope{GroupId: h.GetGroupId(), FromReplica: s.stoppedReplicaID, ToReplica: h.GetToReplica(), Term: s.replicaStatus(s.follower, s.partitionRaftGroup).Term}
+	e := &raftv1.Envelope{
+		GroupId:     h.GetGroupId(),
+		FromReplica: s.stoppedReplicaID,
+		ToReplica:   h.GetToReplica(),
+		Term:        s.replicaStatus(s.follower, s.partitionRaftGroup).Term,
+	}
 	s.convertToAppendEntries(e, &raftv1.LogEntry{Term: e.GetTerm(), Data: make([]byte, 15<<20)})
 	e.Entries[0].Index = e.GetIndex() + 1
 	all = append(all, invalidInputCase{"RaftService.Exchange", "entries above the limit", s.followerID, func() error {
@@ -211,7 +245,9 @@ func (s *hostileClient) casesImpersonatingStoppedNode() (all []invalidInputCase)
 		mutate func(*raftv1.Header)
 	}{
 		{"a lower start number of a node that is down", func(h *raftv1.Header) { h.StartNumber = 1 }},
-		{"the same start number with another boot id, of a node that is down", func(h *raftv1.Header) { h.BootId = bytes.Repeat([]byte{7}, 16) }},
+		{"the same start number with another boot id, of a node that is down", func(h *raftv1.Header) {
+			h.BootId = bytes.Repeat([]byte{7}, 16)
+		}},
 	} {
 		header := func() *raftv1.Header {
 			h := s.replicaMessageHeader(s.leader, s.follower)
@@ -223,18 +259,25 @@ func (s *hostileClient) casesImpersonatingStoppedNode() (all []invalidInputCase)
 		}
 		all = append(all,
 			invalidInputCase{"RaftService.AppendEntries", row.input, s.followerID, func() error {
-				_, err := s.raftClient(s.follower).AppendEntries(s.ctx, &raftv1.AppendEntriesRequest{Header: header(), Term: 5})
+				_, err := s.raftClient(s.follower).AppendEntries(s.ctx,
+					&raftv1.AppendEntriesRequest{Header: header(), Term: 5})
 				return err
 			}},
 			invalidInputCase{"RaftService.RequestVote", row.input, s.followerID, func() error {
-				_, err := s.raftClient(s.follower).RequestVote(s.ctx, &raftv1.RequestVoteRequest{Header: header(), Term: 5})
+				_, err := s.raftClient(s.follower).RequestVote(s.ctx,
+					&raftv1.RequestVoteRequest{Header: header(), Term: 5})
 				return err
 			}},
 			invalidInputCase{"RaftService.InstallSnapshot", row.input, s.followerID, func() error {
 				return s.sendSnapshot(&raftv1.InstallSnapshotRequest{Header: header(), Term: 5})
 			}},
 			invalidInputCase{"RaftService.Exchange", row.input, s.followerID, func() error {
-				return s.sendHandshake(s.follower, &raftv1.Handshake{Header: withoutReplicaFields(header()), StoreId: s.storeIDOf(s.secondFollower), ToNode: uint64(s.follower), Version: uint32(raftcore.LatestSupportedVersion)})
+				return s.sendHandshake(s.follower, &raftv1.Handshake{
+					Header:  withoutReplicaFields(header()),
+					StoreId: s.storeIDOf(s.secondFollower),
+					ToNode:  uint64(s.follower),
+					Version: uint32(raftcore.LatestSupportedVersion),
+				})
 			}})
 	}
 	return all
@@ -244,7 +287,12 @@ func (s *hostileClient) casesImpersonatingStoppedNode() (all []invalidInputCase)
 // (message batches) and handshakes omit these fields, because they are not specific to one Raft
 // group.
 func withoutReplicaFields(h *raftv1.Header) *raftv1.Header {
-	return &raftv1.Header{ClusterId: h.GetClusterId(), FromNode: h.GetFromNode(), StartNumber: h.GetStartNumber(), BootId: h.GetBootId()}
+	return &raftv1.Header{
+		ClusterId:   h.GetClusterId(),
+		FromNode:    h.GetFromNode(),
+		StartNumber: h.GetStartNumber(),
+		BootId:      h.GetBootId(),
+	}
 }
 
 // storeIDOf returns a node's store ID (the UUID of its data directory). An attacker could learn it

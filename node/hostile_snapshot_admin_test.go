@@ -18,8 +18,15 @@ func (s *hostileClient) invalidInstallSnapshotCases() (all []invalidInputCase) {
 		all = append(all, invalidInputCase{"RaftService.InstallSnapshot", input, s.followerID, func() error {
 			h := s.replicaMessageHeader(s.leader, s.follower)
 			b := s.replicaStatus(s.follower, s.partitionRaftGroup)
-			return s.sendSnapshot(mutate(&raftv1.InstallSnapshotRequest{Header: h, Term: b.Term, LeaderId: h.GetFromReplica(), LastIncludedIndex: 1 << 20, LastIncludedTerm: b.Term,
-				SnapshotId: 1, ConfState: &raftv1.ConfState{Voters: []uint64{1, 2, 3}}})...)
+			return s.sendSnapshot(mutate(&raftv1.InstallSnapshotRequest{
+				Header:            h,
+				Term:              b.Term,
+				LeaderId:          h.GetFromReplica(),
+				LastIncludedIndex: 1 << 20,
+				LastIncludedTerm:  b.Term,
+				SnapshotId:        1,
+				ConfState:         &raftv1.ConfState{Voters: []uint64{1, 2, 3}},
+			})...)
 		}})
 	}
 	one := func(input string, mutate func(*raftv1.InstallSnapshotRequest)) {
@@ -65,7 +72,10 @@ func (s *hostileClient) invalidInstallSnapshotCases() (all []invalidInputCase) {
 	one("a chunk, and then the end", func(r *raftv1.InstallSnapshotRequest) { setSnapshotChunk(r, nil) })
 	one("offset 2^64-1", func(r *raftv1.InstallSnapshotRequest) { r.Offset = math.MaxUint64 })
 	add("chunks of two nodes on one stream", func(r *raftv1.InstallSnapshotRequest) []*raftv1.InstallSnapshotRequest {
-		return []*raftv1.InstallSnapshotRequest{setSnapshotChunk(r, nil), {Header: s.peerIdentityHeader(s.secondFollower), Term: r.GetTerm()}}
+		return []*raftv1.InstallSnapshotRequest{
+			setSnapshotChunk(r, nil),
+			{Header: s.peerIdentityHeader(s.secondFollower), Term: r.GetTerm()},
+		}
 	})
 	return all
 }
@@ -124,7 +134,11 @@ func (s *hostileClient) invalidNodeAdminCases() (all []invalidInputCase) {
 	})
 	join := func(input string, mutate func(*multiraftv1.JoinNodeRequest)) {
 		add("JoinNode", input, func() error {
-			req := &multiraftv1.JoinNodeRequest{StoreId: "a new one", ClientAddr: "127.0.0.1:1", PeerAddr: "127.0.0.1:2"}
+			req := &multiraftv1.JoinNodeRequest{
+				StoreId:    "a new one",
+				ClientAddr: "127.0.0.1:1",
+				PeerAddr:   "127.0.0.1:2",
+			}
 			mutate(req)
 			_, err := s.adminClient().JoinNode(s.ctx, req)
 			return err
@@ -144,7 +158,11 @@ func (s *hostileClient) invalidPartitionAdminCases() (all []invalidInputCase) {
 	}
 	move := func(input, topic string, partition uint32, nodes ...uint64) {
 		add("MovePartition", input, func() error {
-			_, err := s.adminClient().MovePartition(s.ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, Nodes: nodes})
+			_, err := s.adminClient().MovePartition(s.ctx, &multiraftv1.MovePartitionRequest{
+				Topic:     topic,
+				Partition: partition,
+				Nodes:     nodes,
+			})
 			return err
 		})
 	}
@@ -159,7 +177,11 @@ func (s *hostileClient) invalidPartitionAdminCases() (all []invalidInputCase) {
 	move("to a million nodes", "t", 0, make([]uint64, 1_000_000)...)
 	transfer := func(input, topic string, partition uint32, to uint64) {
 		add("TransferLeader", input, func() error {
-			_, err := s.adminClient().TransferLeader(s.ctx, &multiraftv1.TransferLeaderRequest{Topic: topic, Partition: partition, NodeId: to})
+			_, err := s.adminClient().TransferLeader(s.ctx, &multiraftv1.TransferLeaderRequest{
+				Topic:     topic,
+				Partition: partition,
+				NodeId:    to,
+			})
 			return err
 		})
 	}
@@ -176,12 +198,27 @@ func (s *hostileClient) invalidPartitionAdminCases() (all []invalidInputCase) {
 	}
 	alter("no topic", &multiraftv1.AlterTopicRequest{RetentionMs: new(int64(1))})
 	alter("nothing to change", &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}})
-	alter("topic 2^64-1", &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_TopicId{TopicId: math.MaxUint64}, RetentionMs: new(int64(1))})
-	alter("a name of 1 MiB", &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: strings.Repeat("n", 1<<20)}, RetentionMs: new(int64(1))})
-	alter("retention of -2^63 ms", &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}, RetentionMs: new(int64(math.MinInt64))})
-	alter("retention of -1 bytes", &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}, RetentionBytes: new(int64(-1))})
+	alter("topic 2^64-1", &multiraftv1.AlterTopicRequest{
+		Topic:       &multiraftv1.AlterTopicRequest_TopicId{TopicId: math.MaxUint64},
+		RetentionMs: new(int64(1)),
+	})
+	alter("a name of 1 MiB", &multiraftv1.AlterTopicRequest{
+		Topic:       &multiraftv1.AlterTopicRequest_Name{Name: strings.Repeat("n", 1<<20)},
+		RetentionMs: new(int64(1)),
+	})
+	alter("retention of -2^63 ms", &multiraftv1.AlterTopicRequest{
+		Topic:       &multiraftv1.AlterTopicRequest_Name{Name: "t"},
+		RetentionMs: new(int64(math.MinInt64)),
+	})
+	alter("retention of -1 bytes", &multiraftv1.AlterTopicRequest{
+		Topic:          &multiraftv1.AlterTopicRequest_Name{Name: "t"},
+		RetentionBytes: new(int64(-1)),
+	})
 	set := func(name, value string) *multiraftv1.AlterTopicRequest {
-		return &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}, Settings: []*multiraftv1.TopicSetting{{Name: name, Value: &value}}}
+		return &multiraftv1.AlterTopicRequest{
+			Topic:    &multiraftv1.AlterTopicRequest_Name{Name: "t"},
+			Settings: []*multiraftv1.TopicSetting{{Name: name, Value: &value}},
+		}
 	}
 	alter("a setting that nobody knows", set("no.such", "1"))
 	alter("a setting that would have no effect", set("remote.storage.enable", "true"))
@@ -193,10 +230,19 @@ func (s *hostileClient) invalidPartitionAdminCases() (all []invalidInputCase) {
 		})
 	}
 	extend("no topic", &multiraftv1.AddPartitionsRequest{Partitions: 5})
-	extend("topic 2^64-1", &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_TopicId{TopicId: math.MaxUint64}, Partitions: 5})
-	extend("a name of 1 MiB", &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_Name{Name: strings.Repeat("n", 1<<20)}, Partitions: 5})
+	extend("topic 2^64-1", &multiraftv1.AddPartitionsRequest{
+		Topic:      &multiraftv1.AddPartitionsRequest_TopicId{TopicId: math.MaxUint64},
+		Partitions: 5,
+	})
+	extend("a name of 1 MiB", &multiraftv1.AddPartitionsRequest{
+		Topic:      &multiraftv1.AddPartitionsRequest_Name{Name: strings.Repeat("n", 1<<20)},
+		Partitions: 5,
+	})
 	extend("none", &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_Name{Name: "t"}})
-	extend("2^32-1 partitions", &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_Name{Name: "t"}, Partitions: math.MaxUint32})
+	extend("2^32-1 partitions", &multiraftv1.AddPartitionsRequest{
+		Topic:      &multiraftv1.AddPartitionsRequest_Name{Name: "t"},
+		Partitions: math.MaxUint32,
+	})
 	remove := func(input string, req *multiraftv1.DeleteTopicRequest) {
 		add("DeleteTopic", input, func() error {
 			_, err := s.adminClient().DeleteTopic(s.ctx, req)
@@ -204,9 +250,15 @@ func (s *hostileClient) invalidPartitionAdminCases() (all []invalidInputCase) {
 		})
 	}
 	remove("no topic", &multiraftv1.DeleteTopicRequest{})
-	remove("a topic that is not there", &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "nobody's"}})
-	remove("topic 2^64-1", &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: math.MaxUint64}})
-	remove("a name of 1 MiB", &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: strings.Repeat("n", 1<<20)}})
+	remove("a topic that is not there", &multiraftv1.DeleteTopicRequest{
+		Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "nobody's"},
+	})
+	remove("topic 2^64-1", &multiraftv1.DeleteTopicRequest{
+		Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: math.MaxUint64},
+	})
+	remove("a name of 1 MiB", &multiraftv1.DeleteTopicRequest{
+		Topic: &multiraftv1.DeleteTopicRequest_Name{Name: strings.Repeat("n", 1<<20)},
+	})
 	return append(all, s.invalidDeletedTopicCases()...)
 }
 
@@ -222,8 +274,12 @@ func (s *hostileClient) invalidDeletedTopicCases() (all []invalidInputCase) {
 		})
 	}
 	undelete("no topic", &multiraftv1.UndeleteTopicRequest{})
-	undelete("topic 2^64-1", &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: math.MaxUint64}})
-	undelete("a name of 1 MiB", &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_Name{Name: strings.Repeat("n", 1<<20)}})
+	undelete("topic 2^64-1", &multiraftv1.UndeleteTopicRequest{
+		Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: math.MaxUint64},
+	})
+	undelete("a name of 1 MiB", &multiraftv1.UndeleteTopicRequest{
+		Topic: &multiraftv1.UndeleteTopicRequest_Name{Name: strings.Repeat("n", 1<<20)},
+	})
 	keep := func(input string, ms int64) {
 		add("KeepDeletedTopics", input, func() error {
 			_, err := s.adminClient().KeepDeletedTopics(s.ctx, &multiraftv1.KeepDeletedTopicsRequest{KeepMs: ms})

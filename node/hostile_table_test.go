@@ -132,7 +132,9 @@ func (s caseRunner) runCase(c invalidInputCase, row expectedRejection) error {
 		if !strings.EqualFold(strings.ReplaceAll(row.code, "_", ""), code) || reason != row.reason {
 			return fmt.Errorf("got %s %s (%v), want %s %s", code, reason, err, row.code, row.reason)
 		}
-		testkit.Eventually(s.t, "the rejection is counted or the term changes", func() bool { return goesUp() || s.partitionTerm() != term })
+		testkit.Eventually(s.t, "the rejection is counted or the term changes", func() bool {
+			return goesUp() || s.partitionTerm() != term
+		})
 	case row.counterName == "":
 		return errors.New("the row promises nothing")
 	default:
@@ -157,14 +159,17 @@ func (s caseRunner) runCase(c invalidInputCase, row expectedRejection) error {
 // runAllCases runs each test case. After each case it checks that a normal append still works. It
 // also checks that no Raft entry was applied, unless the case's input is expected to enter a Raft
 // log.
-func (s caseRunner) runAllCases(t *testing.T, cases []invalidInputCase, rows map[string]expectedRejection) (refused, unchanged int) {
+func (s caseRunner) runAllCases(
+	t *testing.T, cases []invalidInputCase, rows map[string]expectedRejection,
+) (refused, unchanged int) {
 	for _, c := range cases {
 		row, ok := rows[c.name()]
 		if !ok {
 			counted := s.rejectionCounters(c.targetNode())
 			err := c.send()
 			code, reason := codeAndReason(err)
-			t.Errorf("testdata/hostile.md has no row for %s, which returned %s %s (%v) and was counted as %s", c.name(), code, reason, err, s.increasedRejectionCounters(c.targetNode(), counted))
+			t.Errorf("testdata/hostile.md has no row for %s, which returned %s %s (%v) and was counted as %s",
+				c.name(), code, reason, err, s.increasedRejectionCounters(c.targetNode(), counted))
 			continue
 		}
 		delete(rows, c.name())
@@ -187,7 +192,9 @@ func (s caseRunner) runAllCases(t *testing.T, cases []invalidInputCase, rows map
 // runCaseRetryingOnElection runs a test case, and returns the Raft group statuses before and after
 // it. If the case fails and the partition's term has changed, the case is run again. A busy disk
 // can cause an election, and the case's messages then assume the wrong leader.
-func (s caseRunner) runCaseRetryingOnElection(c invalidInputCase, row expectedRejection) (before, after raftGroupStatuses) {
+func (s caseRunner) runCaseRetryingOnElection(
+	c invalidInputCase, row expectedRejection,
+) (before, after raftGroupStatuses) {
 	for {
 		before = s.awaitOriginalLeader()
 		err := s.runCase(c, row)
@@ -215,7 +222,9 @@ func (l *inProcessCluster) rejectionCounters(id raftcore.NodeID) map[string]uint
 	return all
 }
 
-func (l *inProcessCluster) increasedRejectionCounters(id raftcore.NodeID, before map[string]uint64) (increased []string) {
+func (l *inProcessCluster) increasedRejectionCounters(
+	id raftcore.NodeID, before map[string]uint64,
+) (increased []string) {
 	for name, count := range l.rejectionCounters(id) {
 		if count > before[name] {
 			increased = append(increased, name)
@@ -278,11 +287,13 @@ func TestInvalidRequestsRejectedAsDocumented(t *testing.T) {
 		}
 		l.assertAppendedRecordsStored()
 		for id := range l.Nodes {
-			n := l.counterValue(id, "router_replicas_failed_total", "") + l.counterValue(id, "raft_quarantines_total", "")
+			n := l.counterValue(id, "router_replicas_failed_total", "") +
+				l.counterValue(id, "raft_quarantines_total", "")
 			if n != 0 {
 				t.Errorf("node %d has %d failed replicas after the invalid requests, want 0", id, n)
 			}
 		}
-		t.Logf("%d rows, %d with the documented response, hash chains unchanged after %d", total, refused+more, unchanged+moreUnchanged)
+		t.Logf("%d rows, %d with the documented response, hash chains unchanged after %d",
+			total, refused+more, unchanged+moreUnchanged)
 	})
 }

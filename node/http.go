@@ -42,11 +42,19 @@ func (p *httpHandlers) newHTTPServer() (*http.Server, error) {
 		serveMetrics = p.requirePermission(p.checkMayListAllResources, serveMetrics)
 	}
 	mux.HandleFunc("GET /metrics", serveMetrics)
-	mux.Handle("/v1/", p.authenticateAPI(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.httpAPIHandler().ServeHTTP(w, r) })))
+	mux.Handle("/v1/", p.authenticateAPI(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		p.httpAPIHandler().ServeHTTP(w, r)
+	})))
 	p.registerRaftGroupEndpoints(mux)
 	mux.HandleFunc("/", p.serveConsole)
 	// Map order does not matter.
-	for path, page := range map[string]http.HandlerFunc{"": pprof.Index, "cmdline": pprof.Cmdline, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace} {
+	for path, page := range map[string]http.HandlerFunc{
+		"":        pprof.Index,
+		"cmdline": pprof.Cmdline,
+		"profile": pprof.Profile,
+		"symbol":  pprof.Symbol,
+		"trace":   pprof.Trace,
+	} {
 		mux.HandleFunc("GET /debug/pprof/"+path, p.requirePermission(p.checkAlterClusterPermission, page))
 	}
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -60,7 +68,13 @@ func (p *httpHandlers) newHTTPServer() (*http.Server, error) {
 		mux.ServeHTTP(w, r)
 	})
 	conns := &httpConnLimiter{idleSequenceByConn: map[net.Conn]uint64{}}
-	return &http.Server{Handler: handler, ReadHeaderTimeout: httpHeaderTimeout, IdleTimeout: httpIdleTimeout, ConnState: conns.onStateChange, ConnContext: contextWithConn}, nil
+	return &http.Server{
+		Handler:           handler,
+		ReadHeaderTimeout: httpHeaderTimeout,
+		IdleTimeout:       httpIdleTimeout,
+		ConnState:         conns.onStateChange,
+		ConnContext:       contextWithConn,
+	}, nil
 }
 
 // serveConsole serves the web console, or status 503 while the node is starting.
@@ -78,10 +92,16 @@ func (p *httpHandlers) newConsole() *console.Console {
 	if p.httpListener == nil {
 		return nil
 	}
-	return console.New(console.Config{Node: p.self.NodeID, Cluster: p.self.Cluster, Version: p.cfg.Version, Services: p.grpcServices, Gate: p.authorizer, Near: p.checkAndAuditConsoleRequest,
-		Meta:  func() *metadata.State { return p.core.Table().Meta },
-		Alive: func(n raftcore.NodeID) bool { return p.core.Liveness().Alive(n) },
-		Who:   func(r *http.Request) (access.Caller, error) { return p.grpcServices.Caller(requestCredentials(r)) },
+	return console.New(console.Config{
+		Node:     p.self.NodeID,
+		Cluster:  p.self.Cluster,
+		Version:  p.cfg.Version,
+		Services: p.grpcServices,
+		Gate:     p.authorizer,
+		Near:     p.checkAndAuditConsoleRequest,
+		Meta:     func() *metadata.State { return p.core.Table().Meta },
+		Alive:    func(n raftcore.NodeID) bool { return p.core.Liveness().Alive(n) },
+		Who:      func(r *http.Request) (access.Caller, error) { return p.grpcServices.Caller(requestCredentials(r)) },
 	})
 }
 
@@ -92,7 +112,8 @@ func (h *sharedNodeState) httpAPIHandler() http.Handler {
 	return h.httpAPI
 }
 
-var errStoreOpening = errors.New("the node is still opening its store (the data on disk); after a crash, this includes replaying the write-ahead log")
+var errStoreOpening = errors.New("the node is still opening its store (the data on disk); " +
+	"after a crash, this includes replaying the write-ahead log")
 
 func writeHealthProbeResult(w http.ResponseWriter, err error) {
 	if err != nil {

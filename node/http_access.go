@@ -203,11 +203,14 @@ func (p *httpHandlers) authenticateAPI(page http.Handler) http.HandlerFunc {
 
 // requirePermission returns a handler that serves page only if checkPermission returns nil for the
 // caller. The check is skipped while authorization is disabled.
-func (p *httpHandlers) requirePermission(checkPermission func(context.Context) error, page http.HandlerFunc) http.HandlerFunc {
+func (p *httpHandlers) requirePermission(
+	checkPermission func(context.Context) error, page http.HandlerFunc,
+) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case !p.actorsStarted.Load() && p.cfg.Authorization:
-			http.Error(w, "the node cannot authorize requests yet: it is still starting or has not joined a cluster", http.StatusServiceUnavailable)
+			http.Error(w, "the node cannot authorize requests yet: it is still starting or has not joined a cluster",
+				http.StatusServiceUnavailable)
 			return
 		case !p.actorsStarted.Load() || !p.authorizer.On():
 			page(w, r)

@@ -63,10 +63,13 @@ func TestHTTPEndpointsEnforceACLs(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		o := newTestCA(t)
 		n := startNodeWithAuthorization(t, o, func(*Config) {})
-		_, err := n.grpcServices.ChangeRules(access.ContextWithoutCaller(t.Context()), &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{
-			{Principal: "User:ada", Operation: "describe", Kind: "cluster"}, {Principal: "User:ada", Operation: "describe", Kind: "topic", Name: "*"},
-			{Principal: "User:ada", Operation: "describe", Kind: "group", Name: "*"},
-		}})
+		_, err := n.grpcServices.ChangeRules(access.ContextWithoutCaller(t.Context()), &multiraftv1.ChangeRulesRequest{
+			Add: []*multiraftv1.AccessRule{
+				{Principal: "User:ada", Operation: "describe", Kind: "cluster"},
+				{Principal: "User:ada", Operation: "describe", Kind: "topic", Name: "*"},
+				{Principal: "User:ada", Operation: "describe", Kind: "group", Name: "*"},
+			},
+		})
 		must(t, err)
 		nobody := o.clientTLS("nobody").Clone()
 		root := o.clientTLS("root")
@@ -79,12 +82,23 @@ func TestHTTPEndpointsEnforceACLs(t *testing.T) {
 			login     string
 			want      map[string]int
 		}{
-			{"nobody", nobody, "", map[string]int{"/livez": 200, "/readyz": 200, "/metrics": 401, "/debug/groups": 401, "/debug/groups/1": 401, "/debug/pprof/cmdline": 401}},
-			{"root by password", nobody, "root:secret", map[string]int{"/metrics": 200, "/debug/groups": 200, "/debug/pprof/cmdline": 200}},
+			{"nobody", nobody, "",
+				map[string]int{
+					"/livez":               200,
+					"/readyz":              200,
+					"/metrics":             401,
+					"/debug/groups":        401,
+					"/debug/groups/1":      401,
+					"/debug/pprof/cmdline": 401,
+				}},
+			{"root by password", nobody, "root:secret",
+				map[string]int{"/metrics": 200, "/debug/groups": 200, "/debug/pprof/cmdline": 200}},
 			{"a wrong password", nobody, "root:wrong", map[string]int{"/metrics": 401}},
 			{"root by certificate", root, "", map[string]int{"/metrics": 200, "/debug/pprof/cmdline": 200}},
-			{"user with full read access", ada, "", map[string]int{"/metrics": 200, "/debug/groups/1": 200, "/debug/pprof/cmdline": 403}},
-			{"user without permissions", eve, "", map[string]int{"/readyz": 200, "/metrics": 403, "/debug/groups": 403}},
+			{"user with full read access",
+				ada, "", map[string]int{"/metrics": 200, "/debug/groups/1": 200, "/debug/pprof/cmdline": 403}},
+			{"user without permissions",
+				eve, "", map[string]int{"/readyz": 200, "/metrics": 403, "/debug/groups": 403}},
 		} {
 			for path, want := range tc.want { // map order does not matter
 				if got := httpGetStatus(t, tc.tlsConfig, "https://"+n.HTTPAddr()+path, tc.login); got != want {
@@ -151,11 +165,14 @@ func TestAuditLogRecordsDenialsAndChanges(t *testing.T) {
 		httpGetStatus(t, o.clientTLS("eve"), "https://"+n.HTTPAddr()+"/metrics", "")
 		root := access.ContextWithCaller(t.Context(), access.Caller{User: "root", Host: "10.0.0.9"})
 		must(t, n.authorizer.May(root, acl.Delete, acl.Resource{Kind: acl.Topic, Name: "orders"}))
-		_, err := n.grpcServices.ChangeRules(root, &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{{Principal: "User:ada", Operation: "read", Kind: "topic", Name: "orders"}}})
+		_, err := n.grpcServices.ChangeRules(root, &multiraftv1.ChangeRulesRequest{
+			Add: []*multiraftv1.AccessRule{{Principal: "User:ada", Operation: "read", Kind: "topic", Name: "orders"}},
+		})
 		must(t, err)
 		want := []string{
 			"User:root 127.0.0.1 log in: refused, user or password is wrong",
-			"User:eve 127.0.0.1 describe cluster: refused, User:eve is not authorized to describe cluster: no ACL allows it; to grant access, run: mrctl acl allow User:eve describe cluster",
+			"User:eve 127.0.0.1 describe cluster: refused, User:eve is not authorized to describe cluster: " +
+				"no ACL allows it; to grant access, run: mrctl acl allow User:eve describe cluster",
 			"User:root 10.0.0.9 delete topic:orders: allowed, ",
 			"User:root 10.0.0.9 add rule: allow User:ada read topic:orders: done, ",
 		}

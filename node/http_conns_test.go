@@ -10,7 +10,9 @@ import (
 
 func TestHTTPEvictsIdleConnections(t *testing.T) {
 	conns := &httpConnLimiter{idleSequenceByConn: map[net.Conn]uint64{}}
-	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeHealthProbeResult(perWriteDeadlineWriter{w}, nil) }))
+	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		writeHealthProbeResult(perWriteDeadlineWriter{w}, nil)
+	}))
 	s.Config.ConnState = conns.onStateChange
 	s.Start()
 	defer s.Close()

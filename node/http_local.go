@@ -26,16 +26,22 @@ func (p *httpHandlers) checkClientOnSameHost(r *http.Request, caller access.Call
 		return errors.New("the HTTP API serves only local clients while authorization is disabled: " + remedy)
 	}
 	if sign := detectProxyForwarding(r); sign != "" {
-		return fmt.Errorf("the HTTP API serves only local clients while authorization is disabled, and the request appears to come through a proxy (%s): connect directly, %s", sign, remedy)
+		return fmt.Errorf("the HTTP API serves only local clients while authorization is disabled, "+
+			"and the request appears to come through a proxy (%s): connect directly, %s", sign, remedy)
 	}
 	if host := hostName(r.Host); !isLoopback(host) && host != hostName(p.cfg.HTTPAddr) {
-		return fmt.Errorf("the Host header %.100q is not allowed while authorization is disabled: use localhost in the URL, %s", host, remedy)
+		return fmt.Errorf(
+			"the Host header %.100q is not allowed while authorization is disabled: use localhost in the URL, %s",
+			host, remedy)
 	}
 	return nil
 }
 
 // proxyHeaders are the request headers that proxies add, in canonical form.
-var proxyHeaders = []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Port", "X-Forwarded-Proto", "X-Forwarded-Server", "X-Real-Ip"}
+var proxyHeaders = []string{
+	"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Port", "X-Forwarded-Proto",
+	"X-Forwarded-Server", "X-Real-Ip",
+}
 
 // detectProxyForwarding returns the sign that a proxy forwarded the request, such as "header Via",
 // or "" if there is none. A forwarded request may come from a remote client, even if the proxy
@@ -77,11 +83,14 @@ func (p *httpHandlers) checkDebugHostHeader(r *http.Request) error {
 		return nil
 	}
 	machine, _ := os.Hostname() // on failure the name is empty, which matches no host
-	own := slices.Concat([]string{machine, p.cfg.HTTPAddr, p.cfg.ClientAddr, p.cfg.PeerAddr, p.cfg.AdvertiseClient, p.cfg.AdvertisePeer}, p.cfg.AdvertiseKafka)
+	own := slices.Concat(
+		[]string{machine, p.cfg.HTTPAddr, p.cfg.ClientAddr, p.cfg.PeerAddr, p.cfg.AdvertiseClient, p.cfg.AdvertisePeer},
+		p.cfg.AdvertiseKafka)
 	if slices.ContainsFunc(own, func(addr string) bool { return hostName(addr) == host }) {
 		return nil
 	}
-	return fmt.Errorf("the Host header %.100q is not allowed for /debug/ while authorization is disabled: use localhost or an IP address in the URL, enable authorization, or start the node with --http-open", host)
+	return fmt.Errorf("the Host header %.100q is not allowed for /debug/ while authorization is disabled: "+
+		"use localhost or an IP address in the URL, enable authorization, or start the node with --http-open", host)
 }
 
 // hostName returns the host of an address or a Host header in lower case, without the port and the

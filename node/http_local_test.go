@@ -48,14 +48,20 @@ func TestHTTPAdmitsOnlyLocalClients(t *testing.T) {
 			{"upper case", "1.1", []string{"Host: LOCALHOST"}, 200, 200},
 			{"nginx 1.22", "1.0", []string{"Host: 127.0.0.1:7091", "Connection: close"}, 403, 200},
 			{"Apache", "1.1", []string{"Host: 127.0.0.1:7091", "X-Forwarded-Server: www.example"}, 403, 200},
-			{"HAProxy after an empty header", "1.1", []string{"Host: localhost", "X-Forwarded-For:", "X-Forwarded-For: 192.0.2.1"}, 403, 200},
+			{"HAProxy after an empty header",
+				"1.1", []string{"Host: localhost", "X-Forwarded-For:", "X-Forwarded-For: 192.0.2.1"}, 403, 200},
 			{"forwarded IP address", "1.1", []string{"Host: 192.0.2.1:7091"}, 403, 200},
 			{"DNS rebinding", "1.1", []string{"Host: other.example:7091"}, 403, 403},
 			{"name that starts with localhost", "1.1", []string{"Host: localhost.other.example"}, 403, 403},
 			{"name that starts with the host name", "1.1", []string{"Host: " + machine + ".other.example"}, 403, 403},
 		} {
 			// Map order does not matter.
-			for path, want := range map[string]int{"/v1/topics": tc.api, "/debug/groups": tc.debug, "/%64ebug/pprof/cmdline": tc.debug, "/livez": 200} {
+			for path, want := range map[string]int{
+				"/v1/topics":             tc.api,
+				"/debug/groups":          tc.debug,
+				"/%64ebug/pprof/cmdline": tc.debug,
+				"/livez":                 200,
+			} {
 				if got := statusOfRawHTTPRequest(t, n, path, tc.version, tc.headers...); got != want {
 					t.Errorf("%s: GET %s = status %d, want %d", tc.client, path, got, want)
 				}
@@ -89,7 +95,8 @@ func TestDebugEndpointsAcceptNodeHostNames(t *testing.T) {
 		{Config{Authorization: true}, "127.0.0.1", "node.example", true},
 	} {
 		p := &httpHandlers{sharedNodeState: &sharedNodeState{cfg: tc.cfg}}
-		r := httptest.NewRequestWithContext(contextWithConn(t.Context(), remoteAddrConn{ip: tc.client}), http.MethodGet, "http://"+tc.host+":7091/debug/groups", nil)
+		r := httptest.NewRequestWithContext(contextWithConn(t.Context(), remoteAddrConn{ip: tc.client}), http.MethodGet,
+			"http://"+tc.host+":7091/debug/groups", nil)
 		if err := p.checkDebugHostHeader(r); (err == nil) != tc.allowed {
 			t.Errorf("checkDebugHostHeader(%+v) = %v, want allowed = %t", tc, err, tc.allowed)
 		}
@@ -105,7 +112,8 @@ func TestHTTPAcceptsPasswordFromLocalProxy(t *testing.T) {
 		n := startNodeWithAuthorization(t, newTestCA(t), func(*Config) {})
 		login := "Authorization: Basic " + base64.StdEncoding.EncodeToString([]byte("root:secret"))
 		for _, path := range []string{"/v1/topics", "/debug/groups"} {
-			got := statusOfRawHTTPRequest(t, n, path, "1.0", "Host: www.example", "Connection: close", "X-Forwarded-For: 192.0.2.1", login)
+			got := statusOfRawHTTPRequest(t, n, path, "1.0", "Host: www.example", "Connection: close",
+				"X-Forwarded-For: 192.0.2.1", login)
 			if got != 200 {
 				t.Errorf("GET %s with a password through a local proxy = status %d, want 200", path, got)
 			}

@@ -42,7 +42,9 @@ func isCreatedByFileSystem(name string) bool {
 
 // openStore opens the store in a data directory that has passed checkDataDir. It returns a
 // *DataError or *StorageError on failure.
-func openStore(cfg Config, b memoryBudget, onFatal func(error), counters *store.Counters, space store.DiskSpace) (store.KV, error) {
+func openStore(
+	cfg Config, b memoryBudget, onFatal func(error), counters *store.Counters, space store.DiskSpace,
+) (store.KV, error) {
 	if cfg.KV != nil {
 		return cfg.KV, nil
 	}
@@ -58,8 +60,14 @@ func openStore(cfg Config, b memoryBudget, onFatal func(error), counters *store.
 	}
 
 	kv, err := store.Open(store.PebbleOptions{
-		SegmentBytes: segmentBytes, DiskSpace: space,
-		Dir: filepath.Join(cfg.DataDir, storeDir), JournalDir: filepath.Join(cfg.DataDir, journalDir), OnFatal: onFatal, Counters: counters, MemtableBytes: b.memtableBytes, CacheBytes: int64(b.blockCacheBytes),
+		SegmentBytes:  segmentBytes,
+		DiskSpace:     space,
+		Dir:           filepath.Join(cfg.DataDir, storeDir),
+		JournalDir:    filepath.Join(cfg.DataDir, journalDir),
+		OnFatal:       onFatal,
+		Counters:      counters,
+		MemtableBytes: b.memtableBytes,
+		CacheBytes:    int64(b.blockCacheBytes),
 		Logf: func(format string, args ...any) {
 			cfg.Logger.Warn("the storage engine logged a message", "says", fmt.Sprintf(format, args...))
 		},
@@ -116,7 +124,10 @@ func checkDataDir(dir string) error {
 	}
 	for _, n := range names {
 		if !isAllowedInDataDir(n.Name()) {
-			return &DataError{fmt.Sprintf("%s is not a data directory of multiraftd: it contains the unexpected file %q; use an empty or new directory", dir, n.Name())}
+			return &DataError{
+				fmt.Sprintf("%s is not a data directory of multiraftd: it contains the unexpected file %q; "+
+					"use an empty or new directory", dir, n.Name()),
+			}
 		}
 	}
 	return checkVersionFile(dir)
@@ -125,7 +136,9 @@ func checkDataDir(dir string) error {
 // isAllowedInDataDir reports whether a data directory may contain a file or directory with this
 // name.
 func isAllowedInDataDir(name string) bool {
-	return slices.Contains([]string{storeDir, journalDir, reserveFileName, clusterVersionFileName, exclusionMarkerFileName}, name) || strings.HasPrefix(name, preRecoveryBackupPrefix) || isCreatedByFileSystem(name)
+	return slices.Contains(
+		[]string{storeDir, journalDir, reserveFileName, clusterVersionFileName, exclusionMarkerFileName}, name) ||
+		strings.HasPrefix(name, preRecoveryBackupPrefix) || isCreatedByFileSystem(name)
 }
 
 // loadIdentity reads the node's identity from the store and checks it against cfg. For an empty
@@ -152,12 +165,22 @@ func resolveIdentity(self store.Node, isStored bool, cfg Config) (store.Node, er
 		cfg = cfg.chooseBootstrapOrJoin()
 	}
 	if self.NodeID == 0 && cfg.ID != 0 && len(cfg.Join) > 0 {
-		return store.Node{}, &UsageError{[]string{fmt.Sprintf("--node-id %d cannot be combined with --join: the cluster assigns the ID of a joining node, so remove --node-id", cfg.ID)}}
+		return store.Node{}, &UsageError{
+			[]string{
+				fmt.Sprintf("--node-id %d cannot be combined with --join: "+
+					"the cluster assigns the ID of a joining node, so remove --node-id", cfg.ID),
+			},
+		}
 	}
 	set := FormatBootstrap(cfg.Bootstrap)
 	if !isStored {
 		if set == "" && len(cfg.Join) == 0 {
-			return store.Node{}, &UsageError{[]string{"the data directory is empty: set --bootstrap to create a new cluster, or --join to join an existing one"}}
+			return store.Node{}, &UsageError{
+				[]string{
+					"the data directory is empty: set --bootstrap to create a new cluster, " +
+						"or --join to join an existing one",
+				},
+			}
 		}
 		return store.Node{
 			Format: store.FormatVersion, StoreID: uuid.NewString(), NodeID: cfg.ID,
@@ -166,14 +189,26 @@ func resolveIdentity(self store.Node, isStored bool, cfg Config) (store.Node, er
 	}
 	// A stored identity without a node ID means that an earlier join was interrupted.
 	if self.NodeID == 0 && len(cfg.Join) == 0 {
-		return store.Node{}, &UsageError{[]string{"this node has not finished joining a cluster: restart it with --join set to the addresses of nodes in the cluster"}}
+		return store.Node{}, &UsageError{
+			[]string{
+				"this node has not finished joining a cluster: " +
+					"restart it with --join set to the addresses of nodes in the cluster",
+			},
+		}
 	}
 	if cfg.ID != 0 && self.NodeID != 0 && cfg.ID != self.NodeID {
-		return store.Node{}, &DataError{fmt.Sprintf("this data directory belongs to node %d, not to node %d: start with --node-id %d, or correct --data-dir", self.NodeID, cfg.ID, self.NodeID)}
+		return store.Node{}, &DataError{
+			fmt.Sprintf("this data directory belongs to node %d, not to node %d: "+
+				"start with --node-id %d, or correct --data-dir", self.NodeID, cfg.ID, self.NodeID),
+		}
 	}
 	if set != "" && set != self.Bootstrap {
-		return store.Node{}, &DataError{fmt.Sprintf("this data directory was created with --bootstrap %s, not %s: start with the original list, or without --bootstrap. "+
-			"If the addresses of most nodes have changed, omit --bootstrap and list their new peer addresses in --join", self.Bootstrap, set)}
+		return store.Node{}, &DataError{
+			fmt.Sprintf("this data directory was created with --bootstrap %s, not %s: start with the original list, "+
+				"or without --bootstrap. "+
+				"If the addresses of most nodes have changed, omit --bootstrap and list their new peer "+
+				"addresses in --join", self.Bootstrap, set),
+		}
 	}
 	return self, nil
 }

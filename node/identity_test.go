@@ -19,7 +19,13 @@ import (
 )
 
 func singleNodeConfig(t *testing.T, dir string) Config {
-	return Config{ID: 1, DataDir: dir, ClientAddr: testkit.ReserveAddr(t), PeerAddr: "127.0.0.1:0", Bootstrap: map[raftcore.NodeID]string{1: "127.0.0.1:0"}}
+	return Config{
+		ID:         1,
+		DataDir:    dir,
+		ClientAddr: testkit.ReserveAddr(t),
+		PeerAddr:   "127.0.0.1:0",
+		Bootstrap:  map[raftcore.NodeID]string{1: "127.0.0.1:0"},
+	}
 }
 
 func TestStartRejectsNewerStoreFormat(t *testing.T) {
@@ -42,7 +48,8 @@ func TestStartRejectsNewerStoreFormat(t *testing.T) {
 	for range 2 {
 		_, err := Start(t.Context(), singleNodeConfig(t, dir))
 		var data *DataError
-		if !errors.As(err, &data) || !strings.Contains(err.Error(), fmt.Sprintf("format %d", raftcore.LatestSupportedVersion+1)) {
+		if !errors.As(err, &data) ||
+			!strings.Contains(err.Error(), fmt.Sprintf("format %d", raftcore.LatestSupportedVersion+1)) {
 			t.Fatalf("Start(newer store format) = %v, want a DataError that names the format", err)
 		}
 	}
@@ -100,13 +107,23 @@ func TestStartIncrementsRestartCounter(t *testing.T) {
 }
 
 func TestValidateReportsAllProblems(t *testing.T) {
-	_, err := Start(t.Context(), Config{ClientAddr: "nowhere", PeerAddr: "10.0.0.1:99999", ElectionTimeout: 1, RecordBytesMax: -1, ConsumerSessionTimeout: time.Second,
-		Bootstrap: map[raftcore.NodeID]string{1: "a:1", 2: "a:1"}})
+	_, err := Start(t.Context(), Config{
+		ClientAddr:             "nowhere",
+		PeerAddr:               "10.0.0.1:99999",
+		ElectionTimeout:        1,
+		RecordBytesMax:         -1,
+		ConsumerSessionTimeout: time.Second,
+		Bootstrap:              map[raftcore.NodeID]string{1: "a:1", 2: "a:1"},
+	})
 	var usage *UsageError
 	if !errors.As(err, &usage) {
 		t.Fatalf("Start(invalid config) = %v, want a UsageError", err)
 	}
-	for _, want := range []string{"--data-dir", "--client-addr", "--peer-addr", "--insecure", "--election-timeout", "--record-bytes-max", "--node-id", "same address", "ConsumerSessionTimeout 1s is out of range: the timeout must be between 6s and 30m0s"} {
+	for _, want := range []string{
+		"--data-dir", "--client-addr", "--peer-addr", "--insecure", "--election-timeout", "--record-bytes-max",
+		"--node-id", "same address",
+		"ConsumerSessionTimeout 1s is out of range: the timeout must be between 6s and 30m0s",
+	} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("Start(invalid config) = %v, want the error to mention %q", err, want)
 		}
@@ -123,7 +140,10 @@ func TestAdvertisedAddrUsesBoundPort(t *testing.T) {
 	n, err := Start(t.Context(), cfg)
 	must(t, err)
 	defer n.Close()
-	for told, lis := range map[string]net.Listener{n.cfg.AdvertiseClient: n.clientListener, n.cfg.AdvertisePeer: n.peerListener} {
+	for told, lis := range map[string]net.Listener{
+		n.cfg.AdvertiseClient: n.clientListener,
+		n.cfg.AdvertisePeer:   n.peerListener,
+	} {
 		if want := fmt.Sprintf("localhost:%d", lis.Addr().(*net.TCPAddr).Port); told != want {
 			t.Errorf("advertised address = %s, want %s", told, want)
 		}
@@ -134,8 +154,10 @@ func TestValidateRejectsAdvertisedWildcardAddr(t *testing.T) {
 	for _, addr := range []string{":7070", "0.0.0.0:7070", "[::]:7070", "[::0]:0"} {
 		cfg := Config{DataDir: "d", ClientAddr: addr, PeerAddr: addr, Insecure: true, Join: []string{"a:1"}}
 		err := cfg.Validate()
-		if err == nil || !strings.Contains(err.Error(), "--advertise-client must") || !strings.Contains(err.Error(), "--advertise-peer must") {
-			t.Errorf("Validate(wildcard address %s) = %v, want an error that requires --advertise-client and --advertise-peer", addr, err)
+		if err == nil || !strings.Contains(err.Error(), "--advertise-client must") ||
+			!strings.Contains(err.Error(), "--advertise-peer must") {
+			t.Errorf("Validate(wildcard address %s) = %v, want an error that requires --advertise-client "+
+				"and --advertise-peer", addr, err)
 		}
 		cfg.AdvertiseClient = "a:7070"
 		cfg.AdvertisePeer = "a:7080"
@@ -148,7 +170,9 @@ func TestValidateRejectsAdvertisedWildcardAddr(t *testing.T) {
 func TestValidateRejectsInvalidRack(t *testing.T) {
 	cfg := singleNodeConfig(t, t.TempDir())
 	for rack, want := range map[string]string{
-		"Z\xfcrich": `--rack "Z\xfcrich" is not UTF-8`, strings.Repeat("x", metadata.NodeFieldBytesMax+1): "--rack is 513 bytes long: the maximum is 512", "Zürich": "",
+		"Z\xfcrich": `--rack "Z\xfcrich" is not UTF-8`,
+		strings.Repeat("x", metadata.NodeFieldBytesMax+1): "--rack is 513 bytes long: the maximum is 512",
+		"Zürich": "",
 	} {
 		cfg.Rack = rack
 		if err := cfg.Validate(); (err == nil) != (want == "") || err != nil && err.Error() != want {
@@ -241,7 +265,11 @@ func TestLiveButNotReadyDuringBootstrap(t *testing.T) {
 
 func TestDataDirVersionIsNeverLowered(t *testing.T) {
 	dir := t.TempDir()
-	for _, step := range [][2]raftcore.Version{{raftcore.Version6, raftcore.Version6}, {raftcore.Version7, raftcore.Version7}, {raftcore.Version6, raftcore.Version7}} {
+	for _, step := range [][2]raftcore.Version{
+		{raftcore.Version6, raftcore.Version6},
+		{raftcore.Version7, raftcore.Version7},
+		{raftcore.Version6, raftcore.Version7},
+	} {
 		must(t, RaiseOffline(dir, step[0]))
 		if has, err := readVersionFile(dir); err != nil || has != step[1] {
 			t.Errorf("readVersionFile() after RaiseOffline(%d) = %d, %v, want %d", step[0], has, err, step[1])

@@ -37,10 +37,12 @@ type joiner struct {
 	// usesTLS is true if TLS is configured. The joiner calls the Probe RPC on each address with the
 	// TLS settings for peers. That call can fail on a valid client address, whose TLS settings may
 	// differ. With TLS, the joiner therefore tries JoinNode even after Probe has failed.
-	usesTLS         bool
-	joinRequest     *multiraftv1.JoinNodeRequest
-	probePeer       func(ctx context.Context, addr string) (*raftv1.ProbeResponse, error)
-	callJoinNode    func(ctx context.Context, addr string, req *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error)
+	usesTLS      bool
+	joinRequest  *multiraftv1.JoinNodeRequest
+	probePeer    func(ctx context.Context, addr string) (*raftv1.ProbeResponse, error)
+	callJoinNode func(
+		ctx context.Context, addr string, req *multiraftv1.JoinNodeRequest,
+	) (*multiraftv1.JoinNodeResponse, error)
 	onIdentitySaved func(store.Node)
 	log             *slog.Logger
 }
@@ -104,7 +106,9 @@ func (j *joiner) tryJoin(ctx context.Context, addr string) (*multiraftv1.JoinNod
 	if joinErr == nil || err == nil || status.Code(err) == codes.Unimplemented || j.fatalJoinError(joinErr) != nil {
 		return resp, joinErr
 	}
-	return nil, status.Errorf(codes.Unavailable, "cannot join through this --join address: the connection failed both as a peer address (%s) and as a client address (%s)", dial.ShortErrorCause(err), dial.ShortErrorCause(joinErr))
+	return nil, status.Errorf(codes.Unavailable, "cannot join through this --join address: "+
+		"the connection failed both as a peer address (%s) and as a client address (%s)",
+		dial.ShortErrorCause(err), dial.ShortErrorCause(joinErr))
 }
 
 // fatalJoinError converts a permanent JoinNode error to the error that Start returns. It returns
@@ -115,7 +119,10 @@ func (j *joiner) fatalJoinError(err error) error {
 	}
 	switch status.Code(err) {
 	case codes.FailedPrecondition:
-		return &DataError{fmt.Sprintf("the cluster rejected this node: %v. Start the node with --join on an empty data directory", status.Convert(err).Message())}
+		return &DataError{
+			fmt.Sprintf("the cluster rejected this node: %v. Start the node with --join on an empty data directory",
+				status.Convert(err).Message()),
+		}
 	case codes.InvalidArgument:
 		return &UsageError{[]string{status.Convert(err).Message()}}
 	}
@@ -144,7 +151,8 @@ func (j *joiner) saveMembership(resp *multiraftv1.JoinNodeResponse) error {
 	}
 	j.self = next
 	j.onIdentitySaved(next)
-	j.log.Info(fmt.Sprintf("joined cluster %s as node %d", next.Cluster, next.NodeID), "node", next.NodeID, "peers", next.Contacts)
+	j.log.Info(fmt.Sprintf("joined cluster %s as node %d", next.Cluster, next.NodeID), "node", next.NodeID,
+		"peers", next.Contacts)
 	return nil
 }
 
@@ -155,7 +163,9 @@ type clusterSetup struct {
 }
 
 // callJoinNode calls JoinNode at a client address.
-func (o *clusterSetup) callJoinNode(ctx context.Context, addr string, req *multiraftv1.JoinNodeRequest) (resp *multiraftv1.JoinNodeResponse, err error) {
+func (o *clusterSetup) callJoinNode(
+	ctx context.Context, addr string, req *multiraftv1.JoinNodeRequest,
+) (resp *multiraftv1.JoinNodeResponse, err error) {
 	err = o.withAdminClient(addr, func(a multiraftv1.AdminServiceClient) error {
 		resp, err = a.JoinNode(o.cfg.withCredentials(ctx), req)
 		return err

@@ -33,7 +33,8 @@ func TestJoinRejectsExplicitNodeID(t *testing.T) {
 		var usage *UsageError
 		_, err := loadIdentity(kv, cfg)
 		if !errors.As(err, &usage) || !strings.Contains(err.Error(), "remove --node-id") {
-			t.Errorf(`%s: loadIdentity(--join with --node-id) = %v, want a UsageError with "remove --node-id"`, when, err)
+			t.Errorf(`%s: loadIdentity(--join with --node-id) = %v, want a UsageError with "remove --node-id"`,
+				when, err)
 		}
 	}
 	refused("at first")

@@ -22,7 +22,8 @@ func (c *Config) validateKafka(reportProblem func(string, ...any)) {
 		reportProblem("--kafka-addr lists %d addresses: the maximum is %d", n, api.KafkaAddrsMax)
 	}
 	if n := len(c.AdvertiseKafka); n > 0 && n != len(c.KafkaAddrs) {
-		reportProblem("--advertise-kafka lists %d addresses, but --kafka-addr lists %d: set one advertised address for each listener", n, len(c.KafkaAddrs))
+		reportProblem("--advertise-kafka lists %d addresses, but --kafka-addr lists %d: "+
+			"set one advertised address for each listener", n, len(c.KafkaAddrs))
 		return
 	}
 	for i, addr := range c.KafkaAddrs {
@@ -35,7 +36,9 @@ func (c *Config) validateKafka(reportProblem func(string, ...any)) {
 		} else if err := checkAddr(advertised); err != nil {
 			reportProblem("--advertise-kafka %q: %v", advertised, err)
 		} else if isWildcardAddr(advertised) {
-			reportProblem("--advertise-kafka must be a host:port that Kafka clients can connect to, not the wildcard address %s", advertised)
+			reportProblem(
+				"--advertise-kafka must be a host:port that Kafka clients can connect to, "+
+					"not the wildcard address %s", advertised)
 		}
 	}
 }
@@ -70,7 +73,8 @@ func (h *sharedNodeState) KafkaAddrs() []string { return slices.Clone(h.cfg.Adve
 // node's current Kafka addresses. If the cluster version is too old for Kafka listeners, there is
 // nothing to register, and the result is true.
 func (r *registration) areKafkaAddrsRegistered(rec *metav1.Node) bool {
-	return !r.core.Version().Has(raftcore.FeatureKafkaListener) || slices.Equal(rec.GetKafkaAddrs(), r.cfg.AdvertiseKafka)
+	return !r.core.Version().Has(raftcore.FeatureKafkaListener) ||
+		slices.Equal(rec.GetKafkaAddrs(), r.cfg.AdvertiseKafka)
 }
 
 // kafkaAddrsToRegister returns the Kafka addresses to register in the metadata.
@@ -129,8 +133,10 @@ func (n *Node) awaitKafkaRegistration(ctx context.Context) bool {
 		known, behind := meta.KnownByAll()
 		if !warned && !v.Has(raftcore.FeatureKafkaListener) && len(meta.Nodes()) > 0 {
 			warned = true
-			n.cfg.Logger.Warn("Kafka clients cannot connect until the cluster version (like Kafka's metadata.version) is raised: upgrade all nodes, then run mrctl cluster finalize",
-				"version", v, "needs", raftcore.FeatureKafkaListener.Version(), "known_by_all", known, "earlier_builds", behind)
+			n.cfg.Logger.Warn("Kafka clients cannot connect until the cluster version (like Kafka's "+
+				"metadata.version) is raised: upgrade all nodes, then run mrctl cluster finalize",
+				"version", v, "needs", raftcore.FeatureKafkaListener.Version(), "known_by_all", known,
+				"earlier_builds", behind)
 		}
 		select {
 		case <-ctx.Done():
@@ -145,6 +151,17 @@ func (n *Node) newKafkaServer() *kafka.Server {
 	if limit == 0 {
 		limit = defaultKafkaConnectionsMax
 	}
-	return kafka.NewServer(kafka.Config{Broker: n.grpcServices.Direct(n.memoryBudget.receiveBufferBytesMax), TLS: n.certs.client, AutoCreateTopics: !n.cfg.KafkaNoAutoCreate, DataDir: n.cfg.DataDir,
-		AccessGate: n.authorizer, PasswordAuthenticator: n.passwordVerifier, OAuthTokenChecker: n.oauthTokenChecker, ConnectionsMax: limit, Counters: &n.counters.kafka, LoadSheddingCounters: &n.counters.router.Shed, Logger: n.cfg.Logger})
+	return kafka.NewServer(kafka.Config{
+		Broker:                n.grpcServices.Direct(n.memoryBudget.receiveBufferBytesMax),
+		TLS:                   n.certs.client,
+		AutoCreateTopics:      !n.cfg.KafkaNoAutoCreate,
+		DataDir:               n.cfg.DataDir,
+		AccessGate:            n.authorizer,
+		PasswordAuthenticator: n.passwordVerifier,
+		OAuthTokenChecker:     n.oauthTokenChecker,
+		ConnectionsMax:        limit,
+		Counters:              &n.counters.kafka,
+		LoadSheddingCounters:  &n.counters.router.Shed,
+		Logger:                n.cfg.Logger,
+	})
 }

@@ -15,14 +15,16 @@ func TestLimitsDocMatchesCode(t *testing.T) {
 		t.Fatal(err)
 	}
 	for what, want := range map[string]string{
-		"Topic name length":                          fmt.Sprintf("%d characters", metadata.TopicNameBytesMax),
-		"Partitions per topic":                       formatThousands(metadata.PartitionsMax),
-		"Partitions per cluster":                     formatThousands(metadata.ClusterPartitionsMax),
-		"Replication factor":                         fmt.Sprint(metadata.ReplicasMax),
-		"Nodes per cluster":                          formatThousands(metadata.NodesMax),
-		"Users per cluster":                          formatThousands(metadata.UsersMax),
-		"ACLs per cluster":                           formatThousands(metadata.RulesMax),
-		"Record size (key, value and headers)":       fmt.Sprintf("%d MiB | `--record-bytes-max` can raise the limit to %d MiB.", recordBytesMaxDefault>>20, configurableRecordBytesMax>>20),
+		"Topic name length":      fmt.Sprintf("%d characters", metadata.TopicNameBytesMax),
+		"Partitions per topic":   formatThousands(metadata.PartitionsMax),
+		"Partitions per cluster": formatThousands(metadata.ClusterPartitionsMax),
+		"Replication factor":     fmt.Sprint(metadata.ReplicasMax),
+		"Nodes per cluster":      formatThousands(metadata.NodesMax),
+		"Users per cluster":      formatThousands(metadata.UsersMax),
+		"ACLs per cluster":       formatThousands(metadata.RulesMax),
+		"Record size (key, value and headers)": fmt.Sprintf(
+			"%d MiB | `--record-bytes-max` can raise the limit to %d MiB.",
+			recordBytesMaxDefault>>20, configurableRecordBytesMax>>20),
 		"Batch size (one `Append` item)":             fmt.Sprintf("%d MiB", appendBytesMax>>20),
 		"Idempotent producers tracked per partition": "about 1 million, for 7 days",
 	} {

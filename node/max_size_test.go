@@ -120,7 +120,8 @@ func (l *maxRecordSizeFixture) assertRecordsReadable(topic string, offsetShift i
 			next = rec.Offset
 		}
 		if at := rec.Offset + offsetShift; rec.Offset != next || sha256.Sum256(rec.Value) != l.valueHashes[at] {
-			l.t.Fatalf("topic %s: read offset %d, want offset %d with the value appended at %d", topic, rec.Offset, next, at)
+			l.t.Fatalf("topic %s: read offset %d, want offset %d with the value appended at %d",
+				topic, rec.Offset, next, at)
 		}
 		next++
 	}
@@ -155,11 +156,16 @@ func (l *maxRecordSizeFixture) forceSnapshotCatchUp(g raftcore.GroupID) {
 // partition permanently.
 func TestMaxSizeRecordAndBatchEndToEnd(t *testing.T) {
 	testkit.SkipUnlessLong(t, "replicates hundreds of MiB")
-	for name, most := range map[string]int{"by default": 0, "as large as can be configured": configurableRecordBytesMax} {
+	for name, most := range map[string]int{
+		"by default":                    0,
+		"as large as can be configured": configurableRecordBytesMax,
+	} {
 		t.Run(name, func(t *testing.T) {
 			testkit.WithFakeClock(t, func(t *testing.T) {
 				l := &maxRecordSizeFixture{recordBytesMax: cmp.Or(most, recordBytesMaxDefault)}
-				l.proxiedCluster = newProxiedCluster(t, func(a *proxiedCluster) { a.configureNode = func(c *Config) { c.RecordBytesMax = most } })
+				l.proxiedCluster = newProxiedCluster(t, func(a *proxiedCluster) {
+					a.configureNode = func(c *Config) { c.RecordBytesMax = most }
+				})
 				_, ready, err := l.client.CreateTopicWith(l.ctx, "t", 1, 3, client.Retention{Bytes: 2 * appendBytesMax})
 				if err != nil || !ready {
 					t.Fatalf("CreateTopicWith() = ready %v, %v, want a ready topic", ready, err)
@@ -167,7 +173,9 @@ func TestMaxSizeRecordAndBatchEndToEnd(t *testing.T) {
 				g := l.raftGroupOf("t")
 				l.producer = l.newProducer()
 				l.appendMaxSizeBatchAndRecord()
-				testkit.Eventually(l.t, "node 3 has replicated the batch and the record", func() bool { return l.isNode3CaughtUp(g) })
+				testkit.Eventually(l.t, "node 3 has replicated the batch and the record", func() bool {
+					return l.isNode3CaughtUp(g)
+				})
 				l.assertOversizedAppendsFail()
 				l.forceSnapshotCatchUp(g)
 				must(t, l.producer.Close(l.ctx))

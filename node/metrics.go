@@ -151,13 +151,18 @@ func (f *nodeMetrics) collectMetrics() []*metric {
 // OpenTelemetry exporter that is added later reports the same values.
 func (f *nodeMetrics) metricsHandler() (http.Handler, error) {
 	reg := prometheus.NewRegistry()
-	exporter, err := otelprometheus.New(otelprometheus.WithRegisterer(reg), otelprometheus.WithProducer(otelMetricProducer{f.collectMetrics}), otelprometheus.WithoutScopeInfo())
+	exporter, err := otelprometheus.New(otelprometheus.WithRegisterer(reg),
+		otelprometheus.WithProducer(otelMetricProducer{f.collectMetrics}), otelprometheus.WithoutScopeInfo())
 	if err != nil {
 		return nil, err
 	}
-	about := resource.NewSchemaless(attribute.String("service.name", "multiraftd"), attribute.String("service.version", f.cfg.Version))
+	about := resource.NewSchemaless(attribute.String("service.name", "multiraftd"),
+		attribute.String("service.version", f.cfg.Version))
 	f.meterProvider = sdkmetric.NewMeterProvider(sdkmetric.WithReader(exporter), sdkmetric.WithResource(about))
-	for _, c := range []prometheus.Collector{collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})} {
+	for _, c := range []prometheus.Collector{
+		collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+	} {
 		if err := reg.Register(c); err != nil {
 			return nil, err
 		}

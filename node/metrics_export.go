@@ -23,7 +23,12 @@ func (p otelMetricProducer) Produce(context.Context) ([]metricdata.ScopeMetrics,
 	all := p.metrics()
 	out := make([]metricdata.Metrics, len(all))
 	for i, m := range all {
-		out[i] = metricdata.Metrics{Name: m.otelName(), Description: m.help, Unit: m.unit(), Data: m.otelAggregation(now)}
+		out[i] = metricdata.Metrics{
+			Name:        m.otelName(),
+			Description: m.help,
+			Unit:        m.unit(),
+			Data:        m.otelAggregation(now),
+		}
 	}
 	return []metricdata.ScopeMetrics{{Scope: instrumentation.Scope{Name: instrumentationScope}, Metrics: out}}, nil
 }
@@ -34,12 +39,21 @@ func (m *metric) otelAggregation(now time.Time) metricdata.Aggregation {
 		h := metricdata.Histogram[float64]{Temporality: metricdata.CumulativeTemporality}
 		for _, p := range m.points {
 			h.DataPoints = append(h.DataPoints, metricdata.HistogramDataPoint[float64]{
-				Attributes: m.otelAttributes(p), Time: now, Count: p.histogramSnapshot.Count(), Bounds: p.histogramSnapshot.Bounds, BucketCounts: p.histogramSnapshot.Counts, Sum: p.histogramSnapshot.Sum,
+				Attributes:   m.otelAttributes(p),
+				Time:         now,
+				Count:        p.histogramSnapshot.Count(),
+				Bounds:       p.histogramSnapshot.Bounds,
+				BucketCounts: p.histogramSnapshot.Counts,
+				Sum:          p.histogramSnapshot.Sum,
 			})
 		}
 		return h
 	case counter:
-		return metricdata.Sum[float64]{DataPoints: m.otelDataPoints(now), Temporality: metricdata.CumulativeTemporality, IsMonotonic: true}
+		return metricdata.Sum[float64]{
+			DataPoints:  m.otelDataPoints(now),
+			Temporality: metricdata.CumulativeTemporality,
+			IsMonotonic: true,
+		}
 	default:
 		return metricdata.Gauge[float64]{DataPoints: m.otelDataPoints(now)}
 	}

@@ -38,10 +38,13 @@ type scrapeSnapshot struct {
 	liveness     *dispatch.Liveness
 	replicas     []scrapedReplica
 
-	leaderReplicaCount, leaderlessReplicaCount, failedReplicaCount, corruptReplicaCount, quiescedReplicaCount, underReplicatedCount int
-	maxReplicationLag, maxApplyLag                                                                                                  raftcore.Index
-	mailboxMessageCount                                                                                                             int
-	consumerGroupCount, consumerGroupMemberCount                                                                                    int
+	leaderReplicaCount, leaderlessReplicaCount, failedReplicaCount, corruptReplicaCount, quiescedReplicaCount,
+	underReplicatedCount int
+	maxReplicationLag,
+	maxApplyLag raftcore.Index
+	mailboxMessageCount int
+	consumerGroupCount,
+	consumerGroupMemberCount int
 
 	transactionalIDCount, openTransactionCount int
 	// oldestTransactionAge is the age of the oldest open transaction in any partition that this
@@ -123,7 +126,8 @@ func (s *scrapeSnapshot) addReplicaToTotals(g *scrapedReplica) {
 // make the Raft group under-replicated.
 func isLagCausedByRebalancing(st *actors.Status, meta *metadata.State) bool {
 	g, _ := meta.Group(st.Group)
-	return g.Open.Automatic() && !slices.ContainsFunc(st.Progress, func(p raftcore.Progress) bool { return p.Voter && !p.InSync })
+	return g.Open.Automatic() &&
+		!slices.ContainsFunc(st.Progress, func(p raftcore.Progress) bool { return p.Voter && !p.InSync })
 }
 
 // rebalanceGauge builds a gauge for the replica moves of automatic rebalancing. The gauge has one
@@ -214,89 +218,226 @@ var raftGroupLabels = []string{"group", "topic", "partition"}
 
 // gaugeDefinitions defines all of the node's gauges.
 var gaugeDefinitions = []gaugeDefinition{
-	{"build_info", "Always 1. The labels hold the multiraftd version and the Go version of this build.", []string{"version", "go"}, func(s *scrapeSnapshot, f emitSeriesFunc) { f(1, s.nodeMetrics.cfg.Version, runtime.Version()) }},
-	{"tls_certificate_expires_timestamp_seconds", "Expiry time of this node's client or peer TLS certificate, in Unix seconds; 0 if TLS is disabled.", []string{"address"}, func(s *scrapeSnapshot, f emitSeriesFunc) {
-		f(float64(s.nodeMetrics.certs.client.Expires()), "client")
-		f(float64(s.nodeMetrics.certs.peer.Expires()), "peer")
-	}},
-	{"node_ready", "1 if /readyz reports ready for this node, otherwise 0. A ready node has started its replicas and knows the leader of the metadata Raft group.", nil, func(s *scrapeSnapshot, f emitSeriesFunc) {
-		f(boolToFloat(s.nodeMetrics.registration.readinessProbeError() == nil))
-	}},
-	{"node_start_number", "Number of times this node has started with its current data directory.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.nodeMetrics.self.Start) })},
-	{"nodes", "Nodes in the cluster, according to this node's copy of the metadata.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(len(s.routingTable.Meta.Nodes())) })},
-	{"topics", "Topics in the cluster, according to this node's copy of the metadata.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(len(s.routingTable.Meta.Topics())) })},
+	{"build_info", "Always 1. The labels hold the multiraftd version and the Go version of this build.",
+		[]string{"version", "go"}, func(s *scrapeSnapshot, f emitSeriesFunc) {
+			f(1, s.nodeMetrics.cfg.Version, runtime.Version())
+		}},
+	{"tls_certificate_expires_timestamp_seconds",
+		"Expiry time of this node's client or peer TLS certificate, in Unix seconds; 0 if TLS is disabled.",
+		[]string{"address"}, func(s *scrapeSnapshot, f emitSeriesFunc) {
+			f(float64(s.nodeMetrics.certs.client.Expires()), "client")
+			f(float64(s.nodeMetrics.certs.peer.Expires()), "peer")
+		}},
+	{
+		"node_ready",
+		"1 if /readyz reports ready for this node, otherwise 0. A ready node has started its replicas and knows the " +
+			"leader of the metadata Raft group.",
+		nil,
+		func(s *scrapeSnapshot, f emitSeriesFunc) {
+			f(boolToFloat(s.nodeMetrics.registration.readinessProbeError() == nil))
+		},
+	},
+	{"node_start_number", "Number of times this node has started with its current data directory.",
+		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.nodeMetrics.self.Start) })},
+	{"nodes", "Nodes in the cluster, according to this node's copy of the metadata.",
+		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(len(s.routingTable.Meta.Nodes())) })},
+	{"topics", "Topics in the cluster, according to this node's copy of the metadata.",
+		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(len(s.routingTable.Meta.Topics())) })},
 
-	{"replicas", "Number of replicas on this node.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(len(s.replicas)) })},
-	{"replicas_leading", "Raft groups that this node leads.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.leaderReplicaCount) })},
-	{"replicas_without_leader", "Replicas on this node that have no known leader or no recent contact with their leader.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.leaderlessReplicaCount) })},
-	{"replicas_failed", "Replicas on this node that have failed and stopped.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.failedReplicaCount) })},
-	{"replicas_damaged", "Replicas on this node that have corrupt data and are not yet repaired or replaced.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.corruptReplicaCount) })},
-	{"replicas_quiet", "Quiesced replicas on this node. A Raft group quiesces (stops ticks and heartbeats) when it is idle and no follower lags.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.quiescedReplicaCount) })},
-	{"groups_under_replicated", "Raft groups led by this node in which a replica is unreachable or is missing committed entries. The new replica of an automatic move does not count.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.underReplicatedCount) })},
-	{"groups_rack_dependent", "Raft groups led by this node that would stop if one rack failed, although moving a replica would spread them better.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.rackDependentRaftGroupCount) })},
-	{"rebalance_moves", "Automatic replica moves that are planned or running. Only the metadata leader reports more than 0.", []string{"state"}, rebalanceGauge(func(rebalance.Move) float64 { return 1 })},
-	{"rebalance_bytes", "Size of the replicas whose automatic moves are planned or running. Only the metadata leader reports more than 0.", []string{"state"}, rebalanceGauge(func(m rebalance.Move) float64 { return float64(m.Bytes) })},
-	{"groups_without_series", "Raft groups on this node that have no multiraft_group_* metrics. A node exports those metrics for at most 256 Raft groups.", nil, nodeGauge(func(s *scrapeSnapshot) float64 {
-		return float64(max(0, len(s.replicas)-s.nodeMetrics.raftGroupSeriesLimit()))
+	{"replicas", "Number of replicas on this node.", nil, nodeGauge(func(s *scrapeSnapshot) float64 {
+		return float64(len(s.replicas))
 	})},
-	{"replication_lag_entries", "Highest follower lag, in log entries, across all Raft groups that this node leads.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.maxReplicationLag) })},
-	{"apply_lag_entries", "Highest apply lag of any replica on this node, in log entries that are committed but not yet applied.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.maxApplyLag) })},
-
-	{"admitted_appends", "Write requests (record appends and other Raft proposals) that this node has accepted and not yet completed.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(inFlightAppends(s.nodeMetrics)) })},
-	{"admitted_bytes", "Size of the write requests (record appends and other Raft proposals) that this node has accepted and not yet completed.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(inFlightAppendBytes(s.nodeMetrics)) })},
-	{"held_for_clients_bytes", "Bytes of records and responses that this node holds in memory while they wait to be sent to clients.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.nodeMetrics.grpcServices.HeldBytes()) })},
-	{"mailbox_messages", "Messages waiting to be processed, summed over the input queues (mailboxes) of all replicas on this node.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.mailboxMessageCount) })},
-	{"log_queue_writes", "Raft log writes on this node that are queued or being written to disk.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.nodeMetrics.counters.actors.QueueWrites.Load()) })},
-	{"log_queue_bytes", "Size of the Raft log writes on this node that are queued or being written to disk.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.nodeMetrics.counters.actors.QueueBytes.Load()) })},
-	{"log_recent_bytes", "Size of the recent log entries that this node caches in memory for lagging followers.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.nodeMetrics.entryCache.Bytes()) })},
-	{"transport_peer_connected", "1 if this node's replication stream to the peer is open, otherwise 0.", []string{"peer"}, collectPeersConnected},
-	{"transport_queue_bytes", "Size of the messages that this node has queued for sending to the peer node.", []string{"peer"}, collectPeerQueueBytes},
-
-	{"compaction_partitions_due", "Partitions led by this node whose log compaction pass is waiting or running.", nil, nodeGauge(func(s *scrapeSnapshot) float64 {
-		return float64(s.nodeMetrics.counters.actors.Compaction.PartitionsDue.Load())
+	{"replicas_leading", "Raft groups that this node leads.", nil, nodeGauge(func(s *scrapeSnapshot) float64 {
+		return float64(s.leaderReplicaCount)
 	})},
-	{"compaction_delay_seconds", "Time since the oldest unfinished log compaction pass on this node became due; 0 if no pass is due.", nil, nodeGauge(func(s *scrapeSnapshot) float64 {
-		return float64(s.nodeMetrics.counters.actors.Compaction.DelaySeconds.Load())
+	{"replicas_without_leader",
+		"Replicas on this node that have no known leader or no recent contact with their leader.",
+		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.leaderlessReplicaCount) })},
+	{"replicas_failed", "Replicas on this node that have failed and stopped.",
+		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.failedReplicaCount) })},
+	{"replicas_damaged", "Replicas on this node that have corrupt data and are not yet repaired or replaced.",
+		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.corruptReplicaCount) })},
+	{
+		"replicas_quiet",
+		"Quiesced replicas on this node. A Raft group quiesces (stops ticks and heartbeats) when it is idle and " +
+			"no follower lags.",
+		nil,
+		nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.quiescedReplicaCount) }),
+	},
+	{
+		"groups_under_replicated",
+		"Raft groups led by this node in which a replica is unreachable or is missing committed entries. " +
+			"The new replica of an automatic move does not count.",
+		nil,
+		nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.underReplicatedCount) }),
+	},
+	{
+		"groups_rack_dependent",
+		"Raft groups led by this node that would stop if one rack failed, although moving a replica would " +
+			"spread them better.",
+		nil,
+		nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.rackDependentRaftGroupCount) }),
+	},
+	{"rebalance_moves",
+		"Automatic replica moves that are planned or running. Only the metadata leader reports more than 0.",
+		[]string{"state"}, rebalanceGauge(func(rebalance.Move) float64 { return 1 })},
+	{
+		"rebalance_bytes",
+		"Size of the replicas whose automatic moves are planned or running. " +
+			"Only the metadata leader reports more than 0.",
+		[]string{"state"},
+		rebalanceGauge(func(m rebalance.Move) float64 { return float64(m.Bytes) }),
+	},
+	{
+		"groups_without_series",
+		"Raft groups on this node that have no multiraft_group_* metrics. " +
+			"A node exports those metrics for at most 256 Raft groups.",
+		nil,
+		nodeGauge(func(s *scrapeSnapshot) float64 {
+			return float64(max(0, len(s.replicas)-s.nodeMetrics.raftGroupSeriesLimit()))
+		}),
+	},
+	{"replication_lag_entries", "Highest follower lag, in log entries, across all Raft groups that this node leads.",
+		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.maxReplicationLag) })},
+	{"apply_lag_entries",
+		"Highest apply lag of any replica on this node, in log entries that are committed but not yet applied.",
+		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.maxApplyLag) })},
+
+	{"admitted_appends",
+		"Write requests (record appends and other Raft proposals) that this node has accepted and not yet completed.",
+		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(inFlightAppends(s.nodeMetrics)) })},
+	{
+		"admitted_bytes",
+		"Size of the write requests (record appends and other Raft proposals) that this node has accepted and " +
+			"not yet completed.",
+		nil,
+		nodeGauge(func(s *scrapeSnapshot) float64 { return float64(inFlightAppendBytes(s.nodeMetrics)) }),
+	},
+	{"held_for_clients_bytes",
+		"Bytes of records and responses that this node holds in memory while they wait to be sent to clients.",
+		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.nodeMetrics.grpcServices.HeldBytes()) })},
+	{"mailbox_messages",
+		"Messages waiting to be processed, summed over the input queues (mailboxes) of all replicas on this node.",
+		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.mailboxMessageCount) })},
+	{"log_queue_writes", "Raft log writes on this node that are queued or being written to disk.", nil,
+		nodeGauge(func(s *scrapeSnapshot) float64 {
+			return float64(s.nodeMetrics.counters.actors.QueueWrites.Load())
+		})},
+	{"log_queue_bytes", "Size of the Raft log writes on this node that are queued or being written to disk.", nil,
+		nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.nodeMetrics.counters.actors.QueueBytes.Load()) })},
+	{"log_recent_bytes", "Size of the recent log entries that this node caches in memory for lagging followers.",
+		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.nodeMetrics.entryCache.Bytes()) })},
+	{"transport_peer_connected", "1 if this node's replication stream to the peer is open, otherwise 0.",
+		[]string{"peer"}, collectPeersConnected},
+	{"transport_queue_bytes", "Size of the messages that this node has queued for sending to the peer node.",
+		[]string{"peer"}, collectPeerQueueBytes},
+
+	{"compaction_partitions_due", "Partitions led by this node whose log compaction pass is waiting or running.",
+		nil, nodeGauge(func(s *scrapeSnapshot) float64 {
+			return float64(s.nodeMetrics.counters.actors.Compaction.PartitionsDue.Load())
+		})},
+	{"compaction_delay_seconds",
+		"Time since the oldest unfinished log compaction pass on this node became due; 0 if no pass is due.",
+		nil, nodeGauge(func(s *scrapeSnapshot) float64 {
+			return float64(s.nodeMetrics.counters.actors.Compaction.DelaySeconds.Load())
+		})},
+
+	{"transactional_ids", "Transactional IDs that this node coordinates.",
+		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.transactionalIDCount) })},
+	{"transactions_open", "Open transactions that this node coordinates.",
+		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.openTransactionCount) })},
+	{
+		"transaction_oldest_open_seconds",
+		"Age of the oldest open transaction that has records in a partition led by this node; 0 if there is none. " +
+			"read_committed consumers of that partition wait for it.",
+		nil,
+		nodeGauge(func(s *scrapeSnapshot) float64 {
+			return s.oldestTransactionAge.Seconds()
+		}),
+	},
+
+	{"kafka_connections", "Open Kafka client connections.", nil, nodeGauge(func(s *scrapeSnapshot) float64 {
+		return float64(s.nodeMetrics.counters.kafka.OpenConnections.Load())
 	})},
+	{"kafka_groups", "Consumer groups that this node coordinates and that have at least one member.",
+		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.consumerGroupCount) })},
+	{"kafka_group_members", "Members of the consumer groups that this node coordinates.",
+		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.consumerGroupMemberCount) })},
 
-	{"transactional_ids", "Transactional IDs that this node coordinates.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.transactionalIDCount) })},
-	{"transactions_open", "Open transactions that this node coordinates.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.openTransactionCount) })},
-	{"transaction_oldest_open_seconds", "Age of the oldest open transaction that has records in a partition led by this node; 0 if there is none. read_committed consumers of that partition wait for it.", nil, nodeGauge(func(s *scrapeSnapshot) float64 {
-		return s.oldestTransactionAge.Seconds()
-	})},
-
-	{"kafka_connections", "Open Kafka client connections.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.nodeMetrics.counters.kafka.OpenConnections.Load()) })},
-	{"kafka_groups", "Consumer groups that this node coordinates and that have at least one member.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.consumerGroupCount) })},
-	{"kafka_group_members", "Members of the consumer groups that this node coordinates.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.consumerGroupMemberCount) })},
-
-	{"quota_owed_seconds", "Seconds until a user who exceeded a quota is no longer throttled, assuming that the user sends no more requests. Reported for the 100 most throttled users.", throttledUserLabels, collectThrottledUsers},
-	{"consumer_lag_records", "Highest lag of the consumer group on any partition of the topic, in records, up to the last stable offset. Reported by the consumer group's coordinator.", consumerLagLabels, consumerLagGauge(func(l *api.TopicLag) float64 { return float64(l.Records) })},
-	{"consumer_lag_seconds", "Consumer lag in seconds: the age of the oldest record in the topic that the consumer group has not yet committed; 0 if there is no lag below the last stable offset. Updated every 10 s.", consumerLagLabels, consumerLagGauge(func(l *api.TopicLag) float64 { return l.Age.Seconds() })},
+	{
+		"quota_owed_seconds",
+		"Seconds until a user who exceeded a quota is no longer throttled, assuming that the user sends no more " +
+			"requests. Reported for the 100 most throttled users.",
+		throttledUserLabels,
+		collectThrottledUsers,
+	},
+	{
+		"consumer_lag_records",
+		"Highest lag of the consumer group on any partition of the topic, in records, up to the last stable offset. " +
+			"Reported by the consumer group's coordinator.",
+		consumerLagLabels,
+		consumerLagGauge(func(l *api.TopicLag) float64 { return float64(l.Records) }),
+	},
+	{
+		"consumer_lag_seconds",
+		"Consumer lag in seconds: the age of the oldest record in the topic that the consumer group has not yet " +
+			"committed; 0 if there is no lag below the last stable offset. Updated every 10 s.",
+		consumerLagLabels,
+		consumerLagGauge(func(l *api.TopicLag) float64 { return l.Age.Seconds() }),
+	},
 	{"consumer_lag_with_open_transactions_records",
 		"Total lag in records: like multiraft_consumer_lag_records, but up to the high watermark.",
 		consumerLagLabels, consumerLagGauge(func(l *api.TopicLag) float64 { return float64(l.TotalRecords) })},
 	{"consumer_lag_with_open_transactions_seconds",
 		"Total lag in seconds: like multiraft_consumer_lag_seconds, but up to the high watermark.",
 		consumerLagLabels, consumerLagGauge(func(l *api.TopicLag) float64 { return l.TotalAge.Seconds() })},
-	{"consumer_groups_without_lag", "Consumer groups whose multiraft_consumer_lag_* metrics are missing or incomplete because this node, their coordinator, reached a limit. A node computes lag for at most 50,000 committed offsets, active consumer groups first. It exports at most 1,000 series per lag metric, in name order.", nil, nodeGauge(func(s *scrapeSnapshot) float64 {
-		return float64(countGroupsMissingLagMetrics(s.nodeMetrics.grpcServices.ConsumerLag()))
-	})},
+	{
+		"consumer_groups_without_lag",
+		"Consumer groups whose multiraft_consumer_lag_* metrics are missing or incomplete because this node, " +
+			"their coordinator, reached a limit. A node computes lag for at most 50,000 committed offsets, " +
+			"active consumer groups first. It exports at most 1,000 series per lag metric, in name order.",
+		nil,
+		nodeGauge(func(s *scrapeSnapshot) float64 {
+			return float64(countGroupsMissingLagMetrics(s.nodeMetrics.grpcServices.ConsumerLag()))
+		}),
+	},
 
-	{"disk_bytes", "Total size of the disk that holds the data directory.", nil, diskGauge(func(_, total uint64, _ actors.SpaceLevel) float64 { return float64(total) })},
-	{"disk_dead_bytes", "Disk space taken by deleted or replaced records that the node has yet to free.", nil, nodeGauge((*scrapeSnapshot).deadBytes)},
-	{"disk_free_bytes", "Free space available to the node on the disk that holds the data directory.", nil, diskGauge(func(free, _ uint64, _ actors.SpaceLevel) float64 { return float64(free) })},
-	{"disk_space_level", "Free space level of the data disk: 0 = enough, 1 = low (client appends are rejected), 2 = critical (followers on this node also reject large Raft entries from their leaders).", nil, diskGauge(func(_, _ uint64, l actors.SpaceLevel) float64 { return float64(l) })},
-	{"store_disk_bytes", "Disk space used by this node's stored data, including Raft logs and records.", nil, collectStoreBytes},
+	{"disk_bytes", "Total size of the disk that holds the data directory.",
+		nil, diskGauge(func(_, total uint64, _ actors.SpaceLevel) float64 { return float64(total) })},
+	{"disk_dead_bytes", "Disk space taken by deleted or replaced records that the node has yet to free.",
+		nil, nodeGauge((*scrapeSnapshot).deadBytes)},
+	{"disk_free_bytes", "Free space available to the node on the disk that holds the data directory.",
+		nil, diskGauge(func(free, _ uint64, _ actors.SpaceLevel) float64 { return float64(free) })},
+	{
+		"disk_space_level",
+		"Free space level of the data disk: 0 = enough, 1 = low (client appends are rejected), " +
+			"2 = critical (followers on this node also reject large Raft entries from their leaders).",
+		nil,
+		diskGauge(func(_, _ uint64, l actors.SpaceLevel) float64 { return float64(l) }),
+	},
+	{"store_disk_bytes", "Disk space used by this node's stored data, including Raft logs and records.",
+		nil, collectStoreBytes},
 
-	{"group_leading", "1 if this node leads the Raft group, otherwise 0.", raftGroupLabels, raftGroupGauge(func(g *scrapedReplica) float64 {
-		return boolToFloat(g.status.Role == raftcore.Leader && g.status.Failure == "")
-	})},
-	{"group_term", "Current term of the Raft group, according to this node's replica.", raftGroupLabels, raftGroupGauge(func(g *scrapedReplica) float64 { return float64(g.status.Term) })},
-	{"group_high_watermark", "High watermark of this node's replica: the offset after the last applied record.", raftGroupLabels, raftGroupGauge(func(g *scrapedReplica) float64 { return float64(g.status.HighWatermark) })},
-	{"group_replication_lag_entries", "Highest follower lag in the Raft group, in log entries. Reported by the leader; 0 on other nodes.", raftGroupLabels, raftGroupGauge(func(g *scrapedReplica) float64 { return float64(g.status.Lag()) })},
-	{"group_apply_lag_entries", "Log entries that are committed but not yet applied by this node's replica.", raftGroupLabels, raftGroupGauge(func(g *scrapedReplica) float64 { return float64(g.status.Commit - g.status.Applied) })},
-	{"group_records_bytes", "Size of the records stored in this node's replica of the partition.", raftGroupLabels, raftGroupGauge(func(g *scrapedReplica) float64 { return float64(g.status.Bytes) })},
-	{"group_mailbox_messages", "Messages waiting to be processed in the input queue (mailbox) of this node's replica of the Raft group.", raftGroupLabels, raftGroupGauge(func(g *scrapedReplica) float64 { return float64(g.mailboxLen) })},
+	{"group_leading", "1 if this node leads the Raft group, otherwise 0.",
+		raftGroupLabels, raftGroupGauge(func(g *scrapedReplica) float64 {
+			return boolToFloat(g.status.Role == raftcore.Leader && g.status.Failure == "")
+		})},
+	{"group_term", "Current term of the Raft group, according to this node's replica.",
+		raftGroupLabels, raftGroupGauge(func(g *scrapedReplica) float64 { return float64(g.status.Term) })},
+	{"group_high_watermark", "High watermark of this node's replica: the offset after the last applied record.",
+		raftGroupLabels, raftGroupGauge(func(g *scrapedReplica) float64 { return float64(g.status.HighWatermark) })},
+	{"group_replication_lag_entries",
+		"Highest follower lag in the Raft group, in log entries. Reported by the leader; 0 on other nodes.",
+		raftGroupLabels, raftGroupGauge(func(g *scrapedReplica) float64 { return float64(g.status.Lag()) })},
+	{"group_apply_lag_entries", "Log entries that are committed but not yet applied by this node's replica.",
+		raftGroupLabels, raftGroupGauge(func(g *scrapedReplica) float64 {
+			return float64(g.status.Commit - g.status.Applied)
+		})},
+	{"group_records_bytes", "Size of the records stored in this node's replica of the partition.",
+		raftGroupLabels, raftGroupGauge(func(g *scrapedReplica) float64 { return float64(g.status.Bytes) })},
+	{"group_mailbox_messages",
+		"Messages waiting to be processed in the input queue (mailbox) of this node's replica of the Raft group.",
+		raftGroupLabels, raftGroupGauge(func(g *scrapedReplica) float64 { return float64(g.mailboxLen) })},
 }
 
 func inFlightAppends(n *nodeMetrics) int64 {
@@ -310,11 +451,15 @@ func inFlightAppendBytes(n *nodeMetrics) int64 {
 }
 
 func collectPeersConnected(s *scrapeSnapshot, f emitSeriesFunc) {
-	s.nodeMetrics.peerTransport.EachPeer(func(node uint64, connected bool, _ int) { f(boolToFloat(connected), strconv.FormatUint(node, 10)) })
+	s.nodeMetrics.peerTransport.EachPeer(func(node uint64, connected bool, _ int) {
+		f(boolToFloat(connected), strconv.FormatUint(node, 10))
+	})
 }
 
 func collectPeerQueueBytes(s *scrapeSnapshot, f emitSeriesFunc) {
-	s.nodeMetrics.peerTransport.EachPeer(func(node uint64, _ bool, bytes int) { f(float64(bytes), strconv.FormatUint(node, 10)) })
+	s.nodeMetrics.peerTransport.EachPeer(func(node uint64, _ bool, bytes int) {
+		f(float64(bytes), strconv.FormatUint(node, 10))
+	})
 }
 
 // collectStoreBytes emits the store's disk usage. An in-memory store has none.

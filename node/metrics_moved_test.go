@@ -24,8 +24,10 @@ var constantMetrics = []string{"build_info", "tls_certificate_expires_timestamp_
 // metricsTestedElsewhere maps a metric to the file and name of the test that covers it. It lists
 // the metrics that are too hard or slow to trigger in TestEveryMetricChangesInSomeScenario.
 var metricsTestedElsewhere = map[string]string{
-	"consumer_lag_with_open_transactions_records": "../cmd/mrctl/consumer_transactions_test.go TestLagIncludesOpenTransaction",
-	"consumer_lag_with_open_transactions_seconds": "../cmd/mrctl/consumer_transactions_test.go TestLagIncludesOpenTransaction",
+	"consumer_lag_with_open_transactions_records": "../cmd/mrctl/consumer_transactions_test.go " +
+		"TestLagIncludesOpenTransaction",
+	"consumer_lag_with_open_transactions_seconds": "../cmd/mrctl/consumer_transactions_test.go " +
+		"TestLagIncludesOpenTransaction",
 
 	"store_write_stalls_total":              "../raftcore/store/pebble_counters_test.go TestWriteStallIsCounted",
 	"store_commit_failures_total":           "../raftcore/store/pebble_counters_test.go TestFailedCommitIsCounted",
@@ -123,7 +125,11 @@ func (k *faultInjectingKV) blockCommits() (release func()) {
 const fakeDiskBytes = 64 << 20
 
 func newMetricsFixture(t *testing.T) *metricsFixture {
-	m := &metricsFixture{lastValues: map[string]float64{}, changedMetrics: map[string]bool{}, seenMetrics: map[string]bool{}}
+	m := &metricsFixture{
+		lastValues:     map[string]float64{},
+		changedMetrics: map[string]bool{},
+		seenMetrics:    map[string]bool{},
+	}
 	for i := range m.freeDiskBytes {
 		m.freeDiskBytes[i].Store(fakeDiskBytes)
 	}
@@ -205,7 +211,9 @@ func (m *metricsFixture) runScenario(what string, scenario func(), names ...stri
 		if m.metricsChangedCondition(names...)() {
 			return nil
 		}
-		return fmt.Errorf("unchanged metrics: %v", slices.DeleteFunc(slices.Clone(names), func(n string) bool { return m.changedMetrics[n] }))
+		return fmt.Errorf("unchanged metrics: %v", slices.DeleteFunc(slices.Clone(names), func(n string) bool {
+			return m.changedMetrics[n]
+		}))
 	}, testkit.WaitTimeout(metricChangeTimeout))
 }
 
@@ -216,29 +224,44 @@ func TestEveryMetricChangesInSomeScenario(t *testing.T) {
 	// This test runs on real time, because it needs Pebble's metrics and a connection flood.
 	testkit.SkipUnlessLong(t, "18 scenarios in a row")
 	m := newMetricsFixture(t)
-	m.runScenario("traffic", m.appendAndRead, "append_duration_seconds", "append_stage_duration_seconds", "replica_entry_appends", "replica_replication_duration_seconds",
-		"log_read_duration_seconds", "log_read_end_duration_seconds", "store_fsync_duration_seconds", "router_forwarded_total")
+	m.runScenario("traffic", m.appendAndRead, "append_duration_seconds", "append_stage_duration_seconds",
+		"replica_entry_appends", "replica_replication_duration_seconds",
+		"log_read_duration_seconds", "log_read_end_duration_seconds", "store_fsync_duration_seconds",
+		"router_forwarded_total")
 	m.runScenario("more than a quota", m.exceedQuota, "quota_slowed_bytes_total", "quota_wait_duration_seconds")
 	m.runScenario("rest", func() {}, "replicas_quiet", "replica_quiet_starts_total")
-	m.runScenario("a node that was away", m.catchUpFromSnapshot, "replica_snapshots_installed_total", "replica_truncations_proposed_total", "replica_log_discards_total",
-		"transport_snapshot_streams_resumed_total", "replica_snapshot_duration_seconds", "transport_losses_reported_total",
+	m.runScenario("a node that was away", m.catchUpFromSnapshot, "replica_snapshots_installed_total",
+		"replica_truncations_proposed_total", "replica_log_discards_total",
+		"transport_snapshot_streams_resumed_total", "replica_snapshot_duration_seconds",
+		"transport_losses_reported_total",
 		"transport_connections_lost_total", "transport_peer_connected", "node_start_number", "groups_under_replicated")
-	m.runScenario("a long life of the metadata group", m.createManyTopics, "replica_entries_discarded_total", "groups_without_series")
-	m.runScenario("many snapshots at once, and a leader that ends", m.exceedConcurrentSnapshotLimit, "transport_snapshots_refused_total", "transport_snapshots_broken_total")
-	m.runScenario("full disks", m.fillDisks, "disk_bytes", "disk_free_bytes", "disk_space_level", "router_appends_failed_total", "replica_appends_short_of_space_total",
+	m.runScenario("a long life of the metadata group",
+		m.createManyTopics, "replica_entries_discarded_total", "groups_without_series")
+	m.runScenario("many snapshots at once, and a leader that ends",
+		m.exceedConcurrentSnapshotLimit, "transport_snapshots_refused_total", "transport_snapshots_broken_total")
+	m.runScenario("full disks", m.fillDisks, "disk_bytes", "disk_free_bytes", "disk_space_level",
+		"router_appends_failed_total", "replica_appends_short_of_space_total",
 		"transport_controls_dropped_total")
-	m.runScenario("a follower's slow disk", m.stallFollowerDisk, "apply_lag_entries", "group_apply_lag_entries", "replica_transfers_failed_total")
-	m.runScenario("a leader's slow disk", m.stallLeaderDisk, "replica_leader_messages_held_total", "replica_stall_handovers_total", "group_leading", "group_term")
-	m.runScenario("compaction", m.runThrottledCompaction, "compaction_passes_total", "compaction_failures_total", "compaction_read_bytes_total", "compaction_written_bytes_total",
+	m.runScenario("a follower's slow disk",
+		m.stallFollowerDisk, "apply_lag_entries", "group_apply_lag_entries", "replica_transfers_failed_total")
+	m.runScenario("a leader's slow disk", m.stallLeaderDisk, "replica_leader_messages_held_total",
+		"replica_stall_handovers_total", "group_leading", "group_term")
+	m.runScenario("compaction", m.runThrottledCompaction, "compaction_passes_total", "compaction_failures_total",
+		"compaction_read_bytes_total", "compaction_written_bytes_total",
 		"compaction_removed_records_total", "compaction_partitions_due", "compaction_delay_seconds", "disk_dead_bytes")
-	m.runScenario("a node that comes and goes", m.joinAndDrainNode, "nodes", "controller_commands_total", "controller_transfers_total", "replica_membership_changes_total", "router_replicas_deleted_total")
-	m.runScenario("a lost leader of the metadata group", m.loseMetadataLeader, "transport_reports_dropped_total", "transport_reports_folded_total", "replica_leaders_gone_total")
-	m.runScenario("a replica that does not open", m.makeReplicaFailToOpen, "router_replicas_failed_total", "replicas_failed")
+	m.runScenario("a node that comes and goes", m.joinAndDrainNode, "nodes", "controller_commands_total",
+		"controller_transfers_total", "replica_membership_changes_total", "router_replicas_deleted_total")
+	m.runScenario("a lost leader of the metadata group", m.loseMetadataLeader, "transport_reports_dropped_total",
+		"transport_reports_folded_total", "replica_leaders_gone_total")
+	m.runScenario("a replica that does not open",
+		m.makeReplicaFailToOpen, "router_replicas_failed_total", "replicas_failed")
 	m.runScenario("a crowd", m.exceedConnectionLimit, "transport_shed_total", "router_shed_total")
 	m.runScenario("a reader that does not read", m.stallReader, "held_for_clients_bytes")
-	m.runScenario("an impostor", m.impersonateNode, "raft_messages_refused_total", "raft_quarantines_total", "replica_entries_undecodable_total", "router_peer_replica_failed_total",
+	m.runScenario("an impostor", m.impersonateNode, "raft_messages_refused_total", "raft_quarantines_total",
+		"replica_entries_undecodable_total", "router_peer_replica_failed_total",
 		"transport_rpcs_total", "replica_snapshots_dropped_total", "replica_snapshot_chunks_refused_total")
-	m.runScenario("a node that is stopped with a stalled disk", m.closeWithStalledDisk, "router_proposals_abandoned_total")
+	m.runScenario("a node that is stopped with a stalled disk",
+		m.closeWithStalledDisk, "router_proposals_abandoned_total")
 	m.runScenario("a disk that fails", m.failStoreCommit, "log_write_failures_total")
 	m.assertAllMetricsChanged(t)
 }
@@ -276,7 +299,8 @@ func assertMetricTestExists(t *testing.T, name, where string) {
 	file, test, _ := strings.Cut(where, " ")
 	data, err := os.ReadFile(file)
 	if err != nil || !strings.Contains(string(data), "func "+test+"(") || !strings.Contains(string(data), name) {
-		t.Errorf("metricsTestedElsewhere[%s]: %s must define %s and mention the metric, but does not (read error: %v)", name, file, test, err)
+		t.Errorf("metricsTestedElsewhere[%s]: %s must define %s and mention the metric, but does not (read error: %v)",
+			name, file, test, err)
 	}
 }
 
@@ -296,20 +320,30 @@ const slowCompactionBytesPerSecond = 1 << 10
 // runThrottledCompaction first makes a log compaction fail for lack of disk space. It then frees
 // the space and runs a compaction that is slowed down by the rate limit.
 func (m *metricsFixture) runThrottledCompaction() {
-	_, _, err := m.client.CreateTopicOf(m.ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{Name: "compacted", Partitions: 1, Replicas: 3,
-		Settings: map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1"}, Compacting: new(false)})
+	_, _, err := m.client.CreateTopicOf(m.ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{
+		Name:       "compacted",
+		Partitions: 1,
+		Replicas:   3,
+		Settings:   map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1"},
+		Compacting: new(false),
+	})
 	must(m.t, err)
 	p, err := m.client.NewProducer(m.ctx, "compacted", client.ProducerConfig{})
 	must(m.t, err)
 	for i := range 2 {
-		_, err := p.Append(m.ctx, 0, client.Record{Key: []byte("k"), Value: recordValue(i, 3*slowCompactionBytesPerSecond)})
+		_, err := p.Append(m.ctx, 0, client.Record{
+			Key:   []byte("k"),
+			Value: recordValue(i, 3*slowCompactionBytesPerSecond),
+		})
 		must(m.t, err)
 	}
 	must(m.t, p.Close(m.ctx))
 	setFreeSpace := func(bytes uint64, want actors.SpaceLevel) {
 		for id := raftcore.NodeID(1); id <= 3; id++ {
 			m.freeDiskBytes[id].Store(bytes)
-			testkit.Eventually(m.t, "the node has measured its disk", func() bool { return m.Nodes[id].diskSpace.Level() == want })
+			testkit.Eventually(m.t, "the node has measured its disk", func() bool {
+				return m.Nodes[id].diskSpace.Level() == want
+			})
 		}
 	}
 	setFreeSpace(fakeDiskBytes/32, actors.DiskSpaceCritical)
@@ -322,6 +356,7 @@ func (m *metricsFixture) runThrottledCompaction() {
 	// The leader keeps the replaced entries for the stopped follower.
 	m.stopNode(3)
 	must(m.t, m.client.SetCompaction(m.ctx, "compacted", true))
-	testkit.Eventually(m.t, "the leader holds dead entries", m.metricsChangedCondition("disk_dead_bytes", "compaction_passes_total"))
+	testkit.Eventually(m.t, "the leader holds dead entries",
+		m.metricsChangedCondition("disk_dead_bytes", "compaction_passes_total"))
 	m.startNodes(3)
 }

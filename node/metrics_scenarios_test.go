@@ -148,7 +148,9 @@ func (m *metricsFixture) exceedConcurrentSnapshotLimit() {
 	}
 	for i, g := range groups {
 		m.moveLeader(name(i), 1)
-		testkit.Eventually(m.t, "node 1 has truncated its log", func() bool { return m.replicaStatus(1, g).LogStart > 0 && m.replicaStatus(1, g).FirstIndex > 5 })
+		testkit.Eventually(m.t, "node 1 has truncated its log", func() bool {
+			return m.replicaStatus(1, g).LogStart > 0 && m.replicaStatus(1, g).FirstIndex > 5
+		})
 	}
 	gate := make(chan struct{})
 	m.proxy.unblockSnapshots.Store(&gate)
@@ -184,7 +186,8 @@ func (m *metricsFixture) fillDisks() {
 	// Stop node 3, so that node 1 has to drop the "disk full" control messages that it sends to
 	// node 3.
 	m.stopNode(3)
-	testkit.Eventually(m.t, "control messages to the stopped node are dropped", m.metricsChangedCondition("transport_controls_dropped_total"))
+	testkit.Eventually(m.t, "control messages to the stopped node are dropped",
+		m.metricsChangedCondition("transport_controls_dropped_total"))
 	m.startNodes(3)
 	m.freeDiskBytes[1].Store(fakeDiskBytes)
 	testkit.Eventually(m.t, "node 1 has enough disk space", func() bool {
@@ -192,7 +195,9 @@ func (m *metricsFixture) fillDisks() {
 		return m.Nodes[1].diskSpace.Level() == actors.DiskSpaceEnough
 	})
 	m.freeDiskBytes[3].Store(1)
-	testkit.Eventually(m.t, "node 3's disk space is critical", func() bool { return m.Nodes[3].diskSpace.Level() == actors.DiskSpaceCritical })
+	testkit.Eventually(m.t, "node 3's disk space is critical", func() bool {
+		return m.Nodes[3].diskSpace.Level() == actors.DiskSpaceCritical
+	})
 	testkit.Eventually(m.t, "an append is rejected for lack of space", func() bool {
 		m.appendRecords("full", 0, 1, 8<<10)
 		return m.metricsChangedCondition("replica_appends_short_of_space_total")()
@@ -292,7 +297,12 @@ func (m *metricsFixture) joinAndDrainNode() {
 }
 
 func (m *metricsFixture) joiningNodeConfig() Config {
-	cfg := Config{DataDir: m.t.TempDir(), Join: []string{m.Configs[1].ClientAddr}, ClientAddr: testkit.ReserveAddr(m.t), PeerAddr: testkit.ReserveAddr(m.t)}
+	cfg := Config{
+		DataDir:    m.t.TempDir(),
+		Join:       []string{m.Configs[1].ClientAddr},
+		ClientAddr: testkit.ReserveAddr(m.t),
+		PeerAddr:   testkit.ReserveAddr(m.t),
+	}
 	m.configureNode(&cfg)
 	return cfg
 }
@@ -303,12 +313,14 @@ func (m *metricsFixture) loseMetadataLeader() {
 	m.moveMetadataLeader(3)
 	m.proxy.dropNewConns.Store(true)
 	m.proxy.closeAllConns()
-	testkit.Eventually(m.t, "queued reports to node 3 are merged", m.metricsChangedCondition("transport_reports_folded_total"))
+	testkit.Eventually(m.t, "queued reports to node 3 are merged",
+		m.metricsChangedCondition("transport_reports_folded_total"))
 	m.proxy.dropNewConns.Store(false)
 	m.proxy.closeAllConns()
 	m.moveMetadataLeader(3)
 	m.stopNode(3)
-	testkit.Eventually(m.t, "reports to the stopped leader are dropped", m.metricsChangedCondition("transport_reports_dropped_total", "replica_leaders_gone_total"))
+	testkit.Eventually(m.t, "reports to the stopped leader are dropped",
+		m.metricsChangedCondition("transport_reports_dropped_total", "replica_leaders_gone_total"))
 	m.startNodes(3)
 	must(m.t, m.Nodes[3].Ready(m.ctx))
 }
@@ -317,7 +329,10 @@ func (m *metricsFixture) loseMetadataLeader() {
 func (m *metricsFixture) moveMetadataLeader(id raftcore.NodeID) {
 	testkit.Eventually(m.t, fmt.Sprintf("node %d leads the metadata group", id), func() bool {
 		if led := m.awaitLeader(raftcore.MetadataGroup); led != id {
-			m.Nodes[led].core.Dispatch(dispatch.Routed{Group: raftcore.MetadataGroup, Msg: &actors.TransferLeadership{ToNode: id}})
+			m.Nodes[led].core.Dispatch(dispatch.Routed{
+				Group: raftcore.MetadataGroup,
+				Msg:   &actors.TransferLeadership{ToNode: id},
+			})
 		}
 		return m.replicaStatus(id, raftcore.MetadataGroup).Role == raftcore.Leader
 	})
@@ -329,7 +344,8 @@ func (m *metricsFixture) makeReplicaFailToOpen() {
 	defer m.faultInjectingStores[2].failReads.Store(false)
 	_, _, err := m.client.CreateTopic(m.ctx, "broken", 1, 3)
 	must(m.t, err)
-	testkit.Eventually(m.t, "the replica on node 2 has failed", m.metricsChangedCondition("router_replicas_failed_total"))
+	testkit.Eventually(m.t, "the replica on node 2 has failed",
+		m.metricsChangedCondition("router_replicas_failed_total"))
 }
 
 // exceedConnectionLimit opens more connections to a node's addresses than one host may have.
@@ -343,7 +359,8 @@ func (m *metricsFixture) exceedConnectionLimit() {
 	n := m.Nodes[1]
 	// Addresses are independent: the order does not matter.
 	for addr, refused := range map[string]*atomic.Uint64{
-		m.Configs[1].PeerAddr: &n.peerTransport.Counters().ListenerRejections.Connections, m.Configs[1].ClientAddr: &n.counters.router.Shed.Connections,
+		m.Configs[1].PeerAddr:   &n.peerTransport.Counters().ListenerRejections.Connections,
+		m.Configs[1].ClientAddr: &n.counters.router.Shed.Connections,
 	} {
 		for refused.Load() == 0 && m.ctx.Err() == nil {
 			c, err := net.Dial("tcp", addr)
@@ -359,7 +376,8 @@ func (m *metricsFixture) stallReader() {
 	must(m.t, err)
 	_, err = r.Next(m.ctx)
 	must(m.t, err)
-	testkit.Eventually(m.t, "the node buffers responses for the stalled reader", m.metricsChangedCondition("held_for_clients_bytes"))
+	testkit.Eventually(m.t, "the node buffers responses for the stalled reader",
+		m.metricsChangedCondition("held_for_clients_bytes"))
 	must(m.t, r.Close())
 }
 
@@ -368,25 +386,45 @@ func (m *metricsFixture) impersonateNode() {
 	g := m.createTopic("victim", 1, client.Retention{})
 	m.moveLeader("victim", 1)
 	m.appendRecords("victim", 0, 3, 100)
-	testkit.Eventually(m.t, "node 2 has caught up", func() bool { return m.replicaStatus(2, g).Applied == m.replicaStatus(1, g).Applied })
+	testkit.Eventually(m.t, "node 2 has caught up", func() bool {
+		return m.replicaStatus(2, g).Applied == m.replicaStatus(1, g).Applied
+	})
 	self := m.Nodes[3].self
 	m.stopNode(3)
-	identity := transport.Identity{ClusterID: self.Cluster, DataDirID: self.StoreID, NodeID: 3, BootHistory: self.LatestStart().Next(make([]byte, lineage.IDBytes)), SupportedClusterVersion: uint32(raftcore.LatestSupportedVersion)}
+	identity := transport.Identity{
+		ClusterID:               self.Cluster,
+		DataDirID:               self.StoreID,
+		NodeID:                  3,
+		BootHistory:             self.LatestStart().Next(make([]byte, lineage.IDBytes)),
+		SupportedClusterVersion: uint32(raftcore.LatestSupportedVersion),
+	}
 	l, err := net.Listen("tcp", m.Configs[3].PeerAddr)
 	must(m.t, err)
-	tr, err := transport.Listen(transport.Config{Listener: l, Probe: func() *raftv1.ProbeResponse { return &raftv1.ProbeResponse{} }})
+	tr, err := transport.Listen(transport.Config{
+		Listener: l,
+		Probe:    func() *raftv1.ProbeResponse { return &raftv1.ProbeResponse{} },
+	})
 	must(m.t, err)
 	must(m.t, tr.Start(identity, nopReceiver{}, nil))
 	tr.SetPeers(map[uint64]string{1: m.Configs[1].AdvertisePeer, 2: m.Configs[2].AdvertisePeer})
-	testkit.Eventually(m.t, "the fake node 3 is connected to nodes 1 and 2", func() bool { return tr.Connected(1) && tr.Connected(2) })
+	testkit.Eventually(m.t, "the fake node 3 is connected to nodes 1 and 2", func() bool {
+		return tr.Connected(1) && tr.Connected(2)
+	})
 	two := m.replicaStatus(2, g)
 	tr.Send(1, &raftv1.Envelope{GroupId: uint64(g), FromReplica: 3, ToReplica: 1, Term: 1})
 	tr.SendControl(1, &raftv1.Control{Kind: raftv1.Control_KIND_REPLICA_FAILED, GroupId: uint64(g), ReplicaId: 3})
-	testkit.Eventually(m.t, "the invalid message and the replica failure are counted", m.metricsChangedCondition("raft_messages_refused_total", "router_peer_replica_failed_total"))
+	testkit.Eventually(m.t, "the invalid message and the replica failure are counted",
+		m.metricsChangedCondition("raft_messages_refused_total", "router_peer_replica_failed_total"))
 	m.sendInvalidRPCs(identity, g, two)
 	st := m.replicaStatus(2, g)
-	tr.Send(2, &raftv1.Envelope{GroupId: uint64(g), FromReplica: voterIDOnNode(3, st), ToReplica: uint64(st.Replica), Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
-		Term: st.Term + 5, Commit: uint64(st.Last) + 1000})
+	tr.Send(2, &raftv1.Envelope{
+		GroupId:     uint64(g),
+		FromReplica: voterIDOnNode(3, st),
+		ToReplica:   uint64(st.Replica),
+		Type:        raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
+		Term:        st.Term + 5,
+		Commit:      uint64(st.Last) + 1000,
+	})
 	testkit.Eventually(m.t, "node 2 quarantines its replica", m.metricsChangedCondition("raft_quarantines_total"))
 	must(m.t, tr.Close())
 	// Check that the real node 3 can still start. Each start of a node has a sequence number, and
@@ -410,24 +448,51 @@ func (m *metricsFixture) sendInvalidRPCs(id transport.Identity, g raftcore.Group
 	conn, err := grpc.NewClient(m.Configs[2].AdvertisePeer, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	must(m.t, err)
 	rpc := raftv1.NewRaftServiceClient(conn)
-	h := &raftv1.Header{ClusterId: id.ClusterID, FromNode: 3, StartNumber: id.BootHistory.Number, BootId: id.BootHistory.ID, GroupId: uint64(g), FromReplica: voterIDOnNode(3, st), ToReplica: uint64(st.Replica)}
+	h := &raftv1.Header{
+		ClusterId:   id.ClusterID,
+		FromNode:    3,
+		StartNumber: id.BootHistory.Number,
+		BootId:      id.BootHistory.ID,
+		GroupId:     uint64(g),
+		FromReplica: voterIDOnNode(3, st),
+		ToReplica:   uint64(st.Replica),
+	}
 	var prev uint64
 	testkit.Eventually(m.t, "node 2 accepts the forged AppendEntries", func() bool {
 		now := m.replicaStatus(2, g)
 		prev = uint64(now.Last)
-		resp, err := rpc.AppendEntries(m.ctx, &raftv1.AppendEntriesRequest{Header: h, Term: now.Term + 1, LeaderId: h.GetFromReplica(), PrevLogIndex: prev, PrevLogTerm: now.Term,
-			Entries: []*raftv1.LogEntry{{Index: prev + 1, Term: now.Term + 1, Data: []byte("no entry")}}, LeaderCommit: prev + 1})
+		resp, err := rpc.AppendEntries(m.ctx, &raftv1.AppendEntriesRequest{
+			Header:       h,
+			Term:         now.Term + 1,
+			LeaderId:     h.GetFromReplica(),
+			PrevLogIndex: prev,
+			PrevLogTerm:  now.Term,
+			Entries:      []*raftv1.LogEntry{{Index: prev + 1, Term: now.Term + 1, Data: []byte("no entry")}},
+			LeaderCommit: prev + 1,
+		})
 		must(m.t, err)
 		return resp.GetSuccess()
 	})
-	testkit.Eventually(m.t, "the undecodable entry is counted", m.metricsChangedCondition("replica_entries_undecodable_total"))
+	testkit.Eventually(m.t, "the undecodable entry is counted",
+		m.metricsChangedCondition("replica_entries_undecodable_total"))
 	stream, err := rpc.InstallSnapshot(m.ctx)
 	must(m.t, err)
 	now := m.replicaStatus(2, g)
 	data := []byte("\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff")
-	must(m.t, stream.Send(&raftv1.InstallSnapshotRequest{Header: h, Term: now.Term + 1, LeaderId: h.GetFromReplica(), LastIncludedIndex: uint64(now.Last) + 100,
-		LastIncludedTerm: now.Term, Data: data, Done: true, Checksum: actors.SnapshotChecksum(data), SnapshotId: 7,
-		ConfState: &raftv1.ConfState{Voters: []uint64{uint64(st.VoterIDs[0]), uint64(st.VoterIDs[1]), uint64(st.VoterIDs[2])}}}))
+	must(m.t, stream.Send(&raftv1.InstallSnapshotRequest{
+		Header:            h,
+		Term:              now.Term + 1,
+		LeaderId:          h.GetFromReplica(),
+		LastIncludedIndex: uint64(now.Last) + 100,
+		LastIncludedTerm:  now.Term,
+		Data:              data,
+		Done:              true,
+		Checksum:          actors.SnapshotChecksum(data),
+		SnapshotId:        7,
+		ConfState: &raftv1.ConfState{
+			Voters: []uint64{uint64(st.VoterIDs[0]), uint64(st.VoterIDs[1]), uint64(st.VoterIDs[2])},
+		},
+	}))
 	if _, err := stream.CloseAndRecv(); err == nil {
 		m.t.Error("InstallSnapshot(invalid data) succeeded, want an error")
 	}
@@ -439,7 +504,11 @@ func (m *metricsFixture) closeWithStalledDisk() {
 	g := m.createTopic("last", 1, client.Retention{})
 	m.moveLeader("last", 1)
 	h, _ := m.Nodes[1].core.Table().Hosted(g)
-	releases := []func(){m.faultInjectingStores[1].blockCommits(), m.faultInjectingStores[2].blockCommits(), m.faultInjectingStores[3].blockCommits()}
+	releases := []func(){
+		m.faultInjectingStores[1].blockCommits(),
+		m.faultInjectingStores[2].blockCommits(),
+		m.faultInjectingStores[3].blockCommits(),
+	}
 	ctx, cancel := context.WithCancel(m.ctx)
 	var proposing, closing sync.WaitGroup
 	proposing.Go(func() {

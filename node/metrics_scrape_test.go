@@ -30,7 +30,9 @@ func startNodeWith1000Partitions(t testing.TB) *Node {
 		t.Fatalf("CreateTopic(1000 partitions) = ready %v, %v, want a ready topic", ready, err)
 	}
 	must(t, c.Close())
-	testkit.Eventually(t, "the node hosts the coordinators too", func() bool { return len(n.core.Table().Groups()) == expectedRaftGroupCount })
+	testkit.Eventually(t, "the node hosts the coordinators too", func() bool {
+		return len(n.core.Table().Groups()) == expectedRaftGroupCount
+	})
 	return n
 }
 

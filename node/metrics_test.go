@@ -47,7 +47,8 @@ func generateMetricsDoc(all []*metric) []byte {
 		if u := m.unit(); u != "" {
 			unit = " (" + u + ")"
 		}
-		fmt.Fprintf(&b, "| `%s%s` | %s | %s | `%s`%s | %s |\n", metricPrefix, m.name, m.kind, joinInBackticks(m.labels), m.otelName(), unit, m.help)
+		fmt.Fprintf(&b, "| `%s%s` | %s | %s | `%s`%s | %s |\n",
+			metricPrefix, m.name, m.kind, joinInBackticks(m.labels), m.otelName(), unit, m.help)
 	}
 	b.WriteString(labelsDocIntro)
 	for _, m := range all {
@@ -105,7 +106,8 @@ func TestMetricsHaveUniqueNameTypeAndHelp(t *testing.T) {
 		var names []string
 		for _, m := range startNode(t).collectMetrics() {
 			if m.help == "" || slices.Contains(names, m.name) {
-				t.Errorf("metric %s has help %q and duplicate = %v, want help text and a unique name", m.name, m.help, slices.Contains(names, m.name))
+				t.Errorf("metric %s has help %q and duplicate = %v, want help text and a unique name",
+					m.name, m.help, slices.Contains(names, m.name))
 			}
 			if strings.HasSuffix(m.name, "_total") != (m.kind == counter) {
 				t.Errorf("metric %s is a %s, want the suffix _total on all counters and nothing else", m.name, m.kind)

@@ -154,8 +154,10 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.counters.actors.Nanos = n.clock.monotonicNanos
 	n.counters.router.Nanos = n.clock.monotonicNanos
 	for _, step := range []func(context.Context) error{
-		n.security.loadCerts, n.security.openAuditLog, n.security.loadTokenVerifier, n.bindListeners, n.serveHTTP, n.openStore,
-		n.security.checkPeerCertMatchesNodeID, n.startPeerTransport, n.bootstrapOrJoin, n.security.checkPeerCertMatchesNodeID, n.startActors, n.startLoopsAndServers,
+		n.security.loadCerts, n.security.openAuditLog, n.security.loadTokenVerifier, n.bindListeners,
+		n.serveHTTP, n.openStore,
+		n.security.checkPeerCertMatchesNodeID, n.startPeerTransport, n.bootstrapOrJoin,
+		n.security.checkPeerCertMatchesNodeID, n.startActors, n.startLoopsAndServers,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, n.Close())
@@ -171,7 +173,9 @@ func (n *Node) bindListeners(ctx context.Context) error {
 		flag, addr string
 		to         *net.Listener
 	}{
-		{"--client-addr", n.cfg.ClientAddr, &n.clientListener}, {"--peer-addr", n.cfg.PeerAddr, &n.peerListener}, {"--http-addr", n.cfg.HTTPAddr, &n.httpListener},
+		{"--client-addr", n.cfg.ClientAddr, &n.clientListener},
+		{"--peer-addr", n.cfg.PeerAddr, &n.peerListener},
+		{"--http-addr", n.cfg.HTTPAddr, &n.httpListener},
 	} {
 		if l.addr == "" {
 			continue
@@ -259,7 +263,8 @@ func (n *Node) logWhileStoreOpens() (opened func()) {
 			case <-ctx.Done():
 				return
 			case <-t.C:
-				n.cfg.Logger.Info("still opening the store: the storage engine is replaying its write-ahead log", "data", n.cfg.DataDir, "for", time.Since(began).Round(time.Second))
+				n.cfg.Logger.Info("still opening the store: the storage engine is replaying its write-ahead log",
+					"data", n.cfg.DataDir, "for", time.Since(began).Round(time.Second))
 			}
 		}
 	})
@@ -277,7 +282,13 @@ func (n *Node) startDiskMonitor() {
 			return
 		}
 	}
-	w := &diskMonitor{dir: n.cfg.DataDir, queryFreeSpace: free, preallocate: preallocateFile, sharedDiskStatus: &n.diskSpace, log: n.cfg.Logger}
+	w := &diskMonitor{
+		dir:              n.cfg.DataDir,
+		queryFreeSpace:   free,
+		preallocate:      preallocateFile,
+		sharedDiskStatus: &n.diskSpace,
+		log:              n.cfg.Logger,
+	}
 	// Poll once now, but only if the data directory exists. On a first start, openStore creates it
 	// later.
 	if _, err := os.Stat(w.dir); err == nil {
@@ -293,9 +304,16 @@ func (n *Node) startDiskMonitor() {
 // the nodes wait for each other's Probe responses.
 func (n *Node) startPeerTransport(context.Context) (err error) {
 	n.peerTransport, err = transport.Listen(transport.Config{
-		Listener: n.peerListener, Probe: n.buildProbeResponse, Logger: n.cfg.Logger, LookupNode: n.lookupRegisteredPeer, OnExcludedByRecovery: n.markExcludedAndStopNode, TLS: n.certs.peer,
-		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond, QueueBytesMax: n.memoryBudget.peerSendQueueBytes, PartialMessageBytesMax: n.memoryBudget.receiveBufferBytesMax,
-		Dial: n.cfg.Dial,
+		Listener:               n.peerListener,
+		Probe:                  n.buildProbeResponse,
+		Logger:                 n.cfg.Logger,
+		LookupNode:             n.lookupRegisteredPeer,
+		OnExcludedByRecovery:   n.markExcludedAndStopNode,
+		TLS:                    n.certs.peer,
+		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond,
+		QueueBytesMax:          n.memoryBudget.peerSendQueueBytes,
+		PartialMessageBytesMax: n.memoryBudget.receiveBufferBytesMax,
+		Dial:                   n.cfg.Dial,
 	})
 	if err != nil {
 		return err
@@ -344,8 +362,15 @@ func (o *clusterSetup) newBootstrapStep() (func(context.Context) error, error) {
 	}
 	delete(peers, o.advertisedIdentity.NodeID)
 	f := bootstrapper{
-		self: o.advertisedIdentity, kv: o.kv, peerAddrs: peers, probe: o.probePeer, newClusterID: uuid.NewString,
-		preventDowngrade: o.registration.raiseClusterVersion, onStateSaved: o.setIdentity, log: o.cfg.Logger, mayJoinExistingCluster: o.cfg.BootstrapOrJoin,
+		self:                   o.advertisedIdentity,
+		kv:                     o.kv,
+		peerAddrs:              peers,
+		probe:                  o.probePeer,
+		newClusterID:           uuid.NewString,
+		preventDowngrade:       o.registration.raiseClusterVersion,
+		onStateSaved:           o.setIdentity,
+		log:                    o.cfg.Logger,
+		mayJoinExistingCluster: o.cfg.BootstrapOrJoin,
 	}
 	return func(ctx context.Context) error {
 		if err := f.run(ctx); !errors.Is(err, errClusterExists) {
@@ -353,7 +378,8 @@ func (o *clusterSetup) newBootstrapStep() (func(context.Context) error, error) {
 		}
 		// The cluster already exists, so join it and get a new node ID. The ID in the --bootstrap
 		// list must not be reused, because it may belong to a member that has lost its data.
-		o.cfg.Logger.Warn("the cluster already exists, so this node joins it with a new ID. If the node has lost its data directory, remove its old ID with mrctl node remove --force")
+		o.cfg.Logger.Warn("the cluster already exists, so this node joins it with a new ID. " +
+			"If the node has lost its data directory, remove its old ID with mrctl node remove --force")
 		self := o.identity()
 		self.NodeID = 0
 		self.Bootstrap = ""
@@ -364,8 +390,21 @@ func (o *clusterSetup) newBootstrapStep() (func(context.Context) error, error) {
 
 func (o *clusterSetup) newJoinStep() func(context.Context) error {
 	j := joiner{
-		self: o.advertisedIdentity, kv: o.kv, memberAddrs: o.cfg.joinAddrs(), usesTLS: o.cfg.ClientTLS.Set() || o.cfg.PeerTLS.Set(), probePeer: o.probePeer, callJoinNode: o.callJoinNode, onIdentitySaved: o.setIdentity, log: o.cfg.Logger,
-		joinRequest: &multiraftv1.JoinNodeRequest{StoreId: o.advertisedIdentity.StoreID, ClientAddr: o.cfg.AdvertiseClient, PeerAddr: o.cfg.AdvertisePeer, Rack: o.cfg.Rack, Rules: uint32(raftcore.LatestSupportedVersion)},
+		self:            o.advertisedIdentity,
+		kv:              o.kv,
+		memberAddrs:     o.cfg.joinAddrs(),
+		usesTLS:         o.cfg.ClientTLS.Set() || o.cfg.PeerTLS.Set(),
+		probePeer:       o.probePeer,
+		callJoinNode:    o.callJoinNode,
+		onIdentitySaved: o.setIdentity,
+		log:             o.cfg.Logger,
+		joinRequest: &multiraftv1.JoinNodeRequest{
+			StoreId:    o.advertisedIdentity.StoreID,
+			ClientAddr: o.cfg.AdvertiseClient,
+			PeerAddr:   o.cfg.AdvertisePeer,
+			Rack:       o.cfg.Rack,
+			Rules:      uint32(raftcore.LatestSupportedVersion),
+		},
 	}
 	return j.run
 }
@@ -378,7 +417,8 @@ func (n *Node) startActors(ctx context.Context) (err error) {
 		return &StorageError{err}
 	}
 	n.setIdentity(n.self)
-	n.cfg.Logger.Info("starting as a cluster member", "node", n.self.NodeID, "cluster", n.self.Cluster, "start", n.self.Start)
+	n.cfg.Logger.Info("starting as a cluster member",
+		"node", n.self.NodeID, "cluster", n.self.Cluster, "start", n.self.Start)
 	if err := n.startTracing(ctx); err != nil {
 		return err
 	}
@@ -393,8 +433,12 @@ func (n *Node) startActors(ctx context.Context) (err error) {
 	n.actorsStarted.Store(true)
 	n.updateTransportPeers()
 	return n.peerTransport.Start(transport.Identity{
-		ClusterID: n.self.Cluster, DataDirID: n.self.StoreID, NodeID: uint64(n.self.NodeID), BootHistory: n.self.LatestStart(), SupportedClusterVersion: uint32(raftcore.LatestSupportedVersion),
-		DisasterRecoveryCount: n.self.Recovery,
+		ClusterID:               n.self.Cluster,
+		DataDirID:               n.self.StoreID,
+		NodeID:                  uint64(n.self.NodeID),
+		BootHistory:             n.self.LatestStart(),
+		SupportedClusterVersion: uint32(raftcore.LatestSupportedVersion),
+		DisasterRecoveryCount:   n.self.Recovery,
 	}, n.peerFrameLimiter, n.grpcServices.Peers())
 }
 
@@ -433,7 +477,9 @@ func (n *Node) serveHTTP(context.Context) (err error) {
 		return err
 	}
 	n.backgroundLoops.Go(func() {
-		if err := n.httpServer.Serve(optionalTLSListener{n.httpListener, n.certs.client}); !errors.Is(err, http.ErrServerClosed) {
+		if err := n.httpServer.Serve(optionalTLSListener{
+			n.httpListener, n.certs.client,
+		}); !errors.Is(err, http.ErrServerClosed) {
 			n.fail(fmt.Errorf("cannot serve HTTP: %w", err))
 		}
 	})

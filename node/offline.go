@@ -34,7 +34,10 @@ func OpenOffline(dir string, change bool) (store.KV, error) {
 		cfg := Config{DataDir: dir}
 		return openStore(cfg.withDefaults(), memoryBudgetFor(0), nil, nil, nil)
 	}
-	kv, err := store.OpenReadOnly(store.PebbleOptions{Dir: filepath.Join(dir, storeDir), JournalDir: filepath.Join(dir, journalDir)})
+	kv, err := store.OpenReadOnly(store.PebbleOptions{
+		Dir:        filepath.Join(dir, storeDir),
+		JournalDir: filepath.Join(dir, journalDir),
+	})
 	if err != nil {
 		return nil, storeOpenError(err, dir, 0)
 	}
@@ -162,7 +165,8 @@ func (r *registration) writeLastStartInfo(v raftcore.Version) {
 		err = writeFileSynced(filepath.Join(r.cfg.DataDir, storeDir), lastStartInfoFile, string(text))
 	}
 	if err != nil {
-		r.cfg.Logger.Warn("cannot record the node's settings in the data directory: multiraftd recover will print incomplete start commands", "err", err)
+		r.cfg.Logger.Warn("cannot record the node's settings in the data directory: "+
+			"multiraftd recover will print incomplete start commands", "err", err)
 	}
 }
 

@@ -54,7 +54,11 @@ func newPowerLossCluster(t *testing.T) *powerLossCluster {
 	// Use a short election timeout, because every power loss causes an election. This is safe: the
 	// disks are in memory, and the producer retries through leader changes.
 	configs := clusterConfigs(t, 3, func(cfg *Config) { cfg.ElectionTimeout = testkit.ShortElectionTimeout() })
-	c := &powerLossCluster{testCluster: testkit.NewCluster(t, configs, Start), t: t, disks: map[raftcore.NodeID]*vfs.MemFS{}}
+	c := &powerLossCluster{
+		testCluster: testkit.NewCluster(t, configs, Start),
+		t:           t,
+		disks:       map[raftcore.NodeID]*vfs.MemFS{},
+	}
 	for id := range configs {
 		c.disks[id] = vfs.NewCrashableMem()
 	}
@@ -65,7 +69,13 @@ func (c *powerLossCluster) start() {
 	c.t.Helper()
 	c.power = &simulatedPowerSupply{}
 	for id, cfg := range c.Configs {
-		kv, err := store.Open(store.PebbleOptions{Dir: "store", JournalDir: "journal", SegmentBytes: 64 << 10, FS: c.disks[id], OnFatal: func(error) {}})
+		kv, err := store.Open(store.PebbleOptions{
+			Dir:          "store",
+			JournalDir:   "journal",
+			SegmentBytes: 64 << 10,
+			FS:           c.disks[id],
+			OnFatal:      func(error) {},
+		})
 		if err != nil {
 			c.t.Fatalf("opening the store of node %d failed: %v", id, err)
 		}
@@ -121,12 +131,16 @@ func TestPowerLossKeepsAcknowledgedRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	acked := make(chan int64, 1<<16)
-	p, err := cl.NewProducer(ctx, "t", client.ProducerConfig{BatchBytes: 512, BufferBytes: 64 << 10, OnAck: func(a client.Ack) {
-		if a.Err != nil {
-			t.Error(a.Err)
-		}
-		acked <- a.Receipt.Offset + int64(a.Records)
-	}})
+	p, err := cl.NewProducer(ctx, "t", client.ProducerConfig{
+		BatchBytes:  512,
+		BufferBytes: 64 << 10,
+		OnAck: func(a client.Ack) {
+			if a.Err != nil {
+				t.Error(a.Err)
+			}
+			acked <- a.Receipt.Offset + int64(a.Records)
+		},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -61,7 +61,9 @@ func TestDeduplicationSurvivesManyNewProducers(t *testing.T) {
 }
 
 // appendFromNewProducers appends one record from each of count new producers.
-func appendFromNewProducers(ctx context.Context, t *testing.T, log multiraftv1.LogServiceClient, topic uint64, count int) {
+func appendFromNewProducers(
+	ctx context.Context, t *testing.T, log multiraftv1.LogServiceClient, topic uint64, count int,
+) {
 	t.Helper()
 	const together = 1000
 	stream, err := log.Append(ctx)

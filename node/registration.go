@@ -203,8 +203,10 @@ func (r *registration) logReplicaCatchUpStage(stage string, g raftcore.GroupID) 
 
 func (r *registration) isRegistered(m *metadata.State) bool {
 	rec, ok := m.Node(r.self.NodeID)
-	return ok && rec.GetStoreId() == r.self.StoreID && rec.GetStartNumber() == r.self.Start && bytes.Equal(rec.GetBootId(), r.self.BootID) &&
-		rec.GetClientAddr() == r.cfg.AdvertiseClient && rec.GetPeerAddr() == r.cfg.AdvertisePeer && rec.GetRack() == r.cfg.Rack &&
+	return ok && rec.GetStoreId() == r.self.StoreID && rec.GetStartNumber() == r.self.Start &&
+		bytes.Equal(rec.GetBootId(), r.self.BootID) &&
+		rec.GetClientAddr() == r.cfg.AdvertiseClient && rec.GetPeerAddr() == r.cfg.AdvertisePeer &&
+		rec.GetRack() == r.cfg.Rack &&
 		rec.GetRules() == uint32(raftcore.LatestSupportedVersion) && r.areKafkaAddrsRegistered(rec)
 }
 
@@ -216,9 +218,16 @@ func (r *registration) isRegistered(m *metadata.State) bool {
 // client address, and sends the registration there.
 func (r *registration) registerSelf(ctx context.Context) {
 	req := &multiraftv1.RegisterNodeRequest{
-		NodeId: uint64(r.self.NodeID), StoreId: r.self.StoreID, StartNumber: r.self.Start,
-		ClientAddr: r.cfg.AdvertiseClient, PeerAddr: r.cfg.AdvertisePeer, Rack: r.cfg.Rack,
-		BootId: r.self.BootID, EarlierBootIds: r.self.EarlierBootIDs, Rules: uint32(raftcore.LatestSupportedVersion), KafkaAddrs: r.kafkaAddrsToRegister(),
+		NodeId:         uint64(r.self.NodeID),
+		StoreId:        r.self.StoreID,
+		StartNumber:    r.self.Start,
+		ClientAddr:     r.cfg.AdvertiseClient,
+		PeerAddr:       r.cfg.AdvertisePeer,
+		Rack:           r.cfg.Rack,
+		BootId:         r.self.BootID,
+		EarlierBootIds: r.self.EarlierBootIDs,
+		Rules:          uint32(raftcore.LatestSupportedVersion),
+		KafkaAddrs:     r.kafkaAddrsToRegister(),
 	}
 	localCtx, cancel := context.WithTimeout(ctx, r.cfg.ElectionTimeout)
 	_, err := r.grpcServices.RegisterNode(localCtx, req)
@@ -241,7 +250,11 @@ func (r *registration) fatalRegisterError(err error) error {
 	switch status.Code(err) {
 	// The node was removed, or its data directory is the wrong one or an old copy.
 	case codes.FailedPrecondition, codes.NotFound:
-		return &DataError{fmt.Sprintf("the cluster rejected this node: %v. The node cannot rejoin as node %d. If the cluster still lists the node, run mrctl node remove %d --force. Then start this node with --join on an empty data directory", err, r.self.NodeID, r.self.NodeID)}
+		return &DataError{
+			fmt.Sprintf("the cluster rejected this node: %v. The node cannot rejoin as node %d. "+
+				"If the cluster still lists the node, run mrctl node remove %d --force. "+
+				"Then start this node with --join on an empty data directory", err, r.self.NodeID, r.self.NodeID),
+		}
 	case codes.InvalidArgument:
 		return &UsageError{[]string{status.Convert(err).Message()}}
 	}
@@ -256,7 +269,8 @@ func (r *registration) discoverPeerAddrChanges(ctx context.Context) {
 			return
 		}
 		if id, moved := r.peerFinder.Probe(ctx, addr); moved {
-			r.cfg.Logger.Info("found another node at a new peer address, which is listed in --join", "node", id, "addr", addr)
+			r.cfg.Logger.Info("found another node at a new peer address, which is listed in --join",
+				"node", id, "addr", addr)
 			r.updateTransportPeers()
 		}
 	}
@@ -304,7 +318,9 @@ func (r *registration) registerThroughPeers(ctx context.Context, req *multiraftv
 }
 
 // registerThroughPeer registers this node through the node at a peer address.
-func (r *registration) registerThroughPeer(ctx context.Context, addr string, req *multiraftv1.RegisterNodeRequest) (err error) {
+func (r *registration) registerThroughPeer(
+	ctx context.Context, addr string, req *multiraftv1.RegisterNodeRequest,
+) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	resp, err := r.probePeer(ctx, addr)
@@ -317,15 +333,20 @@ func (r *registration) registerThroughPeer(ctx context.Context, addr string, req
 	// without marking the directory.
 	if resp.GetClusterId() == r.self.Cluster && resp.GetRecovery() > r.self.Recovery {
 		r.markExcludedAndStopNode(resp.GetNodeId())
-		return status.Errorf(codes.Unavailable, "node %d reports that the cluster went through a disaster recovery without this node", resp.GetNodeId())
+		return status.Errorf(codes.Unavailable,
+			"node %d reports that the cluster went through a disaster recovery without this node", resp.GetNodeId())
 	}
 	if resp.GetClusterId() != r.self.Cluster || resp.GetClientAddr() == "" {
-		return status.Errorf(codes.Unavailable, "cannot register this node with the cluster: node %d at %s is not in this cluster or has no client address", resp.GetNodeId(), addr)
+		return status.Errorf(codes.Unavailable,
+			"cannot register this node with the cluster: "+
+				"node %d at %s is not in this cluster or has no client address", resp.GetNodeId(), addr)
 	}
 	return r.setup.withAdminClient(resp.GetClientAddr(), func(a multiraftv1.AdminServiceClient) error {
 		_, err := a.RegisterNode(api.WithClusterID(r.cfg.withCredentials(ctx), r.self.Cluster), req)
 		if api.IsWrongCluster(err) {
-			return status.Errorf(codes.Unavailable, "cannot register this node with the cluster: the client address of node %d (%s) belongs to another cluster", resp.GetNodeId(), resp.GetClientAddr())
+			return status.Errorf(codes.Unavailable,
+				"cannot register this node with the cluster: the client address of node %d (%s) belongs "+
+					"to another cluster", resp.GetNodeId(), resp.GetClientAddr())
 		}
 		return err
 	})
@@ -370,7 +391,10 @@ func (r *registration) lookupRegisteredPeer(id uint64) (store transport.Register
 		return transport.RegisteredNode{DataDirID: removedNodeStoreID}, true
 	}
 	rec, ok := meta.Node(raftcore.NodeID(id))
-	return transport.RegisteredNode{BootHistory: lineage.Start{Number: rec.GetStartNumber(), ID: rec.GetBootId()}, DataDirID: rec.GetStoreId()}, ok
+	return transport.RegisteredNode{
+		BootHistory: lineage.Start{Number: rec.GetStartNumber(), ID: rec.GetBootId()},
+		DataDirID:   rec.GetStoreId(),
+	}, ok
 }
 
 // removedNodeStoreID is the store ID (data directory UUID) that lookupRegisteredPeer returns for a
@@ -381,8 +405,14 @@ const removedNodeStoreID = "none: the node was removed from the cluster"
 func (r *registration) buildProbeResponse() *raftv1.ProbeResponse {
 	id := r.identity()
 	return &raftv1.ProbeResponse{
-		State: id.State, ClusterId: id.Cluster, StoreId: id.StoreID, NodeId: uint64(id.NodeID), BootstrapHash: hashBootstrapList(id.Bootstrap),
-		ClientAddr: r.cfg.AdvertiseClient, Version: uint32(raftcore.LatestSupportedVersion), Recovery: id.Recovery,
+		State:         id.State,
+		ClusterId:     id.Cluster,
+		StoreId:       id.StoreID,
+		NodeId:        uint64(id.NodeID),
+		BootstrapHash: hashBootstrapList(id.Bootstrap),
+		ClientAddr:    r.cfg.AdvertiseClient,
+		Version:       uint32(raftcore.LatestSupportedVersion),
+		Recovery:      id.Recovery,
 	}
 }
 

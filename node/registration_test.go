@@ -70,7 +70,8 @@ func TestLearnerNotReadyWhenLeaderHangs(t *testing.T) {
 				return fmt.Errorf("its readiness error is %v", err)
 			}
 			if s := n.takeScrapeSnapshot(); s.leaderlessReplicaCount != len(s.replicas)-s.leaderReplicaCount {
-				return fmt.Errorf("%d of %d groups count as leaderless, and it leads %d", s.leaderlessReplicaCount, len(s.replicas), s.leaderReplicaCount)
+				return fmt.Errorf("%d of %d groups count as leaderless, and it leads %d",
+					s.leaderlessReplicaCount, len(s.replicas), s.leaderReplicaCount)
 			}
 			return nil
 		})
@@ -88,7 +89,10 @@ func TestReadyWaitsUntilMetadataIsCurrent(t *testing.T) {
 		// is current only on a tick. With slow ticks, the test can catch a node that reports ready
 		// before that.
 		n := startNode(t, func(cfg *Config) { cfg.ElectionTimeout = 3 * time.Second })
-		_, err := n.grpcServices.CreateUser(access.ContextWithoutCaller(t.Context()), &multiraftv1.CreateUserRequest{Name: "ada", Keys: scramKeys(t, "secret")})
+		_, err := n.grpcServices.CreateUser(access.ContextWithoutCaller(t.Context()), &multiraftv1.CreateUserRequest{
+			Name: "ada",
+			Keys: scramKeys(t, "secret"),
+		})
 		must(t, err)
 		if n.authorizer.On() {
 			t.Error("a ready node enforces ACLs although authorization is off")
@@ -98,11 +102,17 @@ func TestReadyWaitsUntilMetadataIsCurrent(t *testing.T) {
 
 func TestRegisterErrorSuggestsReplacingNode(t *testing.T) {
 	n := newNode()
-	for code, replace := range map[codes.Code]bool{codes.FailedPrecondition: true, codes.NotFound: true, codes.InvalidArgument: false, codes.Internal: false} {
+	for code, replace := range map[codes.Code]bool{
+		codes.FailedPrecondition: true,
+		codes.NotFound:           true,
+		codes.InvalidArgument:    false,
+		codes.Internal:           false,
+	} {
 		err := n.fatalRegisterError(status.Error(code, "why"))
 		got := strings.Contains(err.Error(), "mrctl node remove")
 		if got != replace || !strings.Contains(err.Error(), "why") {
-			t.Errorf("fatalRegisterError(%v) = %v, want the original cause and suggests node removal = %t", code, err, replace)
+			t.Errorf("fatalRegisterError(%v) = %v, want the original cause and suggests node removal = %t",
+				code, err, replace)
 		}
 		if data := new(DataError); errors.As(err, &data) != replace {
 			t.Errorf("fatalRegisterError(%v) has type %T, want DataError = %t", code, err, replace)
@@ -120,7 +130,8 @@ func TestRegistrationIgnoresForeignCluster(t *testing.T) {
 		err := n.registerThroughPeer(ctx, n.cfg.PeerAddr, &multiraftv1.RegisterNodeRequest{
 			NodeId: 1, StoreId: n.self.StoreID, StartNumber: 1, ClientAddr: n.ClientAddr(), PeerAddr: n.cfg.PeerAddr})
 		if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "belongs to another cluster") {
-			t.Fatalf(`registerThroughPeer(foreign cluster) = %v, want Unavailable with "belongs to another cluster"`, err)
+			t.Fatalf(`registerThroughPeer(foreign cluster) = %v, want Unavailable with "belongs to another cluster"`,
+				err)
 		}
 	})
 }
@@ -194,7 +205,8 @@ func TestRegisterDetectsDisasterRecovery(t *testing.T) {
 		// identity does not change.
 		recovered.advertisedIdentity.Recovery++
 		recovered.identityMu.Unlock()
-		if err := old.registerThroughPeer(t.Context(), c.Configs[1].PeerAddr, &multiraftv1.RegisterNodeRequest{}); err == nil {
+		if err := old.registerThroughPeer(t.Context(), c.Configs[1].PeerAddr,
+			&multiraftv1.RegisterNodeRequest{}); err == nil {
 			t.Error("registerThroughPeer() succeeded on a node that a disaster recovery excluded, want an error")
 		}
 		if err := old.Err(); err == nil || !strings.Contains(err.Error(), "recovered without this data directory") {

@@ -96,7 +96,8 @@ func (s *securitySetup) bootstrapAuthorization(ctx context.Context) {
 		a := s.core.Table().Meta.Access()
 		if a.Revision() > 0 {
 			if !a.Authorization() {
-				s.cfg.Logger.Warn("this node enforces ACLs because it was started with --authorization on, but authorization is disabled cluster-wide. " +
+				s.cfg.Logger.Warn("this node enforces ACLs because it was started with --authorization on, " +
+					"but authorization is disabled cluster-wide. " +
 					"To enforce ACLs on all nodes, run: mrctl cluster authorization on")
 			}
 			return
@@ -124,7 +125,13 @@ func (s *securitySetup) tryBootstrapAuthorization(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			req.Keys = append(req.Keys, &multiraftv1.PasswordKeys{Mechanism: string(m), Salt: k.Salt, Iterations: uint32(k.Iterations), StoredKey: k.Stored, ServerKey: k.Server})
+			req.Keys = append(req.Keys, &multiraftv1.PasswordKeys{
+				Mechanism:  string(m),
+				Salt:       k.Salt,
+				Iterations: uint32(k.Iterations),
+				StoredKey:  k.Stored,
+				ServerKey:  k.Server,
+			})
 		}
 	}
 	_, err := s.grpcServices.SetAuthorization(ctx, &multiraftv1.SetAuthorizationRequest{On: true, First: req})

@@ -105,7 +105,8 @@ func TestSmallFetchReadsPartOfPack(t *testing.T) {
 
 			n := int(reads.bytes.Load())
 			if n < len(want) || chunkBytes > 1 && n > 5*len(want) {
-				t.Errorf("Read(max_bytes %d) read %d bytes to serve %d, want 1 to 5 times as many", chunkBytes, n, len(want))
+				t.Errorf("Read(max_bytes %d) read %d bytes to serve %d, want 1 to 5 times as many",
+					chunkBytes, n, len(want))
 			}
 		}
 

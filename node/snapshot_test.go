@@ -40,7 +40,13 @@ func newProxiedCluster(t *testing.T, change func(*proxiedCluster)) *proxiedClust
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
-	a := &proxiedCluster{t: t, ctx: ctx, disks: map[raftcore.NodeID]vfs.FS{}, kvs: map[raftcore.NodeID]store.KV{}, configureNode: func(*Config) {}}
+	a := &proxiedCluster{
+		t:             t,
+		ctx:           ctx,
+		disks:         map[raftcore.NodeID]vfs.FS{},
+		kvs:           map[raftcore.NodeID]store.KV{},
+		configureNode: func(*Config) {},
+	}
 	if change != nil {
 		change(a)
 	}
@@ -180,12 +186,15 @@ func (a *proxiedCluster) restartNode3AndCatchUp(g raftcore.GroupID) {
 func (a *proxiedCluster) isNode3CaughtUp(g raftcore.GroupID) bool {
 	one := a.replicaStatus(1, g)
 	three := a.replicaStatus(3, g)
-	return one.Applied > 0 && one.Applied == three.Applied && one.Hash == three.Hash && one.LogStart == three.LogStart && one.HighWatermark == three.HighWatermark
+	return one.Applied > 0 && one.Applied == three.Applied && one.Hash == three.Hash &&
+		one.LogStart == three.LogStart && one.HighWatermark == three.HighWatermark
 }
 
 // readOffsetRangeFromStore reads all records of a Raft group from one consistent view of a node's
 // store, and returns the log start offset and high watermark.
-func (a *proxiedCluster) readOffsetRangeFromStore(id raftcore.NodeID, g raftcore.GroupID) (start, high raftcore.Offset) {
+func (a *proxiedCluster) readOffsetRangeFromStore(
+	id raftcore.NodeID, g raftcore.GroupID,
+) (start, high raftcore.Offset) {
 	v, err := a.kvs[id].View()
 	if err != nil {
 		a.t.Error(err)
@@ -210,7 +219,8 @@ func (a *proxiedCluster) readOffsetRangeFromStore(id raftcore.NodeID, g raftcore
 	for next := start; next < high; {
 		chunk, err := partition.Read(v, prefix, source, next, partition.ReadOptions{MaxBytes: 1 << 20})
 		if err != nil || chunk.Next <= next {
-			a.t.Errorf("generation %d, offsets [%d, %d): Read(offset %d) failed or did not advance: %v", gen, start, high, next, err)
+			a.t.Errorf("generation %d, offsets [%d, %d): Read(offset %d) failed or did not advance: %v",
+				gen, start, high, next, err)
 			return start, high
 		}
 		next = chunk.Next
@@ -242,7 +252,8 @@ func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 				if c.SnapshotsInstalled.Load() == 0 {
 					t.Fatal("node 3 installed no snapshot while catching up, want at least 1")
 				}
-				resumed := a.Nodes[1].peerTransport.Counters().SnapshotStreamsResumed.Load() + a.Nodes[2].peerTransport.Counters().SnapshotStreamsResumed.Load()
+				resumed := a.Nodes[1].peerTransport.Counters().SnapshotStreamsResumed.Load() +
+					a.Nodes[2].peerTransport.Counters().SnapshotStreamsResumed.Load()
 				if row.cuts+row.flips > 0 && resumed < uint64(row.cuts+row.flips)/2 {
 					t.Fatalf("%d snapshot streams were resumed, want at least %d", resumed, (row.cuts+row.flips)/2)
 				}
@@ -255,7 +266,9 @@ func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 				if left := a.proxy.bitFlipsToInject.Load(); left != 0 {
 					t.Fatalf("the proxy did not inject %d of %d bit flips", left, row.flips)
 				}
-				t.Logf("%d streams resumed, %d chunks, %d refused, %d begun, %d installed", resumed, c.SnapshotChunks.Load(), c.ChunksRefused.Load(), c.SnapshotsBegun.Load(), c.SnapshotsInstalled.Load())
+				t.Logf("%d streams resumed, %d chunks, %d refused, %d begun, %d installed",
+					resumed, c.SnapshotChunks.Load(), c.ChunksRefused.Load(), c.SnapshotsBegun.Load(),
+					c.SnapshotsInstalled.Load())
 				a.appendRecords("t", records, records+10, 10)
 				testkit.Eventually(a.t, "node 3 catches up", func() bool {
 					return a.isNode3CaughtUp(g) && a.replicaStatus(3, g).HighWatermark == raftcore.Offset(records+10)
@@ -268,7 +281,9 @@ func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 func TestSnapshotDoesNotBlockOtherRaftGroups(t *testing.T) {
 	testkit.SkipUnlessLong(t, "needs spare CPU during a rate-limited snapshot")
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		a := newProxiedCluster(t, func(a *proxiedCluster) { a.configureNode = func(cfg *Config) { cfg.SnapshotBytesPerSecond = 3 << 20 } })
+		a := newProxiedCluster(t, func(a *proxiedCluster) {
+			a.configureNode = func(cfg *Config) { cfg.SnapshotBytesPerSecond = 3 << 20 }
+		})
 		_, _, err := a.client.CreateTopic(a.ctx, "other", 1, 3)
 		must(t, err)
 		other := a.raftGroupOf("other")
@@ -291,14 +306,18 @@ func TestSnapshotDoesNotBlockOtherRaftGroups(t *testing.T) {
 			testkit.AdvanceClock(t, 10*time.Millisecond)
 			followed = a.replicaStatus(3, other).Applied - first
 		}
-		t.Logf("%d appends to another group acknowledged in the %v of the snapshot, the slowest in %v; node 3 applied %d entries of it", appended, time.Since(began), slowest, followed)
+		t.Logf("%d appends to another group acknowledged in the %v of the snapshot, the slowest in %v; "+
+			"node 3 applied %d entries of it", appended, time.Since(began), slowest, followed)
 		if appended < 100 || followed < 50 {
-			t.Errorf("during the snapshot, another group acknowledged %d appends and node 3 applied %d, want at least 100 and 50", appended, followed)
+			t.Errorf("during the snapshot, another group acknowledged %d appends and node 3 applied %d, "+
+				"want at least 100 and 50", appended, followed)
 		}
 		if now := [2]uint64{a.replicaStatus(1, g).Term, a.replicaStatus(1, other).Term}; now != terms {
 			t.Errorf("got terms %v, want %v: a follower missed heartbeats", now, terms)
 		}
-		testkit.Eventually(a.t, "node 3 has caught up", func() bool { return a.isNode3CaughtUp(g) && a.isNode3CaughtUp(other) })
+		testkit.Eventually(a.t, "node 3 has caught up", func() bool {
+			return a.isNode3CaughtUp(g) && a.isNode3CaughtUp(other)
+		})
 	})
 }
 
@@ -333,7 +352,9 @@ func TestSnapshotInstallIsAtomicForReaders(t *testing.T) {
 				case start > 0 && int(high) == records:
 					replaced++
 				default:
-					t.Errorf("read offsets [%d, %d) during the snapshot install, want [0, 20) or a start above 0 and end %d", start, high, records)
+					t.Errorf(
+						"read offsets [%d, %d) during the snapshot install, want [0, "+
+							"20) or a start above 0 and end %d", start, high, records)
 				}
 				reads.Add(1)
 			}
@@ -345,7 +366,9 @@ func TestSnapshotInstallIsAtomicForReaders(t *testing.T) {
 
 	testkit.Eventually(a.t, "node 3 has caught up", func() bool { return a.isNode3CaughtUp(g) })
 	before := reads.Load()
-	testkit.Eventually(t, "a full read has run after the snapshot install", func() bool { return reads.Load() >= before+2 })
+	testkit.Eventually(t, "a full read has run after the snapshot install", func() bool {
+		return reads.Load() >= before+2
+	})
 	close(stop)
 	reader.Wait()
 	t.Logf("%d reads of the old image, %d of the new", old, replaced)

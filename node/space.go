@@ -70,7 +70,8 @@ func (w *diskMonitor) updateSpaceLevel() error {
 	was := w.sharedDiskStatus.Level()
 	level := w.sharedDiskStatus.Update(free, total)
 	if level != was {
-		w.log.Warn("free disk space crossed a threshold", "level", level, "was", was, "free_bytes", free, "bytes", total, "low_mark", thresholds.Low, "short_mark", thresholds.Critical)
+		w.log.Warn("free disk space crossed a threshold", "level", level, "was", was, "free_bytes", free,
+			"bytes", total, "low_mark", thresholds.Low, "short_mark", thresholds.Critical)
 	}
 	switch {
 	case w.dir == "": // a node with an in-memory store has no place for a reserve file
@@ -79,7 +80,9 @@ func (w *diskMonitor) updateSpaceLevel() error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		w.log.Warn("disk is nearly full: freeing space by deleting the reserve file, a placeholder kept for this emergency", "bytes", reserveFileBytes(total))
+		w.log.Warn(
+			"disk is nearly full: freeing space by deleting the reserve file, "+
+				"a placeholder kept for this emergency", "bytes", reserveFileBytes(total))
 	case w.pollsUntilReserveFileRetry > 0:
 		w.pollsUntilReserveFileRetry--
 	case level == actors.DiskSpaceEnough && free >= thresholds.Resume+reserveFileBytes(total):
@@ -98,7 +101,8 @@ func (w *diskMonitor) reserveFilePath() string { return filepath.Join(w.dir, res
 
 // createReserveFile creates the reserve file, or completes a partial one left by a crash.
 func (w *diskMonitor) createReserveFile(bytes int64) error {
-	if info, err := os.Stat(w.reserveFilePath()); err == nil && info.Size() >= bytes && (w.fallocateUnsupported || !isSparse(info)) {
+	if info, err := os.Stat(w.reserveFilePath()); err == nil && info.Size() >= bytes &&
+		(w.fallocateUnsupported || !isSparse(info)) {
 		return nil
 	}
 	f, err := os.OpenFile(w.reserveFilePath(), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)

@@ -22,9 +22,19 @@ func TestDiskSpaceLevelHasHysteresis(t *testing.T) {
 		free uint64
 		want actors.SpaceLevel
 	}{
-		{512, actors.DiskSpaceEnough}, {511, actors.DiskSpaceLow}, {512, actors.DiskSpaceLow}, {639, actors.DiskSpaceLow}, {640, actors.DiskSpaceEnough},
-		{128, actors.DiskSpaceLow}, {127, actors.DiskSpaceCritical}, {255, actors.DiskSpaceCritical}, {256, actors.DiskSpaceLow}, {0, actors.DiskSpaceCritical},
-		{640, actors.DiskSpaceEnough}, {127, actors.DiskSpaceCritical}, {639, actors.DiskSpaceLow},
+		{512, actors.DiskSpaceEnough},
+		{511, actors.DiskSpaceLow},
+		{512, actors.DiskSpaceLow},
+		{639, actors.DiskSpaceLow},
+		{640, actors.DiskSpaceEnough},
+		{128, actors.DiskSpaceLow},
+		{127, actors.DiskSpaceCritical},
+		{255, actors.DiskSpaceCritical},
+		{256, actors.DiskSpaceLow},
+		{0, actors.DiskSpaceCritical},
+		{640, actors.DiskSpaceEnough},
+		{127, actors.DiskSpaceCritical},
+		{639, actors.DiskSpaceLow},
 	} {
 		if level := space.Update(step.free*mib, 100<<30); level != step.want {
 			t.Fatalf("Update(%d MiB free) = %v, want %v", step.free, level, step.want)
@@ -36,8 +46,13 @@ func TestReserveFileIsDeletedAndRecreated(t *testing.T) {
 	var free uint64
 	var fault error
 	var said bytes.Buffer
-	w := &diskMonitor{dir: t.TempDir(), preallocate: preallocateFile, sharedDiskStatus: &actors.Space{}, log: slog.New(slog.NewTextHandler(&said, nil)),
-		queryFreeSpace: func(string) (uint64, uint64, error) { return free, 1 << 30, fault }}
+	w := &diskMonitor{
+		dir:              t.TempDir(),
+		preallocate:      preallocateFile,
+		sharedDiskStatus: &actors.Space{},
+		log:              slog.New(slog.NewTextHandler(&said, nil)),
+		queryFreeSpace:   func(string) (uint64, uint64, error) { return free, 1 << 30, fault },
+	}
 	reserve := func() int64 {
 		t.Helper()
 		info, err := os.Stat(filepath.Join(w.dir, reserveFileName))
@@ -66,7 +81,8 @@ func TestReserveFileIsDeletedAndRecreated(t *testing.T) {
 		free = step.free * mib
 		w.pollFreeSpace()
 		if level, have := w.sharedDiskStatus.Level(), reserve(); level != step.level || have != step.reserve {
-			t.Fatalf("with %d MiB free, level = %v and reserve file = %d bytes, want %v and %d", step.free, level, have, step.level, step.reserve)
+			t.Fatalf("with %d MiB free, level = %v and reserve file = %d bytes, want %v and %d",
+				step.free, level, have, step.level, step.reserve)
 		}
 	}
 	if err := os.Truncate(filepath.Join(w.dir, reserveFileName), 5); err != nil {
@@ -82,7 +98,8 @@ func TestReserveFileIsDeletedAndRecreated(t *testing.T) {
 		w.pollFreeSpace()
 	}
 	if w.sharedDiskStatus.Level() != actors.DiskSpaceEnough || strings.Count(said.String(), "planted") != 1 {
-		t.Fatalf("got level %v and log %q, want DiskSpaceEnough and the error logged once", w.sharedDiskStatus.Level(), said.String())
+		t.Fatalf("got level %v and log %q, want DiskSpaceEnough and the error logged once",
+			w.sharedDiskStatus.Level(), said.String())
 	}
 }
 
@@ -104,8 +121,11 @@ func TestReserveFileWithoutFallocate(t *testing.T) {
 		w.pollFreeSpace()
 	}
 	var st syscall.Stat_t
-	if err := syscall.Stat(w.reserveFilePath(), &st); err != nil || st.Size != want || st.Blocks*512 < want || asked != 1 {
-		t.Errorf("reserve file = %d bytes in %d blocks, %v after %d fallocate calls, want %d allocated bytes and 1 call", st.Size, st.Blocks, err, asked, want)
+	if err := syscall.Stat(w.reserveFilePath(), &st); err != nil || st.Size != want || st.Blocks*512 < want ||
+		asked != 1 {
+		t.Errorf(
+			"reserve file = %d bytes in %d blocks, %v after %d fallocate calls, want %d allocated bytes and 1 call",
+			st.Size, st.Blocks, err, asked, want)
 	}
 	if err := os.Remove(w.reserveFilePath()); err != nil {
 		t.Fatal(err)

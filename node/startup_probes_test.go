@@ -25,15 +25,21 @@ func TestHealthProbesRespondWhileStoreOpens(t *testing.T) {
 	opening := make(chan struct{})
 	open := make(chan struct{})
 	peer := testkit.ReserveAddr(t)
-	cfg := Config{ID: 1, DataDir: t.TempDir(), ClientAddr: testkit.ReserveAddr(t), PeerAddr: peer, HTTPAddr: testkit.ReserveAddr(t),
-		Bootstrap: map[raftcore.NodeID]string{1: peer},
+	cfg := Config{
+		ID:         1,
+		DataDir:    t.TempDir(),
+		ClientAddr: testkit.ReserveAddr(t),
+		PeerAddr:   peer,
+		HTTPAddr:   testkit.ReserveAddr(t),
+		Bootstrap:  map[raftcore.NodeID]string{1: peer},
 		FreeSpace: func(string) (free, total uint64, err error) {
 			first.Do(func() {
 				close(opening)
 				<-open
 			})
 			return 64 << 20, 64 << 20, nil
-		}}
+		},
+	}
 	started := make(chan *Node, 1)
 	go func() {
 		n, err := Start(ctx, cfg)
@@ -47,10 +53,12 @@ func TestHealthProbesRespondWhileStoreOpens(t *testing.T) {
 		status int
 		text   string
 	}{
-		"/livez": {http.StatusOK, "ok"}, "/readyz": {http.StatusServiceUnavailable, "is still opening its store"},
+		"/livez":            {http.StatusOK, "ok"},
+		"/readyz":           {http.StatusServiceUnavailable, "is still opening its store"},
 		"/readyz/caught-up": {http.StatusServiceUnavailable, "is still opening its store"},
 
-		"/metrics": {http.StatusServiceUnavailable, "is still opening its store"}, "/debug/groups": {http.StatusServiceUnavailable, "cannot show Raft groups: the node is still starting"},
+		"/metrics":      {http.StatusServiceUnavailable, "is still opening its store"},
+		"/debug/groups": {http.StatusServiceUnavailable, "cannot show Raft groups: the node is still starting"},
 	} {
 		resp, err := http.Get("http://" + cfg.HTTPAddr + path)
 		must(t, err)
@@ -58,7 +66,8 @@ func TestHealthProbesRespondWhileStoreOpens(t *testing.T) {
 		must(t, err)
 		must(t, resp.Body.Close())
 		if resp.StatusCode != want.status || !strings.Contains(string(text), want.text) {
-			t.Errorf("GET %s while the store opens = %d %q, want %d with %q", path, resp.StatusCode, text, want.status, want.text)
+			t.Errorf("GET %s while the store opens = %d %q, want %d with %q",
+				path, resp.StatusCode, text, want.status, want.text)
 		}
 	}
 	close(open)

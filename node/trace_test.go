@@ -39,7 +39,11 @@ func (spanRetainingExporter) Shutdown(context.Context) error { return nil }
 
 func startTracedCluster(t *testing.T, ratio float64) *tracedCluster {
 	t.Helper()
-	c := &tracedCluster{t: t, ctx: testkit.Context(t), exporter: &spanRetainingExporter{tracetest.NewInMemoryExporter()}}
+	c := &tracedCluster{
+		t:        t,
+		ctx:      testkit.Context(t),
+		exporter: &spanRetainingExporter{tracetest.NewInMemoryExporter()},
+	}
 	nodes := startCluster(t, 3, func(cfg *Config) { cfg.Tracing = tracing.Config{Ratio: ratio, Exporter: c.exporter} })
 	c.nodes = nodes.Nodes
 	var err error
@@ -103,7 +107,9 @@ func newSpanTree(id string, all []sdktrace.ReadOnlySpan) *spanTree {
 			tree.byID[s.SpanContext().SpanID()] = s
 		}
 	}
-	slices.SortStableFunc(tree.spans, func(a, b sdktrace.ReadOnlySpan) int { return a.StartTime().Compare(b.StartTime()) })
+	slices.SortStableFunc(tree.spans, func(a, b sdktrace.ReadOnlySpan) int {
+		return a.StartTime().Compare(b.StartTime())
+	})
 	return tree
 }
 
@@ -133,7 +139,8 @@ func (tree *spanTree) describeMismatches(want map[string]int) string {
 func (tree *spanTree) String() string {
 	var b strings.Builder
 	for _, s := range tree.spans {
-		fmt.Fprintf(&b, "%s %q below %s %v %v %v\n", s.SpanContext().SpanID(), s.Name(), s.Parent().SpanID(), spanNodeID(s), s.EndTime().Sub(s.StartTime()), s.Status())
+		fmt.Fprintf(&b, "%s %q below %s %v %v %v\n", s.SpanContext().SpanID(), s.Name(), s.Parent().SpanID(),
+			spanNodeID(s), s.EndTime().Sub(s.StartTime()), s.Status())
 	}
 	return b.String()
 }
@@ -158,16 +165,37 @@ func spanAttribute(s sdktrace.ReadOnlySpan, key string) string {
 // It omits the fsync spans. Writes that share an fsync share its span, which is then in the trace
 // of another append or of an election.
 var expectedSpansPerAppend = map[string]int{
-	trace.SpanClientAppend: 1, trace.SpanAppend: 1, trace.SpanDispatch: 1, trace.SpanPropose: 1, trace.SpanMailbox: 3, trace.SpanReplicate: 2,
-	trace.SpanSend: 2, trace.SpanReceive: 2, trace.SpanWrite: 3, trace.SpanAnswer: 2, trace.SpanCommit: 1, trace.SpanApply: 1, trace.SpanReply: 1,
+	trace.SpanClientAppend: 1,
+	trace.SpanAppend:       1,
+	trace.SpanDispatch:     1,
+	trace.SpanPropose:      1,
+	trace.SpanMailbox:      3,
+	trace.SpanReplicate:    2,
+	trace.SpanSend:         2,
+	trace.SpanReceive:      2,
+	trace.SpanWrite:        3,
+	trace.SpanAnswer:       2,
+	trace.SpanCommit:       1,
+	trace.SpanApply:        1,
+	trace.SpanReply:        1,
 }
 
 // allowedParentSpans maps each span name to the names that its parent may have.
 var allowedParentSpans = map[string][]string{
-	trace.SpanAppend: {trace.SpanClientAppend, trace.SpanForward}, trace.SpanForward: {trace.SpanAppend}, trace.SpanDispatch: {trace.SpanAppend}, trace.SpanPropose: {trace.SpanAppend},
-	trace.SpanMailbox: {trace.SpanAppend, trace.SpanReplicate}, trace.SpanReplicate: {trace.SpanAppend}, trace.SpanSend: {trace.SpanReplicate}, trace.SpanReceive: {trace.SpanReplicate},
-	trace.SpanWrite: {trace.SpanAppend, trace.SpanReplicate}, trace.SpanAnswer: {trace.SpanReplicate}, trace.SpanCommit: {trace.SpanAppend}, trace.SpanApply: {trace.SpanAppend},
-	trace.SpanReply: {trace.SpanAppend}, trace.SpanFsync: {trace.SpanAppend, trace.SpanReplicate},
+	trace.SpanAppend:    {trace.SpanClientAppend, trace.SpanForward},
+	trace.SpanForward:   {trace.SpanAppend},
+	trace.SpanDispatch:  {trace.SpanAppend},
+	trace.SpanPropose:   {trace.SpanAppend},
+	trace.SpanMailbox:   {trace.SpanAppend, trace.SpanReplicate},
+	trace.SpanReplicate: {trace.SpanAppend},
+	trace.SpanSend:      {trace.SpanReplicate},
+	trace.SpanReceive:   {trace.SpanReplicate},
+	trace.SpanWrite:     {trace.SpanAppend, trace.SpanReplicate},
+	trace.SpanAnswer:    {trace.SpanReplicate},
+	trace.SpanCommit:    {trace.SpanAppend},
+	trace.SpanApply:     {trace.SpanAppend},
+	trace.SpanReply:     {trace.SpanAppend},
+	trace.SpanFsync:     {trace.SpanAppend, trace.SpanReplicate},
 }
 
 // checkAppendTraceStructure verifies the structure that every append trace must have.
@@ -236,14 +264,17 @@ func TestAppendTraceCoversAllReplicas(t *testing.T) {
 		tree.checkAppendTraceStructure(t)
 		c.awaitFsyncLinks()
 		one := func(name string) sdktrace.ReadOnlySpan { return tree.spansNamed(name)[0] }
-		assertSpansStartInOrder(t, one(trace.SpanClientAppend), one(trace.SpanAppend), one(trace.SpanDispatch), one(trace.SpanPropose), one(trace.SpanReplicate), one(trace.SpanSend), one(trace.SpanReceive))
-		assertSpansStartInOrder(t, one(trace.SpanPropose), one(trace.SpanCommit), one(trace.SpanApply), one(trace.SpanReply))
+		assertSpansStartInOrder(t, one(trace.SpanClientAppend), one(trace.SpanAppend), one(trace.SpanDispatch),
+			one(trace.SpanPropose), one(trace.SpanReplicate), one(trace.SpanSend), one(trace.SpanReceive))
+		assertSpansStartInOrder(t, one(trace.SpanPropose), one(trace.SpanCommit), one(trace.SpanApply),
+			one(trace.SpanReply))
 		leader := spanNodeID(one(trace.SpanAppend))
 		seen := map[int64]bool{}
 		for _, w := range tree.spansNamed(trace.SpanWrite) {
 			seen[spanNodeID(w)] = true
 			if on := tree.byID[w.Parent().SpanID()]; spanNodeID(w) == leader != (on.Name() == trace.SpanAppend) {
-				t.Errorf("parent of node %d's write span = %q, want the append span on leader %d and on no other node", spanNodeID(w), on.Name(), leader)
+				t.Errorf("parent of node %d's write span = %q, want the append span on leader %d and on no other node",
+					spanNodeID(w), on.Name(), leader)
 			}
 		}
 		if len(seen) != 3 {
@@ -260,7 +291,9 @@ func TestAppendTraceCoversAllReplicas(t *testing.T) {
 }
 
 func spanLinksTo(from, to sdktrace.ReadOnlySpan) bool {
-	return slices.ContainsFunc(from.Links(), func(l sdktrace.Link) bool { return l.SpanContext.SpanID() == to.SpanContext().SpanID() })
+	return slices.ContainsFunc(from.Links(), func(l sdktrace.Link) bool {
+		return l.SpanContext.SpanID() == to.SpanContext().SpanID()
+	})
 }
 
 func TestBatchedAppendTracesShareFsyncSpan(t *testing.T) {
@@ -308,7 +341,8 @@ func (c *tracedCluster) awaitFsyncLinks() {
 		spans := c.exporter.GetSpans().Snapshots()
 		return !slices.ContainsFunc(spans, func(w sdktrace.ReadOnlySpan) bool {
 			return w.Name() == trace.SpanWrite && !slices.ContainsFunc(spans, func(f sdktrace.ReadOnlySpan) bool {
-				return f.Name() == trace.SpanFsync && spanNodeID(f) == spanNodeID(w) && spanLinksTo(f, w) && spanLinksTo(w, f)
+				return f.Name() == trace.SpanFsync && spanNodeID(f) == spanNodeID(w) && spanLinksTo(f, w) &&
+					spanLinksTo(w, f)
 			})
 		})
 	})
@@ -337,7 +371,9 @@ func TestElectionTraceCoversVoters(t *testing.T) {
 		part := c.createTopic("elects")
 		won := func() string {
 			for _, s := range c.exporter.GetSpans().Snapshots() {
-				if s.Name() == trace.SpanElection && spanAttribute(s, trace.AttrGroup) == fmt.Sprint(part.GetGroupId()) && spanAttribute(s, trace.AttrResult) == "won" {
+				if s.Name() == trace.SpanElection &&
+					spanAttribute(s, trace.AttrGroup) == fmt.Sprint(part.GetGroupId()) &&
+					spanAttribute(s, trace.AttrResult) == "won" {
 					return s.SpanContext().TraceID().String()
 				}
 			}
@@ -347,7 +383,12 @@ func TestElectionTraceCoversVoters(t *testing.T) {
 		var tree *spanTree
 		testkit.Eventually(c.t, "the election trace is complete", func() bool {
 			tree = newSpanTree(won(), c.exporter.GetSpans().Snapshots())
-			return tree.describeMismatches(map[string]int{trace.SpanElection: 1, trace.SpanCommit: 1, trace.SpanApply: 1, trace.SpanReplicate: 2}) == "" && !tree.hasSpanWithMissingParent() &&
+			return tree.describeMismatches(map[string]int{
+				trace.SpanElection:  1,
+				trace.SpanCommit:    1,
+				trace.SpanApply:     1,
+				trace.SpanReplicate: 2,
+			}) == "" && !tree.hasSpanWithMissingParent() &&
 				// Also wait for the spans of the followers' responses. The followers respond to the
 				// pre-vote, the vote and the new leader's first log entry.
 				len(tree.spansNamed(trace.SpanAnswer)) > 3
@@ -365,7 +406,8 @@ func TestElectionTraceCoversVoters(t *testing.T) {
 			}
 		}
 		if leader != int64(part.GetLeader()) || !granted["true"] || !granted["false"] {
-			t.Errorf("election span is on node %d with grants %v (keyed by pre-vote), want node %d with a pre-vote and a vote", leader, granted, part.GetLeader())
+			t.Errorf("election span is on node %d with grants %v (keyed by pre-vote), "+
+				"want node %d with a pre-vote and a vote", leader, granted, part.GetLeader())
 		}
 		if t.Failed() {
 			t.Logf("the trace has\n%s", tree)
@@ -393,9 +435,14 @@ func TestSnapshotTraceCoversBothNodes(t *testing.T) {
 		var tree *spanTree
 		testkit.Eventually(a.t, "the snapshot trace is complete", func() bool {
 			for _, s := range exporter.GetSpans().Snapshots() {
-				if s.Name() == trace.SpanSnapshot && s.Status().Description == "" && spanAttribute(s, trace.AttrGroup) == fmt.Sprint(g) {
+				if s.Name() == trace.SpanSnapshot && s.Status().Description == "" &&
+					spanAttribute(s, trace.AttrGroup) == fmt.Sprint(g) {
 					tree = newSpanTree(s.SpanContext().TraceID().String(), exporter.GetSpans().Snapshots())
-					if tree.describeMismatches(map[string]int{trace.SpanSnapshot: 1, trace.SpanSnapshotIn: 1, trace.SpanInstall: 1}) == "" {
+					if tree.describeMismatches(map[string]int{
+						trace.SpanSnapshot:   1,
+						trace.SpanSnapshotIn: 1,
+						trace.SpanInstall:    1,
+					}) == "" {
 						return true
 					} // else this snapshot was never installed; check the next trace
 				}
@@ -406,8 +453,11 @@ func TestSnapshotTraceCoversBothNodes(t *testing.T) {
 		in := tree.spansNamed(trace.SpanSnapshotIn)[0]
 		install := tree.spansNamed(trace.SpanInstall)[0]
 		assertSpansStartInOrder(t, out, in, install)
-		if spanNodeID(in) != 3 || spanNodeID(install) != 3 || spanNodeID(out) == 3 || in.Parent().SpanID() != out.SpanContext().SpanID() || install.Parent().SpanID() != out.SpanContext().SpanID() {
-			t.Errorf("want node 3's receive and install spans as children of another node's snapshot span, got:\n%s", tree)
+		if spanNodeID(in) != 3 || spanNodeID(install) != 3 || spanNodeID(out) == 3 ||
+			in.Parent().SpanID() != out.SpanContext().SpanID() ||
+			install.Parent().SpanID() != out.SpanContext().SpanID() {
+			t.Errorf("want node 3's receive and install spans as children of another node's snapshot span, got:\n%s",
+				tree)
 		}
 		if n := spanAttribute(out, trace.AttrChunks); n == "" || n == "0" {
 			t.Errorf("snapshot span reports %q chunks, want at least 1", n)

@@ -59,7 +59,9 @@ func TestDisasterRecoveryAbortsTransactions(t *testing.T) {
 		})
 		newClient := func(opts ...kgo.Opt) *kgo.Client {
 			opts = append(opts, kgo.Dialer(testkit.NetworkOf(t).DialContext))
-			cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(c.Configs[1].KafkaAddrs...), kgo.DefaultProduceTopic("t"), kgo.TransactionTimeout(time.Hour), kgo.MetadataMinAge(10*time.Millisecond))...)
+			cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(c.Configs[1].KafkaAddrs...),
+				kgo.DefaultProduceTopic("t"), kgo.TransactionTimeout(time.Hour),
+				kgo.MetadataMinAge(10*time.Millisecond))...)
 			must(t, err)
 			t.Cleanup(cl.Close)
 			return cl
@@ -70,7 +72,11 @@ func TestDisasterRecoveryAbortsTransactions(t *testing.T) {
 			must(t, cl.ProduceSync(c.ctx, kgo.StringRecord(value)).FirstErr())
 			return cl
 		}
-		_, _, err := c.client.CreateTopicOf(c.ctx, [client.RequestIDBytes]byte([]byte(rand.Text())), client.NewTopic{Name: "t", Partitions: 1, Replicas: 3})
+		_, _, err := c.client.CreateTopicOf(c.ctx, [client.RequestIDBytes]byte([]byte(rand.Text())), client.NewTopic{
+			Name:       "t",
+			Partitions: 1,
+			Replicas:   3,
+		})
 		must(t, err)
 		must(t, write("known", "before").EndTransaction(c.ctx, kgo.TryCommit))
 		// Stop node 3, so that every Raft commit needs both node 1 and node 2. Node 1, which the test
@@ -80,8 +86,17 @@ func TestDisasterRecoveryAbortsTransactions(t *testing.T) {
 		write("orphan", "orphaned")
 		id, epoch, err := known.ProducerID(c.ctx)
 		must(t, err)
-		commit, err := (&kmsg.TxnOffsetCommitRequest{TransactionalID: "known", Group: "known", ProducerID: id, ProducerEpoch: epoch, Generation: -1,
-			Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 1000}}}}}).RequestWith(c.ctx, known)
+		commit, err := (&kmsg.TxnOffsetCommitRequest{
+			TransactionalID: "known",
+			Group:           "known",
+			ProducerID:      id,
+			ProducerEpoch:   epoch,
+			Generation:      -1,
+			Topics: []kmsg.TxnOffsetCommitRequestTopic{{
+				Topic:      "t",
+				Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 1000}},
+			}},
+		}).RequestWith(c.ctx, known)
 		must(t, err)
 		must(t, kerr.ErrorForCode(commit.Topics[0].Partitions[0].ErrorCode))
 		meta := c.Nodes[1].core.Table().Meta
@@ -94,9 +109,15 @@ func TestDisasterRecoveryAbortsTransactions(t *testing.T) {
 		})
 		resets := plan.ConsumerOffsetResets
 		if len(resets) != 1 || resets[0].PendingTxnProducer == nil || resets[0].NewOffset != 4 {
-			t.Errorf("recovery plan has offset resets %+v, want 1 that resets a pending transactional offset to 4", resets)
+			t.Errorf("recovery plan has offset resets %+v, want 1 that resets a pending transactional offset to 4",
+				resets)
 		}
-		end, err := (&kmsg.EndTxnRequest{TransactionalID: "known", ProducerID: id, ProducerEpoch: epoch, Commit: true}).RequestWith(c.ctx, newClient())
+		end, err := (&kmsg.EndTxnRequest{
+			TransactionalID: "known",
+			ProducerID:      id,
+			ProducerEpoch:   epoch,
+			Commit:          true,
+		}).RequestWith(c.ctx, newClient())
 		must(t, err)
 		if end.ErrorCode != kerr.ProducerFenced.Code {
 			t.Errorf("a commit after the recovery returned %v, want PRODUCER_FENCED", kerr.ErrorForCode(end.ErrorCode))
@@ -112,6 +133,8 @@ func TestDisasterRecoveryAbortsTransactions(t *testing.T) {
 		if !slices.Equal(values, []string{"before", "after"}) {
 			t.Errorf("read %q, want only the committed records", values)
 		}
-		testkit.Eventually(t, "one orphaned transaction is counted", func() bool { return c.Nodes[1].counters.actors.Transactions.Orphaned.Load() == 1 })
+		testkit.Eventually(t, "one orphaned transaction is counted", func() bool {
+			return c.Nodes[1].counters.actors.Transactions.Orphaned.Load() == 1
+		})
 	})
 }

@@ -37,7 +37,8 @@ func (r *registration) raiseClusterVersion(v raftcore.Version) error {
 	}
 	r.writeLastStartInfo(v)
 	r.peerTransport.RequireClusterVersion(uint32(v))
-	r.cfg.Logger.Info("this node now uses a higher cluster version (like Kafka's metadata.version): releases that do not support the new version cannot open this data directory", "version", v)
+	r.cfg.Logger.Info("this node now uses a higher cluster version (like Kafka's metadata.version): "+
+		"releases that do not support the new version cannot open this data directory", "version", v)
 	return nil
 }
 
@@ -59,7 +60,8 @@ func (r *registration) enforceStoredClusterVersion() error {
 
 // writeVersionFile writes and fsyncs clusterVersionFileName.
 func writeVersionFile(dir string, v raftcore.Version) error {
-	text := fmt.Sprintf("%d\nThe node has used version %[1]d of its cluster, and earlier builds can't read what it has stored since: start it with the build that it had.\n", v)
+	text := fmt.Sprintf("%d\nThe node has used version %[1]d of its cluster, and earlier builds can't read what it "+
+		"has stored since: start it with the build that it had.\n", v)
 	path := filepath.Join(dir, clusterVersionFileName)
 	if have, err := os.ReadFile(path); err == nil && string(have) == text {
 		return nil
@@ -111,7 +113,12 @@ func readVersionFile(dir string) (v raftcore.Version, err error) {
 func checkVersionFile(dir string) error {
 	v, err := readVersionFile(dir)
 	if v > raftcore.LatestSupportedVersion {
-		return &DataError{fmt.Sprintf("cannot use data directory %s: %v", dir, &raftcore.NewerVersionError{Operation: "the stored data", RequiredVersion: v})}
+		return &DataError{
+			fmt.Sprintf("cannot use data directory %s: %v", dir, &raftcore.NewerVersionError{
+				Operation:       "the stored data",
+				RequiredVersion: v,
+			}),
+		}
 	}
 	return err
 }

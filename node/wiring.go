@@ -30,7 +30,11 @@ type nodeCounters struct {
 }
 
 func (h *sharedNodeState) counterSources() []counterSource {
-	return []counterSource{h.peerTransport.Counters(), &h.counters.store, &h.counters.raftCore, &h.counters.actors, &h.counters.actors.Compaction, &h.counters.actors.Transactions, &h.counters.router, &h.counters.kafka, &h.counters.quotas, &h.counters.certs, lostLogLinesCounter(h.cfg.LogLinesLost), h.auditLog}
+	return []counterSource{
+		h.peerTransport.Counters(), &h.counters.store, &h.counters.raftCore, &h.counters.actors,
+		&h.counters.actors.Compaction, &h.counters.actors.Transactions, &h.counters.router, &h.counters.kafka,
+		&h.counters.quotas, &h.counters.certs, lostLogLinesCounter(h.cfg.LogLinesLost), h.auditLog,
+	}
 }
 
 // lostLogLinesCounter exports the number of dropped log lines (Config.LogLinesLost) as a metric.
@@ -70,7 +74,8 @@ type transportSender struct{ t *transport.Transport }
 // Messages of the metadata Raft group are never delayed, because requests may be waiting for the
 // receiver to apply a metadata change.
 func (s transportSender) Send(to raftcore.NodeID, env *raftv1.Envelope) {
-	if env.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && len(env.GetEntries()) == 0 && env.GetGroupId() != uint64(raftcore.MetadataGroup) {
+	if env.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && len(env.GetEntries()) == 0 &&
+		env.GetGroupId() != uint64(raftcore.MetadataGroup) {
 		s.t.SendDelayed(uint64(to), env)
 		return
 	}
@@ -111,19 +116,45 @@ func (h *sharedNodeState) setIdentity(id store.Node) {
 
 func (n *Node) grpcServicesConfig() api.ServicesConfig {
 	return api.ServicesConfig{
-		Core: n.core, Cluster: n.self.Cluster, Recovery: n.self.Recovery, Start: n.self.Start, BootID: n.self.BootID, Counters: &n.counters.router, Logger: n.cfg.Logger,
-		RecordBytesMax: n.cfg.RecordBytesMax, BatchBytesMax: appendBytesMax, ElectionTimeout: n.cfg.ElectionTimeout,
-		AdmittedBytesMax: int64(n.memoryBudget.nodeInFlightBytesMax), PartitionBytesMax: int64(n.memoryBudget.partitionInFlightBytesMax), OutflowBytesMax: n.memoryBudget.unreadResponseBytesMax,
-		Failed: n.done, Space: &n.diskSpace, TLS: n.certs.client, KafkaAddrs: n.cfg.AdvertiseKafka, KafkaOpen: n.isKafkaReady, LagInterval: n.cfg.LagInterval,
-		Gate: n.authorizer, Passwords: n.passwordVerifier, Quotas: n.quotas, Proven: n.certProvesNodeID, TakesPlaintext: n.cfg.TLSOptional, Login: n.cfg.basicAuthHeader(),
-		Tracing: api.TracingConfig{Tracer: n.tracer, Headers: n.tracer.Samples(), Traces: n.tracer},
-		Dial:    n.cfg.Dial,
+		Core:              n.core,
+		Cluster:           n.self.Cluster,
+		Recovery:          n.self.Recovery,
+		Start:             n.self.Start,
+		BootID:            n.self.BootID,
+		Counters:          &n.counters.router,
+		Logger:            n.cfg.Logger,
+		RecordBytesMax:    n.cfg.RecordBytesMax,
+		BatchBytesMax:     appendBytesMax,
+		ElectionTimeout:   n.cfg.ElectionTimeout,
+		AdmittedBytesMax:  int64(n.memoryBudget.nodeInFlightBytesMax),
+		PartitionBytesMax: int64(n.memoryBudget.partitionInFlightBytesMax),
+		OutflowBytesMax:   n.memoryBudget.unreadResponseBytesMax,
+		Failed:            n.done,
+		Space:             &n.diskSpace,
+		TLS:               n.certs.client,
+		KafkaAddrs:        n.cfg.AdvertiseKafka,
+		KafkaOpen:         n.isKafkaReady,
+		LagInterval:       n.cfg.LagInterval,
+		Gate:              n.authorizer,
+		Passwords:         n.passwordVerifier,
+		Quotas:            n.quotas,
+		Proven:            n.certProvesNodeID,
+		TakesPlaintext:    n.cfg.TLSOptional,
+		Login:             n.cfg.basicAuthHeader(),
+		Tracing:           api.TracingConfig{Tracer: n.tracer, Headers: n.tracer.Samples(), Traces: n.tracer},
+		Dial:              n.cfg.Dial,
 	}
 }
 
 func (n *Node) grpcServerConfig() api.ServerConfig {
-	return api.ServerConfig{Tracer: n.tracer, TLS: n.certs.client, ConnectionsMax: n.cfg.clientConnectionLimit(), IsNode: n.peerTransport.IsPeerHost,
-		PartialBytesMax: n.memoryBudget.receiveBufferBytesMax, Logger: n.cfg.Logger}
+	return api.ServerConfig{
+		Tracer:          n.tracer,
+		TLS:             n.certs.client,
+		ConnectionsMax:  n.cfg.clientConnectionLimit(),
+		IsNode:          n.peerTransport.IsPeerHost,
+		PartialBytesMax: n.memoryBudget.receiveBufferBytesMax,
+		Logger:          n.cfg.Logger,
+	}
 }
 
 // startTracing creates the tracer. It must run after the node has its node ID and cluster ID,

@@ -130,10 +130,12 @@ func (c *Config) Validate() error {
 	fault(isReservedID(c.SelfID), "the replica id is not set or is a reserved value")
 	fault(c.Storage == nil, "the Raft log storage is not set")
 	fault(c.ElectionTicks < electionTicksMin, "the election timeout must be at least 10 heartbeat intervals")
-	fault(len(c.Members) == 0 && c.AppliedIndex != 0, "the replica has applied entries, but the list of Raft group members is empty")
+	fault(len(c.Members) == 0 && c.AppliedIndex != 0,
+		"the replica has applied entries, but the list of Raft group members is empty")
 	fault(c.EntryBytesMax < 0, "the maximum entry size must not be negative")
 	l := c.Limits.withDefaults()
-	fault(l.InFlightBytesMax < l.AppendBytesMax, "the limit on unacknowledged bytes (InFlightBytesMax) must be at least the size limit of one append message (AppendBytesMax)")
+	fault(l.InFlightBytesMax < l.AppendBytesMax, "the limit on unacknowledged bytes (InFlightBytesMax) must be at "+
+		"least the size limit of one append message (AppendBytesMax)")
 	return errors.Join(faults...)
 }
 

@@ -162,7 +162,8 @@ func (c *Core) loadFromStorage() (err error) {
 		return err
 	}
 	if hard.GetCommit() < uint64(c.cfg.AppliedIndex) {
-		return fmt.Errorf("%w: applied index %d is higher than commit index %d", ErrInconsistentState, c.cfg.AppliedIndex, hard.GetCommit())
+		return fmt.Errorf("%w: applied index %d is higher than commit index %d",
+			ErrInconsistentState, c.cfg.AppliedIndex, hard.GetCommit())
 	}
 	last, err := c.cfg.Storage.LastIndex()
 	if err != nil {
@@ -171,7 +172,8 @@ func (c *Core) loadFromStorage() (err error) {
 	c.lastApplied.Index = c.cfg.AppliedIndex
 	c.lastApplied.Term, err = c.cfg.Storage.Term(uint64(c.cfg.AppliedIndex))
 	if err != nil {
-		return fmt.Errorf("%w: cannot read the term of the last applied entry (index %d): %w", ErrInconsistentState, c.cfg.AppliedIndex, err)
+		return fmt.Errorf("%w: cannot read the term of the last applied entry (index %d): %w",
+			ErrInconsistentState, c.cfg.AppliedIndex, err)
 	}
 	c.confState = raftpb.EnsureConfState(conf)
 	c.cachedLastIndex = Index(last)
@@ -193,10 +195,15 @@ func (r *coreState) Propose(entries [][]byte) error {
 	if err := r.requireLeader(); err != nil || len(entries) == 0 {
 		return err
 	}
-	m := &raftpb.Message{Type: raftpb.MsgProp.Enum(), From: new(uint64(r.cfg.SelfID)), Entries: make([]*raftpb.Entry, len(entries))}
+	m := &raftpb.Message{
+		Type:    raftpb.MsgProp.Enum(),
+		From:    new(uint64(r.cfg.SelfID)),
+		Entries: make([]*raftpb.Entry, len(entries)),
+	}
 	for i, data := range entries {
 		if len(data) > r.cfg.EntryBytesMax {
-			return fmt.Errorf("%w: the Raft entry has %d bytes, but the limit is %d", ErrEntryTooLarge, len(data), r.cfg.EntryBytesMax)
+			return fmt.Errorf("%w: the Raft entry has %d bytes, but the limit is %d",
+				ErrEntryTooLarge, len(data), r.cfg.EntryBytesMax)
 		}
 		m.Entries[i] = &raftpb.Entry{Data: data}
 	}
@@ -258,7 +265,8 @@ func (c *Core) StepLocal(m *raftpb.Message) error {
 		return ErrReplicaQuarantined
 	}
 	from := ReplicaID(m.GetFrom())
-	if m.GetTo() != uint64(c.cfg.SelfID) || from != c.cfg.SelfID && from != localAppendThreadID && from != localApplyThreadID {
+	if m.GetTo() != uint64(c.cfg.SelfID) ||
+		from != c.cfg.SelfID && from != localAppendThreadID && from != localApplyThreadID {
 		return ErrNotLocalStorageMessage
 	}
 	err := c.rawNode.Step(m)
@@ -364,7 +372,10 @@ func (c *Core) Effects() (Effects, bool) {
 	// before the leader has committed an entry of its own term. After a crash, the commit index can
 	// be stale at that point, and the read would miss acknowledged writes.
 	for _, r := range rd.ReadStates {
-		e.ReadStates = append(e.ReadStates, ReadState{binary.BigEndian.Uint64(r.RequestCtx), max(Index(r.Index), c.termStartIndex)})
+		e.ReadStates = append(e.ReadStates, ReadState{
+			binary.BigEndian.Uint64(r.RequestCtx),
+			max(Index(r.Index), c.termStartIndex),
+		})
 	}
 	for _, at := range refused {
 		c.advanceCommitFromPeer(at)
@@ -383,7 +394,8 @@ func (c *Core) mustSync(m *raftpb.Message) bool {
 	if m.GetTerm() != 0 { // term 0 means that m carries no HardState
 		c.emittedTermAndVote = termAndVote{m.GetTerm(), m.GetVote()}
 	}
-	if !slices.ContainsFunc(m.GetResponses(), responseRequiresFsync) || len(m.GetEntries()) == 0 && m.GetSnapshot() == nil && c.emittedTermAndVote == c.syncedTermAndVote {
+	if !slices.ContainsFunc(m.GetResponses(), responseRequiresFsync) ||
+		len(m.GetEntries()) == 0 && m.GetSnapshot() == nil && c.emittedTermAndVote == c.syncedTermAndVote {
 		return false
 	}
 	c.syncedTermAndVote = c.emittedTermAndVote
@@ -436,7 +448,11 @@ func (c *Core) deferVoteRequestsUntilFsync(all []*raftpb.Message, e *Effects) []
 	// If e has no log write, create an empty one to carry the vote requests. Log writes complete in
 	// order, so the requests are still sent after the earlier write that stored the term.
 	if e.StorageAppend == nil {
-		e.StorageAppend = &raftpb.Message{Type: raftpb.MsgStorageAppend.Enum(), To: new(uint64(localAppendThreadID)), From: new(uint64(c.cfg.SelfID))}
+		e.StorageAppend = &raftpb.Message{
+			Type: raftpb.MsgStorageAppend.Enum(),
+			To:   new(uint64(localAppendThreadID)),
+			From: new(uint64(c.cfg.SelfID)),
+		}
 	}
 	e.StorageAppend.Responses = append(requests, e.StorageAppend.Responses...)
 	return peers

@@ -30,7 +30,14 @@ func TestNewRejectsInconsistentStorage(t *testing.T) {
 		"a membership without sense": func(_ *Config, l *testLog) { l.conf.Learners = []uint64{1} },
 	} {
 		log := newTestLog(1, 2, 3)
-		cfg := Config{Group: 1, SelfID: 1, Storage: log, AppliedIndex: 1, ElectionTicks: 10, Members: map[ReplicaID]NodeID{1: 1}}
+		cfg := Config{
+			Group:         1,
+			SelfID:        1,
+			Storage:       log,
+			AppliedIndex:  1,
+			ElectionTicks: 10,
+			Members:       map[ReplicaID]NodeID{1: 1},
+		}
 		spoil(&cfg, log)
 		if _, err := New(cfg); !errors.Is(err, ErrInconsistentState) {
 			t.Errorf("%s: New() = %v, want ErrInconsistentState", name, err)
@@ -118,7 +125,8 @@ func TestReadIndexOnSingleVoterAfterCrash(t *testing.T) {
 	}
 	e, _ := n.core(1).Effects() // the leader's first entry of its new term is not on disk yet
 	if len(e.ReadStates) != 1 || e.ReadStates[0].Index < acknowledged {
-		t.Errorf("read states after a restart = %+v, want one at or after acknowledged index %d", e.ReadStates, acknowledged)
+		t.Errorf("read states after a restart = %+v, want one at or after acknowledged index %d",
+			e.ReadStates, acknowledged)
 	}
 }
 
@@ -129,7 +137,8 @@ func TestEffectsSplitsPeerMessagesAndLogWrites(t *testing.T) {
 		t.Fatal(err)
 	}
 	e, ok := c.Effects()
-	if !ok || len(e.Messages) != 2 || len(e.StorageAppend.GetEntries()) != 2 || e.StorageApply != nil || e.LeaderChanged {
+	if !ok || len(e.Messages) != 2 || len(e.StorageAppend.GetEntries()) != 2 || e.StorageApply != nil ||
+		e.LeaderChanged {
 		t.Fatalf("Effects() after proposing 2 entries = %v, want only 2 messages and 2 entries to append", e)
 	}
 	var order []string
@@ -213,7 +222,8 @@ func TestFsyncRequestedOnlyWhenRequired(t *testing.T) {
 	} {
 		e := step.do()
 		if got := len(e.StorageAppend.GetResponses()); got != step.responses || e.MustSync != step.sync {
-			t.Errorf("%s: Effects() has %d responses and MustSync %v, want %d and %v; StorageAppend: %v", step.what, got, e.MustSync, step.responses, step.sync, e.StorageAppend)
+			t.Errorf("%s: Effects() has %d responses and MustSync %v, want %d and %v; StorageAppend: %v",
+				step.what, got, e.MustSync, step.responses, step.sync, e.StorageAppend)
 		}
 	}
 }
@@ -262,7 +272,8 @@ func TestTransferTargetIsMostUpToDateVoter(t *testing.T) {
 		t.Errorf("BestTransferTarget() while replica 2 lags = %d, want 3", got)
 	}
 	if got := c.BestTransferTarget(func(n NodeID) bool { return n == 3 }); got != 2 {
-		t.Errorf("BestTransferTarget() while node 3 is stopping = %d, want 2, which is active and one entry behind", got)
+		t.Errorf("BestTransferTarget() while node 3 is stopping = %d, want 2, which is active and one entry behind",
+			got)
 	}
 	if got := c.BestTransferTarget(func(n NodeID) bool { return n != 1 }); got != 0 {
 		t.Errorf("BestTransferTarget() while both followers are stopping = %d, want 0", got)
@@ -291,7 +302,8 @@ func TestMemberStaysActiveAcrossCheckQuorum(t *testing.T) {
 	for tick := range 35 {
 		c.Tick()
 		if got := c.BestTransferTarget(nil); got != 2 {
-			t.Errorf("tick %d: BestTransferTarget() with heartbeats in flight = %d, want 2; progress %+v", tick, got, c.Progress())
+			t.Errorf("tick %d: BestTransferTarget() with heartbeats in flight = %d, want 2; progress %+v",
+				tick, got, c.Progress())
 		}
 		n.runUntilIdle()
 	}
@@ -347,10 +359,11 @@ func TestDiscardLoggerPanicsOnFatal(t *testing.T) {
 		}
 	}()
 	// Step the etcd/raft node directly, because Core.Step would reject this message.
-	t.Errorf("RawNode.Step(commit index beyond the log) = %v, want a panic", c.rawNode.Step(newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) {
-		m.Term = new(uint64(9))
-		m.Commit = new(uint64(1000))
-	})))
+	t.Errorf("RawNode.Step(commit index beyond the log) = %v, want a panic",
+		c.rawNode.Step(newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) {
+			m.Term = new(uint64(9))
+			m.Commit = new(uint64(1000))
+		})))
 }
 
 func TestStatusAllocatesNothing(t *testing.T) {

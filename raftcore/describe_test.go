@@ -10,7 +10,8 @@ import (
 
 // describeMessage formats a message for test traces. Positions are printed as index/term.
 func describeMessage(m *raftpb.Message) string {
-	head := fmt.Sprintf("%d -> %d: %s term %d", m.GetFrom(), m.GetTo(), strings.TrimPrefix(m.GetType().String(), "Msg"), m.GetTerm())
+	head := fmt.Sprintf("%d -> %d: %s term %d",
+		m.GetFrom(), m.GetTo(), strings.TrimPrefix(m.GetType().String(), "Msg"), m.GetTerm())
 	at := fmt.Sprintf("%d/%d", m.GetIndex(), m.GetLogTerm())
 	switch m.GetType() {
 	case raftpb.MsgVote, raftpb.MsgPreVote:

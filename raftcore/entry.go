@@ -100,7 +100,8 @@ func cutVersionPrefix(data []byte) (v Version, rest []byte, err error) {
 	case len(data) > 0 && data[0] == entryEncodingLegacy:
 		return 0, data[1:], nil
 	case len(data) == 0 || data[0] != entryEncodingVersioned:
-		return 0, nil, fmt.Errorf("%w: the entry is empty, or its first byte does not identify a known entry format", ErrUndecodableEntry)
+		return 0, nil, fmt.Errorf("%w: the entry is empty, or its first byte does not identify a known entry format",
+			ErrUndecodableEntry)
 	}
 	number, n := decodeCanonicalUvarint(data[1:])
 	if n <= 0 || number < uint64(FeatureStoredClusterVersion.Version()) || number > math.MaxUint32 {
@@ -123,25 +124,35 @@ func DecodeEntry(data []byte) (Entry, error) {
 	for i := range head {
 		v, n := decodeCanonicalUvarint(rest)
 		if n <= 0 {
-			return Entry{}, fmt.Errorf("%w: field %d of the entry header is truncated or malformed", ErrUndecodableEntry, i)
+			return Entry{}, fmt.Errorf("%w: field %d of the entry header is truncated or malformed",
+				ErrUndecodableEntry, i)
 		}
 		head[i] = v
 		rest = rest[n:]
 	}
 	if head[4] > uint64(len(rest)) {
-		return Entry{}, fmt.Errorf("%w: the entry header declares %d payloads, but only %d bytes follow", ErrUndecodableEntry, head[4], len(rest))
+		return Entry{}, fmt.Errorf("%w: the entry header declares %d payloads, but only %d bytes follow",
+			ErrUndecodableEntry, head[4], len(rest))
 	}
-	e := Entry{Origin: Origin{ReplicaID(head[0]), head[1]}, FirstSeq: head[2], Time: int64(head[3]), Version: version, Payloads: make([][]byte, head[4])}
+	e := Entry{
+		Origin:   Origin{ReplicaID(head[0]), head[1]},
+		FirstSeq: head[2],
+		Time:     int64(head[3]),
+		Version:  version,
+		Payloads: make([][]byte, head[4]),
+	}
 	for i := range e.Payloads {
 		size, n := decodeCanonicalUvarint(rest)
 		if n <= 0 || size > uint64(len(rest)-n) {
-			return Entry{}, fmt.Errorf("%w: payload %d of the entry is truncated or has an invalid length", ErrUndecodableEntry, i)
+			return Entry{}, fmt.Errorf("%w: payload %d of the entry is truncated or has an invalid length",
+				ErrUndecodableEntry, i)
 		}
 		e.Payloads[i] = rest[n : n+int(size) : n+int(size)]
 		rest = rest[n+int(size):]
 	}
 	if len(rest) != 0 {
-		return Entry{}, fmt.Errorf("%w: the entry has %d unexpected bytes after its last payload", ErrUndecodableEntry, len(rest))
+		return Entry{}, fmt.Errorf("%w: the entry has %d unexpected bytes after its last payload",
+			ErrUndecodableEntry, len(rest))
 	}
 	return e, nil
 }
@@ -191,7 +202,9 @@ const (
 	Refused  // a command's precondition failed; Outcome.Value holds the error
 )
 
-var applyStatusNames = [...]string{"accepted", "duplicate", "sequence gap", "unknown producer", "fenced", "too large", "invalid", "refused"}
+var applyStatusNames = [...]string{
+	"accepted", "duplicate", "sequence gap", "unknown producer", "fenced", "too large", "invalid", "refused",
+}
 
 func (v Verdict) String() string { return applyStatusNames[v] }
 

@@ -10,7 +10,12 @@ import (
 
 func sampleEntries() []Entry {
 	return []Entry{
-		{Origin: Origin{3, 7}, FirstSeq: 100, Time: 1_700_000_000_000, Payloads: [][]byte{[]byte("one"), {}, []byte("three")}},
+		{
+			Origin:   Origin{3, 7},
+			FirstSeq: 100,
+			Time:     1_700_000_000_000,
+			Payloads: [][]byte{[]byte("one"), {}, []byte("three")},
+		},
 		{Origin: Origin{math.MaxUint64, math.MaxUint64}, FirstSeq: math.MaxUint64, Time: -1, Payloads: [][]byte{{0}}},
 		{Payloads: [][]byte{}},
 		{Origin: Origin{1, 1}, Version: Version3, Payloads: [][]byte{[]byte("one")}},
@@ -29,7 +34,8 @@ func TestEntryRoundTrip(t *testing.T) {
 			size += len(p)
 		}
 		if over := len(data) - size; over > EntryOverheadBytesMax(len(want.Payloads)) {
-			t.Errorf("entry encoding overhead = %d bytes, want at most %d", over, EntryOverheadBytesMax(len(want.Payloads)))
+			t.Errorf("entry encoding overhead = %d bytes, want at most %d",
+				over, EntryOverheadBytesMax(len(want.Payloads)))
 		}
 	}
 }
@@ -61,7 +67,8 @@ func TestDecodeEntryRejectsCorruptData(t *testing.T) {
 		"an earlier version":    append([]byte{entryEncodingVersioned, byte(Version2)}, whole[1:]...),
 		"something behind":      append(bytes.Clone(whole), 0),
 		"more payloads claimed": {entryEncodingLegacy, 1, 1, 1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f},
-		"a payload too long":    {entryEncodingLegacy, 1, 1, 1, 1, 1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01},
+		"a payload too long": {entryEncodingLegacy, 1, 1, 1, 1, 1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff,
+			0xff, 0xff, 0x01},
 		"a number in two bytes": append([]byte{entryEncodingLegacy, 0x83, 0}, whole[2:]...),
 		"an endless number":     bytes.Repeat([]byte{entryEncodingLegacy, 0xff}, 20),
 	} {
@@ -77,8 +84,10 @@ func TestDecodeEntryReportsNewerVersion(t *testing.T) {
 	later[1] = byte(LatestSupportedVersion) + 1
 	var newer *NewerVersionError
 	_, err := DecodeEntry(later)
-	if !errors.As(err, &newer) || newer.RequiredVersion != LatestSupportedVersion+1 || errors.Is(err, ErrUndecodableEntry) {
-		t.Errorf("DecodeEntry(version %d) = %v, want only a NewerVersionError for that version", LatestSupportedVersion+1, err)
+	if !errors.As(err, &newer) || newer.RequiredVersion != LatestSupportedVersion+1 ||
+		errors.Is(err, ErrUndecodableEntry) {
+		t.Errorf("DecodeEntry(version %d) = %v, want only a NewerVersionError for that version",
+			LatestSupportedVersion+1, err)
 	}
 	if v := EntryClusterVersion(later); v != Version2 {
 		t.Errorf("EntryClusterVersion(entry of an unsupported version) = %d, want %d", v, Version2)

@@ -74,7 +74,11 @@ func ToEnvelope(g GroupID, m *raftpb.Message) *raftv1.Envelope {
 		}
 	}
 	if meta := m.GetSnapshot().GetMetadata(); meta != nil {
-		e.Snapshot = &raftv1.SnapshotMetadata{Index: meta.GetIndex(), Term: meta.GetTerm(), ConfState: ToConfState(meta.GetConfState())}
+		e.Snapshot = &raftv1.SnapshotMetadata{
+			Index:     meta.GetIndex(),
+			Term:      meta.GetTerm(),
+			ConfState: ToConfState(meta.GetConfState()),
+		}
 	}
 	return e
 }
@@ -126,7 +130,13 @@ func FromGroupHeartbeat(h *raftv1.GroupHeartbeat) *raftpb.Message {
 	if h.GetResponse() {
 		kind = raftpb.MsgHeartbeatResp
 	}
-	m := newMessage(raftMessageFields{kind: kind, from: h.GetFromReplica(), to: h.GetToReplica(), term: h.GetTerm(), commit: h.GetCommit()})
+	m := newMessage(raftMessageFields{
+		kind:   kind,
+		from:   h.GetFromReplica(),
+		to:     h.GetToReplica(),
+		term:   h.GetTerm(),
+		commit: h.GetCommit(),
+	})
 	m.Context = h.GetContext()
 	return m
 }

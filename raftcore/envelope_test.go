@@ -26,8 +26,15 @@ func sampleMessages() []*raftpb.Message {
 		{Type: raftpb.EntryNormal.Enum(), Term: new(uint64(2)), Index: new(uint64(10)), Data: []byte("a")},
 		{Type: raftpb.EntryConfChangeV2.Enum(), Term: new(uint64(3)), Index: new(uint64(11)), Data: []byte("b")},
 	}
-	ms[1].Snapshot = &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(uint64(5)), Term: new(uint64(2)), ConfState: &raftpb.ConfState{
-		Voters: []uint64{1, 2}, Learners: []uint64{3}, VotersOutgoing: []uint64{1, 4}, LearnersNext: []uint64{4}, AutoLeave: new(true)}}}
+	ms[1].Snapshot = &raftpb.Snapshot{
+		Metadata: &raftpb.SnapshotMetadata{Index: new(uint64(5)), Term: new(uint64(2)), ConfState: &raftpb.ConfState{
+			Voters:         []uint64{1, 2},
+			Learners:       []uint64{3},
+			VotersOutgoing: []uint64{1, 4},
+			LearnersNext:   []uint64{4},
+			AutoLeave:      new(true),
+		}},
+	}
 	return ms
 }
 
@@ -42,7 +49,8 @@ func TestEnvelopeRoundTrip(t *testing.T) {
 		e := ToEnvelope(7, m)
 		got, err := FromEnvelope(e)
 		if err != nil || !proto.Equal(got, m) || e.GetGroupId() != 7 {
-			t.Errorf("%s: envelope round trip = %v, %v in group %d, want %v in group 7", m.GetType(), got, err, e.GetGroupId(), m)
+			t.Errorf("%s: envelope round trip = %v, %v in group %d, want %v in group 7",
+				m.GetType(), got, err, e.GetGroupId(), m)
 		}
 	}
 }
@@ -65,7 +73,8 @@ func TestCoalescedHeartbeatRoundTrip(t *testing.T) {
 		m.Context = []byte("12345678")
 		h, ok := ToGroupHeartbeat(7, m)
 		if !ok || h.GetGroupId() != 7 || !proto.Equal(FromGroupHeartbeat(h), m) {
-			t.Errorf("ToGroupHeartbeat(7, %s) = %v, %v, want a heartbeat of group 7 that converts back to %v", kind, h, ok, m)
+			t.Errorf("ToGroupHeartbeat(7, %s) = %v, %v, want a heartbeat of group 7 that converts back to %v",
+				kind, h, ok, m)
 		}
 	}
 	if _, ok := ToGroupHeartbeat(7, newMessage(raftMessageFields{kind: raftpb.MsgApp})); ok {

@@ -22,7 +22,8 @@ var (
 	ErrEntryTooLarge = errors.New("raftcore: proposed entry exceeds the maximum entry size")
 	// ErrInvalidTransferTarget means that the target of a leadership transfer is unknown, not a
 	// voter, not recently active or not caught up.
-	ErrInvalidTransferTarget = errors.New("raftcore: the target replica is not a reachable voter and cannot become leader")
+	ErrInvalidTransferTarget = errors.New(
+		"raftcore: the target replica is not a reachable voter and cannot become leader")
 )
 
 // Errors returned by Step and StepLocal. After a replica has been quarantined (permanently
@@ -34,7 +35,8 @@ var (
 	ErrReplicaQuarantined = errors.New("raftcore: replica quarantined: its log is missing entries that it acknowledged")
 	// ErrNotLocalStorageMessage means that the message passed to StepLocal is not a response from
 	// this replica's own storage.
-	ErrNotLocalStorageMessage = errors.New("raftcore: StepLocal was called with a Raft message that is not a response from this replica's own log storage")
+	ErrNotLocalStorageMessage = errors.New(
+		"raftcore: StepLocal was called with a Raft message that is not a response from this replica's own log storage")
 )
 
 // Errors returned by ApplyConfChange.

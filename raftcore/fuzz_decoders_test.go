@@ -41,7 +41,8 @@ func FuzzFromEnvelope(f *testing.F) {
 			}
 			m, err := FromEnvelope(&e)
 			if err != nil {
-				if !errors.Is(err, rejectionErrorFor(ReasonInvalidMessageType)) && !errors.Is(err, rejectionErrorFor(ReasonUnexpectedField)) {
+				if !errors.Is(err, rejectionErrorFor(ReasonInvalidMessageType)) &&
+					!errors.Is(err, rejectionErrorFor(ReasonUnexpectedField)) {
 					t.Errorf("FromEnvelope() = %v, want nil, ReasonInvalidMessageType or ReasonUnexpectedField", err)
 				}
 				return
@@ -74,7 +75,9 @@ func FuzzToEnvelope(f *testing.F) {
 		again, err := FromEnvelope(e)
 		if sent := toProtoMessageType(m.GetType()) != raftv1.MessageType_MESSAGE_TYPE_UNSPECIFIED; !sent {
 			if !errors.Is(err, rejectionErrorFor(ReasonInvalidMessageType)) {
-				t.Errorf("FromEnvelope(ToEnvelope(%v)) = %v, want ReasonInvalidMessageType for a type that is never sent", m.GetType(), err)
+				t.Errorf(
+					"FromEnvelope(ToEnvelope(%v)) = %v, want ReasonInvalidMessageType for a type "+
+						"that is never sent", m.GetType(), err)
 			}
 			return
 		}
@@ -117,7 +120,8 @@ func FuzzDecodeEntry(f *testing.F) {
 				size += len(p)
 			}
 			if over := len(data) - size; over > EntryOverheadBytesMax(len(e.Payloads)) {
-				t.Errorf("entry encoding overhead = %d bytes, want at most %d", over, EntryOverheadBytesMax(len(e.Payloads)))
+				t.Errorf("entry encoding overhead = %d bytes, want at most %d",
+					over, EntryOverheadBytesMax(len(e.Payloads)))
 			}
 		})
 	})
@@ -127,14 +131,45 @@ func FuzzDecodeEntry(f *testing.F) {
 // message that is safe to step or is rejected without changing state.
 func FuzzCanonicalRequest(f *testing.F) {
 	useFixedElectionTimeouts(f)
-	f.Add(false, mustMarshal(f, &raftv1.AppendEntriesRequest{Header: newRPCHeader(2), Term: 5, LeaderId: 2, PrevLogIndex: 4, PrevLogTerm: 3, LeaderCommit: 3,
-		Entries: []*raftv1.LogEntry{{Term: 5, Data: []byte("x")}, {Term: 5, Index: 6}}}))
-	f.Add(false, mustMarshal(f, &raftv1.AppendEntriesRequest{Header: newRPCHeader(2), Term: 6, LeaderId: 2, PrevLogIndex: 1, PrevLogTerm: 1,
-		Entries: []*raftv1.LogEntry{{Term: 2}, {Term: 2}, {Term: 5}}}))
-	f.Add(true, mustMarshal(f, &raftv1.RequestVoteRequest{Header: newRPCHeader(2), CandidateId: 2, Term: 5, LastLogIndex: 4, LastLogTerm: 3}))
-	f.Add(true, mustMarshal(f, &raftv1.RequestVoteRequest{Header: newRPCHeader(3), CandidateId: 3, Term: 5, LastLogIndex: 4, LastLogTerm: 3, PreVote: true}))
+	f.Add(false, mustMarshal(f, &raftv1.AppendEntriesRequest{
+		Header:       newRPCHeader(2),
+		Term:         5,
+		LeaderId:     2,
+		PrevLogIndex: 4,
+		PrevLogTerm:  3,
+		LeaderCommit: 3,
+		Entries:      []*raftv1.LogEntry{{Term: 5, Data: []byte("x")}, {Term: 5, Index: 6}},
+	}))
+	f.Add(false, mustMarshal(f, &raftv1.AppendEntriesRequest{
+		Header:       newRPCHeader(2),
+		Term:         6,
+		LeaderId:     2,
+		PrevLogIndex: 1,
+		PrevLogTerm:  1,
+		Entries:      []*raftv1.LogEntry{{Term: 2}, {Term: 2}, {Term: 5}},
+	}))
+	f.Add(true, mustMarshal(f, &raftv1.RequestVoteRequest{
+		Header:       newRPCHeader(2),
+		CandidateId:  2,
+		Term:         5,
+		LastLogIndex: 4,
+		LastLogTerm:  3,
+	}))
+	f.Add(true, mustMarshal(f, &raftv1.RequestVoteRequest{
+		Header:       newRPCHeader(3),
+		CandidateId:  3,
+		Term:         5,
+		LastLogIndex: 4,
+		LastLogTerm:  3,
+		PreVote:      true,
+	}))
 	f.Fuzz(func(t *testing.T, vote bool, data []byte) {
-		h := &stepFuzzer{t: t, net: startFollower(t, 4, 3, 2, 2, 3), votesByTerm: map[uint64]uint64{}, appliedStateCheckpoints: []appliedCheckpoint{{1, nil}}}
+		h := &stepFuzzer{
+			t:                       t,
+			net:                     startFollower(t, 4, 3, 2, 2, 3),
+			votesByTerm:             map[uint64]uint64{},
+			appliedStateCheckpoints: []appliedCheckpoint{{1, nil}},
+		}
 		h.runUntilIdle()
 		before := h.captureState()
 		decodetest.Bounded(t, len(data), decodetest.PerByte, func() {
@@ -142,7 +177,8 @@ func FuzzCanonicalRequest(f *testing.F) {
 			if err != nil {
 				h.checkRejection(err, before)
 			} else if m != nil && h.captureState() != before {
-				t.Errorf("replica state after converting a request = %+v, want it unchanged: %+v", h.captureState(), before)
+				t.Errorf("replica state after converting a request = %+v, want it unchanged: %+v",
+					h.captureState(), before)
 			} else if m != nil && h.stepMessage(m) {
 				h.runUntilIdle()
 			}
@@ -179,7 +215,10 @@ func FuzzApplyConfChange(f *testing.F) {
 		f.Add(int32(raftpb.EntryConfChangeV2), mustMarshal(f, change))
 	}
 	f.Add(int32(raftpb.EntryConfChangeV2), mustMarshal(f, &raftpb.ConfChangeV2{}))
-	f.Add(int32(raftpb.EntryConfChange), mustMarshal(f, &raftpb.ConfChange{Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: new(uint64(3))}))
+	f.Add(int32(raftpb.EntryConfChange), mustMarshal(f, &raftpb.ConfChange{
+		Type:   raftpb.ConfChangeRemoveNode.Enum(),
+		NodeId: new(uint64(3)),
+	}))
 	f.Add(int32(raftpb.EntryNormal), []byte("x"))
 	f.Fuzz(func(t *testing.T, kind int32, data []byte) {
 		c := newNetworkWithLeader(t, 3, 1).core(1)
@@ -199,8 +238,10 @@ func checkApplyConfChange(t *testing.T, c *Core, e *raftpb.Entry) {
 	members := c.Members()
 	conf, after, err := c.ApplyConfChange(e)
 	if err != nil {
-		if !errors.Is(err, ErrInvalidConfChange) || !proto.Equal(conf, before) || !maps.Equal(after, members) || !maps.Equal(after, c.Members()) {
-			t.Fatalf("ApplyConfChange() = %v, %v, %v, want the unchanged %v, %v and ErrInvalidConfChange", conf, after, err, before, members)
+		if !errors.Is(err, ErrInvalidConfChange) || !proto.Equal(conf, before) || !maps.Equal(after, members) ||
+			!maps.Equal(after, c.Members()) {
+			t.Fatalf("ApplyConfChange() = %v, %v, %v, want the unchanged %v, %v and ErrInvalidConfChange",
+				conf, after, err, before, members)
 		}
 		return
 	}
@@ -208,7 +249,8 @@ func checkApplyConfChange(t *testing.T, c *Core, e *raftpb.Entry) {
 	if n <= replicasMax && !isConfStateValid(conf) {
 		t.Fatalf("ApplyConfChange() = %v, want a valid ConfState", conf)
 	}
-	for _, id := range slices.Concat(conf.GetVoters(), conf.GetLearners(), conf.GetVotersOutgoing(), conf.GetLearnersNext()) {
+	for _, id := range slices.Concat(conf.GetVoters(), conf.GetLearners(), conf.GetVotersOutgoing(),
+		conf.GetLearnersNext()) {
 		if after[ReplicaID(id)] == 0 {
 			t.Fatalf("after ApplyConfChange(), replica %d of %v has no node in %v, want one", id, conf, after)
 		}

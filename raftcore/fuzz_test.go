@@ -61,10 +61,16 @@ func TestStepSurvivesRandomMessages(t *testing.T) {
 			quarantined++
 		}
 	}
-	t.Logf("%d messages admitted, %d terms led, %d memberships applied, %d snapshots restored, %d restarts, %d unary answers, %d replicas quarantined",
-		sum.messagesStepped, sum.electionsWon, sum.confChangesApplied, sum.snapshotsInstalled, sum.restartCount, sum.rpcResponseCount, quarantined)
-	if sum.messagesStepped < programs*10 || min(sum.electionsWon, sum.confChangesApplied, sum.snapshotsInstalled, sum.restartCount, sum.rpcResponseCount, quarantined) < programs/50 {
-		t.Errorf("fuzzer coverage (logged above) is too low, want at least %d stepped messages and %d of each other event", programs*10, programs/50)
+	t.Logf("%d messages admitted, %d terms led, %d memberships applied, %d snapshots restored, %d restarts, "+
+		"%d unary answers, %d replicas quarantined",
+		sum.messagesStepped, sum.electionsWon, sum.confChangesApplied, sum.snapshotsInstalled, sum.restartCount,
+		sum.rpcResponseCount, quarantined)
+	if sum.messagesStepped < programs*10 ||
+		min(sum.electionsWon, sum.confChangesApplied, sum.snapshotsInstalled, sum.restartCount, sum.rpcResponseCount,
+			quarantined) < programs/50 {
+		t.Errorf(
+			"fuzzer coverage (logged above) is too low, want at least %d stepped messages and %d "+
+				"of each other event", programs*10, programs/50)
 	}
 	for r := reasonNone + 1; r < reasonCount; r++ {
 		if refused[r] == 0 {

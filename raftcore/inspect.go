@@ -49,7 +49,9 @@ func (o *statusObserver) InspectMembers() []Member {
 		progress = o.rawNode.Status().Progress
 	}
 	var all []Member
-	for _, ids := range [][]uint64{o.confState.GetVoters(), o.confState.GetVotersOutgoing(), o.confState.GetLearners()} {
+	for _, ids := range [][]uint64{
+		o.confState.GetVoters(), o.confState.GetVotersOutgoing(), o.confState.GetLearners(),
+	} {
 		for _, id := range ids {
 			if r := ReplicaID(id); !slices.ContainsFunc(all, func(m Member) bool { return m.Replica == r }) {
 				all = append(all, o.describeMember(id, progress))
@@ -62,7 +64,9 @@ func (o *statusObserver) InspectMembers() []Member {
 
 func (o *statusObserver) describeMember(id uint64, progress map[uint64]tracker.Progress) Member {
 	r := ReplicaID(id)
-	m := Member{Progress: Progress{Replica: r, Node: o.members[r], Voter: !slices.Contains(o.confState.GetLearners(), id)}}
+	m := Member{
+		Progress: Progress{Replica: r, Node: o.members[r], Voter: !slices.Contains(o.confState.GetLearners(), id)},
+	}
 	if p, ok := progress[id]; ok {
 		m.Match, m.Active, m.InSync = Index(p.Match), p.RecentActive, o.isInSync(r, &p)
 		m.State, m.NextIndex, m.SendingPaused = memberStateByTrackerState[p.State], Index(p.Next), p.IsPaused()

@@ -33,7 +33,8 @@ func decodeConfChangeContext(data []byte) (_ map[ReplicaID]NodeID, targetID uint
 	members := make(map[ReplicaID]NodeID, len(m.GetReplicas()))
 	for _, r := range m.GetReplicas() {
 		if r.GetReplicaId() == 0 || r.GetNodeId() == 0 {
-			return nil, 0, fmt.Errorf("invalid Raft group member (replica %d, node %d): neither ID may be 0", r.GetReplicaId(), r.GetNodeId())
+			return nil, 0, fmt.Errorf("invalid Raft group member (replica %d, node %d): neither ID may be 0",
+				r.GetReplicaId(), r.GetNodeId())
 		}
 		members[ReplicaID(r.GetReplicaId())] = NodeID(r.GetNodeId())
 	}
@@ -43,7 +44,10 @@ func decodeConfChangeContext(data []byte) (_ map[ReplicaID]NodeID, targetID uint
 // encodeConfChangeContext encodes the Context field of a membership change. The field holds the ID
 // of the TargetMembership that the change moves toward, and the node of each added replica.
 func encodeConfChangeContext(targetID uint64, added map[ReplicaID]NodeID) []byte {
-	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(&metav1.Membership{Replicas: toProtoReplicas(added), TargetId: targetID})
+	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(&metav1.Membership{
+		Replicas: toProtoReplicas(added),
+		TargetId: targetID,
+	})
 	if err != nil {
 		panic(fmt.Sprintf("raftcore: membership cannot be encoded: %v", err))
 	}
@@ -95,7 +99,9 @@ func ConfStateAfter(conf *raftpb.ConfState, e *raftpb.Entry) *raftpb.ConfState {
 	return next
 }
 
-func decodeAndValidateConfChange(e *raftpb.Entry, conf *raftpb.ConfState) (*raftpb.ConfChangeV2, *raftpb.ConfState, error) {
+func decodeAndValidateConfChange(
+	e *raftpb.Entry, conf *raftpb.ConfState,
+) (*raftpb.ConfChangeV2, *raftpb.ConfState, error) {
 	change, err := decodeConfChange(e)
 	if err != nil {
 		return nil, nil, err
@@ -136,7 +142,8 @@ func decodeConfChange(e *raftpb.Entry) (*raftpb.ConfChangeV2, error) {
 		}
 		return v1.AsV2(), nil
 	default:
-		return nil, fmt.Errorf("%w: Raft entry %d has type %s, which is not a configuration change", ErrInvalidConfChange, e.GetIndex(), e.GetType())
+		return nil, fmt.Errorf("%w: Raft entry %d has type %s, which is not a configuration change",
+			ErrInvalidConfChange, e.GetIndex(), e.GetType())
 	}
 }
 
@@ -152,7 +159,8 @@ func dryRunConfChange(conf *raftpb.ConfState, change *raftpb.ConfChangeV2) (*raf
 			return nil, fmt.Errorf("%w: replica ID %d is reserved", ErrInvalidConfChange, one.GetNodeId())
 		}
 	}
-	if t := change.GetTransition(); t < raftpb.ConfChangeTransitionAuto || t > raftpb.ConfChangeTransitionJointExplicit {
+	if t := change.GetTransition(); t < raftpb.ConfChangeTransitionAuto ||
+		t > raftpb.ConfChangeTransitionJointExplicit {
 		return nil, fmt.Errorf("%w: unknown joint consensus transition type %d", ErrInvalidConfChange, t)
 	}
 	t := changer.Tracker
@@ -205,7 +213,8 @@ func isConfStateValid(conf *raftpb.ConfState) bool {
 			return false
 		}
 	}
-	if n > replicasMax || len(conf.GetVoters()) == 0 || max(len(conf.GetVoters()), len(conf.GetVotersOutgoing())) > votersMax {
+	if n > replicasMax || len(conf.GetVoters()) == 0 ||
+		max(len(conf.GetVoters()), len(conf.GetVotersOutgoing())) > votersMax {
 		return false
 	}
 	changer, err := newConfChanger(conf)
@@ -216,13 +225,18 @@ func isConfStateValid(conf *raftpb.ConfState) bool {
 // replicas keep the node that they have in the map old. The nodes of added replicas come from the
 // context argument, which is the Context field of the membership change. The function also returns
 // the TargetMembership ID from that field.
-func membersAfterConfChange(old map[ReplicaID]NodeID, conf *raftpb.ConfState, context []byte) (_ map[ReplicaID]NodeID, targetID uint64, err error) {
+func membersAfterConfChange(
+	old map[ReplicaID]NodeID, conf *raftpb.ConfState, context []byte,
+) (_ map[ReplicaID]NodeID, targetID uint64, err error) {
 	added, targetID, err := decodeConfChangeContext(context)
 	if err != nil {
-		return nil, 0, fmt.Errorf("%w: cannot decode the member list in the configuration change: %w", ErrInvalidConfChange, err)
+		return nil, 0, fmt.Errorf("%w: cannot decode the member list in the configuration change: %w",
+			ErrInvalidConfChange, err)
 	}
 	members := make(map[ReplicaID]NodeID)
-	for _, ids := range [][]uint64{conf.GetVoters(), conf.GetLearners(), conf.GetVotersOutgoing(), conf.GetLearnersNext()} {
+	for _, ids := range [][]uint64{
+		conf.GetVoters(), conf.GetLearners(), conf.GetVotersOutgoing(), conf.GetLearnersNext(),
+	} {
 		for _, id := range ids {
 			r := ReplicaID(id)
 			node, known := old[r]
@@ -230,7 +244,8 @@ func membersAfterConfChange(old map[ReplicaID]NodeID, conf *raftpb.ConfState, co
 				node, known = added[r]
 			}
 			if !known {
-				return nil, 0, fmt.Errorf("%w: the configuration change does not name the node that hosts replica %d", ErrInvalidConfChange, r)
+				return nil, 0, fmt.Errorf("%w: the configuration change does not name the node that hosts replica %d",
+					ErrInvalidConfChange, r)
 			}
 			members[r] = node
 		}

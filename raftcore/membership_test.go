@@ -41,7 +41,8 @@ func TestApplyConfChangeMapsReplicasToNodes(t *testing.T) {
 		conf    string
 		members string
 	}{
-		{parseConfChange(t, "l4", map[ReplicaID]NodeID{4: 40}), "[1 2 3] learners [4] outgoing []", "map[1:1 2:2 3:3 4:40]"},
+		{parseConfChange(t, "l4", map[ReplicaID]NodeID{4: 40}), "[1 2 3] learners [4] outgoing []",
+			"map[1:1 2:2 3:3 4:40]"},
 		{func() *raftpb.ConfChangeV2 {
 			joint := parseConfChange(t, "v4 r3", nil)
 			joint.Transition = raftpb.ConfChangeTransitionJointExplicit.Enum()
@@ -53,7 +54,8 @@ func TestApplyConfChangeMapsReplicasToNodes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := fmt.Sprintf("%v learners %v outgoing %v", conf.Voters, conf.Learners, conf.VotersOutgoing); got != step.conf {
+		if got := fmt.Sprintf("%v learners %v outgoing %v",
+			conf.Voters, conf.Learners, conf.VotersOutgoing); got != step.conf {
 			t.Errorf("ApplyConfChange() voters = %s, want %s", got, step.conf)
 		}
 		if got := fmt.Sprint(members); got != step.members {
@@ -117,8 +119,12 @@ func idsUpTo(n uint64) (ids []uint64) {
 func TestSnapshotAllowsThousandMembers(t *testing.T) {
 	c := newNetworkWithLeader(t, 3, 1).core(2)
 	_, err := c.FromInstallSnapshot(1, &raftv1.InstallSnapshotRequest{
-		Header: &raftv1.Header{FromReplica: 1, ToReplica: 2}, Term: 2, LeaderId: 1, LastIncludedIndex: 100, LastIncludedTerm: 2,
-		ConfState: &raftv1.ConfState{Voters: idsUpTo(5), Learners: idsUpTo(1000)[5:]},
+		Header:            &raftv1.Header{FromReplica: 1, ToReplica: 2},
+		Term:              2,
+		LeaderId:          1,
+		LastIncludedIndex: 100,
+		LastIncludedTerm:  2,
+		ConfState:         &raftv1.ConfState{Voters: idsUpTo(5), Learners: idsUpTo(1000)[5:]},
 	})
 	if err != nil {
 		t.Error(err)
@@ -132,11 +138,16 @@ func TestConfStateValidationMatchesEtcdRaft(t *testing.T) {
 	valid := 0
 	for i := range 2 * 5 * 5 * 5 * 5 {
 		conf := &raftpb.ConfState{
-			Voters: sets[i%5], Learners: sets[i/5%5], VotersOutgoing: sets[i/25%5], LearnersNext: sets[i/125%5], AutoLeave: new(i >= 625),
+			Voters:         sets[i%5],
+			Learners:       sets[i/5%5],
+			VotersOutgoing: sets[i/25%5],
+			LearnersNext:   sets[i/125%5],
+			AutoLeave:      new(i >= 625),
 		}
 		restored := tracker.MakeProgressTracker(1, 0)
 		var err error
-		restored.Config, restored.Progress, err = confchange.Restore(confchange.Changer{Tracker: restored, LastIndex: 1}, conf)
+		restored.Config, restored.Progress, err = confchange.Restore(
+			confchange.Changer{Tracker: restored, LastIndex: 1}, conf)
 		want := err == nil && len(conf.Voters) > 0 && conf.Equivalent(restored.ConfState()) == nil
 		if got := isConfStateValid(conf); got != want {
 			t.Errorf("isConfStateValid(%v) = %v, want %v", conf, got, want)

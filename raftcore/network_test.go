@@ -181,7 +181,9 @@ func (n *testNetwork) snapshotFuncFor(node *testNode) func() (*raftpb.Snapshot, 
 			return nil, err
 		}
 		return &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
-			Index: new(uint64(node.appliedIndex)), Term: new(term), ConfState: n.membershipAsOfIndex(node.appliedIndex).conf,
+			Index:     new(uint64(node.appliedIndex)),
+			Term:      new(term),
+			ConfState: n.membershipAsOfIndex(node.appliedIndex).conf,
 		}}, nil
 	}
 }
@@ -284,8 +286,10 @@ func (n *testNetwork) applyConfChange(node *testNode, e *raftpb.Entry) {
 	at := membershipAtIndex{Index(e.GetIndex()), conf, members, node.core.MembershipTargetID()}
 	if at.index > n.membershipHistory[len(n.membershipHistory)-1].index {
 		n.membershipHistory = append(n.membershipHistory, at)
-	} else if seen := n.membershipAsOfIndex(at.index); seen.index != at.index || conf.Equivalent(seen.conf) != nil || !maps.Equal(members, seen.members) {
-		n.t.Fatalf("replica %d applied membership %v at index %d, want %v at index %d as on another replica", node.id, conf, at.index, seen.conf, seen.index)
+	} else if seen := n.membershipAsOfIndex(at.index); seen.index != at.index || conf.Equivalent(seen.conf) != nil ||
+		!maps.Equal(members, seen.members) {
+		n.t.Fatalf("replica %d applied membership %v at index %d, want %v at index %d as on another replica",
+			node.id, conf, at.index, seen.conf, seen.index)
 	}
 }
 
@@ -404,7 +408,8 @@ func (n *testNetwork) runUntilIdle() {
 	for rounds, busy := 0, true; busy; rounds++ {
 		busy = false
 		if rounds > roundsMax {
-			n.t.Fatalf("Raft group is still busy after %d rounds, want it idle:\n%s", roundsMax, n.trace.String()[:2000])
+			n.t.Fatalf("Raft group is still busy after %d rounds, want it idle:\n%s",
+				roundsMax, n.trace.String()[:2000])
 		}
 		for _, id := range n.replicaIDs() {
 			busy = n.processCoreEffects(id) || busy

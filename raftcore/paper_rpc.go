@@ -75,7 +75,8 @@ func (c *raftPaperRPCAdapter) trimCommittedEntries(m *raftpb.Message, st raft.Ba
 	if err != nil {
 		return nil, rejectionErrorFor(ReasonLogWritePending)
 	}
-	differs := m.GetIndex() >= commit && m.GetLogTerm() < commitTerm || !c.matchesCommittedEntry(m.GetIndex(), m.GetLogTerm(), commit)
+	differs := m.GetIndex() >= commit && m.GetLogTerm() < commitTerm ||
+		!c.matchesCommittedEntry(m.GetIndex(), m.GetLogTerm(), commit)
 	for len(m.Entries) > 0 && m.GetIndex() < commit && !differs {
 		first := m.Entries[0]
 		differs = !c.matchesCommittedEntry(first.GetIndex(), first.GetTerm(), commit)
@@ -117,7 +118,12 @@ func newAlwaysRejectedAppend(m *raftpb.Message, commit, commitTerm uint64) (*raf
 		return nil, rejectionErrorFor(ReasonConflictsWithCommitted)
 	}
 	return newMessage(raftMessageFields{
-		kind: raftpb.MsgApp, from: m.GetFrom(), to: m.GetTo(), term: m.GetTerm(), index: commit, logTerm: commitTerm + 1,
+		kind:    raftpb.MsgApp,
+		from:    m.GetFrom(),
+		to:      m.GetTo(),
+		term:    m.GetTerm(),
+		index:   commit,
+		logTerm: commitTerm + 1,
 	}), nil
 }
 
@@ -133,8 +139,14 @@ func (c *raftPaperRPCAdapter) FromRequestVote(req *raftv1.RequestVoteRequest) (*
 		kind = raftpb.MsgPreVote
 	}
 	m := newMessage(raftMessageFields{
-		kind: kind, from: from, to: to, term: req.GetTerm(), logTerm: req.GetLastLogTerm(), index: req.GetLastLogIndex(),
-		commit: req.GetCommitIndex(), rejectHint: req.GetCommitTerm(),
+		kind:       kind,
+		from:       from,
+		to:         to,
+		term:       req.GetTerm(),
+		logTerm:    req.GetLastLogTerm(),
+		index:      req.GetLastLogIndex(),
+		commit:     req.GetCommitIndex(),
+		rejectHint: req.GetCommitTerm(),
 	})
 	if req.GetLeadershipTransfer() {
 		m.Context = []byte(campaignTransferContext)
@@ -165,7 +177,9 @@ func IsResponseToRequest(m, resp *raftpb.Message) bool {
 // ToAppendEntriesResponse builds the RPC response to req. m is the message that FromAppendEntries
 // returned for req. resp is etcd/raft's response to m, or nil if there was none. Call it right
 // after the call to Effects that returned resp. The caller fills in the response header.
-func (c *raftPaperRPCAdapter) ToAppendEntriesResponse(req *raftv1.AppendEntriesRequest, m, resp *raftpb.Message) *raftv1.AppendEntriesResponse {
+func (c *raftPaperRPCAdapter) ToAppendEntriesResponse(
+	req *raftv1.AppendEntriesRequest, m, resp *raftpb.Message,
+) *raftv1.AppendEntriesResponse {
 	if resp == nil {
 		return &raftv1.AppendEntriesResponse{Term: c.rawNode.BasicStatus().GetTerm()}
 	}
@@ -244,5 +258,10 @@ func ToRequestVoteResponse(m, resp *raftpb.Message, term uint64) *raftv1.Request
 		return &raftv1.RequestVoteResponse{Term: term, VoteGranted: true}
 	}
 	at := piggybackedCommitPosition(resp)
-	return &raftv1.RequestVoteResponse{Term: resp.GetTerm(), VoteGranted: granted, CommitIndex: uint64(at.Index), CommitTerm: at.Term}
+	return &raftv1.RequestVoteResponse{
+		Term:        resp.GetTerm(),
+		VoteGranted: granted,
+		CommitIndex: uint64(at.Index),
+		CommitTerm:  at.Term,
+	}
 }

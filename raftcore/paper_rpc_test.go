@@ -74,17 +74,29 @@ func TestAppendEntriesFollowsPaperFigure2(t *testing.T) {
 		{"a tail that loses", 5, 3, 2, []uint64{5}, &raftv1.AppendEntriesResponse{Term: 5, Success: true}, 4},
 		{"an earlier term", 3, 4, 3, []uint64{3}, &raftv1.AppendEntriesResponse{Term: 4}, 4},
 		{"a gap", 5, 9, 5, nil, &raftv1.AppendEntriesResponse{Term: 5, ConflictIndex: 5}, 4},
-		{"another entry before", 6, 4, 5, nil, &raftv1.AppendEntriesResponse{Term: 6, ConflictIndex: 4, ConflictTerm: 3}, 4},
-		{"the committed and more", 5, 1, 1, []uint64{2, 2, 5}, &raftv1.AppendEntriesResponse{Term: 5, Success: true}, 4},
+		{"another entry before",
+			6, 4, 5, nil, &raftv1.AppendEntriesResponse{Term: 6, ConflictIndex: 4, ConflictTerm: 3}, 4},
+		{"the committed and more",
+			5, 1, 1, []uint64{2, 2, 5}, &raftv1.AppendEntriesResponse{Term: 5, Success: true}, 4},
 		{"only what is committed", 5, 1, 1, []uint64{2}, &raftv1.AppendEntriesResponse{Term: 5, Success: true}, 4},
 		{"a heartbeat before the commit", 5, 2, 2, nil, &raftv1.AppendEntriesResponse{Term: 5, Success: true}, 4},
-		{"another entry than the committed before", 5, 2, 1, nil, &raftv1.AppendEntriesResponse{Term: 5, ConflictIndex: 2, ConflictTerm: 2}, 4},
-		{"another entry than the committed", 5, 1, 1, []uint64{2, 4, 5}, &raftv1.AppendEntriesResponse{Term: 5, ConflictIndex: 1}, 4},
-		{"an older log than the committed", 5, 3, 1, nil, &raftv1.AppendEntriesResponse{Term: 5, ConflictIndex: 2, ConflictTerm: 2}, 4},
+		{"another entry than the committed before",
+			5, 2, 1, nil, &raftv1.AppendEntriesResponse{Term: 5, ConflictIndex: 2, ConflictTerm: 2}, 4},
+		{"another entry than the committed",
+			5, 1, 1, []uint64{2, 4, 5}, &raftv1.AppendEntriesResponse{Term: 5, ConflictIndex: 1}, 4},
+		{"an older log than the committed",
+			5, 3, 1, nil, &raftv1.AppendEntriesResponse{Term: 5, ConflictIndex: 2, ConflictTerm: 2}, 4},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			n := startFollower(t, 4, 3, 2, 2, 3)
-			req := &raftv1.AppendEntriesRequest{Header: newRPCHeader(2), Term: row.term, LeaderId: 2, PrevLogIndex: row.prev, PrevLogTerm: row.prevTerm, LeaderCommit: 3}
+			req := &raftv1.AppendEntriesRequest{
+				Header:       newRPCHeader(2),
+				Term:         row.term,
+				LeaderId:     2,
+				PrevLogIndex: row.prev,
+				PrevLogTerm:  row.prevTerm,
+				LeaderCommit: 3,
+			}
 			for _, et := range row.entries {
 				req.Entries = append(req.Entries, &raftv1.LogEntry{Term: et, Data: []byte("x")})
 			}
@@ -93,7 +105,8 @@ func TestAppendEntriesFollowsPaperFigure2(t *testing.T) {
 				t.Errorf("AppendEntries() = %v, %v, want %v", got, err, row.want)
 			}
 			if st := n.core(1).Status(); st.LastIndex != row.last || st.Term != max(4, row.term) {
-				t.Errorf("Status() after AppendEntries = %+v, want last index %d and term %d", st, row.last, max(4, row.term))
+				t.Errorf("Status() after AppendEntries = %+v, want last index %d and term %d",
+					st, row.last, max(4, row.term))
 			}
 		})
 	}
@@ -104,13 +117,27 @@ func TestAppendEntriesFollowsPaperFigure2(t *testing.T) {
 // 2 2 2 3 3 3 3 3. The leader's entry terms are 1 1 1 4 4 5 5 6 6 6.
 func TestAppendEntriesReturnsConflictHint(t *testing.T) {
 	for _, row := range []struct{ prev, prevTerm, index, term uint64 }{
-		{12, 8, 12, 0}, {11, 6, 7, 3}, {10, 6, 7, 3}, {7, 5, 7, 3}, {6, 5, 4, 2}, {4, 4, 4, 2}, {3, 2, 1, 1}, {2, 2, 1, 1},
+		{12, 8, 12, 0},
+		{11, 6, 7, 3},
+		{10, 6, 7, 3},
+		{7, 5, 7, 3},
+		{6, 5, 4, 2},
+		{4, 4, 4, 2},
+		{3, 2, 1, 1},
+		{2, 2, 1, 1},
 	} {
 		n := startFollower(t, 7, 1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3)
-		got, err := sendAppendEntries(n, &raftv1.AppendEntriesRequest{Header: newRPCHeader(2), Term: 8, LeaderId: 2, PrevLogIndex: row.prev, PrevLogTerm: row.prevTerm})
+		got, err := sendAppendEntries(n, &raftv1.AppendEntriesRequest{
+			Header:       newRPCHeader(2),
+			Term:         8,
+			LeaderId:     2,
+			PrevLogIndex: row.prev,
+			PrevLogTerm:  row.prevTerm,
+		})
 		want := &raftv1.AppendEntriesResponse{Term: 8, ConflictIndex: row.index, ConflictTerm: row.term}
 		if err != nil || got.String() != want.String() {
-			t.Errorf("AppendEntries(prev index %d, prev term %d) = %v, %v, want %v", row.prev, row.prevTerm, got, err, want)
+			t.Errorf("AppendEntries(prev index %d, prev term %d) = %v, %v, want %v",
+				row.prev, row.prevTerm, got, err, want)
 		}
 	}
 }
@@ -120,11 +147,19 @@ func TestAppendEntriesRejectsInvalidRequests(t *testing.T) {
 		change func(*raftv1.AppendEntriesRequest)
 		want   Reason
 	}{
-		"a leader that is not the sender": {func(r *raftv1.AppendEntriesRequest) { r.LeaderId = 3 }, ReasonSenderIDMismatch},
-		"no header":                       {func(r *raftv1.AppendEntriesRequest) { r.Header = nil }, ReasonSenderIDMismatch},
-		"term 0":                          {func(r *raftv1.AppendEntriesRequest) { r.Term = 0 }, ReasonInvalidTerm},
-		"a nil entry":                     {func(r *raftv1.AppendEntriesRequest) { r.Entries = []*raftv1.LogEntry{nil} }, ReasonNilMessageOrEntry},
-		"an entry elsewhere":              {func(r *raftv1.AppendEntriesRequest) { r.Entries = []*raftv1.LogEntry{{Term: 5, Index: 9}} }, ReasonInvalidEntryIndex},
+		"a leader that is not the sender": {func(r *raftv1.AppendEntriesRequest) { r.LeaderId = 3 },
+			ReasonSenderIDMismatch},
+		"no header": {func(r *raftv1.AppendEntriesRequest) { r.Header = nil },
+			ReasonSenderIDMismatch},
+		"term 0": {func(r *raftv1.AppendEntriesRequest) { r.Term = 0 }, ReasonInvalidTerm},
+		"a nil entry": {
+			func(r *raftv1.AppendEntriesRequest) { r.Entries = []*raftv1.LogEntry{nil} },
+			ReasonNilMessageOrEntry,
+		},
+		"an entry elsewhere": {
+			func(r *raftv1.AppendEntriesRequest) { r.Entries = []*raftv1.LogEntry{{Term: 5, Index: 9}} },
+			ReasonInvalidEntryIndex,
+		},
 		"a bad entry below the commit": {func(r *raftv1.AppendEntriesRequest) {
 			r.PrevLogIndex, r.PrevLogTerm, r.Entries = 1, 1, []*raftv1.LogEntry{{}}
 		}, ReasonInvalidEntryTerm},
@@ -135,7 +170,13 @@ func TestAppendEntriesRejectsInvalidRequests(t *testing.T) {
 		}, ReasonConflictsWithCommitted},
 	} {
 		n := startFollower(t, 4, 3, 2, 4, 4)
-		req := &raftv1.AppendEntriesRequest{Header: newRPCHeader(2), Term: 5, LeaderId: 2, PrevLogIndex: 4, PrevLogTerm: 4}
+		req := &raftv1.AppendEntriesRequest{
+			Header:       newRPCHeader(2),
+			Term:         5,
+			LeaderId:     2,
+			PrevLogIndex: 4,
+			PrevLogTerm:  4,
+		}
 		row.change(req)
 		before := n.core(1).Status()
 		if _, err := n.core(1).FromAppendEntries(req); !errors.Is(err, rejectionErrorFor(row.want)) {
@@ -159,7 +200,14 @@ func TestAppendRejectedWhileCommittedEntryUnstored(t *testing.T) {
 	if err := n.core(1).Step(2, app); err != nil {
 		t.Fatal(err)
 	}
-	req := &raftv1.AppendEntriesRequest{Header: newRPCHeader(2), Term: 5, LeaderId: 2, PrevLogIndex: 4, PrevLogTerm: 3, Entries: []*raftv1.LogEntry{{Term: 4}}}
+	req := &raftv1.AppendEntriesRequest{
+		Header:       newRPCHeader(2),
+		Term:         5,
+		LeaderId:     2,
+		PrevLogIndex: 4,
+		PrevLogTerm:  3,
+		Entries:      []*raftv1.LogEntry{{Term: 4}},
+	}
 	if _, err := n.core(1).FromAppendEntries(req); !errors.Is(err, rejectionErrorFor(ReasonLogWritePending)) {
 		t.Errorf("FromAppendEntries(overlapping an unstored committed entry) = %v, want ReasonLogWritePending", err)
 	}
@@ -173,13 +221,21 @@ func TestRequestVoteFollowsPaperFigure2(t *testing.T) {
 		term     uint64
 		votedFor uint64
 	}{
-		{"a candidate that is up to date", &raftv1.RequestVoteRequest{Term: 5, LastLogIndex: 4, LastLogTerm: 3}, &raftv1.RequestVoteResponse{Term: 5, VoteGranted: true}, 5, 2},
-		{"a longer log", &raftv1.RequestVoteRequest{Term: 5, LastLogIndex: 3, LastLogTerm: 3}, &raftv1.RequestVoteResponse{Term: 5, CommitIndex: 3, CommitTerm: 2}, 5, 0},
-		{"a later log", &raftv1.RequestVoteRequest{Term: 5, LastLogIndex: 9, LastLogTerm: 2}, &raftv1.RequestVoteResponse{Term: 5, CommitIndex: 3, CommitTerm: 2}, 5, 0},
-		{"an earlier term", &raftv1.RequestVoteRequest{Term: 3, LastLogIndex: 9, LastLogTerm: 3}, &raftv1.RequestVoteResponse{Term: 4}, 4, 0},
-		{"a pre-vote changes nothing", &raftv1.RequestVoteRequest{Term: 5, LastLogIndex: 4, LastLogTerm: 3, PreVote: true}, &raftv1.RequestVoteResponse{Term: 4, VoteGranted: true}, 4, 0},
-		{"a pre-vote that fails", &raftv1.RequestVoteRequest{Term: 5, LastLogIndex: 3, LastLogTerm: 3, PreVote: true}, &raftv1.RequestVoteResponse{Term: 4, CommitIndex: 3, CommitTerm: 2}, 4, 0},
-		{"by transfer", &raftv1.RequestVoteRequest{Term: 5, LastLogIndex: 4, LastLogTerm: 3, LeadershipTransfer: true}, &raftv1.RequestVoteResponse{Term: 5, VoteGranted: true}, 5, 2},
+		{"a candidate that is up to date", &raftv1.RequestVoteRequest{Term: 5, LastLogIndex: 4, LastLogTerm: 3},
+			&raftv1.RequestVoteResponse{Term: 5, VoteGranted: true}, 5, 2},
+		{"a longer log", &raftv1.RequestVoteRequest{Term: 5, LastLogIndex: 3, LastLogTerm: 3},
+			&raftv1.RequestVoteResponse{Term: 5, CommitIndex: 3, CommitTerm: 2}, 5, 0},
+		{"a later log", &raftv1.RequestVoteRequest{Term: 5, LastLogIndex: 9, LastLogTerm: 2},
+			&raftv1.RequestVoteResponse{Term: 5, CommitIndex: 3, CommitTerm: 2}, 5, 0},
+		{"an earlier term", &raftv1.RequestVoteRequest{Term: 3, LastLogIndex: 9, LastLogTerm: 3},
+			&raftv1.RequestVoteResponse{Term: 4}, 4, 0},
+		{"a pre-vote changes nothing",
+			&raftv1.RequestVoteRequest{Term: 5, LastLogIndex: 4, LastLogTerm: 3, PreVote: true},
+			&raftv1.RequestVoteResponse{Term: 4, VoteGranted: true}, 4, 0},
+		{"a pre-vote that fails", &raftv1.RequestVoteRequest{Term: 5, LastLogIndex: 3, LastLogTerm: 3, PreVote: true},
+			&raftv1.RequestVoteResponse{Term: 4, CommitIndex: 3, CommitTerm: 2}, 4, 0},
+		{"by transfer", &raftv1.RequestVoteRequest{Term: 5, LastLogIndex: 4, LastLogTerm: 3, LeadershipTransfer: true},
+			&raftv1.RequestVoteResponse{Term: 5, VoteGranted: true}, 5, 2},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			n := startFollower(t, 4, 3, 2, 2, 3)
@@ -202,17 +258,30 @@ func TestRequestVoteFollowsPaperFigure2(t *testing.T) {
 
 func TestRequestVoteDeniedDuringLeaderLease(t *testing.T) {
 	n := startFollower(t, 4, 3, 2, 2, 3)
-	if _, err := sendAppendEntries(n, &raftv1.AppendEntriesRequest{Header: newRPCHeader(2), Term: 5, LeaderId: 2, PrevLogIndex: 4, PrevLogTerm: 3}); err != nil {
+	if _, err := sendAppendEntries(n, &raftv1.AppendEntriesRequest{
+		Header:       newRPCHeader(2),
+		Term:         5,
+		LeaderId:     2,
+		PrevLogIndex: 4,
+		PrevLogTerm:  3,
+	}); err != nil {
 		t.Fatal(err)
 	}
-	m, err := n.core(1).FromRequestVote(&raftv1.RequestVoteRequest{Header: newRPCHeader(3), CandidateId: 3, Term: 6, LastLogIndex: 9, LastLogTerm: 5})
+	m, err := n.core(1).FromRequestVote(&raftv1.RequestVoteRequest{
+		Header:       newRPCHeader(3),
+		CandidateId:  3,
+		Term:         6,
+		LastLogIndex: 9,
+		LastLogTerm:  5,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	resp := stepAndGetResponse(n, m)
 	got := ToRequestVoteResponse(m, resp, n.core(1).Status().Term)
 	if resp != nil || got.GetVoteGranted() || got.GetTerm() != 5 {
-		t.Errorf("RequestVote() during the leader lease = %v (etcd/raft response %v), want a denial in term 5 and no etcd/raft response", got, resp)
+		t.Errorf("RequestVote() during the leader lease = %v (etcd/raft response %v), want a denial in term 5 and no "+
+			"etcd/raft response", got, resp)
 	}
 }
 
@@ -222,7 +291,13 @@ func TestRequestVoteRejectsInvalidRequests(t *testing.T) {
 		ReasonSenderIDMismatch: {Header: newRPCHeader(3), CandidateId: 2, Term: 5},
 		ReasonInvalidTerm:      {Header: newRPCHeader(2), CandidateId: 2},
 		ReasonInvalidLogTerm:   {Header: newRPCHeader(2), CandidateId: 2, Term: 5, LastLogIndex: 9, LastLogTerm: 6},
-		ReasonInvalidContext:   {Header: newRPCHeader(2), CandidateId: 2, Term: 5, PreVote: true, LeadershipTransfer: true},
+		ReasonInvalidContext: {
+			Header:             newRPCHeader(2),
+			CandidateId:        2,
+			Term:               5,
+			PreVote:            true,
+			LeadershipTransfer: true,
+		},
 	} {
 		if _, err := c.FromRequestVote(req); !errors.Is(err, rejectionErrorFor(want)) {
 			t.Errorf("FromRequestVote(%v) = %v, want rejection reason %s", req, err, want)
@@ -268,7 +343,9 @@ func randomLogPair(random *rand.Rand) (leader, log []uint64, commit, term uint64
 	return leader, log, commit, max(last, other) + 2 - max(last, other)%2
 }
 
-func replicateUntilLogsMatch(t *testing.T, random *rand.Rand, n *testNetwork, leader []uint64, term, commit uint64) (rounds int) {
+func replicateUntilLogsMatch(
+	t *testing.T, random *rand.Rand, n *testNetwork, leader []uint64, term, commit uint64,
+) (rounds int) {
 	// Complete the leader's log, which is given as a list of entry terms. Add the entry at index 1
 	// (term 1), and a last entry of the leader's own term.
 	leader = append(append([]uint64{1}, leader...), term)
@@ -276,9 +353,17 @@ func replicateUntilLogsMatch(t *testing.T, random *rand.Rand, n *testNetwork, le
 	last := uint64(len(leader))
 	for next := uint64(2 + random.IntN(len(leader)-1)); ; rounds++ {
 		if rounds > 100 {
-			t.Fatalf("logs did not converge within 100 AppendEntries rounds: leader %v, follower %s", leader, describeEntries(n.nodes[1].log.entries))
+			t.Fatalf("logs did not converge within 100 AppendEntries rounds: leader %v, follower %s",
+				leader, describeEntries(n.nodes[1].log.entries))
 		}
-		req := &raftv1.AppendEntriesRequest{Header: newRPCHeader(2), Term: term, LeaderId: 2, PrevLogIndex: next - 1, PrevLogTerm: termAt(next - 1), LeaderCommit: commit}
+		req := &raftv1.AppendEntriesRequest{
+			Header:       newRPCHeader(2),
+			Term:         term,
+			LeaderId:     2,
+			PrevLogIndex: next - 1,
+			PrevLogTerm:  termAt(next - 1),
+			LeaderCommit: commit,
+		}
 		for i := next; i <= min(last, next+uint64(random.IntN(6))); i++ {
 			req.Entries = append(req.Entries, &raftv1.LogEntry{Term: termAt(i), Data: []byte("x")})
 		}

@@ -23,7 +23,8 @@ import (
 // and isNodeDown returns true for its node. The remaining members must include a majority of the
 // voters. When the node returns, the caller must resume ticking the leader. isNodeDown may be nil.
 func (o *statusObserver) CanQuiesceLeader(sinceTick int, isNodeDown func(NodeID) bool) bool {
-	if o.requireLeader() != nil || o.confChange.changeJustProposed || len(o.confState.GetVotersOutgoing()) > 0 || o.rawNode.HasReady() {
+	if o.requireLeader() != nil || o.confChange.changeJustProposed || len(o.confState.GetVotersOutgoing()) > 0 ||
+		o.rawNode.HasReady() {
 		return false
 	}
 	st := o.Status()

@@ -15,7 +15,8 @@ func TestQuiesceRequiresResponsiveFollowers(t *testing.T) {
 	n.isolatedReplicas[3] = true
 	n.tickAndRunUntilIdle(1, 10) // one election timeout
 	if p := c.Progress(); p[2].Active || c.CanQuiesceLeader(since, nil) {
-		t.Errorf("unresponsive replica 3 on a live node is active or lets the leader quiesce, want neither; progress %+v", p)
+		t.Errorf(
+			"unresponsive replica 3 on a live node is active or lets the leader quiesce, want neither; progress %+v", p)
 	}
 	if !c.CanQuiesceLeader(since, func(n NodeID) bool { return n == 3 }) {
 		t.Error("CanQuiesceLeader() = false when the unresponsive member's node is down, want true")

@@ -44,7 +44,8 @@ const (
 var rejectionReasonNames = [reasonCount]string{
 	"admitted", "nil", "type", "to", "from", "node", "not_member", "term", "field", "context", "index", "log_term",
 	"entry_index", "entry_term", "entry_type", "entries_size", "committed_conflict", "second_leader", "not_leader",
-	"beyond_log", "read_round", "unsettled", "conf_state", "snapshot_data", "snapshot_unstaged", "leader_id", "quarantine",
+	"beyond_log", "read_round", "unsettled", "conf_state", "snapshot_data", "snapshot_unstaged",
+	"leader_id", "quarantine",
 }
 
 func (r Reason) String() string { return rejectionReasonNames[r] }
@@ -89,9 +90,13 @@ func (c *Counters) Refuse(r Reason) { c.rejectedByReason[r].Add(1) }
 // label.
 func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	f("raft_messages_stepped_total", "", "", "Raft messages from peers that passed validation.", c.Stepped.Load())
-	f("raft_quarantines_total", "", "", "Replicas quarantined because their log is missing entries that they had acknowledged.", c.Quarantines.Load())
-	f("raft_commits_learned_from_votes_total", "", "", "Times a replica learned from a vote message, instead of from a leader, that a Raft membership change was committed.", c.CommitsLearned.Load())
+	f("raft_quarantines_total", "", "",
+		"Replicas quarantined because their log is missing entries that they had acknowledged.", c.Quarantines.Load())
+	f("raft_commits_learned_from_votes_total", "", "",
+		"Times a replica learned from a vote message, instead of from a leader, "+
+			"that a Raft membership change was committed.", c.CommitsLearned.Load())
 	for r := reasonNone + 1; r < reasonCount; r++ {
-		f("raft_messages_refused_total", "reason", r.String(), "Raft messages from peers that failed validation and were dropped.", c.Refused(r))
+		f("raft_messages_refused_total", "reason", r.String(),
+			"Raft messages from peers that failed validation and were dropped.", c.Refused(r))
 	}
 }

@@ -110,7 +110,11 @@ func (s *scenarioRunner) seedReplicaLog(words []string) {
 		default:
 			term, data, _ := strings.Cut(w, ":")
 			index := uint64(disk.lastCompacted.Index) + uint64(len(disk.entries)) + 1
-			disk.entries = append(disk.entries, &raftpb.Entry{Index: new(index), Term: new(s.parseNumber(term)), Data: []byte(data)})
+			disk.entries = append(disk.entries, &raftpb.Entry{
+				Index: new(index),
+				Term:  new(s.parseNumber(term)),
+				Data:  []byte(data),
+			})
 		}
 	}
 }
@@ -179,7 +183,11 @@ func (s *scenarioRunner) runCoreCommand(d *datadriven.TestData, c *Core) error {
 	case "steer":
 		var target uint64
 		d.ScanArgs(s.t, "target", &target)
-		_, err := c.StepTowardTargetMembership(TargetMembership{ID: target, Voters: membersWithIDs(idListArg(s.t, d, "want")), Learners: membersWithIDs(idListArg(s.t, d, "want-learners"))})
+		_, err := c.StepTowardTargetMembership(TargetMembership{
+			ID:       target,
+			Voters:   membersWithIDs(idListArg(s.t, d, "want")),
+			Learners: membersWithIDs(idListArg(s.t, d, "want-learners")),
+		})
 		return err
 	case "unreachable":
 		c.ReportUnreachable(s.replicaArg(d, "peer"))
@@ -221,7 +229,13 @@ func (s *scenarioRunner) injectMessage(d *datadriven.TestData) {
 	m.kind = kind
 	m.reject = d.HasArg("reject")
 	for key, field := range map[string]*uint64{
-		"from": &m.from, "to": &m.to, "term": &m.term, "index": &m.index, "log-term": &m.logTerm, "commit": &m.commit, "commit-term": &m.rejectHint,
+		"from":        &m.from,
+		"to":          &m.to,
+		"term":        &m.term,
+		"index":       &m.index,
+		"log-term":    &m.logTerm,
+		"commit":      &m.commit,
+		"commit-term": &m.rejectHint,
 	} {
 		d.MaybeScanArgs(s.t, key, field)
 	}
@@ -248,7 +262,8 @@ func (s *scenarioRunner) printStatus() {
 			continue
 		}
 		st := node.core.Status()
-		s.net.tracef("%d: %s, term %d, leader %d, commit %d, log %s", id, st.Role, st.Term, st.Leader, st.Commit, describeEntries(node.log.entries))
+		s.net.tracef("%d: %s, term %d, leader %d, commit %d, log %s",
+			id, st.Role, st.Term, st.Leader, st.Commit, describeEntries(node.log.entries))
 	}
 }
 

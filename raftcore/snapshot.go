@@ -13,15 +13,24 @@ import (
 //
 // An outdated snapshot is not an error. If its term is stale or this replica does not need it, Step
 // responds to the MsgSnap without using the data.
-func (c *raftPaperRPCAdapter) FromInstallSnapshot(from NodeID, req *raftv1.InstallSnapshotRequest) (*raftpb.Message, error) {
+func (c *raftPaperRPCAdapter) FromInstallSnapshot(
+	from NodeID, req *raftv1.InstallSnapshotRequest,
+) (*raftpb.Message, error) {
 	if c.quarantinedForLogLoss {
 		c.cfg.Counters.Refuse(ReasonReplicaQuarantined)
 		return nil, ErrReplicaQuarantined
 	}
 	h := req.GetHeader()
-	m := newMessage(raftMessageFields{kind: raftpb.MsgSnap, from: h.GetFromReplica(), to: h.GetToReplica(), term: req.GetTerm()})
+	m := newMessage(raftMessageFields{
+		kind: raftpb.MsgSnap,
+		from: h.GetFromReplica(),
+		to:   h.GetToReplica(),
+		term: req.GetTerm(),
+	})
 	m.Snapshot = &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
-		Index: new(req.GetLastIncludedIndex()), Term: new(req.GetLastIncludedTerm()), ConfState: fromConfState(req.GetConfState()),
+		Index:     new(req.GetLastIncludedIndex()),
+		Term:      new(req.GetLastIncludedTerm()),
+		ConfState: fromConfState(req.GetConfState()),
 	}}
 	if r := c.validateInstallSnapshot(from, req.GetLeaderId(), m); r != reasonNone {
 		c.cfg.Counters.Refuse(r)
@@ -70,5 +79,11 @@ func ToInstallSnapshotResponse(m, resp *raftpb.Message, term uint64) *raftv1.Ins
 // FromInstallSnapshotResponse converts a successful InstallSnapshot response to the MsgAppResp that
 // the leader's etcd/raft is waiting for.
 func FromInstallSnapshotResponse(from, to ReplicaID, a *raftv1.InstallSnapshotResponse) *raftpb.Message {
-	return newMessage(raftMessageFields{kind: raftpb.MsgAppResp, from: uint64(from), to: uint64(to), term: a.GetTerm(), index: a.GetMatchIndex()})
+	return newMessage(raftMessageFields{
+		kind:  raftpb.MsgAppResp,
+		from:  uint64(from),
+		to:    uint64(to),
+		term:  a.GetTerm(),
+		index: a.GetMatchIndex(),
+	})
 }

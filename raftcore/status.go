@@ -38,8 +38,14 @@ type Status struct {
 func (o *statusObserver) Status() Status {
 	st := o.rawNode.BasicStatus()
 	return Status{
-		Term: st.GetTerm(), Vote: st.GetVote(), Leader: ReplicaID(st.Lead), Role: roleOf(st.RaftState),
-		Commit: Index(st.GetCommit()), Applied: Index(st.Applied), LastIndex: o.cachedLastIndex, QuarantinedForLogLoss: o.quarantinedForLogLoss,
+		Term:                  st.GetTerm(),
+		Vote:                  st.GetVote(),
+		Leader:                ReplicaID(st.Lead),
+		Role:                  roleOf(st.RaftState),
+		Commit:                Index(st.GetCommit()),
+		Applied:               Index(st.Applied),
+		LastIndex:             o.cachedLastIndex,
+		QuarantinedForLogLoss: o.quarantinedForLogLoss,
 	}
 }
 
@@ -148,7 +154,9 @@ func (o *statusObserver) BestTransferTarget(leaving func(NodeID) bool) ReplicaID
 	}
 	voters := o.confState.GetVoters()
 	if leaving != nil {
-		voters = slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool { return leaving(o.members[ReplicaID(id)]) })
+		voters = slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool {
+			return leaving(o.members[ReplicaID(id)])
+		})
 	}
 	now := o.membership.leaderView()
 	return now.bestLeaderTransferTarget(voters)

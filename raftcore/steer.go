@@ -44,7 +44,8 @@ func (m *membershipChanger) StepTowardTargetMembership(
 	if err := m.requireLeader(); err != nil {
 		return MembershipStep{}, err
 	}
-	if m.confChange.changeJustProposed || m.currentLeadership() != m.lastReportedLeadership || m.observer.Status().Applied < m.confChange.pendingConfChangeIndex {
+	if m.confChange.changeJustProposed || m.currentLeadership() != m.lastReportedLeadership ||
+		m.observer.Status().Applied < m.confChange.pendingConfChangeIndex {
 		return MembershipStep{WaitReason: WaitForApply}, nil
 	}
 	now := m.leaderView()
@@ -70,7 +71,9 @@ func (m *membershipChanger) StepTowardTargetMembership(
 // removed replicas may be the only followers that know of the commit. If the leader fails, they
 // must pass that knowledge on in their vote messages (see votes.go).
 func (m *membershipChanger) MajorityKnowsConfChangeCommitted() bool {
-	return m.requireLeader() == nil && !m.confChange.changeJustApplied && m.lastReportedLeadership.role == raft.StateLeader && m.observer.Status().Commit > m.confChange.lastIndexAtConfChange
+	return m.requireLeader() == nil && !m.confChange.changeJustApplied &&
+		m.lastReportedLeadership.role == raft.StateLeader &&
+		m.observer.Status().Commit > m.confChange.lastIndexAtConfChange
 }
 
 // proposeEmptyEntryAfterChange proposes an empty entry. Replicating that entry informs the
@@ -85,8 +88,12 @@ func (m *membershipChanger) proposeEmptyEntryAfterChange() error {
 
 func (m *membershipChanger) leaderView() LeaderView {
 	return LeaderView{
-		SelfID: m.cfg.SelfID, ConfState: m.confState, Progress: m.observer.Progress(), CommitIndex: m.observer.Status().Commit,
-		MembershipTargetID: m.confChange.membershipTargetID, LeaderTransferAttempts: m.confChange.leaderTransferAttempts,
+		SelfID:                 m.cfg.SelfID,
+		ConfState:              m.confState,
+		Progress:               m.observer.Progress(),
+		CommitIndex:            m.observer.Status().Commit,
+		MembershipTargetID:     m.confChange.membershipTargetID,
+		LeaderTransferAttempts: m.confChange.leaderTransferAttempts,
 	}
 }
 

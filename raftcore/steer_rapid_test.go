@@ -34,8 +34,15 @@ type reconfigSim struct {
 
 func newReconfigSim(t rapid.TB) *reconfigSim {
 	m := &reconfigSim{
-		testNetwork: newTestNetwork(t, 3), targetMembershipByNode: map[ReplicaID]TargetMembership{}, membersAfterLastReconfig: []ReplicaID{1, 2, 3}, deletedReplicas: map[ReplicaID]bool{},
-		lastReplicaID: 3, leaderByTerm: map[uint64]ReplicaID{}, appliedEntries: map[Index]string{}, nodesWithStaleMetadata: map[ReplicaID]bool{}, lastVerifiedAppliedIndex: map[ReplicaID]Index{},
+		testNetwork:              newTestNetwork(t, 3),
+		targetMembershipByNode:   map[ReplicaID]TargetMembership{},
+		membersAfterLastReconfig: []ReplicaID{1, 2, 3},
+		deletedReplicas:          map[ReplicaID]bool{},
+		lastReplicaID:            3,
+		leaderByTerm:             map[uint64]ReplicaID{},
+		appliedEntries:           map[Index]string{},
+		nodesWithStaleMetadata:   map[ReplicaID]bool{},
+		lastVerifiedAppliedIndex: map[ReplicaID]Index{},
 	}
 	m.adjustConfig = func(c *Config) {
 		c.IsSnapshotReceived = func(Position) bool { return true }
@@ -60,7 +67,11 @@ func (m *reconfigSim) pickRandomTargetMembership(t *rapid.T) {
 			pool = append(pool, r)
 		}
 	}
-	want := TargetMembership{ID: m.targetMembership.ID + 1, Voters: map[ReplicaID]NodeID{}, Learners: map[ReplicaID]NodeID{}}
+	want := TargetMembership{
+		ID:       m.targetMembership.ID + 1,
+		Voters:   map[ReplicaID]NodeID{},
+		Learners: map[ReplicaID]NodeID{},
+	}
 	for range rapid.IntRange(0, 2).Draw(t, "new") {
 		m.lastReplicaID++
 		pool = append(pool, m.lastReplicaID)
@@ -83,7 +94,8 @@ func (m *reconfigSim) pickRandomTargetMembership(t *rapid.T) {
 			m.startEmptyReplica(r)
 		}
 	}
-	m.tracef("target %d: %v and %v", want.ID, slices.Sorted(maps.Keys(want.Voters)), slices.Sorted(maps.Keys(want.Learners)))
+	m.tracef("target %d: %v and %v",
+		want.ID, slices.Sorted(maps.Keys(want.Voters)), slices.Sorted(maps.Keys(want.Learners)))
 }
 
 // proposeNextMembershipChanges makes every leader take one step towards its desired membership. A
@@ -97,10 +109,12 @@ func (m *reconfigSim) proposeNextMembershipChanges() {
 		before := c.Progress()
 		step, err := c.StepTowardTargetMembership(m.targetMembershipByNode[id])
 		if err != nil && err != ErrProposalDropped {
-			m.t.Fatalf("leader %d: StepTowardTargetMembership() = %v, want nil or ErrProposalDropped\n%s", id, err, m.trace.String())
+			m.t.Fatalf("leader %d: StepTowardTargetMembership() = %v, want nil or ErrProposalDropped\n%s",
+				id, err, m.trace.String())
 		}
 		if step.TransferLeaderTo != 0 && c.TransferLeader(step.TransferLeaderTo) != nil {
-			m.t.Fatalf("leader %d cannot transfer leadership to %d as the step requires\n%s", id, step.TransferLeaderTo, m.trace.String())
+			m.t.Fatalf("leader %d cannot transfer leadership to %d as the step requires\n%s",
+				id, step.TransferLeaderTo, m.trace.String())
 		}
 		if step.Change != nil && err == nil {
 			m.tracef("%d: proposes to %s", id, describeChange(m.t, step.Change))
@@ -117,7 +131,8 @@ func (m *reconfigSim) checkPromotedLearnersCaughtUp(c *Core, members []Progress,
 		}
 		i := slices.IndexFunc(members, func(p Progress) bool { return p.Replica == ReplicaID(one.GetNodeId()) })
 		if i < 0 || members[i].Match == 0 || members[i].Match+caughtUpLagEntriesMax < c.Status().Commit {
-			m.t.Fatalf("replica %d was promoted to voter with progress %+v, want it caught up first\n%s", one.GetNodeId(), members, m.trace.String())
+			m.t.Fatalf("replica %d was promoted to voter with progress %+v, want it caught up first\n%s",
+				one.GetNodeId(), members, m.trace.String())
 		}
 	}
 }
@@ -127,7 +142,8 @@ func (m *reconfigSim) checkPromotedLearnersCaughtUp(c *Core, members []Progress,
 func (m *reconfigSim) finishReconfigIfDone() {
 	for _, id := range m.replicaIDs() {
 		c := m.core(id)
-		if c == nil || c.Status().Role != Leader || c.MembershipTargetID() != m.targetMembership.ID || !m.targetMembership.MatchesConfState(c.ConfState()) || !c.MajorityKnowsConfChangeCommitted() {
+		if c == nil || c.Status().Role != Leader || c.MembershipTargetID() != m.targetMembership.ID ||
+			!m.targetMembership.MatchesConfState(c.ConfState()) || !c.MajorityKnowsConfChangeCommitted() {
 			continue
 		}
 		m.membersAfterLastReconfig = m.targetMembership.replicaIDs()
@@ -185,7 +201,8 @@ func (m *reconfigSim) checkInvariants() {
 		}
 		if st := node.core.Status(); st.Role == Leader {
 			if other, ok := m.leaderByTerm[st.Term]; ok && other != id {
-				m.t.Fatalf("replicas %d and %d are both leader in term %d, want at most one\n%s", other, id, st.Term, m.trace.String())
+				m.t.Fatalf("replicas %d and %d are both leader in term %d, want at most one\n%s",
+					other, id, st.Term, m.trace.String())
 			}
 			m.leaderByTerm[st.Term] = id
 		}
@@ -193,7 +210,8 @@ func (m *reconfigSim) checkInvariants() {
 			e := node.log.entries[i-node.log.lastCompacted.Index-1]
 			content := fmt.Sprintf("%d %v %x", e.GetTerm(), e.GetType(), e.GetData())
 			if other, ok := m.appliedEntries[i]; ok && other != content {
-				m.t.Fatalf("replica %d applied an entry at %d that differs from the one applied earlier\n%s", id, i, m.trace.String())
+				m.t.Fatalf("replica %d applied an entry at %d that differs from the one applied earlier\n%s",
+					id, i, m.trace.String())
 			}
 			m.appliedEntries[i] = content
 		}
@@ -214,7 +232,9 @@ func (m *reconfigSim) checkMembershipHistory() {
 		if isJoint(before) && isJoint(now) {
 			m.t.Fatalf("joint configuration %v was followed by %v, want a non-joint one", before, now)
 		}
-		if !isJoint(before) && !isJoint(now) && !slices.Equal(slices.Sorted(slices.Values(before.GetVoters())), slices.Sorted(slices.Values(now.GetVoters()))) {
+		if !isJoint(before) && !isJoint(now) &&
+			!slices.Equal(slices.Sorted(slices.Values(before.GetVoters())),
+				slices.Sorted(slices.Values(now.GetVoters()))) {
 			m.t.Fatalf("voters changed without a joint configuration: %v, then %v", before, now)
 		}
 	}
@@ -314,7 +334,8 @@ func (m *reconfigSim) endFaultsAndAwaitMembership() {
 			return
 		}
 	}
-	m.t.Fatalf("membership after %d fault-free ticks = %v, want %+v\n%s", ticksMax, m.membershipHistory[len(m.membershipHistory)-1].conf, m.targetMembership, m.trace.String())
+	m.t.Fatalf("membership after %d fault-free ticks = %v, want %+v\n%s",
+		ticksMax, m.membershipHistory[len(m.membershipHistory)-1].conf, m.targetMembership, m.trace.String())
 }
 
 func TestMembershipConvergesDespiteFaults(t *testing.T) {
@@ -334,7 +355,8 @@ func TestMembershipConvergesDespiteFaults(t *testing.T) {
 	})
 	t.Logf("%d targets settled, %d membership changes applied", moves, changes)
 	if moves < 10 || changes < 10 {
-		t.Errorf("simulation completed %d reconfigurations and %d membership changes, want at least 10 of each", moves, changes)
+		t.Errorf("simulation completed %d reconfigurations and %d membership changes, want at least 10 of each",
+			moves, changes)
 	}
 }
 
@@ -380,7 +402,8 @@ func TestLeaderIgnoresStaleTargetMembership(t *testing.T) {
 			asked++
 			step, err := c.StepTowardTargetMembership(first)
 			if err != nil || step.WaitReason != WaitForNewerMetadata || step.Change != nil {
-				t.Errorf("leader %d: StepTowardTargetMembership(stale target) = %+v, %v, want WaitForNewerMetadata and no change", id, step, err)
+				t.Errorf("leader %d: StepTowardTargetMembership(stale target) = %+v, %v, "+
+					"want WaitForNewerMetadata and no change", id, step, err)
 			}
 		}
 	}

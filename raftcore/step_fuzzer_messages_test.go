@@ -8,8 +8,10 @@ import (
 )
 
 var fuzzMessageTypes = []raftpb.MessageType{
-	raftpb.MsgApp, raftpb.MsgApp, raftpb.MsgApp, raftpb.MsgAppResp, raftpb.MsgAppResp, raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp,
-	raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgVoteResp, raftpb.MsgPreVote, raftpb.MsgPreVoteResp, raftpb.MsgPreVoteResp,
+	raftpb.MsgApp, raftpb.MsgApp, raftpb.MsgApp, raftpb.MsgAppResp, raftpb.MsgAppResp, raftpb.MsgHeartbeat,
+	raftpb.MsgHeartbeatResp,
+	raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgVoteResp, raftpb.MsgPreVote, raftpb.MsgPreVoteResp,
+	raftpb.MsgPreVoteResp,
 	raftpb.MsgSnap, raftpb.MsgTimeoutNow,
 }
 
@@ -18,7 +20,12 @@ var oversizedEntryData = make([]byte, appendBytesMax+1)
 
 func (h *stepFuzzer) randomMessage() *raftpb.Message {
 	st := h.core().Status()
-	s := raftMessageFields{kind: fuzzMessageTypes[int(h.nextByte())%len(fuzzMessageTypes)], from: 2 + uint64(h.nextByte()%3), to: 1, term: st.Term + uint64(h.nextByte()%8)/6}
+	s := raftMessageFields{
+		kind: fuzzMessageTypes[int(h.nextByte())%len(fuzzMessageTypes)],
+		from: 2 + uint64(h.nextByte()%3),
+		to:   1,
+		term: st.Term + uint64(h.nextByte()%8)/6,
+	}
 	if h.shouldInjectRareFault() {
 		s.kind = raftpb.MessageType(h.nextByte() % 25)
 	}
@@ -93,7 +100,9 @@ func (h *stepFuzzer) fillRandomPayload(m *raftpb.Message, st Status) {
 	case 5:
 		m.Vote = new(h.randomIndexOrTerm(st))
 	case 6:
-		m.Responses = []*raftpb.Message{newMessage(raftMessageFields{kind: raftpb.MsgAppResp, from: 2, to: 1, term: st.Term})}
+		m.Responses = []*raftpb.Message{
+			newMessage(raftMessageFields{kind: raftpb.MsgAppResp, from: 2, to: 1, term: st.Term}),
+		}
 	}
 }
 
@@ -102,8 +111,14 @@ func (h *stepFuzzer) fillRandomPayload(m *raftpb.Message, st Status) {
 // 16.
 func (h *stepFuzzer) randomIndexOrTerm(st Status) uint64 {
 	last := uint64(st.LastIndex)
-	near := [...]uint64{0, 1, last, last, last - 1, last + 1, last + 2, uint64(st.Commit), uint64(st.Commit) + 1, uint64(st.Applied), st.Term}
-	far := [...]uint64{maxUint64, maxUint64 - 1, 1 << 63, indexMax, indexMax + 1, termMax, termMax + 1, st.Term + termIncreaseMax, st.Term + termIncreaseMax + 1}
+	near := [...]uint64{
+		0, 1, last, last, last - 1, last + 1, last + 2, uint64(st.Commit), uint64(st.Commit) + 1,
+		uint64(st.Applied), st.Term,
+	}
+	far := [...]uint64{
+		maxUint64, maxUint64 - 1, 1 << 63, indexMax, indexMax + 1, termMax, termMax + 1, st.Term + termIncreaseMax,
+		st.Term + termIncreaseMax + 1,
+	}
 	switch pick := int(h.nextByte()); {
 	case pick < 160:
 		return near[pick%len(near)]
@@ -131,9 +146,11 @@ func (h *stepFuzzer) addRandomEntries(m *raftpb.Message) {
 		case 4, 5:
 			e.Type, e.Data = raftpb.EntryConfChangeV2.Enum(), h.randomConfChangeData()
 		case 6:
-			e.Type, e.Data = raftpb.EntryConfChange.Enum(), []byte{h.nextByte(), h.nextByte(), h.nextByte(), h.nextByte()}
+			e.Type, e.Data =
+				raftpb.EntryConfChange.Enum(), []byte{h.nextByte(), h.nextByte(), h.nextByte(), h.nextByte()}
 		case 7:
-			e.Type, e.Data = raftpb.EntryConfChangeV2.Enum(), []byte{h.nextByte(), h.nextByte(), h.nextByte(), h.nextByte()}
+			e.Type, e.Data =
+				raftpb.EntryConfChangeV2.Enum(), []byte{h.nextByte(), h.nextByte(), h.nextByte(), h.nextByte()}
 		case 8:
 			e.Type = raftpb.EntryType(h.nextByte() % 5).Enum()
 		case 9:
@@ -179,7 +196,13 @@ func (h *stepFuzzer) randomSnapshot(st Status) *raftpb.Snapshot {
 	case 3:
 		conf.VotersOutgoing, conf.LearnersNext = ids(), ids()
 	}
-	s := &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(h.randomIndexOrTerm(st)), Term: new(h.randomIndexOrTerm(st)), ConfState: conf}}
+	s := &raftpb.Snapshot{
+		Metadata: &raftpb.SnapshotMetadata{
+			Index:     new(h.randomIndexOrTerm(st)),
+			Term:      new(h.randomIndexOrTerm(st)),
+			ConfState: conf,
+		},
+	}
 	switch h.nextByte() {
 	case 1:
 		s.Data = []byte("x")
@@ -196,7 +219,12 @@ func (h *stepFuzzer) randomHeader(m *raftpb.Message) *raftv1.Header {
 	if h.shouldInjectRareFault() {
 		return nil
 	}
-	return &raftv1.Header{GroupId: uint64(testGroup), FromReplica: m.GetFrom(), ToReplica: m.GetTo(), FromNode: m.GetFrom()}
+	return &raftv1.Header{
+		GroupId:     uint64(testGroup),
+		FromReplica: m.GetFrom(),
+		ToReplica:   m.GetTo(),
+		FromNode:    m.GetFrom(),
+	}
 }
 
 // randomAppendEntries generates an AppendEntries request.
@@ -205,7 +233,12 @@ func (h *stepFuzzer) randomAppendEntries() *raftv1.AppendEntriesRequest {
 	m.Entries = nil
 	h.addRandomEntries(m)
 	req := &raftv1.AppendEntriesRequest{
-		Header: h.randomHeader(m), Term: m.GetTerm(), LeaderId: m.GetFrom(), PrevLogIndex: m.GetIndex(), PrevLogTerm: m.GetLogTerm(), LeaderCommit: m.GetCommit(),
+		Header:       h.randomHeader(m),
+		Term:         m.GetTerm(),
+		LeaderId:     m.GetFrom(),
+		PrevLogIndex: m.GetIndex(),
+		PrevLogTerm:  m.GetLogTerm(),
+		LeaderCommit: m.GetCommit(),
 	}
 	if h.shouldInjectRareFault() {
 		req.LeaderId = h.randomReplicaID()
@@ -215,7 +248,12 @@ func (h *stepFuzzer) randomAppendEntries() *raftv1.AppendEntriesRequest {
 			req.Entries = append(req.Entries, nil)
 			continue
 		}
-		own := &raftv1.LogEntry{Term: e.GetTerm(), Index: e.GetIndex(), Data: e.GetData(), Type: raftv1.EntryType(e.GetType())}
+		own := &raftv1.LogEntry{
+			Term:  e.GetTerm(),
+			Index: e.GetIndex(),
+			Data:  e.GetData(),
+			Type:  raftv1.EntryType(e.GetType()),
+		}
 		if h.nextByte()%2 == 0 {
 			own.Index = 0
 		}
@@ -228,8 +266,13 @@ func (h *stepFuzzer) randomAppendEntries() *raftv1.AppendEntriesRequest {
 func (h *stepFuzzer) randomRequestVote() *raftv1.RequestVoteRequest {
 	m := h.randomMessage()
 	req := &raftv1.RequestVoteRequest{
-		Header: h.randomHeader(m), Term: m.GetTerm(), CandidateId: m.GetFrom(), LastLogIndex: m.GetIndex(), LastLogTerm: m.GetLogTerm(),
-		PreVote: h.nextByte()%3 == 1, LeadershipTransfer: h.nextByte()%3 == 1,
+		Header:             h.randomHeader(m),
+		Term:               m.GetTerm(),
+		CandidateId:        m.GetFrom(),
+		LastLogIndex:       m.GetIndex(),
+		LastLogTerm:        m.GetLogTerm(),
+		PreVote:            h.nextByte()%3 == 1,
+		LeadershipTransfer: h.nextByte()%3 == 1,
 	}
 	if s := (raftMessageFields{}); h.nextByte()%2 == 0 {
 		h.setRandomPiggybackedCommit(&s, h.core().Status())

@@ -47,13 +47,26 @@ var (
 		cut  Position
 		term uint64
 	}{
-		{Position{1, 1}, 1}, {Position{1, 1}, 1}, {Position{1, 1}, 1}, {Position{1, 1}, 1}, {Position{1, 1}, 7}, {Position{3, 2}, 3},
-		{Position{1 << 40, 1 << 33}, 1 << 33}, {Position{5, termMax - 3}, termMax - 2}, {Position{indexMax - 9, 3}, 4},
+		{Position{1, 1}, 1},
+		{Position{1, 1}, 1},
+		{Position{1, 1}, 1},
+		{Position{1, 1}, 1},
+		{Position{1, 1}, 7},
+		{Position{3, 2}, 3},
+		{Position{1 << 40, 1 << 33}, 1 << 33},
+		{Position{5, termMax - 3}, termMax - 2},
+		{Position{indexMax - 9, 3}, 4},
 		{Position{indexMax, termMax}, termMax},
 	}
 	initialConfStates = []*raftpb.ConfState{
-		{Voters: []uint64{1, 2, 3}}, {Voters: []uint64{1, 2, 3}}, {Voters: []uint64{1, 2, 3}}, {Voters: []uint64{1, 2, 3}}, {Voters: []uint64{1, 2, 3}, Learners: []uint64{4}}, {Voters: []uint64{1}},
-		{Voters: []uint64{2, 3}, Learners: []uint64{1}}, {Voters: []uint64{1, 2, 4}, VotersOutgoing: []uint64{1, 2, 3}, LearnersNext: []uint64{3}},
+		{Voters: []uint64{1, 2, 3}},
+		{Voters: []uint64{1, 2, 3}},
+		{Voters: []uint64{1, 2, 3}},
+		{Voters: []uint64{1, 2, 3}},
+		{Voters: []uint64{1, 2, 3}, Learners: []uint64{4}},
+		{Voters: []uint64{1}},
+		{Voters: []uint64{2, 3}, Learners: []uint64{1}},
+		{Voters: []uint64{1, 2, 4}, VotersOutgoing: []uint64{1, 2, 3}, LearnersNext: []uint64{3}},
 	}
 )
 
@@ -64,7 +77,11 @@ func newStepFuzzer(t testing.TB, input []byte) *stepFuzzer {
 	node := h.net.nodes[1]
 	node.durableLog.lastCompacted = birth.cut
 	node.appliedIndex = birth.cut.Index
-	node.durableLog.hardState = &raftpb.HardState{Term: new(birth.term), Vote: new(uint64(0)), Commit: new(uint64(birth.cut.Index))}
+	node.durableLog.hardState = &raftpb.HardState{
+		Term:   new(birth.term),
+		Vote:   new(uint64(0)),
+		Commit: new(uint64(birth.cut.Index)),
+	}
 	node.durableLog.conf = raftpb.EnsureConfState(conf)
 	h.appliedStateCheckpoints = []appliedCheckpoint{{birth.cut.Index, node.durableLog.conf}}
 	h.net.adjustConfig = func(c *Config) {
@@ -115,8 +132,10 @@ func (h *stepFuzzer) run() {
 			h.confChangesApplied++
 		}
 		after := h.core().Status()
-		if h.restartCount == restarted && (after.Term < before.Term || after.Commit < before.Commit || after.Applied < before.Applied) {
-			h.t.Fatalf("Status() went from %+v to %+v without a restart, want no decrease in Term, Commit or Applied", before, after)
+		if h.restartCount == restarted &&
+			(after.Term < before.Term || after.Commit < before.Commit || after.Applied < before.Applied) {
+			h.t.Fatalf("Status() went from %+v to %+v without a restart, want no decrease in Term, Commit or Applied",
+				before, after)
 		}
 	}
 }
@@ -137,7 +156,8 @@ func (h *stepFuzzer) runRandomAction() {
 	case 3:
 		h.must(c.Campaign())
 	case 4:
-		h.failOnUnexpectedError(c.Propose([][]byte{make([]byte, int(h.nextByte())*5), {}}), ErrNotLeader, ErrProposalDropped, ErrEntryTooLarge)
+		h.failOnUnexpectedError(c.Propose([][]byte{make([]byte, int(h.nextByte())*5), {}}), ErrNotLeader,
+			ErrProposalDropped, ErrEntryTooLarge)
 	case 5:
 		h.failOnUnexpectedError(c.ReadIndex(uint64(h.nextByte())), ErrNotLeader)
 	case 6:
@@ -173,7 +193,9 @@ func (h *stepFuzzer) runUntilIdle() {
 func (h *stepFuzzer) restart() {
 	node := h.net.nodes[1]
 	h.net.crashReplica(1)
-	last := slices.IndexFunc(h.appliedStateCheckpoints, func(p appliedCheckpoint) bool { return p.appliedIndex > Index(node.durableLog.hardState.GetCommit()) })
+	last := slices.IndexFunc(h.appliedStateCheckpoints, func(p appliedCheckpoint) bool {
+		return p.appliedIndex > Index(node.durableLog.hardState.GetCommit())
+	})
 	if last > 0 {
 		h.appliedStateCheckpoints = h.appliedStateCheckpoints[:last]
 	}
@@ -197,7 +219,8 @@ func (h *stepFuzzer) winElection() {
 					term++
 				}
 				m := newMessage(raftMessageFields{kind: kind, from: uint64(r), to: 1, term: term})
-				h.failOnUnexpectedError(h.core().Step(members[r], m), rejectionErrorFor(ReasonSenderNotMember), rejectionErrorFor(ReasonInvalidTerm))
+				h.failOnUnexpectedError(h.core().Step(members[r], m), rejectionErrorFor(ReasonSenderNotMember),
+					rejectionErrorFor(ReasonInvalidTerm))
 			}
 		}
 	}
@@ -218,11 +241,14 @@ func (h *stepFuzzer) processCoreEffects() bool {
 		h.snapshotsInstalled++
 	}
 	if node.appliedIndex > h.appliedStateCheckpoints[len(h.appliedStateCheckpoints)-1].appliedIndex {
-		h.appliedStateCheckpoints = append(h.appliedStateCheckpoints, appliedCheckpoint{node.appliedIndex, h.core().ConfState()})
+		h.appliedStateCheckpoints = append(h.appliedStateCheckpoints, appliedCheckpoint{
+			node.appliedIndex, h.core().ConfState(),
+		})
 	}
 	last, err := node.log.LastIndex()
 	if err != nil || Index(last) != h.core().Status().LastIndex || h.core().lastIndexLowerBound != Index(last) {
-		h.t.Fatalf("Core has last index %d and lower bound %d, want both at the log's last index %d (error %v)", h.core().Status().LastIndex, h.core().lastIndexLowerBound, last, err)
+		h.t.Fatalf("Core has last index %d and lower bound %d, want both at the log's last index %d (error %v)",
+			h.core().Status().LastIndex, h.core().lastIndexLowerBound, last, err)
 	}
 	for _, m := range h.net.queuedMessages {
 		h.recordSentMessage(m)
@@ -277,8 +303,17 @@ type capturedReplicaState struct {
 func (h *stepFuzzer) captureState() capturedReplicaState {
 	c := h.core()
 	s := capturedReplicaState{
-		status: c.Status(), hasReady: c.rawNode.HasReady(), lastIndexLowerBound: c.lastIndexLowerBound, lastIndex: c.cachedLastIndex, commitIndex: c.cachedCommitIndex, lastApplied: c.lastApplied,
-		readIndexSeq: c.lastReadIndexSeq, conf: c.confState, memberCount: len(c.members), checkpointCount: len(h.appliedStateCheckpoints), pendingWriteCount: len(h.net.nodes[1].queuedLogWrites),
+		status:              c.Status(),
+		hasReady:            c.rawNode.HasReady(),
+		lastIndexLowerBound: c.lastIndexLowerBound,
+		lastIndex:           c.cachedLastIndex,
+		commitIndex:         c.cachedCommitIndex,
+		lastApplied:         c.lastApplied,
+		readIndexSeq:        c.lastReadIndexSeq,
+		conf:                c.confState,
+		memberCount:         len(c.members),
+		checkpointCount:     len(h.appliedStateCheckpoints),
+		pendingWriteCount:   len(h.net.nodes[1].queuedLogWrites),
 	}
 	c.rawNode.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		if id < uint64(len(s.progress)) {
@@ -356,23 +391,28 @@ func (h *stepFuzzer) sendRandomRaftRPC() {
 // from an earlier entry.
 func (h *stepFuzzer) checkAppendResponse(req *raftv1.AppendEntriesRequest, a *raftv1.AppendEntriesResponse) {
 	if !a.GetSuccess() {
-		if a.GetConflictIndex() > max(1, req.GetPrevLogIndex()) || a.GetConflictTerm() > 0 && a.GetConflictIndex() == 0 {
-			h.t.Fatalf("AppendEntries(%v) = %v, want a conflict index at most max(1, PrevLogIndex), and nonzero with a conflict term", req, a)
+		if a.GetConflictIndex() > max(1, req.GetPrevLogIndex()) ||
+			a.GetConflictTerm() > 0 && a.GetConflictIndex() == 0 {
+			h.t.Fatalf("AppendEntries(%v) = %v, want a conflict index at most max(1, PrevLogIndex), "+
+				"and nonzero with a conflict term", req, a)
 		}
 		return
 	}
 	for i, e := range req.GetEntries() {
 		term, err := h.net.nodes[1].durableLog.Term(req.GetPrevLogIndex() + 1 + uint64(i))
 		if !errors.Is(err, raft.ErrCompacted) && (err != nil || term != e.GetTerm()) {
-			h.t.Fatalf("AppendEntries(%v) succeeded, but the on-disk term of its entry %d = %d, %v, want %d", req, i, term, err, e.GetTerm())
+			h.t.Fatalf("AppendEntries(%v) succeeded, but the on-disk term of its entry %d = %d, %v, want %d",
+				req, i, term, err, e.GetTerm())
 		}
 	}
 }
 
 func (h *stepFuzzer) checkVoteResponse(req *raftv1.RequestVoteRequest, a *raftv1.RequestVoteResponse) {
 	hard := h.net.nodes[1].durableLog.hardState
-	if a.GetVoteGranted() && !req.GetPreVote() && (hard.GetVote() != req.GetCandidateId() || hard.GetTerm() != req.GetTerm()) {
-		h.t.Fatalf("RequestVote(%v) was granted with on-disk hard state %v, want the request's term and candidate", req, hard)
+	if a.GetVoteGranted() && !req.GetPreVote() &&
+		(hard.GetVote() != req.GetCandidateId() || hard.GetTerm() != req.GetTerm()) {
+		h.t.Fatalf("RequestVote(%v) was granted with on-disk hard state %v, want the request's term and candidate",
+			req, hard)
 	}
 }
 

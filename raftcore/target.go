@@ -52,7 +52,14 @@ const (
 	WaitForCommitPropagation
 )
 
-var waitReasonDescriptions = [...]string{"", "an earlier membership change to be applied", "a learner to catch up", "a majority of the new voters to be reachable and caught up", "the leader to receive newer cluster metadata", "a majority of the voters to learn that the membership change is committed"}
+var waitReasonDescriptions = [...]string{
+	"",
+	"an earlier membership change to be applied",
+	"a learner to catch up",
+	"a majority of the new voters to be reachable and caught up",
+	"the leader to receive newer cluster metadata",
+	"a majority of the voters to learn that the membership change is committed",
+}
 
 func (w Wait) String() string { return waitReasonDescriptions[w] }
 
@@ -117,7 +124,8 @@ func (s *LeaderView) NextMembershipStep(t TargetMembership) MembershipStep {
 		}
 	}
 	for _, r := range t.replicaIDs() {
-		if !slices.Contains(s.ConfState.GetVoters(), uint64(r)) && !slices.Contains(s.ConfState.GetLearners(), uint64(r)) {
+		if !slices.Contains(s.ConfState.GetVoters(), uint64(r)) &&
+			!slices.Contains(s.ConfState.GetLearners(), uint64(r)) {
 			return s.singleReplicaChangeStep(t, raftpb.ConfChangeAddLearnerNode, r)
 		}
 	}
@@ -128,7 +136,8 @@ func (s *LeaderView) NextMembershipStep(t TargetMembership) MembershipStep {
 // prove that the Raft group has finished moving to t. For that, Core.MembershipTargetID must also
 // equal t.ID.
 func (t *TargetMembership) MatchesConfState(conf *raftpb.ConfState) bool {
-	return !isJoint(conf) && hasSameReplicaIDs(conf.GetVoters(), t.Voters) && hasSameReplicaIDs(conf.GetLearners(), t.Learners)
+	return !isJoint(conf) && hasSameReplicaIDs(conf.GetVoters(), t.Voters) &&
+		hasSameReplicaIDs(conf.GetLearners(), t.Learners)
 }
 
 func hasSameReplicaIDs(ids []uint64, members map[ReplicaID]NodeID) bool {
@@ -159,7 +168,8 @@ func (t *TargetMembership) replicaIDs() []ReplicaID {
 // leaveJointConfigStep returns the step that leaves the joint configuration. A leader that would no
 // longer be a voter transfers leadership first.
 func (s *LeaderView) leaveJointConfigStep() MembershipStep {
-	if !slices.Contains(s.ConfState.GetVoters(), uint64(s.SelfID)) && s.LeaderTransferAttempts < leaderTransferAttemptsMax {
+	if !slices.Contains(s.ConfState.GetVoters(), uint64(s.SelfID)) &&
+		s.LeaderTransferAttempts < leaderTransferAttemptsMax {
 		to := s.bestLeaderTransferTarget(s.ConfState.GetVoters())
 		if to == noReplica {
 			// None of the remaining voters has caught up, so none can take over as leader. The
@@ -173,12 +183,19 @@ func (s *LeaderView) leaveJointConfigStep() MembershipStep {
 }
 
 // singleReplicaChangeStep returns a step that changes one replica without joint consensus.
-func (s *LeaderView) singleReplicaChangeStep(t TargetMembership, kind raftpb.ConfChangeType, r ReplicaID) MembershipStep {
+func (s *LeaderView) singleReplicaChangeStep(
+	t TargetMembership, kind raftpb.ConfChangeType, r ReplicaID,
+) MembershipStep {
 	var added map[ReplicaID]NodeID
 	if kind == raftpb.ConfChangeAddLearnerNode {
 		added = map[ReplicaID]NodeID{r: t.nodeOf(r)}
 	}
-	return MembershipStep{Change: &raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{newSingleChange(kind, r)}, Context: encodeConfChangeContext(t.ID, added)}}
+	return MembershipStep{
+		Change: &raftpb.ConfChangeV2{
+			Changes: []*raftpb.ConfChangeSingle{newSingleChange(kind, r)},
+			Context: encodeConfChangeContext(t.ID, added),
+		},
+	}
 }
 
 // voterChangeStep returns the joint change that moves the voter set towards t, promoting only the
@@ -210,13 +227,17 @@ func (s *LeaderView) voterChangeStep(t TargetMembership) MembershipStep {
 		return MembershipStep{WaitReason: WaitForQuorumOfNewVoters}
 	}
 	if !slices.Contains(next, uint64(s.SelfID)) && s.LeaderTransferAttempts < leaderTransferAttemptsMax {
-		staying := slices.DeleteFunc(slices.Clone(next), func(id uint64) bool { return !slices.Contains(s.ConfState.GetVoters(), id) })
+		staying := slices.DeleteFunc(slices.Clone(next), func(id uint64) bool {
+			return !slices.Contains(s.ConfState.GetVoters(), id)
+		})
 		if to := s.bestLeaderTransferTarget(staying); to != noReplica {
 			return MembershipStep{TransferLeaderTo: to}
 		}
 	}
 	return MembershipStep{Change: &raftpb.ConfChangeV2{
-		Transition: raftpb.ConfChangeTransitionJointExplicit.Enum(), Changes: changes, Context: encodeConfChangeContext(t.ID, nil),
+		Transition: raftpb.ConfChangeTransitionJointExplicit.Enum(),
+		Changes:    changes,
+		Context:    encodeConfChangeContext(t.ID, nil),
 	}}
 }
 
@@ -256,7 +277,9 @@ func (s *LeaderView) keepVotersUntilReplaced(t TargetMembership, next []uint64, 
 	if missing <= 0 {
 		return next
 	}
-	unwanted := slices.DeleteFunc(slices.Clone(s.ConfState.GetVoters()), func(id uint64) bool { return slices.Contains(next, id) })
+	unwanted := slices.DeleteFunc(slices.Clone(s.ConfState.GetVoters()), func(id uint64) bool {
+		return slices.Contains(next, id)
+	})
 	rank := func(id uint64) int {
 		switch {
 		case ReplicaID(id) == s.SelfID:
@@ -267,7 +290,9 @@ func (s *LeaderView) keepVotersUntilReplaced(t TargetMembership, next []uint64, 
 			return 2
 		}
 	}
-	slices.SortStableFunc(unwanted, func(a, b uint64) int { return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a, b)) })
+	slices.SortStableFunc(unwanted, func(a, b uint64) int {
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a, b))
+	})
 	next = append(next, unwanted[:min(missing, len(unwanted))]...)
 	slices.Sort(next)
 	return next
@@ -298,7 +323,9 @@ func newSingleChange(kind raftpb.ConfChangeType, r ReplicaID) *raftpb.ConfChange
 }
 
 func (s *LeaderView) progressOf(r ReplicaID) (Progress, bool) {
-	i, ok := slices.BinarySearchFunc(s.Progress, r, func(p Progress, r ReplicaID) int { return cmp.Compare(p.Replica, r) })
+	i, ok := slices.BinarySearchFunc(s.Progress, r, func(p Progress, r ReplicaID) int {
+		return cmp.Compare(p.Replica, r)
+	})
 	if !ok {
 		return Progress{}, false
 	}

@@ -66,7 +66,11 @@ func parseLeaderView(t *testing.T, d *datadriven.TestData) (*LeaderView, TargetM
 			Voter: !slices.Contains(s.ConfState.Learners, id), InSync: match > 0 && !slices.Contains(silent, id),
 		})
 	}
-	return s, TargetMembership{ID: targetID, Voters: membersWithIDs(idListArg(t, d, "want")), Learners: membersWithIDs(idListArg(t, d, "want-learners"))}
+	return s, TargetMembership{
+		ID:       targetID,
+		Voters:   membersWithIDs(idListArg(t, d, "want")),
+		Learners: membersWithIDs(idListArg(t, d, "want-learners")),
+	}
 }
 
 func membersWithIDs(ids []uint64) map[ReplicaID]NodeID {

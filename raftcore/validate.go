@@ -194,7 +194,8 @@ func (a *messageValidator) validateSnapshot(m *raftpb.Message) Reason {
 func validateSnapshotMeta(m *raftpb.Message) Reason {
 	meta := m.GetSnapshot().GetMetadata()
 	at := Position{Index(meta.GetIndex()), meta.GetTerm()}
-	if at.Index == 0 || at.Index > indexMax || at.Term == 0 || at.Term > m.GetTerm() || len(m.GetSnapshot().GetData()) > 0 {
+	if at.Index == 0 || at.Index > indexMax || at.Term == 0 || at.Term > m.GetTerm() ||
+		len(m.GetSnapshot().GetData()) > 0 {
 		return ReasonInvalidSnapshot
 	}
 	if !isConfStateValid(meta.GetConfState()) {

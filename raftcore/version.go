@@ -157,5 +157,7 @@ type NewerVersionError struct {
 }
 
 func (e *NewerVersionError) Error() string {
-	return fmt.Sprintf("%s requires cluster version %d, but this build supports versions up to %d: a later build is needed", e.Operation, e.RequiredVersion, LatestSupportedVersion)
+	return fmt.Sprintf(
+		"%s requires cluster version %d, but this build supports versions up to %d: a later build is needed",
+		e.Operation, e.RequiredVersion, LatestSupportedVersion)
 }

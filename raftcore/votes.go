@@ -88,7 +88,8 @@ func (b *commitIndexPiggybacker) handlePiggybackedCommit(m *raftpb.Message, role
 			b.advanceCommitFromPeer(piggybackedCommitPosition(m))
 		}
 	case raftpb.MsgVoteResp:
-		if roleBeforeStep == raft.StateCandidate && m.GetReject() && b.isVoter(from) && m.GetTerm() == b.rawNode.BasicStatus().GetTerm() {
+		if roleBeforeStep == raft.StateCandidate && m.GetReject() && b.isVoter(from) &&
+			m.GetTerm() == b.rawNode.BasicStatus().GetTerm() {
 			b.advanceCommitFromPeer(piggybackedCommitPosition(m))
 		}
 	}
@@ -96,7 +97,8 @@ func (b *commitIndexPiggybacker) handlePiggybackedCommit(m *raftpb.Message, role
 
 // isVoter reports whether r is in the incoming or the outgoing voter set.
 func (b *commitIndexPiggybacker) isVoter(r ReplicaID) bool {
-	return slices.Contains(b.confState.GetVoters(), uint64(r)) || slices.Contains(b.confState.GetVotersOutgoing(), uint64(r))
+	return slices.Contains(b.confState.GetVoters(), uint64(r)) ||
+		slices.Contains(b.confState.GetVotersOutgoing(), uint64(r))
 }
 
 // piggybackCommitOnVotes attaches this replica's last applied index and term to the outgoing vote
@@ -145,7 +147,13 @@ func (b *commitIndexPiggybacker) advanceCommitFromPeer(at Position) {
 	}
 	self := uint64(b.cfg.SelfID)
 	err = b.rawNode.Step(newMessage(raftMessageFields{
-		kind: raftpb.MsgApp, from: self, to: self, term: st.GetTerm(), index: uint64(at.Index), logTerm: at.Term, commit: uint64(at.Index),
+		kind:    raftpb.MsgApp,
+		from:    self,
+		to:      self,
+		term:    st.GetTerm(),
+		index:   uint64(at.Index),
+		logTerm: at.Term,
+		commit:  uint64(at.Index),
 	}))
 	if err == nil {
 		err = b.rawNode.ForgetLeader()

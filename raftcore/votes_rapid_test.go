@@ -40,7 +40,8 @@ func (b *failoverSim) hasQuorumWithout(crashed ReplicaID) bool {
 	}
 	for _, id := range b.replicaIDs() {
 		c := b.core(id)
-		if c != nil && id != crashed && (!enough(c.ConfState().GetVoters()) || !enough(c.ConfState().GetVotersOutgoing())) {
+		if c != nil && id != crashed &&
+			(!enough(c.ConfState().GetVoters()) || !enough(c.ConfState().GetVotersOutgoing())) {
 			return false
 		}
 	}
@@ -58,11 +59,14 @@ func (b *failoverSim) crashLeader() {
 	b.tracef("%d dies", id)
 	b.crashReplica(id)
 	b.lastVerifiedAppliedIndex[id] = min(b.lastVerifiedAppliedIndex[id], b.nodes[id].appliedIndex)
-	b.queuedMessages = slices.DeleteFunc(b.queuedMessages, func(m *raftpb.Message) bool { return m.GetFrom() == uint64(id) })
+	b.queuedMessages = slices.DeleteFunc(b.queuedMessages, func(m *raftpb.Message) bool {
+		return m.GetFrom() == uint64(id)
+	})
 	clear(b.isolatedReplicas)
 	for ticks := 0; b.leader() == noReplica; ticks++ {
 		if ticks > ticksMax {
-			b.t.Fatalf("no leader was elected within %d ticks after leader %d crashed\n%s", ticksMax, id, b.trace.String())
+			b.t.Fatalf("no leader was elected within %d ticks after leader %d crashed\n%s",
+				ticksMax, id, b.trace.String())
 		}
 		b.runOneTick(func() int { return -1 })
 	}
@@ -72,7 +76,8 @@ func (b *failoverSim) crashLeader() {
 func (b *failoverSim) leader() (leaderID ReplicaID) {
 	for _, id := range b.replicaIDs() {
 		c := b.core(id)
-		if c != nil && c.Status().Role == Leader && (leaderID == noReplica || c.Status().Term > b.core(leaderID).Status().Term) {
+		if c != nil && c.Status().Role == Leader &&
+			(leaderID == noReplica || c.Status().Term > b.core(leaderID).Status().Term) {
 			leaderID = id
 		}
 	}

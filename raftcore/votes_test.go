@@ -14,7 +14,11 @@ import (
 func newNetworkWithUncommittedChange(t *testing.T, role Role) *testNetwork {
 	n := newTestNetwork(t, 4)
 	node := n.nodes[1]
-	n.membershipHistory[0].conf = &raftpb.ConfState{Voters: []uint64{1, 2, 3}, Learners: []uint64{4}, AutoLeave: new(false)}
+	n.membershipHistory[0].conf = &raftpb.ConfState{
+		Voters:    []uint64{1, 2, 3},
+		Learners:  []uint64{4},
+		AutoLeave: new(false),
+	}
 	node.durableLog.conf = n.membershipHistory[0].conf
 	change := newConfChangeEntry(t, parseConfChange(t, "v4", nil))
 	node.durableLog.entries = []*raftpb.Entry{entryAt(2, 2), change, entryAt(4, 3)}
@@ -52,7 +56,15 @@ func grantVote(t *testing.T, n *testNetwork, kind raftpb.MessageType) {
 // voteWithPiggybackedCommit builds a vote request or rejection addressed to replica 1. The message
 // reports that the entry at the given index, with term entryTerm, is committed.
 func voteWithPiggybackedCommit(kind raftpb.MessageType, from, term, index, entryTerm uint64) raftMessageFields {
-	s := raftMessageFields{kind: kind, from: from, to: 1, term: term, commit: index, rejectHint: entryTerm, reject: isVoteResponse(kind)}
+	s := raftMessageFields{
+		kind:       kind,
+		from:       from,
+		to:         1,
+		term:       term,
+		commit:     index,
+		rejectHint: entryTerm,
+		reject:     isVoteResponse(kind),
+	}
 	if !s.reject {
 		s.index = 1
 		s.logTerm = 1
@@ -72,61 +84,97 @@ func TestPiggybackedCommitRequiresMatchingEntry(t *testing.T) {
 		want Index // commit index after stepping m
 		why  Reason
 	}{
-		{"the change itself", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 3, 2), 3, reasonNone},
+		{"the change itself",
+			PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 3, 2), 3, reasonNone},
 		{"all of the log", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 3), 4, reasonNone},
-		{"by a voter of an earlier term", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 2, 3, 2), 3, reasonNone},
-		{"by a voter of a later term", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 5, 3, 2), 3, reasonNone},
-		{"by a voter in the real election", Candidate, voteWithPiggybackedCommit(raftpb.MsgVoteResp, 2, 4, 4, 3), 4, reasonNone},
-		{"in another term than here", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 3, 3), 2, reasonNone},
-		{"in an earlier term than here", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 2), 2, reasonNone},
+		{"by a voter of an earlier term",
+			PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 2, 3, 2), 3, reasonNone},
+		{"by a voter of a later term",
+			PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 5, 3, 2), 3, reasonNone},
+		{"by a voter in the real election",
+			Candidate, voteWithPiggybackedCommit(raftpb.MsgVoteResp, 2, 4, 4, 3), 4, reasonNone},
+		{"in another term than here",
+			PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 3, 3), 2, reasonNone},
+		{"in an earlier term than here",
+			PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 2), 2, reasonNone},
 		{"beyond the log", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 5, 3), 2, reasonNone},
 		{"what is known", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 2, 2), 2, reasonNone},
 		{"nothing", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 0, 0), 2, reasonNone},
-		{"by a learner, who was not asked", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 4, 3, 4, 3), 2, reasonNone},
-		{"in an election that is over", Candidate, voteWithPiggybackedCommit(raftpb.MsgVoteResp, 2, 3, 4, 3), 2, reasonNone},
-		{"in an election that has not begun", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgVoteResp, 2, 3, 4, 3), 2, reasonNone},
-		{"to one who has not asked", Follower, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 3), 2, reasonNone},
+		{"by a learner, who was not asked",
+			PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 4, 3, 4, 3), 2, reasonNone},
+		{"in an election that is over",
+			Candidate, voteWithPiggybackedCommit(raftpb.MsgVoteResp, 2, 3, 4, 3), 2, reasonNone},
+		{"in an election that has not begun",
+			PreCandidate, voteWithPiggybackedCommit(raftpb.MsgVoteResp, 2, 3, 4, 3), 2, reasonNone},
+		{"to one who has not asked",
+			Follower, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 3), 2, reasonNone},
 		{"to the leader", Leader, voteWithPiggybackedCommit(raftpb.MsgVoteResp, 2, 4, 4, 3), 2, reasonNone},
-		{"by a non-member", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 9, 3, 4, 3), 2, ReasonSenderNotMember},
-		{"against what is committed", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 2, 1), 2, ReasonConflictsWithCommitted},
-		{"behind it in an earlier term", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 1), 2, ReasonConflictsWithCommitted},
-		{"in a term that the sender has not reached", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 4), 2, ReasonInvalidLogTerm},
-		{"an index without a term", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 0), 2, ReasonInvalidIndex},
-		{"a term without an index", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 0, 3), 2, ReasonInvalidIndex},
-		{"an index near overflow", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, indexMax+1, 3), 2, ReasonInvalidIndex},
-		{"with a vote that is granted", PreCandidate, with(voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 4, 4, 3), func(s *raftMessageFields) { s.reject = false }), 2, ReasonUnexpectedField},
+		{"by a non-member",
+			PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 9, 3, 4, 3), 2, ReasonSenderNotMember},
+		{"against what is committed", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 2, 1), 2,
+			ReasonConflictsWithCommitted},
+		{"behind it in an earlier term", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 1), 2,
+			ReasonConflictsWithCommitted},
+		{"in a term that the sender has not reached",
+			PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 4), 2, ReasonInvalidLogTerm},
+		{"an index without a term",
+			PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 0), 2, ReasonInvalidIndex},
+		{"a term without an index",
+			PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 0, 3), 2, ReasonInvalidIndex},
+		{"an index near overflow",
+			PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, indexMax+1, 3), 2, ReasonInvalidIndex},
+		{
+			"with a vote that is granted",
+			PreCandidate,
+			with(voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 4, 4, 3), func(s *raftMessageFields) {
+				s.reject = false
+			}),
+			2,
+			ReasonUnexpectedField,
+		},
 
-		{"by a candidate that is refused", Follower, voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 4, 3), 4, reasonNone},
-		{"by one that asks for a pre-vote", Follower, voteWithPiggybackedCommit(raftpb.MsgPreVote, 4, 4, 3, 2), 3, reasonNone},
-		{"by one that is refused by another candidate", Candidate, voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 4, 3), 4, reasonNone},
-		{"by a candidate that gets the vote", Follower, with(voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 4, 3), func(s *raftMessageFields) {
-			s.index = 4
-			s.logTerm = 3
-		}), 2, reasonNone},
-		{"by a candidate with another entry", Follower, voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 4, 2), 2, reasonNone},
-		{"by a candidate that is no member", Follower, voteWithPiggybackedCommit(raftpb.MsgVote, 9, 4, 4, 3), 2, reasonNone},
+		{"by a candidate that is refused",
+			Follower, voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 4, 3), 4, reasonNone},
+		{"by one that asks for a pre-vote",
+			Follower, voteWithPiggybackedCommit(raftpb.MsgPreVote, 4, 4, 3, 2), 3, reasonNone},
+		{"by one that is refused by another candidate",
+			Candidate, voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 4, 3), 4, reasonNone},
+		{"by a candidate that gets the vote",
+			Follower, with(voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 4, 3), func(s *raftMessageFields) {
+				s.index = 4
+				s.logTerm = 3
+			}), 2, reasonNone},
+		{"by a candidate with another entry",
+			Follower, voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 4, 2), 2, reasonNone},
+		{"by a candidate that is no member",
+			Follower, voteWithPiggybackedCommit(raftpb.MsgVote, 9, 4, 4, 3), 2, reasonNone},
 		{"by a candidate, to the leader", Leader, voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 4, 3), 2, reasonNone},
-		{"by a candidate against what is committed", Follower, voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 2, 1), 2, ReasonConflictsWithCommitted},
+		{"by a candidate against what is committed",
+			Follower, voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 2, 1), 2, ReasonConflictsWithCommitted},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			n := newNetworkWithUncommittedChange(t, row.role)
 			c := n.core(1)
 			vote := c.Status().Vote
 			err := c.Step(NodeID(row.m.from), newMessage(row.m))
-			if row.why == reasonNone && err != nil || row.why != reasonNone && !errors.Is(err, rejectionErrorFor(row.why)) {
+			if row.why == reasonNone && err != nil ||
+				row.why != reasonNone && !errors.Is(err, rejectionErrorFor(row.why)) {
 				t.Errorf("Step() = %v, want rejection reason %q (accepted: %v)", err, row.why, row.why == reasonNone)
 			}
 			n.runUntilIdle()
 			st := c.Status()
 			learned := didLearnCommitFromVote(c)
 			if st.Commit != row.want || st.Applied != row.want || learned != (row.want > 2) {
-				t.Errorf("commit index, applied index, learned from a vote = %d, %d, %v, want %d, %d, %v", st.Commit, st.Applied, learned, row.want, row.want, row.want > 2)
+				t.Errorf("commit index, applied index, learned from a vote = %d, %d, %v, want %d, %d, %v",
+					st.Commit, st.Applied, learned, row.want, row.want, row.want > 2)
 			}
 			if learned && (st.Role != Follower || st.Leader != noReplica) {
-				t.Errorf("after adopting the commit index: role %v, leader %d, want a follower without a leader", st.Role, st.Leader)
+				t.Errorf("after adopting the commit index: role %v, leader %d, want a follower without a leader",
+					st.Role, st.Leader)
 			}
 			if row.m.term <= 3 && (st.Vote != vote || st.Role != row.role && !learned) {
-				t.Errorf("after Step(): vote %d, role %v, want vote %d and, unless a commit index was adopted, role %v", st.Vote, st.Role, vote, row.role)
+				t.Errorf("after Step(): vote %d, role %v, want vote %d and, unless a commit index was adopted, role %v",
+					st.Vote, st.Role, vote, row.role)
 			}
 			if hard := n.nodes[1].durableLog.hardState; hard.GetTerm() != st.Term || hard.GetVote() != st.Vote {
 				t.Errorf("fsynced hard state = %v, want the term and vote of %+v", hard, st)
@@ -166,10 +214,12 @@ func TestPiggybackedCommitRequiresConfChange(t *testing.T) {
 		n.runUntilIdle()
 	}
 	if st := c.Status(); st.Role != PreCandidate || st.Commit != 2 {
-		t.Errorf("Status() after vote rejections that commit no membership change = %+v, want a pre-candidate with commit index 2", st)
+		t.Errorf("Status() after vote rejections that commit no membership change = %+v, "+
+			"want a pre-candidate with commit index 2", st)
 	}
 	if c.noConfChangeUpToIndex != 4 {
-		t.Errorf("noConfChangeUpToIndex = %d, want 4, so that the next rejection does not rescan the log", c.noConfChangeUpToIndex)
+		t.Errorf("noConfChangeUpToIndex = %d, want 4, so that the next rejection does not rescan the log",
+			c.noConfChangeUpToIndex)
 	}
 }
 

@@ -17,5 +17,8 @@ func _(ctx context.Context, s *router.Services) (int, []any) {
 	records, errRead := l.Read(ctx, 0, 1)
 	start, high, errBounds := l.Bounds(ctx)
 	currentStart, currentHigh, errCurrent := l.CurrentBounds(ctx)
-	return d.RecordBytesMax(), []any{errLed, errAppend, receipt, errWait, records, errRead, start, high, errBounds, currentStart, currentHigh, errCurrent}
+	return d.RecordBytesMax(), []any{
+		errLed, errAppend, receipt, errWait, records, errRead, start, high, errBounds, currentStart,
+		currentHigh, errCurrent,
+	}
 }

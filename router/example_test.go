@@ -32,13 +32,24 @@ func (noPeers) NowMillis() int64                               { return time.Now
 func startSingleNode(counters *router.Counters) (*router.Core, error) {
 	kv := store.NewMem()
 	b := new(store.Batch)
-	store.PutBirth(b, store.Birth{Group: raftcore.MetadataGroup, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1}})
+	store.PutBirth(b, store.Birth{
+		Group:   raftcore.MetadataGroup,
+		Replica: 1,
+		Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1},
+	})
 	if err := kv.Commit(b, true); err != nil {
 		return nil, err
 	}
 	return router.StartCore(router.Config{
-		Replica: actors.ReplicaConfig{Node: 1, Start: 1, Log: kv, Clock: noPeers{}, Counters: &actors.Counters{}, Core: &raftcore.Counters{},
-			Logger: slog.New(slog.DiscardHandler)},
+		Replica: actors.ReplicaConfig{
+			Node:     1,
+			Start:    1,
+			Log:      kv,
+			Clock:    noPeers{},
+			Counters: &actors.Counters{},
+			Core:     &raftcore.Counters{},
+			Logger:   slog.New(slog.DiscardHandler),
+		},
 		Writer: actors.LogWriterConfig{OnFailure: func(error) {}, Counters: &actors.Counters{}},
 		Sender: noPeers{}, Tables: router.NewTables(), Counters: counters,
 	}), nil
@@ -71,7 +82,8 @@ func ExampleServe() {
 		fmt.Println(err)
 		return
 	}
-	status, err := multiraftv1.NewAdminServiceClient(conn).NodeStatus(ctx, &multiraftv1.NodeStatusRequest{}, grpc.WaitForReady(true))
+	status, err := multiraftv1.NewAdminServiceClient(conn).NodeStatus(ctx, &multiraftv1.NodeStatusRequest{},
+		grpc.WaitForReady(true))
 	fmt.Println("node", status.GetNodeId(), err)
 
 	cancel()

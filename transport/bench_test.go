@@ -42,7 +42,9 @@ func newConnectedTransports(b *testing.B, receivers [2]Receiver) (pair [2]*Trans
 	}
 	pair[0].SetPeers(map[uint64]string{2: pair[1].Addr().String()})
 	pair[1].SetPeers(map[uint64]string{1: pair[0].Addr().String()})
-	testkit.Eventually(b, "both nodes are connected", func() bool { return pair[0].Connected(2) && pair[1].Connected(1) })
+	testkit.Eventually(b, "both nodes are connected", func() bool {
+		return pair[0].Connected(2) && pair[1].Connected(1)
+	})
 	return pair
 }
 
@@ -79,8 +81,15 @@ func benchmarkStream(b *testing.B, window, size int) {
 			inFlight -= <-sink
 		}
 		inFlight++
-		nodes[0].Send(2, &raftv1.Envelope{GroupId: uint64(i % 48), FromReplica: 1, ToReplica: 2, Type: typeAppend, Term: 3, Index: uint64(i),
-			Entries: []*raftv1.LogEntry{{Term: 3, Index: uint64(i), Data: data}}})
+		nodes[0].Send(2, &raftv1.Envelope{
+			GroupId:     uint64(i % 48),
+			FromReplica: 1,
+			ToReplica:   2,
+			Type:        typeAppend,
+			Term:        3,
+			Index:       uint64(i),
+			Entries:     []*raftv1.LogEntry{{Term: 3, Index: uint64(i), Data: data}},
+		})
 	}
 	for inFlight > 0 {
 		inFlight -= <-sink

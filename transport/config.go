@@ -152,16 +152,22 @@ func (c *Config) Validate() error {
 		errs = append(errs, errors.New("field Probe is required"))
 	}
 	if c.EnvelopeBytesMax < bulkEnvelopeBytesMin || c.EnvelopeBytesMax > math.MaxInt32/2 {
-		errs = append(errs, fmt.Errorf("field EnvelopeBytesMax is %d, but must be between %d and %d", c.EnvelopeBytesMax, bulkEnvelopeBytesMin, math.MaxInt32/2))
+		errs = append(errs, fmt.Errorf("field EnvelopeBytesMax is %d, but must be between %d and %d",
+			c.EnvelopeBytesMax, bulkEnvelopeBytesMin, math.MaxInt32/2))
 	}
 	if c.QueueBytesMax < c.EnvelopeBytesMax {
-		errs = append(errs, fmt.Errorf("field QueueBytesMax is %d, but must be at least EnvelopeBytesMax (%d)", c.QueueBytesMax, c.EnvelopeBytesMax))
+		errs = append(errs, fmt.Errorf("field QueueBytesMax is %d, but must be at least EnvelopeBytesMax (%d)",
+			c.QueueBytesMax, c.EnvelopeBytesMax))
 	}
 	if c.PartialMessageBytesMax < c.FrameBytesMax() {
-		errs = append(errs, fmt.Errorf("field PartialMessageBytesMax is %d, but must be at least the maximum frame size (%d bytes)", c.PartialMessageBytesMax, c.FrameBytesMax()))
+		errs = append(errs, fmt.Errorf(
+			"field PartialMessageBytesMax is %d, but must be at least the maximum frame size (%d bytes)",
+			c.PartialMessageBytesMax, c.FrameBytesMax()))
 	}
 	if c.ConcurrentSnapshotsMax <= 0 || c.SnapshotBytesPerSecond <= 0 || c.SnapshotStallTimeout <= 0 {
-		errs = append(errs, fmt.Errorf("fields ConcurrentSnapshotsMax (%d), SnapshotBytesPerSecond (%d) and SnapshotStallTimeout (%v) must all be positive", c.ConcurrentSnapshotsMax, c.SnapshotBytesPerSecond, c.SnapshotStallTimeout))
+		errs = append(errs, fmt.Errorf("fields ConcurrentSnapshotsMax (%d), SnapshotBytesPerSecond (%d) and "+
+			"SnapshotStallTimeout (%v) must all be positive",
+			c.ConcurrentSnapshotsMax, c.SnapshotBytesPerSecond, c.SnapshotStallTimeout))
 	}
 	if c.HandshakeTimeout <= 0 {
 		errs = append(errs, fmt.Errorf("field HandshakeTimeout is %v, but must be positive", c.HandshakeTimeout))
@@ -173,21 +179,39 @@ func (c *Config) Validate() error {
 }
 
 func (c *Config) outboxLimits() OutboxLimits {
-	return OutboxLimits{EnvelopeBytesMax: c.EnvelopeBytesMax, QueueBytesMax: c.QueueBytesMax, ExtraBytesForNonAppends: c.QueueBytesMax / queueHeadroomDivisor}
+	return OutboxLimits{
+		EnvelopeBytesMax:        c.EnvelopeBytesMax,
+		QueueBytesMax:           c.QueueBytesMax,
+		ExtraBytesForNonAppends: c.QueueBytesMax / queueHeadroomDivisor,
+	}
 }
 
 func (id *Identity) header() *raftv1.Header {
-	return &raftv1.Header{ClusterId: id.ClusterID, FromNode: id.NodeID, StartNumber: id.BootHistory.Number, BootId: id.BootHistory.ID, Recovery: id.DisasterRecoveryCount}
+	return &raftv1.Header{
+		ClusterId:   id.ClusterID,
+		FromNode:    id.NodeID,
+		StartNumber: id.BootHistory.Number,
+		BootId:      id.BootHistory.ID,
+		Recovery:    id.DisasterRecoveryCount,
+	}
 }
 
 func (id *Identity) handshake(to uint64) *raftv1.Handshake {
-	return &raftv1.Handshake{Header: id.header(), StoreId: id.DataDirID, ToNode: to, EarlierBootIds: id.BootHistory.Earlier, Version: id.SupportedClusterVersion}
+	return &raftv1.Handshake{
+		Header:         id.header(),
+		StoreId:        id.DataDirID,
+		ToNode:         to,
+		EarlierBootIds: id.BootHistory.Earlier,
+		Version:        id.SupportedClusterVersion,
+	}
 }
 
 // validate returns an error if a required field is missing or malformed.
 func (id *Identity) validate() error {
-	if id.ClusterID == "" || id.DataDirID == "" || id.NodeID == 0 || id.BootHistory.Number == 0 || len(id.BootHistory.ID) != bootIDBytes || !id.BootHistory.Valid() {
-		return fmt.Errorf("%w: the Identity fields ClusterID, DataDirID, NodeID and BootHistory are required; BootHistory must be valid and have an ID of %d bytes", ErrInvalidConfig, bootIDBytes)
+	if id.ClusterID == "" || id.DataDirID == "" || id.NodeID == 0 || id.BootHistory.Number == 0 ||
+		len(id.BootHistory.ID) != bootIDBytes || !id.BootHistory.Valid() {
+		return fmt.Errorf("%w: the Identity fields ClusterID, DataDirID, NodeID and BootHistory are required; "+
+			"BootHistory must be valid and have an ID of %d bytes", ErrInvalidConfig, bootIDBytes)
 	}
 	return nil
 }

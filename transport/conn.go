@@ -39,7 +39,9 @@ func (l *byteCountingListener) Accept() (net.Conn, error) {
 }
 
 // newByteCountingDialer returns a dial function that wraps each connection in a byteCountingConn.
-func newByteCountingDialer(dial func(context.Context, string) (net.Conn, error), c *Counters) func(context.Context, string) (net.Conn, error) {
+func newByteCountingDialer(
+	dial func(context.Context, string) (net.Conn, error), c *Counters,
+) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, addr)
 		if err != nil {

@@ -52,26 +52,56 @@ func (c *Counters) unlabeledCounters() []namedCounter {
 		{"transport_frames_sent_total", "Frames (batches of messages) sent to peers.", &c.FramesSent},
 		{"transport_frames_received_total", "Frames (batches of messages) received from peers.", &c.FramesReceived},
 		{"transport_envelopes_sent_total", "Raft messages sent to peers, excluding heartbeats.", &c.EnvelopesSent},
-		{"transport_envelopes_received_total", "Raft messages received from peers, excluding heartbeats.", &c.EnvelopesReceived},
-		{"transport_heartbeats_sent_total", "Raft heartbeats and heartbeat responses sent to peers.", &c.HeartbeatsSent},
-		{"transport_heartbeats_received_total", "Raft heartbeats and heartbeat responses received from peers.", &c.HeartbeatsReceived},
-		{"transport_heartbeats_folded_total", "Raft heartbeats that this node skipped because a newer heartbeat for the same replica was ready to send.", &c.HeartbeatsCoalesced},
-		{"transport_controls_sent_total", "Control messages (non-Raft messages between nodes) sent to peers.", &c.ControlMessagesSent},
-		{"transport_controls_received_total", "Control messages (non-Raft messages between nodes) received from peers.", &c.ControlMessagesReceived},
-		{"transport_controls_folded_total", "Control messages (non-Raft messages between nodes) that this node skipped because a newer version was ready to send.", &c.ControlMessagesCoalesced},
-		{"transport_reports_sent_total", "Status reports that this node sent to the leader of the metadata Raft group.", &c.NodeReportsSent},
-		{"transport_reports_folded_total", "Periodic node status reports to the metadata leader that this node skipped because a newer report was ready to send.", &c.NodeReportsCoalesced},
-		{"transport_losses_reported_total", "Times the network layer warned a Raft leader on this node that an AppendEntries message may not have reached a follower.", &c.LostAppendReports},
+		{"transport_envelopes_received_total", "Raft messages received from peers, excluding heartbeats.",
+			&c.EnvelopesReceived},
+		{"transport_heartbeats_sent_total", "Raft heartbeats and heartbeat responses sent to peers.",
+			&c.HeartbeatsSent},
+		{"transport_heartbeats_received_total", "Raft heartbeats and heartbeat responses received from peers.",
+			&c.HeartbeatsReceived},
+		{"transport_heartbeats_folded_total",
+			"Raft heartbeats that this node skipped because a newer heartbeat for the same replica was ready to send.",
+			&c.HeartbeatsCoalesced},
+		{"transport_controls_sent_total", "Control messages (non-Raft messages between nodes) sent to peers.",
+			&c.ControlMessagesSent},
+		{"transport_controls_received_total", "Control messages (non-Raft messages between nodes) received from peers.",
+			&c.ControlMessagesReceived},
+		{
+			"transport_controls_folded_total",
+			"Control messages (non-Raft messages between nodes) that this node skipped because a newer version " +
+				"was ready to send.",
+			&c.ControlMessagesCoalesced,
+		},
+		{"transport_reports_sent_total", "Status reports that this node sent to the leader of the metadata Raft group.",
+			&c.NodeReportsSent},
+		{
+			"transport_reports_folded_total",
+			"Periodic node status reports to the metadata leader that this node skipped because a newer report " +
+				"was ready to send.",
+			&c.NodeReportsCoalesced,
+		},
+		{
+			"transport_losses_reported_total",
+			"Times the network layer warned a Raft leader on this node that an AppendEntries message may not have " +
+				"reached a follower.",
+			&c.LostAppendReports,
+		},
 		{"transport_bytes_sent_total", "Bytes written to peer connections.", &c.BytesSent},
 		{"transport_bytes_received_total", "Bytes read from peer connections.", &c.BytesReceived},
-		{"transport_connects_total", "Connections that this node opened to peers, counted after a successful handshake.", &c.ConnectionsOpened},
+		{"transport_connects_total",
+			"Connections that this node opened to peers, counted after a successful handshake.", &c.ConnectionsOpened},
 		{"transport_connections_lost_total", "Established peer connections that were lost.", &c.ConnectionsLost},
 		{"transport_connect_failures_total", "Failed attempts to connect to a peer.", &c.ConnectFailures},
-		{"transport_rpcs_total", "AppendEntries and RequestVote requests that this node accepted as separate RPCs instead of in a batch.", &c.UnaryRPCsAccepted},
+		{"transport_rpcs_total",
+			"AppendEntries and RequestVote requests that this node accepted as separate RPCs instead of in a batch.",
+			&c.UnaryRPCsAccepted},
 		{"transport_snapshots_sent_total", "Snapshot transfers started by this node.", &c.SnapshotsSent},
-		{"transport_snapshots_broken_total", "Snapshot transfers that ended without a response from the receiver.", &c.SnapshotsInterrupted},
-		{"transport_snapshots_refused_total", "Snapshots not sent because too many transfers were in progress or the peer's address is unknown.", &c.SnapshotsRefused},
-		{"transport_snapshot_streams_resumed_total", "Snapshot transfers resumed on a new stream.", &c.SnapshotStreamsResumed},
+		{"transport_snapshots_broken_total", "Snapshot transfers that ended without a response from the receiver.",
+			&c.SnapshotsInterrupted},
+		{"transport_snapshots_refused_total",
+			"Snapshots not sent because too many transfers were in progress or the peer's address is unknown.",
+			&c.SnapshotsRefused},
+		{"transport_snapshot_streams_resumed_total", "Snapshot transfers resumed on a new stream.",
+			&c.SnapshotStreamsResumed},
 		{"transport_snapshot_chunks_sent_total", "Snapshot chunks sent to peers.", &c.SnapshotChunksSent},
 		{"transport_snapshot_chunks_received_total", "Snapshot chunks received from peers.", &c.SnapshotChunksReceived},
 	}
@@ -81,13 +111,25 @@ func (c *Counters) unlabeledCounters() []namedCounter {
 // increments.
 func (c *Counters) inprocFaultCounters() []namedCounter {
 	return []namedCounter{
-		{"transport_inproc_chunks_spoilt_total", "Snapshot chunks in which the in-process test network flipped a bit.", &c.SnapshotChunksCorrupted},
-		{"transport_inproc_chunks_lost_total", "Snapshot chunks and their responses that were lost when the in-process test network interrupted a transfer.", &c.SnapshotChunksLost},
-		{"transport_inproc_frames_lost_total", "Message batches that the in-process test network deliberately dropped.", &c.FramesLost},
-		{"transport_inproc_frames_doubled_total", "Message batches that the in-process test network deliberately delivered twice.", &c.FramesDuplicated},
-		{"transport_inproc_frames_late_total", "Message batches that the in-process test network deliberately delayed.", &c.FramesDelayed},
-		{"transport_inproc_frames_overtaken_total", "Message batches that the in-process test network delivered out of order.", &c.FramesReordered},
-		{"transport_inproc_frames_cut_total", "Message batches that were in flight when the in-process test network cut a connection.", &c.FramesLostOnDisconnect},
+		{"transport_inproc_chunks_spoilt_total", "Snapshot chunks in which the in-process test network flipped a bit.",
+			&c.SnapshotChunksCorrupted},
+		{
+			"transport_inproc_chunks_lost_total",
+			"Snapshot chunks and their responses that were lost when the in-process test network " +
+				"interrupted a transfer.",
+			&c.SnapshotChunksLost,
+		},
+		{"transport_inproc_frames_lost_total", "Message batches that the in-process test network deliberately dropped.",
+			&c.FramesLost},
+		{"transport_inproc_frames_doubled_total",
+			"Message batches that the in-process test network deliberately delivered twice.", &c.FramesDuplicated},
+		{"transport_inproc_frames_late_total", "Message batches that the in-process test network deliberately delayed.",
+			&c.FramesDelayed},
+		{"transport_inproc_frames_overtaken_total",
+			"Message batches that the in-process test network delivered out of order.", &c.FramesReordered},
+		{"transport_inproc_frames_cut_total",
+			"Message batches that were in flight when the in-process test network cut a connection.",
+			&c.FramesLostOnDisconnect},
 	}
 }
 
@@ -104,23 +146,31 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 		f(n.name, "", "", n.help, n.value.Load())
 	}
 	for outcome := NotConnected; outcome < queueOutcomeCount; outcome++ {
-		f("transport_envelopes_dropped_total", "reason", outcome.String(), "Raft messages and heartbeats dropped before they were sent.", c.envelopesDropped[outcome].Load())
+		f("transport_envelopes_dropped_total", "reason", outcome.String(),
+			"Raft messages and heartbeats dropped before they were sent.", c.envelopesDropped[outcome].Load())
 	}
 	for outcome := NotConnected; outcome < queueOutcomeCount; outcome++ {
-		f("transport_controls_dropped_total", "reason", outcome.String(), "Control messages (non-Raft messages between nodes) that this node dropped instead of sending.", c.controlMessagesDropped[outcome].Load())
+		f("transport_controls_dropped_total", "reason", outcome.String(),
+			"Control messages (non-Raft messages between nodes) that this node dropped instead of sending.",
+			c.controlMessagesDropped[outcome].Load())
 	}
 	for outcome := NotConnected; outcome < queueOutcomeCount; outcome++ {
-		f("transport_reports_dropped_total", "reason", outcome.String(), "Periodic node status reports to the metadata leader that this node dropped instead of sending.", c.nodeReportsDropped[outcome].Load())
+		f("transport_reports_dropped_total", "reason", outcome.String(),
+			"Periodic node status reports to the metadata leader that this node dropped instead of sending.",
+			c.nodeReportsDropped[outcome].Load())
 	}
 	for i := range errorStatusMappings {
-		f("transport_refused_total", "reason", errorStatusMappings[i].reason, "Handshakes, message batches and RPCs from other nodes that this node rejected.", c.rejectionsByReason[i].Load())
+		f("transport_refused_total", "reason", errorStatusMappings[i].reason,
+			"Handshakes, message batches and RPCs from other nodes that this node rejected.",
+			c.rejectionsByReason[i].Load())
 	}
 	c.ListenerRejections.Each("transport", f)
 }
 
 // EachHistogram calls f for every histogram.
 func (c *Counters) EachHistogram(f func(name, label, value, help string, r measure.Reading)) {
-	f("transport_frame_envelopes", "", "", "Number of Raft messages in each batch sent to a peer, excluding heartbeats. Only batches with at least one such message are measured.", c.EnvelopesPerFrame.Read())
+	f("transport_frame_envelopes", "", "", "Number of Raft messages in each batch sent to a peer, "+
+		"excluding heartbeats. Only batches with at least one such message are measured.", c.EnvelopesPerFrame.Read())
 }
 
 // EnvelopesDropped returns the number of Raft messages, including heartbeats, that were dropped for

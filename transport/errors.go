@@ -22,15 +22,17 @@ var (
 	ErrTooManyNodes            = errors.New("this node has reached its limit on distinct peer node IDs")
 	ErrPeerVersionTooOld       = errors.New("a later build is needed")
 	ErrPeerMissedRecovery      = errors.New("the cluster was recovered without the node's disk")
-	ErrLocalNodeMissedRecovery = errors.New("this node's data directory was left out of a disaster recovery of the cluster")
+	ErrLocalNodeMissedRecovery = errors.New(
+		"this node's data directory was left out of a disaster recovery of the cluster")
 )
 
 // Errors that end an Exchange stream.
 var (
 	ErrStreamSuperseded    = errors.New("the peer replaced this connection with a newer one")
 	ErrHandshakeTimeout    = errors.New("peer handshake timed out")
-	ErrFrameSenderMismatch = errors.New("the sender named in a peer's message differs from the sender in the connection's handshake")
-	ErrPeerClosedStream    = errors.New("peer closed the stream")
+	ErrFrameSenderMismatch = errors.New(
+		"the sender named in a peer's message differs from the sender in the connection's handshake")
+	ErrPeerClosedStream = errors.New("peer closed the stream")
 )
 
 // Errors that end a snapshot transfer.

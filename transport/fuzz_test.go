@@ -31,13 +31,30 @@ func frameRequest(f *raftv1.Frame) *raftv1.ExchangeRequest {
 func sampleFrame() *raftv1.Frame {
 	e := newEnvelope(typeAppend, 7, 9, 20)
 	from := testIdentity(2, 5, "b")
-	e.Snapshot = &raftv1.SnapshotMetadata{Index: 3, Term: 2, ConfState: &raftv1.ConfState{Voters: []uint64{1, 2, 1 << 60}}}
+	e.Snapshot = &raftv1.SnapshotMetadata{
+		Index:     3,
+		Term:      2,
+		ConfState: &raftv1.ConfState{Voters: []uint64{1, 2, 1 << 60}},
+	}
 	return &raftv1.Frame{
-		Header:     from.header(),
-		Heartbeats: []*raftv1.GroupHeartbeat{{GroupId: 7, FromReplica: 1, ToReplica: 2, Term: 3, Commit: 4, Context: []byte("12345678")}},
-		Envelopes:  []*raftv1.Envelope{e, newHeartbeat(8, 5, ""), newHeartbeat(8, 6, "12345678"), newEnvelope(typeVote, 8, 9, 0), newEnvelope(typeAppend, 7, 10, 3000)},
-		Controls:   []*raftv1.Control{{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: 9}, {Kind: raftv1.Control_KIND_REPLICA_FAILED, GroupId: 7, ReplicaId: 2}},
-		Traces:     []*raftv1.TraceContext{{GroupId: 7, Index: 10, Traceparent: "00-1-2-01"}},
+		Header: from.header(),
+		Heartbeats: []*raftv1.GroupHeartbeat{{
+			GroupId:     7,
+			FromReplica: 1,
+			ToReplica:   2,
+			Term:        3,
+			Commit:      4,
+			Context:     []byte("12345678"),
+		}},
+		Envelopes: []*raftv1.Envelope{
+			e, newHeartbeat(8, 5, ""), newHeartbeat(8, 6, "12345678"), newEnvelope(typeVote, 8, 9, 0),
+			newEnvelope(typeAppend, 7, 10, 3000),
+		},
+		Controls: []*raftv1.Control{
+			{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: 9},
+			{Kind: raftv1.Control_KIND_REPLICA_FAILED, GroupId: 7, ReplicaId: 2},
+		},
+		Traces: []*raftv1.TraceContext{{GroupId: 7, Index: 10, Traceparent: "00-1-2-01"}},
 	}
 }
 
@@ -48,7 +65,8 @@ func sampleFrame() *raftv1.Frame {
 func FuzzExchange(f *testing.F) {
 	good := handshakeFrom(testIdentity(2, 5, "b"), nil)
 	f.Add(mustMarshal(f, handshakeRequest(good)), mustMarshal(f, frameRequest(sampleFrame())))
-	f.Add(mustMarshal(f, handshakeRequest(handshakeFrom(testIdentity(3, 9, "b"), nil))), mustMarshal(f, handshakeRequest(good)))
+	f.Add(mustMarshal(f, handshakeRequest(handshakeFrom(testIdentity(3, 9, "b"), nil))),
+		mustMarshal(f, handshakeRequest(good)))
 	for _, c := range refusedHandshakes {
 		f.Add(mustMarshal(f, handshakeRequest(c.h)), []byte{})
 	}
@@ -90,7 +108,8 @@ const rejectionErrorBytesMax = 512
 func checkRejectionError(t *testing.T, err error) {
 	t.Helper()
 	if err != nil && (errorStatusMappingIndex(err) < 0 || len(err.Error()) > rejectionErrorBytesMax) {
-		t.Errorf("rejection error has %d bytes, want at most %d and a gRPC status mapping: %.100v", len(err.Error()), rejectionErrorBytesMax, err)
+		t.Errorf("rejection error has %d bytes, want at most %d and a gRPC status mapping: %.100v",
+			len(err.Error()), rejectionErrorBytesMax, err)
 	}
 }
 
@@ -100,7 +119,9 @@ func checkRejectionError(t *testing.T, err error) {
 func FuzzOutbox(f *testing.F) {
 	f.Add(mustMarshal(f, sampleFrame()), uint16(1000))
 	f.Add(mustMarshal(f, sampleFrame()), uint16(0))
-	f.Add(mustMarshal(f, &raftv1.Frame{Envelopes: []*raftv1.Envelope{newEnvelope(typeAppend, 7, 1, 5000), newEnvelope(typeAppend, 7, 2, 9000), {}}}), uint16(1))
+	f.Add(mustMarshal(f, &raftv1.Frame{
+		Envelopes: []*raftv1.Envelope{newEnvelope(typeAppend, 7, 1, 5000), newEnvelope(typeAppend, 7, 2, 9000), {}},
+	}), uint16(1))
 	f.Fuzz(func(t *testing.T, data []byte, fill uint16) {
 		var sent raftv1.Frame
 		if (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(data, &sent) != nil {
@@ -127,7 +148,8 @@ func FuzzOutbox(f *testing.F) {
 			before := o.queuedBytes
 			frame := o.TakeFrame(int(fill))
 			if got := proto.Size(frame); got > before-o.queuedBytes {
-				t.Fatalf("TakeFrame returned %d bytes, want at most the %d released from the queue", got, before-o.queuedBytes)
+				t.Fatalf("TakeFrame returned %d bytes, want at most the %d released from the queue",
+					got, before-o.queuedBytes)
 			}
 			for _, e := range frame.GetEnvelopes() {
 				waiting := byGroup[e.GetGroupId()]
@@ -143,7 +165,8 @@ func FuzzOutbox(f *testing.F) {
 			}
 		}
 		if o.queuedBytes != 0 || len(o.bulkEnvelopesPerGroup) != 0 {
-			t.Errorf("drained outbox has %d queued bytes and bulk envelope counts %v, want none", o.queuedBytes, o.bulkEnvelopesPerGroup)
+			t.Errorf("drained outbox has %d queued bytes and bulk envelope counts %v, want none",
+				o.queuedBytes, o.bulkEnvelopesPerGroup)
 		}
 	})
 }

@@ -37,8 +37,15 @@ type processIdentity struct {
 	dataDirID   string
 }
 
-func newPeerIdentityTracker(self Identity, lookupNode NodeLookupFunc, hasAddress func(uint64) bool) *peerIdentityTracker {
-	return &peerIdentityTracker{self: self, lookupNode: lookupNode, hasAddress: hasAddress, lastIdentityByNode: make(map[uint64]processIdentity)}
+func newPeerIdentityTracker(
+	self Identity, lookupNode NodeLookupFunc, hasAddress func(uint64) bool,
+) *peerIdentityTracker {
+	return &peerIdentityTracker{
+		self:               self,
+		lookupNode:         lookupNode,
+		hasAddress:         hasAddress,
+		lastIdentityByNode: make(map[uint64]processIdentity),
+	}
 }
 
 func (s *peerIdentityTracker) isUnknownPeer(node uint64) bool {
@@ -80,7 +87,8 @@ func (s *peerIdentityTracker) admitHandshake(h *raftv1.Handshake) error {
 	// Check that the handshake is consistent with the node's previous one. Skip the check if the
 	// cluster metadata confirms the new handshake, because the previous one may have come from an
 	// impostor.
-	if ok && registered != matchesDataDirAndBootID && !(registered == matchesDataDirOnly && seen.dataDirID != claim.dataDirID) {
+	if ok && registered != matchesDataDirAndBootID &&
+		!(registered == matchesDataDirOnly && seen.dataDirID != claim.dataDirID) {
 		if err := checkAgainstPreviousHandshake(node, seen, claim); err != nil {
 			return err
 		}
@@ -119,13 +127,17 @@ func (s *peerIdentityTracker) checkHandshake(h *raftv1.Handshake) error {
 		return fmt.Errorf("%w: the peer's handshake has no data directory ID (store_id)", ErrMalformedPeerMessage)
 	}
 	if n := proto.Size(h); n > handshakeBytesMax {
-		return fmt.Errorf("%w: the handshake has %d bytes, but the limit is %d", ErrMalformedPeerMessage, n, handshakeBytesMax)
+		return fmt.Errorf("%w: the handshake has %d bytes, but the limit is %d",
+			ErrMalformedPeerMessage, n, handshakeBytesMax)
 	}
 	if !(lineage.Start{Earlier: h.GetEarlierBootIds()}).Valid() {
-		return fmt.Errorf("%w: the peer's restart history (earlier_boot_ids) is invalid: expected at most %d IDs of %d bytes each", ErrMalformedPeerMessage, lineage.EarlierMax, bootIDBytes)
+		return fmt.Errorf(
+			"%w: the peer's restart history (earlier_boot_ids) is invalid: "+
+				"expected at most %d IDs of %d bytes each", ErrMalformedPeerMessage, lineage.EarlierMax, bootIDBytes)
 	}
 	if h.GetToNode() != s.self.NodeID {
-		return fmt.Errorf("%w: the handshake is addressed to node %d (to_node), but this is node %d", ErrWrongNode, h.GetToNode(), s.self.NodeID)
+		return fmt.Errorf("%w: the handshake is addressed to node %d (to_node), but this is node %d",
+			ErrWrongNode, h.GetToNode(), s.self.NodeID)
 	}
 	return nil
 }
@@ -135,15 +147,20 @@ func (s *peerIdentityTracker) checkSenderIDs(h *raftv1.Header) error {
 	case h == nil:
 		return fmt.Errorf("%w: the header that identifies the sending node is missing", ErrMalformedPeerMessage)
 	case h.GetClusterId() != s.self.ClusterID:
-		return fmt.Errorf("%w: the peer is in cluster %.40q (header.cluster_id), but this node is in cluster %q", ErrWrongCluster, h.GetClusterId(), s.self.ClusterID)
+		return fmt.Errorf("%w: the peer is in cluster %.40q (header.cluster_id), but this node is in cluster %q",
+			ErrWrongCluster, h.GetClusterId(), s.self.ClusterID)
 	case h.GetFromNode() == 0:
 		return fmt.Errorf("%w: the sender's node ID (header.from_node) must not be 0", ErrMalformedPeerMessage)
 	case h.GetStartNumber() == 0:
-		return fmt.Errorf("%w: the number of times the peer has started (header.start_number) must not be 0", ErrMalformedPeerMessage)
+		return fmt.Errorf("%w: the number of times the peer has started (header.start_number) must not be 0",
+			ErrMalformedPeerMessage)
 	case len(h.GetBootId()) != bootIDBytes:
-		return fmt.Errorf("%w: the ID that the peer generated at startup (header.boot_id) has %d bytes, but must have %d", ErrMalformedPeerMessage, len(h.GetBootId()), bootIDBytes)
+		return fmt.Errorf(
+			"%w: the ID that the peer generated at startup (header.boot_id) has %d bytes, but must have %d",
+			ErrMalformedPeerMessage, len(h.GetBootId()), bootIDBytes)
 	case h.GetFromNode() == s.self.NodeID:
-		return fmt.Errorf("%w: the peer claims node ID %d (header.from_node), which is this node's own ID", ErrWrongNode, s.self.NodeID)
+		return fmt.Errorf("%w: the peer claims node ID %d (header.from_node), which is this node's own ID",
+			ErrWrongNode, s.self.NodeID)
 	}
 	return s.self.checkRecoveryCount(h.GetFromNode(), h.GetRecovery())
 }
@@ -154,9 +171,12 @@ func (s *peerIdentityTracker) checkSenderIDs(h *raftv1.Header) error {
 func (id *Identity) checkRecoveryCount(node, recovery uint64) error {
 	switch {
 	case recovery < id.DisasterRecoveryCount:
-		return fmt.Errorf("%w: node %d uses a data directory from before the cluster's disaster recovery", ErrPeerMissedRecovery, node)
+		return fmt.Errorf("%w: node %d uses a data directory from before the cluster's disaster recovery",
+			ErrPeerMissedRecovery, node)
 	case recovery > id.DisasterRecoveryCount:
-		return fmt.Errorf("%w: peer node %d has data from after the disaster recovery, but this node has data from before it", ErrLocalNodeMissedRecovery, node)
+		return fmt.Errorf(
+			"%w: peer node %d has data from after the disaster recovery, but this node has data from before it",
+			ErrLocalNodeMissedRecovery, node)
 	}
 	return nil
 }
@@ -184,10 +204,14 @@ func (s *peerIdentityTracker) checkAgainstMetadata(node uint64, claim processIde
 	case !ok:
 		return matchesNothing, nil
 	case r.DataDirID != "" && claim.dataDirID != "" && claim.dataDirID != r.DataDirID:
-		return matchesNothing, fmt.Errorf("%w: node %d is registered with data directory ID %s, but sent ID %.40q", ErrWrongDataDir, node, r.DataDirID, claim.dataDirID)
+		return matchesNothing, fmt.Errorf("%w: node %d is registered with data directory ID %s, but sent ID %.40q",
+			ErrWrongDataDir, node, r.DataDirID, claim.dataDirID)
 	case claim.bootHistory.Number < r.BootHistory.Number:
-		return matchesNothing, fmt.Errorf("%w: according to the cluster metadata, node %d has been started %d times, but its data directory records only %d starts", ErrOutdatedDataDir, node, r.BootHistory.Number, claim.bootHistory.Number)
-	case claim.dataDirID != "" && !claim.bootHistory.Follows(r.BootHistory), claim.bootHistory.ForkedFrom(r.BootHistory):
+		return matchesNothing, fmt.Errorf("%w: according to the cluster metadata, node %d has been started %d times, "+
+			"but its data directory records only %d starts",
+			ErrOutdatedDataDir, node, r.BootHistory.Number, claim.bootHistory.Number)
+	case claim.dataDirID != "" && !claim.bootHistory.Follows(r.BootHistory),
+		claim.bootHistory.ForkedFrom(r.BootHistory):
 		return matchesNothing, copiedDataDirError(node, r.BootHistory, claim.bootHistory)
 	case r.DataDirID == "":
 		return matchesNothing, nil
@@ -200,15 +224,18 @@ func (s *peerIdentityTracker) checkAgainstMetadata(node uint64, claim processIde
 }
 
 func copiedDataDirError(node uint64, known, claim lineage.Start) error {
-	return fmt.Errorf("%w: node %d has also run from another copy of this data directory (the other copy was started %d times, this copy %d times)", ErrCopiedDataDir, node, known.Number, claim.Number)
+	return fmt.Errorf("%w: node %d has also run from another copy of this data directory (the other copy was started "+
+		"%d times, this copy %d times)", ErrCopiedDataDir, node, known.Number, claim.Number)
 }
 
 func checkAgainstPreviousHandshake(node uint64, seen, claim processIdentity) error {
 	switch {
 	case claim.dataDirID != "" && claim.dataDirID != seen.dataDirID:
-		return fmt.Errorf("%w: the data directory ID of node %d changed from %s to %.40q", ErrWrongDataDir, node, seen.dataDirID, claim.dataDirID)
+		return fmt.Errorf("%w: the data directory ID of node %d changed from %s to %.40q",
+			ErrWrongDataDir, node, seen.dataDirID, claim.dataDirID)
 	case claim.bootHistory.Number < seen.bootHistory.Number:
-		return fmt.Errorf("%w: node %d previously reported %d starts, but its data directory now records only %d", ErrOutdatedDataDir, node, seen.bootHistory.Number, claim.bootHistory.Number)
+		return fmt.Errorf("%w: node %d previously reported %d starts, but its data directory now records only %d",
+			ErrOutdatedDataDir, node, seen.bootHistory.Number, claim.bootHistory.Number)
 	case claim.bootHistory.ForkedFrom(seen.bootHistory):
 		return copiedDataDirError(node, seen.bootHistory, claim.bootHistory)
 	}

@@ -34,30 +34,50 @@ var refusedHandshakes = []struct {
 }{
 	{"no handshake", nil, ErrMalformedPeerMessage},
 	{"no header", &raftv1.Handshake{StoreId: "s", ToNode: 1}, ErrMalformedPeerMessage},
-	{"another cluster", handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.ClusterId = "cluster-b" }), ErrWrongCluster},
-	{"a later recovery", handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.Recovery = 1 }), ErrLocalNodeMissedRecovery},
+	{"another cluster",
+		handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.ClusterId = "cluster-b" }),
+		ErrWrongCluster},
+	{"a later recovery", handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.Recovery = 1 }),
+		ErrLocalNodeMissedRecovery},
 	{"no node", handshakeFrom(testIdentity(0, 5, "b"), nil), ErrMalformedPeerMessage},
 	{"this very node", handshakeFrom(testIdentity(1, 5, "b"), nil), ErrWrongNode},
-	{"meant for another node", handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.ToNode = 4 }), ErrWrongNode},
+	{"meant for another node",
+		handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.ToNode = 4 }), ErrWrongNode},
 	{"no start number", handshakeFrom(testIdentity(2, 0, "b"), nil), ErrMalformedPeerMessage},
-	{"short boot id", handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.BootId = []byte("b") }), ErrMalformedPeerMessage},
-	{"no store", handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.StoreId = "" }), ErrMalformedPeerMessage},
-	{"a store id of many bytes", handshakeFrom(testIdentity(2, 6, "c"), func(h *raftv1.Handshake) { h.StoreId = strings.Repeat("s", handshakeBytesMax) }), ErrMalformedPeerMessage},
+	{"short boot id",
+		handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.BootId = []byte("b") }),
+		ErrMalformedPeerMessage},
+	{"no store",
+		handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.StoreId = "" }), ErrMalformedPeerMessage},
+	{
+		"a store id of many bytes",
+		handshakeFrom(testIdentity(2, 6, "c"), func(h *raftv1.Handshake) {
+			h.StoreId = strings.Repeat("s", handshakeBytesMax)
+		}),
+		ErrMalformedPeerMessage,
+	},
 	{"many bytes of unknown fields", handshakeFrom(testIdentity(2, 6, "c"), func(h *raftv1.Handshake) {
-		h.Header.ProtoReflect().SetUnknown(protowire.AppendBytes(protowire.AppendTag(nil, 99, protowire.BytesType), make([]byte, handshakeBytesMax)))
+		h.Header.ProtoReflect().SetUnknown(protowire.AppendBytes(protowire.AppendTag(nil, 99, protowire.BytesType),
+			make([]byte, handshakeBytesMax)))
 	}), ErrMalformedPeerMessage},
-	{"another store than seen", handshakeFrom(testIdentity(2, 6, "c"), func(h *raftv1.Handshake) { h.StoreId = "wiped" }), ErrWrongDataDir},
+	{"another store than seen",
+		handshakeFrom(testIdentity(2, 6, "c"), func(h *raftv1.Handshake) { h.StoreId = "wiped" }), ErrWrongDataDir},
 	{"lower start than seen", handshakeFrom(testIdentity(2, 4, "a"), nil), ErrOutdatedDataDir},
 	{"equal start with another boot id", handshakeFrom(testIdentity(2, 5, "c"), nil), ErrCopiedDataDir},
-	{"a later start that does not come from the one seen", withEarlierBootIDs(handshakeFrom(testIdentity(2, 6, "c"), nil), "x"), ErrCopiedDataDir},
+	{"a later start that does not come from the one seen",
+		withEarlierBootIDs(handshakeFrom(testIdentity(2, 6, "c"), nil), "x"), ErrCopiedDataDir},
 	{"two starts later", withEarlierBootIDs(handshakeFrom(testIdentity(2, 7, "d"), nil), "c", "x"), ErrCopiedDataDir},
-	{"an earlier boot id that is short", handshakeFrom(testIdentity(2, 6, "c"), func(h *raftv1.Handshake) { h.EarlierBootIds = [][]byte{[]byte("b")} }), ErrMalformedPeerMessage},
+	{"an earlier boot id that is short",
+		handshakeFrom(testIdentity(2, 6, "c"), func(h *raftv1.Handshake) { h.EarlierBootIds = [][]byte{[]byte("b")} }),
+		ErrMalformedPeerMessage},
 	{"many earlier boot ids", handshakeFrom(testIdentity(2, 99, "c"), func(h *raftv1.Handshake) {
 		h.EarlierBootIds = slices.Repeat([][]byte{h.GetHeader().GetBootId()}, lineage.EarlierMax+1)
 	}), ErrMalformedPeerMessage},
 	{"the start registered with another boot id", handshakeFrom(testIdentity(3, 8, "c"), nil), ErrCopiedDataDir},
-	{"a later start that does not come from the one registered", withEarlierBootIDs(handshakeFrom(testIdentity(3, 10, "d"), nil), "c", "x"), ErrCopiedDataDir},
-	{"another store than registered", handshakeFrom(testIdentity(3, 9, "b"), func(h *raftv1.Handshake) { h.StoreId = "wiped" }), ErrWrongDataDir},
+	{"a later start that does not come from the one registered",
+		withEarlierBootIDs(handshakeFrom(testIdentity(3, 10, "d"), nil), "c", "x"), ErrCopiedDataDir},
+	{"another store than registered",
+		handshakeFrom(testIdentity(3, 9, "b"), func(h *raftv1.Handshake) { h.StoreId = "wiped" }), ErrWrongDataDir},
 	{"lower start than registered", handshakeFrom(testIdentity(3, 7, "b"), nil), ErrOutdatedDataDir},
 }
 
@@ -89,7 +109,9 @@ func TestHandshakeValidation(t *testing.T) {
 		})
 	}
 	for _, h := range []*raftv1.Handshake{
-		handshakeFrom(testIdentity(2, 5, "b"), nil), withEarlierBootIDs(handshakeFrom(testIdentity(2, 6, "c"), nil), "b", "a"), handshakeFrom(testIdentity(3, 8, "b"), nil),
+		handshakeFrom(testIdentity(2, 5, "b"), nil),
+		withEarlierBootIDs(handshakeFrom(testIdentity(2, 6, "c"), nil), "b", "a"),
+		handshakeFrom(testIdentity(3, 8, "b"), nil),
 		withEarlierBootIDs(handshakeFrom(testIdentity(3, 10, "d"), nil), "c", "b"),
 		// A handshake is also accepted if it omits the boot IDs of the node's earlier process
 		// starts.
@@ -107,7 +129,8 @@ func TestHandshakeValidation(t *testing.T) {
 func TestHandshakePrefersRegisteredBootID(t *testing.T) {
 	real := withEarlierBootIDs(handshakeFrom(testIdentity(2, 8, "e"), nil), "d", "c", "b")
 	known := RegisteredNode{testIdentity(2, 5, "b").BootHistory, "store-2"}
-	s := newPeerIdentityTracker(testIdentity(1, 1, "a"), func(uint64) (RegisteredNode, bool) { return known, true }, onlyNode2HasAddress)
+	s := newPeerIdentityTracker(testIdentity(1, 1, "a"), func(uint64) (RegisteredNode, bool) { return known, true },
+		onlyNode2HasAddress)
 	// An impostor of node 2 connects before the real node. The tracker accepts it, because its
 	// handshake correctly lists the random boot IDs ("c", "b") of the real node's earlier process
 	// starts.
@@ -192,9 +215,14 @@ func TestHandshakeLimitsTrackedUnknownPeers(t *testing.T) {
 	if err := s.admitHandshake(handshakeFrom(testIdentity(99, 1, "b"), nil)); !errors.Is(err, ErrTooManyNodes) {
 		t.Fatalf("admitHandshake(unknown peer above trackedNodesMax) = %v, want ErrTooManyNodes", err)
 	}
-	for _, h := range []*raftv1.Handshake{handshakeFrom(testIdentity(100, 2, "c"), nil), handshakeFrom(testIdentity(2, 1, "b"), nil), handshakeFrom(testIdentity(3, 8, "b"), nil)} {
+	for _, h := range []*raftv1.Handshake{
+		handshakeFrom(testIdentity(100, 2, "c"), nil),
+		handshakeFrom(testIdentity(2, 1, "b"), nil),
+		handshakeFrom(testIdentity(3, 8, "b"), nil),
+	} {
 		if err := s.admitHandshake(h); err != nil {
-			t.Errorf("admitHandshake(known node %d) at trackedNodesMax = %v, want nil", h.GetHeader().GetFromNode(), err)
+			t.Errorf("admitHandshake(known node %d) at trackedNodesMax = %v, want nil",
+				h.GetHeader().GetFromNode(), err)
 		}
 	}
 	for node := uint64(100); node < 110; node++ {
@@ -212,7 +240,8 @@ func TestHandshakeLimitsTrackedUnknownPeers(t *testing.T) {
 		handshakeFrom(testIdentity(3, 8, "x"), nil):   ErrCopiedDataDir,
 	} {
 		if err := s.admitHandshake(h); !errors.Is(err, want) {
-			t.Errorf("admitHandshake(node %d) after untracking unknown peers = %v, want %v", h.GetHeader().GetFromNode(), err, want)
+			t.Errorf("admitHandshake(node %d) after untracking unknown peers = %v, want %v",
+				h.GetHeader().GetFromNode(), err, want)
 		}
 	}
 }
@@ -221,7 +250,12 @@ func TestHandshakeRejectsMissedDisasterRecovery(t *testing.T) {
 	after := testIdentity(1, 1, "a")
 	after.DisasterRecoveryCount = 7
 	s := newPeerIdentityTracker(after, lookupOnlyNode3, onlyNode2HasAddress)
-	for recovery, want := range map[uint64]error{0: ErrPeerMissedRecovery, 6: ErrPeerMissedRecovery, 7: nil, 8: ErrLocalNodeMissedRecovery} {
+	for recovery, want := range map[uint64]error{
+		0: ErrPeerMissedRecovery,
+		6: ErrPeerMissedRecovery,
+		7: nil,
+		8: ErrLocalNodeMissedRecovery,
+	} {
 		h := handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.Recovery = recovery })
 		if err := s.admitHandshake(h); !errors.Is(err, want) {
 			t.Errorf("admitHandshake(recovery count %d, local 7) = %v, want %v", recovery, err, want)

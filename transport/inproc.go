@@ -107,7 +107,15 @@ type inprocConn struct {
 
 // NewInprocNetwork returns a network with no nodes and no faults.
 func NewInprocNetwork(schedule func(delay time.Duration, f func()), rand func(n uint64) uint64) *InprocNetwork {
-	return &InprocNetwork{schedule: schedule, rand: rand, outboxLimits: OutboxLimits{}.withDefaults(), concurrentSnapshotsMax: concurrentSnapshotsMax, endpointsByNode: make(map[uint64]*InprocEndpoint), outboundQueues: make(map[nodePair]*inprocOutboundQueue), blockedNodePairs: make(map[nodePair]bool)}
+	return &InprocNetwork{
+		schedule:               schedule,
+		rand:                   rand,
+		outboxLimits:           OutboxLimits{}.withDefaults(),
+		concurrentSnapshotsMax: concurrentSnapshotsMax,
+		endpointsByNode:        make(map[uint64]*InprocEndpoint),
+		outboundQueues:         make(map[nodePair]*inprocOutboundQueue),
+		blockedNodePairs:       make(map[nodePair]bool),
+	}
 }
 
 // SetFaults sets the faults for the frames sent from now on, and clears all delays set by
@@ -149,7 +157,9 @@ func (n *InprocNetwork) Attach(id Identity, r Receiver) *InprocEndpoint {
 	l := &InprocEndpoint{net: n, identity: id, receiver: r}
 	n.mu.Lock()
 	n.endpointsByNode[id.NodeID] = l
-	broken := n.disconnectQueues(func(p *inprocOutboundQueue) bool { return p.nodes.from == id.NodeID || p.nodes.to == id.NodeID })
+	broken := n.disconnectQueues(func(p *inprocOutboundQueue) bool {
+		return p.nodes.from == id.NodeID || p.nodes.to == id.NodeID
+	})
 	streams := n.disconnectSnapshotStreams()
 	n.mu.Unlock()
 	n.scheduleFlushes(broken)
@@ -184,12 +194,16 @@ func (l *InprocEndpoint) Send(to uint64, e *raftv1.Envelope) {
 
 // SendControl queues the control message c for the given node, like Transport.SendControl.
 func (l *InprocEndpoint) SendControl(to uint64, c *raftv1.Control) {
-	l.net.counters.countControlMessageOutcome(l.net.enqueueMessage(l, to, func(o *Outbox) QueueOutcome { return o.AddControlMessage(c) }))
+	l.net.counters.countControlMessageOutcome(l.net.enqueueMessage(l, to, func(o *Outbox) QueueOutcome {
+		return o.AddControlMessage(c)
+	}))
 }
 
 // SendNodeReport queues the node status report r for the given node, like Transport.SendNodeReport.
 func (l *InprocEndpoint) SendNodeReport(to uint64, r *raftv1.NodeReport) {
-	l.net.counters.countNodeReportOutcome(l.net.enqueueMessage(l, to, func(o *Outbox) QueueOutcome { return o.SetNodeReport(r) }))
+	l.net.counters.countNodeReportOutcome(l.net.enqueueMessage(l, to, func(o *Outbox) QueueOutcome {
+		return o.SetNodeReport(r)
+	}))
 }
 
 // Connected reports whether node is attached and the link to it is not cut.
@@ -259,7 +273,8 @@ func (n *InprocNetwork) outboundQueueTo(l *InprocEndpoint, to uint64) *inprocOut
 
 func (n *InprocNetwork) reachable(l *InprocEndpoint, to uint64) bool {
 	other := n.endpointsByNode[to]
-	return n.endpointsByNode[l.identity.NodeID] == l && other != nil && other != l && !n.blockedNodePairs[nodePair{l.identity.NodeID, to}] &&
+	return n.endpointsByNode[l.identity.NodeID] == l && other != nil && other != l &&
+		!n.blockedNodePairs[nodePair{l.identity.NodeID, to}] &&
 		l.identity.checkRecoveryCount(to, other.identity.DisasterRecoveryCount) == nil
 }
 
@@ -304,7 +319,8 @@ func (n *InprocNetwork) flushOutboundQueue(p *inprocOutboundQueue) {
 		lost = nil // the sender was detached and must not be notified
 	}
 	var arrivals []frameDelivery
-	for f := p.outbox.TakeFrame(n.outboxLimits.FrameTargetBytes); f != nil; f = p.outbox.TakeFrame(n.outboxLimits.FrameTargetBytes) {
+	for f := p.outbox.TakeFrame(
+		n.outboxLimits.FrameTargetBytes); f != nil; f = p.outbox.TakeFrame(n.outboxLimits.FrameTargetBytes) {
 		f.Header = p.from.identity.header()
 		n.counters.countSentFrame(f)
 		arrivals = n.applyFrameFaults(arrivals, p.conn, f)

@@ -93,7 +93,9 @@ func (l *InprocEndpoint) SendSnapshot(to uint64, s SnapshotSource) {
 // node as the new snapshot. It clears the picked transfer's idle flag, so that the transfer is not
 // picked twice. n.mu must be held.
 func (n *InprocNetwork) pickSnapshotToEvict(l *InprocEndpoint, to uint64) *inprocSnapshotTransfer {
-	i := slices.IndexFunc(n.snapshotTransfers, func(o *inprocSnapshotTransfer) bool { return o.from == l && o.to != to && o.idle })
+	i := slices.IndexFunc(n.snapshotTransfers, func(o *inprocSnapshotTransfer) bool {
+		return o.from == l && o.to != to && o.idle
+	})
 	if i < 0 {
 		return nil
 	}
@@ -185,13 +187,14 @@ func (o *inprocSnapshotTransfer) deliverRequest(b []byte, lost bool, attempt int
 	}
 	o.net.counters.SnapshotChunksReceived.Add(1)
 	o.watchForStall(attempt)
-	to.chunkReceiver.OnSnapshotChunk(o.from.identity.NodeID, req, func(resp *raftv1.InstallSnapshotResponse, err error) {
-		o.net.mu.Lock()
-		lost := o.net.shouldInjectFault(o.net.faults.ChunkLossPerMille)
-		delay := o.net.randomDelay(o.net.faults.LongDelayPerMille)
-		o.net.mu.Unlock()
-		o.net.schedule(delay, func() { o.handleReply(resp, err, lost, attempt) })
-	})
+	to.chunkReceiver.OnSnapshotChunk(o.from.identity.NodeID, req,
+		func(resp *raftv1.InstallSnapshotResponse, err error) {
+			o.net.mu.Lock()
+			lost := o.net.shouldInjectFault(o.net.faults.ChunkLossPerMille)
+			delay := o.net.randomDelay(o.net.faults.LongDelayPerMille)
+			o.net.mu.Unlock()
+			o.net.schedule(delay, func() { o.handleReply(resp, err, lost, attempt) })
+		})
 }
 
 // watchForStall breaks the stream if the receiver does not reply within the stall timeout.
@@ -204,7 +207,8 @@ func (o *inprocSnapshotTransfer) watchForStall(attempt int) {
 	o.scheduleIdleCheck(delivered)
 	o.net.schedule(snapshotStallTimeout, func() {
 		o.net.mu.Lock()
-		stalled := o.streamDestination != nil && o.streamAttemptNumber == attempt && o.deliveredRequestCount == delivered && !o.ended
+		stalled := o.streamDestination != nil && o.streamAttemptNumber == attempt &&
+			o.deliveredRequestCount == delivered && !o.ended
 		o.net.mu.Unlock()
 		if stalled {
 			o.handleStreamError(ErrSnapshotStalled)
@@ -267,7 +271,9 @@ func (o *inprocSnapshotTransfer) endTransfer(resp *raftv1.InstallSnapshotRespons
 	n.mu.Lock()
 	first := !o.ended
 	o.ended = true
-	n.snapshotTransfers = slices.DeleteFunc(n.snapshotTransfers, func(other *inprocSnapshotTransfer) bool { return other == o })
+	n.snapshotTransfers = slices.DeleteFunc(n.snapshotTransfers, func(other *inprocSnapshotTransfer) bool {
+		return other == o
+	})
 	n.mu.Unlock()
 	if !first {
 		return
@@ -284,7 +290,8 @@ func (o *inprocSnapshotTransfer) endTransfer(resp *raftv1.InstallSnapshotRespons
 func (n *InprocNetwork) disconnectSnapshotStreams() []*inprocSnapshotTransfer {
 	var broken []*inprocSnapshotTransfer
 	for _, o := range n.snapshotTransfers {
-		if o.streamDestination != nil && (n.endpointsByNode[o.to] != o.streamDestination || !n.reachable(o.from, o.to)) {
+		if o.streamDestination != nil &&
+			(n.endpointsByNode[o.to] != o.streamDestination || !n.reachable(o.from, o.to)) {
 			o.streamDestination = nil
 			o.streamAttemptNumber++
 			broken = append(broken, o)

@@ -11,7 +11,12 @@ import (
 func TestInprocSnapshotIsDeterministic(t *testing.T) {
 	var before string
 	for range 2 {
-		w := newSimNetwork(11, NetworkFaults{DelayMin: time.Millisecond, DelayMax: 5 * time.Millisecond, ChunkLossPerMille: 40, ChunkCorruptPerMille: 40})
+		w := newSimNetwork(11, NetworkFaults{
+			DelayMin:             time.Millisecond,
+			DelayMax:             5 * time.Millisecond,
+			ChunkLossPerMille:    40,
+			ChunkCorruptPerMille: 40,
+		})
 		a := &snapshotAssembler{}
 		c := newFakeSource(13, 300, 100)
 		w.node2.SetSnapshotReceiver(a)
@@ -24,10 +29,13 @@ func TestInprocSnapshotIsDeterministic(t *testing.T) {
 		}
 		a.wantComplete(t, c)
 		n := w.net.Counters()
-		if n.SnapshotChunksLost.Load() < 10 || n.SnapshotChunksCorrupted.Load() < 5 || len(w.net.snapshotTransfers) != 0 {
-			t.Fatalf("%d chunks lost, %d corrupted, %d transfers still open, want at least 10, at least 5, and 0", n.SnapshotChunksLost.Load(), n.SnapshotChunksCorrupted.Load(), len(w.net.snapshotTransfers))
+		if n.SnapshotChunksLost.Load() < 10 || n.SnapshotChunksCorrupted.Load() < 5 ||
+			len(w.net.snapshotTransfers) != 0 {
+			t.Fatalf("%d chunks lost, %d corrupted, %d transfers still open, want at least 10, at least 5, and 0",
+				n.SnapshotChunksLost.Load(), n.SnapshotChunksCorrupted.Load(), len(w.net.snapshotTransfers))
 		}
-		run := fmt.Sprint(w.now, n.SnapshotChunksSent.Load(), n.SnapshotChunksLost.Load(), n.SnapshotChunksCorrupted.Load(), a.transferStartCount)
+		run := fmt.Sprint(w.now, n.SnapshotChunksSent.Load(), n.SnapshotChunksLost.Load(),
+			n.SnapshotChunksCorrupted.Load(), a.transferStartCount)
 		if before != "" && run != before {
 			t.Fatalf("time and counters of a second run with the same seed = %s, want %s", run, before)
 		}
@@ -37,13 +45,19 @@ func TestInprocSnapshotIsDeterministic(t *testing.T) {
 
 func TestInprocSnapshotEndsOnFailure(t *testing.T) {
 	for name, does := range map[string]func(w *simNetwork, a *snapshotAssembler){
-		"nobody serves":     func(w *simNetwork, _ *snapshotAssembler) { w.node2.SetSnapshotReceiver(nil) },
-		"the receiver goes": func(w *simNetwork, _ *snapshotAssembler) { w.schedule(20*time.Millisecond, w.node2.Detach) },
-		"the sender goes":   func(w *simNetwork, _ *snapshotAssembler) { w.schedule(20*time.Millisecond, w.node1.Detach) },
+		"nobody serves": func(w *simNetwork, _ *snapshotAssembler) { w.node2.SetSnapshotReceiver(nil) },
+		"the receiver goes": func(w *simNetwork, _ *snapshotAssembler) {
+			w.schedule(20*time.Millisecond, w.node2.Detach)
+		},
+		"the sender goes": func(w *simNetwork, _ *snapshotAssembler) {
+			w.schedule(20*time.Millisecond, w.node1.Detach)
+		},
 		"the way is cut": func(w *simNetwork, _ *snapshotAssembler) {
 			w.schedule(20*time.Millisecond, func() { w.net.CutLink(1, 2) })
 		},
-		"the receiver does not respond": func(w *simNetwork, _ *snapshotAssembler) { w.node2.SetSnapshotReceiver(unresponsiveReceiver{}) },
+		"the receiver does not respond": func(w *simNetwork, _ *snapshotAssembler) {
+			w.node2.SetSnapshotReceiver(unresponsiveReceiver{})
+		},
 	} {
 		w := newSimNetwork(5, NetworkFaults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
 		a := &snapshotAssembler{}
@@ -65,5 +79,7 @@ func TestInprocSnapshotEndsOnFailure(t *testing.T) {
 
 type unresponsiveReceiver struct{}
 
-func (unresponsiveReceiver) OnSnapshotChunk(uint64, *raftv1.InstallSnapshotRequest, func(*raftv1.InstallSnapshotResponse, error)) {
+func (unresponsiveReceiver) OnSnapshotChunk(
+	uint64, *raftv1.InstallSnapshotRequest, func(*raftv1.InstallSnapshotResponse, error),
+) {
 }

@@ -77,15 +77,18 @@ func TestInprocCoalescesAndCopiesMessages(t *testing.T) {
 	w.run()
 	e.Entries[0].Data[0] = 99
 	got := w.recorders[2].envelopes()
-	if len(w.recorders[2].frames) != 1 || len(got) != 2 || got[0].Entries[0].Data[0] != 0 || w.recorders[2].controlMessageCount() != 1 {
-		t.Fatalf("node 2 received %v, want 1 frame with 2 unmodified envelopes and 1 control message", w.recorders[2].frames)
+	if len(w.recorders[2].frames) != 1 || len(got) != 2 || got[0].Entries[0].Data[0] != 0 ||
+		w.recorders[2].controlMessageCount() != 1 {
+		t.Fatalf("node 2 received %v, want 1 frame with 2 unmodified envelopes and 1 control message",
+			w.recorders[2].frames)
 	}
 	h := w.recorders[2].frames[0].frame.GetHeader()
 	if h.GetFromNode() != 1 || h.GetStartNumber() != 1 || h.GetClusterId() != "cluster-a" {
 		t.Errorf("frame header = %v, want node 1, start number 1, cluster-a", h)
 	}
 	if !w.node1.Connected(2) || w.node1.Connected(1) || w.node1.Connected(3) {
-		t.Errorf("node 1: Connected(1), (2), (3) = %t, %t, %t, want false, true, false", w.node1.Connected(1), w.node1.Connected(2), w.node1.Connected(3))
+		t.Errorf("node 1: Connected(1), (2), (3) = %t, %t, %t, want false, true, false",
+			w.node1.Connected(1), w.node1.Connected(2), w.node1.Connected(3))
 	}
 }
 
@@ -123,7 +126,8 @@ func TestInprocInjectsAndCountsFaults(t *testing.T) {
 		t.Errorf("%d lost and %d duplicated of %d frames, want 100 to 300 and 140 to 340", lost, doubled, frames)
 	}
 	if got := uint64(len(w.receivedLogIndexes(2))); got != frames-lost+doubled || c.FramesReceived.Load() != got {
-		t.Errorf("%d frames arrived and FramesReceived = %d, want %d for both", got, c.FramesReceived.Load(), frames-lost+doubled)
+		t.Errorf("%d frames arrived and FramesReceived = %d, want %d for both",
+			got, c.FramesReceived.Load(), frames-lost+doubled)
 	}
 	// The simulated network loses frames silently, so the sender must get no Receiver.Lost report.
 	wantLostGroups(t, w.recorders[1].lostGroupsFor(2))
@@ -142,7 +146,8 @@ func TestInprocExtraDelayIsOneWay(t *testing.T) {
 	}
 	w.net.SetExtraDelay(1, 2, time.Second)
 	if there, back := took(w.node1, 2), took(w.node2, 1); there < time.Second/2 || there > time.Second || back != 0 {
-		t.Errorf("after SetExtraDelay(1, 2, 1s): maximum latency = %v to node 2 and %v back, want 500ms to 1s and 0", there, back)
+		t.Errorf("after SetExtraDelay(1, 2, 1s): maximum latency = %v to node 2 and %v back, want 500ms to 1s and 0",
+			there, back)
 	}
 	w.net.SetExtraDelay(1, 2, 0)
 	if there := took(w.node1, 2); there != 0 {
@@ -162,12 +167,17 @@ func TestInprocCutLinkIsOneWay(t *testing.T) {
 	})
 	w.run()
 	wantLostGroups(t, w.recorders[1].lostGroupsFor(2), 3, 4, 6)
-	if got := w.receivedLogIndexes(1); len(w.receivedLogIndexes(2)) != 0 || !slices.Equal(got, []uint64{2}) || w.node1.Connected(2) || !w.node2.Connected(1) {
-		t.Errorf("after CutLink(1, 2): node 1 received indexes %v and node 2 %v, want [2] and [], with only the link from 2 to 1 connected", got, w.receivedLogIndexes(2))
+	if got := w.receivedLogIndexes(1); len(w.receivedLogIndexes(2)) != 0 || !slices.Equal(got, []uint64{2}) ||
+		w.node1.Connected(2) || !w.node2.Connected(1) {
+		t.Errorf("after CutLink(1, 2): node 1 received indexes %v and node 2 %v, want [2] and [], "+
+			"with only the link from 2 to 1 connected", got, w.receivedLogIndexes(2))
 	}
 	c := w.net.Counters()
-	if c.FramesLostOnDisconnect.Load() != 1 || c.EnvelopesDropped(ConnectionLost) != 1 || c.EnvelopesDropped(NotConnected) != 2 || c.LostAppendReports.Load() != 3 {
-		t.Errorf("after CutLink: %d frames lost, %d ConnectionLost drops, %d NotConnected drops, %d lost append reports, want 1, 1, 2, 3", c.FramesLostOnDisconnect.Load(), c.EnvelopesDropped(ConnectionLost), c.EnvelopesDropped(NotConnected), c.LostAppendReports.Load())
+	if c.FramesLostOnDisconnect.Load() != 1 || c.EnvelopesDropped(ConnectionLost) != 1 ||
+		c.EnvelopesDropped(NotConnected) != 2 || c.LostAppendReports.Load() != 3 {
+		t.Errorf("after CutLink: %d frames lost, %d ConnectionLost drops, %d NotConnected drops, "+
+			"%d lost append reports, want 1, 1, 2, 3", c.FramesLostOnDisconnect.Load(),
+			c.EnvelopesDropped(ConnectionLost), c.EnvelopesDropped(NotConnected), c.LostAppendReports.Load())
 	}
 	w.net.RestoreLink(1, 2)
 	w.node1.Send(2, newEnvelope(typeAppend, 4, 6, 0))
@@ -199,7 +209,8 @@ func TestInprocDetachDropsInboundFrames(t *testing.T) {
 	}
 	wantLostGroups(t, w.recorders[1].lostGroupsFor(2), 4, 5)
 	if got := successor.envelopes(); len(w.receivedLogIndexes(2)) != 0 || len(got) != 1 || got[0].Index != 6 {
-		t.Errorf("node 2 received %v before its restart and %v after, want nothing and only index 6", w.receivedLogIndexes(2), got)
+		t.Errorf("node 2 received %v before its restart and %v after, want nothing and only index 6",
+			w.receivedLogIndexes(2), got)
 	}
 }
 
@@ -243,7 +254,12 @@ func TestInprocKeepsOrderUnderConcurrency(t *testing.T) {
 
 func TestInprocIsDeterministic(t *testing.T) {
 	trace := func(seed uint64) uint64 {
-		w := newSimNetwork(seed, NetworkFaults{LossPerMille: 50, DuplicatePerMille: 50, DelayMax: 10 * time.Millisecond, AllowReordering: true})
+		w := newSimNetwork(seed, NetworkFaults{
+			LossPerMille:      50,
+			DuplicatePerMille: 50,
+			DelayMax:          10 * time.Millisecond,
+			AllowReordering:   true,
+		})
 		for i := range uint64(500) {
 			w.schedule(time.Duration(w.random.Uint64N(100))*time.Millisecond, func() {
 				w.node1.Send(2, newEnvelope(typeAppend, i%9, i, 0))
@@ -284,11 +300,13 @@ func TestCounterNamesAndLabelsAreUnique(t *testing.T) {
 	c.Each(func(name, label, value, help string, v uint64) {
 		row := name + "{" + label + "=" + value + "}"
 		if _, twice := rows[row]; twice || help == "" || (label == "") != (value == "") {
-			t.Errorf("counter %s: duplicate %v, help %q, want a unique counter with help text, and label and value both set or both empty", row, twice, help)
+			t.Errorf("counter %s: duplicate %v, help %q, want a unique counter with help text, "+
+				"and label and value both set or both empty", row, twice, help)
 		}
 		rows[row] = v
 	})
-	if rows["transport_refused_total{reason=wrong_cluster}"] != 1 || rows["transport_envelopes_dropped_total{reason=connection_lost}"] != 3 {
+	if rows["transport_refused_total{reason=wrong_cluster}"] != 1 ||
+		rows["transport_envelopes_dropped_total{reason=connection_lost}"] != 3 {
 		t.Errorf("counters = %v, want 1 wrong_cluster rejection and 3 connection_lost envelope drops", rows)
 	}
 }

@@ -10,9 +10,12 @@ import (
 
 // These errors are returned for calls that exceed a limit of the listener for peer traffic.
 var (
-	errTooManyCalls              = status.Error(codes.ResourceExhausted, "too many calls are in progress on this node's peer address")
-	errTooManyConnections        = status.Error(codes.ResourceExhausted, "too many connections to this node's peer address")
-	errTooManyCompressedRequests = status.Error(codes.ResourceExhausted, "too many compressed requests are in progress on this node's peer address")
+	errTooManyCalls = status.Error(codes.ResourceExhausted,
+		"too many calls are in progress on this node's peer address")
+	errTooManyConnections = status.Error(codes.ResourceExhausted,
+		"too many connections to this node's peer address")
+	errTooManyCompressedRequests = status.Error(codes.ResourceExhausted,
+		"too many compressed requests are in progress on this node's peer address")
 )
 
 // listenerLimitsConfig returns the resource limits of the listener for peer traffic. The hosts of
@@ -20,15 +23,28 @@ var (
 func (t *Transport) listenerLimitsConfig() guard.Config {
 	return guard.Config{
 		Limits: guard.Limits{
-			ConnectionsMax: connectionsMax, ConnectionsPerHostMax: connectionsPerHostMax, StreamsMax: streamsMax, GuaranteedStreamsPerConn: guaranteedStreamsPerConn,
-			ConnectsPerSecond: connectionsPerSecond, StreamResetBurst: streamResetBurst, StreamResetsPerSecond: streamResetsPerSecond, ProtocolViolationBurst: protocolViolationBurst, ProtocolViolationsPerSecond: protocolViolationsPerSecond,
-			PartialMessageBytesMax: int64(t.cfg.PartialMessageBytesMax), MessageBytesMax: t.cfg.FrameBytesMax(), DecompressedBytesMax: min(decompressedBytesMax, t.cfg.PartialMessageBytesMax), WriteTimeout: writeTimeout,
+			ConnectionsMax:              connectionsMax,
+			ConnectionsPerHostMax:       connectionsPerHostMax,
+			StreamsMax:                  streamsMax,
+			GuaranteedStreamsPerConn:    guaranteedStreamsPerConn,
+			ConnectsPerSecond:           connectionsPerSecond,
+			StreamResetBurst:            streamResetBurst,
+			StreamResetsPerSecond:       streamResetsPerSecond,
+			ProtocolViolationBurst:      protocolViolationBurst,
+			ProtocolViolationsPerSecond: protocolViolationsPerSecond,
+			PartialMessageBytesMax:      int64(t.cfg.PartialMessageBytesMax),
+			MessageBytesMax:             t.cfg.FrameBytesMax(),
+			DecompressedBytesMax:        min(decompressedBytesMax, t.cfg.PartialMessageBytesMax),
+			WriteTimeout:                writeTimeout,
 		},
 		Overflow: guard.OverflowConfig{
 			ExtraConnsForNodes: connectionsReservedForNodes, IsNodeHost: t.IsPeerHost, RejectErr: errTooManyConnections,
 			AllowsCall: func(_ *tap.Info, fromNodeHost bool) bool { return fromNodeHost },
 		},
-		TooManyCallsErr: errTooManyCalls, NoMemoryErr: errTooManyCompressedRequests, Counters: &t.counters.ListenerRejections, Logger: t.cfg.Logger,
+		TooManyCallsErr: errTooManyCalls,
+		NoMemoryErr:     errTooManyCompressedRequests,
+		Counters:        &t.counters.ListenerRejections,
+		Logger:          t.cfg.Logger,
 	}
 }
 

@@ -30,7 +30,8 @@ func (l *lostAppendTracker) recordSentAppend(group uint64, size int) {
 	l.groupsWithRecentAppends[0].add(group)
 	l.bytesSentInWindow += size
 	if l.bytesSentInWindow >= l.bytesAssumedLostOnDisconnect {
-		l.groupsWithRecentAppends[0], l.groupsWithRecentAppends[1] = l.groupsWithRecentAppends[1], l.groupsWithRecentAppends[0]
+		l.groupsWithRecentAppends[0], l.groupsWithRecentAppends[1] =
+			l.groupsWithRecentAppends[1], l.groupsWithRecentAppends[0]
 		l.groupsWithRecentAppends[0].reset()
 		l.bytesSentInWindow = 0
 	}

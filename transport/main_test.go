@@ -39,5 +39,10 @@ func newHeartbeat(group, commit uint64, context string) *raftv1.Envelope {
 func testIdentity(node, start uint64, boot string) Identity {
 	b := make([]byte, bootIDBytes)
 	copy(b, boot)
-	return Identity{ClusterID: "cluster-a", DataDirID: "store-" + string(rune('0'+node)), NodeID: node, BootHistory: lineage.Start{Number: start, ID: b}}
+	return Identity{
+		ClusterID:   "cluster-a",
+		DataDirID:   "store-" + string(rune('0'+node)),
+		NodeID:      node,
+		BootHistory: lineage.Start{Number: start, ID: b},
+	}
 }

@@ -34,10 +34,13 @@ type OutboxLimits struct {
 
 func (l OutboxLimits) withDefaults() OutboxLimits {
 	return OutboxLimits{
-		EnvelopeBytesMax: cmp.Or(l.EnvelopeBytesMax, envelopeBytesMax),
-		QueueBytesMax:    cmp.Or(l.QueueBytesMax, queueBytesMax), ExtraBytesForNonAppends: cmp.Or(l.ExtraBytesForNonAppends, queueHeadroomBytes),
-		FrameTargetBytes: cmp.Or(l.FrameTargetBytes, frameTargetBytes), BulkEnvelopeBytesMin: cmp.Or(l.BulkEnvelopeBytesMin, bulkEnvelopeBytesMin),
-		BytesAssumedLostOnDisconnect: cmp.Or(l.BytesAssumedLostOnDisconnect, bytesAssumedLostOnDisconnect), ControlMessagesMax: cmp.Or(l.ControlMessagesMax, queuedControlMessagesMax),
+		EnvelopeBytesMax:             cmp.Or(l.EnvelopeBytesMax, envelopeBytesMax),
+		QueueBytesMax:                cmp.Or(l.QueueBytesMax, queueBytesMax),
+		ExtraBytesForNonAppends:      cmp.Or(l.ExtraBytesForNonAppends, queueHeadroomBytes),
+		FrameTargetBytes:             cmp.Or(l.FrameTargetBytes, frameTargetBytes),
+		BulkEnvelopeBytesMin:         cmp.Or(l.BulkEnvelopeBytesMin, bulkEnvelopeBytesMin),
+		BytesAssumedLostOnDisconnect: cmp.Or(l.BytesAssumedLostOnDisconnect, bytesAssumedLostOnDisconnect),
+		ControlMessagesMax:           cmp.Or(l.ControlMessagesMax, queuedControlMessagesMax),
 	}
 }
 
@@ -59,7 +62,10 @@ const (
 	queueOutcomeCount
 )
 
-var queueOutcomeNames = [queueOutcomeCount]string{"queued", "folded", "not_connected", "unknown_peer", "append_queue_full", "queue_full", "too_large", "malformed", "connection_lost"}
+var queueOutcomeNames = [queueOutcomeCount]string{
+	"queued", "folded", "not_connected", "unknown_peer", "append_queue_full", "queue_full", "too_large", "malformed",
+	"connection_lost",
+}
 
 func (f QueueOutcome) String() string { return queueOutcomeNames[f] }
 
@@ -135,7 +141,11 @@ type controlMessageKey struct {
 // NewOutbox returns an empty, disconnected Outbox. Zero limits select the defaults of Config.
 func NewOutbox(l OutboxLimits) *Outbox {
 	l = l.withDefaults()
-	return &Outbox{limits: l, lostAppends: lostAppendTracker{bytesAssumedLostOnDisconnect: l.BytesAssumedLostOnDisconnect}, bulkEnvelopesPerGroup: make(map[uint64]int)}
+	return &Outbox{
+		limits:                l,
+		lostAppends:           lostAppendTracker{bytesAssumedLostOnDisconnect: l.BytesAssumedLostOnDisconnect},
+		bulkEnvelopesPerGroup: make(map[uint64]int),
+	}
 }
 
 // MarkDialing records that a connection attempt has begun. From then on, the Outbox queues messages
@@ -172,7 +182,8 @@ func (o *Outbox) MarkDisconnected() (envelopes, controls int) {
 			failTraceSpans(w.traces, ConnectionLost)
 		}
 	}
-	o.heartbeats, o.controlMessages = coalescingQueue[heartbeatKey, *raftv1.GroupHeartbeat]{}, coalescingQueue[controlMessageKey, *raftv1.Control]{}
+	o.heartbeats, o.controlMessages =
+		coalescingQueue[heartbeatKey, *raftv1.GroupHeartbeat]{}, coalescingQueue[controlMessageKey, *raftv1.Control]{}
 	clear(o.bulkEnvelopesPerGroup)
 	// Dropping the queued node status report is harmless, because the next report replaces it.
 	o.queuedBytes = 0
@@ -267,7 +278,9 @@ func (o *Outbox) SetNodeReport(r *raftv1.NodeReport) QueueOutcome {
 
 // HasFrameToSend reports whether TakeFrame would return a frame.
 func (o *Outbox) HasFrameToSend() bool {
-	return o.state == linkUp && (o.nodeReport != nil || o.heartbeats.len()+o.controlMessages.len()+o.smallEnvelopes.len()+o.bulkEnvelopes.len() > 0)
+	return o.state == linkUp &&
+		(o.nodeReport != nil ||
+			o.heartbeats.len()+o.controlMessages.len()+o.smallEnvelopes.len()+o.bulkEnvelopes.len() > 0)
 }
 
 // TakeFrame removes about maxBytes of queued messages and returns them as one frame, whose header
@@ -318,7 +331,8 @@ func (o *Outbox) TakeGroupsWithLostAppends() []uint64 {
 // message must not overtake an older small message, because both could belong to the same Raft
 // group.
 func (o *Outbox) canSendBulkEnvelope() bool {
-	return o.bulkEnvelopes.len() > 0 && (o.smallEnvelopes.len() == 0 || o.bulkEnvelopes.front().seq < o.smallEnvelopes.front().seq)
+	return o.bulkEnvelopes.len() > 0 &&
+		(o.smallEnvelopes.len() == 0 || o.bulkEnvelopes.front().seq < o.smallEnvelopes.front().seq)
 }
 
 func (o *Outbox) moveEnvelopeToFrame(queue *fifo[queuedEnvelope], f *raftv1.Frame) (size int) {
@@ -342,7 +356,8 @@ func (o *Outbox) enqueue(e *raftv1.Envelope, size int, traces []trace.Carried) {
 	o.lastEnvelopeSeq++
 	w := queuedEnvelope{e, size, o.lastEnvelopeSeq, traces}
 	group := e.GetGroupId()
-	if w.size < o.limits.BulkEnvelopeBytesMin && (len(o.bulkEnvelopesPerGroup) == 0 || o.bulkEnvelopesPerGroup[group] == 0) {
+	if w.size < o.limits.BulkEnvelopeBytesMin &&
+		(len(o.bulkEnvelopesPerGroup) == 0 || o.bulkEnvelopesPerGroup[group] == 0) {
 		o.smallEnvelopes.push(w)
 		return
 	}

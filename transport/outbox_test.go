@@ -55,7 +55,8 @@ func TestOutboxCoalescesHeartbeats(t *testing.T) {
 		}
 	}
 	if o.HasFrameToSend() || o.queuedBytes != 0 {
-		t.Errorf("after taking the only frame: HasFrameToSend() = %v with %d queued bytes, want false with 0", o.HasFrameToSend(), o.queuedBytes)
+		t.Errorf("after taking the only frame: HasFrameToSend() = %v with %d queued bytes, want false with 0",
+			o.HasFrameToSend(), o.queuedBytes)
 	}
 }
 
@@ -106,7 +107,8 @@ func TestOutboxKeepsOnlyNewestNodeReport(t *testing.T) {
 		t.Fatalf("two SetNodeReport calls = %v, %v, want Queued, Coalesced", a, b)
 	}
 	if f := o.TakeFrame(1); f.GetReport().GetLedCount() != 3 || o.HasFrameToSend() || o.queuedBytes != 0 {
-		t.Fatalf("TakeFrame = %v with %d bytes still queued, want the newest report (LedCount 3) and an empty outbox", f, o.queuedBytes)
+		t.Fatalf("TakeFrame = %v with %d bytes still queued, want the newest report (LedCount 3) and an empty outbox",
+			f, o.queuedBytes)
 	}
 	huge := &raftv1.NodeReport{Failed: []*raftv1.FailedReplica{{Reason: string(make([]byte, nodeReportBytesMax))}}}
 	if a, b := o.SetNodeReport(nil), o.SetNodeReport(huge); a != NilMessage || b != EnvelopeTooBig {
@@ -147,7 +149,8 @@ func TestOutboxSmallMessagesOvertakeLarge(t *testing.T) {
 	}
 	wantOutcome(t, o.Add(newEnvelope(typeAppendResponse, 1, 6, 0)), Queued)
 	if len(o.bulkEnvelopesPerGroup) != 0 || o.smallEnvelopes.len() != 1 {
-		t.Fatalf("Add(small envelope) after draining: bulk envelope counts %v and %d small envelopes, want none and 1", o.bulkEnvelopesPerGroup, o.smallEnvelopes.len())
+		t.Fatalf("Add(small envelope) after draining: bulk envelope counts %v and %d small envelopes, want none and 1",
+			o.bulkEnvelopesPerGroup, o.smallEnvelopes.len())
 	}
 }
 
@@ -181,7 +184,8 @@ func TestOutboxDropsAppendsFirstWhenFull(t *testing.T) {
 		t.Fatalf("outcome counts of adding 20 large votes = %v, want 16 Queued and 4 QueueFull", outcomes)
 	}
 	if o.HasLostAppends() {
-		t.Fatalf("Raft groups with lost appends after dropping only votes = %v, want none", o.TakeGroupsWithLostAppends())
+		t.Fatalf("Raft groups with lost appends after dropping only votes = %v, want none",
+			o.TakeGroupsWithLostAppends())
 	}
 }
 
@@ -240,7 +244,8 @@ func TestOutboxReturnsNoFrameUntilConnected(t *testing.T) {
 	}
 	o.MarkConnected()
 	if f := o.TakeFrame(frameTargetBytes); len(f.GetEnvelopes()) != 1 {
-		t.Fatalf("TakeFrame after MarkConnected returned %d envelopes, want the 1 queued while dialing", len(f.GetEnvelopes()))
+		t.Fatalf("TakeFrame after MarkConnected returned %d envelopes, want the 1 queued while dialing",
+			len(f.GetEnvelopes()))
 	}
 }
 
@@ -256,7 +261,8 @@ func TestOutboxKeepsOrderPerRaftGroup(t *testing.T) {
 			}
 			for _, e := range f.GetEnvelopes() {
 				if e.Index <= last[e.GroupId] {
-					t.Fatalf("Raft group %d: TakeFrame returned index %d after %d, want increasing indexes", e.GroupId, e.Index, last[e.GroupId])
+					t.Fatalf("Raft group %d: TakeFrame returned index %d after %d, want increasing indexes",
+						e.GroupId, e.Index, last[e.GroupId])
 				}
 				last[e.GroupId] = e.Index
 				sent++
@@ -277,7 +283,8 @@ func TestOutboxKeepsOrderPerRaftGroup(t *testing.T) {
 			take()
 		}
 		if sent != queued || o.queuedBytes != 0 || len(o.bulkEnvelopesPerGroup) != 0 {
-			t.Fatalf("draining sent %d of %d envelopes and left %d bytes and bulk envelope counts %v, want all sent and nothing left", sent, queued, o.queuedBytes, o.bulkEnvelopesPerGroup)
+			t.Fatalf("draining sent %d of %d envelopes and left %d bytes and bulk envelope counts %v, "+
+				"want all sent and nothing left", sent, queued, o.queuedBytes, o.bulkEnvelopesPerGroup)
 		}
 	})
 }
@@ -287,23 +294,43 @@ func TestEstimatedSizesAreUpperBounds(t *testing.T) {
 		u := func(name string) uint64 { return rapid.Uint64().Draw(t, name) }
 		ids := func(name string) []uint64 { return rapid.SliceOfN(rapid.Uint64(), 0, 6).Draw(t, name) }
 		e := &raftv1.Envelope{
-			GroupId: u("group"), FromReplica: u("from"), ToReplica: u("to"), Type: raftv1.MessageType(rapid.Int32().Draw(t, "type")),
-			Term: u("term"), LogTerm: u("logterm"), Index: u("index"), Commit: u("commit"), Reject: true, RejectHint: u("hint"),
-			Context: rapid.SliceOfN(rapid.Byte(), 0, 300).Draw(t, "context"),
+			GroupId:     u("group"),
+			FromReplica: u("from"),
+			ToReplica:   u("to"),
+			Type:        raftv1.MessageType(rapid.Int32().Draw(t, "type")),
+			Term:        u("term"),
+			LogTerm:     u("logterm"),
+			Index:       u("index"),
+			Commit:      u("commit"),
+			Reject:      true,
+			RejectHint:  u("hint"),
+			Context:     rapid.SliceOfN(rapid.Byte(), 0, 300).Draw(t, "context"),
 		}
 		for range rapid.IntRange(0, 4).Draw(t, "entries") {
-			e.Entries = append(e.Entries, &raftv1.LogEntry{Term: u("t"), Index: u("i"), Type: -1, Data: make([]byte, rapid.IntRange(0, 70<<10).Draw(t, "data"))})
+			e.Entries = append(e.Entries, &raftv1.LogEntry{
+				Term:  u("t"),
+				Index: u("i"),
+				Type:  -1,
+				Data:  make([]byte, rapid.IntRange(0, 70<<10).Draw(t, "data")),
+			})
 		}
 		if rapid.Bool().Draw(t, "snapshot") {
 			e.Snapshot = &raftv1.SnapshotMetadata{Index: u("si"), Term: u("st"), ConfState: &raftv1.ConfState{
-				Voters: ids("v"), Learners: ids("l"), VotersOutgoing: ids("o"), LearnersNext: ids("n"), AutoLeave: true}}
+				Voters:         ids("v"),
+				Learners:       ids("l"),
+				VotersOutgoing: ids("o"),
+				LearnersNext:   ids("n"),
+				AutoLeave:      true,
+			}}
 		}
-		if got, want := estimateEnvelopeBytes(e), proto.Size(&raftv1.Frame{Envelopes: []*raftv1.Envelope{e}}); got < want {
+		if got, want :=
+			estimateEnvelopeBytes(e), proto.Size(&raftv1.Frame{Envelopes: []*raftv1.Envelope{e}}); got < want {
 			t.Fatalf("estimateEnvelopeBytes = %d, want at least the encoded size %d", got, want)
 		}
 		h := toGroupHeartbeat(e)
 		h.Response = true
-		if got, want := estimateHeartbeatBytes(h), proto.Size(&raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{h}}); got < want {
+		if got, want :=
+			estimateHeartbeatBytes(h), proto.Size(&raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{h}}); got < want {
 			t.Fatalf("estimateHeartbeatBytes = %d, want at least the encoded size %d", got, want)
 		}
 		c := &raftv1.Control{Kind: -1, GroupId: u("cg"), ReplicaId: u("cr"), Term: u("ct"), Commit: u("cc")}
@@ -331,6 +358,7 @@ func TestFifoCompactionKeepsOrder(t *testing.T) {
 		}
 	}
 	if cap(q.items) > 2*(next-taken)+4*fifoCompactionThreshold+fifoRetainedCapacityMax {
-		t.Errorf("queue of %d items has capacity %d, want at most %d", q.len(), cap(q.items), 2*(next-taken)+4*fifoCompactionThreshold+fifoRetainedCapacityMax)
+		t.Errorf("queue of %d items has capacity %d, want at most %d",
+			q.len(), cap(q.items), 2*(next-taken)+4*fifoCompactionThreshold+fifoRetainedCapacityMax)
 	}
 }

@@ -55,7 +55,15 @@ type peer struct {
 
 func (t *Transport) startPeer(s *localNodeState, node uint64, addr string) *peer {
 	ctx, stop := context.WithCancel(t.ctx)
-	p := &peer{t: t, localNode: s, nodeID: node, addr: addr, queue: newSendQueue(t.cfg.outboxLimits()), stop: stop, skipBackoffSignal: make(chan struct{}, 1)}
+	p := &peer{
+		t:                 t,
+		localNode:         s,
+		nodeID:            node,
+		addr:              addr,
+		queue:             newSendQueue(t.cfg.outboxLimits()),
+		stop:              stop,
+		skipBackoffSignal: make(chan struct{}, 1),
+	}
 	timer := time.AfterFunc(commitIndexUpdateDelay, p.queue.flushCommitUpdates)
 	p.queue.scheduleCommitUpdateFlush = func() { timer.Reset(commitIndexUpdateDelay) }
 	// Make the queue accept messages before starting the goroutine. Messages sent right after
@@ -121,14 +129,18 @@ func (p *peer) runExchangeStream(ctx context.Context) (wasConnected bool, err er
 	return true, context.Cause(ctx)
 }
 
-func (p *peer) handshake(ctx context.Context, cancel context.CancelCauseFunc, conn *grpc.ClientConn) (exchangeClient, error) {
+func (p *peer) handshake(
+	ctx context.Context, cancel context.CancelCauseFunc, conn *grpc.ClientConn,
+) (exchangeClient, error) {
 	timer := time.AfterFunc(p.t.cfg.HandshakeTimeout, func() { cancel(ErrHandshakeTimeout) })
 	defer timer.Stop()
 	stream, err := raftv1.NewRaftServiceClient(conn).Exchange(ctx)
 	if err != nil {
 		return nil, cancelCauseOrErr(ctx, err)
 	}
-	hello := &raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Handshake{Handshake: p.localNode.identity.handshake(p.nodeID)}}
+	hello := &raftv1.ExchangeRequest{
+		Message: &raftv1.ExchangeRequest_Handshake{Handshake: p.localNode.identity.handshake(p.nodeID)},
+	}
 	if err := stream.Send(hello); err != nil && !errors.Is(err, io.EOF) {
 		return nil, cancelCauseOrErr(ctx, err)
 	}
@@ -149,7 +161,8 @@ func (p *peer) handshake(ctx context.Context, cancel context.CancelCauseFunc, co
 // connections that this node dialed, because any client could make the same claim on an inbound
 // connection.
 func (p *peer) reportIfExcludedByRecovery(handshakeErr error) {
-	if status.Code(handshakeErr) == codes.FailedPrecondition && strings.Contains(handshakeErr.Error(), ErrPeerMissedRecovery.Error()) {
+	if status.Code(handshakeErr) == codes.FailedPrecondition &&
+		strings.Contains(handshakeErr.Error(), ErrPeerMissedRecovery.Error()) {
 		p.t.cfg.OnExcludedByRecovery(p.nodeID)
 	}
 }
@@ -352,12 +365,17 @@ func (t *Transport) dialOptions(node uint64) []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(t.cfg.TLS.Dial(isNode, nil)),
 		grpc.WithContextDialer(newByteCountingDialer(t.cfg.Dial, &t.counters)),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(t.cfg.FrameBytesMax()), grpc.MaxCallSendMsgSize(t.cfg.FrameBytesMax())),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(t.cfg.FrameBytesMax()),
+			grpc.MaxCallSendMsgSize(t.cfg.FrameBytesMax())),
 		grpc.WithStaticStreamWindowSize(streamWindowBytes),
 		grpc.WithStaticConnWindowSize(connWindowBytes),
 		grpc.WithReadBufferSize(ioBufferBytes),
 		grpc.WithWriteBufferSize(ioBufferBytes),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: clientPingInterval, Timeout: clientPingTimeout, PermitWithoutStream: true}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{
+			Time:                clientPingInterval,
+			Timeout:             clientPingTimeout,
+			PermitWithoutStream: true,
+		}),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: connectTimeout}),
 		grpc.WithDisableRetry(),
 		grpc.WithDisableServiceConfig(),

@@ -27,9 +27,12 @@ func TestNeverConnectedPeersBackOffLonger(t *testing.T) {
 			peers[node+3] = testkit.ReserveAddr(t)
 		}
 		n.SetPeers(peers)
-		testkit.Eventually(t, "node 2 is connected after a long backoff", func() bool { return n.Connected(2) && 2*time.Duration(longest.Load()) > retryBackoffMax })
+		testkit.Eventually(t, "node 2 is connected after a long backoff", func() bool {
+			return n.Connected(2) && 2*time.Duration(longest.Load()) > retryBackoffMax
+		})
 		if most := (*n.peers.Load())[3].reconnectDelayMax(); most != 100*neverConnectedDialInterval {
-			t.Errorf("reconnectDelayMax() for one of 100 never-connected peers = %v, want %v", most, 100*neverConnectedDialInterval)
+			t.Errorf("reconnectDelayMax() for one of 100 never-connected peers = %v, want %v",
+				most, 100*neverConnectedDialInterval)
 		}
 		if most := (*n.peers.Load())[2].reconnectDelayMax(); most != retryBackoffMax {
 			t.Errorf("reconnectDelayMax() for a connected peer = %v, want %v", most, retryBackoffMax)

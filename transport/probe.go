@@ -17,7 +17,9 @@ import (
 // been bootstrapped. The caller need not be a cluster member. certs holds the caller's
 // certificates; nil means plaintext. Probe fails if the server's certificate is not valid for the
 // node ID in its response. opts are additional dial options, such as a custom dialer.
-func Probe(ctx context.Context, addr string, certs *tlsfiles.Files, opts ...grpc.DialOption) (*raftv1.ProbeResponse, error) {
+func Probe(
+	ctx context.Context, addr string, certs *tlsfiles.Files, opts ...grpc.DialOption,
+) (*raftv1.ProbeResponse, error) {
 	defaults := []grpc.DialOption{
 		grpc.WithTransportCredentials(certs.Dial(nil, nil)),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(probeResponseBytesMax)),

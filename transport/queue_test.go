@@ -29,7 +29,13 @@ func takeFrameLogIndexes(q *sendQueue) (indexes []uint64) {
 }
 
 func newCommitIndexUpdate(group, index uint64) *raftv1.Envelope {
-	return &raftv1.Envelope{GroupId: group, FromReplica: 1, ToReplica: 2, Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Index: index}
+	return &raftv1.Envelope{
+		GroupId:     group,
+		FromReplica: 1,
+		ToReplica:   2,
+		Type:        raftv1.MessageType_MESSAGE_TYPE_APPEND,
+		Index:       index,
+	}
 }
 
 func TestCommitUpdateIsDelayedOrReplacedByAppend(t *testing.T) {

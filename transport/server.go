@@ -30,7 +30,9 @@ func (s *raftService) Probe(context.Context, *raftv1.ProbeRequest) (*raftv1.Prob
 }
 
 // AppendEntries validates the header and forwards the request to the RPC handler.
-func (s *raftService) AppendEntries(ctx context.Context, req *raftv1.AppendEntriesRequest) (*raftv1.AppendEntriesResponse, error) {
+func (s *raftService) AppendEntries(
+	ctx context.Context, req *raftv1.AppendEntriesRequest,
+) (*raftv1.AppendEntriesResponse, error) {
 	se, err := s.t.admitUnaryCall(ctx, req.GetHeader())
 	if err != nil {
 		return nil, toGRPCStatus(err)
@@ -41,7 +43,9 @@ func (s *raftService) AppendEntries(ctx context.Context, req *raftv1.AppendEntri
 }
 
 // RequestVote validates the header and forwards the request to the RPC handler.
-func (s *raftService) RequestVote(ctx context.Context, req *raftv1.RequestVoteRequest) (*raftv1.RequestVoteResponse, error) {
+func (s *raftService) RequestVote(
+	ctx context.Context, req *raftv1.RequestVoteRequest,
+) (*raftv1.RequestVoteResponse, error) {
 	se, err := s.t.admitUnaryCall(ctx, req.GetHeader())
 	if err != nil {
 		return nil, toGRPCStatus(err)
@@ -58,7 +62,14 @@ func (s *raftService) Exchange(stream exchangeServer) error {
 		s.t.counters.countPeerRejection(ErrNotStarted)
 		return toGRPCStatus(ErrNotStarted)
 	}
-	x := &inboundStream{t: s.t, localNode: se, controlSendQueue: newSendQueue(s.t.cfg.outboxLimits()), closeRequested: newOneTimeSignal(), deliveryFinished: newOneTimeSignal(), readErr: make(chan error, 1)}
+	x := &inboundStream{
+		t:                s.t,
+		localNode:        se,
+		controlSendQueue: newSendQueue(s.t.cfg.outboxLimits()),
+		closeRequested:   newOneTimeSignal(),
+		deliveryFinished: newOneTimeSignal(),
+		readErr:          make(chan error, 1),
+	}
 	err := x.handleExchange(stream)
 	s.t.counters.countPeerRejection(err)
 	return toGRPCStatus(err)
@@ -91,7 +102,9 @@ func (t *Transport) checkCallerIdentity(ctx context.Context, se *localNodeState,
 	x := t.inboundStreams[h.GetFromNode()]
 	t.mu.Unlock()
 	if x != nil && !x.peerIdentity.matchesHeader(h) {
-		return fmt.Errorf("%w: a different process is already connected as node %d; that process reports that the node has been started %d times", ErrDuplicateNodeProcess, h.GetFromNode(), x.peerIdentity.bootHistory.Number)
+		return fmt.Errorf("%w: a different process is already connected as node %d; "+
+			"that process reports that the node has been started %d times",
+			ErrDuplicateNodeProcess, h.GetFromNode(), x.peerIdentity.bootHistory.Number)
 	}
 	return se.peerIdentities.checkUnaryCallHeader(h)
 }
@@ -160,7 +173,9 @@ func (x *inboundStream) handleExchange(stream exchangeServer) error {
 		return err
 	}
 	defer x.unregisterStream()
-	hello := &raftv1.ExchangeResponse{Message: &raftv1.ExchangeResponse_Handshake{Handshake: x.localNode.identity.handshake(x.peerNodeID)}}
+	hello := &raftv1.ExchangeResponse{
+		Message: &raftv1.ExchangeResponse_Handshake{Handshake: x.localNode.identity.handshake(x.peerNodeID)},
+	}
 	if err := stream.Send(hello); err != nil {
 		return err
 	}
@@ -187,7 +202,8 @@ func (x *inboundStream) awaitHandshake(stream exchangeServer) (*raftv1.Handshake
 	select {
 	case r := <-first:
 		if r.err == nil && r.m.GetHandshake() == nil {
-			return nil, fmt.Errorf("%w: the first message on a stream between nodes must be a handshake", ErrMalformedPeerMessage)
+			return nil, fmt.Errorf("%w: the first message on a stream between nodes must be a handshake",
+				ErrMalformedPeerMessage)
 		}
 		return r.m.GetHandshake(), r.err
 	case <-timeout.C:
@@ -204,10 +220,12 @@ func (x *inboundStream) registerStream(ctx context.Context) error {
 	x.controlSendQueue.markConnected()
 	x.t.mu.Lock()
 	old := x.t.inboundStreams[x.peerNodeID]
-	if old == nil && x.localNode.peerIdentities.isUnknownPeer(x.peerNodeID) && x.t.countUnknownPeers(x.localNode) >= unknownPeersMax {
+	if old == nil && x.localNode.peerIdentities.isUnknownPeer(x.peerNodeID) &&
+		x.t.countUnknownPeers(x.localNode) >= unknownPeersMax {
 		x.t.mu.Unlock()
 		x.localNode.peerIdentities.untrackIfUnknownPeer(x.peerNodeID)
-		return fmt.Errorf("%w: at most %d peers that are not in the cluster metadata may be connected", ErrTooManyNodes, unknownPeersMax)
+		return fmt.Errorf("%w: at most %d peers that are not in the cluster metadata may be connected",
+			ErrTooManyNodes, unknownPeersMax)
 	}
 	x.t.inboundStreams[x.peerNodeID] = x
 	x.t.mu.Unlock()
@@ -269,7 +287,8 @@ func (x *inboundStream) readFrames(stream exchangeServer) {
 
 func (x *inboundStream) checkFrame(f *raftv1.Frame) error {
 	if f == nil {
-		return fmt.Errorf("%w: after the handshake, a peer must send only batches of messages (frames)", ErrMalformedPeerMessage)
+		return fmt.Errorf("%w: after the handshake, a peer must send only batches of messages (frames)",
+			ErrMalformedPeerMessage)
 	}
 	if !sameHeader(f.GetHeader(), x.header) {
 		return ErrFrameSenderMismatch

@@ -46,7 +46,9 @@ func wantCode(t *testing.T, err error, want codes.Code) {
 }
 
 // openExchange opens a raw Exchange stream, sends the messages, and returns the first response.
-func openExchange(t *testing.T, c raftv1.RaftServiceClient, ms ...*raftv1.ExchangeRequest) (stream exchangeClient, response *raftv1.ExchangeResponse, err error) {
+func openExchange(
+	t *testing.T, c raftv1.RaftServiceClient, ms ...*raftv1.ExchangeRequest,
+) (stream exchangeClient, response *raftv1.ExchangeResponse, err error) {
 	t.Helper()
 	stream, err = c.Exchange(t.Context())
 	if err != nil {
@@ -98,13 +100,18 @@ func TestExchangeEndsOnRejectedHandshake(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		n := newStartedNode(t, testIdentity(1, 1, "a"), Config{LookupNode: lookupOnlyNode3})
 		c := newRaftGRPCClient(t, n)
-		if _, answer, err := openExchange(t, c, handshakeMessage(handshakeFrom(testIdentity(2, 5, "b"), nil))); err != nil || answer.GetHandshake().GetStoreId() != "store-1" {
+		if _, answer, err := openExchange(t, c,
+			handshakeMessage(handshakeFrom(testIdentity(2, 5, "b"), nil))); err != nil ||
+			answer.GetHandshake().GetStoreId() != "store-1" {
 			t.Fatalf("Exchange with a valid handshake = %v, %v, want a handshake from store-1", answer, err)
 		}
 		for _, r := range refusedHandshakes {
 			testkit.Step(t, r.name, func(t *testing.T) {
 				before := n.Counters().RejectionCount(r.want)
-				frame := &raftv1.Frame{Header: r.h.GetHeader(), Envelopes: []*raftv1.Envelope{newEnvelope(typeVote, 1, 1, 0)}}
+				frame := &raftv1.Frame{
+					Header:    r.h.GetHeader(),
+					Envelopes: []*raftv1.Envelope{newEnvelope(typeVote, 1, 1, 0)},
+				}
 				_, _, err := openExchange(t, c, handshakeMessage(r.h), frameMessage(frame))
 				wantCode(t, err, errorStatusMappings[errorStatusMappingIndex(r.want)].code)
 				if got := n.Counters().RejectionCount(r.want); got != before+1 {
@@ -128,14 +135,16 @@ func TestExchangeEndsOnInvalidMessage(t *testing.T) {
 			m    *raftv1.ExchangeRequest
 			want codes.Code
 		}{
-			{"a frame with another incarnation's header", frameMessage(&raftv1.Frame{Header: foreign}), codes.FailedPrecondition},
+			{"a frame with another incarnation's header",
+				frameMessage(&raftv1.Frame{Header: foreign}), codes.FailedPrecondition},
 			{"a frame without header", frameMessage(&raftv1.Frame{}), codes.FailedPrecondition},
 			{"a second handshake", handshakeMessage(handshakeFrom(id, nil)), codes.InvalidArgument},
 			{"nothing", &raftv1.ExchangeRequest{}, codes.InvalidArgument},
 		} {
 			testkit.Step(t, c.name, func(t *testing.T) {
 				n := newStartedNode(t, testIdentity(1, 1, "a"), Config{})
-				stream, _, err := openExchange(t, newRaftGRPCClient(t, n), handshakeMessage(handshakeFrom(id, nil)), c.m)
+				stream, _, err := openExchange(t, newRaftGRPCClient(t, n), handshakeMessage(handshakeFrom(id, nil)),
+					c.m)
 				for err == nil {
 					_, err = stream.Recv()
 				}
@@ -192,7 +201,10 @@ func TestExchangeSupersedesOlderStream(t *testing.T) {
 		_, err = first.Recv()
 		wantCode(t, err, codes.Aborted)
 		id := testIdentity(2, 6, "c")
-		if err := again.Send(frameMessage(&raftv1.Frame{Header: id.header(), Envelopes: []*raftv1.Envelope{newEnvelope(typeVote, 1, 7, 0)}})); err != nil {
+		if err := again.Send(frameMessage(&raftv1.Frame{
+			Header:    id.header(),
+			Envelopes: []*raftv1.Envelope{newEnvelope(typeVote, 1, 7, 0)},
+		})); err != nil {
 			t.Fatal(err)
 		}
 		testkit.Eventually(t, "the envelope arrives", func() bool { return len(n.envelopes()) == 1 })
@@ -241,7 +253,8 @@ func TestExchangeRejectsOversizedFrame(t *testing.T) {
 		n := newStartedNode(t, testIdentity(1, 1, "a"), Config{EnvelopeBytesMax: bulkEnvelopeBytesMin})
 		id := testIdentity(2, 1, "b")
 		f := &raftv1.Frame{Header: id.header(), Envelopes: []*raftv1.Envelope{newEnvelope(typeAppend, 1, 1, 2<<20)}}
-		stream, _, err := openExchange(t, newRaftGRPCClient(t, n), handshakeMessage(handshakeFrom(id, nil)), frameMessage(f))
+		stream, _, err := openExchange(t, newRaftGRPCClient(t, n), handshakeMessage(handshakeFrom(id, nil)),
+			frameMessage(f))
 		for err == nil {
 			_, err = stream.Recv()
 		}
@@ -320,7 +333,8 @@ func TestExchangeLimitsUnknownPeers(t *testing.T) {
 			t.Cleanup(cancel)
 			stream, err := c.Exchange(ctx)
 			if err == nil {
-				err = stream.Send(handshakeMessage(withEarlierBootIDs(handshakeFrom(testIdentity(node, 9, "c"), nil), "b")))
+				err = stream.Send(handshakeMessage(withEarlierBootIDs(handshakeFrom(testIdentity(node, 9, "c"), nil),
+					"b")))
 			}
 			if err == nil {
 				_, err = stream.Recv()
@@ -353,7 +367,8 @@ func TestExchangeLimitsUnknownPeers(t *testing.T) {
 		seen.mu.Lock()
 		defer seen.mu.Unlock()
 		if len(seen.lastIdentityByNode) != unknownPeersMax+1 {
-			t.Errorf("%d peer identities are tracked, want only the %d connected peers", len(seen.lastIdentityByNode), unknownPeersMax+1)
+			t.Errorf("%d peer identities are tracked, want only the %d connected peers",
+				len(seen.lastIdentityByNode), unknownPeersMax+1)
 		}
 	})
 }
@@ -366,13 +381,17 @@ func TestPeerLimitsMatchDocs(t *testing.T) {
 	frame := withDefaults(Config{})
 	seconds := func(d time.Duration) string { return fmt.Sprintf("%.0f s", d.Seconds()) }
 	for what, want := range map[string]string{
-		"Connections":                        fmt.Sprintf("%d, %d per host", connectionsMax, connectionsPerHostMax),
-		"New connections per host":           fmt.Sprintf("%d per second, burst of %d", connectionsPerSecond, connectionsPerHostMax),
-		"Canceled calls per host":            fmt.Sprintf("%d per second, burst of %d", streamResetsPerSecond, streamResetBurst),
-		"Protocol violations per host":       fmt.Sprintf("%d per second, burst of %d", protocolViolationsPerSecond, protocolViolationBurst),
-		"TLS and HTTP/2 handshake time":      seconds(handshakeTimeout),
-		"Concurrent calls per connection":    fmt.Sprint(streamsPerConnMax),
-		"Concurrent calls per node":          fmt.Sprintf("%d, then %d per connection", streamsMax, guaranteedStreamsPerConn),
+		"Connections": fmt.Sprintf("%d, %d per host", connectionsMax, connectionsPerHostMax),
+		"New connections per host": fmt.Sprintf("%d per second, burst of %d",
+			connectionsPerSecond, connectionsPerHostMax),
+		"Canceled calls per host": fmt.Sprintf("%d per second, burst of %d",
+			streamResetsPerSecond, streamResetBurst),
+		"Protocol violations per host": fmt.Sprintf("%d per second, burst of %d",
+			protocolViolationsPerSecond, protocolViolationBurst),
+		"TLS and HTTP/2 handshake time":   seconds(handshakeTimeout),
+		"Concurrent calls per connection": fmt.Sprint(streamsPerConnMax),
+		"Concurrent calls per node": fmt.Sprintf("%d, then %d per connection",
+			streamsMax, guaranteedStreamsPerConn),
 		"Header size per call":               fmt.Sprintf("%d KiB", headerListBytesMax>>10),
 		"Message size":                       fmt.Sprintf("%d MiB", frame.FrameBytesMax()>>20),
 		"Minimum ping interval":              seconds(serverPingIntervalMin),
@@ -380,10 +399,12 @@ func TestPeerLimitsMatchDocs(t *testing.T) {
 		"Time that a write can stay blocked": seconds(writeTimeout),
 		"Idle time without a call":           fmt.Sprintf("%.0f min", connectionIdleTimeout.Minutes()),
 
-		"Partially received messages, across all connections":    fmt.Sprintf("%d MiB", partialMessageBytesMax>>20),
-		"Decompressed size of all compressed messages in flight": fmt.Sprintf("%d MiB, half of that per host", decompressedBytesMax>>20),
+		"Partially received messages, across all connections": fmt.Sprintf("%d MiB", partialMessageBytesMax>>20),
+		"Decompressed size of all compressed messages in flight": fmt.Sprintf("%d MiB, half of that per host",
+			decompressedBytesMax>>20),
 	} {
-		if !regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(what) + ` \|[^|]*\| ` + regexp.QuoteMeta(want) + ` \|`).Match(page) {
+		if !regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(what) + ` \|[^|]*\| ` + regexp.QuoteMeta(want) + ` \|`).
+			Match(page) {
 			t.Errorf("docs/limits.md does not list %q for %q", want, what)
 		}
 	}

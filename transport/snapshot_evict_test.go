@@ -16,7 +16,11 @@ func TestSnapshotEvictsIdleTransfer(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		release := make(chan struct{})
 		defer close(release)
-		from, to := startSenderAndReceiver(t, &snapshotAssembler{}, Config{ConcurrentSnapshotsMax: 1, SnapshotStallTimeout: snapshotIdleTimeoutDivisor * 500 * time.Millisecond}, "")
+		from, to := startSenderAndReceiver(t, &snapshotAssembler{},
+			Config{
+				ConcurrentSnapshotsMax: 1,
+				SnapshotStallTimeout:   snapshotIdleTimeoutDivisor * 500 * time.Millisecond,
+			}, "")
 		to.rpc.onChunk = func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 			<-release
 			return nil, errors.New("planted")
@@ -50,7 +54,8 @@ func TestSnapshotEvictsIdleTransfer(t *testing.T) {
 		}
 		from.SendSnapshot(3, next)
 		if resp := <-next.finalResponse; !resp.GetSuccess() {
-			t.Errorf("SendSnapshot to another node once the stalled transfer is idle = %v, %v, want success", resp, next.err)
+			t.Errorf("SendSnapshot to another node once the stalled transfer is idle = %v, %v, want success",
+				resp, next.err)
 		}
 		<-stuck.finalResponse
 		if !errors.Is(stuck.err, ErrSnapshotStalled) {
@@ -92,7 +97,8 @@ func TestInprocSnapshotEvictsIdleTransfer(t *testing.T) {
 		t.Errorf("another SendSnapshot to the stalled node = %v, want ErrTooManySnapshots", same.err)
 	}
 	if resp := <-next.finalResponse; !resp.GetSuccess() {
-		t.Errorf("SendSnapshot to another node once the stalled transfer is idle = %v, %v, want success", resp, next.err)
+		t.Errorf("SendSnapshot to another node once the stalled transfer is idle = %v, %v, want success",
+			resp, next.err)
 	}
 	<-stuck.finalResponse
 	if !errors.Is(stuck.err, ErrSnapshotStalled) {

@@ -30,7 +30,10 @@ func TestSnapshotRateLimitIgnoresRejectedChunks(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := stream.Send(&raftv1.InstallSnapshotRequest{Header: unknownPeer.header(), Data: make([]byte, 1<<20)}); err != nil {
+			if err := stream.Send(&raftv1.InstallSnapshotRequest{
+				Header: unknownPeer.header(),
+				Data:   make([]byte, 1<<20),
+			}); err != nil {
 				t.Fatal(err)
 			}
 			wantCode(t, stream.RecvMsg(&raftv1.InstallSnapshotResponse{}), codes.InvalidArgument)

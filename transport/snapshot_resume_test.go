@@ -43,10 +43,12 @@ func TestSnapshotResumesAfterDisconnects(t *testing.T) {
 		}
 		a.wantComplete(t, c)
 		if a.transferStartCount != 1 || cuts != 20 || from.Counters().SnapshotStreamsResumed.Load() < 20 {
-			t.Fatalf("transfer had %d starts, %d disconnects and %d resumes, want 1, 20 and at least 20", a.transferStartCount, cuts, from.Counters().SnapshotStreamsResumed.Load())
+			t.Fatalf("transfer had %d starts, %d disconnects and %d resumes, want 1, 20 and at least 20",
+				a.transferStartCount, cuts, from.Counters().SnapshotStreamsResumed.Load())
 		}
 		if sent := from.Counters().SnapshotChunksSent.Load(); sent > 200+20*(streamWindowBytes/(64<<10)+32) {
-			t.Fatalf("SnapshotChunksSent = %d for a 200-chunk snapshot, want at most %d", sent, 200+20*(streamWindowBytes/(64<<10)+32))
+			t.Fatalf("SnapshotChunksSent = %d for a 200-chunk snapshot, want at most %d",
+				sent, 200+20*(streamWindowBytes/(64<<10)+32))
 		}
 	})
 }

@@ -53,7 +53,9 @@ func (t *Transport) startSnapshotSend(to uint64, s SnapshotSource) error {
 // The parameter is the destination node of the new snapshot. Transfers to that node are not
 // canceled, because the new transfer would stall too. t.mu must be held.
 func (t *Transport) evictIdleSnapshot(to uint64) bool {
-	i := slices.IndexFunc(t.outgoingSnapshots, func(o *outgoingSnapshot) bool { return o.toNodeID != to && o.idle.Load() })
+	i := slices.IndexFunc(t.outgoingSnapshots, func(o *outgoingSnapshot) bool {
+		return o.toNodeID != to && o.idle.Load()
+	})
 	if i < 0 {
 		return false
 	}
@@ -84,7 +86,9 @@ func (o *outgoingSnapshot) run() {
 	o.idleTimer.Stop()
 	o.cancel(nil)
 	o.t.mu.Lock()
-	o.t.outgoingSnapshots = slices.DeleteFunc(o.t.outgoingSnapshots, func(other *outgoingSnapshot) bool { return other == o })
+	o.t.outgoingSnapshots = slices.DeleteFunc(o.t.outgoingSnapshots, func(other *outgoingSnapshot) bool {
+		return other == o
+	})
 	o.t.mu.Unlock()
 	if err != nil {
 		o.t.counters.SnapshotsInterrupted.Add(1)
@@ -119,7 +123,8 @@ func (o *outgoingSnapshot) send() (*raftv1.InstallSnapshotResponse, error) {
 			finished, err = o.transfer.handleResponse(resp)
 		} else {
 			resp = nil
-			o.t.cfg.Logger.Debug("snapshot stream interrupted", "peer", o.toNodeID, "group", o.transfer.requestTemplate.GetHeader().GetGroupId(), "at", o.transfer.nextOffset(), "err", err)
+			o.t.cfg.Logger.Debug("snapshot stream interrupted", "peer", o.toNodeID,
+				"group", o.transfer.requestTemplate.GetHeader().GetGroupId(), "at", o.transfer.nextOffset(), "err", err)
 			finished, err = o.transfer.handleStreamError(err)
 		}
 		if finished {

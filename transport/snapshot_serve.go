@@ -103,7 +103,9 @@ func receiveChunks(stream snapshotServer, to chan<- chunkRecvResult) {
 	}
 }
 
-func (t *Transport) handleSnapshotChunk(ctx context.Context, first *raftv1.Header, req *raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
+func (t *Transport) handleSnapshotChunk(
+	ctx context.Context, first *raftv1.Header, req *raftv1.InstallSnapshotRequest,
+) (*raftv1.InstallSnapshotResponse, error) {
 	se := t.localNode.Load()
 	// Validate the sender of every chunk, because the sending node may have restarted since the
 	// first chunk.

@@ -23,9 +23,10 @@ import (
 
 // fakeSnapshotSource is a SnapshotSource that serves chunks from memory.
 type fakeSnapshotSource struct {
-	chunks         [][]byte
-	finalResponse  chan *raftv1.InstallSnapshotResponse // receives the response passed to Ended
-	err            error                                // error passed to Ended; read it only after receiving from finalResponse
+	chunks        [][]byte
+	finalResponse chan *raftv1.InstallSnapshotResponse // receives the response passed to Ended
+	// error passed to Ended; read it only after receiving from finalResponse
+	err            error
 	endedCallCount atomic.Int32
 	chunkErr       error
 	group          uint64
@@ -46,8 +47,13 @@ func newFakeSource(seed uint64, chunks, bytes int) *fakeSnapshotSource {
 
 func (c *fakeSnapshotSource) Open() (*raftv1.InstallSnapshotRequest, error) {
 	return &raftv1.InstallSnapshotRequest{
-		Header: &raftv1.Header{GroupId: c.group, FromReplica: 1, ToReplica: 2}, Term: 5, LeaderId: 1, LastIncludedIndex: 100, LastIncludedTerm: 4,
-		ConfState: &raftv1.ConfState{Voters: []uint64{1, 2, 3}}, SnapshotId: 9,
+		Header:            &raftv1.Header{GroupId: c.group, FromReplica: 1, ToReplica: 2},
+		Term:              5,
+		LeaderId:          1,
+		LastIncludedIndex: 100,
+		LastIncludedTerm:  4,
+		ConfState:         &raftv1.ConfState{Voters: []uint64{1, 2, 3}},
+		SnapshotId:        9,
 	}, nil
 }
 
@@ -109,7 +115,9 @@ func (a *snapshotAssembler) handleChunk(req *raftv1.InstallSnapshotRequest) (*ra
 }
 
 // OnSnapshotChunk implements SnapshotChunkReceiver.
-func (a *snapshotAssembler) OnSnapshotChunk(_ uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
+func (a *snapshotAssembler) OnSnapshotChunk(
+	_ uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error),
+) {
 	reply(a.handleChunk(req))
 }
 
@@ -145,12 +153,14 @@ func TestSnapshotToIPv6AddressWithZone(t *testing.T) {
 		to := newUnstartedNode(t, Config{})
 		to.rpc = &fakeRPC{onChunk: a.handleChunk}
 		to.start(t, testIdentity(2, 1, "b"))
-		from := newStartedNode(t, testIdentity(1, 1, "a"), Config{Dial: func(ctx context.Context, dialled string) (net.Conn, error) {
-			if dialled != addr {
-				return nil, errors.New("no such host")
-			}
-			return testkit.NetworkOf(t).Dial(ctx, to.Addr().String())
-		}})
+		from := newStartedNode(t, testIdentity(1, 1, "a"), Config{
+			Dial: func(ctx context.Context, dialled string) (net.Conn, error) {
+				if dialled != addr {
+					return nil, errors.New("no such host")
+				}
+				return testkit.NetworkOf(t).Dial(ctx, to.Addr().String())
+			},
+		})
 		from.setOnlyPeer(2, addr)
 		from.SendSnapshot(2, c)
 		if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() {
@@ -177,7 +187,9 @@ func TestSnapshotArrivesComplete(t *testing.T) {
 
 func TestSnapshotStopsOnPermanentError(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		for _, code := range []codes.Code{codes.NotFound, codes.InvalidArgument, codes.FailedPrecondition, codes.ResourceExhausted} {
+		for _, code := range []codes.Code{
+			codes.NotFound, codes.InvalidArgument, codes.FailedPrecondition, codes.ResourceExhausted,
+		} {
 			a := &snapshotAssembler{}
 			c := newFakeSource(6, 3, 1<<10)
 			a.beforeChunk = func(int) error { return status.Error(code, "planted") }
@@ -352,8 +364,18 @@ func TestSnapshotValidatesRequestHeaders(t *testing.T) {
 			id   Identity
 			code codes.Code
 		}{
-			"another cluster": {Identity{ClusterID: "other", NodeID: 1, BootHistory: testIdentity(1, 1, "a").BootHistory}, codes.FailedPrecondition},
-			"no start number": {Identity{ClusterID: "cluster-a", NodeID: 1, BootHistory: lineage.Start{ID: testIdentity(1, 1, "a").BootHistory.ID}}, codes.InvalidArgument},
+			"another cluster": {
+				Identity{ClusterID: "other", NodeID: 1, BootHistory: testIdentity(1, 1, "a").BootHistory},
+				codes.FailedPrecondition,
+			},
+			"no start number": {
+				Identity{
+					ClusterID:   "cluster-a",
+					NodeID:      1,
+					BootHistory: lineage.Start{ID: testIdentity(1, 1, "a").BootHistory.ID},
+				},
+				codes.InvalidArgument,
+			},
 		} {
 			stream, err := newRaftGRPCClient(t, to).InstallSnapshot(t.Context())
 			if err != nil {

@@ -116,10 +116,20 @@ func (c *snapshotTransfer) nextRequest() (req *raftv1.InstallSnapshotRequest, la
 func (c *snapshotTransfer) newRequest(offset uint64, data []byte, done bool) *raftv1.InstallSnapshotRequest {
 	b := c.requestTemplate
 	return &raftv1.InstallSnapshotRequest{
-		Header: b.GetHeader(), Term: b.GetTerm(), LeaderId: b.GetLeaderId(), LastIncludedIndex: b.GetLastIncludedIndex(),
-		LastIncludedTerm: b.GetLastIncludedTerm(), ConfState: b.GetConfState(), SnapshotId: b.GetSnapshotId(),
-		StoredBytes: b.GetStoredBytes(), NeededForQuorum: b.GetNeededForQuorum(), OthersHealthy: b.GetOthersHealthy(),
-		Offset: offset, Data: data, Done: done, Checksum: crc32.Checksum(data, crc32cTable),
+		Header:            b.GetHeader(),
+		Term:              b.GetTerm(),
+		LeaderId:          b.GetLeaderId(),
+		LastIncludedIndex: b.GetLastIncludedIndex(),
+		LastIncludedTerm:  b.GetLastIncludedTerm(),
+		ConfState:         b.GetConfState(),
+		SnapshotId:        b.GetSnapshotId(),
+		StoredBytes:       b.GetStoredBytes(),
+		NeededForQuorum:   b.GetNeededForQuorum(),
+		OthersHealthy:     b.GetOthersHealthy(),
+		Offset:            offset,
+		Data:              data,
+		Done:              done,
+		Checksum:          crc32.Checksum(data, crc32cTable),
 	}
 }
 
@@ -137,7 +147,9 @@ func (c *snapshotTransfer) handleResponse(resp *raftv1.InstallSnapshotResponse) 
 	case c.sizeKnown && to == c.size:
 		i = len(c.chunkOffsets)
 	default:
-		return true, fmt.Errorf("%w: the receiver asked to resume at byte %d, which is not the start of a snapshot chunk", ErrSnapshotResumeFailed, to)
+		return true, fmt.Errorf(
+			"%w: the receiver asked to resume at byte %d, which is not the start of a snapshot chunk",
+			ErrSnapshotResumeFailed, to)
 	}
 	c.nextChunkIndex = i
 	if to > c.highestAckedOffset {
@@ -145,7 +157,8 @@ func (c *snapshotTransfer) handleResponse(resp *raftv1.InstallSnapshotResponse) 
 		c.retriesWithoutProgress = 0
 	}
 	if c.recordRetryAndCheckExhausted() {
-		return true, fmt.Errorf("%w: %d consecutive attempts made no progress past byte %d", ErrSnapshotResumeFailed, snapshotRetriesMax, c.highestAckedOffset)
+		return true, fmt.Errorf("%w: %d consecutive attempts made no progress past byte %d",
+			ErrSnapshotResumeFailed, snapshotRetriesMax, c.highestAckedOffset)
 	}
 	return false, nil
 }

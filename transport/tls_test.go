@@ -80,7 +80,10 @@ func (a *testCA) rawClientConfig(p issue.Pair, err error) *tls.Config {
 	if err := errors.Join(err, rerr, perr); err != nil || !roots.AppendCertsFromPEM(ca) {
 		a.t.Fatalf("loading the client key pair and CA certificate failed: error %v", err)
 	}
-	return &tls.Config{RootCAs: roots, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }}
+	return &tls.Config{
+		RootCAs:              roots,
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil },
+	}
 }
 
 func TestTLSNodesExchangeEnvelopes(t *testing.T) {
@@ -94,7 +97,9 @@ func TestTLSNodesExchangeEnvelopes(t *testing.T) {
 			a.Send(2, newEnvelope(typeAppend, 1, i, 32))
 			b.Send(1, newEnvelope(typeAppend, 1, i, 32))
 		}
-		testkit.Eventually(t, "all envelopes arrive", func() bool { return len(a.envelopes()) == 100 && len(b.envelopes()) == 100 })
+		testkit.Eventually(t, "all envelopes arrive", func() bool {
+			return len(a.envelopes()) == 100 && len(b.envelopes()) == 100
+		})
 
 		answer, err := Probe(t.Context(), a.Addr().String(), ca.issueNodeCert(3), withTestDialer(t))
 		if err != nil || answer.GetState() != raftv1.StoreState_STORE_STATE_EMPTY {
@@ -138,13 +143,16 @@ func TestTLSServerChecksClientNodeID(t *testing.T) {
 				refused := n.Counters().RejectionCount(ErrWrongCert) - before
 				if tc.want == codes.OK {
 					if refused != 0 || answer.GetHandshake() == nil {
-						t.Errorf("with a valid certificate: %d ErrWrongCert rejections and Exchange response %v, want 0 and a handshake", refused, answer)
+						t.Errorf("with a valid certificate: %d ErrWrongCert rejections and Exchange response %v, "+
+							"want 0 and a handshake", refused, answer)
 					}
 					_ = stream.CloseSend() // cleanup only, so an error does not matter
 					return
 				}
 				if refused != 4 || n.Connected(2) {
-					t.Errorf("with another node's certificate: %d ErrWrongCert rejections, want 4 and node 2 not connected", refused)
+					t.Errorf(
+						"with another node's certificate: %d ErrWrongCert rejections, "+
+							"want 4 and node 2 not connected", refused)
 				}
 			})
 		}
@@ -157,11 +165,16 @@ func TestTLSClientChecksServerNodeID(t *testing.T) {
 		a := newStartedNode(t, testIdentity(1, 1, "a"), Config{TLS: ca.issueNodeCert(0)})
 		b := newStartedNode(t, testIdentity(2, 1, "b"), Config{TLS: ca.issueNodeCert(3)})
 		a.setOnlyPeer(2, b.Addr().String())
-		testkit.Eventually(t, "the certificate is refused twice", func() bool { return a.Counters().RejectionCount(ErrWrongCert) > 1 })
+		testkit.Eventually(t, "the certificate is refused twice", func() bool {
+			return a.Counters().RejectionCount(ErrWrongCert) > 1
+		})
 		if a.Connected(2) {
 			t.Error("Connected(2) = true although the server has node 3's certificate, want false")
 		}
-		named := newUnstartedNode(t, Config{TLS: ca.issueNodeCert(3), Probe: func() *raftv1.ProbeResponse { return &raftv1.ProbeResponse{NodeId: 2} }})
+		named := newUnstartedNode(t, Config{
+			TLS:   ca.issueNodeCert(3),
+			Probe: func() *raftv1.ProbeResponse { return &raftv1.ProbeResponse{NodeId: 2} },
+		})
 
 		_, err := Probe(t.Context(), named.Addr().String(), ca.issueNodeCert(1), withTestDialer(t))
 		if !errors.Is(err, ErrWrongCert) {
@@ -186,11 +199,13 @@ func TestTLSRejectsInvalidCredentials(t *testing.T) {
 			creds grpc.DialOption
 			want  string
 		}{
-			"of another CA": {grpc.WithTransportCredentials(foreign.issueNodeCert(1).Dial(nil, nil)), "certificate signed by unknown authority"},
-			"a client":      {grpc.WithTransportCredentials(credentials.NewTLS(asClient)), "bad certificate"},
-			"expired":       {grpc.WithTransportCredentials(credentials.NewTLS(expired)), "expired certificate"},
-			"TLS 1.2":       {grpc.WithTransportCredentials(credentials.NewTLS(older)), "protocol version not supported"},
-			"plaintext":     {grpc.WithTransportCredentials((*tlsfiles.Files)(nil).Dial(nil, nil)), "requires TLS"},
+			"of another CA": {grpc.WithTransportCredentials(foreign.issueNodeCert(1).Dial(nil, nil)),
+				"certificate signed by unknown authority"},
+			"a client": {grpc.WithTransportCredentials(credentials.NewTLS(asClient)), "bad certificate"},
+			"expired":  {grpc.WithTransportCredentials(credentials.NewTLS(expired)), "expired certificate"},
+			"TLS 1.2": {grpc.WithTransportCredentials(credentials.NewTLS(older)),
+				"protocol version not supported"},
+			"plaintext": {grpc.WithTransportCredentials((*tlsfiles.Files)(nil).Dial(nil, nil)), "requires TLS"},
 		} {
 			testkit.Step(t, name, func(t *testing.T) {
 				// The timeout only guards against a hang.

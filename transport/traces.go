@@ -18,7 +18,11 @@ const TracesPerFrameMax = 256
 func attachTraces(f *raftv1.Frame, group uint64, traces []trace.Carried) {
 	for _, c := range traces {
 		if c.Context.Valid() && len(f.Traces) < TracesPerFrameMax {
-			f.Traces = append(f.Traces, &raftv1.TraceContext{GroupId: group, Index: c.Index, Traceparent: c.Context.Traceparent()})
+			f.Traces = append(f.Traces, &raftv1.TraceContext{
+				GroupId:     group,
+				Index:       c.Index,
+				Traceparent: c.Context.Traceparent(),
+			})
 		}
 		c.Sending.End()
 	}

@@ -23,13 +23,21 @@ func (e *spanCounter) Ended(s *trace.Span) {
 func (e *spanCounter) newTraces(n int) (all []trace.Carried) {
 	at := trace.Context{TraceID: [16]byte{1}, SpanID: [8]byte{2}}
 	for i := range n {
-		all = append(all, trace.Carried{Index: uint64(i + 1), Context: at, Sending: trace.New("send", at, [8]byte{}, time.Time{}, e)})
+		all = append(all, trace.Carried{
+			Index:   uint64(i + 1),
+			Context: at,
+			Sending: trace.New("send", at, [8]byte{}, time.Time{}, e),
+		})
 	}
 	return all
 }
 
 func appendOfSize(bytes int) *raftv1.Envelope {
-	return &raftv1.Envelope{GroupId: 7, Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Entries: []*raftv1.LogEntry{{Data: make([]byte, bytes)}}}
+	return &raftv1.Envelope{
+		GroupId: 7,
+		Type:    raftv1.MessageType_MESSAGE_TYPE_APPEND,
+		Entries: []*raftv1.LogEntry{{Data: make([]byte, bytes)}},
+	}
 }
 
 func TestOutboxAddsTracesToFrame(t *testing.T) {
@@ -43,8 +51,10 @@ func TestOutboxAddsTracesToFrame(t *testing.T) {
 			t.Fatalf("AddWithTraces = %v with %d spans ended, want Queued with 0", outcome, e.ended)
 		}
 		f := o.TakeFrame(frameTargetBytes)
-		if len(f.Traces) != 2 || f.Traces[1].GetGroupId() != 7 || f.Traces[1].GetIndex() != 2 || f.Traces[1].GetTraceparent() == "" || proto.Size(f.Envelopes[0]) != plain {
-			t.Errorf("%d-byte append: frame has traces %v and a %d-byte envelope, want 2 traces (the last for group 7, index 2, with a traceparent) and %d bytes", size, f.Traces, proto.Size(f.Envelopes[0]), plain)
+		if len(f.Traces) != 2 || f.Traces[1].GetGroupId() != 7 || f.Traces[1].GetIndex() != 2 ||
+			f.Traces[1].GetTraceparent() == "" || proto.Size(f.Envelopes[0]) != plain {
+			t.Errorf("%d-byte append: frame has traces %v and a %d-byte envelope, want 2 traces (the last for group "+
+				"7, index 2, with a traceparent) and %d bytes", size, f.Traces, proto.Size(f.Envelopes[0]), plain)
 		}
 		if e != (spanCounter{2, 0}) {
 			t.Errorf("%d-byte append: spans after TakeFrame = %+v, want 2 ended and 0 failed", size, e)
@@ -62,7 +72,8 @@ func TestOutboxLimitsTracesPerFrame(t *testing.T) {
 	}
 	f := o.TakeFrame(frameTargetBytes)
 	if len(f.Traces) != TracesPerFrameMax || len(f.Envelopes) != 3 || e.ended != 3*(TracesPerFrameMax/2+1) {
-		t.Errorf("TakeFrame returned %d traces and %d envelopes and ended %d spans, want %d, 3 and %d", len(f.Traces), len(f.Envelopes), e.ended, TracesPerFrameMax, 3*(TracesPerFrameMax/2+1))
+		t.Errorf("TakeFrame returned %d traces and %d envelopes and ended %d spans, want %d, 3 and %d",
+			len(f.Traces), len(f.Envelopes), e.ended, TracesPerFrameMax, 3*(TracesPerFrameMax/2+1))
 	}
 	traces := proto.Size(&raftv1.Frame{Traces: f.Traces})
 	if traces > frameOverheadBytes-1024 {

@@ -73,8 +73,13 @@ func Listen(cfg Config) (*Transport, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	t := &Transport{cfg: cfg, inboundStreams: make(map[uint64]*inboundStream), incomingSnapshots: make(map[snapshotKey]*incomingSnapshot)}
-	t.snapshotSendLimiter.BytesPerSecond, t.snapshotReceiveLimiter.BytesPerSecond = cfg.SnapshotBytesPerSecond, cfg.SnapshotBytesPerSecond
+	t := &Transport{
+		cfg:               cfg,
+		inboundStreams:    make(map[uint64]*inboundStream),
+		incomingSnapshots: make(map[snapshotKey]*incomingSnapshot),
+	}
+	t.snapshotSendLimiter.BytesPerSecond, t.snapshotReceiveLimiter.BytesPerSecond =
+		cfg.SnapshotBytesPerSecond, cfg.SnapshotBytesPerSecond
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.peers.Store(&map[uint64]*peer{})
 	guarded := guard.Listen(cfg.Listener, t.listenerLimitsConfig())
@@ -96,7 +101,13 @@ func (t *Transport) Start(id Identity, r Receiver, rpc RPCHandler) error {
 	case t.localNode.Load() != nil:
 		return fmt.Errorf("%w: the transport was already started", ErrInvalidConfig)
 	}
-	t.localNode.Store(&localNodeState{identity: id, header: id.header(), receiver: r, rpc: rpc, peerIdentities: newPeerIdentityTracker(id, t.cfg.LookupNode, t.hasAddress)})
+	t.localNode.Store(&localNodeState{
+		identity:       id,
+		header:         id.header(),
+		receiver:       r,
+		rpc:            rpc,
+		peerIdentities: newPeerIdentityTracker(id, t.cfg.LookupNode, t.hasAddress),
+	})
 	t.reconcilePeers()
 	return nil
 }
@@ -133,7 +144,8 @@ func (t *Transport) SendWithTraces(to uint64, e *raftv1.Envelope, traces []trace
 	if outcome == EnvelopeTooBig {
 		// The transport's size limit is misconfigured: it is lower than the size of an entry that
 		// Raft accepted. The Raft group cannot replicate this entry or any later one.
-		t.cfg.Logger.Error("cannot send a Raft message that exceeds the transport's size limit", "peer", to, "group", e.GetGroupId(), "index", e.GetIndex(), "bytes_max", t.cfg.EnvelopeBytesMax)
+		t.cfg.Logger.Error("cannot send a Raft message that exceeds the transport's size limit",
+			"peer", to, "group", e.GetGroupId(), "index", e.GetIndex(), "bytes_max", t.cfg.EnvelopeBytesMax)
 	}
 }
 
@@ -263,8 +275,15 @@ func newServer(t *Transport, l *guard.Listener) *grpc.Server {
 		grpc.StaticConnWindowSize(connWindowBytes),
 		grpc.ReadBufferSize(ioBufferBytes),
 		grpc.WriteBufferSize(ioBufferBytes),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: serverPingIntervalMin, PermitWithoutStream: true}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: serverPingInterval, Timeout: serverPingTimeout, MaxConnectionIdle: connectionIdleTimeout}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{
+			MinTime:             serverPingIntervalMin,
+			PermitWithoutStream: true,
+		}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{
+			Time:              serverPingInterval,
+			Timeout:           serverPingTimeout,
+			MaxConnectionIdle: connectionIdleTimeout,
+		}),
 		grpc.WaitForHandlers(true),
 	)
 	if certs := t.cfg.TLS; certs != nil {

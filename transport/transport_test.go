@@ -94,7 +94,9 @@ type fakeRPC struct {
 	onChunk func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error)
 }
 
-func (f *fakeRPC) InstallSnapshot(_ context.Context, req *raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
+func (f *fakeRPC) InstallSnapshot(
+	_ context.Context, req *raftv1.InstallSnapshotRequest,
+) (*raftv1.InstallSnapshotResponse, error) {
 	if f != nil && f.onChunk != nil {
 		return f.onChunk(req)
 	}
@@ -104,7 +106,9 @@ func (f *fakeRPC) InstallSnapshot(_ context.Context, req *raftv1.InstallSnapshot
 	return &raftv1.InstallSnapshotResponse{Term: req.GetTerm(), Success: true}, nil
 }
 
-func (*fakeRPC) AppendEntries(_ context.Context, req *raftv1.AppendEntriesRequest) (*raftv1.AppendEntriesResponse, error) {
+func (*fakeRPC) AppendEntries(
+	_ context.Context, req *raftv1.AppendEntriesRequest,
+) (*raftv1.AppendEntriesResponse, error) {
 	return &raftv1.AppendEntriesResponse{Term: req.GetTerm(), Success: true}, nil
 }
 
@@ -188,7 +192,8 @@ func TestSendKeepsOrderInBothDirections(t *testing.T) {
 			last := map[uint64]uint64{}
 			for _, e := range side.to.envelopes() {
 				if e.Index < last[e.GroupId] {
-					t.Fatalf("Raft group %d: received index %d after %d, want send order", e.GroupId, e.Index, last[e.GroupId])
+					t.Fatalf("Raft group %d: received index %d after %d, want send order",
+						e.GroupId, e.Index, last[e.GroupId])
 				}
 				last[e.GroupId] = e.Index
 			}
@@ -202,7 +207,8 @@ func TestSendKeepsOrderInBothDirections(t *testing.T) {
 			return a.Counters().EnvelopesSent.Load() >= each
 		})
 		if a.Counters().EnvelopesSent.Load() != each || !a.Connected(2) {
-			t.Errorf("EnvelopesSent = %d, Connected(2) = %v, want %d, true", a.Counters().EnvelopesSent.Load(), a.Connected(2), each)
+			t.Errorf("EnvelopesSent = %d, Connected(2) = %v, want %d, true",
+				a.Counters().EnvelopesSent.Load(), a.Connected(2), each)
 		}
 	})
 }
@@ -231,7 +237,8 @@ func TestSendBatchesMessagesWhileDialing(t *testing.T) {
 		// The frame can arrive before the sender has counted it, so wait for the counter.
 		testkit.Eventually(t, "a frame is counted", func() bool { return c.FramesSent.Load() > 0 })
 		if c.FramesSent.Load() != 1 || c.HeartbeatsSent.Load() != 10 || c.HeartbeatsCoalesced.Load() != 990 {
-			t.Errorf("sent %d frames and %d heartbeats and coalesced %d heartbeats, want 1, 10 and 990", c.FramesSent.Load(), c.HeartbeatsSent.Load(), c.HeartbeatsCoalesced.Load())
+			t.Errorf("sent %d frames and %d heartbeats and coalesced %d heartbeats, want 1, 10 and 990",
+				c.FramesSent.Load(), c.HeartbeatsSent.Load(), c.HeartbeatsCoalesced.Load())
 		}
 	})
 }
@@ -259,7 +266,8 @@ func TestFailedDialReportsLostAppendsOnce(t *testing.T) {
 		testkit.Eventually(t, "another loss is reported", func() bool { return len(a.lostGroupsFor(2)) > 1 })
 		wantLostGroups(t, a.lostGroupsFor(2), 11, 13)
 		if n := a.Counters().ConnectFailures.Load(); n == 0 || a.Connected(2) {
-			t.Errorf("after a failed dial: ConnectFailures = %d, Connected(2) = %v, want at least 1, false", n, a.Connected(2))
+			t.Errorf("after a failed dial: ConnectFailures = %d, Connected(2) = %v, want at least 1, false",
+				n, a.Connected(2))
 		}
 	})
 }
@@ -283,7 +291,8 @@ func TestPeerReconnectsAfterRestart(t *testing.T) {
 		a.Send(2, newEnvelope(typeAppend, 5, 2, 0))
 		testkit.Eventually(t, "the envelope arrives", func() bool { return len(again.envelopes()) == 1 })
 		if a.Counters().ConnectionsLost.Load() != 1 || a.Counters().ConnectionsOpened.Load() != 2 {
-			t.Errorf("after a peer restart: ConnectionsLost = %d, ConnectionsOpened = %d, want 1, 2", a.Counters().ConnectionsLost.Load(), a.Counters().ConnectionsOpened.Load())
+			t.Errorf("after a peer restart: ConnectionsLost = %d, ConnectionsOpened = %d, want 1, 2",
+				a.Counters().ConnectionsLost.Load(), a.Counters().ConnectionsOpened.Load())
 		}
 	})
 }
@@ -298,7 +307,9 @@ func TestPeerExitIsReportedOnlyIfPortClosed(t *testing.T) {
 		if err := b.Close(); err != nil {
 			t.Fatal(err)
 		}
-		testkit.Eventually(t, "node 2 is reported as gone", func() bool { return slices.Equal(a.exitedNodes(), []uint64{2}) })
+		testkit.Eventually(t, "node 2 is reported as gone", func() bool {
+			return slices.Equal(a.exitedNodes(), []uint64{2})
+		})
 
 		// A broken connection alone must not be reported as a process exit. Connect to node 3 through a
 		// proxy that closes the connection but keeps listening.
@@ -310,7 +321,9 @@ func TestPeerExitIsReportedOnlyIfPortClosed(t *testing.T) {
 		a.setOnlyPeer(3, proxy.Addr().String())
 		testkit.Eventually(t, "node 3 is connected", func() bool { return a.Connected(3) })
 		close(cut)
-		testkit.Eventually(t, "node 3 has reconnected", func() bool { return a.Counters().ConnectionsLost.Load() == 2 && a.Connected(3) })
+		testkit.Eventually(t, "node 3 has reconnected", func() bool {
+			return a.Counters().ConnectionsLost.Load() == 2 && a.Connected(3)
+		})
 		if !slices.Equal(a.exitedNodes(), []uint64{2}) {
 			t.Fatalf("nodes reported as exited = %v, want [2] (node 3 only lost its connection)", a.exitedNodes())
 		}
@@ -415,7 +428,9 @@ func TestPeerWithWrongNodeIDIsRejected(t *testing.T) {
 		a := newStartedNode(t, testIdentity(1, 1, "a"), Config{})
 		b := newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 		a.setOnlyPeer(3, b.Addr().String())
-		testkit.Eventually(t, "the wrong node is refused", func() bool { return b.Counters().RejectionCount(ErrWrongNode) > 0 })
+		testkit.Eventually(t, "the wrong node is refused", func() bool {
+			return b.Counters().RejectionCount(ErrWrongNode) > 0
+		})
 		if a.Connected(3) {
 			t.Error("Connected(3) = true although the address belongs to node 2, want false")
 		}

@@ -29,7 +29,8 @@ func (t *Transport) RequireClusterVersion(v uint32) {
 // required cluster version.
 func (t *Transport) checkPeerClusterVersion(node uint64, peerVersion uint32) error {
 	if required := t.requiredClusterVersion.Load(); peerVersion < required {
-		return fmt.Errorf("%w: the cluster version is %d, which the multiraftd build on node %d does not support", ErrPeerVersionTooOld, required, node)
+		return fmt.Errorf("%w: the cluster version is %d, which the multiraftd build on node %d does not support",
+			ErrPeerVersionTooOld, required, node)
 	}
 	return nil
 }

@@ -118,14 +118,19 @@ func (a *Access) validate() error {
 		return nil
 	}
 	if len(a.Users) > usersMax || len(a.Rules) > usersMax {
-		return corruptBackupError(manifestName, "the manifest lists %d users and %d ACLs, but the limit is %d of each", len(a.Users), len(a.Rules), usersMax)
+		return corruptBackupError(manifestName, "the manifest lists %d users and %d ACLs, but the limit is %d of each",
+			len(a.Users), len(a.Rules), usersMax)
 	}
 	for i, u := range a.Users {
-		if u.Name == "" || len(u.Name) > userNameBytesMax || i > 0 && u.Name <= a.Users[i-1].Name || len(u.Keys) > scramMechanismsMax {
-			return corruptBackupError(manifestName, "invalid entry for user %.80q: each user needs a name of 1 to %d bytes and at most %d SCRAM credentials, and users must be sorted by name", u.Name, userNameBytesMax, scramMechanismsMax)
+		if u.Name == "" || len(u.Name) > userNameBytesMax || i > 0 && u.Name <= a.Users[i-1].Name ||
+			len(u.Keys) > scramMechanismsMax {
+			return corruptBackupError(manifestName,
+				"invalid entry for user %.80q: each user needs a name of 1 to %d bytes and at most %d SCRAM "+
+					"credentials, and users must be sorted by name", u.Name, userNameBytesMax, scramMechanismsMax)
 		}
 		for _, k := range u.Keys {
-			if len(k.Salt) > scramKeyBytesMax || len(k.StoredKey) > scramKeyBytesMax || len(k.ServerKey) > scramKeyBytesMax {
+			if len(k.Salt) > scramKeyBytesMax || len(k.StoredKey) > scramKeyBytesMax ||
+				len(k.ServerKey) > scramKeyBytesMax {
 				return corruptBackupError(manifestName, "the SCRAM credentials of user %.80q are too long", u.Name)
 			}
 		}
@@ -158,25 +163,38 @@ func (b *backupRun) readUsersAndACLs(ctx context.Context, m *Manifest) error {
 		return nil
 	}
 	m.Access = accessFromProto(users, rules)
-	if slices.ContainsFunc(users.GetUsers(), func(u *multiraftv1.UserSummary) bool { return len(u.GetMechanisms()) > len(u.GetKeys()) }) {
-		b.addWarning("users were backed up without their SCRAM credentials and will need new passwords after a restore. To include the credentials, enable authorization and run the backup as a super user (--admins)")
+	if slices.ContainsFunc(users.GetUsers(), func(u *multiraftv1.UserSummary) bool {
+		return len(u.GetMechanisms()) > len(u.GetKeys())
+	}) {
+		b.addWarning("users were backed up without their SCRAM credentials and will need new passwords after a " +
+			"restore. To include the credentials, enable authorization and run the backup as a super user (--admins)")
 	}
 	b.progress.progressEventCount.Add(1)
 	return nil
 }
 
 func accessFromProto(users *multiraftv1.ListUsersResponse, rules []*multiraftv1.AccessRule) *Access {
-	a := &Access{Authorization: users.GetAuthorization(), Users: []User{}, Rules: []Rule{}, Quota: quotaFromProto(users.GetQuota()),
-		AuthenticationRequired: users.GetAuthenticationRequired()}
+	a := &Access{
+		Authorization:          users.GetAuthorization(),
+		Users:                  []User{},
+		Rules:                  []Rule{},
+		Quota:                  quotaFromProto(users.GetQuota()),
+		AuthenticationRequired: users.GetAuthenticationRequired(),
+	}
 	for _, u := range users.GetUsers() {
 		one := User{Name: u.GetName(), Quota: quotaFromProto(u.GetQuota())}
 		for _, k := range u.GetKeys() {
-			one.Keys = append(one.Keys, Keys{k.GetMechanism(), k.GetSalt(), k.GetIterations(), k.GetStoredKey(), k.GetServerKey()})
+			one.Keys = append(one.Keys, Keys{
+				k.GetMechanism(), k.GetSalt(), k.GetIterations(), k.GetStoredKey(), k.GetServerKey(),
+			})
 		}
 		a.Users = append(a.Users, one)
 	}
 	for _, r := range rules {
-		a.Rules = append(a.Rules, Rule{r.GetPrincipal(), r.GetOperation(), r.GetKind(), r.GetName(), r.GetPrefixed(), r.GetDeny(), r.GetHost(), r.GetHostIsRange()})
+		a.Rules = append(a.Rules, Rule{
+			r.GetPrincipal(), r.GetOperation(), r.GetKind(), r.GetName(), r.GetPrefixed(), r.GetDeny(), r.GetHost(),
+			r.GetHostIsRange(),
+		})
 	}
 	return a
 }
@@ -192,12 +210,26 @@ func (q *Quota) toProto() *multiraftv1.UserQuota {
 	if q == nil {
 		return nil
 	}
-	return &multiraftv1.UserQuota{AppendBytes: q.AppendBytes, ReadBytes: q.ReadBytes, AppendsAsAll: q.AppendsAsAll, ReadsAsAll: q.ReadsAsAll}
+	return &multiraftv1.UserQuota{
+		AppendBytes:  q.AppendBytes,
+		ReadBytes:    q.ReadBytes,
+		AppendsAsAll: q.AppendsAsAll,
+		ReadsAsAll:   q.ReadsAsAll,
+	}
 }
 
 func (r *Rule) toProto() *multiraftv1.AccessRule {
-	return &multiraftv1.AccessRule{Principal: r.Principal, Operation: r.Operation, Kind: r.Kind, Name: r.Name, Prefixed: r.Prefixed, Deny: r.Deny, Host: r.Host,
-		HostIsRange: r.HostIsRange, Verbatim: true}
+	return &multiraftv1.AccessRule{
+		Principal:   r.Principal,
+		Operation:   r.Operation,
+		Kind:        r.Kind,
+		Name:        r.Name,
+		Prefixed:    r.Prefixed,
+		Deny:        r.Deny,
+		Host:        r.Host,
+		HostIsRange: r.HostIsRange,
+		Verbatim:    true,
+	}
 }
 
 // UserPolicy selects how [Restore] handles the users, ACLs and quotas in a backup.
@@ -236,15 +268,20 @@ func (r *restoreRun) restoreUsersAndACLs(ctx context.Context) error {
 		return fmt.Errorf("cannot restore users and ACLs: %w", err)
 	case r.options.Users == UsersIfNone && (len(rules) > 0 || len(existing.GetUsers()) > 1):
 		if !hasAllUsersAndACLs(a, existing, rules) {
-			r.options.Note("users and ACLs were not restored because the cluster already has users or ACLs; use --users add to add the missing ones from the backup")
+			r.options.Note("users and ACLs were not restored because the cluster already has users or ACLs; " +
+				"use --users add to add the missing ones from the backup")
 		}
 		return nil
 	}
 	if a.hasCIDRRangeACLs() && existing.GetVersion() < cidrACLMinClusterVersion {
-		return fmt.Errorf("cannot restore users and ACLs: %w: ACLs for CIDR ranges require cluster version %d; upgrade all nodes, run mrctl cluster finalize, and repeat the restore", client.UpgradeIncomplete, cidrACLMinClusterVersion)
+		return fmt.Errorf("cannot restore users and ACLs: %w: ACLs for CIDR ranges require cluster version %d; "+
+			"upgrade all nodes, run mrctl cluster finalize, and repeat the restore",
+			client.UpgradeIncomplete, cidrACLMinClusterVersion)
 	}
 	if a.hasTransactionalIDACLs() && existing.GetVersion() < txnACLMinClusterVersion {
-		return fmt.Errorf("cannot restore users and ACLs: %w: ACLs on transactional IDs require cluster version %d; upgrade all nodes, run mrctl cluster finalize, and repeat the restore", client.UpgradeIncomplete, txnACLMinClusterVersion)
+		return fmt.Errorf("cannot restore users and ACLs: %w: ACLs on transactional IDs require cluster version %d; "+
+			"upgrade all nodes, run mrctl cluster finalize, and repeat the restore",
+			client.UpgradeIncomplete, txnACLMinClusterVersion)
 	}
 	if err := r.restoreAuthenticationSetting(callCtx, a, existing, len(rules) > 0); err != nil {
 		return err
@@ -258,11 +295,15 @@ func (r *restoreRun) restoreUsersAndACLs(ctx context.Context) error {
 // If the target cluster has authorization disabled or has ACLs of its own, it may be serving
 // anonymous clients already. To avoid locking them out, the function then leaves the setting
 // unchanged and only warns the user.
-func (r *restoreRun) restoreAuthenticationSetting(ctx context.Context, a *Access, existing *multiraftv1.ListUsersResponse, clusterHasACLs bool) error {
+func (r *restoreRun) restoreAuthenticationSetting(
+	ctx context.Context, a *Access, existing *multiraftv1.ListUsersResponse, clusterHasACLs bool,
+) error {
 	if !a.AuthenticationRequired || existing.GetAuthenticationRequired() {
 		return nil
 	}
-	const notRestored = "the backed-up cluster required authentication but this one does not, so ACLs for User:* also admit anonymous clients; to require it, enable authorization and run: mrctl cluster authentication required"
+	const notRestored = "the backed-up cluster required authentication but this one does not, " +
+		"so ACLs for User:* also admit anonymous clients; to require it, enable authorization and run: " +
+		"mrctl cluster authentication required"
 	if !existing.GetAuthorization() || clusterHasACLs {
 		r.options.Note(notRestored)
 		return nil
@@ -270,7 +311,8 @@ func (r *restoreRun) restoreAuthenticationSetting(ctx context.Context, a *Access
 	switch err := r.client.SetAuthenticationRequired(ctx, true); {
 	case err == nil:
 		r.options.Note("the cluster now requires authentication, as the backed-up cluster did")
-	case errors.Is(err, client.NotAllowed), errors.Is(err, client.NodeUnproven), errors.Is(err, client.UpgradeIncomplete):
+	case errors.Is(err, client.NotAllowed), errors.Is(err, client.NodeUnproven),
+		errors.Is(err, client.UpgradeIncomplete):
 		r.options.Note(fmt.Sprintf("%s (%v)", notRestored, err))
 	default:
 		return fmt.Errorf("cannot restore the authentication setting: %w", err)
@@ -287,16 +329,26 @@ func hasAllUsersAndACLs(a *Access, users *multiraftv1.ListUsersResponse, rules [
 		})
 }
 
-func (r *restoreRun) addMissingUsersAndACLs(ctx context.Context, a *Access, existing *multiraftv1.ListUsersResponse) error {
+func (r *restoreRun) addMissingUsersAndACLs(
+	ctx context.Context, a *Access, existing *multiraftv1.ListUsersResponse,
+) error {
 	created := 0
 	withoutKeys := []string(nil)
 	for _, u := range a.Users {
-		if slices.ContainsFunc(existing.GetUsers(), func(t *multiraftv1.UserSummary) bool { return t.GetName() == u.Name }) {
+		if slices.ContainsFunc(existing.GetUsers(), func(t *multiraftv1.UserSummary) bool {
+			return t.GetName() == u.Name
+		}) {
 			continue
 		}
 		req := &multiraftv1.CreateUserRequest{Name: u.Name, Quota: u.Quota.toProto()}
 		for _, k := range u.Keys {
-			req.Keys = append(req.Keys, &multiraftv1.PasswordKeys{Mechanism: k.Mechanism, Salt: k.Salt, Iterations: k.Iterations, StoredKey: k.StoredKey, ServerKey: k.ServerKey})
+			req.Keys = append(req.Keys, &multiraftv1.PasswordKeys{
+				Mechanism:  k.Mechanism,
+				Salt:       k.Salt,
+				Iterations: k.Iterations,
+				StoredKey:  k.StoredKey,
+				ServerKey:  k.ServerKey,
+			})
 		}
 		if err := r.client.CreateUserOf(ctx, req); err != nil && !errors.Is(err, client.UserExists) {
 			return fmt.Errorf("cannot restore user %s: %w", u.Name, err)
@@ -347,18 +399,24 @@ func (r *restoreRun) reportInactiveACLs(ctx context.Context) error {
 		}
 	}
 	if inactive > 0 {
-		r.options.Note(fmt.Sprintf("ACLs that never match: %d, of which deny ACLs: %d; to see them with the reasons, run: mrctl acl list", inactive, denies))
+		r.options.Note(fmt.Sprintf(
+			"ACLs that never match: %d, of which deny ACLs: %d; to see them with the reasons, run: mrctl acl list",
+			inactive, denies))
 	}
 	return nil
 }
 
-func (r *restoreRun) reportRestoredUsersAndACLs(a *Access, existing *multiraftv1.ListUsersResponse, created int, withoutKeys []string) {
+func (r *restoreRun) reportRestoredUsersAndACLs(
+	a *Access, existing *multiraftv1.ListUsersResponse, created int, withoutKeys []string,
+) {
 	r.options.Note(fmt.Sprintf("users restored: %d, ACLs restored: %d", created, len(a.Rules)))
 	if len(withoutKeys) > 0 {
-		r.options.Note("these users were restored without a password and need a client certificate or a new password (mrctl user password NAME): " + formatTruncatedList(withoutKeys))
+		r.options.Note("these users were restored without a password and need a client certificate or a new password " +
+			"(mrctl user password NAME): " + formatTruncatedList(withoutKeys))
 	}
 	if a.Authorization && !existing.GetAuthorization() {
-		r.options.Note("authorization was enabled in the backed-up cluster but is disabled in this one; to enable it, run: mrctl cluster authorization on")
+		r.options.Note("authorization was enabled in the backed-up cluster but is disabled in this one; " +
+			"to enable it, run: mrctl cluster authorization on")
 	}
 }
 

@@ -85,24 +85,35 @@ func Backup(ctx context.Context, c *client.Client, o Options) (*Result, error) {
 	}
 	ctx, stop := o.Progress.startWatchdog(o.Progress.attachToContext(ctx), o.Timeout)
 	defer stop()
-	t, old, err := openBackupDestination(ctx, resolveBackupLocation(o.Dir, o.Place), o.Incremental || o.Keep != 0, o.Progress)
+	t, old, err := openBackupDestination(ctx, resolveBackupLocation(o.Dir, o.Place),
+		o.Incremental || o.Keep != 0, o.Progress)
 	if err != nil {
 		return nil, cancellationCause(ctx, err)
 	}
-	b := &backupRun{client: c, options: o, destination: t, oldManifest: old, progress: o.Progress, hasRestorePoints: o.Keep != 0 || old != nil && len(old.Points) > 0}
+	b := &backupRun{
+		client:           c,
+		options:          o,
+		destination:      t,
+		oldManifest:      old,
+		progress:         o.Progress,
+		hasRestorePoints: o.Keep != 0 || old != nil && len(old.Points) > 0,
+	}
 	res, installed, err := b.backUpAndCommitManifest(ctx)
 	switch {
 	case err == nil:
 	case installed:
-		err = fmt.Errorf("backup: all data was copied to %s, but the new manifest may not have been stored durably and could be lost in a crash: %w", t.displayName, err)
+		err = fmt.Errorf("backup: all data was copied to %s, but the new manifest may not have been stored durably "+
+			"and could be lost in a crash: %w", t.displayName, err)
 	default:
 		switch discardErr := t.removeAllCreatedFiles(ctx); {
 		case discardErr == nil:
 			err = fmt.Errorf("%w; the backup location %s is unchanged", err, t.displayName)
 		case b.hasRestorePoints:
-			err = fmt.Errorf("%w; the existing backup is intact, and a later backup will remove the files that this failed backup wrote", err)
+			err = fmt.Errorf("%w; the existing backup is intact, and a later backup will remove the files that this "+
+				"failed backup wrote", err)
 		default:
-			err = fmt.Errorf("%w; the files that this failed backup wrote to %s could not be removed: %w", err, t.displayName, discardErr)
+			err = fmt.Errorf("%w; the files that this failed backup wrote to %s could not be removed: %w",
+				err, t.displayName, discardErr)
 		}
 	}
 	if unlockErr := t.unlock(installed); err == nil && unlockErr != nil {
@@ -319,7 +330,9 @@ func (b *backupRun) newManifest(cluster string) (*Manifest, error) {
 		return m, nil
 	}
 	if b.oldManifest.Cluster != cluster {
-		return nil, fmt.Errorf("backup: %s: %w: the backup's cluster ID is %s, but this cluster's ID is %s; choose another location", b.destination.displayName, ErrOtherCluster, b.oldManifest.Cluster, cluster)
+		return nil, fmt.Errorf(
+			"backup: %s: %w: the backup's cluster ID is %s, but this cluster's ID is %s; choose another location",
+			b.destination.displayName, ErrOtherCluster, b.oldManifest.Cluster, cluster)
 	}
 	m.ID = b.oldManifest.ID
 	m.Topics = slices.Clone(b.oldManifest.Topics)
@@ -362,17 +375,23 @@ func (m *Manifest) addOrUpdateTopic(t *multiraftv1.TopicSummary, hasRestorePoint
 	at, ok := m.topicIndex(t.GetTopicId())
 	if !ok {
 		if _, other := m.topicByName(t.GetName()); other && !hasRestorePoints {
-			return fmt.Errorf("backup: topic %s was deleted and re-created since the last backup; start a new backup in another location", t.GetName())
+			return fmt.Errorf("backup: topic %s was deleted and re-created since the last backup; "+
+				"start a new backup in another location", t.GetName())
 		}
 		m.Topics = slices.Insert(m.Topics, at, Topic{ID: t.GetTopicId()})
 	}
 	entry := &m.Topics[at]
 	had := uint32(len(entry.Partitions))
 	if ok && had != t.GetPartitions() && !hasRestorePoints {
-		return fmt.Errorf("backup: topic %s has %d partitions in the cluster but %d in the backup; start a new backup in another location", t.GetName(), t.GetPartitions(), had)
+		return fmt.Errorf("backup: topic %s has %d partitions in the cluster but %d in the backup; "+
+			"start a new backup in another location", t.GetName(), t.GetPartitions(), had)
 	}
 	for p := had; p < t.GetPartitions(); p++ {
-		entry.Partitions = append(entry.Partitions, Partition{Partition: p, Start: startOffsetUnset, Segments: []Segment{}})
+		entry.Partitions = append(entry.Partitions, Partition{
+			Partition: p,
+			Start:     startOffsetUnset,
+			Segments:  []Segment{},
+		})
 	}
 	entry.Name = t.GetName()
 	entry.Replicas = t.GetReplicas()
@@ -403,7 +422,8 @@ func (b *backupRun) warnAboutDeletedTopics(topics []*multiraftv1.TopicSummary) {
 		if b.hasRestorePoints {
 			keptIn = "earlier restore points"
 		}
-		b.addWarning("these topics were deleted from the cluster but remain in %s: %s", keptIn, formatTruncatedList(gone))
+		b.addWarning("these topics were deleted from the cluster but remain in %s: %s",
+			keptIn, formatTruncatedList(gone))
 	}
 }
 

@@ -24,8 +24,10 @@ func TestBackupCopiesBatchesUnchanged(t *testing.T) {
 	dir := newBackupDir(t)
 	res := r.mustBackUp(dir)
 	m := mustVerify(t, dir)
-	if len(m.Topics) != 2 || m.Topics[0].Records() != 353 || m.Topics[1].Records() != 15 || res.Added[1].Records != 353 || res.Added[1].Bytes != m.Topics[0].Bytes() {
-		t.Fatalf("Backup() stored topics %+v and added %+v, want 2 topics with 353 and 15 records, and all of topic 1 reported as added", m.Topics, res.Added)
+	if len(m.Topics) != 2 || m.Topics[0].Records() != 353 || m.Topics[1].Records() != 15 ||
+		res.Added[1].Records != 353 || res.Added[1].Bytes != m.Topics[0].Bytes() {
+		t.Fatalf("Backup() stored topics %+v and added %+v, want 2 topics with 353 and 15 records, "+
+			"and all of topic 1 reported as added", m.Topics, res.Added)
 	}
 	reader, err := r.client.NewReader(r.ctx(), "a", client.ReadConfig{LogTimes: true})
 	r.must(err)
@@ -42,9 +44,14 @@ func TestBackupCopiesBatchesUnchanged(t *testing.T) {
 	got, err := os.ReadFile(filepath.Join(dir, "topic-1/00000-00000000000000000000.batches"))
 	r.must(err)
 	if !bytes.Equal(got, want) {
-		t.Errorf("segment file (%d bytes) differs from the partition's batches (%d bytes), want identical bytes", len(got), len(want))
+		t.Errorf("segment file (%d bytes) differs from the partition's batches (%d bytes), want identical bytes",
+			len(got), len(want))
 	}
-	for name, mode := range map[string]os.FileMode{"": os.ModeDir | 0o700, "topic-1": os.ModeDir | 0o700, manifestName: 0o600} {
+	for name, mode := range map[string]os.FileMode{
+		"":           os.ModeDir | 0o700,
+		"topic-1":    os.ModeDir | 0o700,
+		manifestName: 0o600,
+	} {
 		if st, err := os.Stat(filepath.Join(dir, name)); err != nil || st.Mode() != mode {
 			t.Errorf("Stat(%q) = %v, %v, want mode %v", name, st, err, mode)
 		}
@@ -93,9 +100,13 @@ func TestBackupSurvivesReadFaults(t *testing.T) {
 func TestBackupRejectsNonEmptyDir(t *testing.T) {
 	r := newFixtureWithRecords(t)
 	for name, prepare := range map[string]func(dir string){
-		"found a backup made at":      func(dir string) { r.mustBackUp(dir) },
-		"contains no complete backup": func(dir string) { r.must(os.WriteFile(filepath.Join(dir, "letter"), nil, 0o600)) },
-		"is corrupt":                  func(dir string) { r.must(os.WriteFile(filepath.Join(dir, manifestName), nil, 0o600)) },
+		"found a backup made at": func(dir string) { r.mustBackUp(dir) },
+		"contains no complete backup": func(dir string) {
+			r.must(os.WriteFile(filepath.Join(dir, "letter"), nil, 0o600))
+		},
+		"is corrupt": func(dir string) {
+			r.must(os.WriteFile(filepath.Join(dir, manifestName), nil, 0o600))
+		},
 	} {
 		dir := t.TempDir()
 		prepare(dir)

@@ -15,7 +15,9 @@ import (
 // runWithInterruption runs operation, calls f in the middle of it, and returns operation's result.
 // To pause operation until f returns, the fake cluster fails each call for which matches returns
 // true. It fails them with fault, which must be retriable.
-func (r *fixture) runWithInterruption(operation func() error, matches func(clienttest.Call) bool, fault clienttest.Fault, f func()) error {
+func (r *fixture) runWithInterruption(
+	operation func() error, matches func(clienttest.Call) bool, fault clienttest.Fault, f func(),
+) error {
 	r.Helper()
 	reached := make(chan struct{})
 	result := make(chan error, 1)

@@ -83,7 +83,13 @@ func (r *fixture) wantCompactionEnabled(topic string, want bool) {
 // the result. It skips users, because the fake cluster has none.
 func (r *fixture) mustBackUpIncrementally(p Place, keep int) *Result {
 	r.Helper()
-	res, err := Backup(r.ctx(), r.client, Options{Place: p, Incremental: true, Keep: keep, NoUsers: true, Timeout: 10 * time.Second})
+	res, err := Backup(r.ctx(), r.client, Options{
+		Place:       p,
+		Incremental: true,
+		Keep:        keep,
+		NoUsers:     true,
+		Timeout:     10 * time.Second,
+	})
 	r.must(err)
 	mustVerifyLocation(r.T, p)
 	return res
@@ -212,7 +218,8 @@ func TestRestoreWithGapsResumes(t *testing.T) {
 		to := newClusterVersion8Fixture(t)
 		p := newInMemoryBackupLocation()
 		for i := range 8 {
-			b, err := recordbatch.Compress(from.encodeKeyedRecords(fmt.Sprintf("old=0 k%d=%s", i, strings.Repeat("v", 500))), recordbatch.Gzip)
+			b, err := recordbatch.Compress(from.encodeKeyedRecords(
+				fmt.Sprintf("old=0 k%d=%s", i, strings.Repeat("v", 500))), recordbatch.Gzip)
 			from.must(err)
 			from.must(from.cluster.Append("c", 0, b))
 		}
@@ -294,19 +301,25 @@ func TestIncrementalBackupKeepsKeyDeleted(t *testing.T) {
 		from.mustBackUpIncrementally(p, keep)
 		from.appendKeyedRecords("a b=1")
 		from.compact()
-		if res := from.mustBackUpIncrementally(p, keep); firstPartition(res).Generation != 0 || res.Added[1].Records != 2 {
-			t.Errorf("keep %d: backup of an unexpired tombstone added %+v, want 2 records and no full copy", keep, res.Added)
+		if res := from.mustBackUpIncrementally(p, keep); firstPartition(res).Generation != 0 ||
+			res.Added[1].Records != 2 {
+			t.Errorf("keep %d: backup of an unexpired tombstone added %+v, want 2 records and no full copy",
+				keep, res.Added)
 		}
 		from.appendKeyedRecords("c d e", "b=2")
 		from.compactAndExpireTombstones()
 		res := from.mustBackUpIncrementally(p, keep)
 		got := firstPartition(res)
-		if got.Generation != 1 || res.Added[1].Records != 2 || len(got.EarlierGenerations) != boolToInt(keep == KeepAll) || len(res.Manifest.Unused) != 2*boolToInt(keep != KeepAll) {
-			t.Errorf("keep %d: backup after tombstone expiry added %+v to %+v, want 2 records in generation 1, and generation 0 kept with KeepAll, else 2 unused files", keep, res.Added, res.Manifest)
+		if got.Generation != 1 || res.Added[1].Records != 2 ||
+			len(got.EarlierGenerations) != boolToInt(keep == KeepAll) ||
+			len(res.Manifest.Unused) != 2*boolToInt(keep != KeepAll) {
+			t.Errorf("keep %d: backup after tombstone expiry added %+v to %+v, want 2 records in generation 1, "+
+				"and generation 0 kept with KeepAll, else 2 unused files", keep, res.Added, res.Manifest)
 		}
 		from.appendKeyedRecords("g=0")
 		if res := from.mustBackUpIncrementally(p, keep); firstPartition(res).Generation != 1 {
-			t.Errorf("keep %d: generation after the next incremental backup = %d, want 1 (no second full copy)", keep, firstPartition(res).Generation)
+			t.Errorf("keep %d: generation after the next incremental backup = %d, want 1 (no second full copy)",
+				keep, firstPartition(res).Generation)
 		}
 		to.restoreFrom(p, time.Time{})
 		to.wantKeyedRecords("c", "5:f=0 11:b=2 12:g=0")
@@ -459,8 +472,10 @@ func TestManifestRejectsBadCompactionFields(t *testing.T) {
 		"negative gaps":             func(_, inPoint *Partition) { inPoint.Gaps = -1 },
 		"unknown generation":        func(_, inPoint *Partition) { inPoint.Generation = 1 },
 		"generations out of order":  func(p, _ *Partition) { p.EarlierGenerations[0].Generation = 2 },
-		"nested generations":        func(p, _ *Partition) { p.EarlierGenerations[0].EarlierGenerations = []Partition{{}} },
-		"file outside the backup":   func(p, _ *Partition) { p.EarlierGenerations[0].Segments[0].File = "../x" },
+		"nested generations": func(p, _ *Partition) {
+			p.EarlierGenerations[0].EarlierGenerations = []Partition{{}}
+		},
+		"file outside the backup": func(p, _ *Partition) { p.EarlierGenerations[0].Segments[0].File = "../x" },
 	} {
 		m := manifestWithRecopiedPartition()
 		change(&m.Topics[0].Partitions[0], &m.Points[0].Topics[0].Partitions[0])

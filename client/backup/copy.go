@@ -71,7 +71,8 @@ func (b *backupRun) copyAllPartitions(ctx context.Context, m *Manifest, chosen [
 // alone is not enough to skip a topic, because it may come from a node with stale metadata.
 func (b *backupRun) isTopicDeleted(ctx context.Context, id uint64) bool {
 	topics, _, err := b.listTopics(ctx)
-	return err == nil && !slices.ContainsFunc(topics, func(t *multiraftv1.TopicSummary) bool { return t.GetTopicId() == id })
+	return err == nil &&
+		!slices.ContainsFunc(topics, func(t *multiraftv1.TopicSummary) bool { return t.GetTopicId() == id })
 }
 
 // addCopiesToManifest records the copied partitions in m. If a topic was deleted during the backup,
@@ -82,7 +83,8 @@ func (b *backupRun) addCopiesToManifest(ctx context.Context, m *Manifest, copies
 		if c.topicDeleted && deleted[c.topic.ID] == "" {
 			deleted[c.topic.ID] = c.topic.Name
 			if err := b.destination.removeUnlistedNewSegments(ctx, c.topic); err != nil {
-				return fmt.Errorf("backup: remove the files of topic %s, which was deleted during the backup: %w", c.topic.Name, err)
+				return fmt.Errorf("backup: remove the files of topic %s, which was deleted during the backup: %w",
+					c.topic.Name, err)
 			}
 		}
 	}
@@ -100,11 +102,14 @@ func (b *backupRun) addCopiesToManifest(ctx context.Context, m *Manifest, copies
 	// A topic that was deleted during the backup may have partitions that were never copied. Drop
 	// their entries.
 	for i := range m.Topics {
-		m.Topics[i].Partitions = slices.DeleteFunc(m.Topics[i].Partitions, func(p Partition) bool { return p.Start == startOffsetUnset })
+		m.Topics[i].Partitions = slices.DeleteFunc(m.Topics[i].Partitions, func(p Partition) bool {
+			return p.Start == startOffsetUnset
+		})
 	}
 	m.Topics = slices.DeleteFunc(m.Topics, func(t Topic) bool { return len(t.Partitions) == 0 })
 	if len(deleted) > 0 {
-		b.addWarning("these topics were deleted during the backup and were skipped: %s", formatTruncatedList(slices.Sorted(maps.Values(deleted))))
+		b.addWarning("these topics were deleted during the backup and were skipped: %s",
+			formatTruncatedList(slices.Sorted(maps.Values(deleted))))
 	}
 	return nil
 }
@@ -136,13 +141,16 @@ func (b *backupRun) addToRestorePoint(c *partitionCopyJob) {
 	if !b.hasRestorePoints {
 		return
 	}
-	at, ok := slices.BinarySearchFunc(b.restorePointTopics, c.topic.ID, func(t Topic, id uint64) int { return cmp.Compare(t.ID, id) })
+	at, ok := slices.BinarySearchFunc(b.restorePointTopics, c.topic.ID, func(t Topic, id uint64) int {
+		return cmp.Compare(t.ID, id)
+	})
 	if !ok {
 		t := *c.topic
 		t.Partitions = nil
 		b.restorePointTopics = slices.Insert(b.restorePointTopics, at, t)
 	}
-	start := min(max(c.logStartOffset, c.newManifestEntry.startOfContiguousRange(c.newManifestEntry.End)), c.newManifestEntry.End)
+	start := min(max(c.logStartOffset, c.newManifestEntry.startOfContiguousRange(c.newManifestEntry.End)),
+		c.newManifestEntry.End)
 	part := c.newManifestEntry.withOffsetRange(start, c.newManifestEntry.End)
 	part.Segments = nil
 	part.Positions = c.newManifestEntry.Positions
@@ -172,22 +180,31 @@ func (c *partitionCopyJob) copyNewRecords(ctx context.Context) (err error) {
 			continue
 		}
 		if errors.Is(err, errNeedsFullCopy) {
-			return fmt.Errorf("backup of %s: %w: all %d attempts failed because tombstones or old records expire faster than the backup copies them; raise the topic's delete.retention.ms or its retention", where, ErrRetired, try)
+			return fmt.Errorf("backup of %s: %w: all %d attempts failed because tombstones or old records expire "+
+				"faster than the backup copies them; raise the topic's delete.retention.ms or its retention",
+				where, ErrRetired, try)
 		}
 		if errors.Is(err, client.ErrLogRewound) {
-			return fmt.Errorf("backup of %s: %w: a disaster recovery may have removed records that this backup contains; keep this backup and start a new backup in another location (cause: %w)", where, ErrShorter, err)
+			return fmt.Errorf("backup of %s: %w: a disaster recovery may have removed records that this backup "+
+				"contains; keep this backup and start a new backup in another location (cause: %w)",
+				where, ErrShorter, err)
 		}
 		if !errors.Is(err, client.OffsetOutOfRange) {
 			return fmt.Errorf("backup of %s: %w", where, err)
 		}
 		if c.backupRun.hasRestorePoints {
-			return fmt.Errorf("backup of %s: %w: the backup ends at offset %d, which is past the end of the partition; keep this backup and start a new backup in another location (cause: %w)", where, ErrShorter, c.oldManifestEntry.End, err)
+			return fmt.Errorf("backup of %s: %w: the backup ends at offset %d, which is past the end of the "+
+				"partition; keep this backup and start a new backup in another location (cause: %w)",
+				where, ErrShorter, c.oldManifestEntry.End, err)
 		}
 		if c.oldManifestEntry.Start != startOffsetUnset {
-			return fmt.Errorf("backup of %s: %w: cannot continue the backup from offset %d, which is no longer in the partition; start a new backup in another location (cause: %w)", where, ErrRetired, c.oldManifestEntry.End, err)
+			return fmt.Errorf("backup of %s: %w: cannot continue the backup from offset %d, "+
+				"which is no longer in the partition; start a new backup in another location (cause: %w)",
+				where, ErrRetired, c.oldManifestEntry.End, err)
 		}
 		if try == copyTriesMax {
-			return fmt.Errorf("backup of %s: %w: all %d attempts failed because retention deletes records faster than the backup copies them: %w", where, ErrRetired, try, err)
+			return fmt.Errorf("backup of %s: %w: all %d attempts failed because retention deletes records faster "+
+				"than the backup copies them: %w", where, ErrRetired, try, err)
 		}
 	}
 }
@@ -284,7 +301,13 @@ func (p *Partition) addSegments(w *partitionWriter, horizon int64) {
 // the partition's manifest entry, which gives the offset at which the existing backup ends.
 func (c *partitionCopyJob) openReader(ctx context.Context, part *Partition) (*client.Reader, error) {
 	timeout := c.backupRun.options.Timeout
-	cfg := client.ReadConfig{Partition: part.Partition, To: client.End(), RetryTimeout: timeout, Compressed: true, LogTimes: true}
+	cfg := client.ReadConfig{
+		Partition:    part.Partition,
+		To:           client.End(),
+		RetryTimeout: timeout,
+		Compressed:   true,
+		LogTimes:     true,
+	}
 	if part.Start != startOffsetUnset {
 		cfg.From = client.Offset(part.End + part.TrailingGap)
 		cfg.Recovery = new(part.Recovery)
@@ -296,7 +319,8 @@ func (c *partitionCopyJob) openReader(ctx context.Context, part *Partition) (*cl
 		return nil, err
 	}
 	if r.TopicID() != c.topic.ID {
-		return nil, errors.Join(fmt.Errorf("%w: the topic was deleted and re-created during the backup", client.UnknownTopic), r.Close())
+		return nil, errors.Join(fmt.Errorf("%w: the topic was deleted and re-created during the backup",
+			client.UnknownTopic), r.Close())
 	}
 	return r, nil
 }
@@ -306,7 +330,9 @@ func (c *partitionCopyJob) openReader(ctx context.Context, part *Partition) (*cl
 // If isResumed is true, the offset range of the new segments continues that of the earlier backup.
 // Otherwise it starts at r's start offset. The range ends after the last record, even if r has read
 // past further offsets that have no records.
-func (c *partitionCopyJob) copyBatches(ctx context.Context, r *client.Reader, w *partitionWriter, watcher *compactionWatcher, isResumed bool) error {
+func (c *partitionCopyJob) copyBatches(
+	ctx context.Context, r *client.Reader, w *partitionWriter, watcher *compactionWatcher, isResumed bool,
+) error {
 	for {
 		batch, err := r.NextBatch(ctx)
 		isAtEnd := errors.Is(err, io.EOF)

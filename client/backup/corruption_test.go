@@ -108,7 +108,11 @@ func fixFirstBatchChecksum(b []byte) []byte {
 	size := 12 + int(binary.BigEndian.Uint32(b[8:]))
 	info, err := recordbatch.ParseHeader(b[:size])
 	if err == nil {
-		recordbatch.SetProducer(b[:size], recordbatch.Producer{ID: info.ProducerID, Epoch: info.Epoch, Sequence: info.BaseSequence})
+		recordbatch.SetProducer(b[:size], recordbatch.Producer{
+			ID:       info.ProducerID,
+			Epoch:    info.Epoch,
+			Sequence: info.BaseSequence,
+		})
 	}
 	return b
 }
@@ -121,14 +125,18 @@ func segmentCorruptions(t *testing.T) map[string]func(v *backupCorruptor) {
 		t.Fatal(err)
 	}
 	return map[string]func(v *backupCorruptor){
-		topicASegmentFile + ": the file is missing": func(v *backupCorruptor) { v.must(os.Remove(v.pathInBackup(topicASegmentFile))) },
-		topicASegmentFile + ": the file has ":       func(v *backupCorruptor) { v.editSegment(dropLastBytes(1)) },
-		"but the manifest specifies 203288":         func(v *backupCorruptor) { v.editSegment(func(b []byte) []byte { return append(b, 0) }) },
-		"at byte 0: invalid batch length of ":       func(v *backupCorruptor) { v.editSegment(flipBit(8)) },
-		"records from offset 1":                     func(v *backupCorruptor) { v.editSegment(flipBit(7)) },
-		"record batch: malformed: magic":            func(v *backupCorruptor) { v.editSegment(flipBit(16)) },
-		"record batch: checksum":                    func(v *backupCorruptor) { v.editSegment(flipBit(17)) },
-		"offset 0: record batch: checksum":          func(v *backupCorruptor) { v.editSegment(flipBit(62)) },
+		topicASegmentFile + ": the file is missing": func(v *backupCorruptor) {
+			v.must(os.Remove(v.pathInBackup(topicASegmentFile)))
+		},
+		topicASegmentFile + ": the file has ": func(v *backupCorruptor) { v.editSegment(dropLastBytes(1)) },
+		"but the manifest specifies 203288": func(v *backupCorruptor) {
+			v.editSegment(func(b []byte) []byte { return append(b, 0) })
+		},
+		"at byte 0: invalid batch length of ": func(v *backupCorruptor) { v.editSegment(flipBit(8)) },
+		"records from offset 1":               func(v *backupCorruptor) { v.editSegment(flipBit(7)) },
+		"record batch: malformed: magic":      func(v *backupCorruptor) { v.editSegment(flipBit(16)) },
+		"record batch: checksum":              func(v *backupCorruptor) { v.editSegment(flipBit(17)) },
+		"offset 0: record batch: checksum":    func(v *backupCorruptor) { v.editSegment(flipBit(62)) },
 		// Byte 12 is in the leader epoch, which only the file's SHA-256 covers, not the batch CRC.
 		"the file's sha256 is ": func(v *backupCorruptor) { v.editSegment(flipBit(12)) },
 		": not a regular file": func(v *backupCorruptor) {
@@ -148,13 +156,27 @@ func segmentCorruptions(t *testing.T) map[string]func(v *backupCorruptor) {
 		},
 		// The following cases also update the segment's size and checksum in the manifest, so that
 		// only the batches reveal the corruption.
-		"at byte 0: invalid batch length of 2147483659":  func(v *backupCorruptor) { v.editSegmentAndManifest(overwriteUint32(8, 1<<31-1)) },
-		"at byte 0: invalid batch length of -2147483636": func(v *backupCorruptor) { v.editSegmentAndManifest(overwriteUint32(8, 1<<31)) },
-		"at byte 0: invalid batch length of 12 bytes":    func(v *backupCorruptor) { v.editSegmentAndManifest(overwriteUint32(8, 0)) },
-		"at byte 0: the remaining 5 bytes":               func(v *backupCorruptor) { v.editSegmentAndManifest(func(b []byte) []byte { return b[:5] }) },
-		"malformed: record count":                        func(v *backupCorruptor) { v.editSegmentAndManifest(overwriteUint32(57, 1<<31-1)) },
-		"malformed: attributes":                          func(v *backupCorruptor) { v.editSegmentAndManifest(flipBit(21)) },
-		"malformed: producer id":                         func(v *backupCorruptor) { v.editSegmentAndManifest(overwriteUint32(43, 1<<31)) },
+		"at byte 0: invalid batch length of 2147483659": func(v *backupCorruptor) {
+			v.editSegmentAndManifest(overwriteUint32(8, 1<<31-1))
+		},
+		"at byte 0: invalid batch length of -2147483636": func(v *backupCorruptor) {
+			v.editSegmentAndManifest(overwriteUint32(8, 1<<31))
+		},
+		"at byte 0: invalid batch length of 12 bytes": func(v *backupCorruptor) {
+			v.editSegmentAndManifest(overwriteUint32(8, 0))
+		},
+		"at byte 0: the remaining 5 bytes": func(v *backupCorruptor) {
+			v.editSegmentAndManifest(func(b []byte) []byte { return b[:5] })
+		},
+		"malformed: record count": func(v *backupCorruptor) {
+			v.editSegmentAndManifest(overwriteUint32(57, 1<<31-1))
+		},
+		"malformed: attributes": func(v *backupCorruptor) {
+			v.editSegmentAndManifest(flipBit(21))
+		},
+		"malformed: producer id": func(v *backupCorruptor) {
+			v.editSegmentAndManifest(overwriteUint32(43, 1<<31))
+		},
 		"malformed: records: the size of record 0 does": func(v *backupCorruptor) {
 			v.editSegmentAndManifest(func(b []byte) []byte {
 				b[61] = 0
@@ -174,27 +196,63 @@ func segmentCorruptions(t *testing.T) map[string]func(v *backupCorruptor) {
 // expected error.
 func manifestCorruptions() map[string]func(v *backupCorruptor) {
 	return map[string]func(v *backupCorruptor){
-		manifestName + ": the manifest's checksum":      func(v *backupCorruptor) { v.editManifestBytes(replaceFirst(`"replicas": 3`, `"replicas": 1`)) },
-		manifestName + ": the manifest's checksum does": func(v *backupCorruptor) { v.editManifestBytes(replaceFirst(`"checksum": "`, `"checksum": "0`)) },
-		manifestName + ": the file was edited":          func(v *backupCorruptor) { v.editManifestBytes(replaceFirst(`"version": 1`, `"version":  1`)) },
-		manifestName + ": the file was edited or":       func(v *backupCorruptor) { v.editManifestBytes(replaceFirst(`"format"`, `"FORMAT"`)) },
-		manifestName + ": the file was edited or r":     func(v *backupCorruptor) { v.editManifestBytes(replaceFirst(`"format"`, `"more": 1, "format"`)) },
-		manifestName + ": unexpected end":               func(v *backupCorruptor) { v.editManifestBytes(dropLastBytes(100)) },
-		manifestName + ": unexpected end of":            func(v *backupCorruptor) { v.editManifestBytes(func([]byte) []byte { return nil }) },
-		manifestName + ": the manifest declares format": func(v *backupCorruptor) { v.editManifest(func(m *Manifest) { m.Format = "tar" }) },
-		`backup_id ""`:                          func(v *backupCorruptor) { v.editManifest(func(m *Manifest) { m.ID = "" }) },
-		`cluster_id ""`:                         func(v *backupCorruptor) { v.editManifest(func(m *Manifest) { m.Cluster = "" }) },
-		`"../../etc" is not a valid topic name`: func(v *backupCorruptor) { v.editManifest(func(m *Manifest) { m.Topics[0].Name = "../../etc" }) },
-		`".." is not a valid topic name`:        func(v *backupCorruptor) { v.editManifest(func(m *Manifest) { m.Topics[0].Name = ".." }) },
-		"topic b is listed twice":               func(v *backupCorruptor) { v.editManifest(func(m *Manifest) { m.Topics[0].Name = "b" }) },
-		"topic ID 1 follows topic ID 1":         func(v *backupCorruptor) { v.editManifest(func(m *Manifest) { m.Topics[1].ID = 1 }) },
-		"topic ID 0 follows topic ID 0":         func(v *backupCorruptor) { v.editManifest(func(m *Manifest) { m.Topics[0].ID = 0 }) },
-		"has 0 partitions":                      func(v *backupCorruptor) { v.editManifest(func(m *Manifest) { m.Topics[0].Partitions = nil }) },
+		manifestName + ": the manifest's checksum": func(v *backupCorruptor) {
+			v.editManifestBytes(replaceFirst(`"replicas": 3`, `"replicas": 1`))
+		},
+		manifestName + ": the manifest's checksum does": func(v *backupCorruptor) {
+			v.editManifestBytes(replaceFirst(`"checksum": "`, `"checksum": "0`))
+		},
+		manifestName + ": the file was edited": func(v *backupCorruptor) {
+			v.editManifestBytes(replaceFirst(`"version": 1`, `"version":  1`))
+		},
+		manifestName + ": the file was edited or": func(v *backupCorruptor) {
+			v.editManifestBytes(replaceFirst(`"format"`, `"FORMAT"`))
+		},
+		manifestName + ": the file was edited or r": func(v *backupCorruptor) {
+			v.editManifestBytes(replaceFirst(`"format"`, `"more": 1, "format"`))
+		},
+		manifestName + ": unexpected end": func(v *backupCorruptor) {
+			v.editManifestBytes(dropLastBytes(100))
+		},
+		manifestName + ": unexpected end of": func(v *backupCorruptor) {
+			v.editManifestBytes(func([]byte) []byte { return nil })
+		},
+		manifestName + ": the manifest declares format": func(v *backupCorruptor) {
+			v.editManifest(func(m *Manifest) { m.Format = "tar" })
+		},
+		`backup_id ""`: func(v *backupCorruptor) {
+			v.editManifest(func(m *Manifest) { m.ID = "" })
+		},
+		`cluster_id ""`: func(v *backupCorruptor) {
+			v.editManifest(func(m *Manifest) { m.Cluster = "" })
+		},
+		`"../../etc" is not a valid topic name`: func(v *backupCorruptor) {
+			v.editManifest(func(m *Manifest) { m.Topics[0].Name = "../../etc" })
+		},
+		`".." is not a valid topic name`: func(v *backupCorruptor) {
+			v.editManifest(func(m *Manifest) { m.Topics[0].Name = ".." })
+		},
+		"topic b is listed twice": func(v *backupCorruptor) {
+			v.editManifest(func(m *Manifest) { m.Topics[0].Name = "b" })
+		},
+		"topic ID 1 follows topic ID 1": func(v *backupCorruptor) {
+			v.editManifest(func(m *Manifest) { m.Topics[1].ID = 1 })
+		},
+		"topic ID 0 follows topic ID 0": func(v *backupCorruptor) {
+			v.editManifest(func(m *Manifest) { m.Topics[0].ID = 0 })
+		},
+		"has 0 partitions": func(v *backupCorruptor) {
+			v.editManifest(func(m *Manifest) { m.Topics[0].Partitions = nil })
+		},
 		"has 1001 partitions": func(v *backupCorruptor) {
 			v.editManifest(func(m *Manifest) { m.Topics[0].Partitions = make([]Partition, 1001) })
 		},
-		"has a replication factor of 0": func(v *backupCorruptor) { v.editManifest(func(m *Manifest) { m.Topics[0].Replicas = 0 }) },
-		"has a negative retention":      func(v *backupCorruptor) { v.editManifest(func(m *Manifest) { m.Topics[0].RetentionBytes = -1 }) },
+		"has a replication factor of 0": func(v *backupCorruptor) {
+			v.editManifest(func(m *Manifest) { m.Topics[0].Replicas = 0 })
+		},
+		"has a negative retention": func(v *backupCorruptor) {
+			v.editManifest(func(m *Manifest) { m.Topics[0].RetentionBytes = -1 })
+		},
 		"partition 2 where partition 1 is expected": func(v *backupCorruptor) {
 			v.editManifest(func(m *Manifest) { m.Topics[0].Partitions[1].Partition = 2 })
 		},
@@ -203,15 +261,27 @@ func manifestCorruptions() map[string]func(v *backupCorruptor) {
 				m.Topics[0].Partitions[1] = Partition{Partition: 1, Start: -1, End: -1, Segments: []Segment{}}
 			})
 		},
-		"offsets 0 to 999, but its segment files":                      func(v *backupCorruptor) { v.editManifest(func(m *Manifest) { m.Topics[0].Partitions[0].End = 999 }) },
-		"0 to 0; expected a non-empty range that starts at offset 0":   func(v *backupCorruptor) { v.editManifest(func(m *Manifest) { firstSegment(m).End = 0 }) },
-		"5 to 313; expected a non-empty range that starts at offset 0": func(v *backupCorruptor) { v.editManifest(func(m *Manifest) { firstSegment(m).Start = 5 }) },
+		"offsets 0 to 999, but its segment files": func(v *backupCorruptor) {
+			v.editManifest(func(m *Manifest) { m.Topics[0].Partitions[0].End = 999 })
+		},
+		"0 to 0; expected a non-empty range that starts at offset 0": func(v *backupCorruptor) {
+			v.editManifest(func(m *Manifest) { firstSegment(m).End = 0 })
+		},
+		"5 to 313; expected a non-empty range that starts at offset 0": func(v *backupCorruptor) {
+			v.editManifest(func(m *Manifest) { firstSegment(m).Start = 5 })
+		},
 		`"../../../etc/passwd" is not a valid`: func(v *backupCorruptor) {
 			v.editManifest(func(m *Manifest) { firstSegment(m).File = "../../../etc/passwd" })
 		},
-		`"/etc/passwd" is not a valid file name`: func(v *backupCorruptor) { v.editManifest(func(m *Manifest) { firstSegment(m).File = "/etc/passwd" }) },
-		"invalid size (0 bytes)":                 func(v *backupCorruptor) { v.editManifest(func(m *Manifest) { firstSegment(m).Bytes = 0 }) },
-		`sha256 ("x")`:                           func(v *backupCorruptor) { v.editManifest(func(m *Manifest) { firstSegment(m).SHA256 = "x" }) },
+		`"/etc/passwd" is not a valid file name`: func(v *backupCorruptor) {
+			v.editManifest(func(m *Manifest) { firstSegment(m).File = "/etc/passwd" })
+		},
+		"invalid size (0 bytes)": func(v *backupCorruptor) {
+			v.editManifest(func(m *Manifest) { firstSegment(m).Bytes = 0 })
+		},
+		`sha256 ("x")`: func(v *backupCorruptor) {
+			v.editManifest(func(m *Manifest) { firstSegment(m).SHA256 = "x" })
+		},
 		"the manifest specifies 9223372036854775807": func(v *backupCorruptor) {
 			v.editManifest(func(m *Manifest) { firstSegment(m).Bytes = 1<<63 - 1 })
 		},
@@ -222,9 +292,15 @@ func manifestCorruptions() map[string]func(v *backupCorruptor) {
 		"is too large (4097 bytes)": func(v *backupCorruptor) {
 			v.setCommittedOffsets(Position{Group: "g", Metadata: strings.Repeat("x", 4097)})
 		},
-		`"g" is listed after "g"`:      func(v *backupCorruptor) { v.setCommittedOffsets(Position{Group: "g"}, Position{Group: "g"}) },
-		`"g" has committed offset 314`: func(v *backupCorruptor) { v.setCommittedOffsets(Position{Group: "g", Offset: 314}) },
-		`"g" has committed offset -1`:  func(v *backupCorruptor) { v.setCommittedOffsets(Position{Group: "g", Offset: -1}) },
+		`"g" is listed after "g"`: func(v *backupCorruptor) {
+			v.setCommittedOffsets(Position{Group: "g"}, Position{Group: "g"})
+		},
+		`"g" has committed offset 314`: func(v *backupCorruptor) {
+			v.setCommittedOffsets(Position{Group: "g", Offset: 314})
+		},
+		`"g" has committed offset -1`: func(v *backupCorruptor) {
+			v.setCommittedOffsets(Position{Group: "g", Offset: -1})
+		},
 		"version 1; expected format": func(v *backupCorruptor) {
 			v.editManifest(func(m *Manifest) { m.Topics[0].Partitions[0].Positions = []Position{{Group: "g"}} })
 		},
@@ -261,7 +337,8 @@ func TestCorruptBackupIsNotRestored(t *testing.T) {
 			if err == nil && len(problems) == 1 {
 				err = problems[0]
 			} else if len(problems) > 0 {
-				t.Fatalf("Verify() = %d problems %v, error %v, want either one problem or an error", len(problems), problems, err)
+				t.Fatalf("Verify() = %d problems %v, error %v, want either one problem or an error",
+					len(problems), problems, err)
 			}
 			wantError(t, err, ErrDamaged, strings.TrimSpace(wantText))
 			_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: v.dir})
@@ -337,7 +414,8 @@ func TestSymlinksOutOfDirAreNotFollowed(t *testing.T) {
 	v.must(os.Symlink(other.pathInBackup("topic-1"), v.pathInBackup("topic-1")))
 	_, problems, err := Verify(t.Context(), v.dir, nil)
 	if err == nil && len(problems) == 0 || err != nil && !strings.Contains(err.Error(), "escapes") {
-		t.Errorf("Verify() with a symlink out of the backup = %v, %v, want a problem or an \"escapes\" error", problems, err)
+		t.Errorf("Verify() with a symlink out of the backup = %v, %v, want a problem or an \"escapes\" error",
+			problems, err)
 	}
 	v.must(os.Remove(v.pathInBackup(manifestName)))
 	v.must(os.Symlink(other.pathInBackup(manifestName), v.pathInBackup(manifestName)))
@@ -363,8 +441,10 @@ func TestManifestSizeLimits(t *testing.T) {
 	_, err = decodeManifest(make([]byte, manifestBytesMax+1))
 	wantError(t, err, ErrDamaged, "larger than the limit")
 	var empty Manifest
-	if smallest, err := json.MarshalIndent(Topic{Partitions: []Partition{{Segments: []Segment{{}}}}}, "", " "); err != nil || len(smallest) < 3*jsonObjectBytesMin {
-		t.Errorf("MarshalIndent(3 minimal objects) = %d bytes, %v, want at least %d", len(smallest), err, 3*jsonObjectBytesMin)
+	if smallest, err := json.MarshalIndent(Topic{Partitions: []Partition{{Segments: []Segment{{}}}}}, "",
+		" "); err != nil || len(smallest) < 3*jsonObjectBytesMin {
+		t.Errorf("MarshalIndent(3 minimal objects) = %d bytes, %v, want at least %d",
+			len(smallest), err, 3*jsonObjectBytesMin)
 	}
 	if _, err := empty.encode(); err != nil {
 		t.Error(err)

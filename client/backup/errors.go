@@ -63,12 +63,15 @@ func (e *nonEmptyLocationError) Unwrap() []error { return []error{ErrNotEmpty, E
 func (e *nonEmptyLocationError) Error() string {
 	const start = "the backup location is not empty and contains no complete backup"
 	if i := slices.IndexFunc(e.files, func(f File) bool { return path.Base(f.Name) == manifestName }); i >= 0 {
-		return fmt.Sprintf("%s, but its subdirectory %.200q may contain one; add that subdirectory to the location, or choose a new or empty location", start, path.Dir(e.files[i].Name))
+		return fmt.Sprintf("%s, but its subdirectory %.200q may contain one; add that subdirectory to the location, "+
+			"or choose a new or empty location", start, path.Dir(e.files[i].Name))
 	}
 	if i := slices.IndexFunc(e.files, func(f File) bool { return !isBackupFile(f.Name) }); i >= 0 {
-		return fmt.Sprintf("%s: found the unrelated file %.200q; choose a new or empty directory or S3 prefix", start, e.files[i].Name)
+		return fmt.Sprintf("%s: found the unrelated file %.200q; choose a new or empty directory or S3 prefix",
+			start, e.files[i].Name)
 	}
-	return fmt.Sprintf("%s: found backup files without their %s; put that file back, or choose a new or empty location", start, manifestName)
+	return fmt.Sprintf("%s: found backup files without their %s; put that file back, or choose a new or empty location",
+		start, manifestName)
 }
 
 // ErrStalled means that a backup or restore made no progress for twice its Timeout.

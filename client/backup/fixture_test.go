@@ -74,7 +74,16 @@ func variedRecords(n, seed int) (rs []client.Record) {
 			{Value: fmt.Appendf(nil, "value %d", x), TimestampMillis: int64(1_700_000_000_000 + x)},
 			{Key: []byte{}, Value: []byte{}, TimestampMillis: 0},
 			{Key: fmt.Appendf(nil, "key %d", x), TimestampMillis: -5},
-			{Key: []byte{0, 0xff, byte(x)}, Value: []byte("\x00\n"), TimestampMillis: 1 << 60, Headers: []client.Header{{Key: "h", Value: nil}, {Key: "", Value: []byte{}}, {Key: "h", Value: []byte("x")}}},
+			{
+				Key:             []byte{0, 0xff, byte(x)},
+				Value:           []byte("\x00\n"),
+				TimestampMillis: 1 << 60,
+				Headers: []client.Header{
+					{Key: "h", Value: nil},
+					{Key: "", Value: []byte{}},
+					{Key: "h", Value: []byte("x")},
+				},
+			},
 			{Value: []byte(strings.Repeat("long ", x%1000)), TimestampMillis: int64(x)},
 		}[x%5])
 	}

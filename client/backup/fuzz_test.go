@@ -24,12 +24,33 @@ import (
 func exampleManifest() *Manifest {
 	sum := strings.Repeat("0123456789abcdef", 4)
 	at := time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC)
-	m := &Manifest{Format: formatName, ID: sum[:32], Cluster: "6f1b0a52-6f0d-4d5e-9d6c-000000000001", Began: at, Ended: at, Topics: []Topic{
-		{Name: "a", ID: 1, Replicas: 3, RetentionMillis: 1000, Settings: map[string]string{"segment.ms": "1000", "cleanup.policy": "delete"}, Partitions: []Partition{
-			{Start: 7, End: 9, Segments: []Segment{{segmentName(1, 0, 7, ""), 7, 8, 70, sum, 0}, {segmentName(1, 0, 8, ""), 8, 9, 80, sum, 0}}},
-			{Partition: 1, Start: 5, End: 5, Segments: []Segment{}, Compressed: true}}},
-		{Name: "b", ID: 9, Replicas: 1, RetentionBytes: 5, Partitions: []Partition{{Segments: []Segment{}}}},
-	}}
+	m := &Manifest{
+		Format:  formatName,
+		ID:      sum[:32],
+		Cluster: "6f1b0a52-6f0d-4d5e-9d6c-000000000001",
+		Began:   at,
+		Ended:   at,
+		Topics: []Topic{
+			{
+				Name:            "a",
+				ID:              1,
+				Replicas:        3,
+				RetentionMillis: 1000,
+				Settings:        map[string]string{"segment.ms": "1000", "cleanup.policy": "delete"},
+				Partitions: []Partition{
+					{
+						Start: 7,
+						End:   9,
+						Segments: []Segment{
+							{segmentName(1, 0, 7, ""), 7, 8, 70, sum, 0},
+							{segmentName(1, 0, 8, ""), 8, 9, 80, sum, 0},
+						},
+					},
+					{Partition: 1, Start: 5, End: 5, Segments: []Segment{}, Compressed: true}},
+			},
+			{Name: "b", ID: 9, Replicas: 1, RetentionBytes: 5, Partitions: []Partition{{Segments: []Segment{}}}},
+		},
+	}
 	m.Version = m.requiredFormatVersion()
 	return m
 }
@@ -43,7 +64,11 @@ func manifestWithRestorePoints() *Manifest {
 	was := m.Topics[0]
 	was.Partitions = []Partition{{Start: 21, End: 24, Positions: []Position{{Group: "g", Offset: 22}}}}
 	m.Points = []Point{{Began: m.Began, Ended: m.Ended, Topics: []Topic{was}, Access: &Access{Authorization: true,
-		Users: []User{{Name: "u", Keys: []Keys{{"SCRAM-SHA-256", []byte("salt"), 4096, []byte("stored"), []byte("server")}}, Quota: &Quota{AppendBytes: 5}}},
+		Users: []User{{
+			Name:  "u",
+			Keys:  []Keys{{"SCRAM-SHA-256", []byte("salt"), 4096, []byte("stored"), []byte("server")}},
+			Quota: &Quota{AppendBytes: 5},
+		}},
 		Rules: []Rule{{Principal: "User:u", Operation: "read", Kind: "topic", Name: "a", Prefixed: true}}}}}
 	m.Unused = []Unused{{File: segmentName(1, 0, 5, ""), Since: m.Began}}
 	m.Version = m.requiredFormatVersion()
@@ -55,8 +80,22 @@ func manifestWithRestorePoints() *Manifest {
 func manifestWithRecopiedPartition() *Manifest {
 	m := manifestWithRestorePoints()
 	p := &m.Topics[0].Partitions[0]
-	segment := Segment{File: segmentName(1, 0, 0, "89abcdef"), End: 40, Bytes: 90, SHA256: p.Segments[0].SHA256, Gaps: 37}
-	*p = Partition{End: 40, Segments: []Segment{segment}, Gaps: 37, Horizon: 35, Generation: 2, FullCopyBytes: 90, EarlierGenerations: []Partition{*p}}
+	segment := Segment{
+		File:   segmentName(1, 0, 0, "89abcdef"),
+		End:    40,
+		Bytes:  90,
+		SHA256: p.Segments[0].SHA256,
+		Gaps:   37,
+	}
+	*p = Partition{
+		End:                40,
+		Segments:           []Segment{segment},
+		Gaps:               37,
+		Horizon:            35,
+		Generation:         2,
+		FullCopyBytes:      90,
+		EarlierGenerations: []Partition{*p},
+	}
 	m.Topics[0].Compacting = true
 	m.Version = m.requiredFormatVersion()
 	return m
@@ -89,7 +128,8 @@ func FuzzManifest(f *testing.F) {
 	f.Add(bytes.Replace(b, []byte("topic-1/"), []byte("../../topic-1/"), 1), true)
 	f.Add([]byte(`{"format":"multiraftd-backup","version":1,"topics":[{},{}]}`), false)
 	f.Add([]byte(`{"format":"multiraftd-backup","version":2}`), false)
-	f.Add(bytes.Replace(b, []byte(`"segments"`), []byte(`"positions":[{"group":"g","offset":1,"committed_ms":5,"metadata":"<"}],"segments"`), 1), true)
+	f.Add(bytes.Replace(b, []byte(`"segments"`),
+		[]byte(`"positions":[{"group":"g","offset":1,"committed_ms":5,"metadata":"<"}],"segments"`), 1), true)
 	f.Add([]byte(`{"began":"9999-12-31T23:59:59.999999999+23:59"`), true)
 	f.Fuzz(func(t *testing.T, b []byte, sealed bool) {
 		if sealed {
@@ -140,9 +180,12 @@ func checkManifestNames(t *testing.T, m *Manifest) {
 				segments = append(segments, g.Segments...)
 			}
 			for _, s := range segments {
-				begin := strings.TrimSuffix(segmentName(topic.ID, topic.Partitions[j].Partition, s.Start, ""), segmentExtension)
-				if !strings.HasPrefix(s.File, begin) || !filepath.IsLocal(s.File) || filepath.Clean(s.File) != s.File || !segmentPathPattern.MatchString(s.File) {
-					t.Errorf("accepted manifest names file %q, want a clean, local segment path starting with %q", s.File, begin)
+				begin := strings.TrimSuffix(segmentName(topic.ID, topic.Partitions[j].Partition, s.Start, ""),
+					segmentExtension)
+				if !strings.HasPrefix(s.File, begin) || !filepath.IsLocal(s.File) || filepath.Clean(s.File) != s.File ||
+					!segmentPathPattern.MatchString(s.File) {
+					t.Errorf("accepted manifest names file %q, want a clean, local segment path starting with %q",
+						s.File, begin)
 				}
 			}
 		}
@@ -174,7 +217,13 @@ func FuzzSegment(f *testing.F) {
 		decodetest.Bounded(t, len(file), decodetest.PerByte, func() {
 			// Limit the segment size that the manifest claims to the real file size. Outside this
 			// test, openSegment rejects a file whose size differs from the manifest's.
-			d := segmentDecoder{segmentInput: bufio.NewReaderSize(bytes.NewReader(file), 4096), fileName: "x", bytesRemaining: max(0, min(claimedBytes, int64(len(file)))), nextOffset: start, endOffset: end}
+			d := segmentDecoder{
+				segmentInput:   bufio.NewReaderSize(bytes.NewReader(file), 4096),
+				fileName:       "x",
+				bytesRemaining: max(0, min(claimedBytes, int64(len(file)))),
+				nextOffset:     start,
+				endOffset:      end,
+			}
 			all, next := d.bytesRemaining, start
 			var whole []byte
 			for {
@@ -189,7 +238,8 @@ func FuzzSegment(f *testing.F) {
 					return
 				}
 				if info.BaseOffset != next || info.Count < 1 {
-					t.Fatalf("nextBatch() = %d records at offset %d, want at least 1 at offset %d", info.Count, info.BaseOffset, next)
+					t.Fatalf("nextBatch() = %d records at offset %d, want at least 1 at offset %d",
+						info.Count, info.BaseOffset, next)
 				}
 				next += int64(info.Count)
 				whole = append(whole, b...)
@@ -203,7 +253,8 @@ func FuzzSegment(f *testing.F) {
 				}
 			}
 			if !bytes.Equal(whole, file[:all]) || next != end {
-				t.Errorf("decoder returned %d bytes up to offset %d, want the file's %d bytes up to offset %d", len(whole), next, all, end)
+				t.Errorf("decoder returned %d bytes up to offset %d, want the file's %d bytes up to offset %d",
+					len(whole), next, all, end)
 			}
 		})
 	})
@@ -215,7 +266,10 @@ func FuzzSegmentWithGaps(f *testing.F) {
 	var two []byte
 	for _, offsets := range [][2]int64{{7, 9}, {20, 21}} {
 		var err error
-		two, err = recordbatch.EncodeWithOffsets(two, recordbatch.None, []recordbatch.Record{{Offset: offsets[0]}, {Offset: offsets[1]}})
+		two, err = recordbatch.EncodeWithOffsets(two, recordbatch.None, []recordbatch.Record{
+			{Offset: offsets[0]},
+			{Offset: offsets[1]},
+		})
 		if err != nil {
 			f.Fatal(err)
 		}
@@ -229,11 +283,19 @@ func FuzzSegmentWithGaps(f *testing.F) {
 			return
 		}
 		file = fixBatchChecksums(file)
-		d := segmentDecoder{segmentInput: bufio.NewReaderSize(bytes.NewReader(file), 4096), fileName: "x", bytesRemaining: int64(len(file)), nextOffset: start, endOffset: end, gapOffsetsRemaining: gaps}
+		d := segmentDecoder{
+			segmentInput:        bufio.NewReaderSize(bytes.NewReader(file), 4096),
+			fileName:            "x",
+			bytesRemaining:      int64(len(file)),
+			nextOffset:          start,
+			endOffset:           end,
+			gapOffsetsRemaining: gaps,
+		}
 		for next, count := start, int64(0); ; {
 			b, info, err := d.nextBatch()
 			if errors.Is(err, io.EOF) && (next != end || count != end-start-gaps) {
-				t.Errorf("decoder returned %d records up to offset %d, want %d up to offset %d", count, next, end-start-gaps, end)
+				t.Errorf("decoder returned %d records up to offset %d, want %d up to offset %d",
+					count, next, end-start-gaps, end)
 			}
 			if errors.Is(err, io.EOF) || errors.Is(err, ErrDamaged) {
 				return
@@ -263,7 +325,10 @@ func checkTrimKeepsOffsets(t *testing.T, batch []byte, start int64) {
 	if batch != nil {
 		got, err = decodeBatch(batch)
 	}
-	if err != nil || !slices.EqualFunc(got, want, func(a, b recordbatch.Record) bool { return a.Offset == b.Offset && sameRecord(&a, &b) }) {
+	if err != nil ||
+		!slices.EqualFunc(got, want, func(a, b recordbatch.Record) bool {
+			return a.Offset == b.Offset && sameRecord(&a, &b)
+		}) {
 		t.Errorf("trimBatch(start offset %d) = %+v, %v, want %+v", start, got, err, want)
 	}
 }
@@ -277,7 +342,11 @@ func fixBatchChecksums(file []byte) []byte {
 			return file
 		}
 		if info, err := recordbatch.ParseStoredHeader(rest[:size]); err == nil {
-			recordbatch.SetProducer(rest[:size], recordbatch.Producer{ID: info.ProducerID, Epoch: info.Epoch, Sequence: info.BaseSequence})
+			recordbatch.SetProducer(rest[:size], recordbatch.Producer{
+				ID:       info.ProducerID,
+				Epoch:    info.Epoch,
+				Sequence: info.BaseSequence,
+			})
 		}
 		rest = rest[size:]
 	}
@@ -288,7 +357,8 @@ func fixBatchChecksums(file []byte) []byte {
 func fixBatchHeaders(file []byte, next int64) []byte {
 	file = bytes.Clone(file)
 	for rest := file; len(rest) >= recordbatch.HeaderBytes; {
-		size := batchPrefixBytes + int(int32(uint32(rest[8])<<24|uint32(rest[9])<<16|uint32(rest[10])<<8|uint32(rest[11])))
+		size := batchPrefixBytes +
+			int(int32(uint32(rest[8])<<24|uint32(rest[9])<<16|uint32(rest[10])<<8|uint32(rest[11])))
 		if size < recordbatch.HeaderBytes || size > len(rest) {
 			return file
 		}
@@ -299,7 +369,11 @@ func fixBatchHeaders(file []byte, next int64) []byte {
 			return file
 		}
 		recordbatch.SetBase(b, next, 0)
-		recordbatch.SetProducer(b, recordbatch.Producer{ID: info.ProducerID, Epoch: info.Epoch, Sequence: info.BaseSequence})
+		recordbatch.SetProducer(b, recordbatch.Producer{
+			ID:       info.ProducerID,
+			Epoch:    info.Epoch,
+			Sequence: info.BaseSequence,
+		})
 		next += int64(info.Count)
 	}
 	return file
@@ -325,13 +399,22 @@ func FuzzFolder(f *testing.F) {
 			sum = sha256Hex(segment)
 		}
 		name := segmentName(9, 0, start, "")
-		m.Topics[0].Partitions[0] = Partition{Start: start, End: end, Segments: []Segment{{name, start, end, size, sum, 0}}}
+		m.Topics[0].Partitions[0] = Partition{
+			Start:    start,
+			End:      end,
+			Segments: []Segment{{name, start, end, size, sum, 0}},
+		}
 		b, err := m.encode()
 		if err != nil {
 			t.Fatal(err)
 		}
-		for file, content := range map[string][]byte{manifestName: b, "topic-9/00000-00000000000000000000.batches": segment, name: segment} {
-			err := errors.Join(os.MkdirAll(filepath.Join(dir, filepath.Dir(file)), 0o700), os.WriteFile(filepath.Join(dir, file), content, 0o600))
+		for file, content := range map[string][]byte{
+			manifestName: b,
+			"topic-9/00000-00000000000000000000.batches": segment,
+			name: segment,
+		} {
+			err := errors.Join(os.MkdirAll(filepath.Join(dir, filepath.Dir(file)), 0o700),
+				os.WriteFile(filepath.Join(dir, file), content, 0o600))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -341,7 +424,8 @@ func FuzzFolder(f *testing.F) {
 			t.Errorf("Verify() = %v, want nil or ErrDamaged", err)
 		}
 		if err == nil && len(problems) == 0 && (got.Topics[0].Bytes() != int64(len(segment)) || !rightSum) {
-			t.Errorf("Verify() accepted a %d-byte segment listed as %d bytes (checksum correct: %v), want a problem", len(segment), got.Topics[0].Bytes(), rightSum)
+			t.Errorf("Verify() accepted a %d-byte segment listed as %d bytes (checksum correct: %v), want a problem",
+				len(segment), got.Topics[0].Bytes(), rightSum)
 		}
 	})
 }

@@ -41,7 +41,10 @@ type compactionWatcher struct {
 }
 
 func newCompactionWatcher(t *Topic, p *Partition) *compactionWatcher {
-	return &compactionWatcher{isFullCopy: len(p.Segments) == 0, copyIsTooLarge: t.Compacting && p.Bytes()/copyGrowthFactorMax > p.FullCopyBytes}
+	return &compactionWatcher{
+		isFullCopy:     len(p.Segments) == 0,
+		copyIsTooLarge: t.Compacting && p.Bytes()/copyGrowthFactorMax > p.FullCopyBytes,
+	}
 }
 
 // checkCompactionProgress checks the compaction progress that the cluster reported along with the
@@ -68,8 +71,13 @@ func (p *Partition) newFullCopyEntry() Partition {
 	previous := *p
 	previous.EarlierGenerations = nil
 	previous.Positions = nil
-	return Partition{Partition: p.Partition, Start: startOffsetUnset, Segments: []Segment{}, Generation: p.Generation + 1,
-		EarlierGenerations: append(slices.Clone(p.EarlierGenerations), previous)}
+	return Partition{
+		Partition:          p.Partition,
+		Start:              startOffsetUnset,
+		Segments:           []Segment{},
+		Generation:         p.Generation + 1,
+		EarlierGenerations: append(slices.Clone(p.EarlierGenerations), previous),
+	}
 }
 
 // allCopies returns all copies of the partition, oldest first: p.EarlierGenerations, followed by
@@ -87,7 +95,9 @@ func (p *Partition) partitionCopyByNumber(number int64) *Partition {
 	if number == p.Generation {
 		return p
 	}
-	i, ok := slices.BinarySearchFunc(p.EarlierGenerations, number, func(g Partition, number int64) int { return cmp.Compare(g.Generation, number) })
+	i, ok := slices.BinarySearchFunc(p.EarlierGenerations, number, func(g Partition, number int64) int {
+		return cmp.Compare(g.Generation, number)
+	})
 	if !ok {
 		return nil
 	}
@@ -144,14 +154,18 @@ func (p *Partition) countMissingOffsets(start, end int64) (n int64) {
 func (p *Partition) validateAllCopies(t *Topic, hasRestorePoints bool) error {
 	previous := int64(-1)
 	for _, g := range p.allCopies() {
-		if g.Generation <= previous || g != p && (!hasRestorePoints || g.Partition != p.Partition || len(g.EarlierGenerations) > 0) {
-			return corruptBackupError(manifestName, "partition %s/%d: generation %d is out of order or not allowed here", t.Name, p.Partition, g.Generation)
+		if g.Generation <= previous ||
+			g != p && (!hasRestorePoints || g.Partition != p.Partition || len(g.EarlierGenerations) > 0) {
+			return corruptBackupError(manifestName,
+				"partition %s/%d: generation %d is out of order or not allowed here", t.Name, p.Partition, g.Generation)
 		}
 		if err := cmp.Or(g.validate(t, hasRestorePoints), g.checkCompactionFields(t)); err != nil {
 			return err
 		}
 		if inSegments := g.countMissingOffsets(g.Start, g.End); g.Gaps != inSegments {
-			return corruptBackupError(manifestName, "partition %s/%d is listed with %d offsets without a record, but its segments have %d", t.Name, p.Partition, g.Gaps, inSegments)
+			return corruptBackupError(manifestName,
+				"partition %s/%d is listed with %d offsets without a record, but its segments have %d",
+				t.Name, p.Partition, g.Gaps, inSegments)
 		}
 		previous = g.Generation
 	}
@@ -160,10 +174,13 @@ func (p *Partition) validateAllCopies(t *Topic, hasRestorePoints bool) error {
 
 func (p *Partition) checkCompactionFields(t *Topic) error {
 	if p.TrailingGap < 0 || p.TrailingGap > math.MaxInt64-p.End {
-		return corruptBackupError(manifestName, "partition %s/%d: trailing_gap (%d) is invalid for the end offset %d", t.Name, p.Partition, p.TrailingGap, p.End)
+		return corruptBackupError(manifestName, "partition %s/%d: trailing_gap (%d) is invalid for the end offset %d",
+			t.Name, p.Partition, p.TrailingGap, p.End)
 	}
 	if p.Gaps < 0 || p.Gaps > p.End-p.Start || p.Horizon < 0 || p.Horizon > p.End || p.FullCopyBytes < 0 {
-		return corruptBackupError(manifestName, "partition %s/%d: gaps (%d), horizon (%d) or full_copy_bytes (%d) is invalid for the offsets %d to %d", t.Name, p.Partition, p.Gaps, p.Horizon, p.FullCopyBytes, p.Start, p.End)
+		return corruptBackupError(manifestName,
+			"partition %s/%d: gaps (%d), horizon (%d) or full_copy_bytes (%d) is invalid for the offsets %d to %d",
+			t.Name, p.Partition, p.Gaps, p.Horizon, p.FullCopyBytes, p.Start, p.End)
 	}
 	return nil
 }

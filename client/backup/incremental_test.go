@@ -31,7 +31,8 @@ func TestIncrementalAddsOnlyNewRecords(t *testing.T) {
 		t.Errorf("incremental Backup() = %+v, want 6, 0 and 9 records added to topics 1 to 3 and no notes", res)
 	}
 	m := mustVerify(t, dir)
-	if m.ID != first.ID || len(m.Topics) != 3 || m.Topics[0].Partitions[0].Start != 0 || m.Topics[0].Partitions[0].End != 317 {
+	if m.ID != first.ID || len(m.Topics) != 3 || m.Topics[0].Partitions[0].Start != 0 ||
+		m.Topics[0].Partitions[0].End != 317 {
 		t.Errorf("manifest = %+v, want ID %v, 3 topics and offsets [0, 317) in a/0", m, first.ID)
 	}
 	now := readAllFiles(t, dir)
@@ -72,10 +73,16 @@ func TestIncrementalFailureKeepsOldBackup(t *testing.T) {
 			}
 			return clienttest.None
 		})
-		_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Incremental: true, Topics: []string{"a", "b"}, Timeout: 10 * time.Second})
+		_, err := Backup(r.ctx(), r.client, Options{
+			Dir:         dir,
+			Incremental: true,
+			Topics:      []string{"a", "b"},
+			Timeout:     10 * time.Second,
+		})
 		wantError(t, err, client.UnknownTopic)
 		if now := readAllFiles(t, dir); !reflect.DeepEqual(before, now) {
-			t.Errorf("failed backup modified the directory (%d files before, %d after), want it unchanged", len(before), len(now))
+			t.Errorf("failed backup modified the directory (%d files before, %d after), want it unchanged",
+				len(before), len(now))
 		}
 		mustVerify(t, dir)
 	})
@@ -110,8 +117,10 @@ func TestBackupSkipsTopicsDeletedMidRun(t *testing.T) {
 		})
 		res, err := r.backupIncremental(dir)
 		r.must(err)
-		if len(res.Added) != 1 || len(res.Notes) != 1 || res.Notes[0] != "these topics were deleted during the backup and were skipped: a, c" {
-			t.Errorf("Backup() = %+v, want 1 topic in Added and one note that the deleted topics a and c were skipped", res)
+		if len(res.Added) != 1 || len(res.Notes) != 1 ||
+			res.Notes[0] != "these topics were deleted during the backup and were skipped: a, c" {
+			t.Errorf("Backup() = %+v, want 1 topic in Added and one note that the deleted topics a and c were skipped",
+				res)
 		}
 		if m := mustVerify(t, dir); len(m.Topics) != 2 || m.Topics[0].Records() != 353 {
 			t.Errorf("manifest topics = %+v, want 2, the first still with 353 records", m.Topics)
@@ -119,7 +128,8 @@ func TestBackupSkipsTopicsDeletedMidRun(t *testing.T) {
 		now := readAllFiles(t, dir)
 		want["/"+manifestName] = now["/"+manifestName]
 		if !reflect.DeepEqual(want, now) {
-			t.Errorf("backup modified segment files (%d files before, %d after), want only the manifest changed", len(want), len(now))
+			t.Errorf("backup modified segment files (%d files before, %d after), want only the manifest changed",
+				len(want), len(now))
 		}
 		wantNotExist(t, filepath.Join(dir, topicDir(3)))
 	})
@@ -180,8 +190,10 @@ func TestIncrementalRejectsIncompatibleBackup(t *testing.T) {
 			r.cluster.CreateTopic("b", 1)
 		}, nil,
 			"backup: topic b was deleted and re-created since the last backup; start a new backup in another location"},
-		"no backup":     {func(r *fixture, dir string) { r.must(os.Remove(filepath.Join(dir, manifestName))) }, ErrNoManifest, ""},
-		"a damaged one": {func(r *fixture, dir string) { r.must(os.Truncate(filepath.Join(dir, manifestName), 100)) }, ErrDamaged, manifestName},
+		"no backup": {func(r *fixture, dir string) { r.must(os.Remove(filepath.Join(dir, manifestName))) },
+			ErrNoManifest, ""},
+		"a damaged one": {func(r *fixture, dir string) { r.must(os.Truncate(filepath.Join(dir, manifestName), 100)) },
+			ErrDamaged, manifestName},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newFixtureWithRecords(t)
@@ -209,7 +221,8 @@ func TestIncrementalKeepsDeletedTopic(t *testing.T) {
 	r.cluster.DeleteTopic("a")
 	res, err := r.backupIncremental(dir)
 	r.must(err)
-	if len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "were deleted from the cluster but remain in the backup: a") {
+	if len(res.Notes) != 1 ||
+		!strings.Contains(res.Notes[0], "were deleted from the cluster but remain in the backup: a") {
 		t.Errorf("Backup() notes = %q, want one that the deleted topic a remains in the backup", res.Notes)
 	}
 	if m := mustVerify(t, dir); len(m.Topics) != 2 || m.Topics[0].Records() != 353 {

@@ -166,7 +166,8 @@ func (m *Manifest) requiredFormatVersion() int {
 	if slices.ContainsFunc(m.Topics, func(t Topic) bool { return t.needsFormatVersion6() }) {
 		return 6
 	}
-	if m.Access.needsFormatVersion6() || slices.ContainsFunc(m.Points, func(p Point) bool { return p.needsFormatVersion6() }) {
+	if m.Access.needsFormatVersion6() ||
+		slices.ContainsFunc(m.Points, func(p Point) bool { return p.needsFormatVersion6() }) {
 		return 6
 	}
 	if slices.ContainsFunc(m.Topics, func(t Topic) bool { return t.needsFormatVersion5(len(m.Points) > 0) }) {
@@ -194,7 +195,8 @@ func (m *Manifest) requiredFormatVersion() int {
 }
 
 func (t *Topic) needsFormatVersion6() bool {
-	return t.hasCompactionFields() || slices.ContainsFunc(t.Partitions, func(p Partition) bool { return p.LogAppendTime })
+	return t.hasCompactionFields() ||
+		slices.ContainsFunc(t.Partitions, func(p Partition) bool { return p.LogAppendTime })
 }
 
 func (t *Topic) needsFormatVersion5(hasRestorePoints bool) bool {
@@ -255,7 +257,8 @@ func (s *Segment) hasValidName(topic uint64, partition uint32) bool {
 	if s.File == name {
 		return true
 	}
-	suffix, ok := strings.CutPrefix(strings.TrimSuffix(s.File, segmentExtension), strings.TrimSuffix(name, segmentExtension)+"-")
+	suffix, ok := strings.CutPrefix(strings.TrimSuffix(s.File, segmentExtension),
+		strings.TrimSuffix(name, segmentExtension)+"-")
 	return ok && segmentSuffixPattern.MatchString(suffix) && s.File == segmentName(topic, partition, s.Start, suffix)
 }
 
@@ -274,7 +277,8 @@ func (m *Manifest) encode() ([]byte, error) {
 	}
 	b = append(b, '\n')
 	if len(b) > manifestBytesMax {
-		return nil, fmt.Errorf("backup: the manifest would be %d bytes, which exceeds the limit of %d bytes; select fewer topics, use --no-consumers, or start a new backup", len(b), manifestBytesMax)
+		return nil, fmt.Errorf("backup: the manifest would be %d bytes, which exceeds the limit of %d bytes; "+
+			"select fewer topics, use --no-consumers, or start a new backup", len(b), manifestBytesMax)
 	}
 	return b, nil
 }
@@ -287,7 +291,8 @@ func decodeManifest(b []byte) (*Manifest, error) {
 		return nil, corruptBackupError(manifestName, "the file is larger than the limit of %d bytes", manifestBytesMax)
 	}
 	if n := bytes.Count(b, []byte("{")); n > 1+len(b)/jsonObjectBytesMin {
-		return nil, corruptBackupError(manifestName, "too many JSON objects: found %d, which is impossible for a valid manifest of %d bytes", n, len(b))
+		return nil, corruptBackupError(manifestName,
+			"too many JSON objects: found %d, which is impossible for a valid manifest of %d bytes", n, len(b))
 	}
 	var version struct {
 		Format  string `json:"format"`
@@ -297,7 +302,9 @@ func decodeManifest(b []byte) (*Manifest, error) {
 		return nil, corruptBackupError(manifestName, "%v", err)
 	}
 	if version.Format == formatName && version.Version > latestFormatVersion {
-		return nil, fmt.Errorf("%w: the backup has version %d, and the highest supported version is %d; use a newer mrctl", ErrNewer, version.Version, latestFormatVersion)
+		return nil, fmt.Errorf(
+			"%w: the backup has version %d, and the highest supported version is %d; use a newer mrctl",
+			ErrNewer, version.Version, latestFormatVersion)
 	}
 	var m Manifest
 	if err := json.Unmarshal(b, &m); err != nil {
@@ -338,14 +345,18 @@ func validTopicName(name string) bool {
 func (m *Manifest) validate() error {
 	switch {
 	case m.Format != formatName || m.Version != m.requiredFormatVersion():
-		return corruptBackupError(manifestName, "the manifest declares format %.80q version %d; expected format %q version %d", m.Format, m.Version, formatName, m.requiredFormatVersion())
+		return corruptBackupError(manifestName,
+			"the manifest declares format %.80q version %d; expected format %q version %d",
+			m.Format, m.Version, formatName, m.requiredFormatVersion())
 	case !backupIDPattern.MatchString(m.ID):
 		return corruptBackupError(manifestName, "backup_id %.80q is not 32 hexadecimal digits", m.ID)
 	case !clusterIDPattern.MatchString(m.Cluster):
 		return corruptBackupError(manifestName, "cluster_id %.80q is not a valid cluster ID", m.Cluster)
 	}
 	points := len(m.Points) > 0
-	if err := checkTopics(m.Topics, points, func(p *Partition, t *Topic) error { return p.validateAllCopies(t, points) }); err != nil {
+	if err := checkTopics(m.Topics, points, func(p *Partition, t *Topic) error {
+		return p.validateAllCopies(t, points)
+	}); err != nil {
 		return err
 	}
 	if err := m.Access.validate(); err != nil {
@@ -367,7 +378,8 @@ func checkTopics(topics []Topic, allowDuplicates bool, check func(*Partition, *T
 		case names[t.Name] && !allowDuplicates:
 			return corruptBackupError(manifestName, "topic %s is listed twice", t.Name)
 		case t.ID <= last:
-			return corruptBackupError(manifestName, "topics are not sorted by ID: topic ID %d follows topic ID %d", t.ID, last)
+			return corruptBackupError(manifestName, "topics are not sorted by ID: topic ID %d follows topic ID %d",
+				t.ID, last)
 		}
 		names[t.Name] = true
 		last = t.ID
@@ -381,7 +393,8 @@ func checkTopics(topics []Topic, allowDuplicates bool, check func(*Partition, *T
 func (t *Topic) validate(check func(*Partition, *Topic) error) error {
 	switch n := len(t.Partitions); {
 	case n < 1 || n > partitionsMax:
-		return corruptBackupError(manifestName, "topic %s has %d partitions, but must have 1 to %d", t.Name, n, partitionsMax)
+		return corruptBackupError(manifestName, "topic %s has %d partitions, but must have 1 to %d",
+			t.Name, n, partitionsMax)
 	case t.Replicas < 1:
 		return corruptBackupError(manifestName, "topic %s has a replication factor of 0", t.Name)
 	case t.RetentionMillis < 0 || t.RetentionBytes < 0:
@@ -389,7 +402,9 @@ func (t *Topic) validate(check func(*Partition, *Topic) error) error {
 	}
 	for i := range t.Partitions {
 		if p := &t.Partitions[i]; int(p.Partition) != i {
-			return corruptBackupError(manifestName, "the partitions of topic %s are out of order: found partition %d where partition %d is expected", t.Name, p.Partition, i)
+			return corruptBackupError(manifestName,
+				"the partitions of topic %s are out of order: found partition %d where partition %d is expected",
+				t.Name, p.Partition, i)
 		} else if err := check(p, t); err != nil {
 			return err
 		}
@@ -405,21 +420,31 @@ func (p *Partition) validate(t *Topic, hasRestorePoints bool) error {
 	for i := range p.Segments {
 		s := &p.Segments[i]
 		if s.Start < next || s.Start > next && !hasRestorePoints || s.End <= s.Start {
-			return corruptBackupError(manifestName, "partition %s/%d: a segment has the invalid offset range %d to %d; expected a non-empty range that starts at offset %d", t.Name, p.Partition, s.Start, s.End, next)
+			return corruptBackupError(manifestName,
+				"partition %s/%d: a segment has the invalid offset range %d to %d; "+
+					"expected a non-empty range that starts at offset %d", t.Name, p.Partition, s.Start, s.End, next)
 		}
 		if !s.hasValidName(t.ID, p.Partition) {
-			return corruptBackupError(manifestName, "partition %s/%d: %.100q is not a valid file name for the segment at offset %d", t.Name, p.Partition, s.File, s.Start)
+			return corruptBackupError(manifestName,
+				"partition %s/%d: %.100q is not a valid file name for the segment at offset %d",
+				t.Name, p.Partition, s.File, s.Start)
 		}
 		if s.Bytes < 1 || !sha256Pattern.MatchString(s.SHA256) {
-			return corruptBackupError(manifestName, "partition %s/%d: the segment at offset %d has an invalid size (%d bytes) or sha256 (%.80q)", t.Name, p.Partition, s.Start, s.Bytes, s.SHA256)
+			return corruptBackupError(manifestName,
+				"partition %s/%d: the segment at offset %d has an invalid size (%d bytes) or sha256 (%.80q)",
+				t.Name, p.Partition, s.Start, s.Bytes, s.SHA256)
 		}
 		if s.Gaps < 0 || s.Gaps >= s.End-s.Start {
-			return corruptBackupError(manifestName, "partition %s/%d: the segment with the offsets %d to %d cannot have %d offsets without a record", t.Name, p.Partition, s.Start, s.End, s.Gaps)
+			return corruptBackupError(manifestName,
+				"partition %s/%d: the segment with the offsets %d to %d cannot have %d offsets without a record",
+				t.Name, p.Partition, s.Start, s.End, s.Gaps)
 		}
 		next = s.End
 	}
 	if p.Start < 0 || p.End < next || p.End > next && !hasRestorePoints {
-		return corruptBackupError(manifestName, "the manifest lists partition %s/%d with offsets %d to %d, but its segment files end at offset %d", t.Name, p.Partition, p.Start, p.End, next)
+		return corruptBackupError(manifestName,
+			"the manifest lists partition %s/%d with offsets %d to %d, but its segment files end at offset %d",
+			t.Name, p.Partition, p.Start, p.End, next)
 	}
 	return p.checkCommittedOffsets(t)
 }
@@ -460,7 +485,8 @@ func (m *Manifest) selectTopics(names []string) ([]*Topic, error) {
 	for _, name := range dedupeNames(names) {
 		t, ok := m.topicByName(name)
 		if !ok {
-			return nil, fmt.Errorf("topic %s is not in the backup; the backup contains these topics: %s", name, formatTruncatedList(m.topicNames()))
+			return nil, fmt.Errorf("topic %s is not in the backup; the backup contains these topics: %s",
+				name, formatTruncatedList(m.topicNames()))
 		}
 		chosen = append(chosen, t)
 	}

@@ -67,7 +67,8 @@ func (b *backupRun) mergeSegments(ctx context.Context, m *Manifest) error {
 	}
 	for i, job := range todo {
 		if errs[i] != nil {
-			b.addWarning("cannot merge the backup segment files of partition %s/%d: %v", job.topic.Name, job.part.Partition, errs[i])
+			b.addWarning("cannot merge the backup segment files of partition %s/%d: %v",
+				job.topic.Name, job.part.Partition, errs[i])
 			continue
 		}
 		kept := len(job.part.Segments) - countSegmentsToMerge(job.part.Segments)
@@ -87,7 +88,13 @@ func (b *backupRun) mergeNewestSegments(ctx context.Context, t *Topic, p *Partit
 	last.Segments = p.Segments[len(p.Segments)-countSegmentsToMerge(p.Segments):]
 	last.Start = last.Segments[0].Start
 	last.End = last.Segments[len(last.Segments)-1].End
-	src := &partitionReader{backupLocation: b.destination.Place, topic: t, partition: &last, progress: &Progress{}, nextOffset: last.Start}
+	src := &partitionReader{
+		backupLocation: b.destination.Place,
+		topic:          t,
+		partition:      &last,
+		progress:       &Progress{},
+		nextOffset:     last.Start,
+	}
 	w := newPartitionWriter(b.destination, t.ID, p.Partition, b.destination.segmentFileSuffix)
 	w.nextOffset = last.Start
 	for {

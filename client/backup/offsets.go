@@ -27,11 +27,17 @@ func (p *Partition) checkCommittedOffsets(t *Topic) error {
 	for i := range p.Positions {
 		switch at := &p.Positions[i]; {
 		case at.Group == "" || len(at.Group) > consumerGroupNameBytesMax || len(at.Metadata) > commitMetadataBytesMax:
-			return corruptBackupError(manifestName, "partition %s/%d: consumer group %.80q has an invalid name, or the metadata of its committed offset is too large (%d bytes)", t.Name, p.Partition, at.Group, len(at.Metadata))
+			return corruptBackupError(manifestName,
+				"partition %s/%d: consumer group %.80q has an invalid name, or the metadata of its committed offset "+
+					"is too large (%d bytes)", t.Name, p.Partition, at.Group, len(at.Metadata))
 		case i > 0 && at.Group <= p.Positions[i-1].Group:
-			return corruptBackupError(manifestName, "partition %s/%d: consumer groups are not sorted by name: %.80q is listed after %.80q", t.Name, p.Partition, at.Group, p.Positions[i-1].Group)
+			return corruptBackupError(manifestName,
+				"partition %s/%d: consumer groups are not sorted by name: %.80q is listed after %.80q",
+				t.Name, p.Partition, at.Group, p.Positions[i-1].Group)
 		case at.Offset < p.Start || at.Offset > p.End:
-			return corruptBackupError(manifestName, "partition %s/%d: consumer group %.80q has committed offset %d, outside the backed-up offsets %d to %d", t.Name, p.Partition, at.Group, at.Offset, p.Start, p.End)
+			return corruptBackupError(manifestName,
+				"partition %s/%d: consumer group %.80q has committed offset %d, "+
+					"outside the backed-up offsets %d to %d", t.Name, p.Partition, at.Group, at.Offset, p.Start, p.End)
 		}
 	}
 	return nil
@@ -73,7 +79,8 @@ func (b *backupRun) readCommittedOffsets(ctx context.Context) error {
 		return nil
 	}
 	if b.clusterVersion < consumerGroupsMinClusterVersion {
-		b.addWarning("committed offsets were not backed up: consumer groups require cluster version %d or later", consumerGroupsMinClusterVersion)
+		b.addWarning("committed offsets were not backed up: consumer groups require cluster version %d or later",
+			consumerGroupsMinClusterVersion)
 		return nil
 	}
 	b.progress.startPhase("reading consumer groups", 0, 0)
@@ -109,7 +116,9 @@ func (p *committedOffsetSnapshot) add(group *multiraftv1.DescribeConsumerGroupRe
 	for _, at := range group.GetPositions() {
 		if at.Committed != nil {
 			in := topicPartition{at.GetTopicId(), at.GetPartition()}
-			p.offsetsByPartition[in] = append(p.offsetsByPartition[in], Position{group.GetGroup(), at.GetCommitted(), at.GetCommittedTimeMs(), at.GetMetadata()})
+			p.offsetsByPartition[in] = append(p.offsetsByPartition[in], Position{
+				group.GetGroup(), at.GetCommitted(), at.GetCommittedTimeMs(), at.GetMetadata(),
+			})
 		}
 	}
 }
@@ -143,9 +152,11 @@ func describeMovedOffset(group string, t *Topic, partition uint32, from, to int6
 
 func (b *backupRun) warnAboutClampedOffsets() {
 	if moved := b.committedOffsets.offsetPastEndWarnings; len(moved) > 0 {
-		b.addWarning("these committed offsets were past the end of the backed-up records, so the backup stores the end offset instead: %s", formatTruncatedList(moved))
+		b.addWarning("these committed offsets were past the end of the backed-up records, "+
+			"so the backup stores the end offset instead: %s", formatTruncatedList(moved))
 	}
 	if moved := b.committedOffsets.offsetBeforeStartWarnings; len(moved) > 0 {
-		b.addWarning("these committed offsets were before the first backed-up record, so the backup stores the start offset instead: %s", formatTruncatedList(moved))
+		b.addWarning("these committed offsets were before the first backed-up record, so the backup stores the start "+
+			"offset instead: %s", formatTruncatedList(moved))
 	}
 }

@@ -17,7 +17,12 @@ func (r *fixture) commitOffset(group, topic string, partition uint32, offset int
 	r.Helper()
 	desc, err := r.client.Describe(r.ctx(), topic, false)
 	r.must(err)
-	r.must(r.client.CommitOffsets(r.ctx(), group, &multiraftv1.OffsetToCommit{TopicId: desc.GetTopicId(), Partition: partition, Offset: offset, Metadata: "by " + group}))
+	r.must(r.client.CommitOffsets(r.ctx(), group, &multiraftv1.OffsetToCommit{
+		TopicId:   desc.GetTopicId(),
+		Partition: partition,
+		Offset:    offset,
+		Metadata:  "by " + group,
+	}))
 }
 
 // committedOffsets lists the committed offsets of a consumer group as "topic/partition=offset
@@ -52,8 +57,11 @@ func backUpWithCommittedOffsets(t *testing.T) (from *fixture, dir string) {
 	from.commitOffset("g", "a", 0, 100)
 	from.commitOffset("g", "a", 2, 40)
 	from.commitOffset("g", "b", 0, 3)
-	from.cluster.SetConsumerGroup(&multiraftv1.DescribeConsumerGroupResponse{Group: "h", Positions: []*multiraftv1.ConsumerPosition{
-		{Topic: "b", TopicId: 2, Committed: new(int64(15)), CommittedTimeMs: 5, Metadata: "by h"}}})
+	from.cluster.SetConsumerGroup(&multiraftv1.DescribeConsumerGroupResponse{
+		Group: "h",
+		Positions: []*multiraftv1.ConsumerPosition{
+			{Topic: "b", TopicId: 2, Committed: new(int64(15)), CommittedTimeMs: 5, Metadata: "by h"}},
+	})
 	dir = newBackupDir(t)
 	from.mustBackUp(dir)
 	return from, dir
@@ -62,13 +70,15 @@ func backUpWithCommittedOffsets(t *testing.T) (from *fixture, dir string) {
 func TestCommittedOffsetsAreRestored(t *testing.T) {
 	from, dir := backUpWithCommittedOffsets(t)
 	m := mustVerify(t, dir)
-	if m.Version != 3 || !slices.Equal(m.ConsumerGroups(), []string{"g", "h"}) || m.Topics[1].Partitions[0].Positions[1].CommittedMillis != 5 {
+	if m.Version != 3 || !slices.Equal(m.ConsumerGroups(), []string{"g", "h"}) ||
+		m.Topics[1].Partitions[0].Positions[1].CommittedMillis != 5 {
 		t.Errorf("manifest = %+v, want version 3, consumer groups g and h, and CommittedMillis 5 for h", m)
 	}
 	to := newFixture(t)
 	for range 2 { // the second restore must change nothing
 		for _, r := range to.mustRestore(dir) {
-			if slices.ContainsFunc(r.Groups, func(g RestoredGroup) bool { return g.Left != "" }) || len(r.Groups) == 0 || len(r.Renumbered) > 0 {
+			if slices.ContainsFunc(r.Groups, func(g RestoredGroup) bool { return g.Left != "" }) ||
+				len(r.Groups) == 0 || len(r.Renumbered) > 0 {
 				t.Errorf("Restore() = %+v, want consumer groups restored, none skipped and no renumbering", r)
 			}
 		}
@@ -101,14 +111,20 @@ func TestRestoreSkipsConsumerGroupsInUse(t *testing.T) {
 	to := newFixture(t)
 	to.cluster.CreateTopic("other", 1)
 	to.commitOffset("g", "other", 0, 0)
-	to.cluster.SetConsumerGroup(&multiraftv1.DescribeConsumerGroupResponse{Group: "h", Members: []*multiraftv1.ConsumerGroupMember{{MemberId: "m"}}})
+	to.cluster.SetConsumerGroup(&multiraftv1.DescribeConsumerGroupResponse{
+		Group:   "h",
+		Members: []*multiraftv1.ConsumerGroupMember{{MemberId: "m"}},
+	})
 	left := map[string]string{}
 	for _, r := range to.mustRestore(dir) {
 		for _, g := range r.Groups {
 			left[g.Name] = g.Left
 		}
 	}
-	want := map[string]string{"g": "the consumer group already has committed offsets that differ from the backup", "h": "the consumer group has active members"}
+	want := map[string]string{
+		"g": "the consumer group already has committed offsets that differ from the backup",
+		"h": "the consumer group has active members",
+	}
 	if !reflect.DeepEqual(left, want) {
 		t.Errorf("Restore() skipped consumer groups %v, want %v", left, want)
 	}
@@ -126,22 +142,30 @@ func TestRestoreCanSkipCommittedOffsets(t *testing.T) {
 
 	earlier := newFixture(t)
 	earlier.cluster.SetPlainOnly(true)
-	restored, err := Restore(earlier.ctx(), earlier.client, RestoreOptions{Dir: dir, Renumber: true, Timeout: 10 * time.Second})
+	restored, err := Restore(earlier.ctx(), earlier.client, RestoreOptions{
+		Dir:      dir,
+		Renumber: true,
+		Timeout:  10 * time.Second,
+	})
 	earlier.must(err)
 	if !strings.Contains(restored[0].Groups[0].Left, "upgraded to cluster version 4") {
-		t.Errorf("Restore() to an old cluster = %+v, want the consumer group skipped for lack of cluster version 4", restored[0])
+		t.Errorf("Restore() to an old cluster = %+v, want the consumer group skipped for lack of cluster version 4",
+			restored[0])
 	}
 	from.cluster.SetPlainOnly(true)
 	res, err := Backup(from.ctx(), from.client, Options{Dir: newBackupDir(t)})
 	from.must(err)
-	if res.Manifest.Version != 1 || len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "require cluster version 4") {
-		t.Errorf("Backup() of an old cluster = format version %d, notes %q, want version 1 and one note about cluster version 4", res.Manifest.Version, res.Notes)
+	if res.Manifest.Version != 1 || len(res.Notes) != 1 ||
+		!strings.Contains(res.Notes[0], "require cluster version 4") {
+		t.Errorf("Backup() of an old cluster = format version %d, notes %q, want version 1 and one note about "+
+			"cluster version 4", res.Manifest.Version, res.Notes)
 	}
 	from.cluster.SetPlainOnly(false)
 	res, err = Backup(from.ctx(), from.client, Options{Dir: newBackupDir(t), NoConsumers: true})
 	from.must(err)
 	if res.Manifest.Version != 1 || len(res.Notes) != 0 {
-		t.Errorf("Backup(NoConsumers) = format version %d, notes %q, want version 1 and no notes", res.Manifest.Version, res.Notes)
+		t.Errorf("Backup(NoConsumers) = format version %d, notes %q, want version 1 and no notes",
+			res.Manifest.Version, res.Notes)
 	}
 }
 
@@ -165,7 +189,8 @@ func TestOffsetsClampedToBackupRange(t *testing.T) {
 	r.commitOffset("behind", "a", 0, 0)
 	dir := newBackupDir(t)
 	res := r.mustBackUp(dir)
-	if len(res.Notes) != 2 || !strings.Contains(res.Notes[0], "ahead in partition a/0 (offset 1000 stored as 313)") || !strings.Contains(res.Notes[1], "behind in partition a/0 (offset 0 stored as 1)") {
+	if len(res.Notes) != 2 || !strings.Contains(res.Notes[0], "ahead in partition a/0 (offset 1000 stored as 313)") ||
+		!strings.Contains(res.Notes[1], "behind in partition a/0 (offset 0 stored as 1)") {
 		t.Errorf("Backup() notes = %q, want two: committed offset 1000 stored as 313, and 0 stored as 1", res.Notes)
 	}
 	to := newFixture(t)

@@ -43,14 +43,20 @@ func TestOneOfTwoConcurrentBackupsFails(t *testing.T) {
 			r := newFixtureWithRecords(t)
 			store := newInMemoryBackupLocation()
 			run := func(p Place) error {
-				_, err := Backup(r.ctx(), r.client, Options{Place: p, Incremental: true, Keep: c.keep, Timeout: 10 * time.Second})
+				_, err := Backup(r.ctx(), r.client, Options{
+					Place:       p,
+					Incremental: true,
+					Keep:        c.keep,
+					Timeout:     10 * time.Second,
+				})
 				return err
 			}
 			if c.existing {
 				r.must(run(store))
 				r.appendBatches("a", 0, 2)
 			}
-			wantError(t, run(&concurrentBackupLocation{store, sync.OnceFunc(func() { r.must(run(store)) })}), ErrChanged)
+			wantError(t, run(&concurrentBackupLocation{store, sync.OnceFunc(func() { r.must(run(store)) })}),
+				ErrChanged)
 			mustVerifyLocation(t, store)
 			restored := newFixture(t)
 			restored.restoreFrom(store, time.Time{})
@@ -66,7 +72,12 @@ func TestFailedBackupKeepsOtherBackupsFiles(t *testing.T) {
 	r := newFixtureWithRecords(t)
 	store := newInMemoryBackupLocation()
 	other := func() {
-		_, err := Backup(r.ctx(), r.client, Options{Place: store, Keep: 3, Topics: []string{"missing"}, Timeout: 10 * time.Second})
+		_, err := Backup(r.ctx(), r.client, Options{
+			Place:   store,
+			Keep:    3,
+			Topics:  []string{"missing"},
+			Timeout: 10 * time.Second,
+		})
 		if err == nil || errors.Is(err, ErrNotEmpty) {
 			t.Errorf("concurrent Backup(missing topic) = %v, want an error other than ErrNotEmpty", err)
 		}

@@ -25,7 +25,8 @@ func (p *Point) Records() (n int64) {
 }
 
 func (p *Point) needsFormatVersion6() bool {
-	return p.Access.needsFormatVersion6() || slices.ContainsFunc(p.Topics, func(t Topic) bool { return t.hasCompactionFields() })
+	return p.Access.needsFormatVersion6() ||
+		slices.ContainsFunc(p.Topics, func(t Topic) bool { return t.hasCompactionFields() })
 }
 
 // Unused is a backup file that no restore point needs any longer, and the time when it became
@@ -39,7 +40,8 @@ func (m *Manifest) checkRestorePoints() error {
 	for i := range m.Points {
 		p := &m.Points[i]
 		if i > 0 && p.Ended.Before(m.Points[i-1].Ended) {
-			return corruptBackupError(manifestName, "restore points are not sorted by time: %v is listed after %v", p.Ended, m.Points[i-1].Ended)
+			return corruptBackupError(manifestName, "restore points are not sorted by time: %v is listed after %v",
+				p.Ended, m.Points[i-1].Ended)
 		}
 		if err := checkTopics(p.Topics, false, m.checkRestorePointPartition); err != nil {
 			return err
@@ -61,14 +63,19 @@ func (m *Manifest) checkRestorePoints() error {
 func (m *Manifest) checkRestorePointPartition(p *Partition, t *Topic) error {
 	of, ok := m.topicByID(t.ID)
 	if !ok || int(p.Partition) >= len(of.Partitions) {
-		return corruptBackupError(manifestName, "a restore point refers to partition %s/%d, which is not in the backup", t.Name, p.Partition)
+		return corruptBackupError(manifestName, "a restore point refers to partition %s/%d, which is not in the backup",
+			t.Name, p.Partition)
 	}
 	all := of.Partitions[p.Partition].partitionCopyByNumber(p.Generation)
 	if all == nil || len(p.EarlierGenerations) > 0 {
-		return corruptBackupError(manifestName, "partition %s/%d: a restore point must refer to one generation that is in the backup, but refers to generation %d", t.Name, p.Partition, p.Generation)
+		return corruptBackupError(manifestName, "partition %s/%d: a restore point must refer to one generation that "+
+			"is in the backup, but refers to generation %d", t.Name, p.Partition, p.Generation)
 	}
-	if p.Start < 0 || p.End < p.Start || p.Start < p.End && (p.End > all.End || all.startOfContiguousRange(p.End) > p.Start) || len(p.Segments) > 0 {
-		return corruptBackupError(manifestName, "partition %s/%d: a restore point needs offsets %d to %d, but some of those records are not in the backup", t.Name, p.Partition, p.Start, p.End)
+	if p.Start < 0 || p.End < p.Start ||
+		p.Start < p.End && (p.End > all.End || all.startOfContiguousRange(p.End) > p.Start) || len(p.Segments) > 0 {
+		return corruptBackupError(manifestName,
+			"partition %s/%d: a restore point needs offsets %d to %d, but some of those records are "+
+				"not in the backup", t.Name, p.Partition, p.Start, p.End)
 	}
 	return cmp.Or(p.checkCompactionFields(t), p.checkCommittedOffsets(t))
 }
@@ -92,8 +99,17 @@ func (p *Partition) startOfContiguousRange(end int64) int64 {
 // withOffsetRange returns a copy of p that covers only the offsets [start, end). The copy lists
 // only the segments that overlap that range.
 func (p *Partition) withOffsetRange(start, end int64) Partition {
-	part := Partition{Partition: p.Partition, Start: start, End: end, Segments: []Segment{}, Compressed: p.Compressed, LogAppendTime: p.LogAppendTime,
-		Gaps: p.countMissingOffsets(start, end), Horizon: min(p.Horizon, end), Generation: p.Generation}
+	part := Partition{
+		Partition:     p.Partition,
+		Start:         start,
+		End:           end,
+		Segments:      []Segment{},
+		Compressed:    p.Compressed,
+		LogAppendTime: p.LogAppendTime,
+		Gaps:          p.countMissingOffsets(start, end),
+		Horizon:       min(p.Horizon, end),
+		Generation:    p.Generation,
+	}
 	for _, s := range p.Segments {
 		if max(s.Start, start) < min(s.End, end) {
 			part.Segments = append(part.Segments, s)
@@ -105,7 +121,16 @@ func (p *Partition) withOffsetRange(start, end int64) Partition {
 // At returns a manifest that describes only the restore point p, which must be one of m.Points. A
 // partition's first and last segments may contain records outside the point's offset range.
 func (m *Manifest) At(p *Point) *Manifest {
-	view := &Manifest{Format: m.Format, Version: m.Version, ID: m.ID, Cluster: m.Cluster, Began: p.Began, Ended: p.Ended, Topics: slices.Clone(p.Topics), Access: p.Access}
+	view := &Manifest{
+		Format:  m.Format,
+		Version: m.Version,
+		ID:      m.ID,
+		Cluster: m.Cluster,
+		Began:   p.Began,
+		Ended:   p.Ended,
+		Topics:  slices.Clone(p.Topics),
+		Access:  p.Access,
+	}
 	for i := range view.Topics {
 		t := &view.Topics[i]
 		t.Partitions = slices.Clone(t.Partitions)

@@ -27,7 +27,12 @@ func (r *fixture) tryBackupWithRestorePoints(p Place, n int) (*Result, error) {
 
 func (r *fixture) restoreFrom(p Place, until time.Time) (restored []Restored, notes []string) {
 	r.Helper()
-	restored, err := Restore(r.ctx(), r.client, RestoreOptions{Place: p, Until: until, Timeout: 10 * time.Second, Note: func(n string) { notes = append(notes, n) }})
+	restored, err := Restore(r.ctx(), r.client, RestoreOptions{
+		Place:   p,
+		Until:   until,
+		Timeout: 10 * time.Second,
+		Note:    func(n string) { notes = append(notes, n) },
+	})
 	r.must(err)
 	return restored, notes
 }
@@ -49,7 +54,8 @@ func TestRestorePointsShareSegments(t *testing.T) {
 		before := len(p.cloneFiles())
 		res := r.backupWithRestorePoints(p, 3)
 		if i > 0 && (res.Added[1].Records != 10 || len(p.cloneFiles()) != before+1) {
-			t.Fatalf("backup %d added %+v and went from %d to %d files, want 10 records and 1 file more", i, res.Added, before, len(p.cloneFiles()))
+			t.Fatalf("backup %d added %+v and went from %d to %d files, want 10 records and 1 file more",
+				i, res.Added, before, len(p.cloneFiles()))
 		}
 	}
 	m := mustVerifyLocation(t, p)
@@ -83,7 +89,8 @@ func TestUnusedSegmentsDeletedAfterADay(t *testing.T) {
 	r.backupWithRestorePoints(p, 2) // drops the first restore point and marks its segments unused
 	m := mustVerifyLocation(t, p)
 	if len(m.Topics) != 1 || len(m.Unused) != 2 || m.Topics[0].Partitions[0].Start != 5 {
-		t.Fatalf("manifest has topics %+v and unused files %+v, want 1 topic from offset 5 and 2 unused files", m.Topics, m.Unused)
+		t.Fatalf("manifest has topics %+v and unused files %+v, want 1 topic from offset 5 and 2 unused files",
+			m.Topics, m.Unused)
 	}
 	for _, name := range first {
 		if p.cloneFiles()[name] == nil {
@@ -96,7 +103,8 @@ func TestUnusedSegmentsDeletedAfterADay(t *testing.T) {
 	}
 	stay, gone = splitExpiredFiles(m.Unused, m.Ended.Add(unusedFileGracePeriod))
 	if len(stay) != 0 || len(gone) != 2 {
-		t.Errorf("splitExpiredFiles() after the grace period = kept %v, expired %v, want both files expired", stay, gone)
+		t.Errorf("splitExpiredFiles() after the grace period = kept %v, expired %v, want both files expired",
+			stay, gone)
 	}
 	m.Unused[0].Since = m.Unused[0].Since.Add(-unusedFileGracePeriod)
 	b, err := m.encode()
@@ -135,7 +143,8 @@ func TestRestorePointsAfterDataIsDeleted(t *testing.T) {
 	}
 	first := m.At(&m.Points[0])
 	if first.Topics[0].Records() != 5 || first.Topics[1].Records() != 3 || len(first.Topics[1].Partitions) != 1 {
-		t.Errorf("topics at the first restore point = %+v, want a with 5 records and b with 3 in 1 partition", first.Topics)
+		t.Errorf("topics at the first restore point = %+v, want a with 5 records and b with 3 in 1 partition",
+			first.Topics)
 	}
 	to := newFixture(t)
 	to.restoreFrom(p, time.Time{})
@@ -154,7 +163,8 @@ func TestRestorePointIncludesNewPartitions(t *testing.T) {
 	r.appendBatches("a", 2, 7)
 	r.backupWithRestorePoints(p, 5)
 	m := mustVerifyLocation(t, p)
-	if len(m.At(&m.Points[0]).Topics[0].Partitions) != 1 || m.Latest().Topics[0].Records() != 12 || len(m.Latest().Topics[0].Partitions) != 3 {
+	if len(m.At(&m.Points[0]).Topics[0].Partitions) != 1 || m.Latest().Topics[0].Records() != 12 ||
+		len(m.Latest().Topics[0].Partitions) != 3 {
 		t.Errorf("restore points = %+v, want 1 partition in the first, and 3 with 12 records in the latest", m.Points)
 	}
 }
@@ -170,8 +180,10 @@ func TestRestorePointsAddedToExistingBackup(t *testing.T) {
 	r.backupWithRestorePoints(Folder(dir), 4)
 	m := mustVerify(t, dir)
 	first := m.At(&m.Points[0])
-	if len(m.Points) != 2 || first.Topics[1].Records() != 15 || m.Latest().Topics[1].Records() != 20 || fmt.Sprint(first.ConsumerGroups()) != "[g]" {
-		t.Errorf("restore points = %+v, want 2 with 15 and 20 records of topic b, and consumer group g in the first", m.Points)
+	if len(m.Points) != 2 || first.Topics[1].Records() != 15 || m.Latest().Topics[1].Records() != 20 ||
+		fmt.Sprint(first.ConsumerGroups()) != "[g]" {
+		t.Errorf("restore points = %+v, want 2 with 15 and 20 records of topic b, and consumer group g in the first",
+			m.Points)
 	}
 	if _, err := r.backupIncremental(dir); err != nil {
 		// An incremental backup adds another restore point.
@@ -214,7 +226,8 @@ func TestFailedBackupLeavesLocationIntact(t *testing.T) {
 			}
 			p.failWhen = nil
 			if !reflect.DeepEqual(before, p.cloneFiles()) {
-				t.Errorf("failed backup modified the files (before %v, after %v), want them unchanged", slices.Sorted(maps.Keys(before)), slices.Sorted(maps.Keys(p.cloneFiles())))
+				t.Errorf("failed backup modified the files (before %v, after %v), want them unchanged",
+					slices.Sorted(maps.Keys(before)), slices.Sorted(maps.Keys(p.cloneFiles())))
 			}
 			r.backupWithRestorePoints(p, 3)
 			mustVerifyLocation(t, p)
@@ -251,7 +264,9 @@ func TestBackupRemovesOldUnfinishedBackup(t *testing.T) {
 	r.backupWithRestorePoints(p, 3)
 	// Expect four files: the manifest and one segment each for partitions a/0, a/2 and b/0.
 	if m := mustVerifyLocation(t, p); len(m.Points) != 1 || len(p.cloneFiles()) != 1+3 {
-		t.Errorf("backup over an old unfinished one has files %v and %d restore points, want 4 files and 1 restore point", slices.Sorted(maps.Keys(p.cloneFiles())), len(m.Points))
+		t.Errorf(
+			"backup over an old unfinished one has files %v and %d restore points, "+
+				"want 4 files and 1 restore point", slices.Sorted(maps.Keys(p.cloneFiles())), len(m.Points))
 	}
 	p = newInMemoryBackupLocation()
 	p.files[unfinishedBackupFileName], p.files["letter"] = nil, []byte("dear")
@@ -296,7 +311,8 @@ func TestMergeCombinesSmallSegments(t *testing.T) {
 	}
 	m := mustVerifyLocation(t, p)
 	if n := len(m.Topics[0].Partitions[0].Segments); n >= 2*minSegmentsToMerge || len(m.Unused) < minSegmentsToMerge {
-		t.Errorf("%d backups left %d segments and %d unused files, want fewer than %d and at least %d", runs, n, len(m.Unused), 2*minSegmentsToMerge, minSegmentsToMerge)
+		t.Errorf("%d backups left %d segments and %d unused files, want fewer than %d and at least %d",
+			runs, n, len(m.Unused), 2*minSegmentsToMerge, minSegmentsToMerge)
 	}
 	to := newFixture(t)
 	to.restoreFrom(p, time.Time{})
@@ -401,7 +417,8 @@ func TestBackupRemovesOnlyOldOrphanedFiles(t *testing.T) {
 	r.backupWithRestorePoints(p, 3)
 	mustVerifyLocation(t, p)
 	if now := p.cloneFiles(); now[old] != nil || now[young] == nil || now["letter"] == nil {
-		t.Errorf("files after the backup = %v, want %s removed, and %s and \"letter\" kept", slices.Sorted(maps.Keys(now)), old, young)
+		t.Errorf("files after the backup = %v, want %s removed, and %s and \"letter\" kept",
+			slices.Sorted(maps.Keys(now)), old, young)
 	}
 }
 
@@ -422,6 +439,7 @@ func TestBackupFailsIfPartitionLostRecords(t *testing.T) {
 	_, err = r.tryBackupWithRestorePoints(p, 3)
 	wantError(t, err, ErrShorter, "the backup ends at offset 9", "another location")
 	if len(p.cloneFiles()) != len(before) {
-		t.Errorf("location has %d files after the failed backup, want the original %d", len(p.cloneFiles()), len(before))
+		t.Errorf("location has %d files after the failed backup, want the original %d",
+			len(p.cloneFiles()), len(before))
 	}
 }

@@ -202,9 +202,12 @@ func (r *restoreRun) validateNewTopicName(topics []*Topic) error {
 	if as := r.options.As; as != "" {
 		switch {
 		case len(topics) != 1:
-			return fmt.Errorf("restore: restoring under a new name requires exactly one topic, but %d are selected; choose one of %s", len(topics), formatTruncatedList(r.manifest.topicNames()))
+			return fmt.Errorf(
+				"restore: restoring under a new name requires exactly one topic, but %d are selected; "+
+					"choose one of %s", len(topics), formatTruncatedList(r.manifest.topicNames()))
 		case !validTopicName(as):
-			return fmt.Errorf("restore: %q is not a valid topic name; use 1 to 249 characters from a-z A-Z 0-9 . _ -", as)
+			return fmt.Errorf("restore: %q is not a valid topic name; use 1 to 249 characters from a-z A-Z 0-9 . _ -",
+				as)
 		}
 	}
 	return nil
@@ -236,7 +239,9 @@ func (r *restoreRun) unsupportedStartOffsetsError(topics []*Topic) error {
 			}
 		}
 	}
-	return fmt.Errorf("restore: %w: some partitions in the backup start above offset 0 (%s), which requires cluster version %d or later. Finish the upgrade with mrctl cluster finalize, or use --renumber to renumber the records from offset 0",
+	return fmt.Errorf("restore: %w: some partitions in the backup start above offset 0 (%s), "+
+		"which requires cluster version %d or later. Finish the upgrade with mrctl cluster finalize, "+
+		"or use --renumber to renumber the records from offset 0",
 		ErrOffsets, formatTruncatedList(late), consumerGroupsMinClusterVersion)
 }
 
@@ -332,10 +337,18 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 		replicas = r.options.Replicas
 	}
 	if t.RetentionMillis > math.MaxInt64/int64(time.Millisecond) {
-		return 0, fmt.Errorf("restore: topic %s: a retention of %d ms exceeds the maximum that the client supports", t.Name, t.RetentionMillis)
+		return 0, fmt.Errorf("restore: topic %s: a retention of %d ms exceeds the maximum that the client supports",
+			t.Name, t.RetentionMillis)
 	}
-	topic := client.NewTopic{Name: r.restoredTopicName(t), Partitions: uint32(len(t.Partitions)), Replicas: replicas, Settings: r.topicConfigs(t, replicas),
-		Retention: r.retentionToRestore(t), FirstOffsets: r.partitionStartOffsets(t), Compacting: new(false)}
+	topic := client.NewTopic{
+		Name:         r.restoredTopicName(t),
+		Partitions:   uint32(len(t.Partitions)),
+		Replicas:     replicas,
+		Settings:     r.topicConfigs(t, replicas),
+		Retention:    r.retentionToRestore(t),
+		FirstOffsets: r.partitionStartOffsets(t),
+		Compacting:   new(false),
+	}
 	// Ignore the second result, which reports whether the new partitions have leaders yet. The
 	// Producer that appends the records waits for the leaders itself.
 	id, _, err := r.client.CreateTopicOf(callCtx, r.topicCreationRequestID(t), topic)
@@ -345,13 +358,18 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 	r.progress.progressEventCount.Add(1)
 	switch {
 	case errors.Is(err, client.ErrFirstOffsets):
-		return 0, fmt.Errorf("restore: %w: %w; delete the topic and restore again. To resume an earlier restore instead, run it again, with --renumber only if all partitions of the existing topic start at offset 0", ErrOffsets, err)
-	case len(topic.Settings) > 0 && (errors.Is(err, client.InvalidArgument) || errors.Is(err, client.UpgradeIncomplete)):
+		return 0, fmt.Errorf("restore: %w: %w; delete the topic and restore again. "+
+			"To resume an earlier restore instead, run it again, with --renumber only if all partitions of the "+
+			"existing topic start at offset 0", ErrOffsets, err)
+	case len(topic.Settings) > 0 &&
+		(errors.Is(err, client.InvalidArgument) || errors.Is(err, client.UpgradeIncomplete)):
 		return 0, fmt.Errorf("restore: %w; use --no-settings to restore without the topic configs", err)
 	case len(topic.FirstOffsets) > 0 && errors.Is(err, client.UpgradeIncomplete):
 		return 0, fmt.Errorf("%w: %w", r.unsupportedStartOffsetsError([]*Topic{t}), err)
 	case errors.Is(err, client.TopicExists):
-		return 0, fmt.Errorf("restore: %w; delete the existing topic, or restore under another name with --topic %s --as NAME", err, quote.Word(t.Name))
+		return 0, fmt.Errorf(
+			"restore: %w; delete the existing topic, or restore under another name with --topic %s --as NAME",
+			err, quote.Word(t.Name))
 	case errors.Is(err, client.NotEnoughNodes):
 		return 0, fmt.Errorf("restore: %w; use --replicas N to restore with a lower replication factor", err)
 	case err != nil:
@@ -382,14 +400,16 @@ func (r *restoreRun) topicConfigs(t *Topic, replicas uint32) map[string]string {
 func (r *restoreRun) checkTopicConfigsApplied(ctx context.Context, name string) error {
 	desc, err := r.client.Describe(ctx, name, false)
 	if err == nil && len(desc.GetSettings()) == 0 {
-		err = fmt.Errorf("topic %s was created without its topic configs, because a node runs a build that does not support them: %w", name, client.UpgradeIncomplete)
+		err = fmt.Errorf("topic %s was created without its topic configs, because a node runs a build that does "+
+			"not support them: %w", name, client.UpgradeIncomplete)
 	}
 	return err
 }
 
 // mayHaveSucceeded reports whether a call that failed with err may have taken effect anyway.
 func mayHaveSucceeded(err error) bool {
-	return slices.ContainsFunc([]error{context.Canceled, context.DeadlineExceeded, client.OutcomeUnknown, client.ErrUnreachable},
+	return slices.ContainsFunc(
+		[]error{context.Canceled, context.DeadlineExceeded, client.OutcomeUnknown, client.ErrUnreachable},
 		func(e error) bool { return errors.Is(err, e) })
 }
 

@@ -78,10 +78,12 @@ func (r *restoreRun) checkCompactionSupported(ctx context.Context, topics []*Top
 	case err != nil || version >= compactionMinClusterVersion:
 		return err
 	case len(withGaps) > 0:
-		return fmt.Errorf("restore: %w: some topics have gaps between offsets (%s), which requires cluster version %d or later. Upgrade all nodes and run mrctl cluster finalize, or select other topics with --topic",
+		return fmt.Errorf("restore: %w: some topics have gaps between offsets (%s), which requires cluster version "+
+			"%d or later. Upgrade all nodes and run mrctl cluster finalize, or select other topics with --topic",
 			ErrOffsets, formatTruncatedList(withGaps), compactionMinClusterVersion)
 	}
-	return fmt.Errorf("restore: %w: some topics are compacted (%s), which requires cluster version %d or later. Upgrade all nodes and run mrctl cluster finalize, or use --no-compaction",
+	return fmt.Errorf("restore: %w: some topics are compacted (%s), which requires cluster version %d or later. "+
+		"Upgrade all nodes and run mrctl cluster finalize, or use --no-compaction",
 		client.UpgradeIncomplete, formatTruncatedList(compacted), compactionMinClusterVersion)
 }
 
@@ -141,13 +143,14 @@ func (r *restoreRun) turnOnCompaction(ctx context.Context, restored []Restored) 
 // producer's record can land in a gap without shifting any restored record, so the acknowledged
 // offsets do not reveal it.
 func (r *restoreRun) checkOffsetGapsAreEmpty(ctx context.Context, topic *Restored) error {
-	return forEachParallel(ctx, concurrentPartitionsMax, len(topic.Topic.Partitions), func(ctx context.Context, i int) error {
-		part := &topic.Topic.Partitions[i]
-		src := r.newPartitionReader(topic.Topic, part)
-		// Use a throwaway Progress, so that this second read of the backup does not count its bytes
-		// twice.
-		src.progress = &Progress{}
-		_, err := r.newExistingRecordChecker(topic, src).compareWithBackup(ctx)
-		return closePartitionReader(src, err)
-	})
+	return forEachParallel(ctx, concurrentPartitionsMax, len(topic.Topic.Partitions),
+		func(ctx context.Context, i int) error {
+			part := &topic.Topic.Partitions[i]
+			src := r.newPartitionReader(topic.Topic, part)
+			// Use a throwaway Progress, so that this second read of the backup does not count its bytes
+			// twice.
+			src.progress = &Progress{}
+			_, err := r.newExistingRecordChecker(topic, src).compareWithBackup(ctx)
+			return closePartitionReader(src, err)
+		})
 }

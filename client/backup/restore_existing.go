@@ -31,7 +31,13 @@ type existingRecordChecker struct {
 }
 
 func (r *restoreRun) newExistingRecordChecker(topic *Restored, src *partitionReader) *existingRecordChecker {
-	return &existingRecordChecker{restoreRun: r, restoredTopic: topic, partition: src.partition, backupReader: src, offsetAmountToSubtract: r.offsetAmountToSubtract(src.partition)}
+	return &existingRecordChecker{
+		restoreRun:             r,
+		restoredTopic:          topic,
+		partition:              src.partition,
+		backupReader:           src,
+		offsetAmountToSubtract: r.offsetAmountToSubtract(src.partition),
+	}
 }
 
 // compareWithBackup reads the partition's existing records from the cluster and compares them with
@@ -43,7 +49,11 @@ func (e *existingRecordChecker) compareWithBackup(ctx context.Context) (rest []r
 	timeout := e.restoreRun.options.Timeout
 	open, cancel := withTimeout(ctx, timeout)
 	defer cancel()
-	r, err := e.restoreRun.client.NewReader(open, e.restoredTopic.As, client.ReadConfig{Partition: e.partition.Partition, To: client.End(), RetryTimeout: timeout})
+	r, err := e.restoreRun.client.NewReader(open, e.restoredTopic.As, client.ReadConfig{
+		Partition:    e.partition.Partition,
+		To:           client.End(),
+		RetryTimeout: timeout,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +77,8 @@ func (e *existingRecordChecker) compareWithBackup(ctx context.Context) (rest []r
 	if e.clusterEndOffset+e.offsetAmountToSubtract > e.partition.End {
 		return nil, e.mismatchError("the record at offset %d is past the end of the backup", e.clusterEndOffset-1)
 	}
-	err = e.skipBackupRecords(ctx, r, e.clusterEndOffset+e.offsetAmountToSubtract, e.clusterEndOffset+e.offsetAmountToSubtract)
+	err = e.skipBackupRecords(ctx, r, e.clusterEndOffset+e.offsetAmountToSubtract,
+		e.clusterEndOffset+e.offsetAmountToSubtract)
 	return e.backupRecordsToCompare, err
 }
 
@@ -99,7 +110,8 @@ func (e *existingRecordChecker) skipBackupRecords(ctx context.Context, r *client
 	for {
 		for len(e.backupRecordsToCompare) > 0 && e.backupRecordsToCompare[0].Offset < offset {
 			if missing := e.backupRecordsToCompare[0].Offset - e.offsetAmountToSubtract; missing >= removableEnd {
-				return e.mismatchError("the partition lacks the backup's record at offset %d, but has later records", missing)
+				return e.mismatchError("the partition lacks the backup's record at offset %d, but has later records",
+					missing)
 			}
 			e.backupRecordsToCompare = e.backupRecordsToCompare[1:]
 			e.alreadyRestoredRecordCount = e.alreadyRestoredRecordCount + 1
@@ -123,12 +135,14 @@ func (e *existingRecordChecker) skipBackupRecords(ctx context.Context, r *client
 }
 
 func (e *existingRecordChecker) mismatchError(format string, offset int64) error {
-	return fmt.Errorf("%w: %s; delete the topic, or restore under another name", ErrForeign, fmt.Sprintf(format, offset))
+	return fmt.Errorf("%w: %s; delete the topic, or restore under another name",
+		ErrForeign, fmt.Sprintf(format, offset))
 }
 
 // sameRecord reports whether two records are equal apart from their offsets.
 func sameRecord(a, b *recordbatch.Record) bool {
-	if a.TimestampMillis != b.TimestampMillis || !sameBytes(a.Key, b.Key) || !sameBytes(a.Value, b.Value) || len(a.Headers) != len(b.Headers) {
+	if a.TimestampMillis != b.TimestampMillis || !sameBytes(a.Key, b.Key) || !sameBytes(a.Value, b.Value) ||
+		len(a.Headers) != len(b.Headers) {
 		return false
 	}
 	for i := range a.Headers {

@@ -36,7 +36,11 @@ func (r *restoreRun) restoreCommittedOffsets(ctx context.Context, restored []Res
 	if r.options.NoConsumers {
 		return nil
 	}
-	s := &offsetRestorer{restoreRun: r, restoredTopics: restored, offsetsByGroup: map[string][]*multiraftv1.OffsetToCommit{}}
+	s := &offsetRestorer{
+		restoreRun:     r,
+		restoredTopics: restored,
+		offsetsByGroup: map[string][]*multiraftv1.OffsetToCommit{},
+	}
 	for i := range restored {
 		s.collectOffsets(&restored[i])
 	}
@@ -51,7 +55,9 @@ func (r *restoreRun) restoreCommittedOffsets(ctx context.Context, restored []Res
 	left := make([]string, len(groups))
 	err = forEachParallel(ctx, concurrentPartitionsMax, len(groups), func(ctx context.Context, i int) (err error) {
 		if version < consumerGroupsMinClusterVersion {
-			left[i] = fmt.Sprintf("this cluster does not support consumer groups until it is upgraded to cluster version %d or later", consumerGroupsMinClusterVersion)
+			left[i] = fmt.Sprintf(
+				"this cluster does not support consumer groups until it is upgraded to cluster version %d or later",
+				consumerGroupsMinClusterVersion)
 			return nil
 		}
 		left[i], err = s.commitGroupOffsets(ctx, groups[i])
@@ -86,8 +92,12 @@ func (s *offsetRestorer) collectOffsets(topic *Restored) {
 		part := &topic.Topic.Partitions[i]
 		for _, at := range part.Positions {
 			names[at.Group] = true
-			s.offsetsByGroup[at.Group] = append(s.offsetsByGroup[at.Group], &multiraftv1.OffsetToCommit{TopicId: topic.ID, Partition: part.Partition,
-				Offset: at.Offset - s.offsetAmountToSubtract(part), Metadata: at.Metadata})
+			s.offsetsByGroup[at.Group] = append(s.offsetsByGroup[at.Group], &multiraftv1.OffsetToCommit{
+				TopicId:   topic.ID,
+				Partition: part.Partition,
+				Offset:    at.Offset - s.offsetAmountToSubtract(part),
+				Metadata:  at.Metadata,
+			})
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(names)) {
@@ -142,6 +152,7 @@ func (s *offsetRestorer) backupHasOffset(group string, p *multiraftv1.ConsumerPo
 	}
 	part := &t.Partitions[p.GetPartition()]
 	return slices.ContainsFunc(part.Positions, func(at Position) bool {
-		return at.Group == group && at.Offset-s.offsetAmountToSubtract(part) == p.GetCommitted() && at.Metadata == p.GetMetadata()
+		return at.Group == group && at.Offset-s.offsetAmountToSubtract(part) == p.GetCommitted() &&
+			at.Metadata == p.GetMetadata()
 	})
 }

@@ -16,7 +16,9 @@ import (
 const mergedBatchBytesMax = 256 << 10
 
 // appendMissingRecords appends the records that the restored topics lack, one topic at a time.
-func (r *restoreRun) appendMissingRecords(ctx context.Context, restored []Restored, largestRecordBytes map[uint64]int) error {
+func (r *restoreRun) appendMissingRecords(
+	ctx context.Context, restored []Restored, largestRecordBytes map[uint64]int,
+) error {
 	var total int64
 	partitions := 0
 	for i := range restored {
@@ -36,7 +38,12 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 	tracker := newAckTracker(topic, r.progress)
 	open, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
-	p, err := r.client.NewProducer(open, topic.As, client.ProducerConfig{DeliveryTimeout: r.options.Timeout, KeepTimestamps: true, KeepOffsets: tracker.producerChoosesOffsets, OnAck: tracker.onAck})
+	p, err := r.client.NewProducer(open, topic.As, client.ProducerConfig{
+		DeliveryTimeout: r.options.Timeout,
+		KeepTimestamps:  true,
+		KeepOffsets:     tracker.producerChoosesOffsets,
+		OnAck:           tracker.onAck,
+	})
 	if err != nil {
 		return err
 	}
@@ -49,14 +56,17 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 		// RecordBytesMax is a limit on compressed batches, so a larger record may still fit.
 		_, limitsBatches := topic.Topic.Settings["max.message.bytes"]
 		if n := p.RecordBytesMax(); largestRecordBytes > n && (!limitsBatches || r.options.NoSettings) {
-			return fmt.Errorf("the backup contains a record of %d bytes, but the cluster's limit is %d bytes; restart the nodes with --record-bytes-max %d or more, then restore again", largestRecordBytes, n, largestRecordBytes)
+			return fmt.Errorf("the backup contains a record of %d bytes, but the cluster's limit is %d bytes; "+
+				"restart the nodes with --record-bytes-max %d or more, then restore again",
+				largestRecordBytes, n, largestRecordBytes)
 		}
 		ctx, fail := context.WithCancelCause(ctx)
 		defer fail(nil)
 		tracker.cancelRestore = fail
-		return forEachParallel(ctx, concurrentPartitionsMax, len(topic.Topic.Partitions), func(ctx context.Context, i int) error {
-			return r.restorePartitionRecords(ctx, p, tracker, topic, &topic.Topic.Partitions[i])
-		})
+		return forEachParallel(ctx, concurrentPartitionsMax, len(topic.Topic.Partitions),
+			func(ctx context.Context, i int) error {
+				return r.restorePartitionRecords(ctx, p, tracker, topic, &topic.Topic.Partitions[i])
+			})
 	}()
 	// After a failure, close the producer without waiting for unacknowledged batches. Their outcome
 	// does not matter, because a repeated restore checks which records are already stored.
@@ -99,7 +109,8 @@ func (r *restoreRun) checkEndOffsets(ctx context.Context, tracker *ackTracker) e
 		// unnoticed. That is acceptable: the restored records themselves are known to be correct,
 		// because every batch was acknowledged at its expected offset.
 		if end := tracker.expectedEndOffsets[p.GetPartition()]; p.GetHighWatermark() > end {
-			return fmt.Errorf("partition %d: %w: the partition ends at offset %d, but the backup ends at %d; stop other producers, delete the topic and restore again",
+			return fmt.Errorf("partition %d: %w: the partition ends at offset %d, but the backup ends at %d; "+
+				"stop other producers, delete the topic and restore again",
 				p.GetPartition(), ErrForeign, p.GetHighWatermark(), end)
 		}
 	}
@@ -107,7 +118,9 @@ func (r *restoreRun) checkEndOffsets(ctx context.Context, tracker *ackTracker) e
 }
 
 // restorePartitionRecords verifies the existing records of a partition and appends the rest.
-func (r *restoreRun) restorePartitionRecords(ctx context.Context, p *client.Producer, tracker *ackTracker, topic *Restored, part *Partition) error {
+func (r *restoreRun) restorePartitionRecords(
+	ctx context.Context, p *client.Producer, tracker *ackTracker, topic *Restored, part *Partition,
+) error {
 	src := r.newPartitionReader(topic.Topic, part)
 	err := func() error {
 		e := r.newExistingRecordChecker(topic, src)
@@ -119,17 +132,20 @@ func (r *restoreRun) restorePartitionRecords(ctx context.Context, p *client.Prod
 		// Merge small batches only up to half of the size limit, RecordBytesMax, which reflects the
 		// topic's max.message.bytes. A merged batch can be larger than its parts together, because
 		// the timestamp and offset deltas of its records take more bytes.
-		merger := &batchMerger{bytesMax: min(mergedBatchBytesMax, p.RecordBytesMax()/2), emitMergedBatch: func(b []byte) error {
-			info, err := recordbatch.ParseStoredHeader(b)
-			if err == nil {
-				recordbatch.SetBase(b, info.BaseOffset-e.offsetAmountToSubtract, info.LeaderEpoch)
-				b, err = toStandardSnappy(b)
-			}
-			if err == nil {
-				_, err = p.AppendBatch(ctx, int(part.Partition), b)
-			}
-			return err
-		}}
+		merger := &batchMerger{
+			bytesMax: min(mergedBatchBytesMax, p.RecordBytesMax()/2),
+			emitMergedBatch: func(b []byte) error {
+				info, err := recordbatch.ParseStoredHeader(b)
+				if err == nil {
+					recordbatch.SetBase(b, info.BaseOffset-e.offsetAmountToSubtract, info.LeaderEpoch)
+					b, err = toStandardSnappy(b)
+				}
+				if err == nil {
+					_, err = p.AppendBatch(ctx, int(part.Partition), b)
+				}
+				return err
+			},
+		}
 		if len(rest) > 0 {
 			b, err := encodeRecords(rest, e.isLogAppendTime)
 			if err != nil {
@@ -175,7 +191,8 @@ func (merger *batchMerger) mergeAll(ctx context.Context, src *partitionReader) e
 			return err
 		}
 		staysUnchanged := info.Compression != 0 || info.LogAppendTime
-		if staysUnchanged || merger.pendingBytes+len(b) > merger.bytesMax || info.EndOffset()-merger.pendingBaseOffset > math.MaxInt32 {
+		if staysUnchanged || merger.pendingBytes+len(b) > merger.bytesMax ||
+			info.EndOffset()-merger.pendingBaseOffset > math.MaxInt32 {
 			if err := merger.flush(); err != nil {
 				return err
 			}
@@ -238,8 +255,15 @@ type ackTracker struct {
 }
 
 func newAckTracker(topic *Restored, progress *Progress) *ackTracker {
-	return &ackTracker{restoredTopic: topic, progress: progress, cancelRestore: func(error) {}, producerChoosesOffsets: topic.Topic.hasOffsetGaps(),
-		expectedNextOffsets: map[uint32]int64{}, expectedEndOffsets: map[uint32]int64{}, unackedCountByPartition: map[uint32]int64{}}
+	return &ackTracker{
+		restoredTopic:           topic,
+		progress:                progress,
+		cancelRestore:           func(error) {},
+		producerChoosesOffsets:  topic.Topic.hasOffsetGaps(),
+		expectedNextOffsets:     map[uint32]int64{},
+		expectedEndOffsets:      map[uint32]int64{},
+		unackedCountByPartition: map[uint32]int64{},
+	}
 }
 
 // startPartition prepares the tracker for a partition, before the restore appends to it. It
@@ -271,14 +295,16 @@ func (tracker *ackTracker) onAck(a client.Ack) {
 	case tracker.err != nil:
 		return
 	case errors.Is(a.Err, client.OffsetInUse):
-		tracker.err = fmt.Errorf("partition %d: %w: the offsets of a restored batch are already in use; stop other producers, delete the topic and restore again", a.Partition, ErrForeign)
+		tracker.err = fmt.Errorf("partition %d: %w: the offsets of a restored batch are already in use; "+
+			"stop other producers, delete the topic and restore again", a.Partition, ErrForeign)
 	case a.Err != nil:
 		// Use %v instead of %w to hide client.OutcomeUnknown from errors.Is. An unknown outcome
 		// needs no special handling here, because a repeated restore skips the records that are
 		// already stored.
 		tracker.err = fmt.Errorf("cannot append to partition %d at offset %d: %v", a.Partition, want, a.Err)
 	case a.Receipt.Offset != want && !tracker.producerChoosesOffsets:
-		tracker.err = fmt.Errorf("partition %d: %w: a restored record should have offset %d but was assigned offset %d; stop other producers, delete the topic and restore again",
+		tracker.err = fmt.Errorf("partition %d: %w: a restored record should have offset %d but was assigned offset "+
+			"%d; stop other producers, delete the topic and restore again",
 			a.Partition, ErrForeign, want, a.Receipt.Offset)
 	}
 	if tracker.err != nil {
@@ -306,7 +332,8 @@ func (tracker *ackTracker) checkAllRecordsAcked() error {
 	defer tracker.mu.Unlock()
 	for p, n := range tracker.unackedCountByPartition {
 		if n != 0 {
-			return fmt.Errorf("the restored partition %d should end at offset %d, but %d records were not acknowledged", p, tracker.expectedEndOffsets[p], n)
+			return fmt.Errorf("the restored partition %d should end at offset %d, but %d records were not acknowledged",
+				p, tracker.expectedEndOffsets[p], n)
 		}
 	}
 	return nil

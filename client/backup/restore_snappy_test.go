@@ -17,7 +17,10 @@ import (
 func TestRestoreConvertsS2Batches(t *testing.T) {
 	source := newFixture(t)
 	source.cluster.CreateTopic("a", 1)
-	plain, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: bytes.Repeat([]byte("v"), 1000), TimestampMillis: 1}})
+	plain, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{
+		Value:           bytes.Repeat([]byte("v"), 1000),
+		TimestampMillis: 1,
+	}})
 	source.must(err)
 	batch := slices.Concat(plain[:recordbatch.HeaderBytes], s2.Encode(nil, plain[recordbatch.HeaderBytes:]))
 	batch[22] = byte(recordbatch.Snappy) // the low byte of the attributes

@@ -35,7 +35,8 @@ func TestRestorePreservesRecordsAndOffsets(t *testing.T) {
 	topics, err := to.client.ListTopics(to.ctx())
 	to.must(err)
 	keep := topics[0].GetRetention()
-	if topics[0].GetPartitions() != 3 || keep.GetRetentionMs() != age.Milliseconds() || keep.GetRetentionBytes() != size {
+	if topics[0].GetPartitions() != 3 || keep.GetRetentionMs() != age.Milliseconds() ||
+		keep.GetRetentionBytes() != size {
 		t.Errorf("restored topic = %v, want 3 partitions and retention of %v and %d bytes", topics[0], age, size)
 	}
 	if n := to.cluster.Batches("a", 0); n != 1 {
@@ -58,7 +59,10 @@ func TestRestoreExactlyOnceUnderFaults(t *testing.T) {
 		from.mustBackUp(dir)
 		calls, failed := 0, 0
 		to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
-			kinds := []clienttest.Fault{clienttest.NotLeader, clienttest.UnknownStored, clienttest.UnknownLost, clienttest.BreakAfter, clienttest.BreakBefore, clienttest.Overloaded}
+			kinds := []clienttest.Fault{
+				clienttest.NotLeader, clienttest.UnknownStored, clienttest.UnknownLost, clienttest.BreakAfter,
+				clienttest.BreakBefore, clienttest.Overloaded,
+			}
 			calls++
 			if calls%2 == 0 && failed < 40 {
 				failed++
@@ -101,8 +105,11 @@ func TestRestoreResumesAfterFailure(t *testing.T) {
 			return clienttest.None
 		})
 		restored, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Timeout: 10 * time.Second})
-		if err == nil || len(restored) != 2 || !strings.Contains(err.Error(), "cannot restore topic a: cannot append to partition ") || !strings.Contains(err.Error(), "at offset ") {
-			t.Fatalf("Restore() with rejected appends = %+v, %v, want 2 topics and an append error naming topic a, the partition and the offset", restored, err)
+		if err == nil || len(restored) != 2 ||
+			!strings.Contains(err.Error(), "cannot restore topic a: cannot append to partition ") ||
+			!strings.Contains(err.Error(), "at offset ") {
+			t.Fatalf("Restore() with rejected appends = %+v, %v, want 2 topics and an append error naming topic a, "+
+				"the partition and the offset", restored, err)
 		}
 		if n := len(to.storedRecords("a", 0)) + len(to.storedRecords("a", 1)); n == 0 || n >= 15506 {
 			t.Fatalf("failed restore stored %d records, want some but not all of 15506", n)
@@ -162,7 +169,8 @@ func TestRestoreListsTopicItMayHaveCreated(t *testing.T) {
 		topics, err := to.client.ListTopics(to.ctx())
 		to.must(err)
 		if len(topics) != 1 || len(restored) != 1 || restored[0].As != topics[0].GetName() || restored[0].ID != 0 {
-			t.Errorf("canceled Restore() = %+v and the cluster has %v, want the one created topic reported with ID 0", restored, topics)
+			t.Errorf("canceled Restore() = %+v and the cluster has %v, want the one created topic reported with ID 0",
+				restored, topics)
 		}
 	})
 }
@@ -196,7 +204,8 @@ func TestRestoreResumesMidBatch(t *testing.T) {
 		}
 		to.must(r.appendMissingRecords(to.ctx(), restored, nil))
 		if restored[0].Records != int64(20-n) || restored[0].WereThere != int64(n) {
-			t.Errorf("%s: appendMissingRecords() reported %+v, want Records %d, WereThere %d", name, restored[0], 20-n, n)
+			t.Errorf("%s: appendMissingRecords() reported %+v, want Records %d, WereThere %d",
+				name, restored[0], 20-n, n)
 		}
 		for _, got := range to.storedRecords(name, 0) {
 			if !sameRecord(&got, &want[got.Offset]) {
@@ -372,7 +381,8 @@ func TestRestoreToOldClusterNeedsRenumbering(t *testing.T) {
 	}
 	for i := range got {
 		if got[i].Offset != int64(i) || want[i].Offset != int64(i)+2 || !sameRecord(&got[i], &want[i]) {
-			t.Errorf("record %+v was restored as %+v, want the same record moved from offset %d to %d", want[i], got[i], i+2, i)
+			t.Errorf("record %+v was restored as %+v, want the same record moved from offset %d to %d",
+				want[i], got[i], i+2, i)
 		}
 	}
 }
@@ -402,7 +412,11 @@ func TestRestoreValidatesTopicNames(t *testing.T) {
 	for wantText, o := range map[string]RestoreOptions{
 		"topic c is not in the backup; the backup contains these topics: a, b": {Dir: dir, Topics: []string{"c"}},
 		"new name requires exactly one topic":                                  {Dir: dir, As: "x"},
-		"is not a valid topic name":                                            {Dir: dir, Topics: []string{"a"}, As: "../x"},
+		"is not a valid topic name": {
+			Dir:    dir,
+			Topics: []string{"a"},
+			As:     "../x",
+		},
 	} {
 		if _, err := Restore(to.ctx(), to.client, o); err == nil || !strings.Contains(err.Error(), wantText) {
 			t.Errorf("Restore(%+v) = %v, want an error containing %q", o, err, wantText)

@@ -40,7 +40,13 @@ type partitionReader struct {
 }
 
 func (a *openedBackup) newPartitionReader(t *Topic, p *Partition) *partitionReader {
-	return &partitionReader{backupLocation: a.backupLocation, topic: t, partition: p, progress: a.progress, nextOffset: p.Start}
+	return &partitionReader{
+		backupLocation: a.backupLocation,
+		topic:          t,
+		partition:      p,
+		progress:       a.progress,
+		nextOffset:     p.Start,
+	}
 }
 
 // nextBatch returns the next batch, or io.EOF at the end. The caller owns the returned bytes.
@@ -146,11 +152,19 @@ func openSegment(ctx context.Context, p Place, seg *Segment) (*segmentReader, er
 	case err != nil:
 		return nil, fmt.Errorf("backup: %w", err)
 	case size != seg.Bytes:
-		return nil, errors.Join(corruptBackupError(seg.File, "the file has %d bytes, but the manifest specifies %d", size, seg.Bytes), f.Close())
+		return nil, errors.Join(corruptBackupError(seg.File, "the file has %d bytes, but the manifest specifies %d",
+			size, seg.Bytes), f.Close())
 	}
 	sum := sha256.New()
 	r := &segmentReader{file: f, hasher: sum, wantSHA256: seg.SHA256}
-	r.segmentDecoder = segmentDecoder{segmentInput: bufio.NewReaderSize(io.TeeReader(f, sum), ioBufferBytes), fileName: seg.File, bytesRemaining: seg.Bytes, nextOffset: seg.Start, endOffset: seg.End, gapOffsetsRemaining: seg.Gaps}
+	r.segmentDecoder = segmentDecoder{
+		segmentInput:        bufio.NewReaderSize(io.TeeReader(f, sum), ioBufferBytes),
+		fileName:            seg.File,
+		bytesRemaining:      seg.Bytes,
+		nextOffset:          seg.Start,
+		endOffset:           seg.End,
+		gapOffsetsRemaining: seg.Gaps,
+	}
 	return r, nil
 }
 
@@ -161,7 +175,8 @@ func (r *segmentReader) nextBatch() ([]byte, recordbatch.Info, error) {
 		return b, info, err
 	}
 	if got := hex.EncodeToString(r.hasher.Sum(nil)); got != r.wantSHA256 {
-		return nil, info, corruptBackupError(r.fileName, "the file's sha256 is %s, but the manifest specifies %s", got, r.wantSHA256)
+		return nil, info, corruptBackupError(r.fileName, "the file's sha256 is %s, but the manifest specifies %s",
+			got, r.wantSHA256)
 	}
 	return nil, info, io.EOF
 }
@@ -195,10 +210,13 @@ type segmentDecoder struct {
 func (d *segmentDecoder) nextBatch() ([]byte, recordbatch.Info, error) {
 	if d.bytesRemaining == 0 {
 		if d.nextOffset != d.endOffset {
-			return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "the records in the file end at offset %d, but the manifest specifies end offset %d", d.nextOffset, d.endOffset)
+			return nil, recordbatch.Info{}, corruptBackupError(d.fileName,
+				"the records in the file end at offset %d, but the manifest specifies end offset %d",
+				d.nextOffset, d.endOffset)
 		}
 		if d.gapOffsetsRemaining != 0 {
-			return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "the file has %d more records than the manifest specifies", d.gapOffsetsRemaining)
+			return nil, recordbatch.Info{}, corruptBackupError(d.fileName,
+				"the file has %d more records than the manifest specifies", d.gapOffsetsRemaining)
 		}
 		return nil, recordbatch.Info{}, io.EOF
 	}
@@ -207,11 +225,15 @@ func (d *segmentDecoder) nextBatch() ([]byte, recordbatch.Info, error) {
 		return nil, recordbatch.Info{}, d.wrapReadError(err)
 	}
 	if len(frame) < batchPrefixBytes {
-		return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "incomplete record batch at byte %d: the remaining %d bytes of the file are fewer than a batch header", d.bytesRead, d.bytesRemaining)
+		return nil, recordbatch.Info{}, corruptBackupError(d.fileName,
+			"incomplete record batch at byte %d: the remaining %d bytes of the file are fewer than a batch header",
+			d.bytesRead, d.bytesRemaining)
 	}
 	size := batchPrefixBytes + int64(int32(binary.BigEndian.Uint32(frame[8:])))
 	if size < recordbatch.HeaderBytes || size > min(d.bytesRemaining, batchBytesMax) {
-		return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "corrupt record batch at byte %d: invalid batch length of %d bytes (the file has %d bytes left)", d.bytesRead, size, d.bytesRemaining)
+		return nil, recordbatch.Info{}, corruptBackupError(d.fileName,
+			"corrupt record batch at byte %d: invalid batch length of %d bytes (the file has %d bytes left)",
+			d.bytesRead, size, d.bytesRemaining)
 	}
 	b := make([]byte, size)
 	if _, err := io.ReadFull(d.segmentInput, b); err != nil {
@@ -219,23 +241,32 @@ func (d *segmentDecoder) nextBatch() ([]byte, recordbatch.Info, error) {
 	}
 	info, err := recordbatch.CheckStored(b)
 	if err != nil {
-		return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "invalid batch at byte %d, record offset %d: %v", d.bytesRead, d.nextOffset, err)
+		return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "invalid batch at byte %d, record offset %d: %v",
+			d.bytesRead, d.nextOffset, err)
 	}
 	if info.Transactional {
-		return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "invalid batch at byte %d, record offset %d: the batch has the transactional flag", d.bytesRead, d.nextOffset)
+		return nil, recordbatch.Info{}, corruptBackupError(d.fileName,
+			"invalid batch at byte %d, record offset %d: the batch has the transactional flag",
+			d.bytesRead, d.nextOffset)
 	}
-	isInRange := info.BaseOffset >= d.nextOffset && info.BaseOffset < d.endOffset && int64(info.LastOffsetDelta) < d.endOffset-info.BaseOffset
+	isInRange := info.BaseOffset >= d.nextOffset && info.BaseOffset < d.endOffset &&
+		int64(info.LastOffsetDelta) < d.endOffset-info.BaseOffset
 	gaps := info.EndOffset() - d.nextOffset - int64(info.Count)
 	if !isInRange || gaps < 0 || gaps > d.gapOffsetsRemaining {
-		return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "the batch at byte %d has unexpected offsets (%d records from offset %d); according to the manifest, the rest of the file should hold offsets %d to %d", d.bytesRead, info.Count, info.BaseOffset, d.nextOffset, d.endOffset-1)
+		return nil, recordbatch.Info{}, corruptBackupError(d.fileName,
+			"the batch at byte %d has unexpected offsets (%d records from offset %d); according to the manifest, "+
+				"the rest of the file should hold offsets %d to %d",
+			d.bytesRead, info.Count, info.BaseOffset, d.nextOffset, d.endOffset-1)
 	}
-	d.bytesRead, d.bytesRemaining, d.nextOffset, d.gapOffsetsRemaining = d.bytesRead+size, d.bytesRemaining-size, info.EndOffset(), d.gapOffsetsRemaining-gaps
+	d.bytesRead, d.bytesRemaining, d.nextOffset, d.gapOffsetsRemaining =
+		d.bytesRead+size, d.bytesRemaining-size, info.EndOffset(), d.gapOffsetsRemaining-gaps
 	return b, info, nil
 }
 
 func (d *segmentDecoder) wrapReadError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return corruptBackupError(d.fileName, "the file is truncated: cannot read all of its last %d bytes", d.bytesRemaining)
+		return corruptBackupError(d.fileName, "the file is truncated: cannot read all of its last %d bytes",
+			d.bytesRemaining)
 	}
 	return fmt.Errorf("backup: %w", err)
 }

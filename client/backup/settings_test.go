@@ -17,7 +17,12 @@ func (r *fixture) createTopicWithConfigs(name string, settings map[string]string
 	var id [client.RequestIDBytes]byte
 	_, err := rand.Read(id[:])
 	r.must(err)
-	_, _, err = r.client.CreateTopicOf(r.ctx(), id, client.NewTopic{Name: name, Partitions: 1, Replicas: 3, Settings: settings})
+	_, _, err = r.client.CreateTopicOf(r.ctx(), id, client.NewTopic{
+		Name:       name,
+		Partitions: 1,
+		Replicas:   3,
+		Settings:   settings,
+	})
 	r.must(err)
 }
 
@@ -78,7 +83,8 @@ func TestSimpleBackupUsesFormatVersion1(t *testing.T) {
 	dir := newBackupDir(t)
 	from.mustBackUp(dir)
 	manifest := readAllFiles(t, dir)["/"+manifestName]
-	if !strings.Contains(manifest, `"version": 1,`) || strings.Contains(manifest, "settings") || strings.Contains(manifest, "compressed") {
+	if !strings.Contains(manifest, `"version": 1,`) || strings.Contains(manifest, "settings") ||
+		strings.Contains(manifest, "compressed") {
 		t.Errorf("manifest = %s, want version 1 without \"settings\" or \"compressed\"", manifest)
 	}
 	to.mustRestore(dir)
@@ -91,7 +97,10 @@ func TestCompressedBatchesRoundTrip(t *testing.T) {
 	from := newFixture(t)
 	from.cluster.CreateTopic("a", 1)
 	from.appendBatches("a", 0, 3)
-	p, err := from.client.NewProducer(from.ctx(), "a", client.ProducerConfig{Compression: client.Zstd, BatchBytes: 4000})
+	p, err := from.client.NewProducer(from.ctx(), "a", client.ProducerConfig{
+		Compression: client.Zstd,
+		BatchBytes:  4000,
+	})
 	from.must(err)
 	for _, r := range variedRecords(1000, 0) {
 		_, err := p.Append(from.ctx(), 0, r)
@@ -103,7 +112,9 @@ func TestCompressedBatchesRoundTrip(t *testing.T) {
 	dir := newBackupDir(t)
 	from.mustBackUp(dir)
 	if m := mustVerify(t, dir); m.Version != 2 || !m.Topics[0].Partitions[0].Compressed || packed == 0 {
-		t.Errorf("backup of %d compressed batches has manifest %+v, want at least 1 batch, version 2 and Compressed set", packed, m)
+		t.Errorf(
+			"backup of %d compressed batches has manifest %+v, want at least 1 batch, version 2 and Compressed set",
+			packed, m)
 	}
 	for _, plainOnly := range []bool{false, true} {
 		to := newFixture(t)
@@ -125,7 +136,8 @@ func TestCompressedBatchesRoundTrip(t *testing.T) {
 			}
 		}
 		if n := to.cluster.Compressed("a", 0); plainOnly != (n == 0) {
-			t.Errorf("Restore() stored %d compressed batches (cluster supports compression: %v), want some if supported, else 0", n, !plainOnly)
+			t.Errorf("Restore() stored %d compressed batches (cluster supports compression: "+
+				"%v), want some if supported, else 0", n, !plainOnly)
 		}
 	}
 }

@@ -48,8 +48,15 @@ type backupDestination struct {
 
 // openBackupDestination opens a location for writing a backup. The location must be empty unless
 // incremental is true. old is the manifest of the existing backup, or nil if there is none.
-func openBackupDestination(ctx context.Context, p Place, incremental bool, progress *Progress) (t *backupDestination, old *Manifest, err error) {
-	t = &backupDestination{Place: p, displayName: p.String(), progress: progress, unlock: func(bool) error { return nil }}
+func openBackupDestination(
+	ctx context.Context, p Place, incremental bool, progress *Progress,
+) (t *backupDestination, old *Manifest, err error) {
+	t = &backupDestination{
+		Place:       p,
+		displayName: p.String(),
+		progress:    progress,
+		unlock:      func(bool) error { return nil },
+	}
 	if g, ok := p.(lockableBackupLocation); ok {
 		t.unlock, err = g.lock()
 		if err != nil {
@@ -65,7 +72,9 @@ func openBackupDestination(ctx context.Context, p Place, incremental bool, progr
 			if t.isLocked() || len(t.existingFiles) == 0 {
 				t.trackCreatedFile(unfinishedBackupFileName)
 			}
-			err = t.Put(ctx, unfinishedBackupFileName, strings.NewReader("This file marks an unfinished first backup. If no backup is running, you can delete this file and the partial backup.\n"))
+			err = t.Put(ctx, unfinishedBackupFileName,
+				strings.NewReader("This file marks an unfinished first backup. "+
+					"If no backup is running, you can delete this file and the partial backup.\n"))
 		}
 		return err
 	})
@@ -88,14 +97,16 @@ func (t *backupDestination) loadExistingManifest(ctx context.Context, incrementa
 		old, err = decodeManifest(t.oldManifestBytes)
 	}
 	switch {
-	case errors.Is(err, ErrNoManifest) && slices.ContainsFunc(files, func(f File) bool { return f.Name == unfinishedBackupFileName }):
+	case errors.Is(err, ErrNoManifest) &&
+		slices.ContainsFunc(files, func(f File) bool { return f.Name == unfinishedBackupFileName }):
 		return nil, t.clearUnfinishedBackup(ctx, files)
 	case errors.Is(err, ErrNoManifest):
 		return nil, &nonEmptyLocationError{files}
 	case incremental:
 		return old, err
 	case err == nil:
-		return nil, fmt.Errorf("%w: found a backup made at %s; use --incremental to add to that backup", ErrNotEmpty, old.Ended.Format("2006-01-02 15:04:05Z07:00"))
+		return nil, fmt.Errorf("%w: found a backup made at %s; use --incremental to add to that backup",
+			ErrNotEmpty, old.Ended.Format("2006-01-02 15:04:05Z07:00"))
 	}
 	return nil, errors.Join(ErrNotEmpty, err)
 }
@@ -116,7 +127,8 @@ func (t *backupDestination) isLocked() bool {
 func (t *backupDestination) clearUnfinishedBackup(ctx context.Context, files []File) error {
 	for _, f := range files {
 		if !isBackupFile(f.Name) {
-			return fmt.Errorf("%w: found an unfinished backup and the unrelated file %.100q; choose another location", ErrNotEmpty, f.Name)
+			return fmt.Errorf("%w: found an unfinished backup and the unrelated file %.100q; choose another location",
+				ErrNotEmpty, f.Name)
 		}
 	}
 	for _, f := range files {
@@ -156,7 +168,8 @@ func (t *backupDestination) orphanedFiles(m *Manifest) (all []string) {
 		known[u.File] = true
 	}
 	for _, f := range t.existingFiles {
-		if isBackupFile(f.Name) && !known[f.Name] && (f.Name == unfinishedBackupFileName || m.Ended.Sub(f.Modified) >= unusedFileGracePeriod) {
+		if isBackupFile(f.Name) && !known[f.Name] &&
+			(f.Name == unfinishedBackupFileName || m.Ended.Sub(f.Modified) >= unusedFileGracePeriod) {
 			all = append(all, f.Name)
 		}
 	}
@@ -213,7 +226,9 @@ func (t *backupDestination) removeUnlistedNewSegments(ctx context.Context, topic
 			has[s.File] = true
 		}
 	}
-	return t.removeCreatedFiles(ctx, func(name string) bool { return strings.HasPrefix(name, topicDir(topic.ID)+"/") && !has[name] })
+	return t.removeCreatedFiles(ctx, func(name string) bool {
+		return strings.HasPrefix(name, topicDir(topic.ID)+"/") && !has[name]
+	})
 }
 
 // removeCreatedFiles removes each file that this backup created and for which match returns true,

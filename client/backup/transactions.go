@@ -167,7 +167,9 @@ func (b *backupRun) lookUpTransactionalIDs(ctx context.Context, topics []*multir
 // describePartitions reads the current offsets of the given partitions from their leaders, or of
 // all partitions if none is given. For a deleted topic it returns no partitions and no error. The
 // backup notices the deletion later, when it copies the records.
-func (b *backupRun) describePartitions(ctx context.Context, t *multiraftv1.TopicSummary, partitions ...uint32) ([]*multiraftv1.PartitionInfo, error) {
+func (b *backupRun) describePartitions(
+	ctx context.Context, t *multiraftv1.TopicSummary, partitions ...uint32,
+) ([]*multiraftv1.PartitionInfo, error) {
 	callCtx, cancel := withTimeout(ctx, b.options.Timeout)
 	defer cancel()
 	desc, err := b.client.Describe(callCtx, t.GetName(), true, partitions...)

@@ -57,9 +57,18 @@ func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view 
 		before, after = m, nil
 	}
 	if after == nil { // the whole backup is older than t
-		return before, []string{fmt.Sprintf("the last backup (%s) is older than the requested time (%s), so records written after that backup cannot be restored", before.Ended.Format(time.RFC3339), t.UTC().Format(time.RFC3339))}, nil
+		return before, []string{
+			fmt.Sprintf("the last backup (%s) is older than the requested time (%s), so records written after that "+
+				"backup cannot be restored", before.Ended.Format(time.RFC3339), t.UTC().Format(time.RFC3339)),
+		}, nil
 	}
-	u := &pointInTimeResolver{openedBackup: a, restoreTime: t, topicsWithoutAppendTimes: map[string]bool{}, isTopicSelected: topicSelector(names), topicsTooCompactedToRestore: map[string]bool{}}
+	u := &pointInTimeResolver{
+		openedBackup:                a,
+		restoreTime:                 t,
+		topicsWithoutAppendTimes:    map[string]bool{},
+		isTopicSelected:             topicSelector(names),
+		topicsTooCompactedToRestore: map[string]bool{},
+	}
 	view, err = u.combineRestorePoints(ctx, before, after)
 	if err != nil {
 		return nil, nil, err
@@ -67,7 +76,9 @@ func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view 
 	if compacted := formatTruncatedList(sortedKeys(u.topicsTooCompactedToRestore)); compacted != "" && before == nil {
 		return nil, nil, a.restoreTimeCompactedError(ctx, t, compacted, u.isTopicSelected)
 	} else if compacted != "" {
-		notes = append(notes, fmt.Sprintf("compaction removed records that are needed for the requested time, so some partitions of these topics are restored as they were at the last backup before it (%s): %s", before.Ended.Format(time.RFC3339), compacted))
+		notes = append(notes, fmt.Sprintf("compaction removed records that are needed for the requested time, "+
+			"so some partitions of these topics are restored as they were at the last backup before it (%s): %s",
+			before.Ended.Format(time.RFC3339), compacted))
 	}
 	if o.RewindConsumers {
 		groups := u.useEarlierOffsets(view, before)
@@ -85,7 +96,9 @@ func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view 
 			"requested time: %v", u.lateRecordsErr))
 	}
 	if len(u.topicsWithoutAppendTimes) > 0 {
-		notes = append(notes, fmt.Sprintf("the backup has no append times for these topics, so the restore compared the requested time with the record timestamps instead: %s", formatTruncatedList(sortedKeys(u.topicsWithoutAppendTimes))))
+		notes = append(notes, fmt.Sprintf("the backup has no append times for these topics, "+
+			"so the restore compared the requested time with the record timestamps instead: %s",
+			formatTruncatedList(sortedKeys(u.topicsWithoutAppendTimes))))
 	}
 	return view, notes, nil
 }
@@ -113,7 +126,16 @@ type pointInTimeResolver struct {
 // argument is nil.
 func (u *pointInTimeResolver) combineRestorePoints(ctx context.Context, before, after *Manifest) (*Manifest, error) {
 	base := cmp.Or(before, after)
-	view := &Manifest{Format: base.Format, Version: base.Version, ID: base.ID, Cluster: base.Cluster, Began: base.Began, Ended: u.restoreTime, Access: base.Access, Topics: slices.Clone(after.Topics)}
+	view := &Manifest{
+		Format:  base.Format,
+		Version: base.Version,
+		ID:      base.ID,
+		Cluster: base.Cluster,
+		Began:   base.Began,
+		Ended:   u.restoreTime,
+		Access:  base.Access,
+		Topics:  slices.Clone(after.Topics),
+	}
 	known := map[uint64]bool{}
 	if before != nil {
 		for _, t := range before.Topics {
@@ -132,7 +154,9 @@ func (u *pointInTimeResolver) combineRestorePoints(ctx context.Context, before, 
 	}
 	// Drop a topic if it is missing from the earlier restore point and has no records before the
 	// time being restored (u.cutoff). Such a topic was presumably created after that time.
-	view.Topics = slices.DeleteFunc(view.Topics, func(t Topic) bool { return before != nil && !known[t.ID] && t.Records() == 0 })
+	view.Topics = slices.DeleteFunc(view.Topics, func(t Topic) bool {
+		return before != nil && !known[t.ID] && t.Records() == 0
+	})
 	view.Topics = dedupeTopicsByName(view.Topics)
 	return view, nil
 }
@@ -273,7 +297,9 @@ func (u *pointInTimeResolver) findOffsetAtRestoreTime(ctx context.Context, t *To
 // scanToRestoreTime reads a partition from the start to find its first record that was stored at or
 // after the time u.cutoff. It returns the offset at which the partition ended just before that
 // record. found is false if there is no such record.
-func (u *pointInTimeResolver) scanToRestoreTime(ctx context.Context, t *Topic, p *Partition) (end int64, found bool, err error) {
+func (u *pointInTimeResolver) scanToRestoreTime(
+	ctx context.Context, t *Topic, p *Partition,
+) (end int64, found bool, err error) {
 	src := u.newPartitionReader(t, p)
 	for {
 		previousEnd := src.nextOffset
@@ -307,7 +333,9 @@ func (u *pointInTimeResolver) findOffsetByRecordTimestamp(t *Topic, batch []byte
 	if err != nil {
 		return 0, false, corruptBackupError(t.Name, "%v", err)
 	}
-	i := slices.IndexFunc(records, func(r recordbatch.Record) bool { return r.TimestampMillis >= u.restoreTime.UnixMilli() })
+	i := slices.IndexFunc(records, func(r recordbatch.Record) bool {
+		return r.TimestampMillis >= u.restoreTime.UnixMilli()
+	})
 	if i < 0 {
 		return 0, false, nil
 	}

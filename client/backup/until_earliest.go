@@ -18,7 +18,9 @@ import (
 //
 // If no selected topic has a known state, the error is ErrTooEarly. If only some lack one, a
 // warning names those topics.
-func (a *openedBackup) checkBackupCoversTime(ctx context.Context, view *Manifest, cutoff time.Time, names []string) (warnings []string, err error) {
+func (a *openedBackup) checkBackupCoversTime(
+	ctx context.Context, view *Manifest, cutoff time.Time, names []string,
+) (warnings []string, err error) {
 	points := a.restorePoints()
 	isSelected := topicSelector(names)
 	// If a restore point precedes the time being restored, the state of every topic in view is
@@ -47,7 +49,8 @@ func (a *openedBackup) checkBackupCoversTime(ctx context.Context, view *Manifest
 		}
 	}
 	if len(emptyTopics) > 0 {
-		warnings = append(warnings, "these topics are restored empty, because all their records in the backup are newer than the requested time: "+formatTruncatedList(emptyTopics))
+		warnings = append(warnings, "these topics are restored empty, because all their records in the backup are "+
+			"newer than the requested time: "+formatTruncatedList(emptyTopics))
 	}
 	return warnings, nil
 }
@@ -74,12 +77,15 @@ func topicSelector(names []string) func(*Topic) bool {
 // restoreTimeCompactedError returns an error that wraps ErrCompacted. It reports that the given
 // topics cannot be restored to the cutoff time because of compaction. The message includes the
 // earliest time to which they can be restored.
-func (a *openedBackup) restoreTimeCompactedError(ctx context.Context, cutoff time.Time, topics string, isSelected func(*Topic) bool) error {
+func (a *openedBackup) restoreTimeCompactedError(
+	ctx context.Context, cutoff time.Time, topics string, isSelected func(*Topic) bool,
+) error {
 	earliest, _, err := a.earliestRestorableTime(ctx, a.restorePoints(), isSelected)
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("%w (%s), so nothing was restored; this affects %s. The earliest usable time is %s; use that or a later time, or select other topics with --topic",
+	return fmt.Errorf("%w (%s), so nothing was restored; this affects %s. The earliest usable time is %s; "+
+		"use that or a later time, or select other topics with --topic",
 		ErrCompacted, cutoff.UTC().Format(time.RFC3339), topics, earliest.UTC().Format(time.RFC3339))
 }
 
@@ -88,7 +94,8 @@ func restoreTimeTooEarlyError(cutoff, earliest time.Time, names []string) error 
 	if len(names) > 0 {
 		scope = " for " + formatTruncatedList(dedupeNames(names))
 	}
-	return fmt.Errorf("%w (%s), so nothing was restored; the earliest usable time%s is %s", ErrTooEarly, cutoff.UTC().Format(time.RFC3339), scope, earliest.UTC().Format(time.RFC3339))
+	return fmt.Errorf("%w (%s), so nothing was restored; the earliest usable time%s is %s",
+		ErrTooEarly, cutoff.UTC().Format(time.RFC3339), scope, earliest.UTC().Format(time.RFC3339))
 }
 
 // earliestRestorableTime returns the earliest time, in whole seconds, to which the selected topics
@@ -100,7 +107,9 @@ func restoreTimeTooEarlyError(cutoff, earliest time.Time, names []string) error 
 //     values.
 //
 // ok is false if the selected topics have no records in any restore point.
-func (a *openedBackup) earliestRestorableTime(ctx context.Context, points []Point, isSelected func(*Topic) bool) (earliest time.Time, ok bool, err error) {
+func (a *openedBackup) earliestRestorableTime(
+	ctx context.Context, points []Point, isSelected func(*Topic) bool,
+) (earliest time.Time, ok bool, err error) {
 	first := slices.IndexFunc(points, func(p Point) bool {
 		return slices.ContainsFunc(p.Topics, func(t Topic) bool { return isSelected(&t) && t.Records() > 0 })
 	})
@@ -121,7 +130,8 @@ func (a *openedBackup) earliestRestorableTime(ctx context.Context, points []Poin
 			}
 			readers = append(readers, a.newPartitionReader(t, p))
 			if p.Horizon > p.Start {
-				horizonReaders = append(horizonReaders, a.newPartitionReader(t, new(p.withOffsetRange(p.Horizon-1, p.End))))
+				horizonReaders = append(horizonReaders,
+					a.newPartitionReader(t, new(p.withOffsetRange(p.Horizon-1, p.End))))
 			}
 		}
 	}

@@ -55,7 +55,12 @@ func TestRestoreRejectsTimeBeforeOldestRecord(t *testing.T) {
 			elapsed, err := time.ParseDuration(tt.until)
 			to.must(err)
 			notes := ""
-			restored, err := Restore(to.ctx(), to.client, RestoreOptions{Place: tt.place, Until: baseTime.Add(elapsed), Topics: strings.Fields(tt.topics), Note: func(n string) { notes += n }})
+			restored, err := Restore(to.ctx(), to.client, RestoreOptions{
+				Place:  tt.place,
+				Until:  baseTime.Add(elapsed),
+				Topics: strings.Fields(tt.topics),
+				Note:   func(n string) { notes += n },
+			})
 			if tt.earliest != "" {
 				wantError(t, err, ErrTooEarly, tt.earliest)
 				if created := to.cluster.Topics(); len(created) > 0 {
@@ -68,8 +73,10 @@ func TestRestoreRejectsTimeBeforeOldestRecord(t *testing.T) {
 			for _, r := range restored {
 				records[r.As] = r.Records
 			}
-			if fmt.Sprint(records) != tt.wantRecords || !strings.HasSuffix(notes, tt.warning) || (notes == "") != (tt.warning == "") {
-				t.Errorf("Restore() = record counts %v, notes %q, want %s and notes ending in %q (none if empty)", records, notes, tt.wantRecords, tt.warning)
+			if fmt.Sprint(records) != tt.wantRecords || !strings.HasSuffix(notes, tt.warning) ||
+				(notes == "") != (tt.warning == "") {
+				t.Errorf("Restore() = record counts %v, notes %q, want %s and notes ending in %q (none if empty)",
+					records, notes, tt.wantRecords, tt.warning)
 			}
 		})
 	}

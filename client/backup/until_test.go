@@ -30,11 +30,18 @@ func TestRestoreToTimeOmitsLaterRecords(t *testing.T) {
 	p := newInMemoryBackupLocation()
 	_, err := Backup(from.ctx(), from.client, Options{Place: p})
 	from.must(err)
-	for until, want := range map[string]int{"09:30:00": 90, "09:30:01": 93, "09:00:01": 3, "09:59:00": 177, "23:00:00": 180} {
+	for until, want := range map[string]int{
+		"09:30:00": 90,
+		"09:30:01": 93,
+		"09:00:01": 3,
+		"09:59:00": 177,
+		"23:00:00": 180,
+	} {
 		to := newFixture(t)
 		clock, err := time.Parse("15:04:05", until)
 		to.must(err)
-		_, notes := to.restoreFrom(p, time.Date(2024, 12, 24, clock.Hour(), clock.Minute(), clock.Second(), 0, time.UTC))
+		_, notes := to.restoreFrom(p,
+			time.Date(2024, 12, 24, clock.Hour(), clock.Minute(), clock.Second(), 0, time.UTC))
 		if n := len(to.storedRecords("a", 0)); n != want {
 			t.Errorf("Restore(until %s) stored %d records in a/0, want %d", until, n, want)
 		}
@@ -64,8 +71,10 @@ func TestRestoreToTimeRecoversDeletedTopic(t *testing.T) {
 	setRestorePointTimes(t, p, 0, 60)
 	to := newFixture(t)
 	to.restoreFrom(p, baseTime.Add(20*time.Minute))
-	if a, b := len(to.storedRecords("a", 0)), len(to.storedRecords("b", 0)); a != 5 || b != 5 || fmt.Sprint(to.cluster.Topics()) != "[a b]" {
-		t.Errorf("Restore(until minute 20) stored %d records in a and %d in b, topics %v, want 5, 5, [a b]", a, b, to.cluster.Topics())
+	if a, b := len(to.storedRecords("a", 0)), len(to.storedRecords("b", 0)); a != 5 || b != 5 ||
+		fmt.Sprint(to.cluster.Topics()) != "[a b]" {
+		t.Errorf("Restore(until minute 20) stored %d records in a and %d in b, topics %v, want 5, 5, [a b]",
+			a, b, to.cluster.Topics())
 	}
 	to = newFixture(t)
 	to.restoreFrom(p, baseTime.Add(45*time.Minute))
@@ -102,7 +111,10 @@ func TestRestoreToTimeFallsBackToTimestamps(t *testing.T) {
 	producer, err := from.client.NewProducer(from.ctx(), "a", client.ProducerConfig{})
 	from.must(err)
 	for minute := range 10 {
-		_, err := producer.Append(from.ctx(), 0, client.Record{Value: []byte("x"), TimestampMillis: baseTime.Add(time.Duration(minute) * time.Minute).UnixMilli()})
+		_, err := producer.Append(from.ctx(), 0, client.Record{
+			Value:           []byte("x"),
+			TimestampMillis: baseTime.Add(time.Duration(minute) * time.Minute).UnixMilli(),
+		})
 		from.must(err)
 	}
 	from.must(producer.Close(from.ctx()))
@@ -112,7 +124,8 @@ func TestRestoreToTimeFallsBackToTimestamps(t *testing.T) {
 	_, notes := to.restoreFrom(p, baseTime.Add(4*time.Minute))
 	n := len(to.storedRecords("a", 0))
 	if n != 4 || len(notes) != 1 || !strings.Contains(notes[0], "with the record timestamps instead: a") {
-		t.Errorf("Restore(until minute 4) stored %d records with notes %q, want 4 and one note about using record timestamps", n, notes)
+		t.Errorf("Restore(until minute 4) stored %d records with notes %q, want 4 and one note about using "+
+			"record timestamps", n, notes)
 	}
 	_, err = Restore(to.ctx(), to.client, RestoreOptions{Place: p, Until: baseTime.Add(-time.Hour)})
 	wantError(t, err, ErrTooEarly, "2024-12-24T09:00:01Z")
@@ -148,7 +161,9 @@ func TestRestoreWarnsIfTimeIsAfterLastBackup(t *testing.T) {
 	to := newFixture(t)
 	_, notes := to.restoreFrom(p, time.Now().Add(time.Hour))
 	if len(notes) != 1 || !strings.Contains(notes[0], "records written after that backup cannot be restored") {
-		t.Errorf("Restore(until a time after the last backup) notes = %q, want one that later records cannot be restored", notes)
+		t.Errorf(
+			"Restore(until a time after the last backup) notes = %q, want one that later records "+
+				"cannot be restored", notes)
 	}
 	to.wantSameRecords("a", 0, r, "a")
 }

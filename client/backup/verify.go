@@ -100,7 +100,10 @@ type partitionRecordSummary struct {
 
 // verifyTopics reads and checks all segments of the given topics.
 func (a *openedBackup) verifyTopics(ctx context.Context, topics []*Topic) (verifyResult, error) {
-	s := verifyResult{largestRecordBytesByTopic: map[uint64]int{}, recordSummaryByPartition: map[*Partition]partitionRecordSummary{}}
+	s := verifyResult{
+		largestRecordBytesByTopic: map[uint64]int{},
+		recordSummaryByPartition:  map[*Partition]partitionRecordSummary{},
+	}
 	var todo []*partitionReader
 	var total int64
 	for _, t := range topics {
@@ -118,7 +121,8 @@ func (a *openedBackup) verifyTopics(ctx context.Context, topics []*Topic) (verif
 		found, problems, err := a.verifyPartition(ctx, src)
 		mu.Lock()
 		defer mu.Unlock()
-		s.largestRecordBytesByTopic[src.topic.ID] = max(s.largestRecordBytesByTopic[src.topic.ID], found.largestRecordBytes)
+		s.largestRecordBytesByTopic[src.topic.ID] = max(s.largestRecordBytesByTopic[src.topic.ID],
+			found.largestRecordBytes)
 		s.recordSummaryByPartition[src.partition] = found
 		s.problems = append(s.problems, problems[:min(len(problems), reportedProblemsMax-len(s.problems))]...)
 		a.progress.markPartitionDone()
@@ -129,7 +133,9 @@ func (a *openedBackup) verifyTopics(ctx context.Context, topics []*Topic) (verif
 
 // verifyPartition reads and checks one partition. After a corrupt segment it continues with the
 // next one.
-func (a *openedBackup) verifyPartition(ctx context.Context, src *partitionReader) (found partitionRecordSummary, problems []error, err error) {
+func (a *openedBackup) verifyPartition(
+	ctx context.Context, src *partitionReader,
+) (found partitionRecordSummary, problems []error, err error) {
 	for {
 		if ctx.Err() != nil {
 			return found, problems, errors.Join(context.Cause(ctx), src.close())
@@ -150,7 +156,8 @@ func (a *openedBackup) verifyPartition(ctx context.Context, src *partitionReader
 		}
 		size, err := largestRecordSize(b)
 		if err != nil {
-			problems = append(problems, corruptBackupError(src.currentSegment.fileName, "invalid batch at offset %d: %v", info.BaseOffset, err))
+			problems = append(problems,
+				corruptBackupError(src.currentSegment.fileName, "invalid batch at offset %d: %v", info.BaseOffset, err))
 		}
 		found.recordCount = found.recordCount + int64(info.Count)
 		found.largestRecordBytes = max(found.largestRecordBytes, size)

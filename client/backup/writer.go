@@ -39,7 +39,14 @@ type partitionWriter struct {
 }
 
 func newPartitionWriter(t *backupDestination, topic uint64, partition uint32, fileSuffix string) *partitionWriter {
-	return &partitionWriter{destination: t, topicID: topic, partition: partition, fileSuffix: fileSuffix, segmentWriter: bufio.NewWriterSize(nil, ioBufferBytes), hasher: sha256.New()}
+	return &partitionWriter{
+		destination:   t,
+		topicID:       topic,
+		partition:     partition,
+		fileSuffix:    fileSuffix,
+		segmentWriter: bufio.NewWriterSize(nil, ioBufferBytes),
+		hasher:        sha256.New(),
+	}
 }
 
 // appendBatch writes a batch to the current segment file. The batch must start at or after
@@ -47,7 +54,8 @@ func newPartitionWriter(t *backupDestination, topic uint64, partition uint32, fi
 // w.nextOffset to skip deleted offsets.
 func (w *partitionWriter) appendBatch(ctx context.Context, batch []byte, info recordbatch.Info) error {
 	return w.destination.trackWriteIO(func() error {
-		if w.upload != nil && (w.currentSegment.Bytes+int64(len(batch)) > segmentBytesMax || w.currentSegment.End != w.nextOffset) {
+		if w.upload != nil &&
+			(w.currentSegment.Bytes+int64(len(batch)) > segmentBytesMax || w.currentSegment.End != w.nextOffset) {
 			if err := w.finishSegment(); err != nil {
 				return err
 			}

@@ -17,20 +17,29 @@ type adminService struct {
 	nodeID  uint64
 }
 
-func (s *adminService) CreateTopic(_ context.Context, req *multiraftv1.CreateTopicRequest) (*multiraftv1.CreateTopicResponse, error) {
+func (s *adminService) CreateTopic(
+	_ context.Context, req *multiraftv1.CreateTopicRequest,
+) (*multiraftv1.CreateTopicResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
 	if len(req.GetRequestId()) != 16 || req.GetName() == "" || req.GetPartitions() == 0 {
-		return nil, toStatusError(newAppendError(codes.InvalidArgument, "INVALID_ARGUMENT", "invalid request ID, topic name or partition count", 0))
+		return nil, toStatusError(newAppendError(codes.InvalidArgument, "INVALID_ARGUMENT",
+			"invalid request ID, topic name or partition count", 0))
 	}
 	if id, ok := s.cluster.topicIDByCreateRequestID[string(req.GetRequestId())]; ok {
-		return &multiraftv1.CreateTopicResponse{TopicId: id, Ready: true, FirstOffsets: s.cluster.topicByID(id).initialLogStartOffsets}, nil
+		return &multiraftv1.CreateTopicResponse{
+			TopicId:      id,
+			Ready:        true,
+			FirstOffsets: s.cluster.topicByID(id).initialLogStartOffsets,
+		}, nil
 	}
 	if int(req.GetReplicas()) > len(s.cluster.nodes) {
-		return nil, toStatusError(newAppendError(codes.FailedPrecondition, "NOT_ENOUGH_NODES", "the replication factor exceeds the number of nodes", 0))
+		return nil, toStatusError(newAppendError(codes.FailedPrecondition, "NOT_ENOUGH_NODES",
+			"the replication factor exceeds the number of nodes", 0))
 	}
 	if s.cluster.topics[req.GetName()] != nil {
-		return nil, toStatusError(newAppendError(codes.AlreadyExists, "TOPIC_EXISTS", "topic "+req.GetName()+" exists", 0))
+		return nil, toStatusError(newAppendError(codes.AlreadyExists, "TOPIC_EXISTS", "topic "+req.GetName()+" exists",
+			0))
 	}
 	if why := invalidTopicConfigReason(req); why != "" && !s.cluster.emulateOlderRelease {
 		return nil, toStatusError(newAppendError(codes.InvalidArgument, "INVALID_ARGUMENT", why, 0))
@@ -38,7 +47,8 @@ func (s *adminService) CreateTopic(_ context.Context, req *multiraftv1.CreateTop
 	t := s.cluster.createTopicLocked(req.GetName(), int(req.GetPartitions()))
 	t.retention = req.GetRetention()
 	if !s.cluster.emulateOlderRelease {
-		t.topicConfigs, t.compactionEnabled = req.GetSettings(), s.cluster.supportsCompaction() && isCompactionRequested(req)
+		t.topicConfigs, t.compactionEnabled =
+			req.GetSettings(), s.cluster.supportsCompaction() && isCompactionRequested(req)
 		t.initLogStartOffsets(req.GetFirstOffsets())
 	}
 	s.cluster.topicIDByCreateRequestID[string(req.GetRequestId())] = t.id
@@ -69,7 +79,9 @@ func invalidTopicConfigReason(req *multiraftv1.CreateTopicRequest) string {
 	return ""
 }
 
-func (s *adminService) AlterTopic(_ context.Context, req *multiraftv1.AlterTopicRequest) (*multiraftv1.AlterTopicResponse, error) {
+func (s *adminService) AlterTopic(
+	_ context.Context, req *multiraftv1.AlterTopicRequest,
+) (*multiraftv1.AlterTopicResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
 	t := s.cluster.topicByID(req.GetTopicId())
@@ -77,9 +89,13 @@ func (s *adminService) AlterTopic(_ context.Context, req *multiraftv1.AlterTopic
 		return nil, toStatusError(newAppendError(codes.NotFound, "UNKNOWN_TOPIC", "no such topic", 0))
 	}
 	if s.cluster.emulateOlderRelease && req.RetentionMs == nil && req.RetentionBytes == nil && req.Replicas == nil {
-		return nil, toStatusError(newAppendError(codes.InvalidArgument, "INVALID_ARGUMENT", "retention_ms: nothing is to change", 0))
+		return nil, toStatusError(newAppendError(codes.InvalidArgument, "INVALID_ARGUMENT",
+			"retention_ms: nothing is to change", 0))
 	}
-	r := &multiraftv1.Retention{RetentionMs: t.retention.GetRetentionMs(), RetentionBytes: t.retention.GetRetentionBytes()}
+	r := &multiraftv1.Retention{
+		RetentionMs:    t.retention.GetRetentionMs(),
+		RetentionBytes: t.retention.GetRetentionBytes(),
+	}
 	if req.RetentionMs != nil {
 		r.RetentionMs = req.GetRetentionMs()
 	}
@@ -93,10 +109,17 @@ func (s *adminService) AlterTopic(_ context.Context, req *multiraftv1.AlterTopic
 	if req.Replicas != nil {
 		s.cluster.nodes.setReplicationFactor(t, int(req.GetReplicas()))
 	}
-	return &multiraftv1.AlterTopicResponse{TopicId: t.id, Retention: r, Replicas: uint32(s.cluster.nodes.replicationFactor(t)), Compacting: t.compactionEnabled}, nil
+	return &multiraftv1.AlterTopicResponse{
+		TopicId:    t.id,
+		Retention:  r,
+		Replicas:   uint32(s.cluster.nodes.replicationFactor(t)),
+		Compacting: t.compactionEnabled,
+	}, nil
 }
 
-func (s *adminService) AddPartitions(_ context.Context, req *multiraftv1.AddPartitionsRequest) (*multiraftv1.AddPartitionsResponse, error) {
+func (s *adminService) AddPartitions(
+	_ context.Context, req *multiraftv1.AddPartitionsRequest,
+) (*multiraftv1.AddPartitionsResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
 	t := s.cluster.topicByID(req.GetTopicId())
@@ -104,13 +127,16 @@ func (s *adminService) AddPartitions(_ context.Context, req *multiraftv1.AddPart
 	case t == nil:
 		return nil, toStatusError(newAppendError(codes.NotFound, "UNKNOWN_TOPIC", "no such topic", 0))
 	case int(req.GetPartitions()) < len(t.partitions):
-		return nil, toStatusError(newAppendError(codes.InvalidArgument, "INVALID_ARGUMENT", "partitions: the partition count cannot be reduced", 0))
+		return nil, toStatusError(newAppendError(codes.InvalidArgument, "INVALID_ARGUMENT",
+			"partitions: the partition count cannot be reduced", 0))
 	}
 	s.cluster.addPartitions(t, int(req.GetPartitions()))
 	return &multiraftv1.AddPartitionsResponse{TopicId: t.id, Partitions: uint32(len(t.partitions)), Ready: true}, nil
 }
 
-func (s *adminService) DeleteTopic(_ context.Context, req *multiraftv1.DeleteTopicRequest) (*multiraftv1.DeleteTopicResponse, error) {
+func (s *adminService) DeleteTopic(
+	_ context.Context, req *multiraftv1.DeleteTopicRequest,
+) (*multiraftv1.DeleteTopicResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
 	resp := &multiraftv1.DeleteTopicResponse{TopicId: req.GetTopicId(), WasDeleted: true}
@@ -133,45 +159,77 @@ func (s *adminService) DeleteTopic(_ context.Context, req *multiraftv1.DeleteTop
 	return resp, nil
 }
 
-func (s *adminService) ListTopics(context.Context, *multiraftv1.ListTopicsRequest) (*multiraftv1.ListTopicsResponse, error) {
+func (s *adminService) ListTopics(
+	context.Context, *multiraftv1.ListTopicsRequest,
+) (*multiraftv1.ListTopicsResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
 	resp := &multiraftv1.ListTopicsResponse{}
 	for _, t := range s.cluster.topics {
-		resp.Topics = append(resp.Topics, &multiraftv1.TopicSummary{Name: t.name, TopicId: t.id, Partitions: uint32(len(t.partitions)), Replicas: uint32(s.cluster.nodes.replicationFactor(t)),
-			Retention: t.retention, Settings: t.topicConfigs, Compacting: t.compactionEnabled})
+		resp.Topics = append(resp.Topics, &multiraftv1.TopicSummary{
+			Name:       t.name,
+			TopicId:    t.id,
+			Partitions: uint32(len(t.partitions)),
+			Replicas:   uint32(s.cluster.nodes.replicationFactor(t)),
+			Retention:  t.retention,
+			Settings:   t.topicConfigs,
+			Compacting: t.compactionEnabled,
+		})
 	}
-	slices.SortFunc(resp.Topics, func(a, b *multiraftv1.TopicSummary) int { return cmp.Compare(a.GetName(), b.GetName()) })
+	slices.SortFunc(resp.Topics, func(a, b *multiraftv1.TopicSummary) int {
+		return cmp.Compare(a.GetName(), b.GetName())
+	})
 	return resp, nil
 }
 
-func (s *adminService) ClusterStatus(context.Context, *multiraftv1.ClusterStatusRequest) (*multiraftv1.ClusterStatusResponse, error) {
+func (s *adminService) ClusterStatus(
+	context.Context, *multiraftv1.ClusterStatusRequest,
+) (*multiraftv1.ClusterStatusResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
-	resp := &multiraftv1.ClusterStatusResponse{ClusterId: s.cluster.clusterID, MetadataLeader: 1, Groups: 1, Version: s.cluster.clusterVersion}
+	resp := &multiraftv1.ClusterStatusResponse{
+		ClusterId:      s.cluster.clusterID,
+		MetadataLeader: 1,
+		Groups:         1,
+		Version:        s.cluster.clusterVersion,
+	}
 	if s.cluster.emulateOlderRelease {
 		resp.Version = 0
 	}
 	for _, n := range s.cluster.nodes {
-		resp.Nodes = append(resp.Nodes, &multiraftv1.NodeInfo{NodeId: n.id, ClientAddr: n.addr, PeerAddr: n.addr, Alive: n.server != nil, Replicas: 1})
+		resp.Nodes = append(resp.Nodes, &multiraftv1.NodeInfo{
+			NodeId:     n.id,
+			ClientAddr: n.addr,
+			PeerAddr:   n.addr,
+			Alive:      n.server != nil,
+			Replicas:   1,
+		})
 	}
 	return resp, nil
 }
 
-func (s *adminService) ClusterHealth(context.Context, *multiraftv1.ClusterHealthRequest) (*multiraftv1.ClusterHealthResponse, error) {
+func (s *adminService) ClusterHealth(
+	context.Context, *multiraftv1.ClusterHealthRequest,
+) (*multiraftv1.ClusterHealthResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
 	resp := &multiraftv1.ClusterHealthResponse{Healthy: true}
 	for _, n := range s.cluster.nodes {
 		if n.server == nil {
 			resp.Healthy = false
-			resp.Reasons = append(resp.Reasons, &multiraftv1.HealthReason{What: "a node is down", Why: "the node does not respond", Try: "start the node"})
+			resp.Reasons = append(resp.Reasons, &multiraftv1.HealthReason{
+				What: "a node is down",
+				Why:  "the node does not respond",
+				Try:  "start the node",
+			})
 		}
 	}
 	return resp, nil
 }
 
-func (s *adminService) DescribeGroup(_ context.Context, req *multiraftv1.DescribeGroupRequest) (*multiraftv1.DescribeGroupResponse, error) {
+func (s *adminService) DescribeGroup(
+	_ context.Context, req *multiraftv1.DescribeGroupRequest,
+) (*multiraftv1.DescribeGroupResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
 	if req.GetGroupId() != 1 {
@@ -179,9 +237,21 @@ func (s *adminService) DescribeGroup(_ context.Context, req *multiraftv1.Describ
 	}
 	resp := &multiraftv1.DescribeGroupResponse{GroupId: 1}
 	for _, n := range s.cluster.nodes {
-		resp.Replicas = append(resp.Replicas, &multiraftv1.ReplicaStatus{GroupId: 1, NodeId: n.id, ReplicaId: n.id, Term: 2, Leader: 1,
-			Role: multiraftv1.ReplicaRole_REPLICA_ROLE_FOLLOWER, LastIndex: 9, Commit: 9, Applied: 9, Hash: 0xabc, Voters: s.cluster.nodes.ids(),
-			Quiet: true, Detail: s.fakeReplicaDetail(n.id)})
+		resp.Replicas = append(resp.Replicas, &multiraftv1.ReplicaStatus{
+			GroupId:   1,
+			NodeId:    n.id,
+			ReplicaId: n.id,
+			Term:      2,
+			Leader:    1,
+			Role:      multiraftv1.ReplicaRole_REPLICA_ROLE_FOLLOWER,
+			LastIndex: 9,
+			Commit:    9,
+			Applied:   9,
+			Hash:      0xabc,
+			Voters:    s.cluster.nodes.ids(),
+			Quiet:     true,
+			Detail:    s.fakeReplicaDetail(n.id),
+		})
 		if n.id == 1 {
 			resp.Replicas[len(resp.Replicas)-1].Role = multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER
 		}
@@ -192,7 +262,17 @@ func (s *adminService) DescribeGroup(_ context.Context, req *multiraftv1.Describ
 // fakeReplicaDetail returns fixed Raft details for the replica on the given node. Node 1 is always
 // the leader: every replica has voted for it, and only node 1 reports replication progress.
 func (s *adminService) fakeReplicaDetail(node uint64) *multiraftv1.ReplicaDetail {
-	d := &multiraftv1.ReplicaDetail{Vote: 1, Entries: []*multiraftv1.EntrySummary{{Index: 9, Term: 2, Kind: "appends", Appends: 3, Bytes: 120, TimeMs: 1_700_000_000_000}}}
+	d := &multiraftv1.ReplicaDetail{
+		Vote: 1,
+		Entries: []*multiraftv1.EntrySummary{{
+			Index:   9,
+			Term:    2,
+			Kind:    "appends",
+			Appends: 3,
+			Bytes:   120,
+			TimeMs:  1_700_000_000_000,
+		}},
+	}
 	for _, id := range s.cluster.nodes.ids() {
 		m := &multiraftv1.MemberProgress{ReplicaId: id, NodeId: id, Voter: true}
 		if node == 1 {

@@ -113,9 +113,19 @@ type ListenFunc func(addr string) (net.Listener, error)
 // an in-memory network, as testing/synctest requires. The caller must keep the addresses of stopped
 // nodes free. If listen is nil, StartOn behaves like StartAt.
 func StartOn(listen ListenFunc, id string, addrs ...string) (*Cluster, error) {
-	c := &Cluster{topics: make(map[string]*topic), topicIDByCreateRequestID: make(map[string]uint64), recordBytesMax: 4 << 20, clusterID: id, clusterVersion: defaultClusterVersion}
+	c := &Cluster{
+		topics:                   make(map[string]*topic),
+		topicIDByCreateRequestID: make(map[string]uint64),
+		recordBytesMax:           4 << 20,
+		clusterID:                id,
+		clusterVersion:           defaultClusterVersion,
+	}
 	c.listen = listen
-	c.coordinator = groupCoordinator{cluster: c, groups: make(map[string]*multiraftv1.DescribeConsumerGroupResponse), members: make(map[string]*groupMember)}
+	c.coordinator = groupCoordinator{
+		cluster: c,
+		groups:  make(map[string]*multiraftv1.DescribeConsumerGroupResponse),
+		members: make(map[string]*groupMember),
+	}
 	for i, addr := range addrs {
 		c.nodes = append(c.nodes, &node{id: uint64(i + 1), addr: addr})
 		if err := c.StartNode(uint64(i + 1)); err != nil {
@@ -140,7 +150,8 @@ func (c *Cluster) StartNode(id uint64) error {
 	}
 	n.addr = lis.Addr().String()
 	n.server = grpc.NewServer(grpc.MaxRecvMsgSize(messageBytesMax), grpc.MaxSendMsgSize(messageBytesMax),
-		grpc.UnaryInterceptor(authInterceptor{c}.interceptUnary), grpc.StreamInterceptor(authInterceptor{c}.interceptStream))
+		grpc.UnaryInterceptor(authInterceptor{c}.interceptUnary),
+		grpc.StreamInterceptor(authInterceptor{c}.interceptStream))
 	multiraftv1.RegisterLogServiceServer(n.server, &logService{cluster: c, nodeID: n.id})
 	multiraftv1.RegisterAdminServiceServer(n.server, &adminService{cluster: c, nodeID: n.id})
 	multiraftv1.RegisterConsumerServiceServer(n.server, &consumerService{cluster: c, nodeID: n.id})

@@ -47,7 +47,11 @@ func (c *Cluster) Compact(name string, partition int, purgeTombstones bool) erro
 		return fmt.Errorf("clienttest: compaction requires SetVersion(%d)", compactionMinClusterVersion)
 	}
 	p := c.topics[name].partitions[partition]
-	progress := &multiraftv1.CompactionProgress{CleanEnd: p.nextOffset, Horizon: p.nextOffset, PurgedEnd: p.compaction.GetPurgedEnd()}
+	progress := &multiraftv1.CompactionProgress{
+		CleanEnd:  p.nextOffset,
+		Horizon:   p.nextOffset,
+		PurgedEnd: p.compaction.GetPurgedEnd(),
+	}
 	latestOffsets := map[string]int64{}
 	_, err := filterBatches(p.batches, func(r recordbatch.KeyedRecord) bool {
 		if r.Key != nil {

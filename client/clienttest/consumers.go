@@ -25,13 +25,20 @@ func (c *Cluster) SetConsumerGroup(d *multiraftv1.DescribeConsumerGroupResponse)
 	c.coordinator.groups[d.GetGroup()] = proto.CloneOf(d)
 }
 
-func (s *consumerService) ListConsumerGroups(context.Context, *multiraftv1.ListConsumerGroupsRequest) (*multiraftv1.ListConsumerGroupsResponse, error) {
+func (s *consumerService) ListConsumerGroups(
+	context.Context, *multiraftv1.ListConsumerGroupsRequest,
+) (*multiraftv1.ListConsumerGroupsResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
 	resp := &multiraftv1.ListConsumerGroupsResponse{}
 	for _, name := range slices.Sorted(maps.Keys(s.cluster.coordinator.groups)) {
 		g := s.cluster.coordinator.groups[name]
-		summary := &multiraftv1.ConsumerGroupSummary{Group: name, State: g.GetState(), Members: uint32(len(g.GetMembers())), Coordinator: g.GetCoordinator()}
+		summary := &multiraftv1.ConsumerGroupSummary{
+			Group:       name,
+			State:       g.GetState(),
+			Members:     uint32(len(g.GetMembers())),
+			Coordinator: g.GetCoordinator(),
+		}
 		for _, p := range g.GetPositions() {
 			if p.LagMs != nil && p.GetLagMs() >= summary.GetLagMs() {
 				summary.LagMs = p.LagMs
@@ -42,7 +49,9 @@ func (s *consumerService) ListConsumerGroups(context.Context, *multiraftv1.ListC
 	return resp, nil
 }
 
-func (s *consumerService) DescribeConsumerGroup(_ context.Context, req *multiraftv1.DescribeConsumerGroupRequest) (*multiraftv1.DescribeConsumerGroupResponse, error) {
+func (s *consumerService) DescribeConsumerGroup(
+	_ context.Context, req *multiraftv1.DescribeConsumerGroupRequest,
+) (*multiraftv1.DescribeConsumerGroupResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
 	g := s.cluster.coordinator.groups[req.GetGroup()]
@@ -57,7 +66,9 @@ func unknownConsumerGroupError() error {
 }
 
 // CommitOffsets creates the consumer group if it does not exist, as multiraftd does.
-func (s *consumerService) CommitOffsets(_ context.Context, req *multiraftv1.CommitOffsetsRequest) (*multiraftv1.CommitOffsetsResponse, error) {
+func (s *consumerService) CommitOffsets(
+	_ context.Context, req *multiraftv1.CommitOffsetsRequest,
+) (*multiraftv1.CommitOffsetsResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
 	g := s.cluster.coordinator.groups[req.GetGroup()]
@@ -70,7 +81,11 @@ func (s *consumerService) CommitOffsets(_ context.Context, req *multiraftv1.Comm
 		}
 	}
 	if g == nil {
-		g = &multiraftv1.DescribeConsumerGroupResponse{Group: req.GetGroup(), State: multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY, Coordinator: s.nodeID}
+		g = &multiraftv1.DescribeConsumerGroupResponse{
+			Group:       req.GetGroup(),
+			State:       multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY,
+			Coordinator: s.nodeID,
+		}
 		s.cluster.coordinator.groups[req.GetGroup()] = g
 	}
 	for _, o := range req.GetOffsets() {
@@ -82,18 +97,25 @@ func (s *consumerService) CommitOffsets(_ context.Context, req *multiraftv1.Comm
 }
 
 func consumerGroupInUseError() error {
-	return toStatusError(newAppendError(codes.FailedPrecondition, "CONSUMER_GROUP_IN_USE", "the consumer group has members", 0))
+	return toStatusError(newAppendError(codes.FailedPrecondition, "CONSUMER_GROUP_IN_USE",
+		"the consumer group has members", 0))
 }
 
 // findOrAddCommittedOffset returns the entry of g.Positions for the partition that the commit o
 // refers to. It adds the entry if the consumer group has none for that partition.
-func (c *groupCoordinator) findOrAddCommittedOffset(g *multiraftv1.DescribeConsumerGroupResponse, o *multiraftv1.OffsetToCommit) *multiraftv1.ConsumerPosition {
+func (c *groupCoordinator) findOrAddCommittedOffset(
+	g *multiraftv1.DescribeConsumerGroupResponse, o *multiraftv1.OffsetToCommit,
+) *multiraftv1.ConsumerPosition {
 	for _, p := range g.GetPositions() {
 		if p.GetTopicId() == o.GetTopicId() && p.GetPartition() == o.GetPartition() {
 			return p
 		}
 	}
-	added := &multiraftv1.ConsumerPosition{Topic: c.cluster.topicByID(o.GetTopicId()).name, TopicId: o.GetTopicId(), Partition: o.GetPartition()}
+	added := &multiraftv1.ConsumerPosition{
+		Topic:     c.cluster.topicByID(o.GetTopicId()).name,
+		TopicId:   o.GetTopicId(),
+		Partition: o.GetPartition(),
+	}
 	g.Positions = append(g.Positions, added)
 	slices.SortFunc(g.Positions, func(a, b *multiraftv1.ConsumerPosition) int {
 		return cmp.Or(cmp.Compare(a.GetTopic(), b.GetTopic()), cmp.Compare(a.GetPartition(), b.GetPartition()))
@@ -101,7 +123,9 @@ func (c *groupCoordinator) findOrAddCommittedOffset(g *multiraftv1.DescribeConsu
 	return added
 }
 
-func (s *consumerService) DeleteConsumerGroup(_ context.Context, req *multiraftv1.DeleteConsumerGroupRequest) (*multiraftv1.DeleteConsumerGroupResponse, error) {
+func (s *consumerService) DeleteConsumerGroup(
+	_ context.Context, req *multiraftv1.DeleteConsumerGroupRequest,
+) (*multiraftv1.DeleteConsumerGroupResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
 	switch g := s.cluster.coordinator.groups[req.GetGroup()]; {

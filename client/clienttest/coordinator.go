@@ -42,7 +42,9 @@ func (c *Cluster) ForgetConsumers(group string) {
 
 // ConsumerHeartbeat assigns partitions to members round robin. A member gets a partition as soon as
 // the previous owner has released it.
-func (s *consumerService) ConsumerHeartbeat(_ context.Context, req *multiraftv1.ConsumerHeartbeatRequest) (*multiraftv1.ConsumerHeartbeatResponse, error) {
+func (s *consumerService) ConsumerHeartbeat(
+	_ context.Context, req *multiraftv1.ConsumerHeartbeatRequest,
+) (*multiraftv1.ConsumerHeartbeatResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
 	g := s.cluster.coordinator.groups[req.GetGroup()]
@@ -65,12 +67,21 @@ func (s *consumerService) ConsumerHeartbeat(_ context.Context, req *multiraftv1.
 		return &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: req.GetMemberEpoch()}, nil
 	}
 	owned := flattenPartitions(req.GetReads())
-	m.revokingPartitions = slices.DeleteFunc(m.revokingPartitions, func(p *multiraftv1.TopicPartition) bool { return !partitionInList(p, owned) })
+	m.revokingPartitions = slices.DeleteFunc(m.revokingPartitions, func(p *multiraftv1.TopicPartition) bool {
+		return !partitionInList(p, owned)
+	})
 	s.cluster.coordinator.reconcileAssignment(g, id)
 	resp := &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: m.epoch, HeartbeatIntervalMs: heartbeatIntervalMillis}
 	for _, p := range m.assignedPartitions {
-		resp.Reads = append(resp.Reads, &multiraftv1.PartitionsOfTopic{Topic: p.GetTopic(), TopicId: p.GetTopicId(), Partitions: []uint32{p.GetPartition()}})
-		at := s.cluster.coordinator.findOrAddCommittedOffset(g, &multiraftv1.OffsetToCommit{TopicId: p.GetTopicId(), Partition: p.GetPartition()})
+		resp.Reads = append(resp.Reads, &multiraftv1.PartitionsOfTopic{
+			Topic:      p.GetTopic(),
+			TopicId:    p.GetTopicId(),
+			Partitions: []uint32{p.GetPartition()},
+		})
+		at := s.cluster.coordinator.findOrAddCommittedOffset(g, &multiraftv1.OffsetToCommit{
+			TopicId:   p.GetTopicId(),
+			Partition: p.GetPartition(),
+		})
 		if at.Committed != nil && !partitionInList(p, owned) {
 			resp.Committed = append(resp.Committed, proto.CloneOf(at))
 		}
@@ -88,12 +99,15 @@ func flattenPartitions(topics []*multiraftv1.PartitionsOfTopic) (all []*multiraf
 }
 
 func memberFencedError() error {
-	return toStatusError(newAppendError(codes.FailedPrecondition, "CONSUMER_REPLACED", "this member was removed from the consumer group", 0))
+	return toStatusError(newAppendError(codes.FailedPrecondition, "CONSUMER_REPLACED",
+		"this member was removed from the consumer group", 0))
 }
 
 func (c *groupCoordinator) removeMember(g *multiraftv1.DescribeConsumerGroupResponse, memberID string) {
 	delete(c.members, memberID)
-	g.Members = slices.DeleteFunc(g.Members, func(m *multiraftv1.ConsumerGroupMember) bool { return m.GetMemberId() == memberID })
+	g.Members = slices.DeleteFunc(g.Members, func(m *multiraftv1.ConsumerGroupMember) bool {
+		return m.GetMemberId() == memberID
+	})
 	c.refreshGroupDescription(g)
 }
 
@@ -118,12 +132,20 @@ func (c *groupCoordinator) reconcileAssignment(g *multiraftv1.DescribeConsumerGr
 }
 
 // targetAssignment returns the partitions that a member owns once the rebalance is complete.
-func (c *groupCoordinator) targetAssignment(g *multiraftv1.DescribeConsumerGroupResponse, memberID string) (partitions []*multiraftv1.TopicPartition) {
-	index := slices.IndexFunc(g.GetMembers(), func(m *multiraftv1.ConsumerGroupMember) bool { return m.GetMemberId() == memberID })
+func (c *groupCoordinator) targetAssignment(
+	g *multiraftv1.DescribeConsumerGroupResponse, memberID string,
+) (partitions []*multiraftv1.TopicPartition) {
+	index := slices.IndexFunc(g.GetMembers(), func(m *multiraftv1.ConsumerGroupMember) bool {
+		return m.GetMemberId() == memberID
+	})
 	for _, name := range c.members[memberID].subscribedTopics {
 		for i := range c.partitionsOf(name) {
 			if i%len(g.GetMembers()) == index {
-				partitions = append(partitions, &multiraftv1.TopicPartition{Topic: name, TopicId: c.cluster.topics[name].id, Partition: uint32(i)})
+				partitions = append(partitions, &multiraftv1.TopicPartition{
+					Topic:     name,
+					TopicId:   c.cluster.topics[name].id,
+					Partition: uint32(i),
+				})
 			}
 		}
 	}
@@ -139,10 +161,13 @@ func (c *groupCoordinator) partitionsOf(topicName string) []*partition {
 
 // ownedByOtherMember reports whether a consumer group member other than the given one owns
 // partition p. A member owns a partition while it is assigned or still being revoked.
-func (c *groupCoordinator) ownedByOtherMember(g *multiraftv1.DescribeConsumerGroupResponse, p *multiraftv1.TopicPartition, id string) bool {
+func (c *groupCoordinator) ownedByOtherMember(
+	g *multiraftv1.DescribeConsumerGroupResponse, p *multiraftv1.TopicPartition, id string,
+) bool {
 	return slices.ContainsFunc(g.GetMembers(), func(other *multiraftv1.ConsumerGroupMember) bool {
 		m := c.members[other.GetMemberId()]
-		return other.GetMemberId() != id && m != nil && (partitionInList(p, m.assignedPartitions) || partitionInList(p, m.revokingPartitions))
+		return other.GetMemberId() != id && m != nil &&
+			(partitionInList(p, m.assignedPartitions) || partitionInList(p, m.revokingPartitions))
 	})
 }
 
@@ -161,13 +186,17 @@ func (c *groupCoordinator) refreshGroupDescription(g *multiraftv1.DescribeConsum
 		if m == nil {
 			continue // members added by SetConsumerGroup have no heartbeat state
 		}
-		if len(m.revokingPartitions) > 0 || !slices.EqualFunc(m.assignedPartitions, c.targetAssignment(g, member.GetMemberId()), samePartition) {
+		if len(m.revokingPartitions) > 0 ||
+			!slices.EqualFunc(m.assignedPartitions, c.targetAssignment(g, member.GetMemberId()), samePartition) {
 			g.State = multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_RECONCILING
 		}
 		member.Partitions = m.assignedPartitions
 		for _, p := range m.assignedPartitions {
 			if c.cluster.topicByID(p.GetTopicId()) != nil {
-				c.findOrAddCommittedOffset(g, &multiraftv1.OffsetToCommit{TopicId: p.GetTopicId(), Partition: p.GetPartition()}).MemberId = member.GetMemberId()
+				c.findOrAddCommittedOffset(g, &multiraftv1.OffsetToCommit{
+					TopicId:   p.GetTopicId(),
+					Partition: p.GetPartition(),
+				}).MemberId = member.GetMemberId()
 			}
 		}
 	}
@@ -183,7 +212,9 @@ func partitionInList(p *multiraftv1.TopicPartition, all []*multiraftv1.TopicPart
 
 // checkOffsetCommit validates the sender of an offset commit. A member must have the current member
 // epoch. A non-member may commit only while the consumer group is empty.
-func (c *groupCoordinator) checkOffsetCommit(g *multiraftv1.DescribeConsumerGroupResponse, req *multiraftv1.CommitOffsetsRequest) error {
+func (c *groupCoordinator) checkOffsetCommit(
+	g *multiraftv1.DescribeConsumerGroupResponse, req *multiraftv1.CommitOffsetsRequest,
+) error {
 	m := c.members[req.GetMemberId()]
 	switch {
 	case req.GetMemberId() == "" && len(g.GetMembers()) > 0:

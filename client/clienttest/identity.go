@@ -55,14 +55,18 @@ func (c *Cluster) SetLogin(user, password string) {
 // authInterceptor checks the credentials and the cluster ID of every request.
 type authInterceptor struct{ cluster *Cluster }
 
-func (i authInterceptor) interceptUnary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+func (i authInterceptor) interceptUnary(
+	ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
+) (any, error) {
 	if err := i.checkAuthAndClusterID(ctx); err != nil {
 		return nil, err
 	}
 	return handler(ctx, req)
 }
 
-func (i authInterceptor) interceptStream(srv any, rpc grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+func (i authInterceptor) interceptStream(
+	srv any, rpc grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler,
+) error {
 	if err := i.checkAuthAndClusterID(rpc.Context()); err != nil {
 		return err
 	}
@@ -92,8 +96,12 @@ func (i authInterceptor) checkAuthAndClusterID(ctx context.Context) error {
 	}
 	for _, wanted := range metadata.ValueFromIncomingContext(ctx, clusterIDHeader) {
 		if wanted != id {
-			return toStatusError(&multiraftv1.AppendError{Code: int32(codes.FailedPrecondition), Reason: "WRONG_CLUSTER",
-				Message: fmt.Sprintf("this node belongs to cluster %q, and the call is for cluster %q", id, wanted), Metadata: map[string]string{"cluster_id": id}})
+			return toStatusError(&multiraftv1.AppendError{
+				Code:     int32(codes.FailedPrecondition),
+				Reason:   "WRONG_CLUSTER",
+				Message:  fmt.Sprintf("this node belongs to cluster %q, and the call is for cluster %q", id, wanted),
+				Metadata: map[string]string{"cluster_id": id},
+			})
 		}
 	}
 	return nil

@@ -30,7 +30,9 @@ type logService struct {
 	nodeID  uint64
 }
 
-func (s *logService) InitProducer(context.Context, *multiraftv1.InitProducerRequest) (*multiraftv1.InitProducerResponse, error) {
+func (s *logService) InitProducer(
+	context.Context, *multiraftv1.InitProducerRequest,
+) (*multiraftv1.InitProducerResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
 	s.cluster.lastProducerID++
@@ -69,7 +71,9 @@ func (s *logService) Append(rpc grpc.BidiStreamingServer[multiraftv1.AppendReque
 	}
 }
 
-func (s *logService) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnceRequest) (*multiraftv1.AppendOnceResponse, error) {
+func (s *logService) AppendOnce(
+	ctx context.Context, req *multiraftv1.AppendOnceRequest,
+) (*multiraftv1.AppendOnceResponse, error) {
 	res, err := s.handleAppendItem(req.GetItem())
 	if err != nil {
 		return nil, err
@@ -96,14 +100,16 @@ func (s *logService) handleAppendItem(item *multiraftv1.AppendItem) (*multiraftv
 		refused = s.appendRejectionError(p, fault)
 	}
 	if refused == nil && s.cluster.emulateOlderRelease && isCompressed(item.GetBatch()) {
-		refused = newAppendError(codes.FailedPrecondition, "UPGRADE_INCOMPLETE", "compressed batches are not accepted until the cluster upgrade is finalized", 0)
+		refused = newAppendError(codes.FailedPrecondition, "UPGRADE_INCOMPLETE",
+			"compressed batches are not accepted until the cluster upgrade is finalized", 0)
 	}
 	if fault == BreakBefore {
 		return nil, errConnectionBroken
 	}
 	var receipt *multiraftv1.Receipt
 	if refused == nil {
-		receipt, refused = p.validateAndAppend(item.GetPartition(), batchFromAppendItem(item), item.GetKeepOffsets() && s.cluster.supportsCompaction())
+		receipt, refused = p.validateAndAppend(item.GetPartition(), batchFromAppendItem(item),
+			item.GetKeepOffsets() && s.cluster.supportsCompaction())
 	}
 	switch fault {
 	case BreakAfter:
@@ -112,15 +118,22 @@ func (s *logService) handleAppendItem(item *multiraftv1.AppendItem) (*multiraftv
 		return nil, nil
 	case UnknownStored:
 		receipt = nil
-		refused = newAppendError(codes.Aborted, "OUTCOME_UNKNOWN", "the node lost partition leadership during the append", defaultRetryAfterMillis)
+		refused = newAppendError(codes.Aborted, "OUTCOME_UNKNOWN",
+			"the node lost partition leadership during the append", defaultRetryAfterMillis)
 	}
 	if refused != nil {
 		if refused.GetRetryAfterMs() > 0 && s.cluster.retryAfterMillis > 0 {
 			refused.RetryAfterMs = s.cluster.retryAfterMillis
 		}
-		return &multiraftv1.AppendResult{RequestId: item.GetRequestId(), Outcome: &multiraftv1.AppendResult_Error{Error: refused}}, nil
+		return &multiraftv1.AppendResult{
+			RequestId: item.GetRequestId(),
+			Outcome:   &multiraftv1.AppendResult_Error{Error: refused},
+		}, nil
 	}
-	return &multiraftv1.AppendResult{RequestId: item.GetRequestId(), Outcome: &multiraftv1.AppendResult_Receipt{Receipt: receipt}}, nil
+	return &multiraftv1.AppendResult{
+		RequestId: item.GetRequestId(),
+		Outcome:   &multiraftv1.AppendResult_Receipt{Receipt: receipt},
+	}, nil
 }
 
 func batchFromAppendItem(item *multiraftv1.AppendItem) []byte {
@@ -152,13 +165,18 @@ func (s *logService) findPartition(item *multiraftv1.AppendItem) (*partition, *m
 func (s *logService) appendRejectionError(p *partition, f Fault) *multiraftv1.AppendError {
 	switch {
 	case f == NoLeader || p.leaderNodeID == 0:
-		return newAppendError(codes.Unavailable, "NO_LEADER", "a leader election is in progress", defaultRetryAfterMillis)
+		return newAppendError(codes.Unavailable, "NO_LEADER", "a leader election is in progress",
+			defaultRetryAfterMillis)
 	case f == NotLeader || p.leaderNodeID != s.nodeID && !s.cluster.nonLeadersAcceptAppends:
 		e := newAppendError(codes.Unavailable, "NOT_LEADER", "another node is the leader", defaultRetryAfterMillis)
-		e.Metadata = map[string]string{"leader_id": strconv.FormatUint(p.leaderNodeID, 10), "leader_addr": s.cluster.nodes[p.leaderNodeID-1].addr}
+		e.Metadata = map[string]string{
+			"leader_id":   strconv.FormatUint(p.leaderNodeID, 10),
+			"leader_addr": s.cluster.nodes[p.leaderNodeID-1].addr,
+		}
 		return e
 	case f == Overloaded:
-		return newAppendError(codes.ResourceExhausted, "OVERLOADED", "the node is overloaded: too much data in flight", defaultRetryAfterMillis)
+		return newAppendError(codes.ResourceExhausted, "OVERLOADED", "the node is overloaded: too much data in flight",
+			defaultRetryAfterMillis)
 	case f == DiskFull:
 		return newAppendError(codes.ResourceExhausted, "DISK_FULL", "the disk is nearly full", defaultRetryAfterMillis)
 	case f == TooLarge:
@@ -166,21 +184,27 @@ func (s *logService) appendRejectionError(p *partition, f Fault) *multiraftv1.Ap
 	case f == Denied:
 		return accessDeniedError("write")
 	case f == UnknownLost:
-		return newAppendError(codes.Aborted, "OUTCOME_UNKNOWN", "the node lost partition leadership during the append", defaultRetryAfterMillis)
+		return newAppendError(codes.Aborted, "OUTCOME_UNKNOWN", "the node lost partition leadership during the append",
+			defaultRetryAfterMillis)
 	}
 	return nil
 }
 
 // accessDeniedError returns the error for a topic operation that no ACL allows.
 func accessDeniedError(operation string) *multiraftv1.AppendError {
-	return newAppendError(codes.PermissionDenied, "NOT_ALLOWED", "User:test may not "+operation+" this topic: no ACL allows it", 0)
+	return newAppendError(codes.PermissionDenied, "NOT_ALLOWED",
+		"User:test may not "+operation+" this topic: no ACL allows it", 0)
 }
 
 // toStatusError converts an AppendError to the equivalent gRPC status error.
 func toStatusError(e *multiraftv1.AppendError) error {
-	details := []protoadapt.MessageV1{&errdetails.ErrorInfo{Reason: e.GetReason(), Domain: "multiraft", Metadata: e.GetMetadata()}}
+	details := []protoadapt.MessageV1{
+		&errdetails.ErrorInfo{Reason: e.GetReason(), Domain: "multiraft", Metadata: e.GetMetadata()},
+	}
 	if ms := e.GetRetryAfterMs(); ms > 0 {
-		details = append(details, &errdetails.RetryInfo{RetryDelay: durationpb.New(time.Duration(ms) * time.Millisecond)})
+		details = append(details, &errdetails.RetryInfo{
+			RetryDelay: durationpb.New(time.Duration(ms) * time.Millisecond),
+		})
 	}
 	st, err := status.New(codes.Code(e.GetCode()), e.GetMessage()).WithDetails(details...)
 	if err != nil {
@@ -189,7 +213,9 @@ func toStatusError(e *multiraftv1.AppendError) error {
 	return st.Err()
 }
 
-func (s *logService) Describe(_ context.Context, req *multiraftv1.DescribeRequest) (*multiraftv1.DescribeResponse, error) {
+func (s *logService) Describe(
+	_ context.Context, req *multiraftv1.DescribeRequest,
+) (*multiraftv1.DescribeResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
 	s.cluster.describeRequestCount++
@@ -198,16 +224,32 @@ func (s *logService) Describe(_ context.Context, req *multiraftv1.DescribeReques
 		t = s.cluster.topicByID(req.GetTopicId())
 	}
 	if t == nil {
-		return nil, toStatusError(newAppendError(codes.NotFound, "UNKNOWN_TOPIC", "topic "+req.GetName()+" does not exist", 0))
+		return nil, toStatusError(newAppendError(codes.NotFound, "UNKNOWN_TOPIC",
+			"topic "+req.GetName()+" does not exist", 0))
 	}
-	resp := &multiraftv1.DescribeResponse{Name: t.name, TopicId: t.id, RecordBytesMax: s.cluster.recordBytesMax,
-		RetentionMs: t.retention.GetRetentionMs(), RetentionBytes: t.retention.GetRetentionBytes(), TakesCompressed: !s.cluster.emulateOlderRelease, Settings: t.topicConfigs, Compacting: t.compactionEnabled}
+	resp := &multiraftv1.DescribeResponse{
+		Name:            t.name,
+		TopicId:         t.id,
+		RecordBytesMax:  s.cluster.recordBytesMax,
+		RetentionMs:     t.retention.GetRetentionMs(),
+		RetentionBytes:  t.retention.GetRetentionBytes(),
+		TakesCompressed: !s.cluster.emulateOlderRelease,
+		Settings:        t.topicConfigs,
+		Compacting:      t.compactionEnabled,
+	}
 	for i, p := range t.partitions {
 		if named := req.GetPartitions(); len(named) > 0 && !slices.Contains(named, uint32(i)) {
 			continue
 		}
-		resp.Partitions = append(resp.Partitions, &multiraftv1.PartitionInfo{Partition: uint32(i), GroupId: uint64(i + 2),
-			Leader: p.leaderNodeID, Term: 1, Replicas: s.cluster.nodes.replicaNodeIDs(p), HighWatermark: p.nextOffset, LogStart: p.logStartOffset})
+		resp.Partitions = append(resp.Partitions, &multiraftv1.PartitionInfo{
+			Partition:     uint32(i),
+			GroupId:       uint64(i + 2),
+			Leader:        p.leaderNodeID,
+			Term:          1,
+			Replicas:      s.cluster.nodes.replicaNodeIDs(p),
+			HighWatermark: p.nextOffset,
+			LogStart:      p.logStartOffset,
+		})
 	}
 	for _, n := range s.cluster.nodes {
 		resp.Nodes = append(resp.Nodes, s.cluster.nodeAddress(n))

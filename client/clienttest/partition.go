@@ -47,13 +47,20 @@ type recentBatchInfo struct {
 }
 
 func newPartition(leader uint64, clockUnixSeconds *int64) *partition {
-	return &partition{leaderNodeID: leader, clockUnixSeconds: clockUnixSeconds, producers: make(map[int64]*producerState), batchAdded: make(chan struct{})}
+	return &partition{
+		leaderNodeID:     leader,
+		clockUnixSeconds: clockUnixSeconds,
+		producers:        make(map[int64]*producerState),
+		batchAdded:       make(chan struct{}),
+	}
 }
 
 // validateAndAppend validates and deduplicates a batch as multiraftd does, and then stores the
 // batch. A compressed batch stays compressed. If keepOffsets is true, the batch keeps the offsets
 // that the producer chose instead of getting the next free ones.
-func (p *partition) validateAndAppend(partitionID uint32, batch []byte, keepOffsets bool) (*multiraftv1.Receipt, *multiraftv1.AppendError) {
+func (p *partition) validateAndAppend(
+	partitionID uint32, batch []byte, keepOffsets bool,
+) (*multiraftv1.Receipt, *multiraftv1.AppendError) {
 	info, err := validateBatch(batch, keepOffsets)
 	if err != nil {
 		return nil, newAppendError(codes.InvalidArgument, "INVALID_BATCH", err.Error(), 0)
@@ -61,7 +68,13 @@ func (p *partition) validateAndAppend(partitionID uint32, batch []byte, keepOffs
 	if !keepOffsets {
 		info.BaseOffset = p.nextOffset
 	}
-	receipt := &multiraftv1.Receipt{Partition: partitionID, Count: uint32(info.Count), Term: 1, Index: uint64(len(p.batches) + 2), FsyncedReplicas: 2}
+	receipt := &multiraftv1.Receipt{
+		Partition:       partitionID,
+		Count:           uint32(info.Count),
+		Term:            1,
+		Index:           uint64(len(p.batches) + 2),
+		FsyncedReplicas: 2,
+	}
 	if info.ProducerID >= 0 {
 		offset, duplicate, refused := p.checkSequence(info)
 		if refused != nil {
@@ -74,7 +87,8 @@ func (p *partition) validateAndAppend(partitionID uint32, batch []byte, keepOffs
 		}
 	}
 	if info.BaseOffset < p.nextOffset {
-		return nil, newAppendError(codes.FailedPrecondition, "OFFSET_IN_USE", "the batch starts below the high watermark", 0)
+		return nil, newAppendError(codes.FailedPrecondition, "OFFSET_IN_USE",
+			"the batch starts below the high watermark", 0)
 	}
 	receipt.FirstOffset = info.BaseOffset
 	p.storeBatch(batch, info)
@@ -120,16 +134,20 @@ func (p *partition) storeBatch(b []byte, info recordbatch.Info) {
 	p.batchAdded = make(chan struct{})
 }
 
-func (p *partition) checkSequence(info recordbatch.Info) (offset int64, duplicate bool, rejection *multiraftv1.AppendError) {
+func (p *partition) checkSequence(
+	info recordbatch.Info,
+) (offset int64, duplicate bool, rejection *multiraftv1.AppendError) {
 	s, known := p.producers[info.ProducerID]
 	switch {
 	case !known && info.BaseSequence != 0:
-		return 0, false, newAppendError(codes.FailedPrecondition, "UNKNOWN_PRODUCER", "the first batch of a new producer must have sequence number 0", 0)
+		return 0, false, newAppendError(codes.FailedPrecondition, "UNKNOWN_PRODUCER",
+			"the first batch of a new producer must have sequence number 0", 0)
 	case !known:
 		s = &producerState{epoch: info.Epoch}
 		p.producers[info.ProducerID] = s
 	case info.Epoch < s.epoch:
-		return 0, false, newAppendError(codes.FailedPrecondition, "PRODUCER_FENCED", "the producer was fenced by a newer epoch", 0)
+		return 0, false, newAppendError(codes.FailedPrecondition, "PRODUCER_FENCED",
+			"the producer was fenced by a newer epoch", 0)
 	}
 	for _, l := range s.recentBatches {
 		if l.baseSequence == info.BaseSequence && l.recordCount == info.Count {
@@ -137,7 +155,8 @@ func (p *partition) checkSequence(info recordbatch.Info) (offset int64, duplicat
 		}
 	}
 	if info.BaseSequence != s.nextSequence {
-		return 0, false, newAppendError(codes.FailedPrecondition, "SEQUENCE_GAP", fmt.Sprintf("the batch has sequence number %d, expected %d", info.BaseSequence, s.nextSequence), 0)
+		return 0, false, newAppendError(codes.FailedPrecondition, "SEQUENCE_GAP",
+			fmt.Sprintf("the batch has sequence number %d, expected %d", info.BaseSequence, s.nextSequence), 0)
 	}
 	return 0, false, nil
 }

@@ -31,7 +31,9 @@ type readStream struct {
 	earliestRedirectTime        time.Time
 }
 
-func (s *logService) Read(req *multiraftv1.ReadRequest, rpc grpc.ServerStreamingServer[multiraftv1.ReadResponse]) error {
+func (s *logService) Read(
+	req *multiraftv1.ReadRequest, rpc grpc.ServerStreamingServer[multiraftv1.ReadResponse],
+) error {
 	r, first, err := s.startRead(req)
 	if err != nil {
 		return err
@@ -68,15 +70,25 @@ func (s *logService) startRead(req *multiraftv1.ReadRequest) (*readStream, *mult
 	}
 	switch s.cluster.faultToInject(Call{Node: s.nodeID, Read: true, Partition: req.GetPartition()}) {
 	case NoLeader:
-		return nil, nil, toStatusError(newAppendError(codes.Unavailable, "NO_LEADER", "a leader election is in progress", defaultRetryAfterMillis))
+		return nil, nil, toStatusError(newAppendError(codes.Unavailable, "NO_LEADER",
+			"a leader election is in progress", defaultRetryAfterMillis))
 	case Behind:
 		return nil, nil, toStatusError(newAppendError(codes.NotFound, "UNKNOWN_TOPIC", "no such topic", 0))
 	case Denied:
 		return nil, nil, toStatusError(accessDeniedError("read"))
 	}
-	r := &readStream{service: s, partition: p, partitionID: req.GetPartition(), endOffset: p.nextOffset, responseBytesMax: int(req.GetMaxBytes()), sendCompressed: req.GetTakesCompressed() && !s.cluster.emulateOlderRelease, sendAppendTimes: req.GetLogTimes()}
+	r := &readStream{
+		service:          s,
+		partition:        p,
+		partitionID:      req.GetPartition(),
+		endOffset:        p.nextOffset,
+		responseBytesMax: int(req.GetMaxBytes()),
+		sendCompressed:   req.GetTakesCompressed() && !s.cluster.emulateOlderRelease,
+		sendAppendTimes:  req.GetLogTimes(),
+	}
 	r.extendsEndOffsetIfCompacted = !req.GetFollow() && (req.ToOffset == nil || req.GetEndMayMove())
-	r.clientRack, r.earliestRedirectTime = req.GetRack(), time.Now().Add(time.Duration(req.GetRedirectAfterMs())*time.Millisecond)
+	r.clientRack, r.earliestRedirectTime =
+		req.GetRack(), time.Now().Add(time.Duration(req.GetRedirectAfterMs())*time.Millisecond)
 	if r.responseBytesMax == 0 {
 		r.responseBytesMax = defaultReadResponseBytes
 	}
@@ -89,7 +101,12 @@ func (s *logService) startRead(req *multiraftv1.ReadRequest) (*readStream, *mult
 	if refused := r.seekToRequestedStart(req); refused != nil {
 		return nil, nil, toStatusError(refused)
 	}
-	return r, &multiraftv1.ReadResponse{NextOffset: r.nextOffset, HighWatermark: p.nextOffset, LogStart: p.logStartOffset, EndOffset: r.endOffset}, nil
+	return r, &multiraftv1.ReadResponse{
+		NextOffset:    r.nextOffset,
+		HighWatermark: p.nextOffset,
+		LogStart:      p.logStartOffset,
+		EndOffset:     r.endOffset,
+	}, nil
 }
 
 func (r *readStream) seekToRequestedStart(req *multiraftv1.ReadRequest) *multiraftv1.AppendError {
@@ -114,7 +131,10 @@ func (r *readStream) seekToRequestedStart(req *multiraftv1.ReadRequest) *multira
 
 func (r *readStream) outOfRangeError() *multiraftv1.AppendError {
 	e := newAppendError(codes.OutOfRange, "OFFSET_OUT_OF_RANGE", "the requested offset is out of range", 0)
-	e.Metadata = map[string]string{"start_offset": strconv.FormatInt(r.partition.logStartOffset, 10), "high_watermark": strconv.FormatInt(r.partition.nextOffset, 10)}
+	e.Metadata = map[string]string{
+		"start_offset":   strconv.FormatInt(r.partition.logStartOffset, 10),
+		"high_watermark": strconv.FormatInt(r.partition.nextOffset, 10),
+	}
 	return e
 }
 
@@ -155,7 +175,12 @@ func (r *readStream) nextResponse() (*multiraftv1.ReadResponse, chan struct{}, e
 	if r.extendsEndOffsetIfCompacted {
 		r.endOffset = max(r.endOffset, r.partition.compaction.GetHorizon())
 	}
-	resp := &multiraftv1.ReadResponse{HighWatermark: r.partition.nextOffset, LogStart: r.partition.logStartOffset, EndOffset: r.endOffset, Compaction: r.partition.compaction}
+	resp := &multiraftv1.ReadResponse{
+		HighWatermark: r.partition.nextOffset,
+		LogStart:      r.partition.logStartOffset,
+		EndOffset:     r.endOffset,
+		Compaction:    r.partition.compaction,
+	}
 	if r.service.cluster.supportsCompaction() {
 		resp.FromOffset = new(r.nextOffset)
 	}
@@ -168,7 +193,8 @@ func (r *readStream) nextResponse() (*multiraftv1.ReadResponse, chan struct{}, e
 		if info.EndOffset() <= r.nextOffset {
 			continue
 		}
-		if len(resp.Batches) > 0 && (bytes+len(b) > r.responseBytesMax || r.endOffset >= 0 && r.nextOffset >= r.endOffset) {
+		if len(resp.Batches) > 0 &&
+			(bytes+len(b) > r.responseBytesMax || r.endOffset >= 0 && r.nextOffset >= r.endOffset) {
 			break
 		}
 		if !r.sendCompressed {

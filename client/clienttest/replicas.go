@@ -41,7 +41,9 @@ func (c *Cluster) redirectTarget(p *partition, self uint64, rack string) *multir
 
 // MovePartition reassigns a partition's replicas and completes immediately. Like multiraftd, it
 // accepts a move that reduces the number of replicas.
-func (s *adminService) MovePartition(_ context.Context, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
+func (s *adminService) MovePartition(
+	_ context.Context, req *multiraftv1.MovePartitionRequest,
+) (*multiraftv1.MovePartitionResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
 	t := s.cluster.topics[req.GetTopic()]
@@ -53,11 +55,17 @@ func (s *adminService) MovePartition(_ context.Context, req *multiraftv1.MovePar
 		p.replicaNodeIDs = req.GetNodes()
 		p.reassignmentCount++
 	}
-	return &multiraftv1.MovePartitionResponse{TargetId: p.reassignmentCount, Done: true, Voters: s.cluster.nodes.replicaNodeIDs(p)}, nil
+	return &multiraftv1.MovePartitionResponse{
+		TargetId: p.reassignmentCount,
+		Done:     true,
+		Voters:   s.cluster.nodes.replicaNodeIDs(p),
+	}, nil
 }
 
 // TransferLeader changes a partition's leader and completes immediately.
-func (s *adminService) TransferLeader(_ context.Context, req *multiraftv1.TransferLeaderRequest) (*multiraftv1.TransferLeaderResponse, error) {
+func (s *adminService) TransferLeader(
+	_ context.Context, req *multiraftv1.TransferLeaderRequest,
+) (*multiraftv1.TransferLeaderResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
 	t := s.cluster.topics[req.GetTopic()]

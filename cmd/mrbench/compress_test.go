@@ -7,9 +7,12 @@ import (
 
 func TestVerifyWorksWithCompression(t *testing.T) {
 	cluster := startCluster(t)
-	r := runBenchJSON(t, cluster, "append --topic t --create --partitions 2 --records 5000 --size 200 --clients 2 --window 4000 --verify --compress zstd", exitOK)
-	if r.Verification.AckedRecords != 5000 || r.Verification.failed() || !r.Workload.TextPayload || r.Workload.Compression != "zstd" {
-		t.Errorf("append --compress zstd: verification %+v, workload %+v, want 5000 verified records with a zstd text payload", r.Verification, r.Workload)
+	r := runBenchJSON(t, cluster, "append --topic t --create --partitions 2 --records 5000 --size 200 --clients 2 "+
+		"--window 4000 --verify --compress zstd", exitOK)
+	if r.Verification.AckedRecords != 5000 || r.Verification.failed() || !r.Workload.TextPayload ||
+		r.Workload.Compression != "zstd" {
+		t.Errorf("append --compress zstd: verification %+v, workload %+v, want 5000 verified records with a "+
+			"zstd text payload", r.Verification, r.Workload)
 	}
 	if n := cluster.Compressed("t", 0); n == 0 {
 		t.Error("append --compress zstd stored no compressed batch, want at least one")
@@ -22,7 +25,8 @@ func TestAppendRejectsUnsupportedCompression(t *testing.T) {
 	for line, want := range map[string]int{"--compress lz4": exitFailed, "--compress brotli": exitUsage} {
 		code, _, errs := runBench(t, cluster, "append --topic t --create --partitions 1 --records 10 "+line)
 		if code != want || !strings.Contains(errs, "--compress") {
-			t.Errorf("append %s: exit code %d, stderr %q, want %d and an error naming --compress", line, code, errs, want)
+			t.Errorf("append %s: exit code %d, stderr %q, want %d and an error naming --compress",
+				line, code, errs, want)
 		}
 	}
 }

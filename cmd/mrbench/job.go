@@ -31,7 +31,8 @@ func runJob(ctx context.Context, j *benchJob, runCommand func(context.Context, *
 	}
 	defer func() { err = errors.Join(err, j.client.Close()) }()
 	if err := j.withTimeout(ctx, func(ctx context.Context) (err error) {
-		j.topic, err = createAndDescribeTopic(ctx, j.client, j.options, j.commandName != "append" || j.verifyAfterRun, j.stderr)
+		j.topic, err = createAndDescribeTopic(ctx, j.client, j.options, j.commandName != "append" || j.verifyAfterRun,
+			j.stderr)
 		return err
 	}); err != nil {
 		return err
@@ -122,7 +123,9 @@ func (j *benchJob) appendedOffsetRanges(ctx context.Context) ([]offsetRange, err
 		return nil, err
 	}
 	if now.partitionCount != j.topic.partitionCount {
-		return nil, fmt.Errorf("the topic's partition count changed from %d to %d during the benchmark, which mrbench does not support", j.topic.partitionCount, now.partitionCount)
+		return nil, fmt.Errorf(
+			"the topic's partition count changed from %d to %d during the benchmark, "+
+				"which mrbench does not support", j.topic.partitionCount, now.partitionCount)
 	}
 	ranges := make([]offsetRange, now.partitionCount)
 	for p := range ranges {

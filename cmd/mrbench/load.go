@@ -38,8 +38,17 @@ func (p producerAdapter) Append(ctx context.Context, partition int, _ uint64, va
 }
 
 func newProducerWorkload(ctx context.Context, o *options, partitions int, p *load.Payload) (*producerWorkload, error) {
-	l := &producerWorkload{Load: load.New(load.Config{Partitions: partitions, Clients: o.clientCount, InFlightRecordsMax: o.inFlightRecordsMax, TotalRecords: o.recordLimit, RecordsPerSecond: o.recordsPerSecond,
-		BatchBytes: o.batchBytes, Linger: o.linger}, p)}
+	l := &producerWorkload{
+		Load: load.New(load.Config{
+			Partitions:         partitions,
+			Clients:            o.clientCount,
+			InFlightRecordsMax: o.inFlightRecordsMax,
+			TotalRecords:       o.recordLimit,
+			RecordsPerSecond:   o.recordsPerSecond,
+			BatchBytes:         o.batchBytes,
+			Linger:             o.linger,
+		}, p),
+	}
 	for id, g := range l.Clients() {
 		if id%producersPerClient == 0 {
 			c, err := o.openClient()
@@ -55,10 +64,12 @@ func newProducerWorkload(ctx context.Context, o *options, partitions int, p *loa
 		}
 		l.producers = append(l.producers, producerAdapter{one})
 		if o.compression != client.NoCompression && !one.Compresses() {
-			return nil, errors.Join(errors.New("cannot use --compress: the cluster rejects compressed batches until its upgrade is finalized; run mrctl cluster finalize"), l.close())
+			return nil, errors.Join(errors.New("cannot use --compress: the cluster rejects compressed batches until "+
+				"its upgrade is finalized; run mrctl cluster finalize"), l.close())
 		}
 		if limit := one.RecordBytesMax(); o.valueBytes > limit {
-			return nil, errors.Join(fmt.Errorf("--size %d exceeds the cluster's maximum record size of %d bytes", o.valueBytes, limit), l.close())
+			return nil, errors.Join(fmt.Errorf("--size %d exceeds the cluster's maximum record size of %d bytes",
+				o.valueBytes, limit), l.close())
 		}
 	}
 	return l, nil

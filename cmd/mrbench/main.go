@@ -87,7 +87,9 @@ func newRootCommand(dial ...grpc.DialOption) *cobra.Command {
 		Example: "  mrbench append --topic bench --create --partitions 12 --verify\n  mrbench read --topic bench",
 	}
 	root.SetVersionTemplate("mrbench {{.Version}} (" + runtime.Version() + ")\n")
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return asUsageError(cliutil.ExplainFlagError(cmd, err)) })
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		return asUsageError(cliutil.ExplainFlagError(cmd, err))
+	})
 	root.AddCommand(
 		newBenchCommand("append", "Produce records from many clients, and measure throughput and latency",
 			"--topic bench --create --partitions 12 --size 1024 --duration 30s --verify", true, runAppendCommand, dial),
@@ -95,10 +97,16 @@ func newRootCommand(dial ...grpc.DialOption) *cobra.Command {
 			"--topic bench --clients 4", false, runReadCommand, dial),
 		newBenchCommand("mixed", "Produce and consume records at the same time, and measure the throughput of both",
 			"--topic bench --create --partitions 12 --rate 10000 --duration 30s", true, runProduceAndConsume, dial),
-		&cobra.Command{Use: "version", Short: "Print the version", Example: "  mrbench version", Args: rejectPositionalArgs, RunE: func(cmd *cobra.Command, _ []string) error {
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "mrbench %s (%s)\n", releaseVersion, runtime.Version())
-			return err
-		}})
+		&cobra.Command{
+			Use:     "version",
+			Short:   "Print the version",
+			Example: "  mrbench version",
+			Args:    rejectPositionalArgs,
+			RunE: func(cmd *cobra.Command, _ []string) error {
+				_, err := fmt.Fprintf(cmd.OutOrStdout(), "mrbench %s (%s)\n", releaseVersion, runtime.Version())
+				return err
+			},
+		})
 	return root
 }
 
@@ -115,7 +123,14 @@ func newBenchCommand(name, short, exampleFlags string, producesRecords bool,
 			if err := o.validate(producesRecords); err != nil {
 				return err
 			}
-			return runJob(cmd.Context(), &benchJob{options: o, commandName: name, stdin: cmd.InOrStdin(), stdout: cmd.OutOrStdout(), stderr: cmd.ErrOrStderr()}, runCommand)
+			return runJob(cmd.Context(),
+				&benchJob{
+					options:     o,
+					commandName: name,
+					stdin:       cmd.InOrStdin(),
+					stdout:      cmd.OutOrStdout(),
+					stderr:      cmd.ErrOrStderr(),
+				}, runCommand)
 		},
 	}
 	o.bindFlags(cmd.Flags())

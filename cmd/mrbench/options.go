@@ -58,30 +58,47 @@ type options struct {
 }
 
 func (o *options) bindFlags(f *pflag.FlagSet) {
-	f.StringVar(&o.nodeAddrs, "addr", cmp.Or(os.Getenv(addrEnv), defaultAddrs), "comma-separated client (gRPC) addresses of one or more nodes (environment "+addrEnv+")")
-	f.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnvPrefix+"CA"), cliutil.LocalNodeTLSFile("ca.crt")), "PEM `file` with the CA that signed the node certificates; enables TLS (environment "+tlsEnvPrefix+"CA)")
-	f.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnvPrefix+"CERT"), cliutil.LocalNodeTLSFile("node.crt")), "PEM `file` with the client certificate for mutual TLS (environment "+tlsEnvPrefix+"CERT)")
-	f.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnvPrefix+"KEY"), cliutil.LocalNodeTLSFile("node.key")), "PEM `file` with the private key for --tls-cert (environment "+tlsEnvPrefix+"KEY)")
-	f.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnvPrefix+"SERVER_NAME"), "host `name` that the nodes' certificates must match, instead of the host in --addr. Enables TLS; without --tls-ca, the system CAs are used (environment "+tlsEnvPrefix+"SERVER_NAME)")
+	f.StringVar(&o.nodeAddrs, "addr", cmp.Or(os.Getenv(addrEnv), defaultAddrs),
+		"comma-separated client (gRPC) addresses of one or more nodes (environment "+addrEnv+")")
+	f.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnvPrefix+"CA"), cliutil.LocalNodeTLSFile("ca.crt")),
+		"PEM `file` with the CA that signed the node certificates; enables TLS (environment "+tlsEnvPrefix+"CA)")
+	f.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnvPrefix+"CERT"), cliutil.LocalNodeTLSFile("node.crt")),
+		"PEM `file` with the client certificate for mutual TLS (environment "+tlsEnvPrefix+"CERT)")
+	f.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnvPrefix+"KEY"), cliutil.LocalNodeTLSFile("node.key")),
+		"PEM `file` with the private key for --tls-cert (environment "+tlsEnvPrefix+"KEY)")
+	f.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnvPrefix+"SERVER_NAME"),
+		"host `name` that the nodes' certificates must match, instead of the host in --addr. Enables TLS; "+
+			"without --tls-ca, the system CAs are used (environment "+tlsEnvPrefix+"SERVER_NAME)")
 	o.login.Bind(f)
 	f.StringVar(&o.topic, "topic", "", "topic name (required)")
 	f.BoolVar(&o.createTopic, "create", false, "create the topic if it does not exist (append and mixed commands only)")
-	f.Uint32Var(&o.partitionCount, "partitions", 0, "number of partitions for --create; an existing topic must have exactly this many (0 accepts any count)")
+	f.Uint32Var(&o.partitionCount, "partitions", 0,
+		"number of partitions for --create; an existing topic must have exactly this many (0 accepts any count)")
 	f.Uint32Var(&o.replicationFactor, "replicas", 3, "replication factor for --create")
 	f.Uint64Var(&o.recordLimit, "records", 0, "stop after this many records, across all clients")
-	cliutil.DurationVar(f, &o.runDuration, "duration", 0, "how long to run the benchmark (default for the append and mixed commands: 10s, unless --records or --until-eof is set)")
-	f.BoolVar(&o.stopAtStdinEOF, "until-eof", false, "stop when standard input is closed (append and mixed commands only)")
+	cliutil.DurationVar(f, &o.runDuration, "duration", 0,
+		"how long to run the benchmark (default for the append and mixed commands: "+
+			"10s, unless --records or --until-eof is set)")
+	f.BoolVar(&o.stopAtStdinEOF, "until-eof", false,
+		"stop when standard input is closed (append and mixed commands only)")
 	f.IntVar(&o.valueBytes, "size", 128, "size of each record value in bytes")
-	f.IntVar(&o.clientCount, "clients", 16, "number of producers; for the read command, the number of partitions read concurrently")
+	f.IntVar(&o.clientCount, "clients", 16,
+		"number of producers; for the read command, the number of partitions read concurrently")
 	f.IntVar(&o.inFlightRecordsMax, "window", 16384, "maximum number of unacknowledged records, across all clients")
-	f.StringVar(&o.appendRPCMode, "mode", "stream", "how producers send batches: stream (a streaming RPC) or unary (one RPC per batch)")
+	f.StringVar(&o.appendRPCMode, "mode", "stream",
+		"how producers send batches: stream (a streaming RPC) or unary (one RPC per batch)")
 	f.Float64Var(&o.recordsPerSecond, "rate", 0, "target records per second, across all clients; 0 means unlimited")
-	f.BoolVar(&o.verifyAfterRun, "verify", false, "read the records back, and exit with code 1 if any are missing, duplicated, modified or reordered")
+	f.BoolVar(&o.verifyAfterRun, "verify", false,
+		"read the records back, and exit with code 1 if any are missing, duplicated, modified or reordered")
 	f.IntVar(&o.batchBytes, "batch-bytes", 256<<10, "maximum batch size in bytes")
-	f.BoolVar(&o.useTextPayload, "text", false, "fill record values with text that resembles application logs, instead of incompressible random bytes")
-	f.StringVar(&o.compressionName, "compress", "none", "batch compression: none, gzip, snappy, lz4 or zstd; any codec other than none also turns on --text")
-	cliutil.DurationVar(f, &o.linger, "linger", 2*time.Millisecond, "how long a producer waits for more records before it sends a batch")
-	cliutil.DurationVar(f, &o.requestTimeout, "timeout", 30*time.Second, "fail if a request has not succeeded after this time")
+	f.BoolVar(&o.useTextPayload, "text", false,
+		"fill record values with text that resembles application logs, instead of incompressible random bytes")
+	f.StringVar(&o.compressionName, "compress", "none",
+		"batch compression: none, gzip, snappy, lz4 or zstd; any codec other than none also turns on --text")
+	cliutil.DurationVar(f, &o.linger, "linger", 2*time.Millisecond,
+		"how long a producer waits for more records before it sends a batch")
+	cliutil.DurationVar(f, &o.requestTimeout, "timeout", 30*time.Second,
+		"fail if a request has not succeeded after this time")
 	f.StringVarP(&o.outputFormat, "output", "o", "text", "output format: text or json")
 }
 
@@ -96,20 +113,28 @@ func (o *options) validate(producesRecords bool) error {
 	}
 	refuse(o.topic == "", "--topic is required")
 	refuse(o.outputFormat != "text" && o.outputFormat != "json", "-o must be text or json, not %q", o.outputFormat)
-	refuse(o.appendRPCMode != "stream" && o.appendRPCMode != "unary", "--mode must be stream or unary, not %q", o.appendRPCMode)
-	refuse(o.clientCount < 1 || o.clientCount > load.ClientsMax, "--clients must be between 1 and %d, not %d", load.ClientsMax, o.clientCount)
-	refuse(o.runDuration < 0 || o.linger < 0 || o.recordsPerSecond < 0, "--duration, --linger and --rate cannot be negative")
+	refuse(o.appendRPCMode != "stream" && o.appendRPCMode != "unary", "--mode must be stream or unary, not %q",
+		o.appendRPCMode)
+	refuse(o.clientCount < 1 || o.clientCount > load.ClientsMax, "--clients must be between 1 and %d, not %d",
+		load.ClientsMax, o.clientCount)
+	refuse(o.runDuration < 0 || o.linger < 0 || o.recordsPerSecond < 0,
+		"--duration, --linger and --rate cannot be negative")
 	refuse(o.requestTimeout <= 0, "--timeout must be positive")
 	var err error
 	o.compression, err = recordbatch.ParseCodec(o.compressionName)
 	refuse(err != nil, "--compress must be gzip, snappy, lz4, zstd or none, not %q", o.compressionName)
 	o.useTextPayload = o.useTextPayload || o.compression != client.NoCompression
 	if producesRecords {
-		refuse(o.createTopic && (o.partitionCount == 0 || o.replicationFactor == 0), "--create needs --partitions and --replicas to be at least 1")
-		refuse(o.valueBytes < 0 || o.valueBytes > valueBytesMax, "--size must be between 0 and %d bytes, not %d", valueBytesMax, o.valueBytes)
-		refuse(o.inFlightRecordsMax < o.clientCount || o.inFlightRecordsMax > inFlightRecordsFlagMax, "--window must be between the number of clients (%d) and %d, not %d", o.clientCount, inFlightRecordsFlagMax, o.inFlightRecordsMax)
+		refuse(o.createTopic && (o.partitionCount == 0 || o.replicationFactor == 0),
+			"--create needs --partitions and --replicas to be at least 1")
+		refuse(o.valueBytes < 0 || o.valueBytes > valueBytesMax, "--size must be between 0 and %d bytes, not %d",
+			valueBytesMax, o.valueBytes)
+		refuse(o.inFlightRecordsMax < o.clientCount || o.inFlightRecordsMax > inFlightRecordsFlagMax,
+			"--window must be between the number of clients (%d) and %d, not %d",
+			o.clientCount, inFlightRecordsFlagMax, o.inFlightRecordsMax)
 		refuse(o.batchBytes < 1, "--batch-bytes must be positive")
-		refuse(o.verifyAfterRun && o.valueBytes < load.ValueHeaderBytes, "--verify needs a --size of at least %d bytes", load.ValueHeaderBytes)
+		refuse(o.verifyAfterRun && o.valueBytes < load.ValueHeaderBytes, "--verify needs a --size of at least %d bytes",
+			load.ValueHeaderBytes)
 		if o.recordLimit == 0 && o.runDuration == 0 && !o.stopAtStdinEOF {
 			o.runDuration = defaultRunDuration
 		}
@@ -167,6 +192,13 @@ func (o *options) producerConfig(onAck func(client.Ack)) client.ProducerConfig {
 		// value.
 		linger = -1
 	}
-	return client.ProducerConfig{BatchBytes: o.batchBytes, Linger: linger, DeliveryTimeout: o.requestTimeout, Unary: o.appendRPCMode == "unary", OnAck: onAck, Compression: o.compression,
-		BufferBytes: max(bufferBytesMin, o.inFlightRecordsMax/o.clientCount*(o.valueBytes+recordOverheadBytes))}
+	return client.ProducerConfig{
+		BatchBytes:      o.batchBytes,
+		Linger:          linger,
+		DeliveryTimeout: o.requestTimeout,
+		Unary:           o.appendRPCMode == "unary",
+		OnAck:           onAck,
+		Compression:     o.compression,
+		BufferBytes:     max(bufferBytesMin, o.inFlightRecordsMax/o.clientCount*(o.valueBytes+recordOverheadBytes)),
+	}
 }

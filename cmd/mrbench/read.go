@@ -59,7 +59,8 @@ func readOffsetRanges(ctx context.Context, c *client.Client, o *options, ranges 
 	var nextPartition atomic.Int64
 	for range min(o.clientCount, len(ranges)) {
 		wg.Go(func() {
-			for p := int(nextPartition.Add(1)) - 1; p < len(ranges) && ctx.Err() == nil; p = int(nextPartition.Add(1)) - 1 {
+			for p := int(nextPartition.Add(1)) - 1; p < len(ranges) &&
+				ctx.Err() == nil; p = int(nextPartition.Add(1)) - 1 {
 				if err := readOffsetRange(ctx, c, o, p, ranges[p], sink); err != nil {
 					stop(err)
 				}
@@ -70,12 +71,20 @@ func readOffsetRanges(ctx context.Context, c *client.Client, o *options, ranges 
 	return context.Cause(ctx)
 }
 
-func readOffsetRange(ctx context.Context, c *client.Client, o *options, partition int, offsets offsetRange, sink recordSink) error {
+func readOffsetRange(
+	ctx context.Context, c *client.Client, o *options, partition int, offsets offsetRange, sink recordSink,
+) error {
 	if offsets.from >= offsets.to {
 		return nil
 	}
-	r, err := c.NewReader(ctx, o.topic, client.ReadConfig{Partition: uint32(partition), From: client.Offset(offsets.from), To: client.Offset(offsets.to), EndMayMove: true,
-		ResponseBytes: readResponseBytesMax, RetryTimeout: o.requestTimeout})
+	r, err := c.NewReader(ctx, o.topic, client.ReadConfig{
+		Partition:     uint32(partition),
+		From:          client.Offset(offsets.from),
+		To:            client.Offset(offsets.to),
+		EndMayMove:    true,
+		ResponseBytes: readResponseBytesMax,
+		RetryTimeout:  o.requestTimeout,
+	})
 	if err != nil {
 		return err
 	}
@@ -127,7 +136,9 @@ type tailingConsumers struct {
 	startedAt              time.Time
 }
 
-func startTailingConsumers(ctx context.Context, c *client.Client, o *options, ranges []offsetRange, sink recordSink) *tailingConsumers {
+func startTailingConsumers(
+	ctx context.Context, c *client.Client, o *options, ranges []offsetRange, sink recordSink,
+) *tailingConsumers {
 	f := &tailingConsumers{endOffsets: make([]atomic.Int64, len(ranges)), startedAt: time.Now()}
 	f.ctx, f.cancel = context.WithCancelCause(ctx)
 	f.endOffsetsKnownCtx, f.signalEndOffsetsKnown = context.WithCancel(f.ctx)
@@ -142,9 +153,16 @@ func startTailingConsumers(ctx context.Context, c *client.Client, o *options, ra
 	return f
 }
 
-func (f *tailingConsumers) readPartition(c *client.Client, o *options, partition int, nextOffset int64, sink recordSink) error {
-	r, err := c.NewReader(f.ctx, o.topic, client.ReadConfig{Partition: uint32(partition), From: client.Offset(nextOffset), Follow: true,
-		ResponseBytes: readResponseBytesMax, RetryTimeout: o.requestTimeout})
+func (f *tailingConsumers) readPartition(
+	c *client.Client, o *options, partition int, nextOffset int64, sink recordSink,
+) error {
+	r, err := c.NewReader(f.ctx, o.topic, client.ReadConfig{
+		Partition:     uint32(partition),
+		From:          client.Offset(nextOffset),
+		Follow:        true,
+		ResponseBytes: readResponseBytesMax,
+		RetryTimeout:  o.requestTimeout,
+	})
 	if err != nil {
 		return err
 	}

@@ -66,7 +66,12 @@ func divideOrZero(a, b float64) float64 {
 }
 
 func newReport(j *benchJob) benchReport {
-	d := workloadParams{DurabilityMode: "majority-fsync", Partitions: j.topic.partitionCount, ReplicationFactor: j.topic.replicationFactor, Clients: j.clientCount}
+	d := workloadParams{
+		DurabilityMode:    "majority-fsync",
+		Partitions:        j.topic.partitionCount,
+		ReplicationFactor: j.topic.replicationFactor,
+		Clients:           j.clientCount,
+	}
 	if j.commandName != "read" {
 		d.RecordBytes = j.valueBytes
 		d.BatchBytes = j.batchBytes
@@ -96,13 +101,22 @@ func (r *benchReport) setWorkloadResult(j *benchJob, res *load.Result, cpu time.
 }
 
 func (r *benchReport) setCPUUsage(cpuUsed time.Duration, records uint64, elapsed time.Duration) {
-	r.CPU = &cpuUsage{CPUSeconds: cpuUsed.Seconds(), MicrosPerRecord: divideOrZero(float64(cpuUsed)/1e3, float64(records)), AverageCoresUsed: divideOrZero(float64(cpuUsed), float64(elapsed))}
+	r.CPU = &cpuUsage{
+		CPUSeconds:       cpuUsed.Seconds(),
+		MicrosPerRecord:  divideOrZero(float64(cpuUsed)/1e3, float64(records)),
+		AverageCoresUsed: divideOrZero(float64(cpuUsed), float64(elapsed)),
+	}
 }
 
 func (r *benchReport) setReadStats(counter *countingSink, elapsed time.Duration) {
 	n := counter.records.Load()
 	seconds := elapsed.Seconds()
-	r.ReadStats = &readStats{Records: n, ElapsedSeconds: seconds, RecordsPerS: divideOrZero(float64(n), seconds), MBPerS: divideOrZero(float64(counter.bytes.Load())/1e6, seconds)}
+	r.ReadStats = &readStats{
+		Records:        n,
+		ElapsedSeconds: seconds,
+		RecordsPerS:    divideOrZero(float64(n), seconds),
+		MBPerS:         divideOrZero(float64(counter.bytes.Load())/1e6, seconds),
+	}
 }
 
 func (r *benchReport) print(w io.Writer, format string) error {
@@ -118,13 +132,16 @@ func (r *benchReport) print(w io.Writer, format string) error {
 
 func (r *benchReport) writeText(w io.Writer) {
 	d := r.Workload
-	fmt.Fprintf(w, "%s\ttopic=%s partitions=%d replicas=%d durable=%s clients=%d", r.Command, r.Topic, d.Partitions, d.ReplicationFactor, d.DurabilityMode, d.Clients)
+	fmt.Fprintf(w, "%s\ttopic=%s partitions=%d replicas=%d durable=%s clients=%d",
+		r.Command, r.Topic, d.Partitions, d.ReplicationFactor, d.DurabilityMode, d.Clients)
 	if r.Command != "read" {
 		rate := "unlimited"
 		if d.TargetRecordsPerS > 0 {
 			rate = fmt.Sprintf("%g/s", d.TargetRecordsPerS)
 		}
-		fmt.Fprintf(w, " window=%d record=%dB batch=%dB linger=%gms mode=%s rate=%s text=%v compression=%s", d.InFlightRecordsMax, d.RecordBytes, d.BatchBytes, d.LingerMillis, d.AppendRPCMode, rate, d.TextPayload, d.Compression)
+		fmt.Fprintf(w, " window=%d record=%dB batch=%dB linger=%gms mode=%s rate=%s text=%v compression=%s",
+			d.InFlightRecordsMax, d.RecordBytes, d.BatchBytes, d.LingerMillis, d.AppendRPCMode, rate,
+			d.TextPayload, d.Compression)
 	}
 	fmt.Fprintln(w)
 	if a := r.AppendStats; a != nil {
@@ -134,12 +151,15 @@ func (r *benchReport) writeText(w io.Writer) {
 		writeStalls(w, s)
 	}
 	if c := r.CPU; c != nil {
-		fmt.Fprintf(w, "client CPU\t%.2f s, %.3f us/record, %.2f cores\n", c.CPUSeconds, c.MicrosPerRecord, c.AverageCoresUsed)
+		fmt.Fprintf(w, "client CPU\t%.2f s, %.3f us/record, %.2f cores\n",
+			c.CPUSeconds, c.MicrosPerRecord, c.AverageCoresUsed)
 	}
 	if rd := r.ReadStats; rd != nil {
-		fmt.Fprintf(w, "read\t%d records in %.2f s: %.0f records/s, %.2f MB/s\n", rd.Records, rd.ElapsedSeconds, rd.RecordsPerS, rd.MBPerS)
+		fmt.Fprintf(w, "read\t%d records in %.2f s: %.0f records/s, %.2f MB/s\n",
+			rd.Records, rd.ElapsedSeconds, rd.RecordsPerS, rd.MBPerS)
 		if r.Command == "mixed" {
-			fmt.Fprintf(w, "caught up\tconsumers read the last record %.1f ms after the producers finished\n", rd.ConsumerCatchUpMillis)
+			fmt.Fprintf(w, "caught up\tconsumers read the last record %.1f ms after the producers finished\n",
+				rd.ConsumerCatchUpMillis)
 		}
 	}
 	if v := r.Verification; v != nil {
@@ -148,7 +168,8 @@ func (r *benchReport) writeText(w io.Writer) {
 }
 
 func writeAppendStats(w io.Writer, a *load.Stats) {
-	fmt.Fprintf(w, "appended\t%d records in %.2f s: %.0f records/s, %.2f MB/s\n", a.Records, a.ElapsedSeconds, a.RecordsPerS, a.MBPerS)
+	fmt.Fprintf(w, "appended\t%d records in %.2f s: %.0f records/s, %.2f MB/s\n",
+		a.Records, a.ElapsedSeconds, a.RecordsPerS, a.MBPerS)
 	fmt.Fprintf(w, "batches\t%d, averaging %.1f records each\n", a.Batches, a.RecordsPerBatch)
 	l := a.LatencyMillis
 	fmt.Fprintf(w, "latency ms\tp50 %.3f  p99 %.3f  p99.9 %.3f  max %.3f\n", l.P50, l.P99, l.P999, l.Max)
@@ -163,15 +184,19 @@ func (v *verifyResult) writeText(w io.Writer) {
 	if v.failed() {
 		result = "FAILED"
 	}
-	fmt.Fprintf(w, "verify\t%s: %d acknowledged, %d missing, %d duplicated, %d changed, %d reordered; %d records stored but not acknowledged, %d records from other producers\n",
-		result, v.AckedRecords, v.MissingRecords, v.DuplicatedRecords, v.ModifiedRecords, v.ReorderedRecords, v.FailedButStoredRecords, v.RecordsFromOtherProducers)
+	fmt.Fprintf(w, "verify\t%s: %d acknowledged, %d missing, %d duplicated, %d changed, %d reordered; "+
+		"%d records stored but not acknowledged, %d records from other producers\n",
+		result, v.AckedRecords, v.MissingRecords, v.DuplicatedRecords, v.ModifiedRecords, v.ReorderedRecords,
+		v.FailedButStoredRecords, v.RecordsFromOtherProducers)
 }
 
 func writeStalls(w io.Writer, s *load.StallReport) {
-	fmt.Fprintf(w, "longest stall\t%.1f ms without an acknowledgment from any partition", s.LongestOverall.DurationMillis)
+	fmt.Fprintf(w, "longest stall\t%.1f ms without an acknowledgment from any partition",
+		s.LongestOverall.DurationMillis)
 	if len(s.LongestByPartition) > 0 {
 		p := s.LongestByPartition[0]
-		fmt.Fprintf(w, "; the longest stall of a single partition was %.1f ms (partition %d, at %s)", p.DurationMillis, p.Partition, p.StartedAt.Format("15:04:05.000"))
+		fmt.Fprintf(w, "; the longest stall of a single partition was %.1f ms (partition %d, at %s)",
+			p.DurationMillis, p.Partition, p.StartedAt.Format("15:04:05.000"))
 	}
 	fmt.Fprintln(w)
 }

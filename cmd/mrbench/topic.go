@@ -24,7 +24,9 @@ type topicInfo struct {
 
 // createAndDescribeTopic creates the topic if --create is set, and describes it. If needOffsets is
 // true, the result includes each partition's offset range.
-func createAndDescribeTopic(ctx context.Context, c *client.Client, o *options, needOffsets bool, stderr io.Writer) (*topicInfo, error) {
+func createAndDescribeTopic(
+	ctx context.Context, c *client.Client, o *options, needOffsets bool, stderr io.Writer,
+) (*topicInfo, error) {
 	if o.createTopic {
 		_, _, err := c.CreateTopic(ctx, o.topic, o.partitionCount, o.replicationFactor)
 		switch {
@@ -40,7 +42,8 @@ func createAndDescribeTopic(ctx context.Context, c *client.Client, o *options, n
 	}
 	t, err := describe(ctx, c, o.topic)
 	if err == nil && o.partitionCount > 0 && t.partitionCount != int(o.partitionCount) {
-		err = fmt.Errorf("topic %s has %d partitions, but --partitions is %d", o.topic, t.partitionCount, o.partitionCount)
+		err = fmt.Errorf("topic %s has %d partitions, but --partitions is %d",
+			o.topic, t.partitionCount, o.partitionCount)
 	}
 	return t, err
 }
@@ -56,7 +59,8 @@ func describeTopic(ctx context.Context, c *client.Client, topic string) (*topicI
 		return nil, err
 	}
 	all := desc.GetPartitions()
-	if len(all) == 0 || slices.ContainsFunc(all, func(p *multiraftv1.PartitionInfo) bool { return p.GetLeader() == 0 }) {
+	if len(all) == 0 ||
+		slices.ContainsFunc(all, func(p *multiraftv1.PartitionInfo) bool { return p.GetLeader() == 0 }) {
 		return describeOffsets(ctx, c, topic)
 	}
 	return &topicInfo{partitionCount: len(all), replicationFactor: len(all[0].GetReplicas())}, nil
@@ -72,11 +76,14 @@ func describeOffsets(ctx context.Context, c *client.Client, topic string) (*topi
 	t := &topicInfo{partitionCount: len(desc.GetPartitions())}
 	for _, p := range desc.GetPartitions() {
 		if p.GetHighWatermark() < 0 {
-			return nil, fmt.Errorf("topic %s: the cluster returned no end offset for partition %d", topic, p.GetPartition())
+			return nil, fmt.Errorf("topic %s: the cluster returned no end offset for partition %d",
+				topic, p.GetPartition())
 		}
 		t.replicationFactor = len(p.GetReplicas())
 		t.isCompacted = t.isCompacted || desc.GetCompacting() || p.GetCleanEnd() > 0
-		t.offsetRangeByPartition = append(t.offsetRangeByPartition, offsetRange{max(p.GetLogStart(), 0), p.GetHighWatermark()})
+		t.offsetRangeByPartition = append(t.offsetRangeByPartition, offsetRange{
+			max(p.GetLogStart(), 0), p.GetHighWatermark(),
+		})
 	}
 	if t.partitionCount == 0 {
 		return nil, fmt.Errorf("topic %s has no partitions", topic)

@@ -49,7 +49,11 @@ type recordChecker struct {
 }
 
 func newRecordChecker(p *load.Payload, clients, partitions int) *recordChecker {
-	c := &recordChecker{payload: p, seenSequencesByClient: make([][]uint64, clients), nextExpectedSequence: make([][]uint64, partitions)}
+	c := &recordChecker{
+		payload:               p,
+		seenSequencesByClient: make([][]uint64, clients),
+		nextExpectedSequence:  make([][]uint64, partitions),
+	}
 	for i := range c.nextExpectedSequence {
 		c.nextExpectedSequence[i] = make([]uint64, clients)
 	}
@@ -74,12 +78,14 @@ func (c *recordChecker) checkRecord(partition int, r *client.Record) {
 		return
 	case !intact || id >= len(c.seenSequencesByClient) || r.Key != nil:
 		c.result.ModifiedRecords++
-		c.result.setFirstProblem("the record at offset %d of partition %d differs from what was sent", r.Offset, partition)
+		c.result.setFirstProblem("the record at offset %d of partition %d differs from what was sent",
+			r.Offset, partition)
 		return
 	}
 	if last := &c.nextExpectedSequence[partition][id]; seq+1 < *last {
 		c.result.ReorderedRecords++
-		c.result.setFirstProblem("records of client %d are out of order: record %d is stored after the later record %d (partition %d, offset %d)", id, seq, *last-1, partition, r.Offset)
+		c.result.setFirstProblem("records of client %d are out of order: record %d is stored after the later record "+
+			"%d (partition %d, offset %d)", id, seq, *last-1, partition, r.Offset)
 	} else {
 		*last = seq + 1
 	}
@@ -90,7 +96,8 @@ func (c *recordChecker) checkRecord(partition int, r *client.Record) {
 	}
 	if c.seenSequencesByClient[id][word]&bit != 0 {
 		c.result.DuplicatedRecords++
-		c.result.setFirstProblem("record %d of client %d is duplicated at offset %d of partition %d", seq, id, r.Offset, partition)
+		c.result.setFirstProblem("record %d of client %d is duplicated at offset %d of partition %d",
+			seq, id, r.Offset, partition)
 	}
 	c.seenSequencesByClient[id][word] |= bit
 }
@@ -99,7 +106,8 @@ func (c *recordChecker) checkRecord(partition int, r *client.Record) {
 // back.
 func (c *recordChecker) wasReadBack(clientID int, seq uint64) bool {
 	word := seq / 64
-	return word < uint64(len(c.seenSequencesByClient[clientID])) && c.seenSequencesByClient[clientID][word]>>(seq%64)&1 != 0
+	return word < uint64(len(c.seenSequencesByClient[clientID])) &&
+		c.seenSequencesByClient[clientID][word]>>(seq%64)&1 != 0
 }
 
 // finishVerification compares the records that were read back with the records that each client
@@ -130,13 +138,15 @@ func (c *recordChecker) compareWithClientOutcome(o load.ClientOutcome, failedSeq
 		default:
 			c.result.AckedRecords++
 			c.result.MissingRecords++
-			c.result.setFirstProblem("record %d of client %d is missing from the topic, although it was acknowledged", seq, o.ClientID)
+			c.result.setFirstProblem("record %d of client %d is missing from the topic, although it was acknowledged",
+				seq, o.ClientID)
 		}
 	}
 	for seq := o.AppendedRecords; seq < 64*uint64(len(c.seenSequencesByClient[o.ClientID])); seq++ {
 		if c.wasReadBack(o.ClientID, seq) {
 			c.result.ModifiedRecords++
-			c.result.setFirstProblem("the topic contains record %d of client %d, but that client never sent it", seq, o.ClientID)
+			c.result.setFirstProblem("the topic contains record %d of client %d, but that client never sent it",
+				seq, o.ClientID)
 		}
 	}
 }

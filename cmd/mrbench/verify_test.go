@@ -24,7 +24,10 @@ func verifyRecords(p *load.Payload, records []client.Record, failedSequences loa
 	if err := c.consume(0, records); err != nil {
 		panic(err)
 	}
-	return c.finishVerification([]load.ClientOutcome{{ClientID: 0, AppendedRecords: 100}, {ClientID: 1, AppendedRecords: 100, FailedSequences: failedSequences}})
+	return c.finishVerification([]load.ClientOutcome{
+		{ClientID: 0, AppendedRecords: 100},
+		{ClientID: 1, AppendedRecords: 100, FailedSequences: failedSequences},
+	})
 }
 
 func TestVerifyPassesWhenAllRecordsStored(t *testing.T) {
@@ -55,11 +58,15 @@ func TestVerifyCountsEachKindOfError(t *testing.T) {
 		damage func([]client.Record) []client.Record
 		want   verifyResult
 	}{
-		"a lost record":     {func(rs []client.Record) []client.Record { return append(rs[:8:8], rs[9:]...) }, verifyResult{MissingRecords: 1}},
-		"a lost end":        {func(rs []client.Record) []client.Record { return rs[:150] }, verifyResult{MissingRecords: 50}},
-		"nothing":           {func([]client.Record) []client.Record { return nil }, verifyResult{MissingRecords: 200}},
-		"a repeated end":    {func(rs []client.Record) []client.Record { return append(rs, rs[198]) }, verifyResult{DuplicatedRecords: 1}},
-		"a repeated middle": {func(rs []client.Record) []client.Record { return append(rs, rs[8]) }, verifyResult{DuplicatedRecords: 1, ReorderedRecords: 1}},
+		"a lost record": {func(rs []client.Record) []client.Record { return append(rs[:8:8], rs[9:]...) },
+			verifyResult{MissingRecords: 1}},
+		"a lost end": {func(rs []client.Record) []client.Record { return rs[:150] },
+			verifyResult{MissingRecords: 50}},
+		"nothing": {func([]client.Record) []client.Record { return nil }, verifyResult{MissingRecords: 200}},
+		"a repeated end": {func(rs []client.Record) []client.Record { return append(rs, rs[198]) },
+			verifyResult{DuplicatedRecords: 1}},
+		"a repeated middle": {func(rs []client.Record) []client.Record { return append(rs, rs[8]) },
+			verifyResult{DuplicatedRecords: 1, ReorderedRecords: 1}},
 		"an exchange": {func(rs []client.Record) []client.Record {
 			rs[4], rs[6] = rs[6], rs[4]
 			return rs
@@ -78,7 +85,10 @@ func TestVerifyCountsEachKindOfError(t *testing.T) {
 		"a record beyond the last": {other(1, 0, 100, 40), verifyResult{ModifiedRecords: 1}},
 		"a client that is none":    {other(1, 2, 0, 40), verifyResult{ModifiedRecords: 1}},
 		"another run's record":     {other(2, 0, 0, 40), verifyResult{RecordsFromOtherProducers: 1}},
-		"another program's record": {func(rs []client.Record) []client.Record { return append(rs, client.Record{Value: []byte("x")}) }, verifyResult{RecordsFromOtherProducers: 1}},
+		"another program's record": {
+			func(rs []client.Record) []client.Record { return append(rs, client.Record{Value: []byte("x")}) },
+			verifyResult{RecordsFromOtherProducers: 1},
+		},
 	} {
 		v := verifyRecords(p, c.damage(makeStoredRecords(p, 100)), nil)
 		c.want.AckedRecords = 200
@@ -87,7 +97,8 @@ func TestVerifyCountsEachKindOfError(t *testing.T) {
 			t.Errorf("verifyRecords(%s) = %+v, want %+v", name, *v, c.want)
 		}
 		if v.failed() != (v.FirstProblem != "") {
-			t.Errorf("verifyRecords(%s) = failed %v, FirstProblem %q, want FirstProblem set exactly on failure", name, v.failed(), v.FirstProblem)
+			t.Errorf("verifyRecords(%s) = failed %v, FirstProblem %q, want FirstProblem set exactly on failure",
+				name, v.failed(), v.FirstProblem)
 		}
 	}
 }
@@ -99,7 +110,8 @@ func TestCheckerAllowsUnacknowledgedRecords(t *testing.T) {
 	// 98 was stored anyway, and the slice leaves out record 99.
 	v := verifyRecords(p, makeStoredRecords(p, 100)[:199], refused)
 	if v.failed() || v.AckedRecords != 198 || v.FailedButStoredRecords != 1 {
-		t.Errorf("verifyRecords() with 2 failed appends = %+v, want success, 198 acknowledged and 1 failed but stored", v)
+		t.Errorf("verifyRecords() with 2 failed appends = %+v, want success, 198 acknowledged and 1 failed but stored",
+			v)
 	}
 }
 
@@ -109,7 +121,8 @@ func TestVerifyAllowsGapsOfCompactedTopic(t *testing.T) {
 		read := &countingSink{}
 		read.records.Store(3)
 		if err := j.verifyConsumedRecordCount(read, false); (err == nil) != isCompacted {
-			t.Errorf("verifyConsumedRecordCount(3 records in 10 offsets, compacted %v) = %v, want nil exactly when compacted", isCompacted, err)
+			t.Errorf("verifyConsumedRecordCount(3 records in 10 offsets, compacted %v) = %v, "+
+				"want nil exactly when compacted", isCompacted, err)
 		}
 	}
 }

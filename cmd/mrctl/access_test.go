@@ -71,7 +71,8 @@ func TestUserCreateGrantsRequestedACLsOnly(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := startAuthFixture(t)
 		g.runAsRoot("topic", "create", "orders.eu", "--partitions", "1", "--replicas", "1")
-		billing := g.writeFile("billing", g.runAsRoot("user", "create", "billing", "--read", "orders.*", "--group", "billing.*", "--generate"))
+		billing := g.writeFile("billing",
+			g.runAsRoot("user", "create", "billing", "--read", "orders.*", "--group", "billing.*", "--generate"))
 		shipping := g.writeFile("shipping", "second")
 		// This command line has --password-file twice. runAsRoot adds the first, for root's login. The
 		// second, given here, holds the new user's password.
@@ -83,11 +84,15 @@ func TestUserCreateGrantsRequestedACLsOnly(t *testing.T) {
 			args       string
 		}{
 			{"shipping", shipping, cli.ExitOK, "appended 1 records", "append orders.eu"},
-			{"shipping", shipping, cli.ExitAccessDenied, "mrctl acl allow User:shipping read topic:orders.eu", "read orders.eu"},
+			{"shipping", shipping, cli.ExitAccessDenied, "mrctl acl allow User:shipping read topic:orders.eu",
+				"read orders.eu"},
 			{"billing", billing, cli.ExitOK, "", "read orders.eu --group billing.eu"},
-			{"billing", billing, cli.ExitAccessDenied, "mrctl acl allow User:billing write topic:NAME", "append orders.eu"},
-			{"billing", billing, cli.ExitAccessDenied, "User:billing is not authorized to read group:other", "read orders.eu --group other"},
-			{"billing", billing, cli.ExitAccessDenied, "mrctl acl allow User:billing describe cluster", "cluster health"},
+			{"billing", billing, cli.ExitAccessDenied, "mrctl acl allow User:billing write topic:NAME",
+				"append orders.eu"},
+			{"billing", billing, cli.ExitAccessDenied, "User:billing is not authorized to read group:other",
+				"read orders.eu --group other"},
+			{"billing", billing, cli.ExitAccessDenied, "mrctl acl allow User:billing describe cluster",
+				"cluster health"},
 			{"billing", shipping, cli.ExitAccessDenied, "user or password is wrong", "topic list"},
 			{"", "", cli.ExitAccessDenied, "--user and --password-file", "cluster health"},
 			{"", "", cli.ExitOK, "you are not authenticated; use --user", "topic list"},
@@ -95,10 +100,12 @@ func TestUserCreateGrantsRequestedACLsOnly(t *testing.T) {
 		} {
 			r := g.runAs(tt.user, tt.file, "a chair\n", strings.Fields(tt.args)...)
 			if r.exitCode != tt.code || !strings.Contains(r.stderr, tt.want) {
-				t.Errorf("mrctl %s as user %q = %+v, want exit code %d and %q in stderr", tt.args, tt.user, r, tt.code, tt.want)
+				t.Errorf("mrctl %s as user %q = %+v, want exit code %d and %q in stderr",
+					tt.args, tt.user, r, tt.code, tt.want)
 			}
 		}
-		second := g.writeFile("again", g.runAs("shipping", shipping, "", "user", "password", "shipping", "--generate").stdout)
+		second := g.writeFile("again",
+			g.runAs("shipping", shipping, "", "user", "password", "shipping", "--generate").stdout)
 		if r := g.runAs("shipping", shipping, "", "topic", "list"); r.exitCode != cli.ExitAccessDenied {
 			t.Errorf("topic list with the old password = %+v, want ExitAccessDenied", r)
 		}
@@ -121,13 +128,17 @@ func TestACLListRoundTrip(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := startAuthFixture(t)
 		for _, rule := range [][]string{
-			{"allow", "User:billing", "read", "topic:orders.*"}, {"allow", "eve o'hara", "describe", "cluster"}, {"deny", "User:*", "all", "topic:*"},
-			{"deny", "billing", "read", "topic:orders.secret", "--from", "10.0.0.1"}, {"allow", "billing", "read", "topic:orders.secret"},
+			{"allow", "User:billing", "read", "topic:orders.*"},
+			{"allow", "eve o'hara", "describe", "cluster"},
+			{"deny", "User:*", "all", "topic:*"},
+			{"deny", "billing", "read", "topic:orders.secret", "--from", "10.0.0.1"},
+			{"allow", "billing", "read", "topic:orders.secret"},
 		} {
 			g.runAsRoot(append([]string{"acl"}, rule...)...)
 		}
 		list := g.runAsRoot("acl", "list")
-		if !strings.Contains(list, "'User:eve o'\\''hara'") || !strings.Contains(list, "'topic:orders.*'") || strings.Count(list, "\n") != 5 {
+		if !strings.Contains(list, "'User:eve o'\\''hara'") || !strings.Contains(list, "'topic:orders.*'") ||
+			strings.Count(list, "\n") != 5 {
 			t.Fatalf("acl list printed:\n%s\nwant 5 ACLs, with special characters shell-quoted", list)
 		}
 		for line := range strings.Lines(list) {
@@ -140,7 +151,8 @@ func TestACLListRoundTrip(t *testing.T) {
 			t.Errorf("acl list billing printed:\n%s\nwant 3 ACLs, none for eve", own)
 		}
 		for line := range strings.Lines(list) {
-			g.runAsRoot(append([]string{"acl", "remove"}, splitShellWords(strings.TrimPrefix(line, "mrctl acl "))...)...)
+			g.runAsRoot(append([]string{"acl", "remove"},
+				splitShellWords(strings.TrimPrefix(line, "mrctl acl "))...)...)
 		}
 		if left := g.runAsRoot("acl", "list"); left != "" {
 			t.Errorf("acl list after removing every ACL printed %q, want no output", left)
@@ -186,20 +198,26 @@ func TestACLExplainShowsMatchingACL(t *testing.T) {
 			code       int
 			args, want string
 		}{
-			{cli.ExitOK, "billing read topic:orders.eu", "User:billing may read topic:orders.eu: allowed by the ACL [allow User:billing read 'topic:orders.*']"},
-			{cli.ExitCheckFailed, "User:billing read topic:orders.secret", "may not read topic:orders.secret: denied by the ACL [deny 'User:*' read topic:orders.secret]"},
-			{cli.ExitCheckFailed, "billing write topic:orders.eu", "To allow it, run: mrctl acl allow User:billing write topic:orders.eu"},
+			{cli.ExitOK, "billing read topic:orders.eu",
+				"User:billing may read topic:orders.eu: allowed by the ACL [allow User:billing read 'topic:orders.*']"},
+			{cli.ExitCheckFailed, "User:billing read topic:orders.secret",
+				"may not read topic:orders.secret: denied by the ACL [deny 'User:*' read topic:orders.secret]"},
+			{cli.ExitCheckFailed, "billing write topic:orders.eu",
+				"To allow it, run: mrctl acl allow User:billing write topic:orders.eu"},
 			{cli.ExitOK, "root alter cluster", "super user (--admins)"},
 		} {
-			r := g.runAs("root", g.rootPasswordFile, "", append([]string{"acl", "explain"}, strings.Fields(tt.args)...)...)
+			r := g.runAs("root", g.rootPasswordFile, "",
+				append([]string{"acl", "explain"}, strings.Fields(tt.args)...)...)
 			if r.exitCode != tt.code || !strings.Contains(r.stdout, tt.want) {
 				t.Errorf("acl explain %s = %+v, want exit code %d and %q in stdout", tt.args, r, tt.code, tt.want)
 			}
 		}
 		var e security.ACLExplanation
-		err := json.Unmarshal([]byte(g.runAsRoot("acl", "explain", "billing", "read", "topic:orders.eu", "-o", "json")), &e)
+		err := json.Unmarshal([]byte(g.runAsRoot("acl", "explain", "billing", "read", "topic:orders.eu", "-o", "json")),
+			&e)
 		if err != nil || !e.Allowed || e.MatchingACL.Resource != "topic:orders.*" || !e.AuthorizationEnabled {
-			t.Errorf("acl explain -o json = %+v, %v, want authorization enabled and access allowed by topic:orders.*", e, err)
+			t.Errorf("acl explain -o json = %+v, %v, want authorization enabled and access allowed by topic:orders.*",
+				e, err)
 		}
 	})
 }
@@ -210,7 +228,8 @@ func TestAuthorizationOnOffMessages(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := startAuthFixture(t)
 		if out := g.runAsRoot("cluster", "authorization", "off"); !strings.Contains(out, "still enforce ACLs") {
-			t.Errorf("cluster authorization off printed %q, want a warning that nodes started with authorization still enforce ACLs", out)
+			t.Errorf("cluster authorization off printed %q, want a warning that nodes started with authorization "+
+				"still enforce ACLs", out)
 		}
 		out := g.runAsRoot("cluster", "authorization", "on")
 		if !strings.Contains(out, "Authorization is enabled. The cluster verified") {

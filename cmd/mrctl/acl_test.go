@@ -30,7 +30,8 @@ func (g *authFixture) runSteps(steps ...aclStep) {
 		r := g.runAs(s.user, g.rootPasswordFile, "record\n", splitShellWords(s.args+"\n")...)
 		output := strings.Join(strings.Fields(r.stdout+r.stderr), " ")
 		if r.exitCode != s.wantExitCode || !strings.Contains(output, s.wantOutput) {
-			g.Fatalf("mrctl %s as user %q = %+v, want exit code %d and %q in the output", s.args, s.user, r, s.wantExitCode, s.wantOutput)
+			g.Fatalf("mrctl %s as user %q = %+v, want exit code %d and %q in the output",
+				s.args, s.user, r, s.wantExitCode, s.wantOutput)
 		}
 	}
 }
@@ -39,7 +40,8 @@ func (g *authFixture) runSteps(steps ...aclStep) {
 // returns a client that is logged in as root.
 func startACLFixture(t *testing.T) (*authFixture, *client.Client) {
 	g := startAuthFixture(t)
-	g.runSteps(aclStep{"root", "cluster finalize", 0, ""}, aclStep{"root", "topic create t --partitions 1 --replicas 1", 0, ""}, aclStep{"root", "append t", 0, ""})
+	g.runSteps(aclStep{"root", "cluster finalize", 0, ""},
+		aclStep{"root", "topic create t --partitions 1 --replicas 1", 0, ""}, aclStep{"root", "append t", 0, ""})
 	c, err := client.Open(client.Config{Addrs: []string{g.addr}, User: "root", Password: "first",
 		DialOptions: []grpc.DialOption{nodes.DialOption(t)}})
 	if err != nil {
@@ -63,7 +65,8 @@ func TestACLValidationAndEnforcement(t *testing.T) {
 		g, _ := startACLFixture(t)
 		g.runSteps([]aclStep{
 			{"root", "acl deny bob read topic:t --from localhost", cli.ExitFailed, "not an IP address or a CIDR range"},
-			{"root", "acl deny bob read topic:t --from 127.0.0.1/8", cli.ExitFailed, "use 127.0.0.0/8 for the whole range"},
+			{"root", "acl deny bob read topic:t --from 127.0.0.1/8",
+				cli.ExitFailed, "use 127.0.0.0/8 for the whole range"},
 			{"root", "acl deny bob read topic:*.secret", cli.ExitFailed, "not a wildcard"},
 			{"root", "acl deny Group:ops read topic:t", cli.ExitFailed, "want User:NAME"},
 			{"root", "user create eve --generate --read a*b", cli.ExitFailed, "not a wildcard"},
@@ -77,7 +80,8 @@ func TestACLValidationAndEnforcement(t *testing.T) {
 			{"root", "acl remove bob read topic:t --from 2001:db8::1", 0, "removed"},
 			{"root", "acl deny bob read topic:t --from ::ffff:127.0.0.1", 0, "added"},
 			{"bob", "read t", cli.ExitAccessDenied, "from 127.0.0.1"},
-			{"root", "acl remove bob read topic:t --from ::ffff:7f00:1", 0, "deny User:bob read topic:t --from 127.0.0.1 removed"},
+			{"root", "acl remove bob read topic:t --from ::ffff:7f00:1",
+				0, "deny User:bob read topic:t --from 127.0.0.1 removed"},
 			{"root", "acl deny bob read topic:t --from ::ffff:127.0.0.0/104", 0, "added"},
 			{"bob", "read t", cli.ExitAccessDenied, "from 127.0.0.0/8"},
 			{"root", "acl explain bob read topic:t --from ::ffff:127.9.9.9", cli.ExitCheckFailed, "denied by the ACL"},
@@ -87,7 +91,9 @@ func TestACLValidationAndEnforcement(t *testing.T) {
 			{"root", "acl remove --deny bob read topic:t --from 127.0.0.0/8", 0, "STATUS deny User:bob"},
 			{"bob", "read t", 0, "record"},
 			{"root", "acl deny bob read topic:t --from 127.0.0.0/8", 0, "added"},
-			{"root", "acl remove bob read topic:t --from 127.0.0.0/8", 0, "allow User:bob read topic:t --from 127.0.0.0/8 removed deny User:bob read topic:t --from 127.0.0.0/8 removed"},
+			{"root", "acl remove bob read topic:t --from 127.0.0.0/8", 0,
+				"allow User:bob read topic:t --from 127.0.0.0/8 removed deny User:bob read topic:t --from " +
+					"127.0.0.0/8 removed"},
 		}...)
 	})
 }
@@ -95,7 +101,12 @@ func TestACLValidationAndEnforcement(t *testing.T) {
 // addUnmatchableACLs stores ACLs that never match a request, as older multiraftd releases could. It
 // sets AccessRule.Verbatim, which makes the current release store each ACL exactly as given.
 func addUnmatchableACLs(t *testing.T, c *client.Client) (rules []*multiraftv1.AccessRule) {
-	rules = []*multiraftv1.AccessRule{{Name: "t", Host: "127.0.0.0/8"}, {Name: "t", Host: "::ffff:127.0.0.1"}, {Name: "t", Host: "it's; me", Deny: true}, {Name: "u*"}}
+	rules = []*multiraftv1.AccessRule{
+		{Name: "t", Host: "127.0.0.0/8"},
+		{Name: "t", Host: "::ffff:127.0.0.1"},
+		{Name: "t", Host: "it's; me", Deny: true},
+		{Name: "u*"},
+	}
 	for _, r := range rules {
 		r.Principal = "User:bob"
 		r.Operation = "read"
@@ -127,7 +138,8 @@ func TestRestoredACLsMatchSameRequests(t *testing.T) {
 			{"bob", "read t", 0, "record"},
 		}...)
 		if list := from.runAsRoot("acl", "list"); strings.Count(list, "never matches") != len(unmatchable)-1 {
-			t.Errorf("acl list after replacing one unmatchable ACL printed:\n%s\nwant %d marked 'never matches'", list, len(unmatchable)-1)
+			t.Errorf("acl list after replacing one unmatchable ACL printed:\n%s\nwant %d marked 'never matches'",
+				list, len(unmatchable)-1)
 		}
 
 		to := startAuthFixture(t)
@@ -142,7 +154,8 @@ func TestRestoredACLsMatchSameRequests(t *testing.T) {
 		var health struct{ Notes []struct{ Try string } }
 		err := json.Unmarshal([]byte(to.runAsRoot("cluster", "health", "-o", "json")), &health)
 		if err != nil || len(health.Notes) != len(unmatchable) {
-			t.Fatalf("cluster health -o json = %+v, %v, want %d notes, one per unmatchable ACL", health, err, len(unmatchable))
+			t.Fatalf("cluster health -o json = %+v, %v, want %d notes, one per unmatchable ACL",
+				health, err, len(unmatchable))
 		}
 		for _, note := range health.Notes {
 			_, command, _ := strings.Cut(note.Try, "run: mrctl ")
@@ -175,10 +188,12 @@ func TestRequiredAuthenticationBlocksAnonymous(t *testing.T) {
 			{"root", "acl allow ANONYMOUS alter cluster", 0, "added"},
 			{"", "cluster authentication required", cli.ExitAccessDenied, "lock yourself out"},
 			{"root", "cluster authorization off", 0, ""},
-			{"root", "cluster authentication required", cli.ExitAccessDenied, "First run: mrctl cluster authorization on"},
+			{"root", "cluster authentication required",
+				cli.ExitAccessDenied, "First run: mrctl cluster authorization on"},
 			{"root", "cluster authorization on", 0, ""},
 			{"root", "cluster authentication required", 0, "Authentication is required"},
-			{"root", "cluster authorization off", cli.ExitAccessDenied, "First run: mrctl cluster authentication optional"},
+			{"root", "cluster authorization off",
+				cli.ExitAccessDenied, "First run: mrctl cluster authentication optional"},
 			{"root", "cluster status -o json", 0, `"authentication_required":true`},
 			{"root", "acl explain ANONYMOUS read topic:t", cli.ExitCheckFailed, "the cluster requires authentication"},
 			{"", "read t", cli.ExitAccessDenied, "set --user and --password-file"},
@@ -186,7 +201,8 @@ func TestRequiredAuthenticationBlocksAnonymous(t *testing.T) {
 		}...)
 		added := g.runAs("root", g.rootPasswordFile, "", "acl", "allow", "User:*", "write", "topic:t")
 		if health := g.runAsRoot("cluster", "health"); added.stderr != "" || strings.Contains(health, note) {
-			t.Errorf("with authentication required, acl allow warned %q and cluster health printed %q, want no warning about anonymous clients", added.stderr, health)
+			t.Errorf("with authentication required, acl allow warned %q and cluster health printed %q, "+
+				"want no warning about anonymous clients", added.stderr, health)
 		}
 		g.runSteps(aclStep{"root", "cluster authentication optional", 0, ""}, aclStep{"", "read t", 0, "record"})
 	})

@@ -24,7 +24,8 @@ func TestReplicationFactorFlagIsAlias(t *testing.T) {
 	c, dir := startClusterWithBackup(t)
 	// Stderr must be empty. If mrctl ignored --replication-factor, it would print a notice there
 	// about using the default.
-	if r := c.run(nil, "topic", "create", "t", "--partitions", "1", "--replication-factor", "2"); r.exitCode != cli.ExitOK || r.stderr != "" {
+	if r := c.run(nil, "topic", "create", "t", "--partitions", "1",
+		"--replication-factor", "2"); r.exitCode != cli.ExitOK || r.stderr != "" {
 		t.Errorf("topic create --replication-factor 2 = %+v, want ExitOK and empty stderr", r)
 	}
 	got := c.mustRun("", "topic", "alter", "t", "--replication-factor=1", "-o", "json")

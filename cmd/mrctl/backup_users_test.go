@@ -30,7 +30,8 @@ func TestRestoreUsersACLsAndPasswords(t *testing.T) {
 			t.Errorf("backup show printed %s, want user ada and no stored_key", shown)
 		}
 		manifest, err := os.ReadFile(filepath.Join(dir, "manifest.json"))
-		if err != nil || strings.Contains(string(manifest), "second") || !strings.Contains(string(manifest), "stored_key") {
+		if err != nil || strings.Contains(string(manifest), "second") ||
+			!strings.Contains(string(manifest), "stored_key") {
 			t.Errorf("ReadFile(manifest.json) = %s, %v, want a stored_key and no plaintext password", manifest, err)
 		}
 
@@ -52,13 +53,15 @@ func TestRestoreUsersACLsAndPasswords(t *testing.T) {
 		// By default, a restore does not bring back an ACL that was removed after the backup.
 		from.runAsRoot("acl", "remove", "User:eve", "read", "topic:orders")
 		from.runAsRoot("topic", "delete", "orders")
-		if r := from.runAs("root", from.rootPasswordFile, "", "restore", dir); r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "the cluster already has users or ACLs") {
+		if r := from.runAs("root", from.rootPasswordFile, "", "restore", dir); r.exitCode != cli.ExitOK ||
+			!strings.Contains(r.stderr, "the cluster already has users or ACLs") {
 			t.Errorf("restore into the source cluster = %+v, want ExitOK with 'already has users or ACLs'", r)
 		}
 		if rules := from.runAsRoot("acl", "list"); strings.Contains(rules, "eve") {
 			t.Errorf("acl list after a default restore printed:\n%s\nwant eve's ACL to stay removed", rules)
 		}
-		if r := from.runAs("root", from.rootPasswordFile, "", "restore", dir, "--users", "add"); r.exitCode != cli.ExitOK || !strings.Contains(from.runAsRoot("acl", "list"), "eve") {
+		if r := from.runAs("root", from.rootPasswordFile, "", "restore", dir,
+			"--users", "add"); r.exitCode != cli.ExitOK || !strings.Contains(from.runAsRoot("acl", "list"), "eve") {
 			t.Errorf("restore --users add = %+v, want ExitOK and eve's ACL restored", r)
 		}
 	})
@@ -85,7 +88,8 @@ func TestBackupByNonAdminOmitsCredentials(t *testing.T) {
 			t.Errorf("ReadFile(manifest.json) = %s, %v, want user keeper and no stored_key", b, err)
 		}
 		to := startAuthFixture(t)
-		if r := to.runAs("root", to.rootPasswordFile, "", "restore", dir); r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "restored without a password") {
+		if r := to.runAs("root", to.rootPasswordFile, "", "restore", dir); r.exitCode != cli.ExitOK ||
+			!strings.Contains(r.stderr, "restored without a password") {
 			t.Errorf("restore of a backup without credentials = %+v, want ExitOK with 'restored without a password'", r)
 		}
 		if r := to.runAs("keeper", keeper, "", "topic", "list"); r.exitCode != cli.ExitAccessDenied {

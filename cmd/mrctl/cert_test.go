@@ -49,9 +49,12 @@ func TestCertCreatesAndNeverOverwrites(t *testing.T) {
 		hosts int
 	}{
 		{[]string{"ca", dir}, "ca", 10, "", nil, 0},
-		{[]string{"node", dir, "3", "node3", "10.0.0.3", "::1"}, "node-3", 1, "multiraftd://node/3", []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}, 3},
-		{[]string{"node", dir, "any", "node4"}, "node-any", 1, "", []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}, 1},
-		{[]string{"client", dir, "app", "--days", "730"}, "client-app", 2, "", []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, 0},
+		{[]string{"node", dir, "3", "node3", "10.0.0.3", "::1"}, "node-3", 1, "multiraftd://node/3",
+			[]x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}, 3},
+		{[]string{"node", dir, "any", "node4"}, "node-any", 1, "",
+			[]x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}, 1},
+		{[]string{"client", dir, "app", "--days", "730"}, "client-app", 2, "",
+			[]x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, 0},
 	} {
 		args := append([]string{"cert", "-o", "json"}, tc.args...)
 		var m certCommandJSON
@@ -63,8 +66,10 @@ func TestCertCreatesAndNeverOverwrites(t *testing.T) {
 			roots.AddCert(cert)
 		}
 		_, err := cert.Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
-		if err != nil || m.Cert != filepath.Join(dir, tc.name+".crt") || m.Key != filepath.Join(dir, tc.name+".key") || !m.Until.Equal(cert.NotAfter) {
-			t.Errorf("certificate %s: Verify() = %v, output %+v, want a valid certificate and its paths and expiry in the output", tc.name, err, m)
+		if err != nil || m.Cert != filepath.Join(dir, tc.name+".crt") || m.Key != filepath.Join(dir, tc.name+".key") ||
+			!m.Until.Equal(cert.NotAfter) {
+			t.Errorf("certificate %s: Verify() = %v, output %+v, want a valid certificate and its paths and "+
+				"expiry in the output", tc.name, err, m)
 		}
 		if days := int(time.Until(cert.NotAfter).Hours()+12) / 24; days != 365*tc.years {
 			t.Errorf("certificate %s is valid for %d days, want %d", tc.name, days, 365*tc.years)
@@ -73,8 +78,10 @@ func TestCertCreatesAndNeverOverwrites(t *testing.T) {
 		for _, u := range cert.URIs {
 			uris = append(uris, u.String())
 		}
-		if strings.Join(uris, " ") != tc.uris || !slices.Equal(cert.ExtKeyUsage, tc.usage) || len(cert.DNSNames)+len(cert.IPAddresses) != tc.hosts {
-			t.Errorf("certificate %s has URIs %v, usage %v, hosts %v %v, want %q, %v and %d hosts", tc.name, uris, cert.ExtKeyUsage, cert.DNSNames, cert.IPAddresses, tc.uris, tc.usage, tc.hosts)
+		if strings.Join(uris, " ") != tc.uris || !slices.Equal(cert.ExtKeyUsage, tc.usage) ||
+			len(cert.DNSNames)+len(cert.IPAddresses) != tc.hosts {
+			t.Errorf("certificate %s has URIs %v, usage %v, hosts %v %v, want %q, %v and %d hosts",
+				tc.name, uris, cert.ExtKeyUsage, cert.DNSNames, cert.IPAddresses, tc.uris, tc.usage, tc.hosts)
 		}
 		if info, err := os.Stat(m.Key); err != nil || info.Mode().Perm() != 0o600 {
 			t.Errorf("Stat(%s.key) = mode %v, %v, want 0600", tc.name, info.Mode(), err)
@@ -89,7 +96,8 @@ func TestCertCreatesAndNeverOverwrites(t *testing.T) {
 func TestCertErrorMessages(t *testing.T) {
 	c := &cliFixture{t, new(clienttest.Cluster)}
 	dir := t.TempDir()
-	if r := c.run(nil, "cert", "node", dir, "1", "host"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "create the CA first with mrctl cert ca "+dir) {
+	if r := c.run(nil, "cert", "node", dir, "1", "host"); r.exitCode != cli.ExitFailed ||
+		!strings.Contains(r.stderr, "create the CA first with mrctl cert ca "+dir) {
 		t.Errorf("cert node without a CA = %+v, want ExitFailed with 'create the CA first'", r)
 	}
 	c.mustRun("", "cert", "ca", dir, "--days", "400")
@@ -120,13 +128,15 @@ func TestTLSMisconfigurationErrors(t *testing.T) {
 		c := startCluster(t, 1)
 		dir := t.TempDir()
 		c.mustRun("", "cert", "ca", dir)
-		if r := c.run(nil, "cluster", "status", "--tls-cert", "x"); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, "--tls-key is missing") {
+		if r := c.run(nil, "cluster", "status", "--tls-cert", "x"); r.exitCode != cli.ExitUsage ||
+			!strings.Contains(r.stderr, "--tls-key is missing") {
 			t.Errorf("cluster status with only --tls-cert = %+v, want ExitUsage with '--tls-key is missing'", r)
 		}
 		t.Setenv("MULTIRAFT_TLS_CA", filepath.Join(dir, "ca.crt"))
 		r := c.run(nil, "cluster", "status", "--timeout", "2s")
 		if r.exitCode != cli.ExitUnreachable || !strings.Contains(r.stderr, "the node does not use TLS") {
-			t.Errorf("cluster status over TLS to a plaintext node = %+v, want ExitUnreachable with 'does not use TLS'", r)
+			t.Errorf("cluster status over TLS to a plaintext node = %+v, want ExitUnreachable with 'does not use TLS'",
+				r)
 		}
 	})
 }

@@ -10,11 +10,16 @@ import (
 )
 
 func TestCompletionScriptsAreValid(t *testing.T) {
-	for shell, want := range map[string]string{"bash": "__start_mrctl", "zsh": "#compdef mrctl", "fish": "complete -c mrctl"} {
+	for shell, want := range map[string]string{
+		"bash": "__start_mrctl",
+		"zsh":  "#compdef mrctl",
+		"fish": "complete -c mrctl",
+	} {
 		var out, errs bytes.Buffer
 		code := run(t.Context(), []string{"completion", shell}, nil, &out, &errs)
 		if code != cli.ExitOK || !strings.Contains(out.String(), want) || errs.Len() > 0 {
-			t.Errorf("completion %s: exit code %d, %d bytes of script, stderr %q, want ExitOK, %q in the script and empty stderr", shell, code, out.Len(), errs.String(), want)
+			t.Errorf("completion %s: exit code %d, %d bytes of script, stderr %q, want ExitOK, "+
+				"%q in the script and empty stderr", shell, code, out.Len(), errs.String(), want)
 		}
 		path, err := exec.LookPath(shell)
 		if err != nil {
@@ -33,19 +38,22 @@ func TestCompletionOffersCommandsAndFlags(t *testing.T) {
 		args []string
 		want []string
 	}{
-		{[]string{""}, []string{"topic", "append", "read", "cluster", "node", "partition", "group", "completion", "version"}},
+		{[]string{""},
+			[]string{"topic", "append", "read", "cluster", "node", "partition", "group", "completion", "version"}},
 		{[]string{"group", ""}, []string{"describe"}},
 		{[]string{"acl", "allow", "User:ada", ""}, []string{"read", "write", "describe-configs"}},
 		{[]string{"acl", "explain", "User:ada", "read", ""}, []string{"topic:", "group:", "cluster"}},
 		{[]string{"cluster", "authorization", ""}, []string{"on", "off"}},
-		{[]string{"user", "create", "ada", "--"}, []string{"--read", "--write", "--group", "--generate", "--new-password-file", "--password-file", "--user"}},
+		{[]string{"user", "create", "ada", "--"},
+			[]string{"--read", "--write", "--group", "--generate", "--new-password-file", "--password-file", "--user"}},
 		{[]string{"topic", "create", "t", "--"}, []string{"--partitions", "--replicas", "--retention", "--addr"}},
 	} {
 		var out, errs bytes.Buffer
 		code := run(t.Context(), append([]string{"__complete"}, tt.args...), nil, &out, &errs)
 		for _, want := range tt.want {
 			if code != cli.ExitOK || !strings.Contains("\n"+out.String(), "\n"+want) {
-				t.Errorf("completing %q: exit code %d, want ExitOK and candidate %q in:\n%s%s", tt.args, code, want, out.String(), errs.String())
+				t.Errorf("completing %q: exit code %d, want ExitOK and candidate %q in:\n%s%s",
+					tt.args, code, want, out.String(), errs.String())
 			}
 		}
 	}

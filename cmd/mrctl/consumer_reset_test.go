@@ -21,7 +21,8 @@ func TestConsumerResetMovesOffsets(t *testing.T) {
 		now := time.Now().UTC()
 		for _, step := range []struct{ args, out, stderr string }{
 			{"--to start --dry-run", "t 0 - 0 t 1 - 3", ""},
-			{"--to start --partition 1", "TOPIC PARTITION PRIOR-OFFSET NEW-OFFSET t 1 - 3", `consumer group "g" does not exist`},
+			{"--to start --partition 1", "TOPIC PARTITION PRIOR-OFFSET NEW-OFFSET t 1 - 3",
+				`consumer group "g" does not exist`},
 			{"--to +1 --dry-run", "t 0 - 0 t 1 3 4", "t/0: there is no committed offset"},
 			{"--to end", "t 0 - 0 t 1 3 5", ""},
 			{"--to 4 --partition 1 --dry-run", "t 1 5 4", ""},
@@ -38,18 +39,24 @@ func TestConsumerResetMovesOffsets(t *testing.T) {
 			{"--to EARLIEST --dry-run", "t 1 4 3", ""},
 			{"--to +15m --dry-run", "t 1 4 3", ""},
 			{"--to -1 --partition 1", "t 1 4 3", ""},
-			{"--to 5 --partition 1 -o json", `{"group":"g","dry_run":false,"partitions":[{"topic":"t","partition":1,"prior":3,"committed":5}]}`, ""},
+			{"--to 5 --partition 1 -o json",
+				`{"group":"g","dry_run":false,"partitions":[{"topic":"t","partition":1,"prior":3,"committed":5}]}`, ""},
 		} {
 			r := c.run(nil, append([]string{"consumer", "reset", "g", "--topic", "t"}, strings.Fields(step.args)...)...)
-			if r.exitCode != cli.ExitOK || !strings.Contains(collapseSpaces(r.stdout), step.out) || !strings.Contains(r.stderr, step.stderr) || step.stderr == "" && r.stderr != "" {
-				t.Errorf("consumer reset %s = %+v, want ExitOK, %q in stdout and warning %q", step.args, r, step.out, step.stderr)
+			if r.exitCode != cli.ExitOK || !strings.Contains(collapseSpaces(r.stdout), step.out) ||
+				!strings.Contains(r.stderr, step.stderr) || step.stderr == "" && r.stderr != "" {
+				t.Errorf("consumer reset %s = %+v, want ExitOK, %q in stdout and warning %q",
+					step.args, r, step.out, step.stderr)
 			}
 		}
-		if out := collapseSpaces(c.mustRun("", "consumer", "describe", "g")); !strings.Contains(out, "t 0 0") || !strings.Contains(out, "t 1 5") {
+		if out := collapseSpaces(c.mustRun("", "consumer", "describe", "g")); !strings.Contains(out, "t 0 0") ||
+			!strings.Contains(out, "t 1 5") {
 			t.Errorf("consumer describe printed %q, want committed offsets 0 for t/0 and 5 for t/1", out)
 		}
-		if r := c.run(nil, "consumer", "reset", "mistyped", "--topic", "t", "--to", "+1"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_CONSUMER_GROUP") {
-			t.Errorf("relative reset of an unknown consumer group = %+v, want ExitFailed with UNKNOWN_CONSUMER_GROUP", r)
+		if r := c.run(nil, "consumer", "reset", "mistyped", "--topic", "t", "--to", "+1"); r.exitCode !=
+			cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_CONSUMER_GROUP") {
+			t.Errorf("relative reset of an unknown consumer group = %+v, want ExitFailed with UNKNOWN_CONSUMER_GROUP",
+				r)
 		}
 		// Unlike "consumer reset --to +4", "read --from +4" means offset 4, because a read has no
 		// committed offset to be relative to.
@@ -66,9 +73,14 @@ func TestConsumerResetAndDeleteNeedEmptyGroup(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.CreateTopic("orders", 2)
 	c.cluster.SetConsumerGroup(sampleConsumerGroup())
-	for _, args := range []string{"reset billing --topic orders --to end", "reset billing --topic orders --to end --dry-run", "delete billing"} {
+	for _, args := range []string{
+		"reset billing --topic orders --to end",
+		"reset billing --topic orders --to end --dry-run",
+		"delete billing",
+	} {
 		r := c.run(nil, append([]string{"consumer"}, strings.Fields(args)...)...)
-		if r.exitCode != cli.ExitFailed || r.stdout != "" || !strings.Contains(r.stderr, `consumer group "billing" while it has members`) {
+		if r.exitCode != cli.ExitFailed || r.stdout != "" ||
+			!strings.Contains(r.stderr, `consumer group "billing" while it has members`) {
 			t.Errorf("consumer %s = %+v, want ExitFailed with 'while it has members' and empty stdout", args, r)
 		}
 	}

@@ -47,7 +47,8 @@ func TestDropCorruptPackCommand(t *testing.T) {
 		code := run(ctx, strings.Fields("--addr "+cluster.Configs[1].ClientAddr+" "+args), nil, &stdout, &stderr)
 		output := collapseSpaces(stdout.String() + " " + stderr.String())
 		if code != wantCode || !strings.Contains(output, want) {
-			return fmt.Errorf("mrctl %s exits with %d and prints %q, want %d and %q", args, code, output, wantCode, want)
+			return fmt.Errorf("mrctl %s exits with %d and prints %q, want %d and %q",
+				args, code, output, wantCode, want)
 		}
 		return nil
 	}
@@ -57,7 +58,10 @@ func TestDropCorruptPackCommand(t *testing.T) {
 	c := cluster.Client(client.Config{})
 	testkit.Must(t, mrctl("topic create t --partitions 1 --config cleanup.policy=compact", cli.ExitOK, ""))
 	for i := range records {
-		_, err := c.AppendOnce(ctx, "t", 0, client.Record{Key: fmt.Append(nil, "key-", i), Value: make([]byte, 520<<10)})
+		_, err := c.AppendOnce(ctx, "t", 0, client.Record{
+			Key:   fmt.Append(nil, "key-", i),
+			Value: make([]byte, 520<<10),
+		})
 		testkit.Must(t, err)
 	}
 	testkit.Must(t, mrctl("topic alter t --config max.compaction.lag.ms=1", cli.ExitOK, ""))

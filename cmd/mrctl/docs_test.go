@@ -18,7 +18,8 @@ func TestThePageOnMrctlListsAllCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	rows := map[string]bool{}
-	for _, row := range regexp.MustCompile("(?m)^\\| `(mrctl [^`]+)` \\| .{10,} \\|$").FindAllStringSubmatch(string(page), -1) {
+	for _, row := range regexp.MustCompile("(?m)^\\| `(mrctl [^`]+)` \\| .{10,} \\|$").
+		FindAllStringSubmatch(string(page), -1) {
 		var words []string
 		for w := range strings.FieldsSeq(row[1]) {
 			if strings.ToLower(w) != w || strings.HasPrefix(w, "-") {

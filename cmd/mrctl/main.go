@@ -80,7 +80,10 @@ func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Wri
 // separately.
 func shadowsGlobalPasswordFlag(root *cobra.Command, args []string) bool {
 	cmd, _, err := root.Find(args)
-	return err == nil && cmd.Flags().Lookup(security.PasswordFileFlagName) != root.PersistentFlags().Lookup(security.PasswordFileFlagName) && cmd.Flags().Lookup(security.PasswordFileFlagName) != nil
+	return err == nil &&
+		cmd.Flags().Lookup(security.PasswordFileFlagName) !=
+			root.PersistentFlags().Lookup(security.PasswordFileFlagName) &&
+		cmd.Flags().Lookup(security.PasswordFileFlagName) != nil
 }
 
 func newRootCommand(o *cli.Options) *cobra.Command {

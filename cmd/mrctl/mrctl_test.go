@@ -106,7 +106,9 @@ func TestAppendKeepsOrderWithLostResponses(t *testing.T) {
 		calls := 0
 		c.cluster.SetFault(func(clienttest.Call) clienttest.Fault {
 			calls++
-			return []clienttest.Fault{clienttest.None, clienttest.UnknownStored, clienttest.None, clienttest.BreakAfter}[calls%4]
+			return []clienttest.Fault{
+				clienttest.None, clienttest.UnknownStored, clienttest.None, clienttest.BreakAfter,
+			}[calls%4]
 		})
 		in := numberedLines(5000)
 		c.mustRun(in, "append", "t", "--partition", "1", "--batch-bytes", "10000", "--rate", "1000000")
@@ -129,7 +131,9 @@ func TestAppendPrintsAckForEveryOffset(t *testing.T) {
 		var partition, offset, count, term, index, fsynced int
 		n, err := fmt.Sscanf(line, "%d\t%d\t%d\t%d\t%d\t%d\n", &partition, &offset, &count, &term, &index, &fsynced)
 		if n != 6 || offset != next || fsynced != 2 {
-			t.Fatalf("append --receipt printed %q (parse error %v), want 6 fields with offset %d and 2 fsynced replicas", line, err, next)
+			t.Fatalf(
+				"append --receipt printed %q (parse error %v), want 6 fields with offset %d and 2 fsynced replicas",
+				line, err, next)
 		}
 		next += count
 	}
@@ -225,7 +229,11 @@ func TestReadFollowWaitsInEachPartition(t *testing.T) {
 		var stderr bytes.Buffer
 		ended := make(chan int, 1)
 		go func() {
-			ended <- run(c.Context(), []string{"--addr", strings.Join(c.cluster.Addrs(), ","), "read", "t", "--from", "8", "--follow", "--max", "4", "--print", "partition,offset"},
+			ended <- run(c.Context(),
+				[]string{
+					"--addr", strings.Join(c.cluster.Addrs(), ","), "read", "t", "--from", "8",
+					"--follow", "--max", "4", "--print", "partition,offset",
+				},
 				nil, in, &stderr, nodes.DialOption(t))
 			in.Close()
 		}()
@@ -282,13 +290,15 @@ func TestExitCodes(t *testing.T) {
 		} {
 			r := c.run(strings.NewReader("x\n"), tt.args...)
 			if r.exitCode != tt.want || r.exitCode > 0 && (r.stderr == "" || r.stdout != "") {
-				t.Errorf("mrctl %v = %+v, want exit code %d and, on failure, output on stderr only", tt.args, r, tt.want)
+				t.Errorf("mrctl %v = %+v, want exit code %d and, on failure, output on stderr only",
+					tt.args, r, tt.want)
 			}
 		}
 		c.cluster.StopNode(2)
 		r := c.run(nil, "cluster", "health", "-o", "json")
 		if r.exitCode != cli.ExitCheckFailed || !strings.HasPrefix(r.stdout, `{"healthy":false,"reasons":[{"what":`) {
-			t.Errorf("cluster health with a stopped node = %+v, want ExitCheckFailed and healthy false with a reason", r)
+			t.Errorf("cluster health with a stopped node = %+v, want ExitCheckFailed and healthy false with a reason",
+				r)
 		}
 	})
 }
@@ -303,7 +313,8 @@ func TestAppendUnknownOutcomeExitCode(t *testing.T) {
 		c := startCluster(t, 1)
 		c.cluster.CreateTopic("t", 1)
 		c.cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.UnknownLost })
-		if r := c.run(strings.NewReader("x\n"), "append", "t", "--timeout", "1s"); r.exitCode != cli.ExitOutcomeUnknown || !strings.Contains(r.stderr, "appended 0 records") {
+		if r := c.run(strings.NewReader("x\n"), "append", "t", "--timeout", "1s"); r.exitCode !=
+			cli.ExitOutcomeUnknown || !strings.Contains(r.stderr, "appended 0 records") {
 			t.Errorf("append with an unknown outcome = %+v, want ExitOutcomeUnknown with 'appended 0 records'", r)
 		}
 		c.cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.NoLeader })
@@ -324,8 +335,10 @@ func TestAppendStopsAtOversizedLine(t *testing.T) {
 	c.cluster.CreateTopic("t", 1)
 	for _, size := range []int{1001, records.LineBufferBytes + 1, 3 * records.LineBufferBytes} {
 		r := c.run(strings.NewReader("ok\n"+strings.Repeat("x", size)+"\nnever\n"), "append", "t")
-		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "line 2") || !strings.Contains(r.stderr, "appended 1 records") {
-			t.Errorf("append with an oversized line of %d bytes = %+v, want ExitFailed at line 2 and 1 record appended", size, r)
+		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "line 2") ||
+			!strings.Contains(r.stderr, "appended 1 records") {
+			t.Errorf("append with an oversized line of %d bytes = %+v, want ExitFailed at line 2 and 1 record appended",
+				size, r)
 		}
 	}
 }
@@ -347,7 +360,11 @@ func TestReadSucceedsWithClosedStdout(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 2)
 	c.mustRun(numberedLines(10), "append", "t", "--partition", "0")
-	for _, args := range [][]string{{"read", "t"}, {"read", "t", "--follow"}, {"read", "t", "--follow", "--partition", "0"}} {
+	for _, args := range [][]string{
+		{"read", "t"},
+		{"read", "t", "--follow"},
+		{"read", "t", "--follow", "--partition", "0"},
+	} {
 		if r := c.runWithClosedStdout(nil, args...); r.exitCode != cli.ExitOK || r.stderr != "" {
 			t.Errorf("mrctl %v with stdout closed = %+v, want ExitOK and empty stderr", args, r)
 		}
@@ -380,15 +397,19 @@ func TestAppendExitCodeWhenStdoutIsClosed(t *testing.T) {
 		testkit.Eventually(t, "stdin is read to its end", all.AtEOF.Load)
 		return clienttest.None
 	})
-	if r := c.runWithClosedStdout(all, "append", "t", "--receipt", "--batch-bytes", "5000"); r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "appended 3000 records") {
-		t.Errorf("append --receipt with stdout closed and stdin fully read = %+v, want ExitOK and 3000 records appended", r)
+	if r := c.runWithClosedStdout(all, "append", "t", "--receipt", "--batch-bytes", "5000"); r.exitCode != cli.ExitOK ||
+		!strings.Contains(r.stderr, "appended 3000 records") {
+		t.Errorf(
+			"append --receipt with stdout closed and stdin fully read = %+v, want ExitOK and 3000 records appended", r)
 	}
 	in, feed := io.Pipe()
 	defer feed.Close()
 	go fmt.Fprintln(feed, "one") // stdin stays open after this line
 	r := c.runWithClosedStdout(in, "append", "t", "--receipt")
-	if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "appended 1 records") || !strings.Contains(r.stderr, "before the end of stdin") {
-		t.Errorf("append --receipt with stdout closed and stdin open = %+v, want ExitFailed with 'before the end of stdin' and 1 record appended", r)
+	if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "appended 1 records") ||
+		!strings.Contains(r.stderr, "before the end of stdin") {
+		t.Errorf("append --receipt with stdout closed and stdin open = %+v, want ExitFailed with 'before the end of "+
+			"stdin' and 1 record appended", r)
 	}
 }
 
@@ -405,7 +426,8 @@ func TestAppendInterruptWhileReadingStdin(t *testing.T) {
 	var out, stderr bytes.Buffer
 	code := run(ctx, []string{"--addr", c.cluster.Addrs()[0], "append", "t"}, in, &out, &stderr)
 	if code != cli.ExitFailed && code != cli.ExitOutcomeUnknown {
-		t.Errorf("interrupted append exited with %d, want ExitFailed or ExitOutcomeUnknown; stderr: %s", code, stderr.String())
+		t.Errorf("interrupted append exited with %d, want ExitFailed or ExitOutcomeUnknown; stderr: %s",
+			code, stderr.String())
 	}
 }
 

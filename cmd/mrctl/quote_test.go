@@ -16,9 +16,11 @@ func suggestedArgs(t *testing.T, text, prefix, suffix string) []string {
 	t.Helper()
 	_, rest, found := strings.Cut(text, prefix)
 	rest, _, _ = strings.Cut(rest, suffix)
-	out, err := exec.CommandContext(t.Context(), "sh", "-c", `mrctl() { printf '%s\000' "$@"; }; `+prefix+rest).CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), "sh", "-c", `mrctl() { printf '%s\000' "$@"; }; `+prefix+rest).
+		CombinedOutput()
 	if !found || err != nil {
-		t.Fatalf("message %q lacks a valid shell command that starts with %q; sh returned %v: %s", text, prefix, err, out)
+		t.Fatalf("message %q lacks a valid shell command that starts with %q; sh returned %v: %s",
+			text, prefix, err, out)
 	}
 	return strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00")
 }
@@ -39,10 +41,12 @@ func TestSuggestedCommandsRunInShell(t *testing.T) {
 		for _, group := range []string{"team a;b", "it's $(id) `id`", "--help", "a\nb\t\x1b[2J"} {
 			reset := []string{"consumer", "reset", "--topic=-t", "--to", "start", "--", group}
 			g.runAsRoot(reset...)
-			describe := suggestedArgs(t, g.runAs("", "", "", "group", "describe", "--", group).stderr, "mrctl consumer describe", "\n")
+			describe := suggestedArgs(t, g.runAs("", "", "", "group", "describe", "--", group).stderr,
+				"mrctl consumer describe", "\n")
 			denied := g.runAs(user, password, "", describe...)
 			if denied.exitCode != cli.ExitAccessDenied || describe[len(describe)-1] != group {
-				t.Fatalf("suggested command %q = %+v, want ExitAccessDenied and last argument %q", describe, denied, group)
+				t.Fatalf("suggested command %q = %+v, want ExitAccessDenied and last argument %q",
+					describe, denied, group)
 			}
 			g.runAsRoot(suggestedArgs(t, denied.stderr, "mrctl acl allow", " (NOT_ALLOWED)")...)
 			if r := g.runAs(user, password, "", describe...); r.exitCode != cli.ExitOK {
@@ -72,12 +76,15 @@ func TestConsumerOutputEscapesControlCharacters(t *testing.T) {
 		args      []string
 		wantCount int
 	}{
-		{[]string{"consumer", "list"}, 1}, {[]string{"consumer", "describe", name}, 8}, {[]string{"consumer", "delete", name}, 1},
+		{[]string{"consumer", "list"}, 1},
+		{[]string{"consumer", "describe", name}, 8},
+		{[]string{"consumer", "delete", name}, 1},
 	} {
 		r := c.run(nil, tt.args...)
 		out := r.stdout + r.stderr
 		if strings.Count(out, escaped) != tt.wantCount || strings.ContainsAny(out, "\x1b\r") {
-			t.Errorf("mrctl %q printed %q, want the escaped name %d times and no raw ESC or CR", tt.args, out, tt.wantCount)
+			t.Errorf("mrctl %q printed %q, want the escaped name %d times and no raw ESC or CR",
+				tt.args, out, tt.wantCount)
 		}
 	}
 	if r := c.run(nil, "topic", "list", "--\x1b[2J"); !strings.Contains(r.stderr, `--\x1b[2J`) {

@@ -33,8 +33,12 @@ func TestReadSeesKeyCompactedDuringRead(t *testing.T) {
 		ctx := testkit.Context(t)
 		cluster := nodes.Start(t, 1)
 		c := cluster.Client(client.Config{})
-		_, _, err := c.CreateTopicOf(ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{Name: "t", Partitions: 2, Replicas: 1,
-			Settings: map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1"}})
+		_, _, err := c.CreateTopicOf(ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{
+			Name:       "t",
+			Partitions: 2,
+			Replicas:   1,
+			Settings:   map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1"},
+		})
 		testkit.Must(t, err)
 		put := func(partition int, value string) {
 			_, err := c.AppendOnce(ctx, "t", partition, client.Record{Key: []byte("k"), Value: []byte(value)})
@@ -55,7 +59,8 @@ func TestReadSeesKeyCompactedDuringRead(t *testing.T) {
 		code := run(ctx, []string{"--addr", cluster.Configs[1].ClientAddr, "read", "t"},
 			nil, out, &stderr, nodes.DialOption(t))
 		if rest := strings.TrimPrefix(out.written.String(), large); code != cli.ExitOK || rest != "\nnew\n" {
-			t.Errorf("read during compaction: exit code %d, output after partition 0 %.100q, want ExitOK and the value 'new'; stderr: %s", code, rest, &stderr)
+			t.Errorf("read during compaction: exit code %d, output after partition 0 %.100q, "+
+				"want ExitOK and the value 'new'; stderr: %s", code, rest, &stderr)
 		}
 	})
 }

@@ -74,9 +74,11 @@ func (c *cliFixture) runPipedToHead(n int, args ...string) string {
 		got <- all.String()
 	}()
 	var stderr bytes.Buffer
-	code := run(context.WithoutCancel(c.Context()), append([]string{"--addr", strings.Join(c.cluster.Addrs(), ",")}, args...), nil, w, &stderr)
+	code := run(context.WithoutCancel(c.Context()),
+		append([]string{"--addr", strings.Join(c.cluster.Addrs(), ",")}, args...), nil, w, &stderr)
 	if err := w.Close(); code != cli.ExitOK || stderr.Len() > 0 || err != nil {
-		c.Errorf("mrctl %q: exit code %d, stderr %q, pipe Close() = %v, want ExitOK and no errors", args, code, stderr.String(), err)
+		c.Errorf("mrctl %q: exit code %d, stderr %q, pipe Close() = %v, want ExitOK and no errors",
+			args, code, stderr.String(), err)
 	}
 	return <-got
 }
@@ -96,8 +98,10 @@ func TestReadCommitsOnlyWhatPipeConsumed(t *testing.T) {
 			args = append(args, "--follow")
 		}
 		got := c.runPipedToHead(step.lines, args...)
-		if !strings.HasPrefix(got, step.first) || !strings.HasSuffix(got, step.last) || c.committedOffset() != step.after {
-			t.Errorf("read --group | head -%d printed %q and committed offset %s, want %q to %q and offset %s", step.lines, got, c.committedOffset(), step.first, step.last, step.after)
+		if !strings.HasPrefix(got, step.first) || !strings.HasSuffix(got, step.last) ||
+			c.committedOffset() != step.after {
+			t.Errorf("read --group | head -%d printed %q and committed offset %s, want %q to %q and offset %s",
+				step.lines, got, c.committedOffset(), step.first, step.last, step.after)
 		}
 	}
 }

@@ -26,7 +26,10 @@ func TestReadFollowWaitsForFutureOffset(t *testing.T) {
 			var stderr bytes.Buffer
 			ended := make(chan int, 1)
 			go func() {
-				ended <- run(c.Context(), append([]string{"--addr", c.cluster.Addrs()[0], "read", "t", "--from", "5", "--follow", "--max", "2"}, args...),
+				ended <- run(c.Context(),
+					append(
+						[]string{"--addr", c.cluster.Addrs()[0], "read", "t", "--from", "5", "--follow", "--max", "2"},
+						args...),
 					nil, in, &stderr, nodes.DialOption(t))
 				in.Close()
 			}()
@@ -38,7 +41,8 @@ func TestReadFollowWaitsForFutureOffset(t *testing.T) {
 				}
 			}
 			if code := <-ended; code != cli.ExitOK || stderr.Len() > 0 {
-				t.Errorf("read --follow %v: exit code %d, stderr %q, want ExitOK and empty stderr", args, code, stderr.String())
+				t.Errorf("read --follow %v: exit code %d, stderr %q, want ExitOK and empty stderr",
+					args, code, stderr.String())
 			}
 		}
 	})
@@ -85,7 +89,8 @@ func TestReadSkipsRecordsDeletedByRetention(t *testing.T) {
 			nil, &stdout, &stderr, nodes.DialOption(t))
 		want := "t/0: retention deleted offsets 1 to 3 before they were read; continuing at offset 4\n"
 		if code != cli.ExitOK || stderr.String() != want || stdout.String() != strings.Repeat(record+"\n", 2) {
-			t.Errorf("read overtaken by retention: exit code %d, %d bytes, stderr %q, want ExitOK, 2 records and %q", code, stdout.Len(), stderr.String(), want)
+			t.Errorf("read overtaken by retention: exit code %d, %d bytes, stderr %q, want ExitOK, 2 records and %q",
+				code, stdout.Len(), stderr.String(), want)
 		}
 	})
 }
@@ -130,7 +135,11 @@ func TestReadPositionFlagsIgnoreCase(t *testing.T) {
 	c := startCluster(t, 1)
 	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "1")
 	c.mustRun("a\nb\n", "append", "t")
-	for _, args := range [][]string{{"--from", "start", "--to", "end"}, {"--from", "START", "--to", "End"}, {"--from", "1h"}} {
+	for _, args := range [][]string{
+		{"--from", "start", "--to", "end"},
+		{"--from", "START", "--to", "End"},
+		{"--from", "1h"},
+	} {
 		if out := c.mustRun("", append([]string{"read", "t"}, args...)...); out != "a\nb\n" {
 			t.Errorf("read %q printed %q, want records a and b", args, out)
 		}

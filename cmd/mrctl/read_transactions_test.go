@@ -21,7 +21,8 @@ func TestReadOmitsUncommittedRecords(t *testing.T) {
 		cluster := nodes.Start(t, 1)
 		_, _, err := cluster.Client(client.Config{}).CreateTopic(ctx, "t", 1, 1)
 		testkit.Must(t, err)
-		producer, err := kgo.NewClient(kgo.SeedBrokers(cluster.Configs[1].KafkaAddrs...), kgo.Dialer(testkit.NetworkOf(t).DialContext),
+		producer, err := kgo.NewClient(kgo.SeedBrokers(cluster.Configs[1].KafkaAddrs...),
+			kgo.Dialer(testkit.NetworkOf(t).DialContext),
 			kgo.TransactionalID("id"), kgo.DefaultProduceTopic("t"))
 		testkit.Must(t, err)
 		defer producer.Close()
@@ -43,11 +44,13 @@ func TestReadOmitsUncommittedRecords(t *testing.T) {
 			code := run(ctx, append([]string{"--addr", cluster.Configs[1].ClientAddr}, strings.Fields(tt.command)...),
 				nil, &stdout, &stderr, nodes.DialOption(t))
 			if got := collapseSpaces(stdout.String()); code != cli.ExitOK || got != tt.want {
-				t.Errorf("mrctl %s: exit code %d, output %q, want ExitOK and %q; stderr: %s", tt.command, code, got, tt.want, &stderr)
+				t.Errorf("mrctl %s: exit code %d, output %q, want ExitOK and %q; stderr: %s",
+					tt.command, code, got, tt.want, &stderr)
 			}
 		}
 		var out bytes.Buffer
-		code := run(ctx, []string{"--addr", cluster.Configs[1].ClientAddr, "read", "t", "--group", "b", "--uncommitted"},
+		code := run(ctx,
+			[]string{"--addr", cluster.Configs[1].ClientAddr, "read", "t", "--group", "b", "--uncommitted"},
 			nil, &out, &out, nodes.DialOption(t))
 		if code != cli.ExitUsage {
 			t.Errorf("read --group --uncommitted exited with %d, want ExitUsage; output: %s", code, &out)

@@ -90,12 +90,15 @@ func TestRebalanceCommands(t *testing.T) {
 		f.wantOutput("append t", cli.ExitOK, "")
 		f.AddNode(inRack)
 
-		f.awaitOutput("cluster health", cli.ExitCheckFailed, "1 partition.* would stop if rack a fails.* wait while the replicas are moved")
-		f.awaitOutput("cluster rebalance", cli.ExitOK, `Rebalancing: on State: moves start in .* t 0 [12] 4 0.0 MB rack planned`)
+		f.awaitOutput("cluster health",
+			cli.ExitCheckFailed, "1 partition.* would stop if rack a fails.* wait while the replicas are moved")
+		f.awaitOutput("cluster rebalance",
+			cli.ExitOK, `Rebalancing: on State: moves start in .* t 0 [12] 4 0.0 MB rack planned`)
 		f.awaitMetric("groups_rack_dependent")
 		f.awaitMetric(`rebalance_moves{state="planned"}`)
 		f.awaitMetric(`rebalance_bytes{state="planned"}`)
-		f.awaitOutput("node can-stop --rack a", cli.ExitCheckFailed, `partition 0\) would lose its quorum without rack a`)
+		f.awaitOutput("node can-stop --rack a",
+			cli.ExitCheckFailed, `partition 0\) would lose its quorum without rack a`)
 		f.awaitOutput("node can-stop --rack b -o json", cli.ExitOK, `^{"rack":"b","can_stop":true,"reasons":\[\]}$`)
 		f.wantOutput("node can-stop --rack d", cli.ExitFailed, `no node is in rack "d"`)
 
@@ -103,8 +106,10 @@ func TestRebalanceCommands(t *testing.T) {
 		f.awaitOutput("cluster health", cli.ExitCheckFailed, "rebalancing is off")
 		f.wantOutput("partition move t 0 --to 1,2,3 --no-wait", cli.ExitOK, "")
 		f.awaitOutput("topic describe t", cli.ExitOK, "PINNED-PARTITIONS .?0")
-		f.awaitOutput("cluster rebalance -o json", cli.ExitOK, `"enabled":false.*"pinned":\[{"topic":"t","partition":0}\],"pinned_count":1`)
-		f.awaitOutput("partition move t 0 --to 1,2,3 --no-wait", cli.ExitOK, "the partition stops if rack a fails .* mrctl partition unpin t 0")
+		f.awaitOutput("cluster rebalance -o json",
+			cli.ExitOK, `"enabled":false.*"pinned":\[{"topic":"t","partition":0}\],"pinned_count":1`)
+		f.awaitOutput("partition move t 0 --to 1,2,3 --no-wait",
+			cli.ExitOK, "the partition stops if rack a fails .* mrctl partition unpin t 0")
 		f.wantOutput("partition unpin t", cli.ExitOK, "")
 		f.awaitOutput("cluster rebalance -o json", cli.ExitOK, `"pinned_count":0`)
 	})
@@ -112,8 +117,11 @@ func TestRebalanceCommands(t *testing.T) {
 
 func TestRebalanceUsageErrors(t *testing.T) {
 	c := startCluster(t, 1)
-	for _, args := range []string{"cluster rebalance --pause --resume", "node can-stop", "node can-stop 1 2", "node can-stop 1 --rack a", "node can-stop --rack=",
-		"partition unpin", "partition unpin t x", "partition unpin t 0 1"} {
+	for _, args := range []string{
+		"cluster rebalance --pause --resume", "node can-stop", "node can-stop 1 2", "node can-stop 1 --rack a",
+		"node can-stop --rack=",
+		"partition unpin", "partition unpin t x", "partition unpin t 0 1",
+	} {
 		if r := c.run(nil, strings.Fields(args)...); r.exitCode != cli.ExitUsage {
 			t.Errorf("mrctl %s = %+v, want ExitUsage", args, r)
 		}

@@ -24,8 +24,12 @@ func TestMoveToFewerReplicasRequiresFlag(t *testing.T) {
 			}
 		}
 		r := c.run(nil, "partition", "move", "t", "0", "--to", "1")
-		if r.exitCode != cli.ExitUsage || r.stdout != "" || !strings.Contains(r.stderr, "t/0 has 3 replicas (on nodes [1 2 3]), and this move would reduce the replica count to 1") || !strings.Contains(r.stderr, "--fewer-copies") {
-			t.Fatalf("partition move from 3 replicas to 1 = %+v, want ExitUsage with both replica counts and a --fewer-copies hint", r)
+		if r.exitCode != cli.ExitUsage || r.stdout != "" ||
+			!strings.Contains(r.stderr,
+				"t/0 has 3 replicas (on nodes [1 2 3]), and this move would reduce the replica count to 1") ||
+			!strings.Contains(r.stderr, "--fewer-copies") {
+			t.Fatalf("partition move from 3 replicas to 1 = %+v, want ExitUsage with both replica counts and a "+
+				"--fewer-copies hint", r)
 		}
 		c.mustRun("", "partition", "move", "t", "0", "--to", "3,2,1")
 		on("[3 2 1]")
@@ -45,8 +49,10 @@ func TestTopicAlterReplicationFactor(t *testing.T) {
 		c.mustRun("", "topic", "create", "t", "--partitions", "2", "--replicas", "3")
 		r := c.run(nil, "topic", "alter", "t", "--replicas", "2", "--retention", "1h", "-o", "json")
 		want := `{"name":"t","id":1,"retention_ms":3600000,"retention_bytes":0,"replicas":2}` + "\n"
-		if r.exitCode != cli.ExitOK || r.stdout != want || !strings.Contains(r.stderr, "2 of 2 partitions have 2 replicas") {
-			t.Fatalf("topic alter --replicas 2 = %+v, want ExitOK, '2 of 2 partitions have 2 replicas' and stdout %s", r, want)
+		if r.exitCode != cli.ExitOK || r.stdout != want ||
+			!strings.Contains(r.stderr, "2 of 2 partitions have 2 replicas") {
+			t.Fatalf("topic alter --replicas 2 = %+v, want ExitOK, '2 of 2 partitions have 2 replicas' and stdout %s",
+				r, want)
 		}
 		if r := c.run(nil, "topic", "alter", "t", "--replicas", "0"); r.exitCode != cli.ExitUsage {
 			t.Fatalf("topic alter --replicas 0 = %+v, want ExitUsage", r)
@@ -88,6 +94,7 @@ func TestMoveCancelRejectsOtherFlags(t *testing.T) {
 	}
 	out := c.mustRun("", "partition", "move", "t", "0", "--cancel")
 	if !strings.Contains(out, "NOT MOVING") || !strings.Contains(out, "[1 2 3]") {
-		t.Errorf("partition move --cancel with no move in progress printed %q, want NOT MOVING and replicas [1 2 3]", out)
+		t.Errorf("partition move --cancel with no move in progress printed %q, want NOT MOVING and replicas [1 2 3]",
+			out)
 	}
 }

@@ -24,8 +24,13 @@ func TestAppendTextConvertsToUTF8(t *testing.T) {
 	const text = "k1;grün\nk2;\nk3;last\n"
 	crlf := strings.ReplaceAll(text, "\n", "\r\n")
 	for name, stdin := range map[string]string{
-		"as it is": text, "with a mark": "\xef\xbb\xbf" + text, "with CR LF": crlf, "with both": "\xef\xbb\xbf" + crlf,
-		"UTF-16": encodeUTF16(text, "\xff\xfe"), "UTF-16 with CR LF": encodeUTF16(crlf, "\xff\xfe"), "without a last line end": strings.TrimSuffix(crlf, "\r\n"),
+		"as it is":                text,
+		"with a mark":             "\xef\xbb\xbf" + text,
+		"with CR LF":              crlf,
+		"with both":               "\xef\xbb\xbf" + crlf,
+		"UTF-16":                  encodeUTF16(text, "\xff\xfe"),
+		"UTF-16 with CR LF":       encodeUTF16(crlf, "\xff\xfe"),
+		"without a last line end": strings.TrimSuffix(crlf, "\r\n"),
 	} {
 		c := startCluster(t, 1)
 		c.cluster.CreateTopic("t", 1)
@@ -43,11 +48,17 @@ func TestAppendTextRejectsInvalidEncoding(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	for name, stdin := range map[string]string{
-		"Windows-1252": "ok\ngr\xfcn\n", "UTF-16 without a mark": encodeUTF16("ok\nnext\n", ""), "half a character": "\xff\xfeo\x00\n\x00\x00\xd8\n\x00", "UTF-32": "\xff\xfe\x00\x00a\x00\x00\x00",
+		"Windows-1252":          "ok\ngr\xfcn\n",
+		"UTF-16 without a mark": encodeUTF16("ok\nnext\n", ""),
+		"half a character":      "\xff\xfeo\x00\n\x00\x00\xd8\n\x00",
+		"UTF-32":                "\xff\xfe\x00\x00a\x00\x00\x00",
 	} {
 		r := c.run(strings.NewReader(stdin), "append", "t", "--input", "text")
-		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "line ") || !strings.Contains(r.stderr, "input must be UTF-8 text") {
-			t.Errorf("append --input text (%s) = %+v, want ExitFailed with a line number and 'input must be UTF-8 text'", name, r)
+		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "line ") ||
+			!strings.Contains(r.stderr, "input must be UTF-8 text") {
+			t.Errorf(
+				"append --input text (%s) = %+v, want ExitFailed with a line number and 'input must be UTF-8 text'",
+				name, r)
 		}
 	}
 }
@@ -73,8 +84,10 @@ func TestAppendWarnsButStoresBytesUnchanged(t *testing.T) {
 			r := c.run(strings.NewReader(tt.stdin), append([]string{"append", "t"}, args...)...)
 			warnings, _, _ := strings.Cut(r.stderr, "appended ")
 			wants := tt.warning != "" && len(args) == 0
-			if r.exitCode != cli.ExitOK || !strings.Contains(warnings, tt.warning) && wants || !wants && warnings != "" || strings.Count(warnings, "\n") > 1 {
-				t.Errorf("append %v with stdin %q = %+v, want ExitOK and only the warning %q (none with --input bytes)", args, tt.stdin, r, tt.warning)
+			if r.exitCode != cli.ExitOK || !strings.Contains(warnings, tt.warning) && wants ||
+				!wants && warnings != "" || strings.Count(warnings, "\n") > 1 {
+				t.Errorf("append %v with stdin %q = %+v, want ExitOK and only the warning %q (none with --input bytes)",
+					args, tt.stdin, r, tt.warning)
 			}
 		}
 		stored := tt.stdin
@@ -94,11 +107,14 @@ func TestAppendTextWarnsAboutCROnlyLineEndings(t *testing.T) {
 		stdin    string
 		exitCode int
 	}{
-		{"a\rb\r", cli.ExitOK}, {encodeUTF16("a\rb", "\xff\xfe"), cli.ExitOK}, {strings.Repeat("a\r", 5<<20), cli.ExitFailed},
+		{"a\rb\r", cli.ExitOK},
+		{encodeUTF16("a\rb", "\xff\xfe"), cli.ExitOK},
+		{strings.Repeat("a\r", 5<<20), cli.ExitFailed},
 	} {
 		r := c.run(strings.NewReader(tt.stdin), "append", "t", "--input", "text")
 		if r.exitCode != tt.exitCode || strings.Count(r.stderr, "CR-only line endings") != 1 {
-			t.Errorf("append --input text with stdin %.20q = %+v, want exit code %d and one CR-only warning", tt.stdin, r, tt.exitCode)
+			t.Errorf("append --input text with stdin %.20q = %+v, want exit code %d and one CR-only warning",
+				tt.stdin, r, tt.exitCode)
 		}
 	}
 	if got := c.mustRun("", "read", "t"); got != "a\rb\na\rb\n" {
@@ -110,8 +126,11 @@ func TestAppendKeySeparatorRejectsUTF16(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	stdin := encodeUTF16("k:v\nk:w\n", "\xff\xfe")
-	if r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "line 1: --key-separator cannot split UTF-16") || !strings.Contains(r.stderr, "appended 0 records") {
-		t.Errorf("append --key-separator with UTF-16 input = %+v, want ExitFailed with 'cannot split UTF-16' and 0 records appended", r)
+	if r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":"); r.exitCode != cli.ExitFailed ||
+		!strings.Contains(r.stderr, "line 1: --key-separator cannot split UTF-16") ||
+		!strings.Contains(r.stderr, "appended 0 records") {
+		t.Errorf("append --key-separator with UTF-16 input = %+v, want ExitFailed with 'cannot split UTF-16' and "+
+			"0 records appended", r)
 	}
 	r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":", "--input", "bytes")
 	if r.exitCode != cli.ExitOK {

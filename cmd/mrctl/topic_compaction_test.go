@@ -26,16 +26,20 @@ func TestTopicCompactionCommands(t *testing.T) {
 			exitCode    int
 			output      string
 		}{
-			{"", "topic create t --partitions 1 --config cleanup.policy=compact,delete --config segment.ms=5000", cli.ExitOK, "t OK"},
+			{"", "topic create t --partitions 1 --config cleanup.policy=compact,delete --config segment.ms=5000",
+				cli.ExitOK, "t OK"},
 			{"", "topic describe t", cli.ExitOK, "COMPACTION on cleanup.policy compact,delete segment.ms 5000"},
-			{"", "topic describe t -o json", cli.ExitOK, `"settings":{"cleanup.policy":"compact,delete","segment.ms":"5000"},"compacting":true`},
+			{"", "topic describe t -o json",
+				cli.ExitOK, `"settings":{"cleanup.policy":"compact,delete","segment.ms":"5000"},"compacting":true`},
 			{"v\n", "append t", cli.ExitFailed, "set the key with --key"},
 			{"a:1\nv\n", "append t --key-separator : --partition 0", cli.ExitFailed, "line 2 has no key"},
 
 			{"", "topic alter t --compaction off -o json", cli.ExitOK, `"compacting":false`},
 			{"", "cluster health", cli.ExitOK, "mrctl topic alter t --compaction on"},
-			{"", "topic alter t --config cleanup.policy=compact,delete", cli.ExitOK, "the topic is not being compacted"},
-			{"", "topic alter t --config cleanup.policy=compact --reset-config segment.ms --compaction off -o json", cli.ExitOK, `"settings":{"cleanup.policy":"compact"},"compacting":false`},
+			{"", "topic alter t --config cleanup.policy=compact,delete",
+				cli.ExitOK, "the topic is not being compacted"},
+			{"", "topic alter t --config cleanup.policy=compact --reset-config segment.ms --compaction off -o json",
+				cli.ExitOK, `"settings":{"cleanup.policy":"compact"},"compacting":false`},
 			{"a:1\nb:\n", "append t --key-separator :", cli.ExitOK, "appended 2 records"},
 			{"\n", "append t --key c --tombstone", cli.ExitOK, "appended 1 records"},
 			{"", "topic alter t --compaction on", cli.ExitOK, "COMPACTION on"},
@@ -52,7 +56,8 @@ func TestTopicCompactionCommands(t *testing.T) {
 		} {
 			code, output := mrctl(step.stdin, step.args)
 			if code != step.exitCode || !strings.Contains(output, step.output) {
-				t.Fatalf("mrctl %s exits with %d and prints %q, want %d and %q", step.args, code, output, step.exitCode, step.output)
+				t.Fatalf("mrctl %s exits with %d and prints %q, want %d and %q",
+					step.args, code, output, step.exitCode, step.output)
 			}
 		}
 		// Only --tombstone makes an empty value null.
@@ -66,7 +71,12 @@ func TestTopicCompactionCommands(t *testing.T) {
 func TestTopicSettingsFailOnOlderRelease(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.SetPlainOnly(true)
-	for _, args := range []string{"create a --config segment.ms=1", "create b --config cleanup.policy=compact", "alter a --config segment.ms=1", "alter b --compaction on"} {
+	for _, args := range []string{
+		"create a --config segment.ms=1",
+		"create b --config cleanup.policy=compact",
+		"alter a --config segment.ms=1",
+		"alter b --compaction on",
+	} {
 		r := c.run(nil, strings.Fields("topic "+args)...)
 		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "earlier release") {
 			t.Errorf("mrctl topic %s on an old cluster = %+v, want ExitFailed with 'earlier release'", args, r)

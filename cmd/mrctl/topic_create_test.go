@@ -42,8 +42,10 @@ func TestTopicCreateDefaults(t *testing.T) {
 		c := startCluster(t, tt.nodes)
 		r := c.run(nil, strings.Fields("topic create t "+tt.flags)...)
 		notice := fmt.Sprintf("partition count %d and replication factor %d\n", tt.partitions, tt.replicas)
-		if r.exitCode != cli.ExitOK || collapseSpaces(r.stdout) != "TOPIC STATUS t OK" || !strings.HasSuffix(r.stderr, notice) {
-			t.Errorf("topic create %s on %d nodes = %+v, want ExitOK, status OK and the notice %q", tt.flags, tt.nodes, r, notice)
+		if r.exitCode != cli.ExitOK || collapseSpaces(r.stdout) != "TOPIC STATUS t OK" ||
+			!strings.HasSuffix(r.stderr, notice) {
+			t.Errorf("topic create %s on %d nodes = %+v, want ExitOK, status OK and the notice %q",
+				tt.flags, tt.nodes, r, notice)
 		}
 		got := c.mustRun("", "topic", "describe", "t", "-o", "json")
 		if strings.Count(got, `"partition":`) != tt.partitions {
@@ -66,7 +68,8 @@ func TestTopicCreateMatchesAutoCreation(t *testing.T) {
 						kafkaAddrs = cfg.KafkaAddrs
 					}
 				})
-				producer, err := kgo.NewClient(kgo.SeedBrokers(kafkaAddrs...), kgo.Dialer(testkit.NetworkOf(t).DialContext),
+				producer, err := kgo.NewClient(kgo.SeedBrokers(kafkaAddrs...),
+					kgo.Dialer(testkit.NetworkOf(t).DialContext),
 					kgo.AllowAutoTopicCreation())
 				if err != nil {
 					t.Fatal(err)
@@ -98,8 +101,10 @@ func TestTopicCreateWithoutStatusPermission(t *testing.T) {
 		g := startAuthFixture(t)
 		password := g.writeFile("app", g.runAsRoot("user", "create", "app", "--generate"))
 		g.runAsRoot("acl", "allow", "User:app", "create", "topic:t")
-		if r := g.runAs("app", password, "", "topic", "create", "t"); r.exitCode != cli.ExitAccessDenied || !strings.Contains(r.stderr, "set a lower one with --replicas") {
-			t.Errorf("topic create without permission to count nodes = %+v, want ExitAccessDenied with a --replicas hint", r)
+		if r := g.runAs("app", password, "", "topic", "create", "t"); r.exitCode != cli.ExitAccessDenied ||
+			!strings.Contains(r.stderr, "set a lower one with --replicas") {
+			t.Errorf(
+				"topic create without permission to count nodes = %+v, want ExitAccessDenied with a --replicas hint", r)
 		}
 		if r := g.runAs("app", password, "", "topic", "create", "t", "--replicas", "1"); r.exitCode != cli.ExitOK {
 			t.Errorf("topic create --replicas 1 = %+v, want ExitOK", r)
@@ -116,10 +121,12 @@ func TestCreateIfNotExists(t *testing.T) {
 		second := g.writeFile("second", "second password")
 		g.runAsRoot("topic", "create", "t", "--partitions=1", "--if-not-exists")
 		g.runAsRoot("user", "create", "app", "--new-password-file", first, "--read=t", "--if-not-exists")
-		if got := collapseSpaces(g.runAsRoot("topic", "create", "t", "--partitions=2", "--if-not-exists")); got != "TOPIC STATUS t EXISTS" {
+		if got := collapseSpaces(g.runAsRoot("topic", "create", "t", "--partitions=2",
+			"--if-not-exists")); got != "TOPIC STATUS t EXISTS" {
 			t.Errorf("second topic create --if-not-exists printed %q, want 'TOPIC STATUS t EXISTS'", got)
 		}
-		if got := collapseSpaces(g.runAsRoot("user", "create", "app", "--new-password-file", second, "--if-not-exists")); got != "USER STATUS app exists" {
+		if got := collapseSpaces(g.runAsRoot("user", "create", "app", "--new-password-file", second,
+			"--if-not-exists")); got != "USER STATUS app exists" {
 			t.Errorf("second user create --if-not-exists printed %q, want 'USER STATUS app exists'", got)
 		}
 		got := parsePartitionsAndReplicas(t, g.runAs("app", first, "", "topic", "list", "-o", "json").stdout)

@@ -14,7 +14,9 @@ func TestTopicUndeleteRestoresRecords(t *testing.T) {
 	c.mustRun("", "cluster", "keep-deleted", "24h")
 	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
 	c.mustRun("a\nb\n", "append", "t")
-	if r := c.run(nil, "topic", "delete", "t"); r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "within 24h, run: mrctl topic undelete t") || !strings.Contains(r.stdout, "DELETED") {
+	if r := c.run(nil, "topic", "delete", "t"); r.exitCode != cli.ExitOK ||
+		!strings.Contains(r.stderr, "within 24h, run: mrctl topic undelete t") ||
+		!strings.Contains(r.stdout, "DELETED") {
 		t.Fatalf("topic delete = %+v, want ExitOK, status DELETED and a hint to undelete within 24h", r)
 	}
 	var list []topic.DeletedTopicSummary
@@ -69,10 +71,18 @@ func TestTopicDeleteWithNowFlagIsPermanent(t *testing.T) {
 	if out := c.mustRun("", "topic", "list", "--deleted"); strings.Contains(out, "\nt ") {
 		t.Errorf("topic list --deleted after all permanent deletions printed:\n%s\nwant no topic t", out)
 	}
-	if r := c.run(nil, "topic", "delete", "t", "--now"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") {
+	if r := c.run(nil, "topic", "delete", "t", "--now"); r.exitCode != cli.ExitFailed ||
+		!strings.Contains(r.stderr, "UNKNOWN_TOPIC") {
 		t.Errorf("topic delete --now of a missing topic = %+v, want ExitFailed with UNKNOWN_TOPIC", r)
 	}
-	for _, args := range [][]string{{"topic", "delete"}, {"topic", "delete", "--id", "1"}, {"topic", "delete", "t", "--id", "1", "--now"}, {"topic", "undelete"}, {"cluster", "keep-deleted", "-1h"}, {"cluster", "keep-deleted", "never"}} {
+	for _, args := range [][]string{
+		{"topic", "delete"},
+		{"topic", "delete", "--id", "1"},
+		{"topic", "delete", "t", "--id", "1", "--now"},
+		{"topic", "undelete"},
+		{"cluster", "keep-deleted", "-1h"},
+		{"cluster", "keep-deleted", "never"},
+	} {
 		if r := c.run(nil, args...); r.exitCode != cli.ExitUsage {
 			t.Errorf("mrctl %v = %+v, want ExitUsage", args, r)
 		}

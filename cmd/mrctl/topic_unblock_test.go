@@ -22,8 +22,9 @@ func TestTopicUnblockAllowsAutoCreationAgain(t *testing.T) {
 		conn, err := grpc.NewClient(addr, nodes.DialOption(t), grpc.WithTransportCredentials(insecure.NewCredentials()))
 		testkit.Must(t, err)
 		t.Cleanup(func() { testkit.Must(t, conn.Close()) })
-		_, err = multiraftv1.NewAdminServiceClient(conn).BlockAutoCreate(testkit.Context(t), &multiraftv1.BlockAutoCreateRequest{
-			Blocks: []*multiraftv1.AutoCreateBlock{{Name: "a", Reason: "first"}, {Name: "b", Reason: "second"}}})
+		_, err = multiraftv1.NewAdminServiceClient(conn).BlockAutoCreate(testkit.Context(t),
+			&multiraftv1.BlockAutoCreateRequest{
+				Blocks: []*multiraftv1.AutoCreateBlock{{Name: "a", Reason: "first"}, {Name: "b", Reason: "second"}}})
 		testkit.Must(t, err)
 		for _, step := range []struct {
 			args     string
@@ -42,7 +43,8 @@ func TestTopicUnblockAllowsAutoCreationAgain(t *testing.T) {
 			code := run(t.Context(), append([]string{"--addr", addr, "topic"}, strings.Fields(step.args)...),
 				nil, &stdout, &stderr, nodes.DialOption(t))
 			if code != step.exitCode || strings.Join(strings.Fields(stdout.String()), " ") != step.output {
-				t.Errorf("mrctl topic %s: exit code %d, stdout %q, want %d and %q; stderr: %s", step.args, code, &stdout, step.exitCode, step.output, &stderr)
+				t.Errorf("mrctl topic %s: exit code %d, stdout %q, want %d and %q; stderr: %s",
+					step.args, code, &stdout, step.exitCode, step.output, &stderr)
 			}
 		}
 	})

@@ -40,7 +40,9 @@ func TestTraceFetchesAppendSpansFromNodes(t *testing.T) {
 			t.Fatalf("append --trace = %+v, want ExitOK, a trace ID in stderr and empty stdout", r)
 		}
 		r = ctl("", "trace", strings.ToUpper(id[1]))
-		for _, name := range []string{"append receive", "mailbox wait", "log write", "fsync", "commit", "quorum=1", "node 1"} {
+		for _, name := range []string{
+			"append receive", "mailbox wait", "log write", "fsync", "commit", "quorum=1", "node 1",
+		} {
 			if !strings.Contains(r.stdout, name) {
 				t.Errorf("mrctl trace output lacks %q:\n%s", name, r.stdout)
 			}
@@ -71,7 +73,8 @@ func TestAppendLimitsTracedBatches(t *testing.T) {
 	if r := c.run(strings.NewReader(""), "append", "t", "--otlp-endpoint", "h:1"); r.exitCode != cli.ExitUsage {
 		t.Errorf("append --otlp-endpoint without --trace = %+v, want ExitUsage", r)
 	}
-	if r := c.run(strings.NewReader(""), "append", "t", "--trace", "--otlp-endpoint", "nowhere"); r.exitCode != cli.ExitUsage {
+	if r := c.run(strings.NewReader(""), "append", "t",
+		"--trace", "--otlp-endpoint", "nowhere"); r.exitCode != cli.ExitUsage {
 		t.Errorf("append with no port in --otlp-endpoint = %+v, want ExitUsage", r)
 	}
 }
@@ -82,7 +85,8 @@ func TestTraceFromJaegerHasClientSpans(t *testing.T) {
 		switch r.URL.Path {
 		case "/base/api/traces/" + id:
 			w.Write([]byte(`{"data":[{"spans":[
-				{"spanID":"2","operationName":"append receive","references":[{"refType":"CHILD_OF","traceID":"` + id + `","spanID":"1"},{"refType":"FOLLOWS_FROM","traceID":"ee","spanID":"7"}],
+				{"spanID":"2","operationName":"append receive","references":[{"refType":"CHILD_OF","traceID":"` + id +
+				`","spanID":"1"},{"refType":"FOLLOWS_FROM","traceID":"ee","spanID":"7"}],
 				 "startTime":1500,"duration":1000,"processID":"p2","tags":[{"key":"multiraft.offset","value":7},{"key":"otel.status_description","value":"broken"}]},
 				{"spanID":"1","operationName":"append","references":[],"startTime":1000,"duration":2000,"processID":"p1","tags":[]}],
 				"processes":{"p1":{"serviceName":"mrctl","tags":[]},"p2":{"serviceName":"multiraftd","tags":[{"key":"multiraft.node","value":3}]}}}]}`))
@@ -97,11 +101,16 @@ func TestTraceFromJaegerHasClientSpans(t *testing.T) {
 	c := &cliFixture{t, &clienttest.Cluster{}}
 	ask := func(id string) runResult {
 		var out, errs bytes.Buffer
-		code := run(c.Context(), []string{"--addr", testkit.ReserveAddr(t), "trace", id, "--jaeger", jaeger.URL + "/base"}, strings.NewReader(""), &out, &errs)
+		code := run(c.Context(),
+			[]string{"--addr", testkit.ReserveAddr(t), "trace", id, "--jaeger", jaeger.URL + "/base"},
+			strings.NewReader(""), &out, &errs)
 		return runResult{code, out.String(), errs.String()}
 	}
 	r := ask(id)
-	for _, want := range []string{"2 spans, mrctl, node 3", "append            mrctl", "└ append receive  node 3", "offset=7 see trace ee FAILED: broken"} {
+	for _, want := range []string{
+		"2 spans, mrctl, node 3", "append            mrctl", "└ append receive  node 3",
+		"offset=7 see trace ee FAILED: broken",
+	} {
 		if !strings.Contains(r.stdout, want) {
 			t.Errorf("trace --jaeger output lacks %q:\n%s%s", want, r.stdout, r.stderr)
 		}

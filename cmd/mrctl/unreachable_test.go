@@ -13,8 +13,11 @@ func TestUnreachableErrorMentionsAddrFlag(t *testing.T) {
 		c := startCluster(t, 1)
 		c.cluster.StopNode(1)
 		r := c.run(nil, "topic", "list", "--timeout", "2s")
-		if r.exitCode != cli.ExitUnreachable || !strings.Contains(r.stderr, "no node is reachable: "+c.cluster.Addrs()[0]+": connection refused") || !strings.Contains(r.stderr, "check the node addresses that you passed with --addr") {
-			t.Errorf("topic list with the node stopped = %+v, want ExitUnreachable with the address, 'connection refused' and an --addr hint", r)
+		if r.exitCode != cli.ExitUnreachable ||
+			!strings.Contains(r.stderr, "no node is reachable: "+c.cluster.Addrs()[0]+": connection refused") ||
+			!strings.Contains(r.stderr, "check the node addresses that you passed with --addr") {
+			t.Errorf("topic list with the node stopped = %+v, want ExitUnreachable with the address, "+
+				"'connection refused' and an --addr hint", r)
 		}
 	})
 }

@@ -28,7 +28,8 @@ func TestUsageErrorsNameTheProblem(t *testing.T) {
 		"append":                  "mrctl append needs TOPIC",
 	} {
 		r := c.run(strings.NewReader(""), strings.Fields(line)...)
-		if r.exitCode != cli.ExitUsage || r.stdout != "" || !strings.Contains(r.stderr, want) || !strings.Contains(r.stderr, `Try "mrctl `) {
+		if r.exitCode != cli.ExitUsage || r.stdout != "" || !strings.Contains(r.stderr, want) ||
+			!strings.Contains(r.stderr, `Try "mrctl `) {
 			t.Errorf("mrctl %s = %+v, want ExitUsage with %q, a help hint and empty stdout", line, r, want)
 		}
 	}

@@ -30,12 +30,16 @@ func TestLoginPasswordIsNotUsedAsNewPassword(t *testing.T) {
 			// loginFile, if set, is the password file that must log the newly created user in.
 			loginFile string
 		}{
-			{false, "user create NAME --user root --password-file ROOT --new-password-file NEW", cli.ExitOK, "", newFile},
-			{false, "--user root --password-file ROOT user create NAME --new-password-file NEW", cli.ExitOK, "", newFile},
-			{false, "user create NAME --user root --password-file ROOT --generate", cli.ExitOK, "save the generated password", ""},
+			{false, "user create NAME --user root --password-file ROOT --new-password-file NEW",
+				cli.ExitOK, "", newFile},
+			{false, "--user root --password-file ROOT user create NAME --new-password-file NEW",
+				cli.ExitOK, "", newFile},
+			{false, "user create NAME --user root --password-file ROOT --generate",
+				cli.ExitOK, "save the generated password", ""},
 			{false, "user create NAME --user root --password-file ROOT --certificate", cli.ExitOK, "", ""},
 			{false, "user password user0 --password-file ROOT --user root --new-password-file NEW", cli.ExitOK, "", ""},
-			{true, "user create NAME --new-password-file COPY", cli.ExitOK, "is the same as the password of root", g.rootPasswordFile},
+			{true, "user create NAME --new-password-file COPY", cli.ExitOK, "is the same as the password of root",
+				g.rootPasswordFile},
 
 			{true, "user create NAME --password-file NEW", cli.ExitOK, "", newFile},
 			{true, "--user root user create NAME --password-file NEW", cli.ExitOK, "", newFile},
@@ -49,7 +53,8 @@ func TestLoginPasswordIsNotUsedAsNewPassword(t *testing.T) {
 			{true, "user password user0 --user root --password-file ROOT", cli.ExitUsage, ambiguous, ""},
 			{true, "user password user0 --password-file ROOT", cli.ExitUsage, ambiguous, ""},
 			{true, "user create NAME --new-password-file=", cli.ExitUsage, "needs a file name", ""},
-			{true, "--password-file ROOT user create NAME --password-file NEW --generate", cli.ExitUsage, "both before and after", ""},
+			{true, "--password-file ROOT user create NAME --password-file NEW --generate",
+				cli.ExitUsage, "both before and after", ""},
 		} {
 			t.Setenv("MULTIRAFT_USER", "")
 			t.Setenv("MULTIRAFT_PASSWORD_FILE", "")
@@ -58,9 +63,11 @@ func TestLoginPasswordIsNotUsedAsNewPassword(t *testing.T) {
 				t.Setenv("MULTIRAFT_PASSWORD_FILE", g.rootPasswordFile)
 			}
 			name := fmt.Sprint("user", i)
-			placeholders := strings.NewReplacer("NAME", name, "ROOT", g.rootPasswordFile, "NEW", newFile, "COPY", g.writeFile("copy", "first\r\n"))
+			placeholders := strings.NewReplacer("NAME", name, "ROOT", g.rootPasswordFile, "NEW", newFile, "COPY",
+				g.writeFile("copy", "first\r\n"))
 			r := g.runAs("", "", "", strings.Fields(placeholders.Replace(tt.line))...)
-			if r.exitCode != tt.exitCode || !strings.Contains(r.stderr, tt.stderr) || tt.stderr == "" && r.stderr != "" {
+			if r.exitCode != tt.exitCode || !strings.Contains(r.stderr, tt.stderr) ||
+				tt.stderr == "" && r.stderr != "" {
 				t.Errorf("mrctl %s = %+v, want exit code %d and stderr message %q", tt.line, r, tt.exitCode, tt.stderr)
 			}
 			if tt.loginFile == "" {
@@ -88,7 +95,8 @@ func TestOnlyPasswordFileShadowsGlobalFlag(t *testing.T) {
 	})
 	got := strings.Join(shadows, ", ")
 	if got != "mrctl user create --password-file, mrctl user password --password-file" {
-		t.Errorf("flags that shadow a global flag = %q, want only --password-file of user create and user password", got)
+		t.Errorf("flags that shadow a global flag = %q, want only --password-file of user create and user password",
+			got)
 	}
 }
 
@@ -107,7 +115,8 @@ func TestLostAdminPasswordCanBeReset(t *testing.T) {
 		})
 		g := &authFixture{T: t, addr: c.Nodes[1].ClientAddr()}
 		lost := g.writeFile("lost", "lost")
-		if r := g.runAs("root", lost, "", "user", "delete", "root"); r.exitCode != cli.ExitAccessDenied || !strings.Contains(r.stderr, "last administrator") {
+		if r := g.runAs("root", lost, "", "user", "delete", "root"); r.exitCode != cli.ExitAccessDenied ||
+			!strings.Contains(r.stderr, "last administrator") {
 			t.Fatalf("user delete of the only administrator = %+v, want ExitAccessDenied with 'last administrator'", r)
 		}
 		mustRun := func(args ...string) string {
@@ -129,12 +138,17 @@ func TestLostAdminPasswordCanBeReset(t *testing.T) {
 		host, _, _ := strings.Cut(g.addr, ":")
 		mustRun("cert", "ca", dir)
 		mustRun("cert", "node", dir, "1", host)
-		tls := tlsfiles.Paths{CA: filepath.Join(dir, "ca.crt"), Cert: filepath.Join(dir, "node-1.crt"), Key: filepath.Join(dir, "node-1.key")}
+		tls := tlsfiles.Paths{
+			CA:   filepath.Join(dir, "ca.crt"),
+			Cert: filepath.Join(dir, "node-1.crt"),
+			Key:  filepath.Join(dir, "node-1.key"),
+		}
 		restart(tls)
 		if r := g.runAs("", "", "", "user", "password", "root", "--generate"); r.exitCode != cli.ExitAccessDenied {
 			t.Errorf("password reset without the node certificate = %+v, want ExitAccessDenied", r)
 		}
-		g.rootPasswordFile = g.writeFile("new", mustRun("--tls-ca", tls.CA, "--tls-cert", tls.Cert, "--tls-key", tls.Key, "user", "password", "root", "--generate"))
+		g.rootPasswordFile = g.writeFile("new", mustRun("--tls-ca", tls.CA, "--tls-cert", tls.Cert,
+			"--tls-key", tls.Key, "user", "password", "root", "--generate"))
 		restart(tlsfiles.Paths{})
 		g.runAsRoot("acl", "list")
 		if r := g.runAs("root", lost, "", "acl", "list"); r.exitCode != cli.ExitAccessDenied {

@@ -30,11 +30,18 @@ func TestUserQuotaSetsAppendAndReadSeparately(t *testing.T) {
 			}
 		}
 		list := strings.Join(strings.Fields(g.runAsRoot("user", "list")), " ")
-		if want := "billing password 0 10MB/s 1MB/s (default) root password 0 unlimited 1MB/s (default)"; !strings.HasSuffix(list, want) {
+		if want := "billing password 0 10MB/s 1MB/s (default) root password 0 " +
+			"unlimited 1MB/s (default)"; !strings.HasSuffix(list, want) {
 			t.Errorf("user list printed %q, want suffix %q", list, want)
 		}
 		// The cases are independent, so their order does not matter.
-		for args, want := range map[string]int{"": cli.ExitUsage, "billing --all": cli.ExitUsage, "--all --read default": cli.ExitUsage, "billing --append 0 --read x": cli.ExitUsage, "nobody --append 1MB": cli.ExitFailed} {
+		for args, want := range map[string]int{
+			"":                            cli.ExitUsage,
+			"billing --all":               cli.ExitUsage,
+			"--all --read default":        cli.ExitUsage,
+			"billing --append 0 --read x": cli.ExitUsage,
+			"nobody --append 1MB":         cli.ExitFailed,
+		} {
 			r := g.runAs("root", g.rootPasswordFile, "", append([]string{"user", "quota"}, strings.Fields(args)...)...)
 			if r.exitCode != want {
 				t.Errorf("mrctl user quota %s = %+v, want exit code %d", args, r, want)

@@ -34,7 +34,9 @@ func newVersionCommand(o *cli.Options) *cobra.Command {
 				Version string `json:"version"`
 				Go      string `json:"go"`
 			}{versionString(), runtime.Version()}
-			return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprint(w, formatVersionLine(v.Version)) })
+			return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
+				fmt.Fprint(w, formatVersionLine(v.Version))
+			})
 		},
 	}
 }

@@ -33,8 +33,10 @@ func TestTrialRestoreVerifiesBackupAndCleansUp(t *testing.T) {
 		RestoreSeconds float64 `json:"restore_seconds"`
 	}
 	out := mrctlStdout(ctx, t, c, "backup", "rehearse", dir, "--work-dir", work, "-o", "json")
-	if err := json.Unmarshal([]byte(out), &res); err != nil || !res.Same || len(res.Topics) != 2 || res.Topics[0].Records+res.Topics[1].Records != 20_900 || res.ConsumerGroups != 1 || res.RestoreSeconds <= 0 {
-		t.Errorf("backup rehearse printed %s (parse error %v), want a match with 2 topics, 20900 records, 1 consumer group and a restore time", out, err)
+	if err := json.Unmarshal([]byte(out), &res); err != nil || !res.Same || len(res.Topics) != 2 ||
+		res.Topics[0].Records+res.Topics[1].Records != 20_900 || res.ConsumerGroups != 1 || res.RestoreSeconds <= 0 {
+		t.Errorf("backup rehearse printed %s (parse error %v), want a match with 2 topics, 20900 records, "+
+			"1 consumer group and a restore time", out, err)
 	}
 	if left, err := os.ReadDir(work); err != nil || len(left) > 0 {
 		t.Errorf("ReadDir(work dir) after backup rehearse = %v, %v, want no files", left, err)
@@ -42,8 +44,10 @@ func TestTrialRestoreVerifiesBackupAndCleansUp(t *testing.T) {
 	segments, err := filepath.Glob(filepath.Join(dir, "topic-*", "*"))
 	must(t, err)
 	must(t, os.Truncate(segments[0], 100))
-	if _, errOut, err := runMrctlAllowingFailure(ctx, c, "backup", "rehearse", dir, "--work-dir", work); err == nil || !strings.Contains(errOut, "the backup is corrupt") {
-		t.Errorf("backup rehearse with a truncated segment = %v, want a failure with 'the backup is corrupt':\n%s", err, errOut)
+	if _, errOut, err := runMrctlAllowingFailure(ctx, c, "backup", "rehearse", dir, "--work-dir", work); err == nil ||
+		!strings.Contains(errOut, "the backup is corrupt") {
+		t.Errorf("backup rehearse with a truncated segment = %v, want a failure with 'the backup is corrupt':\n%s",
+			err, errOut)
 	}
 }
 
@@ -70,7 +74,8 @@ func TestPointInTimeRestoreUsesAppendTime(t *testing.T) {
 	for p := range 2 {
 		got := digestRecords(ctx, t, c, "before", p, "end")
 		if got != digestRecords(ctx, t, c, "kinds", p, "450") || got.lineCount != 450 {
-			t.Errorf("restore --until left %d records in partition %d, want an exact copy of the source's first 450", got.lineCount, p)
+			t.Errorf("restore --until left %d records in partition %d, want an exact copy of the source's first 450",
+				got.lineCount, p)
 		}
 	}
 }

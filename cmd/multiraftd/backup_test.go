@@ -32,7 +32,9 @@ func mrctlStdout(ctx context.Context, t *testing.T, c *localcluster.Cluster, arg
 	return out
 }
 
-func runMrctlAllowingFailure(ctx context.Context, c *localcluster.Cluster, args ...string) (stdout, stderr string, err error) {
+func runMrctlAllowingFailure(
+	ctx context.Context, c *localcluster.Cluster, args ...string,
+) (stdout, stderr string, err error) {
 	var out, errOut strings.Builder
 	cmd := c.MrctlCommand(ctx, args...)
 	cmd.Stdout = &out
@@ -50,9 +52,12 @@ type outputDigest struct {
 
 // digestRecords returns the size and hash of a partition's records below toOffset. The hash covers
 // the JSON output of "mrctl read", so it includes offsets, timestamps, keys, values and headers.
-func digestRecords(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, partition int, toOffset string) outputDigest {
+func digestRecords(
+	ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, partition int, toOffset string,
+) outputDigest {
 	t.Helper()
-	cmd := c.MrctlCommand(ctx, "read", topic, "--partition", fmt.Sprint(partition), "--from", "start", "--to", toOffset, "--print", "json")
+	cmd := c.MrctlCommand(ctx, "read", topic, "--partition", fmt.Sprint(partition), "--from", "start", "--to", toOffset,
+		"--print", "json")
 	var errOut strings.Builder
 	cmd.Stderr = &errOut
 	out, err := cmd.StdoutPipe()
@@ -69,7 +74,8 @@ func digestRecords(ctx context.Context, t *testing.T, c *localcluster.Cluster, t
 		hash.Write(buf[:n])
 	}
 	if end := cmd.Wait(); !errors.Is(err, io.EOF) || end != nil {
-		t.Fatalf("mrctl read %s: stdout ended with %v, Wait() = %v, want io.EOF and nil\n%s", topic, err, end, errOut.String())
+		t.Fatalf("mrctl read %s: stdout ended with %v, Wait() = %v, want io.EOF and nil\n%s",
+			topic, err, end, errOut.String())
 	}
 	hash.Sum(p.sum[:0])
 	return p
@@ -83,9 +89,17 @@ func appendVariedRecords(ctx context.Context, t *testing.T, cl *client.Client, t
 	must(t, err)
 	for i := range n {
 		batch, err := recordbatch.Encode(nil, recordbatch.None, []client.Record{
-			{Key: fmt.Appendf(nil, "key %d", i), Value: fmt.Appendf(nil, "value %d", i), TimestampMillis: int64(1_600_000_000_000 + i)},
+			{
+				Key:             fmt.Appendf(nil, "key %d", i),
+				Value:           fmt.Appendf(nil, "value %d", i),
+				TimestampMillis: int64(1_600_000_000_000 + i),
+			},
 			{Key: []byte{}, Value: nil, TimestampMillis: 0},
-			{Value: []byte{0xff, 0, '\n'}, TimestampMillis: -1, Headers: []client.Header{{Key: "trace", Value: []byte{1, 2}}, {Key: "trace"}}},
+			{
+				Value:           []byte{0xff, 0, '\n'},
+				TimestampMillis: -1,
+				Headers:         []client.Header{{Key: "trace", Value: []byte{1, 2}}, {Key: "trace"}},
+			},
 		})
 		must(t, err)
 		_, err = p.AppendBatch(ctx, i%partitions, batch)
@@ -97,7 +111,8 @@ func appendVariedRecords(ctx context.Context, t *testing.T, cl *client.Client, t
 // appendBulkRecords appends records of 1000 bytes to a topic with two partitions.
 func appendBulkRecords(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, records int) {
 	t.Helper()
-	bench := c.Command(ctx, "mrbench", "append", "--addr", c.ClientAddrsFlagValue(), "--topic", topic, "--partitions", "2", "--records", fmt.Sprint(records), "--size", "1000")
+	bench := c.Command(ctx, "mrbench", "append", "--addr", c.ClientAddrsFlagValue(), "--topic", topic,
+		"--partitions", "2", "--records", fmt.Sprint(records), "--size", "1000")
 	if out, err := bench.CombinedOutput(); err != nil {
 		t.Fatalf("mrbench append failed: %v\n%s", err, out)
 	}
@@ -105,7 +120,9 @@ func appendBulkRecords(ctx context.Context, t *testing.T, c *localcluster.Cluste
 
 // killLeaders repeatedly kills and restarts the leader of partition 0 until stop is closed. It
 // returns the number of kills that completed before stop was closed.
-func killLeaders(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, stop <-chan struct{}) (kills int) {
+func killLeaders(
+	ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, stop <-chan struct{},
+) (kills int) {
 	t.Helper()
 	for {
 		leader := awaitPartitionZeroLeader(ctx, t, c, topic)
@@ -128,7 +145,9 @@ func killLeaders(ctx context.Context, t *testing.T, c *localcluster.Cluster, top
 
 // runWhileKillingLeaders runs mrctl while leaders of topic are being killed, and returns the number
 // of kills.
-func runWhileKillingLeaders(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, args ...string) int {
+func runWhileKillingLeaders(
+	ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, args ...string,
+) int {
 	t.Helper()
 	done := make(chan struct{})
 	var errOut string
@@ -141,7 +160,8 @@ func runWhileKillingLeaders(ctx context.Context, t *testing.T, c *localcluster.C
 	if err != nil {
 		t.Fatalf("mrctl %v failed while leaders were being killed: %v\n%s", args, err, errOut)
 	}
-	t.Logf("mrctl %s: %d leaders were killed; %s", args[0], kills, errOut[strings.LastIndex(strings.TrimSpace(errOut), "\n")+1:])
+	t.Logf("mrctl %s: %d leaders were killed; %s",
+		args[0], kills, errOut[strings.LastIndex(strings.TrimSpace(errOut), "\n")+1:])
 	return kills
 }
 
@@ -180,7 +200,8 @@ func TestBackupRestoreSurvivesLeaderKills(t *testing.T) {
 			// after the backup.
 			end := fmt.Sprint(got.lineCount)
 			if want := digestRecords(ctx, t, from, topic, p, end); got != want || got.lineCount == 0 {
-				t.Errorf("read of restored %s/%d printed %d bytes, want the source's nonempty output (%d bytes)", topic, p, got.byteCount, want.byteCount)
+				t.Errorf("read of restored %s/%d printed %d bytes, want the source's nonempty output (%d bytes)",
+					topic, p, got.byteCount, want.byteCount)
 			}
 			if topic == "kinds" && got != digestRecords(ctx, t, from, topic, p, "end") {
 				t.Errorf("restored %s/%d differs from the whole source partition, want identical records", topic, p)
@@ -207,7 +228,9 @@ func TestRestoreResumesAfterKill(t *testing.T) {
 		cmd := c.MrctlCommand(ctx, args...)
 		must(t, cmd.Start())
 		before := countRecords(ctx, cl, "again")
-		testkit.Eventually(t, "more of the restored topic is there", func() bool { return countRecords(ctx, cl, "again") > before })
+		testkit.Eventually(t, "more of the restored topic is there", func() bool {
+			return countRecords(ctx, cl, "again") > before
+		})
 		must(t, cmd.Process.Signal(signal))
 		err := cmd.Wait()
 		t.Logf("%v after %d of 83000 records: %v", signal, countRecords(ctx, cl, "again"), err)
@@ -220,7 +243,8 @@ func TestRestoreResumesAfterKill(t *testing.T) {
 		want := digestRecords(ctx, t, c, "t", p, "end")
 		got := digestRecords(ctx, t, c, "again", p, "end")
 		if got != want || got.lineCount == 0 {
-			t.Errorf("read of partition %d after the resumed restore printed %d bytes, want the source's nonempty output (%d bytes)", p, got.byteCount, want.byteCount)
+			t.Errorf("read of partition %d after the resumed restore printed %d bytes, want the source's nonempty "+
+				"output (%d bytes)", p, got.byteCount, want.byteCount)
 		}
 	}
 }
@@ -253,8 +277,11 @@ func TestBackupToFullDiskLeavesNoPartialData(t *testing.T) {
 	fillDisk(ctx, t, cl, "large", 30)
 	for _, args := range [][]string{{"backup", dir + "2"}, {"backup", dir, "--incremental"}} {
 		_, errOut, err := runMrctlAllowingFailure(ctx, c, args...)
-		if err == nil || !strings.Contains(errOut, "no space left on device") || !strings.Contains(errOut, args[1]+" is unchanged") {
-			t.Errorf("mrctl %v on a full disk = %v, want a failure with 'no space left on device' and 'is unchanged': %s", args, err, errOut)
+		if err == nil || !strings.Contains(errOut, "no space left on device") ||
+			!strings.Contains(errOut, args[1]+" is unchanged") {
+			t.Errorf(
+				"mrctl %v on a full disk = %v, want a failure with 'no space left on device' and "+
+					"'is unchanged': %s", args, err, errOut)
 		}
 	}
 	if _, err := os.Stat(dir + "2"); err == nil {

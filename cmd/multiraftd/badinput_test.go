@@ -81,9 +81,16 @@ func (in invalidRPCBuilder) newAppendCall(topic uint64, partition uint32, b []by
 	}
 }
 
-func (in invalidRPCBuilder) newCreateTopicCall(name string, partitions, replicas uint32, requestID []byte) func() error {
+func (in invalidRPCBuilder) newCreateTopicCall(
+	name string, partitions, replicas uint32, requestID []byte,
+) func() error {
 	return func() error {
-		_, err := in.clients.admin.CreateTopic(in.ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: partitions, Replicas: replicas, RequestId: requestID})
+		_, err := in.clients.admin.CreateTopic(in.ctx, &multiraftv1.CreateTopicRequest{
+			Name:       name,
+			Partitions: partitions,
+			Replicas:   replicas,
+			RequestId:  requestID,
+		})
 		return err
 	}
 }
@@ -110,7 +117,9 @@ func TestBadInputIsRejectedWithoutEffect(t *testing.T) {
 	id := desc.GetTopicId()
 	r := dialRPCClients(t, c.ClientAddr(1))
 	stored, err := r.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: &multiraftv1.AppendItem{
-		TopicId: id, Content: &multiraftv1.AppendItem_Batch{Batch: encodeBatch(t, recordbatch.Producer{ID: 77, Epoch: 3}, "first")}}})
+		TopicId: id,
+		Content: &multiraftv1.AppendItem_Batch{Batch: encodeBatch(t, recordbatch.Producer{ID: 77, Epoch: 3}, "first")},
+	}})
 	must(t, err)
 	if rec := stored.GetReceipt(); rec.GetFirstOffset() != 0 || rec.GetFsyncedReplicas() < 2 {
 		t.Fatalf("AppendOnce() receipt = %v, want offset 0 and at least 2 fsynced replicas", rec)
@@ -126,27 +135,43 @@ func TestBadInputIsRejectedWithoutEffect(t *testing.T) {
 		code   codes.Code
 		reason string
 	}{
-		{"an unknown topic", in.newAppendCall(99, 0, encodeBatch(t, recordbatch.None, "x")), codes.NotFound, "UNKNOWN_TOPIC"},
-		{"a partition out of range", in.newAppendCall(id, 1, encodeBatch(t, recordbatch.None, "x")), codes.NotFound, "UNKNOWN_PARTITION"},
+		{"an unknown topic",
+			in.newAppendCall(99, 0, encodeBatch(t, recordbatch.None, "x")), codes.NotFound, "UNKNOWN_TOPIC"},
+		{"a partition out of range",
+			in.newAppendCall(id, 1, encodeBatch(t, recordbatch.None, "x")), codes.NotFound, "UNKNOWN_PARTITION"},
 		{"no content", in.newAppendCall(id, 0, nil), codes.InvalidArgument, ""},
 		{"a batch that is none", in.newAppendCall(id, 0, []byte("hello")), codes.InvalidArgument, "INVALID_BATCH"},
 		{"a flipped bit", in.newAppendCall(id, 0, flipped), codes.DataLoss, "CORRUPT_BATCH"},
-		{"a record over the limit", in.newAppendCall(id, 0, encodeBatch(t, recordbatch.None, string(make([]byte, 4<<20+1)))), codes.InvalidArgument, "RECORD_TOO_LARGE"},
-		{"an unknown producer", in.newAppendCall(id, 0, encodeBatch(t, recordbatch.Producer{ID: 78, Sequence: 5}, "x")), codes.FailedPrecondition, "UNKNOWN_PRODUCER"},
-		{"a sequence gap", in.newAppendCall(id, 0, encodeBatch(t, recordbatch.Producer{ID: 77, Epoch: 3, Sequence: 5}, "x")), codes.FailedPrecondition, "SEQUENCE_GAP"},
-		{"a fenced epoch", in.newAppendCall(id, 0, encodeBatch(t, recordbatch.Producer{ID: 77, Epoch: 2, Sequence: 1}, "x")), codes.FailedPrecondition, "PRODUCER_FENCED"},
+		{"a record over the limit",
+			in.newAppendCall(id, 0, encodeBatch(t, recordbatch.None, string(make([]byte, 4<<20+1)))),
+			codes.InvalidArgument, "RECORD_TOO_LARGE"},
+		{"an unknown producer", in.newAppendCall(id, 0, encodeBatch(t, recordbatch.Producer{ID: 78, Sequence: 5}, "x")),
+			codes.FailedPrecondition, "UNKNOWN_PRODUCER"},
+		{"a sequence gap",
+			in.newAppendCall(id, 0, encodeBatch(t, recordbatch.Producer{ID: 77, Epoch: 3, Sequence: 5}, "x")),
+			codes.FailedPrecondition, "SEQUENCE_GAP"},
+		{"a fenced epoch",
+			in.newAppendCall(id, 0, encodeBatch(t, recordbatch.Producer{ID: 77, Epoch: 2, Sequence: 1}, "x")),
+			codes.FailedPrecondition, "PRODUCER_FENCED"},
 		{"no item", func() error {
 			_, err := r.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{})
 			return err
 		}, codes.InvalidArgument, "INVALID_ARGUMENT"},
 		{"an empty topic name", in.newCreateTopicCall("", 1, 3, request), codes.InvalidArgument, "INVALID_ARGUMENT"},
-		{"a topic name with a slash", in.newCreateTopicCall("a/b", 1, 3, request), codes.InvalidArgument, "INVALID_ARGUMENT"},
+		{"a topic name with a slash",
+			in.newCreateTopicCall("a/b", 1, 3, request), codes.InvalidArgument, "INVALID_ARGUMENT"},
 		{"no partitions", in.newCreateTopicCall("n", 0, 3, request), codes.InvalidArgument, "INVALID_ARGUMENT"},
-		{"too many partitions", in.newCreateTopicCall("n", 1001, 3, request), codes.InvalidArgument, "INVALID_ARGUMENT"},
+		{"too many partitions",
+			in.newCreateTopicCall("n", 1001, 3, request), codes.InvalidArgument, "INVALID_ARGUMENT"},
 		{"a short request id", in.newCreateTopicCall("n", 1, 3, []byte{1}), codes.InvalidArgument, "INVALID_ARGUMENT"},
-		{"a read without a position", in.newReadCall(&multiraftv1.ReadRequest{TopicId: id}), codes.InvalidArgument, "INVALID_ARGUMENT"},
-		{"a read past the end", in.newReadCall(&multiraftv1.ReadRequest{TopicId: id, From: &multiraftv1.ReadRequest_Offset{Offset: 2}}), codes.OutOfRange, "OFFSET_OUT_OF_RANGE"},
-		{"a read of an unknown topic", in.newReadCall(&multiraftv1.ReadRequest{TopicId: 99, From: &multiraftv1.ReadRequest_Offset{}}), codes.NotFound, "UNKNOWN_TOPIC"},
+		{"a read without a position",
+			in.newReadCall(&multiraftv1.ReadRequest{TopicId: id}), codes.InvalidArgument, "INVALID_ARGUMENT"},
+		{"a read past the end",
+			in.newReadCall(&multiraftv1.ReadRequest{TopicId: id, From: &multiraftv1.ReadRequest_Offset{Offset: 2}}),
+			codes.OutOfRange, "OFFSET_OUT_OF_RANGE"},
+		{"a read of an unknown topic",
+			in.newReadCall(&multiraftv1.ReadRequest{TopicId: 99, From: &multiraftv1.ReadRequest_Offset{}}),
+			codes.NotFound, "UNKNOWN_TOPIC"},
 		{"an unknown group", func() error {
 			_, err := r.admin.DescribeGroup(ctx, &multiraftv1.DescribeGroupRequest{GroupId: 4711})
 			return err
@@ -155,7 +180,8 @@ func TestBadInputIsRejectedWithoutEffect(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			err := tc.call()
 			if status.Code(err) != tc.code || tc.reason != "" && errorReason(err) != tc.reason {
-				t.Fatalf("the invalid request returned %v (reason %q), want %v %s", err, errorReason(err), tc.code, tc.reason)
+				t.Fatalf("the invalid request returned %v (reason %q), want %v %s",
+					err, errorReason(err), tc.code, tc.reason)
 			}
 			if status.Convert(err).Message() == "" {
 				t.Fatal("the invalid request returned an error with an empty message, want an explanation")
@@ -184,9 +210,14 @@ func awaitAllEntriesApplied(ctx context.Context, t *testing.T, r rpcClients) map
 // For the test topic's partition, the function checks the record count instead. An append with a
 // bad producer sequence number enters the Raft log before it is rejected, so it changes that
 // partition's hash.
-func wantNothingStored(ctx context.Context, t *testing.T, r rpcClients, hashesBefore map[uint64]uint64, topicID uint64) {
+func wantNothingStored(
+	ctx context.Context, t *testing.T, r rpcClients, hashesBefore map[uint64]uint64, topicID uint64,
+) {
 	t.Helper()
-	desc, err := r.log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topicID}, Linearizable: true})
+	desc, err := r.log.Describe(ctx, &multiraftv1.DescribeRequest{
+		Topic:        &multiraftv1.DescribeRequest_TopicId{TopicId: topicID},
+		Linearizable: true,
+	})
 	must(t, err)
 	p := desc.GetPartitions()[0]
 	if p.GetHighWatermark() != 1 {
@@ -194,7 +225,8 @@ func wantNothingStored(ctx context.Context, t *testing.T, r rpcClients, hashesBe
 	}
 	for g, h := range appliedHashByRaftGroup(ctx, t, r) {
 		if g != p.GetGroupId() && hashesBefore[g] != h {
-			t.Errorf("applied hash of Raft group %d after the invalid requests = %x, want unchanged %x", g, h, hashesBefore[g])
+			t.Errorf("applied hash of Raft group %d after the invalid requests = %x, want unchanged %x",
+				g, h, hashesBefore[g])
 		}
 	}
 }

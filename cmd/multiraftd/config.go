@@ -32,7 +32,10 @@ func envVarName(key string) string {
 
 // clientEnvVars lists the environment variables of mrctl and mrbench. The server ignores them,
 // although it rejects other unknown MULTIRAFT_ variables.
-var clientEnvVars = []string{"MULTIRAFT_ADDR", "MULTIRAFT_TLS_CA", "MULTIRAFT_TLS_CERT", "MULTIRAFT_TLS_KEY", "MULTIRAFT_TLS_SERVER_NAME", passwordEnv}
+var clientEnvVars = []string{
+	"MULTIRAFT_ADDR", "MULTIRAFT_TLS_CA", "MULTIRAFT_TLS_CERT", "MULTIRAFT_TLS_KEY",
+	"MULTIRAFT_TLS_SERVER_NAME", passwordEnv,
+}
 
 // loadConfig merges the defaults, the file, the environment and the flags, in increasing order of
 // precedence. It reports all problems in one error.
@@ -93,7 +96,8 @@ func (e mergedSettings) applyEnvVars() (problems []string) {
 		}
 		key := strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(name, envPrefix)), "_", "-")
 		if !isSetting(key) {
-			problems = append(problems, fmt.Sprintf("unknown environment variable %s%s", name, suggestSimilarEnvVars(name)))
+			problems = append(problems,
+				fmt.Sprintf("unknown environment variable %s%s", name, suggestSimilarEnvVars(name)))
 			continue
 		}
 		e[key] = settingValue{text, envVarOriginPrefix + name}
@@ -114,16 +118,27 @@ func (e mergedSettings) commaSeparatedValues(key string) (list []string) {
 
 // tlsPaths returns the TLS files of one listener. settingPrefix is "client-tls" or "peer-tls".
 func (e mergedSettings) tlsPaths(settingPrefix string) tlsfiles.Paths {
-	return tlsfiles.Paths{Cert: e.Text(settingPrefix + "-cert"), Key: e.Text(settingPrefix + "-key"), CA: e.Text(settingPrefix + "-ca")}
+	return tlsfiles.Paths{
+		Cert: e.Text(settingPrefix + "-cert"),
+		Key:  e.Text(settingPrefix + "-key"),
+		CA:   e.Text(settingPrefix + "-ca"),
+	}
 }
 
 // buildConfig converts the merged settings to a node.Config and reports every invalid value.
 func buildConfig(settings mergedSettings, stderr io.Writer) (cfg node.Config, logger *slog.Logger, problems []string) {
 	bad := func(format string, args ...any) { problems = append(problems, fmt.Sprintf(format, args...)) }
 	cfg = node.Config{
-		DataDir: settings.Text("data-dir"), ClientAddr: settings.Text("client-addr"), PeerAddr: settings.Text("peer-addr"), HTTPAddr: settings.Text("http-addr"),
-		AdvertiseClient: settings.Text("advertise-client"), AdvertisePeer: settings.Text("advertise-peer"), Rack: settings.Text("rack"), Version: releaseVersion,
-		ClientTLS: settings.tlsPaths("client-tls"), PeerTLS: settings.tlsPaths("peer-tls"),
+		DataDir:         settings.Text("data-dir"),
+		ClientAddr:      settings.Text("client-addr"),
+		PeerAddr:        settings.Text("peer-addr"),
+		HTTPAddr:        settings.Text("http-addr"),
+		AdvertiseClient: settings.Text("advertise-client"),
+		AdvertisePeer:   settings.Text("advertise-peer"),
+		Rack:            settings.Text("rack"),
+		Version:         releaseVersion,
+		ClientTLS:       settings.tlsPaths("client-tls"),
+		PeerTLS:         settings.tlsPaths("peer-tls"),
 	}
 	if id, err := strconv.ParseUint(settings.Text("node-id"), 10, 32); err != nil {
 		bad("%s %q: want a number", settings.flagNameWithSource("node-id"), settings.Text("node-id"))
@@ -137,12 +152,15 @@ func buildConfig(settings mergedSettings, stderr io.Writer) (cfg node.Config, lo
 			bad("%s: %v", settings.flagNameWithSource("bootstrap"), err)
 		}
 	}
-	cfg.Join, cfg.KafkaAddrs, cfg.AdvertiseKafka = settings.commaSeparatedValues("join"), settings.commaSeparatedValues("kafka-addr"), settings.commaSeparatedValues("advertise-kafka")
+	cfg.Join, cfg.KafkaAddrs, cfg.AdvertiseKafka =
+		settings.commaSeparatedValues("join"), settings.commaSeparatedValues("kafka-addr"),
+		settings.commaSeparatedValues("advertise-kafka")
 	settings.applyDurationSettings(&cfg, bad)
 	settings.applySizeSettings(&cfg, bad)
 	cfg.ClientConnectionsMax, err = strconv.Atoi(settings.Text("client-connections-max"))
 	if err != nil {
-		bad("%s %q: want a number", settings.flagNameWithSource("client-connections-max"), settings.Text("client-connections-max"))
+		bad("%s %q: want a number",
+			settings.flagNameWithSource("client-connections-max"), settings.Text("client-connections-max"))
 	}
 	cfg.MemoryBytes, err = settings.memoryLimitBytes()
 	if err != nil {
@@ -158,7 +176,14 @@ func buildConfig(settings mergedSettings, stderr io.Writer) (cfg node.Config, lo
 	for _, b := range []struct {
 		key string
 		to  *bool
-	}{{"insecure", &cfg.Insecure}, {"tls-optional", &cfg.TLSOptional}, {"metrics-open", &cfg.MetricsOpen}, {"http-open", &cfg.HTTPOpen}, {"kafka-auto-create", &create}, {"bootstrap-or-join", &cfg.BootstrapOrJoin}} {
+	}{
+		{"insecure", &cfg.Insecure},
+		{"tls-optional", &cfg.TLSOptional},
+		{"metrics-open", &cfg.MetricsOpen},
+		{"http-open", &cfg.HTTPOpen},
+		{"kafka-auto-create", &create},
+		{"bootstrap-or-join", &cfg.BootstrapOrJoin},
+	} {
 		*b.to, err = strconv.ParseBool(settings.Text(b.key))
 		if err != nil {
 			bad("%s %q: want true or false", settings.flagNameWithSource(b.key), settings.Text(b.key))
@@ -190,13 +215,15 @@ func (e mergedSettings) applyDurationSettings(cfg *node.Config, bad func(string,
 	var err error
 	cfg.ReplaceAfter, err = cliutil.ParseDuration(e.Text("replace-after"))
 	if err != nil || cfg.ReplaceAfter < 0 {
-		bad("%s %q: want a duration such as 5m, or 0 for never", e.flagNameWithSource("replace-after"), e.Text("replace-after"))
+		bad("%s %q: want a duration such as 5m, or 0 for never",
+			e.flagNameWithSource("replace-after"), e.Text("replace-after"))
 	} else if cfg.ReplaceAfter == 0 {
 		cfg.ReplaceAfter = -1
 	}
 	cfg.RebalanceAfter, err = cliutil.ParseDuration(e.Text("rebalance-after"))
 	if err != nil || cfg.RebalanceAfter <= 0 {
-		bad("%s %q: want a positive duration such as 5m. To turn rebalancing off, run mrctl cluster rebalance --pause", e.flagNameWithSource("rebalance-after"), e.Text("rebalance-after"))
+		bad("%s %q: want a positive duration such as 5m. To turn rebalancing off, run mrctl cluster rebalance --pause",
+			e.flagNameWithSource("rebalance-after"), e.Text("rebalance-after"))
 	}
 	cfg.ElectionTimeout, err = cliutil.ParseDuration(e.Text("election-timeout"))
 	if err != nil {
@@ -217,7 +244,11 @@ func (e mergedSettings) applySizeSettings(cfg *node.Config, bad func(format stri
 	for _, size := range []struct {
 		key string
 		to  *int
-	}{{"record-bytes-max", &cfg.RecordBytesMax}, {"snapshot-rate", &cfg.SnapshotBytesPerSecond}, {"compaction-rate", &cfg.CompactionBytesPerSecond}} {
+	}{
+		{"record-bytes-max", &cfg.RecordBytesMax},
+		{"snapshot-rate", &cfg.SnapshotBytesPerSecond},
+		{"compaction-rate", &cfg.CompactionBytesPerSecond},
+	} {
 		*size.to, err = parseByteSize(e.Text(size.key))
 		if err != nil {
 			bad("%s %q: %v", e.flagNameWithSource(size.key), e.Text(size.key), err)

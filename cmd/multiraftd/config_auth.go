@@ -19,7 +19,8 @@ func (e mergedSettings) applyAuthSettings(cfg *node.Config) (problems []string) 
 		cfg.Authorization = true
 	case "off":
 	default:
-		problems = append(problems, fmt.Sprintf("%s %q: want on or off", e.flagNameWithSource("authorization"), e.Text("authorization")))
+		problems = append(problems,
+			fmt.Sprintf("%s %q: want on or off", e.flagNameWithSource("authorization"), e.Text("authorization")))
 	}
 	cfg.AuditLog = e.Text("audit-log")
 	cfg.OAuth.Keys, cfg.OAuth.Issuer = e.Text("oauth-keys"), e.Text("oauth-issuer")

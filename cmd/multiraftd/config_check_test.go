@@ -38,10 +38,18 @@ func TestConfigCheckPredictsStartFailures(t *testing.T) {
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	defer func() { must(t, busy.Close()) }()
-	stopped, err := node.Start(t.Context(), node.Config{ID: 1, DataDir: "used", ClientAddr: "127.0.0.1:0", PeerAddr: peer, Bootstrap: map[raftcore.NodeID]string{1: peer}})
+	stopped, err := node.Start(t.Context(), node.Config{
+		ID:         1,
+		DataDir:    "used",
+		ClientAddr: "127.0.0.1:0",
+		PeerAddr:   peer,
+		Bootstrap:  map[raftcore.NodeID]string{1: peer},
+	})
 	must(t, err)
 	must(t, stopped.Close())
-	for _, file := range []string{"foreign/letter", "excluded/EXCLUDED-BY-RECOVERY", "newer/A-NEWER-MULTIRAFTD-WROTE-THIS"} {
+	for _, file := range []string{
+		"foreign/letter", "excluded/EXCLUDED-BY-RECOVERY", "newer/A-NEWER-MULTIRAFTD-WROTE-THIS",
+	} {
 		must(t, errors.Join(os.Mkdir(filepath.Dir(file), 0o700), os.WriteFile(file, []byte("9999\n"), 0o600)))
 	}
 	must(t, errors.Join(os.MkdirAll("unused/store", 0o700), os.WriteFile("node.yaml", fmt.Appendf(nil,
@@ -49,25 +57,26 @@ func TestConfigCheckPredictsStartFailures(t *testing.T) {
 	before := fileSizesAndModTimes(t, ".")
 
 	for args, want := range map[string]string{
-		"":                                         "",
-		"--data-dir=used":                          "",
-		"--data-dir=used --bootstrap=":             "",
-		"--audit-log=audit.log":                    "",
-		"--otlp-endpoint=http://" + spare:          "",
-		"--audit-log=no/log --settings-only":       "",
-		"--audit-log=no/log":                       "--audit-log: cannot create no/log: its directory does not exist",
-		"--audit-log=foreign":                      "is a directory",
-		"--audit-log=new":                          "overlaps the data directory",
-		"--audit-log=used/log --data-dir=used":     "overlaps the data directory",
-		"--data-dir=node.yaml":                     "not a directory",
-		"--data-dir=node.yaml/data":                "not a directory",
-		"--data-dir=foreign":                       `unexpected file "letter"`,
-		"--data-dir=excluded":                      "excluded it",
-		"--data-dir=newer":                         "9999",
-		"--bootstrap=":                             "--data-dir (node.yaml:1): the data directory is empty",
-		"--bootstrap= --data-dir=unused":           "the data directory is empty",
-		"--bootstrap= --join=" + spare:             "multiraftd: --node-id (node.yaml:2) 1 cannot be combined with --join",
-		"--data-dir=used --bootstrap= --node-id=2": "belongs to node 1",
+		"":                                     "",
+		"--data-dir=used":                      "",
+		"--data-dir=used --bootstrap=":         "",
+		"--audit-log=audit.log":                "",
+		"--otlp-endpoint=http://" + spare:      "",
+		"--audit-log=no/log --settings-only":   "",
+		"--audit-log=no/log":                   "--audit-log: cannot create no/log: its directory does not exist",
+		"--audit-log=foreign":                  "is a directory",
+		"--audit-log=new":                      "overlaps the data directory",
+		"--audit-log=used/log --data-dir=used": "overlaps the data directory",
+		"--data-dir=node.yaml":                 "not a directory",
+		"--data-dir=node.yaml/data":            "not a directory",
+		"--data-dir=foreign":                   `unexpected file "letter"`,
+		"--data-dir=excluded":                  "excluded it",
+		"--data-dir=newer":                     "9999",
+		"--bootstrap=":                         "--data-dir (node.yaml:1): the data directory is empty",
+		"--bootstrap= --data-dir=unused":       "the data directory is empty",
+		"--bootstrap= --join=" + spare: "multiraftd: " +
+			"--node-id (node.yaml:2) 1 cannot be combined with --join",
+		"--data-dir=used --bootstrap= --node-id=2":                 "belongs to node 1",
 		"--data-dir=used --bootstrap=1=" + peer + ",2=" + spare:    "was created with --bootstrap",
 		"--http-addr=" + busy.Addr().String():                      "--http-addr: listen tcp",
 		"--kafka-addr=" + busy.Addr().String():                     "--kafka-addr: listen tcp",
@@ -79,9 +88,11 @@ func TestConfigCheckPredictsStartFailures(t *testing.T) {
 		"--oauth-keys=no.json --oauth-issuer=i --oauth-audience=a": "no.json",
 		"--memory=2G": "ambiguous unit G: use GB",
 	} {
-		code, _, stderr := runCommand(t, append([]string{"config", "check", "--config=node.yaml"}, strings.Fields(args)...)...)
+		code, _, stderr := runCommand(t,
+			append([]string{"config", "check", "--config=node.yaml"}, strings.Fields(args)...)...)
 		if want == "" && code != exitOK || want != "" && (code != exitUsage || !strings.Contains(stderr, want)) {
-			t.Errorf("config check %s: exit code %d, stderr %q, want usage error %q (exitOK if empty)", args, code, stderr, want)
+			t.Errorf("config check %s: exit code %d, stderr %q, want usage error %q (exitOK if empty)",
+				args, code, stderr, want)
 		}
 	}
 	if after := fileSizesAndModTimes(t, "."); !maps.Equal(before, after) {

@@ -50,7 +50,9 @@ func configCheckCommand() *cobra.Command {
 		},
 	}
 	defineStartFlags(cmd.Flags())
-	cmd.Flags().BoolVar(&settingsOnly, "settings-only", false, "skip the checks of the data directory, audit log, ports and limits; use this to check the configuration of another machine")
+	cmd.Flags().BoolVar(&settingsOnly, "settings-only", false,
+		"skip the checks of the data directory, audit log, ports and limits; "+
+			"use this to check the configuration of another machine")
 	return cmd
 }
 

@@ -28,9 +28,11 @@ func writeConfigFile(t *testing.T, text string) string {
 }
 
 func TestConfigCheckAcceptsValidFile(t *testing.T) {
-	code, stdout, stderr := runCommand(t, "config", "check", "--settings-only", "--config", writeConfigFile(t, minimalConfig))
+	code, stdout, stderr := runCommand(t, "config", "check",
+		"--settings-only", "--config", writeConfigFile(t, minimalConfig))
 	if code != exitOK || stdout != "ok\n" || stderr != "" {
-		t.Errorf("config check of a valid file: exit code %d, stdout %q, stderr %q, want exitOK, ok and empty stderr", code, stdout, stderr)
+		t.Errorf("config check of a valid file: exit code %d, stdout %q, stderr %q, want exitOK, ok and empty stderr",
+			code, stdout, stderr)
 	}
 }
 
@@ -52,14 +54,23 @@ log-level: loud
 	t.Setenv("MULTIRAFT_RAKC", "x")
 	code, stdout, stderr := runCommand(t, "config", "check", "--config", file, "--log-format", "xml")
 	if code != exitUsage || stdout != "" {
-		t.Errorf("config check of invalid settings: exit code %d, stdout %q, want exitUsage and empty stdout", code, stdout)
+		t.Errorf("config check of invalid settings: exit code %d, stdout %q, want exitUsage and empty stdout",
+			code, stdout)
 	}
 	for _, want := range []string{
-		`%s:6: unknown key "bootsrap"`, `%s:9: rack: want one value`, `%s:10: rack is already set on line 9`, `%s:11: rack is already set on line 9`,
+		`%s:6: unknown key "bootsrap"`,
+		`%s:9: rack: want one value`,
+		`%s:10: rack is already set on line 9`,
+		`%s:11: rack is already set on line 9`,
 		`unknown environment variable MULTIRAFT_RAKC`,
-		`--node-id (%s:3) "one": want a number`, `--client-addr (%s:4) "127.0.0.1": the address must have the form host:port`, `--peer-addr (%s:5) 10.0.0.1:7081 is not a loopback address`,
-		`--election-timeout (%s:7) "1": want a duration`, `--record-bytes-max (%s:8) 9663676416 is out of range`,
-		`--snapshot-rate (environment MULTIRAFT_SNAPSHOT_RATE) "none": the value must be a size`, `--log-level (%s:12) "loud": want debug`, `--log-format "xml": want text or json`,
+		`--node-id (%s:3) "one": want a number`,
+		`--client-addr (%s:4) "127.0.0.1": the address must have the form host:port`,
+		`--peer-addr (%s:5) 10.0.0.1:7081 is not a loopback address`,
+		`--election-timeout (%s:7) "1": want a duration`,
+		`--record-bytes-max (%s:8) 9663676416 is out of range`,
+		`--snapshot-rate (environment MULTIRAFT_SNAPSHOT_RATE) "none": the value must be a size`,
+		`--log-level (%s:12) "loud": want debug`,
+		`--log-format "xml": want text or json`,
 	} {
 		want = "multiraftd: " + strings.ReplaceAll(want, "%s", file)
 		if strings.Count("\n"+stderr, "\n"+want) != 1 {
@@ -72,7 +83,11 @@ log-level: loud
 }
 
 func TestConfigCheckRejectsMalformedFile(t *testing.T) {
-	for text, want := range map[string]string{"- a\n": ":1: the configuration file must have one setting per line", "a: [\n": "line ", "just text": ":1: the configuration file must have one setting per line"} {
+	for text, want := range map[string]string{
+		"- a\n":     ":1: the configuration file must have one setting per line",
+		"a: [\n":    "line ",
+		"just text": ":1: the configuration file must have one setting per line",
+	} {
 		code, _, stderr := runCommand(t, "config", "check", "--config", writeConfigFile(t, text))
 		if code != exitUsage || !strings.Contains(stderr, want) {
 			t.Errorf("config check of %q: exit code %d, stderr %q, want exitUsage with %q", text, code, stderr, want)
@@ -80,7 +95,8 @@ func TestConfigCheckRejectsMalformedFile(t *testing.T) {
 	}
 	code, _, stderr := runCommand(t, "config", "check", "--config", "no such file")
 	if code != exitUsage || !strings.Contains(stderr, "--config no such file") {
-		t.Errorf("config check of a missing file: exit code %d, stderr %q, want exitUsage with the flag and file name", code, stderr)
+		t.Errorf("config check of a missing file: exit code %d, stderr %q, want exitUsage with the flag and file name",
+			code, stderr)
 	}
 }
 
@@ -93,8 +109,10 @@ func TestConfigRejectsSecondYAMLDocument(t *testing.T) {
 	}
 	file := writeConfigFile(t, "node-id: one\n---\nrack: r2\nnosuchkey: 1\n")
 	code, _, stderr := runCommand(t, "config", "check", "--config", file)
-	if code != exitUsage || !strings.Contains(stderr, file+":2: a second YAML document begins here") || !strings.Contains(stderr, `"one": want a number`) {
-		t.Errorf("config check of two YAML documents: exit code %d, stderr %q, want exitUsage with errors for the second document and node-id", code, stderr)
+	if code != exitUsage || !strings.Contains(stderr, file+":2: a second YAML document begins here") ||
+		!strings.Contains(stderr, `"one": want a number`) {
+		t.Errorf("config check of two YAML documents: exit code %d, stderr %q, want exitUsage with errors for the "+
+			"second document and node-id", code, stderr)
 	}
 }
 
@@ -105,8 +123,10 @@ func TestConfigShowPrintsSources(t *testing.T) {
 	args := []string{"config", "show", "--config", file, "--rack", "r3"}
 	code, stdout, stderr := runCommand(t, args...)
 	for _, want := range []string{
-		"KEY VALUE FROM", "rack r3 flag --rack", "log-level error environment MULTIRAFT_LOG_LEVEL", "log-format json " + file + ":8",
-		"election-timeout 1s default", `http-addr "" default`, "node-id 1 " + file + ":2", "config " + file + " flag --config",
+		"KEY VALUE FROM", "rack r3 flag --rack", "log-level error environment MULTIRAFT_LOG_LEVEL",
+		"log-format json " + file + ":8",
+		"election-timeout 1s default", `http-addr "" default`, "node-id 1 " + file + ":2",
+		"config " + file + " flag --config",
 	} {
 		if code != exitOK || !strings.Contains(strings.Join(strings.Fields(stdout), " "), want) {
 			t.Errorf("config show exited with %d, want exitOK and %q in:\n%s%s", code, want, stdout, stderr)
@@ -115,43 +135,53 @@ func TestConfigShowPrintsSources(t *testing.T) {
 	_, stdout, _ = runCommand(t, append(args, "-o", "json")...)
 	var all []settingRow
 	if err := json.Unmarshal([]byte(stdout), &all); err != nil || len(all) != len(allSettings) {
-		t.Errorf("config show -o json listed %d settings (parse error %v), want %d: %s", len(all), err, len(allSettings), stdout)
+		t.Errorf("config show -o json listed %d settings (parse error %v), want %d: %s",
+			len(all), err, len(allSettings), stdout)
 	}
 }
 
 func TestConfigShowPrintsInvalidSettings(t *testing.T) {
-	code, stdout, stderr := runCommand(t, "config", "show", "--config", writeConfigFile(t, minimalConfig+"election-timeout: soon\n"))
+	code, stdout, stderr := runCommand(t, "config", "show",
+		"--config", writeConfigFile(t, minimalConfig+"election-timeout: soon\n"))
 	if code != exitUsage || !strings.Contains(stdout, "soon") || !strings.Contains(stderr, `"soon": want a duration`) {
-		t.Errorf("config show with an invalid duration exited with %d, want exitUsage, the value in stdout and its error in stderr:\n%s\n%s", code, stdout, stderr)
+		t.Errorf("config show with an invalid duration exited with %d, want exitUsage, the value in stdout and its "+
+			"error in stderr:\n%s\n%s", code, stdout, stderr)
 	}
 }
 
 func TestCompletionRequiresKnownShell(t *testing.T) {
 	for _, args := range [][]string{{"completion"}, {"completion", "tcsh"}} {
 		if code, stdout, stderr := runCommand(t, args...); code != exitUsage || stdout != "" || stderr == "" {
-			t.Errorf("multiraftd %v: exit code %d, stdout %q, stderr %q, want exitUsage and output on stderr only", args, code, stdout, stderr)
+			t.Errorf("multiraftd %v: exit code %d, stdout %q, stderr %q, want exitUsage and output on stderr only",
+				args, code, stdout, stderr)
 		}
 	}
 	code, stdout, _ := runCommand(t, "completion", "bash")
 	if code != exitOK || !strings.Contains(stdout, "__start_multiraftd") {
-		t.Errorf("completion bash: exit code %d, stdout %q, want exitOK and a script with __start_multiraftd", code, stdout)
+		t.Errorf("completion bash: exit code %d, stdout %q, want exitOK and a script with __start_multiraftd",
+			code, stdout)
 	}
 }
 
 func TestConfigRequiresSubcommand(t *testing.T) {
-	if code, stdout, stderr := runCommand(t, "config"); code != exitUsage || stdout != "" || !strings.Contains(stderr, "check or show") {
-		t.Errorf("config without a subcommand: exit code %d, stdout %q, stderr %q, want exitUsage, empty stdout and 'check or show'", code, stdout, stderr)
+	if code, stdout, stderr := runCommand(t, "config"); code != exitUsage || stdout != "" ||
+		!strings.Contains(stderr, "check or show") {
+		t.Errorf("config without a subcommand: exit code %d, stdout %q, stderr %q, want exitUsage, "+
+			"empty stdout and 'check or show'", code, stdout, stderr)
 	}
 	code, _, stderr := runCommand(t, "config", "show", "-o", "xml")
 	if code != exitUsage || !strings.Contains(stderr, "-o must be text or json") {
-		t.Errorf("config show -o xml: exit code %d, stderr %q, want exitUsage with '-o must be text or json'", code, stderr)
+		t.Errorf("config show -o xml: exit code %d, stderr %q, want exitUsage with '-o must be text or json'",
+			code, stderr)
 	}
 }
 
 func TestSettingsAreDocumented(t *testing.T) {
 	for _, s := range allSettings {
 		if s.flagUsage == "" || s.docsDescription == "" || !strings.HasSuffix(s.docsDescription, ".") {
-			t.Errorf("setting %s has flagUsage %q and docsDescription %q, want both set and the latter ending in a period", s.name, s.flagUsage, s.docsDescription)
+			t.Errorf(
+				"setting %s has flagUsage %q and docsDescription %q, want both set and the latter "+
+					"ending in a period", s.name, s.flagUsage, s.docsDescription)
 		}
 	}
 }

@@ -23,7 +23,8 @@ func (e mergedSettings) applyConfigFile(name string) (problems []string, fileErr
 		problems = append(problems, fmt.Sprintf("%s:%d: ", name, line)+fmt.Sprintf(format, args...))
 	}
 	if second != nil {
-		bad(second.Line, "a second YAML document begins here, and its settings would be ignored: remove this document separator")
+		bad(second.Line,
+			"a second YAML document begins here, and its settings would be ignored: remove this document separator")
 	}
 	switch {
 	case root == nil:
@@ -86,7 +87,8 @@ var yamlMistakeHints = []struct {
 	what string
 }{
 	{regexp.MustCompile(`(?m)^ *\t`), "the line begins with a tab: indent YAML with spaces"},
-	{regexp.MustCompile("\u00a0"), "the line contains a no-break space, often copied from a web page: replace it with a normal space"},
+	{regexp.MustCompile("\u00a0"),
+		"the line contains a no-break space, often copied from a web page: replace it with a normal space"},
 	{regexp.MustCompile("(?m)^```"), "the line is a Markdown code fence, not YAML: remove it"},
 }
 

@@ -7,7 +7,14 @@ import (
 
 func TestConfigYAMLValuesAreNotCoerced(t *testing.T) {
 	for written, want := range map[string]string{
-		"1.10": "1.10", "010": "010", "1e3": "1e3", "2024-01-01": "2024-01-01", "'no'": "no", `"a: b"`: "a: b", `""`: "", "r1 # the first": "r1",
+		"1.10":           "1.10",
+		"010":            "010",
+		"1e3":            "1e3",
+		"2024-01-01":     "2024-01-01",
+		"'no'":           "no",
+		`"a: b"`:         "a: b",
+		`""`:             "",
+		"r1 # the first": "r1",
 	} {
 		cfg, err := configSources{file: []byte(minimalConfig + "rack: " + written + "\n")}.load(t)
 		if err != nil || cfg.Rack != want {
@@ -52,7 +59,8 @@ func TestConfigParsesProducerExpiry(t *testing.T) {
 }
 
 func TestConfigParsesCompactionRate(t *testing.T) {
-	for line, want := range map[string]int{"": 32 << 20, "compaction-rate: 5MiB\n": 5 << 20} { // iteration order does not matter
+	// iteration order does not matter
+	for line, want := range map[string]int{"": 32 << 20, "compaction-rate: 5MiB\n": 5 << 20} {
 		cfg, err := configSources{file: []byte(minimalConfig + line)}.load(t)
 		if err != nil || cfg.CompactionBytesPerSecond != want {
 			t.Errorf("load(%q) = compaction rate %d, %v, want %d", line, cfg.CompactionBytesPerSecond, err, want)

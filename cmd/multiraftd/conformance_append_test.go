@@ -11,8 +11,10 @@ func TestPaperStaleTermIsRejected(t *testing.T) {
 	n := startNodeUnderTest(t)
 	n.seedLog(2, 5)
 	before := n.raftStateOnceIdle()
-	n.peer2.wantAppendReply(appendEntriesArgs{term: 4, prevLog: logPos{2, 2}, entryTerms: []uint64{4}, leaderCommit: 3}, appendEntriesReply{term: 5})
-	n.peer2.wantAppendReply(appendEntriesArgs{term: 4, prevLog: logPos{3, 4}, leaderCommit: 3}, appendEntriesReply{term: 5})
+	n.peer2.wantAppendReply(appendEntriesArgs{term: 4, prevLog: logPos{2, 2}, entryTerms: []uint64{4}, leaderCommit: 3},
+		appendEntriesReply{term: 5})
+	n.peer2.wantAppendReply(appendEntriesArgs{term: 4, prevLog: logPos{3, 4}, leaderCommit: 3},
+		appendEntriesReply{term: 5})
 	n.peer2.wantVoteReply(requestVoteArgs{term: 4, lastLog: logPos{9, 4}}, requestVoteReply{term: 5})
 	n.peer2.wantVoteReply(requestVoteArgs{term: 4, lastLog: logPos{9, 4}, preVote: true}, requestVoteReply{term: 5})
 	n.wantRaftState(before)
@@ -43,7 +45,12 @@ func TestPaperAppendRequiresMatchingPrev(t *testing.T) {
 	n := startNodeUnderTest(t)
 	n.seedLog(2, 2, 3)
 	for _, prev := range []logPos{{5, 3}, {5, 4}, {9, 4}, {4, 2}, {4, 4}, {3, 1}, {3, 3}, {2, 1}} {
-		reply, err := n.peer2.callAppendEntries(appendEntriesArgs{term: 4, prevLog: prev, entryTerms: []uint64{4}, leaderCommit: 9})
+		reply, err := n.peer2.callAppendEntries(appendEntriesArgs{
+			term:         4,
+			prevLog:      prev,
+			entryTerms:   []uint64{4},
+			leaderCommit: 9,
+		})
 		if err != nil || reply.success || reply.term != 4 {
 			t.Fatalf("AppendEntries(mismatched prevLog %+v) = %+v, %v, want a rejection in term 4", prev, reply, err)
 		}
@@ -73,7 +80,10 @@ func TestPaperRejectionHasConflictHint(t *testing.T) {
 		{"an entry of a later term than the leader's", logPos{5, 2}, logPos{5, 3}},
 	} {
 		n.runSubtest(row.name, func() {
-			n.peer2.wantAppendReply(appendEntriesArgs{term: 4, prevLog: row.prev, leaderCommit: 1}, appendEntriesReply{term: 4, conflictHint: row.conflict})
+			n.peer2.wantAppendReply(appendEntriesArgs{term: 4, prevLog: row.prev, leaderCommit: 1}, appendEntriesReply{
+				term:         4,
+				conflictHint: row.conflict,
+			})
 		})
 	}
 }
@@ -120,7 +130,12 @@ func (p *fakePeer) repairFollowerLog(leaderTerms []uint64, term uint64) (rejecti
 	p.t.Helper()
 	for next := uint64(len(leaderTerms)); ; rejections++ { // start by sending only the last entry
 		prev := logPos{next - 1, leaderTerms[next-2]}
-		reply, err := p.callAppendEntries(appendEntriesArgs{term: term, prevLog: prev, entryTerms: leaderTerms[next-1:], leaderCommit: 1})
+		reply, err := p.callAppendEntries(appendEntriesArgs{
+			term:         term,
+			prevLog:      prev,
+			entryTerms:   leaderTerms[next-1:],
+			leaderCommit: 1,
+		})
 		must(p.t, err)
 		if reply.success {
 			return rejections
@@ -133,7 +148,8 @@ func (p *fakePeer) repairFollowerLog(leaderTerms []uint64, term uint64) (rejecti
 			}
 		}
 		if back >= next || back < 2 {
-			p.t.Fatalf("rejection %+v moves nextIndex from %d to %d, want a lower index of at least 2", reply, next, back)
+			p.t.Fatalf("rejection %+v moves nextIndex from %d to %d, want a lower index of at least 2",
+				reply, next, back)
 		}
 		next = back
 	}
@@ -144,19 +160,30 @@ func (p *fakePeer) repairFollowerLog(leaderTerms []uint64, term uint64) (rejecti
 func TestPaperConflictTruncatesLog(t *testing.T) {
 	n := startNodeUnderTest(t)
 	n.seedLog(2, 2, 3, 3)
-	n.peer2.wantAppendReply(appendEntriesArgs{term: 5, prevLog: logPos{3, 2}, entryTerms: []uint64{5}, leaderCommit: 1}, successReply(5))
+	n.peer2.wantAppendReply(appendEntriesArgs{term: 5, prevLog: logPos{3, 2}, entryTerms: []uint64{5}, leaderCommit: 1},
+		successReply(5))
 	n.wantRaftState(raftState{role: follower, term: 5, leader: 2, lastIndex: 4, commitIndex: 1})
-	n.peer2.wantAppendReply(appendEntriesArgs{term: 5, prevLog: logPos{5, 3}, leaderCommit: 1}, appendEntriesReply{term: 5, conflictHint: logPos{5, 0}})
-	n.peer2.wantAppendReply(appendEntriesArgs{term: 5, prevLog: logPos{4, 3}, leaderCommit: 1}, appendEntriesReply{term: 5, conflictHint: logPos{4, 5}})
+	n.peer2.wantAppendReply(appendEntriesArgs{term: 5, prevLog: logPos{5, 3}, leaderCommit: 1}, appendEntriesReply{
+		term:         5,
+		conflictHint: logPos{5, 0},
+	})
+	n.peer2.wantAppendReply(appendEntriesArgs{term: 5, prevLog: logPos{4, 3}, leaderCommit: 1}, appendEntriesReply{
+		term:         5,
+		conflictHint: logPos{4, 5},
+	})
 	n.wantLogTerms(2, 2, 5)
 }
 
 // Figure 2, AppendEntries 4: "Append any new entries not already in the log."
 func TestPaperNewEntriesAreAppended(t *testing.T) {
 	n := startNodeUnderTest(t)
-	n.peer2.wantAppendReply(appendEntriesArgs{term: 2, prevLog: firstEntryPos, entryTerms: []uint64{2, 2}, leaderCommit: 1}, successReply(2))
+	n.peer2.wantAppendReply(
+		appendEntriesArgs{term: 2, prevLog: firstEntryPos, entryTerms: []uint64{2, 2}, leaderCommit: 1},
+		successReply(2))
 	n.wantRaftState(raftState{role: follower, term: 2, leader: 2, lastIndex: 3, commitIndex: 1})
-	n.peer2.wantAppendReply(appendEntriesArgs{term: 2, prevLog: logPos{2, 2}, entryTerms: []uint64{2, 2, 2}, leaderCommit: 1}, successReply(2))
+	n.peer2.wantAppendReply(
+		appendEntriesArgs{term: 2, prevLog: logPos{2, 2}, entryTerms: []uint64{2, 2, 2}, leaderCommit: 1},
+		successReply(2))
 	n.wantRaftState(raftState{role: follower, term: 2, leader: 2, lastIndex: 5, commitIndex: 1})
 	n.wantLogTerms(2, 2, 2, 2)
 }
@@ -171,7 +198,13 @@ func TestPaperAppendEntriesIsIdempotent(t *testing.T) {
 	third := appendEntriesArgs{term: 2, prevLog: logPos{5, 2}, leaderCommit: 4}
 	for i, a := range []appendEntriesArgs{first, second, third} {
 		n.peer2.wantAppendReply(a, successReply(2))
-		n.wantRaftState(raftState{role: follower, term: 2, leader: 2, lastIndex: []uint64{3, 5, 5}[i], commitIndex: []uint64{1, 3, 4}[i]})
+		n.wantRaftState(raftState{
+			role:        follower,
+			term:        2,
+			leader:      2,
+			lastIndex:   []uint64{3, 5, 5}[i],
+			commitIndex: []uint64{1, 3, 4}[i],
+		})
 	}
 	for _, a := range []appendEntriesArgs{third, first, second, first, third, second} {
 		n.peer2.wantAppendReply(a, successReply(2))
@@ -191,8 +224,10 @@ func TestPaperFollowerCommitIndex(t *testing.T) {
 		last, commit uint64
 	}{
 		{"a heartbeat commits up to the entry before", appendEntriesArgs{prevLog: logPos{2, 2}, leaderCommit: 9}, 4, 2},
-		{"entries that are there count as new", appendEntriesArgs{prevLog: logPos{2, 2}, entryTerms: []uint64{2}, leaderCommit: 9}, 4, 3},
-		{"leader commit is the lesser", appendEntriesArgs{prevLog: logPos{4, 2}, entryTerms: []uint64{3, 3}, leaderCommit: 4}, 6, 4},
+		{"entries that are there count as new",
+			appendEntriesArgs{prevLog: logPos{2, 2}, entryTerms: []uint64{2}, leaderCommit: 9}, 4, 3},
+		{"leader commit is the lesser",
+			appendEntriesArgs{prevLog: logPos{4, 2}, entryTerms: []uint64{3, 3}, leaderCommit: 4}, 6, 4},
 		{"it does not go back", appendEntriesArgs{prevLog: logPos{6, 3}, leaderCommit: 3}, 6, 4},
 		{"it does not go back with a rejection", appendEntriesArgs{prevLog: logPos{9, 3}, leaderCommit: 9}, 6, 4},
 		{"all is committed", appendEntriesArgs{prevLog: logPos{6, 3}, leaderCommit: 6}, 6, 6},
@@ -210,14 +245,18 @@ func TestPaperFollowerCommitIndex(t *testing.T) {
 // local state machine (in log order)."
 func TestPaperCommittedEntryIsApplied(t *testing.T) {
 	n := startNodeUnderTest(t)
-	n.peer2.wantAppendReply(appendEntriesArgs{term: 2, prevLog: firstEntryPos, entryTerms: []uint64{2, 2}, leaderCommit: 1}, successReply(2))
+	n.peer2.wantAppendReply(
+		appendEntriesArgs{term: 2, prevLog: firstEntryPos, entryTerms: []uint64{2, 2}, leaderCommit: 1},
+		successReply(2))
 	n.awaitMessagesProcessed()
 	before := n.fetchReplicaStatus()
 	if before.GetApplied() != 1 {
 		t.Fatalf("replica status before the commit = %v, want applied index 1", before)
 	}
 	n.peer2.wantAppendReply(appendEntriesArgs{term: 2, prevLog: logPos{3, 2}, leaderCommit: 2}, successReply(2))
-	testkit.Eventually(n.t, "the committed entry is applied", func() bool { return n.fetchReplicaStatus().GetApplied() == 2 })
+	testkit.Eventually(n.t, "the committed entry is applied", func() bool {
+		return n.fetchReplicaStatus().GetApplied() == 2
+	})
 	if n.fetchReplicaStatus().GetHash() == before.GetHash() {
 		t.Fatal("the applied hash is unchanged after applying entry 2, want a new hash")
 	}
@@ -243,7 +282,8 @@ func TestPaperCommittedEntryIsNotOverwritten(t *testing.T) {
 		a.leaderCommit = 4
 		reply, err := n.peer3.callAppendEntries(a)
 		if err != nil || reply.success || reply.term != 4 {
-			t.Fatalf("AppendEntries(%+v) conflicting with committed entries = %+v, %v, want a rejection in term 4", a, reply, err)
+			t.Fatalf("AppendEntries(%+v) conflicting with committed entries = %+v, %v, want a rejection in term 4",
+				a, reply, err)
 		}
 		n.wantRaftState(raftState{role: follower, term: 4, leader: 3, lastIndex: 4, commitIndex: 4})
 	}

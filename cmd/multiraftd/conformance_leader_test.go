@@ -84,8 +84,10 @@ func TestPaperNewLeaderSendsAppendEntries(t *testing.T) {
 	for _, p := range []*fakePeer{n.peer2, n.peer3} {
 		a := p.awaitAppendEntries(term, 3)
 		e := a.GetEntries()[0]
-		if a.GetLogTerm() != 2 || a.GetCommit() != 1 || e.GetIndex() != 4 || e.GetTerm() != term || len(e.GetData()) != 0 {
-			t.Fatalf("first AppendEntries to node %d = %v, want log term 2, commit index 1 and a no-op at index 4 in term %d", p.id, a, term)
+		if a.GetLogTerm() != 2 || a.GetCommit() != 1 || e.GetIndex() != 4 || e.GetTerm() != term ||
+			len(e.GetData()) != 0 {
+			t.Fatalf("first AppendEntries to node %d = %v, want log term 2, commit index 1 and a no-op at "+
+				"index 4 in term %d", p.id, a, term)
 		}
 	}
 }
@@ -100,9 +102,13 @@ func TestPaperCandidateYieldsToCurrentLeader(t *testing.T) {
 	n.peer3.awaitVoteRequest(term)
 	campaigning := raftState{role: candidate, term: term, lastIndex: 1, commitIndex: 1}
 	n.wantRaftState(campaigning)
-	n.peer3.wantAppendReply(appendEntriesArgs{term: term - 1, prevLog: firstEntryPos, entryTerms: []uint64{term - 1}, leaderCommit: 1}, appendEntriesReply{term: term})
+	n.peer3.wantAppendReply(
+		appendEntriesArgs{term: term - 1, prevLog: firstEntryPos, entryTerms: []uint64{term - 1}, leaderCommit: 1},
+		appendEntriesReply{term: term})
 	n.wantRaftState(campaigning)
-	n.peer3.wantAppendReply(appendEntriesArgs{term: term, prevLog: firstEntryPos, entryTerms: []uint64{term}, leaderCommit: 1}, successReply(term))
+	n.peer3.wantAppendReply(
+		appendEntriesArgs{term: term, prevLog: firstEntryPos, entryTerms: []uint64{term}, leaderCommit: 1},
+		successReply(term))
 	n.wantRaftState(raftState{role: follower, term: term, leader: 3, lastIndex: 2, commitIndex: 1})
 }
 
@@ -118,13 +124,21 @@ func TestPaperHigherTermForcesStepDown(t *testing.T) {
 
 	term = n.becomeLeader()
 	a := n.peer3.awaitAppendEntries(term, 2)
-	n.peer3.send(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: term + 5, Index: a.GetIndex(), Reject: true})
+	n.peer3.send(&raftv1.Envelope{
+		Type:   raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE,
+		Term:   term + 5,
+		Index:  a.GetIndex(),
+		Reject: true,
+	})
 	if s := n.raftStateOnceIdle(); s.role != follower || s.term != term+5 || s.leader != 0 || s.commitIndex != 1 {
-		t.Fatalf("Raft state after a response in term %d = %+v, want a follower in that term with no leader and commit index 1", term+5, s)
+		t.Fatalf("Raft state after a response in term %d = %+v, want a follower in that term with no leader "+
+			"and commit index 1", term+5, s)
 	}
 
 	term = n.becomeLeader()
-	n.peer3.wantAppendReply(appendEntriesArgs{term: term + 1, prevLog: logPos{2, 2}, entryTerms: []uint64{term + 1}, leaderCommit: 1}, successReply(term+1))
+	n.peer3.wantAppendReply(
+		appendEntriesArgs{term: term + 1, prevLog: logPos{2, 2}, entryTerms: []uint64{term + 1}, leaderCommit: 1},
+		successReply(term+1))
 	n.wantRaftState(raftState{role: follower, term: term + 1, leader: 3, lastIndex: 3, commitIndex: 1})
 }
 
@@ -137,12 +151,19 @@ func TestPaperLeaderAppendOnly(t *testing.T) {
 	n := startNodeUnderTest(t)
 	n.seedLog(2, 2)
 	term := n.becomeLeader()
-	_, err := n.peer3.callAppendEntries(appendEntriesArgs{term: term, prevLog: logPos{2, 2}, entryTerms: []uint64{term, term}, leaderCommit: 4})
+	_, err := n.peer3.callAppendEntries(appendEntriesArgs{
+		term:         term,
+		prevLog:      logPos{2, 2},
+		entryTerms:   []uint64{term, term},
+		leaderCommit: 4,
+	})
 	if status.Code(err) != codes.InvalidArgument {
 		t.Fatalf("AppendEntries from a second leader of term %d = %v, want InvalidArgument", term, err)
 	}
 	if s := n.raftStateOnceIdle(); s.role != leader || s.term != term || s.commitIndex != 1 {
-		t.Fatalf("Raft state after AppendEntries from a second leader = %+v, want leader of term %d with commit index 1", s, term)
+		t.Fatalf(
+			"Raft state after AppendEntries from a second leader = %+v, want leader of term %d with commit index 1",
+			s, term)
 	}
 	n.wantLogTerms(2, 2)
 }
@@ -215,7 +236,8 @@ func TestPaperLeaderSendsCommitIndex(t *testing.T) {
 	answer := n.proposeCommand()
 	for _, p := range []*fakePeer{n.peer2, n.peer3} {
 		if a := p.awaitAppendEntries(term, s.lastIndex); a.GetCommit() != s.commitIndex {
-			t.Fatalf("AppendEntries of an unacknowledged entry has commit index %d, want %d", a.GetCommit(), s.commitIndex)
+			t.Fatalf("AppendEntries of an unacknowledged entry has commit index %d, want %d",
+				a.GetCommit(), s.commitIndex)
 		}
 	}
 	n.peer3.ackEntries(term, s.lastIndex+1)
@@ -244,7 +266,8 @@ func TestPaperLeaderDecrementsNextIndex(t *testing.T) {
 	a := n.peer3.awaitAppendEntries(term, match)
 	for i, e := range a.GetEntries()[:4] {
 		index := match + 1 + uint64(i)
-		if e.GetIndex() != index || e.GetTerm() != terms[index] || index <= 5 && string(e.GetData()) != string(entryData(index, terms[index])) {
+		if e.GetIndex() != index || e.GetTerm() != terms[index] ||
+			index <= 5 && string(e.GetData()) != string(entryData(index, terms[index])) {
 			t.Fatalf("AppendEntries to node 3 has entry %v, want the leader's entry at index %d", e, index)
 		}
 	}

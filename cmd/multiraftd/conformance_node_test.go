@@ -118,7 +118,14 @@ func (n *nodeUnderTest) start() {
 
 func (n *nodeUnderTest) dial(addr string) *grpc.ClientConn {
 	n.t.Helper()
-	quick := grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: 10 * time.Millisecond, Multiplier: 1.5, MaxDelay: 100 * time.Millisecond}, MinConnectTimeout: time.Second}
+	quick := grpc.ConnectParams{
+		Backoff: backoff.Config{
+			BaseDelay:  10 * time.Millisecond,
+			Multiplier: 1.5,
+			MaxDelay:   100 * time.Millisecond,
+		},
+		MinConnectTimeout: time.Second,
+	}
 	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithConnectParams(quick), grpc.WithDefaultCallOptions(grpc.WaitForReady(true)))
 	must(n.t, err)
@@ -146,7 +153,12 @@ func (n *nodeUnderTest) awaitMessagesProcessed() {
 	n.t.Helper()
 	for _, p := range []*fakePeer{n.peer2, n.peer3} {
 		if p.stream != nil {
-			p.send(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, Term: 1, Index: firstEntryPos.index, LogTerm: firstEntryPos.term})
+			p.send(&raftv1.Envelope{
+				Type:    raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE,
+				Term:    1,
+				Index:   firstEntryPos.index,
+				LogTerm: firstEntryPos.term,
+			})
 			p.awaitMessage("the answer to its pre-vote", func(e *raftv1.Envelope) bool {
 				return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE
 			})
@@ -187,7 +199,8 @@ func (n *nodeUnderTest) wantRaftState(want raftState) {
 func (n *nodeUnderTest) seedLog(terms ...uint64) {
 	n.t.Helper()
 	term := terms[len(terms)-1]
-	n.peer3.wantAppendReply(appendEntriesArgs{term: term, prevLog: firstEntryPos, entryTerms: terms, leaderCommit: 1}, successReply(term))
+	n.peer3.wantAppendReply(appendEntriesArgs{term: term, prevLog: firstEntryPos, entryTerms: terms, leaderCommit: 1},
+		successReply(term))
 	n.killAndRestart()
 	n.wantRaftState(raftState{role: follower, term: term, lastIndex: uint64(len(terms)) + 1, commitIndex: 1})
 }
@@ -236,7 +249,8 @@ func (n *nodeUnderTest) wantLogTerms(terms ...uint64) {
 	n.t.Helper()
 	log := n.readLog()
 	if len(log) < len(terms)+1 {
-		n.t.Fatalf("the log has %d entries %v, want %d with terms %v and then a no-op", len(log), log, len(terms), terms)
+		n.t.Fatalf("the log has %d entries %v, want %d with terms %v and then a no-op",
+			len(log), log, len(terms), terms)
 	}
 	for i, e := range log[:len(terms)] {
 		want := entryData(uint64(i)+2, terms[i])
@@ -266,13 +280,15 @@ func (n *nodeUnderTest) checkSentMessageInvariants() {
 				continue // a pre-vote carries a future term, which may never start
 			}
 			if e.GetTerm() < term {
-				n.t.Errorf("the node sent term %d after term %d, want terms that never decrease: %v", e.GetTerm(), term, e)
+				n.t.Errorf("the node sent term %d after term %d, want terms that never decrease: %v",
+					e.GetTerm(), term, e)
 			}
 			term = e.GetTerm()
 			for _, entry := range e.GetEntries() {
 				where := logPos{entry.GetIndex(), entry.GetTerm()}
 				if first, ok := entries[where]; ok && first != string(entry.GetData()) {
-					n.t.Errorf("the node sent two entries at %+v with data %q and %q, want identical data", where, first, entry.GetData())
+					n.t.Errorf("the node sent two entries at %+v with data %q and %q, want identical data",
+						where, first, entry.GetData())
 				}
 				entries[where] = string(entry.GetData())
 			}

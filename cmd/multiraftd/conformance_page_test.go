@@ -39,7 +39,9 @@ func parseCitations(t *testing.T) map[string]paperCitation {
 			comment := strings.Join(strings.Fields(f.Doc.Text()), " ")
 			q := citationPattern.FindStringSubmatch(comment)
 			if q == nil {
-				t.Errorf("%s: the comment of %s has no citation, want it to start with a Raft paper section and quotation", name, f.Name.Name)
+				t.Errorf(
+					"%s: the comment of %s has no citation, want it to start with a Raft paper "+
+						"section and quotation", name, f.Name.Name)
 				continue
 			}
 			all[f.Name.Name] = paperCitation{q[1], strings.TrimRight(q[2], ".")}
@@ -67,12 +69,14 @@ func TestConformanceDocListsEveryTest(t *testing.T) {
 		test := strings.Trim(cells[3], "`")
 		c, ok := want[test]
 		if !ok {
-			t.Errorf("%s has a row for unknown or already listed test %s, want one row per test", conformanceDocPath, test)
+			t.Errorf("%s has a row for unknown or already listed test %s, want one row per test",
+				conformanceDocPath, test)
 			continue
 		}
 		delete(want, test)
 		if cells[0] == "" || cases[cells[0]] {
-			t.Errorf("%s: the row for %s has case name %q, want a unique, nonempty name", conformanceDocPath, test, cells[0])
+			t.Errorf("%s: the row for %s has case name %q, want a unique, nonempty name",
+				conformanceDocPath, test, cells[0])
 		}
 		cases[cells[0]] = true
 		if got := (paperCitation{cells[2], cells[1]}); got != c {

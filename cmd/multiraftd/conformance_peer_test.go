@@ -88,7 +88,14 @@ type fakePeer struct {
 // startFakePeer starts a peer on addr, which must be its address in the bootstrap list.
 func startFakePeer(ctx context.Context, t *testing.T, id uint64, addr, bootstrapList string) *fakePeer {
 	t.Helper()
-	p := &fakePeer{t: t, ctx: ctx, id: id, bootID: bytes.Repeat([]byte{byte(id)}, 16), bootstrapFlagValue: bootstrapList, messageArrived: make(chan struct{}, 1)}
+	p := &fakePeer{
+		t:                  t,
+		ctx:                ctx,
+		id:                 id,
+		bootID:             bytes.Repeat([]byte{byte(id)}, 16),
+		bootstrapFlagValue: bootstrapList,
+		messageArrived:     make(chan struct{}, 1),
+	}
 	l, err := net.Listen("tcp", addr)
 	must(t, err)
 	server := grpc.NewServer(grpc.WaitForHandlers(true))
@@ -128,7 +135,9 @@ func (p *fakePeer) Exchange(stream grpc.BidiStreamingServer[raftv1.ExchangeReque
 	if to := first.GetHandshake().GetToNode(); to != p.id {
 		return status.Errorf(codes.FailedPrecondition, "to_node is %d, this is node %d", to, p.id)
 	}
-	if err := stream.Send(&raftv1.ExchangeResponse{Message: &raftv1.ExchangeResponse_Handshake{Handshake: p.handshake()}}); err != nil {
+	if err := stream.Send(&raftv1.ExchangeResponse{
+		Message: &raftv1.ExchangeResponse_Handshake{Handshake: p.handshake()},
+	}); err != nil {
 		return err
 	}
 	for {
@@ -181,7 +190,12 @@ func (p *fakePeer) clusterID() string {
 }
 
 func (p *fakePeer) handshake() *raftv1.Handshake {
-	return &raftv1.Handshake{Header: p.rpcHeader(), StoreId: p.storeID(), ToNode: 1, Version: uint32(raftcore.LatestSupportedVersion)}
+	return &raftv1.Handshake{
+		Header:  p.rpcHeader(),
+		StoreId: p.storeID(),
+		ToNode:  1,
+		Version: uint32(raftcore.LatestSupportedVersion),
+	}
 }
 
 // metadataGroupHeader returns a header for the metadata Raft group, in which replica IDs equal node
@@ -203,10 +217,18 @@ func entryData(index, term uint64) []byte {
 // callAppendEntries sends an AppendEntries RPC with this peer as the leader.
 func (p *fakePeer) callAppendEntries(a appendEntriesArgs) (appendEntriesReply, error) {
 	req := &raftv1.AppendEntriesRequest{
-		Header: p.metadataGroupHeader(), Term: a.term, LeaderId: p.id, PrevLogIndex: a.prevLog.index, PrevLogTerm: a.prevLog.term, LeaderCommit: a.leaderCommit,
+		Header:       p.metadataGroupHeader(),
+		Term:         a.term,
+		LeaderId:     p.id,
+		PrevLogIndex: a.prevLog.index,
+		PrevLogTerm:  a.prevLog.term,
+		LeaderCommit: a.leaderCommit,
 	}
 	for i, term := range a.entryTerms {
-		req.Entries = append(req.Entries, &raftv1.LogEntry{Term: term, Data: entryData(a.prevLog.index+1+uint64(i), term)})
+		req.Entries = append(req.Entries, &raftv1.LogEntry{
+			Term: term,
+			Data: entryData(a.prevLog.index+1+uint64(i), term),
+		})
 	}
 	r, err := p.raftClient().AppendEntries(p.ctx, req)
 	return appendEntriesReply{r.GetTerm(), r.GetSuccess(), logPos{r.GetConflictIndex(), r.GetConflictTerm()}}, err
@@ -215,8 +237,13 @@ func (p *fakePeer) callAppendEntries(a appendEntriesArgs) (appendEntriesReply, e
 // callRequestVote sends a RequestVote RPC with this peer as the candidate.
 func (p *fakePeer) callRequestVote(v requestVoteArgs) (requestVoteReply, error) {
 	r, err := p.raftClient().RequestVote(p.ctx, &raftv1.RequestVoteRequest{
-		Header: p.metadataGroupHeader(), Term: v.term, CandidateId: p.id, LastLogIndex: v.lastLog.index, LastLogTerm: v.lastLog.term,
-		PreVote: v.preVote, LeadershipTransfer: v.leaderTransfer,
+		Header:             p.metadataGroupHeader(),
+		Term:               v.term,
+		CandidateId:        p.id,
+		LastLogIndex:       v.lastLog.index,
+		LastLogTerm:        v.lastLog.term,
+		PreVote:            v.preVote,
+		LeadershipTransfer: v.leaderTransfer,
 	})
 	return requestVoteReply{r.GetTerm(), r.GetVoteGranted()}, err
 }
@@ -244,7 +271,9 @@ func (p *fakePeer) send(e *raftv1.Envelope) {
 	if p.stream == nil {
 		stream, err := p.raftClient().Exchange(p.ctx)
 		must(p.t, err)
-		must(p.t, stream.Send(&raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Handshake{Handshake: p.handshake()}}))
+		must(p.t, stream.Send(&raftv1.ExchangeRequest{
+			Message: &raftv1.ExchangeRequest_Handshake{Handshake: p.handshake()},
+		}))
 		answer, err := stream.Recv()
 		must(p.t, err)
 		if h := answer.GetHandshake(); h.GetHeader().GetFromNode() != 1 || h.GetToNode() != p.id {
@@ -282,7 +311,13 @@ func (p *fakePeer) ackEntries(term, index uint64) {
 // logs may match.
 func (p *fakePeer) rejectAppend(request *raftv1.Envelope, matchHint uint64) {
 	p.t.Helper()
-	p.send(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: request.GetTerm(), Index: request.GetIndex(), Reject: true, RejectHint: matchHint})
+	p.send(&raftv1.Envelope{
+		Type:       raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE,
+		Term:       request.GetTerm(),
+		Index:      request.GetIndex(),
+		Reject:     true,
+		RejectHint: matchHint,
+	})
 }
 
 // awaitMessage waits until the node under test has sent a message for which match returns true. It
@@ -329,9 +364,11 @@ func (p *fakePeer) awaitVoteRequest(term uint64) *raftv1.Envelope {
 // awaitAppendEntries waits for a non-empty AppendEntries with the given term and prevLogIndex.
 func (p *fakePeer) awaitAppendEntries(term, prevLogIndex uint64) *raftv1.Envelope {
 	p.t.Helper()
-	return p.awaitMessage(fmt.Sprintf("AppendEntries of term %d with entries after index %d", term, prevLogIndex), func(e *raftv1.Envelope) bool {
-		return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && e.GetTerm() == term && e.GetIndex() == prevLogIndex && len(e.GetEntries()) > 0
-	})
+	return p.awaitMessage(fmt.Sprintf("AppendEntries of term %d with entries after index %d", term, prevLogIndex),
+		func(e *raftv1.Envelope) bool {
+			return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && e.GetTerm() == term &&
+				e.GetIndex() == prevLogIndex && len(e.GetEntries()) > 0
+		})
 }
 
 // awaitFirstAppendEntries waits for the first non-empty AppendEntries of the given term, at any
@@ -346,9 +383,11 @@ func (p *fakePeer) awaitFirstAppendEntries(term uint64) *raftv1.Envelope {
 // awaitCommitIndex waits for an AppendEntries with the given term and commit index.
 func (p *fakePeer) awaitCommitIndex(term, commit uint64) {
 	p.t.Helper()
-	p.awaitMessage(fmt.Sprintf("AppendEntries of term %d with commit index %d", term, commit), func(e *raftv1.Envelope) bool {
-		return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && e.GetTerm() == term && e.GetCommit() == commit
-	})
+	p.awaitMessage(fmt.Sprintf("AppendEntries of term %d with commit index %d", term, commit),
+		func(e *raftv1.Envelope) bool {
+			return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && e.GetTerm() == term &&
+				e.GetCommit() == commit
+		})
 }
 
 // ackAllAppendEntries acknowledges every queued AppendEntries. It returns the highest index that
@@ -356,7 +395,9 @@ func (p *fakePeer) awaitCommitIndex(term, commit uint64) {
 func (p *fakePeer) ackAllAppendEntries() uint64 {
 	p.t.Helper()
 	for {
-		e := p.dequeueMatchingMessage(func(e *raftv1.Envelope) bool { return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND })
+		e := p.dequeueMatchingMessage(func(e *raftv1.Envelope) bool {
+			return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND
+		})
 		if e == nil {
 			return p.ackedIndex
 		}

@@ -36,7 +36,13 @@ type installSnapshotReply struct {
 // newSnapshot returns a snapshot that ends at lastIndex. In multiraftd, a snapshot also carries the
 // last few log entries up to that index. retainedTerms holds the term of each such entry.
 func newSnapshot(term, lastIndex uint64, retainedTerms ...uint64) testSnapshot {
-	return testSnapshot{term: term, lastIncluded: logPos{lastIndex, retainedTerms[len(retainedTerms)-1]}, retainedEntryTerms: retainedTerms, voters: []uint64{1, 2, 3}, id: 1}
+	return testSnapshot{
+		term:               term,
+		lastIncluded:       logPos{lastIndex, retainedTerms[len(retainedTerms)-1]},
+		retainedEntryTerms: retainedTerms,
+		voters:             []uint64{1, 2, 3},
+		id:                 1,
+	}
 }
 
 func (s testSnapshot) encode() []byte {
@@ -57,7 +63,8 @@ func (s testSnapshot) encode() []byte {
 	for i, term := range s.retainedEntryTerms {
 		index := truncated + 1 + uint64(i)
 		key := binary.BigEndian.AppendUint64([]byte("L"), index)
-		data = appendSnapshotKeyValue(data, string(key), append(appendUvarints([]byte{1}, 0, term), entryData(index, term)...))
+		data = appendSnapshotKeyValue(data, string(key),
+			append(appendUvarints([]byte{1}, 0, term), entryData(index, term)...))
 	}
 	return data
 }
@@ -82,9 +89,17 @@ func (p *fakePeer) snapshotChunk(s testSnapshot, offset, end uint64) *raftv1.Ins
 	all := s.encode()
 	data := all[offset:end]
 	return &raftv1.InstallSnapshotRequest{
-		Header: p.metadataGroupHeader(), Term: s.term, LeaderId: p.id, LastIncludedIndex: s.lastIncluded.index, LastIncludedTerm: s.lastIncluded.term,
-		ConfState: &raftv1.ConfState{Voters: s.voters}, SnapshotId: s.id,
-		Offset: offset, Data: data, Done: end == uint64(len(all)), Checksum: crc32.Checksum(data, castagnoli),
+		Header:            p.metadataGroupHeader(),
+		Term:              s.term,
+		LeaderId:          p.id,
+		LastIncludedIndex: s.lastIncluded.index,
+		LastIncludedTerm:  s.lastIncluded.term,
+		ConfState:         &raftv1.ConfState{Voters: s.voters},
+		SnapshotId:        s.id,
+		Offset:            offset,
+		Data:              data,
+		Done:              end == uint64(len(all)),
+		Checksum:          crc32.Checksum(data, castagnoli),
 	}
 }
 
@@ -143,9 +158,13 @@ func TestPaperSnapshotReplacesLogDurably(t *testing.T) {
 	n.killAndRestart()
 	installed.leader = 0
 	n.wantRaftState(installed)
-	n.peer2.wantAppendReply(appendEntriesArgs{term: 6, prevLog: logPos{20, 5}, entryTerms: []uint64{6}, leaderCommit: 21}, successReply(6))
+	n.peer2.wantAppendReply(
+		appendEntriesArgs{term: 6, prevLog: logPos{20, 5}, entryTerms: []uint64{6}, leaderCommit: 21}, successReply(6))
 	n.wantRaftState(raftState{role: follower, term: 6, leader: 2, lastIndex: 21, commitIndex: 21})
-	n.peer2.wantAppendReply(appendEntriesArgs{term: 6, prevLog: logPos{25, 6}, leaderCommit: 21}, appendEntriesReply{term: 6, conflictHint: logPos{22, 0}})
+	n.peer2.wantAppendReply(appendEntriesArgs{term: 6, prevLog: logPos{25, 6}, leaderCommit: 21}, appendEntriesReply{
+		term:         6,
+		conflictHint: logPos{22, 0},
+	})
 }
 
 // Figure 13, InstallSnapshot 1: "Reply immediately if term < currentTerm."
@@ -171,15 +190,21 @@ func TestPaperSnapshotResumesOnNewStream(t *testing.T) {
 	n := startNodeUnderTest(t)
 	n.seedLog(2, 2, 3)
 	s := newSnapshot(6, 20, 5, 5, 5)
-	n.peer2.sendPartialSnapshot(n.peer2.snapshotChunk(s, 0, 10), n.peer2.snapshotChunk(s, 10, 20), n.peer2.snapshotChunk(s, 20, 30))
-	if reply, err := n.peer2.installSnapshot(s, 10, 10); err != nil || reply != (installSnapshotReply{term: 3, nextOffset: 30}) {
-		t.Fatalf("InstallSnapshot at duplicate offset 10 = %+v, %v, want a rejection in term 3 with nextOffset 30", reply, err)
+	n.peer2.sendPartialSnapshot(n.peer2.snapshotChunk(s, 0, 10), n.peer2.snapshotChunk(s, 10, 20),
+		n.peer2.snapshotChunk(s, 20, 30))
+	if reply, err := n.peer2.installSnapshot(s, 10, 10); err != nil ||
+		reply != (installSnapshotReply{term: 3, nextOffset: 30}) {
+		t.Fatalf("InstallSnapshot at duplicate offset 10 = %+v, %v, want a rejection in term 3 with nextOffset 30",
+			reply, err)
 	}
-	if reply, err := n.peer2.installSnapshot(s, 40, 10); err != nil || reply != (installSnapshotReply{term: 3, nextOffset: 30}) {
-		t.Fatalf("InstallSnapshot at offset 40, after a gap = %+v, %v, want a rejection in term 3 with nextOffset 30", reply, err)
+	if reply, err := n.peer2.installSnapshot(s, 40, 10); err != nil ||
+		reply != (installSnapshotReply{term: 3, nextOffset: 30}) {
+		t.Fatalf("InstallSnapshot at offset 40, after a gap = %+v, %v, want a rejection in term 3 with nextOffset 30",
+			reply, err)
 	}
 	n.wantRaftState(raftState{role: follower, term: 3, lastIndex: 4, commitIndex: 1})
-	if reply, err := n.peer2.installSnapshot(s, 30, 10); err != nil || reply != (installSnapshotReply{term: 6, success: true}) {
+	if reply, err := n.peer2.installSnapshot(s, 30, 10); err != nil ||
+		reply != (installSnapshotReply{term: 6, success: true}) {
 		t.Fatalf("InstallSnapshot resumed at offset 30 = %+v, %v, want success in term 6", reply, err)
 	}
 	n.wantRaftState(raftState{role: follower, term: 6, leader: 2, lastIndex: 20, commitIndex: 20})
@@ -198,10 +223,12 @@ func TestPaperSnapshotDiscardsOlderPartial(t *testing.T) {
 	larger.id = 2
 	n.peer2.sendPartialSnapshot(n.peer2.snapshotChunk(smaller, 0, 30))
 	n.peer2.sendPartialSnapshot(n.peer2.snapshotChunk(larger, 0, 20))
-	if reply, err := n.peer2.installSnapshot(smaller, 30, 1000); err != nil || reply != (installSnapshotReply{term: 3}) {
+	if reply, err := n.peer2.installSnapshot(smaller, 30, 1000); err != nil ||
+		reply != (installSnapshotReply{term: 3}) {
 		t.Fatalf("resuming the older snapshot = %+v, %v, want a rejection in term 3 with nextOffset 0", reply, err)
 	}
-	if reply, err := n.peer2.installSnapshot(larger, 20, 1000); err != nil || reply != (installSnapshotReply{term: 6, success: true}) {
+	if reply, err := n.peer2.installSnapshot(larger, 20, 1000); err != nil ||
+		reply != (installSnapshotReply{term: 6, success: true}) {
 		t.Fatalf("resuming the newer snapshot = %+v, %v, want success in term 6", reply, err)
 	}
 	n.wantRaftState(raftState{role: follower, term: 6, leader: 2, lastIndex: 30, commitIndex: 30})
@@ -232,7 +259,9 @@ func TestPaperSnapshotSetsConfiguration(t *testing.T) {
 	n.peer2.wantSnapshotInstalled(s, 1000)
 	term := n.becomeCandidate()
 	n.peer2.grantVote(n.peer2.awaitVoteRequest(term))
-	testkit.Eventually(n.t, "the real node leads by one other's vote", func() bool { return n.fetchReplicaStatus().GetRole() == leader })
+	testkit.Eventually(n.t, "the real node leads by one other's vote", func() bool {
+		return n.fetchReplicaStatus().GetRole() == leader
+	})
 	n.peer2.awaitAppendEntries(term, 20)
 	for _, e := range n.peer3.allReceivedMessages() {
 		if e.GetTerm() >= 6 {
@@ -251,20 +280,27 @@ func TestPaperSnapshotSentAfterCompaction(t *testing.T) {
 	received := n.peer3.acceptNextSnapshot()
 	terms := slices.Repeat([]uint64{2}, 1000)
 	for prev := firstEntryPos; prev.index < last; prev = (logPos{prev.index + 1000, 2}) {
-		n.peer2.wantAppendReply(appendEntriesArgs{term: 2, prevLog: prev, entryTerms: terms, leaderCommit: prev.index + 1000}, successReply(2))
+		n.peer2.wantAppendReply(
+			appendEntriesArgs{term: 2, prevLog: prev, entryTerms: terms, leaderCommit: prev.index + 1000},
+			successReply(2))
 	}
 	testkit.Eventually(n.t, "it has applied all", func() bool { return n.fetchReplicaStatus().GetApplied() == last })
 	term := n.becomeLeader()
 	n.peer3.rejectAppend(n.peer3.awaitAppendEntries(term, last), firstEntryPos.index)
 	got := <-received
 	first := got[0]
-	if first.GetTerm() != term || first.GetLeaderId() != 1 || first.GetLastIncludedIndex() < last || first.GetConfState() == nil {
-		t.Fatalf("first snapshot chunk = %v, want term %d, leader 1, a last index of at least %d and a ConfState", first, term, last)
+	if first.GetTerm() != term || first.GetLeaderId() != 1 || first.GetLastIncludedIndex() < last ||
+		first.GetConfState() == nil {
+		t.Fatalf("first snapshot chunk = %v, want term %d, leader 1, a last index of at least %d and a ConfState",
+			first, term, last)
 	}
 	var data []byte
 	for i, req := range got {
-		if req.GetOffset() != uint64(len(data)) || req.GetChecksum() != crc32.Checksum(req.GetData(), castagnoli) || req.GetDone() != (i == len(got)-1) {
-			t.Fatalf("snapshot chunk %d has offset %d, done %v, checksum %x, want offset %d, done %v and the data's CRC-32C", i, req.GetOffset(), req.GetDone(), req.GetChecksum(), len(data), i == len(got)-1)
+		if req.GetOffset() != uint64(len(data)) || req.GetChecksum() != crc32.Checksum(req.GetData(), castagnoli) ||
+			req.GetDone() != (i == len(got)-1) {
+			t.Fatalf(
+				"snapshot chunk %d has offset %d, done %v, checksum %x, want offset %d, done %v and the data's "+
+					"CRC-32C", i, req.GetOffset(), req.GetDone(), req.GetChecksum(), len(data), i == len(got)-1)
 		}
 		data = append(data, req.GetData()...)
 	}
@@ -318,7 +354,9 @@ func (p *fakePeer) acceptNextSnapshot() <-chan []*raftv1.InstallSnapshotRequest 
 }
 
 // InstallSnapshot collects the snapshot chunks that the node under test sends.
-func (p *fakePeer) InstallSnapshot(stream grpc.ClientStreamingServer[raftv1.InstallSnapshotRequest, raftv1.InstallSnapshotResponse]) error {
+func (p *fakePeer) InstallSnapshot(
+	stream grpc.ClientStreamingServer[raftv1.InstallSnapshotRequest, raftv1.InstallSnapshotResponse],
+) error {
 	p.mu.Lock()
 	to := p.snapshotChunks
 	p.snapshotChunks = nil
@@ -335,7 +373,11 @@ func (p *fakePeer) InstallSnapshot(stream grpc.ClientStreamingServer[raftv1.Inst
 		all = append(all, req)
 		if req.GetDone() {
 			to <- all
-			return stream.SendAndClose(&raftv1.InstallSnapshotResponse{Term: req.GetTerm(), Success: true, MatchIndex: req.GetLastIncludedIndex()})
+			return stream.SendAndClose(&raftv1.InstallSnapshotResponse{
+				Term:       req.GetTerm(),
+				Success:    true,
+				MatchIndex: req.GetLastIncludedIndex(),
+			})
 		}
 	}
 }
@@ -345,7 +387,8 @@ func (p *fakePeer) InstallSnapshot(stream grpc.ClientStreamingServer[raftv1.Inst
 func (p *fakePeer) awaitAppendEntriesAfterIndex(term, minPrevIndex uint64) *raftv1.Envelope {
 	p.t.Helper()
 	return p.awaitMessage("AppendEntries after the snapshot", func(e *raftv1.Envelope) bool {
-		return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && e.GetTerm() == term && e.GetIndex() >= minPrevIndex
+		return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && e.GetTerm() == term &&
+			e.GetIndex() >= minPrevIndex
 	})
 }
 
@@ -374,10 +417,12 @@ func TestSnapshotInvalidDataIsRejected(t *testing.T) {
 	whole := newSnapshot(6, 20, 5, 5, 5)
 	size := uint64(len(whole.encode()))
 	for name, mutate := range map[string]func(*raftv1.InstallSnapshotRequest){
-		"cut off":            func(r *raftv1.InstallSnapshotRequest) { r.Data = r.Data[:size-1] },
-		"another index":      func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedIndex = 21 },
-		"another membership": func(r *raftv1.InstallSnapshotRequest) { r.ConfState = &raftv1.ConfState{Voters: []uint64{1, 2}} },
-		"no membership":      func(r *raftv1.InstallSnapshotRequest) { r.ConfState = nil },
+		"cut off":       func(r *raftv1.InstallSnapshotRequest) { r.Data = r.Data[:size-1] },
+		"another index": func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedIndex = 21 },
+		"another membership": func(r *raftv1.InstallSnapshotRequest) {
+			r.ConfState = &raftv1.ConfState{Voters: []uint64{1, 2}}
+		},
+		"no membership": func(r *raftv1.InstallSnapshotRequest) { r.ConfState = nil },
 		"a hard state": func(r *raftv1.InstallSnapshotRequest) {
 			r.Data = appendSnapshotKeyValue(slices.Clone(r.Data), "N", []byte{1})
 		},

@@ -40,10 +40,12 @@ func TestPaperVoteRequiresUpToDateLog(t *testing.T) {
 	} {
 		n.runSubtest(row.name, func() {
 			term := uint64(4 + i)
-			n.peer2.wantVoteReply(requestVoteArgs{term: term, lastLog: row.last, preVote: true}, requestVoteReply{term - 1, row.granted})
+			n.peer2.wantVoteReply(requestVoteArgs{term: term, lastLog: row.last, preVote: true},
+				requestVoteReply{term - 1, row.granted})
 			n.peer2.wantVoteReply(requestVoteArgs{term: term, lastLog: row.last}, requestVoteReply{term, row.granted})
 			// Denying a candidate does not use up the vote for the term.
-			n.peer3.wantVoteReply(requestVoteArgs{term: term, lastLog: logPos{5, 3}}, requestVoteReply{term, !row.granted})
+			n.peer3.wantVoteReply(requestVoteArgs{term: term, lastLog: logPos{5, 3}},
+				requestVoteReply{term, !row.granted})
 			n.wantRaftState(raftState{role: follower, term: term, lastIndex: 5, commitIndex: 1})
 		})
 	}
@@ -58,12 +60,16 @@ func TestPaperHigherTermIsAdopted(t *testing.T) {
 	n.peer2.wantVoteReply(requestVoteArgs{term: 5, lastLog: firstEntryPos}, requestVoteReply{term: 5})
 	n.wantRaftState(raftState{role: follower, term: 5, lastIndex: 3, commitIndex: 1})
 	// A rejected AppendEntries updates the term too.
-	n.peer2.wantAppendReply(appendEntriesArgs{term: 7, prevLog: logPos{9, 7}, leaderCommit: 1}, appendEntriesReply{term: 7, conflictHint: logPos{4, 0}})
+	n.peer2.wantAppendReply(appendEntriesArgs{term: 7, prevLog: logPos{9, 7}, leaderCommit: 1}, appendEntriesReply{
+		term:         7,
+		conflictHint: logPos{4, 0},
+	})
 	n.wantRaftState(raftState{role: follower, term: 7, leader: 2, lastIndex: 3, commitIndex: 1})
 	n.peer3.wantAppendReply(appendEntriesArgs{term: 1000, prevLog: logPos{3, 3}, leaderCommit: 1}, successReply(1000))
 	n.wantRaftState(raftState{role: follower, term: 1000, leader: 3, lastIndex: 3, commitIndex: 1})
 	n.killAndRestart()
-	n.peer2.wantAppendReply(appendEntriesArgs{term: 999, prevLog: logPos{3, 3}, leaderCommit: 1}, appendEntriesReply{term: 1000})
+	n.peer2.wantAppendReply(appendEntriesArgs{term: 999, prevLog: logPos{3, 3}, leaderCommit: 1},
+		appendEntriesReply{term: 1000})
 	n.wantRaftState(raftState{role: follower, term: 1000, lastIndex: 3, commitIndex: 1})
 }
 
@@ -116,12 +122,15 @@ func TestPaperVoteIgnoredWhileLeaderIsActive(t *testing.T) {
 // flag to indicate this behavior."
 func TestPaperTransferVoteBypassesLease(t *testing.T) {
 	n := startNodeUnderTest(t)
-	n.peer2.wantAppendReply(appendEntriesArgs{term: 2, prevLog: firstEntryPos, entryTerms: []uint64{2}, leaderCommit: 1}, successReply(2))
+	n.peer2.wantAppendReply(
+		appendEntriesArgs{term: 2, prevLog: firstEntryPos, entryTerms: []uint64{2}, leaderCommit: 1}, successReply(2))
 	n.peer3.wantVoteReply(requestVoteArgs{term: 3, lastLog: logPos{2, 2}}, requestVoteReply{term: 2})
 	// With the leadership transfer flag, the node processes the request and adopts term 3. It still
 	// denies the vote, because the candidate's log is too short.
-	n.peer3.wantVoteReply(requestVoteArgs{term: 3, lastLog: firstEntryPos, leaderTransfer: true}, requestVoteReply{term: 3})
-	n.peer3.wantVoteReply(requestVoteArgs{term: 4, lastLog: logPos{2, 2}, leaderTransfer: true}, requestVoteReply{4, true})
+	n.peer3.wantVoteReply(requestVoteArgs{term: 3, lastLog: firstEntryPos, leaderTransfer: true},
+		requestVoteReply{term: 3})
+	n.peer3.wantVoteReply(requestVoteArgs{term: 4, lastLog: logPos{2, 2}, leaderTransfer: true},
+		requestVoteReply{4, true})
 	n.wantRaftState(raftState{role: follower, term: 4, lastIndex: 2, commitIndex: 1})
 }
 
@@ -152,14 +161,20 @@ func TestPaperVoteSurvivesKill(t *testing.T) {
 // entries do not reappear.
 func TestPaperAckedEntriesSurviveKill(t *testing.T) {
 	n := startNodeUnderTest(t)
-	n.peer2.wantAppendReply(appendEntriesArgs{term: 2, prevLog: firstEntryPos, entryTerms: []uint64{2, 2, 2, 2}, leaderCommit: 1}, successReply(2))
+	n.peer2.wantAppendReply(
+		appendEntriesArgs{term: 2, prevLog: firstEntryPos, entryTerms: []uint64{2, 2, 2, 2}, leaderCommit: 1},
+		successReply(2))
 	n.killAndRestart()
 	n.wantRaftState(raftState{role: follower, term: 2, lastIndex: 5, commitIndex: 1})
 	n.peer3.wantAppendReply(appendEntriesArgs{term: 3, prevLog: logPos{5, 2}, leaderCommit: 1}, successReply(3))
-	n.peer3.wantAppendReply(appendEntriesArgs{term: 3, prevLog: logPos{3, 2}, entryTerms: []uint64{3}, leaderCommit: 1}, successReply(3))
+	n.peer3.wantAppendReply(appendEntriesArgs{term: 3, prevLog: logPos{3, 2}, entryTerms: []uint64{3}, leaderCommit: 1},
+		successReply(3))
 	n.killAndRestart()
 	n.wantRaftState(raftState{role: follower, term: 3, lastIndex: 4, commitIndex: 1})
-	n.peer2.wantAppendReply(appendEntriesArgs{term: 4, prevLog: logPos{4, 2}, leaderCommit: 1}, appendEntriesReply{term: 4, conflictHint: logPos{4, 3}})
+	n.peer2.wantAppendReply(appendEntriesArgs{term: 4, prevLog: logPos{4, 2}, leaderCommit: 1}, appendEntriesReply{
+		term:         4,
+		conflictHint: logPos{4, 3},
+	})
 	n.peer2.wantAppendReply(appendEntriesArgs{term: 4, prevLog: logPos{4, 3}, leaderCommit: 1}, successReply(4))
 	n.wantLogTerms(2, 2, 3)
 }

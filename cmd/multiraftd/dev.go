@@ -74,9 +74,13 @@ func devCommand() *cobra.Command {
 		return o.run(cmd.Context(), cmd.ErrOrStderr())
 	}
 	cmd.Flags().IntVar(&o.nodeCount, "nodes", 3, "number of nodes, 1 to 5")
-	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "directory that keeps the data between runs (default: a temporary directory)")
-	cmd.Flags().IntVar(&o.basePort, "base-port", devBasePort, "base port number: node N listens on base+N (gRPC clients), base+10+N (other nodes) and base+20+N (HTTP)")
-	cmd.Flags().IntVar(&o.kafkaPort, "kafka-port", 0, "Kafka `PORT` of node 1; node 2 uses PORT+1, and so on. 0 disables Kafka (default: base+30 if --base-port is set, otherwise 9092)")
+	cmd.Flags().StringVar(&o.dataDir, "data-dir", "",
+		"directory that keeps the data between runs (default: a temporary directory)")
+	cmd.Flags().IntVar(&o.basePort, "base-port", devBasePort,
+		"base port number: node N listens on base+N (gRPC clients), base+10+N (other nodes) and base+20+N (HTTP)")
+	cmd.Flags().IntVar(&o.kafkaPort, "kafka-port", 0,
+		"Kafka `PORT` of node 1; node 2 uses PORT+1, and so on. 0 disables Kafka (default: "+
+			"base+30 if --base-port is set, otherwise 9092)")
 	cmd.Flags().StringVar(&o.logLevel, "log-level", "warn", "log level: debug, info, warn or error")
 	return cmd
 }
@@ -110,7 +114,9 @@ func (o *devClusterOptions) run(ctx context.Context, stderr io.Writer) (err erro
 	begin := time.Now()
 	nodes, err := o.startNodes(ctx, logger)
 	if errors.Is(err, syscall.EADDRINUSE) {
-		err = fmt.Errorf("%w; is another cluster running? Use other ports with --base-port %d (or make run BASE_PORT=%[2]d)", err, o.basePort+100)
+		err = fmt.Errorf(
+			"%w; is another cluster running? Use other ports with --base-port %d (or make run BASE_PORT=%[2]d)",
+			err, o.basePort+100)
 	}
 	if err != nil {
 		return ignoreCanceled(ctx, errors.Join(err, closeNodes(nodes)))
@@ -157,10 +163,12 @@ func (o *devClusterOptions) validate(stderr io.Writer) (*slog.Logger, error) {
 		problems = append(problems, fmt.Sprintf("--nodes %d is out of range: 1 to %d", o.nodeCount, devNodesMax))
 	}
 	if o.basePort < 1 || o.basePort > 65535-devHTTPPortOffset-devNodesMax {
-		problems = append(problems, fmt.Sprintf("--base-port %d is out of range: 1 to %d", o.basePort, 65535-devHTTPPortOffset-devNodesMax))
+		problems = append(problems,
+			fmt.Sprintf("--base-port %d is out of range: 1 to %d", o.basePort, 65535-devHTTPPortOffset-devNodesMax))
 	}
 	if o.kafkaPort < 0 || o.kafkaPort > 65535-devNodesMax {
-		problems = append(problems, fmt.Sprintf("--kafka-port %d is out of range: 1 to %d, or 0 to disable Kafka", o.kafkaPort, 65535-devNodesMax))
+		problems = append(problems, fmt.Sprintf("--kafka-port %d is out of range: 1 to %d, or 0 to disable Kafka",
+			o.kafkaPort, 65535-devNodesMax))
 	}
 	logger, more := newLogger(stderr, o.logLevel, "text")
 	problems = append(problems, more...)
@@ -193,9 +201,18 @@ func (o *devClusterOptions) startNodes(ctx context.Context, logger *slog.Logger)
 	for i := 1; i <= o.nodeCount; i++ {
 		wg.Go(func() {
 			nodes[i-1], errs[i-1] = node.Start(ctx, node.Config{
-				ID: raftcore.NodeID(i), DataDir: filepath.Join(o.dataDir, fmt.Sprintf("node%d", i)), Bootstrap: set,
-				ClientAddr: o.listenAddr(0, i), PeerAddr: o.listenAddr(devPeerPortOffset, i), HTTPAddr: o.listenAddr(devHTTPPortOffset, i), KafkaAddrs: o.kafkaAddrs(i),
-				Version: releaseVersion, Logger: logger.With("node", i), LogLinesLost: o.droppedLogLines, MemoryBytes: o.memoryBytesPerNode, Tracing: o.tracing,
+				ID:           raftcore.NodeID(i),
+				DataDir:      filepath.Join(o.dataDir, fmt.Sprintf("node%d", i)),
+				Bootstrap:    set,
+				ClientAddr:   o.listenAddr(0, i),
+				PeerAddr:     o.listenAddr(devPeerPortOffset, i),
+				HTTPAddr:     o.listenAddr(devHTTPPortOffset, i),
+				KafkaAddrs:   o.kafkaAddrs(i),
+				Version:      releaseVersion,
+				Logger:       logger.With("node", i),
+				LogLinesLost: o.droppedLogLines,
+				MemoryBytes:  o.memoryBytesPerNode,
+				Tracing:      o.tracing,
 			})
 			if errs[i-1] != nil {
 				cancel() // abort the other nodes, which may be waiting for this one
@@ -232,24 +249,28 @@ func (o *devClusterOptions) waitReady(ctx context.Context, nodes []*node.Node) e
 }
 
 func (o *devClusterOptions) printWelcome(w io.Writer, nodes []*node.Node, startupTime time.Duration) {
-	fmt.Fprintf(w, "multiraftd %s: %d nodes, cluster %s, data in %s (fsynced before every acknowledgment)\n", releaseVersion, len(nodes), nodes[0].Cluster(), o.dataDir)
+	fmt.Fprintf(w, "multiraftd %s: %d nodes, cluster %s, data in %s (fsynced before every acknowledgment)\n",
+		releaseVersion, len(nodes), nodes[0].Cluster(), o.dataDir)
 	var addrs []string
 	for _, n := range nodes {
 		fmt.Fprintf(w, "  node %d   clients %s   web console http://%s/\n", n.ID(), n.ClientAddr(), n.HTTPAddr())
 		addrs = append(addrs, n.ClientAddr())
 	}
-	fmt.Fprintf(w, "ready in %v. Try these commands in another terminal, from this directory:\n\n", startupTime.Round(time.Millisecond))
+	fmt.Fprintf(w, "ready in %v. Try these commands in another terminal, from this directory:\n\n",
+		startupTime.Round(time.Millisecond))
 	if o.basePort != devBasePort || o.nodeCount != 3 {
 		fmt.Fprintf(w, "  export MULTIRAFT_ADDR=%s\n", strings.Join(addrs, ","))
 	}
 	fmt.Fprint(w, "  bin/mrctl topic create hello\n")
-	fmt.Fprint(w, "  seq 1 10 | bin/mrctl produce hello\n  bin/mrctl consume hello --from earliest\n  bin/mrctl cluster status\n")
+	fmt.Fprint(w,
+		"  seq 1 10 | bin/mrctl produce hello\n  bin/mrctl consume hello --from earliest\n  bin/mrctl cluster status\n")
 	if o.kafkaPort > 0 {
 		fmt.Fprintf(w, "  kcat -b %s -t hello -C -e    # consume with a Kafka client\n", nodes[0].KafkaAddrs()[0])
 	}
 	fmt.Fprintf(w, "  curl -d 'hello' %s/v1/topics/hello/records    # produce over HTTP\n\n", nodes[0].HTTPAddr())
 	if o.dataDirIsTemp {
-		fmt.Fprintln(w, "Ctrl-C stops the cluster and deletes its data. To keep the data, use --data-dir DIR (or make run ARGS='--data-dir DIR').")
+		fmt.Fprintln(w, "Ctrl-C stops the cluster and deletes its data. "+
+			"To keep the data, use --data-dir DIR (or make run ARGS='--data-dir DIR').")
 		return
 	}
 	fmt.Fprintln(w, "Ctrl-C stops the cluster. The data is kept for the next run.")

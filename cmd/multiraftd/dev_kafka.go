@@ -28,7 +28,8 @@ func (o *devClusterOptions) defaultKafkaPort(stderr io.Writer) int {
 			err = lis.Close()
 		}
 		if err != nil {
-			fmt.Fprintf(stderr, "starting without Kafka listeners: %v. Choose other ports with --kafka-port (make run ARGS='--kafka-port %d')\n", err, port+100)
+			fmt.Fprintf(stderr, "starting without Kafka listeners: %v. "+
+				"Choose other ports with --kafka-port (make run ARGS='--kafka-port %d')\n", err, port+100)
 			return 0
 		}
 	}

@@ -20,7 +20,12 @@ func TestDiskFullPurgesDeletedTopic(t *testing.T) {
 	dir := mountSmallDisk(t, disk)
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	defer cancel()
-	c, err := localcluster.New(localcluster.Config{Bin: binDir, Dir: dir, Nodes: 1, Flags: []string{"--election-timeout", "200ms"}})
+	c, err := localcluster.New(localcluster.Config{
+		Bin:   binDir,
+		Dir:   dir,
+		Nodes: 1,
+		Flags: []string{"--election-timeout", "200ms"},
+	})
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
 	must(t, c.StartAll())

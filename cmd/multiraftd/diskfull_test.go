@@ -74,14 +74,16 @@ func awaitDiskSpace(ctx context.Context, t *testing.T, cl *client.Client, dir, t
 		n, _ := fillDisk(ctx, t, cl, topic, 1)
 		return n == 1
 	}, testkit.WaitTimeout(e2eTimeout))
-	t.Logf("appends resumed after %v, with %d MiB free", time.Since(began).Round(100*time.Millisecond), freeBytes(t, dir)>>20)
+	t.Logf("appends resumed after %v, with %d MiB free",
+		time.Since(began).Round(100*time.Millisecond), freeBytes(t, dir)>>20)
 }
 
 // appendOneMiBRecords appends n records of 1 MiB with mrbench. It is faster than fillDisk, but
 // fails if any record is rejected.
 func appendOneMiBRecords(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, n int) {
 	t.Helper()
-	out, err := c.Command(ctx, "mrbench", "append", "--addr", c.ClientAddrsFlagValue(), "--topic", topic, "--records", fmt.Sprint(n), "--size", fmt.Sprint(1<<20)).CombinedOutput()
+	out, err := c.Command(ctx, "mrbench", "append", "--addr", c.ClientAddrsFlagValue(), "--topic", topic,
+		"--records", fmt.Sprint(n), "--size", fmt.Sprint(1<<20)).CombinedOutput()
 	if err != nil {
 		t.Fatalf("mrbench append failed: %v\n%s", err, out)
 	}
@@ -114,7 +116,12 @@ func TestDiskFullRejectsAppendsAndRecovers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	defer cancel()
 	// Keep the election timeout short, because retention runs once every ten election timeouts.
-	c, err := localcluster.New(localcluster.Config{Bin: binDir, Dir: dir, Nodes: 1, Flags: []string{"--election-timeout", "200ms"}})
+	c, err := localcluster.New(localcluster.Config{
+		Bin:   binDir,
+		Dir:   dir,
+		Nodes: 1,
+		Flags: []string{"--election-timeout", "200ms"},
+	})
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
 	must(t, c.StartAll())
@@ -127,7 +134,8 @@ func TestDiskFullRejectsAppendsAndRecovers(t *testing.T) {
 	}
 	inA, full := fillDisk(ctx, t, cl, "a", disk)
 	if !full || inA < disk/4 {
-		t.Fatalf("appended %d MiB to a %d MiB disk (DiskFull: %v), want DiskFull after at least %d MiB", inA, disk, full, disk/4)
+		t.Fatalf("appended %d MiB to a %d MiB disk (DiskFull: %v), want DiskFull after at least %d MiB",
+			inA, disk, full, disk/4)
 	}
 	t.Logf("full after %d MiB, %d MiB are free", inA, freeBytes(t, dir)>>20)
 	for range 3 {
@@ -137,8 +145,10 @@ func TestDiskFullRejectsAppendsAndRecovers(t *testing.T) {
 	}
 	wantRecordsReadable(ctx, t, cl, "a", inA)
 	out, err := c.MrctlCommand(ctx, "cluster", "health").CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "the disk of node 1 is nearly full") || !strings.Contains(string(out), "mrctl topic alter") {
-		t.Fatalf("cluster health on a full disk = %v, want a failure with 'nearly full' and a 'topic alter' hint: %s", err, out)
+	if err == nil || !strings.Contains(string(out), "the disk of node 1 is nearly full") ||
+		!strings.Contains(string(out), "mrctl topic alter") {
+		t.Fatalf("cluster health on a full disk = %v, want a failure with 'nearly full' and a 'topic alter' hint: %s",
+			err, out)
 	}
 
 	out, err = c.MrctlCommand(ctx, "topic", "alter", "a", "--retention-bytes", "64MiB").CombinedOutput()

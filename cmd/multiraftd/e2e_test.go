@@ -160,13 +160,17 @@ type backgroundProducer struct {
 func startBackgroundProducer(ctx context.Context, t *testing.T, cl *client.Client, topic string) *backgroundProducer {
 	t.Helper()
 	l := &backgroundProducer{stop: make(chan struct{})}
-	p, err := cl.NewProducer(ctx, topic, client.ProducerConfig{BatchBytes: 4096, BufferBytes: 256 << 10, OnAck: func(a client.Ack) {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		if a.Err == nil {
-			l.ackedRecords += a.Records
-		}
-	}})
+	p, err := cl.NewProducer(ctx, topic, client.ProducerConfig{
+		BatchBytes:  4096,
+		BufferBytes: 256 << 10,
+		OnAck: func(a client.Ack) {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			if a.Err == nil {
+				l.ackedRecords += a.Records
+			}
+		},
+	})
 	must(t, err)
 	l.wg.Go(func() {
 		pace := time.NewTicker(5 * time.Millisecond)
@@ -200,7 +204,9 @@ func (l *backgroundProducer) ackedCount() int {
 func (l *backgroundProducer) waitForMoreAcks(t *testing.T, n int) {
 	t.Helper()
 	want := l.ackedCount() + n
-	testkit.Eventually(t, fmt.Sprintf("%d records are acknowledged", want), func() bool { return l.ackedCount() >= want })
+	testkit.Eventually(t, fmt.Sprintf("%d records are acknowledged", want), func() bool {
+		return l.ackedCount() >= want
+	})
 }
 
 func (l *backgroundProducer) stopAndCountAcked(t *testing.T) int {
@@ -330,7 +336,8 @@ func TestCreateTopicSurvivesLeaderKill(t *testing.T) {
 	}
 	for _, topic := range topics {
 		if created[topic.GetName()] != topic.GetTopicId() {
-			t.Errorf("%s has ID %d, but the create response had %d", topic.GetName(), topic.GetTopicId(), created[topic.GetName()])
+			t.Errorf("%s has ID %d, but the create response had %d",
+				topic.GetName(), topic.GetTopicId(), created[topic.GetName()])
 		}
 	}
 }
@@ -348,7 +355,8 @@ func TestWipedNodesDoNotBootstrapAgain(t *testing.T) {
 	must(t, err)
 
 	wipeAndRestart(t, c, 3)
-	if out := wantExitWithDataDirError(ctx, t, c, 3); !strings.Contains(out, before.GetClusterId()) || !strings.Contains(out, "wiped") && !strings.Contains(out, "cannot rejoin without its data") {
+	if out := wantExitWithDataDirError(ctx, t, c, 3); !strings.Contains(out, before.GetClusterId()) ||
+		!strings.Contains(out, "wiped") && !strings.Contains(out, "cannot rejoin without its data") {
 		t.Fatalf("wiped node 3 logged:\n%s\nwant the cluster ID and an error about its missing data", out)
 	}
 	wantRecordsInPartitionZero(ctx, t, cl, "t", n)
@@ -402,16 +410,45 @@ func TestStartFailuresReportCause(t *testing.T) {
 	}{
 		{"an unknown flag", []string{"start", "--data-dri", "x"}, exitUsage, "unknown flag: --data-dri"},
 		{"an unknown command", []string{"strat"}, exitUsage, `unknown command "strat"`},
-		{"an unknown config key", append([]string{"start", "--config", config, "--data-dir", dir("a")}, addrs...), exitUsage, `unknown key "data-dri"`},
-		{"an empty directory without bootstrap", append([]string{"start", "--data-dir", dir("b")}, addrs...), exitUsage, "--bootstrap"},
-		{"an id that bootstrap does not list", append([]string{"start", "--data-dir", dir("c"), "--node-id", "4", "--bootstrap", "1=127.0.0.1:1"}, addrs...), exitUsage, "--node-id 4 is not in --bootstrap"},
-		{"a bootstrap that does not parse", append([]string{"start", "--data-dir", dir("d"), "--node-id", "1", "--bootstrap", "one"}, addrs...), exitUsage, "want ID=host:port"},
-		{"a peer address beyond loopback", []string{"start", "--data-dir", dir("e"), "--client-addr", "127.0.0.1:0", "--peer-addr", "0.0.0.0:0"}, exitUsage, "--insecure"},
-		{"a directory of something else", append([]string{"start", "--data-dir", foreign}, addrs...), exitDataDirError, "letter.txt"},
-		{"the directory of another node", append([]string{"start", "--data-dir", c.DataDir(2), "--node-id", "3"}, addrs...), exitDataDirError, "belongs to node 2"},
-		{"another bootstrap set", append([]string{"start", "--data-dir", c.DataDir(2), "--node-id", "2", "--bootstrap", "2=127.0.0.1:0"}, addrs...), exitDataDirError, "was created with --bootstrap"},
-		{"a directory in use", append([]string{"start", "--data-dir", c.DataDir(1)}, addrs...), exitDataDirError, "in use"},
-		{"a port in use", []string{"start", "--data-dir", c.DataDir(2), "--client-addr", c.ClientAddr(1), "--peer-addr", "127.0.0.1:0"}, exitFailed, "address already in use"},
+		{"an unknown config key", append([]string{"start", "--config", config, "--data-dir", dir("a")}, addrs...),
+			exitUsage, `unknown key "data-dri"`},
+		{"an empty directory without bootstrap",
+			append([]string{"start", "--data-dir", dir("b")}, addrs...), exitUsage, "--bootstrap"},
+		{
+			"an id that bootstrap does not list",
+			append([]string{"start", "--data-dir", dir("c"), "--node-id", "4", "--bootstrap", "1=127.0.0.1:1"},
+				addrs...),
+			exitUsage,
+			"--node-id 4 is not in --bootstrap",
+		},
+		{"a bootstrap that does not parse",
+			append([]string{"start", "--data-dir", dir("d"), "--node-id", "1", "--bootstrap", "one"}, addrs...),
+			exitUsage, "want ID=host:port"},
+		{"a peer address beyond loopback",
+			[]string{"start", "--data-dir", dir("e"), "--client-addr", "127.0.0.1:0", "--peer-addr", "0.0.0.0:0"},
+			exitUsage, "--insecure"},
+		{"a directory of something else",
+			append([]string{"start", "--data-dir", foreign}, addrs...), exitDataDirError, "letter.txt"},
+		{"the directory of another node",
+			append([]string{"start", "--data-dir", c.DataDir(2), "--node-id", "3"}, addrs...), exitDataDirError,
+			"belongs to node 2"},
+		{
+			"another bootstrap set",
+			append([]string{"start", "--data-dir", c.DataDir(2), "--node-id", "2", "--bootstrap", "2=127.0.0.1:0"},
+				addrs...),
+			exitDataDirError,
+			"was created with --bootstrap",
+		},
+		{"a directory in use",
+			append([]string{"start", "--data-dir", c.DataDir(1)}, addrs...), exitDataDirError, "in use"},
+		{
+			"a port in use",
+			[]string{
+				"start", "--data-dir", c.DataDir(2), "--client-addr", c.ClientAddr(1), "--peer-addr", "127.0.0.1:0",
+			},
+			exitFailed,
+			"address already in use",
+		},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			out, err := exec.CommandContext(ctx, filepath.Join(binDir, "multiraftd"), tc.args...).CombinedOutput()

@@ -87,8 +87,10 @@ var helpFlagPattern = regexp.MustCompile(`^(--help(=|$)|-[^-]*h)`)
 // configuration or a usage error, unless a flag requests help.
 func FuzzConfig(f *testing.F) {
 	f.Add([]byte(minimalConfig), "RACK", "b", "--rack=c\n--log-level\ndebug")
-	f.Add([]byte(minimalConfig+"insecure: true\nelection-timeout: 2s\nrecord-bytes-max: 1MiB\n"), "INSECURE", "maybe", "")
-	f.Add([]byte("rack: [a, b]\nnode-id: {}\ndata-dir: null\nlog-level: 2024-01-01\n"), "NOT_A_SETTING", "", "--no-such-flag")
+	f.Add([]byte(minimalConfig+"insecure: true\nelection-timeout: 2s\nrecord-bytes-max: 1MiB\n"),
+		"INSECURE", "maybe", "")
+	f.Add([]byte("rack: [a, b]\nnode-id: {}\ndata-dir: null\nlog-level: 2024-01-01\n"), "NOT_A_SETTING", "",
+		"--no-such-flag")
 	f.Add([]byte("a: &a [x, x]\nb: &b [*a, *a]\nc: [*b, *b]\n1: 2\n? [k]\n: v\n"), "", "", "-h")
 	f.Add([]byte("\xff\x00"), "CONFIG", "x", "--\nleft\nover")
 	f.Fuzz(func(t *testing.T, file []byte, name, value, args string) {
@@ -136,7 +138,8 @@ func FuzzSettingSources(f *testing.F) {
 		}
 	})
 	for i, value := range []string{
-		"", "1", "010", "0x1", "1.10", "1e3", "1_000", "true", "T", "yes", "2s", "1h1ns", "1MiB", "debug", "json", "127.0.0.1:1", "[::1]:0", "2024-01-01",
+		"", "1", "010", "0x1", "1.10", "1e3", "1_000", "true", "T", "yes", "2s", "1h1ns", "1MiB", "debug", "json",
+		"127.0.0.1:1", "[::1]:0", "2024-01-01",
 		"null", "~", "1=127.0.0.1:7081", "a\tb", " x ", "\x7f", "ü", "12:30:45", ".5", "#",
 	} {
 		f.Add(uint8(i), value)
@@ -161,14 +164,20 @@ func checkConfigSourcesAgree(t *testing.T, key, value string) {
 		// A string quoted by strconv is also a valid YAML string.
 		"quoted in the file": {file: []byte(rest + key + ": " + strconv.QuoteToASCII(value) + "\n")},
 		"plain in the file":  {file: []byte(rest + key + ": " + value + "\n")},
-		"as a flag":          {file: []byte(minimalConfig), env: map[string]string{variable: "overruled"}, args: []string{"--" + key + "=" + value}},
+		"as a flag": {
+			file: []byte(minimalConfig),
+			env:  map[string]string{variable: "overruled"},
+			args: []string{"--" + key + "=" + value},
+		},
 	} {
-		if source == "plain in the file" && (!yamlUnquotedPattern.MatchString(value) || yamlNullPattern.MatchString(value)) {
+		if source == "plain in the file" &&
+			(!yamlUnquotedPattern.MatchString(value) || yamlNullPattern.MatchString(value)) {
 			continue
 		}
 		got, err := s.load(t)
 		if (err == nil) != (wantErr == nil) || !reflect.DeepEqual(got, want) {
-			t.Errorf("load(%s %q %s) = %+v, %v, want the same as from the environment: %+v, %v", key, value, source, got, err, want, wantErr)
+			t.Errorf("load(%s %q %s) = %+v, %v, want the same as from the environment: %+v, %v",
+				key, value, source, got, err, want, wantErr)
 		}
 	}
 }
@@ -176,7 +185,10 @@ func checkConfigSourcesAgree(t *testing.T, key, value string) {
 // FuzzParseBytes checks that a size accepted by parseByteSize is within bounds. The size must also
 // parse to the same value when it is written in any unit that divides it.
 func FuzzParseBytes(f *testing.F) {
-	for _, s := range []string{"", "0", "1", "-1", "4MiB", "4 MiB", "1024GiB", "1025GiB", "9223372036854775807KiB", "512KiB", "12B", "MiB", "1e3", "+1"} {
+	for _, s := range []string{
+		"", "0", "1", "-1", "4MiB", "4 MiB",
+		"1024GiB", "1025GiB", "9223372036854775807KiB", "512KiB", "12B", "MiB", "1e3", "+1",
+	} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {

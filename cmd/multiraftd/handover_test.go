@@ -58,7 +58,11 @@ func rollingRestart(t *testing.T, restart func(c *localcluster.Cluster, id int))
 	c, ctx := startCluster(t)
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "t", partitions)
-	s := &ackGapTracker{lastAckAt: map[uint32]time.Time{}, longestGapByPartition: map[uint32]time.Duration{}, ackedRecords: map[uint32]int{}}
+	s := &ackGapTracker{
+		lastAckAt:             map[uint32]time.Time{},
+		longestGapByPartition: map[uint32]time.Duration{},
+		ackedRecords:          map[uint32]int{},
+	}
 	ends := make([]func() int, partitions)
 	for p := range uint32(partitions) {
 		ends[p] = startSteadyLoad(ctx, t, cl, p, s)
@@ -84,7 +88,9 @@ func rollingRestart(t *testing.T, restart func(c *localcluster.Cluster, id int))
 
 // startSteadyLoad appends a numbered record every few milliseconds. The returned function stops the
 // appends and returns the number of records.
-func startSteadyLoad(ctx context.Context, t *testing.T, cl *client.Client, partition uint32, s *ackGapTracker) (stopAndCount func() int) {
+func startSteadyLoad(
+	ctx context.Context, t *testing.T, cl *client.Client, partition uint32, s *ackGapTracker,
+) (stopAndCount func() int) {
 	t.Helper()
 	const pause = 5 * time.Millisecond
 	p, err := cl.NewProducer(ctx, "t", client.ProducerConfig{OnAck: s.recordAck})
@@ -126,7 +132,8 @@ func wantNumberedRecords(ctx context.Context, t *testing.T, cl *client.Client, p
 		rec, err := r.Next(ctx)
 		must(t, err)
 		if want := fmt.Sprintf("record %d", i); string(rec.Value) != want || rec.Offset != int64(i) {
-			t.Fatalf("Next() on partition %d = %q at offset %d, want %q at offset %d", partition, rec.Value, rec.Offset, want, i)
+			t.Fatalf("Next() on partition %d = %q at offset %d, want %q at offset %d",
+				partition, rec.Value, rec.Offset, want, i)
 		}
 	}
 	if rec, err := r.Next(ctx); !errors.Is(err, io.EOF) {
@@ -182,12 +189,14 @@ func TestLeaderTransferSkipsStoppingNodes(t *testing.T) {
 	// Allow two transfers per Raft group: a node may transfer leadership to another node before it
 	// learns that the other node is stopping too.
 	if moved := together(1, 2); moved > 2*groups {
-		t.Errorf("stopping nodes 1 and 2 caused %d leadership transfers in %d Raft groups, want at most %d", moved, groups, 2*groups)
+		t.Errorf("stopping nodes 1 and 2 caused %d leadership transfers in %d Raft groups, want at most %d",
+			moved, groups, 2*groups)
 	}
 	must(t, c.StartAll())
 	must(t, c.WaitHealthy(ctx))
 	if moved := together(1, 2, 3); moved > 3*groups {
-		t.Errorf("stopping all nodes caused %d leadership transfers in %d Raft groups, want at most %d", moved, groups, 3*groups)
+		t.Errorf("stopping all nodes caused %d leadership transfers in %d Raft groups, want at most %d",
+			moved, groups, 3*groups)
 	}
 }
 

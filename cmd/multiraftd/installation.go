@@ -94,7 +94,9 @@ func (m *installedNode) enableRemoteAccess(host string, editMore func(*configFil
 			return err
 		}
 		err = errors.Join(text.setKey(name+"-addr", everywhere), text.setKey("advertise-"+name, address),
-			text.setKey(name+"-tls-cert", m.pathInConfigDir("tls", "node.crt")), text.setKey(name+"-tls-key", m.pathInConfigDir("tls", "node.key")), text.setKey(name+"-tls-ca", m.pathInConfigDir("tls", "ca.crt")))
+			text.setKey(name+"-tls-cert", m.pathInConfigDir("tls", "node.crt")),
+			text.setKey(name+"-tls-key", m.pathInConfigDir("tls", "node.key")),
+			text.setKey(name+"-tls-ca", m.pathInConfigDir("tls", "ca.crt")))
 		if err != nil {
 			return err
 		}
@@ -113,7 +115,8 @@ func (m *installedNode) verifyCertMatchesHost(host string) error {
 		return err
 	}
 	if err := pair.Leaf.VerifyHostname(host); err != nil {
-		return fmt.Errorf("cannot use certificate %s: %w; remove node.crt and node.key and run this command again to install a new certificate", m.pathInConfigDir("tls", "node.crt"), err)
+		return fmt.Errorf("cannot use certificate %s: %w; remove node.crt and node.key and run this command again to "+
+			"install a new certificate", m.pathInConfigDir("tls", "node.crt"), err)
 	}
 	return nil
 }
@@ -129,7 +132,8 @@ func (m *installedNode) runSystemctl(ctx context.Context, verb string) error {
 	cmd.Stdout = m.out
 	cmd.Stderr = m.out
 	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("systemctl %s %s: %w; see journalctl -u %s for the cause", verb, systemdUnitName, err, systemdUnitName)
+		return fmt.Errorf("systemctl %s %s: %w; see journalctl -u %s for the cause",
+			verb, systemdUnitName, err, systemdUnitName)
 	}
 	return nil
 }
@@ -139,7 +143,8 @@ func (m *installedNode) restart(ctx context.Context) error {
 	if m.managedBySystemd() {
 		return m.runSystemctl(ctx, "restart")
 	}
-	_, err := fmt.Fprintf(m.out, "This node is not managed by systemd. Stop the node if it is running, then start it with:\n\n    multiraftd start --config %s\n\n", quote.Word(m.configFile))
+	_, err := fmt.Fprintf(m.out, "This node is not managed by systemd. Stop the node if it is running, "+
+		"then start it with:\n\n    multiraftd start --config %s\n\n", quote.Word(m.configFile))
 	return err
 }
 
@@ -151,7 +156,8 @@ func (m *installedNode) stop(ctx context.Context) error {
 	}
 	listener, err := net.Listen("tcp", m.settings.Text("client-addr"))
 	if err != nil {
-		return fmt.Errorf("stop the node on this machine first: the node appears to be running, because this command cannot listen on the node's client address: %w", err)
+		return fmt.Errorf("stop the node on this machine first: the node appears to be running, "+
+			"because this command cannot listen on the node's client address: %w", err)
 	}
 	return listener.Close()
 }

@@ -53,14 +53,17 @@ func readJoinFile(r io.Reader) (join joinFile, err error) {
 	decoder := json.NewDecoder(io.LimitReader(r, joinFileBytesMax))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&join); err != nil || join.Host == "" || join.ClusterAddr == "" {
-		return join, usageErrorf("standard input is not a join file created by multiraftd open. To get a join file, run multiraftd open on the machine where the cluster was created")
+		return join, usageErrorf("standard input is not a join file created by multiraftd open. " +
+			"To get a join file, run multiraftd open on the machine where the cluster was created")
 	}
 	return join, nil
 }
 
 func (m *installedNode) joinCluster(ctx context.Context, join joinFile) error {
 	if m.acceptsRemotePeers() {
-		return usageErrorf("cannot join a cluster: this node already advertises the peer address %s to other machines. multiraftd join works only on a node that is not yet configured for remote connections", m.settings.Text("advertise-peer"))
+		return usageErrorf("cannot join a cluster: this node already advertises the peer address %s to other "+
+			"machines. multiraftd join works only on a node that is not yet configured for remote connections",
+			m.settings.Text("advertise-peer"))
 	}
 	if err := checkTCPReachable(ctx, join.ClusterAddr); err != nil {
 		return err
@@ -107,7 +110,9 @@ func (m *installedNode) installCert(join joinFile) error {
 	if err := os.MkdirAll(m.pathInConfigDir("tls"), dirMode); err != nil {
 		return err
 	}
-	return errors.Join(os.WriteFile(m.pathInConfigDir("tls", "ca.crt"), join.CACertPEM, 0o644), issue.Pair{Cert: join.NodeCertPEM, Key: join.NodeKeyPEM}.Write(cert, key), copyFileOwner(m.dataDirParent(), key))
+	return errors.Join(os.WriteFile(m.pathInConfigDir("tls", "ca.crt"), join.CACertPEM, 0o644),
+		issue.Pair{Cert: join.NodeCertPEM, Key: join.NodeKeyPEM}.Write(cert, key),
+		copyFileOwner(m.dataDirParent(), key))
 }
 
 // renameOldDataDir renames the node's data directory, if there is one. A node can join a cluster
@@ -124,6 +129,7 @@ func (m *installedNode) renameOldDataDir() error {
 	if err := os.Rename(data, aside); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(m.out, "This node's previous data was moved to %s. Delete that directory when you no longer need it.\n", aside)
+	_, err := fmt.Fprintf(m.out,
+		"This node's previous data was moved to %s. Delete that directory when you no longer need it.\n", aside)
 	return err
 }

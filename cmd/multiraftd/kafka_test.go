@@ -30,7 +30,8 @@ func TestKafkaClientSurvivesLeaderKill(t *testing.T) {
 	must(t, c.WaitHealthy(ctx))
 	mustCreateTopic(t, ctx, openClusterClient(t, c), "t", 1)
 
-	producer, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.DefaultProduceTopic("t"), kgo.MaxBufferedRecords(100),
+	producer, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.DefaultProduceTopic("t"),
+		kgo.MaxBufferedRecords(100),
 		kgo.MetadataMinAge(100*time.Millisecond))
 	must(t, err)
 	defer producer.Close()
@@ -47,7 +48,8 @@ func TestKafkaClientSurvivesLeaderKill(t *testing.T) {
 	}
 	must(t, acks.Err())
 
-	consumer, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.ConsumeTopics("t"), kgo.MetadataMinAge(100*time.Millisecond))
+	consumer, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.ConsumeTopics("t"),
+		kgo.MetadataMinAge(100*time.Millisecond))
 	must(t, err)
 	defer consumer.Close()
 	for next := int64(0); next < records; {

@@ -125,7 +125,8 @@ func newRootCommand() *cobra.Command {
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return &node.UsageError{Faults: []string{cliutil.ExplainFlagError(cmd, err).Error()}}
 	})
-	root.AddCommand(startCommand(), devCommand(), remoteAccessCommand(), joinCommand(), recoverCommand(), configCommand(), versionCommand())
+	root.AddCommand(startCommand(), devCommand(), remoteAccessCommand(), joinCommand(), recoverCommand(),
+		configCommand(), versionCommand())
 	return root
 }
 

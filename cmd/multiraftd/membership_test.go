@@ -23,12 +23,19 @@ import (
 
 // startClusterAndJoinNodes bootstraps three nodes and then joins the given number of additional
 // nodes.
-func startClusterAndJoinNodes(t *testing.T, joiningNodes int, flags ...string) (*localcluster.Cluster, context.Context) {
+func startClusterAndJoinNodes(
+	t *testing.T, joiningNodes int, flags ...string,
+) (*localcluster.Cluster, context.Context) {
 	t.Helper()
 	requireBinaries(t)
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	t.Cleanup(cancel)
-	c, err := localcluster.New(localcluster.Config{Bin: binDir, Dir: t.TempDir(), JoiningNodes: joiningNodes, Flags: flags})
+	c, err := localcluster.New(localcluster.Config{
+		Bin:          binDir,
+		Dir:          t.TempDir(),
+		JoiningNodes: joiningNodes,
+		Flags:        flags,
+	})
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
 	must(t, c.StartAll())
@@ -69,7 +76,9 @@ func mrctlCombinedOutput(ctx context.Context, t *testing.T, c *localcluster.Clus
 
 // runMrctlExpectingExit runs mrctl, which must exit with the given nonzero code, and returns its
 // output.
-func runMrctlExpectingExit(ctx context.Context, t *testing.T, c *localcluster.Cluster, code int, args ...string) string {
+func runMrctlExpectingExit(
+	ctx context.Context, t *testing.T, c *localcluster.Cluster, code int, args ...string,
+) string {
 	t.Helper()
 	out, err := c.MrctlCommand(ctx, args...).CombinedOutput()
 	var exit *exec.ExitError
@@ -117,8 +126,10 @@ func TestNodeJoinMoveDrainAndRemove(t *testing.T) {
 		t.Fatalf("partition move printed:\n%s\nwant MOVED and replicas on nodes [2 3 4]", output)
 	}
 	output = mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", "3,4,2")
-	if leader := awaitPartitionZeroLeader(ctx, t, c, "t"); leader != 3 || !strings.Contains(output, "[3 4 2]") || !strings.Contains(output, "t/0: the leader is node 3") {
-		t.Fatalf("leader after partition move --to 3,4,2 = node %d, want node 3, and that leader and replica order in the output:\n%s", leader, output)
+	if leader := awaitPartitionZeroLeader(ctx, t, c, "t"); leader != 3 || !strings.Contains(output, "[3 4 2]") ||
+		!strings.Contains(output, "t/0: the leader is node 3") {
+		t.Fatalf("leader after partition move --to 3,4,2 = node %d, want node 3, and that leader and replica order "+
+			"in the output:\n%s", leader, output)
 	}
 	for _, stage := range []string{"msg=learner ", "learner -> caught up", "learner -> caught up -> voter"} {
 		waitForLogText(t, c, 4, stage)
@@ -169,7 +180,9 @@ func TestControllerFailoverDuringMoveAndDrain(t *testing.T) {
 		controller := metadataLeader(ctx, t, cl)
 		args := []string{"node", "drain", strconv.Itoa(1 + controller%5)}
 		if what == "move" {
-			args = []string{"partition", "move", "t", "0", "--to", pickNewReplicaNodes(replicaNodes(ctx, t, c, "t")[0], controller)}
+			args = []string{
+				"partition", "move", "t", "0", "--to", pickNewReplicaNodes(replicaNodes(ctx, t, c, "t")[0], controller),
+			}
 		}
 		cmd := c.MrctlCommand(ctx, append(args, "--timeout", "60s")...)
 		var output bytes.Buffer
@@ -179,7 +192,8 @@ func TestControllerFailoverDuringMoveAndDrain(t *testing.T) {
 		l.waitForMoreAcks(t, 20) // give the move or drain time to start
 		must(t, killNode(c, controller))
 		if err := cmd.Wait(); err != nil {
-			t.Fatalf("round %d: after controller %d was killed, mrctl %v failed: %v\n%s", round, controller, args, err, output.String())
+			t.Fatalf("round %d: after controller %d was killed, mrctl %v failed: %v\n%s",
+				round, controller, args, err, output.String())
 		}
 		l.waitForMoreAcks(t, 200)
 		must(t, c.Start(controller))
@@ -242,11 +256,13 @@ func TestMoveToDownNodeCanBeCanceled(t *testing.T) {
 	movePartitionToFirstThreeNodes(ctx, t, c)
 	must(t, killNode(c, 4))
 	before := replicaNodes(ctx, t, c, "t")[0]
-	output := mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", pickNewReplicaNodes(before, 5), "--no-wait")
+	output := mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", pickNewReplicaNodes(before, 5),
+		"--no-wait")
 	if !strings.Contains(output, "MOVING") {
 		t.Fatalf("partition move --no-wait printed %q, want MOVING", output)
 	}
-	if output := mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--cancel"); !strings.Contains(output, "TAKEN BACK") {
+	if output := mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0",
+		"--cancel"); !strings.Contains(output, "TAKEN BACK") {
 		t.Fatalf("partition move --cancel printed %q, want TAKEN BACK", output)
 	}
 	after := replicaNodes(ctx, t, c, "t")[0]
@@ -273,7 +289,9 @@ func TestDeadNodeIsReplacedAutomatically(t *testing.T) {
 	})
 	t.Logf("shown as dead after %v", time.Since(begin))
 	testkit.Eventually(t, "all replicas are elsewhere", func() bool {
-		return !slices.ContainsFunc(replicaNodes(ctx, t, c, "t"), func(nodes []int) bool { return slices.Contains(nodes, 3) || len(nodes) != 3 })
+		return !slices.ContainsFunc(replicaNodes(ctx, t, c, "t"), func(nodes []int) bool {
+			return slices.Contains(nodes, 3) || len(nodes) != 3
+		})
 	})
 	t.Logf("replaced after %v", time.Since(begin))
 	must(t, c.Start(3)) // node 3 deletes its replaced replicas and becomes usable again
@@ -301,8 +319,10 @@ func TestWipedNodeRejoinsWithNewID(t *testing.T) {
 	l.waitForMoreAcks(t, 500)
 	wipeAndRestart(t, c, 3)
 	logTail := wantExitWithDataDirError(ctx, t, c, 3)
-	if !strings.Contains(logTail, "mrctl node remove 3 --force") || !strings.Contains(logTail, "--join "+c.PeerAddr(1)) {
-		t.Fatalf("wiped node 3 logged:\n%s\nwant hints for 'node remove 3 --force' and --join with node 1's address", logTail)
+	if !strings.Contains(logTail, "mrctl node remove 3 --force") ||
+		!strings.Contains(logTail, "--join "+c.PeerAddr(1)) {
+		t.Fatalf("wiped node 3 logged:\n%s\nwant hints for 'node remove 3 --force' and --join with node 1's address",
+			logTail)
 	}
 	var health string
 	// Node 3 sent messages to the other nodes during its failed start, and "mrctl cluster health"
@@ -311,8 +331,11 @@ func TestWipedNodeRejoinsWithNewID(t *testing.T) {
 		health = runMrctlExpectingExit(ctx, t, c, 10, "cluster", "health")
 		return !strings.Contains(health, "still sends peer traffic to node")
 	})
-	if !strings.Contains(health, "node 3 is not alive") || !strings.Contains(health, "mrctl node remove 3 --force") || !strings.Contains(health, "--join") {
-		t.Fatalf("cluster health printed:\n%s\nwant 'node 3 is not alive' and hints for 'node remove 3 --force' and --join", health)
+	if !strings.Contains(health, "node 3 is not alive") || !strings.Contains(health, "mrctl node remove 3 --force") ||
+		!strings.Contains(health, "--join") {
+		t.Fatalf(
+			"cluster health printed:\n%s\n"+
+				"want 'node 3 is not alive' and hints for 'node remove 3 --force' and --join", health)
 	}
 	runMrctlExpectingExit(ctx, t, c, 1, "node", "remove", "3") // fails because node 3 still has replicas
 	mrctlCombinedOutput(ctx, t, c, "node", "remove", "3", "--force")
@@ -364,8 +387,10 @@ func TestStaleDataDirIsAlwaysRejected(t *testing.T) {
 		}
 		must(t, c.Start(3))
 		logTail := wantExitWithDataDirError(ctx, t, c, 3)
-		if !strings.Contains(logTail, "node was started from a copy of its data directory") || !strings.Contains(logTail, "mrctl node remove 3 --force") {
-			t.Fatalf("start %d on a stale data directory logged:\n%s\nwant 'started from a copy' and a 'node remove 3 --force' hint", try+1, logTail)
+		if !strings.Contains(logTail, "node was started from a copy of its data directory") ||
+			!strings.Contains(logTail, "mrctl node remove 3 --force") {
+			t.Fatalf("start %d on a stale data directory logged:\n%s\n"+
+				"want 'started from a copy' and a 'node remove 3 --force' hint", try+1, logTail)
 		}
 	}
 	mrctlCombinedOutput(ctx, t, c, "node", "remove", "3", "--force")
@@ -385,7 +410,9 @@ func TestNodeRestartsWithNewAddress(t *testing.T) {
 	mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", "2,3,4")
 	for _, how := range [][]string{nil, {"--join", c.PeerAddr(2)}} {
 		must(t, killNode(c, 4))
-		args := append([]string{"start", "--data-dir", c.DataDir(4), "--client-addr", "127.0.0.1:0", "--peer-addr", "127.0.0.1:0"}, how...)
+		args := append(
+			[]string{"start", "--data-dir", c.DataDir(4), "--client-addr", "127.0.0.1:0", "--peer-addr", "127.0.0.1:0"},
+			how...)
 		cmd := exec.CommandContext(ctx, filepath.Join(binDir, "multiraftd"), args...)
 		must(t, cmd.Start())
 		must(t, c.WaitHealthy(ctx))

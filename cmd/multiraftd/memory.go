@@ -41,10 +41,12 @@ func (e mergedSettings) memoryLimitBytes() (int64, error) {
 	}
 	n, err := parseByteSize(text)
 	if err != nil {
-		return 0, fmt.Errorf("%s %q: %w; the setting must be auto, or a size of at least 256MiB", e.flagNameWithSource("memory"), text, err)
+		return 0, fmt.Errorf("%s %q: %w; the setting must be auto, or a size of at least 256MiB",
+			e.flagNameWithSource("memory"), text, err)
 	}
 	if n < memoryBytesMin {
-		return 0, fmt.Errorf("%s %q: want auto, or a size of at least 256MiB (use a unit such as MiB, GiB or GB)", e.flagNameWithSource("memory"), text)
+		return 0, fmt.Errorf("%s %q: want auto, or a size of at least 256MiB (use a unit such as MiB, GiB or GB)",
+			e.flagNameWithSource("memory"), text)
 	}
 	return int64(n), nil
 }
@@ -78,7 +80,8 @@ func applyMemoryLimit(configuredBytes int64, readCgroupLimit func() (uint64, err
 // there is none.
 func containerMemoryLimit(readCgroupLimit func() (uint64, error), logger *slog.Logger) int64 {
 	found, err := readCgroupLimit()
-	if err != nil && !errors.Is(err, memlimit.ErrNoLimit) && !errors.Is(err, memlimit.ErrNoCgroup) && !errors.Is(err, memlimit.ErrCgroupsNotSupported) {
+	if err != nil && !errors.Is(err, memlimit.ErrNoLimit) && !errors.Is(err, memlimit.ErrNoCgroup) &&
+		!errors.Is(err, memlimit.ErrCgroupsNotSupported) {
 		logger.Warn("cannot determine the memory limit of the process: set --memory", "err", err)
 	}
 	if err != nil || found > math.MaxInt64 {

@@ -15,13 +15,15 @@ import (
 // systemd unit.
 var cgroupFixtures = map[string]map[string]string{
 	"Docker, cgroup v2": {
-		"proc/self/cgroup":         "0::/\n",
-		"proc/self/mountinfo":      "611 601 0:27 / /sys/fs/cgroup ro,nosuid,nodev,noexec,relatime - cgroup2 cgroup rw,nsdelegate\n",
+		"proc/self/cgroup": "0::/\n",
+		"proc/self/mountinfo": "611 601 0:27 / /sys/fs/cgroup ro,nosuid,nodev,noexec,relatime - cgroup2 " +
+			"cgroup rw,nsdelegate\n",
 		"sys/fs/cgroup/memory.max": "536870912\n",
 	},
 	"Docker, cgroup v1": {
-		"proc/self/cgroup":                           "5:memory:/docker/4f2a\n3:cpu,cpuacct:/docker/4f2a\n",
-		"proc/self/mountinfo":                        "612 611 0:31 /docker/4f2a /sys/fs/cgroup/memory ro,nosuid,nodev,noexec,relatime master:14 - cgroup cgroup rw,memory\n",
+		"proc/self/cgroup": "5:memory:/docker/4f2a\n3:cpu,cpuacct:/docker/4f2a\n",
+		"proc/self/mountinfo": "612 611 0:31 /docker/4f2a /sys/fs/cgroup/memory " +
+			"ro,nosuid,nodev,noexec,relatime master:14 - cgroup cgroup rw,memory\n",
 		"sys/fs/cgroup/memory/memory.limit_in_bytes": "536870912\n",
 		"sys/fs/cgroup/memory/memory.stat":           "cache 0\nhierarchical_memory_limit 536870912\n",
 	},
@@ -32,8 +34,9 @@ var cgroupFixtures = map[string]map[string]string{
 		"sys/fs/cgroup/kubepods.slice/pod7.slice/cri-containerd-9c.scope/memory.max": "max\n",
 	},
 	"systemd, MemoryMax=": {
-		"proc/self/cgroup":    "0::/system.slice/multiraftd.service\n",
-		"proc/self/mountinfo": "35 24 0:30 / /sys/fs/cgroup rw,nosuid,nodev,noexec,relatime shared:9 - cgroup2 cgroup2 rw,nsdelegate,memory_recursiveprot\n",
+		"proc/self/cgroup": "0::/system.slice/multiraftd.service\n",
+		"proc/self/mountinfo": "35 24 0:30 / /sys/fs/cgroup rw,nosuid,nodev,noexec,relatime shared:9 - cgroup2 " +
+			"cgroup2 rw,nsdelegate,memory_recursiveprot\n",
 		"sys/fs/cgroup/system.slice/multiraftd.service/memory.max": "536870912\n",
 	},
 }
@@ -55,7 +58,8 @@ func TestMemoryLimitIsReadFromCgroup(t *testing.T) {
 				must(t, os.MkdirAll(filepath.Join(root, filepath.Dir(file)), 0o755))
 				must(t, os.WriteFile(filepath.Join(root, file), []byte(text), 0o644))
 			}
-			cmd := exec.CommandContext(t.Context(), "/multiraftd", "start", "--data-dir", "/", "--client-addr", "127.0.0.1:0", "--peer-addr", "127.0.0.1:0", "--join", "127.0.0.1:1")
+			cmd := exec.CommandContext(t.Context(), "/multiraftd", "start", "--data-dir", "/",
+				"--client-addr", "127.0.0.1:0", "--peer-addr", "127.0.0.1:0", "--join", "127.0.0.1:1")
 			cmd.Dir = "/"
 			cmd.Env = []string{}
 			cmd.SysProcAttr = &syscall.SysProcAttr{Chroot: root}

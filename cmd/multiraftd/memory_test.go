@@ -37,19 +37,51 @@ func TestMemoryLimitPrecedence(t *testing.T) {
 		memory int64
 		heap   int64
 	}{
-		"no limit":                             {err: memlimit.ErrNoLimit, given: math.MaxInt64, heap: math.MaxInt64},
-		"no cgroups":                           {err: memlimit.ErrCgroupsNotSupported, given: math.MaxInt64, heap: math.MaxInt64},
-		"unparsable files":                     {err: errors.New("planted"), given: math.MaxInt64, heap: math.MaxInt64},
-		"a container":                          {found: 500 * mib, given: math.MaxInt64, memory: 500 * mib, heap: 350 * mib},
-		"--memory":                             {set: 1000 * mib, found: 500 * mib, given: math.MaxInt64, memory: 1000 * mib, heap: 700 * mib},
-		"GOMEMLIMIT in a container":            {found: 500 * mib, given: 280 * mib, memory: 400 * mib, heap: 280 * mib},
-		"a generous GOMEMLIMIT in a container": {found: 500 * mib, given: 480 * mib, memory: 500 * mib, heap: 480 * mib},
-		"GOMEMLIMIT alone":                     {err: memlimit.ErrNoLimit, given: 280 * mib, memory: 400 * mib, heap: 280 * mib},
+		"no limit": {err: memlimit.ErrNoLimit, given: math.MaxInt64, heap: math.MaxInt64},
+		"no cgroups": {
+			err:   memlimit.ErrCgroupsNotSupported,
+			given: math.MaxInt64,
+			heap:  math.MaxInt64,
+		},
+		"unparsable files": {err: errors.New("planted"), given: math.MaxInt64, heap: math.MaxInt64},
+		"a container": {
+			found:  500 * mib,
+			given:  math.MaxInt64,
+			memory: 500 * mib,
+			heap:   350 * mib,
+		},
+		"--memory": {
+			set:    1000 * mib,
+			found:  500 * mib,
+			given:  math.MaxInt64,
+			memory: 1000 * mib,
+			heap:   700 * mib,
+		},
+		"GOMEMLIMIT in a container": {
+			found:  500 * mib,
+			given:  280 * mib,
+			memory: 400 * mib,
+			heap:   280 * mib,
+		},
+		"a generous GOMEMLIMIT in a container": {
+			found:  500 * mib,
+			given:  480 * mib,
+			memory: 500 * mib,
+			heap:   480 * mib,
+		},
+		"GOMEMLIMIT alone": {
+			err:    memlimit.ErrNoLimit,
+			given:  280 * mib,
+			memory: 400 * mib,
+			heap:   280 * mib,
+		},
 	} {
 		debug.SetMemoryLimit(test.given)
-		memory := applyMemoryLimit(test.set, func() (uint64, error) { return test.found, test.err }, slog.New(slog.DiscardHandler))
+		memory := applyMemoryLimit(test.set, func() (uint64, error) { return test.found, test.err },
+			slog.New(slog.DiscardHandler))
 		if heap := debug.SetMemoryLimit(-1); memory != test.memory || heap != test.heap {
-			t.Errorf("%s: applyMemoryLimit() = %d bytes with heap limit %d, want %d and %d", name, memory, heap, test.memory, test.heap)
+			t.Errorf("%s: applyMemoryLimit() = %d bytes with heap limit %d, want %d and %d",
+				name, memory, heap, test.memory, test.heap)
 		}
 	}
 }

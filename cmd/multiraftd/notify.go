@@ -59,7 +59,8 @@ const pingsPerWatchdogTimeout = 3
 func (s *systemdNotifier) runWatchdog(ctx context.Context, n *node.Node) {
 	timeout, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
-		s.log.Warn("cannot read the systemd watchdog settings, so the node will send no watchdog notifications", "err", err)
+		s.log.Warn("cannot read the systemd watchdog settings, so the node will send no watchdog notifications",
+			"err", err)
 	}
 	if err != nil || timeout == 0 {
 		return
@@ -74,7 +75,9 @@ func (s *systemdNotifier) runWatchdog(ctx context.Context, n *node.Node) {
 //
 // A stalled disk deliberately does not stop the keep-alives. A node with a stalled disk transfers
 // its leaderships away by itself, and having systemd kill it would not help.
-func (s *systemdNotifier) pingWatchdog(ctx context.Context, pingTimer <-chan time.Time, nodeDone <-chan struct{}, raftTickCount func() uint64) {
+func (s *systemdNotifier) pingWatchdog(
+	ctx context.Context, pingTimer <-chan time.Time, nodeDone <-chan struct{}, raftTickCount func() uint64,
+) {
 	for last := uint64(0); ; {
 		select {
 		case <-ctx.Done():

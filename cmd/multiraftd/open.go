@@ -61,7 +61,9 @@ func (m *installedNode) allowRemoteHostsToJoin(ctx context.Context, host string,
 		return err
 	}
 	if m.acceptsRemotePeers() && m.settings.Text("advertise-peer") != address {
-		return usageErrorf("this node already advertises the peer address %s: multiraftd open cannot change that address to %s", m.settings.Text("advertise-peer"), address)
+		return usageErrorf(
+			"this node already advertises the peer address %s: multiraftd open cannot change that address to %s",
+			m.settings.Text("advertise-peer"), address)
 	}
 	ca, err := m.loadOrCreateCA()
 	if err != nil {
@@ -101,7 +103,8 @@ func (m *installedNode) loadOrCreateCA() (*issue.Authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(os.MkdirAll(m.pathInConfigDir("ca"), 0o700), os.MkdirAll(m.pathInConfigDir("tls"), dirMode)); err != nil {
+	if err := errors.Join(os.MkdirAll(m.pathInConfigDir("ca"), 0o700),
+		os.MkdirAll(m.pathInConfigDir("tls"), dirMode)); err != nil {
 		return nil, err
 	}
 	return ca, errors.Join(pair.Write(cert, key), os.WriteFile(m.pathInConfigDir("tls", "ca.crt"), pair.Cert, 0o644))
@@ -171,14 +174,17 @@ func (m *installedNode) writeJoinFile(ca *issue.Authority, newHost, clusterAddr 
 // printNextSteps prints the commands that the operator should run next.
 func (m *installedNode) printNextSteps(host string, newHosts []string) error {
 	if len(newHosts) == 0 {
-		_, err := fmt.Fprintf(m.out, "The node on %s is configured to accept connections from other machines. To add the machine NAME to the cluster, run: %s\n", host, quote.Command("multiraftd open %s NAME", host))
+		_, err := fmt.Fprintf(m.out, "The node on %s is configured to accept connections from other machines. "+
+			"To add the machine NAME to the cluster, run: %s\n", host, quote.Command("multiraftd open %s NAME", host))
 		return err
 	}
-	fmt.Fprintf(m.out, "The node on %s is configured to accept connections from other machines. Install the multiraftd package on each machine that will join. Then run these commands on this machine:\n\n", host)
+	fmt.Fprintf(m.out, "The node on %s is configured to accept connections from other machines. Install the "+
+		"multiraftd package on each machine that will join. Then run these commands on this machine:\n\n", host)
 	for _, newHost := range newHosts {
 		fmt.Fprintf(m.out, "    %s\n", m.joinCommandLine(newHost))
 	}
-	_, err := fmt.Fprint(m.out, "\nAfter the new nodes have joined, raise the replication factor of each existing topic:\n\n    mrctl topic alter NAME --replicas 3\n")
+	_, err := fmt.Fprint(m.out, "\nAfter the new nodes have joined, raise the replication factor of each existing "+
+		"topic:\n\n    mrctl topic alter NAME --replicas 3\n")
 	return err
 }
 

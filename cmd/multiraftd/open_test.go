@@ -12,7 +12,8 @@ import (
 )
 
 func TestConfigEditPreservesComments(t *testing.T) {
-	text := configFileLines(strings.Split("# mine\nbootstrap:\n  - 1=a:1\n- 2=b:1\n# where\n# rack: r1\nhttp-addr: 127.0.0.1:7091", "\n"))
+	text := configFileLines(strings.Split(
+		"# mine\nbootstrap:\n  - 1=a:1\n- 2=b:1\n# where\n# rack: r1\nhttp-addr: 127.0.0.1:7091", "\n"))
 	text.commentOut("bootstrap")
 	must(t, text.setKey("rack", "r2"))
 	must(t, text.setKey("http-addr", ""))
@@ -31,7 +32,8 @@ func createFakePackageInstall(t *testing.T) (file string) {
 	text, err := os.ReadFile(packagedConfigPath)
 	must(t, err)
 	must(t, os.MkdirAll(filepath.Join(dir, "lib", "data"), 0o700))
-	free := strings.NewReplacer("/var/lib/multiraftd", filepath.Join(dir, "lib"), "client-addr: 127.0.0.1:7071", "client-addr: 127.0.0.1:0")
+	free := strings.NewReplacer("/var/lib/multiraftd", filepath.Join(dir, "lib"), "client-addr: 127.0.0.1:7071",
+		"client-addr: 127.0.0.1:0")
 	file = filepath.Join(dir, "multiraftd.yaml")
 	must(t, os.WriteFile(file, []byte(free.Replace(string(text))), 0o644))
 	return file
@@ -83,7 +85,8 @@ func TestJoinCommandUsesGeneratedJoinFile(t *testing.T) {
 	output, err := runWithStdin(t, "", "open", "--config", first, "127.0.0.1", "machine-2.example")
 	must(t, err)
 	secret := filepath.Join(filepath.Dir(first), "join", "machine-2.example")
-	if !strings.Contains(output, "ssh machine-2.example multiraftd join < "+secret+"\n") && os.Getenv("SUDO_USER") == "" {
+	if !strings.Contains(output, "ssh machine-2.example multiraftd join < "+secret+"\n") &&
+		os.Getenv("SUDO_USER") == "" {
 		t.Errorf("multiraftd open printed:\n%s\nwant an ssh command that runs multiraftd join < %s", output, secret)
 	}
 	invitation, err := os.ReadFile(secret)
@@ -95,7 +98,13 @@ func TestJoinCommandUsesGeneratedJoinFile(t *testing.T) {
 	must(t, err)
 	e, err := loadFileSettings(second)
 	must(t, err)
-	for key, want := range map[string]string{"join": "127.0.0.1:" + port, "bootstrap": "", "node-id": "0", "advertise-peer": "machine-2.example:7081", "peer-addr": ":7081"} {
+	for key, want := range map[string]string{
+		"join":           "127.0.0.1:" + port,
+		"bootstrap":      "",
+		"node-id":        "0",
+		"advertise-peer": "machine-2.example:7081",
+		"peer-addr":      ":7081",
+	} {
 		if got := e.Text(key); got != want {
 			t.Errorf("setting %s after multiraftd join = %q, want %q", key, got, want)
 		}

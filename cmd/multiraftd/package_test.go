@@ -25,10 +25,13 @@ const packagedConfigIntro = `# Configuration of this machine's node. As installe
 // Lines that start with # are commented-out examples.
 var packagedConfigSettings = []string{
 	"data-dir: /var/lib/multiraftd/data", "node-id: 1", "bootstrap: 1=127.0.0.1:7081", "# join: machine-1.example:7081",
-	"client-addr: 127.0.0.1:7071", "# advertise-client: machine-1.example:7071", "peer-addr: 127.0.0.1:7081", "# advertise-peer: machine-1.example:7081",
+	"client-addr: 127.0.0.1:7071", "# advertise-client: machine-1.example:7071", "peer-addr: 127.0.0.1:7081",
+	"# advertise-peer: machine-1.example:7081",
 	"http-addr: 127.0.0.1:7091", "# kafka-addr: 127.0.0.1:9092", "# rack: r1", "# memory: 2GiB", "# log-level: debug",
-	"# client-tls-cert: /etc/multiraftd/tls/node.crt", "# client-tls-key: /etc/multiraftd/tls/node.key", "# client-tls-ca: /etc/multiraftd/tls/ca.crt",
-	"# peer-tls-cert: /etc/multiraftd/tls/node.crt", "# peer-tls-key: /etc/multiraftd/tls/node.key", "# peer-tls-ca: /etc/multiraftd/tls/ca.crt",
+	"# client-tls-cert: /etc/multiraftd/tls/node.crt", "# client-tls-key: /etc/multiraftd/tls/node.key",
+	"# client-tls-ca: /etc/multiraftd/tls/ca.crt",
+	"# peer-tls-cert: /etc/multiraftd/tls/node.crt", "# peer-tls-key: /etc/multiraftd/tls/node.key",
+	"# peer-tls-ca: /etc/multiraftd/tls/ca.crt",
 }
 
 func generatePackagedConfig(t *testing.T) []byte {

@@ -54,10 +54,14 @@ func recoverCommand() *cobra.Command {
   multiraftd recover --data-dir /var/lib/multiraftd/data --lost 2,3 --apply`,
 	}
 	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "the node's data `directory`")
-	cmd.Flags().StringVar(&o.reportOutputPath, "report", "", "write a report of this node's replicas to `file`; pass that file to --reports on the other surviving nodes")
-	cmd.Flags().StringSliceVar(&o.peerReportPaths, "reports", nil, "report `files` written by the other surviving nodes, separated by commas")
-	cmd.Flags().StringSliceVar(&o.lostNodeIDs, "lost", nil, "IDs of the `nodes` whose disks are permanently lost, such as 2,3; never start these nodes again")
-	cmd.Flags().BoolVar(&o.applyChanges, "apply", false, "perform the recovery instead of a dry run; a copy of this node's data is saved first")
+	cmd.Flags().StringVar(&o.reportOutputPath, "report", "",
+		"write a report of this node's replicas to `file`; pass that file to --reports on the other surviving nodes")
+	cmd.Flags().StringSliceVar(&o.peerReportPaths, "reports", nil,
+		"report `files` written by the other surviving nodes, separated by commas")
+	cmd.Flags().StringSliceVar(&o.lostNodeIDs, "lost", nil,
+		"IDs of the `nodes` whose disks are permanently lost, such as 2,3; never start these nodes again")
+	cmd.Flags().BoolVar(&o.applyChanges, "apply", false,
+		"perform the recovery instead of a dry run; a copy of this node's data is saved first")
 	cmd.Flags().StringVarP(&o.outputFormat, "output", "o", "text",
 		"output `format`: text or json; with json, the text goes to standard error")
 	cliutil.RequireFlags(cmd, "data-dir")
@@ -193,7 +197,11 @@ func (r *disasterRecovery) collectRecoveryReports() (reports []*recovery.Report,
 			return nil, err
 		}
 		if string(otherJSON) != string(ownJSON) {
-			return nil, &node.DataError{Reason: fmt.Sprintf("the recovery report %s no longer matches the data of this node (node %d): write a new report with --report, and copy it to the other surviving nodes", file, r.localRecoveryReport.Node)}
+			return nil, &node.DataError{
+				Reason: fmt.Sprintf("the recovery report %s no longer matches the data of this node (node %d): "+
+					"write a new report with --report, and copy it to the other surviving nodes",
+					file, r.localRecoveryReport.Node),
+			}
 		}
 	}
 	return reports, nil
@@ -234,7 +242,10 @@ func (r *disasterRecovery) applyRecoveryPlan() (err error) {
 		return err
 	}
 	if self.Start != r.localRecoveryReport.NodeStartCount {
-		return &node.DataError{Reason: fmt.Sprintf("node %d was started while the recovery was being prepared: run the same command again", self.NodeID)}
+		return &node.DataError{
+			Reason: fmt.Sprintf("node %d was started while the recovery was being prepared: run the same command again",
+				self.NodeID),
+		}
 	}
 	b := new(store.Batch)
 	if err := r.recoveryPlan.AddWritesToBatch(kv, self, r.survivingPeerAddrs(), nowMillis(), b); err != nil {

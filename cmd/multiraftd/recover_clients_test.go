@@ -39,7 +39,10 @@ func TestClientsHandleOffsetsReusedByRecovery(t *testing.T) {
 	must(t, err)
 	testkit.Eventually(t, "node 1 has the first records", func() bool {
 		g, err := cl.DescribeGroup(ctx, topic.GetPartitions()[0].GetGroupId())
-		return err == nil && slices.ContainsFunc(g.GetReplicas(), func(r *multiraftv1.ReplicaStatus) bool { return r.GetNodeId() == 1 && r.GetHighWatermark() == 3 })
+		return err == nil &&
+			slices.ContainsFunc(g.GetReplicas(), func(r *multiraftv1.ReplicaStatus) bool {
+				return r.GetNodeId() == 1 && r.GetHighWatermark() == 3
+			})
 	})
 	_, err = c.Stop(1)
 	must(t, err)

@@ -23,15 +23,26 @@ func TestCompactedBackupFailsAfterDataLoss(t *testing.T) {
 	c, ctx := startCluster(t)
 	cl := openClusterClient(t, c)
 	options := backup.Options{Dir: filepath.Join(t.TempDir(), "backup"), Incremental: true, NoConsumers: true}
-	_, _, err := cl.CreateTopicOf(ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{Name: "t", Partitions: 1, Replicas: 3,
-		Settings: map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1", "delete.retention.ms": "0"}})
+	_, _, err := cl.CreateTopicOf(ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{
+		Name:       "t",
+		Partitions: 1,
+		Replicas:   3,
+		Settings: map[string]string{
+			"cleanup.policy":        "compact",
+			"max.compaction.lag.ms": "1",
+			"delete.retention.ms":   "0",
+		},
+	})
 	must(t, err)
 	deleteKeyAndAwaitCompaction(ctx, t, cl)
 	topic, err := cl.Describe(ctx, "t", false)
 	must(t, err)
 	testkit.Eventually(t, "node 1 has the first records", func() bool {
 		g, err := cl.DescribeGroup(ctx, topic.GetPartitions()[0].GetGroupId())
-		return err == nil && slices.ContainsFunc(g.GetReplicas(), func(r *multiraftv1.ReplicaStatus) bool { return r.GetNodeId() == 1 && r.GetHighWatermark() == 3 })
+		return err == nil &&
+			slices.ContainsFunc(g.GetReplicas(), func(r *multiraftv1.ReplicaStatus) bool {
+				return r.GetNodeId() == 1 && r.GetHighWatermark() == 3
+			})
 	})
 	_, err = c.Stop(1)
 	must(t, err)
@@ -64,7 +75,11 @@ func deleteKeyAndAwaitCompaction(ctx context.Context, t *testing.T, cl *client.C
 	p, err := cl.NewProducer(ctx, "t", client.ProducerConfig{})
 	must(t, err)
 	var last client.Ticket
-	for _, r := range []client.Record{{Key: []byte("a"), Value: []byte("v")}, {Key: []byte("a")}, {Key: []byte("b"), Value: []byte("v")}} {
+	for _, r := range []client.Record{
+		{Key: []byte("a"), Value: []byte("v")},
+		{Key: []byte("a")},
+		{Key: []byte("b"), Value: []byte("v")},
+	} {
 		last, err = p.Append(ctx, 0, r)
 		must(t, err)
 	}

@@ -41,10 +41,15 @@ func nowMillis() int64 { return time.Now().UnixMilli() }
 // unnecessary. The check matters because a recovery cannot be undone.
 func (r *disasterRecovery) checkRecoveryPreconditions(ctx context.Context) error {
 	if slices.Contains(r.recoveryPlan.NonMemberNodes, r.localRecoveryReport.Node) {
-		return &node.DataError{Reason: fmt.Sprintf("node %d: %v; start a replacement node on an empty data directory", r.localRecoveryReport.Node, recovery.ErrNotMember)}
+		return &node.DataError{
+			Reason: fmt.Sprintf("node %d: %v; start a replacement node on an empty data directory",
+				r.localRecoveryReport.Node, recovery.ErrNotMember),
+		}
 	}
 	if len(r.recoveryPlan.NodesWithoutReport) > 0 {
-		return usageErrorf("cannot apply the recovery without a report from %s: pass each node's report in --reports, or list the node in --lost if its disk is permanently lost", formatNodes(r.recoveryPlan.NodesWithoutReport))
+		return usageErrorf("cannot apply the recovery without a report from %s: "+
+			"pass each node's report in --reports, or list the node in --lost if its disk is permanently lost",
+			formatNodes(r.recoveryPlan.NodesWithoutReport))
 	}
 	if len(r.recoveryPlan.GroupRecoveries) == 0 {
 		return &node.DataError{Reason: recovery.ErrRecoveryNotNeeded.Error()}
@@ -57,7 +62,9 @@ func (r *disasterRecovery) checkRecoveryPreconditions(ctx context.Context) error
 func (r *disasterRecovery) checkPeersDown(ctx context.Context) error {
 	var wait sync.WaitGroup
 	found := make([]error, len(r.recoveryPlan.SurvivingNodes)+len(r.recoveryPlan.DeclaredLostNodes))
-	for i, n := range append(r.recoveryPlan.SurvivingNodes[:len(r.recoveryPlan.SurvivingNodes):len(r.recoveryPlan.SurvivingNodes)], r.recoveryPlan.DeclaredLostNodes...) {
+	for i, n := range append(
+		r.recoveryPlan.SurvivingNodes[:len(r.recoveryPlan.SurvivingNodes):len(r.recoveryPlan.SurvivingNodes)],
+		r.recoveryPlan.DeclaredLostNodes...) {
 		if n.ID != r.localRecoveryReport.Node {
 			wait.Go(func() { found[i] = r.checkPeerDown(ctx, n) })
 		}
@@ -74,10 +81,16 @@ func (r *disasterRecovery) checkPeerDown(ctx context.Context, n recovery.Node) e
 		return nil // unreachable, so the node is down as required
 	}
 	_ = conn.Close() // the connection was only a reachability check
-	if answer, err := transport.Probe(ctx, n.PeerAddr, nil); err == nil && (answer.GetRecovery() == uint64(r.recoveryPlan.RecoveryNumber) || answer.GetClusterId() != r.recoveryPlan.ClusterID) {
+	if answer, err := transport.Probe(ctx, n.PeerAddr, nil); err == nil &&
+		(answer.GetRecovery() == uint64(r.recoveryPlan.RecoveryNumber) ||
+			answer.GetClusterId() != r.recoveryPlan.ClusterID) {
 		return nil
 	}
-	return &node.DataError{Reason: fmt.Sprintf("cannot apply the recovery: node %d is still running at %s. If that node's disk is intact, you may not need a recovery: just start this node normally. To recover anyway, first stop the running node", n.ID, n.PeerAddr)}
+	return &node.DataError{
+		Reason: fmt.Sprintf("cannot apply the recovery: node %d is still running at %s. "+
+			"If that node's disk is intact, you may not need a recovery: just start this node normally. "+
+			"To recover anyway, first stop the running node", n.ID, n.PeerAddr),
+	}
 }
 
 // survivingPeerAddrs returns the peer addresses of the other surviving nodes in --bootstrap format.
@@ -94,7 +107,8 @@ func (r *disasterRecovery) survivingPeerAddrs() string {
 // printRecoveryPlan prints the result of a dry run: what survives, what would be lost and which
 // command to run next.
 func (r *disasterRecovery) printRecoveryPlan() {
-	fmt.Fprintf(r.out, "Cluster %s, data directory of node %d. This is a dry run: nothing was changed.\n\n", r.recoveryPlan.ClusterID, r.localRecoveryReport.Node)
+	fmt.Fprintf(r.out, "Cluster %s, data directory of node %d. This is a dry run: nothing was changed.\n\n",
+		r.recoveryPlan.ClusterID, r.localRecoveryReport.Node)
 	r.printLosses()
 	switch {
 	case len(r.recoveryPlan.NodesWithoutReport) > 0:
@@ -102,7 +116,8 @@ func (r *disasterRecovery) printRecoveryPlan() {
 	case len(r.recoveryPlan.GroupRecoveries) == 0:
 		fmt.Fprintf(r.out, "%s.\n", capitalize(recovery.ErrRecoveryNotNeeded.Error()))
 	default:
-		fmt.Fprintf(r.out, "To recover the cluster from the surviving disks, run on this machine:\n\n    %s\n", r.formatApplyCommand(quote.Word(r.dataDir), r.localRecoveryReport.Node, r.recoveryPlan.DeclaredLostNodes))
+		fmt.Fprintf(r.out, "To recover the cluster from the surviving disks, run on this machine:\n\n    %s\n",
+			r.formatApplyCommand(quote.Word(r.dataDir), r.localRecoveryReport.Node, r.recoveryPlan.DeclaredLostNodes))
 	}
 }
 
@@ -129,7 +144,8 @@ func (r *disasterRecovery) printAffectedRaftGroups() {
 			where = fmt.Sprintf("no replica survives; node %d will create an empty replica", g.SoleVoterNode)
 		}
 		if g.CorruptReplicaNode != 0 {
-			where = fmt.Sprintf("the replica on node %d is corrupt; node %d will create an empty replica", g.CorruptReplicaNode, g.SoleVoterNode)
+			where = fmt.Sprintf("the replica on node %d is corrupt; node %d will create an empty replica",
+				g.CorruptReplicaNode, g.SoleVoterNode)
 		}
 		if g.TopicID != 0 {
 			sure = fmt.Sprint(g.IntactEndOffset())
@@ -143,15 +159,21 @@ func (r *disasterRecovery) printAffectedRaftGroups() {
 		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\n", g.Group, &g.Partition, where, sure, end, lost)
 	}
 	_ = w.Flush() // fails only if stdout was closed
-	gone := append(r.recoveryPlan.DeclaredLostNodes[:len(r.recoveryPlan.DeclaredLostNodes):len(r.recoveryPlan.DeclaredLostNodes)], r.recoveryPlan.NodesWithoutReport...)
+	gone := append(
+		r.recoveryPlan.DeclaredLostNodes[:len(r.recoveryPlan.DeclaredLostNodes):len(r.recoveryPlan.DeclaredLostNodes)],
+		r.recoveryPlan.NodesWithoutReport...)
 	without := ""
 	if len(gone) > 0 {
 		without = " without " + formatNodes(gone)
 	}
-	fmt.Fprintf(r.out, "\nThe table lists the %d Raft groups that --apply recovers%s. %s\n", len(r.recoveryPlan.GroupRecoveries), without, describeIntactRaftGroups(r.recoveryPlan.HealthyGroupCount))
-	fmt.Fprint(r.out, "The NEWEST COPY column shows the most recent surviving replica, and NEXT OFFSET is that replica's log end offset.\n"+
-		"Records below the offset in the \"ALL IS THERE BELOW\" column are intact. Acknowledged records at or above that offset may be lost or aborted.\n"+
-		"The SURELY LOST column lists the offsets that are known to be lost. A \"-\" in that column does not rule out a loss.\n\n")
+	fmt.Fprintf(r.out, "\nThe table lists the %d Raft groups that --apply recovers%s. %s\n",
+		len(r.recoveryPlan.GroupRecoveries), without, describeIntactRaftGroups(r.recoveryPlan.HealthyGroupCount))
+	fmt.Fprint(r.out, "The NEWEST COPY column shows the most recent surviving replica, "+
+		"and NEXT OFFSET is that replica's log end offset.\n"+
+		"Records below the offset in the \"ALL IS THERE BELOW\" column are intact. "+
+		"Acknowledged records at or above that offset may be lost or aborted.\n"+
+		"The SURELY LOST column lists the offsets that are known to be lost. "+
+		"A \"-\" in that column does not rule out a loss.\n\n")
 }
 
 func describeIntactRaftGroups(groups int) string {
@@ -168,7 +190,8 @@ func (r *disasterRecovery) printConsumerOffsetResets() {
 		if b.PendingTxnProducer != nil {
 			kind = "offset in an open transaction"
 		}
-		fmt.Fprintf(r.out, "Consumer group %s: the %s will be reset from %d to %d in %s.\n", quote.Printable(b.ConsumerGroup), kind, b.Offset, b.NewOffset, &b.Partition)
+		fmt.Fprintf(r.out, "Consumer group %s: the %s will be reset from %d to %d in %s.\n",
+			quote.Printable(b.ConsumerGroup), kind, b.Offset, b.NewOffset, &b.Partition)
 	}
 	if len(r.recoveryPlan.ConsumerOffsetResets) > 0 {
 		fmt.Fprintln(r.out)
@@ -180,24 +203,35 @@ func (r *disasterRecovery) printConsumerOffsetResets() {
 // output has one set of commands for nodes with readable disks, and another for nodes with lost
 // disks.
 func (r *disasterRecovery) printHelpForMissingReports() {
-	fmt.Fprintf(r.out, "There is no report from %s. A report lists the replicas on a node's disk. For each of those nodes whose disk is still readable, stop the node, write its report and copy the report to this machine. To write the report, run on that node's machine:\n\n", formatNodes(r.recoveryPlan.NodesWithoutReport))
+	fmt.Fprintf(r.out, "There is no report from %s. A report lists the replicas on a node's disk. "+
+		"For each of those nodes whose disk is still readable, stop the node, write its report and copy the report "+
+		"to this machine. To write the report, run on that node's machine:\n\n",
+		formatNodes(r.recoveryPlan.NodesWithoutReport))
 	var files []string
 	for _, n := range r.recoveryPlan.NodesWithoutReport {
 		files = append(files, recoveryReportFileName(n.ID))
 		fmt.Fprintf(r.out, "    multiraftd recover --data-dir DIR --report %s\n", recoveryReportFileName(n.ID))
 	}
-	fmt.Fprintf(r.out, "\nThen run the following command on this machine. In --reports, list only the report files that you copied here:\n\n    multiraftd recover --data-dir %s --report %s --reports %s\n",
-		quote.Word(r.dataDir), recoveryReportFileName(r.localRecoveryReport.Node), strings.Join(append(r.peerReportFilesFor(r.localRecoveryReport.Node), files...), ","))
-	fmt.Fprintf(r.out, "\nIf the nodes without a report have permanently lost their disks, never start those nodes again. Run this command on this machine instead:\n\n    %s\n",
-		r.formatApplyCommand(quote.Word(r.dataDir), r.localRecoveryReport.Node, append(r.recoveryPlan.DeclaredLostNodes[:len(r.recoveryPlan.DeclaredLostNodes):len(r.recoveryPlan.DeclaredLostNodes)], r.recoveryPlan.NodesWithoutReport...)))
+	fmt.Fprintf(r.out, "\nThen run the following command on this machine. In --reports, list only the report files "+
+		"that you copied here:\n\n    multiraftd recover --data-dir %s --report %s --reports %s\n",
+		quote.Word(r.dataDir), recoveryReportFileName(r.localRecoveryReport.Node),
+		strings.Join(append(r.peerReportFilesFor(r.localRecoveryReport.Node), files...), ","))
+	fmt.Fprintf(r.out, "\nIf the nodes without a report have permanently lost their disks, "+
+		"never start those nodes again. Run this command on this machine instead:\n\n    %s\n",
+		r.formatApplyCommand(quote.Word(r.dataDir), r.localRecoveryReport.Node,
+			append(r.recoveryPlan.DeclaredLostNodes[:len(r.recoveryPlan.DeclaredLostNodes):len(
+				r.recoveryPlan.DeclaredLostNodes)], r.recoveryPlan.NodesWithoutReport...)))
 }
 
 // printRecoveryResult prints the result of the recovery and the remaining steps.
 func (r *disasterRecovery) printRecoveryResult() {
-	fmt.Fprintf(r.out, "Recovery %s was applied to node %d. The previous data is saved in %s: delete it once the cluster is healthy.\n\n", r.recoveryPlan.RecoveryNumber, r.localRecoveryReport.Node, r.dataDirBackupPath)
+	fmt.Fprintf(r.out, "Recovery %s was applied to node %d. The previous data is saved in %s: delete it once the "+
+		"cluster is healthy.\n\n", r.recoveryPlan.RecoveryNumber, r.localRecoveryReport.Node, r.dataDirBackupPath)
 	for _, n := range r.recoveryPlan.SurvivingNodes {
 		if n.ID != r.localRecoveryReport.Node {
-			fmt.Fprintf(r.out, "Apply the recovery on the machine of node %d too, unless you already have. The following command must print the same recovery ID there (%s):\n\n    %s\n\n", n.ID, r.recoveryPlan.RecoveryNumber, r.formatApplyCommand("DIR", n.ID, r.recoveryPlan.DeclaredLostNodes))
+			fmt.Fprintf(r.out, "Apply the recovery on the machine of node %d too, unless you already have. "+
+				"The following command must print the same recovery ID there (%s):\n\n    %s\n\n", n.ID,
+				r.recoveryPlan.RecoveryNumber, r.formatApplyCommand("DIR", n.ID, r.recoveryPlan.DeclaredLostNodes))
 		}
 	}
 	r.printStartCommands()
@@ -219,7 +253,8 @@ func (r *disasterRecovery) printStartCommands() {
 	settings := decodeStartSettings(node.StartSettingsOffline(r.dataDir))
 	if settings == nil {
 		settings = &startSettings{Values: map[string]string{"client-addr": self.ClientAddr, "peer-addr": self.PeerAddr}}
-		fmt.Fprint(r.out, "The data directory has no record of the node's settings, so the start commands below are incomplete. Add the node's usual Kafka, TLS, HTTP and other flags, or its --config file.\n\n")
+		fmt.Fprint(r.out, "The data directory has no record of the node's settings, so the start commands below are "+
+			"incomplete. Add the node's usual Kafka, TLS, HTTP and other flags, or its --config file.\n\n")
 	}
 	dataDir := r.dataDir
 	if abs, err := filepath.Abs(dataDir); err == nil {
@@ -232,24 +267,30 @@ func (r *disasterRecovery) printStartCommands() {
 		// No replacements are needed: the lost nodes had already been removed from the cluster.
 		return
 	}
-	fmt.Fprint(r.out, "Once the surviving nodes are running, the cluster accepts writes again. The cluster copies replicas to replacement nodes automatically. "+
+	fmt.Fprint(r.out, "Once the surviving nodes are running, the cluster accepts writes again. "+
+		"The cluster copies replicas to replacement nodes automatically. "+
 		"For each lost node, start a replacement on an empty data directory. Fill in the uppercase placeholders:\n\n")
 	r.printStartCommand(settings.replacementNodeCommand(join))
 	if settings.Values["client-tls-cert"] != "" || settings.Values["peer-tls-cert"] != "" {
-		fmt.Fprint(r.out, "A replacement gets a new node ID, so it cannot use the certificate of a lost node. To issue a certificate without a node ID, run: mrctl cert node DIR any HOST\n\n")
+		fmt.Fprint(r.out, "A replacement gets a new node ID, so it cannot use the certificate of a lost node. "+
+			"To issue a certificate without a node ID, run: mrctl cert node DIR any HOST\n\n")
 	}
-	fmt.Fprintf(r.out, "Never start %s again on the old disks: those disks are no longer part of the cluster.\n", formatNodes(r.recoveryPlan.DeclaredLostNodes))
+	fmt.Fprintf(r.out, "Never start %s again on the old disks: those disks are no longer part of the cluster.\n",
+		formatNodes(r.recoveryPlan.DeclaredLostNodes))
 }
 
 func (r *disasterRecovery) printStartCommand(command string, envVars []string) {
 	fmt.Fprintf(r.out, "    %s\n\n", command)
 	if len(envVars) > 0 {
-		fmt.Fprintf(r.out, "Secrets are not printed. Before you run that command, export these variables with the node's usual values: %s\n\n", strings.Join(envVars, ", "))
+		fmt.Fprintf(r.out, "Secrets are not printed. Before you run that command, export these variables with the "+
+			"node's usual values: %s\n\n", strings.Join(envVars, ", "))
 	}
 }
 
 // formatApplyCommand returns the "multiraftd recover --apply" command to run on the given node.
-func (r *disasterRecovery) formatApplyCommand(dataDir string, runOnNode raftcore.NodeID, lostNodes []recovery.Node) string {
+func (r *disasterRecovery) formatApplyCommand(
+	dataDir string, runOnNode raftcore.NodeID, lostNodes []recovery.Node,
+) string {
 	words := []string{"multiraftd", "recover", "--data-dir", dataDir}
 	if files := r.peerReportFilesFor(runOnNode); len(files) > 0 {
 		words = append(words, "--reports", strings.Join(files, ","))

@@ -24,7 +24,8 @@ func TestRecoverAsRootKeepsFileOwner(t *testing.T) {
 		info, err := os.Stat(name)
 		must(t, err)
 		if owner := info.Sys().(*syscall.Stat_t); owner.Uid != nodeUID || owner.Gid != nodeUID {
-			t.Errorf("owner of %s after chownContentsToDirOwner() = %d:%d, want %d:%d", name, owner.Uid, owner.Gid, nodeUID, nodeUID)
+			t.Errorf("owner of %s after chownContentsToDirOwner() = %d:%d, want %d:%d",
+				name, owner.Uid, owner.Gid, nodeUID, nodeUID)
 		}
 	}
 }

@@ -20,7 +20,10 @@ func TestRecoverAcceptsOwnOldReport(t *testing.T) {
 	must(t, os.WriteFile(path, old, 0o600))
 
 	report.Transactions = &recovery.TransactionReport{}
-	r := disasterRecovery{recoverOptions: &recoverOptions{peerReportPaths: []string{path}}, localRecoveryReport: &report}
+	r := disasterRecovery{
+		recoverOptions:      &recoverOptions{peerReportPaths: []string{path}},
+		localRecoveryReport: &report,
+	}
 	_, err = r.collectRecoveryReports()
 	if err != nil {
 		t.Errorf("collectRecoveryReports() with unchanged data = %v, want no error", err)

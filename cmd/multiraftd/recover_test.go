@@ -130,9 +130,11 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 	number := regexp.MustCompile(`Recovery (\S+)`).FindStringSubmatch(applied)[1]
 	appendRoundRobin(ctx, t, cl, "orders", "after", 20)
 	for p := range 2 {
-		got := mrctlCombinedOutput(ctx, t, c, "read", "orders", "--partition", fmt.Sprint(p), "--from", "start", "--to", "end")
+		got := mrctlCombinedOutput(ctx, t, c, "read", "orders", "--partition", fmt.Sprint(p),
+			"--from", "start", "--to", "end")
 		if strings.Count(got, "before") != 10 || strings.Count(got, "after") != 10 {
-			t.Errorf("read of partition %d printed:\n%s\nwant 10 records from before the recovery and 10 from after", p, got)
+			t.Errorf("read of partition %d printed:\n%s\nwant 10 records from before the recovery and 10 from after",
+				p, got)
 		}
 	}
 
@@ -149,7 +151,8 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 	for _, id := range []int{2, 3} {
 		code, err := c.Wait(ctx, id)
 		if code != exitDataDirError || err != nil || !strings.Contains(c.LogTail(id), "must not be started again") {
-			t.Errorf("lost node %d, restarted on its old disk, exited with %d, %v, want exitDataDirError with 'must not be started again':\n%s", id, code, err, c.LogTail(id))
+			t.Errorf("lost node %d, restarted on its old disk, exited with %d, %v, want exitDataDirError with 'must "+
+				"not be started again':\n%s", id, code, err, c.LogTail(id))
 		}
 	}
 	wantExcludedNodeFailsToStart(ctx, t, c)
@@ -176,8 +179,10 @@ func wantExcludedNodeFailsToStart(ctx context.Context, t *testing.T, c *localclu
 	t.Helper()
 	_, err := c.Stop(1)
 	must(t, errors.Join(err, c.Start(2)))
-	if code, err := c.Wait(ctx, 2); code != exitDataDirError || err != nil || !strings.Contains(c.LogTail(2), "EXCLUDED-BY-RECOVERY") {
-		t.Errorf("excluded node 2 exited with %d, %v, want exitDataDirError with EXCLUDED-BY-RECOVERY:\n%s", code, err, c.LogTail(2))
+	if code, err := c.Wait(ctx, 2); code != exitDataDirError || err != nil ||
+		!strings.Contains(c.LogTail(2), "EXCLUDED-BY-RECOVERY") {
+		t.Errorf("excluded node 2 exited with %d, %v, want exitDataDirError with EXCLUDED-BY-RECOVERY:\n%s",
+			code, err, c.LogTail(2))
 	}
 	must(t, c.Start(1))
 }
@@ -222,8 +227,10 @@ func TestRecoverRefusesIfUnsafeOrUnneeded(t *testing.T) {
 	refused(exitOK, "There is no report from nodes 1 and 3", "--data-dir", c.DataDir(2), "--report", "two.json")
 	refused(exitOK, "no data is lost", "--data-dir", one, "--reports", "two.json", "--lost", "3")
 	refused(exitDataDirError, "no data is lost", "--data-dir", one, "--reports", "two.json", "--lost", "3", "--apply")
-	refused(exitDataDirError, "is listed as lost but also has a report", "--data-dir", one, "--reports", "two.json", "--lost", "2,3")
-	refused(exitUsage, "not a report written by multiraftd recover", "--data-dir", one, "--reports", c.DataDir(1)+".log")
+	refused(exitDataDirError, "is listed as lost but also has a report",
+		"--data-dir", one, "--reports", "two.json", "--lost", "2,3")
+	refused(exitUsage, "not a report written by multiraftd recover",
+		"--data-dir", one, "--reports", c.DataDir(1)+".log")
 	if after := hashFiles(t, one); !maps.Equal(before, after) {
 		t.Error("a refused multiraftd recover modified the data directory, want it unchanged")
 	}

@@ -34,7 +34,8 @@ var allSettings = []settingDefinition{
 	{name: "node-id", defaultValue: "0",
 		flagUsage: "ID `number` of this node, as listed in --bootstrap",
 		docsDescription: "This setting is required when `bootstrap` is set without `bootstrap-or-join`. If `node-id` " +
-			"is 0, the node uses the ID stored in its data directory, or the ID that the cluster assigns when the node joins."},
+			"is 0, the node uses the ID stored in its data directory, or the ID that the cluster assigns " +
+			"when the node joins."},
 	{name: "client-addr",
 		flagUsage:       "listen address (host:port) for mrctl, the Go client and other gRPC clients",
 		docsDescription: "This setting is required. If the port is 0, the operating system selects a free port."},
@@ -48,7 +49,8 @@ var allSettings = []settingDefinition{
 			"console](console.md) at `/`, the [HTTP API](http.md), `/livez`, `/readyz`, `/metrics` " +
 			"and `/debug`. If `client-tls-cert` is set, the HTTP address accepts both TLS and " +
 			"plaintext.\n\nWhen [authorization](acls.md) is enabled, ACLs apply to every path except " +
-			"`/livez`, `/readyz` and `/readyz/caught-up`. When authorization is disabled, any host that can reach the " +
+			"`/livez`, `/readyz` and `/readyz/caught-up`. When authorization is disabled, " +
+			"any host that can reach the " +
 			"address can read metrics, Go pprof profiles and topic names."},
 	{name: "advertise-client",
 		flagUsage: "address that gRPC clients use to reach this node, if it differs from --client-addr",
@@ -83,7 +85,8 @@ var allSettings = []settingDefinition{
 			"data directory needs either `bootstrap` or `join`. After the first start of the node, " +
 			"you can keep or remove `bootstrap`."},
 	{name: "bootstrap-or-join", defaultValue: "false", isBool: true,
-		flagUsage: "choose between bootstrapping and joining automatically, so that all nodes can share one --bootstrap list",
+		flagUsage: "choose between bootstrapping and joining automatically, so that all nodes can share " +
+			"one --bootstrap list",
 		docsDescription: "Set `bootstrap` and leave `node-id` unset. A node with an empty data directory takes part " +
 			"in the bootstrap if the list has its advertised peer address and no listed node is a " +
 			"cluster member yet. Otherwise the node joins the cluster through the listed nodes, and " +
@@ -158,7 +161,8 @@ var allSettings = []settingDefinition{
 			"overrides the heap limit that the node derives from this setting. See " +
 			"[Deployment](deploy.md)."},
 	{name: "on-storage-failure", defaultValue: "exit",
-		flagUsage: "what the process does after a storage failure: exit, or stay (keep running without serving clients)",
+		flagUsage: "what the process does after a storage failure: " +
+			"exit, or stay (keep running without serving clients)",
 		docsDescription: "With `exit`, a storage failure ends the process with exit code 4. After a storage " +
 			"failure, check the node's disk before you restart the node.\n\nUse `stay` under a " +
 			"supervisor that always restarts an exited process, such as Kubernetes. With `stay`, the " +
@@ -234,7 +238,8 @@ var allSettings = []settingDefinition{
 		docsDescription: "This setting corresponds to Kafka's `super.users`. `NAME` is a user name or the common " +
 			"name of a client certificate. Use the same list on all nodes."},
 	{name: "user",
-		flagUsage: "user name for joining a cluster that has authorization enabled; in a new cluster, the name of the first user to create",
+		flagUsage: "user name for joining a cluster that has authorization enabled; " +
+			"in a new cluster, the name of the first user to create",
 		docsDescription: "A new cluster creates this user only if you start the cluster with `--authorization " +
 			"on`. A joining node logs in with this user name and its password. Once the node has a TLS " +
 			"certificate that contains its node ID, the node stops using the password. Both " +

@@ -97,7 +97,8 @@ func runNode(ctx context.Context, cfg node.Config, shutdownWait time.Duration, l
 func (e mergedSettings) shutdownWait() (time.Duration, error) {
 	wait, err := cliutil.ParseDuration(e.Text("shutdown-wait"))
 	if err != nil || wait < 0 {
-		return 0, fmt.Errorf("%s %q: want a duration such as 5m, or 0 for no wait", e.flagNameWithSource("shutdown-wait"), e.Text("shutdown-wait"))
+		return 0, fmt.Errorf("%s %q: want a duration such as 5m, or 0 for no wait",
+			e.flagNameWithSource("shutdown-wait"), e.Text("shutdown-wait"))
 	}
 	return wait, nil
 }
@@ -122,13 +123,16 @@ func transferLeaderships(n *node.Node, logger *slog.Logger) {
 	ctx, cancel := context.WithTimeout(context.Background(), leadershipTransferTimeout)
 	defer cancel()
 	if err := n.Handover(ctx); err != nil {
-		logger.Warn("leadership not handed over before shutdown: the Raft groups that this node still leads will elect new leaders", "node", n.ID(), "err", err)
+		logger.Warn("leadership not handed over before shutdown: "+
+			"the Raft groups that this node still leads will elect new leaders", "node", n.ID(), "err", err)
 	}
 }
 
 // reportReadiness waits until the node is ready and then reports that to the log and to systemd.
 // Until then, it reports every 5 seconds what the node is waiting for.
-func reportReadiness(ctx context.Context, n *node.Node, startedAt time.Time, logger *slog.Logger, notifier *systemdNotifier) {
+func reportReadiness(
+	ctx context.Context, n *node.Node, startedAt time.Time, logger *slog.Logger, notifier *systemdNotifier,
+) {
 	for {
 		wait, cancel := context.WithTimeout(ctx, 5*time.Second)
 		err := n.Ready(wait)

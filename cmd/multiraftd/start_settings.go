@@ -98,15 +98,25 @@ func (s *startSettings) restartCommand(dataDir string) (command string, envVars 
 // replacement node. It maps each setting that differs between nodes to the placeholder that is
 // printed instead of a value.
 var placeholderBySetting = map[string]string{
-	"client-addr": "HOST:PORT", "peer-addr": "HOST:PORT", "http-addr": "HOST:PORT", "kafka-addr": "HOST:PORT",
-	"advertise-client": "HOST:PORT", "advertise-peer": "HOST:PORT", "advertise-kafka": "HOST:PORT", "rack": "RACK",
-	"client-tls-cert": "CERT_FILE", "client-tls-key": "KEY_FILE", "peer-tls-cert": "CERT_FILE", "peer-tls-key": "KEY_FILE",
+	"client-addr":      "HOST:PORT",
+	"peer-addr":        "HOST:PORT",
+	"http-addr":        "HOST:PORT",
+	"kafka-addr":       "HOST:PORT",
+	"advertise-client": "HOST:PORT",
+	"advertise-peer":   "HOST:PORT",
+	"advertise-kafka":  "HOST:PORT",
+	"rack":             "RACK",
+	"client-tls-cert":  "CERT_FILE",
+	"client-tls-key":   "KEY_FILE",
+	"peer-tls-cert":    "CERT_FILE",
+	"peer-tls-key":     "KEY_FILE",
 }
 
 // replacementNodeCommand is like restartCommand, but for a new node that joins through joinAddr.
 // The command cannot use the configuration file, because that file describes the existing node.
 func (s *startSettings) replacementNodeCommand(joinAddr string) (command string, envVars []string) {
-	command, envVars = s.buildCommandLine([]string{"multiraftd", "start", "--data-dir", "NEW_DIR"}, []string{"data-dir", "config", "node-id", "bootstrap", "bootstrap-or-join", "join"}, placeholderBySetting)
+	command, envVars = s.buildCommandLine([]string{"multiraftd", "start", "--data-dir", "NEW_DIR"},
+		[]string{"data-dir", "config", "node-id", "bootstrap", "bootstrap-or-join", "join"}, placeholderBySetting)
 	return command + " --join " + quote.Word(joinAddr), envVars
 }
 
@@ -114,7 +124,9 @@ func (s *startSettings) replacementNodeCommand(joinAddr string) (command string,
 // starts with the elements of words. One flag follows for each recorded setting, except for the
 // settings named in omitted. A setting that has an entry in placeholders gets that text instead of
 // its value.
-func (s *startSettings) buildCommandLine(words, omitted []string, placeholders map[string]string) (command string, envVars []string) {
+func (s *startSettings) buildCommandLine(
+	words, omitted []string, placeholders map[string]string,
+) (command string, envVars []string) {
 	for _, def := range allSettings {
 		if slices.Contains(omitted, def.name) {
 			continue

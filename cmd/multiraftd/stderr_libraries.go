@@ -47,7 +47,10 @@ type grpcJSONLogWriter struct{ dest io.Writer }
 // Write implements io.Writer.
 func (j grpcJSONLogWriter) Write(p []byte) (int, error) {
 	severity, message, _ := strings.Cut(strings.TrimSuffix(string(p), "\n"), ": ")
-	line, err := json.Marshal(map[string]string{"severity": severity[strings.LastIndexByte(severity, ' ')+1:], "message": message})
+	line, err := json.Marshal(map[string]string{
+		"severity": severity[strings.LastIndexByte(severity, ' ')+1:],
+		"message":  message,
+	})
 	if err != nil {
 		return 0, err
 	}

@@ -39,12 +39,15 @@ func newFullPipe(t *testing.T) (r, w *os.File) {
 
 // startSingleNode starts a single-node cluster with the given stderr. The test must have called
 // requireBinaries.
-func startSingleNode(ctx context.Context, t *testing.T, stderr *os.File) (cmd *exec.Cmd, cl *client.Client, httpAddr string) {
+func startSingleNode(
+	ctx context.Context, t *testing.T, stderr *os.File,
+) (cmd *exec.Cmd, cl *client.Client, httpAddr string) {
 	t.Helper()
 	port, err := localcluster.FreePorts(3)
 	must(t, err)
 	at := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", port+i) }
-	cmd = exec.CommandContext(ctx, binDir+"/multiraftd", "start", "--data-dir", t.TempDir(), "--client-addr", at(0), "--peer-addr", at(1), "--http-addr", at(2),
+	cmd = exec.CommandContext(ctx, binDir+"/multiraftd", "start", "--data-dir", t.TempDir(), "--client-addr", at(0),
+		"--peer-addr", at(1), "--http-addr", at(2),
 		"--node-id", "1", "--bootstrap", "1="+at(1), "--log-level", "debug")
 	cmd.Stderr = stderr
 	must(t, cmd.Start())
@@ -80,7 +83,9 @@ func TestUnreadStderrDoesNotBlockNode(t *testing.T) {
 				return err == nil && ready
 			})
 			if gone {
-				testkit.Eventually(t, "lost lines are counted", func() bool { return droppedLinesMetricPattern.MatchString(scrapeMetrics(ctx, t, http)) })
+				testkit.Eventually(t, "lost lines are counted", func() bool {
+					return droppedLinesMetricPattern.MatchString(scrapeMetrics(ctx, t, http))
+				})
 			}
 			must(t, cmd.Process.Signal(syscall.SIGTERM))
 			if err := cmd.Wait(); err != nil {

@@ -20,7 +20,11 @@ type fakeStderr struct {
 }
 
 func newFakeStderr(failingWrites int) *fakeStderr {
-	return &fakeStderr{unblock: make(chan struct{}), dropNoticeWritten: make(chan struct{}), failuresLeft: failingWrites}
+	return &fakeStderr{
+		unblock:           make(chan struct{}),
+		dropNoticeWritten: make(chan struct{}),
+		failuresLeft:      failingWrites,
+	}
 }
 
 func (v *fakeStderr) Write(p []byte) (int, error) {
@@ -79,8 +83,10 @@ func TestStderrQueueResumesAfterWriteError(t *testing.T) {
 	}
 	q.close(e2eTimeout)
 	all := v.lines()
-	if len(all) != 2 || all[0] != "multiraftd: 2 "+droppedLinesMessage || all[1] != "line 2" || droppedLinesCounter(q)() != 2 {
-		t.Errorf("after write errors, the queue dropped %d lines and wrote %q, want 2 dropped, then the drop notice and 'line 2'", droppedLinesCounter(q)(), all)
+	if len(all) != 2 || all[0] != "multiraftd: 2 "+droppedLinesMessage || all[1] != "line 2" ||
+		droppedLinesCounter(q)() != 2 {
+		t.Errorf("after write errors, the queue dropped %d lines and wrote %q, want 2 dropped, "+
+			"then the drop notice and 'line 2'", droppedLinesCounter(q)(), all)
 	}
 }
 
@@ -101,7 +107,9 @@ func TestGRPCLoggerHonorsEnvironment(t *testing.T) {
 	for _, test := range []struct{ level, formatter, want string }{
 		{"", "", "ERROR: an error: x\n"},
 		{"warning", "", "WARNING: a warning\nERROR: an error: x\n"},
-		{"INFO", "JSON", `{"message":"news","severity":"INFO"}` + "\n" + `{"message":"a warning","severity":"WARNING"}` + "\n" + `{"message":"an error: x","severity":"ERROR"}` + "\n"},
+		{"INFO", "JSON",
+			`{"message":"news","severity":"INFO"}` + "\n" + `{"message":"a warning","severity":"WARNING"}` + "\n" +
+				`{"message":"an error: x","severity":"ERROR"}` + "\n"},
 		{"none", "", ""},
 	} {
 		t.Setenv("GRPC_GO_LOG_SEVERITY_LEVEL", test.level)
@@ -112,7 +120,8 @@ func TestGRPCLoggerHonorsEnvironment(t *testing.T) {
 		l.Warning("a warning")
 		l.Errorf("an error: %s", "x")
 		if got := regexp.MustCompile(`(?m)^[0-9/]+ [0-9:]+ `).ReplaceAllString(output.String(), ""); got != test.want {
-			t.Errorf("the gRPC logger with level %q and formatter %q wrote %q, want %q", test.level, test.formatter, got, test.want)
+			t.Errorf("the gRPC logger with level %q and formatter %q wrote %q, want %q",
+				test.level, test.formatter, got, test.want)
 		}
 	}
 }

@@ -28,7 +28,8 @@ func (e mergedSettings) keepRunningOnStorageFailure() (bool, error) {
 // the process exited, a container runtime would restart the node on a disk that may have lost a
 // write. Meanwhile, health probes report that the process is live but not ready.
 func idleAfterStorageFailure(ctx context.Context, addr string, failure *node.StorageError, logger *slog.Logger) {
-	logger.Error("the node stopped after a storage failure: check its disk before restarting it. The process stays alive (--on-storage-failure stay) so that its supervisor does not restart the node", "err", failure)
+	logger.Error("the node stopped after a storage failure: check its disk before restarting it. The process stays "+
+		"alive (--on-storage-failure stay) so that its supervisor does not restart the node", "err", failure)
 	if addr != "" {
 		lis, err := net.Listen("tcp", addr)
 		if err == nil {
@@ -49,7 +50,12 @@ func serveHealthAfterFailure(ctx context.Context, lis net.Listener, failure *nod
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, failure.Error(), http.StatusServiceUnavailable)
 	})
-	s := &http.Server{Handler: mux, ReadTimeout: healthRequestTimeout, WriteTimeout: healthRequestTimeout, BaseContext: func(net.Listener) context.Context { return ctx }}
+	s := &http.Server{
+		Handler:      mux,
+		ReadTimeout:  healthRequestTimeout,
+		WriteTimeout: healthRequestTimeout,
+		BaseContext:  func(net.Listener) context.Context { return ctx },
+	}
 	// Close the server abruptly when ctx ends: health probes in flight need no graceful shutdown.
 	end := context.AfterFunc(ctx, func() { _ = s.Close() })
 	defer end()

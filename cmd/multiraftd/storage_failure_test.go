@@ -21,13 +21,18 @@ func TestStorageFailureIsLiveButNotReady(t *testing.T) {
 	for path, want := range map[string]struct {
 		status int
 		text   string
-	}{"/livez": {http.StatusOK, "ok"}, "/readyz": {http.StatusServiceUnavailable, "planted"}, "/metrics": {http.StatusServiceUnavailable, "planted"}} {
+	}{
+		"/livez":   {http.StatusOK, "ok"},
+		"/readyz":  {http.StatusServiceUnavailable, "planted"},
+		"/metrics": {http.StatusServiceUnavailable, "planted"},
+	} {
 		resp, err := http.Get("http://" + lis.Addr().String() + path)
 		must(t, err)
 		text, err := io.ReadAll(resp.Body)
 		must(t, errors.Join(err, resp.Body.Close()))
 		if resp.StatusCode != want.status || !strings.Contains(string(text), want.text) {
-			t.Errorf("GET %s after a storage failure = %d %q, want %d with %q", path, resp.StatusCode, text, want.status, want.text)
+			t.Errorf("GET %s after a storage failure = %d %q, want %d with %q",
+				path, resp.StatusCode, text, want.status, want.text)
 		}
 	}
 	cancel()
@@ -40,7 +45,8 @@ func TestConfigValidatesShutdownWait(t *testing.T) {
 		settings["shutdown-wait"] = settingValue{text, sourceDefault}
 		_, _, problems := buildConfig(settings, io.Discard)
 		if strings.Contains(strings.Join(problems, "; "), "--shutdown-wait") == isValid {
-			t.Errorf("buildConfig(--shutdown-wait %s) reported %v, want a --shutdown-wait error: %t", text, problems, !isValid)
+			t.Errorf("buildConfig(--shutdown-wait %s) reported %v, want a --shutdown-wait error: %t",
+				text, problems, !isValid)
 		}
 	}
 }

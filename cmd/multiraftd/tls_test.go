@@ -37,7 +37,8 @@ func newTestCA(ctx context.Context, t *testing.T) *testCA {
 
 func (o *testCA) runCertCommand(args ...string) {
 	o.t.Helper()
-	out, err := exec.CommandContext(o.ctx, filepath.Join(binDir, "mrctl"), append([]string{"cert"}, args...)...).CombinedOutput()
+	out, err := exec.CommandContext(o.ctx, filepath.Join(binDir, "mrctl"), append([]string{"cert"}, args...)...).
+		CombinedOutput()
 	if err != nil {
 		o.t.Fatalf("mrctl cert %v failed: %v\n%s", args, err, out)
 	}
@@ -65,11 +66,17 @@ func (o *testCA) readFile(name string) []byte {
 }
 
 func (o *testCA) peerTLSFlags(name string) []string {
-	return []string{"--peer-tls-cert", o.filePath(name + ".crt"), "--peer-tls-key", o.filePath(name + ".key"), "--peer-tls-ca", o.filePath("ca.crt")}
+	return []string{
+		"--peer-tls-cert", o.filePath(name + ".crt"), "--peer-tls-key", o.filePath(name + ".key"),
+		"--peer-tls-ca", o.filePath("ca.crt"),
+	}
 }
 
 func (o *testCA) clientTLSFlags(name string) []string {
-	return []string{"--client-tls-cert", o.filePath(name + ".crt"), "--client-tls-key", o.filePath(name + ".key"), "--client-tls-ca", o.filePath("ca.crt")}
+	return []string{
+		"--client-tls-cert", o.filePath(name + ".crt"), "--client-tls-key", o.filePath(name + ".key"),
+		"--client-tls-ca", o.filePath("ca.crt"),
+	}
 }
 
 func (o *testCA) allTLSFlags(name string) []string {
@@ -112,7 +119,11 @@ func startTLSCluster(t *testing.T) (*localcluster.Cluster, *testCA, context.Cont
 
 func (o *testCA) openTLSClient(c *localcluster.Cluster, addr string) *client.Client {
 	o.t.Helper()
-	cfg, problems := tlsfiles.ForClient(tlsfiles.Paths{Cert: o.filePath("client-test.crt"), Key: o.filePath("client-test.key"), CA: o.filePath("ca.crt")}, "")
+	cfg, problems := tlsfiles.ForClient(tlsfiles.Paths{
+		Cert: o.filePath("client-test.crt"),
+		Key:  o.filePath("client-test.key"),
+		CA:   o.filePath("ca.crt"),
+	}, "")
 	if len(problems) > 0 {
 		o.t.Fatalf("tlsfiles.ForClient() reported %v, want no problems", problems)
 	}
@@ -179,9 +190,13 @@ func TestTLSRejectsBadCertificates(t *testing.T) {
 	none := []string{"--tls-cert", "", "--tls-key", ""}
 	wantMrctlFailure(ctx, t, 4, "requires TLS", append(append(status, none...), "--tls-ca", "")...)
 	wantMrctlFailure(ctx, t, 4, "requires a client certificate", append(status, none...)...)
-	wantMrctlFailure(ctx, t, 4, "not trust the CA that signed the client's", append(status, "--tls-cert", foreign.filePath("client-test.crt"), "--tls-key", foreign.filePath("client-test.key"))...)
-	wantMrctlFailure(ctx, t, 4, "not signed by a CA in --tls-ca", append(status, "--tls-ca", foreign.filePath("ca.crt"))...)
-	wantMrctlFailure(ctx, t, 4, "set that name as --tls-server-name", append(status, "--tls-server-name", "elsewhere")...)
+	wantMrctlFailure(ctx, t, 4, "not trust the CA that signed the client's",
+		append(status, "--tls-cert", foreign.filePath("client-test.crt"),
+			"--tls-key", foreign.filePath("client-test.key"))...)
+	wantMrctlFailure(ctx, t, 4, "not signed by a CA in --tls-ca",
+		append(status, "--tls-ca", foreign.filePath("ca.crt"))...)
+	wantMrctlFailure(ctx, t, 4, "set that name as --tls-server-name",
+		append(status, "--tls-server-name", "elsewhere")...)
 	wantMrctlFailure(ctx, t, 2, "--tls-key is missing", append(status, "--tls-key", "")...)
 	wantMrctlFailure(ctx, t, 1, "already exists", "cert", "node", o.dir, "1", "127.0.0.1")
 
@@ -191,11 +206,16 @@ func TestTLSRejectsBadCertificates(t *testing.T) {
 		code  int // expected exit code; 0 means that the node runs but its peers reject it
 		words string
 	}{
-		{"an expired certificate", o.allTLSFlags("old"), exitUsage, "--peer-tls-cert " + o.filePath("old.crt") + ": the certificate expired at"},
-		{"another node's certificate", append(o.clientTLSFlags("node-3"), o.peerTLSFlags("node-2")...), exitUsage, "certificate is bound to another node: issued for node IDs [2], not for node 3"},
-		{"a client's certificate", append(o.clientTLSFlags("node-3"), o.peerTLSFlags("client-test")...), exitUsage, "the certificate is not valid for server authentication"},
-		{"half of the settings", append(o.clientTLSFlags("node-3"), o.peerTLSFlags("node-3")[:2]...), exitUsage, "--peer-tls-key is missing"},
-		{"a certificate of another CA", append(o.clientTLSFlags("node-3"), foreign.peerTLSFlags("node-3")...), 0, "certificate signed by unknown authority"},
+		{"an expired certificate", o.allTLSFlags("old"), exitUsage,
+			"--peer-tls-cert " + o.filePath("old.crt") + ": the certificate expired at"},
+		{"another node's certificate", append(o.clientTLSFlags("node-3"), o.peerTLSFlags("node-2")...), exitUsage,
+			"certificate is bound to another node: issued for node IDs [2], not for node 3"},
+		{"a client's certificate", append(o.clientTLSFlags("node-3"), o.peerTLSFlags("client-test")...), exitUsage,
+			"the certificate is not valid for server authentication"},
+		{"half of the settings", append(o.clientTLSFlags("node-3"), o.peerTLSFlags("node-3")[:2]...), exitUsage,
+			"--peer-tls-key is missing"},
+		{"a certificate of another CA", append(o.clientTLSFlags("node-3"), foreign.peerTLSFlags("node-3")...), 0,
+			"certificate signed by unknown authority"},
 		{"plaintext between nodes", o.clientTLSFlags("node-3"), 0, "requires TLS"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -206,7 +226,8 @@ func TestTLSRejectsBadCertificates(t *testing.T) {
 				code, err := c.Wait(ctx, 3)
 				must(t, err)
 				if code != tc.code || !strings.Contains(c.LogTail(3), tc.words) {
-					t.Errorf("node 3 exited with %d, want %d and %q in its log:\n%s", code, tc.code, tc.words, c.LogTail(3))
+					t.Errorf("node 3 exited with %d, want %d and %q in its log:\n%s",
+						code, tc.code, tc.words, c.LogTail(3))
 				}
 			} else {
 				waitForLogText(t, c, 3, tc.words)
@@ -245,11 +266,14 @@ func TestTLSRotationWithoutRestart(t *testing.T) {
 	old := newTestCA(ctx, t)
 	old.replaceFile("ca.crt", before)
 	status := []string{"cluster", "status", "--addr", c.ClientAddr(1), "--timeout", "4s"}
-	must(t, exec.CommandContext(ctx, filepath.Join(binDir, "mrctl"), append(status, "--tls-ca", next.filePath("ca.crt"))...).Run())
+	must(t,
+		exec.CommandContext(ctx, filepath.Join(binDir, "mrctl"),
+			append(status, "--tls-ca", next.filePath("ca.crt"))...).Run())
 	wantMrctlFailure(ctx, t, 4, "not signed by a CA in --tls-ca", append(status, "--tls-ca", old.filePath("ca.crt"))...)
 
 	o.replaceFile("ca.crt", next.readFile("ca.crt")) // stop trusting the old CA
-	wantMrctlFailure(ctx, t, 4, "not trust the CA that signed the client's", append(status, "--tls-ca", next.filePath("ca.crt"))...)
+	wantMrctlFailure(ctx, t, 4, "not trust the CA that signed the client's",
+		append(status, "--tls-ca", next.filePath("ca.crt"))...)
 	next.t = t
 	next.useClientCert("client-test")
 	// Restart node 2 to force new TLS handshakes on its incoming and outgoing connections.
@@ -259,8 +283,10 @@ func TestTLSRotationWithoutRestart(t *testing.T) {
 	l.waitForMoreAcks(t, 200) // existing connections keep working
 	for _, id := range []int{1, 3} {
 		out := scrapeMetrics(ctx, t, c.HTTPAddr(id))
-		if !strings.Contains(out, `multiraft_tls_reloads_total{address="peer"}`) || strings.Contains(out, `multiraft_tls_reloads_total{address="peer"} 0`) {
-			t.Errorf("node %d counted no peer reload in multiraft_tls_reloads_total after the rotation, want at least 1:\n%s", id, c.LogTail(id))
+		if !strings.Contains(out, `multiraft_tls_reloads_total{address="peer"}`) ||
+			strings.Contains(out, `multiraft_tls_reloads_total{address="peer"} 0`) {
+			t.Errorf("node %d counted no peer reload in multiraft_tls_reloads_total after the rotation, "+
+				"want at least 1:\n%s", id, c.LogTail(id))
 		}
 	}
 	// An invalid certificate file is ignored, and the error is logged only once.

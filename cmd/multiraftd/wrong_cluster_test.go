@@ -23,7 +23,9 @@ type mrctlProcess struct {
 	stderr bytes.Buffer
 }
 
-func startMrctl(ctx context.Context, t *testing.T, c *localcluster.Cluster, stdin io.Reader, args ...string) *mrctlProcess {
+func startMrctl(
+	ctx context.Context, t *testing.T, c *localcluster.Cluster, stdin io.Reader, args ...string,
+) *mrctlProcess {
 	t.Helper()
 	r := &mrctlProcess{cmd: c.MrctlCommand(ctx, args...)}
 	r.cmd.Stdin = stdin
@@ -64,7 +66,9 @@ func (r *mrctlProcess) wantFailure(t *testing.T, wantTexts ...string) {
 // restartAsDifferentCluster replaces the running cluster with a different cluster on the same
 // addresses, and returns the ID of that cluster. It kills all nodes and renames each data directory
 // DIR to DIR+saveSuffix. It then renames DIR+restoreSuffix to DIR and restarts the nodes.
-func restartAsDifferentCluster(ctx context.Context, t *testing.T, c *localcluster.Cluster, saveSuffix, restoreSuffix string) string {
+func restartAsDifferentCluster(
+	ctx context.Context, t *testing.T, c *localcluster.Cluster, saveSuffix, restoreSuffix string,
+) string {
 	t.Helper()
 	for id := 1; id <= 3; id++ {
 		must(t, killNode(c, id))

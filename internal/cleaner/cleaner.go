@@ -132,7 +132,8 @@ func (c *cleaner) canRunCompactionStep() bool {
 	if c.currentCompaction == nil {
 		return len(c.queuedJobs) > 0
 	}
-	return c.currentCompaction.stepAwaitingCommit == nil && c.currentCompaction.roomNeeded == 0 && c.rateLimitBytesAvailable >= 0
+	return c.currentCompaction.stepAwaitingCommit == nil && c.currentCompaction.roomNeeded == 0 &&
+		c.rateLimitBytesAvailable >= 0
 }
 
 func (c *cleaner) tick() {
@@ -215,7 +216,11 @@ func (c *cleaner) startNextCompaction(ctx actor.Context) {
 	err := c.withPartitionView(j.CompactionJob, func(s *compaction.Source) (err error) {
 		j.plan, err = j.Policy.Plan(s, j.NowMillis)
 		if err == nil && j.plan.Due {
-			c.currentCompaction = &runningCompaction{queuedJob: j, pass: compaction.NewPass(s, j.plan, c.cfg.Limits.Limits), ticksWaitingForCommit: -1}
+			c.currentCompaction = &runningCompaction{
+				queuedJob:             j,
+				pass:                  compaction.NewPass(s, j.plan, c.cfg.Limits.Limits),
+				ticksWaitingForCommit: -1,
+			}
 		}
 		return err
 	})

@@ -26,7 +26,8 @@ func TestCleanerCompactsOnlyWhenDue(t *testing.T) {
 	f.wantCompactionCounts(1, 0)
 	c := &f.counters
 	if c.RecordsRemoved.Load() != 2 || c.BytesRead.Load() < 4*valueBytes || c.BytesWritten.Load()/valueBytes != 2 {
-		t.Errorf("removed %d records, read %d bytes and wrote %d, want 2 of 4 records removed", c.RecordsRemoved.Load(), c.BytesRead.Load(), c.BytesWritten.Load())
+		t.Errorf("removed %d records, read %d bytes and wrote %d, want 2 of 4 records removed",
+			c.RecordsRemoved.Load(), c.BytesRead.Load(), c.BytesWritten.Load())
 	}
 }
 
@@ -69,7 +70,8 @@ func TestCleanerLimitsWriteRate(t *testing.T) {
 	for seconds := uint64(1); seconds <= 10*commandBytesMax/bytesPerSecond+1; seconds++ {
 		f.applyProposals()
 		if written := f.counters.BytesWritten.Load(); written > seconds*bytesPerSecond+commandBytesMax {
-			t.Fatalf("cleaner wrote %d bytes in %d s, want at most %d bytes per second plus one command", written, seconds, bytesPerSecond)
+			t.Fatalf("cleaner wrote %d bytes in %d s, want at most %d bytes per second plus one command",
+				written, seconds, bytesPerSecond)
 		}
 		f.advanceSeconds(1)
 	}

@@ -52,8 +52,12 @@ type testReplica struct {
 func newFixture(t *testing.T, bytesPerSecond int64) *fixture {
 	f := &fixture{t: t, diskRoom: math.MaxInt64, KV: store.NewMem(), replicas: map[raftcore.GroupID]*testReplica{}}
 	f.cleaner = &cleaner{cfg: Config{
-		Log: f, DiskRoom: func(*actors.Board) int64 { return f.diskRoom }, Limits: Limits{compaction.Limits{PackBytes: valueBytes}, bytesPerSecond},
-		TicksPerMinute: ticksPerMinute, Counters: &f.counters, Logger: slog.New(slog.DiscardHandler),
+		Log:            f,
+		DiskRoom:       func(*actors.Board) int64 { return f.diskRoom },
+		Limits:         Limits{compaction.Limits{PackBytes: valueBytes}, bytesPerSecond},
+		TicksPerMinute: ticksPerMinute,
+		Counters:       &f.counters,
+		Logger:         slog.New(slog.DiscardHandler),
 	}}
 	return f
 }
@@ -100,7 +104,9 @@ func (f *fixture) appendAndApplyEntry(g raftcore.GroupID, payload []byte) raftco
 	at := raftcore.Position{Index: state.AppliedIndex + 1, Term: 2}
 	e := raftcore.Entry{Time: nowMillis, Version: raftcore.LatestSupportedVersion, Payloads: [][]byte{payload}}
 	var b store.Batch
-	r.log.Append(&b, &raftpb.Message{Entries: []*raftpb.Entry{{Index: new(uint64(at.Index)), Term: new(at.Term), Data: e.AppendTo(nil)}}})
+	r.log.Append(&b, &raftpb.Message{
+		Entries: []*raftpb.Entry{{Index: new(uint64(at.Index)), Term: new(at.Term), Data: e.AppendTo(nil)}},
+	})
 	outcomes := r.stateMachine.Apply(at, &e, &b)
 	state.AppliedIndex = at.Index
 	state.AppliedTerm = at.Term
@@ -132,13 +138,20 @@ func (f *fixture) newJob(g raftcore.GroupID, keys string) *actors.CompactionJob 
 		f.createPartition(g)
 	}
 	for _, key := range []byte(keys) {
-		batch, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Key: []byte{key}, Value: make([]byte, valueBytes)}})
+		batch, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{
+			Key:   []byte{key},
+			Value: make([]byte, valueBytes),
+		}})
 		testkit.Must(f.t, err)
 		if v := f.appendAndApplyEntry(g, batch); v != raftcore.Accepted {
 			f.t.Fatalf("append to group %d = %v, want Accepted", g, v)
 		}
 	}
-	return &actors.CompactionJob{Group: g, NowMillis: nowMillis, Policy: compaction.Policy{Enabled: true, MaxLagMillis: math.MaxInt64}}
+	return &actors.CompactionJob{
+		Group:     g,
+		NowMillis: nowMillis,
+		Policy:    compaction.Policy{Enabled: true, MaxLagMillis: math.MaxInt64},
+	}
 }
 
 // takeProposal removes and returns the cleaner's only proposal in flight.
@@ -190,7 +203,8 @@ func (f *fixture) runAllCompactions() (groups []raftcore.GroupID) {
 func (f *fixture) wantJobFinished(job *actors.CompactionJob, wantRecheckAtMillis int64) {
 	f.t.Helper()
 	if at, finished := job.Result(); !finished || at != wantRecheckAtMillis {
-		f.t.Errorf("group %d: job.Result() = recheck at %d, finished %v, want %d, true", job.Group, at, finished, wantRecheckAtMillis)
+		f.t.Errorf("group %d: job.Result() = recheck at %d, finished %v, want %d, true",
+			job.Group, at, finished, wantRecheckAtMillis)
 	}
 }
 
@@ -206,6 +220,7 @@ func (f *fixture) wantBacklogGauges(partitionsDue, delaySeconds int64) {
 	due := f.counters.PartitionsDue.Load()
 	delay := f.counters.DelaySeconds.Load()
 	if due != partitionsDue || delay != delaySeconds {
-		f.t.Errorf("%d partitions are due with a delay of %d s, want %d and %d s", due, delay, partitionsDue, delaySeconds)
+		f.t.Errorf("%d partitions are due with a delay of %d s, want %d and %d s",
+			due, delay, partitionsDue, delaySeconds)
 	}
 }

@@ -50,7 +50,8 @@ type raftGroupNodeKey struct {
 func (l *leaderPlanner) balanceLeaders() {
 	c := l.controller
 	automaticMoves := len(c.rebalancing.runningMoves)
-	if l.movesInProgressCount > automaticMoves || automaticMoves == 0 && len(l.metadataCommands) > 0 || len(l.leaderTransfers) > 0 || c.nowTicks-c.termStartTick < c.cfg.MinuteTicks {
+	if l.movesInProgressCount > automaticMoves || automaticMoves == 0 && len(l.metadataCommands) > 0 ||
+		len(l.leaderTransfers) > 0 || c.nowTicks-c.termStartTick < c.cfg.MinuteTicks {
 		return
 	}
 	leaders := map[raftcore.NodeID]int{}
@@ -66,7 +67,8 @@ func (l *leaderPlanner) balanceLeaders() {
 		if c.nowTicks < c.nodeReports[id].stallExpiryTick {
 			continue
 		}
-		if !l.isDraining(id) && !slices.Contains(c.latestClusterTick.StoppingNodes, id) && !slices.Contains(c.latestClusterTick.PossiblyDownNodes, id) && !rep.GetDiskFull() {
+		if !l.isDraining(id) && !slices.Contains(c.latestClusterTick.StoppingNodes, id) &&
+			!slices.Contains(c.latestClusterTick.PossiblyDownNodes, id) && !rep.GetDiskFull() {
 			leaders[id] = 0
 		}
 	}
@@ -197,7 +199,9 @@ func (l *leaderPlanner) rebalanceOneLeader(leaders map[raftcore.NodeID]int) bool
 // another. The source node must lead the Raft group, and the destination node must have a caught-up
 // voter. The function returns the leader's status report and that voter. If possible, it picks a
 // Raft group whose preferred leader (the first replica) is on the destination node.
-func (l *leaderPlanner) findLeaderTransferCandidate(from, to raftcore.NodeID) (found *groupLeaderReport, replica raftcore.ReplicaID) {
+func (l *leaderPlanner) findLeaderTransferCandidate(
+	from, to raftcore.NodeID,
+) (found *groupLeaderReport, replica raftcore.ReplicaID) {
 	for _, id := range l.raftGroupsByLeaderNode[from] {
 		successor, isPreferred := l.successorOn(id, to)
 		if isPreferred {
@@ -217,7 +221,8 @@ func (l *leaderPlanner) successorOn(id raftcore.GroupID, to raftcore.NodeID) (ra
 	c := l.controller
 	report := c.leaderReport(id)
 	last, moved := c.lastLeaderChangeTick[id]
-	if id == raftcore.MetadataGroup || moved && c.nowTicks-last < c.cfg.MinuteTicks || len(report.GetConfState().GetVotersOutgoing()) > 0 {
+	if id == raftcore.MetadataGroup || moved && c.nowTicks-last < c.cfg.MinuteTicks ||
+		len(report.GetConfState().GetVotersOutgoing()) > 0 {
 		return 0, false
 	}
 
@@ -227,7 +232,8 @@ func (l *leaderPlanner) successorOn(id raftcore.GroupID, to raftcore.NodeID) (ra
 	}
 
 	i := slices.IndexFunc(g.Current, func(m metadata.Member) bool { return m.Node == to })
-	if i < 0 || !slices.Contains(report.GetConfState().GetVoters(), uint64(g.Current[i].ID)) || slices.Contains(report.GetLagging(), uint64(g.Current[i].ID)) {
+	if i < 0 || !slices.Contains(report.GetConfState().GetVoters(), uint64(g.Current[i].ID)) ||
+		slices.Contains(report.GetLagging(), uint64(g.Current[i].ID)) {
 		return 0, false
 	}
 
@@ -249,9 +255,12 @@ func (l *leaderPlanner) collectHealthFindings() {
 		s := l.unmovableReplicasByNode[n]
 		f := actors.Finding{
 			Node: n,
-			What: fmt.Sprintf("%d replicas cannot be moved off node %d, including a replica of %s", s.replicaCount, n, s.examplePartition),
-			Why:  fmt.Sprintf("replicas must move off node %d (%s), but no other node can take them. Every other node is down, draining, stalled, or already in the same Raft group", n, s.evictionReason),
-			Try:  "add a node: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join " + quote.Word(l.otherLiveNodeAddr(n)),
+			What: fmt.Sprintf("%d replicas cannot be moved off node %d, including a replica of %s",
+				s.replicaCount, n, s.examplePartition),
+			Why: fmt.Sprintf("replicas must move off node %d (%s), but no other node can take them. "+
+				"Every other node is down, draining, stalled, or already in the same Raft group", n, s.evictionReason),
+			Try: "add a node: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT " +
+				"--http-addr HOST:PORT --join " + quote.Word(l.otherLiveNodeAddr(n)),
 		}
 		if l.isDraining(n) {
 			f.Try = fmt.Sprintf("%s. To cancel the drain instead: mrctl node drain %d --cancel", f.Try, n)
@@ -306,14 +315,17 @@ func (l *leaderPlanner) reportLaggingFollowers(report *groupLeaderReport) {
 			continue
 		}
 		_, member := l.clusterMetadata.Node(n)
-		if !member || !l.controller.isAlive(n) || l.controller.nowTicks-report.laggingSinceTick[r] < lagWarningElectionTimeouts*l.controller.cfg.ElectionTicks {
+		if !member || !l.controller.isAlive(n) ||
+			l.controller.nowTicks-report.laggingSinceTick[r] <
+				lagWarningElectionTimeouts*l.controller.cfg.ElectionTicks {
 			continue
 		}
 		why := "the replica has lagged behind its leader (node %d) for more than %d election timeouts"
 		l.addHealthFinding(actors.Finding{
 			What: fmt.Sprintf("the replica of Raft group %d on node %d lags behind the leader", id, n),
 			Why:  fmt.Sprintf(why, report.leaderNode, lagWarningElectionTimeouts),
-			Try:  fmt.Sprintf("check the lag: mrctl group describe %d. If the lag is not shrinking, check the disk and load of node %d; the replica catches up automatically once the node is fast enough", id, n),
+			Try: fmt.Sprintf("check the lag: mrctl group describe %d. If the lag is not shrinking, check the disk "+
+				"and load of node %d; the replica catches up automatically once the node is fast enough", id, n),
 		})
 	}
 }

@@ -17,8 +17,15 @@ func TestLeadersBalancedDuringAutomaticMoves(t *testing.T) {
 	r.clusterVersion = raftcore.LatestSupportedVersion
 	r.applyMetadataCommand(metadata.NewRaiseVersionCommand(raftcore.LatestSupportedVersion, "c"))
 	groups := r.createTopic("t", 48, 3)
-	r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{
-		NodeId: 4, StoreId: "s4", StartNumber: 1, Rules: uint32(raftcore.LatestSupportedVersion), ClientAddr: "node4:1"}}}})
+	r.applyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{
+			NodeId:      4,
+			StoreId:     "s4",
+			StartNumber: 1,
+			Rules:       uint32(raftcore.LatestSupportedVersion),
+			ClientAddr:  "node4:1",
+		}}},
+	})
 	r.blockReplicaMoves = true
 	r.tick(600)
 	if r.countLoggedActions("target") < 2 {
@@ -37,11 +44,13 @@ func TestLeadersBalancedDuringAutomaticMoves(t *testing.T) {
 	// Node 3 must get only a quarter of the leaders, although nodes 1 and 2 then still have too
 	// many. Another quarter is reserved for node 4, which is still receiving its replicas.
 	if got := r.countLoggedActions("transfer"); got != len(groups)/4 {
-		t.Errorf("leader transfers during automatic moves = %d, want %d; actions: %v", got, len(groups)/4, r.controllerActionLog)
+		t.Errorf("leader transfers during automatic moves = %d, want %d; actions: %v",
+			got, len(groups)/4, r.controllerActionLog)
 	}
 	for _, m := range r.healthFindings.Rebalancing.Load().Planned {
 		if m.From == 3 && r.countLoggedActions(fmt.Sprintf("transfer %d ", m.Group)) > 0 {
-			t.Errorf("leadership of group %d, which is planned to leave node 3, was transferred, want no transfer", m.Group)
+			t.Errorf("leadership of group %d, which is planned to leave node 3, was transferred, want no transfer",
+				m.Group)
 		}
 	}
 

@@ -40,9 +40,11 @@ const (
 
 func withDefaultLimits(l actors.PlanLimits) actors.PlanLimits {
 	return actors.PlanLimits{
-		TargetsOpen: cmp.Or(l.TargetsOpen, concurrentMovesMax), Commands: cmp.Or(l.Commands, commandsPerPlanMax),
-		Confirmations: cmp.Or(l.Confirmations, replicaDeletionAcksPerPlanMax), Transfers: cmp.Or(l.Transfers, leaderTransfersPerPlanMax),
-		Balance: cmp.Or(l.Balance, balancingTransfersPerPlanMax),
+		TargetsOpen:   cmp.Or(l.TargetsOpen, concurrentMovesMax),
+		Commands:      cmp.Or(l.Commands, commandsPerPlanMax),
+		Confirmations: cmp.Or(l.Confirmations, replicaDeletionAcksPerPlanMax),
+		Transfers:     cmp.Or(l.Transfers, leaderTransfersPerPlanMax),
+		Balance:       cmp.Or(l.Balance, balancingTransfersPerPlanMax),
 	}
 }
 
@@ -169,10 +171,13 @@ func (c *controller) onTick(ctx actor.Context, w *ClusterTick) {
 		c.trackNodeChanges()
 		c.publishNodesLowOnSpace(c.nodesLowOnSpace())
 	}
-	if c.pendingProposalCount > 0 && c.nowTicks-c.firstPendingProposalTick > proposalExpiryElectionTimeouts*c.cfg.ElectionTicks {
+	if c.pendingProposalCount > 0 &&
+		c.nowTicks-c.firstPendingProposalTick > proposalExpiryElectionTimeouts*c.cfg.ElectionTicks {
 		c.pendingProposalCount = 0
 	}
-	if c.metadataLeaderTerm == 0 || c.pendingProposalCount > 0 || c.nowTicks-c.termStartTick < warmupElectionTimeouts*c.cfg.ElectionTicks || c.nowTicks%max(1, c.cfg.ElectionTicks/plansPerElectionTimeout) != 0 {
+	if c.metadataLeaderTerm == 0 || c.pendingProposalCount > 0 ||
+		c.nowTicks-c.termStartTick < warmupElectionTimeouts*c.cfg.ElectionTicks ||
+		c.nowTicks%max(1, c.cfg.ElectionTicks/plansPerElectionTimeout) != 0 {
 		return
 	}
 	p := newPlanningRound(c)
@@ -183,7 +188,8 @@ func (c *controller) onTick(ctx actor.Context, w *ClusterTick) {
 // metadataLeaderTerm returns the term in which this node leads the metadata Raft group, or 0 if the
 // node is not the leader.
 func (w *ClusterTick) metadataLeaderTerm() uint64 {
-	if w.MetadataReplicaStatus == nil || w.MetadataReplicaStatus.Failure != "" || w.MetadataReplicaStatus.Role != raftcore.Leader {
+	if w.MetadataReplicaStatus == nil || w.MetadataReplicaStatus.Failure != "" ||
+		w.MetadataReplicaStatus.Role != raftcore.Leader {
 		return 0
 	}
 	return w.MetadataReplicaStatus.Term
@@ -253,7 +259,12 @@ func (c *controller) onNodeReport(from raftcore.NodeID, rep *raftv1.NodeReport) 
 		if before != nil && before.GetTerm() > g.GetTerm() {
 			continue
 		}
-		report := &groupLeaderReport{receivedTick: c.nowTicks, leaderNode: from, LedGroup: g, laggingSinceTick: before.lagStartTickByReplica(g, c.nowTicks)}
+		report := &groupLeaderReport{
+			receivedTick:     c.nowTicks,
+			leaderNode:       from,
+			LedGroup:         g,
+			laggingSinceTick: before.lagStartTickByReplica(g, c.nowTicks),
+		}
 		if before != nil && before.leaderNode == from {
 			report.leaderTransferTarget = before.leaderTransferTarget
 			report.transfersDueToCorruption = before.transfersDueToCorruption
@@ -312,7 +323,10 @@ func (c *controller) executePlan(ctx actor.Context, p *planningRound) {
 		c.pendingProposalCount++
 		c.cfg.Counters.ControllerCommands.Add(1)
 		c.cfg.Logger.Info("controller is proposing a metadata command", "command", command.String())
-		ctx.Send(c.latestClusterTick.MetadataReplicaPID, &actors.Propose{Payload: payload, Reply: &proposalReplyForwarder{ctx.ActorSystem().Root, ctx.Self(), c.metadataLeaderTerm, command}})
+		ctx.Send(c.latestClusterTick.MetadataReplicaPID, &actors.Propose{
+			Payload: payload,
+			Reply:   &proposalReplyForwarder{ctx.ActorSystem().Root, ctx.Self(), c.metadataLeaderTerm, command},
+		})
 	}
 	if p.clusterVersionToFinalize > 0 {
 		ctx.Send(ctx.Parent(), &UpgradeClusterVersionRequest{Version: p.clusterVersionToFinalize})
@@ -320,7 +334,8 @@ func (c *controller) executePlan(ctx actor.Context, p *planningRound) {
 	for _, ask := range p.leaderTransfers {
 		c.lastLeaderChangeTick[ask.Group] = c.nowTicks
 		c.cfg.Counters.ControllerTransfers.Add(1)
-		c.cfg.Logger.Info("controller is requesting a leadership transfer", "group", ask.Group, "node", ask.LeaderNode, "to", ask.TargetReplica)
+		c.cfg.Logger.Info("controller is requesting a leadership transfer",
+			"group", ask.Group, "node", ask.LeaderNode, "to", ask.TargetReplica)
 		ctx.Send(ctx.Parent(), &ask)
 	}
 }
@@ -332,7 +347,8 @@ func (c *controller) onProposalResult(m *proposalResult) {
 	c.pendingProposalCount = max(0, c.pendingProposalCount-1)
 	switch err, _ := m.result.Outcome.Value.(error); {
 	case m.result.Err != nil:
-		c.cfg.Logger.Info("controller could not confirm that its change to the cluster metadata was applied", "command", m.command.String(), "err", m.result.Err)
+		c.cfg.Logger.Info("controller could not confirm that its change to the cluster metadata was applied",
+			"command", m.command.String(), "err", m.result.Err)
 	case m.result.Outcome.Verdict == raftcore.Refused:
 		c.cfg.Logger.Warn("controller's metadata command was rejected", "command", m.command.String(), "err", err)
 	}
@@ -361,7 +377,9 @@ func (c *controller) leaderReport(g raftcore.GroupID) *groupLeaderReport {
 		return nil
 	}
 	rep := c.recentNodeReport(report.leaderNode)
-	if rep == nil || c.nowTicks-report.receivedTick > reportExpiryElectionTimeouts*c.cfg.ElectionTicks*(1+int(rep.GetLedCount())/c.cfg.LedPerReportMax) {
+	if rep == nil ||
+		c.nowTicks-report.receivedTick >
+			reportExpiryElectionTimeouts*c.cfg.ElectionTicks*(1+int(rep.GetLedCount())/c.cfg.LedPerReportMax) {
 		return nil
 	}
 	return report

@@ -28,7 +28,8 @@ func TestControllerWaitsForLeadershipAndWarmup(t *testing.T) {
 	}
 	r.tick(20)
 	if r.countLoggedActions("target 1 [1 2 3]") != 1 {
-		t.Fatalf("controller actions after warmup = %v, want metadata voters [1 2 3] recorded once", r.controllerActionLog)
+		t.Fatalf("controller actions after warmup = %v, want metadata voters [1 2 3] recorded once",
+			r.controllerActionLog)
 	}
 	r.tick(200)
 	r.wantReplicasOn(2, 2, 3, 4)
@@ -51,7 +52,9 @@ func TestDrainMovesLeadersReplicasAndVoters(t *testing.T) {
 	r.tick(400)
 	for _, g := range groups {
 		if on, atRest := r.replicaNodesOf(g); slices.Contains(on, 1) || !atRest || r.groups[g].leader == 1 {
-			t.Errorf("after draining node 1, group %d is on %v (stable: %v) with leader %d, want it stable and off node 1", g, on, atRest, r.groups[g].leader)
+			t.Errorf(
+				"after draining node 1, group %d is on %v (stable: "+
+					"%v) with leader %d, want it stable and off node 1", g, on, atRest, r.groups[g].leader)
 		}
 	}
 	if !slices.Equal(r.metadataVoters, []raftcore.NodeID{2, 3, 4}) {
@@ -64,7 +67,8 @@ func TestDrainMovesLeadersReplicasAndVoters(t *testing.T) {
 		asked := first(fmt.Sprintf("transfer %d from 1", g))
 		moved := first(fmt.Sprintf("target %d ", g))
 		if asked >= 0 && moved >= 0 && asked > moved {
-			t.Errorf("drain moved the replica of group %d before its leadership, want the leader transfer first; actions: %v", g, r.controllerActionLog)
+			t.Errorf("drain moved the replica of group %d before its leadership, want the leader transfer first; "+
+				"actions: %v", g, r.controllerActionLog)
 		}
 	}
 	if f := r.healthFindings.Load(); len(f) != 0 {
@@ -98,8 +102,10 @@ func TestDrainWithoutSpareNodeIsReported(t *testing.T) {
 	r.drainNode(3)
 	r.tick(100)
 	f := r.healthFindings.Load()
-	if len(f) != 1 || !strings.Contains(f[0].What, "2 replicas cannot be moved off node 3") || !strings.Contains(f[0].Try, "--join node1:1") || !strings.Contains(f[0].Try, "mrctl node drain 3 --cancel") {
-		t.Fatalf("health findings for a drain without a spare node = %+v, want one for 2 replicas on node 3, advising --join or --cancel", f)
+	if len(f) != 1 || !strings.Contains(f[0].What, "2 replicas cannot be moved off node 3") ||
+		!strings.Contains(f[0].Try, "--join node1:1") || !strings.Contains(f[0].Try, "mrctl node drain 3 --cancel") {
+		t.Fatalf("health findings for a drain without a spare node = %+v, want one for 2 replicas on node 3, "+
+			"advising --join or --cancel", f)
 	}
 	if !slices.Equal(r.metadataVoters, []raftcore.NodeID{1, 2, 3}) {
 		t.Fatalf("metadata voters after a drain without a spare node = %v, want [1 2 3]", r.metadataVoters)
@@ -120,7 +126,8 @@ func TestDrainProceedsIfLeaderTransferFails(t *testing.T) {
 	r.tick(200)
 	r.wantReplicasOn(2, 2, 3, 4)
 	if r.countLoggedActions("transfer 2 from 1") < 2 {
-		t.Fatalf("controller actions with failing leader transfers = %v, want at least 2 transfer attempts for group 2", r.controllerActionLog)
+		t.Fatalf("controller actions with failing leader transfers = %v, want at least 2 transfer attempts for group 2",
+			r.controllerActionLog)
 	}
 }
 
@@ -140,11 +147,14 @@ func TestReplaceDeadNodeAfterTimeout(t *testing.T) {
 	r.tick(100)
 	for g := range r.groups {
 		if on, atRest := r.replicaNodesOf(g); slices.Contains(on, 2) || !atRest {
-			t.Errorf("after the replacement timeout, group %d is on %v (stable: %v), want it stable and off dead node 2", g, on, atRest)
+			t.Errorf(
+				"after the replacement timeout, group %d is on %v (stable: %v), want it stable and off dead node 2",
+				g, on, atRest)
 		}
 	}
 	if slices.Contains(r.metadataVoters, 2) || len(r.metadataVoters) != 3 {
-		t.Errorf("metadata voters after the replacement timeout = %v, want 3 voters without dead node 2", r.metadataVoters)
+		t.Errorf("metadata voters after the replacement timeout = %v, want 3 voters without dead node 2",
+			r.metadataVoters)
 	}
 	// The cluster metadata must still list the dead node's two old replicas, so that the node
 	// deletes them if it ever returns.
@@ -166,7 +176,9 @@ func TestMoveRetargetedWhenDestinationDies(t *testing.T) {
 	r.createTopic("t", 1, 3)
 	r.tick(40)
 	r.blockReplicaMoves = true
-	r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{2, 3, 4}}}})
+	r.applyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{2, 3, 4}}},
+	})
 	r.tick(40)
 	r.ticksSinceLastMessage[4] = 1
 	r.tick(120)
@@ -181,7 +193,9 @@ func TestReplaceRemovedNodeImmediately(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "", "")
 	r.createTopic("t", 1, 3)
 	r.tick(40)
-	r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: 3, Force: true}}})
+	r.applyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: 3, Force: true}},
+	})
 	r.tick(40)
 	r.wantReplicasOn(2, 1, 2, 4)
 	if !slices.Equal(r.metadataVoters, []raftcore.NodeID{1, 2, 4}) {
@@ -219,7 +233,9 @@ func TestMoveCompletesOnlyOnExactMembership(t *testing.T) {
 	r.createTopic("t", 1, 3)
 	r.blockReplicaMoves = true
 	r.tick(40)
-	out := r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{1, 2, 4}}}})
+	out := r.applyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{1, 2, 4}}},
+	})
 	target := out.Value.(*metadata.Target)
 	g := r.groups[2]
 	wantOpen := func(why string) {
@@ -233,7 +249,9 @@ func TestMoveCompletesOnlyOnExactMembership(t *testing.T) {
 	g.members = target.Voters
 	wantOpen("by a leader that has not received the target")
 	g.appliedReplicaSetID = target.ID
-	r.nodeReportMutators[g.leader] = func(rep *raftv1.NodeReport) { rep.Led[0].ConfState.VotersOutgoing = []uint64{1, 2, 3} }
+	r.nodeReportMutators[g.leader] = func(rep *raftv1.NodeReport) {
+		rep.Led[0].ConfState.VotersOutgoing = []uint64{1, 2, 3}
+	}
 	wantOpen("in a joint configuration")
 	r.nodeReportMutators[g.leader] = func(rep *raftv1.NodeReport) { rep.Led[0].ConfState.Learners = []uint64{9} }
 	wantOpen("with a learner too many")
@@ -247,13 +265,20 @@ func TestMoveIgnoresStaleLeaderReport(t *testing.T) {
 	r.createTopic("t", 1, 3)
 	r.blockReplicaMoves = true
 	r.tick(40)
-	out := r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{1, 2, 4}}}})
+	out := r.applyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{1, 2, 4}}},
+	})
 	target := out.Value.(*metadata.Target)
 	r.groups[2].leader = 2
 	r.groups[2].term = 9
 	// Node 3 is a deposed leader that still reports leading the Raft group.
 	r.nodeReportMutators[3] = func(rep *raftv1.NodeReport) {
-		rep.Led = append(rep.Led, &raftv1.LedGroup{GroupId: 2, Term: 2, TargetId: target.ID, ConfState: &raftv1.ConfState{Voters: []uint64{1, 2, 4}}})
+		rep.Led = append(rep.Led, &raftv1.LedGroup{
+			GroupId:   2,
+			Term:      2,
+			TargetId:  target.ID,
+			ConfState: &raftv1.ConfState{Voters: []uint64{1, 2, 4}},
+		})
 	}
 	r.tick(60)
 	if r.countLoggedActions("settled") != 0 {
@@ -356,7 +381,8 @@ func TestLeaderBalancingCountsPendingTransfers(t *testing.T) {
 		count[g.leader]++
 	}
 	if count[1] != 8 || count[2] != 8 || count[3] != 8 || r.countLoggedActions("transfer") != 16 {
-		t.Errorf("leaders per node = %v after %d delayed transfers, want 8 each after 16", count, r.countLoggedActions("transfer"))
+		t.Errorf("leaders per node = %v after %d delayed transfers, want 8 each after 16",
+			count, r.countLoggedActions("transfer"))
 	}
 }
 
@@ -395,10 +421,13 @@ func TestHealthCheckIgnoresLagOfRemovedNode(t *testing.T) {
 	r.createTopic("t", 1, 3)
 	r.tick(40)
 	r.groups[2].laggingReplicas = []uint64{2}
-	r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: 2, Force: true}}})
+	r.applyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: 2, Force: true}},
+	})
 	r.tick(100)
 	if f := r.healthFindings.Load(); len(f) != 1 || !strings.Contains(f[0].What, "cannot be moved off node 2") {
-		t.Fatalf("health findings for a lagging replica on a removed node = %v, want only \"cannot be moved off node 2\"", f)
+		t.Fatalf(
+			"health findings for a lagging replica on a removed node = %v, want only \"cannot be moved off node 2\"", f)
 	}
 }
 
@@ -413,14 +442,16 @@ func TestVoterRemovalWaitsForRestartingNode(t *testing.T) {
 			r.ticksSinceLastMessage[4] = 1
 			r.tick(50)
 			if !slices.Equal(r.metadataVoters, []raftcore.NodeID{1, 2, 3}) {
-				t.Fatalf("metadata voters while spare node 4 may be restarting = %v, want [1 2 3]; actions: %v", r.metadataVoters, r.controllerActionLog)
+				t.Fatalf("metadata voters while spare node 4 may be restarting = %v, want [1 2 3]; actions: %v",
+					r.metadataVoters, r.controllerActionLog)
 			}
 			if c.comes {
 				delete(r.ticksSinceLastMessage, 4)
 			}
 			r.tick(100)
 			if got := slices.Sorted(slices.Values(r.metadataVoters)); !slices.Equal(got, c.want) {
-				t.Errorf("metadata voters after draining node 2 = %v, want %v; actions: %v", got, c.want, r.controllerActionLog)
+				t.Errorf("metadata voters after draining node 2 = %v, want %v; actions: %v",
+					got, c.want, r.controllerActionLog)
 			}
 		})
 	}
@@ -442,12 +473,16 @@ func TestMetadataVoterSelection(t *testing.T) {
 		{"one and two more", 3, []raftcore.NodeID{1}, nil, nil, []raftcore.NodeID{1, 2, 3}},
 		{"a drain with a spare", 4, []raftcore.NodeID{1, 2, 3}, []raftcore.NodeID{1}, nil, []raftcore.NodeID{2, 3, 4}},
 		{"a drain without", 3, []raftcore.NodeID{1, 2, 3}, []raftcore.NodeID{2}, nil, []raftcore.NodeID{1, 3}},
-		{"a drain of one of five", 5, []raftcore.NodeID{1, 2, 3, 4, 5}, []raftcore.NodeID{2}, nil, []raftcore.NodeID{1, 3, 4}},
-		{"a dead one with a spare", 4, []raftcore.NodeID{1, 2, 3}, nil, []raftcore.NodeID{3}, []raftcore.NodeID{1, 2, 4}},
+		{"a drain of one of five",
+			5, []raftcore.NodeID{1, 2, 3, 4, 5}, []raftcore.NodeID{2}, nil, []raftcore.NodeID{1, 3, 4}},
+		{"a dead one with a spare",
+			4, []raftcore.NodeID{1, 2, 3}, nil, []raftcore.NodeID{3}, []raftcore.NodeID{1, 2, 4}},
 		{"a dead one without", 3, []raftcore.NodeID{1, 2, 3}, nil, []raftcore.NodeID{3}, []raftcore.NodeID{1, 2, 3}},
-		{"a dead one of five", 5, []raftcore.NodeID{1, 2, 3, 4, 5}, nil, []raftcore.NodeID{5}, []raftcore.NodeID{1, 2, 3, 4, 5}},
+		{"a dead one of five",
+			5, []raftcore.NodeID{1, 2, 3, 4, 5}, nil, []raftcore.NodeID{5}, []raftcore.NodeID{1, 2, 3, 4, 5}},
 		{"a dead one of four", 4, []raftcore.NodeID{1, 2, 3, 4}, nil, []raftcore.NodeID{2}, []raftcore.NodeID{1, 3, 4}},
-		{"a drain while another one is dead", 3, []raftcore.NodeID{1, 2, 3}, []raftcore.NodeID{2}, []raftcore.NodeID{3}, []raftcore.NodeID{1, 3}},
+		{"a drain while another one is dead",
+			3, []raftcore.NodeID{1, 2, 3}, []raftcore.NodeID{2}, []raftcore.NodeID{3}, []raftcore.NodeID{1, 3}},
 		{"all draining", 3, []raftcore.NodeID{1, 2, 3}, []raftcore.NodeID{1, 2, 3}, nil, []raftcore.NodeID{1, 2, 3}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -476,8 +511,15 @@ func TestLeaderBalancingPrefersNodesWithKafka(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "")
 	groups := r.createTopic("t", 12, 3)
 	for _, id := range []uint64{1, 2} {
-		r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{
-			NodeId: id, StoreId: fmt.Sprint("s", id-1), StartNumber: 2, ClientAddr: fmt.Sprintf("node%d:1", id), KafkaAddrs: []string{fmt.Sprintf("node%d:9092", id)}}}}})
+		r.applyMetadataCommand(&metav1.Command{
+			Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{
+				NodeId:      id,
+				StoreId:     fmt.Sprint("s", id-1),
+				StartNumber: 2,
+				ClientAddr:  fmt.Sprintf("node%d:1", id),
+				KafkaAddrs:  []string{fmt.Sprintf("node%d:9092", id)},
+			}}},
+		})
 	}
 	for i, g := range groups {
 		r.groups[g].leader = raftcore.NodeID(i%3 + 1)
@@ -488,7 +530,8 @@ func TestLeaderBalancingPrefersNodesWithKafka(t *testing.T) {
 		count[r.groups[g].leader]++
 	}
 	if count[1] != 6 || count[2] != 6 {
-		t.Fatalf("leaders per node after balancing = %v, want 6 each on nodes 1 and 2, which have Kafka listeners; actions: %v", count, r.controllerActionLog)
+		t.Fatalf("leaders per node after balancing = %v, want 6 each on nodes 1 and 2, which have Kafka listeners; "+
+			"actions: %v", count, r.controllerActionLog)
 	}
 	moves := len(r.controllerActionLog)
 	r.tick(300)

@@ -16,7 +16,8 @@ const coordinatorCountDefault = 16
 // all bootstrap nodes have registered, because the first node would otherwise host every
 // coordinator.
 func (p *planningRound) planCoordinatorCreation() {
-	if p.controller.cfg.Coordinators < 0 || !p.clusterMetadata.Version().Has(raftcore.FeatureGroupCoordinators) || p.clusterMetadata.Coordinators() != nil || len(p.metadataCommands) > 0 {
+	if p.controller.cfg.Coordinators < 0 || !p.clusterMetadata.Version().Has(raftcore.FeatureGroupCoordinators) ||
+		p.clusterMetadata.Coordinators() != nil || len(p.metadataCommands) > 0 {
 		return
 	}
 	voters, recorded := p.clusterMetadata.Target(raftcore.MetadataGroup)
@@ -29,7 +30,11 @@ func (p *planningRound) planCoordinatorCreation() {
 			away = append(away, n.GetNodeId())
 		}
 	}
-	away = metadata.NodesToAvoid(p.clusterMetadata, metadata.CoordinatorReplicasMax, away, p.controller.nodesLowOnSpace())
+	away = metadata.NodesToAvoid(p.clusterMetadata, metadata.CoordinatorReplicasMax, away,
+		p.controller.nodesLowOnSpace())
 	p.metadataCommands = append(p.metadataCommands, &metav1.Command{Command: &metav1.Command_CreateCoordinators{
-		CreateCoordinators: &metav1.CreateCoordinators{Groups: uint32(cmp.Or(p.controller.cfg.Coordinators, coordinatorCountDefault)), Away: away}}})
+		CreateCoordinators: &metav1.CreateCoordinators{
+			Groups: uint32(cmp.Or(p.controller.cfg.Coordinators, coordinatorCountDefault)),
+			Away:   away,
+		}}})
 }

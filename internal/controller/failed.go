@@ -27,7 +27,9 @@ func (c *controller) recordFailedReplicas(from raftcore.NodeID, rep *raftv1.Node
 		if !ok {
 			known.firstReportedTick = c.nowTicks
 		}
-		c.failedReplicas[k] = replicaFailure{known.firstReportedTick, c.nowTicks, cmp.Or(f.GetDamage(), known.corruptFile)}
+		c.failedReplicas[k] = replicaFailure{
+			known.firstReportedTick, c.nowTicks, cmp.Or(f.GetDamage(), known.corruptFile),
+		}
 		named[k] = true
 	}
 	round := c.ticksToListAllFailedReplicas(len(rep.GetFailed()), int(rep.GetFailedCount()))

@@ -71,8 +71,16 @@ const testElectionTicks = 10
 // metadata voters.
 func newTestCluster(t *testing.T, replaceAfterTicks int, racks ...string) *testCluster {
 	t.Helper()
-	r := &testCluster{t: t, dispatcher: &queueDispatcher{}, isMetadataLeader: true, metadataTerm: 5, metadataVoters: []raftcore.NodeID{1, 2, 3},
-		ticksSinceLastMessage: map[raftcore.NodeID]int{}, groups: map[raftcore.GroupID]*testRaftGroup{}, nodeReportMutators: map[raftcore.NodeID]func(*raftv1.NodeReport){}}
+	r := &testCluster{
+		t:                     t,
+		dispatcher:            &queueDispatcher{},
+		isMetadataLeader:      true,
+		metadataTerm:          5,
+		metadataVoters:        []raftcore.NodeID{1, 2, 3},
+		ticksSinceLastMessage: map[raftcore.NodeID]int{},
+		groups:                map[raftcore.GroupID]*testRaftGroup{},
+		nodeReportMutators:    map[raftcore.NodeID]func(*raftv1.NodeReport){},
+	}
 	v, err := store.NewMem().View()
 	if err != nil {
 		t.Fatal(err)
@@ -82,8 +90,15 @@ func newTestCluster(t *testing.T, replaceAfterTicks int, racks ...string) *testC
 		t.Fatal(err)
 	}
 	for i, rack := range racks {
-		r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{
-			NodeId: uint64(i + 1), StoreId: fmt.Sprint("s", i), StartNumber: 1, Rack: rack, ClientAddr: fmt.Sprintf("node%d:1", i+1)}}}})
+		r.applyMetadataCommand(&metav1.Command{
+			Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{
+				NodeId:      uint64(i + 1),
+				StoreId:     fmt.Sprint("s", i),
+				StartNumber: 1,
+				Rack:        rack,
+				ClientAddr:  fmt.Sprintf("node%d:1", i+1),
+			}}},
+		})
 	}
 	silent := slog.New(slog.NewTextHandler(io.Discard, nil))
 	r.system = actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return silent }))
@@ -97,8 +112,16 @@ func newTestCluster(t *testing.T, replaceAfterTicks int, racks ...string) *testC
 	r.routerPID = r.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		switch m := ctx.Message().(type) {
 		case *actor.Started:
-			r.controllerPID = ctx.Spawn(Props(actors.ControllerConfig{ReplaceAfterTicks: replaceAfterTicks, MinuteTicks: 100, Node: 1,
-				ElectionTicks: testElectionTicks, Board: &r.healthFindings, Counters: &actors.Counters{}, Logger: silent}, opts...))
+			r.controllerPID = ctx.Spawn(Props(
+				actors.ControllerConfig{
+					ReplaceAfterTicks: replaceAfterTicks,
+					MinuteTicks:       100,
+					Node:              1,
+					ElectionTicks:     testElectionTicks,
+					Board:             &r.healthFindings,
+					Counters:          &actors.Counters{},
+					Logger:            silent,
+				}, opts...))
 		case *actor.Stopped:
 			stopped = true
 		case *LeaderTransferRequest:
@@ -122,7 +145,8 @@ func (r *testCluster) applyMetadataCommand(c *metav1.Command) raftcore.Outcome {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	return r.metadataStateMachine.Apply(raftcore.Position{Index: 2, Term: 1}, &raftcore.Entry{Version: r.clusterVersion, Payloads: [][]byte{payload}}, new(store.Batch))[0]
+	return r.metadataStateMachine.Apply(raftcore.Position{Index: 2, Term: 1},
+		&raftcore.Entry{Version: r.clusterVersion, Payloads: [][]byte{payload}}, new(store.Batch))[0]
 }
 
 func (r *testCluster) handleProposal(m *actors.Propose) {
@@ -133,9 +157,11 @@ func (r *testCluster) handleProposal(m *actors.Propose) {
 	out := r.applyMetadataCommand(&c)
 	switch c := c.GetCommand().(type) {
 	case *metav1.Command_SetTarget:
-		r.controllerActionLog = append(r.controllerActionLog, fmt.Sprintf("target %d %v %v", c.SetTarget.GetGroupId(), c.SetTarget.GetVoters(), out.Verdict))
+		r.controllerActionLog = append(r.controllerActionLog,
+			fmt.Sprintf("target %d %v %v", c.SetTarget.GetGroupId(), c.SetTarget.GetVoters(), out.Verdict))
 	case *metav1.Command_GroupSettled:
-		r.controllerActionLog = append(r.controllerActionLog, fmt.Sprintf("settled %d %v", c.GroupSettled.GetGroupId(), out.Verdict))
+		r.controllerActionLog = append(r.controllerActionLog,
+			fmt.Sprintf("settled %d %v", c.GroupSettled.GetGroupId(), out.Verdict))
 	}
 	m.Reply.OnProposalResult(actors.ProposeResult{Outcome: out})
 }
@@ -155,7 +181,8 @@ func (r *testCluster) applyLeaderTransfer(m *LeaderTransferRequest) {
 		return
 	}
 	for _, member := range g.members {
-		if member.Node != g.leader && r.ticksSinceLastMessage[member.Node] < 15 && (m.TargetReplica == 0 || m.TargetReplica == member.ID) {
+		if member.Node != g.leader && r.ticksSinceLastMessage[member.Node] < 15 &&
+			(m.TargetReplica == 0 || m.TargetReplica == member.ID) {
 			g.leader = member.Node
 			g.term++
 			return
@@ -195,7 +222,16 @@ func (r *testCluster) tick(n int) {
 		if r.isMetadataLeader {
 			st.Role = raftcore.Leader
 		}
-		r.system.Root.Send(r.controllerPID, &ClusterTick{ClusterMetadata: r.metadataStateMachine.State(), MetadataReplicaStatus: st, MetadataReplicaPID: r.metadataReplicaPID, TicksSinceLastMessage: r.ticksSinceLastMessage, DeadAfterTicks: 15, StoppingNodes: r.stoppingNodes, PossiblyDownNodes: r.possiblyDownNodes, MajorityClockTime: r.clusterTime})
+		r.system.Root.Send(r.controllerPID, &ClusterTick{
+			ClusterMetadata:       r.metadataStateMachine.State(),
+			MetadataReplicaStatus: st,
+			MetadataReplicaPID:    r.metadataReplicaPID,
+			TicksSinceLastMessage: r.ticksSinceLastMessage,
+			DeadAfterTicks:        15,
+			StoppingNodes:         r.stoppingNodes,
+			PossiblyDownNodes:     r.possiblyDownNodes,
+			MajorityClockTime:     r.clusterTime,
+		})
 		for _, node := range r.metadataStateMachine.State().Nodes() {
 			if id := raftcore.NodeID(node.GetNodeId()); r.ticksSinceLastMessage[id] == 0 {
 				r.system.Root.Send(r.controllerPID, &NodeReportReceived{From: id, Report: r.buildNodeReport(id)})
@@ -230,7 +266,13 @@ func (r *testCluster) buildNodeReport(n raftcore.NodeID) *raftv1.NodeReport {
 		if g.leader != n {
 			continue
 		}
-		led := &raftv1.LedGroup{GroupId: uint64(id), Term: g.term, TargetId: g.appliedReplicaSetID, ConfState: &raftv1.ConfState{}, Lagging: g.laggingReplicas}
+		led := &raftv1.LedGroup{
+			GroupId:   uint64(id),
+			Term:      g.term,
+			TargetId:  g.appliedReplicaSetID,
+			ConfState: &raftv1.ConfState{},
+			Lagging:   g.laggingReplicas,
+		}
 		for _, m := range g.members {
 			led.ConfState.Voters = append(led.ConfState.Voters, uint64(m.ID))
 			if m.Node == n {
@@ -248,13 +290,19 @@ func (r *testCluster) buildNodeReport(n raftcore.NodeID) *raftv1.NodeReport {
 
 func (r *testCluster) drainNode(n uint64) {
 	r.t.Helper()
-	r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{NodeId: n, State: metav1.NodeState_NODE_STATE_DRAINING}}})
+	r.applyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_SetNodeState{
+			SetNodeState: &metav1.SetNodeState{NodeId: n, State: metav1.NodeState_NODE_STATE_DRAINING},
+		},
+	})
 }
 
 func (r *testCluster) setReplicationFactor(topic uint64, replicas uint32) {
 	r.t.Helper()
 	r.clusterVersion = raftcore.Version3
-	out := r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: topic, Replicas: &replicas}}})
+	out := r.applyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: topic, Replicas: &replicas}},
+	})
 	if out.Verdict != raftcore.Accepted {
 		r.t.Fatalf("AlterTopic(replication factor %d) = %v, want Accepted", replicas, out)
 	}
@@ -262,7 +310,11 @@ func (r *testCluster) setReplicationFactor(topic uint64, replicas uint32) {
 
 func (r *testCluster) moveReplicas(g raftcore.GroupID, nodes ...uint64) {
 	r.t.Helper()
-	out := r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: nodes, Ordered: true}}})
+	out := r.applyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_SetTarget{
+			SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: nodes, Ordered: true},
+		},
+	})
 	if out.Verdict != raftcore.Accepted {
 		r.t.Fatalf("SetTarget(group %d, nodes %v) = %v, want Accepted", g, nodes, out)
 	}
@@ -273,8 +325,10 @@ func (r *testCluster) confirmReplicaDeletions() {
 	r.t.Helper()
 	for _, n := range r.metadataStateMachine.State().Nodes() {
 		for _, old := range r.metadataStateMachine.State().Removals(raftcore.NodeID(n.GetNodeId())) {
-			r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_ReplicaGone{ReplicaGone: &metav1.ReplicaGone{
-				NodeId: n.GetNodeId(), GroupId: uint64(old.Group), ReplicaId: uint64(old.Replica)}}})
+			r.applyMetadataCommand(&metav1.Command{
+				Command: &metav1.Command_ReplicaGone{ReplicaGone: &metav1.ReplicaGone{
+					NodeId: n.GetNodeId(), GroupId: uint64(old.Group), ReplicaId: uint64(old.Replica)}},
+			})
 		}
 	}
 }
@@ -296,7 +350,8 @@ func (r *testCluster) replicaNodesOf(g raftcore.GroupID) (nodes []raftcore.NodeI
 func (r *testCluster) wantReplicasOn(g raftcore.GroupID, want ...raftcore.NodeID) {
 	r.t.Helper()
 	if got, atRest := r.replicaNodesOf(g); !slices.Equal(got, want) || !atRest {
-		r.t.Fatalf("group %d is on nodes %v (stable: %v), want it stable on %v; actions: %s", g, got, atRest, want, strings.Join(r.controllerActionLog, "; "))
+		r.t.Fatalf("group %d is on nodes %v (stable: %v), want it stable on %v; actions: %s",
+			g, got, atRest, want, strings.Join(r.controllerActionLog, "; "))
 	}
 }
 

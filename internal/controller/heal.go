@@ -34,7 +34,9 @@ func (c *controller) recordCorruptReplicas(from raftcore.NodeID, rep *raftv1.Nod
 		if !ok {
 			known.firstReportedTick = c.nowTicks
 		}
-		c.corruptReplicas[k] = replicaCorruption{from, known.firstReportedTick, c.nowTicks, r.GetDamage(), r.GetRepairing()}
+		c.corruptReplicas[k] = replicaCorruption{
+			from, known.firstReportedTick, c.nowTicks, r.GetDamage(), r.GetRepairing(),
+		}
 		named[k] = true
 	}
 	round := c.ticksToListAllFailedReplicas(len(rep.GetCorrupt()), int(rep.GetCorruptCount()))
@@ -88,11 +90,16 @@ func (h *corruptReplicaPlanner) replaceCorruptReplica(g metadata.Group, members 
 		//
 		//   - The healthy voters alone are not a majority.
 		//   - The membership has just changed, and a majority may not know that yet.
-		if !hasMajority(report.GetConfState(), h.healthyVoters(g, members, report)) || g.Moving && hasTargetMembership(report, g.Open) {
+		if !hasMajority(report.GetConfState(), h.healthyVoters(g, members, report)) ||
+			g.Moving && hasTargetMembership(report, g.Open) {
 			continue
 		}
 		h.metadataCommands = append(h.metadataCommands, &metav1.Command{Command: &metav1.Command_ReplaceReplica{
-			ReplaceReplica: &metav1.ReplaceReplica{GroupId: uint64(g.ID), ReplicaId: uint64(m.ID), Damage: damage.corruptFile}}})
+			ReplaceReplica: &metav1.ReplaceReplica{
+				GroupId:   uint64(g.ID),
+				ReplicaId: uint64(m.ID),
+				Damage:    damage.corruptFile,
+			}}})
 		h.controller.space.lastRebuildTick[m.Node] = h.controller.nowTicks
 		return true
 	}
@@ -101,7 +108,9 @@ func (h *corruptReplicaPlanner) replaceCorruptReplica(g metadata.Group, members 
 
 // needsReplacement reports whether a replica is corrupt and is not being repaired. It returns false
 // if the leader's status report is not newer than the first report of the corruption.
-func (h *corruptReplicaPlanner) needsReplacement(g raftcore.GroupID, r raftcore.ReplicaID, report *groupLeaderReport) (replicaCorruption, bool) {
+func (h *corruptReplicaPlanner) needsReplacement(
+	g raftcore.GroupID, r raftcore.ReplicaID, report *groupLeaderReport,
+) (replicaCorruption, bool) {
 	damage, corrupt := h.controller.corruptionOf(replicaKey{g, r})
 	return damage, corrupt && !damage.repairInProgress && report.receivedTick > damage.firstReportedTick
 }
@@ -132,13 +141,17 @@ func (h *corruptReplicaPlanner) canHostReplacement(n raftcore.NodeID, g raftcore
 
 // healthyVoters returns the voters that are caught up, not corrupt, not failed and not being
 // replaced. A voter counts only if its node has sent a recent status report.
-func (h *corruptReplicaPlanner) healthyVoters(g metadata.Group, members []metadata.Member, report *groupLeaderReport) (healthy []uint64) {
+func (h *corruptReplicaPlanner) healthyVoters(
+	g metadata.Group, members []metadata.Member, report *groupLeaderReport,
+) (healthy []uint64) {
 	for _, id := range slices.Concat(report.GetConfState().GetVoters(), report.GetConfState().GetVotersOutgoing()) {
 		k := replicaKey{g.ID, raftcore.ReplicaID(id)}
 		node, _ := g.Node(k.replica)
 		_, corrupt := h.controller.corruptReplicas[k]
 		_, failed := h.controller.failedReplicas[k]
-		replaced := slices.ContainsFunc(members, func(m metadata.Member) bool { return m.Node == node && m.ID != k.replica })
+		replaced := slices.ContainsFunc(members, func(m metadata.Member) bool {
+			return m.Node == node && m.ID != k.replica
+		})
 		lags := slices.Contains(report.GetLagging(), id) || report.snapshotRefusal(k.replica) != nil
 		if !corrupt && !failed && !replaced && !lags && h.controller.recentNodeReport(node) != nil {
 			healthy = append(healthy, id)
@@ -167,7 +180,8 @@ const transferRetryElectionTimeouts = 2
 // That happens if the voter still needs an entry that is corrupt on the leader.
 func (h *corruptReplicaPlanner) moveLeadershipToHealthyVoter(report *groupLeaderReport, healthy []uint64) {
 	last, moved := h.controller.lastLeaderChangeTick[raftcore.GroupID(report.GetGroupId())]
-	if len(healthy) > 0 && (!moved || h.controller.nowTicks-last >= transferRetryElectionTimeouts*h.controller.cfg.ElectionTicks) {
+	if len(healthy) > 0 &&
+		(!moved || h.controller.nowTicks-last >= transferRetryElectionTimeouts*h.controller.cfg.ElectionTicks) {
 		h.requestLeaderTransfer(report, raftcore.ReplicaID(healthy[report.transfersDueToCorruption%len(healthy)]))
 		report.transfersDueToCorruption++
 	}

@@ -59,7 +59,11 @@ func TestCorruptReplicaReplacedOnSameNode(t *testing.T) {
 }
 
 func TestCorruptReplicaKeptIfUnsafeToReplace(t *testing.T) {
-	for what, r := range map[string]*testCluster{"earlier builds": newClusterWithCorruptReplica(t, 0), "another one lags": newClusterWithCorruptReplica(t, raftcore.Version4), "drained": newClusterWithCorruptReplica(t, raftcore.Version4)} {
+	for what, r := range map[string]*testCluster{
+		"earlier builds":   newClusterWithCorruptReplica(t, 0),
+		"another one lags": newClusterWithCorruptReplica(t, raftcore.Version4),
+		"drained":          newClusterWithCorruptReplica(t, raftcore.Version4),
+	} {
 		if what == "another one lags" {
 			r.groups[2].laggingReplicas = []uint64{2, 3}
 		}
@@ -76,7 +80,9 @@ func TestCorruptReplicaKeptIfUnsafeToReplace(t *testing.T) {
 func TestPartialNodeReportKeepsKnownFailures(t *testing.T) {
 	c := &controller{cfg: actors.ControllerConfig{Node: 1, ElectionTicks: testElectionTicks}, metadataLeaderTerm: 5}
 	c.resetForTerm(5)
-	c.latestClusterTick = &ClusterTick{ClusterMetadata: newClusterWithCorruptReplica(t, raftcore.Version4).metadataStateMachine.State()}
+	c.latestClusterTick = &ClusterTick{
+		ClusterMetadata: newClusterWithCorruptReplica(t, raftcore.Version4).metadataStateMachine.State(),
+	}
 	report := func(count uint32, replicas ...uint64) {
 		rep := &raftv1.NodeReport{FailedCount: count}
 		for _, r := range replicas {
@@ -92,7 +98,8 @@ func TestPartialNodeReportKeepsKnownFailures(t *testing.T) {
 		report(2, 9)
 	}
 	if f := c.failedReplicas[replicaKey{2, 3}]; f.corruptFile != "x" || f.firstReportedTick != 0 {
-		t.Fatalf("failed replicas after partial reports omitting replica 3 = %+v, want its failure kept unchanged", c.failedReplicas)
+		t.Fatalf("failed replicas after partial reports omitting replica 3 = %+v, want its failure kept unchanged",
+			c.failedReplicas)
 	}
 	report(2, 9)
 	if c.failedReplicas[replicaKey{2, 3}] != (replicaFailure{}) {
@@ -101,7 +108,8 @@ func TestPartialNodeReportKeepsKnownFailures(t *testing.T) {
 	report(2, 3)
 	report(1, 9)
 	if c.failedReplicas[replicaKey{2, 3}] != (replicaFailure{}) {
-		t.Errorf("failed replicas after a complete report omitting replica 3 = %+v, want its failure cleared", c.failedReplicas)
+		t.Errorf("failed replicas after a complete report omitting replica 3 = %+v, want its failure cleared",
+			c.failedReplicas)
 	}
 }
 
@@ -109,7 +117,12 @@ func TestPartialNodeReportKeepsKnownFailures(t *testing.T) {
 // running.
 func (r *testCluster) reportCorruptReplica(n raftcore.NodeID, repairing bool) {
 	r.nodeReportMutators[n] = func(rep *raftv1.NodeReport) {
-		rep.Corrupt = []*raftv1.CorruptReplica{{GroupId: 2, ReplicaId: uint64(n), Damage: "000007.seg", Repairing: repairing}}
+		rep.Corrupt = []*raftv1.CorruptReplica{{
+			GroupId:   2,
+			ReplicaId: uint64(n),
+			Damage:    "000007.seg",
+			Repairing: repairing,
+		}}
 	}
 }
 
@@ -148,7 +161,9 @@ func TestCorruptLeaderTransfersLeadership(t *testing.T) {
 	r.reportCorruptReplica(1, false)
 	r.tick(30)
 	if g := r.mustGetGroup(2); r.groups[2].leader != 2 || g.Open.ID != 1 {
-		t.Errorf("after the leader reported corruption, leader = node %d and move target = %+v, want node 2 and target ID 1", r.groups[2].leader, g.Open)
+		t.Errorf(
+			"after the leader reported corruption, leader = node %d and move target = %+v, "+
+				"want node 2 and target ID 1", r.groups[2].leader, g.Open)
 	}
 }
 
@@ -165,6 +180,7 @@ func TestCorruptLeaderTransferRetriesAreSpaced(t *testing.T) {
 	const ticks, longestTransferTicks = 90, testElectionTicks * 3 / 2
 	r.tick(ticks)
 	if requests := r.countLoggedActions("transfer 2 from 1"); requests < 2 || requests >= ticks/longestTransferTicks {
-		t.Errorf("corrupt leader received %d transfer requests in %d ticks, want at least 2 and fewer than %d", requests, ticks, ticks/longestTransferTicks)
+		t.Errorf("corrupt leader received %d transfer requests in %d ticks, want at least 2 and fewer than %d",
+			requests, ticks, ticks/longestTransferTicks)
 	}
 }

@@ -30,8 +30,10 @@ func TestLeaderlessPartitionsDoNotBlockMoves(t *testing.T) {
 	r.tick(300)
 	for _, id := range groups {
 		g, _ := r.metadataStateMachine.State().Group(id)
-		if g.Moving || slices.ContainsFunc(g.Current, func(m metadata.Member) bool { return m.Node == raftcore.NodeID(4) }) {
-			t.Errorf("after node 4 died, group %d has replicas %v (moving: %v), want it stable and off node 4", id, g.Current, g.Moving)
+		if g.Moving ||
+			slices.ContainsFunc(g.Current, func(m metadata.Member) bool { return m.Node == raftcore.NodeID(4) }) {
+			t.Errorf("after node 4 died, group %d has replicas %v (moving: %v), want it stable and off node 4",
+				id, g.Current, g.Moving)
 		}
 	}
 }

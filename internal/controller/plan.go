@@ -122,10 +122,15 @@ func (p *planningRound) confirmReplicaDeletions() {
 	for _, n := range p.clusterMetadata.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
 		for _, d := range p.controller.recentNodeReport(id).GetDeleted() {
-			order := metadata.Removal{Group: raftcore.GroupID(d.GetGroupId()), Replica: raftcore.ReplicaID(d.GetReplicaId())}
+			order := metadata.Removal{
+				Group:   raftcore.GroupID(d.GetGroupId()),
+				Replica: raftcore.ReplicaID(d.GetReplicaId()),
+			}
 			if len(p.metadataCommands) < most && p.clusterMetadata.Removes(id, order) {
-				p.metadataCommands = append(p.metadataCommands, &metav1.Command{Command: &metav1.Command_ReplicaGone{ReplicaGone: &metav1.ReplicaGone{
-					NodeId: n.GetNodeId(), GroupId: d.GetGroupId(), ReplicaId: d.GetReplicaId()}}})
+				p.metadataCommands = append(p.metadataCommands, &metav1.Command{
+					Command: &metav1.Command_ReplicaGone{ReplicaGone: &metav1.ReplicaGone{
+						NodeId: n.GetNodeId(), GroupId: d.GetGroupId(), ReplicaId: d.GetReplicaId()}},
+				})
 			}
 		}
 	}
@@ -133,7 +138,9 @@ func (p *planningRound) confirmReplicaDeletions() {
 
 // setTargetReplicas adds a metadata command to the plan that moves a Raft group's replicas to the
 // given nodes, and reserves the disk space of the new replicas. It returns the command.
-func (s *sharedPlannerState) setTargetReplicas(g raftcore.GroupID, nodes []raftcore.NodeID, supersede bool) *metav1.SetTarget {
+func (s *sharedPlannerState) setTargetReplicas(
+	g raftcore.GroupID, nodes []raftcore.NodeID, supersede bool,
+) *metav1.SetTarget {
 	if group, ok := s.clusterMetadata.Group(g); ok {
 		s.controller.reserveSpace(group, nodes)
 	}
@@ -169,10 +176,13 @@ func (p *planningRound) planOngoingReplicaMove(g metadata.Group) {
 // exactly the voters and learners in t.
 func hasTargetMembership(report *groupLeaderReport, t metadata.Target) bool {
 	cs := report.GetConfState()
-	if len(cs.GetVotersOutgoing()) > 0 || len(cs.GetLearners()) != len(t.Learners) || len(cs.GetVoters()) != len(t.Voters) {
+	if len(cs.GetVotersOutgoing()) > 0 || len(cs.GetLearners()) != len(t.Learners) ||
+		len(cs.GetVoters()) != len(t.Voters) {
 		return false
 	}
-	return !slices.ContainsFunc(t.Voters, func(m metadata.Member) bool { return !slices.Contains(cs.GetVoters(), uint64(m.ID)) })
+	return !slices.ContainsFunc(t.Voters, func(m metadata.Member) bool {
+		return !slices.Contains(cs.GetVoters(), uint64(m.ID))
+	})
 }
 
 // planNewReplicaMove plans changes for a Raft group that has no replica move in progress. It moves
@@ -187,7 +197,9 @@ func (p *planningRound) planNewReplicaMove(g metadata.Group) {
 		p.movesInProgressCount++
 		return
 	}
-	unwanted := slices.ContainsFunc(g.Current, func(m metadata.Member) bool { return p.controller.evictionReason(g.ID, m) != "" })
+	unwanted := slices.ContainsFunc(g.Current, func(m metadata.Member) bool {
+		return p.controller.evictionReason(g.ID, m) != ""
+	})
 	if !unwanted && g.Copies() == len(g.Current) {
 		p.recordZoneRepairShortage(g)
 		return
@@ -210,7 +222,9 @@ func (p *planningRound) moveLeaderOffDrainingNode(g metadata.Group) bool {
 		delete(c.leaderDrainStartTick, g.ID)
 		return false
 	}
-	if !slices.ContainsFunc(g.Current, func(m metadata.Member) bool { return m.Node != report.leaderNode && c.isAlive(m.Node) }) {
+	if !slices.ContainsFunc(g.Current, func(m metadata.Member) bool {
+		return m.Node != report.leaderNode && c.isAlive(m.Node)
+	}) {
 		return false
 	}
 	first, ok := c.leaderDrainStartTick[g.ID]
@@ -234,7 +248,12 @@ func (s *sharedPlannerState) isDraining(n raftcore.NodeID) bool {
 
 func (s *sharedPlannerState) requestLeaderTransfer(report *groupLeaderReport, to raftcore.ReplicaID) {
 	if len(s.leaderTransfers) < s.controller.cfg.Plan.Transfers {
-		s.leaderTransfers = append(s.leaderTransfers, LeaderTransferRequest{LeaderNode: report.leaderNode, Group: raftcore.GroupID(report.GetGroupId()), Term: report.GetTerm(), TargetReplica: to})
+		s.leaderTransfers = append(s.leaderTransfers, LeaderTransferRequest{
+			LeaderNode:    report.leaderNode,
+			Group:         raftcore.GroupID(report.GetGroupId()),
+			Term:          report.GetTerm(),
+			TargetReplica: to,
+		})
 	}
 }
 
@@ -245,7 +264,9 @@ func (s *sharedPlannerState) requestLeaderTransfer(report *groupLeaderReport, to
 // The caller must use the list only if changed is true. changed is false if no replica got a new
 // node. It is also false if the list still has a node that was removed from the cluster, because
 // such a list is invalid.
-func (p *planningRound) replaceEvictedReplicas(g metadata.Group, members []metadata.Member) (next []raftcore.NodeID, changed bool) {
+func (p *planningRound) replaceEvictedReplicas(
+	g metadata.Group, members []metadata.Member,
+) (next []raftcore.NodeID, changed bool) {
 	taken := map[raftcore.NodeID]bool{}
 	racks := map[string]int{}
 	for _, m := range members {
@@ -297,7 +318,11 @@ func (s *sharedPlannerState) hasPendingReplicaDeletion(n raftcore.NodeID, g raft
 func (p *planningRound) recordUnmovableReplica(g metadata.Group, n raftcore.NodeID, reason string) {
 	s := p.unmovableReplicasByNode[n]
 	if s == nil {
-		s = &unmovableReplicas{evictionReason: reason, examplePartition: fmt.Sprintf("topic %s partition %d (Raft group %d)", g.Topic.GetName(), g.Partition, g.ID)}
+		s = &unmovableReplicas{
+			evictionReason: reason,
+			examplePartition: fmt.Sprintf("topic %s partition %d (Raft group %d)",
+				g.Topic.GetName(), g.Partition, g.ID),
+		}
 		p.unmovableReplicasByNode[n] = s
 	}
 	s.replicaCount++

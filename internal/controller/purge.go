@@ -24,7 +24,8 @@ type topicPurgePlanner struct{ *sharedPlannerState }
 func (p *topicPurgePlanner) planDeletedTopicPurges() {
 	oldestFirst := slices.SortedFunc(slices.Values(p.clusterMetadata.Deleted()), metadata.CompareDeletionTime)
 	p.purgeExpiredTopics(oldestFirst)
-	if p.controller.nowTicks-p.controller.lastEmergencyPurgeTick >= p.controller.cfg.MinuteTicks/2 || p.controller.lastEmergencyPurgeTick == 0 {
+	if p.controller.nowTicks-p.controller.lastEmergencyPurgeTick >= p.controller.cfg.MinuteTicks/2 ||
+		p.controller.lastEmergencyPurgeTick == 0 {
 		p.purgeToFreeDiskSpace(oldestFirst)
 	}
 }
@@ -44,10 +45,15 @@ func (p *topicPurgePlanner) purgeExpiredTopics(oldestFirst []*metav1.DeletedTopi
 		case len(p.metadataCommands) == most:
 			return
 		case d.GetTimeMs() == 0:
-			p.metadataCommands = append(p.metadataCommands, &metav1.Command{Command: &metav1.Command_DateDeletion{DateDeletion: &metav1.DateDeletion{TopicId: id, TimeMs: now.Millis}}})
+			p.metadataCommands = append(p.metadataCommands, &metav1.Command{
+				Command: &metav1.Command_DateDeletion{
+					DateDeletion: &metav1.DateDeletion{TopicId: id, TimeMs: now.Millis},
+				},
+			})
 		case now.Millis-d.GetTimeMs() >= p.clusterMetadata.KeepDeletedMillis():
 			p.proposeTopicPurge(d)
-			p.controller.cfg.Logger.Info("undelete period expired; deleting topic permanently", "topic", d.GetTopic().GetName(), "id", id, "deleted", formatDeletionTime(d))
+			p.controller.cfg.Logger.Info("undelete period expired; deleting topic permanently",
+				"topic", d.GetTopic().GetName(), "id", id, "deleted", formatDeletionTime(d))
 		}
 	}
 }
@@ -67,15 +73,19 @@ func (p *topicPurgePlanner) purgeToFreeDiskSpace(oldestFirst []*metav1.DeletedTo
 		if bytes >= emergencyPurgeBytes {
 			return
 		}
-		there := slices.ContainsFunc(d.GetTopic().GetPartitions(), func(g *metav1.Partition) bool { return slices.ContainsFunc(metadata.PlacedReplicas(g), full) })
+		there := slices.ContainsFunc(d.GetTopic().GetPartitions(), func(g *metav1.Partition) bool {
+			return slices.ContainsFunc(metadata.PlacedReplicas(g), full)
+		})
 		if !there {
 			continue
 		}
 		p.proposeTopicPurge(d)
 		bytes += d.GetRecordBytes()
 		p.controller.lastEmergencyPurgeTick = p.controller.nowTicks
-		p.controller.cfg.Logger.Warn("disk is nearly full; purging a deleted topic to free space, so the topic can no longer be undeleted",
-			"topic", d.GetTopic().GetName(), "id", d.GetTopic().GetTopicId(), "deleted", formatDeletionTime(d), "bytes", d.GetRecordBytes())
+		p.controller.cfg.Logger.Warn(
+			"disk is nearly full; purging a deleted topic to free space, so the topic can no longer be undeleted",
+			"topic", d.GetTopic().GetName(), "id", d.GetTopic().GetTopicId(), "deleted", formatDeletionTime(d),
+			"bytes", d.GetRecordBytes())
 	}
 }
 

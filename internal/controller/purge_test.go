@@ -19,7 +19,11 @@ func (r *testCluster) softDeleteTopic(name string, at int64, bytes uint64) uint6
 	for _, p := range t.GetPartitions() {
 		delete(r.groups, raftcore.GroupID(p.GetGroupId()))
 	}
-	r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: t.GetTopicId(), Waits: true, TimeMs: at, RecordBytes: bytes}}})
+	r.applyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_DeleteTopic{
+			DeleteTopic: &metav1.DeleteTopic{TopicId: t.GetTopicId(), Waits: true, TimeMs: at, RecordBytes: bytes},
+		},
+	})
 	return t.GetTopicId()
 }
 
@@ -73,7 +77,9 @@ func TestPurgeOldestWhenDiskIsNearlyFull(t *testing.T) {
 	for i := range 8 {
 		name := fmt.Sprint("t", i)
 		topic, _ := r.metadataStateMachine.State().TopicByName(name)
-		if slices.ContainsFunc(topic.GetPartitions()[0].GetReplicas(), func(m *metav1.Replica) bool { return m.GetNodeId() == uint64(full) }) {
+		if slices.ContainsFunc(topic.GetPartitions()[0].GetReplicas(), func(m *metav1.Replica) bool {
+			return m.GetNodeId() == uint64(full)
+		}) {
 			there = append(there, name)
 		} else {
 			elsewhere = append(elsewhere, name)
@@ -90,7 +96,8 @@ func TestPurgeOldestWhenDiskIsNearlyFull(t *testing.T) {
 	r.nodeReportMutators[full] = func(rep *raftv1.NodeReport) { rep.DiskFull = true }
 	r.tick(50)
 	if got := r.softDeletedTopics(); len(got) != 7 || slices.Contains(got, there[0]) {
-		t.Fatalf("soft-deleted topics after a disk filled = %v, want only %s, the oldest on that disk, purged", got, there[0])
+		t.Fatalf("soft-deleted topics after a disk filled = %v, want only %s, the oldest on that disk, purged",
+			got, there[0])
 	}
 	r.tick(len(there) * actors.TicksPerMinuteDefault)
 	if got := r.softDeletedTopics(); !slices.Equal(got, elsewhere) {

@@ -31,7 +31,8 @@ type rebalancePlanner struct {
 // enabled, and no node may have joined, restarted, gone down or come back recently.
 func (s *sharedPlannerState) automaticMovesAllowed() bool {
 	c := s.controller
-	return metadata.RebalancingEnabled(s.clusterMetadata) && c.ticksUntilRebalanceAllowed() == 0 && len(c.brieflyUnreachableNodes()) == 0
+	return metadata.RebalancingEnabled(s.clusterMetadata) && c.ticksUntilRebalanceAllowed() == 0 &&
+		len(c.brieflyUnreachableNodes()) == 0
 }
 
 // planAutomaticMoves refreshes the rebalancing plan and starts the plan's next replica moves. It
@@ -57,8 +58,12 @@ func (r *rebalancePlanner) planAutomaticMoves() {
 		}
 	}
 	r.rebalanceStatus = &rebalance.Status{
-		WaitTicks: c.ticksUntilRebalanceAllowed(), WaitingFor: c.brieflyUnreachableNodes(), Running: r.runningMoves, Planned: state.plannedMoves,
-		CompletedMoves: state.completedMoveCount, CompletedBytes: state.movedBytes,
+		WaitTicks:      c.ticksUntilRebalanceAllowed(),
+		WaitingFor:     c.brieflyUnreachableNodes(),
+		Running:        r.runningMoves,
+		Planned:        state.plannedMoves,
+		CompletedMoves: state.completedMoveCount,
+		CompletedBytes: state.movedBytes,
 	}
 }
 
@@ -131,7 +136,8 @@ func (r *rebalancePlanner) startPlannedMoves() {
 	var waiting []rebalance.Move
 	visited := map[raftcore.GroupID]bool{}
 	for i, m := range state.plannedMoves {
-		if r.movesInProgressCount >= max(1, limits.TargetsOpen-movesReservedForFailedNodes) || len(r.metadataCommands) >= limits.Commands {
+		if r.movesInProgressCount >= max(1, limits.TargetsOpen-movesReservedForFailedNodes) ||
+			len(r.metadataCommands) >= limits.Commands {
 			waiting = append(waiting, state.plannedMoves[i:]...)
 			break
 		}
@@ -156,10 +162,12 @@ func (r *rebalancePlanner) startMove(m rebalance.Move) bool {
 	at := slices.Index(nodes, m.From)
 	gain := r.racks.RackSpreadGain(nodes, m.From, m.To)
 	switch {
-	case at < 0, slices.Contains(nodes, m.To), !r.acceptsReplicas(to), r.hasPendingReplicaDeletion(m.To, g.ID), gain < 0,
+	case at < 0, slices.Contains(nodes, m.To), !r.acceptsReplicas(to), r.hasPendingReplicaDeletion(m.To, g.ID),
+		gain < 0,
 		r.controller.shortfall(g, m.To) > 0,
 		m.Reason == metav1.MoveReason_MOVE_REASON_RACK && gain == 0,
-		m.Reason == metav1.MoveReason_MOVE_REASON_REPLICA_COUNT && r.replicasPerNode[m.From]-r.replicasPerNode[m.To] < 2:
+		m.Reason == metav1.MoveReason_MOVE_REASON_REPLICA_COUNT &&
+			r.replicasPerNode[m.From]-r.replicasPerNode[m.To] < 2:
 		return false
 	}
 	nodes[at] = m.To
@@ -195,8 +203,11 @@ func (r *rebalancePlanner) cancelStalledAutomaticMove(g metadata.Group) bool {
 // runningRebalanceMove describes the replica move that rebalancing is running for Raft group g.
 func (c *controller) runningRebalanceMove(g metadata.Group) rebalance.Move {
 	return rebalance.Move{
-		Group: g.ID, From: firstMemberNotIn(g.Open.Voters, g.Current).Node, To: firstMemberNotIn(g.Current, g.Open.Voters).Node,
-		Bytes: c.replicaBytes(g.ID), Reason: g.Open.Reason,
+		Group:  g.ID,
+		From:   firstMemberNotIn(g.Open.Voters, g.Current).Node,
+		To:     firstMemberNotIn(g.Current, g.Open.Voters).Node,
+		Bytes:  c.replicaBytes(g.ID),
+		Reason: g.Open.Reason,
 	}
 }
 
@@ -239,5 +250,7 @@ func (c *controller) recordFinishedMoves(running []rebalance.Move) {
 		}
 	}
 	state.runningMoves = stillRunning
-	state.recentlyCompletedMoves = slices.DeleteFunc(state.recentlyCompletedMoves, func(m completedMove) bool { return c.nowTicks-m.completedTick >= c.cfg.RebalanceAfterTicks })
+	state.recentlyCompletedMoves = slices.DeleteFunc(state.recentlyCompletedMoves, func(m completedMove) bool {
+		return c.nowTicks-m.completedTick >= c.cfg.RebalanceAfterTicks
+	})
 }

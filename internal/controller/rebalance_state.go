@@ -74,7 +74,9 @@ func (c *controller) trackNodeChanges() {
 	var nodes []observedNodeState
 	for _, n := range c.latestClusterTick.ClusterMetadata.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
-		nodes = append(nodes, observedNodeState{id, n.GetRack(), n.GetStartNumber(), n.GetState() == metav1.NodeState_NODE_STATE_DRAINING, c.isDown(id)})
+		nodes = append(nodes, observedNodeState{
+			id, n.GetRack(), n.GetStartNumber(), n.GetState() == metav1.NodeState_NODE_STATE_DRAINING, c.isDown(id),
+		})
 	}
 	if s := &c.rebalancing; !slices.Equal(nodes, s.nodeStates) {
 		s.nodeStates = nodes
@@ -84,7 +86,8 @@ func (c *controller) trackNodeChanges() {
 }
 
 func (c *controller) isDown(n raftcore.NodeID) bool {
-	return n != c.cfg.Node && c.latestClusterTick.TicksSinceLastMessage[n] >= nodeDownAfterElectionTimeouts*c.cfg.ElectionTicks
+	return n != c.cfg.Node &&
+		c.latestClusterTick.TicksSinceLastMessage[n] >= nodeDownAfterElectionTimeouts*c.cfg.ElectionTicks
 }
 
 func (c *controller) ticksUntilRebalanceAllowed() int {

@@ -20,9 +20,15 @@ func newRebalancingCluster(t *testing.T, replaceAfterTicks int, racks ...string)
 	r := newTestCluster(t, replaceAfterTicks, racks...)
 	r.clusterVersion = raftcore.Version8
 	r.applyMetadataCommand(metadata.NewRaiseVersionCommand(raftcore.Version8, "cluster"))
-	r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_CreateCoordinators{CreateCoordinators: &metav1.CreateCoordinators{Groups: 1}}})
+	r.applyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_CreateCoordinators{CreateCoordinators: &metav1.CreateCoordinators{Groups: 1}},
+	})
 	r.nodeReportMutators[1] = func(rep *raftv1.NodeReport) {
-		rep.Led = append(rep.Led, &raftv1.LedGroup{GroupId: uint64(raftcore.MetadataGroup), Term: r.metadataTerm, LeaderId: 1})
+		rep.Led = append(rep.Led, &raftv1.LedGroup{
+			GroupId:  uint64(raftcore.MetadataGroup),
+			Term:     r.metadataTerm,
+			LeaderId: 1,
+		})
 	}
 	r.tick(3 * testElectionTicks)
 	return r
@@ -31,8 +37,14 @@ func newRebalancingCluster(t *testing.T, replaceAfterTicks int, racks ...string)
 func (r *testCluster) joinNodes(racks ...string) {
 	r.t.Helper()
 	for _, rack := range racks {
-		node := &metav1.Node{StoreId: string(rune('A' + len(r.metadataStateMachine.State().Nodes()))), Rack: rack, Rules: uint32(raftcore.Version8)}
-		out := r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: node}}})
+		node := &metav1.Node{
+			StoreId: string(rune('A' + len(r.metadataStateMachine.State().Nodes()))),
+			Rack:    rack,
+			Rules:   uint32(raftcore.Version8),
+		}
+		out := r.applyMetadataCommand(&metav1.Command{
+			Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: node}},
+		})
 		if out.Verdict != raftcore.Accepted {
 			r.t.Fatalf("JoinNode(rack %q) = %v, want Accepted", rack, out)
 		}
@@ -40,7 +52,9 @@ func (r *testCluster) joinNodes(racks ...string) {
 }
 
 func (r *testCluster) setRebalancing(enabled bool) {
-	r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_SetRebalancing{SetRebalancing: &metav1.SetRebalancing{Enabled: enabled}}})
+	r.applyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_SetRebalancing{SetRebalancing: &metav1.SetRebalancing{Enabled: enabled}},
+	})
 }
 
 func (r *testCluster) replicaCounts() []int {
@@ -86,7 +100,8 @@ func TestNewNodesGetReplicasAfterRebalanceDelay(t *testing.T) {
 	r.wantReplicaCounts(12, 12, 12, 12, 12, 12)
 	s := r.healthFindings.Rebalancing.Load()
 	if r.countLoggedActions("settled") != 36 || s.CompletedMoves != 36 || len(s.Planned)+len(s.Running) > 0 {
-		t.Errorf("rebalancing completed %d moves with status %+v, want 36 completed and none planned or running", r.countLoggedActions("settled"), s)
+		t.Errorf("rebalancing completed %d moves with status %+v, want 36 completed and none planned or running",
+			r.countLoggedActions("settled"), s)
 	}
 }
 
@@ -94,10 +109,20 @@ func TestNodeChangeResetsRebalanceDelay(t *testing.T) {
 	for name, change := range map[string]func(*testCluster){ // the order does not matter
 		"new controller": func(r *testCluster) { r.metadataTerm++ },
 		"join":           func(r *testCluster) { r.joinNodes("a") },
-		"outage":         func(r *testCluster) { r.ticksSinceLastMessage[2] = nodeDownAfterElectionTimeouts * testElectionTicks },
+		"outage": func(r *testCluster) {
+			r.ticksSinceLastMessage[2] = nodeDownAfterElectionTimeouts * testElectionTicks
+		},
 		"restart": func(r *testCluster) {
-			r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
-				Node: &metav1.Node{NodeId: 2, StoreId: "s1", StartNumber: 2, Rack: "b", Rules: uint32(raftcore.Version8)}}}})
+			r.applyMetadataCommand(&metav1.Command{
+				Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
+					Node: &metav1.Node{
+						NodeId:      2,
+						StoreId:     "s1",
+						StartNumber: 2,
+						Rack:        "b",
+						Rules:       uint32(raftcore.Version8),
+					}}},
+			})
 		},
 	} {
 		r, _ := newClusterWithThreeNewNodes(t)
@@ -107,7 +132,8 @@ func TestNodeChangeResetsRebalanceDelay(t *testing.T) {
 		clear(r.ticksSinceLastMessage)
 		r.tick(testRebalanceAfterTicks - 10)
 		if got := r.replicaCounts(); got[0] != 24 {
-			t.Errorf("%s: replicas per node before the restarted rebalance delay ends = %v, want still 24 on node 1", name, got)
+			t.Errorf("%s: replicas per node before the restarted rebalance delay ends = %v, want still 24 on node 1",
+				name, got)
 		}
 	}
 }
@@ -130,7 +156,8 @@ func TestPausedRebalancingPlansButDoesNotMove(t *testing.T) {
 	r.wantReplicaCounts(24, 24, 24, 0, 0, 0)
 	refused := r.countLoggedActions(raftcore.Refused.String())
 	if s := r.healthFindings.Rebalancing.Load(); len(s.Planned) != 36 || refused > 0 {
-		t.Errorf("paused rebalancing has status %+v after actions %v, want 36 planned moves and no refused command", s, r.controllerActionLog)
+		t.Errorf("paused rebalancing has status %+v after actions %v, want 36 planned moves and no refused command",
+			s, r.controllerActionLog)
 	}
 	r.setRebalancing(true)
 	r.tick(300)
@@ -160,7 +187,8 @@ func TestRebalancingLimitsMovesAndCancelsStalled(t *testing.T) {
 	r.tick(50)
 	running := r.healthFindings.Rebalancing.Load().Running
 	if len(running) != concurrentMovesMax-movesReservedForFailedNodes {
-		t.Fatalf("running rebalancing moves = %+v, want %d moves", running, concurrentMovesMax-movesReservedForFailedNodes)
+		t.Fatalf("running rebalancing moves = %+v, want %d moves",
+			running, concurrentMovesMax-movesReservedForFailedNodes)
 	}
 	r.wantReplicaCounts(22, 22, 22, 2, 2, 2)
 	r.ticksSinceLastMessage[6] = nodeDownAfterElectionTimeouts * testElectionTicks
@@ -215,7 +243,8 @@ func TestMetadataVotersSurviveLossOfAnyRack(t *testing.T) {
 		r.tick(testRebalanceAfterTicks + 100)
 		rack, exposed := r.rackLayout().RackWithMostVoters(r.metadataVoters)
 		if exposed || len(r.metadataVoters) != c.voters {
-			t.Errorf("racks %v then %v: metadata voters = %v, most in rack %s, want %d voters that survive the loss of any rack", c.first, c.later, r.metadataVoters, rack, c.voters)
+			t.Errorf("racks %v then %v: metadata voters = %v, most in rack %s, want %d voters that survive "+
+				"the loss of any rack", c.first, c.later, r.metadataVoters, rack, c.voters)
 		}
 	}
 }
@@ -247,6 +276,8 @@ func TestStaleDiskUsageCausesNoExtraReplicaMoves(t *testing.T) {
 	}
 	r.tick(testRebalanceAfterTicks + 300)
 	if got := r.replicaCounts(); got[1] != 4 || r.countLoggedActions("settled") != 1 {
-		t.Errorf("with stale disk usage, replicas per node = %v after actions %v, want 4 on node 2 after exactly one move", got, r.controllerActionLog)
+		t.Errorf(
+			"with stale disk usage, replicas per node = %v after actions %v, "+
+				"want 4 on node 2 after exactly one move", got, r.controllerActionLog)
 	}
 }

@@ -35,7 +35,11 @@ func TestRefusedSnapshotIsResolvedOrReported(t *testing.T) {
 		r.nodeReportMutators[1] = func(rep *raftv1.NodeReport) {
 			for _, g := range rep.GetLed() {
 				if g.GetGroupId() == 2 {
-					g.SnapshotRefusals = []*raftv1.SnapshotRefusal{{ReplicaId: 3, MissingBytes: 77, Replaceable: c.replaceable}}
+					g.SnapshotRefusals = []*raftv1.SnapshotRefusal{{
+						ReplicaId:    3,
+						MissingBytes: 77,
+						Replaceable:  c.replaceable,
+					}}
 				}
 			}
 		}
@@ -46,7 +50,8 @@ func TestRefusedSnapshotIsResolvedOrReported(t *testing.T) {
 		}
 
 		found := fmt.Sprint(r.healthFindings.Load())
-		if !strings.Contains(found, c.advice) || !strings.Contains(found, "77 bytes") || strings.Contains(found, "node 3 lags") {
+		if !strings.Contains(found, c.advice) || !strings.Contains(found, "77 bytes") ||
+			strings.Contains(found, "node 3 lags") {
 			t.Errorf("%+v: findings = %s, want the advice and the missing bytes instead of a lag warning", c, found)
 		}
 	}

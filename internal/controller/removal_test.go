@@ -41,14 +41,19 @@ func TestReplicaDeletionBacklogDoesNotBlockMoves(t *testing.T) {
 	r.tick(40)
 	old := r.createTopic("old", 1000, 3)
 	topic, _ := r.metadataStateMachine.State().TopicByName("old")
-	r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: topic.GetTopicId()}}})
+	r.applyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: topic.GetTopicId()}},
+	})
 	for _, g := range old {
 		delete(r.groups, g)
 	}
 	for n := range raftcore.NodeID(4) {
 		r.nodeReportMutators[n+1] = func(rep *raftv1.NodeReport) {
 			for _, o := range r.metadataStateMachine.State().Removals(n + 1) {
-				rep.Deleted = append(rep.Deleted, &raftv1.DeletedReplica{GroupId: uint64(o.Group), ReplicaId: uint64(o.Replica)})
+				rep.Deleted = append(rep.Deleted, &raftv1.DeletedReplica{
+					GroupId:   uint64(o.Group),
+					ReplicaId: uint64(o.Replica),
+				})
 			}
 		}
 	}
@@ -56,7 +61,8 @@ func TestReplicaDeletionBacklogDoesNotBlockMoves(t *testing.T) {
 	r.tick(50)
 	for _, g := range groups {
 		if on, atRest := r.replicaNodesOf(g); slices.Contains(on, 3) || !atRest {
-			t.Errorf("after draining node 3, group %d is on %v (stable: %v), want it stable and off node 3", g, on, atRest)
+			t.Errorf("after draining node 3, group %d is on %v (stable: %v), want it stable and off node 3",
+				g, on, atRest)
 		}
 	}
 	if left := len(r.metadataStateMachine.State().Removals(4)); left == 0 {
@@ -71,8 +77,19 @@ func TestReplicaDeletionBacklogDoesNotBlockMoves(t *testing.T) {
 }
 
 func TestControllerPrunesDeletedGroups(t *testing.T) {
-	c := &controller{cfg: actors.ControllerConfig{Node: 1, ElectionTicks: testElectionTicks, LedPerReportMax: raftGroupsPerReportMax, Counters: &actors.Counters{}, Logger: slog.New(slog.DiscardHandler)}}
-	c.onTick(nil, &ClusterTick{ClusterMetadata: metadata.EmptyState(), MetadataReplicaStatus: &actors.Status{Role: raftcore.Leader, Term: 5, Voters: []raftcore.NodeID{1}}})
+	c := &controller{
+		cfg: actors.ControllerConfig{
+			Node:            1,
+			ElectionTicks:   testElectionTicks,
+			LedPerReportMax: raftGroupsPerReportMax,
+			Counters:        &actors.Counters{},
+			Logger:          slog.New(slog.DiscardHandler),
+		},
+	}
+	c.onTick(nil, &ClusterTick{
+		ClusterMetadata:       metadata.EmptyState(),
+		MetadataReplicaStatus: &actors.Status{Role: raftcore.Leader, Term: 5, Voters: []raftcore.NodeID{1}},
+	})
 	// Fill the controller's maps. Node 1 and then node 2 report that they lead Raft groups 1 and 7,
 	// so the controller also records a leader change.
 	for n := range raftcore.NodeID(2) {
@@ -82,12 +99,14 @@ func TestControllerPrunesDeletedGroups(t *testing.T) {
 		})
 	}
 	if len(c.leaderReports) != 2 || len(c.lastLeaderChangeTick) != 2 || len(c.failedReplicas) != 1 {
-		t.Fatalf("setup: leader reports = %v, leader changes = %v, failed replicas = %v, want 2, 2 and 1 entries", c.leaderReports, c.lastLeaderChangeTick, c.failedReplicas)
+		t.Fatalf("setup: leader reports = %v, leader changes = %v, failed replicas = %v, want 2, 2 and 1 entries",
+			c.leaderReports, c.lastLeaderChangeTick, c.failedReplicas)
 	}
 	newPlanningRound(c).runPlanners()
 	// Raft group 7 is not in the cluster metadata, so its state must be gone. Only the state of the
 	// metadata Raft group remains.
 	if len(c.leaderReports) != 1 || len(c.lastLeaderChangeTick) != 1 || len(c.failedReplicas) != 0 {
-		t.Errorf("after pruning a deleted group, leader reports = %v, leader changes = %v, failed replicas = %v, want 1, 1 and 0 entries", c.leaderReports, c.lastLeaderChangeTick, c.failedReplicas)
+		t.Errorf("after pruning a deleted group, leader reports = %v, leader changes = %v, failed replicas = %v, "+
+			"want 1, 1 and 0 entries", c.leaderReports, c.lastLeaderChangeTick, c.failedReplicas)
 	}
 }

@@ -17,7 +17,9 @@ type replicaCountPlanner struct {
 // resizeReplicaSet adds or removes nodes until the list matches the Raft group's replication
 // factor, and reports whether the list changed. The list stays short if there are too few eligible
 // nodes; the cluster health check reports that.
-func (c *replicaCountPlanner) resizeReplicaSet(g metadata.Group, nodes []raftcore.NodeID) (next []raftcore.NodeID, changed bool) {
+func (c *replicaCountPlanner) resizeReplicaSet(
+	g metadata.Group, nodes []raftcore.NodeID,
+) (next []raftcore.NodeID, changed bool) {
 	want := g.Copies()
 	if len(nodes) > want {
 		return c.shrinkReplicaSet(g, nodes, want)
@@ -49,7 +51,9 @@ func (c *replicaCountPlanner) resizeReplicaSet(g metadata.Group, nodes []raftcor
 // replicas on unavailable nodes, lagging replicas, replicas that share a rack, and replicas on the
 // most loaded nodes. It removes nothing unless all remaining replicas are healthy, because they
 // must hold complete copies of the data.
-func (c *replicaCountPlanner) shrinkReplicaSet(g metadata.Group, nodes []raftcore.NodeID, want int) (next []raftcore.NodeID, changed bool) {
+func (c *replicaCountPlanner) shrinkReplicaSet(
+	g metadata.Group, nodes []raftcore.NodeID, want int,
+) (next []raftcore.NodeID, changed bool) {
 	report := c.controller.leaderReport(g.ID)
 	if report == nil {
 		return nodes, false
@@ -57,12 +61,16 @@ func (c *replicaCountPlanner) shrinkReplicaSet(g metadata.Group, nodes []raftcor
 	next = slices.Clone(nodes)
 	for len(next) > want {
 		worst := slices.MaxFunc(next, func(a, b raftcore.NodeID) int {
-			return cmp.Or(cmp.Compare(c.removalPriority(g, report, a), c.removalPriority(g, report, b)), cmp.Compare(c.countNodesInSameRack(next, a), c.countNodesInSameRack(next, b)),
-				cmp.Compare(c.replicasPerNode[a], c.replicasPerNode[b]), cmp.Compare(slices.Index(next, a), slices.Index(next, b)))
+			return cmp.Or(cmp.Compare(c.removalPriority(g, report, a), c.removalPriority(g, report, b)),
+				cmp.Compare(c.countNodesInSameRack(next, a), c.countNodesInSameRack(next, b)),
+				cmp.Compare(c.replicasPerNode[a], c.replicasPerNode[b]),
+				cmp.Compare(slices.Index(next, a), slices.Index(next, b)))
 		})
 		next = slices.DeleteFunc(next, func(n raftcore.NodeID) bool { return n == worst })
 	}
-	if slices.ContainsFunc(next, func(n raftcore.NodeID) bool { return c.removalPriority(g, report, n) > removalPriorityHealthy }) {
+	if slices.ContainsFunc(next, func(n raftcore.NodeID) bool {
+		return c.removalPriority(g, report, n) > removalPriorityHealthy
+	}) {
 		return nodes, false
 	}
 	for _, n := range nodes {

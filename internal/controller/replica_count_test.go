@@ -21,7 +21,8 @@ func TestReplicaSetFollowsReplicationFactor(t *testing.T) {
 			racks[node.GetRack()]++
 		}
 		if len(on) != 3 || !atRest || len(racks) != 3 {
-			t.Errorf("at replication factor 3, group %d is on %v (stable: %v), want it stable on 3 nodes in 3 racks", g, on, atRest)
+			t.Errorf("at replication factor 3, group %d is on %v (stable: %v), want it stable on 3 nodes in 3 racks",
+				g, on, atRest)
 		}
 	}
 	r.setReplicationFactor(1, 1)
@@ -32,7 +33,9 @@ func TestReplicaSetFollowsReplicationFactor(t *testing.T) {
 	r.tick(400)
 	for _, g := range groups {
 		if on, atRest := r.replicaNodesOf(g); !slices.Equal(on, []raftcore.NodeID{leaders[g]}) || !atRest {
-			t.Errorf("at replication factor 1, group %d is on %v (stable: %v), want it stable on only its leader, node %d", g, on, atRest, leaders[g])
+			t.Errorf(
+				"at replication factor 1, group %d is on %v (stable: "+
+					"%v), want it stable on only its leader, node %d", g, on, atRest, leaders[g])
 		}
 	}
 	done := len(r.controllerActionLog)

@@ -19,7 +19,8 @@ func (p *planningRound) planClusterVersionUpgrade() {
 		return
 	}
 	known, _ := p.clusterMetadata.KnownByAll()
-	if known > p.clusterMetadata.Version() && p.controller.cfg.RaiseAfter > 0 && p.timeSinceLastNodeUpgrade() >= p.controller.cfg.RaiseAfter {
+	if known > p.clusterMetadata.Version() && p.controller.cfg.RaiseAfter > 0 &&
+		p.timeSinceLastNodeUpgrade() >= p.controller.cfg.RaiseAfter {
 		p.clusterVersionToFinalize = known
 	}
 }

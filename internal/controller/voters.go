@@ -112,7 +112,8 @@ func (v *metadataVoterPlanner) votersMax(current []raftcore.NodeID) int {
 // canMoveVoters reports whether the voters of the metadata Raft group may be rebalanced now.
 // Automatic replica moves must be allowed, and every voter must be up and caught up.
 func (v *metadataVoterPlanner) canMoveVoters(current []raftcore.NodeID) bool {
-	return v.automaticMovesAllowed() && !slices.ContainsFunc(current, func(n raftcore.NodeID) bool { return !v.isMetadataReplicaCaughtUp(n) })
+	return v.automaticMovesAllowed() &&
+		!slices.ContainsFunc(current, func(n raftcore.NodeID) bool { return !v.isMetadataReplicaCaughtUp(n) })
 }
 
 func (v *metadataVoterPlanner) isMetadataReplicaCaughtUp(n raftcore.NodeID) bool {
@@ -151,7 +152,8 @@ func withoutNode(nodes []raftcore.NodeID, n raftcore.NodeID) []raftcore.NodeID {
 // shouldRemoveVoter reports whether a voter is draining or has been dead for too long.
 func (v *metadataVoterPlanner) shouldRemoveVoter(n raftcore.NodeID) bool {
 	after := v.controller.cfg.ReplaceAfterTicks
-	return v.isDraining(n) || after > 0 && n != v.controller.cfg.Node && v.controller.latestClusterTick.TicksSinceLastMessage[n] >= after
+	return v.isDraining(n) ||
+		after > 0 && n != v.controller.cfg.Node && v.controller.latestClusterTick.TicksSinceLastMessage[n] >= after
 }
 
 // spareNodeWaitElectionTimeouts is how many election timeouts the controller waits for an
@@ -166,7 +168,9 @@ const spareNodeWaitElectionTimeouts = 10
 func (v *metadataVoterPlanner) spareNodeMayBeRestarting(current []raftcore.NodeID) bool {
 	return slices.ContainsFunc(v.clusterMetadata.Nodes(), func(n *metav1.Node) bool {
 		id := raftcore.NodeID(n.GetNodeId())
-		return !slices.Contains(current, id) && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && v.controller.latestClusterTick.TicksSinceLastMessage[id] < spareNodeWaitElectionTimeouts*v.controller.cfg.ElectionTicks
+		return !slices.Contains(current, id) && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING &&
+			v.controller.latestClusterTick.TicksSinceLastMessage[id] <
+				spareNodeWaitElectionTimeouts*v.controller.cfg.ElectionTicks
 	})
 }
 
@@ -175,7 +179,8 @@ func (v *metadataVoterPlanner) spareNodeMayBeRestarting(current []raftcore.NodeI
 func (v *metadataVoterPlanner) nodesEligibleAsNewVoters(current []raftcore.NodeID) (spare []raftcore.NodeID) {
 	for _, n := range v.clusterMetadata.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
-		if !slices.Contains(current, id) && v.controller.isAlive(id) && v.controller.recentNodeReport(id) != nil && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
+		if !slices.Contains(current, id) && v.controller.isAlive(id) && v.controller.recentNodeReport(id) != nil &&
+			n.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
 			spare = append(spare, id)
 		}
 	}
@@ -197,7 +202,8 @@ func (v *metadataVoterPlanner) removeExcessVoters(voters []raftcore.NodeID, want
 	}
 	for len(voters) > want {
 		voters = withoutNode(voters, slices.MaxFunc(voters, func(a, b raftcore.NodeID) int {
-			return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(v.countNodesInSameRack(voters, a), v.countNodesInSameRack(voters, b)), cmp.Compare(a, b))
+			return cmp.Or(cmp.Compare(rank(a), rank(b)),
+				cmp.Compare(v.countNodesInSameRack(voters, a), v.countNodesInSameRack(voters, b)), cmp.Compare(a, b))
 		}))
 	}
 	slices.Sort(voters)

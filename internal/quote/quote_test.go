@@ -8,8 +8,10 @@ import (
 )
 
 var hardToQuoteNames = []string{
-	"", "plain-1.x_y", "team a;b", "it's", `"`, `\`, `a\nb`, "$(echo x)", "`echo x`", "$HOME", "*", "?", "[::1]:7071", "~", "~root", "#a", "{a,b}", "!!", "=sh",
-	"a && b", "a|b", ">a", "%s", "-x", "--", " a ", "grün", "a\nb", "\na", "a\r", "a\tb", "\x1b[2J", "-\x011", "%d\x7f'\\", "\u202eabc", "\u0085", "\xff\xfe",
+	"", "plain-1.x_y", "team a;b", "it's", `"`, `\`, `a\nb`, "$(echo x)", "`echo x`",
+	"$HOME", "*", "?", "[::1]:7071", "~", "~root", "#a", "{a,b}", "!!", "=sh",
+	"a && b", "a|b", ">a", "%s", "-x", "--", " a ",
+	"grün", "a\nb", "\na", "a\r", "a\tb", "\x1b[2J", "-\x011", "%d\x7f'\\", "\u202eabc", "\u0085", "\xff\xfe",
 }
 
 // parseInShell returns the words that a shell reads from line.

@@ -98,7 +98,11 @@ type entryRequest struct {
 // Props returns the actor.Props with which a node's Router actor spawns the repairer.
 func Props(cfg Config, opts ...actor.PropsOption) *actor.Props {
 	return actor.PropsFromProducer(func() actor.Actor {
-		return &repairer{cfg: cfg, corruptEntries: map[store.EntryRef]bool{}, progressByGroup: map[raftcore.GroupID]*groupRepairProgress{}}
+		return &repairer{
+			cfg:             cfg,
+			corruptEntries:  map[store.EntryRef]bool{},
+			progressByGroup: map[raftcore.GroupID]*groupRepairProgress{},
+		}
 	}, opts...)
 }
 
@@ -201,12 +205,19 @@ func (r *repairer) requestEntryFromPeers(ctx actor.Context, ref store.EntryRef) 
 	}
 	r.inFlightRequests = append(r.inFlightRequests, entryRequest{ref, sources, r.nowTicks + r.cfg.ElectionTimeoutTicks})
 	for _, n := range sources {
-		r.cfg.Sender.Send(n, &raftv1.Envelope{GroupId: uint64(ref.Group), Type: raftv1.MessageType_MESSAGE_TYPE_ENTRY_REQUEST, Index: uint64(ref.Index)})
+		r.cfg.Sender.Send(n, &raftv1.Envelope{
+			GroupId: uint64(ref.Group),
+			Type:    raftv1.MessageType_MESSAGE_TYPE_ENTRY_REQUEST,
+			Index:   uint64(ref.Index),
+		})
 	}
 }
 
 func (r *repairer) retryLater(ref store.EntryRef) {
-	r.pendingRetries = append(r.pendingRetries, entryRequest{EntryRef: ref, deadlineTick: r.nowTicks + r.cfg.ElectionTimeoutTicks})
+	r.pendingRetries = append(r.pendingRetries, entryRequest{
+		EntryRef:     ref,
+		deadlineTick: r.nowTicks + r.cfg.ElectionTimeoutTicks,
+	})
 }
 
 // sendEntryCopiesToPeer sends intact copies of a Raft log entry to a peer whose own copy is
@@ -215,14 +226,24 @@ func (r *repairer) retryLater(ref store.EntryRef) {
 // marks the end.
 func (r *repairer) sendEntryCopiesToPeer(to raftcore.NodeID, req *raftv1.Envelope) {
 	respond := func(entries ...*raftv1.LogEntry) {
-		r.cfg.Sender.Send(to, &raftv1.Envelope{GroupId: req.GetGroupId(), Type: raftv1.MessageType_MESSAGE_TYPE_ENTRY_RESPONSE, Index: req.GetIndex(), Entries: entries})
+		r.cfg.Sender.Send(to, &raftv1.Envelope{
+			GroupId: req.GetGroupId(),
+			Type:    raftv1.MessageType_MESSAGE_TYPE_ENTRY_RESPONSE,
+			Index:   req.GetIndex(),
+			Entries: entries,
+		})
 	}
 	g := raftcore.GroupID(req.GetGroupId())
 	// Ignore the error: withStoreView logs it, and the peer retries.
 	_ = r.withStoreView(g, func(v store.View) error {
 		entries, err := store.ReadIntactEntryCopies(v, g, raftcore.Index(req.GetIndex()))
 		for _, e := range entries {
-			respond(&raftv1.LogEntry{Term: e.GetTerm(), Index: e.GetIndex(), Type: raftv1.EntryType(e.GetType()), Data: e.GetData()})
+			respond(&raftv1.LogEntry{
+				Term:  e.GetTerm(),
+				Index: e.GetIndex(),
+				Type:  raftv1.EntryType(e.GetType()),
+				Data:  e.GetData(),
+			})
 		}
 		return err
 	})
@@ -240,7 +261,9 @@ func (r *repairer) handleEntryResponse(ctx actor.Context, from raftcore.NodeID, 
 	}
 	q := r.inFlightRequests[i]
 	if len(resp.GetEntries()) == 0 {
-		r.inFlightRequests[i].peersYetToRespond = slices.DeleteFunc(q.peersYetToRespond, func(n raftcore.NodeID) bool { return n == from })
+		r.inFlightRequests[i].peersYetToRespond = slices.DeleteFunc(q.peersYetToRespond, func(n raftcore.NodeID) bool {
+			return n == from
+		})
 		if len(r.inFlightRequests[i].peersYetToRespond) == 0 {
 			r.inFlightRequests = slices.Delete(r.inFlightRequests, i, i+1)
 			r.retryLater(q.EntryRef)
@@ -248,9 +271,14 @@ func (r *repairer) handleEntryResponse(ctx actor.Context, from raftcore.NodeID, 
 		return
 	}
 	e := resp.GetEntries()[0]
-	restored, err := store.RestoreEntry(r.cfg.Log, q.EntryRef, &raftpb.Entry{Term: new(e.GetTerm()), Type: new(raftpb.EntryType(e.GetType())), Data: e.GetData()})
+	restored, err := store.RestoreEntry(r.cfg.Log, q.EntryRef, &raftpb.Entry{
+		Term: new(e.GetTerm()),
+		Type: new(raftpb.EntryType(e.GetType())),
+		Data: e.GetData(),
+	})
 	if err != nil {
-		r.cfg.Logger.Warn("cannot replace a corrupt Raft log entry with the copy from another node", "group", q.Group, "index", q.Index, "err", err)
+		r.cfg.Logger.Warn("cannot replace a corrupt Raft log entry with the copy from another node",
+			"group", q.Group, "index", q.Index, "err", err)
 	}
 	if !restored {
 		return
@@ -271,7 +299,8 @@ func (r *repairer) finishEntryRepair(ctx actor.Context, ref store.EntryRef) {
 		return
 	}
 	delete(r.progressByGroup, ref.Group)
-	r.cfg.Logger.Info("finished repairing the replica's corrupt log entries", "group", ref.Group, "repaired_entries", g.repairedEntryCount)
+	r.cfg.Logger.Info("finished repairing the replica's corrupt log entries",
+		"group", ref.Group, "repaired_entries", g.repairedEntryCount)
 	r.sendRepairStatus(ctx, ref.Group)
 }
 
@@ -282,7 +311,8 @@ func (r *repairer) tick(ctx actor.Context) {
 		r.retryLater(r.inFlightRequests[0].EntryRef)
 		r.inFlightRequests = r.inFlightRequests[1:]
 	}
-	for n := 0; n < retriesPerTickMax && len(r.entriesToRequest) < retriesPerTickMax && len(r.pendingRetries) > 0 && r.pendingRetries[0].deadlineTick <= r.nowTicks; n++ {
+	for n := 0; n < retriesPerTickMax && len(r.entriesToRequest) < retriesPerTickMax && len(r.pendingRetries) > 0 &&
+		r.pendingRetries[0].deadlineTick <= r.nowTicks; n++ {
 		r.entriesToRequest = append(r.entriesToRequest, r.pendingRetries[0].EntryRef)
 		r.pendingRetries = r.pendingRetries[1:]
 	}

@@ -37,7 +37,11 @@ func (a userAndACLPages) serveUsers(_ http.ResponseWriter, r *http.Request, v *v
 	for i, user := range resp.GetUsers() {
 		rows[i] = userRow{user, a.console.cfg.Gate.IsAdmin(access.Caller{User: user.GetName()})}
 	}
-	return &pageToRender{templateName: "users", title: "Users", templateData: searchAndPaginate(rows, r, userRow.GetName)}, nil
+	return &pageToRender{
+		templateName: "users",
+		title:        "Users",
+		templateData: searchAndPaginate(rows, r, userRow.GetName),
+	}, nil
 }
 
 func passwordFields(required bool, hint string) []formField {
@@ -53,7 +57,8 @@ func scramKeysFromForm(r *http.Request) (all []*multiraftv1.PasswordKeys, err er
 	case password != r.PostFormValue("password_again"):
 		return nil, usageError("the two passwords do not match")
 	case len(password) > passwordBytesMax || !utf8.ValidString(password) || strings.ContainsAny(password, "\r\n\x00"):
-		return nil, usageError(fmt.Sprintf("the password must be one line of UTF-8 text with at most %d bytes", passwordBytesMax))
+		return nil, usageError(fmt.Sprintf("the password must be one line of UTF-8 text with at most %d bytes",
+			passwordBytesMax))
 	case password == "":
 		return nil, nil
 	}
@@ -62,14 +67,25 @@ func scramKeysFromForm(r *http.Request) (all []*multiraftv1.PasswordKeys, err er
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, &multiraftv1.PasswordKeys{Mechanism: string(m), Salt: k.Salt, Iterations: uint32(k.Iterations), StoredKey: k.Stored, ServerKey: k.Server})
+		all = append(all, &multiraftv1.PasswordKeys{
+			Mechanism:  string(m),
+			Salt:       k.Salt,
+			Iterations: uint32(k.Iterations),
+			StoredKey:  k.Stored,
+			ServerKey:  k.Server,
+		})
 	}
 	return all, nil
 }
 
 func createUserForm(*http.Request, *visitor) (*formPage, error) {
-	return &formPage{Title: "Create user", CancelURL: "/users", Text: []string{"Grant permissions to the new user by adding ACLs."},
-		Fields: append([]formField{{Name: "name", Label: "Name", Required: true}}, passwordFields(false, "Leave empty for a user that logs in only with a client certificate.")...)}, nil
+	return &formPage{
+		Title:     "Create user",
+		CancelURL: "/users",
+		Text:      []string{"Grant permissions to the new user by adding ACLs."},
+		Fields: append([]formField{{Name: "name", Label: "Name", Required: true}},
+			passwordFields(false, "Leave empty for a user that logs in only with a client certificate.")...),
+	}, nil
 }
 
 func (a userAndACLPages) createUser(r *http.Request, v *visitor) (string, error) {
@@ -77,13 +93,22 @@ func (a userAndACLPages) createUser(r *http.Request, v *visitor) (string, error)
 	if err != nil {
 		return "", err
 	}
-	_, err = a.console.accessClient.CreateUser(v.ctx, &multiraftv1.CreateUserRequest{Name: strings.TrimSpace(r.FormValue("name")), Keys: keys})
+	_, err = a.console.accessClient.CreateUser(v.ctx, &multiraftv1.CreateUserRequest{
+		Name: strings.TrimSpace(r.FormValue("name")),
+		Keys: keys,
+	})
 	return pageURL("/users", "done", "user-created"), err
 }
 
 func setPasswordForm(r *http.Request, v *visitor) (*formPage, error) {
-	f := &formPage{Title: "Change password", Subject: r.FormValue("name"), Username: r.FormValue("name"), CancelURL: "/users", Fields: passwordFields(true, ""),
-		Text: []string{"Clients that logged in with the old password are disconnected."}}
+	f := &formPage{
+		Title:     "Change password",
+		Subject:   r.FormValue("name"),
+		Username:  r.FormValue("name"),
+		CancelURL: "/users",
+		Fields:    passwordFields(true, ""),
+		Text:      []string{"Clients that logged in with the old password are disconnected."},
+	}
 	if f.Subject == v.caller.User {
 		// Visitors who change their own password may not be allowed to list users, so Cancel leads
 		// to the home page instead of /users.
@@ -113,7 +138,10 @@ func (a userAndACLPages) setPassword(r *http.Request, v *visitor) (string, error
 func deleteUserForm(r *http.Request, _ *visitor) (*formPage, error) {
 	name := r.FormValue("name")
 	return &formPage{Title: "Delete user", Subject: name, ConfirmName: name, CancelURL: "/users",
-		Text: []string{"The user and all ACLs for the user are deleted permanently. Clients that logged in with the user's password are disconnected."}}, nil
+		Text: []string{
+			"The user and all ACLs for the user are deleted permanently. " +
+				"Clients that logged in with the user's password are disconnected.",
+		}}, nil
 }
 
 func (a userAndACLPages) deleteUser(r *http.Request, v *visitor) (string, error) {
@@ -163,7 +191,8 @@ func (a aclRow) From() string {
 
 // String describes the whole ACL.
 func (a aclRow) String() string {
-	return fmt.Sprintf("%s %s %s on %s from %s", a.Permission(), a.GetPrincipal(), a.GetOperation(), a.Resource(), a.From())
+	return fmt.Sprintf("%s %s %s on %s from %s",
+		a.Permission(), a.GetPrincipal(), a.GetOperation(), a.Resource(), a.From())
 }
 
 // Token encodes the ACL for use in a URL. The link that removes an ACL carries the token, so that
@@ -213,24 +242,48 @@ func addACLForm(*http.Request, *visitor) (*formPage, error) {
 			}
 		}
 	}
-	return &formPage{Title: "Add ACL", CancelURL: "/acls", Text: []string{"A deny ACL takes precedence over an allow ACL."}, Fields: []formField{
-		{Name: "principal", Label: "Principal", Required: true, Hint: "User:NAME, or User:* for all users. User:* includes anonymous clients, unless the cluster requires authentication."},
-		{Name: "permission", Label: "Permission", Options: aclPermissions},
-		{Name: "operation", Label: "Operation", Options: operations, Value: acl.Read.String()},
-		{Name: "kind", Label: "Resource type", Options: kinds},
-		{Name: "resource", Label: "Resource name", Hint: "A name, a prefix, or * for all. Leave empty for the cluster."},
-		{Name: "pattern", Label: "Match the name as", Options: aclPatterns},
-		{Name: "host", Label: "Host", Hint: "An IP address or a CIDR range. Leave empty for any host."},
-	}}, nil
+	return &formPage{
+		Title:     "Add ACL",
+		CancelURL: "/acls",
+		Text:      []string{"A deny ACL takes precedence over an allow ACL."},
+		Fields: []formField{
+			{
+				Name:     "principal",
+				Label:    "Principal",
+				Required: true,
+				Hint: "User:NAME, or User:* for all users. User:* includes anonymous clients, " +
+					"unless the cluster requires authentication.",
+			},
+			{Name: "permission", Label: "Permission", Options: aclPermissions},
+			{Name: "operation", Label: "Operation", Options: operations, Value: acl.Read.String()},
+			{Name: "kind", Label: "Resource type", Options: kinds},
+			{
+				Name:  "resource",
+				Label: "Resource name",
+				Hint:  "A name, a prefix, or * for all. Leave empty for the cluster.",
+			},
+			{Name: "pattern", Label: "Match the name as", Options: aclPatterns},
+			{Name: "host", Label: "Host", Hint: "An IP address or a CIDR range. Leave empty for any host."},
+		},
+	}, nil
 }
 
 func (a userAndACLPages) addACL(r *http.Request, v *visitor) (string, error) {
 	field := func(name string) string { return strings.TrimSpace(r.FormValue(name)) }
 	if !slices.Contains(aclPermissions, field("permission")) || !slices.Contains(aclPatterns, field("pattern")) {
-		return "", usageError(`cannot add the ACL: the field "permission" must be allow or deny, and the field "pattern" must be literal or prefix`)
+		return "",
+			usageError(`cannot add the ACL: the field "permission" must be allow or deny, and the field "pattern" must be literal or prefix`)
 	}
-	rule := &multiraftv1.AccessRule{Principal: field("principal"), Deny: field("permission") == "deny", Operation: field("operation"), Kind: field("kind"),
-		Name: field("resource"), Prefixed: field("pattern") == "prefix", Host: field("host"), HostIsRange: strings.Contains(field("host"), "/")}
+	rule := &multiraftv1.AccessRule{
+		Principal:   field("principal"),
+		Deny:        field("permission") == "deny",
+		Operation:   field("operation"),
+		Kind:        field("kind"),
+		Name:        field("resource"),
+		Prefixed:    field("pattern") == "prefix",
+		Host:        field("host"),
+		HostIsRange: strings.Contains(field("host"), "/"),
+	}
 	if rule.GetKind() == acl.Group.String() || rule.GetKind() == acl.TransactionalID.String() {
 		// Do not trim the name: consumer group names and transactional IDs can start or end with a
 		// space.
@@ -238,10 +291,14 @@ func (a userAndACLPages) addACL(r *http.Request, v *visitor) (string, error) {
 	}
 	// Reject a resource name if the resource type is the cluster. The server would ignore the name,
 	// so the ACL would apply more widely than the user intended.
-	if rule.GetKind() == acl.Cluster.String() && !slices.Contains([]string{"", acl.AnyName, acl.ClusterName}, rule.GetName()) {
-		return "", usageError("cannot add the ACL: the cluster has no resource name; leave the name empty, or select another resource type")
+	if rule.GetKind() == acl.Cluster.String() &&
+		!slices.Contains([]string{"", acl.AnyName, acl.ClusterName}, rule.GetName()) {
+		return "", usageError("cannot add the ACL: the cluster has no resource name; " +
+			"leave the name empty, or select another resource type")
 	}
-	resp, err := a.console.accessClient.ChangeRules(v.ctx, &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{rule}})
+	resp, err := a.console.accessClient.ChangeRules(v.ctx, &multiraftv1.ChangeRulesRequest{
+		Add: []*multiraftv1.AccessRule{rule},
+	})
 	if resp.GetAdded() == 0 {
 		return pageURL("/acls", "done", "acl-exists"), err
 	}
@@ -257,7 +314,12 @@ func removeACLForm(r *http.Request, _ *visitor) (*formPage, error) {
 	if rule.GetDeny() {
 		effect = "Removing a deny ACL grants the permission to clients that an allow ACL matches."
 	}
-	return &formPage{Title: "Remove ACL", ConfirmName: rule.GetPrincipal(), CancelURL: "/acls", Text: []string{capitalize(rule.String()) + ".", effect}}, nil
+	return &formPage{
+		Title:       "Remove ACL",
+		ConfirmName: rule.GetPrincipal(),
+		CancelURL:   "/acls",
+		Text:        []string{capitalize(rule.String()) + ".", effect},
+	}, nil
 }
 
 func (a userAndACLPages) removeACL(r *http.Request, v *visitor) (string, error) {
@@ -268,7 +330,9 @@ func (a userAndACLPages) removeACL(r *http.Request, v *visitor) (string, error) 
 	if err := checkConfirmation(r, rule.GetPrincipal()); err != nil {
 		return "", err
 	}
-	resp, err := a.console.accessClient.ChangeRules(v.ctx, &multiraftv1.ChangeRulesRequest{Remove: []*multiraftv1.AccessRule{rule.AccessRule}})
+	resp, err := a.console.accessClient.ChangeRules(v.ctx, &multiraftv1.ChangeRulesRequest{
+		Remove: []*multiraftv1.AccessRule{rule.AccessRule},
+	})
 	if err == nil && resp.GetRemoved() == 0 {
 		err = usageError("cannot remove the ACL: the ACL does not exist")
 	}

@@ -61,8 +61,15 @@ func TestConsoleAdminActions(t *testing.T) {
 			name string
 			run  func(*consoleFixture)
 		}{
-			{"Guards", checkUntrustedFormsRejected}, {"Settings", checkSettings}, {"DeleteAndUndelete", checkDeleteAndUndelete}, {"ConsumerGroup", checkConsumerGroup},
-			{"UsersAndACLs", checkUsersAndACLs}, {"Append", checkAppend}, {"Paging", checkPaging}, {"Tail", checkLiveTail}, {"Compacted", checkCompactedTopic},
+			{"Guards", checkUntrustedFormsRejected},
+			{"Settings", checkSettings},
+			{"DeleteAndUndelete", checkDeleteAndUndelete},
+			{"ConsumerGroup", checkConsumerGroup},
+			{"UsersAndACLs", checkUsersAndACLs},
+			{"Append", checkAppend},
+			{"Paging", checkPaging},
+			{"Tail", checkLiveTail},
+			{"Compacted", checkCompactedTopic},
 		} {
 			testkit.Step(t, tc.name, func(t *testing.T) {
 				r := *shared
@@ -77,7 +84,10 @@ func TestConsoleAdminActions(t *testing.T) {
 // and from other web sites.
 func checkUntrustedFormsRejected(r *consoleFixture) {
 	const remote = "X-Forwarded-For: 192.0.2.1"
-	for _, path := range []string{"/edit-setting", "/add-partitions", "/delete-topic", "/undelete-topic", "/delete-group", "/create-user", "/set-password", "/delete-user", "/add-acl", "/remove-acl"} {
+	for _, path := range []string{
+		"/edit-setting", "/add-partitions", "/delete-topic", "/undelete-topic", "/delete-group", "/create-user",
+		"/set-password", "/delete-user", "/add-acl", "/remove-acl",
+	} {
 		r.assertPageContains(403, "own host", path, nil, remote)
 		r.assertPageContains(403, "own host", path, formValues(), remote)
 		r.assertPageContains(403, "cross-origin", path, formValues(), "Sec-Fetch-Site: cross-site")
@@ -96,12 +106,15 @@ func checkSettings(r *consoleFixture) {
 	r.assertPageContains(400, `value="brotli"`, edit+"compression.type", formValues("value", "brotli"))
 	r.assertPageContains(400, "no topic setting", edit+"nope", formValues("reset", "1"))
 	r.assertPageContains(200, "<b>zstd</b>", edit+"compression.type", formValues("value", " zstd"))
-	r.assertPageContains(200, "producer <small>default", edit+"compression.type", formValues("value", "zstd", "reset", "1"))
+	r.assertPageContains(200, "producer <small>default",
+		edit+"compression.type", formValues("value", "zstd", "reset", "1"))
 	r.assertPageContains(400, "type the name", edit+"retention.ms", formValues("value", "5000"))
 	r.assertPageContains(200, "<b>60000</b>", edit+"retention.ms", formValues("value", "60000", "confirm", "tuned"))
 	r.assertPageContains(400, "type the name", "/add-partitions?"+topic, formValues("partitions", "3"))
-	r.assertPageContains(400, "already has 1 partition", "/add-partitions?"+topic, formValues("partitions", "1", "confirm", "tuned"))
-	r.assertPageContains(200, "partitions were added", "/add-partitions?"+topic, formValues("partitions", "2", "confirm", "tuned"))
+	r.assertPageContains(400, "already has 1 partition",
+		"/add-partitions?"+topic, formValues("partitions", "1", "confirm", "tuned"))
+	r.assertPageContains(200, "partitions were added",
+		"/add-partitions?"+topic, formValues("partitions", "2", "confirm", "tuned"))
 	if d := r.describeTopic("tuned"); d.GetRetentionMs() != 60000 || len(d.GetPartitions()) != 2 {
 		r.Errorf("topic after the edits = %v, want a retention of 60 s and 2 partitions", d)
 	}
@@ -124,7 +137,8 @@ func checkSettings(r *consoleFixture) {
 func checkDeleteAndUndelete(r *consoleFixture) {
 	id := r.createTopic("doomed", "kept")
 	topic := fmt.Sprint("?name=doomed&topic_id=", id)
-	confirm := formValues("confirm", " doomed ", "partitions", "2", "setting", "retention.ms", "value", "1", "node", "1")
+	confirm := formValues("confirm", " doomed ",
+		"partitions", "2", "setting", "retention.ms", "value", "1", "node", "1")
 	r.assertPageContains(400, "topic_id", "/delete-topic?name=doomed", confirm)
 	r.assertPageContains(400, "type the name", "/delete-topic"+topic, formValues("confirm", "Doomed"))
 	r.assertPageContains(200, "Undelete", "/delete-topic"+topic, confirm)
@@ -159,16 +173,21 @@ func checkConsumerGroup(r *consoleFixture) {
 }
 
 func checkUsersAndACLs(r *consoleFixture) {
-	page := r.assertPageContains(400, "do not match", "/create-user", formValues("name", "eve", "password", "s3cret", "password_again", "other"))
+	page := r.assertPageContains(400, "do not match",
+		"/create-user", formValues("name", "eve", "password", "s3cret", "password_again", "other"))
 	if strings.Contains(page, "s3cret") {
 		r.Error("the page repeats the password")
 	}
-	r.assertPageContains(200, ">eve<", "/create-user", formValues("name", "eve ", "password", "a", "password_again", "a"))
+	r.assertPageContains(200, ">eve<", "/create-user",
+		formValues("name", "eve ", "password", "a", "password_again", "a"))
 	r.assertPageContains(400, "is empty", "/set-password?name=eve", formValues())
-	r.assertPageContains(200, "was changed", "/set-password?name=eve", formValues("password", "b", "password_again", "b"))
-	rule := formValues("principal", "User:eve", "permission", "Deny", "operation", "read", "kind", "topic", "resource", "a", "pattern", "prefix")
+	r.assertPageContains(200, "was changed",
+		"/set-password?name=eve", formValues("password", "b", "password_again", "b"))
+	rule := formValues("principal", "User:eve", "permission", "Deny", "operation", "read", "kind", "topic", "resource",
+		"a", "pattern", "prefix")
 	r.assertPageContains(400, "allow or deny", "/add-acl", rule)
-	r.assertPageContains(400, "no resource name", "/add-acl", formValues("principal", "User:eve", "permission", "allow", "operation", "all", "kind", "cluster", "resource", "a", "pattern", "literal"))
+	r.assertPageContains(400, "no resource name", "/add-acl", formValues("principal", "User:eve", "permission", "allow",
+		"operation", "all", "kind", "cluster", "resource", "a", "pattern", "literal"))
 	rule.Set("permission", "deny")
 	remove := findAll(`href="(/remove-acl.*?)"`, r.assertPageContains(200, "was added", "/add-acl", rule))[0]
 	r.assertPageContains(200, "exists already", "/add-acl", rule)
@@ -193,7 +212,8 @@ func checkAppend(r *consoleFixture) {
 	for partitioner.Of([]byte(key), 3) != 2 {
 		key += "a"
 	}
-	r.assertPageContains(200, "in partition 2", "/append", formValues("name", "keyed", "partition", "", "key", key, "value", "one\r\ntwo"))
+	r.assertPageContains(200, "in partition 2",
+		"/append", formValues("name", "keyed", "partition", "", "key", key, "value", "one\r\ntwo"))
 	r.assertPageContains(200, "one\ntwo", "/record?topic=keyed&partition=2&offset=0", nil)
 	r.assertPageContains(200, "in partition 0", "/append", formValues("name", "keyed", "partition", "0", "key", key))
 }
@@ -242,7 +262,8 @@ func checkPaging(r *consoleFixture) {
 // gaps.
 func checkCompactedTopic(r *consoleFixture) {
 	create := func(days string) url.Values {
-		return formValues("name", "keys", "request", "keys", "partitions", "1", "replicas", "1", "cleanup", "compact", "days", days)
+		return formValues("name", "keys", "request", "keys", "partitions", "1", "replicas", "1", "cleanup",
+			"compact", "days", days)
 	}
 	r.assertPageContains(400, "ignores the retention", "/create", create("7"))
 	r.assertPageContains(200, "latest record per key", "/create", create(""))
@@ -252,7 +273,9 @@ func checkCompactedTopic(r *consoleFixture) {
 	}
 	_, err := r.client.AppendOnce(r.ctx, "keys", 0, records...)
 	must(r, err)
-	r.assertPageContains(200, "<b>1</b>", fmt.Sprint("/edit-setting?name=keys&setting=max.compaction.lag.ms&topic_id=", r.describeTopic("keys").GetTopicId()), formValues("value", "1"))
+	r.assertPageContains(200, "<b>1</b>",
+		fmt.Sprint("/edit-setting?name=keys&setting=max.compaction.lag.ms&topic_id=",
+			r.describeTopic("keys").GetTopicId()), formValues("value", "1"))
 	r.awaitPageContains("/topic?name=keys", "at most 6", "3 records, newest first")
 	got := findAll(recordIDPattern, r.assertPageContains(200, "", "/topic?name=keys&partition=0&from=1", nil))
 	want := []string{"0-2", "0-4", "0-5"}

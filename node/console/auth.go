@@ -31,7 +31,8 @@ func (v *visitor) canSeeConsumerGroup(name string) bool {
 
 // errRemoteBrowserDenied is returned to a visitor from another host while authorization is
 // disabled. Such a visitor may only view the cluster's status.
-var errRemoteBrowserDenied = errors.New("while authorization is disabled, only a browser on the node's own host can view records, users and ACLs or make changes in the web console")
+var errRemoteBrowserDenied = errors.New("while authorization is disabled, only a browser on the node's own host can " +
+	"view records, users and ACLs or make changes in the web console")
 
 var errLoginRequired = errors.New("authentication required: log in with the name and password of a cluster user")
 
@@ -61,7 +62,8 @@ func withCrossOriginProtection(next http.Handler) http.Handler {
 	next = http.NewCrossOriginProtection().Handler(next)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
-		h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
+		h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; "+
+			"connect-src 'self'; img-src data:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "same-origin")
 		h.Set("Cross-Origin-Resource-Policy", "same-origin")

@@ -30,7 +30,10 @@ type topicReader struct {
 // refreshRemoteOffsets asks the leaders for the offsets of the partitions that have no replica on
 // this node, because the cached offsets can be several seconds old.
 func (t topicReader) refreshRemoteOffsets(ctx context.Context, partitions []partitionStatus) {
-	req := &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: t.topic.GetTopicId()}, Linearizable: true}
+	req := &multiraftv1.DescribeRequest{
+		Topic:        &multiraftv1.DescribeRequest_TopicId{TopicId: t.topic.GetTopicId()},
+		Linearizable: true,
+	}
 	remote := map[uint32]*partitionStatus{}
 	for i := range partitions {
 		if p := &partitions[i]; !p.hasLocalReplica && p.InSyncCount > len(p.Replicas)/2 {
@@ -76,7 +79,13 @@ func (t topicReader) newRecordSource(p *partitionStatus, low, high int64, backwa
 	// averageBytes is the estimated size of one record. It only sets how much is read at a time, so
 	// it does not need to be exact.
 	averageBytes := max(1, p.Bytes/max(p.End-p.Start, 1))
-	s := &recordSource{backward: backward, unreadStartOffset: max(low, p.Start), unreadEndOffset: min(high, p.End), boundaryOffset: low, recordsPerReadMax: int(max(1, pageBytesMax/averageBytes))}
+	s := &recordSource{
+		backward:          backward,
+		unreadStartOffset: max(low, p.Start),
+		unreadEndOffset:   min(high, p.End),
+		boundaryOffset:    low,
+		recordsPerReadMax: int(max(1, pageBytesMax/averageBytes)),
+	}
 	if backward {
 		s.boundaryOffset = high
 	}
@@ -107,7 +116,9 @@ func (t topicReader) newRecordSource(p *partitionStatus, low, high int64, backwa
 // resolveCursor converts a position that the user entered, such as "start" or a time, to an offset
 // in each partition. The returned errors are indexed like the partitions. If looking up a time
 // fails in a partition, that partition gets an error and its log start offset.
-func (t topicReader) resolveCursor(ctx context.Context, partitions []partitionStatus, at offsetSpec) (offsetCursor, []error) {
+func (t topicReader) resolveCursor(
+	ctx context.Context, partitions []partitionStatus, at offsetSpec,
+) (offsetCursor, []error) {
 	cursor := make(offsetCursor, len(partitions))
 	errs := make([]error, len(partitions))
 	if at.kind == atNewest {
@@ -117,7 +128,8 @@ func (t topicReader) resolveCursor(ctx context.Context, partitions []partitionSt
 		ctx, cancel := context.WithTimeout(ctx, readTimeout)
 		defer cancel()
 		p := &partitions[i]
-		cursor[i], errs[i] = t.console.resolveOffset(ctx, t.topic.GetTopicId(), offsetReset{Partition: p.PartitionNumber, StartOffset: p.Start, EndOffset: p.End}, at)
+		cursor[i], errs[i] = t.console.resolveOffset(ctx, t.topic.GetTopicId(),
+			offsetReset{Partition: p.PartitionNumber, StartOffset: p.Start, EndOffset: p.End}, at)
 		if errs[i] != nil {
 			cursor[i] = p.Start
 		}
@@ -131,7 +143,9 @@ func (t topicReader) resolveCursor(ctx context.Context, partitions []partitionSt
 // the user entered no position, it lists the newest records first. A request for a later page has a
 // "before" or "after" parameter with a cursor (one offset per partition). readRecordPage then reads
 // the records before or after that cursor.
-func (t topicReader) readRecordPage(r *http.Request, partitions []partitionStatus, at offsetSpec, f *recordQueryResults) (err error) {
+func (t topicReader) readRecordPage(
+	r *http.Request, partitions []partitionStatus, at offsetSpec, f *recordQueryResults,
+) (err error) {
 	ctx, cancel := context.WithTimeout(r.Context(), pageReadTimeout)
 	defer cancel()
 	newestFirst := at.kind == atNewest
@@ -179,7 +193,9 @@ func (t topicReader) readRecordPage(r *http.Request, partitions []partitionStatu
 //
 // It also adds an error message to f for each partition that could not be read. The links keep such
 // a partition at the offset where reading stopped, so that none of its records is skipped.
-func (t topicReader) linkAdjacentPages(partitions []partitionStatus, begin offsetCursor, sources []*recordSource, f *recordQueryResults) {
+func (t topicReader) linkAdjacentPages(
+	partitions []partitionStatus, begin offsetCursor, sources []*recordSource, f *recordQueryResults,
+) {
 	older := make(offsetCursor, len(sources))
 	newer := make(offsetCursor, len(sources))
 	var hasOlder, hasNewer bool
@@ -209,7 +225,8 @@ func (t topicReader) linkAdjacentPages(partitions []partitionStatus, begin offse
 // pageURL returns the URL of the page with the records before or after a cursor (one offset per
 // partition). side is "before" or "after".
 func (t topicReader) pageURL(path string, f *recordQueryResults, side string, cursor offsetCursor) string {
-	return pageURL(path, "name", f.Topic, "topic_id", t.topic.GetTopicId(), "partition", f.Partition, "from", f.From, side, cursor)
+	return pageURL(path, "name", f.Topic, "topic_id", t.topic.GetTopicId(), "partition", f.Partition, "from",
+		f.From, side, cursor)
 }
 
 // tailPage is the template data of the live tail, a page that shows new records as they arrive. The
@@ -258,7 +275,9 @@ func (c *Console) serveTail(_ http.ResponseWriter, r *http.Request, v *visitor) 
 // fillLiveTailPage fills the live tail page, which shows records as they arrive. It reads the
 // newest records beyond the offsets in the cursor. isPoll is false when the page is first loaded,
 // and true for the later requests that poll for new records.
-func (t topicReader) fillLiveTailPage(ctx context.Context, partitions []partitionStatus, after offsetCursor, isPoll bool, page *tailPage) {
+func (t topicReader) fillLiveTailPage(
+	ctx context.Context, partitions []partitionStatus, after offsetCursor, isPoll bool, page *tailPage,
+) {
 	ctx, cancel := context.WithTimeout(ctx, pageReadTimeout)
 	defer cancel()
 	partitions = t.clampToLastStableOffset(ctx, partitions)

@@ -31,7 +31,10 @@ func newRateChart(values []float64) rateChart {
 	if len(values) < 2 {
 		return rateChart{}
 	}
-	c := rateChart{CurrentRate: values[len(values)-1], TimeSpan: formatDuration(time.Duration(len(values)) * sampleInterval)}
+	c := rateChart{
+		CurrentRate: values[len(values)-1],
+		TimeSpan:    formatDuration(time.Duration(len(values)) * sampleInterval),
+	}
 	for _, v := range values {
 		c.PeakRate = max(c.PeakRate, v)
 	}

@@ -56,10 +56,17 @@ type Console struct {
 // Close to stop it.
 func New(cfg Config) *Console {
 	conn := cfg.Services.Inside()
-	c := &Console{cfg: cfg, logClient: multiraftv1.NewLogServiceClient(conn), adminClient: multiraftv1.NewAdminServiceClient(conn),
-		consumerClient: multiraftv1.NewConsumerServiceClient(conn), accessClient: multiraftv1.NewAccessServiceClient(conn), recordReadSemaphore: make(chan struct{}, concurrentReadsMax)}
+	c := &Console{
+		cfg:                 cfg,
+		logClient:           multiraftv1.NewLogServiceClient(conn),
+		adminClient:         multiraftv1.NewAdminServiceClient(conn),
+		consumerClient:      multiraftv1.NewConsumerServiceClient(conn),
+		accessClient:        multiraftv1.NewAccessServiceClient(conn),
+		recordReadSemaphore: make(chan struct{}, concurrentReadsMax),
+	}
 	c.ctx, c.stop = context.WithCancel(access.ContextWithoutCaller(context.Background()))
-	c.healthCache.fetch, c.statsCache.fetch, c.consumerLagCache.fetch = c.fetchHealth, c.fetchClusterStats, c.fetchConsumerLags
+	c.healthCache.fetch, c.statsCache.fetch, c.consumerLagCache.fetch =
+		c.fetchHealth, c.fetchClusterStats, c.fetchConsumerLags
 	c.handler = c.routes()
 	c.runInBackground(c.housekeepingLoop)
 	return c

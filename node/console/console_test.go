@@ -144,8 +144,10 @@ func TestRemoteDataAccessDeniedWithoutAuth(t *testing.T) {
 			{open, []string{"Host: node.example"}, true, 200},
 			{open, []string{"Host: node.example", "Sec-Fetch-Site: cross-site"}, true, 403},
 		} {
-			if code, page := tc.r.requestPage("/topic?name=orders", nil, tc.headers...); code != 200 || strings.Contains(page, "secret") != tc.shows {
-				t.Errorf("GET /topic with %v = status %d, records shown %t, want 200, %t", tc.headers, code, strings.Contains(page, "secret"), tc.shows)
+			if code, page := tc.r.requestPage("/topic?name=orders", nil, tc.headers...); code != 200 ||
+				strings.Contains(page, "secret") != tc.shows {
+				t.Errorf("GET /topic with %v = status %d, records shown %t, want 200, %t",
+					tc.headers, code, strings.Contains(page, "secret"), tc.shows)
 			}
 			if code, page := tc.r.requestPage("/append", form, tc.headers...); code != tc.appends {
 				t.Errorf("POST /append with %v = status %d, want %d: %s", tc.headers, code, tc.appends, page)
@@ -167,7 +169,8 @@ func TestPagesEnforceACLs(t *testing.T) {
 		r.createTopic("orders", "one")
 		r.createTopic("salaries", "two")
 		must(t, r.client.CreateUser(r.ctx, "ada", "pw"))
-		_, err := r.client.ChangeRules(r.ctx, []*multiraftv1.AccessRule{{Principal: "User:ada", Operation: "read", Kind: "topic", Name: "orders"}}, nil)
+		_, err := r.client.ChangeRules(r.ctx,
+			[]*multiraftv1.AccessRule{{Principal: "User:ada", Operation: "read", Kind: "topic", Name: "orders"}}, nil)
 		must(t, err)
 		if code, page := r.requestPage("/", nil); code != 401 || strings.Contains(page, "orders") {
 			t.Errorf("unauthenticated request: got status %d, want 401 without topic names: %s", code, page)
@@ -182,7 +185,13 @@ func TestPagesEnforceACLs(t *testing.T) {
 			t.Error("GET / lists a topic that the user may not describe, want it hidden")
 		}
 		// Map order does not matter.
-		for path, want := range map[string]int{"/topic?name=orders": 200, "/topic?name=salaries": 403, "/topic?name=none": 403, "/record?topic=salaries&offset=0": 403, "/trace?id=1345c56b720561b9847bb2e39143faa6": 403} {
+		for path, want := range map[string]int{
+			"/topic?name=orders":                         200,
+			"/topic?name=salaries":                       403,
+			"/topic?name=none":                           403,
+			"/record?topic=salaries&offset=0":            403,
+			"/trace?id=1345c56b720561b9847bb2e39143faa6": 403,
+		} {
 			if code, page := r.requestPage(path, nil); code != want {
 				t.Errorf("GET %s by a user who may only read orders = status %d, want %d: %s", path, code, want, page)
 			}
@@ -192,9 +201,16 @@ func TestPagesEnforceACLs(t *testing.T) {
 			t.Errorf("POST /create without permission = status %d, want 403", code)
 		}
 		r.userAndPassword = "root:secret"
-		code, page := r.requestPage("/create", url.Values{"name": {"no <i>such"}, "partitions": {"7"}, "replicas": {"1"}})
-		if code != 400 || !strings.Contains(page, `value="no &lt;i&gt;such"`) || !strings.Contains(page, `value="7"`) || !strings.Contains(page, `id="create" open`) {
-			t.Errorf("POST /create with an invalid name = status %d, want 400 with the form open and its input kept: %s", code, page)
+		code, page := r.requestPage("/create", url.Values{
+			"name":       {"no <i>such"},
+			"partitions": {"7"},
+			"replicas":   {"1"},
+		})
+		if code != 400 || !strings.Contains(page, `value="no &lt;i&gt;such"`) || !strings.Contains(page, `value="7"`) ||
+			!strings.Contains(page, `id="create" open`) {
+			t.Errorf(
+				"POST /create with an invalid name = status %d, want 400 with the form open and its input kept: %s",
+				code, page)
 		}
 		if statusCodeOnly(r.requestPage("/create", create)) != 200 {
 			t.Error("POST /create by an administrator did not return status 200")
@@ -213,13 +229,29 @@ func TestResetOffsetsPreviewAndCommit(t *testing.T) {
 		id := r.createTopic("orders", "a", "b", "c", "d")
 		must(t, r.client.CommitOffsets(r.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: id, Offset: 3}))
 		// Map order does not matter.
-		for to, want := range map[string]string{"start": "0:0", "end": "0:4", "2": "0:2", "99": "0:4", "-2": "0:1", "+5": "0:4", "1h": "0:0", "earliest": "0:0", "latest": "0:4", "+9223372036854775807": "0:4", "-9223372036854775808": "0:0"} {
+		for to, want := range map[string]string{
+			"start":                "0:0",
+			"end":                  "0:4",
+			"2":                    "0:2",
+			"99":                   "0:4",
+			"-2":                   "0:1",
+			"+5":                   "0:4",
+			"1h":                   "0:0",
+			"earliest":             "0:0",
+			"latest":               "0:4",
+			"+9223372036854775807": "0:4",
+			"-9223372036854775808": "0:0",
+		} {
 			code, page := r.requestPage("/reset?group=billing&topic=orders&to="+url.QueryEscape(to), nil)
 			if code != 200 || !strings.Contains(page, `name="to" value="`+want+`"`) {
 				t.Errorf("GET /reset?to=%s = status %d, want 200 with the target %s:\n%s", to, code, want, page)
 			}
 		}
-		code, page := r.requestPage("/reset", url.Values{"group": {"billing"}, "topic_id": {fmt.Sprint(id)}, "to": {"0:1"}})
+		code, page := r.requestPage("/reset", url.Values{
+			"group":    {"billing"},
+			"topic_id": {fmt.Sprint(id)},
+			"to":       {"0:1"},
+		})
 		if code != 200 || !strings.Contains(page, "The consumer group will resume from the new offsets.") {
 			t.Errorf("POST /reset = status %d, want 200 with a confirmation: %s", code, page)
 		}
@@ -245,7 +277,8 @@ func TestSearchResumesFromCursor(t *testing.T) {
 		// status, which is updated only after the append has been acknowledged.
 		r.awaitPageContains("/topic?name=hay", "Records</dt><dd>40</dd>")
 		_, page := r.requestPage("/topic?name=hay&find=needle", nil)
-		if !strings.Contains(page, "25 records searched, 25 found. The search paused at offset 25 in partition 0, whose end offset is 40.") {
+		if !strings.Contains(page,
+			"25 records searched, 25 found. The search paused at offset 25 in partition 0, whose end offset is 40.") {
 			t.Fatalf("search did not report 25 matches and a pause at offset 25 of 40:\n%s", page)
 		}
 		_, page = r.requestPage("/topic?name=hay&find=needle&on=0.25", nil)

@@ -103,18 +103,19 @@ func pageURL(path string, pairs ...any) string { return path + "?" + string(enco
 // successMessages maps each value of the query parameter "done" to the message that confirms an
 // action. The messages are fixed, so that a crafted link cannot put other text on a page.
 var successMessages = map[string]string{
-	"appended":          "The record was appended.",
-	"setting-changed":   "The setting was changed.",
-	"partitions-added":  "The partitions were added.",
-	"topic-deleted":     "The topic was deleted. You can undelete it until the time shown below.",
-	"topic-purged":      "The topic was deleted permanently.",
-	"topic-undeleted":   "The topic was undeleted.",
-	"undeleted-no-acls": "The topic was undeleted. The ACLs for its former name were not moved, because you may not change ACLs.",
-	"group-deleted":     "The consumer group was deleted.",
-	"user-created":      "The user was created.",
-	"password-changed":  "The password was changed.",
-	"user-deleted":      "The user and its ACLs were deleted.",
-	"acl-added":         "The ACL was added.",
-	"acl-exists":        "The ACL exists already. Nothing was changed.",
-	"acl-removed":       "The ACL was removed.",
+	"appended":         "The record was appended.",
+	"setting-changed":  "The setting was changed.",
+	"partitions-added": "The partitions were added.",
+	"topic-deleted":    "The topic was deleted. You can undelete it until the time shown below.",
+	"topic-purged":     "The topic was deleted permanently.",
+	"topic-undeleted":  "The topic was undeleted.",
+	"undeleted-no-acls": "The topic was undeleted. The ACLs for its former name were not moved, " +
+		"because you may not change ACLs.",
+	"group-deleted":    "The consumer group was deleted.",
+	"user-created":     "The user was created.",
+	"password-changed": "The password was changed.",
+	"user-deleted":     "The user and its ACLs were deleted.",
+	"acl-added":        "The ACL was added.",
+	"acl-exists":       "The ACL exists already. Nothing was changed.",
+	"acl-removed":      "The ACL was removed.",
 }

@@ -14,9 +14,22 @@ import (
 
 // templateFuncs holds the formatting functions of the page templates.
 var templateFuncs = template.FuncMap{
-	"number": formatNumber, "count": pluralize[int], "count64": pluralize[int64], "bytes": formatBytes, "rate": formatRate, "ago": formatAge, "because": describeLagCause, "lasts": formatDuration, "clock": formatTimeOfDay, "commands": splitTextAndCommands,
-	"query": encodeQuery, "ms": func(ms int64) string { return formatDuration(time.Duration(ms) * time.Millisecond) }, "percent": func(share float64) string { return fmt.Sprintf("%.0f %%", 100*share) },
-	"moment": formatTimestamp, "second": formatTimestampToSecond, "upper": capitalize,
+	"number":   formatNumber,
+	"count":    pluralize[int],
+	"count64":  pluralize[int64],
+	"bytes":    formatBytes,
+	"rate":     formatRate,
+	"ago":      formatAge,
+	"because":  describeLagCause,
+	"lasts":    formatDuration,
+	"clock":    formatTimeOfDay,
+	"commands": splitTextAndCommands,
+	"query":    encodeQuery,
+	"ms":       func(ms int64) string { return formatDuration(time.Duration(ms) * time.Millisecond) },
+	"percent":  func(share float64) string { return fmt.Sprintf("%.0f %%", 100*share) },
+	"moment":   formatTimestamp,
+	"second":   formatTimestampToSecond,
+	"upper":    capitalize,
 }
 
 // formatNumber formats an integer with thousands separators.

@@ -11,8 +11,18 @@ import (
 func TestParseOffsetSpec(t *testing.T) {
 	now := time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC)
 	for typed, want := range map[string]offsetSpec{ // map order does not matter
-		"": {}, "newest": {}, "Start": {kind: atStart}, " end ": {kind: atEnd}, "Earliest": {kind: atStart}, "latest ": {kind: atEnd}, "17": {atOffset, 17}, "-100": {atRelativeOffset, -100}, "+5": {atRelativeOffset, 5},
-		"15m": {atTime, now.Add(-15 * time.Minute).UnixMilli()}, "2026-01-31 11:00": {atTime, now.Add(-time.Hour).UnixMilli()}, "@2026-01-31T12:00:00Z": {atTime, now.UnixMilli()},
+		"":                      {},
+		"newest":                {},
+		"Start":                 {kind: atStart},
+		" end ":                 {kind: atEnd},
+		"Earliest":              {kind: atStart},
+		"latest ":               {kind: atEnd},
+		"17":                    {atOffset, 17},
+		"-100":                  {atRelativeOffset, -100},
+		"+5":                    {atRelativeOffset, 5},
+		"15m":                   {atTime, now.Add(-15 * time.Minute).UnixMilli()},
+		"2026-01-31 11:00":      {atTime, now.Add(-time.Hour).UnixMilli()},
+		"@2026-01-31T12:00:00Z": {atTime, now.UnixMilli()},
 	} {
 		if got, err := parseOffsetSpec(typed, now); err != nil || got != want {
 			t.Errorf("parseOffsetSpec(%q) = %+v, %v, want %+v", typed, got, err, want)
@@ -55,29 +65,35 @@ func TestFormatValueDetectsKind(t *testing.T) {
 		{[]byte(`{"a":[1]}`), "JSON", `{"a":[1]}`, "{\n  \"a\": [\n    1\n  ]\n}"},
 		{[]byte(`{"a":`), "text", `{"a":`, ""},
 		{[]byte{0, 1, 0xff}, "binary", "0001ff", "00000000  00 01 ff                                          |...|\n"},
-		{[]byte("\x1b[2Jgone"), "binary", "1b5b324a676f6e65", "00000000  1b 5b 32 4a 67 6f 6e 65                           |.[2Jgone|\n"},
+		{[]byte("\x1b[2Jgone"), "binary", "1b5b324a676f6e65",
+			"00000000  1b 5b 32 4a 67 6f 6e 65                           |.[2Jgone|\n"},
 	} {
 		v := formatValue(tc.bytes)
 		if v.Kind != tc.kind || v.Preview != tc.line || v.Expanded != tc.whole || v.Bytes != len(tc.bytes) {
-			t.Errorf("formatValue(%q) = %+v, want kind %s, preview %q, expanded %q, %d bytes", tc.bytes, v, tc.kind, tc.line, tc.whole, len(tc.bytes))
+			t.Errorf("formatValue(%q) = %+v, want kind %s, preview %q, expanded %q, %d bytes",
+				tc.bytes, v, tc.kind, tc.line, tc.whole, len(tc.bytes))
 		}
 	}
 	long := formatValue([]byte(strings.Repeat("ä", expandedValueBytesMax)))
-	if !long.Truncated || len(long.Expanded) != expandedValueBytesMax || strings.ToValidUTF8(long.Preview, "?") != long.Preview {
-		t.Errorf("formatValue(long text) = %d bytes, truncated %t, preview %q, want %d, true, valid UTF-8", len(long.Expanded), long.Truncated, long.Preview, expandedValueBytesMax)
+	if !long.Truncated || len(long.Expanded) != expandedValueBytesMax ||
+		strings.ToValidUTF8(long.Preview, "?") != long.Preview {
+		t.Errorf("formatValue(long text) = %d bytes, truncated %t, preview %q, want %d, true, valid UTF-8",
+			len(long.Expanded), long.Truncated, long.Preview, expandedValueBytesMax)
 	}
 }
 
 func TestSplitCommandsMarksShellCommands(t *testing.T) {
 	var marked strings.Builder
-	for _, p := range splitTextAndCommands("start it again. If that is lost: mrctl node remove 3 --force, then multiraftd start --join 127.0.0.1:7071. Or wait") {
+	for _, p := range splitTextAndCommands("start it again. If that is lost: mrctl node remove 3 --force, " +
+		"then multiraftd start --join 127.0.0.1:7071. Or wait") {
 		marked.WriteString(p.Text)
 		if p.Code != "" {
 			marked.WriteString("[" + p.Code + "]")
 		}
 	}
 	got := marked.String()
-	want := "start it again. If that is lost: [mrctl node remove 3 --force], then [multiraftd start --join 127.0.0.1:7071]. Or wait"
+	want := "start it again. If that is lost: [mrctl node remove 3 --force], then [multiraftd start --join " +
+		"127.0.0.1:7071]. Or wait"
 	if got != want {
 		t.Errorf("splitTextAndCommands(), commands in brackets:\ngot  %s\nwant %s", got, want)
 	}
@@ -85,8 +101,18 @@ func TestSplitCommandsMarksShellCommands(t *testing.T) {
 
 func TestFormatNumbersCompactly(t *testing.T) {
 	for got, want := range map[string]string{ // map order does not matter
-		formatNumber(int64(-1234567)): "-1,234,567", formatNumber(999): "999", formatBytes(uint64(1536)): "1.5 KiB", formatBytes(0): "0 B", formatBytes(int64(1) << 40): "1 TiB",
-		formatRate(-1): "–", formatRate(0): "0", formatRate(0.01): "< 0.1", formatRate(12345): "12,345", formatDuration(90 * time.Second): "90 s", formatDuration(72 * time.Hour): "3 days", pluralize(1, "node"): "1 node",
+		formatNumber(int64(-1234567)):    "-1,234,567",
+		formatNumber(999):                "999",
+		formatBytes(uint64(1536)):        "1.5 KiB",
+		formatBytes(0):                   "0 B",
+		formatBytes(int64(1) << 40):      "1 TiB",
+		formatRate(-1):                   "–",
+		formatRate(0):                    "0",
+		formatRate(0.01):                 "< 0.1",
+		formatRate(12345):                "12,345",
+		formatDuration(90 * time.Second): "90 s",
+		formatDuration(72 * time.Hour):   "3 days",
+		pluralize(1, "node"):             "1 node",
 	} {
 		if got != want {
 			t.Errorf("formatted value = %q, want %q", got, want)

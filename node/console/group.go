@@ -30,11 +30,17 @@ func (p consumerPosition) Cause() string {
 }
 
 func (c *Console) serveConsumerGroup(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
-	resp, err := c.consumerClient.DescribeConsumerGroup(v.ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: r.FormValue("name")})
+	resp, err := c.consumerClient.DescribeConsumerGroup(v.ctx,
+		&multiraftv1.DescribeConsumerGroupRequest{Group: r.FormValue("name")})
 	if err != nil {
 		return nil, err
 	}
-	g := consumerGroupPage{DescribeConsumerGroupResponse: resp, StateName: consumerGroupStateNames[resp.GetState()], CanModify: v.hasDataAndAdminAccess, OffsetsWereReset: r.FormValue("done") != ""}
+	g := consumerGroupPage{
+		DescribeConsumerGroupResponse: resp,
+		StateName:                     consumerGroupStateNames[resp.GetState()],
+		CanModify:                     v.hasDataAndAdminAccess,
+		OffsetsWereReset:              r.FormValue("done") != "",
+	}
 	var all []consumerPosition
 	for _, p := range resp.GetPositions() {
 		// Show the total lag, which includes open transactions. An older coordinator omits it.
@@ -52,13 +58,26 @@ func (c *Console) serveConsumerGroup(_ http.ResponseWriter, r *http.Request, v *
 	}
 	slices.SortStableFunc(all, func(a, b consumerPosition) int { return int(b.GetLagMs() - a.GetLagMs()) })
 	g.Positions = paginate(all, r, len(all))
-	return &pageToRender{templateName: "group", title: resp.GetGroup(), autoRefresh: !g.OffsetsWereReset, templateData: g}, nil
+	return &pageToRender{
+		templateName: "group",
+		title:        resp.GetGroup(),
+		autoRefresh:  !g.OffsetsWereReset,
+		templateData: g,
+	}, nil
 }
 
 func deleteConsumerGroupForm(r *http.Request, _ *visitor) (*formPage, error) {
 	name := r.FormValue("name")
-	return &formPage{Title: "Delete consumer group", Subject: name, ConfirmName: name, CancelURL: pageURL("/group", "name", name),
-		Text: []string{"The committed offsets of the consumer group are deleted permanently. The consumer group must have no members."}}, nil
+	return &formPage{
+		Title:       "Delete consumer group",
+		Subject:     name,
+		ConfirmName: name,
+		CancelURL:   pageURL("/group", "name", name),
+		Text: []string{
+			"The committed offsets of the consumer group are deleted permanently. " +
+				"The consumer group must have no members.",
+		},
+	}, nil
 }
 
 func (c *Console) deleteConsumerGroup(r *http.Request, v *visitor) (string, error) {

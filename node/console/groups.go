@@ -48,12 +48,16 @@ func (c *Console) fetchConsumerLags(ctx context.Context) (*consumerLags, error) 
 			t.LagMs = max(t.GetLagMs(), t.GetTotalLagMs())
 			s.byTopic[t.GetTopic()] = append(s.byTopic[t.GetTopic()], consumerGroupLag{g.GetGroup(), t})
 		}
-		slices.SortFunc(g.GetBehind(), func(a, b *multiraftv1.TopicLag) int { return cmp.Compare(b.GetLagMs(), a.GetLagMs()) })
+		slices.SortFunc(g.GetBehind(), func(a, b *multiraftv1.TopicLag) int {
+			return cmp.Compare(b.GetLagMs(), a.GetLagMs())
+		})
 	}
 	for _, all := range s.byTopic { // map order does not matter
 		slices.SortFunc(all, func(a, b consumerGroupLag) int { return cmp.Compare(b.GetLagMs(), a.GetLagMs()) })
 	}
-	slices.SortStableFunc(s.Groups, func(a, b *multiraftv1.ConsumerGroupSummary) int { return cmp.Compare(b.GetLagMs(), a.GetLagMs()) })
+	slices.SortStableFunc(s.Groups, func(a, b *multiraftv1.ConsumerGroupSummary) int {
+		return cmp.Compare(b.GetLagMs(), a.GetLagMs())
+	})
 	return s, nil
 }
 

@@ -133,7 +133,8 @@ func (l *activityHistory) recordLeaderChanges(before, now []api.Standing, at tim
 		case m.from == 0:
 			l.addEvent(at, false, "node %d became the leader of %s", m.to, pluralize(n, "leaderless Raft group"))
 		default:
-			l.addEvent(at, false, "leadership of %s moved from node %d to node %d", pluralize(n, "Raft group"), m.from, m.to)
+			l.addEvent(at, false, "leadership of %s moved from node %d to node %d",
+				pluralize(n, "Raft group"), m.from, m.to)
 		}
 	}
 }

@@ -44,8 +44,15 @@ type laggingConsumerGroup struct {
 }
 
 func (c *Console) serveHome(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
-	awaitRefreshes(r.Context(), c.healthCache.refreshIfStale(c), c.statsCache.refreshIfStale(c), c.consumerLagCache.refreshIfStale(c))
-	h := homePage{CanSeeAll: v.canListAllResources, Health: c.healthCache.lastResult(), Stats: c.statsCache.lastResult(), Groups: c.consumerLagCache.lastResult(), CreateTopicForm: c.defaultTopicForm()}
+	awaitRefreshes(r.Context(), c.healthCache.refreshIfStale(c), c.statsCache.refreshIfStale(c),
+		c.consumerLagCache.refreshIfStale(c))
+	h := homePage{
+		CanSeeAll:       v.canListAllResources,
+		Health:          c.healthCache.lastResult(),
+		Stats:           c.statsCache.lastResult(),
+		Groups:          c.consumerLagCache.lastResult(),
+		CreateTopicForm: c.defaultTopicForm(),
+	}
 	if v.canListAllResources {
 		var rates []float64
 		h.Events, rates = c.history.copyEventsAndRates()
@@ -131,7 +138,14 @@ func (l pagedList[T]) LastRow() int { return min(l.Page*rowsPerPageMax, l.Matchi
 // paginate returns the page of rows that the request selects. totalRows is the number of rows
 // before filtering.
 func paginate[T any](rows []T, r *http.Request, totalRows int) pagedList[T] {
-	l := pagedList[T]{Query: r.FormValue("q"), Sort: r.FormValue("sort"), MatchingRows: len(rows), TotalRows: totalRows, params: r.URL.Query(), PageCount: max(1, (len(rows)+rowsPerPageMax-1)/rowsPerPageMax)}
+	l := pagedList[T]{
+		Query:        r.FormValue("q"),
+		Sort:         r.FormValue("sort"),
+		MatchingRows: len(rows),
+		TotalRows:    totalRows,
+		params:       r.URL.Query(),
+		PageCount:    max(1, (len(rows)+rowsPerPageMax-1)/rowsPerPageMax),
+	}
 	page, _ := strconv.Atoi(r.FormValue("page")) // an invalid number selects the first page
 	l.Page = min(max(page, 1), l.PageCount)
 	l.Rows = rows[min((l.Page-1)*rowsPerPageMax, len(rows)):min(l.Page*rowsPerPageMax, len(rows))]
@@ -144,7 +158,9 @@ func searchAndPaginate[T any](rows []T, r *http.Request, textOf func(T) string) 
 	query := strings.ToLower(r.FormValue("q"))
 	totalRows := len(rows)
 	if query != "" {
-		rows = slices.DeleteFunc(rows, func(row T) bool { return !strings.Contains(strings.ToLower(textOf(row)), query) })
+		rows = slices.DeleteFunc(rows, func(row T) bool {
+			return !strings.Contains(strings.ToLower(textOf(row)), query)
+		})
 	}
 	return paginate(rows, r, totalRows)
 }
@@ -192,7 +208,8 @@ var topicSortOrders = map[string]func(a, b topicStats) int{
 	"size":  func(a, b topicStats) int { return cmp.Compare(b.Bytes, a.Bytes) },
 	"count": func(a, b topicStats) int { return cmp.Compare(b.Records, a.Records) },
 	"replication": func(a, b topicStats) int {
-		return cmp.Or(cmp.Compare(b.LeaderlessPartitions, a.LeaderlessPartitions), cmp.Compare(b.UnderReplicatedPartitions, a.UnderReplicatedPartitions))
+		return cmp.Or(cmp.Compare(b.LeaderlessPartitions, a.LeaderlessPartitions),
+			cmp.Compare(b.UnderReplicatedPartitions, a.UnderReplicatedPartitions))
 	},
 	"lag": func(a, b topicStats) int { return cmp.Compare(b.consumerLagMs(), a.consumerLagMs()) },
 }

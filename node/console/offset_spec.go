@@ -24,7 +24,8 @@ const (
 	atRelativeOffset // relative to the consumer group's committed offset, such as +5 or -2
 )
 
-const offsetSpecHelp = "enter \"start\", \"end\", an offset, a UTC time (2026-01-31 12:00) or a duration (15m means 15 minutes ago)"
+const offsetSpecHelp = "enter \"start\", \"end\", an offset, a UTC time (2026-01-31 12:00) or a duration (15m " +
+	"means 15 minutes ago)"
 
 // parseOffsetSpec parses user input. An empty string selects the newest records.
 func parseOffsetSpec(s string, now time.Time) (offsetSpec, error) {
@@ -46,7 +47,10 @@ func parseOffsetSpec(s string, now time.Time) (offsetSpec, error) {
 	if d, err := time.ParseDuration(s); err == nil {
 		return offsetSpec{atTime, now.Add(-d.Abs()).UnixMilli()}, nil
 	}
-	for _, layout := range []string{time.RFC3339, "2006-01-02 15:04:05", "2006-01-02T15:04:05", "2006-01-02 15:04", "2006-01-02T15:04", "2006-01-02"} {
+	for _, layout := range []string{
+		time.RFC3339, "2006-01-02 15:04:05", "2006-01-02T15:04:05", "2006-01-02 15:04",
+		"2006-01-02T15:04", "2006-01-02",
+	} {
 		if t, err := time.Parse(layout, s); err == nil {
 			return offsetSpec{atTime, t.UnixMilli()}, nil
 		}

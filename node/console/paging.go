@@ -35,7 +35,8 @@ func parseOffsetCursor(s string, n int) (offsetCursor, error) {
 	for part := range strings.SplitSeq(s, ".") {
 		offset, err := strconv.ParseUint(part, 10, 63)
 		if err != nil || i == n {
-			return nil, usageError(fmt.Sprintf("cannot read records: the position %.40q in the link is invalid; open the topic again", s))
+			return nil, usageError(fmt.Sprintf(
+				"cannot read records: the position %.40q in the link is invalid; open the topic again", s))
 		}
 		cursor[i] = int64(offset)
 		i++
@@ -137,7 +138,8 @@ func (s *recordSource) takeNextRecord() displayRecord {
 func (s *recordSource) precedes(other *recordSource) bool {
 	a := &s.buffered[0]
 	b := &other.buffered[0]
-	order := cmp.Or(cmp.Compare(a.StoredMs, b.StoredMs), cmp.Compare(a.TimeMs, b.TimeMs), cmp.Compare(a.Partition, b.Partition))
+	order := cmp.Or(cmp.Compare(a.StoredMs, b.StoredMs), cmp.Compare(a.TimeMs, b.TimeMs),
+		cmp.Compare(a.Partition, b.Partition))
 	return order < 0 != s.backward
 }
 

@@ -15,7 +15,13 @@ import (
 
 // newSliceRecordSource returns a source that reads the records in [low, high) from a slice.
 func newSliceRecordSource(log []displayRecord, low, high int64, backward bool) *recordSource {
-	s := &recordSource{backward: backward, unreadStartOffset: low, unreadEndOffset: high, boundaryOffset: low, recordsPerReadMax: math.MaxInt}
+	s := &recordSource{
+		backward:          backward,
+		unreadStartOffset: low,
+		unreadEndOffset:   high,
+		boundaryOffset:    low,
+		recordsPerReadMax: math.MaxInt,
+	}
 	if backward {
 		s.boundaryOffset = high
 	}
@@ -82,9 +88,12 @@ func TestMergeRecordsWithOffsetGaps(t *testing.T) {
 func TestMergeRecordsSurvivesFailedPartition(t *testing.T) {
 	failed := newSliceRecordSource(nil, 3, 9, true)
 	failed.read = func(context.Context, int64, int64, int) ([]displayRecord, error) { return nil, errors.New("down") }
-	page := mergeRecords(t.Context(), []*recordSource{failed, newSliceRecordSource([]displayRecord{{Offset: 4}}, 0, 5, true)}, recordsPerPageMax)
+	page := mergeRecords(t.Context(),
+		[]*recordSource{failed, newSliceRecordSource([]displayRecord{{Offset: 4}}, 0, 5, true)}, recordsPerPageMax)
 	if len(page) != 1 || failed.err == nil || failed.boundaryOffset != 9 {
-		t.Errorf("mergeRecords(1 failed partition) = %d records, error %v, offset %d, want 1 record, an error, offset 9", len(page), failed.err, failed.boundaryOffset)
+		t.Errorf(
+			"mergeRecords(1 failed partition) = %d records, error %v, offset %d, want 1 record, an error, offset 9",
+			len(page), failed.err, failed.boundaryOffset)
 	}
 }
 
@@ -97,8 +106,10 @@ func FuzzParseOffsetCursor(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if again, err := parseOffsetCursor(cursor.String(), 3); err != nil || !slices.Equal(again, cursor) || slices.Min(cursor) < 0 {
-			t.Errorf("parseOffsetCursor(%q) = %v, after a round trip %v, %v, want the same non-negative offsets", s, cursor, again, err)
+		if again, err := parseOffsetCursor(cursor.String(), 3); err != nil || !slices.Equal(again, cursor) ||
+			slices.Min(cursor) < 0 {
+			t.Errorf("parseOffsetCursor(%q) = %v, after a round trip %v, %v, want the same non-negative offsets",
+				s, cursor, again, err)
 		}
 	})
 }
@@ -117,7 +128,8 @@ func FuzzParseACLToken(f *testing.F) {
 		token, err := rule.Token()
 		again, parseErr := parseACLToken(token)
 		if err != nil || parseErr != nil || !proto.Equal(again.AccessRule, rule.AccessRule) {
-			t.Errorf("round trip of ACL token %q: encode error %v, parse error %v, want no errors and the same ACL", s, err, parseErr)
+			t.Errorf("round trip of ACL token %q: encode error %v, parse error %v, want no errors and the same ACL",
+				s, err, parseErr)
 		}
 	})
 }

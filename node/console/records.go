@@ -62,14 +62,21 @@ func (f *recordQueryResults) addReadProblem(partition uint32, err error) {
 
 // browseOrSearchRecords browses or searches the records of a topic. If the visitor may not read the
 // topic, browseOrSearchRecords returns nil and the reason.
-func (c *Console) browseOrSearchRecords(r *http.Request, v *visitor, t *metav1.Topic, partitions []partitionStatus) (*recordQueryResults, string) {
+func (c *Console) browseOrSearchRecords(
+	r *http.Request, v *visitor, t *metav1.Topic, partitions []partitionStatus,
+) (*recordQueryResults, string) {
 	if !v.hasDataAndAdminAccess {
 		return nil, errRemoteBrowserDenied.Error()
 	}
 	if err := c.cfg.Gate.May(v.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: t.GetName()}); err != nil {
 		return nil, errorMessage(err)
 	}
-	f := &recordQueryResults{Topic: t.GetName(), Query: r.FormValue("find"), From: strings.TrimSpace(r.FormValue("from")), Partition: r.FormValue("partition")}
+	f := &recordQueryResults{
+		Topic:     t.GetName(),
+		Query:     r.FormValue("find"),
+		From:      strings.TrimSpace(r.FormValue("from")),
+		Partition: r.FormValue("partition"),
+	}
 	place, err := parseOffsetSpec(f.From, time.Now())
 	switch place.kind {
 	case atEnd:
@@ -112,7 +119,8 @@ func selectPartitions(partitions []partitionStatus, number string) ([]partitionS
 	}
 	n, err := strconv.Atoi(number)
 	if err != nil || n < 0 || n >= len(partitions) {
-		return nil, usageError(fmt.Sprintf("partition %.20q does not exist: the topic has partitions 0 to %d", number, len(partitions)-1))
+		return nil, usageError(fmt.Sprintf("partition %.20q does not exist: the topic has partitions 0 to %d",
+			number, len(partitions)-1))
 	}
 	return partitions[n : n+1], nil
 }
@@ -120,7 +128,13 @@ func selectPartitions(partitions []partitionStatus, number string) ([]partitionS
 // newReadRequest returns a request for the partition's records from the given position. By default
 // it reads from the start.
 func (p *partitionStatus) newReadRequest(t *metav1.Topic, at offsetSpec) *multiraftv1.ReadRequest {
-	req := &multiraftv1.ReadRequest{TopicId: t.GetTopicId(), Partition: p.PartitionNumber, ToOffset: &p.End, MaxBytes: readResponseBytesMax, LogTimes: true}
+	req := &multiraftv1.ReadRequest{
+		TopicId:   t.GetTopicId(),
+		Partition: p.PartitionNumber,
+		ToOffset:  &p.End,
+		MaxBytes:  readResponseBytesMax,
+		LogTimes:  true,
+	}
 	switch at.kind {
 	case atTime:
 		req.From = &multiraftv1.ReadRequest_TimestampMs{TimestampMs: at.value}
@@ -141,7 +155,9 @@ const leaderEpochMax = 1_500_000_000
 // scanRecords calls f for each record that req selects, until f returns false. It returns the
 // offset at which a later scan should continue. It also sets req.ToOffset to the end offset that
 // the server reports, which can be lower than the requested one.
-func (c *Console) scanRecords(ctx context.Context, req *multiraftv1.ReadRequest, f func(*storedRecord) bool) (next int64, err error) {
+func (c *Console) scanRecords(
+	ctx context.Context, req *multiraftv1.ReadRequest, f func(*storedRecord) bool,
+) (next int64, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	req.TakesGaps = true
@@ -191,15 +207,25 @@ func (c *Console) scanRecords(ctx context.Context, req *multiraftv1.ReadRequest,
 // searchRecords scans the partitions one by one for the search text. The search pauses after
 // searchTimeMax and stores its position, as "PARTITION.OFFSET", in f.ResumeSearchAt. To continue
 // the search, pass that position as resumeAt.
-func (c *Console) searchRecords(v *visitor, t *metav1.Topic, partitions []partitionStatus, at offsetSpec, resumeAt string, f *recordQueryResults) {
+func (c *Console) searchRecords(
+	v *visitor, t *metav1.Topic, partitions []partitionStatus, at offsetSpec, resumeAt string, f *recordQueryResults,
+) {
 	var from, offset int64 = 0, -1
 	if resumeAt != "" {
 		if _, err := fmt.Sscanf(resumeAt, "%d.%d", &from, &offset); err != nil {
-			f.Problems = append(f.Problems, "cannot continue the record search: the link is invalid; start a new search")
+			f.Problems = append(f.Problems,
+				"cannot continue the record search: the link is invalid; start a new search")
 			return
 		}
 	}
-	s := &recordSearch{console: c, visitor: v, topic: t, results: f, lowercaseQuery: []byte(strings.ToLower(f.Query)), deadline: time.Now().Add(searchTimeMax)}
+	s := &recordSearch{
+		console:        c,
+		visitor:        v,
+		topic:          t,
+		results:        f,
+		lowercaseQuery: []byte(strings.ToLower(f.Query)),
+		deadline:       time.Now().Add(searchTimeMax),
+	}
 	for i := range partitions {
 		p := &partitions[i]
 		if int64(p.PartitionNumber) < from {
@@ -211,11 +237,15 @@ func (c *Console) searchRecords(v *visitor, t *metav1.Topic, partitions []partit
 		}
 		if next, reachedEnd := s.searchPartition(p, here); !reachedEnd {
 			f.ResumeSearchAt = fmt.Sprintf("%d.%d", p.PartitionNumber, next)
-			f.Caption = fmt.Sprintf("%s searched, %d found. The search paused at offset %s in partition %d, whose end offset is %s", pluralize(int(s.recordsScanned), "record"), len(f.Records), formatNumber(max(next, p.Start)), p.PartitionNumber, formatNumber(p.End))
+			f.Caption = fmt.Sprintf(
+				"%s searched, %d found. The search paused at offset %s in partition %d, whose end offset is %s",
+				pluralize(int(s.recordsScanned), "record"), len(f.Records), formatNumber(max(next, p.Start)),
+				p.PartitionNumber, formatNumber(p.End))
 			return
 		}
 	}
-	f.Caption = fmt.Sprintf("%s searched, %d found. The search is complete", pluralize(int(s.recordsScanned), "record"), len(f.Records))
+	f.Caption = fmt.Sprintf("%s searched, %d found. The search is complete",
+		pluralize(int(s.recordsScanned), "record"), len(f.Records))
 }
 
 // recordSearch is the state of a running search.
@@ -248,7 +278,8 @@ func (s *recordSearch) searchPartition(p *partitionStatus, at offsetSpec) (next 
 		return len(s.results.Records) < recordsPerPageMax && time.Now().Before(s.deadline)
 	})
 	if err != nil {
-		s.results.Problems = append(s.results.Problems, fmt.Sprintf("cannot finish searching partition %d: %s", p.PartitionNumber, errorMessage(err)))
+		s.results.Problems = append(s.results.Problems,
+			fmt.Sprintf("cannot finish searching partition %d: %s", p.PartitionNumber, errorMessage(err)))
 		return p.End, true
 	}
 	return next, next >= p.End
@@ -273,7 +304,13 @@ func (c *Console) serveRecordDownload(w http.ResponseWriter, r *http.Request, v 
 	defer cancel()
 	to := offset + 1
 	var found *storedRecord
-	if _, err := c.scanRecords(ctx, &multiraftv1.ReadRequest{TopicId: t.GetTopicId(), Partition: partitions[0].PartitionNumber, From: &multiraftv1.ReadRequest_Offset{Offset: offset}, ToOffset: &to},
+	if _, err := c.scanRecords(ctx,
+		&multiraftv1.ReadRequest{
+			TopicId:   t.GetTopicId(),
+			Partition: partitions[0].PartitionNumber,
+			From:      &multiraftv1.ReadRequest_Offset{Offset: offset},
+			ToOffset:  &to,
+		},
 		func(r *storedRecord) bool {
 			found = r
 			return false
@@ -284,7 +321,8 @@ func (c *Console) serveRecordDownload(w http.ResponseWriter, r *http.Request, v 
 		return nil, usageError(fmt.Sprintf("there is no record at offset %d", offset))
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
-	w.Header().Set("Content-Disposition", fmt.Sprintf("attachment; filename=%s-%d-%d", t.GetName(), partitions[0].PartitionNumber, offset))
+	w.Header().Set("Content-Disposition",
+		fmt.Sprintf("attachment; filename=%s-%d-%d", t.GetName(), partitions[0].PartitionNumber, offset))
 	_, _ = w.Write(found.Value) // fails only if the client has disconnected
 	return nil, nil
 }

@@ -44,7 +44,12 @@ func (m offsetReset) OffsetChange() int64 {
 }
 
 func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
-	p := offsetResetPage{Group: r.FormValue("group"), Topic: r.FormValue("topic"), Target: r.FormValue("to"), Partition: strings.TrimSpace(r.FormValue("partition"))}
+	p := offsetResetPage{
+		Group:     r.FormValue("group"),
+		Topic:     r.FormValue("topic"),
+		Target:    r.FormValue("to"),
+		Partition: strings.TrimSpace(r.FormValue("partition")),
+	}
 	to, err := parseOffsetSpec(p.Target, time.Now())
 	if err != nil {
 		return nil, err
@@ -80,7 +85,12 @@ func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request
 		}
 	}
 	for _, info := range topic.GetPartitions() {
-		m := offsetReset{Partition: info.GetPartition(), CommittedOffset: was[info.GetPartition()], StartOffset: info.GetLogStart(), EndOffset: info.CommittedEnd()}
+		m := offsetReset{
+			Partition:       info.GetPartition(),
+			CommittedOffset: was[info.GetPartition()],
+			StartOffset:     info.GetLogStart(),
+			EndOffset:       info.CommittedEnd(),
+		}
 		m.NewOffset, err = c.resolveOffset(ctx, p.TopicID, m, to)
 		if err != nil {
 			return nil, err
@@ -118,7 +128,14 @@ func (c *Console) resolveOffset(ctx context.Context, topic uint64, m offsetReset
 	if m.StartOffset == m.EndOffset {
 		return found, nil
 	}
-	_, err := c.scanRecords(ctx, &multiraftv1.ReadRequest{TopicId: topic, Partition: m.Partition, ToOffset: &m.EndOffset, MaxBytes: 1, From: &multiraftv1.ReadRequest_TimestampMs{TimestampMs: to.value}},
+	_, err := c.scanRecords(ctx,
+		&multiraftv1.ReadRequest{
+			TopicId:   topic,
+			Partition: m.Partition,
+			ToOffset:  &m.EndOffset,
+			MaxBytes:  1,
+			From:      &multiraftv1.ReadRequest_TimestampMs{TimestampMs: to.value},
+		},
 		func(r *storedRecord) bool {
 			found = r.Offset
 			return false
@@ -151,7 +168,8 @@ func (c *Console) serveOffsetResetCommit(w http.ResponseWriter, r *http.Request,
 	for _, to := range r.PostForm["to"] {
 		o := &multiraftv1.OffsetToCommit{TopicId: uint64(id)}
 		if _, err := fmt.Sscanf(to, "%d:%d", &o.Partition, &o.Offset); err != nil {
-			return nil, usageError(fmt.Sprintf("cannot reset the consumer group's offsets: the target %.40q must have the form PARTITION:OFFSET", to))
+			return nil, usageError(fmt.Sprintf(
+				"cannot reset the consumer group's offsets: the target %.40q must have the form PARTITION:OFFSET", to))
 		}
 		req.Offsets = append(req.Offsets, o)
 	}

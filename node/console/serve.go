@@ -26,8 +26,12 @@ var templates = parseTemplates()
 
 func parseTemplates() map[string]*template.Template {
 	all := map[string]*template.Template{}
-	frame := template.Must(template.New("frame.html").Funcs(templateFuncs).ParseFS(pageFiles, "pages/frame.html", "pages/parts.html"))
-	for _, name := range []string{"home", "groups", "group", "topic", "reset", "trace", "error", "form", "settings", "deleted", "users", "acls", "tail"} {
+	frame := template.Must(template.New("frame.html").Funcs(templateFuncs).ParseFS(pageFiles, "pages/frame.html",
+		"pages/parts.html"))
+	for _, name := range []string{
+		"home", "groups", "group", "topic", "reset", "trace", "error", "form", "settings", "deleted",
+		"users", "acls", "tail",
+	} {
 		all[name] = template.Must(template.Must(frame.Clone()).ParseFS(pageFiles, "pages/"+name+".html"))
 	}
 	return all
@@ -63,7 +67,10 @@ func (c *Console) routes() http.Handler {
 	topics := topicAdminPages{c}
 	users := userAndACLPages{c}
 	// Map order does not matter.
-	for name, kind := range map[string]string{"page.css": "text/css; charset=utf-8", "page.js": "text/javascript; charset=utf-8"} {
+	for name, kind := range map[string]string{
+		"page.css": "text/css; charset=utf-8",
+		"page.js":  "text/javascript; charset=utf-8",
+	} {
 		mux.HandleFunc("GET /"+name, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", kind)
 			w.Header().Set("Cache-Control", "max-age=300")
@@ -72,16 +79,27 @@ func (c *Console) routes() http.Handler {
 	}
 	// Map order does not matter.
 	for pattern, look := range map[string]pageFunc{
-		"GET /{$}": c.serveHome, "GET /groups": c.serveConsumerGroups, "GET /group": c.serveConsumerGroup, "GET /topic": c.serveTopic,
+		"GET /{$}":      c.serveHome,
+		"GET /groups":   c.serveConsumerGroups,
+		"GET /group":    c.serveConsumerGroup,
+		"GET /topic":    c.serveTopic,
 		"GET /settings": topics.serveSettings,
 	} {
 		mux.HandleFunc(pattern, c.pageHandler(look))
 	}
 	// Map order does not matter.
 	for pattern, act := range map[string]pageFunc{
-		"GET /record": c.serveRecordDownload, "GET /trace": c.serveTrace, "GET /reset": c.serveOffsetResetPreview,
-		"POST /reset": c.serveOffsetResetCommit, "POST /create": c.serveCreateTopic, "POST /append": c.serveAppend, "POST /lead": c.serveTransferLeader,
-		"GET /tail": c.serveTail, "GET /deleted": topics.serveDeletedTopics, "GET /users": users.serveUsers, "GET /acls": users.serveACLs,
+		"GET /record":  c.serveRecordDownload,
+		"GET /trace":   c.serveTrace,
+		"GET /reset":   c.serveOffsetResetPreview,
+		"POST /reset":  c.serveOffsetResetCommit,
+		"POST /create": c.serveCreateTopic,
+		"POST /append": c.serveAppend,
+		"POST /lead":   c.serveTransferLeader,
+		"GET /tail":    c.serveTail,
+		"GET /deleted": topics.serveDeletedTopics,
+		"GET /users":   users.serveUsers,
+		"GET /acls":    users.serveACLs,
 	} {
 		mux.HandleFunc(pattern, c.pageHandler(requireDataAndAdminAccess(act)))
 	}
@@ -98,7 +116,8 @@ func (c *Console) routes() http.Handler {
 		"POST /add-acl":        {addACLForm, users.addACL},
 		"POST /remove-acl":     {removeACLForm, users.removeACL},
 	} {
-		mux.HandleFunc(strings.Replace(pattern, "POST", "GET", 1), c.pageHandler(requireDataAndAdminAccess(a.serveForm)))
+		mux.HandleFunc(strings.Replace(pattern, "POST", "GET", 1),
+			c.pageHandler(requireDataAndAdminAccess(a.serveForm)))
 		mux.HandleFunc(pattern, c.pageHandler(requireDataAndAdminAccess(a.serveSubmission)))
 	}
 	return withCrossOriginProtection(mux)
@@ -123,7 +142,12 @@ func (c *Console) pageHandler(page pageFunc) http.HandlerFunc {
 		v, err := c.authenticate(r)
 		if err != nil {
 			w.Header().Set("WWW-Authenticate", `Basic realm="multiraftd", charset="UTF-8"`)
-			c.render(w, r, v, &pageToRender{templateName: "error", title: "Log in", templateData: errorPage{Message: errorMessage(err)}, httpStatus: http.StatusUnauthorized})
+			c.render(w, r, v, &pageToRender{
+				templateName: "error",
+				title:        "Log in",
+				templateData: errorPage{Message: errorMessage(err)},
+				httpStatus:   http.StatusUnauthorized,
+			})
 			return
 		}
 		var s *pageToRender
@@ -131,7 +155,16 @@ func (c *Console) pageHandler(page pageFunc) http.HandlerFunc {
 			s, err = page(w, r.WithContext(v.ctx), v)
 		}
 		if err != nil {
-			s = &pageToRender{templateName: "error", title: "Request failed", templateData: errorPage{Message: errorMessage(err), IsRemoteVisitor: errors.Is(err, errRemoteBrowserDenied), RequestHost: shellSafeHost(r.Host)}, httpStatus: httpStatusOf(err)}
+			s = &pageToRender{
+				templateName: "error",
+				title:        "Request failed",
+				templateData: errorPage{
+					Message:         errorMessage(err),
+					IsRemoteVisitor: errors.Is(err, errRemoteBrowserDenied),
+					RequestHost:     shellSafeHost(r.Host),
+				},
+				httpStatus: httpStatusOf(err),
+			}
 		}
 		if s != nil {
 			c.render(w, r, v, s)
@@ -175,7 +208,16 @@ func shellSafeHost(host string) string {
 }
 
 func (c *Console) render(w http.ResponseWriter, r *http.Request, v *visitor, s *pageToRender) {
-	f := pageLayout{Title: s.title, Node: uint64(c.cfg.Node), Cluster: c.cfg.Cluster, Version: c.cfg.Version, User: v.caller.User, CanModify: v.hasDataAndAdminAccess, AutoRefresh: s.autoRefresh, Page: s.templateData}
+	f := pageLayout{
+		Title:       s.title,
+		Node:        uint64(c.cfg.Node),
+		Cluster:     c.cfg.Cluster,
+		Version:     c.cfg.Version,
+		User:        v.caller.User,
+		CanModify:   v.hasDataAndAdminAccess,
+		AutoRefresh: s.autoRefresh,
+		Page:        s.templateData,
+	}
 	if !c.cfg.Gate.On() {
 		f.User = ""
 	}
@@ -219,10 +261,17 @@ func errorMessage(err error) string {
 }
 
 var httpStatusByGRPCCode = map[codes.Code]int{
-	codes.InvalidArgument: http.StatusBadRequest, codes.NotFound: http.StatusNotFound, codes.AlreadyExists: http.StatusConflict,
-	codes.FailedPrecondition: http.StatusConflict, codes.PermissionDenied: http.StatusForbidden, codes.Unauthenticated: http.StatusUnauthorized,
-	codes.ResourceExhausted: http.StatusTooManyRequests, codes.Unavailable: http.StatusServiceUnavailable, codes.DeadlineExceeded: http.StatusGatewayTimeout,
-	codes.OutOfRange: http.StatusBadRequest, codes.Aborted: http.StatusGatewayTimeout,
+	codes.InvalidArgument:    http.StatusBadRequest,
+	codes.NotFound:           http.StatusNotFound,
+	codes.AlreadyExists:      http.StatusConflict,
+	codes.FailedPrecondition: http.StatusConflict,
+	codes.PermissionDenied:   http.StatusForbidden,
+	codes.Unauthenticated:    http.StatusUnauthorized,
+	codes.ResourceExhausted:  http.StatusTooManyRequests,
+	codes.Unavailable:        http.StatusServiceUnavailable,
+	codes.DeadlineExceeded:   http.StatusGatewayTimeout,
+	codes.OutOfRange:         http.StatusBadRequest,
+	codes.Aborted:            http.StatusGatewayTimeout,
 }
 
 func httpStatusOf(err error) int {

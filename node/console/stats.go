@@ -62,7 +62,12 @@ func (c *Console) fetchClusterStats(ctx context.Context) (*clusterStats, error) 
 	found := c.cfg.Services.Survey(ctx)
 	now.raftGroupStatuses = found.Groups
 	before := c.history.addClusterOffsetSample(now)
-	f := &clusterStats{raftGroupStatuses: found.Groups, outOfSyncNodes: found.OutOfSync, oldestTransactions: found.OldestTransactions, topicsByID: make(map[uint64]topicStats, len(meta.Topics()))}
+	f := &clusterStats{
+		raftGroupStatuses:  found.Groups,
+		outOfSyncNodes:     found.OutOfSync,
+		oldestTransactions: found.OldestTransactions,
+		topicsByID:         make(map[uint64]topicStats, len(meta.Topics())),
+	}
 	leads := map[raftcore.NodeID]int{}
 	for _, g := range found.Groups {
 		leads[g.Leader]++
@@ -76,7 +81,13 @@ func (c *Console) fetchClusterStats(ctx context.Context) (*clusterStats, error) 
 	}
 	for _, n := range meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
-		f.Nodes = append(f.Nodes, nodeStats{Node: n, IsUp: found.Nodes[id] != nil, IsLocalNode: id == c.cfg.Node, LeaderCount: leads[id], StatusResponse: found.Nodes[id]})
+		f.Nodes = append(f.Nodes, nodeStats{
+			Node:           n,
+			IsUp:           found.Nodes[id] != nil,
+			IsLocalNode:    id == c.cfg.Node,
+			LeaderCount:    leads[id],
+			StatusResponse: found.Nodes[id],
+		})
 	}
 	c.history.recordDiskChanges(f.Nodes, time.Now())
 	return f, nil
@@ -85,7 +96,12 @@ func (c *Console) fetchClusterStats(ctx context.Context) (*clusterStats, error) 
 // summarizeTopic sums the statistics of a topic's partitions. It computes the append rate from the
 // growth of the end offsets between the two samples.
 func (f *clusterStats) summarizeTopic(t *metav1.Topic, before, now endOffsetsSample) topicStats {
-	all := topicStats{Name: t.GetName(), Partitions: len(t.GetPartitions()), RecordsPerSecond: -1, ReplicationKnown: true}
+	all := topicStats{
+		Name:             t.GetName(),
+		Partitions:       len(t.GetPartitions()),
+		RecordsPerSecond: -1,
+		ReplicationKnown: true,
+	}
 	seconds := now.at.Sub(before.at).Seconds()
 	for _, p := range t.GetPartitions() {
 		id := raftcore.GroupID(p.GetGroupId())
@@ -118,7 +134,9 @@ func (f *clusterStats) statsOf(t *metav1.Topic) topicStats {
 }
 
 func findRaftGroupStatus(all []api.Standing, g raftcore.GroupID) (api.Standing, bool) {
-	i, ok := slices.BinarySearchFunc(all, g, func(st api.Standing, id raftcore.GroupID) int { return cmp.Compare(st.Group, id) })
+	i, ok := slices.BinarySearchFunc(all, g, func(st api.Standing, id raftcore.GroupID) int {
+		return cmp.Compare(st.Group, id)
+	})
 	if !ok {
 		return api.Standing{}, false
 	}
@@ -127,7 +145,8 @@ func findRaftGroupStatus(all []api.Standing, g raftcore.GroupID) (api.Standing, 
 
 // DiskBarWidth returns the width of the disk usage bar, from 0 to 60.
 func (n nodeStats) DiskBarWidth() svgLength {
-	return svgLength(60 * (1 - float64(n.StatusResponse.GetDiskFreeBytes())/float64(max(n.StatusResponse.GetDiskBytes(), 1))))
+	return svgLength(
+		60 * (1 - float64(n.StatusResponse.GetDiskFreeBytes())/float64(max(n.StatusResponse.GetDiskBytes(), 1))))
 }
 
 // DiskLow reports whether the node rejects appends for lack of disk space.

@@ -93,7 +93,8 @@ func (p topicPage) LastPartition() int { return p.Partitions - 1 }
 // ResumeSearchQuery returns the URL query that resumes a paused record search at position
 // ("PARTITION.OFFSET").
 func (p topicPage) ResumeSearchQuery(position string) template.URL {
-	return encodeQuery("name", p.Name, "partition", p.RecordResults.Partition, "from", p.RecordResults.From, "find", p.RecordResults.Query, "on", position)
+	return encodeQuery("name", p.Name, "partition", p.RecordResults.Partition, "from", p.RecordResults.From, "find",
+		p.RecordResults.Query, "on", position)
 }
 
 // requestedTopic returns the topic that a request names. A visitor without the Describe permission
@@ -107,10 +108,12 @@ func (c *Console) requestedTopic(r *http.Request, v *visitor) (*metav1.Topic, er
 	}
 	t, ok := c.cfg.Meta().TopicByName(name)
 	if !ok {
-		return nil, usageError(fmt.Sprintf("topic %.80q does not exist, or this node has not received its metadata yet", name))
+		return nil, usageError(fmt.Sprintf("topic %.80q does not exist, or this node has not received its metadata yet",
+			name))
 	}
 	if id := r.FormValue("topic_id"); id != "" && id != strconv.FormatUint(t.GetTopicId(), 10) {
-		return nil, usageError(fmt.Sprintf("topic %s was deleted and re-created after the page was loaded; open the topic again", name))
+		return nil, usageError(fmt.Sprintf(
+			"topic %s was deleted and re-created after the page was loaded; open the topic again", name))
 	}
 	return t, nil
 }
@@ -121,7 +124,13 @@ func (c *Console) serveTopic(_ http.ResponseWriter, r *http.Request, v *visitor)
 		return nil, err
 	}
 	awaitRefreshes(r.Context(), c.statsCache.refreshIfStale(c), c.consumerLagCache.refreshIfStale(c))
-	p := topicPage{ID: t.GetTopicId(), ReplicationFactor: t.GetReplicas(), Retention: formatCleanupPolicy(t.GetConfig()), IsCompacted: t.GetConfig().GetCompacting(), Settings: t.GetConfig().GetSettings()}
+	p := topicPage{
+		ID:                t.GetTopicId(),
+		ReplicationFactor: t.GetReplicas(),
+		Retention:         formatCleanupPolicy(t.GetConfig()),
+		IsCompacted:       t.GetConfig().GetCompacting(),
+		Settings:          t.GetConfig().GetSettings(),
+	}
 	partitions := c.partitionStatuses(t)
 	p.RecordResults, p.ReadDeniedReason = c.browseOrSearchRecords(r, v, t, partitions)
 	p.topicStats = sumPartitionStats(t, partitions)
@@ -135,12 +144,18 @@ func (c *Console) serveTopic(_ http.ResponseWriter, r *http.Request, v *visitor)
 	}
 	for i := range partitions {
 		open := partitions[i].OldestTransaction
-		if open != nil && c.cfg.Gate.Sees(v.ctx, acl.Resource{Kind: acl.TransactionalID, Name: open.GetTransactionalId()}) {
+		if open != nil &&
+			c.cfg.Gate.Sees(v.ctx, acl.Resource{Kind: acl.TransactionalID, Name: open.GetTransactionalId()}) {
 			partitions[i].BlockingID = open.GetTransactionalId()
 		}
 	}
 	p.PartitionRows = paginate(partitions, r, len(partitions))
-	return &pageToRender{templateName: "topic", title: t.GetName(), autoRefresh: p.RecordResults.autoRefreshes(), templateData: p}, nil
+	return &pageToRender{
+		templateName: "topic",
+		title:        t.GetName(),
+		autoRefresh:  p.RecordResults.autoRefreshes(),
+		templateData: p,
+	}, nil
 }
 
 func sumPartitionStats(t *metav1.Topic, partitions []partitionStatus) topicStats {
@@ -253,7 +268,11 @@ type topicForm struct {
 }
 
 func (c *Console) defaultTopicForm() topicForm {
-	return topicForm{RequestID: rand.Text(), Partitions: strconv.Itoa(topicdefaults.PartitionCount), Replicas: strconv.Itoa(min(max(len(c.liveNodes()), 1), topicdefaults.ReplicationFactor))}
+	return topicForm{
+		RequestID:  rand.Text(),
+		Partitions: strconv.Itoa(topicdefaults.PartitionCount),
+		Replicas:   strconv.Itoa(min(max(len(c.liveNodes()), 1), topicdefaults.ReplicationFactor)),
+	}
 }
 
 func (c *Console) serveCreateTopic(w http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
@@ -267,8 +286,16 @@ func (c *Console) serveCreateTopic(w http.ResponseWriter, r *http.Request, v *vi
 		return nil, failed
 	}
 	again := s.templateData.(homePage)
-	again.CreateTopicForm = topicForm{rand.Text(), r.FormValue("name"), r.FormValue("partitions"), r.FormValue("replicas"), r.FormValue("days"), r.FormValue("cleanup"), errorMessage(err)}
-	return &pageToRender{templateName: s.templateName, title: "Cannot create the topic", templateData: again, httpStatus: httpStatusOf(err)}, nil
+	again.CreateTopicForm = topicForm{
+		rand.Text(), r.FormValue("name"), r.FormValue("partitions"), r.FormValue("replicas"), r.FormValue("days"),
+		r.FormValue("cleanup"), errorMessage(err),
+	}
+	return &pageToRender{
+		templateName: s.templateName,
+		title:        "Cannot create the topic",
+		templateData: again,
+		httpStatus:   httpStatusOf(err),
+	}, nil
 }
 
 // createTopicFromForm creates the topic that the submitted form describes.
@@ -287,13 +314,20 @@ func (c *Console) createTopicFromForm(r *http.Request, v *visitor) error {
 	}
 	var settings []*multiraftv1.TopicSetting
 	if policy := r.FormValue("cleanup"); policy == metadata.CompactPolicy && days > 0 {
-		return usageError("the cleanup policy compact ignores the retention: leave the retention empty, or select compact,delete")
+		return usageError(
+			"the cleanup policy compact ignores the retention: leave the retention empty, or select compact,delete")
 	} else if policy != "" && policy != metadata.DeletePolicy {
 		settings = []*multiraftv1.TopicSetting{{Name: metadata.SettingCleanupPolicy, Value: &policy}}
 	}
 	id := [16]byte([]byte(fmt.Sprintf("%-16.16s", r.FormValue("request"))))
-	resp, err := c.adminClient.CreateTopic(v.ctx, &multiraftv1.CreateTopicRequest{Name: r.FormValue("name"), Partitions: uint32(partitions), Replicas: uint32(replicas), RequestId: id[:], Settings: settings,
-		Retention: &multiraftv1.Retention{RetentionMs: days * (24 * time.Hour).Milliseconds()}})
+	resp, err := c.adminClient.CreateTopic(v.ctx, &multiraftv1.CreateTopicRequest{
+		Name:       r.FormValue("name"),
+		Partitions: uint32(partitions),
+		Replicas:   uint32(replicas),
+		RequestId:  id[:],
+		Settings:   settings,
+		Retention:  &multiraftv1.Retention{RetentionMs: days * (24 * time.Hour).Milliseconds()},
+	})
 	if err == nil {
 		c.awaitTopicChange(v.ctx, resp.GetTopicId(), func(t *metav1.Topic) bool { return t != nil })
 	}
@@ -304,7 +338,8 @@ func (c *Console) createTopicFromForm(r *http.Request, v *visitor) error {
 func parseFormInt(r *http.Request, field string, minValue, maxValue int64) (int64, error) {
 	n, err := strconv.ParseInt(cmp.Or(strings.TrimSpace(r.FormValue(field)), "0"), 10, 64)
 	if err != nil || n < minValue || n > maxValue {
-		return 0, usageError(fmt.Sprintf("the field %q must be a number from %d to %d, not %.40q", field, minValue, maxValue, r.FormValue(field)))
+		return 0, usageError(fmt.Sprintf("the field %q must be a number from %d to %d, not %.40q",
+			field, minValue, maxValue, r.FormValue(field)))
 	}
 	return n, nil
 }
@@ -324,7 +359,11 @@ func (c *Console) serveTransferLeader(w http.ResponseWriter, r *http.Request, v 
 		}
 	}
 	name := r.FormValue("topic")
-	if _, err := c.adminClient.TransferLeader(v.ctx, &multiraftv1.TransferLeaderRequest{Topic: name, Partition: uint32(number), NodeId: uint64(to)}); err != nil {
+	if _, err := c.adminClient.TransferLeader(v.ctx, &multiraftv1.TransferLeaderRequest{
+		Topic:     name,
+		Partition: uint32(number),
+		NodeId:    uint64(to),
+	}); err != nil {
 		return nil, err
 	}
 	c.statsCache.invalidate()
@@ -353,8 +392,12 @@ func (c *Console) serveAppend(w http.ResponseWriter, r *http.Request, v *visitor
 		}
 	}
 	at := newTraceContext()
-	resp, err := c.logClient.AppendOnce(v.ctx, &multiraftv1.AppendOnceRequest{Item: &multiraftv1.AppendItem{TopicId: t.GetTopicId(), Partition: uint32(number), Traceparent: at.Traceparent(),
-		Content: &multiraftv1.AppendItem_Records{Records: &multiraftv1.RecordList{Records: []*multiraftv1.Record{rec}}}}})
+	resp, err := c.logClient.AppendOnce(v.ctx, &multiraftv1.AppendOnceRequest{
+		Item: &multiraftv1.AppendItem{TopicId: t.GetTopicId(), Partition: uint32(number), Traceparent: at.Traceparent(),
+			Content: &multiraftv1.AppendItem_Records{
+				Records: &multiraftv1.RecordList{Records: []*multiraftv1.Record{rec}},
+			}},
+	})
 	if err != nil {
 		return nil, err
 	}

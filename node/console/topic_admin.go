@@ -60,7 +60,14 @@ func (a topicAdminPages) topicFromForm(r *http.Request, v *visitor) (*metav1.Top
 	if access.IsDeniedByACL(err) {
 		// Record the denial in the audit log here. The gRPC services normally do that, but this
 		// request never reaches them.
-		a.console.cfg.Gate.Note(access.Event{Who: v.caller, Act: "submit-form " + r.URL.Path, Decision: access.Refused, Why: err, Operation: "submit-form", Target: r.URL.Path})
+		a.console.cfg.Gate.Note(access.Event{
+			Who:       v.caller,
+			Act:       "submit-form " + r.URL.Path,
+			Decision:  access.Refused,
+			Why:       err,
+			Operation: "submit-form",
+			Target:    r.URL.Path,
+		})
 	}
 	return t, err
 }
@@ -84,11 +91,19 @@ type settingRow struct {
 // setting and its value in t.
 func (a topicAdminPages) settingRows(v *visitor, t *metav1.Topic) (rows []settingRow, err error) {
 	// The default of max.message.bytes is the node's record size limit, which Describe returns.
-	described, err := a.console.logClient.Describe(v.ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: t.GetTopicId()}, Partitions: []uint32{0}})
+	described, err := a.console.logClient.Describe(v.ctx, &multiraftv1.DescribeRequest{
+		Topic:      &multiraftv1.DescribeRequest_TopicId{TopicId: t.GetTopicId()},
+		Partitions: []uint32{0},
+	})
 	if err != nil {
 		return nil, err
 	}
-	properties := settings.TopicProperties{Config: t.GetConfig(), ReplicationFactor: int(t.GetReplicas()), RecordBytesMax: int(described.GetRecordBytesMax()), ClusterVersion: a.console.cfg.Meta().Version()}
+	properties := settings.TopicProperties{
+		Config:            t.GetConfig(),
+		ReplicationFactor: int(t.GetReplicas()),
+		RecordBytesMax:    int(described.GetRecordBytesMax()),
+		ClusterVersion:    a.console.cfg.Meta().Version(),
+	}
 	for i := range settings.KafkaTopicSettings {
 		s := &settings.KafkaTopicSettings[i]
 		row := settingRow{Setting: s, DefaultValue: s.Default(properties)}
@@ -128,7 +143,10 @@ func (a topicAdminPages) serveSettings(_ http.ResponseWriter, r *http.Request, v
 
 // settingCanDeleteRecords reports whether changing a setting can make the cluster delete records.
 func settingCanDeleteRecords(setting string) bool {
-	return slices.Contains([]string{settings.RetentionMs, settings.RetentionBytes, metadata.SettingCleanupPolicy, compaction.SettingDeleteRetentionMs, compaction.SettingMinLagMs}, setting)
+	return slices.Contains([]string{
+		settings.RetentionMs, settings.RetentionBytes, metadata.SettingCleanupPolicy,
+		compaction.SettingDeleteRetentionMs, compaction.SettingMinLagMs,
+	}, setting)
 }
 
 func errUnknownSetting(name string) error {
@@ -149,9 +167,20 @@ func (a topicAdminPages) editSettingForm(r *http.Request, v *visitor) (*formPage
 		return nil, errUnknownSetting(r.FormValue("setting"))
 	}
 	s := rows[i]
-	f := &formPage{Title: "Change setting", Subject: s.Name + " of " + t.GetName(), Text: []string{s.Description}, ResetLabel: "Reset to default",
-		Fields:    []formField{{Name: "value", Label: s.Name, Value: s.Value, Hint: "Default: " + cmp.Or(s.DefaultValue, "empty")}},
-		SubmitURL: topicURL(r.URL.Path, t, "setting", s.Name), CancelURL: pageURL("/settings", "name", t.GetName())}
+	f := &formPage{
+		Title:      "Change setting",
+		Subject:    s.Name + " of " + t.GetName(),
+		Text:       []string{s.Description},
+		ResetLabel: "Reset to default",
+		Fields: []formField{{
+			Name:  "value",
+			Label: s.Name,
+			Value: s.Value,
+			Hint:  "Default: " + cmp.Or(s.DefaultValue, "empty"),
+		}},
+		SubmitURL: topicURL(r.URL.Path, t, "setting", s.Name),
+		CancelURL: pageURL("/settings", "name", t.GetName()),
+	}
 	if settingCanDeleteRecords(s.Name) {
 		f.ConfirmName = t.GetName()
 		f.Text = append(f.Text, "Changing or resetting this setting can delete records permanently.")
@@ -179,16 +208,21 @@ func (a topicAdminPages) editSetting(r *http.Request, v *visitor) (string, error
 			return "", err
 		}
 	}
-	resp, err := a.console.adminClient.AlterTopic(v.ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_TopicId{TopicId: t.GetTopicId()}, Settings: []*multiraftv1.TopicSetting{change}})
+	resp, err := a.console.adminClient.AlterTopic(v.ctx, &multiraftv1.AlterTopicRequest{
+		Topic:    &multiraftv1.AlterTopicRequest_TopicId{TopicId: t.GetTopicId()},
+		Settings: []*multiraftv1.TopicSetting{change},
+	})
 	if err != nil {
 		return "", err
 	}
 	a.console.awaitTopicChange(v.ctx, t.GetTopicId(), func(t *metav1.Topic) bool {
 		cfg := t.GetConfig()
-		return cfg.GetRetentionMs() == resp.GetRetention().GetRetentionMs() && cfg.GetRetentionBytes() == resp.GetRetention().GetRetentionBytes() &&
-			slices.EqualFunc(cfg.GetSettings(), resp.GetSettings(), func(a *metav1.TopicSetting, b *multiraftv1.TopicSetting) bool {
-				return a.GetName() == b.GetName() && a.GetValue() == b.GetValue()
-			})
+		return cfg.GetRetentionMs() == resp.GetRetention().GetRetentionMs() &&
+			cfg.GetRetentionBytes() == resp.GetRetention().GetRetentionBytes() &&
+			slices.EqualFunc(cfg.GetSettings(), resp.GetSettings(),
+				func(a *metav1.TopicSetting, b *multiraftv1.TopicSetting) bool {
+					return a.GetName() == b.GetName() && a.GetValue() == b.GetValue()
+				})
 	})
 	return pageURL("/settings", "name", t.GetName(), "done", "setting-changed"), nil
 }
@@ -199,9 +233,25 @@ func (a topicAdminPages) addPartitionsForm(r *http.Request, v *visitor) (*formPa
 		return nil, err
 	}
 	n := len(t.GetPartitions())
-	return &formPage{Title: "Add partitions", Subject: t.GetName(), ConfirmName: t.GetName(), SubmitURL: topicURL(r.URL.Path, t), CancelURL: pageURL("/topic", "name", t.GetName()),
-		Text:   []string{"The topic has " + pluralize(n, "partition") + ". Partitions cannot be removed. After the change, new records with an existing key can go to a different partition."},
-		Fields: []formField{{Name: "partitions", Label: "Total number of partitions", Type: "number", Value: strconv.Itoa(n + 1), Required: true}}}, nil
+	return &formPage{
+		Title:       "Add partitions",
+		Subject:     t.GetName(),
+		ConfirmName: t.GetName(),
+		SubmitURL:   topicURL(r.URL.Path, t),
+		CancelURL:   pageURL("/topic", "name", t.GetName()),
+		Text: []string{
+			"The topic has " + pluralize(n, "partition") +
+				". Partitions cannot be removed. After the change, new records with an existing key can go to a " +
+				"different partition.",
+		},
+		Fields: []formField{{
+			Name:     "partitions",
+			Label:    "Total number of partitions",
+			Type:     "number",
+			Value:    strconv.Itoa(n + 1),
+			Required: true,
+		}},
+	}, nil
 }
 
 func (a topicAdminPages) addPartitions(r *http.Request, v *visitor) (string, error) {
@@ -213,14 +263,20 @@ func (a topicAdminPages) addPartitions(r *http.Request, v *visitor) (string, err
 	if err = cmp.Or(err, checkConfirmation(r, t.GetName())); err != nil {
 		return "", err
 	}
-	resp, err := a.console.adminClient.AddPartitions(v.ctx, &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_TopicId{TopicId: t.GetTopicId()}, Partitions: uint32(n)})
+	resp, err := a.console.adminClient.AddPartitions(v.ctx, &multiraftv1.AddPartitionsRequest{
+		Topic:      &multiraftv1.AddPartitionsRequest_TopicId{TopicId: t.GetTopicId()},
+		Partitions: uint32(n),
+	})
 	if err != nil {
 		return "", err
 	}
 	if resp.GetUnchanged() {
-		return "", usageError(fmt.Sprintf("no partitions were added: the topic already has %s", pluralize(n, "partition")))
+		return "", usageError(fmt.Sprintf("no partitions were added: the topic already has %s",
+			pluralize(n, "partition")))
 	}
-	a.console.awaitTopicChange(v.ctx, t.GetTopicId(), func(t *metav1.Topic) bool { return len(t.GetPartitions()) >= int(n) })
+	a.console.awaitTopicChange(v.ctx, t.GetTopicId(), func(t *metav1.Topic) bool {
+		return len(t.GetPartitions()) >= int(n)
+	})
 	return pageURL("/topic", "name", t.GetName(), "done", "partitions-added"), nil
 }
 
@@ -235,10 +291,19 @@ func (a topicAdminPages) deleteTopicForm(r *http.Request, v *visitor) (*formPage
 	}
 	undo := "The deletion is permanent, because this cluster does not keep deleted topics."
 	if deleted.GetKeepMs() > 0 {
-		undo = "You can undelete the topic for " + formatDuration(time.Duration(deleted.GetKeepMs())*time.Millisecond) + "."
+		undo = "You can undelete the topic for " + formatDuration(time.Duration(deleted.GetKeepMs())*time.Millisecond) +
+			"."
 	}
-	return &formPage{Title: "Delete topic", Subject: t.GetName(), ConfirmName: t.GetName(), SubmitURL: topicURL(r.URL.Path, t), CancelURL: pageURL("/topic", "name", t.GetName()),
-		Text: []string{"The topic and all its records are deleted, and clients can no longer use the topic. " + undo}}, nil
+	return &formPage{
+		Title:       "Delete topic",
+		Subject:     t.GetName(),
+		ConfirmName: t.GetName(),
+		SubmitURL:   topicURL(r.URL.Path, t),
+		CancelURL:   pageURL("/topic", "name", t.GetName()),
+		Text: []string{
+			"The topic and all its records are deleted, and clients can no longer use the topic. " + undo,
+		},
+	}, nil
 }
 
 func (a topicAdminPages) deleteTopic(r *http.Request, v *visitor) (string, error) {
@@ -249,7 +314,9 @@ func (a topicAdminPages) deleteTopic(r *http.Request, v *visitor) (string, error
 	if err := checkConfirmation(r, t.GetName()); err != nil {
 		return "", err
 	}
-	resp, err := a.console.adminClient.DeleteTopic(v.ctx, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: t.GetTopicId()}})
+	resp, err := a.console.adminClient.DeleteTopic(v.ctx, &multiraftv1.DeleteTopicRequest{
+		Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: t.GetTopicId()},
+	})
 	if err != nil {
 		return "", err
 	}
@@ -265,7 +332,11 @@ func (a topicAdminPages) serveDeletedTopics(_ http.ResponseWriter, r *http.Reque
 	if err != nil {
 		return nil, err
 	}
-	return &pageToRender{templateName: "deleted", title: "Deleted topics", templateData: searchAndPaginate(resp.GetTopics(), r, (*multiraftv1.DeletedTopicSummary).GetName)}, nil
+	return &pageToRender{
+		templateName: "deleted",
+		title:        "Deleted topics",
+		templateData: searchAndPaginate(resp.GetTopics(), r, (*multiraftv1.DeletedTopicSummary).GetName),
+	}, nil
 }
 
 func (a topicAdminPages) undeleteTopicForm(r *http.Request, v *visitor) (*formPage, error) {
@@ -276,8 +347,12 @@ func (a topicAdminPages) undeleteTopicForm(r *http.Request, v *visitor) (*formPa
 	for _, t := range resp.GetTopics() {
 		if strconv.FormatUint(t.GetTopicId(), 10) == r.FormValue("topic_id") {
 			return &formPage{Title: "Undelete topic", Subject: t.GetName(), CancelURL: "/deleted",
-				Text:   []string{"The topic returns with its records, settings and committed offsets."},
-				Fields: []formField{{Name: "new_name", Label: "New name", Hint: "Leave empty to keep the name. A new name is required if another topic has taken the name."}}}, nil
+				Text: []string{"The topic returns with its records, settings and committed offsets."},
+				Fields: []formField{{
+					Name:  "new_name",
+					Label: "New name",
+					Hint:  "Leave empty to keep the name. A new name is required if another topic has taken the name.",
+				}}}, nil
 		}
 	}
 	return nil, usageError("cannot undelete the topic: the topic is not in the list of deleted topics")
@@ -288,7 +363,10 @@ func (a topicAdminPages) undeleteTopic(r *http.Request, v *visitor) (string, err
 	if err != nil {
 		return "", err
 	}
-	resp, err := a.console.adminClient.UndeleteTopic(v.ctx, &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: uint64(id)}, NewName: strings.TrimSpace(r.FormValue("new_name"))})
+	resp, err := a.console.adminClient.UndeleteTopic(v.ctx, &multiraftv1.UndeleteTopicRequest{
+		Topic:   &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: uint64(id)},
+		NewName: strings.TrimSpace(r.FormValue("new_name")),
+	})
 	if err != nil {
 		return "", err
 	}

@@ -63,7 +63,12 @@ type spanWithNodeID struct {
 }
 
 func (c *Console) serveTrace(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
-	d := traceDiagram{ID: strings.ToLower(r.FormValue("id")), Topic: r.FormValue("topic"), Partition: r.FormValue("partition"), Offset: r.FormValue("offset")}
+	d := traceDiagram{
+		ID:        strings.ToLower(r.FormValue("id")),
+		Topic:     r.FormValue("topic"),
+		Partition: r.FormValue("partition"),
+		Offset:    r.FormValue("offset"),
+	}
 	// Call GetTrace only for its permission check. The spans are collected from all nodes below.
 	if _, err := c.adminClient.GetTrace(v.ctx, &multiraftv1.GetTraceRequest{TraceId: d.ID}); err != nil {
 		return nil, err
@@ -83,7 +88,9 @@ func (d *traceDiagram) layOutBars(spans []spanWithNodeID) {
 	if len(spans) == 0 {
 		return
 	}
-	slices.SortStableFunc(spans, func(a, b spanWithNodeID) int { return cmp.Compare(a.GetStartUnixNano(), b.GetStartUnixNano()) })
+	slices.SortStableFunc(spans, func(a, b spanWithNodeID) int {
+		return cmp.Compare(a.GetStartUnixNano(), b.GetStartUnixNano())
+	})
 	begin := spans[0].GetStartUnixNano()
 	end := int64(0)
 	known := map[string]bool{}
@@ -115,13 +122,23 @@ func (d *traceDiagram) layOutBars(spans []spanWithNodeID) {
 	d.Duration = formatNanos(end - begin)
 	d.Height = len(d.Bars)*rowHeight + 24
 	for i := range 5 {
-		d.AxisTicks = append(d.AxisTicks, timeAxisTick{svgLength(timeAxisStartX + timeAxisWidth*float64(i)/4), formatNanos((end - begin) * int64(i) / 4)})
+		d.AxisTicks = append(d.AxisTicks, timeAxisTick{
+			svgLength(timeAxisStartX + timeAxisWidth*float64(i)/4),
+			formatNanos((end - begin) * int64(i) / 4),
+		})
 	}
 }
 
 func (d *traceDiagram) addBar(s spanWithNodeID, depth int, begin int64, scale float64) {
-	b := traceSpanBar{Name: s.GetName(), Node: fmt.Sprintf("node %d", s.node), Duration: formatNanos(s.GetEndUnixNano() - s.GetStartUnixNano()), Color: (s.node - 1) % 5,
-		Indent: svgLength(min(depth, indentDepthMax) * 10), Y: svgLength(len(d.Bars)*rowHeight + 22), FailureMessage: s.GetFailure()}
+	b := traceSpanBar{
+		Name:           s.GetName(),
+		Node:           fmt.Sprintf("node %d", s.node),
+		Duration:       formatNanos(s.GetEndUnixNano() - s.GetStartUnixNano()),
+		Color:          (s.node - 1) % 5,
+		Indent:         svgLength(min(depth, indentDepthMax) * 10),
+		Y:              svgLength(len(d.Bars)*rowHeight + 22),
+		FailureMessage: s.GetFailure(),
+	}
 	b.X = svgLength(timeAxisStartX + float64(s.GetStartUnixNano()-begin)*scale)
 	b.Width = svgLength(max(float64(s.GetEndUnixNano()-s.GetStartUnixNano())*scale, 1.5))
 	b.LabelPosition = "after"

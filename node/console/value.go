@@ -70,7 +70,9 @@ func isPrintable(b []byte) bool {
 	if !utf8.Valid(b) {
 		return false
 	}
-	return !bytes.ContainsFunc(truncateUTF8(b, expandedValueBytesMax), func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) })
+	return !bytes.ContainsFunc(truncateUTF8(b, expandedValueBytesMax), func(r rune) bool {
+		return unicode.IsControl(r) && !unicode.IsSpace(r)
+	})
 }
 
 // indentJSON returns b indented if it is a JSON object or array of moderate size, and "" otherwise.
@@ -111,8 +113,16 @@ type displayHeader struct {
 }
 
 func formatRecord(partition uint32, r *storedRecord) displayRecord {
-	s := displayRecord{Partition: partition, Offset: r.Offset, StoredMs: r.storedAtMs, TimeMs: r.TimestampMillis, Key: formatValue(r.Key), Value: formatValue(r.Value),
-		OmittedHeaders: max(0, len(r.Headers)-headersShownMax), sizeBytes: r.Bytes()}
+	s := displayRecord{
+		Partition:      partition,
+		Offset:         r.Offset,
+		StoredMs:       r.storedAtMs,
+		TimeMs:         r.TimestampMillis,
+		Key:            formatValue(r.Key),
+		Value:          formatValue(r.Value),
+		OmittedHeaders: max(0, len(r.Headers)-headersShownMax),
+		sizeBytes:      r.Bytes(),
+	}
 	for _, h := range r.Headers[:len(r.Headers)-s.OmittedHeaders] {
 		value := formatValue(h.Value)
 		value.Expanded = "" // a header shows only its preview

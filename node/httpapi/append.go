@@ -39,7 +39,8 @@ func (h *Handler) serveAppend(w http.ResponseWriter, r *http.Request, q url.Valu
 	if q.Has("key") {
 		key = []byte(q.Get("key"))
 	}
-	batch, err := encodeBatch(recordbatch.Record{Key: key, Headers: headers, TimestampMillis: time.Now().UnixMilli()}, body, q.Get("split"))
+	batch, err := encodeBatch(recordbatch.Record{Key: key, Headers: headers, TimestampMillis: time.Now().UnixMilli()},
+		body, q.Get("split"))
 	if err != nil {
 		writeBadRequest(w, "%v", err)
 		return
@@ -52,8 +53,12 @@ func (h *Handler) serveAppend(w http.ResponseWriter, r *http.Request, q url.Valu
 	if partition < 0 {
 		partition = choosePartition(key, len(t.GetPartitions()))
 	}
-	item := &multiraftv1.AppendItem{TopicId: t.GetTopicId(), Partition: uint32(partition), Traceparent: r.Header.Get("Traceparent"),
-		Content: &multiraftv1.AppendItem_Batch{Batch: batch}}
+	item := &multiraftv1.AppendItem{
+		TopicId:     t.GetTopicId(),
+		Partition:   uint32(partition),
+		Traceparent: r.Header.Get("Traceparent"),
+		Content:     &multiraftv1.AppendItem_Batch{Batch: batch},
+	}
 	resp, err := h.logClient.AppendOnce(r.Context(), &multiraftv1.AppendOnceRequest{Item: item})
 	if status.Code(err) == codes.Aborted {
 		// Aborted means that the outcome of the append is unknown. Report it as a timeout, which an
@@ -90,10 +95,12 @@ func encodeBatch(template recordbatch.Record, body []byte, split string) ([]byte
 			}
 		}
 	default:
-		return nil, fmt.Errorf("invalid parameter split=%.100q: use split=lines, or omit split to store the body as one record", split)
+		return nil, fmt.Errorf(
+			"invalid parameter split=%.100q: use split=lines, or omit split to store the body as one record", split)
 	}
 	if batch.Len() > batchBytesMax {
-		return nil, errors.New("the records exceed the batch size limit of 8 MiB, counting each record's key, headers and about 10 bytes of overhead; send fewer or smaller records per request")
+		return nil, errors.New("the records exceed the batch size limit of 8 MiB, counting each record's key, " +
+			"headers and about 10 bytes of overhead; send fewer or smaller records per request")
 	}
 	return batch.Batch(recordbatch.None)
 }

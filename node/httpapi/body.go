@@ -28,7 +28,8 @@ func readDecodedBody(w http.ResponseWriter, r *http.Request) (body []byte, ok bo
 	var tooLong *http.MaxBytesError
 	switch {
 	case errors.As(err, &tooLong):
-		http.Error(w, "the request body exceeds the limit of 8 MiB, as sent or after decompression; send the records in several requests", http.StatusRequestEntityTooLarge)
+		http.Error(w, "the request body exceeds the limit of 8 MiB, as sent or after decompression; "+
+			"send the records in several requests", http.StatusRequestEntityTooLarge)
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		http.Error(w, "the request body did not arrive in time; nothing was stored", http.StatusRequestTimeout)
 	case err != nil:
@@ -50,7 +51,8 @@ func parseContentEncoding(header string) (isGzip bool, err error) {
 				continue
 			}
 		}
-		return false, fmt.Errorf("unsupported Content-Encoding %.100q: send the body uncompressed, or compressed once with gzip; nothing was stored", header)
+		return false, fmt.Errorf("unsupported Content-Encoding %.100q: send the body uncompressed, "+
+			"or compressed once with gzip; nothing was stored", header)
 	}
 	return isGzip, nil
 }

@@ -71,8 +71,10 @@ func (h *Handler) serveEventStream(w http.ResponseWriter, r *http.Request, param
 
 func checkStreamPartitionLimit(t *multiraftv1.DescribeResponse, partitions int) error {
 	if partitions > partitionsPerStreamMax {
-		return status.Errorf(codes.InvalidArgument, "cannot stream topic %s: the topic has %d partitions, but one request can stream "+
-			"at most %d; select a partition, for example with partition=0", t.GetName(), partitions, partitionsPerStreamMax)
+		return status.Errorf(codes.InvalidArgument,
+			"cannot stream topic %s: the topic has %d partitions, but one request can stream "+
+				"at most %d; select a partition, for example with partition=0",
+			t.GetName(), partitions, partitionsPerStreamMax)
 	}
 	return nil
 }
@@ -100,7 +102,9 @@ func (s *sseStream) startPartitionReaders(ctx context.Context, partitions []int,
 
 // tailPartition reads one partition until ctx is done. It first sends the start offset, or an
 // error, to the opened channel. It then sends each record to s.events.
-func (s *sseStream) tailPartition(ctx context.Context, params readParams, index, partition int, opened chan<- partitionReadEvent) {
+func (s *sseStream) tailPartition(
+	ctx context.Context, params readParams, index, partition int, opened chan<- partitionReadEvent,
+) {
 	pass := func(e partitionReadEvent) error {
 		select {
 		case s.events <- e:
@@ -118,7 +122,8 @@ func (s *sseStream) tailPartition(ctx context.Context, params readParams, index,
 		return pass(partitionReadEvent{partitionIndex: index, record: r, nextOffset: r.Offset + 1})
 	})
 	if err == nil {
-		err = status.Errorf(codes.Unavailable, "the stream of partition %d ended unexpectedly; reconnect to resume", partition)
+		err = status.Errorf(codes.Unavailable, "the stream of partition %d ended unexpectedly; reconnect to resume",
+			partition)
 	}
 	if !started {
 		opened <- partitionReadEvent{err: err}
@@ -144,7 +149,8 @@ func (s *sseStream) writeEvents(ctx context.Context, w http.ResponseWriter, allP
 		if failure != nil {
 			text = appendErrorEvent(text, status.Convert(failure).Message())
 		}
-		if _, err := w.Write(text); err != nil || http.NewResponseController(w).Flush() != nil || failure != nil || s.params.recordLimit > 0 && sent == s.params.recordLimit {
+		if _, err := w.Write(text); err != nil || http.NewResponseController(w).Flush() != nil || failure != nil ||
+			s.params.recordLimit > 0 && sent == s.params.recordLimit {
 			return
 		}
 		text = text[:0]
@@ -169,7 +175,9 @@ func (s *sseStream) writeEvents(ctx context.Context, w http.ResponseWriter, allP
 // startReadingNewPartitions checks whether the topic has gained partitions. It starts to read each
 // new partition from its first record.
 func (s *sseStream) startReadingNewPartitions(ctx context.Context) error {
-	t, err := s.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: s.params.topic.GetTopicId()}})
+	t, err := s.logClient.Describe(ctx, &multiraftv1.DescribeRequest{
+		Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: s.params.topic.GetTopicId()},
+	})
 	if code := status.Code(err); code == codes.Unavailable || code == codes.DeadlineExceeded {
 		return nil // transient; the next poll for new partitions retries
 	}
@@ -230,7 +238,8 @@ func parseLastEventID(id string, params readParams) ([]startPositionSetter, erro
 	places := make([]startPositionSetter, len(params.partitions))
 	parts := strings.Split(id, ",")
 	if len(parts) > len(places) {
-		return nil, fmt.Errorf("cannot resume the stream: the Last-Event-ID header has offsets for %d partitions, but the URL selects only %d; reconnect with the original URL, or omit the header", len(parts), len(places))
+		return nil, fmt.Errorf("cannot resume the stream: the Last-Event-ID header has offsets for %d partitions, "+
+			"but the URL selects only %d; reconnect with the original URL, or omit the header", len(parts), len(places))
 	}
 	for i := range places {
 		switch {

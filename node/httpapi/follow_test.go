@@ -18,7 +18,11 @@ import (
 // The ID of every server-sent event must hold the offsets of all partitions, so that a client can
 // resume from it. The stream must send an ID even before the first record.
 func TestEventIDHoldsAllPartitionOffsets(t *testing.T) {
-	s := &sseStream{params: readParams{partitions: []int{0, 1}, recordLimit: 1}, nextOffsets: []int64{7, 1}, events: make(chan partitionReadEvent, 1)}
+	s := &sseStream{
+		params:      readParams{partitions: []int{0, 1}, recordLimit: 1},
+		nextOffsets: []int64{7, 1},
+		events:      make(chan partitionReadEvent, 1),
+	}
 	s.events <- partitionReadEvent{partitionIndex: 1, record: &recordbatch.Record{Offset: 1}, nextOffset: 2}
 	w := httptest.NewRecorder()
 	s.writeEvents(t.Context(), w, false)
@@ -33,14 +37,21 @@ func TestRejectLetsEventSourceReconnect(t *testing.T) {
 	for _, c := range []struct {
 		accept     string
 		code, want int
-	}{{"text/event-stream", 503, 200}, {"text/event-stream", 429, 200}, {"text/event-stream", 404, 404}, {"*/*", 503, 503}} {
+	}{
+		{"text/event-stream", 503, 200},
+		{"text/event-stream", 429, 200},
+		{"text/event-stream", 404, 404},
+		{"*/*", 503, 503},
+	} {
 		w := httptest.NewRecorder()
 		r := httptest.NewRequest(http.MethodGet, "/", nil)
 		r.Header.Set("Accept", c.accept)
 		Reject(w, r, "the reason", c.code)
 		text := w.Body.String()
-		if w.Code != c.want || !strings.Contains(text, "the reason") || strings.HasPrefix(text, "retry: ") != (c.want == 200) {
-			t.Errorf("Reject(%d, Accept %s) = %d %q, want %d with the reason (retry field: %t)", c.code, c.accept, w.Code, text, c.want, c.want == 200)
+		if w.Code != c.want || !strings.Contains(text, "the reason") ||
+			strings.HasPrefix(text, "retry: ") != (c.want == 200) {
+			t.Errorf("Reject(%d, Accept %s) = %d %q, want %d with the reason (retry field: %t)",
+				c.code, c.accept, w.Code, text, c.want, c.want == 200)
 		}
 	}
 }

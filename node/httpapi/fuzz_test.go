@@ -15,7 +15,13 @@ import (
 // FuzzStartPosition fuzzes the "from" URL parameter and the Last-Event-ID header. Every value that
 // is accepted must yield a valid start position.
 func FuzzStartPosition(f *testing.F) {
-	for _, s := range [][2]string{{"start", ""}, {"-10", "1,2"}, {"2026-12-24T07:00:00Z", ",5"}, {"x", "9223372036854775808,1"}, {"-9223372036854775808", "-1,0"}} {
+	for _, s := range [][2]string{
+		{"start", ""},
+		{"-10", "1,2"},
+		{"2026-12-24T07:00:00Z", ",5"},
+		{"x", "9223372036854775808,1"},
+		{"-9223372036854775808", "-1,0"},
+	} {
 		f.Add(s[0], s[1])
 	}
 	f.Fuzz(func(t *testing.T, from, id string) {
@@ -31,7 +37,8 @@ func FuzzStartPosition(f *testing.F) {
 			req := new(multiraftv1.ReadRequest)
 			p(req, &multiraftv1.PartitionInfo{HighWatermark: 7, LogStart: 3})
 			if req.GetFrom() == nil || req.GetOffset() < 0 {
-				t.Errorf("from=%q with Last-Event-ID %q built request %v, want a start position and no negative offset", from, id, req)
+				t.Errorf("from=%q with Last-Event-ID %q built request %v, want a start position and no negative offset",
+					from, id, req)
 			}
 		}
 	})
@@ -50,9 +57,13 @@ func FuzzAppendRequest(f *testing.F) {
 		}
 		_, followErr := parseBool(q, "follow")
 		headers, headerErr := parseRecordHeaders(q[recordHeaderParameter])
-		batch, batchErr := encodeBatch(recordbatch.Record{Key: []byte(q.Get("key")), Headers: headers}, body, q.Get("split"))
+		batch, batchErr := encodeBatch(recordbatch.Record{Key: []byte(q.Get("key")), Headers: headers},
+			body, q.Get("split"))
 		if errors.Join(err, followErr, headerErr, batchErr) == nil {
-			_, err = recordbatch.Validate(batch, recordbatch.Limits{RecordBytesMax: batchBytesMax, BatchBytesMax: batchBytesMax})
+			_, err = recordbatch.Validate(batch, recordbatch.Limits{
+				RecordBytesMax: batchBytesMax,
+				BatchBytesMax:  batchBytesMax,
+			})
 			testkit.Must(t, err)
 		}
 	})

@@ -15,14 +15,19 @@ func TestReadCompactedTopic(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		s := newFixture(t)
 		ctx := testkit.Context(t)
-		_, _, err := s.client.CreateTopicOf(ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{Name: "c", Partitions: 1, Replicas: 1,
-			Settings: map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1"}})
+		_, _, err := s.client.CreateTopicOf(ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{
+			Name:       "c",
+			Partitions: 1,
+			Replicas:   1,
+			Settings:   map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1"},
+		})
 		must(t, err)
 		const path = "/v1/topics/c/records"
 		s.assertResponse("POST", path, "v", http.StatusBadRequest, "has no key")
 		s.assertResponse("POST", path+"?key=empty", "old", http.StatusOK, `"offset":0`)
 		s.assertResponse("POST", path+"?key=empty", "", http.StatusOK, `"offset":1`)
-		_, err = s.client.AppendOnce(ctx, "c", 0, client.Record{Key: []byte("deleted"), Value: []byte("old")}, client.Record{Key: []byte("deleted")})
+		_, err = s.client.AppendOnce(ctx, "c", 0, client.Record{Key: []byte("deleted"), Value: []byte("old")},
+			client.Record{Key: []byte("deleted")})
 		must(t, err)
 		testkit.Eventually(t, "the topic is compacted", func() bool {
 			desc, err := s.client.Describe(ctx, "c", true)
@@ -45,7 +50,8 @@ func TestReadCompactedTopic(t *testing.T) {
 		} {
 			code, text := s.sendHTTPRequest("GET", path+x.query, "", "Last-Event-ID", x.lastEventID)
 			for _, part := range x.want {
-				if code != http.StatusOK || strings.Count(text, `"offset"`) != len(x.want) || !strings.Contains(text, part) {
+				if code != http.StatusOK || strings.Count(text, `"offset"`) != len(x.want) ||
+					!strings.Contains(text, part) {
 					t.Errorf("GET %s = %d %s, want 200 with exactly the records %q", path+x.query, code, text, x.want)
 				}
 			}

@@ -35,8 +35,13 @@ type Handler struct {
 
 // New returns a handler that calls the log and admin services through conn.
 func New(conn grpc.ClientConnInterface) *Handler {
-	h := &Handler{mux: http.NewServeMux(), logClient: multiraftv1.NewLogServiceClient(conn), adminClient: multiraftv1.NewAdminServiceClient(conn),
-		appendSemaphore: make(chan struct{}, concurrentAppendsMax), readSemaphore: make(chan struct{}, concurrentReadsMax)}
+	h := &Handler{
+		mux:             http.NewServeMux(),
+		logClient:       multiraftv1.NewLogServiceClient(conn),
+		adminClient:     multiraftv1.NewAdminServiceClient(conn),
+		appendSemaphore: make(chan struct{}, concurrentAppendsMax),
+		readSemaphore:   make(chan struct{}, concurrentReadsMax),
+	}
 	for _, route := range h.routes() {
 		h.mux.Handle(route.pattern, route)
 	}
@@ -48,8 +53,10 @@ func (h *Handler) routes() []route {
 	return []route{
 		{"GET /v1/openapi.json", nil, serveOpenAPI},
 		{"GET /v1/topics", nil, h.serveTopicList},
-		{"POST /v1/topics/{topic}/records", []string{"key", "partition", "split", recordHeaderParameter}, limitConcurrency(h.appendSemaphore, h.serveAppend)},
-		{"GET /v1/topics/{topic}/records", []string{"partition", "from", "limit", "follow", "uncommitted"}, limitConcurrency(h.readSemaphore, h.serveRead)},
+		{"POST /v1/topics/{topic}/records", []string{"key", "partition", "split", recordHeaderParameter},
+			limitConcurrency(h.appendSemaphore, h.serveAppend)},
+		{"GET /v1/topics/{topic}/records", []string{"partition", "from", "limit", "follow", "uncommitted"},
+			limitConcurrency(h.readSemaphore, h.serveRead)},
 	}
 }
 
@@ -96,7 +103,9 @@ func limitConcurrency(slots chan struct{}, serve queryHandler) queryHandler {
 			defer func() { <-slots }()
 			serve(w, r, q)
 		default:
-			Reject(w, r, fmt.Sprintf("too many concurrent HTTP %s requests for records on this node (limit %d); retry later", r.Method, cap(slots)), http.StatusTooManyRequests)
+			Reject(w, r,
+				fmt.Sprintf("too many concurrent HTTP %s requests for records on this node (limit %d); retry later",
+					r.Method, cap(slots)), http.StatusTooManyRequests)
 		}
 	}
 }
@@ -104,10 +113,17 @@ func limitConcurrency(slots chan struct{}, serve queryHandler) queryHandler {
 // httpStatusByGRPCCode maps gRPC codes to HTTP statuses, as google.api.http does. Other codes map
 // to 500.
 var httpStatusByGRPCCode = map[codes.Code]int{
-	codes.InvalidArgument: http.StatusBadRequest, codes.OutOfRange: http.StatusBadRequest, codes.FailedPrecondition: http.StatusBadRequest,
-	codes.Unauthenticated: http.StatusUnauthorized, codes.PermissionDenied: http.StatusForbidden, codes.NotFound: http.StatusNotFound,
-	codes.AlreadyExists: http.StatusConflict, codes.Aborted: http.StatusConflict, codes.ResourceExhausted: http.StatusTooManyRequests,
-	codes.Unavailable: http.StatusServiceUnavailable, codes.DeadlineExceeded: http.StatusGatewayTimeout,
+	codes.InvalidArgument:    http.StatusBadRequest,
+	codes.OutOfRange:         http.StatusBadRequest,
+	codes.FailedPrecondition: http.StatusBadRequest,
+	codes.Unauthenticated:    http.StatusUnauthorized,
+	codes.PermissionDenied:   http.StatusForbidden,
+	codes.NotFound:           http.StatusNotFound,
+	codes.AlreadyExists:      http.StatusConflict,
+	codes.Aborted:            http.StatusConflict,
+	codes.ResourceExhausted:  http.StatusTooManyRequests,
+	codes.Unavailable:        http.StatusServiceUnavailable,
+	codes.DeadlineExceeded:   http.StatusGatewayTimeout,
 }
 
 func writeError(w http.ResponseWriter, r *http.Request, err error) {
@@ -132,10 +148,12 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 // reconnects after a status other than 200. If the error is transient, Reject responds to such a
 // request with status 200 and an error event. The browser then reconnects after a second.
 func Reject(w http.ResponseWriter, r *http.Request, message string, code int) {
-	if (code == http.StatusTooManyRequests || code == http.StatusServiceUnavailable) && w.Header().Get("Retry-After") == "" {
+	if (code == http.StatusTooManyRequests || code == http.StatusServiceUnavailable) &&
+		w.Header().Get("Retry-After") == "" {
 		w.Header().Set("Retry-After", "1")
 	}
-	transient := code == http.StatusTooManyRequests || code == http.StatusConflict || code >= http.StatusInternalServerError
+	transient := code == http.StatusTooManyRequests || code == http.StatusConflict ||
+		code >= http.StatusInternalServerError
 	if !transient || r.Method != http.MethodGet || !acceptsEventStream(r) {
 		http.Error(w, message, code)
 		return
@@ -176,15 +194,22 @@ func (h *Handler) serveTopicList(w http.ResponseWriter, r *http.Request, _ url.V
 
 // resolveTopic returns the topic and partition that a request names. The partition is -1 if none is
 // given.
-func (h *Handler) resolveTopic(r *http.Request, q url.Values) (t *multiraftv1.DescribeResponse, partition int, err error) {
-	t, err = h.logClient.Describe(r.Context(), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: r.PathValue("topic")}, Linearizable: r.Method == http.MethodGet})
+func (h *Handler) resolveTopic(
+	r *http.Request, q url.Values,
+) (t *multiraftv1.DescribeResponse, partition int, err error) {
+	t, err = h.logClient.Describe(r.Context(), &multiraftv1.DescribeRequest{
+		Topic:        &multiraftv1.DescribeRequest_Name{Name: r.PathValue("topic")},
+		Linearizable: r.Method == http.MethodGet,
+	})
 	text := q.Get("partition")
 	if err != nil || text == "" {
 		return t, -1, err
 	}
 	partition, err = strconv.Atoi(text)
 	if err != nil || partition < 0 || partition >= len(t.GetPartitions()) {
-		return nil, 0, status.Errorf(codes.InvalidArgument, "invalid parameter partition=%.100q: topic %s has partitions 0 to %d", text, t.GetName(), len(t.GetPartitions())-1)
+		return nil, 0, status.Errorf(codes.InvalidArgument,
+			"invalid parameter partition=%.100q: topic %s has partitions 0 to %d",
+			text, t.GetName(), len(t.GetPartitions())-1)
 	}
 	return t, partition, nil
 }

@@ -18,7 +18,9 @@ import (
 
 func TestErrorsSetRetryAfter(t *testing.T) {
 	withDelay := func(d time.Duration) error {
-		st, err := status.New(codes.ResourceExhausted, "over quota").WithDetails(&errdetails.RetryInfo{RetryDelay: durationpb.New(d)})
+		st, err := status.New(codes.ResourceExhausted, "over quota").WithDetails(&errdetails.RetryInfo{
+			RetryDelay: durationpb.New(d),
+		})
 		testkit.Must(t, err)
 		return st.Err()
 	}
@@ -26,8 +28,12 @@ func TestErrorsSetRetryAfter(t *testing.T) {
 		err  error
 		want string
 	}{
-		{withDelay(50 * time.Millisecond), "1"}, {withDelay(2 * time.Second), "2"}, {withDelay(2001 * time.Millisecond), "3"},
-		{status.Error(codes.ResourceExhausted, "full"), "1"}, {status.Error(codes.Unavailable, "no leader"), "1"}, {errors.New("other"), ""},
+		{withDelay(50 * time.Millisecond), "1"},
+		{withDelay(2 * time.Second), "2"},
+		{withDelay(2001 * time.Millisecond), "3"},
+		{status.Error(codes.ResourceExhausted, "full"), "1"},
+		{status.Error(codes.Unavailable, "no leader"), "1"},
+		{errors.New("other"), ""},
 	} {
 		w := httptest.NewRecorder()
 		writeError(w, httptest.NewRequest(http.MethodPost, "/", nil), c.err)

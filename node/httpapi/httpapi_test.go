@@ -85,8 +85,10 @@ func TestCurlAppendsAndReads(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		s := newFixture(t)
-		s.assertResponse("POST", "/v1/topics/t/records?partition=0", "hello", 200, `{"partition":0,"offset":1,"count":1}`)
-		s.assertResponse("POST", "/v1/topics/t/records?partition=0&split=lines&key=k", "a\r\nb\n", 200, `{"partition":0,"offset":2,"count":2}`)
+		s.assertResponse("POST", "/v1/topics/t/records?partition=0", "hello", 200,
+			`{"partition":0,"offset":1,"count":1}`)
+		s.assertResponse("POST", "/v1/topics/t/records?partition=0&split=lines&key=k", "a\r\nb\n", 200,
+			`{"partition":0,"offset":2,"count":2}`)
 		s.assertResponse("GET", "/v1/topics", "", 200, `{"name":"t","partitions":2,"replicas":1}`)
 		for query, want := range map[string]string{
 			"partition=0":                 "first of 0,hello,a,b",
@@ -126,31 +128,42 @@ func TestInvalidRequestsGetHelpfulErrors(t *testing.T) {
 		s.assertResponse("POST", "/v1/topics/t/records?partition=2", "x", 400, "partitions 0 to 1")
 		s.assertResponse("POST", "/v1/topics/t/records?split=words", "x", 400, "use split=lines")
 		s.assertResponse("POST", "/v1/topics/t/records?split=lines", "", 400, "at least one line")
-		s.assertResponse("GET", "/v1/topics/t/records?from=yesterday", "", 400, `the starting point must be "start", "end", an offset`)
+		s.assertResponse("GET", "/v1/topics/t/records?from=yesterday", "", 400,
+			`the starting point must be "start", "end", an offset`)
 		s.assertResponse("GET", "/v1/topics/t/records?limit=many", "", 400, "use a non-negative number")
 		s.assertResponse("GET", "/v1/topics/t/records?follow=true", "", 400, "Last-Event-ID", "Last-Event-ID", "1,2,3")
 		s.assertResponse("POST", "/v1/topics/t/records", strings.Repeat("x", 8<<20+1), 413, "8 MiB")
 		s.assertResponse("POST", "/v1/topics/t/records", strings.Repeat("x", 5<<20), 400, "record")
-		for _, query := range []string{"key=%zz", "key=a;b", "x=%", "key=a&key=b", "partition=0&partition=1", "split=lines&split=",
-			"partition=%0A", "header=a", "header=:b", "header=%FF:b", strings.Repeat("header=a:b&", 101)} {
+		for _, query := range []string{
+			"key=%zz", "key=a;b", "x=%", "key=a&key=b", "partition=0&partition=1", "split=lines&split=",
+			"partition=%0A", "header=a", "header=:b", "header=%FF:b", strings.Repeat("header=a:b&", 101),
+		} {
 			code, text := s.sendHTTPRequest("POST", "/v1/topics/t/records?"+query, "x")
 			if code != 400 || strings.Contains(text, "\n") {
 				t.Errorf("POST records?%s = %d %q, want 400 with a one-line error", query, code, text)
 			}
 		}
-		for _, path := range []string{"?%", "/t/records?from=%zz", "/t/records?limit=1&limit=2", "/t/records?follow=maybe"} {
+		for _, path := range []string{
+			"?%", "/t/records?from=%zz", "/t/records?limit=1&limit=2", "/t/records?follow=maybe",
+		} {
 			s.assertResponse("GET", "/v1/topics"+path, "", 400, "")
 		}
 		// The request must be rejected for exceeding the batch size limit. Each of its million lines
 		// would become a record with the 100 kB key, 100 GB in total.
-		s.assertResponse("POST", "/v1/topics/t/records?split=lines&key="+strings.Repeat("k", 100_000), strings.Repeat("\n", 1<<20), 400, "batch size limit")
+		s.assertResponse("POST", "/v1/topics/t/records?split=lines&key="+strings.Repeat("k", 100_000),
+			strings.Repeat("\n", 1<<20), 400, "batch size limit")
 		valid := gzipped(t, "x")
-		for _, body := range []string{"", "plain text, not gzip", valid[:len(valid)-1], valid + "trailing bytes", valid[:len(valid)-8] + "checksum"} {
+		for _, body := range []string{
+			"", "plain text, not gzip",
+			valid[:len(valid)-1], valid + "trailing bytes", valid[:len(valid)-8] + "checksum",
+		} {
 			s.assertResponse("POST", "/v1/topics/t/records", body, 400, "invalid gzip data", "Content-Encoding", "gzip")
 		}
-		s.assertResponse("POST", "/v1/topics/t/records", strings.Repeat(gzipped(t, strings.Repeat("x", 1<<20)), 1000), 413, "8 MiB", "Content-Encoding", "gzip")
+		s.assertResponse("POST", "/v1/topics/t/records", strings.Repeat(gzipped(t, strings.Repeat("x", 1<<20)), 1000),
+			413, "8 MiB", "Content-Encoding", "gzip")
 		for _, encoding := range []string{"br", "deflate", "gzip, gzip", "gzip, zstd"} {
-			s.assertResponse("POST", "/v1/topics/t/records", valid, 415, "unsupported Content-Encoding", "Content-Encoding", encoding)
+			s.assertResponse("POST", "/v1/topics/t/records", valid, 415, "unsupported Content-Encoding",
+				"Content-Encoding", encoding)
 		}
 		if _, text := s.sendHTTPRequest("GET", "/v1/topics/t/records?from=1", ""); text != "" {
 			t.Errorf("a rejected request stored %.100s", text)
@@ -166,7 +179,8 @@ func TestCrossSiteRequestsAreRejected(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		s := newFixture(t)
-		s.assertResponse("POST", "/v1/topics/t/records", "x", 403, "cross-origin", "Origin", "https://elsewhere.example", "Sec-Fetch-Site", "cross-site")
+		s.assertResponse("POST", "/v1/topics/t/records", "x", 403, "cross-origin", "Origin",
+			"https://elsewhere.example", "Sec-Fetch-Site", "cross-site")
 		s.assertResponse("GET", "/v1/topics", "", 403, "use localhost", "Host", "elsewhere.example")
 		s.assertResponse("GET", "/v1/topics", "", 200, "t", "Host", "localhost:7090")
 	})
@@ -174,7 +188,9 @@ func TestCrossSiteRequestsAreRejected(t *testing.T) {
 
 // readServerSentEvents opens an event stream that resumes after lastEventID. Once the stream is
 // open, it calls afterOpen. It returns the IDs and data of the next count events.
-func (s *httpAPIFixture) readServerSentEvents(count int, lastEventID string, afterOpen func()) (ids []string, data string) {
+func (s *httpAPIFixture) readServerSentEvents(
+	count int, lastEventID string, afterOpen func(),
+) (ids []string, data string) {
 	s.t.Helper()
 	ctx, cancel := context.WithCancel(s.t.Context())
 	defer cancel()
@@ -213,7 +229,9 @@ func TestEventStreamResumesFromLastEventID(t *testing.T) {
 		add("missed")()
 		next, data := s.readServerSentEvents(2, ids[0], add("new"))
 		if ids[0] != "1,2" || next[1] != "1,4" || !strings.Contains(data, "missed") || strings.Contains(data, "seen") {
-			t.Errorf(`event IDs = %v, after resuming %v with data %s, want 1,2, then up to 1,4 with "missed" but not "seen"`, ids, next, data)
+			t.Errorf(
+				`event IDs = %v, after resuming %v with data %s, want 1,2, then up to 1,4 with "missed" but not "seen"`,
+				ids, next, data)
 		}
 	})
 }
@@ -232,8 +250,10 @@ func TestEventStreamIncludesNewPartitions(t *testing.T) {
 			must(t, err)
 		})
 		again, resumed := s.readServerSentEvents(1, "1,1", func() {})
-		if !slices.Equal(ids, []string{"1,1,1"}) || !slices.Equal(again, ids) || !strings.Contains(data, "added") || resumed != data {
-			t.Errorf(`open stream = %v %s, resumed stream = %v %s, want ID 1,1,1 and record "added" in both`, ids, data, again, resumed)
+		if !slices.Equal(ids, []string{"1,1,1"}) || !slices.Equal(again, ids) || !strings.Contains(data, "added") ||
+			resumed != data {
+			t.Errorf(`open stream = %v %s, resumed stream = %v %s, want ID 1,1,1 and record "added" in both`,
+				ids, data, again, resumed)
 		}
 		s.assertResponse("GET", "/v1/topics/t/records?follow=true", "", 400, "offset", "Last-Event-ID", "99,1,1")
 	})
@@ -244,7 +264,10 @@ func TestAppendRejectsIncompleteBody(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		s := newFixture(t)
-		for _, rest := range []string{"Content-Length: 10\r\n\r\nhalf", "Transfer-Encoding: chunked\r\n\r\nzz\r\nbad\r\n"} {
+		for _, rest := range []string{
+			"Content-Length: 10\r\n\r\nhalf",
+			"Transfer-Encoding: chunked\r\n\r\nzz\r\nbad\r\n",
+		} {
 			conn, err := testkit.NetworkOf(t).Dial(t.Context(), strings.TrimPrefix(s.baseURL, "http://"))
 			must(t, err)
 			_, err = io.WriteString(conn, "POST /v1/topics/t/records HTTP/1.1\r\nHost: localhost\r\n"+rest)
@@ -280,7 +303,8 @@ func TestAppendDecodesBodyAndHeaders(t *testing.T) {
 			{"split=lines&header=a:b:c&header=a:&header=n:%FF", "", "x\ny",
 				`"value":"y","headers":[{"key":"a","value":"b:c"},{"key":"a","value":""},{"key":"n","value_base64":"/w=="}]}`},
 		} {
-			s.assertResponse("POST", "/v1/topics/t/records?partition=0&"+c.query, c.body, 200, "offset", "Content-Encoding", c.encoding)
+			s.assertResponse("POST", "/v1/topics/t/records?partition=0&"+c.query, c.body, 200, "offset",
+				"Content-Encoding", c.encoding)
 			s.assertResponse("GET", "/v1/topics/t/records?partition=0&from=-1", "", 200, c.want)
 		}
 		s.assertResponse("GET", "/v1/topics/t/records?follow=True&from=start&limit=1", "", 200, "data: ")
@@ -304,7 +328,8 @@ func TestAppendManyLinesOnEveryNode(t *testing.T) {
 				code, _ := s.sendHTTPRequest("POST", "/v1/topics/t/records", "x")
 				return code == 200
 			})
-			s.assertResponse("POST", "/v1/topics/t/records?split=lines", strings.Repeat("y\n", 200_000), 200, `"count":200000`)
+			s.assertResponse("POST", "/v1/topics/t/records?split=lines", strings.Repeat("y\n", 200_000), 200,
+				`"count":200000`)
 		}
 	})
 }

@@ -75,7 +75,11 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 func TestOpenAPIMatchesResponseFields(t *testing.T) {
 	var records bytes.Buffer
 	for _, b := range [][]byte{[]byte("text"), {0xff}} {
-		testkit.Must(t, recordjson.Write(&records, 0, &recordbatch.Record{Key: b, Value: b, Headers: []recordbatch.Header{{Key: string(b), Value: b}}}))
+		testkit.Must(t, recordjson.Write(&records, 0, &recordbatch.Record{
+			Key:     b,
+			Value:   b,
+			Headers: []recordbatch.Header{{Key: string(b), Value: b}},
+		}))
 	}
 	record := map[string]any{}
 	header := map[string]any{}
@@ -85,7 +89,12 @@ func TestOpenAPIMatchesResponseFields(t *testing.T) {
 	}
 	schemas := fetchOpenAPI(t).Components.Schemas
 	// Map order does not matter.
-	for name, value := range map[string]any{"Topic": topicSummary{}, "Receipt": appendResponse{}, "Record": record, "RecordHeader": header} {
+	for name, value := range map[string]any{
+		"Topic":        topicSummary{},
+		"Receipt":      appendResponse{},
+		"Record":       record,
+		"RecordHeader": header,
+	} {
 		text, err := json.Marshal(value)
 		testkit.Must(t, err)
 		var fields map[string]any

@@ -11,7 +11,8 @@ import (
 // startPositionSetter is a function that sets where a ReadRequest starts to read a partition.
 type startPositionSetter func(*multiraftv1.ReadRequest, *multiraftv1.PartitionInfo)
 
-var errInvalidStartPosition = errors.New("the starting point must be \"start\", \"end\", an offset, -N for the last N records of each partition, or a time such as 2026-12-24T07:00:00Z (in a URL, write + as %2B)")
+var errInvalidStartPosition = errors.New("the starting point must be \"start\", \"end\", an offset, " +
+	"-N for the last N records of each partition, or a time such as 2026-12-24T07:00:00Z (in a URL, write + as %2B)")
 
 func parseStartPosition(text string) (startPositionSetter, error) {
 	switch text {

@@ -41,7 +41,9 @@ func parseQuery(rawQuery string, known []string) (q url.Values, unknown []string
 	for _, name := range known {
 		for _, value := range q[name] {
 			if name != recordHeaderParameter && value != q.Get(name) {
-				return nil, unknown, fmt.Errorf("parameter %s has the conflicting values %.100q and %.100q: specify it once", name, q.Get(name), value)
+				return nil, unknown, fmt.Errorf(
+					"parameter %s has the conflicting values %.100q and %.100q: specify it once",
+					name, q.Get(name), value)
 			}
 		}
 	}
@@ -93,7 +95,8 @@ func parseRecordHeaders(values []string) (headers []recordbatch.Header, err erro
 		}
 		name, value, ok := strings.Cut(text, ":")
 		if !ok || name == "" || !utf8.ValidString(name) {
-			return nil, fmt.Errorf("invalid parameter header=%.100q: use header=NAME:VALUE, with a non-empty name in UTF-8", text)
+			return nil, fmt.Errorf(
+				"invalid parameter header=%.100q: use header=NAME:VALUE, with a non-empty name in UTF-8", text)
 		}
 		headers = append(headers, recordbatch.Header{Key: name, Value: []byte(value)})
 	}

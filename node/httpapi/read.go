@@ -86,17 +86,18 @@ func (h *Handler) writeJSONLines(w http.ResponseWriter, r *http.Request, params 
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	left, begun := params.recordLimit, false
 	for _, p := range params.partitions {
-		err := h.readPartition(r.Context(), params, p, false, func(int64) error { return nil }, func(rec *recordbatch.Record) error {
-			begun = true
-			if err := recordjson.Write(w, uint32(p), rec); err != nil {
-				return err
-			}
-			left--
-			if left == 0 {
-				return errRecordLimitReached
-			}
-			return nil
-		})
+		err := h.readPartition(r.Context(), params, p, false, func(int64) error { return nil },
+			func(rec *recordbatch.Record) error {
+				begun = true
+				if err := recordjson.Write(w, uint32(p), rec); err != nil {
+					return err
+				}
+				left--
+				if left == 0 {
+					return errRecordLimitReached
+				}
+				return nil
+			})
 		switch {
 		case errors.Is(err, errRecordLimitReached):
 			return
@@ -115,10 +116,23 @@ func (h *Handler) writeJSONLines(w http.ResponseWriter, r *http.Request, params 
 
 // readPartition calls onStart with the first offset, and then f for each record. If follow is
 // false, it stops at the current end of the partition. Otherwise it runs until ctx is done.
-func (h *Handler) readPartition(ctx context.Context, params readParams, partition int, follow bool, onStart func(int64) error, f func(*recordbatch.Record) error) error {
+func (h *Handler) readPartition(
+	ctx context.Context,
+	params readParams,
+	partition int,
+	follow bool,
+	onStart func(int64) error,
+	f func(*recordbatch.Record) error,
+) error {
 	ctx, cancel := context.WithCancel(ctx) // ends the RPC if f stops early
 	defer cancel()
-	req := &multiraftv1.ReadRequest{TopicId: params.topic.GetTopicId(), Partition: uint32(partition), Follow: follow, TakesGaps: true, Uncommitted: params.includeUncommitted}
+	req := &multiraftv1.ReadRequest{
+		TopicId:     params.topic.GetTopicId(),
+		Partition:   uint32(partition),
+		Follow:      follow,
+		TakesGaps:   true,
+		Uncommitted: params.includeUncommitted,
+	}
 	params.setStartPosition(req, params.topic.GetPartitions()[partition])
 	rpc, err := h.logClient.Read(ctx, req)
 	if err != nil {

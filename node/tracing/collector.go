@@ -33,7 +33,11 @@ func (e *otelEnvReader) resolveCollectorConfig(configuredEndpoint string) (c col
 		return c, false
 	}
 	if configuredEndpoint != "" {
-		return collectorConfig{endpoint: configuredEndpoint, insecure: true, urlIncludesPath: strings.HasSuffix(configuredEndpoint, tracesPath)}, true
+		return collectorConfig{
+			endpoint:        configuredEndpoint,
+			insecure:        true,
+			urlIncludesPath: strings.HasSuffix(configuredEndpoint, tracesPath),
+		}, true
 	}
 	if e.readChoice([]string{"otlp", "none"}, "OTEL_TRACES_EXPORTER") == "none" {
 		return c, false
@@ -79,7 +83,8 @@ func (e *otelEnvReader) newOTLPExporter(ctx context.Context, c collectorConfig) 
 		if gzip {
 			compression = otlptracehttp.GzipCompression
 		}
-		return otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(c.url()), otlptracehttp.WithTimeout(timeout), otlptracehttp.WithCompression(compression))
+		return otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(c.url()), otlptracehttp.WithTimeout(timeout),
+			otlptracehttp.WithCompression(compression))
 	}
 	opts := []otlptracegrpc.Option{otlptracegrpc.WithTimeout(timeout)}
 	if gzip {

@@ -29,7 +29,8 @@ func readEnv[T any](e *otelEnvReader, parse func(string) (T, error), names ...st
 		if err == nil {
 			return got, true
 		}
-		e.invalidVars = append(e.invalidVars, fmt.Errorf("ignoring invalid environment variable %s=%q: %w", name, text, err))
+		e.invalidVars = append(e.invalidVars,
+			fmt.Errorf("ignoring invalid environment variable %s=%q: %w", name, text, err))
 	}
 	return v, false
 }

@@ -56,12 +56,14 @@ func newExporter(ctx context.Context, c Config) (*exporter, error) {
 			return nil, fmt.Errorf("cannot create the OTLP trace exporter: %w", err)
 		}
 	}
-	res, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithAttributes(resourceAttributes(c)...), resource.WithFromEnv())
+	res, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithAttributes(resourceAttributes(c)...),
+		resource.WithFromEnv())
 	if err != nil { // res still holds the attributes that could be parsed
 		e.invalidVars = append(e.invalidVars, fmt.Errorf("OTEL_RESOURCE_ATTRIBUTES: %w", err))
 	}
 	p := sdktrace.NewTracerProvider(sdktrace.WithResource(res), sdktrace.WithSampler(sdktrace.AlwaysSample()),
-		sdktrace.WithIDGenerator(presetIDGenerator{}), sdktrace.WithRawSpanLimits(e.spanLimits()), sdktrace.WithBatcher(to, e.batchProcessorOptions()...))
+		sdktrace.WithIDGenerator(presetIDGenerator{}), sdktrace.WithRawSpanLimits(e.spanLimits()),
+		sdktrace.WithBatcher(to, e.batchProcessorOptions()...))
 	return &exporter{p, p.Tracer(instrumentationScope, oteltrace.WithInstrumentationVersion(c.Version))}, nil
 }
 
@@ -70,10 +72,12 @@ func (e *otelEnvReader) batchProcessorOptions() []sdktrace.BatchSpanProcessorOpt
 	queue := e.readInt(1, exportQueueSpansMax, sdktrace.DefaultMaxQueueSize, "OTEL_BSP_MAX_QUEUE_SIZE")
 	return []sdktrace.BatchSpanProcessorOption{
 		sdktrace.WithMaxQueueSize(queue),
-		sdktrace.WithMaxExportBatchSize(e.readInt(1, queue, min(queue, sdktrace.DefaultMaxExportBatchSize), "OTEL_BSP_MAX_EXPORT_BATCH_SIZE")),
+		sdktrace.WithMaxExportBatchSize(e.readInt(1, queue, min(queue, sdktrace.DefaultMaxExportBatchSize),
+			"OTEL_BSP_MAX_EXPORT_BATCH_SIZE")),
 		// A delay of 0 would make the SDK spin.
 		sdktrace.WithBatchTimeout(max(time.Millisecond, e.readMillis(exportInterval, "OTEL_BSP_SCHEDULE_DELAY"))),
-		sdktrace.WithExportTimeout(e.readMillis(sdktrace.DefaultExportTimeout*time.Millisecond, "OTEL_BSP_EXPORT_TIMEOUT")),
+		sdktrace.WithExportTimeout(e.readMillis(sdktrace.DefaultExportTimeout*time.Millisecond,
+			"OTEL_BSP_EXPORT_TIMEOUT")),
 	}
 }
 
@@ -81,12 +85,16 @@ func (e *otelEnvReader) batchProcessorOptions() []sdktrace.BatchSpanProcessorOpt
 func (e *otelEnvReader) spanLimits() sdktrace.SpanLimits {
 	count := func(fallback int, names ...string) int { return e.readInt(0, math.MaxInt32, fallback, names...) }
 	return sdktrace.SpanLimits{
-		AttributeValueLengthLimit:   count(sdktrace.DefaultAttributeValueLengthLimit, "OTEL_SPAN_ATTRIBUTE_VALUE_LENGTH_LIMIT", "OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT"),
-		AttributeCountLimit:         count(sdktrace.DefaultAttributeCountLimit, "OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT", "OTEL_ATTRIBUTE_COUNT_LIMIT"),
-		EventCountLimit:             count(sdktrace.DefaultEventCountLimit, "OTEL_SPAN_EVENT_COUNT_LIMIT"),
-		LinkCountLimit:              count(sdktrace.DefaultLinkCountLimit, "OTEL_SPAN_LINK_COUNT_LIMIT"),
-		AttributePerEventCountLimit: count(sdktrace.DefaultAttributePerEventCountLimit, "OTEL_EVENT_ATTRIBUTE_COUNT_LIMIT"),
-		AttributePerLinkCountLimit:  count(sdktrace.DefaultAttributePerLinkCountLimit, "OTEL_LINK_ATTRIBUTE_COUNT_LIMIT"),
+		AttributeValueLengthLimit: count(sdktrace.DefaultAttributeValueLengthLimit,
+			"OTEL_SPAN_ATTRIBUTE_VALUE_LENGTH_LIMIT", "OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT"),
+		AttributeCountLimit: count(sdktrace.DefaultAttributeCountLimit, "OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT",
+			"OTEL_ATTRIBUTE_COUNT_LIMIT"),
+		EventCountLimit: count(sdktrace.DefaultEventCountLimit, "OTEL_SPAN_EVENT_COUNT_LIMIT"),
+		LinkCountLimit:  count(sdktrace.DefaultLinkCountLimit, "OTEL_SPAN_LINK_COUNT_LIMIT"),
+		AttributePerEventCountLimit: count(sdktrace.DefaultAttributePerEventCountLimit,
+			"OTEL_EVENT_ATTRIBUTE_COUNT_LIMIT"),
+		AttributePerLinkCountLimit: count(sdktrace.DefaultAttributePerLinkCountLimit,
+			"OTEL_LINK_ATTRIBUTE_COUNT_LIMIT"),
 	}
 }
 
@@ -153,7 +161,9 @@ func (h sdkLogFilter) WithGroup(name string) slog.Handler {
 // OTEL_RESOURCE_ATTRIBUTES override them.
 func resourceAttributes(c Config) []attribute.KeyValue {
 	all := []attribute.KeyValue{
-		attribute.String("service.name", c.Service), attribute.String("service.instance.id", c.Instance), attribute.String("service.version", c.Version),
+		attribute.String("service.name", c.Service),
+		attribute.String("service.instance.id", c.Instance),
+		attribute.String("service.version", c.Version),
 	}
 	if c.Node != 0 {
 		all = append(all, attribute.Int64(trace.AttrNode, int64(c.Node)))
@@ -188,7 +198,8 @@ func (e *exporter) exportSpan(s *trace.Span) {
 	for i, l := range s.Links {
 		links[i].SpanContext = toOTelSpanContext(l)
 	}
-	_, span := e.tracer.Start(ctx, s.Name, oteltrace.WithTimestamp(s.Began), oteltrace.WithSpanKind(toOTelSpanKind(s.Kind)),
+	_, span := e.tracer.Start(ctx, s.Name, oteltrace.WithTimestamp(s.Began),
+		oteltrace.WithSpanKind(toOTelSpanKind(s.Kind)),
 		oteltrace.WithLinks(links...), oteltrace.WithAttributes(toOTelAttributes(s.Attrs)...))
 	if s.Failure != "" {
 		span.SetStatus(codes.Error, s.Failure)
@@ -197,7 +208,12 @@ func (e *exporter) exportSpan(s *trace.Span) {
 }
 
 func toOTelSpanContext(c trace.Context) oteltrace.SpanContext {
-	return oteltrace.NewSpanContext(oteltrace.SpanContextConfig{TraceID: c.TraceID, SpanID: c.SpanID, TraceFlags: oteltrace.FlagsSampled, Remote: true})
+	return oteltrace.NewSpanContext(oteltrace.SpanContextConfig{
+		TraceID:    c.TraceID,
+		SpanID:     c.SpanID,
+		TraceFlags: oteltrace.FlagsSampled,
+		Remote:     true,
+	})
 }
 
 func toOTelSpanKind(k trace.Kind) oteltrace.SpanKind {

@@ -29,7 +29,10 @@ func Ratio(setting, endpoint string) (float64, error) {
 	return v, nil
 }
 
-var samplerNames = []string{"always_on", "always_off", "traceidratio", "parentbased_always_on", "parentbased_always_off", "parentbased_traceidratio"}
+var samplerNames = []string{
+	"always_on", "always_off", "traceidratio", "parentbased_always_on", "parentbased_always_off",
+	"parentbased_traceidratio",
+}
 
 func (e *otelEnvReader) samplingRatio(endpoint string) float64 {
 	switch strings.TrimPrefix(e.readChoice(samplerNames, "OTEL_TRACES_SAMPLER"), "parentbased_") {

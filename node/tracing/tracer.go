@@ -22,7 +22,11 @@ const rareOpsTracedPerSecondMax = 20
 // rareOperationSpanNames lists the spans of rare operations. They are sampled regardless of the
 // sampling ratio, up to a rate limit.
 var rareOperationSpanNames = map[string]bool{
-	trace.SpanElection: true, trace.SpanMembership: true, trace.SpanMove: true, trace.SpanSnapshot: true, trace.SpanTransfer: true,
+	trace.SpanElection:   true,
+	trace.SpanMembership: true,
+	trace.SpanMove:       true,
+	trace.SpanSnapshot:   true,
+	trace.SpanTransfer:   true,
 }
 
 // Config configures sampling and export.

@@ -36,7 +36,12 @@ var testParentSpanContext = trace.Context{TraceID: [16]byte{1}, SpanID: [8]byte{
 
 func TestRatioSamplesOnlyAppendsWithoutParent(t *testing.T) {
 	const tries = 20_000
-	for ratio, bounds := range map[float64][2]int{0: {0, 0}, 0.01: {100, 320}, 0.5: {9_500, 10_500}, 1: {tries, tries}} {
+	for ratio, bounds := range map[float64][2]int{
+		0:    {0, 0},
+		0.01: {100, 320},
+		0.5:  {9_500, 10_500},
+		1:    {tries, tries},
+	} {
 		tr := newTracer(t, Config{Ratio: ratio})
 		n := 0
 		for range tries {
@@ -47,7 +52,8 @@ func TestRatioSamplesOnlyAppendsWithoutParent(t *testing.T) {
 		if n < bounds[0] || n > bounds[1] {
 			t.Errorf("ratio %v sampled %d of %d appends, want %d to %d", ratio, n, tries, bounds[0], bounds[1])
 		}
-		if tr.Start(trace.SpanAppend, testParentSpanContext) == nil || tr.Start(trace.SpanElection, trace.Context{}) == nil {
+		if tr.Start(trace.SpanAppend, testParentSpanContext) == nil ||
+			tr.Start(trace.SpanElection, trace.Context{}) == nil {
 			t.Errorf("ratio %v: an election or an append with a parent span was not sampled, want both sampled", ratio)
 		}
 		if tr.Samples() != (ratio > 0) {
@@ -79,7 +85,8 @@ func TestRareOperationsAreRateLimited(t *testing.T) {
 		}
 	}
 	if n != rareOpsTracedPerSecondMax || !tr.sampleRareOperation(8) {
-		t.Errorf("sampled %d rare operations in one second, want %d and sampling to resume in the next second", n, rareOpsTracedPerSecondMax)
+		t.Errorf("sampled %d rare operations in one second, want %d and sampling to resume in the next second",
+			n, rareOpsTracedPerSecondMax)
 	}
 }
 
@@ -100,7 +107,8 @@ func TestRingEvictsOldestWholeTrace(t *testing.T) {
 		}
 	}
 	if tr.recentTraces.spanCount != 9 || len(tr.recentTraces.traces) != 3 {
-		t.Errorf("ring holds %d spans in %d traces, want 9 in 3", tr.recentTraces.spanCount, len(tr.recentTraces.traces))
+		t.Errorf("ring holds %d spans in %d traces, want 9 in 3",
+			tr.recentTraces.spanCount, len(tr.recentTraces.traces))
 	}
 	// The ring must stay within its capacity even if a single trace exceeds it.
 	for range 2 * traceSpansMax {
@@ -114,7 +122,8 @@ func TestRingEvictsOldestWholeTrace(t *testing.T) {
 func TestExportPreservesSpanFields(t *testing.T) {
 	to := tracetest.NewInMemoryExporter()
 	tr := newTracer(t, Config{Service: "multiraftd", Node: 3, Exporter: to})
-	s := tr.Start(trace.SpanAppend, testParentSpanContext).As(trace.Server).Set(trace.Text("t", "x"), trace.Number("n", 7))
+	s := tr.Start(trace.SpanAppend, testParentSpanContext).As(trace.Server).
+		Set(trace.Text("t", "x"), trace.Number("n", 7))
 	s.Link(trace.Context{TraceID: [16]byte{8}, SpanID: [8]byte{9}})
 	s.Fail(fmt.Errorf("broken"))
 	s.End()
@@ -124,9 +133,13 @@ func TestExportPreservesSpanFields(t *testing.T) {
 	got := to.GetSpans()[0]
 	node, _ := got.Resource.Set().Value(trace.AttrNode)
 	switch {
-	case got.SpanContext.SpanID() != oteltrace.SpanID(s.Context.SpanID), got.SpanContext.TraceID() != oteltrace.TraceID(testParentSpanContext.TraceID), got.Parent.SpanID() != oteltrace.SpanID(testParentSpanContext.SpanID):
-		t.Errorf("exported span context = %v with parent %v, want %v with parent %v", got.SpanContext, got.Parent, s.Context, testParentSpanContext)
-	case got.Name != trace.SpanAppend || got.SpanKind != oteltrace.SpanKindServer || !got.StartTime.Equal(s.Began) || !got.EndTime.Equal(s.Over):
+	case got.SpanContext.SpanID() != oteltrace.SpanID(s.Context.SpanID),
+		got.SpanContext.TraceID() != oteltrace.TraceID(testParentSpanContext.TraceID),
+		got.Parent.SpanID() != oteltrace.SpanID(testParentSpanContext.SpanID):
+		t.Errorf("exported span context = %v with parent %v, want %v with parent %v",
+			got.SpanContext, got.Parent, s.Context, testParentSpanContext)
+	case got.Name != trace.SpanAppend || got.SpanKind != oteltrace.SpanKindServer || !got.StartTime.Equal(s.Began) ||
+		!got.EndTime.Equal(s.Over):
 		t.Errorf("exported span = %+v, want server span %q from %v to %v", got, trace.SpanAppend, s.Began, s.Over)
 	case len(got.Attributes) != 2 || len(got.Links) != 1 || got.Status.Description != "broken" || node.AsInt64() != 3:
 		t.Errorf(`exported span = %+v, want 2 attributes, 1 link, status "broken" and node 3`, got)
@@ -143,7 +156,10 @@ func TestSamplingRatioSourcePrecedence(t *testing.T) {
 		{want: 0},
 		{endpoint: "http://h:1", want: RatioDefault},
 		{env: map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://h:1"}, want: RatioDefault},
-		{env: map[string]string{"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": "http://h:1", "OTEL_TRACES_EXPORTER": "none"}, want: 0},
+		{
+			env:  map[string]string{"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": "http://h:1", "OTEL_TRACES_EXPORTER": "none"},
+			want: 0,
+		},
 		{endpoint: "http://h:1", env: map[string]string{"OTEL_SDK_DISABLED": "true"}, want: 0},
 		{setting: "0.25", env: map[string]string{"OTEL_TRACES_SAMPLER": "always_on"}, want: 0.25},
 		{env: map[string]string{"OTEL_TRACES_SAMPLER": "parentbased_always_on"}, want: 1},
@@ -157,7 +173,10 @@ func TestSamplingRatioSourcePrecedence(t *testing.T) {
 		{setting: "1.5", bad: true}, {setting: "NaN", bad: true},
 	} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
-			for _, name := range []string{"OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_TRACES_EXPORTER", "OTEL_SDK_DISABLED", "OTEL_TRACES_SAMPLER", "OTEL_TRACES_SAMPLER_ARG"} {
+			for _, name := range []string{
+				"OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_TRACES_EXPORTER",
+				"OTEL_SDK_DISABLED", "OTEL_TRACES_SAMPLER", "OTEL_TRACES_SAMPLER_ARG",
+			} {
 				t.Setenv(name, c.env[name])
 			}
 			got, err := Ratio(c.setting, c.endpoint)
@@ -169,8 +188,18 @@ func TestSamplingRatioSourcePrecedence(t *testing.T) {
 }
 
 func TestCheckEndpointRequiresHostAndPort(t *testing.T) {
-	for e, ok := range map[string]bool{"": true, "http://h:4317": true, "https://h:4317": true, "h:4317": true, "[::1]:4317": true,
-		"h": false, "http://h": false, "ftp://h:1": false, "http://:1": false, "http://h:port": false} {
+	for e, ok := range map[string]bool{
+		"":               true,
+		"http://h:4317":  true,
+		"https://h:4317": true,
+		"h:4317":         true,
+		"[::1]:4317":     true,
+		"h":              false,
+		"http://h":       false,
+		"ftp://h:1":      false,
+		"http://:1":      false,
+		"http://h:port":  false,
+	} {
 		if err := CheckEndpoint(e); (err == nil) != ok {
 			t.Errorf("CheckEndpoint(%q) = %v, want valid = %t", e, err, ok)
 		}

@@ -56,7 +56,8 @@ func (s Start) Follows(known Start) bool {
 	if len(known.ID) == 0 || s.Number > known.Number+EarlierMax {
 		return true
 	}
-	return s.Number >= known.Number && s.Number-known.Number <= uint64(len(s.Earlier)) && !s.ForkedFrom(known) && (s.Number > known.Number || len(s.ID) > 0)
+	return s.Number >= known.Number && s.Number-known.Number <= uint64(len(s.Earlier)) && !s.ForkedFrom(known) &&
+		(s.Number > known.Number || len(s.ID) > 0)
 }
 
 // Valid reports whether s is well formed: every ID has IDBytes bytes, and Earlier has at most

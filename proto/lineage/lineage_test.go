@@ -28,17 +28,22 @@ func TestStartupIDsDetectCopiedDataDir(t *testing.T) {
 		{"some starts later", simulateStartups(1, 2), simulateStartups(1, 2, 3, 4, 5), false, true},
 		{"a copy started once, like the original", simulateStartups(1, 2, 3), simulateStartups(1, 2, 9), true, false},
 		{"a copy started more often", simulateStartups(1, 2, 3), simulateStartups(1, 2, 8, 9), true, false},
-		{"a copy with fewer starts is detected by its start count", simulateStartups(1, 2, 3), simulateStartups(1, 2), false, false},
-		{"a copy made during the current start is undetectable", simulateStartups(1, 2), simulateStartups(1, 2, 9), false, true},
+		{"a copy with fewer starts is detected by its start count",
+			simulateStartups(1, 2, 3), simulateStartups(1, 2), false, false},
+		{"a copy made during the current start is undetectable",
+			simulateStartups(1, 2), simulateStartups(1, 2, 9), false, true},
 		{"nothing is known", Start{Number: 2}, simulateStartups(1, 9), false, true},
 		{"nothing is shown", simulateStartups(1, 2), Start{Number: 5, ID: testStartupID(9)}, false, false},
-		{"so much later that it could not show it", simulateStartups(1, 2), Start{Number: 3 + EarlierMax, ID: testStartupID(9)}, false, true},
-		{"no id at all, as the header of a unary call of an old node", simulateStartups(1, 2), Start{Number: 2}, false, false},
+		{"so much later that it could not show it",
+			simulateStartups(1, 2), Start{Number: 3 + EarlierMax, ID: testStartupID(9)}, false, true},
+		{"no id at all, as the header of a unary call of an old node",
+			simulateStartups(1, 2), Start{Number: 2}, false, false},
 	} {
 		forked := row.claim.ForkedFrom(row.known)
 		follows := row.claim.Follows(row.known)
 		if forked != row.forked || follows != row.follows {
-			t.Errorf("%s: ForkedFrom() = %v, Follows() = %v, want %v, %v", row.what, forked, follows, row.forked, row.follows)
+			t.Errorf("%s: ForkedFrom() = %v, Follows() = %v, want %v, %v",
+				row.what, forked, follows, row.forked, row.follows)
 		}
 	}
 }
@@ -48,14 +53,18 @@ func TestEarlierStartupIDsAreBounded(t *testing.T) {
 	for b := range byte(2*EarlierMax + 1) {
 		s = s.Next(testStartupID(b))
 		if len(s.Earlier) != min(int(b), EarlierMax) || !s.Valid() {
-			t.Fatalf("Next() = start %d with %d earlier IDs, want a valid start with %d", s.Number, len(s.Earlier), min(int(b), EarlierMax))
+			t.Fatalf("Next() = start %d with %d earlier IDs, want a valid start with %d",
+				s.Number, len(s.Earlier), min(int(b), EarlierMax))
 		}
 	}
 	if s.Number != 7+2*EarlierMax+1 || s.Earlier[0][0] != 2*EarlierMax-1 || s.Earlier[EarlierMax-1][0] != EarlierMax {
-		t.Errorf("last start = number %d with earlier IDs %v to %v, want number %d with IDs %d to %d", s.Number, s.Earlier[0], s.Earlier[EarlierMax-1], 7+2*EarlierMax+1, 2*EarlierMax-1, EarlierMax)
+		t.Errorf("last start = number %d with earlier IDs %v to %v, want number %d with IDs %d to %d",
+			s.Number, s.Earlier[0], s.Earlier[EarlierMax-1], 7+2*EarlierMax+1, 2*EarlierMax-1, EarlierMax)
 	}
 	for what, bad := range map[string]Start{
-		"a short id": {ID: testStartupID(1)[1:]}, "a short earlier id": {Earlier: [][]byte{testStartupID(1), nil}}, "too many": {Earlier: append(s.Earlier, testStartupID(1))},
+		"a short id":         {ID: testStartupID(1)[1:]},
+		"a short earlier id": {Earlier: [][]byte{testStartupID(1), nil}},
+		"too many":           {Earlier: append(s.Earlier, testStartupID(1))},
 	} {
 		if bad.Valid() {
 			t.Errorf("Valid(%s) = true, want false", what)
@@ -79,12 +88,18 @@ func TestStartupIDsDetectRandomDataDirCopies(t *testing.T) {
 		if original.ForkedFrom(common) || original.Number > common.Number && common.ForkedFrom(original) {
 			t.Fatal("ForkedFrom() between two starts of one data directory = true, want false")
 		}
-		apart := original.Number > common.Number && copied.Number >= original.Number && copied.Number-original.Number <= EarlierMax
+		apart := original.Number > common.Number && copied.Number >= original.Number &&
+			copied.Number-original.Number <= EarlierMax
 		if copied.ForkedFrom(original) != apart {
-			t.Fatalf("copied at start %d, original now at %d, copy at %d: ForkedFrom() = %v, want %v", common.Number, original.Number, copied.Number, !apart, apart)
+			t.Fatalf("copied at start %d, original now at %d, copy at %d: ForkedFrom() = %v, want %v",
+				common.Number, original.Number, copied.Number, !apart, apart)
 		}
-		if !original.Follows(common) || copied.Number <= original.Number+EarlierMax && copied.Follows(original) != (original.Number == common.Number) {
-			t.Fatalf("copied at start %d, original now at %d, copy at %d: original.Follows(common) = %v, copied.Follows(original) = %v, want true, %v", common.Number, original.Number, copied.Number, original.Follows(common), copied.Follows(original), original.Number == common.Number)
+		if !original.Follows(common) ||
+			copied.Number <= original.Number+EarlierMax &&
+				copied.Follows(original) != (original.Number == common.Number) {
+			t.Fatalf("copied at start %d, original now at %d, copy at %d: original.Follows(common) = %v, "+
+				"copied.Follows(original) = %v, want true, %v", common.Number, original.Number, copied.Number,
+				original.Follows(common), copied.Follows(original), original.Number == common.Number)
 		}
 	})
 }

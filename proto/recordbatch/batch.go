@@ -151,7 +151,8 @@ func checkBatchFraming(b []byte, isStored bool) error {
 		return malformedError("length", "batch has %d bytes, but the header alone needs %d", len(b), HeaderBytes)
 	}
 	if b[magicAt] != magicV2 {
-		return malformedError("magic", "the batch has format version %d, but only version %d is supported", b[magicAt], magicV2)
+		return malformedError("magic", "the batch has format version %d, but only version %d is supported",
+			b[magicAt], magicV2)
 	}
 	if n := int64(int32(binary.BigEndian.Uint32(b[batchLengthAt:]))) + leaderEpochAt; n != int64(len(b)) {
 		return malformedError("length", "header declares %d bytes, but the batch has %d", n, len(b))
@@ -161,17 +162,20 @@ func checkBatchFraming(b []byte, isStored bool) error {
 		allowed |= transactionalFlag | controlFlag
 	}
 	if a := binary.BigEndian.Uint16(b[attributesAt:]); a&^allowed > compressionCodecMax {
-		return malformedError("attributes", "unsupported batch attributes %#x: the compression codec is unknown, or an unsupported flag (such as transactional or control) is set", a)
+		return malformedError("attributes", "unsupported batch attributes %#x: the compression codec is unknown, "+
+			"or an unsupported flag (such as transactional or control) is set", a)
 	}
 	return nil
 }
 
 func (i *Info) checkCountAndProducer(size int, allowGaps bool) error {
 	if i.Count < 1 || int32(i.Count-1) > i.LastOffsetDelta || i.HasGaps() && !allowGaps {
-		return malformedError("record count", "the batch header has an invalid record count %d: the count must be positive and one more than the last offset delta (%d)", i.Count, i.LastOffsetDelta)
+		return malformedError("record count", "the batch header has an invalid record count %d: "+
+			"the count must be positive and one more than the last offset delta (%d)", i.Count, i.LastOffsetDelta)
 	}
 	if i.Compression == 0 && i.Count > (size-HeaderBytes)/recordBytesMin {
-		return malformedError("record count", "the batch header declares %d records, which cannot fit in %d bytes", i.Count, size)
+		return malformedError("record count", "the batch header declares %d records, which cannot fit in %d bytes",
+			i.Count, size)
 	}
 	if i.ProducerID < -1 {
 		return malformedError("producer id", "the batch has producer ID %d, but the minimum is -1", i.ProducerID)
@@ -180,7 +184,9 @@ func (i *Info) checkCountAndProducer(size int, allowGaps bool) error {
 		return malformedError("producer id", "the batch is transactional, but has no producer ID")
 	}
 	if i.ProducerID >= 0 && (i.Epoch < 0 || i.BaseSequence < 0 && !i.Control) {
-		return malformedError("producer", "the batch has producer ID %d with a negative epoch (%d) or base sequence (%d)", i.ProducerID, i.Epoch, i.BaseSequence)
+		return malformedError("producer",
+			"the batch has producer ID %d with a negative epoch (%d) or base sequence (%d)",
+			i.ProducerID, i.Epoch, i.BaseSequence)
 	}
 	return nil
 }

@@ -142,7 +142,9 @@ func compressGzip(out *bytes.Buffer, level int, records []byte) error {
 	if level < gzip.BestSpeed || level > gzip.BestCompression {
 		level = gzip.DefaultCompression
 	}
-	return compressStream(out, &gzipWriters[max(0, level)], records, func() (reusableCompressor, error) { return gzip.NewWriterLevel(nil, level) })
+	return compressStream(out, &gzipWriters[max(0, level)], records, func() (reusableCompressor, error) {
+		return gzip.NewWriterLevel(nil, level)
+	})
 }
 
 func compressLZ4(out *bytes.Buffer, level int, records []byte) error {
@@ -162,7 +164,9 @@ func compressLZ4(out *bytes.Buffer, level int, records []byte) error {
 
 // compressStream compresses records with a compressor from the pool, or from newWriter if the pool
 // is empty.
-func compressStream(out *bytes.Buffer, writers *sync.Pool, records []byte, newWriter func() (reusableCompressor, error)) (err error) {
+func compressStream(
+	out *bytes.Buffer, writers *sync.Pool, records []byte, newWriter func() (reusableCompressor, error),
+) (err error) {
 	w, ok := writers.Get().(reusableCompressor)
 	if !ok {
 		w, err = newWriter()

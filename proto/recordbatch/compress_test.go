@@ -17,7 +17,12 @@ func logLineBatch(t testing.TB, n int) []byte {
 	t.Helper()
 	var rs []Record
 	for i := range n {
-		rs = append(rs, Record{TimestampMillis: int64(i), Value: fmt.Appendf(nil, "2026-12-23T21:55:%02d.%03dZ INFO request served path=/orders/%d status=200 bytes=%d", i%60, i%1000, i*7919%100_000, i*31%9000)})
+		rs = append(rs, Record{
+			TimestampMillis: int64(i),
+			Value: fmt.Appendf(nil,
+				"2026-12-23T21:55:%02d.%03dZ INFO request served path=/orders/%d status=200 bytes=%d",
+				i%60, i%1000, i*7919%100_000, i*31%9000),
+		})
 	}
 	return mustEncode(t, Producer{7, 1, 5}, rs...)
 }
@@ -56,7 +61,8 @@ func TestCompressSkipsRandomOrOversizedBatch(t *testing.T) {
 		before := slices.Clone(b)
 		for _, codec := range append(compressionCodecs, Plain) {
 			if got, err := Compress(b, codec); err != nil || &got[0] != &b[0] || !bytes.Equal(b, before) {
-				t.Errorf("Compress(%s, %v) = %d bytes, %v, want the unchanged input slice of %d bytes", name, codec, len(got), err, len(b))
+				t.Errorf("Compress(%s, %v) = %d bytes, %v, want the unchanged input slice of %d bytes",
+					name, codec, len(got), err, len(b))
 			}
 		}
 	}
@@ -77,9 +83,11 @@ func TestCompressIsReadableByFranzGo(t *testing.T) {
 		p := kmsg.NewFetchResponseTopicPartition()
 		p.RecordBatches = packed
 		p.HighWatermark = 100
-		got, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Topic: "t"}, &p, kgo.DefaultDecompressor(), nil)
+		got, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Topic: "t"}, &p,
+			kgo.DefaultDecompressor(), nil)
 		if got.Err != nil || len(got.Records) != len(want) || !bytes.Equal(got.Records[99].Value, want[99].Value) {
-			t.Errorf("franz-go decoded the %v batch as %d records, %v, want the %d original records", codec, len(got.Records), got.Err, len(want))
+			t.Errorf("franz-go decoded the %v batch as %d records, %v, want the %d original records",
+				codec, len(got.Records), got.Err, len(want))
 		}
 	}
 }

@@ -27,7 +27,8 @@ func ValidateStored(b []byte, lim Limits) (Info, error) { return validate(b, lim
 
 func validate(b []byte, lim Limits, isStored bool) (Info, error) {
 	if len(b) > lim.BatchBytesMax {
-		return Info{}, fmt.Errorf("%w: the batch has %d bytes, the limit is %d", ErrBatchTooLarge, len(b), lim.BatchBytesMax)
+		return Info{}, fmt.Errorf("%w: the batch has %d bytes, the limit is %d",
+			ErrBatchTooLarge, len(b), lim.BatchBytesMax)
 	}
 	info, err := checkUncompressedBatch(b, isStored)
 	if err != nil {
@@ -44,11 +45,14 @@ func validate(b []byte, lim Limits, isStored bool) (Info, error) {
 			return Info{}, err
 		}
 		if size > lim.RecordBytesMax {
-			return Info{}, fmt.Errorf("%w: record %d of the batch has %d bytes, but the limit is %d", ErrRecordTooLarge, i, size, lim.RecordBytesMax)
+			return Info{}, fmt.Errorf("%w: record %d of the batch has %d bytes, but the limit is %d",
+				ErrRecordTooLarge, i, size, lim.RecordBytesMax)
 		}
 	}
 	if r.previousOffsetDelta != int64(info.LastOffsetDelta) {
-		return Info{}, malformedError("records", "the last record has offset delta %d, but the batch header declares %d", r.previousOffsetDelta, info.LastOffsetDelta)
+		return Info{}, malformedError("records",
+			"the last record has offset delta %d, but the batch header declares %d",
+			r.previousOffsetDelta, info.LastOffsetDelta)
 	}
 	if !info.LogAppendTime {
 		info.MaxTimestamp = latest
@@ -213,7 +217,11 @@ type recordReader struct {
 }
 
 func newRecordReader(b []byte, info *Info) recordReader {
-	return recordReader{fieldReader{remainingBytes: b[HeaderBytes:]}, -1, int64(info.LastOffsetDelta) + 1 - int64(info.Count)}
+	return recordReader{
+		fieldReader{remainingBytes: b[HeaderBytes:]},
+		-1,
+		int64(info.LastOffsetDelta) + 1 - int64(info.Count),
+	}
 }
 
 // checkRecord verifies record i of the batch. The caller must have read or skipped the record's

@@ -27,7 +27,9 @@ func Encode(dst []byte, p Producer, rs []Record) ([]byte, error) { return encode
 func EncodeWithOffsets(dst []byte, p Producer, rs []Record) ([]byte, error) {
 	for i := range rs {
 		if o := rs[i].Offset; o < 0 || i > 0 && o <= rs[i-1].Offset || o-rs[0].Offset > math.MaxInt32 {
-			return dst, malformedError("records", "cannot encode record %d with offset %d: offsets must ascend from 0 or more, and be less than 2^31 apart", i, o)
+			return dst, malformedError("records",
+				"cannot encode record %d with offset %d: offsets must ascend from 0 or more, "+
+					"and be less than 2^31 apart", i, o)
 		}
 	}
 	return encode(dst, p, rs, true)
@@ -72,14 +74,17 @@ func checkProducerAndCount(p Producer, count int) error {
 		return malformedError("record count", "cannot encode a batch of %d records", count)
 	}
 	if p.ID < -1 || p.ID >= 0 && (p.Epoch < 0 || p.Sequence < 0) {
-		return malformedError("producer", "cannot encode a batch with producer ID %d, epoch %d and base sequence %d: all three must be 0 or greater, or the producer ID must be -1 (no idempotence)", p.ID, p.Epoch, p.Sequence)
+		return malformedError("producer", "cannot encode a batch with producer ID %d, epoch %d and base sequence %d: "+
+			"all three must be 0 or greater, or the producer ID must be -1 (no idempotence)", p.ID, p.Epoch, p.Sequence)
 	}
 	return nil
 }
 
 func checkBatchSize(bytesMax int) error {
 	if bytesMax > math.MaxInt32 {
-		return fmt.Errorf("%w: the encoded batch could take up to %d bytes, but the record batch format allows at most %d", ErrBatchTooLarge, bytesMax, math.MaxInt32)
+		return fmt.Errorf(
+			"%w: the encoded batch could take up to %d bytes, but the record batch format allows at most %d",
+			ErrBatchTooLarge, bytesMax, math.MaxInt32)
 	}
 	return nil
 }
@@ -100,7 +105,8 @@ func putHeader(b []byte, p Producer, count int, firstMillis, latestMillis int64)
 // bytes afterwards.
 func appendRecord(dst []byte, r *Record, delta int, firstMillis int64) []byte {
 	timestampDelta := r.TimestampMillis - firstMillis
-	size := 1 + varintSize(timestampDelta) + varintSize(int64(delta)) + nullableBytesSize(r.Key) + nullableBytesSize(r.Value) +
+	size := 1 + varintSize(timestampDelta) + varintSize(int64(delta)) + nullableBytesSize(r.Key) +
+		nullableBytesSize(r.Value) +
 		varintSize(int64(len(r.Headers)))
 	for i := range r.Headers {
 		h := &r.Headers[i]

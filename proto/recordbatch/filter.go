@@ -14,7 +14,11 @@ type KeyedRecord struct {
 }
 
 func (rec *partlyDecodedRecord) toKeyedRecord(info *Info) KeyedRecord {
-	return KeyedRecord{Offset: info.BaseOffset + rec.offsetDelta, Key: rec.key, IsTombstone: rec.key != nil && rec.value == nil}
+	return KeyedRecord{
+		Offset:      info.BaseOffset + rec.offsetDelta,
+		Key:         rec.key,
+		IsTombstone: rec.key != nil && rec.value == nil,
+	}
 }
 
 // Keys calls f for each record of the uncompressed batch b, in order, until f returns false. It

@@ -40,7 +40,13 @@ func TestKeysDistinguishesNullFromEmpty(t *testing.T) {
 		got = append(got, r)
 		return true
 	})
-	want := []KeyedRecord{{100, []byte("a"), false}, {101, []byte("a"), true}, {102, nil, false}, {103, []byte{}, true}, {104, []byte("b"), false}}
+	want := []KeyedRecord{
+		{100, []byte("a"), false},
+		{101, []byte("a"), true},
+		{102, nil, false},
+		{103, []byte{}, true},
+		{104, []byte("b"), false},
+	}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("Keys() = %+v, %v, want %+v", got, err, want)
 	}
@@ -57,10 +63,13 @@ func TestFilterHandlesEverySubsetOfRecords(t *testing.T) {
 func checkFilter(t *testing.T, b []byte, mask uint8) {
 	original := slices.Clone(b)
 	all, err := Decode(b)
-	want := slices.DeleteFunc(slices.Clone(all), func(r Record) bool { return !offsetMaskFilter(mask)(KeyedRecord{Offset: r.Offset}) })
+	want := slices.DeleteFunc(slices.Clone(all), func(r Record) bool {
+		return !offsetMaskFilter(mask)(KeyedRecord{Offset: r.Offset})
+	})
 	out, filterErr := Filter(b, offsetMaskFilter(mask))
 	if err = errors.Join(err, filterErr); err != nil || !bytes.Equal(b, original) || (out == nil) != (len(want) == 0) {
-		t.Fatalf("Filter(mask %b) = %x, %v, want %d records (nil for 0) and the input unchanged", mask, out, err, len(want))
+		t.Fatalf("Filter(mask %b) = %x, %v, want %d records (nil for 0) and the input unchanged",
+			mask, out, err, len(want))
 	}
 	if out == nil || len(want) == len(all) && bytes.Equal(out, b) {
 		return
@@ -69,8 +78,10 @@ func checkFilter(t *testing.T, b []byte, mask uint8) {
 	header, headerErr := ParseStoredHeader(out)
 	computed, invalid := ValidateStored(out, noSizeLimits)
 	err = errors.Join(err, headerErr, invalid)
-	if err != nil || !reflect.DeepEqual(got, want) || header != computed || header.EndOffset() != want[len(want)-1].Offset+1 {
-		t.Fatalf("Filter(mask %b) = header %+v, records %+v, %v, want %+v with a matching header", mask, header, got, err, want)
+	if err != nil || !reflect.DeepEqual(got, want) || header != computed ||
+		header.EndOffset() != want[len(want)-1].Offset+1 {
+		t.Fatalf("Filter(mask %b) = header %+v, records %+v, %v, want %+v with a matching header",
+			mask, header, got, err, want)
 	}
 }
 
@@ -82,8 +93,11 @@ func TestOffsetGapsAllowedOnlyInStoredBatches(t *testing.T) {
 	_, parseErr := ParseHeader(b)
 	_, checkErr := Check(b)
 	_, validateErr := Validate(b, noSizeLimits)
-	if !errors.Is(parseErr, ErrMalformed) || !errors.Is(checkErr, ErrMalformed) || !errors.Is(validateErr, ErrMalformed) {
-		t.Errorf("ParseHeader, Check and Validate of a batch with offset gaps = %v, %v, %v, want ErrMalformed from each", parseErr, checkErr, validateErr)
+	if !errors.Is(parseErr, ErrMalformed) || !errors.Is(checkErr, ErrMalformed) ||
+		!errors.Is(validateErr, ErrMalformed) {
+		t.Errorf(
+			"ParseHeader, Check and Validate of a batch with offset gaps = %v, %v, %v, want ErrMalformed from each",
+			parseErr, checkErr, validateErr)
 	}
 	for _, codec := range []Codec{Gzip, Snappy, LZ4, Zstd} {
 		compressed, err := Compress(b, codec)
@@ -91,7 +105,8 @@ func TestOffsetGapsAllowedOnlyInStoredBatches(t *testing.T) {
 		plain, inflateErr := Inflate(compressed)
 		err = errors.Join(err, checkErr, inflateErr)
 		if err != nil || !info.HasGaps() || info.EndOffset() != 104 || !bytes.Equal(plain, b) {
-			t.Errorf("%v round trip of a batch with gaps = %+v, %v, want gaps, end offset 104 and the original bytes", codec, info, err)
+			t.Errorf("%v round trip of a batch with gaps = %+v, %v, want gaps, end offset 104 and the original bytes",
+				codec, info, err)
 		}
 	}
 	// ValidateStored must reject a header whose last offset delta is not that of the last record,

@@ -27,7 +27,8 @@ const allocBytesPerInputByte = 64
 func FuzzDecode(f *testing.F) {
 	f.Add(mustEncode(f, None, Record{Key: []byte("k"), Headers: []Header{{"h", nil}}}), true)
 	f.Add(mustEncode(f, Producer{1, 2, 3}, Record{}, Record{Value: make([]byte, 100)}), false)
-	f.Add(mustEncode(f, Producer{math.MaxInt64, math.MaxInt16, math.MaxInt32}, Record{TimestampMillis: math.MaxInt64}, Record{TimestampMillis: math.MinInt64}), true)
+	f.Add(mustEncode(f, Producer{math.MaxInt64, math.MaxInt16, math.MaxInt32}, Record{TimestampMillis: math.MaxInt64},
+		Record{TimestampMillis: math.MinInt64}), true)
 	f.Add(mustEncode(f, None, thousandSmallRecords()[:40]...), true)
 	f.Add([]byte{}, true)
 	f.Fuzz(func(t *testing.T, b []byte, fixHeader bool) {
@@ -40,8 +41,10 @@ func FuzzDecode(f *testing.F) {
 			_, invalid := Validate(b, noSizeLimits)
 			records, decodeErr := Decode(b)
 			info, headerErr := ParseHeader(b)
-			if (invalid == nil) != (decodeErr == nil && headerErr == nil) || invalid == nil && (headerErr != nil || info.Count != len(records)) {
-				t.Fatalf("Validate() = %v; Decode() = %d records, %v; ParseHeader() = %+v, %v; want them to agree on validity and count", invalid, len(records), decodeErr, info, headerErr)
+			if (invalid == nil) != (decodeErr == nil && headerErr == nil) ||
+				invalid == nil && (headerErr != nil || info.Count != len(records)) {
+				t.Fatalf("Validate() = %v; Decode() = %d records, %v; ParseHeader() = %+v, %v; "+
+					"want them to agree on validity and count", invalid, len(records), decodeErr, info, headerErr)
 			}
 			checkTimestampsMatchDecode(t, b, records, decodeErr)
 			if invalid != nil {
@@ -58,13 +61,15 @@ func checkTimestampsMatchDecode(t *testing.T, b []byte, records []Record, decode
 	n := 0
 	err := Times(b, func(offset, millis int64) bool {
 		if decodeErr == nil && (records[n].Offset != offset || records[n].TimestampMillis != millis) {
-			t.Errorf("Times() for record %d = offset %d, timestamp %d, want them to match the decoded %+v", n, offset, millis, records[n])
+			t.Errorf("Times() for record %d = offset %d, timestamp %d, want them to match the decoded %+v",
+				n, offset, millis, records[n])
 		}
 		n++
 		return true
 	})
 	if (err == nil) != (decodeErr == nil) || err == nil && n != len(records) {
-		t.Errorf("Times() = %d records, %v, want it to agree with Decode() = %d records, %v", n, err, len(records), decodeErr)
+		t.Errorf("Times() = %d records, %v, want it to agree with Decode() = %d records, %v",
+			n, err, len(records), decodeErr)
 	}
 }
 
@@ -102,7 +107,8 @@ func checkReencodeRoundTrip(t *testing.T, info Info, records []Record) {
 	if err != nil || !reflect.DeepEqual(again, records) {
 		t.Errorf("Decode(re-encoded batch) = %v, %v, want %v", again, err, records)
 	}
-	if other, err := ParseHeader(b); err != nil || (Producer{other.ProducerID, other.Epoch, other.BaseSequence}) != p || other.BaseOffset != info.BaseOffset {
+	if other, err := ParseHeader(b); err != nil || (Producer{other.ProducerID, other.Epoch, other.BaseSequence}) != p ||
+		other.BaseOffset != info.BaseOffset {
 		t.Errorf("ParseHeader(re-encoded batch) = %+v, %v, want the producer and base offset of %+v", other, err, info)
 	}
 	if twice, err := Encode(nil, p, again); err != nil || bytesCoveredByChecksum(twice) != bytesCoveredByChecksum(b) {
@@ -111,7 +117,8 @@ func checkReencodeRoundTrip(t *testing.T, info Info, records []Record) {
 	SetProducer(b, None)
 	anonymous, err := Encode(nil, None, again)
 	if _, bad := Check(b); err != nil || bad != nil || bytesCoveredByChecksum(anonymous) != bytesCoveredByChecksum(b) {
-		t.Errorf("SetProducer(None) gave an invalid or different batch (Encode: %v, Check: %v), want the result of Encode(None)", err, bad)
+		t.Errorf("SetProducer(None) gave an invalid or different batch (Encode: %v, Check: "+
+			"%v), want the result of Encode(None)", err, bad)
 	}
 }
 
@@ -124,10 +131,17 @@ func FuzzEncode(f *testing.F) {
 	f.Add([]byte("key"), []byte("value"), []byte("header"), int64(5), int64(1), int16(2), int32(3), uint8(3))
 	f.Add([]byte(nil), []byte{}, []byte(nil), int64(math.MinInt64), int64(-1), int16(-1), int32(-1), uint8(1))
 	f.Add([]byte(nil), []byte{}, []byte{}, int64(math.MaxInt64), int64(-2), int16(0), int32(0), uint8(0))
-	f.Fuzz(func(t *testing.T, key, value, header []byte, timeMillis, id int64, epoch int16, sequence int32, count uint8) {
+	f.Fuzz(func(
+		t *testing.T, key, value, header []byte, timeMillis, id int64, epoch int16, sequence int32, count uint8,
+	) {
 		records := make([]Record, count%16)
 		for i := range records {
-			records[i] = Record{Key: key, Value: value, TimestampMillis: timeMillis - int64(i), Headers: []Header{{string(header), header}}[:i%2]}
+			records[i] = Record{
+				Key:             key,
+				Value:           value,
+				TimestampMillis: timeMillis - int64(i),
+				Headers:         []Header{{string(header), header}}[:i%2],
+			}
 			if i%2 == 0 {
 				records[i].Headers = nil
 			}
@@ -156,8 +170,10 @@ func FuzzEncode(f *testing.F) {
 			t.Fatalf("Decode(Encode()) = %v, %v, want %v", got, err, records)
 		}
 		var k kmsg.RecordBatch
-		if err := k.ReadFrom(b); err != nil || int(k.NumRecords) != len(records) || k.ProducerID != id || !bytes.HasSuffix(b, k.Records) {
-			t.Fatalf("kmsg decoded the batch as %+v, %v, want its %d records and producer ID %d", k, err, len(records), id)
+		if err := k.ReadFrom(b); err != nil || int(k.NumRecords) != len(records) || k.ProducerID != id ||
+			!bytes.HasSuffix(b, k.Records) {
+			t.Fatalf("kmsg decoded the batch as %+v, %v, want its %d records and producer ID %d",
+				k, err, len(records), id)
 		}
 	})
 }

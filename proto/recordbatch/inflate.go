@@ -41,7 +41,8 @@ func inflate(b []byte, decodeSnappy snappyDecodeFunc) ([]byte, error) {
 	}
 	out := bytes.NewBuffer(make([]byte, 0, min(InflatedBytesMax, 4*len(b))))
 	out.Write(b[:HeaderBytes])
-	if err := decompressRecords(out, Codec(info.Compression), b[HeaderBytes:], decodeSnappy); errors.Is(err, ErrBatchTooLarge) {
+	if err := decompressRecords(out, Codec(info.Compression), b[HeaderBytes:],
+		decodeSnappy); errors.Is(err, ErrBatchTooLarge) {
 		return nil, err
 	} else if err != nil {
 		return nil, malformedError("records", "cannot decompress the batch with codec %d: %v", info.Compression, err)
@@ -90,7 +91,8 @@ func decompressedTooLargeError() error {
 const zstdDecodeWindowBytesMax = 128 << 20
 
 var zstdDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {
-	return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(zstdDecodeWindowBytesMax), zstd.WithDecoderMaxWindow(zstdDecodeWindowBytesMax), zstd.WithDecodeAllCapLimit(true))
+	return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(zstdDecodeWindowBytesMax),
+		zstd.WithDecoderMaxWindow(zstdDecodeWindowBytesMax), zstd.WithDecodeAllCapLimit(true))
 })
 
 // zstdBlockBytesMax is the maximum size of a block in a zstd frame (RFC 8878, 3.1.1.2.4).

@@ -61,13 +61,16 @@ func setCodecInHeader(b []byte, codec Codec) []byte {
 var compressionCodecs = []Codec{Gzip, Snappy, LZ4, Zstd}
 
 func TestInflateRestoresOriginalBatch(t *testing.T) {
-	b := mustEncode(t, Producer{7, 1, 5}, Record{Key: []byte("k"), Value: bytes.Repeat([]byte("v"), 100_000)}, Record{Headers: []Header{{"h", nil}}})
+	b := mustEncode(t, Producer{7, 1, 5}, Record{Key: []byte("k"), Value: bytes.Repeat([]byte("v"), 100_000)}, Record{
+		Headers: []Header{{"h", nil}},
+	})
 	SetBase(b, 1234, 5)
 	for _, codec := range compressionCodecs {
 		for _, decompress := range []func([]byte) ([]byte, error){Inflate, InflateStrict} {
 			got, err := decompress(compressLikeKafkaClient(t, slices.Clone(b), codec))
 			if err != nil || !bytes.Equal(got, b) {
-				t.Errorf("inflating a %v batch = %d bytes, %v, want the original %d bytes", codec, len(got), err, len(b))
+				t.Errorf("inflating a %v batch = %d bytes, %v, want the original %d bytes",
+					codec, len(got), err, len(b))
 			}
 		}
 	}
@@ -78,7 +81,8 @@ func TestInflateRestoresOriginalBatch(t *testing.T) {
 func TestInflateStrictRejectsS2(t *testing.T) {
 	b := mustEncode(t, None, Record{Value: bytes.Repeat([]byte("v"), 1000)})
 	block := s2.Encode(nil, b[HeaderBytes:])
-	xerial := slices.Concat(xerialMagic, []byte{0, 0, 0, 1, 0, 0, 0, 1}, binary.BigEndian.AppendUint32(nil, uint32(len(block))), block)
+	xerial := slices.Concat(xerialMagic, []byte{0, 0, 0, 1, 0, 0, 0, 1},
+		binary.BigEndian.AppendUint32(nil, uint32(len(block))), block)
 	for _, records := range [][]byte{block, xerial} {
 		packed := setCodecInHeader(slices.Concat(b[:HeaderBytes], records), Snappy)
 		if _, err := InflateStrict(packed); !errors.Is(err, ErrMalformed) {
@@ -117,7 +121,8 @@ func TestInflateEnforcesSizeLimit(t *testing.T) {
 			copy(b, mustEncode(t, None, Record{}))
 			packed := compressLikeKafkaClient(t, b, codec)
 			if _, err := Inflate(packed); !errors.Is(err, x.want) {
-				t.Errorf("Inflate(%v, %d bytes compressed to %d) = %v, want %v", codec, x.bytes, len(packed), err, x.want)
+				t.Errorf("Inflate(%v, %d bytes compressed to %d) = %v, want %v",
+					codec, x.bytes, len(packed), err, x.want)
 			}
 		}
 	}
@@ -132,7 +137,8 @@ func FuzzInflate(f *testing.F) {
 	}
 	f.Add(append(slices.Clone(xerialMagic), 0, 0, 0, 1, 0, 0, 0, 1, 255, 255, 255, 255), uint8(Snappy))
 	f.Fuzz(func(t *testing.T, records []byte, codec uint8) {
-		whole := setCodecInHeader(append(slices.Clone(b[:HeaderBytes]), records...), Codec(codec%(compressionCodecMax+1)))
+		whole := setCodecInHeader(append(slices.Clone(b[:HeaderBytes]), records...),
+			Codec(codec%(compressionCodecMax+1)))
 		decodetest.Bounded(t, 4*InflatedBytesMax, 2, func() {
 			if got, err := Inflate(whole); err == nil && len(got) > InflatedBytesMax && codec%5 != 0 {
 				t.Errorf("Inflate() = %d bytes, want at most %d", len(got), InflatedBytesMax)
@@ -140,7 +146,8 @@ func FuzzInflate(f *testing.F) {
 		})
 		if strict, err := InflateStrict(whole); err == nil {
 			if got, err := Inflate(whole); err != nil || !bytes.Equal(got, strict) {
-				t.Errorf("Inflate() = %d bytes, %v, want the same %d bytes as InflateStrict()", len(got), err, len(strict))
+				t.Errorf("Inflate() = %d bytes, %v, want the same %d bytes as InflateStrict()",
+					len(got), err, len(strict))
 			}
 		}
 	})

@@ -5,7 +5,11 @@ import "testing"
 func thousandSmallRecords() []Record {
 	rs := make([]Record, 1000)
 	for i := range rs {
-		rs[i] = Record{Key: []byte("key"), Value: []byte("sixteen bytes ok"), TimestampMillis: 1_700_000_000_000 + int64(i)}
+		rs[i] = Record{
+			Key:             []byte("key"),
+			Value:           []byte("sixteen bytes ok"),
+			TimestampMillis: 1_700_000_000_000 + int64(i),
+		}
 	}
 	return rs
 }

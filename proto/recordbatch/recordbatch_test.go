@@ -22,10 +22,17 @@ func nullableBytesGenerator() *rapid.Generator[[]byte] {
 
 func recordsGenerator() *rapid.Generator[[]Record] {
 	header := rapid.Custom(func(t *rapid.T) Header {
-		return Header{Key: rapid.String().Draw(t, "header key"), Value: nullableBytesGenerator().Draw(t, "header value")}
+		return Header{
+			Key:   rapid.String().Draw(t, "header key"),
+			Value: nullableBytesGenerator().Draw(t, "header value"),
+		}
 	})
 	record := rapid.Custom(func(t *rapid.T) Record {
-		r := Record{Key: nullableBytesGenerator().Draw(t, "key"), Value: nullableBytesGenerator().Draw(t, "value"), TimestampMillis: rapid.Int64().Draw(t, "time")}
+		r := Record{
+			Key:             nullableBytesGenerator().Draw(t, "key"),
+			Value:           nullableBytesGenerator().Draw(t, "value"),
+			TimestampMillis: rapid.Int64().Draw(t, "time"),
+		}
 		if rapid.Bool().Draw(t, "has headers") {
 			r.Headers = rapid.SliceOfN(header, 1, 3).Draw(t, "headers")
 		}
@@ -36,7 +43,11 @@ func recordsGenerator() *rapid.Generator[[]Record] {
 
 func producerGenerator() *rapid.Generator[Producer] {
 	return rapid.OneOf(rapid.Just(None), rapid.Custom(func(t *rapid.T) Producer {
-		return Producer{rapid.Int64Min(0).Draw(t, "id"), rapid.Int16Min(0).Draw(t, "epoch"), rapid.Int32Min(0).Draw(t, "sequence")}
+		return Producer{
+			rapid.Int64Min(0).Draw(t, "id"),
+			rapid.Int16Min(0).Draw(t, "epoch"),
+			rapid.Int32Min(0).Draw(t, "sequence"),
+		}
 	}))
 }
 
@@ -69,8 +80,10 @@ func TestEncodeDecodeRoundTrip(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if (Producer{info.ProducerID, info.Epoch, info.BaseSequence}) != p || info.BaseOffset != base || info.LeaderEpoch != epoch || info.Count != len(rs) {
-			t.Fatalf("Validate() = %+v, want producer %+v, base offset %d, leader epoch %d and %d records", info, p, base, epoch, len(rs))
+		if (Producer{info.ProducerID, info.Epoch, info.BaseSequence}) != p || info.BaseOffset != base ||
+			info.LeaderEpoch != epoch || info.Count != len(rs) {
+			t.Fatalf("Validate() = %+v, want producer %+v, base offset %d, leader epoch %d and %d records",
+				info, p, base, epoch, len(rs))
 		}
 		got, err := Decode(b)
 		if err != nil {
@@ -97,9 +110,11 @@ func TestEncodeIsReadableByKmsg(t *testing.T) {
 		if err := k.ReadFrom(b); err != nil {
 			t.Fatal(err)
 		}
-		if k.ProducerID != p.ID || k.ProducerEpoch != p.Epoch || k.FirstSequence != p.Sequence || int(k.NumRecords) != len(rs) ||
+		if k.ProducerID != p.ID || k.ProducerEpoch != p.Epoch || k.FirstSequence != p.Sequence ||
+			int(k.NumRecords) != len(rs) ||
 			k.Magic != 2 || int(k.Length) != len(b)-12 || k.Attributes != 0 || int(k.LastOffsetDelta) != len(rs)-1 {
-			t.Fatalf("kmsg decoded the header as %+v, want producer %+v, %d consecutive records, magic 2, length %d and no attributes", k, p, len(rs), len(b)-12)
+			t.Fatalf("kmsg decoded the header as %+v, want producer %+v, %d consecutive records, magic 2, "+
+				"length %d and no attributes", k, p, len(rs), len(b)-12)
 		}
 		rest := k.Records
 		for i, want := range rs {
@@ -124,10 +139,24 @@ func TestEncodeIsReadableByKmsg(t *testing.T) {
 }
 
 func TestDecodeReadsKmsgBatch(t *testing.T) {
-	r := kmsg.Record{TimestampDelta64: 5, Key: []byte("k"), Value: []byte("v"), Headers: []kmsg.Header{{Key: "h", Value: nil}}}
+	r := kmsg.Record{
+		TimestampDelta64: 5,
+		Key:              []byte("k"),
+		Value:            []byte("v"),
+		Headers:          []kmsg.Header{{Key: "h", Value: nil}},
+	}
 	r.Length = int32(len(r.AppendTo(nil))) - 1
-	k := kmsg.RecordBatch{FirstOffset: 7, Magic: 2, FirstTimestamp: 100, MaxTimestamp: 105, ProducerID: -1, ProducerEpoch: -1,
-		FirstSequence: -1, NumRecords: 1, Records: r.AppendTo(nil)}
+	k := kmsg.RecordBatch{
+		FirstOffset:    7,
+		Magic:          2,
+		FirstTimestamp: 100,
+		MaxTimestamp:   105,
+		ProducerID:     -1,
+		ProducerEpoch:  -1,
+		FirstSequence:  -1,
+		NumRecords:     1,
+		Records:        r.AppendTo(nil),
+	}
 	k.Length = int32(len(k.Records)) + 49
 	b := k.AppendTo(nil)
 	binary.BigEndian.PutUint32(b[17:], crc32.Checksum(b[21:], crc32.MakeTable(crc32.Castagnoli)))
@@ -135,7 +164,13 @@ func TestDecodeReadsKmsgBatch(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []Record{{Key: []byte("k"), Value: []byte("v"), Headers: []Header{{"h", nil}}, TimestampMillis: 105, Offset: 7}}
+	want := []Record{{
+		Key:             []byte("k"),
+		Value:           []byte("v"),
+		Headers:         []Header{{"h", nil}},
+		TimestampMillis: 105,
+		Offset:          7,
+	}}
 	if !reflect.DeepEqual(want, got) {
 		t.Fatalf("Decode(kmsg batch) = %v, want %v", got, want)
 	}
@@ -178,9 +213,15 @@ func TestParseHeaderErrorNamesInvalidField(t *testing.T) {
 		{"control", "attributes", put16(attributesAt, 1<<5)},
 		{"a reserved bit", "attributes", put16(attributesAt, 1<<15)},
 		{"count other than last delta + 1", "record count", put32(recordCountAt, 3)},
-		{"no records", "record count", func(b []byte) []byte { return put32(lastOffsetDeltaAt, math.MaxUint32)(put32(recordCountAt, 0)(b)) }},
-		{"more records than bytes", "record count", func(b []byte) []byte { return put32(lastOffsetDeltaAt, 999)(put32(recordCountAt, 1000)(b)) }},
-		{"a negative count", "record count", func(b []byte) []byte { return put32(lastOffsetDeltaAt, 1<<31)(put32(recordCountAt, 1<<31+1)(b)) }},
+		{"no records", "record count", func(b []byte) []byte {
+			return put32(lastOffsetDeltaAt, math.MaxUint32)(put32(recordCountAt, 0)(b))
+		}},
+		{"more records than bytes", "record count", func(b []byte) []byte {
+			return put32(lastOffsetDeltaAt, 999)(put32(recordCountAt, 1000)(b))
+		}},
+		{"a negative count", "record count", func(b []byte) []byte {
+			return put32(lastOffsetDeltaAt, 1<<31)(put32(recordCountAt, 1<<31+1)(b))
+		}},
 		{"producer id -2", "producer id", func(b []byte) []byte {
 			return put32(producerIDAt, math.MaxUint32)(put32(producerIDAt+4, math.MaxUint32-1)(b))
 		}},
@@ -304,7 +345,13 @@ func TestNextSequenceWrapsToZero(t *testing.T) {
 		base  int32
 		count int
 		want  int32
-	}{{0, 1, 1}, {math.MaxInt32, 1, 0}, {math.MaxInt32 - 1, 1, math.MaxInt32}, {math.MaxInt32 - 1, 5, 3}, {math.MaxInt32, math.MaxInt32, math.MaxInt32 - 1}} {
+	}{
+		{0, 1, 1},
+		{math.MaxInt32, 1, 0},
+		{math.MaxInt32 - 1, 1, math.MaxInt32},
+		{math.MaxInt32 - 1, 5, 3},
+		{math.MaxInt32, math.MaxInt32, math.MaxInt32 - 1},
+	} {
 		if got := NextSequence(c.base, c.count); got != c.want {
 			t.Errorf("NextSequence(%d, %d) = %d, want %d", c.base, c.count, got, c.want)
 		}
@@ -313,15 +360,19 @@ func TestNextSequenceWrapsToZero(t *testing.T) {
 
 func TestSetProducerChangesOnlyProducer(t *testing.T) {
 	for _, codec := range []byte{0, 4} {
-		b := mustEncode(t, Producer{5, 1, 70}, Record{Key: []byte("k"), Value: []byte("v"), TimestampMillis: 9}, Record{})
+		b := mustEncode(t, Producer{5, 1, 70}, Record{Key: []byte("k"), Value: []byte("v"), TimestampMillis: 9},
+			Record{})
 		SetBase(b, 40, 3)
 		b[attributesAt+1] = codec
 		updateChecksum(b)
 		before := bytes.Clone(b)
 		SetProducer(b, Producer{math.MaxInt64, math.MaxInt16, math.MaxInt32})
 		info, err := Check(b)
-		if err != nil || info.ProducerID != math.MaxInt64 || info.Epoch != math.MaxInt16 || info.BaseSequence != math.MaxInt32 {
-			t.Fatalf("codec %d: Check() after SetProducer() = %+v, %v, want the maximum producer ID, epoch and sequence", codec, info, err)
+		if err != nil || info.ProducerID != math.MaxInt64 || info.Epoch != math.MaxInt16 ||
+			info.BaseSequence != math.MaxInt32 {
+			t.Fatalf(
+				"codec %d: Check() after SetProducer() = %+v, %v, want the maximum producer ID, epoch and sequence",
+				codec, info, err)
 		}
 		SetProducer(b, Producer{5, 1, 70})
 		if !bytes.Equal(b, before) {

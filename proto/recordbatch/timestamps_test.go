@@ -13,7 +13,10 @@ import (
 )
 
 func TestToCreateTimeKeepsTimestamps(t *testing.T) {
-	want := []Record{{Key: []byte("k"), TimestampMillis: 5}, {Value: []byte("v"), Headers: []Header{{"h", nil}}, TimestampMillis: 1 << 40}}
+	want := []Record{
+		{Key: []byte("k"), TimestampMillis: 5},
+		{Value: []byte("v"), Headers: []Header{{"h", nil}}, TimestampMillis: 1 << 40},
+	}
 	plain := mustEncode(t, Producer{7, 1, 30}, want...)
 	SetBase(plain, 100, 3)
 	for i := range want {
@@ -32,7 +35,17 @@ func TestToCreateTimeKeepsTimestamps(t *testing.T) {
 		if got, err := Decode(converted); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("Decode(ToCreateTime()) = %+v, %v, want %+v", got, err, want)
 		}
-		wantInfo := Info{BaseOffset: 100, LeaderEpoch: 3, Count: 2, LastOffsetDelta: 1, ProducerID: 7, Epoch: 1, BaseSequence: 30, FirstTimestamp: 777, MaxTimestamp: 777}
+		wantInfo := Info{
+			BaseOffset:      100,
+			LeaderEpoch:     3,
+			Count:           2,
+			LastOffsetDelta: 1,
+			ProducerID:      7,
+			Epoch:           1,
+			BaseSequence:    30,
+			FirstTimestamp:  777,
+			MaxTimestamp:    777,
+		}
 		if info, err := Validate(converted, noSizeLimits); err != nil || info != wantInfo {
 			t.Errorf("Validate(ToCreateTime()) = %+v, %v, want %+v", info, err, wantInfo)
 		}
@@ -49,7 +62,8 @@ func TestToCreateTimeKeepsTimestamps(t *testing.T) {
 // FuzzToCreateTime checks that the conversion of an uncompressed batch does not panic, and that a
 // valid batch keeps its records and does not grow.
 func FuzzToCreateTime(f *testing.F) {
-	f.Add(mustEncode(f, None, Record{Key: []byte("k"), Headers: []Header{{"h", nil}}}, Record{TimestampMillis: 1 << 50}))
+	f.Add(mustEncode(f, None, Record{Key: []byte("k"), Headers: []Header{{"h", nil}}},
+		Record{TimestampMillis: 1 << 50}))
 	f.Add(mustEncode(f, Producer{1, 2, 3}, thousandSmallRecords()[:40]...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		b = slices.Clone(b)
@@ -66,7 +80,8 @@ func FuzzToCreateTime(f *testing.F) {
 			}
 			got, decodeErr := Decode(converted)
 			if err != nil || decodeErr != nil || len(converted) > len(b) || !reflect.DeepEqual(got, want) {
-				t.Fatalf("ToCreateTime() = %d bytes, %v, decoding to %v, %v, want at most %d bytes decoding to %v", len(converted), err, got, decodeErr, len(b), want)
+				t.Fatalf("ToCreateTime() = %d bytes, %v, decoding to %v, %v, want at most %d bytes decoding to %v",
+					len(converted), err, got, decodeErr, len(b), want)
 			}
 		})
 	})
@@ -86,10 +101,12 @@ func TestCompressAtLevelUsesLevel(t *testing.T) {
 		for _, level := range x.levels {
 			b, err := CompressAtLevel(plain, x.codec, level)
 			if err != nil || bytes.Equal(b, previous) {
-				t.Fatalf("CompressAtLevel(%v, %d) = %d bytes, %v, want output that differs from the previous level's", x.codec, level, len(b), err)
+				t.Fatalf("CompressAtLevel(%v, %d) = %d bytes, %v, want output that differs from the previous level's",
+					x.codec, level, len(b), err)
 			}
 			if again, err := Inflate(b); err != nil || !bytes.Equal(again, plain) {
-				t.Errorf("Inflate(%v at level %d) = %d bytes, %v, want the original batch", x.codec, level, len(again), err)
+				t.Errorf("Inflate(%v at level %d) = %d bytes, %v, want the original batch",
+					x.codec, level, len(again), err)
 			}
 			previous = b
 		}

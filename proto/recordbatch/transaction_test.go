@@ -31,10 +31,13 @@ func TestNewMarkerIsControlBatch(t *testing.T) {
 	for markerType, commit := range []bool{false, true} {
 		b := NewMarker(7, 3, commit, 1000)
 		info, err := CheckStored(b)
-		if err != nil || !info.Transactional || !info.Control || info.ProducerID != 7 || info.Epoch != 3 || info.MaxTimestamp != 1000 {
-			t.Fatalf("CheckStored(NewMarker()) = %+v, %v, want a transactional control batch with producer 7, epoch 3, timestamp 1000", info, err)
+		if err != nil || !info.Transactional || !info.Control || info.ProducerID != 7 || info.Epoch != 3 ||
+			info.MaxTimestamp != 1000 {
+			t.Fatalf("CheckStored(NewMarker()) = %+v, %v, want a transactional control batch with producer 7, "+
+				"epoch 3, timestamp 1000", info, err)
 		}
-		if records, err := Decode(b); err != nil || len(records) != 1 || !bytes.Equal(records[0].Key, []byte{0, 0, 0, byte(markerType)}) {
+		if records, err := Decode(b); err != nil || len(records) != 1 ||
+			!bytes.Equal(records[0].Key, []byte{0, 0, 0, byte(markerType)}) {
 			t.Errorf("Decode(NewMarker()) = %+v, %v, want one control record of type %d", records, err, markerType)
 		}
 	}

@@ -98,7 +98,8 @@ func (x *Exchange) User() string { return x.user }
 func (x *Exchange) Challenge(k Keys, nonce string) []byte {
 	x.keys = k
 	x.nonce = x.nonce + nonce
-	x.serverFirstMessage = fmt.Sprintf("r=%s,s=%s,i=%d", x.nonce, base64.StdEncoding.EncodeToString(k.Salt), k.Iterations)
+	x.serverFirstMessage = fmt.Sprintf("r=%s,s=%s,i=%d", x.nonce, base64.StdEncoding.EncodeToString(k.Salt),
+		k.Iterations)
 	return []byte(x.serverFirstMessage)
 }
 
@@ -112,7 +113,8 @@ func (x *Exchange) Finish(last []byte) ([]byte, error) {
 	}
 	header, err := base64.StdEncoding.DecodeString(fields[0][2:])
 	if err != nil || string(header) != x.gs2Header {
-		return nil, malformedErrorf("the GS2 header in the client's final message differs from the header in its first message")
+		return nil, malformedErrorf(
+			"the GS2 header in the client's final message differs from the header in its first message")
 	}
 	// Compare only the end of the nonce, because librdkafka before 2.6.1 sends the client's part of
 	// the nonce twice.

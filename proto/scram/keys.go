@@ -81,7 +81,12 @@ func (m Mechanism) Keys(password string, salt []byte, iterations int) (Keys, err
 // Salted derives the keys from a password that is already salted and hashed, which is how Kafka's
 // admin tools send it.
 func (m Mechanism) Salted(password, salt []byte, iterations int) Keys {
-	return Keys{Salt: salt, Iterations: iterations, Stored: m.digest(m.computeHMAC(password, "Client Key")), Server: m.computeHMAC(password, "Server Key")}
+	return Keys{
+		Salt:       salt,
+		Iterations: iterations,
+		Stored:     m.digest(m.computeHMAC(password, "Client Key")),
+		Server:     m.computeHMAC(password, "Server Key"),
+	}
 }
 
 // Holds reports whether k was derived from password.

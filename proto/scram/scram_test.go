@@ -58,7 +58,8 @@ func TestExchangeWithThirdPartyClient(t *testing.T) {
 			t.Errorf("%s login with a wrong password = %v, want ErrRefused", m, err)
 		}
 		if !m.Holds(keys, "pencil") || m.Holds(keys, "Pencil") {
-			t.Errorf("%s: Holds() rejected the right password or accepted a wrong one, want true only for the right one", m)
+			t.Errorf(
+				"%s: Holds() rejected the right password or accepted a wrong one, want true only for the right one", m)
 		}
 	}
 }
@@ -93,18 +94,29 @@ func TestExchangeMatchesRFCExample(t *testing.T) {
 }
 
 func TestExchangeRejectsMalformedMessages(t *testing.T) {
-	for _, first := range []string{"", "n,,", "n,,n=user", "n,,n=,r=x", "n,,r=x,n=user", "p=tls-unique,,n=user,r=x", "q,,n=user,r=x", "n,a=other,n=user,r=x",
-		"n,,n=us=er,r=x", "n,,n=user,r=", "n,,n=user,r=x,tokenauth=true", "user\x00user\x00pencil"} {
+	for _, first := range []string{
+		"", "n,,", "n,,n=user", "n,,n=,r=x", "n,,r=x,n=user", "p=tls-unique,,n=user,r=x", "q,,n=user,r=x",
+		"n,a=other,n=user,r=x",
+		"n,,n=us=er,r=x", "n,,n=user,r=", "n,,n=user,r=x,tokenauth=true", "user\x00user\x00pencil",
+	} {
 		if _, err := Begin(SHA256, []byte(first)); !errors.Is(err, ErrMalformed) {
 			t.Errorf("Begin(%q) = %v, want ErrMalformed", first, err)
 		}
 	}
-	for _, last := range []string{"", "c=biws", "c=biws,r=else,p=AAAA", strings.Replace(exampleClientFinal, "biws", "eSws", 1), strings.TrimSuffix(exampleClientFinal, "ndVQ="), "c=biws,p=x"} {
+	for _, last := range []string{
+		"", "c=biws", "c=biws,r=else,p=AAAA", strings.Replace(exampleClientFinal, "biws", "eSws", 1),
+		strings.TrimSuffix(exampleClientFinal, "ndVQ="), "c=biws,p=x",
+	} {
 		x, err := Begin(SHA256, []byte(exampleClientFirst))
 		if err != nil {
 			t.Fatal(err)
 		}
-		x.Challenge(Keys{Salt: exampleSalt(), Iterations: 4096, Stored: bytes.Repeat([]byte{1}, 32), Server: bytes.Repeat([]byte{1}, 32)}, "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0")
+		x.Challenge(Keys{
+			Salt:       exampleSalt(),
+			Iterations: 4096,
+			Stored:     bytes.Repeat([]byte{1}, 32),
+			Server:     bytes.Repeat([]byte{1}, 32),
+		}, "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0")
 		if _, err := x.Finish([]byte(last)); !errors.Is(err, ErrMalformed) {
 			t.Errorf("Finish(%q) = %v, want ErrMalformed", last, err)
 		}

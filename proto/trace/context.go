@@ -63,7 +63,8 @@ func Parse(s string) (Context, Decision) {
 	}
 	var version, flags [1]byte
 	var c Context
-	ok := decodeLowerHex(version[:], s[:2]) && decodeLowerHex(c.TraceID[:], s[3:35]) && decodeLowerHex(c.SpanID[:], s[36:52]) && decodeLowerHex(flags[:], s[53:55])
+	ok := decodeLowerHex(version[:], s[:2]) && decodeLowerHex(c.TraceID[:], s[3:35]) &&
+		decodeLowerHex(c.SpanID[:], s[36:52]) && decodeLowerHex(flags[:], s[53:55])
 	switch {
 	case !ok || !c.Valid() || version[0] == 0xff:
 		return Context{}, Undecided

@@ -35,7 +35,8 @@ func TestParseTraceparent(t *testing.T) {
 	}
 	c, _ := Parse(exampleTraceparent)
 	if c.Traceparent() != exampleTraceparent || c.ID() != "0af7651916cd43dd8448eb211c80319c" {
-		t.Errorf("Parse(%q) has Traceparent() %q and ID() %q, want the input and its trace ID", exampleTraceparent, c.Traceparent(), c.ID())
+		t.Errorf("Parse(%q) has Traceparent() %q and ID() %q, want the input and its trace ID",
+			exampleTraceparent, c.Traceparent(), c.ID())
 	}
 }
 
@@ -71,7 +72,9 @@ func TestSpanEndsOnceAndLimitsAttributes(t *testing.T) {
 	s.Fail(errors.New("late"))
 	s.End()
 	if len(k.spans) != 1 || len(s.Attrs) != attrsMax || len(s.Links) != linksMax || s.Failure != "broken" {
-		t.Errorf("the span ended %d times with %d attributes, %d links and failure %q, want once with %d, %d and \"broken\"", len(k.spans), len(s.Attrs), len(s.Links), s.Failure, attrsMax, linksMax)
+		t.Errorf(
+			"the span ended %d times with %d attributes, %d links and failure %q, want once with %d, "+
+				"%d and \"broken\"", len(k.spans), len(s.Attrs), len(s.Links), s.Failure, attrsMax, linksMax)
 	}
 }
 

@@ -27,15 +27,23 @@ var (
 
 func drawRule(t *rapid.T) Rule {
 	name := rapid.SampledFrom(testResourceNames).Draw(t, "name")
-	return Rule{Principal: rapid.SampledFrom(testPrincipals).Draw(t, "principal"), Host: rapid.SampledFrom(testHosts).Draw(t, "host"),
-		Operation: rapid.SampledFrom(operationsByResourceType[Topic]).Draw(t, "operation"), Deny: rapid.IntRange(0, 3).Draw(t, "deny") == 0,
-		Pattern: Pattern{Resource{rapid.SampledFrom(testResourceKinds).Draw(t, "kind"), name}, name != AnyName && rapid.Bool().Draw(t, "prefixed")}}
+	return Rule{
+		Principal: rapid.SampledFrom(testPrincipals).Draw(t, "principal"),
+		Host:      rapid.SampledFrom(testHosts).Draw(t, "host"),
+		Operation: rapid.SampledFrom(operationsByResourceType[Topic]).Draw(t, "operation"),
+		Deny:      rapid.IntRange(0, 3).Draw(t, "deny") == 0,
+		Pattern: Pattern{
+			Resource{rapid.SampledFrom(testResourceKinds).Draw(t, "kind"), name},
+			name != AnyName && rapid.Bool().Draw(t, "prefixed"),
+		},
+	}
 }
 
 // decideByLinearScan implements Decide as a linear scan, in any order and without an index.
 func decideByLinearScan(rules map[Rule]bool, caller Caller, op Operation, resource Resource) (allowed bool) {
 	for r := range rules {
-		if r.Principal != caller.Principal && r.Principal != AnyPrincipal || r.Host != AnyHost && r.Host != caller.Host || !naivePatternMatches(r.Pattern, resource) {
+		if r.Principal != caller.Principal && r.Principal != AnyPrincipal ||
+			r.Host != AnyHost && r.Host != caller.Host || !naivePatternMatches(r.Pattern, resource) {
 			continue
 		}
 		if r.Deny && (r.Operation == op || r.Operation == All) {
@@ -70,7 +78,10 @@ func TestDecideMatchesLinearScan(t *testing.T) {
 			}
 		}
 		checkRuleListMatchesModel(t, rules, model)
-		who := Caller{rapid.SampledFrom(testPrincipals[:2]).Draw(t, "who"), rapid.SampledFrom(testHosts[1:]).Draw(t, "from")}
+		who := Caller{
+			rapid.SampledFrom(testPrincipals[:2]).Draw(t, "who"),
+			rapid.SampledFrom(testHosts[1:]).Draw(t, "from"),
+		}
 		for _, kind := range testResourceKinds {
 			for _, op := range operationsByResourceType[Topic] {
 				checkDecisions(t, rules, model, who, op, kind)
@@ -100,8 +111,10 @@ func checkDecisions(t *rapid.T, rules *Rules, model map[Rule]bool, caller Caller
 		on := Resource{kind, name}
 		d := rules.Decide(caller, op, on)
 		want := decideByLinearScan(model, caller, op, on)
-		if d.Allowed != want || d.Allowed && d.By == nil || d.By != nil && (d.By.Deny == d.Allowed || !model[*d.By] || !naivePatternMatches(d.By.Pattern, on)) {
-			t.Fatalf("Decide(%v, %v, %v) = %v by ACL %v, want %v by a matching ACL of %v", caller, op, on, d.Allowed, d.By, want, rules.List())
+		if d.Allowed != want || d.Allowed && d.By == nil ||
+			d.By != nil && (d.By.Deny == d.Allowed || !model[*d.By] || !naivePatternMatches(d.By.Pattern, on)) {
+			t.Fatalf("Decide(%v, %v, %v) = %v by ACL %v, want %v by a matching ACL of %v",
+				caller, op, on, d.Allowed, d.By, want, rules.List())
 		}
 		somewhere = somewhere || want
 		if e := rules.Everywhere(caller, op, kind); e.Allowed && !want {
@@ -109,7 +122,8 @@ func checkDecisions(t *rapid.T, rules *Rules, model map[Rule]bool, caller Caller
 		}
 	}
 	if s := rules.Somewhere(caller, op, kind); somewhere && !s.Allowed {
-		t.Fatalf("Somewhere(%v, %v) is denied, want allowed because one resource is; ACLs: %v", caller, op, rules.List())
+		t.Fatalf("Somewhere(%v, %v) is denied, want allowed because one resource is; ACLs: %v",
+			caller, op, rules.List())
 	}
 }
 
@@ -127,11 +141,37 @@ func equalRules(a, b []Rule) bool {
 
 func TestRuleStringUsesCommandSyntax(t *testing.T) {
 	for want, r := range map[string]Rule{
-		"allow User:billing read topic:orders.*":           {Principal: "User:billing", Host: AnyHost, Operation: Read, Pattern: Pattern{Resource{Topic, "orders."}, true}},
-		"deny User:* alter-configs cluster from 10.0.0.1":  {Principal: AnyPrincipal, Host: "10.0.0.1", Operation: AlterConfigs, Pattern: Pattern{Resource: ClusterResource}, Deny: true},
-		"allow User:ada all group:*":                       {Principal: "User:ada", Host: AnyHost, Operation: All, Pattern: Pattern{Resource: Resource{Group, AnyName}}},
-		"allow User:ada describe-configs topic:orders":     {Principal: "User:ada", Host: AnyHost, Operation: DescribeConfigs, Pattern: Pattern{Resource: Resource{Topic, "orders"}}},
-		"allow User:ada idempotent-write cluster from ::1": {Principal: "User:ada", Host: "::1", Operation: IdempotentWrite, Pattern: Pattern{Resource: ClusterResource}},
+		"allow User:billing read topic:orders.*": {
+			Principal: "User:billing",
+			Host:      AnyHost,
+			Operation: Read,
+			Pattern:   Pattern{Resource{Topic, "orders."}, true},
+		},
+		"deny User:* alter-configs cluster from 10.0.0.1": {
+			Principal: AnyPrincipal,
+			Host:      "10.0.0.1",
+			Operation: AlterConfigs,
+			Pattern:   Pattern{Resource: ClusterResource},
+			Deny:      true,
+		},
+		"allow User:ada all group:*": {
+			Principal: "User:ada",
+			Host:      AnyHost,
+			Operation: All,
+			Pattern:   Pattern{Resource: Resource{Group, AnyName}},
+		},
+		"allow User:ada describe-configs topic:orders": {
+			Principal: "User:ada",
+			Host:      AnyHost,
+			Operation: DescribeConfigs,
+			Pattern:   Pattern{Resource: Resource{Topic, "orders"}},
+		},
+		"allow User:ada idempotent-write cluster from ::1": {
+			Principal: "User:ada",
+			Host:      "::1",
+			Operation: IdempotentWrite,
+			Pattern:   Pattern{Resource: ClusterResource},
+		},
 	} {
 		if got := r.String(); got != want {
 			t.Errorf("Rule.String() = %q, want %q", got, want)
@@ -159,8 +199,12 @@ func newLargeRuleSet() *Rules {
 	for user := range 1000 {
 		for i := range 10 {
 			name := strings.Repeat(string(rune('a'+i)), 1+user%20) + "."
-			r = r.With(Rule{Principal: "User:" + strings.Repeat("u", user%50) + string(rune('0'+user/50)), Host: AnyHost, Operation: Read,
-				Pattern: Pattern{Resource{Topic, name + strings.Repeat("x", user/50)}, true}})
+			r = r.With(Rule{
+				Principal: "User:" + strings.Repeat("u", user%50) + string(rune('0'+user/50)),
+				Host:      AnyHost,
+				Operation: Read,
+				Pattern:   Pattern{Resource{Topic, name + strings.Repeat("x", user/50)}, true},
+			})
 		}
 	}
 	return r

@@ -70,7 +70,9 @@ func (r *Rules) Somewhere(caller Caller, op Operation, kind Kind) Decision {
 func (r *Rules) Overrides(principal string, allow Rule) (overridden bool) {
 	for _, p := range []string{principal, AnyPrincipal} {
 		r.rulesOf(p).forEachRuleMatching(allow.Resource, func(deny Rule) bool {
-			overridden = overridden || deny.Deny && deny.Host == AnyHost && (deny.Operation == All || deny.Operation == allow.Operation) && deny.isSupersetOf(allow.Pattern)
+			overridden = overridden ||
+				deny.Deny && deny.Host == AnyHost && (deny.Operation == All || deny.Operation == allow.Operation) &&
+					deny.isSupersetOf(allow.Pattern)
 			return !overridden
 		})
 	}

@@ -44,16 +44,21 @@ func ParseHost(host string) (canonical string, r HostRange, err error) {
 	}
 	addr, err := netip.ParseAddr(host)
 	if err != nil {
-		return "", r, fmt.Errorf("the host %.80q is not an IP address or a CIDR range such as 10.0.0.0/8; host names, ports, lists and partial wildcards are not supported", host)
+		return "", r, fmt.Errorf("the host %.80q is not an IP address or a CIDR range such as 10.0.0.0/8; "+
+			"host names, ports, lists and partial wildcards are not supported", host)
 	}
 	addr = addr.Unmap()
 	switch {
 	case !isPossibleClientAddr(addr):
-		return "", r, fmt.Errorf("no client connects from the address %.80q; to match all clients, omit the host or use %s", host, AnyHost)
+		return "", r, fmt.Errorf(
+			"no client connects from the address %.80q; to match all clients, omit the host or use %s", host, AnyHost)
 	case needsIPv6Zone(addr) && addr.Zone() == "":
-		return "", r, fmt.Errorf("the link-local address %s needs a zone, which is the node's network interface, as in %[1]s%%eth0; to match any interface, use %[1]s/128", addr)
-	case addr.Zone() != "" && (!needsIPv6Zone(addr) || strings.ContainsFunc(addr.Zone(), func(c rune) bool { return c <= ' ' || c == '*' })):
-		return "", r, fmt.Errorf("the host %.80q has an invalid zone: only a link-local address has one, and it must be the name of a network interface", host)
+		return "", r, fmt.Errorf("the link-local address %s needs a zone, which is the node's network interface, "+
+			"as in %[1]s%%eth0; to match any interface, use %[1]s/128", addr)
+	case addr.Zone() != "" &&
+		(!needsIPv6Zone(addr) || strings.ContainsFunc(addr.Zone(), func(c rune) bool { return c <= ' ' || c == '*' })):
+		return "", r, fmt.Errorf("the host %.80q has an invalid zone: only a link-local address has one, "+
+			"and it must be the name of a network interface", host)
 	}
 	return addr.String(), r, nil
 }
@@ -71,9 +76,12 @@ func parseRange(host string) (canonical string, r HostRange, err error) {
 	}
 	switch {
 	case prefix != prefix.Masked():
-		return "", r, fmt.Errorf("the CIDR range %s has address bits set after its prefix; use %s for the whole range, or %s for one address", host, prefix.Masked(), prefix.Addr())
+		return "", r, fmt.Errorf("the CIDR range %s has address bits set after its prefix; "+
+			"use %s for the whole range, or %s for one address", host, prefix.Masked(), prefix.Addr())
 	case prefix.IsSingleIP() && !isPossibleClientAddr(prefix.Addr()), isMulticastRange(prefix):
-		return "", r, fmt.Errorf("no client connects from an address in the range %s; to match all clients, omit the host or use %s", host, AnyHost)
+		return "", r, fmt.Errorf(
+			"no client connects from an address in the range %s; to match all clients, omit the host or use %s",
+			host, AnyHost)
 	}
 	return prefix.String(), HostRange{prefix}, nil
 }
@@ -86,7 +94,8 @@ func isMulticastRange(p netip.Prefix) bool {
 // isPossibleClientAddr reports whether addr can be the source address of a TCP connection.
 // Unspecified, multicast and broadcast addresses cannot.
 func isPossibleClientAddr(addr netip.Addr) bool {
-	return !addr.WithZone("").IsUnspecified() && !addr.IsMulticast() && addr != netip.AddrFrom4([4]byte{255, 255, 255, 255})
+	return !addr.WithZone("").IsUnspecified() && !addr.IsMulticast() &&
+		addr != netip.AddrFrom4([4]byte{255, 255, 255, 255})
 }
 
 // needsIPv6Zone reports whether addr is an IPv6 link-local address. A node sees such a client

@@ -47,11 +47,25 @@ const (
 const AnonymousPrincipal = "User:ANONYMOUS"
 
 var operationNames = map[Operation]string{
-	All: "all", Read: "read", Write: "write", Create: "create", Delete: "delete", Alter: "alter", Describe: "describe", ClusterAction: "cluster-action",
-	DescribeConfigs: "describe-configs", AlterConfigs: "alter-configs", IdempotentWrite: "idempotent-write",
+	All:             "all",
+	Read:            "read",
+	Write:           "write",
+	Create:          "create",
+	Delete:          "delete",
+	Alter:           "alter",
+	Describe:        "describe",
+	ClusterAction:   "cluster-action",
+	DescribeConfigs: "describe-configs",
+	AlterConfigs:    "alter-configs",
+	IdempotentWrite: "idempotent-write",
 }
 
-var resourceTypeNames = map[Kind]string{Topic: "topic", Group: "group", Cluster: "cluster", TransactionalID: "transactional-id"}
+var resourceTypeNames = map[Kind]string{
+	Topic:           "topic",
+	Group:           "group",
+	Cluster:         "cluster",
+	TransactionalID: "transactional-id",
+}
 
 // String returns the operation's command-line name, or "" if it is unknown.
 func (o Operation) String() string { return operationNames[o] }

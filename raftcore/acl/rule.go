@@ -49,7 +49,8 @@ func (p Pattern) isSupersetOf(other Pattern) bool {
 func (p Pattern) isWildcard() bool { return !p.Prefixed && p.Name == AnyName }
 
 func (p Pattern) compare(other Pattern) int {
-	return cmp.Or(cmp.Compare(p.Kind, other.Kind), compareBools(p.Prefixed, other.Prefixed), strings.Compare(p.Name, other.Name))
+	return cmp.Or(cmp.Compare(p.Kind, other.Kind), compareBools(p.Prefixed, other.Prefixed),
+		strings.Compare(p.Name, other.Name))
 }
 
 func compareBools(a, b bool) int {
@@ -80,7 +81,8 @@ type Rule struct {
 
 // compare defines the sort order of one principal's ACLs.
 func (r Rule) compare(other Rule) int {
-	return cmp.Or(r.Pattern.compare(other.Pattern), cmp.Compare(r.Operation, other.Operation), compareBools(r.Deny, other.Deny), strings.Compare(r.Host, other.Host),
+	return cmp.Or(r.Pattern.compare(other.Pattern), cmp.Compare(r.Operation, other.Operation),
+		compareBools(r.Deny, other.Deny), strings.Compare(r.Host, other.Host),
 		compareBools(r.HostRange.IsSet(), other.HostRange.IsSet()))
 }
 

@@ -84,7 +84,10 @@ func (r *Rules) Without(rule Rule) *Rules {
 }
 
 func (r *Rules) withPrincipalRules(principal string, rules []Rule) *Rules {
-	next := &Rules{byPrincipal: maps.Clone(r.byPrincipal), count: r.count - len(r.rulesOf(principal).rules) + len(rules)}
+	next := &Rules{
+		byPrincipal: maps.Clone(r.byPrincipal),
+		count:       r.count - len(r.rulesOf(principal).rules) + len(rules),
+	}
 	if next.byPrincipal == nil {
 		next.byPrincipal = map[string]*principalRules{}
 	}
@@ -108,11 +111,13 @@ func newPrincipalRules(rules []Rule) *principalRules {
 // forEachRuleMatching calls f for each ACL whose pattern matches the resource, until f returns
 // false.
 func (o *principalRules) forEachRuleMatching(resource Resource, f func(Rule) bool) {
-	if !o.forEachRuleWithPattern(Pattern{Resource: resource}, f) || resource.Name != AnyName && !o.forEachRuleWithPattern(Pattern{Resource: Resource{resource.Kind, AnyName}}, f) {
+	if !o.forEachRuleWithPattern(Pattern{Resource: resource}, f) ||
+		resource.Name != AnyName && !o.forEachRuleWithPattern(Pattern{Resource: Resource{resource.Kind, AnyName}}, f) {
 		return
 	}
 	for n := 1; n <= min(len(resource.Name), NameBytesMax); n++ {
-		if o.prefixLengthBitset[n/64]&(1<<(n%64)) != 0 && !o.forEachRuleWithPattern(Pattern{Resource{resource.Kind, resource.Name[:n]}, true}, f) {
+		if o.prefixLengthBitset[n/64]&(1<<(n%64)) != 0 &&
+			!o.forEachRuleWithPattern(Pattern{Resource{resource.Kind, resource.Name[:n]}, true}, f) {
 			return
 		}
 	}

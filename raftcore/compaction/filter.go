@@ -46,7 +46,9 @@ func (f *recordFilter) apply(b *partition.StoredBatch) (filteredBatch, error) {
 	out := filteredBatch{StoredBatch: *b, firstTombstoneOffset: partition.NoTombstone}
 	plain, err := decompressBatch(b)
 	if err == nil {
-		plain, err = recordbatch.Filter(plain, func(r recordbatch.KeyedRecord) bool { return f.shouldKeepRecord(r, &out) })
+		plain, err = recordbatch.Filter(plain, func(r recordbatch.KeyedRecord) bool {
+			return f.shouldKeepRecord(r, &out)
+		})
 	}
 	out.uncompressedBytes = len(plain)
 	switch {

@@ -69,7 +69,9 @@ func (f *fixture) withSource(use func(*Source)) {
 
 func (f *fixture) reopen() {
 	f.log = must(store.OpenLog(f.kv, testGroup, 0))
-	f.withSource(func(s *Source) { f.machine = must(partition.Open(s.view, testPrefix, partition.Limits{BlockRows: 3})) })
+	f.withSource(func(s *Source) {
+		f.machine = must(partition.Open(s.view, testPrefix, partition.Limits{BlockRows: 3}))
+	})
 }
 
 // appendAndApplyEntry appends and applies one Raft entry.
@@ -78,7 +80,9 @@ func (f *fixture) appendAndApplyEntry(payloads ...[]byte) []raftcore.Outcome {
 	at := raftcore.Position{Index: state.AppliedIndex + 1, Term: f.term}
 	e := raftcore.Entry{Time: f.nowMillis, Version: raftcore.LatestSupportedVersion, Payloads: payloads}
 	var b store.Batch
-	f.log.Append(&b, &raftpb.Message{Entries: []*raftpb.Entry{{Index: new(uint64(at.Index)), Term: new(at.Term), Data: e.AppendTo(nil)}}})
+	f.log.Append(&b, &raftpb.Message{
+		Entries: []*raftpb.Entry{{Index: new(uint64(at.Index)), Term: new(at.Term), Data: e.AppendTo(nil)}},
+	})
 	outcomes := f.machine.Apply(at, &e, &b)
 	state.AppliedIndex = at.Index
 	state.AppliedTerm = at.Term
@@ -118,7 +122,10 @@ func (f *fixture) appendKeyValues(keysAndValues ...string) {
 	}
 	var records []recordbatch.Record
 	for i := 0; i < len(keysAndValues); i += 2 {
-		records = append(records, recordbatch.Record{Key: nullable(keysAndValues[i]), Value: nullable(keysAndValues[i+1])})
+		records = append(records, recordbatch.Record{
+			Key:   nullable(keysAndValues[i]),
+			Value: nullable(keysAndValues[i+1]),
+		})
 	}
 	f.appendBatches(must(recordbatch.Encode(nil, recordbatch.None, records)))
 }
@@ -149,7 +156,8 @@ func (f *fixture) runCompactionStep(pass *Pass, meanwhile func()) {
 		case o.Verdict == raftcore.Accepted && accepted == i:
 			accepted++
 		case o.Value != partition.ErrStaleCompactionStep:
-			f.t.Fatalf("Apply(compaction command %d) = %+v after %d accepted, want ErrStaleCompactionStep, or Accepted if all earlier ones were", i, o, accepted)
+			f.t.Fatalf("Apply(compaction command %d) = %+v after %d accepted, want ErrStaleCompactionStep, "+
+				"or Accepted if all earlier ones were", i, o, accepted)
 		}
 	}
 	pass.Advance(accepted)
@@ -182,7 +190,8 @@ func (f *fixture) readAll(chunkBytes int) (all []storedRecord) {
 				term := uint64(must(recordbatch.CheckStored(b)).LeaderEpoch)
 				for _, r := range must(recordbatch.Decode(must(recordbatch.Inflate(b)))) {
 					if raftcore.Offset(r.Offset) >= next {
-						millis, _, err := partition.AppendTimeAtOffset(s.view, testPrefix, s.entries, raftcore.Offset(r.Offset))
+						millis, _, err := partition.AppendTimeAtOffset(s.view, testPrefix, s.entries,
+							raftcore.Offset(r.Offset))
 						all = append(all, storedRecord{r, term, must(millis, err)})
 					}
 				}

@@ -65,7 +65,13 @@ type hashedKey struct {
 func newKeyMap(keys int64, bytesMax int) *keyMap {
 	n := int(max(1, min(keys, int64(bytesMax)/keyMapSlotBytes*keyMapLoadPercentMax/100)))
 	slots := max(n+1, n*100/keyMapLoadPercentMax)
-	return &keyMap{slots: make([]keyMapSlot, slots), supersededBitset: make([]uint8, slots), keysMax: n, highSeed: maphash.MakeSeed(), lowSeed: maphash.MakeSeed()}
+	return &keyMap{
+		slots:            make([]keyMapSlot, slots),
+		supersededBitset: make([]uint8, slots),
+		keysMax:          n,
+		highSeed:         maphash.MakeSeed(),
+		lowSeed:          maphash.MakeSeed(),
+	}
 }
 
 func (m *keyMap) hash(key []byte, offset raftcore.Offset) hashedKey {

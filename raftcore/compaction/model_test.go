@@ -22,8 +22,13 @@ func TestCompactionMatchesModel(t *testing.T) {
 	t.Parallel()
 	for run := range uint64(testkit.QuickOrLong(testkit.ShortOrFull(15, 60), 3000)) {
 		rng := rand.New(rand.NewPCG(uint64(testkit.Seed()), run))
-		m := &model{fixture: newFixture(t, Limits{KeyMapBytes: 16 << rng.IntN(7), PackBytes: 100 << rng.IntN(5)}), rng: rng, policy: compactImmediatelyPolicy}
-		m.policy.MinLagMillis, m.policy.HeadBytes, m.policy.HeadMillis = rng.Int64N(2)*300, rng.Int64N(400), rng.Int64N(500)
+		m := &model{
+			fixture: newFixture(t, Limits{KeyMapBytes: 16 << rng.IntN(7), PackBytes: 100 << rng.IntN(5)}),
+			rng:     rng,
+			policy:  compactImmediatelyPolicy,
+		}
+		m.policy.MinLagMillis, m.policy.HeadBytes, m.policy.HeadMillis =
+			rng.Int64N(2)*300, rng.Int64N(400), rng.Int64N(500)
 		var pass *Pass
 		for range 60 {
 			if pass == nil || pass.Finished() || rng.IntN(30) == 0 {
@@ -69,19 +74,27 @@ func (m *model) applyRandomChange() {
 func (m *model) randomBatch() []byte {
 	records := make([]recordbatch.Record, 1+m.rng.IntN(4))
 	for i := range records {
-		records[i] = recordbatch.Record{Key: []byte{byte(m.rng.IntN(12))}, Value: bytes.Repeat([]byte{byte(len(m.appendedRecords))}, m.rng.IntN(60)), TimestampMillis: m.rng.Int64N(100)}
+		records[i] = recordbatch.Record{
+			Key:             []byte{byte(m.rng.IntN(12))},
+			Value:           bytes.Repeat([]byte{byte(len(m.appendedRecords))}, m.rng.IntN(60)),
+			TimestampMillis: m.rng.Int64N(100),
+		}
 		if n := m.rng.IntN(20); n == 0 {
 			records[i].Key = nil
 		} else if n < 5 {
 			records[i].Value = nil
 		}
 	}
-	return must(recordbatch.Compress(must(recordbatch.Encode(nil, recordbatch.None, records)), recordbatch.Codec(m.rng.IntN(5)*m.rng.IntN(2))))
+	return must(recordbatch.Compress(must(recordbatch.Encode(nil, recordbatch.None, records)),
+		recordbatch.Codec(m.rng.IntN(5)*m.rng.IntN(2))))
 }
 
 func (m *model) appendWithOffsetGaps() {
-	b := must(recordbatch.Filter(must(recordbatch.Inflate(m.randomBatch())), func(r recordbatch.KeyedRecord) bool { return r.Offset != 1 }))
-	partition.MarkToKeepOriginalOffsets(b, m.machine.Summary().HighWatermark+raftcore.Offset(m.rng.Int64N(5)<<(33*m.rng.IntN(2))))
+	b := must(recordbatch.Filter(must(recordbatch.Inflate(m.randomBatch())), func(r recordbatch.KeyedRecord) bool {
+		return r.Offset != 1
+	}))
+	partition.MarkToKeepOriginalOffsets(b,
+		m.machine.Summary().HighWatermark+raftcore.Offset(m.rng.Int64N(5)<<(33*m.rng.IntN(2))))
 	m.appendBatches(b)
 }
 
@@ -93,7 +106,8 @@ func (m *model) truncate() {
 	retention := partition.Retention{Millis: m.rng.Int64N(2) * 2000, Bytes: m.rng.Int64N(2) * 700}
 	m.withSource(func(s *Source) {
 		if retention == (partition.Retention{}) && len(m.appendedRecords) > 0 {
-			t, ok, err = partition.NewTruncationToOffset(s.view, testPrefix, raftcore.Offset(m.appendedRecords[m.rng.IntN(len(m.appendedRecords))].Offset+1))
+			t, ok, err = partition.NewTruncationToOffset(s.view, testPrefix,
+				raftcore.Offset(m.appendedRecords[m.rng.IntN(len(m.appendedRecords))].Offset+1))
 		} else {
 			t, ok, err = retention.Truncation(s.view, testPrefix, s.entries, m.nowMillis)
 		}
@@ -132,9 +146,11 @@ func (m *model) checkInvariants() {
 			continue
 		}
 		superseded := r.Key != nil && slices.ContainsFunc(m.appendedRecords[i+1:], func(later storedRecord) bool {
-			return later.Key != nil && bytes.Equal(later.Key, r.Key) && raftcore.Offset(later.Offset) < s.Horizon && later.appendMillis <= m.nowMillis-m.policy.MinLagMillis
+			return later.Key != nil && bytes.Equal(later.Key, r.Key) && raftcore.Offset(later.Offset) < s.Horizon &&
+				later.appendMillis <= m.nowMillis-m.policy.MinLagMillis
 		})
-		expired := r.Key != nil && r.Value == nil && !hasOlderRecord[string(r.Key)] && raftcore.Offset(r.Offset) < s.PurgedEnd && i < len(m.appendedRecords)-1
+		expired := r.Key != nil && r.Value == nil && !hasOlderRecord[string(r.Key)] &&
+			raftcore.Offset(r.Offset) < s.PurgedEnd && i < len(m.appendedRecords)-1
 		if raftcore.Offset(r.Offset) >= s.LogStart && !superseded && !expired {
 			m.t.Fatalf("Read() omits record %+v, which is not truncated, superseded or expired; summary %+v", r, s)
 		}
@@ -177,9 +193,13 @@ func (m *model) checkLeaderEpochEndOffset(s *Source, served []storedRecord) {
 	term := 1 + m.rng.Uint64N(m.term)
 	_, end, err := partition.LeaderEpochEndOffset(s.view, testPrefix, s.entries, term)
 	end = must(end, err)
-	if slices.ContainsFunc(m.appendedRecords, func(r storedRecord) bool { return r.term <= term && r.Offset >= int64(end) }) ||
+	if slices.ContainsFunc(m.appendedRecords, func(r storedRecord) bool {
+		return r.term <= term && r.Offset >= int64(end)
+	}) ||
 		slices.ContainsFunc(served, func(r storedRecord) bool { return r.term > term && r.Offset < int64(end) }) {
-		m.t.Fatalf("LeaderEpochEndOffset(%d) = %d, want an offset between that epoch's records and those of later epochs: %+v", term, end, served)
+		m.t.Fatalf(
+			"LeaderEpochEndOffset(%d) = %d, want an offset between that epoch's records and those of "+
+				"later epochs: %+v", term, end, served)
 	}
 }
 
@@ -195,7 +215,9 @@ func (m *model) checkEntriesKeptAfterTruncation(s *Source) {
 	must(found, err)
 	for i := range m.log.AppliedState().LastTruncated.Index + 1 {
 		if _, _, err := s.entries(i); isPack[i] && err != nil || !isPack[i] && !errors.Is(err, store.ErrNotFound) {
-			m.t.Fatalf("reading truncated entry %d (holds compacted records: %v) = %v, want nil if it does, else ErrNotFound", i, isPack[i], err)
+			m.t.Fatalf(
+				"reading truncated entry %d (holds compacted records: "+
+					"%v) = %v, want nil if it does, else ErrNotFound", i, isPack[i], err)
 		}
 	}
 }

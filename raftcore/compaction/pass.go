@@ -97,10 +97,19 @@ type Command struct {
 
 // NewPass starts a compaction pass over partition s according to plan, which must be due.
 func NewPass(s *Source, plan Plan, l Limits) *Pass {
-	l = Limits{KeyMapBytes: cmp.Or(l.KeyMapBytes, KeyMapBytesDefault), PackBytes: cmp.Or(l.PackBytes, compactedEntryBytesDefault)}
+	l = Limits{
+		KeyMapBytes: cmp.Or(l.KeyMapBytes, KeyMapBytesDefault),
+		PackBytes:   cmp.Or(l.PackBytes, compactedEntryBytesDefault),
+	}
 	return &Pass{
-		passProgress: passProgress{expectedRevision: s.Revision, resumeOffset: s.DirtyStart()}, limits: l, dirtyRangeEnd: max(plan.Limit, s.CleanEnd), oldCompactedEntriesEnd: s.PackedEnd,
-		filter: recordFilter{keys: newKeyMap(int64(plan.Limit-s.DirtyStart()), l.KeyMapBytes), expiredTombstonesEnd: plan.ExpiredEnd},
+		passProgress:           passProgress{expectedRevision: s.Revision, resumeOffset: s.DirtyStart()},
+		limits:                 l,
+		dirtyRangeEnd:          max(plan.Limit, s.CleanEnd),
+		oldCompactedEntriesEnd: s.PackedEnd,
+		filter: recordFilter{
+			keys:                 newKeyMap(int64(plan.Limit-s.DirtyStart()), l.KeyMapBytes),
+			expiredTombstonesEnd: plan.ExpiredEnd,
+		},
 	}
 }
 
@@ -259,14 +268,17 @@ func (p *Pass) compactOldestNewBatches(s *Source, c *commandBuilder) (err error)
 	}
 	for r.To < p.dirtyRangeEnd && c.bytesRead < p.readBytesMax() {
 		if len(p.leftoverBatches) == 0 {
-			p.leftoverBatches, err = partition.ReadStoredBatches(s.view, s.keyPrefix, s.entries, r.To, p.limits.PackBytes)
+			p.leftoverBatches, err = partition.ReadStoredBatches(s.view, s.keyPrefix, s.entries, r.To,
+				p.limits.PackBytes)
 			if err != nil {
 				return err
 			}
 		}
 		b := &p.leftoverBatches[0]
 		kept, err := p.filter.apply(b)
-		if err != nil || kept.Data != nil && !r.Batches.HasRoomFor(int64(max(kept.uncompressedBytes, len(kept.Data))), int64(p.limits.PackBytes)) {
+		if err != nil ||
+			kept.Data != nil &&
+				!r.Batches.HasRoomFor(int64(max(kept.uncompressedBytes, len(kept.Data))), int64(p.limits.PackBytes)) {
 			return err
 		}
 		c.add(b, &kept)
@@ -326,7 +338,9 @@ func (p *Pass) mayRemoveRecordsFrom(pack *partition.Pack) bool {
 //   - There is no such pack.
 //   - This pass wrote the pack itself.
 //   - The pack starts at or after p.dirtyRangeEnd.
-func (p *Pass) nextOldCompactedEntry(s *Source, from raftcore.Offset, matches func(*partition.Pack) bool) (partition.Pack, bool, error) {
+func (p *Pass) nextOldCompactedEntry(
+	s *Source, from raftcore.Offset, matches func(*partition.Pack) bool,
+) (partition.Pack, bool, error) {
 	pack, found, err := partition.FindPack(s.view, s.keyPrefix, from, matches)
 	return pack, found && pack.EndOffset <= p.oldCompactedEntriesEnd && pack.BaseOffset < p.dirtyRangeEnd, err
 }

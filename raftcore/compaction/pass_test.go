@@ -140,7 +140,8 @@ func TestCompactionDueByAgeOrDirtyRatio(t *testing.T) {
 		t.Helper()
 		f.nowMillis += afterMillis
 		if plan := f.plan(p); plan.Due != want || !want && plan.RecheckAtMillis <= f.nowMillis {
-			t.Fatalf("compaction plan at %d ms = %+v, want Due %v, and a later recheck if not due", f.nowMillis, plan, want)
+			t.Fatalf("compaction plan at %d ms = %+v, want Due %v, and a later recheck if not due",
+				f.nowMillis, plan, want)
 		}
 	}
 	f.appendKeyValues("a", "1", "b", "1", "c", "1", "d", "1")
@@ -163,7 +164,8 @@ func TestCompactionFinishesWithNoBatchAtLogEnd(t *testing.T) {
 	f.appendKeyValues("a", "1")
 	aborted := must(recordbatch.Encode(nil, p.Producer, []recordbatch.Record{{Key: []byte("a")}}))
 	recordbatch.SetTransactional(aborted, true)
-	f.appendAndApplyEntry(p.transactionCommand(transaction.NotEnded), aborted, p.transactionCommand(transaction.Aborted))
+	f.appendAndApplyEntry(p.transactionCommand(transaction.NotEnded), aborted,
+		p.transactionCommand(transaction.Aborted))
 	for abandoned := f.startPass(compactImmediatelyPolicy); f.machine.Summary().PackedEnd == 0; {
 		f.runCompactionStep(abandoned, func() {})
 	}

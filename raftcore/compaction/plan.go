@@ -51,7 +51,8 @@ func (p *Policy) planDirtyRange(plan *Plan, s *Source, nowMillis int64) error {
 	// exempt from compaction, and under steady appends a few of them lose that exemption all the
 	// time. Without a delay, a partition with few keys would always be due for compaction. So wait
 	// until the compactable records span half of HeadMillis or, below, fill half of HeadBytes.
-	accumulated := plan.checkDeadline(addMillis(addMillis(oldestMillis, max(p.MinLagMillis, p.HeadMillis)), p.HeadMillis/2), nowMillis)
+	accumulated := plan.checkDeadline(addMillis(addMillis(oldestMillis, max(p.MinLagMillis, p.HeadMillis)),
+		p.HeadMillis/2), nowMillis)
 	overdue := plan.checkDeadline(addMillis(oldestMillis, p.MaxLagMillis), nowMillis)
 	plan.Limit, err = p.cleanableEnd(s, nowMillis)
 	if err != nil || plan.Limit <= s.DirtyStart() {
@@ -89,7 +90,8 @@ func (p *Policy) cleanableEnd(s *Source, nowMillis int64) (raftcore.Offset, erro
 func (p *Policy) planTombstones(plan *Plan, s *Source, nowMillis int64) error {
 	history, err := partition.LoadCompactionHistory(s.view, s.keyPrefix)
 	for _, pass := range history {
-		if plan.checkDeadline(addMillis(max(pass.CompletedAtMillis, p.UndeletedMillis), p.DeleteRetentionMillis), nowMillis) {
+		if plan.checkDeadline(addMillis(max(pass.CompletedAtMillis, p.UndeletedMillis), p.DeleteRetentionMillis),
+			nowMillis) {
 			plan.ExpiredEnd = pass.CleanedEndOffset
 		}
 	}
@@ -99,7 +101,9 @@ func (p *Policy) planTombstones(plan *Plan, s *Source, nowMillis int64) error {
 	if err != nil || plan.ExpiredEnd <= s.LogStart {
 		return err
 	}
-	_, found, err := partition.FindPack(s.view, s.keyPrefix, s.LogStart, func(p *partition.Pack) bool { return p.FirstTombstoneOffset < plan.ExpiredEnd })
+	_, found, err := partition.FindPack(s.view, s.keyPrefix, s.LogStart, func(p *partition.Pack) bool {
+		return p.FirstTombstoneOffset < plan.ExpiredEnd
+	})
 	plan.Due = plan.Due || found
 	plan.Overdue = plan.Overdue || found
 	return err

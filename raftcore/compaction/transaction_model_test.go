@@ -21,7 +21,10 @@ func TestTransactionalReadsMatchReferenceModel(t *testing.T) {
 	t.Parallel()
 	for run := range uint64(testkit.QuickOrLong(8, 100)) {
 		rng := rand.New(rand.NewPCG(uint64(testkit.Seed()), run))
-		m := &transactionModel{fixture: newFixture(t, Limits{KeyMapBytes: 16 << rng.IntN(7), PackBytes: 100 << rng.IntN(5)}), rng: rng}
+		m := &transactionModel{
+			fixture: newFixture(t, Limits{KeyMapBytes: 16 << rng.IntN(7), PackBytes: 100 << rng.IntN(5)}),
+			rng:     rng,
+		}
 		// Half of the test runs neither compact nor truncate. Aborted transactions then pile up,
 		// which tests reads that must load the index of aborted transactions in several pieces.
 		m.compactsAndTruncates = run%2 == 0
@@ -125,7 +128,11 @@ func (m *transactionModel) randomPayload() []byte {
 
 func (p *modelProducer) transactionCommand(result coordinatorv1.TransactionResult) []byte {
 	return must(partition.EncodeTransactionCommand(&coordinatorv1.ParticipantCommand{
-		Id: "id", Producer: &coordinatorv1.ProducerIdentity{Id: p.ID}, Number: &coordinatorv1.TransactionNumber{Sequence: p.transactionCount}, Result: result}))
+		Id:       "id",
+		Producer: &coordinatorv1.ProducerIdentity{Id: p.ID},
+		Number:   &coordinatorv1.TransactionNumber{Sequence: p.transactionCount},
+		Result:   result,
+	}))
 }
 
 func (m *transactionModel) endTransaction(p *modelProducer, result coordinatorv1.TransactionResult) []byte {
@@ -160,7 +167,8 @@ func (m *transactionModel) truncate() {
 	var err error
 	m.withSource(func(s *Source) {
 		if m.rng.IntN(2) == 0 {
-			t, ok, err = partition.NewTruncationToOffset(s.view, testPrefix, raftcore.Offset(m.rng.IntN(len(m.records)+1)))
+			t, ok, err = partition.NewTruncationToOffset(s.view, testPrefix,
+				raftcore.Offset(m.rng.IntN(len(m.records)+1)))
 			return
 		}
 		retention := partition.Retention{Millis: m.rng.Int64N(2) * 2000, Bytes: m.rng.Int64N(2) * 700}
@@ -180,10 +188,16 @@ func (m *transactionModel) checkAllReads(s *Source) {
 		stable = max(raftcore.Offset(i), s.LogStart)
 	}
 	if s.LastStable != stable || int(s.HighWatermark) != len(m.records) || s.Summary != m.machine.Summary() {
-		m.t.Fatalf("stored summary = %+v, want the in-memory summary, with last stable offset %d and high watermark %d", s.Summary, stable, len(m.records))
+		m.t.Fatalf("stored summary = %+v, want the in-memory summary, with last stable offset %d and high watermark %d",
+			s.Summary, stable, len(m.records))
 	}
 	randomOptions := func(committedOnly bool) partition.ReadOptions {
-		return partition.ReadOptions{MaxBytes: 1 << m.rng.IntN(16), IndexRowsPerScan: m.rng.IntN(4), ReadCommitted: committedOnly, WithTransactionMarkers: m.rng.IntN(2) == 0}
+		return partition.ReadOptions{
+			MaxBytes:               1 << m.rng.IntN(16),
+			IndexRowsPerScan:       m.rng.IntN(4),
+			ReadCommitted:          committedOnly,
+			WithTransactionMarkers: m.rng.IntN(2) == 0,
+		}
 	}
 	from := s.LogStart + raftcore.Offset(m.rng.Int64N(int64(s.HighWatermark-s.LogStart)+1)*m.rng.Int64N(2))
 	m.checkRead(s, from, stable, randomOptions(true))
@@ -196,11 +210,15 @@ func (m *transactionModel) checkAllReads(s *Source) {
 }
 
 // checkRead reads from an offset to the end, and returns the offsets of the records.
-func (m *transactionModel) checkRead(s *Source, from, end raftcore.Offset, opts partition.ReadOptions) (offsets []raftcore.Offset) {
+func (m *transactionModel) checkRead(
+	s *Source, from, end raftcore.Offset, opts partition.ReadOptions,
+) (offsets []raftcore.Offset) {
 	for next := from; next < end; {
 		c := must(partition.Read(s.view, testPrefix, s.entries, next, opts))
 		if c.Next <= next || c.Next > end || opts.WithTransactionMarkers && len(c.Batches) == 0 {
-			m.t.Fatalf("Read(offset %d, %+v) = %+v, want Next to advance to at most %d, and a batch if markers are requested", next, opts, c, end)
+			m.t.Fatalf(
+				"Read(offset %d, %+v) = %+v, want Next to advance to at most %d, "+
+					"and a batch if markers are requested", next, opts, c, end)
 		}
 		for _, b := range c.Batches {
 			offsets = append(offsets, m.checkBatch(b, next, opts)...)
@@ -218,12 +236,15 @@ func (m *transactionModel) checkRead(s *Source, from, end raftcore.Offset, opts 
 		}
 	}
 	if len(rest) > 0 {
-		m.t.Fatalf("Read(offset %d, %+v) returned offset %d of transaction %+v, want it omitted", from, opts, rest[0], m.records[rest[0]].modelTransaction)
+		m.t.Fatalf("Read(offset %d, %+v) returned offset %d of transaction %+v, want it omitted",
+			from, opts, rest[0], m.records[rest[0]].modelTransaction)
 	}
 	return offsets
 }
 
-func (m *transactionModel) checkBatch(b []byte, from raftcore.Offset, opts partition.ReadOptions) (offsets []raftcore.Offset) {
+func (m *transactionModel) checkBatch(
+	b []byte, from raftcore.Offset, opts partition.ReadOptions,
+) (offsets []raftcore.Offset) {
 	info := must(recordbatch.CheckStored(b))
 	for _, r := range must(recordbatch.Decode(must(recordbatch.Inflate(b)))) {
 		switch want := m.records[r.Offset]; {
@@ -231,7 +252,8 @@ func (m *transactionModel) checkBatch(b []byte, from raftcore.Offset, opts parti
 			// A read that skips every offset in its range (for example, aborted records) returns a
 			// made-up commit marker. That marker is recognizable by its missing timestamp.
 			isSynthetic := info.MaxTimestamp == recordbatch.NoTimestamp
-			if !opts.WithTransactionMarkers || !isSynthetic && (!want.isMarker || (r.Key[3] == 1) != (want.result == transaction.Committed)) {
+			if !opts.WithTransactionMarkers ||
+				!isSynthetic && (!want.isMarker || (r.Key[3] == 1) != (want.result == transaction.Committed)) {
 				m.t.Fatalf("Read(%+v) returned marker %+v, want one only if requested and matching %+v", opts, r, want)
 			}
 		case !bytes.Equal(r.Key, want.Key) || !bytes.Equal(r.Value, want.Value):
@@ -249,7 +271,10 @@ func (m *transactionModel) checkBatch(b []byte, from raftcore.Offset, opts parti
 func (m *transactionModel) compactionMayHaveRemoved(s *Source, o raftcore.Offset) bool {
 	r := &m.records[o]
 	return o < s.PackedEnd && (r.result == transaction.Aborted || r.Value == nil && o < s.PurgedEnd ||
-		o < s.Horizon && slices.ContainsFunc(m.records[o+1:s.Horizon], func(later modelRecord) bool { return later.isCommittedData() && bytes.Equal(later.Key, r.Key) }))
+		o < s.Horizon &&
+			slices.ContainsFunc(m.records[o+1:s.Horizon], func(later modelRecord) bool {
+				return later.isCommittedData() && bytes.Equal(later.Key, r.Key)
+			}))
 }
 
 // checkTimestampSearch checks searches by timestamp against offsets, the records that a

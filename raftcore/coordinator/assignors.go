@@ -47,7 +47,10 @@ func newPartitionAssignment(subscriptions [][]Topic, current []partitionSet) *pa
 		for _, t := range topics {
 			if _, ok := at[t.ID]; !ok {
 				at[t.ID] = len(p.topics)
-				p.topics = append(p.topics, topicAssignment{Topic: t, partitionOwners: slices.Repeat([]int{noOwner}, t.Partitions)})
+				p.topics = append(p.topics, topicAssignment{
+					Topic:           t,
+					partitionOwners: slices.Repeat([]int{noOwner}, t.Partitions),
+				})
 			}
 			of := &p.topics[at[t.ID]]
 			of.subscriberIndexes = append(of.subscriberIndexes, m)
@@ -135,7 +138,9 @@ func (p *partitionAssignment) movePartitionToLeastLoaded(topic int) bool {
 }
 
 func (p *partitionAssignment) leastLoadedMember(members []int) int {
-	return slices.MinFunc(members, func(a, b int) int { return cmp.Compare(p.partitionsPerMember[a], p.partitionsPerMember[b]) })
+	return slices.MinFunc(members, func(a, b int) int {
+		return cmp.Compare(p.partitionsPerMember[a], p.partitionsPerMember[b])
+	})
 }
 
 func isSubscriber(t topicAssignment, m int) bool {

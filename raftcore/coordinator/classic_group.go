@@ -55,7 +55,8 @@ type classicGroup struct {
 func (g *classicGroup) restoreFromGeneration(stored *coordinatorv1.Generation) {
 	g.generation = stored.GetNumber()
 	g.protocolType = stored.GetProtocolType()
-	g.generationsToSkip = int64((g.coordinator.term-stored.GetTerm())%generationSkipTermsModulus) * generationsSkippedPerTerm
+	g.generationsToSkip = int64((g.coordinator.term-stored.GetTerm())%generationSkipTermsModulus) *
+		generationsSkippedPerTerm
 	if len(stored.GetMembers()) == 0 {
 		return
 	}
@@ -175,7 +176,8 @@ func (g *classicGroup) rebalanceTimeoutMillis() (millis int64) {
 // maybeCompleteJoin completes the join phase if all members have joined.
 func (g *classicGroup) maybeCompleteJoin() {
 	absent := func(m *classicMember) bool { return m.joinGroupCallback == nil }
-	if g.state == PreparingRebalance && !g.delayingFirstRebalance && len(g.pendingMemberIDs) == 0 && !slices.ContainsFunc(g.members, absent) {
+	if g.state == PreparingRebalance && !g.delayingFirstRebalance && len(g.pendingMemberIDs) == 0 &&
+		!slices.ContainsFunc(g.members, absent) {
 		g.completeJoin()
 	}
 }
@@ -263,7 +265,13 @@ func (g *classicGroup) dropFromMemoryIfEmpty() {
 
 // toGenerationProto converts g to the protobuf message that is replicated through Raft.
 func (g *classicGroup) toGenerationProto() *coordinatorv1.Generation {
-	r := &coordinatorv1.Generation{Group: g.id, Number: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, Leader: g.leaderID}
+	r := &coordinatorv1.Generation{
+		Group:        g.id,
+		Number:       g.generation,
+		ProtocolType: g.protocolType,
+		Protocol:     g.protocol,
+		Leader:       g.leaderID,
+	}
 	for _, m := range g.members {
 		r.Members = append(r.Members, m.Member)
 	}

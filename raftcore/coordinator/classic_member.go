@@ -47,7 +47,9 @@ func (m *classicMember) hasSameProtocols(protocols []*coordinatorv1.Protocol) bo
 }
 
 func (m *classicMember) supportsProtocol(protocol string) bool {
-	return slices.ContainsFunc(m.GetProtocols(), func(p *coordinatorv1.Protocol) bool { return p.GetName() == protocol })
+	return slices.ContainsFunc(m.GetProtocols(), func(p *coordinatorv1.Protocol) bool {
+		return p.GetName() == protocol
+	})
 }
 
 func (g *classicGroup) memberByID(id string) *classicMember {
@@ -87,7 +89,9 @@ func (g *classicGroup) findMember(id, instance string) (*classicMember, error) {
 
 // findMemberInGeneration returns the classic group and member that sent a request, after
 // checking the request's generation.
-func (c *Coordinator) findMemberInGeneration(group string, generation int32, id, instance string) (*classicGroup, *classicMember, error) {
+func (c *Coordinator) findMemberInGeneration(
+	group string, generation int32, id, instance string,
+) (*classicGroup, *classicMember, error) {
 	g := c.classicGroups[group]
 	if g == nil {
 		return nil, nil, ErrUnknownMember

@@ -36,7 +36,14 @@ type serverAssignedMember struct {
 }
 
 func newServerAssignedMember(stored *coordinatorv1.Consumer) *serverAssignedMember {
-	m := &serverAssignedMember{Consumer: stored, epoch: stored.GetEpoch(), assignedPartitions: partitionSetFromProto(stored.GetReads()), partitionsPendingRevocation: partitionSetFromProto(stored.GetRevoked()), targetAssignment: partitionSetFromProto(stored.GetTarget()), assignmentEpochByPartition: assignmentEpochs{}}
+	m := &serverAssignedMember{
+		Consumer:                    stored,
+		epoch:                       stored.GetEpoch(),
+		assignedPartitions:          partitionSetFromProto(stored.GetReads()),
+		partitionsPendingRevocation: partitionSetFromProto(stored.GetRevoked()),
+		targetAssignment:            partitionSetFromProto(stored.GetTarget()),
+		assignmentEpochByPartition:  assignmentEpochs{},
+	}
 	m.assignmentEpochByPartition.loadFromProto(stored.GetReads())
 	m.assignmentEpochByPartition.loadFromProto(stored.GetRevoked())
 	return m
@@ -45,7 +52,9 @@ func newServerAssignedMember(stored *coordinatorv1.Consumer) *serverAssignedMemb
 // toProto converts m to the protobuf message that is replicated through Raft.
 func (m *serverAssignedMember) toProto() *coordinatorv1.Consumer {
 	r := proto.CloneOf(m.Consumer)
-	r.Epoch, r.Reads, r.Revoked, r.Target = m.epoch, m.assignmentEpochByPartition.toProto(m.assignedPartitions), m.assignmentEpochByPartition.toProto(m.partitionsPendingRevocation), m.targetAssignment.toProto()
+	r.Epoch, r.Reads, r.Revoked, r.Target =
+		m.epoch, m.assignmentEpochByPartition.toProto(m.assignedPartitions),
+		m.assignmentEpochByPartition.toProto(m.partitionsPendingRevocation), m.targetAssignment.toProto()
 	return r
 }
 
@@ -84,7 +93,8 @@ func (g *serverAssignedGroup) removeMember(m *serverAssignedMember) {
 
 // renewSession restarts m's session timeout.
 func (g *serverAssignedGroup) renewSession(m *serverAssignedMember) {
-	m.sessionDeadlineMillis = g.coordinator.nowMillis + cmp.Or(m.GetClassic().GetSessionMs(), g.coordinator.limits.SessionMillis)
+	m.sessionDeadlineMillis = g.coordinator.nowMillis +
+		cmp.Or(m.GetClassic().GetSessionMs(), g.coordinator.limits.SessionMillis)
 }
 
 // scheduleSessionExpiry evicts m when its session expires.
@@ -105,7 +115,8 @@ func (g *serverAssignedGroup) scheduleSessionExpiry(m *serverAssignedMember) {
 func (g *serverAssignedGroup) startRevocationTimer(m *serverAssignedMember) {
 	m.revocationDeadlineMillis = g.coordinator.nowMillis + m.GetRebalanceMs()
 	g.coordinator.scheduleAfter(m.GetRebalanceMs(), func() {
-		if !m.removedFromGroup && m.revocationDeadlineMillis > 0 && m.revocationDeadlineMillis <= g.coordinator.nowMillis {
+		if !m.removedFromGroup && m.revocationDeadlineMillis > 0 &&
+			m.revocationDeadlineMillis <= g.coordinator.nowMillis {
 			g.evict(m)
 		}
 	})
@@ -161,7 +172,8 @@ func (g *serverAssignedGroup) findMember(id, instance string) (*serverAssignedMe
 // outside the target, and assigns the target partitions that no other member holds. released lists
 // the partitions that m has stopped reading.
 func (g *serverAssignedGroup) reconcileAssignment(m *serverAssignedMember, released partitionSet) {
-	if m.epoch > 0 && len(released)+len(m.partitionsPendingRevocation) == 0 && slices.Equal(m.assignedPartitions, m.targetAssignment) {
+	if m.epoch > 0 && len(released)+len(m.partitionsPendingRevocation) == 0 &&
+		slices.Equal(m.assignedPartitions, m.targetAssignment) {
 		m.revocationDeadlineMillis = 0
 		return
 	}

@@ -52,7 +52,8 @@ func (r *ConsumerHeartbeatRequest) updateMembers(g *serverAssignedGroup) (*serve
 	case r.MemberEpoch < 0:
 		g.removeMember(m)
 		return nil, nil
-	case m.GetAway() || r.MemberEpoch > m.epoch || len(newPartitionSet(r.OwnedPartitions).without(m.assignedAndRevokingPartitions())) > 0:
+	case m.GetAway() || r.MemberEpoch > m.epoch ||
+		len(newPartitionSet(r.OwnedPartitions).without(m.assignedAndRevokingPartitions())) > 0:
 		return nil, ErrFencedEpoch
 	}
 	g.renewSession(m)
@@ -65,7 +66,8 @@ func (g *serverAssignedGroup) handleStaticMemberLeave(m *serverAssignedMember) {
 	for _, p := range m.assignedAndRevokingPartitions().without(m.targetAssignment) {
 		delete(g.partitionOwners, p)
 	}
-	m.Consumer, m.assignedPartitions, m.partitionsPendingRevocation = proto.CloneOf(m.Consumer), m.assignedAndRevokingPartitions().intersect(m.targetAssignment), nil
+	m.Consumer, m.assignedPartitions, m.partitionsPendingRevocation =
+		proto.CloneOf(m.Consumer), m.assignedAndRevokingPartitions().intersect(m.targetAssignment), nil
 	m.Consumer.Away, m.revocationDeadlineMillis, g.dirtyMemberIDs[m.GetId()] = true, 0, true
 }
 
@@ -92,7 +94,11 @@ func (g *serverAssignedGroup) handleJoin(r *ConsumerHeartbeatRequest) (*serverAs
 	if err := g.checkMemberLimits(r.MemberID); err != nil {
 		return nil, err
 	}
-	next := newServerAssignedMember(&coordinatorv1.Consumer{Id: r.MemberID, Instance: r.InstanceID, RebalanceMs: rebalanceTimeoutMillisDefault})
+	next := newServerAssignedMember(&coordinatorv1.Consumer{
+		Id:          r.MemberID,
+		Instance:    r.InstanceID,
+		RebalanceMs: rebalanceTimeoutMillisDefault,
+	})
 	if err := g.updateFromHeartbeat(next, r); err != nil {
 		return nil, err
 	}
@@ -166,7 +172,8 @@ func (g *serverAssignedGroup) setMemberMetadata(m *serverAssignedMember, next *c
 		g.memberMetadataBytes += size - m.metadataBytes
 		m.metadataBytes = size
 	}
-	g.assignmentsStale = g.assignmentsStale || !slices.Equal(next.Topics, m.GetTopics()) || next.Pattern != m.GetPattern() || next.Assignor != m.GetAssignor()
+	g.assignmentsStale = g.assignmentsStale || !slices.Equal(next.Topics, m.GetTopics()) ||
+		next.Pattern != m.GetPattern() || next.Assignor != m.GetAssignor()
 	m.Consumer, g.dirtyMemberIDs[m.GetId()] = next, true
 	return nil
 }
@@ -181,8 +188,13 @@ func (r *ConsumerHeartbeatRequest) prepareReply(g *serverAssignedGroup, m *serve
 	if r.MemberEpoch == m.epoch {
 		g.reconcileAssignment(m, r.releasedPartitions(m))
 	}
-	a := ConsumerHeartbeatResponse{MemberID: m.GetId(), MemberEpoch: m.epoch, HeartbeatIntervalMillis: g.heartbeatIntervalMillis(m)}
-	fullRequest := r.RebalanceTimeoutMillis > 0 && r.OwnedPartitions != nil && (r.SubscribedTopics != nil || r.TopicPattern != nil)
+	a := ConsumerHeartbeatResponse{
+		MemberID:                m.GetId(),
+		MemberEpoch:             m.epoch,
+		HeartbeatIntervalMillis: g.heartbeatIntervalMillis(m),
+	}
+	fullRequest := r.RebalanceTimeoutMillis > 0 && r.OwnedPartitions != nil &&
+		(r.SubscribedTopics != nil || r.TopicPattern != nil)
 	if fullRequest || r.MemberEpoch != m.epoch || before != m.epoch {
 		a.Assignment = append([]Partition{}, m.assignedPartitions...)
 	}

@@ -41,7 +41,15 @@ func NewCoordinator(m *StateMachine, term uint64, l Limits, topics func() Topics
 	if topics == nil {
 		topics = func() Topics { return noTopics{} }
 	}
-	c := &Coordinator{stateMachine: m, term: term, limits: l.withDefaults(), propose: propose, currentTopics: topics, classicGroups: map[string]*classicGroup{}, serverAssignedGroups: map[string]*serverAssignedGroup{}}
+	c := &Coordinator{
+		stateMachine:         m,
+		term:                 term,
+		limits:               l.withDefaults(),
+		propose:              propose,
+		currentTopics:        topics,
+		classicGroups:        map[string]*classicGroup{},
+		serverAssignedGroups: map[string]*serverAssignedGroup{},
+	}
 	for _, id := range slices.Sorted(maps.Keys(m.groups)) {
 		if s := m.groups[id]; len(s.consumers) > 0 {
 			c.loadServerAssignedGroup(id)

@@ -20,7 +20,13 @@ func (c *Coordinator) describeGroup(id string) GroupDescription {
 	case g == nil && s == nil:
 		return GroupDescription{Group: id, State: Dead}
 	case g == nil:
-		return GroupDescription{Group: id, State: Empty, ProtocolType: s.generation.GetProtocolType(), UsesServerSideAssignment: s.generation.GetBalanced(), GroupEpoch: s.generation.GetNumber()}
+		return GroupDescription{
+			Group:                    id,
+			State:                    Empty,
+			ProtocolType:             s.generation.GetProtocolType(),
+			UsesServerSideAssignment: s.generation.GetBalanced(),
+			GroupEpoch:               s.generation.GetNumber(),
+		}
 	}
 	d := GroupDescription{Group: id, State: g.state, ProtocolType: g.protocolType, Protocol: g.protocol}
 	for _, m := range g.members {
@@ -35,14 +41,22 @@ func (g *serverAssignedGroup) describe() GroupDescription {
 	if s == nil {
 		return GroupDescription{Group: g.id, State: Dead}
 	}
-	d := GroupDescription{Group: g.id, State: Empty, ProtocolType: consumerProtocolType, Protocol: s.generation.GetProtocol(), UsesServerSideAssignment: true, GroupEpoch: s.generation.GetNumber()}
+	d := GroupDescription{
+		Group:                    g.id,
+		State:                    Empty,
+		ProtocolType:             consumerProtocolType,
+		Protocol:                 s.generation.GetProtocol(),
+		UsesServerSideAssignment: true,
+		GroupEpoch:               s.generation.GetNumber(),
+	}
 	for _, id := range slices.Sorted(maps.Keys(s.consumers)) {
 		m := s.consumers[id]
 		d.ServerAssignedMembers = append(d.ServerAssignedMembers, m)
 		if d.State == Empty {
 			d.State = Stable
 		}
-		if len(m.GetRevoked()) > 0 || !slices.Equal(partitionSetFromProto(m.GetReads()), partitionSetFromProto(m.GetTarget())) {
+		if len(m.GetRevoked()) > 0 ||
+			!slices.Equal(partitionSetFromProto(m.GetReads()), partitionSetFromProto(m.GetTarget())) {
 			d.State = Reconciling
 		}
 		// Do not report Stable while the member has not been sent some of its partitions, because
@@ -60,7 +74,13 @@ func (g *serverAssignedGroup) describe() GroupDescription {
 // strategy that it supports. The description includes only the metadata for the strategy named
 // protocol, if any.
 func (m *classicMember) describe(protocol string) *coordinatorv1.Member {
-	d := &coordinatorv1.Member{Id: m.GetId(), Instance: m.GetInstance(), ClientId: m.GetClientId(), Host: m.GetHost(), Assignment: m.GetAssignment()}
+	d := &coordinatorv1.Member{
+		Id:         m.GetId(),
+		Instance:   m.GetInstance(),
+		ClientId:   m.GetClientId(),
+		Host:       m.GetHost(),
+		Assignment: m.GetAssignment(),
+	}
 	for _, p := range m.GetProtocols() {
 		if p.GetName() == protocol {
 			d.Protocols = []*coordinatorv1.Protocol{p}

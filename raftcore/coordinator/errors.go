@@ -29,12 +29,14 @@ var (
 	ErrRebalancing error = Rejection("the consumer group is rebalancing")
 	// ErrInconsistentProtocol means that the member has no assignment protocol in common with the
 	// others.
-	ErrInconsistentProtocol error = Rejection("the consumer has no partition assignment strategy in common with the other members of the consumer group")
+	ErrInconsistentProtocol error = Rejection(
+		"the consumer has no partition assignment strategy in common with the other members of the consumer group")
 	// ErrInvalidSessionTimeout means that the requested session timeout is out of range.
 	ErrInvalidSessionTimeout error = Rejection("session.timeout.ms must be between 6000 and 1800000")
 	// ErrFencedEpoch means that the member claims an epoch or partitions that it does not have. It
 	// must release all partitions and rejoin.
-	ErrFencedEpoch error = Rejection("the consumer's member epoch is fenced; the consumer must release all its partitions and rejoin the consumer group")
+	ErrFencedEpoch error = Rejection("the consumer's member epoch is fenced; " +
+		"the consumer must release all its partitions and rejoin the consumer group")
 	// ErrStaleEpoch means that the member epoch in a request is not valid for the member's current
 	// assignment.
 	ErrStaleEpoch error = Rejection("the consumer's member epoch is stale: its partition assignment has changed")
@@ -47,10 +49,12 @@ var (
 	ErrInvalidPattern error = Rejection("the subscription pattern is too long or is not a valid RE2 regular expression")
 	// ErrCannotConvertGroup means that the consumer group uses the classic protocol and cannot be
 	// converted to the KIP-848 protocol.
-	ErrCannotConvertGroup error = Rejection("the consumer group uses the classic group protocol, and its current members cannot be converted to the new (KIP-848) protocol")
+	ErrCannotConvertGroup error = Rejection("the consumer group uses the classic group protocol, " +
+		"and its current members cannot be converted to the new (KIP-848) protocol")
 	// ErrLimitReached means that the coordinator has reached a limit on members, consumer groups or
 	// offsets.
-	ErrLimitReached error = Rejection("the coordinator has reached its limit of consumer groups, members or committed offsets")
+	ErrLimitReached error = Rejection(
+		"the coordinator has reached its limit of consumer groups, members or committed offsets")
 	// ErrOffsetMetadataTooLarge means that the metadata of a committed offset exceeds
 	// OffsetMetadataBytesMax.
 	ErrOffsetMetadataTooLarge error = Rejection("the metadata of a committed offset must be at most 4096 bytes")

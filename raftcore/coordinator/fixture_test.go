@@ -106,7 +106,8 @@ func (r *fixture) applyCommands(commands ...[]byte) []raftcore.Outcome {
 	r.lastRaftIndex++
 	r.nowMillis++
 	var b store.Batch
-	outcomes := r.machine.Apply(raftcore.Position{Index: r.lastRaftIndex, Term: r.raftTerm}, &raftcore.Entry{Time: r.nowMillis, Version: r.clusterVersion, Payloads: commands}, &b)
+	outcomes := r.machine.Apply(raftcore.Position{Index: r.lastRaftIndex, Term: r.raftTerm},
+		&raftcore.Entry{Time: r.nowMillis, Version: r.clusterVersion, Payloads: commands}, &b)
 	r.commitBatch(&b)
 	return outcomes
 }

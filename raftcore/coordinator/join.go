@@ -40,7 +40,9 @@ func (c *Coordinator) validateJoin(r *JoinRequest) error {
 		return ErrInconsistentProtocol
 	case protocolMetadataBytes(r.Protocols) > c.limits.GenerationBytes:
 		return ErrLimitReached
-	case r.MemberID == "" && (c.memberCount >= c.limits.Members || c.classicGroups[r.Group] == nil && len(c.classicGroups) >= c.limits.Groups):
+	case r.MemberID == "" &&
+		(c.memberCount >= c.limits.Members ||
+			c.classicGroups[r.Group] == nil && len(c.classicGroups) >= c.limits.Groups):
 		return ErrLimitReached
 	}
 	return nil
@@ -95,7 +97,9 @@ func (g *classicGroup) handleJoinGroup(r *JoinRequest) {
 // members.
 func (g *classicGroup) hasCommonProtocol(r *JoinRequest) bool {
 	return len(g.members) == 0 || r.ProtocolType == g.protocolType &&
-		slices.ContainsFunc(r.Protocols, func(p *coordinatorv1.Protocol) bool { return g.allMembersSupport(p.GetName()) })
+		slices.ContainsFunc(r.Protocols, func(p *coordinatorv1.Protocol) bool {
+			return g.allMembersSupport(p.GetName())
+		})
 }
 
 func (g *classicGroup) allMembersSupport(protocol string) bool {
@@ -126,8 +130,14 @@ func (g *classicGroup) addNewMember(r *JoinRequest, id string) {
 // toMember returns the member record for this request, with the given ID and assignment.
 func (r *JoinRequest) toMember(id string, assignment []byte) *coordinatorv1.Member {
 	return &coordinatorv1.Member{
-		Id: id, Instance: r.InstanceID, ClientId: r.ClientID, Host: r.ClientHost, SessionMs: r.SessionTimeoutMillis,
-		RebalanceMs: min(RebalanceTimeoutMillisMax, max(0, cmp.Or(r.RebalanceTimeoutMillis, r.SessionTimeoutMillis))), Protocols: r.Protocols, Assignment: assignment,
+		Id:          id,
+		Instance:    r.InstanceID,
+		ClientId:    r.ClientID,
+		Host:        r.ClientHost,
+		SessionMs:   r.SessionTimeoutMillis,
+		RebalanceMs: min(RebalanceTimeoutMillisMax, max(0, cmp.Or(r.RebalanceTimeoutMillis, r.SessionTimeoutMillis))),
+		Protocols:   r.Protocols,
+		Assignment:  assignment,
 	}
 }
 
@@ -200,7 +210,13 @@ func (g *classicGroup) staticJoinResponse(m *classicMember, r *JoinRequest) Join
 
 // joinResponse builds m's join response for the current generation.
 func (g *classicGroup) joinResponse(m *classicMember) JoinResponse {
-	j := JoinResponse{Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, LeaderID: g.leaderID, MemberID: m.GetId()}
+	j := JoinResponse{
+		Generation:   g.generation,
+		ProtocolType: g.protocolType,
+		Protocol:     g.protocol,
+		LeaderID:     g.leaderID,
+		MemberID:     m.GetId(),
+	}
 	if j.LeaderID != j.MemberID {
 		return j
 	}
@@ -221,7 +237,9 @@ func (m *classicMember) toJoinResponseMember(protocol string) *coordinatorv1.Mem
 func (g *classicGroup) selectProtocol() string {
 	votes := map[string]int{} // used only for lookups, so map order cannot affect the result
 	for _, m := range g.members {
-		i := slices.IndexFunc(m.GetProtocols(), func(p *coordinatorv1.Protocol) bool { return g.allMembersSupport(p.GetName()) })
+		i := slices.IndexFunc(m.GetProtocols(), func(p *coordinatorv1.Protocol) bool {
+			return g.allMembersSupport(p.GetName())
+		})
 		if i >= 0 {
 			votes[m.GetProtocols()[i].GetName()]++
 		}

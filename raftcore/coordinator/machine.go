@@ -107,7 +107,10 @@ func (m *StateMachine) storeOffset(group string, o *coordinatorv1.Committed, now
 func (m *StateMachine) getOrCreateGroup(id string) *storedGroup {
 	g := m.groups[id]
 	if g == nil {
-		g = &storedGroup{consumers: map[string]*coordinatorv1.Consumer{}, offsets: map[Partition]*coordinatorv1.Committed{}}
+		g = &storedGroup{
+			consumers: map[string]*coordinatorv1.Consumer{},
+			offsets:   map[Partition]*coordinatorv1.Committed{},
+		}
 		m.groups[id] = g
 	}
 	return g
@@ -122,7 +125,9 @@ func (m *StateMachine) setOffsetInMemory(group string, o *coordinatorv1.Committe
 	g.offsets[p] = o
 }
 
-func (m *StateMachine) applyClassicGeneration(next *coordinatorv1.Generation, term uint64, now int64, b *store.Batch) bool {
+func (m *StateMachine) applyClassicGeneration(
+	next *coordinatorv1.Generation, term uint64, now int64, b *store.Batch,
+) bool {
 	id := next.GetGroup()
 	if g := m.groups[id]; !isValidGroupID(id) || g != nil && len(g.consumers) > 0 {
 		return false
@@ -148,7 +153,8 @@ func (m *StateMachine) applyMemberChanges(c *coordinatorv1.Consumers, term uint6
 	next := c.GetGeneration()
 	id := next.GetGroup()
 	nameless := func(m *coordinatorv1.Consumer) bool { return m.GetId() == "" }
-	if !isValidGroupID(id) || c.GetFollows() != m.membershipRevision(id) || slices.ContainsFunc(c.GetChanged(), nameless) {
+	if !isValidGroupID(id) || c.GetFollows() != m.membershipRevision(id) ||
+		slices.ContainsFunc(c.GetChanged(), nameless) {
 		return false
 	}
 	g := m.getOrCreateGroup(id)
@@ -185,7 +191,9 @@ func removesAllConsumers(c *coordinatorv1.Consumers, current map[string]*coordin
 // depend on each replica's clock.
 func (m *StateMachine) applyGroupOrOffsetDeletion(c *coordinatorv1.Forget, b *store.Batch) bool {
 	g := m.groups[c.GetGroup()]
-	if g == nil || c.GetWhole() && len(g.generation.GetMembers())+len(g.consumers)+len(m.pendingOffsets.byGroup[c.GetGroup()]) > 0 {
+	if g == nil ||
+		c.GetWhole() &&
+			len(g.generation.GetMembers())+len(g.consumers)+len(m.pendingOffsets.byGroup[c.GetGroup()]) > 0 {
 		return false
 	}
 	if c.GetWhole() {

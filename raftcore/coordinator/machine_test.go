@@ -33,10 +33,17 @@ func encodeCommand(t testing.TB, c *coordinatorv1.Command) []byte {
 
 func TestMachineRefusesDeletingActiveGroup(t *testing.T) {
 	r := newFixture(t)
-	generation := encodeCommand(t, newStoreGenerationCommand(&coordinatorv1.Generation{Group: "g", Number: 1, Members: []*coordinatorv1.Member{{Id: "a"}}}))
-	forget := encodeCommand(t, &coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: "g", Whole: true}}})
+	generation := encodeCommand(t, newStoreGenerationCommand(&coordinatorv1.Generation{
+		Group:   "g",
+		Number:  1,
+		Members: []*coordinatorv1.Member{{Id: "a"}},
+	}))
+	forget := encodeCommand(t, &coordinatorv1.Command{
+		Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: "g", Whole: true}},
+	})
 	o := r.applyCommands(generation, forget, []byte("nonsense"), nil)
-	if o[0].Verdict != raftcore.Accepted || o[1].Verdict != raftcore.Invalid || o[2].Verdict != raftcore.Invalid || o[3].Verdict != raftcore.Invalid {
+	if o[0].Verdict != raftcore.Accepted || o[1].Verdict != raftcore.Invalid || o[2].Verdict != raftcore.Invalid ||
+		o[3].Verdict != raftcore.Invalid {
 		t.Errorf("Apply(generation, delete active group, garbage, empty) = %v, want Accepted and 3 Invalid", o)
 	}
 	r.reopenStateMachine()
@@ -48,12 +55,29 @@ func TestMachineRefusesDeletingActiveGroup(t *testing.T) {
 // FuzzApply checks that a replica that restarts after each entry reaches the same state as one that
 // does not.
 func FuzzApply(f *testing.F) {
-	f.Add(encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: &coordinatorv1.Commit{Group: "g", Offsets: []*coordinatorv1.Committed{committedOffset(1)}}}}),
-		encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: "g", Offsets: []*coordinatorv1.Committed{committedOffset(1)}}}}))
-	f.Add(encodeCommand(f, newStoreGenerationCommand(&coordinatorv1.Generation{Group: "g", Number: 1})), encodeCommand(f, newStoreGenerationCommand(&coordinatorv1.Generation{Group: "h", Number: 1})))
-	join := &coordinatorv1.Consumers{Generation: &coordinatorv1.Generation{Group: "g", Number: 1}, Changed: []*coordinatorv1.Consumer{{Id: "a", Reads: partitionSet{{1, 2}}.toProto()}}}
-	leave := &coordinatorv1.Consumers{Generation: &coordinatorv1.Generation{Group: "g", Number: 2}, Follows: 1, Gone: []string{"a"}}
-	f.Add(encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Consumers{Consumers: join}}), encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Consumers{Consumers: leave}}))
+	f.Add(encodeCommand(f, &coordinatorv1.Command{
+		Command: &coordinatorv1.Command_Commit{
+			Commit: &coordinatorv1.Commit{Group: "g", Offsets: []*coordinatorv1.Committed{committedOffset(1)}},
+		},
+	}),
+		encodeCommand(f, &coordinatorv1.Command{
+			Command: &coordinatorv1.Command_Forget{
+				Forget: &coordinatorv1.Forget{Group: "g", Offsets: []*coordinatorv1.Committed{committedOffset(1)}},
+			},
+		}))
+	f.Add(encodeCommand(f, newStoreGenerationCommand(&coordinatorv1.Generation{Group: "g", Number: 1})),
+		encodeCommand(f, newStoreGenerationCommand(&coordinatorv1.Generation{Group: "h", Number: 1})))
+	join := &coordinatorv1.Consumers{
+		Generation: &coordinatorv1.Generation{Group: "g", Number: 1},
+		Changed:    []*coordinatorv1.Consumer{{Id: "a", Reads: partitionSet{{1, 2}}.toProto()}},
+	}
+	leave := &coordinatorv1.Consumers{
+		Generation: &coordinatorv1.Generation{Group: "g", Number: 2},
+		Follows:    1,
+		Gone:       []string{"a"},
+	}
+	f.Add(encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Consumers{Consumers: join}}),
+		encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Consumers{Consumers: leave}}))
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		steady := newFixture(t)
 		restarting := newFixture(t)
@@ -62,14 +86,17 @@ func FuzzApply(f *testing.F) {
 			restarting.applyCommands(command)
 			restarting.reopenStateMachine()
 		}
-		if a, b := steady.machine, restarting.machine; len(a.groups) != len(b.groups) || a.committedOffsetCount != b.committedOffsetCount {
-			t.Fatalf("restarted replica has %d groups and %d offsets, want %d and %d as without restarts", len(b.groups), b.committedOffsetCount, len(a.groups), a.committedOffsetCount)
+		if a, b := steady.machine, restarting.machine; len(a.groups) != len(b.groups) ||
+			a.committedOffsetCount != b.committedOffsetCount {
+			t.Fatalf("restarted replica has %d groups and %d offsets, want %d and %d as without restarts",
+				len(b.groups), b.committedOffsetCount, len(a.groups), a.committedOffsetCount)
 		}
 		// Groups are independent, so order does not matter.
 		for id, g := range steady.machine.groups {
 			other := restarting.machine.groups[id]
 			same := func(a, b *coordinatorv1.Consumer) bool { return proto.Equal(a, b) }
-			if !proto.Equal(g.generation, other.generation) || len(g.offsets) != len(other.offsets) || !maps.EqualFunc(g.consumers, other.consumers, same) {
+			if !proto.Equal(g.generation, other.generation) || len(g.offsets) != len(other.offsets) ||
+				!maps.EqualFunc(g.consumers, other.consumers, same) {
 				t.Fatalf("group %q after restarts = %v, want %v as without restarts", id, other, g)
 			}
 		}
@@ -104,18 +131,44 @@ const decodeMemoryFactorMax = 300
 // state must still load.
 func FuzzClassicGroupConversion(f *testing.F) {
 	reads := []consumerprotocol.Partitions{{Topic: "t", Partitions: []uint32{0, 1}}}
-	f.Add(consumerprotocol.AppendSubscription(nil, consumerprotocol.Subscription{Topics: []string{"t"}, Owned: reads}), consumerprotocol.AppendAssignment(nil, reads))
+	f.Add(consumerprotocol.AppendSubscription(nil, consumerprotocol.Subscription{Topics: []string{"t"}, Owned: reads}),
+		consumerprotocol.AppendAssignment(nil, reads))
 	f.Fuzz(func(t *testing.T, metadata, assignment []byte) {
 		r := newFixture(t)
 		r.topics = func() Topics { return singleTestTopic }
 		protocols := []*coordinatorv1.Protocol{{Name: "range", Metadata: metadata}}
-		r.applyCommands(encodeCommand(t, newStoreGenerationCommand(&coordinatorv1.Generation{Group: "g", Number: 1, ProtocolType: consumerProtocolType, Protocol: "range", Leader: "a",
-			Members: []*coordinatorv1.Member{{Id: "a", SessionMs: 10_000, RebalanceMs: 10_000, Protocols: protocols, Assignment: assignment}}})))
+		r.applyCommands(encodeCommand(t, newStoreGenerationCommand(&coordinatorv1.Generation{
+			Group:        "g",
+			Number:       1,
+			ProtocolType: consumerProtocolType,
+			Protocol:     "range",
+			Leader:       "a",
+			Members: []*coordinatorv1.Member{{
+				Id:          "a",
+				SessionMs:   10_000,
+				RebalanceMs: 10_000,
+				Protocols:   protocols,
+				Assignment:  assignment,
+			}},
+		})))
 		r.startNewTerm()
 		answers := 0
-		r.coordinator.Serve(&ConsumerHeartbeatRequest{Group: "g", MemberID: "b", SubscribedTopics: []string{"t"}, OwnedPartitions: []Partition{}, Reply: func(ConsumerHeartbeatResponse, error) { answers++ }})
+		r.coordinator.Serve(&ConsumerHeartbeatRequest{
+			Group:            "g",
+			MemberID:         "b",
+			SubscribedTopics: []string{"t"},
+			OwnedPartitions:  []Partition{},
+			Reply:            func(ConsumerHeartbeatResponse, error) { answers++ },
+		})
 		r.completeProposals(nil)
-		r.coordinator.Serve(&JoinRequest{Group: "g", MemberID: "a", SessionTimeoutMillis: 10_000, ProtocolType: consumerProtocolType, Protocols: protocols, Reply: func(JoinResponse, error) { answers++ }})
+		r.coordinator.Serve(&JoinRequest{
+			Group:                "g",
+			MemberID:             "a",
+			SessionTimeoutMillis: 10_000,
+			ProtocolType:         consumerProtocolType,
+			Protocols:            protocols,
+			Reply:                func(JoinResponse, error) { answers++ },
+		})
 		r.completeProposals(nil)
 		r.coordinator.Shutdown(ErrWriteNotConfirmed)
 		if answers != 2 {
@@ -130,7 +183,9 @@ var singleTestTopic = &testTopics{all: []Topic{{1, "t", 4}}}
 // FuzzSubscriptionPattern checks that any subscription pattern is rejected or compiled within
 // bounded memory.
 func FuzzSubscriptionPattern(f *testing.F) {
-	for _, pattern := range []string{".*(?:(?:orders)|(?:bills)).*", "((a{100}){100}){100}", `\pL{1000}`, "a)(b", "(?i)[^a-z]*$"} {
+	for _, pattern := range []string{
+		".*(?:(?:orders)|(?:bills)).*", "((a{100}){100}){100}", `\pL{1000}`, "a)(b", "(?i)[^a-z]*$",
+	} {
 		f.Add(pattern)
 	}
 	f.Fuzz(func(t *testing.T, pattern string) {

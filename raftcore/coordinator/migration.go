@@ -32,8 +32,15 @@ func (c *Coordinator) convertToServerAssigned(g *classicGroup) (*serverAssignedG
 		if err != nil || !readable || g.protocolType != consumerProtocolType {
 			return nil, ErrCannotConvertGroup
 		}
-		next := newServerAssignedMember(&coordinatorv1.Consumer{Id: m.GetId(), Instance: m.GetInstance(), ClientId: m.GetClientId(), Host: m.GetHost(), RebalanceMs: m.GetRebalanceMs(),
-			Topics: subscription.Topics, Classic: &coordinatorv1.Classic{SessionMs: m.GetSessionMs(), Protocols: m.GetProtocols()}})
+		next := newServerAssignedMember(&coordinatorv1.Consumer{
+			Id:          m.GetId(),
+			Instance:    m.GetInstance(),
+			ClientId:    m.GetClientId(),
+			Host:        m.GetHost(),
+			RebalanceMs: m.GetRebalanceMs(),
+			Topics:      subscription.Topics,
+			Classic:     &coordinatorv1.Classic{SessionMs: m.GetSessionMs(), Protocols: m.GetProtocols()},
+		})
 		next.epoch = cmp.Or(m.GetGeneration(), g.generation)
 		next.assignedPartitions = reads
 		next.targetAssignment = reads
@@ -135,17 +142,33 @@ func (g *serverAssignedGroup) maybeConvertToClassicGroup() {
 			return
 		}
 	}
-	next := &coordinatorv1.Generation{Group: g.id, Number: g.epoch, ProtocolType: consumerProtocolType, Provisional: true}
+	next := &coordinatorv1.Generation{
+		Group:        g.id,
+		Number:       g.epoch,
+		ProtocolType: consumerProtocolType,
+		Provisional:  true,
+	}
 	ids := slices.Sorted(maps.Keys(g.members))
 	for _, id := range ids {
 		m := g.members[id]
 		next.Members = append(next.Members, &coordinatorv1.Member{
-			Id: id, Instance: m.GetInstance(), ClientId: m.GetClientId(), Host: m.GetHost(), SessionMs: m.GetClassic().GetSessionMs(), RebalanceMs: m.GetRebalanceMs(),
-			Protocols: m.GetClassic().GetProtocols(), Assignment: g.coordinator.encodeAssignment(m.assignedAndRevokingPartitions()), Generation: m.epoch,
+			Id:          id,
+			Instance:    m.GetInstance(),
+			ClientId:    m.GetClientId(),
+			Host:        m.GetHost(),
+			SessionMs:   m.GetClassic().GetSessionMs(),
+			RebalanceMs: m.GetRebalanceMs(),
+			Protocols:   m.GetClassic().GetProtocols(),
+			Assignment:  g.coordinator.encodeAssignment(m.assignedAndRevokingPartitions()),
+			Generation:  m.epoch,
 		})
 	}
 	next.Leader = ids[0]
-	g.propose(&coordinatorv1.Consumers{Generation: next, Follows: g.coordinator.stateMachine.membershipRevision(g.id), Gone: ids}, func(err error) {
+	g.propose(&coordinatorv1.Consumers{
+		Generation: next,
+		Follows:    g.coordinator.stateMachine.membershipRevision(g.id),
+		Gone:       ids,
+	}, func(err error) {
 		// A failure needs no handling, because the next client request retries the conversion to a
 		// classic group.
 		if err == nil && g.isStillActive() {
@@ -188,7 +211,8 @@ func (r *JoinRequest) updateMembers(g *serverAssignedGroup) (*serverAssignedMemb
 		m = newServerAssignedMember(&coordinatorv1.Consumer{Id: id})
 	}
 	next := proto.CloneOf(m.Consumer)
-	next.Instance, next.ClientId, next.Host, next.RebalanceMs = r.InstanceID, r.ClientID, r.ClientHost, r.toMember("", nil).GetRebalanceMs()
+	next.Instance, next.ClientId, next.Host, next.RebalanceMs =
+		r.InstanceID, r.ClientID, r.ClientHost, r.toMember("", nil).GetRebalanceMs()
 	next.Topics = subscription.Topics
 	next.Classic = &coordinatorv1.Classic{SessionMs: r.SessionTimeoutMillis, Protocols: r.Protocols}
 	next.Pattern = "" // the classic protocol subscribes only by name
@@ -228,13 +252,20 @@ func (g *serverAssignedGroup) hasCommonProtocol(r *JoinRequest) bool {
 // classic member stops reading such partitions before it sends JoinGroup.
 func (r *JoinRequest) prepareReply(g *serverAssignedGroup, m *serverAssignedMember) func() {
 	g.reconcileAssignment(m, m.assignedAndRevokingPartitions().without(g.coordinator.ownedPartitions(r.Protocols)))
-	j := JoinResponse{Generation: m.epoch, ProtocolType: consumerProtocolType, Protocol: r.Protocols[0].GetName(), MemberID: m.GetId()}
+	j := JoinResponse{
+		Generation:   m.epoch,
+		ProtocolType: consumerProtocolType,
+		Protocol:     r.Protocols[0].GetName(),
+		MemberID:     m.GetId(),
+	}
 	return func() { r.Reply(j, nil) }
 }
 
 // findMemberInGeneration returns the classic member that sent a request, after checking its
 // generation.
-func (g *serverAssignedGroup) findMemberInGeneration(generation int32, id, instance string) (*serverAssignedMember, error) {
+func (g *serverAssignedGroup) findMemberInGeneration(
+	generation int32, id, instance string,
+) (*serverAssignedMember, error) {
 	m, err := g.findMember(id, instance)
 	switch {
 	case err != nil:
@@ -253,7 +284,11 @@ func (r *SyncRequest) updateMembers(g *serverAssignedGroup) (*serverAssignedMemb
 }
 
 func (r *SyncRequest) prepareReply(g *serverAssignedGroup, m *serverAssignedMember) func() {
-	s := SyncResponse{consumerProtocolType, cmp.Or(r.Protocol, m.GetClassic().GetProtocols()[0].GetName()), g.coordinator.encodeAssignment(m.assignedPartitions)}
+	s := SyncResponse{
+		consumerProtocolType,
+		cmp.Or(r.Protocol, m.GetClassic().GetProtocols()[0].GetName()),
+		g.coordinator.encodeAssignment(m.assignedPartitions),
+	}
 	return func() { r.Reply(s, nil) }
 }
 

@@ -18,7 +18,9 @@ func (r *OffsetCommitRequest) serveOnCoordinator(c *Coordinator) {
 	commit := &coordinatorv1.Commit{Group: r.Group, Offsets: offsets}
 	command := &coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: commit}}
 	if r.Producer != nil {
-		command.Command = &coordinatorv1.Command_TransactionalCommit{TransactionalCommit: &coordinatorv1.TransactionalCommit{Producer: r.Producer.Proto(), Commit: commit}}
+		command.Command = &coordinatorv1.Command_TransactionalCommit{
+			TransactionalCommit: &coordinatorv1.TransactionalCommit{Producer: r.Producer.Proto(), Commit: commit},
+		}
 	}
 	c.proposeCommand(command, r.Reply)
 }
@@ -29,7 +31,8 @@ func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordina
 	switch {
 	case !isValidGroupID(r.Group):
 		return nil, ErrInvalidGroupID
-	case c.stateMachine.committedOffsetCount+c.stateMachine.pendingOffsets.count+len(r.Offsets) > c.limits.Offsets || c.wouldExceedGroupLimit(r.Group):
+	case c.stateMachine.committedOffsetCount+c.stateMachine.pendingOffsets.count+len(r.Offsets) > c.limits.Offsets ||
+		c.wouldExceedGroupLimit(r.Group):
 		return nil, ErrLimitReached
 	}
 	// Check that the sender is a current member. Skip the check for a transactional commit without
@@ -67,7 +70,8 @@ func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordina
 // transaction counts twice.
 func (c *Coordinator) wouldExceedGroupLimit(id string) bool {
 	m := c.stateMachine
-	return m.groups[id] == nil && m.pendingOffsets.byGroup[id] == nil && len(m.groups)+len(m.pendingOffsets.byGroup) >= c.limits.Groups
+	return m.groups[id] == nil && m.pendingOffsets.byGroup[id] == nil &&
+		len(m.groups)+len(m.pendingOffsets.byGroup) >= c.limits.Groups
 }
 
 func (r *OffsetCommitRequest) isFromNonMember() bool {
@@ -124,7 +128,8 @@ func (g *serverAssignedGroup) validateOffsetCommitSender(r *OffsetCommitRequest)
 	invalid := func(o *coordinatorv1.Committed) bool {
 		return g.validatePartitionCommit(m, r.Generation, partitionOf(o)) != nil
 	}
-	if r.Generation <= 0 || r.Generation > m.epoch || r.Generation < m.epoch && slices.ContainsFunc(r.Offsets, invalid) {
+	if r.Generation <= 0 || r.Generation > m.epoch ||
+		r.Generation < m.epoch && slices.ContainsFunc(r.Offsets, invalid) {
 		return m.staleCommitError()
 	}
 	return nil
@@ -139,7 +144,8 @@ func (g *serverAssignedGroup) validateOffsetCommitSender(r *OffsetCommitRequest)
 // A delayed commit thus cannot overwrite a newer one by the same member or the next owner.
 func (g *serverAssignedGroup) validatePartitionCommit(m *serverAssignedMember, epoch int32, p Partition) error {
 	owner := g.partitionOwners[p]
-	if owner == m && epoch >= m.assignmentEpochByPartition[p] || owner == nil && epoch == m.epoch && !g.isInAnyTargetAssignment(p) {
+	if owner == m && epoch >= m.assignmentEpochByPartition[p] ||
+		owner == nil && epoch == m.epoch && !g.isInAnyTargetAssignment(p) {
 		return nil
 	}
 	return m.staleCommitError()
@@ -176,7 +182,8 @@ func (r *OffsetFetchRequest) serveOnCoordinator(c *Coordinator) {
 		}
 	}
 	if g := c.serverAssignedGroups[r.Group]; g != nil && g.members[r.MemberAwaitingStableOffsets] != nil {
-		g.members[r.MemberAwaitingStableOffsets].withheldPartitions = c.stateMachine.pendingOffsets.partitionsOf(r.Group, r.Partitions)
+		g.members[r.MemberAwaitingStableOffsets].withheldPartitions = c.stateMachine.pendingOffsets.partitionsOf(
+			r.Group, r.Partitions)
 	}
 	offsets := c.stateMachine.committedOffsets(r.Group, r.Partitions)
 	if r.RequireStable {
@@ -188,7 +195,9 @@ func (r *OffsetFetchRequest) serveOnCoordinator(c *Coordinator) {
 			r.OnUnstableOffset(p)
 		}
 		pending := c.stateMachine.pendingOffsets.byGroup[r.Group]
-		offsets = slices.DeleteFunc(offsets, func(o *coordinatorv1.Committed) bool { return pending[partitionOf(o)] != nil })
+		offsets = slices.DeleteFunc(offsets, func(o *coordinatorv1.Committed) bool {
+			return pending[partitionOf(o)] != nil
+		})
 	}
 	r.Reply(offsets, nil)
 }
@@ -270,7 +279,9 @@ const expiryBatchGroupsMax = 1000
 // cannot read it then. So a consumer group counts as in use until undeletedAt(topic), for each
 // topic in which it has offsets. undeletedAt returns when the topic was last undeleted, or
 // math.MaxInt64 while the topic is deleted and can still be undeleted.
-func (c *Coordinator) ExpireOffsets(nowMillis int64, isTopicDeleted func(topic uint64) bool, undeletedAt func(topic uint64) int64) {
+func (c *Coordinator) ExpireOffsets(
+	nowMillis int64, isTopicDeleted func(topic uint64) bool, undeletedAt func(topic uint64) int64,
+) {
 	// ignoreResult discards deletion errors: the next ExpireOffsets call retries a failed deletion.
 	ignoreResult := func(error) {}
 	proposed := 0
@@ -279,7 +290,9 @@ func (c *Coordinator) ExpireOffsets(nowMillis int64, isTopicDeleted func(topic u
 		if proposed == expiryBatchGroupsMax {
 			return
 		}
-		if c.classicGroups[id] == nil && c.serverAssignedGroups[id] == nil && len(c.stateMachine.pendingOffsets.byGroup[id]) == 0 && s.lastUsedMillis(undeletedAt) < nowMillis-OffsetRetentionMillis {
+		if c.classicGroups[id] == nil && c.serverAssignedGroups[id] == nil &&
+			len(c.stateMachine.pendingOffsets.byGroup[id]) == 0 &&
+			s.lastUsedMillis(undeletedAt) < nowMillis-OffsetRetentionMillis {
 			c.deleteGroup(id, ignoreResult)
 			proposed++
 		} else if gone := s.committedPartitionsInTopics(isTopicDeleted); len(gone) > 0 {

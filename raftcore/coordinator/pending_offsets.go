@@ -85,7 +85,9 @@ func (p *pendingOffsets) partitionsOf(group string, wanted []Partition) []Partit
 // ForEachPendingOffset calls f for every offset that was committed inside a transaction that is
 // still open. The offsets are sorted by consumer group, then by partition, then in the order of the
 // commits.
-func (m *StateMachine) ForEachPendingOffset(f func(group string, o *coordinatorv1.Committed, p *coordinatorv1.ProducerIdentity)) {
+func (m *StateMachine) ForEachPendingOffset(
+	f func(group string, o *coordinatorv1.Committed, p *coordinatorv1.ProducerIdentity),
+) {
 	for _, group := range slices.Sorted(maps.Keys(m.pendingOffsets.byGroup)) {
 		for _, p := range m.pendingOffsets.partitionsOf(group, nil) {
 			for _, e := range m.pendingOffsets.entries(groupPartition{group, p}) {
@@ -105,7 +107,9 @@ func (m *StateMachine) OffsetCommitTransactions() *transaction.ParticipantState 
 }
 
 // applyTransactionCommand applies one of the commands that require raftcore.FeatureTransactions.
-func (m *StateMachine) applyTransactionCommand(c *coordinatorv1.Command, term uint64, now int64, b *store.Batch) raftcore.Outcome {
+func (m *StateMachine) applyTransactionCommand(
+	c *coordinatorv1.Command, term uint64, now int64, b *store.Batch,
+) raftcore.Outcome {
 	switch c := c.GetCommand().(type) {
 	case *coordinatorv1.Command_Transaction:
 		return m.transactions.Apply(c.Transaction, term, now)
@@ -143,19 +147,24 @@ func (m *StateMachine) applyTransactionalCommit(c *coordinatorv1.TransactionalCo
 			continue
 		}
 		stored[at] = true
-		others := slices.DeleteFunc(slices.Clone(m.pendingOffsets.entries(at)), func(e *coordinatorv1.PendingOffsets_Entry) bool { return e.GetProducerId() == producer.ID })
-		m.storePendingOffsets(at, append(others, &coordinatorv1.PendingOffsets_Entry{ProducerId: producer.ID, Offset: o}), b)
+		others := slices.DeleteFunc(slices.Clone(m.pendingOffsets.entries(at)),
+			func(e *coordinatorv1.PendingOffsets_Entry) bool { return e.GetProducerId() == producer.ID })
+		m.storePendingOffsets(at,
+			append(others, &coordinatorv1.PendingOffsets_Entry{ProducerId: producer.ID, Offset: o}), b)
 	}
 	return raftcore.Outcome{}
 }
 
 // commitOrAbortPendingOffsets commits or discards the offsets of a producer's transaction.
 func (m *StateMachine) commitOrAbortPendingOffsets(producerID int64, commit bool, now int64, b *store.Batch) {
-	for _, at := range slices.SortedFunc(maps.Keys(m.pendingOffsets.byProducerID[producerID]), func(a, b groupPartition) int {
-		return cmp.Or(cmp.Compare(a.group, b.group), comparePartitions(a.Partition, b.Partition))
-	}) {
+	for _, at := range slices.SortedFunc(maps.Keys(m.pendingOffsets.byProducerID[producerID]),
+		func(a, b groupPartition) int {
+			return cmp.Or(cmp.Compare(a.group, b.group), comparePartitions(a.Partition, b.Partition))
+		}) {
 		entries := m.pendingOffsets.entries(at)
-		i := slices.IndexFunc(entries, func(e *coordinatorv1.PendingOffsets_Entry) bool { return e.GetProducerId() == producerID })
+		i := slices.IndexFunc(entries, func(e *coordinatorv1.PendingOffsets_Entry) bool {
+			return e.GetProducerId() == producerID
+		})
 		if !commit {
 			m.storePendingOffsets(at, slices.Concat(entries[:i], entries[i+1:]), b)
 			continue
@@ -167,7 +176,9 @@ func (m *StateMachine) commitOrAbortPendingOffsets(producerID int64, commit bool
 
 // storePendingOffsets replaces the offsets that open transactions have committed for one consumer
 // group and partition.
-func (m *StateMachine) storePendingOffsets(at groupPartition, entries []*coordinatorv1.PendingOffsets_Entry, b *store.Batch) {
+func (m *StateMachine) storePendingOffsets(
+	at groupPartition, entries []*coordinatorv1.PendingOffsets_Entry, b *store.Batch,
+) {
 	if len(entries)+len(m.pendingOffsets.entries(at)) == 0 {
 		return
 	}
@@ -193,7 +204,8 @@ func (m *StateMachine) loadPendingOffsets(key, value []byte) error {
 	var at groupPartition
 	for _, e := range p.GetEntries() {
 		at = groupPartition{p.GetGroup(), partitionOf(e.GetOffset())}
-		if e.GetOffset() == nil || m.offsetCommitTransactions.Open(e.GetProducerId()) == nil || !slices.Equal(pendingOffsetKey(nil, at)[1:], key) {
+		if e.GetOffset() == nil || m.offsetCommitTransactions.Open(e.GetProducerId()) == nil ||
+			!slices.Equal(pendingOffsetKey(nil, at)[1:], key) {
 			return fmt.Errorf("%w: pending offset %v has an invalid key or no open transaction", ErrCorrupt, e)
 		}
 	}

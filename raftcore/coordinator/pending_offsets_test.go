@@ -15,22 +15,34 @@ import (
 // coordinator, or ends it with the given result. The transaction is always the producer's first, in
 // producer epoch 0.
 func beginOrEndTransactionCmd(t testing.TB, producerID int64, result coordinatorv1.TransactionResult) []byte {
-	return encodeCommand(t, &coordinatorv1.Command{Command: &coordinatorv1.Command_Participant{Participant: &coordinatorv1.ParticipantCommand{
-		Id: "id", Producer: &coordinatorv1.ProducerIdentity{Id: producerID}, Number: &coordinatorv1.TransactionNumber{Sequence: 1}, Result: result}}})
+	return encodeCommand(t, &coordinatorv1.Command{
+		Command: &coordinatorv1.Command_Participant{Participant: &coordinatorv1.ParticipantCommand{
+			Id:       "id",
+			Producer: &coordinatorv1.ProducerIdentity{Id: producerID},
+			Number:   &coordinatorv1.TransactionNumber{Sequence: 1},
+			Result:   result,
+		}},
+	})
 }
 
 // newTransactionFixture returns a fixture in which producers 1 and 2 have open transactions.
 func newTransactionFixture(t testing.TB) *fixture {
 	r := newFixture(t)
 	r.clusterVersion = raftcore.Version8
-	r.applyCommands(beginOrEndTransactionCmd(t, 1, transaction.NotEnded), beginOrEndTransactionCmd(t, 2, transaction.NotEnded))
+	r.applyCommands(beginOrEndTransactionCmd(t, 1, transaction.NotEnded),
+		beginOrEndTransactionCmd(t, 2, transaction.NotEnded))
 	return r
 }
 
 // commitOffsetAsProducer commits an offset for consumer group "g" inside the producer's
 // transaction. If producerID is 0, the commit is not transactional.
 func (r *fixture) commitOffsetAsProducer(producerID, offset int64) (err error) {
-	request := &OffsetCommitRequest{Group: "g", Generation: -1, Offsets: []*coordinatorv1.Committed{{TopicId: 1, Offset: offset}}, Reply: func(e error) { err = e }}
+	request := &OffsetCommitRequest{
+		Group:      "g",
+		Generation: -1,
+		Offsets:    []*coordinatorv1.Committed{{TopicId: 1, Offset: offset}},
+		Reply:      func(e error) { err = e },
+	}
 	if producerID != 0 {
 		request.Producer = &transaction.Producer{ID: producerID}
 	}
@@ -47,14 +59,19 @@ func (r *fixture) checkOffsetsAfterRestart(want string, isStable bool) {
 	r.startNewTerm()
 	for _, requireStable := range []bool{false, true} {
 		got := ""
-		r.coordinator.Serve(&OffsetFetchRequest{Group: "g", MemberEpoch: -1, RequireStable: requireStable, Reply: func(offsets []*coordinatorv1.Committed, err error) {
-			for _, o := range offsets {
-				got += fmt.Sprint(o.GetOffset())
-			}
-			if err != nil {
-				got = err.Error()
-			}
-		}})
+		r.coordinator.Serve(&OffsetFetchRequest{
+			Group:         "g",
+			MemberEpoch:   -1,
+			RequireStable: requireStable,
+			Reply: func(offsets []*coordinatorv1.Committed, err error) {
+				for _, o := range offsets {
+					got += fmt.Sprint(o.GetOffset())
+				}
+				if err != nil {
+					got = err.Error()
+				}
+			},
+		})
 		if requireStable && !isStable {
 			want = ErrUnstableOffsets.Error()
 		}
@@ -120,7 +137,9 @@ func TestOpenTransactionBlocksGroupDeletion(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.coordinator.Serve(&DeleteGroupRequest{Group: "g", Reply: func(err error) { deleteErr = err }})
-	forget := encodeCommand(t, &coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: "g", Whole: true}}})
+	forget := encodeCommand(t, &coordinatorv1.Command{
+		Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: "g", Whole: true}},
+	})
 	r.applyCommands(forget)
 	if !errors.Is(deleteErr, ErrGroupNotEmpty) {
 		t.Errorf("DeleteGroup with an open transaction = %v, want ErrGroupNotEmpty", deleteErr)
@@ -132,10 +151,14 @@ func TestTxnOffsetCommitWritesPartitionOnce(t *testing.T) {
 	r := newTransactionFixture(t)
 	b := new(store.Batch)
 	offsets := []*coordinatorv1.Committed{{TopicId: 1, Offset: 4}, {TopicId: 1, Offset: 5}}
-	r.machine.applyTransactionalCommit(&coordinatorv1.TransactionalCommit{Producer: &coordinatorv1.ProducerIdentity{Id: 1}, Commit: &coordinatorv1.Commit{Group: "g", Offsets: offsets}}, b)
+	r.machine.applyTransactionalCommit(&coordinatorv1.TransactionalCommit{
+		Producer: &coordinatorv1.ProducerIdentity{Id: 1},
+		Commit:   &coordinatorv1.Commit{Group: "g", Offsets: offsets},
+	}, b)
 	got := r.machine.pendingOffsets.entries(groupPartition{"g", Partition{TopicID: 1}})
 	if len(b.Ops()) != 1 || len(got) != 1 || got[0].GetOffset().GetOffset() != 5 {
-		t.Errorf("TxnOffsetCommit listing a partition twice made %d writes and pending offsets %v, want one write of offset 5", len(b.Ops()), got)
+		t.Errorf("TxnOffsetCommit listing a partition twice made %d writes and pending offsets %v, "+
+			"want one write of offset 5", len(b.Ops()), got)
 	}
 }
 
@@ -146,7 +169,13 @@ func TestTxnOffsetCommitCountsTowardGroupLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	var err error
-	r.coordinator.Serve(&OffsetCommitRequest{Group: "other", Generation: -1, Producer: &transaction.Producer{ID: 1}, Offsets: []*coordinatorv1.Committed{{TopicId: 1}}, Reply: func(e error) { err = e }})
+	r.coordinator.Serve(&OffsetCommitRequest{
+		Group:      "other",
+		Generation: -1,
+		Producer:   &transaction.Producer{ID: 1},
+		Offsets:    []*coordinatorv1.Committed{{TopicId: 1}},
+		Reply:      func(e error) { err = e },
+	})
 	if !errors.Is(err, ErrLimitReached) {
 		t.Errorf("TxnOffsetCommit for a second group with a limit of 1 = %v, want ErrLimitReached", err)
 	}
@@ -155,14 +184,31 @@ func TestTxnOffsetCommitCountsTowardGroupLimit(t *testing.T) {
 // FuzzTransactionCommand applies two arbitrary commands, and checks that a restart does not change
 // the pending offsets or the transactions.
 func FuzzTransactionCommand(f *testing.F) {
-	pending := encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_TransactionalCommit{TransactionalCommit: &coordinatorv1.TransactionalCommit{
-		Producer: &coordinatorv1.ProducerIdentity{Id: 2}, Commit: &coordinatorv1.Commit{Group: "g", Offsets: []*coordinatorv1.Committed{committedOffset(0), committedOffset(0)}}}}})
+	pending := encodeCommand(f, &coordinatorv1.Command{
+		Command: &coordinatorv1.Command_TransactionalCommit{TransactionalCommit: &coordinatorv1.TransactionalCommit{
+			Producer: &coordinatorv1.ProducerIdentity{Id: 2},
+			Commit: &coordinatorv1.Commit{
+				Group:   "g",
+				Offsets: []*coordinatorv1.Committed{committedOffset(0), committedOffset(0)},
+			},
+		}},
+	})
 	f.Add(pending, beginOrEndTransactionCmd(f, 2, transaction.Committed))
-	f.Add(encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Transaction{Transaction: &coordinatorv1.TransactionCommand{
-		Id: "id", SpareProducerId: new(int64(1)), Operation: &coordinatorv1.TransactionCommand_Init_{Init: &coordinatorv1.TransactionCommand_Init{}}}}}),
-		encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_RecoverTransactions{RecoverTransactions: &coordinatorv1.RecoverTransactions{CoordinatorTruncated: true}}}))
+	f.Add(encodeCommand(f, &coordinatorv1.Command{
+		Command: &coordinatorv1.Command_Transaction{Transaction: &coordinatorv1.TransactionCommand{
+			Id:              "id",
+			SpareProducerId: new(int64(1)),
+			Operation:       &coordinatorv1.TransactionCommand_Init_{Init: &coordinatorv1.TransactionCommand_Init{}},
+		}},
+	}),
+		encodeCommand(f, &coordinatorv1.Command{
+			Command: &coordinatorv1.Command_RecoverTransactions{
+				RecoverTransactions: &coordinatorv1.RecoverTransactions{CoordinatorTruncated: true},
+			},
+		}))
 	summarize := func(m *StateMachine) string {
-		s := fmt.Sprint(m.pendingOffsets.count, m.committedOffsetCount, m.transactions.All(), m.offsetCommitTransactions.AllOpen())
+		s := fmt.Sprint(m.pendingOffsets.count, m.committedOffsetCount, m.transactions.All(),
+			m.offsetCommitTransactions.AllOpen())
 		m.ForEachPendingOffset(func(group string, o *coordinatorv1.Committed, p *coordinatorv1.ProducerIdentity) {
 			s += fmt.Sprint(group, o, p)
 		})

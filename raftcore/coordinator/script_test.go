@@ -84,7 +84,13 @@ func (c *scriptRunner) runScriptCommand(t *testing.T, d *datadriven.TestData) {
 		c.sendSyncGroup(t, who, d)
 	case "beat":
 		x := c.clientStateWithOverrides(t, who, d)
-		c.coordinator.Serve(&HeartbeatRequest{Group: "g", Generation: x.generation, MemberID: x.memberID, InstanceID: x.groupInstanceID, Reply: c.resultPrinterFor(who)})
+		c.coordinator.Serve(&HeartbeatRequest{
+			Group:      "g",
+			Generation: x.generation,
+			MemberID:   x.memberID,
+			InstanceID: x.groupInstanceID,
+			Reply:      c.resultPrinterFor(who),
+		})
 	case "leave":
 		c.sendLeaveGroup(t, who, d)
 	case "commit":
@@ -121,11 +127,15 @@ func (c *scriptRunner) runAdminCommand(t *testing.T, d *datadriven.TestData) {
 	case "fetch":
 		c.coordinator.Serve(&OffsetFetchRequest{Group: "g", Reply: func(all []*coordinatorv1.Committed, err error) {
 			for _, o := range all {
-				c.printf("%d/%d=%d epoch %d %q", o.GetTopicId(), o.GetPartition(), o.GetOffset(), o.GetLeaderEpoch(), o.GetMetadata())
+				c.printf("%d/%d=%d epoch %d %q",
+					o.GetTopicId(), o.GetPartition(), o.GetOffset(), o.GetLeaderEpoch(), o.GetMetadata())
 			}
 		}})
 	case "describe":
-		c.coordinator.Serve(&DescribeGroupRequest{Group: "g", Reply: func(g GroupDescription, err error) { c.printGroup(g) }})
+		c.coordinator.Serve(&DescribeGroupRequest{
+			Group: "g",
+			Reply: func(g GroupDescription, err error) { c.printGroup(g) },
+		})
 	case "list":
 		c.coordinator.Serve(&ListGroupsRequest{Reply: func(all []GroupDescription, err error) {
 			for _, g := range all {
@@ -139,7 +149,8 @@ func (c *scriptRunner) runAdminCommand(t *testing.T, d *datadriven.TestData) {
 		d.MaybeScanArgs(t, "days", &days)
 		d.MaybeScanArgs(t, "deleted", &deleted)
 		d.MaybeScanArgs(t, "missed", &missed)
-		c.coordinator.ExpireOffsets(c.nowMillis+int64(days)*24*60*60_000, func(topic uint64) bool { return topic == uint64(deleted) },
+		c.coordinator.ExpireOffsets(c.nowMillis+int64(days)*24*60*60_000,
+			func(topic uint64) bool { return topic == uint64(deleted) },
 			func(uint64) int64 { return int64(missed) * 24 * 60 * 60_000 })
 	default:
 		t.Fatalf("unknown command %s", d.Cmd)
@@ -149,7 +160,10 @@ func (c *scriptRunner) runAdminCommand(t *testing.T, d *datadriven.TestData) {
 func (c *scriptRunner) printGroup(g GroupDescription) {
 	c.printf("%s is %s, %s by %q", g.Group, g.State, g.ProtocolType, g.Protocol)
 	for _, m := range g.ServerAssignedMembers {
-		c.printf("  %s instance %q epoch %d reads%s, revoked%s, target%s", m.GetId(), m.GetInstance(), m.GetEpoch(), c.formatPartitions(partitionSetFromProto(m.GetReads())), c.formatPartitions(partitionSetFromProto(m.GetRevoked())), c.formatPartitions(partitionSetFromProto(m.GetTarget())))
+		c.printf("  %s instance %q epoch %d reads%s, revoked%s, target%s",
+			m.GetId(), m.GetInstance(), m.GetEpoch(), c.formatPartitions(partitionSetFromProto(m.GetReads())),
+			c.formatPartitions(partitionSetFromProto(m.GetRevoked())),
+			c.formatPartitions(partitionSetFromProto(m.GetTarget())))
 	}
 	for _, m := range g.Members {
 		c.printf("  %s instance %q reads %q", m.GetId(), m.GetInstance(), m.GetAssignment())
@@ -188,7 +202,15 @@ func (c *scriptRunner) clientStateWithOverrides(t *testing.T, clientName string,
 
 func (c *scriptRunner) sendJoinGroup(t *testing.T, clientName string, d *datadriven.TestData) {
 	x := c.clientStateWithOverrides(t, clientName, d)
-	r := &JoinRequest{Group: "g", MemberID: x.memberID, RequireKnownMemberID: d.HasArg("asks"), SupportsSkipAssignment: d.HasArg("skips"), SessionTimeoutMillis: 10_000, RebalanceTimeoutMillis: 60_000, ProtocolType: "consumer"}
+	r := &JoinRequest{
+		Group:                  "g",
+		MemberID:               x.memberID,
+		RequireKnownMemberID:   d.HasArg("asks"),
+		SupportsSkipAssignment: d.HasArg("skips"),
+		SessionTimeoutMillis:   10_000,
+		RebalanceTimeoutMillis: 60_000,
+		ProtocolType:           "consumer",
+	}
 	names, says := "range", ""
 	d.MaybeScanArgs(t, "instance", &r.InstanceID)
 	d.MaybeScanArgs(t, "session", &r.SessionTimeoutMillis)
@@ -231,12 +253,19 @@ func (c *scriptRunner) handleJoinResponse(clientName, instance string, j JoinRes
 	for _, m := range j.Members {
 		members = append(members, m.GetId())
 	}
-	c.printf("%s: is %s in generation %d by %s, led by %s %v%s", clientName, j.MemberID, j.Generation, j.Protocol, j.LeaderID, members, map[bool]string{true: ", as before"}[j.SkipAssignment])
+	c.printf("%s: is %s in generation %d by %s, led by %s %v%s", clientName, j.MemberID, j.Generation, j.Protocol,
+		j.LeaderID, members, map[bool]string{true: ", as before"}[j.SkipAssignment])
 }
 
 func (c *scriptRunner) sendSyncGroup(t *testing.T, clientName string, d *datadriven.TestData) {
 	x := c.clientStateWithOverrides(t, clientName, d)
-	r := &SyncRequest{Group: "g", Generation: x.generation, MemberID: x.memberID, InstanceID: x.groupInstanceID, Assignments: map[string][]byte{}}
+	r := &SyncRequest{
+		Group:       "g",
+		Generation:  x.generation,
+		MemberID:    x.memberID,
+		InstanceID:  x.groupInstanceID,
+		Assignments: map[string][]byte{},
+	}
 	assigns := ""
 	d.MaybeScanArgs(t, "assigns", &assigns)
 	for _, one := range strings.Split(assigns, "+") {
@@ -270,14 +299,24 @@ func (c *scriptRunner) sendLeaveGroup(t *testing.T, clientName string, d *datadr
 		identity.MemberID = ""
 		d.ScanArgs(t, "instance", &identity.InstanceID)
 	}
-	c.coordinator.Serve(&LeaveRequest{Group: "g", Members: []MemberIdentity{identity}, Reply: func(errs []error, err error) {
-		c.resultPrinterFor(clientName)(slices.Concat(errs, []error{err})[0])
-	}})
+	c.coordinator.Serve(&LeaveRequest{
+		Group:   "g",
+		Members: []MemberIdentity{identity},
+		Reply: func(errs []error, err error) {
+			c.resultPrinterFor(clientName)(slices.Concat(errs, []error{err})[0])
+		},
+	})
 }
 
 func (c *scriptRunner) sendOffsetCommit(t *testing.T, clientName string, d *datadriven.TestData) {
 	x := c.clientStateWithOverrides(t, clientName, d)
-	r := &OffsetCommitRequest{Group: "g", Generation: x.generation, MemberID: x.memberID, InstanceID: x.groupInstanceID, Reply: c.resultPrinterFor(clientName)}
+	r := &OffsetCommitRequest{
+		Group:      "g",
+		Generation: x.generation,
+		MemberID:   x.memberID,
+		InstanceID: x.groupInstanceID,
+		Reply:      c.resultPrinterFor(clientName),
+	}
 	for _, a := range d.CmdArgs[1:] {
 		o := &coordinatorv1.Committed{LeaderEpoch: 7, Metadata: clientName}
 		if _, err := fmt.Sscanf(a.String(), "%d/%d=%d", &o.TopicId, &o.Partition, &o.Offset); err == nil {

@@ -194,14 +194,15 @@ func (g *serverAssignedGroup) storeMemberChanges(onDone func(error)) {
 
 func (g *serverAssignedGroup) propose(command *coordinatorv1.Consumers, onDone func(error)) {
 	g.writeInFlight = true
-	g.coordinator.proposeCommand(&coordinatorv1.Command{Command: &coordinatorv1.Command_Consumers{Consumers: command}}, func(err error) {
-		g.writeInFlight = false
-		if err != nil && g.isStillActive() {
-			g.rollBackUncommittedChanges()
-		}
-		onDone(err)
-		g.handleWriteResult(err)
-	})
+	g.coordinator.proposeCommand(&coordinatorv1.Command{Command: &coordinatorv1.Command_Consumers{Consumers: command}},
+		func(err error) {
+			g.writeInFlight = false
+			if err != nil && g.isStillActive() {
+				g.rollBackUncommittedChanges()
+			}
+			onDone(err)
+			g.handleWriteResult(err)
+		})
 }
 
 // isStillActive reports whether g is still in use. It is false after the Raft term has
@@ -233,8 +234,14 @@ func (g *serverAssignedGroup) handleWriteResult(err error) {
 // buildMemberChangesCommand returns the command that stores the changed members.
 func (g *serverAssignedGroup) buildMemberChangesCommand() *coordinatorv1.Consumers {
 	c := &coordinatorv1.Consumers{
-		Generation: &coordinatorv1.Generation{Group: g.id, Number: g.epoch, ProtocolType: consumerProtocolType, Protocol: assignors[g.selectAssignor()].name, Balanced: true},
-		Follows:    g.coordinator.stateMachine.membershipRevision(g.id),
+		Generation: &coordinatorv1.Generation{
+			Group:        g.id,
+			Number:       g.epoch,
+			ProtocolType: consumerProtocolType,
+			Protocol:     assignors[g.selectAssignor()].name,
+			Balanced:     true,
+		},
+		Follows: g.coordinator.stateMachine.membershipRevision(g.id),
 	}
 	for _, id := range slices.Sorted(maps.Keys(g.dirtyMemberIDs)) {
 		if m := g.members[id]; m != nil {

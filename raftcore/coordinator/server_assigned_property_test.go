@@ -61,7 +61,13 @@ const (
 )
 
 func newConsumerGroupSim(t *testing.T, seed uint64) *consumerGroupSim {
-	c := &consumerGroupSim{fixture: newFixture(t), rnd: rand.New(rand.NewPCG(seed, 1)), topics: &testTopics{all: []Topic{{1, "t", 5}, {2, "u", 2}}}, ownerChangeCounts: map[Partition]int64{}, lastCommitterByPartition: map[Partition]int64{}}
+	c := &consumerGroupSim{
+		fixture:                  newFixture(t),
+		rnd:                      rand.New(rand.NewPCG(seed, 1)),
+		topics:                   &testTopics{all: []Topic{{1, "t", 5}, {2, "u", 2}}},
+		ownerChangeCounts:        map[Partition]int64{},
+		lastCommitterByPartition: map[Partition]int64{},
+	}
 	c.fixture.topics = func() Topics { return c.topics }
 	c.fixture.startNewTerm()
 	return c
@@ -73,7 +79,12 @@ func (c *consumerGroupSim) shouldInjectFault(n int) bool {
 
 func (c *consumerGroupSim) addMember() {
 	c.memberIDsIssued++
-	s := &simMember{sim: c, usesClassicProtocol: c.rnd.IntN(3) == 0, lastSuccessfulRequestMillis: c.simTimeMillis, ownershipSeqByPartition: map[Partition]int64{}}
+	s := &simMember{
+		sim:                         c,
+		usesClassicProtocol:         c.rnd.IntN(3) == 0,
+		lastSuccessfulRequestMillis: c.simTimeMillis,
+		ownershipSeqByPartition:     map[Partition]int64{},
+	}
 	s.takeNewMemberID()
 	c.members = append(c.members, s)
 }
@@ -143,7 +154,8 @@ func (c *consumerGroupSim) checkExclusiveOwnership() {
 	for _, s := range c.members {
 		for _, p := range s.ownedPartitions {
 			if other := readers[p]; other != nil {
-				c.t.Fatalf("at %d ms, both %s (epoch %d) and %s (epoch %d) own partition %v, want one owner", c.simTimeMillis, other.id, other.memberEpoch, s.id, s.memberEpoch, p)
+				c.t.Fatalf("at %d ms, both %s (epoch %d) and %s (epoch %d) own partition %v, want one owner",
+					c.simTimeMillis, other.id, other.memberEpoch, s.id, s.memberEpoch, p)
 			}
 			readers[p] = s
 		}
@@ -156,7 +168,8 @@ func (c *consumerGroupSim) checkCommittedOffsets() {
 	c.t.Helper()
 	for _, o := range c.machine.committedOffsets("g", nil) {
 		if latest := c.lastCommitterByPartition[partitionOf(o)]; o.GetOffset() < latest {
-			c.t.Fatalf("at %d ms, the committed offset of partition %v is from owner %d, want owner %d or later", c.simTimeMillis, partitionOf(o), o.GetOffset(), latest)
+			c.t.Fatalf("at %d ms, the committed offset of partition %v is from owner %d, want owner %d or later",
+				c.simTimeMillis, partitionOf(o), o.GetOffset(), latest)
 		}
 	}
 }
@@ -173,7 +186,8 @@ func (s *simMember) runClientTick() {
 	if len(s.ownedPartitions.without(s.assignedPartitions)) > 0 && s.sim.simTimeMillis >= s.partitionReleaseTimeMillis {
 		s.ownedPartitions = s.ownedPartitions.intersect(s.assignedPartitions)
 	}
-	if s.sim.simTimeMillis-s.lastSuccessfulRequestMillis > s.requestTimeoutMillis() { // the coordinator may have evicted the member
+	// The coordinator may have evicted the member.
+	if s.sim.simTimeMillis-s.lastSuccessfulRequestMillis > s.requestTimeoutMillis() {
 		s.ownedPartitions = nil
 		s.assignedPartitions = nil
 		s.awaitingResponse = false
@@ -207,7 +221,11 @@ func (s *simMember) commitOffsets() {
 	c := s.sim
 	r := &OffsetCommitRequest{Group: "g", Generation: s.memberEpoch, MemberID: s.id}
 	for _, p := range s.ownedPartitions {
-		r.Offsets = append(r.Offsets, &coordinatorv1.Committed{TopicId: p.TopicID, Partition: p.PartitionIndex, Offset: s.ownershipSeqByPartition[p]})
+		r.Offsets = append(r.Offsets, &coordinatorv1.Committed{
+			TopicId:   p.TopicID,
+			Partition: p.PartitionIndex,
+			Offset:    s.ownershipSeqByPartition[p],
+		})
 	}
 	r.Reply = func(err error) {
 		if err != nil {
@@ -258,7 +276,12 @@ func (s *simMember) sendNextGroupRequest() {
 		s.sendClassicRequest()
 		return
 	}
-	r := ConsumerHeartbeatRequest{Group: "g", MemberID: s.id, MemberEpoch: s.memberEpoch, RebalanceTimeoutMillis: simRebalanceMillis}
+	r := ConsumerHeartbeatRequest{
+		Group:                  "g",
+		MemberID:               s.id,
+		MemberEpoch:            s.memberEpoch,
+		RebalanceTimeoutMillis: simRebalanceMillis,
+	}
 	if s.memberEpoch == 0 || s.sim.rnd.IntN(2) == 0 {
 		r.SubscribedTopics = []string{"t", "u"}
 		r.OwnedPartitions = append([]Partition{}, s.ownedPartitions...)
@@ -317,13 +340,18 @@ func (s *simMember) sendClassicRequest() {
 		s.sendSyncGroup(nil)
 	default:
 		s.sendWithFaults(func(answer func(error, func())) {
-			s.sim.coordinator.Serve(&HeartbeatRequest{Group: "g", Generation: s.memberEpoch, MemberID: s.id, Reply: func(err error) {
-				answer(err, func() {
-					if err != nil && !errors.Is(err, ErrWriteNotConfirmed) {
-						s.prepareRejoin(err)
-					}
-				})
-			}})
+			s.sim.coordinator.Serve(&HeartbeatRequest{
+				Group:      "g",
+				Generation: s.memberEpoch,
+				MemberID:   s.id,
+				Reply: func(err error) {
+					answer(err, func() {
+						if err != nil && !errors.Is(err, ErrWriteNotConfirmed) {
+							s.prepareRejoin(err)
+						}
+					})
+				},
+			})
 		})
 	}
 }
@@ -341,8 +369,14 @@ func (s *simMember) prepareRejoin(err error) {
 func (s *simMember) sendJoinGroup() {
 	wants := consumerprotocol.AppendSubscription(nil, consumerprotocol.Subscription{Topics: []string{"t", "u"}})
 	s.sendWithFaults(func(answer func(error, func())) {
-		r := &JoinRequest{Group: "g", GeneratedMemberID: s.id, SessionTimeoutMillis: simSessionMillis, RebalanceTimeoutMillis: simRebalanceMillis, ProtocolType: "consumer",
-			Protocols: []*coordinatorv1.Protocol{{Name: "range", Metadata: wants}}}
+		r := &JoinRequest{
+			Group:                  "g",
+			GeneratedMemberID:      s.id,
+			SessionTimeoutMillis:   simSessionMillis,
+			RebalanceTimeoutMillis: simRebalanceMillis,
+			ProtocolType:           "consumer",
+			Protocols:              []*coordinatorv1.Protocol{{Name: "range", Metadata: wants}},
+		}
 		r.Reply = func(j JoinResponse, err error) {
 			answer(err, func() {
 				if err != nil {
@@ -404,10 +438,19 @@ func (s *simMember) sendSyncGroup(others []*coordinatorv1.Member) {
 
 func (s *simMember) leaveGroup() {
 	if s.usesClassicProtocol {
-		s.sim.coordinator.Serve(&LeaveRequest{Group: "g", Members: []MemberIdentity{{MemberID: s.id}}, Reply: func([]error, error) {}})
+		s.sim.coordinator.Serve(&LeaveRequest{
+			Group:   "g",
+			Members: []MemberIdentity{{MemberID: s.id}},
+			Reply:   func([]error, error) {},
+		})
 		return
 	}
-	s.sim.coordinator.Serve(&ConsumerHeartbeatRequest{Group: "g", MemberID: s.id, MemberEpoch: MemberEpochLeave, Reply: func(ConsumerHeartbeatResponse, error) {}})
+	s.sim.coordinator.Serve(&ConsumerHeartbeatRequest{
+		Group:       "g",
+		MemberID:    s.id,
+		MemberEpoch: MemberEpochLeave,
+		Reply:       func(ConsumerHeartbeatResponse, error) {},
+	})
 }
 
 func TestAssignmentIsExclusiveAndConverges(t *testing.T) {
@@ -431,7 +474,8 @@ func TestAssignmentIsExclusiveAndConverges(t *testing.T) {
 					return
 				}
 			}
-			t.Errorf("%d partitions have an owner after 10000 fault-free ticks, want all %d", c.countOwnedPartitions(), all())
+			t.Errorf("%d partitions have an owner after 10000 fault-free ticks, want all %d",
+				c.countOwnedPartitions(), all())
 		})
 	}
 }

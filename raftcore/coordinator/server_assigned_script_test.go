@@ -52,7 +52,13 @@ func (c *scriptRunner) setTopics(d *datadriven.TestData) {
 // sendConsumerGroupHeartbeat sends a KIP-848 heartbeat for the named client.
 func (c *scriptRunner) sendConsumerGroupHeartbeat(t *testing.T, clientName string, d *datadriven.TestData) {
 	x := c.clientStateWithOverrides(t, clientName, d)
-	r := &ConsumerHeartbeatRequest{Group: "g", MemberID: cmp.Or(x.memberID, clientName), InstanceID: x.groupInstanceID, MemberEpoch: max(0, x.generation), SubscribedTopics: strings.Split(stringArg(t, d, "topics"), "+")}
+	r := &ConsumerHeartbeatRequest{
+		Group:            "g",
+		MemberID:         cmp.Or(x.memberID, clientName),
+		InstanceID:       x.groupInstanceID,
+		MemberEpoch:      max(0, x.generation),
+		SubscribedTopics: strings.Split(stringArg(t, d, "topics"), "+"),
+	}
 	if !d.HasArg("topics") {
 		r.SubscribedTopics = nil
 	}
@@ -72,7 +78,11 @@ func (c *scriptRunner) sendConsumerGroupHeartbeat(t *testing.T, clientName strin
 		r.OwnedPartitions = append([]Partition{}, x.assignedPartitions...)
 	}
 	// A command has at most one of these words, so map order does not matter.
-	for word, epoch := range map[string]int32{"joins": MemberEpochJoin, "leaves": MemberEpochLeave, "pauses": MemberEpochStaticLeave} {
+	for word, epoch := range map[string]int32{
+		"joins":  MemberEpochJoin,
+		"leaves": MemberEpochLeave,
+		"pauses": MemberEpochStaticLeave,
+	} {
 		if d.HasArg(word) {
 			r.MemberEpoch = epoch
 		}
@@ -91,7 +101,8 @@ func (c *scriptRunner) sendConsumerGroupHeartbeat(t *testing.T, clientName strin
 			return
 		}
 		x.assignedPartitions = a.Assignment
-		c.printf("%s: epoch %d, again in %d ms, reads%s", clientName, a.MemberEpoch, a.HeartbeatIntervalMillis, c.formatPartitions(a.Assignment))
+		c.printf("%s: epoch %d, again in %d ms, reads%s",
+			clientName, a.MemberEpoch, a.HeartbeatIntervalMillis, c.formatPartitions(a.Assignment))
 	}
 	c.coordinator.Serve(r)
 }
@@ -113,7 +124,10 @@ func (c *scriptRunner) encodeSubscription(x *scriptClient, listOwned bool) []byt
 	s := consumerprotocol.Subscription{Topics: []string{x.subscribedTopic}}
 	for _, p := range x.assignedPartitions {
 		if t, ok := c.fixture.topics().ByID(p.TopicID); ok && listOwned {
-			s.Owned = append(s.Owned, consumerprotocol.Partitions{Topic: t.Name, Partitions: []uint32{p.PartitionIndex}})
+			s.Owned = append(s.Owned, consumerprotocol.Partitions{
+				Topic:      t.Name,
+				Partitions: []uint32{p.PartitionIndex},
+			})
 		}
 	}
 	return consumerprotocol.AppendSubscription(nil, s)

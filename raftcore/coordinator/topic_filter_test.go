@@ -21,14 +21,21 @@ func TestTopicFilterHoldsAcrossLeaderChange(t *testing.T) {
 	pattern := ".*"
 	last := map[string]ConsumerHeartbeatResponse{}
 	heartbeat := func(member string, filter TopicFilter) []Partition {
-		r.coordinator.Serve(&ConsumerHeartbeatRequest{Group: "g", MemberID: member, MemberEpoch: last[member].MemberEpoch, RebalanceTimeoutMillis: 60_000,
-			TopicPattern: &pattern, TopicFilter: filter, OwnedPartitions: append([]Partition{}, last[member].Assignment...),
+		r.coordinator.Serve(&ConsumerHeartbeatRequest{
+			Group:                  "g",
+			MemberID:               member,
+			MemberEpoch:            last[member].MemberEpoch,
+			RebalanceTimeoutMillis: 60_000,
+			TopicPattern:           &pattern,
+			TopicFilter:            filter,
+			OwnedPartitions:        append([]Partition{}, last[member].Assignment...),
 			Reply: func(resp ConsumerHeartbeatResponse, err error) {
 				if err != nil {
 					t.Fatal(err)
 				}
 				last[member] = resp
-			}})
+			},
+		})
 		r.completeProposals(nil)
 		return last[member].Assignment
 	}
@@ -43,7 +50,8 @@ func TestTopicFilterHoldsAcrossLeaderChange(t *testing.T) {
 	b := heartbeat("b", excludeTopicFilter("secret"))
 	_, _, rebalances := r.coordinator.GroupStats()
 	if rebalances != 0 || !slices.Equal(a, []Partition{{1, 0}}) || !slices.Equal(b, []Partition{{1, 1}}) {
-		t.Errorf("after a leader change: %d rebalances, assignments %v and %v, want 0, [{1 0}] and [{1 1}]", rebalances, a, b)
+		t.Errorf("after a leader change: %d rebalances, assignments %v and %v, want 0, [{1 0}] and [{1 1}]",
+			rebalances, a, b)
 	}
 	if b := heartbeat("b", nil); !slices.Contains(b, Partition{2, 4}) {
 		t.Errorf("assignment of member b without a topic filter = %v, want it to include {2 4}", b)
@@ -51,7 +59,9 @@ func TestTopicFilterHoldsAcrossLeaderChange(t *testing.T) {
 	r.startNewTerm()
 	r.coordinator.AdvanceClock(1)
 	r.completeProposals(nil)
-	if a := heartbeat("a", excludeTopicFilter("secret")); slices.ContainsFunc(a, func(p Partition) bool { return p.TopicID == 2 }) {
+	if a := heartbeat("a", excludeTopicFilter("secret")); slices.ContainsFunc(a, func(p Partition) bool {
+		return p.TopicID == 2
+	}) {
 		t.Errorf("assignment of member a after a leader change = %v, want no partition of filtered topic 2", a)
 	}
 }

@@ -128,7 +128,9 @@ func (w *subscriptionResolver) resolve(m *serverAssignedMember) (all []Topic) {
 	if m.GetPattern() != "" {
 		all = append(all, w.resolvePattern(patternAndFilter{m.GetPattern(), m.topicFilter})...)
 	}
-	slices.SortFunc(all, func(a, b Topic) int { return comparePartitions(Partition{TopicID: a.ID}, Partition{TopicID: b.ID}) })
+	slices.SortFunc(all, func(a, b Topic) int {
+		return comparePartitions(Partition{TopicID: a.ID}, Partition{TopicID: b.ID})
+	})
 	return slices.Compact(all)
 }
 
@@ -165,5 +167,6 @@ func (g *serverAssignedGroup) filterChangesSubscription(m *serverAssignedMember,
 		return false
 	}
 	w := newSubscriptionResolver(g.coordinator.currentTopics(), g.members)
-	return !slices.Equal(w.resolvePattern(patternAndFilter{m.GetPattern(), m.topicFilter}), w.resolvePattern(patternAndFilter{m.GetPattern(), filter}))
+	return !slices.Equal(w.resolvePattern(patternAndFilter{m.GetPattern(), m.topicFilter}),
+		w.resolvePattern(patternAndFilter{m.GetPattern(), filter}))
 }

@@ -8,13 +8,15 @@ const bucketCount = 20
 // Inclusive upper bounds of the buckets. Durations are in nanoseconds.
 var (
 	durationBucketBounds = [bucketCount]uint64{
-		10e3, 25e3, 50e3, 100e3, 250e3, 500e3, 1e6, 2.5e6, 5e6, 10e6, 25e6, 50e6, 100e6, 250e6, 500e6, 1e9, 2.5e9, 5e9, 10e9, 30e9,
+		10e3, 25e3, 50e3, 100e3, 250e3, 500e3, 1e6, 2.5e6, 5e6, 10e6, 25e6, 50e6, 100e6, 250e6, 500e6, 1e9, 2.5e9,
+		5e9, 10e9, 30e9,
 	}
 	countBucketBounds = [bucketCount]uint64{
 		1, 2, 3, 4, 6, 8, 12, 16, 24, 32, 48, 64, 96, 128, 256, 512, 1024, 4096, 16384, 65536,
 	}
 	sizeBucketBounds = [bucketCount]uint64{
-		64, 128, 256, 512, 1 << 10, 2 << 10, 4 << 10, 8 << 10, 16 << 10, 32 << 10, 64 << 10, 128 << 10, 256 << 10, 512 << 10,
+		64, 128, 256, 512, 1 << 10, 2 << 10, 4 << 10, 8 << 10, 16 << 10, 32 << 10, 64 << 10, 128 << 10,
+		256 << 10, 512 << 10,
 		1 << 20, 2 << 20, 4 << 20, 8 << 20, 16 << 20, 32 << 20,
 	}
 )
@@ -57,7 +59,12 @@ func (r Reading) Count() (n uint64) {
 }
 
 func (c *histogramBuckets) snapshot(unit string, bounds *[bucketCount]uint64, divisor float64) Reading {
-	r := Reading{Unit: unit, Bounds: make([]float64, bucketCount), Counts: make([]uint64, bucketCount+1), Sum: float64(c.observationSum.Load()) / divisor}
+	r := Reading{
+		Unit:   unit,
+		Bounds: make([]float64, bucketCount),
+		Counts: make([]uint64, bucketCount+1),
+		Sum:    float64(c.observationSum.Load()) / divisor,
+	}
 	for i, b := range bounds {
 		r.Bounds[i] = float64(b) / divisor
 	}

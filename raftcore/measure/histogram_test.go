@@ -9,13 +9,24 @@ func TestObserveSelectsBucket(t *testing.T) {
 	for _, c := range []struct {
 		nanos int64
 		under int // index of the expected bucket
-	}{{-5, 0}, {0, 0}, {10e3, 0}, {10e3 + 1, 1}, {1e6, 6}, {1e6 + 1, 7}, {30e9, 19}, {30e9 + 1, 20}, {math.MaxInt64, 20}} {
+	}{
+		{-5, 0},
+		{0, 0},
+		{10e3, 0},
+		{10e3 + 1, 1},
+		{1e6, 6},
+		{1e6 + 1, 7},
+		{30e9, 19},
+		{30e9 + 1, 20},
+		{math.MaxInt64, 20},
+	} {
 		var d Durations
 		d.Observe(c.nanos)
 		r := d.Read()
 		for i, n := range r.Counts {
 			if want := i == c.under; (n == 1) != want {
-				t.Errorf("after Observe(%d ns), bucket %d has count %d, want 1 only in bucket %d", c.nanos, i, n, c.under)
+				t.Errorf("after Observe(%d ns), bucket %d has count %d, want 1 only in bucket %d",
+					c.nanos, i, n, c.under)
 			}
 		}
 	}
@@ -25,7 +36,8 @@ func TestReadReportsSecondsAndBytes(t *testing.T) {
 	var d Durations
 	d.ObserveN(2e6, 3)
 	if r := d.Read(); r.Unit != "s" || r.Sum != 0.006 || r.Count() != 3 || r.Bounds[6] != 0.001 {
-		t.Errorf("Durations.Read() after 3 samples of 2 ms = %+v, want unit s, sum 0.006, count 3 and Bounds[6] 0.001", r)
+		t.Errorf("Durations.Read() after 3 samples of 2 ms = %+v, want unit s, sum 0.006, count 3 and Bounds[6] 0.001",
+			r)
 	}
 	var n Counts
 	n.Observe(7)
@@ -46,7 +58,8 @@ func TestBoundsAreAscending(t *testing.T) {
 	for _, r := range []Reading{d.Read(), n.Read(), b.Read()} {
 		for i := 1; i < len(r.Bounds); i++ {
 			if r.Bounds[i] <= r.Bounds[i-1] {
-				t.Errorf("unit %q: bucket bound %v follows %v, want ascending bounds", r.Unit, r.Bounds[i], r.Bounds[i-1])
+				t.Errorf("unit %q: bucket bound %v follows %v, want ascending bounds",
+					r.Unit, r.Bounds[i], r.Bounds[i-1])
 			}
 		}
 	}

@@ -65,7 +65,10 @@ func (a *Access) User(name string) (*metav1.User, bool) {
 // same ID and credentials. userAtLogin is the user's record at the time of the login.
 func (a *Access) StillHolds(userAtLogin *metav1.User) bool {
 	now, ok := a.User(userAtLogin.GetName())
-	return ok && (now == userAtLogin || now.GetUserId() == userAtLogin.GetUserId() && slices.EqualFunc(now.GetCredentials(), userAtLogin.GetCredentials(), sameCredential))
+	return ok &&
+		(now == userAtLogin ||
+			now.GetUserId() == userAtLogin.GetUserId() &&
+				slices.EqualFunc(now.GetCredentials(), userAtLogin.GetCredentials(), sameCredential))
 }
 
 func sameCredential(a, b *metav1.Credential) bool { return proto.Equal(a, b) }
@@ -96,8 +99,16 @@ func compareUser(u *metav1.User, name string) int { return strings.Compare(u.Get
 
 // RuleFromProto converts an ACL from its protobuf form. It is the inverse of RuleToProto.
 func RuleFromProto(r *metav1.Rule) acl.Rule {
-	rule := acl.Rule{Principal: r.GetPrincipal(), Host: r.GetHost(), Operation: acl.Operation(r.GetOperation()), Deny: r.GetDeny(),
-		Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Kind(r.GetKind()), Name: r.GetName()}, Prefixed: r.GetPrefixed()}}
+	rule := acl.Rule{
+		Principal: r.GetPrincipal(),
+		Host:      r.GetHost(),
+		Operation: acl.Operation(r.GetOperation()),
+		Deny:      r.GetDeny(),
+		Pattern: acl.Pattern{
+			Resource: acl.Resource{Kind: acl.Kind(r.GetKind()), Name: r.GetName()},
+			Prefixed: r.GetPrefixed(),
+		},
+	}
 	if r.GetHostIsRange() {
 		rule.HostRange = acl.ParseStoredHostRange(rule.Host)
 	}
@@ -106,8 +117,16 @@ func RuleFromProto(r *metav1.Rule) acl.Rule {
 
 // RuleToProto converts an ACL to its protobuf form.
 func RuleToProto(r acl.Rule) *metav1.Rule {
-	return &metav1.Rule{Principal: r.Principal, Host: r.Host, Operation: uint32(r.Operation), Kind: uint32(r.Kind), Name: r.Name, Prefixed: r.Prefixed, Deny: r.Deny,
-		HostIsRange: r.HostRange.IsSet()}
+	return &metav1.Rule{
+		Principal:   r.Principal,
+		Host:        r.Host,
+		Operation:   uint32(r.Operation),
+		Kind:        uint32(r.Kind),
+		Name:        r.Name,
+		Prefixed:    r.Prefixed,
+		Deny:        r.Deny,
+		HostIsRange: r.HostRange.IsSet(),
+	}
 }
 
 // accessCommandHandler applies the commands that change users, ACLs and quotas.
@@ -115,7 +134,9 @@ type accessCommandHandler struct{ *machineState }
 
 // applyUserAndACLChanges validates the whole command and then applies it. For both users and ACLs,
 // deletions are applied before additions.
-func (m *accessCommandHandler) applyUserAndACLChanges(c *metav1.ChangeAccess, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
+func (m *accessCommandHandler) applyUserAndACLChanges(
+	c *metav1.ChangeAccess, entryVersion raftcore.Version, b *store.Batch,
+) raftcore.Outcome {
 	before := m.state.accessControl
 	if err := before.validateChange(c, entryVersion); err != nil {
 		return refusedOutcome(err)
@@ -215,10 +236,14 @@ func (m *accessCommandHandler) putACL(a *Access, r *metav1.Rule, b *store.Batch)
 // entry when a limit is reached, the caller must delete in one command and add in another.
 func (a *Access) validateChange(c *metav1.ChangeAccess, entryVersion raftcore.Version) error {
 	if !entryVersion.Has(raftcore.FeatureAccessControl) {
-		return invalidFieldErrorf("access", "cluster version %d does not support users and ACLs; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
+		return invalidFieldErrorf("access",
+			"cluster version %d does not support users and ACLs; "+
+				"upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
 	if c.AuthenticationRequired != nil && !entryVersion.Has(raftcore.FeatureRequiredAuthentication) {
-		return invalidFieldErrorf("authentication_required", "cluster version %d cannot require authentication; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
+		return invalidFieldErrorf("authentication_required",
+			"cluster version %d cannot require authentication; upgrade all nodes, then run mrctl cluster finalize",
+			entryVersion)
 	}
 	if c.Revision != nil && c.GetRevision() != a.Revision() {
 		return ErrUsersOrACLsChanged

@@ -33,15 +33,21 @@ func ValidateUser(u *metav1.User) error {
 		size, known := scramKeyBytes[c.GetMechanism()]
 		switch {
 		case !known:
-			return invalidFieldErrorf("mechanism", "unsupported SASL mechanism %.40q: use SCRAM-SHA-256 or SCRAM-SHA-512", c.GetMechanism())
+			return invalidFieldErrorf("mechanism",
+				"unsupported SASL mechanism %.40q: use SCRAM-SHA-256 or SCRAM-SHA-512", c.GetMechanism())
 		case i > 0 && c.GetMechanism() <= u.GetCredentials()[i-1].GetMechanism():
-			return invalidFieldErrorf("credentials", "SCRAM mechanism %s is listed twice or out of order: list each mechanism once, sorted by name", c.GetMechanism())
+			return invalidFieldErrorf("credentials",
+				"SCRAM mechanism %s is listed twice or out of order: list each mechanism once, sorted by name",
+				c.GetMechanism())
 		case len(c.GetStoredKey()) != size || len(c.GetServerKey()) != size:
-			return invalidFieldErrorf("credentials", "the StoredKey and ServerKey of a %s credential must each be %d bytes", c.GetMechanism(), size)
+			return invalidFieldErrorf("credentials",
+				"the StoredKey and ServerKey of a %s credential must each be %d bytes", c.GetMechanism(), size)
 		case len(c.GetSalt()) == 0 || len(c.GetSalt()) > saltBytesMax:
-			return invalidFieldErrorf("salt", "the SCRAM salt is %d bytes long, but must be 1 to %d bytes", len(c.GetSalt()), saltBytesMax)
+			return invalidFieldErrorf("salt", "the SCRAM salt is %d bytes long, but must be 1 to %d bytes",
+				len(c.GetSalt()), saltBytesMax)
 		case c.GetIterations() < scramIterationsMin || c.GetIterations() > scramIterationsMax:
-			return invalidFieldErrorf("iterations", "the SCRAM iteration count is %d, but must be %d to %d", c.GetIterations(), scramIterationsMin, scramIterationsMax)
+			return invalidFieldErrorf("iterations", "the SCRAM iteration count is %d, but must be %d to %d",
+				c.GetIterations(), scramIterationsMin, scramIterationsMax)
 		}
 	}
 	return nil
@@ -51,7 +57,8 @@ func ValidateUser(u *metav1.User) error {
 // because it is the separator in "name:password".
 func ValidateUserName(name string) error {
 	if strings.Contains(name, ":") {
-		return invalidFieldErrorf("user", "the name of a user with a password must not contain a colon, but is %.80q", name)
+		return invalidFieldErrorf("user", "the name of a user with a password must not contain a colon, but is %.80q",
+			name)
 	}
 	return ValidatePrincipalName(name)
 }
@@ -61,11 +68,13 @@ func ValidateUserName(name string) error {
 func ValidatePrincipalName(name string) error {
 	switch {
 	case name == "" || len(name) > UserNameBytesMax:
-		return invalidFieldErrorf("user", "the user name is %d bytes long, but must be 1 to %d bytes", len(name), UserNameBytesMax)
+		return invalidFieldErrorf("user", "the user name is %d bytes long, but must be 1 to %d bytes",
+			len(name), UserNameBytesMax)
 	case name != strings.TrimSpace(name):
 		return invalidFieldErrorf("user", "the user name %.80q must not begin or end with a space", name)
 	case strings.Contains(name, "*") || strings.ContainsFunc(name, unicode.IsControl):
-		return invalidFieldErrorf("user", "the user name %.80q must not contain an asterisk or a control character", name)
+		return invalidFieldErrorf("user", "the user name %.80q must not contain an asterisk or a control character",
+			name)
 	}
 	return nil
 }
@@ -74,7 +83,8 @@ func ValidatePrincipalName(name string) error {
 // for the principal.
 func CheckPrincipalSupported(principal string, v raftcore.Version) error {
 	if name, _ := UserOf(principal); strings.Contains(name, ":") && !v.Has(raftcore.FeatureColonInPrincipal) {
-		return invalidFieldErrorf("user", "cluster version %d does not support a colon in the user name %.80q; upgrade all nodes, then run mrctl cluster finalize", v, name)
+		return invalidFieldErrorf("user", "cluster version %d does not support a colon in the user name %.80q; "+
+			"upgrade all nodes, then run mrctl cluster finalize", v, name)
 	}
 	return nil
 }
@@ -84,7 +94,9 @@ func ValidateRule(r *metav1.Rule) error {
 	rule := RuleFromProto(r)
 	name, isUser := strings.CutPrefix(rule.Principal, "User:")
 	if !isUser {
-		return invalidFieldErrorf("principal", "the ACL principal %.80q must be User:NAME (case-sensitive), or %s for all users", rule.Principal, acl.AnyPrincipal)
+		return invalidFieldErrorf("principal",
+			"the ACL principal %.80q must be User:NAME (case-sensitive), or %s for all users",
+			rule.Principal, acl.AnyPrincipal)
 	}
 	if rule.Principal != acl.AnyPrincipal {
 		if err := ValidatePrincipalName(name); err != nil {
@@ -93,17 +105,23 @@ func ValidateRule(r *metav1.Rule) error {
 	}
 	switch operations := rule.Kind.Operations(); {
 	case r.GetKind() > 0xff || r.GetOperation() > 0xff || len(operations) == 0:
-		return invalidFieldErrorf("kind", "ACL resource type %d is not topic, group, transactional-id or cluster", r.GetKind())
+		return invalidFieldErrorf("kind", "ACL resource type %d is not topic, group, transactional-id or cluster",
+			r.GetKind())
 	case !slices.Contains(operations, rule.Operation):
-		return invalidFieldErrorf("operation", "the ACL operation with code %d does not apply to resource type %s", r.GetOperation(), rule.Kind)
+		return invalidFieldErrorf("operation", "the ACL operation with code %d does not apply to resource type %s",
+			r.GetOperation(), rule.Kind)
 	case rule.Name == "" || len(rule.Name) > acl.NameBytesMax:
-		return invalidFieldErrorf("name", "the ACL resource name is %d bytes long, but must be 1 to %d bytes", len(rule.Name), acl.NameBytesMax)
+		return invalidFieldErrorf("name", "the ACL resource name is %d bytes long, but must be 1 to %d bytes",
+			len(rule.Name), acl.NameBytesMax)
 	case rule.Kind == acl.Cluster && (rule.Name != acl.ClusterName || rule.Prefixed):
-		return invalidFieldErrorf("name", "an ACL on the cluster resource must use the literal resource name %s", acl.ClusterName)
+		return invalidFieldErrorf("name", "an ACL on the cluster resource must use the literal resource name %s",
+			acl.ClusterName)
 	case rule.Host == "" || len(rule.Host) > aclHostBytesMax:
-		return invalidFieldErrorf("host", "the ACL host %.80q must be an IP address, a CIDR range, or %s for any host", rule.Host, acl.AnyHost)
+		return invalidFieldErrorf("host", "the ACL host %.80q must be an IP address, a CIDR range, or %s for any host",
+			rule.Host, acl.AnyHost)
 	case r.GetHostIsRange() && !rule.HostRange.IsSet():
-		return invalidFieldErrorf("host", "the ACL host %.80q is not a valid CIDR range such as 10.0.0.0/8 or 2001:db8::/32", rule.Host)
+		return invalidFieldErrorf("host",
+			"the ACL host %.80q is not a valid CIDR range such as 10.0.0.0/8 or 2001:db8::/32", rule.Host)
 	}
 	return nil
 }
@@ -116,7 +134,8 @@ func (m *stateLoader) loadAccessSettings(ids []uint64, value []byte) error {
 		return err
 	}
 	if len(ids) > 0 || a.GetNextId() == 0 || a.GetRevision() == 0 {
-		return corruptErrorf("the stored counters for users and ACLs are invalid: revision %d (must not be 0), next ID %d (must not be 0), key suffix %d (must be empty)", a.GetRevision(), a.GetNextId(), ids)
+		return corruptErrorf("the stored counters for users and ACLs are invalid: revision %d (must not be 0), "+
+			"next ID %d (must not be 0), key suffix %d (must be empty)", a.GetRevision(), a.GetNextId(), ids)
 	}
 	m.state.accessControl = &Access{settings: a, rules: new(acl.Rules)}
 	return nil
@@ -144,7 +163,8 @@ func (m *stateLoader) loadACL(ids []uint64, value []byte) error {
 	}
 	_, twice := m.idByACL[RuleFromProto(r)]
 	err := ValidateRule(r)
-	if err != nil || twice || !slices.Equal(ids, []uint64{r.GetRuleId()}) || r.GetRuleId() >= m.state.accessControl.settings.GetNextId() {
+	if err != nil || twice || !slices.Equal(ids, []uint64{r.GetRuleId()}) ||
+		r.GetRuleId() >= m.state.accessControl.settings.GetNextId() {
 		return corruptRecordError("ACL", r.GetRuleId(), ids, err)
 	}
 	m.idByACL[RuleFromProto(r)] = r.GetRuleId()

@@ -36,7 +36,8 @@ func ReasonACLNeverMatches(r acl.Rule) string {
 	case errors.As(err, &invalid):
 		return invalid.Reason
 	case normalized.HostRange.IsSet() && !r.HostRange.IsSet():
-		return "the CIDR range " + r.Host + " was stored before ACLs supported ranges, and stays inactive until the ACL is added again"
+		return "the CIDR range " + r.Host +
+			" was stored before ACLs supported ranges, and stays inactive until the ACL is added again"
 	case normalized.Host != r.Host:
 		return "the host is not written in its canonical form, " + normalized.Host
 	}
@@ -46,10 +47,12 @@ func ReasonACLNeverMatches(r acl.Rule) string {
 // checkRuleSupported returns an error if a cluster at version v cannot store the ACL.
 func checkRuleSupported(r acl.Rule, v raftcore.Version) error {
 	if r.HostRange.IsSet() && !v.Has(raftcore.FeatureACLHostRanges) {
-		return invalidFieldErrorf("host", "cluster version %d does not support the CIDR range %s in an ACL; upgrade all nodes, then run mrctl cluster finalize", v, r.Host)
+		return invalidFieldErrorf("host", "cluster version %d does not support the CIDR range %s in an ACL; "+
+			"upgrade all nodes, then run mrctl cluster finalize", v, r.Host)
 	}
 	if r.Kind == acl.TransactionalID && !v.Has(raftcore.FeatureTransactions) {
-		return invalidFieldErrorf("kind", "cluster version %d does not support ACLs on transactional IDs; upgrade all nodes, then run mrctl cluster finalize", v)
+		return invalidFieldErrorf("kind", "cluster version %d does not support ACLs on transactional IDs; "+
+			"upgrade all nodes, then run mrctl cluster finalize", v)
 	}
 	return CheckPrincipalSupported(r.Principal, v)
 }
@@ -60,7 +63,8 @@ func checkPrincipalCanMatch(principal string) error {
 	case strings.HasPrefix(user, PrincipalOf("")):
 		return invalidFieldErrorf("principal", "the principal %.80q has the prefix User: twice", principal)
 	case hasInvisibleCharacter(user):
-		return invalidFieldErrorf("principal", "the principal %.80q contains a byte order mark or invalid UTF-8", principal)
+		return invalidFieldErrorf("principal", "the principal %.80q contains a byte order mark or invalid UTF-8",
+			principal)
 	}
 	return nil
 }
@@ -72,9 +76,12 @@ func checkPatternCanMatch(p acl.Pattern) error {
 	case p.Kind != acl.Topic, p.Name == acl.AnyName && !p.Prefixed:
 		return nil
 	case strings.Contains(p.Name, "*"):
-		return invalidFieldErrorf("name", "the * in the %s name %.80q is an ordinary character, not a wildcard; an ACL can match one name, all names (*), or a prefix (NAME* in mrctl, the pattern type PREFIXED without * in Kafka)", p.Kind, p.Name)
+		return invalidFieldErrorf("name", "the * in the %s name %.80q is an ordinary character, not a wildcard; "+
+			"an ACL can match one name, all names (*), or a prefix (NAME* in mrctl, the pattern type PREFIXED "+
+			"without * in Kafka)", p.Kind, p.Name)
 	case hasInvisibleCharacter(p.Name):
-		return invalidFieldErrorf("name", "the %s name %.80q contains a control character, a byte order mark or invalid UTF-8", p.Kind, p.Name)
+		return invalidFieldErrorf("name",
+			"the %s name %.80q contains a control character, a byte order mark or invalid UTF-8", p.Kind, p.Name)
 	// Validate the name as a topic name. The prefixes "." and ".." are exempt: they are invalid as
 	// topic names, but a valid name can begin with them.
 	case !p.Prefixed || p.Name != "." && p.Name != "..":
@@ -86,7 +93,8 @@ func checkPatternCanMatch(p acl.Pattern) error {
 // hasInvisibleCharacter reports whether name contains a control character, a byte order mark or
 // invalid UTF-8. These typically come from reading a file with the wrong encoding or line ending.
 func hasInvisibleCharacter(name string) bool {
-	return !utf8.ValidString(name) || strings.ContainsFunc(name, func(c rune) bool { return unicode.IsControl(c) || c == '\uFEFF' })
+	return !utf8.ValidString(name) ||
+		strings.ContainsFunc(name, func(c rune) bool { return unicode.IsControl(c) || c == '\uFEFF' })
 }
 
 // RulesToRemove returns the stored ACLs that a request to remove r should delete. The result

@@ -42,7 +42,12 @@ func TestUnmatchableACLsStillLoad(t *testing.T) {
 		{"User:ada", acl.Topic, "t", false, "10.0.0.0/8", "stays inactive"},
 		{"User:ada", acl.Topic, "t", false, "0:0:0:0:0:0:0:1", "canonical form, ::1"},
 	} {
-		r := acl.Rule{Principal: tt.principal, Host: tt.host, Operation: acl.Read, Pattern: acl.Pattern{Resource: acl.Resource{Kind: tt.kind, Name: tt.name}, Prefixed: tt.prefixed}}
+		r := acl.Rule{
+			Principal: tt.principal,
+			Host:      tt.host,
+			Operation: acl.Read,
+			Pattern:   acl.Pattern{Resource: acl.Resource{Kind: tt.kind, Name: tt.name}, Prefixed: tt.prefixed},
+		}
 		if why := ReasonACLNeverMatches(r); (why == "") != (tt.why == "") || !strings.Contains(why, tt.why) {
 			t.Errorf("ReasonACLNeverMatches(%q) = %q, want a reason containing %q (empty: no reason)", r, why, tt.why)
 		}
@@ -74,9 +79,13 @@ func TestCIDRACLAndRequiredAuthNeedVersion8(t *testing.T) {
 	w.mustApplyCommand(disasterRecoveryCmd(2, 3))
 	w.reopenStateMachine()
 	a := w.machine.State().Access()
-	d := a.Rules().Decide(acl.Caller{Principal: "User:ada", Host: "10.1.2.3"}, acl.Read, acl.Resource{Kind: acl.Topic, Name: "orders.eu"})
+	d := a.Rules().Decide(acl.Caller{Principal: "User:ada", Host: "10.1.2.3"}, acl.Read, acl.Resource{
+		Kind: acl.Topic,
+		Name: "orders.eu",
+	})
 	if !d.Allowed || !a.AuthenticationRequired() {
-		t.Errorf("after recovery and restart: CIDR ACL matches = %v, AuthenticationRequired() = %v, want both true", d.Allowed, a.AuthenticationRequired())
+		t.Errorf("after recovery and restart: CIDR ACL matches = %v, AuthenticationRequired() = %v, want both true",
+			d.Allowed, a.AuthenticationRequired())
 	}
 }
 
@@ -93,7 +102,10 @@ func TestTransactionalIDRuleNeedsVersion8(t *testing.T) {
 	w.entryClusterVersion = raftcore.Version8
 	w.mustApplyCommand(command)
 	w.reopenStateMachine()
-	d := w.machine.State().Access().Rules().Decide(acl.Caller{Principal: "User:ada"}, acl.Describe, acl.Resource{Kind: acl.TransactionalID, Name: "app-1"})
+	d := w.machine.State().Access().Rules().Decide(acl.Caller{Principal: "User:ada"}, acl.Describe, acl.Resource{
+		Kind: acl.TransactionalID,
+		Name: "app-1",
+	})
 	if !d.Allowed {
 		t.Error("Decide(ada, Describe, transactional ID app-1) after a restart is denied, want allowed")
 	}

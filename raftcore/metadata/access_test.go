@@ -19,12 +19,25 @@ func changeUsersAndACLsCmd(c *metav1.ChangeAccess) []byte {
 }
 
 func testUser(name string) *metav1.User {
-	return &metav1.User{Name: name, Credentials: []*metav1.Credential{{Mechanism: "SCRAM-SHA-256", Salt: []byte("salt"), Iterations: scramIterationsMin,
-		StoredKey: bytes.Repeat([]byte{1}, 32), ServerKey: bytes.Repeat([]byte{2}, 32)}}}
+	return &metav1.User{
+		Name: name,
+		Credentials: []*metav1.Credential{{
+			Mechanism:  "SCRAM-SHA-256",
+			Salt:       []byte("salt"),
+			Iterations: scramIterationsMin,
+			StoredKey:  bytes.Repeat([]byte{1}, 32),
+			ServerKey:  bytes.Repeat([]byte{2}, 32),
+		}},
+	}
 }
 
 func allowReadRule(name, topics string) *metav1.Rule {
-	return RuleToProto(acl.Rule{Principal: PrincipalOf(name), Host: acl.AnyHost, Operation: acl.Read, Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Topic, Name: topics}, Prefixed: true}})
+	return RuleToProto(acl.Rule{
+		Principal: PrincipalOf(name),
+		Host:      acl.AnyHost,
+		Operation: acl.Read,
+		Pattern:   acl.Pattern{Resource: acl.Resource{Kind: acl.Topic, Name: topics}, Prefixed: true},
+	})
 }
 
 // userFromByte builds a user, possibly an invalid one, from a random byte.
@@ -60,7 +73,10 @@ func aclsFromByte(n byte) (rules []*metav1.Rule) {
 func newAccessControlFixture(t *testing.T) *fixture {
 	w := newFixture(t)
 	w.entryClusterVersion = raftcore.Version5
-	w.mustApplyCommand(changeUsersAndACLsCmd(&metav1.ChangeAccess{Users: []*metav1.User{testUser("bob"), testUser("ada")}, Rules: []*metav1.Rule{allowReadRule("ada", "orders."), allowReadRule("bob", "orders.")}}))
+	w.mustApplyCommand(changeUsersAndACLsCmd(&metav1.ChangeAccess{
+		Users: []*metav1.User{testUser("bob"), testUser("ada")},
+		Rules: []*metav1.Rule{allowReadRule("ada", "orders."), allowReadRule("bob", "orders.")},
+	}))
 	return w
 }
 
@@ -69,7 +85,9 @@ func TestDeleteUserDeletesItsACLs(t *testing.T) {
 	for range 2 {
 		a := w.machine.State().Access()
 		if len(a.Users()) != 2 || a.Users()[0].GetName() != "ada" || a.Rules().Len() != 2 || a.Revision() != 1 {
-			t.Fatalf("initial state has users %v, ACLs %v and revision %d, want 2 users (ada first), 2 ACLs and revision 1", a.Users(), a.Rules().List(), a.Revision())
+			t.Fatalf(
+				"initial state has users %v, ACLs %v and revision %d, want 2 users (ada first), "+
+					"2 ACLs and revision 1", a.Users(), a.Rules().List(), a.Revision())
 		}
 		w.reopenStateMachine()
 	}
@@ -77,7 +95,8 @@ func TestDeleteUserDeletesItsACLs(t *testing.T) {
 	for range 2 {
 		a := w.machine.State().Access()
 		if _, ok := a.User("ada"); ok || a.Rules().Len() != 1 || len(a.Rules().Of("User:ada")) > 0 {
-			t.Fatalf("after deleting user ada: users %v, ACLs %v, want no ada and only another user's ACL", a.Users(), a.Rules().List())
+			t.Fatalf("after deleting user ada: users %v, ACLs %v, want no ada and only another user's ACL",
+				a.Users(), a.Rules().List())
 		}
 		w.reopenStateMachine()
 	}
@@ -92,8 +111,10 @@ func TestUpdateUserKeepsIDAndACLs(t *testing.T) {
 	w.reopenStateMachine()
 	a := w.machine.State().Access()
 	after, _ := a.User("ada")
-	if after.GetUserId() != before.GetUserId() || after.GetQuota().GetAppendBytes() != 5 || len(a.Rules().Of("User:ada")) != 1 {
-		t.Errorf("user %v after an update = %v with ACLs %v, want the same ID, append quota 5 and its ACL kept", before, after, a.Rules().List())
+	if after.GetUserId() != before.GetUserId() || after.GetQuota().GetAppendBytes() != 5 ||
+		len(a.Rules().Of("User:ada")) != 1 {
+		t.Errorf("user %v after an update = %v with ACLs %v, want the same ID, append quota 5 and its ACL kept",
+			before, after, a.Rules().List())
 	}
 }
 
@@ -104,10 +125,25 @@ func TestUserAndACLChangeIsAtomic(t *testing.T) {
 		change *metav1.ChangeAccess
 		why    error
 	}{
-		"made for another revision": {&metav1.ChangeAccess{Revision: proto.Uint64(7), Users: []*metav1.User{testUser("eve")}}, ErrUsersOrACLsChanged},
-		"deleting an unknown user":  {&metav1.ChangeAccess{Users: []*metav1.User{testUser("eve")}, Gone: []string{"nobody"}}, ErrUnknownUser},
-		"a rule without principal":  {&metav1.ChangeAccess{Users: []*metav1.User{testUser("eve")}, Rules: []*metav1.Rule{{}}}, ErrInvalid},
-		"a name with a colon":       {&metav1.ChangeAccess{Rules: []*metav1.Rule{allowReadRule("ada", "x")}, Users: []*metav1.User{testUser("a:b")}}, ErrInvalid},
+		"made for another revision": {
+			&metav1.ChangeAccess{Revision: proto.Uint64(7), Users: []*metav1.User{testUser("eve")}},
+			ErrUsersOrACLsChanged,
+		},
+		"deleting an unknown user": {
+			&metav1.ChangeAccess{Users: []*metav1.User{testUser("eve")}, Gone: []string{"nobody"}},
+			ErrUnknownUser,
+		},
+		"a rule without principal": {
+			&metav1.ChangeAccess{Users: []*metav1.User{testUser("eve")}, Rules: []*metav1.Rule{{}}},
+			ErrInvalid,
+		},
+		"a name with a colon": {
+			&metav1.ChangeAccess{
+				Rules: []*metav1.Rule{allowReadRule("ada", "x")},
+				Users: []*metav1.User{testUser("a:b")},
+			},
+			ErrInvalid,
+		},
 	} {
 		checkCommandRejected(t, w, changeUsersAndACLsCmd(c.change), c.why)
 		if after := dumpState(w.machine.State()); after != before {
@@ -131,12 +167,16 @@ func TestColonInPrincipalNeedsVersion8(t *testing.T) {
 		w.mustApplyCommand(changeUsersAndACLsCmd(change))
 		w.reopenStateMachine()
 	}
-	checkCommandRejected(t, w, changeUsersAndACLsCmd(&metav1.ChangeAccess{Users: []*metav1.User{testUser("a:b")}}), ErrInvalid)
+	checkCommandRejected(t, w, changeUsersAndACLsCmd(&metav1.ChangeAccess{Users: []*metav1.User{testUser("a:b")}}),
+		ErrInvalid)
 }
 
 func TestQuotaFallsBackToClusterDefault(t *testing.T) {
 	w := newAccessControlFixture(t)
-	w.mustApplyCommand(changeUsersAndACLsCmd(&metav1.ChangeAccess{Quota: &metav1.Quota{ReadBytes: 9}, Authorization: proto.Bool(true)}))
+	w.mustApplyCommand(changeUsersAndACLsCmd(&metav1.ChangeAccess{
+		Quota:         &metav1.Quota{ReadBytes: 9},
+		Authorization: proto.Bool(true),
+	}))
 	own := testUser("ada")
 	partly := testUser("eve")
 	own.Quota, partly.Quota = &metav1.Quota{ReadBytes: 3}, &metav1.Quota{AppendBytes: 5, ReadBytes: 3, ReadsAsAll: true}
@@ -146,9 +186,12 @@ func TestQuotaFallsBackToClusterDefault(t *testing.T) {
 	if got := a.QuotaOf("eve"); got.GetAppendBytes() != 5 || got.GetReadBytes() != 9 {
 		t.Errorf("QuotaOf(eve) = %v, want the user's append quota 5 and the default read quota 9", got)
 	}
-	got := []uint64{a.QuotaOf("ada").GetReadBytes(), a.QuotaOf("bob").GetReadBytes(), a.QuotaOf("nobody").GetReadBytes()}
+	got := []uint64{
+		a.QuotaOf("ada").GetReadBytes(), a.QuotaOf("bob").GetReadBytes(), a.QuotaOf("nobody").GetReadBytes(),
+	}
 	if fmt.Sprint(got) != "[3 9 9]" || !a.Authorization() {
-		t.Errorf("read quotas of ada, bob and an unknown user = %v, Authorization() = %v, want [3 9 9], true", got, a.Authorization())
+		t.Errorf("read quotas of ada, bob and an unknown user = %v, Authorization() = %v, want [3 9 9], true",
+			got, a.Authorization())
 	}
 }
 

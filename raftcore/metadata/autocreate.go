@@ -44,7 +44,9 @@ func (a AutoCreateBlocks) Lists(name string) bool {
 }
 
 func (a AutoCreateBlocks) search(name string) (int, bool) {
-	return slices.BinarySearchFunc(a.Listed, name, func(b *metav1.AutoCreateBlock, name string) int { return strings.Compare(b.GetName(), name) })
+	return slices.BinarySearchFunc(a.Listed, name, func(b *metav1.AutoCreateBlock, name string) int {
+		return strings.Compare(b.GetName(), name)
+	})
 }
 
 // blocklistOverflowKeyName takes the place of a topic name in the database record that stores
@@ -59,14 +61,17 @@ func (t *machineState) autoCreateBlockKey(name string) []byte {
 // error is an *InvalidError.
 func ValidateAutoCreateBlocks(blocks []*metav1.AutoCreateBlock) error {
 	if len(blocks) > AutoCreateBlocksPerCommandMax {
-		return invalidFieldErrorf("blocks", "one request can block at most %d topic names", AutoCreateBlocksPerCommandMax)
+		return invalidFieldErrorf("blocks", "one request can block at most %d topic names",
+			AutoCreateBlocksPerCommandMax)
 	}
 	for _, block := range blocks {
 		if err := ValidateTopicName(block.GetName()); err != nil {
 			return err
 		}
 		if n := len(block.GetReason()); n > AutoCreateBlockReasonBytesMax {
-			return invalidFieldErrorf("reason", "the reason for blocking topic %s is %d bytes long, but the limit is %d bytes", block.GetName(), n, AutoCreateBlockReasonBytesMax)
+			return invalidFieldErrorf("reason",
+				"the reason for blocking topic %s is %d bytes long, but the limit is %d bytes",
+				block.GetName(), n, AutoCreateBlockReasonBytesMax)
 		}
 	}
 	return nil
@@ -159,7 +164,8 @@ func (m *stateLoader) loadAutoCreateBlock(name string, value []byte) error {
 	blocks := &m.state.autoCreateBlocks // safe to modify: the state is not shared yet
 	switch {
 	case block.GetName() != name:
-		return corruptErrorf("the auto-creation block of topic %.80q is stored under the wrong database key, %.80q", block.GetName(), name)
+		return corruptErrorf("the auto-creation block of topic %.80q is stored under the wrong database key, %.80q",
+			block.GetName(), name)
 	case name == blocklistOverflowKeyName:
 		blocks.Overflowed = true
 	default:

@@ -22,7 +22,11 @@ func blockAutoCreateCmd(reason string, names ...string) []byte {
 
 // unblockAutoCreateCmd returns a command that unblocks the name, or all names if name is empty.
 func unblockAutoCreateCmd(name string) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_UnblockAutoCreate{UnblockAutoCreate: &metav1.UnblockAutoCreate{Name: name, All: name == ""}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_UnblockAutoCreate{
+			UnblockAutoCreate: &metav1.UnblockAutoCreate{Name: name, All: name == ""},
+		},
+	})
 }
 
 func autoCreateTopicCmd(name string) []byte {
@@ -105,7 +109,8 @@ func TestAutoCreateBlockRejectsBadCommands(t *testing.T) {
 	w.entryClusterVersion = raftcore.Version8
 	mustBeRejected(t, w.applyCommand(blockAutoCreateCmd("why", "t", "")))
 	mustBeRejected(t, w.applyCommand(blockAutoCreateCmd(strings.Repeat("x", AutoCreateBlockReasonBytesMax+1), "t")))
-	mustBeRejected(t, w.applyCommand(blockAutoCreateCmd("why", slices.Repeat([]string{"t"}, AutoCreateBlocksPerCommandMax+1)...)))
+	mustBeRejected(t,
+		w.applyCommand(blockAutoCreateCmd("why", slices.Repeat([]string{"t"}, AutoCreateBlocksPerCommandMax+1)...)))
 	w.checkAutoCreateBlocklist()
 }
 

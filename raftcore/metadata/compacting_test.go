@@ -31,17 +31,35 @@ func TestAlterTopicTurnsCompactionOnAndOff(t *testing.T) {
 		{name: "other setting", version: v8, settings: "a=1", wantActive: true},
 		{name: "opt-out", version: v8, compacting: new(false)},
 		{name: "changed policy", version: v8, settings: "cleanup.policy=compact,delete", wantActive: true},
-		{name: "opt-in with the delete policy", version: v8, settings: "cleanup.policy=delete", compacting: new(true), refused: true, wantActive: true},
+		{
+			name:       "opt-in with the delete policy",
+			version:    v8,
+			settings:   "cleanup.policy=delete",
+			compacting: new(true),
+			refused:    true,
+			wantActive: true,
+		},
 		{name: "default policy", version: v8, settings: "cleanup.policy"},
-		{name: "changed policy with opt-out", version: v8, settings: "cleanup.policy=compact,delete", compacting: new(false)},
+		{
+			name:       "changed policy with opt-out",
+			version:    v8,
+			settings:   "cleanup.policy=compact,delete",
+			compacting: new(false),
+		},
 		{name: "same policy in another order", version: v8, settings: "cleanup.policy=delete,compact"},
 	} {
 		w.entryClusterVersion = x.version
-		o := w.applyCommand(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, Settings: parseSettings(strings.Fields(x.settings)...), Compacting: x.compacting, RetentionMs: x.retentionMs}))
+		o := w.applyCommand(alterTopicCmd(&metav1.AlterTopic{
+			TopicId:     1,
+			Settings:    parseSettings(strings.Fields(x.settings)...),
+			Compacting:  x.compacting,
+			RetentionMs: x.retentionMs,
+		}))
 		w.reopenStateMachine()
 		topic, _ := w.machine.State().Topic(1)
 		if (o.Verdict == raftcore.Refused) != x.refused || topic.GetConfig().GetCompacting() != x.wantActive {
-			t.Fatalf("%s: AlterTopic = %v, %v with config %v, want refused %v and compacting %v", x.name, o.Verdict, o.Value, topic.GetConfig(), x.refused, x.wantActive)
+			t.Fatalf("%s: AlterTopic = %v, %v with config %v, want refused %v and compacting %v",
+				x.name, o.Verdict, o.Value, topic.GetConfig(), x.refused, x.wantActive)
 		}
 	}
 }
@@ -52,12 +70,27 @@ func TestCompactedTopicNeedsPolicyAndVersion(t *testing.T) {
 		version raftcore.Version
 		policy  string
 		want    raftcore.Verdict
-	}{{raftcore.Version7, "compact", raftcore.Refused}, {raftcore.Version8, "delete", raftcore.Refused}, {raftcore.Version8, "compact", raftcore.Accepted}} {
+	}{
+		{raftcore.Version7, "compact", raftcore.Refused},
+		{raftcore.Version8, "delete", raftcore.Refused},
+		{raftcore.Version8, "compact", raftcore.Accepted},
+	} {
 		w.entryClusterVersion = x.version
-		o := w.applyCommand(encodeCommand(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{Name: "t", Partitions: 1, Replicas: 1,
-			RequestId: make([]byte, RequestIDBytes), Config: &metav1.TopicConfig{Compacting: true, Settings: parseSettings("cleanup.policy=" + x.policy)}}}}))
+		o := w.applyCommand(encodeCommand(&metav1.Command{
+			Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
+				Name:       "t",
+				Partitions: 1,
+				Replicas:   1,
+				RequestId:  make([]byte, RequestIDBytes),
+				Config: &metav1.TopicConfig{
+					Compacting: true,
+					Settings:   parseSettings("cleanup.policy=" + x.policy),
+				},
+			}},
+		}))
 		if o.Verdict != x.want {
-			t.Errorf("CreateTopic(compacting, cleanup.policy=%s) at cluster version %d = %v, %v, want %v", x.policy, x.version, o.Verdict, o.Value, x.want)
+			t.Errorf("CreateTopic(compacting, cleanup.policy=%s) at cluster version %d = %v, %v, want %v",
+				x.policy, x.version, o.Verdict, o.Value, x.want)
 		}
 	}
 }

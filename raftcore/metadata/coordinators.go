@@ -47,20 +47,28 @@ func (s *State) coordinatorReplicationFactor() (n int) {
 
 // createCoordinatorTopic creates the internal topic whose partitions are the consumer group
 // coordinators. If the topic exists already, nothing changes and the outcome is raftcore.Duplicate.
-func (m *topicCommandHandler) createCoordinatorTopic(c *metav1.CreateCoordinators, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
+func (m *topicCommandHandler) createCoordinatorTopic(
+	c *metav1.CreateCoordinators, entryVersion raftcore.Version, b *store.Batch,
+) raftcore.Outcome {
 	if !entryVersion.Has(raftcore.FeatureGroupCoordinators) {
-		return refusedOutcome(invalidFieldErrorf("groups", "cluster version %d does not support consumer group coordinators; upgrade all nodes, then run mrctl cluster finalize", entryVersion))
+		return refusedOutcome(invalidFieldErrorf("groups",
+			"cluster version %d does not support consumer group coordinators; "+
+				"upgrade all nodes, then run mrctl cluster finalize", entryVersion))
 	}
 	if m.state.coordinatorTopic != nil {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: m.state.coordinatorTopic}
 	}
 	if n := c.GetGroups(); n < 1 || n > PartitionsMax {
-		return refusedOutcome(invalidFieldErrorf("groups", "the number of consumer group coordinators is %d, but must be 1 to %d", n, PartitionsMax))
+		return refusedOutcome(invalidFieldErrorf("groups",
+			"the number of consumer group coordinators is %d, but must be 1 to %d", n, PartitionsMax))
 	}
 	if m.nodeLoads.countNonDrainingNodes() == 0 {
 		return refusedOutcome(&NotEnoughNodesError{0, 1})
 	}
-	t := &metav1.Topic{Name: CoordinatorTopicName, Replicas: uint32(min(m.state.coordinatorReplicationFactor(), m.nodeLoads.countNonDrainingNodes()))}
+	t := &metav1.Topic{
+		Name:     CoordinatorTopicName,
+		Replicas: uint32(min(m.state.coordinatorReplicationFactor(), m.nodeLoads.countNonDrainingNodes())),
+	}
 	m.placePartitions(t, c.GetGroups(), c.GetAway())
 	m.state = withCoordinatorTopic(m.state, t)
 	m.state = withRaftGroupRange(m.state, raftGroupRangesOf(t)[0])
@@ -70,7 +78,9 @@ func (m *topicCommandHandler) createCoordinatorTopic(c *metav1.CreateCoordinator
 
 // placePartitions appends new partitions to t, allocates a Raft group for each, places their
 // replicas, and returns the new partitions.
-func (m *topicCommandHandler) placePartitions(t *metav1.Topic, partitions uint32, unreachableNodes []uint64) []*metav1.Partition {
+func (m *topicCommandHandler) placePartitions(
+	t *metav1.Topic, partitions uint32, unreachableNodes []uint64,
+) []*metav1.Partition {
 	a := m.state.idAllocators
 	more := m.nodeLoads.placeReplicas(a.Group, int(partitions), int(t.GetReplicas()), unreachableNodes)
 	for _, p := range more {
@@ -88,7 +98,8 @@ func (m *stateLoader) loadCoordinatorTopic(ids []uint64, value []byte) error {
 		return err
 	}
 	if n := len(t.GetPartitions()); len(ids) > 0 || t.GetTopicId() != 0 || n == 0 || n > PartitionsMax {
-		return corruptErrorf("the stored list of consumer group coordinators is invalid: %d coordinators, key suffix %d (must be empty), topic ID %d (must be 0)", n, ids, t.GetTopicId())
+		return corruptErrorf("the stored list of consumer group coordinators is invalid: "+
+			"%d coordinators, key suffix %d (must be empty), topic ID %d (must be 0)", n, ids, t.GetTopicId())
 	}
 	for _, p := range t.GetPartitions() {
 		if err := checkReplicas(p); err != nil {

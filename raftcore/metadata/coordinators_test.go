@@ -30,12 +30,14 @@ func TestCoordinatorTopicIsUniqueAndInternal(t *testing.T) {
 	w.reopenStateMachine()
 	s := w.machine.State()
 	if topic, ok := s.TopicByName(CoordinatorTopicName); !ok || topic.GetTopicId() != 1 || len(s.Topics()) != 2 {
-		t.Errorf("TopicByName(%q) = %v among %d topics, want user topic 1 among 2", CoordinatorTopicName, topic, len(s.Topics()))
+		t.Errorf("TopicByName(%q) = %v among %d topics, want user topic 1 among 2",
+			CoordinatorTopicName, topic, len(s.Topics()))
 	}
 	p, ok := s.CoordinatorOf("billing")
 	g, known := s.Group(raftcore.GroupID(s.Coordinators().GetPartitions()[p].GetGroupId()))
 	if !ok || !known || g.Topic != s.Coordinators() || g.Partition != p {
-		t.Errorf("CoordinatorOf(billing) = %d, %v with Raft group %+v, want that partition of the coordinator topic", p, ok, g)
+		t.Errorf("CoordinatorOf(billing) = %d, %v with Raft group %+v, want that partition of the coordinator topic",
+			p, ok, g)
 	}
 	checkStateLookups(t, s)
 }
@@ -83,7 +85,8 @@ func TestAddPartitionsAllocatesRaftGroups(t *testing.T) {
 			t.Errorf("partition %d after AddPartitions = %v, want Raft group %d with 3 replicas", i, g, want)
 		}
 		if topic, p, ok := s.Partition(want); !ok || topic.GetName() != "a" || p != uint32(i) {
-			t.Errorf("Partition(group %d) = topic %q, partition %d, want topic \"a\", partition %d", want, topic.GetName(), p, i)
+			t.Errorf("Partition(group %d) = topic %q, partition %d, want topic \"a\", partition %d",
+				want, topic.GetName(), p, i)
 		}
 	}
 	checkStateLookups(t, s)

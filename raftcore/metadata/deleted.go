@@ -89,7 +89,8 @@ func CompareDeletionTime(a, b *metav1.DeletedTopic) int {
 // Waits reports whether a Raft group belongs to a deleted topic that can still be undeleted.
 func (s *State) Waits(g raftcore.GroupID) bool {
 	return slices.ContainsFunc(s.deletedTopics, func(d *metav1.DeletedTopic) bool {
-		_, ok := slices.BinarySearchFunc(d.GetTopic().GetPartitions(), uint64(g), func(p *metav1.Partition, g uint64) int { return cmp.Compare(p.GetGroupId(), g) })
+		_, ok := slices.BinarySearchFunc(d.GetTopic().GetPartitions(), uint64(g),
+			func(p *metav1.Partition, g uint64) int { return cmp.Compare(p.GetGroupId(), g) })
 		return ok
 	})
 }
@@ -97,7 +98,12 @@ func (s *State) Waits(g raftcore.GroupID) bool {
 // retainForUndelete retains a just-deleted topic so that it can be undeleted. It purges the oldest
 // deleted topics if DeletedTopicsMax or DeletedPartitionsMax would be exceeded.
 func (m *topicCommandHandler) retainForUndelete(t *metav1.Topic, c *metav1.DeleteTopic, b *store.Batch) {
-	d := &metav1.DeletedTopic{Topic: t, TimeMs: c.GetTimeMs(), RecordBytes: c.GetRecordBytes(), NextRuleId: m.state.accessControl.settings.GetNextId()}
+	d := &metav1.DeletedTopic{
+		Topic:       t,
+		TimeMs:      c.GetTimeMs(),
+		RecordBytes: c.GetRecordBytes(),
+		NextRuleId:  m.state.accessControl.settings.GetNextId(),
+	}
 	m.state = withDeletedTopic(m.state, d)
 	putProtoMessage(b, m.storeKeyForIDs(deletedTopicKeySpace, t.GetTopicId()), d)
 	for m.state.deletedPartitionCount() > DeletedPartitionsMax || len(m.state.deletedTopics) > DeletedTopicsMax {
@@ -136,7 +142,12 @@ func (m *topicCommandHandler) setDeletionTime(c *metav1.DateDeletion, b *store.B
 	if !ok || d.GetTimeMs() != 0 {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
-	dated := &metav1.DeletedTopic{Topic: d.GetTopic(), TimeMs: c.GetTimeMs(), RecordBytes: d.GetRecordBytes(), NextRuleId: d.GetNextRuleId()}
+	dated := &metav1.DeletedTopic{
+		Topic:       d.GetTopic(),
+		TimeMs:      c.GetTimeMs(),
+		RecordBytes: d.GetRecordBytes(),
+		NextRuleId:  d.GetNextRuleId(),
+	}
 	m.state = withoutDeletedTopic(m.state, d)
 	m.state = withDeletedTopic(m.state, dated)
 	putProtoMessage(b, m.storeKeyForIDs(deletedTopicKeySpace, c.GetTopicId()), dated)
@@ -255,7 +266,9 @@ func (a *Access) RulesOn(topic string) []acl.Rule {
 // alterClusterSettings changes cluster-wide settings.
 func (m *topicCommandHandler) alterClusterSettings(c *metav1.AlterCluster, b *store.Batch) raftcore.Outcome {
 	if keep := c.GetKeepDeletedMs(); keep < 0 || keep > UndeletePeriodMillisMax {
-		return refusedOutcome(invalidFieldErrorf("keep_ms", "the undelete period for deleted topics is %d ms, but must be 0 to %d ms", keep, int64(UndeletePeriodMillisMax)))
+		return refusedOutcome(invalidFieldErrorf("keep_ms",
+			"the undelete period for deleted topics is %d ms, but must be 0 to %d ms",
+			keep, int64(UndeletePeriodMillisMax)))
 	}
 	if c.KeepDeletedMs == nil {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
@@ -295,8 +308,10 @@ func (m *stateLoader) loadDeletedTopic(ids []uint64, value []byte) error {
 		return err
 	}
 	t := d.GetTopic()
-	if _, there := m.state.Topic(t.GetTopicId()); there || !slices.Equal(ids, []uint64{t.GetTopicId()}) || t.GetTopicId() >= m.state.idAllocators.Topic {
-		return corruptErrorf("the record of deleted topic %d, stored under database key %d, is invalid", t.GetTopicId(), ids)
+	if _, there := m.state.Topic(t.GetTopicId()); there || !slices.Equal(ids, []uint64{t.GetTopicId()}) ||
+		t.GetTopicId() >= m.state.idAllocators.Topic {
+		return corruptErrorf("the record of deleted topic %d, stored under database key %d, is invalid",
+			t.GetTopicId(), ids)
 	}
 	for _, p := range t.GetPartitions() {
 		if err := checkReplicas(p); err != nil {

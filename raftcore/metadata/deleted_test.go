@@ -14,23 +14,37 @@ import (
 )
 
 func softDeleteCmd(id uint64, timeMillis int64) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: id, Waits: true, TimeMs: timeMillis}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_DeleteTopic{
+			DeleteTopic: &metav1.DeleteTopic{TopicId: id, Waits: true, TimeMs: timeMillis},
+		},
+	})
 }
 
 func undeleteCmd(id uint64, name string) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: &metav1.UndeleteTopic{TopicId: id, Name: name, Rules: true, TimeMs: 77}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_UndeleteTopic{
+			UndeleteTopic: &metav1.UndeleteTopic{TopicId: id, Name: name, Rules: true, TimeMs: 77},
+		},
+	})
 }
 
 func purgeDeletedTopicCmd(id uint64, timeMillis int64) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: id, TimeMs: &timeMillis}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: id, TimeMs: &timeMillis}},
+	})
 }
 
 func setDeletionTimeCmd(id uint64, timeMillis int64) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_DateDeletion{DateDeletion: &metav1.DateDeletion{TopicId: id, TimeMs: timeMillis}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_DateDeletion{DateDeletion: &metav1.DateDeletion{TopicId: id, TimeMs: timeMillis}},
+	})
 }
 
 func setUndeletePeriodCmd(ms int64) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_AlterCluster{AlterCluster: &metav1.AlterCluster{KeepDeletedMs: &ms}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_AlterCluster{AlterCluster: &metav1.AlterCluster{KeepDeletedMs: &ms}},
+	})
 }
 
 // newLatestVersionFixture is like newFixtureWithPartition, but applies later commands at the latest
@@ -56,8 +70,10 @@ func TestUndeleteRestoresTopic(t *testing.T) {
 	w.mustApplyCommand(softDeleteCmd(1, 5))
 	w.reopenStateMachine()
 	s := w.machine.State()
-	if len(s.Topics()) != 0 || s.Waits(2) != true || s.Waits(3) || s.partitionCount != 0 || w.countReplicaRemovals() != 0 {
-		t.Fatalf("after a soft delete: %d replica removals, want no removals, topics or partitions, and only group 2 soft-deleted; state:\n%s", w.countReplicaRemovals(), dumpState(s))
+	if len(s.Topics()) != 0 || s.Waits(2) != true || s.Waits(3) || s.partitionCount != 0 ||
+		w.countReplicaRemovals() != 0 {
+		t.Fatalf("after a soft delete: %d replica removals, want no removals, topics or partitions, "+
+			"and only group 2 soft-deleted; state:\n%s", w.countReplicaRemovals(), dumpState(s))
 	}
 	// Create a newer topic, which gets higher Raft group IDs. The undelete must then insert the
 	// older topic's IDs in front of them, to keep State.raftGroupIDRanges sorted.
@@ -117,9 +133,14 @@ func TestUndeleteCopiesACLsToNewName(t *testing.T) {
 	rules := func(add, lift []*metav1.Rule) {
 		w.mustApplyCommand(changeUsersAndACLsCmd(&metav1.ChangeAccess{Rules: add, Lifted: lift}))
 	}
-	rules([]*metav1.Rule{on("ada", "t", false, false), on("gone", "t", false, false), on("bob", "t", true, false), on("ada", "u", false, false)}, nil)
+	rules([]*metav1.Rule{
+		on("ada", "t", false, false), on("gone", "t", false, false), on("bob", "t", true, false),
+		on("ada", "u", false, false),
+	}, nil)
 	w.mustApplyCommand(softDeleteCmd(1, 5))
-	rules([]*metav1.Rule{on("new", "t", false, false), on("eve", "t", false, true)}, []*metav1.Rule{on("gone", "t", false, false)})
+	rules([]*metav1.Rule{on("new", "t", false, false), on("eve", "t", false, true)}, []*metav1.Rule{
+		on("gone", "t", false, false),
+	})
 	revision := w.machine.State().Access().Revision()
 	w.mustApplyCommand(undeleteCmd(1, "old"))
 	w.reopenStateMachine()
@@ -132,7 +153,8 @@ func TestUndeleteCopiesACLsToNewName(t *testing.T) {
 	}
 	now := w.machine.State().Access().Revision()
 	if now != revision+1 || len(w.machine.State().Access().RulesOn("t")) != 3 {
-		t.Errorf("after the undelete: ACL revision %d, ACLs on the old name %v, want revision %d and 3 ACLs", now, w.machine.State().Access().RulesOn("t"), revision+1)
+		t.Errorf("after the undelete: ACL revision %d, ACLs on the old name %v, want revision %d and 3 ACLs",
+			now, w.machine.State().Access().RulesOn("t"), revision+1)
 	}
 }
 
@@ -142,7 +164,8 @@ func TestPurgeRequiresMatchingDeletionTime(t *testing.T) {
 	w.mustApplyCommand(setDeletionTimeCmd(1, 5))
 	for _, too := range [][]byte{setDeletionTimeCmd(1, 6), purgeDeletedTopicCmd(1, 6), purgeDeletedTopicCmd(9, 5)} {
 		if o := w.applyCommand(too); o.Verdict != raftcore.Duplicate {
-			t.Fatalf("second deletion time, or purge with a wrong time or topic = %v, %v, want Duplicate", o.Verdict, o.Value)
+			t.Fatalf("second deletion time, or purge with a wrong time or topic = %v, %v, want Duplicate",
+				o.Verdict, o.Value)
 		}
 	}
 	w.mustApplyCommand(undeleteCmd(1, ""))
@@ -158,7 +181,8 @@ func TestPurgeRequiresMatchingDeletionTime(t *testing.T) {
 	w.mustApplyCommand(purgeDeletedTopicCmd(1, 8))
 	w.reopenStateMachine()
 	if len(w.machine.State().Deleted()) != 0 || w.countReplicaRemovals() != 3 {
-		t.Fatalf("after the purge: soft-deleted topics %v and %d replica removals, want none and 3", w.machine.State().Deleted(), w.countReplicaRemovals())
+		t.Fatalf("after the purge: soft-deleted topics %v and %d replica removals, want none and 3",
+			w.machine.State().Deleted(), w.countReplicaRemovals())
 	}
 	if err := mustBeRejected(t, w.applyCommand(undeleteCmd(1, ""))); !errors.Is(err, ErrUnknownDeletedTopic) {
 		t.Fatalf("undelete of a purged topic = %v, want ErrUnknownDeletedTopic", err)
@@ -171,7 +195,8 @@ func TestDeleteIsPermanentIfUndeleteDisabled(t *testing.T) {
 	w.entryClusterVersion = raftcore.Version5
 	w.mustApplyCommand(softDeleteCmd(1, 5))
 	if w.countReplicaRemovals() != 3 || len(w.machine.State().Deleted()) != 0 {
-		t.Fatalf("delete at cluster version 5 left %d replica removals and soft-deleted topics %v, want 3 and none", w.countReplicaRemovals(), w.machine.State().Deleted())
+		t.Fatalf("delete at cluster version 5 left %d replica removals and soft-deleted topics %v, want 3 and none",
+			w.countReplicaRemovals(), w.machine.State().Deleted())
 	}
 	if o := w.applyCommand(undeleteCmd(1, "")); o.Verdict != raftcore.Invalid {
 		t.Fatalf("undelete at version 5: got %v, want Invalid", o.Verdict)
@@ -184,7 +209,8 @@ func TestDeleteIsPermanentIfUndeleteDisabled(t *testing.T) {
 	w.reopenStateMachine()
 	w.mustApplyCommand(softDeleteCmd(1, 5))
 	if w.countReplicaRemovals() != 3 || w.machine.State().KeepDeletedMillis() != 0 {
-		t.Fatalf("delete with undelete disabled: %d replica removals, undelete period %d ms, want 3 and 0", w.countReplicaRemovals(), w.machine.State().KeepDeletedMillis())
+		t.Fatalf("delete with undelete disabled: %d replica removals, undelete period %d ms, want 3 and 0",
+			w.countReplicaRemovals(), w.machine.State().KeepDeletedMillis())
 	}
 }
 
@@ -198,11 +224,14 @@ func TestDeletedTopicLimitPurgesOldest(t *testing.T) {
 		w.mustApplyCommand(softDeleteCmd(uint64(i+1), int64(100-i)))
 	}
 	left := w.machine.State().Deleted()
-	if len(left) != DeletedPartitionsMax/PartitionsMax || w.machine.State().deletedPartitionCount() != DeletedPartitionsMax || left[0].GetTopic().GetTopicId() != 1 {
-		t.Fatalf("Deleted() has %d topics starting at ID %d, want %d starting at ID 1, with %d partitions in total", len(left), left[0].GetTopic().GetTopicId(), DeletedPartitionsMax/PartitionsMax, DeletedPartitionsMax)
+	if len(left) != DeletedPartitionsMax/PartitionsMax ||
+		w.machine.State().deletedPartitionCount() != DeletedPartitionsMax || left[0].GetTopic().GetTopicId() != 1 {
+		t.Fatalf("Deleted() has %d topics starting at ID %d, want %d starting at ID 1, with %d partitions in total",
+			len(left), left[0].GetTopic().GetTopicId(), DeletedPartitionsMax/PartitionsMax, DeletedPartitionsMax)
 	}
 	if len(w.machine.State().Removals(1)) != 2*PartitionsMax {
-		t.Fatalf("Removals(node 1) has %d replicas, want %d from 2 purged topics", len(w.machine.State().Removals(1)), 2*PartitionsMax)
+		t.Fatalf("Removals(node 1) has %d replicas, want %d from 2 purged topics",
+			len(w.machine.State().Removals(1)), 2*PartitionsMax)
 	}
 }
 

@@ -36,7 +36,8 @@ var (
 	ErrNodeInUse = errors.New("metadata: cannot remove a node that is still in use")
 	// ErrMetadataVotersUnknown means that the voters of the metadata Raft group are not recorded
 	// yet.
-	ErrMetadataVotersUnknown = errors.New("metadata: the cluster has not yet recorded which nodes vote in the metadata Raft group; try again shortly")
+	ErrMetadataVotersUnknown = errors.New(
+		"metadata: the cluster has not yet recorded which nodes vote in the metadata Raft group; try again shortly")
 	// ErrUnknownRaftGroup means that no partition has this Raft group ID.
 	ErrUnknownRaftGroup = errors.New("metadata: unknown Raft group")
 	// ErrUnknownTopic means that no topic has this ID.
@@ -52,7 +53,8 @@ var (
 	ErrAutomaticMoveDisabled = errors.New("metadata: the partition is pinned or rebalancing is off")
 	// ErrReplicaRemovalPending means that the node must first delete its older replica of the Raft
 	// group.
-	ErrReplicaRemovalPending = errors.New("metadata: cannot place a replica on a node that is still deleting its previous replica of the same Raft group")
+	ErrReplicaRemovalPending = errors.New(
+		"metadata: cannot place a replica on a node that is still deleting its previous replica of the same Raft group")
 	// ErrDataDirOutdated means that a node is running from an old copy of its disk. Each node
 	// counts its process starts on disk, and this node reported a lower count than the cluster has
 	// recorded.
@@ -86,7 +88,8 @@ func (e *InvalidError) Unwrap() error { return ErrInvalid }
 type NotEnoughNodesError struct{ AvailableNodes, RequiredNodes int }
 
 func (e *NotEnoughNodesError) Error() string {
-	return fmt.Sprintf("%v: replication factor is %d, but the number of available nodes is %d", ErrNotEnoughNodes, e.RequiredNodes, e.AvailableNodes)
+	return fmt.Sprintf("%v: replication factor is %d, but the number of available nodes is %d",
+		ErrNotEnoughNodes, e.RequiredNodes, e.AvailableNodes)
 }
 
 // Unwrap returns ErrNotEnoughNodes.
@@ -112,7 +115,9 @@ func (e *NodeInUseError) Error() string {
 		what += " and is a voter in the metadata Raft group"
 	}
 	if e.DeletedTopic != "" {
-		what += fmt.Sprintf("; the node is needed to undelete topic %s. To remove the node, first delete that topic permanently: %s", e.DeletedTopic, quote.Command("mrctl topic delete %s --now", e.DeletedTopic))
+		what += fmt.Sprintf(
+			"; the node is needed to undelete topic %s. To remove the node, first delete that "+
+				"topic permanently: %s", e.DeletedTopic, quote.Command("mrctl topic delete %s --now", e.DeletedTopic))
 	}
 	return fmt.Sprintf("%v: node %d %s", ErrNodeInUse, e.Node, what)
 }
@@ -159,7 +164,8 @@ func corruptErrorf(format string, args ...any) error {
 // error. A nil err means that the record conflicts with its key or with another record.
 func corruptRecordError(kind string, id uint64, key []uint64, err error) error {
 	if err == nil {
-		return corruptErrorf("the record of %s %d conflicts with its database key %d or with another record", kind, id, key)
+		return corruptErrorf("the record of %s %d conflicts with its database key %d or with another record",
+			kind, id, key)
 	}
 	return corruptErrorf("the record of %s %d, stored under database key %d, is invalid: %v", kind, id, key, err)
 }

@@ -25,7 +25,8 @@ func PartitionInitialOffset(t *metav1.Topic, partition uint32) raftcore.Offset {
 // error is an *InvalidError.
 func ValidateFirstOffsets(offsets []int64, partitions uint32) error {
 	if n := len(offsets); n > 0 && n != int(partitions) {
-		return invalidFieldErrorf("first_offsets", "got %d starting offsets for %d partitions, but each partition needs exactly one", n, partitions)
+		return invalidFieldErrorf("first_offsets",
+			"got %d starting offsets for %d partitions, but each partition needs exactly one", n, partitions)
 	}
 	return validateOffsetRange(offsets)
 }
@@ -33,7 +34,8 @@ func ValidateFirstOffsets(offsets []int64, partitions uint32) error {
 func validateOffsetRange(offsets []int64) error {
 	for i, o := range offsets {
 		if o < 0 || o > FirstOffsetMax {
-			return invalidFieldErrorf("first_offsets", "starting offset %d for partition %d is out of range: it must be 0 to %d", o, i, int64(FirstOffsetMax))
+			return invalidFieldErrorf("first_offsets",
+				"starting offset %d for partition %d is out of range: it must be 0 to %d", o, i, int64(FirstOffsetMax))
 		}
 	}
 	return nil
@@ -44,7 +46,9 @@ func validateOffsetRange(offsets []int64) error {
 // them and start each partition at offset 0.
 func validateCreateFirstOffsets(c *metav1.CreateTopic, entryVersion raftcore.Version) error {
 	if len(c.GetFirstOffsets()) > 0 && !entryVersion.Has(raftcore.FeatureNonzeroFirstOffset) {
-		return invalidFieldErrorf("first_offsets", "cluster version %d does not support creating a topic with custom starting offsets; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
+		return invalidFieldErrorf("first_offsets",
+			"cluster version %d does not support creating a topic with custom starting offsets; "+
+				"upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
 	return ValidateFirstOffsets(c.GetFirstOffsets(), c.GetPartitions())
 }

@@ -14,7 +14,12 @@ import (
 
 func createTopicAtOffsetsCmd(request int, name string, partitions uint32, offsets ...int64) []byte {
 	return encodeCommand(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
-		Name: name, Partitions: partitions, Replicas: 1, RequestId: fmt.Appendf(nil, "%016d", request), FirstOffsets: offsets}}})
+		Name:         name,
+		Partitions:   partitions,
+		Replicas:     1,
+		RequestId:    fmt.Appendf(nil, "%016d", request),
+		FirstOffsets: offsets,
+	}}})
 }
 
 func TestInitialOffsetsSurviveTopicChanges(t *testing.T) {

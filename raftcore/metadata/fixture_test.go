@@ -66,7 +66,8 @@ func (w *fixture) commitBatch(b *store.Batch) {
 func (w *fixture) applyCommands(commands ...[]byte) []raftcore.Outcome {
 	w.t.Helper()
 	var b store.Batch
-	outcomes := w.machine.Apply(raftcore.Position{Index: 2, Term: 1}, &raftcore.Entry{Version: w.entryClusterVersion, Payloads: commands}, &b)
+	outcomes := w.machine.Apply(raftcore.Position{Index: 2, Term: 1},
+		&raftcore.Entry{Version: w.entryClusterVersion, Payloads: commands}, &b)
 	w.commitBatch(&b)
 	return outcomes
 }
@@ -90,7 +91,12 @@ func (w *fixture) mustApplyCommand(command []byte) any {
 func newFixtureWithNodes(t testingT, racks ...string) *fixture {
 	w := newFixture(t)
 	for i, rack := range racks {
-		w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: uint64(i + 1), StoreId: "s", StartNumber: 1, Rack: rack}))
+		w.mustApplyCommand(registerNodeCmd(&metav1.Node{
+			NodeId:      uint64(i + 1),
+			StoreId:     "s",
+			StartNumber: 1,
+			Rack:        rack,
+		}))
 	}
 	return w
 }
@@ -111,11 +117,15 @@ func encodeStoredMessage(msg proto.Message) []byte {
 }
 
 func registerNodeCmd(n *metav1.Node) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: n}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: n}},
+	})
 }
 
 func joinNodeCmd(storeID string) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: &metav1.Node{StoreId: storeID}}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: &metav1.Node{StoreId: storeID}}},
+	})
 }
 
 func drainNodeCmd(node uint64, draining bool) []byte {
@@ -127,7 +137,9 @@ func drainNodeCmd(node uint64, draining bool) []byte {
 }
 
 func removeNodeCmd(node uint64, force bool) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: node, Force: force}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: node, Force: force}},
+	})
 }
 
 func moveReplicasCmd(group uint64, voters ...uint64) []byte {
@@ -135,35 +147,57 @@ func moveReplicasCmd(group uint64, voters ...uint64) []byte {
 }
 
 func startReplicaMoveCmd(group uint64, supersede bool, voters ...uint64) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: group, Voters: voters, Supersede: supersede}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_SetTarget{
+			SetTarget: &metav1.SetTarget{GroupId: group, Voters: voters, Supersede: supersede},
+		},
+	})
 }
 
 func operatorMoveCmd(group uint64, voters ...uint64) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: group, Voters: voters, Ordered: true}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: group, Voters: voters, Ordered: true}},
+	})
 }
 
 func replicaMoveCompletedCmd(group, targetID uint64) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_GroupSettled{GroupSettled: &metav1.GroupSettled{GroupId: group, TargetId: targetID}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_GroupSettled{GroupSettled: &metav1.GroupSettled{GroupId: group, TargetId: targetID}},
+	})
 }
 
 func replicaDeletedCmd(node, group, replica uint64) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_ReplicaGone{ReplicaGone: &metav1.ReplicaGone{NodeId: node, GroupId: group, ReplicaId: replica}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_ReplicaGone{
+			ReplicaGone: &metav1.ReplicaGone{NodeId: node, GroupId: group, ReplicaId: replica},
+		},
+	})
 }
 
 func setReplicationFactorCmd(topic uint64, replicas uint32) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: topic, Replicas: &replicas}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: topic, Replicas: &replicas}},
+	})
 }
 
 func createCoordinatorTopicCmd(groups uint32) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_CreateCoordinators{CreateCoordinators: &metav1.CreateCoordinators{Groups: groups}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_CreateCoordinators{CreateCoordinators: &metav1.CreateCoordinators{Groups: groups}},
+	})
 }
 
 func addPartitionsCmd(topic uint64, partitions uint32) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_AddPartitions{AddPartitions: &metav1.AddPartitions{TopicId: topic, Partitions: partitions}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_AddPartitions{
+			AddPartitions: &metav1.AddPartitions{TopicId: topic, Partitions: partitions},
+		},
+	})
 }
 
 func deleteTopicCmd(id uint64) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: id}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: id}},
+	})
 }
 
 // createTopicCmd returns a CreateTopic command. Commands with the same request number have the same
@@ -175,7 +209,9 @@ func createTopicCmd(request int, name string, partitions, replicas uint32) []byt
 }
 
 func allocateProducerIDsCmd(count uint32) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: count}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: count}},
+	})
 }
 
 // formatPlacement formats the node IDs of each partition of a topic.

@@ -46,11 +46,19 @@ func (x *fuzzRunner) run() {
 			x.applyEntry(commands)
 			commands = nil
 		case 5, 6:
-			rack := []string{"", "a", "b", strings.Repeat("c", NodeFieldBytesMax), strings.Repeat("c", NodeFieldBytesMax+1)}[x.nextByte()%5]
-			commands = append(commands, registerNodeCmd(&metav1.Node{NodeId: uint64(x.nextByte() % 7), StoreId: "st"[:x.nextByte()%3], StartNumber: uint64(x.nextByte() % 4), Rack: rack}))
+			rack := []string{
+				"", "a", "b", strings.Repeat("c", NodeFieldBytesMax), strings.Repeat("c", NodeFieldBytesMax+1),
+			}[x.nextByte()%5]
+			commands = append(commands, registerNodeCmd(&metav1.Node{
+				NodeId:      uint64(x.nextByte() % 7),
+				StoreId:     "st"[:x.nextByte()%3],
+				StartNumber: uint64(x.nextByte() % 4),
+				Rack:        rack,
+			}))
 		case 7, 8, 9:
 			name := []string{"a", "b", "c", "d", "e", "", ".", "a/b"}[x.nextByte()%8]
-			commands = append(commands, createTopicCmd(int(x.nextByte()%9), name, uint32(x.nextByte()%7), uint32(x.nextByte()%5)))
+			commands = append(commands,
+				createTopicCmd(int(x.nextByte()%9), name, uint32(x.nextByte()%7), uint32(x.nextByte()%5)))
 		case 10, 11, 12, 13:
 			commands = append(commands, x.nextFuzzedCommand())
 		}
@@ -72,8 +80,13 @@ func (x *fuzzRunner) nextFuzzedCommand() []byte {
 		}
 		return undeleteCmd(group%5, "abcd"[:x.nextByte()%5])
 	case 11:
-		return changeUsersAndACLsCmd(&metav1.ChangeAccess{Revision: revisionFromByte(x.nextByte()), Users: []*metav1.User{userFromByte(x.nextByte())}, Gone: userNamesFromByte(x.nextByte()),
-			Rules: aclsFromByte(x.nextByte()), Lifted: aclsFromByte(x.nextByte())})
+		return changeUsersAndACLsCmd(&metav1.ChangeAccess{
+			Revision: revisionFromByte(x.nextByte()),
+			Users:    []*metav1.User{userFromByte(x.nextByte())},
+			Gone:     userNamesFromByte(x.nextByte()),
+			Rules:    aclsFromByte(x.nextByte()),
+			Lifted:   aclsFromByte(x.nextByte()),
+		})
 	case 9:
 		return createCoordinatorTopicCmd(uint32(x.nextByte() % 5))
 	case 10:
@@ -95,7 +108,8 @@ func (x *fuzzRunner) nextFuzzedCommand() []byte {
 	case 6:
 		return replicaDeletedCmd(node, group, uint64(x.nextByte()%8))
 	case 7:
-		x.neverRestartedReplica.entryClusterVersion, x.restartingReplica.entryClusterVersion = raftcore.LatestSupportedVersion, raftcore.LatestSupportedVersion
+		x.neverRestartedReplica.entryClusterVersion, x.restartingReplica.entryClusterVersion =
+			raftcore.LatestSupportedVersion, raftcore.LatestSupportedVersion
 		return raiseVersionCmd(raftcore.Version(x.nextByte()%6), uint64(x.nextByte())<<(x.nextByte()%64))
 	default:
 		topic := x.nextByte()
@@ -117,7 +131,8 @@ func (x *fuzzRunner) applyEntry(commands [][]byte) {
 	a := dumpState(x.neverRestartedReplica.machine.State())
 	b := dumpState(x.restartingReplica.machine.State())
 	if a != b || !slices.Equal(x.neverRestartedReplica.machine.nodeLoads, x.restartingReplica.machine.nodeLoads) {
-		x.t.Fatalf("state and node loads of the restarted replica:\n%s%v\nwant, as without restarts:\n%s%v", b, x.restartingReplica.machine.nodeLoads, a, x.neverRestartedReplica.machine.nodeLoads)
+		x.t.Fatalf("state and node loads of the restarted replica:\n%s%v\nwant, as without restarts:\n%s%v",
+			b, x.restartingReplica.machine.nodeLoads, a, x.neverRestartedReplica.machine.nodeLoads)
 	}
 	accepted := false
 	for _, o := range outcomes {
@@ -131,8 +146,10 @@ func (x *fuzzRunner) applyEntry(commands [][]byte) {
 }
 
 var commandRejectionErrors = []error{
-	ErrInvalid, ErrTopicExists, ErrNotEnoughNodes, ErrClusterLimitReached, ErrDataDirChanged, ErrDataDirOutdated, ErrDataDirCopied, ErrUnknownNode, ErrNodeRemoved, ErrNodeDraining,
-	ErrNodeInUse, ErrMetadataVotersUnknown, ErrUnknownRaftGroup, ErrUnknownTopic, ErrMoveInProgress, ErrReplicaRemovalPending, ErrBuildTooOld, ErrUnknownUser, ErrUsersOrACLsChanged, ErrUnknownDeletedTopic,
+	ErrInvalid, ErrTopicExists, ErrNotEnoughNodes, ErrClusterLimitReached, ErrDataDirChanged, ErrDataDirOutdated,
+	ErrDataDirCopied, ErrUnknownNode, ErrNodeRemoved, ErrNodeDraining,
+	ErrNodeInUse, ErrMetadataVotersUnknown, ErrUnknownRaftGroup, ErrUnknownTopic, ErrMoveInProgress,
+	ErrReplicaRemovalPending, ErrBuildTooOld, ErrUnknownUser, ErrUsersOrACLsChanged, ErrUnknownDeletedTopic,
 }
 
 // checkOutcome checks that the error of a Refused outcome wraps exactly one of
@@ -150,7 +167,8 @@ func checkOutcome(t *testing.T, o raftcore.Outcome) {
 	case o.Verdict == raftcore.Invalid && o.Value == nil:
 	case (o.Verdict == raftcore.Accepted || o.Verdict == raftcore.Duplicate) && !failed:
 	default:
-		t.Fatalf("Apply(command) = %v, %v, want Refused with one known error, Invalid with nil, or Accepted or Duplicate without an error", o.Verdict, o.Value)
+		t.Fatalf("Apply(command) = %v, %v, want Refused with one known error, Invalid with nil, "+
+			"or Accepted or Duplicate without an error", o.Verdict, o.Value)
 	}
 }
 
@@ -161,14 +179,30 @@ const fuzzInputBytesMax = 4 << 10
 // FuzzApply checks that no command makes Apply panic, that replicas agree whether or not they
 // restart, and that a refused command changes nothing.
 func FuzzApply(f *testing.F) {
-	f.Add([]byte{5, 0, 1, 1, 1, 5, 1, 2, 1, 1, 3, 7, 0, 1, 2, 2, 2, 10, 0, 3, 0, 7, 0, 1, 2, 2, 3}, createTopicCmd(7, "raw", 2, 1))
-	f.Add([]byte{5, 0, 1, 1, 1, 1, 3, 1, 0, 1, 3}, registerNodeCmd(&metav1.Node{NodeId: 9, StoreId: "s", StartNumber: 1, ClientAddr: "a:1", PeerAddr: "b:1"}))
-	f.Add([]byte{5, 0, 1, 1, 1, 5, 0, 2, 1, 1, 7, 0, 1, 2, 3, 10, 0, 0, 7, 3, 0, 10, 0, 0, 8, 131, 2, 10, 0, 2, 3, 0, 2, 1, 2, 3, 10, 0, 2, 5, 1}, createTopicCmd(7, "raw", 2, 1))
+	f.Add([]byte{5, 0, 1, 1, 1, 5, 1, 2, 1, 1, 3, 7, 0, 1, 2, 2, 2, 10, 0, 3, 0, 7, 0, 1, 2, 2, 3},
+		createTopicCmd(7, "raw", 2, 1))
+	f.Add([]byte{5, 0, 1, 1, 1, 1, 3, 1, 0, 1, 3}, registerNodeCmd(&metav1.Node{
+		NodeId:      9,
+		StoreId:     "s",
+		StartNumber: 1,
+		ClientAddr:  "a:1",
+		PeerAddr:    "b:1",
+	}))
+	f.Add([]byte{
+		5, 0, 1, 1, 1, 5, 0, 2, 1, 1, 7, 0, 1, 2, 3, 10, 0, 0, 7, 3, 0, 10, 0, 0, 8, 131, 2, 10, 0, 2, 3, 0, 2, 1, 2,
+		3, 10, 0, 2, 5, 1,
+	}, createTopicCmd(7, "raw", 2, 1))
 	f.Add([]byte{1, 3, 1, 1}, allocateProducerIDsCmd(ProducerIDsPerCommandMax))
 	f.Add([]byte{5, 0, 1, 1, 1, 10, 0, 0, 7, 0, 0, 0, 1, 3, 0, 7, 0, 1, 1, 1, 3}, blockAutoCreateCmd("why", "a", "b"))
 	f.Add([]byte{1}, []byte{0xff})
 	f.Fuzz(func(t *testing.T, program, raw []byte) {
-		x := &fuzzRunner{t: t, fuzzInput: program[:min(len(program), fuzzInputBytesMax)], rawCommand: raw, neverRestartedReplica: newFixture(t), restartingReplica: newFixture(t)}
+		x := &fuzzRunner{
+			t:                     t,
+			fuzzInput:             program[:min(len(program), fuzzInputBytesMax)],
+			rawCommand:            raw,
+			neverRestartedReplica: newFixture(t),
+			restartingReplica:     newFixture(t),
+		}
 		x.run()
 	})
 }
@@ -203,20 +237,35 @@ func FuzzOpen(f *testing.F) {
 	f.Add(allocators, uint64(2), nodes[0], uint64(1), nodes[1], uint64(2), topics[0], uint64(1), topics[1])
 	f.Add(allocators, uint64(1), nodes[0], uint64(2), nodes[0], uint64(1), topics[1], uint64(2), topics[1])
 	f.Add([]byte{formatVersion}, uint64(1), nodes[0], uint64(2), nodes[1], uint64(1), []byte{}, uint64(2), []byte{})
-	f.Fuzz(func(t *testing.T, allocators []byte, n1 uint64, node1 []byte, n2 uint64, node2 []byte, t1 uint64, topic1 []byte, t2 uint64, topic2 []byte) {
+	f.Fuzz(func(
+		t *testing.T,
+		allocators []byte,
+		n1 uint64,
+		node1 []byte,
+		n2 uint64,
+		node2 []byte,
+		t1 uint64,
+		topic1 []byte,
+		t2 uint64,
+		topic2 []byte,
+	) {
 		w := &fixture{t: t, kv: store.NewMem()}
 		prefix := newMachine(testKeyPrefix)
 		var b store.Batch
 		for _, kv := range []struct{ key, value []byte }{
-			{prefix.storeKey(allocatorKeySpace, nil), allocators}, {prefix.storeKeyForIDs(nodeKeySpace, n1), node1}, {prefix.storeKeyForIDs(nodeKeySpace, n2), node2},
-			{prefix.storeKeyForIDs(topicKeySpace, t1), topic1}, {prefix.storeKeyForIDs(topicKeySpace, t2), topic2},
+			{prefix.storeKey(allocatorKeySpace, nil), allocators},
+			{prefix.storeKeyForIDs(nodeKeySpace, n1), node1},
+			{prefix.storeKeyForIDs(nodeKeySpace, n2), node2},
+			{prefix.storeKeyForIDs(topicKeySpace, t1), topic1},
+			{prefix.storeKeyForIDs(topicKeySpace, t2), topic2},
 		} {
 			if len(kv.value) > 0 {
 				b.Set(kv.key, kv.value)
 			}
 		}
 		w.commitBatch(&b)
-		decodetest.Bounded(t, len(allocators)+len(node1)+len(node2)+len(topic1)+len(topic2), decodetest.PerByte, func() { checkOpenAndReopen(t, w) })
+		decodetest.Bounded(t, len(allocators)+len(node1)+len(node2)+len(topic1)+len(topic2), decodetest.PerByte,
+			func() { checkOpenAndReopen(t, w) })
 	})
 }
 
@@ -230,7 +279,8 @@ func checkOpenAndReopen(t *testing.T, w *fixture) {
 	}
 	w.machine = m
 	checkStateInvariants(t, m)
-	for _, o := range w.applyCommands(registerNodeCmd(&metav1.Node{NodeId: 3, StoreId: "s", StartNumber: 1}), createTopicCmd(77, "three", 3, 1), createTopicCmd(78, "four", 1, 3), allocateProducerIDsCmd(3)) {
+	for _, o := range w.applyCommands(registerNodeCmd(&metav1.Node{NodeId: 3, StoreId: "s", StartNumber: 1}),
+		createTopicCmd(77, "three", 3, 1), createTopicCmd(78, "four", 1, 3), allocateProducerIDsCmd(3)) {
 		checkOutcome(t, o)
 	}
 	want := dumpState(w.machine.State()) + fmt.Sprint(w.machine.nodeLoads)
@@ -263,7 +313,8 @@ func checkStateInvariants(t *testing.T, m *StateMachine) {
 		requests[string(topic.GetRequestId())] = true
 		for _, p := range topic.GetPartitions() {
 			if g := raftcore.GroupID(p.GetGroupId()); g <= last || len(p.GetReplicas()) == 0 {
-				t.Errorf("loaded partition %v has Raft group %d, want a group above %d and at least one replica", p, g, last)
+				t.Errorf("loaded partition %v has Raft group %d, want a group above %d and at least one replica",
+					p, g, last)
 			} else {
 				last = g
 			}
@@ -273,7 +324,8 @@ func checkStateInvariants(t *testing.T, m *StateMachine) {
 		}
 	}
 	if a := s.Allocators(); a.Group <= last || a.Topic == 0 || a.Producer < initialIDAllocators.Producer {
-		t.Errorf("Allocators() = %+v, want Group above %d, Topic above 0 and Producer at least %d", a, last, initialIDAllocators.Producer)
+		t.Errorf("Allocators() = %+v, want Group above %d, Topic above 0 and Producer at least %d",
+			a, last, initialIDAllocators.Producer)
 	}
 }
 
@@ -282,7 +334,10 @@ var validTopicNameRegexp = regexp.MustCompile(`^[a-zA-Z0-9._-]{1,249}$`)
 // FuzzValidateTopic checks that a topic is valid exactly if Kafka accepts its name and its counts
 // are within the limits, and that errors are short and name the invalid field.
 func FuzzValidateTopic(f *testing.F) {
-	for _, name := range []string{"", ".", "..", "...", "orders", "a/b", "a\x00b", "ü", "a b", "A-Za.z_0-9", "orders\n", strings.Repeat("x", 249), strings.Repeat("x", 250)} {
+	for _, name := range []string{
+		"", ".", "..", "...", "orders", "a/b", "a\x00b", "ü", "a b",
+		"A-Za.z_0-9", "orders\n", strings.Repeat("x", 249), strings.Repeat("x", 250),
+	} {
 		f.Add(name, uint32(1), uint32(3))
 	}
 	f.Add("a", uint32(0), uint32(1))
@@ -293,10 +348,12 @@ func FuzzValidateTopic(f *testing.F) {
 		want := good && partitions >= 1 && partitions <= PartitionsMax && replicas >= 1 && replicas <= ReplicasMax
 		var e *InvalidError
 		if (err == nil) != want || err != nil && (!errors.As(err, &e) || (e.Field == "name") == good) {
-			t.Errorf("ValidateTopic(%q, %d, %d) = %v, want valid = %v, and any error to name the invalid field", name, partitions, replicas, err, want)
+			t.Errorf("ValidateTopic(%q, %d, %d) = %v, want valid = %v, and any error to name the invalid field",
+				name, partitions, replicas, err, want)
 		}
 		if err != nil && len(err.Error()) > 6*TopicNameBytesMax {
-			t.Errorf("ValidateTopic(%d-byte name) returned a %d-byte error, want at most %d bytes", len(name), len(err.Error()), 6*TopicNameBytesMax)
+			t.Errorf("ValidateTopic(%d-byte name) returned a %d-byte error, want at most %d bytes",
+				len(name), len(err.Error()), 6*TopicNameBytesMax)
 		}
 	})
 }

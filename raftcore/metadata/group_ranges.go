@@ -51,7 +51,8 @@ func (m *stateLoader) loadRaftGroupRanges() error {
 	slices.SortFunc(ranges, func(a, b raftGroupRange) int { return cmp.Compare(a.firstGroup, b.firstGroup) })
 	for i, r := range ranges {
 		if i > 0 && r.firstGroup < ranges[i-1].end() {
-			return corruptErrorf("Raft group %d belongs to both topic %d and topic %d", r.firstGroup, ranges[i-1].topicID, r.topicID)
+			return corruptErrorf("Raft group %d belongs to both topic %d and topic %d",
+				r.firstGroup, ranges[i-1].topicID, r.topicID)
 		}
 		if r.end() > m.state.idAllocators.Group {
 			return corruptErrorf("topic %d uses Raft group ID %d, which was never allocated", r.topicID, r.end()-1)

@@ -45,10 +45,12 @@ func ValidateTopic(name string, partitions, replicas uint32) error {
 		return err
 	}
 	if partitions < 1 || partitions > PartitionsMax {
-		return invalidFieldErrorf("partitions", "the partition count is %d, but must be 1 to %d", partitions, PartitionsMax)
+		return invalidFieldErrorf("partitions", "the partition count is %d, but must be 1 to %d",
+			partitions, PartitionsMax)
 	}
 	if replicas < 1 || replicas > ReplicasMax {
-		return invalidFieldErrorf("replicas", "the replication factor is %d, but must be 1 to %d", replicas, ReplicasMax)
+		return invalidFieldErrorf("replicas", "the replication factor is %d, but must be 1 to %d",
+			replicas, ReplicasMax)
 	}
 	return nil
 }
@@ -56,7 +58,8 @@ func ValidateTopic(name string, partitions, replicas uint32) error {
 // ValidateTopicName checks a topic name against Kafka's rules. The error is an *InvalidError.
 func ValidateTopicName(name string) error {
 	if name == "" || len(name) > TopicNameBytesMax {
-		return invalidFieldErrorf("name", "the topic name has %d characters, but must have 1 to %d", len(name), TopicNameBytesMax)
+		return invalidFieldErrorf("name", "the topic name has %d characters, but must have 1 to %d",
+			len(name), TopicNameBytesMax)
 	}
 	if name == "." || name == ".." {
 		return invalidFieldErrorf("name", "%q is not allowed as a topic name", name)
@@ -64,7 +67,8 @@ func ValidateTopicName(name string) error {
 	for _, c := range []byte(name) {
 		letter := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
 		if !letter && c != '.' && c != '_' && c != '-' {
-			return invalidFieldErrorf("name", "the topic name %q contains a character other than a-z A-Z 0-9 . _ -", name)
+			return invalidFieldErrorf("name", "the topic name %q contains a character other than a-z A-Z 0-9 . _ -",
+				name)
 		}
 	}
 	return nil
@@ -72,10 +76,12 @@ func ValidateTopicName(name string) error {
 
 func validateTopicConfig(c *metav1.TopicConfig, entryVersion raftcore.Version) error {
 	if c.GetRetentionMs() < 0 {
-		return invalidFieldErrorf("retention_ms", "the retention time is %d ms, but must not be negative", c.GetRetentionMs())
+		return invalidFieldErrorf("retention_ms", "the retention time is %d ms, but must not be negative",
+			c.GetRetentionMs())
 	}
 	if c.GetRetentionBytes() < 0 {
-		return invalidFieldErrorf("retention_bytes", "the retention size is %d bytes, but must not be negative", c.GetRetentionBytes())
+		return invalidFieldErrorf("retention_bytes", "the retention size is %d bytes, but must not be negative",
+			c.GetRetentionBytes())
 	}
 	return cmp.Or(validateSettings(c), validateCleanupPolicy(c, entryVersion))
 }
@@ -87,7 +93,8 @@ func ValidateNode(n *metav1.Node) error {
 	case n.GetNodeId() == 0:
 		return invalidFieldErrorf("node_id", "a node cannot register with ID 0")
 	case n.GetStartNumber() == 0:
-		return invalidFieldErrorf("start_number", "cannot register the node: it reports that it has been started 0 times, but the count must be at least 1")
+		return invalidFieldErrorf("start_number",
+			"cannot register the node: it reports that it has been started 0 times, but the count must be at least 1")
 	}
 	return ValidateNodeFields(n)
 }
@@ -96,10 +103,14 @@ func ValidateNode(n *metav1.Node) error {
 // random boot ID on each start.
 func ValidateBootIDs(n *metav1.Node, earlierBootIDs [][]byte) error {
 	if len(n.GetBootId()) != 0 && len(n.GetBootId()) != lineage.IDBytes {
-		return invalidFieldErrorf("boot_id", "the random ID that the node generated at startup is %d bytes long, but must be %d bytes", len(n.GetBootId()), lineage.IDBytes)
+		return invalidFieldErrorf("boot_id",
+			"the random ID that the node generated at startup is %d bytes long, but must be %d bytes",
+			len(n.GetBootId()), lineage.IDBytes)
 	}
 	if !nodeBootHistory(n, earlierBootIDs).Valid() {
-		return invalidFieldErrorf("earlier_boot_ids", "cannot register the node: its restart history is invalid (expected at most %d IDs of %d bytes each)", lineage.EarlierMax, lineage.IDBytes)
+		return invalidFieldErrorf("earlier_boot_ids",
+			"cannot register the node: its restart history is invalid (expected at most %d IDs of %d bytes each)",
+			lineage.EarlierMax, lineage.IDBytes)
 	}
 	return nil
 }
@@ -111,10 +122,15 @@ func ValidateNodeFields(n *metav1.Node) error {
 		return invalidFieldErrorf("store_id", "a node cannot register with an empty data directory ID")
 	}
 	for _, f := range []struct{ name, value string }{
-		{"store_id", n.GetStoreId()}, {"client_addr", n.GetClientAddr()}, {"peer_addr", n.GetPeerAddr()}, {"rack", n.GetRack()},
+		{"store_id", n.GetStoreId()},
+		{"client_addr", n.GetClientAddr()},
+		{"peer_addr", n.GetPeerAddr()},
+		{"rack", n.GetRack()},
 	} {
 		if len(f.value) > NodeFieldBytesMax {
-			return invalidFieldErrorf(f.name, "cannot register the node: the value is %d bytes long, but the limit is %d bytes", len(f.value), NodeFieldBytesMax)
+			return invalidFieldErrorf(f.name,
+				"cannot register the node: the value is %d bytes long, but the limit is %d bytes",
+				len(f.value), NodeFieldBytesMax)
 		}
 	}
 	return nil

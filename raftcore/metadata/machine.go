@@ -71,7 +71,14 @@ type machineState struct {
 
 // newMachine returns an empty StateMachine. All its command handlers share one machineState.
 func newMachine(prefix []byte) *StateMachine {
-	m := &StateMachine{machineState: machineState{keyPrefix: bytes.Clone(prefix), state: EmptyState(), topicIDByCreateRequest: map[string]uint64{}, idByACL: map[acl.Rule]uint64{}}}
+	m := &StateMachine{
+		machineState: machineState{
+			keyPrefix:              bytes.Clone(prefix),
+			state:                  EmptyState(),
+			topicIDByCreateRequest: map[string]uint64{},
+			idByACL:                map[acl.Rule]uint64{},
+		},
+	}
 	b := &m.machineState
 	m.nodeCommandHandler.machineState = b
 	m.placementCommandHandler.machineState = b
@@ -104,7 +111,13 @@ func (m *StateMachine) Apply(_ raftcore.Position, e *raftcore.Entry, b *store.Ba
 		outcomes[i] = m.applyCommand(payload, e.Version, b)
 	}
 	if a := m.state.idAllocators; a != before {
-		putProtoMessage(b, m.storeKey(allocatorKeySpace, nil), &metav1.Allocators{TopicId: a.Topic, GroupId: uint64(a.Group), ProducerId: a.Producer, NodeId: uint64(a.Node), TargetId: a.Target})
+		putProtoMessage(b, m.storeKey(allocatorKeySpace, nil), &metav1.Allocators{
+			TopicId:    a.Topic,
+			GroupId:    uint64(a.Group),
+			ProducerId: a.Producer,
+			NodeId:     uint64(a.Node),
+			TargetId:   a.Target,
+		})
 	}
 	return outcomes
 }
@@ -159,7 +172,9 @@ func (m *StateMachine) applyCommand(payload []byte, entryVersion raftcore.Versio
 // applyCommandSinceVersion6 executes the commands introduced in cluster version 6 or later. In a
 // Raft entry of an older cluster version, it rejects them as invalid. Older builds may apply that
 // entry too and do not know these commands, so rejecting them keeps all replicas in the same state.
-func (m *StateMachine) applyCommandSinceVersion6(command any, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
+func (m *StateMachine) applyCommandSinceVersion6(
+	command any, entryVersion raftcore.Version, b *store.Batch,
+) raftcore.Outcome {
 	if !entryVersion.Has(raftcore.FeatureUndeleteTopic) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
 	}
@@ -179,7 +194,9 @@ func (m *StateMachine) applyCommandSinceVersion6(command any, entryVersion raftc
 
 // applyCommandSinceVersion8 executes the commands introduced in cluster version 8. In a Raft entry
 // of an older cluster version, it rejects them as invalid, as older builds do.
-func (m *StateMachine) applyCommandSinceVersion8(command any, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
+func (m *StateMachine) applyCommandSinceVersion8(
+	command any, entryVersion raftcore.Version, b *store.Batch,
+) raftcore.Outcome {
 	if !entryVersion.Has(raftcore.FeatureAutoCreateBlocklist) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
 	}

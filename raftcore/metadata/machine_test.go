@@ -22,7 +22,8 @@ import (
 func TestCreateTopicIsIdempotent(t *testing.T) {
 	w := newFixtureWithNodes(t, "", "", "")
 	first := w.mustApplyCommand(createTopicCmd(1, "orders", 3, 3)).(*metav1.Topic)
-	if first.GetTopicId() != 1 || first.GetReplicas() != 3 || first.GetPartitions()[0].GetGroupId() != 2 || first.GetPartitions()[2].GetGroupId() != 4 {
+	if first.GetTopicId() != 1 || first.GetReplicas() != 3 || first.GetPartitions()[0].GetGroupId() != 2 ||
+		first.GetPartitions()[2].GetGroupId() != 4 {
 		t.Fatalf("first CreateTopic = %v, want topic 1 with 3 replicas and Raft groups 2 to 4", first)
 	}
 	w.reopenStateMachine()
@@ -87,7 +88,12 @@ func TestInvalidErrorNamesField(t *testing.T) {
 		{"partitions", createTopicCmd(1, "a", PartitionsMax+1, 1)},
 		{"replicas", createTopicCmd(1, "a", 1, 0)},
 		{"replicas", createTopicCmd(1, "a", 1, ReplicasMax+1)},
-		{"request_id", encodeCommand(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{Name: "a", Partitions: 1, Replicas: 1}}})},
+		{"request_id",
+			encodeCommand(&metav1.Command{
+				Command: &metav1.Command_CreateTopic{
+					CreateTopic: &metav1.CreateTopic{Name: "a", Partitions: 1, Replicas: 1},
+				},
+			})},
 		{"count", allocateProducerIDsCmd(0)},
 		{"count", allocateProducerIDsCmd(ProducerIDsPerCommandMax + 1)},
 		{"node_id", registerNodeCmd(nil)},
@@ -131,15 +137,23 @@ func TestRegisterRejectsClonedDataDirectory(t *testing.T) {
 	w.mustApplyCommand(start(4, 4, 3)) // repeated registration
 	w.mustApplyCommand(start(6, 6, 5, 4, 3))
 	for what, c := range map[string][]byte{
-		"the same number": start(6, 9, 8, 4), "a later one": start(8, 9, 9, 9, 5, 4), "without an id": start(6, 0), "without earlier ids": start(7, 7),
+		"the same number":     start(6, 9, 8, 4),
+		"a later one":         start(8, 9, 9, 9, 5, 4),
+		"without an id":       start(6, 0),
+		"without earlier ids": start(7, 7),
 	} {
 		if err := mustBeRejected(t, w.applyCommand(c)); !errors.Is(err, ErrDataDirCopied) {
 			t.Errorf("%s: RegisterNode from a cloned data directory = %v, want ErrDataDirCopied", what, err)
 		}
 	}
 	var invalid *InvalidError
-	short := &metav1.RegisterNode{Node: &metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 7, BootId: id(7)}, EarlierBootIds: [][]byte{{1}}}
-	err := mustBeRejected(t, w.applyCommand(encodeCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: short}})))
+	short := &metav1.RegisterNode{
+		Node:           &metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 7, BootId: id(7)},
+		EarlierBootIds: [][]byte{{1}},
+	}
+	err := mustBeRejected(t, w.applyCommand(encodeCommand(&metav1.Command{
+		Command: &metav1.Command_RegisterNode{RegisterNode: short},
+	})))
 	if !errors.As(err, &invalid) || invalid.Field != "earlier_boot_ids" {
 		t.Errorf("RegisterNode(1-byte earlier boot ID) = %v, want an InvalidError for earlier_boot_ids", err)
 	}
@@ -153,7 +167,11 @@ func TestRegisterRejectsClonedDataDirectory(t *testing.T) {
 func TestRegisterRejectsWipedOrStaleDisk(t *testing.T) {
 	w := newFixture(t)
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 3, PeerAddr: "old:1"}))
-	if err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: 2, StoreId: "b", StartNumber: 4}))); !errors.Is(err, ErrDataDirChanged) {
+	if err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{
+		NodeId:      2,
+		StoreId:     "b",
+		StartNumber: 4,
+	}))); !errors.Is(err, ErrDataDirChanged) {
 		t.Fatalf("RegisterNode(different store ID) = %v, want ErrDataDirChanged", err)
 	}
 	err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 2})))
@@ -164,7 +182,8 @@ func TestRegisterRejectsWipedOrStaleDisk(t *testing.T) {
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 1, StoreId: "c", StartNumber: 1}))
 	w.reopenStateMachine()
 	nodes := w.machine.State().Nodes()
-	if len(nodes) != 2 || nodes[0].GetNodeId() != 1 || nodes[1].GetPeerAddr() != "new:1" || nodes[1].GetStartNumber() != 4 {
+	if len(nodes) != 2 || nodes[0].GetNodeId() != 1 || nodes[1].GetPeerAddr() != "new:1" ||
+		nodes[1].GetStartNumber() != 4 {
 		t.Fatalf("Nodes() = %v, want node 1, then a node with peer address new:1 and start number 4", nodes)
 	}
 	before := w.machine.State()
@@ -176,7 +195,11 @@ func TestRegisterRejectsWipedOrStaleDisk(t *testing.T) {
 
 func TestRegisterEnforcesNodeLimit(t *testing.T) {
 	w := newFixtureWithNodes(t, make([]string, NodesMax)...)
-	err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: NodesMax + 1, StoreId: "s", StartNumber: 1})))
+	err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{
+		NodeId:      NodesMax + 1,
+		StoreId:     "s",
+		StartNumber: 1,
+	})))
 	if !errors.Is(err, ErrClusterLimitReached) {
 		t.Fatalf("RegisterNode above NodesMax = %v, want ErrClusterLimitReached", err)
 	}
@@ -228,18 +251,27 @@ func corruptStoredValueCases() corruptionCases {
 		},
 		"a removal for an unknown node": func(w *fixture) func(*store.Batch) {
 			return func(b *store.Batch) {
-				putProtoMessage(b, w.machine.storeKeyForIDs(replicaRemovalKeySpace, 9, 2, 1), &metav1.Removal{NodeId: 9, GroupId: 2, ReplicaId: 1})
+				putProtoMessage(b, w.machine.storeKeyForIDs(replicaRemovalKeySpace, 9, 2, 1), &metav1.Removal{
+					NodeId:    9,
+					GroupId:   2,
+					ReplicaId: 1,
+				})
 			}
 		},
 		"a change of nothing": func(w *fixture) func(*store.Batch) {
 			return func(b *store.Batch) {
-				putProtoMessage(b, w.machine.storeKeyForIDs(partitionKeySpace, 9), &metav1.Partition{GroupId: 9, TargetId: 1})
+				putProtoMessage(b, w.machine.storeKeyForIDs(partitionKeySpace, 9),
+					&metav1.Partition{GroupId: 9, TargetId: 1})
 			}
 		},
 		"a replica not given out": func(w *fixture) func(*store.Batch) {
 			return func(b *store.Batch) {
-				putProtoMessage(b, w.machine.storeKeyForIDs(partitionKeySpace, 2), &metav1.Partition{GroupId: 2, TargetId: 1, NextReplicaId: 4,
-					Members: []*metav1.Replica{{ReplicaId: 4, NodeId: 1}}})
+				putProtoMessage(b, w.machine.storeKeyForIDs(partitionKeySpace, 2), &metav1.Partition{
+					GroupId:       2,
+					TargetId:      1,
+					NextReplicaId: 4,
+					Members:       []*metav1.Replica{{ReplicaId: 4, NodeId: 1}},
+				})
 			}
 		},
 		"a member that was removed": func(w *fixture) func(*store.Batch) {
@@ -262,22 +294,32 @@ func corruptStoredValueCases() corruptionCases {
 		},
 		"a node of no store": func(w *fixture) func(*store.Batch) {
 			return func(b *store.Batch) {
-				b.Set(w.machine.storeKeyForIDs(nodeKeySpace, 1), encodeStoredMessage(&metav1.Node{NodeId: 1, StartNumber: 1}))
+				b.Set(w.machine.storeKeyForIDs(nodeKeySpace, 1),
+					encodeStoredMessage(&metav1.Node{NodeId: 1, StartNumber: 1}))
 			}
 		},
 		"a node under a long key": func(w *fixture) func(*store.Batch) {
 			return func(b *store.Batch) {
-				b.Set(append(w.machine.storeKeyForIDs(nodeKeySpace, 1), 1), encodeStoredMessage(w.machine.State().Nodes()[0]))
+				b.Set(append(w.machine.storeKeyForIDs(nodeKeySpace, 1), 1),
+					encodeStoredMessage(w.machine.State().Nodes()[0]))
 			}
 		},
 		"a group id that was used": func(w *fixture) func(*store.Batch) {
 			return func(b *store.Batch) {
-				putProtoMessage(b, w.machine.storeKey(allocatorKeySpace, nil), &metav1.Allocators{TopicId: 1, GroupId: 1, ProducerId: 1})
+				putProtoMessage(b, w.machine.storeKey(allocatorKeySpace, nil), &metav1.Allocators{
+					TopicId:    1,
+					GroupId:    1,
+					ProducerId: 1,
+				})
 			}
 		},
 		"a producer id below all": func(w *fixture) func(*store.Batch) {
 			return func(b *store.Batch) {
-				putProtoMessage(b, w.machine.storeKey(allocatorKeySpace, nil), &metav1.Allocators{TopicId: 3, GroupId: 6, ProducerId: -5})
+				putProtoMessage(b, w.machine.storeKey(allocatorKeySpace, nil), &metav1.Allocators{
+					TopicId:    3,
+					GroupId:    6,
+					ProducerId: -5,
+				})
 			}
 		},
 	}
@@ -291,9 +333,15 @@ func corruptTopicCases() corruptionCases {
 		return func(b *store.Batch) { putProtoMessage(b, w.machine.storeKeyForIDs(topicKeySpace, 2), changed) }
 	}
 	return corruptionCases{
-		"a topic id used twice": func(w *fixture) func(*store.Batch) { return topic(w, func(t *metav1.Topic) { t.TopicId = 1 }) },
-		"a name used twice":     func(w *fixture) func(*store.Batch) { return topic(w, func(t *metav1.Topic) { t.Name = "a" }) },
-		"a name with a slash":   func(w *fixture) func(*store.Batch) { return topic(w, func(t *metav1.Topic) { t.Name = "a/b" }) },
+		"a topic id used twice": func(w *fixture) func(*store.Batch) {
+			return topic(w, func(t *metav1.Topic) { t.TopicId = 1 })
+		},
+		"a name used twice": func(w *fixture) func(*store.Batch) {
+			return topic(w, func(t *metav1.Topic) { t.Name = "a" })
+		},
+		"a name with a slash": func(w *fixture) func(*store.Batch) {
+			return topic(w, func(t *metav1.Topic) { t.Name = "a/b" })
+		},
 		"a request used twice": func(w *fixture) func(*store.Batch) {
 			return topic(w, func(t *metav1.Topic) { t.RequestId = w.machine.State().Topics()[0].RequestId })
 		},
@@ -301,9 +349,13 @@ func corruptTopicCases() corruptionCases {
 			return topic(w, func(t *metav1.Topic) { t.Partitions[0].Replicas = nil })
 		},
 		"two replicas on a node": func(w *fixture) func(*store.Batch) {
-			return topic(w, func(t *metav1.Topic) { t.Partitions[0].Replicas[1].NodeId = t.Partitions[0].Replicas[0].NodeId })
+			return topic(w, func(t *metav1.Topic) {
+				t.Partitions[0].Replicas[1].NodeId = t.Partitions[0].Replicas[0].NodeId
+			})
 		},
-		"no partitions": func(w *fixture) func(*store.Batch) { return topic(w, func(t *metav1.Topic) { t.Partitions = nil }) },
+		"no partitions": func(w *fixture) func(*store.Batch) {
+			return topic(w, func(t *metav1.Topic) { t.Partitions = nil })
+		},
 		"a group used twice": func(w *fixture) func(*store.Batch) {
 			return topic(w, func(t *metav1.Topic) { t.Partitions[0].GroupId = 3 })
 		},
@@ -311,7 +363,9 @@ func corruptTopicCases() corruptionCases {
 			return topic(w, func(t *metav1.Topic) { t.Partitions[1].GroupId = 6 })
 		},
 		"a group not given out": func(w *fixture) func(*store.Batch) {
-			return topic(w, func(t *metav1.Topic) { t.Partitions = append(t.Partitions, &metav1.Partition{GroupId: 6}) })
+			return topic(w, func(t *metav1.Topic) {
+				t.Partitions = append(t.Partitions, &metav1.Partition{GroupId: 6})
+			})
 		},
 	}
 }
@@ -340,11 +394,16 @@ func drawCommands(t *rapid.T) (commands [][]byte) {
 		default:
 			commands = append(commands, drawRandomUpdateCmd(t))
 		case 0, 1:
-			commands = append(commands, registerNodeCmd(&metav1.Node{NodeId: rapid.Uint64Range(1, 6).Draw(t, "node"), StoreId: "s",
-				StartNumber: rapid.Uint64Range(0, 3).Draw(t, "start"), Rack: rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "rack")}))
+			commands = append(commands, registerNodeCmd(&metav1.Node{
+				NodeId:      rapid.Uint64Range(1, 6).Draw(t, "node"),
+				StoreId:     "s",
+				StartNumber: rapid.Uint64Range(0, 3).Draw(t, "start"),
+				Rack:        rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "rack"),
+			}))
 		case 2, 3, 4:
-			commands = append(commands, createTopicCmd(rapid.IntRange(1, 9).Draw(t, "request"), rapid.StringMatching("[a-e]?").Draw(t, "name"),
-				rapid.Uint32Range(0, 5).Draw(t, "partitions"), rapid.Uint32Range(0, 4).Draw(t, "replicas")))
+			commands = append(commands,
+				createTopicCmd(rapid.IntRange(1, 9).Draw(t, "request"), rapid.StringMatching("[a-e]?").Draw(t, "name"),
+					rapid.Uint32Range(0, 5).Draw(t, "partitions"), rapid.Uint32Range(0, 4).Draw(t, "replicas")))
 		case 5:
 			commands = append(commands, allocateProducerIDsCmd(rapid.Uint32Range(0, 5).Draw(t, "count")))
 		}
@@ -363,13 +422,15 @@ func drawRandomUpdateCmd(t *rapid.T) []byte {
 	case 20:
 		return setRebalancingCmd(rapid.Bool().Draw(t, "enabled"))
 	case 21:
-		return unpinCmd(rapid.Uint64Range(0, 4).Draw(t, "topic"), rapid.Ptr(rapid.Uint32Range(0, 3), true).Draw(t, "partition"))
+		return unpinCmd(rapid.Uint64Range(0, 4).Draw(t, "topic"),
+			rapid.Ptr(rapid.Uint32Range(0, 3), true).Draw(t, "partition"))
 	case 22:
 		return operatorMoveCmd(group.Draw(t, "group"), nodes.Draw(t, "voters")...)
 	case 23:
 		return automaticMoveCmd(group.Draw(t, "group"), nodes.Draw(t, "voters")...)
 	case 17:
-		return blockAutoCreateCmd(rapid.StringMatching("x?").Draw(t, "reason"), rapid.SliceOfN(rapid.StringMatching("[a-e]"), 0, 3).Draw(t, "names")...)
+		return blockAutoCreateCmd(rapid.StringMatching("x?").Draw(t, "reason"),
+			rapid.SliceOfN(rapid.StringMatching("[a-e]"), 0, 3).Draw(t, "names")...)
 	case 18:
 		return unblockAutoCreateCmd(rapid.StringMatching("[a-e]?").Draw(t, "name"))
 	case 19:
@@ -381,8 +442,13 @@ func drawRandomUpdateCmd(t *rapid.T) []byte {
 	case 16:
 		return randomDeletedTopicCmd(rapid.Uint64Range(0, 4).Draw(t, "topic"), rapid.Byte().Draw(t, "what"))
 	case 11, 12:
-		return changeUsersAndACLsCmd(&metav1.ChangeAccess{Revision: revisionFromByte(some.Draw(t, "revision")), Users: []*metav1.User{userFromByte(some.Draw(t, "user"))},
-			Gone: userNamesFromByte(some.Draw(t, "gone")), Rules: aclsFromByte(some.Draw(t, "rules")), Lifted: aclsFromByte(some.Draw(t, "lifted"))})
+		return changeUsersAndACLsCmd(&metav1.ChangeAccess{
+			Revision: revisionFromByte(some.Draw(t, "revision")),
+			Users:    []*metav1.User{userFromByte(some.Draw(t, "user"))},
+			Gone:     userNamesFromByte(some.Draw(t, "gone")),
+			Rules:    aclsFromByte(some.Draw(t, "rules")),
+			Lifted:   aclsFromByte(some.Draw(t, "lifted")),
+		})
 	case 9:
 		return createCoordinatorTopicCmd(rapid.Uint32Range(0, 3).Draw(t, "coordinators"))
 	case 10:
@@ -396,12 +462,15 @@ func drawRandomUpdateCmd(t *rapid.T) []byte {
 	case 3:
 		return replicaMoveCompletedCmd(group.Draw(t, "group"), rapid.Uint64Range(0, 3).Draw(t, "target"))
 	case 4:
-		return replicaDeletedCmd(node.Draw(t, "node"), group.Draw(t, "group"), rapid.Uint64Range(1, 6).Draw(t, "replica"))
+		return replicaDeletedCmd(node.Draw(t, "node"), group.Draw(t, "group"),
+			rapid.Uint64Range(1, 6).Draw(t, "replica"))
 	case 5:
 		return deleteTopicCmd(rapid.Uint64Range(0, 4).Draw(t, "topic"))
 	case 6:
 		return encodeCommand(&metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{
-			TopicId: rapid.Uint64Range(0, 4).Draw(t, "topic"), RetentionMs: proto.Int64(rapid.Int64Range(-1, 3).Draw(t, "ms"))}}})
+			TopicId:     rapid.Uint64Range(0, 4).Draw(t, "topic"),
+			RetentionMs: proto.Int64(rapid.Int64Range(-1, 3).Draw(t, "ms")),
+		}}})
 	case 7:
 		return moveReplicasCmd(1, nodes.Draw(t, "voters")...)
 	default:
@@ -428,7 +497,8 @@ func TestApplyIsDeterministicAcrossRestarts(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		steady := newFixture(t)
 		restarting := newFixture(t)
-		steady.entryClusterVersion = rapid.SampledFrom([]raftcore.Version{0, raftcore.LatestSupportedVersion}).Draw(t, "by")
+		steady.entryClusterVersion = rapid.SampledFrom([]raftcore.Version{0, raftcore.LatestSupportedVersion}).
+			Draw(t, "by")
 		restarting.entryClusterVersion = steady.entryClusterVersion
 		for range rapid.IntRange(1, 20).Draw(t, "entries") {
 			commands := drawCommands(t)
@@ -444,7 +514,8 @@ func TestApplyIsDeterministicAcrossRestarts(t *testing.T) {
 				t.Fatalf("state of the restarted replica:\n%s\nwant, as without restarts:\n%s", y, x)
 			}
 			if !slices.Equal(steady.machine.nodeLoads, restarting.machine.nodeLoads) {
-				t.Fatalf("node loads of the restarted replica = %v, want %v as without restarts", restarting.machine.nodeLoads, steady.machine.nodeLoads)
+				t.Fatalf("node loads of the restarted replica = %v, want %v as without restarts",
+					restarting.machine.nodeLoads, steady.machine.nodeLoads)
 			}
 		}
 	})

@@ -44,7 +44,8 @@ func TestMoveAddsAndRemovesReplicas(t *testing.T) {
 		t.Fatalf("Target(2) after a restart = %+v, want target 1 on nodes [4 2 3]", open)
 	}
 	if got := replicasAddedByMoves(s, 4); !slices.Equal(got, []string{"2/4"}) || replicasAddedByMoves(s, 2) != nil {
-		t.Fatalf("the move adds replicas %v on node 4 and %v on node 2, want [2/4] and none", got, replicasAddedByMoves(s, 2))
+		t.Fatalf("the move adds replicas %v on node 4 and %v on node 2, want [2/4] and none",
+			got, replicasAddedByMoves(s, 2))
 	}
 	if s.Removals(1) != nil {
 		t.Fatalf("Removals(node 1) during the move = %v, want none", s.Removals(1))
@@ -53,14 +54,17 @@ func TestMoveAddsAndRemovesReplicas(t *testing.T) {
 	w.reopenStateMachine()
 	s = w.machine.State()
 	if _, open := s.Target(2); open || !slices.Equal(s.Removals(1), []Removal{{2, 1}}) || s.Removals(2) != nil {
-		t.Fatalf("after the move: in progress %v, removals %v on node 1 and %v on node 2, want false, [{2 1}] and none", open, s.Removals(1), s.Removals(2))
+		t.Fatalf("after the move: in progress %v, removals %v on node 1 and %v on node 2, want false, [{2 1}] and none",
+			open, s.Removals(1), s.Removals(2))
 	}
 	g := w.partitionRaftGroup()
-	if !slices.Equal(nodesOf(g.Current), []raftcore.NodeID{4, 2, 3}) || !slices.Equal(nodesOf(g.Replicas), []raftcore.NodeID{1, 2, 3}) {
+	if !slices.Equal(nodesOf(g.Current), []raftcore.NodeID{4, 2, 3}) ||
+		!slices.Equal(nodesOf(g.Replicas), []raftcore.NodeID{1, 2, 3}) {
 		t.Fatalf("Group(2) after the move = %+v, want current nodes [4 2 3] and initial nodes [1 2 3]", g)
 	}
 	if !s.Vouches(2, 4, 4) || s.Vouches(2, 1, 1) || s.Vouches(2, 4, 1) {
-		t.Fatalf("Vouches() for replica/node 4/4, 1/1 and 4/1 after the move = %v, %v, %v, want true, false, false", s.Vouches(2, 4, 4), s.Vouches(2, 1, 1), s.Vouches(2, 4, 1))
+		t.Fatalf("Vouches() for replica/node 4/4, 1/1 and 4/1 after the move = %v, %v, %v, want true, false, false",
+			s.Vouches(2, 4, 4), s.Vouches(2, 1, 1), s.Vouches(2, 4, 1))
 	}
 	// A move back to node 1 is refused until that node confirms that it has deleted its old
 	// replica. It then gets a replica with a new ID.
@@ -73,7 +77,8 @@ func TestMoveAddsAndRemovesReplicas(t *testing.T) {
 		t.Fatalf("repeated confirmation of a replica deletion = %v, want Duplicate", o.Verdict)
 	}
 	w.reopenStateMachine()
-	if got := w.mustApplyCommand(moveReplicasCmd(2, 1, 2, 3)).(*Target); got.ID != 2 || got.Voters[0] != (Member{5, 1}) {
+	if got := w.mustApplyCommand(moveReplicasCmd(2, 1, 2, 3)).(*Target); got.ID != 2 ||
+		got.Voters[0] != (Member{5, 1}) {
 		t.Fatalf("move back to node 1 = %+v, want target 2 with new replica 5 on node 1", got)
 	}
 }
@@ -95,7 +100,8 @@ func TestConcurrentMoveRequiresSupersedeFlag(t *testing.T) {
 		t.Fatalf("superseding move = %+v, want target 2", got)
 	}
 	if g := w.partitionRaftGroup(); !slices.Equal(g.Leaving, []Member{{4, 4}}) || !w.machine.State().Vouches(2, 4, 4) {
-		t.Fatalf("Group(2) after canceling the move = %+v, want replica 4 on node 4 in Leaving and still a valid peer", g)
+		t.Fatalf("Group(2) after canceling the move = %+v, want replica 4 on node 4 in Leaving and still a valid peer",
+			g)
 	}
 	if o := w.applyCommand(replicaMoveCompletedCmd(2, 1)); o.Verdict != raftcore.Duplicate {
 		t.Fatalf("completing a superseded move = %v, want Duplicate", o.Verdict)
@@ -107,7 +113,8 @@ func TestConcurrentMoveRequiresSupersedeFlag(t *testing.T) {
 	}
 	got := w.machine.State().Removals(4)
 	if !slices.Equal(got, []Removal{{2, 4}}) || w.machine.State().Removals(1) != nil {
-		t.Fatalf("removals after the canceled move = %v on node 4 and %v on node 1, want [{2 4}] and none", got, w.machine.State().Removals(1))
+		t.Fatalf("removals after the canceled move = %v on node 4 and %v on node 1, want [{2 4}] and none",
+			got, w.machine.State().Removals(1))
 	}
 	if o := w.applyCommand(moveReplicasCmd(2, 3, 2, 1)); o.Verdict != raftcore.Duplicate {
 		t.Fatalf("move to the current nodes = %v, want Duplicate", o.Verdict)
@@ -116,7 +123,8 @@ func TestConcurrentMoveRequiresSupersedeFlag(t *testing.T) {
 
 func TestOperatorMoveReordersVoters(t *testing.T) {
 	w := newFixtureWithPartition(t)
-	if got := w.mustApplyCommand(operatorMoveCmd(2, 3, 1, 2)).(*Target); got.ID != 1 || !slices.Equal(got.Voters, []Member{{3, 3}, {1, 1}, {2, 2}}) {
+	if got := w.mustApplyCommand(operatorMoveCmd(2, 3, 1, 2)).(*Target); got.ID != 1 ||
+		!slices.Equal(got.Voters, []Member{{3, 3}, {1, 1}, {2, 2}}) {
 		t.Fatalf("operator move to nodes [3 1 2] = %+v, want target 1 with the existing replicas in that order", got)
 	}
 	// Reordering the voters moves no replica, so it is accepted while another move is in progress.
@@ -197,22 +205,30 @@ func TestJoinNeverReusesNodeIDs(t *testing.T) {
 	node := w.mustApplyCommand(joinNodeCmd("x")).(*metav1.Node)
 	again := w.applyCommand(joinNodeCmd("x"))
 	if node.GetNodeId() != 4 || again.Verdict != raftcore.Duplicate || again.Value.(*metav1.Node).GetNodeId() != 4 {
-		t.Fatalf("join = %v and its retry = %v, %v, want node 4, then Duplicate with node 4", node, again.Verdict, again.Value)
+		t.Fatalf("join = %v and its retry = %v, %v, want node 4, then Duplicate with node 4",
+			node, again.Verdict, again.Value)
 	}
 	w.reopenStateMachine()
 	meta, ok := w.machine.State().Target(1)
-	if !ok || !slices.Equal(meta.Nodes(), []raftcore.NodeID{1, 2, 3}) || !slices.Equal(meta.Learners, []Member{{4, 4}}) {
+	if !ok || !slices.Equal(meta.Nodes(), []raftcore.NodeID{1, 2, 3}) ||
+		!slices.Equal(meta.Learners, []Member{{4, 4}}) {
 		t.Fatalf("metadata group target after the join = %+v, want voters [1 2 3] and learner 4", meta)
 	}
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 3, StoreId: "late", StartNumber: 1}))
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 4, StoreId: "x", StartNumber: 1}))
-	if err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: 7, StoreId: "y", StartNumber: 1}))); !errors.Is(err, ErrUnknownNode) {
+	if err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{
+		NodeId:      7,
+		StoreId:     "y",
+		StartNumber: 1,
+	}))); !errors.Is(err, ErrUnknownNode) {
 		t.Fatalf("RegisterNode(node 7, which never joined) = %v, want ErrUnknownNode", err)
 	}
 	w.mustApplyCommand(removeNodeCmd(4, false))
 	w.reopenStateMachine()
 	for what, c := range map[string][]byte{
-		"registers": registerNodeCmd(&metav1.Node{NodeId: 4, StoreId: "x", StartNumber: 2}), "joins": joinNodeCmd("x"), "is drained": drainNodeCmd(4, true),
+		"registers":  registerNodeCmd(&metav1.Node{NodeId: 4, StoreId: "x", StartNumber: 2}),
+		"joins":      joinNodeCmd("x"),
+		"is drained": drainNodeCmd(4, true),
 	} {
 		if err := mustBeRejected(t, w.applyCommand(c)); !errors.Is(err, ErrNodeRemoved) {
 			t.Errorf("removed node %s: Apply() = %v, want ErrNodeRemoved", what, err)
@@ -244,7 +260,8 @@ func TestMetadataGroupFollowsNodeChanges(t *testing.T) {
 		w.mustApplyCommand(c.command)
 		got, _ := w.machine.State().Target(1)
 		if got.ID <= last || !slices.Equal(got.Nodes(), c.voters) || !slices.Equal(nodesOf(got.Learners), c.learners) {
-			t.Fatalf("metadata group target = %+v, want an ID above %d, voters %v and learners %v", got, last, c.voters, c.learners)
+			t.Fatalf("metadata group target = %+v, want an ID above %d, voters %v and learners %v",
+				got, last, c.voters, c.learners)
 		}
 		last = got.ID
 	}
@@ -256,7 +273,10 @@ func TestMetadataGroupFollowsNodeChanges(t *testing.T) {
 		voters []uint64
 		want   error
 	}{
-		{[]uint64{3, 4, 5}, ErrNodeRemoved}, {[]uint64{3, 4, 9}, ErrUnknownNode}, {[]uint64{1, 3, 4}, ErrNodeDraining}, {[]uint64{1, 2, 3, 4, 5, 6}, ErrInvalid},
+		{[]uint64{3, 4, 5}, ErrNodeRemoved},
+		{[]uint64{3, 4, 9}, ErrUnknownNode},
+		{[]uint64{1, 3, 4}, ErrNodeDraining},
+		{[]uint64{1, 2, 3, 4, 5, 6}, ErrInvalid},
 	} {
 		if err := mustBeRejected(t, w.applyCommand(moveReplicasCmd(1, c.voters...))); !errors.Is(err, c.want) {
 			t.Errorf("moving the metadata group to nodes %v = %v, want %v", c.voters, err, c.want)
@@ -275,10 +295,12 @@ func TestRemoveNodeInUseRequiresForce(t *testing.T) {
 	}
 	w.mustApplyCommand(moveReplicasCmd(1, 2, 4, 5))
 	var use *NodeInUseError
-	if err := mustBeRejected(t, w.applyCommand(removeNodeCmd(1, false))); !errors.As(err, &use) || use.ReplicaCount != 1 || use.IsMetadataVoter {
+	if err := mustBeRejected(t, w.applyCommand(removeNodeCmd(1, false))); !errors.As(err, &use) ||
+		use.ReplicaCount != 1 || use.IsMetadataVoter {
 		t.Fatalf("RemoveNode(1) = %v, want a NodeInUseError for a non-voter with 1 replica", err)
 	}
-	if err := mustBeRejected(t, w.applyCommand(removeNodeCmd(4, false))); !errors.As(err, &use) || use.ReplicaCount != 0 || !use.IsMetadataVoter {
+	if err := mustBeRejected(t, w.applyCommand(removeNodeCmd(4, false))); !errors.As(err, &use) ||
+		use.ReplicaCount != 0 || !use.IsMetadataVoter {
 		t.Fatalf("RemoveNode(4) = %v, want a NodeInUseError for a metadata voter with 0 replicas", err)
 	}
 	if err := mustBeRejected(t, w.applyCommand(removeNodeCmd(77, true))); !errors.Is(err, ErrUnknownNode) {
@@ -363,10 +385,17 @@ func TestAlterTopicPersistsConfig(t *testing.T) {
 	w := newFixtureWithNodes(t, "")
 	create := func(ms int64) []byte {
 		return encodeCommand(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
-			Name: "t", Partitions: 1, Replicas: 1, RequestId: make([]byte, RequestIDBytes), Config: &metav1.TopicConfig{RetentionMs: ms, RetentionBytes: 7}}}})
+			Name:       "t",
+			Partitions: 1,
+			Replicas:   1,
+			RequestId:  make([]byte, RequestIDBytes),
+			Config:     &metav1.TopicConfig{RetentionMs: ms, RetentionBytes: 7},
+		}}})
 	}
 	alter := func(id uint64, ms int64) []byte {
-		return encodeCommand(&metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: id, RetentionMs: &ms}}})
+		return encodeCommand(&metav1.Command{
+			Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: id, RetentionMs: &ms}},
+		})
 	}
 	if err := mustBeRejected(t, w.applyCommand(create(-1))); !errors.Is(err, ErrInvalid) {
 		t.Fatalf("CreateTopic(retention -1 ms) = %v, want ErrInvalid", err)

@@ -60,11 +60,14 @@ func (m *nodeCommandHandler) validateRegistration(known, n *metav1.Node, earlier
 	case known.GetStoreId() != n.GetStoreId():
 		// The error omits the recorded data directory ID. That ID is a secret: it is all that is
 		// needed to register as this node.
-		return fmt.Errorf("%w: node %d now has data directory ID %s, which is not the ID that the cluster recorded", ErrDataDirChanged, id, n.GetStoreId())
+		return fmt.Errorf("%w: node %d now has data directory ID %s, which is not the ID that the cluster recorded",
+			ErrDataDirChanged, id, n.GetStoreId())
 	case known.GetStartNumber() > n.GetStartNumber():
-		return fmt.Errorf("%w: according to its data directory, node %d has started %d times, but the cluster has already recorded %d starts", ErrDataDirOutdated, id, n.GetStartNumber(), known.GetStartNumber())
+		return fmt.Errorf("%w: according to its data directory, node %d has started %d times, but the cluster has "+
+			"already recorded %d starts", ErrDataDirOutdated, id, n.GetStartNumber(), known.GetStartNumber())
 	case !nodeBootHistory(n, earlierBootIDs).Follows(nodeBootHistory(known, nil)):
-		return fmt.Errorf("%w: node %d has also run from another copy of this data directory (the other copy was started %d times, this copy %d times)", ErrDataDirCopied, id, known.GetStartNumber(), n.GetStartNumber())
+		return fmt.Errorf("%w: node %d has also run from another copy of this data directory (the other copy was "+
+			"started %d times, this copy %d times)", ErrDataDirCopied, id, known.GetStartNumber(), n.GetStartNumber())
 	}
 	return nil
 }
@@ -123,7 +126,8 @@ func (m *nodeCommandHandler) joinNode(n *metav1.Node, b *store.Batch) raftcore.O
 	}
 	for _, gone := range m.state.removedNodes {
 		if gone.GetStoreId() == n.GetStoreId() {
-			return refusedOutcome(fmt.Errorf("%w: the data directory belongs to removed node %d and cannot join again", ErrNodeRemoved, gone.GetNodeId()))
+			return refusedOutcome(fmt.Errorf("%w: the data directory belongs to removed node %d and cannot join again",
+				ErrNodeRemoved, gone.GetNodeId()))
 		}
 	}
 	switch {
@@ -171,7 +175,9 @@ func (m *nodeCommandHandler) lookupCurrentNode(id uint64) (*metav1.Node, error) 
 }
 
 // removeNode permanently removes a node from the cluster and discards its pending replica removals.
-func (m *nodeCommandHandler) removeNode(c *metav1.RemoveNode, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
+func (m *nodeCommandHandler) removeNode(
+	c *metav1.RemoveNode, entryVersion raftcore.Version, b *store.Batch,
+) raftcore.Outcome {
 	id := c.GetNodeId()
 	if _, removed := m.state.Removed(raftcore.NodeID(id)); removed {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}

@@ -23,9 +23,18 @@ func Open(v store.View, prefix []byte) (*StateMachine, error) {
 		space byte
 		add   func(ids []uint64, value []byte) error
 	}{
-		{nodeKeySpace, m.loadNode}, {removedNodeKeySpace, m.loadRemovedNode}, {votersKeySpace, m.loadMetadataVoters},
-		{topicKeySpace, m.loadTopic}, {coordinatorKeySpace, m.loadCoordinatorTopic}, {partitionKeySpace, m.loadPartition}, {replicaRemovalKeySpace, m.loadReplicaRemoval},
-		{deletedTopicKeySpace, m.loadDeletedTopic}, {settingsKeySpace, m.loadClusterSettings}, {accessKeySpace, m.loadAccessSettings}, {userKeySpace, m.loadUser}, {aclKeySpace, m.loadACL},
+		{nodeKeySpace, m.loadNode},
+		{removedNodeKeySpace, m.loadRemovedNode},
+		{votersKeySpace, m.loadMetadataVoters},
+		{topicKeySpace, m.loadTopic},
+		{coordinatorKeySpace, m.loadCoordinatorTopic},
+		{partitionKeySpace, m.loadPartition},
+		{replicaRemovalKeySpace, m.loadReplicaRemoval},
+		{deletedTopicKeySpace, m.loadDeletedTopic},
+		{settingsKeySpace, m.loadClusterSettings},
+		{accessKeySpace, m.loadAccessSettings},
+		{userKeySpace, m.loadUser},
+		{aclKeySpace, m.loadACL},
 	} {
 		if part.space == partitionKeySpace {
 			// loadPartition looks up partitions by Raft group ID, so the ID ranges must be loaded
@@ -62,15 +71,22 @@ func (m *stateLoader) loadIDAllocators(v store.View) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("metadata: read the stored counters for new topic, Raft group, producer and node IDs: %w", err)
+		return fmt.Errorf("metadata: read the stored counters for new topic, Raft group, producer and node IDs: %w",
+			err)
 	}
 	var a metav1.Allocators
 	if err := decodeStoredMessage(value, &a); err != nil {
 		return fmt.Errorf("decode the stored counters for new topic, Raft group, producer and node IDs: %w", err)
 	}
-	next := Allocators{a.GetTopicId(), raftcore.GroupID(a.GetGroupId()), a.GetProducerId(), raftcore.NodeID(a.GetNodeId()), a.GetTargetId()}
-	if next.Node < initialIDAllocators.Node || next.Group < initialIDAllocators.Group || next.Topic < initialIDAllocators.Topic || !m.isNextTopicIDValid(next) || next.Producer < initialIDAllocators.Producer {
-		return corruptErrorf("the counters that allocate new IDs (topic, Raft group, producer, node) are out of range: %+v", next)
+	next := Allocators{
+		a.GetTopicId(), raftcore.GroupID(a.GetGroupId()), a.GetProducerId(), raftcore.NodeID(a.GetNodeId()),
+		a.GetTargetId(),
+	}
+	if next.Node < initialIDAllocators.Node || next.Group < initialIDAllocators.Group ||
+		next.Topic < initialIDAllocators.Topic || !m.isNextTopicIDValid(next) ||
+		next.Producer < initialIDAllocators.Producer {
+		return corruptErrorf(
+			"the counters that allocate new IDs (topic, Raft group, producer, node) are out of range: %+v", next)
 	}
 	m.state.idAllocators = next
 	return nil
@@ -131,7 +147,8 @@ func (m *stateLoader) loadRemovedNode(ids []uint64, value []byte) error {
 		return err
 	}
 	if !slices.Equal(ids, []uint64{n.GetNodeId()}) {
-		return corruptErrorf("the record of removed node %d is stored under the wrong database key, %d", n.GetNodeId(), ids)
+		return corruptErrorf("the record of removed node %d is stored under the wrong database key, %d",
+			n.GetNodeId(), ids)
 	}
 	if _, member := m.state.Node(raftcore.NodeID(n.GetNodeId())); member {
 		return corruptErrorf("node %d is recorded both as a cluster member and as a removed node", n.GetNodeId())
@@ -147,7 +164,8 @@ func (m *stateLoader) loadMetadataVoters(ids []uint64, value []byte) error {
 		return err
 	}
 	if len(ids) > 0 {
-		return corruptErrorf("the list of metadata Raft group voters is stored under the wrong database key (unexpected suffix %d)", ids)
+		return corruptErrorf(
+			"the list of metadata Raft group voters is stored under the wrong database key (unexpected suffix %d)", ids)
 	}
 	if len(m.state.metadataVoters.GetNodeIds()) == 0 {
 		return corruptErrorf("the metadata Raft group has no voters")
@@ -166,7 +184,8 @@ func (m *stateLoader) loadPartition(ids []uint64, value []byte) error {
 		return err
 	}
 	if !slices.Equal(ids, []uint64{p.GetGroupId()}) {
-		return corruptErrorf("the replica assignment of Raft group %d is stored under the wrong database key, %d", p.GetGroupId(), ids)
+		return corruptErrorf("the replica assignment of Raft group %d is stored under the wrong database key, %d",
+			p.GetGroupId(), ids)
 	}
 	created := m.state.partition(raftcore.GroupID(p.GetGroupId()))
 	if created == nil || p.GetTargetId() == 0 {
@@ -174,7 +193,8 @@ func (m *stateLoader) loadPartition(ids []uint64, value []byte) error {
 	}
 	for _, r := range replicasNotPendingRemoval(p) {
 		if r.GetReplicaId() == 0 || r.GetReplicaId() >= p.GetNextReplicaId() {
-			return corruptErrorf("Raft group %d lists replica ID %d, which was never allocated", p.GetGroupId(), r.GetReplicaId())
+			return corruptErrorf("Raft group %d lists replica ID %d, which was never allocated",
+				p.GetGroupId(), r.GetReplicaId())
 		}
 	}
 	t, n, _ := m.state.Partition(raftcore.GroupID(p.GetGroupId()))
@@ -189,7 +209,9 @@ func (m *stateLoader) loadReplicaRemoval(ids []uint64, value []byte) error {
 		return err
 	}
 	if !slices.Equal(ids, []uint64{r.GetNodeId(), r.GetGroupId(), r.GetReplicaId()}) {
-		return corruptErrorf("the request to delete replica %d (Raft group %d, node %d) is stored under the wrong database key, %d", r.GetReplicaId(), r.GetGroupId(), r.GetNodeId(), ids)
+		return corruptErrorf(
+			"the request to delete replica %d (Raft group %d, node %d) is stored under the wrong database key, %d",
+			r.GetReplicaId(), r.GetGroupId(), r.GetNodeId(), ids)
 	}
 	node := raftcore.NodeID(r.GetNodeId())
 	if _, ok := m.state.Node(node); !ok {
@@ -198,7 +220,10 @@ func (m *stateLoader) loadReplicaRemoval(ids []uint64, value []byte) error {
 	if m.state.pendingReplicaRemovals == nil {
 		m.state.pendingReplicaRemovals = map[raftcore.NodeID][]Removal{}
 	}
-	m.state.pendingReplicaRemovals[node] = append(m.state.pendingReplicaRemovals[node], Removal{raftcore.GroupID(r.GetGroupId()), raftcore.ReplicaID(r.GetReplicaId())})
+	m.state.pendingReplicaRemovals[node] = append(m.state.pendingReplicaRemovals[node], Removal{
+		raftcore.GroupID(r.GetGroupId()),
+		raftcore.ReplicaID(r.GetReplicaId()),
+	})
 	return nil
 }
 
@@ -225,15 +250,19 @@ func (m *stateLoader) loadTopic(ids []uint64, value []byte) error {
 	if err := decodeStoredMessage(value, t); err != nil {
 		return err
 	}
-	if err := ValidateTopic(t.GetName(), uint32(len(t.GetPartitions())), t.GetReplicas()); err != nil || !slices.Equal(ids, []uint64{t.GetTopicId()}) {
+	if err := ValidateTopic(t.GetName(), uint32(len(t.GetPartitions())), t.GetReplicas()); err != nil ||
+		!slices.Equal(ids, []uint64{t.GetTopicId()}) {
 		return corruptRecordError("topic", t.GetTopicId(), ids, err)
 	}
 	_, twice := m.topicIDByCreateRequest[string(t.GetRequestId())]
 	if twice || len(t.GetRequestId()) != RequestIDBytes {
-		return corruptErrorf("the stored record of topic %d has an invalid CreateTopic request ID, %x", t.GetTopicId(), t.GetRequestId())
+		return corruptErrorf("the stored record of topic %d has an invalid CreateTopic request ID, %x",
+			t.GetTopicId(), t.GetRequestId())
 	}
-	if err := validateOffsetRange(t.GetFirstOffsets()); err != nil || len(t.GetFirstOffsets()) > len(t.GetPartitions()) {
-		return corruptErrorf("the stored starting offsets of topic %d are invalid (%d partitions, offsets %d): %v", t.GetTopicId(), len(t.GetPartitions()), t.GetFirstOffsets(), err)
+	if err := validateOffsetRange(t.GetFirstOffsets()); err != nil ||
+		len(t.GetFirstOffsets()) > len(t.GetPartitions()) {
+		return corruptErrorf("the stored starting offsets of topic %d are invalid (%d partitions, offsets %d): %v",
+			t.GetTopicId(), len(t.GetPartitions()), t.GetFirstOffsets(), err)
 	}
 	if err := m.checkTopic(t); err != nil {
 		return err
@@ -250,17 +279,24 @@ func (m *stateLoader) checkTopic(t *metav1.Topic) error {
 	lowest := initialIDAllocators
 	if n := len(m.state.topics); n > 0 {
 		last := m.state.topics[n-1]
-		lowest = Allocators{Topic: last.GetTopicId() + 1, Group: raftcore.GroupID(last.GetPartitions()[0].GetGroupId()) + 1}
+		lowest = Allocators{
+			Topic: last.GetTopicId() + 1,
+			Group: raftcore.GroupID(last.GetPartitions()[0].GetGroupId()) + 1,
+		}
 	}
 	if t.GetTopicId() < lowest.Topic || t.GetTopicId() >= m.state.idAllocators.Topic {
-		return corruptErrorf("stored topic ID %d is outside the expected range %d to %d", t.GetTopicId(), lowest.Topic, m.state.idAllocators.Topic-1)
+		return corruptErrorf("stored topic ID %d is outside the expected range %d to %d",
+			t.GetTopicId(), lowest.Topic, m.state.idAllocators.Topic-1)
 	}
 	if raftcore.GroupID(t.GetPartitions()[0].GetGroupId()) < lowest.Group {
-		return corruptErrorf("stored Raft group IDs are out of order: partition 0 of topic %d must have a Raft group ID of at least %d", t.GetTopicId(), lowest.Group)
+		return corruptErrorf(
+			"stored Raft group IDs are out of order: "+
+				"partition 0 of topic %d must have a Raft group ID of at least %d", t.GetTopicId(), lowest.Group)
 	}
 	for i, p := range t.GetPartitions() {
 		if i > 0 && p.GetGroupId() <= t.GetPartitions()[i-1].GetGroupId() {
-			return corruptErrorf("stored Raft group IDs are out of order: topic %d partition %d has ID %d, which must be higher than the previous partition's ID", t.GetTopicId(), i, p.GetGroupId())
+			return corruptErrorf("stored Raft group IDs are out of order: topic %d partition %d has ID %d, "+
+				"which must be higher than the previous partition's ID", t.GetTopicId(), i, p.GetGroupId())
 		}
 		if err := checkReplicas(p); err != nil {
 			return err
@@ -280,7 +316,8 @@ func checkReplicas(p *metav1.Partition) error {
 			return other.GetNodeId() == r.GetNodeId() || other.GetReplicaId() == r.GetReplicaId()
 		}
 		if r.GetReplicaId() == 0 || slices.ContainsFunc(p.GetReplicas()[:i], clashes) {
-			return corruptErrorf("Raft group %d lists replica %d on node %d twice", p.GetGroupId(), r.GetReplicaId(), r.GetNodeId())
+			return corruptErrorf("Raft group %d lists replica %d on node %d twice",
+				p.GetGroupId(), r.GetReplicaId(), r.GetNodeId())
 		}
 	}
 	return nil

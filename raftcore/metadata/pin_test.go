@@ -10,7 +10,8 @@ import (
 // nodes that it is already on. No replica moves.
 func TestMoveToCurrentNodesPinsPartition(t *testing.T) {
 	w := newFixtureWithPartition(t)
-	if o := w.applyCommand(operatorMoveCmd(2, 1, 2, 3)); o.Verdict != raftcore.Duplicate || w.partitionRaftGroup().Pinned {
+	if o := w.applyCommand(operatorMoveCmd(2, 1, 2, 3)); o.Verdict != raftcore.Duplicate ||
+		w.partitionRaftGroup().Pinned {
 		t.Fatalf("operator move to the current nodes at an old cluster version = %+v, want Duplicate and no pin", o)
 	}
 	w.entryClusterVersion = raftcore.LatestSupportedVersion

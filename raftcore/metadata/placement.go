@@ -66,7 +66,9 @@ func (h nodeLoads) adjustLoadForPartition(p *metav1.Partition, sign int) {
 // placeReplicas chooses the nodes for new partitions and adds the replicas to the nodes' load. The
 // caller must ensure that enough nodes are available. Unreachable nodes are chosen last. An
 // unreachable node becomes the preferred leader only if all chosen nodes are unreachable.
-func (h nodeLoads) placeReplicas(first raftcore.GroupID, partitions, replicas int, unreachableNodes []uint64) []*metav1.Partition {
+func (h nodeLoads) placeReplicas(
+	first raftcore.GroupID, partitions, replicas int, unreachableNodes []uint64,
+) []*metav1.Partition {
 	placed := make([]*metav1.Partition, partitions)
 	for i := range placed {
 		p := &metav1.Partition{GroupId: uint64(first) + uint64(i)}
@@ -91,7 +93,8 @@ func (h nodeLoads) chooseNodes(replicas int, unreachableNodes []uint64) []int {
 		chosen = append(chosen, best)
 	}
 	leader := slices.MinFunc(chosen, func(a, b int) int {
-		return cmp.Or(h.compareReachability(a, b, unreachableNodes), cmp.Compare(h[a].preferredLeaderCount, h[b].preferredLeaderCount), cmp.Compare(a, b))
+		return cmp.Or(h.compareReachability(a, b, unreachableNodes),
+			cmp.Compare(h[a].preferredLeaderCount, h[b].preferredLeaderCount), cmp.Compare(a, b))
 	})
 	h[leader].preferredLeaderCount++
 	at := slices.Index(chosen, leader)
@@ -119,7 +122,10 @@ func (h nodeLoads) bestNodeForReplica(chosen []int, replicasPerRack map[string]i
 		if h[i].draining || slices.Contains(chosen, i) {
 			continue
 		}
-		if best < 0 || cmp.Or(h.compareReachability(i, best, unreachableNodes), cmp.Compare(replicasPerRack[h[i].rack], replicasPerRack[h[best].rack]), cmp.Compare(h[i].replicaCount, h[best].replicaCount)) < 0 {
+		if best < 0 ||
+			cmp.Or(h.compareReachability(i, best, unreachableNodes),
+				cmp.Compare(replicasPerRack[h[i].rack], replicasPerRack[h[best].rack]),
+				cmp.Compare(h[i].replicaCount, h[best].replicaCount)) < 0 {
 			best = i
 		}
 	}

@@ -17,7 +17,8 @@ func TestPlacementByRackThenLoadThenID(t *testing.T) {
 		replicas   uint32
 		want       []string
 	}{
-		{"three nodes, three replicas", []string{"", "", ""}, 4, 3, []string{"[1 2 3]", "[2 1 3]", "[3 1 2]", "[1 2 3]"}},
+		{"three nodes, three replicas",
+			[]string{"", "", ""}, 4, 3, []string{"[1 2 3]", "[2 1 3]", "[3 1 2]", "[1 2 3]"}},
 		{"one replica", []string{"", "", ""}, 4, 1, []string{"[1]", "[2]", "[3]", "[1]"}},
 		{"the least loaded", []string{"", "", "", ""}, 4, 2, []string{"[1 2]", "[3 4]", "[2 1]", "[4 3]"}},
 		{"two racks", []string{"a", "a", "b", "b"}, 4, 2, []string{"[1 3]", "[2 4]", "[3 1]", "[4 2]"}},
@@ -47,10 +48,13 @@ func TestPlacementAvoidsUnreachableNodes(t *testing.T) {
 		{[]string{"", ""}, []uint64{1, 2, 9}, 1, []string{"[1]", "[2]", "[1]"}},
 	} {
 		w := newFixtureWithNodes(t, c.racks...)
-		got := formatPlacement(w.mustApplyCommand(encodeCommand(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
-			Name: "t", Partitions: 3, Replicas: c.replicas, RequestId: make([]byte, RequestIDBytes), Away: c.away}}})).(*metav1.Topic))
+		got := formatPlacement(w.mustApplyCommand(encodeCommand(&metav1.Command{
+			Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
+				Name: "t", Partitions: 3, Replicas: c.replicas, RequestId: make([]byte, RequestIDBytes), Away: c.away}},
+		})).(*metav1.Topic))
 		if !slices.Equal(got, c.want) {
-			t.Errorf("placement of %d replicas in racks %q with nodes %v unreachable = %v, want %v", c.replicas, c.racks, c.away, got, c.want)
+			t.Errorf("placement of %d replicas in racks %q with nodes %v unreachable = %v, want %v",
+				c.replicas, c.racks, c.away, got, c.want)
 		}
 	}
 }
@@ -76,7 +80,8 @@ func TestPlacementIsSpreadEvenly(t *testing.T) {
 		w := newFixtureWithNodes(t, names...)
 		replicas := rapid.IntRange(1, min(len(names), ReplicasMax)).Draw(t, "replicas")
 		for i := range rapid.IntRange(1, 4).Draw(t, "topics") {
-			topic := w.mustApplyCommand(createTopicCmd(i, "t"+string(rune('a'+i)), rapid.Uint32Range(1, 20).Draw(t, "partitions"), uint32(replicas))).(*metav1.Topic)
+			topic := w.mustApplyCommand(createTopicCmd(i, "t"+string(rune('a'+i)),
+				rapid.Uint32Range(1, 20).Draw(t, "partitions"), uint32(replicas))).(*metav1.Topic)
 			for _, p := range topic.GetPartitions() {
 				checkRackSpread(t, p, names, racks, replicas)
 			}
@@ -84,11 +89,15 @@ func TestPlacementIsSpreadEvenly(t *testing.T) {
 		least := w.machine.nodeLoads[0]
 		most := w.machine.nodeLoads[0]
 		for _, h := range w.machine.nodeLoads {
-			least.replicaCount, most.replicaCount = min(least.replicaCount, h.replicaCount), max(most.replicaCount, h.replicaCount)
-			least.preferredLeaderCount, most.preferredLeaderCount = min(least.preferredLeaderCount, h.preferredLeaderCount), max(most.preferredLeaderCount, h.preferredLeaderCount)
+			least.replicaCount, most.replicaCount =
+				min(least.replicaCount, h.replicaCount), max(most.replicaCount, h.replicaCount)
+			least.preferredLeaderCount, most.preferredLeaderCount =
+				min(least.preferredLeaderCount, h.preferredLeaderCount),
+				max(most.preferredLeaderCount, h.preferredLeaderCount)
 		}
 		if most.replicaCount-least.replicaCount > 1 || most.preferredLeaderCount-least.preferredLeaderCount > 2 {
-			t.Fatalf("node loads = %+v, want them to differ by at most 1 replica and 2 preferred leaders", w.machine.nodeLoads)
+			t.Fatalf("node loads = %+v, want them to differ by at most 1 replica and 2 preferred leaders",
+				w.machine.nodeLoads)
 		}
 	})
 }

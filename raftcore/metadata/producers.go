@@ -27,17 +27,22 @@ func NewAllocateProducerIDsCommand(count uint32, v raftcore.Version, cluster str
 	return &metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: c}}
 }
 
-func (m *StateMachine) allocateProducerIDs(c *metav1.AllocateProducers, entryVersion raftcore.Version) raftcore.Outcome {
+func (m *StateMachine) allocateProducerIDs(
+	c *metav1.AllocateProducers, entryVersion raftcore.Version,
+) raftcore.Outcome {
 	count := int64(c.GetCount())
 	a := m.state.idAllocators
 	if count < 1 || count > ProducerIDsPerCommandMax {
-		return refusedOutcome(invalidFieldErrorf("count", "cannot allocate %d producer IDs: a request must ask for 1 to %d", count, ProducerIDsPerCommandMax))
+		return refusedOutcome(invalidFieldErrorf("count",
+			"cannot allocate %d producer IDs: a request must ask for 1 to %d", count, ProducerIDsPerCommandMax))
 	}
 	if entryVersion.Has(raftcore.FeaturePerClusterProducerIDs) {
 		// FirstId is used only inside this version check. Older builds ignore the field, and all
 		// builds must apply an entry in the same way.
 		if c.GetFirstId() > initialProducerIDMax {
-			return refusedOutcome(invalidFieldErrorf("first_id", "cannot start allocating producer IDs at %d: the starting ID must be at most %d", c.GetFirstId(), int64(initialProducerIDMax)))
+			return refusedOutcome(invalidFieldErrorf("first_id",
+				"cannot start allocating producer IDs at %d: the starting ID must be at most %d",
+				c.GetFirstId(), int64(initialProducerIDMax)))
 		}
 		a.Producer = max(a.Producer, c.GetFirstId())
 	}

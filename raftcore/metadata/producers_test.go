@@ -29,6 +29,7 @@ func TestProducerIDsDifferByCluster(t *testing.T) {
 	inB := first(b, "b")
 	a.reopenStateMachine()
 	if next := first(a, "a"); max(inA, inB)-min(inA, inB) < 1<<32 || next != inA+10 {
-		t.Errorf("first producer IDs of two clusters = %d and %d, next in the first = %d, want them at least 2^32 apart and next %d", inA, inB, next, inA+10)
+		t.Errorf("first producer IDs of two clusters = %d and %d, next in the first = %d, "+
+			"want them at least 2^32 apart and next %d", inA, inB, next, inA+10)
 	}
 }

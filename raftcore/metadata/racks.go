@@ -90,7 +90,9 @@ func (l RackLayout) CanImproveRackTolerance(voters []raftcore.NodeID) bool {
 		return false
 	}
 	most := l.CountInRack(voters, rack)
-	staying := slices.DeleteFunc(slices.Clone(voters), func(n raftcore.NodeID) bool { return slices.Contains(l.drainingNodes, n) })
+	staying := slices.DeleteFunc(slices.Clone(voters), func(n raftcore.NodeID) bool {
+		return slices.Contains(l.drainingNodes, n)
+	})
 	return slices.ContainsFunc(l.racks, func(other string) bool {
 		return l.CountInRack(voters, other) <= most-2 && l.CountInRack(staying, other) < l.nodeCountByRack[other]
 	})

@@ -49,13 +49,23 @@ func TestRackLayoutDetectsMajorityInOneRack(t *testing.T) {
 			rack = "none"
 		}
 		if repairable := layout.CanImproveRackTolerance(c.voters); rack != c.critical || repairable != c.repairable {
-			t.Errorf("racks %s, voters %v: critical rack %q, repairable %v; want %q, %v", c.racks, c.voters, rack, repairable, c.critical, c.repairable)
+			t.Errorf("racks %s, voters %v: critical rack %q, repairable %v; want %q, %v",
+				c.racks, c.voters, rack, repairable, c.critical, c.repairable)
 		}
 	}
 }
 
 func TestMetadataVotersMaxDependsOnRacks(t *testing.T) {
-	for racks, want := range map[string]int{"aaabc": 3, "aabbc": 5, "aaabbb": 5, "aaabcd": 5, "aaabc-": 5, "aaabcC": 3, "-----": 5} { // the order does not matter
+	// The order does not matter.
+	for racks, want := range map[string]int{
+		"aaabc":  3,
+		"aabbc":  5,
+		"aaabbb": 5,
+		"aaabcd": 5,
+		"aaabc-": 5,
+		"aaabcC": 3,
+		"-----":  5,
+	} {
 		if got := layoutOf(racks).MetadataVotersMax(); got != want {
 			t.Errorf("MetadataVotersMax(racks %s) = %d, want %d", racks, got, want)
 		}

@@ -52,7 +52,8 @@ func (m *placementCommandHandler) unpinPartitions(c *metav1.UnpinPartitions, b *
 		return refusedOutcome(fmt.Errorf("%w: ID %d", ErrUnknownTopic, c.GetTopicId()))
 	}
 	if count := len(t.GetPartitions()); int64(c.GetPartition()) >= int64(count) {
-		return refusedOutcome(invalidFieldErrorf("partition", "partition %d does not exist: the topic has %d partitions", c.GetPartition(), count))
+		return refusedOutcome(invalidFieldErrorf("partition",
+			"partition %d does not exist: the topic has %d partitions", c.GetPartition(), count))
 	}
 	changed := shallowCopyTopic(t)
 	unpinned := 0

@@ -10,11 +10,17 @@ import (
 )
 
 func setRebalancingCmd(enabled bool) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_SetRebalancing{SetRebalancing: &metav1.SetRebalancing{Enabled: enabled}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_SetRebalancing{SetRebalancing: &metav1.SetRebalancing{Enabled: enabled}},
+	})
 }
 
 func unpinCmd(topic uint64, partition *uint32) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_UnpinPartitions{UnpinPartitions: &metav1.UnpinPartitions{TopicId: topic, Partition: partition}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_UnpinPartitions{
+			UnpinPartitions: &metav1.UnpinPartitions{TopicId: topic, Partition: partition},
+		},
+	})
 }
 
 func automaticMoveCmd(group uint64, voters ...uint64) []byte {

@@ -25,9 +25,12 @@ const replicationFactorChangePending = math.MaxUint64
 // Only the metadata has to change, because the recovery has already rewritten the membership in
 // each surviving replica's Raft state. The controller later restores each partition's replication
 // factor.
-func (m *StateMachine) applyDisasterRecovery(c *metav1.Recover, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
+func (m *StateMachine) applyDisasterRecovery(
+	c *metav1.Recover, entryVersion raftcore.Version, b *store.Batch,
+) raftcore.Outcome {
 	if !entryVersion.Has(raftcore.FeatureMinorityRecovery) {
-		return refusedOutcome(invalidFieldErrorf("recover", "cluster version %d does not support disaster recovery", entryVersion))
+		return refusedOutcome(invalidFieldErrorf("recover", "cluster version %d does not support disaster recovery",
+			entryVersion))
 	}
 	if err := m.validateDisasterRecovery(c); err != nil {
 		return refusedOutcome(err)
@@ -49,9 +52,12 @@ func (m *StateMachine) applyDisasterRecovery(c *metav1.Recover, entryVersion raf
 // validateDisasterRecovery checks the whole command before anything is changed.
 func (m *StateMachine) validateDisasterRecovery(c *metav1.Recover) error {
 	if slices.Contains(c.GetLost(), c.GetVoter()) {
-		return invalidFieldErrorf("voter", "node %d is listed as lost, so disaster recovery cannot make it the only voter of the metadata Raft group", c.GetVoter())
+		return invalidFieldErrorf("voter",
+			"node %d is listed as lost, so disaster recovery cannot make it the only voter of the "+
+				"metadata Raft group", c.GetVoter())
 	}
-	if _, err := m.nodeCommandHandler.lookupCurrentNode(c.GetVoter()); err != nil && !m.nodeCommandHandler.isMetadataVoter(c.GetVoter()) {
+	if _, err := m.nodeCommandHandler.lookupCurrentNode(c.GetVoter()); err != nil &&
+		!m.nodeCommandHandler.isMetadataVoter(c.GetVoter()) {
 		return err
 	}
 	for _, g := range c.GetGroups() {
@@ -113,14 +119,21 @@ func (m *placementCommandHandler) resetToSurvivingReplica(g *metav1.Recovered, b
 	only := g.GetReplica()
 	ids := m.withIDsSkippedAfterRecovery(p)
 	next := &metav1.Partition{
-		GroupId: p.GetGroupId(), Replicas: p.GetReplicas(), Members: []*metav1.Replica{only},
-		TargetId: ids.GetTargetId() + 1, NextReplicaId: max(nextReplicaID(ids), only.GetReplicaId()+1), ReplicasWish: replicationFactorChangePending,
-		Cuts: slices.Clone(p.GetCuts()),
+		GroupId:       p.GetGroupId(),
+		Replicas:      p.GetReplicas(),
+		Members:       []*metav1.Replica{only},
+		TargetId:      ids.GetTargetId() + 1,
+		NextReplicaId: max(nextReplicaID(ids), only.GetReplicaId()+1),
+		ReplicasWish:  replicationFactorChangePending,
+		Cuts:          slices.Clone(p.GetCuts()),
 	}
 	if g.GetCut() != nil {
 		next.Cuts = append(next.Cuts, g.GetCut())
 	}
-	order := replicaRemovalOnNode{raftcore.NodeID(only.GetNodeId()), Removal{raftcore.GroupID(p.GetGroupId()), raftcore.ReplicaID(only.GetReplicaId())}}
+	order := replicaRemovalOnNode{
+		raftcore.NodeID(only.GetNodeId()),
+		Removal{raftcore.GroupID(p.GetGroupId()), raftcore.ReplicaID(only.GetReplicaId())},
+	}
 	// The surviving replica may already be scheduled for removal, if an earlier move replaced it
 	// with a replica that is now lost. Cancel that removal.
 	if m.state.Removes(order.node, order.Removal) {

@@ -11,8 +11,16 @@ import (
 // disasterRecoveryCmd returns a disaster recovery command. The only replica that survives is node
 // 1's replica of Raft group 2.
 func disasterRecoveryCmd(lostNodes ...uint64) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_Recover{Recover: &metav1.Recover{Recovery: 9, Lost: lostNodes, Voter: 1, Groups: []*metav1.Recovered{
-		{GroupId: 2, Replica: &metav1.Replica{ReplicaId: 1, NodeId: 1}, Cut: &metav1.Cut{Recovery: 9, Sure: 5, End: 7, Proven: 12}}}}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_Recover{
+			Recover: &metav1.Recover{Recovery: 9, Lost: lostNodes, Voter: 1, Groups: []*metav1.Recovered{
+				{
+					GroupId: 2,
+					Replica: &metav1.Replica{ReplicaId: 1, NodeId: 1},
+					Cut:     &metav1.Cut{Recovery: 9, Sure: 5, End: 7, Proven: 12},
+				}}},
+		},
+	})
 }
 
 func TestDisasterRecoveryKeepsOneReplica(t *testing.T) {
@@ -25,7 +33,8 @@ func TestDisasterRecoveryKeepsOneReplica(t *testing.T) {
 		s := w.machine.State()
 		g := w.partitionRaftGroup()
 		if g.Moving || !slices.Equal(g.Placed(), []Member{{1, 1}}) || g.Copies() != 3 {
-			t.Errorf("Group(2) after recovery = %+v with replication factor %d, want only replica 1 on node 1, no move and factor 3", g, g.Copies())
+			t.Errorf("Group(2) after recovery = %+v with replication factor %d, want only replica 1 on node 1, "+
+				"no move and factor 3", g, g.Copies())
 		}
 		if got := s.Removals(4); !slices.Equal(got, []Removal{{2, 4}}) {
 			t.Errorf("Removals(surviving node 4) after recovery = %v, want [{2 4}]", got)
@@ -57,8 +66,15 @@ func TestDisasterRecoveryIsAtomic(t *testing.T) {
 	w.entryClusterVersion = raftcore.Version6
 	before := w.machine.State()
 	mustBeRejected(t, w.applyCommand(disasterRecoveryCmd(1, 2)))
-	unknown := &metav1.Recover{Recovery: 9, Lost: []uint64{2}, Voter: 1, Groups: []*metav1.Recovered{{GroupId: 99, Replica: &metav1.Replica{ReplicaId: 1, NodeId: 1}}}}
-	mustBeRejected(t, w.applyCommand(encodeCommand(&metav1.Command{Command: &metav1.Command_Recover{Recover: unknown}})))
+	unknown := &metav1.Recover{
+		Recovery: 9,
+		Lost:     []uint64{2},
+		Voter:    1,
+		Groups:   []*metav1.Recovered{{GroupId: 99, Replica: &metav1.Replica{ReplicaId: 1, NodeId: 1}}},
+	}
+	mustBeRejected(t, w.applyCommand(encodeCommand(&metav1.Command{
+		Command: &metav1.Command_Recover{Recover: unknown},
+	})))
 	if w.machine.State() != before {
 		t.Error("a rejected recovery changed the state, want it unchanged")
 	}

@@ -11,7 +11,9 @@ import (
 )
 
 func removeNodeEvictingOldestCmd(node uint64) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: node, Force: true, Forget: true}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: node, Force: true, Forget: true}},
+	})
 }
 
 // newFixtureWithRemovedNodes returns a fixture whose list of removed nodes is full, and the ID of
@@ -26,7 +28,10 @@ func newFixtureWithRemovedNodes(t *testing.T) (w *fixture, last uint64) {
 	w.mustApplyCommand(moveReplicasCmd(1, 1, 2, 3))
 	var b store.Batch
 	for last = 4; last < 4+RemovedNodeHistoryMax; last++ {
-		putProtoMessage(&b, w.machine.storeKeyForIDs(removedNodeKeySpace, last), &metav1.RemovedNode{NodeId: last, StoreId: fmt.Sprint("store ", last)})
+		putProtoMessage(&b, w.machine.storeKeyForIDs(removedNodeKeySpace, last), &metav1.RemovedNode{
+			NodeId:  last,
+			StoreId: fmt.Sprint("store ", last),
+		})
 	}
 	w.commitBatch(&b)
 	w.reopenStateMachine()
@@ -37,7 +42,8 @@ func TestRemovedNodeRejectedAfterListOverflow(t *testing.T) {
 	w, last := newFixtureWithRemovedNodes(t)
 	w.mustApplyCommand(joinNodeCmd("one more"))
 	if err := mustBeRejected(t, w.applyCommand(removeNodeCmd(last+1, true))); !errors.Is(err, ErrClusterLimitReached) {
-		t.Fatalf("RemoveNode without eviction when the removed-node list is full = %v, want ErrClusterLimitReached", err)
+		t.Fatalf("RemoveNode without eviction when the removed-node list is full = %v, want ErrClusterLimitReached",
+			err)
 	}
 	// The list of removed nodes is full, so this removal evicts the record with the lowest node ID,
 	// which is node 4.
@@ -55,7 +61,11 @@ func TestRemovedNodeRejectedAfterListOverflow(t *testing.T) {
 			if !removed || s.Vouches(raftcore.MetadataGroup, raftcore.ReplicaID(id), id) || s.Vouches(2, 1, id) {
 				t.Errorf("Removed(node %d) = %v, want true, and Vouches() false for its replicas", id, removed)
 			}
-			err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: uint64(id), StoreId: "s", StartNumber: 9})))
+			err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{
+				NodeId:      uint64(id),
+				StoreId:     "s",
+				StartNumber: 9,
+			})))
 			if !errors.Is(err, ErrNodeRemoved) {
 				t.Errorf("RegisterNode(removed node %d) = %v, want ErrNodeRemoved", id, err)
 			}

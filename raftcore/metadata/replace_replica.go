@@ -16,9 +16,13 @@ import (
 // The replacement is an ordinary replica move, so the old replica stays in the voter set until the
 // new one has caught up. Until then the metadata lists two replicas on the node, but only the new
 // one runs.
-func (m *placementCommandHandler) replaceReplica(c *metav1.ReplaceReplica, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
+func (m *placementCommandHandler) replaceReplica(
+	c *metav1.ReplaceReplica, entryVersion raftcore.Version, b *store.Batch,
+) raftcore.Outcome {
 	if !entryVersion.Has(raftcore.FeatureReplaceCorruptReplica) {
-		return refusedOutcome(invalidFieldErrorf("replace_replica", "cluster version %d does not support replacing a replica on the same node; upgrade all nodes, then run mrctl cluster finalize", entryVersion))
+		return refusedOutcome(invalidFieldErrorf("replace_replica",
+			"cluster version %d does not support replacing a replica on the same node; "+
+				"upgrade all nodes, then run mrctl cluster finalize", entryVersion))
 	}
 	p := m.state.partition(raftcore.GroupID(c.GetGroupId()))
 	if p == nil {

@@ -28,7 +28,8 @@ func TestReplaceReplicaAssignsNewID(t *testing.T) {
 	}
 	s := w.machine.State()
 	if s.Removals(3) != nil || !s.Vouches(2, 3, 3) || !s.Vouches(2, 4, 3) {
-		t.Errorf("during the replacement: removals on node 3 = %v, Vouches(old, new) = %v, %v, want none, true, true", s.Removals(3), s.Vouches(2, 3, 3), s.Vouches(2, 4, 3))
+		t.Errorf("during the replacement: removals on node 3 = %v, Vouches(old, new) = %v, %v, want none, true, true",
+			s.Removals(3), s.Vouches(2, 3, 3), s.Vouches(2, 4, 3))
 	}
 	if o := w.applyCommand(replaceReplicaCmd(2, 3)); o.Verdict != raftcore.Duplicate {
 		t.Errorf("repeated ReplaceReplica = %v, want Duplicate", o.Verdict)

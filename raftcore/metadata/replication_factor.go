@@ -60,9 +60,12 @@ type topicCommandHandler struct {
 //
 // Any change requires cluster version 3. Older builds would ignore the new replication factor in an
 // AlterTopic command, so their state would diverge.
-func (m *topicCommandHandler) validateReplicationFactorChange(t *metav1.Topic, replicas uint32, entryVersion raftcore.Version) error {
+func (m *topicCommandHandler) validateReplicationFactorChange(
+	t *metav1.Topic, replicas uint32, entryVersion raftcore.Version,
+) error {
 	if !entryVersion.Has(raftcore.FeatureAlterReplicationFactor) {
-		return invalidFieldErrorf("replicas", "cluster version %d does not support changing the replication factor; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
+		return invalidFieldErrorf("replicas", "cluster version %d does not support changing the replication factor; "+
+			"upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
 	if err := ValidateTopic(t.GetName(), uint32(len(t.GetPartitions())), replicas); err != nil {
 		return err

@@ -57,10 +57,15 @@ func TestReplicaCountFollowsLatestRequest(t *testing.T) {
 func TestAlterReplicationFactorRequiresVersion3(t *testing.T) {
 	w := newFixtureWithNodes(t, "", "", "")
 	w.mustApplyCommand(createTopicCmd(1, "t", 1, 3))
-	both := encodeCommand(&metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: 1, Replicas: proto.Uint32(1), RetentionMs: proto.Int64(7)}}})
+	both := encodeCommand(&metav1.Command{
+		Command: &metav1.Command_AlterTopic{
+			AlterTopic: &metav1.AlterTopic{TopicId: 1, Replicas: proto.Uint32(1), RetentionMs: proto.Int64(7)},
+		},
+	})
 	checkCommandRejected(t, w, both, ErrInvalid)
 	if topic, _ := w.machine.State().Topic(1); topic.GetConfig().GetRetentionMs() != 0 {
-		t.Errorf("retention after a rejected AlterTopic = %d ms, want 0 (unchanged)", topic.GetConfig().GetRetentionMs())
+		t.Errorf("retention after a rejected AlterTopic = %d ms, want 0 (unchanged)",
+			topic.GetConfig().GetRetentionMs())
 	}
 	w.entryClusterVersion = raftcore.Version3
 	topic := w.mustApplyCommand(both).(*metav1.Topic)

@@ -44,7 +44,10 @@ type CleanupPolicies struct{ Compact, Delete bool }
 func CleanupPolicyOf(c *metav1.TopicConfig) CleanupPolicies {
 	value, set := LookupSetting(c, SettingCleanupPolicy)
 	items := strings.Split(value, ",")
-	return CleanupPolicies{Compact: slices.Contains(items, CompactPolicy), Delete: !set || slices.Contains(items, DeletePolicy)}
+	return CleanupPolicies{
+		Compact: slices.Contains(items, CompactPolicy),
+		Delete:  !set || slices.Contains(items, DeletePolicy),
+	}
 }
 
 // isCompactedAfterAlter reports whether compaction is on for a topic after the command c has
@@ -53,7 +56,9 @@ func CleanupPolicyOf(c *metav1.TopicConfig) CleanupPolicies {
 // Earlier releases accepted cleanup.policy=compact but never compacted. Compaction of a topic from
 // such a release starts only when an operator opts in or changes the policy. Setting the same
 // policy again does not count as a change, because tools such as MirrorMaker do that periodically.
-func isCompactedAfterAlter(before, after *metav1.TopicConfig, c *metav1.AlterTopic, entryVersion raftcore.Version) bool {
+func isCompactedAfterAlter(
+	before, after *metav1.TopicConfig, c *metav1.AlterTopic, entryVersion raftcore.Version,
+) bool {
 	switch policy := CleanupPolicyOf(after); {
 	case c.Compacting != nil:
 		return c.GetCompacting()
@@ -69,11 +74,16 @@ func validateCleanupPolicy(c *metav1.TopicConfig, entryVersion raftcore.Version)
 	policy, _ := LookupSetting(c, SettingCleanupPolicy)
 	switch supported := entryVersion.Has(raftcore.FeatureCompaction); {
 	case !supported && policy == CompactPolicy && (c.GetRetentionMs() != 0 || c.GetRetentionBytes() != 0):
-		return invalidFieldErrorf("settings", "%s=%s keeps all records and cannot be combined with a retention limit; remove one of the two", SettingCleanupPolicy, CompactPolicy)
+		return invalidFieldErrorf("settings",
+			"%s=%s keeps all records and cannot be combined with a retention limit; remove one of the two",
+			SettingCleanupPolicy, CompactPolicy)
 	case c.GetCompacting() && !supported:
-		return invalidFieldErrorf("compacting", "cluster version %d does not support log compaction; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
+		return invalidFieldErrorf("compacting",
+			"cluster version %d does not support log compaction; "+
+				"upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	case c.GetCompacting() && !CleanupPolicyOf(c).Compact:
-		return invalidFieldErrorf("compacting", "cannot turn on compaction, because the topic's %s does not include %s", SettingCleanupPolicy, CompactPolicy)
+		return invalidFieldErrorf("compacting", "cannot turn on compaction, because the topic's %s does not include %s",
+			SettingCleanupPolicy, CompactPolicy)
 	}
 	return nil
 }
@@ -83,7 +93,9 @@ func validateCleanupPolicy(c *metav1.TopicConfig, entryVersion raftcore.Version)
 func MergeSettings(settings, changes []*metav1.TopicSetting) []*metav1.TopicSetting {
 	next := slices.Clone(settings)
 	for _, c := range changes {
-		i, ok := slices.BinarySearchFunc(next, c.GetName(), func(s *metav1.TopicSetting, name string) int { return strings.Compare(s.GetName(), name) })
+		i, ok := slices.BinarySearchFunc(next, c.GetName(), func(s *metav1.TopicSetting, name string) int {
+			return strings.Compare(s.GetName(), name)
+		})
 		switch {
 		case c.Value == nil && ok:
 			next = slices.Delete(next, i, i+1)
@@ -149,7 +161,10 @@ func preserveInactiveRetention(c *metav1.TopicConfig, entryVersion raftcore.Vers
 	}
 	mark := func(name string, limit int64) {
 		if _, set := LookupSetting(c, name); !set && limit > 0 {
-			c.Settings = MergeSettings(c.GetSettings(), []*metav1.TopicSetting{{Name: name, Value: new(strconv.FormatInt(limit, 10))}})
+			c.Settings = MergeSettings(c.GetSettings(), []*metav1.TopicSetting{{
+				Name:  name,
+				Value: new(strconv.FormatInt(limit, 10)),
+			}})
 		}
 	}
 	mark(SettingRetentionMs, c.GetRetentionMs())
@@ -160,7 +175,9 @@ func preserveInactiveRetention(c *metav1.TopicConfig, entryVersion raftcore.Vers
 // FeatureTopicSettings, because older builds would ignore them.
 func checkSettingsSupported(settings []*metav1.TopicSetting, entryVersion raftcore.Version) error {
 	if len(settings) > 0 && !entryVersion.Has(raftcore.FeatureTopicSettings) {
-		return invalidFieldErrorf("settings", "cluster version %d does not support topic settings; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
+		return invalidFieldErrorf("settings",
+			"cluster version %d does not support topic settings; "+
+				"upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
 	return nil
 }
@@ -172,9 +189,12 @@ func validateSettings(c *metav1.TopicConfig) error {
 	for i, s := range c.GetSettings() {
 		switch {
 		case s.GetName() == "" || s.Value == nil || len(s.GetName())+len(s.GetValue()) > SettingBytesMax:
-			return invalidFieldErrorf("settings", "each topic setting needs a name and a value, which together must not exceed %d bytes", SettingBytesMax)
+			return invalidFieldErrorf("settings",
+				"each topic setting needs a name and a value, which together must not exceed %d bytes", SettingBytesMax)
 		case i > 0 && s.GetName() <= c.GetSettings()[i-1].GetName():
-			return invalidFieldErrorf("settings", "topic setting %.80q is listed twice or out of order: list each setting once, sorted by name", s.GetName())
+			return invalidFieldErrorf("settings",
+				"topic setting %.80q is listed twice or out of order: list each setting once, sorted by name",
+				s.GetName())
 		}
 	}
 	return nil

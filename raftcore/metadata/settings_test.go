@@ -37,7 +37,10 @@ func TestSettingsPersistUntilDeleted(t *testing.T) {
 		{"a", "b=3 c="},
 		{"nobody", "b=3 c="},
 	} {
-		w.mustApplyCommand(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, Settings: parseSettings(strings.Fields(x.change)...)}))
+		w.mustApplyCommand(alterTopicCmd(&metav1.AlterTopic{
+			TopicId:  1,
+			Settings: parseSettings(strings.Fields(x.change)...),
+		}))
 		// Changing only the retention must not affect the settings.
 		w.mustApplyCommand(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, RetentionMs: proto.Int64(5)}))
 		w.reopenStateMachine()
@@ -53,11 +56,24 @@ func TestRetentionChangeUpdatesKafkaSettings(t *testing.T) {
 	w := newFixtureWithNodes(t, "")
 	w.entryClusterVersion = raftcore.Version4
 	w.mustApplyCommand(createTopicCmd(1, "t", 1, 1))
-	w.mustApplyCommand(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, RetentionMs: proto.Int64(5), Settings: parseSettings("retention.ms=5")}))
-	w.mustApplyCommand(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, RetentionMs: proto.Int64(7), RetentionBytes: proto.Int64(9)}))
+	w.mustApplyCommand(alterTopicCmd(&metav1.AlterTopic{
+		TopicId:     1,
+		RetentionMs: proto.Int64(5),
+		Settings:    parseSettings("retention.ms=5"),
+	}))
+	w.mustApplyCommand(alterTopicCmd(&metav1.AlterTopic{
+		TopicId:        1,
+		RetentionMs:    proto.Int64(7),
+		RetentionBytes: proto.Int64(9),
+	}))
 	topic, _ := w.machine.State().Topic(1)
-	if !proto.Equal(topic.GetConfig(), &metav1.TopicConfig{RetentionMs: 7, RetentionBytes: 9, Settings: parseSettings("retention.ms=7")}) {
-		t.Errorf("topic config after a retention change = %v, want 7 ms, 9 bytes and only the setting retention.ms=7", topic.GetConfig())
+	if !proto.Equal(topic.GetConfig(), &metav1.TopicConfig{
+		RetentionMs:    7,
+		RetentionBytes: 9,
+		Settings:       parseSettings("retention.ms=7"),
+	}) {
+		t.Errorf("topic config after a retention change = %v, want 7 ms, 9 bytes and only the setting retention.ms=7",
+			topic.GetConfig())
 	}
 }
 
@@ -68,16 +84,23 @@ func TestAlterTopicRejectsInvalidSettings(t *testing.T) {
 		before       string
 		change       *metav1.AlterTopic
 	}{
-		{"in an entry that earlier builds read", raftcore.Version3, "", &metav1.AlterTopic{Settings: parseSettings("a=1")}},
+		{"in an entry that earlier builds read",
+			raftcore.Version3, "", &metav1.AlterTopic{Settings: parseSettings("a=1")}},
 		{"without a name", raftcore.Version4, "", &metav1.AlterTopic{Settings: parseSettings("=1")}},
-		{"of a kilobyte", raftcore.Version4, "", &metav1.AlterTopic{Settings: parseSettings("a=" + strings.Repeat("x", SettingBytesMax))}},
-		{"compacted with a retention", raftcore.Version4, "", &metav1.AlterTopic{RetentionMs: proto.Int64(1), Settings: parseSettings("cleanup.policy=compact")}},
-		{"a retention for what is compacted", raftcore.Version4, "cleanup.policy=compact", &metav1.AlterTopic{RetentionBytes: proto.Int64(1)}},
+		{"of a kilobyte", raftcore.Version4, "",
+			&metav1.AlterTopic{Settings: parseSettings("a=" + strings.Repeat("x", SettingBytesMax))}},
+		{"compacted with a retention", raftcore.Version4, "",
+			&metav1.AlterTopic{RetentionMs: proto.Int64(1), Settings: parseSettings("cleanup.policy=compact")}},
+		{"a retention for what is compacted",
+			raftcore.Version4, "cleanup.policy=compact", &metav1.AlterTopic{RetentionBytes: proto.Int64(1)}},
 	} {
 		w := newFixtureWithNodes(t, "")
 		w.entryClusterVersion = raftcore.Version4
 		w.mustApplyCommand(createTopicCmd(1, "t", 1, 1))
-		w.mustApplyCommand(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, Settings: parseSettings(strings.Fields(x.before)...)}))
+		w.mustApplyCommand(alterTopicCmd(&metav1.AlterTopic{
+			TopicId:  1,
+			Settings: parseSettings(strings.Fields(x.before)...),
+		}))
 		before, _ := w.machine.State().Topic(1)
 		w.entryClusterVersion = x.entryVersion
 		x.change.TopicId = 1
@@ -102,7 +125,9 @@ func TestCreateTopicWithSettings(t *testing.T) {
 		t.Errorf("CreateTopic with settings at cluster version 3 = %v, want Refused", o.Verdict)
 	}
 	w.entryClusterVersion = raftcore.Version4
-	for _, list := range [][]*metav1.TopicSetting{parseSettings("b=1", "a=1"), parseSettings("a=1", "a=2"), parseSettings("a")} {
+	for _, list := range [][]*metav1.TopicSetting{
+		parseSettings("b=1", "a=1"), parseSettings("a=1", "a=2"), parseSettings("a"),
+	} {
 		if o := w.applyCommand(with(&metav1.TopicConfig{Settings: list})); o.Verdict != raftcore.Refused {
 			t.Errorf("CreateTopic(settings %v) = %v, want Refused", list, o.Verdict)
 		}

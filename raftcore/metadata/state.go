@@ -125,14 +125,17 @@ func (s *State) raftGroupOfPartition(t *metav1.Topic, partition uint32) Group {
 // Partition returns the topic and partition index of a Raft group. Unlike Group, it does not
 // allocate.
 func (s *State) Partition(id raftcore.GroupID) (*metav1.Topic, uint32, bool) {
-	i, ok := slices.BinarySearchFunc(s.raftGroupIDRanges, id, func(r raftGroupRange, id raftcore.GroupID) int { return cmp.Compare(r.firstGroup, id) })
+	i, ok := slices.BinarySearchFunc(s.raftGroupIDRanges, id, func(r raftGroupRange, id raftcore.GroupID) int {
+		return cmp.Compare(r.firstGroup, id)
+	})
 	if !ok {
 		i-- // the last range that starts before id
 	}
 	if i < 0 || id >= s.raftGroupIDRanges[i].end() {
 		return nil, 0, false
 	}
-	return s.topicOf(s.raftGroupIDRanges[i]), s.raftGroupIDRanges[i].firstPartition + uint32(id-s.raftGroupIDRanges[i].firstGroup), true
+	return s.topicOf(s.raftGroupIDRanges[i]), s.raftGroupIDRanges[i].firstPartition +
+		uint32(id-s.raftGroupIDRanges[i].firstGroup), true
 }
 
 // Groups calls f for the Raft group of every partition and coordinator, in ID order, until f

@@ -96,7 +96,8 @@ func checkStateLookups(t testingT, s *State) {
 	last := raftcore.MetadataGroup
 	s.Groups(func(g Group) bool {
 		got, ok := s.Group(g.ID)
-		if !ok || g.ID <= last || got.Topic != g.Topic || got.Partition != g.Partition || !slices.Equal(got.Replicas, g.Replicas) {
+		if !ok || g.ID <= last || got.Topic != g.Topic || got.Partition != g.Partition ||
+			!slices.Equal(got.Replicas, g.Replicas) {
 			t.Fatalf("Group(%d) = %+v, want %+v with an ID above %d", g.ID, got, g, last)
 		}
 		checkGroupPlacement(t, s, g)
@@ -104,8 +105,10 @@ func checkStateLookups(t testingT, s *State) {
 		return true
 	})
 	next := s.Allocators().Group
-	if groups != s.partitionCount+len(s.Coordinators().GetPartitions()) || last >= next || len(s.TopicsByName()) != len(s.Topics()) || len(s.TopicsAfter(0)) != len(s.Topics()) {
-		t.Fatalf("Groups() listed %d groups up to ID %d, want one per partition, IDs below allocators %+v, and %d topics in every topic list", groups, last, s.Allocators(), len(s.Topics()))
+	if groups != s.partitionCount+len(s.Coordinators().GetPartitions()) || last >= next ||
+		len(s.TopicsByName()) != len(s.Topics()) || len(s.TopicsAfter(0)) != len(s.Topics()) {
+		t.Fatalf("Groups() listed %d groups up to ID %d, want one per partition, IDs below allocators %+v, "+
+			"and %d topics in every topic list", groups, last, s.Allocators(), len(s.Topics()))
 	}
 	for _, unknown := range []raftcore.GroupID{0, raftcore.MetadataGroup, next, next + 1<<40} {
 		if _, ok := s.Group(unknown); ok {
@@ -141,12 +144,14 @@ func checkGroupPlacement(t testingT, s *State, g Group) {
 		}
 		_, removed := s.Removed(m.Node)
 		if s.Vouches(g.ID, m.ID, m.Node) == removed || s.Vouches(g.ID, m.ID, m.Node+100) {
-			t.Fatalf("Vouches(group %d, replica %d) = %v on its node %d and %v on another, want %v and false", g.ID, m.ID, s.Vouches(g.ID, m.ID, m.Node), m.Node, s.Vouches(g.ID, m.ID, m.Node+100), !removed)
+			t.Fatalf("Vouches(group %d, replica %d) = %v on its node %d and %v on another, want %v and false",
+				g.ID, m.ID, s.Vouches(g.ID, m.ID, m.Node), m.Node, s.Vouches(g.ID, m.ID, m.Node+100), !removed)
 		}
 		born := false
 		s.Births(m.Node, func(id raftcore.GroupID, r raftcore.ReplicaID) { born = born || id == g.ID && r == m.ID })
 		if want := !slices.Contains(g.Replicas, m) && !slices.Contains(g.Leaving, m); born != want {
-			t.Fatalf("group %d: replica %d is listed for creation by Births(node %d) = %v, want %v", g.ID, m.ID, m.Node, born, want)
+			t.Fatalf("group %d: replica %d is listed for creation by Births(node %d) = %v, want %v",
+				g.ID, m.ID, m.Node, born, want)
 		}
 	}
 	if open, ok := s.Target(g.ID); ok != g.Moving || ok && !slices.Equal(open.Voters, g.Open.Voters) {
@@ -174,7 +179,10 @@ func TestEmptyStateLookupsFail(t *testing.T) {
 }
 
 func TestGroupMapsReplicasToNodes(t *testing.T) {
-	g := RaftGroupOfPartition(&metav1.Partition{GroupId: 9, Replicas: []*metav1.Replica{{ReplicaId: 1, NodeId: 5}, {ReplicaId: 2, NodeId: 4}}})
+	g := RaftGroupOfPartition(&metav1.Partition{
+		GroupId:  9,
+		Replicas: []*metav1.Replica{{ReplicaId: 1, NodeId: 5}, {ReplicaId: 2, NodeId: 4}},
+	})
 	if n, ok := g.Node(2); !ok || n != 4 {
 		t.Errorf("Node(replica 2) = %d, %v, want 4, true", n, ok)
 	}

@@ -48,7 +48,9 @@ func withNode(s *State, n *metav1.Node) *State {
 // removals.
 func withoutNode(s *State, n *metav1.RemovedNode) *State {
 	next := *s
-	next.nodes = slices.DeleteFunc(slices.Clone(s.nodes), func(m *metav1.Node) bool { return m.GetNodeId() == n.GetNodeId() })
+	next.nodes = slices.DeleteFunc(slices.Clone(s.nodes), func(m *metav1.Node) bool {
+		return m.GetNodeId() == n.GetNodeId()
+	})
 	i, _ := slices.BinarySearchFunc(s.removedNodes, n.GetNodeId(), compareRemovedNode)
 	next.removedNodes = slices.Insert(slices.Clone(s.removedNodes), i, n)
 	next.pendingReplicaRemovals = maps.Clone(s.pendingReplicaRemovals)
@@ -86,9 +88,17 @@ func withTopic(s *State, t *metav1.Topic) *State {
 // shallowCopyTopic returns a copy of t whose fields the caller may reassign. Slices and messages
 // are shared with t.
 func shallowCopyTopic(t *metav1.Topic) *metav1.Topic {
-	return &metav1.Topic{TopicId: t.GetTopicId(), Name: t.GetName(), Partitions: t.GetPartitions(), Replicas: t.GetReplicas(),
-		RequestId: t.GetRequestId(), Config: t.GetConfig(), ReplicasWish: t.GetReplicasWish(), FirstOffsets: t.GetFirstOffsets(),
-		UndeletedMs: t.GetUndeletedMs()}
+	return &metav1.Topic{
+		TopicId:      t.GetTopicId(),
+		Name:         t.GetName(),
+		Partitions:   t.GetPartitions(),
+		Replicas:     t.GetReplicas(),
+		RequestId:    t.GetRequestId(),
+		Config:       t.GetConfig(),
+		ReplicasWish: t.GetReplicasWish(),
+		FirstOffsets: t.GetFirstOffsets(),
+		UndeletedMs:  t.GetUndeletedMs(),
+	}
 }
 
 func withCoordinatorTopic(s *State, t *metav1.Topic) *State {
@@ -133,7 +143,9 @@ func withoutTopic(s *State, t *metav1.Topic) *State {
 	next.topicsByName = slices.DeleteFunc(slices.Clone(s.topicsByName), sameID)
 	next.partitionCount -= len(t.GetPartitions())
 	gone := raftGroupRangesOf(t)
-	next.raftGroupIDRanges = slices.DeleteFunc(slices.Clone(s.raftGroupIDRanges), func(r raftGroupRange) bool { return r.topicID == t.GetTopicId() })
+	next.raftGroupIDRanges = slices.DeleteFunc(slices.Clone(s.raftGroupIDRanges), func(r raftGroupRange) bool {
+		return r.topicID == t.GetTopicId()
+	})
 	next.movedRaftGroups = slices.DeleteFunc(slices.Clone(s.movedRaftGroups), func(g raftcore.GroupID) bool {
 		return slices.ContainsFunc(gone, func(r raftGroupRange) bool { return g >= r.firstGroup && g < r.end() })
 	})
@@ -151,7 +163,9 @@ func withUndeletedTopic(s *State, t *metav1.Topic) *State {
 	next.partitionCount += len(t.GetPartitions())
 	next.raftGroupIDRanges = append(slices.Clone(s.raftGroupIDRanges), raftGroupRangesOf(t)...)
 	next.movedRaftGroups = slices.Clone(s.movedRaftGroups)
-	slices.SortFunc(next.raftGroupIDRanges, func(a, b raftGroupRange) int { return cmp.Compare(a.firstGroup, b.firstGroup) })
+	slices.SortFunc(next.raftGroupIDRanges, func(a, b raftGroupRange) int {
+		return cmp.Compare(a.firstGroup, b.firstGroup)
+	})
 	for _, p := range t.GetPartitions() {
 		if p.GetTargetId() > 0 {
 			next.movedRaftGroups = append(next.movedRaftGroups, raftcore.GroupID(p.GetGroupId()))
@@ -170,7 +184,9 @@ func withDeletedTopic(s *State, d *metav1.DeletedTopic) *State {
 
 func withoutDeletedTopic(s *State, d *metav1.DeletedTopic) *State {
 	next := *s
-	next.deletedTopics = slices.DeleteFunc(slices.Clone(s.deletedTopics), func(o *metav1.DeletedTopic) bool { return o == d })
+	next.deletedTopics = slices.DeleteFunc(slices.Clone(s.deletedTopics), func(o *metav1.DeletedTopic) bool {
+		return o == d
+	})
 	return &next
 }
 

@@ -28,7 +28,9 @@ type placementCommandHandler struct {
 //   - It replaces an automatic move that is in progress.
 //   - It pins the partition, so that automatic rebalancing skips it. Any other move unpins the
 //     partition.
-func (m *placementCommandHandler) startReplicaMove(c *metav1.SetTarget, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
+func (m *placementCommandHandler) startReplicaMove(
+	c *metav1.SetTarget, entryVersion raftcore.Version, b *store.Batch,
+) raftcore.Outcome {
 	if raftcore.GroupID(c.GetGroupId()) == raftcore.MetadataGroup {
 		return m.setMetadataVoters(c.GetVoters(), b)
 	}
@@ -40,19 +42,28 @@ func (m *placementCommandHandler) startReplicaMove(c *metav1.SetTarget, entryVer
 		return refusedOutcome(err)
 	}
 	supportsRebalancing := entryVersion.Has(raftcore.FeatureRebalancing)
-	if supportsRebalancing && c.GetReason() != metav1.MoveReason_MOVE_REASON_UNSPECIFIED && (p.GetPinned() || !RebalancingEnabled(m.state)) {
+	if supportsRebalancing && c.GetReason() != metav1.MoveReason_MOVE_REASON_UNSPECIFIED &&
+		(p.GetPinned() || !RebalancingEnabled(m.state)) {
 		return refusedOutcome(fmt.Errorf("%w: Raft group %d", ErrAutomaticMoveDisabled, c.GetGroupId()))
 	}
 	if expected := c.GetExpectedTargetId(); supportsRebalancing && expected != 0 && expected != p.GetTargetId() {
-		return refusedOutcome(invalidFieldErrorf("expected_target_id", "the Raft group's latest move has ID %d, not %d", p.GetTargetId(), expected))
+		return refusedOutcome(invalidFieldErrorf("expected_target_id", "the Raft group's latest move has ID %d, not %d",
+			p.GetTargetId(), expected))
 	}
 	overridesAutomatic := c.GetOrdered() && p.GetTarget().GetReason() != metav1.MoveReason_MOVE_REASON_UNSPECIFIED
 	same := sameNodes(desiredReplicas(p), c.GetVoters())
-	if same && !overridesAutomatic && (!c.GetOrdered() || slices.EqualFunc(desiredReplicas(p), c.GetVoters(), func(r *metav1.Replica, n uint64) bool { return r.GetNodeId() == n })) {
+	if same && !overridesAutomatic &&
+		(!c.GetOrdered() ||
+			slices.EqualFunc(desiredReplicas(p), c.GetVoters(), func(r *metav1.Replica, n uint64) bool {
+				return r.GetNodeId() == n
+			})) {
 		if supportsRebalancing && c.GetOrdered() && !p.GetPinned() {
 			return m.pinWithoutMoving(p, b)
 		}
-		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: &Target{ID: p.GetTargetId(), Voters: membersOf(desiredReplicas(p))}}
+		return raftcore.Outcome{
+			Verdict: raftcore.Duplicate,
+			Value:   &Target{ID: p.GetTargetId(), Voters: membersOf(desiredReplicas(p))},
+		}
 	}
 	if p.GetTarget() != nil && !c.GetSupersede() && !overridesAutomatic && !same {
 		open := Target{ID: p.GetTargetId(), Voters: membersOf(desiredReplicas(p))}
@@ -94,7 +105,8 @@ func (m *placementCommandHandler) setMetadataVoters(nodes []uint64, b *store.Bat
 		}
 	}
 	verdict := raftcore.Duplicate
-	if before == nil || !slices.Equal(slices.Sorted(slices.Values(before.GetNodeIds())), slices.Sorted(slices.Values(nodes))) {
+	if before == nil ||
+		!slices.Equal(slices.Sorted(slices.Values(before.GetNodeIds())), slices.Sorted(slices.Values(nodes))) {
 		m.nodeHandler.putMetadataVoters(slices.Clone(nodes), b)
 		verdict = raftcore.Accepted
 	}
@@ -104,7 +116,8 @@ func (m *placementCommandHandler) setMetadataVoters(nodes []uint64, b *store.Bat
 
 func validateVoters(nodes []uint64, votersMax int) error {
 	if len(nodes) < 1 || len(nodes) > votersMax {
-		return invalidFieldErrorf("voters", "%d nodes are listed as voters, but the Raft group must have 1 to %d", len(nodes), votersMax)
+		return invalidFieldErrorf("voters", "%d nodes are listed as voters, but the Raft group must have 1 to %d",
+			len(nodes), votersMax)
 	}
 	for i, n := range nodes {
 		if n == 0 {
@@ -222,13 +235,20 @@ func (m *placementCommandHandler) completeReplicaMove(c *metav1.GroupSettled, b 
 	case p == nil:
 		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownRaftGroup, c.GetGroupId()))
 	case c.GetTargetId() > p.GetTargetId() || c.GetTargetId() == 0:
-		return refusedOutcome(invalidFieldErrorf("target_id", "unknown replica move ID %d: the Raft group's latest move has ID %d", c.GetTargetId(), p.GetTargetId()))
+		return refusedOutcome(invalidFieldErrorf("target_id",
+			"unknown replica move ID %d: the Raft group's latest move has ID %d", c.GetTargetId(), p.GetTargetId()))
 	case p.GetTarget() == nil || c.GetTargetId() != p.GetTargetId():
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
 	after := &metav1.Partition{
-		GroupId: p.GetGroupId(), Replicas: p.GetReplicas(), Members: p.GetTarget().GetVoters(),
-		TargetId: p.GetTargetId(), NextReplicaId: p.GetNextReplicaId(), ReplicasWish: p.GetReplicasWish(), Cuts: p.GetCuts(), Pinned: p.GetPinned(),
+		GroupId:       p.GetGroupId(),
+		Replicas:      p.GetReplicas(),
+		Members:       p.GetTarget().GetVoters(),
+		TargetId:      p.GetTargetId(),
+		NextReplicaId: p.GetNextReplicaId(),
+		ReplicasWish:  p.GetReplicasWish(),
+		Cuts:          p.GetCuts(),
+		Pinned:        p.GetPinned(),
 	}
 	m.scheduleReplicaRemovals(p, after.GetMembers(), b)
 	m.putPartition(p, after, b)
@@ -243,7 +263,10 @@ func (m *placementCommandHandler) scheduleReplicaRemovals(p *metav1.Partition, k
 		if _, ok := m.state.Node(raftcore.NodeID(r.GetNodeId())); !ok || containsReplica(keep, r) {
 			continue
 		}
-		removals = append(removals, replicaRemovalOnNode{raftcore.NodeID(r.GetNodeId()), Removal{raftcore.GroupID(p.GetGroupId()), raftcore.ReplicaID(r.GetReplicaId())}})
+		removals = append(removals, replicaRemovalOnNode{
+			raftcore.NodeID(r.GetNodeId()),
+			Removal{raftcore.GroupID(p.GetGroupId()), raftcore.ReplicaID(r.GetReplicaId())},
+		})
 		putProtoMessage(b, m.storeKeyForIDs(replicaRemovalKeySpace, r.GetNodeId(), p.GetGroupId(), r.GetReplicaId()),
 			&metav1.Removal{NodeId: r.GetNodeId(), GroupId: p.GetGroupId(), ReplicaId: r.GetReplicaId()})
 	}
@@ -253,7 +276,10 @@ func (m *placementCommandHandler) scheduleReplicaRemovals(p *metav1.Partition, k
 // confirmReplicaDeleted records that a node has deleted a replica. If the replica was not scheduled
 // for removal, nothing changes and the outcome is raftcore.Duplicate.
 func (m *placementCommandHandler) confirmReplicaDeleted(c *metav1.ReplicaGone, b *store.Batch) raftcore.Outcome {
-	o := replicaRemovalOnNode{raftcore.NodeID(c.GetNodeId()), Removal{raftcore.GroupID(c.GetGroupId()), raftcore.ReplicaID(c.GetReplicaId())}}
+	o := replicaRemovalOnNode{
+		raftcore.NodeID(c.GetNodeId()),
+		Removal{raftcore.GroupID(c.GetGroupId()), raftcore.ReplicaID(c.GetReplicaId())},
+	}
 	if !m.state.Removes(o.node, o.Removal) {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
@@ -264,5 +290,6 @@ func (m *placementCommandHandler) confirmReplicaDeleted(c *metav1.ReplicaGone, b
 
 // sameNodes reports whether the replicas are on exactly the given nodes, in any order.
 func sameNodes(replicas []*metav1.Replica, nodes []uint64) bool {
-	return len(replicas) == len(nodes) && !slices.ContainsFunc(replicas, func(r *metav1.Replica) bool { return !slices.Contains(nodes, r.GetNodeId()) })
+	return len(replicas) == len(nodes) &&
+		!slices.ContainsFunc(replicas, func(r *metav1.Replica) bool { return !slices.Contains(nodes, r.GetNodeId()) })
 }

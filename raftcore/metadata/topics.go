@@ -10,20 +10,30 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-func (m *topicCommandHandler) createTopic(c *metav1.CreateTopic, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
+func (m *topicCommandHandler) createTopic(
+	c *metav1.CreateTopic, entryVersion raftcore.Version, b *store.Batch,
+) raftcore.Outcome {
 	if len(c.GetRequestId()) != RequestIDBytes {
-		return refusedOutcome(invalidFieldErrorf("request_id", "the request ID is %d bytes long, but must be %d bytes", len(c.GetRequestId()), RequestIDBytes))
+		return refusedOutcome(invalidFieldErrorf("request_id", "the request ID is %d bytes long, but must be %d bytes",
+			len(c.GetRequestId()), RequestIDBytes))
 	}
 	if t, ok := m.topicIDByCreateRequest[string(c.GetRequestId())]; ok {
 		t, _ := m.state.Topic(t)
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: t}
 	}
-	err := cmp.Or(checkSettingsSupported(c.GetConfig().GetSettings(), entryVersion), m.validateCreateTopic(c, entryVersion), validateCreateFirstOffsets(c, entryVersion))
+	err := cmp.Or(checkSettingsSupported(c.GetConfig().GetSettings(), entryVersion),
+		m.validateCreateTopic(c, entryVersion), validateCreateFirstOffsets(c, entryVersion))
 	if err != nil {
 		return refusedOutcome(err)
 	}
-	t := &metav1.Topic{TopicId: m.state.idAllocators.Topic, Name: c.GetName(), Replicas: c.GetReplicas(), RequestId: c.GetRequestId(), Config: c.GetConfig(),
-		FirstOffsets: c.GetFirstOffsets()}
+	t := &metav1.Topic{
+		TopicId:      m.state.idAllocators.Topic,
+		Name:         c.GetName(),
+		Replicas:     c.GetReplicas(),
+		RequestId:    c.GetRequestId(),
+		Config:       c.GetConfig(),
+		FirstOffsets: c.GetFirstOffsets(),
+	}
 	m.createPartitions(t, c, b)
 	a := m.state.idAllocators
 	a.Topic++
@@ -48,7 +58,8 @@ func (m *topicCommandHandler) validateCreateTopic(c *metav1.CreateTopic, entryVe
 	// Older builds do not make this check, but they cannot diverge: names can be blocked only from
 	// cluster version 8 on.
 	if c.GetAutoCreate() && m.state.autoCreateBlocks.Blocks(c.GetName()) {
-		return invalidFieldErrorf("auto_create", "auto-creation of topic %s is blocked; for the cause, run mrctl topic list --blocked", c.GetName())
+		return invalidFieldErrorf("auto_create",
+			"auto-creation of topic %s is blocked; for the cause, run mrctl topic list --blocked", c.GetName())
 	}
 	if err := m.validatePlacement(&metav1.Topic{Replicas: c.GetReplicas()}, c, entryVersion); err != nil {
 		return err
@@ -59,7 +70,9 @@ func (m *topicCommandHandler) validateCreateTopic(c *metav1.CreateTopic, entryVe
 	return nil
 }
 
-func (m *topicCommandHandler) alterTopic(c *metav1.AlterTopic, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
+func (m *topicCommandHandler) alterTopic(
+	c *metav1.AlterTopic, entryVersion raftcore.Version, b *store.Batch,
+) raftcore.Outcome {
 	t, ok := m.state.Topic(c.GetTopicId())
 	if !ok {
 		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownTopic, c.GetTopicId()))
@@ -68,8 +81,11 @@ func (m *topicCommandHandler) alterTopic(c *metav1.AlterTopic, entryVersion raft
 		return refusedOutcome(err)
 	}
 	next := shallowCopyTopic(t)
-	next.Config = &metav1.TopicConfig{RetentionMs: t.GetConfig().GetRetentionMs(), RetentionBytes: t.GetConfig().GetRetentionBytes(),
-		Settings: MergeSettings(t.GetConfig().GetSettings(), c.GetSettings())}
+	next.Config = &metav1.TopicConfig{
+		RetentionMs:    t.GetConfig().GetRetentionMs(),
+		RetentionBytes: t.GetConfig().GetRetentionBytes(),
+		Settings:       MergeSettings(t.GetConfig().GetSettings(), c.GetSettings()),
+	}
 	if c.RetentionMs != nil {
 		next.Config.RetentionMs = c.GetRetentionMs()
 	}
@@ -91,7 +107,10 @@ func (m *topicCommandHandler) alterTopic(c *metav1.AlterTopic, entryVersion raft
 	}
 	m.state = withTopicReplaced(m.state, next)
 	putProtoMessage(b, m.storeKeyForIDs(topicKeySpace, t.GetTopicId()), next)
-	return raftcore.Outcome{Value: next, Unchanged: hasSameConfig(t, next) && (c.Replicas == nil || hasReplicationFactor(t, c.GetReplicas()))}
+	return raftcore.Outcome{
+		Value:     next,
+		Unchanged: hasSameConfig(t, next) && (c.Replicas == nil || hasReplicationFactor(t, c.GetReplicas())),
+	}
 }
 
 func hasSameConfig(a, b *metav1.Topic) bool {
@@ -106,12 +125,17 @@ func hasSameConfig(a, b *metav1.Topic) bool {
 // hasReplicationFactor reports whether the topic and each of its partitions have the given
 // replication factor. A manual move can give a partition a different one.
 func hasReplicationFactor(t *metav1.Topic, replicas uint32) bool {
-	return t.GetReplicas() == replicas && !slices.ContainsFunc(t.GetPartitions(), func(p *metav1.Partition) bool { return len(desiredReplicas(p)) != int(replicas) })
+	return t.GetReplicas() == replicas &&
+		!slices.ContainsFunc(t.GetPartitions(), func(p *metav1.Partition) bool {
+			return len(desiredReplicas(p)) != int(replicas)
+		})
 }
 
 // addPartitions raises a topic's partition count. If the topic already has the requested count,
 // nothing changes and the outcome is raftcore.Duplicate.
-func (m *topicCommandHandler) addPartitions(c *metav1.AddPartitions, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
+func (m *topicCommandHandler) addPartitions(
+	c *metav1.AddPartitions, entryVersion raftcore.Version, b *store.Batch,
+) raftcore.Outcome {
 	t, ok := m.state.Topic(c.GetTopicId())
 	if !ok {
 		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownTopic, c.GetTopicId()))
@@ -125,7 +149,9 @@ func (m *topicCommandHandler) addPartitions(c *metav1.AddPartitions, entryVersio
 	next := shallowCopyTopic(t)
 	more := m.createPartitions(next, c, b)
 	m.state = withTopicReplaced(m.state, next)
-	m.state = withRaftGroupRange(m.state, raftGroupRange{raftcore.GroupID(more[0].GetGroupId()), len(more), t.GetTopicId(), uint32(len(t.GetPartitions()))})
+	m.state = withRaftGroupRange(m.state, raftGroupRange{
+		raftcore.GroupID(more[0].GetGroupId()), len(more), t.GetTopicId(), uint32(len(t.GetPartitions())),
+	})
 	m.state.partitionCount += len(more) // safe to modify: the new state is not shared yet
 	putProtoMessage(b, m.storeKeyForIDs(topicKeySpace, t.GetTopicId()), next)
 	return raftcore.Outcome{Value: next}
@@ -135,12 +161,15 @@ func (m *topicCommandHandler) validateAddPartitions(
 	t *metav1.Topic, c *metav1.AddPartitions, entryVersion raftcore.Version,
 ) error {
 	if !entryVersion.Has(raftcore.FeatureAddPartitions) {
-		return invalidFieldErrorf("partitions", "cluster version %d does not support adding partitions; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
+		return invalidFieldErrorf("partitions",
+			"cluster version %d does not support adding partitions; "+
+				"upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
 	have := len(t.GetPartitions())
 	partitions := c.GetPartitions()
 	if int(partitions) < have {
-		return invalidFieldErrorf("partitions", "cannot reduce the partition count to %d: the topic already has %d partitions", partitions, have)
+		return invalidFieldErrorf("partitions",
+			"cannot reduce the partition count to %d: the topic already has %d partitions", partitions, have)
 	}
 	if err := ValidateTopic(t.GetName(), partitions, t.GetReplicas()); err != nil {
 		return err
@@ -157,7 +186,9 @@ func (m *topicCommandHandler) validateAddPartitions(
 // deleteTopic deletes a topic and frees its name. If the topic is not retained for undelete, all
 // its replicas are scheduled for removal. The ID of the request that created the topic is freed
 // too, so a retry of that CreateTopic request creates a new topic.
-func (m *topicCommandHandler) deleteTopic(c *metav1.DeleteTopic, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
+func (m *topicCommandHandler) deleteTopic(
+	c *metav1.DeleteTopic, entryVersion raftcore.Version, b *store.Batch,
+) raftcore.Outcome {
 	id := c.GetTopicId()
 	t, ok := m.state.Topic(id)
 	switch {

@@ -51,13 +51,19 @@ func NewRaiseVersionCommand(v raftcore.Version, cluster string) *metav1.Command 
 // raiseClusterVersion raises the cluster version. It does not check that all nodes support the new
 // version, because the node that proposed the command has done so. An older build cannot apply the
 // command by mistake, because it cannot decode the command's Raft entry.
-func (m *StateMachine) raiseClusterVersion(c *metav1.RaiseVersion, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
+func (m *StateMachine) raiseClusterVersion(
+	c *metav1.RaiseVersion, entryVersion raftcore.Version, b *store.Batch,
+) raftcore.Outcome {
 	v := raftcore.Version(c.GetVersion())
 	switch {
 	case v > entryVersion:
-		return refusedOutcome(invalidFieldErrorf("version", "cannot raise the cluster version to %d: the Raft entry with this command must use the new version's format, but uses version %d", v, entryVersion))
+		return refusedOutcome(invalidFieldErrorf("version",
+			"cannot raise the cluster version to %d: the Raft entry with this command must use the new version's "+
+				"format, but uses version %d", v, entryVersion))
 	case c.GetFirstTopicId() > InitialTopicIDMax:
-		return refusedOutcome(invalidFieldErrorf("first_topic_id", "cannot start allocating topic IDs at %d: the starting ID must be at most %d", c.GetFirstTopicId(), int64(InitialTopicIDMax)))
+		return refusedOutcome(invalidFieldErrorf("first_topic_id",
+			"cannot start allocating topic IDs at %d: the starting ID must be at most %d",
+			c.GetFirstTopicId(), int64(InitialTopicIDMax)))
 	case v <= m.state.Version():
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
@@ -76,7 +82,8 @@ func (m *StateMachine) raiseClusterVersion(c *metav1.RaiseVersion, entryVersion 
 // checkNodeVersion rejects a node whose build does not support the cluster version.
 func (t *machineState) checkNodeVersion(n *metav1.Node) error {
 	if known := maxSupportedClusterVersion(n); known < t.state.Version() {
-		return fmt.Errorf("%w: the cluster uses version %d, but node %d supports versions up to %d", ErrBuildTooOld, t.state.Version(), n.GetNodeId(), known)
+		return fmt.Errorf("%w: the cluster uses version %d, but node %d supports versions up to %d",
+			ErrBuildTooOld, t.state.Version(), n.GetNodeId(), known)
 	}
 	return nil
 }
@@ -95,7 +102,10 @@ func (m *StateMachine) loadClusterVersion(v store.View) error {
 	}
 	m.state.clusterVersion = raftcore.Version(c.GetVersion())
 	if m.state.clusterVersion > raftcore.LatestSupportedVersion {
-		return &raftcore.NewerVersionError{Operation: "reading the stored cluster metadata", RequiredVersion: m.state.clusterVersion}
+		return &raftcore.NewerVersionError{
+			Operation:       "reading the stored cluster metadata",
+			RequiredVersion: m.state.clusterVersion,
+		}
 	}
 	return nil
 }
@@ -106,5 +116,6 @@ func (m *StateMachine) loadClusterVersion(v store.View) error {
 // cluster cannot have used more topic IDs than Raft group IDs. From version 3 on, topic IDs start
 // at a cluster-specific number, so any value is accepted.
 func (t *machineState) isNextTopicIDValid(a Allocators) bool {
-	return t.state.clusterVersion.Has(raftcore.FeatureStoredClusterVersion) || a.Topic-initialIDAllocators.Topic <= uint64(a.Group-initialIDAllocators.Group)
+	return t.state.clusterVersion.Has(raftcore.FeatureStoredClusterVersion) ||
+		a.Topic-initialIDAllocators.Topic <= uint64(a.Group-initialIDAllocators.Group)
 }

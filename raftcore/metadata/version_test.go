@@ -10,7 +10,11 @@ import (
 )
 
 func raiseVersionCmd(v raftcore.Version, firstTopic uint64) []byte {
-	return encodeCommand(&metav1.Command{Command: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: uint32(v), FirstTopicId: firstTopic}}})
+	return encodeCommand(&metav1.Command{
+		Command: &metav1.Command_RaiseVersion{
+			RaiseVersion: &metav1.RaiseVersion{Version: uint32(v), FirstTopicId: firstTopic},
+		},
+	})
 }
 
 func registerNodeWithVersionCmd(node uint64, v raftcore.Version) []byte {
@@ -59,7 +63,8 @@ func TestRaiseVersionSetsFirstTopicID(t *testing.T) {
 	after := w.mustApplyCommand(createTopicCmd(2, "after", 1, 1)).(*metav1.Topic)
 	w.reopenStateMachine()
 	if before.GetTopicId() != 1 || after.GetTopicId() != InitialTopicIDMax {
-		t.Errorf("topic IDs before and after the upgrade = %d and %d, want 1 and InitialTopicIDMax", before.GetTopicId(), after.GetTopicId())
+		t.Errorf("topic IDs before and after the upgrade = %d and %d, want 1 and InitialTopicIDMax",
+			before.GetTopicId(), after.GetTopicId())
 	}
 	got, _, _ := w.machine.State().Partition(raftcore.GroupID(after.GetPartitions()[0].GetGroupId()))
 	if got.GetName() != "after" {
@@ -72,7 +77,8 @@ func TestOldBuildRejectedAfterRaiseVersion(t *testing.T) {
 	for node, v := range []raftcore.Version{raftcore.Version3, raftcore.Version2, raftcore.Version3} {
 		w.mustApplyCommand(registerNodeWithVersionCmd(uint64(node+1), v))
 	}
-	if v, behind := w.machine.State().KnownByAll(); v != raftcore.Version2 || !slices.Equal(behind, []raftcore.NodeID{2}) {
+	if v, behind := w.machine.State().KnownByAll(); v != raftcore.Version2 ||
+		!slices.Equal(behind, []raftcore.NodeID{2}) {
 		t.Fatalf("KnownByAll() = version %d, outdated nodes %v, want 2 and [2]", v, behind)
 	}
 	w.mustApplyCommand(registerNodeWithVersionCmd(2, raftcore.Version3))

@@ -32,7 +32,8 @@ func abortedIndexKey(prefix []byte, end raftcore.Offset) []byte {
 }
 
 func (t *abortedTransaction) put(prefix []byte, b *store.Batch) {
-	value := binary.AppendUvarint(binary.AppendUvarint([]byte{abortedTransactionFormat}, uint64(t.firstOffset)), uint64(t.lastStableOffset))
+	value := binary.AppendUvarint(binary.AppendUvarint([]byte{abortedTransactionFormat}, uint64(t.firstOffset)),
+		uint64(t.lastStableOffset))
 	b.Set(binary.BigEndian.AppendUint64(abortedIndexKey(prefix, t.endOffset), uint64(t.producerID)), value)
 }
 
@@ -40,7 +41,8 @@ func decodeAbortedTransaction(prefix, key, value []byte) (t abortedTransaction, 
 	f := newVarintFieldDecoder(value, abortedTransactionFormat, abortedTransactionFormat)
 	t.firstOffset, t.lastStableOffset = f.offset(), f.offset()
 	if len(key) == len(prefix)+keySuffixBytes+8 {
-		t.endOffset, t.producerID = raftcore.Offset(idFromKey(prefix, key[:len(key)-8])), int64(binary.BigEndian.Uint64(key[len(key)-8:]))
+		t.endOffset, t.producerID =
+			raftcore.Offset(idFromKey(prefix, key[:len(key)-8])), int64(binary.BigEndian.Uint64(key[len(key)-8:]))
 	}
 	if !f.fullyDecoded() || t.firstOffset >= t.endOffset || t.lastStableOffset > t.endOffset || t.producerID < 0 {
 		err = corruptErrorf("cannot decode the aborted transaction with key %x and value %x", key, value)
@@ -76,7 +78,9 @@ func (f *abortedBatchFilter) isAborted(producerID int64, offset raftcore.Offset)
 		}
 	}
 	all := f.byProducerID[producerID]
-	i, _ := slices.BinarySearchFunc(all, offset+1, func(t abortedTransaction, end raftcore.Offset) int { return cmp.Compare(t.endOffset, end) })
+	i, _ := slices.BinarySearchFunc(all, offset+1, func(t abortedTransaction, end raftcore.Offset) int {
+		return cmp.Compare(t.endOffset, end)
+	})
 	return i < len(all) && all[i].firstOffset <= offset, nil
 }
 
@@ -94,24 +98,25 @@ func (f *abortedBatchFilter) loadAbortsThroughOffset(offset raftcore.Offset) err
 	count := 0
 	stable := raftcore.Offset(0)
 	stopped := false
-	err := f.view.Scan(abortedIndexKey(f.keyPrefix, max(f.nextScanOffset, offset+1)), abortedIndexKey(f.keyPrefix, -1), false, func(key, value []byte) bool {
-		var t abortedTransaction
-		t, undecodable = decodeAbortedTransaction(f.keyPrefix, key, value)
-		if undecodable != nil {
-			return false
-		}
-		// Never stop between two transactions that have the same end offset. The index orders them
-		// by producer ID, not by when they were aborted, and the next scan resumes after that
-		// offset.
-		stopped = count >= transactionsPerScanMin && stable > offset && t.endOffset >= f.nextScanOffset
-		if !stopped {
-			f.byProducerID[t.producerID] = append(f.byProducerID[t.producerID], t)
-			count = count + 1
-			stable = max(stable, t.lastStableOffset)
-			f.nextScanOffset = t.endOffset + 1
-		}
-		return !stopped
-	})
+	err := f.view.Scan(abortedIndexKey(f.keyPrefix, max(f.nextScanOffset, offset+1)), abortedIndexKey(f.keyPrefix, -1),
+		false, func(key, value []byte) bool {
+			var t abortedTransaction
+			t, undecodable = decodeAbortedTransaction(f.keyPrefix, key, value)
+			if undecodable != nil {
+				return false
+			}
+			// Never stop between two transactions that have the same end offset. The index orders them
+			// by producer ID, not by when they were aborted, and the next scan resumes after that
+			// offset.
+			stopped = count >= transactionsPerScanMin && stable > offset && t.endOffset >= f.nextScanOffset
+			if !stopped {
+				f.byProducerID[t.producerID] = append(f.byProducerID[t.producerID], t)
+				count = count + 1
+				stable = max(stable, t.lastStableOffset)
+				f.nextScanOffset = t.endOffset + 1
+			}
+			return !stopped
+		})
 	f.fullyLoadedEndOffset = math.MaxInt64
 	if stopped {
 		f.fullyLoadedEndOffset = stable

@@ -10,7 +10,9 @@ import (
 // OffsetAtAppendTime returns the offset of the first record that was appended at or after
 // timestampMillis, by the Raft leader's clock. It returns the high watermark if there is none. If
 // that record follows a gap in the offsets, as after compaction, the result may lie in the gap.
-func OffsetAtAppendTime(v store.View, prefix []byte, src RaftEntrySource, timestampMillis int64) (raftcore.Offset, error) {
+func OffsetAtAppendTime(
+	v store.View, prefix []byte, src RaftEntrySource, timestampMillis int64,
+) (raftcore.Offset, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil {
 		return 0, err
@@ -20,8 +22,11 @@ func OffsetAtAppendTime(v store.View, prefix []byte, src RaftEntrySource, timest
 
 // endOfBatchesBefore returns the offset after the last batch that was appended before millis, or
 // the log start if there is none.
-func (b *partitionState) endOfBatchesBefore(v store.View, prefix []byte, src RaftEntrySource, millis int64) (raftcore.Offset, error) {
-	end, err := b.searchIndexRows(v, prefix, func(r *offsetIndexRow, millis int64) bool { return r.logAppendTimeMillis >= millis }, millis)
+func (b *partitionState) endOfBatchesBefore(
+	v store.View, prefix []byte, src RaftEntrySource, millis int64,
+) (raftcore.Offset, error) {
+	end, err := b.searchIndexRows(v, prefix,
+		func(r *offsetIndexRow, millis int64) bool { return r.logAppendTimeMillis >= millis }, millis)
 	if err != nil || end > b.firstIndexedOffset() {
 		return end, err
 	}
@@ -49,16 +54,19 @@ func (b *partitionState) endOfBatchesBefore(v store.View, prefix []byte, src Raf
 // reads no records, and only checks whether any transaction state is stored. That is enough,
 // because a partition that has ever had a transaction always keeps the state of at least one.
 func HasTransactions(v store.View, prefix []byte) (found bool, err error) {
-	err = v.Scan(append(slices.Clone(prefix), transactionKeySpace), append(slices.Clone(prefix), transactionKeySpace+1), false, func(_, _ []byte) bool {
-		found = true
-		return false
-	})
+	err = v.Scan(append(slices.Clone(prefix), transactionKeySpace), append(slices.Clone(prefix), transactionKeySpace+1),
+		false, func(_, _ []byte) bool {
+			found = true
+			return false
+		})
 	return found, err
 }
 
 // AppendTimeAtOffset returns when the first record at or after the given offset was appended, by
 // the Raft leader's clock. It returns false if there is no such record.
-func AppendTimeAtOffset(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset) (millis int64, ok bool, err error) {
+func AppendTimeAtOffset(
+	v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset,
+) (millis int64, ok bool, err error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil {
 		return 0, false, err
@@ -66,7 +74,9 @@ func AppendTimeAtOffset(v store.View, prefix []byte, src RaftEntrySource, from r
 	return b.appendTimeAtOffset(v, prefix, src, max(from, b.logStart))
 }
 
-func (b *partitionState) appendTimeAtOffset(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset) (millis int64, ok bool, err error) {
+func (b *partitionState) appendTimeAtOffset(
+	v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset,
+) (millis int64, ok bool, err error) {
 	if from < b.compaction.PackedEnd {
 		millis, ok, err = appendTimeInCompactedRange(v, prefix, src, from)
 		if ok || err != nil {
@@ -81,7 +91,9 @@ func (b *partitionState) appendTimeAtOffset(v store.View, prefix []byte, src Raf
 	return r.logAppendTimeMillis, err == nil, err
 }
 
-func appendTimeInCompactedRange(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset) (millis int64, ok bool, err error) {
+func appendTimeInCompactedRange(
+	v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset,
+) (millis int64, ok bool, err error) {
 	p, found, err := FindPack(v, prefix, from, nil)
 	if err != nil || !found || from <= p.BaseOffset || p.FirstAppendMillis == p.LastAppendMillis {
 		return p.FirstAppendMillis, found && err == nil, err

@@ -14,7 +14,8 @@ func (s *partitionState) batchRules() batchRules { return batchRules{s.clusterVe
 // hasValidAttributes reports whether a batch with these attributes may be appended. For example, a
 // transaction marker is invalid as a batch, because only a separate command may end a transaction.
 func (r batchRules) hasValidAttributes(info *recordbatch.Info) bool {
-	if info.Transactional && (info.Control || r.keepsOriginalOffsets(info) || !r.clusterVersion.Has(raftcore.FeatureTransactions)) {
+	if info.Transactional &&
+		(info.Control || r.keepsOriginalOffsets(info) || !r.clusterVersion.Has(raftcore.FeatureTransactions)) {
 		return false
 	}
 	return !info.LogAppendTime || r.clusterVersion.Has(raftcore.FeatureLogAppendTime)
@@ -39,5 +40,7 @@ func (r batchRules) keepsOriginalOffsets(info *recordbatch.Info) bool {
 // canStartSession reports whether a batch may be accepted from a producer that has no session
 // (deduplication state) in this partition.
 func (r batchRules) canStartSession(info *recordbatch.Info) bool {
-	return info.BaseSequence == 0 || info.BaseOffset == oldestUnackedBatchFlag && !r.keepsOriginalOffsets(info) && r.clusterVersion.Has(raftcore.FeatureNonzeroFirstSequence)
+	return info.BaseSequence == 0 ||
+		info.BaseOffset == oldestUnackedBatchFlag && !r.keepsOriginalOffsets(info) &&
+			r.clusterVersion.Has(raftcore.FeatureNonzeroFirstSequence)
 }

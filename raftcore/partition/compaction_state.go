@@ -34,16 +34,27 @@ type CompactionState struct {
 }
 
 func (c *CompactionState) appendTo(dst []byte) []byte {
-	for _, n := range [...]uint64{c.Revision, uint64(c.PackedEnd), uint64(c.PackBytes), uint64(c.CleanEnd), uint64(c.Horizon), uint64(c.PurgedEnd)} {
+	for _, n := range [...]uint64{
+		c.Revision, uint64(c.PackedEnd), uint64(c.PackBytes), uint64(c.CleanEnd), uint64(c.Horizon),
+		uint64(c.PurgedEnd),
+	} {
 		dst = binary.AppendUvarint(dst, n)
 	}
 	return dst
 }
 
 func (f *varintFieldDecoder) readCompactionState(highWatermark raftcore.Offset) CompactionState {
-	c := CompactionState{Revision: f.uvarint(), PackedEnd: f.offset(), PackBytes: int64(f.uvarintAtMost(math.MaxInt64)), CleanEnd: f.offset(), Horizon: f.offset(), PurgedEnd: f.offset()}
+	c := CompactionState{
+		Revision:  f.uvarint(),
+		PackedEnd: f.offset(),
+		PackBytes: int64(f.uvarintAtMost(math.MaxInt64)),
+		CleanEnd:  f.offset(),
+		Horizon:   f.offset(),
+		PurgedEnd: f.offset(),
+	}
 	isAbsent := c == CompactionState{} && f.formatVersion >= stateFormat6
-	f.malformed = f.malformed || c.Revision == 0 && !isAbsent || max(c.PackedEnd, c.CleanEnd, c.Horizon, c.PurgedEnd) > highWatermark
+	f.malformed = f.malformed || c.Revision == 0 && !isAbsent ||
+		max(c.PackedEnd, c.CleanEnd, c.Horizon, c.PurgedEnd) > highWatermark
 	return c
 }
 
@@ -126,7 +137,9 @@ func (h CompactionHistory) withCompaction(p CompletedCompaction) CompactionHisto
 // which determines when tombstones expire.
 func (m *StateMachine) recordCompletedCompaction(cleanEnd raftcore.Offset, writes *store.Batch) {
 	firstTombstone := m.packs.firstTombstoneOffset()
-	h := slices.DeleteFunc(m.compactionHistory, func(p CompletedCompaction) bool { return p.CleanedEndOffset <= firstTombstone })
+	h := slices.DeleteFunc(m.compactionHistory, func(p CompletedCompaction) bool {
+		return p.CleanedEndOffset <= firstTombstone
+	})
 	if cleanEnd > m.state.compaction.CleanEnd && cleanEnd > firstTombstone {
 		h = h.withCompaction(CompletedCompaction{cleanEnd, m.state.logAppendTimeMillis})
 	}

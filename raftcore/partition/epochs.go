@@ -18,7 +18,9 @@ import (
 //
 // The function does a binary search. It probes the newest Raft entry first, because most callers
 // ask about a recent term.
-func LeaderEpochEndOffset(v store.View, prefix []byte, src RaftEntrySource, term uint64) (last uint64, end raftcore.Offset, err error) {
+func LeaderEpochEndOffset(
+	v store.View, prefix []byte, src RaftEntrySource, term uint64,
+) (last uint64, end raftcore.Offset, err error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil || b.logStart == b.highWatermark {
 		return 0, b.highWatermark, err
@@ -60,7 +62,9 @@ func LeaderEpochEndOffset(v store.View, prefix []byte, src RaftEntrySource, term
 // epochEndInCompactedRange searches the packs (Raft entries of compacted records) for the end of a
 // leader epoch. It returns the base offset of the first batch of a later epoch, or the end of the
 // compacted range if there is none.
-func (b *partitionState) epochEndInCompactedRange(v store.View, prefix []byte, src RaftEntrySource, epoch int32) (raftcore.Offset, error) {
+func (b *partitionState) epochEndInCompactedRange(
+	v store.View, prefix []byte, src RaftEntrySource, epoch int32,
+) (raftcore.Offset, error) {
 	p, found, err := FindPack(v, prefix, b.logStart, func(p *Pack) bool { return p.LastEpoch > epoch })
 	if err != nil || !found {
 		return b.compaction.PackedEnd, err

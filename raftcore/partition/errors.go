@@ -19,15 +19,18 @@ var (
 // ErrTooManyProducers rejects the first batch of a new producer. The partition already keeps state
 // for the maximum number of producers (Limits.SessionsMost), and none has been idle long enough to
 // expire. The condition is temporary.
-var ErrTooManyProducers = errors.New("partition: too many new producers in the last 15 minutes; reuse producers instead of creating one per append")
+var ErrTooManyProducers = errors.New(
+	"partition: too many new producers in the last 15 minutes; reuse producers instead of creating one per append")
 
 // ErrOffsetInUse means that a batch had to be stored at a specific offset (see
 // MarkToKeepOriginalOffsets), but the log already extends beyond that offset.
-var ErrOffsetInUse = errors.New("partition: cannot append the batch at its own offsets, because the partition already extends beyond its base offset")
+var ErrOffsetInUse = errors.New("partition: cannot append the batch at its own offsets, " +
+	"because the partition already extends beyond its base offset")
 
 // ErrStaleCompactionStep rejects a compaction step (a Replacement command) that was computed from
 // an earlier state of the partition.
-var ErrStaleCompactionStep = errors.New("partition: the partition was truncated or compacted after this compaction step was computed")
+var ErrStaleCompactionStep = errors.New(
+	"partition: the partition was truncated or compacted after this compaction step was computed")
 
 // OutOfRangeError wraps ErrOutOfRange. It holds the requested offset, and the partition's log start
 // offset and high watermark at the time of the read.
@@ -36,7 +39,8 @@ type OutOfRangeError struct {
 }
 
 func (e *OutOfRangeError) Error() string {
-	return fmt.Sprintf("%v: requested offset %d, but the log start offset is %d and the high watermark is %d", ErrOutOfRange, e.Offset, e.LogStart, e.HighWatermark)
+	return fmt.Sprintf("%v: requested offset %d, but the log start offset is %d and the high watermark is %d",
+		ErrOutOfRange, e.Offset, e.LogStart, e.HighWatermark)
 }
 
 // Unwrap returns ErrOutOfRange.

@@ -43,11 +43,15 @@ func (f ProducerExpiry) AppendTo(dst []byte) []byte {
 // decodeProducerExpiry decodes payload, and returns false unless it is a ProducerExpiry of a known
 // version.
 func decodeProducerExpiry(payload []byte) (ProducerExpiry, bool) {
-	if len(payload) < len(producerExpiryMagic) || len(payload) > producerExpiryBytesMax || string(payload[:len(producerExpiryMagic)]) != producerExpiryMagic {
+	if len(payload) < len(producerExpiryMagic) || len(payload) > producerExpiryBytesMax ||
+		string(payload[:len(producerExpiryMagic)]) != producerExpiryMagic {
 		return ProducerExpiry{}, false
 	}
 	f := varintFieldDecoder{unreadBytes: payload[len(producerExpiryMagic):]}
-	cmd := ProducerExpiry{ExpireSessionsBefore: raftcore.Offset(f.uvarintAtMost(offsetMax)), TrimDedupWindowsBefore: raftcore.Offset(f.uvarintAtMost(offsetMax))}
+	cmd := ProducerExpiry{
+		ExpireSessionsBefore:   raftcore.Offset(f.uvarintAtMost(offsetMax)),
+		TrimDedupWindowsBefore: raftcore.Offset(f.uvarintAtMost(offsetMax)),
+	}
 	return cmd, f.fullyDecoded()
 }
 
@@ -63,9 +67,13 @@ func (m *StateMachine) ProducerIdleMillis() int64 { return m.limits.IdleMillis }
 // The command expires slightly more sessions than necessary, so that the next command is not due
 // immediately.
 func (m *StateMachine) BuildProducerExpiry(idleBefore raftcore.Offset) (ProducerExpiry, bool) {
-	f := ProducerExpiry{ExpireSessionsBefore: m.state.sessionExpiryCutoff, TrimDedupWindowsBefore: m.state.dedupWindowTrimCutoff}
+	f := ProducerExpiry{
+		ExpireSessionsBefore:   m.state.sessionExpiryCutoff,
+		TrimDedupWindowsBefore: m.state.dedupWindowTrimCutoff,
+	}
 	oldest := m.producerSessions.leastRecentlyUsed()
-	if !m.state.clusterVersion.Has(raftcore.FeatureProducerExpiry) || oldest == nil || oldest.lastBatch.offset < m.state.sessionExpiryCutoff {
+	if !m.state.clusterVersion.Has(raftcore.FeatureProducerExpiry) || oldest == nil ||
+		oldest.lastBatch.offset < m.state.sessionExpiryCutoff {
 		// No command is needed in these cases:
 		//
 		//   - The cluster version does not support ProducerExpiry.
@@ -78,7 +86,8 @@ func (m *StateMachine) BuildProducerExpiry(idleBefore raftcore.Offset) (Producer
 		f.ExpireSessionsBefore = m.sessionExpiryCutoffOffset(idleBefore)
 	}
 	f.TrimDedupWindowsBefore = max(f.TrimDedupWindowsBefore, f.ExpireSessionsBefore)
-	if m.producerSessions.dedupWindowSlab.allocatedCount() > m.limits.Windows && m.producerSessions.dedupTrimNextSlot == 0 {
+	if m.producerSessions.dedupWindowSlab.allocatedCount() > m.limits.Windows &&
+		m.producerSessions.dedupTrimNextSlot == 0 {
 		f.TrimDedupWindowsBefore = max(f.TrimDedupWindowsBefore, idleBefore)
 	}
 	return f, f != ProducerExpiry{m.state.sessionExpiryCutoff, m.state.dedupWindowTrimCutoff}
@@ -93,7 +102,8 @@ func (m *StateMachine) sessionExpiryCutoffOffset(idleBefore raftcore.Offset) raf
 	before := m.state.sessionExpiryCutoff
 	s := m.producerSessions.leastRecentlyUsed()
 	excess := m.producerSessions.len() - m.limits.Sessions + m.limits.Sessions/limitOvershootDivisor
-	for n := 0; n < expiryCommandSessionsMax && s != nil && s.lastBatch.offset < idleBefore && (n < excess || m.sessionAgeMillis(s) > m.limits.ExpiryMillis); n++ {
+	for n := 0; n < expiryCommandSessionsMax && s != nil && s.lastBatch.offset < idleBefore &&
+		(n < excess || m.sessionAgeMillis(s) > m.limits.ExpiryMillis); n++ {
 		before = s.lastBatch.offset + 1
 		s = m.producerSessions.nextInLRU(s)
 	}

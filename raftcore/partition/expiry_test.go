@@ -82,7 +82,9 @@ func TestExpiryEvictsOnlyIdleSessions(t *testing.T) {
 	}
 	w.applyRaftEntry(1)
 	w.reopenStateMachine()
-	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 2, 1), producerBatch(2, 1, 1), producerBatch(3, 1, 1), producerBatch(4, 1, 1), producerBatch(5, 1, 1)),
+	expectOutcomes(t,
+		w.applyRaftEntry(1, producerBatch(1, 2, 1), producerBatch(2, 1, 1), producerBatch(3, 1, 1),
+			producerBatch(4, 1, 1), producerBatch(5, 1, 1)),
 		"accepted 7", "unknown producer -1", "unknown producer -1", "accepted 8", "accepted 9")
 }
 
@@ -91,7 +93,8 @@ func TestExpiryKeepsProducerThatWritesAgain(t *testing.T) {
 	w.appendFromNewProducers(1, 6)
 	f, _ := w.machine.BuildProducerExpiry(6)
 	expectOutcomes(t, w.applyRaftEntry(1, f.AppendTo(nil), producerBatch(1, 1, 1)), "accepted 2", "accepted 6")
-	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 2, 1), producerBatch(2, 1, 1)), "accepted 7", "unknown producer -1")
+	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 2, 1), producerBatch(2, 1, 1)), "accepted 7",
+		"unknown producer -1")
 }
 
 func TestExpiryByAgeRequiresIdleProducer(t *testing.T) {
@@ -110,7 +113,8 @@ func TestExpiryByAgeRequiresIdleProducer(t *testing.T) {
 	if !w.applyProducerExpiryIfDue(1) {
 		t.Fatal("BuildProducerExpiry(1) = false for an old, idle producer, want true")
 	}
-	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 1, 1), producerBatch(2, 1, 1)), "unknown producer -1", "accepted 4")
+	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 1, 1), producerBatch(2, 1, 1)), "unknown producer -1",
+		"accepted 4")
 }
 
 func TestExpiryUsesConfiguredAge(t *testing.T) {
@@ -136,8 +140,11 @@ func TestDuplicateDetectedAfterDedupWindowTrim(t *testing.T) {
 	if want := (ProducerExpiry{0, 8}); !ok || f != want {
 		t.Fatalf("BuildProducerExpiry(8) = %+v, %v, want %+v", f, ok, want)
 	}
-	expectOutcomes(t, w.applyRaftEntry(1, f.AppendTo(nil), producerBatch(0, 0, 1), producerBatch(0, 1, 2), producerBatch(0, 3, 1), producerBatch(0, 4, 1), producerBatch(0, 3, 1), producerBatch(0, 1, 2), producerBatch(2, 1, 2)),
-		"accepted 0", "duplicate -1", "duplicate -1", "duplicate 3", "accepted 12", "duplicate 3", "duplicate -1", "duplicate 9")
+	expectOutcomes(t,
+		w.applyRaftEntry(1, f.AppendTo(nil), producerBatch(0, 0, 1), producerBatch(0, 1, 2), producerBatch(0, 3, 1),
+			producerBatch(0, 4, 1), producerBatch(0, 3, 1), producerBatch(0, 1, 2), producerBatch(2, 1, 2)),
+		"accepted 0", "duplicate -1", "duplicate -1", "duplicate 3", "accepted 12", "duplicate 3",
+		"duplicate -1", "duplicate 9")
 	w.applyRaftEntry(1)
 	// Only two producer sessions still keep more than their last batch. Producer 0 was trimmed but
 	// has written again. Producer 2 was too recent to be trimmed.
@@ -162,10 +169,15 @@ func TestDedupWindowTrimSurvivesRestart(t *testing.T) {
 	for id := range int64(3 * sessionsSweptPerApplyMax) {
 		restarting.reopenStateMachine()
 		for _, w := range []*fixture{steady, restarting} {
-			expectOutcomes(t, w.applyRaftEntry(1, producerBatch(id, 2, 1), producerBatch(id, 0, 1)), formatOutcomes([]raftcore.Outcome{{Offset: w.machine.state.highWatermark - 1}, {Verdict: raftcore.Duplicate, Offset: -1}})...)
+			expectOutcomes(t, w.applyRaftEntry(1, producerBatch(id, 2, 1), producerBatch(id, 0, 1)),
+				formatOutcomes([]raftcore.Outcome{
+					{Offset: w.machine.state.highWatermark - 1},
+					{Verdict: raftcore.Duplicate, Offset: -1},
+				})...)
 		}
 		if got, want := dumpState(restarting.machine), dumpState(steady.machine); !slices.Equal(got, want) {
-			t.Fatalf("after producer %d's batches, the restarted replica's state differs from the other replica's, want them equal", id)
+			t.Fatalf("after producer %d's batches, the restarted replica's state differs from the other replica's, "+
+				"want them equal", id)
 		}
 	}
 }
@@ -175,10 +187,14 @@ func TestRetryRejectedIfSessionMayHaveExpired(t *testing.T) {
 	w.appendFromNewProducers(1, 6)
 	w.applyProducerExpiryIfDue(6) // expires producers 1 and 2
 	w.applyRaftEntry(1)
-	expectOutcomes(t, w.applyRaftEntry(1, MarkAsRetry(producerBatch(1, 0, 1), 0), MarkAsRetry(producerBatch(70, 0, 1), 1), MarkAsRetry(producerBatch(71, 0, 1), 2), producerBatch(1, 0, 1)),
+	expectOutcomes(t,
+		w.applyRaftEntry(1, MarkAsRetry(producerBatch(1, 0, 1), 0), MarkAsRetry(producerBatch(70, 0, 1), 1),
+			MarkAsRetry(producerBatch(71, 0, 1), 2), producerBatch(1, 0, 1)),
 		"unknown producer -1", "unknown producer -1", "accepted 6", "accepted 7")
 	higher := newRecordBatch(recordbatch.Producer{ID: 71, Epoch: 1}, 1)
-	expectOutcomes(t, w.applyRaftEntry(1, MarkAsRetry(higher, 0), MarkAsRetry(higher, 0), MarkAsRetry(producerBatch(71, 1, 1), 0)), "accepted 8", "duplicate 8", "fenced -1")
+	expectOutcomes(t,
+		w.applyRaftEntry(1, MarkAsRetry(higher, 0), MarkAsRetry(higher, 0), MarkAsRetry(producerBatch(71, 1, 1), 0)),
+		"accepted 8", "duplicate 8", "fenced -1")
 	if c, err := w.readBatches(6, math.MaxInt); err != nil || !slices.Equal(baseOffsets(c), []int64{6, 7, 8}) {
 		t.Fatalf("Read(offset 6) = batches at %v, %v, want [6 7 8]", baseOffsets(c), err)
 	}
@@ -187,7 +203,8 @@ func TestRetryRejectedIfSessionMayHaveExpired(t *testing.T) {
 func TestSessionLimitRejectsNewProducers(t *testing.T) {
 	w := newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version3)
 	w.appendFromNewProducers(1, smallProducerSessionLimits.SessionsMost)
-	o := w.applyRaftEntry(1, producerBatch(70, 0, 1), nonIdempotentBatch(1), producerBatch(1, 1, 1), newRecordBatch(recordbatch.Producer{ID: 2, Epoch: 1}, 1))
+	o := w.applyRaftEntry(1, producerBatch(70, 0, 1), nonIdempotentBatch(1), producerBatch(1, 1, 1),
+		newRecordBatch(recordbatch.Producer{ID: 2, Epoch: 1}, 1))
 	expectOutcomes(t, o, "refused -1", "accepted 8", "accepted 9", "accepted 10")
 	if err, _ := o[0].Value.(error); !errors.Is(err, ErrTooManyProducers) {
 		t.Fatalf("Apply(new producer above the session limit) = %v, want ErrTooManyProducers", err)
@@ -200,7 +217,8 @@ func TestExpiryRejectsInvalidCommands(t *testing.T) {
 	w := newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version3)
 	w.appendFromNewProducers(1, 6)
 	order := func(before, short raftcore.Offset) []byte { return ProducerExpiry{before, short}.AppendTo(nil) }
-	expectOutcomes(t, w.applyRaftEntry(1, order(7, 7), order(3, 2), order(2, 3), order(2, 3), order(1, 1), order(1, 4), order(3, 2)),
+	expectOutcomes(t,
+		w.applyRaftEntry(1, order(7, 7), order(3, 2), order(2, 3), order(2, 3), order(1, 1), order(1, 4), order(3, 2)),
 		"invalid -1", "invalid -1", "accepted 2", "duplicate 2", "duplicate 2", "accepted 2", "invalid -1")
 	expectOutcomes(t, w.applyRaftEntry(1, append(order(3, 3), 0)), "invalid -1")
 }
@@ -213,14 +231,20 @@ func TestUpgradeToVersion3KeepsSessions(t *testing.T) {
 	// builds reject it.
 	expectOutcomes(t, w.applyRaftEntry(1, order), "invalid -1")
 	w.clusterVersion = raftcore.Version3
-	expectOutcomes(t, w.applyRaftEntry(1+2*sessionIdleMillisMax, producerBatch(1, 0, 1), producerBatch(1, 2, 1), producerBatch(2, 1, 1)), "duplicate 0", "accepted 3", "accepted 4")
+	expectOutcomes(t,
+		w.applyRaftEntry(1+2*sessionIdleMillisMax, producerBatch(1, 0, 1), producerBatch(1, 2, 1),
+			producerBatch(2, 1, 1)), "duplicate 0", "accepted 3", "accepted 4")
 	// A later entry of an older version must not downgrade the state machine.
 	w.clusterVersion = raftcore.Version2
-	expectOutcomes(t, w.applyRaftEntry(1+4*sessionIdleMillisMax, producerBatch(1, 3, 1), order), "accepted 5", "accepted 2")
+	expectOutcomes(t, w.applyRaftEntry(1+4*sessionIdleMillisMax, producerBatch(1, 3, 1), order), "accepted 5",
+		"accepted 2")
 }
 
 func TestUpgradeRejectsRetryOfExpiredProducer(t *testing.T) {
-	for name, after := range map[string][][]byte{"no producers remain": nil, "one producer remains": {producerBatch(2, 0, 1)}} {
+	for name, after := range map[string][][]byte{
+		"no producers remain":  nil,
+		"one producer remains": {producerBatch(2, 0, 1)},
+	} {
 		w := newFixture(t)
 		w.applyRaftEntry(1, producerBatch(1, 0, 1))
 		w.applyRaftEntry(2+sessionIdleMillisMax, after...)
@@ -262,7 +286,8 @@ func TestProducerExpiryNeverCausesDuplicates(t *testing.T) {
 				payloads = append(payloads, payload)
 				ids = append(ids, id)
 			}
-			f, ok := steady.machine.BuildProducerExpiry(raftcore.Offset(rapid.Int64Range(0, int64(high)).Draw(t, "idle")))
+			f, ok := steady.machine.BuildProducerExpiry(raftcore.Offset(
+				rapid.Int64Range(0, int64(high)).Draw(t, "idle")))
 			if ok {
 				payloads = append(payloads, f.AppendTo(nil))
 			}
@@ -280,7 +305,8 @@ func TestProducerExpiryNeverCausesDuplicates(t *testing.T) {
 					senders[id].timesAccepted++
 				}
 				if senders[id].timesAccepted > 1 {
-					t.Fatalf("retry from producer %d was stored again at offset %d, want it stored at most once", id, outcomes[i].Offset)
+					t.Fatalf("retry from producer %d was stored again at offset %d, want it stored at most once",
+						id, outcomes[i].Offset)
 				}
 			}
 		}

@@ -30,9 +30,11 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 		defer v.Close()
 		start, high := w.machine.Bounds()
 		if start != first || high != first || w.machine.Bytes() != 0 || w.machine.Discarded() != 0 {
-			t.Errorf("empty partition has bounds [%d, %d) and %d bytes, want both bounds %d, 0 bytes and no discarded entries", start, high, w.machine.Bytes(), first)
+			t.Errorf("empty partition has bounds [%d, %d) and %d bytes, want both bounds %d, "+
+				"0 bytes and no discarded entries", start, high, w.machine.Bytes(), first)
 		}
-		if o, err := LoadOldestRecord(v, testKeyPrefix, w.readRaftEntry); err != nil || o.Offset != first || o.Index != 0 {
+		if o, err := LoadOldestRecord(v, testKeyPrefix, w.readRaftEntry); err != nil || o.Offset != first ||
+			o.Index != 0 {
 			t.Errorf("LoadOldestRecord(empty partition) = %+v, %v, want offset %d and index 0", o, err, first)
 		}
 		if o, err := OffsetAtAppendTime(v, testKeyPrefix, w.readRaftEntry, 5); err != nil || o != first {
@@ -44,7 +46,8 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 		if _, ok, err := FindMaxTimestamp(v, testKeyPrefix, w.readRaftEntry); ok || err != nil {
 			t.Errorf("FindMaxTimestamp(empty partition) = %v, %v, want false, nil", ok, err)
 		}
-		if last, end, err := LeaderEpochEndOffset(v, testKeyPrefix, w.readRaftEntry, 9); last != 0 || end != first || err != nil {
+		if last, end, err := LeaderEpochEndOffset(v, testKeyPrefix, w.readRaftEntry, 9); last != 0 || end != first ||
+			err != nil {
 			t.Errorf("LeaderEpochEndOffset(9) = epoch %d, offset %d, %v, want 0, %d", last, end, err, first)
 		}
 		if _, ok, err := NewTruncationToOffset(v, testKeyPrefix, first); ok || err != nil {
@@ -52,7 +55,8 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 		}
 	}
 	empty()
-	if c, err := w.readBatches(first, 100); err != nil || len(c.Batches) != 0 || c.Next != first || c.LogStart != first {
+	if c, err := w.readBatches(first, 100); err != nil || len(c.Batches) != 0 || c.Next != first ||
+		c.LogStart != first {
 		t.Errorf("Read(log end) = %+v, %v, want no batches, and Next and LogStart %d", c, err, first)
 	}
 	var outside *OutOfRangeError
@@ -73,7 +77,8 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 	defer v.Close()
 	to, ok, err := NewTruncationToOffset(v, testKeyPrefix, first+3)
 	if err != nil || !ok || w.applyRaftEntry(6, to.AppendTo(nil))[0].Offset != first+3 {
-		t.Errorf("NewTruncationToOffset(%d) = %+v, %v, %v, want a command that moves the log start there", first+3, to, ok, err)
+		t.Errorf("NewTruncationToOffset(%d) = %+v, %v, %v, want a command that moves the log start there",
+			first+3, to, ok, err)
 	}
 	w.reopenStateMachine()
 	if start, high := w.machine.Bounds(); start != first+3 || high != first+5 {

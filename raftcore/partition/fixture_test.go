@@ -37,7 +37,16 @@ type fixture struct {
 func newFixture(t testingT) *fixture { return newFixtureWithConfig(t, Limits{}, raftcore.Version2) }
 
 func newFixtureWithConfig(t testingT, l Limits, v raftcore.Version) *fixture {
-	w := &fixture{t: t, kv: store.NewMem(), raftEntryData: map[raftcore.Index][]byte{}, raftTermByIndex: map[raftcore.Index]uint64{}, lastRaftIndex: 1, raftTerm: 3, limits: l, clusterVersion: v}
+	w := &fixture{
+		t:               t,
+		kv:              store.NewMem(),
+		raftEntryData:   map[raftcore.Index][]byte{},
+		raftTermByIndex: map[raftcore.Index]uint64{},
+		lastRaftIndex:   1,
+		raftTerm:        3,
+		limits:          l,
+		clusterVersion:  v,
+	}
 	w.reopenStateMachine()
 	return w
 }

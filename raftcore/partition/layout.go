@@ -50,8 +50,9 @@ const (
 	// indexRowBytesMax excludes the row's skippedPayloadIndexes, which take one varint each.
 	indexRowBytesMax        = 1 + 6*binary.MaxVarintLen64
 	timeIndexBlockBytesMax  = 1 + binary.MaxVarintLen64
-	producerSessionBytesMax = 1 + binary.MaxVarintLen16 + 2*binary.MaxVarintLen64 + 1 + dedupWindowBatches*(2*binary.MaxVarintLen32+binary.MaxVarintLen64)
-	keySuffixBytes          = 1 + 8
+	producerSessionBytesMax = 1 + binary.MaxVarintLen16 + 2*binary.MaxVarintLen64 + 1 +
+		dedupWindowBatches*(2*binary.MaxVarintLen32+binary.MaxVarintLen64)
+	keySuffixBytes = 1 + 8
 )
 
 // offsetMax is the largest offset allowed in stored state. It keeps offset arithmetic from
@@ -295,7 +296,11 @@ func (f *varintFieldDecoder) fullyDecoded() bool { return !f.malformed && len(f.
 // instead of 0. b must be the write batch that creates the partition's Raft group. Only cluster
 // version 4 and later support such partitions.
 func PutInitialState(b *store.Batch, prefix []byte, first raftcore.Offset) {
-	b.Set(partitionStateKey(prefix), appendPartitionState(nil, partitionState{highWatermark: first, logStart: first, clusterVersion: raftcore.FeatureNonzeroFirstOffset.Version()}))
+	b.Set(partitionStateKey(prefix), appendPartitionState(nil, partitionState{
+		highWatermark:  first,
+		logStart:       first,
+		clusterVersion: raftcore.FeatureNonzeroFirstOffset.Version(),
+	}))
 }
 
 // loadPartitionState reads the partition state. It returns the zero state for a partition that
@@ -309,25 +314,38 @@ func loadPartitionState(v store.View, prefix []byte) (partitionState, error) {
 		return partitionState{}, fmt.Errorf("partition: read the stored partition state: %w", err)
 	}
 	f := newVarintFieldDecoder(value, stateFormat2, stateFormat6)
-	b := partitionState{highWatermark: raftcore.Offset(f.uvarintAtMost(offsetMax)), logStart: raftcore.Offset(f.uvarintAtMost(offsetMax)), logAppendTimeMillis: f.varint()}
-	b.totalBytesWritten, b.bytesBeforeLogStart, b.lastDeletableRaftIndex = f.uvarintAtMost(math.MaxInt64), f.uvarint(), raftcore.Index(f.uvarint())
+	b := partitionState{
+		highWatermark:       raftcore.Offset(f.uvarintAtMost(offsetMax)),
+		logStart:            raftcore.Offset(f.uvarintAtMost(offsetMax)),
+		logAppendTimeMillis: f.varint(),
+	}
+	b.totalBytesWritten, b.bytesBeforeLogStart, b.lastDeletableRaftIndex =
+		f.uvarintAtMost(math.MaxInt64), f.uvarint(), raftcore.Index(f.uvarint())
 	if f.formatVersion >= stateFormat3 {
 		b.clusterVersion = raftcore.Version(f.uvarintAtMost(uint64(raftcore.LatestSupportedVersion)))
-		b.sessionExpiryCutoff, b.dedupWindowTrimCutoff = raftcore.Offset(f.uvarintAtMost(uint64(b.highWatermark))), raftcore.Offset(f.uvarintAtMost(uint64(b.highWatermark)))
-		f.malformed = f.malformed || !b.clusterVersion.Has(raftcore.FeatureProducerExpiry) || b.sessionExpiryCutoff > b.dedupWindowTrimCutoff
+		b.sessionExpiryCutoff, b.dedupWindowTrimCutoff =
+			raftcore.Offset(f.uvarintAtMost(uint64(b.highWatermark))),
+			raftcore.Offset(f.uvarintAtMost(uint64(b.highWatermark)))
+		f.malformed = f.malformed || !b.clusterVersion.Has(raftcore.FeatureProducerExpiry) ||
+			b.sessionExpiryCutoff > b.dedupWindowTrimCutoff
 	}
 	if f.formatVersion >= stateFormat4 {
-		b.openTimeIndexBlock = timeIndexBlock{offsetIndexRowCount: f.uvarintAtMost(math.MaxInt32), maxTimestamp: b.logAppendTimeMillis + f.varint()}
+		b.openTimeIndexBlock = timeIndexBlock{
+			offsetIndexRowCount: f.uvarintAtMost(math.MaxInt32),
+			maxTimestamp:        b.logAppendTimeMillis + f.varint(),
+		}
 		f.malformed = f.malformed || !b.clusterVersion.Has(raftcore.FeatureTimeIndex)
 	}
 	if f.formatVersion >= stateFormat5 {
 		b.compaction = f.readCompactionState(b.highWatermark)
-		f.malformed = f.malformed || !b.clusterVersion.Has(raftcore.FeatureCompaction) || !b.hasCompactedRange() && b.compaction.PackBytes != 0
+		f.malformed = f.malformed || !b.clusterVersion.Has(raftcore.FeatureCompaction) ||
+			!b.hasCompactedRange() && b.compaction.PackBytes != 0
 	}
 	if f.formatVersion >= stateFormat6 {
 		b.transactions = f.readTransactionOffsets(b.highWatermark)
 	}
-	if !f.fullyDecoded() || b.logStart > b.highWatermark || b.bytesBeforeLogStart > b.totalBytesWritten || b.firstIndexedOffset() == b.highWatermark && b.uncompactedBytes() != 0 {
+	if !f.fullyDecoded() || b.logStart > b.highWatermark || b.bytesBeforeLogStart > b.totalBytesWritten ||
+		b.firstIndexedOffset() == b.highWatermark && b.uncompactedBytes() != 0 {
 		return partitionState{}, corruptErrorf("cannot decode the stored partition state %x", value)
 	}
 	return b, nil
@@ -344,8 +362,14 @@ func idFromKey(prefix, key []byte) uint64 {
 
 func decodeIndexRow(prefix, key, value []byte) (offsetIndexRow, error) {
 	f := newVarintFieldDecoder(value, indexRowFormat2, indexRowFormat4)
-	r := offsetIndexRow{firstOffset: raftcore.Offset(idFromKey(prefix, key)), raftIndex: raftcore.Index(f.uvarint()),
-		logAppendTimeMillis: f.varint(), offsetCount: int64(f.uvarintAtMost(offsetMax)), cumulativeBytesBefore: f.uvarint(), keepsOriginalOffsets: f.formatVersion >= indexRowFormat4}
+	r := offsetIndexRow{
+		firstOffset:           raftcore.Offset(idFromKey(prefix, key)),
+		raftIndex:             raftcore.Index(f.uvarint()),
+		logAppendTimeMillis:   f.varint(),
+		offsetCount:           int64(f.uvarintAtMost(offsetMax)),
+		cumulativeBytesBefore: f.uvarint(),
+		keepsOriginalOffsets:  f.formatVersion >= indexRowFormat4,
+	}
 	r.hasTimestamp = f.formatVersion >= indexRowFormat3
 	if r.hasTimestamp {
 		r.maxTimestamp = r.logAppendTimeMillis + f.varint()
@@ -361,8 +385,10 @@ func decodeIndexRow(prefix, key, value []byte) (offsetIndexRow, error) {
 		r.skippedPayloadIndexes[i] = f.uvarint()
 		f.malformed = f.malformed || i > 0 && r.skippedPayloadIndexes[i] <= r.skippedPayloadIndexes[i-1]
 	}
-	if !f.fullyDecoded() || r.firstOffset < 0 || r.firstOffset > offsetMax || r.offsetCount == 0 || r.endOffset() > offsetMax {
-		return offsetIndexRow{}, corruptErrorf("cannot decode the offset index entry with key %x and value %x", key, value)
+	if !f.fullyDecoded() || r.firstOffset < 0 || r.firstOffset > offsetMax || r.offsetCount == 0 ||
+		r.endOffset() > offsetMax {
+		return offsetIndexRow{}, corruptErrorf("cannot decode the offset index entry with key %x and value %x",
+			key, value)
 	}
 	return r, nil
 }
@@ -382,7 +408,12 @@ func decodeTimeIndexBlock(prefix, key, value []byte) (end raftcore.Offset, maxTi
 // batch is returned in s.lastBatch, and its earlier batches in window[:s.dedupWindowLen].
 func decodeProducerSession(prefix, key, value []byte) (s producerSession, window dedupWindow, err error) {
 	f := newVarintFieldDecoder(value, producerSessionFormat, producerSessionFormat)
-	s = producerSession{producerID: int64(idFromKey(prefix, key)), epoch: int16(f.uvarintAtMost(math.MaxInt16)), recordsWritten: f.uvarint(), lastUsedMillis: f.varint()}
+	s = producerSession{
+		producerID:     int64(idFromKey(prefix, key)),
+		epoch:          int16(f.uvarintAtMost(math.MaxInt16)),
+		recordsWritten: f.uvarint(),
+		lastUsedMillis: f.varint(),
+	}
 	n := f.uvarint()
 	if f.malformed || s.producerID < 0 || n == 0 || n > dedupWindowBatches {
 		return s, window, corruptErrorf("cannot decode the producer state with key %x and value %x", key, value)
@@ -399,7 +430,11 @@ func decodeProducerSession(prefix, key, value []byte) (s producerSession, window
 }
 
 func (f *varintFieldDecoder) readBatchMeta() batchMeta {
-	b := batchMeta{baseSequence: int32(f.uvarintAtMost(math.MaxInt32)), recordCount: int32(f.uvarintAtMost(math.MaxInt32)), offset: raftcore.Offset(f.uvarintAtMost(offsetMax))}
+	b := batchMeta{
+		baseSequence: int32(f.uvarintAtMost(math.MaxInt32)),
+		recordCount:  int32(f.uvarintAtMost(math.MaxInt32)),
+		offset:       raftcore.Offset(f.uvarintAtMost(offsetMax)),
+	}
 	f.malformed = f.malformed || b.recordCount == 0
 	return b
 }

@@ -17,7 +17,8 @@ func TestLogAppendTimeComesFromEntry(t *testing.T) {
 	restored := nonIdempotentBatch(1)
 	recordbatch.SetLogAppendTime(restored, 42)
 	first := MarkForLogAppendTime(producerBatch(1, 0, 2))
-	outcomes := slices.Concat(w.applyRaftEntry(1000, restored, first), w.applyRaftEntry(900, MarkForLogAppendTime(nonIdempotentBatch(1))),
+	outcomes := slices.Concat(w.applyRaftEntry(1000, restored, first),
+		w.applyRaftEntry(900, MarkForLogAppendTime(nonIdempotentBatch(1))),
 		w.applyRaftEntry(2000, first, MarkForLogAppendTime(producerBatch(1, 2, 1))))
 	for i, want := range []raftcore.Outcome{
 		{Offset: 0, Count: 1},

@@ -111,8 +111,11 @@ func (m *StateMachine) raiseClusterVersion(v raftcore.Version) {
 // applyControlCommand applies payload if it is a control command (as opposed to a record batch)
 // that the cluster version supports. Otherwise it returns false. It also returns false for a
 // Replacement, the command that stores compacted records, if the Raft entry has other payloads.
-func (m *StateMachine) applyControlCommand(payload []byte, at raftcore.Index, entryStart raftcore.Offset, isOnlyPayload bool, b *store.Batch) (o raftcore.Outcome, ok bool) {
-	if t, ok := decodeTruncation(payload); ok && (t.Into == 0 || m.state.clusterVersion.Has(raftcore.FeatureDeleteRecords)) {
+func (m *StateMachine) applyControlCommand(
+	payload []byte, at raftcore.Index, entryStart raftcore.Offset, isOnlyPayload bool, b *store.Batch,
+) (o raftcore.Outcome, ok bool) {
+	if t, ok := decodeTruncation(payload); ok &&
+		(t.Into == 0 || m.state.clusterVersion.Has(raftcore.FeatureDeleteRecords)) {
 		return m.applyTruncation(t, at, entryStart, b), true
 	}
 	if f, ok := decodeProducerExpiry(payload); ok && m.state.clusterVersion.Has(raftcore.FeatureProducerExpiry) {
@@ -155,7 +158,8 @@ func (m *StateMachine) applyRecordBatch(payload []byte, b *store.Batch) raftcore
 		}
 		o, session = m.checkProducerSequence(&info)
 	}
-	if o.Verdict == raftcore.Accepted && rules.keepsOriginalOffsets(&info) && raftcore.Offset(info.BaseOffset) < m.state.highWatermark {
+	if o.Verdict == raftcore.Accepted && rules.keepsOriginalOffsets(&info) &&
+		raftcore.Offset(info.BaseOffset) < m.state.highWatermark {
 		o.Verdict = raftcore.Refused
 		o.Value = ErrOffsetInUse
 	}
@@ -179,7 +183,8 @@ func (m *StateMachine) checkProducerSequence(info *recordbatch.Info) (o raftcore
 		return m.checkNewProducer(info), 0
 	}
 	o.Count = uint32(info.Count)
-	o.Verdict, o.Offset = s.checkSequence(m.producerSessions.dedupWindowOf(s), info.Epoch, info.BaseSequence, info.Count)
+	o.Verdict, o.Offset = s.checkSequence(m.producerSessions.dedupWindowOf(s), info.Epoch,
+		info.BaseSequence, info.Count)
 	return o, at
 }
 
@@ -192,7 +197,8 @@ func (m *StateMachine) acceptBatch(info *recordbatch.Info, session slabRef) raft
 	m.state.highWatermark = offset + raftcore.Offset(info.LastOffsetDelta) + 1
 	m.entryMaxTimestamp = max(m.entryMaxTimestamp, info.MaxTimestamp)
 	if info.ProducerID >= 0 {
-		m.producerSessions.rememberAcceptedBatch(session, info.ProducerID, info.Epoch, batchMeta{info.BaseSequence, int32(info.Count), offset}, m.state.logAppendTimeMillis)
+		m.producerSessions.rememberAcceptedBatch(session, info.ProducerID, info.Epoch,
+			batchMeta{info.BaseSequence, int32(info.Count), offset}, m.state.logAppendTimeMillis)
 	}
 	return offset
 }
@@ -217,12 +223,14 @@ func (m *StateMachine) expireSessionsOnApply(payloads int, b *store.Batch) {
 // That is the case if there are too many sessions, or if byAge is set and s has been idle for too
 // long. This rule applies only before cluster version 3.
 func (m *StateMachine) shouldExpireSession(s *producerSession, byAge bool) bool {
-	return s != nil && (m.producerSessions.len() > legacySessionsMax || byAge && m.sessionAgeMillis(s) > sessionIdleMillisMax)
+	return s != nil &&
+		(m.producerSessions.len() > legacySessionsMax || byAge && m.sessionAgeMillis(s) > sessionIdleMillisMax)
 }
 
 func (m *StateMachine) deleteOldestSession(b *store.Batch) {
 	key := make([]byte, 0, len(m.keyPrefix)+keySuffixBytes)
-	b.Delete(appendKey(key, m.keyPrefix, producerSessionKeySpace, uint64(m.producerSessions.leastRecentlyUsed().producerID)))
+	b.Delete(appendKey(key, m.keyPrefix, producerSessionKeySpace,
+		uint64(m.producerSessions.leastRecentlyUsed().producerID)))
 	m.producerSessions.evictLeastRecentlyUsed()
 }
 
@@ -244,9 +252,19 @@ func (m *StateMachine) writeEntryStateChanges(at raftcore.Position, before parti
 	first := before.highWatermark
 	changed := m.producerSessions.dirtySessions
 	key := len(m.keyPrefix) + keySuffixBytes
-	buf := make([]byte, 0, stateBytesMax+2*key+indexRowBytesMax+timeIndexBlockBytesMax+len(m.skippedPayloadIndexes)*binary.MaxVarintLen32+len(changed)*(key+producerSessionBytesMax))
+	buf := make([]byte, 0,
+		stateBytesMax+2*key+indexRowBytesMax+timeIndexBlockBytesMax+len(m.skippedPayloadIndexes)*binary.MaxVarintLen32+
+			len(changed)*(key+producerSessionBytesMax))
 	if first != m.state.highWatermark {
-		r := offsetIndexRow{firstOffset: first, raftIndex: at.Index, logAppendTimeMillis: m.state.logAppendTimeMillis, offsetCount: int64(m.state.highWatermark - first), cumulativeBytesBefore: before.totalBytesWritten, skippedPayloadIndexes: m.skippedPayloadIndexes, keepsOriginalOffsets: m.entryKeepsOriginalOffsets}
+		r := offsetIndexRow{
+			firstOffset:           first,
+			raftIndex:             at.Index,
+			logAppendTimeMillis:   m.state.logAppendTimeMillis,
+			offsetCount:           int64(m.state.highWatermark - first),
+			cumulativeBytesBefore: before.totalBytesWritten,
+			skippedPayloadIndexes: m.skippedPayloadIndexes,
+			keepsOriginalOffsets:  m.entryKeepsOriginalOffsets,
+		}
 		if m.state.clusterVersion.Has(raftcore.FeatureTimeIndex) {
 			r.hasTimestamp = true
 			r.maxTimestamp = m.entryMaxTimestamp

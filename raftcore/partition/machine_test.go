@@ -12,8 +12,11 @@ import (
 
 func TestApplyChecksEachBatchInOrder(t *testing.T) {
 	w := newFixture(t)
-	expectOutcomes(t, w.applyRaftEntry(100, nonIdempotentBatch(3), producerBatch(7, 0, 2), producerBatch(7, 0, 2), []byte("rubbish"), producerBatch(7, 5, 1), producerBatch(7, 2, 1), producerBatch(8, 1, 1), nonIdempotentBatch(1)),
-		"accepted 0", "accepted 3", "duplicate 3", "invalid -1", "sequence gap -1", "accepted 5", "unknown producer -1", "accepted 6")
+	expectOutcomes(t,
+		w.applyRaftEntry(100, nonIdempotentBatch(3), producerBatch(7, 0, 2), producerBatch(7, 0, 2), []byte("rubbish"),
+			producerBatch(7, 5, 1), producerBatch(7, 2, 1), producerBatch(8, 1, 1), nonIdempotentBatch(1)),
+		"accepted 0", "accepted 3", "duplicate 3", "invalid -1", "sequence gap -1", "accepted 5",
+		"unknown producer -1", "accepted 6")
 	if start, high := w.machine.Bounds(); start != 0 || high != 7 {
 		t.Fatalf("Bounds() = [%d, %d), want [0, 7)", start, high)
 	}
@@ -25,10 +28,11 @@ func TestRejectedBatchesAreNotIndexed(t *testing.T) {
 	expectOutcomes(t, w.applyRaftEntry(100, nil, producerBatch(1, 9, 1)), "invalid -1", "unknown producer -1")
 	w.applyRaftEntry(100)
 	rows := 0
-	err := w.newStoreView().Scan(indexRowKey(testKeyPrefix, 0), indexRowKey(testKeyPrefix, -1), false, func(_, _ []byte) bool {
-		rows++
-		return true
-	})
+	err := w.newStoreView().Scan(indexRowKey(testKeyPrefix, 0), indexRowKey(testKeyPrefix, -1), false,
+		func(_, _ []byte) bool {
+			rows++
+			return true
+		})
 	if err != nil || rows != 1 {
 		t.Fatalf("offset index scan = %d rows, %v, want 1 row, for the accepted batch", rows, err)
 	}
@@ -37,10 +41,17 @@ func TestRejectedBatchesAreNotIndexed(t *testing.T) {
 func TestApplyWritesIndexAndProducerState(t *testing.T) {
 	w := newFixture(t)
 	var b store.Batch
-	e := raftcore.Entry{Time: 1, Payloads: [][]byte{nonIdempotentBatch(1), producerBatch(1, 0, 1), producerBatch(1, 1, 1), producerBatch(2, 0, 1), nonIdempotentBatch(9)}}
+	e := raftcore.Entry{
+		Time: 1,
+		Payloads: [][]byte{
+			nonIdempotentBatch(1), producerBatch(1, 0, 1), producerBatch(1, 1, 1), producerBatch(2, 0, 1),
+			nonIdempotentBatch(9),
+		},
+	}
 	w.machine.Apply(raftcore.Position{Index: 5, Term: 1}, &e, &b)
 	if len(b.Ops()) != 4 {
-		t.Fatalf("Apply() made %d store writes, want 4: an index row, 2 producer sessions and the partition state", len(b.Ops()))
+		t.Fatalf("Apply() made %d store writes, want 4: an index row, 2 producer sessions and the partition state",
+			len(b.Ops()))
 	}
 }
 
@@ -65,11 +76,18 @@ func TestApplyEnforcesHardLimits(t *testing.T) {
 
 func TestOpenRejectsCorruptState(t *testing.T) {
 	for name, damage := range map[string]func(b *store.Batch){
-		"record of a version to come": func(b *store.Batch) { b.Set(partitionStateKey(testKeyPrefix), []byte{3, 3, 0, 0, 0, 0, 0}) },
-		"row of a version to come":    func(b *store.Batch) { b.Set(indexRowKey(testKeyPrefix, 0), []byte{3, 3, 2, 3, 0, 0}) },
-		"record cut short":            func(b *store.Batch) { b.Set(partitionStateKey(testKeyPrefix), []byte{1, 3}) },
+		"record of a version to come": func(b *store.Batch) {
+			b.Set(partitionStateKey(testKeyPrefix), []byte{3, 3, 0, 0, 0, 0, 0})
+		},
+		"row of a version to come": func(b *store.Batch) {
+			b.Set(indexRowKey(testKeyPrefix, 0), []byte{3, 3, 2, 3, 0, 0})
+		},
+		"record cut short": func(b *store.Batch) { b.Set(partitionStateKey(testKeyPrefix), []byte{1, 3}) },
 		"log start after the end": func(b *store.Batch) {
-			b.Set(partitionStateKey(testKeyPrefix), appendPartitionState(nil, partitionState{highWatermark: 3, logStart: 4}))
+			b.Set(partitionStateKey(testKeyPrefix), appendPartitionState(nil, partitionState{
+				highWatermark: 3,
+				logStart:      4,
+			}))
 		},
 		"record behind the rows": func(b *store.Batch) {
 			b.Set(partitionStateKey(testKeyPrefix), appendPartitionState(nil, partitionState{highWatermark: 2}))
@@ -77,39 +95,63 @@ func TestOpenRejectsCorruptState(t *testing.T) {
 		"record gone":          func(b *store.Batch) { b.Delete(partitionStateKey(testKeyPrefix)) },
 		"row with other bytes": func(b *store.Batch) { b.Set(indexRowKey(testKeyPrefix, 0), []byte{2, 3, 2, 3, 9, 0}) },
 		"row of a discarded entry": func(b *store.Batch) {
-			b.Set(partitionStateKey(testKeyPrefix), appendPartitionState(nil, partitionState{highWatermark: 3, lastDeletableRaftIndex: 3}))
+			b.Set(partitionStateKey(testKeyPrefix), appendPartitionState(nil, partitionState{
+				highWatermark:          3,
+				lastDeletableRaftIndex: 3,
+			}))
 		},
-		"row gone":                   func(b *store.Batch) { b.Delete(indexRowKey(testKeyPrefix, 0)) },
-		"row unreadable":             func(b *store.Batch) { b.Set(indexRowKey(testKeyPrefix, 0), []byte{1}) },
-		"row that refuses endlessly": func(b *store.Batch) { b.Set(indexRowKey(testKeyPrefix, 0), []byte{1, 3, 2, 3, 0xff, 0xff, 0xff, 0x7f}) },
+		"row gone":       func(b *store.Batch) { b.Delete(indexRowKey(testKeyPrefix, 0)) },
+		"row unreadable": func(b *store.Batch) { b.Set(indexRowKey(testKeyPrefix, 0), []byte{1}) },
+		"row that refuses endlessly": func(b *store.Batch) {
+			b.Set(indexRowKey(testKeyPrefix, 0), []byte{1, 3, 2, 3, 0xff, 0xff, 0xff, 0x7f})
+		},
 		"session unreadable": func(b *store.Batch) {
 			b.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, 7), []byte{1, 0, 3, 2, 6})
 		},
 		"record near overflow": func(b *store.Batch) {
-			b.Set(partitionStateKey(testKeyPrefix), appendPartitionState(nil, partitionState{highWatermark: math.MaxInt64}))
-			b.Set(indexRowKey(testKeyPrefix, 0), appendIndexRow(nil, &offsetIndexRow{raftIndex: 3, offsetCount: math.MaxInt64}))
+			b.Set(partitionStateKey(testKeyPrefix), appendPartitionState(nil, partitionState{
+				highWatermark: math.MaxInt64,
+			}))
+			b.Set(indexRowKey(testKeyPrefix, 0), appendIndexRow(nil, &offsetIndexRow{
+				raftIndex:   3,
+				offsetCount: math.MaxInt64,
+			}))
 		},
-		"number in two bytes": func(b *store.Batch) { b.Set(partitionStateKey(testKeyPrefix), []byte{1, 0x83, 0, 0, 2}) },
+		"number in two bytes": func(b *store.Batch) {
+			b.Set(partitionStateKey(testKeyPrefix), []byte{1, 0x83, 0, 0, 2})
+		},
 		"row under a long key": func(b *store.Batch) {
-			b.Set(append(indexRowKey(testKeyPrefix, 0), 0, 0, 0, 0, 0, 0, 0, 0), appendIndexRow(nil, &offsetIndexRow{raftIndex: 3, offsetCount: 3}))
+			b.Set(append(indexRowKey(testKeyPrefix, 0), 0, 0, 0, 0, 0, 0, 0, 0), appendIndexRow(nil, &offsetIndexRow{
+				raftIndex:   3,
+				offsetCount: 3,
+			}))
 		},
 		"row that refuses backwards": func(b *store.Batch) {
-			b.Set(indexRowKey(testKeyPrefix, 0), appendIndexRow(nil, &offsetIndexRow{raftIndex: 3, offsetCount: 3, skippedPayloadIndexes: []uint64{2, 1}}))
+			b.Set(indexRowKey(testKeyPrefix, 0), appendIndexRow(nil, &offsetIndexRow{
+				raftIndex:             3,
+				offsetCount:           3,
+				skippedPayloadIndexes: []uint64{2, 1},
+			}))
 		},
 		"session of no producer": func(b *store.Batch) {
-			b.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, math.MaxUint64), encodeProducerSession(0, 1, 1, batchMeta{0, 1, 0}))
+			b.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, math.MaxUint64),
+				encodeProducerSession(0, 1, 1, batchMeta{0, 1, 0}))
 		},
 		"session of a negative epoch": func(b *store.Batch) {
-			b.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, 7), encodeProducerSession(-1, 1, 1, batchMeta{0, 1, 0}))
+			b.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, 7),
+				encodeProducerSession(-1, 1, 1, batchMeta{0, 1, 0}))
 		},
 		"session of an empty batch": func(b *store.Batch) {
-			b.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, 7), encodeProducerSession(0, 1, 1, batchMeta{0, 0, 0}))
+			b.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, 7),
+				encodeProducerSession(0, 1, 1, batchMeta{0, 0, 0}))
 		},
 		"session beyond the records": func(b *store.Batch) {
-			b.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, 8), encodeProducerSession(0, 1, 1, batchMeta{0, 1, 3}))
+			b.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, 8),
+				encodeProducerSession(0, 1, 1, batchMeta{0, 1, 3}))
 		},
 		"two sessions with one's batch": func(b *store.Batch) {
-			b.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, 8), encodeProducerSession(0, 3, 1, batchMeta{0, 3, 0}))
+			b.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, 8),
+				encodeProducerSession(0, 3, 1, batchMeta{0, 3, 0}))
 		},
 		"session cut short": func(b *store.Batch) {
 			b.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, 7), []byte{1, 0, 3, 2, 1, 0})
@@ -138,7 +180,8 @@ func TestOpenIgnoresOtherPrefixes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, high := other.Bounds(); high != 0 || other.producerSessions.len() != 0 {
-		t.Fatalf("Open(another key prefix) loaded %d records and %d producer sessions, want none", high, other.producerSessions.len())
+		t.Fatalf("Open(another key prefix) loaded %d records and %d producer sessions, want none",
+			high, other.producerSessions.len())
 	}
 }
 

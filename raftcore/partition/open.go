@@ -9,7 +9,11 @@ import (
 
 // Open loads a StateMachine from the state stored under prefix.
 func Open(v store.View, prefix []byte, l Limits) (*StateMachine, error) {
-	m := &StateMachine{keyPrefix: slices.Clone(prefix), limits: l.withDefaults(), partitionStateKey: partitionStateKey(prefix)}
+	m := &StateMachine{
+		keyPrefix:         slices.Clone(prefix),
+		limits:            l.withDefaults(),
+		partitionStateKey: partitionStateKey(prefix),
+	}
 	var err error
 	m.state, err = loadPartitionState(v, prefix)
 	if err != nil {
@@ -40,7 +44,8 @@ func (s *partitionState) checkFirstIndexRow(v store.View, prefix []byte) error {
 		return err
 	}
 	if first.cumulativeBytesBefore != s.bytesBeforeLogStart || first.raftIndex <= s.lastDeletableRaftIndex {
-		return corruptErrorf("the offset index does not match the start of the log: the index starts at Raft entry %d (byte %d), but retention has deleted through entry %d (byte %d)",
+		return corruptErrorf("the offset index does not match the start of the log: "+
+			"the index starts at Raft entry %d (byte %d), but retention has deleted through entry %d (byte %d)",
 			first.raftIndex, first.cumulativeBytesBefore, s.lastDeletableRaftIndex, s.bytesBeforeLogStart)
 	}
 	return nil
@@ -63,7 +68,8 @@ func (s *partitionState) checkLastIndexRow(v store.View, prefix []byte) error {
 		return undecodable
 	}
 	if end != s.highWatermark {
-		return corruptErrorf("the offset index ends at offset %d, but the partition's stored end offset is %d", end, s.highWatermark)
+		return corruptErrorf("the offset index ends at offset %d, but the partition's stored end offset is %d",
+			end, s.highWatermark)
 	}
 	return nil
 }
@@ -92,7 +98,9 @@ func (t *producerSessionTable) load(v store.View, prefix []byte, state *partitio
 	}
 	end, err := l.buildLRUList()
 	if err == nil && end > state.highWatermark {
-		err = corruptErrorf("a producer's last stored batch ends at offset %d, which is past the end of the partition at offset %d", end, state.highWatermark)
+		err = corruptErrorf(
+			"a producer's last stored batch ends at offset %d, which is past the end of the partition at offset %d",
+			end, state.highWatermark)
 	}
 	return err
 }

@@ -74,7 +74,13 @@ type PackBuilder struct {
 func (w *PackBuilder) Add(b *StoredBatch, plainBytes int, firstTombstone raftcore.Offset) {
 	p := &w.pack
 	if w.IsEmpty() {
-		*p = Pack{BaseOffset: b.BaseOffset(), FirstAppendMillis: b.AppendTimeMillis, FirstEpoch: b.Info.LeaderEpoch, MaxTimestamp: math.MinInt64, FirstTombstoneOffset: NoTombstone}
+		*p = Pack{
+			BaseOffset:           b.BaseOffset(),
+			FirstAppendMillis:    b.AppendTimeMillis,
+			FirstEpoch:           b.Info.LeaderEpoch,
+			MaxTimestamp:         math.MinInt64,
+			FirstTombstoneOffset: NoTombstone,
+		}
 	}
 	w.body = append(binary.AppendVarint(w.body, b.AppendTimeMillis-p.LastAppendMillis), b.Data...)
 	p.EndOffset = b.EndOffset()
@@ -97,7 +103,10 @@ func (w *PackBuilder) HasRoomFor(plainBytes, plainBytesMax int64) bool {
 
 // appendTo appends all fields except RaftIndex.
 func (p *Pack) appendTo(dst []byte) []byte {
-	for _, n := range [...]int64{int64(p.BaseOffset), int64(p.EndOffset), p.Bytes, p.UncompressedBytes, int64(p.FirstEpoch), int64(p.LastEpoch), int64(p.FirstTombstoneOffset)} {
+	for _, n := range [...]int64{
+		int64(p.BaseOffset), int64(p.EndOffset), p.Bytes, p.UncompressedBytes, int64(p.FirstEpoch), int64(p.LastEpoch),
+		int64(p.FirstTombstoneOffset),
+	} {
 		dst = binary.AppendUvarint(dst, uint64(n))
 	}
 	for _, n := range [...]int64{p.FirstAppendMillis, p.LastAppendMillis, p.MaxTimestamp} {
@@ -111,9 +120,16 @@ const packFieldCount = 10
 
 func (f *varintFieldDecoder) readPack() Pack {
 	p := Pack{
-		BaseOffset: f.offset(), EndOffset: f.offset(), Bytes: int64(f.uvarintAtMost(math.MaxInt32)), UncompressedBytes: int64(f.uvarintAtMost(math.MaxInt32)),
-		FirstEpoch: int32(f.uvarintAtMost(math.MaxInt32)), LastEpoch: int32(f.uvarintAtMost(math.MaxInt32)), FirstTombstoneOffset: f.offset(),
-		FirstAppendMillis: f.varint(), LastAppendMillis: f.varint(), MaxTimestamp: f.varint(),
+		BaseOffset:           f.offset(),
+		EndOffset:            f.offset(),
+		Bytes:                int64(f.uvarintAtMost(math.MaxInt32)),
+		UncompressedBytes:    int64(f.uvarintAtMost(math.MaxInt32)),
+		FirstEpoch:           int32(f.uvarintAtMost(math.MaxInt32)),
+		LastEpoch:            int32(f.uvarintAtMost(math.MaxInt32)),
+		FirstTombstoneOffset: f.offset(),
+		FirstAppendMillis:    f.varint(),
+		LastAppendMillis:     f.varint(),
+		MaxTimestamp:         f.varint(),
 	}
 	f.malformed = f.malformed || p.BaseOffset >= p.EndOffset || p.Bytes == 0
 	return p
@@ -132,7 +148,8 @@ func decodePackValue(prefix, key, value []byte) (Pack, error) {
 	p := f.readPack()
 	p.RaftIndex = raftcore.Index(f.uvarint())
 	if !f.fullyDecoded() || uint64(p.EndOffset) != idFromKey(prefix, key) {
-		return Pack{}, corruptErrorf("cannot decode the index entry of compacted records with key %x and value %x", key, value)
+		return Pack{}, corruptErrorf("cannot decode the index entry of compacted records with key %x and value %x",
+			key, value)
 	}
 	return p, nil
 }
@@ -140,7 +157,9 @@ func decodePackValue(prefix, key, value []byte) (Pack, error) {
 // FindPack returns the first pack (a Raft entry of compacted records) that ends after the given
 // offset and satisfies the matches function. found is false if there is none. A nil function
 // matches every pack.
-func FindPack(v store.View, prefix []byte, from raftcore.Offset, matches func(*Pack) bool) (p Pack, found bool, err error) {
+func FindPack(
+	v store.View, prefix []byte, from raftcore.Offset, matches func(*Pack) bool,
+) (p Pack, found bool, err error) {
 	var undecodable error
 	err = v.Scan(packKey(prefix, from+1), packKey(prefix, -1), false, func(key, value []byte) bool {
 		p, undecodable = decodePackValue(prefix, key, value)
@@ -168,15 +187,18 @@ func readPackBody(src RaftEntrySource, p *Pack) (body []byte, batches []StoredBa
 	}
 	e, err := raftcore.DecodeEntry(data)
 	if err != nil || len(e.Payloads) != 1 {
-		return nil, nil, corruptErrorf("Raft entry %d does not hold compacted records: it has %d payloads (%v)", p.RaftIndex, len(e.Payloads), err)
+		return nil, nil, corruptErrorf("Raft entry %d does not hold compacted records: it has %d payloads (%v)",
+			p.RaftIndex, len(e.Payloads), err)
 	}
 	r, ok := decodeReplacement(e.Payloads[0])
 	if !ok {
 		return nil, nil, corruptErrorf("Raft entry %d does not hold compacted records", p.RaftIndex)
 	}
 	batches, ok = decodePackBody(r.Batches.body)
-	if !ok || len(batches) == 0 || batches[0].BaseOffset() != p.BaseOffset || batches[len(batches)-1].EndOffset() != p.EndOffset {
-		return nil, nil, corruptErrorf("Raft entry %d does not hold valid batches for the offsets [%d, %d)", p.RaftIndex, p.BaseOffset, p.EndOffset)
+	if !ok || len(batches) == 0 || batches[0].BaseOffset() != p.BaseOffset ||
+		batches[len(batches)-1].EndOffset() != p.EndOffset {
+		return nil, nil, corruptErrorf("Raft entry %d does not hold valid batches for the offsets [%d, %d)",
+			p.RaftIndex, p.BaseOffset, p.EndOffset)
 	}
 	return r.Batches.body, batches, nil
 }

@@ -60,9 +60,12 @@ func (m *StateMachine) loadPacks(v store.View) (err error) {
 	case err != nil:
 		return err
 	case misplaced:
-		return corruptErrorf("the compacted records at offsets [%d, %d) overlap other records or lie outside the compacted range", p.BaseOffset, p.EndOffset)
+		return corruptErrorf(
+			"the compacted records at offsets [%d, %d) overlap other records or lie outside the compacted range",
+			p.BaseOffset, p.EndOffset)
 	case bytes != m.state.compaction.PackBytes:
-		return corruptErrorf("the index of compacted records lists %d bytes, but the partition state has %d", bytes, m.state.compaction.PackBytes)
+		return corruptErrorf("the index of compacted records lists %d bytes, but the partition state has %d",
+			bytes, m.state.compaction.PackBytes)
 	}
 	slices.Sort(d.retainedRaftEntries.StillNeeded)
 	m.compactionHistory, err = LoadCompactionHistory(v, m.keyPrefix)

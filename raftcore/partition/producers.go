@@ -37,7 +37,12 @@ func LoadProducers(v store.View, prefix []byte, othersMax int) ([]ProducerState,
 			continue
 		}
 		p := transaction.ProducerOf(t.GetCommand().GetProducer())
-		byID[p.ID] = ProducerState{Producer: p, LastSequence: -1, LastAppendMillis: -1, TransactionStart: raftcore.Offset(t.GetFirstOffset())}
+		byID[p.ID] = ProducerState{
+			Producer:         p,
+			LastSequence:     -1,
+			LastAppendMillis: -1,
+			TransactionStart: raftcore.Offset(t.GetFirstOffset()),
+		}
 		key := appendKey(nil, prefix, producerSessionKeySpace, uint64(p.ID))
 		err := loadProducerSessionsInto(v, prefix, key, append(slices.Clone(key), 0), byID, len(byID)+1)
 		if err != nil {

@@ -72,7 +72,13 @@ func ReadBounds(v store.View, prefix []byte) (logStart, highWatermark raftcore.O
 // exceeds the limit. A read at the high watermark returns no batches. A read outside the log
 // returns an *OutOfRangeError.
 func Read(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset, opts ReadOptions) (Chunk, error) {
-	f := readResultBuilder{entrySource: src, bytesLeft: opts.MaxBytes, withAppendTimes: opts.WithAppendTimes, withTransactionMarkers: opts.WithTransactionMarkers, lastSkippedLeaderEpoch: -1}
+	f := readResultBuilder{
+		entrySource:            src,
+		bytesLeft:              opts.MaxBytes,
+		withAppendTimes:        opts.WithAppendTimes,
+		withTransactionMarkers: opts.WithTransactionMarkers,
+		lastSkippedLeaderEpoch: -1,
+	}
 	if err := f.read(v, prefix, from, &opts); err != nil {
 		return Chunk{}, err
 	}
@@ -87,7 +93,9 @@ func Read(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset
 // ReadStoredBatches is like Read, but also returns the header and append time of each batch. It
 // stops at the last stable offset, and includes transaction markers and aborted batches. It may
 // exceed maxBytes to finish a Raft entry, so that the next call need not read that entry again.
-func ReadStoredBatches(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset, maxBytes int) ([]StoredBatch, error) {
+func ReadStoredBatches(
+	v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset, maxBytes int,
+) ([]StoredBatch, error) {
 	f := readResultBuilder{entrySource: src, bytesLeft: maxBytes, collectsStoredBatches: true}
 	if err := f.read(v, prefix, from, &ReadOptions{ReadCommitted: true}); err != nil {
 		return nil, err
@@ -103,11 +111,21 @@ func (f *readResultBuilder) read(v store.View, prefix []byte, from raftcore.Offs
 	if from < b.logStart || from > b.highWatermark {
 		return &OutOfRangeError{from, b.logStart, b.highWatermark}
 	}
-	f.result = Chunk{Next: from, LastStable: b.lastStableOffset(), HighWatermark: b.highWatermark, LogStart: b.logStart, Compaction: b.compaction}
+	f.result = Chunk{
+		Next:          from,
+		LastStable:    b.lastStableOffset(),
+		HighWatermark: b.highWatermark,
+		LogStart:      b.logStart,
+		Compaction:    b.compaction,
+	}
 	f.endOffset = b.highWatermark
 	if opts.ReadCommitted {
 		f.endOffset = f.result.LastStable
-		f.abortedFilter = abortedBatchFilter{view: v, keyPrefix: prefix, lastAbortEndOffset: b.transactions.abortedEndOffset}
+		f.abortedFilter = abortedBatchFilter{
+			view:               v,
+			keyPrefix:          prefix,
+			lastAbortEndOffset: b.transactions.abortedEndOffset,
+		}
 	}
 	for f.result.Next < b.compaction.PackedEnd && !f.isFull() {
 		if err := f.addNextCompactedEntry(v, prefix, opts); err != nil {
@@ -150,7 +168,8 @@ func indexRowAt(v store.View, prefix []byte, o, end raftcore.Offset) (offsetInde
 	case undecodable != nil:
 		return offsetIndexRow{}, undecodable
 	case o < found.firstOffset || o >= found.endOffset() || found.endOffset() > end:
-		return offsetIndexRow{}, corruptErrorf("the partition ends at offset %d, but its offset index has no valid entry for offset %d", end, o)
+		return offsetIndexRow{}, corruptErrorf(
+			"the partition ends at offset %d, but its offset index has no valid entry for offset %d", end, o)
 	}
 	return found, nil
 }
@@ -229,7 +248,9 @@ func (f *readResultBuilder) addNextCompactedEntry(v store.View, prefix []byte, o
 // one entry. The function returns the leading rows whose entries fit completely within the read's
 // byte limit. It leaves out an entry that fits only partly, because the next read would have to
 // load it again. If the read has no batches yet, it returns at least one row.
-func (f *readResultBuilder) indexRowsWithinByteLimit(rows []offsetIndexRow, b *partitionState, beforeRead func(int)) []offsetIndexRow {
+func (f *readResultBuilder) indexRowsWithinByteLimit(
+	rows []offsetIndexRow, b *partitionState, beforeRead func(int),
+) []offsetIndexRow {
 	bytes := 0
 	for i := range rows {
 		size := bytesCoveredByFirstRow(rows[i:], b)
@@ -263,7 +284,8 @@ func bytesCoveredByFirstRow(rows []offsetIndexRow, b *partitionState) int {
 // batches to the result. It skips batches that the state machine rejected, such as duplicates.
 func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 	if f.result.Next < r.firstOffset || f.result.Next >= r.endOffset() || r.endOffset() > f.result.HighWatermark {
-		return corruptErrorf("the offset index returned the wrong offset range, [%d, %d), for a read at offset %d", r.firstOffset, r.endOffset(), f.result.Next)
+		return corruptErrorf("the offset index returned the wrong offset range, [%d, %d), for a read at offset %d",
+			r.firstOffset, r.endOffset(), f.result.Next)
 	}
 	at, data, err := f.entrySource(r.raftIndex)
 	if err != nil {
@@ -295,13 +317,19 @@ func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 			info.BaseOffset = int64(offset)
 		}
 		info.LeaderEpoch = leaderEpochOfTerm(at.Term)
-		if err := f.addOrOmitBatch(&StoredBatch{Data: payload, Info: info, AppendTimeMillis: r.logAppendTimeMillis}); err != nil || f.noMoreBatches {
+		if err := f.addOrOmitBatch(&StoredBatch{
+			Data:             payload,
+			Info:             info,
+			AppendTimeMillis: r.logAppendTimeMillis,
+		}); err != nil || f.noMoreBatches {
 			return err
 		}
 		offset = raftcore.Offset(info.EndOffset())
 	}
 	if offset != r.endOffset() {
-		return corruptErrorf("the records in Raft entry %d end at offset %d, but the offset index expects them to end at offset %d", r.raftIndex, offset, r.endOffset())
+		return corruptErrorf(
+			"the records in Raft entry %d end at offset %d, but the offset index expects them to end at offset %d",
+			r.raftIndex, offset, r.endOffset())
 	}
 	return nil
 }

@@ -61,7 +61,12 @@ func TestReadOutOfRangeReportsBounds(t *testing.T) {
 	w.applyRaftEntry(1, nonIdempotentBatch(5))
 	w.applyRaftEntry(1, nonIdempotentBatch(5))
 	var b store.Batch
-	b.Set(partitionStateKey(testKeyPrefix), appendPartitionState(nil, partitionState{highWatermark: 10, logStart: 7, totalBytesWritten: 200, bytesBeforeLogStart: uint64(len(nonIdempotentBatch(5)))}))
+	b.Set(partitionStateKey(testKeyPrefix), appendPartitionState(nil, partitionState{
+		highWatermark:       10,
+		logStart:            7,
+		totalBytesWritten:   200,
+		bytesBeforeLogStart: uint64(len(nonIdempotentBatch(5))),
+	}))
 	b.Delete(indexRowKey(testKeyPrefix, 0))
 	if err := w.kv.Commit(&b, false); err != nil {
 		t.Fatal(err)
@@ -70,7 +75,8 @@ func TestReadOutOfRangeReportsBounds(t *testing.T) {
 	for _, from := range []raftcore.Offset{-1, 0, 6, 11, math.MaxInt64} {
 		_, err := w.readBatches(from, 1)
 		var e *OutOfRangeError
-		if !errors.Is(err, ErrOutOfRange) || !errors.As(err, &e) || e.Offset != from || e.LogStart != 7 || e.HighWatermark != 10 {
+		if !errors.Is(err, ErrOutOfRange) || !errors.As(err, &e) || e.Offset != from || e.LogStart != 7 ||
+			e.HighWatermark != 10 {
 			t.Fatalf("Read(offset %d) = %v, want an OutOfRangeError with that offset and bounds [7, 10)", from, err)
 		}
 	}
@@ -170,13 +176,15 @@ func TestOffsetAtAppendTimeMatchesScan(t *testing.T) {
 		for want < len(times) && times[want] < at {
 			want++
 		}
-		if got, err := OffsetAtAppendTime(w.newStoreView(), testKeyPrefix, w.readRaftEntry, at); err != nil || got != raftcore.Offset(want) {
+		if got, err := OffsetAtAppendTime(w.newStoreView(), testKeyPrefix, w.readRaftEntry, at); err != nil ||
+			got != raftcore.Offset(want) {
 			t.Fatalf("OffsetAtAppendTime(%d) = %d, %v, want %d", at, got, err, want)
 		}
 		for o := range len(times) + 1 {
 			millis, ok, err := AppendTimeAtOffset(w.newStoreView(), testKeyPrefix, w.readRaftEntry, raftcore.Offset(o))
 			if err != nil || ok != (o < len(times)) || ok && millis != times[o] {
-				t.Fatalf("AppendTimeAtOffset(%d) = %d, %v, %v, want that element of %v, or false at the log end", o, millis, ok, err, times)
+				t.Fatalf("AppendTimeAtOffset(%d) = %d, %v, %v, want that element of %v, or false at the log end",
+					o, millis, ok, err, times)
 			}
 		}
 	})
@@ -221,7 +229,10 @@ func TestReadFetchesOnlyEntriesThatFit(t *testing.T) {
 		return w.readRaftEntry(i)
 	}
 	for next, reads := raftcore.Offset(0), 0; ; reads++ {
-		c, err := Read(w.newStoreView(), testKeyPrefix, source, next, ReadOptions{MaxBytes: 9 * size, BeforeRead: func(bytes int) { expected += bytes }})
+		c, err := Read(w.newStoreView(), testKeyPrefix, source, next, ReadOptions{
+			MaxBytes:   9 * size,
+			BeforeRead: func(bytes int) { expected += bytes },
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -233,7 +244,8 @@ func TestReadFetchesOnlyEntriesThatFit(t *testing.T) {
 			continue
 		}
 		if taken != 2*indexRowsPerScan || expected != 4*indexRowsPerScan*size || reads != indexRowsPerScan/2-1 {
-			t.Fatalf("%d reads fetched %d entries and passed %d bytes to BeforeRead, want %d, %d and %d", reads+1, taken, expected, indexRowsPerScan/2, 2*indexRowsPerScan, 4*indexRowsPerScan*size)
+			t.Fatalf("%d reads fetched %d entries and passed %d bytes to BeforeRead, want %d, %d and %d",
+				reads+1, taken, expected, indexRowsPerScan/2, 2*indexRowsPerScan, 4*indexRowsPerScan*size)
 		}
 		return
 	}
@@ -267,7 +279,10 @@ func TestReadPrefetchesEntriesExceptAtLogEnd(t *testing.T) {
 			prefetched = append(prefetched, first, last)
 			return nil
 		}
-		_, err := Read(w.newStoreView(), testKeyPrefix, source, c.from, ReadOptions{MaxBytes: c.batches * size, Prefetch: prefetch})
+		_, err := Read(w.newStoreView(), testKeyPrefix, source, c.from, ReadOptions{
+			MaxBytes: c.batches * size,
+			Prefetch: prefetch,
+		})
 		if err != nil || len(read) != c.batches {
 			t.Fatalf("%s: read entries %v with error %v, want %d entries", c.name, read, err, c.batches)
 		}

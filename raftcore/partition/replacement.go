@@ -19,7 +19,8 @@ const (
 
 // ReplacementOverheadMax is the maximum size of an encoded Replacement that holds one batch, minus
 // the size of that batch.
-const ReplacementOverheadMax = len(replacementMagic) + 1 + (replacementFieldCount+packFieldCount)*binary.MaxVarintLen64 + packedBatchOverheadMax
+const ReplacementOverheadMax = len(replacementMagic) + 1 +
+	(replacementFieldCount+packFieldCount)*binary.MaxVarintLen64 + packedBatchOverheadMax
 
 // Replacement is the command that applies a result of log compaction. It replaces the batches whose
 // end offset is in (From, To] with batches that hold only the surviving records. Only the leader
@@ -62,7 +63,11 @@ func (r *Replacement) Encode(v store.View, prefix []byte, appliedIndex raftcore.
 	}
 	r.CompactionRevision = s.Revision
 	r.LogStart = s.LogStart
-	r.offsetIndexTruncation = Truncation{To: max(r.To, s.RowsStart()), Bytes: b.totalBytesWritten, Discard: appliedIndex}
+	r.offsetIndexTruncation = Truncation{
+		To:      max(r.To, s.RowsStart()),
+		Bytes:   b.totalBytesWritten,
+		Discard: appliedIndex,
+	}
 	// If uncompacted records remain, keep the Raft log from the entry that holds the first of them.
 	// The index of a Raft entry with compacted records cannot serve as that limit, because such an
 	// entry is appended after uncompacted entries with higher offsets.
@@ -75,8 +80,10 @@ func (r *Replacement) Encode(v store.View, prefix []byte, appliedIndex raftcore.
 func (r *Replacement) appendTo(dst []byte) []byte {
 	dst = append(append(dst, replacementMagic...), replacementVersion)
 	for _, n := range [replacementFieldCount]uint64{
-		r.CompactionRevision, uint64(r.LogStart), uint64(r.From), uint64(r.To), uint64(r.Horizon), uint64(r.PurgedEnd), uint64(r.CleanEnd),
-		uint64(r.offsetIndexTruncation.To), r.offsetIndexTruncation.Bytes, uint64(r.offsetIndexTruncation.Discard), uint64(r.offsetIndexTruncation.Into),
+		r.CompactionRevision, uint64(r.LogStart), uint64(r.From), uint64(r.To), uint64(r.Horizon), uint64(r.PurgedEnd),
+		uint64(r.CleanEnd),
+		uint64(r.offsetIndexTruncation.To), r.offsetIndexTruncation.Bytes, uint64(r.offsetIndexTruncation.Discard),
+		uint64(r.offsetIndexTruncation.Into),
 	} {
 		dst = binary.AppendUvarint(dst, n)
 	}
@@ -99,8 +106,19 @@ func decodeReplacement(payload []byte) (Replacement, bool) {
 	}
 	f := newVarintFieldDecoder(payload[len(replacementMagic):], replacementVersion, replacementVersion)
 	r := Replacement{
-		CompactionRevision: f.uvarint(), LogStart: f.offset(), From: f.offset(), To: f.offset(), Horizon: f.offset(), PurgedEnd: f.offset(), CleanEnd: f.offset(),
-		offsetIndexTruncation: Truncation{To: f.offset(), Bytes: f.uvarint(), Discard: raftcore.Index(f.uvarint()), Into: int64(f.offset())},
+		CompactionRevision: f.uvarint(),
+		LogStart:           f.offset(),
+		From:               f.offset(),
+		To:                 f.offset(),
+		Horizon:            f.offset(),
+		PurgedEnd:          f.offset(),
+		CleanEnd:           f.offset(),
+		offsetIndexTruncation: Truncation{
+			To:      f.offset(),
+			Bytes:   f.uvarint(),
+			Discard: raftcore.Index(f.uvarint()),
+			Into:    int64(f.offset()),
+		},
 	}
 	if len(f.unreadBytes) > 0 {
 		r.Batches.pack = f.readPack()
@@ -149,7 +167,8 @@ func (m *StateMachine) applyReplacement(payload []byte, at raftcore.Index, write
 func (r *Replacement) hasValidOffsetIndexStart(b *partitionState, at raftcore.Index) bool {
 	t := &r.offsetIndexTruncation
 	switch {
-	case t.To != max(r.To, b.firstIndexedOffset()) || max(t.To, r.Horizon) > b.highWatermark || max(r.CleanEnd, r.PurgedEnd) > t.To,
+	case t.To != max(r.To, b.firstIndexedOffset()) || max(t.To, r.Horizon) > b.highWatermark ||
+		max(r.CleanEnd, r.PurgedEnd) > t.To,
 		t.Discard >= at || t.Into > int64(t.To) || t.Bytes < b.bytesBeforeLogStart || t.Bytes > b.totalBytesWritten,
 		t.To == b.firstIndexedOffset() && t.Bytes != b.bytesBeforeLogStart,
 		t.To == b.highWatermark && (t.Into > 0 || t.Bytes != b.totalBytesWritten):

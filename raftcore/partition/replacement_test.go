@@ -39,7 +39,9 @@ func (w *fixture) encodeReplacement(r Replacement, keep ...int64) (payload []byt
 	w.withView(func(v store.View) error {
 		batches, err := ReadStoredBatches(v, testKeyPrefix, w.readRaftEntry, r.From, math.MaxInt)
 		for _, b := range batches {
-			kept, filterErr := recordbatch.Filter(b.Data, func(r recordbatch.KeyedRecord) bool { return slices.Contains(keep, r.Offset) })
+			kept, filterErr := recordbatch.Filter(b.Data, func(r recordbatch.KeyedRecord) bool {
+				return slices.Contains(keep, r.Offset)
+			})
 			if err = errors.Join(err, filterErr); kept != nil {
 				b.Data = kept
 				b.Info, filterErr = recordbatch.ParseStoredHeader(kept)
@@ -67,7 +69,8 @@ func (w *fixture) wantOffsets(from raftcore.Offset, want ...int64) {
 		}))
 	}
 	if err != nil || !slices.Equal(got, want) || c.Next != c.HighWatermark {
-		w.t.Fatalf("Read(offset %d) = offsets %v, Next %d, %v, want %v, Next %d", from, got, c.Next, err, want, c.HighWatermark)
+		w.t.Fatalf("Read(offset %d) = offsets %v, Next %d, %v, want %v, Next %d",
+			from, got, c.Next, err, want, c.HighWatermark)
 	}
 }
 
@@ -81,11 +84,14 @@ func TestReplacementStoresCompactedRecords(t *testing.T) {
 		w.wantOffsets(8, 9, 10, 11)
 		s := w.machine.Summary()
 		held := w.machine.TakeEntriesToRetain()
-		if s.LogStart != 0 || s.PackedEnd != 9 || s.Horizon != 9 || s.CleanEnd != 0 || !slices.Equal(held.StillNeeded, []raftcore.Index{w.lastRaftIndex}) {
-			t.Errorf("after compaction: summary %+v, entries to retain %+v, want LogStart and CleanEnd 0, PackedEnd and Horizon 9, and only entry %d retained", s, held, w.lastRaftIndex)
+		if s.LogStart != 0 || s.PackedEnd != 9 || s.Horizon != 9 || s.CleanEnd != 0 ||
+			!slices.Equal(held.StillNeeded, []raftcore.Index{w.lastRaftIndex}) {
+			t.Errorf("after compaction: summary %+v, entries to retain %+v, want LogStart and CleanEnd 0, "+
+				"PackedEnd and Horizon 9, and only entry %d retained", s, held, w.lastRaftIndex)
 		}
 		if d := w.machine.Discarded(); d < lastPackedEntry || d >= lastPackedEntry+2 {
-			t.Errorf("Discarded() after compaction = %d, want at least %d and below the first uncompacted entry %d", d, lastPackedEntry, lastPackedEntry+2)
+			t.Errorf("Discarded() after compaction = %d, want at least %d and below the first uncompacted entry %d",
+				d, lastPackedEntry, lastPackedEntry+2)
 		}
 		w.reopenStateMachine()
 	}
@@ -103,7 +109,8 @@ func TestCompactionKeepsAppendTimesAndTerms(t *testing.T) {
 				t.Errorf("AppendTimeAtOffset(%d) = %d, %v, want %d", from, got, err, want)
 			}
 		}
-		for millis, want := range map[int64]raftcore.Offset{100: 0, 101: 2, 300: 2, 301: 8, 401: 12} { // the order does not matter
+		// The order does not matter.
+		for millis, want := range map[int64]raftcore.Offset{100: 0, 101: 2, 300: 2, 301: 8, 401: 12} {
 			if got, err := OffsetAtAppendTime(v, testKeyPrefix, w.readRaftEntry, millis); got != want || err != nil {
 				t.Errorf("OffsetAtAppendTime(%d) = %d, %v, want %d", millis, got, err, want)
 			}
@@ -121,8 +128,10 @@ func TestReplacementReleasesOldCompactedEntry(t *testing.T) {
 	w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 9}, 1, 7))
 	old := w.lastRaftIndex
 	expectOutcomes(t, w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 8}, 7)), "accepted 8")
-	if held := w.machine.TakeEntriesToRetain(); !slices.Equal(held.StillNeeded, []raftcore.Index{w.lastRaftIndex}) || len(held.NoLongerNeeded) != 1 || held.NoLongerNeeded[0].Index != old {
-		t.Errorf("TakeEntriesToRetain() = %+v, want entry %d still needed and %d no longer needed", held, w.lastRaftIndex, old)
+	if held := w.machine.TakeEntriesToRetain(); !slices.Equal(held.StillNeeded, []raftcore.Index{w.lastRaftIndex}) ||
+		len(held.NoLongerNeeded) != 1 || held.NoLongerNeeded[0].Index != old {
+		t.Errorf("TakeEntriesToRetain() = %+v, want entry %d still needed and %d no longer needed",
+			held, w.lastRaftIndex, old)
 	}
 	if held := w.machine.TakeEntriesToRetain(); held.NoLongerNeeded != nil {
 		t.Errorf("second TakeEntriesToRetain() = %+v, want NoLongerNeeded empty", held)
@@ -149,7 +158,8 @@ func TestRejectedReplacementChangesNothing(t *testing.T) {
 		"truncated":             first[:len(replacementMagic)+3],
 	} {
 		if o := w.applyRaftEntry(900, payload)[0]; o.Verdict != raftcore.Invalid || w.machine.Summary() != before {
-			t.Errorf("%s: Apply(Replacement) = %+v with summary %+v, want Invalid and %+v", name, o, w.machine.Summary(), before)
+			t.Errorf("%s: Apply(Replacement) = %+v with summary %+v, want Invalid and %+v",
+				name, o, w.machine.Summary(), before)
 		}
 	}
 	v7 := newFixtureWithConfig(t, Limits{}, raftcore.Version7)
@@ -166,7 +176,8 @@ func TestStateEncodingChangesAfterCompaction(t *testing.T) {
 	want := w.machine.state
 	w.reopenStateMachine()
 	if before != stateFormat4 || appendPartitionState(nil, want)[0] != stateFormat5 || w.machine.state != want {
-		t.Errorf("state format before compaction = %d, state after a restart = %+v, want stateFormat4, then %+v in stateFormat5", before, w.machine.state, want)
+		t.Errorf("state format before compaction = %d, state after a restart = %+v, want stateFormat4, "+
+			"then %+v in stateFormat5", before, w.machine.state, want)
 	}
 	var b store.Batch
 	b.Delete(packKey(testKeyPrefix, 8))
@@ -221,19 +232,25 @@ func TestCompactionHistoryStaysEvenlySpaced(t *testing.T) {
 
 func TestBatchKeepingItsOffsetsLeavesGaps(t *testing.T) {
 	sparse := func(base raftcore.Offset, sequence int32) []byte {
-		b, err := recordbatch.Filter(producerBatch(1, sequence, 3), func(r recordbatch.KeyedRecord) bool { return r.Offset != 1 })
+		b, err := recordbatch.Filter(producerBatch(1, sequence, 3), func(r recordbatch.KeyedRecord) bool {
+			return r.Offset != 1
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		MarkToKeepOriginalOffsets(b, base)
 		return b
 	}
-	expectOutcomes(t, newFixtureWithConfig(t, Limits{}, raftcore.Version7).applyRaftEntry(1, sparse(5, 0)), "invalid -1")
+	expectOutcomes(t, newFixtureWithConfig(t, Limits{}, raftcore.Version7).applyRaftEntry(1, sparse(5, 0)),
+		"invalid -1")
 	w := newFixtureWithConfig(t, Limits{}, raftcore.Version8)
 	unmarked := sparse(0, 0)
 	recordbatch.SetBase(unmarked, 0, 0)
-	expectOutcomes(t, w.applyRaftEntry(1, unmarked, sparse(-1, 0), sparse(BaseOffsetMax+1, 0)), "invalid -1", "invalid -1", "invalid -1")
-	expectOutcomes(t, w.applyRaftEntry(1, MarkAsRetry(sparse(5, 0), 0), nonIdempotentBatch(1), sparse(5, 0), sparse(8, 2), sparse(20, 2)),
+	expectOutcomes(t, w.applyRaftEntry(1, unmarked, sparse(-1, 0), sparse(BaseOffsetMax+1, 0)), "invalid -1",
+		"invalid -1", "invalid -1")
+	expectOutcomes(t,
+		w.applyRaftEntry(1, MarkAsRetry(sparse(5, 0), 0), nonIdempotentBatch(1), sparse(5, 0),
+			sparse(8, 2), sparse(20, 2)),
 		"accepted 5", "accepted 8", "duplicate 5", "refused -1", "accepted 20")
 	w.reopenStateMachine()
 	w.wantOffsets(0, 5, 7, 8, 20, 22)
@@ -273,7 +290,8 @@ func FuzzReplacement(f *testing.F) {
 		// The state machine trusts the leader to compute offsetIndexTruncation, because Apply
 		// cannot read the offset index. If it accepted a fuzzed command with a wrong value, the
 		// checks below do not hold.
-		if w.applyRaftEntry(900, payload)[0].Verdict == raftcore.Accepted && r.offsetIndexTruncation != correct.offsetIndexTruncation {
+		if w.applyRaftEntry(900, payload)[0].Verdict == raftcore.Accepted &&
+			r.offsetIndexTruncation != correct.offsetIndexTruncation {
 			return
 		}
 		describe := func() string {

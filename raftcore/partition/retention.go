@@ -83,7 +83,9 @@ func (r Retention) Due(o Oldest, bytes, nowMillis int64) bool {
 // The result depends only on the view and the time. It normally costs a few seeks. In a compacted
 // partition, Truncation also reads one key for each compacted Raft entry that it deletes, and the
 // data of at most one such entry.
-func (r Retention) Truncation(v store.View, prefix []byte, src RaftEntrySource, nowMillis int64) (Truncation, bool, error) {
+func (r Retention) Truncation(
+	v store.View, prefix []byte, src RaftEntrySource, nowMillis int64,
+) (Truncation, bool, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil || b.logStart == b.highWatermark {
 		return Truncation{}, false, err
@@ -129,7 +131,8 @@ func (b *partitionState) logStartForSizeRetention(v store.View, prefix []byte, b
 	// Find the first Raft entry that would leave too few bytes if the log started there. The log
 	// must then start at the entry before it.
 	keep := int64(b.totalBytesWritten) - bytes
-	after, err := b.searchIndexRows(v, prefix, func(r *offsetIndexRow, keep int64) bool { return int64(r.cumulativeBytesBefore) > keep }, keep)
+	after, err := b.searchIndexRows(v, prefix,
+		func(r *offsetIndexRow, keep int64) bool { return int64(r.cumulativeBytesBefore) > keep }, keep)
 	if err != nil {
 		return 0, err
 	}
@@ -144,7 +147,9 @@ func UncompactedTailStart(v store.View, prefix []byte, bytes int64) (raftcore.Of
 	if err != nil || b.uncompactedBytes() <= bytes {
 		return b.firstIndexedOffset(), err
 	}
-	return b.searchIndexRows(v, prefix, func(r *offsetIndexRow, before int64) bool { return int64(r.cumulativeBytesBefore) >= before }, int64(b.totalBytesWritten)-bytes)
+	return b.searchIndexRows(v, prefix,
+		func(r *offsetIndexRow, before int64) bool { return int64(r.cumulativeBytesBefore) >= before },
+		int64(b.totalBytesWritten)-bytes)
 }
 
 // UncompactedBytesBefore returns the total size of the uncompacted Raft entries that end at or
@@ -192,9 +197,16 @@ func (b *partitionState) newTruncationToOffset(v store.View, prefix []byte, to r
 
 // truncationInUncompactedLog builds the Truncation that moves the log start to the given offset.
 // That offset must be in the uncompacted part of the log, and below the high watermark.
-func (b *partitionState) truncationInUncompactedLog(v store.View, prefix []byte, to raftcore.Offset) (Truncation, error) {
+func (b *partitionState) truncationInUncompactedLog(
+	v store.View, prefix []byte, to raftcore.Offset,
+) (Truncation, error) {
 	r, err := indexRowAt(v, prefix, to, b.highWatermark)
-	return Truncation{To: to, Bytes: r.cumulativeBytesBefore, Discard: r.raftIndex - 1, Into: int64(to - r.firstOffset)}, err
+	return Truncation{
+		To:      to,
+		Bytes:   r.cumulativeBytesBefore,
+		Discard: r.raftIndex - 1,
+		Into:    int64(to - r.firstOffset),
+	}, err
 }
 
 // searchIndexRows does a binary search of the offset index, like sort.Search. It returns the first
@@ -202,7 +214,9 @@ func (b *partitionState) truncationInUncompactedLog(v store.View, prefix []byte,
 // Once a row matches, all later rows must match too.
 //
 // limit is passed to matches as its second argument. Each probe costs one seek.
-func (b *partitionState) searchIndexRows(v store.View, prefix []byte, matches func(*offsetIndexRow, int64) bool, limit int64) (raftcore.Offset, error) {
+func (b *partitionState) searchIndexRows(
+	v store.View, prefix []byte, matches func(*offsetIndexRow, int64) bool, limit int64,
+) (raftcore.Offset, error) {
 	// Invariant: matches is false for the rows before offset lo, and true for those at or after
 	// offset hi.
 	lo := b.firstIndexedOffset()

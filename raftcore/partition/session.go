@@ -62,7 +62,9 @@ type dedupWindow [dedupWindowBatches - 1]batchMeta
 //
 // A nil s means that the producer has no session, and yields UnknownProducer. The caller must check
 // separately whether the batch may start a new session.
-func (s *producerSession) checkSequence(window []batchMeta, epoch int16, base int32, count int) (raftcore.Verdict, raftcore.Offset) {
+func (s *producerSession) checkSequence(
+	window []batchMeta, epoch int16, base int32, count int,
+) (raftcore.Verdict, raftcore.Offset) {
 	switch {
 	case s == nil:
 		return raftcore.UnknownProducer, -1
@@ -82,7 +84,9 @@ func (s *producerSession) nextSequence() int32 {
 
 // checkDuplicate classifies a batch with an unexpected sequence as either a duplicate or a sequence
 // gap.
-func (s *producerSession) checkDuplicate(window []batchMeta, base int32, count int) (raftcore.Verdict, raftcore.Offset) {
+func (s *producerSession) checkDuplicate(
+	window []batchMeta, base int32, count int,
+) (raftcore.Verdict, raftcore.Offset) {
 	first := s.lastBatch
 	if len(window) > 0 {
 		first = window[0]
@@ -96,7 +100,8 @@ func (s *producerSession) checkDuplicate(window []batchMeta, base int32, count i
 		return raftcore.Duplicate, s.lastBatch.offset
 	}
 	behind := s.distanceBehindNextSequence(base)
-	if behind <= sequenceWraparoundThreshold && uint64(behind) <= s.recordsWritten && behind-int64(count) >= s.distanceBehindNextSequence(first.baseSequence) {
+	if behind <= sequenceWraparoundThreshold && uint64(behind) <= s.recordsWritten &&
+		behind-int64(count) >= s.distanceBehindNextSequence(first.baseSequence) {
 		return raftcore.Duplicate, -1 // older than all remembered batches, so its offset is unknown
 	}
 	return raftcore.SequenceGap, -1

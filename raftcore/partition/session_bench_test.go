@@ -35,12 +35,21 @@ func BenchmarkOpenAMillionSessions(b *testing.B) {
 	const sessions = 1 << 20
 	w := newFixture(b)
 	stored := new(store.Batch)
-	stored.Set(partitionStateKey(testKeyPrefix), appendPartitionState(nil, partitionState{highWatermark: sessions, logAppendTimeMillis: 5}))
-	stored.Set(indexRowKey(testKeyPrefix, 0), appendIndexRow(nil, &offsetIndexRow{raftIndex: 3, logAppendTimeMillis: 5, offsetCount: sessions}))
+	stored.Set(partitionStateKey(testKeyPrefix), appendPartitionState(nil, partitionState{
+		highWatermark:       sessions,
+		logAppendTimeMillis: 5,
+	}))
+	stored.Set(indexRowKey(testKeyPrefix, 0), appendIndexRow(nil, &offsetIndexRow{
+		raftIndex:           3,
+		logAppendTimeMillis: 5,
+		offsetCount:         sessions,
+	}))
 	for i := range uint64(sessions) {
 		// Shuffle the offsets, so that producer ID order differs from offset order, as in a real
 		// cluster.
-		stored.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, i), encodeProducerSession(0, 1, 5, batchMeta{0, 1, raftcore.Offset(i ^ 0x3ff)}))
+		stored.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, i), encodeProducerSession(0, 1, 5, batchMeta{
+			0, 1, raftcore.Offset(i ^ 0x3ff),
+		}))
 	}
 	if err := w.kv.Commit(stored, true); err != nil {
 		b.Fatal(err)

@@ -204,7 +204,9 @@ func (l *sessionLoader) add(s producerSession, window dedupWindow) {
 		s.dedupWindowSlot, at = l.dedupWindowSlab.alloc()
 		*at = window
 	}
-	l.loadedSessions = append(l.loadedSessions, loadedSession{s.lastBatch.offset, l.producerSessionTable.allocSession(s)})
+	l.loadedSessions = append(l.loadedSessions, loadedSession{
+		s.lastBatch.offset, l.producerSessionTable.allocSession(s),
+	})
 }
 
 // buildLRUList builds the hash table and the LRU list for the producer sessions loaded from the
@@ -214,11 +216,14 @@ func (l *sessionLoader) buildLRUList() (end raftcore.Offset, err error) {
 	if len(l.loadedSessions) > 0 {
 		l.byProducerID.rebuild(&l.sessionSlab, len(l.loadedSessions))
 	}
-	slices.SortFunc(l.loadedSessions, func(a, b loadedSession) int { return cmp.Compare(a.lastBatchOffset, b.lastBatchOffset) })
+	slices.SortFunc(l.loadedSessions, func(a, b loadedSession) int {
+		return cmp.Compare(a.lastBatchOffset, b.lastBatchOffset)
+	})
 	for _, o := range l.loadedSessions {
 		s := l.sessionSlab.at(o.slabRef)
 		if o.lastBatchOffset < end {
-			return 0, corruptErrorf("producer %d and another producer are both recorded as having written offset %d", s.producerID, o.lastBatchOffset)
+			return 0, corruptErrorf("producer %d and another producer are both recorded as having written offset %d",
+				s.producerID, o.lastBatchOffset)
 		}
 		end = o.lastBatchOffset + raftcore.Offset(s.lastBatch.recordCount)
 		l.appendToLRU(o.slabRef)

@@ -13,28 +13,38 @@ import (
 
 func TestRecentDuplicateReturnsOriginalOffset(t *testing.T) {
 	w := newFixture(t)
-	w.applyRaftEntry(1, producerBatch(1, 0, 10), producerBatch(1, 10, 1), producerBatch(1, 11, 2), producerBatch(1, 13, 1), producerBatch(1, 14, 1))
-	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 0, 10), producerBatch(1, 11, 2), producerBatch(1, 14, 1)), "duplicate 0", "duplicate 11", "duplicate 14")
+	w.applyRaftEntry(1, producerBatch(1, 0, 10), producerBatch(1, 10, 1), producerBatch(1, 11, 2),
+		producerBatch(1, 13, 1), producerBatch(1, 14, 1))
+	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 0, 10), producerBatch(1, 11, 2), producerBatch(1, 14, 1)),
+		"duplicate 0", "duplicate 11", "duplicate 14")
 	// After a sixth batch, the partition forgets the producer's first one. A retry of it is still a
 	// duplicate, but its offset is unknown (-1).
 	w.applyRaftEntry(1, producerBatch(1, 15, 1))
-	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 0, 10), producerBatch(1, 10, 1)), "duplicate -1", "duplicate 10")
+	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 0, 10), producerBatch(1, 10, 1)), "duplicate -1",
+		"duplicate 10")
 	w.reopenStateMachine()
-	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 0, 10), producerBatch(1, 10, 1), producerBatch(1, 16, 1)), "duplicate -1", "duplicate 10", "accepted 16")
+	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 0, 10), producerBatch(1, 10, 1), producerBatch(1, 16, 1)),
+		"duplicate -1", "duplicate 10", "accepted 16")
 }
 
 func TestOverlappingBatchReportsSequenceGap(t *testing.T) {
 	w := newFixture(t)
-	w.applyRaftEntry(1, producerBatch(1, 0, 10), producerBatch(1, 10, 1), producerBatch(1, 11, 2), producerBatch(1, 13, 1), producerBatch(1, 14, 1), producerBatch(1, 15, 4))
-	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 11, 1), producerBatch(1, 15, 5), producerBatch(1, 9, 2), producerBatch(1, 20, 1), producerBatch(1, 14, 2)),
+	w.applyRaftEntry(1, producerBatch(1, 0, 10), producerBatch(1, 10, 1), producerBatch(1, 11, 2),
+		producerBatch(1, 13, 1), producerBatch(1, 14, 1), producerBatch(1, 15, 4))
+	expectOutcomes(t,
+		w.applyRaftEntry(1, producerBatch(1, 11, 1), producerBatch(1, 15, 5), producerBatch(1, 9, 2),
+			producerBatch(1, 20, 1), producerBatch(1, 14, 2)),
 		"sequence gap -1", "sequence gap -1", "sequence gap -1", "sequence gap -1", "sequence gap -1")
 	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 9, 1)), "duplicate -1")
 }
 
 func TestUnusedSequenceReportsSequenceGap(t *testing.T) {
 	w := newFixture(t)
-	w.applyRaftEntry(1, producerBatch(1, 0, 1), producerBatch(1, 1, 1), producerBatch(1, 2, 1), producerBatch(1, 3, 1), producerBatch(1, 4, 1), producerBatch(1, 5, 1))
-	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, math.MaxInt32, 1), producerBatch(1, math.MaxInt32-5, 2), producerBatch(1, 1<<30, 1)), "sequence gap -1", "sequence gap -1", "sequence gap -1")
+	w.applyRaftEntry(1, producerBatch(1, 0, 1), producerBatch(1, 1, 1), producerBatch(1, 2, 1), producerBatch(1, 3, 1),
+		producerBatch(1, 4, 1), producerBatch(1, 5, 1))
+	expectOutcomes(t,
+		w.applyRaftEntry(1, producerBatch(1, math.MaxInt32, 1), producerBatch(1, math.MaxInt32-5, 2),
+			producerBatch(1, 1<<30, 1)), "sequence gap -1", "sequence gap -1", "sequence gap -1")
 }
 
 func TestNewProducerEpochFencesOldEpoch(t *testing.T) {
@@ -42,8 +52,11 @@ func TestNewProducerEpochFencesOldEpoch(t *testing.T) {
 	epoch := func(e int16, sequence int32) []byte {
 		return newRecordBatch(recordbatch.Producer{ID: 1, Epoch: e, Sequence: sequence}, 1)
 	}
-	expectOutcomes(t, w.applyRaftEntry(1, epoch(0, 0), epoch(0, 1), epoch(2, 2), epoch(2, 0), epoch(0, 1), epoch(1, 0), epoch(2, 1), epoch(2, 0)),
-		"accepted 0", "accepted 1", "sequence gap -1", "accepted 2", "fenced -1", "fenced -1", "accepted 3", "duplicate 2")
+	expectOutcomes(t,
+		w.applyRaftEntry(1, epoch(0, 0), epoch(0, 1), epoch(2, 2), epoch(2, 0), epoch(0, 1), epoch(1, 0),
+			epoch(2, 1), epoch(2, 0)),
+		"accepted 0", "accepted 1", "sequence gap -1", "accepted 2", "fenced -1", "fenced -1",
+		"accepted 3", "duplicate 2")
 	w.reopenStateMachine()
 	expectOutcomes(t, w.applyRaftEntry(1, epoch(1, 0), epoch(2, 2)), "fenced -1", "accepted 4")
 }
@@ -55,9 +68,14 @@ func TestProducerSequenceWrapsAround(t *testing.T) {
 	// Move the producer's sequence close to MaxInt32, as if it had written that many records.
 	s.lastBatch = batchMeta{math.MaxInt32 - 3, 2, 0}
 	s.recordsWritten = math.MaxInt32 - 1
-	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, math.MaxInt32-1, 4), producerBatch(1, 2, 1), producerBatch(1, math.MaxInt32-1, 4), producerBatch(1, 3, 1), producerBatch(1, 4, 1), producerBatch(1, 5, 1)),
+	expectOutcomes(t,
+		w.applyRaftEntry(1, producerBatch(1, math.MaxInt32-1, 4), producerBatch(1, 2, 1),
+			producerBatch(1, math.MaxInt32-1, 4), producerBatch(1, 3, 1), producerBatch(1, 4, 1),
+			producerBatch(1, 5, 1)),
 		"accepted 1", "accepted 5", "duplicate 1", "accepted 6", "accepted 7", "accepted 8")
-	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, math.MaxInt32-3, 2), producerBatch(1, 7, 1), producerBatch(1, 6, 1), producerBatch(1, math.MaxInt32-1, 4)),
+	expectOutcomes(t,
+		w.applyRaftEntry(1, producerBatch(1, math.MaxInt32-3, 2), producerBatch(1, 7, 1), producerBatch(1, 6, 1),
+			producerBatch(1, math.MaxInt32-1, 4)),
 		"duplicate -1", "sequence gap -1", "accepted 9", "duplicate -1")
 }
 
@@ -73,7 +91,8 @@ func TestLegacyProducerExpiryUsesAppendTime(t *testing.T) {
 	expectOutcomes(t, w.applyRaftEntry(1000+sessionIdleMillisMax, producerBatch(1, 0, 1)), "duplicate 0")
 	expectOutcomes(t, w.applyRaftEntry(1001+sessionIdleMillisMax, producerBatch(1, 1, 1)), "unknown producer -1")
 	w.reopenStateMachine()
-	expectOutcomes(t, w.applyRaftEntry(1001+sessionIdleMillisMax, producerBatch(1, 0, 1), producerBatch(2, 2, 1)), "accepted 4", "accepted 5")
+	expectOutcomes(t, w.applyRaftEntry(1001+sessionIdleMillisMax, producerBatch(1, 0, 1), producerBatch(2, 2, 1)),
+		"accepted 4", "accepted 5")
 }
 
 func TestLegacyExpiryLimitsProducersPerEntry(t *testing.T) {
@@ -101,9 +120,12 @@ func TestLegacyProducerExpiryEvictsLRU(t *testing.T) {
 	}
 	w.applyRaftEntry(1, payloads...)
 	// Producer 0 appends again, so producers 1 and 2 are the least recently used and expire first.
-	w.applyRaftEntry(1, producerBatch(0, 1, 1), producerBatch(legacySessionsMax, 0, 1), producerBatch(legacySessionsMax+1, 0, 1))
+	w.applyRaftEntry(1, producerBatch(0, 1, 1), producerBatch(legacySessionsMax, 0, 1),
+		producerBatch(legacySessionsMax+1, 0, 1))
 	w.reopenStateMachine()
-	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(0, 2, 1), producerBatch(1, 1, 1), producerBatch(2, 1, 1), producerBatch(3, 1, 1)),
+	expectOutcomes(t,
+		w.applyRaftEntry(1, producerBatch(0, 2, 1), producerBatch(1, 1, 1), producerBatch(2, 1, 1),
+			producerBatch(3, 1, 1)),
 		"accepted 32771", "unknown producer -1", "unknown producer -1", "accepted 32772")
 	if n := w.machine.producerSessions.len(); n != legacySessionsMax {
 		t.Fatalf("%d producer sessions remain after LRU eviction, want %d", n, legacySessionsMax)
@@ -175,7 +197,10 @@ func TestSessionsMatchModelAcrossRestarts(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		steady := newFixture(t)
 		restarting := newFixture(t)
-		model := &dedupReferenceModel{acceptedBatchesByProducer: map[int64][]modelBatch{}, epochByProducer: map[int64]int16{}}
+		model := &dedupReferenceModel{
+			acceptedBatchesByProducer: map[int64][]modelBatch{},
+			epochByProducer:           map[int64]int16{},
+		}
 		for range rapid.IntRange(1, 25).Draw(t, "entries") {
 			var payloads [][]byte
 			var want []raftcore.Outcome
@@ -207,7 +232,11 @@ func drawBatchParams(t *rapid.T) (recordbatch.Producer, int) {
 		return recordbatch.None, rapid.IntRange(1, 3).Draw(t, "count")
 	}
 	epoch := rapid.SampledFrom([]int16{0, 0, 0, 0, 0, 1, 1, 2}).Draw(t, "epoch")
-	return recordbatch.Producer{ID: id, Epoch: epoch, Sequence: rapid.Int32Range(0, 14).Draw(t, "sequence")}, rapid.IntRange(1, 2).Draw(t, "count")
+	return recordbatch.Producer{
+		ID:       id,
+		Epoch:    epoch,
+		Sequence: rapid.Int32Range(0, 14).Draw(t, "sequence"),
+	}, rapid.IntRange(1, 2).Draw(t, "count")
 }
 
 // dumpState returns the encoded partition state, followed by the encoded sessions in LRU order.

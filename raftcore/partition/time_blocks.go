@@ -65,7 +65,8 @@ func (s TimeIndexBackfill) AppendTo(dst []byte) []byte {
 // decodeTimeIndexBackfill decodes payload, and returns false unless it is a TimeIndexBackfill of a
 // known version.
 func decodeTimeIndexBackfill(payload []byte) (TimeIndexBackfill, bool) {
-	if len(payload) < len(timeIndexBackfillMagic) || len(payload) > timeIndexBackfillBytesMax || string(payload[:len(timeIndexBackfillMagic)]) != timeIndexBackfillMagic {
+	if len(payload) < len(timeIndexBackfillMagic) || len(payload) > timeIndexBackfillBytesMax ||
+		string(payload[:len(timeIndexBackfillMagic)]) != timeIndexBackfillMagic {
 		return TimeIndexBackfill{}, false
 	}
 	f := varintFieldDecoder{unreadBytes: payload[len(timeIndexBackfillMagic):]}
@@ -76,7 +77,9 @@ func decodeTimeIndexBackfill(payload []byte) (TimeIndexBackfill, bool) {
 // applyTimeIndexBackfill stores the time index block that s describes, without changing any
 // in-memory state. The block must not end after entryStart, the high watermark just before the Raft
 // entry that holds the command.
-func (m *StateMachine) applyTimeIndexBackfill(s TimeIndexBackfill, entryStart raftcore.Offset, b *store.Batch) raftcore.Outcome {
+func (m *StateMachine) applyTimeIndexBackfill(
+	s TimeIndexBackfill, entryStart raftcore.Offset, b *store.Batch,
+) raftcore.Outcome {
 	switch {
 	case s.EndOffset > entryStart:
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
@@ -90,7 +93,9 @@ func (m *StateMachine) applyTimeIndexBackfill(s TimeIndexBackfill, entryStart ra
 // NextTimeIndexBackfill returns the TimeIndexBackfill command for the oldest records that are not
 // in the time index yet. It returns false if the time index is complete. It reads at least one Raft
 // entry, and stops when it has a full block or shouldStop returns true.
-func NextTimeIndexBackfill(v store.View, prefix []byte, src RaftEntrySource, shouldStop func() bool) (TimeIndexBackfill, bool, error) {
+func NextTimeIndexBackfill(
+	v store.View, prefix []byte, src RaftEntrySource, shouldStop func() bool,
+) (TimeIndexBackfill, bool, error) {
 	s, err := newTimeSearch(v, prefix, src)
 	if err != nil {
 		return TimeIndexBackfill{}, false, err
@@ -103,7 +108,8 @@ func NextTimeIndexBackfill(v store.View, prefix []byte, src RaftEntrySource, sho
 	if err != nil || complete {
 		return TimeIndexBackfill{}, false, err
 	}
-	for n := 0; n < rowsPerTimeBlockDefault && sum.EndOffset < s.firstTimeIndexedOffset && (n == 0 || !shouldStop()); n++ {
+	for n := 0; n < rowsPerTimeBlockDefault && sum.EndOffset < s.firstTimeIndexedOffset &&
+		(n == 0 || !shouldStop()); n++ {
 		r, err := indexRowAt(v, prefix, sum.EndOffset, s.highWatermark)
 		if err != nil {
 			return TimeIndexBackfill{}, false, err

@@ -11,7 +11,8 @@ import (
 
 // ErrTimeIndexIncomplete means that a search by timestamp depends on records that are not in the
 // time index yet, because they were written before cluster version 4. See NextTimeIndexBackfill.
-var ErrTimeIndexIncomplete = errors.New("partition: cannot search by timestamp yet: records written before the upgrade to cluster version 4 have not been indexed by time")
+var ErrTimeIndexIncomplete = errors.New("partition: cannot search by timestamp yet: " +
+	"records written before the upgrade to cluster version 4 have not been indexed by time")
 
 // Timed is the record found by a timestamp search. TimeMillis is the timestamp that the client set.
 type Timed struct {
@@ -79,7 +80,14 @@ type timeSearch struct {
 
 func newTimeSearch(v store.View, prefix []byte, src RaftEntrySource) (*timeSearch, error) {
 	b, err := loadPartitionState(v, prefix)
-	s := &timeSearch{partitionState: b, view: v, keyPrefix: prefix, entrySource: src, offsetIndexStart: b.highWatermark, firstTimeIndexedOffset: b.highWatermark}
+	s := &timeSearch{
+		partitionState:         b,
+		view:                   v,
+		keyPrefix:              prefix,
+		entrySource:            src,
+		offsetIndexStart:       b.highWatermark,
+		firstTimeIndexedOffset: b.highWatermark,
+	}
 	if err != nil || b.firstIndexedOffset() == b.highWatermark {
 		return s, err
 	}
@@ -87,7 +95,8 @@ func newTimeSearch(v store.View, prefix []byte, src RaftEntrySource) (*timeSearc
 	s.offsetIndexStart = r.firstOffset
 	s.firstTimeIndexedOffset = r.firstOffset
 	if err == nil && !r.hasTimestamp {
-		s.firstTimeIndexedOffset, err = b.searchIndexRows(v, prefix, func(r *offsetIndexRow, _ int64) bool { return r.hasTimestamp }, 0)
+		s.firstTimeIndexedOffset, err = b.searchIndexRows(v, prefix,
+			func(r *offsetIndexRow, _ int64) bool { return r.hasTimestamp }, 0)
 	}
 	return s, err
 }
@@ -97,19 +106,22 @@ func newTimeSearch(v store.View, prefix []byte, src RaftEntrySource) (*timeSearc
 //
 // Records written before cluster version 4 may not be in the time index yet. If the scan reaches
 // such records, complete is false.
-func (s *timeSearch) forEachTimeIndexBlock(from raftcore.Offset, f func(begin, end raftcore.Offset, latest int64) bool) (complete bool, err error) {
+func (s *timeSearch) forEachTimeIndexBlock(
+	from raftcore.Offset, f func(begin, end raftcore.Offset, latest int64) bool,
+) (complete bool, err error) {
 	begin, more := from, true
 	var undecodable error
-	err = s.view.Scan(timeIndexBlockKey(s.keyPrefix, from+1), timeIndexBlockKey(s.keyPrefix, s.highWatermark+1), false, func(key, value []byte) bool {
-		end, latest, err := decodeTimeIndexBlock(s.keyPrefix, key, value)
-		undecodable = err
-		if err != nil || begin < s.firstTimeIndexedOffset && end > s.firstTimeIndexedOffset {
-			return false
-		}
-		more = f(begin, end, latest)
-		begin = end
-		return more
-	})
+	err = s.view.Scan(timeIndexBlockKey(s.keyPrefix, from+1), timeIndexBlockKey(s.keyPrefix, s.highWatermark+1), false,
+		func(key, value []byte) bool {
+			end, latest, err := decodeTimeIndexBlock(s.keyPrefix, key, value)
+			undecodable = err
+			if err != nil || begin < s.firstTimeIndexedOffset && end > s.firstTimeIndexedOffset {
+				return false
+			}
+			more = f(begin, end, latest)
+			begin = end
+			return more
+		})
 	if err = errors.Join(err, undecodable); err != nil || !more || begin == s.highWatermark {
 		return true, err
 	}
@@ -170,16 +182,19 @@ func (s *timeSearch) findTimestampInBlock(begin, end raftcore.Offset, millis int
 
 // firstIndexRowAtOrAfterTime returns the first offset index row in [begin, end) that may cover a
 // record with a timestamp of at least millis. It returns the zero row if there is none.
-func (s *timeSearch) firstIndexRowAtOrAfterTime(begin, end raftcore.Offset, millis int64) (found offsetIndexRow, err error) {
+func (s *timeSearch) firstIndexRowAtOrAfterTime(
+	begin, end raftcore.Offset, millis int64,
+) (found offsetIndexRow, err error) {
 	var undecodable error
-	err = s.view.Scan(indexRowKey(s.keyPrefix, begin), indexRowKey(s.keyPrefix, end), false, func(key, value []byte) bool {
-		r, err := decodeIndexRow(s.keyPrefix, key, value)
-		undecodable = err
-		if err == nil && (!r.hasTimestamp || r.maxTimestamp >= millis) {
-			found = r
-		}
-		return err == nil && found.offsetCount == 0
-	})
+	err = s.view.Scan(indexRowKey(s.keyPrefix, begin), indexRowKey(s.keyPrefix, end), false,
+		func(key, value []byte) bool {
+			r, err := decodeIndexRow(s.keyPrefix, key, value)
+			undecodable = err
+			if err == nil && (!r.hasTimestamp || r.maxTimestamp >= millis) {
+				found = r
+			}
+			return err == nil && found.offsetCount == 0
+		})
 	return found, errors.Join(err, undecodable)
 }
 
@@ -208,7 +223,9 @@ func (s *timeSearch) maxTimestampBefore(end raftcore.Offset, floor int64) (int64
 // Compacted records are stored in Raft entries called packs.
 func (s *timeSearch) findInCompactedRecords(millis int64) (found Timed, ok bool, err error) {
 	for from := s.logStart; from < s.compaction.PackedEnd && !ok && err == nil; {
-		p, exists, findErr := FindPack(s.view, s.keyPrefix, from, func(p *Pack) bool { return p.MaxTimestamp >= millis })
+		p, exists, findErr := FindPack(s.view, s.keyPrefix, from, func(p *Pack) bool {
+			return p.MaxTimestamp >= millis
+		})
 		if findErr != nil || !exists {
 			return Timed{}, false, findErr
 		}
@@ -252,7 +269,12 @@ func (s *timeSearch) maxCompactedTimestamp() (int64, error) {
 // batchesOfIndexRow returns the batches of the Raft entry that the offset index row r points to. It
 // omits batches that have since been deleted or compacted.
 func (s *timeSearch) batchesOfIndexRow(r *offsetIndexRow) ([]StoredBatch, error) {
-	fill := readResultBuilder{result: Chunk{Next: max(r.firstOffset, s.firstIndexedOffset()), HighWatermark: s.highWatermark}, entrySource: s.entrySource, endOffset: s.highWatermark, collectsStoredBatches: true}
+	fill := readResultBuilder{
+		result:                Chunk{Next: max(r.firstOffset, s.firstIndexedOffset()), HighWatermark: s.highWatermark},
+		entrySource:           s.entrySource,
+		endOffset:             s.highWatermark,
+		collectsStoredBatches: true,
+	}
 	err := fill.addBatchesOfIndexRow(r)
 	return fill.storedBatches, err
 }
@@ -293,7 +315,8 @@ func (s *timeSearch) forEachRecordInBatches(batches []StoredBatch, millis int64,
 			})
 		}
 		if err != nil {
-			return corruptErrorf("cannot read record timestamps from the batch at offset %d: %v", b.Info.BaseOffset, err)
+			return corruptErrorf("cannot read record timestamps from the batch at offset %d: %v",
+				b.Info.BaseOffset, err)
 		}
 	}
 	return nil

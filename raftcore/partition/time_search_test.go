@@ -78,13 +78,17 @@ func (w *fixture) findByTimestamp(millis int64) (Timed, bool, error) {
 }
 
 func (w *fixture) findMaxTimestamp() (Timed, bool, error) {
-	return withView(w, func(v store.View) (Timed, bool, error) { return FindMaxTimestamp(v, testKeyPrefix, w.readRaftEntry) })
+	return withView(w, func(v store.View) (Timed, bool, error) {
+		return FindMaxTimestamp(v, testKeyPrefix, w.readRaftEntry)
+	})
 }
 
 // deleteRecordsBefore deletes the records before an arbitrary offset, as DeleteRecords does.
 func (w *fixture) deleteRecordsBefore(to raftcore.Offset) {
 	w.t.Helper()
-	trunc, ok, err := withView(w, func(v store.View) (Truncation, bool, error) { return NewTruncationToOffset(v, testKeyPrefix, to) })
+	trunc, ok, err := withView(w, func(v store.View) (Truncation, bool, error) {
+		return NewTruncationToOffset(v, testKeyPrefix, to)
+	})
 	if err != nil {
 		w.t.Fatalf("NewTruncationToOffset(%d): %v", to, err)
 	}
@@ -106,16 +110,19 @@ func TestTimeSearchIgnoresDeletedTimestamp(t *testing.T) {
 	} {
 		got, ok, err := w.findByTimestamp(c.millis)
 		if err != nil || ok != (c.offset >= 0) || ok && got != (Timed{raftcore.Offset(c.offset), c.found, 3}) {
-			t.Errorf("FindByTimestamp(%d) = %+v, %v, %v, want offset %d (-1: not found), time %d and epoch 3", c.millis, got, ok, err, c.offset, c.found)
+			t.Errorf("FindByTimestamp(%d) = %+v, %v, %v, want offset %d (-1: not found), time %d and epoch 3",
+				c.millis, got, ok, err, c.offset, c.found)
 		}
 	}
 	// Deletes the record with the far-future timestamp but keeps its offset index row.
 	w.deleteRecordsBefore(2)
 	if got, ok, err := w.findByTimestamp(12); err != nil || !ok || got != (Timed{3, 20, 3}) {
-		t.Errorf("FindByTimestamp(12) after deleting the far-future record = %+v, %v, %v, want offset 3, time 20 and epoch 3", got, ok, err)
+		t.Errorf("FindByTimestamp(12) after deleting the far-future record = %+v, %v, %v, want offset 3, "+
+			"time 20 and epoch 3", got, ok, err)
 	}
 	if got, ok, err := w.findMaxTimestamp(); err != nil || !ok || got != (Timed{22, 39, 3}) {
-		t.Errorf("FindMaxTimestamp() after deleting the far-future record = %+v, %v, %v, want offset 22, time 39 and epoch 3", got, ok, err)
+		t.Errorf("FindMaxTimestamp() after deleting the far-future record = %+v, %v, %v, want offset 22, "+
+			"time 39 and epoch 3", got, ok, err)
 	}
 }
 
@@ -130,7 +137,8 @@ type modelRecord struct {
 // restarts.
 func TestTimeAndEpochSearchMatchLinearScan(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newFixtureWithConfig(t, Limits{BlockRows: rapid.IntRange(1, 4).Draw(t, "rows of a block")}, raftcore.Version2)
+		w := newFixtureWithConfig(t, Limits{BlockRows: rapid.IntRange(1, 4).Draw(t, "rows of a block")},
+			raftcore.Version2)
 		var all []modelRecord // every record ever written, indexed by offset
 		times := rapid.Int64Range(-2, 12)
 		for range rapid.IntRange(1, 30).Draw(t, "steps") {
@@ -168,7 +176,8 @@ func TestTimeAndEpochSearchMatchLinearScan(t *testing.T) {
 					return rows <= 0
 				})
 			}
-			checkTimeAndEpochSearches(t, w, all, times.Draw(t, "since"), rapid.Uint64Range(0, w.raftTerm).Draw(t, "term"))
+			checkTimeAndEpochSearches(t, w, all, times.Draw(t, "since"),
+				rapid.Uint64Range(0, w.raftTerm).Draw(t, "term"))
 		}
 		w.clusterVersion = raftcore.Version4
 		w.applyRaftEntry(0)
@@ -208,16 +217,22 @@ func checkTimeAndEpochSearches(t *rapid.T, w *fixture, all []modelRecord, millis
 	v := w.newStoreView()
 	gotLast, gotEnd, err := LeaderEpochEndOffset(v, testKeyPrefix, w.readRaftEntry, term)
 	if err = errors.Join(err, v.Close()); err != nil || gotLast != last || gotEnd != end {
-		t.Fatalf("LeaderEpochEndOffset(%d) = epoch %d, offset %d, %v, want %d, %d", term, gotLast, gotEnd, err, last, end)
+		t.Fatalf("LeaderEpochEndOffset(%d) = epoch %d, offset %d, %v, want %d, %d",
+			term, gotLast, gotEnd, err, last, end)
 	}
 }
 
-func checkSearchResult(t *rapid.T, what string, start raftcore.Offset, kept []modelRecord, want int, got Timed, ok bool, err error) {
+func checkSearchResult(
+	t *rapid.T, what string, start raftcore.Offset, kept []modelRecord, want int, got Timed, ok bool, err error,
+) {
 	if errors.Is(err, ErrTimeIndexIncomplete) {
 		return // Not a failure: the time index is completed only at the end of the test.
 	}
-	if err != nil || ok != (want >= 0) || ok && got != (Timed{start + raftcore.Offset(want), kept[want].timestampMillis, int32(kept[want].term)}) {
-		t.Fatalf("timestamp search (%s) = %+v, %v, %v, want element %d (-1: not found) of %v, which starts at offset %d", what, got, ok, err, want, kept, start)
+	if err != nil || ok != (want >= 0) ||
+		ok && got != (Timed{start + raftcore.Offset(want), kept[want].timestampMillis, int32(kept[want].term)}) {
+		t.Fatalf(
+			"timestamp search (%s) = %+v, %v, %v, want element %d (-1: not found) of %v, which starts at offset %d",
+			what, got, ok, err, want, kept, start)
 	}
 }
 
@@ -243,7 +258,8 @@ func TestTimeSearchFailsUntilIndexBackfilled(t *testing.T) {
 		t.Fatalf("FindByTimestamp(3) beyond the backfilled range = %v, want ErrTimeIndexIncomplete", err)
 	}
 	w.reopenStateMachine()
-	if !w.applyNextTimeIndexBackfill(func() bool { return false }) || w.applyNextTimeIndexBackfill(func() bool { return false }) {
+	if !w.applyNextTimeIndexBackfill(func() bool { return false }) ||
+		w.applyNextTimeIndexBackfill(func() bool { return false }) {
 		t.Fatal("finishing the time index backfill took zero or several commands, want exactly 1")
 	}
 	if got, ok, err := w.findMaxTimestamp(); err != nil || !ok || got.Offset != 6 {
@@ -256,17 +272,22 @@ func TestInvalidTimeIndexBackfillRejected(t *testing.T) {
 	w.applyRaftEntry(1, batchWithTimestamps(1), batchWithTimestamps(2))
 	w.applyRaftEntry(1, batchWithTimestamps(3))
 	w.deleteRecordsBefore(2)
-	expectOutcomes(t, w.applyRaftEntry(1, TimeIndexBackfill{EndOffset: 9, MaxTimestamp: 5}.AppendTo(nil), TimeIndexBackfill{EndOffset: 2, MaxTimestamp: 5}.AppendTo(nil), TimeIndexBackfill{EndOffset: -1}.AppendTo(nil)),
+	expectOutcomes(t,
+		w.applyRaftEntry(1, TimeIndexBackfill{EndOffset: 9, MaxTimestamp: 5}.AppendTo(nil),
+			TimeIndexBackfill{EndOffset: 2, MaxTimestamp: 5}.AppendTo(nil),
+			TimeIndexBackfill{EndOffset: -1}.AppendTo(nil)),
 		"invalid -1", "duplicate 2", "invalid -1")
 	n := 0
-	err := w.newStoreView().Scan(timeIndexBlockKey(testKeyPrefix, 0), timeIndexBlockKey(testKeyPrefix, -1), false, func(_, _ []byte) bool {
-		n++
-		return true
-	})
+	err := w.newStoreView().Scan(timeIndexBlockKey(testKeyPrefix, 0), timeIndexBlockKey(testKeyPrefix, -1), false,
+		func(_, _ []byte) bool {
+			n++
+			return true
+		})
 	if err != nil || n > 0 {
 		t.Errorf("time index scan after rejected backfills = %d blocks, %v, want 0", n, err)
 	}
 	early := newFixtureWithConfig(t, Limits{}, raftcore.Version3)
 	early.applyRaftEntry(1, batchWithTimestamps(1))
-	expectOutcomes(t, early.applyRaftEntry(1, TimeIndexBackfill{EndOffset: 1, MaxTimestamp: 5}.AppendTo(nil)), "invalid -1")
+	expectOutcomes(t, early.applyRaftEntry(1, TimeIndexBackfill{EndOffset: 1, MaxTimestamp: 5}.AppendTo(nil)),
+		"invalid -1")
 }

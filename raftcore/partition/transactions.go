@@ -90,7 +90,8 @@ func (m *StateMachine) loadTransactions(v store.View) (err error) {
 	stored := m.state.transactions
 	m.updateFirstUnstableOffset()
 	if m.state.transactions != stored {
-		return corruptErrorf("the open transactions do not match the stored last stable offset: %+v and %+v", m.state.transactions, stored)
+		return corruptErrorf("the open transactions do not match the stored last stable offset: %+v and %+v",
+			m.state.transactions, stored)
 	}
 	return nil
 }
@@ -124,7 +125,12 @@ func (m *StateMachine) applyTransactionCommand(c *coordinatorv1.ParticipantComma
 	}
 	m.updateFirstUnstableOffset()
 	if !effect.Committed {
-		aborted := abortedTransaction{producerID: c.GetProducer().GetId(), firstOffset: raftcore.Offset(closed.GetFirstOffset()), endOffset: state.highWatermark, lastStableOffset: state.highWatermark}
+		aborted := abortedTransaction{
+			producerID:       c.GetProducer().GetId(),
+			firstOffset:      raftcore.Offset(closed.GetFirstOffset()),
+			endOffset:        state.highWatermark,
+			lastStableOffset: state.highWatermark,
+		}
 		if state.transactions.hasUnstableRecords {
 			aborted.lastStableOffset = state.transactions.firstUnstableOffset
 		}

@@ -20,7 +20,11 @@ import (
 // transactionCommand encodes a command for the first transaction of a producer in epoch 0.
 func transactionCommand(producerID int64, result coordinatorv1.TransactionResult) []byte {
 	b, err := EncodeTransactionCommand(&coordinatorv1.ParticipantCommand{
-		Id: "id", Producer: &coordinatorv1.ProducerIdentity{Id: producerID}, Number: &coordinatorv1.TransactionNumber{Sequence: 1}, Result: result})
+		Id:       "id",
+		Producer: &coordinatorv1.ProducerIdentity{Id: producerID},
+		Number:   &coordinatorv1.TransactionNumber{Sequence: 1},
+		Result:   result,
+	})
 	if err != nil {
 		panic(err)
 	}
@@ -37,26 +41,33 @@ func TestTransactionalBatchNeedsOpenTransaction(t *testing.T) {
 	w := newFixtureWithConfig(t, Limits{}, raftcore.Version8)
 	first := transactionalBatch(recordbatch.Producer{ID: 1})
 	second := transactionalBatch(recordbatch.Producer{ID: 1, Sequence: 1})
-	expectOutcomes(t, w.applyRaftEntry(1, first, transactionCommand(1, transaction.NotEnded)), "refused -1", "accepted -1")
+	expectOutcomes(t, w.applyRaftEntry(1, first, transactionCommand(1, transaction.NotEnded)), "refused -1",
+		"accepted -1")
 	w.reopenStateMachine()
 	otherEpoch := transactionalBatch(recordbatch.Producer{ID: 1, Epoch: 1})
 	marker := recordbatch.NewMarker(1, 0, true, 1)
-	expectOutcomes(t, w.applyRaftEntry(1, first, first, otherEpoch, producerBatch(1, 1, 1), marker), "accepted 0", "duplicate 0", "refused -1", "refused -1", "invalid -1")
+	expectOutcomes(t, w.applyRaftEntry(1, first, first, otherEpoch, producerBatch(1, 1, 1), marker), "accepted 0",
+		"duplicate 0", "refused -1", "refused -1", "invalid -1")
 	commit := transactionCommand(1, transaction.Committed)
 	expectOutcomes(t, w.applyRaftEntry(1, commit, commit, second), "accepted 1", "duplicate -1", "refused -1")
 	// A transaction without records has no marker.
-	expectOutcomes(t, w.applyRaftEntry(1, transactionCommand(2, transaction.NotEnded), transactionCommand(2, transaction.Aborted)), "accepted -1", "accepted -1")
+	expectOutcomes(t,
+		w.applyRaftEntry(1, transactionCommand(2, transaction.NotEnded), transactionCommand(2, transaction.Aborted)),
+		"accepted -1", "accepted -1")
 }
 
 func TestTransactionsNeedVersion8(t *testing.T) {
 	w := newFixtureWithConfig(t, Limits{}, raftcore.Version7)
-	expectOutcomes(t, w.applyRaftEntry(1, transactionCommand(1, transaction.NotEnded), transactionalBatch(recordbatch.Producer{ID: 1})), "invalid -1", "invalid -1")
+	expectOutcomes(t,
+		w.applyRaftEntry(1, transactionCommand(1, transaction.NotEnded),
+			transactionalBatch(recordbatch.Producer{ID: 1})), "invalid -1", "invalid -1")
 }
 
 func TestTruncationDeletesAbortedTxnIndex(t *testing.T) {
 	w := newFixtureWithConfig(t, Limits{}, raftcore.Version8)
 	for id := range int64(2) {
-		w.applyRaftEntry(1, transactionCommand(id, transaction.NotEnded), transactionalBatch(recordbatch.Producer{ID: id}), transactionCommand(id, transaction.Aborted))
+		w.applyRaftEntry(1, transactionCommand(id, transaction.NotEnded),
+			transactionalBatch(recordbatch.Producer{ID: id}), transactionCommand(id, transaction.Aborted))
 	}
 	truncation, _, err := NewTruncationToOffset(w.newStoreView(), testKeyPrefix, 2)
 	if err != nil {
@@ -71,20 +82,30 @@ func TestTruncationDeletesAbortedTxnIndex(t *testing.T) {
 
 // FuzzTransactionCommand checks that any two commands leave a partition that can be opened and read.
 func FuzzTransactionCommand(f *testing.F) {
-	for _, result := range []coordinatorv1.TransactionResult{transaction.NotEnded, transaction.Committed, transaction.ForcedAbort, 9} {
-		f.Add(transactionCommand(1, result)[len(transactionMagic):], transactionCommand(2, result)[len(transactionMagic):])
+	for _, result := range []coordinatorv1.TransactionResult{
+		transaction.NotEnded, transaction.Committed, transaction.ForcedAbort, 9,
+	} {
+		f.Add(transactionCommand(1, result)[len(transactionMagic):],
+			transactionCommand(2, result)[len(transactionMagic):])
 	}
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		w := newFixtureWithConfig(t, Limits{}, raftcore.Version8)
-		w.applyRaftEntry(1, transactionCommand(1, transaction.NotEnded), transactionalBatch(recordbatch.Producer{ID: 1}))
+		w.applyRaftEntry(1, transactionCommand(1, transaction.NotEnded),
+			transactionalBatch(recordbatch.Producer{ID: 1}))
 		decodetest.Bounded(t, len(first)+len(second), decodetest.PerByte, func() {
-			w.applyRaftEntry(2, append([]byte(transactionMagic), first...), transactionalBatch(recordbatch.Producer{ID: 2}), append([]byte(transactionMagic), second...))
+			w.applyRaftEntry(2, append([]byte(transactionMagic), first...),
+				transactionalBatch(recordbatch.Producer{ID: 2}), append([]byte(transactionMagic), second...))
 		})
 		before := w.machine.Summary()
 		w.reopenStateMachine()
-		c, err := Read(w.newStoreView(), testKeyPrefix, w.readRaftEntry, 0, ReadOptions{MaxBytes: 1 << 30, ReadCommitted: true, WithTransactionMarkers: true})
+		c, err := Read(w.newStoreView(), testKeyPrefix, w.readRaftEntry, 0, ReadOptions{
+			MaxBytes:               1 << 30,
+			ReadCommitted:          true,
+			WithTransactionMarkers: true,
+		})
 		if err != nil || c.Next != before.LastStable || w.machine.Summary() != before {
-			t.Fatalf("after a restart: Read(read_committed) = %+v, %v with summary %+v, want Next at LastStable and summary %+v", c, err, w.machine.Summary(), before)
+			t.Fatalf("after a restart: Read(read_committed) = %+v, %v with summary %+v, "+
+				"want Next at LastStable and summary %+v", c, err, w.machine.Summary(), before)
 		}
 	})
 }
@@ -104,10 +125,11 @@ func FuzzAbortedTransaction(f *testing.F) {
 		b := new(store.Batch)
 		aborted.put(testKeyPrefix, b)
 		var again []byte
-		err = errors.Join(err, w.kv.Commit(b, false), w.newStoreView().Scan(key, append(slices.Clone(key), 0), false, func(_, v []byte) bool {
-			again = slices.Clone(v)
-			return false
-		}))
+		err = errors.Join(err, w.kv.Commit(b, false),
+			w.newStoreView().Scan(key, append(slices.Clone(key), 0), false, func(_, v []byte) bool {
+				again = slices.Clone(v)
+				return false
+			}))
 		if err != nil || !bytes.Equal(again, value) {
 			t.Errorf("key %x: value %x re-encodes as %x, %v, want the same bytes", key, value, again, err)
 		}

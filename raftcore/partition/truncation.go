@@ -50,7 +50,8 @@ const entriesWithoutRecordsMax = 8
 // more than entriesWithoutRecordsMax entries.
 func (m *StateMachine) RaftLogOnlyTruncation(last raftcore.Index) (Truncation, bool) {
 	b := &m.state
-	return Truncation{To: b.logStart, Bytes: b.bytesBeforeLogStart, Discard: last}, last > b.lastDeletableRaftIndex+entriesWithoutRecordsMax
+	return Truncation{To: b.logStart, Bytes: b.bytesBeforeLogStart, Discard: last},
+		last > b.lastDeletableRaftIndex+entriesWithoutRecordsMax
 }
 
 // AppendTo appends the encoding of t to dst.
@@ -71,7 +72,8 @@ func (t Truncation) AppendTo(dst []byte) []byte {
 
 // decodeTruncation decodes payload, and returns false unless it is a Truncation of a known version.
 func decodeTruncation(payload []byte) (Truncation, bool) {
-	if len(payload) < len(truncationMagic) || len(payload) > truncationBytesMax || string(payload[:len(truncationMagic)]) != truncationMagic {
+	if len(payload) < len(truncationMagic) || len(payload) > truncationBytesMax ||
+		string(payload[:len(truncationMagic)]) != truncationMagic {
 		return Truncation{}, false
 	}
 	f := newVarintFieldDecoder(payload[len(truncationMagic):], truncationVersion, truncationVersion2)
@@ -89,7 +91,9 @@ func decodeTruncation(payload []byte) (Truncation, bool) {
 //
 // A truncation cannot delete records that are in the same Raft entry as the command itself.
 // entryStart gives that limit: it is the high watermark just before that entry.
-func (m *StateMachine) applyTruncation(t Truncation, at raftcore.Index, entryStart raftcore.Offset, writes *store.Batch) raftcore.Outcome {
+func (m *StateMachine) applyTruncation(
+	t Truncation, at raftcore.Index, entryStart raftcore.Offset, writes *store.Batch,
+) raftcore.Outcome {
 	b := &m.state
 	if b.hasCompactedRange() && t.To <= b.compaction.PackedEnd {
 		return m.truncateCompactedRecords(t.To, writes)
@@ -97,7 +101,8 @@ func (m *StateMachine) applyTruncation(t Truncation, at raftcore.Index, entrySta
 	switch {
 	case t.To <= b.logStart && t.Discard <= b.lastDeletableRaftIndex:
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: b.logStart}
-	case t.To < b.logStart || t.To > entryStart || t.Discard < b.lastDeletableRaftIndex || t.Discard >= at || t.Bytes < b.bytesBeforeLogStart || t.Bytes > b.totalBytesWritten,
+	case t.To < b.logStart || t.To > entryStart || t.Discard < b.lastDeletableRaftIndex || t.Discard >= at ||
+		t.Bytes < b.bytesBeforeLogStart || t.Bytes > b.totalBytesWritten,
 		t.To == b.logStart && t.Bytes != b.bytesBeforeLogStart,
 		// A truncation in the middle of a Raft entry (Into > 0) must keep at least one of that
 		// entry's records.

@@ -54,10 +54,12 @@ func TestTruncationAdvancesLogStart(t *testing.T) {
 	if want := (Truncation{To: 2, Bytes: uint64(len(nonIdempotentBatch(2))), Discard: 4}); !ok || trunc != want {
 		t.Fatalf("truncation for 10 ms retention = %+v, %v, want %+v", trunc, ok, want)
 	}
-	expectOutcomes(t, w.applyRaftEntry(31, nonIdempotentBatch(1), trunc.AppendTo(nil), nonIdempotentBatch(1)), "accepted 9", "accepted 2", "accepted 10")
+	expectOutcomes(t, w.applyRaftEntry(31, nonIdempotentBatch(1), trunc.AppendTo(nil), nonIdempotentBatch(1)),
+		"accepted 9", "accepted 2", "accepted 10")
 	w.reopenStateMachine()
 	if start, high := w.machine.Bounds(); start != 2 || high != 11 || w.machine.Discarded() != 4 {
-		t.Fatalf("after the truncation: Bounds() = [%d, %d), Discarded() = %d, want [2, 11) and 4", start, high, w.machine.Discarded())
+		t.Fatalf("after the truncation: Bounds() = [%d, %d), Discarded() = %d, want [2, 11) and 4",
+			start, high, w.machine.Discarded())
 	}
 	got := w.machine.Bytes()
 	want := int64(len(nonIdempotentBatch(3)) + len(nonIdempotentBatch(4)) + 2*len(nonIdempotentBatch(1)))
@@ -92,7 +94,8 @@ func TestTruncationOfAllRecordsKeepsOffsets(t *testing.T) {
 	w.applyRaftEntry(1000, trunc.AppendTo(nil))
 	w.reopenStateMachine()
 	if start, high := w.machine.Bounds(); start != 5 || high != 5 || w.machine.Bytes() != 0 {
-		t.Fatalf("after truncating all records: Bounds() = [%d, %d), Bytes() = %d, want [5, 5) and 0", start, high, w.machine.Bytes())
+		t.Fatalf("after truncating all records: Bounds() = [%d, %d), Bytes() = %d, want [5, 5) and 0",
+			start, high, w.machine.Bytes())
 	}
 	if c, err := w.readBatches(5, 1); err != nil || len(c.Batches) != 0 {
 		t.Fatalf("Read(log end) = %v, %v, want no batches", c, err)
@@ -100,7 +103,8 @@ func TestTruncationOfAllRecordsKeepsOffsets(t *testing.T) {
 	if again, ok := w.retentionTruncation(Retention{Millis: 1, Bytes: 1}, 5000); ok {
 		t.Fatalf("retention truncation of an empty partition = %+v, want none", again)
 	}
-	expectOutcomes(t, w.applyRaftEntry(1001, producerBatch(7, 0, 3), producerBatch(7, 3, 1)), "duplicate 2", "accepted 5")
+	expectOutcomes(t, w.applyRaftEntry(1001, producerBatch(7, 0, 3), producerBatch(7, 3, 1)), "duplicate 2",
+		"accepted 5")
 	w.reopenStateMachine()
 	if o := baseOffsets(mustReadResult(w.readBatches(5, 1))); !slices.Equal(o, []int64{5}) {
 		t.Fatalf("Read(offset 5) = batches at %v, want [5]", o)
@@ -131,16 +135,19 @@ func TestTruncationRejectedIfInvalid(t *testing.T) {
 			before := w.machine.state
 			var b store.Batch
 			e := raftcore.Entry{Time: 5, Payloads: [][]byte{trunc.AppendTo(nil)}}
-			if outcome := w.machine.Apply(raftcore.Position{Index: 9, Term: 3}, &e, &b)[0]; outcome.Verdict != raftcore.Invalid {
+			if outcome := w.machine.Apply(raftcore.Position{Index: 9, Term: 3}, &e,
+				&b)[0]; outcome.Verdict != raftcore.Invalid {
 				t.Fatalf("Apply(truncation %+v) = %v, want Invalid", trunc, outcome)
 			}
 			if w.machine.state != before || len(b.Ops()) != 0 {
-				t.Fatalf("invalid truncation left state %+v and %d store writes, want %+v and 0", w.machine.state, len(b.Ops()), before)
+				t.Fatalf("invalid truncation left state %+v and %d store writes, want %+v and 0",
+					w.machine.state, len(b.Ops()), before)
 			}
 			e.Payloads[0] = first.AppendTo(nil)
 			outcome := w.machine.Apply(raftcore.Position{Index: 9, Term: 3}, &e, &b)[0]
 			if outcome.Verdict != raftcore.Duplicate || w.machine.state != before {
-				t.Fatalf("Apply(repeated truncation) = %v with state %+v, want Duplicate and %+v", outcome, w.machine.state, before)
+				t.Fatalf("Apply(repeated truncation) = %v with state %+v, want Duplicate and %+v",
+					outcome, w.machine.state, before)
 			}
 		})
 	}
@@ -186,7 +193,8 @@ func TestClientBatchCannotForgeTruncation(t *testing.T) {
 	}
 	expectOutcomes(t, w.applyRaftEntry(1, b), "accepted 1")
 	if truncationBytesMax >= recordbatch.HeaderBytes {
-		t.Fatalf("truncationBytesMax = %d, want less than a batch header (%d)", truncationBytesMax, recordbatch.HeaderBytes)
+		t.Fatalf("truncationBytesMax = %d, want less than a batch header (%d)",
+			truncationBytesMax, recordbatch.HeaderBytes)
 	}
 	if start, _ := w.machine.Bounds(); start != 0 {
 		t.Fatalf("log start after a forged truncation = %d, want 0", start)
@@ -204,7 +212,8 @@ func TestRetentionKeepsConfiguredBytes(t *testing.T) {
 		to    raftcore.Offset // 0 means no truncation
 	}{{0, 0}, {10 * size, 0}, {10*size - 1, 0}, {9 * size, 1}, {9*size - 1, 1}, {size, 9}, {1, 9}, {math.MaxInt64, 0}} {
 		if trunc, ok := w.retentionTruncation(Retention{Bytes: c.bytes}, 0); ok != (c.to > 0) || trunc.To != c.to {
-			t.Errorf("truncation to retain %d of %d bytes = %+v, %v, want To %d (0: none)", c.bytes, 10*size, trunc, ok, c.to)
+			t.Errorf("truncation to retain %d of %d bytes = %+v, %v, want To %d (0: none)",
+				c.bytes, 10*size, trunc, ok, c.to)
 		}
 	}
 }
@@ -225,7 +234,10 @@ func TestRetentionMatchesLinearScan(t *testing.T) {
 			_, high := w.machine.Bounds()
 			w.applyRaftEntry(now, nonIdempotentBatch(count))
 			kept = append(kept, entry{high, w.lastRaftIndex, now, int64(len(nonIdempotentBatch(count)))})
-			r := Retention{Millis: rapid.Int64Range(0, 12).Draw(t, "millis"), Bytes: rapid.Int64Range(0, 2000).Draw(t, "bytes")}
+			r := Retention{
+				Millis: rapid.Int64Range(0, 12).Draw(t, "millis"),
+				Bytes:  rapid.Int64Range(0, 2000).Draw(t, "bytes"),
+			}
 			total := int64(0)
 			for _, e := range kept {
 				total += e.size
@@ -240,7 +252,8 @@ func TestRetentionMatchesLinearScan(t *testing.T) {
 			}
 			trunc, ok := w.retentionTruncation(r, now)
 			if w.machine.Bytes() != total || ok != (drop > 0) {
-				t.Fatalf("Bytes() = %d, want %d; retention %+v truncates = %v, want %d entries dropped", w.machine.Bytes(), total, r, ok, drop)
+				t.Fatalf("Bytes() = %d, want %d; retention %+v truncates = %v, want %d entries dropped",
+					w.machine.Bytes(), total, r, ok, drop)
 			}
 			v := w.newStoreView()
 			oldest, err := LoadOldestRecord(v, testKeyPrefix, w.readRaftEntry)
@@ -288,7 +301,9 @@ func FuzzControlCommand(f *testing.F) {
 		w.applyRaftEntry(1, payload)
 		start, high := w.machine.Bounds()
 		if start < 0 || start > high || w.machine.Bytes() < 0 || w.machine.Discarded() >= w.lastRaftIndex {
-			t.Fatalf("after Apply(): bounds [%d, %d), %d bytes, Discarded() = %d, want ordered bounds, no negative value and Discarded() below %d", start, high, w.machine.Bytes(), w.machine.Discarded(), w.lastRaftIndex)
+			t.Fatalf("after Apply(): bounds [%d, %d), %d bytes, Discarded() = %d, want ordered bounds, "+
+				"no negative value and Discarded() below %d",
+				start, high, w.machine.Bytes(), w.machine.Discarded(), w.lastRaftIndex)
 		}
 	})
 }
@@ -310,7 +325,8 @@ func TestRetentionAllowsSmallOvershoot(t *testing.T) {
 		{Retention{Millis: 3200, Bytes: 3200}, 10_000, 3301, true},
 	} {
 		if got := c.r.Due(Oldest{TimeMillis: c.oldest}, c.bytes, 10_000); got != c.due {
-			t.Errorf("Retention%+v.Due(oldest %d, %d bytes, now 10000) = %v, want %v", c.r, c.oldest, c.bytes, got, c.due)
+			t.Errorf("Retention%+v.Due(oldest %d, %d bytes, now 10000) = %v, want %v",
+				c.r, c.oldest, c.bytes, got, c.due)
 		}
 	}
 }
@@ -324,11 +340,19 @@ func TestPartialTruncationKeepsIndexRow(t *testing.T) {
 		to      raftcore.Offset
 		begins  int64 // base offset of the first batch read
 		discard raftcore.Index
-	}{{1, 0, first - 1}, {3, 2, first - 1}, {4, 2, first - 1}, {5, 5, first + 1}, {8, 5, first + 1}, {9, -1, first + 2}} {
+	}{
+		{1, 0, first - 1},
+		{3, 2, first - 1},
+		{4, 2, first - 1},
+		{5, 5, first + 1},
+		{8, 5, first + 1},
+		{9, -1, first + 2},
+	} {
 		w.deleteRecordsBefore(c.to)
 		w.reopenStateMachine()
 		if start, high := w.machine.Bounds(); start != c.to || high != 9 || w.machine.Discarded() != c.discard {
-			t.Fatalf("after the truncation: Bounds() = [%d, %d), Discarded() = %d, want [%d, 9) and %d", start, high, w.machine.Discarded(), c.to, c.discard)
+			t.Fatalf("after the truncation: Bounds() = [%d, %d), Discarded() = %d, want [%d, 9) and %d",
+				start, high, w.machine.Discarded(), c.to, c.discard)
 		}
 		o := baseOffsets(mustReadResult(w.readBatches(c.to, math.MaxInt)))
 		if len(o) == 0 && c.begins >= 0 || len(o) > 0 && o[0] != c.begins {
@@ -374,7 +398,9 @@ func TestRetentionAfterPartialTruncation(t *testing.T) {
 func TestPartialTruncationRequiresVersion4(t *testing.T) {
 	w := newFixtureWithConfig(t, Limits{}, raftcore.Version3)
 	w.applyRaftEntry(1, nonIdempotentBatch(5))
-	trunc, _, err := withView(w, func(v store.View) (Truncation, bool, error) { return NewTruncationToOffset(v, testKeyPrefix, 2) })
+	trunc, _, err := withView(w, func(v store.View) (Truncation, bool, error) {
+		return NewTruncationToOffset(v, testKeyPrefix, 2)
+	})
 	if err != nil || trunc.Into != 2 {
 		t.Fatalf("NewTruncationToOffset(2) = %+v, %v, want Into 2", trunc, err)
 	}

@@ -125,7 +125,8 @@ func compareReplicaCounts(a, b *plannedNode) int {
 // addGroup counts a Raft group's replicas toward their nodes' load, and reports whether those
 // replicas may be moved.
 func (p *planner) addGroup(g *Group) bool {
-	movable := !g.Immovable && !slices.ContainsFunc(g.Nodes, func(id raftcore.NodeID) bool { return p.nodeByID[id] == nil })
+	movable := !g.Immovable &&
+		!slices.ContainsFunc(g.Nodes, func(id raftcore.NodeID) bool { return p.nodeByID[id] == nil })
 	for _, id := range g.Nodes {
 		if n := p.nodeByID[id]; n != nil {
 			n.replicaCount++
@@ -174,7 +175,8 @@ func (p *planner) planRackMove(g *Group) bool {
 	bestGain := 0
 	for _, n := range p.nodes {
 		gain := p.racks.RackSpreadGain(g.Nodes, from.ID, n.ID)
-		if p.canMove(g, from, n) && (gain > bestGain || to != nil && gain == bestGain && n.replicaCount < to.replicaCount) {
+		if p.canMove(g, from, n) &&
+			(gain > bestGain || to != nil && gain == bestGain && n.replicaCount < to.replicaCount) {
 			to, bestGain = n, gain
 		}
 	}
@@ -195,7 +197,9 @@ func (p *planner) planDiskMoves() {
 		if from.diskUsageAfterFreeing(0) < fullDiskUsageMin {
 			continue
 		}
-		slices.SortStableFunc(from.movableGroups, func(a, b *Group) int { return cmp.Compare(b.ReplicaBytes, a.ReplicaBytes) })
+		slices.SortStableFunc(from.movableGroups, func(a, b *Group) int {
+			return cmp.Compare(b.ReplicaBytes, a.ReplicaBytes)
+		})
 		for _, g := range from.movableGroups {
 			if g.ReplicaBytes == 0 || from.diskUsageAfterFreeing(0) < fullDiskUsageMin {
 				break
@@ -211,8 +215,11 @@ func (p *planner) planDiskMoves() {
 // returns the eligible node with the emptiest disk, or nil if no disk is empty enough.
 func (p *planner) emptiestDiskFor(g *Group, from *plannedNode) (best *plannedNode) {
 	for _, n := range p.nodes {
-		emptyEnough := n.DiskBytes > 0 && n.diskUsageAfterAdding(0)+fullDiskUsageGapMin <= from.diskUsageAfterFreeing(0) && n.diskUsageAfterAdding(g.ReplicaBytes) <= from.diskUsageAfterFreeing(g.ReplicaBytes)
-		if emptyEnough && p.canMove(g, from, n) && (best == nil || n.diskUsageAfterAdding(g.ReplicaBytes) < best.diskUsageAfterAdding(g.ReplicaBytes)) {
+		emptyEnough := n.DiskBytes > 0 &&
+			n.diskUsageAfterAdding(0)+fullDiskUsageGapMin <= from.diskUsageAfterFreeing(0) &&
+			n.diskUsageAfterAdding(g.ReplicaBytes) <= from.diskUsageAfterFreeing(g.ReplicaBytes)
+		if emptyEnough && p.canMove(g, from, n) &&
+			(best == nil || n.diskUsageAfterAdding(g.ReplicaBytes) < best.diskUsageAfterAdding(g.ReplicaBytes)) {
 			best = n
 		}
 	}
@@ -223,7 +230,9 @@ func (p *planner) emptiestDiskFor(g *Group, from *plannedNode) (best *plannedNod
 // a fixed pseudo-random order, so that the moves are spread over all topics.
 func (p *planner) planReplicaCountMoves() {
 	for _, n := range p.nodes {
-		slices.SortFunc(n.movableGroups, func(a, b *Group) int { return cmp.Compare(shuffleKey(a.ID, n.ID), shuffleKey(b.ID, n.ID)) })
+		slices.SortFunc(n.movableGroups, func(a, b *Group) int {
+			return cmp.Compare(shuffleKey(a.ID, n.ID), shuffleKey(b.ID, n.ID))
+		})
 	}
 	// examined maps each (source, destination) pair of nodes to the number of the source's replicas
 	// that were already considered for that move. No replica is considered twice for the same pair,
@@ -245,7 +254,8 @@ func (p *planner) planOneReplicaCountMove(examined map[[2]raftcore.NodeID]int) b
 			}
 			pair := [2]raftcore.NodeID{from.ID, to.ID}
 			i := slices.IndexFunc(from.movableGroups[examined[pair]:], func(g *Group) bool {
-				limit := max(replicaCountMoveUsageMax, min(emptiest, from.diskUsageAfterFreeing(g.ReplicaBytes))+replicaCountMoveUsageGapMax)
+				limit := max(replicaCountMoveUsageMax,
+					min(emptiest, from.diskUsageAfterFreeing(g.ReplicaBytes))+replicaCountMoveUsageGapMax)
 				return to.diskUsageAfterAdding(g.ReplicaBytes) <= limit && p.canMove(g, from, to)
 			})
 			if i < 0 {

@@ -40,7 +40,11 @@ func newTestCluster(racks string, diskBytes uint64) *testCluster {
 
 func (c *testCluster) addGroups(count int, bytes uint64, nodes ...raftcore.NodeID) {
 	for range count {
-		c.groups = append(c.groups, Group{ID: raftcore.GroupID(len(c.groups)), Nodes: slices.Clone(nodes), ReplicaBytes: bytes})
+		c.groups = append(c.groups, Group{
+			ID:           raftcore.GroupID(len(c.groups)),
+			Nodes:        slices.Clone(nodes),
+			ReplicaBytes: bytes,
+		})
 	}
 }
 
@@ -98,8 +102,10 @@ func TestAddingNodesMovesOnlyNeededReplicas(t *testing.T) {
 		cluster.addGroups(300, 0, 1, 2, 3)
 		moves := cluster.apply(cluster.plan())
 		necessary := 900 - c.want[0] - c.want[1] - c.want[2]
-		if got := countReplicas(cluster.groups, len(c.racks)); !slices.Equal(got, c.want) || len(moves) != necessary || len(cluster.plan()) > 0 {
-			t.Errorf("racks %s: %d moves gave replica counts %v, want %d moves, %v and an empty next plan", c.racks, len(moves), got, necessary, c.want)
+		if got := countReplicas(cluster.groups, len(c.racks)); !slices.Equal(got, c.want) || len(moves) != necessary ||
+			len(cluster.plan()) > 0 {
+			t.Errorf("racks %s: %d moves gave replica counts %v, want %d moves, %v and an empty next plan",
+				c.racks, len(moves), got, necessary, c.want)
 		}
 		// Each run of 100 consecutive Raft groups stands for one topic. Every topic must get its
 		// share of replicas on the new nodes.
@@ -118,7 +124,8 @@ func TestRackMovesAlsoBalanceReplicaCounts(t *testing.T) {
 	moves := c.apply(c.plan())
 	for _, g := range c.groups {
 		if rack, critical := c.racks.RackWithMostVoters(g.Nodes); critical {
-			t.Errorf("after rebalancing, the group on nodes %v loses quorum without rack %s, want it to survive any rack failure", g.Nodes, rack)
+			t.Errorf("after rebalancing, the group on nodes %v loses quorum without rack %s, "+
+				"want it to survive any rack failure", g.Nodes, rack)
 		}
 	}
 	if got := countReplicas(c.groups, 6); slices.Min(got) != 12 || len(moves) > 24+6 {
@@ -203,11 +210,13 @@ func TestMovesEndAndNeverWorsenRackSpread(t *testing.T) {
 				duplicate := slices.Contains(nodes, m.To)
 				c.apply([]Move{m})
 				if duplicate || fullest() > before {
-					t.Fatalf("move %+v put the group on nodes %v, want distinct nodes and at most %d in one rack", m, nodes, before)
+					t.Fatalf("move %+v put the group on nodes %v, want distinct nodes and at most %d in one rack",
+						m, nodes, before)
 				}
 				total++
 				if total > 10*len(c.groups) {
-					t.Fatalf("rebalancing made %d moves for %d groups, want at most 10 per group; current plan: %+v", total, len(c.groups), moves)
+					t.Fatalf("rebalancing made %d moves for %d groups, want at most 10 per group; current plan: %+v",
+						total, len(c.groups), moves)
 				}
 			}
 		}

@@ -29,7 +29,8 @@ var (
 	// removed, or it joined after that copy of the metadata was written.
 	ErrNotMember = errors.New("cannot recover the node: the surviving metadata does not list it as a cluster member")
 	// ErrTermOverflow means that the raised term would not fit in a Kafka leader epoch.
-	ErrTermOverflow = errors.New("cannot run disaster recovery again: it would raise the Raft term above the maximum Kafka leader epoch")
+	ErrTermOverflow = errors.New(
+		"cannot run disaster recovery again: it would raise the Raft term above the maximum Kafka leader epoch")
 )
 
 // Plan describes how to recover a cluster. Every surviving node computes the same Plan.
@@ -114,7 +115,12 @@ type survivingReplica struct {
 // A node that has no report and is not in lost is added to Plan.NodesWithoutReport. If there is
 // such a node, the plan is only a preview, which treats that node as lost too.
 func BuildPlan(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
-	d := &recoveryPlanner{reports: slices.Clone(reports), replicasByGroup: map[raftcore.GroupID][]survivingReplica{}, recoveryIndexByGroup: map[raftcore.GroupID]int{}, partitionByGroup: map[raftcore.GroupID]Partition{}}
+	d := &recoveryPlanner{
+		reports:              slices.Clone(reports),
+		replicasByGroup:      map[raftcore.GroupID][]survivingReplica{},
+		recoveryIndexByGroup: map[raftcore.GroupID]int{},
+		partitionByGroup:     map[raftcore.GroupID]Partition{},
+	}
 	slices.SortFunc(d.reports, func(a, b *Report) int { return cmp.Compare(a.Node, b.Node) })
 	if err := d.validateReports(); err != nil {
 		return nil, err
@@ -124,14 +130,21 @@ func BuildPlan(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 	if voter == nil {
 		return nil, ErrNoMetadata
 	}
-	d.plan = &Plan{ClusterID: d.reports[0].ClusterID, previousRecoveryNumber: d.reports[0].RecoveryNumber, SoleMetadataVoter: voter.node, NewTerm: d.termAfterRecovery()}
+	d.plan = &Plan{
+		ClusterID:              d.reports[0].ClusterID,
+		previousRecoveryNumber: d.reports[0].RecoveryNumber,
+		SoleMetadataVoter:      voter.node,
+		NewTerm:                d.termAfterRecovery(),
+	}
 	if d.plan.NewTerm > math.MaxInt32 {
 		return nil, ErrTermOverflow
 	}
 	meta := d.reportOf(voter.node).Metadata
 	d.dropNonMemberReports(meta)
 	if slices.Contains(d.plan.NonMemberNodes, voter.node) {
-		return nil, fmt.Errorf("%w: node %d has the newest copy of the metadata, but that copy does not list the node as a cluster member", ErrNotMember, voter.node)
+		return nil, fmt.Errorf(
+			"%w: node %d has the newest copy of the metadata, but that copy does not list the node "+
+				"as a cluster member", ErrNotMember, voter.node)
 	}
 	if err := d.classifyNodes(meta, lost); err != nil {
 		return nil, err
@@ -152,11 +165,16 @@ func (d *recoveryPlanner) validateReports() error {
 	for i, r := range d.reports {
 		switch {
 		case r.FormatVersion != reportFormatVersion:
-			return fmt.Errorf("%w: the recovery report of node %d has format version %d, but this build supports version %d", ErrInvalidReports, r.Node, r.FormatVersion, reportFormatVersion)
+			return fmt.Errorf(
+				"%w: the recovery report of node %d has format version %d, but this build supports version %d",
+				ErrInvalidReports, r.Node, r.FormatVersion, reportFormatVersion)
 		case r.ClusterID != first.ClusterID:
-			return fmt.Errorf("%w: node %d belongs to cluster %s, but node %d belongs to cluster %s", ErrInvalidReports, first.Node, first.ClusterID, r.Node, r.ClusterID)
+			return fmt.Errorf("%w: node %d belongs to cluster %s, but node %d belongs to cluster %s",
+				ErrInvalidReports, first.Node, first.ClusterID, r.Node, r.ClusterID)
 		case r.RecoveryNumber != first.RecoveryNumber:
-			return fmt.Errorf("%w: one node missed an earlier disaster recovery: node %d is at recovery number %s, but node %d is at %s. Treat the node with the lower number as lost", ErrInvalidReports, first.Node, first.RecoveryNumber, r.Node, r.RecoveryNumber)
+			return fmt.Errorf("%w: one node missed an earlier disaster recovery: node %d is at recovery number %s, "+
+				"but node %d is at %s. Treat the node with the lower number as lost",
+				ErrInvalidReports, first.Node, first.RecoveryNumber, r.Node, r.RecoveryNumber)
 		case i > 0 && r.Node == d.reports[i-1].Node:
 			return fmt.Errorf("%w: two recovery reports were given for node %d", ErrInvalidReports, r.Node)
 		}
@@ -190,7 +208,9 @@ func (d *recoveryPlanner) dropNonMemberReports(meta *Metadata) {
 }
 
 func (d *recoveryPlanner) reportOf(n raftcore.NodeID) *Report {
-	i, _ := slices.BinarySearchFunc(d.reports, n, func(r *Report, n raftcore.NodeID) int { return cmp.Compare(r.Node, n) })
+	i, _ := slices.BinarySearchFunc(d.reports, n, func(r *Report, n raftcore.NodeID) int {
+		return cmp.Compare(r.Node, n)
+	})
 	return d.reports[i]
 }
 
@@ -205,7 +225,9 @@ func (d *recoveryPlanner) mostUpToDateReplica(g raftcore.GroupID) *survivingRepl
 	best := slices.MaxFunc(all, func(a, b survivingReplica) int {
 		return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.LastIndex, b.LastIndex))
 	})
-	same := slices.DeleteFunc(slices.Clone(all), func(s survivingReplica) bool { return best.hasNewerLogThan(s.Replica) })
+	same := slices.DeleteFunc(slices.Clone(all), func(s survivingReplica) bool {
+		return best.hasNewerLogThan(s.Replica)
+	})
 	return &same[uint64(g)%uint64(len(same))]
 }
 
@@ -229,7 +251,8 @@ func (d *recoveryPlanner) classifyNodes(meta *Metadata, lost []raftcore.NodeID) 
 		declaredLost := slices.Contains(lost, n.ID)
 		switch {
 		case survived && declaredLost:
-			return fmt.Errorf("%w: node %d is listed as lost but also has a report; remove the node from --lost, or leave its recovery report out of --reports", ErrInvalidReports, n.ID)
+			return fmt.Errorf("%w: node %d is listed as lost but also has a report; remove the node from --lost, "+
+				"or leave its recovery report out of --reports", ErrInvalidReports, n.ID)
 		case survived:
 			d.plan.SurvivingNodes = append(d.plan.SurvivingNodes, n)
 		case declaredLost:
@@ -269,7 +292,8 @@ func (d *recoveryPlanner) hasQuorum(p Partition) bool {
 	for _, voters := range best.VoterSets {
 		left := 0
 		for _, s := range d.replicasByGroup[p.Group] {
-			if slices.Contains(voters, s.Replica.ReplicaID) && slices.Contains(p.AssignedReplicas, s.Replica.ReplicaID) {
+			if slices.Contains(voters, s.Replica.ReplicaID) &&
+				slices.Contains(p.AssignedReplicas, s.Replica.ReplicaID) {
 				left++
 			}
 		}
@@ -343,10 +367,14 @@ func (d *recoveryPlanner) planOffsetResets() {
 	for _, p := range all {
 		g := d.plan.GroupRecoveries[d.recoveryIndexByGroup[p.PartitionRaftGroup]]
 		if p.Offset > g.EndOffsetAfterRecovery || g.RecreateEmpty && p.Offset != g.EndOffsetAfterRecovery {
-			d.plan.ConsumerOffsetResets = append(d.plan.ConsumerOffsetResets, OffsetReset{p, d.partitionByGroup[p.PartitionRaftGroup], g.EndOffsetAfterRecovery})
+			d.plan.ConsumerOffsetResets = append(d.plan.ConsumerOffsetResets, OffsetReset{
+				p, d.partitionByGroup[p.PartitionRaftGroup], g.EndOffsetAfterRecovery,
+			})
 		}
 	}
-	slices.SortStableFunc(d.plan.ConsumerOffsetResets, func(a, b OffsetReset) int { return cmp.Compare(a.CoordinatorRaftGroup, b.CoordinatorRaftGroup) })
+	slices.SortStableFunc(d.plan.ConsumerOffsetResets, func(a, b OffsetReset) int {
+		return cmp.Compare(a.CoordinatorRaftGroup, b.CoordinatorRaftGroup)
+	})
 	for i := range d.plan.GroupRecoveries {
 		if g := &d.plan.GroupRecoveries[i]; g.EndOffsetBeforeLoss <= g.EndOffsetAfterRecovery && !g.RecreateEmpty {
 			g.EndOffsetBeforeLoss = 0
@@ -415,7 +443,12 @@ func (d *recoveryPlanner) planMetadataGroupRecovery(newest *survivingReplica) {
 		d.plan.HealthyGroupCount++
 		return
 	}
-	d.plan.GroupRecoveries = append(d.plan.GroupRecoveries, GroupRecovery{Partition: p, SoleVoterNode: newest.node, SoleVoterReplica: newest.Replica.ReplicaID, MajoritySurvived: hasQuorum})
+	d.plan.GroupRecoveries = append(d.plan.GroupRecoveries, GroupRecovery{
+		Partition:        p,
+		SoleVoterNode:    newest.node,
+		SoleVoterReplica: newest.Replica.ReplicaID,
+		MajoritySurvived: hasQuorum,
+	})
 	slices.SortFunc(d.plan.GroupRecoveries, func(a, b GroupRecovery) int { return cmp.Compare(a.Group, b.Group) })
 }
 
@@ -436,6 +469,7 @@ func (d *recoveryPlanner) assignRecoveryNumber(lost []raftcore.NodeID) error {
 	if err != nil {
 		return fmt.Errorf("encode recovery reports: %w", err)
 	}
-	d.plan.RecoveryNumber = RecoveryNumber((d.plan.previousRecoveryNumber.RecoveryCount()+1)<<recoveryNumberHashBits | uint64(uint32(xxhash.Sum64(inputs))))
+	d.plan.RecoveryNumber = RecoveryNumber((d.plan.previousRecoveryNumber.RecoveryCount()+1)<<recoveryNumberHashBits |
+		uint64(uint32(xxhash.Sum64(inputs))))
 	return nil
 }

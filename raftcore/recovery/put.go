@@ -17,7 +17,8 @@ import (
 )
 
 // ErrRecoveryNotNeeded means that no Raft group needs recovery.
-var ErrRecoveryNotNeeded = errors.New("no recovery is needed: every Raft group still has a majority of its replicas, so no data is lost; start the nodes normally")
+var ErrRecoveryNotNeeded = errors.New("no recovery is needed: every Raft group still has a majority of its replicas, " +
+	"so no data is lost; start the nodes normally")
 
 // AddWritesToBatch adds to b the writes that apply the recovery plan to this node's store. The
 // caller must commit b atomically and with an fsync.
@@ -58,11 +59,17 @@ func (p *Plan) AddWritesToBatch(kv store.KV, self store.Node, peers string, nowM
 
 // recreateEmptyGroup recreates a Raft group that has no surviving replica.
 func (p *Plan) recreateEmptyGroup(g *GroupRecovery, b *store.Batch) {
-	birth := store.Birth{Group: g.Group, Replica: g.SoleVoterReplica, Members: map[raftcore.ReplicaID]raftcore.NodeID{g.SoleVoterReplica: g.SoleVoterNode}}
+	birth := store.Birth{
+		Group:   g.Group,
+		Replica: g.SoleVoterReplica,
+		Members: map[raftcore.ReplicaID]raftcore.NodeID{g.SoleVoterReplica: g.SoleVoterNode},
+	}
 	if g.TopicID == 0 {
 		birth.InitStateMachine = coordinator.PutInitialState
 	} else if g.EndOffsetAfterRecovery > 0 {
-		birth.InitStateMachine = func(b *store.Batch, prefix []byte) { partition.PutInitialState(b, prefix, g.EndOffsetAfterRecovery) }
+		birth.InitStateMachine = func(b *store.Batch, prefix []byte) {
+			partition.PutInitialState(b, prefix, g.EndOffsetAfterRecovery)
+		}
 	}
 	// Discard any corrupt or deleted replica of this Raft group that the node still has.
 	// PutTombstone deletes that replica's data.
@@ -76,13 +83,19 @@ func (p *Plan) makeReplicaSoleVoter(kv store.KV, g *GroupRecovery, nowMillis int
 	if err != nil {
 		return err
 	}
-	entry := raftcore.Entry{Time: nowMillis, Version: max(raftcore.FeatureMinorityRecovery.Version(), log.AppliedState().ClusterVersion)}
+	entry := raftcore.Entry{
+		Time:    nowMillis,
+		Version: max(raftcore.FeatureMinorityRecovery.Version(), log.AppliedState().ClusterVersion),
+	}
 	if g.Group == raftcore.MetadataGroup {
-		entry.Payloads = marshalCommands(metadata.NewRaiseVersionCommand(raftcore.FeatureMinorityRecovery.Version(), p.ClusterID), p.newRecoverCommand())
+		entry.Payloads = marshalCommands(metadata.NewRaiseVersionCommand(raftcore.FeatureMinorityRecovery.Version(),
+			p.ClusterID), p.newRecoverCommand())
 	} else if g.TopicID == 0 {
 		entry.Payloads = p.offsetResetCommands(g.Group)
 		if g.transactionAbortCommand != nil {
-			entry.Payloads = append(entry.Payloads, marshalCommands(&coordinatorv1.Command{Command: &coordinatorv1.Command_RecoverTransactions{RecoverTransactions: g.transactionAbortCommand}})...)
+			entry.Payloads = append(entry.Payloads, marshalCommands(&coordinatorv1.Command{
+				Command: &coordinatorv1.Command_RecoverTransactions{RecoverTransactions: g.transactionAbortCommand},
+			})...)
 		}
 	}
 	var finalEntryData []byte
@@ -104,9 +117,17 @@ func (p *Plan) newRecoverCommand() *metav1.Command {
 		if g.Group == raftcore.MetadataGroup {
 			continue
 		}
-		r := &metav1.Recovered{GroupId: uint64(g.Group), Replica: &metav1.Replica{ReplicaId: uint64(g.SoleVoterReplica), NodeId: uint64(g.SoleVoterNode)}}
+		r := &metav1.Recovered{
+			GroupId: uint64(g.Group),
+			Replica: &metav1.Replica{ReplicaId: uint64(g.SoleVoterReplica), NodeId: uint64(g.SoleVoterNode)},
+		}
 		if g.TopicID != 0 {
-			r.Cut = &metav1.Cut{Recovery: uint64(p.RecoveryNumber), Sure: int64(g.SurvivingEndOffset), End: int64(g.EndOffsetAfterRecovery), Proven: int64(g.EndOffsetBeforeLoss)}
+			r.Cut = &metav1.Cut{
+				Recovery: uint64(p.RecoveryNumber),
+				Sure:     int64(g.SurvivingEndOffset),
+				End:      int64(g.EndOffsetAfterRecovery),
+				Proven:   int64(g.EndOffsetBeforeLoss),
+			}
 			r.Cut.FirstAborted = g.firstAbortedOffset
 		}
 		c.Groups = append(c.Groups, r)
@@ -117,17 +138,29 @@ func (p *Plan) newRecoverCommand() *metav1.Command {
 // offsetResetCommands returns the encoded commands that reset the committed consumer offsets stored
 // by the coordinator with Raft group ID g.
 func (p *Plan) offsetResetCommands(g raftcore.GroupID) (payloads [][]byte) {
-	i, _ := slices.BinarySearchFunc(p.ConsumerOffsetResets, g, func(b OffsetReset, g raftcore.GroupID) int { return int(int64(b.CoordinatorRaftGroup) - int64(g)) })
+	i, _ := slices.BinarySearchFunc(p.ConsumerOffsetResets, g, func(b OffsetReset, g raftcore.GroupID) int {
+		return int(int64(b.CoordinatorRaftGroup) - int64(g))
+	})
 	for ; i < len(p.ConsumerOffsetResets) && p.ConsumerOffsetResets[i].CoordinatorRaftGroup == g; i++ {
 		back := &p.ConsumerOffsetResets[i]
-		commit := &coordinatorv1.Commit{Group: back.ConsumerGroup, Offsets: []*coordinatorv1.Committed{{TopicId: back.Partition.TopicID, Partition: back.Partition.PartitionIndex,
-			Offset: int64(back.NewOffset), LeaderEpoch: -1, Metadata: back.OffsetMetadata}}}
+		commit := &coordinatorv1.Commit{
+			Group: back.ConsumerGroup,
+			Offsets: []*coordinatorv1.Committed{{
+				TopicId:     back.Partition.TopicID,
+				Partition:   back.Partition.PartitionIndex,
+				Offset:      int64(back.NewOffset),
+				LeaderEpoch: -1,
+				Metadata:    back.OffsetMetadata,
+			}},
+		}
 		command := &coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: commit}}
 		if w := back.PendingTxnProducer; w != nil {
 			// The offset belongs to an open transaction, which may still abort, so reset it within
 			// that transaction.
-			command.Command = &coordinatorv1.Command_TransactionalCommit{TransactionalCommit: &coordinatorv1.TransactionalCommit{
-				Producer: &coordinatorv1.ProducerIdentity{Id: w.ID, Epoch: w.Epoch}, Commit: commit}}
+			command.Command = &coordinatorv1.Command_TransactionalCommit{
+				TransactionalCommit: &coordinatorv1.TransactionalCommit{
+					Producer: &coordinatorv1.ProducerIdentity{Id: w.ID, Epoch: w.Epoch}, Commit: commit},
+			}
 		}
 		payloads = append(payloads, marshalCommands(command)...)
 	}

@@ -53,8 +53,20 @@ func BuildReport(kv store.KV, limits partition.Limits) (r *Report, err error) {
 	if !ok || self.Cluster == "" || self.NodeID == 0 {
 		return nil, ErrNoCluster
 	}
-	s := &reportBuilder{kv: kv, limits: limits, view: v, committedEndByGroup: map[raftcore.GroupID]raftcore.Offset{}, report: Report{
-		FormatVersion: reportFormatVersion, ClusterID: self.Cluster, Node: self.NodeID, StoreID: self.StoreID, NodeStartCount: self.Start, RecoveryNumber: RecoveryNumber(self.Recovery)}}
+	s := &reportBuilder{
+		kv:                  kv,
+		limits:              limits,
+		view:                v,
+		committedEndByGroup: map[raftcore.GroupID]raftcore.Offset{},
+		report: Report{
+			FormatVersion:  reportFormatVersion,
+			ClusterID:      self.Cluster,
+			Node:           self.NodeID,
+			StoreID:        self.StoreID,
+			NodeStartCount: self.Start,
+			RecoveryNumber: RecoveryNumber(self.Recovery),
+		},
+	}
 	if err := s.build(); err != nil {
 		return nil, err
 	}
@@ -225,8 +237,14 @@ func summarizeMetadata(s *metadata.State) *Metadata {
 		m.Nodes = append(m.Nodes, Node{raftcore.NodeID(n.GetNodeId()), n.GetPeerAddr(), n.GetClientAddr()})
 	}
 	s.Groups(func(g metadata.Group) bool {
-		p := Partition{Group: g.ID, TopicID: g.Topic.GetTopicId(), TopicName: g.Topic.GetName(), PartitionIndex: g.Partition,
-			FirstOffset: metadata.PartitionInitialOffset(g.Topic, g.Partition), NextReplicaID: s.NextReplica(g.ID)}
+		p := Partition{
+			Group:          g.ID,
+			TopicID:        g.Topic.GetTopicId(),
+			TopicName:      g.Topic.GetName(),
+			PartitionIndex: g.Partition,
+			FirstOffset:    metadata.PartitionInitialOffset(g.Topic, g.Partition),
+			NextReplicaID:  s.NextReplica(g.ID),
+		}
 		placed := g.Placed()
 		for _, r := range placed {
 			// Skip replica r if its node has been assigned a newer replica of the same Raft group.
@@ -256,7 +274,9 @@ func (s *reportBuilder) addConsumerOffsets() {
 			if sure, here := s.committedEndByGroup[g]; !ok || here && raftcore.Offset(o.GetOffset()) <= sure {
 				return
 			}
-			s.report.ConsumerOffsets = append(s.report.ConsumerOffsets, CommittedOffset{s.coordinatorRaftGroupIDs[i], consumers, g, raftcore.Offset(o.GetOffset()), o.GetMetadata(), pendingFor})
+			s.report.ConsumerOffsets = append(s.report.ConsumerOffsets, CommittedOffset{
+				s.coordinatorRaftGroupIDs[i], consumers, g, raftcore.Offset(o.GetOffset()), o.GetMetadata(), pendingFor,
+			})
 		}
 		m.ForEachCommittedOffset(func(consumers string, o *coordinatorv1.Committed) { add(consumers, o, nil) })
 		m.ForEachPendingOffset(func(consumers string, o *coordinatorv1.Committed, p *coordinatorv1.ProducerIdentity) {

@@ -54,7 +54,11 @@ func (d *testDisk) appendLogEntries(g raftcore.GroupID, committedCount int, payl
 	m := &raftpb.Message{Term: new(uint64(4)), Vote: new(uint64(1)), Commit: new(uint64(1 + committedCount))}
 	for i, p := range payloads {
 		e := raftcore.Entry{Version: raftcore.Version6, Payloads: [][]byte{p}}
-		m.Entries = append(m.Entries, &raftpb.Entry{Index: new(uint64(2 + i)), Term: new(uint64(3)), Data: e.AppendTo(nil)})
+		m.Entries = append(m.Entries, &raftpb.Entry{
+			Index: new(uint64(2 + i)),
+			Term:  new(uint64(3)),
+			Data:  e.AppendTo(nil),
+		})
 	}
 	d.commitBatch(func(b *store.Batch) { log.Append(b, m) })
 }
@@ -74,7 +78,14 @@ func newPopulatedDisk(t *testing.T, laterCommands ...*metav1.Command) *testDisk 
 	d := &testDisk{t, store.NewMem()}
 	members := map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}
 	d.commitBatch(func(b *store.Batch) {
-		store.PutNodeRecord(b, store.Node{Cluster: "c", StoreID: "store-1", NodeID: 1, Start: 7, State: raftv1.StoreState_STORE_STATE_FORMED, Format: uint32(raftcore.Version6)})
+		store.PutNodeRecord(b, store.Node{
+			Cluster: "c",
+			StoreID: "store-1",
+			NodeID:  1,
+			Start:   7,
+			State:   raftv1.StoreState_STORE_STATE_FORMED,
+			Format:  uint32(raftcore.Version6),
+		})
 		for g := raftcore.MetadataGroup; g <= topicGroup; g++ {
 			birth := store.Birth{Group: g, Replica: 1, Members: members}
 			if g == coordinatorGroup {
@@ -85,17 +96,42 @@ func newPopulatedDisk(t *testing.T, laterCommands ...*metav1.Command) *testDisk 
 	})
 	var commands []*metav1.Command
 	for id := uint64(1); id <= 3; id++ {
-		commands = append(commands, &metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{
-			NodeId: id, StoreId: fmt.Sprint("store-", id), StartNumber: 1, ClientAddr: fmt.Sprint("c:", id), PeerAddr: fmt.Sprint("p:", id), Rules: uint32(raftcore.Version6)}}}})
+		commands = append(commands, &metav1.Command{
+			Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{
+				NodeId:      id,
+				StoreId:     fmt.Sprint("store-", id),
+				StartNumber: 1,
+				ClientAddr:  fmt.Sprint("c:", id),
+				PeerAddr:    fmt.Sprint("p:", id),
+				Rules:       uint32(raftcore.Version6),
+			}}},
+		})
 	}
 	commands = append(commands,
-		&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 1, Voters: []uint64{1, 2, 3}}}},
-		&metav1.Command{Command: &metav1.Command_CreateCoordinators{CreateCoordinators: &metav1.CreateCoordinators{Groups: 1}}},
-		&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{Name: "t", Partitions: 2, Replicas: 3, RequestId: make([]byte, metadata.RequestIDBytes)}}})
+		&metav1.Command{
+			Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 1, Voters: []uint64{1, 2, 3}}},
+		},
+		&metav1.Command{
+			Command: &metav1.Command_CreateCoordinators{CreateCoordinators: &metav1.CreateCoordinators{Groups: 1}},
+		},
+		&metav1.Command{
+			Command: &metav1.Command_CreateTopic{
+				CreateTopic: &metav1.CreateTopic{
+					Name:       "t",
+					Partitions: 2,
+					Replicas:   3,
+					RequestId:  make([]byte, metadata.RequestIDBytes),
+				},
+			},
+		})
 	payloads := marshalCommands(append(commands, laterCommands...)...)
 	d.appendLogEntries(raftcore.MetadataGroup, len(payloads), payloads...)
-	d.appendLogEntries(coordinatorGroup, 1, marshalCommands(&coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: &coordinatorv1.Commit{
-		Group: "ahead", Offsets: []*coordinatorv1.Committed{{TopicId: firstTopicID, Offset: 12, Metadata: "mine"}}}}})...)
+	d.appendLogEntries(coordinatorGroup, 1, marshalCommands(&coordinatorv1.Command{
+		Command: &coordinatorv1.Command_Commit{Commit: &coordinatorv1.Commit{
+			Group:   "ahead",
+			Offsets: []*coordinatorv1.Committed{{TopicId: firstTopicID, Offset: 12, Metadata: "mine"}},
+		}},
+	})...)
 	d.appendLogEntries(topicGroup, 1, recordBatchOf(t, 5), recordBatchOf(t, 3))
 	return d
 }
@@ -111,11 +147,15 @@ func (d *testDisk) buildReport() *Report {
 
 func TestReportHasCommitAndLogEndOffsets(t *testing.T) {
 	r := newPopulatedDisk(t).buildReport()
-	if len(r.Replicas) != 3 || r.Replicas[2].CommittedEndOffset != 5 || r.Replicas[2].EndOffset != 8 || r.Replicas[2].Term != 4 || r.Replicas[2].LastTerm != 3 {
-		t.Errorf("BuildReport() replicas = %+v, want 3, the last with CommittedEndOffset 5, EndOffset 8, Term 4 and LastTerm 3", r.Replicas)
+	if len(r.Replicas) != 3 || r.Replicas[2].CommittedEndOffset != 5 || r.Replicas[2].EndOffset != 8 ||
+		r.Replicas[2].Term != 4 || r.Replicas[2].LastTerm != 3 {
+		t.Errorf("BuildReport() replicas = %+v, want 3, the last with CommittedEndOffset 5, EndOffset 8, "+
+			"Term 4 and LastTerm 3", r.Replicas)
 	}
-	if len(r.ConsumerOffsets) != 1 || r.ConsumerOffsets[0] != (CommittedOffset{coordinatorGroup, "ahead", topicGroup, 12, "mine", nil}) {
-		t.Errorf("BuildReport() consumer offsets = %+v, want only group \"ahead\" at offset 12 with metadata \"mine\"", r.ConsumerOffsets)
+	if len(r.ConsumerOffsets) != 1 ||
+		r.ConsumerOffsets[0] != (CommittedOffset{coordinatorGroup, "ahead", topicGroup, 12, "mine", nil}) {
+		t.Errorf("BuildReport() consumer offsets = %+v, want only group \"ahead\" at offset 12 with metadata \"mine\"",
+			r.ConsumerOffsets)
 	}
 	if r.Metadata == nil || len(r.Metadata.Nodes) != 3 || len(r.Metadata.Partitions) != 3 {
 		t.Errorf("BuildReport() metadata = %+v, want 3 nodes and 3 partitions", r.Metadata)
@@ -147,11 +187,13 @@ func TestAppliedPlanRecoversStore(t *testing.T) {
 
 	r := d.buildReport()
 	if r.RecoveryNumber != plan.RecoveryNumber || r.NodeStartCount != 7 || len(r.Replicas) != 4 {
-		t.Errorf("BuildReport() after recovery = %+v, want recovery number %v, start count 7 and 4 replicas", r, plan.RecoveryNumber)
+		t.Errorf("BuildReport() after recovery = %+v, want recovery number %v, start count 7 and 4 replicas",
+			r, plan.RecoveryNumber)
 	}
 	for _, one := range r.Replicas {
 		if len(one.VoterSets) != 1 || len(one.VoterSets[0]) != 1 || one.Term != plan.NewTerm {
-			t.Errorf("group %d after recovery has term %d and voters %v, want term %d and one voter", one.Group, one.Term, one.VoterSets, plan.NewTerm)
+			t.Errorf("group %d after recovery has term %d and voters %v, want term %d and one voter",
+				one.Group, one.Term, one.VoterSets, plan.NewTerm)
 		}
 	}
 	if topic := r.Replicas[2]; topic.CommittedEndOffset != 8 || topic.EndOffset != 8 {
@@ -163,7 +205,8 @@ func TestAppliedPlanRecoversStore(t *testing.T) {
 	if m := r.Metadata; len(m.Nodes) != 1 || len(m.Partitions) != 3 || len(m.Partitions[1].AssignedReplicas) != 1 {
 		t.Errorf("metadata after recovery = %+v, want 1 node and 3 partitions, the second with 1 replica", m)
 	}
-	if again, err := BuildPlan([]*Report{r}, nil); err != nil || len(again.GroupRecoveries) != 0 || again.HealthyGroupCount != 4 {
+	if again, err := BuildPlan([]*Report{r}, nil); err != nil || len(again.GroupRecoveries) != 0 ||
+		again.HealthyGroupCount != 4 {
 		t.Errorf("BuildPlan() after recovery = %+v, %v, want no recoveries and 4 healthy groups", again, err)
 	}
 }
@@ -195,7 +238,8 @@ func (v corruptView) Get(key []byte) ([]byte, error) {
 // replica on startup, so it cannot be part of a quorum.
 func TestReportOmitsReplicaBeingReplaced(t *testing.T) {
 	replace := &metav1.ReplaceReplica{GroupId: uint64(topicGroup), ReplicaId: 1, Damage: "bad checksum"}
-	r := newPopulatedDisk(t, &metav1.Command{Command: &metav1.Command_ReplaceReplica{ReplaceReplica: replace}}).buildReport()
+	r := newPopulatedDisk(t, &metav1.Command{Command: &metav1.Command_ReplaceReplica{ReplaceReplica: replace}}).
+		buildReport()
 	i := slices.IndexFunc(r.Metadata.Partitions, func(p Partition) bool { return p.Group == topicGroup })
 	if got, want := r.Metadata.Partitions[i].AssignedReplicas, []raftcore.ReplicaID{2, 3, 4}; !slices.Equal(got, want) {
 		t.Errorf("AssignedReplicas while replica 1 is being replaced = %v, want %v", got, want)
@@ -208,6 +252,8 @@ func TestReportContinuesPastCorruptReplica(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(r.Replicas) != 2 || len(r.CorruptReplicas) != 1 || r.CorruptReplicas[0].Group != topicGroup {
-		t.Errorf("BuildReport() has intact replicas %+v and corrupt replicas %+v, want 2 intact and only group %d corrupt", r.Replicas, r.CorruptReplicas, topicGroup)
+		t.Errorf(
+			"BuildReport() has intact replicas %+v and corrupt replicas %+v, "+
+				"want 2 intact and only group %d corrupt", r.Replicas, r.CorruptReplicas, topicGroup)
 	}
 }

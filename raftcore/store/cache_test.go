@@ -47,7 +47,9 @@ func TestCacheBudgetIsSharedByAllLogs(t *testing.T) {
 					// Each of the two goroutines may exceed the budget by one entry before it
 					// evicts.
 					if n := recent.Bytes(); n > all+2*(data+cachedEntryOverheadBytes) {
-						t.Errorf("the caches hold %d bytes during appends, want at most the budget of %d plus two entries", n, all)
+						t.Errorf(
+							"the caches hold %d bytes during appends, want at most the budget of "+
+								"%d plus two entries", n, all)
 						return
 					}
 				}
@@ -77,16 +79,19 @@ func TestCacheEvictionFreesSharedBudget(t *testing.T) {
 	commitAppend(t, kv, idle, newStorageAppendMsg(newEntries(2, 1, 10, data)...), true)
 	commitAppend(t, kv, busy, newStorageAppendMsg(newEntries(2, 1, 1, data)...), true)
 	if len(idle.cache.ents) != 10 || len(busy.cache.ents) != 0 {
-		t.Fatalf("with a full budget, the idle and busy logs cache %d and %d entries, want 10 and 0", len(idle.cache.ents), len(busy.cache.ents))
+		t.Fatalf("with a full budget, the idle and busy logs cache %d and %d entries, want 10 and 0",
+			len(idle.cache.ents), len(busy.cache.ents))
 	}
 	idle.EvictCacheUpTo(9)
 	commitAppend(t, kv, busy, newStorageAppendMsg(newEntries(3, 1, 7, data)...), true)
 	if len(idle.cache.ents) != 2 || len(busy.cache.ents) != 7 || recent.Bytes() != 9*(data+cachedEntryOverheadBytes) {
-		t.Errorf("after eviction, the idle and busy logs cache %d and %d entries in %d bytes, want 2 and 7 in %d", len(idle.cache.ents), len(busy.cache.ents), recent.Bytes(), 9*(data+cachedEntryOverheadBytes))
+		t.Errorf("after eviction, the idle and busy logs cache %d and %d entries in %d bytes, want 2 and 7 in %d",
+			len(idle.cache.ents), len(busy.cache.ents), recent.Bytes(), 9*(data+cachedEntryOverheadBytes))
 	}
 	reads := kv.Counters().ViewsOpened.Load()
 	if term, err := idle.Term(9); err != nil || term != 1 || kv.Counters().ViewsOpened.Load() != reads {
-		t.Errorf("Term(last evicted entry) = %d, %v with %d store reads, want 1 with none", term, err, kv.Counters().ViewsOpened.Load()-reads)
+		t.Errorf("Term(last evicted entry) = %d, %v with %d store reads, want 1 with none",
+			term, err, kv.Counters().ViewsOpened.Load()-reads)
 	}
 	if ents, err := idle.Entries(2, 12, 1<<20); err != nil || len(ents) != 10 {
 		t.Errorf("Entries(2, 12) after eviction = %d entries, %v, want 10", len(ents), err)

@@ -10,7 +10,12 @@ import (
 // Corruption must not be mistaken for valid data. For example, a deleted replica would run again if
 // a tombstone flag of 16 were read as false.
 func TestDecodeRejectsNonCanonicalValues(t *testing.T) {
-	state := State{AppliedIndex: 9, AppliedTerm: 3, ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}}, Members: testMembers}
+	state := State{
+		AppliedIndex: 9,
+		AppliedTerm:  3,
+		ConfState:    &raftpb.ConfState{Voters: []uint64{1, 2}},
+		Members:      testMembers,
+	}
 	members := func(pairs ...byte) []byte {
 		s := State{AppliedIndex: 9, ConfState: &raftpb.ConfState{}}
 		value := s.encode()
@@ -24,14 +29,17 @@ func TestDecodeRejectsNonCanonicalValues(t *testing.T) {
 		kind  string
 		value []byte
 	}{
-		"a tombstone flag of 16":            {"identity", []byte{valueEncodingVersion, 2, 1, 16}},
-		"a number in two bytes":             {"identity", []byte{valueEncodingVersion, 0x82, 0, 1, 0}},
-		"an entry type beyond its range":    {"entry", []byte{valueEncodingVersion, 0x80, 0x80, 0x80, 0x80, 0x20, 3, 'x'}},
-		"a state beyond its range":          {"node", []byte{valueEncodingVersion, 1, 'c', 1, 's', 3, 1, 0x80, 0x80, 0x80, 0x80, 0x20, 0}},
-		"an applied index near overflow":    {"applied state", state.encode()},
-		"members that descend":              {"applied state", members(2, 12, 1, 11)},
-		"a member twice":                    {"applied state", members(1, 11, 1, 12)},
-		"a membership that is left by 2":    {"applied state", []byte{valueEncodingVersion, 9, 3, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0}},
+		"a tombstone flag of 16": {"identity", []byte{valueEncodingVersion, 2, 1, 16}},
+		"a number in two bytes":  {"identity", []byte{valueEncodingVersion, 0x82, 0, 1, 0}},
+		"an entry type beyond its range": {"entry",
+			[]byte{valueEncodingVersion, 0x80, 0x80, 0x80, 0x80, 0x20, 3, 'x'}},
+		"a state beyond its range": {"node",
+			[]byte{valueEncodingVersion, 1, 'c', 1, 's', 3, 1, 0x80, 0x80, 0x80, 0x80, 0x20, 0}},
+		"an applied index near overflow": {"applied state", state.encode()},
+		"members that descend":           {"applied state", members(2, 12, 1, 11)},
+		"a member twice":                 {"applied state", members(1, 11, 1, 12)},
+		"a membership that is left by 2": {"applied state",
+			[]byte{valueEncodingVersion, 9, 3, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0}},
 		"a hard state with more behind it":  {"hard state", append(encodeHardState(1, 0, 1), 0)},
 		"a format record in another length": {"format", []byte(formatMagic)},
 	} {
@@ -39,7 +47,8 @@ func TestDecodeRejectsNonCanonicalValues(t *testing.T) {
 			t.Errorf("decoding %s (%s) = %v, want ErrDamaged", row.kind, name, err)
 		}
 	}
-	_, err := new(Log).parseEntryIndex(appendEntryKey(nil, generationDataKey(testGroup, 1, keyKindEntry), raftLogIndexMax+1))
+	_, err := new(Log).parseEntryIndex(appendEntryKey(nil, generationDataKey(testGroup, 1, keyKindEntry),
+		raftLogIndexMax+1))
 	if !errors.Is(err, ErrDamaged) {
 		t.Errorf("parseEntryIndex(raftLogIndexMax+1) = %v, want ErrDamaged", err)
 	}

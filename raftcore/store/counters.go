@@ -23,7 +23,8 @@ type Counters struct {
 
 // EachHistogram calls f for every histogram.
 func (c *Counters) EachHistogram(f func(name, label, value, help string, r measure.Reading)) {
-	f("store_fsync_duration_seconds", "", "", "Duration of each fsync of the files that hold this node's Raft logs.", c.FsyncLatency.Read())
+	f("store_fsync_duration_seconds", "", "", "Duration of each fsync of the files that hold this node's Raft logs.",
+		c.FsyncLatency.Read())
 }
 
 // Each calls f for each counter. The names do not include the prefix that the metrics exporter
@@ -36,12 +37,18 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 		{"store_commits_total", "Write batches committed to this node's storage engine.", &c.Commits},
 		{"store_syncs_total", "Write batches committed to this node's storage engine with an fsync.", &c.SyncedCommits},
 		{"store_ops_total", "Set and delete operations committed to the key-value store.", &c.CommittedOps},
-		{"store_committed_bytes_total", "Bytes of keys and values committed to this node's storage engine.", &c.CommittedBytes},
-		{"store_commit_failures_total", "Write batches that this node's storage engine failed to commit.", &c.CommitFailures},
+		{"store_committed_bytes_total", "Bytes of keys and values committed to this node's storage engine.",
+			&c.CommittedBytes},
+		{"store_commit_failures_total", "Write batches that this node's storage engine failed to commit.",
+			&c.CommitFailures},
 		{"store_views_total", "Point-in-time read snapshots opened on the key-value store.", &c.ViewsOpened},
-		{"store_write_stalls_total", "Times the embedded key-value database (Pebble) paused writes until its flushes or compactions caught up.", &c.WriteStalls},
+		{"store_write_stalls_total",
+			"Times the embedded key-value database (Pebble) paused writes until its flushes or compactions caught up.",
+			&c.WriteStalls},
 		{"store_reclaims_total", "Compactions of deleted key ranges to reclaim disk space.", &c.ReclaimedKeyRanges},
-		{"store_written_bytes_total", "Bytes that this node's storage engine wrote to disk, including data rewritten by compaction.", &c.WrittenBytes},
+		{"store_written_bytes_total",
+			"Bytes that this node's storage engine wrote to disk, including data rewritten by compaction.",
+			&c.WrittenBytes},
 	} {
 		f(m.name, "", "", m.help, m.v.Load())
 	}

@@ -90,17 +90,23 @@ func DeleteCorruptMark(b *Batch, g raftcore.GroupID) { b.Delete(corruptMarkKey(g
 // LoadCorruptMarks returns the Mark of every corrupt replica in the store, sorted by Raft group ID.
 func LoadCorruptMarks(v View) (marks []Mark, err error) {
 	var fault error
-	err = v.Scan(nodeRecordKey(keyKindCorruptMark), nodeRecordKey(keyKindCorruptMark+1), false, func(key, value []byte) bool {
-		if len(key) != len(corruptMarkKey(0)) {
-			fault = fmt.Errorf("%w: cannot read the list of corrupt replicas: a database key has an invalid length of %d bytes", ErrDamaged, len(key))
-			return false
-		}
-		d := newDecoder("corrupt-replica marker", value)
-		m := Mark{Group: raftcore.GroupID(binary.BigEndian.Uint64(key[2:])), Replica: raftcore.ReplicaID(d.readUvarint())}
-		m.File, m.Reason = string(d.readBytes()), string(d.readBytes())
-		marks = append(marks, m)
-		fault = d.err()
-		return fault == nil
-	})
+	err = v.Scan(nodeRecordKey(keyKindCorruptMark), nodeRecordKey(keyKindCorruptMark+1), false,
+		func(key, value []byte) bool {
+			if len(key) != len(corruptMarkKey(0)) {
+				fault = fmt.Errorf(
+					"%w: cannot read the list of corrupt replicas: "+
+						"a database key has an invalid length of %d bytes", ErrDamaged, len(key))
+				return false
+			}
+			d := newDecoder("corrupt-replica marker", value)
+			m := Mark{
+				Group:   raftcore.GroupID(binary.BigEndian.Uint64(key[2:])),
+				Replica: raftcore.ReplicaID(d.readUvarint()),
+			}
+			m.File, m.Reason = string(d.readBytes()), string(d.readBytes())
+			marks = append(marks, m)
+			fault = d.err()
+			return fault == nil
+		})
 	return marks, errors.Join(err, fault)
 }

@@ -58,7 +58,8 @@ func TestBitFlipErrorIdentifiesRaftGroup(t *testing.T) {
 	errScan := v.Scan(key, append(key, 0), false, func(_, _ []byte) bool { return true })
 	for _, err := range []error{errGet, errScan} {
 		if d := AsCorruptionError(g, err); d == nil || d.Group != g {
-			t.Errorf("after bit flips in %d files, AsCorruptionError(%v) = %+v, want corruption in group %d", flipped, err, d, g)
+			t.Errorf("after bit flips in %d files, AsCorruptionError(%v) = %+v, want corruption in group %d",
+				flipped, err, d, g)
 		}
 	}
 	if err := errors.Join(v.Close(), kv.Close()); err != nil {

@@ -98,7 +98,8 @@ func limitEntriesToBytes(ents []*raftpb.Entry, maxBytes uint64) ([]*raftpb.Entry
 func ReadEntryData(v View, g raftcore.GroupID, gen uint64, i raftcore.Index) (raftcore.Position, []byte, error) {
 	value, err := v.Get(appendEntryKey(make([]byte, 0, entryKeyBytes), generationDataKey(g, gen, keyKindEntry), i))
 	if errors.Is(err, ErrNotFound) {
-		return raftcore.Position{}, nil, fmt.Errorf("%w: log entry %d of Raft group %d is not stored", ErrNotFound, i, g)
+		return raftcore.Position{}, nil, fmt.Errorf("%w: log entry %d of Raft group %d is not stored",
+			ErrNotFound, i, g)
 	}
 	if err != nil {
 		return raftcore.Position{}, nil, err

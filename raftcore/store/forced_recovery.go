@@ -26,7 +26,8 @@ func (l *Log) ForceSoleVoter(b *Batch, node raftcore.NodeID, term uint64, finalE
 		return fmt.Errorf("the replica of Raft group %d on this node never received its initial snapshot", l.group)
 	}
 	if term <= l.hardState.GetTerm() {
-		return fmt.Errorf("cannot recover Raft group %d: the new term %d is not higher than the stored term %d", l.group, term, l.hardState.GetTerm())
+		return fmt.Errorf("cannot recover Raft group %d: the new term %d is not higher than the stored term %d",
+			l.group, term, l.hardState.GetTerm())
 	}
 	err := l.EachUnappliedEntry(func(e *raftpb.Entry) error {
 		if e.GetType() != raftpb.EntryNormal {

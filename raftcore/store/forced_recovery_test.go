@@ -40,18 +40,25 @@ func TestForceSoleVoterKeepsLog(t *testing.T) {
 		l = openLog(t, kv, 0)
 		hs, cs, err := l.InitialState()
 		must(t, err)
-		if hs.GetTerm() != 1000 || hs.GetVote() != 0 || hs.GetCommit() != 6 || !slices.Equal(cs.GetVoters(), []uint64{2}) {
-			t.Errorf("InitialState() after ForceSoleVoter() = %v, %v, want term 1000, no vote, commit 6 and voters [2]", hs, cs)
+		if hs.GetTerm() != 1000 || hs.GetVote() != 0 || hs.GetCommit() != 6 ||
+			!slices.Equal(cs.GetVoters(), []uint64{2}) {
+			t.Errorf("InitialState() after ForceSoleVoter() = %v, %v, want term 1000, no vote, commit 6 and voters [2]",
+				hs, cs)
 		}
 		s := l.AppliedState()
-		if s.AppliedIndex != 2 || s.LastAssignmentID != 0 || !maps.Equal(s.Members, map[raftcore.ReplicaID]raftcore.NodeID{2: 12}) {
-			t.Errorf("AppliedState() after ForceSoleVoter() = %+v, want index 2, assignment ID 0 and only replica 2 on node 12", s)
+		if s.AppliedIndex != 2 || s.LastAssignmentID != 0 ||
+			!maps.Equal(s.Members, map[raftcore.ReplicaID]raftcore.NodeID{2: 12}) {
+			t.Errorf("AppliedState() after ForceSoleVoter() = %+v, want index 2, "+
+				"assignment ID 0 and only replica 2 on node 12", s)
 		}
 		got, err := l.Entries(2, 7, 1<<20)
 		must(t, err)
-		for i, want := range []string{string(ents[0].GetData()), string(ents[1].GetData()), "", string(ents[3].GetData()), "one more"} {
+		for i, want := range []string{
+			string(ents[0].GetData()), string(ents[1].GetData()), "", string(ents[3].GetData()), "one more",
+		} {
 			if e := got[i]; e.GetType() != raftpb.EntryNormal || string(e.GetData()) != want {
-				t.Errorf("entry %d after ForceSoleVoter() = %v, want a normal entry with data %q", e.GetIndex(), e, want)
+				t.Errorf("entry %d after ForceSoleVoter() = %v, want a normal entry with data %q",
+					e.GetIndex(), e, want)
 			}
 		}
 		if got[4].GetTerm() != 1000 || got[3].GetTerm() != 3 {
@@ -81,7 +88,9 @@ func TestResetToJoiningKeepsOnlyReplicaID(t *testing.T) {
 	must(t, kv.Commit(b, true))
 	l = openLog(t, kv, 0)
 	last, _ := l.LastIndex()
-	if last != 0 || l.Replica() != 2 || l.AppliedState().AppliedIndex != 0 || len(l.AppliedState().ConfState.GetVoters()) != 0 {
-		t.Errorf("after ResetReplicaToJoining(): replica %d, last index %d, state %+v, want replica 2 with an empty log and state", l.Replica(), last, l.AppliedState())
+	if last != 0 || l.Replica() != 2 || l.AppliedState().AppliedIndex != 0 ||
+		len(l.AppliedState().ConfState.GetVoters()) != 0 {
+		t.Errorf("after ResetReplicaToJoining(): replica %d, last index %d, state %+v, "+
+			"want replica 2 with an empty log and state", l.Replica(), last, l.AppliedState())
 	}
 }

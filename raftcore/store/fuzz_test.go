@@ -104,8 +104,14 @@ func FuzzStoredValue(f *testing.F) {
 			}
 		}
 	})
-	state := State{AppliedIndex: 9, AppliedTerm: 3, AppliedEntriesHash: 1 << 60, LastTruncated: raftcore.Position{Index: 4, Term: 2},
-		ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}, Learners: []uint64{3}, AutoLeave: new(true)}, Members: testMembers}
+	state := State{
+		AppliedIndex:       9,
+		AppliedTerm:        3,
+		AppliedEntriesHash: 1 << 60,
+		LastTruncated:      raftcore.Position{Index: 4, Term: 2},
+		ConfState:          &raftpb.ConfState{Voters: []uint64{1, 2}, Learners: []uint64{3}, AutoLeave: new(true)},
+		Members:            testMembers,
+	}
 	versioned := state.Clone()
 	versioned.ClusterVersion = raftcore.Version3
 	versioned.StateMachineHash = 1 << 60
@@ -114,9 +120,19 @@ func FuzzStoredValue(f *testing.F) {
 	e := newEntry(9, 300, []byte("data"))
 	node := new(Batch)
 	boot := bytes.Repeat([]byte{7}, lineage.IDBytes)
-	PutNodeRecord(node, Node{Cluster: "c", StoreID: "s", NodeID: 3, Start: 1, State: 2, Bootstrap: "1=a:1,2=b:2", BootID: boot, EarlierBootIDs: [][]byte{boot, boot}})
+	PutNodeRecord(node, Node{
+		Cluster:        "c",
+		StoreID:        "s",
+		NodeID:         3,
+		Start:          1,
+		State:          2,
+		Bootstrap:      "1=a:1,2=b:2",
+		BootID:         boot,
+		EarlierBootIDs: [][]byte{boot, boot},
+	})
 	for _, value := range [][]byte{
-		state.encode(), versioned.encode(), identity.encode(), gone.encode(), append(appendEntryHeader(nil, e), e.GetData()...), encodeHardState(1<<40, 2, 300),
+		state.encode(), versioned.encode(), identity.encode(), gone.encode(),
+		append(appendEntryHeader(nil, e), e.GetData()...), encodeHardState(1<<40, 2, 300),
 		node.Ops()[0].Value, node.Ops()[1].Value, node.Ops()[2].Value, {}, {valueEncodingVersion, math.MaxUint8},
 	} {
 		for i := range names {
@@ -143,7 +159,13 @@ func FuzzStoredValue(f *testing.F) {
 // usable: its invariants hold, etcd/raft can read it, and it accepts appends.
 func FuzzOpenLog(f *testing.F) {
 	birth := func(change func(*State)) []byte {
-		s := State{AppliedIndex: 1, AppliedTerm: 1, LastTruncated: bootstrapLogPosition, ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}}, Members: testMembers}
+		s := State{
+			AppliedIndex:  1,
+			AppliedTerm:   1,
+			LastTruncated: bootstrapLogPosition,
+			ConfState:     &raftpb.ConfState{Voters: []uint64{1, 2, 3}},
+			Members:       testMembers,
+		}
 		change(&s)
 		return s.encode()
 	}
@@ -162,8 +184,10 @@ func FuzzOpenLog(f *testing.F) {
 		s.LastTruncated.Index = math.MaxUint64
 		s.AppliedIndex = math.MaxUint64
 	}), uint64(0), []byte{}, []byte{})
-	f.Add(identity.encode(), encodeHardState(5, 1, math.MaxUint64), birth(func(*State) {}), uint64(math.MaxUint64), entry, entry)
-	f.Add(identity.encode(), encodeHardState(1, 0, 1), birth(func(s *State) { s.ClusterVersion = raftcore.LatestSupportedVersion + 1 }), uint64(2), entry, entry)
+	f.Add(identity.encode(), encodeHardState(5, 1, math.MaxUint64), birth(func(*State) {}),
+		uint64(math.MaxUint64), entry, entry)
+	f.Add(identity.encode(), encodeHardState(1, 0, 1),
+		birth(func(s *State) { s.ClusterVersion = raftcore.LatestSupportedVersion + 1 }), uint64(2), entry, entry)
 	f.Fuzz(func(t *testing.T, identity, hard, state []byte, first uint64, one, two []byte) {
 		kv := NewMem()
 		b := new(Batch)
@@ -201,8 +225,10 @@ func checkOpenedLog(t *testing.T, kv KV, l *Log) {
 	hs, cs, err := l.InitialState()
 	must(t, errors.Join(errFirst, errLast, err))
 	applied := uint64(l.AppliedState().AppliedIndex)
-	if first == 0 || first-1 != uint64(l.AppliedState().LastTruncated.Index) || first-1 > applied || applied > hs.GetCommit() || hs.GetCommit() > last {
-		t.Fatalf("the opened log has first %d, applied %d, commit %d, last %d, want truncated = first-1 <= applied <= commit <= last", first, applied, hs.GetCommit(), last)
+	if first == 0 || first-1 != uint64(l.AppliedState().LastTruncated.Index) || first-1 > applied ||
+		applied > hs.GetCommit() || hs.GetCommit() > last {
+		t.Fatalf("the opened log has first %d, applied %d, commit %d, last %d, want truncated = first-1 <= applied "+
+			"<= commit <= last", first, applied, hs.GetCommit(), last)
 	}
 	for _, i := range []uint64{0, first - 1, first, last, last + 1, math.MaxUint64} {
 		if _, err := l.Term(i); err != nil && !isExpectedReadError(err) {
@@ -219,8 +245,10 @@ func checkOpenedLog(t *testing.T, kv KV, l *Log) {
 	commitAppend(t, kv, l, newStorageAppendMsg(newEntry(last+1, hs.GetTerm()+1, []byte("next"))), true)
 	commitAppliedState(t, kv, l, func(s *State) { s.AppliedIndex = raftcore.Index(last + 1) })
 	again := openLog(t, kv, 0)
-	if end, err := again.LastIndex(); err != nil || end != last+1 || again.AppliedState().AppliedIndex != raftcore.Index(last+1) {
-		t.Fatalf("LastIndex() after reopening = %d, %v with applied index %d, want %d for both", end, err, again.AppliedState().AppliedIndex, last+1)
+	if end, err := again.LastIndex(); err != nil || end != last+1 ||
+		again.AppliedState().AppliedIndex != raftcore.Index(last+1) {
+		t.Fatalf("LastIndex() after reopening = %d, %v with applied index %d, want %d for both",
+			end, err, again.AppliedState().AppliedIndex, last+1)
 	}
 }
 
@@ -232,10 +260,17 @@ func isExpectedReadError(err error) bool {
 // error.
 func checkRaftCoreStarts(t *testing.T, l *Log, cs *raftpb.ConfState) {
 	_, err := raftcore.New(raftcore.Config{
-		Group: testGroup, SelfID: l.Replica(), Storage: l, AppliedIndex: l.AppliedState().AppliedIndex, Members: l.AppliedState().Members, ElectionTicks: 10,
+		Group:         testGroup,
+		SelfID:        l.Replica(),
+		Storage:       l,
+		AppliedIndex:  l.AppliedState().AppliedIndex,
+		Members:       l.AppliedState().Members,
+		ElectionTicks: 10,
 	})
-	if err != nil && !errors.Is(err, raftcore.ErrInconsistentState) && !errors.Is(err, raftcore.ErrInvalidConfig) && !errors.Is(err, ErrDamaged) {
-		t.Fatalf("raftcore.New(ConfState %v) = %v, want nil, ErrInconsistentState, ErrInvalidConfig or ErrDamaged", cs, err)
+	if err != nil && !errors.Is(err, raftcore.ErrInconsistentState) && !errors.Is(err, raftcore.ErrInvalidConfig) &&
+		!errors.Is(err, ErrDamaged) {
+		t.Fatalf("raftcore.New(ConfState %v) = %v, want nil, ErrInconsistentState, ErrInvalidConfig or ErrDamaged",
+			cs, err)
 	}
 }
 
@@ -243,8 +278,10 @@ func checkRaftCoreStarts(t *testing.T, l *Log, cs *raftpb.ConfState) {
 // ErrDamaged.
 func FuzzGroups(f *testing.F) {
 	identity := StoredReplica{Group: testGroup, Replica: 2, KeyGeneration: 1}
-	f.Add(raftGroupKey(testGroup, keyKindReplicaIdentity), identity.encode(), raftGroupKey(testGroup, keyKindHardState), encodeHardState(1, 0, 1))
-	f.Add(raftGroupKey(1, keyKindReplicaIdentity), identity.encode(), raftGroupKey(math.MaxUint64, keyKindReplicaIdentity), identity.encode())
+	f.Add(raftGroupKey(testGroup, keyKindReplicaIdentity), identity.encode(), raftGroupKey(testGroup, keyKindHardState),
+		encodeHardState(1, 0, 1))
+	f.Add(raftGroupKey(1, keyKindReplicaIdentity), identity.encode(),
+		raftGroupKey(math.MaxUint64, keyKindReplicaIdentity), identity.encode())
 	f.Add([]byte{keySpaceGroups, 1}, []byte{}, []byte{keySpaceGroups}, []byte{})
 	f.Fuzz(func(t *testing.T, key1, value1, key2, value2 []byte) {
 		kv := NewMem()
@@ -288,18 +325,23 @@ func FuzzKeys(f *testing.F) {
 			t.Errorf("entry keys %x and %x compare as %d, want %d", one, two, got, want)
 		}
 		i, err := new(Log).parseEntryIndex(one)
-		if i1 <= raftLogIndexMax && (err != nil || i != raftcore.Index(i1)) || i1 > raftLogIndexMax && !errors.Is(err, ErrDamaged) {
-			t.Errorf("parseEntryIndex(key of index %d) = %d, %v, want that index, or ErrDamaged above raftLogIndexMax", i1, i, err)
+		if i1 <= raftLogIndexMax && (err != nil || i != raftcore.Index(i1)) ||
+			i1 > raftLogIndexMax && !errors.Is(err, ErrDamaged) {
+			t.Errorf("parseEntryIndex(key of index %d) = %d, %v, want that index, or ErrDamaged above raftLogIndexMax",
+				i1, i, err)
 		}
 		lo, hi := groupDataRange(raftcore.GroupID(g1))
 		inside := func(k []byte) bool { return bytes.Compare(lo, k) <= 0 && bytes.Compare(k, hi) < 0 }
 		machine := StateMachineKeyPrefix(raftcore.GroupID(g1), gen1)
 		if !inside(one) || !inside(machine) || inside(two) != (g1 == g2) {
-			t.Errorf("groupDataRange(%d) = [%x, %x), contains key %x of group %d: %t, want exactly its own group's keys", g1, lo, hi, two, g2, inside(two))
+			t.Errorf(
+				"groupDataRange(%d) = [%x, %x), contains key %x of group %d: %t, want exactly its own group's keys",
+				g1, lo, hi, two, g2, inside(two))
 		}
 		end := entryKeysUpperBound(generationDataKey(raftcore.GroupID(g1), gen1, keyKindEntry))
 		if bytes.Compare(one, end) >= 0 || bytes.Compare(end, StateMachineKeyPrefix(raftcore.GroupID(g1), gen1)) > 0 {
-			t.Errorf("entryKeysUpperBound() = %x, want above entry key %x and at most the state machine prefix", end, one)
+			t.Errorf("entryKeysUpperBound() = %x, want above entry key %x and at most the state machine prefix",
+				end, one)
 		}
 	})
 }
@@ -318,7 +360,8 @@ func FuzzScanLog(f *testing.F) {
 	}
 	noted := append(make([]byte, batchHeaderBytes), batchKindLogData, byte(syncMarkerBytes))
 	noted = walSyncMarker{FileNumber: 3, SyncedBytes: 30}.encode(noted)
-	whole := append(chunk(3, walTypeSyncFull, []byte("batch of some twelve bytes")), chunk(3, walTypeSyncFull, noted)...)
+	whole := append(chunk(3, walTypeSyncFull, []byte("batch of some twelve bytes")),
+		chunk(3, walTypeSyncFull, noted)...)
 	f.Add(uint32(3), whole)
 	f.Add(uint32(3), append([]byte{9}, whole...))
 	f.Add(uint32(3), append(slices.Clone(whole), 0, 0, 0, 0, 0, 0, walTypeFull, 4, 0, 0, 0))
@@ -333,7 +376,9 @@ func FuzzScanLog(f *testing.F) {
 			}
 			err := s.checkSyncedDataIsValid()
 			if (err != nil) != (s.syncedBytes[log] > s.validBytes[log]) || err != nil && !errors.Is(err, ErrDamaged) {
-				t.Errorf("checkSyncedDataIsValid(synced %v, valid %v) = %v, want ErrDamaged if synced > valid, else nil", s.syncedBytes, s.validBytes, err)
+				t.Errorf(
+					"checkSyncedDataIsValid(synced %v, valid %v) = %v, want ErrDamaged if synced > valid, else nil",
+					s.syncedBytes, s.validBytes, err)
 			}
 		})
 	})

@@ -31,7 +31,12 @@ func (s *StoredReplica) encode() []byte {
 
 func decodeReplicaIdentity(g raftcore.GroupID, value []byte) (StoredReplica, error) {
 	d := newDecoder("replica identity", value)
-	s := StoredReplica{Group: g, Replica: raftcore.ReplicaID(d.readUvarint()), KeyGeneration: d.readUvarint(), IsTombstone: d.readBool()}
+	s := StoredReplica{
+		Group:         g,
+		Replica:       raftcore.ReplicaID(d.readUvarint()),
+		KeyGeneration: d.readUvarint(),
+		IsTombstone:   d.readBool(),
+	}
 	return s, d.err()
 }
 
@@ -41,7 +46,8 @@ func LoadReplicas(v View) ([]StoredReplica, error) {
 	var fault error
 	err := v.Scan([]byte{keySpaceGroups}, []byte{keySpaceGroups + 1}, false, func(key, value []byte) bool {
 		if len(key) != groupKeyBytes {
-			fault = fmt.Errorf("%w: the key of a Raft group record has an invalid length of %d bytes", ErrDamaged, len(key))
+			fault = fmt.Errorf("%w: the key of a Raft group record has an invalid length of %d bytes",
+				ErrDamaged, len(key))
 			return false
 		}
 		if key[groupKeyBytes-1] != keyKindReplicaIdentity {
@@ -115,8 +121,11 @@ func PutBirthInTerm(b *Batch, birth Birth, term uint64) {
 	}
 	identity := StoredReplica{Group: birth.Group, Replica: birth.Replica, KeyGeneration: firstKeyGeneration}
 	state := State{
-		AppliedIndex: bootstrapLogPosition.Index, AppliedTerm: bootstrapLogPosition.Term, LastTruncated: bootstrapLogPosition,
-		ConfState: cs, Members: birth.Members,
+		AppliedIndex:  bootstrapLogPosition.Index,
+		AppliedTerm:   bootstrapLogPosition.Term,
+		LastTruncated: bootstrapLogPosition,
+		ConfState:     cs,
+		Members:       birth.Members,
 	}
 	b.Set(raftGroupKey(birth.Group, keyKindReplicaIdentity), identity.encode())
 	b.Set(raftGroupKey(birth.Group, keyKindHardState), encodeHardState(term, 0, uint64(bootstrapLogPosition.Index)))
@@ -182,8 +191,13 @@ func InspectReplica(v View, g raftcore.GroupID) (ReplicaSummary, error) {
 		return ReplicaSummary{}, fmt.Errorf("inspect Raft group %d: %w", g, err)
 	}
 	return ReplicaSummary{
-		StoredReplica: StoredReplica{Group: g, Replica: l.replica, KeyGeneration: l.keyGeneration},
-		Term:          l.hardState.GetTerm(), Vote: l.hardState.GetVote(), CommitIndex: raftcore.Index(l.hardState.GetCommit()),
-		AppliedIndex: l.appliedState.AppliedIndex, TruncatedIndex: l.appliedState.LastTruncated.Index, LastIndex: l.lastIndex, HasLeftoverData: l.hasPartialSnapshot || l.hasReplacedReplicaData,
+		StoredReplica:   StoredReplica{Group: g, Replica: l.replica, KeyGeneration: l.keyGeneration},
+		Term:            l.hardState.GetTerm(),
+		Vote:            l.hardState.GetVote(),
+		CommitIndex:     raftcore.Index(l.hardState.GetCommit()),
+		AppliedIndex:    l.appliedState.AppliedIndex,
+		TruncatedIndex:  l.appliedState.LastTruncated.Index,
+		LastIndex:       l.lastIndex,
+		HasLeftoverData: l.hasPartialSnapshot || l.hasReplacedReplicaData,
 	}, nil
 }

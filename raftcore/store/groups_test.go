@@ -79,7 +79,8 @@ func TestReadEntryDataFromView(t *testing.T) {
 	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		bootstrapGroup(t, kv)
-		commitAppend(t, kv, openLog(t, kv, 0), newStorageAppendMsg(newEntry(2, 3, []byte("data")), newEntry(3, 3, nil)), true)
+		commitAppend(t, kv, openLog(t, kv, 0), newStorageAppendMsg(newEntry(2, 3, []byte("data")), newEntry(3, 3, nil)),
+			true)
 		v := viewOf(t, kv)
 		gen, err := CurrentKeyGeneration(v, testGroup)
 		must(t, err)
@@ -103,14 +104,25 @@ func TestAppliedStateRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		applied := rapid.Uint64Max(raftLogIndexMax).Draw(t, "applied")
 		want := State{
-			AppliedIndex: raftcore.Index(applied), AppliedTerm: rapid.Uint64().Draw(t, "term"), AppliedEntriesHash: rapid.Uint64().Draw(t, "hash"),
-			LastTruncated: raftcore.Position{Index: raftcore.Index(rapid.Uint64Max(applied).Draw(t, "truncated")), Term: 3},
-			ConfState: &raftpb.ConfState{
-				Voters: ids.Draw(t, "voters"), Learners: ids.Draw(t, "learners"), VotersOutgoing: ids.Draw(t, "outgoing"),
-				LearnersNext: ids.Draw(t, "next"), AutoLeave: new(rapid.Bool().Draw(t, "auto")),
+			AppliedIndex:       raftcore.Index(applied),
+			AppliedTerm:        rapid.Uint64().Draw(t, "term"),
+			AppliedEntriesHash: rapid.Uint64().Draw(t, "hash"),
+			LastTruncated: raftcore.Position{
+				Index: raftcore.Index(rapid.Uint64Max(applied).Draw(t, "truncated")),
+				Term:  3,
 			},
-			Members: rapid.MapOfN(rapid.Custom(func(t *rapid.T) raftcore.ReplicaID { return raftcore.ReplicaID(rapid.Uint64().Draw(t, "r")) }),
-				rapid.Custom(func(t *rapid.T) raftcore.NodeID { return raftcore.NodeID(rapid.Uint64().Draw(t, "n")) }), 0, 5).Draw(t, "members"),
+			ConfState: &raftpb.ConfState{
+				Voters:         ids.Draw(t, "voters"),
+				Learners:       ids.Draw(t, "learners"),
+				VotersOutgoing: ids.Draw(t, "outgoing"),
+				LearnersNext:   ids.Draw(t, "next"),
+				AutoLeave:      new(rapid.Bool().Draw(t, "auto")),
+			},
+			Members: rapid.MapOfN(rapid.Custom(func(t *rapid.T) raftcore.ReplicaID {
+				return raftcore.ReplicaID(rapid.Uint64().Draw(t, "r"))
+			}),
+				rapid.Custom(func(t *rapid.T) raftcore.NodeID { return raftcore.NodeID(rapid.Uint64().Draw(t, "n")) }),
+				0, 5).Draw(t, "members"),
 		}
 		value := want.encode()
 		if !slices.Equal(value, want.encode()) {
@@ -146,17 +158,20 @@ func TestCountersCountCommitsAndSyncs(t *testing.T) {
 	commitKeyValues(t, kv, false, "a", "1", "b", "2")
 	commitKeyValues(t, kv, true, "c", "345")
 	if c.SyncedCommits.Load()-base != 1 || c.Commits.Load()-base != 2 {
-		t.Fatalf("the counters rose by %d synced commits and %d commits, want 1 and 2", c.SyncedCommits.Load()-base, c.Commits.Load()-base)
+		t.Fatalf("the counters rose by %d synced commits and %d commits, want 1 and 2",
+			c.SyncedCommits.Load()-base, c.Commits.Load()-base)
 	}
 	must(t, kv.Close())
 	names := map[string]uint64{}
 	c.Each(func(name, label, value, help string, v uint64) {
 		if label != "" || value != "" || help == "" || names[name] != 0 {
-			t.Fatalf("Each() reported %s{%s=%s} with help %q, want a unique name, no label and a help text", name, label, value, help)
+			t.Fatalf("Each() reported %s{%s=%s} with help %q, want a unique name, no label and a help text",
+				name, label, value, help)
 		}
 		names[name] = v
 	})
 	if names["store_commits_total"] != c.Commits.Load() || names["store_committed_bytes_total"] == 0 {
-		t.Fatalf("Each() reported %v, want store_commits_total = %d and store_committed_bytes_total > 0", names, c.Commits.Load())
+		t.Fatalf("Each() reported %v, want store_commits_total = %d and store_committed_bytes_total > 0",
+			names, c.Commits.Load())
 	}
 }

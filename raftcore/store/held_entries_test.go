@@ -12,7 +12,9 @@ import (
 )
 
 // truncateRetainingEntries truncates l through the given index, at the given cluster version.
-func truncateRetainingEntries(t *testing.T, kv KV, l *Log, v raftcore.Version, through raftcore.Index, entries RetainedEntries) {
+func truncateRetainingEntries(
+	t *testing.T, kv KV, l *Log, v raftcore.Version, through raftcore.Index, entries RetainedEntries,
+) {
 	t.Helper()
 	s := l.AppliedState().Clone()
 	b := new(Batch)
@@ -41,7 +43,8 @@ func wantStoredEntries(t *testing.T, kv KV, first uint64, want ...uint64) {
 	gotLast, _ := l.LastIndex()
 	_, err := l.Entries(first-1, first, 1<<20)
 	if !slices.Equal(got, want) || gotFirst != first || gotLast != 10 || err != raft.ErrCompacted {
-		t.Errorf("stored entries = %v, log = [%d, %d], Entries(first-1) = %v, want %v, [%d, 10], ErrCompacted", got, gotFirst, gotLast, err, want, first)
+		t.Errorf("stored entries = %v, log = [%d, %d], Entries(first-1) = %v, want %v, [%d, 10], ErrCompacted",
+			got, gotFirst, gotLast, err, want, first)
 	}
 }
 
@@ -49,11 +52,16 @@ func TestRetainedEntriesOutliveTruncation(t *testing.T) {
 	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		l := createLogForSnapshot(t, kv, 10, 10, 1, 8)
-		truncateRetainingEntries(t, kv, l, raftcore.Version8, 6, RetainedEntries{StillNeeded: []raftcore.Index{2, 3, 6, 8, 9}})
+		truncateRetainingEntries(t, kv, l, raftcore.Version8, 6, RetainedEntries{
+			StillNeeded: []raftcore.Index{2, 3, 6, 8, 9},
+		})
 		wantStoredEntries(t, kv, 7, 2, 3, 6, 7, 8, 9, 10)
 		// The state machine releases entry 8, but it must stay in the store because the log is
 		// truncated only through entry 6.
-		truncateRetainingEntries(t, kv, l, raftcore.Version8, 6, RetainedEntries{StillNeeded: []raftcore.Index{2, 9}, NoLongerNeeded: []DeadEntry{{3, 8}, {6, 8}, {8, 8}}})
+		truncateRetainingEntries(t, kv, l, raftcore.Version8, 6, RetainedEntries{
+			StillNeeded:    []raftcore.Index{2, 9},
+			NoLongerNeeded: []DeadEntry{{3, 8}, {6, 8}, {8, 8}},
+		})
 		wantStoredEntries(t, kv, 7, 2, 7, 8, 9, 10)
 		truncateRetainingEntries(t, kv, l, raftcore.Version8, 10, RetainedEntries{StillNeeded: []raftcore.Index{2, 9}})
 		wantStoredEntries(t, kv, 11, 2, 9)
@@ -65,7 +73,8 @@ func TestSnapshotIncludesRetainedEntries(t *testing.T) {
 	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		from := open(t)
 		to := open(t)
-		truncateRetainingEntries(t, from, createLogForSnapshot(t, from, 10, 10, 1, 8), raftcore.Version8, 8, RetainedEntries{StillNeeded: []raftcore.Index{3, 8}})
+		truncateRetainingEntries(t, from, createLogForSnapshot(t, from, 10, 10, 1, 8), raftcore.Version8, 8,
+			RetainedEntries{StillNeeded: []raftcore.Index{3, 8}})
 		s, chunks := readSnapshotChunks(t, from, 7)
 		l := openJoiningReplica(t, to)
 		receiveSnapshot(t, to, l, s, chunks)
@@ -79,7 +88,8 @@ func TestSnapshotIncludesRetainedEntries(t *testing.T) {
 func TestRetainedEntriesRequireVersion8(t *testing.T) {
 	from := NewMem()
 	to := NewMem()
-	truncateRetainingEntries(t, from, createLogForSnapshot(t, from, 10, 10, 1, 8), raftcore.Version7, 8, RetainedEntries{StillNeeded: []raftcore.Index{3}})
+	truncateRetainingEntries(t, from, createLogForSnapshot(t, from, 10, 10, 1, 8), raftcore.Version7, 8,
+		RetainedEntries{StillNeeded: []raftcore.Index{3}})
 	if _, err := OpenLog(from, testGroup, 0); err == nil {
 		t.Error("OpenLog() with a retained entry at cluster version 7 succeeded, want an error")
 	}

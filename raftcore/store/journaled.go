@@ -83,7 +83,12 @@ type JournalOptions struct {
 
 // OpenJournaled opens the journal and replays it into index. It does not close index on failure.
 func OpenJournaled(index JournalIndex, o JournalOptions) (*JournaledKV, error) {
-	k := &JournaledKV{index: indexBuffer{index: index}, counters: o.Counters, onFatal: o.OnFatal, diskSpace: o.DiskSpace}
+	k := &JournaledKV{
+		index:     indexBuffer{index: index},
+		counters:  o.Counters,
+		onFatal:   o.OnFatal,
+		diskSpace: o.DiskSpace,
+	}
 	if k.counters == nil {
 		k.counters = new(Counters)
 	}
@@ -91,7 +96,9 @@ func OpenJournaled(index JournalIndex, o JournalOptions) (*JournaledKV, error) {
 	k.indexBatchBuilder.largeValueBytesMin = k.encoder.largeValueBytesMin
 	from, err := LoadReplayPosition(index)
 	if err == nil {
-		k.journal, err = journal.Open(journal.Options{FS: o.SegmentDir, SegmentBytes: o.SegmentBytes, OnTornTail: o.OnTornTail}, from, k.replayFrame)
+		k.journal, err = journal.Open(
+			journal.Options{FS: o.SegmentDir, SegmentBytes: o.SegmentBytes, OnTornTail: o.OnTornTail},
+			from, k.replayFrame)
 	}
 	if err == nil {
 		err = k.index.applyBufferedOps()

@@ -73,7 +73,8 @@ func TestIndexBufferFailureIsPermanent(t *testing.T) {
 	_, second := g.View()
 	for i, err := range []error{first, second, g.bufferCommit(batchWithSet("b", "2")), g.Flush()} {
 		if !errors.Is(err, broken) {
-			t.Errorf("call %d of [View View bufferCommit Flush] after an index failure = %v, want the injected error", i, err)
+			t.Errorf("call %d of [View View bufferCommit Flush] after an index failure = %v, want the injected error",
+				i, err)
 		}
 	}
 }

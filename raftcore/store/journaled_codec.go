@@ -48,7 +48,8 @@ func takeNextValueSpan(spans []journal.ValueSpan, uncached bool) (journal.ValueS
 
 func isStoredInJournal(op *Op, bytesMin int) bool {
 	size := len(op.Head) + len(op.Value)
-	return size >= bytesMin || len(op.Head) > 0 && op.Head[0] == journalPointerTag || len(op.Head) == 0 && size > 0 && op.Value[0] == journalPointerTag
+	return size >= bytesMin || len(op.Head) > 0 && op.Head[0] == journalPointerTag ||
+		len(op.Head) == 0 && size > 0 && op.Value[0] == journalPointerTag
 }
 
 // frameEncoder encodes a batch as a journal frame. Each operation is encoded as its kind, its key
@@ -155,7 +156,8 @@ func (p *indexBatchBuilder) buildFromFrame(f *journal.Frame) error {
 		}
 	}
 	if err := d.err(); err != nil || len(values) > 0 {
-		return fmt.Errorf("%w: cannot decode the write batch that ends at %v in the Raft log files", ErrDamaged, f.EndPosition)
+		return fmt.Errorf("%w: cannot decode the write batch that ends at %v in the Raft log files",
+			ErrDamaged, f.EndPosition)
 	}
 	p.setReplayPosition(f.EndPosition)
 	return nil
@@ -163,7 +165,9 @@ func (p *indexBatchBuilder) buildFromFrame(f *journal.Frame) error {
 
 // addJournalPointer adds an index write that maps key to the location of its value in the journal.
 // It takes that location from spans, and returns the locations that remain.
-func (p *indexBatchBuilder) addJournalPointer(key []byte, spans []journal.ValueSpan, uncached bool) []journal.ValueSpan {
+func (p *indexBatchBuilder) addJournalPointer(
+	key []byte, spans []journal.ValueSpan, uncached bool,
+) []journal.ValueSpan {
 	s, left := takeNextValueSpan(spans, uncached)
 	from := len(p.encodedPointers)
 	p.encodedPointers = append(p.encodedPointers, journalPointerTag)
@@ -207,7 +211,8 @@ func LoadReplayPosition(index KV) (journal.Position, error) {
 		return 0, err
 	}
 	if len(value) != 8 {
-		return 0, fmt.Errorf("%w: cannot tell where to start replaying the Raft log files: the stored position is %d bytes long instead of 8", ErrDamaged, len(value))
+		return 0, fmt.Errorf("%w: cannot tell where to start replaying the Raft log files: "+
+			"the stored position is %d bytes long instead of 8", ErrDamaged, len(value))
 	}
 	return journal.Position(binary.BigEndian.Uint64(value)), nil
 }

@@ -75,7 +75,8 @@ func (k *JournaledKV) DeleteDroppedSegments() error {
 
 // MayHaveGarbage reports whether anything has changed that might let CollectGarbage reclaim space.
 func (k *JournaledKV) MayHaveGarbage() bool {
-	return k.lastGCScan.hasSparseSegment || k.hasNewDeletes() || k.journal.EndPosition().Segment() != k.lastGCScan.activeSegment
+	return k.lastGCScan.hasSparseSegment || k.hasNewDeletes() ||
+		k.journal.EndPosition().Segment() != k.lastGCScan.activeSegment
 }
 
 // hasNewDeletes reports whether a commit has deleted keys since the last garbage collection.
@@ -248,7 +249,8 @@ func (k *JournaledKV) relocateBatch(live []valueToRelocate) (n, copied int, err 
 		err = v.copyLiveValue(b, live[n])
 	}
 	if err := closeView(v, err); err != nil {
-		return n, 0, k.markFailed("cannot copy the remaining data out of an old Raft log segment file to free disk space: %w", err)
+		return n, 0, k.markFailed(
+			"cannot copy the remaining data out of an old Raft log segment file to free disk space: %w", err)
 	}
 	if len(b.Ops()) == 0 {
 		return n, 0, nil

@@ -30,7 +30,12 @@ func (k *JournaledKV) reportIfCorrupt(key []byte, s journal.ValueSpan, err error
 		return err
 	}
 	g, _, _ := RaftGroupOfKey(key) // g is 0 if the key belongs to no Raft group
-	d := &CorruptionError{Group: g, File: journal.SegmentFileName(s.Position.Segment()), Key: bytes.Clone(key), Err: err}
+	d := &CorruptionError{
+		Group: g,
+		File:  journal.SegmentFileName(s.Position.Segment()),
+		Key:   bytes.Clone(key),
+		Err:   err,
+	}
 	if f := k.onCorruption.Load(); f != nil && *f != nil {
 		(*f)(d)
 	}

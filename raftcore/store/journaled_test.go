@@ -28,7 +28,13 @@ type journaledFixture struct {
 }
 
 func newJournaledFixture(t *testing.T, seed uint64) *journaledFixture {
-	r := &journaledFixture{t: t, rnd: rand.New(rand.NewPCG(seed, 3)), fs: journal.NewMemFS(), index: NewMem(), model: &kvModel{map[string]string{}, map[string]string{}}}
+	r := &journaledFixture{
+		t:     t,
+		rnd:   rand.New(rand.NewPCG(seed, 3)),
+		fs:    journal.NewMemFS(),
+		index: NewMem(),
+		model: &kvModel{map[string]string{}, map[string]string{}},
+	}
 	r.acceptableStatesAfterCrash = [][]string{nil}
 	r.openStore()
 	return r
@@ -43,7 +49,8 @@ func (r *journaledFixture) openStore() {
 func (r *journaledFixture) commitRandomBatch() {
 	b := new(Batch)
 	for range 1 + r.rnd.IntN(4) {
-		b.Set(fmt.Appendf(nil, "k%03d", r.rnd.IntN(100)), fmt.Appendf(nil, "%d%s", r.rnd.Int(), strings.Repeat("x", r.rnd.IntN(1000))))
+		b.Set(fmt.Appendf(nil, "k%03d", r.rnd.IntN(100)),
+			fmt.Appendf(nil, "%d%s", r.rnd.Int(), strings.Repeat("x", r.rnd.IntN(1000))))
 		if r.rnd.IntN(3) == 0 {
 			b.MarkCold()
 		}
@@ -93,7 +100,9 @@ func (r *journaledFixture) crashAndVerifyContents() {
 			return
 		}
 	}
-	r.t.Fatalf("the %d keys after the crash match no committed state, want the last synced commit or one of the %d after it", len(got), len(r.acceptableStatesAfterCrash)-1)
+	r.t.Fatalf(
+		"the %d keys after the crash match no committed state, want the last synced commit or one "+
+			"of the %d after it", len(got), len(r.acceptableStatesAfterCrash)-1)
 }
 
 func TestJournalSurvivesCrashAfterGC(t *testing.T) {
@@ -155,7 +164,8 @@ func TestGCKeepsOpenViewsReadable(t *testing.T) {
 func TestGCReclaimsSparseSegments(t *testing.T) {
 	r := newJournaledFixture(t, 1)
 	for i := range 50 {
-		commitKeyValues(t, r.kv, true, fmt.Sprint("large", i), strings.Repeat("x", 6000), fmt.Sprint("small", i), strings.Repeat("y", 600))
+		commitKeyValues(t, r.kv, true, fmt.Sprint("large", i), strings.Repeat("x", 6000), fmt.Sprint("small", i),
+			strings.Repeat("y", 600))
 	}
 	before := r.kv.journal.Bytes()
 	b := new(Batch)
@@ -168,7 +178,9 @@ func TestGCReclaimsSparseSegments(t *testing.T) {
 		must(t, r.kv.CollectGarbage(func(int) bool { return true }))
 	}
 	if after, left := r.kv.journal.Bytes(), len(dumpAll(t, r.kv)); after > before/5 || left != 50 {
-		t.Fatalf("the journal has %d of %d bytes and %d values after garbage collection, want at most a fifth and 50 values", after, before, left)
+		t.Fatalf(
+			"the journal has %d of %d bytes and %d values after garbage collection, "+
+				"want at most a fifth and 50 values", after, before, left)
 	}
 	must(t, r.kv.Close())
 }
@@ -180,7 +192,9 @@ func TestUnflushedBytesDiscountsLargeValues(t *testing.T) {
 	commitKeyValues(t, r.kv, true, "b", strings.Repeat("x", 1<<20))
 	large := r.kv.UnflushedBytes() - small
 	if small != 1001 || large < journal.ReplayReadBufferBytes || large > journal.ReplayReadBufferBytes+100 {
-		t.Fatalf("UnflushedBytes() counts %d for a small commit and %d for a large one, want 1001 and %d plus at most 100", small, large, journal.ReplayReadBufferBytes)
+		t.Fatalf(
+			"UnflushedBytes() counts %d for a small commit and %d for a large one, "+
+				"want 1001 and %d plus at most 100", small, large, journal.ReplayReadBufferBytes)
 	}
 	must(t, r.kv.Close())
 }
@@ -197,7 +211,8 @@ func TestCorruptValueAffectsOnlyItsRaftGroup(t *testing.T) {
 	must(t, r.fs.FlipBit(journal.SegmentFileName(1), 600, 3))
 	v := viewOf(t, r.kv)
 	var damage *CorruptionError
-	if _, err := v.Get(generationDataKey(7, 7, keyKindEntry)); !errors.As(err, &damage) || damage.Group != 7 || damage.File != journal.SegmentFileName(1) || !errors.Is(err, ErrDamaged) {
+	if _, err := v.Get(generationDataKey(7, 7, keyKindEntry)); !errors.As(err, &damage) || damage.Group != 7 ||
+		damage.File != journal.SegmentFileName(1) || !errors.Is(err, ErrDamaged) {
 		t.Fatalf("Get(corrupt value) = %v, want a CorruptionError for group 7 in segment 1", err)
 	}
 	if got, err := v.Get(generationDataKey(8, 1, keyKindEntry)); err != nil || string(got) != value {
@@ -275,15 +290,19 @@ func TestJournalFailureCallsOnFatalOnce(t *testing.T) {
 // Values that are overwritten or deleted between the index scan and relocation must not be copied.
 func TestGCDoesNotCopyChangedValues(t *testing.T) {
 	r := newJournaledFixture(t, 1)
-	commitKeyValues(t, r.kv, true, "a", strings.Repeat("old", 300), "b", strings.Repeat("old", 300), "c", strings.Repeat("kept", 300))
+	commitKeyValues(t, r.kv, true, "a", strings.Repeat("old", 300), "b", strings.Repeat("old", 300), "c",
+		strings.Repeat("kept", 300))
 	var live []valueToRelocate
-	must(t, r.kv.eachJournalPointer(func(key []byte, s journal.ValueSpan) { live = append(live, valueToRelocate{slices.Clone(key), s}) }))
+	must(t, r.kv.eachJournalPointer(func(key []byte, s journal.ValueSpan) {
+		live = append(live, valueToRelocate{slices.Clone(key), s})
+	}))
 	commitKeyValues(t, r.kv, false, "a", strings.Repeat("new", 300))
 	b := new(Batch)
 	b.Delete([]byte("b"))
 	must(t, r.kv.Commit(b, false))
 	if n, copied, err := r.kv.relocateBatch(live); n != 3 || copied < 1200 || copied > 1210 || err != nil {
-		t.Fatalf("relocateBatch() = %d values checked, %d bytes copied, %v, want 3 values and 1200 to 1210 bytes", n, copied, err)
+		t.Fatalf("relocateBatch() = %d values checked, %d bytes copied, %v, want 3 values and 1200 to 1210 bytes",
+			n, copied, err)
 	}
 	wantDump(t, dumpAll(t, r.kv), "a="+strings.Repeat("new", 300), "c="+strings.Repeat("kept", 300))
 	must(t, r.kv.Close())

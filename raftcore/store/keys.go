@@ -76,7 +76,8 @@ func RaftGroupOfKey(key []byte) (g raftcore.GroupID, isHardState, ok bool) {
 	if len(key) < groupKeyBytes || key[0] != keySpaceGroups && key[0] != keySpaceData {
 		return 0, false, false
 	}
-	return raftcore.GroupID(binary.BigEndian.Uint64(key[1:])), key[0] == keySpaceGroups && key[groupKeyBytes-1] == keyKindHardState, true
+	return raftcore.GroupID(binary.BigEndian.Uint64(key[1:])),
+		key[0] == keySpaceGroups && key[groupKeyBytes-1] == keyKindHardState, true
 }
 
 // entryKeysUpperBound returns the first key after all entries under prefix.

@@ -92,7 +92,8 @@ func (l *Log) loadFromView(v View) error {
 		return err
 	}
 	if commit := raftcore.Index(l.hardState.GetCommit()); commit > l.lastIndex {
-		return fmt.Errorf("%w: the commit index is %d, but the Raft log ends at index %d", ErrDamaged, commit, l.lastIndex)
+		return fmt.Errorf("%w: the commit index is %d, but the Raft log ends at index %d",
+			ErrDamaged, commit, l.lastIndex)
 	}
 	return nil
 }
@@ -146,7 +147,8 @@ func (l *Log) loadFirstAndLastIndex(v View) error {
 		return err
 	}
 	if first != l.lastIndex+1 {
-		return fmt.Errorf("%w: the Raft log was truncated through index %d, but its first stored entry has index %d", ErrDamaged, l.lastIndex, first)
+		return fmt.Errorf("%w: the Raft log was truncated through index %d, but its first stored entry has index %d",
+			ErrDamaged, l.lastIndex, first)
 	}
 	l.lastIndex = last
 	return nil
@@ -202,7 +204,8 @@ func (l *Log) DropCache() {
 
 // InitialState implements raft.Storage. The commit index is at least the applied index.
 func (l *Log) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
-	return proto.Clone(l.hardState).(*raftpb.HardState), proto.Clone(raftpb.EnsureConfState(l.appliedState.ConfState)).(*raftpb.ConfState), nil
+	return proto.Clone(l.hardState).(*raftpb.HardState),
+		proto.Clone(raftpb.EnsureConfState(l.appliedState.ConfState)).(*raftpb.ConfState), nil
 }
 
 // FirstIndex implements raft.Storage.
@@ -324,7 +327,8 @@ func (l *Log) scanEntries(lo, hi raftcore.Index, f func(value []byte) (bool, err
 	})
 	err = errors.Join(err, fault, v.Close())
 	if err == nil && more && next < hi {
-		err = fmt.Errorf("%w: the log of Raft group %d ends at index %d, but entry %d is not stored", ErrEntryMissing, l.group, l.lastIndex, next)
+		err = fmt.Errorf("%w: the log of Raft group %d ends at index %d, but entry %d is not stored",
+			ErrEntryMissing, l.group, l.lastIndex, next)
 	}
 	return err
 }

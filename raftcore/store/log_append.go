@@ -45,7 +45,8 @@ func (l *Log) Append(b *Batch, m *raftpb.Message) {
 func (l *Log) appendEntries(b *Batch, ents []*raftpb.Entry) {
 	first := raftcore.Index(ents[0].GetIndex())
 	if first > l.lastIndex+1 || first <= l.appliedState.AppliedIndex {
-		panic(fmt.Sprintf("Raft group %d: cannot append at index %d, which would overwrite applied entries or leave a gap (applied index %d, last index %d)", l.group, first, l.appliedState.AppliedIndex, l.lastIndex))
+		panic(fmt.Sprintf("Raft group %d: cannot append at index %d, which would overwrite applied entries or leave "+
+			"a gap (applied index %d, last index %d)", l.group, first, l.appliedState.AppliedIndex, l.lastIndex))
 	}
 	if first <= l.lastIndex {
 		b.DeleteRange(l.entryKeyAt(first), entryKeysUpperBound(l.entryKeyPrefix))
@@ -67,7 +68,8 @@ func (l *Log) addEntriesToBatch(b *Batch, ents []*raftpb.Entry) {
 			b.Require(raftcore.EntryClusterVersion(e.GetData()))
 		}
 		if e.GetIndex() != ents[0].GetIndex()+uint64(i) {
-			panic(fmt.Sprintf("Raft group %d: appended entries are not consecutive: entry %d follows entry %d", l.group, e.GetIndex(), ents[i-1].GetIndex()))
+			panic(fmt.Sprintf("Raft group %d: appended entries are not consecutive: entry %d follows entry %d",
+				l.group, e.GetIndex(), ents[i-1].GetIndex()))
 		}
 		key := len(buf)
 		buf = appendEntryKey(buf, l.entryKeyPrefix, raftcore.Index(e.GetIndex()))
@@ -92,8 +94,10 @@ func (l *Log) PutAppliedState(b *Batch, s State) {
 // State.StateMachineHash.
 func (l *Log) PutAppliedStateKeepingEntries(b *Batch, s State, entries RetainedEntries) {
 	old := l.appliedState
-	if s.AppliedIndex < old.AppliedIndex || s.AppliedIndex > l.lastIndex || s.LastTruncated.Index < old.LastTruncated.Index || s.LastTruncated.Index > s.AppliedIndex {
-		panic(fmt.Sprintf("Raft group %d: cannot store applied index %d and truncated index %d: out of range (currently applied %d, truncated %d, last log index %d)",
+	if s.AppliedIndex < old.AppliedIndex || s.AppliedIndex > l.lastIndex ||
+		s.LastTruncated.Index < old.LastTruncated.Index || s.LastTruncated.Index > s.AppliedIndex {
+		panic(fmt.Sprintf("Raft group %d: cannot store applied index %d and truncated index %d: "+
+			"out of range (currently applied %d, truncated %d, last log index %d)",
 			l.group, s.AppliedIndex, s.LastTruncated.Index, old.AppliedIndex, old.LastTruncated.Index, l.lastIndex))
 	}
 	l.deleteUnneededEntries(b, s.LastTruncated.Index, entries)

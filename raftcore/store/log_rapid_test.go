@@ -28,7 +28,13 @@ type logComparisonFixture struct {
 
 func newLogComparisonFixture(t *rapid.T, kv *crashableKV, cacheBytes int) *logComparisonFixture {
 	bootstrapGroup(t, kv)
-	p := &logComparisonFixture{kv: kv, log: openLog(t, kv, cacheBytes), reference: raft.NewMemoryStorage(), term: 1, appliedIndex: 1}
+	p := &logComparisonFixture{
+		kv:           kv,
+		log:          openLog(t, kv, cacheBytes),
+		reference:    raft.NewMemoryStorage(),
+		term:         1,
+		appliedIndex: 1,
+	}
 	must(t, p.reference.ApplySnapshot(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
 		Index: new(uint64(1)), Term: new(uint64(1)), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}},
 	}}))
@@ -73,7 +79,9 @@ func (p *logComparisonFixture) truncate(t *rapid.T) {
 	at := rapid.Uint64Range(first, p.appliedIndex).Draw(t, "truncated")
 	term, err := p.reference.Term(at)
 	must(t, err)
-	commitAppliedState(t, p.kv, p.log, func(s *State) { s.LastTruncated = raftcore.Position{Index: raftcore.Index(at), Term: term} })
+	commitAppliedState(t, p.kv, p.log, func(s *State) {
+		s.LastTruncated = raftcore.Position{Index: raftcore.Index(at), Term: term}
+	})
 	must(t, p.reference.Compact(at))
 }
 
@@ -120,7 +128,8 @@ func (p *logComparisonFixture) compareEntries(t *rapid.T, first, last uint64) {
 	got, err := p.log.Entries(lo, hi, maxSize)
 	want, wantErr := p.reference.Entries(lo, hi, maxSize)
 	if err != wantErr || len(got) != len(want) {
-		t.Fatalf("Entries(%d, %d, %d) = %d entries, %v, want %d, %v", lo, hi, maxSize, len(got), err, len(want), wantErr)
+		t.Fatalf("Entries(%d, %d, %d) = %d entries, %v, want %d, %v",
+			lo, hi, maxSize, len(got), err, len(want), wantErr)
 	}
 	for i := range got {
 		if !proto.Equal(got[i], want[i]) {

@@ -96,11 +96,14 @@ func TestBootstrapWritesInitialState(t *testing.T) {
 		last, _ := l.LastIndex()
 		term, err := l.Term(1)
 		if first != 2 || last != 1 || term != 1 || err != nil {
-			t.Fatalf("after bootstrap, FirstIndex() = %d, LastIndex() = %d, Term(1) = %d, %v, want 2, 1, 1, nil", first, last, term, err)
+			t.Fatalf("after bootstrap, FirstIndex() = %d, LastIndex() = %d, Term(1) = %d, %v, want 2, 1, 1, nil",
+				first, last, term, err)
 		}
 		s := l.AppliedState()
-		if l.Replica() != 2 || l.KeyGeneration() != 1 || s.AppliedIndex != 1 || s.AppliedTerm != 1 || !maps.Equal(s.Members, testMembers) {
-			t.Fatalf("after bootstrap: replica %d, generation %d, state %+v, want replica 2, generation 1, applied index and term 1, members %v", l.Replica(), l.KeyGeneration(), s, testMembers)
+		if l.Replica() != 2 || l.KeyGeneration() != 1 || s.AppliedIndex != 1 || s.AppliedTerm != 1 ||
+			!maps.Equal(s.Members, testMembers) {
+			t.Fatalf("after bootstrap: replica %d, generation %d, state %+v, want replica 2, generation 1, "+
+				"applied index and term 1, members %v", l.Replica(), l.KeyGeneration(), s, testMembers)
 		}
 		if snap, err := l.Snapshot(); err != nil || snap.GetMetadata().GetIndex() != 1 || len(snap.GetData()) != 0 {
 			t.Fatalf("Snapshot() after bootstrap = %v, %v, want index 1 without data", snap, err)
@@ -262,8 +265,10 @@ func TestCacheSizeIsBounded(t *testing.T) {
 	for i := uint64(2); i < 1000; i++ {
 		commitAppend(t, kv, l, newStorageAppendMsg(newEntries(i, 1, 1, data)...), false)
 		c := &l.cache
-		if c.cachedBytes > limit || c.evictedBytesNotFreed > limit || c.cachedBytes != len(c.ents)*(data+cachedEntryOverheadBytes) {
-			t.Fatalf("after entry %d the cache counts %d bytes for %d entries and %d evicted bytes, want an exact count and at most %d bytes each", i, c.cachedBytes, len(c.ents), c.evictedBytesNotFreed, limit)
+		if c.cachedBytes > limit || c.evictedBytesNotFreed > limit ||
+			c.cachedBytes != len(c.ents)*(data+cachedEntryOverheadBytes) {
+			t.Fatalf("after entry %d the cache counts %d bytes for %d entries and %d evicted bytes, want an exact "+
+				"count and at most %d bytes each", i, c.cachedBytes, len(c.ents), c.evictedBytesNotFreed, limit)
 		}
 	}
 	if n := len(l.cache.ents); n < limit/(data+cachedEntryOverheadBytes) {
@@ -271,7 +276,8 @@ func TestCacheSizeIsBounded(t *testing.T) {
 	}
 	commitAppend(t, kv, l, newStorageAppendMsg(newEntries(1000, 1, 1, limit)...), false)
 	if len(l.cache.ents) != 0 || l.cache.cachedBytes != 0 {
-		t.Fatalf("after an oversized entry the cache holds %d entries and %d bytes, want none", len(l.cache.ents), l.cache.cachedBytes)
+		t.Fatalf("after an oversized entry the cache holds %d entries and %d bytes, want none",
+			len(l.cache.ents), l.cache.cachedBytes)
 	}
 }
 
@@ -320,17 +326,24 @@ func TestLogPanicsOnBrokenInvariants(t *testing.T) {
 func TestOpenLogRejectsInconsistentData(t *testing.T) {
 	entries := generationDataKey(testGroup, firstKeyGeneration, keyKindEntry)
 	for name, damage := range map[string]func(b *Batch){
-		"no hard state":    func(b *Batch) { b.Delete(raftGroupKey(testGroup, keyKindHardState)) },
-		"no applied state": func(b *Batch) { b.Delete(generationDataKey(testGroup, firstKeyGeneration, keyKindAppliedState)) },
+		"no hard state": func(b *Batch) { b.Delete(raftGroupKey(testGroup, keyKindHardState)) },
+		"no applied state": func(b *Batch) {
+			b.Delete(generationDataKey(testGroup, firstKeyGeneration, keyKindAppliedState))
+		},
 		"a torn applied state": func(b *Batch) {
-			b.Set(generationDataKey(testGroup, firstKeyGeneration, keyKindAppliedState), []byte{valueEncodingVersion, 1})
+			b.Set(generationDataKey(testGroup, firstKeyGeneration, keyKindAppliedState),
+				[]byte{valueEncodingVersion, 1})
 		},
 		"an unknown version": func(b *Batch) {
 			b.Set(raftGroupKey(testGroup, keyKindHardState), []byte{valueEncodingVersion + 1, 1, 0, 1})
 		},
-		"committed past the end":  func(b *Batch) { b.Set(raftGroupKey(testGroup, keyKindHardState), encodeHardState(1, 0, 9)) },
-		"a gap after truncation":  func(b *Batch) { b.Delete(appendEntryKey(nil, entries, 2)) },
-		"entries before it":       func(b *Batch) { b.Set(appendEntryKey(nil, entries, 1), []byte{valueEncodingVersion, 0, 1}) },
+		"committed past the end": func(b *Batch) {
+			b.Set(raftGroupKey(testGroup, keyKindHardState), encodeHardState(1, 0, 9))
+		},
+		"a gap after truncation": func(b *Batch) { b.Delete(appendEntryKey(nil, entries, 2)) },
+		"entries before it": func(b *Batch) {
+			b.Set(appendEntryKey(nil, entries, 1), []byte{valueEncodingVersion, 0, 1})
+		},
 		"a foreign key among all": func(b *Batch) { b.Set(append(appendEntryKey(nil, entries, 9), 0), nil) },
 	} {
 		t.Run(name, func(t *testing.T) {

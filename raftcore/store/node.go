@@ -84,7 +84,8 @@ func PutNodeRecord(b *Batch, n Node) {
 	b.Set(nodeRecordKey(keyKindNode), v)
 	if len(n.BootID) > 0 { // boot IDs go in a separate record, which older builds ignore
 		ids := slices.Concat(append([][]byte{n.BootID}, n.EarlierBootIDs...)...)
-		b.Set(nodeRecordKey(keyKindBootIDs), appendLengthPrefixed(binary.AppendUvarint(newBufferWithVersion(len(ids)+2*binary.MaxVarintLen64), n.Start), string(ids)))
+		b.Set(nodeRecordKey(keyKindBootIDs), appendLengthPrefixed(
+			binary.AppendUvarint(newBufferWithVersion(len(ids)+2*binary.MaxVarintLen64), n.Start), string(ids)))
 	}
 	// This record is valid only while no older build has run, because an older build does not
 	// update it. To detect that case, the record includes the node's start count, which every build
@@ -95,7 +96,8 @@ func PutNodeRecord(b *Batch, n Node) {
 		b.Set(nodeRecordKey(keyKindSupportedVersion), binary.AppendUvarint(v, uint64(n.Known.Since)))
 	}
 	if n.Recovery > 0 {
-		b.Set(nodeRecordKey(keyKindRecovery), binary.AppendUvarint(newBufferWithVersion(1+binary.MaxVarintLen64), n.Recovery))
+		b.Set(nodeRecordKey(keyKindRecovery),
+			binary.AppendUvarint(newBufferWithVersion(1+binary.MaxVarintLen64), n.Recovery))
 	}
 }
 
@@ -115,8 +117,13 @@ func LoadNodeRecord(v View) (Node, bool, error) {
 	}
 	d := newDecoder("node", value)
 	n := Node{
-		Format: format, Cluster: string(d.readBytes()), StoreID: string(d.readBytes()), NodeID: raftcore.NodeID(d.readUvarint()),
-		Start: d.readUvarint(), State: raftv1.StoreState(d.readEnum()), Bootstrap: string(d.readBytes()),
+		Format:    format,
+		Cluster:   string(d.readBytes()),
+		StoreID:   string(d.readBytes()),
+		NodeID:    raftcore.NodeID(d.readUvarint()),
+		Start:     d.readUvarint(),
+		State:     raftv1.StoreState(d.readEnum()),
+		Bootstrap: string(d.readBytes()),
 	}
 	if len(d.remaining) > 0 {
 		n.Contacts = string(d.readBytes())
@@ -220,7 +227,8 @@ func decodeFormatVersion(value []byte) (uint32, error) {
 	}
 	format := binary.BigEndian.Uint32(value[len(formatMagic):])
 	if format > uint32(raftcore.LatestSupportedVersion) {
-		return 0, fmt.Errorf("%w: the store has format %d, but this build supports formats up to %d", ErrNewerFormat, format, raftcore.LatestSupportedVersion)
+		return 0, fmt.Errorf("%w: the store has format %d, but this build supports formats up to %d",
+			ErrNewerFormat, format, raftcore.LatestSupportedVersion)
 	}
 	return format, nil
 }

@@ -27,7 +27,8 @@ func TestNodeRecordRoundTrip(t *testing.T) {
 			Format: FormatVersion, Cluster: "c", StoreID: "s", NodeID: 3, Start: 1 << 40,
 			State: raftv1.StoreState_STORE_STATE_FOUNDING, Bootstrap: "1=a:1,2=b:2",
 		}
-		want.SetStart(want.LatestStart().Next(bytes.Repeat([]byte{1}, lineage.IDBytes)).Next(bytes.Repeat([]byte{2}, lineage.IDBytes)))
+		want.SetStart(want.LatestStart().Next(bytes.Repeat([]byte{1}, lineage.IDBytes)).
+			Next(bytes.Repeat([]byte{2}, lineage.IDBytes)))
 		b := new(Batch)
 		PutNodeRecord(b, want)
 		must(t, kv.Commit(b, true))
@@ -54,7 +55,8 @@ func TestLoadNodeIgnoresStaleBootIDs(t *testing.T) {
 		t.Fatalf("node record after a start without boot IDs = %+v, found %v, %v, want %+v", got, ok, err, older)
 	}
 	for what, value := range map[string][]byte{
-		"no id": appendLengthPrefixed(binary.AppendUvarint(newBufferWithVersion(9), 2), ""), "a short id": appendLengthPrefixed(binary.AppendUvarint(newBufferWithVersion(9), 2), "short"),
+		"no id":      appendLengthPrefixed(binary.AppendUvarint(newBufferWithVersion(9), 2), ""),
+		"a short id": appendLengthPrefixed(binary.AppendUvarint(newBufferWithVersion(9), 2), "short"),
 	} {
 		b := new(Batch)
 		b.Set(nodeRecordKey(keyKindBootIDs), value)
@@ -82,7 +84,8 @@ func TestOpenRejectsNewerFormat(t *testing.T) {
 		t.Fatalf("loading the node record of a newer format = %v, want ErrNewerFormat", err)
 	}
 	must(t, kv.Close())
-	says := fmt.Sprintf("format %d, but this build supports formats up to %d", raftcore.LatestSupportedVersion+1, raftcore.LatestSupportedVersion)
+	says := fmt.Sprintf("format %d, but this build supports formats up to %d",
+		raftcore.LatestSupportedVersion+1, raftcore.LatestSupportedVersion)
 	// The second attempt checks that the failed first attempt released the directory lock.
 	for range 2 {
 		_, err = OpenPebble(PebbleOptions{Dir: "store", FS: fs})

@@ -65,9 +65,14 @@ func OpenPebble(o PebbleOptions) (KV, error) {
 func openPebble(o PebbleOptions) (*pebbleKV, error) {
 	o.setDefaults()
 	k := &pebbleKV{
-		counters: o.Counters, onFatal: o.OnFatal, logf: o.Logf,
-		writerGoroutineTasks: make(chan func()), failedCh: make(chan struct{}), spaceReclaimer: newDiskSpaceReclaimer(o.reclaimDelay), reclaimerDone: make(chan struct{}),
-		syncJournal: o.syncJournal,
+		counters:             o.Counters,
+		onFatal:              o.OnFatal,
+		logf:                 o.Logf,
+		writerGoroutineTasks: make(chan func()),
+		failedCh:             make(chan struct{}),
+		spaceReclaimer:       newDiskSpaceReclaimer(o.reclaimDelay),
+		reclaimerDone:        make(chan struct{}),
+		syncJournal:          o.syncJournal,
 	}
 	var ctx context.Context
 	ctx, k.stopReclaimer = context.WithCancel(context.Background())
@@ -157,7 +162,8 @@ func (k *pebbleKV) checkFormatVersion() error {
 	case format != 0:
 		return nil
 	case !empty:
-		return fmt.Errorf("%w: found a non-empty key-value database that has no multiraftd format version", ErrForeignDirectory)
+		return fmt.Errorf("%w: found a non-empty key-value database that has no multiraftd format version",
+			ErrForeignDirectory)
 	}
 	b := new(Batch)
 	putFormatVersion(b, FormatVersion)

@@ -32,8 +32,10 @@ func TestFailedCommitIsCounted(t *testing.T) {
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs, OnFatal: f.onFatal, Counters: c})
 	must(t, err)
 	arm()
-	if err := kv.Commit(new(Batch), true); !errors.Is(err, ErrFailed) || counterValue(c, "store_commit_failures_total") != 1 {
-		t.Errorf("Commit() with a failing fsync = %v, store_commit_failures_total = %d, want ErrFailed and 1", err, counterValue(c, "store_commit_failures_total"))
+	if err := kv.Commit(new(Batch), true); !errors.Is(err, ErrFailed) ||
+		counterValue(c, "store_commit_failures_total") != 1 {
+		t.Errorf("Commit() with a failing fsync = %v, store_commit_failures_total = %d, want ErrFailed and 1",
+			err, counterValue(c, "store_commit_failures_total"))
 	}
 	f.wantStoreFailed(t, kv)
 }
@@ -52,7 +54,12 @@ func TestWriteStallIsCounted(t *testing.T) {
 
 func TestReclaimedRangeIsCounted(t *testing.T) {
 	c := new(Counters)
-	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: vfs.NewMem(), Counters: c, reclaimDelay: 10 * time.Millisecond})
+	kv, err := OpenPebble(PebbleOptions{
+		Dir:          "store",
+		FS:           vfs.NewMem(),
+		Counters:     c,
+		reclaimDelay: 10 * time.Millisecond,
+	})
 	must(t, err)
 	b := new(Batch)
 	b.DeleteRange([]byte("a"), []byte("b"))
@@ -73,7 +80,8 @@ func TestDiskBytesReportsUsage(t *testing.T) {
 	must(t, kv.Commit(b, true))
 	must(t, k.db.Flush())
 	if now := k.DiskBytes(); before == 0 || now < before+1<<20 {
-		t.Errorf("DiskBytes() = %d before and %d after writing 1 MiB, want nonzero and at least 1 MiB more", before, now)
+		t.Errorf("DiskBytes() = %d before and %d after writing 1 MiB, want nonzero and at least 1 MiB more",
+			before, now)
 	}
 	must(t, kv.Close())
 	if n := k.DiskBytes(); n != 0 {

@@ -80,10 +80,18 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 		var k *JournaledKV
 		onCut := func(end journal.Position) {
 			if o.Logf != nil {
-				o.Logf("the Raft log files were not closed cleanly: segment %s is valid up to byte %d, and any later data is discarded", journal.SegmentFileName(end.Segment()), end.Offset())
+				o.Logf("the Raft log files were not closed cleanly: segment %s is valid up to byte %d, "+
+					"and any later data is discarded", journal.SegmentFileName(end.Segment()), end.Offset())
 			}
 		}
-		k, err = OpenJournaled(index, JournalOptions{SegmentDir: segments, SegmentBytes: o.SegmentBytes, OnFatal: onFatal, Counters: o.Counters, OnTornTail: onCut, DiskSpace: o.DiskSpace})
+		k, err = OpenJournaled(index, JournalOptions{
+			SegmentDir:   segments,
+			SegmentBytes: o.SegmentBytes,
+			OnFatal:      onFatal,
+			Counters:     o.Counters,
+			OnTornTail:   onCut,
+			DiskSpace:    o.DiskSpace,
+		})
 		if err == nil {
 			k.hasOtherLinks = segments.hasOtherLinks
 			opened.Store(k)
@@ -148,11 +156,16 @@ type gcSchedule struct {
 // newGCSchedule returns the schedule for the next garbage collection. The arguments describe the
 // previous one: its start time, the duration of its index scan, and the journal's size afterwards.
 func newGCSchedule(began time.Time, scanTime time.Duration, journalBytes int64) gcSchedule {
-	return gcSchedule{began.Add(gcScanTimeDivisor * scanTime), began.Add(gcInterval), journalBytes + max(earlyGCGrowthBytesMin, journalBytes/earlyGCGrowthDivisor)}
+	return gcSchedule{
+		began.Add(gcScanTimeDivisor * scanTime),
+		began.Add(gcInterval),
+		journalBytes + max(earlyGCGrowthBytesMin, journalBytes/earlyGCGrowthDivisor),
+	}
 }
 
 func (s gcSchedule) isDue(now time.Time, journalBytes int64, hasNewDeletes bool) bool {
-	return now.After(s.earliestStart) && (now.After(s.regularStart) || hasNewDeletes && journalBytes >= s.journalBytesForEarlyStart)
+	return now.After(s.earliestStart) &&
+		(now.After(s.regularStart) || hasNewDeletes && journalBytes >= s.journalBytesForEarlyStart)
 }
 
 // collectGarbage garbage collects the journal, with limits on how fast and how long it copies live
@@ -172,7 +185,9 @@ func (p *journaledPebble) collectGarbage(ctx context.Context) (next gcSchedule, 
 		return next, err
 	}
 	scanned := time.Now()
-	err = p.reclaimSegmentSpace(sparse, func(bytes int) bool { return time.Since(scanned) < relocateTimeMax && throttleRelocation(ctx, bytes) })
+	err = p.reclaimSegmentSpace(sparse, func(bytes int) bool {
+		return time.Since(scanned) < relocateTimeMax && throttleRelocation(ctx, bytes)
+	})
 	return newGCSchedule(began, scanned.Sub(began), p.journal.Bytes()), err
 }
 

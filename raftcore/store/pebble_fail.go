@@ -107,7 +107,8 @@ func (k *pebbleKV) Fatalf(format string, args ...any) { k.failAndBlockForever(fo
 // message text. Tests check that the text still matches.
 func classifyOpenError(err error) error {
 	var path *fs.PathError
-	held := errors.Is(err, syscall.EAGAIN) || errors.Is(err, syscall.EACCES) || strings.Contains(err.Error(), "lock held by current process")
+	held := errors.Is(err, syscall.EAGAIN) || errors.Is(err, syscall.EACCES) ||
+		strings.Contains(err.Error(), "lock held by current process")
 	switch {
 	case held && !errors.As(err, &path):
 		// A PathError is excluded because it means that the LOCK file could not be created, not

@@ -65,7 +65,8 @@ type manifestFile struct {
 
 func (f *manifestFile) Write(p []byte) (int, error) {
 	if err := f.kv.syncJournal(); err != nil {
-		f.kv.failAndBlockForever("cannot fsync the Raft log files before updating the Pebble database's MANIFEST file: %w", err)
+		f.kv.failAndBlockForever(
+			"cannot fsync the Raft log files before updating the Pebble database's MANIFEST file: %w", err)
 	}
 	f.kv.counters.WrittenBytes.Add(uint64(len(p)))
 	return f.File.Write(p)

@@ -29,7 +29,8 @@ func (f *segmentFile) WriteUncached(cached, uncached [][]byte, at int64) error {
 // and the caller uses buffered writes.
 func (f *segmentFile) openForDirectIO() (*os.File, bool) {
 	var fs unix.Statfs_t
-	if unix.Fstatfs(int(f.Fd()), &fs) != nil || fs.Type != unix.EXT4_SUPER_MAGIC && fs.Type != unix.XFS_SUPER_MAGIC || int64(fs.Bsize) > osPageBytes {
+	if unix.Fstatfs(int(f.Fd()), &fs) != nil || fs.Type != unix.EXT4_SUPER_MAGIC && fs.Type != unix.XFS_SUPER_MAGIC ||
+		int64(fs.Bsize) > osPageBytes {
 		return nil, false
 	}
 	direct, err := os.OpenFile(f.path, os.O_WRONLY|unix.O_DIRECT, 0)

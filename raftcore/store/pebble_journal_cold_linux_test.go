@@ -16,7 +16,15 @@ func TestDirectAndBufferedWritesMix(t *testing.T) {
 			page := os.Getpagesize()
 			noise := rand.NewChaCha8([32]byte{})
 			at := int64(0)
-			for _, size := range [][2]int{{0, page}, {page, 2 * page}, {1, 5}, {0, page - 6}, {7, page}, {100, 3*page + 1}, {33, directIOBufferBytes + 3*page}} {
+			for _, size := range [][2]int{
+				{0, page},
+				{page, 2 * page},
+				{1, 5},
+				{0, page - 6},
+				{7, page},
+				{100, 3*page + 1},
+				{33, directIOBufferBytes + 3*page},
+			} {
 				want := make([]byte, size[0]+size[1])
 				warm := size[0]
 				_, err := noise.Read(want)
@@ -24,7 +32,8 @@ func TestDirectAndBufferedWritesMix(t *testing.T) {
 				// Write zeros through the page cache first, as the journal does to preallocate
 				// space.
 				must(t, f.WriteParts([][]byte{make([]byte, 8*page)}, at))
-				must(t, f.WriteUncached([][]byte{want[:warm]}, [][]byte{nil, want[warm : warm+3], nil, want[warm+3:]}, at))
+				must(t,
+					f.WriteUncached([][]byte{want[:warm]}, [][]byte{nil, want[warm : warm+3], nil, want[warm+3:]}, at))
 				// The check is deferred, so that it also detects corruption by later writes.
 				defer wantBytesAt(t, f, at, want)
 				at += int64(len(want))
@@ -46,6 +55,7 @@ func openSegment(t *testing.T, fs vfs.FS) *segmentFile {
 func wantBytesAt(t *testing.T, f *segmentFile, at int64, want []byte) {
 	got := make([]byte, len(want))
 	if _, err := f.ReadAt(got, at); err != nil || !bytes.Equal(got, want) {
-		t.Errorf("ReadAt(%d bytes at offset %d) failed or returned other data (error %v), want the written bytes", len(want), at, err)
+		t.Errorf("ReadAt(%d bytes at offset %d) failed or returned other data (error %v), want the written bytes",
+			len(want), at, err)
 	}
 }

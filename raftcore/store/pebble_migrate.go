@@ -43,7 +43,12 @@ func Open(o PebbleOptions) (KV, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &journalMigratingKV{opts: o, preMigrationKV: k, activeKV: k, wasSmallAtOpen: k.sstableAndBlobBytes() < onlineMigrationBytesMax}
+	m := &journalMigratingKV{
+		opts:           o,
+		preMigrationKV: k,
+		activeKV:       k,
+		wasSmallAtOpen: k.sstableAndBlobBytes() < onlineMigrationBytesMax,
+	}
 	v, err := k.View()
 	if err != nil {
 		return nil, err
@@ -165,7 +170,8 @@ func (m *journalMigratingKV) migrateToJournal() error {
 	}
 	k, err := openJournaledPebble(m.opts)
 	if err != nil {
-		return fmt.Errorf("%w: cannot migrate the data directory to the storage format of cluster version 4: %w", ErrFailed, err)
+		return fmt.Errorf("%w: cannot migrate the data directory to the storage format of cluster version 4: %w",
+			ErrFailed, err)
 	}
 	k.OnCorruption(m.onCorruption)
 	m.activeKV = k

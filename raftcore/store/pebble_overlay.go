@@ -20,7 +20,12 @@ func OpenReadOnly(o PebbleOptions) (KV, error) {
 	if _, err := o.FS.Stat(o.Dir); err != nil {
 		return nil, fmt.Errorf("open store %s: %w", o.Dir, err)
 	}
-	o.FS = &overlayFS{FS: o.FS, memoryLayer: vfs.NewMem(), hiddenDiskFiles: map[string]bool{}, skipLock: o.ReadWithoutLock}
+	o.FS = &overlayFS{
+		FS:              o.FS,
+		memoryLayer:     vfs.NewMem(),
+		hiddenDiskFiles: map[string]bool{},
+		skipLock:        o.ReadWithoutLock,
+	}
 	o.noCompactions = true
 	hasJournal, err := (&segmentFS{FS: o.FS, dir: o.JournalDir}).hasSegments()
 	switch {

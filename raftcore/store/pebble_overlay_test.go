@@ -39,7 +39,10 @@ func fileHashes(t *testing.T, fsys vfs.FS, dirs ...string) map[string][sha256.Si
 }
 
 func TestOpenReadOnlyLeavesDiskUnchanged(t *testing.T) {
-	for name, version := range map[string]raftcore.Version{"with a journal": raftcore.LatestSupportedVersion, "of Pebble alone": raftcore.Version2} {
+	for name, version := range map[string]raftcore.Version{
+		"with a journal":  raftcore.LatestSupportedVersion,
+		"of Pebble alone": raftcore.Version2,
+	} {
 		t.Run(name, func(t *testing.T) {
 			disk := vfs.NewCrashableMem()
 			o := PebbleOptions{Dir: "data/store", JournalDir: "data/journal", FS: disk, SegmentBytes: 1 << 16}

@@ -86,7 +86,8 @@ func awaitTableBytesAtMost(t *testing.T, dir string, before, want int64) {
 		}
 		return nil
 	}, testkit.WaitTimeout(reclaimTimeout))
-	t.Logf("%d MiB before, %d MiB %v after the deletion", before>>20, sstableAndBlobBytes(t, dir)>>20, time.Since(began).Round(100*time.Millisecond))
+	t.Logf("%d MiB before, %d MiB %v after the deletion",
+		before>>20, sstableAndBlobBytes(t, dir)>>20, time.Since(began).Round(100*time.Millisecond))
 }
 
 // Raft groups that write concurrently share SSTables, so deleting one Raft group's entries never
@@ -148,7 +149,8 @@ func TestReclaimerMergesAndLimitsRanges(t *testing.T) {
 		r.trackDeletes(b)
 	}
 	got := r.takePendingRanges()
-	if len(got) != 2 || !bytes.Equal(got[0].lo, k(5)) || !bytes.Equal(got[0].hi, k(30)) || !bytes.Equal(got[1].lo, k(40)) {
+	if len(got) != 2 || !bytes.Equal(got[0].lo, k(5)) || !bytes.Equal(got[0].hi, k(30)) ||
+		!bytes.Equal(got[1].lo, k(40)) {
 		t.Fatalf("takePendingRanges() = %v, want the merged range [5, 30) and a range from 40", got)
 	}
 	for i := range 2 * reclaimPendingRangesMax {
@@ -181,7 +183,8 @@ func TestReclaimTruncatedAndDeletedLogs(t *testing.T) {
 	}
 	before := sstableAndBlobBytes(t, dir)
 	if before < 3*testLogBytes {
-		t.Fatalf("SSTables and blob files hold %d MiB after the flush, want at least %d MiB", before>>20, 3*testLogBytes>>20)
+		t.Fatalf("SSTables and blob files hold %d MiB after the flush, want at least %d MiB",
+			before>>20, 3*testLogBytes>>20)
 	}
 	b := new(Batch)
 	s := truncated.AppliedState().Clone()

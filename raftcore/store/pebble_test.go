@@ -99,7 +99,9 @@ func TestWALFsyncErrorFailsStore(t *testing.T) {
 }
 
 func TestWALWriteErrorFailsStore(t *testing.T) {
-	fs, arm := newFaultInjectingFS(vfs.NewMem(), func(op errorfs.Op) bool { return isWAL(op) && op.Kind == errorfs.OpFileWrite })
+	fs, arm := newFaultInjectingFS(vfs.NewMem(), func(op errorfs.Op) bool {
+		return isWAL(op) && op.Kind == errorfs.OpFileWrite
+	})
 	kv, f := openWithFatalRecorder(t, fs)
 	arm()
 	b := new(Batch)
@@ -121,7 +123,9 @@ func TestWALWriteErrorFailsStore(t *testing.T) {
 }
 
 func TestFlushErrorFailsStore(t *testing.T) {
-	fs, arm := newFaultInjectingFS(vfs.NewMem(), func(op errorfs.Op) bool { return op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") })
+	fs, arm := newFaultInjectingFS(vfs.NewMem(), func(op errorfs.Op) bool {
+		return op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst")
+	})
 	kv, f := openWithFatalRecorder(t, fs)
 	arm()
 	if _, err := kv.(*pebbleKV).db.AsyncFlush(); err != nil {
@@ -136,7 +140,8 @@ func TestOpenReturnsManifestSyncError(t *testing.T) {
 	must(t, err)
 	must(t, kv.Close())
 	fs, arm := newFaultInjectingFS(inner, func(op errorfs.Op) bool {
-		return strings.Contains(op.Path, "MANIFEST") && (op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData)
+		return strings.Contains(op.Path, "MANIFEST") &&
+			(op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData)
 	})
 	arm()
 	if _, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs}); err == nil {
@@ -190,7 +195,8 @@ func TestOpenRejectsCorruptSyncedWAL(t *testing.T) {
 			kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs})
 			must(t, err)
 			for i := range 30 {
-				commitKeyValues(t, kv, true, fmt.Sprintf("k%02d", i), fmt.Sprintf("damage-me-%02d%s", i, strings.Repeat(".", size)))
+				commitKeyValues(t, kv, true, fmt.Sprintf("k%02d", i),
+					fmt.Sprintf("damage-me-%02d%s", i, strings.Repeat(".", size)))
 			}
 			after := fs.CrashClone(vfs.CrashCloneCfg{})
 			must(t, kv.Close())
@@ -199,7 +205,8 @@ func TestOpenRejectsCorruptSyncedWAL(t *testing.T) {
 			}
 			kv, err = OpenPebble(PebbleOptions{Dir: "store", FS: after})
 			if err == nil {
-				t.Fatalf("OpenPebble() succeeded with %d of 30 synced records of %d bytes after record %d was corrupted, want an error", len(dumpAll(t, kv)), size, damaged)
+				t.Fatalf("OpenPebble() succeeded with %d of 30 synced records of %d bytes after record %d was "+
+					"corrupted, want an error", len(dumpAll(t, kv)), size, damaged)
 			}
 			if errors.Is(err, ErrForeignDirectory) || errors.Is(err, ErrLocked) {
 				t.Fatalf("OpenPebble() with a corrupt WAL = %v, want neither ErrForeignDirectory nor ErrLocked", err)
@@ -291,7 +298,10 @@ func TestPebbleCrashKeepsCommitPrefix(t *testing.T) {
 			key := string(rune('a' + i))
 			commitKeyValues(t, kv, i == synced, key, strings.Repeat(key, 3000))
 		}
-		after := fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: int(seed*29) % 101, RNG: rand.New(rand.NewPCG(seed, 1))})
+		after := fs.CrashClone(vfs.CrashCloneCfg{
+			UnsyncedDataPercent: int(seed*29) % 101,
+			RNG:                 rand.New(rand.NewPCG(seed, 1)),
+		})
 		must(t, kv.Close())
 		kv, err = OpenPebble(PebbleOptions{Dir: "store", FS: after})
 		must(t, err)
@@ -301,7 +311,8 @@ func TestPebbleCrashKeepsCommitPrefix(t *testing.T) {
 		}
 		for i, pair := range kvs {
 			if key := string(rune('a' + i)); pair != key+"="+strings.Repeat(key, 3000) {
-				t.Fatalf("seed %d: commit %d is missing or torn after the crash, want an intact prefix of the commits", seed, i)
+				t.Fatalf("seed %d: commit %d is missing or torn after the crash, want an intact prefix of the commits",
+					seed, i)
 			}
 		}
 		must(t, kv.Close())

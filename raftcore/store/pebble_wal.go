@@ -71,7 +71,8 @@ func walChecksum(b []byte) uint32 {
 // parseWALChunk returns the length of the WAL chunk at the start of b, or 0 if the chunk is
 // invalid. It also returns the chunk's walSyncMarker, if it has one.
 func parseWALChunk(b []byte, fileNumber uint32) (size int, marker walSyncMarker, hasMarker bool) {
-	if len(b) < walHeaderBytes || b[6] < walTypeFull || b[6] > walTypeLast || binary.LittleEndian.Uint32(b[7:]) != fileNumber {
+	if len(b) < walHeaderBytes || b[6] < walTypeFull || b[6] > walTypeLast ||
+		binary.LittleEndian.Uint32(b[7:]) != fileNumber {
 		return 0, marker, false
 	}
 	header := walHeaderBytes
@@ -88,7 +89,8 @@ func parseWALChunk(b []byte, fileNumber uint32) (size int, marker walSyncMarker,
 		return size, marker, false
 	}
 	data := payload[batchHeaderBytes:]
-	if data[0] != batchKindLogData || int(data[1]) != syncMarkerBytes || string(data[2:2+len(syncMarkerMagic)]) != syncMarkerMagic {
+	if data[0] != batchKindLogData || int(data[1]) != syncMarkerBytes ||
+		string(data[2:2+len(syncMarkerMagic)]) != syncMarkerMagic {
 		return size, marker, false
 	}
 	data = data[2+len(syncMarkerMagic):]
@@ -201,7 +203,8 @@ func (s *walScanResult) checkSyncedDataIsValid() error {
 	var faults []error
 	for log, name := range s.fileNames {
 		if s.syncedBytes[log] > s.validBytes[log] {
-			faults = append(faults, fmt.Errorf("%w: the key-value database's write-ahead log file %s was fsynced up to byte %d, but is valid only up to byte %d", ErrDamaged, name, s.syncedBytes[log], s.validBytes[log]))
+			faults = append(faults, fmt.Errorf("%w: the key-value database's write-ahead log file %s was fsynced up "+
+				"to byte %d, but is valid only up to byte %d", ErrDamaged, name, s.syncedBytes[log], s.validBytes[log]))
 		}
 	}
 	return errors.Join(faults...)

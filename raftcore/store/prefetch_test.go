@@ -65,7 +65,8 @@ func TestPrefetchEntriesCoversLaterReads(t *testing.T) {
 			must(t, err)
 		}
 		if len(fs.prefetched) != c.wantEntries || !slices.Equal(fs.prefetched, fs.read) {
-			t.Errorf("limit of %d bytes: prefetched %v, want the %d ranges that were read, %v", c.bytesMax, fs.prefetched, c.wantEntries, fs.read)
+			t.Errorf("limit of %d bytes: prefetched %v, want the %d ranges that were read, %v",
+				c.bytesMax, fs.prefetched, c.wantEntries, fs.read)
 		}
 	}
 }

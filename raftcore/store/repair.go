@@ -77,7 +77,8 @@ func ReadIntactEntryCopies(v View, g raftcore.GroupID, i raftcore.Index) (entrie
 			return entries, err
 		}
 		if len(first) < dataKeyBytes {
-			return entries, fmt.Errorf("%w: found a truncated database key (%d bytes) in the data of Raft group %d", ErrDamaged, len(first), g)
+			return entries, fmt.Errorf("%w: found a truncated database key (%d bytes) in the data of Raft group %d",
+				ErrDamaged, len(first), g)
 		}
 		ref := EntryRef{g, binary.BigEndian.Uint64(first[generationOffsetInKey:]), i}
 		switch e, err := readEntry(v, ref); {

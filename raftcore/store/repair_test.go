@@ -75,7 +75,8 @@ func TestOldDataKeptUntilReplacementIsVoter(t *testing.T) {
 		t.Helper()
 		v := viewOf(t, kv)
 		if entries, err := ReadIntactEntryCopies(v, testGroup, 3); err != nil || len(entries) != want {
-			t.Fatalf("ReadIntactEntryCopies() while the replacement is %s = %d entries, %v, want %d", when, len(entries), err, want)
+			t.Fatalf("ReadIntactEntryCopies() while the replacement is %s = %d entries, %v, want %d",
+				when, len(entries), err, want)
 		}
 		must(t, v.Close())
 	}

@@ -44,7 +44,11 @@ func createLogForSnapshot(t rapid.TB, kv KV, last, applied, truncated uint64, da
 		s.LastTruncated = bootstrapLogPosition
 	}
 	s.Members = snapshotMembers
-	s.ConfState = &raftpb.ConfState{Voters: []uint64{1, 2, 3}, Learners: []uint64{uint64(laggingReplica)}, AutoLeave: new(false)}
+	s.ConfState = &raftpb.ConfState{
+		Voters:    []uint64{1, 2, 3},
+		Learners:  []uint64{uint64(laggingReplica)},
+		AutoLeave: new(false),
+	}
 	l.PutAppliedState(b, s)
 	must(t, kv.Commit(b, true))
 	return l
@@ -67,7 +71,8 @@ func readSnapshotChunks(t rapid.TB, kv KV, bytesMax int) (*Snapshot, [][]byte) {
 		again, _, _, err := s.ReadChunk(at, bytesMax)
 		must(t, err)
 		if !bytes.Equal(data, again) || len(data) > bytesMax || !last && len(data) < bytesMax {
-			t.Fatalf("ReadChunk() = %d bytes (last: %v), then %d bytes when repeated, want identical chunks of %d bytes, or fewer if last", len(data), last, len(again), bytesMax)
+			t.Fatalf("ReadChunk() = %d bytes (last: %v), then %d bytes when repeated, want identical chunks of %d "+
+				"bytes, or fewer if last", len(data), last, len(again), bytesMax)
 		}
 		chunks = append(chunks, data)
 		at = next
@@ -85,7 +90,13 @@ func newSnapshotAppendMsg(s *Snapshot, entries ...*raftpb.Entry) *raftpb.Message
 	m.Term = new(uint64(4))
 	m.Vote = new(uint64(0))
 	m.Commit = new(uint64(at.Index))
-	m.Snapshot = &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(uint64(at.Index)), Term: new(at.Term), ConfState: s.State.ConfState}}
+	m.Snapshot = &raftpb.Snapshot{
+		Metadata: &raftpb.SnapshotMetadata{
+			Index:     new(uint64(at.Index)),
+			Term:      new(at.Term),
+			ConfState: s.State.ConfState,
+		},
+	}
 	return m
 }
 
@@ -146,7 +157,8 @@ func TestSnapshotHasOnlyAppliedData(t *testing.T) {
 				delete(want, string(binary.BigEndian.AppendUint64([]byte{keyKindEntry}, i)))
 			}
 			if len(want) != 1+18+29 || len(got) != len(want) {
-				t.Fatalf("the sender has %d applied keys and the installed snapshot %d, want 48 each", len(want), len(got))
+				t.Fatalf("the sender has %d applied keys and the installed snapshot %d, want 48 each",
+					len(want), len(got))
 			}
 			for k, value := range want {
 				if got[k] != value {
@@ -156,7 +168,8 @@ func TestSnapshotHasOnlyAppliedData(t *testing.T) {
 			hard, _, err := l.InitialState()
 			must(t, err)
 			if hard.GetVote() != 0 || hard.GetTerm() != 4 || src.hardState.GetVote() != 2 {
-				t.Fatalf("HardState after the snapshot = %v, sender's vote = %d, want term 4 without a vote, and 2", hard, src.hardState.GetVote())
+				t.Fatalf("HardState after the snapshot = %v, sender's vote = %d, want term 4 without a vote, and 2",
+					hard, src.hardState.GetVote())
 			}
 			must(t, errors.Join(v.Close(), w.Close(), from.Close(), to.Close()))
 		}
@@ -177,14 +190,18 @@ func TestInstalledSnapshotIsUsableLog(t *testing.T) {
 		for _, log := range []*Log{l, again} {
 			first, _ := log.FirstIndex()
 			last, _ := log.LastIndex()
-			if first != 13 || last != 33 || log.KeyGeneration() != 2 || log.Replica() != laggingReplica || log.AppliedState().AppliedIndex != 30 || log.AppliedState().AppliedEntriesHash != 0xfeed {
-				t.Fatalf("log after the snapshot = entries [%d, %d], %+v, want [13, 33], generation 2, replica %d, applied index 30, hash 0xfeed", first, last, log, laggingReplica)
+			if first != 13 || last != 33 || log.KeyGeneration() != 2 || log.Replica() != laggingReplica ||
+				log.AppliedState().AppliedIndex != 30 || log.AppliedState().AppliedEntriesHash != 0xfeed {
+				t.Fatalf("log after the snapshot = entries [%d, %d], %+v, want [13, 33], generation 2, replica %d, "+
+					"applied index 30, hash 0xfeed", first, last, log, laggingReplica)
 			}
 		}
 		ents, err := again.Entries(13, 34, 1<<30)
 		must(t, err)
-		if len(ents) != 21 || ents[0].GetTerm() != 3 || ents[20].GetTerm() != 4 || !bytes.HasPrefix(ents[17].GetData(), []byte("3.30")) {
-			t.Fatalf("Entries(13, 34) = %d entries %v, want 21 from term 3 to 4, with data 3.30 at index 30", len(ents), ents)
+		if len(ents) != 21 || ents[0].GetTerm() != 3 || ents[20].GetTerm() != 4 ||
+			!bytes.HasPrefix(ents[17].GetData(), []byte("3.30")) {
+			t.Fatalf("Entries(13, 34) = %d entries %v, want 21 from term 3 to 4, with data 3.30 at index 30",
+				len(ents), ents)
 		}
 		if core := newRaftCore(t, again); core.Status().Commit != 30 {
 			t.Fatalf("Status() after the snapshot = %+v, want commit index 30", core.Status())
@@ -242,26 +259,32 @@ func TestStagingRejectsInvalidSnapshot(t *testing.T) {
 		at   raftcore.Position
 		conf *raftpb.ConfState
 	}{
-		"another position":            {data: whole, at: raftcore.Position{Index: 30, Term: 4}},
-		"another membership":          {data: whole, conf: &raftpb.ConfState{Voters: []uint64{1, 2}}},
-		"nothing":                     {},
-		"cut off":                     {data: whole[:len(whole)-1]},
-		"a member without a node":     {data: record("A", other.encode())},
-		"no state":                    {data: entry(13, 3)},
-		"the state twice":             {data: slices.Concat(full, state)},
-		"a gap in the log":            {data: slices.Concat(state, entry(14, 3))},
-		"a log that ends too soon":    {data: full[:len(full)-len(entry(30, 3))]},
-		"a log with an extra entry":   {data: slices.Concat(full, entry(31, 3))},
-		"a log of falling terms":      {data: slices.Concat(state, entry(13, 2))},
-		"a log of a later term":       {data: slices.Concat(state, entry(13, 4))},
-		"an entry that is none":       {data: slices.Concat(state, record("L"+string(binary.BigEndian.AppendUint64(nil, 13)), []byte{9}))},
-		"an entry under a short key":  {data: slices.Concat(state, record("L1", nil))},
-		"keys that do not ascend":     {data: slices.Concat(full, record("Mb", nil), record("Ma", nil))},
-		"the same key twice":          {data: slices.Concat(full, record("Mb", nil), record("Mb", nil))},
-		"a hard state":                {data: slices.Concat(full, record("H", encodeHardState(9, 2, 9)))},
-		"a key without a kind":        {data: slices.Concat(full, record("", nil))},
-		"a key that is too long":      {data: slices.Concat(full, record("M"+string(make([]byte, snapshotKeyBytesMax)), nil))},
-		"a value that is too long":    {data: slices.Concat(full, snapshotRecordHeader([]byte("M"), snapshotValueBytesMax+1))},
+		"another position":          {data: whole, at: raftcore.Position{Index: 30, Term: 4}},
+		"another membership":        {data: whole, conf: &raftpb.ConfState{Voters: []uint64{1, 2}}},
+		"nothing":                   {},
+		"cut off":                   {data: whole[:len(whole)-1]},
+		"a member without a node":   {data: record("A", other.encode())},
+		"no state":                  {data: entry(13, 3)},
+		"the state twice":           {data: slices.Concat(full, state)},
+		"a gap in the log":          {data: slices.Concat(state, entry(14, 3))},
+		"a log that ends too soon":  {data: full[:len(full)-len(entry(30, 3))]},
+		"a log with an extra entry": {data: slices.Concat(full, entry(31, 3))},
+		"a log of falling terms":    {data: slices.Concat(state, entry(13, 2))},
+		"a log of a later term":     {data: slices.Concat(state, entry(13, 4))},
+		"an entry that is none": {
+			data: slices.Concat(state, record("L"+string(binary.BigEndian.AppendUint64(nil, 13)), []byte{9})),
+		},
+		"an entry under a short key": {data: slices.Concat(state, record("L1", nil))},
+		"keys that do not ascend":    {data: slices.Concat(full, record("Mb", nil), record("Ma", nil))},
+		"the same key twice":         {data: slices.Concat(full, record("Mb", nil), record("Mb", nil))},
+		"a hard state":               {data: slices.Concat(full, record("H", encodeHardState(9, 2, 9)))},
+		"a key without a kind":       {data: slices.Concat(full, record("", nil))},
+		"a key that is too long": {
+			data: slices.Concat(full, record("M"+string(make([]byte, snapshotKeyBytesMax)), nil)),
+		},
+		"a value that is too long": {
+			data: slices.Concat(full, snapshotRecordHeader([]byte("M"), snapshotValueBytesMax+1)),
+		},
 		"a length that has no end":    {data: slices.Concat(full, bytes.Repeat([]byte{0x80}, 12))},
 		"a state that is not decoded": {data: record("A", []byte{9})},
 		"a state under a longer key":  {data: record("Ax", s.State.encode())},
@@ -389,7 +412,8 @@ func TestSnapshotInstallIsAtomic(t *testing.T) {
 				keys = 1 + 18 + 29 + 2*(n-activation)
 			}
 			if log.KeyGeneration() != gen || log.AppliedState().AppliedIndex != applied {
-				t.Fatalf("after commit %d the log has generation %d and applied index %d, want %d and %d", n, log.KeyGeneration(), log.AppliedState().AppliedIndex, gen, applied)
+				t.Fatalf("after commit %d the log has generation %d and applied index %d, want %d and %d",
+					n, log.KeyGeneration(), log.AppliedState().AppliedIndex, gen, applied)
 			}
 			newRaftCore(t, log)
 			v := viewOf(t, kv)
@@ -399,7 +423,8 @@ func TestSnapshotInstallIsAtomic(t *testing.T) {
 			must(t, v.Close())
 		}
 		if len(list.commits) != activation+2 || activation < 20 {
-			t.Fatalf("recorded %d commits, %d of them before the snapshot's activation, want at least 20 before and exactly 2 more", len(list.commits), activation)
+			t.Fatalf("recorded %d commits, %d of them before the snapshot's activation, "+
+				"want at least 20 before and exactly 2 more", len(list.commits), activation)
 		}
 		must(t, kv.Close())
 	})
@@ -420,7 +445,8 @@ func FuzzSnapshotStaging(f *testing.F) {
 			err = staging.AddChunk(b, data[cut:], true)
 		}
 		if (err == nil) != staging.IsComplete() {
-			t.Fatalf("IsComplete() = %v after the last AddChunk() returned %v, want %v", staging.IsComplete(), err, err == nil)
+			t.Fatalf("IsComplete() = %v after the last AddChunk() returned %v, want %v",
+				staging.IsComplete(), err, err == nil)
 		}
 		lo, hi := newerGenerationsRange(testGroup, 1)
 		for _, op := range b.Ops() {

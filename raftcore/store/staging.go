@@ -154,7 +154,8 @@ func parseSnapshotRecord(data []byte) (suffix, value []byte, n int, err error) {
 func parseLengthPrefixed(data []byte, bytesMax uint64) (field []byte, n int, err error) {
 	size, n := binary.Uvarint(data)
 	if n < 0 || n > 0 && size > bytesMax {
-		return nil, 0, snapshotContentError("a key or value in the snapshot has %d bytes, but the limit is %d", size, bytesMax)
+		return nil, 0, snapshotContentError("a key or value in the snapshot has %d bytes, but the limit is %d",
+			size, bytesMax)
 	}
 	if n == 0 || uint64(len(data)-n) < size {
 		return nil, 0, nil
@@ -166,10 +167,12 @@ func parseLengthPrefixed(data []byte, bytesMax uint64) (field []byte, n int, err
 // addRecord validates one record against the previous ones and adds it to b.
 func (s *StagedSnapshot) addRecord(b *Batch, suffix, value []byte) error {
 	if len(suffix) == 0 || string(suffix) <= string(s.lastKeySuffix) {
-		return snapshotContentError("snapshot keys are not in ascending order: key %x follows key %x", suffix, s.lastKeySuffix)
+		return snapshotContentError("snapshot keys are not in ascending order: key %x follows key %x",
+			suffix, s.lastKeySuffix)
 	}
 	if (suffix[0] == keyKindAppliedState) != (s.lastKeySuffix == nil) {
-		return snapshotContentError("snapshot key %x is out of place: a snapshot must start with exactly one header record (applied index and membership)", suffix)
+		return snapshotContentError("snapshot key %x is out of place: "+
+			"a snapshot must start with exactly one header record (applied index and membership)", suffix)
 	}
 	var err error
 	switch suffix[0] {
@@ -200,12 +203,16 @@ func (s *StagedSnapshot) validateAppliedState(suffix, value []byte) error {
 		return snapshotContentError("the snapshot's header record has the invalid key %x", suffix)
 	}
 	if at := (raftcore.Position{Index: state.AppliedIndex, Term: state.AppliedTerm}); at != s.position {
-		return snapshotContentError("the snapshot's last applied Raft entry is %+v, but the leader announced %+v", at, s.position)
+		return snapshotContentError("the snapshot's last applied Raft entry is %+v, but the leader announced %+v",
+			at, s.position)
 	}
 	if err := s.confState.Equivalent(state.ConfState); err != nil {
-		return snapshotContentError("the Raft group membership in the snapshot differs from the membership that the leader announced: %v", err)
+		return snapshotContentError(
+			"the Raft group membership in the snapshot differs from the membership that the leader announced: %v", err)
 	}
-	for _, ids := range [...][]uint64{state.ConfState.GetVoters(), state.ConfState.GetLearners(), state.ConfState.GetVotersOutgoing()} {
+	for _, ids := range [...][]uint64{
+		state.ConfState.GetVoters(), state.ConfState.GetLearners(), state.ConfState.GetVotersOutgoing(),
+	} {
 		for _, id := range ids {
 			if state.Members[raftcore.ReplicaID(id)] == 0 {
 				return snapshotContentError("the snapshot does not name the node that hosts replica %d", id)
@@ -225,7 +232,9 @@ func (s *StagedSnapshot) validateEntry(suffix, value []byte) error {
 	i := raftcore.Index(binary.BigEndian.Uint64(suffix[1:]))
 	isHeld := i <= s.appliedState.LastTruncated.Index && s.appliedState.mayKeepTruncatedEntries()
 	if !isHeld && (i != s.nextEntryIndex || i > s.position.Index) {
-		return snapshotContentError("the snapshot contains Raft entry %d, but the next expected index is %d and the last allowed index is %d", i, s.nextEntryIndex, s.position.Index)
+		return snapshotContentError(
+			"the snapshot contains Raft entry %d, but the next expected index is %d and the last "+
+				"allowed index is %d", i, s.nextEntryIndex, s.position.Index)
 	}
 	_, term, _, err := parseStoredEntry(value)
 	if err != nil {
@@ -235,7 +244,8 @@ func (s *StagedSnapshot) validateEntry(suffix, value []byte) error {
 		return nil
 	}
 	if term < s.lastTerm || term > s.position.Term {
-		return snapshotContentError("Raft entry %d in the snapshot has term %d, outside the expected range %d to %d", i, term, s.lastTerm, s.position.Term)
+		return snapshotContentError("Raft entry %d in the snapshot has term %d, outside the expected range %d to %d",
+			i, term, s.lastTerm, s.position.Term)
 	}
 	s.nextEntryIndex = i + 1
 	s.lastTerm = term
@@ -251,9 +261,11 @@ func (s *StagedSnapshot) checkComplete() error {
 	case s.nextEntryIndex == 0:
 		return snapshotContentError("the snapshot is missing its header record (applied index and membership)")
 	case s.nextEntryIndex != s.position.Index+1:
-		return snapshotContentError("the snapshot is incomplete: Raft entries %d to %d are missing", s.nextEntryIndex, s.position.Index)
+		return snapshotContentError("the snapshot is incomplete: Raft entries %d to %d are missing",
+			s.nextEntryIndex, s.position.Index)
 	case s.lastTerm != s.position.Term:
-		return snapshotContentError("the last Raft entry in the snapshot has term %d, but the leader announced term %d", s.lastTerm, s.position.Term)
+		return snapshotContentError("the last Raft entry in the snapshot has term %d, but the leader announced term %d",
+			s.lastTerm, s.position.Term)
 	}
 	s.complete = true
 	return nil
@@ -271,7 +283,8 @@ func (s *StagedSnapshot) Position() raftcore.Position { return s.position }
 func (l *Log) activateSnapshot(b *Batch, at raftcore.Position) {
 	s := l.stagedSnapshot
 	if s == nil || !s.complete || s.position != at || at.Index <= l.appliedState.AppliedIndex {
-		panic(fmt.Sprintf("Raft group %d: cannot install the snapshot at log position %+v: it is already applied or was not fully received (received: %+v)", l.group, at, s))
+		panic(fmt.Sprintf("Raft group %d: cannot install the snapshot at log position %+v: "+
+			"it is already applied or was not fully received (received: %+v)", l.group, at, s))
 	}
 	old := generationDataKey(l.group, l.keyGeneration, 0)[:dataKeyBytes-1]
 	identity := StoredReplica{Group: l.group, Replica: l.replica, KeyGeneration: l.keyGeneration + 1}

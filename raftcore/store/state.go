@@ -105,7 +105,11 @@ func appendConfState(v []byte, cs *raftpb.ConfState) []byte {
 
 func decodeState(value []byte) (State, error) {
 	d := newDecoder("applied state", value)
-	s := State{AppliedIndex: raftcore.Index(d.readUvarintUpTo(raftLogIndexMax)), AppliedTerm: d.readUvarint(), AppliedEntriesHash: d.readUint64()}
+	s := State{
+		AppliedIndex:       raftcore.Index(d.readUvarintUpTo(raftLogIndexMax)),
+		AppliedTerm:        d.readUvarint(),
+		AppliedEntriesHash: d.readUint64(),
+	}
 	s.LastTruncated = raftcore.Position{Index: raftcore.Index(d.readUvarint()), Term: d.readUvarint()}
 	s.ConfState = d.readConfState()
 	s.Members = d.readMembers()
@@ -118,7 +122,10 @@ func decodeState(value []byte) (State, error) {
 	if !d.invalid && len(d.remaining) > 0 {
 		s.ClusterVersion = raftcore.Version(d.readUvarintUpTo(math.MaxUint32))
 		if s.ClusterVersion > raftcore.LatestSupportedVersion {
-			return State{}, &raftcore.NewerVersionError{Operation: "reading this Raft group's stored state", RequiredVersion: s.ClusterVersion}
+			return State{}, &raftcore.NewerVersionError{
+				Operation:       "reading this Raft group's stored state",
+				RequiredVersion: s.ClusterVersion,
+			}
 		}
 		s.StateMachineHash = d.readUint64()
 		// encode omits ClusterVersion for versions that predate FeatureStoredClusterVersion.
@@ -129,7 +136,9 @@ func decodeState(value []byte) (State, error) {
 		return State{}, err
 	}
 	if s.LastTruncated.Index > s.AppliedIndex {
-		return State{}, fmt.Errorf("%w: the Raft log was truncated through index %d, which is past the applied index %d", ErrDamaged, s.LastTruncated.Index, s.AppliedIndex)
+		return State{}, fmt.Errorf(
+			"%w: the Raft log was truncated through index %d, which is past the applied index %d",
+			ErrDamaged, s.LastTruncated.Index, s.AppliedIndex)
 	}
 	return s, nil
 }
@@ -174,7 +183,8 @@ func (d *decoder) readReplicaIDs() []uint64 {
 func LoadAppliedState(v View, g raftcore.GroupID, gen uint64) (State, error) {
 	value, err := v.Get(generationDataKey(g, gen, keyKindAppliedState))
 	if errors.Is(err, ErrNotFound) {
-		return State{}, fmt.Errorf("%w: the record that holds the applied index of Raft group %d is missing", ErrDamaged, g)
+		return State{}, fmt.Errorf("%w: the record that holds the applied index of Raft group %d is missing",
+			ErrDamaged, g)
 	}
 	if err != nil {
 		return State{}, err

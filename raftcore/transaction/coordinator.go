@@ -40,7 +40,12 @@ type Coordinator struct {
 // time according to a majority of the replicas' clocks, or 0 if no majority agrees.
 func NewCoordinator(s *CoordinatorState, cfg Config, unixMillis int64) *Coordinator {
 	cfg.Limits = cfg.Limits.withDefaults()
-	c := &Coordinator{cfg: cfg, state: s, activeTxnsByID: map[string]*activeTxnState{}, pendingCommandsByID: map[string]int{}}
+	c := &Coordinator{
+		cfg:                 cfg,
+		state:               s,
+		activeTxnsByID:      map[string]*activeTxnState{},
+		pendingCommandsByID: map[string]int{},
+	}
 	for _, t := range s.All() {
 		if a := c.refreshActiveState(t.GetId()); a != nil && t.GetOpen() != nil {
 			a.deadlineMillis = int64(t.GetTimeoutMs()) - max(0, unixMillis-t.GetOpen().GetStartMs())
@@ -72,7 +77,8 @@ func (c *Coordinator) AdvanceClock(millis int64) {
 		c.sendEndCommands(a)
 		c.recheckWaiters(a)
 		c.proposeConfirmations(a)
-		c.needsRegularTicks = c.needsRegularTicks || c.state.byID[a.id].GetOpen() != nil || a.hasRunningParticipant || len(a.unproposedConfirmations) > 0
+		c.needsRegularTicks = c.needsRegularTicks || c.state.byID[a.id].GetOpen() != nil || a.hasRunningParticipant ||
+			len(a.unproposedConfirmations) > 0
 	}
 	c.activeTxnsInOrder = slices.DeleteFunc(c.activeTxnsInOrder, func(a *activeTxnState) bool {
 		if !allTransactionsFinished(c.state.byID[a.id]) {
@@ -122,7 +128,9 @@ func (c *Coordinator) propose(command *coordinatorv1.TransactionCommand, then fu
 // proposeAndReply proposes a command, and replies with the resulting producer ID and epoch. If
 // awaitParticipants is set, it first waits until the participants have confirmed all ended
 // transactions.
-func (c *Coordinator) proposeAndReply(command *coordinatorv1.TransactionCommand, awaitParticipants bool, reply func(Producer, error)) {
+func (c *Coordinator) proposeAndReply(
+	command *coordinatorv1.TransactionCommand, awaitParticipants bool, reply func(Producer, error),
+) {
 	c.propose(command, func(r CommandResult, err error) {
 		finish := func(err error) {
 			if err != nil {
@@ -161,8 +169,12 @@ func (c *Coordinator) addParticipants(id string, p *coordinatorv1.ProducerIdenti
 	})
 }
 
-func (c *Coordinator) proposeAddParticipants(id string, p *coordinatorv1.ProducerIdentity, groups []uint64, then func(error)) {
-	op := &coordinatorv1.TransactionCommand_Add_{Add: &coordinatorv1.TransactionCommand_Add{Producer: p, Participants: groups}}
+func (c *Coordinator) proposeAddParticipants(
+	id string, p *coordinatorv1.ProducerIdentity, groups []uint64, then func(error),
+) {
+	op := &coordinatorv1.TransactionCommand_Add_{
+		Add: &coordinatorv1.TransactionCommand_Add{Producer: p, Participants: groups},
+	}
 	c.propose(&coordinatorv1.TransactionCommand{Id: id, Operation: op}, func(_ CommandResult, err error) { then(err) })
 }
 
@@ -193,7 +205,8 @@ func (c *Coordinator) checkLimits(id string, p *coordinatorv1.ProducerIdentity, 
 
 func (c *Coordinator) abortIfTimedOut(a *activeTxnState) {
 	t := c.state.byID[a.id]
-	if t.GetOpen() == nil || compareTxnNumbers(t.GetOpen().GetNumber(), a.deadlineTxnNumber) != 0 || c.nowMillis <= a.deadlineMillis || a.isAborting {
+	if t.GetOpen() == nil || compareTxnNumbers(t.GetOpen().GetNumber(), a.deadlineTxnNumber) != 0 ||
+		c.nowMillis <= a.deadlineMillis || a.isAborting {
 		return
 	}
 	a.isAborting = true
@@ -319,11 +332,19 @@ func (c *Coordinator) respondToBegin(to Address, r *coordinatorv1.TransactionMes
 	case isDefinite && code != ErrPreviousTxnStillEnding:
 		response.Error = uint32(code)
 	case err == nil && openTxnHasParticipant(t, r.GetProducer(), uint64(to.Group)):
-		response.Begin = &coordinatorv1.ParticipantCommand{Id: t.GetId(), Producer: r.GetProducer(), Number: t.GetOpen().GetNumber(), TimeoutMs: t.GetTimeoutMs()}
+		response.Begin = &coordinatorv1.ParticipantCommand{
+			Id:        t.GetId(),
+			Producer:  r.GetProducer(),
+			Number:    t.GetOpen().GetNumber(),
+			TimeoutMs: t.GetTimeoutMs(),
+		}
 	default:
 		return
 	}
-	c.cfg.Cluster.Respond(to, &coordinatorv1.TransactionMessage{FromGroup: uint64(c.cfg.Group), Message: &coordinatorv1.TransactionMessage_BeginResponse_{BeginResponse: response}})
+	c.cfg.Cluster.Respond(to, &coordinatorv1.TransactionMessage{
+		FromGroup: uint64(c.cfg.Group),
+		Message:   &coordinatorv1.TransactionMessage_BeginResponse_{BeginResponse: response},
+	})
 }
 
 // abortIfOrphaned handles a participant's request to check a transaction that is open at that
@@ -332,11 +353,18 @@ func (c *Coordinator) respondToBegin(to Address, r *coordinatorv1.TransactionMes
 func (c *Coordinator) abortIfOrphaned(participant Address, begin *coordinatorv1.ParticipantCommand) {
 	t := c.state.byID[begin.GetId()]
 	includesParticipant := func(known *coordinatorv1.Transaction) bool {
-		return compareTxnNumbers(known.GetNumber(), begin.GetNumber()) == 0 && containsSorted(known.GetParticipants(), uint64(participant.Group))
+		return compareTxnNumbers(known.GetNumber(), begin.GetNumber()) == 0 &&
+			containsSorted(known.GetParticipants(), uint64(participant.Group))
 	}
 	if includesParticipant(t.GetOpen()) || slices.ContainsFunc(t.GetEnding(), includesParticipant) {
 		return
 	}
-	end := &coordinatorv1.ParticipantCommand{Id: begin.GetId(), Producer: begin.GetProducer(), Number: begin.GetNumber(), Result: ForcedAbort, Orphaned: true}
+	end := &coordinatorv1.ParticipantCommand{
+		Id:       begin.GetId(),
+		Producer: begin.GetProducer(),
+		Number:   begin.GetNumber(),
+		Result:   ForcedAbort,
+		Orphaned: true,
+	}
 	c.cfg.Cluster.Respond(participant, c.newEndRequest(end))
 }

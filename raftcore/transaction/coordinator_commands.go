@@ -24,7 +24,9 @@ type txnStateUpdate struct {
 
 func (u *txnStateUpdate) applyConfirmations() {
 	for _, c := range u.command.GetConfirmations() {
-		i := slices.IndexFunc(u.GetEnding(), func(t *coordinatorv1.Transaction) bool { return compareTxnNumbers(t.GetNumber(), c.GetNumber()) == 0 })
+		i := slices.IndexFunc(u.GetEnding(), func(t *coordinatorv1.Transaction) bool {
+			return compareTxnNumbers(t.GetNumber(), c.GetNumber()) == 0
+		})
 		if i < 0 {
 			continue
 		}
@@ -75,7 +77,11 @@ func (u *txnStateUpdate) applyInit(c *coordinatorv1.TransactionCommand_Init) err
 			return ErrNeedsProducerID
 		}
 		p := &coordinatorv1.ProducerIdentity{Id: u.command.GetSpareProducerId()}
-		u.TransactionalState = &coordinatorv1.TransactionalState{Id: u.command.GetId(), Producer: p, TimeoutMs: c.GetTimeoutMs()}
+		u.TransactionalState = &coordinatorv1.TransactionalState{
+			Id:        u.command.GetId(),
+			Producer:  p,
+			TimeoutMs: c.GetTimeoutMs(),
+		}
 		u.isChanged = true
 		return nil
 	}
@@ -133,7 +139,9 @@ func (u *txnStateUpdate) applyAddParticipants(c *coordinatorv1.TransactionComman
 	if err := u.checkProducer(c.GetProducer()); err != nil {
 		return err
 	}
-	added := slices.DeleteFunc(slices.Clone(c.GetParticipants()), func(g uint64) bool { return containsSorted(u.GetOpen().GetParticipants(), g) })
+	added := slices.DeleteFunc(slices.Clone(c.GetParticipants()), func(g uint64) bool {
+		return containsSorted(u.GetOpen().GetParticipants(), g)
+	})
 	if len(added) == 0 {
 		return nil
 	}
@@ -142,7 +150,11 @@ func (u *txnStateUpdate) applyAddParticipants(c *coordinatorv1.TransactionComman
 	}
 	if u.GetOpen() == nil {
 		u.Sequence++
-		u.Open = &coordinatorv1.Transaction{Number: &coordinatorv1.TransactionNumber{Term: u.term, Sequence: u.GetSequence()}, Producer: u.GetProducer(), StartMs: u.nowMillis}
+		u.Open = &coordinatorv1.Transaction{
+			Number:   &coordinatorv1.TransactionNumber{Term: u.term, Sequence: u.GetSequence()},
+			Producer: u.GetProducer(),
+			StartMs:  u.nowMillis,
+		}
 	}
 	all := append(u.Open.Participants, added...)
 	slices.Sort(all)

@@ -69,7 +69,11 @@ func (c *Coordinator) refreshActiveState(id string) *activeTxnState {
 	}
 	c.needsRegularTicks = true
 	if a == nil {
-		a = &activeTxnState{id: id, unconfirmedEndCommands: map[uint64][]*pendingEndCommand{}, waiters: map[uint64][]confirmationWaiter{}}
+		a = &activeTxnState{
+			id:                     id,
+			unconfirmedEndCommands: map[uint64][]*pendingEndCommand{},
+			waiters:                map[uint64][]confirmationWaiter{},
+		}
 		c.activeTxnsByID[id] = a
 		c.activeTxnsInOrder = append(c.activeTxnsInOrder, a)
 	}
@@ -89,7 +93,12 @@ func (c *Coordinator) refreshActiveState(id string) *activeTxnState {
 		}
 		a.lastEndedTxnNumber = e.GetNumber()
 		hasNewEnds = true
-		command := &coordinatorv1.ParticipantCommand{Id: id, Producer: e.GetProducer(), Number: e.GetNumber(), Result: e.GetResult()}
+		command := &coordinatorv1.ParticipantCommand{
+			Id:       id,
+			Producer: e.GetProducer(),
+			Number:   e.GetNumber(),
+			Result:   e.GetResult(),
+		}
 		for _, g := range e.GetParticipants() {
 			a.unconfirmedEndCommands[g] = append(a.unconfirmedEndCommands[g], &pendingEndCommand{command: command})
 		}
@@ -125,7 +134,10 @@ func (c *Coordinator) sendOldestEndCommand(a *activeTxnState, g uint64) {
 }
 
 func (c *Coordinator) newEndRequest(end *coordinatorv1.ParticipantCommand) *coordinatorv1.TransactionMessage {
-	return &coordinatorv1.TransactionMessage{FromGroup: uint64(c.cfg.Group), Message: &coordinatorv1.TransactionMessage_EndRequest{EndRequest: end}}
+	return &coordinatorv1.TransactionMessage{
+		FromGroup: uint64(c.cfg.Group),
+		Message:   &coordinatorv1.TransactionMessage_EndRequest{EndRequest: end},
+	}
 }
 
 // recordConfirmation records that Raft group g, a participant of a transaction, has stored that
@@ -136,7 +148,8 @@ func (c *Coordinator) recordConfirmation(end *coordinatorv1.ParticipantCommand, 
 		return
 	}
 	oldest := a.unconfirmedEndCommands[g][0].command
-	if compareTxnNumbers(oldest.GetNumber(), end.GetNumber()) != 0 || !isSameProducer(oldest.GetProducer(), end.GetProducer()) {
+	if compareTxnNumbers(oldest.GetNumber(), end.GetNumber()) != 0 ||
+		!isSameProducer(oldest.GetProducer(), end.GetProducer()) {
 		return
 	}
 	a.confirmOldestEndCommand(g)
@@ -158,7 +171,8 @@ func (a *activeTxnState) confirmOldestEndCommand(g uint64) {
 	})
 	if i < 0 {
 		i = len(a.unproposedConfirmations)
-		a.unproposedConfirmations = append(a.unproposedConfirmations, &coordinatorv1.TransactionCommand_Confirmation{Number: number})
+		a.unproposedConfirmations = append(a.unproposedConfirmations,
+			&coordinatorv1.TransactionCommand_Confirmation{Number: number})
 	}
 	a.unproposedConfirmations[i].Participants = append(a.unproposedConfirmations[i].Participants, g)
 }
@@ -168,7 +182,8 @@ func (a *activeTxnState) confirmOldestEndCommand(g uint64) {
 // although a transaction can have thousands of commands in flight. The receiver may be nil.
 func (a *activeTxnState) takeConfirmations() (taken []*coordinatorv1.TransactionCommand_Confirmation) {
 	if a != nil {
-		taken, a.unproposedConfirmations, a.proposedConfirmations = a.unproposedConfirmations, nil, append(a.proposedConfirmations, a.unproposedConfirmations...)
+		taken, a.unproposedConfirmations, a.proposedConfirmations =
+			a.unproposedConfirmations, nil, append(a.proposedConfirmations, a.unproposedConfirmations...)
 	}
 	return taken
 }
@@ -176,11 +191,14 @@ func (a *activeTxnState) takeConfirmations() (taken []*coordinatorv1.Transaction
 // settleProposedConfirmations handles the result of a Raft proposal that carried participants'
 // confirmations of a commit or abort. If the proposal may not have been applied, it queues those
 // confirmations to be proposed again.
-func (a *activeTxnState) settleProposedConfirmations(taken []*coordinatorv1.TransactionCommand_Confirmation, err error) {
+func (a *activeTxnState) settleProposedConfirmations(
+	taken []*coordinatorv1.TransactionCommand_Confirmation, err error,
+) {
 	if len(taken) == 0 {
 		return
 	}
-	a.proposedConfirmations = slices.DeleteFunc(a.proposedConfirmations, func(c *coordinatorv1.TransactionCommand_Confirmation) bool { return slices.Contains(taken, c) })
+	a.proposedConfirmations = slices.DeleteFunc(a.proposedConfirmations,
+		func(c *coordinatorv1.TransactionCommand_Confirmation) bool { return slices.Contains(taken, c) })
 	if _, wasApplied := errors.AsType[Error](err); err != nil && !wasApplied {
 		a.unproposedConfirmations = append(a.unproposedConfirmations, taken...)
 	}
@@ -203,7 +221,12 @@ func (c *Coordinator) withConfirmationsApplied(t *coordinatorv1.TransactionalSta
 	if a == nil || len(a.unproposedConfirmations)+len(a.proposedConfirmations) == 0 {
 		return t
 	}
-	u := txnStateUpdate{TransactionalState: proto.CloneOf(t), command: &coordinatorv1.TransactionCommand{Confirmations: slices.Concat(a.proposedConfirmations, a.unproposedConfirmations)}}
+	u := txnStateUpdate{
+		TransactionalState: proto.CloneOf(t),
+		command: &coordinatorv1.TransactionCommand{
+			Confirmations: slices.Concat(a.proposedConfirmations, a.unproposedConfirmations),
+		},
+	}
 	u.applyConfirmations()
 	return u.TransactionalState
 }
@@ -223,7 +246,11 @@ func (c *Coordinator) awaitConfirmations(id string, groups []uint64, then func(e
 		then(nil)
 		return
 	}
-	w := confirmationWaiter{remainingParticipants: groups, deadlineMillis: c.nowMillis + c.cfg.Limits.EndWaitMillis, onDone: then}
+	w := confirmationWaiter{
+		remainingParticipants: groups,
+		deadlineMillis:        c.nowMillis + c.cfg.Limits.EndWaitMillis,
+		onDone:                then,
+	}
 	if groups == nil {
 		w.remainingParticipants = slices.Sorted(maps.Keys(a.unconfirmedEndCommands))
 		w.skipsDeletedTopics = true
@@ -236,7 +263,8 @@ func (c *Coordinator) awaitConfirmations(id string, groups []uint64, then func(e
 // Otherwise w waits for the next participant that has not confirmed.
 func (c *Coordinator) completeOrRequeueWaiter(a *activeTxnState, w confirmationWaiter) {
 	next := slices.IndexFunc(w.remainingParticipants, func(g uint64) bool {
-		return len(a.unconfirmedEndCommands[g]) > 0 && (!w.skipsDeletedTopics || c.cfg.Cluster.GroupStatus(raftcore.GroupID(g)) == GroupRunning)
+		return len(a.unconfirmedEndCommands[g]) > 0 &&
+			(!w.skipsDeletedTopics || c.cfg.Cluster.GroupStatus(raftcore.GroupID(g)) == GroupRunning)
 	})
 	switch {
 	case c.shutdownErr == nil && next < 0:

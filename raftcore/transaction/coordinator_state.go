@@ -37,7 +37,9 @@ func (s *CoordinatorState) key(id string) []byte { return append(slices.Clip(s.k
 // All returns the states of all transactional IDs, ordered by ID. They must not be modified, and
 // are valid until the next command is applied.
 func (s *CoordinatorState) All() []*coordinatorv1.TransactionalState {
-	return slices.SortedFunc(maps.Values(s.byID), func(a, b *coordinatorv1.TransactionalState) int { return cmp.Compare(a.GetId(), b.GetId()) })
+	return slices.SortedFunc(maps.Values(s.byID), func(a, b *coordinatorv1.TransactionalState) int {
+		return cmp.Compare(a.GetId(), b.GetId())
+	})
 }
 
 // Flush adds the store writes for the commands applied so far to b. Call it once at the end of each
@@ -67,7 +69,8 @@ type CommandResult struct {
 // Apply applies one command. term and nowMillis are the term and time of the command's Raft entry.
 // The outcome's Value is a CommandResult or an Error.
 func (s *CoordinatorState) Apply(c *coordinatorv1.TransactionCommand, term uint64, nowMillis int64) raftcore.Outcome {
-	if !IsValidID(c.GetId()) || c.GetSpareProducerId() < 0 || c.GetEpochLimit() < 0 || c.GetEpochLimit() > epochLimitDefault {
+	if !IsValidID(c.GetId()) || c.GetSpareProducerId() < 0 || c.GetEpochLimit() < 0 ||
+		c.GetEpochLimit() > epochLimitDefault {
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
 	}
 	u := txnStateUpdate{TransactionalState: s.byID[c.GetId()], command: c, term: term, nowMillis: nowMillis}
@@ -134,7 +137,9 @@ func containsSorted(groups []uint64, g uint64) bool {
 
 // checkCurrentProducer returns nil if p is the current producer of a transactional ID and p's epoch
 // is below epochLimit. t is the state of the transactional ID, or nil if the ID does not exist.
-func checkCurrentProducer(t *coordinatorv1.TransactionalState, p *coordinatorv1.ProducerIdentity, epochLimit int32) error {
+func checkCurrentProducer(
+	t *coordinatorv1.TransactionalState, p *coordinatorv1.ProducerIdentity, epochLimit int32,
+) error {
 	switch {
 	case isSameProducer(t.GetProducer(), p) && p.GetEpoch() < cmp.Or(epochLimit, epochLimitDefault):
 		return nil

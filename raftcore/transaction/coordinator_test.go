@@ -24,7 +24,8 @@ func TestCommitAndAbortInProtocolV1(t *testing.T) {
 	f.wantTxnResults(groupB, "")
 	f.advanceClock(100)
 	f.advanceClock(100)
-	if f.coordinator.NeedsTicks() || !allTransactionsFinished(f.coordinator.state.byID[testTransactionalID]) || f.counters.Committed.Load() != 1 || f.counters.Aborted.Load() != 1 {
+	if f.coordinator.NeedsTicks() || !allTransactionsFinished(f.coordinator.state.byID[testTransactionalID]) ||
+		f.counters.Committed.Load() != 1 || f.counters.Aborted.Load() != 1 {
 		t.Errorf("want an idle coordinator with one commit and one abort, got the state %v", f.coordinator.state.All())
 	}
 }
@@ -63,7 +64,8 @@ func TestInitFencesPreviousProducer(t *testing.T) {
 	next := f.wantReplyError(f.initTransactionalID(testTransactionalID, current), nil)
 	again := f.wantReplyError(f.initTransactionalID(testTransactionalID, current), nil)
 	if old.Epoch != 0 || next != (Producer{old.ID, 2}) || again != next {
-		t.Errorf("InitProducerId returned %v first, %v on an epoch bump and %v on its retry, want one ID with epochs 0, 2 and 2", old, next, again)
+		t.Errorf("InitProducerId returned %v first, %v on an epoch bump and %v on its retry, "+
+			"want one ID with epochs 0, 2 and 2", old, next, again)
 	}
 }
 
@@ -82,8 +84,10 @@ func TestTimeoutAbortsAndRaisesEpoch(t *testing.T) {
 	f.wantReplyError(f.endTransaction(p, commitV1), ErrFenced)
 	f.wantReplyError(f.endTransaction(p, commitV2), ErrAbortedByCoordinator)
 	next := f.wantReplyError(f.endTransaction(p, abortV2), nil)
-	if next.Epoch != p.Epoch+1 || f.wantReplyError(f.initTransactionalID(testTransactionalID, p), nil) != next || f.counters.TimedOut.Load() != 1 {
-		t.Errorf("abort by timed-out producer %v = %v with %d timeouts counted, want the next epoch, also from InitProducerId, and 1 timeout", p, next, f.counters.TimedOut.Load())
+	if next.Epoch != p.Epoch+1 || f.wantReplyError(f.initTransactionalID(testTransactionalID, p), nil) != next ||
+		f.counters.TimedOut.Load() != 1 {
+		t.Errorf("abort by timed-out producer %v = %v with %d timeouts counted, want the next epoch, "+
+			"also from InitProducerId, and 1 timeout", p, next, f.counters.TimedOut.Load())
 	}
 }
 
@@ -170,7 +174,8 @@ func TestTxnResultIsKeptForDeletedTopic(t *testing.T) {
 	f.advanceClock(100)
 	f.wantTxnResults(groupA, "C")
 	if !allTransactionsFinished(f.coordinator.state.byID[testTransactionalID]) {
-		t.Errorf("coordinator state after undeleting one participant and purging the other = %v, want all transactions finished", f.coordinator.state.All())
+		t.Errorf("coordinator state after undeleting one participant and purging the other = %v, "+
+			"want all transactions finished", f.coordinator.state.All())
 	}
 }
 
@@ -203,7 +208,8 @@ func TestCommandsGrowLinearlyWithParticipants(t *testing.T) {
 	}
 	f.wantTxnResults(groupA+participants-1, "CC")
 	if f.commandBytes > 30*participants {
-		t.Errorf("Raft commands for %d participants total %d bytes, want at most %d", participants, f.commandBytes, 30*participants)
+		t.Errorf("Raft commands for %d participants total %d bytes, want at most %d",
+			participants, f.commandBytes, 30*participants)
 	}
 }
 
@@ -267,7 +273,9 @@ func TestExpireIDsKeepsIDsInUse(t *testing.T) {
 func TestOperatorAbortsTransaction(t *testing.T) {
 	f := newFixture(t, Limits{})
 	abort := func(id string, p Producer) *capturedReply {
-		return f.sendCoordinatorRequest(func(r *capturedReply) Request { return &AbortRequest{ID: id, Producer: p, Reply: r.setError} })
+		return f.sendCoordinatorRequest(func(r *capturedReply) Request {
+			return &AbortRequest{ID: id, Producer: p, Reply: r.setError}
+		})
 	}
 	p := f.newProducer()
 	f.wantReplyError(abort("unknown", NoProducer), ErrUnknownID)
@@ -278,10 +286,13 @@ func TestOperatorAbortsTransaction(t *testing.T) {
 	f.wantTxnResults(groupA, "A")
 	var states []*coordinatorv1.TransactionalState
 	f.wantReplyError(f.sendCoordinatorRequest(func(r *capturedReply) Request {
-		return &DescribeRequest{IDs: []string{"unknown", testTransactionalID}, Reply: func(s []*coordinatorv1.TransactionalState, err error) {
-			states = s
-			r.err = err
-		}}
+		return &DescribeRequest{
+			IDs: []string{"unknown", testTransactionalID},
+			Reply: func(s []*coordinatorv1.TransactionalState, err error) {
+				states = s
+				r.err = err
+			},
+		}
 	}), nil)
 	if len(states) != 1 || !allTransactionsFinished(states[0]) || states[0].GetLastResult() != ForcedAbort {
 		t.Errorf("Describe after an operator abort = %v, want one finished forced abort", states)

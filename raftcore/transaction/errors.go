@@ -50,7 +50,8 @@ const (
 )
 
 var errorMessages = map[Error]string{
-	ErrFenced:                 "the producer is fenced: another producer has started with the same transactional ID, or the transaction has timed out or was aborted by an operator",
+	ErrFenced: "the producer is fenced: another producer has started with the same transactional ID, " +
+		"or the transaction has timed out or was aborted by an operator",
 	ErrUnknownProducer:        "the producer ID is not assigned to the transactional ID, which may have expired",
 	ErrInvalidState:           "the request is not valid in the current state of the transaction",
 	ErrInvalidID:              fmt.Sprintf("a transactional ID must be 1 to %d bytes of UTF-8", IDBytesMax),
@@ -64,7 +65,8 @@ var errorMessages = map[Error]string{
 	ErrTransactionNotOpen:     "the transaction's coordinator has not confirmed that the transaction is open",
 	ErrTooManyIDs:             "the coordinator has reached the maximum number of transactional IDs",
 	ErrTooManyOpenTxns:        "the coordinator has reached the maximum number of open transactions",
-	ErrNotEnabled:             "transactions require cluster version 8; finish the upgrade with: mrctl cluster finalize",
+	ErrNotEnabled: "transactions require cluster version 8; finish the upgrade with: " +
+		"mrctl cluster finalize",
 }
 
 func (e Error) Error() string {

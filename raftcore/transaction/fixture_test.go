@@ -56,8 +56,17 @@ type fixture struct {
 }
 
 func newFixture(t testing.TB, l Limits) *fixture {
-	f := &fixture{t: t, kv: store.NewMem(), limits: l, nowMillis: 1_000_000, nextSpareProducerID: 100, participants: map[raftcore.GroupID]*Participant{},
-		groupStatuses: map[raftcore.GroupID]GroupStatus{}, isUnreachable: map[raftcore.GroupID]bool{}, txnResultsByGroup: map[raftcore.GroupID]string{}}
+	f := &fixture{
+		t:                   t,
+		kv:                  store.NewMem(),
+		limits:              l,
+		nowMillis:           1_000_000,
+		nextSpareProducerID: 100,
+		participants:        map[raftcore.GroupID]*Participant{},
+		groupStatuses:       map[raftcore.GroupID]GroupStatus{},
+		isUnreachable:       map[raftcore.GroupID]bool{},
+		txnResultsByGroup:   map[raftcore.GroupID]string{},
+	}
 	f.restartCoordinator()
 	return f
 }
@@ -85,7 +94,8 @@ func (f *fixture) restartCoordinator() {
 	if f.coordinator != nil {
 		f.coordinator.Shutdown(errDeposed)
 	}
-	f.coordinator = NewCoordinator(must(loadStoredState(f, LoadCoordinatorState, coordinatorPrefix)), f.config(coordinatorGroup), f.nowMillis)
+	f.coordinator = NewCoordinator(must(loadStoredState(f, LoadCoordinatorState, coordinatorPrefix)),
+		f.config(coordinatorGroup), f.nowMillis)
 }
 
 func participantPrefix(g raftcore.GroupID) []byte {
@@ -96,7 +106,8 @@ func participantPrefix(g raftcore.GroupID) []byte {
 // restart, delete the entry from f.participants.
 func (f *fixture) participant(g raftcore.GroupID) *Participant {
 	if f.participants[g] == nil {
-		f.participants[g] = NewParticipant(must(loadStoredState(f, LoadParticipantState, participantPrefix(g))), f.config(g))
+		f.participants[g] = NewParticipant(must(loadStoredState(f, LoadParticipantState, participantPrefix(g))),
+			f.config(g))
 	}
 	return f.participants[g]
 }
@@ -147,7 +158,8 @@ func (f *fixture) wantReplyError(r *capturedReply, err error) Producer {
 func (f *fixture) wantTxnResults(g raftcore.GroupID, want string) {
 	f.t.Helper()
 	if f.txnResultsByGroup[g] != want {
-		f.t.Fatalf("transaction results on participant %d = %q, want %q (C: committed, A: aborted)", g, f.txnResultsByGroup[g], want)
+		f.t.Fatalf("transaction results on participant %d = %q, want %q (C: committed, A: aborted)",
+			g, f.txnResultsByGroup[g], want)
 	}
 }
 
@@ -158,7 +170,13 @@ func (f *fixture) newSpareProducerID() *int64 {
 
 func (f *fixture) initTransactionalID(id string, p Producer) *capturedReply {
 	return f.sendCoordinatorRequest(func(r *capturedReply) Request {
-		return &InitRequest{ID: id, TimeoutMillis: testTimeoutMillis, Producer: p, SpareProducerID: f.newSpareProducerID(), Reply: r.set}
+		return &InitRequest{
+			ID:              id,
+			TimeoutMillis:   testTimeoutMillis,
+			Producer:        p,
+			SpareProducerID: f.newSpareProducerID(),
+			Reply:           r.set,
+		}
 	})
 }
 
@@ -177,7 +195,8 @@ func (f *fixture) addParticipants(p Producer, groups ...raftcore.GroupID) *captu
 // producer, a spare producer ID and the reply callback.
 func (f *fixture) endTransaction(p Producer, request EndRequest) *capturedReply {
 	return f.sendCoordinatorRequest(func(r *capturedReply) Request {
-		request.ID, request.Producer, request.SpareProducerID, request.Reply = testTransactionalID, p, f.newSpareProducerID(), r.set
+		request.ID, request.Producer, request.SpareProducerID, request.Reply =
+			testTransactionalID, p, f.newSpareProducerID(), r.set
 		return &request
 	})
 }
@@ -236,7 +255,9 @@ func propose[T any](h *fakeRaftGroup, apply func(*store.Batch) raftcore.Outcome,
 	})
 }
 
-func (h *fakeRaftGroup) ProposeCoordinatorCommand(c *coordinatorv1.TransactionCommand, then func(CommandResult, error)) {
+func (h *fakeRaftGroup) ProposeCoordinatorCommand(
+	c *coordinatorv1.TransactionCommand, then func(CommandResult, error),
+) {
 	c = proto.CloneOf(c)
 	h.commandBytes += proto.Size(c)
 	propose(h, func(b *store.Batch) raftcore.Outcome {

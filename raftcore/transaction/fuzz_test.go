@@ -30,13 +30,16 @@ func equalMessages[M proto.Message](a, b []M) bool {
 
 // checkStoredState checks that the store holds the state that is in memory.
 func (f *fixture) checkStoredState() {
-	if stored := must(loadStoredState(f, LoadCoordinatorState, coordinatorPrefix)); !equalMessages(stored.All(), f.coordinator.state.All()) || stored.openTxnCount != f.coordinator.state.openTxnCount {
-		f.t.Fatalf("stored coordinator state = %v (%d open), want %v (%d open) as in memory", stored.All(), stored.openTxnCount, f.coordinator.state.All(), f.coordinator.state.openTxnCount)
+	if stored := must(loadStoredState(f, LoadCoordinatorState, coordinatorPrefix)); !equalMessages(stored.All(),
+		f.coordinator.state.All()) || stored.openTxnCount != f.coordinator.state.openTxnCount {
+		f.t.Fatalf("stored coordinator state = %v (%d open), want %v (%d open) as in memory",
+			stored.All(), stored.openTxnCount, f.coordinator.state.All(), f.coordinator.state.openTxnCount)
 	}
 	for g, p := range f.participants { // the order does not matter
 		stored := must(loadStoredState(f, LoadParticipantState, participantPrefix(g)))
 		if !equalMessages(stored.AllOpen(), p.state.AllOpen()) || stored.endedTxns.Len() != p.state.endedTxns.Len() {
-			f.t.Fatalf("stored state of participant %d = %v (%d ended), want %v (%d ended) as in memory", g, stored.AllOpen(), stored.endedTxns.Len(), p.state.AllOpen(), p.state.endedTxns.Len())
+			f.t.Fatalf("stored state of participant %d = %v (%d ended), want %v (%d ended) as in memory",
+				g, stored.AllOpen(), stored.endedTxns.Len(), p.state.AllOpen(), p.state.endedTxns.Len())
 		}
 	}
 }
@@ -44,11 +47,28 @@ func (f *fixture) checkStoredState() {
 // FuzzMessage checks that no message from a peer causes a panic or a state that cannot be loaded.
 func FuzzMessage(f *testing.F) {
 	end := participantCommand(101, 1, Committed)
-	request := &coordinatorv1.TransactionMessage_BeginRequest{Id: testTransactionalID, Producer: end.GetProducer(), Add: true, Term: 3, RequestId: 1}
+	request := &coordinatorv1.TransactionMessage_BeginRequest{
+		Id:        testTransactionalID,
+		Producer:  end.GetProducer(),
+		Add:       true,
+		Term:      3,
+		RequestId: 1,
+	}
 	for _, m := range []*coordinatorv1.TransactionMessage{
 		{Message: &coordinatorv1.TransactionMessage_BeginRequest_{BeginRequest: request}},
-		{Message: &coordinatorv1.TransactionMessage_BeginResponse_{BeginResponse: &coordinatorv1.TransactionMessage_BeginResponse{Request: request, Begin: participantCommand(101, 1, NotEnded)}}},
-		{Message: &coordinatorv1.TransactionMessage_BeginResponse_{BeginResponse: &coordinatorv1.TransactionMessage_BeginResponse{Request: request, Error: 99}}},
+		{
+			Message: &coordinatorv1.TransactionMessage_BeginResponse_{
+				BeginResponse: &coordinatorv1.TransactionMessage_BeginResponse{
+					Request: request,
+					Begin:   participantCommand(101, 1, NotEnded),
+				},
+			},
+		},
+		{
+			Message: &coordinatorv1.TransactionMessage_BeginResponse_{
+				BeginResponse: &coordinatorv1.TransactionMessage_BeginResponse{Request: request, Error: 99},
+			},
+		},
 		{Message: &coordinatorv1.TransactionMessage_EndRequest{EndRequest: end}},
 		{Message: &coordinatorv1.TransactionMessage_EndResponse{EndResponse: end}},
 		{Message: &coordinatorv1.TransactionMessage_OrphanCheck{OrphanCheck: &coordinatorv1.ParticipantCommand{}}},
@@ -77,11 +97,29 @@ func FuzzCommand(f *testing.F) {
 	number := &coordinatorv1.TransactionNumber{Term: 1, Sequence: 1}
 	var previous []byte
 	for _, c := range []*coordinatorv1.TransactionCommand{
-		{Operation: &coordinatorv1.TransactionCommand_Add_{Add: &coordinatorv1.TransactionCommand_Add{Producer: p, Participants: []uint64{3, 3}}}},
-		{Operation: &coordinatorv1.TransactionCommand_End_{End: &coordinatorv1.TransactionCommand_End{Producer: p, RaiseEpoch: true}}},
-		{Operation: &coordinatorv1.TransactionCommand_Init_{Init: &coordinatorv1.TransactionCommand_Init{}}, EpochLimit: 1, SpareProducerId: new(int64(7))},
+		{
+			Operation: &coordinatorv1.TransactionCommand_Add_{
+				Add: &coordinatorv1.TransactionCommand_Add{Producer: p, Participants: []uint64{3, 3}},
+			},
+		},
+		{
+			Operation: &coordinatorv1.TransactionCommand_End_{
+				End: &coordinatorv1.TransactionCommand_End{Producer: p, RaiseEpoch: true},
+			},
+		},
+		{
+			Operation:       &coordinatorv1.TransactionCommand_Init_{Init: &coordinatorv1.TransactionCommand_Init{}},
+			EpochLimit:      1,
+			SpareProducerId: new(int64(7)),
+		},
 		{Operation: &coordinatorv1.TransactionCommand_ForceAbort{ForceAbort: number}},
-		{Operation: &coordinatorv1.TransactionCommand_ExpireIfUpdatedByMs{ExpireIfUpdatedByMs: 1 << 40}, Confirmations: []*coordinatorv1.TransactionCommand_Confirmation{{Number: number, Participants: []uint64{groupA}}}},
+		{
+			Operation: &coordinatorv1.TransactionCommand_ExpireIfUpdatedByMs{ExpireIfUpdatedByMs: 1 << 40},
+			Confirmations: []*coordinatorv1.TransactionCommand_Confirmation{{
+				Number:       number,
+				Participants: []uint64{groupA},
+			}},
+		},
 	} {
 		c.Id = testTransactionalID
 		encoded := must(proto.Marshal(c))
@@ -92,7 +130,8 @@ func FuzzCommand(f *testing.F) {
 		x := newFixtureWithOpenTxn(t)
 		for _, encoded := range [][]byte{first, second, first} {
 			if c := new(coordinatorv1.TransactionCommand); proto.Unmarshal(encoded, c) == nil {
-				x.coordinator.cfg.Replica.ProposeCoordinatorCommand(c, func(CommandResult, error) {}) // any result is acceptable
+				// any result is acceptable
+				x.coordinator.cfg.Replica.ProposeCoordinatorCommand(c, func(CommandResult, error) {})
 				x.runPendingEvents()
 				x.checkStoredState()
 			}

@@ -79,14 +79,19 @@ type Counters struct {
 
 // Each calls f for every counter.
 func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
-	const ended = "Transactions that this node's coordinators have ended, by result. aborted: by the producer or its successor."
+	const ended = "Transactions that this node's coordinators have ended, by result. aborted: " +
+		"by the producer or its successor."
 	f("transactions_ended_total", "result", "committed", ended, c.Committed.Load())
 	f("transactions_ended_total", "result", "aborted", ended, c.Aborted.Load())
 	f("transactions_ended_total", "result", "timed_out", ended, c.TimedOut.Load())
 	f("transactions_ended_total", "result", "aborted_by_operator", ended, c.AbortedByOperator.Load())
-	f("transactions_orphaned_total", "", "", "Transactions that a Raft group led by this node aborted because their coordinator no longer knew them. Expected only after a disaster recovery.", c.Orphaned.Load())
-	f("transactional_ids_expired_total", "", "", "Unused transactional IDs that this node's coordinators have deleted.", c.ExpiredIDs.Load())
-	f("transaction_requests_over_limit_total", "", "", "Requests that this node rejected because of a limit on transactional IDs, open transactions or partitions per transaction.", c.RejectedByLimit.Load())
+	f("transactions_orphaned_total", "", "", "Transactions that a Raft group led by this node aborted because their "+
+		"coordinator no longer knew them. Expected only after a disaster recovery.", c.Orphaned.Load())
+	f("transactional_ids_expired_total", "", "", "Unused transactional IDs that this node's coordinators have deleted.",
+		c.ExpiredIDs.Load())
+	f("transaction_requests_over_limit_total", "", "",
+		"Requests that this node rejected because of a limit on transactional IDs, "+
+			"open transactions or partitions per transaction.", c.RejectedByLimit.Load())
 }
 
 // resendMillisMin and resendMillisMax bound the interval between attempts to send a message. The

@@ -55,9 +55,14 @@ type Limits struct {
 
 func (l Limits) withDefaults() Limits {
 	return Limits{
-		TimeoutMillis: cmp.Or(l.TimeoutMillis, TimeoutMillisMax), IDs: cmp.Or(l.IDs, TransactionalIDsMax), Open: cmp.Or(l.Open, OpenTransactionsMax),
-		Participants: cmp.Or(l.Participants, ParticipantsMax), IDIdleMillis: cmp.Or(l.IDIdleMillis, IDIdleMillisMax),
-		GraceMillis: cmp.Or(l.GraceMillis, 10_000), EndWaitMillis: cmp.Or(l.EndWaitMillis, 1000), BeginWaitMillis: cmp.Or(l.BeginWaitMillis, 5000),
+		TimeoutMillis:   cmp.Or(l.TimeoutMillis, TimeoutMillisMax),
+		IDs:             cmp.Or(l.IDs, TransactionalIDsMax),
+		Open:            cmp.Or(l.Open, OpenTransactionsMax),
+		Participants:    cmp.Or(l.Participants, ParticipantsMax),
+		IDIdleMillis:    cmp.Or(l.IDIdleMillis, IDIdleMillisMax),
+		GraceMillis:     cmp.Or(l.GraceMillis, 10_000),
+		EndWaitMillis:   cmp.Or(l.EndWaitMillis, 1000),
+		BeginWaitMillis: cmp.Or(l.BeginWaitMillis, 5000),
 		// Epoch gets no default here. The state machine treats 0 as the default limit, so Raft
 		// commands can omit the field.
 		Epoch: l.Epoch,

@@ -59,7 +59,13 @@ type queuedWrite struct {
 // NewParticipant returns the Participant for a new leader's term.
 func NewParticipant(s *ParticipantState, cfg Config) *Participant {
 	cfg.Limits = cfg.Limits.withDefaults()
-	p := &Participant{cfg: cfg, state: s, writeQueues: map[int64]*writeQueue{}, pendingBeginCommands: map[int64]*coordinatorv1.ParticipantCommand{}, needsCoordinatorCheck: map[int64]bool{}}
+	p := &Participant{
+		cfg:                   cfg,
+		state:                 s,
+		writeQueues:           map[int64]*writeQueue{},
+		pendingBeginCommands:  map[int64]*coordinatorv1.ParticipantCommand{},
+		needsCoordinatorCheck: map[int64]bool{},
+	}
 	for _, t := range s.AllOpen() {
 		p.needsCoordinatorCheck[producerIDOf(t)] = true
 	}
@@ -71,7 +77,8 @@ func NewParticipant(s *ParticipantState, cfg Config) *Participant {
 // the request may then belong to an earlier transaction. Record batches need no such check, because
 // they have sequence numbers.
 func (p *Participant) RejectDelayedRequest(w Writer, c Connection) error {
-	return p.connections.rejectIfDelayed(w.ID, w.Producer, c, p.state.Open(w.Producer.ID) != nil || p.state.endedTxns.find(w.Producer.ID) != nil)
+	return p.connections.rejectIfDelayed(w.ID, w.Producer, c,
+		p.state.Open(w.Producer.ID) != nil || p.state.endedTxns.find(w.Producer.ID) != nil)
 }
 
 // Admit decides whether a transactional write may be proposed. It passes nil to the callback if the
@@ -114,7 +121,13 @@ func (p *Participant) transactionHasBegun(w Writer) bool {
 func (p *Participant) startBeginRequest(q *writeQueue) {
 	p.lastRequestID++
 	w := q.writes[0]
-	q.beginRequest = &coordinatorv1.TransactionMessage_BeginRequest{Id: w.ID, Producer: w.Producer.Proto(), Add: w.AddsParticipant, Term: p.cfg.Term, RequestId: p.lastRequestID}
+	q.beginRequest = &coordinatorv1.TransactionMessage_BeginRequest{
+		Id:        w.ID,
+		Producer:  w.Producer.Proto(),
+		Add:       w.AddsParticipant,
+		Term:      p.cfg.Term,
+		RequestId: p.lastRequestID,
+	}
 	q.writeCountAtRequest = len(q.writes)
 	q.resend = resendTimer{}
 	p.sendRequestIfDue(q)
@@ -122,7 +135,10 @@ func (p *Participant) startBeginRequest(q *writeQueue) {
 
 func (p *Participant) sendRequestIfDue(q *writeQueue) {
 	if isDue, isRetry := q.resend.startAttemptIfDue(p.nowMillis); isDue {
-		p.sendToCoordinator(q.beginRequest.GetId(), &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_BeginRequest_{BeginRequest: q.beginRequest}}, isRetry)
+		p.sendToCoordinator(q.beginRequest.GetId(),
+			&coordinatorv1.TransactionMessage{
+				Message: &coordinatorv1.TransactionMessage_BeginRequest_{BeginRequest: q.beginRequest},
+			}, isRetry)
 	}
 }
 
@@ -145,7 +161,10 @@ func (p *Participant) Receive(from Address, m *coordinatorv1.TransactionMessage)
 		p.propose(m.EndRequest, func(err error) {
 			if err == nil {
 				// Respond only on success. Without a response, the coordinator resends the request.
-				p.cfg.Cluster.Respond(from, &coordinatorv1.TransactionMessage{FromGroup: uint64(p.cfg.Group), Message: &coordinatorv1.TransactionMessage_EndResponse{EndResponse: m.EndRequest}})
+				p.cfg.Cluster.Respond(from, &coordinatorv1.TransactionMessage{
+					FromGroup: uint64(p.cfg.Group),
+					Message:   &coordinatorv1.TransactionMessage_EndResponse{EndResponse: m.EndRequest},
+				})
 			}
 		})
 	}
@@ -168,7 +187,8 @@ func (p *Participant) handleBeginResponse(r *coordinatorv1.TransactionMessage_Be
 	begin := r.GetBegin()
 	q := p.writeQueues[id]
 	switch {
-	case q == nil || r.GetRequest().GetTerm() != p.cfg.Term || r.GetRequest().GetRequestId() != q.beginRequest.GetRequestId():
+	case q == nil || r.GetRequest().GetTerm() != p.cfg.Term ||
+		r.GetRequest().GetRequestId() != q.beginRequest.GetRequestId():
 		return
 	case begin == nil:
 		first := q.writes[0].Writer
@@ -249,7 +269,10 @@ func (p *Participant) CheckOrphanedTransactions(unixMillis int64) {
 		age := unixMillis - t.GetTimeMs()
 		timeout := int64(t.GetCommand().GetTimeoutMs())
 		if age > timeout || age < -timeout || p.needsCoordinatorCheck[producerIDOf(t)] {
-			p.sendToCoordinator(t.GetCommand().GetId(), &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_OrphanCheck{OrphanCheck: t.GetCommand()}}, true)
+			p.sendToCoordinator(t.GetCommand().GetId(),
+				&coordinatorv1.TransactionMessage{
+					Message: &coordinatorv1.TransactionMessage_OrphanCheck{OrphanCheck: t.GetCommand()},
+				}, true)
 		}
 	}
 }

@@ -48,7 +48,8 @@ func LoadParticipantState(v store.View, keyPrefix []byte) (*ParticipantState, er
 }
 
 func isValidCommand(c *coordinatorv1.ParticipantCommand) bool {
-	return IsValidID(c.GetId()) && isValidProducer(c.GetProducer()) && c.GetNumber().GetSequence() > 0 && c.GetResult() >= NotEnded && c.GetResult() <= ForcedAbort
+	return IsValidID(c.GetId()) && isValidProducer(c.GetProducer()) && c.GetNumber().GetSequence() > 0 &&
+		c.GetResult() >= NotEnded && c.GetResult() <= ForcedAbort
 }
 
 func producerIDOf(t *coordinatorv1.ParticipantState) int64 {
@@ -113,7 +114,9 @@ type Effect struct {
 // Apply applies a command that begins or ends a transaction, and adds the resulting store writes to
 // b. nowMillis is the time recorded in the Raft log. The outcome's Value is the Effect, or
 // ErrTransactionNotOpen for an outdated begin command.
-func (s *ParticipantState) Apply(c *coordinatorv1.ParticipantCommand, nowMillis int64, b *store.Batch) (raftcore.Outcome, Effect) {
+func (s *ParticipantState) Apply(
+	c *coordinatorv1.ParticipantCommand, nowMillis int64, b *store.Batch,
+) (raftcore.Outcome, Effect) {
 	if !isValidCommand(c) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}, Effect{}
 	}
@@ -132,7 +135,11 @@ func (s *ParticipantState) Apply(c *coordinatorv1.ParticipantCommand, nowMillis 
 	t := &coordinatorv1.ParticipantState{Command: c, TimeMs: nowMillis}
 	s.insert(t)
 	b.Set(s.key(id), encodeValue(t))
-	effect := Effect{Closed: before, Committed: isSame && c.GetResult() == Committed, Orphaned: before != nil && (!isSame || c.GetOrphaned())}
+	effect := Effect{
+		Closed:    before,
+		Committed: isSame && c.GetResult() == Committed,
+		Orphaned:  before != nil && (!isSame || c.GetOrphaned()),
+	}
 	return raftcore.Outcome{Offset: -1, Value: effect}, effect
 }
 
@@ -143,7 +150,11 @@ func (s *ParticipantState) RecordWrite(producerID int64, offset raftcore.Offset,
 	if before.FirstOffset != nil {
 		return
 	}
-	t := &coordinatorv1.ParticipantState{Command: before.GetCommand(), TimeMs: before.GetTimeMs(), FirstOffset: proto.Int64(int64(offset))}
+	t := &coordinatorv1.ParticipantState{
+		Command:     before.GetCommand(),
+		TimeMs:      before.GetTimeMs(),
+		FirstOffset: proto.Int64(int64(offset)),
+	}
 	s.insert(t)
 	b.Set(s.key(producerID), encodeValue(t))
 }
@@ -173,7 +184,8 @@ func (s *ParticipantState) remove(producerID int64) {
 }
 
 func (s *ParticipantState) expireEndedTransactions(nowMillis int64, b *store.Batch) {
-	for n := 0; n < expiredTxnsPerCommandMax && s.endedTxns.Len() > 0 && nowMillis-s.endedTxns.all[0].GetTimeMs() > endedTxnRetentionMillis; n++ {
+	for n := 0; n < expiredTxnsPerCommandMax && s.endedTxns.Len() > 0 &&
+		nowMillis-s.endedTxns.all[0].GetTimeMs() > endedTxnRetentionMillis; n++ {
 		b.Delete(s.key(producerIDOf(heap.Pop(&s.endedTxns).(*coordinatorv1.ParticipantState))))
 	}
 }
@@ -195,7 +207,8 @@ func (h *endedTransactions) find(producerID int64) *coordinatorv1.ParticipantSta
 func (h *endedTransactions) Len() int { return len(h.all) }
 
 func (h *endedTransactions) Less(i, j int) bool {
-	return cmp.Or(cmp.Compare(h.all[i].GetTimeMs(), h.all[j].GetTimeMs()), cmp.Compare(producerIDOf(h.all[i]), producerIDOf(h.all[j]))) < 0
+	return cmp.Or(cmp.Compare(h.all[i].GetTimeMs(), h.all[j].GetTimeMs()),
+		cmp.Compare(producerIDOf(h.all[i]), producerIDOf(h.all[j]))) < 0
 }
 
 func (h *endedTransactions) Swap(i, j int) {

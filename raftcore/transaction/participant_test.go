@@ -9,8 +9,15 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-func participantCommand(producerID int64, sequence uint64, result coordinatorv1.TransactionResult) *coordinatorv1.ParticipantCommand {
-	return &coordinatorv1.ParticipantCommand{Id: testTransactionalID, Producer: Producer{ID: producerID}.Proto(), Number: &coordinatorv1.TransactionNumber{Term: 1, Sequence: sequence}, Result: result}
+func participantCommand(
+	producerID int64, sequence uint64, result coordinatorv1.TransactionResult,
+) *coordinatorv1.ParticipantCommand {
+	return &coordinatorv1.ParticipantCommand{
+		Id:       testTransactionalID,
+		Producer: Producer{ID: producerID}.Proto(),
+		Number:   &coordinatorv1.TransactionNumber{Term: 1, Sequence: sequence},
+		Result:   result,
+	}
 }
 
 // applyAndRestart applies and stores a command in participant groupA. It then discards the
@@ -57,7 +64,8 @@ func TestParticipantExpiresOnlyEndedTxns(t *testing.T) {
 	f.nowMillis += endedTxnRetentionMillis + 1
 	f.applyAndRestart(participantCommand(3, 1, Aborted))
 	if s := f.participant(groupA).state; s.endedTxns.find(1) != nil || s.Open(2) == nil || s.endedTxns.find(3) == nil {
-		t.Errorf("after expiry: open transactions %v, ended %v, want producer 1 expired, 2 open and 3 ended", s.AllOpen(), s.endedTxns.all)
+		t.Errorf("after expiry: open transactions %v, ended %v, want producer 1 expired, 2 open and 3 ended",
+			s.AllOpen(), s.endedTxns.all)
 	}
 }
 
@@ -75,7 +83,8 @@ func TestAdmitKeepsOrderAndRetries(t *testing.T) {
 	}
 	f.isUnreachable[coordinatorGroup] = false
 	f.advanceClock(resendMillisMin)
-	if !slices.Equal(order, []int{0, 1, 2}) || f.participant(groupA).MustWaitForCoordinator(w) || f.participant(groupA).NeedsTicks() {
+	if !slices.Equal(order, []int{0, 1, 2}) || f.participant(groupA).MustWaitForCoordinator(w) ||
+		f.participant(groupA).NeedsTicks() {
 		t.Errorf("writes admitted once the coordinator is reachable = %v, want [0 1 2] and an idle participant", order)
 	}
 }

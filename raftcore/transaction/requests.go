@@ -107,8 +107,12 @@ func (r *InitRequest) executeOn(c *Coordinator) {
 		r.Refuse(ErrTooManyIDs)
 	default:
 		c.connections.recordRequest(r.ID, r.Producer, r.Connection)
-		op := &coordinatorv1.TransactionCommand_Init_{Init: &coordinatorv1.TransactionCommand_Init{TimeoutMs: r.TimeoutMillis, Producer: r.Producer.Proto()}}
-		c.proposeAndReply(&coordinatorv1.TransactionCommand{Id: r.ID, SpareProducerId: r.SpareProducerID, Operation: op}, true, r.Reply)
+		op := &coordinatorv1.TransactionCommand_Init_{
+			Init: &coordinatorv1.TransactionCommand_Init{TimeoutMs: r.TimeoutMillis, Producer: r.Producer.Proto()},
+		}
+		c.proposeAndReply(
+			&coordinatorv1.TransactionCommand{Id: r.ID, SpareProducerId: r.SpareProducerID, Operation: op}, true,
+			r.Reply)
 	}
 }
 
@@ -143,8 +147,15 @@ func (r *EndRequest) executeOn(c *Coordinator) {
 		r.Refuse(err)
 		return
 	}
-	op := &coordinatorv1.TransactionCommand_End_{End: &coordinatorv1.TransactionCommand_End{Producer: r.Producer.Proto(), Commit: r.Commit, RaiseEpoch: r.RaiseEpoch}}
-	c.proposeAndReply(&coordinatorv1.TransactionCommand{Id: r.ID, SpareProducerId: r.SpareProducerID, Operation: op}, r.AwaitParticipants, r.Reply)
+	op := &coordinatorv1.TransactionCommand_End_{
+		End: &coordinatorv1.TransactionCommand_End{
+			Producer:   r.Producer.Proto(),
+			Commit:     r.Commit,
+			RaiseEpoch: r.RaiseEpoch,
+		},
+	}
+	c.proposeAndReply(&coordinatorv1.TransactionCommand{Id: r.ID, SpareProducerId: r.SpareProducerID, Operation: op},
+		r.AwaitParticipants, r.Reply)
 }
 
 func (r *AbortRequest) executeOn(c *Coordinator) {

@@ -48,8 +48,16 @@ type tracedTransaction struct {
 // NewTraces returns the Traces for one term of a Raft leader. It also returns a wrapper of
 // cfg.Cluster that adds trace contexts to messages. The caller must send its messages through that
 // wrapper. state must be nil if the Raft group is not a coordinator.
-func NewTraces(cfg Config, state *CoordinatorState, startSpan func(name string, parent trace.Context) *trace.Span) (*Traces, Cluster) {
-	t := &Traces{cfg: cfg, state: state, startSpan: startSpan, coordinatedTxns: map[string]*tracedTransaction{}, openTxnContexts: map[string]trace.Context{}}
+func NewTraces(
+	cfg Config, state *CoordinatorState, startSpan func(name string, parent trace.Context) *trace.Span,
+) (*Traces, Cluster) {
+	t := &Traces{
+		cfg:             cfg,
+		state:           state,
+		startSpan:       startSpan,
+		coordinatedTxns: map[string]*tracedTransaction{},
+		openTxnContexts: map[string]trace.Context{},
+	}
 	return t, tracedCluster{cfg.Cluster, t}
 }
 
@@ -93,7 +101,8 @@ func (t *Traces) TraceBeginRequest(m *coordinatorv1.TransactionMessage) {
 // startTracingTransaction starts the coordinator's span for a transaction. It does nothing if the
 // transaction already has a span or is not sampled, or if tracedTransactionsMax is reached.
 func (t *Traces) startTracingTransaction(id string, parent trace.Context) {
-	if t.findOngoingTracedTxn(id) != nil || len(t.coordinatedTxns) >= tracedTransactionsMax && t.coordinatedTxns[id] == nil {
+	if t.findOngoingTracedTxn(id) != nil ||
+		len(t.coordinatedTxns) >= tracedTransactionsMax && t.coordinatedTxns[id] == nil {
 		return
 	}
 	if span := t.startTransactionSpan(trace.SpanTransactionCoordinate, parent, id); span != nil {
@@ -111,7 +120,9 @@ func (t *Traces) findOngoingTracedTxn(id string) *tracedTransaction {
 // TraceCoordinatorCommand starts the span of a command that a coordinator proposes. The span is nil
 // if the command is not traced. The returned callback ends the span and then calls the given
 // callback, so the caller must use it instead of the given one.
-func (t *Traces) TraceCoordinatorCommand(c *coordinatorv1.TransactionCommand, then func(CommandResult, error)) (*trace.Span, func(CommandResult, error)) {
+func (t *Traces) TraceCoordinatorCommand(
+	c *coordinatorv1.TransactionCommand, then func(CommandResult, error),
+) (*trace.Span, func(CommandResult, error)) {
 	if t == nil || c.GetOperation() == nil {
 		return nil, then
 	}
@@ -145,7 +156,9 @@ func (t *Traces) TraceCoordinatorCommand(c *coordinatorv1.TransactionCommand, th
 // TraceParticipantCommand starts the span of a command that begins or ends a transaction at a
 // participant (such as a partition). The span is nil if the command is not traced. The returned
 // callback wraps the given callback, and the caller must use it instead of the given one.
-func (t *Traces) TraceParticipantCommand(c *coordinatorv1.ParticipantCommand, then func(Effect, error)) (*trace.Span, func(Effect, error)) {
+func (t *Traces) TraceParticipantCommand(
+	c *coordinatorv1.ParticipantCommand, then func(Effect, error),
+) (*trace.Span, func(Effect, error)) {
 	if t == nil {
 		return nil, then
 	}
@@ -155,8 +168,10 @@ func (t *Traces) TraceParticipantCommand(c *coordinatorv1.ParticipantCommand, th
 	}
 	var span *trace.Span
 	if c.GetResult() != NotEnded {
-		span = t.startTransactionSpan(trace.SpanTransactionEnd, t.receivedTrace, c.GetId()).Set(resultAttr(c.GetResult()))
-	} else if span = t.startTransactionSpan(trace.SpanTransactionBegin, t.receivedTrace, c.GetId()); len(t.openTxnContexts) < tracedTransactionsMax {
+		span = t.startTransactionSpan(trace.SpanTransactionEnd, t.receivedTrace, c.GetId()).
+			Set(resultAttr(c.GetResult()))
+	} else if span = t.startTransactionSpan(trace.SpanTransactionBegin, t.receivedTrace,
+		c.GetId()); len(t.openTxnContexts) < tracedTransactionsMax {
 		t.openTxnContexts[c.GetId()] = t.receivedTrace
 	}
 	return span, func(e Effect, err error) {
@@ -193,7 +208,8 @@ func (t *Traces) DropFinishedTransactions() {
 	}
 	for id, traced := range t.coordinatedTxns { // the entries are independent, so order does not matter
 		state := t.state.byID[id]
-		if traced.endedTxnNumber != nil && len(state.GetEnding()) == 0 || traced.endedTxnNumber == nil && traced.commandsInFlight == 0 && state.GetOpen() == nil {
+		if traced.endedTxnNumber != nil && len(state.GetEnding()) == 0 ||
+			traced.endedTxnNumber == nil && traced.commandsInFlight == 0 && state.GetOpen() == nil {
 			// Mark the span as failed in case the transaction never opened. If it committed or
 			// aborted, the span has already ended and Fail has no effect.
 			traced.span.Fail(errNotOpened)

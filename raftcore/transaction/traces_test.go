@@ -30,7 +30,10 @@ func newTracesFixture(sampleAll bool) *tracesFixture {
 }
 
 func newAddParticipantCommand(id string) *coordinatorv1.TransactionCommand {
-	return &coordinatorv1.TransactionCommand{Id: id, Operation: &coordinatorv1.TransactionCommand_Add_{Add: &coordinatorv1.TransactionCommand_Add{}}}
+	return &coordinatorv1.TransactionCommand{
+		Id:        id,
+		Operation: &coordinatorv1.TransactionCommand_Add_{Add: &coordinatorv1.TransactionCommand_Add{}},
+	}
 }
 
 func TestTracesUnsampledDoesNotAllocate(t *testing.T) {
@@ -43,7 +46,8 @@ func TestTracesUnsampledDoesNotAllocate(t *testing.T) {
 		f.SaveMessageTrace(m)
 		first, _ := f.TraceCoordinatorCommand(add, nil)
 		second, _ := f.TraceParticipantCommand(begin, nil)
-		if first != nil || second != nil || f.StartWriteSpan("id", trace.Context{}) != nil || f.contextFor(m).Traceparent() != "" {
+		if first != nil || second != nil || f.StartWriteSpan("id", trace.Context{}) != nil ||
+			f.contextFor(m).Traceparent() != "" {
 			t.Error("an unsampled transaction has a span or traceparent, want neither")
 		}
 	}); n != 0 {
@@ -62,7 +66,8 @@ func TestSpanEndsIfTxnFailsToOpen(t *testing.T) {
 	then(CommandResult{}, ErrFenced)
 	f.DropFinishedTransactions()
 	if len(f.coordinatedTxns) != 0 || len(f.endedSpans) != 2 || f.endedSpans[1].Failure != errNotOpened.Error() {
-		t.Errorf("after the first command failed: %d traced transactions, ended spans %+v, want 0, and 2 spans, the second failed with %q", len(f.coordinatedTxns), f.endedSpans, errNotOpened)
+		t.Errorf("after the first command failed: %d traced transactions, ended spans %+v, want 0, and 2 spans, "+
+			"the second failed with %q", len(f.coordinatedTxns), f.endedSpans, errNotOpened)
 	}
 }
 

@@ -47,7 +47,8 @@ func (c *testMetadata) applyCommand(command *metav1.Command) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	o := c.machine.Apply(raftcore.Position{}, &raftcore.Entry{Version: raftcore.Version5, Payloads: [][]byte{b}}, new(store.Batch))
+	o := c.machine.Apply(raftcore.Position{}, &raftcore.Entry{Version: raftcore.Version5, Payloads: [][]byte{b}},
+		new(store.Batch))
 	if o[0].Verdict != raftcore.Accepted {
 		c.t.Fatalf("Apply(metadata command) = %v: %v, want Accepted", o[0].Verdict, o[0].Value)
 	}
@@ -59,11 +60,25 @@ func userWithPassword(t *testing.T, name, password string) *metav1.User {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &metav1.User{Name: name, Credentials: []*metav1.Credential{{Mechanism: string(scram.SHA512), Salt: k.Salt, Iterations: uint32(k.Iterations), StoredKey: k.Stored, ServerKey: k.Server}}}
+	return &metav1.User{
+		Name: name,
+		Credentials: []*metav1.Credential{{
+			Mechanism:  string(scram.SHA512),
+			Salt:       k.Salt,
+			Iterations: uint32(k.Iterations),
+			StoredKey:  k.Stored,
+			ServerKey:  k.Server,
+		}},
+	}
 }
 
 func newAllowACL(user string, op acl.Operation, resource acl.Resource) *metav1.Rule {
-	return metadata.RuleToProto(acl.Rule{Principal: "User:" + user, Host: acl.AnyHost, Operation: op, Pattern: acl.Pattern{Resource: resource}})
+	return metadata.RuleToProto(acl.Rule{
+		Principal: "User:" + user,
+		Host:      acl.AnyHost,
+		Operation: op,
+		Pattern:   acl.Pattern{Resource: resource},
+	})
 }
 
 var ordersTopic = acl.Resource{Kind: acl.Topic, Name: "orders"}
@@ -80,7 +95,10 @@ func TestGateAllowsAllWhenDisabled(t *testing.T) {
 
 func TestGateDenialNamesMissingACL(t *testing.T) {
 	c := newTestMetadata(t)
-	c.applyAccessChange(&metav1.ChangeAccess{Authorization: proto.Bool(true), Rules: []*metav1.Rule{newAllowACL("billing", acl.Read, ordersTopic)}})
+	c.applyAccessChange(&metav1.ChangeAccess{
+		Authorization: proto.Bool(true),
+		Rules:         []*metav1.Rule{newAllowACL("billing", acl.Read, ordersTopic)},
+	})
 	var noted []string
 	informed := true
 	g := NewGate(Config{Meta: c.machine.State, Admins: []string{"User:root"}, Informed: func() bool { return informed },
@@ -97,21 +115,25 @@ func TestGateDenialNamesMissingACL(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "mrctl acl allow User:billing write topic:orders") {
 		t.Errorf("May(write) without an ACL = %v, want a denial that suggests the mrctl acl allow command", err)
 	}
-	if err := g.May(as("a 'b; c"), acl.Write, ordersTopic); err == nil || !strings.Contains(err.Error(), `mrctl acl allow 'User:a '\''b; c' write topic:orders`) {
+	if err := g.May(as("a 'b; c"), acl.Write, ordersTopic); err == nil ||
+		!strings.Contains(err.Error(), `mrctl acl allow 'User:a '\''b; c' write topic:orders`) {
 		t.Errorf("May(write) as a user with shell metacharacters = %v, want a denial with the name shell-quoted", err)
 	}
 	if !g.Sees(as("billing"), ordersTopic) || g.Sees(as("else"), ordersTopic) || !g.Sees(t.Context(), ordersTopic) {
-		t.Error("Sees(topic) is wrong for a caller, want true for a user with an ACL and the local node, false for another user")
+		t.Error("Sees(topic) is wrong for a caller, want true for a user with an ACL and the local node, " +
+			"false for another user")
 	}
 	informed = false
 	var denied *DeniedError
 	if err := g.May(as("billing"), acl.Read, ordersTopic); !errors.As(err, &denied) || !denied.ACLsMayBeStale {
 		t.Errorf("May(read) with unconfirmed ACLs = %v, want a DeniedError with ACLsMayBeStale", err)
 	}
-	if err := errors.Join(g.May(as("root"), acl.Read, ordersTopic), g.May(as("root"), acl.Delete, ordersTopic)); err != nil {
+	if err := errors.Join(g.May(as("root"), acl.Read, ordersTopic),
+		g.May(as("root"), acl.Delete, ordersTopic)); err != nil {
 		t.Errorf("May() as a super user with unconfirmed ACLs = %v, want nil", err)
 	}
-	want := "billing write topic:orders refused, a 'b; c write topic:orders refused, billing read topic:orders refused, root delete topic:orders allowed"
+	want := "billing write topic:orders refused, a 'b; c write topic:orders refused, billing read topic:orders " +
+		"refused, root delete topic:orders allowed"
 	if strings.Join(noted, ", ") != want {
 		t.Errorf("audit events = %q, want %q", noted, want)
 	}
@@ -123,7 +145,10 @@ func TestForcedAuthorizationDeniesByDefault(t *testing.T) {
 	if err := g.May(ContextWithCaller(t.Context(), Caller{}), acl.Read, ordersTopic); err == nil {
 		t.Error("anonymous May(read) with forced authorization = nil, want a denial")
 	}
-	for name, ctx := range map[string]context.Context{"the node itself": t.Context(), "another node": ContextWithCaller(t.Context(), Caller{Node: 2})} {
+	for name, ctx := range map[string]context.Context{
+		"the node itself": t.Context(),
+		"another node":    ContextWithCaller(t.Context(), Caller{Node: 2}),
+	} {
 		if err := g.May(ctx, acl.Read, ordersTopic); err != nil {
 			t.Errorf("May(read) as %s = %v, want nil", name, err)
 		}
@@ -133,7 +158,11 @@ func TestForcedAuthorizationDeniesByDefault(t *testing.T) {
 func TestGateDeniesUntilMetadataIsCurrent(t *testing.T) {
 	c := newTestMetadata(t)
 	caughtUp := false
-	g := NewGate(Config{Meta: c.machine.State, Informed: func() bool { return caughtUp }, CaughtUp: func() bool { return caughtUp }})
+	g := NewGate(Config{
+		Meta:     c.machine.State,
+		Informed: func() bool { return caughtUp },
+		CaughtUp: func() bool { return caughtUp },
+	})
 	read := func() error { return g.May(ContextWithCaller(t.Context(), Caller{User: "ada"}), acl.Read, ordersTopic) }
 	var denied *DeniedError
 	if err := read(); !errors.As(err, &denied) || !denied.ACLsMayBeStale {
@@ -163,7 +192,8 @@ func TestPasswordCachedUntilUserChanges(t *testing.T) {
 		for range 2 { // the first check hashes the password, the second hits the cache
 			_, err := p.Check(name, password)
 			if (err == nil) != right || err != nil && !errors.Is(err, ErrInvalidCredentials) {
-				t.Errorf("Check(%q, %q) = %v, want success = %v (otherwise ErrInvalidCredentials)", name, password, err, right)
+				t.Errorf("Check(%q, %q) = %v, want success = %v (otherwise ErrInvalidCredentials)",
+					name, password, err, right)
 			}
 		}
 	}
@@ -171,7 +201,9 @@ func TestPasswordCachedUntilUserChanges(t *testing.T) {
 	try("ada", "two", false)
 	try("eve", "one", false)
 	try("eve", "", false)
-	c.applyAccessChange(&metav1.ChangeAccess{Users: []*metav1.User{userWithPassword(t, "ada", "two"), userWithPassword(t, "eve", "one")}})
+	c.applyAccessChange(&metav1.ChangeAccess{
+		Users: []*metav1.User{userWithPassword(t, "ada", "two"), userWithPassword(t, "eve", "one")},
+	})
 	try("ada", "one", false)
 	try("ada", "two", true)
 	try("eve", "one", true)
@@ -183,14 +215,21 @@ func TestUnknownUserGetsFakeSCRAMKeys(t *testing.T) {
 	p := NewPasswords(newTestMetadata(t).machine.State)
 	_, one := p.Keys("eve", scram.SHA512)
 	_, two := p.Keys("eve", scram.SHA512)
-	if string(one.Salt) != string(two.Salt) || len(one.Salt) != scram.SaltBytes || one.Iterations != scram.Iterations || len(one.Stored) != 64 {
-		t.Errorf("Keys(unknown user) = %+v, then %+v, want the same %d-byte salt, %d iterations and a 64-byte stored key", one, two, scram.SaltBytes, scram.Iterations)
+	if string(one.Salt) != string(two.Salt) || len(one.Salt) != scram.SaltBytes || one.Iterations != scram.Iterations ||
+		len(one.Stored) != 64 {
+		t.Errorf(
+			"Keys(unknown user) = %+v, then %+v, want the same %d-byte salt, "+
+				"%d iterations and a 64-byte stored key", one, two, scram.SaltBytes, scram.Iterations)
 	}
 }
 
 func TestPasswordChangeInvalidatesLogin(t *testing.T) {
 	c := newTestMetadata(t)
-	c.applyAccessChange(&metav1.ChangeAccess{Authorization: proto.Bool(true), Users: []*metav1.User{userWithPassword(t, "ada", "one")}, Rules: []*metav1.Rule{newAllowACL("ada", acl.Read, ordersTopic)}})
+	c.applyAccessChange(&metav1.ChangeAccess{
+		Authorization: proto.Bool(true),
+		Users:         []*metav1.User{userWithPassword(t, "ada", "one")},
+		Rules:         []*metav1.Rule{newAllowACL("ada", acl.Read, ordersTopic)},
+	})
 	p := NewPasswords(c.machine.State)
 	g := NewGate(Config{Meta: c.machine.State, Admins: []string{"User:ada"}})
 	login, err := p.Check("ada", "one")
@@ -204,18 +243,27 @@ func TestPasswordChangeInvalidatesLogin(t *testing.T) {
 	if err := g.May(ctx, acl.Read, ordersTopic); err != nil {
 		t.Errorf("May(read) after a quota change = %v, want nil", err)
 	}
-	for _, change := range []*metav1.ChangeAccess{{Users: []*metav1.User{userWithPassword(t, "ada", "two")}}, {Gone: []string{"ada"}}} {
+	for _, change := range []*metav1.ChangeAccess{
+		{Users: []*metav1.User{userWithPassword(t, "ada", "two")}},
+		{Gone: []string{"ada"}},
+	} {
 		c.applyAccessChange(change)
 		var denied *DeniedError
 		if err := g.May(ctx, acl.Read, ordersTopic); !errors.As(err, &denied) || !denied.LoginInvalidated {
-			t.Errorf("May(read) after a password change or user deletion = %v, want a DeniedError with LoginInvalidated", err)
+			t.Errorf(
+				"May(read) after a password change or user deletion = %v, want a DeniedError with LoginInvalidated",
+				err)
 		}
 	}
 }
 
 func TestCheckCurrentReportsStaleACLs(t *testing.T) {
 	informed := true
-	g := NewGate(Config{Meta: newTestMetadata(t).machine.State, Insists: true, Informed: func() bool { return informed }})
+	g := NewGate(Config{
+		Meta:     newTestMetadata(t).machine.State,
+		Insists:  true,
+		Informed: func() bool { return informed },
+	})
 	ctx := ContextWithCaller(t.Context(), Caller{User: "ada"})
 	group := acl.Resource{Kind: acl.Group, Name: "g"}
 	if err := g.CheckCurrent(ctx, group); err != nil {
@@ -231,8 +279,16 @@ func TestCheckCurrentReportsStaleACLs(t *testing.T) {
 // resource name, such as "b*", that makes this command grant access to other resources.
 func TestDenialSuggestsNoWildcardGrant(t *testing.T) {
 	t.Parallel()
-	for name, want := range map[string]string{"b*": "no ACL allows it", "*": "'group:*' (this applies to every group)"} { // order does not matter
-		d := &DeniedError{Principal: "User:eve", Operation: acl.Read, Resource: acl.Resource{Kind: acl.Group, Name: name}}
+	// order does not matter
+	for name, want := range map[string]string{
+		"b*": "no ACL allows it",
+		"*":  "'group:*' (this applies to every group)",
+	} {
+		d := &DeniedError{
+			Principal: "User:eve",
+			Operation: acl.Read,
+			Resource:  acl.Resource{Kind: acl.Group, Name: name},
+		}
 		if !strings.HasSuffix(d.Error(), want) {
 			t.Errorf("denial for consumer group %q = %q, want suffix %q", name, d.Error(), want)
 		}
@@ -241,7 +297,11 @@ func TestDenialSuggestsNoWildcardGrant(t *testing.T) {
 
 func TestDenialShortensOverlongName(t *testing.T) {
 	t.Parallel()
-	d := &DeniedError{Principal: "User:eve", Operation: acl.Read, Resource: acl.Resource{Kind: acl.Topic, Name: strings.Repeat("n", 1<<20)}}
+	d := &DeniedError{
+		Principal: "User:eve",
+		Operation: acl.Read,
+		Resource:  acl.Resource{Kind: acl.Topic, Name: strings.Repeat("n", 1<<20)},
+	}
 	if n := len(d.Error()); n > 500 {
 		t.Errorf("denial for a 1 MiB topic name has %d bytes, want at most 500", n)
 	}

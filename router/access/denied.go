@@ -48,15 +48,18 @@ func (d *DeniedError) message() string {
 		// Clients search for the words "who has not logged in" to add a hint to the error.
 		return "the cluster requires authentication and rejects a user who has not logged in"
 	case d.ACLsMayBeStale:
-		return fmt.Sprintf("cannot check whether %s may %s %s: this node's ACLs may be out of date because the metadata leader has not confirmed them recently", d.Principal, d.Operation, d.Resource)
+		return fmt.Sprintf("cannot check whether %s may %s %s: this node's ACLs may be out of date because the "+
+			"metadata leader has not confirmed them recently", d.Principal, d.Operation, d.Resource)
 	case d.DenyingACL != nil:
 		return fmt.Sprintf("%s: denied by the ACL \"%s\"", what, d.DenyingACL)
 	case d.Principal == metadata.PrincipalOf(AnonymousUser):
 		// Keep the words "who has not logged in". Released clients search for them to add a hint to
 		// the error.
-		return fmt.Sprintf("%s is not authorized to %s %s: no ACL allows this for a user who has not logged in", d.Principal, d.Operation, d.Resource)
+		return fmt.Sprintf("%s is not authorized to %s %s: no ACL allows this for a user who has not logged in",
+			d.Principal, d.Operation, d.Resource)
 	case d.Resource.Name == "":
-		return fmt.Sprintf("%s is not authorized to %s any %s: no ACL allows it; to grant access, run: mrctl acl allow %s %s %s:NAME",
+		return fmt.Sprintf(
+			"%s is not authorized to %s any %s: no ACL allows it; to grant access, run: mrctl acl allow %s %s %s:NAME",
 			d.Principal, d.Operation, d.Resource.Kind, quote.Word(d.Principal), d.Operation, d.Resource.Kind)
 	}
 	// Suggest no mrctl command if the client-chosen name ends in "*". The command would treat the
@@ -64,7 +67,8 @@ func (d *DeniedError) message() string {
 	if strings.HasSuffix(d.Resource.Name, "*") && d.Resource.Name != acl.AnyName {
 		return what + ": no ACL allows it"
 	}
-	line := fmt.Sprintf("mrctl acl allow %s %s %s", quote.Word(d.Principal), d.Operation, quote.Word(d.Resource.String()))
+	line := fmt.Sprintf("mrctl acl allow %s %s %s",
+		quote.Word(d.Principal), d.Operation, quote.Word(d.Resource.String()))
 	if d.Operation == acl.Describe && d.Resource.Kind == acl.Topic {
 		line += " (an ACL that allows reading or writing the topic also allows describing it)"
 	}

@@ -46,7 +46,8 @@ func (g *Gate) On() bool {
 	// stale metadata would count as current.
 	caughtUp := g.cfg.CaughtUp == nil || g.cfg.CaughtUp()
 	meta := g.cfg.Meta()
-	return g.cfg.Insists || meta.Access().Authorization() || !caughtUp && (len(meta.Access().Users()) > 0 || len(meta.Nodes()) == 0)
+	return g.cfg.Insists || meta.Access().Authorization() ||
+		!caughtUp && (len(meta.Access().Users()) > 0 || len(meta.Nodes()) == 0)
 }
 
 // RequiresAuthentication reports whether the cluster rejects unauthenticated clients.
@@ -84,7 +85,11 @@ func (g *Gate) State() State {
 	if !g.On() {
 		return State{}
 	}
-	return State{authorizationEnabled: true, metadataIsCurrent: g.cfg.Informed == nil || g.cfg.Informed(), revision: g.cfg.Meta().Access().Revision()}
+	return State{
+		authorizationEnabled: true,
+		metadataIsCurrent:    g.cfg.Informed == nil || g.cfg.Informed(),
+		revision:             g.cfg.Meta().Access().Revision(),
+	}
 }
 
 // May returns nil if the caller in ctx may perform op on the resource, or on any of the
@@ -103,9 +108,10 @@ func (g *Gate) May(ctx context.Context, op acl.Operation, resource acl.Resource,
 
 // MayAll is like May, but requires permission for all resources of a kind, including future ones.
 func (g *Gate) MayAll(ctx context.Context, op acl.Operation, kind acl.Kind) error {
-	return g.authorize(ctx, op, acl.Resource{Kind: kind, Name: acl.AnyName}, func(r *acl.Rules, who acl.Caller) acl.Decision {
-		return r.Everywhere(who, op, kind)
-	})
+	return g.authorize(ctx, op, acl.Resource{Kind: kind, Name: acl.AnyName},
+		func(r *acl.Rules, who acl.Caller) acl.Decision {
+			return r.Everywhere(who, op, kind)
+		})
 }
 
 // MaySome is like May, but requires permission for at least one resource of a kind.
@@ -119,7 +125,10 @@ func (g *Gate) MaySome(ctx context.Context, op acl.Operation, kind acl.Kind) err
 // event. Use it to filter lists, where omitting an item is not a denial.
 func (g *Gate) Allows(ctx context.Context, op acl.Operation, resource acl.Resource) bool {
 	caller, hasCaller := CallerFromContext(ctx)
-	return !g.On() || !hasCaller || g.checkAccess(caller, op, resource, func(r *acl.Rules, as acl.Caller) acl.Decision { return r.Decide(as, op, resource) }) == nil
+	return !g.On() || !hasCaller ||
+		g.checkAccess(caller, op, resource, func(r *acl.Rules, as acl.Caller) acl.Decision {
+			return r.Decide(as, op, resource)
+		}) == nil
 }
 
 // Sees reports whether the caller may know that the resource exists.
@@ -131,7 +140,9 @@ func (g *Gate) Sees(ctx context.Context, resource acl.Resource) bool {
 // the node's ACLs may be stale. In both cases Allows returns false for every resource. A list that
 // was filtered with Allows is then incomplete, and must not be sent to the client.
 func (g *Gate) CheckCurrent(ctx context.Context, resource acl.Resource) error {
-	return g.authorize(ctx, acl.Describe, resource, func(*acl.Rules, acl.Caller) acl.Decision { return acl.Decision{Allowed: true} })
+	return g.authorize(ctx, acl.Describe, resource, func(*acl.Rules, acl.Caller) acl.Decision {
+		return acl.Decision{Allowed: true}
+	})
 }
 
 // aclCheck evaluates the ACLs for one caller.
@@ -149,7 +160,12 @@ func (g *Gate) authorize(ctx context.Context, op acl.Operation, resource acl.Res
 		}
 		return nil
 	}
-	g.auditDenial(ctx, resource, Event{Who: caller, Act: op.String() + " " + resource.String(), Decision: Refused, Why: d})
+	g.auditDenial(ctx, resource, Event{
+		Who:      caller,
+		Act:      op.String() + " " + resource.String(),
+		Decision: Refused,
+		Why:      d,
+	})
 	return d
 }
 
@@ -165,7 +181,12 @@ func (g *Gate) checkAccess(caller Caller, op acl.Operation, resource acl.Resourc
 		return &DeniedError{Principal: caller.Principal(), Operation: op, Resource: resource, LoginInvalidated: true}
 	}
 	if caller.IsAnonymous() && access.AuthenticationRequired() {
-		return &DeniedError{Principal: caller.Principal(), Operation: op, Resource: resource, AuthenticationRequired: true}
+		return &DeniedError{
+			Principal:              caller.Principal(),
+			Operation:              op,
+			Resource:               resource,
+			AuthenticationRequired: true,
+		}
 	}
 	if g.IsAdmin(caller) {
 		return nil

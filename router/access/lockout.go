@@ -56,7 +56,9 @@ func usersAfterChange(before *metadata.Access, change *metav1.ChangeAccess) []*m
 	for _, u := range change.GetUsers() {
 		isReplaced[u.GetName()] = true
 	}
-	kept := slices.DeleteFunc(slices.Clone(before.Users()), func(u *metav1.User) bool { return isReplaced[u.GetName()] })
+	kept := slices.DeleteFunc(slices.Clone(before.Users()), func(u *metav1.User) bool {
+		return isReplaced[u.GetName()]
+	})
 	return append(kept, change.GetUsers()...)
 }
 

@@ -43,7 +43,11 @@ type passwordCheckResult struct {
 func NewPasswords(meta func() *metadata.State) *Passwords {
 	key := make([]byte, sha256.Size)
 	_, _ = rand.Read(key) // never fails
-	return &Passwords{clusterMetadata: meta, cacheKeyHMACSecret: key, checkResultCache: map[[sha256.Size]byte]passwordCheckResult{}}
+	return &Passwords{
+		clusterMetadata:    meta,
+		cacheKeyHMACSecret: key,
+		checkResultCache:   map[[sha256.Size]byte]passwordCheckResult{},
+	}
 }
 
 // Check returns the current user record if the password is correct, and otherwise
@@ -79,7 +83,12 @@ func (p *Passwords) Keys(name string, m scram.Mechanism) (scram.Mechanism, scram
 	user, _ := p.clusterMetadata().Access().User(name)
 	for _, c := range user.GetCredentials() {
 		if is := scram.Mechanism(c.GetMechanism()); m == "" || m == is {
-			return is, scram.Keys{Salt: c.GetSalt(), Iterations: int(c.GetIterations()), Stored: c.GetStoredKey(), Server: c.GetServerKey()}
+			return is, scram.Keys{
+				Salt:       c.GetSalt(),
+				Iterations: int(c.GetIterations()),
+				Stored:     c.GetStoredKey(),
+				Server:     c.GetServerKey(),
+			}
 		}
 	}
 	if m == "" {

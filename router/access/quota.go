@@ -62,7 +62,8 @@ type QuotaExceededError struct {
 }
 
 func (e *QuotaExceededError) Error() string {
-	return fmt.Sprintf("%s exceeded its %s quota of %d bytes per second on this node", metadata.PrincipalOf(e.User), e.TrafficKind, e.BytesPerSecond)
+	return fmt.Sprintf("%s exceeded its %s quota of %d bytes per second on this node",
+		metadata.PrincipalOf(e.User), e.TrafficKind, e.BytesPerSecond)
 }
 
 // Quotas enforces each user's byte rate on this node, across all of the user's clients and
@@ -111,7 +112,13 @@ type usageMeter struct {
 
 // NewQuotas returns a Quotas for the users in the metadata, with now as its clock.
 func NewQuotas(meta func() *metadata.State, now func() time.Time, counters *QuotaCounters) *Quotas {
-	return &Quotas{clusterMetadata: meta, now: now, counters: counters, meters: map[meterKey]*usageMeter{}, meterEvictionThreshold: meterEvictionThresholdMin}
+	return &Quotas{
+		clusterMetadata:        meta,
+		now:                    now,
+		counters:               counters,
+		meters:                 map[meterKey]*usageMeter{},
+		meterEvictionThreshold: meterEvictionThresholdMin,
+	}
 }
 
 // Bound reports whether the caller in ctx has a quota for the given kind of traffic.

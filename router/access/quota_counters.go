@@ -28,14 +28,18 @@ func (c *QuotaCounters) recordThrottling(use Use, bytes int, wait time.Duration)
 // Each calls f for every counter.
 func (c *QuotaCounters) Each(f func(name, label, value, help string, v uint64)) {
 	for use := range trafficKindCount {
-		f("quota_slowed_bytes_total", "use", use.String(), "Bytes of record batches that were delayed because their user exceeded a quota.", c.throttledBytes[use].Load())
+		f("quota_slowed_bytes_total", "use", use.String(),
+			"Bytes of record batches that were delayed because their user exceeded a quota.",
+			c.throttledBytes[use].Load())
 	}
 }
 
 // EachHistogram calls f for every histogram.
 func (c *QuotaCounters) EachHistogram(f func(name, label, value, help string, r measure.Reading)) {
 	for use := range trafficKindCount {
-		f("quota_wait_duration_seconds", "use", use.String(), "Throttle time: how long a record batch or a response was delayed because its user exceeded a quota.", c.throttleDurations[use].Read())
+		f("quota_wait_duration_seconds", "use", use.String(),
+			"Throttle time: how long a record batch or a response was delayed because its user exceeded a quota.",
+			c.throttleDurations[use].Read())
 	}
 }
 

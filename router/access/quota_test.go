@@ -104,7 +104,9 @@ func TestQuotaRejectsAndStaggersRetries(t *testing.T) {
 		t.Errorf("Take(Reads) with an unused read quota = %v, want nil", err)
 	}
 	if _, err := m.Take(ctx, Reads, 1000, 0); !errors.As(err, &over) || over.RetryAfter != 800*time.Millisecond {
-		t.Errorf("Take(Reads) over quota with no wait allowed = %v with RetryAfter %v, want a QuotaExceededError with 800ms", err, over.RetryAfter)
+		t.Errorf(
+			"Take(Reads) over quota with no wait allowed = %v with RetryAfter %v, "+
+				"want a QuotaExceededError with 800ms", err, over.RetryAfter)
 	}
 	m.currentTime = m.currentTime.Add(back[0])
 	// The rejected request did not count against the quota.
@@ -168,7 +170,8 @@ func TestQuotaListsThrottledUsers(t *testing.T) {
 		m.Count(contextAsUser(t, fmt.Sprint(i)), Appends, 2000)
 	}
 	if all := m.Slowed(); len(all) != throttledUsersMax || all[0].User != "a" {
-		t.Errorf("Slowed() = %d users starting with %v, want %d starting with user a", len(all), all[0], throttledUsersMax)
+		t.Errorf("Slowed() = %d users starting with %v, want %d starting with user a",
+			len(all), all[0], throttledUsersMax)
 	}
 }
 
@@ -196,7 +199,11 @@ func TestNoQuotaSkipsLockAndAllocation(t *testing.T) {
 
 func BenchmarkQuotasTake(b *testing.B) {
 	t := new(testing.T)
-	for name, users := range map[string][]*metav1.User{"no user has a quota": {{Name: "a"}}, "another user has a quota": {{Name: "a"}, userWithQuota("b", 1, 1)}, "the caller has a quota": {userWithQuota("a", 1<<50, 0)}} {
+	for name, users := range map[string][]*metav1.User{
+		"no user has a quota":      {{Name: "a"}},
+		"another user has a quota": {{Name: "a"}, userWithQuota("b", 1, 1)},
+		"the caller has a quota":   {userWithQuota("a", 1<<50, 0)},
+	} {
 		b.Run(name, func(b *testing.B) {
 			m := newQuotaFixture(t, users...)
 			ctx := ContextWithCaller(b.Context(), Caller{User: "a"})

@@ -18,15 +18,21 @@ func TestCIDRACLRequiresUpgradeAndOptIn(t *testing.T) {
 			rule := parseACL("read topic:orders", deny)
 			rule.Host = "127.0.0.0/8"
 			rule.HostIsRange = hostIsRange
-			_, err := g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{rule}})
+			_, err := g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{
+				Add: []*multiraftv1.AccessRule{rule},
+			})
 			return err
 		}
 		wantReason(t, add(false, true), reason.UpgradeIncomplete)
-		_, err := g.accessClient.SetAuthorization(g.contextAs("root"), &multiraftv1.SetAuthorizationRequest{AuthenticationRequired: new(true)})
+		_, err := g.accessClient.SetAuthorization(g.contextAs("root"), &multiraftv1.SetAuthorizationRequest{
+			AuthenticationRequired: new(true),
+		})
 		wantReason(t, err, reason.UpgradeIncomplete)
 
 		g.core.Raise(raftcore.Version8)
-		testkit.Eventually(t, "the cluster is at version 8", func() bool { return g.core.Version() >= raftcore.Version8 })
+		testkit.Eventually(t, "the cluster is at version 8", func() bool {
+			return g.core.Version() >= raftcore.Version8
+		})
 		// An allow ACL for a CIDR range must be rejected without HostIsRange. Such an ACL had no effect
 		// in older builds, and an older mrctl that restores it must not grant access by accident.
 		wantReason(t, add(false, false), reason.InvalidArgument)
@@ -37,7 +43,9 @@ func TestCIDRACLRequiresUpgradeAndOptIn(t *testing.T) {
 		// so restoring it would grant access by accident.
 		inactive := parseACL("read topic:orders", false)
 		inactive.Host = "::ffff:127.0.0.1"
-		_, err = g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{inactive}})
+		_, err = g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{
+			Add: []*multiraftv1.AccessRule{inactive},
+		})
 		wantReason(t, err, reason.InvalidArgument)
 	})
 }

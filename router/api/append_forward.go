@@ -73,7 +73,12 @@ func (st *appendStream) forwardStreamTo(n raftcore.NodeID) *forwardStream {
 	}
 	f := st.forwardStreams[n]
 	if f == nil {
-		f = &forwardStream{clientStream: st, leaderNode: n, wakeSender: make(chan struct{}, 1), pendingByRequestID: map[uint64]*pendingAppendItem{}}
+		f = &forwardStream{
+			clientStream:       st,
+			leaderNode:         n,
+			wakeSender:         make(chan struct{}, 1),
+			pendingByRequestID: map[uint64]*pendingAppendItem{},
+		}
 		st.forwardStreams[n] = f
 		st.forwardGoroutines.Go(f.run)
 	}
@@ -117,7 +122,8 @@ func (f *forwardStream) connectAndSend(ctx context.Context, cancel context.Cance
 	if err != nil {
 		return err
 	}
-	rpc, err := multiraftv1.NewLogServiceClient(conn).Append(f.clientStream.service.forwarder.outgoingContext(ctx, f.clientStream.requestOrigin))
+	rpc, err := multiraftv1.NewLogServiceClient(conn).Append(
+		f.clientStream.service.forwarder.outgoingContext(ctx, f.clientStream.requestOrigin))
 	if err != nil {
 		return err
 	}
@@ -131,7 +137,9 @@ func (f *forwardStream) connectAndSend(ctx context.Context, cancel context.Cance
 	return cmp.Or(<-received, err)
 }
 
-func (f *forwardStream) sendLoop(ctx context.Context, rpc grpc.BidiStreamingClient[multiraftv1.AppendRequest, multiraftv1.AppendResponse]) error {
+func (f *forwardStream) sendLoop(
+	ctx context.Context, rpc grpc.BidiStreamingClient[multiraftv1.AppendRequest, multiraftv1.AppendResponse],
+) error {
 	for {
 		items := f.takeItemsToSend()
 		if len(items) == 0 {
@@ -155,7 +163,8 @@ func (f *forwardStream) takeItemsToSend() []*multiraftv1.AppendItem {
 	defer f.mu.Unlock()
 	n := 0
 	size := int64(0)
-	for n < min(len(f.unsentItems), pendingItemsPerStreamMax) && (n == 0 || size+f.pendingByRequestID[f.unsentItems[n].RequestId].Bytes <= forwardedRequestBytesMax) {
+	for n < min(len(f.unsentItems), pendingItemsPerStreamMax) &&
+		(n == 0 || size+f.pendingByRequestID[f.unsentItems[n].RequestId].Bytes <= forwardedRequestBytesMax) {
 		size += f.pendingByRequestID[f.unsentItems[n].RequestId].Bytes
 		n++
 	}
@@ -168,7 +177,9 @@ func (f *forwardStream) takeItemsToSend() []*multiraftv1.AppendItem {
 	return items
 }
 
-func (f *forwardStream) receiveLoop(rpc grpc.BidiStreamingClient[multiraftv1.AppendRequest, multiraftv1.AppendResponse]) error {
+func (f *forwardStream) receiveLoop(
+	rpc grpc.BidiStreamingClient[multiraftv1.AppendRequest, multiraftv1.AppendResponse],
+) error {
 	for {
 		resp, err := rpc.Recv()
 		if err != nil {
@@ -199,7 +210,8 @@ func (f *forwardStream) handleResult(r *multiraftv1.AppendResult) {
 	case *multiraftv1.AppendResult_Error:
 		pi.setResult(nil, translateRemoteError(f.leaderNode, rpcErrorFromAppendError(o.Error)))
 	default:
-		pi.setResult(nil, rpcErrorf(reason.OutcomeUnknown, "node %d returned no result for the forwarded append; the batch may or may not be stored", f.leaderNode))
+		pi.setResult(nil, rpcErrorf(reason.OutcomeUnknown,
+			"node %d returned no result for the forwarded append; the batch may or may not be stored", f.leaderNode))
 	}
 }
 
@@ -224,7 +236,9 @@ func (f *forwardStream) failPendingItems(err error) {
 		pi := f.pendingByRequestID[id]
 		pi.Release()
 		if id <= maybeStored {
-			pi.setResult(nil, rpcErrorf(reason.OutcomeUnknown, "the append was forwarded to node %d, but the stream failed before a response arrived: %v", f.leaderNode, err))
+			pi.setResult(nil, rpcErrorf(reason.OutcomeUnknown,
+				"the append was forwarded to node %d, but the stream failed before a response arrived: %v",
+				f.leaderNode, err))
 			continue
 		}
 		pi.setResult(nil, rpcErrorf(reason.NoLeader, "cannot forward the append to node %d: %v", f.leaderNode, err))

@@ -112,9 +112,17 @@ func (s *logService) Append(rpc grpc.BidiStreamingServer[multiraftv1.AppendReque
 	defer s.broker.CallTracker.EndCall()
 	ctx, cancel := context.WithCancel(withRequestOrigin(rpc.Context()))
 	st := &appendStream{
-		service: s, grpcStream: rpc, ctx: ctx, requestOrigin: broker.OriginFromContext(ctx), bufferReservation: s.broker.NewBufferReservation(ctx), decodePermit: s.decodeLimiter.registerStream(guard.ClientHost(ctx)),
-		wakeWriter: make(chan struct{}, 1), wakeReader: make(chan struct{}, 1),
-		queuesByPartition: map[partitionKey]*partitionQueue{}, forwardStreams: map[raftcore.NodeID]*forwardStream{}, pipeline: s.broker.Appender.NewPipeline(ctx),
+		service:           s,
+		grpcStream:        rpc,
+		ctx:               ctx,
+		requestOrigin:     broker.OriginFromContext(ctx),
+		bufferReservation: s.broker.NewBufferReservation(ctx),
+		decodePermit:      s.decodeLimiter.registerStream(guard.ClientHost(ctx)),
+		wakeWriter:        make(chan struct{}, 1),
+		wakeReader:        make(chan struct{}, 1),
+		queuesByPartition: map[partitionKey]*partitionQueue{},
+		forwardStreams:    map[raftcore.NodeID]*forwardStream{},
+		pipeline:          s.broker.Appender.NewPipeline(ctx),
 	}
 	defer context.AfterFunc(s.broker.CallTracker.DrainStartedCtx, st.pipeline.FlushThrottled)()
 	defer st.bufferReservation.Close()
@@ -169,11 +177,15 @@ func (st *appendStream) readUntilEOF() error {
 func (st *appendStream) readOneRequest() error {
 	req := &multiraftv1.AppendRequest{}
 	defer st.decodePermit.release()
-	if err := st.grpcStream.RecvMsg(&guard.DeferredDecode{Message: req, BeforeDecode: st.decodePermit.acquire}); err != nil {
+	if err := st.grpcStream.RecvMsg(&guard.DeferredDecode{
+		Message:      req,
+		BeforeDecode: st.decodePermit.acquire,
+	}); err != nil {
 		return err
 	}
 	if n := len(req.GetItems()); n > pendingItemsPerStreamMax {
-		return reason.InvalidField("items", "the append request has %d items, which exceeds the limit of %d", n, pendingItemsPerStreamMax)
+		return reason.InvalidField("items", "the append request has %d items, which exceeds the limit of %d",
+			n, pendingItemsPerStreamMax)
 	}
 	if err := st.bufferReservation.TakeOrReject(int64(len(req.GetItems())) * reservedBytesPerResult); err != nil {
 		return err
@@ -388,7 +400,9 @@ func (st *appendStream) markResultsSent(n int) {
 
 // takeReadyResults removes the results that are ready to send, and reports whether the stream is
 // finished.
-func (st *appendStream) takeReadyResults() (results []*multiraftv1.AppendResult, replies []appendTraceSpans, done bool, err error) {
+func (st *appendStream) takeReadyResults() (
+	results []*multiraftv1.AppendResult, replies []appendTraceSpans, done bool, err error,
+) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	results = st.readyResults

@@ -60,7 +60,11 @@ func (k *proposalHolder) completeHeldProposals(res actors.ProposeResult) {
 	}
 }
 
-func sendItems(t *testing.T, rpc grpc.BidiStreamingClient[multiraftv1.AppendRequest, multiraftv1.AppendResponse], items ...*multiraftv1.AppendItem) {
+func sendItems(
+	t *testing.T,
+	rpc grpc.BidiStreamingClient[multiraftv1.AppendRequest, multiraftv1.AppendResponse],
+	items ...*multiraftv1.AppendItem,
+) {
 	t.Helper()
 	must(t, rpc.Send(&multiraftv1.AppendRequest{Items: items}))
 }
@@ -105,7 +109,9 @@ func TestAppendStreamSurvivesItemError(t *testing.T) {
 				got[r.GetRequestId()] = fmt.Sprintf("%d+%d", o.GetFirstOffset(), o.GetCount())
 			}
 		}
-		want := []string{"0+2", "INVALID_BATCH", "2+1", "INVALID_ARGUMENT", "UNKNOWN_TOPIC", "0+1", "UNKNOWN_PARTITION", "3+1"}
+		want := []string{
+			"0+2", "INVALID_BATCH", "2+1", "INVALID_ARGUMENT", "UNKNOWN_TOPIC", "0+1", "UNKNOWN_PARTITION", "3+1",
+		}
 		for i, w := range want {
 			if got[uint64(i)] != w {
 				t.Errorf("Append result for item %d = %q, want %q", i, got[uint64(i)], w)
@@ -126,8 +132,18 @@ func TestAppendStreamBackpressure(t *testing.T) {
 		ctx, cancel := context.WithCancel(ctx)
 		topic := n.createTopic(ctx, "t", 1, 1)
 		var taken sync.Map
-		st := &appendStream{service: &n.services.logService, grpcStream: &nonReadingClientStream{ctx: ctx, receivedItems: &taken}, ctx: ctx, wakeWriter: make(chan struct{}, 1), wakeReader: make(chan struct{}, 1),
-			bufferReservation: n.services.broker.NewBufferReservation(ctx), decodePermit: n.services.decodeLimiter.registerStream(""), pipeline: n.services.broker.Appender.NewPipeline(ctx), queuesByPartition: map[partitionKey]*partitionQueue{}, forwardStreams: map[raftcore.NodeID]*forwardStream{}}
+		st := &appendStream{
+			service:           &n.services.logService,
+			grpcStream:        &nonReadingClientStream{ctx: ctx, receivedItems: &taken},
+			ctx:               ctx,
+			wakeWriter:        make(chan struct{}, 1),
+			wakeReader:        make(chan struct{}, 1),
+			bufferReservation: n.services.broker.NewBufferReservation(ctx),
+			decodePermit:      n.services.decodeLimiter.registerStream(""),
+			pipeline:          n.services.broker.Appender.NewPipeline(ctx),
+			queuesByPartition: map[partitionKey]*partitionQueue{},
+			forwardStreams:    map[raftcore.NodeID]*forwardStream{},
+		}
 		bad := &multiraftv1.AppendItem{TopicId: topic} // fails immediately, because it has no content
 		client := st.grpcStream.(*nonReadingClientStream)
 		client.items = slices.Repeat([]*multiraftv1.AppendItem{bad}, 1000)
@@ -143,7 +159,8 @@ func TestAppendStreamBackpressure(t *testing.T) {
 		waiting := st.pendingItemCount + st.unsentResultCount
 		st.mu.Unlock()
 		if waiting >= pendingItemsPerStreamMax+1000 {
-			t.Errorf("stream to a non-reading client holds %d results, want less than one request (1000) above %d", waiting, pendingItemsPerStreamMax)
+			t.Errorf("stream to a non-reading client holds %d results, want less than one request (1000) above %d",
+				waiting, pendingItemsPerStreamMax)
 		}
 		cancel()
 		handler.Wait()
@@ -194,8 +211,16 @@ func TestAppendAlwaysReleasesDecodePermit(t *testing.T) {
 		ctx, cancel := context.WithCancel(testkit.Context(t))
 		defer cancel()
 		client := &nonReadingClientStream{ctx: ctx}
-		st := &appendStream{service: &n.services.logService, grpcStream: client, ctx: ctx, wakeWriter: make(chan struct{}, 1), bufferReservation: n.services.broker.NewBufferReservation(ctx),
-			decodePermit: n.services.decodeLimiter.registerStream(""), pipeline: n.services.broker.Appender.NewPipeline(ctx), queuesByPartition: map[partitionKey]*partitionQueue{}}
+		st := &appendStream{
+			service:           &n.services.logService,
+			grpcStream:        client,
+			ctx:               ctx,
+			wakeWriter:        make(chan struct{}, 1),
+			bufferReservation: n.services.broker.NewBufferReservation(ctx),
+			decodePermit:      n.services.decodeLimiter.registerStream(""),
+			pipeline:          n.services.broker.Appender.NewPipeline(ctx),
+			queuesByPartition: map[partitionKey]*partitionQueue{},
+		}
 		defer st.bufferReservation.Close()
 		bad := &multiraftv1.AppendItem{TopicId: 1 << 40}
 		for _, row := range []struct {
@@ -207,8 +232,10 @@ func TestAppendAlwaysReleasesDecodePermit(t *testing.T) {
 				cancel()
 			}
 			err := st.readOneRequest()
-			if err == nil && row.want != "" || err != nil && (row.want == "" || !strings.Contains(err.Error(), row.want)) {
-				t.Errorf("readOneRequest(%d items) = %v, want an error containing %q (nil if empty)", row.items, err, row.want)
+			if err == nil && row.want != "" ||
+				err != nil && (row.want == "" || !strings.Contains(err.Error(), row.want)) {
+				t.Errorf("readOneRequest(%d items) = %v, want an error containing %q (nil if empty)",
+					row.items, err, row.want)
 			}
 			if len(st.decodePermit.semaphore.permits) != 0 {
 				t.Fatalf("readOneRequest(%d items) = %v and kept the decode permit, want it released", row.items, err)
@@ -273,7 +300,8 @@ func TestAppendDisconnectReleasesCapacity(t *testing.T) {
 			return active == 0
 		})
 		if got := n.inFlightProposalCount(); got != 11 {
-			t.Fatalf("in-flight proposals after the client disconnected = %d, want 11 until the replica completes them", got)
+			t.Fatalf("in-flight proposals after the client disconnected = %d, want 11 until the replica completes them",
+				got)
 		}
 		k.completeHeldProposals(actors.ProposeResult{Err: actors.ErrOutcomeUnknown})
 		if h := firstPartitionReplica(n); n.inFlightProposalCount() != 0 || !flow.ReplicaIsIdle(h) {
@@ -302,16 +330,19 @@ func TestAppendReplicaFailureIsIsolated(t *testing.T) {
 		sendItems(t, rpc, newAppendItem(1, topic, 0, encodeBatch(t, recordbatch.None, "lost")))
 		resp, err := rpc.Recv()
 		must(t, err)
-		if got := resp.GetResults()[0].GetError(); got.GetReason() != "REPLICA_FAILED" || codes.Code(got.GetCode()) != codes.Unavailable {
+		if got := resp.GetResults()[0].GetError(); got.GetReason() != "REPLICA_FAILED" ||
+			codes.Code(got.GetCode()) != codes.Unavailable {
 			t.Fatalf("Append to a panicking replica = %v, want REPLICA_FAILED with code Unavailable", resp)
 		}
 		n.panicOnPropose.Store(false)
-		sendItems(t, rpc, newAppendItem(2, topic, 0, encodeBatch(t, recordbatch.None, "late")), newAppendItem(3, topic, 1, encodeBatch(t, recordbatch.None, "other")))
+		sendItems(t, rpc, newAppendItem(2, topic, 0, encodeBatch(t, recordbatch.None, "late")),
+			newAppendItem(3, topic, 1, encodeBatch(t, recordbatch.None, "other")))
 		must(t, rpc.CloseSend())
 		for _, r := range readAllAppendResults(t, rpc) {
 			want := map[uint64]string{2: "REPLICA_FAILED", 3: ""}[r.GetRequestId()]
 			if r.GetError().GetReason() != want {
-				t.Errorf("Append result for item %d after partition 0 failed = %v, want error reason %q", r.GetRequestId(), r, want)
+				t.Errorf("Append result for item %d after partition 0 failed = %v, want error reason %q",
+					r.GetRequestId(), r, want)
 			}
 		}
 		if got := n.routerCounters.ReplicasFailed.Load(); got != 1 {
@@ -383,7 +414,9 @@ func TestCloseDrainsCallsInFlight(t *testing.T) {
 			n.server.Close()
 			close(closed)
 		}()
-		testkit.Eventually(t, "it is stopping", func() bool { return n.services.broker.CallTracker.DrainStartedCtx.Err() != nil })
+		testkit.Eventually(t, "it is stopping", func() bool {
+			return n.services.broker.CallTracker.DrainStartedCtx.Err() != nil
+		})
 		k.completeHeldProposals(actors.ProposeResult{Outcome: raftcore.Outcome{Offset: 7, Count: 1}})
 		resp, err := rpc.Recv()
 		must(t, err)
@@ -425,7 +458,9 @@ func TestCloseStopsWaitingAfterTimeout(t *testing.T) {
 		n.interceptingCore.setInterceptFunc(k.holdIfProposal)
 		once := make(chan error, 1)
 		go func() {
-			_, err := n.services.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(0, topic, 0, encodeBatch(t, recordbatch.None, "v"))})
+			_, err := n.services.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{
+				Item: newAppendItem(0, topic, 0, encodeBatch(t, recordbatch.None, "v")),
+			})
 			once <- err
 		}()
 		testkit.Eventually(t, "it is with the replica", func() bool { return k.len() == 1 })

@@ -11,7 +11,9 @@ import (
 // auditUnary authorizes and runs an authenticated call. If an administrative call is denied or
 // fails, auditUnary writes the audit event. Successful calls are audited by the broker on the node
 // that executes them. audit.ActionsForRequest defines which calls are administrative.
-func (ai authInterceptor) auditUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+func (ai authInterceptor) auditUnary(
+	ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
+) (any, error) {
 	cfg := ai.deps.cfg
 	if !cfg.Gate.Audits() {
 		return ai.authorizeUnary(ctx, req, info, handler)

@@ -46,7 +46,12 @@ func (ai authInterceptor) verifyCredentials(credentials Shown) (access.Caller, e
 	}
 	caller, userName, err := ai.logIn(credentials)
 	if err != nil && !IsRetriable(err) {
-		ai.deps.cfg.Gate.Note(access.Event{Who: access.Caller{User: userName, Host: credentials.Host}, Act: "log in", Decision: access.Refused, Why: err})
+		ai.deps.cfg.Gate.Note(access.Event{
+			Who:      access.Caller{User: userName, Host: credentials.Host},
+			Act:      "log in",
+			Decision: access.Refused,
+			Why:      err,
+		})
 	}
 	return caller, err
 }
@@ -60,7 +65,8 @@ func (ai authInterceptor) logIn(credentials Shown) (caller access.Caller, userNa
 		return caller, userName, err
 	}
 	if !credentials.Encrypted && !net.ParseIP(caller.Host).IsLoopback() {
-		return caller, userName, rpcErrorf(reason.LoginFailed, "password rejected: remote clients must connect with TLS to send a password")
+		return caller, userName, rpcErrorf(reason.LoginFailed,
+			"password rejected: remote clients must connect with TLS to send a password")
 	}
 	user, err := ai.deps.cfg.Passwords.Check(userName, password)
 	switch {
@@ -82,7 +88,8 @@ func parseBasicAuth(header string) (name, password string, err error) {
 	plain, err := base64.StdEncoding.Strict().DecodeString(token)
 	name, password, ok := strings.Cut(string(plain), ":")
 	if !strings.EqualFold(scheme, "basic") || err != nil || !ok {
-		return "", "", rpcErrorf(reason.LoginFailed, "malformed %s header: expected Basic followed by NAME:PASSWORD in base64", authorizationKey)
+		return "", "", rpcErrorf(reason.LoginFailed,
+			"malformed %s header: expected Basic followed by NAME:PASSWORD in base64", authorizationKey)
 	}
 	return name, password, nil
 }

@@ -20,7 +20,8 @@ func FuzzParseBasicAuth(f *testing.F) {
 		_, token, _ := strings.Cut(header, " ")
 		again := base64.StdEncoding.EncodeToString([]byte(name + ":" + password))
 		if strings.Contains(name, ":") || again != strings.NewReplacer("\r", "", "\n", "").Replace(token) {
-			t.Errorf("parseBasicAuth(%q) = %q, %q, want a name without a colon and a pair that re-encodes to the token", header, name, password)
+			t.Errorf("parseBasicAuth(%q) = %q, %q, want a name without a colon and a pair that re-encodes to the token",
+				header, name, password)
 		}
 	})
 }

@@ -15,7 +15,9 @@ import (
 func (r *rpcErrorFixture) autoCreateBlockCalls(name string) map[string]func() error {
 	return map[string]func() error{
 		"AdminService.BlockAutoCreate": func() error {
-			_, err := r.adminClient.BlockAutoCreate(r.ctx, &multiraftv1.BlockAutoCreateRequest{Blocks: []*multiraftv1.AutoCreateBlock{{Name: name}}})
+			_, err := r.adminClient.BlockAutoCreate(r.ctx, &multiraftv1.BlockAutoCreateRequest{
+				Blocks: []*multiraftv1.AutoCreateBlock{{Name: name}},
+			})
 			return err
 		},
 		"AdminService.UnblockAutoCreate": func() error {
@@ -34,7 +36,9 @@ func (r *rpcErrorFixture) addPreUpgradeAutoCreateCases() {
 func (r *rpcErrorFixture) addAutoCreateBlockCases() {
 	r.addCase("AdminService.BlockAutoCreate", reason.InvalidArgument, func() error {
 		r.enableAutoCreateBlocks()
-		_, err := r.adminClient.BlockAutoCreate(r.ctx, &multiraftv1.BlockAutoCreateRequest{Blocks: make([]*multiraftv1.AutoCreateBlock, metadata.AutoCreateBlocksPerCommandMax+1)})
+		_, err := r.adminClient.BlockAutoCreate(r.ctx, &multiraftv1.BlockAutoCreateRequest{
+			Blocks: make([]*multiraftv1.AutoCreateBlock, metadata.AutoCreateBlocksPerCommandMax+1),
+		})
 		return err
 	})
 	for rpc, call := range r.autoCreateBlockCalls("u") {
@@ -44,14 +48,22 @@ func (r *rpcErrorFixture) addAutoCreateBlockCases() {
 	}
 	s := r.closedServices
 	end := func(_ any, err error) error { return err }
-	r.addCase("AdminService.BlockAutoCreate", reason.Stopping, func() error { return end(s.BlockAutoCreate(r.ctx, nil)) })
-	r.addCase("AdminService.UnblockAutoCreate", reason.Stopping, func() error { return end(s.UnblockAutoCreate(r.ctx, nil)) })
-	r.addCase("AdminService.ListAutoCreateBlocks", reason.Stopping, func() error { return end(s.ListAutoCreateBlocks(r.ctx, nil)) })
+	r.addCase("AdminService.BlockAutoCreate", reason.Stopping, func() error {
+		return end(s.BlockAutoCreate(r.ctx, nil))
+	})
+	r.addCase("AdminService.UnblockAutoCreate", reason.Stopping, func() error {
+		return end(s.UnblockAutoCreate(r.ctx, nil))
+	})
+	r.addCase("AdminService.ListAutoCreateBlocks", reason.Stopping, func() error {
+		return end(s.ListAutoCreateBlocks(r.ctx, nil))
+	})
 }
 
 func (n *testNode) enableAutoCreateBlocks() {
 	n.core.Raise(raftcore.FeatureAutoCreateBlocklist.Version())
-	testkit.Eventually(n.t, "the version has risen", func() bool { return n.core.Version().Has(raftcore.FeatureAutoCreateBlocklist) })
+	testkit.Eventually(n.t, "the version has risen", func() bool {
+		return n.core.Version().Has(raftcore.FeatureAutoCreateBlocklist)
+	})
 }
 
 // The test checks the blocklist of topic names that must not be created automatically:
@@ -64,9 +76,17 @@ func TestAutoCreateBlocklist(t *testing.T) {
 		g := newAuthFixture(t)
 		g.enableAutoCreateBlocks()
 		root := g.contextAs("root")
-		_, err := g.adminClient.BlockAutoCreate(root, &multiraftv1.BlockAutoCreateRequest{Blocks: []*multiraftv1.AutoCreateBlock{{Name: "secret"}, {Name: "visible"}}})
+		_, err := g.adminClient.BlockAutoCreate(root, &multiraftv1.BlockAutoCreateRequest{
+			Blocks: []*multiraftv1.AutoCreateBlock{{Name: "secret"}, {Name: "visible"}},
+		})
 		must(t, err)
-		_, err = g.adminClient.CreateTopic(root, &multiraftv1.CreateTopicRequest{Name: "secret", Partitions: 1, Replicas: 1, RequestId: make([]byte, metadata.RequestIDBytes), AutoCreate: true})
+		_, err = g.adminClient.CreateTopic(root, &multiraftv1.CreateTopicRequest{
+			Name:       "secret",
+			Partitions: 1,
+			Replicas:   1,
+			RequestId:  make([]byte, metadata.RequestIDBytes),
+			AutoCreate: true,
+		})
 		wantReason(t, err, reason.InvalidArgument)
 		g.changeACLs([]*multiraftv1.AccessRule{parseACL("describe topic:visible", false)}, nil)
 		list, err := g.adminClient.ListAutoCreateBlocks(g.contextAs("ada"), &multiraftv1.ListAutoCreateBlocksRequest{})

@@ -28,7 +28,12 @@ func encodeBatch(t *testing.T, p recordbatch.Producer, values ...string) []byte 
 }
 
 func newAppendItem(id, topic uint64, partition uint32, b []byte) *multiraftv1.AppendItem {
-	return &multiraftv1.AppendItem{RequestId: id, TopicId: topic, Partition: partition, Content: &multiraftv1.AppendItem_Batch{Batch: b}}
+	return &multiraftv1.AppendItem{
+		RequestId: id,
+		TopicId:   topic,
+		Partition: partition,
+		Content:   &multiraftv1.AppendItem_Batch{Batch: b},
+	}
 }
 
 // lastTestProducerID is a counter for the tests' producer IDs. It starts far above the IDs that
@@ -39,12 +44,16 @@ func init() { lastTestProducerID.Store(1 << 40) }
 
 // appendValues appends values to a partition exactly once. It uses an idempotent producer, so that
 // it can retry after a leader election.
-func (n *testNode) appendValues(ctx context.Context, topic uint64, partition uint32, values ...string) *multiraftv1.Receipt {
+func (n *testNode) appendValues(
+	ctx context.Context, topic uint64, partition uint32, values ...string,
+) *multiraftv1.Receipt {
 	n.t.Helper()
 	b := encodeBatch(n.t, recordbatch.Producer{ID: lastTestProducerID.Add(1)}, values...)
 	var resp *multiraftv1.AppendOnceResponse
 	retryWhileRetriable(n.t, func() (err error) {
-		resp, err = n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(0, topic, partition, b)})
+		resp, err = n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{
+			Item: newAppendItem(0, topic, partition, b),
+		})
 		return err
 	})
 	return resp.GetReceipt()
@@ -94,8 +103,10 @@ func TestAnyNodeServesAnyRequest(t *testing.T) {
 			for id := raftcore.NodeID(1); id <= 3; id++ {
 				for p := range uint32(3) {
 					r := c.nodes[id].appendValues(ctx, topic, p, fmt.Sprintf("%d/%d", round, id))
-					if r.GetFirstOffset() != offsets[p] || r.GetCount() != 1 || r.GetFsyncedReplicas() < 2 || r.GetTerm() == 0 || r.GetIndex() == 0 {
-						t.Fatalf("append to partition %d = %v, want 1 record at offset %d, at least 2 fsynced replicas, a term and an index", p, r, offsets[p])
+					if r.GetFirstOffset() != offsets[p] || r.GetCount() != 1 || r.GetFsyncedReplicas() < 2 ||
+						r.GetTerm() == 0 || r.GetIndex() == 0 {
+						t.Fatalf("append to partition %d = %v, want 1 record at offset %d, "+
+							"at least 2 fsynced replicas, a term and an index", p, r, offsets[p])
 					}
 					offsets[p]++
 				}
@@ -103,21 +114,28 @@ func TestAnyNodeServesAnyRequest(t *testing.T) {
 		}
 		for id := raftcore.NodeID(1); id <= 3; id++ {
 			n := c.nodes[id]
-			d, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "t"}, Linearizable: true})
+			d, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{
+				Topic:        &multiraftv1.DescribeRequest_Name{Name: "t"},
+				Linearizable: true,
+			})
 			must(t, err)
 			if len(d.GetNodes()) != 3 || len(d.GetPartitions()) != 3 || d.GetRecordBytesMax() != testRecordBytesMax {
-				t.Fatalf("Describe() = %v, want 3 nodes, 3 partitions and a record limit of %d bytes", d, testRecordBytesMax)
+				t.Fatalf("Describe() = %v, want 3 nodes, 3 partitions and a record limit of %d bytes",
+					d, testRecordBytesMax)
 			}
 			for p, info := range d.GetPartitions() {
-				if info.GetHighWatermark() != 9 || info.GetLogStart() != 0 || info.GetLeader() == 0 || len(info.GetReplicas()) != 3 {
-					t.Fatalf("node %d: Describe(partition %d) = %v, want high watermark 9, log start 0, a leader and 3 replicas", id, p, info)
+				if info.GetHighWatermark() != 9 || info.GetLogStart() != 0 || info.GetLeader() == 0 ||
+					len(info.GetReplicas()) != 3 {
+					t.Fatalf("node %d: Describe(partition %d) = %v, want high watermark 9, log start 0, "+
+						"a leader and 3 replicas", id, p, info)
 				}
 				rpc, err := n.logClient.Read(ctx, readRequestFromStart(topic, uint32(p)))
 				must(t, err)
 				got, first, err := readAllRecords(t, rpc)
 				must(t, err)
 				if len(got) != 9 || got[0] != "0:0/1" || got[8] != "8:2/3" || first.GetEndOffset() != 9 {
-					t.Fatalf("node %d: Read(partition %d) = %v with first response %v, want 9 records (0:0/1 to 8:2/3) and end offset 9", id, p, got, first)
+					t.Fatalf("node %d: Read(partition %d) = %v with first response %v, "+
+						"want 9 records (0:0/1 to 8:2/3) and end offset 9", id, p, got, first)
 				}
 			}
 		}
@@ -147,10 +165,15 @@ func TestNodeWithoutReplicaForwards(t *testing.T) {
 			for p := range uint32(3) {
 				n.appendValues(ctx, topic, p, fmt.Sprint(id))
 			}
-			d, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}, Partitions: []uint32{2, 0, 2}})
+			d, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{
+				Topic:      &multiraftv1.DescribeRequest_TopicId{TopicId: topic},
+				Partitions: []uint32{2, 0, 2},
+			})
 			must(t, err)
-			if len(d.GetPartitions()) != 2 || d.GetPartitions()[0].GetLeader() == 0 || d.GetPartitions()[1].GetPartition() != 2 {
-				t.Fatalf("node %d: Describe(partitions 2, 0, 2) = %v, want partition 0 with a leader, then partition 2", id, d)
+			if len(d.GetPartitions()) != 2 || d.GetPartitions()[0].GetLeader() == 0 ||
+				d.GetPartitions()[1].GetPartition() != 2 {
+				t.Fatalf("node %d: Describe(partitions 2, 0, 2) = %v, want partition 0 with a leader, then partition 2",
+					id, d)
 			}
 			for p := range uint32(3) {
 				rpc, err := n.logClient.Read(ctx, readRequestFromStart(topic, p))
@@ -196,14 +219,18 @@ func TestAppendStreamReachesAllLeaders(t *testing.T) {
 				p := uint32(r.GetRequestId() % partitions)
 				offset := int64(r.GetRequestId() / partitions)
 				if got := r.GetReceipt(); got != nil && (got.GetPartition() != p || got.GetFirstOffset() != offset) {
-					t.Fatalf("Append receipt for item %d = %v, want offset %d of partition %d", r.GetRequestId(), got, offset, p)
+					t.Fatalf("Append receipt for item %d = %v, want offset %d of partition %d",
+						r.GetRequestId(), got, offset, p)
 				}
 				if r.GetReceipt() == nil && !leaderChangeReasons[r.GetError().GetReason()] {
-					t.Fatalf("Append of item %d failed with %v, want success or a leader change error", r.GetRequestId(), r.GetError())
+					t.Fatalf("Append of item %d failed with %v, want success or a leader change error",
+						r.GetRequestId(), r.GetError())
 				}
 				failed[r.GetRequestId()] = r.GetReceipt() == nil
 			}
-			waiting = slices.DeleteFunc(waiting, func(it *multiraftv1.AppendItem) bool { return !failed[it.GetRequestId()] })
+			waiting = slices.DeleteFunc(waiting, func(it *multiraftv1.AppendItem) bool {
+				return !failed[it.GetRequestId()]
+			})
 		}
 		if c.nodes[1].routerCounters.Forwarded.Load() == 0 {
 			t.Error("node 1 forwarded no appends, want some forwarded to leaders on other nodes")
@@ -213,7 +240,13 @@ func TestAppendStreamReachesAllLeaders(t *testing.T) {
 
 // leaderChangeReasons lists the errors that an idempotent producer can get when a leader changes.
 // If the change loses one batch, the batches after it fail with SEQUENCE_GAP or UNKNOWN_PRODUCER.
-var leaderChangeReasons = map[string]bool{"NO_LEADER": true, "NOT_LEADER": true, "OUTCOME_UNKNOWN": true, "SEQUENCE_GAP": true, "UNKNOWN_PRODUCER": true}
+var leaderChangeReasons = map[string]bool{
+	"NO_LEADER":        true,
+	"NOT_LEADER":       true,
+	"OUTCOME_UNKNOWN":  true,
+	"SEQUENCE_GAP":     true,
+	"UNKNOWN_PRODUCER": true,
+}
 
 // readAllAppendResults reads an Append stream to its end and returns all results.
 func readAllAppendResults(t *testing.T, rpc interface {
@@ -250,8 +283,10 @@ func TestHealthReportsDeadNode(t *testing.T) {
 				t.Errorf("ClusterStatus() lists node %v, want it alive with 3 replicas", n)
 			}
 		}
-		if st.GetClusterId() != "test" || st.GetGroups() != 3 || leaders != 3 || st.GetMetadataLeader() == 0 || len(st.GetUnderReplicated()) != 0 {
-			t.Fatalf("ClusterStatus() = %v, want cluster \"test\", 3 groups, 3 leaders, a metadata leader and none under-replicated", st)
+		if st.GetClusterId() != "test" || st.GetGroups() != 3 || leaders != 3 || st.GetMetadataLeader() == 0 ||
+			len(st.GetUnderReplicated()) != 0 {
+			t.Fatalf("ClusterStatus() = %v, want cluster \"test\", 3 groups, 3 leaders, "+
+				"a metadata leader and none under-replicated", st)
 		}
 		c.killNode(3)
 		testkit.Eventually(t, "the others lead everything", func() bool {
@@ -259,7 +294,8 @@ func TestHealthReportsDeadNode(t *testing.T) {
 			return err == nil && len(st.GetLeaderless()) == 0 && len(st.GetUnderReplicated()) == 3
 		})
 		if st.GetNodes()[2].GetAlive() || st.GetNodes()[2].GetReplicas() != 3 || st.GetMetadataLeader() == 3 {
-			t.Fatalf("ClusterStatus() after killing node 3 = %v, want node 3 dead, with 3 replicas and not the metadata leader", st)
+			t.Fatalf("ClusterStatus() after killing node 3 = %v, want node 3 dead, "+
+				"with 3 replicas and not the metadata leader", st)
 		}
 		var h *multiraftv1.ClusterHealthResponse
 		testkit.Eventually(t, "no node has recent traffic from node 3", func() bool {

@@ -18,7 +18,8 @@ import (
 // compressedBatch returns a batch of two highly compressible records.
 func compressedBatch(t *testing.T, codec recordbatch.Codec) []byte {
 	t.Helper()
-	b, err := recordbatch.Compress(encodeBatch(t, recordbatch.Producer{ID: lastTestProducerID.Add(1)}, strings.Repeat("a", 900), strings.Repeat("b", 900)), codec)
+	b, err := recordbatch.Compress(encodeBatch(t, recordbatch.Producer{ID: lastTestProducerID.Add(1)},
+		strings.Repeat("a", 900), strings.Repeat("b", 900)), codec)
 	must(t, err)
 	return b
 }
@@ -48,7 +49,9 @@ func TestReadCompressedRequiresOptIn(t *testing.T) {
 		ctx := testkit.Context(t)
 		topic := c.nodes[1].createTopic(ctx, "t", 1, 1)
 		for _, n := range c.nodes {
-			desc, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}})
+			desc, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{
+				Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic},
+			})
 			must(t, err)
 			if desc.GetTakesCompressed() {
 				t.Errorf("node %d: Describe().TakesCompressed before the upgrade is finalized = true, want false", n.id)
@@ -57,7 +60,9 @@ func TestReadCompressedRequiresOptIn(t *testing.T) {
 		}
 		for _, n := range c.nodes {
 			testkit.Eventually(t, "the node advertises support for compressed batches", func() bool {
-				desc, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}})
+				desc, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{
+					Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic},
+				})
 				return err == nil && desc.GetTakesCompressed()
 			})
 		}
@@ -66,7 +71,9 @@ func TestReadCompressedRequiresOptIn(t *testing.T) {
 			b := compressedBatch(t, codec)
 			sent = append(sent, b)
 			retryWhileRetriable(t, func() error {
-				_, err := c.nodes[1].logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(0, topic, 0, slices.Clone(b))})
+				_, err := c.nodes[1].logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{
+					Item: newAppendItem(0, topic, 0, slices.Clone(b)),
+				})
 				return err
 			})
 		}
@@ -80,15 +87,18 @@ func TestReadCompressedRequiresOptIn(t *testing.T) {
 			got := n.readBatches(as)
 			inflated := n.readBatches(plain)
 			if len(got) != len(sent) || len(inflated) != len(sent) {
-				t.Fatalf("node %d: Read() returned %d batches with TakesCompressed and %d without, want %d each", n.id, len(got), len(inflated), len(sent))
+				t.Fatalf("node %d: Read() returned %d batches with TakesCompressed and %d without, want %d each",
+					n.id, len(got), len(inflated), len(sent))
 			}
 			for i := range sent {
 				if !bytes.Equal(got[i][recordbatch.HeaderBytes:], sent[i][recordbatch.HeaderBytes:]) {
-					t.Errorf("node %d: batch %d read with TakesCompressed differs from the appended batch, want the same payload", n.id, i)
+					t.Errorf("node %d: batch %d read with TakesCompressed differs from the appended batch, "+
+						"want the same payload", n.id, i)
 				}
 				rs, err := recordbatch.Decode(inflated[i])
 				if err != nil || len(rs) != 2 || rs[0].Offset != int64(2*i) {
-					t.Errorf("node %d: Decode(batch %d read without TakesCompressed) = %d records, %v, want 2 from offset %d", n.id, i, len(rs), err, 2*i)
+					t.Errorf("node %d: Decode(batch %d read without TakesCompressed) = %d records, %v, "+
+						"want 2 from offset %d", n.id, i, len(rs), err, 2*i)
 				}
 			}
 		}
@@ -104,9 +114,11 @@ func TestAppendValidatesCompressedBatch(t *testing.T) {
 		topic := n.createTopic(ctx, "t", 1, 1)
 		n.core.Raise(raftcore.Version4)
 		testkit.Eventually(t, "the store is raised", func() bool { return n.core.Version() == raftcore.Version4 })
-		big, err := recordbatch.Compress(encodeBatch(t, recordbatch.None, strings.Repeat("x", testRecordBytesMax+1)), recordbatch.Zstd)
+		big, err := recordbatch.Compress(encodeBatch(t, recordbatch.None, strings.Repeat("x", testRecordBytesMax+1)),
+			recordbatch.Zstd)
 		must(t, err)
-		large, err := recordbatch.Compress(encodeBatch(t, recordbatch.None, slices.Repeat([]string{strings.Repeat("x", testRecordBytesMax)}, 40)...), recordbatch.Zstd)
+		large, err := recordbatch.Compress(encodeBatch(t, recordbatch.None,
+			slices.Repeat([]string{strings.Repeat("x", testRecordBytesMax)}, 40)...), recordbatch.Zstd)
 		must(t, err)
 		cut := compressedBatch(t, recordbatch.Gzip)
 		cut[len(cut)-1] ^= 1

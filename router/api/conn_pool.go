@@ -109,7 +109,12 @@ func (c *connPool) dialOptions() []grpc.DialOption {
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageBytesMax), grpc.MaxCallSendMsgSize(messageBytesMax)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveInterval, Timeout: keepaliveTimeout}),
 		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: reconnectDelayMin, Multiplier: 1.6, Jitter: 0.2, MaxDelay: reconnectDelayMax},
+			Backoff: backoff.Config{
+				BaseDelay:  reconnectDelayMin,
+				Multiplier: 1.6,
+				Jitter:     0.2,
+				MaxDelay:   reconnectDelayMax,
+			},
 			MinConnectTimeout: connectTimeout,
 		}),
 	}

@@ -22,7 +22,8 @@ func enableConsumerGroups(t *testing.T, nodes ...*testNode) {
 	}
 	for _, n := range nodes {
 		testkit.Eventually(t, "consumer groups are coordinated", func() bool {
-			_, err := multiraftv1.NewConsumerServiceClient(n.clientConn).ListConsumerGroups(testkit.Context(t), &multiraftv1.ListConsumerGroupsRequest{})
+			_, err := multiraftv1.NewConsumerServiceClient(n.clientConn).ListConsumerGroups(testkit.Context(t),
+				&multiraftv1.ListConsumerGroupsRequest{})
 			return err == nil
 		})
 	}
@@ -44,7 +45,10 @@ func TestConsumerGroupAdminViaAnyNode(t *testing.T) {
 		for i, g := range groups {
 			client := multiraftv1.NewConsumerServiceClient(c.nodes[raftcore.NodeID(i%3+1)].clientConn)
 			retryWhileRetriable(t, func() error {
-				_, err := client.CommitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: g, Offsets: []*multiraftv1.OffsetToCommit{offsetToCommit(topic, 1, int64(i))}})
+				_, err := client.CommitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{
+					Group:   g,
+					Offsets: []*multiraftv1.OffsetToCommit{offsetToCommit(topic, 1, int64(i))},
+				})
 				return err
 			})
 		}
@@ -84,7 +88,9 @@ func TestHealthAndStatusListCoordinators(t *testing.T) {
 		must(t, err)
 		coordinators := c.nodes[1].core.Table().Meta.Coordinators().GetPartitions()
 		if int(st.GetGroups()) != 1+len(coordinators) || st.GetNodes()[0].GetReplicas() != st.GetGroups() {
-			t.Errorf("ClusterStatus() = %d groups and %d replicas on the first node, want both to be %d coordinators + 1", st.GetGroups(), st.GetNodes()[0].GetReplicas(), len(coordinators))
+			t.Errorf(
+				"ClusterStatus() = %d groups and %d replicas on the first node, want both to be "+
+					"%d coordinators + 1", st.GetGroups(), st.GetNodes()[0].GetReplicas(), len(coordinators))
 		}
 		c.killNode(3)
 		testkit.Eventually(t, "health misses a coordinator's replica", func() bool {
@@ -96,7 +102,9 @@ func TestHealthAndStatusListCoordinators(t *testing.T) {
 	})
 }
 
-func wantCommittedOffset(ctx context.Context, t *testing.T, client multiraftv1.ConsumerServiceClient, group string, offset int64) {
+func wantCommittedOffset(
+	ctx context.Context, t *testing.T, client multiraftv1.ConsumerServiceClient, group string, offset int64,
+) {
 	t.Helper()
 	d, err := client.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: group})
 	must(t, err)
@@ -104,8 +112,11 @@ func wantCommittedOffset(ctx context.Context, t *testing.T, client multiraftv1.C
 		t.Fatalf("DescribeConsumerGroup(%q) = %v, want an empty group with 1 position", group, d)
 	}
 	p := d.GetPositions()[0]
-	if p.GetTopic() != "t" || p.GetPartition() != 1 || p.GetCommitted() != offset || p.GetMetadata() != "by hand" || p.GetCommittedTimeMs() == 0 {
-		t.Errorf("position of group %s = %v, want topic t, partition 1, offset %d, metadata \"by hand\" and a commit time", group, p, offset)
+	if p.GetTopic() != "t" || p.GetPartition() != 1 || p.GetCommitted() != offset || p.GetMetadata() != "by hand" ||
+		p.GetCommittedTimeMs() == 0 {
+		t.Errorf(
+			"position of group %s = %v, want topic t, partition 1, offset %d, "+
+				"metadata \"by hand\" and a commit time", group, p, offset)
 	}
 }
 
@@ -145,19 +156,25 @@ func (r *rpcErrorFixture) addConsumerGroupCases() {
 		return list(&beyond)()
 	})
 	for rpc, call := range map[string]func() error{
-		"ConsumerService.ListConsumerGroups": list(nil), "ConsumerService.DescribeConsumerGroup": describe(group),
-		"ConsumerService.DeleteConsumerGroup": deleteGroup(group), "ConsumerService.CommitOffsets": commit(group, offsetToCommit(r.topicID, 0, 1)),
+		"ConsumerService.ListConsumerGroups":    list(nil),
+		"ConsumerService.DescribeConsumerGroup": describe(group),
+		"ConsumerService.DeleteConsumerGroup":   deleteGroup(group),
+		"ConsumerService.CommitOffsets":         commit(group, offsetToCommit(r.topicID, 0, 1)),
 	} {
 		r.addReplicaErrorCases(rpc, call)
 	}
 	r.addCase("ConsumerService.MeasureLag", reason.InvalidArgument, func() error {
-		_, err := client.MeasureLag(r.ctx, &multiraftv1.MeasureLagRequest{Questions: make([]*multiraftv1.LagQuestion, lag.QueriesPerRPCMax+1)})
+		_, err := client.MeasureLag(r.ctx, &multiraftv1.MeasureLagRequest{
+			Questions: make([]*multiraftv1.LagQuestion, lag.QueriesPerRPCMax+1),
+		})
 		return err
 	})
 	r.addCase("ConsumerService.DescribeConsumerGroup", reason.UnknownConsumerGroup, describe("nobody"))
 	r.addCase("ConsumerService.DeleteConsumerGroup", reason.UnknownConsumerGroup, deleteGroup("nobody"))
-	r.addCase("ConsumerService.DeleteConsumerGroup", reason.ConsumerGroupInUse, r.withReplicaError(coordinator.ErrGroupNotEmpty, deleteGroup(group)))
-	r.addCase("ConsumerService.CommitOffsets", reason.ConsumerGroupInUse, r.withReplicaError(coordinator.ErrUnknownMember, commit(group, offsetToCommit(r.topicID, 0, 1))))
+	r.addCase("ConsumerService.DeleteConsumerGroup", reason.ConsumerGroupInUse,
+		r.withReplicaError(coordinator.ErrGroupNotEmpty, deleteGroup(group)))
+	r.addCase("ConsumerService.CommitOffsets", reason.ConsumerGroupInUse,
+		r.withReplicaError(coordinator.ErrUnknownMember, commit(group, offsetToCommit(r.topicID, 0, 1))))
 	r.addCase("ConsumerService.CommitOffsets", reason.UnknownTopic, commit(group, offsetToCommit(99, 0, 1)))
 	r.addCase("ConsumerService.CommitOffsets", reason.UnknownPartition, commit(group, offsetToCommit(r.topicID, 7, 1)))
 	r.addCase("ConsumerService.CommitOffsets", reason.InvalidArgument, commit(group))

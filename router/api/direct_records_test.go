@@ -112,7 +112,8 @@ func TestEndOffsetIncludesAckedAppends(t *testing.T) {
 			}()
 			close(hold)
 			if high, end := <-ends, <-ends; high != offset+1 || end != offset+1 {
-				t.Fatalf("after offset %d was acknowledged, high watermark = %d and epoch end = %d, want both %d", offset, high, end, offset+1)
+				t.Fatalf("after offset %d was acknowledged, high watermark = %d and epoch end = %d, want both %d",
+					offset, high, end, offset+1)
 			}
 		}
 	})

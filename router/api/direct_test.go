@@ -15,7 +15,8 @@ func TestBrokerErrorHasGRPCStatus(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		_, err := newSingleNode(t).services.Direct(0).Topic("missing")
 		if st := status.Convert(err); st.Code() != codes.NotFound || len(st.Details()) == 0 {
-			t.Errorf("Topic(\"missing\") = status %v with details %v, want NotFound with details", st.Code(), st.Details())
+			t.Errorf("Topic(\"missing\") = status %v with details %v, want NotFound with details",
+				st.Code(), st.Details())
 		}
 	})
 }

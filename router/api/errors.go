@@ -111,7 +111,14 @@ func rpcErrorFromBroker(e *reason.Error) *rpcError {
 	if e.Cause != nil {
 		return rpcErrorFromStatus(e.Cause)
 	}
-	return &rpcError{reason: e.Reason, code: statusByReason[e.Reason].code, message: e.Message, invalidField: e.InvalidFieldName, metadata: e.Metadata, retryAfter: e.RetryAfter}
+	return &rpcError{
+		reason:       e.Reason,
+		code:         statusByReason[e.Reason].code,
+		message:      e.Message,
+		invalidField: e.InvalidFieldName,
+		metadata:     e.Metadata,
+		retryAfter:   e.RetryAfter,
+	}
 }
 
 func init() { reason.ToGRPCStatusError = func(e *reason.Error) error { return rpcErrorFromBroker(e) } }
@@ -123,7 +130,14 @@ func toBrokerError(err error) error {
 		return nil
 	}
 	f := rpcErrorFromStatus(err)
-	return &reason.Error{Reason: f.reason, Message: f.message, InvalidFieldName: f.invalidField, Metadata: f.metadata, RetryAfter: f.retryAfter, Cause: f}
+	return &reason.Error{
+		Reason:           f.reason,
+		Message:          f.message,
+		InvalidFieldName: f.invalidField,
+		Metadata:         f.metadata,
+		RetryAfter:       f.retryAfter,
+		Cause:            f,
+	}
 }
 
 // toGRPCStatusError converts a broker error to an error with a gRPC status. It returns nil if err
@@ -160,12 +174,16 @@ func (f *rpcError) GRPCStatus() *status.Status {
 	if f.reason == reason.Unspecified {
 		return st
 	}
-	details := []protoadapt.MessageV1{&errdetails.ErrorInfo{Reason: f.reason.Name(), Domain: grpcErrorInfoDomain, Metadata: f.metadata}}
+	details := []protoadapt.MessageV1{
+		&errdetails.ErrorInfo{Reason: f.reason.Name(), Domain: grpcErrorInfoDomain, Metadata: f.metadata},
+	}
 	if d := f.retryDelay(); d > 0 {
 		details = append(details, &errdetails.RetryInfo{RetryDelay: durationpb.New(d)})
 	}
 	if f.invalidField != "" {
-		details = append(details, &errdetails.BadRequest{FieldViolations: []*errdetails.BadRequest_FieldViolation{{Field: f.invalidField, Description: f.message}}})
+		details = append(details, &errdetails.BadRequest{
+			FieldViolations: []*errdetails.BadRequest_FieldViolation{{Field: f.invalidField, Description: f.message}},
+		})
 	}
 	full, err := st.WithDetails(details...)
 	if err != nil { // happens only if a detail cannot be marshaled, as with invalid UTF-8
@@ -176,14 +194,24 @@ func (f *rpcError) GRPCStatus() *status.Status {
 
 // toAppendError converts the error to the result of one item in an Append stream.
 func (f *rpcError) toAppendError() *multiraftv1.AppendError {
-	return &multiraftv1.AppendError{Code: int32(f.code), Reason: f.reason.Name(), Message: f.message, Metadata: f.metadata,
-		RetryAfterMs: uint32(f.retryDelay().Milliseconds())}
+	return &multiraftv1.AppendError{
+		Code:         int32(f.code),
+		Reason:       f.reason.Name(),
+		Message:      f.message,
+		Metadata:     f.metadata,
+		RetryAfterMs: uint32(f.retryDelay().Milliseconds()),
+	}
 }
 
 // rpcErrorFromAppendError is the inverse of toAppendError, for results from another node.
 func rpcErrorFromAppendError(e *multiraftv1.AppendError) *rpcError {
-	return &rpcError{reason: reason.FromName(e.GetReason()), code: codes.Code(e.GetCode()), message: e.GetMessage(), metadata: e.GetMetadata(),
-		retryAfter: time.Duration(e.GetRetryAfterMs()) * time.Millisecond}
+	return &rpcError{
+		reason:     reason.FromName(e.GetReason()),
+		code:       codes.Code(e.GetCode()),
+		message:    e.GetMessage(),
+		metadata:   e.GetMetadata(),
+		retryAfter: time.Duration(e.GetRetryAfterMs()) * time.Millisecond,
+	}
 }
 
 // rpcErrorFromStatus converts any error, typically the gRPC status from another node, to an

@@ -11,7 +11,13 @@ import (
 
 // dummySCRAMKeys returns well-formed SCRAM keys that match no known password.
 func dummySCRAMKeys(mechanism string) []*multiraftv1.PasswordKeys {
-	return []*multiraftv1.PasswordKeys{{Mechanism: mechanism, Salt: []byte("salt"), Iterations: 4096, StoredKey: bytes.Repeat([]byte{1}, 32), ServerKey: bytes.Repeat([]byte{2}, 32)}}
+	return []*multiraftv1.PasswordKeys{{
+		Mechanism:  mechanism,
+		Salt:       []byte("salt"),
+		Iterations: 4096,
+		StoredKey:  bytes.Repeat([]byte{1}, 32),
+		ServerKey:  bytes.Repeat([]byte{2}, 32),
+	}}
 }
 
 // userAndACLCalls returns a valid call for each RPC that changes users or ACLs.
@@ -26,11 +32,17 @@ func (r *rpcErrorFixture) userAndACLCalls() map[string]func() error {
 		"AccessService.AlterUser": func() error {
 			return end(client.AlterUser(r.ctx, &multiraftv1.AlterUserRequest{Name: "ada", Keys: good}))
 		},
-		"AccessService.DeleteUser": func() error { return end(client.DeleteUser(r.ctx, &multiraftv1.DeleteUserRequest{Name: "ada"})) },
-		"AccessService.ChangeRules": func() error {
-			return end(client.ChangeRules(r.ctx, &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{{Principal: "User:ada", Operation: "read", Kind: "topic", Name: "t"}}}))
+		"AccessService.DeleteUser": func() error {
+			return end(client.DeleteUser(r.ctx, &multiraftv1.DeleteUserRequest{Name: "ada"}))
 		},
-		"AccessService.SetAuthorization": func() error { return end(client.SetAuthorization(r.ctx, &multiraftv1.SetAuthorizationRequest{})) },
+		"AccessService.ChangeRules": func() error {
+			return end(client.ChangeRules(r.ctx, &multiraftv1.ChangeRulesRequest{
+				Add: []*multiraftv1.AccessRule{{Principal: "User:ada", Operation: "read", Kind: "topic", Name: "t"}},
+			}))
+		},
+		"AccessService.SetAuthorization": func() error {
+			return end(client.SetAuthorization(r.ctx, &multiraftv1.SetAuthorizationRequest{}))
+		},
 	}
 }
 
@@ -75,10 +87,25 @@ func (r *rpcErrorFixture) addUserAndACLCases() {
 		return end(client.DeleteUser(r.ctx, &multiraftv1.DeleteUserRequest{Name: "nobody"}))
 	})
 	r.addCase("AccessService.ChangeRules", reason.InvalidArgument, change())
-	r.addCase("AccessService.ChangeRules", reason.InvalidArgument, change(&multiraftv1.AccessRule{Principal: "ada", Operation: "read", Kind: "topic", Name: "t"}))
-	r.addCase("AccessService.ChangeRules", reason.InvalidArgument, change(&multiraftv1.AccessRule{Principal: "User:ada", Operation: "write", Kind: "group", Name: "g"}))
+	r.addCase("AccessService.ChangeRules", reason.InvalidArgument, change(&multiraftv1.AccessRule{
+		Principal: "ada",
+		Operation: "read",
+		Kind:      "topic",
+		Name:      "t",
+	}))
+	r.addCase("AccessService.ChangeRules", reason.InvalidArgument, change(&multiraftv1.AccessRule{
+		Principal: "User:ada",
+		Operation: "write",
+		Kind:      "group",
+		Name:      "g",
+	}))
 	r.addCase("AccessService.ExplainAccess", reason.InvalidArgument, func() error {
-		return end(client.ExplainAccess(r.ctx, &multiraftv1.ExplainAccessRequest{Principal: "User:*", Operation: "read", Kind: "topic", Name: "t"}))
+		return end(client.ExplainAccess(r.ctx, &multiraftv1.ExplainAccessRequest{
+			Principal: "User:*",
+			Operation: "read",
+			Kind:      "topic",
+			Name:      "t",
+		}))
 	})
 	// Only an admin may list SCRAM credentials, and only with authorization enabled, so this call
 	// is denied.
@@ -90,7 +117,12 @@ func (r *rpcErrorFixture) addUserAndACLCases() {
 	}
 	r.addCase("AccessService.SetAuthorization", reason.NotAllowed, authorize)
 	r.addCase("AccessService.SetAuthorization", reason.NodeUnverified, func() error {
-		_, err := r.adminClient.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: "mute", ClientAddr: "127.0.0.1:1", PeerAddr: "127.0.0.1:2", Rules: uint32(raftcore.LatestSupportedVersion)})
+		_, err := r.adminClient.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{
+			StoreId:    "mute",
+			ClientAddr: "127.0.0.1:1",
+			PeerAddr:   "127.0.0.1:2",
+			Rules:      uint32(raftcore.LatestSupportedVersion),
+		})
 		must(r.t, err)
 		testkit.Eventually(r.t, "the other node is known", func() bool { return len(r.core.Table().Meta.Nodes()) == 2 })
 		return authorize()

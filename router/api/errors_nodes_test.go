@@ -12,13 +12,18 @@ import (
 func (r *rpcErrorFixture) addNodeAdminCases() {
 	join := func(storeID string) func() error {
 		return func() error {
-			_, err := r.adminClient.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: storeID, ClientAddr: "a:1", PeerAddr: "a:2"})
+			_, err := r.adminClient.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{
+				StoreId:    storeID,
+				ClientAddr: "a:1",
+				PeerAddr:   "a:2",
+			})
 			return err
 		}
 	}
 	r.addReplicaErrorCases("AdminService.JoinNode", join("s"))
 	r.addCase("AdminService.JoinNode", reason.InvalidArgument, join(""))
-	r.addMetadataErrorCases("AdminService.JoinNode", join("s"), metadata.ErrNodeRemoved, metadata.ErrMetadataVotersUnknown, metadata.ErrBuildTooOld)
+	r.addMetadataErrorCases("AdminService.JoinNode", join("s"), metadata.ErrNodeRemoved,
+		metadata.ErrMetadataVotersUnknown, metadata.ErrBuildTooOld)
 	drain := func(id uint64) func() error {
 		return func() error {
 			_, err := r.adminClient.DrainNode(r.ctx, &multiraftv1.DrainNodeRequest{NodeId: id})
@@ -49,7 +54,11 @@ func (r *rpcErrorFixture) addNodeAdminCases() {
 	})
 	// This case needs a removed node, so it adds a second node and removes it.
 	r.addCase("AdminService.CanStop", reason.NodeRemoved, func() error {
-		resp, err := r.adminClient.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: "gone", ClientAddr: "a:1", PeerAddr: "a:2"})
+		resp, err := r.adminClient.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{
+			StoreId:    "gone",
+			ClientAddr: "a:1",
+			PeerAddr:   "a:2",
+		})
 		must(r.t, err)
 		must(r.t, remove(resp.GetNodeId())())
 		testkit.Eventually(r.t, "the routing table has the removal", func() bool {
@@ -64,7 +73,11 @@ func (r *rpcErrorFixture) addNodeAdminCases() {
 func (r *rpcErrorFixture) addPartitionMoveCases() {
 	move := func(topic string, partition uint32, nodes ...uint64) func() error {
 		return func() error {
-			_, err := r.adminClient.MovePartition(r.ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, Nodes: nodes})
+			_, err := r.adminClient.MovePartition(r.ctx, &multiraftv1.MovePartitionRequest{
+				Topic:     topic,
+				Partition: partition,
+				Nodes:     nodes,
+			})
 			return err
 		}
 	}
@@ -74,10 +87,16 @@ func (r *rpcErrorFixture) addPartitionMoveCases() {
 	r.addCase("AdminService.MovePartition", reason.UnknownTopic, move("nobody", 0, 1))
 	r.addCase("AdminService.MovePartition", reason.UnknownPartition, move("t", 9, 1))
 	r.addCase("AdminService.MovePartition", reason.UnknownNode, move("t", 0, 1, 77))
-	r.addMetadataErrorCases("AdminService.MovePartition", move("t", 0, 1), metadata.ErrNodeRemoved, metadata.ErrNodeDraining, metadata.ErrMoveInProgress, metadata.ErrReplicaRemovalPending, metadata.ErrUnknownRaftGroup)
+	r.addMetadataErrorCases("AdminService.MovePartition", move("t", 0, 1), metadata.ErrNodeRemoved,
+		metadata.ErrNodeDraining, metadata.ErrMoveInProgress, metadata.ErrReplicaRemovalPending,
+		metadata.ErrUnknownRaftGroup)
 	transfer := func(topic string, partition uint32) func() error {
 		return func() error {
-			_, err := r.adminClient.TransferLeader(r.ctx, &multiraftv1.TransferLeaderRequest{Topic: topic, Partition: partition, NodeId: 2})
+			_, err := r.adminClient.TransferLeader(r.ctx, &multiraftv1.TransferLeaderRequest{
+				Topic:     topic,
+				Partition: partition,
+				NodeId:    2,
+			})
 			return err
 		}
 	}
@@ -86,7 +105,8 @@ func (r *rpcErrorFixture) addPartitionMoveCases() {
 	r.addCase("AdminService.TransferLeader", reason.UnknownTopic, transfer("nobody", 0))
 	r.addCase("AdminService.TransferLeader", reason.UnknownPartition, transfer("t", 9))
 	r.addCase("AdminService.TransferLeader", reason.NoSuccessor, transfer("t", 0))
-	r.addCase("AdminService.TransferLeader", reason.OutcomeUnknown, r.withReplicaError(actors.ErrTransferTimeout, transfer("t", 0)))
+	r.addCase("AdminService.TransferLeader", reason.OutcomeUnknown,
+		r.withReplicaError(actors.ErrTransferTimeout, transfer("t", 0)))
 }
 
 // addUpgradeCases adds the error cases for cluster upgrades. These cases finalize the upgrade, and
@@ -98,7 +118,12 @@ func (r *rpcErrorFixture) addUpgradeCases() {
 		return err
 	}
 	r.addCase("AdminService.FinalizeUpgrade", reason.UpgradeIncomplete, func() error {
-		old, err := r.adminClient.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: "old", ClientAddr: "a:1", PeerAddr: "a:2", Rules: uint32(raftcore.Version2)})
+		old, err := r.adminClient.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{
+			StoreId:    "old",
+			ClientAddr: "a:1",
+			PeerAddr:   "a:2",
+			Rules:      uint32(raftcore.Version2),
+		})
 		must(r.t, err)
 		testkit.Eventually(r.t, "the old node is known", func() bool {
 			_, known := r.core.Table().Meta.Node(raftcore.NodeID(old.GetNodeId()))
@@ -117,22 +142,39 @@ func (r *rpcErrorFixture) addUpgradeCases() {
 	})
 	alter := func(replicas uint32) func() error {
 		return func() error {
-			_, err := r.adminClient.AlterTopic(r.ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}, Replicas: &replicas})
+			_, err := r.adminClient.AlterTopic(r.ctx, &multiraftv1.AlterTopicRequest{
+				Topic:    &multiraftv1.AlterTopicRequest_Name{Name: "t"},
+				Replicas: &replicas,
+			})
 			return err
 		}
 	}
 	r.addCase("AdminService.AlterTopic", reason.UpgradeIncomplete, alter(1))
 	r.addCase("AdminService.CreateTopic", reason.UpgradeIncomplete, func() error {
-		_, err := r.adminClient.CreateTopic(r.ctx, &multiraftv1.CreateTopicRequest{Name: "set", Partitions: 1, Replicas: 1, RequestId: make([]byte, 16),
-			Settings: []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("compact")}}})
+		_, err := r.adminClient.CreateTopic(r.ctx, &multiraftv1.CreateTopicRequest{
+			Name:       "set",
+			Partitions: 1,
+			Replicas:   1,
+			RequestId:  make([]byte, 16),
+			Settings:   []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("compact")}},
+		})
 		return err
 	})
 	r.addCase("AdminService.CreateTopic", reason.UpgradeIncomplete, func() error {
-		_, err := r.adminClient.CreateTopic(r.ctx, &multiraftv1.CreateTopicRequest{Name: "later", Partitions: 1, Replicas: 1, RequestId: make([]byte, 16), FirstOffsets: []int64{5}})
+		_, err := r.adminClient.CreateTopic(r.ctx, &multiraftv1.CreateTopicRequest{
+			Name:         "later",
+			Partitions:   1,
+			Replicas:     1,
+			RequestId:    make([]byte, 16),
+			FirstOffsets: []int64{5},
+		})
 		return err
 	})
 	extend := func() error {
-		_, err := r.adminClient.AddPartitions(r.ctx, &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_Name{Name: "t"}, Partitions: 2})
+		_, err := r.adminClient.AddPartitions(r.ctx, &multiraftv1.AddPartitionsRequest{
+			Topic:      &multiraftv1.AddPartitionsRequest_Name{Name: "t"},
+			Partitions: 2,
+		})
 		return err
 	}
 	r.addCase("AdminService.AddPartitions", reason.UpgradeIncomplete, extend)
@@ -140,7 +182,8 @@ func (r *rpcErrorFixture) addUpgradeCases() {
 	r.addCase("AdminService.FinalizeUpgrade", reason.OutcomeUnknown, r.withReplicaError(actors.ErrStopped, finalize))
 	r.addReplicaErrorCases("AdminService.FinalizeUpgrade", finalize)
 	r.addReplicaErrorCases("AdminService.AddPartitions", extend)
-	r.addMetadataErrorCases("AdminService.AddPartitions", extend, metadata.ErrUnknownTopic, metadata.ErrNotEnoughNodes, &metadata.InvalidError{Field: "partitions"})
+	r.addMetadataErrorCases("AdminService.AddPartitions", extend, metadata.ErrUnknownTopic, metadata.ErrNotEnoughNodes,
+		&metadata.InvalidError{Field: "partitions"})
 	r.addCase("AdminService.AlterTopic", reason.NotEnoughNodes, alter(2))
 }
 
@@ -151,7 +194,10 @@ func (r *rpcErrorFixture) setRebalancing() error {
 
 func (r *rpcErrorFixture) unpinPartitionCall(topic string, partition uint32) func() error {
 	return func() error {
-		_, err := r.adminClient.UnpinPartitions(r.ctx, &multiraftv1.UnpinPartitionsRequest{Topic: topic, Partition: &partition})
+		_, err := r.adminClient.UnpinPartitions(r.ctx, &multiraftv1.UnpinPartitionsRequest{
+			Topic:     topic,
+			Partition: &partition,
+		})
 		return err
 	}
 }
@@ -180,7 +226,11 @@ func (r *rpcErrorFixture) addRebalancingCases() {
 	}
 	s := r.closedServices
 	end := func(_ any, err error) error { return err }
-	r.addCase("AdminService.DescribeRebalancing", reason.Stopping, func() error { return end(s.DescribeRebalancing(r.ctx, nil)) })
+	r.addCase("AdminService.DescribeRebalancing", reason.Stopping, func() error {
+		return end(s.DescribeRebalancing(r.ctx, nil))
+	})
 	r.addCase("AdminService.SetRebalancing", reason.Stopping, func() error { return end(s.SetRebalancing(r.ctx, nil)) })
-	r.addCase("AdminService.UnpinPartitions", reason.Stopping, func() error { return end(s.UnpinPartitions(r.ctx, nil)) })
+	r.addCase("AdminService.UnpinPartitions", reason.Stopping, func() error {
+		return end(s.UnpinPartitions(r.ctx, nil))
+	})
 }

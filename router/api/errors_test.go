@@ -33,7 +33,8 @@ func wantReason(t *testing.T, err error, want reason.Reason) {
 		t.Fatalf("call succeeded, want error %s", want.Name())
 	}
 	if got := rpcErrorFromStatus(err); got.reason != want || got.code != statusByReason[want].code {
-		t.Fatalf("call failed with reason %q, code %v (%q), want %s, code %v", got.reason.Name(), got.code, got.message, want.Name(), statusByReason[want].code)
+		t.Fatalf("call failed with reason %q, code %v (%q), want %s, code %v",
+			got.reason.Name(), got.code, got.message, want.Name(), statusByReason[want].code)
 	}
 }
 
@@ -66,8 +67,10 @@ func TestErrorDocsMatchCodesAndRetries(t *testing.T) {
 			t.Errorf("docs/errors.md has no row for %s", r.Name())
 			continue
 		}
-		if !codeHasName(statusByReason[r].code, row[0]) || (strings.TrimSpace(row[1]) == "yes") != (statusByReason[r].retry > 0) {
-			t.Errorf("docs/errors.md lists %s with code %q and retry %q, want it to match code %v and retry delay %v", r.Name(), row[0], row[1], statusByReason[r].code, statusByReason[r].retry)
+		if !codeHasName(statusByReason[r].code, row[0]) ||
+			(strings.TrimSpace(row[1]) == "yes") != (statusByReason[r].retry > 0) {
+			t.Errorf("docs/errors.md lists %s with code %q and retry %q, want it to match code %v and retry delay %v",
+				r.Name(), row[0], row[1], statusByReason[r].code, statusByReason[r].retry)
 		}
 	}
 	for name := range rows {
@@ -137,8 +140,11 @@ func (r *rpcErrorFixture) withReplicaError(err error, call func() error) func() 
 // serve the request, such as NOT_LEADER. It skips the reasons in except.
 func (r *rpcErrorFixture) addReplicaErrorCases(rpc string, call func() error, except ...reason.Reason) {
 	for want, err := range map[reason.Reason]error{
-		reason.NotLeader: &actors.NotLeaderError{Leader: 9}, reason.NoLeader: &actors.NotLeaderError{}, reason.ReplicaFailed: actors.ErrStopped,
-		reason.OutcomeUnknown: actors.ErrOutcomeUnknown, reason.Overloaded: actors.ErrOverloaded,
+		reason.NotLeader:      &actors.NotLeaderError{Leader: 9},
+		reason.NoLeader:       &actors.NotLeaderError{},
+		reason.ReplicaFailed:  actors.ErrStopped,
+		reason.OutcomeUnknown: actors.ErrOutcomeUnknown,
+		reason.Overloaded:     actors.ErrOverloaded,
 	} {
 		if !slices.Contains(except, want) {
 			r.addCase(rpc, want, r.withReplicaError(err, call))
@@ -154,7 +160,8 @@ func (r *rpcErrorFixture) addAppendCases() {
 	r.addReplicaErrorCases("LogService.AppendOnce", call(good))
 	r.addCase("LogService.AppendOnce", reason.DiskFull, r.withFullDisk(call(good)))
 	from := func(epoch int16, seq int32) *multiraftv1.AppendItem {
-		return newAppendItem(0, r.topicID, 0, encodeBatch(r.t, recordbatch.Producer{ID: 7, Epoch: epoch, Sequence: seq}, "v"))
+		return newAppendItem(0, r.topicID, 0,
+			encodeBatch(r.t, recordbatch.Producer{ID: 7, Epoch: epoch, Sequence: seq}, "v"))
 	}
 	corrupt := bytes.Clone(good.GetBatch())
 	corrupt[len(corrupt)-1] ^= 1
@@ -162,7 +169,9 @@ func (r *rpcErrorFixture) addAppendCases() {
 	long := encodeBatch(r.t, recordbatch.None, slices.Repeat([]string{strings.Repeat("x", testRecordBytesMax)}, 5)...)
 	r.addCase("LogService.Append", reason.InvalidArgument, func() error {
 		rpc, err := r.logClient.Append(r.ctx)
-		if err := errors.Join(err, rpc.Send(&multiraftv1.AppendRequest{Items: make([]*multiraftv1.AppendItem, pendingItemsPerStreamMax+1)})); err != nil {
+		if err := errors.Join(err, rpc.Send(&multiraftv1.AppendRequest{
+			Items: make([]*multiraftv1.AppendItem, pendingItemsPerStreamMax+1),
+		})); err != nil {
 			return err
 		}
 		_, err = rpc.Recv()
@@ -178,7 +187,9 @@ func (r *rpcErrorFixture) addAppendCases() {
 		for range flow.BufferWaitersMax {
 			waiting.Go(func() { _ = o.NewReservation(r.ctx, "127.0.0.1", false).AwaitSpace(r.ctx, 1) })
 		}
-		testkit.Eventually(r.t, "the limit of waiting calls is reached", func() bool { return o.Usage().WaitingCallCount == flow.BufferWaitersMax })
+		testkit.Eventually(r.t, "the limit of waiting calls is reached", func() bool {
+			return o.Usage().WaitingCallCount == flow.BufferWaitersMax
+		})
 		rpc, err := r.logClient.Append(r.ctx)
 		if err == nil {
 			_, err = rpc.Recv()
@@ -194,7 +205,8 @@ func (r *rpcErrorFixture) addAppendCases() {
 	r.addCase("LogService.AppendOnce", reason.BatchTooLarge, call(newAppendItem(0, r.topicID, 0, long)))
 	r.addCase("LogService.AppendOnce", reason.BatchTooLarge, r.withReplicaError(actors.ErrPayloadTooLarge, call(good)))
 	r.addCase("LogService.AppendOnce", reason.InvalidBatch, call(newAppendItem(0, r.topicID, 0, good.GetBatch()[:50])))
-	r.addCase("LogService.AppendOnce", reason.UpgradeIncomplete, call(newAppendItem(0, r.topicID, 0, compressedBatch(r.t, recordbatch.Zstd))))
+	r.addCase("LogService.AppendOnce", reason.UpgradeIncomplete,
+		call(newAppendItem(0, r.topicID, 0, compressedBatch(r.t, recordbatch.Zstd))))
 	r.addCase("LogService.AppendOnce", reason.CorruptBatch, call(newAppendItem(0, r.topicID, 0, corrupt)))
 	r.addCase("LogService.AppendOnce", reason.UnknownTopic, call(newAppendItem(0, 99, 0, good.GetBatch())))
 	r.addCase("LogService.AppendOnce", reason.UnknownPartition, call(newAppendItem(0, r.topicID, 1, good.GetBatch())))
@@ -258,14 +270,20 @@ func (r *rpcErrorFixture) addReadCases() {
 		}
 	}
 	byName := func(name string, ps ...uint32) *multiraftv1.DescribeRequest {
-		return &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: name}, Linearizable: true, Partitions: ps}
+		return &multiraftv1.DescribeRequest{
+			Topic:        &multiraftv1.DescribeRequest_Name{Name: name},
+			Linearizable: true,
+			Partitions:   ps,
+		}
 	}
 	for _, err := range []error{actors.ErrReadTimeout, actors.ErrStopped, &actors.NotLeaderError{Leader: 9}} {
 		r.addCase("LogService.Describe", reason.NoLeader, r.withReplicaError(err, describe(byName("t"))))
 	}
 	r.addCase("LogService.Describe", reason.Overloaded, r.withReadLimitReached(describe(byName("t"))))
 	r.addCase("LogService.Describe", reason.UnknownTopic, describe(byName("u")))
-	r.addCase("LogService.Describe", reason.UnknownTopic, describe(&multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: 99}}))
+	r.addCase("LogService.Describe", reason.UnknownTopic, describe(&multiraftv1.DescribeRequest{
+		Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: 99},
+	}))
 	r.addCase("LogService.Describe", reason.UnknownPartition, describe(byName("t", 0, 4)))
 	r.addCase("LogService.Describe", reason.InvalidArgument, describe(&multiraftv1.DescribeRequest{}))
 }
@@ -294,7 +312,12 @@ func (r *rpcErrorFixture) addAdminCases() {
 	})
 	create := func(name string, partitions, replicas uint32, id string) func() error {
 		return func() error {
-			_, err := r.adminClient.CreateTopic(r.ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: partitions, Replicas: replicas, RequestId: []byte(id)})
+			_, err := r.adminClient.CreateTopic(r.ctx, &multiraftv1.CreateTopicRequest{
+				Name:       name,
+				Partitions: partitions,
+				Replicas:   replicas,
+				RequestId:  []byte(id),
+			})
 			return err
 		}
 	}
@@ -305,20 +328,32 @@ func (r *rpcErrorFixture) addAdminCases() {
 	r.addCase("AdminService.CreateTopic", reason.InvalidArgument, create("../u", 1, 1, id))
 	r.addCase("AdminService.CreateTopic", reason.InvalidArgument, create("u", 0, 1, id))
 	r.addCase("AdminService.CreateTopic", reason.InvalidArgument, create("u", 1, 1, "short"))
-	r.addCase("AdminService.CreateTopic", reason.InvalidArgument, r.withRejection(&metadata.LimitError{Resource: "groups", Max: 1}, create("u", 1, 1, id)))
+	r.addCase("AdminService.CreateTopic", reason.InvalidArgument,
+		r.withRejection(&metadata.LimitError{Resource: "groups", Max: 1}, create("u", 1, 1, id)))
 	r.addTopicChangeCases()
 	register := func(storeID string, start uint64) func() error {
 		return func() error {
-			_, err := r.adminClient.RegisterNode(r.ctx, &multiraftv1.RegisterNodeRequest{NodeId: 5, StoreId: storeID, StartNumber: start, ClientAddr: "a:1", PeerAddr: "a:2"})
+			_, err := r.adminClient.RegisterNode(r.ctx, &multiraftv1.RegisterNodeRequest{
+				NodeId:      5,
+				StoreId:     storeID,
+				StartNumber: start,
+				ClientAddr:  "a:1",
+				PeerAddr:    "a:2",
+			})
 			return err
 		}
 	}
 	r.addReplicaErrorCases("AdminService.RegisterNode", register("s", 2))
-	r.addMetadataErrorCases("AdminService.RegisterNode", register("s", 2), metadata.ErrDataDirOutdated, metadata.ErrDataDirCopied, metadata.ErrDataDirChanged, metadata.ErrUnknownNode, metadata.ErrNodeRemoved, metadata.ErrBuildTooOld)
+	r.addMetadataErrorCases("AdminService.RegisterNode", register("s", 2), metadata.ErrDataDirOutdated,
+		metadata.ErrDataDirCopied, metadata.ErrDataDirChanged, metadata.ErrUnknownNode, metadata.ErrNodeRemoved,
+		metadata.ErrBuildTooOld)
 	r.addCase("AdminService.RegisterNode", reason.InvalidArgument, register("", 3))
-	r.addCase("AdminService.RegisterNode", reason.InvalidArgument, register(strings.Repeat("s", metadata.NodeFieldBytesMax+1), 3))
+	r.addCase("AdminService.RegisterNode", reason.InvalidArgument,
+		register(strings.Repeat("s", metadata.NodeFieldBytesMax+1), 3))
 	r.addCase("AdminService.NodeStatus", reason.InvalidArgument, func() error {
-		_, err := r.adminClient.NodeStatus(r.ctx, &multiraftv1.NodeStatusRequest{GroupIds: make([]uint64, metadata.ClusterPartitionsMax+1)})
+		_, err := r.adminClient.NodeStatus(r.ctx, &multiraftv1.NodeStatusRequest{
+			GroupIds: make([]uint64, metadata.ClusterPartitionsMax+1),
+		})
 		return err
 	})
 	group := func(id uint64) func() error {
@@ -337,7 +372,8 @@ func (r *rpcErrorFixture) addAdminCases() {
 // reject an RPC.
 func (r *rpcErrorFixture) addMetadataErrorCases(rpc string, call func() error, errs ...error) {
 	for _, err := range errs {
-		r.addCase(rpc, broker.ClassifyError(err, metadata.EmptyState()).Reason, r.withRejection(fmt.Errorf("%w: planted", err), call))
+		r.addCase(rpc, broker.ClassifyError(err, metadata.EmptyState()).Reason,
+			r.withRejection(fmt.Errorf("%w: planted", err), call))
 	}
 }
 
@@ -429,14 +465,23 @@ func TestErrorDocsMatchEveryRPC(t *testing.T) {
 				err := c.call()
 				wantReason(t, err, c.wantReason)
 				f := rpcErrorFromStatus(err)
-				if c.wantReason == reason.InvalidArgument && f.invalidField == "" && c.rpcName != "LogService.AppendOnce" {
-					t.Errorf("INVALID_ARGUMENT error %q names no field, want the invalid field in its details", f.message)
+				if c.wantReason == reason.InvalidArgument && f.invalidField == "" &&
+					c.rpcName != "LogService.AppendOnce" {
+					t.Errorf("INVALID_ARGUMENT error %q names no field, want the invalid field in its details",
+						f.message)
 				}
 			})
 			seen[c.rpcName] = append(seen[c.rpcName], c.wantReason.Name())
 		}
 		rows := parseErrorDocRows(t)
-		for _, d := range []grpc.ServiceDesc{multiraftv1.LogService_ServiceDesc, multiraftv1.AdminService_ServiceDesc, multiraftv1.ConsumerService_ServiceDesc, multiraftv1.AccessService_ServiceDesc, multiraftv1.TransactionService_ServiceDesc, multiraftv1.TransactionAdminService_ServiceDesc} {
+		for _, d := range []grpc.ServiceDesc{
+			multiraftv1.LogService_ServiceDesc,
+			multiraftv1.AdminService_ServiceDesc,
+			multiraftv1.ConsumerService_ServiceDesc,
+			multiraftv1.AccessService_ServiceDesc,
+			multiraftv1.TransactionService_ServiceDesc,
+			multiraftv1.TransactionAdminService_ServiceDesc,
+		} {
 			service := strings.TrimPrefix(d.ServiceName, "multiraft.v1.")
 			var rpcs []string
 			for _, m := range d.Methods {
@@ -454,7 +499,8 @@ func TestErrorDocsMatchEveryRPC(t *testing.T) {
 		}
 		h := r.core.Table()
 		if len(h.Meta.Topics()) != 1 || firstPartitionReplica(r.testNode).Board.Load().HighWatermark != 2 {
-			t.Errorf("after the failed calls the node has %d topics and %d records, want 1 and 2 (unchanged)", len(h.Meta.Topics()), firstPartitionReplica(r.testNode).Board.Load().HighWatermark)
+			t.Errorf("after the failed calls the node has %d topics and %d records, want 1 and 2 (unchanged)",
+				len(h.Meta.Topics()), firstPartitionReplica(r.testNode).Board.Load().HighWatermark)
 		}
 	})
 }
@@ -495,7 +541,11 @@ func TestRemoteErrorReachesClientUnchanged(t *testing.T) {
 		status.Error(codes.Unimplemented, "unknown method"),
 		context.DeadlineExceeded,
 		tooManyConnectionsError(7),
-		rpcErrorFromAppendError(&multiraftv1.AppendError{Code: int32(codes.FailedPrecondition), Reason: "OF_A_LATER_BUILD", Message: "no"}),
+		rpcErrorFromAppendError(&multiraftv1.AppendError{
+			Code:    int32(codes.FailedPrecondition),
+			Reason:  "OF_A_LATER_BUILD",
+			Message: "no",
+		}),
 	} {
 		want := rpcErrorFromStatus(err).GRPCStatus().Proto()
 		for _, passed := range []error{toBrokerError(err), err} {

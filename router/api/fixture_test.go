@@ -216,7 +216,9 @@ func newClusterWithWrappedKV(t *testing.T, n int, wrap func(raftcore.NodeID, sto
 	}
 	all.Wait()
 	for _, node := range c.nodes {
-		testkit.Eventually(t, "all nodes are registered everywhere", func() bool { return len(node.core.Table().Meta.Nodes()) == n })
+		testkit.Eventually(t, "all nodes are registered everywhere", func() bool {
+			return len(node.core.Table().Meta.Nodes()) == n
+		})
 	}
 	return c
 }
@@ -228,7 +230,9 @@ func newSingleNode(t *testing.T) *testNode {
 }
 
 // startNode starts a node. If wrap is not nil, it is applied to the node's store.
-func (c *testCluster) startNode(id raftcore.NodeID, members map[raftcore.ReplicaID]raftcore.NodeID, wrap func(store.KV) store.KV) *testNode {
+func (c *testCluster) startNode(
+	id raftcore.NodeID, members map[raftcore.ReplicaID]raftcore.NodeID, wrap func(store.KV) store.KV,
+) *testNode {
 	n := &testNode{t: c.t, id: id, startTime: time.Now(), kv: store.NewMem()}
 	b := new(store.Batch)
 	store.PutBirth(b, store.Birth{Group: raftcore.MetadataGroup, Replica: raftcore.ReplicaID(id), Members: members})
@@ -242,15 +246,32 @@ func (c *testCluster) startNode(id raftcore.NodeID, members map[raftcore.Replica
 	boot := make([]byte, 16)
 	boot[0] = byte(id)
 	to := new(coreFrameReceiver)
-	n.peerLink = c.net.Attach(transport.Identity{ClusterID: "test", DataDirID: fmt.Sprint("store-", id), NodeID: uint64(id), BootHistory: lineage.Start{Number: 1, ID: boot}}, to)
+	n.peerLink = c.net.Attach(transport.Identity{
+		ClusterID:   "test",
+		DataDirID:   fmt.Sprint("store-", id),
+		NodeID:      uint64(id),
+		BootHistory: lineage.Start{Number: 1, ID: boot},
+	}, to)
 	n.core = dispatch.StartCore(n.coreConfig())
 	to.core.Store(n.core)
 	n.peerLink.SetSnapshotReceiver(SnapshotChunkReceiver{n.core})
 	n.interceptingCore = &interceptingCore{Core: n.core}
-	n.services = NewServices(ServicesConfig{Core: n.interceptingCore, Cluster: "test", Start: 1, BootID: boot, Counters: &n.routerCounters,
-		RecordBytesMax: testRecordBytesMax, BatchBytesMax: testBatchBytesMax, ElectionTimeout: testElectionTimeout,
-		Dial:  testkit.NetworkOf(c.t).Dial,
-		Space: &n.diskSpace, Gate: access.NewGate(access.Config{Meta: func() *metadata.State { return n.core.Table().Meta }, Admins: []string{"User:root"}})})
+	n.services = NewServices(ServicesConfig{
+		Core:            n.interceptingCore,
+		Cluster:         "test",
+		Start:           1,
+		BootID:          boot,
+		Counters:        &n.routerCounters,
+		RecordBytesMax:  testRecordBytesMax,
+		BatchBytesMax:   testBatchBytesMax,
+		ElectionTimeout: testElectionTimeout,
+		Dial:            testkit.NetworkOf(c.t).Dial,
+		Space:           &n.diskSpace,
+		Gate: access.NewGate(access.Config{
+			Meta:   func() *metadata.State { return n.core.Table().Meta },
+			Admins: []string{"User:root"},
+		}),
+	})
 	n.server = NewServer(lis, ServerConfig{}, n.services)
 	n.server.Start()
 	n.dialGRPCClients()
@@ -283,10 +304,24 @@ func (r *coreFrameReceiver) Gone(node uint64) {
 
 func (n *testNode) coreConfig() dispatch.Config {
 	return dispatch.Config{
-		Replica: actors.ReplicaConfig{Node: n.id, Start: 1, Log: n.kv, Clock: n, Snapshots: n, Gate: actors.NewVersionGate(raftcore.Version2, nil), Counters: &n.actorCounters,
-			Core: &raftcore.Counters{}, Logger: slog.New(slog.DiscardHandler), Space: &n.diskSpace, RetentionTicks: 10},
+		Replica: actors.ReplicaConfig{
+			Node:           n.id,
+			Start:          1,
+			Log:            n.kv,
+			Clock:          n,
+			Snapshots:      n,
+			Gate:           actors.NewVersionGate(raftcore.Version2, nil),
+			Counters:       &n.actorCounters,
+			Core:           &raftcore.Counters{},
+			Logger:         slog.New(slog.DiscardHandler),
+			Space:          &n.diskSpace,
+			RetentionTicks: 10,
+		},
 		Sender: n, Tables: dispatch.NewTables(), Counters: &n.routerCounters,
-		Writer: actors.LogWriterConfig{OnFailure: func(err error) { n.logWriterErr.Store(&err) }, Counters: &actors.Counters{}},
+		Writer: actors.LogWriterConfig{
+			OnFailure: func(err error) { n.logWriterErr.Store(&err) },
+			Counters:  &actors.Counters{},
+		},
 	}
 }
 
@@ -338,7 +373,9 @@ func (n *testNode) close() {
 	must(n.t, n.core.Stop())
 	o := n.services.broker.ResponseBuffer.Usage()
 	if o.ReservedBytes != 0 || o.ClientHostCount != 0 || o.BlockedSendCount != 0 {
-		n.t.Errorf("node %d: response buffer holds %d bytes after shutdown (%+v), want no bytes, hosts or blocked sends", n.id, o.ReservedBytes, o)
+		n.t.Errorf(
+			"node %d: response buffer holds %d bytes after shutdown (%+v), want no bytes, hosts or blocked sends",
+			n.id, o.ReservedBytes, o)
 	}
 	if load := n.inFlightProposalCount(); load != 0 {
 		n.t.Errorf("node %d: in-flight proposals after shutdown = %d, want 0", n.id, load)
@@ -375,8 +412,15 @@ func (c *testCluster) killNode(id raftcore.NodeID) {
 func (n *testNode) registerInMetadata(ctx context.Context) {
 	n.t.Helper()
 	retryWhileRetriable(n.t, func() error {
-		_, err := n.services.RegisterNode(ctx, &multiraftv1.RegisterNodeRequest{NodeId: uint64(n.id), StoreId: fmt.Sprint("store-", n.id),
-			StartNumber: 1, ClientAddr: n.addr, PeerAddr: "unused", Rack: "", Rules: uint32(raftcore.LatestSupportedVersion)})
+		_, err := n.services.RegisterNode(ctx, &multiraftv1.RegisterNodeRequest{
+			NodeId:      uint64(n.id),
+			StoreId:     fmt.Sprint("store-", n.id),
+			StartNumber: 1,
+			ClientAddr:  n.addr,
+			PeerAddr:    "unused",
+			Rack:        "",
+			Rules:       uint32(raftcore.LatestSupportedVersion),
+		})
 		return err
 	})
 }
@@ -388,7 +432,12 @@ func (n *testNode) createTopic(ctx context.Context, name string, partitions, rep
 	copy(id, name)
 	var resp *multiraftv1.CreateTopicResponse
 	retryWhileRetriable(n.t, func() (err error) {
-		resp, err = n.adminClient.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: partitions, Replicas: replicas, RequestId: id})
+		resp, err = n.adminClient.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{
+			Name:       name,
+			Partitions: partitions,
+			Replicas:   replicas,
+			RequestId:  id,
+		})
 		return err
 	})
 	if !resp.GetReady() {
@@ -418,7 +467,10 @@ var must = testkit.Must
 func topicWithoutHostedReplicas(req *multiraftv1.CreateTopicRequest) *metav1.Topic {
 	topic := &metav1.Topic{TopicId: 1000, Name: req.GetName()}
 	for p := range uint64(req.GetPartitions()) {
-		topic.Partitions = append(topic.Partitions, &metav1.Partition{GroupId: 1000 + p, Replicas: []*metav1.Replica{{ReplicaId: 1, NodeId: 1}}})
+		topic.Partitions = append(topic.Partitions, &metav1.Partition{
+			GroupId:  1000 + p,
+			Replicas: []*metav1.Replica{{ReplicaId: 1, NodeId: 1}},
+		})
 	}
 	return topic
 }

@@ -37,8 +37,11 @@ var methodByRequestType = func() map[protoreflect.FullName]string {
 	all := map[protoreflect.FullName]string{}
 	for _, file := range []protoreflect.FileDescriptor{
 		multiraftv1.File_multiraft_v1_transaction_proto,
-		multiraftv1.File_multiraft_v1_log_proto, multiraftv1.File_multiraft_v1_admin_proto, multiraftv1.File_multiraft_v1_transaction_admin_proto,
-		multiraftv1.File_multiraft_v1_consumer_proto, multiraftv1.File_multiraft_v1_access_proto,
+		multiraftv1.File_multiraft_v1_log_proto,
+		multiraftv1.File_multiraft_v1_admin_proto,
+		multiraftv1.File_multiraft_v1_transaction_admin_proto,
+		multiraftv1.File_multiraft_v1_consumer_proto,
+		multiraftv1.File_multiraft_v1_access_proto,
 	} {
 		for i := range file.Services().Len() {
 			service := file.Services().Get(i)
@@ -52,7 +55,14 @@ var methodByRequestType = func() map[protoreflect.FullName]string {
 }()
 
 // Call implements broker.RemoteCaller.
-func (r *forwarder) Call(ctx context.Context, n raftcore.NodeID, o broker.RequestOrigin, connLostReason reason.Reason, req proto.Message, resp any) error {
+func (r *forwarder) Call(
+	ctx context.Context,
+	n raftcore.NodeID,
+	o broker.RequestOrigin,
+	connLostReason reason.Reason,
+	req proto.Message,
+	resp any,
+) error {
 	return toBrokerError(r.callNode(ctx, o, n, connLostReason, func(ctx context.Context, conn *grpc.ClientConn) error {
 		return conn.Invoke(ctx, methodByRequestType[proto.MessageName(req)], req, resp, grpc.StaticMethod())
 	}))
@@ -110,7 +120,13 @@ func (r *forwarder) outgoingContext(ctx context.Context, o broker.RequestOrigin)
 }
 
 // callNode connects to node n and runs call. Any error that it returns is an *rpcError.
-func (r *forwarder) callNode(ctx context.Context, o broker.RequestOrigin, n raftcore.NodeID, connLostReason reason.Reason, call func(context.Context, *grpc.ClientConn) error) error {
+func (r *forwarder) callNode(
+	ctx context.Context,
+	o broker.RequestOrigin,
+	n raftcore.NodeID,
+	connLostReason reason.Reason,
+	call func(context.Context, *grpc.ClientConn) error,
+) error {
 	conn, err := r.connect(ctx, n)
 	if err != nil {
 		return err
@@ -147,7 +163,9 @@ func translateRemoteError(n raftcore.NodeID, f *rpcError) *rpcError {
 		// coordinator of an earlier release may have proposed the request.
 		return rpcErrorf(reason.NoLeader, "the leader, node %d, is shutting down", n)
 	case reason.WrongCluster:
-		return rpcErrorf(reason.NoLeader, "cannot forward the request to node %d: that node's address now belongs to a different cluster: %s", n, f.message)
+		return rpcErrorf(reason.NoLeader,
+			"cannot forward the request to node %d: that node's address now belongs to a different cluster: %s",
+			n, f.message)
 	}
 	return f
 }

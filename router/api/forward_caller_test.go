@@ -35,7 +35,8 @@ func TestForwardIdentifiesOriginalCaller(t *testing.T) {
 			login = v
 		}
 		if caller != tt.caller || (login == "") != (tt.caller != "") {
-			t.Errorf("%s: outgoingContext() set caller %q and authorization %q, want caller %q and exactly one of the two set", name, caller, login, tt.caller)
+			t.Errorf("%s: outgoingContext() set caller %q and authorization %q, want caller %q and exactly "+
+				"one of the two set", name, caller, login, tt.caller)
 		}
 	}
 }

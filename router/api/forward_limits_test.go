@@ -24,12 +24,17 @@ func TestForwardedAppendMatchesLocalResult(t *testing.T) {
 		leader, follower := c.leaderAndFollower()
 		list := func(id uint64, count, valueBytes int) *multiraftv1.AppendItem {
 			records := slices.Repeat([]*multiraftv1.Record{{Value: make([]byte, valueBytes)}}, count)
-			return &multiraftv1.AppendItem{RequestId: id, TopicId: topic, Content: &multiraftv1.AppendItem_Records{Records: &multiraftv1.RecordList{Records: records}}}
+			return &multiraftv1.AppendItem{
+				RequestId: id,
+				TopicId:   topic,
+				Content:   &multiraftv1.AppendItem_Records{Records: &multiraftv1.RecordList{Records: records}},
+			}
 		}
 		const tooMany = 20000
 		for _, n := range []*testNode{leader, follower} {
 			inProcess := multiraftv1.NewLogServiceClient(n.services.Inside())
-			_, err := inProcess.AppendOnce(access.ContextWithCaller(ctx, access.Caller{Host: "127.0.0.1"}), &multiraftv1.AppendOnceRequest{Item: list(0, tooMany, 0)})
+			_, err := inProcess.AppendOnce(access.ContextWithCaller(ctx, access.Caller{Host: "127.0.0.1"}),
+				&multiraftv1.AppendOnceRequest{Item: list(0, tooMany, 0)})
 			wantReason(t, err, reason.BatchTooLarge)
 
 			// A request may contain only a limited number of nested protobuf messages, and larger
@@ -60,7 +65,8 @@ func TestForwardHonorsItemLimitPerMessage(t *testing.T) {
 	first := len(f.takeItemsToSend())
 	second := len(f.takeItemsToSend())
 	if first != pendingItemsPerStreamMax || second != 1 {
-		t.Errorf("takeItemsToSend() returned %d items, then %d, want %d, then 1", first, second, pendingItemsPerStreamMax)
+		t.Errorf("takeItemsToSend() returned %d items, then %d, want %d, then 1",
+			first, second, pendingItemsPerStreamMax)
 	}
 }
 
@@ -68,7 +74,10 @@ func TestForwardKeepsRetryDelay(t *testing.T) {
 	t.Parallel()
 	sent := rpcErrorf(reason.QuotaExceeded, "over quota")
 	sent.retryAfter = 7 * time.Second
-	for _, got := range []*rpcError{rpcErrorFromStatus(sent.GRPCStatus().Err()), rpcErrorFromAppendError(sent.toAppendError())} {
+	for _, got := range []*rpcError{
+		rpcErrorFromStatus(sent.GRPCStatus().Err()),
+		rpcErrorFromAppendError(sent.toAppendError()),
+	} {
 		if got.retryDelay() != sent.retryAfter {
 			t.Errorf("retryDelay() of a forwarded error = %v, want %v", got.retryDelay(), sent.retryAfter)
 		}

@@ -58,7 +58,9 @@ func TestForwardHonorsHopLimitAndOptOut(t *testing.T) {
 			"not unwanted":             {noForwardKey, "0", true},
 		} {
 			ctx := metadata.AppendToOutgoingContext(ctx, tc.key, tc.value)
-			_, err := other.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(0, topic, 0, encodeBatch(t, recordbatch.None, "v"))})
+			_, err := other.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{
+				Item: newAppendItem(0, topic, 0, encodeBatch(t, recordbatch.None, "v")),
+			})
 			rpc, streamErr := other.logClient.Append(ctx)
 			must(t, streamErr)
 			sendItems(t, rpc, newAppendItem(1, topic, 0, encodeBatch(t, recordbatch.None, "v")))
@@ -73,8 +75,10 @@ func TestForwardHonorsHopLimitAndOptOut(t *testing.T) {
 			}
 			wantReason(t, err, reason.NotLeader)
 			for _, f := range []*rpcError{rpcErrorFromStatus(err), rpcErrorFromAppendError(rs[0].GetError())} {
-				if f.reason != reason.NotLeader || f.metadata["leader_addr"] != leader.addr || f.metadata["leader_id"] == "" {
-					t.Errorf("%s: append via a follower = %v with metadata %v, want NOT_LEADER with a leader_id and leader_addr %s", name, f, f.metadata, leader.addr)
+				if f.reason != reason.NotLeader || f.metadata["leader_addr"] != leader.addr ||
+					f.metadata["leader_id"] == "" {
+					t.Errorf("%s: append via a follower = %v with metadata %v, want NOT_LEADER with a leader_id "+
+						"and leader_addr %s", name, f, f.metadata, leader.addr)
 				}
 			}
 		}
@@ -95,7 +99,9 @@ func TestForwardFailureIsOutcomeUnknown(t *testing.T) {
 		must(t, err)
 		once := make(chan error, 1)
 		go func() {
-			_, err := other.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(0, topic, 0, encodeBatch(t, recordbatch.None, "v"))})
+			_, err := other.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{
+				Item: newAppendItem(0, topic, 0, encodeBatch(t, recordbatch.None, "v")),
+			})
 			once <- err
 		}()
 		for id := range uint64(5) {
@@ -162,7 +168,9 @@ func TestForwardEndsOnClientDisconnect(t *testing.T) {
 		}
 		testkit.Eventually(t, "all are at the leader", func() bool { return k.len() == 5 })
 		cancel()
-		testkit.Eventually(t, "nothing is admitted on the way", func() bool { return other.inFlightProposalCount() == 0 })
+		testkit.Eventually(t, "nothing is admitted on the way", func() bool {
+			return other.inFlightProposalCount() == 0
+		})
 		k.completeHeldProposals(actors.ProposeResult{Outcome: raftcore.Outcome{Count: 1}})
 		if n := leader.inFlightProposalCount(); n != 0 {
 			t.Errorf("in-flight proposals on the leader after all completed = %d, want 0", n)
@@ -184,7 +192,9 @@ func TestProducerIDsAreAllocatedInRanges(t *testing.T) {
 			}
 		}
 		next := func() int64 { return n.core.Table().Meta.Allocators().Producer }
-		testkit.Eventually(t, "the table shows the second range", func() bool { return next() >= 2*broker.ProducerIDsPerRange+1 })
+		testkit.Eventually(t, "the table shows the second range", func() bool {
+			return next() >= 2*broker.ProducerIDsPerRange+1
+		})
 		if got := next(); got != 2*broker.ProducerIDsPerRange+1 {
 			t.Fatalf("next unallocated producer ID after two ranges = %d, want %d", got, 2*broker.ProducerIDsPerRange+1)
 		}
@@ -201,7 +211,8 @@ func TestProducerIDsAreUniqueAcrossNodes(t *testing.T) {
 		for i := range 30 {
 			var resp *multiraftv1.InitProducerResponse
 			retryWhileRetriable(t, func() (err error) {
-				resp, err = c.nodes[raftcore.NodeID(i%3+1)].logClient.InitProducer(ctx, &multiraftv1.InitProducerRequest{})
+				resp, err = c.nodes[raftcore.NodeID(i%3+1)].logClient.InitProducer(ctx,
+					&multiraftv1.InitProducerRequest{})
 				return err
 			})
 			if id := resp.GetProducerId(); id < 1 || seen[id] {

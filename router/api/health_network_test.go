@@ -23,7 +23,9 @@ func (c *testCluster) cutLink(a, b raftcore.NodeID) {
 	for _, way := range [][2]raftcore.NodeID{{a, b}, {b, a}} {
 		c.net.CutLink(uint64(way[0]), uint64(way[1]))
 		nowhere, err := grpc.NewClient("passthrough:///cut", grpc.WithTransportCredentials(insecure.NewCredentials()),
-			grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return nil, errors.New("the link is cut") }))
+			grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) {
+				return nil, errors.New("the link is cut")
+			}))
 		must(c.t, err)
 		from := c.nodes[way[0]].services.forwarder.conns
 		from.mu.Lock()
@@ -69,18 +71,21 @@ func TestAllNodesReportSameBrokenLink(t *testing.T) {
 					return false
 				}
 			}
-			return slices.Contains(first, link) && !strings.Contains(fmt.Sprint(first), "not alive") && !strings.Contains(try, "node remove")
+			return slices.Contains(first, link) && !strings.Contains(fmt.Sprint(first), "not alive") &&
+				!strings.Contains(try, "node remove")
 		})
 		for id, n := range c.nodes {
 			st, err := n.adminClient.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
 			must(t, err)
 			for _, other := range st.GetNodes() {
 				if !other.GetAlive() || other.GetReplicas() != 4 {
-					t.Errorf("node %d: ClusterStatus() with link 1-2 down lists node %v, want it alive with 4 replicas", id, other)
+					t.Errorf("node %d: ClusterStatus() with link 1-2 down lists node %v, want it alive with 4 replicas",
+						id, other)
 				}
 			}
 			if len(st.GetUnderReplicated()) > 0 || st.GetMetadataLeader() == 0 {
-				t.Errorf("node %d: ClusterStatus() with link 1-2 down = %v, want a metadata leader and no under-replicated group", id, st)
+				t.Errorf("node %d: ClusterStatus() with link 1-2 down = %v, want a metadata leader and no "+
+					"under-replicated group", id, st)
 			}
 		}
 	})
@@ -97,11 +102,14 @@ func TestHealthOnIsolatedNode(t *testing.T) {
 		c.cutLink(1, 3)
 		testkit.Eventually(t, "node 1 reports that it cannot reach a majority", func() bool {
 			what, try := c.nodes[1].healthProblemsAndFixes(ctx)
-			return slices.Contains(what, "node 1 cannot reach a majority of the nodes") && slices.Contains(what, "node 2 is not alive") && !strings.Contains(try, "node remove")
+			return slices.Contains(what, "node 1 cannot reach a majority of the nodes") &&
+				slices.Contains(what, "node 2 is not alive") && !strings.Contains(try, "node remove")
 		})
 		testkit.Eventually(t, "the other nodes report node 1 as not alive", func() bool {
 			what, try := c.nodes[2].healthProblemsAndFixes(ctx)
-			return slices.Contains(what, "node 1 is not alive") && !strings.Contains(fmt.Sprint(what), "majority of the nodes") && strings.Contains(try, "mrctl node remove 1 --force")
+			return slices.Contains(what, "node 1 is not alive") &&
+				!strings.Contains(fmt.Sprint(what), "majority of the nodes") &&
+				strings.Contains(try, "mrctl node remove 1 --force")
 		})
 	})
 }

@@ -24,7 +24,9 @@ func TestHealthReportsLostPartition(t *testing.T) {
 		ctx := testkit.Context(t)
 		c.nodes[1].createTopic(ctx, "t", 1, 1)
 		c.nodes[1].createTopic(ctx, "everywhere", 1, 3)
-		d, err := c.nodes[1].logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "t"}})
+		d, err := c.nodes[1].logClient.Describe(ctx, &multiraftv1.DescribeRequest{
+			Topic: &multiraftv1.DescribeRequest_Name{Name: "t"},
+		})
 		must(t, err)
 		gone := d.GetPartitions()[0].GetReplicas()[0]
 		c.killNode(raftcore.NodeID(gone))
@@ -42,7 +44,8 @@ func TestHealthReportsLostPartition(t *testing.T) {
 			}
 		}
 		testkit.Eventually(t, "the partition is under-replicated", reports(partition+" is under-replicated"))
-		if try := reported[partition+" is under-replicated"].GetTry(); !strings.HasPrefix(try, fmt.Sprintf("start node %d again", gone)) {
+		if try := reported[partition+" is under-replicated"].GetTry(); !strings.HasPrefix(try,
+			fmt.Sprintf("start node %d again", gone)) {
 			t.Errorf("health advice while node %d is down = %q, want advice to start it again", gone, try)
 		}
 		retryWhileRetriable(t, func() error {
@@ -50,19 +53,24 @@ func TestHealthReportsLostPartition(t *testing.T) {
 			return err
 		})
 		testkit.Eventually(t, "the partition is lost", reports(partition+" has permanently lost its quorum"))
-		if try := reported[partition+" has permanently lost its quorum"].GetTry(); !strings.Contains(try, "mrctl topic delete t. ") {
+		if try := reported[partition+
+			" has permanently lost its quorum"].GetTry(); !strings.Contains(try, "mrctl topic delete t. ") {
 			t.Errorf("health advice after removing node %d = %q, want it to name mrctl topic delete t", gone, try)
 		}
 		try := reported["Raft group 3 (topic everywhere, partition 0) is under-replicated"].GetTry()
 		if !strings.Contains(try, fmt.Sprintf("the removed nodes [%d] are rebuilt", gone)) {
-			t.Errorf("health advice for a group that is available without node %d = %q, want it to state that the replicas are rebuilt", gone, try)
+			t.Errorf("health advice for a group that is available without node %d = %q, want it to state that the "+
+				"replicas are rebuilt", gone, try)
 		}
 	})
 }
 
 // alterReplicationFactor changes a topic's replication factor, like mrctl topic alter --replicas.
 func (n *testNode) alterReplicationFactor(ctx context.Context, topic string, replicas uint32) error {
-	_, err := n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: topic}, Replicas: &replicas})
+	_, err := n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{
+		Topic:    &multiraftv1.AlterTopicRequest_Name{Name: topic},
+		Replicas: &replicas,
+	})
 	return err
 }
 
@@ -82,7 +90,10 @@ func TestHealthReportsTooFewReplicas(t *testing.T) {
 		n := c.nodes[2]
 		n.createTopic(ctx, "t", 1, 3)
 		retryWhileRetriable(t, func() error {
-			_, err := n.adminClient.MovePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: "t", Nodes: []uint64{1}})
+			_, err := n.adminClient.MovePartition(ctx, &multiraftv1.MovePartitionRequest{
+				Topic: "t",
+				Nodes: []uint64{1},
+			})
 			return err
 		})
 		const what = "Raft group 2 (topic t, partition 0) has only 1 of 3 replicas"
@@ -98,23 +109,29 @@ func TestHealthReportsTooFewReplicas(t *testing.T) {
 				return err == nil && reported && health.GetHealthy() == healthy
 			})
 		}
-		reports(true, func() []*multiraftv1.HealthReason { return health.GetNotes() }, "mrctl partition move t 0 --to 1,2,3")
+		reports(true, func() []*multiraftv1.HealthReason { return health.GetNotes() },
+			"mrctl partition move t 0 --to 1,2,3")
 		err := n.alterReplicationFactor(ctx, "t", 3)
 		wantReason(t, err, reason.UpgradeIncomplete)
 		if !strings.Contains(err.Error(), "run mrctl cluster finalize") {
-			t.Errorf("changing the replication factor before finalizing = %v, want the error to name mrctl cluster finalize", err)
+			t.Errorf(
+				"changing the replication factor before finalizing = %v, "+
+					"want the error to name mrctl cluster finalize", err)
 		}
 		retryWhileRetriable(t, func() error {
 			_, err := n.adminClient.FinalizeUpgrade(ctx, &multiraftv1.FinalizeUpgradeRequest{})
 			return err
 		})
-		reports(false, func() []*multiraftv1.HealthReason { return health.GetReasons() }, "restore the missing replicas: mrctl topic alter t --replicas 3. If you want the topic to have fewer replicas, lower its replication factor instead: mrctl topic alter t --replicas 1")
+		reports(false, func() []*multiraftv1.HealthReason { return health.GetReasons() },
+			"restore the missing replicas: mrctl topic alter t --replicas 3. If you want the topic to have fewer "+
+				"replicas, lower its replication factor instead: mrctl topic alter t --replicas 1")
 		for _, replicas := range []uint32{1, 3} {
 			retryWhileRetriable(t, func() error { return n.alterReplicationFactor(ctx, "t", replicas) })
 			testkit.Eventually(t, fmt.Sprintf("%d replicas are healthy", replicas), func() bool {
 				h, err := n.adminClient.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 				d, gone := n.logClient.Describe(ctx, describeRequestForTopic("t"))
-				return err == nil && gone == nil && h.GetHealthy() && len(d.GetPartitions()[0].GetReplicas()) == int(replicas)
+				return err == nil && gone == nil && h.GetHealthy() &&
+					len(d.GetPartitions()[0].GetReplicas()) == int(replicas)
 			})
 		}
 	})
@@ -127,10 +144,19 @@ func TestReplicationChangeNeedsUpgradedNodes(t *testing.T) {
 		n := newSingleNode(t)
 		ctx := testkit.Context(t)
 		n.createTopic(ctx, "t", 1, 1)
-		_, err := n.adminClient.JoinNode(ctx, &multiraftv1.JoinNodeRequest{StoreId: "old", ClientAddr: "a:1", PeerAddr: "a:2", Rules: uint32(raftcore.Version2)})
+		_, err := n.adminClient.JoinNode(ctx, &multiraftv1.JoinNodeRequest{
+			StoreId:    "old",
+			ClientAddr: "a:1",
+			PeerAddr:   "a:2",
+			Rules:      uint32(raftcore.Version2),
+		})
 		must(t, err)
 		testkit.Eventually(t, "the old node is known", func() bool { return len(n.core.Table().Meta.Nodes()) == 2 })
-		_, err = n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}, Replicas: proto.Uint32(1), RetentionMs: proto.Int64(7)})
+		_, err = n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{
+			Topic:       &multiraftv1.AlterTopicRequest_Name{Name: "t"},
+			Replicas:    proto.Uint32(1),
+			RetentionMs: proto.Int64(7),
+		})
 		wantReason(t, err, reason.UpgradeIncomplete)
 		if !strings.Contains(err.Error(), "nodes [2] run an earlier build") {
 			t.Errorf("AlterTopic(replicas) = %v, want an error stating that node 2 runs an earlier build", err)

@@ -26,17 +26,26 @@ func (s *Services) Inside() grpc.ClientConnInterface { return inProcessConn{s} }
 
 type inProcessConn struct{ services *Services }
 
-var serviceDescs = []*grpc.ServiceDesc{&multiraftv1.LogService_ServiceDesc, &multiraftv1.AdminService_ServiceDesc, &multiraftv1.ConsumerService_ServiceDesc, &multiraftv1.AccessService_ServiceDesc, &multiraftv1.TransactionService_ServiceDesc, &multiraftv1.TransactionAdminService_ServiceDesc}
+var serviceDescs = []*grpc.ServiceDesc{
+	&multiraftv1.LogService_ServiceDesc,
+	&multiraftv1.AdminService_ServiceDesc,
+	&multiraftv1.ConsumerService_ServiceDesc,
+	&multiraftv1.AccessService_ServiceDesc,
+	&multiraftv1.TransactionService_ServiceDesc,
+	&multiraftv1.TransactionAdminService_ServiceDesc,
+}
 
 func unknownMethodError(method string) error {
-	return status.Errorf(codes.Unimplemented, "gRPC method %s is not available to in-process clients (code that runs inside the node)", method)
+	return status.Errorf(codes.Unimplemented,
+		"gRPC method %s is not available to in-process clients (code that runs inside the node)", method)
 }
 
 // requireCallerInContext rejects a context that identifies no caller. Such a call would otherwise
 // run as the node itself, which has every permission.
 func requireCallerInContext(ctx context.Context) error {
 	if _, ok := access.CallerFromContext(ctx); !ok {
-		return status.Error(codes.Internal, "internal error: cannot authorize an in-process gRPC call because its context does not identify the user")
+		return status.Error(codes.Internal,
+			"internal error: cannot authorize an in-process gRPC call because its context does not identify the user")
 	}
 	return nil
 }
@@ -65,7 +74,9 @@ func (c inProcessConn) Invoke(ctx context.Context, method string, args, reply an
 }
 
 // NewStream implements grpc.ClientConnInterface.
-func (c inProcessConn) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+func (c inProcessConn) NewStream(
+	ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption,
+) (grpc.ClientStream, error) {
 	if err := requireCallerInContext(ctx); err != nil {
 		return nil, err
 	}

@@ -25,7 +25,10 @@ func TestInProcessCallsAreAuthorized(t *testing.T) {
 		admin := multiraftv1.NewAdminServiceClient(conn)
 		ctx, cancel := context.WithCancel(g.ctx)
 		defer cancel()
-		_, err := log.AppendOnce(access.ContextWithCaller(ctx, access.Caller{User: "root"}), &multiraftv1.AppendOnceRequest{Item: newAppendItem(1, g.topicID, 0, encodeBatch(t, recordbatch.Producer{}, "a"))})
+		_, err := log.AppendOnce(access.ContextWithCaller(ctx, access.Caller{User: "root"}),
+			&multiraftv1.AppendOnceRequest{
+				Item: newAppendItem(1, g.topicID, 0, encodeBatch(t, recordbatch.Producer{}, "a")),
+			})
 		must(t, err)
 		// The users are independent, so the iteration order does not matter.
 		for user, want := range map[string]codes.Code{"root": codes.OK, "ada": codes.NotFound} {
@@ -39,7 +42,9 @@ func TestInProcessCallsAreAuthorized(t *testing.T) {
 				}
 				return want != codes.OK || slices.Equal(got, []string{"0:a"})
 			})
-			_, err := admin.DeleteTopic(as, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "none"}})
+			_, err := admin.DeleteTopic(as, &multiraftv1.DeleteTopicRequest{
+				Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "none"},
+			})
 			if err == nil {
 				t.Errorf("DeleteTopic(missing topic) as user %s succeeded, want an error", user)
 			}

@@ -20,7 +20,11 @@ func TestJoinFailsWhileLeaderUnregistered(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		n := &testNode{t: t, id: 1, startTime: time.Now(), kv: store.NewMem()}
 		b := new(store.Batch)
-		store.PutBirth(b, store.Birth{Group: raftcore.MetadataGroup, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1}})
+		store.PutBirth(b, store.Birth{
+			Group:   raftcore.MetadataGroup,
+			Replica: 1,
+			Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1},
+		})
 		must(t, n.kv.Commit(b, true))
 		core := dispatch.StartCore(n.coreConfig())
 		defer func() { must(t, core.Stop()) }()
@@ -38,7 +42,8 @@ func TestJoinFailsWhileLeaderUnregistered(t *testing.T) {
 		_, err := s.JoinNode(ctx, &multiraftv1.JoinNodeRequest{StoreId: "s", ClientAddr: "a:1", PeerAddr: "a:2"})
 		if rpcErrorFromStatus(err).reason != reason.NoLeader ||
 			!strings.Contains(err.Error(), "has not registered") {
-			t.Errorf("JoinNode() before the leader registered = %v, want NO_LEADER containing \"has not registered\"", err)
+			t.Errorf("JoinNode() before the leader registered = %v, want NO_LEADER containing \"has not registered\"",
+				err)
 		}
 	})
 }

@@ -15,7 +15,9 @@ import (
 
 // callCoordinator sends a request to a consumer group's coordinator on node n, and waits for the
 // response.
-func callCoordinator[T any](ctx context.Context, n *testNode, group string, newRequest func(reply func(T, error)) coordinator.Request) (T, error) {
+func callCoordinator[T any](
+	ctx context.Context, n *testNode, group string, newRequest func(reply func(T, error)) coordinator.Request,
+) (T, error) {
 	type result struct {
 		value T
 		err   error
@@ -42,15 +44,34 @@ func (c *testCluster) joinGroup(ctx context.Context, group, topic string) (coord
 		}
 		return coordinatorNode != nil
 	})
-	joined, err := callCoordinator(ctx, coordinatorNode, group, func(reply func(coordinator.JoinResponse, error)) coordinator.Request {
-		return &coordinator.JoinRequest{Group: group, GeneratedMemberID: "m", ClientID: "program", ClientHost: "/here", SessionTimeoutMillis: coordinator.SessionTimeoutMillisMax, ProtocolType: consumerprotocol.Type,
-			Protocols: []*coordinatorv1.Protocol{{Name: "range"}}, Reply: reply}
-	})
+	joined, err := callCoordinator(ctx, coordinatorNode, group,
+		func(reply func(coordinator.JoinResponse, error)) coordinator.Request {
+			return &coordinator.JoinRequest{
+				Group:                group,
+				GeneratedMemberID:    "m",
+				ClientID:             "program",
+				ClientHost:           "/here",
+				SessionTimeoutMillis: coordinator.SessionTimeoutMillisMax,
+				ProtocolType:         consumerprotocol.Type,
+				Protocols:            []*coordinatorv1.Protocol{{Name: "range"}},
+				Reply:                reply,
+			}
+		})
 	must(c.t, err)
-	_, err = callCoordinator(ctx, coordinatorNode, group, func(reply func(coordinator.SyncResponse, error)) coordinator.Request {
-		given := consumerprotocol.AppendAssignment(nil, []consumerprotocol.Partitions{{Topic: topic, Partitions: []uint32{0}}})
-		return &coordinator.SyncRequest{Group: group, Generation: joined.Generation, MemberID: joined.MemberID, Assignments: map[string][]byte{joined.MemberID: given}, Reply: reply}
-	})
+	_, err = callCoordinator(ctx, coordinatorNode, group,
+		func(reply func(coordinator.SyncResponse, error)) coordinator.Request {
+			given := consumerprotocol.AppendAssignment(nil, []consumerprotocol.Partitions{{
+				Topic:      topic,
+				Partitions: []uint32{0},
+			}})
+			return &coordinator.SyncRequest{
+				Group:       group,
+				Generation:  joined.Generation,
+				MemberID:    joined.MemberID,
+				Assignments: map[string][]byte{joined.MemberID: given},
+				Reply:       reply,
+			}
+		})
 	must(c.t, err)
 	return coordinatorNode, joined.MemberID
 }
@@ -72,8 +93,10 @@ func TestLagTracksFetchesFromFollowers(t *testing.T) {
 				return len(all) == 1 && all[0].LeaderResponse != nil
 			})
 			p := all[0].Position
-			if p.GetMemberId() != member || p.GetEnd() != 3 || p.GetLag() != 3 || p.LagMs == nil || p.GetLagMs() > testkit.Timeout.Milliseconds() {
-				t.Errorf("measured consumer position = %v, want member %s, end 3, lag 3 and a time lag of at most %v", p, member, testkit.Timeout)
+			if p.GetMemberId() != member || p.GetEnd() != 3 || p.GetLag() != 3 || p.LagMs == nil ||
+				p.GetLagMs() > testkit.Timeout.Milliseconds() {
+				t.Errorf("measured consumer position = %v, want member %s, end 3, lag 3 and a time lag of at most %v",
+					p, member, testkit.Timeout)
 			}
 			return all[0]
 		}
@@ -85,14 +108,19 @@ func TestLagTracksFetchesFromFollowers(t *testing.T) {
 			if id == c.nodes[1].core.Leader(st.RaftGroup).Node {
 				continue
 			}
-			r, err := n.logClient.Read(ctx, &multiraftv1.ReadRequest{TopicId: topic, From: &multiraftv1.ReadRequest_Offset{}, MemberId: member})
+			r, err := n.logClient.Read(ctx, &multiraftv1.ReadRequest{
+				TopicId:  topic,
+				From:     &multiraftv1.ReadRequest_Offset{},
+				MemberId: member,
+			})
 			must(t, err)
 			for ; err == nil; _, err = r.Recv() {
 			}
 			break
 		}
 		if st := look(); st.SinceLastFetch < 0 || st.SinceLastFetch > testkit.Timeout {
-			t.Errorf("SinceLastFetch after a read from a follower = %v, want 0 to %v", st.SinceLastFetch, testkit.Timeout)
+			t.Errorf("SinceLastFetch after a read from a follower = %v, want 0 to %v",
+				st.SinceLastFetch, testkit.Timeout)
 		}
 	})
 }
@@ -136,7 +164,8 @@ func TestLagOmittedIfLeaderUnreachable(t *testing.T) {
 		testkit.Eventually(t, "the leader reports the end offset", func() bool { return describe().End != nil })
 		c.nodes[leader].server.Close()
 		if p := describe(); p.End != nil || p.Lag != nil || p.LagMs != nil || p.GetMemberId() == "" {
-			t.Errorf("consumer position with the partition leader unreachable = %v, want a member ID but no end offset or lag", p)
+			t.Errorf("consumer position with the partition leader unreachable = %v, "+
+				"want a member ID but no end offset or lag", p)
 		}
 	})
 }

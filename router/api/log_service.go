@@ -14,16 +14,22 @@ type logService struct {
 	decodeLimiter decodeLimiter
 }
 
-func (s *logService) InitProducer(ctx context.Context, req *multiraftv1.InitProducerRequest) (*multiraftv1.InitProducerResponse, error) {
+func (s *logService) InitProducer(
+	ctx context.Context, req *multiraftv1.InitProducerRequest,
+) (*multiraftv1.InitProducerResponse, error) {
 	return callBroker(ctx, req, s.broker.ProducerIDAllocator.InitProducer)
 }
 
-func (s *logService) Describe(ctx context.Context, req *multiraftv1.DescribeRequest) (*multiraftv1.DescribeResponse, error) {
+func (s *logService) Describe(
+	ctx context.Context, req *multiraftv1.DescribeRequest,
+) (*multiraftv1.DescribeResponse, error) {
 	return callBroker(ctx, req, s.broker.TopicAdmin.Describe)
 }
 
 // AppendOnce appends a single item in a unary call.
-func (s *logService) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnceRequest) (*multiraftv1.AppendOnceResponse, error) {
+func (s *logService) AppendOnce(
+	ctx context.Context, req *multiraftv1.AppendOnceRequest,
+) (*multiraftv1.AppendOnceResponse, error) {
 	if err := s.broker.CallTracker.BeginCall(); err != nil {
 		return nil, toGRPCStatusError(err)
 	}

@@ -12,7 +12,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func (n *testNode) movePartition(ctx context.Context, req *multiraftv1.MovePartitionRequest) (resp *multiraftv1.MovePartitionResponse) {
+func (n *testNode) movePartition(
+	ctx context.Context, req *multiraftv1.MovePartitionRequest,
+) (resp *multiraftv1.MovePartitionResponse) {
 	n.t.Helper()
 	req.Topic = "t"
 	retryWhileRetriable(n.t, func() (err error) {
@@ -74,9 +76,13 @@ func TestMoveCancelWithTargetNodeDown(t *testing.T) {
 		c.killNode(4)
 		id := n.movePartition(ctx, &multiraftv1.MovePartitionRequest{Nodes: []uint64{1, 2, 4}}).GetTargetId()
 		testkit.Eventually(t, "the learner is a member", func() bool {
-			return slices.Contains(n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetLearners(), 4)
+			return slices.Contains(n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetLearners(),
+				4)
 		})
-		_, err := n.adminClient.MovePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: "t", Nodes: []uint64{1, 2, 5}})
+		_, err := n.adminClient.MovePartition(ctx, &multiraftv1.MovePartitionRequest{
+			Topic: "t",
+			Nodes: []uint64{1, 2, 5},
+		})
 		wantReason(t, err, reason.MoveInProgress)
 		if !strings.Contains(err.Error(), "mrctl partition move t 0 --cancel") {
 			t.Errorf("MovePartition() during another move = %v, want the error to name the --cancel command", err)
@@ -122,9 +128,13 @@ func TestMoveCancelDuringJointConsensus(t *testing.T) {
 						c.net.RestoreLink(b, a)
 					}
 				}
-				testkit.Eventually(t, "it has moved", func() bool { return n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetDone() })
+				testkit.Eventually(t, "it has moved", func() bool {
+					return n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetDone()
+				})
 				back := moving(1, 2, 3)
-				testkit.Eventually(t, "it is back for another try", func() bool { return n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: back}).GetDone() })
+				testkit.Eventually(t, "it is back for another try", func() bool {
+					return n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: back}).GetDone()
+				})
 			}
 		}
 		c.cancelMoveAndVerify(ctx, topic)

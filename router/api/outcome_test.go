@@ -114,7 +114,8 @@ func TestOutcomeAtEndOfDrain(t *testing.T) {
 			"EndTransaction":           bindUnaryCall(producer.EndTransaction, reqs.end),
 			"AbortTransaction":         bindUnaryCall(admin.AbortTransaction, abort),
 			"CommitOffsets":            bindUnaryCall(consumer.CommitOffsets, reqs.offsets.GetCommit()),
-			"DrainNode":                bindUnaryCall(r.adminClient.DrainNode, &multiraftv1.DrainNodeRequest{NodeId: 1}),
+			"DrainNode": bindUnaryCall(r.adminClient.DrainNode,
+				&multiraftv1.DrainNodeRequest{NodeId: 1}),
 		}
 
 		r.interceptingCore.setInterceptFunc(func(dispatch.Routed) bool { return true })

@@ -36,7 +36,9 @@ func (u raftRPCReplyChan) OnRPCResponse(a actors.RaftRPCResponse) {
 
 // AppendEntries handles the Raft RPC of that name. It responds once the acknowledged entries and
 // the hard state are durable.
-func (p *Peers) AppendEntries(ctx context.Context, req *raftv1.AppendEntriesRequest) (*raftv1.AppendEntriesResponse, error) {
+func (p *Peers) AppendEntries(
+	ctx context.Context, req *raftv1.AppendEntriesRequest,
+) (*raftv1.AppendEntriesResponse, error) {
 	at, span := p.deps.startRaftRPCSpan(ctx, raftv1.RaftService_AppendEntries_FullMethodName)
 	a, err := p.callLocalReplica(ctx, req.GetHeader(), &actors.RaftRPC{Append: req, Trace: at})
 	endCallSpan(span, err)
@@ -61,8 +63,13 @@ func (p *Peers) RequestVote(ctx context.Context, req *raftv1.RequestVoteRequest)
 
 // InstallSnapshot receives one snapshot chunk. The response to the last chunk is sent once the
 // snapshot is durably installed, or immediately if there is nothing to install.
-func (p *Peers) InstallSnapshot(ctx context.Context, req *raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
-	a, err := p.callLocalReplica(ctx, req.GetHeader(), &actors.RaftRPC{Snapshot: req, Trace: p.deps.incomingTraceContext(ctx)})
+func (p *Peers) InstallSnapshot(
+	ctx context.Context, req *raftv1.InstallSnapshotRequest,
+) (*raftv1.InstallSnapshotResponse, error) {
+	a, err := p.callLocalReplica(ctx, req.GetHeader(), &actors.RaftRPC{
+		Snapshot: req,
+		Trace:    p.deps.incomingTraceContext(ctx),
+	})
 	if err != nil || a.Snapshot == nil {
 		return nil, err
 	}
@@ -70,7 +77,9 @@ func (p *Peers) InstallSnapshot(ctx context.Context, req *raftv1.InstallSnapshot
 	return a.Snapshot, nil
 }
 
-func (p *Peers) callLocalReplica(ctx context.Context, h *raftv1.Header, u *actors.RaftRPC) (actors.RaftRPCResponse, error) {
+func (p *Peers) callLocalReplica(
+	ctx context.Context, h *raftv1.Header, u *actors.RaftRPC,
+) (actors.RaftRPCResponse, error) {
 	if err := p.deps.broker.CallTracker.BeginCall(); err != nil {
 		return actors.RaftRPCResponse{}, toPeerStatusError(err)
 	}
@@ -93,8 +102,14 @@ func (p *Peers) callLocalReplica(ctx context.Context, h *raftv1.Header, u *actor
 
 func (p *Peers) responseHeader(h *raftv1.Header) *raftv1.Header {
 	return &raftv1.Header{
-		ClusterId: p.deps.cfg.Cluster, GroupId: h.GetGroupId(), FromReplica: h.GetToReplica(), ToReplica: h.GetFromReplica(),
-		FromNode: uint64(p.deps.cfg.Core.Node()), StartNumber: p.deps.cfg.Start, BootId: p.deps.cfg.BootID, Recovery: p.deps.cfg.Recovery,
+		ClusterId:   p.deps.cfg.Cluster,
+		GroupId:     h.GetGroupId(),
+		FromReplica: h.GetToReplica(),
+		ToReplica:   h.GetFromReplica(),
+		FromNode:    uint64(p.deps.cfg.Core.Node()),
+		StartNumber: p.deps.cfg.Start,
+		BootId:      p.deps.cfg.BootID,
+		Recovery:    p.deps.cfg.Recovery,
 	}
 }
 
@@ -107,7 +122,8 @@ func toPeerStatusError(err error) error {
 		return nil
 	case errors.Is(err, dispatch.ErrNotHosted):
 		return status.Error(codes.NotFound, err.Error())
-	case errors.As(err, &refusal), errors.Is(err, store.ErrInvalidSnapshot), errors.Is(err, actors.ErrSnapshotChunkTooLarge):
+	case errors.As(err, &refusal), errors.Is(err, store.ErrInvalidSnapshot),
+		errors.Is(err, actors.ErrSnapshotChunkTooLarge):
 		return status.Error(codes.InvalidArgument, err.Error())
 	case errors.Is(err, actors.ErrSnapshotChecksum):
 		return status.Error(codes.DataLoss, err.Error())
@@ -125,9 +141,14 @@ type SnapshotChunkReceiver struct{ Core *dispatch.Core }
 // OnSnapshotChunk passes one InstallSnapshot request from a peer to the replica, without blocking.
 // reply is called exactly once. A call of reply(nil, nil) means that the peer may send the next
 // chunk.
-func (c SnapshotChunkReceiver) OnSnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
+func (c SnapshotChunkReceiver) OnSnapshotChunk(
+	from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error),
+) {
 	group := raftcore.GroupID(req.GetHeader().GetGroupId())
-	c.Core.Dispatch(dispatch.Routed{Group: group, Msg: &actors.RaftRPC{From: raftcore.NodeID(from), Snapshot: req, Reply: snapshotChunkReplyFunc(reply)}})
+	c.Core.Dispatch(dispatch.Routed{
+		Group: group,
+		Msg:   &actors.RaftRPC{From: raftcore.NodeID(from), Snapshot: req, Reply: snapshotChunkReplyFunc(reply)},
+	})
 }
 
 // snapshotChunkReplyFunc adapts the reply callback of OnSnapshotChunk to actors.RaftRPCReply.

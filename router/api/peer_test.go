@@ -29,7 +29,14 @@ func startOneOfThreeNodes(t *testing.T) *testNode {
 }
 
 func newRaftHeader(group, from uint64) *raftv1.Header {
-	return &raftv1.Header{ClusterId: "test", GroupId: group, FromReplica: from, ToReplica: 1, FromNode: from, StartNumber: 1}
+	return &raftv1.Header{
+		ClusterId:   "test",
+		GroupId:     group,
+		FromReplica: from,
+		ToReplica:   1,
+		FromNode:    from,
+		StartNumber: 1,
+	}
 }
 
 func TestPeersHandleVoteAndAppendEntries(t *testing.T) {
@@ -40,7 +47,14 @@ func TestPeersHandleVoteAndAppendEntries(t *testing.T) {
 		ctx := testkit.Context(t)
 		p := n.services.Peers()
 		const term = 50
-		vote, err := p.RequestVote(ctx, &raftv1.RequestVoteRequest{Header: newRaftHeader(1, 2), Term: term, CandidateId: 2, LastLogIndex: 1, LastLogTerm: 1, LeadershipTransfer: true})
+		vote, err := p.RequestVote(ctx, &raftv1.RequestVoteRequest{
+			Header:             newRaftHeader(1, 2),
+			Term:               term,
+			CandidateId:        2,
+			LastLogIndex:       1,
+			LastLogTerm:        1,
+			LeadershipTransfer: true,
+		})
 		must(t, err)
 		if !vote.GetVoteGranted() || vote.GetTerm() != term {
 			t.Fatalf("RequestVote() = %v, want the vote granted in term %d", vote, term)
@@ -48,15 +62,29 @@ func TestPeersHandleVoteAndAppendEntries(t *testing.T) {
 		h := vote.GetHeader()
 		if h.GetFromNode() != 1 || h.GetToReplica() != 2 || h.GetFromReplica() != 1 || h.GetGroupId() != 1 ||
 			h.GetClusterId() != "test" || h.GetStartNumber() != 1 || len(h.GetBootId()) != 16 {
-			t.Errorf("RequestVote() response header = %v, want node 1, replica 1 to 2, group 1, cluster \"test\", start number 1 and a 16-byte boot ID", h)
+			t.Errorf("RequestVote() response header = %v, want node 1, replica 1 to 2, group 1, cluster \"test\", "+
+				"start number 1 and a 16-byte boot ID", h)
 		}
-		app, err := p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{Header: newRaftHeader(1, 2), Term: term, LeaderId: 2, PrevLogIndex: 1, PrevLogTerm: 1,
-			Entries: []*raftv1.LogEntry{{Term: term}}, LeaderCommit: 2})
+		app, err := p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{
+			Header:       newRaftHeader(1, 2),
+			Term:         term,
+			LeaderId:     2,
+			PrevLogIndex: 1,
+			PrevLogTerm:  1,
+			Entries:      []*raftv1.LogEntry{{Term: term}},
+			LeaderCommit: 2,
+		})
 		must(t, err)
 		if !app.GetSuccess() || app.GetTerm() != term {
 			t.Fatalf("AppendEntries() = %v, want success in term %d", app, term)
 		}
-		app, err = p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{Header: newRaftHeader(1, 3), Term: term - 1, LeaderId: 3, PrevLogIndex: 1, PrevLogTerm: 1})
+		app, err = p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{
+			Header:       newRaftHeader(1, 3),
+			Term:         term - 1,
+			LeaderId:     3,
+			PrevLogIndex: 1,
+			PrevLogTerm:  1,
+		})
 		must(t, err)
 		if app.GetSuccess() || app.GetTerm() != term {
 			t.Fatalf("AppendEntries() from a stale leader = %v, want a rejection with term %d", app, term)

@@ -41,64 +41,105 @@ func adaptResponseFilter[T any](f func(*authorizer, T)) func(*authorizer, any) {
 // rpcPolicies holds the policy of each RPC, by full method name. Package router/kafka has its own
 // checks. Equivalent operations must require the same permissions in both protocols.
 var rpcPolicies = map[string]rpcAuthorizationPolicy{
-	multiraftv1.LogService_InitProducer_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, _ *multiraftv1.InitProducerRequest) error {
-		return a.deps.cfg.Gate.MaySome(a.ctx, acl.Write, acl.Topic)
-	})},
+	multiraftv1.LogService_InitProducer_FullMethodName: {
+		authorizeRequest: adaptRequestCheck(func(a *authorizer, _ *multiraftv1.InitProducerRequest) error {
+			return a.deps.cfg.Gate.MaySome(a.ctx, acl.Write, acl.Topic)
+		}),
+	},
 	// Append and Read are streams. The broker checks the ACLs for each appended item and each read,
 	// so no check is needed here.
 	multiraftv1.LogService_Append_FullMethodName: {authorizeRequest: allowAnyCaller},
 	multiraftv1.LogService_Read_FullMethodName:   {authorizeRequest: allowAnyCaller},
-	multiraftv1.LogService_AppendOnce_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.AppendOnceRequest) error {
-		err := a.authorizeTopicOpByID(acl.Write, r.GetItem().GetTopicId())
-		if err != nil || r.GetItem().GetTransactionalId() == "" {
-			return err
-		}
-		return authorizeTransactionalProducer(a, r.GetItem())
-	})},
-	multiraftv1.LogService_Describe_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.DescribeRequest) error {
-		return a.authorizeTopicOp(acl.Describe, r)
-	})},
-
-	multiraftv1.TransactionService_InitTransactions_FullMethodName:         {authorizeRequest: adaptRequestCheck(authorizeTransactionalProducer)},
-	multiraftv1.TransactionService_CommitTransactionOffsets_FullMethodName: {authorizeRequest: adaptRequestCheck(authorizeTransactionOffsets)},
-	multiraftv1.TransactionService_EndTransaction_FullMethodName:           {authorizeRequest: adaptRequestCheck(authorizeTransactionalProducer)},
-
-	multiraftv1.AdminService_CreateTopic_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.CreateTopicRequest) error {
-		return a.authorizeCreateTopic(r.GetName())
-	})},
-	multiraftv1.AdminService_AlterTopic_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.AlterTopicRequest) error {
-		if r.Replicas != nil {
-			if err := a.authorizeClusterOp(acl.Alter); err != nil {
+	multiraftv1.LogService_AppendOnce_FullMethodName: {
+		authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.AppendOnceRequest) error {
+			err := a.authorizeTopicOpByID(acl.Write, r.GetItem().GetTopicId())
+			if err != nil || r.GetItem().GetTransactionalId() == "" {
 				return err
 			}
-		}
-		return a.authorizeTopicOp(acl.AlterConfigs, r)
-	})},
-	multiraftv1.AdminService_AddPartitions_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.AddPartitionsRequest) error {
-		return a.authorizeTopicOp(acl.Alter, r)
-	})},
-	multiraftv1.AdminService_DeleteTopic_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.DeleteTopicRequest) error {
-		return a.authorizeTopicOp(acl.Delete, r)
-	})},
-	multiraftv1.AdminService_UndeleteTopic_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.UndeleteTopicRequest) error {
-		if err := a.authorizeTopicOp(acl.Delete, r); err != nil || r.GetNewName() == "" {
-			return err
-		}
-		return a.authorizeCreateTopic(r.GetNewName())
-	})},
-	multiraftv1.AdminService_ListDeletedTopics_FullMethodName: {authorizeRequest: allowAnyCaller, filterResponse: adaptResponseFilter(func(a *authorizer, r *multiraftv1.ListDeletedTopicsResponse) {
-		r.Topics = slices.DeleteFunc(r.GetTopics(), func(t *multiraftv1.DeletedTopicSummary) bool { return !a.canDescribeTopic(t.GetName()) })
-	})},
-	multiraftv1.AdminService_KeepDeletedTopics_FullMethodName: {authorizeRequest: requireClusterPermission(acl.AlterConfigs)},
-	multiraftv1.AdminService_ListTopics_FullMethodName: {authorizeRequest: allowAnyCaller, filterResponse: adaptResponseFilter(func(a *authorizer, r *multiraftv1.ListTopicsResponse) {
-		r.Topics = slices.DeleteFunc(r.GetTopics(), func(t *multiraftv1.TopicSummary) bool { return !a.canDescribeTopic(t.GetName()) })
-	})},
+			return authorizeTransactionalProducer(a, r.GetItem())
+		}),
+	},
+	multiraftv1.LogService_Describe_FullMethodName: {
+		authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.DescribeRequest) error {
+			return a.authorizeTopicOp(acl.Describe, r)
+		}),
+	},
 
-	multiraftv1.AdminService_ListAutoCreateBlocks_FullMethodName: {authorizeRequest: allowAnyCaller, filterResponse: adaptResponseFilter(func(a *authorizer, r *multiraftv1.ListAutoCreateBlocksResponse) {
-		r.Blocks = slices.DeleteFunc(r.GetBlocks(), func(b *multiraftv1.AutoCreateBlock) bool { return !a.canDescribeTopic(b.GetName()) })
-	})},
+	multiraftv1.TransactionService_InitTransactions_FullMethodName: {
+		authorizeRequest: adaptRequestCheck(authorizeTransactionalProducer),
+	},
+	multiraftv1.TransactionService_CommitTransactionOffsets_FullMethodName: {
+		authorizeRequest: adaptRequestCheck(authorizeTransactionOffsets),
+	},
+	multiraftv1.TransactionService_EndTransaction_FullMethodName: {
+		authorizeRequest: adaptRequestCheck(authorizeTransactionalProducer),
+	},
+
+	multiraftv1.AdminService_CreateTopic_FullMethodName: {
+		authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.CreateTopicRequest) error {
+			return a.authorizeCreateTopic(r.GetName())
+		}),
+	},
+	multiraftv1.AdminService_AlterTopic_FullMethodName: {
+		authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.AlterTopicRequest) error {
+			if r.Replicas != nil {
+				if err := a.authorizeClusterOp(acl.Alter); err != nil {
+					return err
+				}
+			}
+			return a.authorizeTopicOp(acl.AlterConfigs, r)
+		}),
+	},
+	multiraftv1.AdminService_AddPartitions_FullMethodName: {
+		authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.AddPartitionsRequest) error {
+			return a.authorizeTopicOp(acl.Alter, r)
+		}),
+	},
+	multiraftv1.AdminService_DeleteTopic_FullMethodName: {
+		authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.DeleteTopicRequest) error {
+			return a.authorizeTopicOp(acl.Delete, r)
+		}),
+	},
+	multiraftv1.AdminService_UndeleteTopic_FullMethodName: {
+		authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.UndeleteTopicRequest) error {
+			if err := a.authorizeTopicOp(acl.Delete, r); err != nil || r.GetNewName() == "" {
+				return err
+			}
+			return a.authorizeCreateTopic(r.GetNewName())
+		}),
+	},
+	multiraftv1.AdminService_ListDeletedTopics_FullMethodName: {
+		authorizeRequest: allowAnyCaller,
+		filterResponse: adaptResponseFilter(func(a *authorizer, r *multiraftv1.ListDeletedTopicsResponse) {
+			r.Topics = slices.DeleteFunc(r.GetTopics(), func(t *multiraftv1.DeletedTopicSummary) bool {
+				return !a.canDescribeTopic(t.GetName())
+			})
+		}),
+	},
+	multiraftv1.AdminService_KeepDeletedTopics_FullMethodName: {
+		authorizeRequest: requireClusterPermission(acl.AlterConfigs),
+	},
+	multiraftv1.AdminService_ListTopics_FullMethodName: {
+		authorizeRequest: allowAnyCaller,
+		filterResponse: adaptResponseFilter(func(a *authorizer, r *multiraftv1.ListTopicsResponse) {
+			r.Topics = slices.DeleteFunc(r.GetTopics(), func(t *multiraftv1.TopicSummary) bool {
+				return !a.canDescribeTopic(t.GetName())
+			})
+		}),
+	},
+
+	multiraftv1.AdminService_ListAutoCreateBlocks_FullMethodName: {
+		authorizeRequest: allowAnyCaller,
+		filterResponse: adaptResponseFilter(func(a *authorizer, r *multiraftv1.ListAutoCreateBlocksResponse) {
+			r.Blocks = slices.DeleteFunc(r.GetBlocks(), func(b *multiraftv1.AutoCreateBlock) bool {
+				return !a.canDescribeTopic(b.GetName())
+			})
+		}),
+	},
 	multiraftv1.AdminService_UnblockAutoCreate_FullMethodName: {authorizeRequest: requireClusterPermission(acl.Alter)},
-	multiraftv1.AdminService_BlockAutoCreate_FullMethodName:   {authorizeRequest: requireClusterPermission(acl.ClusterAction)},
+	multiraftv1.AdminService_BlockAutoCreate_FullMethodName: {
+		authorizeRequest: requireClusterPermission(acl.ClusterAction),
+	},
 
 	// These responses can name any topic or consumer group, so the caller must be allowed to
 	// describe all of them.
@@ -109,8 +150,12 @@ var rpcPolicies = map[string]rpcAuthorizationPolicy{
 	multiraftv1.AdminService_CanStop_FullMethodName:       {authorizeRequest: authorizeDescribeAll},
 	multiraftv1.AdminService_GetTrace_FullMethodName:      {authorizeRequest: authorizeDescribeAll},
 
-	multiraftv1.AdminService_RegisterNode_FullMethodName:    {authorizeRequest: requireClusterPermission(acl.ClusterAction)},
-	multiraftv1.AdminService_JoinNode_FullMethodName:        {authorizeRequest: requireClusterPermission(acl.ClusterAction)},
+	multiraftv1.AdminService_RegisterNode_FullMethodName: {
+		authorizeRequest: requireClusterPermission(acl.ClusterAction),
+	},
+	multiraftv1.AdminService_JoinNode_FullMethodName: {
+		authorizeRequest: requireClusterPermission(acl.ClusterAction),
+	},
 	multiraftv1.AdminService_DrainNode_FullMethodName:       {authorizeRequest: requireClusterPermission(acl.Alter)},
 	multiraftv1.AdminService_RemoveNode_FullMethodName:      {authorizeRequest: requireClusterPermission(acl.Alter)},
 	multiraftv1.AdminService_FinalizeUpgrade_FullMethodName: {authorizeRequest: requireClusterPermission(acl.Alter)},
@@ -118,8 +163,12 @@ var rpcPolicies = map[string]rpcAuthorizationPolicy{
 	multiraftv1.AdminService_TransferLeader_FullMethodName:  {authorizeRequest: requireClusterPermission(acl.Alter)},
 
 	multiraftv1.AdminService_DescribeRebalancing_FullMethodName: {authorizeRequest: authorizeDescribeAll},
-	multiraftv1.AdminService_SetRebalancing_FullMethodName:      {authorizeRequest: requireClusterPermission(acl.Alter)},
-	multiraftv1.AdminService_UnpinPartitions_FullMethodName:     {authorizeRequest: requireClusterPermission(acl.Alter)},
+	multiraftv1.AdminService_SetRebalancing_FullMethodName: {
+		authorizeRequest: requireClusterPermission(acl.Alter),
+	},
+	multiraftv1.AdminService_UnpinPartitions_FullMethodName: {
+		authorizeRequest: requireClusterPermission(acl.Alter),
+	},
 
 	multiraftv1.AdminService_FindCorruptPack_FullMethodName: {authorizeRequest: adaptRequestCheck(authorizePackDrop)},
 	multiraftv1.AdminService_DropCorruptPack_FullMethodName: {authorizeRequest: adaptRequestCheck(authorizePackDrop)},
@@ -128,42 +177,75 @@ var rpcPolicies = map[string]rpcAuthorizationPolicy{
 	// and topics that the caller may not see. It has to do that itself, before it cuts a list to
 	// the maximum length.
 	multiraftv1.TransactionAdminService_ListTransactions_FullMethodName: {authorizeRequest: allowAnyCaller},
-	multiraftv1.TransactionAdminService_DescribeTransaction_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.DescribeTransactionRequest) error {
-		return a.deps.cfg.Gate.May(a.ctx, acl.Describe, acl.Resource{Kind: acl.TransactionalID, Name: r.GetTransactionalId()})
-	})},
-	multiraftv1.TransactionAdminService_AbortTransaction_FullMethodName: {authorizeRequest: requireClusterPermission(acl.Alter)},
+	multiraftv1.TransactionAdminService_DescribeTransaction_FullMethodName: {
+		authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.DescribeTransactionRequest) error {
+			return a.deps.cfg.Gate.May(a.ctx, acl.Describe, acl.Resource{
+				Kind: acl.TransactionalID,
+				Name: r.GetTransactionalId(),
+			})
+		}),
+	},
+	multiraftv1.TransactionAdminService_AbortTransaction_FullMethodName: {
+		authorizeRequest: requireClusterPermission(acl.Alter),
+	},
 
-	multiraftv1.ConsumerService_ListConsumerGroups_FullMethodName: {authorizeRequest: allowAnyCaller, filterResponse: adaptResponseFilter(func(a *authorizer, r *multiraftv1.ListConsumerGroupsResponse) {
-		r.Groups = slices.DeleteFunc(r.GetGroups(), func(g *multiraftv1.ConsumerGroupSummary) bool { return !a.canDescribe(acl.Group, g.GetGroup()) })
-		for _, g := range r.GetGroups() {
-			g.Behind = slices.DeleteFunc(g.GetBehind(), func(t *multiraftv1.TopicLag) bool { return !a.canDescribeTopic(t.GetTopic()) })
-		}
-	})},
-	multiraftv1.ConsumerService_DescribeConsumerGroup_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.DescribeConsumerGroupRequest) error {
-		return a.authorizeConsumerGroupOp(acl.Describe, r.GetGroup())
-	}), filterResponse: adaptResponseFilter(removeUnauthorizedTopics)},
-	multiraftv1.ConsumerService_CommitOffsets_FullMethodName: {authorizeRequest: adaptRequestCheck(authorizeOffsetCommit)},
-	multiraftv1.ConsumerService_ConsumerHeartbeat_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.ConsumerHeartbeatRequest) error {
-		err := a.authorizeConsumerGroupOp(acl.Read, r.GetGroup())
-		for _, name := range r.GetTopics() {
-			if err == nil {
-				err = a.deps.cfg.Gate.May(a.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: name})
+	multiraftv1.ConsumerService_ListConsumerGroups_FullMethodName: {
+		authorizeRequest: allowAnyCaller,
+		filterResponse: adaptResponseFilter(func(a *authorizer, r *multiraftv1.ListConsumerGroupsResponse) {
+			r.Groups = slices.DeleteFunc(r.GetGroups(), func(g *multiraftv1.ConsumerGroupSummary) bool {
+				return !a.canDescribe(acl.Group, g.GetGroup())
+			})
+			for _, g := range r.GetGroups() {
+				g.Behind = slices.DeleteFunc(g.GetBehind(), func(t *multiraftv1.TopicLag) bool {
+					return !a.canDescribeTopic(t.GetTopic())
+				})
 			}
-		}
-		return err
-	})},
-	multiraftv1.ConsumerService_DeleteConsumerGroup_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.DeleteConsumerGroupRequest) error {
-		return a.authorizeConsumerGroupOp(acl.Delete, r.GetGroup())
-	})},
-	multiraftv1.ConsumerService_MeasureLag_FullMethodName: {authorizeRequest: requireClusterPermission(acl.ClusterAction)},
+		}),
+	},
+	multiraftv1.ConsumerService_DescribeConsumerGroup_FullMethodName: {
+		authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.DescribeConsumerGroupRequest) error {
+			return a.authorizeConsumerGroupOp(acl.Describe, r.GetGroup())
+		}),
+		filterResponse: adaptResponseFilter(removeUnauthorizedTopics),
+	},
+	multiraftv1.ConsumerService_CommitOffsets_FullMethodName: {
+		authorizeRequest: adaptRequestCheck(authorizeOffsetCommit),
+	},
+	multiraftv1.ConsumerService_ConsumerHeartbeat_FullMethodName: {
+		authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.ConsumerHeartbeatRequest) error {
+			err := a.authorizeConsumerGroupOp(acl.Read, r.GetGroup())
+			for _, name := range r.GetTopics() {
+				if err == nil {
+					err = a.deps.cfg.Gate.May(a.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: name})
+				}
+			}
+			return err
+		}),
+	},
+	multiraftv1.ConsumerService_DeleteConsumerGroup_FullMethodName: {
+		authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.DeleteConsumerGroupRequest) error {
+			return a.authorizeConsumerGroupOp(acl.Delete, r.GetGroup())
+		}),
+	},
+	multiraftv1.ConsumerService_MeasureLag_FullMethodName: {
+		authorizeRequest: requireClusterPermission(acl.ClusterAction),
+	},
 
-	multiraftv1.AccessService_CreateUser_FullMethodName:       {authorizeRequest: requireClusterPermission(acl.Alter)},
-	multiraftv1.AccessService_AlterUser_FullMethodName:        {authorizeRequest: adaptRequestCheck(authorizeAlterUser)},
-	multiraftv1.AccessService_DeleteUser_FullMethodName:       {authorizeRequest: requireClusterPermission(acl.Alter)},
-	multiraftv1.AccessService_ListUsers_FullMethodName:        {authorizeRequest: requireClusterPermission(acl.Describe)},
-	multiraftv1.AccessService_ChangeRules_FullMethodName:      {authorizeRequest: requireClusterPermission(acl.Alter)},
-	multiraftv1.AccessService_ListRules_FullMethodName:        {authorizeRequest: requireClusterPermission(acl.Describe)},
-	multiraftv1.AccessService_ExplainAccess_FullMethodName:    {authorizeRequest: requireClusterPermission(acl.Describe)},
+	multiraftv1.AccessService_CreateUser_FullMethodName: {authorizeRequest: requireClusterPermission(acl.Alter)},
+	multiraftv1.AccessService_AlterUser_FullMethodName: {
+		authorizeRequest: adaptRequestCheck(authorizeAlterUser),
+	},
+	multiraftv1.AccessService_DeleteUser_FullMethodName: {authorizeRequest: requireClusterPermission(acl.Alter)},
+	multiraftv1.AccessService_ListUsers_FullMethodName: {
+		authorizeRequest: requireClusterPermission(acl.Describe),
+	},
+	multiraftv1.AccessService_ChangeRules_FullMethodName: {authorizeRequest: requireClusterPermission(acl.Alter)},
+	multiraftv1.AccessService_ListRules_FullMethodName: {
+		authorizeRequest: requireClusterPermission(acl.Describe),
+	},
+	multiraftv1.AccessService_ExplainAccess_FullMethodName: {
+		authorizeRequest: requireClusterPermission(acl.Describe),
+	},
 	multiraftv1.AccessService_SetAuthorization_FullMethodName: {authorizeRequest: requireClusterPermission(acl.Alter)},
 }
 
@@ -186,7 +268,8 @@ func authorizeAlterUser(a *authorizer, r *multiraftv1.AlterUserRequest) error {
 	switch {
 	case r.Quota == nil && !r.GetPartly() && caller.User != "" && caller.User == r.GetName():
 		return nil
-	case r.Quota != nil && len(r.GetKeys()) == 0 && a.deps.cfg.Gate.Allows(a.ctx, acl.AlterConfigs, acl.ClusterResource):
+	case r.Quota != nil && len(r.GetKeys()) == 0 &&
+		a.deps.cfg.Gate.Allows(a.ctx, acl.AlterConfigs, acl.ClusterResource):
 		return nil
 	}
 	return a.authorizeClusterOp(acl.Alter)
@@ -196,7 +279,14 @@ func authorizeAlterUser(a *authorizer, r *multiraftv1.AlterUserRequest) error {
 // authorization. The gRPC health and reflection services need none, because they reveal nothing
 // about the cluster.
 func isMultiraftMethod(method string) bool {
-	for _, s := range []string{multiraftv1.LogService_ServiceDesc.ServiceName, multiraftv1.AdminService_ServiceDesc.ServiceName, multiraftv1.ConsumerService_ServiceDesc.ServiceName, multiraftv1.AccessService_ServiceDesc.ServiceName, multiraftv1.TransactionService_ServiceDesc.ServiceName, multiraftv1.TransactionAdminService_ServiceDesc.ServiceName} {
+	for _, s := range []string{
+		multiraftv1.LogService_ServiceDesc.ServiceName,
+		multiraftv1.AdminService_ServiceDesc.ServiceName,
+		multiraftv1.ConsumerService_ServiceDesc.ServiceName,
+		multiraftv1.AccessService_ServiceDesc.ServiceName,
+		multiraftv1.TransactionService_ServiceDesc.ServiceName,
+		multiraftv1.TransactionAdminService_ServiceDesc.ServiceName,
+	} {
 		if len(method) > len(s)+1 && method[1:len(s)+1] == s {
 			return true
 		}
@@ -213,7 +303,8 @@ func (a *authorizer) authorizeRequest(method string, req any) error {
 	}
 	n, ok := rpcPolicies[method]
 	if !ok {
-		return rpcErrorf(reason.NotAllowed, "access denied: this node has no permission check defined for gRPC method %s", method)
+		return rpcErrorf(reason.NotAllowed,
+			"access denied: this node has no permission check defined for gRPC method %s", method)
 	}
 	return n.authorizeRequest(a, req)
 }
@@ -296,7 +387,9 @@ func (a *authorizer) authorizeTopicOp(op acl.Operation, r topicRequest) error {
 func removeUnauthorizedTopics(a *authorizer, r *multiraftv1.DescribeConsumerGroupResponse) {
 	hidden := func(p *multiraftv1.TopicPartition) bool { return !a.canDescribeTopic(p.GetTopic()) }
 	before := len(r.GetPositions())
-	r.Positions = slices.DeleteFunc(r.GetPositions(), func(p *multiraftv1.ConsumerPosition) bool { return !a.canDescribeTopic(p.GetTopic()) })
+	r.Positions = slices.DeleteFunc(r.GetPositions(), func(p *multiraftv1.ConsumerPosition) bool {
+		return !a.canDescribeTopic(p.GetTopic())
+	})
 	for _, m := range r.GetMembers() {
 		m.Partitions = slices.DeleteFunc(m.GetPartitions(), hidden)
 	}

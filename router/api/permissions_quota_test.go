@@ -16,7 +16,8 @@ func TestAlterConfigsACLCannotSetPasswords(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := newAuthFixture(t)
 		quota := &multiraftv1.UserQuota{AppendBytes: 5}
-		_, err := g.accessClient.AlterUser(g.contextAs("ada"), &multiraftv1.AlterUserRequest{Name: "root", Quota: quota})
+		_, err := g.accessClient.AlterUser(g.contextAs("ada"),
+			&multiraftv1.AlterUserRequest{Name: "root", Quota: quota})
 		wantReason(t, err, reason.NotAllowed)
 		g.changeACLs([]*multiraftv1.AccessRule{parseACL("alter-configs cluster", false)}, nil)
 		_, err = g.accessClient.AlterUser(g.contextAs("ada"), &multiraftv1.AlterUserRequest{Name: "root", Quota: quota})

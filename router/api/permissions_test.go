@@ -37,7 +37,8 @@ func (g *authFixture) contextAs(user string) context.Context {
 	if user == "" {
 		return g.ctx
 	}
-	return metadata.AppendToOutgoingContext(g.ctx, authorizationKey, "Basic "+base64.StdEncoding.EncodeToString([]byte(user+":"+user)))
+	return metadata.AppendToOutgoingContext(g.ctx, authorizationKey,
+		"Basic "+base64.StdEncoding.EncodeToString([]byte(user+":"+user)))
 }
 
 func newAuthFixture(t *testing.T) *authFixture {
@@ -61,8 +62,17 @@ func (g *authFixture) createUser(ctx context.Context, name string) {
 	g.t.Helper()
 	k, err := scram.SHA256.New(name)
 	must(g.t, err)
-	_, err = g.accessClient.CreateUser(ctx, &multiraftv1.CreateUserRequest{Name: name, Keys: []*multiraftv1.PasswordKeys{
-		{Mechanism: string(scram.SHA256), Salt: k.Salt, Iterations: uint32(k.Iterations), StoredKey: k.Stored, ServerKey: k.Server}}})
+	_, err = g.accessClient.CreateUser(ctx, &multiraftv1.CreateUserRequest{
+		Name: name,
+		Keys: []*multiraftv1.PasswordKeys{
+			{
+				Mechanism:  string(scram.SHA256),
+				Salt:       k.Salt,
+				Iterations: uint32(k.Iterations),
+				StoredKey:  k.Stored,
+				ServerKey:  k.Server,
+			}},
+	})
 	must(g.t, err)
 }
 
@@ -82,7 +92,9 @@ func (g *authFixture) changeACLs(add, remove []*multiraftv1.AccessRule) {
 	before := g.core.Table().Meta.Access().Revision()
 	_, err := g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{Add: add, Remove: remove})
 	must(g.t, err)
-	testkit.Eventually(g.t, "the rules are known", func() bool { return g.core.Table().Meta.Access().Revision() > before })
+	testkit.Eventually(g.t, "the rules are known", func() bool {
+		return g.core.Table().Meta.Access().Revision() > before
+	})
 }
 
 // permissionCase is an RPC call and the ACLs that it requires. If requiredACLs is empty, every
@@ -93,7 +105,9 @@ type permissionCase struct {
 	call         func(context.Context) error
 }
 
-func bindUnaryCall[Req, Resp any](call func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) func(context.Context) error {
+func bindUnaryCall[Req, Resp any](
+	call func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req,
+) func(context.Context) error {
 	return func(ctx context.Context) error {
 		_, err := call(ctx, req)
 		return err
@@ -111,10 +125,13 @@ func (g *authFixture) permissionCases() []permissionCase {
 	three := uint32(1)
 	ms := int64(1)
 	return append([]permissionCase{
-		{"LogService.InitProducer", []string{"write topic:any"}, bindUnaryCall(g.logClient.InitProducer, &multiraftv1.InitProducerRequest{})},
+		{"LogService.InitProducer", []string{"write topic:any"},
+			bindUnaryCall(g.logClient.InitProducer, &multiraftv1.InitProducerRequest{})},
 		{"LogService.Append", []string{"write " + topic}, func(ctx context.Context) error {
 			rpc, err := g.logClient.Append(ctx)
-			if err := errors.Join(err, rpc.Send(&multiraftv1.AppendRequest{Items: []*multiraftv1.AppendItem{item}})); err != nil {
+			if err := errors.Join(err, rpc.Send(&multiraftv1.AppendRequest{
+				Items: []*multiraftv1.AppendItem{item},
+			})); err != nil {
 				return err
 			}
 			resp, err := rpc.Recv()
@@ -123,7 +140,8 @@ func (g *authFixture) permissionCases() []permissionCase {
 			}
 			return errors.Join(err, rpc.CloseSend())
 		}},
-		{"LogService.AppendOnce", []string{"write " + topic}, bindUnaryCall(g.logClient.AppendOnce, &multiraftv1.AppendOnceRequest{Item: item})},
+		{"LogService.AppendOnce", []string{"write " + topic},
+			bindUnaryCall(g.logClient.AppendOnce, &multiraftv1.AppendOnceRequest{Item: item})},
 		{"LogService.Read", []string{"read " + topic}, func(ctx context.Context) error {
 			rpc, err := g.logClient.Read(ctx, readRequestFromStart(g.topicID, 0))
 			if err == nil {
@@ -131,70 +149,138 @@ func (g *authFixture) permissionCases() []permissionCase {
 			}
 			return err
 		}},
-		{"LogService.Describe", []string{"describe " + topic}, bindUnaryCall(g.logClient.Describe, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "orders"}})},
-		{"AdminService.CreateTopic", []string{"create topic:new"}, bindUnaryCall(g.adminClient.CreateTopic, &multiraftv1.CreateTopicRequest{Name: "new", Partitions: 1, Replicas: 9})},
-		{"AdminService.AlterTopic", []string{"alter-configs " + topic}, bindUnaryCall(g.adminClient.AlterTopic, &multiraftv1.AlterTopicRequest{Topic: name, RetentionMs: &ms})},
-		{"AdminService.AlterTopic", []string{"alter-configs " + topic, "alter cluster"}, bindUnaryCall(g.adminClient.AlterTopic, &multiraftv1.AlterTopicRequest{Topic: name, Replicas: &three})},
-		{"AdminService.AddPartitions", []string{"alter " + topic}, bindUnaryCall(g.adminClient.AddPartitions, &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_Name{Name: "orders"}})},
-		{"AdminService.DeleteTopic", []string{"delete topic:none"}, bindUnaryCall(g.adminClient.DeleteTopic, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "none"}})},
-		{"AdminService.UndeleteTopic", []string{"delete topic:none"}, bindUnaryCall(g.adminClient.UndeleteTopic, &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_Name{Name: "none"}})},
-		{"AdminService.UndeleteTopic", []string{"delete topic:none", "create topic:new"}, bindUnaryCall(g.adminClient.UndeleteTopic, &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_Name{Name: "none"}, NewName: "new"})},
-		{"AdminService.ListDeletedTopics", nil, bindUnaryCall(g.adminClient.ListDeletedTopics, &multiraftv1.ListDeletedTopicsRequest{})},
-		{"AdminService.KeepDeletedTopics", []string{"alter-configs cluster"}, bindUnaryCall(g.adminClient.KeepDeletedTopics, &multiraftv1.KeepDeletedTopicsRequest{})},
-		{"AdminService.ListAutoCreateBlocks", nil, bindUnaryCall(g.adminClient.ListAutoCreateBlocks, &multiraftv1.ListAutoCreateBlocksRequest{})},
-		{"AdminService.UnblockAutoCreate", []string{"alter cluster"}, bindUnaryCall(g.adminClient.UnblockAutoCreate, &multiraftv1.UnblockAutoCreateRequest{})},
-		{"AdminService.BlockAutoCreate", []string{"cluster-action cluster"}, bindUnaryCall(g.adminClient.BlockAutoCreate, &multiraftv1.BlockAutoCreateRequest{})},
+		{"LogService.Describe", []string{"describe " + topic},
+			bindUnaryCall(g.logClient.Describe, &multiraftv1.DescribeRequest{
+				Topic: &multiraftv1.DescribeRequest_Name{Name: "orders"},
+			})},
+		{"AdminService.CreateTopic", []string{"create topic:new"},
+			bindUnaryCall(g.adminClient.CreateTopic, &multiraftv1.CreateTopicRequest{
+				Name:       "new",
+				Partitions: 1,
+				Replicas:   9,
+			})},
+		{"AdminService.AlterTopic", []string{"alter-configs " + topic},
+			bindUnaryCall(g.adminClient.AlterTopic, &multiraftv1.AlterTopicRequest{Topic: name, RetentionMs: &ms})},
+		{"AdminService.AlterTopic", []string{"alter-configs " + topic, "alter cluster"},
+			bindUnaryCall(g.adminClient.AlterTopic, &multiraftv1.AlterTopicRequest{Topic: name, Replicas: &three})},
+		{"AdminService.AddPartitions", []string{"alter " + topic},
+			bindUnaryCall(g.adminClient.AddPartitions, &multiraftv1.AddPartitionsRequest{
+				Topic: &multiraftv1.AddPartitionsRequest_Name{Name: "orders"},
+			})},
+		{"AdminService.DeleteTopic", []string{"delete topic:none"},
+			bindUnaryCall(g.adminClient.DeleteTopic, &multiraftv1.DeleteTopicRequest{
+				Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "none"},
+			})},
+		{"AdminService.UndeleteTopic", []string{"delete topic:none"},
+			bindUnaryCall(g.adminClient.UndeleteTopic, &multiraftv1.UndeleteTopicRequest{
+				Topic: &multiraftv1.UndeleteTopicRequest_Name{Name: "none"},
+			})},
+		{"AdminService.UndeleteTopic", []string{"delete topic:none", "create topic:new"},
+			bindUnaryCall(g.adminClient.UndeleteTopic, &multiraftv1.UndeleteTopicRequest{
+				Topic:   &multiraftv1.UndeleteTopicRequest_Name{Name: "none"},
+				NewName: "new",
+			})},
+		{"AdminService.ListDeletedTopics", nil,
+			bindUnaryCall(g.adminClient.ListDeletedTopics, &multiraftv1.ListDeletedTopicsRequest{})},
+		{"AdminService.KeepDeletedTopics", []string{"alter-configs cluster"},
+			bindUnaryCall(g.adminClient.KeepDeletedTopics, &multiraftv1.KeepDeletedTopicsRequest{})},
+		{"AdminService.ListAutoCreateBlocks", nil,
+			bindUnaryCall(g.adminClient.ListAutoCreateBlocks, &multiraftv1.ListAutoCreateBlocksRequest{})},
+		{"AdminService.UnblockAutoCreate", []string{"alter cluster"},
+			bindUnaryCall(g.adminClient.UnblockAutoCreate, &multiraftv1.UnblockAutoCreateRequest{})},
+		{"AdminService.BlockAutoCreate", []string{"cluster-action cluster"},
+			bindUnaryCall(g.adminClient.BlockAutoCreate, &multiraftv1.BlockAutoCreateRequest{})},
 		{"AdminService.ListTopics", nil, bindUnaryCall(g.adminClient.ListTopics, &multiraftv1.ListTopicsRequest{})},
-		{"AdminService.ClusterStatus", overview, bindUnaryCall(g.adminClient.ClusterStatus, &multiraftv1.ClusterStatusRequest{})},
-		{"AdminService.ClusterHealth", overview, bindUnaryCall(g.adminClient.ClusterHealth, &multiraftv1.ClusterHealthRequest{})},
-		{"AdminService.DescribeGroup", overview, bindUnaryCall(g.adminClient.DescribeGroup, &multiraftv1.DescribeGroupRequest{GroupId: 1})},
-		{"AdminService.NodeStatus", overview, bindUnaryCall(g.adminClient.NodeStatus, &multiraftv1.NodeStatusRequest{})},
-		{"AdminService.CanStop", overview, bindUnaryCall(g.adminClient.CanStop, &multiraftv1.CanStopRequest{NodeId: 1})},
+		{"AdminService.ClusterStatus", overview,
+			bindUnaryCall(g.adminClient.ClusterStatus, &multiraftv1.ClusterStatusRequest{})},
+		{"AdminService.ClusterHealth", overview,
+			bindUnaryCall(g.adminClient.ClusterHealth, &multiraftv1.ClusterHealthRequest{})},
+		{"AdminService.DescribeGroup", overview,
+			bindUnaryCall(g.adminClient.DescribeGroup, &multiraftv1.DescribeGroupRequest{GroupId: 1})},
+		{"AdminService.NodeStatus", overview,
+			bindUnaryCall(g.adminClient.NodeStatus, &multiraftv1.NodeStatusRequest{})},
+		{"AdminService.CanStop", overview,
+			bindUnaryCall(g.adminClient.CanStop, &multiraftv1.CanStopRequest{NodeId: 1})},
 		{"AdminService.GetTrace", overview, bindUnaryCall(g.adminClient.GetTrace, &multiraftv1.GetTraceRequest{})},
-		{"AdminService.RegisterNode", []string{"cluster-action cluster"}, bindUnaryCall(g.adminClient.RegisterNode, &multiraftv1.RegisterNodeRequest{})},
-		{"AdminService.JoinNode", []string{"cluster-action cluster"}, bindUnaryCall(g.adminClient.JoinNode, &multiraftv1.JoinNodeRequest{})},
-		{"AdminService.DrainNode", []string{"alter cluster"}, bindUnaryCall(g.adminClient.DrainNode, &multiraftv1.DrainNodeRequest{})},
-		{"AdminService.RemoveNode", []string{"alter cluster"}, bindUnaryCall(g.adminClient.RemoveNode, &multiraftv1.RemoveNodeRequest{})},
-		{"AdminService.FinalizeUpgrade", []string{"alter cluster"}, bindUnaryCall(g.adminClient.FinalizeUpgrade, &multiraftv1.FinalizeUpgradeRequest{})},
-		{"AdminService.MovePartition", []string{"alter cluster"}, bindUnaryCall(g.adminClient.MovePartition, &multiraftv1.MovePartitionRequest{})},
-		{"AdminService.TransferLeader", []string{"alter cluster"}, bindUnaryCall(g.adminClient.TransferLeader, &multiraftv1.TransferLeaderRequest{})},
-		{"AdminService.DescribeRebalancing", overview, bindUnaryCall(g.adminClient.DescribeRebalancing, &multiraftv1.DescribeRebalancingRequest{})},
-		{"AdminService.SetRebalancing", []string{"alter cluster"}, bindUnaryCall(g.adminClient.SetRebalancing, &multiraftv1.SetRebalancingRequest{})},
-		{"AdminService.UnpinPartitions", []string{"alter cluster"}, bindUnaryCall(g.adminClient.UnpinPartitions, &multiraftv1.UnpinPartitionsRequest{})},
+		{"AdminService.RegisterNode", []string{"cluster-action cluster"},
+			bindUnaryCall(g.adminClient.RegisterNode, &multiraftv1.RegisterNodeRequest{})},
+		{"AdminService.JoinNode", []string{"cluster-action cluster"},
+			bindUnaryCall(g.adminClient.JoinNode, &multiraftv1.JoinNodeRequest{})},
+		{"AdminService.DrainNode", []string{"alter cluster"},
+			bindUnaryCall(g.adminClient.DrainNode, &multiraftv1.DrainNodeRequest{})},
+		{"AdminService.RemoveNode", []string{"alter cluster"},
+			bindUnaryCall(g.adminClient.RemoveNode, &multiraftv1.RemoveNodeRequest{})},
+		{"AdminService.FinalizeUpgrade", []string{"alter cluster"},
+			bindUnaryCall(g.adminClient.FinalizeUpgrade, &multiraftv1.FinalizeUpgradeRequest{})},
+		{"AdminService.MovePartition", []string{"alter cluster"},
+			bindUnaryCall(g.adminClient.MovePartition, &multiraftv1.MovePartitionRequest{})},
+		{"AdminService.TransferLeader", []string{"alter cluster"},
+			bindUnaryCall(g.adminClient.TransferLeader, &multiraftv1.TransferLeaderRequest{})},
+		{"AdminService.DescribeRebalancing", overview,
+			bindUnaryCall(g.adminClient.DescribeRebalancing, &multiraftv1.DescribeRebalancingRequest{})},
+		{"AdminService.SetRebalancing", []string{"alter cluster"},
+			bindUnaryCall(g.adminClient.SetRebalancing, &multiraftv1.SetRebalancingRequest{})},
+		{"AdminService.UnpinPartitions", []string{"alter cluster"},
+			bindUnaryCall(g.adminClient.UnpinPartitions, &multiraftv1.UnpinPartitionsRequest{})},
 		{"AdminService.FindCorruptPack", []string{"delete topic:none"},
 			bindUnaryCall(g.adminClient.FindCorruptPack, &multiraftv1.FindCorruptPackRequest{Topic: "none"})},
 		{"AdminService.DropCorruptPack", []string{"delete topic:none"},
 			bindUnaryCall(g.adminClient.DropCorruptPack, &multiraftv1.DropCorruptPackRequest{Topic: "none"})},
-		{"ConsumerService.ListConsumerGroups", nil, bindUnaryCall(consumers.ListConsumerGroups, &multiraftv1.ListConsumerGroupsRequest{})},
-		{"ConsumerService.DescribeConsumerGroup", []string{"describe group:g"}, bindUnaryCall(consumers.DescribeConsumerGroup, &multiraftv1.DescribeConsumerGroupRequest{Group: "g"})},
-		{"ConsumerService.CommitOffsets", []string{"read group:g", "read " + topic}, bindUnaryCall(consumers.CommitOffsets, &multiraftv1.CommitOffsetsRequest{Group: "g",
-			Offsets: []*multiraftv1.OffsetToCommit{offsetToCommit(g.topicID, 0, 0)}})},
-		{"ConsumerService.ConsumerHeartbeat", []string{"read group:h", "read " + topic}, bindUnaryCall(consumers.ConsumerHeartbeat, &multiraftv1.ConsumerHeartbeatRequest{Group: "h", Topics: []string{"orders"}})},
-		{"ConsumerService.DeleteConsumerGroup", []string{"delete group:g"}, bindUnaryCall(consumers.DeleteConsumerGroup, &multiraftv1.DeleteConsumerGroupRequest{Group: "g"})},
-		{"ConsumerService.MeasureLag", []string{"cluster-action cluster"}, bindUnaryCall(consumers.MeasureLag, &multiraftv1.MeasureLagRequest{})},
+		{"ConsumerService.ListConsumerGroups", nil,
+			bindUnaryCall(consumers.ListConsumerGroups, &multiraftv1.ListConsumerGroupsRequest{})},
+		{"ConsumerService.DescribeConsumerGroup", []string{"describe group:g"},
+			bindUnaryCall(consumers.DescribeConsumerGroup, &multiraftv1.DescribeConsumerGroupRequest{Group: "g"})},
+		{"ConsumerService.CommitOffsets", []string{"read group:g", "read " + topic},
+			bindUnaryCall(consumers.CommitOffsets, &multiraftv1.CommitOffsetsRequest{Group: "g",
+				Offsets: []*multiraftv1.OffsetToCommit{offsetToCommit(g.topicID, 0, 0)}})},
+		{"ConsumerService.ConsumerHeartbeat", []string{"read group:h", "read " + topic},
+			bindUnaryCall(consumers.ConsumerHeartbeat, &multiraftv1.ConsumerHeartbeatRequest{
+				Group:  "h",
+				Topics: []string{"orders"},
+			})},
+		{"ConsumerService.DeleteConsumerGroup", []string{"delete group:g"},
+			bindUnaryCall(consumers.DeleteConsumerGroup, &multiraftv1.DeleteConsumerGroupRequest{Group: "g"})},
+		{"ConsumerService.MeasureLag", []string{"cluster-action cluster"},
+			bindUnaryCall(consumers.MeasureLag, &multiraftv1.MeasureLagRequest{})},
 	}, append(g.transactionPermissionCases(), g.accessServicePermissionCases()...)...)
 }
 
 func (g *authFixture) accessServicePermissionCases() []permissionCase {
 	return []permissionCase{
-		{listTransactionsRPC, nil, bindUnaryCall(multiraftv1.NewTransactionAdminServiceClient(g.clientConn).ListTransactions, &multiraftv1.ListTransactionsRequest{})},
-		{describeTransactionRPC, []string{"describe transactional-id:tx"}, bindUnaryCall(multiraftv1.NewTransactionAdminServiceClient(g.clientConn).DescribeTransaction, &multiraftv1.DescribeTransactionRequest{TransactionalId: "tx"})},
-		{abortTransactionRPC, []string{"alter cluster"}, bindUnaryCall(multiraftv1.NewTransactionAdminServiceClient(g.clientConn).AbortTransaction, &multiraftv1.AbortTransactionRequest{TransactionalId: "tx"})},
-		{"AccessService.CreateUser", []string{"alter cluster"}, bindUnaryCall(g.accessClient.CreateUser, &multiraftv1.CreateUserRequest{})},
-		{"AccessService.AlterUser", []string{"alter cluster"}, bindUnaryCall(g.accessClient.AlterUser, &multiraftv1.AlterUserRequest{Name: "root"})},
-		{"AccessService.DeleteUser", []string{"alter cluster"}, bindUnaryCall(g.accessClient.DeleteUser, &multiraftv1.DeleteUserRequest{Name: "none"})},
-		{"AccessService.ListUsers", []string{"describe cluster"}, bindUnaryCall(g.accessClient.ListUsers, &multiraftv1.ListUsersRequest{})},
-		{"AccessService.ChangeRules", []string{"alter cluster"}, bindUnaryCall(g.accessClient.ChangeRules, &multiraftv1.ChangeRulesRequest{})},
-		{"AccessService.ListRules", []string{"describe cluster"}, bindUnaryCall(g.accessClient.ListRules, &multiraftv1.ListRulesRequest{})},
-		{"AccessService.ExplainAccess", []string{"describe cluster"}, bindUnaryCall(g.accessClient.ExplainAccess, &multiraftv1.ExplainAccessRequest{})},
-		{"AccessService.SetAuthorization", []string{"alter cluster"}, bindUnaryCall(g.accessClient.SetAuthorization, &multiraftv1.SetAuthorizationRequest{On: true})},
+		{listTransactionsRPC, nil,
+			bindUnaryCall(multiraftv1.NewTransactionAdminServiceClient(g.clientConn).ListTransactions,
+				&multiraftv1.ListTransactionsRequest{})},
+		{describeTransactionRPC, []string{"describe transactional-id:tx"},
+			bindUnaryCall(multiraftv1.NewTransactionAdminServiceClient(g.clientConn).DescribeTransaction,
+				&multiraftv1.DescribeTransactionRequest{TransactionalId: "tx"})},
+		{abortTransactionRPC, []string{"alter cluster"},
+			bindUnaryCall(multiraftv1.NewTransactionAdminServiceClient(g.clientConn).AbortTransaction,
+				&multiraftv1.AbortTransactionRequest{TransactionalId: "tx"})},
+		{"AccessService.CreateUser", []string{"alter cluster"},
+			bindUnaryCall(g.accessClient.CreateUser, &multiraftv1.CreateUserRequest{})},
+		{"AccessService.AlterUser", []string{"alter cluster"},
+			bindUnaryCall(g.accessClient.AlterUser, &multiraftv1.AlterUserRequest{Name: "root"})},
+		{"AccessService.DeleteUser", []string{"alter cluster"},
+			bindUnaryCall(g.accessClient.DeleteUser, &multiraftv1.DeleteUserRequest{Name: "none"})},
+		{"AccessService.ListUsers", []string{"describe cluster"},
+			bindUnaryCall(g.accessClient.ListUsers, &multiraftv1.ListUsersRequest{})},
+		{"AccessService.ChangeRules", []string{"alter cluster"},
+			bindUnaryCall(g.accessClient.ChangeRules, &multiraftv1.ChangeRulesRequest{})},
+		{"AccessService.ListRules", []string{"describe cluster"},
+			bindUnaryCall(g.accessClient.ListRules, &multiraftv1.ListRulesRequest{})},
+		{"AccessService.ExplainAccess", []string{"describe cluster"},
+			bindUnaryCall(g.accessClient.ExplainAccess, &multiraftv1.ExplainAccessRequest{})},
+		{"AccessService.SetAuthorization", []string{"alter cluster"},
+			bindUnaryCall(g.accessClient.SetAuthorization, &multiraftv1.SetAuthorizationRequest{On: true})},
 	}
 }
 
 // passedAuthorization reports whether a call that returned err was authorized. A "no topic with id"
 // error counts as a denial: the test's topics all exist, so the server was hiding the topic.
 func passedAuthorization(err error) bool {
-	return err == nil || rpcErrorFromStatus(err).reason != reason.NotAllowed && !strings.Contains(rpcErrorFromStatus(err).message, "no topic with id")
+	return err == nil ||
+		rpcErrorFromStatus(err).reason != reason.NotAllowed &&
+			!strings.Contains(rpcErrorFromStatus(err).message, "no topic with id")
 }
 
 // checkPermissionCase verifies that a call is authorized with exactly its required ACLs. The call
@@ -228,8 +314,12 @@ func (g *authFixture) checkPermissionCase(t *testing.T, a permissionCase) {
 
 // extraDocRowSuffixes lists the RPCs that have two rows in docs/permissions.md. The value is the
 // text that follows the RPC name in the second row.
-var extraDocRowSuffixes = map[string]string{"AdminService.AlterTopic": " to change the replication factor", "AdminService.UndeleteTopic": " with a new name",
-	"LogService.Append": " in a transaction", "LogService.AppendOnce": " in a transaction"}
+var extraDocRowSuffixes = map[string]string{
+	"AdminService.AlterTopic":    " to change the replication factor",
+	"AdminService.UndeleteTopic": " with a new name",
+	"LogService.Append":          " in a transaction",
+	"LogService.AppendOnce":      " in a transaction",
+}
 
 // docResourceNameReplacer replaces the resource names of some test calls with the names that
 // docs/permissions.md uses.
@@ -257,7 +347,14 @@ func TestPermissionsOfEveryRPC(t *testing.T) {
 			}
 			fmt.Fprintf(&table, "| %s | %s |\n", name, needs)
 		}
-		for _, d := range []grpc.ServiceDesc{multiraftv1.LogService_ServiceDesc, multiraftv1.AdminService_ServiceDesc, multiraftv1.ConsumerService_ServiceDesc, multiraftv1.AccessService_ServiceDesc, multiraftv1.TransactionService_ServiceDesc, multiraftv1.TransactionAdminService_ServiceDesc} {
+		for _, d := range []grpc.ServiceDesc{
+			multiraftv1.LogService_ServiceDesc,
+			multiraftv1.AdminService_ServiceDesc,
+			multiraftv1.ConsumerService_ServiceDesc,
+			multiraftv1.AccessService_ServiceDesc,
+			multiraftv1.TransactionService_ServiceDesc,
+			multiraftv1.TransactionAdminService_ServiceDesc,
+		} {
 			service := strings.TrimPrefix(d.ServiceName, "multiraft.v1.")
 			for _, m := range d.Methods {
 				if !seen[service+"."+m.MethodName] {
@@ -291,7 +388,8 @@ func checkPermissionsDoc(t *testing.T, table string) {
 	if *updateDocs {
 		must(t, os.WriteFile(permissionsDocPath, []byte(head+begin+table+end+tail), 0o644))
 	} else if was != table {
-		t.Errorf("%s is out of date (run go test ./router/api -run TestPermissionsOfEveryRPC -update), want table:\n%s", permissionsDocPath, table)
+		t.Errorf("%s is out of date (run go test ./router/api -run TestPermissionsOfEveryRPC -update), want table:\n%s",
+			permissionsDocPath, table)
 	}
 }
 
@@ -301,7 +399,9 @@ func TestHiddenTopicIsNeverRevealed(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := newAuthFixture(t)
 		g.createTopicAs("root", "secret")
-		g.changeACLs([]*multiraftv1.AccessRule{parseACL("describe topic:orders", false), parseACL("describe group:g", false)}, nil)
+		g.changeACLs(
+			[]*multiraftv1.AccessRule{parseACL("describe topic:orders", false), parseACL("describe group:g", false)},
+			nil)
 		topics, err := g.adminClient.ListTopics(g.contextAs("ada"), &multiraftv1.ListTopicsRequest{})
 		must(t, err)
 		if len(topics.GetTopics()) != 1 || topics.GetTopics()[0].GetName() != "orders" {
@@ -309,12 +409,20 @@ func TestHiddenTopicIsNeverRevealed(t *testing.T) {
 		}
 		secret, _ := g.core.Table().Meta.TopicByName("secret")
 		consumers := multiraftv1.NewConsumerServiceClient(g.clientConn)
-		_, err = consumers.CommitOffsets(g.contextAs("root"), &multiraftv1.CommitOffsetsRequest{Group: "g", Offsets: []*multiraftv1.OffsetToCommit{offsetToCommit(secret.GetTopicId(), 0, 0), offsetToCommit(g.topicID, 0, 0)}})
+		_, err = consumers.CommitOffsets(g.contextAs("root"), &multiraftv1.CommitOffsetsRequest{
+			Group: "g",
+			Offsets: []*multiraftv1.OffsetToCommit{
+				offsetToCommit(secret.GetTopicId(), 0, 0),
+				offsetToCommit(g.topicID, 0, 0),
+			},
+		})
 		must(t, err)
-		group, err := consumers.DescribeConsumerGroup(g.contextAs("ada"), &multiraftv1.DescribeConsumerGroupRequest{Group: "g"})
+		group, err := consumers.DescribeConsumerGroup(g.contextAs("ada"),
+			&multiraftv1.DescribeConsumerGroupRequest{Group: "g"})
 		must(t, err)
 		if len(group.GetPositions()) != 1 || strings.Contains(group.String(), "secret") {
-			t.Errorf("DescribeConsumerGroup() = %v, want 1 position and no mention of the hidden topic \"secret\"", group)
+			t.Errorf("DescribeConsumerGroup() = %v, want 1 position and no mention of the hidden topic \"secret\"",
+				group)
 		}
 		by := func(id uint64) *rpcError {
 			_, err := g.logClient.Read(g.contextAs("ada"), readRequestFromStart(id, 0))
@@ -326,9 +434,11 @@ func TestHiddenTopicIsNeverRevealed(t *testing.T) {
 		}
 		hidden := by(secret.GetTopicId())
 		missing := by(secret.GetTopicId() + 1000)
-		text := strings.ReplaceAll(missing.message, fmt.Sprint(secret.GetTopicId()+1000), fmt.Sprint(secret.GetTopicId()))
+		text := strings.ReplaceAll(missing.message, fmt.Sprint(secret.GetTopicId()+1000),
+			fmt.Sprint(secret.GetTopicId()))
 		if hidden.reason != missing.reason || hidden.message != text {
-			t.Errorf("a hidden topic returns %q and a missing topic %q, want the same error", hidden.message, missing.message)
+			t.Errorf("a hidden topic returns %q and a missing topic %q, want the same error",
+				hidden.message, missing.message)
 		}
 	})
 }
@@ -336,7 +446,12 @@ func TestHiddenTopicIsNeverRevealed(t *testing.T) {
 func (g *authFixture) createTopicAs(user, name string) {
 	g.t.Helper()
 	retryWhileRetriable(g.t, func() error {
-		_, err := g.adminClient.CreateTopic(g.contextAs(user), &multiraftv1.CreateTopicRequest{Name: name, Partitions: 1, Replicas: 1, RequestId: []byte("0123456789abcdef")})
+		_, err := g.adminClient.CreateTopic(g.contextAs(user), &multiraftv1.CreateTopicRequest{
+			Name:       name,
+			Partitions: 1,
+			Replicas:   1,
+			RequestId:  []byte("0123456789abcdef"),
+		})
 		return err
 	})
 }
@@ -357,13 +472,20 @@ func TestPasswordChangeEndsOpenStreams(t *testing.T) {
 			_, err := rpc.Recv()
 			must(t, err)
 		}
-		if _, err := g.logClient.Describe(g.contextAs("root"), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "orders"}}); err != nil {
+		if _, err := g.logClient.Describe(g.contextAs("root"), &multiraftv1.DescribeRequest{
+			Topic: &multiraftv1.DescribeRequest_Name{Name: "orders"},
+		}); err != nil {
 			t.Fatal(err)
 		}
-		_, err = g.accessClient.AlterUser(g.contextAs("ada"), &multiraftv1.AlterUserRequest{Name: "ada", Keys: dummySCRAMKeys(string(scram.SHA256))})
+		_, err = g.accessClient.AlterUser(g.contextAs("ada"), &multiraftv1.AlterUserRequest{
+			Name: "ada",
+			Keys: dummySCRAMKeys(string(scram.SHA256)),
+		})
 		must(t, err)
 		testkit.Eventually(t, "the new password counts", func() bool {
-			_, err := g.logClient.Describe(g.contextAs("ada"), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "orders"}})
+			_, err := g.logClient.Describe(g.contextAs("ada"), &multiraftv1.DescribeRequest{
+				Topic: &multiraftv1.DescribeRequest_Name{Name: "orders"},
+			})
 			return err != nil && rpcErrorFromStatus(err).reason == reason.LoginFailed
 		})
 		g.appendValues(g.contextAs("root"), g.topicID, 0, "two")

@@ -20,7 +20,9 @@ func (n *testNode) setDefaultQuota(ctx context.Context, q *multiraftv1.UserQuota
 	before := n.core.Table().Meta.Access().Revision()
 	_, err := multiraftv1.NewAccessServiceClient(n.clientConn).AlterUser(ctx, &multiraftv1.AlterUserRequest{Quota: q})
 	must(n.t, err)
-	testkit.Eventually(n.t, "the quota is known", func() bool { return n.core.Table().Meta.Access().Revision() > before })
+	testkit.Eventually(n.t, "the quota is known", func() bool {
+		return n.core.Table().Meta.Access().Revision() > before
+	})
 }
 
 // addQuotaCases adds the error cases for quotas. Call it after addUserAndACLCases, which raises the
@@ -65,11 +67,19 @@ func TestQuotaChargedOnServingNode(t *testing.T) {
 		if firstPartitionReplica(at) == nil {
 			at, other = other, at
 		}
-		(&authFixture{testNode: at, ctx: ctx, accessClient: multiraftv1.NewAccessServiceClient(at.clientConn)}).createUser(ctx, "ada")
+		(&authFixture{
+			testNode:     at,
+			ctx:          ctx,
+			accessClient: multiraftv1.NewAccessServiceClient(at.clientConn),
+		}).createUser(ctx, "ada")
 		at.setDefaultQuota(ctx, &multiraftv1.UserQuota{AppendBytes: 1, ReadBytes: 1})
-		testkit.Eventually(t, "the other node knows the quota", func() bool { return other.core.Table().Meta.Access().QuotaOf("ada") != nil })
+		testkit.Eventually(t, "the other node knows the quota", func() bool {
+			return other.core.Table().Meta.Access().QuotaOf("ada") != nil
+		})
 		ada := (&authFixture{ctx: ctx}).contextAs("ada")
-		_, err := other.logClient.AppendOnce(ada, &multiraftv1.AppendOnceRequest{Item: newAppendItem(0, topic, 0, encodeBatch(t, recordbatch.None, "v"))})
+		_, err := other.logClient.AppendOnce(ada, &multiraftv1.AppendOnceRequest{
+			Item: newAppendItem(0, topic, 0, encodeBatch(t, recordbatch.None, "v")),
+		})
 		must(t, err)
 		rpc, err := other.logClient.Read(ada, readRequestFromStart(topic, 0))
 		must(t, err)
@@ -77,7 +87,8 @@ func TestQuotaChargedOnServingNode(t *testing.T) {
 		must(t, err)
 		for _, use := range []access.Use{access.Appends, access.Reads} {
 			if here, there := owed(at, use), owed(other, use); here == 0 || there != 0 {
-				t.Errorf("quota Owed(%s) = %v on the serving node and %v on the forwarding node, want nonzero and 0", use, here, there)
+				t.Errorf("quota Owed(%s) = %v on the serving node and %v on the forwarding node, want nonzero and 0",
+					use, here, there)
 			}
 		}
 	})

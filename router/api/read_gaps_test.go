@@ -18,9 +18,13 @@ import (
 
 // newItemAtOffset returns an append item that must be stored at offset base. Each character of
 // values is the value of one record, except that "." skips an offset.
-func newItemAtOffset(t *testing.T, topic uint64, p recordbatch.Producer, base int64, values string) *multiraftv1.AppendItem {
+func newItemAtOffset(
+	t *testing.T, topic uint64, p recordbatch.Producer, base int64, values string,
+) *multiraftv1.AppendItem {
 	t.Helper()
-	b, err := recordbatch.Filter(encodeBatch(t, p, strings.Split(values, "")...), func(r recordbatch.KeyedRecord) bool { return values[r.Offset] != '.' })
+	b, err := recordbatch.Filter(encodeBatch(t, p, strings.Split(values, "")...), func(r recordbatch.KeyedRecord) bool {
+		return values[r.Offset] != '.'
+	})
 	must(t, err)
 	recordbatch.SetBase(b, base, 0)
 	item := newAppendItem(0, topic, 0, b)
@@ -101,8 +105,10 @@ func TestReadGapRequiresOptIn(t *testing.T) {
 				req.ToOffset = &x.to
 				req.MaxBytes = maxBytes
 				got, err := n.readRecords(ctx, req)
-				if got != x.withoutGaps || (err != nil) != x.failsWithoutGaps || err != nil && rpcErrorFromStatus(err).reason != reason.OffsetGap {
-					t.Errorf("Read(%v) = %q, %v, want %q (OFFSET_GAP error: %v)", req, got, err, x.withoutGaps, x.failsWithoutGaps)
+				if got != x.withoutGaps || (err != nil) != x.failsWithoutGaps ||
+					err != nil && rpcErrorFromStatus(err).reason != reason.OffsetGap {
+					t.Errorf("Read(%v) = %q, %v, want %q (OFFSET_GAP error: %v)",
+						req, got, err, x.withoutGaps, x.failsWithoutGaps)
 				}
 				req.TakesGaps = true
 				if got, err := n.readRecords(ctx, req); got != x.withGaps || err != nil {
@@ -133,11 +139,15 @@ func TestKeepOffsetsValidatesAppend(t *testing.T) {
 		wantRejected(newItemAtOffset(t, topic, recordbatch.None, -1, "a"), reason.InvalidBatch)
 		wantRejected(newItemAtOffset(t, topic, recordbatch.None, partition.BaseOffsetMax+1, "a"), reason.InvalidBatch)
 		wantRejected(&multiraftv1.AppendItem{TopicId: topic, KeepOffsets: true,
-			Content: &multiraftv1.AppendItem_Records{Records: &multiraftv1.RecordList{Records: []*multiraftv1.Record{{}}}}}, reason.InvalidArgument)
+			Content: &multiraftv1.AppendItem_Records{
+				Records: &multiraftv1.RecordList{Records: []*multiraftv1.Record{{}}},
+			}}, reason.InvalidArgument)
 		for _, isRetry := range []bool{false, true} {
 			receipt, err := n.appendItem(ctx, first)
-			if err != nil || receipt.GetFirstOffset() != 10 || receipt.GetCount() != 2 || receipt.GetDuplicate() != isRetry {
-				t.Errorf("append with keep_offsets = %v, %v, want 2 records from offset 10 and duplicate = %v", receipt, err, isRetry)
+			if err != nil || receipt.GetFirstOffset() != 10 || receipt.GetCount() != 2 ||
+				receipt.GetDuplicate() != isRetry {
+				t.Errorf("append with keep_offsets = %v, %v, want 2 records from offset 10 and duplicate = %v",
+					receipt, err, isRetry)
 			}
 		}
 		wantRejected(newItemAtOffset(t, topic, recordbatch.Producer{ID: 7, Sequence: 2}, 12, "c"), reason.OffsetInUse)
@@ -159,8 +169,11 @@ func TestKeepOffsetsRequiresAlterPermission(t *testing.T) {
 		g := newAuthFixture(t)
 		g.raiseVersionAndWait(raftcore.Version8)
 		item := newItemAtOffset(t, g.topicID, recordbatch.None, 10, "a")
-		g.checkPermissionCase(t, permissionCase{"LogService.AppendOnce", []string{"write topic:orders", "alter topic:orders"},
-			bindUnaryCall(g.logClient.AppendOnce, &multiraftv1.AppendOnceRequest{Item: item})})
+		g.checkPermissionCase(t, permissionCase{
+			"LogService.AppendOnce",
+			[]string{"write topic:orders", "alter topic:orders"},
+			bindUnaryCall(g.logClient.AppendOnce, &multiraftv1.AppendOnceRequest{Item: item}),
+		})
 	})
 }
 
@@ -189,7 +202,9 @@ func (n *testNode) compactImmediately(ctx context.Context, topic uint64) {
 
 func (n *testNode) awaitCompactedUpTo(want raftcore.Offset) {
 	n.t.Helper()
-	testkit.Eventually(n.t, "the partition is compacted", func() bool { return firstPartitionReplica(n).Board.Load().CleanEnd == want })
+	testkit.Eventually(n.t, "the partition is compacted", func() bool {
+		return firstPartitionReplica(n).Board.Load().CleanEnd == want
+	})
 }
 
 // collectingReadSink collects the responses of a read. It calls afterFirstResponse after the first
@@ -237,8 +252,10 @@ func TestReadEndOffsetMovesAfterCompaction(t *testing.T) {
 		must(t, n.services.broker.Reader.Read(ctx, req, sink))
 		first := sink.responses[0]
 		last := sink.responses[len(sink.responses)-1]
-		if first.GetEndOffset() != 2 || last.GetEndOffset() != 3 || last.GetNextOffset() != 3 || last.GetCompaction().GetHorizon() != 3 {
-			t.Errorf("Read() during compaction = %v, want end offset 2 first, and end offset, next offset and horizon 3 last", sink.responses)
+		if first.GetEndOffset() != 2 || last.GetEndOffset() != 3 || last.GetNextOffset() != 3 ||
+			last.GetCompaction().GetHorizon() != 3 {
+			t.Errorf("Read() during compaction = %v, want end offset 2 first, and end offset, "+
+				"next offset and horizon 3 last", sink.responses)
 		}
 		req.ToOffset = new(int64(2))
 		for mayMove, want := range map[bool]string{false: "0:1", true: "0:1 2:new"} { // the order does not matter
@@ -266,7 +283,10 @@ func TestReadCompactedTopicViaNonLeaders(t *testing.T) {
 		var follower, relay *testNode
 		c.nodes[1].compactImmediately(ctx, topic)
 		c.nodes[1].appendKeyedValues(ctx, topic, "a=old")
-		desc, err := c.nodes[1].logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}, Linearizable: true})
+		desc, err := c.nodes[1].logClient.Describe(ctx, &multiraftv1.DescribeRequest{
+			Topic:        &multiraftv1.DescribeRequest_TopicId{TopicId: topic},
+			Linearizable: true,
+		})
 		must(t, err)
 		for id, n := range c.nodes { // the order does not matter
 			switch p := desc.GetPartitions()[0]; {

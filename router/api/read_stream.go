@@ -39,7 +39,12 @@ func (s *logService) Read(req *multiraftv1.ReadRequest, rpc readServerStream) er
 	ctx, cancel := context.WithCancel(withRequestOrigin(rpc.Context()))
 	defer cancel()
 	defer context.AfterFunc(s.broker.CallTracker.DrainStartedCtx, cancel)()
-	out := &readSink{BufferReservation: s.broker.NewBufferReservation(ctx), ctx: ctx, grpcStream: rpc, forwarder: s.forwarder}
+	out := &readSink{
+		BufferReservation: s.broker.NewBufferReservation(ctx),
+		ctx:               ctx,
+		grpcStream:        rpc,
+		forwarder:         s.forwarder,
+	}
 	defer out.Close()
 	err := s.broker.Reader.Read(ctx, req, out)
 	if err != nil && s.broker.CallTracker.DrainStartedCtx.Err() != nil && rpc.Context().Err() == nil {
@@ -88,7 +93,12 @@ func (o *readSink) Send(resp *multiraftv1.ReadResponse, batchMemory *outgoing.Me
 	if err := o.sendMsg(packed); err != nil {
 		return err
 	}
-	o.lastResponse = &multiraftv1.ReadResponse{NextOffset: resp.GetNextOffset(), HighWatermark: resp.GetHighWatermark(), LogStart: resp.GetLogStart(), EndOffset: resp.GetEndOffset()}
+	o.lastResponse = &multiraftv1.ReadResponse{
+		NextOffset:    resp.GetNextOffset(),
+		HighWatermark: resp.GetHighWatermark(),
+		LogStart:      resp.GetLogStart(),
+		EndOffset:     resp.GetEndOffset(),
+	}
 	// gRPC's SendMsg returns only after the previous response was written, so release that
 	// response's buffer space.
 	o.Give(o.unreadResponseBytes)
@@ -124,20 +134,25 @@ func (o *readSink) Flush() error {
 }
 
 // Relay implements broker.ReadSink.
-func (o *readSink) Relay(ctx context.Context, n raftcore.NodeID, origin broker.RequestOrigin, req *multiraftv1.ReadRequest) error {
+func (o *readSink) Relay(
+	ctx context.Context, n raftcore.NodeID, origin broker.RequestOrigin, req *multiraftv1.ReadRequest,
+) error {
 	o.blockedSendTimeout = relaySendTimeout
-	return toBrokerError(o.forwarder.callNode(ctx, origin, n, reason.NoLeader, func(ctx context.Context, conn *grpc.ClientConn) error {
-		from, err := multiraftv1.NewLogServiceClient(conn).Read(ctx, req)
-		if err != nil {
-			return err
-		}
-		return o.relayResponsesToClient(ctx, from)
-	}))
+	return toBrokerError(o.forwarder.callNode(ctx, origin, n, reason.NoLeader,
+		func(ctx context.Context, conn *grpc.ClientConn) error {
+			from, err := multiraftv1.NewLogServiceClient(conn).Read(ctx, req)
+			if err != nil {
+				return err
+			}
+			return o.relayResponsesToClient(ctx, from)
+		}))
 }
 
 // relayResponsesToClient copies the responses of another node's Read stream to the client until
 // that stream ends.
-func (o *readSink) relayResponsesToClient(ctx context.Context, from grpc.ServerStreamingClient[multiraftv1.ReadResponse]) error {
+func (o *readSink) relayResponsesToClient(
+	ctx context.Context, from grpc.ServerStreamingClient[multiraftv1.ReadResponse],
+) error {
 	for {
 		if !o.HasSpace(broker.ReadBytesDefault) {
 			if err := o.Flush(); err != nil {

@@ -55,17 +55,31 @@ func TestReadStartAndEndPositions(t *testing.T) {
 			want      []string // reads return whole batches; the client skips extra records
 			next, end int64
 		}{
-			"from the start":            {at(multiraftv1.Position_POSITION_START), []string{"0:a", "1:b", "2:c", "3:d", "4:e"}, 0, 5},
-			"batch by batch":            {small, []string{"0:a", "1:b", "2:c", "3:d", "4:e"}, 0, 5},
-			"from the end":              {at(multiraftv1.Position_POSITION_END), nil, 5, 5},
-			"from an offset":            {readRequestFromOffset(topic, 2), []string{"2:c", "3:d", "4:e"}, 2, 5},
-			"from inside a batch":       {readRequestFromOffset(topic, 4), []string{"3:d", "4:e"}, 4, 5},
-			"to an offset":              {to(readRequestFromOffset(topic, 0), 2), []string{"0:a", "1:b"}, 0, 2},
-			"to the inside of a batch":  {to(readRequestFromOffset(topic, 2), 4), []string{"2:c", "3:d", "4:e"}, 2, 4},
-			"to beyond the end":         {to(readRequestFromOffset(topic, 2), 99), []string{"2:c", "3:d", "4:e"}, 2, 5},
-			"to before the beginning":   {to(readRequestFromOffset(topic, 3), 1), nil, 3, 1},
-			"from a time":               {&multiraftv1.ReadRequest{TopicId: topic, From: &multiraftv1.ReadRequest_TimestampMs{TimestampMs: between}}, []string{"2:c", "3:d", "4:e"}, 2, 5},
-			"from a time in the future": {&multiraftv1.ReadRequest{TopicId: topic, From: &multiraftv1.ReadRequest_TimestampMs{TimestampMs: between + 1e9}}, nil, 5, 5},
+			"from the start": {at(multiraftv1.Position_POSITION_START),
+				[]string{"0:a", "1:b", "2:c", "3:d", "4:e"}, 0, 5},
+			"batch by batch":           {small, []string{"0:a", "1:b", "2:c", "3:d", "4:e"}, 0, 5},
+			"from the end":             {at(multiraftv1.Position_POSITION_END), nil, 5, 5},
+			"from an offset":           {readRequestFromOffset(topic, 2), []string{"2:c", "3:d", "4:e"}, 2, 5},
+			"from inside a batch":      {readRequestFromOffset(topic, 4), []string{"3:d", "4:e"}, 4, 5},
+			"to an offset":             {to(readRequestFromOffset(topic, 0), 2), []string{"0:a", "1:b"}, 0, 2},
+			"to the inside of a batch": {to(readRequestFromOffset(topic, 2), 4), []string{"2:c", "3:d", "4:e"}, 2, 4},
+			"to beyond the end":        {to(readRequestFromOffset(topic, 2), 99), []string{"2:c", "3:d", "4:e"}, 2, 5},
+			"to before the beginning":  {to(readRequestFromOffset(topic, 3), 1), nil, 3, 1},
+			"from a time": {
+				&multiraftv1.ReadRequest{
+					TopicId: topic,
+					From:    &multiraftv1.ReadRequest_TimestampMs{TimestampMs: between},
+				},
+				[]string{"2:c", "3:d", "4:e"},
+				2,
+				5,
+			},
+			"from a time in the future": {
+				&multiraftv1.ReadRequest{
+					TopicId: topic,
+					From:    &multiraftv1.ReadRequest_TimestampMs{TimestampMs: between + 1e9},
+				}, nil, 5, 5,
+			},
 		} {
 			rpc, err := n.logClient.Read(ctx, tc.req)
 			must(t, err)
@@ -73,7 +87,8 @@ func TestReadStartAndEndPositions(t *testing.T) {
 			must(t, err)
 			if !slices.Equal(got, tc.want) || first.GetNextOffset() != tc.next || first.GetEndOffset() != tc.end ||
 				first.GetHighWatermark() != 5 || first.GetLogStart() != 0 || len(first.GetBatches()) != 0 {
-				t.Errorf("Read(%s) = %v with first response %v, want %v with next offset %d, end offset %d, high watermark 5, log start 0 and no batches", name, got, first, tc.want, tc.next, tc.end)
+				t.Errorf("Read(%s) = %v with first response %v, want %v with next offset %d, end offset %d, "+
+					"high watermark 5, log start 0 and no batches", name, got, first, tc.want, tc.next, tc.end)
 			}
 		}
 		if n.routerCounters.ReadBatches.Load() == 0 || n.routerCounters.ReadBytes.Load() == 0 {
@@ -118,7 +133,8 @@ func TestTailingReadWaitsUntilCanceled(t *testing.T) {
 			must(t, err)
 			records, err := recordbatch.Decode(resp.GetBatches()[0])
 			must(t, err)
-			if len(resp.GetBatches()) != 1 || records[0].Offset != int64(i) || string(records[0].Value) != fmt.Sprint(i) {
+			if len(resp.GetBatches()) != 1 || records[0].Offset != int64(i) ||
+				string(records[0].Value) != fmt.Sprint(i) {
 				t.Fatalf("tailing read returned %v, want one batch with offset and value %d", records, i)
 			}
 		}
@@ -201,13 +217,17 @@ func TestReadOnLaggingReplicaWaits(t *testing.T) {
 		second, err := rpc.Recv()
 		must(t, err)
 		if first.GetEndOffset() != 3 || second.GetNextOffset() != 1 || second.GetHighWatermark() != 1 {
-			t.Fatalf("Read() on a lagging replica = %v, then %v, want end offset 3, then next offset and high watermark 1", first, second)
+			t.Fatalf(
+				"Read() on a lagging replica = %v, then %v, want end offset 3, "+
+					"then next offset and high watermark 1", first, second)
 		}
 		wait := <-waits
 		if wait.Offset != 1 {
 			t.Fatalf("Read() on a lagging replica waits for offset %d, want 1", wait.Offset)
 		}
-		testkit.Eventually(t, "the records are here", func() bool { return firstPartitionReplica(behind).Board.Load().HighWatermark == 3 })
+		testkit.Eventually(t, "the records are here", func() bool {
+			return firstPartitionReplica(behind).Board.Load().HighWatermark == 3
+		})
 		behind.interceptingCore.setInterceptFunc(nil)
 		unfreeze()
 		wait.Reply <- nil
@@ -240,7 +260,9 @@ func TestReadConcurrencyLimit(t *testing.T) {
 		wantReason(t, err, reason.Overloaded)
 		cancel()
 		testkit.Eventually(t, "the first has ended", func() bool { return n.activeReadCount() == 0 })
-		_, err = n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}})
+		_, err = n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{
+			Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic},
+		})
 		must(t, err)
 	})
 }

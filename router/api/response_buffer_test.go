@@ -91,11 +91,17 @@ func (n *testNode) fillTopic(ctx context.Context, topic uint64, records int64) {
 }
 
 // startSlowRead starts a read on a new connection with the smallest possible flow control window.
-func (n *testNode) startSlowRead(ctx context.Context, topic uint64) grpc.ServerStreamingClient[multiraftv1.ReadResponse] {
+func (n *testNode) startSlowRead(
+	ctx context.Context, topic uint64,
+) grpc.ServerStreamingClient[multiraftv1.ReadResponse] {
 	n.t.Helper()
 	conn := dialServer(n.t, n.addr, grpc.WithStaticStreamWindowSize(64<<10))
 	n.t.Cleanup(func() { must(n.t, conn.Close()) })
-	rpc, err := multiraftv1.NewLogServiceClient(conn).Read(ctx, &multiraftv1.ReadRequest{TopicId: topic, From: &multiraftv1.ReadRequest_Offset{}, Follow: true})
+	rpc, err := multiraftv1.NewLogServiceClient(conn).Read(ctx, &multiraftv1.ReadRequest{
+		TopicId: topic,
+		From:    &multiraftv1.ReadRequest_Offset{},
+		Follow:  true,
+	})
 	must(n.t, err)
 	return rpc
 }
@@ -118,7 +124,8 @@ func TestSlowReaderIsDisconnected(t *testing.T) {
 			t.Errorf("blocked read keeps %d store read views open, want 0", v)
 		}
 		if bytes, _ := n.responseBufferUsage(); bytes > 2*broker.ReadBytesDefault {
-			t.Errorf("blocked read holds %d bytes of the response buffer, want at most %d", bytes, 2*broker.ReadBytesDefault)
+			t.Errorf("blocked read holds %d bytes of the response buffer, want at most %d",
+				bytes, 2*broker.ReadBytesDefault)
 		}
 		waiting := n.services.broker.ResponseBuffer.NewReservation(ctx, "127.0.0.1", false)
 		must(t, waiting.Take(ctx, hostBufferBytesMax))
@@ -156,8 +163,10 @@ func TestCaughtUpReaderHoldsNoBuffer(t *testing.T) {
 		// written out, which is how the node detects that the client has read them.
 		resp, err = rpc.Recv()
 		must(t, err)
-		if len(resp.GetBatches()) != 0 || resp.GetNextOffset() != records || resp.GetHighWatermark() != records || resp.GetEndOffset() != -1 {
-			t.Errorf("Read() response after catching up = %v, want no batches, next offset and high watermark %d, and end offset -1", resp, records)
+		if len(resp.GetBatches()) != 0 || resp.GetNextOffset() != records || resp.GetHighWatermark() != records ||
+			resp.GetEndOffset() != -1 {
+			t.Errorf("Read() response after catching up = %v, want no batches, next offset and high watermark %d, "+
+				"and end offset -1", resp, records)
 		}
 		testkit.Eventually(t, "nothing is held", func() bool {
 			bytes, sending := n.responseBufferUsage()
@@ -224,7 +233,9 @@ func TestAppendResultsUseResponseBuffer(t *testing.T) {
 		n.interceptingCore.setInterceptFunc(k.holdIfProposal)
 		const items = 100
 		for i := range uint64(items) {
-			must(t, rpc.Send(&multiraftv1.AppendRequest{Items: []*multiraftv1.AppendItem{newAppendItem(i, topic, 0, encodeBatch(t, recordbatch.None, "v"))}}))
+			must(t, rpc.Send(&multiraftv1.AppendRequest{
+				Items: []*multiraftv1.AppendItem{newAppendItem(i, topic, 0, encodeBatch(t, recordbatch.None, "v"))},
+			}))
 		}
 		testkit.Eventually(t, "all results have their room", func() bool {
 			bytes, _ := n.responseBufferUsage()

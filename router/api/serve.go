@@ -69,7 +69,8 @@ func NewServer(lis net.Listener, cfg ServerConfig, services ...Service) *Server 
 			counters = &own.cfg.Counters.Shed
 			identity := clusterIdentity{own.cfg.Cluster, own.cfg.Recovery}
 			auth := authInterceptor{own.serviceDeps}
-			opts = append(opts, grpc.ChainUnaryInterceptor(identity.interceptUnary, auth.interceptUnary), grpc.ChainStreamInterceptor(identity.interceptStream, auth.interceptStream))
+			opts = append(opts, grpc.ChainUnaryInterceptor(identity.interceptUnary, auth.interceptUnary),
+				grpc.ChainStreamInterceptor(identity.interceptStream, auth.interceptStream))
 		}
 	}
 	guarded := guard.Listen(lis, cfg.connectionLimitConfig(counters))

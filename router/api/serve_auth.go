@@ -30,7 +30,9 @@ const (
 // authInterceptor authenticates each call and checks its permissions.
 type authInterceptor struct{ deps *serviceDeps }
 
-func (ai authInterceptor) interceptUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+func (ai authInterceptor) interceptUnary(
+	ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
+) (any, error) {
 	ctx, err := ai.authenticate(ctx)
 	if err != nil {
 		return nil, err
@@ -40,7 +42,9 @@ func (ai authInterceptor) interceptUnary(ctx context.Context, req any, info *grp
 
 // authorizeUnary checks the permissions of an authenticated call, runs its handler and filters the
 // response.
-func (ai authInterceptor) authorizeUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+func (ai authInterceptor) authorizeUnary(
+	ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
+) (any, error) {
 	a := &authorizer{ctx: ctx, deps: ai.deps}
 	if err := a.authorizeRequest(info.FullMethod, req); err != nil {
 		return nil, ai.deps.toRPCErrorOrNil(err)
@@ -52,7 +56,9 @@ func (ai authInterceptor) authorizeUnary(ctx context.Context, req any, info *grp
 	return resp, err
 }
 
-func (ai authInterceptor) interceptStream(srv any, rpc grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+func (ai authInterceptor) interceptStream(
+	srv any, rpc grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler,
+) error {
 	ctx, err := ai.authenticate(rpc.Context())
 	if err != nil {
 		return err
@@ -60,7 +66,9 @@ func (ai authInterceptor) interceptStream(srv any, rpc grpc.ServerStream, info *
 	return ai.authorizeStream(srv, &authenticatedStream{rpc, ctx}, info.FullMethod, handler)
 }
 
-func (ai authInterceptor) authorizeStream(srv any, rpc grpc.ServerStream, method string, handler grpc.StreamHandler) error {
+func (ai authInterceptor) authorizeStream(
+	srv any, rpc grpc.ServerStream, method string, handler grpc.StreamHandler,
+) error {
 	if err := (&authorizer{ctx: rpc.Context(), deps: ai.deps}).authorizeRequest(method, nil); err != nil {
 		return ai.deps.toRPCErrorOrNil(err)
 	}

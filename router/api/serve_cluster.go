@@ -45,14 +45,18 @@ type clusterIdentity struct {
 	recoveryNumber uint64
 }
 
-func (c clusterIdentity) interceptUnary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+func (c clusterIdentity) interceptUnary(
+	ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
+) (any, error) {
 	if err := c.setHeaderAndCheckCluster(ctx); err != nil {
 		return nil, err
 	}
 	return handler(ctx, req)
 }
 
-func (c clusterIdentity) interceptStream(srv any, rpc grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+func (c clusterIdentity) interceptStream(
+	srv any, rpc grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler,
+) error {
 	if err := c.setHeaderAndCheckCluster(rpc.Context()); err != nil {
 		return err
 	}
@@ -76,7 +80,8 @@ func (c clusterIdentity) setHeaderAndCheckCluster(ctx context.Context) error {
 func (c clusterIdentity) checkRequestedCluster(md metadata.MD) error {
 	for _, value := range md.Get(recoveryNumberMetadataKey) {
 		if seen, err := strconv.ParseUint(value, 10, 64); err == nil && seen > c.recoveryNumber {
-			f := rpcErrorf(reason.WrongCluster, "this node was left out of a disaster recovery (multiraftd recover) of cluster %q; do not use this node's data directory again", c.clusterID)
+			f := rpcErrorf(reason.WrongCluster, "this node was left out of a disaster recovery (multiraftd recover) "+
+				"of cluster %q; do not use this node's data directory again", c.clusterID)
 			f.metadata = map[string]string{"cluster_id": c.clusterID}
 			return f
 		}
@@ -85,7 +90,8 @@ func (c clusterIdentity) checkRequestedCluster(md metadata.MD) error {
 		if wanted != "" && wanted != c.clusterID {
 			// Do not change the words "and the call is for cluster": released clients search for
 			// them.
-			f := rpcErrorf(reason.WrongCluster, "this node belongs to cluster %q, and the call is for cluster %.64q", c.clusterID, wanted)
+			f := rpcErrorf(reason.WrongCluster, "this node belongs to cluster %q, and the call is for cluster %.64q",
+				c.clusterID, wanted)
 			f.metadata = map[string]string{"cluster_id": c.clusterID}
 			return f
 		}

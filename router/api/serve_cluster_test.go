@@ -19,7 +19,14 @@ import (
 // addWrongClusterCases adds a case for every RPC in which the call names another cluster.
 func (r *rpcErrorFixture) addWrongClusterCases() {
 	ctx := metadata.AppendToOutgoingContext(r.ctx, clusterIDMetadataKey, "another")
-	for _, d := range []grpc.ServiceDesc{multiraftv1.LogService_ServiceDesc, multiraftv1.AdminService_ServiceDesc, multiraftv1.ConsumerService_ServiceDesc, multiraftv1.AccessService_ServiceDesc, multiraftv1.TransactionService_ServiceDesc, multiraftv1.TransactionAdminService_ServiceDesc} {
+	for _, d := range []grpc.ServiceDesc{
+		multiraftv1.LogService_ServiceDesc,
+		multiraftv1.AdminService_ServiceDesc,
+		multiraftv1.ConsumerService_ServiceDesc,
+		multiraftv1.AccessService_ServiceDesc,
+		multiraftv1.TransactionService_ServiceDesc,
+		multiraftv1.TransactionAdminService_ServiceDesc,
+	} {
 		service := strings.TrimPrefix(d.ServiceName, "multiraft.v1.")
 		for _, m := range d.Methods {
 			r.addCase(service+"."+m.MethodName, reason.WrongCluster, func() error {
@@ -42,11 +49,14 @@ func TestWrongClusterErrorNamesBothIDs(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		_, err := newSingleNode(t).adminClient.ListTopics(metadata.AppendToOutgoingContext(testkit.Context(t), clusterIDMetadataKey, "another"), &multiraftv1.ListTopicsRequest{})
+		_, err := newSingleNode(t).adminClient.ListTopics(metadata.AppendToOutgoingContext(testkit.Context(t),
+			clusterIDMetadataKey, "another"), &multiraftv1.ListTopicsRequest{})
 		wantReason(t, err, reason.WrongCluster)
 		f := rpcErrorFromStatus(err)
-		if !strings.Contains(f.message, `"test"`) || !strings.Contains(f.message, `"another"`) || f.metadata["cluster_id"] != "test" {
-			t.Errorf("WRONG_CLUSTER error = %q with metadata %v, want both cluster IDs in the message and cluster_id \"test\"", f.message, f.metadata)
+		if !strings.Contains(f.message, `"test"`) || !strings.Contains(f.message, `"another"`) ||
+			f.metadata["cluster_id"] != "test" {
+			t.Errorf("WRONG_CLUSTER error = %q with metadata %v, want both cluster IDs in the message and "+
+				"cluster_id \"test\"", f.message, f.metadata)
 		}
 	})
 }
@@ -57,11 +67,14 @@ func TestResponseCarriesClusterID(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		n := newSingleNode(t)
 		for name, ctx := range map[string]func(*testing.T) metadata.MD{
-			"of a client that names none":     func(*testing.T) metadata.MD { return nil },
-			"of a client that names this one": func(*testing.T) metadata.MD { return metadata.Pairs(clusterIDMetadataKey, "test") },
+			"of a client that names none": func(*testing.T) metadata.MD { return nil },
+			"of a client that names this one": func(*testing.T) metadata.MD {
+				return metadata.Pairs(clusterIDMetadataKey, "test")
+			},
 		} {
 			var answered metadata.MD
-			_, err := n.adminClient.ListTopics(metadata.NewOutgoingContext(testkit.Context(t), ctx(t)), &multiraftv1.ListTopicsRequest{}, grpc.Header(&answered))
+			_, err := n.adminClient.ListTopics(metadata.NewOutgoingContext(testkit.Context(t), ctx(t)),
+				&multiraftv1.ListTopicsRequest{}, grpc.Header(&answered))
 			must(t, err)
 			if got := answered.Get(clusterIDMetadataKey); len(got) != 1 || got[0] != "test" {
 				t.Errorf("cluster ID header in the response to a call %s = %v, want [test]", name, got)
@@ -117,14 +130,16 @@ func TestNodeThatMissedRecoveryRejectsCalls(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		n := newSingleNode(t)
-		_, err := n.adminClient.ListTopics(metadata.AppendToOutgoingContext(testkit.Context(t), recoveryNumberMetadataKey, "7"), &multiraftv1.ListTopicsRequest{})
+		_, err := n.adminClient.ListTopics(metadata.AppendToOutgoingContext(testkit.Context(t),
+			recoveryNumberMetadataKey, "7"), &multiraftv1.ListTopicsRequest{})
 		wantReason(t, err, reason.WrongCluster)
 
 		recovered := clusterIdentity{clusterID: "test", recoveryNumber: 7}
 		for met, refused := range map[string]bool{"": false, "6": false, "7": false, "8": true, "no number": false} {
 			err := recovered.checkRequestedCluster(metadata.Pairs(recoveryNumberMetadataKey, met))
 			if (err != nil) != refused {
-				t.Errorf("checkRequestedCluster(recovery number %q) on a node at recovery 7 = %v, want error: %v", met, err, refused)
+				t.Errorf("checkRequestedCluster(recovery number %q) on a node at recovery 7 = %v, want error: %v",
+					met, err, refused)
 			}
 		}
 	})

@@ -71,16 +71,32 @@ func (c ServerConfig) connectionLimitConfig(counters *guard.Counters) guard.Conf
 	limit := cmp.Or(c.ConnectionsMax, connectionsMax)
 	return guard.Config{
 		Limits: guard.Limits{
-			ConnectionsMax: limit, ConnectionsPerHostMax: limit, StreamsMax: streamsPerNodeMax, GuaranteedStreamsPerConn: guaranteedStreamsPerConn,
-			ConnectsPerSecond: newConnsPerSecondMax, StreamResetBurst: streamResetsMax, StreamResetsPerSecond: streamResetsPerSecond, ProtocolViolationBurst: protocolViolationsMax, ProtocolViolationsPerSecond: protocolViolationsPerSecond,
-			PartialMessageBytesMax: int64(cmp.Or(c.PartialBytesMax, partialRequestBytesMax)), MessageBytesMax: requestBytesMax, DecompressedBytesMax: cmp.Or(c.PartialBytesMax, decompressedBytesMax), WriteTimeout: writeTimeout,
+			ConnectionsMax:              limit,
+			ConnectionsPerHostMax:       limit,
+			StreamsMax:                  streamsPerNodeMax,
+			GuaranteedStreamsPerConn:    guaranteedStreamsPerConn,
+			ConnectsPerSecond:           newConnsPerSecondMax,
+			StreamResetBurst:            streamResetsMax,
+			StreamResetsPerSecond:       streamResetsPerSecond,
+			ProtocolViolationBurst:      protocolViolationsMax,
+			ProtocolViolationsPerSecond: protocolViolationsPerSecond,
+			PartialMessageBytesMax:      int64(cmp.Or(c.PartialBytesMax, partialRequestBytesMax)),
+			MessageBytesMax:             requestBytesMax,
+			DecompressedBytesMax:        cmp.Or(c.PartialBytesMax, decompressedBytesMax),
+			WriteTimeout:                writeTimeout,
 		},
 		Overflow: guard.OverflowConfig{
-			ExtraConnsForAnyHost: extraAdminConnsMax, ExtraConnsForNodes: extraNodeConnsMax, IsNodeHost: c.IsNode, AllowsCall: allowedAboveConnLimit,
-			RejectErr: tooManyConnectionsError(limit),
+			ExtraConnsForAnyHost: extraAdminConnsMax,
+			ExtraConnsForNodes:   extraNodeConnsMax,
+			IsNodeHost:           c.IsNode,
+			AllowsCall:           allowedAboveConnLimit,
+			RejectErr:            tooManyConnectionsError(limit),
 		},
-		TooManyCallsErr: rpcErrorf(reason.Overloaded, "too many calls are in progress on this node"), NoMemoryErr: rpcErrorf(reason.Overloaded, "this node is handling too many compressed requests and has reached its memory limit for decompression"),
-		Counters: counters, Logger: c.Logger,
+		TooManyCallsErr: rpcErrorf(reason.Overloaded, "too many calls are in progress on this node"),
+		NoMemoryErr: rpcErrorf(reason.Overloaded,
+			"this node is handling too many compressed requests and has reached its memory limit for decompression"),
+		Counters: counters,
+		Logger:   c.Logger,
 	}
 }
 
@@ -88,7 +104,9 @@ func (c ServerConfig) connectionLimitConfig(counters *guard.Counters) guard.Conf
 // limit. It suggests a long retry delay. Clients that reconnected immediately would use up the
 // extra connections that are reserved for AdminService calls.
 func tooManyConnectionsError(limit int) error {
-	f := rpcErrorf(reason.Overloaded, "this node has too many connections: it allows %d (--client-connections-max), and one client host may use at most 75%% of them. Connections over the limit can make only AdminService calls", limit)
+	f := rpcErrorf(reason.Overloaded, "this node has too many connections: it allows %d (--client-connections-max), "+
+		"and one client host may use at most 75%% of them. Connections over the limit can make only AdminService calls",
+		limit)
 	f.retryAfter = connectionRetryDelay
 	return f
 }
@@ -97,18 +115,26 @@ func tooManyConnectionsError(limit int) error {
 // Only admin calls, health checks and calls forwarded by other nodes are allowed.
 func allowedAboveConnLimit(call *tap.Info, fromNode bool) bool {
 	service, _, _ := strings.Cut(strings.TrimPrefix(call.FullMethodName, "/"), "/")
-	return service == multiraftv1.AdminService_ServiceDesc.ServiceName || service == healthv1.Health_ServiceDesc.ServiceName ||
+	return service == multiraftv1.AdminService_ServiceDesc.ServiceName ||
+		service == healthv1.Health_ServiceDesc.ServiceName ||
 		fromNode && len(call.Header.Get(hopCountKey)) > 0
 }
 
 func serverOptions(l *guard.Listener) []grpc.ServerOption {
 	return append(l.ServerOptions(),
 		grpc.MaxSendMsgSize(messageBytesMax), grpc.MaxHeaderListSize(headerBytesMax),
-		grpc.MaxConcurrentStreams(streamsPerConnMax), grpc.ConnectionTimeout(handshakeTimeout), grpc.WaitForHandlers(true),
+		grpc.MaxConcurrentStreams(streamsPerConnMax), grpc.ConnectionTimeout(handshakeTimeout),
+		grpc.WaitForHandlers(true),
 		grpc.StaticStreamWindowSize(streamWindowBytes), grpc.StaticConnWindowSize(connWindowBytes),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: pingIntervalMin, PermitWithoutStream: true}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{
+			MinTime:             pingIntervalMin,
+			PermitWithoutStream: true,
+		}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{
-			Time: idlePingInterval, Timeout: idlePingTimeout, MaxConnectionIdle: idleConnectionTimeout, MaxConnectionAge: connectionAgeMax,
+			Time:              idlePingInterval,
+			Timeout:           idlePingTimeout,
+			MaxConnectionIdle: idleConnectionTimeout,
+			MaxConnectionAge:  connectionAgeMax,
 		}),
 	)
 }

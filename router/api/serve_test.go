@@ -41,7 +41,8 @@ func TestServeListenErrorAndCancel(t *testing.T) {
 	must(t, err)
 	ctx, cancel := context.WithCancel(testkit.Context(t))
 	svc := new(closeCountingService)
-	if err := Serve(ctx, lis.Addr().String(), svc); err == nil || !strings.Contains(err.Error(), "address already in use") {
+	if err := Serve(ctx, lis.Addr().String(), svc); err == nil ||
+		!strings.Contains(err.Error(), "address already in use") {
 		t.Fatalf("Serve() on a bound address = %v, want \"address already in use\"", err)
 	}
 	must(t, lis.Close())
@@ -90,7 +91,9 @@ func TestServerHealthAndReflection(t *testing.T) {
 		}
 		stream, err := reflectionv1.NewServerReflectionClient(n.clientConn).ServerReflectionInfo(ctx)
 		must(t, err)
-		must(t, stream.Send(&reflectionv1.ServerReflectionRequest{MessageRequest: &reflectionv1.ServerReflectionRequest_ListServices{}}))
+		must(t, stream.Send(&reflectionv1.ServerReflectionRequest{
+			MessageRequest: &reflectionv1.ServerReflectionRequest_ListServices{},
+		}))
 		resp, err := stream.Recv()
 		must(t, err)
 		if got := len(resp.GetListServicesResponse().GetService()); got < 4 {
@@ -104,7 +107,8 @@ func TestServerHealthAndReflection(t *testing.T) {
 		go n.server.Close()
 		second, err := watch.Recv()
 		must(t, err)
-		if first.GetStatus() != healthv1.HealthCheckResponse_SERVING || second.GetStatus() != healthv1.HealthCheckResponse_NOT_SERVING {
+		if first.GetStatus() != healthv1.HealthCheckResponse_SERVING ||
+			second.GetStatus() != healthv1.HealthCheckResponse_NOT_SERVING {
 			t.Errorf("health Watch() across Close() = %v, then %v, want SERVING, then NOT_SERVING", first, second)
 		}
 	})
@@ -119,12 +123,18 @@ func TestNodeStatusListsLocalReplicas(t *testing.T) {
 		n.createTopic(ctx, "t", 2, 1)
 		all, err := n.adminClient.NodeStatus(ctx, &multiraftv1.NodeStatusRequest{})
 		must(t, err)
-		one, err := n.adminClient.NodeStatus(ctx, &multiraftv1.NodeStatusRequest{GroupIds: slices.Repeat([]uint64{3, 99}, 1000)})
+		one, err := n.adminClient.NodeStatus(ctx, &multiraftv1.NodeStatusRequest{
+			GroupIds: slices.Repeat([]uint64{3, 99}, 1000),
+		})
 		must(t, err)
-		if len(all.GetReplicas()) != 3 || all.GetNodeId() != 1 || all.GetStartNumber() != 1 || all.GetMetadataApplied() == 0 {
-			t.Errorf("NodeStatus() = %v, want 3 replicas, node ID 1, start number 1 and a nonzero applied metadata index", all)
+		if len(all.GetReplicas()) != 3 || all.GetNodeId() != 1 || all.GetStartNumber() != 1 ||
+			all.GetMetadataApplied() == 0 {
+			t.Errorf(
+				"NodeStatus() = %v, want 3 replicas, node ID 1, start number 1 and a nonzero "+
+					"applied metadata index", all)
 		}
-		if len(one.GetReplicas()) != 1 || one.GetReplicas()[0].GetGroupId() != 3 || one.GetReplicas()[0].GetRole() != multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER {
+		if len(one.GetReplicas()) != 1 || one.GetReplicas()[0].GetGroupId() != 3 ||
+			one.GetReplicas()[0].GetRole() != multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER {
 			t.Errorf("NodeStatus(groups 3 and 99, repeated) = %v, want only the leader replica of group 3", one)
 		}
 	})
@@ -141,8 +151,14 @@ func TestInvalidRegistrationIsNotProposed(t *testing.T) {
 			return b.FollowedTarget != 0 && b.Told && b.Applied == b.Last
 		})
 		before := h.Board.Load().Last
-		_, err := n.adminClient.RegisterNode(testkit.Context(t), &multiraftv1.RegisterNodeRequest{NodeId: 5, StoreId: "s", StartNumber: 1, ClientAddr: "a:1", PeerAddr: "a:2",
-			Rack: strings.Repeat("r", 5<<20)})
+		_, err := n.adminClient.RegisterNode(testkit.Context(t), &multiraftv1.RegisterNodeRequest{
+			NodeId:      5,
+			StoreId:     "s",
+			StartNumber: 1,
+			ClientAddr:  "a:1",
+			PeerAddr:    "a:2",
+			Rack:        strings.Repeat("r", 5<<20),
+		})
 		wantReason(t, err, reason.InvalidArgument)
 		if after := h.Board.Load().Last; after != before {
 			t.Errorf("last metadata log index after an invalid RegisterNode() = %d, want %d (unchanged)", after, before)
@@ -155,7 +171,9 @@ func TestErrorTruncatesLongTopicName(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		n := newSingleNode(t)
-		_, err := n.logClient.Describe(testkit.Context(t), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: strings.Repeat("n", 1<<20)}})
+		_, err := n.logClient.Describe(testkit.Context(t), &multiraftv1.DescribeRequest{
+			Topic: &multiraftv1.DescribeRequest_Name{Name: strings.Repeat("n", 1<<20)},
+		})
 		wantReason(t, err, reason.UnknownTopic)
 		if got := len(rpcErrorFromStatus(err).message); got > 200 {
 			t.Errorf("Describe(1 MiB topic name) returned an error of %d bytes, want at most 200", got)
@@ -177,7 +195,12 @@ func TestCreateTopicWaitsForLeaders(t *testing.T) {
 		}
 		// This request is never sent. The test uses it to build a topic that has no replicas, and whose
 		// partitions therefore never get leaders.
-		req := &multiraftv1.CreateTopicRequest{Name: "alone", Partitions: 2, Replicas: 3, RequestId: []byte("0123456789abcdef")}
+		req := &multiraftv1.CreateTopicRequest{
+			Name:       "alone",
+			Partitions: 2,
+			Replicas:   3,
+			RequestId:  []byte("0123456789abcdef"),
+		}
 		var leader *testNode
 		testkit.Eventually(t, "the metadata leader is known", func() bool {
 			for _, n := range c.nodes {
@@ -222,7 +245,9 @@ func TestEveryCounterHasANameAndHelp(t *testing.T) {
 	c.Each(func(name, label, value, help string, v uint64) {
 		key := name + label + value
 		if seen[key] || help == "" || !strings.HasSuffix(name, "_total") {
-			t.Errorf("Each() reported counter %s{%s=%s} with help %q, want a unique series, a _total suffix and help text", name, label, value, help)
+			t.Errorf(
+				"Each() reported counter %s{%s=%s} with help %q, want a unique series, "+
+					"a _total suffix and help text", name, label, value, help)
 		}
 		seen[key] = true
 		if name == "router_forwarded_total" {
@@ -230,7 +255,8 @@ func TestEveryCounterHasANameAndHelp(t *testing.T) {
 		}
 	})
 	if forwarded != 3 || len(seen) < 10 {
-		t.Errorf("Each() reported %d counters and router_forwarded_total %d, want at least 10 counters and the value 3", len(seen), forwarded)
+		t.Errorf("Each() reported %d counters and router_forwarded_total %d, want at least 10 counters and the value 3",
+			len(seen), forwarded)
 	}
 }
 
@@ -270,16 +296,21 @@ func TestLimitDocsMatchConstants(t *testing.T) {
 	must(t, err)
 	mib := func(n int) string { return fmt.Sprintf("%d MiB", n>>20) }
 	if extraAdminConnsMax != 64 || extraNodeConnsMax != 64 {
-		t.Errorf("extraAdminConnsMax = %d and extraNodeConnsMax = %d, want 64 each as in docs/limits.md", extraAdminConnsMax, extraNodeConnsMax)
+		t.Errorf("extraAdminConnsMax = %d and extraNodeConnsMax = %d, want 64 each as in docs/limits.md",
+			extraAdminConnsMax, extraNodeConnsMax)
 	}
 	for what, want := range map[string]string{
-		"Connections":                        "`--client-connections-max`",
-		"New connections per host":           fmt.Sprintf("%d per second, burst up to the connection limit", newConnsPerSecondMax),
-		"Canceled calls per host":            fmt.Sprintf("%d per second, burst of %d", streamResetsPerSecond, streamResetsMax),
-		"Protocol violations per host":       fmt.Sprintf("%d per second, burst of %d", protocolViolationsPerSecond, protocolViolationsMax),
-		"TLS and HTTP/2 handshake time":      formatSeconds(handshakeTimeout),
-		"Concurrent calls per connection":    fmt.Sprint(streamsPerConnMax),
-		"Concurrent calls per node":          fmt.Sprintf("%d, then %d per connection", streamsPerNodeMax, guaranteedStreamsPerConn),
+		"Connections": "`--client-connections-max`",
+		"New connections per host": fmt.Sprintf("%d per second, burst up to the connection limit",
+			newConnsPerSecondMax),
+		"Canceled calls per host": fmt.Sprintf("%d per second, burst of %d",
+			streamResetsPerSecond, streamResetsMax),
+		"Protocol violations per host": fmt.Sprintf("%d per second, burst of %d",
+			protocolViolationsPerSecond, protocolViolationsMax),
+		"TLS and HTTP/2 handshake time":   formatSeconds(handshakeTimeout),
+		"Concurrent calls per connection": fmt.Sprint(streamsPerConnMax),
+		"Concurrent calls per node": fmt.Sprintf("%d, then %d per connection",
+			streamsPerNodeMax, guaranteedStreamsPerConn),
 		"Header size per call":               fmt.Sprintf("%d KiB", headerBytesMax>>10),
 		"Message size":                       mib(requestBytesMax),
 		"Minimum ping interval":              formatSeconds(pingIntervalMin),
@@ -287,12 +318,14 @@ func TestLimitDocsMatchConstants(t *testing.T) {
 		"Unread data per stream":             fmt.Sprintf("%d KiB or one message", streamWindowBytes>>10),
 		"Time that a write can stay blocked": formatSeconds(writeTimeout),
 
-		"Partially received messages, across all connections":        mib(partialRequestBytesMax),
-		"Decompressed size of all compressed messages in flight":     mib(decompressedBytesMax) + ", half of that per host",
-		"Concurrent `Read` and `Describe` calls":                     fmt.Sprint(flow.DefaultConcurrentReadsMax),
-		"Response buffer (responses that clients have not read yet)": mib(flow.ResponseBufferBytesMax) + ", " + mib(hostBufferBytesMax) + " per host",
-		"Calls waiting for response buffer space":                    fmt.Sprint(flow.BufferWaitersMax),
-		"Unacknowledged items per `Append` stream":                   fmt.Sprint(pendingItemsPerStreamMax),
+		"Partially received messages, across all connections": mib(partialRequestBytesMax),
+		"Decompressed size of all compressed messages in flight": mib(decompressedBytesMax) +
+			", half of that per host",
+		"Concurrent `Read` and `Describe` calls": fmt.Sprint(flow.DefaultConcurrentReadsMax),
+		"Response buffer (responses that clients have not read yet)": mib(flow.ResponseBufferBytesMax) + ", " +
+			mib(hostBufferBytesMax) + " per host",
+		"Calls waiting for response buffer space":  fmt.Sprint(flow.BufferWaitersMax),
+		"Unacknowledged items per `Append` stream": fmt.Sprint(pendingItemsPerStreamMax),
 	} {
 		if !strings.Contains(string(page), "\n| "+what+" | "+want+" | ") {
 			t.Errorf("docs/limits.md does not list %q for %q", want, what)
@@ -306,7 +339,8 @@ func TestThePageOnGRPCListsMessageSizes(t *testing.T) {
 	page, err := os.ReadFile("../../docs/grpc.md")
 	must(t, err)
 	for _, want := range []string{
-		fmt.Sprintf("A request can be up to %d MiB and a response up to %d MiB", requestBytesMax>>20, messageBytesMax>>20),
+		fmt.Sprintf("A request can be up to %d MiB and a response up to %d MiB",
+			requestBytesMax>>20, messageBytesMax>>20),
 		fmt.Sprintf("A node sends %d MiB of batches at a time", broker.ReadBytesDefault>>20),
 		fmt.Sprintf("MaxCallRecvMsgSize(%d << 20)", messageBytesMax>>20),
 		// This text is in the Python example of docs/grpc.md.

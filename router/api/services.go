@@ -110,7 +110,9 @@ type serviceDeps struct {
 }
 
 // callBroker runs a broker operation for a unary call and converts its error to a gRPC status.
-func callBroker[Req, Resp any](ctx context.Context, req Req, op func(context.Context, Req) (Resp, error)) (Resp, error) {
+func callBroker[Req, Resp any](
+	ctx context.Context, req Req, op func(context.Context, Req) (Resp, error),
+) (Resp, error) {
 	resp, err := op(withRequestOrigin(ctx), req)
 	return resp, toGRPCStatusError(err)
 }
@@ -142,19 +144,39 @@ func NewServices(cfg ServicesConfig) *Services {
 	}
 	s := &serviceDeps{cfg: &cfg, forwarder: &forwarder{cfg: &cfg, conns: newConnPool(&cfg)}}
 	s.broker = broker.New(broker.Config{
-		Backend: cfg.Core, RemoteCaller: s.forwarder, Counters: cfg.Counters, AccessGate: cfg.Gate, Quotas: cfg.Quotas, DiskSpace: cfg.Space, ReplicasFailed: cfg.Failed,
-		Tracer: cfg.Tracing.Tracer, TraceFromRecordHeaders: cfg.Tracing.Headers,
-		ClusterID: cfg.Cluster, DisasterRecoveryNumber: cfg.Recovery, NodeStartNumber: cfg.Start, AcceptsPlaintext: cfg.TakesPlaintext, HasNodeCert: cfg.Proven,
-		KafkaAddrs: cfg.KafkaAddrs, KafkaListenerOpen: cfg.KafkaOpen,
-		RecordBytesMax: cfg.RecordBytesMax, BatchBytesMax: cfg.BatchBytesMax,
-		NodeInFlightBytesMax: cfg.AdmittedBytesMax, PartitionInFlightBytesMax: cfg.PartitionBytesMax, ResponseBufferBytesMax: cfg.OutflowBytesMax,
-		ElectionTimeout: cfg.ElectionTimeout, LagMeasurementInterval: cfg.LagInterval,
+		Backend:                   cfg.Core,
+		RemoteCaller:              s.forwarder,
+		Counters:                  cfg.Counters,
+		AccessGate:                cfg.Gate,
+		Quotas:                    cfg.Quotas,
+		DiskSpace:                 cfg.Space,
+		ReplicasFailed:            cfg.Failed,
+		Tracer:                    cfg.Tracing.Tracer,
+		TraceFromRecordHeaders:    cfg.Tracing.Headers,
+		ClusterID:                 cfg.Cluster,
+		DisasterRecoveryNumber:    cfg.Recovery,
+		NodeStartNumber:           cfg.Start,
+		AcceptsPlaintext:          cfg.TakesPlaintext,
+		HasNodeCert:               cfg.Proven,
+		KafkaAddrs:                cfg.KafkaAddrs,
+		KafkaListenerOpen:         cfg.KafkaOpen,
+		RecordBytesMax:            cfg.RecordBytesMax,
+		BatchBytesMax:             cfg.BatchBytesMax,
+		NodeInFlightBytesMax:      cfg.AdmittedBytesMax,
+		PartitionInFlightBytesMax: cfg.PartitionBytesMax,
+		ResponseBufferBytesMax:    cfg.OutflowBytesMax,
+		ElectionTimeout:           cfg.ElectionTimeout,
+		LagMeasurementInterval:    cfg.LagInterval,
 	})
 	return &Services{
 		transactionService: transactionService{s},
 
 		transactionAdminService: transactionAdminService{s},
-		serviceDeps:             s, logService: logService{serviceDeps: s}, adminService: adminService{s}, consumerService: consumerService{s}, accessService: accessService{s},
+		serviceDeps:             s,
+		logService:              logService{serviceDeps: s},
+		adminService:            adminService{s},
+		consumerService:         consumerService{s},
+		accessService:           accessService{s},
 	}
 }
 

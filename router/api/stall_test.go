@@ -52,7 +52,9 @@ func TestStalledDiskTransfersLeadership(t *testing.T) {
 		defer resume()
 		stuck := make(chan error, 1)
 		go func() { // this append either commits on the other two nodes or ends with OUTCOME_UNKNOWN
-			_, err := leader.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(1, topic, 0, encodeBatch(t, recordbatch.None, "meanwhile"))})
+			_, err := leader.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{
+				Item: newAppendItem(1, topic, 0, encodeBatch(t, recordbatch.None, "meanwhile")),
+			})
 			stuck <- err
 		}()
 		testkit.Eventually(t, "another node leads", func() bool {
@@ -82,7 +84,9 @@ func TestStalledDiskTransfersLeadership(t *testing.T) {
 			return !a.Stalled && a.Applied == b.Applied && a.Hash == b.Hash
 		})
 		if n := leader.actorCounters.StallHandovers.Load(); n == 0 {
-			t.Errorf("StallHandovers after the leader's disk stalled = 0, want at least 1; old leader: %+v; other replica: %+v", firstPartitionReplica(leader).Board.Load(), firstPartitionReplica(other).Board.Load())
+			t.Errorf("StallHandovers after the leader's disk stalled = 0, want at least 1; old leader: %+v; "+
+				"other replica: %+v",
+				firstPartitionReplica(leader).Board.Load(), firstPartitionReplica(other).Board.Load())
 		}
 	})
 }

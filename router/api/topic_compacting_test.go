@@ -18,8 +18,14 @@ func TestCreateCompactedTopicNeedsUpgrade(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		n := newSingleNode(t)
 		n.raiseVersionAndWait(raftcore.Version7)
-		_, err := n.adminClient.CreateTopic(testkit.Context(t), &multiraftv1.CreateTopicRequest{Name: "t", Partitions: 1, Replicas: 1, RequestId: make([]byte, 16),
-			Settings: []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("compact")}}, Compacting: new(true)})
+		_, err := n.adminClient.CreateTopic(testkit.Context(t), &multiraftv1.CreateTopicRequest{
+			Name:       "t",
+			Partitions: 1,
+			Replicas:   1,
+			RequestId:  make([]byte, 16),
+			Settings:   []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("compact")}},
+			Compacting: new(true),
+		})
 		wantReason(t, err, reason.UpgradeIncomplete)
 	})
 }

@@ -39,7 +39,9 @@ func TestRetentionAppliesToAllReplicas(t *testing.T) {
 		retryWhileRetriable(t, func() error {
 			resp, err := n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{
 				Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}, RetentionBytes: proto.Int64(5 * size)})
-			if err == nil && (resp.GetTopicId() != topic || resp.GetRetention().GetRetentionBytes() != 5*size || resp.GetRetention().GetRetentionMs() != 0) {
+			if err == nil &&
+				(resp.GetTopicId() != topic || resp.GetRetention().GetRetentionBytes() != 5*size ||
+					resp.GetRetention().GetRetentionMs() != 0) {
 				t.Errorf("AlterTopic() = %v, want topic %d with a retention of %d bytes and 0 ms", resp, topic, 5*size)
 			}
 			return err
@@ -78,7 +80,8 @@ func TestCreateTopicWithRetention(t *testing.T) {
 		retention    *multiraftv1.Retention
 		wantLogStart raftcore.Offset
 	}{
-		{"size limit keeps the last batch", &multiraftv1.Retention{RetentionMs: time.Hour.Milliseconds(), RetentionBytes: 50}, 1},
+		{"size limit keeps the last batch",
+			&multiraftv1.Retention{RetentionMs: time.Hour.Milliseconds(), RetentionBytes: 50}, 1},
 		{"age limit deletes the last batch too", &multiraftv1.Retention{RetentionMs: 1000, RetentionBytes: 50}, 2},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -86,18 +89,27 @@ func TestCreateTopicWithRetention(t *testing.T) {
 			testkit.WithFakeClock(t, func(t *testing.T) {
 				n := newSingleNode(t)
 				ctx := testkit.Context(t)
-				_, err := n.adminClient.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: "t", Partitions: 1, Replicas: 1, RequestId: []byte("sixteen bytes id"), Retention: tc.retention})
+				_, err := n.adminClient.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{
+					Name:       "t",
+					Partitions: 1,
+					Replicas:   1,
+					RequestId:  []byte("sixteen bytes id"),
+					Retention:  tc.retention,
+				})
 				must(t, err)
 				list, err := n.adminClient.ListTopics(ctx, &multiraftv1.ListTopicsRequest{})
 				must(t, err)
 				got := list.GetTopics()[0].GetRetention()
-				if got.GetRetentionMs() != tc.retention.GetRetentionMs() || got.GetRetentionBytes() != tc.retention.GetRetentionBytes() {
+				if got.GetRetentionMs() != tc.retention.GetRetentionMs() ||
+					got.GetRetentionBytes() != tc.retention.GetRetentionBytes() {
 					t.Fatalf("retention = %v, want %v", got, tc.retention)
 				}
 				topic := list.GetTopics()[0].GetTopicId()
 				n.appendValues(ctx, topic, 0, "v")
 				n.appendValues(ctx, topic, 0, "v")
-				testkit.Eventually(t, "retention has deleted the records", func() bool { return firstPartitionReplica(n).Board.Load().LogStart == tc.wantLogStart })
+				testkit.Eventually(t, "retention has deleted the records", func() bool {
+					return firstPartitionReplica(n).Board.Load().LogStart == tc.wantLogStart
+				})
 			})
 		})
 	}
@@ -126,7 +138,10 @@ func TestAlterTopicWaitsForLeaders(t *testing.T) {
 			})
 		}
 		alter := func(n *testNode) error {
-			_, err := n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_TopicId{TopicId: topic}, RetentionMs: proto.Int64(1 << 40)})
+			_, err := n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{
+				Topic:       &multiraftv1.AlterTopicRequest_TopicId{TopicId: topic},
+				RetentionMs: proto.Int64(1 << 40),
+			})
 			return err
 		}
 		retryWhileRetriable(t, func() error { return alter(n) })
@@ -138,11 +153,14 @@ func TestAlterTopicWaitsForLeaders(t *testing.T) {
 
 		meta := n.core.Table().Meta
 		placed, _ := meta.Topic(topic)
-		lost := slices.IndexFunc(placed.GetPartitions(), func(p *metav1.Partition) bool { return p.GetReplicas()[0].GetNodeId() == 3 })
+		lost := slices.IndexFunc(placed.GetPartitions(), func(p *metav1.Partition) bool {
+			return p.GetReplicas()[0].GetNodeId() == 3
+		})
 		c.killNode(3)
 		testkit.Eventually(t, "the other nodes report the leaderless partition", func() bool {
 			err := alter(n)
-			return err != nil && rpcErrorFromStatus(err).reason == reason.OutcomeUnknown && strings.Contains(err.Error(), fmt.Sprintf("partitions [%d]", lost))
+			return err != nil && rpcErrorFromStatus(err).reason == reason.OutcomeUnknown &&
+				strings.Contains(err.Error(), fmt.Sprintf("partitions [%d]", lost))
 		})
 		testkit.Eventually(t, "the change is made all the same", func() bool {
 			now, _ := n.core.Table().Meta.Topic(topic)
@@ -160,25 +178,37 @@ func TestDeleteTopicFreesItsName(t *testing.T) {
 		old := n.createTopic(ctx, "t", 1, 1)
 		n.appendValues(ctx, old, 0, "v")
 		for again := range 2 { // repeating the request succeeds
-			resp, err := n.adminClient.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: old}})
+			resp, err := n.adminClient.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{
+				Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: old},
+			})
 			must(t, err)
 			if resp.GetTopicId() != old || resp.GetWasDeleted() != (again == 1) {
-				t.Fatalf("DeleteTopic() call %d = %v, want topic %d and was_deleted = %v", again+1, resp, old, again == 1)
+				t.Fatalf("DeleteTopic() call %d = %v, want topic %d and was_deleted = %v",
+					again+1, resp, old, again == 1)
 			}
 		}
-		_, err := n.adminClient.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "t"}})
+		_, err := n.adminClient.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{
+			Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "t"},
+		})
 		wantReason(t, err, reason.UnknownTopic)
 		testkit.Eventually(t, "this node knows", func() bool {
 			_, ok := n.core.Table().Meta.Topic(old)
 			return !ok
 		})
 		id := make([]byte, 16)
-		resp, err := n.adminClient.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: "t", Partitions: 1, Replicas: 1, RequestId: id})
+		resp, err := n.adminClient.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{
+			Name:       "t",
+			Partitions: 1,
+			Replicas:   1,
+			RequestId:  id,
+		})
 		must(t, err)
 		if resp.GetTopicId() == old {
 			t.Fatalf("CreateTopic() with a deleted topic's name reused ID %d, want a new ID", old)
 		}
-		_, err = n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(1, old, 0, encodeBatch(t, recordbatch.None, "v"))})
+		_, err = n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{
+			Item: newAppendItem(1, old, 0, encodeBatch(t, recordbatch.None, "v")),
+		})
 		wantReason(t, err, reason.UnknownTopic)
 		n.appendValues(ctx, resp.GetTopicId(), 0, "w")
 		rpc, err := n.logClient.Read(ctx, readRequestFromStart(resp.GetTopicId(), 0))
@@ -199,14 +229,19 @@ func TestDiskFullRejectsAppendsButServesReads(t *testing.T) {
 		n.appendValues(ctx, topic, 0, "v")
 		for _, level := range []actors.SpaceLevel{actors.DiskSpaceLow, actors.DiskSpaceCritical} {
 			n.diskSpace.Set(level)
-			_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(1, topic, 0, encodeBatch(t, recordbatch.None, "w"))})
+			_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{
+				Item: newAppendItem(1, topic, 0, encodeBatch(t, recordbatch.None, "w")),
+			})
 			wantReason(t, err, reason.DiskFull)
 			rpc, err := n.logClient.Read(ctx, readRequestFromStart(topic, 0))
 			must(t, err)
 			if got, _, _ := readAllRecords(t, rpc); !slices.Equal(got, []string{"0:v"}) {
 				t.Fatalf("Read() at disk space level %v = %q, want only \"0:v\"", level, got)
 			}
-			_, err = n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_TopicId{TopicId: topic}, RetentionMs: proto.Int64(1 << 40)})
+			_, err = n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{
+				Topic:       &multiraftv1.AlterTopicRequest_TopicId{TopicId: topic},
+				RetentionMs: proto.Int64(1 << 40),
+			})
 			must(t, err)
 		}
 		n.diskSpace.Set(actors.DiskSpaceEnough)
@@ -233,16 +268,25 @@ func TestDiskFullOnMajorityRejectsAppends(t *testing.T) {
 			}
 		}
 		full(1)
-		testkit.Eventually(t, "the leader learns of one full disk", func() bool { return len(leader.core.Table().Full) == 1 })
+		testkit.Eventually(t, "the leader learns of one full disk", func() bool {
+			return len(leader.core.Table().Full) == 1
+		})
 		health, err := leader.adminClient.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 		must(t, err)
-		if health.GetHealthy() || len(health.GetReasons()) != 1 || !strings.Contains(health.GetReasons()[0].GetWhat(), "is nearly full") {
-			t.Fatalf("ClusterHealth() with one full disk = %v, want unhealthy with one reason containing \"is nearly full\"", health)
+		if health.GetHealthy() || len(health.GetReasons()) != 1 ||
+			!strings.Contains(health.GetReasons()[0].GetWhat(), "is nearly full") {
+			t.Fatalf(
+				"ClusterHealth() with one full disk = %v, want unhealthy with one reason containing "+
+					"\"is nearly full\"", health)
 		}
 		leader.appendValues(ctx, topic, 0, "v")
 		full(2)
-		testkit.Eventually(t, "the leader learns of two full disks", func() bool { return len(leader.core.Table().Full) == 2 })
-		_, err = leader.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(1, topic, 0, encodeBatch(t, recordbatch.None, "w"))})
+		testkit.Eventually(t, "the leader learns of two full disks", func() bool {
+			return len(leader.core.Table().Full) == 2
+		})
+		_, err = leader.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{
+			Item: newAppendItem(1, topic, 0, encodeBatch(t, recordbatch.None, "w")),
+		})
 		wantReason(t, err, reason.DiskFull)
 		full(0)
 		testkit.Eventually(t, "the leader forgets", func() bool { return len(leader.core.Table().Full) == 0 })
@@ -264,9 +308,13 @@ func TestFullDiskTransfersLeadership(t *testing.T) {
 				n.diskSpace.Set(actors.DiskSpaceLow)
 			}
 		}
-		testkit.Eventually(t, "the leader learns of the other full disk", func() bool { return len(first.core.Table().Full) == 1 })
+		testkit.Eventually(t, "the leader learns of the other full disk", func() bool {
+			return len(first.core.Table().Full) == 1
+		})
 		appended := func() bool {
-			_, err := first.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(1, topic, 0, encodeBatch(t, recordbatch.None, "w"))})
+			_, err := first.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{
+				Item: newAppendItem(1, topic, 0, encodeBatch(t, recordbatch.None, "w")),
+			})
 			return err == nil
 		}
 		first.diskSpace.Set(actors.DiskSpaceLow)
@@ -293,10 +341,18 @@ func (r *rpcErrorFixture) addTopicChangeCases() {
 		}
 	}
 	named := &multiraftv1.AlterTopicRequest_Name{Name: "t"}
-	r.addReplicaErrorCases("AdminService.AlterTopic", alter(&multiraftv1.AlterTopicRequest{Topic: named, RetentionMs: proto.Int64(5)}))
+	r.addReplicaErrorCases("AdminService.AlterTopic", alter(&multiraftv1.AlterTopicRequest{
+		Topic:       named,
+		RetentionMs: proto.Int64(5),
+	}))
 	r.addCase("AdminService.AlterTopic", reason.InvalidArgument, alter(&multiraftv1.AlterTopicRequest{Topic: named}))
-	r.addCase("AdminService.AlterTopic", reason.InvalidArgument, alter(&multiraftv1.AlterTopicRequest{RetentionMs: proto.Int64(5)}))
-	r.addCase("AdminService.AlterTopic", reason.InvalidArgument, alter(&multiraftv1.AlterTopicRequest{Topic: named, RetentionBytes: proto.Int64(-1)}))
+	r.addCase("AdminService.AlterTopic", reason.InvalidArgument, alter(&multiraftv1.AlterTopicRequest{
+		RetentionMs: proto.Int64(5),
+	}))
+	r.addCase("AdminService.AlterTopic", reason.InvalidArgument, alter(&multiraftv1.AlterTopicRequest{
+		Topic:          named,
+		RetentionBytes: proto.Int64(-1),
+	}))
 	r.addCase("AdminService.AlterTopic", reason.UnknownTopic, alter(&multiraftv1.AlterTopicRequest{
 		Topic: &multiraftv1.AlterTopicRequest_TopicId{TopicId: 99}, RetentionMs: proto.Int64(5)}))
 	r.addCase("AdminService.AlterTopic", reason.UnknownTopic, alter(&multiraftv1.AlterTopicRequest{
@@ -307,10 +363,16 @@ func (r *rpcErrorFixture) addTopicChangeCases() {
 			return err
 		}
 	}
-	r.addReplicaErrorCases("AdminService.DeleteTopic", remove(&multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "t"}}))
+	r.addReplicaErrorCases("AdminService.DeleteTopic", remove(&multiraftv1.DeleteTopicRequest{
+		Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "t"},
+	}))
 	r.addCase("AdminService.DeleteTopic", reason.InvalidArgument, remove(&multiraftv1.DeleteTopicRequest{}))
-	r.addCase("AdminService.DeleteTopic", reason.UnknownTopic, remove(&multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "nobody"}}))
-	r.addCase("AdminService.DeleteTopic", reason.UnknownTopic, remove(&multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: 99}}))
+	r.addCase("AdminService.DeleteTopic", reason.UnknownTopic, remove(&multiraftv1.DeleteTopicRequest{
+		Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "nobody"},
+	}))
+	r.addCase("AdminService.DeleteTopic", reason.UnknownTopic, remove(&multiraftv1.DeleteTopicRequest{
+		Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: 99},
+	}))
 	r.addUndeleteCasesBeforeUpgrade()
 	r.addPreUpgradeAutoCreateCases()
 	r.addRebalancingCasesBeforeUpgrade()

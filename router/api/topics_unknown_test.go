@@ -21,13 +21,17 @@ func TestStaleMetadataGivesRetriableError(t *testing.T) {
 		first := c.startNode(1, c.metadataMembers(3), nil)
 		ask := map[string]func() error{
 			"append": func() error {
-				_, err := first.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(1, 7, 0, encodeBatch(t, recordbatch.None, "v"))})
+				_, err := first.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{
+					Item: newAppendItem(1, 7, 0, encodeBatch(t, recordbatch.None, "v")),
+				})
 				return err
 			},
 			"append on a stream": func() error {
 				rpc, err := first.logClient.Append(ctx)
 				must(t, err)
-				must(t, rpc.Send(&multiraftv1.AppendRequest{Items: []*multiraftv1.AppendItem{newAppendItem(1, 7, 0, encodeBatch(t, recordbatch.None, "v"))}}))
+				must(t, rpc.Send(&multiraftv1.AppendRequest{
+					Items: []*multiraftv1.AppendItem{newAppendItem(1, 7, 0, encodeBatch(t, recordbatch.None, "v"))},
+				}))
 				must(t, rpc.CloseSend())
 				got := readAllAppendResults(t, rpc)
 				if len(got) != 1 || got[0].GetError() == nil {
@@ -40,13 +44,18 @@ func TestStaleMetadataGivesRetriableError(t *testing.T) {
 				return nil
 			},
 			"read": func() error {
-				rpc, err := first.logClient.Read(ctx, &multiraftv1.ReadRequest{TopicId: 7, From: &multiraftv1.ReadRequest_Offset{}})
+				rpc, err := first.logClient.Read(ctx, &multiraftv1.ReadRequest{
+					TopicId: 7,
+					From:    &multiraftv1.ReadRequest_Offset{},
+				})
 				must(t, err)
 				_, err = rpc.Recv()
 				return err
 			},
 			"describe": func() error {
-				_, err := first.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "t"}})
+				_, err := first.logClient.Describe(ctx, &multiraftv1.DescribeRequest{
+					Topic: &multiraftv1.DescribeRequest_Name{Name: "t"},
+				})
 				return err
 			},
 			"transfer": func() error {

@@ -38,7 +38,8 @@ func (s *logService) traceAppend(it *multiraftv1.AppendItem, method string) *tra
 	if span == nil {
 		return nil
 	}
-	return s.broker.Appender.SetSpanAttrs(span, it).Set(trace.Text(trace.AttrRPCSystem, "grpc"), trace.Text(trace.AttrRPCService, multiraftv1.LogService_ServiceDesc.ServiceName),
+	return s.broker.Appender.SetSpanAttrs(span, it).Set(trace.Text(trace.AttrRPCSystem, "grpc"),
+		trace.Text(trace.AttrRPCService, multiraftv1.LogService_ServiceDesc.ServiceName),
 		trace.Text(trace.AttrRPCMethod, method))
 }
 
@@ -79,7 +80,9 @@ func TraceCalls(tracer actors.Tracer) grpc.UnaryServerInterceptor {
 	}
 }
 
-func traceCall(ctx context.Context, span *trace.Span, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+func traceCall(
+	ctx context.Context, span *trace.Span, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
+) (any, error) {
 	setRPCSpanAttrs(span, info.FullMethod)
 	resp, err := handler(broker.WithSpan(ctx, span), req)
 	endCallSpan(span, err)
@@ -88,7 +91,8 @@ func traceCall(ctx context.Context, span *trace.Span, req any, info *grpc.UnaryS
 
 func setRPCSpanAttrs(span *trace.Span, fullMethod string) {
 	service, method := splitMethod(fullMethod)
-	span.As(trace.Server).Set(trace.Text(trace.AttrRPCSystem, "grpc"), trace.Text(trace.AttrRPCService, service), trace.Text(trace.AttrRPCMethod, method))
+	span.As(trace.Server).Set(trace.Text(trace.AttrRPCSystem, "grpc"), trace.Text(trace.AttrRPCService, service),
+		trace.Text(trace.AttrRPCMethod, method))
 }
 
 func endCallSpan(span *trace.Span, err error) {
@@ -135,10 +139,14 @@ func splitMethod(fullMethod string) (service, method string) {
 }
 
 // GetTrace returns the spans of a trace that this node has stored.
-func (s *adminService) GetTrace(_ context.Context, req *multiraftv1.GetTraceRequest) (*multiraftv1.GetTraceResponse, error) {
+func (s *adminService) GetTrace(
+	_ context.Context, req *multiraftv1.GetTraceRequest,
+) (*multiraftv1.GetTraceResponse, error) {
 	id, ok := trace.ParseID(req.GetTraceId())
 	if !ok {
-		return nil, rpcErrorFromBroker(reason.InvalidField("trace_id", "%q is not a valid trace ID, which must be 32 lowercase hexadecimal digits and not all zeros", req.GetTraceId()))
+		return nil, rpcErrorFromBroker(reason.InvalidField("trace_id",
+			"%q is not a valid trace ID, which must be 32 lowercase hexadecimal digits and not all zeros",
+			req.GetTraceId()))
 	}
 	resp := &multiraftv1.GetTraceResponse{NodeId: uint64(s.cfg.Core.Node())}
 	if s.cfg.Tracing.Traces == nil {
@@ -152,7 +160,11 @@ func (s *adminService) GetTrace(_ context.Context, req *multiraftv1.GetTraceRequ
 
 func spanToProto(s *trace.Span) *multiraftv1.TraceSpan {
 	w := &multiraftv1.TraceSpan{
-		SpanId: s.Context.SpanID[:], Name: s.Name, StartUnixNano: s.Began.UnixNano(), EndUnixNano: s.Over.UnixNano(), Failure: s.Failure,
+		SpanId:        s.Context.SpanID[:],
+		Name:          s.Name,
+		StartUnixNano: s.Began.UnixNano(),
+		EndUnixNano:   s.Over.UnixNano(),
+		Failure:       s.Failure,
 	}
 	if s.Parent != [8]byte{} {
 		w.ParentSpanId = s.Parent[:]
@@ -186,7 +198,8 @@ func (pi *pendingAppendItem) traceResult(receipt *multiraftv1.Receipt, err error
 	if err == nil {
 		pi.Span.Set(broker.ReceiptAttrs(receipt)...)
 	}
-	pi.stream.service.cfg.Logger.Debug("append completed", "topic", pi.queue.key.topicID, "partition", pi.queue.key.partition, "offset", receipt.GetFirstOffset(),
+	pi.stream.service.cfg.Logger.Debug("append completed",
+		"topic", pi.queue.key.topicID, "partition", pi.queue.key.partition, "offset", receipt.GetFirstOffset(),
 		"term", receipt.GetTerm(), "index", receipt.GetIndex(), "err", err, "trace_id", pi.Span.At().ID())
 	pi.Span.Fail(err)
 	pi.forwardSpan.Fail(err)
@@ -197,7 +210,8 @@ func (pi *pendingAppendItem) traceResult(receipt *multiraftv1.Receipt, err error
 // traceForward starts the span for forwarding an append to node n. The spans that node n records
 // for the append become its children.
 func (pi *pendingAppendItem) traceForward(n raftcore.NodeID, it *multiraftv1.AppendItem) {
-	pi.forwardSpan = pi.stream.service.cfg.Tracing.Tracer.Start(trace.SpanForward, pi.Span.At()).As(trace.Client).Set(trace.Number(trace.AttrTo, uint64(n)))
+	pi.forwardSpan = pi.stream.service.cfg.Tracing.Tracer.Start(trace.SpanForward, pi.Span.At()).As(trace.Client).
+		Set(trace.Number(trace.AttrTo, uint64(n)))
 	it.Traceparent = pi.forwardSpan.At().Traceparent()
 }
 
@@ -226,7 +240,9 @@ func (s *adminService) Spans(ctx context.Context, id string) (found []*multiraft
 	return found
 }
 
-func (s *adminService) getTraceFromNode(ctx context.Context, n raftcore.NodeID, req *multiraftv1.GetTraceRequest) (*multiraftv1.GetTraceResponse, error) {
+func (s *adminService) getTraceFromNode(
+	ctx context.Context, n raftcore.NodeID, req *multiraftv1.GetTraceRequest,
+) (*multiraftv1.GetTraceResponse, error) {
 	if n == s.cfg.Core.Node() {
 		return s.GetTrace(ctx, req)
 	}

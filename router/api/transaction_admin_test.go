@@ -20,7 +20,9 @@ func (r *rpcErrorFixture) transactionAdminCalls(id string) map[string]func() err
 	c := multiraftv1.NewTransactionAdminServiceClient(r.clientConn)
 	end := func(_ any, err error) error { return err }
 	return map[string]func() error{
-		listTransactionsRPC: func() error { return end(c.ListTransactions(r.ctx, &multiraftv1.ListTransactionsRequest{Prefix: id})) },
+		listTransactionsRPC: func() error {
+			return end(c.ListTransactions(r.ctx, &multiraftv1.ListTransactionsRequest{Prefix: id}))
+		},
 		describeTransactionRPC: func() error {
 			return end(c.DescribeTransaction(r.ctx, &multiraftv1.DescribeTransactionRequest{TransactionalId: id}))
 		},
@@ -45,7 +47,8 @@ func (r *rpcErrorFixture) addTransactionAdminCases() {
 	})
 	for rpc, call := range r.transactionAdminCalls("none") {
 		r.addReplicaErrorCases(rpc, call)
-		r.addCase(rpc, reason.InvalidArgument, r.transactionAdminCalls(string(make([]byte, transaction.IDBytesMax+1)))[rpc])
+		r.addCase(rpc, reason.InvalidArgument,
+			r.transactionAdminCalls(string(make([]byte, transaction.IDBytesMax+1)))[rpc])
 		if rpc != listTransactionsRPC {
 			r.addCase(rpc, reason.UnknownTransactionalID, call)
 		}
@@ -58,7 +61,11 @@ func (r *rpcErrorFixture) addTransactionAdminCases() {
 }
 
 func (n *testNode) initTransactionalID(id string) transaction.Producer {
-	p, err := n.services.broker.LocalTransactions.Init(n.t.Context(), transaction.InitRequest{ID: id, TimeoutMillis: transaction.TimeoutMillisMax, Producer: transaction.NoProducer})
+	p, err := n.services.broker.LocalTransactions.Init(n.t.Context(), transaction.InitRequest{
+		ID:            id,
+		TimeoutMillis: transaction.TimeoutMillisMax,
+		Producer:      transaction.NoProducer,
+	})
 	must(n.t, err)
 	return p
 }
@@ -66,7 +73,8 @@ func (n *testNode) initTransactionalID(id string) transaction.Producer {
 func (n *testNode) enableTransactionalIDACLs() {
 	n.core.Raise(raftcore.FeatureTransactions.Version())
 	testkit.Eventually(n.t, "the version has risen", func() bool {
-		return n.core.Version().Has(raftcore.FeatureTransactions) && n.core.Table().Meta.Version().Has(raftcore.FeatureTransactions)
+		return n.core.Version().Has(raftcore.FeatureTransactions) &&
+			n.core.Table().Meta.Version().Has(raftcore.FeatureTransactions)
 	})
 }
 
@@ -82,21 +90,31 @@ func TestTransactionalIDACLs(t *testing.T) {
 		wantReason(t, err, reason.UpgradeIncomplete)
 		g.enableTransactionalIDACLs()
 		g.changeACLs(rules, nil)
-		_, err = g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{parseACL("read transactional-id:own", false)}})
+		_, err = g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{
+			Add: []*multiraftv1.AccessRule{parseACL("read transactional-id:own", false)},
+		})
 		wantReason(t, err, reason.InvalidArgument)
 
 		g.initTransactionalID("other")
 		topic, _ := g.core.Table().Meta.Topic(g.topicID)
-		must(t, g.services.broker.LocalTransactions.Add(g.ctx, transaction.AddRequest{ID: "own", Producer: g.initTransactionalID("own"),
-			Participants: []raftcore.GroupID{raftcore.GroupID(topic.GetPartitions()[0].GetGroupId())}}))
+		must(t, g.services.broker.LocalTransactions.Add(g.ctx, transaction.AddRequest{
+			ID:           "own",
+			Producer:     g.initTransactionalID("own"),
+			Participants: []raftcore.GroupID{raftcore.GroupID(topic.GetPartitions()[0].GetGroupId())},
+		}))
 		c := multiraftv1.NewTransactionAdminServiceClient(g.clientConn)
-		for user, want := range map[string]struct{ ids, topics int }{"root": {2, 1}, "ada": {1, 0}} { // order does not matter
-			listed, err := c.ListTransactions(g.contextAs(user), &multiraftv1.ListTransactionsRequest{IncludeIdle: true})
+		// order does not matter
+		for user, want := range map[string]struct{ ids, topics int }{"root": {2, 1}, "ada": {1, 0}} {
+			listed, err := c.ListTransactions(g.contextAs(user),
+				&multiraftv1.ListTransactionsRequest{IncludeIdle: true})
 			must(t, err)
-			described, err := c.DescribeTransaction(g.contextAs(user), &multiraftv1.DescribeTransactionRequest{TransactionalId: "own"})
+			described, err := c.DescribeTransaction(g.contextAs(user),
+				&multiraftv1.DescribeTransactionRequest{TransactionalId: "own"})
 			must(t, err)
-			if len(listed.GetTransactions()) != want.ids || listed.GetTransactions()[0].GetTransactionalId() != "own" || len(described.GetTopics()) != want.topics {
-				t.Errorf("user %s: ListTransactions() = %v and DescribeTransaction() = %v, want %d IDs with \"own\" first, and %d topics", user, listed, described, want.ids, want.topics)
+			if len(listed.GetTransactions()) != want.ids || listed.GetTransactions()[0].GetTransactionalId() != "own" ||
+				len(described.GetTopics()) != want.topics {
+				t.Errorf("user %s: ListTransactions() = %v and DescribeTransaction() = %v, "+
+					"want %d IDs with \"own\" first, and %d topics", user, listed, described, want.ids, want.topics)
 			}
 		}
 	})

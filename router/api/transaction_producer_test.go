@@ -38,7 +38,12 @@ func (n *testNode) newProducerRequests(topicID uint64, id string) producerReques
 	return producerRequests{
 		init: &multiraftv1.InitTransactionsRequest{TransactionalId: id, TimeoutMs: 60_000},
 		offsets: &multiraftv1.CommitTransactionOffsetsRequest{TransactionalId: id, Producer: p,
-			Commit: &multiraftv1.CommitOffsetsRequest{Group: "g", MemberId: "m", MemberEpoch: 1, Offsets: []*multiraftv1.OffsetToCommit{offsetToCommit(topicID, 0, 0)}}},
+			Commit: &multiraftv1.CommitOffsetsRequest{
+				Group:       "g",
+				MemberId:    "m",
+				MemberEpoch: 1,
+				Offsets:     []*multiraftv1.OffsetToCommit{offsetToCommit(topicID, 0, 0)},
+			}},
 		end:  &multiraftv1.EndTransactionRequest{TransactionalId: id, Producer: p, Commit: true},
 		item: item,
 	}
@@ -100,7 +105,8 @@ func (r *rpcErrorFixture) addTransactionCases() {
 	for _, rpc := range []string{initTransactionsRPC, commitTxnOffsetsRPC, endTransactionRPC, appendRPC} {
 		r.addProducerCase(rpc, reason.InvalidArgument, func(q producerRequests) {
 			long := strings.Repeat("x", transaction.IDBytesMax+1)
-			q.init.TransactionalId, q.offsets.TransactionalId, q.end.TransactionalId, q.item.TransactionalId = long, long, long, long
+			q.init.TransactionalId, q.offsets.TransactionalId, q.end.TransactionalId, q.item.TransactionalId =
+				long, long, long, long
 		})
 		withError(rpc, reason.ProducerFenced, transaction.ErrFenced)
 		if rpc != initTransactionsRPC {
@@ -119,19 +125,29 @@ func (r *rpcErrorFixture) addTransactionCases() {
 	withError(endTransactionRPC, reason.OutcomeUnknown, errors.New("the leader has changed"))
 	withError(endTransactionRPC, reason.InvalidTransactionState, transaction.ErrInvalidState)
 	r.addProducerCase(endTransactionRPC, reason.InvalidArgument, func(q producerRequests) { q.end.Producer = nil })
-	r.addProducerCase(endTransactionRPC, reason.InvalidArgument, func(q producerRequests) { q.end.Producer.Epoch = 1 << 16 })
+	r.addProducerCase(endTransactionRPC, reason.InvalidArgument, func(q producerRequests) {
+		q.end.Producer.Epoch = 1 << 16
+	})
 
 	withError(commitTxnOffsetsRPC, reason.ConsumerReplaced, coordinator.ErrUnknownMember)
 	withError(commitTxnOffsetsRPC, reason.InvalidBatch, transaction.ErrTooManyParticipants)
-	r.addProducerCase(commitTxnOffsetsRPC, reason.InvalidArgument, func(q producerRequests) { q.offsets.Commit.MemberId = "" })
+	r.addProducerCase(commitTxnOffsetsRPC, reason.InvalidArgument, func(q producerRequests) {
+		q.offsets.Commit.MemberId = ""
+	})
 	r.addProducerCase(commitTxnOffsetsRPC, reason.InvalidArgument, func(q producerRequests) { q.offsets.Commit = nil })
-	r.addProducerCase(commitTxnOffsetsRPC, reason.UnknownTopic, func(q producerRequests) { q.offsets.Commit.Offsets[0].TopicId = 99 })
-	r.addProducerCase(commitTxnOffsetsRPC, reason.UnknownPartition, func(q producerRequests) { q.offsets.Commit.Offsets[0].Partition = 7 })
+	r.addProducerCase(commitTxnOffsetsRPC, reason.UnknownTopic, func(q producerRequests) {
+		q.offsets.Commit.Offsets[0].TopicId = 99
+	})
+	r.addProducerCase(commitTxnOffsetsRPC, reason.UnknownPartition, func(q producerRequests) {
+		q.offsets.Commit.Offsets[0].Partition = 7
+	})
 
 	// An append is rejected if only the batch is marked as transactional, or only the item has a
 	// transactional ID.
 	r.addProducerCase(appendRPC, reason.InvalidBatch, func(q producerRequests) { q.item.TransactionalId = "" })
-	r.addProducerCase(appendRPC, reason.InvalidBatch, func(q producerRequests) { recordbatch.SetTransactional(q.item.GetBatch(), false) })
+	r.addProducerCase(appendRPC, reason.InvalidBatch, func(q producerRequests) {
+		recordbatch.SetTransactional(q.item.GetBatch(), false)
+	})
 	withError(appendRPC, reason.InvalidTransactionState, transaction.ErrInvalidState)
 }
 
@@ -152,9 +168,11 @@ func (g *authFixture) transactionPermissionCases() []permissionCase {
 			// producer.
 			return rpcErrorFromAppendError(result.GetError())
 		}},
-		{"LogService.AppendOnce", []string{id, "write topic:orders"}, bindUnaryCall(g.logClient.AppendOnce, &multiraftv1.AppendOnceRequest{Item: reqs.item})},
+		{"LogService.AppendOnce", []string{id, "write topic:orders"},
+			bindUnaryCall(g.logClient.AppendOnce, &multiraftv1.AppendOnceRequest{Item: reqs.item})},
 		{initTransactionsRPC, []string{id}, bindUnaryCall(c.InitTransactions, reqs.init)},
-		{commitTxnOffsetsRPC, []string{id, "read group:g", "read topic:orders"}, bindUnaryCall(c.CommitTransactionOffsets, reqs.offsets)},
+		{commitTxnOffsetsRPC, []string{id, "read group:g", "read topic:orders"},
+			bindUnaryCall(c.CommitTransactionOffsets, reqs.offsets)},
 		{endTransactionRPC, []string{id}, bindUnaryCall(c.EndTransaction, reqs.end)},
 	}
 }

@@ -10,15 +10,21 @@ import (
 // transactionService implements multiraftv1.TransactionServiceServer.
 type transactionService struct{ *serviceDeps }
 
-func (s *transactionService) InitTransactions(ctx context.Context, req *multiraftv1.InitTransactionsRequest) (*multiraftv1.InitTransactionsResponse, error) {
+func (s *transactionService) InitTransactions(
+	ctx context.Context, req *multiraftv1.InitTransactionsRequest,
+) (*multiraftv1.InitTransactionsResponse, error) {
 	return callBroker(ctx, req, s.broker.TransactionalProducers.InitTransactions)
 }
 
-func (s *transactionService) CommitTransactionOffsets(ctx context.Context, req *multiraftv1.CommitTransactionOffsetsRequest) (*multiraftv1.CommitTransactionOffsetsResponse, error) {
+func (s *transactionService) CommitTransactionOffsets(
+	ctx context.Context, req *multiraftv1.CommitTransactionOffsetsRequest,
+) (*multiraftv1.CommitTransactionOffsetsResponse, error) {
 	return callBroker(ctx, req, s.broker.TransactionalProducers.CommitTransactionOffsets)
 }
 
-func (s *transactionService) EndTransaction(ctx context.Context, req *multiraftv1.EndTransactionRequest) (*multiraftv1.EndTransactionResponse, error) {
+func (s *transactionService) EndTransaction(
+	ctx context.Context, req *multiraftv1.EndTransactionRequest,
+) (*multiraftv1.EndTransactionResponse, error) {
 	return callBroker(ctx, req, s.broker.TransactionalProducers.EndTransaction)
 }
 

@@ -37,7 +37,10 @@ func TestLeaderTransferRetriesIfTargetIsVoter(t *testing.T) {
 		}
 		transferTo := func(n raftcore.NodeID) error {
 			attempts.Store(0)
-			_, err := leader.adminClient.TransferLeader(ctx, &multiraftv1.TransferLeaderRequest{Topic: "t", NodeId: uint64(n)})
+			_, err := leader.adminClient.TransferLeader(ctx, &multiraftv1.TransferLeaderRequest{
+				Topic:  "t",
+				NodeId: uint64(n),
+			})
 			return err
 		}
 		must(t, transferTo(follower.id))

@@ -16,7 +16,9 @@ import (
 func (r *rpcErrorFixture) undeleteCalls() map[string]func() error {
 	return map[string]func() error{
 		"AdminService.UndeleteTopic": func() error {
-			_, err := r.adminClient.UndeleteTopic(r.ctx, &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: 99}})
+			_, err := r.adminClient.UndeleteTopic(r.ctx, &multiraftv1.UndeleteTopicRequest{
+				Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: 99},
+			})
 			return err
 		},
 		"AdminService.KeepDeletedTopics": func() error {
@@ -50,7 +52,9 @@ func (r *rpcErrorFixture) addUndeleteCases() {
 		return err
 	})
 	r.addCase("AdminService.UndeleteTopic", reason.UnknownTopic, func() error {
-		_, err := r.adminClient.UndeleteTopic(r.ctx, &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_Name{Name: "nobody"}})
+		_, err := r.adminClient.UndeleteTopic(r.ctx, &multiraftv1.UndeleteTopicRequest{
+			Topic: &multiraftv1.UndeleteTopicRequest_Name{Name: "nobody"},
+		})
 		return err
 	})
 	r.addCase("AdminService.KeepDeletedTopics", reason.InvalidArgument, func() error {
@@ -68,7 +72,9 @@ func TestUndeleteTopicRestoresRecords(t *testing.T) {
 		n.core.Raise(raftcore.Version6)
 		testkit.Eventually(t, "the version has risen", func() bool { return n.core.Version() == raftcore.Version6 })
 		old := n.createTopic(ctx, "t", 1, 1)
-		_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(1, old, 0, encodeBatch(t, recordbatch.None, "v"))})
+		_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{
+			Item: newAppendItem(1, old, 0, encodeBatch(t, recordbatch.None, "v")),
+		})
 		must(t, err)
 		// Wait until the replica reports its new size, because DeleteTopic reads that size. The replica
 		// updates it only after it has acknowledged the append.
@@ -81,7 +87,8 @@ func TestUndeleteTopicRestoresRecords(t *testing.T) {
 		resp, err := n.adminClient.DeleteTopic(ctx, byID)
 		must(t, err)
 		if resp.GetKeptMs() != metadata.UndeletePeriodMillisDefault || resp.GetWasDeleted() {
-			t.Errorf("DeleteTopic() = %v, want kept_ms %d and was_deleted false", resp, metadata.UndeletePeriodMillisDefault)
+			t.Errorf("DeleteTopic() = %v, want kept_ms %d and was_deleted false",
+				resp, metadata.UndeletePeriodMillisDefault)
 		}
 		again, err := n.adminClient.DeleteTopic(ctx, byID)
 		must(t, err)
@@ -91,8 +98,10 @@ func TestUndeleteTopicRestoresRecords(t *testing.T) {
 		list, err := n.adminClient.ListDeletedTopics(ctx, &multiraftv1.ListDeletedTopicsRequest{})
 		must(t, err)
 		d := list.GetTopics()
-		if len(d) != 1 || d[0].GetName() != "t" || d[0].GetTopicId() != old || d[0].GetRecordBytes() == 0 || d[0].GetEndsMs() != d[0].GetDeletedMs()+list.GetKeepMs() {
-			t.Errorf("ListDeletedTopics() = %v, want only topic t with ID %d, a nonzero size and ends_ms = deleted_ms + keep_ms", list, old)
+		if len(d) != 1 || d[0].GetName() != "t" || d[0].GetTopicId() != old || d[0].GetRecordBytes() == 0 ||
+			d[0].GetEndsMs() != d[0].GetDeletedMs()+list.GetKeepMs() {
+			t.Errorf("ListDeletedTopics() = %v, want only topic t with ID %d, a nonzero size and ends_ms = "+
+				"deleted_ms + keep_ms", list, old)
 		}
 		newer := n.createTopic(ctx, "t", 1, 1)
 		byName := &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_Name{Name: "t"}}
@@ -102,9 +111,14 @@ func TestUndeleteTopicRestoresRecords(t *testing.T) {
 		back, err := n.adminClient.UndeleteTopic(ctx, byName)
 		must(t, err)
 		if back.GetTopicId() != old || back.GetName() != "back" || !back.GetReady() || newer == old {
-			t.Errorf("UndeleteTopic() = %v, want ready topic \"back\" with ID %d, distinct from the recreated topic's ID %d", back, old, newer)
+			t.Errorf(
+				"UndeleteTopic() = %v, want ready topic \"back\" with ID %d, "+
+					"distinct from the recreated topic's ID %d", back, old, newer)
 		}
-		desc, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "back"}, Linearizable: true})
+		desc, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{
+			Topic:        &multiraftv1.DescribeRequest_Name{Name: "back"},
+			Linearizable: true,
+		})
 		must(t, err)
 		if desc.GetPartitions()[0].GetHighWatermark() != 1 {
 			t.Errorf("Describe() of the undeleted topic = %v, want high watermark 1", desc)
@@ -114,7 +128,9 @@ func TestUndeleteTopicRestoresRecords(t *testing.T) {
 		must(t, err)
 		_, err = n.adminClient.DeleteTopic(ctx, now)
 		must(t, err)
-		_, err = n.adminClient.UndeleteTopic(ctx, &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: old}})
+		_, err = n.adminClient.UndeleteTopic(ctx, &multiraftv1.UndeleteTopicRequest{
+			Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: old},
+		})
 		wantReason(t, err, reason.UnknownTopic)
 	})
 }
@@ -126,14 +142,19 @@ func TestUndeleteTopicChecksACLs(t *testing.T) {
 		g := newAuthFixture(t)
 		g.core.Raise(raftcore.Version6)
 		testkit.Eventually(t, "the version has risen", func() bool { return g.core.Version() == raftcore.Version6 })
-		_, err := g.adminClient.DeleteTopic(g.contextAs("root"), &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: g.topicID}})
+		_, err := g.adminClient.DeleteTopic(g.contextAs("root"), &multiraftv1.DeleteTopicRequest{
+			Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: g.topicID},
+		})
 		must(t, err)
 		testkit.Eventually(t, "this node knows", func() bool {
 			_, waits := g.core.Table().Meta.DeletedTopic(g.topicID)
 			return waits
 		})
 		undelete := func(user, as string) (*multiraftv1.UndeleteTopicResponse, error) {
-			return g.adminClient.UndeleteTopic(g.contextAs(user), &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: g.topicID}, NewName: as})
+			return g.adminClient.UndeleteTopic(g.contextAs(user), &multiraftv1.UndeleteTopicRequest{
+				Topic:   &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: g.topicID},
+				NewName: as,
+			})
 		}
 		_, err = undelete("ada", "")
 		// The topic is hidden from user ada, who has no ACL for it.

@@ -26,7 +26,9 @@ type AccessAdmin struct{ *sharedDeps }
 // commitAccessChange commits a change to the users and ACLs, and returns their previous state. The
 // build callback computes the change from the current state, and runs again if another change
 // commits first. h is this node's replica of the metadata Raft group, and must be the leader.
-func (s *AccessAdmin) commitAccessChange(ctx context.Context, h *dispatch.Hosted, build func(*metadata.Access) (*metav1.ChangeAccess, error)) (*metadata.Access, error) {
+func (s *AccessAdmin) commitAccessChange(
+	ctx context.Context, h *dispatch.Hosted, build func(*metadata.Access) (*metav1.ChangeAccess, error),
+) (*metadata.Access, error) {
 	if !s.backend.Version().Has(raftcore.FeatureAccessControl) {
 		return nil, errNeedsUpgrade(s.backend, featureNameAccessControl, raftcore.FeatureAccessControl)
 	}
@@ -42,15 +44,19 @@ func (s *AccessAdmin) commitAccessChange(ctx context.Context, h *dispatch.Hosted
 		if s.cfg.AccessGate.LocksOut(ctx, before, c) {
 			return nil, errLastAdmin()
 		}
-		if slices.ContainsFunc(c.GetRules(), (*metav1.Rule).GetHostIsRange) && !s.backend.Version().Has(raftcore.FeatureACLHostRanges) {
+		if slices.ContainsFunc(c.GetRules(), (*metav1.Rule).GetHostIsRange) &&
+			!s.backend.Version().Has(raftcore.FeatureACLHostRanges) {
 			return nil, errNeedsUpgrade(s.backend, featureNameACLHostRanges, raftcore.FeatureACLHostRanges)
 		}
-		if slices.ContainsFunc(c.GetRules(), isTransactionalIDRule) && !s.backend.Version().Has(raftcore.FeatureTransactions) {
+		if slices.ContainsFunc(c.GetRules(), isTransactionalIDRule) &&
+			!s.backend.Version().Has(raftcore.FeatureTransactions) {
 			return nil, errNeedsUpgrade(s.backend, featureNameTransactionalIDACLs, raftcore.FeatureTransactions)
 		}
 		revision := before.Revision()
 		c.Revision = &revision
-		_, err = s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}})
+		_, err = s.proposer.proposeCommand(ctx, h, &metav1.Command{
+			Command: &metav1.Command_ChangeAccess{ChangeAccess: c},
+		})
 		if err != nil && !errors.Is(err, metadata.ErrUsersOrACLsChanged) {
 			return nil, err
 		}
@@ -90,7 +96,12 @@ func isTransactionalIDRule(r *metav1.Rule) bool { return r.GetKind() == uint32(a
 
 // runAccessChangeOnLeader runs a request that modifies users or ACLs on the metadata leader. If
 // this node is the leader, it calls serveLocally. Otherwise it forwards req.
-func runAccessChangeOnLeader[T any](ctx context.Context, s *AccessAdmin, req proto.Message, serveLocally func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
+func runAccessChangeOnLeader[T any](
+	ctx context.Context,
+	s *AccessAdmin,
+	req proto.Message,
+	serveLocally func(context.Context, *dispatch.Hosted) (*T, error),
+) (*T, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -107,7 +118,9 @@ func runAccessChangeOnLeader[T any](ctx context.Context, s *AccessAdmin, req pro
 
 // runAccessQueryOnLeader runs a read-only request for users or ACLs on the metadata leader. It
 // calls serveLocally with the local metadata if this node is the leader or cannot reach the leader.
-func runAccessQueryOnLeader[T any](ctx context.Context, s *AccessAdmin, req proto.Message, serveLocally func(*metadata.Access) *T) (*T, error) {
+func runAccessQueryOnLeader[T any](
+	ctx context.Context, s *AccessAdmin, req proto.Message, serveLocally func(*metadata.Access) *T,
+) (*T, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -121,7 +134,9 @@ func runAccessQueryOnLeader[T any](ctx context.Context, s *AccessAdmin, req prot
 }
 
 // ChangeRules adds and removes ACLs in one atomic change.
-func (s *AccessAdmin) ChangeRules(ctx context.Context, req *multiraftv1.ChangeRulesRequest) (_ *multiraftv1.ChangeRulesResponse, err error) {
+func (s *AccessAdmin) ChangeRules(
+	ctx context.Context, req *multiraftv1.ChangeRulesRequest,
+) (_ *multiraftv1.ChangeRulesResponse, err error) {
 	req = proto.CloneOf(req)
 	if len(req.GetAdd()) > 0 {
 		req.Add, err = normalizeNewACLs(s.backend, req.GetAdd())
@@ -129,31 +144,35 @@ func (s *AccessAdmin) ChangeRules(ctx context.Context, req *multiraftv1.ChangeRu
 			return nil, err
 		}
 	}
-	return runAccessChangeOnLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ChangeRulesResponse, error) {
-		add, err := parseACLs(req.GetAdd())
-		if err != nil {
-			return nil, err
-		}
-		if len(add)+len(req.GetRemove()) == 0 {
-			return nil, reason.InvalidField("add", "the request has no ACLs to add or remove")
-		}
-		var change *metav1.ChangeAccess
-		var remove []*metav1.Rule
-		before, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (_ *metav1.ChangeAccess, err error) {
-			remove, err = findACLsToRemove(a, req.GetRemove())
-			change = buildACLChange(a, add, remove)
-			return change, err
+	return runAccessChangeOnLeader(ctx, s, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ChangeRulesResponse, error) {
+			add, err := parseACLs(req.GetAdd())
+			if err != nil {
+				return nil, err
+			}
+			if len(add)+len(req.GetRemove()) == 0 {
+				return nil, reason.InvalidField("add", "the request has no ACLs to add or remove")
+			}
+			var change *metav1.ChangeAccess
+			var remove []*metav1.Rule
+			before, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (_ *metav1.ChangeAccess, err error) {
+				remove, err = findACLsToRemove(a, req.GetRemove())
+				change = buildACLChange(a, add, remove)
+				return change, err
+			})
+			if err != nil {
+				return nil, err
+			}
+			resp := &multiraftv1.ChangeRulesResponse{
+				Added:   uint32(len(change.GetRules()) - countExistingACLs(before, change.GetRules())),
+				Removed: uint32(len(remove)),
+			}
+			resp.Revision = before.Revision() + 1
+			for _, r := range remove {
+				resp.RemovedRules = append(resp.RemovedRules, toAPIAccessRule(metadata.RuleFromProto(r)))
+			}
+			return resp, nil
 		})
-		if err != nil {
-			return nil, err
-		}
-		resp := &multiraftv1.ChangeRulesResponse{Added: uint32(len(change.GetRules()) - countExistingACLs(before, change.GetRules())), Removed: uint32(len(remove))}
-		resp.Revision = before.Revision() + 1
-		for _, r := range remove {
-			resp.RemovedRules = append(resp.RemovedRules, toAPIAccessRule(metadata.RuleFromProto(r)))
-		}
-		return resp, nil
-	})
 }
 
 // normalizeNewACLs validates the ACLs that a request adds, and converts their hosts to canonical
@@ -184,12 +203,16 @@ func normalizeNewACLs(backend Backend, list []*multiraftv1.AccessRule) (all []*m
 		// from a backup would now grant access by accident. An older mrctl does not set
 		// host_is_range when it restores, so require that flag.
 		case rule.HostRange.IsSet() && !rule.Deny && !wanted.GetHostIsRange():
-			return nil, reason.InvalidField("host_is_range", "cannot add an allow ACL for the CIDR range %s: the request must set host_is_range; if you use mrctl or the Go client, upgrade it", rule.Host)
+			return nil, reason.InvalidField("host_is_range",
+				"cannot add an allow ACL for the CIDR range %s: the request must set host_is_range; "+
+					"if you use mrctl or the Go client, upgrade it", rule.Host)
 		// In older builds, an ACL with a non-canonical address had no effect. Reject such an allow
 		// ACL, so that restoring it from a backup grants no access by accident. Current clients
 		// send the canonical form.
 		case !rule.HostRange.IsSet() && !rule.Deny && rule.Host != parsed.GetHost():
-			return nil, reason.InvalidField("host", "cannot add an allow ACL for the host %.80q: write the address in its canonical form, %s", parsed.GetHost(), rule.Host)
+			return nil, reason.InvalidField("host",
+				"cannot add an allow ACL for the host %.80q: write the address in its canonical form, %s",
+				parsed.GetHost(), rule.Host)
 		}
 		all = append(all, toAPIAccessRule(rule))
 	}
@@ -249,7 +272,9 @@ func countExistingACLs(a *metadata.Access, rules []*metav1.Rule) (n int) {
 }
 
 // ListRules lists ACLs. It uses the local metadata if the metadata leader is unreachable.
-func (s *AccessAdmin) ListRules(ctx context.Context, req *multiraftv1.ListRulesRequest) (*multiraftv1.ListRulesResponse, error) {
+func (s *AccessAdmin) ListRules(
+	ctx context.Context, req *multiraftv1.ListRulesRequest,
+) (*multiraftv1.ListRulesResponse, error) {
 	return runAccessQueryOnLeader(ctx, s, req, func(a *metadata.Access) *multiraftv1.ListRulesResponse {
 		list := a.Rules().List()
 		if req.GetPrincipal() != "" {
@@ -265,19 +290,27 @@ func (s *AccessAdmin) ListRules(ctx context.Context, req *multiraftv1.ListRulesR
 
 // ExplainAccess reports whether an operation is allowed, and which ACL allows or denies it. It
 // evaluates this node's copy of the ACLs, which is the copy that this node enforces.
-func (s *AccessAdmin) ExplainAccess(_ context.Context, req *multiraftv1.ExplainAccessRequest) (*multiraftv1.ExplainAccessResponse, error) {
+func (s *AccessAdmin) ExplainAccess(
+	_ context.Context, req *multiraftv1.ExplainAccessRequest,
+) (*multiraftv1.ExplainAccessResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
-	rule, err := parseACL(&multiraftv1.AccessRule{Principal: req.GetPrincipal(), Operation: req.GetOperation(), Kind: req.GetKind(), Name: req.GetName()})
+	rule, err := parseACL(&multiraftv1.AccessRule{
+		Principal: req.GetPrincipal(),
+		Operation: req.GetOperation(),
+		Kind:      req.GetKind(),
+		Name:      req.GetName(),
+	})
 	if err != nil {
 		return nil, err
 	}
 	r := metadata.RuleFromProto(rule)
 	user, named := metadata.UserOf(r.Principal)
 	if !named {
-		return nil, reason.InvalidField("principal", "cannot check permissions for the wildcard principal %s; specify a single user", r.Principal)
+		return nil, reason.InvalidField("principal",
+			"cannot check permissions for the wildcard principal %s; specify a single user", r.Principal)
 	}
 	host := req.GetHost()
 	if host != "" && host != acl.AnyHost {
@@ -298,32 +331,39 @@ func (s *AccessAdmin) ExplainAccess(_ context.Context, req *multiraftv1.ExplainA
 }
 
 // SetAuthorization enables or disables ACL enforcement, or sets whether clients must authenticate.
-func (s *AccessAdmin) SetAuthorization(ctx context.Context, req *multiraftv1.SetAuthorizationRequest) (*multiraftv1.SetAuthorizationResponse, error) {
+func (s *AccessAdmin) SetAuthorization(
+	ctx context.Context, req *multiraftv1.SetAuthorizationRequest,
+) (*multiraftv1.SetAuthorizationResponse, error) {
 	if req != nil && req.AuthenticationRequired != nil {
 		return s.setAuthenticationRequired(ctx, req)
 	}
-	return runAccessChangeOnLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetAuthorizationResponse, error) {
-		if req.First != nil {
-			return &multiraftv1.SetAuthorizationResponse{}, s.bootstrapAuthorization(ctx, h, req.GetFirst())
-		}
-		on := req.GetOn()
-		if on {
-			if err := s.checkCanEnableAuthorization(ctx); err != nil {
-				return nil, err
+	return runAccessChangeOnLeader(ctx, s, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetAuthorizationResponse, error) {
+			if req.First != nil {
+				return &multiraftv1.SetAuthorizationResponse{}, s.bootstrapAuthorization(ctx, h, req.GetFirst())
 			}
-		}
-		_, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
-			if !on && a.AuthenticationRequired() {
-				return nil, reason.Errorf(reason.NotAllowed, "cannot disable authorization: the cluster requires authentication, which depends on authorization. First run: mrctl cluster authentication optional")
+			on := req.GetOn()
+			if on {
+				if err := s.checkCanEnableAuthorization(ctx); err != nil {
+					return nil, err
+				}
 			}
-			return &metav1.ChangeAccess{Authorization: &on}, nil
+			_, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
+				if !on && a.AuthenticationRequired() {
+					return nil, reason.Errorf(reason.NotAllowed,
+						"cannot disable authorization: the cluster requires authentication, "+
+							"which depends on authorization. First run: mrctl cluster authentication optional")
+				}
+				return &metav1.ChangeAccess{Authorization: &on}, nil
+			})
+			return &multiraftv1.SetAuthorizationResponse{}, err
 		})
-		return &multiraftv1.SetAuthorizationResponse{}, err
-	})
 }
 
 // setAuthenticationRequired sets whether the cluster rejects unauthenticated clients.
-func (s *AccessAdmin) setAuthenticationRequired(ctx context.Context, req *multiraftv1.SetAuthorizationRequest) (*multiraftv1.SetAuthorizationResponse, error) {
+func (s *AccessAdmin) setAuthenticationRequired(
+	ctx context.Context, req *multiraftv1.SetAuthorizationRequest,
+) (*multiraftv1.SetAuthorizationResponse, error) {
 	const feature = raftcore.FeatureRequiredAuthentication
 	// Every node must support required authentication. A metadata leader on an older build would
 	// ignore the AuthenticationRequired field, and would read the request as one to turn
@@ -331,31 +371,37 @@ func (s *AccessAdmin) setAuthenticationRequired(ctx context.Context, req *multir
 	if known, _ := s.backend.Table().Meta.KnownByAll(); !known.Has(feature) {
 		return nil, errNeedsUpgrade(s.backend, featureNameRequiredAuthentication, feature)
 	}
-	return runAccessChangeOnLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetAuthorizationResponse, error) {
-		if !s.backend.Version().Has(feature) {
-			return nil, errNeedsUpgrade(s.backend, featureNameRequiredAuthentication, feature)
-		}
-		_, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (_ *metav1.ChangeAccess, err error) {
-			if req.GetAuthenticationRequired() {
-				err = s.checkCanRequireAuthentication(ctx, a)
+	return runAccessChangeOnLeader(ctx, s, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetAuthorizationResponse, error) {
+			if !s.backend.Version().Has(feature) {
+				return nil, errNeedsUpgrade(s.backend, featureNameRequiredAuthentication, feature)
 			}
-			return &metav1.ChangeAccess{AuthenticationRequired: req.AuthenticationRequired}, err
+			_, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (_ *metav1.ChangeAccess, err error) {
+				if req.GetAuthenticationRequired() {
+					err = s.checkCanRequireAuthentication(ctx, a)
+				}
+				return &metav1.ChangeAccess{AuthenticationRequired: req.AuthenticationRequired}, err
+			})
+			return &multiraftv1.SetAuthorizationResponse{}, err
 		})
-		return &multiraftv1.SetAuthorizationResponse{}, err
-	})
 }
 
 // checkCanRequireAuthentication returns an error if requiring authentication would have no effect,
 // or would lock out the caller or a running node. A node that is down does not block the change.
 func (s *AccessAdmin) checkCanRequireAuthentication(ctx context.Context, a *metadata.Access) error {
 	if !a.Authorization() {
-		return reason.Errorf(reason.NotAllowed, "cannot require authentication: nodes check credentials only while authorization is enabled. First run: mrctl cluster authorization on")
+		return reason.Errorf(reason.NotAllowed, "cannot require authentication: "+
+			"nodes check credentials only while authorization is enabled. First run: mrctl cluster authorization on")
 	}
 	if caller, external := access.CallerFromContext(ctx); external && caller.IsAnonymous() {
-		return reason.Errorf(reason.NotAllowed, "cannot require authentication: you have not authenticated, so you would lock yourself out. Log in as an administrator with mrctl --user or --tls-cert")
+		return reason.Errorf(reason.NotAllowed, "cannot require authentication: you have not authenticated, "+
+			"so you would lock yourself out. Log in as an administrator with mrctl --user or --tls-cert")
 	}
 	if _, running := s.nodesWithoutVerifiedCert(ctx); len(running) > 0 {
-		return reason.Errorf(reason.NodeUnverified, "cannot require authentication: nodes %v cannot authenticate to the other nodes. Start every node with --client-tls-ca and a certificate that contains its node ID. To issue a certificate, run: mrctl cert node DIR ID HOST", running)
+		return reason.Errorf(reason.NodeUnverified,
+			"cannot require authentication: nodes %v cannot authenticate to the other nodes. "+
+				"Start every node with --client-tls-ca and a certificate that contains its node ID. "+
+				"To issue a certificate, run: mrctl cert node DIR ID HOST", running)
 	}
 	return nil
 }
@@ -363,7 +409,9 @@ func (s *AccessAdmin) checkCanRequireAuthentication(ctx context.Context, a *meta
 // bootstrapAuthorization enables authorization on a new cluster and creates the first user, if one
 // is given. Each of the cluster's initial nodes may request this; only the first request has an
 // effect.
-func (s *AccessAdmin) bootstrapAuthorization(ctx context.Context, h *dispatch.Hosted, firstUser *multiraftv1.CreateUserRequest) error {
+func (s *AccessAdmin) bootstrapAuthorization(
+	ctx context.Context, h *dispatch.Hosted, firstUser *multiraftv1.CreateUserRequest,
+) error {
 	if !s.backend.Version().Has(raftcore.FeatureAccessControl) {
 		return errNeedsUpgrade(s.backend, featureNameAccessControl, raftcore.FeatureAccessControl)
 	}
@@ -388,14 +436,20 @@ func (s *AccessAdmin) bootstrapAuthorization(ctx context.Context, h *dispatch.Ho
 // or one of the cluster's own nodes.
 func (s *AccessAdmin) checkCanEnableAuthorization(ctx context.Context) error {
 	if unverified, _ := s.nodesWithoutVerifiedCert(ctx); len(unverified) > 0 {
-		return reason.Errorf(reason.NodeUnverified, "cannot enable authorization: nodes %v are unreachable or cannot authenticate to the other nodes. Start every node with --client-tls-ca and a certificate that contains its node ID. To issue a certificate, run: mrctl cert node DIR ID HOST", unverified)
+		return reason.Errorf(reason.NodeUnverified,
+			"cannot enable authorization: nodes %v are unreachable or cannot authenticate to the other nodes. "+
+				"Start every node with --client-tls-ca and a certificate that contains its node ID. "+
+				"To issue a certificate, run: mrctl cert node DIR ID HOST", unverified)
 	}
 	caller, external := access.CallerFromContext(ctx)
 	if !external || caller.Node != 0 {
 		return nil
 	}
 	if d, _ := s.cfg.AccessGate.Explain(caller, acl.Alter, acl.ClusterResource); !d.Allowed {
-		return reason.Errorf(reason.NotAllowed, "cannot enable authorization: you (%s) would lose the permission to disable it again. Log in as an administrator with mrctl --user or --tls-cert. An administrator has the alter permission on the cluster or is listed in --admins on every node", caller.Principal())
+		return reason.Errorf(reason.NotAllowed, "cannot enable authorization: "+
+			"you (%s) would lose the permission to disable it again. "+
+			"Log in as an administrator with mrctl --user or --tls-cert. An administrator has the alter permission "+
+			"on the cluster or is listed in --admins on every node", caller.Principal())
 	}
 	return nil
 }
@@ -414,7 +468,9 @@ func (s *AccessAdmin) nodesWithoutVerifiedCert(ctx context.Context) (all, runnin
 	for i, n := range nodes {
 		ids[i] = raftcore.NodeID(n.GetNodeId())
 	}
-	responses := s.statusCollector.queryStatusWithRelay(ctx, ids, &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(raftcore.MetadataGroup)}})
+	responses := s.statusCollector.queryStatusWithRelay(ctx, ids, &multiraftv1.NodeStatusRequest{
+		GroupIds: []uint64{uint64(raftcore.MetadataGroup)},
+	})
 	all = slices.DeleteFunc(ids, func(n raftcore.NodeID) bool { return responses[n].GetProven() })
 	return all, slices.DeleteFunc(slices.Clone(all), func(n raftcore.NodeID) bool { return responses[n] == nil })
 }

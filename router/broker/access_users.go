@@ -18,7 +18,9 @@ import (
 )
 
 // CreateUser creates a user together with the ACLs in the request.
-func (s *AccessAdmin) CreateUser(ctx context.Context, req *multiraftv1.CreateUserRequest) (*multiraftv1.CreateUserResponse, error) {
+func (s *AccessAdmin) CreateUser(
+	ctx context.Context, req *multiraftv1.CreateUserRequest,
+) (*multiraftv1.CreateUserResponse, error) {
 	if len(req.GetRules()) > 0 {
 		normalized, err := normalizeNewACLs(s.backend, req.GetRules())
 		if err != nil {
@@ -27,37 +29,47 @@ func (s *AccessAdmin) CreateUser(ctx context.Context, req *multiraftv1.CreateUse
 		req = proto.CloneOf(req)
 		req.Rules = normalized
 	}
-	return runAccessChangeOnLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateUserResponse, error) {
-		rules, err := parseACLs(req.GetRules())
-		if err != nil {
-			return nil, err
-		}
-		_, err = s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
-			if _, ok := a.User(req.GetName()); ok {
-				return nil, reason.Errorf(reason.UserExists, "user %.80q already exists", req.GetName())
+	return runAccessChangeOnLeader(ctx, s, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateUserResponse, error) {
+			rules, err := parseACLs(req.GetRules())
+			if err != nil {
+				return nil, err
 			}
-			user := &metav1.User{Name: req.GetName(), Credentials: toMetadataCredentials(req.GetKeys()), Quota: toMetadataQuota(req.GetQuota())}
-			return &metav1.ChangeAccess{Users: []*metav1.User{user}, Rules: rules}, nil
+			_, err = s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
+				if _, ok := a.User(req.GetName()); ok {
+					return nil, reason.Errorf(reason.UserExists, "user %.80q already exists", req.GetName())
+				}
+				user := &metav1.User{
+					Name:        req.GetName(),
+					Credentials: toMetadataCredentials(req.GetKeys()),
+					Quota:       toMetadataQuota(req.GetQuota()),
+				}
+				return &metav1.ChangeAccess{Users: []*metav1.User{user}, Rules: rules}, nil
+			})
+			return &multiraftv1.CreateUserResponse{}, err
 		})
-		return &multiraftv1.CreateUserResponse{}, err
-	})
 }
 
 // AlterUser changes a user's password or quota.
-func (s *AccessAdmin) AlterUser(ctx context.Context, req *multiraftv1.AlterUserRequest) (*multiraftv1.AlterUserResponse, error) {
-	return runAccessChangeOnLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterUserResponse, error) {
-		if len(req.GetKeys()) == 0 && req.Quota == nil {
-			return nil, reason.InvalidField("keys", "the AlterUser request changes nothing; set new SCRAM credentials (field keys) or a quota (field quota)")
-		}
+func (s *AccessAdmin) AlterUser(
+	ctx context.Context, req *multiraftv1.AlterUserRequest,
+) (*multiraftv1.AlterUserResponse, error) {
+	return runAccessChangeOnLeader(ctx, s, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterUserResponse, error) {
+			if len(req.GetKeys()) == 0 && req.Quota == nil {
+				return nil, reason.InvalidField("keys",
+					"the AlterUser request changes nothing; "+
+						"set new SCRAM credentials (field keys) or a quota (field quota)")
+			}
 
-		before, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
-			return buildAlterUserChange(a, req)
+			before, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
+				return buildAlterUserChange(a, req)
+			})
+			if err != nil {
+				return nil, err
+			}
+			return &multiraftv1.AlterUserResponse{Revision: before.Revision() + 1}, nil
 		})
-		if err != nil {
-			return nil, err
-		}
-		return &multiraftv1.AlterUserResponse{Revision: before.Revision() + 1}, nil
-	})
 }
 
 func buildAlterUserChange(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*metav1.ChangeAccess, error) {
@@ -86,42 +98,63 @@ func errUnknownUser(name string) error {
 }
 
 func errLastAdmin() error {
-	return reason.Errorf(reason.NotAllowed, "cannot remove the last administrator who can log in: the cluster could no longer be managed. "+
-		"First create another user with a password who is listed in --admins or has the alter permission on the cluster, "+
-		"or make the change as an administrator who logs in with a client certificate or a token")
+	return reason.Errorf(reason.NotAllowed,
+		"cannot remove the last administrator who can log in: the cluster could no longer be managed. "+
+			"First create another user with a password who is listed in --admins or has the alter "+
+			"permission on the cluster, "+
+			"or make the change as an administrator who logs in with a client certificate or a token")
 }
 
 // DeleteUser deletes a user and its ACLs.
-func (s *AccessAdmin) DeleteUser(ctx context.Context, req *multiraftv1.DeleteUserRequest) (*multiraftv1.DeleteUserResponse, error) {
-	return runAccessChangeOnLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteUserResponse, error) {
-		before, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
-			if _, ok := a.User(req.GetName()); !ok {
-				return nil, errUnknownUser(req.GetName())
+func (s *AccessAdmin) DeleteUser(
+	ctx context.Context, req *multiraftv1.DeleteUserRequest,
+) (*multiraftv1.DeleteUserResponse, error) {
+	return runAccessChangeOnLeader(ctx, s, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteUserResponse, error) {
+			before, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
+				if _, ok := a.User(req.GetName()); !ok {
+					return nil, errUnknownUser(req.GetName())
+				}
+				return &metav1.ChangeAccess{Gone: []string{req.GetName()}}, nil
+			})
+			if err != nil {
+				return nil, err
 			}
-			return &metav1.ChangeAccess{Gone: []string{req.GetName()}}, nil
+			return &multiraftv1.DeleteUserResponse{
+				Rules: uint32(len(before.Rules().Of(metadata.PrincipalOf(req.GetName())))),
+			}, nil
 		})
-		if err != nil {
-			return nil, err
-		}
-		return &multiraftv1.DeleteUserResponse{Rules: uint32(len(before.Rules().Of(metadata.PrincipalOf(req.GetName()))))}, nil
-	})
 }
 
 // ListUsers lists users. It uses the local metadata if the metadata leader is unreachable.
-func (s *AccessAdmin) ListUsers(ctx context.Context, req *multiraftv1.ListUsersRequest) (*multiraftv1.ListUsersResponse, error) {
+func (s *AccessAdmin) ListUsers(
+	ctx context.Context, req *multiraftv1.ListUsersRequest,
+) (*multiraftv1.ListUsersResponse, error) {
 	if req.GetWithKeys() && !s.mayReadCredentials(ctx) {
-		return nil, reason.Errorf(reason.NotAllowed, "cannot read SCRAM credentials: authorization must be enabled, and you must log in (mrctl --user) as a user listed in --admins")
+		return nil, reason.Errorf(reason.NotAllowed,
+			"cannot read SCRAM credentials: authorization must be enabled, and you must log in (mrctl --user) as a "+
+				"user listed in --admins")
 	}
 	return runAccessQueryOnLeader(ctx, s, req, func(a *metadata.Access) *multiraftv1.ListUsersResponse {
 		resp := &multiraftv1.ListUsersResponse{Authorization: s.cfg.AccessGate.On(), Quota: toAPIQuota(a.QuotaOf("")),
 			AuthenticationRequired: a.AuthenticationRequired(), Version: uint32(s.backend.Version())}
 		for _, u := range a.Users() {
-			one := &multiraftv1.UserSummary{Name: u.GetName(), Quota: toAPIQuota(u.GetQuota()), Rules: uint32(len(a.Rules().Of(metadata.PrincipalOf(u.GetName()))))}
+			one := &multiraftv1.UserSummary{
+				Name:  u.GetName(),
+				Quota: toAPIQuota(u.GetQuota()),
+				Rules: uint32(len(a.Rules().Of(metadata.PrincipalOf(u.GetName())))),
+			}
 			for _, c := range u.GetCredentials() {
 				one.Mechanisms = append(one.Mechanisms, c.GetMechanism())
 				one.Iterations = append(one.Iterations, c.GetIterations())
 				if req.GetWithKeys() {
-					one.Keys = append(one.Keys, &multiraftv1.PasswordKeys{Mechanism: c.GetMechanism(), Salt: c.GetSalt(), Iterations: c.GetIterations(), StoredKey: c.GetStoredKey(), ServerKey: c.GetServerKey()})
+					one.Keys = append(one.Keys, &multiraftv1.PasswordKeys{
+						Mechanism:  c.GetMechanism(),
+						Salt:       c.GetSalt(),
+						Iterations: c.GetIterations(),
+						StoredKey:  c.GetStoredKey(),
+						ServerKey:  c.GetServerKey(),
+					})
 				}
 			}
 			resp.Users = append(resp.Users, one)
@@ -141,9 +174,17 @@ func (s *AccessAdmin) mayReadCredentials(ctx context.Context) bool {
 // metadata stores. The result is sorted by mechanism.
 func toMetadataCredentials(keys []*multiraftv1.PasswordKeys) (all []*metav1.Credential) {
 	for _, k := range keys {
-		all = append(all, &metav1.Credential{Mechanism: k.GetMechanism(), Salt: k.GetSalt(), Iterations: k.GetIterations(), StoredKey: k.GetStoredKey(), ServerKey: k.GetServerKey()})
+		all = append(all, &metav1.Credential{
+			Mechanism:  k.GetMechanism(),
+			Salt:       k.GetSalt(),
+			Iterations: k.GetIterations(),
+			StoredKey:  k.GetStoredKey(),
+			ServerKey:  k.GetServerKey(),
+		})
 	}
-	slices.SortFunc(all, func(a, b *metav1.Credential) int { return strings.Compare(a.GetMechanism(), b.GetMechanism()) })
+	slices.SortFunc(all, func(a, b *metav1.Credential) int {
+		return strings.Compare(a.GetMechanism(), b.GetMechanism())
+	})
 	return all
 }
 
@@ -151,14 +192,24 @@ func toMetadataQuota(q *multiraftv1.UserQuota) *metav1.Quota {
 	if q == nil {
 		return nil
 	}
-	return &metav1.Quota{AppendBytes: q.GetAppendBytes(), ReadBytes: q.GetReadBytes(), AppendsAsAll: q.GetAppendsAsAll(), ReadsAsAll: q.GetReadsAsAll()}
+	return &metav1.Quota{
+		AppendBytes:  q.GetAppendBytes(),
+		ReadBytes:    q.GetReadBytes(),
+		AppendsAsAll: q.GetAppendsAsAll(),
+		ReadsAsAll:   q.GetReadsAsAll(),
+	}
 }
 
 func toAPIQuota(q *metav1.Quota) *multiraftv1.UserQuota {
 	if q == nil {
 		return nil
 	}
-	return &multiraftv1.UserQuota{AppendBytes: q.GetAppendBytes(), ReadBytes: q.GetReadBytes(), AppendsAsAll: q.GetAppendsAsAll(), ReadsAsAll: q.GetReadsAsAll()}
+	return &multiraftv1.UserQuota{
+		AppendBytes:  q.GetAppendBytes(),
+		ReadBytes:    q.GetReadBytes(),
+		AppendsAsAll: q.GetAppendsAsAll(),
+		ReadsAsAll:   q.GetReadsAsAll(),
+	}
 }
 
 // parseACLs validates ACLs from an API request, and converts them to the type that the cluster
@@ -177,11 +228,14 @@ func parseACLs(list []*multiraftv1.AccessRule) (all []*metav1.Rule, err error) {
 func parseACL(r *multiraftv1.AccessRule) (*metav1.Rule, error) {
 	kind, ok := acl.ParseResourceType(r.GetKind())
 	if !ok {
-		return nil, reason.InvalidField("kind", "unknown resource type %.40q; must be topic, group, transactional-id or cluster", r.GetKind())
+		return nil, reason.InvalidField("kind",
+			"unknown resource type %.40q; must be topic, group, transactional-id or cluster", r.GetKind())
 	}
 	operation, ok := acl.ParseOperation(r.GetOperation())
 	if !ok || !slices.Contains(kind.Operations(), operation) {
-		return nil, reason.InvalidField("operation", "%.40q is not a valid ACL operation for resource type %v; must be one of: %s", r.GetOperation(), kind, strings.Trim(fmt.Sprint(kind.Operations()), "[]"))
+		return nil, reason.InvalidField("operation",
+			"%.40q is not a valid ACL operation for resource type %v; must be one of: %s",
+			r.GetOperation(), kind, strings.Trim(fmt.Sprint(kind.Operations()), "[]"))
 	}
 	rule := acl.Rule{Principal: r.GetPrincipal(), Host: r.GetHost(), Operation: operation, Deny: r.GetDeny(),
 		Pattern: acl.Pattern{Resource: acl.Resource{Kind: kind, Name: r.GetName()}, Prefixed: r.GetPrefixed()}}
@@ -200,7 +254,15 @@ func parseACL(r *multiraftv1.AccessRule) (*metav1.Rule, error) {
 }
 
 func toAPIAccessRule(r acl.Rule) *multiraftv1.AccessRule {
-	p := &multiraftv1.AccessRule{Principal: r.Principal, Operation: r.Operation.String(), Kind: r.Kind.String(), Name: r.Name, Prefixed: r.Prefixed, Deny: r.Deny, Host: r.Host}
+	p := &multiraftv1.AccessRule{
+		Principal: r.Principal,
+		Operation: r.Operation.String(),
+		Kind:      r.Kind.String(),
+		Name:      r.Name,
+		Prefixed:  r.Prefixed,
+		Deny:      r.Deny,
+		Host:      r.Host,
+	}
 	p.HostIsRange = r.HostRange.IsSet()
 	p.NeverMatches = metadata.ReasonACLNeverMatches(r)
 	p.Verbatim = p.GetNeverMatches() != ""
@@ -256,11 +318,15 @@ func buildUserUpsert(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*me
 // putCredential sets a user's credential for one SASL mechanism, or deletes it if c has no stored
 // key.
 func putCredential(u *metav1.User, c *metav1.Credential) error {
-	i, ok := slices.BinarySearchFunc(u.GetCredentials(), c.GetMechanism(), func(c *metav1.Credential, m string) int { return strings.Compare(c.GetMechanism(), m) })
+	i, ok := slices.BinarySearchFunc(u.GetCredentials(), c.GetMechanism(), func(c *metav1.Credential, m string) int {
+		return strings.Compare(c.GetMechanism(), m)
+	})
 	deleting := len(c.GetStoredKey()) == 0
 	switch {
 	case deleting && !ok:
-		return reason.Errorf(reason.UnknownUser, "cannot delete the credential: user %.80q has no SCRAM credential for SASL mechanism %.40s", u.GetName(), c.GetMechanism())
+		return reason.Errorf(reason.UnknownUser,
+			"cannot delete the credential: user %.80q has no SCRAM credential for SASL mechanism %.40s",
+			u.GetName(), c.GetMechanism())
 	case deleting:
 		u.Credentials = slices.Delete(u.Credentials, i, i+1)
 	case ok:
@@ -275,7 +341,12 @@ func putCredential(u *metav1.User, c *metav1.Credential) error {
 // independent. Each keeps its old value, unless change sets it to a positive value or to "use the
 // default quota".
 func mergeQuota(q *metav1.Quota, change *multiraftv1.UserQuota) *metav1.Quota {
-	next := &metav1.Quota{AppendBytes: q.GetAppendBytes(), ReadBytes: q.GetReadBytes(), AppendsAsAll: q.GetAppendsAsAll(), ReadsAsAll: q.GetReadsAsAll()}
+	next := &metav1.Quota{
+		AppendBytes:  q.GetAppendBytes(),
+		ReadBytes:    q.GetReadBytes(),
+		AppendsAsAll: q.GetAppendsAsAll(),
+		ReadsAsAll:   q.GetReadsAsAll(),
+	}
 	if change.GetAppendsAsAll() || change.GetAppendBytes() > 0 {
 		next.AppendBytes = change.GetAppendBytes()
 		next.AppendsAsAll = change.GetAppendsAsAll()

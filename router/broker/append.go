@@ -71,7 +71,9 @@ const (
 //
 // gRPC streams (modes queueIfOverQuota and skipQuotaCheck) must pass arrivedAt, and must send
 // the append to the replica themselves. In the other modes, validateAndAdmit sends the append.
-func (s *Appender) validateAndAdmit(ctx context.Context, a *InFlightAppend, item *multiraftv1.AppendItem, mode backpressureMode, arrivedAt time.Time) error {
+func (s *Appender) validateAndAdmit(
+	ctx context.Context, a *InFlightAppend, item *multiraftv1.AppendItem, mode backpressureMode, arrivedAt time.Time,
+) error {
 	if err := s.backend.RoomFor(a.Replica); err != nil {
 		return err
 	}
@@ -127,7 +129,8 @@ func (s *Appender) validateAndAdmit(ctx context.Context, a *InFlightAppend, item
 	a.admittedAtNanos = s.cfg.Counters.Now()
 	for {
 		err := s.proposer.admitAndSend(&a.Proposal, a.Span)
-		if err == nil || mode != blockIfOverloaded || reason.FromError(err) != reason.Overloaded || s.callTracker.Sleep(ctx, admissionRetryInterval) != nil {
+		if err == nil || mode != blockIfOverloaded || reason.FromError(err) != reason.Overloaded ||
+			s.callTracker.Sleep(ctx, admissionRetryInterval) != nil {
 			return err
 		}
 	}
@@ -162,7 +165,9 @@ func (a *InFlightAppend) BuildReceipt(partition uint32, res actors.ProposeResult
 
 // AppendOnce stores one record batch at its partition's leader and waits for the result. The caller
 // must have registered the request with Broker.CallTracker.BeginCall.
-func (s *Appender) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnceRequest) (*multiraftv1.AppendOnceResponse, error) {
+func (s *Appender) AppendOnce(
+	ctx context.Context, req *multiraftv1.AppendOnceRequest,
+) (*multiraftv1.AppendOnceResponse, error) {
 	it := req.GetItem()
 	if it == nil {
 		return nil, reason.InvalidField("item", "missing")
@@ -174,7 +179,10 @@ func (s *Appender) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnceRe
 	return routeToLeaderWithRetry(ctx, s.routeFinder, g,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AppendOnceResponse, error) {
 			result := make(flow.ResultChan, 1)
-			a := &InFlightAppend{Proposal: flow.Proposal{ResultReceiver: result, Replica: h}, Span: SpanFromContext(ctx)}
+			a := &InFlightAppend{
+				Proposal: flow.Proposal{ResultReceiver: result, Replica: h},
+				Span:     SpanFromContext(ctx),
+			}
 			if err := s.validateAndAdmit(ctx, a, it, sleepIfOverQuota, time.Time{}); err != nil {
 				return nil, err
 			}
@@ -201,7 +209,9 @@ func millisSinceFirstSent(item *multiraftv1.AppendItem) int64 {
 
 // receiptFromResult converts the result of a committed append into an acknowledgement. It returns
 // an error if the partition's state machine rejected the batch. res.Err must be nil.
-func receiptFromResult(h *dispatch.Hosted, partitionNumber uint32, res actors.ProposeResult) (*multiraftv1.Receipt, error) {
+func receiptFromResult(
+	h *dispatch.Hosted, partitionNumber uint32, res actors.ProposeResult,
+) (*multiraftv1.Receipt, error) {
 	res.Outcome = partition.OutcomeForProducer(res.Outcome)
 	if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {
 		return nil, rejectedProposalError(res.Outcome)

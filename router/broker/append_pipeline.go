@@ -36,7 +36,12 @@ type AppendPipeline struct {
 // NewPipeline returns a pipeline for the client that ctx identifies. The caller must have
 // registered the stream with Broker.CallTracker.BeginCall.
 func (s *Appender) NewPipeline(ctx context.Context) *AppendPipeline {
-	return &AppendPipeline{appender: s, ctx: ctx, origin: OriginFromContext(ctx), quotaQueue: s.admission.NewQuotaQueue()}
+	return &AppendPipeline{
+		appender:   s,
+		ctx:        ctx,
+		origin:     OriginFromContext(ctx),
+		quotaQueue: s.admission.NewQuotaQueue(),
+	}
 }
 
 // BeginRequest prepares the pipeline for one request message, and must be called before that

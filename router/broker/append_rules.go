@@ -22,7 +22,9 @@ const recordsPerErrorMax = 100
 // partition still recognizes a retry.
 //
 // The AppendItem is not modified, because this node may still have to forward it to a new leader.
-func (s *Appender) applyTopicRules(ctx context.Context, it *multiraftv1.AppendItem, b *validatedBatch, rules *settings.AppendRules) ([]byte, error) {
+func (s *Appender) applyTopicRules(
+	ctx context.Context, it *multiraftv1.AppendItem, b *validatedBatch, rules *settings.AppendRules,
+) ([]byte, error) {
 	if err := s.checkTimestamps(ctx, it, b, rules); err != nil {
 		return nil, err
 	}
@@ -32,14 +34,18 @@ func (s *Appender) applyTopicRules(ctx context.Context, it *multiraftv1.AppendIt
 		}
 	}
 	if b.keepsOriginalOffsets && (b.baseOffsetAsSent < 0 || b.baseOffsetAsSent > partition.BaseOffsetMax) {
-		return nil, reason.Errorf(reason.InvalidBatch, "the batch has the base offset %d, but keep_offsets requires one from 0 to %d", b.baseOffsetAsSent, int64(partition.BaseOffsetMax))
+		return nil, reason.Errorf(reason.InvalidBatch,
+			"the batch has the base offset %d, but keep_offsets requires one from 0 to %d",
+			b.baseOffsetAsSent, int64(partition.BaseOffsetMax))
 	}
 	stored, err := s.validator.convertToTopicCodec(b, rules, it.GetKeepTimestamps())
 	if err != nil || !rules.LogAppendTime || it.GetKeepTimestamps() {
 		return stored, err
 	}
 	if !s.backend.Version().Has(raftcore.FeatureLogAppendTime) {
-		return nil, reason.Errorf(reason.NoLeader, "cannot append to a topic with LogAppendTime yet: this node is still switching to cluster version %d", raftcore.FeatureLogAppendTime.Version())
+		return nil, reason.Errorf(reason.NoLeader,
+			"cannot append to a topic with LogAppendTime yet: this node is still switching to cluster version %d",
+			raftcore.FeatureLogAppendTime.Version())
 	}
 	return partition.MarkForLogAppendTime(stored), nil
 }
@@ -75,7 +81,8 @@ func checkKeysPresent(batch []byte) error {
 			return true
 		}
 		if invalid == nil {
-			invalid = reason.Errorf(reason.InvalidBatch, "record %d of the batch has no key, but a compacted topic requires a key in every record", r.Offset)
+			invalid = reason.Errorf(reason.InvalidBatch,
+				"record %d of the batch has no key, but a compacted topic requires a key in every record", r.Offset)
 		}
 		invalid.InvalidRecordIndexes = append(invalid.InvalidRecordIndexes, int32(r.Offset))
 		return len(invalid.InvalidRecordIndexes) < recordsPerErrorMax
@@ -88,13 +95,16 @@ func checkKeysPresent(batch []byte) error {
 
 // checkTimestamps returns an error if the topic does not accept the timestamps or the timestamp
 // type of a batch.
-func (s *Appender) checkTimestamps(ctx context.Context, it *multiraftv1.AppendItem, b *validatedBatch, rules *settings.AppendRules) error {
+func (s *Appender) checkTimestamps(
+	ctx context.Context, it *multiraftv1.AppendItem, b *validatedBatch, rules *settings.AppendRules,
+) error {
 	switch {
 	case !b.header.LogAppendTime && !rules.AffectsTimestamps():
 		return nil
 	case it.GetKeepTimestamps():
 		if b.header.LogAppendTime && !s.backend.Version().Has(raftcore.FeatureLogAppendTime) {
-			return errNeedsUpgrade(s.backend, "appending a batch of the timestamp type LogAppendTime", raftcore.FeatureLogAppendTime)
+			return errNeedsUpgrade(s.backend, "appending a batch of the timestamp type LogAppendTime",
+				raftcore.FeatureLogAppendTime)
 		}
 		// KeepTimestamps skips the timestamp checks, so it requires the alter-configs permission. A
 		// caller with that permission could turn the checks off in the topic's settings anyway.
@@ -104,7 +114,8 @@ func (s *Appender) checkTimestamps(ctx context.Context, it *multiraftv1.AppendIt
 		if rules.LogAppendTime {
 			r = reason.InvalidTimestamp
 		}
-		return reason.Errorf(r, "the batch attributes have the timestamp type LogAppendTime, but a producer must use CreateTime")
+		return reason.Errorf(r,
+			"the batch attributes have the timestamp type LogAppendTime, but a producer must use CreateTime")
 	case rules.LogAppendTime:
 		// As in Kafka, skip the timestamp bounds, because the partition replaces the timestamps.
 		return nil
@@ -123,9 +134,13 @@ func checkTimestampRange(batch []byte, earliest, latest int64) error {
 			return true
 		}
 		if invalid == nil && millis < earliest {
-			invalid = reason.Errorf(reason.InvalidTimestamp, "record %d of the batch has the timestamp %d, which is older than the topic's message.timestamp.before.max.ms allows", index, millis)
+			invalid = reason.Errorf(reason.InvalidTimestamp,
+				"record %d of the batch has the timestamp %d, which is older than the topic's "+
+					"message.timestamp.before.max.ms allows", index, millis)
 		} else if invalid == nil {
-			invalid = reason.Errorf(reason.InvalidTimestamp, "record %d of the batch has the timestamp %d, which is further in the future than the topic's message.timestamp.after.max.ms allows", index, millis)
+			invalid = reason.Errorf(reason.InvalidTimestamp,
+				"record %d of the batch has the timestamp %d, which is further in the future than the topic's "+
+					"message.timestamp.after.max.ms allows", index, millis)
 		}
 		invalid.InvalidRecordIndexes = append(invalid.InvalidRecordIndexes, int32(index))
 		return len(invalid.InvalidRecordIndexes) < recordsPerErrorMax
@@ -142,7 +157,9 @@ func checkTimestampRange(batch []byte, earliest, latest int64) error {
 // the original batch is stored instead:
 //   - The original is uncompressed, so compression only made it larger.
 //   - The batch is being restored from a backup, so the topic accepted it earlier.
-func (s *batchValidator) convertToTopicCodec(b *validatedBatch, rules *settings.AppendRules, isRestored bool) (converted []byte, err error) {
+func (s *batchValidator) convertToTopicCodec(
+	b *validatedBatch, rules *settings.AppendRules, isRestored bool,
+) (converted []byte, err error) {
 	if !rules.RequiresCodec || rules.Codec == b.codec {
 		return b.bytesAsSent, nil
 	}
@@ -158,7 +175,8 @@ func (s *batchValidator) convertToTopicCodec(b *validatedBatch, rules *settings.
 	case b.codec == recordbatch.Plain || isRestored:
 		return b.bytesAsSent, nil
 	}
-	return nil, s.annotateSizeError(reason.Errorf(reason.BatchTooLarge, "the batch has %d bytes after conversion to the topic's compression.type", len(converted)), rules)
+	return nil, s.annotateSizeError(reason.Errorf(reason.BatchTooLarge,
+		"the batch has %d bytes after conversion to the topic's compression.type", len(converted)), rules)
 }
 
 // fitsCompressedBatchLimits reports whether a valid, uncompressed batch may be compressed for
@@ -168,7 +186,10 @@ func fitsCompressedBatchLimits(batch []byte, rules *settings.AppendRules) bool {
 	if len(batch) <= min(rules.DecompressedRecordBytesMax, recordbatch.InflatedBytesMax) {
 		return true
 	}
-	_, err := recordbatch.ValidateStored(batch, recordbatch.Limits{RecordBytesMax: rules.DecompressedRecordBytesMax, BatchBytesMax: recordbatch.InflatedBytesMax})
+	_, err := recordbatch.ValidateStored(batch, recordbatch.Limits{
+		RecordBytesMax: rules.DecompressedRecordBytesMax,
+		BatchBytesMax:  recordbatch.InflatedBytesMax,
+	})
 	return err == nil
 }
 

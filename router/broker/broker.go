@@ -127,23 +127,32 @@ func New(cfg Config) *Broker {
 	watch := lag.NewTracker(cfg.LagMeasurementInterval)
 	monitor := lag.NewMonitor(watch, cfg.Backend, lagClusterAdapter{d}, cfg.Tracer)
 	d.proposer = &proposer{cfg: &cfg, backend: cfg.Backend, callTracker: d.callTracker, admission: d.admission}
-	d.statusCollector = &statusCollector{cfg: &cfg, backend: cfg.Backend, routeFinder: d.routeFinder, proposer: d.proposer, lagTracker: watch}
+	d.statusCollector = &statusCollector{
+		cfg:         &cfg,
+		backend:     cfg.Backend,
+		routeFinder: d.routeFinder,
+		proposer:    d.proposer,
+		lagTracker:  watch,
+	}
 	b := &Broker{
-		Appender:            &Appender{d},
-		Reader:              &Reader{sharedDeps: d},
-		ProducerIDAllocator: &ProducerIDAllocator{sharedDeps: d, reservedIDs: producerIDRange{semaphore: make(chan struct{}, 1)}},
-		TopicAdmin:          &TopicAdmin{d},
-		PlacementAdmin:      &PlacementAdmin{d},
-		NodeAdmin:           &NodeAdmin{sharedDeps: d, removalSlot: make(chan struct{}, 1)},
-		StatusReporter:      &StatusReporter{d},
-		ConsumerGroups:      &ConsumerGroups{sharedDeps: d, lagTracker: watch, lagMonitor: monitor},
-		TransactionAdmin:    &TransactionAdmin{d},
-		AccessAdmin:         &AccessAdmin{d},
-		CallTracker:         d.callTracker,
-		Admission:           d.admission,
-		ResponseBuffer:      flow.NewBufferLimiter(cfg.ResponseBufferBytesMax),
-		LagMonitor:          monitor,
-		deps:                d,
+		Appender: &Appender{d},
+		Reader:   &Reader{sharedDeps: d},
+		ProducerIDAllocator: &ProducerIDAllocator{
+			sharedDeps:  d,
+			reservedIDs: producerIDRange{semaphore: make(chan struct{}, 1)},
+		},
+		TopicAdmin:       &TopicAdmin{d},
+		PlacementAdmin:   &PlacementAdmin{d},
+		NodeAdmin:        &NodeAdmin{sharedDeps: d, removalSlot: make(chan struct{}, 1)},
+		StatusReporter:   &StatusReporter{d},
+		ConsumerGroups:   &ConsumerGroups{sharedDeps: d, lagTracker: watch, lagMonitor: monitor},
+		TransactionAdmin: &TransactionAdmin{d},
+		AccessAdmin:      &AccessAdmin{d},
+		CallTracker:      d.callTracker,
+		Admission:        d.admission,
+		ResponseBuffer:   flow.NewBufferLimiter(cfg.ResponseBufferBytesMax),
+		LagMonitor:       monitor,
+		deps:             d,
 	}
 	b.LocalTransactions = &LocalTransactions{d, b.ProducerIDAllocator}
 	b.TransactionalProducers = &TransactionalProducers{d, b.LocalTransactions, b.ConsumerGroups}

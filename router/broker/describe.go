@@ -11,7 +11,9 @@ import (
 )
 
 // Describe looks up a topic and returns its config and the leader of each partition.
-func (s *TopicAdmin) Describe(ctx context.Context, req *multiraftv1.DescribeRequest) (*multiraftv1.DescribeResponse, error) {
+func (s *TopicAdmin) Describe(
+	ctx context.Context, req *multiraftv1.DescribeRequest,
+) (*multiraftv1.DescribeResponse, error) {
 	if err := s.callTracker.BeginReadCall(); err != nil {
 		return nil, err
 	}
@@ -22,7 +24,9 @@ func (s *TopicAdmin) Describe(ctx context.Context, req *multiraftv1.DescribeRequ
 	return resp, toClientError(s.backend, err)
 }
 
-func (s *TopicAdmin) describeTopic(ctx context.Context, req *multiraftv1.DescribeRequest) (*multiraftv1.DescribeResponse, error) {
+func (s *TopicAdmin) describeTopic(
+	ctx context.Context, req *multiraftv1.DescribeRequest,
+) (*multiraftv1.DescribeResponse, error) {
 	table := s.backend.Table()
 	m := table.Meta
 	topic, err := lookupTopic(table, req)
@@ -37,15 +41,27 @@ func (s *TopicAdmin) describeTopic(ctx context.Context, req *multiraftv1.Describ
 		return nil, err
 	}
 	retention := retentionToAPI(topic.GetConfig())
-	resp := &multiraftv1.DescribeResponse{Name: topic.GetName(), TopicId: topic.GetTopicId(), RecordBytesMax: s.validator.recordBytesMax(topic.GetTopicId()),
-		RetentionMs: retention.GetRetentionMs(), RetentionBytes: retention.GetRetentionBytes(), Settings: toAPISettings(topic.GetConfig().GetSettings()), Compacting: topic.GetConfig().GetCompacting(),
-		TakesCompressed: s.validator.clusterSupportsCompression()}
+	resp := &multiraftv1.DescribeResponse{
+		Name:            topic.GetName(),
+		TopicId:         topic.GetTopicId(),
+		RecordBytesMax:  s.validator.recordBytesMax(topic.GetTopicId()),
+		RetentionMs:     retention.GetRetentionMs(),
+		RetentionBytes:  retention.GetRetentionBytes(),
+		Settings:        toAPISettings(topic.GetConfig().GetSettings()),
+		Compacting:      topic.GetConfig().GetCompacting(),
+		TakesCompressed: s.validator.clusterSupportsCompression(),
+	}
 	for _, n := range m.Nodes() {
-		resp.Nodes = append(resp.Nodes, &multiraftv1.NodeAddress{NodeId: n.GetNodeId(), ClientAddr: n.GetClientAddr(), Rack: n.GetRack()})
+		resp.Nodes = append(resp.Nodes, &multiraftv1.NodeAddress{
+			NodeId:     n.GetNodeId(),
+			ClientAddr: n.GetClientAddr(),
+			Rack:       n.GetRack(),
+		})
 	}
 	resp.Partitions = s.statusCollector.partitionInfos(ctx, topic, partitions)
 	if req.GetLinearizable() {
-		err = s.toNoLeaderError(s.statusCollector.fillLinearizableOffsets(ctx, topic, resp.Partitions, req.GetRenewSettings()))
+		err = s.toNoLeaderError(s.statusCollector.fillLinearizableOffsets(ctx, topic, resp.Partitions,
+			req.GetRenewSettings()))
 	}
 	return resp, err
 }
@@ -83,7 +99,9 @@ func lookupTopic(table *dispatch.Table, req *multiraftv1.DescribeRequest) (*meta
 // describeAtMetadataLeader forwards a Describe request for a topic that this node does not know,
 // because the topic may have just been created. It returns nil if the metadata leader cannot
 // describe the topic either.
-func (s *TopicAdmin) describeAtMetadataLeader(ctx context.Context, req *multiraftv1.DescribeRequest, lookupErr error) *multiraftv1.DescribeResponse {
+func (s *TopicAdmin) describeAtMetadataLeader(
+	ctx context.Context, req *multiraftv1.DescribeRequest, lookupErr error,
+) *multiraftv1.DescribeResponse {
 	if r := reason.FromError(lookupErr); r != reason.UnknownTopic && r != reason.NoLeader {
 		return nil
 	}

@@ -71,7 +71,8 @@ func (d *Direct) Topic(name string) (*metav1.Topic, error) {
 
 // InitProducer allocates a producer ID. The caller is responsible for authorization.
 func (d *Direct) InitProducer(ctx context.Context) (int64, error) {
-	resp, err := d.broker.ProducerIDAllocator.InitProducer(access.ContextWithoutCaller(ctx), &multiraftv1.InitProducerRequest{})
+	resp, err := d.broker.ProducerIDAllocator.InitProducer(access.ContextWithoutCaller(ctx),
+		&multiraftv1.InitProducerRequest{})
 	return resp.GetProducerId(), err
 }
 
@@ -96,7 +97,9 @@ type WatchedReplica struct {
 // WatchPartition makes w watch the partition's local replica for its next change, and returns that
 // replica's current state. The partition must exist in the topic. The call sends no message and
 // does not read the store. The caller must eventually call w.Stop.
-func (d *Direct) WatchPartition(w *PartitionWatch, watcher actors.Watcher, topic *metav1.Topic, partition int32) WatchedReplica {
+func (d *Direct) WatchPartition(
+	w *PartitionWatch, watcher actors.Watcher, topic *metav1.Topic, partition int32,
+) WatchedReplica {
 	h, hosted := d.Table().Hosted(raftcore.GroupID(topic.GetPartitions()[partition].GetGroupId()))
 	if h != w.replica {
 		w.Stop()
@@ -117,7 +120,17 @@ func (d *Direct) WatchPartition(w *PartitionWatch, watcher actors.Watcher, topic
 	case st.Leader != self || st.AppliedTerm != st.Term:
 		return WatchedReplica{Term: st.Term, Electing: st.Leader == 0 || st.Leader == self}
 	default:
-		return WatchedReplica{Term: st.Term, Led: &Led{reader: d.broker.Reader, appender: d.broker.Appender, replica: h, topicID: topic.GetTopicId(), partition: uint32(partition), Term: st.Term}}
+		return WatchedReplica{
+			Term: st.Term,
+			Led: &Led{
+				reader:    d.broker.Reader,
+				appender:  d.broker.Appender,
+				replica:   h,
+				topicID:   topic.GetTopicId(),
+				partition: uint32(partition),
+				Term:      st.Term,
+			},
+		}
 	}
 }
 

@@ -31,8 +31,20 @@ func (d *Direct) TopicProperties(c *metav1.TopicConfig, replicas uint32) setting
 
 // CreateTopic creates a topic and waits until its partitions have leaders or ctx is about to
 // expire. config holds the retention limits, and settings holds the Kafka topic configs.
-func (d *Direct) CreateTopic(ctx context.Context, name string, partitions, replicas uint32, config *metav1.TopicConfig, settings []*metav1.TopicSetting) error {
-	_, err := d.CreateTopicFromSpec(ctx, TopicSpec{Name: name, Partitions: partitions, ReplicationFactor: replicas, Retention: config, Settings: settings})
+func (d *Direct) CreateTopic(
+	ctx context.Context,
+	name string,
+	partitions, replicas uint32,
+	config *metav1.TopicConfig,
+	settings []*metav1.TopicSetting,
+) error {
+	_, err := d.CreateTopicFromSpec(ctx, TopicSpec{
+		Name:              name,
+		Partitions:        partitions,
+		ReplicationFactor: replicas,
+		Retention:         config,
+		Settings:          settings,
+	})
 	return err
 }
 
@@ -53,9 +65,16 @@ type TopicSpec struct {
 // reason.TopicExists, it waits until the existing topic is visible on this node.
 func (d *Direct) CreateTopicFromSpec(ctx context.Context, t TopicSpec) (topicID uint64, err error) {
 	requestID := uuid.New()
-	resp, err := d.broker.TopicAdmin.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: t.Name, Partitions: t.Partitions, Replicas: t.ReplicationFactor,
-		RequestId: requestID[:], Retention: retentionToAPI(t.Retention), Settings: toAPISettings(t.Settings), AutoCreate: t.AutoCreate,
-		Assignments: t.Assignments})
+	resp, err := d.broker.TopicAdmin.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{
+		Name:        t.Name,
+		Partitions:  t.Partitions,
+		Replicas:    t.ReplicationFactor,
+		RequestId:   requestID[:],
+		Retention:   retentionToAPI(t.Retention),
+		Settings:    toAPISettings(t.Settings),
+		AutoCreate:  t.AutoCreate,
+		Assignments: t.Assignments,
+	})
 	if err == nil || reason.FromError(err) == reason.TopicExists {
 		awaitLocalMetadata(ctx, d.deps, func(meta *metadata.State) bool {
 			_, visible := meta.TopicByName(t.Name)
@@ -75,7 +94,10 @@ func (d *Direct) BlockAutoCreate(ctx context.Context, blocks []*metav1.AutoCreat
 	for chunk := range slices.Chunk(blocks, metadata.AutoCreateBlocksPerCommandMax) {
 		req := &multiraftv1.BlockAutoCreateRequest{}
 		for _, b := range chunk {
-			req.Blocks = append(req.Blocks, &multiraftv1.AutoCreateBlock{Name: b.GetName(), Reason: truncateAndSanitize(b.GetReason(), metadata.AutoCreateBlockReasonBytesMax)})
+			req.Blocks = append(req.Blocks, &multiraftv1.AutoCreateBlock{
+				Name:   b.GetName(),
+				Reason: truncateAndSanitize(b.GetReason(), metadata.AutoCreateBlockReasonBytesMax),
+			})
 		}
 		resp, err := d.broker.TopicAdmin.BlockAutoCreate(access.ContextWithoutCaller(ctx), req)
 		if err != nil {
@@ -100,13 +122,17 @@ func truncateAndSanitize(text string, bytesMax int) string {
 
 // AlterTopic changes a topic's configs and waits until the change is visible on this node.
 func (d *Direct) AlterTopic(ctx context.Context, t *metav1.Topic, changes []*metav1.TopicSetting) error {
-	resp, err := d.broker.TopicAdmin.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_TopicId{TopicId: t.GetTopicId()}, Settings: toAPISettings(changes)})
+	resp, err := d.broker.TopicAdmin.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{
+		Topic:    &multiraftv1.AlterTopicRequest_TopicId{TopicId: t.GetTopicId()},
+		Settings: toAPISettings(changes),
+	})
 	if err != nil {
 		return err
 	}
 	hasResult := func(c *metav1.TopicConfig) bool {
 		return proto.Equal(retentionToAPI(c), resp.GetRetention()) &&
-			slices.EqualFunc(toAPISettings(c.GetSettings()), resp.GetSettings(), func(a, b *multiraftv1.TopicSetting) bool { return proto.Equal(a, b) })
+			slices.EqualFunc(toAPISettings(c.GetSettings()), resp.GetSettings(),
+				func(a, b *multiraftv1.TopicSetting) bool { return proto.Equal(a, b) })
 	}
 	// Wait until the change is visible on this node, so that the client's next request sees it.
 	d.deps.callTracker.PollUntil(ctx, func() bool {
@@ -119,7 +145,9 @@ func (d *Direct) AlterTopic(ctx context.Context, t *metav1.Topic, changes []*met
 // DeleteTopic deletes a topic and waits until the deletion is visible on this node. It fails with
 // reason.UnknownTopic if another request has deleted the topic first.
 func (d *Direct) DeleteTopic(ctx context.Context, topicID uint64) error {
-	resp, err := d.broker.TopicAdmin.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: topicID}})
+	resp, err := d.broker.TopicAdmin.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{
+		Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: topicID},
+	})
 	if err != nil {
 		return err
 	}
@@ -214,7 +242,11 @@ func describePlacement(g metadata.Group, leader dispatch.Leader) Partition {
 // TransferLeader transfers a partition's leadership to a node and returns once that node is the
 // leader.
 func (d *Direct) TransferLeader(ctx context.Context, topic string, partition int32, to raftcore.NodeID) error {
-	_, err := d.broker.PlacementAdmin.TransferLeader(ctx, &multiraftv1.TransferLeaderRequest{Topic: topic, Partition: uint32(partition), NodeId: uint64(to)})
+	_, err := d.broker.PlacementAdmin.TransferLeader(ctx, &multiraftv1.TransferLeaderRequest{
+		Topic:     topic,
+		Partition: uint32(partition),
+		NodeId:    uint64(to),
+	})
 	return err
 }
 
@@ -222,7 +254,13 @@ func (d *Direct) TransferLeader(ctx context.Context, topic string, partition int
 // it cancels the move in progress. It returns once the change is visible on this node, without
 // waiting for the move to finish.
 func (d *Direct) Move(ctx context.Context, topic string, partition int32, nodes []uint64) error {
-	resp, err := d.broker.PlacementAdmin.MovePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: uint32(partition), Nodes: nodes, Supersede: len(nodes) > 0, Cancel: len(nodes) == 0})
+	resp, err := d.broker.PlacementAdmin.MovePartition(ctx, &multiraftv1.MovePartitionRequest{
+		Topic:     topic,
+		Partition: uint32(partition),
+		Nodes:     nodes,
+		Supersede: len(nodes) > 0,
+		Cancel:    len(nodes) == 0,
+	})
 	if err != nil {
 		return err
 	}
@@ -270,7 +308,10 @@ func (d *Direct) Rules(ctx context.Context) (all []acl.Rule, err error) {
 // ChangeRules adds and removes ACLs in one atomic change.
 func (d *Direct) ChangeRules(ctx context.Context, add, remove []acl.Rule) error {
 	return d.broker.AccessAdmin.changeAccessAndWait(ctx, func() (uint64, error) {
-		resp, err := d.broker.AccessAdmin.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{Add: toAPIAccessRules(add), Remove: toAPIAccessRules(remove)})
+		resp, err := d.broker.AccessAdmin.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{
+			Add:    toAPIAccessRules(add),
+			Remove: toAPIAccessRules(remove),
+		})
 		return resp.GetRevision(), err
 	})
 }

@@ -25,7 +25,10 @@ func (d *Direct) Coordinate(group string, r coordinator.Request) {
 		r.Refuse(err)
 		return
 	}
-	d.deps.backend.Dispatch(dispatch.Routed{Group: to.LocalReplica.Group, Msg: &actors.ConsumerGroupRequest{Request: r}})
+	d.deps.backend.Dispatch(dispatch.Routed{
+		Group: to.LocalReplica.Group,
+		Msg:   &actors.ConsumerGroupRequest{Request: r},
+	})
 }
 
 // CoordinateAll calls newRequest once for each consumer group coordinator that this node leads, and
@@ -37,7 +40,10 @@ func (d *Direct) CoordinateAll(newRequest func() coordinator.Request) (n int) {
 		if !ok || h.Board.Load() == nil || h.Board.Load().Leader != d.deps.backend.Node() {
 			continue
 		}
-		d.deps.backend.Dispatch(dispatch.Routed{Group: h.Group, Msg: &actors.ConsumerGroupRequest{Request: newRequest()}})
+		d.deps.backend.Dispatch(dispatch.Routed{
+			Group: h.Group,
+			Msg:   &actors.ConsumerGroupRequest{Request: newRequest()},
+		})
 		n++
 	}
 	return n
@@ -58,7 +64,8 @@ func (d *Direct) CoordinatorNode(ctx context.Context, group string) (leader raft
 		return leader != 0 && !d.deps.backend.Liveness().MayBeDown(leader)
 	})
 	if leader == 0 {
-		return 0, reason.Errorf(reason.NoLeader, "the consumer group's coordinator is unavailable: a leader election is in progress")
+		return 0, reason.Errorf(reason.NoLeader,
+			"the consumer group's coordinator is unavailable: a leader election is in progress")
 	}
 	return leader, nil
 }
@@ -67,5 +74,7 @@ func (d *Direct) CoordinatorNode(ctx context.Context, group string) (leader raft
 func (d *Direct) Coordinates(group string) bool {
 	meta := d.Table().Meta
 	p, ok := meta.CoordinatorOf(group)
-	return ok && d.deps.backend.Leader(raftcore.GroupID(meta.Coordinators().GetPartitions()[p].GetGroupId())).Node == d.deps.backend.Node()
+	return ok &&
+		d.deps.backend.Leader(raftcore.GroupID(meta.Coordinators().GetPartitions()[p].GetGroupId())).Node ==
+			d.deps.backend.Node()
 }

@@ -72,11 +72,14 @@ func ClassifyError(err error, m *metadata.State) *reason.Error {
 	case errors.As(err, &offset):
 		return outOfRangeError(offset)
 	case is(partition.ErrOffsetInUse):
-		return reason.Errorf(reason.OffsetInUse, "cannot append the batch with keep_offsets: its base offset is below the partition's high watermark. Check whether the batch is already stored, or another client is appending to the partition")
+		return reason.Errorf(reason.OffsetInUse, "cannot append the batch with keep_offsets: "+
+			"its base offset is below the partition's high watermark. Check whether the batch is already stored, "+
+			"or another client is appending to the partition")
 	case errors.As(err, &badMeta):
 		return reason.InvalidField(badMeta.Field, "%s", badMeta.Reason)
 	case errors.As(err, &limit):
-		return reason.InvalidField(limit.Resource, "the request would exceed the cluster-wide limit on %s, which is %d", limit.Resource, limit.Max)
+		return reason.InvalidField(limit.Resource, "the request would exceed the cluster-wide limit on %s, which is %d",
+			limit.Resource, limit.Max)
 	case is(metadata.ErrUnknownTopic, metadata.ErrUnknownDeletedTopic):
 		return reason.Errorf(reason.UnknownTopic, "%v", err)
 	case is(metadata.ErrTopicExists):
@@ -111,10 +114,16 @@ var metadataErrorReasons = []struct {
 	err    error
 	reason reason.Reason
 }{
-	{metadata.ErrUnknownNode, reason.UnknownNode}, {metadata.ErrNodeRemoved, reason.NodeRemoved}, {metadata.ErrNodeDraining, reason.NodeDraining},
-	{metadata.ErrNodeInUse, reason.NodeInUse}, {metadata.ErrMoveInProgress, reason.MoveInProgress}, {metadata.ErrReplicaRemovalPending, reason.RemovalPending},
-	{metadata.ErrUnknownRaftGroup, reason.UnknownGroup}, {metadata.ErrMetadataVotersUnknown, reason.NoLeader},
-	{metadata.ErrBuildTooOld, reason.BuildTooOld}, {metadata.ErrUnknownUser, reason.UnknownUser},
+	{metadata.ErrUnknownNode, reason.UnknownNode},
+	{metadata.ErrNodeRemoved, reason.NodeRemoved},
+	{metadata.ErrNodeDraining, reason.NodeDraining},
+	{metadata.ErrNodeInUse, reason.NodeInUse},
+	{metadata.ErrMoveInProgress, reason.MoveInProgress},
+	{metadata.ErrReplicaRemovalPending, reason.RemovalPending},
+	{metadata.ErrUnknownRaftGroup, reason.UnknownGroup},
+	{metadata.ErrMetadataVotersUnknown, reason.NoLeader},
+	{metadata.ErrBuildTooOld, reason.BuildTooOld},
+	{metadata.ErrUnknownUser, reason.UnknownUser},
 }
 
 func classifyMetadataError(err error) *reason.Error {
@@ -136,7 +145,11 @@ func toPermissionDeniedError(d *access.DeniedError) *reason.Error {
 		return reason.Errorf(reason.NoLeader, "%v", d)
 	}
 	f := reason.Errorf(reason.NotAllowed, "%v", d)
-	f.Metadata = map[string]string{"principal": d.Principal, "operation": d.Operation.String(), "resource": d.Resource.String()}
+	f.Metadata = map[string]string{
+		"principal": d.Principal,
+		"operation": d.Operation.String(),
+		"resource":  d.Resource.String(),
+	}
 	return f
 }
 
@@ -151,10 +164,14 @@ func toQuotaExceededError(e *access.QuotaExceededError) *reason.Error {
 // notLeaderError returns NOT_LEADER with the leader's ID and address, or NO_LEADER if leader is 0.
 func notLeaderError(leader raftcore.NodeID, term uint64, m *metadata.State) *reason.Error {
 	if leader == 0 {
-		return reason.Errorf(reason.NoLeader, "the Raft group for this request has no leader (term %d): an election is in progress or a majority of its replicas is down", term)
+		return reason.Errorf(reason.NoLeader, "the Raft group for this request has no leader (term %d): "+
+			"an election is in progress or a majority of its replicas is down", term)
 	}
 	f := reason.Errorf(reason.NotLeader, "this node is not the leader; the leader is node %d (term %d)", leader, term)
-	f.Metadata = map[string]string{"leader_id": strconv.FormatUint(uint64(leader), 10), "term": strconv.FormatUint(term, 10)}
+	f.Metadata = map[string]string{
+		"leader_id": strconv.FormatUint(uint64(leader), 10),
+		"term":      strconv.FormatUint(term, 10),
+	}
 	if n, ok := m.Node(leader); ok {
 		f.Metadata["leader_addr"] = n.GetClientAddr()
 	}
@@ -162,7 +179,8 @@ func notLeaderError(leader raftcore.NodeID, term uint64, m *metadata.State) *rea
 }
 
 func outOfRangeError(e *partition.OutOfRangeError) *reason.Error {
-	f := reason.Errorf(reason.OffsetOutOfRange, "offset %d is out of range (log start offset %d, end offset %d)", e.Offset, e.LogStart, e.HighWatermark)
+	f := reason.Errorf(reason.OffsetOutOfRange, "offset %d is out of range (log start offset %d, end offset %d)",
+		e.Offset, e.LogStart, e.HighWatermark)
 	f.Metadata = map[string]string{
 		"start_offset":   strconv.FormatInt(int64(e.LogStart), 10),
 		"high_watermark": strconv.FormatInt(int64(e.HighWatermark), 10),
@@ -201,7 +219,8 @@ func errUnknownTopic(t *dispatch.Table, format string, args ...any) *reason.Erro
 			return reason.Errorf(reason.UnknownTopic, format, args...)
 		}
 	}
-	return reason.Errorf(reason.NoLeader, "this node's topic metadata may be out of date: the node has just started or has lost contact with the metadata leader")
+	return reason.Errorf(reason.NoLeader, "this node's topic metadata may be out of date: "+
+		"the node has just started or has lost contact with the metadata leader")
 }
 
 func errUnknownTopicID(table *dispatch.Table, id uint64) *reason.Error {
@@ -209,9 +228,11 @@ func errUnknownTopicID(table *dispatch.Table, id uint64) *reason.Error {
 }
 
 func errUnknownPartition(t *metav1.Topic, partition uint32) *reason.Error {
-	return reason.Errorf(reason.UnknownPartition, "topic %s has partitions 0 to %d; partition %d does not exist", t.GetName(), len(t.GetPartitions())-1, partition)
+	return reason.Errorf(reason.UnknownPartition, "topic %s has partitions 0 to %d; partition %d does not exist",
+		t.GetName(), len(t.GetPartitions())-1, partition)
 }
 
 func errNoCoordinators() error {
-	return reason.Errorf(reason.NoLeader, "consumer group coordinators are not available yet: they are created once all of the cluster's initial nodes have started")
+	return reason.Errorf(reason.NoLeader, "consumer group coordinators are not available yet: "+
+		"they are created once all of the cluster's initial nodes have started")
 }

@@ -40,7 +40,8 @@ type RackCounters struct{ sameRackBytes, otherRackBytes atomic.Uint64 }
 
 // Each calls f for every counter.
 func (c *RackCounters) Each(f func(name, label, value, help string, v uint64)) {
-	const help = "Bytes of record batches that gRPC clients with a rack read from this node's replicas, by whether the client is in the same rack as this node."
+	const help = "Bytes of record batches that gRPC clients with a rack read from this node's replicas, " +
+		"by whether the client is in the same rack as this node."
 	f("log_rack_read_bytes_total", "rack", "same", help, c.sameRackBytes.Load())
 	f("log_rack_read_bytes_total", "rack", "other", help, c.otherRackBytes.Load())
 }
@@ -137,7 +138,13 @@ func (r *readCursor) readChunk() (c Records, err error) {
 
 func (r *readCursor) readFromCacheOrStore(bytesMax int) (Records, error) {
 	version, cacheable := r.replica.Board.StoreVersion()
-	key := tailcache.Key{RaftGroup: r.replica.Group, StoreVersion: version, CommittedOnly: r.isReadCommitted, WithMarkers: r.includesTransactionMarkers, WithAppendTimes: r.wantsAppendTimes}
+	key := tailcache.Key{
+		RaftGroup:       r.replica.Group,
+		StoreVersion:    version,
+		CommittedOnly:   r.isReadCommitted,
+		WithMarkers:     r.includesTransactionMarkers,
+		WithAppendTimes: r.wantsAppendTimes,
+	}
 	if cacheable {
 		if chunk, ok := r.reader.tailCache.Get(key, r.nextOffset, bytesMax); ok {
 			return Records{Chunk: chunk}, nil
@@ -147,8 +154,12 @@ func (r *readCursor) readFromCacheOrStore(bytesMax int) (Records, error) {
 	err := r.withStoreView(func(v store.View, prefix []byte, generation uint64) (err error) {
 		source := partition.NewRaftEntrySource(c.Memory.View(v), r.replica.Group, generation)
 		c.Chunk, err = partition.Read(v, prefix, source, r.nextOffset, partition.ReadOptions{
-			MaxBytes: bytesMax, BeforeRead: c.Memory.Expect, WithAppendTimes: r.wantsAppendTimes, ReadCommitted: r.isReadCommitted, WithTransactionMarkers: r.includesTransactionMarkers,
-			PackSections: &packSections{&r.reader.packLayouts, v, r.replica.Group, generation},
+			MaxBytes:               bytesMax,
+			BeforeRead:             c.Memory.Expect,
+			WithAppendTimes:        r.wantsAppendTimes,
+			ReadCommitted:          r.isReadCommitted,
+			WithTransactionMarkers: r.includesTransactionMarkers,
+			PackSections:           &packSections{&r.reader.packLayouts, v, r.replica.Group, generation},
 			Prefetch: func(first, last raftcore.Index) error {
 				return store.PrefetchEntries(v, r.replica.Group, generation, first, last, bytesMax)
 			},
@@ -193,7 +204,10 @@ func (r *readCursor) withStoreView(f func(v store.View, prefix []byte, generatio
 		err = f(v, store.StateMachineKeyPrefix(r.replica.Group, generation), generation)
 	}
 	if corruption := store.AsCorruptionError(r.replica.Group, err); corruption != nil {
-		r.reader.backend.Dispatch(dispatch.Routed{Group: r.replica.Group, Msg: &actors.CorruptionDetected{Err: corruption}})
+		r.reader.backend.Dispatch(dispatch.Routed{
+			Group: r.replica.Group,
+			Msg:   &actors.CorruptionDetected{Err: corruption},
+		})
 		err = corruption
 	}
 	return errors.Join(err, v.Close())
@@ -201,7 +215,9 @@ func (r *readCursor) withStoreView(f func(v store.View, prefix []byte, generatio
 
 // withRaftEntrySource calls f with a snapshot of the store and a function that reads Raft log
 // entries from that snapshot.
-func (r *readCursor) withRaftEntrySource(f func(v store.View, prefix []byte, src partition.RaftEntrySource) error) error {
+func (r *readCursor) withRaftEntrySource(
+	f func(v store.View, prefix []byte, src partition.RaftEntrySource) error,
+) error {
 	return r.withStoreView(func(v store.View, prefix []byte, generation uint64) error {
 		return f(v, prefix, partition.NewRaftEntrySource(v, r.replica.Group, generation))
 	})
@@ -209,7 +225,9 @@ func (r *readCursor) withRaftEntrySource(f func(v store.View, prefix []byte, src
 
 // withDecompressionLimit calls f with a snapshot of the store and its Raft log entries. It holds a
 // slot of decompressSemaphore meanwhile, so f may decompress batches.
-func (r *readCursor) withDecompressionLimit(f func(v store.View, prefix []byte, src partition.RaftEntrySource) error) error {
+func (r *readCursor) withDecompressionLimit(
+	f func(v store.View, prefix []byte, src partition.RaftEntrySource) error,
+) error {
 	decompressSemaphore <- struct{}{}
 	defer func() { <-decompressSemaphore }()
 	return r.withRaftEntrySource(f)
@@ -248,7 +266,10 @@ func (r *readCursor) awaitOffset(o raftcore.Offset, stable bool) error {
 	}
 	id := r.reader.lastReadWaiterID.Add(1)
 	reply := make(chan error, 1)
-	r.reader.backend.Dispatch(dispatch.Routed{Group: r.replica.Group, Msg: &actors.WaitReadableRequest{ID: id, Offset: o, WaitForLastStable: stable, Reply: reply}})
+	r.reader.backend.Dispatch(dispatch.Routed{
+		Group: r.replica.Group,
+		Msg:   &actors.WaitReadableRequest{ID: id, Offset: o, WaitForLastStable: stable, Reply: reply},
+	})
 	began := time.Now()
 	lastLed := time.Now()
 	ticker := time.NewTicker(flow.StuckProposalCheckInterval)
@@ -265,27 +286,37 @@ func (r *readCursor) awaitOffset(o raftcore.Offset, stable bool) error {
 			if st.Leader != 0 {
 				lastLed = now
 			}
-			err := cmp.Or(r.reader.cfg.AccessGate.CheckAuthenticated(r.ctx), r.checkReplicaUsable(o, stable, st, now.Sub(began), now.Sub(lastLed)), r.checkFollowerInSync())
+			err := cmp.Or(r.reader.cfg.AccessGate.CheckAuthenticated(r.ctx),
+				r.checkReplicaUsable(o, stable, st, now.Sub(began), now.Sub(lastLed)), r.checkFollowerInSync())
 			if err != nil {
-				r.reader.backend.Dispatch(dispatch.Routed{Group: r.replica.Group, Msg: &actors.CancelWaitReadable{ID: id}})
+				r.reader.backend.Dispatch(dispatch.Routed{
+					Group: r.replica.Group,
+					Msg:   &actors.CancelWaitReadable{ID: id},
+				})
 				return err
 			}
 		}
 	}
 }
 
-func (r *readCursor) checkReplicaUsable(o raftcore.Offset, stable bool, st *actors.Status, waited, leaderlessFor time.Duration) error {
+func (r *readCursor) checkReplicaUsable(
+	o raftcore.Offset, stable bool, st *actors.Status, waited, leaderlessFor time.Duration,
+) error {
 	existingEnd := r.highWatermarkAtStart
 	if stable {
 		existingEnd = r.lastStableOffsetAtStart
 	}
 	switch {
 	case st.Failure != "":
-		return reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", r.replica.Group, r.reader.backend.Node(), st.Failure)
+		return reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s",
+			r.replica.Group, r.reader.backend.Node(), st.Failure)
 	case o < existingEnd && waited > replicaCatchUpTimeout:
-		return reason.Errorf(reason.NoLeader, "the replica on node %d is lagging: its high watermark is %d and its last stable offset is %d, but the read needs offset %d", r.reader.backend.Node(), st.HighWatermark, st.LastStable, o)
+		return reason.Errorf(reason.NoLeader, "the replica on node %d is lagging: "+
+			"its high watermark is %d and its last stable offset is %d, but the read needs offset %d",
+			r.reader.backend.Node(), st.HighWatermark, st.LastStable, o)
 	case leaderlessFor > leaderWaitElectionTimeouts*r.reader.cfg.ElectionTimeout:
-		return reason.Errorf(reason.NoLeader, "cannot read from the replica on node %d: the partition has no leader", r.reader.backend.Node())
+		return reason.Errorf(reason.NoLeader, "cannot read from the replica on node %d: the partition has no leader",
+			r.reader.backend.Node())
 	}
 	return nil
 }

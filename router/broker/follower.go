@@ -34,7 +34,9 @@ func (s ReplicaSelector) LocalRack() string {
 // reachable for an election timeout.
 func (s ReplicaSelector) FollowersInRack(l *Led, rack string) []*metav1.Node {
 	b := s.direct.deps.backend
-	return followersInRack(l.replica.Board.Load(), rack, func(id raftcore.NodeID) *metav1.Node { return lookupHealthyNode(b, id) })
+	return followersInRack(l.replica.Board.Load(), rack, func(id raftcore.NodeID) *metav1.Node {
+		return lookupHealthyNode(b, id)
+	})
 }
 
 // followersInRack returns the nodes in a rack to which a Kafka or gRPC consumer may be redirected.
@@ -43,7 +45,8 @@ func (s ReplicaSelector) FollowersInRack(l *Led, rack string) []*metav1.Node {
 func followersInRack(st *actors.Status, rack string, lookUp func(raftcore.NodeID) *metav1.Node) (nodes []*metav1.Node) {
 	for _, p := range st.Progress {
 		n := lookUp(p.Node)
-		if n != nil && n.GetRack() == rack && p.Node != st.Node && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && st.IsInSyncVoter(p) {
+		if n != nil && n.GetRack() == rack && p.Node != st.Node &&
+			n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && st.IsInSyncVoter(p) {
 			nodes = append(nodes, n)
 		}
 	}
@@ -87,7 +90,12 @@ func (s ReplicaSelector) Follower(w *PartitionWatch, partitionNumber int32, unco
 		return nil
 	}
 	return &Follower{Led{
-		reader: s.direct.broker.Reader, replica: w.replica, partition: uint32(partitionNumber), Term: w.replica.Board.Load().Term, Uncommitted: uncommitted, WithMarkers: true,
+		reader:      s.direct.broker.Reader,
+		replica:     w.replica,
+		partition:   uint32(partitionNumber),
+		Term:        w.replica.Board.Load().Term,
+		Uncommitted: uncommitted,
+		WithMarkers: true,
 	}}
 }
 
@@ -133,7 +141,14 @@ func (f *Follower) ReadBoundsOnly(ctx context.Context, from raftcore.Offset) (Re
 	if err == nil {
 		err = partition.CheckFollowerFetchOffset(from, b.LogStart, b.HighWatermark)
 	}
-	return Records{Chunk: partition.Chunk{Next: from, LastStable: b.LastStable, HighWatermark: b.HighWatermark, LogStart: b.LogStart}}, err
+	return Records{
+		Chunk: partition.Chunk{
+			Next:          from,
+			LastStable:    b.LastStable,
+			HighWatermark: b.HighWatermark,
+			LogStart:      b.LogStart,
+		},
+	}, err
 }
 
 // CheckLastFetchedEpoch checks that the follower has the last record that a consumer read. That
@@ -164,6 +179,8 @@ func (f *Follower) ReadableEnd(lastStable, highWatermark raftcore.Offset) raftco
 
 // FetchedInSession records, for consumer lag monitoring, that a consumer fetches from this follower
 // in a fetch session. See Led.FetchedInSession.
-func (f *Follower) FetchedInSession(fetcher Fetcher, session *SessionActivity, w *PartitionWatch, from raftcore.Offset) {
+func (f *Follower) FetchedInSession(
+	fetcher Fetcher, session *SessionActivity, w *PartitionWatch, from raftcore.Offset,
+) {
 	f.localReader.FetchedInSession(fetcher, session, w, from)
 }

@@ -20,7 +20,9 @@ type RemoteCaller interface {
 	//
 	// Every error is a [reason.Error]. If the connection fails after req was sent, the error has
 	// the reason given in onLoss.
-	Call(ctx context.Context, n raftcore.NodeID, o RequestOrigin, onLoss reason.Reason, req proto.Message, resp any) error
+	Call(
+		ctx context.Context, n raftcore.NodeID, o RequestOrigin, onLoss reason.Reason, req proto.Message, resp any,
+	) error
 	// LastConnectFailed reports whether the last attempt to connect to node n failed.
 	LastConnectFailed(n raftcore.NodeID) bool
 }
@@ -33,7 +35,9 @@ const (
 )
 
 // forwardToNode sends req to node n and returns its response, which has the type T.
-func forwardToNode[T any](ctx context.Context, s *routeFinder, o RequestOrigin, n raftcore.NodeID, onLoss reason.Reason, req proto.Message) (*T, error) {
+func forwardToNode[T any](
+	ctx context.Context, s *routeFinder, o RequestOrigin, n raftcore.NodeID, onLoss reason.Reason, req proto.Message,
+) (*T, error) {
 	resp := new(T)
 	if err := s.remoteCaller.Call(ctx, n, o, onLoss, req, resp); err != nil {
 		return nil, err
@@ -44,8 +48,14 @@ func forwardToNode[T any](ctx context.Context, s *routeFinder, o RequestOrigin, 
 // runAtLeader calls serveLocally if this node leads Raft group g, and otherwise forwards req to the
 // leader. If leadership moves meanwhile, it makes up to leaderRoutingAttemptsMax attempts. It does
 // not retry after other errors.
-func runAtLeader[T any](ctx context.Context, s *routeFinder, g raftcore.GroupID, onLoss reason.Reason, req proto.Message,
-	serveLocally func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
+func runAtLeader[T any](
+	ctx context.Context,
+	s *routeFinder,
+	g raftcore.GroupID,
+	onLoss reason.Reason,
+	req proto.Message,
+	serveLocally func(context.Context, *dispatch.Hosted) (*T, error),
+) (*T, error) {
 	return routeToLeaderAndAudit(ctx, s, g, req, serveLocally, func(o RequestOrigin, n raftcore.NodeID) (*T, error) {
 		return forwardToNode[T](ctx, s, o, n, onLoss, req)
 	})
@@ -53,8 +63,14 @@ func runAtLeader[T any](ctx context.Context, s *routeFinder, g raftcore.GroupID,
 
 // routeToLeaderAndAudit calls routeToLeaderWithRetry. If req is administrative and succeeds on this
 // node, it writes the outcome to the audit log.
-func routeToLeaderAndAudit[T any](ctx context.Context, s *routeFinder, g raftcore.GroupID, req proto.Message,
-	serveLocally func(context.Context, *dispatch.Hosted) (T, error), callRemote func(RequestOrigin, raftcore.NodeID) (T, error)) (T, error) {
+func routeToLeaderAndAudit[T any](
+	ctx context.Context,
+	s *routeFinder,
+	g raftcore.GroupID,
+	req proto.Message,
+	serveLocally func(context.Context, *dispatch.Hosted) (T, error),
+	callRemote func(RequestOrigin, raftcore.NodeID) (T, error),
+) (T, error) {
 	ctx, call := s.startAuditedCall(ctx, req)
 	v, err := routeToLeaderWithRetry(ctx, s, g, func(ctx context.Context, h *dispatch.Hosted) (T, error) {
 		v, err := serveLocally(ctx, h)
@@ -66,13 +82,24 @@ func routeToLeaderAndAudit[T any](ctx context.Context, s *routeFinder, g raftcor
 }
 
 func (s *routeFinder) startAuditedCall(ctx context.Context, req any) (context.Context, *audit.Call) {
-	return audit.StartCall(ctx, audit.Origin{Gate: s.accessGate, Node: uint64(s.backend.Node()), Meta: s.backend.Table().Meta, Forwarded: OriginFromContext(ctx).ForwardedHops > 0}, req)
+	return audit.StartCall(ctx,
+		audit.Origin{
+			Gate:      s.accessGate,
+			Node:      uint64(s.backend.Node()),
+			Meta:      s.backend.Table().Meta,
+			Forwarded: OriginFromContext(ctx).ForwardedHops > 0,
+		}, req)
 }
 
 // routeToLeaderWithRetry calls serveLocally if this node leads Raft group g, and otherwise calls
 // callRemote with the next node on the route to the leader. It retries if leadership moves.
-func routeToLeaderWithRetry[T any](ctx context.Context, s *routeFinder, g raftcore.GroupID,
-	serveLocally func(context.Context, *dispatch.Hosted) (T, error), callRemote func(RequestOrigin, raftcore.NodeID) (T, error)) (T, error) {
+func routeToLeaderWithRetry[T any](
+	ctx context.Context,
+	s *routeFinder,
+	g raftcore.GroupID,
+	serveLocally func(context.Context, *dispatch.Hosted) (T, error),
+	callRemote func(RequestOrigin, raftcore.NodeID) (T, error),
+) (T, error) {
 	o := OriginFromContext(ctx)
 	for attempt := 1; ; attempt++ {
 		var v T
@@ -99,7 +126,9 @@ func routeToLeaderWithRetry[T any](ctx context.Context, s *routeFinder, g raftco
 // ok is false if this node is the leader or cannot reach the leader. If err is also nil, the caller
 // must build the response itself. err is set only if the leader is unreachable and another node has
 // forwarded the query here. The node that first received the query then builds the response.
-func forwardStatusQueryToLeader[T any](ctx context.Context, s *routeFinder, req proto.Message) (resp *T, ok bool, err error) {
+func forwardStatusQueryToLeader[T any](
+	ctx context.Context, s *routeFinder, req proto.Message,
+) (resp *T, ok bool, err error) {
 	o := OriginFromContext(ctx)
 	r, routeErr := s.findLeader(s.backend.Table(), raftcore.MetadataGroup, o)
 	if r.LocalReplica != nil {
@@ -114,7 +143,8 @@ func forwardStatusQueryToLeader[T any](ctx context.Context, s *routeFinder, req 
 		}
 	}
 	if o.ForwardedHops > 0 {
-		return resp, false, reason.Errorf(reason.NoLeader, "node %d cannot reach the leader of the metadata Raft group", s.backend.Node())
+		return resp, false, reason.Errorf(reason.NoLeader, "node %d cannot reach the leader of the metadata Raft group",
+			s.backend.Node())
 	}
 	return resp, false, nil
 }

@@ -28,7 +28,9 @@ type ConsumerGroups struct {
 
 // ListConsumerGroups lists the consumer groups of all coordinators, or only those of
 // req.Coordinator if it is set.
-func (s *ConsumerGroups) ListConsumerGroups(ctx context.Context, req *multiraftv1.ListConsumerGroupsRequest) (*multiraftv1.ListConsumerGroupsResponse, error) {
+func (s *ConsumerGroups) ListConsumerGroups(
+	ctx context.Context, req *multiraftv1.ListConsumerGroupsRequest,
+) (*multiraftv1.ListConsumerGroupsResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -40,7 +42,9 @@ func (s *ConsumerGroups) ListConsumerGroups(ctx context.Context, req *multiraftv
 	case len(all) == 0:
 		return nil, errNoCoordinators()
 	case req.Coordinator != nil && int(req.GetCoordinator()) >= len(all):
-		return nil, reason.InvalidField("coordinator", "the coordinator index is out of range: the cluster has %d consumer group coordinators, numbered from 0", len(all))
+		return nil, reason.InvalidField("coordinator",
+			"the coordinator index is out of range: "+
+				"the cluster has %d consumer group coordinators, numbered from 0", len(all))
 	case req.Coordinator != nil:
 		return s.listGroupsOfCoordinator(ctx, req.GetCoordinator(), req.GetByTopic())
 	}
@@ -58,21 +62,32 @@ func (s *ConsumerGroups) ListConsumerGroups(ctx context.Context, req *multiraftv
 		}
 		resp.Groups = append(resp.Groups, a.GetGroups()...)
 	}
-	slices.SortFunc(resp.Groups, func(a, b *multiraftv1.ConsumerGroupSummary) int { return cmp.Compare(a.GetGroup(), b.GetGroup()) })
+	slices.SortFunc(resp.Groups, func(a, b *multiraftv1.ConsumerGroupSummary) int {
+		return cmp.Compare(a.GetGroup(), b.GetGroup())
+	})
 	return resp, nil
 }
 
 // listGroupsOfCoordinator lists the consumer groups of one coordinator.
-func (s *ConsumerGroups) listGroupsOfCoordinator(ctx context.Context, coordinatorIndex uint32, byTopic bool) (*multiraftv1.ListConsumerGroupsResponse, error) {
-	return runAtLeader(ctx, s.routeFinder, raftcore.GroupID(s.backend.Table().Meta.Coordinators().GetPartitions()[coordinatorIndex].GetGroupId()), connLostSafeToRetry, &multiraftv1.ListConsumerGroupsRequest{Coordinator: &coordinatorIndex, ByTopic: byTopic},
+func (s *ConsumerGroups) listGroupsOfCoordinator(
+	ctx context.Context, coordinatorIndex uint32, byTopic bool,
+) (*multiraftv1.ListConsumerGroupsResponse, error) {
+	return runAtLeader(ctx, s.routeFinder,
+		raftcore.GroupID(s.backend.Table().Meta.Coordinators().GetPartitions()[coordinatorIndex].GetGroupId()),
+		connLostSafeToRetry, &multiraftv1.ListConsumerGroupsRequest{Coordinator: &coordinatorIndex, ByTopic: byTopic},
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ListConsumerGroupsResponse, error) {
-			all, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func([]coordinator.GroupDescription, error)) coordinator.Request {
-				return &coordinator.ListGroupsRequest{Reply: reply}
-			})
+			all, err := callCoordinator(ctx, s.sharedDeps, h,
+				func(reply func([]coordinator.GroupDescription, error)) coordinator.Request {
+					return &coordinator.ListGroupsRequest{Reply: reply}
+				})
 			resp := &multiraftv1.ListConsumerGroupsResponse{}
 			for _, d := range all {
-				resp.Groups = append(resp.Groups, &multiraftv1.ConsumerGroupSummary{Group: d.Group, State: consumerGroupStateToAPI[d.State],
-					Members: uint32(len(d.Members) + len(d.ServerAssignedMembers)), Coordinator: uint64(s.backend.Node())})
+				resp.Groups = append(resp.Groups, &multiraftv1.ConsumerGroupSummary{
+					Group:       d.Group,
+					State:       consumerGroupStateToAPI[d.State],
+					Members:     uint32(len(d.Members) + len(d.ServerAssignedMembers)),
+					Coordinator: uint64(s.backend.Node()),
+				})
 			}
 			s.lagTracker.AddLag(resp.GetGroups(), byTopic)
 			return resp, err
@@ -81,7 +96,9 @@ func (s *ConsumerGroups) listGroupsOfCoordinator(ctx context.Context, coordinato
 
 // CommitOffsets commits offsets for a consumer group member. A request without a member ID is
 // allowed only while the consumer group has no members.
-func (s *ConsumerGroups) CommitOffsets(ctx context.Context, req *multiraftv1.CommitOffsetsRequest) (*multiraftv1.CommitOffsetsResponse, error) {
+func (s *ConsumerGroups) CommitOffsets(
+	ctx context.Context, req *multiraftv1.CommitOffsetsRequest,
+) (*multiraftv1.CommitOffsetsResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -92,17 +109,30 @@ func (s *ConsumerGroups) CommitOffsets(ctx context.Context, req *multiraftv1.Com
 	if err != nil {
 		return nil, err
 	}
-	err = s.runAtCoordinator(ctx, req.GetGroup(), req, new(multiraftv1.CommitOffsetsResponse), func(reply func(error)) coordinator.Request {
-		if req.GetMemberId() == "" {
-			return &coordinator.OffsetCommitRequest{Group: req.GetGroup(), Generation: -1, Offsets: offsets, Reply: reply}
-		}
-		return &coordinator.OffsetCommitRequest{Group: req.GetGroup(), Generation: req.GetMemberEpoch(), MemberID: req.GetMemberId(), Offsets: offsets,
-			Reply: func(err error) { reply(mapGroupMemberError(err)) }}
-	})
+	err = s.runAtCoordinator(ctx, req.GetGroup(), req, new(multiraftv1.CommitOffsetsResponse),
+		func(reply func(error)) coordinator.Request {
+			if req.GetMemberId() == "" {
+				return &coordinator.OffsetCommitRequest{
+					Group:      req.GetGroup(),
+					Generation: -1,
+					Offsets:    offsets,
+					Reply:      reply,
+				}
+			}
+			return &coordinator.OffsetCommitRequest{
+				Group:      req.GetGroup(),
+				Generation: req.GetMemberEpoch(),
+				MemberID:   req.GetMemberId(),
+				Offsets:    offsets,
+				Reply:      func(err error) { reply(mapGroupMemberError(err)) },
+			}
+		})
 	return &multiraftv1.CommitOffsetsResponse{}, err
 }
 
-func (s *ConsumerGroups) parseOffsetCommit(req *multiraftv1.CommitOffsetsRequest) (all []*coordinatorv1.Committed, err error) {
+func (s *ConsumerGroups) parseOffsetCommit(
+	req *multiraftv1.CommitOffsetsRequest,
+) (all []*coordinatorv1.Committed, err error) {
 	if len(req.GetOffsets()) == 0 {
 		return nil, reason.InvalidField("offsets", "the commit request must contain at least one offset")
 	}
@@ -116,22 +146,31 @@ func (s *ConsumerGroups) parseOffsetCommit(req *multiraftv1.CommitOffsetsRequest
 		}
 		// Commit the leader epoch as -1 (unknown). Java clients validate any other epoch with the
 		// partition leader, and reset their position if the leader does not know it.
-		all = append(all, &coordinatorv1.Committed{TopicId: o.GetTopicId(), Partition: o.GetPartition(), Offset: o.GetOffset(), LeaderEpoch: -1, Metadata: o.GetMetadata()})
+		all = append(all, &coordinatorv1.Committed{
+			TopicId:     o.GetTopicId(),
+			Partition:   o.GetPartition(),
+			Offset:      o.GetOffset(),
+			LeaderEpoch: -1,
+			Metadata:    o.GetMetadata(),
+		})
 	}
 	return all, nil
 }
 
 // DeleteConsumerGroup deletes a consumer group that has no members.
-func (s *ConsumerGroups) DeleteConsumerGroup(ctx context.Context, req *multiraftv1.DeleteConsumerGroupRequest) (*multiraftv1.DeleteConsumerGroupResponse, error) {
+func (s *ConsumerGroups) DeleteConsumerGroup(
+	ctx context.Context, req *multiraftv1.DeleteConsumerGroupRequest,
+) (*multiraftv1.DeleteConsumerGroupResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
-	err := s.runAtCoordinator(ctx, req.GetGroup(), req, new(multiraftv1.DeleteConsumerGroupResponse), func(reply func(error)) coordinator.Request {
-		return &coordinator.DeleteGroupRequest{Group: req.GetGroup(), Reply: reply}
-	})
+	err := s.runAtCoordinator(ctx, req.GetGroup(), req, new(multiraftv1.DeleteConsumerGroupResponse),
+		func(reply func(error)) coordinator.Request {
+			return &coordinator.DeleteGroupRequest{Group: req.GetGroup(), Reply: reply}
+		})
 	return &multiraftv1.DeleteConsumerGroupResponse{}, err
 }
 
@@ -148,24 +187,33 @@ func (s *ConsumerGroups) coordinatorRaftGroup(group string) (raftcore.GroupID, e
 // runAtCoordinator runs a request on a consumer group's coordinator and returns only its error. If
 // this node leads the coordinator, it runs the request that newRequest builds. Otherwise it
 // forwards req to the leader.
-func (s *ConsumerGroups) runAtCoordinator(ctx context.Context, group string, req proto.Message, resp any, newRequest func(reply func(error)) coordinator.Request) error {
+func (s *ConsumerGroups) runAtCoordinator(
+	ctx context.Context,
+	group string,
+	req proto.Message,
+	resp any,
+	newRequest func(reply func(error)) coordinator.Request,
+) error {
 	g, err := s.coordinatorRaftGroup(group)
 	if err != nil {
 		return err
 	}
 	type none = struct{}
-	_, err = routeToLeaderAndAudit(ctx, s.routeFinder, g, req, func(ctx context.Context, h *dispatch.Hosted) (none, error) {
-		return callCoordinator(ctx, s.sharedDeps, h, func(reply func(none, error)) coordinator.Request {
-			return newRequest(func(err error) { reply(none{}, err) })
+	_, err = routeToLeaderAndAudit(ctx, s.routeFinder, g, req,
+		func(ctx context.Context, h *dispatch.Hosted) (none, error) {
+			return callCoordinator(ctx, s.sharedDeps, h, func(reply func(none, error)) coordinator.Request {
+				return newRequest(func(err error) { reply(none{}, err) })
+			})
+		}, func(o RequestOrigin, n raftcore.NodeID) (none, error) {
+			return none{}, s.routeFinder.remoteCaller.Call(ctx, n, o, connLostOutcomeUnknown, req, resp)
 		})
-	}, func(o RequestOrigin, n raftcore.NodeID) (none, error) {
-		return none{}, s.routeFinder.remoteCaller.Call(ctx, n, o, connLostOutcomeUnknown, req, resp)
-	})
 	return err
 }
 
 // callCoordinator sends a request to a coordinator that this node leads and waits for the response.
-func callCoordinator[T any](ctx context.Context, s *sharedDeps, h *dispatch.Hosted, newRequest func(reply func(T, error)) coordinator.Request) (T, error) {
+func callCoordinator[T any](
+	ctx context.Context, s *sharedDeps, h *dispatch.Hosted, newRequest func(reply func(T, error)) coordinator.Request,
+) (T, error) {
 	v, err := callReplica(ctx, s, h.Group, func(reply func(T, error)) any {
 		return &actors.ConsumerGroupRequest{Request: newRequest(reply)}
 	})

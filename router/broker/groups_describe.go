@@ -27,7 +27,9 @@ var consumerGroupStateToAPI = map[coordinator.GroupState]multiraftv1.ConsumerGro
 
 // DescribeConsumerGroup returns a consumer group's members and their assignments, its committed
 // offsets and its lag.
-func (s *ConsumerGroups) DescribeConsumerGroup(ctx context.Context, req *multiraftv1.DescribeConsumerGroupRequest) (*multiraftv1.DescribeConsumerGroupResponse, error) {
+func (s *ConsumerGroups) DescribeConsumerGroup(
+	ctx context.Context, req *multiraftv1.DescribeConsumerGroupRequest,
+) (*multiraftv1.DescribeConsumerGroupResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -44,19 +46,23 @@ func (s *ConsumerGroups) DescribeConsumerGroup(ctx context.Context, req *multira
 		})
 }
 
-func (s *ConsumerGroups) describeAsCoordinator(ctx context.Context, h *dispatch.Hosted, group string) (*multiraftv1.DescribeConsumerGroupResponse, error) {
-	d, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func(coordinator.GroupDescription, error)) coordinator.Request {
-		return &coordinator.DescribeGroupRequest{Group: group, Reply: reply}
-	})
+func (s *ConsumerGroups) describeAsCoordinator(
+	ctx context.Context, h *dispatch.Hosted, group string,
+) (*multiraftv1.DescribeConsumerGroupResponse, error) {
+	d, err := callCoordinator(ctx, s.sharedDeps, h,
+		func(reply func(coordinator.GroupDescription, error)) coordinator.Request {
+			return &coordinator.DescribeGroupRequest{Group: group, Reply: reply}
+		})
 	if err != nil {
 		return nil, err
 	}
 	if d.State == coordinator.Dead {
 		return nil, reason.Errorf(reason.UnknownConsumerGroup, "no consumer group named %.80q", group)
 	}
-	committed, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
-		return &coordinator.OffsetFetchRequest{Group: group, Reply: reply}
-	})
+	committed, err := callCoordinator(ctx, s.sharedDeps, h,
+		func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
+			return &coordinator.OffsetFetchRequest{Group: group, Reply: reply}
+		})
 	if err != nil {
 		return nil, err
 	}
@@ -66,16 +72,32 @@ func (s *ConsumerGroups) describeAsCoordinator(ctx context.Context, h *dispatch.
 }
 
 // describeConsumerGroup builds the description of a consumer group, without its lag.
-func describeConsumerGroup(core Backend, d coordinator.GroupDescription, committed []*coordinatorv1.Committed) *multiraftv1.DescribeConsumerGroupResponse {
+func describeConsumerGroup(
+	core Backend, d coordinator.GroupDescription, committed []*coordinatorv1.Committed,
+) *multiraftv1.DescribeConsumerGroupResponse {
 	meta := core.Table().Meta
-	resp := &multiraftv1.DescribeConsumerGroupResponse{Group: d.Group, State: consumerGroupStateToAPI[d.State], Coordinator: uint64(core.Node())}
+	resp := &multiraftv1.DescribeConsumerGroupResponse{
+		Group:       d.Group,
+		State:       consumerGroupStateToAPI[d.State],
+		Coordinator: uint64(core.Node()),
+	}
 	for _, m := range d.Members {
-		resp.Members = append(resp.Members, &multiraftv1.ConsumerGroupMember{MemberId: m.GetId(), Instance: m.GetInstance(),
-			ClientId: m.GetClientId(), Host: m.GetHost(), Partitions: classicMemberPartitions(meta, d.ProtocolType, m)})
+		resp.Members = append(resp.Members, &multiraftv1.ConsumerGroupMember{
+			MemberId:   m.GetId(),
+			Instance:   m.GetInstance(),
+			ClientId:   m.GetClientId(),
+			Host:       m.GetHost(),
+			Partitions: classicMemberPartitions(meta, d.ProtocolType, m),
+		})
 	}
 	for _, m := range d.ServerAssignedMembers {
-		resp.Members = append(resp.Members, &multiraftv1.ConsumerGroupMember{MemberId: m.GetId(), Instance: m.GetInstance(),
-			ClientId: m.GetClientId(), Host: m.GetHost(), Partitions: kip848MemberPartitions(meta, m)})
+		resp.Members = append(resp.Members, &multiraftv1.ConsumerGroupMember{
+			MemberId:   m.GetId(),
+			Instance:   m.GetInstance(),
+			ClientId:   m.GetClientId(),
+			Host:       m.GetHost(),
+			Partitions: kip848MemberPartitions(meta, m),
+		})
 	}
 	resp.Positions = listConsumerPositions(meta, resp.GetMembers(), committed)
 	return resp
@@ -84,7 +106,9 @@ func describeConsumerGroup(core Backend, d coordinator.GroupDescription, committ
 // classicMemberPartitions decodes the partitions assigned to a member that uses Kafka's classic
 // group protocol. It returns nil unless the protocol type is "consumer", because the broker cannot
 // decode other assignment formats.
-func classicMemberPartitions(meta *metadata.State, protocolType string, m *coordinatorv1.Member) (all []*multiraftv1.TopicPartition) {
+func classicMemberPartitions(
+	meta *metadata.State, protocolType string, m *coordinatorv1.Member,
+) (all []*multiraftv1.TopicPartition) {
 	if protocolType != consumerprotocol.Type {
 		return nil
 	}
@@ -109,7 +133,11 @@ func kip848MemberPartitions(meta *metadata.State, m *coordinatorv1.Consumer) (al
 	for _, a := range m.GetReads() {
 		topic, _ := meta.Topic(a.GetTopicId())
 		for _, p := range a.GetPartitions() {
-			all = append(all, &multiraftv1.TopicPartition{Topic: topic.GetName(), TopicId: a.GetTopicId(), Partition: p})
+			all = append(all, &multiraftv1.TopicPartition{
+				Topic:     topic.GetName(),
+				TopicId:   a.GetTopicId(),
+				Partition: p,
+			})
 		}
 	}
 	return all
@@ -118,12 +146,18 @@ func kip848MemberPartitions(meta *metadata.State, m *coordinatorv1.Consumer) (al
 // listConsumerPositions lists a consumer group's partitions, each with its committed offset and
 // assigned member. It includes every partition that has a committed offset or an assigned member,
 // unless the topic is deleted.
-func listConsumerPositions(meta *metadata.State, members []*multiraftv1.ConsumerGroupMember, committed []*coordinatorv1.Committed) (all []*multiraftv1.ConsumerPosition) {
+func listConsumerPositions(
+	meta *metadata.State, members []*multiraftv1.ConsumerGroupMember, committed []*coordinatorv1.Committed,
+) (all []*multiraftv1.ConsumerPosition) {
 	at := map[coordinator.Partition]*multiraftv1.ConsumerPosition{}
 	position := func(p coordinator.Partition) *multiraftv1.ConsumerPosition {
 		topic, ok := meta.Topic(p.TopicID)
 		if at[p] == nil && ok {
-			at[p] = &multiraftv1.ConsumerPosition{Topic: topic.GetName(), TopicId: p.TopicID, Partition: p.PartitionIndex}
+			at[p] = &multiraftv1.ConsumerPosition{
+				Topic:     topic.GetName(),
+				TopicId:   p.TopicID,
+				Partition: p.PartitionIndex,
+			}
 			all = append(all, at[p])
 		}
 		return at[p]
@@ -151,13 +185,16 @@ func listConsumerPositions(meta *metadata.State, members []*multiraftv1.Consumer
 
 // MeasureLag returns the data for computing consumer lag. For each partition and consumer that req
 // lists, it returns the local replica's log end offset and that consumer's latest fetch.
-func (s *ConsumerGroups) MeasureLag(_ context.Context, req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
+func (s *ConsumerGroups) MeasureLag(
+	_ context.Context, req *multiraftv1.MeasureLagRequest,
+) (*multiraftv1.MeasureLagResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
 	if n := len(req.GetQuestions()); n > lag.QueriesPerRPCMax {
-		return nil, reason.InvalidField("questions", "the request has %d lag queries, which exceeds the limit of %d", n, lag.QueriesPerRPCMax)
+		return nil, reason.InvalidField("questions", "the request has %d lag queries, which exceeds the limit of %d",
+			n, lag.QueriesPerRPCMax)
 	}
 	resp, err := s.lagMonitor.MeasureLocalReplicas(req)
 	return resp, toClientError(s.backend, err)
@@ -167,7 +204,9 @@ func (s *ConsumerGroups) MeasureLag(_ context.Context, req *multiraftv1.MeasureL
 // coordinators and other nodes.
 type lagClusterAdapter struct{ *sharedDeps }
 
-func (s lagClusterAdapter) CoordinatedGroups(ctx context.Context, offsetsMax int) (groups []*multiraftv1.DescribeConsumerGroupResponse, skippedGroups int) {
+func (s lagClusterAdapter) CoordinatedGroups(
+	ctx context.Context, offsetsMax int,
+) (groups []*multiraftv1.DescribeConsumerGroupResponse, skippedGroups int) {
 	table := s.backend.Table()
 	for _, p := range table.Meta.Coordinators().GetPartitions() {
 		h, ok := table.Hosted(raftcore.GroupID(p.GetGroupId()))
@@ -190,12 +229,15 @@ func (s lagClusterAdapter) CoordinatedGroups(ctx context.Context, offsetsMax int
 	return groups, skippedGroups
 }
 
-func (s lagClusterAdapter) fetchGroupOffsets(ctx context.Context, h *dispatch.Hosted, offsetsMax int) (coordinator.GroupOffsetsResponse, error) {
+func (s lagClusterAdapter) fetchGroupOffsets(
+	ctx context.Context, h *dispatch.Hosted, offsetsMax int,
+) (coordinator.GroupOffsetsResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
-	return callCoordinator(ctx, s.sharedDeps, h, func(reply func(coordinator.GroupOffsetsResponse, error)) coordinator.Request {
-		return &coordinator.GroupOffsetsRequest{MaxOffsets: offsetsMax, Reply: reply}
-	})
+	return callCoordinator(ctx, s.sharedDeps, h,
+		func(reply func(coordinator.GroupOffsetsResponse, error)) coordinator.Request {
+			return &coordinator.GroupOffsetsRequest{MaxOffsets: offsetsMax, Reply: reply}
+		})
 }
 
 func (lagClusterAdapter) RaftGroupOf(t *dispatch.Table, topic uint64, partition uint32) (raftcore.GroupID, error) {
@@ -206,8 +248,11 @@ func (s lagClusterAdapter) ReplicaNodes(t *dispatch.Table, g raftcore.GroupID) [
 	return replicaNodes(t, g)
 }
 
-func (s lagClusterAdapter) MeasureLagOnNode(ctx context.Context, n raftcore.NodeID, req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
-	return forwardToNode[multiraftv1.MeasureLagResponse](access.ContextWithoutCaller(ctx), s.routeFinder, OriginFromContext(ctx), n, connLostSafeToRetry, req)
+func (s lagClusterAdapter) MeasureLagOnNode(
+	ctx context.Context, n raftcore.NodeID, req *multiraftv1.MeasureLagRequest,
+) (*multiraftv1.MeasureLagResponse, error) {
+	return forwardToNode[multiraftv1.MeasureLagResponse](access.ContextWithoutCaller(ctx), s.routeFinder,
+		OriginFromContext(ctx), n, connLostSafeToRetry, req)
 }
 
 // ConsumerLag returns the latest measured lag of the consumer groups that this node coordinates.

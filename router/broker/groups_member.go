@@ -20,7 +20,9 @@ const fastHeartbeatIntervalMillis = 200
 
 // ConsumerHeartbeat processes a consumer group member's heartbeat and returns its partition
 // assignment.
-func (s *ConsumerGroups) ConsumerHeartbeat(ctx context.Context, req *multiraftv1.ConsumerHeartbeatRequest) (*multiraftv1.ConsumerHeartbeatResponse, error) {
+func (s *ConsumerGroups) ConsumerHeartbeat(
+	ctx context.Context, req *multiraftv1.ConsumerHeartbeatRequest,
+) (*multiraftv1.ConsumerHeartbeatResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -49,7 +51,8 @@ func validateHeartbeatRequest(req *multiraftv1.ConsumerHeartbeatRequest) error {
 	case req.GetMemberId() == "" || len(req.GetMemberId()) > coordinator.GroupIDBytesMax:
 		return reason.InvalidField("member_id", "the member ID must be 1 to %d bytes long", coordinator.GroupIDBytesMax)
 	case len(req.GetClientId()) > coordinator.GroupIDBytesMax:
-		return reason.InvalidField("client_id", "the client ID must be at most %d bytes long", coordinator.GroupIDBytesMax)
+		return reason.InvalidField("client_id", "the client ID must be at most %d bytes long",
+			coordinator.GroupIDBytesMax)
 	case req.GetMemberEpoch() < 0 && !leaving:
 		return reason.InvalidField("member_epoch", "%d is not a valid member epoch", req.GetMemberEpoch())
 	case len(req.GetTopics()) == 0 && !leaving:
@@ -60,36 +63,55 @@ func validateHeartbeatRequest(req *multiraftv1.ConsumerHeartbeatRequest) error {
 	return nil
 }
 
-func (s *ConsumerGroups) handleHeartbeatAsCoordinator(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.ConsumerHeartbeatRequest) (*multiraftv1.ConsumerHeartbeatResponse, error) {
+func (s *ConsumerGroups) handleHeartbeatAsCoordinator(
+	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.ConsumerHeartbeatRequest,
+) (*multiraftv1.ConsumerHeartbeatResponse, error) {
 	reads := []coordinator.Partition{}
 	for _, t := range req.GetReads() {
 		for _, p := range t.GetPartitions() {
 			reads = append(reads, coordinator.Partition{TopicID: t.GetTopicId(), PartitionIndex: p})
 		}
 	}
-	assigned, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func(coordinator.ConsumerHeartbeatResponse, error)) coordinator.Request {
-		return &coordinator.ConsumerHeartbeatRequest{Group: req.GetGroup(), MemberID: req.GetMemberId(), MemberEpoch: req.GetMemberEpoch(),
-			// Kafka's tools expect a member's host to start with a slash.
-			ClientID: req.GetClientId(), ClientHost: "/" + req.GetHost(),
-			RebalanceTimeoutMillis: int64(req.GetReleaseTimeoutMs()), SubscribedTopics: req.GetTopics(), OwnedPartitions: reads,
-			// The gRPC API cannot subscribe to a topic pattern, but the same member ID may have set
-			// one through the Kafka protocol. Clear the pattern, because it would match topics
-			// without any ACL check.
-			TopicPattern: new(string),
-			Reply:        func(a coordinator.ConsumerHeartbeatResponse, err error) { reply(a, mapGroupMemberError(err)) }}
-	})
+	assigned, err := callCoordinator(ctx, s.sharedDeps, h,
+		func(reply func(coordinator.ConsumerHeartbeatResponse, error)) coordinator.Request {
+			return &coordinator.ConsumerHeartbeatRequest{
+				Group:       req.GetGroup(),
+				MemberID:    req.GetMemberId(),
+				MemberEpoch: req.GetMemberEpoch(),
+				// Kafka's tools expect a member's host to start with a slash.
+				ClientID:               req.GetClientId(),
+				ClientHost:             "/" + req.GetHost(),
+				RebalanceTimeoutMillis: int64(req.GetReleaseTimeoutMs()),
+				SubscribedTopics:       req.GetTopics(),
+				OwnedPartitions:        reads,
+				// The gRPC API cannot subscribe to a topic pattern, but the same member ID may have set
+				// one through the Kafka protocol. Clear the pattern, because it would match topics
+				// without any ACL check.
+				TopicPattern: new(string),
+				Reply: func(a coordinator.ConsumerHeartbeatResponse, err error) {
+					reply(a, mapGroupMemberError(err))
+				},
+			}
+		})
 	if err != nil {
 		return nil, err
 	}
-	committed, unstable, err := s.fetchStableOffsets(ctx, h, req.GetGroup(), req.GetMemberId(), subtractPartitions(assigned.Assignment, reads))
+	committed, unstable, err := s.fetchStableOffsets(ctx, h, req.GetGroup(), req.GetMemberId(),
+		subtractPartitions(assigned.Assignment, reads))
 	if err != nil {
 		return nil, err
 	}
 	// Omit from the assignment each partition whose committed offset an open transaction may still
 	// change. Failing the whole heartbeat instead would also stop the member from reading and
 	// releasing its other partitions.
-	resp := &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: assigned.MemberEpoch, HeartbeatIntervalMs: uint32(assigned.HeartbeatIntervalMillis),
-		Reads: partitionsByTopic(s.backend.Table().Meta, subtractPartitions(assigned.Assignment, unstable)), Committed: committed, AwaitsStableOffsets: len(unstable) > 0}
+	resp := &multiraftv1.ConsumerHeartbeatResponse{
+		MemberEpoch:         assigned.MemberEpoch,
+		HeartbeatIntervalMs: uint32(assigned.HeartbeatIntervalMillis),
+		Reads: partitionsByTopic(s.backend.Table().Meta,
+			subtractPartitions(assigned.Assignment, unstable)),
+		Committed:           committed,
+		AwaitsStableOffsets: len(unstable) > 0,
+	}
 	if resp.GetAwaitsStableOffsets() {
 		resp.HeartbeatIntervalMs = min(resp.GetHeartbeatIntervalMs(), fastHeartbeatIntervalMillis)
 	}
@@ -100,11 +122,14 @@ func (s *ConsumerGroups) handleHeartbeatAsCoordinator(ctx context.Context, h *di
 // member epoch, to client errors.
 func mapGroupMemberError(err error) error {
 	switch {
-	case errors.Is(err, coordinator.ErrUnknownMember), errors.Is(err, coordinator.ErrFencedEpoch), errors.Is(err, coordinator.ErrStaleEpoch),
+	case errors.Is(err, coordinator.ErrUnknownMember), errors.Is(err, coordinator.ErrFencedEpoch),
+		errors.Is(err, coordinator.ErrStaleEpoch),
 		errors.Is(err, coordinator.ErrOldGeneration):
-		return reason.Errorf(reason.ConsumerReplaced, "this member was removed from the consumer group and must rejoin: %v", err)
+		return reason.Errorf(reason.ConsumerReplaced,
+			"this member was removed from the consumer group and must rejoin: %v", err)
 	case errors.Is(err, coordinator.ErrCannotConvertGroup):
-		return reason.Errorf(reason.ConsumerGroupInUse, "cannot join the consumer group: %v; use a different consumer group", err)
+		return reason.Errorf(reason.ConsumerGroupInUse,
+			"cannot join the consumer group: %v; use a different consumer group", err)
 	}
 	return err
 }
@@ -139,16 +164,25 @@ func partitionsByTopic(meta *metadata.State, all []coordinator.Partition) (topic
 // fetchStableOffsets returns a consumer group's committed offsets for the given partitions. The
 // second result lists the partitions whose offsets an open transaction may still change. The caller
 // must not give those partitions to the member yet.
-func (s *ConsumerGroups) fetchStableOffsets(ctx context.Context, h *dispatch.Hosted, group, memberID string, partitions []coordinator.Partition) ([]*multiraftv1.ConsumerPosition, []coordinator.Partition, error) {
+func (s *ConsumerGroups) fetchStableOffsets(
+	ctx context.Context, h *dispatch.Hosted, group, memberID string, partitions []coordinator.Partition,
+) ([]*multiraftv1.ConsumerPosition, []coordinator.Partition, error) {
 	if len(partitions) == 0 {
 		return nil, nil, nil
 	}
 	// The coordinator's actor writes this slice, so read it only after the coordinator has replied.
 	var unstable []coordinator.Partition
-	committed, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
-		return &coordinator.OffsetFetchRequest{Group: group, Partitions: partitions, Reply: reply,
-			RequireStable: true, MemberAwaitingStableOffsets: memberID, OnUnstableOffset: func(p coordinator.Partition) { unstable = append(unstable, p) }}
-	})
+	committed, err := callCoordinator(ctx, s.sharedDeps, h,
+		func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
+			return &coordinator.OffsetFetchRequest{
+				Group:                       group,
+				Partitions:                  partitions,
+				Reply:                       reply,
+				RequireStable:               true,
+				MemberAwaitingStableOffsets: memberID,
+				OnUnstableOffset:            func(p coordinator.Partition) { unstable = append(unstable, p) },
+			}
+		})
 	if err != nil {
 		return nil, nil, err
 	}

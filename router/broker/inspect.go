@@ -19,13 +19,21 @@ type statusCollector struct {
 	lagTracker  *lag.Tracker
 }
 
-func (s *statusCollector) nodeStatus(ctx context.Context, req *multiraftv1.NodeStatusRequest) *multiraftv1.NodeStatusResponse {
+func (s *statusCollector) nodeStatus(
+	ctx context.Context, req *multiraftv1.NodeStatusRequest,
+) *multiraftv1.NodeStatusResponse {
 	groups := req.GetGroupIds()
 	t := s.backend.Table()
 	free, total := s.cfg.DiskSpace.Bytes()
-	resp := &multiraftv1.NodeStatusResponse{NodeId: uint64(s.backend.Node()), StartNumber: s.cfg.NodeStartNumber,
-		DiskSpace: DiskSpaceToAPI(s.cfg.DiskSpace.Level()), DiskFreeBytes: free, DiskBytes: total, KafkaAddrs: s.cfg.KafkaAddrs,
-		KafkaClosed: s.cfg.KafkaListenerOpen != nil && !s.cfg.KafkaListenerOpen()}
+	resp := &multiraftv1.NodeStatusResponse{
+		NodeId:        uint64(s.backend.Node()),
+		StartNumber:   s.cfg.NodeStartNumber,
+		DiskSpace:     DiskSpaceToAPI(s.cfg.DiskSpace.Level()),
+		DiskFreeBytes: free,
+		DiskBytes:     total,
+		KafkaAddrs:    s.cfg.KafkaAddrs,
+		KafkaClosed:   s.cfg.KafkaListenerOpen != nil && !s.cfg.KafkaListenerOpen(),
+	}
 	resp.DiskGarbageBytes = s.cfg.DiskSpace.GarbageBytes()
 	resp.TakesPlaintext = s.cfg.AcceptsPlaintext
 	resp.Proven = s.cfg.HasNodeCert != nil && s.cfg.HasNodeCert()
@@ -91,13 +99,35 @@ func (s *statusCollector) localReplicaStatus(t *dispatch.Table, g raftcore.Group
 // ReplicaStatusToAPI converts the status that a replica publishes to its API form.
 func ReplicaStatusToAPI(st *actors.Status, mailboxMessages int) *multiraftv1.ReplicaStatus {
 	return &multiraftv1.ReplicaStatus{
-		GroupId: uint64(st.Group), NodeId: uint64(st.Node), ReplicaId: uint64(st.Replica), Role: apiRoleOfReplica(st), Term: st.Term,
-		Leader: uint64(st.Leader), LastIndex: uint64(st.Last), Commit: uint64(st.Commit), Applied: uint64(st.Applied),
-		HighWatermark: int64(st.HighWatermark), LogStart: int64(st.LogStart), Hash: st.Hash, MachineHash: st.MachineHash, Version: uint32(max(st.Version, raftcore.Version2)),
-		Voters: nodeIDsToUint64(st.Voters), Learners: nodeIDsToUint64(st.Learners), Failure: st.Failure, Damage: st.Damage,
-		Joint: st.Joint, Lagging: laggingNodes(st), Waits: st.Waits.String(),
-		RecordBytes: st.Bytes, DeadBytes: st.DeadBytes, FirstIndex: uint64(st.FirstIndex), Stalled: st.Stalled, Quiet: st.Quiet, MailboxMessages: uint32(mailboxMessages),
-		OldestTransaction: oldestTransactionToAPI(st), LogTimeMs: st.LogTimeMillis,
+		GroupId:           uint64(st.Group),
+		NodeId:            uint64(st.Node),
+		ReplicaId:         uint64(st.Replica),
+		Role:              apiRoleOfReplica(st),
+		Term:              st.Term,
+		Leader:            uint64(st.Leader),
+		LastIndex:         uint64(st.Last),
+		Commit:            uint64(st.Commit),
+		Applied:           uint64(st.Applied),
+		HighWatermark:     int64(st.HighWatermark),
+		LogStart:          int64(st.LogStart),
+		Hash:              st.Hash,
+		MachineHash:       st.MachineHash,
+		Version:           uint32(max(st.Version, raftcore.Version2)),
+		Voters:            nodeIDsToUint64(st.Voters),
+		Learners:          nodeIDsToUint64(st.Learners),
+		Failure:           st.Failure,
+		Damage:            st.Damage,
+		Joint:             st.Joint,
+		Lagging:           laggingNodes(st),
+		Waits:             st.Waits.String(),
+		RecordBytes:       st.Bytes,
+		DeadBytes:         st.DeadBytes,
+		FirstIndex:        uint64(st.FirstIndex),
+		Stalled:           st.Stalled,
+		Quiet:             st.Quiet,
+		MailboxMessages:   uint32(mailboxMessages),
+		OldestTransaction: oldestTransactionToAPI(st),
+		LogTimeMs:         st.LogTimeMillis,
 	}
 }
 
@@ -133,9 +163,14 @@ func nodeIDsToUint64(ids []raftcore.NodeID) []uint64 {
 
 // addReplicaDetail returns st extended with the local replica's detailed Raft state. It returns st
 // unchanged if the replica has failed or does not respond before ctx ends.
-func (s *statusCollector) addReplicaDetail(ctx context.Context, st *multiraftv1.ReplicaStatus) *multiraftv1.ReplicaStatus {
+func (s *statusCollector) addReplicaDetail(
+	ctx context.Context, st *multiraftv1.ReplicaStatus,
+) *multiraftv1.ReplicaStatus {
 	reply := make(chan *actors.ReplicaInspection, 1)
-	s.backend.Dispatch(dispatch.Routed{Group: raftcore.GroupID(st.GetGroupId()), Msg: &actors.InspectReplica{Reply: reply}})
+	s.backend.Dispatch(dispatch.Routed{
+		Group: raftcore.GroupID(st.GetGroupId()),
+		Msg:   &actors.InspectReplica{Reply: reply},
+	})
 	select {
 	case in := <-reply:
 		if in == nil {
@@ -150,18 +185,37 @@ func (s *statusCollector) addReplicaDetail(ctx context.Context, st *multiraftv1.
 
 func replicaDetailToAPI(in *actors.ReplicaInspection) *multiraftv1.ReplicaDetail {
 	d := &multiraftv1.ReplicaDetail{
-		Vote: uint64(in.VotedFor), ProposalsWaiting: uint32(in.PendingProposals), ReadsWaiting: uint32(in.PendingLinearizableReads), ReadersWaiting: uint32(in.PendingLongPolls),
-		WritesUnsynced: uint32(in.PendingWrites), SnapshotsSending: uint32(in.OutgoingSnapshots), SnapshotReceiving: in.ReceivingSnapshot, Generation: in.StoreGeneration,
+		Vote:              uint64(in.VotedFor),
+		ProposalsWaiting:  uint32(in.PendingProposals),
+		ReadsWaiting:      uint32(in.PendingLinearizableReads),
+		ReadersWaiting:    uint32(in.PendingLongPolls),
+		WritesUnsynced:    uint32(in.PendingWrites),
+		SnapshotsSending:  uint32(in.OutgoingSnapshots),
+		SnapshotReceiving: in.ReceivingSnapshot,
+		Generation:        in.StoreGeneration,
 	}
 	for _, m := range in.Members {
 		d.Members = append(d.Members, &multiraftv1.MemberProgress{
-			ReplicaId: uint64(m.Replica), NodeId: uint64(m.Node), Voter: m.Voter, State: raftProgressStateToAPI[m.State], Match: uint64(m.Match), Next: uint64(m.NextIndex),
-			Active: m.Active, Paused: m.SendingPaused, Inflight: uint32(m.InflightAppends), PendingSnapshot: uint64(m.PendingSnapshotIndex),
+			ReplicaId:       uint64(m.Replica),
+			NodeId:          uint64(m.Node),
+			Voter:           m.Voter,
+			State:           raftProgressStateToAPI[m.State],
+			Match:           uint64(m.Match),
+			Next:            uint64(m.NextIndex),
+			Active:          m.Active,
+			Paused:          m.SendingPaused,
+			Inflight:        uint32(m.InflightAppends),
+			PendingSnapshot: uint64(m.PendingSnapshotIndex),
 		})
 	}
 	for _, e := range in.LastEntries {
 		d.Entries = append(d.Entries, &multiraftv1.EntrySummary{
-			Index: uint64(e.Position.Index), Term: e.Position.Term, Kind: e.Kind, Appends: uint32(e.PayloadCount), Bytes: uint32(e.Bytes), TimeMs: e.TimeMillis,
+			Index:   uint64(e.Position.Index),
+			Term:    e.Position.Term,
+			Kind:    e.Kind,
+			Appends: uint32(e.PayloadCount),
+			Bytes:   uint32(e.Bytes),
+			TimeMs:  e.TimeMillis,
 		})
 	}
 	return d

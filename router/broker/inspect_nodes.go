@@ -26,21 +26,30 @@ const (
 
 // queryRaftGroupStatus queries nodes for the status of the given Raft groups, or of all Raft groups
 // if none is given. Nodes that do not respond in time are missing from the result.
-func (s *statusCollector) queryRaftGroupStatus(ctx context.Context, nodes []raftcore.NodeID, groups []uint64) map[raftcore.NodeID]*multiraftv1.NodeStatusResponse {
+func (s *statusCollector) queryRaftGroupStatus(
+	ctx context.Context, nodes []raftcore.NodeID, groups []uint64,
+) map[raftcore.NodeID]*multiraftv1.NodeStatusResponse {
 	return s.queryStatusWithRelay(ctx, nodes, &multiraftv1.NodeStatusRequest{GroupIds: groups})
 }
 
 // queryStatusWithRelay sends req to each node. If a node does not respond, the request is relayed
 // through another node that can reach it.
-func (s *statusCollector) queryStatusWithRelay(ctx context.Context, nodes []raftcore.NodeID, req *multiraftv1.NodeStatusRequest) map[raftcore.NodeID]*multiraftv1.NodeStatusResponse {
-	responses := s.queryNodesConcurrently(ctx, nodes, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
-		return s.queryNodeStatus(ctx, n, req)
-	})
+func (s *statusCollector) queryStatusWithRelay(
+	ctx context.Context, nodes []raftcore.NodeID, req *multiraftv1.NodeStatusRequest,
+) map[raftcore.NodeID]*multiraftv1.NodeStatusResponse {
+	responses := s.queryNodesConcurrently(ctx, nodes,
+		func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
+			return s.queryNodeStatus(ctx, n, req)
+		})
 	s.retryStatusQueriesViaRelay(ctx, responses, nodes, req)
 	return responses
 }
 
-func (s *statusCollector) queryNodesConcurrently(ctx context.Context, nodes []raftcore.NodeID, query func(context.Context, raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error)) map[raftcore.NodeID]*multiraftv1.NodeStatusResponse {
+func (s *statusCollector) queryNodesConcurrently(
+	ctx context.Context,
+	nodes []raftcore.NodeID,
+	query func(context.Context, raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error),
+) map[raftcore.NodeID]*multiraftv1.NodeStatusResponse {
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
 	var mu sync.Mutex
@@ -65,16 +74,21 @@ func (s *statusCollector) queryNodesConcurrently(ctx context.Context, nodes []ra
 	return responses
 }
 
-func (s *statusCollector) queryNodeStatus(ctx context.Context, n raftcore.NodeID, req *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error) {
+func (s *statusCollector) queryNodeStatus(
+	ctx context.Context, n raftcore.NodeID, req *multiraftv1.NodeStatusRequest,
+) (*multiraftv1.NodeStatusResponse, error) {
 	if n == s.backend.Node() {
 		return s.nodeStatus(ctx, req), nil
 	}
-	return forwardToNode[multiraftv1.NodeStatusResponse](access.ContextWithoutCaller(ctx), s.routeFinder, OriginFromContext(ctx), n, connLostSafeToRetry, req)
+	return forwardToNode[multiraftv1.NodeStatusResponse](access.ContextWithoutCaller(ctx), s.routeFinder,
+		OriginFromContext(ctx), n, connLostSafeToRetry, req)
 }
 
 // relayStatusQuery queries the status of node n for a third node that cannot reach n directly. It
 // clears the request's node ID, so that n does not relay the request further.
-func (s *statusCollector) relayStatusQuery(ctx context.Context, n raftcore.NodeID, req *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error) {
+func (s *statusCollector) relayStatusQuery(
+	ctx context.Context, n raftcore.NodeID, req *multiraftv1.NodeStatusRequest,
+) (*multiraftv1.NodeStatusResponse, error) {
 	own := proto.CloneOf(req)
 	own.NodeId = 0
 	resp, err := s.queryNodeStatus(ctx, n, own)
@@ -84,7 +98,12 @@ func (s *statusCollector) relayStatusQuery(ctx context.Context, n raftcore.NodeI
 // retryStatusQueriesViaRelay repeats a status query for the nodes that did not respond, and adds
 // the results to responses. It sends each query through a node that did respond and can reach the
 // missing node.
-func (s *statusCollector) retryStatusQueriesViaRelay(ctx context.Context, responses map[raftcore.NodeID]*multiraftv1.NodeStatusResponse, nodes []raftcore.NodeID, req *multiraftv1.NodeStatusRequest) {
+func (s *statusCollector) retryStatusQueriesViaRelay(
+	ctx context.Context,
+	responses map[raftcore.NodeID]*multiraftv1.NodeStatusResponse,
+	nodes []raftcore.NodeID,
+	req *multiraftv1.NodeStatusRequest,
+) {
 	through := map[raftcore.NodeID]raftcore.NodeID{}
 	var unanswered []raftcore.NodeID
 	for _, n := range nodes {
@@ -102,11 +121,12 @@ func (s *statusCollector) retryStatusQueriesViaRelay(ctx context.Context, respon
 	if len(unanswered) == 0 {
 		return
 	}
-	for n, resp := range s.queryNodesConcurrently(ctx, unanswered, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
-		other := proto.CloneOf(req)
-		other.NodeId = uint64(n)
-		return s.queryNodeStatus(ctx, through[n], other)
-	}) {
+	for n, resp := range s.queryNodesConcurrently(ctx, unanswered,
+		func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
+			other := proto.CloneOf(req)
+			other.NodeId = uint64(n)
+			return s.queryNodeStatus(ctx, through[n], other)
+		}) {
 		responses[n] = resp
 	}
 }
@@ -121,9 +141,10 @@ func (s *statusCollector) collectClusterView(ctx context.Context) *health.Cluste
 	})
 
 	everything := new(multiraftv1.NodeStatusRequest)
-	responses := s.queryNodesConcurrently(ctx, alive, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
-		return s.queryNodeStatus(ctx, n, everything)
-	})
+	responses := s.queryNodesConcurrently(ctx, alive,
+		func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
+			return s.queryNodeStatus(ctx, n, everything)
+		})
 	s.retryStatusQueriesViaRelay(ctx, responses, all, everything)
 	in.StatusByNode, in.NowMillis = responses, time.Now().UnixMilli()
 	if majority := s.backend.Time(); majority.Agreed {
@@ -195,9 +216,18 @@ func quorumFromLeaderStatus(status *multiraftv1.NodeStatusResponse) (Quorum, boo
 		return Quorum{}, false
 	}
 	st := status.GetReplicas()[0]
-	q := Quorum{Leader: raftcore.NodeID(st.GetNodeId()), Term: st.GetTerm(), CommitIndex: raftcore.Index(st.GetCommit())}
+	q := Quorum{
+		Leader:      raftcore.NodeID(st.GetNodeId()),
+		Term:        st.GetTerm(),
+		CommitIndex: raftcore.Index(st.GetCommit()),
+	}
 	for _, m := range st.GetDetail().GetMembers() {
-		member := QuorumMember{Node: raftcore.NodeID(m.GetNodeId()), Voter: m.GetVoter(), LastIndex: raftcore.Index(m.GetMatch()), Reachable: slices.Contains(status.GetHears(), m.GetNodeId())}
+		member := QuorumMember{
+			Node:      raftcore.NodeID(m.GetNodeId()),
+			Voter:     m.GetVoter(),
+			LastIndex: raftcore.Index(m.GetMatch()),
+			Reachable: slices.Contains(status.GetHears(), m.GetNodeId()),
+		}
 		if member.Node == q.Leader {
 			// Use the leader's last index instead of its match index. The match index excludes
 			// entries that the leader has not fsynced yet, so it can be lower than a follower's.

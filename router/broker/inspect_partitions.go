@@ -16,7 +16,9 @@ import (
 
 // partitionInfos returns the leader, replicas and offsets of the given partitions. For partitions
 // without a local replica it queries other nodes, unless another node forwarded the request.
-func (s *statusCollector) partitionInfos(ctx context.Context, topic *metav1.Topic, partitions []uint32) []*multiraftv1.PartitionInfo {
+func (s *statusCollector) partitionInfos(
+	ctx context.Context, topic *metav1.Topic, partitions []uint32,
+) []*multiraftv1.PartitionInfo {
 	unknown := map[uint64]*multiraftv1.PartitionInfo{}
 	infos := s.localPartitionInfos(topic, partitions, unknown)
 	if OriginFromContext(ctx).ForwardedHops == 0 {
@@ -27,12 +29,20 @@ func (s *statusCollector) partitionInfos(ctx context.Context, topic *metav1.Topi
 
 // localPartitionInfos describes partitions without querying other nodes. It adds each partition
 // that has no running local replica to the unresolved map, keyed by Raft group ID.
-func (s *statusCollector) localPartitionInfos(topic *metav1.Topic, partitions []uint32, unresolved map[uint64]*multiraftv1.PartitionInfo) []*multiraftv1.PartitionInfo {
+func (s *statusCollector) localPartitionInfos(
+	topic *metav1.Topic, partitions []uint32, unresolved map[uint64]*multiraftv1.PartitionInfo,
+) []*multiraftv1.PartitionInfo {
 	infos := make([]*multiraftv1.PartitionInfo, len(partitions))
 	t := s.backend.Table()
 	for i, p := range partitions {
 		placed := topic.GetPartitions()[p]
-		infos[i] = &multiraftv1.PartitionInfo{Partition: p, GroupId: placed.GetGroupId(), HighWatermark: -1, LogStart: -1, Pinned: placed.GetPinned()}
+		infos[i] = &multiraftv1.PartitionInfo{
+			Partition:     p,
+			GroupId:       placed.GetGroupId(),
+			HighWatermark: -1,
+			LogStart:      -1,
+			Pinned:        placed.GetPinned(),
+		}
 		group := metadata.RaftGroupOfPartition(placed)
 		for _, m := range group.Current {
 			infos[i].Replicas = append(infos[i].Replicas, uint64(m.Node))
@@ -65,7 +75,9 @@ func mergeReplicaStatus(info *multiraftv1.PartitionInfo, st *multiraftv1.Replica
 
 // fillLeadersFromPeers fills in the leader and offsets of each unresolved partition, by querying
 // the other nodes that have a replica of it.
-func (s *statusCollector) fillLeadersFromPeers(ctx context.Context, t *dispatch.Table, unresolved map[uint64]*multiraftv1.PartitionInfo) {
+func (s *statusCollector) fillLeadersFromPeers(
+	ctx context.Context, t *dispatch.Table, unresolved map[uint64]*multiraftv1.PartitionInfo,
+) {
 	if len(unresolved) == 0 {
 		return
 	}
@@ -93,14 +105,17 @@ func (s *statusCollector) fillLeadersFromPeers(ctx context.Context, t *dispatch.
 // fillLinearizableOffsets sets each partition's log start offset and high watermark to values that
 // its leader has confirmed with ReadIndex. It sends one request to each remote leader, and fails if
 // any partition fails. If reloadSettings is true, the leaders also reload the topic's settings.
-func (s *statusCollector) fillLinearizableOffsets(ctx context.Context, topic *metav1.Topic, infos []*multiraftv1.PartitionInfo, reloadSettings bool) error {
+func (s *statusCollector) fillLinearizableOffsets(
+	ctx context.Context, topic *metav1.Topic, infos []*multiraftv1.PartitionInfo, reloadSettings bool,
+) error {
 	var here []*multiraftv1.PartitionInfo
 	elsewhere := map[raftcore.NodeID][]*multiraftv1.PartitionInfo{}
 	o := OriginFromContext(ctx)
 	for _, info := range infos {
 		switch n := raftcore.NodeID(info.GetLeader()); {
 		case n == 0:
-			return reason.Errorf(reason.NoLeader, "partition %d of topic %s has no leader", info.GetPartition(), topic.GetName())
+			return reason.Errorf(reason.NoLeader, "partition %d of topic %s has no leader",
+				info.GetPartition(), topic.GetName())
 		case n == s.backend.Node():
 			here = append(here, info)
 		case !o.mayForward():
@@ -127,7 +142,9 @@ func (s *statusCollector) fillLinearizableOffsets(ctx context.Context, topic *me
 	return nil
 }
 
-func (s *statusCollector) fillOffsetsFromLocalLeaders(ctx context.Context, infos []*multiraftv1.PartitionInfo, reloadSettings bool) error {
+func (s *statusCollector) fillOffsetsFromLocalLeaders(
+	ctx context.Context, infos []*multiraftv1.PartitionInfo, reloadSettings bool,
+) error {
 	groups := make([]raftcore.GroupID, len(infos))
 	for i, info := range infos {
 		groups[i] = raftcore.GroupID(info.GetGroupId())
@@ -140,21 +157,36 @@ func (s *statusCollector) fillOffsetsFromLocalLeaders(ctx context.Context, infos
 	return err
 }
 
-func (s *statusCollector) fillOffsetsFromRemoteLeader(ctx context.Context, o RequestOrigin, n raftcore.NodeID, topic uint64, infos []*multiraftv1.PartitionInfo, reloadSettings bool) error {
-	req := &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}, Linearizable: true, RenewSettings: reloadSettings}
+func (s *statusCollector) fillOffsetsFromRemoteLeader(
+	ctx context.Context,
+	o RequestOrigin,
+	n raftcore.NodeID,
+	topic uint64,
+	infos []*multiraftv1.PartitionInfo,
+	reloadSettings bool,
+) error {
+	req := &multiraftv1.DescribeRequest{
+		Topic:         &multiraftv1.DescribeRequest_TopicId{TopicId: topic},
+		Linearizable:  true,
+		RenewSettings: reloadSettings,
+	}
 	for _, info := range infos {
 		req.Partitions = append(req.Partitions, info.GetPartition())
 	}
-	resp, err := forwardToNode[multiraftv1.DescribeResponse](access.ContextWithoutCaller(ctx), s.routeFinder, o, n, connLostSafeToRetry, req)
+	resp, err := forwardToNode[multiraftv1.DescribeResponse](access.ContextWithoutCaller(ctx), s.routeFinder, o, n,
+		connLostSafeToRetry, req)
 	if err != nil {
 		return err
 	}
 	if len(resp.GetPartitions()) != len(infos) {
-		return reason.Errorf(reason.NoLeader, "unexpected response: node %d returned offsets for %d of the %d requested partitions", n, len(resp.GetPartitions()), len(infos))
+		return reason.Errorf(reason.NoLeader,
+			"unexpected response: node %d returned offsets for %d of the %d requested partitions",
+			n, len(resp.GetPartitions()), len(infos))
 	}
 	for i, p := range resp.GetPartitions() {
 		infos[i].Leader, infos[i].Term = p.GetLeader(), p.GetTerm()
-		infos[i].HighWatermark, infos[i].LogStart, infos[i].CleanEnd = p.GetHighWatermark(), p.GetLogStart(), p.GetCleanEnd()
+		infos[i].HighWatermark, infos[i].LogStart, infos[i].CleanEnd =
+			p.GetHighWatermark(), p.GetLogStart(), p.GetCleanEnd()
 		infos[i].LastStableOffset = new(p.CommittedEnd())
 	}
 	return nil

@@ -58,7 +58,14 @@ func (d *Direct) LedByID(topicID uint64, partitionNumber int32) (*Led, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Led{reader: d.broker.Reader, appender: d.broker.Appender, replica: r.LocalReplica, topicID: topicID, partition: uint32(partitionNumber), Term: r.LocalReplica.Board.Load().Term}, nil
+	return &Led{
+		reader:    d.broker.Reader,
+		appender:  d.broker.Appender,
+		replica:   r.LocalReplica,
+		topicID:   topicID,
+		partition: uint32(partitionNumber),
+		Term:      r.LocalReplica.Board.Load().Term,
+	}, nil
 }
 
 // Appending is an append that has passed admission control and whose result is pending.
@@ -103,7 +110,11 @@ func (l *Led) AppendWithOptions(ctx context.Context, batch []byte, opts AppendOp
 }
 
 func (l *Led) newAppendItem(batch []byte) *multiraftv1.AppendItem {
-	return &multiraftv1.AppendItem{TopicId: l.topicID, Partition: l.partition, Content: &multiraftv1.AppendItem_Batch{Batch: batch}}
+	return &multiraftv1.AppendItem{
+		TopicId:   l.topicID,
+		Partition: l.partition,
+		Content:   &multiraftv1.AppendItem_Batch{Batch: batch},
+	}
 }
 
 // countAppendFailure converts a non-nil err to a client error and counts it as a rejected append.
@@ -169,7 +180,14 @@ func (l *Led) ReadBoundsOnly(ctx context.Context, from raftcore.Offset) (Records
 	if err == nil {
 		b, err = l.checkFetchOffset(ctx, from, b)
 	}
-	return Records{Chunk: partition.Chunk{Next: from, LastStable: b.LastStable, HighWatermark: b.HighWatermark, LogStart: b.LogStart}}, toClientError(l.reader.backend, err)
+	return Records{
+		Chunk: partition.Chunk{
+			Next:          from,
+			LastStable:    b.LastStable,
+			HighWatermark: b.HighWatermark,
+			LogStart:      b.LogStart,
+		},
+	}, toClientError(l.reader.backend, err)
 }
 
 // MayHaveRecords reports whether a read at the given offset might return records. A false result is
@@ -254,7 +272,8 @@ func (l *Led) findDivergenceInStore(r *readCursor, term uint64, from raftcore.Of
 // behind acknowledged appends, so an offset beyond its end is checked again after a ReadIndex.
 // checkFetchOffset also returns the latest known bounds.
 func (l *Led) checkFetchOffset(ctx context.Context, offset raftcore.Offset, local Offsets) (Offsets, error) {
-	if err := partition.CheckFetchOffset(offset, local.LogStart, local.HighWatermark, partition.UnconfirmedHighWatermark); !errors.Is(err, partition.ErrOffsetUnconfirmed) {
+	if err := partition.CheckFetchOffset(offset, local.LogStart, local.HighWatermark,
+		partition.UnconfirmedHighWatermark); !errors.Is(err, partition.ErrOffsetUnconfirmed) {
 		return local, err
 	}
 	l.reader.proposer.confirmLeadership(ctx, l)
@@ -262,7 +281,11 @@ func (l *Led) checkFetchOffset(ctx context.Context, offset raftcore.Offset, loca
 	if confirmed.err != nil {
 		return local, confirmed.err
 	}
-	latest := Offsets{local.LogStart, max(local.LastStable, confirmed.lastStableOffset), max(local.HighWatermark, confirmed.highWatermark)}
+	latest := Offsets{
+		local.LogStart,
+		max(local.LastStable, confirmed.lastStableOffset),
+		max(local.HighWatermark, confirmed.highWatermark),
+	}
 	return latest, partition.CheckFetchOffset(offset, local.LogStart, local.HighWatermark, confirmed.highWatermark)
 }
 
@@ -293,7 +316,8 @@ func (l *Led) Bounds(ctx context.Context) (start, high raftcore.Offset, err erro
 // entry from its own term, because only then has it applied all entries of earlier terms.
 func (l *Led) newCursor(ctx context.Context) (*readCursor, error) {
 	if st := l.replica.Board.Load(); st.AppliedTerm != st.Term {
-		return nil, reason.Errorf(reason.NoLeader, "the leader of Raft group %d was just elected and is not ready yet", l.replica.Group)
+		return nil, reason.Errorf(reason.NoLeader, "the leader of Raft group %d was just elected and is not ready yet",
+			l.replica.Group)
 	}
 	return &readCursor{reader: l.reader, ctx: ctx, replica: l.replica, partition: l.partition, endOffset: -1}, nil
 }

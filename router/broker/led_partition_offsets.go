@@ -69,9 +69,10 @@ func (l *Led) CurrentBounds(ctx context.Context) (start, high raftcore.Offset, e
 // none. It fails with the retriable partition.ErrTimeIndexIncomplete while the time index for old
 // records is still being built.
 func (l *Led) FirstSince(ctx context.Context, millis int64) (partition.Timed, bool, error) {
-	return l.findByTime(ctx, func(v store.View, prefix []byte, src partition.RaftEntrySource) (partition.Timed, bool, error) {
-		return partition.FindByTimestamp(v, prefix, src, millis)
-	})
+	return l.findByTime(ctx,
+		func(v store.View, prefix []byte, src partition.RaftEntrySource) (partition.Timed, bool, error) {
+			return partition.FindByTimestamp(v, prefix, src, millis)
+		})
 }
 
 // Latest returns the record with the largest timestamp, or the first such record if there are
@@ -81,7 +82,9 @@ func (l *Led) Latest(ctx context.Context) (partition.Timed, bool, error) {
 	return l.findByTime(ctx, partition.FindMaxTimestamp)
 }
 
-func (l *Led) findByTime(ctx context.Context, find func(store.View, []byte, partition.RaftEntrySource) (partition.Timed, bool, error)) (t partition.Timed, ok bool, err error) {
+func (l *Led) findByTime(
+	ctx context.Context, find func(store.View, []byte, partition.RaftEntrySource) (partition.Timed, bool, error),
+) (t partition.Timed, ok bool, err error) {
 	r, err := l.newLinearizableCursor(ctx)
 	if err != nil {
 		return t, false, toClientError(l.reader.backend, err)
@@ -159,7 +162,11 @@ func (l *Led) proposeAndAwaitStored(ctx context.Context, r *readCursor, payload 
 // DeleteRecords deletes the records before an offset on all replicas and returns the new log start
 // offset. Pass OffsetHighWatermark to delete all records.
 func (l *Led) DeleteRecords(ctx context.Context, before raftcore.Offset) (raftcore.Offset, error) {
-	ctx, call := l.reader.routeFinder.startAuditedCall(ctx, &audit.DeleteRecordsRequest{TopicID: l.topicID, Partition: l.partition, Before: int64(before)})
+	ctx, call := l.reader.routeFinder.startAuditedCall(ctx, &audit.DeleteRecordsRequest{
+		TopicID:   l.topicID,
+		Partition: l.partition,
+		Before:    int64(before),
+	})
 	// Audit the call as having changed nothing, unless deleteRecords proposes a truncation.
 	audit.SetChangedNothing(ctx, true)
 	start, err := runOperation(ctx, func(ctx context.Context) (raftcore.Offset, error) {

@@ -23,21 +23,36 @@ type NodeAdmin struct {
 const KafkaAddrsMax = 16
 
 // RegisterNode records a node's addresses and identity in the cluster metadata.
-func (s *NodeAdmin) RegisterNode(ctx context.Context, req *multiraftv1.RegisterNodeRequest) (*multiraftv1.RegisterNodeResponse, error) {
+func (s *NodeAdmin) RegisterNode(
+	ctx context.Context, req *multiraftv1.RegisterNodeRequest,
+) (*multiraftv1.RegisterNodeResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
-	node := &metav1.Node{NodeId: req.GetNodeId(), StoreId: req.GetStoreId(), StartNumber: req.GetStartNumber(),
-		ClientAddr: req.GetClientAddr(), PeerAddr: req.GetPeerAddr(), Rack: req.GetRack(), BootId: req.GetBootId(), Rules: req.GetRules(), KafkaAddrs: req.GetKafkaAddrs()}
+	node := &metav1.Node{
+		NodeId:      req.GetNodeId(),
+		StoreId:     req.GetStoreId(),
+		StartNumber: req.GetStartNumber(),
+		ClientAddr:  req.GetClientAddr(),
+		PeerAddr:    req.GetPeerAddr(),
+		Rack:        req.GetRack(),
+		BootId:      req.GetBootId(),
+		Rules:       req.GetRules(),
+		KafkaAddrs:  req.GetKafkaAddrs(),
+	}
 	if err := validateNodeRegistration(node, req.GetEarlierBootIds()); err != nil {
 		return nil, toClientError(s.backend, err)
 	}
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.RegisterNodeResponse, error) {
-			_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: node, EarlierBootIds: req.GetEarlierBootIds()}}})
+			_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{
+				Command: &metav1.Command_RegisterNode{
+					RegisterNode: &metav1.RegisterNode{Node: node, EarlierBootIds: req.GetEarlierBootIds()},
+				},
+			})
 			return &multiraftv1.RegisterNodeResponse{}, err
 		})
 }
@@ -56,7 +71,8 @@ func validateNodeRegistration(n *metav1.Node, earlierBootIDs [][]byte) error {
 			return reason.InvalidField(f.name, "this field is required")
 		}
 	}
-	return cmp.Or(metadata.ValidateNode(n), metadata.ValidateBootIDs(n, earlierBootIDs), checkKafkaAddrs(n.GetKafkaAddrs()))
+	return cmp.Or(metadata.ValidateNode(n), metadata.ValidateBootIDs(n, earlierBootIDs),
+		checkKafkaAddrs(n.GetKafkaAddrs()))
 }
 
 // checkKafkaAddrs validates a node's advertised Kafka addresses before they are proposed. The
@@ -64,18 +80,23 @@ func validateNodeRegistration(n *metav1.Node, earlierBootIDs [][]byte) error {
 // would diverge.
 func checkKafkaAddrs(addrs []string) error {
 	if len(addrs) > KafkaAddrsMax {
-		return reason.InvalidField("kafka_addrs", "the request lists %d Kafka addresses, which exceeds the limit of %d", len(addrs), KafkaAddrsMax)
+		return reason.InvalidField("kafka_addrs", "the request lists %d Kafka addresses, which exceeds the limit of %d",
+			len(addrs), KafkaAddrsMax)
 	}
 	for _, a := range addrs {
 		if len(a) > metadata.NodeFieldBytesMax {
-			return reason.InvalidField("kafka_addrs", "a Kafka address is %d bytes long, which exceeds the limit of %d bytes", len(a), metadata.NodeFieldBytesMax)
+			return reason.InvalidField("kafka_addrs",
+				"a Kafka address is %d bytes long, which exceeds the limit of %d bytes",
+				len(a), metadata.NodeFieldBytesMax)
 		}
 	}
 	return nil
 }
 
 // JoinNode adds a node to the cluster and assigns its node ID.
-func (s *NodeAdmin) JoinNode(ctx context.Context, req *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error) {
+func (s *NodeAdmin) JoinNode(
+	ctx context.Context, req *multiraftv1.JoinNodeRequest,
+) (*multiraftv1.JoinNodeResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -100,27 +121,49 @@ func (s *NodeAdmin) JoinNode(ctx context.Context, req *multiraftv1.JoinNodeReque
 }
 
 func nodeFromJoinRequest(req *multiraftv1.JoinNodeRequest) *metav1.Node {
-	return &metav1.Node{StoreId: req.GetStoreId(), ClientAddr: req.GetClientAddr(), PeerAddr: req.GetPeerAddr(), Rack: req.GetRack(), Rules: req.GetRules()}
+	return &metav1.Node{
+		StoreId:    req.GetStoreId(),
+		ClientAddr: req.GetClientAddr(),
+		PeerAddr:   req.GetPeerAddr(),
+		Rack:       req.GetRack(),
+		Rules:      req.GetRules(),
+	}
 }
 
-func (s *NodeAdmin) handleJoinAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error) {
+func (s *NodeAdmin) handleJoinAsLeader(
+	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.JoinNodeRequest,
+) (*multiraftv1.JoinNodeResponse, error) {
 	if _, ok := s.backend.Table().Meta.Node(s.backend.Node()); !ok {
-		return nil, reason.Errorf(reason.NoLeader, "cannot add a node yet: the metadata leader is still starting and has not registered its own addresses; retry shortly")
+		return nil, reason.Errorf(reason.NoLeader,
+			"cannot add a node yet: the metadata leader is still starting and has not registered its own addresses; "+
+				"retry shortly")
 	}
 	if err := s.persistMetadataVoters(ctx, h); err != nil {
 		return nil, err
 	}
-	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: nodeFromJoinRequest(req)}}})
+	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{
+		Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: nodeFromJoinRequest(req)}},
+	})
 	if err != nil {
 		return nil, err
 	}
 	node, ok := o.Value.(*metav1.Node)
 	if !ok {
-		return nil, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for JoinNode", o.Value)
+		return nil, reason.Errorf(reason.ReplicaFailed,
+			"internal error: the metadata state machine returned %T for JoinNode", o.Value)
 	}
-	resp := &multiraftv1.JoinNodeResponse{ClusterId: s.cfg.ClusterID, Recovery: s.cfg.DisasterRecoveryNumber, NodeId: node.GetNodeId()}
+	resp := &multiraftv1.JoinNodeResponse{
+		ClusterId: s.cfg.ClusterID,
+		Recovery:  s.cfg.DisasterRecoveryNumber,
+		NodeId:    node.GetNodeId(),
+	}
 	for _, n := range s.backend.Table().Meta.Nodes() {
-		resp.Nodes = append(resp.Nodes, &multiraftv1.NodeInfo{NodeId: n.GetNodeId(), ClientAddr: n.GetClientAddr(), PeerAddr: n.GetPeerAddr(), Rack: n.GetRack()})
+		resp.Nodes = append(resp.Nodes, &multiraftv1.NodeInfo{
+			NodeId:     n.GetNodeId(),
+			ClientAddr: n.GetClientAddr(),
+			PeerAddr:   n.GetPeerAddr(),
+			Rack:       n.GetRack(),
+		})
 	}
 	return resp, nil
 }
@@ -134,7 +177,8 @@ func (s *NodeAdmin) persistMetadataVoters(ctx context.Context, h *dispatch.Hoste
 	}
 	st := h.Board.Load()
 	if st == nil || st.Joint || len(st.Voters) == 0 {
-		return reason.Errorf(reason.NoLeader, "cannot add or remove a node yet: the voters of the metadata Raft group are changing or not known yet; retry shortly")
+		return reason.Errorf(reason.NoLeader, "cannot add or remove a node yet: "+
+			"the voters of the metadata Raft group are changing or not known yet; retry shortly")
 	}
 	_, err := s.proposer.proposeCommand(asHousekeeping(ctx), h, &metav1.Command{Command: &metav1.Command_SetTarget{
 		SetTarget: &metav1.SetTarget{GroupId: uint64(raftcore.MetadataGroup), Voters: nodeIDsToUint64(st.Voters)}}})
@@ -142,7 +186,9 @@ func (s *NodeAdmin) persistMetadataVoters(ctx context.Context, h *dispatch.Hoste
 }
 
 // DrainNode starts or cancels moving all replicas off a node, and returns the progress.
-func (s *NodeAdmin) DrainNode(ctx context.Context, req *multiraftv1.DrainNodeRequest) (*multiraftv1.DrainNodeResponse, error) {
+func (s *NodeAdmin) DrainNode(
+	ctx context.Context, req *multiraftv1.DrainNodeRequest,
+) (*multiraftv1.DrainNodeResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -158,7 +204,9 @@ func (s *NodeAdmin) DrainNode(ctx context.Context, req *multiraftv1.DrainNodeReq
 		})
 }
 
-func (s *NodeAdmin) drainNodeAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DrainNodeRequest) (*multiraftv1.DrainNodeResponse, error) {
+func (s *NodeAdmin) drainNodeAsLeader(
+	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DrainNodeRequest,
+) (*multiraftv1.DrainNodeResponse, error) {
 	want := metav1.NodeState_NODE_STATE_DRAINING
 	if req.GetCancel() {
 		want = metav1.NodeState_NODE_STATE_UNSPECIFIED
@@ -168,8 +216,10 @@ func (s *NodeAdmin) drainNodeAsLeader(ctx context.Context, h *dispatch.Hosted, r
 	// Audit the request as having changed nothing, unless proposeCommand runs below.
 	audit.SetChangedNothing(ctx, true)
 	if !known || n.GetState() != want {
-		_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{
-			NodeId: req.GetNodeId(), State: want}}})
+		_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{
+			Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{
+				NodeId: req.GetNodeId(), State: want}},
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -186,7 +236,9 @@ func (s *NodeAdmin) drainProgress(ctx context.Context, n raftcore.NodeID) *multi
 }
 
 // RemoveNode permanently removes a node from the cluster.
-func (s *NodeAdmin) RemoveNode(ctx context.Context, req *multiraftv1.RemoveNodeRequest) (*multiraftv1.RemoveNodeResponse, error) {
+func (s *NodeAdmin) RemoveNode(
+	ctx context.Context, req *multiraftv1.RemoveNodeRequest,
+) (*multiraftv1.RemoveNodeResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -223,9 +275,13 @@ func errNeedsUpgrade(core Backend, featureName string, f raftcore.Feature) error
 	v := f.Version()
 	meta := core.Table().Meta
 	if known, behind := meta.KnownByAll(); known < v {
-		return reason.Errorf(reason.UpgradeIncomplete, "%s requires cluster version %d, but nodes %v run an earlier build: upgrade them, then run mrctl cluster finalize", featureName, v, behind)
+		return reason.Errorf(reason.UpgradeIncomplete,
+			"%s requires cluster version %d, but nodes %v run an earlier build: "+
+				"upgrade them, then run mrctl cluster finalize", featureName, v, behind)
 	}
-	return reason.Errorf(reason.UpgradeIncomplete, "%s requires cluster version %d, but the cluster is at version %d: run mrctl cluster finalize to finish the upgrade (the nodes then cannot be rolled back to an earlier build)", featureName, v, meta.Version())
+	return reason.Errorf(reason.UpgradeIncomplete,
+		"%s requires cluster version %d, but the cluster is at version %d: run mrctl cluster finalize to finish the "+
+			"upgrade (the nodes then cannot be rolled back to an earlier build)", featureName, v, meta.Version())
 }
 
 // checkReplicationChangeSupported rejects a replication factor change unless every node's build
@@ -260,7 +316,9 @@ func (s *TopicAdmin) checkInitialLogOffsets(req *multiraftv1.CreateTopicRequest)
 }
 
 // FinalizeUpgrade raises the cluster version to the highest version that all nodes support.
-func (s *NodeAdmin) FinalizeUpgrade(ctx context.Context, req *multiraftv1.FinalizeUpgradeRequest) (*multiraftv1.FinalizeUpgradeResponse, error) {
+func (s *NodeAdmin) FinalizeUpgrade(
+	ctx context.Context, req *multiraftv1.FinalizeUpgradeRequest,
+) (*multiraftv1.FinalizeUpgradeResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -278,7 +336,9 @@ func (s *NodeAdmin) finalizeUpgradeAsLeader(ctx context.Context, h *dispatch.Hos
 	meta := s.backend.Table().Meta
 	known, behind := meta.KnownByAll()
 	if known <= meta.Version() && len(behind) > 0 {
-		return 0, reason.Errorf(reason.UpgradeIncomplete, "cannot finalize the upgrade: nodes %v support only cluster version %d; restart them with the same build as the other nodes", behind, known)
+		return 0, reason.Errorf(reason.UpgradeIncomplete,
+			"cannot finalize the upgrade: nodes %v support only cluster version %d; "+
+				"restart them with the same build as the other nodes", behind, known)
 	}
 
 	// Once this node's store has the version, the controller completes the upgrade by itself.
@@ -291,7 +351,9 @@ func (s *NodeAdmin) finalizeUpgradeAsLeader(ctx context.Context, h *dispatch.Hos
 		return s.backend.Version() >= known
 	})
 	if !raised {
-		return 0, reason.Errorf(reason.UpgradeIncomplete, "cannot finalize the upgrade: a node has just started and has not reported its build yet; try again in a moment")
+		return 0, reason.Errorf(reason.UpgradeIncomplete,
+			"cannot finalize the upgrade: a node has just started and has not reported its build yet; "+
+				"try again in a moment")
 	}
 	// Propose the version even if the local metadata already has it. The local metadata may be
 	// stale, and the proposal makes a majority confirm the version.

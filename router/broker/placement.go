@@ -26,7 +26,9 @@ import (
 type PlacementAdmin struct{ *sharedDeps }
 
 // MovePartition starts a partition move, reports its progress, or cancels it.
-func (s *PlacementAdmin) MovePartition(ctx context.Context, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
+func (s *PlacementAdmin) MovePartition(
+	ctx context.Context, req *multiraftv1.MovePartitionRequest,
+) (*multiraftv1.MovePartitionResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -37,11 +39,13 @@ func (s *PlacementAdmin) MovePartition(ctx context.Context, req *multiraftv1.Mov
 	// A cancel request must not list nodes, because a metadata leader on an older build would
 	// ignore the cancel flag and start a move.
 	case req.GetCancel() && (n > 0 || req.GetTargetId() != 0):
-		return nil, reason.InvalidField("cancel", "a request to cancel a partition move must not set the \"nodes\" or \"target_id\" field")
+		return nil, reason.InvalidField("cancel",
+			"a request to cancel a partition move must not set the \"nodes\" or \"target_id\" field")
 	case !req.GetCancel() && n == 0 && req.GetTargetId() == 0:
 		return nil, reason.InvalidField("nodes", "the move request must list at least one node")
 	case n > metadata.ReplicasMax:
-		return nil, reason.InvalidField("nodes", "the move request lists %d nodes, which exceeds the limit of %d", n, metadata.ReplicasMax)
+		return nil, reason.InvalidField("nodes", "the move request lists %d nodes, which exceeds the limit of %d",
+			n, metadata.ReplicasMax)
 	}
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.MovePartitionResponse, error) {
@@ -49,7 +53,9 @@ func (s *PlacementAdmin) MovePartition(ctx context.Context, req *multiraftv1.Mov
 		})
 }
 
-func (s *PlacementAdmin) movePartitionAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
+func (s *PlacementAdmin) movePartitionAsLeader(
+	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.MovePartitionRequest,
+) (*multiraftv1.MovePartitionResponse, error) {
 	g, err := s.lookupPartitionRaftGroup(req.GetTopic(), req.GetPartition())
 	if err != nil {
 		return nil, err
@@ -62,7 +68,12 @@ func (s *PlacementAdmin) movePartitionAsLeader(ctx context.Context, h *dispatch.
 		if err := s.reserveSpaceForMove(ctx, g, req); err != nil {
 			return nil, err
 		}
-		target := &metav1.SetTarget{GroupId: uint64(g), Voters: req.GetNodes(), Supersede: req.GetSupersede(), Ordered: true}
+		target := &metav1.SetTarget{
+			GroupId:   uint64(g),
+			Voters:    req.GetNodes(),
+			Supersede: req.GetSupersede(),
+			Ordered:   true,
+		}
 		if group, _ := s.backend.Table().Meta.Group(g); group.RebuildsInPlace() && !req.GetSupersede() {
 			// The rebuild may be waiting for disk space, and cannot be canceled.
 			target.Supersede = true
@@ -126,7 +137,9 @@ func (s *PlacementAdmin) buildCancelMoveCommand(g raftcore.GroupID) *metav1.SetT
 	return t
 }
 
-func (s *PlacementAdmin) proposeTargetReplicas(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.MovePartitionRequest, t *metav1.SetTarget) (id uint64, err error) {
+func (s *PlacementAdmin) proposeTargetReplicas(
+	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.MovePartitionRequest, t *metav1.SetTarget,
+) (id uint64, err error) {
 	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}})
 
 	var invalid *metadata.InvalidError
@@ -139,15 +152,18 @@ func (s *PlacementAdmin) proposeTargetReplicas(ctx context.Context, h *dispatch.
 
 	var open *metadata.MoveInProgressError
 	if errors.As(err, &open) {
-		return 0, reason.Errorf(reason.MoveInProgress, "partition %d of topic %s is already moving to nodes %v; wait for the move to finish, or cancel it with %s",
-			req.GetPartition(), req.GetTopic(), open.Target.Nodes(), quote.Command("mrctl partition move %s %s --cancel", req.GetTopic(), req.GetPartition()))
+		return 0, reason.Errorf(reason.MoveInProgress,
+			"partition %d of topic %s is already moving to nodes %v; wait for the move to finish, or cancel it with %s",
+			req.GetPartition(), req.GetTopic(), open.Target.Nodes(),
+			quote.Command("mrctl partition move %s %s --cancel", req.GetTopic(), req.GetPartition()))
 	}
 	if err != nil {
 		return 0, err
 	}
 	target, ok := o.Value.(*metadata.Target)
 	if !ok {
-		return 0, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for SetTarget", o.Value)
+		return 0, reason.Errorf(reason.ReplicaFailed,
+			"internal error: the metadata state machine returned %T for SetTarget", o.Value)
 	}
 	return target.ID, nil
 }
@@ -173,7 +189,9 @@ func (s *PlacementAdmin) lookupPartitionRaftGroup(topic string, partition uint32
 	return raftcore.GroupID(t.GetPartitions()[partition].GetGroupId()), nil
 }
 
-func (s *PlacementAdmin) moveProgress(ctx context.Context, g raftcore.GroupID, moveID uint64) *multiraftv1.MovePartitionResponse {
+func (s *PlacementAdmin) moveProgress(
+	ctx context.Context, g raftcore.GroupID, moveID uint64,
+) *multiraftv1.MovePartitionResponse {
 	resp := &multiraftv1.MovePartitionResponse{TargetId: moveID}
 	meta := s.backend.Table().Meta
 	group, _ := meta.Group(g)
@@ -218,7 +236,9 @@ func (s *PlacementAdmin) moveProgress(ctx context.Context, g raftcore.GroupID, m
 }
 
 // TransferLeader transfers a partition's leadership to another replica.
-func (s *PlacementAdmin) TransferLeader(ctx context.Context, req *multiraftv1.TransferLeaderRequest) (*multiraftv1.TransferLeaderResponse, error) {
+func (s *PlacementAdmin) TransferLeader(
+	ctx context.Context, req *multiraftv1.TransferLeaderRequest,
+) (*multiraftv1.TransferLeaderResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -252,7 +272,9 @@ const eligibleLeaderWaitMax = 2 * time.Second
 // A healthy node can look ineligible for a moment. The leader learns only after a delay that a
 // follower has restarted or caught up. Also, two late heartbeats are enough to make a node look
 // unresponsive.
-func (s *PlacementAdmin) transferLeaderWhenEligible(ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID) (leader raftcore.NodeID, err error) {
+func (s *PlacementAdmin) transferLeaderWhenEligible(
+	ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID,
+) (leader raftcore.NodeID, err error) {
 	wait := eligibleLeaderWaitMax
 	if deadline, ok := ctx.Deadline(); ok {
 		// Stop waiting before the client's deadline, so that the client still receives the error.
@@ -268,7 +290,9 @@ func (s *PlacementAdmin) transferLeaderWhenEligible(ctx context.Context, h *disp
 	return leader, err
 }
 
-func (s *PlacementAdmin) transferLocalLeadership(ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID) (raftcore.NodeID, error) {
+func (s *PlacementAdmin) transferLocalLeadership(
+	ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID,
+) (raftcore.NodeID, error) {
 	if to == s.backend.Node() {
 		audit.SetChangedNothing(ctx, true)
 		return to, nil // this node is already the leader
@@ -293,12 +317,15 @@ var _ rebalanceStatusSource = (*dispatch.Core)(nil)
 
 // DescribeRebalancing returns the controller's plan of automatic moves. If the metadata leader is
 // unreachable, the response has no plan.
-func (s *PlacementAdmin) DescribeRebalancing(ctx context.Context, req *multiraftv1.DescribeRebalancingRequest) (*multiraftv1.DescribeRebalancingResponse, error) {
+func (s *PlacementAdmin) DescribeRebalancing(
+	ctx context.Context, req *multiraftv1.DescribeRebalancingRequest,
+) (*multiraftv1.DescribeRebalancingResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
-	if resp, ok, err := forwardStatusQueryToLeader[multiraftv1.DescribeRebalancingResponse](ctx, s.routeFinder, req); ok || err != nil {
+	if resp, ok, err := forwardStatusQueryToLeader[multiraftv1.DescribeRebalancingResponse](ctx, s.routeFinder,
+		req); ok || err != nil {
 		return resp, toClientError(s.backend, err)
 	}
 	if !s.backend.Version().Has(raftcore.FeatureRebalancing) {
@@ -313,7 +340,10 @@ func (s *PlacementAdmin) DescribeRebalancing(ctx context.Context, req *multiraft
 			}
 			resp.PinnedCount++
 			if len(resp.Pinned) < rebalancingListEntriesMax {
-				resp.Pinned = append(resp.Pinned, &multiraftv1.PinnedPartition{Topic: t.GetName(), Partition: uint32(i)})
+				resp.Pinned = append(resp.Pinned, &multiraftv1.PinnedPartition{
+					Topic:     t.GetName(),
+					Partition: uint32(i),
+				})
 			}
 		}
 	}
@@ -359,7 +389,12 @@ func automaticMovesToAPI(meta *metadata.State, moves []rebalance.Move) *multiraf
 // rebalancing. It fails if the cluster version does not support rebalancing. Before forwarding, it
 // also checks that every node's build supports rebalancing, so that the request cannot reach a
 // leader that lacks the RPC.
-func runRebalancingRequest[T any](ctx context.Context, s *PlacementAdmin, req proto.Message, change func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
+func runRebalancingRequest[T any](
+	ctx context.Context,
+	s *PlacementAdmin,
+	req proto.Message,
+	change func(context.Context, *dispatch.Hosted) (*T, error),
+) (*T, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -369,59 +404,73 @@ func runRebalancingRequest[T any](ctx context.Context, s *PlacementAdmin, req pr
 	if known, _ := s.backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureRebalancing) {
 		return nil, errNeedsUpgrade(s.backend, featureNameRebalancing, raftcore.FeatureRebalancing)
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req, func(ctx context.Context, h *dispatch.Hosted) (*T, error) {
-		if !s.backend.Version().Has(raftcore.FeatureRebalancing) {
-			return nil, errNeedsUpgrade(s.backend, featureNameRebalancing, raftcore.FeatureRebalancing)
-		}
-		return change(ctx, h)
-	})
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*T, error) {
+			if !s.backend.Version().Has(raftcore.FeatureRebalancing) {
+				return nil, errNeedsUpgrade(s.backend, featureNameRebalancing, raftcore.FeatureRebalancing)
+			}
+			return change(ctx, h)
+		})
 }
 
 // SetRebalancing turns automatic replica moves on or off.
-func (s *PlacementAdmin) SetRebalancing(ctx context.Context, req *multiraftv1.SetRebalancingRequest) (*multiraftv1.SetRebalancingResponse, error) {
-	return runRebalancingRequest(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetRebalancingResponse, error) {
-		// Record the cluster version in the metadata first. A new cluster turns rebalancing on when
-		// its version is first recorded. If that happened later, it could overwrite the client's
-		// setting.
-		if err := (&TopicAdmin{s.sharedDeps}).raiseClusterVersion(ctx, h); err != nil {
-			return nil, err
-		}
-		c := &metav1.SetRebalancing{Enabled: req.GetEnabled()}
-		_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_SetRebalancing{SetRebalancing: c}})
-		if err != nil {
-			return nil, err
-		}
-		awaitLocalMetadata(ctx, s.sharedDeps, func(meta *metadata.State) bool { return metadata.RebalancingEnabled(meta) == c.GetEnabled() })
-		return &multiraftv1.SetRebalancingResponse{}, nil
-	})
+func (s *PlacementAdmin) SetRebalancing(
+	ctx context.Context, req *multiraftv1.SetRebalancingRequest,
+) (*multiraftv1.SetRebalancingResponse, error) {
+	return runRebalancingRequest(ctx, s, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetRebalancingResponse, error) {
+			// Record the cluster version in the metadata first. A new cluster turns rebalancing on when
+			// its version is first recorded. If that happened later, it could overwrite the client's
+			// setting.
+			if err := (&TopicAdmin{s.sharedDeps}).raiseClusterVersion(ctx, h); err != nil {
+				return nil, err
+			}
+			c := &metav1.SetRebalancing{Enabled: req.GetEnabled()}
+			_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{
+				Command: &metav1.Command_SetRebalancing{SetRebalancing: c},
+			})
+			if err != nil {
+				return nil, err
+			}
+			awaitLocalMetadata(ctx, s.sharedDeps, func(meta *metadata.State) bool {
+				return metadata.RebalancingEnabled(meta) == c.GetEnabled()
+			})
+			return &multiraftv1.SetRebalancingResponse{}, nil
+		})
 }
 
 // UnpinPartitions allows automatic moves of one partition, or of all partitions of a topic.
-func (s *PlacementAdmin) UnpinPartitions(ctx context.Context, req *multiraftv1.UnpinPartitionsRequest) (*multiraftv1.UnpinPartitionsResponse, error) {
-	return runRebalancingRequest(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UnpinPartitionsResponse, error) {
-		g, err := s.lookupPartitionRaftGroup(req.GetTopic(), req.GetPartition())
-		if err != nil {
-			return nil, err
-		}
-		// topic is nil if it was just deleted. The metadata state machine then rejects the command.
-		topic, _, _ := s.backend.Table().Meta.Partition(g)
-		c := &metav1.UnpinPartitions{TopicId: topic.GetTopicId(), Partition: req.Partition}
-		o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_UnpinPartitions{UnpinPartitions: c}})
-		if err != nil {
-			return nil, err
-		}
-		unpinned, ok := o.Value.(int)
-		if !ok {
-			return nil, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for UnpinPartitions", o.Value)
-		}
-		awaitLocalMetadata(ctx, s.sharedDeps, func(meta *metadata.State) bool {
-			if c.Partition != nil {
-				group, _ := meta.Group(g)
-				return !group.Pinned
+func (s *PlacementAdmin) UnpinPartitions(
+	ctx context.Context, req *multiraftv1.UnpinPartitionsRequest,
+) (*multiraftv1.UnpinPartitionsResponse, error) {
+	return runRebalancingRequest(ctx, s, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UnpinPartitionsResponse, error) {
+			g, err := s.lookupPartitionRaftGroup(req.GetTopic(), req.GetPartition())
+			if err != nil {
+				return nil, err
 			}
-			t, _ := meta.Topic(c.GetTopicId())
-			return !slices.ContainsFunc(t.GetPartitions(), (*metav1.Partition).GetPinned)
+			// topic is nil if it was just deleted. The metadata state machine then rejects the command.
+			topic, _, _ := s.backend.Table().Meta.Partition(g)
+			c := &metav1.UnpinPartitions{TopicId: topic.GetTopicId(), Partition: req.Partition}
+			o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{
+				Command: &metav1.Command_UnpinPartitions{UnpinPartitions: c},
+			})
+			if err != nil {
+				return nil, err
+			}
+			unpinned, ok := o.Value.(int)
+			if !ok {
+				return nil, reason.Errorf(reason.ReplicaFailed,
+					"internal error: the metadata state machine returned %T for UnpinPartitions", o.Value)
+			}
+			awaitLocalMetadata(ctx, s.sharedDeps, func(meta *metadata.State) bool {
+				if c.Partition != nil {
+					group, _ := meta.Group(g)
+					return !group.Pinned
+				}
+				t, _ := meta.Topic(c.GetTopicId())
+				return !slices.ContainsFunc(t.GetPartitions(), (*metav1.Partition).GetPinned)
+			})
+			return &multiraftv1.UnpinPartitionsResponse{Unpinned: uint32(unpinned)}, nil
 		})
-		return &multiraftv1.UnpinPartitionsResponse{Unpinned: uint32(unpinned)}, nil
-	})
 }

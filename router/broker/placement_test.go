@@ -20,7 +20,8 @@ func TestKafkaMetadataHidesRebalancingMove(t *testing.T) {
 	for leader, want := range [][]raftcore.NodeID{0: {1, 2}, 1: {1, 2}, 2: {1, 2}, 3: {1, 3}} {
 		v := describePlacement(g, dispatch.Leader{Node: raftcore.NodeID(leader)})
 		if v.Moving || len(v.Adding)+len(v.Removing) > 0 || !slices.Equal(v.Replicas, want) {
-			t.Errorf("describePlacement(automatic move, leader %d) = %+v, want replicas %v and no visible move", leader, v, want)
+			t.Errorf("describePlacement(automatic move, leader %d) = %+v, want replicas %v and no visible move",
+				leader, v, want)
 		}
 	}
 }

@@ -35,7 +35,9 @@ type producerIDRange struct {
 
 // InitProducer allocates a producer ID on the metadata leader, which reserves a new range of IDs
 // when its current range is used up.
-func (s *ProducerIDAllocator) InitProducer(ctx context.Context, req *multiraftv1.InitProducerRequest) (*multiraftv1.InitProducerResponse, error) {
+func (s *ProducerIDAllocator) InitProducer(
+	ctx context.Context, req *multiraftv1.InitProducerRequest,
+) (*multiraftv1.InitProducerResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -58,13 +60,15 @@ func (s *ProducerIDAllocator) nextProducerID(ctx context.Context, h *dispatch.Ho
 		return 0, ctx.Err()
 	}
 	if p.nextID == p.endIDExclusive {
-		o, err := s.proposer.proposeCommand(ctx, h, metadata.NewAllocateProducerIDsCommand(ProducerIDsPerRange, s.backend.Version(), s.cfg.ClusterID))
+		o, err := s.proposer.proposeCommand(ctx, h,
+			metadata.NewAllocateProducerIDsCommand(ProducerIDsPerRange, s.backend.Version(), s.cfg.ClusterID))
 		if err != nil {
 			return 0, err
 		}
 		r, ok := o.Value.(*metadata.ProducerIDRange)
 		if !ok {
-			return 0, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for AllocateProducers", o.Value)
+			return 0, reason.Errorf(reason.ReplicaFailed,
+				"internal error: the metadata state machine returned %T for AllocateProducers", o.Value)
 		}
 		p.nextID = r.First
 		p.endIDExclusive = r.First + r.Count
@@ -84,47 +88,86 @@ type TransactionalProducers struct {
 
 // InitTransactions registers a producer with a transactional ID, and fences the previous producer
 // with that ID.
-func (s *TransactionalProducers) InitTransactions(ctx context.Context, req *multiraftv1.InitTransactionsRequest) (*multiraftv1.InitTransactionsResponse, error) {
-	return runTransactionalRequest(ctx, s, req, req.GetTransactionalId(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.InitTransactionsResponse, error) {
-		next, err := s.localTransactions.Init(ctx, transaction.InitRequest{ID: req.GetTransactionalId(), TimeoutMillis: req.GetTimeoutMs(), Producer: p})
-		if errors.Is(err, transaction.ErrInvalidTimeout) {
-			return nil, reason.InvalidField("timeout_ms", "%v", err)
-		}
-		return &multiraftv1.InitTransactionsResponse{Producer: producerToAPI(next), CoordinatorNodeId: uint64(s.backend.Node())}, err
-	})
+func (s *TransactionalProducers) InitTransactions(
+	ctx context.Context, req *multiraftv1.InitTransactionsRequest,
+) (*multiraftv1.InitTransactionsResponse, error) {
+	return runTransactionalRequest(ctx, s, req, req.GetTransactionalId(),
+		func(ctx context.Context, p transaction.Producer) (*multiraftv1.InitTransactionsResponse, error) {
+			next, err := s.localTransactions.Init(ctx, transaction.InitRequest{
+				ID:            req.GetTransactionalId(),
+				TimeoutMillis: req.GetTimeoutMs(),
+				Producer:      p,
+			})
+			if errors.Is(err, transaction.ErrInvalidTimeout) {
+				return nil, reason.InvalidField("timeout_ms", "%v", err)
+			}
+			return &multiraftv1.InitTransactionsResponse{
+				Producer:          producerToAPI(next),
+				CoordinatorNodeId: uint64(s.backend.Node()),
+			}, err
+		})
 }
 
 // CommitTransactionOffsets adds a consumer group member's offsets to a transaction.
-func (s *TransactionalProducers) CommitTransactionOffsets(ctx context.Context, req *multiraftv1.CommitTransactionOffsetsRequest) (*multiraftv1.CommitTransactionOffsetsResponse, error) {
+func (s *TransactionalProducers) CommitTransactionOffsets(
+	ctx context.Context, req *multiraftv1.CommitTransactionOffsetsRequest,
+) (*multiraftv1.CommitTransactionOffsetsResponse, error) {
 	commit := req.GetCommit()
-	return runTransactionalRequest(ctx, s, req, commit.GetGroup(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.CommitTransactionOffsetsResponse, error) {
-		if commit.GetMemberId() == "" || commit.GetMemberEpoch() <= 0 {
-			return nil, reason.InvalidField("member_id", "only a member of the consumer group can commit offsets in a transaction: set the member ID and its epoch")
-		}
-		offsets, err := s.consumerGroups.parseOffsetCommit(commit)
-		if err != nil {
-			return nil, err
-		}
-		// The coordinator accepts either all offsets or none. It would reject single offsets only
-		// if the request had an OnOffsetRejected callback.
-		_, err = callCoordinatorOf(ctx, s.localTransactions, commit.GetGroup(), func(reply func(struct{}, error)) any {
-			return &actors.TransactionalOffsetCommit{
-				Writer: transaction.Writer{ID: req.GetTransactionalId(), Producer: p, AddsParticipant: true}, ProducerTrace: SpanFromContext(ctx).At(),
-				Request: &coordinator.OffsetCommitRequest{Group: commit.GetGroup(), Generation: commit.GetMemberEpoch(), MemberID: commit.GetMemberId(),
-					Offsets: offsets, Producer: &p, Reply: func(err error) { reply(struct{}{}, err) }},
+	return runTransactionalRequest(ctx, s, req, commit.GetGroup(),
+		func(ctx context.Context, p transaction.Producer) (*multiraftv1.CommitTransactionOffsetsResponse, error) {
+			if commit.GetMemberId() == "" || commit.GetMemberEpoch() <= 0 {
+				return nil, reason.InvalidField("member_id",
+					"only a member of the consumer group can commit offsets in a transaction: "+
+						"set the member ID and its epoch")
 			}
+			offsets, err := s.consumerGroups.parseOffsetCommit(commit)
+			if err != nil {
+				return nil, err
+			}
+			// The coordinator accepts either all offsets or none. It would reject single offsets only
+			// if the request had an OnOffsetRejected callback.
+			_, err = callCoordinatorOf(ctx, s.localTransactions, commit.GetGroup(),
+				func(reply func(struct{}, error)) any {
+					return &actors.TransactionalOffsetCommit{
+						Writer: transaction.Writer{
+							ID:              req.GetTransactionalId(),
+							Producer:        p,
+							AddsParticipant: true,
+						},
+						ProducerTrace: SpanFromContext(ctx).At(),
+						Request: &coordinator.OffsetCommitRequest{
+							Group:      commit.GetGroup(),
+							Generation: commit.GetMemberEpoch(),
+							MemberID:   commit.GetMemberId(),
+							Offsets:    offsets,
+							Producer:   &p,
+							Reply:      func(err error) { reply(struct{}{}, err) },
+						},
+					}
+				})
+			return &multiraftv1.CommitTransactionOffsetsResponse{}, mapCoordinatorError(mapGroupMemberError(err))
 		})
-		return &multiraftv1.CommitTransactionOffsetsResponse{}, mapCoordinatorError(mapGroupMemberError(err))
-	})
 }
 
 // EndTransaction commits or aborts a transaction. It waits until all partitions and consumer group
 // coordinators in the transaction have stored the result.
-func (s *TransactionalProducers) EndTransaction(ctx context.Context, req *multiraftv1.EndTransactionRequest) (*multiraftv1.EndTransactionResponse, error) {
-	return runTransactionalRequest(ctx, s, req, req.GetTransactionalId(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.EndTransactionResponse, error) {
-		next, err := s.localTransactions.End(ctx, transaction.EndRequest{ID: req.GetTransactionalId(), Producer: p, Commit: req.GetCommit(), RaiseEpoch: true, AwaitParticipants: true})
-		return &multiraftv1.EndTransactionResponse{Producer: producerToAPI(next), CoordinatorNodeId: uint64(s.backend.Node())}, err
-	})
+func (s *TransactionalProducers) EndTransaction(
+	ctx context.Context, req *multiraftv1.EndTransactionRequest,
+) (*multiraftv1.EndTransactionResponse, error) {
+	return runTransactionalRequest(ctx, s, req, req.GetTransactionalId(),
+		func(ctx context.Context, p transaction.Producer) (*multiraftv1.EndTransactionResponse, error) {
+			next, err := s.localTransactions.End(ctx, transaction.EndRequest{
+				ID:                req.GetTransactionalId(),
+				Producer:          p,
+				Commit:            req.GetCommit(),
+				RaiseEpoch:        true,
+				AwaitParticipants: true,
+			})
+			return &multiraftv1.EndTransactionResponse{
+				Producer:          producerToAPI(next),
+				CoordinatorNodeId: uint64(s.backend.Node()),
+			}, err
+		})
 }
 
 // transactionalRequest is a request of a transactional producer.
@@ -137,7 +180,13 @@ type transactionalRequest interface {
 // runTransactionalRequest validates req and calls serve on the node that leads the responsible
 // coordinator. coordinatorKey selects that coordinator, and is a transactional ID or a consumer
 // group ID.
-func runTransactionalRequest[T any](ctx context.Context, s *TransactionalProducers, req transactionalRequest, coordinatorKey string, serve func(context.Context, transaction.Producer) (*T, error)) (*T, error) {
+func runTransactionalRequest[T any](
+	ctx context.Context,
+	s *TransactionalProducers,
+	req transactionalRequest,
+	coordinatorKey string,
+	serve func(context.Context, transaction.Producer) (*T, error),
+) (*T, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -155,11 +204,12 @@ func runTransactionalRequest[T any](ctx context.Context, s *TransactionalProduce
 	if err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, g, connLostOutcomeUnknown, req, func(ctx context.Context, _ *dispatch.Hosted) (*T, error) {
-		// Reset the forwarding hop count. The coordinator may have to ask the metadata leader for a
-		// producer ID, and that request must not inherit the hops that req has already used.
-		return serve(WithOrigin(ctx, RequestOrigin{}), producer)
-	})
+	return runAtLeader(ctx, s.routeFinder, g, connLostOutcomeUnknown, req,
+		func(ctx context.Context, _ *dispatch.Hosted) (*T, error) {
+			// Reset the forwarding hop count. The coordinator may have to ask the metadata leader for a
+			// producer ID, and that request must not inherit the hops that req has already used.
+			return serve(WithOrigin(ctx, RequestOrigin{}), producer)
+		})
 }
 
 func producerOfRequest(req transactionalRequest) (transaction.Producer, error) {
@@ -168,7 +218,8 @@ func producerOfRequest(req transactionalRequest) (transaction.Producer, error) {
 		return transaction.NoProducer, nil
 	}
 	if p == nil || p.GetProducerId() < 0 || p.GetEpoch() < 0 || p.GetEpoch() > math.MaxInt16 {
-		return transaction.NoProducer, reason.InvalidField("producer", "set the producer ID and epoch that InitTransactions or EndTransaction returned last")
+		return transaction.NoProducer, reason.InvalidField("producer",
+			"set the producer ID and epoch that InitTransactions or EndTransaction returned last")
 	}
 	return transaction.Producer{ID: p.GetProducerId(), Epoch: int16(p.GetEpoch())}, nil
 }

@@ -79,7 +79,9 @@ func (s *proposer) awaitResult(
 
 // proposeCommand proposes a command to the local metadata replica and returns the state machine's
 // outcome.
-func (s *proposer) proposeCommand(ctx context.Context, h *dispatch.Hosted, c *metav1.Command) (raftcore.Outcome, error) {
+func (s *proposer) proposeCommand(
+	ctx context.Context, h *dispatch.Hosted, c *metav1.Command,
+) (raftcore.Outcome, error) {
 	payload, err := proto.Marshal(c)
 	if err != nil {
 		return raftcore.Outcome{}, reason.InvalidField("request", "%v", err)
@@ -116,7 +118,13 @@ var _ actors.SummaryReply = logBoundsReply(nil)
 
 // OnPartitionSummary implements actors.SummaryReply.
 func (a logBoundsReply) OnPartitionSummary(s partition.Summary, term uint64) {
-	a.deliver(logBounds{logStart: s.LogStart, lastStableOffset: s.LastStable, highWatermark: s.HighWatermark, compactedUpToOffset: s.CleanEnd, term: term})
+	a.deliver(logBounds{
+		logStart:            s.LogStart,
+		lastStableOffset:    s.LastStable,
+		highWatermark:       s.HighWatermark,
+		compactedUpToOffset: s.CleanEnd,
+		term:                term,
+	})
 }
 
 func (a logBoundsReply) deliver(b logBounds) {
@@ -129,7 +137,9 @@ func (a logBoundsReply) deliver(b logBounds) {
 // linearizableLogBounds runs ReadIndex on the given Raft groups, which this node must lead, and
 // returns their log bounds in the same order. If reloadSettings is true, the leaders also reload
 // their topic settings.
-func (s *proposer) linearizableLogBounds(ctx context.Context, reloadSettings bool, groups ...raftcore.GroupID) ([]logBounds, error) {
+func (s *proposer) linearizableLogBounds(
+	ctx context.Context, reloadSettings bool, groups ...raftcore.GroupID,
+) ([]logBounds, error) {
 	began := time.Now()
 	items := make([]dispatch.Routed, len(groups))
 	replies := make([]logBoundsReply, len(groups))
@@ -162,7 +172,9 @@ func (s *proposer) linearizableLogBounds(ctx context.Context, reloadSettings boo
 // offsets in each partition's linearizableBounds. It skips partitions that already have cached
 // offsets.
 func (s *proposer) confirmLeadership(ctx context.Context, partitions ...*Led) {
-	partitions = slices.DeleteFunc(slices.Clone(partitions), func(l *Led) bool { return l == nil || l.linearizableBounds != nil })
+	partitions = slices.DeleteFunc(slices.Clone(partitions), func(l *Led) bool {
+		return l == nil || l.linearizableBounds != nil
+	})
 	if len(partitions) == 0 {
 		return
 	}
@@ -180,7 +192,11 @@ func (s *proposer) confirmLeadership(ctx context.Context, partitions ...*Led) {
 		case b := <-replies[i]:
 			l.linearizableBounds = &b
 		case <-ctx.Done():
-			l.linearizableBounds = &logBounds{err: reason.Errorf(reason.NoLeader, "the leader of Raft group %d cannot reach a majority of the replicas to confirm that it is still the leader", l.replica.Group)}
+			l.linearizableBounds = &logBounds{
+				err: reason.Errorf(reason.NoLeader,
+					"the leader of Raft group %d cannot reach a majority of the replicas to confirm that it "+
+						"is still the leader", l.replica.Group),
+			}
 		case <-s.callTracker.DrainEndedCtx.Done():
 			l.linearizableBounds = &logBounds{err: flow.ErrStopping()}
 		}

@@ -26,7 +26,9 @@ func (r *readCursor) awaitCompactionCatchUp(cleanEnd raftcore.Offset) (local log
 		local, err = r.localLogBounds()
 		return err != nil || partition.IsCompactionCaughtUp(local.compactedUpToOffset, cleanEnd)
 	}) {
-		return local, reason.Errorf(reason.NoLeader, "the replica on node %d is lagging: it is compacted up to offset %d, but the leader up to offset %d", r.reader.backend.Node(), local.compactedUpToOffset, cleanEnd)
+		return local, reason.Errorf(reason.NoLeader,
+			"the replica on node %d is lagging: it is compacted up to offset %d, but the leader up to offset %d",
+			r.reader.backend.Node(), local.compactedUpToOffset, cleanEnd)
 	}
 	return local, err
 }
@@ -50,11 +52,15 @@ func (r *readCursor) trimAtFirstOffsetGap(c *partition.Chunk) error {
 		next = raftcore.Offset(info.EndOffset())
 	}
 	if n == 0 && c.Next > r.nextOffset {
-		return reason.Errorf(reason.OffsetGap, "cannot read partition %d of topic %s from offset %d: compaction or a transaction has left gaps between offsets there, and this client does not support gaps. Upgrade the client, or set takes_gaps in the read request",
+		return reason.Errorf(reason.OffsetGap, "cannot read partition %d of topic %s from offset %d: "+
+			"compaction or a transaction has left gaps between offsets there, and this client does not support gaps. "+
+			"Upgrade the client, or set takes_gaps in the read request",
 			r.partition, r.topic.GetName(), r.nextOffset)
 	}
 	if n == 0 && r.isReadCommitted && r.nextOffset >= r.lastStableOffsetAtStart && r.nextOffset < r.endOffset {
-		return reason.Errorf(reason.OffsetGap, "cannot read partition %d of topic %s from offset %d: an open transaction holds back the records there, and this client does not support transactions. Upgrade the client, or set takes_gaps in the read request",
+		return reason.Errorf(reason.OffsetGap, "cannot read partition %d of topic %s from offset %d: "+
+			"an open transaction holds back the records there, and this client does not support transactions. "+
+			"Upgrade the client, or set takes_gaps in the read request",
 			r.partition, r.topic.GetName(), r.nextOffset)
 	}
 	c.Batches = c.Batches[:n]
@@ -66,5 +72,9 @@ func compactionToAPI(c partition.CompactionState) *multiraftv1.CompactionProgres
 	if c.Revision == 0 {
 		return nil
 	}
-	return &multiraftv1.CompactionProgress{CleanEnd: int64(c.CleanEnd), Horizon: int64(c.Horizon), PurgedEnd: int64(c.PurgedEnd)}
+	return &multiraftv1.CompactionProgress{
+		CleanEnd:  int64(c.CleanEnd),
+		Horizon:   int64(c.Horizon),
+		PurgedEnd: int64(c.PurgedEnd),
+	}
 }

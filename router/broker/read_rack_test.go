@@ -22,7 +22,12 @@ func TestNearestReplicaNode(t *testing.T) {
 	}
 	leader := actors.Status{Leader: 1, VoterIDs: []raftcore.ReplicaID{1, 2, 3, 5, 6}}
 	for id := range raftcore.NodeID(6) {
-		leader.Progress = append(leader.Progress, raftcore.Progress{Replica: raftcore.ReplicaID(id + 1), Node: id + 1, Match: 9, InSync: id+1 != 3})
+		leader.Progress = append(leader.Progress, raftcore.Progress{
+			Replica: raftcore.ReplicaID(id + 1),
+			Node:    id + 1,
+			Match:   9,
+			InSync:  id+1 != 3,
+		})
 	}
 	for _, tc := range []struct {
 		self raftcore.NodeID
@@ -44,7 +49,8 @@ func TestNearestReplicaNode(t *testing.T) {
 	} {
 		got := nearestReplicaNode(tc.self, &tc.st, tc.rack, func(id raftcore.NodeID) *metav1.Node { return nodes[id] })
 		if got.GetNodeId() != tc.want {
-			t.Errorf("nearestReplicaNode(self %d, leader %d, rack %q) = node %d, want %d", tc.self, tc.st.Leader, tc.rack, got.GetNodeId(), tc.want)
+			t.Errorf("nearestReplicaNode(self %d, leader %d, rack %q) = node %d, want %d",
+				tc.self, tc.st.Leader, tc.rack, got.GetNodeId(), tc.want)
 		}
 	}
 }

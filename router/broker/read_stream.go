@@ -50,7 +50,8 @@ type ReadSink interface {
 // Read streams the committed records of one partition to out. The caller must have registered the
 // request with Broker.CallTracker.BeginReadCall.
 func (s *Reader) Read(ctx context.Context, req *multiraftv1.ReadRequest, out ReadSink) error {
-	if err := cmp.Or(validateReadRequest(req), authorizeTopic(ctx, s.sharedDeps, acl.Read, req.GetTopicId())); err != nil {
+	if err := cmp.Or(validateReadRequest(req),
+		authorizeTopic(ctx, s.sharedDeps, acl.Read, req.GetTopicId())); err != nil {
 		return err
 	}
 	t := s.backend.Table()
@@ -67,9 +68,23 @@ func (s *Reader) Read(ctx context.Context, req *multiraftv1.ReadRequest, out Rea
 	if st == nil || st.Failure != "" {
 		return s.relayRead(ctx, t, g, st, req, out)
 	}
-	r := &readCursor{reader: s, ctx: ctx, replica: h, topic: topic, partition: req.GetPartition(), sink: out,
-		chunkBytesMax: min(cmp.Or(int(req.GetMaxBytes()), ReadBytesDefault), readBytesMax), acceptsCompressedBatches: req.GetTakesCompressed(), acceptsLogAppendTime: req.GetTakesLogAppendTime(), acceptsOffsetGaps: req.GetTakesGaps(), wantsAppendTimes: req.GetLogTimes(), memberID: req.GetMemberId(), isReadCommitted: !req.GetUncommitted()}
-	r.clientRack, r.redirectNotBefore = req.GetRack(), time.Now().Add(time.Duration(req.GetRedirectAfterMs())*time.Millisecond)
+	r := &readCursor{
+		reader:                   s,
+		ctx:                      ctx,
+		replica:                  h,
+		topic:                    topic,
+		partition:                req.GetPartition(),
+		sink:                     out,
+		chunkBytesMax:            min(cmp.Or(int(req.GetMaxBytes()), ReadBytesDefault), readBytesMax),
+		acceptsCompressedBatches: req.GetTakesCompressed(),
+		acceptsLogAppendTime:     req.GetTakesLogAppendTime(),
+		acceptsOffsetGaps:        req.GetTakesGaps(),
+		wantsAppendTimes:         req.GetLogTimes(),
+		memberID:                 req.GetMemberId(),
+		isReadCommitted:          !req.GetUncommitted(),
+	}
+	r.clientRack, r.redirectNotBefore =
+		req.GetRack(), time.Now().Add(time.Duration(req.GetRedirectAfterMs())*time.Millisecond)
 	first, err := r.resolveOffsetRange(req)
 	if err != nil {
 		return err
@@ -88,17 +103,20 @@ func validateReadRequest(req *multiraftv1.ReadRequest) error {
 		}
 	case *multiraftv1.ReadRequest_Position:
 		if p := from.Position; p != multiraftv1.Position_POSITION_START && p != multiraftv1.Position_POSITION_END {
-			return reason.InvalidField("position", "the read request's position must be POSITION_START or POSITION_END, not %v", p)
+			return reason.InvalidField("position",
+				"the read request's position must be POSITION_START or POSITION_END, not %v", p)
 		}
 	case *multiraftv1.ReadRequest_TimestampMs:
 	default:
-		return reason.InvalidField("from", "the read request has no starting point; set the offset, position or timestamp_ms field")
+		return reason.InvalidField("from",
+			"the read request has no starting point; set the offset, position or timestamp_ms field")
 	}
 	if req.ToOffset == nil {
 		return nil
 	}
 	if req.GetFollow() {
-		return reason.InvalidField("to_offset", "a read request cannot both stop at an offset (to_offset) and keep waiting for new records (follow)")
+		return reason.InvalidField("to_offset",
+			"a read request cannot both stop at an offset (to_offset) and keep waiting for new records (follow)")
 	}
 	if req.GetToOffset() < 0 {
 		return reason.InvalidField("to_offset", "%d is negative", req.GetToOffset())
@@ -107,11 +125,19 @@ func validateReadRequest(req *multiraftv1.ReadRequest) error {
 }
 
 // relayRead relays a read to another node that has a replica of the partition.
-func (s *Reader) relayRead(ctx context.Context, t *dispatch.Table, g raftcore.GroupID, st *actors.Status, req *multiraftv1.ReadRequest, out ReadSink) error {
+func (s *Reader) relayRead(
+	ctx context.Context,
+	t *dispatch.Table,
+	g raftcore.GroupID,
+	st *actors.Status,
+	req *multiraftv1.ReadRequest,
+	out ReadSink,
+) error {
 	o := OriginFromContext(ctx)
 	otherwise := reason.Errorf(reason.NotLeader, "Raft group %d has no replica on node %d", g, s.backend.Node())
 	if st != nil {
-		otherwise = reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", g, s.backend.Node(), st.Failure)
+		otherwise = reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s",
+			g, s.backend.Node(), st.Failure)
 	}
 	r, err := s.routeFinder.routeToOtherReplica(t, g, o, otherwise)
 	if err != nil {
@@ -137,7 +163,8 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 		return nil, err
 	}
 	end := local
-	if needsLeaderLogBounds(req, r.readableEndOffset(local)) || r.topic.GetConfig().GetCompacting() || local.compactedUpToOffset > 0 {
+	if needsLeaderLogBounds(req, r.readableEndOffset(local)) || r.topic.GetConfig().GetCompacting() ||
+		local.compactedUpToOffset > 0 {
 		end, err = r.fetchLeaderLogBounds()
 		if err != nil {
 			return nil, err
@@ -149,7 +176,8 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 			return nil, err
 		}
 	}
-	r.extendsEndAfterCompaction = r.acceptsOffsetGaps && !req.GetFollow() && (req.ToOffset == nil || req.GetEndMayMove())
+	r.extendsEndAfterCompaction = r.acceptsOffsetGaps && !req.GetFollow() &&
+		(req.ToOffset == nil || req.GetEndMayMove())
 	r.highWatermarkAtStart = max(local.highWatermark, end.highWatermark)
 	r.lastStableOffsetAtStart = max(local.lastStableOffset, end.lastStableOffset)
 	r.nextOffset, err = r.resolveStartOffset(req, local, end)
@@ -178,8 +206,13 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 			r.nextOffset = min(r.nextOffset, r.endOffset)
 		}
 	}
-	return &multiraftv1.ReadResponse{NextOffset: int64(r.nextOffset), HighWatermark: int64(r.highWatermarkAtStart), LogStart: int64(local.logStart), EndOffset: int64(r.endOffset),
-		Recovery: &r.reader.cfg.DisasterRecoveryNumber}, nil
+	return &multiraftv1.ReadResponse{
+		NextOffset:    int64(r.nextOffset),
+		HighWatermark: int64(r.highWatermarkAtStart),
+		LogStart:      int64(local.logStart),
+		EndOffset:     int64(r.endOffset),
+		Recovery:      &r.reader.cfg.DisasterRecoveryNumber,
+	}, nil
 }
 
 // readableEndOffset returns the offset at which the read ends: b's last stable offset for a read of
@@ -203,7 +236,8 @@ func needsLeaderLogBounds(req *multiraftv1.ReadRequest, localEnd raftcore.Offset
 			return true
 		}
 	case *multiraftv1.ReadRequest_Offset:
-		if errors.Is(partition.CheckFetchOffset(raftcore.Offset(from.Offset), 0, localEnd, partition.UnconfirmedHighWatermark), partition.ErrOffsetUnconfirmed) {
+		if errors.Is(partition.CheckFetchOffset(raftcore.Offset(from.Offset), 0, localEnd,
+			partition.UnconfirmedHighWatermark), partition.ErrOffsetUnconfirmed) {
 			return true
 		}
 	}
@@ -217,7 +251,9 @@ func needsLeaderLogBounds(req *multiraftv1.ReadRequest, localEnd raftcore.Offset
 	return !req.GetFollow() || !offset || localEnd == 0
 }
 
-func (r *readCursor) resolveStartOffset(req *multiraftv1.ReadRequest, local, latest logBounds) (raftcore.Offset, error) {
+func (r *readCursor) resolveStartOffset(
+	req *multiraftv1.ReadRequest, local, latest logBounds,
+) (raftcore.Offset, error) {
 	switch from := req.GetFrom().(type) {
 	case *multiraftv1.ReadRequest_Offset:
 		o := raftcore.Offset(from.Offset)
@@ -280,8 +316,14 @@ func (r *readCursor) streamChunks() error {
 			}
 			continue
 		}
-		resp := &multiraftv1.ReadResponse{Batches: chunk.Batches, NextOffset: int64(chunk.Next), HighWatermark: int64(chunk.HighWatermark),
-			LogStart: int64(chunk.LogStart), EndOffset: int64(r.endOffset), Compaction: compactionToAPI(chunk.Compaction)}
+		resp := &multiraftv1.ReadResponse{
+			Batches:       chunk.Batches,
+			NextOffset:    int64(chunk.Next),
+			HighWatermark: int64(chunk.HighWatermark),
+			LogStart:      int64(chunk.LogStart),
+			EndOffset:     int64(r.endOffset),
+			Compaction:    compactionToAPI(chunk.Compaction),
+		}
 		if r.acceptsOffsetGaps {
 			resp.FromOffset = new(int64(r.nextOffset))
 		}
@@ -312,8 +354,11 @@ func (r *readCursor) buildRedirect() *multiraftv1.ReadResponse {
 		return nil
 	}
 	b := r.reader.backend
-	n := nearestReplicaNode(b.Node(), r.replica.Board.Load(), r.clientRack, func(id raftcore.NodeID) *metav1.Node { return lookupHealthyNode(b, id) })
-	if n.GetClientAddr() == "" || raftcore.NodeID(n.GetNodeId()) == b.Node() && OriginFromContext(r.ctx).ForwardedHops == 0 {
+	n := nearestReplicaNode(b.Node(), r.replica.Board.Load(), r.clientRack, func(id raftcore.NodeID) *metav1.Node {
+		return lookupHealthyNode(b, id)
+	})
+	if n.GetClientAddr() == "" ||
+		raftcore.NodeID(n.GetNodeId()) == b.Node() && OriginFromContext(r.ctx).ForwardedHops == 0 {
 		return nil
 	}
 	return &multiraftv1.ReadResponse{NextOffset: int64(r.nextOffset), EndOffset: int64(r.endOffset),
@@ -329,7 +374,9 @@ func (r *readCursor) buildRedirect() *multiraftv1.ReadResponse {
 //
 // st is the status of this node's replica. liveNode returns nil for a node that must not receive
 // clients.
-func nearestReplicaNode(self raftcore.NodeID, st *actors.Status, rack string, liveNode func(raftcore.NodeID) *metav1.Node) *metav1.Node {
+func nearestReplicaNode(
+	self raftcore.NodeID, st *actors.Status, rack string, liveNode func(raftcore.NodeID) *metav1.Node,
+) *metav1.Node {
 	if n := liveNode(self); n.GetRack() == rack {
 		return n
 	}
@@ -434,7 +481,9 @@ func TotalBatchBytes(batches [][]byte) (n int64) {
 
 // fetchLeaderLogBounds returns a partition's linearizable log bounds from its leader, which may be
 // on another node.
-func (s *Reader) fetchLeaderLogBounds(ctx context.Context, g raftcore.GroupID, topic *metav1.Topic, partition uint32) (logBounds, error) {
+func (s *Reader) fetchLeaderLogBounds(
+	ctx context.Context, g raftcore.GroupID, topic *metav1.Topic, partition uint32,
+) (logBounds, error) {
 	return routeToLeaderWithRetry(ctx, s.routeFinder, g,
 		func(ctx context.Context, _ *dispatch.Hosted) (logBounds, error) {
 			all, err := s.proposer.linearizableLogBounds(ctx, false, g)
@@ -444,32 +493,49 @@ func (s *Reader) fetchLeaderLogBounds(ctx context.Context, g raftcore.GroupID, t
 			return all[0], nil
 		},
 		func(o RequestOrigin, n raftcore.NodeID) (logBounds, error) {
-			resp, err := forwardToNode[multiraftv1.DescribeResponse](ctx, s.routeFinder, o, n, connLostSafeToRetry, &multiraftv1.DescribeRequest{
-				Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic.GetTopicId()}, Linearizable: true, Partitions: []uint32{partition}})
+			resp, err := forwardToNode[multiraftv1.DescribeResponse](ctx, s.routeFinder, o, n, connLostSafeToRetry,
+				&multiraftv1.DescribeRequest{
+					Topic:        &multiraftv1.DescribeRequest_TopicId{TopicId: topic.GetTopicId()},
+					Linearizable: true,
+					Partitions:   []uint32{partition},
+				})
 			if err != nil {
 				return logBounds{}, err
 			}
 			if len(resp.GetPartitions()) != 1 {
-				return logBounds{}, reason.Errorf(reason.NoLeader, "unexpected response: the leader of Raft group %d returned offsets for %d partitions, but the request was for one partition", g, len(resp.GetPartitions()))
+				return logBounds{}, reason.Errorf(reason.NoLeader,
+					"unexpected response: the leader of Raft group %d returned offsets for %d partitions, "+
+						"but the request was for one partition", g, len(resp.GetPartitions()))
 			}
 			p := resp.GetPartitions()[0]
-			return logBounds{logStart: raftcore.Offset(p.GetLogStart()), lastStableOffset: raftcore.Offset(p.CommittedEnd()), highWatermark: raftcore.Offset(p.GetHighWatermark()), compactedUpToOffset: raftcore.Offset(p.GetCleanEnd()), term: p.GetTerm()}, nil
+			return logBounds{
+				logStart:            raftcore.Offset(p.GetLogStart()),
+				lastStableOffset:    raftcore.Offset(p.CommittedEnd()),
+				highWatermark:       raftcore.Offset(p.GetHighWatermark()),
+				compactedUpToOffset: raftcore.Offset(p.GetCleanEnd()),
+				term:                p.GetTerm(),
+			}, nil
 		})
 }
 
 // rewindAfterDisasterRecovery adjusts the start offset of req if a disaster recovery has truncated
 // the log since the client's last read. The read restarts at the truncation point, because later
 // offsets now hold different records.
-func (r *readCursor) rewindAfterDisasterRecovery(req *multiraftv1.ReadRequest, logStart raftcore.Offset) (*multiraftv1.ReadRequest, error) {
+func (r *readCursor) rewindAfterDisasterRecovery(
+	req *multiraftv1.ReadRequest, logStart raftcore.Offset,
+) (*multiraftv1.ReadRequest, error) {
 	from, byOffset := req.GetFrom().(*multiraftv1.ReadRequest_Offset)
 	if !byOffset || req.Recovery == nil || req.GetRecovery() >= r.reader.cfg.DisasterRecoveryNumber {
 		return req, nil
 	}
 	// The recovery is recorded in the metadata log, which this node may not have applied yet.
 	if core, ok := r.reader.backend.(interface{ CaughtUp() bool }); ok && !core.CaughtUp() {
-		return nil, reason.Errorf(reason.NoLeader, "cannot read yet: node %d is still catching up with the cluster metadata after a disaster recovery", r.reader.backend.Node())
+		return nil, reason.Errorf(reason.NoLeader,
+			"cannot read yet: node %d is still catching up with the cluster metadata after a disaster recovery",
+			r.reader.backend.Node())
 	}
-	offset := offsetAfterTruncations(from.Offset, int64(logStart), req.GetRecovery(), r.reader.backend.Table().Meta.Cuts(r.replica.Group))
+	offset := offsetAfterTruncations(from.Offset, int64(logStart), req.GetRecovery(),
+		r.reader.backend.Table().Meta.Cuts(r.replica.Group))
 	req = proto.CloneOf(req)
 	req.From = &multiraftv1.ReadRequest_Offset{Offset: offset}
 	return req, nil

@@ -12,8 +12,14 @@ import (
 )
 
 func TestReadFromStartUsesLeaderLogStart(t *testing.T) {
-	fromStart := &multiraftv1.ReadRequest{TopicId: 1, From: &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_START}}
-	for name, local := range map[string]logBounds{"empty replica": {}, "lagging replica": {logStart: 50, highWatermark: 120}} {
+	fromStart := &multiraftv1.ReadRequest{
+		TopicId: 1,
+		From:    &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_START},
+	}
+	for name, local := range map[string]logBounds{
+		"empty replica":   {},
+		"lagging replica": {logStart: 50, highWatermark: 120},
+	} {
 		o, err := new(readCursor).resolveStartOffset(fromStart, local, logBounds{logStart: 100, highWatermark: 200})
 		if o != 100 || err != nil {
 			t.Errorf("%s: resolveStartOffset(start) = %d, %v, want the leader's log start 100", name, o, err)
@@ -30,9 +36,10 @@ func TestReadFailsOnUnusableReplica(t *testing.T) {
 		waited, leaderless time.Duration
 		want               reason.Reason
 	}{
-		"failed replica":       {9, actors.Status{Failure: "broken"}, 0, 0, reason.ReplicaFailed},
-		"lagging replica":      {4, actors.Status{Leader: 1}, replicaCatchUpTimeout + 1, 0, reason.NoLeader},
-		"partitioned replica":  {9, actors.Status{}, time.Hour, leaderWaitElectionTimeouts*testElectionTimeout + 1, reason.NoLeader},
+		"failed replica":  {9, actors.Status{Failure: "broken"}, 0, 0, reason.ReplicaFailed},
+		"lagging replica": {4, actors.Status{Leader: 1}, replicaCatchUpTimeout + 1, 0, reason.NoLeader},
+		"partitioned replica": {9, actors.Status{}, time.Hour, leaderWaitElectionTimeouts*testElectionTimeout + 1,
+			reason.NoLeader},
 		"no new records":       {9, actors.Status{Leader: 1}, time.Hour, 0, reason.Unspecified},
 		"election in progress": {9, actors.Status{}, time.Hour, testElectionTimeout, reason.Unspecified},
 		"catching up":          {4, actors.Status{Leader: 1}, replicaCatchUpTimeout, 0, reason.Unspecified},
@@ -53,12 +60,19 @@ func TestReadFailsOnUnusableReplica(t *testing.T) {
 // replica.
 func TestCommittedReadWaitsForTransaction(t *testing.T) {
 	t.Parallel()
-	r := &readCursor{reader: newBroker(t, Config{}).Reader, replica: &dispatch.Hosted{}, lastStableOffsetAtStart: 3, highWatermarkAtStart: 5}
+	r := &readCursor{
+		reader:                  newBroker(t, Config{}).Reader,
+		replica:                 &dispatch.Hosted{},
+		lastStableOffsetAtStart: 3,
+		highWatermarkAtStart:    5,
+	}
 	err := r.checkReplicaUsable(3, true, &actors.Status{Leader: 1, LastStable: 3, HighWatermark: 5}, time.Hour, 0)
 	if err != nil {
 		t.Errorf("checkReplicaUsable(up-to-date replica with an open transaction) = %v, want nil", err)
 	}
-	wantReason(t, r.checkReplicaUsable(2, true, &actors.Status{Leader: 1, LastStable: 1, HighWatermark: 4}, time.Hour, 0), reason.NoLeader)
+	wantReason(t,
+		r.checkReplicaUsable(2, true, &actors.Status{Leader: 1, LastStable: 1, HighWatermark: 4}, time.Hour, 0),
+		reason.NoLeader)
 }
 
 func TestReadQueriesLeaderOnlyWhenNeeded(t *testing.T) {
@@ -67,7 +81,11 @@ func TestReadQueriesLeaderOnlyWhenNeeded(t *testing.T) {
 		return &multiraftv1.ReadRequest{From: &multiraftv1.ReadRequest_Offset{Offset: o}, Follow: true}
 	}
 	start := func(follow bool, to *int64) *multiraftv1.ReadRequest {
-		return &multiraftv1.ReadRequest{From: &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_START}, Follow: follow, ToOffset: to}
+		return &multiraftv1.ReadRequest{
+			From:     &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_START},
+			Follow:   follow,
+			ToOffset: to,
+		}
 	}
 	for _, c := range []struct {
 		what string

@@ -61,14 +61,16 @@ func (s *routeFinder) findLeader(t *dispatch.Table, g raftcore.GroupID, o Reques
 	self := s.backend.Node()
 	h, ok := t.Hosted(g)
 	if !ok {
-		return s.routeToOtherReplica(t, g, o, reason.Errorf(reason.NotLeader, "Raft group %d has no replica on node %d", g, self))
+		return s.routeToOtherReplica(t, g, o,
+			reason.Errorf(reason.NotLeader, "Raft group %d has no replica on node %d", g, self))
 	}
 	st := h.Board.Load()
 	switch {
 	case st == nil:
 		return Route{}, reason.Errorf(reason.NoLeader, "the replica of Raft group %d is still starting", g)
 	case st.Failure != "":
-		return s.routeToOtherReplica(t, g, o, reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", g, self, st.Failure))
+		return s.routeToOtherReplica(t, g, o, reason.Errorf(reason.ReplicaFailed,
+			"the replica of Raft group %d on node %d has failed: %s", g, self, st.Failure))
 	case st.Leader == self:
 		return Route{LocalReplica: h}, nil
 	case st.Leader == 0:
@@ -83,7 +85,9 @@ func (s *routeFinder) findLeader(t *dispatch.Table, g raftcore.GroupID, o Reques
 // routeToOtherReplica returns a route to another node that has a replica of g, preferring nodes
 // that accept connections. If there is no such node, or the request may not be forwarded, it
 // returns noRouteErr.
-func (s *routeFinder) routeToOtherReplica(t *dispatch.Table, g raftcore.GroupID, o RequestOrigin, noRouteErr *reason.Error) (Route, error) {
+func (s *routeFinder) routeToOtherReplica(
+	t *dispatch.Table, g raftcore.GroupID, o RequestOrigin, noRouteErr *reason.Error,
+) (Route, error) {
 	if !o.mayForward() {
 		return Route{}, noRouteErr
 	}
@@ -126,7 +130,9 @@ func replicaNodes(t *dispatch.Table, g raftcore.GroupID) []raftcore.NodeID {
 // nextHopsToLeader returns the nodes to which a request for the metadata leader can be sent, in
 // order of preference. The leader comes first if it is alive. A few live nodes that could relay the
 // request follow, unless the request has already been forwarded.
-func (s *routeFinder) nextHopsToLeader(o RequestOrigin, leader raftcore.NodeID, leaderKnown bool) (candidates []raftcore.NodeID) {
+func (s *routeFinder) nextHopsToLeader(
+	o RequestOrigin, leader raftcore.NodeID, leaderKnown bool,
+) (candidates []raftcore.NodeID) {
 	live := s.backend.Liveness()
 	if !o.mayForward() {
 		return nil
@@ -136,7 +142,8 @@ func (s *routeFinder) nextHopsToLeader(o RequestOrigin, leader raftcore.NodeID, 
 	}
 	for _, n := range s.backend.Table().Meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
-		if o.ForwardedHops == 0 && len(candidates) < leaderRoutingAttemptsMax && id != s.backend.Node() && id != leader && live.Hears(id) {
+		if o.ForwardedHops == 0 && len(candidates) < leaderRoutingAttemptsMax && id != s.backend.Node() &&
+			id != leader && live.Hears(id) {
 			candidates = append(candidates, id)
 		}
 	}
@@ -168,7 +175,9 @@ func checkPartitionForOffsetCommit(table *dispatch.Table, topic uint64, partitio
 	return err
 }
 
-func resolvePartitionRaftGroup(table *dispatch.Table, t *metav1.Topic, topicFound bool, topic uint64, partition uint32) (raftcore.GroupID, error) {
+func resolvePartitionRaftGroup(
+	table *dispatch.Table, t *metav1.Topic, topicFound bool, topic uint64, partition uint32,
+) (raftcore.GroupID, error) {
 	if !topicFound {
 		return 0, errUnknownTopicID(table, topic)
 	}

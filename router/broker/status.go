@@ -23,15 +23,21 @@ const raftGroupsPerDetailQueryMax = 16
 type StatusReporter struct{ *sharedDeps }
 
 // NodeStatus returns this node's status, or relays the request to the node that req selects.
-func (s *StatusReporter) NodeStatus(ctx context.Context, req *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error) {
+func (s *StatusReporter) NodeStatus(
+	ctx context.Context, req *multiraftv1.NodeStatusRequest,
+) (*multiraftv1.NodeStatusResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
 	if n := len(req.GetGroupIds()); n > metadata.ClusterPartitionsMax {
-		return nil, reason.InvalidField("group_ids", "the status request lists %d Raft group IDs, which exceeds the limit of %d", n, metadata.ClusterPartitionsMax)
+		return nil, reason.InvalidField("group_ids",
+			"the status request lists %d Raft group IDs, which exceeds the limit of %d",
+			n, metadata.ClusterPartitionsMax)
 	} else if req.GetDetail() && (n == 0 || n > raftGroupsPerDetailQueryMax) {
-		return nil, reason.InvalidField("detail", "a request for detailed status must list 1 to %d Raft groups in its group_ids field, but this request lists %d", raftGroupsPerDetailQueryMax, n)
+		return nil, reason.InvalidField("detail",
+			"a request for detailed status must list 1 to %d Raft groups in its group_ids field, "+
+				"but this request lists %d", raftGroupsPerDetailQueryMax, n)
 	}
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
@@ -44,7 +50,9 @@ func (s *StatusReporter) NodeStatus(ctx context.Context, req *multiraftv1.NodeSt
 }
 
 // DescribeGroup returns the detailed status of every replica of a Raft group.
-func (s *StatusReporter) DescribeGroup(ctx context.Context, req *multiraftv1.DescribeGroupRequest) (*multiraftv1.DescribeGroupResponse, error) {
+func (s *StatusReporter) DescribeGroup(
+	ctx context.Context, req *multiraftv1.DescribeGroupRequest,
+) (*multiraftv1.DescribeGroupResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -70,11 +78,19 @@ func (s *StatusReporter) DescribeGroup(ctx context.Context, req *multiraftv1.Des
 				intactEnd = min(intactEnd, c.GetFirstAborted())
 			}
 
-			resp.Lost = append(resp.Lost, &multiraftv1.LostRange{Recovery: c.GetRecovery(), SureOffset: intactEnd, EndOffset: c.GetEnd(), ProvenOffset: c.GetProven()})
+			resp.Lost = append(resp.Lost, &multiraftv1.LostRange{
+				Recovery:     c.GetRecovery(),
+				SureOffset:   intactEnd,
+				EndOffset:    c.GetEnd(),
+				ProvenOffset: c.GetProven(),
+			})
 		}
 	}
 	nodes := replicaNodes(t, g)
-	responses := s.statusCollector.queryStatusWithRelay(ctx, nodes, &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(g)}, Detail: true})
+	responses := s.statusCollector.queryStatusWithRelay(ctx, nodes, &multiraftv1.NodeStatusRequest{
+		GroupIds: []uint64{uint64(g)},
+		Detail:   true,
+	})
 	for _, n := range nodes {
 		resp.Replicas = append(resp.Replicas, responses[n].GetReplicas()...)
 	}
@@ -82,12 +98,15 @@ func (s *StatusReporter) DescribeGroup(ctx context.Context, req *multiraftv1.Des
 }
 
 // ClusterStatus queries all nodes and returns a summary of the nodes and Raft groups.
-func (s *StatusReporter) ClusterStatus(ctx context.Context, req *multiraftv1.ClusterStatusRequest) (*multiraftv1.ClusterStatusResponse, error) {
+func (s *StatusReporter) ClusterStatus(
+	ctx context.Context, req *multiraftv1.ClusterStatusRequest,
+) (*multiraftv1.ClusterStatusResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
-	if resp, ok, err := forwardStatusQueryToLeader[multiraftv1.ClusterStatusResponse](ctx, s.routeFinder, req); ok || err != nil {
+	if resp, ok, err := forwardStatusQueryToLeader[multiraftv1.ClusterStatusResponse](ctx, s.routeFinder, req); ok ||
+		err != nil {
 		return resp, toClientError(s.backend, err)
 	}
 	resp := s.statusCollector.collectClusterView(ctx).Status()
@@ -97,7 +116,9 @@ func (s *StatusReporter) ClusterStatus(ctx context.Context, req *multiraftv1.Clu
 }
 
 // ClusterHealth queries all nodes and returns the cluster's health report.
-func (s *StatusReporter) ClusterHealth(ctx context.Context, req *multiraftv1.ClusterHealthRequest) (*multiraftv1.ClusterHealthResponse, error) {
+func (s *StatusReporter) ClusterHealth(
+	ctx context.Context, req *multiraftv1.ClusterHealthRequest,
+) (*multiraftv1.ClusterHealthResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -110,7 +131,9 @@ func (s *StatusReporter) ClusterHealth(ctx context.Context, req *multiraftv1.Clu
 }
 
 // CanStop reports whether every Raft group would keep its quorum if a node or a rack stopped.
-func (s *StatusReporter) CanStop(ctx context.Context, req *multiraftv1.CanStopRequest) (*multiraftv1.CanStopResponse, error) {
+func (s *StatusReporter) CanStop(
+	ctx context.Context, req *multiraftv1.CanStopRequest,
+) (*multiraftv1.CanStopResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -128,7 +151,8 @@ func (s *StatusReporter) CanStop(ctx context.Context, req *multiraftv1.CanStopRe
 	meta := s.backend.Table().Meta
 	if rack := req.GetRack(); rack != "" {
 		if !slices.ContainsFunc(meta.Nodes(), func(n *metav1.Node) bool { return n.GetRack() == rack }) {
-			return nil, reason.InvalidField("rack", "no node is in rack %.80q; to list the racks, run mrctl node list", rack)
+			return nil, reason.InvalidField("rack", "no node is in rack %.80q; to list the racks, run mrctl node list",
+				rack)
 		}
 		view := s.statusCollector.collectClusterView(ctx)
 		reasons := view.ReasonsNotToStopRack(rack)
@@ -155,7 +179,10 @@ func (s *StatusReporter) LocalReplicaStatuses(ctx context.Context) []*multiraftv
 func (s *StatusReporter) LocalReplicaStatus(ctx context.Context, g raftcore.GroupID) *multiraftv1.ReplicaStatus {
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
-	all := s.statusCollector.nodeStatus(ctx, &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(g)}, Detail: true}).GetReplicas()
+	all := s.statusCollector.nodeStatus(ctx, &multiraftv1.NodeStatusRequest{
+		GroupIds: []uint64{uint64(g)},
+		Detail:   true,
+	}).GetReplicas()
 	if len(all) > 0 {
 		return all[0]
 	}

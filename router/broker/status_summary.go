@@ -67,10 +67,14 @@ func (s *StatusReporter) QueryAllNodes(ctx context.Context) *Survey {
 			nodes = append(nodes, id)
 		}
 	}
-	found := &Survey{Groups: s.LocalRaftGroupSummaries(), OldestTransactions: map[raftcore.GroupID]*multiraftv1.OldestTransaction{}}
-	found.Nodes = s.statusCollector.queryNodesConcurrently(access.ContextWithoutCaller(ctx), nodes, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
-		return s.statusCollector.queryNodeStatus(ctx, n, &multiraftv1.NodeStatusRequest{})
-	})
+	found := &Survey{
+		Groups:             s.LocalRaftGroupSummaries(),
+		OldestTransactions: map[raftcore.GroupID]*multiraftv1.OldestTransaction{},
+	}
+	found.Nodes = s.statusCollector.queryNodesConcurrently(access.ContextWithoutCaller(ctx), nodes,
+		func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
+			return s.statusCollector.queryNodeStatus(ctx, n, &multiraftv1.NodeStatusRequest{})
+		})
 	var others []Standing
 	running := map[raftcore.GroupID][]*multiraftv1.ReplicaStatus{}
 	disks := map[raftcore.NodeID]multiraftv1.DiskSpace{}
@@ -84,9 +88,13 @@ func (s *StatusReporter) QueryAllNodes(ctx context.Context) *Survey {
 			if t := st.GetOldestTransaction(); t != nil && st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER {
 				found.OldestTransactions[g] = t
 			}
-			_, local := slices.BinarySearchFunc(found.Groups, g, func(st Standing, id raftcore.GroupID) int { return cmp.Compare(st.Group, id) })
+			_, local := slices.BinarySearchFunc(found.Groups, g, func(st Standing, id raftcore.GroupID) int {
+				return cmp.Compare(st.Group, id)
+			})
 			if !local {
-				others = append(others, Standing{g, raftcore.NodeID(st.GetLeader()), st.GetLogStart(), st.GetHighWatermark(), st.GetRecordBytes()})
+				others = append(others, Standing{
+					g, raftcore.NodeID(st.GetLeader()), st.GetLogStart(), st.GetHighWatermark(), st.GetRecordBytes(),
+				})
 			}
 		}
 		disks[raftcore.NodeID(resp.GetNodeId())] = resp.GetDiskSpace()
@@ -116,7 +124,9 @@ func outOfSyncNodes(g metadata.Group, running []*multiraftv1.ReplicaStatus,
 		}
 	}
 	for _, m := range g.Current {
-		i := slices.IndexFunc(running, func(st *multiraftv1.ReplicaStatus) bool { return st.GetNodeId() == uint64(m.Node) })
+		i := slices.IndexFunc(running, func(st *multiraftv1.ReplicaStatus) bool {
+			return st.GetNodeId() == uint64(m.Node)
+		})
 		if i < 0 || !insync.Replica(leader, running[i], disks[m.Node]) {
 			nodes = append(nodes, m.Node)
 		}
@@ -128,6 +138,8 @@ func outOfSyncNodes(g metadata.Group, running []*multiraftv1.ReplicaStatus,
 // summary with the largest high watermark.
 func mergeRaftGroupSummaries(local, remote []Standing) []Standing {
 	all := append(local, remote...)
-	slices.SortFunc(all, func(a, b Standing) int { return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(b.End, a.End)) })
+	slices.SortFunc(all, func(a, b Standing) int {
+		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(b.End, a.End))
+	})
 	return slices.CompactFunc(all, func(a, b Standing) bool { return a.Group == b.Group })
 }

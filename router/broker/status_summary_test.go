@@ -15,8 +15,14 @@ import (
 // replica.
 func TestOutOfSyncNodesUsesNewestLeader(t *testing.T) {
 	const leader = multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER
-	g := metadata.RaftGroupOfPartition(&metav1.Partition{Replicas: []*metav1.Replica{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}}})
-	got := outOfSyncNodes(g, []*multiraftv1.ReplicaStatus{{NodeId: 2, Role: leader, Term: 5, Lagging: []uint64{1}}, {NodeId: 1, Role: leader, Term: 4, Lagging: []uint64{2}}}, nil)
+	g := metadata.RaftGroupOfPartition(&metav1.Partition{
+		Replicas: []*metav1.Replica{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}},
+	})
+	got := outOfSyncNodes(g,
+		[]*multiraftv1.ReplicaStatus{
+			{NodeId: 2, Role: leader, Term: 5, Lagging: []uint64{1}},
+			{NodeId: 1, Role: leader, Term: 4, Lagging: []uint64{2}},
+		}, nil)
 	if want := []raftcore.NodeID{1, 3}; !slices.Equal(got, want) {
 		t.Errorf("outOfSyncNodes() with a current and a deposed leader = %v, want %v", got, want)
 	}

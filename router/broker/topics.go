@@ -21,7 +21,9 @@ const responseDeadlineMargin = 250 * time.Millisecond
 type TopicAdmin struct{ *sharedDeps }
 
 // CreateTopic creates a topic, and waits until its partitions have leaders.
-func (s *TopicAdmin) CreateTopic(ctx context.Context, req *multiraftv1.CreateTopicRequest) (*multiraftv1.CreateTopicResponse, error) {
+func (s *TopicAdmin) CreateTopic(
+	ctx context.Context, req *multiraftv1.CreateTopicRequest,
+) (*multiraftv1.CreateTopicResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -32,7 +34,8 @@ func (s *TopicAdmin) CreateTopic(ctx context.Context, req *multiraftv1.CreateTop
 		return nil, toClientError(s.backend, err)
 	}
 	if n := len(req.GetRequestId()); n != metadata.RequestIDBytes {
-		return nil, reason.InvalidField("request_id", "the request ID has %d bytes, but must have exactly %d bytes", n, metadata.RequestIDBytes)
+		return nil, reason.InvalidField("request_id", "the request ID has %d bytes, but must have exactly %d bytes",
+			n, metadata.RequestIDBytes)
 	}
 	if err := s.checkAssignmentsBeforeForwarding(req.GetAssignments()); err != nil {
 		return nil, err
@@ -46,7 +49,9 @@ func (s *TopicAdmin) CreateTopic(ctx context.Context, req *multiraftv1.CreateTop
 		})
 }
 
-func (s *TopicAdmin) createTopicAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.CreateTopicRequest) (*multiraftv1.CreateTopicResponse, error) {
+func (s *TopicAdmin) createTopicAsLeader(
+	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.CreateTopicRequest,
+) (*multiraftv1.CreateTopicResponse, error) {
 	if err := s.raiseClusterVersion(ctx, h); err != nil {
 		return nil, err
 	}
@@ -60,18 +65,32 @@ func (s *TopicAdmin) createTopicAsLeader(ctx context.Context, h *dispatch.Hosted
 	if len(req.GetFirstOffsets()) > 0 && !s.backend.Version().Has(raftcore.FeatureNonzeroFirstOffset) {
 		return nil, errNeedsUpgrade(s.backend, featureNameCustomStartOffsets, raftcore.FeatureNonzeroFirstOffset)
 	}
-	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
-		Name: req.GetName(), Partitions: req.GetPartitions(), Replicas: req.GetReplicas(), RequestId: req.GetRequestId(),
-		Config: config, Away: s.nodesToAvoid(req.GetReplicas()), FirstOffsets: req.GetFirstOffsets(), AutoCreate: req.GetAutoCreate(),
-		Assignments: toMetadataAssignments(req.GetAssignments())}}})
+	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{
+		Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
+			Name:         req.GetName(),
+			Partitions:   req.GetPartitions(),
+			Replicas:     req.GetReplicas(),
+			RequestId:    req.GetRequestId(),
+			Config:       config,
+			Away:         s.nodesToAvoid(req.GetReplicas()),
+			FirstOffsets: req.GetFirstOffsets(),
+			AutoCreate:   req.GetAutoCreate(),
+			Assignments:  toMetadataAssignments(req.GetAssignments()),
+		}},
+	})
 	if err != nil {
 		return nil, err
 	}
 	topic, ok := o.Value.(*metav1.Topic)
 	if !ok {
-		return nil, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for CreateTopic", o.Value)
+		return nil, reason.Errorf(reason.ReplicaFailed,
+			"internal error: the metadata state machine returned %T for CreateTopic", o.Value)
 	}
-	return &multiraftv1.CreateTopicResponse{TopicId: topic.GetTopicId(), Ready: s.AwaitLeaders(ctx, topic), FirstOffsets: topic.GetFirstOffsets()}, nil
+	return &multiraftv1.CreateTopicResponse{
+		TopicId:      topic.GetTopicId(),
+		Ready:        s.AwaitLeaders(ctx, topic),
+		FirstOffsets: topic.GetFirstOffsets(),
+	}, nil
 }
 
 // newTopicConfig validates and returns the config of a new topic.
@@ -87,7 +106,8 @@ func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav
 	case !s.backend.Version().Has(raftcore.FeatureTopicSettings):
 		return nil, errNeedsUpgrade(s.backend, featureNameTopicSettings, raftcore.FeatureTopicSettings)
 	}
-	config, _, err := applyTopicSettingChanges(s.sharedDeps, config, req.GetReplicas(), toMetadataSettings(req.GetSettings()))
+	config, _, err := applyTopicSettingChanges(s.sharedDeps, config, req.GetReplicas(),
+		toMetadataSettings(req.GetSettings()))
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +120,9 @@ func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav
 		}
 		return limit
 	}
-	if err := checkPolicyAllowsRetention(config, limitWithoutSetting(metadata.SettingRetentionMs, config.GetRetentionMs()), limitWithoutSetting(metadata.SettingRetentionBytes, config.GetRetentionBytes())); err != nil {
+	if err := checkPolicyAllowsRetention(config,
+		limitWithoutSetting(metadata.SettingRetentionMs, config.GetRetentionMs()),
+		limitWithoutSetting(metadata.SettingRetentionBytes, config.GetRetentionBytes())); err != nil {
 		return nil, err
 	}
 	config.Compacting = metadata.CleanupPolicyOf(config).Compact && s.backend.Version().Has(raftcore.FeatureCompaction)
@@ -171,7 +193,9 @@ func (s *TopicAdmin) removePartitionsWithLeader(ctx context.Context, leaderless 
 
 // ListTopics lists all topics. It uses the local metadata if the metadata leader is unreachable,
 // unless req requires the leader.
-func (s *TopicAdmin) ListTopics(ctx context.Context, req *multiraftv1.ListTopicsRequest) (*multiraftv1.ListTopicsResponse, error) {
+func (s *TopicAdmin) ListTopics(
+	ctx context.Context, req *multiraftv1.ListTopicsRequest,
+) (*multiraftv1.ListTopicsResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -201,15 +225,23 @@ func (s *TopicAdmin) listLocalTopics() *multiraftv1.ListTopicsResponse {
 	resp := &multiraftv1.ListTopicsResponse{}
 	for _, t := range s.backend.Table().Meta.TopicsByName() {
 		resp.Topics = append(resp.Topics, &multiraftv1.TopicSummary{
-			Name: t.GetName(), TopicId: t.GetTopicId(), Partitions: uint32(len(t.GetPartitions())), Replicas: t.GetReplicas(),
-			Retention: retentionToAPI(t.GetConfig()), Settings: toAPISettings(t.GetConfig().GetSettings()), Compacting: t.GetConfig().GetCompacting()})
+			Name:       t.GetName(),
+			TopicId:    t.GetTopicId(),
+			Partitions: uint32(len(t.GetPartitions())),
+			Replicas:   t.GetReplicas(),
+			Retention:  retentionToAPI(t.GetConfig()),
+			Settings:   toAPISettings(t.GetConfig().GetSettings()),
+			Compacting: t.GetConfig().GetCompacting(),
+		})
 	}
 	return resp
 }
 
 // AddPartitions increases a topic's partition count and waits until the new partitions have
 // leaders.
-func (s *TopicAdmin) AddPartitions(ctx context.Context, req *multiraftv1.AddPartitionsRequest) (*multiraftv1.AddPartitionsResponse, error) {
+func (s *TopicAdmin) AddPartitions(
+	ctx context.Context, req *multiraftv1.AddPartitionsRequest,
+) (*multiraftv1.AddPartitionsResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -230,7 +262,9 @@ func (s *TopicAdmin) AddPartitions(ctx context.Context, req *multiraftv1.AddPart
 		})
 }
 
-func (s *TopicAdmin) addPartitionsAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.AddPartitionsRequest) (*multiraftv1.AddPartitionsResponse, error) {
+func (s *TopicAdmin) addPartitionsAsLeader(
+	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.AddPartitionsRequest,
+) (*multiraftv1.AddPartitionsResponse, error) {
 	id, err := topicIDOf(s.backend.Table(), req)
 	if err != nil {
 		return nil, err
@@ -242,18 +276,25 @@ func (s *TopicAdmin) addPartitionsAsLeader(ctx context.Context, h *dispatch.Host
 		return nil, err
 	}
 	current, _ := s.backend.Table().Meta.Topic(id) // the state machine rejects an unknown topic
-	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_AddPartitions{AddPartitions: &metav1.AddPartitions{
-		TopicId: id, Partitions: req.GetPartitions(), Away: s.nodesToAvoid(current.GetReplicas()),
-		Assignments: toMetadataAssignments(req.GetAssignments())}}})
+	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{
+		Command: &metav1.Command_AddPartitions{AddPartitions: &metav1.AddPartitions{
+			TopicId: id, Partitions: req.GetPartitions(), Away: s.nodesToAvoid(current.GetReplicas()),
+			Assignments: toMetadataAssignments(req.GetAssignments())}},
+	})
 	if err != nil {
 		return nil, err
 	}
 	topic, ok := o.Value.(*metav1.Topic)
 	if !ok {
-		return nil, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for AddPartitions", o.Value)
+		return nil, reason.Errorf(reason.ReplicaFailed,
+			"internal error: the metadata state machine returned %T for AddPartitions", o.Value)
 	}
-	return &multiraftv1.AddPartitionsResponse{TopicId: id, Partitions: uint32(len(topic.GetPartitions())), Ready: s.AwaitLeaders(ctx, topic),
-		Unchanged: o.Verdict == raftcore.Duplicate}, nil
+	return &multiraftv1.AddPartitionsResponse{
+		TopicId:    id,
+		Partitions: uint32(len(topic.GetPartitions())),
+		Ready:      s.AwaitLeaders(ctx, topic),
+		Unchanged:  o.Verdict == raftcore.Duplicate,
+	}, nil
 }
 
 // localMetadataWaitMax limits how long awaitLocalMetadata waits for a committed change to appear in

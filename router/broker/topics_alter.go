@@ -60,12 +60,19 @@ func topicValidationProperties(s *sharedDeps, c *metav1.TopicConfig, replicas ui
 	// While the cluster version is being raised, the version in the local store and the version in
 	// the metadata can briefly differ. Use the higher one.
 	version := max(s.backend.Version(), s.backend.Table().Meta.Version())
-	return settings.TopicProperties{Config: c, ReplicationFactor: int(replicas), RecordBytesMax: s.cfg.RecordBytesMax, ClusterVersion: version}
+	return settings.TopicProperties{
+		Config:            c,
+		ReplicationFactor: int(replicas),
+		RecordBytesMax:    s.cfg.RecordBytesMax,
+		ClusterVersion:    version,
+	}
 }
 
 // applyTopicSettingChanges validates changes to a topic's Kafka configs. It returns the resulting
 // topic config, and the changes in the normalized form that is proposed to the metadata Raft group.
-func applyTopicSettingChanges(s *sharedDeps, c *metav1.TopicConfig, replicas uint32, changes []*metav1.TopicSetting) (*metav1.TopicConfig, []*metav1.TopicSetting, error) {
+func applyTopicSettingChanges(
+	s *sharedDeps, c *metav1.TopicConfig, replicas uint32, changes []*metav1.TopicSetting,
+) (*metav1.TopicConfig, []*metav1.TopicSetting, error) {
 	next, normalized, err := settings.ApplyChanges(topicValidationProperties(s, c, replicas), changes)
 	if invalid, ok := errors.AsType[*settings.InvalidSettingError](err); ok && invalid.NeedsUpgrade {
 		return nil, nil, reason.Errorf(reason.UpgradeIncomplete, "%v", err)
@@ -78,15 +85,19 @@ func applyTopicSettingChanges(s *sharedDeps, c *metav1.TopicConfig, replicas uin
 
 // AlterTopic changes a topic's retention, replication factor or Kafka configs. After a retention
 // change, it waits until every partition leader uses the new retention.
-func (s *TopicAdmin) AlterTopic(ctx context.Context, req *multiraftv1.AlterTopicRequest) (*multiraftv1.AlterTopicResponse, error) {
+func (s *TopicAdmin) AlterTopic(
+	ctx context.Context, req *multiraftv1.AlterTopicRequest,
+) (*multiraftv1.AlterTopicResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
-	if req.RetentionMs == nil && req.RetentionBytes == nil && req.Replicas == nil && req.Compacting == nil && len(req.GetSettings()) == 0 {
-		return nil, reason.InvalidField("retention_ms", "the request changes nothing; set retention_ms, retention_bytes, replicas, compacting or settings")
+	if req.RetentionMs == nil && req.RetentionBytes == nil && req.Replicas == nil && req.Compacting == nil &&
+		len(req.GetSettings()) == 0 {
+		return nil, reason.InvalidField("retention_ms",
+			"the request changes nothing; set retention_ms, retention_bytes, replicas, compacting or settings")
 	}
 	if err := cmp.Or(s.checkReplicationChangeSupported(req), s.checkSettingsSupported(req.GetSettings())); err != nil {
 		return nil, err
@@ -97,7 +108,9 @@ func (s *TopicAdmin) AlterTopic(ctx context.Context, req *multiraftv1.AlterTopic
 		})
 }
 
-func (s *TopicAdmin) alterTopicAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.AlterTopicRequest) (*multiraftv1.AlterTopicResponse, error) {
+func (s *TopicAdmin) alterTopicAsLeader(
+	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.AlterTopicRequest,
+) (*multiraftv1.AlterTopicResponse, error) {
 	id, err := topicIDOf(s.backend.Table(), req)
 	if err != nil {
 		return nil, err
@@ -112,35 +125,53 @@ func (s *TopicAdmin) alterTopicAsLeader(ctx context.Context, h *dispatch.Hosted,
 	if err != nil {
 		return nil, err
 	}
-	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: change}})
+	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{
+		Command: &metav1.Command_AlterTopic{AlterTopic: change},
+	})
 	if err != nil {
 		return nil, err
 	}
 	topic, ok := o.Value.(*metav1.Topic)
 	if !ok {
-		return nil, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for AlterTopic", o.Value)
+		return nil, reason.Errorf(reason.ReplicaFailed,
+			"internal error: the metadata state machine returned %T for AlterTopic", o.Value)
 	}
 	if affectsRetentionOrCompaction(change, topic.GetConfig(), s.backend.Version()) {
 		err = s.reloadSettingsOnLeaders(ctx, topic)
 	}
-	return &multiraftv1.AlterTopicResponse{TopicId: id, Retention: retentionToAPI(topic.GetConfig()), Replicas: topic.GetReplicas(),
-		Settings: toAPISettings(topic.GetConfig().GetSettings()), Compacting: topic.GetConfig().GetCompacting()}, err
+	return &multiraftv1.AlterTopicResponse{
+		TopicId:    id,
+		Retention:  retentionToAPI(topic.GetConfig()),
+		Replicas:   topic.GetReplicas(),
+		Settings:   toAPISettings(topic.GetConfig().GetSettings()),
+		Compacting: topic.GetConfig().GetCompacting(),
+	}, err
 }
 
 // affectsRetentionOrCompaction reports whether command c may change which records are removed by
 // retention or compaction. The argument named after is the topic's config with c applied.
 func affectsRetentionOrCompaction(c *metav1.AlterTopic, after *metav1.TopicConfig, v raftcore.Version) bool {
-	return c.RetentionMs != nil || c.RetentionBytes != nil || c.Compacting != nil || slices.ContainsFunc(c.GetSettings(), func(s *metav1.TopicSetting) bool {
-		name := s.GetName()
-		return name == metadata.SettingCleanupPolicy && v.Has(raftcore.FeatureCompaction) || after.GetCompacting() && (name == compaction.SettingDeleteRetentionMs || name == compaction.SettingMinLagMs)
-	})
+	return c.RetentionMs != nil || c.RetentionBytes != nil || c.Compacting != nil ||
+		slices.ContainsFunc(c.GetSettings(), func(s *metav1.TopicSetting) bool {
+			name := s.GetName()
+			return name == metadata.SettingCleanupPolicy && v.Has(raftcore.FeatureCompaction) ||
+				after.GetCompacting() &&
+					(name == compaction.SettingDeleteRetentionMs || name == compaction.SettingMinLagMs)
+		})
 }
 
 // buildAlterCommand builds the metadata command for an AlterTopic request. It validates the topic's
 // Kafka configs against the new replication factor. If a config such as retention.ms changes, the
 // command also updates the topic's retention limits.
 func (s *TopicAdmin) buildAlterCommand(id uint64, req *multiraftv1.AlterTopicRequest) (*metav1.AlterTopic, error) {
-	c := &metav1.AlterTopic{TopicId: id, RetentionMs: req.RetentionMs, RetentionBytes: req.RetentionBytes, Replicas: req.Replicas, Compacting: req.Compacting, Settings: toMetadataSettings(req.GetSettings())}
+	c := &metav1.AlterTopic{
+		TopicId:        id,
+		RetentionMs:    req.RetentionMs,
+		RetentionBytes: req.RetentionBytes,
+		Replicas:       req.Replicas,
+		Compacting:     req.Compacting,
+		Settings:       toMetadataSettings(req.GetSettings()),
+	}
 	topic, ok := s.backend.Table().Meta.Topic(id)
 	if !ok || len(req.GetSettings()) == 0 && (req.Replicas == nil || len(topic.GetConfig().GetSettings()) == 0) {
 		// No Kafka configs need validation. Check only the retention fields, and leave the rest of
@@ -151,7 +182,8 @@ func (s *TopicAdmin) buildAlterCommand(id uint64, req *multiraftv1.AlterTopicReq
 		return nil, errNeedsUpgrade(s.backend, featureNameTopicSettings, raftcore.FeatureTopicSettings)
 	}
 	before := topic.GetConfig()
-	next, normalized, err := applyTopicSettingChanges(s.sharedDeps, before, cmp.Or(req.GetReplicas(), topic.GetReplicas()), c.GetSettings())
+	next, normalized, err := applyTopicSettingChanges(s.sharedDeps, before,
+		cmp.Or(req.GetReplicas(), topic.GetReplicas()), c.GetSettings())
 	if err != nil {
 		return nil, err
 	}
@@ -172,7 +204,9 @@ func checkPolicyAllowsRetention(c *metav1.TopicConfig, millis, bytes int64) erro
 	if metadata.CleanupPolicyOf(c).Delete || millis <= 0 && bytes <= 0 {
 		return nil
 	}
-	return reason.InvalidField("settings", "a retention limit has no effect unless %s includes %s: remove the limit, or set %[1]s=compact,delete", metadata.SettingCleanupPolicy, metadata.DeletePolicy)
+	return reason.InvalidField("settings",
+		"a retention limit has no effect unless %s includes %s: remove the limit, or set %[1]s=compact,delete",
+		metadata.SettingCleanupPolicy, metadata.DeletePolicy)
 }
 
 // reloadSettingsOnLeaders makes every partition leader of a topic load the topic's new settings, so
@@ -196,7 +230,9 @@ func (s *TopicAdmin) reloadSettingsOnLeaders(ctx context.Context, topic *metav1.
 	}) {
 		return nil
 	}
-	return audit.MarkChangeApplied(reason.Errorf(reason.OutcomeUnknown, "the retention of topic %s was changed, but the leaders of some partitions have not confirmed the change (%s). Until they do, those partitions may still delete records under the previous retention",
+	return audit.MarkChangeApplied(reason.Errorf(reason.OutcomeUnknown,
+		"the retention of topic %s was changed, but the leaders of some partitions have not confirmed the change "+
+			"(%s). Until they do, those partitions may still delete records under the previous retention",
 		topic.GetName(), formatPartitionList(left)))
 }
 
@@ -210,7 +246,9 @@ const settingsReloadTimeout = 3 * time.Second
 
 // requestSettingsReload asks each partition leader once to reload the topic's settings, and returns
 // the partitions that did not confirm.
-func (s *TopicAdmin) requestSettingsReload(ctx context.Context, topic *metav1.Topic, partitions []uint32) (unconfirmed []uint32) {
+func (s *TopicAdmin) requestSettingsReload(
+	ctx context.Context, topic *metav1.Topic, partitions []uint32,
+) (unconfirmed []uint32) {
 	led := map[uint64][]*multiraftv1.PartitionInfo{}
 	for _, info := range s.statusCollector.partitionInfos(ctx, topic, partitions) {
 		led[info.GetLeader()] = append(led[info.GetLeader()], info)

@@ -28,16 +28,21 @@ func checkBlocklistSupported(core Backend) error {
 
 // proposeBlocklistChange proposes a command that blocks or unblocks the auto-creation of
 // topic names. It fails if the cluster version does not support such commands.
-func (s *TopicAdmin) proposeBlocklistChange(ctx context.Context, h *dispatch.Hosted, c *metav1.Command) (raftcore.Outcome, error) {
+func (s *TopicAdmin) proposeBlocklistChange(
+	ctx context.Context, h *dispatch.Hosted, c *metav1.Command,
+) (raftcore.Outcome, error) {
 	if !s.backend.Version().Has(raftcore.FeatureAutoCreateBlocklist) {
-		return raftcore.Outcome{}, errNeedsUpgrade(s.backend, featureNameAutoCreateBlocklist, raftcore.FeatureAutoCreateBlocklist)
+		return raftcore.Outcome{}, errNeedsUpgrade(s.backend, featureNameAutoCreateBlocklist,
+			raftcore.FeatureAutoCreateBlocklist)
 	}
 	return s.proposer.proposeCommand(ctx, h, c)
 }
 
 // BlockAutoCreate blocks the auto-creation of the topic names in req. Once it has returned
 // successfully, no node can auto-create a topic with one of those names.
-func (s *TopicAdmin) BlockAutoCreate(ctx context.Context, req *multiraftv1.BlockAutoCreateRequest) (*multiraftv1.BlockAutoCreateResponse, error) {
+func (s *TopicAdmin) BlockAutoCreate(
+	ctx context.Context, req *multiraftv1.BlockAutoCreateRequest,
+) (*multiraftv1.BlockAutoCreateResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -58,7 +63,9 @@ func (s *TopicAdmin) BlockAutoCreate(ctx context.Context, req *multiraftv1.Block
 	}
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.BlockAutoCreateResponse, error) {
-			_, err := s.proposeBlocklistChange(ctx, h, &metav1.Command{Command: &metav1.Command_BlockAutoCreate{BlockAutoCreate: &metav1.BlockAutoCreate{Blocks: blocks}}})
+			_, err := s.proposeBlocklistChange(ctx, h, &metav1.Command{
+				Command: &metav1.Command_BlockAutoCreate{BlockAutoCreate: &metav1.BlockAutoCreate{Blocks: blocks}},
+			})
 			if err != nil {
 				return nil, err
 			}
@@ -74,7 +81,9 @@ func (s *TopicAdmin) BlockAutoCreate(ctx context.Context, req *multiraftv1.Block
 
 // UnblockAutoCreate removes one topic name, or all names, from the list of names that must not be
 // auto-created.
-func (s *TopicAdmin) UnblockAutoCreate(ctx context.Context, req *multiraftv1.UnblockAutoCreateRequest) (*multiraftv1.UnblockAutoCreateResponse, error) {
+func (s *TopicAdmin) UnblockAutoCreate(
+	ctx context.Context, req *multiraftv1.UnblockAutoCreateRequest,
+) (*multiraftv1.UnblockAutoCreateResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -93,13 +102,16 @@ func (s *TopicAdmin) UnblockAutoCreate(ctx context.Context, req *multiraftv1.Unb
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UnblockAutoCreateResponse, error) {
 			c := &metav1.UnblockAutoCreate{Name: req.GetName(), All: req.GetAll()}
-			o, err := s.proposeBlocklistChange(ctx, h, &metav1.Command{Command: &metav1.Command_UnblockAutoCreate{UnblockAutoCreate: c}})
+			o, err := s.proposeBlocklistChange(ctx, h, &metav1.Command{
+				Command: &metav1.Command_UnblockAutoCreate{UnblockAutoCreate: c},
+			})
 			if err != nil {
 				return nil, err
 			}
 			removed, ok := o.Value.(int)
 			if !ok {
-				return nil, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for UnblockAutoCreate", o.Value)
+				return nil, reason.Errorf(reason.ReplicaFailed,
+					"internal error: the metadata state machine returned %T for UnblockAutoCreate", o.Value)
 			}
 			meta := awaitLocalMetadata(ctx, s.sharedDeps, func(meta *metadata.State) bool {
 				left := meta.AutoCreateBlocks()
@@ -108,13 +120,18 @@ func (s *TopicAdmin) UnblockAutoCreate(ctx context.Context, req *multiraftv1.Unb
 				}
 				return !left.Lists(c.GetName())
 			})
-			return &multiraftv1.UnblockAutoCreateResponse{Removed: uint32(removed), Overflowed: meta.AutoCreateBlocks().Overflowed}, nil
+			return &multiraftv1.UnblockAutoCreateResponse{
+				Removed:    uint32(removed),
+				Overflowed: meta.AutoCreateBlocks().Overflowed,
+			}, nil
 		})
 }
 
 // ListAutoCreateBlocks lists the topic names that must not be auto-created. It uses the local
 // metadata if the metadata leader is unreachable.
-func (s *TopicAdmin) ListAutoCreateBlocks(ctx context.Context, req *multiraftv1.ListAutoCreateBlocksRequest) (*multiraftv1.ListAutoCreateBlocksResponse, error) {
+func (s *TopicAdmin) ListAutoCreateBlocks(
+	ctx context.Context, req *multiraftv1.ListAutoCreateBlocksRequest,
+) (*multiraftv1.ListAutoCreateBlocksResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}

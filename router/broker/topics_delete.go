@@ -19,7 +19,9 @@ import (
 
 // DeleteTopic deletes a topic. If the cluster allows undeleting topics, the replicas stop but keep
 // their data. Otherwise each node removes its replicas when it applies the command.
-func (s *TopicAdmin) DeleteTopic(ctx context.Context, req *multiraftv1.DeleteTopicRequest) (*multiraftv1.DeleteTopicResponse, error) {
+func (s *TopicAdmin) DeleteTopic(
+	ctx context.Context, req *multiraftv1.DeleteTopicRequest,
+) (*multiraftv1.DeleteTopicResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -32,7 +34,9 @@ func (s *TopicAdmin) DeleteTopic(ctx context.Context, req *multiraftv1.DeleteTop
 		})
 }
 
-func (s *TopicAdmin) deleteTopicAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DeleteTopicRequest) (*multiraftv1.DeleteTopicResponse, error) {
+func (s *TopicAdmin) deleteTopicAsLeader(
+	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DeleteTopicRequest,
+) (*multiraftv1.DeleteTopicResponse, error) {
 	meta := s.backend.Table().Meta
 	id, err := topicIDOf(s.backend.Table(), req)
 	if err != nil {
@@ -42,7 +46,8 @@ func (s *TopicAdmin) deleteTopicAsLeader(ctx context.Context, h *dispatch.Hosted
 	c := &metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: id}}}
 	if _, kept := meta.DeletedTopic(id); kept && req.GetNow() {
 		c = &metav1.Command{Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: id}}}
-	} else if topic, ok := meta.Topic(id); ok && !req.GetNow() && s.backend.Version().Has(raftcore.FeatureUndeleteTopic) && meta.KeepDeletedMillis() > 0 {
+	} else if topic, ok := meta.Topic(id); ok && !req.GetNow() &&
+		s.backend.Version().Has(raftcore.FeatureUndeleteTopic) && meta.KeepDeletedMillis() > 0 {
 		d := c.GetDeleteTopic()
 		d.Waits, d.TimeMs, d.RecordBytes = true, s.clusterTimeMillis(), s.topicSizeBytes(ctx, topic)
 		resp.KeptMs = meta.KeepDeletedMillis()
@@ -101,9 +106,10 @@ func (s *TopicAdmin) topicSizeBytes(ctx context.Context, t *metav1.Topic) (bytes
 	for n := range ask { // the nodes are queried concurrently, so the order does not matter
 		nodes = append(nodes, n)
 	}
-	for _, resp := range s.statusCollector.queryNodesConcurrently(ctx, nodes, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
-		return s.statusCollector.queryNodeStatus(ctx, n, &multiraftv1.NodeStatusRequest{GroupIds: ask[n]})
-	}) {
+	for _, resp := range s.statusCollector.queryNodesConcurrently(ctx, nodes,
+		func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
+			return s.statusCollector.queryNodeStatus(ctx, n, &multiraftv1.NodeStatusRequest{GroupIds: ask[n]})
+		}) {
 		for _, st := range resp.GetReplicas() {
 			bytes += uint64(st.GetRecordBytes())
 			missing--
@@ -125,7 +131,9 @@ func (s *TopicAdmin) checkUndeleteSupported() error {
 }
 
 // UndeleteTopic restores a deleted topic and waits until its partitions have leaders.
-func (s *TopicAdmin) UndeleteTopic(ctx context.Context, req *multiraftv1.UndeleteTopicRequest) (*multiraftv1.UndeleteTopicResponse, error) {
+func (s *TopicAdmin) UndeleteTopic(
+	ctx context.Context, req *multiraftv1.UndeleteTopicRequest,
+) (*multiraftv1.UndeleteTopicResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -141,7 +149,9 @@ func (s *TopicAdmin) UndeleteTopic(ctx context.Context, req *multiraftv1.Undelet
 		})
 }
 
-func (s *TopicAdmin) undeleteTopicAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.UndeleteTopicRequest) (*multiraftv1.UndeleteTopicResponse, error) {
+func (s *TopicAdmin) undeleteTopicAsLeader(
+	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.UndeleteTopicRequest,
+) (*multiraftv1.UndeleteTopicResponse, error) {
 	if !s.backend.Version().Has(raftcore.FeatureUndeleteTopic) {
 		return nil, errNeedsUpgrade(s.backend, featureNameUndelete, raftcore.FeatureUndeleteTopic)
 	}
@@ -156,21 +166,33 @@ func (s *TopicAdmin) undeleteTopicAsLeader(ctx context.Context, h *dispatch.Host
 	now := cmp.Or(s.clusterTimeMillis(), time.Now().UnixMilli())
 	// If the topic is restored under a new name, its ACLs move with it only if the caller may
 	// manage ACLs.
-	c := &metav1.UndeleteTopic{TopicId: id, Name: req.GetNewName(), TimeMs: now, Rules: s.cfg.AccessGate.Allows(ctx, acl.Alter, acl.ClusterResource)}
-	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: c}})
+	c := &metav1.UndeleteTopic{
+		TopicId: id,
+		Name:    req.GetNewName(),
+		TimeMs:  now,
+		Rules:   s.cfg.AccessGate.Allows(ctx, acl.Alter, acl.ClusterResource),
+	}
+	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{
+		Command: &metav1.Command_UndeleteTopic{UndeleteTopic: c},
+	})
 	was, _ := table.Meta.DeletedTopic(id)
 	old := was.GetTopic().GetName()
 	switch {
 	case errors.Is(err, metadata.ErrTopicExists):
-		return nil, reason.Errorf(reason.TopicExists, "cannot undelete the topic because another topic named %s already exists; choose a different name: %s", cmp.Or(req.GetNewName(), old), quote.Command("mrctl topic undelete %s --as NEW", old))
+		return nil, reason.Errorf(reason.TopicExists,
+			"cannot undelete the topic because another topic named %s already exists; choose a different name: %s",
+			cmp.Or(req.GetNewName(), old), quote.Command("mrctl topic undelete %s --as NEW", old))
 	case errors.Is(err, metadata.ErrUnknownDeletedTopic):
-		return nil, reason.Errorf(reason.UnknownTopic, "no deleted topic with id %d is available to undelete; list deleted topics with: mrctl topic list --deleted", id)
+		return nil, reason.Errorf(reason.UnknownTopic,
+			"no deleted topic with id %d is available to undelete; list deleted topics with: "+
+				"mrctl topic list --deleted", id)
 	case err != nil:
 		return nil, err
 	}
 	topic, ok := o.Value.(*metav1.Topic)
 	if !ok {
-		return nil, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for UndeleteTopic", o.Value)
+		return nil, reason.Errorf(reason.ReplicaFailed,
+			"internal error: the metadata state machine returned %T for UndeleteTopic", o.Value)
 	}
 	resp := &multiraftv1.UndeleteTopicResponse{TopicId: id, Name: topic.GetName(), Ready: s.AwaitLeaders(ctx, topic)}
 	if was != nil && !c.GetRules() && old != topic.GetName() {
@@ -190,14 +212,17 @@ func deletedTopicID(table *dispatch.Table, req *multiraftv1.UndeleteTopicRequest
 	}
 	matches := table.Meta.DeletedNamed(req.GetName())
 	if len(matches) == 0 {
-		return 0, errUnknownTopic(table, "no deleted topic named %.80q is available to undelete; list deleted topics with: mrctl topic list --deleted", req.GetName())
+		return 0, errUnknownTopic(table, "no deleted topic named %.80q is available to undelete; "+
+			"list deleted topics with: mrctl topic list --deleted", req.GetName())
 	}
 	return matches[0].GetTopic().GetTopicId(), nil
 }
 
 // ListDeletedTopics lists the deleted topics that can still be undeleted. It uses the local
 // metadata if the metadata leader is unreachable.
-func (s *TopicAdmin) ListDeletedTopics(ctx context.Context, req *multiraftv1.ListDeletedTopicsRequest) (*multiraftv1.ListDeletedTopicsResponse, error) {
+func (s *TopicAdmin) ListDeletedTopics(
+	ctx context.Context, req *multiraftv1.ListDeletedTopicsRequest,
+) (*multiraftv1.ListDeletedTopicsResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -219,8 +244,14 @@ func (s *TopicAdmin) ListDeletedTopics(ctx context.Context, req *multiraftv1.Lis
 	}
 	for _, d := range slices.SortedFunc(slices.Values(meta.Deleted()), compareByNameThenNewestDeletion) {
 		t := d.GetTopic()
-		sum := &multiraftv1.DeletedTopicSummary{Name: t.GetName(), TopicId: t.GetTopicId(), Partitions: uint32(len(t.GetPartitions())), Replicas: t.GetReplicas(),
-			DeletedMs: d.GetTimeMs(), RecordBytes: d.GetRecordBytes()}
+		sum := &multiraftv1.DeletedTopicSummary{
+			Name:        t.GetName(),
+			TopicId:     t.GetTopicId(),
+			Partitions:  uint32(len(t.GetPartitions())),
+			Replicas:    t.GetReplicas(),
+			DeletedMs:   d.GetTimeMs(),
+			RecordBytes: d.GetRecordBytes(),
+		}
 		if sum.DeletedMs > 0 {
 			sum.EndsMs = sum.GetDeletedMs() + meta.KeepDeletedMillis()
 		}
@@ -234,7 +265,9 @@ func compareByNameThenNewestDeletion(a, b *metav1.DeletedTopic) int {
 }
 
 // KeepDeletedTopics sets how long deleted topics remain available for undeletion.
-func (s *TopicAdmin) KeepDeletedTopics(ctx context.Context, req *multiraftv1.KeepDeletedTopicsRequest) (*multiraftv1.KeepDeletedTopicsResponse, error) {
+func (s *TopicAdmin) KeepDeletedTopics(
+	ctx context.Context, req *multiraftv1.KeepDeletedTopicsRequest,
+) (*multiraftv1.KeepDeletedTopicsResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -249,7 +282,9 @@ func (s *TopicAdmin) KeepDeletedTopics(ctx context.Context, req *multiraftv1.Kee
 			if !s.backend.Version().Has(raftcore.FeatureUndeleteTopic) {
 				return nil, errNeedsUpgrade(s.backend, featureNameUndelete, raftcore.FeatureUndeleteTopic)
 			}
-			_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_AlterCluster{AlterCluster: &metav1.AlterCluster{KeepDeletedMs: &req.KeepMs}}})
+			_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{
+				Command: &metav1.Command_AlterCluster{AlterCluster: &metav1.AlterCluster{KeepDeletedMs: &req.KeepMs}},
+			})
 			return &multiraftv1.KeepDeletedTopicsResponse{}, err
 		})
 }

@@ -56,8 +56,10 @@ func (s *Appender) SetSpanAttrs(span *trace.Span, it *multiraftv1.AppendItem) *t
 		}
 	}
 	return span.Set(
-		trace.Text(trace.AttrMessagingSystem, otelMessagingSystemName), trace.Text(trace.AttrMessagingOperation, "append"), trace.Text(trace.AttrMessagingType, "send"),
-		trace.Text(trace.AttrDestination, topic), trace.Text(trace.AttrPartition, strconv.FormatUint(uint64(it.GetPartition()), 10)),
+		trace.Text(trace.AttrMessagingSystem, otelMessagingSystemName),
+		trace.Text(trace.AttrMessagingOperation, "append"), trace.Text(trace.AttrMessagingType, "send"),
+		trace.Text(trace.AttrDestination, topic),
+		trace.Text(trace.AttrPartition, strconv.FormatUint(uint64(it.GetPartition()), 10)),
 		trace.Number(trace.AttrBatchCount, records), trace.Number(trace.AttrBodyBytes, size))
 }
 
@@ -83,7 +85,9 @@ func raftGroupAttr(t *metav1.Topic, partition uint32) []trace.Attr {
 
 // traceContextsInHeaders extracts the trace contexts from an item's record headers. The first
 // sampled context becomes the parent, and the others become links.
-func traceContextsInHeaders(it *multiraftv1.AppendItem) (parent trace.Context, links []trace.Context, d trace.Decision) {
+func traceContextsInHeaders(
+	it *multiraftv1.AppendItem,
+) (parent trace.Context, links []trace.Context, d trace.Decision) {
 	take := func(value []byte) {
 		c, decision := trace.Parse(string(value))
 		switch {

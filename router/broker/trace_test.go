@@ -21,7 +21,8 @@ func (s *fakeTracer) Start(name string, parent trace.Context) *trace.Span {
 		return nil
 	}
 	s.spanCount++
-	return trace.New(name, trace.Context{TraceID: [16]byte{1}, SpanID: [8]byte{byte(s.spanCount)}}, parent.SpanID, time.Time{}, nil)
+	return trace.New(name, trace.Context{TraceID: [16]byte{1}, SpanID: [8]byte{byte(s.spanCount)}}, parent.SpanID,
+		time.Time{}, nil)
 }
 
 func TestUnsampledAppendDoesNotAllocate(t *testing.T) {
@@ -47,7 +48,12 @@ func TestAppendSpanUsesRecordHeaderTraceContext(t *testing.T) {
 	header := func(values ...string) []recordbatch.Record {
 		var records []recordbatch.Record
 		for _, v := range values {
-			records = append(records, recordbatch.Record{Headers: []recordbatch.Header{{Key: "other", Value: []byte(sampledTraceparentB)}, {Key: TraceparentKey, Value: []byte(v)}}})
+			records = append(records, recordbatch.Record{
+				Headers: []recordbatch.Header{
+					{Key: "other", Value: []byte(sampledTraceparentB)},
+					{Key: TraceparentKey, Value: []byte(v)},
+				},
+			})
 		}
 		return records
 	}
@@ -63,9 +69,11 @@ func TestAppendSpanUsesRecordHeaderTraceContext(t *testing.T) {
 		{"its own", sampledTraceparentA, header(sampledTraceparentB), true, true, sampledTraceparentA, 0},
 		{"its own, which is not sampled", unsampledTraceparent, header(sampledTraceparentB), true, false, "", 0},
 		{"a record's", "", header(sampledTraceparentB), true, true, sampledTraceparentB, 0},
-		{"two records'", "", header(sampledTraceparentB, sampledTraceparentA, sampledTraceparentA), true, true, sampledTraceparentB, 2},
+		{"two records'", "", header(sampledTraceparentB, sampledTraceparentA, sampledTraceparentA), true, true,
+			sampledTraceparentB, 2},
 		{"a record's that is not sampled", "", header(unsampledTraceparent), true, false, "", 0},
-		{"one record's of two", "", header(unsampledTraceparent, sampledTraceparentA), true, true, sampledTraceparentA, 0},
+		{"one record's of two",
+			"", header(unsampledTraceparent, sampledTraceparentA), true, true, sampledTraceparentA, 0},
 		{"a record's, with header search disabled", "", header(sampledTraceparentB), false, false, "", 0},
 		{"what can't be read", "00-0", header("junk"), true, false, "", 0},
 	} {
@@ -80,7 +88,8 @@ func TestAppendSpanUsesRecordHeaderTraceContext(t *testing.T) {
 			}
 			want, _ := trace.Parse(c.parent)
 			if span != nil && (span.Parent != want.SpanID || len(span.Links) != c.links) {
-				t.Errorf("%s, encoded %v: StartSpan() = parent %x, links %v, want parent %x and %d links", c.name, encoded, span.Parent, span.Links, want.SpanID, c.links)
+				t.Errorf("%s, encoded %v: StartSpan() = parent %x, links %v, want parent %x and %d links",
+					c.name, encoded, span.Parent, span.Links, want.SpanID, c.links)
 			}
 		}
 	}

@@ -41,12 +41,13 @@ func (s *LocalTransactions) CoordinatorGroup(id string) (raftcore.GroupID, error
 
 // Init registers a producer with a transactional ID, and fences the previous producer with that ID.
 func (s *LocalTransactions) Init(ctx context.Context, r transaction.InitRequest) (transaction.Producer, error) {
-	return s.callWithProducerIDIfNeeded(ctx, r.ID, r.Producer == transaction.NoProducer, func(spare *int64, reply func(transaction.Producer, error)) transaction.Request {
-		attempt := r
-		attempt.SpareProducerID = spare
-		attempt.Reply = reply
-		return &attempt
-	})
+	return s.callWithProducerIDIfNeeded(ctx, r.ID, r.Producer == transaction.NoProducer,
+		func(spare *int64, reply func(transaction.Producer, error)) transaction.Request {
+			attempt := r
+			attempt.SpareProducerID = spare
+			attempt.Reply = reply
+			return &attempt
+		})
 }
 
 // Add adds participants (partitions or consumer group coordinators) to a producer's transaction.
@@ -60,19 +61,22 @@ func (s *LocalTransactions) Add(ctx context.Context, r transaction.AddRequest) e
 
 // End commits or aborts a producer's transaction.
 func (s *LocalTransactions) End(ctx context.Context, r transaction.EndRequest) (transaction.Producer, error) {
-	return s.callWithProducerIDIfNeeded(ctx, r.ID, false, func(spare *int64, reply func(transaction.Producer, error)) transaction.Request {
-		attempt := r
-		attempt.SpareProducerID = spare
-		attempt.Reply = reply
-		return &attempt
-	})
+	return s.callWithProducerIDIfNeeded(ctx, r.ID, false,
+		func(spare *int64, reply func(transaction.Producer, error)) transaction.Request {
+			attempt := r
+			attempt.SpareProducerID = spare
+			attempt.Reply = reply
+			return &attempt
+		})
 }
 
 // CommitOffsets adds consumer group offsets to a transaction. This node must lead the consumer
 // group's coordinator, but need not lead the coordinator of the transactional ID. The returned map
 // holds an error for each offset that was rejected individually, keyed by its index in the request.
 // The returned error applies to all other offsets.
-func (s *LocalTransactions) CommitOffsets(ctx context.Context, c *actors.TransactionalOffsetCommit) (map[int]error, error) {
+func (s *LocalTransactions) CommitOffsets(
+	ctx context.Context, c *actors.TransactionalOffsetCommit,
+) (map[int]error, error) {
 	return callCoordinatorOf(ctx, s, c.Request.Group, func(reply func(map[int]error, error)) any {
 		rejected := map[int]error{}
 		c.Request.Producer = &c.Writer.Producer
@@ -85,7 +89,12 @@ func (s *LocalTransactions) CommitOffsets(ctx context.Context, c *actors.Transac
 // callWithProducerIDIfNeeded sends a transaction coordinator a request that may need a new producer
 // ID. If isLikely is true, it allocates the ID in advance. Otherwise it first sends the request
 // without an ID, and allocates one only if the coordinator returns ErrNeedsProducerID.
-func (s *LocalTransactions) callWithProducerIDIfNeeded(ctx context.Context, id string, isLikely bool, build func(spare *int64, reply func(transaction.Producer, error)) transaction.Request) (transaction.Producer, error) {
+func (s *LocalTransactions) callWithProducerIDIfNeeded(
+	ctx context.Context,
+	id string,
+	isLikely bool,
+	build func(spare *int64, reply func(transaction.Producer, error)) transaction.Request,
+) (transaction.Producer, error) {
 	call := func(spare *int64) (transaction.Producer, error) {
 		p, err := callCoordinatorOf(ctx, s, id, func(reply func(transaction.Producer, error)) any {
 			return &actors.TransactionRequest{Request: build(spare, reply)}
@@ -109,7 +118,9 @@ func (s *LocalTransactions) callWithProducerIDIfNeeded(ctx context.Context, id s
 
 // callCoordinatorOf sends the message that build returns to the local replica of a coordinator, and
 // waits for the reply. id is the transactional ID or consumer group that selects the coordinator.
-func callCoordinatorOf[T any](ctx context.Context, s *LocalTransactions, id string, build func(reply func(T, error)) any) (none T, err error) {
+func callCoordinatorOf[T any](
+	ctx context.Context, s *LocalTransactions, id string, build func(reply func(T, error)) any,
+) (none T, err error) {
 	g, err := s.CoordinatorGroup(id)
 	if err == nil {
 		_, err = s.routeFinder.findLeader(s.backend.Table(), g, RequestOrigin{NoForward: true})
@@ -154,11 +165,13 @@ func setProducerFromBatch(w *transaction.Writer, b *validatedBatch) error {
 	case b.header.Control:
 		return reason.Errorf(reason.InvalidBatch, "the batch is a control batch, which only the server can write")
 	case b.header.Transactional && (w == nil || b.keepsOriginalOffsets):
-		return reason.Errorf(reason.InvalidBatch, "the batch has the transactional flag, but the append is not part of a transaction")
+		return reason.Errorf(reason.InvalidBatch,
+			"the batch has the transactional flag, but the append is not part of a transaction")
 	case w == nil:
 		return nil
 	case !b.header.Transactional:
-		return reason.Errorf(reason.InvalidBatch, "the append is part of a transaction, but its batch does not have the transactional flag")
+		return reason.Errorf(reason.InvalidBatch,
+			"the append is part of a transaction, but its batch does not have the transactional flag")
 	}
 	w.Producer = transaction.Producer{ID: b.header.ProducerID, Epoch: b.header.Epoch}
 	return nil

@@ -39,7 +39,9 @@ func (l *Led) Producers(ctx context.Context, othersMax int) (producers []partiti
 //
 // List fails if a coordinator has a replica on this node but no leader. No node would list that
 // coordinator's IDs, so the combined list from all nodes would be incomplete.
-func (s *LocalTransactions) List(ctx context.Context, filter func(transaction.Summary) bool) (all []transaction.Summary, err error) {
+func (s *LocalTransactions) List(
+	ctx context.Context, filter func(transaction.Summary) bool,
+) (all []transaction.Summary, err error) {
 	if !s.Enabled() {
 		return nil, nil
 	}
@@ -51,7 +53,8 @@ func (s *LocalTransactions) List(ctx context.Context, filter func(transaction.Su
 		}
 		switch leader := s.backend.Leader(h.Group).Node; leader {
 		case 0:
-			return nil, reason.Errorf(reason.NoLeader, "cannot list the transactions: the coordinator in Raft group %d has no leader", h.Group)
+			return nil, reason.Errorf(reason.NoLeader,
+				"cannot list the transactions: the coordinator in Raft group %d has no leader", h.Group)
 		case s.backend.Node():
 			summaries, err := listCoordinatorTransactions(ctx, s.sharedDeps, h.Group, filter)
 			if err != nil {
@@ -63,7 +66,9 @@ func (s *LocalTransactions) List(ctx context.Context, filter func(transaction.Su
 	return all, nil
 }
 
-func listCoordinatorTransactions(ctx context.Context, d *sharedDeps, g raftcore.GroupID, filter func(transaction.Summary) bool) ([]transaction.Summary, error) {
+func listCoordinatorTransactions(
+	ctx context.Context, d *sharedDeps, g raftcore.GroupID, filter func(transaction.Summary) bool,
+) ([]transaction.Summary, error) {
 	return callReplica(ctx, d, g, func(reply func([]transaction.Summary, error)) any {
 		return &actors.TransactionRequest{Request: &transaction.ListRequest{Filter: filter, Reply: reply}}
 	})
@@ -101,14 +106,19 @@ func (s *LocalTransactions) Describe(ctx context.Context, id string) (*multiraft
 // A nonzero sequence makes the abort conditional: it must equal the sequence number that
 // DescribeTransaction reports for the open transaction.
 func (s *LocalTransactions) Abort(ctx context.Context, id string, sequence uint64) error {
-	_, err := (&TransactionAdmin{s.sharedDeps}).AbortTransaction(ctx, &multiraftv1.AbortTransactionRequest{TransactionalId: id, Sequence: sequence})
+	_, err := (&TransactionAdmin{s.sharedDeps}).AbortTransaction(ctx, &multiraftv1.AbortTransactionRequest{
+		TransactionalId: id,
+		Sequence:        sequence,
+	})
 	return err
 }
 
 // describeTransaction returns the state of the given transactional ID. Raft group g is that ID's
 // coordinator, and this node must lead it. The result omits the topics for which the caller lacks
 // the Describe permission.
-func describeTransaction(ctx context.Context, d *sharedDeps, g raftcore.GroupID, id string) (*multiraftv1.DescribeTransactionResponse, error) {
+func describeTransaction(
+	ctx context.Context, d *sharedDeps, g raftcore.GroupID, id string,
+) (*multiraftv1.DescribeTransactionResponse, error) {
 	states, err := callReplica(ctx, d, g, func(reply func([]*coordinatorv1.TransactionalState, error)) any {
 		return &actors.TransactionRequest{Request: &transaction.DescribeRequest{IDs: []string{id}, Reply: reply}}
 	})
@@ -117,7 +127,10 @@ func describeTransaction(ctx context.Context, d *sharedDeps, g raftcore.GroupID,
 	}
 	unfinished := transaction.UnfinishedTransaction(states[0])
 	meta := d.backend.Table().Meta
-	resp := &multiraftv1.DescribeTransactionResponse{Transaction: transactionSummaryToAPI(transaction.Summarize(states[0]), d.backend.Node()), Sequence: unfinished.GetNumber().GetSequence()}
+	resp := &multiraftv1.DescribeTransactionResponse{
+		Transaction: transactionSummaryToAPI(transaction.Summarize(states[0]), d.backend.Node()),
+		Sequence:    unfinished.GetNumber().GetSequence(),
+	}
 	byName := map[string]*multiraftv1.DescribeTransactionResponse_Topic{}
 	for _, participant := range unfinished.GetParticipants() {
 		switch t, p, ok := meta.Partition(raftcore.GroupID(participant)); {
@@ -127,7 +140,10 @@ func describeTransaction(ctx context.Context, d *sharedDeps, g raftcore.GroupID,
 		case byName[t.GetName()] != nil:
 			byName[t.GetName()].Partitions = append(byName[t.GetName()].Partitions, p)
 		case d.cfg.AccessGate.Sees(ctx, acl.Resource{Kind: acl.Topic, Name: t.GetName()}):
-			byName[t.GetName()] = &multiraftv1.DescribeTransactionResponse_Topic{Name: t.GetName(), Partitions: []uint32{p}}
+			byName[t.GetName()] = &multiraftv1.DescribeTransactionResponse_Topic{
+				Name:       t.GetName(),
+				Partitions: []uint32{p},
+			}
 			resp.Topics = append(resp.Topics, byName[t.GetName()])
 		}
 	}
@@ -135,8 +151,14 @@ func describeTransaction(ctx context.Context, d *sharedDeps, g raftcore.GroupID,
 }
 
 func transactionSummaryToAPI(s transaction.Summary, coordinator raftcore.NodeID) *multiraftv1.TransactionSummary {
-	t := &multiraftv1.TransactionSummary{TransactionalId: s.ID, State: string(s.State), ProducerId: s.Producer.ID, ProducerEpoch: int32(s.Producer.Epoch),
-		TimeoutMs: s.TimeoutMillis, Coordinator: uint64(coordinator)}
+	t := &multiraftv1.TransactionSummary{
+		TransactionalId: s.ID,
+		State:           string(s.State),
+		ProducerId:      s.Producer.ID,
+		ProducerEpoch:   int32(s.Producer.Epoch),
+		TimeoutMs:       s.TimeoutMillis,
+		Coordinator:     uint64(coordinator),
+	}
 	if s.StartMillis >= 0 {
 		t.StartMs = new(s.StartMillis)
 	}
@@ -150,7 +172,12 @@ func oldestTransactionToAPI(st *actors.Status) *multiraftv1.OldestTransaction {
 	if t == nil {
 		return nil
 	}
-	return &multiraftv1.OldestTransaction{TransactionalId: t.GetCommand().GetId(), LastStableOffset: int64(st.LastStable), StartMs: t.GetTimeMs(), TimeoutMs: t.GetCommand().GetTimeoutMs()}
+	return &multiraftv1.OldestTransaction{
+		TransactionalId:  t.GetCommand().GetId(),
+		LastStableOffset: int64(st.LastStable),
+		StartMs:          t.GetTimeMs(),
+		TimeoutMs:        t.GetCommand().GetTimeoutMs(),
+	}
 }
 
 // TransactionAdmin lists, describes and aborts transactions, on whichever node coordinates them.
@@ -179,7 +206,9 @@ func (s *TransactionAdmin) beginCall(ctx context.Context) (context.Context, func
 }
 
 // ListTransactions lists the transactional IDs of all coordinators.
-func (s *TransactionAdmin) ListTransactions(ctx context.Context, req *multiraftv1.ListTransactionsRequest) (*multiraftv1.ListTransactionsResponse, error) {
+func (s *TransactionAdmin) ListTransactions(
+	ctx context.Context, req *multiraftv1.ListTransactionsRequest,
+) (*multiraftv1.ListTransactionsResponse, error) {
 	ctx, end, err := s.beginCall(ctx)
 	if err != nil {
 		return nil, err
@@ -190,9 +219,11 @@ func (s *TransactionAdmin) ListTransactions(ctx context.Context, req *multiraftv
 	case count == 0:
 		return nil, errNoCoordinators()
 	case len(req.GetPrefix()) > transaction.IDBytesMax:
-		return nil, reason.InvalidField("prefix", "the prefix is longer than a transactional ID, which has at most %d bytes", transaction.IDBytesMax)
+		return nil, reason.InvalidField("prefix",
+			"the prefix is longer than a transactional ID, which has at most %d bytes", transaction.IDBytesMax)
 	case req.Coordinator != nil && int64(req.GetCoordinator()) >= int64(count):
-		return nil, reason.InvalidField("coordinator", "the coordinator index is out of range: the cluster has %d coordinators, numbered from 0", count)
+		return nil, reason.InvalidField("coordinator",
+			"the coordinator index is out of range: the cluster has %d coordinators, numbered from 0", count)
 	case req.Coordinator != nil:
 		return s.listFromOneCoordinator(ctx, req)
 	}
@@ -201,7 +232,11 @@ func (s *TransactionAdmin) ListTransactions(ctx context.Context, req *multiraftv
 	var wg sync.WaitGroup
 	for i := range count {
 		wg.Go(func() {
-			responses[i], errs[i] = s.listFromOneCoordinator(ctx, &multiraftv1.ListTransactionsRequest{Prefix: req.GetPrefix(), IncludeIdle: req.GetIncludeIdle(), Coordinator: new(uint32(i))})
+			responses[i], errs[i] = s.listFromOneCoordinator(ctx, &multiraftv1.ListTransactionsRequest{
+				Prefix:      req.GetPrefix(),
+				IncludeIdle: req.GetIncludeIdle(),
+				Coordinator: new(uint32(i)),
+			})
 		})
 	}
 	wg.Wait()
@@ -210,28 +245,32 @@ func (s *TransactionAdmin) ListTransactions(ctx context.Context, req *multiraftv
 	}
 	merged := &multiraftv1.ListTransactionsResponse{}
 	for _, r := range responses {
-		merged.Transactions, merged.Omitted = append(merged.Transactions, r.GetTransactions()...), merged.GetOmitted()+r.GetOmitted()
+		merged.Transactions, merged.Omitted =
+			append(merged.Transactions, r.GetTransactions()...), merged.GetOmitted()+r.GetOmitted()
 	}
 	sortAndLimitTransactions(merged)
 	return merged, nil
 }
 
-func (s *TransactionAdmin) listFromOneCoordinator(ctx context.Context, req *multiraftv1.ListTransactionsRequest) (*multiraftv1.ListTransactionsResponse, error) {
+func (s *TransactionAdmin) listFromOneCoordinator(
+	ctx context.Context, req *multiraftv1.ListTransactionsRequest,
+) (*multiraftv1.ListTransactionsResponse, error) {
 	g := raftcore.GroupID(s.backend.Table().Meta.Coordinators().GetPartitions()[req.GetCoordinator()].GetGroupId())
 	gate := s.cfg.AccessGate
-	return runAtLeader(ctx, s.routeFinder, g, connLostSafeToRetry, req, func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.ListTransactionsResponse, error) {
-		all, err := listCoordinatorTransactions(ctx, s.sharedDeps, g, func(t transaction.Summary) bool {
-			return (req.GetIncludeIdle() || t.StartMillis >= 0) && strings.HasPrefix(t.ID, req.GetPrefix())
-		})
-		resp := &multiraftv1.ListTransactionsResponse{}
-		for _, t := range all {
-			if gate.Sees(ctx, acl.Resource{Kind: acl.TransactionalID, Name: t.ID}) {
-				resp.Transactions = append(resp.Transactions, transactionSummaryToAPI(t, s.backend.Node()))
+	return runAtLeader(ctx, s.routeFinder, g, connLostSafeToRetry, req,
+		func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.ListTransactionsResponse, error) {
+			all, err := listCoordinatorTransactions(ctx, s.sharedDeps, g, func(t transaction.Summary) bool {
+				return (req.GetIncludeIdle() || t.StartMillis >= 0) && strings.HasPrefix(t.ID, req.GetPrefix())
+			})
+			resp := &multiraftv1.ListTransactionsResponse{}
+			for _, t := range all {
+				if gate.Sees(ctx, acl.Resource{Kind: acl.TransactionalID, Name: t.ID}) {
+					resp.Transactions = append(resp.Transactions, transactionSummaryToAPI(t, s.backend.Node()))
+				}
 			}
-		}
-		sortAndLimitTransactions(resp)
-		return resp, cmp.Or(err, gate.CheckCurrent(ctx, acl.Resource{Kind: acl.TransactionalID, Name: acl.AnyName}))
-	})
+			sortAndLimitTransactions(resp)
+			return resp, cmp.Or(err, gate.CheckCurrent(ctx, acl.Resource{Kind: acl.TransactionalID, Name: acl.AnyName}))
+		})
 }
 
 // sortAndLimitTransactions sorts the list with the oldest transactions first, and the transactional
@@ -243,7 +282,8 @@ func sortAndLimitTransactions(resp *multiraftv1.ListTransactionsResponse) {
 		return cmp.Or(cmp.Compare(start(a), start(b)), cmp.Compare(a.GetTransactionalId(), b.GetTransactionalId()))
 	})
 	if excess := len(resp.Transactions) - listedTransactionsMax; excess > 0 {
-		resp.Transactions, resp.Omitted = slices.Clone(resp.Transactions[:listedTransactionsMax]), resp.GetOmitted()+uint32(excess)
+		resp.Transactions, resp.Omitted =
+			slices.Clone(resp.Transactions[:listedTransactionsMax]), resp.GetOmitted()+uint32(excess)
 	}
 }
 
@@ -255,7 +295,9 @@ func (s *TransactionAdmin) coordinatorRaftGroup(id string) (raftcore.GroupID, er
 }
 
 // DescribeTransaction returns the state of a transactional ID.
-func (s *TransactionAdmin) DescribeTransaction(ctx context.Context, req *multiraftv1.DescribeTransactionRequest) (*multiraftv1.DescribeTransactionResponse, error) {
+func (s *TransactionAdmin) DescribeTransaction(
+	ctx context.Context, req *multiraftv1.DescribeTransactionRequest,
+) (*multiraftv1.DescribeTransactionResponse, error) {
 	ctx, end, err := s.beginCall(ctx)
 	if err != nil {
 		return nil, err
@@ -265,13 +307,16 @@ func (s *TransactionAdmin) DescribeTransaction(ctx context.Context, req *multira
 	if err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, g, connLostSafeToRetry, req, func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.DescribeTransactionResponse, error) {
-		return describeTransaction(ctx, s.sharedDeps, g, req.GetTransactionalId())
-	})
+	return runAtLeader(ctx, s.routeFinder, g, connLostSafeToRetry, req,
+		func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.DescribeTransactionResponse, error) {
+			return describeTransaction(ctx, s.sharedDeps, g, req.GetTransactionalId())
+		})
 }
 
 // AbortTransaction aborts the open transaction of a transactional ID.
-func (s *TransactionAdmin) AbortTransaction(ctx context.Context, req *multiraftv1.AbortTransactionRequest) (*multiraftv1.AbortTransactionResponse, error) {
+func (s *TransactionAdmin) AbortTransaction(
+	ctx context.Context, req *multiraftv1.AbortTransactionRequest,
+) (*multiraftv1.AbortTransactionResponse, error) {
 	ctx, end, err := s.beginCall(ctx)
 	if err != nil {
 		return nil, err
@@ -281,14 +326,22 @@ func (s *TransactionAdmin) AbortTransaction(ctx context.Context, req *multiraftv
 	if err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, g, connLostOutcomeUnknown, req, func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.AbortTransactionResponse, error) {
-		_, err := callReplica(ctx, s.sharedDeps, g, func(reply func(struct{}, error)) any {
-			return &actors.TransactionRequest{Request: &transaction.AbortRequest{ID: req.GetTransactionalId(), Producer: transaction.NoProducer, Sequence: req.GetSequence(),
-				Reply: func(err error) { reply(struct{}{}, err) }}}
+	return runAtLeader(ctx, s.routeFinder, g, connLostOutcomeUnknown, req,
+		func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.AbortTransactionResponse, error) {
+			_, err := callReplica(ctx, s.sharedDeps, g, func(reply func(struct{}, error)) any {
+				return &actors.TransactionRequest{
+					Request: &transaction.AbortRequest{
+						ID:       req.GetTransactionalId(),
+						Producer: transaction.NoProducer,
+						Sequence: req.GetSequence(),
+						Reply:    func(err error) { reply(struct{}{}, err) },
+					},
+				}
+			})
+			if errors.Is(err, transaction.ErrInvalidState) {
+				err = reason.Errorf(reason.InvalidTransactionState,
+					"no transaction is open, or the selected one has ended")
+			}
+			return &multiraftv1.AbortTransactionResponse{}, err
 		})
-		if errors.Is(err, transaction.ErrInvalidState) {
-			err = reason.Errorf(reason.InvalidTransactionState, "no transaction is open, or the selected one has ended")
-		}
-		return &multiraftv1.AbortTransactionResponse{}, err
-	})
 }

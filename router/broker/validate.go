@@ -35,7 +35,9 @@ type validatedBatch struct {
 
 // validateAppendItem returns the validated record batch of an append. If the item has a list of
 // records instead of a batch, it encodes them first.
-func (s *batchValidator) validateAppendItem(it *multiraftv1.AppendItem, rules *settings.AppendRules) (b validatedBatch, err error) {
+func (s *batchValidator) validateAppendItem(
+	it *multiraftv1.AppendItem, rules *settings.AppendRules,
+) (b validatedBatch, err error) {
 	switch c := it.GetContent().(type) {
 	case *multiraftv1.AppendItem_Batch:
 		b.bytesAsSent = c.Batch
@@ -118,7 +120,9 @@ func (b *validatedBatch) validateRecords(lim recordbatch.Limits) (err error) {
 // in its header. Offsets are assigned from that count, and a wrong count would block every reader.
 func (s *batchValidator) decompressAndValidate(b *validatedBatch, rules *settings.AppendRules) (err error) {
 	if !s.clusterSupportsCompression() {
-		return reason.Errorf(reason.UpgradeIncomplete, "compressed batches require cluster version %d, but the cluster is at version %d; finish the upgrade with: mrctl cluster finalize", raftcore.FeatureCompression.Version(), s.backend.Version())
+		return reason.Errorf(reason.UpgradeIncomplete,
+			"compressed batches require cluster version %d, but the cluster is at version %d; finish the upgrade "+
+				"with: mrctl cluster finalize", raftcore.FeatureCompression.Version(), s.backend.Version())
 	}
 	if len(b.bytesAsSent) > s.sizeLimits(rules).BatchBytesMax {
 		return recordbatch.ErrBatchTooLarge
@@ -127,11 +131,15 @@ func (s *batchValidator) decompressAndValidate(b *validatedBatch, rules *setting
 	if err != nil {
 		return err
 	}
-	err = b.validateRecords(recordbatch.Limits{RecordBytesMax: min(s.cfg.RecordBytesMax, rules.DecompressedRecordBytesMax), BatchBytesMax: recordbatch.InflatedBytesMax})
+	err = b.validateRecords(recordbatch.Limits{
+		RecordBytesMax: min(s.cfg.RecordBytesMax, rules.DecompressedRecordBytesMax),
+		BatchBytesMax:  recordbatch.InflatedBytesMax,
+	})
 	if errors.Is(err, recordbatch.ErrRecordTooLarge) && rules.DecompressedRecordBytesMax < s.cfg.RecordBytesMax {
 		// Return InvalidBatch instead of a size error, as Kafka does for this limit. After a size
 		// error, producers would split the batch and retry.
-		return reason.Errorf(reason.InvalidBatch, "%v; the topic's %s sets this limit", err, settings.MaxDecompressedMessageBytes)
+		return reason.Errorf(reason.InvalidBatch, "%v; the topic's %s sets this limit",
+			err, settings.MaxDecompressedMessageBytes)
 	}
 	return err
 }
@@ -152,7 +160,10 @@ func (s *batchValidator) topicAppendSettings(topic uint64) settings.AppendRules 
 // sizeLimits returns the node's size limits, lowered to the topic's max.message.bytes if that is
 // smaller.
 func (s *batchValidator) sizeLimits(rules *settings.AppendRules) recordbatch.Limits {
-	return recordbatch.Limits{RecordBytesMax: s.cfg.RecordBytesMax, BatchBytesMax: min(s.cfg.BatchBytesMax, rules.BatchBytesMax)}
+	return recordbatch.Limits{
+		RecordBytesMax: s.cfg.RecordBytesMax,
+		BatchBytesMax:  min(s.cfg.BatchBytesMax, rules.BatchBytesMax),
+	}
 }
 
 // recordBytesMax returns the size of the largest record that the topic accepts, assuming that the
@@ -174,10 +185,12 @@ func (s *batchValidator) annotateSizeError(err error, rules *settings.AppendRule
 	lim := s.sizeLimits(rules)
 	switch f.Reason {
 	case reason.RecordTooLarge:
-		f.Message += "; this node accepts records of at most " + formatBytes(lim.RecordBytesMax) + " (--record-bytes-max)"
+		f.Message += "; this node accepts records of at most " + formatBytes(lim.RecordBytesMax) +
+			" (--record-bytes-max)"
 	case reason.BatchTooLarge:
 		if lim.BatchBytesMax < s.cfg.BatchBytesMax {
-			f.Message += "; the topic's " + settings.MaxMessageBytes + " limits batches to at most " + formatBytes(lim.BatchBytesMax)
+			f.Message += "; the topic's " + settings.MaxMessageBytes + " limits batches to at most " +
+				formatBytes(lim.BatchBytesMax)
 		} else {
 			f.Message += "; this node accepts batches of at most " + formatBytes(lim.BatchBytesMax)
 		}

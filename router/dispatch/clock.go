@@ -121,7 +121,8 @@ func (h *livenessTracker) currentClockOffsets() wallClockOffsets {
 	}
 	h.localClockOffsetMillis = c.localOffsetMillis
 	for n, peer := range h.peerClocks { // entries are independent, so order does not matter
-		if peer.receivedAtTick >= h.lastClockJumpTick || h.currentTick-h.lastClockJumpTick >= h.electionTimeoutTicks()/2 {
+		if peer.receivedAtTick >= h.lastClockJumpTick ||
+			h.currentTick-h.lastClockJumpTick >= h.electionTimeoutTicks()/2 {
 			c.peerOffsetsMillis[n] = peer.offsetFromMonotonicMillis
 		}
 	}
@@ -130,7 +131,9 @@ func (h *livenessTracker) currentClockOffsets() wallClockOffsets {
 
 // Time returns the time that a majority of the cluster's nodes agree on.
 func (c *Core) Time() actors.Time {
-	return majorityClock{c.cfg.monotonicClock, c.cfg.Replica.Node, c.cfg.Tables}.majorityAgreedTime(registeredNodeIDs(c.Table().Meta))
+	return majorityClock{
+		c.cfg.monotonicClock, c.cfg.Replica.Node, c.cfg.Tables,
+	}.majorityAgreedTime(registeredNodeIDs(c.Table().Meta))
 }
 
 func registeredNodeIDs(meta *metadata.State) (nodes []raftcore.NodeID) {
@@ -144,7 +147,9 @@ func registeredNodeIDs(meta *metadata.State) (nodes []raftcore.NodeID) {
 // agrees. It logs once, after the condition has lasted for an election timeout.
 func (h *livenessTracker) warnOnClockSkew() {
 	own := h.cfg.Replica.Clock.NowMillis()
-	t := majorityClock{h.cfg.monotonicClock, h.cfg.Replica.Node, h.cfg.Tables}.majorityAgreedTime(registeredNodeIDs(h.meta))
+	t := majorityClock{
+		h.cfg.monotonicClock, h.cfg.Replica.Node, h.cfg.Tables,
+	}.majorityAgreedTime(registeredNodeIDs(h.meta))
 	if !t.Known || t.Agreed && !exceedsClockSkewLimit(own, t.Millis) {
 		h.ticksWithClockSkew = 0
 		return
@@ -154,8 +159,10 @@ func (h *livenessTracker) warnOnClockSkew() {
 		return
 	}
 	if !t.Agreed {
-		h.cfg.Replica.Logger.Warn("clock skew: no majority of nodes agrees on the time, so time-based retention is paused; check NTP on all nodes")
+		h.cfg.Replica.Logger.Warn("clock skew: no majority of nodes agrees on the time, so time-based retention is " +
+			"paused; check NTP on all nodes")
 		return
 	}
-	h.cfg.Replica.Logger.Warn("clock skew: this node's clock differs from most other nodes, so the node is using the majority's time; check NTP on this node", "ahead_seconds", (own-t.Millis)/1000)
+	h.cfg.Replica.Logger.Warn("clock skew: this node's clock differs from most other nodes, "+
+		"so the node is using the majority's time; check NTP on this node", "ahead_seconds", (own-t.Millis)/1000)
 }

@@ -32,8 +32,10 @@ func TestTimeAgreedByMajorityOfClocks(t *testing.T) {
 		{"one of three is behind", []int64{now, now + 9, now - millisPerYear}, 3, agreed},
 		{"two of five are off", []int64{now + millisPerYear, now, now, now, now - millisPerYear}, 5, agreed},
 		{"of two that are apart the later one", []int64{now, now - 10_001}, 3, actors.Time{Millis: now, Known: true}},
-		{"two clocks disagree and there is no third", []int64{now - millisPerYear, now}, 2, actors.Time{Millis: now, Known: true, Final: true}},
-		{"three of five, one of which is off", []int64{now, now, now + millisPerYear}, 5, actors.Time{Millis: now, Known: true}},
+		{"two clocks disagree and there is no third",
+			[]int64{now - millisPerYear, now}, 2, actors.Time{Millis: now, Known: true, Final: true}},
+		{"three of five, one of which is off",
+			[]int64{now, now, now + millisPerYear}, 5, actors.Time{Millis: now, Known: true}},
 	} {
 		if got := medianClockReading(c.shown, c.voters); got != c.want {
 			t.Errorf("%s: medianClockReading() = %+v, want %+v", c.name, got, c.want)
@@ -92,7 +94,8 @@ func TestClockJumpIgnoredWhilePeersSilent(t *testing.T) {
 		got := r.majorityAgreedTime(1, 2, 3)
 		want := startTimeUnixMillis + 70 + r.monotonicMillis
 		if !got.Agreed || exceedsClockSkewLimit(got.Millis, want) {
-			t.Errorf("majority time after %d ms without peer clocks = %+v, want about %d, agreed", r.monotonicMillis, got, want)
+			t.Errorf("majority time after %d ms without peer clocks = %+v, want about %d, agreed",
+				r.monotonicMillis, got, want)
 		}
 	}
 }

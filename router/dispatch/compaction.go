@@ -17,8 +17,12 @@ import (
 func (r *routerState) sendToLogCleaner(ctx actor.Context, job *actors.CompactionJob) {
 	if r.logCleaner == nil {
 		cfg := cleaner.Config{
-			Log: r.cfg.Replica.Log, DiskRoom: r.compactionRoom, Limits: r.cfg.Cleaner, TicksPerMinute: cmp.Or(r.cfg.Replica.MinuteTicks, actors.TicksPerMinuteDefault),
-			Counters: &r.cfg.Replica.Counters.Compaction, Logger: r.cfg.Replica.Logger,
+			Log:            r.cfg.Replica.Log,
+			DiskRoom:       r.compactionRoom,
+			Limits:         r.cfg.Cleaner,
+			TicksPerMinute: cmp.Or(r.cfg.Replica.MinuteTicks, actors.TicksPerMinuteDefault),
+			Counters:       &r.cfg.Replica.Counters.Compaction,
+			Logger:         r.cfg.Replica.Logger,
 		}
 		r.logCleaner = ctx.SpawnPrefix(cleaner.Props(cfg, r.cfg.Props...), "cleaner")
 	}

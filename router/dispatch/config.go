@@ -105,10 +105,13 @@ type Limits struct {
 
 func (l Limits) withDefaults() Limits {
 	return Limits{
-		StartingMax: cmp.Or(l.StartingMax, startupCampaignsMax), WakesPerTick: cmp.Or(l.WakesPerTick, replicaWakesPerTickMax),
-		ElectionsPerTick: cmp.Or(l.ElectionsPerTick, electionsPerTickMax), LedPerReportMax: cmp.Or(l.LedPerReportMax, leaderReplicasPerReportMax),
-		FailedPerReportMax: cmp.Or(l.FailedPerReportMax, failedReplicasPerReportMax), DeletedPerReportMax: cmp.Or(l.DeletedPerReportMax, deletedReplicasPerReportMax),
-		LeadsToldMax: cmp.Or(l.LeadsToldMax, newLeaderAnnouncementsMax),
+		StartingMax:         cmp.Or(l.StartingMax, startupCampaignsMax),
+		WakesPerTick:        cmp.Or(l.WakesPerTick, replicaWakesPerTickMax),
+		ElectionsPerTick:    cmp.Or(l.ElectionsPerTick, electionsPerTickMax),
+		LedPerReportMax:     cmp.Or(l.LedPerReportMax, leaderReplicasPerReportMax),
+		FailedPerReportMax:  cmp.Or(l.FailedPerReportMax, failedReplicasPerReportMax),
+		DeletedPerReportMax: cmp.Or(l.DeletedPerReportMax, deletedReplicasPerReportMax),
+		LeadsToldMax:        cmp.Or(l.LeadsToldMax, newLeaderAnnouncementsMax),
 	}
 }
 

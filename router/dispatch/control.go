@@ -30,9 +30,18 @@ func (r *statusReporter) tickController(ctx actor.Context, live *Liveness) {
 	if r.controller == nil {
 		return
 	}
-	w := &controller.ClusterTick{ClusterMetadata: r.meta, TicksSinceLastMessage: live.ticksSinceLastMessage, DeadAfterTicks: live.deadAfterTicks, StoppingNodes: live.stoppingNodes, PossiblyDownNodes: slices.Concat(live.unresponsiveNodes, live.recentlyRecoveredNodes), StoredClusterVersion: r.cfg.Replica.Gate.Version()}
+	w := &controller.ClusterTick{
+		ClusterMetadata:       r.meta,
+		TicksSinceLastMessage: live.ticksSinceLastMessage,
+		DeadAfterTicks:        live.deadAfterTicks,
+		StoppingNodes:         live.stoppingNodes,
+		PossiblyDownNodes:     slices.Concat(live.unresponsiveNodes, live.recentlyRecoveredNodes),
+		StoredClusterVersion:  r.cfg.Replica.Gate.Version(),
+	}
 	if len(r.meta.Deleted()) > 0 {
-		w.MajorityClockTime = majorityClock{r.cfg.monotonicClock, r.cfg.Replica.Node, r.cfg.Tables}.majorityAgreedTime(registeredNodeIDs(r.meta))
+		w.MajorityClockTime = majorityClock{
+			r.cfg.monotonicClock, r.cfg.Replica.Node, r.cfg.Tables,
+		}.majorityAgreedTime(registeredNodeIDs(r.meta))
 	}
 	if h := r.replicasByGroup[raftcore.MetadataGroup]; h != nil {
 		w.MetadataReplicaStatus = h.Board.Load()
@@ -45,7 +54,11 @@ func (r *statusReporter) tickController(ctx actor.Context, live *Liveness) {
 func (r *Router) forwardLeaderTransfer(ctx actor.Context, m *controller.LeaderTransferRequest) {
 	if m.LeaderNode != r.cfg.Replica.Node {
 		r.cfg.Sender.SendControl(m.LeaderNode, &raftv1.Control{
-			Kind: raftv1.Control_KIND_TRANSFER, GroupId: uint64(m.Group), ReplicaId: uint64(m.TargetReplica), Term: m.Term})
+			Kind:      raftv1.Control_KIND_TRANSFER,
+			GroupId:   uint64(m.Group),
+			ReplicaId: uint64(m.TargetReplica),
+			Term:      m.Term,
+		})
 		return
 	}
 	if h, ok := r.replicasByGroup[m.Group]; ok {
@@ -75,7 +88,11 @@ func (r *Router) handleControlMessage(ctx actor.Context, from raftcore.NodeID, c
 		r.wakeReplica(ctx, from, raftcore.GroupID(c.GetGroupId()))
 	case raftv1.Control_KIND_QUIESCE:
 		if h, ok := r.replicasByGroup[raftcore.GroupID(c.GetGroupId())]; ok {
-			ctx.Send(h.PID, &actors.LeaderQuiesced{From: from, Term: c.GetTerm(), Commit: raftcore.Index(c.GetCommit())})
+			ctx.Send(h.PID, &actors.LeaderQuiesced{
+				From:   from,
+				Term:   c.GetTerm(),
+				Commit: raftcore.Index(c.GetCommit()),
+			})
 		}
 	case raftv1.Control_KIND_BEHIND:
 		h, ok := r.replicasByGroup[raftcore.GroupID(c.GetGroupId())]
@@ -89,11 +106,16 @@ func (r *Router) handleControlMessage(ctx actor.Context, from raftcore.NodeID, c
 	case raftv1.Control_KIND_METADATA:
 		r.metadataChecker.handleResponse(c)
 	case raftv1.Control_KIND_LEADS:
-		r.cfg.Tables.Leaders.recordLeader(raftcore.GroupID(c.GetGroupId()), Leader{from, c.GetTerm()}, r.meta, announcedNodesOutsideISR(c)...)
+		r.cfg.Tables.Leaders.recordLeader(raftcore.GroupID(c.GetGroupId()), Leader{from, c.GetTerm()}, r.meta,
+			announcedNodesOutsideISR(c)...)
 	case raftv1.Control_KIND_TRANSFER:
 		if _, member := r.meta.Node(from); member {
-			r.forwardLeaderTransfer(ctx, &controller.LeaderTransferRequest{LeaderNode: r.cfg.Replica.Node, Group: raftcore.GroupID(c.GetGroupId()),
-				Term: c.GetTerm(), TargetReplica: raftcore.ReplicaID(c.GetReplicaId())})
+			r.forwardLeaderTransfer(ctx, &controller.LeaderTransferRequest{
+				LeaderNode:    r.cfg.Replica.Node,
+				Group:         raftcore.GroupID(c.GetGroupId()),
+				Term:          c.GetTerm(),
+				TargetReplica: raftcore.ReplicaID(c.GetReplicaId()),
+			})
 		}
 	}
 }

@@ -28,12 +28,27 @@ func TestStopWaitsForSlowCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		kv := blockingCommitKV{store.NewMem(), make(chan struct{}), make(chan struct{})}
 		b := new(store.Batch)
-		store.PutBirth(b, store.Birth{Group: raftcore.MetadataGroup, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1}})
+		store.PutBirth(b, store.Birth{
+			Group:   raftcore.MetadataGroup,
+			Replica: 1,
+			Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1},
+		})
 		must(t, kv.KV.Commit(b, true))
 		r := &coreFixture{t: t}
 		core := StartCore(Config{
-			Replica: actors.ReplicaConfig{Node: 1, Start: 1, Log: kv, Clock: r, Counters: &actors.Counters{}, Core: &raftcore.Counters{}, Logger: slog.New(slog.DiscardHandler)},
-			Sender:  r, Tables: NewTables(), Counters: &r.counters, Writer: actors.LogWriterConfig{OnFailure: func(error) {}, Counters: &actors.Counters{}},
+			Replica: actors.ReplicaConfig{
+				Node:     1,
+				Start:    1,
+				Log:      kv,
+				Clock:    r,
+				Counters: &actors.Counters{},
+				Core:     &raftcore.Counters{},
+				Logger:   slog.New(slog.DiscardHandler),
+			},
+			Sender:   r,
+			Tables:   NewTables(),
+			Counters: &r.counters,
+			Writer:   actors.LogWriterConfig{OnFailure: func(error) {}, Counters: &actors.Counters{}},
 		})
 		for range 3 * 10 { // enough ticks for the replica to elect itself
 			core.Tick()
@@ -77,7 +92,10 @@ func TestStopDuringTopicCreation(t *testing.T) {
 	for turns, early := 0, true; early; turns++ {
 		r := newClusterFixture(t)
 		answer := make(proposeResultChan, 1)
-		r.core.Dispatch(Routed{raftcore.MetadataGroup, &actors.Propose{Payload: marshalCommand(t, create), Reply: answer}})
+		r.core.Dispatch(Routed{
+			raftcore.MetadataGroup,
+			&actors.Propose{Payload: marshalCommand(t, create), Reply: answer},
+		})
 		early = r.stopAfterSteps(turns)
 		r.runUntilIdle()
 		select {

@@ -60,7 +60,8 @@ func isAwaitingReplacement(s *actors.Status) bool {
 func (b *replicaReconciler) recordCorruptReplica(h *Hosted, d *store.CorruptionError) {
 	h.corruption = d
 	b.cfg.Counters.ReplicasDamaged.Add(1)
-	b.cfg.Replica.Logger.Error("replica is corrupt; it was stopped and must be replaced", "group", h.Group, "what", b.raftGroupDisplayName(h.Group), "file", d.File, "err", d)
+	b.cfg.Replica.Logger.Error("replica is corrupt; it was stopped and must be replaced",
+		"group", h.Group, "what", b.raftGroupDisplayName(h.Group), "file", d.File, "err", d)
 }
 
 // raftGroupDisplayName describes a Raft group for log messages.
@@ -81,7 +82,12 @@ func (r *routerState) raftGroupDisplayName(g raftcore.GroupID) string {
 // mark is ordered after all of its writes.
 func (b *replicaReconciler) writeCorruptionMark(ctx actor.Context, h *Hosted) {
 	m := store.Mark{Group: h.Group, Replica: h.Replica, File: h.corruption.File, Reason: fmt.Sprint(h.corruption.Err)}
-	w := &actors.WriteRequest{Batch: new(store.Batch), Sync: true, Requester: ctx.Self(), CompletionMessage: &corruptionMarkSyncedMsg{m}}
+	w := &actors.WriteRequest{
+		Batch:             new(store.Batch),
+		Sync:              true,
+		Requester:         ctx.Self(),
+		CompletionMessage: &corruptionMarkSyncedMsg{m},
+	}
 	store.PutCorruptMark(w.Batch, m)
 	ctx.Send(b.logWriter, w)
 }
@@ -101,8 +107,13 @@ func (b *replicaReconciler) handleCorruptionMarkSynced(m store.Mark) {
 // replica gets no actor, so messages to it become dead letters.
 func (b *replicaReconciler) addCorruptReplica(ctx actor.Context, m store.Mark) {
 	h := &Hosted{
-		Group: m.Group, Replica: m.Replica, Board: &actors.Board{Changes: b.replicaStatusCache.statusChanges}, tickCounter: &actors.TickCount{}, actorStopped: true,
-		PID: actor.NewPID(ctx.Self().Address, fmt.Sprintf("g%d-damaged", m.Group)), corruption: &store.CorruptionError{Group: m.Group, File: m.File, Err: errors.New(m.Reason)},
+		Group:        m.Group,
+		Replica:      m.Replica,
+		Board:        &actors.Board{Changes: b.replicaStatusCache.statusChanges},
+		tickCounter:  &actors.TickCount{},
+		actorStopped: true,
+		PID:          actor.NewPID(ctx.Self().Address, fmt.Sprintf("g%d-damaged", m.Group)),
+		corruption:   &store.CorruptionError{Group: m.Group, File: m.File, Err: errors.New(m.Reason)},
 	}
 	h.Board.Mark(m, b.cfg.Replica.Node)
 	b.registerReplica(h)
@@ -132,12 +143,22 @@ func (b *replicaReconciler) createReplacementReplica(ctx actor.Context, h *Hoste
 		// If h.corruption is set, recordCorruptReplica has already incremented this counter.
 		b.cfg.Counters.ReplicasDamaged.Add(1)
 	}
-	b.cfg.Replica.Logger.Warn(message, "group", h.Group, "what", b.raftGroupDisplayName(h.Group), "replica", h.Replica, "by", h.replacementReplicaID)
+	b.cfg.Replica.Logger.Warn(message, "group", h.Group, "what", b.raftGroupDisplayName(h.Group), "replica", h.Replica,
+		"by", h.replacementReplicaID)
 	b.unregisterReplica(h)
 	b.scheduleRoutingTablePublish(ctx)
 	b.lastDeletedReplica[h.Group] = max(b.lastDeletedReplica[h.Group], h.Replica)
 	b.groupsBeingCreated[h.Group] = true
-	w := &actors.WriteRequest{Batch: new(store.Batch), Sync: true, Requester: ctx.Self(), CompletionMessage: &replicaCreatedMsg{group: h.Group, replica: h.replacementReplicaID, joinedExistingGroup: true}}
+	w := &actors.WriteRequest{
+		Batch:     new(store.Batch),
+		Sync:      true,
+		Requester: ctx.Self(),
+		CompletionMessage: &replicaCreatedMsg{
+			group:               h.Group,
+			replica:             h.replacementReplicaID,
+			joinedExistingGroup: true,
+		},
+	}
 	store.PutReplacementReplica(w.Batch, h.Group, h.replacementReplicaID)
 	ctx.Send(b.logWriter, w)
 }

@@ -31,7 +31,9 @@ var errBitFlip = errors.New("a bit has flipped")
 
 // reportCorruption reports corruption that cannot be repaired in place.
 func (r *clusterFixture) reportCorruption(g raftcore.GroupID) {
-	r.core.system.Root.Send(r.core.routerPID, &corruptionDetectedMsg{&store.CorruptionError{Group: g, File: "000007.seg", Err: errBitFlip}})
+	r.core.system.Root.Send(r.core.routerPID, &corruptionDetectedMsg{
+		&store.CorruptionError{Group: g, File: "000007.seg", Err: errBitFlip},
+	})
 }
 
 // simulateDiskRollback sends the local replica a commit index beyond its log. The replica concludes
@@ -40,13 +42,21 @@ func (r *clusterFixture) simulateDiskRollback(g raftcore.GroupID) {
 	group, _ := r.core.Table().Meta.Group(g)
 	leader := group.Current[slices.IndexFunc(group.Current, func(m metadata.Member) bool { return m.Node == 2 })]
 	r.core.Frame(2, &raftv1.Frame{Header: &raftv1.Header{StartNumber: 1}, Heartbeats: []*raftv1.GroupHeartbeat{
-		{GroupId: uint64(g), FromReplica: uint64(leader.ID), ToReplica: uint64(r.publishedReplicaStatus(g).Replica), Term: 5, Commit: 1000}}})
+		{
+			GroupId:     uint64(g),
+			FromReplica: uint64(leader.ID),
+			ToReplica:   uint64(r.publishedReplicaStatus(g).Replica),
+			Term:        5,
+			Commit:      1000,
+		}}})
 }
 
 func (r *clusterFixture) replaceReplica(g raftcore.GroupID) {
 	r.t.Helper()
-	r.mustApplyMetadataCommand(&metav1.Command{Command: &metav1.Command_ReplaceReplica{ReplaceReplica: &metav1.ReplaceReplica{
-		GroupId: uint64(g), ReplicaId: uint64(r.publishedReplicaStatus(g).Replica), Damage: "000007.seg"}}})
+	r.mustApplyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_ReplaceReplica{ReplaceReplica: &metav1.ReplaceReplica{
+			GroupId: uint64(g), ReplicaId: uint64(r.publishedReplicaStatus(g).Replica), Damage: "000007.seg"}},
+	})
 }
 
 func TestCorruptionMarkSurvivesPowerLoss(t *testing.T) {
@@ -66,7 +76,8 @@ func TestCorruptionMarkSurvivesPowerLoss(t *testing.T) {
 		r.simulatePowerLoss(nil)
 		st := r.publishedReplicaStatus(g)
 		if reported && (st.Failure == "" || st.Damage != "log" || st.Replica != old) {
-			t.Fatalf("status after power loss at step %d = %+v, want replica %d still failed with a corrupt log", steps, st, old)
+			t.Fatalf("status after power loss at step %d = %+v, want replica %d still failed with a corrupt log",
+				steps, st, old)
 		}
 		if !reported {
 			unmarked++
@@ -101,8 +112,10 @@ func TestReplacedReplicaIsReportedDeleted(t *testing.T) {
 		target, _ := r.core.Table().Meta.Target(g)
 		r.completeMove(g, target)
 		order := metadata.Removal{Group: g, Replica: old}
-		if got := r.core.Table().Deleted; len(got) != 1 || got[0] != order || r.publishedReplicaStatus(g).Replica <= old {
-			t.Fatalf("restart %v: deleted replicas = %v and hosted replica = %+v, want only %v deleted and a newer replica hosted", restart, got, r.publishedReplicaStatus(g), order)
+		if got := r.core.Table().Deleted; len(got) != 1 || got[0] != order ||
+			r.publishedReplicaStatus(g).Replica <= old {
+			t.Fatalf("restart %v: deleted replicas = %v and hosted replica = %+v, want only %v deleted and a "+
+				"newer replica hosted", restart, got, r.publishedReplicaStatus(g), order)
 		}
 		r.confirmDeletion(order)
 		if got := r.core.Table().Deleted; len(got) != 0 {
@@ -115,8 +128,10 @@ func TestSharedDataCorruptionStopsNode(t *testing.T) {
 	r, g := newCorruptionFixture(t)
 	r.reportCorruption(0)
 	r.runUntilIdle()
-	if len(r.fatalErrors) != 1 || !errors.Is(r.fatalErrors[0], store.ErrDamaged) || r.publishedReplicaStatus(g).Failure != "" {
-		t.Errorf("after shared data corruption, fatal errors = %v and replica failure = %q, want one ErrDamaged and no replica failure", r.fatalErrors, r.publishedReplicaStatus(g).Failure)
+	if len(r.fatalErrors) != 1 || !errors.Is(r.fatalErrors[0], store.ErrDamaged) ||
+		r.publishedReplicaStatus(g).Failure != "" {
+		t.Errorf("after shared data corruption, fatal errors = %v and replica failure = %q, "+
+			"want one ErrDamaged and no replica failure", r.fatalErrors, r.publishedReplicaStatus(g).Failure)
 	}
 }
 
@@ -136,6 +151,7 @@ func TestReplacingCorruptReplicaKeepsItsData(t *testing.T) {
 	testkit.Must(t, err)
 	defer v.Close()
 	if _, err := store.LoadAppliedState(v, g, 1); err != nil || r.publishedReplicaStatus(g).Replica <= old {
-		t.Errorf("after the replacement, LoadAppliedState(old replica) = %v and status = %+v, want nil and a replica ID above %d", err, r.publishedReplicaStatus(g), old)
+		t.Errorf("after the replacement, LoadAppliedState(old replica) = %v and status = %+v, "+
+			"want nil and a replica ID above %d", err, r.publishedReplicaStatus(g), old)
 	}
 }

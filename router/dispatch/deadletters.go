@@ -23,7 +23,10 @@ func installDeadLetterHandler(system *actor.ActorSystem) {
 		if !ok {
 			failUndeliveredRequests(letter.Message)
 		} else if watcher, ok := system.ProcessRegistry.Get(watch.Watcher); ok {
-			watcher.SendSystemMessage(watch.Watcher, &actor.Terminated{Who: letter.PID, Why: actor.TerminatedReason_NotFound})
+			watcher.SendSystemMessage(watch.Watcher, &actor.Terminated{
+				Who: letter.PID,
+				Why: actor.TerminatedReason_NotFound,
+			})
 		}
 	})
 }

@@ -102,7 +102,8 @@ type leaderAnnouncer struct {
 // they were lost. It is called on every tick, but sends only reportsPerElectionTimeout times per
 // election timeout.
 func (l *leaderAnnouncer) announceLeaderships() {
-	if l.liveness.currentTick%max(1, l.electionTimeoutTicks()/reportsPerElectionTimeout) != 0 || len(l.meta.Nodes()) < 2 {
+	if l.liveness.currentTick%max(1, l.electionTimeoutTicks()/reportsPerElectionTimeout) != 0 ||
+		len(l.meta.Nodes()) < 2 {
 		return
 	}
 	l.reannounceIfPeerRecovered()
@@ -172,7 +173,8 @@ func (l *leaderAnnouncer) appendRepeatedAnnouncements(announcements []*raftv1.Co
 	for range min(repeatedAnnouncementsMax, len(l.groupIDs)) {
 		l.reannounceCursor = (l.reannounceCursor + 1) % len(l.groupIDs)
 		if g := l.groupIDs[l.reannounceCursor]; leaderTermOrZero(l.replicasByGroup[g]) != 0 {
-			announcements = append(announcements, newLeaderAnnouncementMessage(l.replicasByGroup[g], leaderTermOrZero(l.replicasByGroup[g])))
+			announcements = append(announcements,
+				newLeaderAnnouncementMessage(l.replicasByGroup[g], leaderTermOrZero(l.replicasByGroup[g])))
 		}
 	}
 	return announcements

@@ -15,7 +15,8 @@ func (r *coreFixture) countLeaderAnnouncements(ticks int) map[uint64]int {
 	r.tick(ticks)
 	told := map[uint64]int{}
 	for _, c := range r.sentControlMessages {
-		if c.GetKind() == raftv1.Control_KIND_LEADS && c.GetTerm() == r.publishedReplicaStatus(raftcore.GroupID(c.GetGroupId())).Term {
+		if c.GetKind() == raftv1.Control_KIND_LEADS &&
+			c.GetTerm() == r.publishedReplicaStatus(raftcore.GroupID(c.GetGroupId())).Term {
 			told[c.GetGroupId()]++
 		}
 	}
@@ -31,13 +32,16 @@ func TestLeadershipAnnouncedAndRepeated(t *testing.T) {
 	r.core.Frame(2, newFrame(2, 1).Frame)
 	const turn = electionTimeoutTicksDefault / reportsPerElectionTimeout
 	if told := r.countLeaderAnnouncements(turn); len(told) != groups || told[1] != 0 {
-		t.Errorf("announced leadership of %d groups to a new node, want %d, excluding the metadata group", len(told), groups)
+		t.Errorf("announced leadership of %d groups to a new node, want %d, excluding the metadata group",
+			len(told), groups)
 	}
 	// The second round only repeats earlier announcements, up to repeatedAnnouncementsMax of them.
 	// It may have one fewer, because the metadata Raft group takes a place in the rotation but is
 	// never announced.
-	if told := r.countLeaderAnnouncements(turn); len(told) > repeatedAnnouncementsMax || len(told) < repeatedAnnouncementsMax-1 {
-		t.Errorf("announced leadership of %d groups in the second round, want %d or one fewer", len(told), repeatedAnnouncementsMax)
+	if told := r.countLeaderAnnouncements(turn); len(told) > repeatedAnnouncementsMax ||
+		len(told) < repeatedAnnouncementsMax-1 {
+		t.Errorf("announced leadership of %d groups in the second round, want %d or one fewer",
+			len(told), repeatedAnnouncementsMax)
 	}
 	if told := r.countLeaderAnnouncements(4 * turn); groups != 3*repeatedAnnouncementsMax || len(told) != groups {
 		t.Errorf("announced %d groups again in 4 rounds, want all", len(told))
@@ -52,7 +56,9 @@ func TestAnnouncedLeaderExpiresWhenNodeDies(t *testing.T) {
 	r := newCoreFixture(t)
 	r.addSecondNode(t)
 	says := func(group, term uint64) {
-		r.core.Frame(2, &raftv1.Frame{Controls: []*raftv1.Control{{Kind: raftv1.Control_KIND_LEADS, GroupId: group, Term: term}}})
+		r.core.Frame(2, &raftv1.Frame{
+			Controls: []*raftv1.Control{{Kind: raftv1.Control_KIND_LEADS, GroupId: group, Term: term}},
+		})
 		r.tick(1)
 	}
 	says(70, 5)
@@ -72,7 +78,8 @@ func TestAnnouncedLeaderExpiresWhenNodeDies(t *testing.T) {
 	}
 	st := r.publishedReplicaStatus(raftcore.MetadataGroup)
 	if r.core.Leader(raftcore.MetadataGroup) != (Leader{1, st.Term}) {
-		t.Errorf("Leader(metadata group) = %+v, want node 1, term %d from the local replica", r.core.Leader(raftcore.MetadataGroup), st.Term)
+		t.Errorf("Leader(metadata group) = %+v, want node 1, term %d from the local replica",
+			r.core.Leader(raftcore.MetadataGroup), st.Term)
 	}
 }
 

@@ -126,7 +126,17 @@ type livenessTracker struct {
 }
 
 func newLivenessTracker(r *routerState, p *replicaThrottler) livenessTracker {
-	return livenessTracker{routerState: r, replicaThrottler: p, lastSeenTick: map[raftcore.NodeID]int{}, peerRestartCounts: map[raftcore.NodeID]uint64{}, lastShutdownNoticeTick: map[raftcore.NodeID]int{}, recoveredAtTick: map[raftcore.NodeID]int{}, peerTooOldForMetadataQuery: map[raftcore.NodeID]bool{}, compactionRoomByNode: map[raftcore.NodeID]uint64{}, peerClocks: map[raftcore.NodeID]peerClockReading{}}
+	return livenessTracker{
+		routerState:                r,
+		replicaThrottler:           p,
+		lastSeenTick:               map[raftcore.NodeID]int{},
+		peerRestartCounts:          map[raftcore.NodeID]uint64{},
+		lastShutdownNoticeTick:     map[raftcore.NodeID]int{},
+		recoveredAtTick:            map[raftcore.NodeID]int{},
+		peerTooOldForMetadataQuery: map[raftcore.NodeID]bool{},
+		compactionRoomByNode:       map[raftcore.NodeID]uint64{},
+		peerClocks:                 map[raftcore.NodeID]peerClockReading{},
+	}
 }
 
 // recordPeerActivity records that a frame (a batch of messages) arrived from node n. It returns
@@ -176,7 +186,11 @@ func (h *livenessTracker) recentlyRecoveredNodes(ticks int) []raftcore.NodeID {
 
 func (r *Router) tick(ctx actor.Context, m *actors.ClockTick) {
 	r.liveness.currentTick++
-	live := &Liveness{publishedAtTick: r.liveness.currentTick, ticksSinceLastMessage: make(map[raftcore.NodeID]int, len(r.meta.Nodes())), deadAfterTicks: r.electionTimeoutTicks() * halfElectionTimeoutsUntilDead / 2}
+	live := &Liveness{
+		publishedAtTick:       r.liveness.currentTick,
+		ticksSinceLastMessage: make(map[raftcore.NodeID]int, len(r.meta.Nodes())),
+		deadAfterTicks:        r.electionTimeoutTicks() * halfElectionTimeoutsUntilDead / 2,
+	}
 	for _, n := range r.meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
 		if id == r.cfg.Replica.Node {
@@ -194,7 +208,8 @@ func (r *Router) tick(ctx actor.Context, m *actors.ClockTick) {
 		r.liveness.sendHeartbeat(id)
 	}
 	live.stoppingNodes, live.clockOffsets = r.liveness.stoppingNodes(), r.liveness.currentClockOffsets()
-	live.unresponsiveNodes, live.recentlyRecoveredNodes = r.liveness.unresponsiveNodes(), r.liveness.recentlyRecoveredNodes(r.electionTimeoutTicks())
+	live.unresponsiveNodes, live.recentlyRecoveredNodes =
+		r.liveness.unresponsiveNodes(), r.liveness.recentlyRecoveredNodes(r.electionTimeoutTicks())
 	live.compactionRoomByNode = maps.Clone(r.liveness.compactionRoomByNode)
 	r.cfg.Tables.liveness.Store(live)
 	ctx.Send(r.clockActor, m)

@@ -26,7 +26,9 @@ func (r *coreFixture) addSecondNode(t *testing.T) {
 	// Wait for the Controller to record the voters of the metadata Raft group. No node can join
 	// before that.
 	r.tick(4 * electionTimeoutTicksDefault)
-	res := r.proposeCommand(&metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: &metav1.Node{StoreId: "t"}}}})
+	res := r.proposeCommand(&metav1.Command{
+		Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: &metav1.Node{StoreId: "t"}}},
+	})
 	if n, ok := res.Outcome.Value.(*metav1.Node); !ok || n.GetNodeId() != 2 {
 		t.Fatalf("JoinNode proposal = %+v, want node ID 2", res)
 	}
@@ -49,7 +51,8 @@ func TestLivenessDetectsSilentNode(t *testing.T) {
 	}
 	r.tick(electionTimeoutTicksDefault - 1)
 	if silent, known := live().Silence(2); live().Alive(2) || !known || silent >= 2*electionTimeoutTicksDefault {
-		t.Fatalf("after missed heartbeats, Silence(2) = %d, %v and Alive(2) = %v, want under %d ticks, true and false", silent, known, live().Alive(2), 2*electionTimeoutTicksDefault)
+		t.Fatalf("after missed heartbeats, Silence(2) = %d, %v and Alive(2) = %v, want under %d ticks, true and false",
+			silent, known, live().Alive(2), 2*electionTimeoutTicksDefault)
 	}
 	r.core.Frame(2, &raftv1.Frame{})
 	r.tick(1)
@@ -80,11 +83,15 @@ func TestLivenessTracksStoppingNode(t *testing.T) {
 	live := r.core.Liveness
 	r.core.Frame(2, &raftv1.Frame{Header: &raftv1.Header{StartNumber: 1}})
 	r.tick(1)
-	stopping := &raftv1.Frame{Header: &raftv1.Header{StartNumber: 1}, Controls: []*raftv1.Control{{Kind: raftv1.Control_KIND_STOPPING}}}
+	stopping := &raftv1.Frame{
+		Header:   &raftv1.Header{StartNumber: 1},
+		Controls: []*raftv1.Control{{Kind: raftv1.Control_KIND_STOPPING}},
+	}
 	r.core.Frame(2, stopping)
 	r.runUntilIdle()
 	if !live().Leaving(2) || live().Leaving(1) || !live().Alive(2) {
-		t.Fatalf("Liveness() right after KIND_STOPPING from node 2 = %+v, want only node 2 leaving, and still alive", live())
+		t.Fatalf("Liveness() right after KIND_STOPPING from node 2 = %+v, want only node 2 leaving, and still alive",
+			live())
 	}
 	r.tick(electionTimeoutTicksDefault - 1)
 	if !live().Leaving(2) {
@@ -115,7 +122,8 @@ func TestLivenessTracksStoppingNode(t *testing.T) {
 		}
 	}
 	if said != 4 || !live().Leaving(1) {
-		t.Fatalf("sent %d leaving notices to one peer, want 4 (one immediately, one per tick); marked as leaving locally: %v", said, live().Leaving(1))
+		t.Fatalf("sent %d leaving notices to one peer, want 4 (one immediately, one per tick); "+
+			"marked as leaving locally: %v", said, live().Leaving(1))
 	}
 }
 
@@ -128,7 +136,8 @@ func TestLivenessTracksPeerOutageAndRecovery(t *testing.T) {
 		t.Helper()
 		r.runUntilIdle()
 		if live().isUnresponsive(2) != silent || live().recentlyRecovered(2) != returned {
-			t.Fatalf("%s: isUnresponsive(2), recentlyRecovered(2) = %v, %v, want %v, %v", what, live().isUnresponsive(2), live().recentlyRecovered(2), silent, returned)
+			t.Fatalf("%s: isUnresponsive(2), recentlyRecovered(2) = %v, %v, want %v, %v",
+				what, live().isUnresponsive(2), live().recentlyRecovered(2), silent, returned)
 		}
 	}
 	for range 2 * electionTimeoutTicksDefault {
@@ -170,8 +179,11 @@ func TestStatusReportsCoverAllLeaderReplicas(t *testing.T) {
 		led[g.GetGroupId()] = g
 	}
 	g := led[7]
-	if rep.GetLedCount() != 2 || g.GetTerm() < 2 || g.GetLeaderId() != 1 || len(g.GetConfState().GetVoters()) != 1 || len(g.GetLagging()) != 0 {
-		t.Fatalf("buildNodeReport() = %v, want 2 led groups, and group 7 with term >= 2, leader 1, one voter and no lag", rep)
+	if rep.GetLedCount() != 2 || g.GetTerm() < 2 || g.GetLeaderId() != 1 || len(g.GetConfState().GetVoters()) != 1 ||
+		len(g.GetLagging()) != 0 {
+		t.Fatalf(
+			"buildNodeReport() = %v, want 2 led groups, and group 7 with term >= 2, leader 1, one voter and no lag",
+			rep)
 	}
 	if len(r.sentReports) != 0 {
 		t.Fatalf("metadata leader sent node reports to peers: %v, want none", r.sentReports)
@@ -187,7 +199,8 @@ func TestStatusReportsCoverAllLeaderReplicas(t *testing.T) {
 	for range 2 {
 		rep := core.statusReporter.buildNodeReport()
 		if len(rep.GetLed()) != leaderReplicasPerReportMax || rep.GetLedCount() != uint32(len(many)+1) {
-			t.Fatalf("buildNodeReport() lists %d of %d led groups, want %d of %d", len(rep.GetLed()), rep.GetLedCount(), leaderReplicasPerReportMax, len(many)+1)
+			t.Fatalf("buildNodeReport() lists %d of %d led groups, want %d of %d",
+				len(rep.GetLed()), rep.GetLedCount(), leaderReplicasPerReportMax, len(many)+1)
 		}
 		for _, g := range rep.GetLed() {
 			seen[g.GetGroupId()] = true
@@ -246,12 +259,17 @@ func TestLeaderTransferFromUnknownNodeIgnored(t *testing.T) {
 	}
 	r.runUntilIdle()
 	if len(got) != 1 || got[0].ToReplica != 2 || got[0].Term != 4 {
-		t.Fatalf("replica received transfer requests %+v, want only the one from member node 2 (replica 2, term 4)", got)
+		t.Fatalf("replica received transfer requests %+v, want only the one from member node 2 (replica 2, term 4)",
+			got)
 	}
 }
 
 func TestLivenessReportsWhetherNodeIsStable(t *testing.T) {
-	l := &Liveness{stoppingNodes: []raftcore.NodeID{2}, unresponsiveNodes: []raftcore.NodeID{3}, recentlyRecoveredNodes: []raftcore.NodeID{4}}
+	l := &Liveness{
+		stoppingNodes:          []raftcore.NodeID{2},
+		unresponsiveNodes:      []raftcore.NodeID{3},
+		recentlyRecoveredNodes: []raftcore.NodeID{4},
+	}
 	for n := raftcore.NodeID(1); n <= 4; n++ {
 		if got := l.IsStable(n); got != (n == 1) {
 			t.Errorf("IsStable(%d) = %t, want %t", n, got, n == 1)

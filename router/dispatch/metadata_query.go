@@ -40,10 +40,14 @@ type metadataFreshnessChecker struct {
 	liveness *livenessTracker
 
 	requestsAwaitingNextQuery, requestsAwaitingCurrentQuery []topicSettingsCheckRequest
-	queryInFlight                                           bool           // a query to the metadata leader has not completed yet
-	currentQueryID                                          uint64         // ID of the current or latest query; unique across restarts
-	queryStartedAtMillis                                    int64          // when the latest query began, by the monotonic clock
-	leaderAppliedIndex                                      raftcore.Index // index that this node must apply; 0 until the response arrives
+	// A query to the metadata leader has not completed yet.
+	queryInFlight bool
+	// ID of the current or latest query; unique across restarts.
+	currentQueryID uint64
+	// When the latest query began, by the monotonic clock.
+	queryStartedAtMillis int64
+	// index that this node must apply; 0 until the response arrives
+	leaderAppliedIndex raftcore.Index
 }
 
 // queryIDCounterBits is the number of low bits of a metadata query's ID that hold a counter. The
@@ -52,7 +56,11 @@ type metadataFreshnessChecker struct {
 const queryIDCounterBits = 32
 
 func newMetadataFreshnessChecker(r *routerState, h *livenessTracker) metadataFreshnessChecker {
-	return metadataFreshnessChecker{routerState: r, liveness: h, currentQueryID: r.cfg.Replica.Start << queryIDCounterBits}
+	return metadataFreshnessChecker{
+		routerState:    r,
+		liveness:       h,
+		currentQueryID: r.cfg.Replica.Start << queryIDCounterBits,
+	}
 }
 
 // startQueryIfNeeded starts a new query to the metadata leader if a replica is waiting or a
@@ -76,7 +84,10 @@ func (q *metadataFreshnessChecker) startQueryIfNeeded() bool {
 // local metadata is current. The leader's confirmation is valid for Config.InformedMax. A refresh
 // starts well before that time is up, to allow for a slow query.
 func (q *metadataFreshnessChecker) isMetadataRefreshDue() bool {
-	return q.cfg.InformedMax > 0 && (q.cfg.Tables.metadataConfirmedAtMillis.Load() == nil || q.cfg.monotonicClock.SteadyMillis()-q.queryStartedAtMillis >= q.cfg.InformedMax.Milliseconds()/refreshesPerValidityPeriod)
+	return q.cfg.InformedMax > 0 &&
+		(q.cfg.Tables.metadataConfirmedAtMillis.Load() == nil ||
+			q.cfg.monotonicClock.SteadyMillis()-q.queryStartedAtMillis >=
+				q.cfg.InformedMax.Milliseconds()/refreshesPerValidityPeriod)
 }
 
 // refreshesPerValidityPeriod is how many times the node confirms its metadata with the metadata
@@ -98,7 +109,8 @@ func (q *metadataFreshnessChecker) tick(ctx actor.Context) {
 		return
 	}
 	switch {
-	case q.leaderAppliedIndex > 0 && st.Applied >= q.leaderAppliedIndex, q.liveness.peerTooOldForMetadataQuery[st.Leader]:
+	case q.leaderAppliedIndex > 0 && st.Applied >= q.leaderAppliedIndex,
+		q.liveness.peerTooOldForMetadataQuery[st.Leader]:
 		// The local metadata has caught up, or the leader's build is too old to be queried. The
 		// Router receives the new metadata before this message, because the metadata replica sends
 		// MetadataApplied before it publishes st.Applied.
@@ -107,7 +119,10 @@ func (q *metadataFreshnessChecker) tick(ctx actor.Context) {
 	case st.Leader == q.cfg.Replica.Node:
 		q.serveAppliedIndexQuery(ctx, st.Leader, q.currentQueryID)
 	default:
-		q.cfg.Sender.SendControl(st.Leader, &raftv1.Control{Kind: raftv1.Control_KIND_ASK_METADATA, Question: q.currentQueryID})
+		q.cfg.Sender.SendControl(st.Leader, &raftv1.Control{
+			Kind:     raftv1.Control_KIND_ASK_METADATA,
+			Question: q.currentQueryID,
+		})
 	}
 }
 
@@ -115,7 +130,9 @@ func (q *metadataFreshnessChecker) tick(ctx actor.Context) {
 // with its applied index, but only if it is the leader.
 func (q *metadataFreshnessChecker) serveAppliedIndexQuery(ctx actor.Context, n raftcore.NodeID, queryID uint64) {
 	if h := q.replicasByGroup[raftcore.MetadataGroup]; h != nil {
-		ctx.Send(h.PID, &actors.ReadAppliedIndex{Reply: metadataQueryReply{q.routerState, ctx.ActorSystem().Root, ctx.Self(), n, queryID}})
+		ctx.Send(h.PID, &actors.ReadAppliedIndex{
+			Reply: metadataQueryReply{q.routerState, ctx.ActorSystem().Root, ctx.Self(), n, queryID},
+		})
 	}
 }
 

@@ -26,9 +26,17 @@ type metadataQueryFixture struct {
 }
 
 func newMetadataQueryFixture(t *testing.T) *metadataQueryFixture {
-	r := &metadataQueryFixture{peerFailureFixture: newPeerFailureFixture(t), metadataReplicaFixture: &coreFixture{t: t, kv: &commitCountingKV{KV: store.NewMem()}}, lastMetadataLogIndex: 1}
+	r := &metadataQueryFixture{
+		peerFailureFixture:     newPeerFailureFixture(t),
+		metadataReplicaFixture: &coreFixture{t: t, kv: &commitCountingKV{KV: store.NewMem()}},
+		lastMetadataLogIndex:   1,
+	}
 	b := new(store.Batch)
-	store.PutBirth(b, store.Birth{Group: raftcore.MetadataGroup, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2}})
+	store.PutBirth(b, store.Birth{
+		Group:   raftcore.MetadataGroup,
+		Replica: 1,
+		Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2},
+	})
 	must(t, r.metadataReplicaFixture.kv.Commit(b, true))
 	r.metadataReplicaFixture.spawnCore()
 	r.metadataReplicaFixture.runUntilIdle()
@@ -57,13 +65,25 @@ func newMetadataQueryFixture(t *testing.T) *metadataQueryFixture {
 
 // commitNextEntry delivers one more committed entry from node 2, the metadata leader.
 func (r *metadataQueryFixture) commitNextEntry() {
-	r.metadataReplicaFixture.core.Frame(2, &raftv1.Frame{Envelopes: []*raftv1.Envelope{{GroupId: uint64(raftcore.MetadataGroup), FromReplica: 2, ToReplica: 1,
-		Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: r.lastMetadataLogIndex, LogTerm: min(5, 4*r.lastMetadataLogIndex-3), Commit: r.lastMetadataLogIndex + 1, Entries: []*raftv1.LogEntry{{Term: 5, Index: r.lastMetadataLogIndex + 1}}}}})
+	r.metadataReplicaFixture.core.Frame(2, &raftv1.Frame{
+		Envelopes: []*raftv1.Envelope{{
+			GroupId:     uint64(raftcore.MetadataGroup),
+			FromReplica: 2,
+			ToReplica:   1,
+			Type:        raftv1.MessageType_MESSAGE_TYPE_APPEND,
+			Term:        5,
+			Index:       r.lastMetadataLogIndex,
+			LogTerm:     min(5, 4*r.lastMetadataLogIndex-3),
+			Commit:      r.lastMetadataLogIndex + 1,
+			Entries:     []*raftv1.LogEntry{{Term: 5, Index: r.lastMetadataLogIndex + 1}},
+		}},
+	})
 	r.lastMetadataLogIndex++
 	r.metadataReplicaFixture.runUntilIdle()
 	st := r.metadataReplicaFixture.publishedReplicaStatus(raftcore.MetadataGroup)
 	if st.Leader != 2 || uint64(st.Applied) != r.lastMetadataLogIndex {
-		r.t.Fatalf("metadata replica status after an append = %+v, want leader 2 and entry %d applied", st, r.lastMetadataLogIndex)
+		r.t.Fatalf("metadata replica status after an append = %+v, want leader 2 and entry %d applied",
+			st, r.lastMetadataLogIndex)
 	}
 }
 
@@ -85,14 +105,19 @@ func (r *metadataQueryFixture) firstQueryID() uint64 {
 }
 
 func (r *metadataQueryFixture) sendLeaderResponse(queryID, commitIndex uint64) {
-	r.sendToRouter(newFrame(2, 1, &raftv1.Control{Kind: raftv1.Control_KIND_METADATA, Question: r.firstQueryID() + queryID, Commit: commitIndex}))
+	r.sendToRouter(newFrame(2, 1, &raftv1.Control{
+		Kind:     raftv1.Control_KIND_METADATA,
+		Question: r.firstQueryID() + queryID,
+		Commit:   commitIndex,
+	}))
 }
 
 func (r *metadataQueryFixture) wantQueriesAfterTick(step string, wantQueries, wantConfirmed []uint64) {
 	r.t.Helper()
 	got := r.tickAndCollectQueries()
 	if !slices.Equal(got, wantQueries) || !slices.Equal(r.confirmedRequestIDs, wantConfirmed) {
-		r.t.Errorf("%s: queried %v, want %v; confirmed %v, want %v", step, got, wantQueries, r.confirmedRequestIDs, wantConfirmed)
+		r.t.Errorf("%s: queried %v, want %v; confirmed %v, want %v",
+			step, got, wantQueries, r.confirmedRequestIDs, wantConfirmed)
 	}
 }
 
@@ -125,7 +150,8 @@ func TestMetadataConfirmationExpires(t *testing.T) {
 		t.Helper()
 		r.wantQueriesAfterTick(what, asked, nil)
 		if node.CaughtUp() != caughtUp || node.Informed() != informed {
-			t.Errorf("%s: CaughtUp(), Informed() = %v, %v, want %v, %v", what, node.CaughtUp(), node.Informed(), caughtUp, informed)
+			t.Errorf("%s: CaughtUp(), Informed() = %v, %v, want %v, %v",
+				what, node.CaughtUp(), node.Informed(), caughtUp, informed)
 		}
 	}
 	want("it has just started", []uint64{1}, false, false)
@@ -166,8 +192,10 @@ func TestOnlyLeaderRespondsToMetadataQuery(t *testing.T) {
 	r.core.Frame(9, ask)
 	r.runUntilIdle()
 	last := r.sentControlMessages[len(r.sentControlMessages)-1]
-	if last.GetKind() != raftv1.Control_KIND_METADATA || last.GetQuestion() != 3 || last.GetCommit() != uint64(r.publishedReplicaStatus(raftcore.MetadataGroup).Applied) {
-		t.Errorf("leader's response to metadata query 3 = %v, want KIND_METADATA for query 3 with its applied index", last)
+	if last.GetKind() != raftv1.Control_KIND_METADATA || last.GetQuestion() != 3 ||
+		last.GetCommit() != uint64(r.publishedReplicaStatus(raftcore.MetadataGroup).Applied) {
+		t.Errorf("leader's response to metadata query 3 = %v, want KIND_METADATA for query 3 with its applied index",
+			last)
 	}
 	follower := newMetadataQueryFixture(t).metadataReplicaFixture
 	follower.sentControlMessages = nil

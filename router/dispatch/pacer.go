@@ -99,7 +99,8 @@ func (p *replicaThrottler) startNextReplicas(ctx actor.Context) {
 		case h.actorStopped || p.hasFinishedStarting(h.Hosted):
 		// A leader that stays busy instead of quiescing stops counting toward the limit on starting
 		// replicas after a while.
-		case h.knowsLeaderOrHasFailed() && now-h.campaignChangedAtTick >= electionTimeoutsToQuiesce*p.electionTimeoutTicks():
+		case h.knowsLeaderOrHasFailed() &&
+			now-h.campaignChangedAtTick >= electionTimeoutsToQuiesce*p.electionTimeoutTicks():
 		case now-h.campaignChangedAtTick < electionTimeoutsToFindLeader*p.electionTimeoutTicks():
 			s.campaigning = append(s.campaigning, h)
 		default:
@@ -118,7 +119,9 @@ func (p *replicaThrottler) startNextReplicas(ctx actor.Context) {
 			case h.actorStopped:
 			case h.knowsLeaderOrHasFailed():
 				p.startTickingReplica(ctx, h.Hosted)
-			case len(s.campaigning) < slots && (first && h.campaignChangedAtTick == 0 && h.isFirstVoter() || !first && now-h.campaignChangedAtTick >= electionTimeoutsBeforeCampaign*p.electionTimeoutTicks()):
+			case len(s.campaigning) < slots &&
+				(first && h.campaignChangedAtTick == 0 && h.isFirstVoter() ||
+					!first && now-h.campaignChangedAtTick >= electionTimeoutsBeforeCampaign*p.electionTimeoutTicks()):
 				p.startTickingReplica(ctx, h.Hosted)
 				if first {
 					ctx.Send(h.PID, &actors.StartCampaign{})
@@ -172,7 +175,9 @@ type pendingLivenessNotice struct {
 // Replicas whose leader is on n or is unknown are notified immediately. Their campaigns are spread
 // over several ticks, because too many concurrent elections would time out. The other replicas are
 // notified in batches, one batch per tick.
-func (p *replicaThrottler) notifyAllReplicas(ctx actor.Context, n raftcore.NodeID, newMessage func(campaignAfterTicks int) any) {
+func (p *replicaThrottler) notifyAllReplicas(
+	ctx actor.Context, n raftcore.NodeID, newMessage func(campaignAfterTicks int) any,
+) {
 	var later []raftcore.GroupID
 	first := 0
 	for _, g := range p.groupIDs {

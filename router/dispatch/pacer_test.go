@@ -74,7 +74,9 @@ func TestStartupLimitsActiveReplicas(t *testing.T) {
 		r.core.Tick()
 	}
 	if led != len(groups) || most > startupCampaignsMax || most == 0 {
-		t.Errorf("startup elected %d of %d leaders with a peak of %d not quiesced, want all elected and a peak of 1 to %d", led, len(groups), most, startupCampaignsMax)
+		t.Errorf(
+			"startup elected %d of %d leaders with a peak of %d not quiesced, "+
+				"want all elected and a peak of 1 to %d", led, len(groups), most, startupCampaignsMax)
 	}
 }
 
@@ -83,7 +85,11 @@ func TestStartupLetsEveryReplicaCampaign(t *testing.T) {
 	b := new(store.Batch)
 	// These Raft groups can never elect a leader, because nodes 2 and 3 do not exist.
 	for g := range raftcore.GroupID(startupCampaignsMax + 100) {
-		store.PutBirth(b, store.Birth{Group: g + 2, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}})
+		store.PutBirth(b, store.Birth{
+			Group:   g + 2,
+			Replica: 1,
+			Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3},
+		})
 	}
 	must(t, r.kv.Commit(b, true))
 	r.spawnCore()
@@ -117,10 +123,18 @@ func TestQuorumlessGroupsDoNotBlockStartup(t *testing.T) {
 	r := newCoreFixture(t)
 	b := new(store.Batch)
 	for g := range raftcore.GroupID(startupCampaignsMax + 1) {
-		store.PutBirth(b, store.Birth{Group: g + 2, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 4, 3: 5}})
+		store.PutBirth(b, store.Birth{
+			Group:   g + 2,
+			Replica: 1,
+			Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 4, 3: 5},
+		})
 	}
 	const second = startupCampaignsMax + 100
-	store.PutBirth(b, store.Birth{Group: second, Replica: 2, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 4, 2: 1, 3: 2}})
+	store.PutBirth(b, store.Birth{
+		Group:   second,
+		Replica: 2,
+		Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 4, 2: 1, 3: 2},
+	})
 	must(t, r.kv.Commit(b, true))
 	r.spawnCore()
 	r.runUntilIdle()
@@ -131,7 +145,8 @@ func TestQuorumlessGroupsDoNotBlockStartup(t *testing.T) {
 			return
 		}
 	}
-	t.Error("replica of a group with a quorum stayed a follower, want it to campaign despite the groups without a quorum")
+	t.Error(
+		"replica of a group with a quorum stayed a follower, want it to campaign despite the groups without a quorum")
 }
 
 func TestNodeFailureNoticesLimitedPerTick(t *testing.T) {
@@ -140,7 +155,11 @@ func TestNodeFailureNoticesLimitedPerTick(t *testing.T) {
 	led, _ := w.core.Table().Hosted(raftcore.MetadataGroup) // led by node 1
 	const many = 2*replicaWakesPerTickMax + 50
 	for g := range raftcore.GroupID(many) {
-		w.routerActor.registerReplica(&Hosted{Group: 100 + g, PID: actor.NewPID(replica.Address, replica.Id), Board: led.Board})
+		w.routerActor.registerReplica(&Hosted{
+			Group: 100 + g,
+			PID:   actor.NewPID(replica.Address, replica.Id),
+			Board: led.Board,
+		})
 	}
 	w.sendToRouter(newFrame(2, 1))
 	// Node 2 restarts. One batch of replicaWakesPerTickMax replicas is notified immediately. So is
@@ -204,7 +223,11 @@ func TestOverloadedNodeWakesReplicasSlowly(t *testing.T) {
 	replica := w.routerActor.replicasByGroup[7].PID
 	led, _ := w.core.Table().Hosted(raftcore.MetadataGroup) // led by node 1
 	for g := range raftcore.GroupID(5 * replicaWakesPerTickMax) {
-		w.routerActor.registerReplica(&Hosted{Group: 100 + g, PID: actor.NewPID(replica.Address, replica.Id), Board: led.Board})
+		w.routerActor.registerReplica(&Hosted{
+			Group: 100 + g,
+			PID:   actor.NewPID(replica.Address, replica.Id),
+			Board: led.Board,
+		})
 	}
 	w.sendToRouter(newFrame(2, 1))
 	w.sendToRouter(newFrame(2, 2))

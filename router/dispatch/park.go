@@ -73,7 +73,11 @@ func (b *replicaReconciler) unregisterAndFlushReplica(ctx actor.Context, h *Host
 	b.unregisterReplica(h)
 	b.deletedTopicReplicas[h.Group] = deletedTopicReplica{replica: h.Replica}
 	b.scheduleRoutingTablePublish(ctx)
-	ctx.Send(b.logWriter, &actors.WriteRequest{Batch: new(store.Batch), Requester: ctx.Self(), CompletionMessage: &stoppedReplicaFlushedMsg{h.Group, h.Replica}})
+	ctx.Send(b.logWriter, &actors.WriteRequest{
+		Batch:             new(store.Batch),
+		Requester:         ctx.Self(),
+		CompletionMessage: &stoppedReplicaFlushedMsg{h.Group, h.Replica},
+	})
 }
 
 // handleStoppedReplicaFlushed records that a stopped replica's writes are stored, so that it can be

@@ -31,7 +31,10 @@ func newUndeleteFixture(t *testing.T) *undeleteFixture {
 // appendRecord stores a record and checks that it gets the next offset.
 func (r *undeleteFixture) appendRecord() {
 	r.t.Helper()
-	payload, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: []byte("v"), TimestampMillis: 1}})
+	payload, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{
+		Value:           []byte("v"),
+		TimestampMillis: 1,
+	}})
 	must(r.t, err)
 	if res := r.propose(r.group, payload); res == nil || res.Err != nil || res.Outcome.Offset != r.nextOffset {
 		r.t.Fatalf("append proposal = %+v, want success at offset %d", res, r.nextOffset)
@@ -41,12 +44,16 @@ func (r *undeleteFixture) appendRecord() {
 
 func (r *undeleteFixture) deleteTopic() {
 	r.t.Helper()
-	r.mustApplyMetadataCommand(&metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: 1, Waits: true, TimeMs: 1}}})
+	r.mustApplyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: 1, Waits: true, TimeMs: 1}},
+	})
 }
 
 func (r *undeleteFixture) undeleteTopic() {
 	r.t.Helper()
-	r.mustApplyMetadataCommand(&metav1.Command{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: &metav1.UndeleteTopic{TopicId: 1}}})
+	r.mustApplyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_UndeleteTopic{UndeleteTopic: &metav1.UndeleteTopic{TopicId: 1}},
+	})
 	r.tick(2 * electionTimeoutTicksDefault)
 }
 
@@ -56,7 +63,8 @@ func (r *undeleteFixture) wantStoppedWithData() {
 	r.t.Helper()
 	_, runs := r.core.Table().Hosted(r.group)
 	if id, data := r.readStoredReplica(r.group); runs || id.IsTombstone || !data || len(r.core.Table().Deleted) > 0 {
-		r.t.Fatalf("replica of a soft-deleted topic: running %v, stored %+v, has data %v, reported deleted %v, want it stopped with its data and not deleted", runs, id, data, r.core.Table().Deleted)
+		r.t.Fatalf("replica of a soft-deleted topic: running %v, stored %+v, has data %v, reported deleted %v, "+
+			"want it stopped with its data and not deleted", runs, id, data, r.core.Table().Deleted)
 	}
 }
 
@@ -83,9 +91,12 @@ func TestStoppedReplicaResumesOnUndelete(t *testing.T) {
 func TestPurgingDeletedTopicRemovesReplica(t *testing.T) {
 	r := newUndeleteFixture(t)
 	r.deleteTopic()
-	r.mustApplyMetadataCommand(&metav1.Command{Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: 1}}})
+	r.mustApplyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: 1}},
+	})
 	if id, data := r.readStoredReplica(r.group); !id.IsTombstone || data || len(r.core.Table().Deleted) != 1 {
-		t.Fatalf("replica of a purged topic: stored %+v, has data %v, reported deleted %v, want a tombstone, no data and one deletion", id, data, r.core.Table().Deleted)
+		t.Fatalf("replica of a purged topic: stored %+v, has data %v, reported deleted %v, want a tombstone, "+
+			"no data and one deletion", id, data, r.core.Table().Deleted)
 	}
 }
 
@@ -108,7 +119,10 @@ func TestUndeleteWaitsForPendingWrites(t *testing.T) {
 	r := newUndeleteFixture(t)
 	r.commitBytesMax = 1
 	r.simulatePowerLoss(func(n int) int { return n })
-	record, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: []byte("v"), TimestampMillis: 1}})
+	record, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{
+		Value:           []byte("v"),
+		TimestampMillis: 1,
+	}})
 	must(t, err)
 	appended := make(proposeResultChan, 3)
 	r.kv.beforeCommit = func() {
@@ -125,7 +139,9 @@ func TestUndeleteWaitsForPendingWrites(t *testing.T) {
 			r.runUntilIdle()
 		}
 	}
-	r.mustApplyMetadataCommand(&metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}}})
+	r.mustApplyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}},
+	})
 	r.tick(3 * electionTimeoutTicksDefault)
 	for range cap(appended) {
 		if res := <-appended; res.Err == nil {
@@ -134,7 +150,8 @@ func TestUndeleteWaitsForPendingWrites(t *testing.T) {
 	}
 	has, stored := r.lastLogIndexes()
 	if has != stored || r.publishedReplicaStatus(r.group).Role != raftcore.Leader || len(r.fatalErrors) > 0 {
-		t.Fatalf("after undelete, last index = %d in memory and %d on disk, fatal errors = %v, want a leader with equal indexes and no errors", has, stored, r.fatalErrors)
+		t.Fatalf("after undelete, last index = %d in memory and %d on disk, fatal errors = %v, "+
+			"want a leader with equal indexes and no errors", has, stored, r.fatalErrors)
 	}
 	r.nextOffset = r.publishedReplicaStatus(r.group).HighWatermark
 	r.appendRecord()
@@ -146,15 +163,20 @@ func TestOffsetsKeptWhileUndeletePossible(t *testing.T) {
 		t.Helper()
 		shared := &routerState{cfg: r.core.cfg}
 		if got := shared.isTopicPermanentlyDeleted(1); got != deleted || !missedTo(shared.topicUnreadableUntil(1)) {
-			t.Errorf("isTopicPermanentlyDeleted() = %v, want %v; topicUnreadableUntil() = %d, want the far future if soft-deleted, the undelete time if undeleted, else 0", got, deleted, shared.topicUnreadableUntil(1))
+			t.Errorf("isTopicPermanentlyDeleted() = %v, want %v; topicUnreadableUntil() = %d, want the far future if "+
+				"soft-deleted, the undelete time if undeleted, else 0", got, deleted, shared.topicUnreadableUntil(1))
 		}
 	}
 	says(false, func(ms int64) bool { return ms == 0 })
 	r.deleteTopic()
 	says(false, func(ms int64) bool { return ms > 1<<60 })
-	r.mustApplyMetadataCommand(&metav1.Command{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: &metav1.UndeleteTopic{TopicId: 1, TimeMs: 7}}})
+	r.mustApplyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_UndeleteTopic{UndeleteTopic: &metav1.UndeleteTopic{TopicId: 1, TimeMs: 7}},
+	})
 	says(false, func(ms int64) bool { return ms == 7 })
 	r.deleteTopic()
-	r.mustApplyMetadataCommand(&metav1.Command{Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: 1}}})
+	r.mustApplyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: 1}},
+	})
 	says(true, func(ms int64) bool { return ms == 0 })
 }

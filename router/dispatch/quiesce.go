@@ -20,7 +20,9 @@ import (
 
 // notifyNodeMayBeDown notifies every replica that node n may have failed.
 func (h *livenessTracker) notifyNodeMayBeDown(ctx actor.Context, n raftcore.NodeID) {
-	h.replicaThrottler.notifyAllReplicas(ctx, n, func(after int) any { return &actors.NodeSuspectedDown{Node: n, CampaignAfterTicks: after} })
+	h.replicaThrottler.notifyAllReplicas(ctx, n, func(after int) any {
+		return &actors.NodeSuspectedDown{Node: n, CampaignAfterTicks: after}
+	})
 }
 
 // handlePeerActivity records that a cluster member has sent messages. It notifies the replicas if
@@ -79,7 +81,11 @@ func (h *livenessTracker) announceFailedReplicas() {
 func (r *routerState) notifyPeersOfReplicaFailure(s *actors.Status) {
 	for _, n := range s.Voters {
 		if n != r.cfg.Replica.Node {
-			r.cfg.Sender.SendControl(n, &raftv1.Control{Kind: raftv1.Control_KIND_REPLICA_FAILED, GroupId: uint64(s.Group), ReplicaId: uint64(s.Replica)})
+			r.cfg.Sender.SendControl(n, &raftv1.Control{
+				Kind:      raftv1.Control_KIND_REPLICA_FAILED,
+				GroupId:   uint64(s.Group),
+				ReplicaId: uint64(s.Replica),
+			})
 		}
 	}
 }

@@ -30,7 +30,8 @@ func newPeerFailureFixture(t *testing.T) *peerFailureFixture {
 	root := w.core.system.Root
 	replica := root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		switch m := ctx.Message().(type) {
-		case *actors.NodeSuspectedDown, *actors.NodeReachable, *actors.WakeReplica, *actors.LeaderQuiesced, *actors.NodeExited:
+		case *actors.NodeSuspectedDown, *actors.NodeReachable, *actors.WakeReplica, *actors.LeaderQuiesced,
+			*actors.NodeExited:
 			w.messagesSentToReplica = append(w.messagesSentToReplica, m)
 		}
 	}, opts...))
@@ -64,7 +65,10 @@ func (w *peerFailureFixture) sendToRouter(m any) []any {
 }
 
 func newFrame(from raftcore.NodeID, restartCount uint64, controls ...*raftv1.Control) *InboundFrame {
-	return &InboundFrame{From: from, Frame: &raftv1.Frame{Header: &raftv1.Header{StartNumber: restartCount}, Controls: controls}}
+	return &InboundFrame{
+		From:  from,
+		Frame: &raftv1.Frame{Header: &raftv1.Header{StartNumber: restartCount}, Controls: controls},
+	}
 }
 
 func wantMessages(t *testing.T, what string, got []any, want ...any) {
@@ -126,7 +130,9 @@ func TestPeerRestartNotifiesReplicas(t *testing.T) {
 	w.sendToRouter(newFrame(99, 1))
 	wantMessages(t, "a stranger", w.sendToRouter(newFrame(99, 2)))
 	if len(w.routerActor.liveness.lastSeenTick) > 1 || len(w.routerActor.liveness.peerRestartCounts) > 1 {
-		t.Errorf("after frames from an unknown peer, lastSeenTick = %v and peerRestartCounts = %v, want only node 2 tracked", w.routerActor.liveness.lastSeenTick, w.routerActor.liveness.peerRestartCounts)
+		t.Errorf(
+			"after frames from an unknown peer, lastSeenTick = %v and peerRestartCounts = %v, want "+
+				"only node 2 tracked", w.routerActor.liveness.lastSeenTick, w.routerActor.liveness.peerRestartCounts)
 	}
 }
 
@@ -144,11 +150,18 @@ func TestExitedNodeSuspectedDownOnNextTick(t *testing.T) {
 func TestQuiesceAndWakeMessagesReachReplica(t *testing.T) {
 	w := newPeerFailureFixture(t)
 	quiesce := &raftv1.Control{Kind: raftv1.Control_KIND_QUIESCE, GroupId: 7, Term: 3, Commit: 9}
-	wantMessages(t, "quiesce", w.sendToRouter(newFrame(2, 1, quiesce)), &actors.LeaderQuiesced{From: 2, Term: 3, Commit: 9})
+	wantMessages(t, "quiesce", w.sendToRouter(newFrame(2, 1, quiesce)), &actors.LeaderQuiesced{
+		From:   2,
+		Term:   3,
+		Commit: 9,
+	})
 	for _, kind := range []raftv1.Control_Kind{raftv1.Control_KIND_WAKE, raftv1.Control_KIND_REPLICA_FAILED} {
-		wantMessages(t, kind.String(), w.sendToRouter(newFrame(2, 1, &raftv1.Control{Kind: kind, GroupId: 7})), &actors.WakeReplica{})
-		wantMessages(t, kind.String()+" from an unknown peer", w.sendToRouter(newFrame(99, 1, &raftv1.Control{Kind: kind, GroupId: 7})))
-		wantMessages(t, kind.String()+" of another group", w.sendToRouter(newFrame(2, 1, &raftv1.Control{Kind: kind, GroupId: 8})))
+		wantMessages(t, kind.String(), w.sendToRouter(newFrame(2, 1, &raftv1.Control{Kind: kind, GroupId: 7})),
+			&actors.WakeReplica{})
+		wantMessages(t, kind.String()+" from an unknown peer",
+			w.sendToRouter(newFrame(99, 1, &raftv1.Control{Kind: kind, GroupId: 7})))
+		wantMessages(t, kind.String()+" of another group",
+			w.sendToRouter(newFrame(2, 1, &raftv1.Control{Kind: kind, GroupId: 8})))
 	}
 }
 

@@ -150,8 +150,17 @@ func (b *replicaReconciler) reconcilePartition(ctx actor.Context, p *metav1.Part
 	}
 	w := &actors.WriteRequest{Batch: new(store.Batch), Sync: true, Requester: ctx.Self()}
 	if initial := slices.Index(g.Replicas, me); initial >= 0 {
-		store.PutBirth(w.Batch, store.Birth{Group: g.ID, Replica: me.ID, Members: g.Members(), InitStateMachine: InitialStateWriter(b.meta, g.ID)})
-		w.CompletionMessage = &replicaCreatedMsg{group: g.ID, replica: me.ID, campaignImmediately: initial == 0 && !g.Moving}
+		store.PutBirth(w.Batch, store.Birth{
+			Group:            g.ID,
+			Replica:          me.ID,
+			Members:          g.Members(),
+			InitStateMachine: InitialStateWriter(b.meta, g.ID),
+		})
+		w.CompletionMessage = &replicaCreatedMsg{
+			group:               g.ID,
+			replica:             me.ID,
+			campaignImmediately: initial == 0 && !g.Moving,
+		}
 	} else {
 		store.PutJoiningReplica(w.Batch, g.ID, me.ID)
 		w.CompletionMessage = &replicaCreatedMsg{group: g.ID, replica: me.ID, joinedExistingGroup: true}
@@ -209,7 +218,13 @@ func (b *replicaReconciler) sendTargetMembership(ctx actor.Context, g raftcore.G
 		return
 	}
 	h.lastSentMembershipID = t.ID
-	ctx.Send(h.PID, &actors.SetTargetMembership{Target: raftcore.TargetMembership{ID: t.ID, Voters: nodesByReplicaID(t.Voters), Learners: nodesByReplicaID(t.Learners)}})
+	ctx.Send(h.PID, &actors.SetTargetMembership{
+		Target: raftcore.TargetMembership{
+			ID:       t.ID,
+			Voters:   nodesByReplicaID(t.Voters),
+			Learners: nodesByReplicaID(t.Learners),
+		},
+	})
 }
 
 func nodesByReplicaID(members []metadata.Member) map[raftcore.ReplicaID]raftcore.NodeID {
@@ -255,7 +270,8 @@ func (b *replicaReconciler) removeReplica(ctx actor.Context, removal metadata.Re
 		}
 		ctx.Stop(h.PID)
 	default:
-		b.cfg.Replica.Logger.Error("replica not deleted: the deletion request in the cluster metadata does not match this node's replica of the Raft group", "group", removal.Group, "replica", removal.Replica, "here", here)
+		b.cfg.Replica.Logger.Error("replica not deleted: the deletion request in the cluster metadata does not match "+
+			"this node's replica of the Raft group", "group", removal.Group, "replica", removal.Replica, "here", here)
 	}
 }
 
@@ -288,7 +304,12 @@ func (b *replicaReconciler) handleReplicaStopped(ctx actor.Context, h *Hosted) {
 }
 
 func (b *replicaReconciler) writeTombstone(ctx actor.Context, removal metadata.Removal) {
-	w := &actors.WriteRequest{Batch: new(store.Batch), Sync: true, Requester: ctx.Self(), CompletionMessage: &tombstoneSyncedMsg{removal}}
+	w := &actors.WriteRequest{
+		Batch:             new(store.Batch),
+		Sync:              true,
+		Requester:         ctx.Self(),
+		CompletionMessage: &tombstoneSyncedMsg{removal},
+	}
 	store.PutTombstone(w.Batch, removal.Group, removal.Replica)
 	store.DeleteCorruptMark(w.Batch, removal.Group)
 	ctx.Send(b.logWriter, w)
@@ -327,7 +348,9 @@ func (b *replicaReconciler) unconfirmedDeletions() (all []metadata.Removal) {
 }
 
 // spawnReplica starts the actor of the stored replica of g. The replica receives no ticks yet.
-func (b *replicaReconciler) spawnReplica(ctx actor.Context, g raftcore.GroupID, id raftcore.ReplicaID, campaign bool) *Hosted {
+func (b *replicaReconciler) spawnReplica(
+	ctx actor.Context, g raftcore.GroupID, id raftcore.ReplicaID, campaign bool,
+) *Hosted {
 	b.replicaSpawnCount++
 	cfg := b.cfg.Replica
 	cfg.Group = g
@@ -353,7 +376,9 @@ func (b *replicaReconciler) spawnReplica(ctx actor.Context, g raftcore.GroupID, 
 	cfg.Leaving = b.isStopping
 	cfg.Silent = b.isUnresponsive
 	cfg.Returned = b.recentlyRecovered
-	cfg.OpenMachine = func(v store.View, prefix []byte) (actors.Machine, error) { return b.cfg.OpenMachine(g, v, prefix) }
+	cfg.OpenMachine = func(v store.View, prefix []byte) (actors.Machine, error) {
+		return b.cfg.OpenMachine(g, v, prefix)
+	}
 	props := slices.Concat(b.cfg.Props, b.cfg.PartitionProps)
 	if g == raftcore.MetadataGroup {
 		props = b.cfg.Props

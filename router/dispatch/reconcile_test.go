@@ -25,8 +25,16 @@ func newClusterFixture(t *testing.T) *clusterFixture {
 	r := &clusterFixture{coreFixture: newCoreFixture(t)}
 	r.memStore = r.kv.KV.(*store.MemKV)
 	for id := uint64(1); id <= 4; id++ {
-		r.mustApplyMetadataCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
-			Node: &metav1.Node{NodeId: id, StoreId: fmt.Sprint("s", id), StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
+		r.mustApplyMetadataCommand(&metav1.Command{
+			Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
+				Node: &metav1.Node{
+					NodeId:      id,
+					StoreId:     fmt.Sprint("s", id),
+					StartNumber: 1,
+					ClientAddr:  "a",
+					PeerAddr:    "b",
+				}}},
+		})
 	}
 	return r
 }
@@ -52,7 +60,9 @@ func (r *clusterFixture) createPartition(name string) raftcore.GroupID {
 
 func (r *clusterFixture) startMove(g raftcore.GroupID, to ...uint64) metadata.Target {
 	r.t.Helper()
-	r.mustApplyMetadataCommand(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: to}}})
+	r.mustApplyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: to}},
+	})
 	t, ok := r.core.Table().Meta.Target(g)
 	if !ok {
 		r.t.Fatalf("Target(group %d) after SetTarget found nothing, want a move in progress", g)
@@ -66,7 +76,9 @@ func (r *clusterFixture) completeMove(g raftcore.GroupID, t metadata.Target) {
 }
 
 func moveCompletedCommand(g raftcore.GroupID, t metadata.Target) *metav1.Command {
-	return &metav1.Command{Command: &metav1.Command_GroupSettled{GroupSettled: &metav1.GroupSettled{GroupId: uint64(g), TargetId: t.ID}}}
+	return &metav1.Command{
+		Command: &metav1.Command_GroupSettled{GroupSettled: &metav1.GroupSettled{GroupId: uint64(g), TargetId: t.ID}},
+	}
 }
 
 func (r *clusterFixture) confirmDeletion(removal metadata.Removal) {
@@ -115,8 +127,10 @@ func TestMovedReplicaDeletedAndReported(t *testing.T) {
 		r.runUntilIdle()
 	}
 	st := r.publishedReplicaStatus(g)
-	if st.Role != raftcore.Leader || !slices.Equal(st.LearnerIDs, []raftcore.ReplicaID{target.Voters[0].ID}) || st.Waits != raftcore.WaitForLearnerCatchUp {
-		t.Fatalf("status during the move to %+v = %+v, want a leader waiting for the new learner to catch up", target, st)
+	if st.Role != raftcore.Leader || !slices.Equal(st.LearnerIDs, []raftcore.ReplicaID{target.Voters[0].ID}) ||
+		st.Waits != raftcore.WaitForLearnerCatchUp {
+		t.Fatalf("status during the move to %+v = %+v, want a leader waiting for the new learner to catch up",
+			target, st)
 	}
 	if _, ok := r.core.Table().Hosted(g); !ok || len(r.core.Table().Deleted) != 0 {
 		t.Fatal("replica was deleted before the move completed, want it still hosted")
@@ -126,7 +140,8 @@ func TestMovedReplicaDeletedAndReported(t *testing.T) {
 		t.Fatal("replica is still hosted after the move completed, want it deleted")
 	}
 	if id, data := r.readStoredReplica(g); !id.IsTombstone || id.Replica != 1 || data {
-		t.Fatalf("stored replica after the move = %+v, has data %v, want a tombstone for replica 1 and no data", id, data)
+		t.Fatalf("stored replica after the move = %+v, has data %v, want a tombstone for replica 1 and no data",
+			id, data)
 	}
 	order := metadata.Removal{Group: g, Replica: 1}
 	if got := r.core.Table().Deleted; !slices.Equal(got, []metadata.Removal{order}) {
@@ -136,7 +151,9 @@ func TestMovedReplicaDeletedAndReported(t *testing.T) {
 	r.confirmDeletion(order)
 	got := r.core.Table().Deleted
 	if len(got) != 0 || r.counters.ReplicasDeleted.Load() != 1 || len(r.fatalErrors) != 0 {
-		t.Fatalf("after confirming the deletion, Deleted = %v, ReplicasDeleted = %d, fatal errors = %v, want none, 1, none", got, r.counters.ReplicasDeleted.Load(), r.fatalErrors)
+		t.Fatalf(
+			"after confirming the deletion, Deleted = %v, ReplicasDeleted = %d, fatal errors = %v, "+
+				"want none, 1, none", got, r.counters.ReplicasDeleted.Load(), r.fatalErrors)
 	}
 	if r.kv.commitCount-commits > 3 { // more commits would mean that the tombstone was written again
 		t.Fatalf("confirming the deletion took %d store commits, want at most 3", r.kv.commitCount-commits)
@@ -183,8 +200,10 @@ func TestReplicaDeletionResumesAfterPowerLoss(t *testing.T) {
 		}
 		id, data := r.readStoredReplica(g)
 		_, hosted := r.core.Table().Hosted(g)
-		if !id.IsTombstone || data || hosted || !slices.Equal(r.core.Table().Deleted, []metadata.Removal{{Group: g, Replica: 1}}) {
-			t.Fatalf("power loss at step %d: stored %+v, has data %v, hosted %v, reported deleted %v, want only a tombstone and replica 1 reported", steps, id, data, hosted, r.core.Table().Deleted)
+		if !id.IsTombstone || data || hosted ||
+			!slices.Equal(r.core.Table().Deleted, []metadata.Removal{{Group: g, Replica: 1}}) {
+			t.Fatalf("power loss at step %d: stored %+v, has data %v, hosted %v, reported deleted %v, "+
+				"want only a tombstone and replica 1 reported", steps, id, data, hosted, r.core.Table().Deleted)
 		}
 		points++
 		if all {
@@ -193,7 +212,8 @@ func TestReplicaDeletionResumesAfterPowerLoss(t *testing.T) {
 	}
 	t.Logf("%d points, at %d of them the tombstone was not there yet", points, unfinished)
 	if unfinished < 3 || points-unfinished < 2 {
-		t.Errorf("tested %d crash points, %d before the tombstone, want at least 3 before and 2 after", points, unfinished)
+		t.Errorf("tested %d crash points, %d before the tombstone, want at least 3 before and 2 after",
+			points, unfinished)
 	}
 }
 
@@ -202,7 +222,9 @@ func TestReassignedReplicaStartsEmpty(t *testing.T) {
 		r := newClusterFixture(t)
 		g := r.createPartition("t")
 		r.completeMove(g, r.startMove(g, 2))
-		again := &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: []uint64{1}}}}
+		again := &metav1.Command{
+			Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: []uint64{1}}},
+		}
 		if res := r.proposeCommand(again); res == nil || res.Outcome.Verdict != raftcore.Refused {
 			t.Fatalf("moving the replica back before its deletion is confirmed = %+v, want Refused", res)
 		}
@@ -213,9 +235,11 @@ func TestReassignedReplicaStartsEmpty(t *testing.T) {
 		target := r.startMove(g, 1)
 		me := target.Voters[0]
 		if id, _ := r.readStoredReplica(g); id.IsTombstone || id.Replica != me.ID || me.ID < 3 {
-			t.Fatalf("stored replica after moving back = %+v, want the assigned replica %+v, live and with an ID of at least 3", id, me)
+			t.Fatalf("stored replica after moving back = %+v, want the assigned replica %+v, "+
+				"live and with an ID of at least 3", id, me)
 		}
-		if st := r.publishedReplicaStatus(g); st.Replica != me.ID || st.Applied != 0 || len(st.VoterIDs) != 0 || st.Role != raftcore.Follower {
+		if st := r.publishedReplicaStatus(g); st.Replica != me.ID || st.Applied != 0 || len(st.VoterIDs) != 0 ||
+			st.Role != raftcore.Follower {
 			t.Fatalf("status of the reassigned replica = %+v, want an empty follower with replica ID %d", st, me.ID)
 		}
 		for range 100 { // an empty replica has no membership and must not campaign
@@ -244,7 +268,11 @@ func TestDeletedReplicaIgnoresStaleAssignment(t *testing.T) {
 	// This move assigns node 1 a new replica. The following move removes that replica again.
 	target := r.startMove(g, 3, 1)
 	placed := r.core.Table().Meta
-	r.mustApplyMetadataCommand(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: []uint64{3}, Supersede: true}}})
+	r.mustApplyMetadataCommand(&metav1.Command{
+		Command: &metav1.Command_SetTarget{
+			SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: []uint64{3}, Supersede: true},
+		},
+	})
 	latest, _ := r.core.Table().Meta.Target(g)
 	r.completeMove(g, latest)
 	ordered := r.core.Table().Meta
@@ -272,7 +300,8 @@ func TestReplicaKeptWhenAbsentFromMetadata(t *testing.T) {
 		t.Fatal("applying empty metadata removed the replica, want it still hosted")
 	}
 	if id, data := r.readStoredReplica(g); id.IsTombstone || !data {
-		t.Fatalf("stored replica after applying empty metadata = %+v, has data %v, want a live replica with data", id, data)
+		t.Fatalf("stored replica after applying empty metadata = %+v, has data %v, want a live replica with data",
+			id, data)
 	}
 }
 
@@ -280,10 +309,20 @@ func TestDeletedReplicaRejectsMessages(t *testing.T) {
 	r := newClusterFixture(t)
 	g := r.createPartition("t")
 	r.completeMove(g, r.startMove(g, 2))
-	r.core.Frame(2, &raftv1.Frame{Envelopes: []*raftv1.Envelope{{GroupId: uint64(g), FromReplica: 2, ToReplica: 1, Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 9}}})
+	r.core.Frame(2, &raftv1.Frame{
+		Envelopes: []*raftv1.Envelope{{
+			GroupId:     uint64(g),
+			FromReplica: 2,
+			ToReplica:   1,
+			Type:        raftv1.MessageType_MESSAGE_TYPE_APPEND,
+			Term:        9,
+		}},
+	})
 	r.runUntilIdle()
-	if len(r.sentControlMessages) == 0 || r.sentControlMessages[len(r.sentControlMessages)-1].GetKind() != raftv1.Control_KIND_GROUP_UNKNOWN {
-		t.Fatalf("control messages after an append to a deleted replica = %v, want KIND_GROUP_UNKNOWN last", r.sentControlMessages)
+	if len(r.sentControlMessages) == 0 ||
+		r.sentControlMessages[len(r.sentControlMessages)-1].GetKind() != raftv1.Control_KIND_GROUP_UNKNOWN {
+		t.Fatalf("control messages after an append to a deleted replica = %v, want KIND_GROUP_UNKNOWN last",
+			r.sentControlMessages)
 	}
 	if res := r.propose(g, []byte("x")); res == nil || !errors.Is(res.Err, ErrNotHosted) {
 		t.Fatalf("proposal to a deleted replica = %+v, want ErrNotHosted", res)
@@ -305,6 +344,7 @@ func TestFailedReplicaCanBeDeleted(t *testing.T) {
 	}
 	r.completeMove(g, target)
 	if id, data := r.readStoredReplica(g); !id.IsTombstone || data || len(r.core.Table().Deleted) != 1 {
-		t.Fatalf("failed replica after the move: stored %+v, has data %v, reported deleted %v, want a tombstone, no data and one deletion", id, data, r.core.Table().Deleted)
+		t.Fatalf("failed replica after the move: stored %+v, has data %v, reported deleted %v, want a tombstone, "+
+			"no data and one deletion", id, data, r.core.Table().Deleted)
 	}
 }

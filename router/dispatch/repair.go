@@ -20,8 +20,12 @@ import (
 func (r *routerState) sendToRepairer(ctx actor.Context, msg any) {
 	if r.logRepairer == nil {
 		cfg := repairer.Config{
-			Log: r.cfg.Replica.Log, Sender: r.cfg.Sender, NodesWithRaftLog: r.repairSources, ElectionTimeoutTicks: r.electionTimeoutTicks(),
-			Counters: r.cfg.Replica.Counters, Logger: r.cfg.Replica.Logger,
+			Log:                  r.cfg.Replica.Log,
+			Sender:               r.cfg.Sender,
+			NodesWithRaftLog:     r.repairSources,
+			ElectionTimeoutTicks: r.electionTimeoutTicks(),
+			Counters:             r.cfg.Replica.Counters,
+			Logger:               r.cfg.Replica.Logger,
 		}
 		r.logRepairer = ctx.SpawnPrefix(repairer.Props(cfg, r.cfg.Props...), "repairer")
 	}
@@ -45,7 +49,8 @@ func (r *routerState) repairSources(id raftcore.GroupID) (sources []raftcore.Nod
 	allAvailable = len(nodes) > 0
 	for _, n := range nodes {
 		switch node, _ := meta.Node(n); {
-		case n == r.cfg.Replica.Node || slices.Contains(sources, n) || !raftcore.Version(node.GetRules()).Has(raftcore.FeatureEntryRepair):
+		case n == r.cfg.Replica.Node || slices.Contains(sources, n) ||
+			!raftcore.Version(node.GetRules()).Has(raftcore.FeatureEntryRepair):
 		case r.isPresumedDown(n):
 			allAvailable = false
 		default:
@@ -73,7 +78,8 @@ func (b *replicaReconciler) suspendForRepair(h *Hosted, d *store.CorruptionError
 		return false
 	}
 	h.corruptionAwaitingRepair = d
-	b.cfg.Replica.Logger.Warn("replica paused until a corrupt log entry is repaired", "group", h.Group, "what", b.raftGroupDisplayName(h.Group), "err", d)
+	b.cfg.Replica.Logger.Warn("replica paused until a corrupt log entry is repaired",
+		"group", h.Group, "what", b.raftGroupDisplayName(h.Group), "err", d)
 	return true
 }
 

@@ -34,7 +34,8 @@ type statusReporter struct {
 	// corrupt replicas. These indexes mark where each of the three lists continues in the next
 	// report.
 	nextLeaderReplicaIndex, nextFailedReplicaIndex, nextCorruptReplicaIndex int
-	nodeStartedAtMillis                                                     int64 // node start time in milliseconds of the monotonic clock
+	// node start time in milliseconds of the monotonic clock
+	nodeStartedAtMillis int64
 }
 
 // sendReportIfDue sends this node's status to the metadata leader, if a report is due.
@@ -66,10 +67,17 @@ func (r *statusReporter) forwardToController(ctx actor.Context, from raftcore.No
 
 func (r *statusReporter) buildNodeReport() *raftv1.NodeReport {
 	all := r.refreshReplicaStatusCache()
-	rep := &raftv1.NodeReport{DiskStalled: all.diskStalled, LedCount: uint32(len(all.leaderReplicas)), FailedCount: uint32(len(all.failedReplicas))}
+	rep := &raftv1.NodeReport{
+		DiskStalled: all.diskStalled,
+		LedCount:    uint32(len(all.leaderReplicas)),
+		FailedCount: uint32(len(all.failedReplicas)),
+	}
 	for _, d := range r.unconfirmedDeletions() {
 		if len(rep.GetDeleted()) < r.cfg.Limits.DeletedPerReportMax {
-			rep.Deleted = append(rep.Deleted, &raftv1.DeletedReplica{GroupId: uint64(d.Group), ReplicaId: uint64(d.Replica)})
+			rep.Deleted = append(rep.Deleted, &raftv1.DeletedReplica{
+				GroupId:   uint64(d.Group),
+				ReplicaId: uint64(d.Replica),
+			})
 		}
 	}
 	for _, h := range nextRoundRobinBatch(all.leaderReplicas, &r.nextLeaderReplicaIndex, r.cfg.Limits.LedPerReportMax) {
@@ -78,16 +86,22 @@ func (r *statusReporter) buildNodeReport() *raftv1.NodeReport {
 			rep.Led = append(rep.Led, newLeaderReplicaReport(st))
 		}
 	}
-	for _, h := range nextRoundRobinBatch(all.failedReplicas, &r.nextFailedReplicaIndex, r.cfg.Limits.FailedPerReportMax) {
+	for _, h := range nextRoundRobinBatch(all.failedReplicas, &r.nextFailedReplicaIndex,
+		r.cfg.Limits.FailedPerReportMax) {
 		rep.Failed = append(rep.Failed, newFailedReplicaReport(h.Board.Load()))
 	}
 	rep.CorruptCount = uint32(len(all.corruptReplicas))
-	for _, h := range nextRoundRobinBatch(all.corruptReplicas, &r.nextCorruptReplicaIndex, r.cfg.Limits.FailedPerReportMax) {
+	for _, h := range nextRoundRobinBatch(all.corruptReplicas, &r.nextCorruptReplicaIndex,
+		r.cfg.Limits.FailedPerReportMax) {
 		// Check again, because the replica may have been repaired or stopped since the list was
 		// cached.
 		if st := h.Board.Load(); st.Standing().Corrupt {
 			rep.Corrupt = append(rep.Corrupt, &raftv1.CorruptReplica{
-				GroupId: uint64(st.Group), ReplicaId: uint64(st.Replica), Damage: fmt.Sprintf("%.*s", fileNameBytesMax, st.Damage), Repairing: st.Repair == actors.Repairing})
+				GroupId:   uint64(st.Group),
+				ReplicaId: uint64(st.Replica),
+				Damage:    fmt.Sprintf("%.*s", fileNameBytesMax, st.Damage),
+				Repairing: st.Repair == actors.Repairing,
+			})
 		}
 	}
 	rep.DiskFull = r.cfg.Replica.Space.Level() != actors.DiskSpaceEnough
@@ -114,7 +128,11 @@ func nextRoundRobinBatch[T any](all []T, cursor *int, limit int) []T {
 }
 
 func newFailedReplicaReport(st *actors.Status) *raftv1.FailedReplica {
-	f := &raftv1.FailedReplica{GroupId: uint64(st.Group), ReplicaId: uint64(st.Replica), Reason: fmt.Sprintf("%.*s", failureReasonBytesMax, st.Failure)}
+	f := &raftv1.FailedReplica{
+		GroupId:   uint64(st.Group),
+		ReplicaId: uint64(st.Replica),
+		Reason:    fmt.Sprintf("%.*s", failureReasonBytesMax, st.Failure),
+	}
 	if st.Retired() {
 		f.Damage = fmt.Sprintf("%.*s", failureReasonBytesMax, st.Damage)
 	}
@@ -123,8 +141,16 @@ func newFailedReplicaReport(st *actors.Status) *raftv1.FailedReplica {
 
 func newLeaderReplicaReport(st *actors.Status) *raftv1.LedGroup {
 	g := &raftv1.LedGroup{
-		GroupId: uint64(st.Group), Term: st.Term, LeaderId: uint64(st.Replica), Waits: st.Waits.String(), Bytes: uint64(max(0, st.Bytes)),
-		ConfState: &raftv1.ConfState{Voters: replicaIDsToUint64(st.VoterIDs), Learners: replicaIDsToUint64(st.LearnerIDs), VotersOutgoing: replicaIDsToUint64(st.OutgoingIDs)},
+		GroupId:  uint64(st.Group),
+		Term:     st.Term,
+		LeaderId: uint64(st.Replica),
+		Waits:    st.Waits.String(),
+		Bytes:    uint64(max(0, st.Bytes)),
+		ConfState: &raftv1.ConfState{
+			Voters:         replicaIDsToUint64(st.VoterIDs),
+			Learners:       replicaIDsToUint64(st.LearnerIDs),
+			VotersOutgoing: replicaIDsToUint64(st.OutgoingIDs),
+		},
 	}
 	g.ReplicaBytes = diskspace.ReplicaBytes(st.Bytes, st.DeadBytes, uint64(st.FirstStoredIndex), uint64(st.Last))
 	if st.Told {

@@ -36,18 +36,32 @@ type Router struct {
 func newRouter(cfg Config) *Router {
 	r := &Router{inboundByGroup: map[raftcore.GroupID]*actors.InboundMessages{}}
 	r.routerState = routerState{
-		cfg: cfg, meta: metadata.EmptyState(), replicasByGroup: map[raftcore.GroupID]*Hosted{}, replicasByPID: map[string]*Hosted{}, diskFullReportTicksLeft: map[raftcore.NodeID]int{}, unconfirmedDeletions: r.reconciler.unconfirmedDeletions,
-		replicaStatusCache: replicaStatusCache{statusChanges: &actors.Changes{}, needsRebuild: true},
+		cfg:                     cfg,
+		meta:                    metadata.EmptyState(),
+		replicasByGroup:         map[raftcore.GroupID]*Hosted{},
+		replicasByPID:           map[string]*Hosted{},
+		diskFullReportTicksLeft: map[raftcore.NodeID]int{},
+		unconfirmedDeletions:    r.reconciler.unconfirmedDeletions,
+		replicaStatusCache:      replicaStatusCache{statusChanges: &actors.Changes{}, needsRebuild: true},
 	}
 	r.liveness = newLivenessTracker(&r.routerState, &r.replicaThrottler)
 	r.replicaThrottler = replicaThrottler{routerState: &r.routerState, liveness: &r.liveness}
 	r.reconciler = replicaReconciler{
-		routerState: &r.routerState, replicaThrottler: &r.replicaThrottler, groupsBeingCreated: map[raftcore.GroupID]bool{}, lastDeletedReplica: map[raftcore.GroupID]raftcore.ReplicaID{}, pendingRemovals: map[raftcore.GroupID]*pendingRemoval{},
-		deletedTopicReplicas: map[raftcore.GroupID]deletedTopicReplica{}, restartsAfterUndelete: map[raftcore.GroupID]uint64{},
+		routerState:           &r.routerState,
+		replicaThrottler:      &r.replicaThrottler,
+		groupsBeingCreated:    map[raftcore.GroupID]bool{},
+		lastDeletedReplica:    map[raftcore.GroupID]raftcore.ReplicaID{},
+		pendingRemovals:       map[raftcore.GroupID]*pendingRemoval{},
+		deletedTopicReplicas:  map[raftcore.GroupID]deletedTopicReplica{},
+		restartsAfterUndelete: map[raftcore.GroupID]uint64{},
 	}
 	r.statusReporter = statusReporter{routerState: &r.routerState, liveness: &r.liveness}
 	r.metadataChecker = newMetadataFreshnessChecker(&r.routerState, &r.liveness)
-	r.leaderAnnouncer = leaderAnnouncer{routerState: &r.routerState, liveness: &r.liveness, peerRestartCounts: map[raftcore.NodeID]uint64{}}
+	r.leaderAnnouncer = leaderAnnouncer{
+		routerState:       &r.routerState,
+		liveness:          &r.liveness,
+		peerRestartCounts: map[raftcore.NodeID]uint64{},
+	}
 	return r
 }
 
@@ -59,7 +73,8 @@ func newRouter(cfg Config) *Router {
 func RouterProps(cfg Config) *actor.Props {
 	r := newRouter(cfg)
 	opts := append([]actor.PropsOption{
-		actor.WithSupervisor(actors.NewStopAndReportSupervisor(r.handleChildPanic)), actor.WithGuardian(actors.NewStopAndReportSupervisor(r.handleRouterPanic)),
+		actor.WithSupervisor(actors.NewStopAndReportSupervisor(r.handleChildPanic)),
+		actor.WithGuardian(actors.NewStopAndReportSupervisor(r.handleRouterPanic)),
 	}, cfg.Props...)
 	return actor.PropsFromProducer(func() actor.Actor { return r }, opts...)
 }
@@ -139,7 +154,8 @@ func (r *Router) receiveWhileStopping(msg any) {
 }
 
 func (r *Router) start(ctx actor.Context) {
-	r.logWriter = ctx.SpawnPrefix(actors.LogWriterProps(r.cfg.Writer, slices.Concat(r.cfg.Props, r.cfg.WriterProps)...), "log")
+	r.logWriter = ctx.SpawnPrefix(actors.LogWriterProps(r.cfg.Writer, slices.Concat(r.cfg.Props, r.cfg.WriterProps)...),
+		"log")
 	r.clockActor = ctx.SpawnPrefix(actors.ClockProps(r.cfg.Replica.Backlog, r.cfg.Props...), "clock")
 	r.statusReporter.startController(ctx)
 	stored, marks, parked, err := r.loadStoredReplicas()
@@ -166,12 +182,15 @@ func (r *Router) start(ctx actor.Context) {
 			r.replicaThrottler.startTickingReplica(ctx, h)
 			continue
 		}
-		r.replicaThrottler.startupQueue.waitingToCampaign = append(r.replicaThrottler.startupQueue.waitingToCampaign, startingReplica{h, 0})
+		r.replicaThrottler.startupQueue.waitingToCampaign = append(r.replicaThrottler.startupQueue.waitingToCampaign,
+			startingReplica{h, 0})
 	}
 	r.publishRoutingTable()
 }
 
-func (r *Router) loadStoredReplicas() (groups []store.StoredReplica, marks []store.Mark, parked map[raftcore.GroupID]bool, err error) {
+func (r *Router) loadStoredReplicas() (
+	groups []store.StoredReplica, marks []store.Mark, parked map[raftcore.GroupID]bool, err error,
+) {
 	v, err := r.cfg.Replica.Log.View()
 	if err != nil {
 		return nil, nil, nil, err

@@ -117,11 +117,24 @@ func (r *coreFixture) startCoreAndElectLeaders() {
 
 func (r *coreFixture) spawnCore() {
 	r.core = StartCore(Config{
-		Replica: actors.ReplicaConfig{Node: 1, Start: 1, Log: r.kv, Clock: r, Counters: &actors.Counters{}, Core: &raftcore.Counters{}, GoesQuiet: r.quiescenceEnabled, Gate: r.clusterVersionGate,
-			Logger: cmp.Or(r.logger, slog.New(slog.DiscardHandler))},
+		Replica: actors.ReplicaConfig{
+			Node:      1,
+			Start:     1,
+			Log:       r.kv,
+			Clock:     r,
+			Counters:  &actors.Counters{},
+			Core:      &raftcore.Counters{},
+			GoesQuiet: r.quiescenceEnabled,
+			Gate:      r.clusterVersionGate,
+			Logger:    cmp.Or(r.logger, slog.New(slog.DiscardHandler)),
+		},
 		Sender: r, Tables: NewTables(), Counters: &r.counters,
-		Writer: actors.LogWriterConfig{OnFailure: func(err error) { r.fatalErrors = append(r.fatalErrors, err) }, Counters: &actors.Counters{}, CommitBytesMax: r.commitBytesMax},
-		Props:  []actor.PropsOption{actor.WithDispatcher(r)},
+		Writer: actors.LogWriterConfig{
+			OnFailure:      func(err error) { r.fatalErrors = append(r.fatalErrors, err) },
+			Counters:       &actors.Counters{},
+			CommitBytesMax: r.commitBytesMax,
+		},
+		Props: []actor.PropsOption{actor.WithDispatcher(r)},
 	})
 }
 
@@ -181,15 +194,27 @@ func TestUnknownGroupMessageCreatesNoReplica(t *testing.T) {
 	r := newCoreFixture(t)
 	table := r.core.Table()
 	commits := r.kv.commitCount
-	env := &raftv1.Envelope{GroupId: 77, FromReplica: 2, ToReplica: 1, Type: raftv1.MessageType_MESSAGE_TYPE_VOTE, Term: 9}
-	r.core.Frame(2, &raftv1.Frame{Envelopes: []*raftv1.Envelope{env}, Heartbeats: []*raftv1.GroupHeartbeat{{GroupId: 78, Term: 9}}})
+	env := &raftv1.Envelope{
+		GroupId:     77,
+		FromReplica: 2,
+		ToReplica:   1,
+		Type:        raftv1.MessageType_MESSAGE_TYPE_VOTE,
+		Term:        9,
+	}
+	r.core.Frame(2, &raftv1.Frame{
+		Envelopes:  []*raftv1.Envelope{env},
+		Heartbeats: []*raftv1.GroupHeartbeat{{GroupId: 78, Term: 9}},
+	})
 	r.runUntilIdle()
-	if len(r.sentControlMessages) != 2 || r.sentControlMessages[0].GetGroupId() != 78 || r.sentControlMessages[1].GetGroupId() != 77 ||
+	if len(r.sentControlMessages) != 2 || r.sentControlMessages[0].GetGroupId() != 78 ||
+		r.sentControlMessages[1].GetGroupId() != 77 ||
 		r.sentControlMessages[0].GetKind() != raftv1.Control_KIND_GROUP_UNKNOWN {
 		t.Fatalf("the sender received %v, want KIND_GROUP_UNKNOWN for groups 78 and 77", r.sentControlMessages)
 	}
 	if r.core.Table() != table || r.kv.commitCount != commits || r.counters.UnknownGroup.Load() != 2 {
-		t.Fatalf("after messages for unknown groups, table unchanged = %v, commits = %d, UnknownGroup = %d, want true, 0, 2", r.core.Table() == table, r.kv.commitCount-commits, r.counters.UnknownGroup.Load())
+		t.Fatalf(
+			"after messages for unknown groups, table unchanged = %v, commits = %d, UnknownGroup = %d, "+
+				"want true, 0, 2", r.core.Table() == table, r.kv.commitCount-commits, r.counters.UnknownGroup.Load())
 	}
 	if res := r.propose(77, []byte("x")); res == nil || !errors.Is(res.Err, ErrNotHosted) {
 		t.Fatalf("proposal to an unknown group = %+v, want ErrNotHosted", res)
@@ -233,8 +258,10 @@ func TestAssignedReplicaCreatedOnce(t *testing.T) {
 	was := r.publishedReplicaStatus(mine)
 	r.startCoreAndElectLeaders()
 	got := r.core.Table().Groups()
-	if len(got) != len(before) || r.publishedReplicaStatus(mine).Applied < was.Applied || r.publishedReplicaStatus(mine).Term <= was.Term {
-		t.Fatalf("after a restart, groups = %v and group %d went from %+v to %+v, want %d groups, no lost entries and a higher term", got, mine, was, r.publishedReplicaStatus(mine), len(before))
+	if len(got) != len(before) || r.publishedReplicaStatus(mine).Applied < was.Applied ||
+		r.publishedReplicaStatus(mine).Term <= was.Term {
+		t.Fatalf("after a restart, groups = %v and group %d went from %+v to %+v, want %d groups, "+
+			"no lost entries and a higher term", got, mine, was, r.publishedReplicaStatus(mine), len(before))
 	}
 }
 
@@ -251,9 +278,12 @@ func TestTopicCreationBatchesRoutingUpdates(t *testing.T) {
 	if copies := after.changeCount - before.changeCount; copies > 10 {
 		t.Errorf("creating 200 partitions copied the routing table %d times, want at most 10", copies)
 	}
-	r.proposeCommand(&metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}}})
+	r.proposeCommand(&metav1.Command{
+		Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}},
+	})
 	if now := r.core.Table(); now == after || !now.SameGroups(after) {
-		t.Error("AllocateProducers published no new table or copied its groups, want a new table that shares the groups")
+		t.Error(
+			"AllocateProducers published no new table or copied its groups, want a new table that shares the groups")
 	}
 }
 
@@ -286,7 +316,8 @@ func TestMessagesDroppedDuringReplicaCreation(t *testing.T) {
 	birth := newRouter(r.core.cfg)
 	birth.reconciler.groupsBeingCreated[9] = true
 	if in := birth.inboundBatchForGroup(nil, 2, 9); in != nil || len(r.sentControlMessages) != 0 {
-		t.Fatalf("inboundBatchForGroup(group being created) = %v and sent %v, want nil and no control messages", in, r.sentControlMessages)
+		t.Fatalf("inboundBatchForGroup(group being created) = %v and sent %v, want nil and no control messages",
+			in, r.sentControlMessages)
 	}
 }
 
@@ -306,7 +337,8 @@ func TestReplicaPanicIsIsolated(t *testing.T) {
 		t.Fatalf("proposal to the failed replica = %+v, want ErrStopped", res)
 	}
 	if res := r.propose(3, []byte("x")); res == nil || res.Err != nil || res.Outcome.Verdict != raftcore.Invalid {
-		t.Fatalf("malformed proposal to another group after the panic = %+v, want it processed with result Invalid", res)
+		t.Fatalf("malformed proposal to another group after the panic = %+v, want it processed with result Invalid",
+			res)
 	}
 	if len(r.fatalErrors) != 0 {
 		t.Fatalf("fatal node errors after a replica panic = %v, want none", r.fatalErrors)
@@ -379,10 +411,17 @@ func TestReplicaKeepsRunningAfterPeerErrors(t *testing.T) {
 	r := newCoreFixture(t, 2)
 	r.core.Lost(2, []uint64{2, 99})
 	r.core.Frame(2, &raftv1.Frame{Controls: []*raftv1.Control{
-		{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: 2}, {Kind: raftv1.Control_KIND_REPLICA_FAILED, GroupId: 2}, {Kind: 99}}})
+		{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: 2},
+		{Kind: raftv1.Control_KIND_REPLICA_FAILED, GroupId: 2},
+		{Kind: 99},
+	}})
 	r.runUntilIdle()
-	if r.counters.PeerGroupUnknown.Load() != 1 || r.counters.PeerReplicaFailed.Load() != 1 || r.publishedReplicaStatus(2).Failure != "" {
-		t.Fatalf("after peer errors, PeerGroupUnknown = %d, PeerReplicaFailed = %d, status = %+v, want 1, 1 and no Failure", r.counters.PeerGroupUnknown.Load(), r.counters.PeerReplicaFailed.Load(), r.publishedReplicaStatus(2))
+	if r.counters.PeerGroupUnknown.Load() != 1 || r.counters.PeerReplicaFailed.Load() != 1 ||
+		r.publishedReplicaStatus(2).Failure != "" {
+		t.Fatalf(
+			"after peer errors, PeerGroupUnknown = %d, PeerReplicaFailed = %d, status = %+v, "+
+				"want 1, 1 and no Failure", r.counters.PeerGroupUnknown.Load(), r.counters.PeerReplicaFailed.Load(),
+			r.publishedReplicaStatus(2))
 	}
 }
 
@@ -450,6 +489,7 @@ func TestPeerReplicaFailureLoggedOnce(t *testing.T) {
 		r.runUntilIdle()
 	}
 	if len(log.messages) != 1 || r.counters.PeerReplicaFailed.Load() != 300 {
-		t.Errorf("300 peer failure notices logged %q and counted %d, want one message and 300", log.messages, r.counters.PeerReplicaFailed.Load())
+		t.Errorf("300 peer failure notices logged %q and counted %d, want one message and 300",
+			log.messages, r.counters.PeerReplicaFailed.Load())
 	}
 }

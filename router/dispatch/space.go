@@ -62,10 +62,13 @@ func (c *Core) RoomFor(h *Hosted) error {
 	}
 	switch {
 	case !quorumHasSpace(full, voters):
-		return newDiskFullError("the disks of nodes %v are nearly full. Appends are rejected until a majority of the partition's replicas (on nodes %v) has free disk space", full, voters)
+		return newDiskFullError("the disks of nodes %v are nearly full. Appends are rejected until a majority of the "+
+			"partition's replicas (on nodes %v) has free disk space", full, voters)
 	case level != actors.DiskSpaceEnough:
 		c.Dispatch(Routed{h.Group, &actors.TransferLeadership{AvoidNodes: full}})
-		return newDiskFullError("the disk of node %d is nearly full (%v); transferring partition leadership to a node with free space", c.Node(), level)
+		return newDiskFullError(
+			"the disk of node %d is nearly full (%v); transferring partition leadership to a node with free space",
+			c.Node(), level)
 	default:
 		return nil
 	}

@@ -33,7 +33,8 @@ func TestPeerDiskFullReportExpires(t *testing.T) {
 	r.runUntilIdle()
 	for tick := range 11 {
 		if got, want := len(r.core.Table().Full) == 1, tick < 10; got != want {
-			t.Fatalf("Table().Full %d ticks after KIND_DISK_FULL = %v, want the node listed: %v", tick, r.core.Table().Full, want)
+			t.Fatalf("Table().Full %d ticks after KIND_DISK_FULL = %v, want the node listed: %v",
+				tick, r.core.Table().Full, want)
 		}
 		r.core.Tick()
 		r.runUntilIdle()

@@ -74,9 +74,16 @@ func (r *routerState) publishRoutingTable() {
 	r.tablePublishScheduled = false
 	if r.replicaSetChanged {
 		r.replicaSetChanged = false
-		r.publishedReplicas = localReplicaSet{maps.Clone(r.replicasByGroup), slices.Clone(r.groupIDs), r.publishedReplicas.changeCount + 1}
+		r.publishedReplicas = localReplicaSet{
+			maps.Clone(r.replicasByGroup), slices.Clone(r.groupIDs), r.publishedReplicas.changeCount + 1,
+		}
 	}
-	r.cfg.Tables.routingTable.Store(&Table{localReplicaSet: r.publishedReplicas, Full: slices.Sorted(maps.Keys(r.diskFullReportTicksLeft)), Meta: r.meta, Deleted: r.unconfirmedDeletions()})
+	r.cfg.Tables.routingTable.Store(&Table{
+		localReplicaSet: r.publishedReplicas,
+		Full:            slices.Sorted(maps.Keys(r.diskFullReportTicksLeft)),
+		Meta:            r.meta,
+		Deleted:         r.unconfirmedDeletions(),
+	})
 }
 
 // isTopicPermanentlyDeleted reports whether, according to the local metadata, the topic existed and

@@ -25,7 +25,11 @@ func TestStatusCacheTracksReplicaChanges(t *testing.T) {
 	}
 	here := map[raftcore.GroupID]*Hosted{}
 	for _, g := range []raftcore.GroupID{9, 3, 5} {
-		here[g] = &Hosted{Group: g, PID: actor.NewPID("", fmt.Sprint(g)), Board: &actors.Board{Changes: r.replicaStatusCache.statusChanges}}
+		here[g] = &Hosted{
+			Group: g,
+			PID:   actor.NewPID("", fmt.Sprint(g)),
+			Board: &actors.Board{Changes: r.replicaStatusCache.statusChanges},
+		}
 		r.registerReplica(here[g])
 	}
 	failed()

@@ -47,7 +47,10 @@ func (r *Router) endReceiveSpans(all []entryReceiveSpan) {
 			continue
 		}
 		rec.span.End()
-		in.TracedEntries = append(in.TracedEntries, actors.IncomingTracedEntry{Index: rec.index, MailboxSpan: r.cfg.Replica.Tracing.Tracer.Start(trace.SpanMailbox, rec.span.Above())})
+		in.TracedEntries = append(in.TracedEntries, actors.IncomingTracedEntry{
+			Index:       rec.index,
+			MailboxSpan: r.cfg.Replica.Tracing.Tracer.Start(trace.SpanMailbox, rec.span.Above()),
+		})
 	}
 }
 

@@ -23,14 +23,19 @@ func (s *parentBasedTracer) Start(name string, parent trace.Context) *trace.Span
 		return nil
 	}
 	s.spanCount++
-	return trace.New(name, trace.Context{TraceID: [16]byte{1}, SpanID: [8]byte{byte(s.spanCount)}}, parent.SpanID, time.Time{}, nil)
+	return trace.New(name, trace.Context{TraceID: [16]byte{1}, SpanID: [8]byte{byte(s.spanCount)}}, parent.SpanID,
+		time.Time{}, nil)
 }
 
 func TestBadOrExcessTraceContextsIgnored(t *testing.T) {
 	s := &parentBasedTracer{}
-	junk := []*raftv1.TraceContext{nil, {}, {Traceparent: "00-junk"}, {Traceparent: unsampledTraceparent}, {GroupId: 7, Index: 9, Traceparent: sampledTraceparent}}
+	junk := []*raftv1.TraceContext{
+		nil, {}, {Traceparent: "00-junk"}, {Traceparent: unsampledTraceparent},
+		{GroupId: 7, Index: 9, Traceparent: sampledTraceparent},
+	}
 	if got := startReceiveSpans(s, 2, junk); len(got) != 1 || got[0].group != 7 || got[0].index != 9 {
-		t.Errorf("startReceiveSpans(one sampled context among invalid ones) = %+v, want one span for group 7, index 9", got)
+		t.Errorf("startReceiveSpans(one sampled context among invalid ones) = %+v, want one span for group 7, index 9",
+			got)
 	}
 	var many []*raftv1.TraceContext
 	for range 100_000 {
@@ -42,7 +47,10 @@ func TestBadOrExcessTraceContextsIgnored(t *testing.T) {
 }
 
 func FuzzReceive(f *testing.F) {
-	for _, c := range []*raftv1.Frame{{Traces: []*raftv1.TraceContext{{GroupId: 7, Index: 1, Traceparent: sampledTraceparent}}}, {}} {
+	for _, c := range []*raftv1.Frame{
+		{Traces: []*raftv1.TraceContext{{GroupId: 7, Index: 1, Traceparent: sampledTraceparent}}},
+		{},
+	} {
 		b, err := proto.Marshal(c)
 		if err != nil {
 			f.Fatal(err)
@@ -56,7 +64,9 @@ func FuzzReceive(f *testing.F) {
 		}
 		for _, r := range startReceiveSpans(&parentBasedTracer{}, 2, frame.GetTraces()) {
 			if !r.span.Above().Valid() {
-				t.Fatalf("startReceiveSpans() returned a span with an invalid parent context for group %d, want a valid one", r.group)
+				t.Fatalf(
+					"startReceiveSpans() returned a span with an invalid parent context for group %d, "+
+						"want a valid one", r.group)
 			}
 		}
 	})

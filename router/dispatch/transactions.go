@@ -40,7 +40,11 @@ func (c transactionMessageRouter) Respond(to transaction.Address, m *coordinator
 		c.cfg.Replica.Logger.Error("cannot encode a transaction message", "group", m.GetFromGroup(), "err", err)
 		return
 	}
-	e := &raftv1.Envelope{GroupId: uint64(to.Group), Type: raftv1.MessageType_MESSAGE_TYPE_TRANSACTION, Context: encoded}
+	e := &raftv1.Envelope{
+		GroupId: uint64(to.Group),
+		Type:    raftv1.MessageType_MESSAGE_TYPE_TRANSACTION,
+		Context: encoded,
+	}
 	if to.Node == c.cfg.Replica.Node {
 		c.deliver(to.Node, e)
 		return
@@ -61,7 +65,10 @@ func (c transactionMessageRouter) deliver(from raftcore.NodeID, e *raftv1.Envelo
 		c.cfg.Replica.Core.Refuse(raftcore.ReasonInvalidContext)
 		return
 	}
-	c.root.Send(h.PID, &actors.TransactionMessage{From: transaction.Address{Node: from, Group: raftcore.GroupID(m.GetFromGroup())}, Message: m})
+	c.root.Send(h.PID, &actors.TransactionMessage{
+		From:    transaction.Address{Node: from, Group: raftcore.GroupID(m.GetFromGroup())},
+		Message: m,
+	})
 }
 
 // CoordinatorOf implements transaction.Cluster.

@@ -27,7 +27,10 @@ func sampleRequestsByAPI(t *testing.T, name string) map[kmsg.Key]kmsg.Request {
 	one := []int32{0}
 	fetch := kmsg.NewPtrFetchRequest()
 	fetch.MaxBytes = 1000
-	fetch.Topics = []kmsg.FetchRequestTopic{{Topic: name, Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1000}}}}
+	fetch.Topics = []kmsg.FetchRequestTopic{{
+		Topic:      name,
+		Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1000}},
+	}}
 	beat := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	beat.Group = name
 	beat.MemberID = "me"
@@ -35,61 +38,199 @@ func sampleRequestsByAPI(t *testing.T, name string) map[kmsg.Key]kmsg.Request {
 	beat.SubscribedTopicNames = []string{name}
 	dirs := kmsg.NewPtrDescribeLogDirsRequest()
 	return map[kmsg.Key]kmsg.Request{
-		kmsg.Produce:                      &kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 1000, Topics: []kmsg.ProduceRequestTopic{{Topic: name, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}},
-		kmsg.Fetch:                        fetch,
-		kmsg.ListOffsets:                  &kmsg.ListOffsetsRequest{ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: name, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: -1, CurrentLeaderEpoch: -1}}}}},
-		kmsg.Metadata:                     &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: text(name)}}},
-		kmsg.OffsetCommit:                 offsetRequestByName{&kmsg.OffsetCommitRequest{Group: name, Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{{Topic: name, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}}}}}},
-		kmsg.OffsetFetch:                  offsetRequestByName{&kmsg.OffsetFetchRequest{Group: name, Groups: []kmsg.OffsetFetchRequestGroup{{Group: name, MemberEpoch: -1, Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: name, Partitions: one}}}}}},
-		kmsg.FindCoordinator:              &kmsg.FindCoordinatorRequest{CoordinatorKey: name, CoordinatorKeys: []string{name}},
-		kmsg.JoinGroup:                    &kmsg.JoinGroupRequest{Group: name, SessionTimeoutMillis: 10_000, ProtocolType: "consumer", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}}},
-		kmsg.Heartbeat:                    &kmsg.HeartbeatRequest{Group: name, MemberID: "none"},
-		kmsg.LeaveGroup:                   &kmsg.LeaveGroupRequest{Group: name, Members: []kmsg.LeaveGroupRequestMember{{MemberID: "none"}}},
-		kmsg.SyncGroup:                    &kmsg.SyncGroupRequest{Group: name, MemberID: "none"},
-		kmsg.DescribeGroups:               &kmsg.DescribeGroupsRequest{Groups: []string{name}},
-		kmsg.ListGroups:                   &kmsg.ListGroupsRequest{},
-		kmsg.ApiVersions:                  &kmsg.ApiVersionsRequest{ClientSoftwareName: "test", ClientSoftwareVersion: "1"},
-		kmsg.CreateTopics:                 &kmsg.CreateTopicsRequest{TimeoutMillis: 1000, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: 1, ReplicationFactor: 1}}},
-		kmsg.DeleteTopics:                 &kmsg.DeleteTopicsRequest{TimeoutMillis: 1000, TopicNames: []string{name}, Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: text(name)}}},
-		kmsg.DeleteRecords:                &kmsg.DeleteRecordsRequest{TimeoutMillis: 1000, Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: name, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{}}}}},
-		kmsg.CreatePartitions:             &kmsg.CreatePartitionsRequest{TimeoutMillis: 1000, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: name, Count: 2}}},
-		kmsg.InitProducerID:               &kmsg.InitProducerIDRequest{ProducerID: -1, ProducerEpoch: -1},
-		kmsg.OffsetForLeaderEpoch:         &kmsg.OffsetForLeaderEpochRequest{ReplicaID: -1, Topics: []kmsg.OffsetForLeaderEpochRequestTopic{{Topic: name, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{CurrentLeaderEpoch: -1}}}}},
-		kmsg.DeleteGroups:                 &kmsg.DeleteGroupsRequest{Groups: []string{name}},
-		kmsg.OffsetDelete:                 &kmsg.OffsetDeleteRequest{Group: name, Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: name, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}},
-		kmsg.DescribeConfigs:              &kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name}}},
-		kmsg.AlterConfigs:                 &kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name}}},
-		kmsg.IncrementalAlterConfigs:      &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name}}},
-		kmsg.ListConfigResources:          &kmsg.ListConfigResourcesRequest{},
-		kmsg.DescribeCluster:              &kmsg.DescribeClusterRequest{EndpointType: 1},
-		kmsg.DescribeLogDirs:              dirs,
-		kmsg.AlterReplicaLogDirs:          alterLogDirRequest("", name, 0),
-		kmsg.CreateDelegationToken:        &kmsg.CreateDelegationTokenRequest{},
-		kmsg.RenewDelegationToken:         &kmsg.RenewDelegationTokenRequest{},
-		kmsg.ExpireDelegationToken:        &kmsg.ExpireDelegationTokenRequest{},
-		kmsg.DescribeDelegationToken:      &kmsg.DescribeDelegationTokenRequest{},
-		kmsg.DescribeQuorum:               quorumRequest("__cluster_metadata", 0),
-		kmsg.DescribeTopicPartitions:      &kmsg.DescribeTopicPartitionsRequest{Topics: []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: name}}},
-		kmsg.ElectLeaders:                 &kmsg.ElectLeadersRequest{TimeoutMillis: 1000, Topics: []kmsg.ElectLeadersRequestTopic{{Topic: name, Partitions: one}}},
-		kmsg.AlterPartitionAssignments:    &kmsg.AlterPartitionAssignmentsRequest{TimeoutMillis: 1000, Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: name, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{}}}}},
-		kmsg.ListPartitionReassignments:   &kmsg.ListPartitionReassignmentsRequest{TimeoutMillis: 1000, Topics: []kmsg.ListPartitionReassignmentsRequestTopic{{Topic: name, Partitions: one}}},
-		kmsg.DescribeACLs:                 &kmsg.DescribeACLsRequest{ResourceType: 1, ResourcePatternType: 1, Operation: 1, PermissionType: 1},
-		kmsg.CreateACLs:                   &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{allowTopicReadACL("somebody", name)}},
-		kmsg.DeleteACLs:                   &kmsg.DeleteACLsRequest{Filters: []kmsg.DeleteACLsRequestFilter{{ResourceType: 1, ResourceName: text(name), ResourcePatternType: 1, Operation: 1, PermissionType: 1}}},
-		kmsg.DescribeClientQuotas:         &kmsg.DescribeClientQuotasRequest{},
-		kmsg.AlterClientQuotas:            &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{quotaChange(text("somebody"), "producer_byte_rate", 1e6)}},
+		kmsg.Produce: &kmsg.ProduceRequest{
+			Acks:          -1,
+			TimeoutMillis: 1000,
+			Topics: []kmsg.ProduceRequestTopic{{
+				Topic:      name,
+				Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}},
+			}},
+		},
+		kmsg.Fetch: fetch,
+		kmsg.ListOffsets: &kmsg.ListOffsetsRequest{
+			ReplicaID: -1,
+			Topics: []kmsg.ListOffsetsRequestTopic{{
+				Topic:      name,
+				Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: -1, CurrentLeaderEpoch: -1}},
+			}},
+		},
+		kmsg.Metadata: &kmsg.MetadataRequest{
+			Topics: []kmsg.MetadataRequestTopic{{Topic: text(name)}},
+		},
+		kmsg.OffsetCommit: offsetRequestByName{
+			&kmsg.OffsetCommitRequest{
+				Group:      name,
+				Generation: -1,
+				Topics: []kmsg.OffsetCommitRequestTopic{{
+					Topic:      name,
+					Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}},
+				}},
+			},
+		},
+		kmsg.OffsetFetch: offsetRequestByName{
+			&kmsg.OffsetFetchRequest{
+				Group: name,
+				Groups: []kmsg.OffsetFetchRequestGroup{{
+					Group:       name,
+					MemberEpoch: -1,
+					Topics:      []kmsg.OffsetFetchRequestGroupTopic{{Topic: name, Partitions: one}},
+				}},
+			},
+		},
+		kmsg.FindCoordinator: &kmsg.FindCoordinatorRequest{
+			CoordinatorKey:  name,
+			CoordinatorKeys: []string{name},
+		},
+		kmsg.JoinGroup: &kmsg.JoinGroupRequest{
+			Group:                name,
+			SessionTimeoutMillis: 10_000,
+			ProtocolType:         "consumer",
+			Protocols:            []kmsg.JoinGroupRequestProtocol{{Name: "range"}},
+		},
+		kmsg.Heartbeat: &kmsg.HeartbeatRequest{Group: name, MemberID: "none"},
+		kmsg.LeaveGroup: &kmsg.LeaveGroupRequest{
+			Group:   name,
+			Members: []kmsg.LeaveGroupRequestMember{{MemberID: "none"}},
+		},
+		kmsg.SyncGroup:      &kmsg.SyncGroupRequest{Group: name, MemberID: "none"},
+		kmsg.DescribeGroups: &kmsg.DescribeGroupsRequest{Groups: []string{name}},
+		kmsg.ListGroups:     &kmsg.ListGroupsRequest{},
+		kmsg.ApiVersions: &kmsg.ApiVersionsRequest{
+			ClientSoftwareName:    "test",
+			ClientSoftwareVersion: "1",
+		},
+		kmsg.CreateTopics: &kmsg.CreateTopicsRequest{
+			TimeoutMillis: 1000,
+			Topics:        []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: 1, ReplicationFactor: 1}},
+		},
+		kmsg.DeleteTopics: &kmsg.DeleteTopicsRequest{
+			TimeoutMillis: 1000,
+			TopicNames:    []string{name},
+			Topics:        []kmsg.DeleteTopicsRequestTopic{{Topic: text(name)}},
+		},
+		kmsg.DeleteRecords: &kmsg.DeleteRecordsRequest{
+			TimeoutMillis: 1000,
+			Topics: []kmsg.DeleteRecordsRequestTopic{{
+				Topic:      name,
+				Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{}},
+			}},
+		},
+		kmsg.CreatePartitions: &kmsg.CreatePartitionsRequest{
+			TimeoutMillis: 1000,
+			Topics:        []kmsg.CreatePartitionsRequestTopic{{Topic: name, Count: 2}},
+		},
+		kmsg.InitProducerID: &kmsg.InitProducerIDRequest{ProducerID: -1, ProducerEpoch: -1},
+		kmsg.OffsetForLeaderEpoch: &kmsg.OffsetForLeaderEpochRequest{
+			ReplicaID: -1,
+			Topics: []kmsg.OffsetForLeaderEpochRequestTopic{{
+				Topic:      name,
+				Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{CurrentLeaderEpoch: -1}},
+			}},
+		},
+		kmsg.DeleteGroups: &kmsg.DeleteGroupsRequest{Groups: []string{name}},
+		kmsg.OffsetDelete: &kmsg.OffsetDeleteRequest{
+			Group: name,
+			Topics: []kmsg.OffsetDeleteRequestTopic{{
+				Topic:      name,
+				Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}},
+			}},
+		},
+		kmsg.DescribeConfigs: &kmsg.DescribeConfigsRequest{
+			Resources: []kmsg.DescribeConfigsRequestResource{{
+				ResourceType: kmsg.ConfigResourceTypeTopic,
+				ResourceName: name,
+			}},
+		},
+		kmsg.AlterConfigs: &kmsg.AlterConfigsRequest{
+			Resources: []kmsg.AlterConfigsRequestResource{{
+				ResourceType: kmsg.ConfigResourceTypeTopic,
+				ResourceName: name,
+			}},
+		},
+		kmsg.IncrementalAlterConfigs: &kmsg.IncrementalAlterConfigsRequest{
+			Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+				ResourceType: kmsg.ConfigResourceTypeTopic,
+				ResourceName: name,
+			}},
+		},
+		kmsg.ListConfigResources:     &kmsg.ListConfigResourcesRequest{},
+		kmsg.DescribeCluster:         &kmsg.DescribeClusterRequest{EndpointType: 1},
+		kmsg.DescribeLogDirs:         dirs,
+		kmsg.AlterReplicaLogDirs:     alterLogDirRequest("", name, 0),
+		kmsg.CreateDelegationToken:   &kmsg.CreateDelegationTokenRequest{},
+		kmsg.RenewDelegationToken:    &kmsg.RenewDelegationTokenRequest{},
+		kmsg.ExpireDelegationToken:   &kmsg.ExpireDelegationTokenRequest{},
+		kmsg.DescribeDelegationToken: &kmsg.DescribeDelegationTokenRequest{},
+		kmsg.DescribeQuorum:          quorumRequest("__cluster_metadata", 0),
+		kmsg.DescribeTopicPartitions: &kmsg.DescribeTopicPartitionsRequest{
+			Topics: []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: name}},
+		},
+		kmsg.ElectLeaders: &kmsg.ElectLeadersRequest{
+			TimeoutMillis: 1000,
+			Topics:        []kmsg.ElectLeadersRequestTopic{{Topic: name, Partitions: one}},
+		},
+		kmsg.AlterPartitionAssignments: &kmsg.AlterPartitionAssignmentsRequest{
+			TimeoutMillis: 1000,
+			Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{
+				Topic:      name,
+				Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{}},
+			}},
+		},
+		kmsg.ListPartitionReassignments: &kmsg.ListPartitionReassignmentsRequest{
+			TimeoutMillis: 1000,
+			Topics:        []kmsg.ListPartitionReassignmentsRequestTopic{{Topic: name, Partitions: one}},
+		},
+		kmsg.DescribeACLs: &kmsg.DescribeACLsRequest{
+			ResourceType:        1,
+			ResourcePatternType: 1,
+			Operation:           1,
+			PermissionType:      1,
+		},
+		kmsg.CreateACLs: &kmsg.CreateACLsRequest{
+			Creations: []kmsg.CreateACLsRequestCreation{allowTopicReadACL("somebody", name)},
+		},
+		kmsg.DeleteACLs: &kmsg.DeleteACLsRequest{
+			Filters: []kmsg.DeleteACLsRequestFilter{{
+				ResourceType:        1,
+				ResourceName:        text(name),
+				ResourcePatternType: 1,
+				Operation:           1,
+				PermissionType:      1,
+			}},
+		},
+		kmsg.DescribeClientQuotas: &kmsg.DescribeClientQuotasRequest{},
+		kmsg.AlterClientQuotas: &kmsg.AlterClientQuotasRequest{
+			Entries: []kmsg.AlterClientQuotasRequestEntry{quotaChange(text("somebody"), "producer_byte_rate", 1e6)},
+		},
 		kmsg.DescribeUserSCRAMCredentials: &kmsg.DescribeUserSCRAMCredentialsRequest{},
-		kmsg.AlterUserSCRAMCredentials:    &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{scramUpsertion(t, "somebody", "somebody's", 1)}},
-		kmsg.AddPartitionsToTxn:           &kmsg.AddPartitionsToTxnRequest{TransactionalID: name, Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: name, Partitions: one}}},
-		kmsg.AddOffsetsToTxn:              &kmsg.AddOffsetsToTxnRequest{TransactionalID: name, Group: name},
-		kmsg.EndTxn:                       &kmsg.EndTxnRequest{TransactionalID: name},
-		kmsg.TxnOffsetCommit:              &kmsg.TxnOffsetCommitRequest{TransactionalID: name, Group: name, Generation: -1, Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: name, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{}}}}},
-		kmsg.DescribeProducers:            &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: name, Partitions: one}}},
-		kmsg.ListTransactions:             &kmsg.ListTransactionsRequest{DurationFilterMillis: -1},
-		kmsg.DescribeTransactions:         &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{name}},
-		kmsg.WriteTxnMarkers:              abortMarkerRequest(name, 1, 0, 0),
-		kmsg.ConsumerGroupHeartbeat:       beat,
-		kmsg.ConsumerGroupDescribe:        &kmsg.ConsumerGroupDescribeRequest{Groups: []string{name}},
+		kmsg.AlterUserSCRAMCredentials: &kmsg.AlterUserSCRAMCredentialsRequest{
+			Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
+				scramUpsertion(t, "somebody", "somebody's", 1),
+			},
+		},
+		kmsg.AddPartitionsToTxn: &kmsg.AddPartitionsToTxnRequest{
+			TransactionalID: name,
+			Topics:          []kmsg.AddPartitionsToTxnRequestTopic{{Topic: name, Partitions: one}},
+		},
+		kmsg.AddOffsetsToTxn: &kmsg.AddOffsetsToTxnRequest{TransactionalID: name, Group: name},
+		kmsg.EndTxn:          &kmsg.EndTxnRequest{TransactionalID: name},
+		kmsg.TxnOffsetCommit: &kmsg.TxnOffsetCommitRequest{
+			TransactionalID: name,
+			Group:           name,
+			Generation:      -1,
+			Topics: []kmsg.TxnOffsetCommitRequestTopic{{
+				Topic:      name,
+				Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{}},
+			}},
+		},
+		kmsg.DescribeProducers: &kmsg.DescribeProducersRequest{
+			Topics: []kmsg.DescribeProducersRequestTopic{{Topic: name, Partitions: one}},
+		},
+		kmsg.ListTransactions:       &kmsg.ListTransactionsRequest{DurationFilterMillis: -1},
+		kmsg.DescribeTransactions:   &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{name}},
+		kmsg.WriteTxnMarkers:        abortMarkerRequest(name, 1, 0, 0),
+		kmsg.ConsumerGroupHeartbeat: beat,
+		kmsg.ConsumerGroupDescribe:  &kmsg.ConsumerGroupDescribeRequest{Groups: []string{name}},
 	}
 }
 
@@ -97,8 +238,11 @@ func sampleRequestsByAPI(t *testing.T, name string) map[kmsg.Key]kmsg.Request {
 // depth.
 func hasAuthorizationError(v reflect.Value) bool {
 	if code := v.FieldByName("ErrorCode"); code.IsValid() && slices.Contains([]int64{
-		int64(kerr.TopicAuthorizationFailed.Code), int64(kerr.GroupAuthorizationFailed.Code), int64(kerr.ClusterAuthorizationFailed.Code),
-		int64(kerr.TransactionalIDAuthorizationFailed.Code)}, code.Int()) {
+		int64(kerr.TopicAuthorizationFailed.Code),
+		int64(kerr.GroupAuthorizationFailed.Code),
+		int64(kerr.ClusterAuthorizationFailed.Code),
+		int64(kerr.TransactionalIDAuthorizationFailed.Code),
+	}, code.Int()) {
 		return true
 	}
 	for i := range v.NumField() {
@@ -134,14 +278,16 @@ func TestRequestsRequireListedACLs(t *testing.T) {
 				g.createTopicAsAdmin(name)
 			}
 			if key == kmsg.ListTransactions {
-				_, _, err := g.kafkaClient(saslPasswordOption("root", rootPassword), kgo.TransactionalID(name)).ProducerID(g.ctx)
+				_, _, err := g.kafkaClient(saslPasswordOption("root", rootPassword), kgo.TransactionalID(name)).
+					ProducerID(g.ctx)
 				must(t, err)
 			}
 			denied := func(cl *kgo.Client, req kmsg.Request) bool {
 				// ListGroups and OffsetDelete need a consumer group that has a committed offset.
 				if key == kmsg.ListGroups || key == kmsg.OffsetDelete {
 					testkit.Eventually(g.t, "an offset is committed", func() bool {
-						resp := sendRequestToNode[*kmsg.OffsetCommitResponse](g.cluster, root, 1, sampleRequestsByAPI(t, name)[kmsg.OffsetCommit])
+						resp := sendRequestToNode[*kmsg.OffsetCommitResponse](g.cluster, root, 1,
+							sampleRequestsByAPI(t, name)[kmsg.OffsetCommit])
 						return resp.Topics[0].Partitions[0].ErrorCode == 0
 					})
 				}
@@ -162,9 +308,16 @@ func TestRequestsRequireListedACLs(t *testing.T) {
 				g.changeACLs(rules, nil)
 				testkit.Eventually(g.t, fmt.Sprintf("%s is allowed by %v", key.Name(), rules), allowed)
 				for _, r := range rules {
-					deny := []*multiraftv1.AccessRule{{Principal: r.GetPrincipal(), Operation: r.GetOperation(), Kind: r.GetKind(), Name: r.GetName(), Deny: true}}
+					deny := []*multiraftv1.AccessRule{{
+						Principal: r.GetPrincipal(),
+						Operation: r.GetOperation(),
+						Kind:      r.GetKind(),
+						Name:      r.GetName(),
+						Deny:      true,
+					}}
 					g.changeACLs(deny, nil)
-					testkit.Eventually(g.t, fmt.Sprintf("%s is refused where %v is denied", key.Name(), r), func() bool { return !allowed() })
+					testkit.Eventually(g.t, fmt.Sprintf("%s is refused where %v is denied", key.Name(), r),
+						func() bool { return !allowed() })
 					g.changeACLs(nil, deny)
 					testkit.Eventually(g.t, key.Name()+" is allowed again", allowed)
 				}

@@ -46,7 +46,8 @@ func (f aclFilter) validate() error {
 
 func (f aclFilter) matches(r acl.Rule) bool {
 	same := func(want *string, is string) bool { return want == nil || *want == is }
-	return (f.resourceType == kmsg.ACLResourceTypeAny || f.resourceType == kmsg.ACLResourceType(r.Kind)) && f.matchesPattern(r) &&
+	return (f.resourceType == kmsg.ACLResourceTypeAny || f.resourceType == kmsg.ACLResourceType(r.Kind)) &&
+		f.matchesPattern(r) &&
 		same(f.principal, r.Principal) && same(f.host, r.Host) &&
 		(f.operation == kmsg.ACLOperationAny || f.operation == kmsg.ACLOperation(r.Operation)) &&
 		(f.permission == kmsg.ACLPermissionTypeAny || f.permission == permissionType(r))
@@ -58,7 +59,8 @@ func (f aclFilter) matches(r acl.Rule) bool {
 func (f aclFilter) matchesPattern(r acl.Rule) bool {
 	switch {
 	case f.pattern == kmsg.ACLResourcePatternTypeMatch:
-		return f.resourceName == nil || r.Prefixed && strings.HasPrefix(*f.resourceName, r.Name) || !r.Prefixed && (r.Name == *f.resourceName || r.Name == acl.AnyName)
+		return f.resourceName == nil || r.Prefixed && strings.HasPrefix(*f.resourceName, r.Name) ||
+			!r.Prefixed && (r.Name == *f.resourceName || r.Name == acl.AnyName)
 	case f.pattern != kmsg.ACLResourcePatternTypeAny && f.pattern != patternType(r):
 		return false
 	}
@@ -91,14 +93,23 @@ var unsupportedResourceTypes = map[kmsg.ACLResourceType]string{
 
 // aclFromCreateRequest validates one entry of a CreateAcls request and converts it to an ACL.
 func aclFromCreateRequest(w kmsg.CreateACLsRequestCreation, clusterVersion raftcore.Version) (acl.Rule, error) {
-	r := acl.Rule{Principal: w.Principal, Host: w.Host, Operation: acl.Operation(w.Operation), Deny: w.PermissionType == kmsg.ACLPermissionTypeDeny,
-		Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Kind(w.ResourceType), Name: w.ResourceName}, Prefixed: w.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed}}
+	r := acl.Rule{
+		Principal: w.Principal,
+		Host:      w.Host,
+		Operation: acl.Operation(w.Operation),
+		Deny:      w.PermissionType == kmsg.ACLPermissionTypeDeny,
+		Pattern: acl.Pattern{
+			Resource: acl.Resource{Kind: acl.Kind(w.ResourceType), Name: w.ResourceName},
+			Prefixed: w.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed,
+		},
+	}
 	switch what := unsupportedResourceTypes[w.ResourceType]; {
 	case what != "":
 		return r, invalidACLError("ACLs on %s are not supported", what)
 	case w.PermissionType != kmsg.ACLPermissionTypeDeny && w.PermissionType != kmsg.ACLPermissionTypeAllow:
 		return r, invalidACLError("invalid ACL permission type %d: use ALLOW or DENY", w.PermissionType)
-	case w.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral && w.ResourcePatternType != kmsg.ACLResourcePatternTypePrefixed:
+	case w.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral &&
+		w.ResourcePatternType != kmsg.ACLResourcePatternTypePrefixed:
 		return r, invalidACLError("invalid ACL pattern type %d: use LITERAL or PREFIXED", w.ResourcePatternType)
 	}
 	if err := metadata.ValidateRule(metadata.RuleToProto(r)); err != nil {

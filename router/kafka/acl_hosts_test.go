@@ -23,7 +23,11 @@ func TestCreateACLsRejectsUnmatchableACLs(t *testing.T) {
 		g.changeACLs([]*multiraftv1.AccessRule{inactive}, nil)
 		root := g.kafkaClient(saslPasswordOption("root", rootPassword))
 		cases := []struct{ topic, host, wantError string }{
-			{"t", "127.0.0.0/8", ""}, {"t", "0:0:0:0:0:0:0:1", ""}, {"t", "localhost", "not an IP address"}, {"t.*", "*", "PREFIXED"}, {"t\xff", "*", "invalid UTF-8"},
+			{"t", "127.0.0.0/8", ""},
+			{"t", "0:0:0:0:0:0:0:1", ""},
+			{"t", "localhost", "not an IP address"},
+			{"t.*", "*", "PREFIXED"},
+			{"t\xff", "*", "invalid UTF-8"},
 		}
 		create := &kmsg.CreateACLsRequest{}
 		for _, tt := range cases {
@@ -34,11 +38,18 @@ func TestCreateACLsRejectsUnmatchableACLs(t *testing.T) {
 		for i, r := range sendRequestToNode[*kmsg.CreateACLsResponse](g.cluster, root, 1, create).Results {
 			want := cases[i].wantError
 			if (r.ErrorCode == kerr.InvalidRequest.Code) != (want != "") || !strings.Contains(*r.ErrorMessage, want) {
-				t.Errorf("CreateACLs(%+v) = code %d, %q, want INVALID_REQUEST with wantError only if that is set", cases[i], r.ErrorCode, *r.ErrorMessage)
+				t.Errorf("CreateACLs(%+v) = code %d, %q, want INVALID_REQUEST with wantError only if that is set",
+					cases[i], r.ErrorCode, *r.ErrorMessage)
 			}
 		}
 		for user, want := range map[string]bool{"ada": true, "eve": false} { // order does not matter
-			resp, err := g.accessClient.ExplainAccess(g.ctx, &multiraftv1.ExplainAccessRequest{Principal: "User:" + user, Operation: "read", Kind: "topic", Name: "t", Host: "127.1.2.3"})
+			resp, err := g.accessClient.ExplainAccess(g.ctx, &multiraftv1.ExplainAccessRequest{
+				Principal: "User:" + user,
+				Operation: "read",
+				Kind:      "topic",
+				Name:      "t",
+				Host:      "127.1.2.3",
+			})
 			if err != nil || resp.GetAllowed() != want {
 				t.Errorf("ExplainAccess(%s) = %v, %v, want allowed = %v", user, resp, err, want)
 			}
@@ -46,8 +57,15 @@ func TestCreateACLsRejectsUnmatchableACLs(t *testing.T) {
 		// Delete the ACLs by the host strings that created them, which may differ from the stored
 		// canonical form.
 		for _, host := range []string{"127.0.0.0/8", "0:0:0:0:0:0:0:1"} {
-			resp := sendRequestToNode[*kmsg.DeleteACLsResponse](g.cluster, root, 1, &kmsg.DeleteACLsRequest{Filters: []kmsg.DeleteACLsRequestFilter{{Host: &host,
-				ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny, Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny}}})
+			resp := sendRequestToNode[*kmsg.DeleteACLsResponse](g.cluster, root, 1, &kmsg.DeleteACLsRequest{
+				Filters: []kmsg.DeleteACLsRequestFilter{{
+					Host:                &host,
+					ResourceType:        kmsg.ACLResourceTypeAny,
+					ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
+					Operation:           kmsg.ACLOperationAny,
+					PermissionType:      kmsg.ACLPermissionTypeAny,
+				}},
+			})
 			must(t, kerr.ErrorForCode(resp.Results[0].ErrorCode))
 		}
 		left, err := g.accessClient.ListRules(g.ctx, &multiraftv1.ListRulesRequest{})

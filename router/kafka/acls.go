@@ -29,7 +29,10 @@ func securityErrorCodeAndMessage(err error) (int16, *string) {
 
 func (h *securityHandler) describeACLs(ctx context.Context, req *kmsg.DescribeACLsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeACLsResponse()
-	f := aclFilter{req.ResourceType, req.ResourceName, req.ResourcePatternType, req.Principal, req.Host, req.Operation, req.PermissionType}
+	f := aclFilter{
+		req.ResourceType, req.ResourceName, req.ResourcePatternType, req.Principal, req.Host, req.Operation,
+		req.PermissionType,
+	}
 	err := h.authorizer.authorizeCluster(ctx, req)
 	if err == nil {
 		err = f.validate()
@@ -128,7 +131,9 @@ func (h *securityHandler) deleteACLs(ctx context.Context, req *kmsg.DeleteACLsRe
 	errs := make([]error, len(req.Filters))
 	selected := map[acl.Rule]bool{}
 	for i, r := range req.Filters {
-		f := aclFilter{r.ResourceType, r.ResourceName, r.ResourcePatternType, r.Principal, r.Host, r.Operation, r.PermissionType}
+		f := aclFilter{
+			r.ResourceType, r.ResourceName, r.ResourcePatternType, r.Principal, r.Host, r.Operation, r.PermissionType,
+		}
 		errs[i] = f.validate()
 		if errs[i] == nil {
 			matched[i] = f.selectMatching(all)

@@ -23,24 +23,42 @@ import (
 
 // allowTopicReadACL returns an ACL that allows a user to read a topic.
 func allowTopicReadACL(user, topic string) kmsg.CreateACLsRequestCreation {
-	return kmsg.CreateACLsRequestCreation{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: topic, ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
-		Principal: "User:" + user, Host: "*", Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow}
+	return kmsg.CreateACLsRequestCreation{
+		ResourceType:        kmsg.ACLResourceTypeTopic,
+		ResourceName:        topic,
+		ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+		Principal:           "User:" + user,
+		Host:                "*",
+		Operation:           kmsg.ACLOperationRead,
+		PermissionType:      kmsg.ACLPermissionTypeAllow,
+	}
 }
 
 func quotaChange(user *string, key string, value float64) kmsg.AlterClientQuotasRequestEntry {
-	return kmsg.AlterClientQuotasRequestEntry{Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: user}}, Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: key, Value: value, Remove: value == 0}}}
+	return kmsg.AlterClientQuotasRequestEntry{
+		Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: user}},
+		Ops:    []kmsg.AlterClientQuotasRequestEntryOp{{Key: key, Value: value, Remove: value == 0}},
+	}
 }
 
 // scramUpsertion salts and hashes a password as clients do. mechanism is 1 for SCRAM-SHA-256 or 2
 // for SCRAM-SHA-512.
-func scramUpsertion(t *testing.T, user, password string, mechanism int8) kmsg.AlterUserSCRAMCredentialsRequestUpsertion {
+func scramUpsertion(
+	t *testing.T, user, password string, mechanism int8,
+) kmsg.AlterUserSCRAMCredentialsRequestUpsertion {
 	salt := []byte("salt of " + user)
 	salted, err := pbkdf2.Key(sha256.New, password, salt, 4096, sha256.Size)
 	if mechanism == 2 {
 		salted, err = pbkdf2.Key(sha512.New, password, salt, 4096, sha512.Size)
 	}
 	must(t, err)
-	return kmsg.AlterUserSCRAMCredentialsRequestUpsertion{Name: user, Mechanism: mechanism, Iterations: 4096, Salt: salt, SaltedPassword: salted}
+	return kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
+		Name:           user,
+		Mechanism:      mechanism,
+		Iterations:     4096,
+		Salt:           salt,
+		SaltedPassword: salted,
+	}
 }
 
 // listACLs returns the ACLs that match a filter, as a sorted list of user:resource:pattern.
@@ -51,7 +69,8 @@ func listACLs(g *cluster, cl *kgo.Client, f kmsg.DescribeACLsRequest) string {
 	var all []string
 	for _, of := range resp.Resources {
 		for _, acl := range of.ACLs {
-			all = append(all, fmt.Sprint(strings.TrimPrefix(acl.Principal, "User:"), ":", of.ResourceName, ":", of.ResourcePatternType))
+			all = append(all, fmt.Sprint(strings.TrimPrefix(acl.Principal, "User:"), ":", of.ResourceName, ":",
+				of.ResourcePatternType))
 		}
 	}
 	slices.Sort(all)
@@ -69,15 +88,24 @@ func TestACLFiltersMatch(t *testing.T) {
 		prefixed := allowTopicReadACL("bob", "ord")
 		all := allowTopicReadACL("eve", "*")
 		prefixed.ResourcePatternType = kmsg.ACLResourcePatternTypePrefixed
-		made := sendRequestToNode[*kmsg.CreateACLsResponse](c, cl, 1, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{literal, prefixed, all}})
+		made := sendRequestToNode[*kmsg.CreateACLsResponse](c, cl, 1, &kmsg.CreateACLsRequest{
+			Creations: []kmsg.CreateACLsRequestCreation{literal, prefixed, all},
+		})
 		for _, r := range made.Results {
 			must(t, kerr.ErrorForCode(r.ErrorCode))
 		}
 		filter := func(name *string, pattern kmsg.ACLResourcePatternType) kmsg.DescribeACLsRequest {
-			return kmsg.DescribeACLsRequest{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: name, ResourcePatternType: pattern, Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny}
+			return kmsg.DescribeACLsRequest{
+				ResourceType:        kmsg.ACLResourceTypeTopic,
+				ResourceName:        name,
+				ResourcePatternType: pattern,
+				Operation:           kmsg.ACLOperationAny,
+				PermissionType:      kmsg.ACLPermissionTypeAny,
+			}
 		}
 		for want, f := range map[string]kmsg.DescribeACLsRequest{
-			"ada:orders:LITERAL bob:ord:PREFIXED eve:*:LITERAL": filter(text("orders"), kmsg.ACLResourcePatternTypeMatch),
+			"ada:orders:LITERAL bob:ord:PREFIXED eve:*:LITERAL": filter(text("orders"),
+				kmsg.ACLResourcePatternTypeMatch),
 			"ada:orders:LITERAL":               filter(text("orders"), kmsg.ACLResourcePatternTypeAny),
 			"ada:orders:LITERAL eve:*:LITERAL": filter(nil, kmsg.ACLResourcePatternTypeLiteral),
 			"bob:ord:PREFIXED":                 filter(nil, kmsg.ACLResourcePatternTypePrefixed),
@@ -89,14 +117,24 @@ func TestACLFiltersMatch(t *testing.T) {
 				t.Errorf("DescribeACLs(pattern type %v) = %q, want %q", f.ResourcePatternType, got, want)
 			}
 		}
-		gone := sendRequestToNode[*kmsg.DeleteACLsResponse](c, cl, 1, &kmsg.DeleteACLsRequest{Filters: []kmsg.DeleteACLsRequestFilter{
-			{ResourceType: 1, ResourcePatternType: 1, Principal: text("User:ada"), Operation: 1, PermissionType: 1},
-			{ResourceType: 2, ResourceName: text("orders"), ResourcePatternType: kmsg.ACLResourcePatternTypeMatch, Host: text("*"), Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow},
-			{ResourceType: 99, ResourcePatternType: 1, Operation: 1, PermissionType: 1},
-		}})
+		gone := sendRequestToNode[*kmsg.DeleteACLsResponse](c, cl, 1, &kmsg.DeleteACLsRequest{
+			Filters: []kmsg.DeleteACLsRequestFilter{
+				{ResourceType: 1, ResourcePatternType: 1, Principal: text("User:ada"), Operation: 1, PermissionType: 1},
+				{
+					ResourceType:        2,
+					ResourceName:        text("orders"),
+					ResourcePatternType: kmsg.ACLResourcePatternTypeMatch,
+					Host:                text("*"),
+					Operation:           kmsg.ACLOperationRead,
+					PermissionType:      kmsg.ACLPermissionTypeAllow,
+				},
+				{ResourceType: 99, ResourcePatternType: 1, Operation: 1, PermissionType: 1},
+			},
+		})
 		n := []int{len(gone.Results[0].MatchingACLs), len(gone.Results[1].MatchingACLs)}
 		if !slices.Equal(n, []int{1, 3}) || gone.Results[2].ErrorCode != kerr.InvalidRequest.Code {
-			t.Errorf("DeleteACLs matched %v ACLs and returned code %d for an unknown resource type, want [1 3] and INVALID_REQUEST", n, gone.Results[2].ErrorCode)
+			t.Errorf("DeleteACLs matched %v ACLs and returned code %d for an unknown resource type, "+
+				"want [1 3] and INVALID_REQUEST", n, gone.Results[2].ErrorCode)
 		}
 		if got := listACLs(c, cl, filter(nil, kmsg.ACLResourcePatternTypeAny)); got != "" {
 			t.Errorf("DescribeACLs after deleting all ACLs = %q, want none", got)
@@ -112,14 +150,28 @@ func TestCreateACLsRejectsOnlyInvalidEntry(t *testing.T) {
 		cl := c.kafkaClient()
 		right := allowTopicReadACL("ada", "orders")
 		wrong := map[string]func(*kmsg.CreateACLsRequestCreation){
-			"type transactional-id":         func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeTransactionalId },
-			"on delegation tokens":          func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeDelegationToken },
-			"ACLs on users":                 func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeUser },
-			"is not topic, group, transact": func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeAny },
-			"does not apply to":             func(a *kmsg.CreateACLsRequestCreation) { a.Operation = kmsg.ACLOperationCreateTokens },
-			"ALLOW or DENY":                 func(a *kmsg.CreateACLsRequestCreation) { a.PermissionType = kmsg.ACLPermissionTypeAny },
-			"LITERAL or PREFIXED":           func(a *kmsg.CreateACLsRequestCreation) { a.ResourcePatternType = kmsg.ACLResourcePatternTypeMatch },
-			"must be User:NAME":             func(a *kmsg.CreateACLsRequestCreation) { a.Principal = "Group:x" },
+			"type transactional-id": func(a *kmsg.CreateACLsRequestCreation) {
+				a.ResourceType = kmsg.ACLResourceTypeTransactionalId
+			},
+			"on delegation tokens": func(a *kmsg.CreateACLsRequestCreation) {
+				a.ResourceType = kmsg.ACLResourceTypeDelegationToken
+			},
+			"ACLs on users": func(a *kmsg.CreateACLsRequestCreation) {
+				a.ResourceType = kmsg.ACLResourceTypeUser
+			},
+			"is not topic, group, transact": func(a *kmsg.CreateACLsRequestCreation) {
+				a.ResourceType = kmsg.ACLResourceTypeAny
+			},
+			"does not apply to": func(a *kmsg.CreateACLsRequestCreation) {
+				a.Operation = kmsg.ACLOperationCreateTokens
+			},
+			"ALLOW or DENY": func(a *kmsg.CreateACLsRequestCreation) {
+				a.PermissionType = kmsg.ACLPermissionTypeAny
+			},
+			"LITERAL or PREFIXED": func(a *kmsg.CreateACLsRequestCreation) {
+				a.ResourcePatternType = kmsg.ACLResourcePatternTypeMatch
+			},
+			"must be User:NAME": func(a *kmsg.CreateACLsRequestCreation) { a.Principal = "Group:x" },
 			"kafka-cluster": func(a *kmsg.CreateACLsRequestCreation) {
 				a.ResourceType = kmsg.ACLResourceTypeCluster
 				a.Operation = kmsg.ACLOperationAlter
@@ -128,9 +180,13 @@ func TestCreateACLsRejectsOnlyInvalidEntry(t *testing.T) {
 		for wantMessage, corrupt := range wrong { // order does not matter
 			bad := right
 			corrupt(&bad)
-			got := sendRequestToNode[*kmsg.CreateACLsResponse](c, cl, 1, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{bad, right}}).Results
-			if got[0].ErrorCode != kerr.InvalidRequest.Code || !strings.Contains(*got[0].ErrorMessage, wantMessage) || got[1].ErrorCode != 0 {
-				t.Errorf("CreateACLs(invalid, valid) = code %d %q and code %d, want INVALID_REQUEST with %q and 0", got[0].ErrorCode, *got[0].ErrorMessage, got[1].ErrorCode, wantMessage)
+			got := sendRequestToNode[*kmsg.CreateACLsResponse](c, cl, 1, &kmsg.CreateACLsRequest{
+				Creations: []kmsg.CreateACLsRequestCreation{bad, right},
+			}).Results
+			if got[0].ErrorCode != kerr.InvalidRequest.Code || !strings.Contains(*got[0].ErrorMessage, wantMessage) ||
+				got[1].ErrorCode != 0 {
+				t.Errorf("CreateACLs(invalid, valid) = code %d %q and code %d, want INVALID_REQUEST with %q and 0",
+					got[0].ErrorCode, *got[0].ErrorMessage, got[1].ErrorCode, wantMessage)
 			}
 		}
 	})
@@ -144,7 +200,8 @@ func TestSCRAMCredentialsPerMechanism(t *testing.T) {
 		g := startAuthCluster(t)
 		root := g.kafkaClient(saslPasswordOption("root", rootPassword))
 		alter := func(req kmsg.AlterUserSCRAMCredentialsRequest) (codes []int16) {
-			for _, r := range sendRequestToNode[*kmsg.AlterUserSCRAMCredentialsResponse](g.cluster, root, 1, &req).Results {
+			for _, r := range sendRequestToNode[*kmsg.AlterUserSCRAMCredentialsResponse](g.cluster, root, 1, &req).
+				Results {
 				codes = append(codes, r.ErrorCode)
 			}
 			return codes
@@ -154,22 +211,46 @@ func TestSCRAMCredentialsPerMechanism(t *testing.T) {
 			sha256 := g.kafkaClient(saslPasswordOption("ada", "ada's")).Ping(g.ctx)
 			sha512 := g.kafkaClient(kgo.SASL(scram.Auth{User: "ada", Pass: "ada's"}.AsSha512Mechanism())).Ping(g.ctx)
 			if got := []bool{sha256 == nil, sha512 == nil}; !slices.Equal(got, want) {
-				t.Errorf("logins with SCRAM-SHA-256 and SCRAM-SHA-512 succeeded = %v (%v, %v), want %v", got, sha256, sha512, want)
+				t.Errorf("logins with SCRAM-SHA-256 and SCRAM-SHA-512 succeeded = %v (%v, %v), want %v",
+					got, sha256, sha512, want)
 			}
 		}
-		both := kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{scramUpsertion(t, "ada", "ada's", 1), scramUpsertion(t, "ada", "ada's", 2)}}
+		both := kmsg.AlterUserSCRAMCredentialsRequest{
+			Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
+				scramUpsertion(t, "ada", "ada's", 1),
+				scramUpsertion(t, "ada", "ada's", 2),
+			},
+		}
 		if codes := alter(both); !slices.Equal(codes, []int16{0}) {
 			t.Fatalf("upserting two SCRAM mechanisms for one user returned codes %v, want [0]", codes)
 		}
 		logsIn(true, true)
-		if codes := alter(kmsg.AlterUserSCRAMCredentialsRequest{Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "ada", Mechanism: 1}, {Name: "eve", Mechanism: 1}}}); !slices.Equal(codes, []int16{0, kerr.ResourceNotFound.Code}) {
-			t.Errorf("deleting an existing and a missing SCRAM credential returned codes %v, want 0 and RESOURCE_NOT_FOUND", codes)
+		if codes := alter(kmsg.AlterUserSCRAMCredentialsRequest{
+			Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{
+				{Name: "ada", Mechanism: 1},
+				{Name: "eve", Mechanism: 1},
+			},
+		}); !slices.Equal(codes, []int16{0, kerr.ResourceNotFound.Code}) {
+			t.Errorf(
+				"deleting an existing and a missing SCRAM credential returned codes %v, "+
+					"want 0 and RESOURCE_NOT_FOUND", codes)
 		}
 		logsIn(false, true)
-		described := sendRequestToNode[*kmsg.DescribeUserSCRAMCredentialsResponse](g.cluster, root, 1, &kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "ada"}, {Name: "eve"}, {Name: "root"}, {Name: "root"}}})
-		got := fmt.Sprint(described.Results[0].CredentialInfos[0].Mechanism, described.Results[0].CredentialInfos[0].Iterations, described.Results[1].ErrorCode, described.Results[2].ErrorCode, len(described.Results))
+		described := sendRequestToNode[*kmsg.DescribeUserSCRAMCredentialsResponse](g.cluster, root, 1,
+			&kmsg.DescribeUserSCRAMCredentialsRequest{
+				Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{
+					{Name: "ada"},
+					{Name: "eve"},
+					{Name: "root"},
+					{Name: "root"},
+				},
+			})
+		got := fmt.Sprint(described.Results[0].CredentialInfos[0].Mechanism,
+			described.Results[0].CredentialInfos[0].Iterations, described.Results[1].ErrorCode,
+			described.Results[2].ErrorCode, len(described.Results))
 		if want := fmt.Sprint(2, 4096, kerr.ResourceNotFound.Code, kerr.DuplicateResource.Code, 3); got != want {
-			t.Errorf("DescribeUserSCRAMCredentials: mechanism, iterations, unknown user's code, duplicate's code, result count = %s, want %s", got, want)
+			t.Errorf("DescribeUserSCRAMCredentials: mechanism, iterations, unknown user's code, duplicate's code, "+
+				"result count = %s, want %s", got, want)
 		}
 
 		few := scramUpsertion(t, "few", "x", 1)
@@ -182,12 +263,17 @@ func TestSCRAMCredentialsPerMechanism(t *testing.T) {
 		unknown.Mechanism = 3
 		twice := scramUpsertion(t, "twice", "x", 1)
 		bad := kerr.UnacceptableCredential.Code
-		codes := alter(kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{few, many, short, unknown, twice, twice, scramUpsertion(t, "", "x", 1)}})
+		codes := alter(kmsg.AlterUserSCRAMCredentialsRequest{
+			Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
+				few, many, short, unknown, twice, twice, scramUpsertion(t, "", "x", 1),
+			},
+		})
 		want := []int16{bad, bad, bad, kerr.UnsupportedSaslMechanism.Code, kerr.DuplicateResource.Code, bad}
 		if !slices.Equal(codes, want) {
 			t.Errorf("upserting invalid SCRAM credentials returned codes %v, want %v", codes, want)
 		}
-		all := sendRequestToNode[*kmsg.DescribeUserSCRAMCredentialsResponse](g.cluster, root, 1, &kmsg.DescribeUserSCRAMCredentialsRequest{})
+		all := sendRequestToNode[*kmsg.DescribeUserSCRAMCredentialsResponse](g.cluster, root, 1,
+			&kmsg.DescribeUserSCRAMCredentialsRequest{})
 		if len(all.Results) != 2 {
 			t.Errorf("DescribeUserSCRAMCredentials(all) = %d users %v, want 2", len(all.Results), all.Results)
 		}
@@ -202,21 +288,44 @@ func TestUserWithoutPasswordKeepsACLs(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := startAuthCluster(t)
 		root := g.kafkaClient(saslPasswordOption("root", rootPassword))
-		_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Rules: []*multiraftv1.AccessRule{allowRule("ada", acl.Read, acl.Topic, "t")}})
+		_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{
+			Name:  "ada",
+			Rules: []*multiraftv1.AccessRule{allowRule("ada", acl.Read, acl.Topic, "t")},
+		})
 		must(t, err)
 		alter := func(req kmsg.AlterUserSCRAMCredentialsRequest) int16 {
 			return mustSendRequest[*kmsg.AlterUserSCRAMCredentialsResponse](g.cluster, root, &req).Results[0].ErrorCode
 		}
 		described := func() int16 {
-			return mustSendRequest[*kmsg.DescribeUserSCRAMCredentialsResponse](g.cluster, root, &kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "ada"}}}).Results[0].ErrorCode
+			return mustSendRequest[*kmsg.DescribeUserSCRAMCredentialsResponse](g.cluster, root,
+				&kmsg.DescribeUserSCRAMCredentialsRequest{
+					Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "ada"}},
+				}).Results[0].ErrorCode
 		}
-		gone := kmsg.AlterUserSCRAMCredentialsRequest{Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "ada", Mechanism: 1}}}
+		gone := kmsg.AlterUserSCRAMCredentialsRequest{
+			Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "ada", Mechanism: 1}},
+		}
 		none := kerr.ResourceNotFound.Code
-		got := []int16{described(), alter(gone), alter(kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{scramUpsertion(t, "ada", "x", 1)}}), described(), alter(gone), described()}
+		got := []int16{
+			described(),
+			alter(gone),
+			alter(kmsg.AlterUserSCRAMCredentialsRequest{
+				Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{scramUpsertion(t, "ada", "x", 1)},
+			}),
+			described(),
+			alter(gone),
+			described(),
+		}
 		if want := []int16{none, none, 0, 0, 0, none}; !slices.Equal(got, want) {
 			t.Errorf("SCRAM describe, delete, upsert, describe, delete, describe returned codes %v, want %v", got, want)
 		}
-		rules := listACLs(g.cluster, root, kmsg.DescribeACLsRequest{ResourceType: 1, ResourcePatternType: 1, Principal: kmsg.StringPtr("User:ada"), Operation: 1, PermissionType: 1})
+		rules := listACLs(g.cluster, root, kmsg.DescribeACLsRequest{
+			ResourceType:        1,
+			ResourcePatternType: 1,
+			Principal:           kmsg.StringPtr("User:ada"),
+			Operation:           1,
+			PermissionType:      1,
+		})
 		if rules != "ada:t:LITERAL" {
 			t.Errorf("ACLs after adding and removing a password = %q, want ada:t:LITERAL", rules)
 		}
@@ -231,9 +340,11 @@ func TestLastAdminCannotLoseAllCredentials(t *testing.T) {
 		deleteCredentials := func(mechanisms ...int8) kmsg.AlterUserSCRAMCredentialsResponseResult {
 			var req kmsg.AlterUserSCRAMCredentialsRequest
 			for _, m := range mechanisms {
-				req.Deletions = append(req.Deletions, kmsg.AlterUserSCRAMCredentialsRequestDeletion{Name: "root", Mechanism: m})
+				req.Deletions = append(req.Deletions,
+					kmsg.AlterUserSCRAMCredentialsRequestDeletion{Name: "root", Mechanism: m})
 			}
-			return mustSendRequest[*kmsg.AlterUserSCRAMCredentialsResponse](g.cluster, g.kafkaClient(saslPasswordOption("root", rootPassword)), &req).Results[0]
+			return mustSendRequest[*kmsg.AlterUserSCRAMCredentialsResponse](g.cluster,
+				g.kafkaClient(saslPasswordOption("root", rootPassword)), &req).Results[0]
 		}
 		const sha256, sha512 = 1, 2
 		both := deleteCredentials(sha256, sha512)
@@ -241,8 +352,10 @@ func TestLastAdminCannotLoseAllCredentials(t *testing.T) {
 		last := deleteCredentials(sha256)
 		must(t, kerr.ErrorForCode(first.ErrorCode))
 		for _, r := range []kmsg.AlterUserSCRAMCredentialsResponseResult{both, last} {
-			if r.ErrorCode != kerr.ClusterAuthorizationFailed.Code || !strings.Contains(*r.ErrorMessage, "last administrator") {
-				t.Errorf("deleting the last administrator's last credential = %+v, want CLUSTER_AUTHORIZATION_FAILED with that reason", r)
+			if r.ErrorCode != kerr.ClusterAuthorizationFailed.Code ||
+				!strings.Contains(*r.ErrorMessage, "last administrator") {
+				t.Errorf("deleting the last administrator's last credential = %+v, "+
+					"want CLUSTER_AUTHORIZATION_FAILED with that reason", r)
 			}
 		}
 		g.createUser("ops", allowRule("ops", acl.Alter, acl.Cluster, ""))
@@ -260,14 +373,16 @@ func TestClientQuotasAlterAndDescribe(t *testing.T) {
 		cl := c.kafkaClient()
 		ada := kmsg.StringPtr("ada")
 		alter := func(entries ...kmsg.AlterClientQuotasRequestEntry) (codes []int16) {
-			for _, e := range sendRequestToNode[*kmsg.AlterClientQuotasResponse](c, cl, 1, &kmsg.AlterClientQuotasRequest{Entries: entries}).Entries {
+			for _, e := range sendRequestToNode[*kmsg.AlterClientQuotasResponse](c, cl, 1,
+				&kmsg.AlterClientQuotasRequest{Entries: entries}).Entries {
 				codes = append(codes, e.ErrorCode)
 			}
 			return codes
 		}
 		shown := func(want string, components ...kmsg.DescribeClientQuotasRequestComponent) {
 			t.Helper()
-			resp := sendRequestToNode[*kmsg.DescribeClientQuotasResponse](c, cl, 1, &kmsg.DescribeClientQuotasRequest{Components: components})
+			resp := sendRequestToNode[*kmsg.DescribeClientQuotasResponse](c, cl, 1,
+				&kmsg.DescribeClientQuotasRequest{Components: components})
 			must(t, kerr.ErrorForCode(resp.ErrorCode))
 			var got []string
 			for _, e := range resp.Entries {
@@ -280,22 +395,42 @@ func TestClientQuotasAlterAndDescribe(t *testing.T) {
 				}
 			}
 			if strings.Join(got, " ") != want || resp.Entries == nil {
-				t.Errorf("DescribeClientQuotas = %s (non-null: %v), want the non-null list [%s]", got, resp.Entries != nil, want)
+				t.Errorf("DescribeClientQuotas = %s (non-null: %v), want the non-null list [%s]",
+					got, resp.Entries != nil, want)
 			}
 		}
-		must(t, kerr.ErrorForCode(slices.Max(alter(quotaChange(ada, "producer_byte_rate", 1000), quotaChange(nil, "consumer_byte_rate", 2000)))))
+		must(t,
+			kerr.ErrorForCode(slices.Max(alter(quotaChange(ada, "producer_byte_rate", 1000),
+				quotaChange(nil, "consumer_byte_rate", 2000)))))
 		shown("all:c=2000 ada:p=1000")
 		shown("ada:p=1000", kmsg.DescribeClientQuotasRequestComponent{EntityType: "user", Match: ada})
-		shown("all:c=2000", kmsg.DescribeClientQuotasRequestComponent{EntityType: "user", MatchType: kmsg.QuotasMatchTypeDefault})
-		shown("", kmsg.DescribeClientQuotasRequestComponent{EntityType: "client-id", MatchType: kmsg.QuotasMatchTypeAny})
+		shown("all:c=2000", kmsg.DescribeClientQuotasRequestComponent{
+			EntityType: "user",
+			MatchType:  kmsg.QuotasMatchTypeDefault,
+		})
+		shown("", kmsg.DescribeClientQuotasRequestComponent{
+			EntityType: "client-id",
+			MatchType:  kmsg.QuotasMatchTypeAny,
+		})
 		must(t, kerr.ErrorForCode(slices.Max(alter(quotaChange(ada, "consumer_byte_rate", 3000)))))
-		must(t, kerr.ErrorForCode(slices.Max(alter(quotaChange(ada, "producer_byte_rate", 0), quotaChange(nil, "consumer_byte_rate", 0), quotaChange(kmsg.StringPtr("eve"), "consumer_byte_rate", 0)))))
+		must(t,
+			kerr.ErrorForCode(slices.Max(alter(quotaChange(ada, "producer_byte_rate", 0),
+				quotaChange(nil, "consumer_byte_rate", 0),
+				quotaChange(kmsg.StringPtr("eve"), "consumer_byte_rate", 0)))))
 		shown("ada:c=3000")
 
 		of := quotaChange(ada, "producer_byte_rate", 1)
 		of.Entity[0].Type = "client-id"
-		refused := []kmsg.AlterClientQuotasRequestEntry{of, quotaChange(ada, "request_percentage", 1), quotaChange(ada, "controller_mutation_rate", 1), quotaChange(ada, "consumer_byte_rate", -1),
-			quotaChange(ada, "consumer_byte_rate", 1.5), quotaChange(ada, "consumer_byte_rate", math.NaN()), quotaChange(ada, "consumer_byte_rate", math.Inf(1)), quotaChange(kmsg.StringPtr("a*b"), "consumer_byte_rate", 1)}
+		refused := []kmsg.AlterClientQuotasRequestEntry{
+			of,
+			quotaChange(ada, "request_percentage", 1),
+			quotaChange(ada, "controller_mutation_rate", 1),
+			quotaChange(ada, "consumer_byte_rate", -1),
+			quotaChange(ada, "consumer_byte_rate", 1.5),
+			quotaChange(ada, "consumer_byte_rate", math.NaN()),
+			quotaChange(ada, "consumer_byte_rate", math.Inf(1)),
+			quotaChange(kmsg.StringPtr("a*b"), "consumer_byte_rate", 1),
+		}
 		for _, entry := range refused {
 			if codes := alter(entry); !slices.Equal(codes, []int16{kerr.InvalidRequest.Code}) {
 				t.Errorf("AlterClientQuotas(%+v) = codes %v, want INVALID_REQUEST", entry, codes)
@@ -314,12 +449,17 @@ func TestClientQuotasDefaultIsEnforced(t *testing.T) {
 		g.createTopicAsAdmin("t")
 		g.createUser("ada", allowRule("ada", acl.All, acl.Topic, "t"))
 		root := g.kafkaClient(saslPasswordOption("root", rootPassword))
-		set := mustSendRequest[*kmsg.AlterClientQuotasResponse](g.cluster, root, &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{
-			quotaChange(nil, "producer_byte_rate", 1), quotaChange(kmsg.StringPtr("ada"), "consumer_byte_rate", 1e9)}})
+		set := mustSendRequest[*kmsg.AlterClientQuotasResponse](g.cluster, root, &kmsg.AlterClientQuotasRequest{
+			Entries: []kmsg.AlterClientQuotasRequestEntry{
+				quotaChange(nil, "producer_byte_rate", 1),
+				quotaChange(kmsg.StringPtr("ada"), "consumer_byte_rate", 1e9),
+			},
+		})
 		for _, e := range set.Entries {
 			must(t, kerr.ErrorForCode(e.ErrorCode))
 		}
-		resp, err := g.kafkaClient(saslLoginAs("ada")).Broker(1).Request(g.ctx, g.withProduceTopicID(sampleRequestsByAPI(t, "t")[kmsg.Produce]))
+		resp, err := g.kafkaClient(saslLoginAs("ada")).Broker(1).Request(g.ctx,
+			g.withProduceTopicID(sampleRequestsByAPI(t, "t")[kmsg.Produce]))
 		must(t, err)
 		if p := resp.(*kmsg.ProduceResponse); p.Topics[0].Partitions[0].ErrorCode != 0 || p.ThrottleMillis == 0 {
 			t.Errorf("Produce under a default quota of 1 byte/s = %+v, want success with a throttle time", p)
@@ -337,11 +477,17 @@ func TestAnyNodeAltersUsersAndACLs(t *testing.T) {
 		cl := c.kafkaClient()
 		for id := range 2 {
 			name := fmt.Sprint("user", id)
-			made := sendRequestToNode[*kmsg.CreateACLsResponse](c, cl, id+1, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{allowTopicReadACL(name, "t")}})
+			made := sendRequestToNode[*kmsg.CreateACLsResponse](c, cl, id+1, &kmsg.CreateACLsRequest{
+				Creations: []kmsg.CreateACLsRequestCreation{allowTopicReadACL(name, "t")},
+			})
 			must(t, kerr.ErrorForCode(made.Results[0].ErrorCode))
-			altered := sendRequestToNode[*kmsg.AlterUserSCRAMCredentialsResponse](c, cl, id+1, &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{scramUpsertion(t, name, "x", 1)}})
+			altered := sendRequestToNode[*kmsg.AlterUserSCRAMCredentialsResponse](c, cl, id+1,
+				&kmsg.AlterUserSCRAMCredentialsRequest{
+					Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{scramUpsertion(t, name, "x", 1)},
+				})
 			must(t, kerr.ErrorForCode(altered.Results[0].ErrorCode))
-			at, err := newKafkaClient(c.t, kgo.SeedBrokers(c.Nodes[raftcore.NodeID(id+1)].KafkaAddrs()...), saslPasswordOption(name, "x"))
+			at, err := newKafkaClient(c.t, kgo.SeedBrokers(c.Nodes[raftcore.NodeID(id+1)].KafkaAddrs()...),
+				saslPasswordOption(name, "x"))
 			must(t, err)
 			if err := at.Ping(c.ctx); err != nil {
 				t.Errorf("login on node %d as its newly created user %s = %v, want success", id+1, name, err)

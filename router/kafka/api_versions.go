@@ -34,12 +34,28 @@ func (l *listener) apiVersions(_ context.Context, req *kmsg.ApiVersionsRequest) 
 	for _, o := range l.supportedAPIs {
 		resp.ApiKeys = append(resp.ApiKeys, advertisedVersions(o))
 	}
-	resp.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: groupVersionFeature, MinVersion: 1, MaxVersion: 1}}
-	resp.FinalizedFeatures = []kmsg.ApiVersionsResponseFinalizedFeature{{Name: groupVersionFeature, MinVersionLevel: 1, MaxVersionLevel: 1}}
-	resp.SupportedFeatures = append(resp.SupportedFeatures, kmsg.ApiVersionsResponseSupportedFeature{Name: transactionVersionFeature, MinVersion: 1, MaxVersion: 2})
+	resp.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{
+		Name:       groupVersionFeature,
+		MinVersion: 1,
+		MaxVersion: 1,
+	}}
+	resp.FinalizedFeatures = []kmsg.ApiVersionsResponseFinalizedFeature{{
+		Name:            groupVersionFeature,
+		MinVersionLevel: 1,
+		MaxVersionLevel: 1,
+	}}
+	resp.SupportedFeatures = append(resp.SupportedFeatures, kmsg.ApiVersionsResponseSupportedFeature{
+		Name:       transactionVersionFeature,
+		MinVersion: 1,
+		MaxVersion: 2,
+	})
 	version := l.broker.Table().Meta.Version()
 	if version.Has(raftcore.FeatureTransactions) {
-		resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{Name: transactionVersionFeature, MinVersionLevel: 2, MaxVersionLevel: 2})
+		resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{
+			Name:            transactionVersionFeature,
+			MinVersionLevel: 2,
+			MaxVersionLevel: 2,
+		})
 	}
 	// Clients keep the feature list with the highest epoch, so the epoch must never decrease. The
 	// cluster version has that property.

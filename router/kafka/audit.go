@@ -43,7 +43,9 @@ var auditedAPIs = map[kmsg.Key]func(*requestAudit, kmsg.Request, kmsg.Response){
 	kmsg.AlterUserSCRAMCredentials: adaptAuditLogFunc((*requestAudit).logAlterCredentials),
 }
 
-func adaptAuditLogFunc[Req kmsg.Request, Resp kmsg.Response](log func(*requestAudit, Req, Resp)) func(*requestAudit, kmsg.Request, kmsg.Response) {
+func adaptAuditLogFunc[Req kmsg.Request, Resp kmsg.Response](
+	log func(*requestAudit, Req, Resp),
+) func(*requestAudit, kmsg.Request, kmsg.Response) {
 	return func(a *requestAudit, req kmsg.Request, resp kmsg.Response) { log(a, req.(Req), resp.(Resp)) }
 }
 
@@ -64,11 +66,16 @@ func withAuditLog(l *listener, apis apiTable) apiTable {
 				return buildResponse
 			}
 			return func(ctx context.Context) kmsg.Response {
-				a := &requestAudit{metadataLookup: l.groupHandler.metadataLookup, meta: l.broker.Table().Meta, groupsWithUnknownOutcome: map[string]bool{}}
+				a := &requestAudit{
+					metadataLookup:           l.groupHandler.metadataLookup,
+					meta:                     l.broker.Table().Meta,
+					groupsWithUnknownOutcome: map[string]bool{},
+				}
 				if deletion, ok := req.(*kmsg.OffsetDeleteRequest); ok {
 					a.readOffsetsBeforeDelete(ctx, &l.groupHandler, deletion.Group)
 				}
-				ctx, a.request = audit.StartBatchRequest(context.WithValue(ctx, requestAuditContextKey{}, a), l.server.AccessGate)
+				ctx, a.request = audit.StartBatchRequest(context.WithValue(ctx, requestAuditContextKey{}, a),
+					l.server.AccessGate)
 				resp := buildResponse(ctx)
 				logItems(a, req, resp)
 				a.request.End()
@@ -84,7 +91,8 @@ func (h *topicHandler) autoCreateAndAudit(ctx context.Context, name string) (*me
 	ctx, request := audit.StartBatchRequest(ctx, h.authorizer.accessGate)
 	t, err := h.autoCreateTopic(ctx, name)
 	code, message := codeAndMessage(err)
-	request.LogActionResult(newAuditItem(audit.NewAction(audit.AutoCreateTopic, audit.TopicTarget(name)), code, message, topicResource(name)))
+	request.LogActionResult(newAuditItem(audit.NewAction(audit.AutoCreateTopic, audit.TopicTarget(name)), code, message,
+		topicResource(name)))
 	request.End()
 	return t, err
 }
@@ -117,7 +125,9 @@ func auditCoordinatorError(ctx context.Context, group string, err error) error {
 		return nil
 	}
 	a, isAudited := ctx.Value(requestAuditContextKey{}).(*requestAudit)
-	if isAudited && (errors.Is(err, errNoCoordinatorResponse) || errors.Is(err, coordinator.ErrWriteNotConfirmed) || broker.ClassifyError(err, a.meta).Reason == reason.OutcomeUnknown) {
+	if isAudited &&
+		(errors.Is(err, errNoCoordinatorResponse) || errors.Is(err, coordinator.ErrWriteNotConfirmed) ||
+			broker.ClassifyError(err, a.meta).Reason == reason.OutcomeUnknown) {
 		a.groupsWithUnknownOutcome[group] = true
 	}
 	return err
@@ -126,9 +136,10 @@ func auditCoordinatorError(ctx context.Context, group string, err error) error {
 func (a *requestAudit) readOffsetsBeforeDelete(ctx context.Context, h *groupHandler, group string) {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	offsets, err := callCoordinator(ctx, h, group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
-		return &coordinator.OffsetFetchRequest{Group: group, Reply: reply}
-	})
+	offsets, err := callCoordinator(ctx, h, group,
+		func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
+			return &coordinator.OffsetFetchRequest{Group: group, Reply: reply}
+		})
 	if err != nil {
 		// It is now unknown which offsets existed. The audit log will record every successful
 		// deletion as "done", even one that had nothing to delete.
@@ -136,7 +147,10 @@ func (a *requestAudit) readOffsetsBeforeDelete(ctx context.Context, h *groupHand
 	}
 	a.partitionsWithPriorOffset = map[coordinator.Partition]bool{}
 	for _, o := range offsets {
-		a.partitionsWithPriorOffset[coordinator.Partition{TopicID: o.GetTopicId(), PartitionIndex: o.GetPartition()}] = true
+		a.partitionsWithPriorOffset[coordinator.Partition{
+			TopicID:        o.GetTopicId(),
+			PartitionIndex: o.GetPartition(),
+		}] = true
 	}
 }
 
@@ -146,7 +160,12 @@ func (a *requestAudit) readOffsetsBeforeDelete(ctx context.Context, h *groupHand
 // package. If such an action succeeds, there was nothing to do. A success code therefore maps to
 // Unchanged.
 func newAuditItem(action audit.Action, code int16, message *string, resources ...acl.Resource) audit.ActionResult {
-	item := audit.ActionResult{Action: action, Resources: resources, Err: kerr.ErrorForCode(code), Decision: access.Failed}
+	item := audit.ActionResult{
+		Action:    action,
+		Resources: resources,
+		Err:       kerr.ErrorForCode(code),
+		Decision:  access.Failed,
+	}
 	if code != 0 && valueOr(message, "") != "" {
 		item.Err = errors.New(*message)
 	}
@@ -166,11 +185,14 @@ func (a *requestAudit) log(action audit.Action, code int16, message *string, res
 // logConsumerGroupAction writes the audit log line for an action on a consumer group. Such actions
 // go directly to the coordinator, so the broker package, which logs most other actions, does not
 // see them.
-func (a *requestAudit) logConsumerGroupAction(action audit.Action, group string, r auditItemResult, resources ...acl.Resource) {
+func (a *requestAudit) logConsumerGroupAction(
+	action audit.Action, group string, r auditItemResult, resources ...acl.Resource,
+) {
 	item := newAuditItem(action, r.code, nil, append([]acl.Resource{{Kind: acl.Group, Name: group}}, resources...)...)
 	if r.code == 0 && !r.unchanged {
 		item.Decision = access.Done
-	} else if a.groupsWithUnknownOutcome[group] && (r.code == kerr.NotCoordinator.Code || r.code == kerr.CoordinatorNotAvailable.Code) {
+	} else if a.groupsWithUnknownOutcome[group] &&
+		(r.code == kerr.NotCoordinator.Code || r.code == kerr.CoordinatorNotAvailable.Code) {
 		item.Decision = access.Unknown
 	}
 	a.request.LogActionResult(item)
@@ -181,7 +203,8 @@ func topicResource(name string) acl.Resource { return acl.Resource{Kind: acl.Top
 func (a *requestAudit) logCreateTopics(req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopicsResponse) {
 	wanted, _ := deduplicate(req.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
 	for i, got := range resp.Topics {
-		action := audit.NewAction(audit.CreateTopic, audit.TopicTarget(got.Topic)).WithFlag("validate_only", req.ValidateOnly).
+		action := audit.NewAction(audit.CreateTopic, audit.TopicTarget(got.Topic)).
+			WithFlag("validate_only", req.ValidateOnly).
 			WithDetail("partitions", wanted[i].NumPartitions).WithDetail("replicas", wanted[i].ReplicationFactor).
 			WithFlag("pinned", len(wanted[i].ReplicaAssignment) > 0)
 		for _, c := range wanted[i].Configs {
@@ -194,9 +217,12 @@ func (a *requestAudit) logCreateTopics(req *kmsg.CreateTopicsRequest, resp *kmsg
 func (a *requestAudit) logDeleteTopics(_ *kmsg.DeleteTopicsRequest, resp *kmsg.DeleteTopicsResponse) {
 	for _, got := range resp.Topics {
 		if got.Topic != nil {
-			a.log(audit.NewAction(audit.DeleteTopic, audit.TopicTarget(*got.Topic)), got.ErrorCode, got.ErrorMessage, topicResource(*got.Topic))
+			a.log(audit.NewAction(audit.DeleteTopic, audit.TopicTarget(*got.Topic)), got.ErrorCode, got.ErrorMessage,
+				topicResource(*got.Topic))
 		} else {
-			a.log(audit.NewAction(audit.DeleteTopic, audit.TopicTargetByID(a.meta, a.metadataLookup.topicIDFromUUID(got.TopicID))), got.ErrorCode, got.ErrorMessage)
+			a.log(audit.NewAction(audit.DeleteTopic,
+				audit.TopicTargetByID(a.meta, a.metadataLookup.topicIDFromUUID(got.TopicID))), got.ErrorCode,
+				got.ErrorMessage)
 		}
 	}
 }
@@ -204,7 +230,8 @@ func (a *requestAudit) logDeleteTopics(_ *kmsg.DeleteTopicsRequest, resp *kmsg.D
 func (a *requestAudit) logCreatePartitions(req *kmsg.CreatePartitionsRequest, resp *kmsg.CreatePartitionsResponse) {
 	wanted, _ := deduplicate(req.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
 	for i, got := range resp.Topics {
-		action := audit.NewAction(audit.AddPartitions, audit.TopicTarget(got.Topic)).WithFlag("validate_only", req.ValidateOnly).WithDetail("partitions", wanted[i].Count).
+		action := audit.NewAction(audit.AddPartitions, audit.TopicTarget(got.Topic)).
+			WithFlag("validate_only", req.ValidateOnly).WithDetail("partitions", wanted[i].Count).
 			WithFlag("pinned", len(wanted[i].Assignment) > 0)
 		a.log(action, got.ErrorCode, got.ErrorMessage, topicResource(got.Topic))
 	}
@@ -223,7 +250,9 @@ func (a *requestAudit) logDeleteRecords(req *kmsg.DeleteRecordsRequest, resp *km
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			action := audit.NewAction(audit.DeleteRecords, audit.PartitionTarget(audit.TopicTarget(t.Topic), p.Partition)).WithDetail("before", offsets[topicPartition{t.Topic, p.Partition}])
+			action := audit.NewAction(audit.DeleteRecords,
+				audit.PartitionTarget(audit.TopicTarget(t.Topic), p.Partition)).WithDetail("before",
+				offsets[topicPartition{t.Topic, p.Partition}])
 			a.log(action, p.ErrorCode, nil, topicResource(t.Topic))
 		}
 	}
@@ -233,7 +262,8 @@ func configAuditAction(kind kmsg.ConfigResourceType, name string, validateOnly b
 	if kind == kmsg.ConfigResourceTypeTopic {
 		return audit.NewAction(audit.AlterTopic, audit.TopicTarget(name)).WithFlag("validate_only", validateOnly)
 	}
-	return audit.NewAction(audit.AlterConfigs, audit.ClusterTarget).WithFlag("validate_only", validateOnly).WithDetail("type", kind).WithDetail("name", name)
+	return audit.NewAction(audit.AlterConfigs, audit.ClusterTarget).WithFlag("validate_only", validateOnly).
+		WithDetail("type", kind).WithDetail("name", name)
 }
 
 func (a *requestAudit) logAlterConfigs(req *kmsg.AlterConfigsRequest, resp *kmsg.AlterConfigsResponse) {
@@ -246,7 +276,9 @@ func (a *requestAudit) logAlterConfigs(req *kmsg.AlterConfigsRequest, resp *kmsg
 	}
 }
 
-func (a *requestAudit) logIncrementalAlterConfigs(req *kmsg.IncrementalAlterConfigsRequest, resp *kmsg.IncrementalAlterConfigsResponse) {
+func (a *requestAudit) logIncrementalAlterConfigs(
+	req *kmsg.IncrementalAlterConfigsRequest, resp *kmsg.IncrementalAlterConfigsResponse,
+) {
 	for i, r := range req.Resources {
 		action := configAuditAction(r.ResourceType, r.ResourceName, req.ValidateOnly)
 		for _, c := range r.Configs {
@@ -262,7 +294,8 @@ func (a *requestAudit) logIncrementalAlterConfigs(req *kmsg.IncrementalAlterConf
 func (a *requestAudit) logElectLeaders(_ *kmsg.ElectLeadersRequest, resp *kmsg.ElectLeadersResponse) {
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			a.log(audit.NewAction(audit.TransferLeader, audit.PartitionTarget(audit.TopicTarget(t.Topic), p.Partition)), p.ErrorCode, p.ErrorMessage)
+			a.log(audit.NewAction(audit.TransferLeader, audit.PartitionTarget(audit.TopicTarget(t.Topic), p.Partition)),
+				p.ErrorCode, p.ErrorMessage)
 		}
 	}
 	// If a request for all partitions was rejected or needed no election, its response lists no
@@ -272,12 +305,15 @@ func (a *requestAudit) logElectLeaders(_ *kmsg.ElectLeadersRequest, resp *kmsg.E
 	}
 }
 
-func (a *requestAudit) logAlterReassignments(req *kmsg.AlterPartitionAssignmentsRequest, resp *kmsg.AlterPartitionAssignmentsResponse) {
+func (a *requestAudit) logAlterReassignments(
+	req *kmsg.AlterPartitionAssignmentsRequest, resp *kmsg.AlterPartitionAssignmentsResponse,
+) {
 	for i, t := range req.Topics {
 		for j, p := range t.Partitions {
 			action := audit.NewAction(audit.CancelMove, audit.PartitionTarget(audit.TopicTarget(t.Topic), p.Partition))
 			if p.Replicas != nil {
-				action = audit.NewAction(audit.MovePartition, action.Target).WithDetail("nodes", audit.JoinWithCommas(p.Replicas))
+				action = audit.NewAction(audit.MovePartition, action.Target).WithDetail("nodes",
+					audit.JoinWithCommas(p.Replicas))
 			}
 			got := resp.Topics[i].Partitions[j]
 			a.log(action, got.ErrorCode, got.ErrorMessage)
@@ -319,10 +355,12 @@ func (a *requestAudit) logOffsetCommit(req *kmsg.OffsetCommitRequest, resp *kmsg
 		}
 		var results partitionResults
 		for j, p := range t.Partitions {
-			results.add(auditItemResult{code: resp.Topics[i].Partitions[j].ErrorCode}, fmt.Sprint(p.Partition, ":", p.Offset))
+			results.add(auditItemResult{code: resp.Topics[i].Partitions[j].ErrorCode},
+				fmt.Sprint(p.Partition, ":", p.Offset))
 		}
 		for _, r := range results.resultsInOrder {
-			action := audit.NewAction(audit.ResetOffsets, audit.ConsumerGroupTarget(req.Group)).WithTopic(topic).WithDetail("offsets", audit.JoinWithCommas(results.partitionsByResult[r]))
+			action := audit.NewAction(audit.ResetOffsets, audit.ConsumerGroupTarget(req.Group)).WithTopic(topic).
+				WithDetail("offsets", audit.JoinWithCommas(results.partitionsByResult[r]))
 			a.logConsumerGroupAction(action, req.Group, r, topicResource(name))
 		}
 	}
@@ -337,11 +375,14 @@ func (a *requestAudit) logOffsetDelete(req *kmsg.OffsetDeleteRequest, resp *kmsg
 				r.code = resp.Topics[i].Partitions[j].ErrorCode
 			}
 			key, exists := a.metadataLookup.coordinatorPartitionKey(t.Topic, p.Partition)
-			r.unchanged = r.code == 0 && exists && a.partitionsWithPriorOffset != nil && !a.partitionsWithPriorOffset[key]
+			r.unchanged = r.code == 0 && exists && a.partitionsWithPriorOffset != nil &&
+				!a.partitionsWithPriorOffset[key]
 			results.add(r, fmt.Sprint(p.Partition))
 		}
 		for _, r := range results.resultsInOrder {
-			action := audit.NewAction(audit.DeleteOffsets, audit.ConsumerGroupTarget(req.Group)).WithDetail("topic", t.Topic).WithDetail("partitions", audit.JoinWithCommas(results.partitionsByResult[r]))
+			action := audit.NewAction(audit.DeleteOffsets, audit.ConsumerGroupTarget(req.Group)).
+				WithDetail("topic", t.Topic).WithDetail("partitions",
+				audit.JoinWithCommas(results.partitionsByResult[r]))
 			a.logConsumerGroupAction(action, req.Group, r, topicResource(t.Topic))
 		}
 	}
@@ -349,7 +390,8 @@ func (a *requestAudit) logOffsetDelete(req *kmsg.OffsetDeleteRequest, resp *kmsg
 
 func (a *requestAudit) logDeleteGroups(_ *kmsg.DeleteGroupsRequest, resp *kmsg.DeleteGroupsResponse) {
 	for _, got := range resp.Groups {
-		a.logConsumerGroupAction(audit.NewAction(audit.DeleteGroup, audit.ConsumerGroupTarget(got.Group)), got.Group, auditItemResult{code: got.ErrorCode})
+		a.logConsumerGroupAction(audit.NewAction(audit.DeleteGroup, audit.ConsumerGroupTarget(got.Group)), got.Group,
+			auditItemResult{code: got.ErrorCode})
 	}
 }
 
@@ -387,8 +429,10 @@ func (a *requestAudit) logDeleteACLs(req *kmsg.DeleteACLsRequest, resp *kmsg.Del
 		if len(got.MatchingACLs) > 0 {
 			continue
 		}
-		action := audit.NewAction(audit.RemoveACL, "acl-filter").WithDetail("permission", f.PermissionType).WithDetail("principal", valueOr(f.Principal, "(any)")).
-			WithDetail("operation", f.Operation).WithDetail("type", f.ResourceType).WithDetail("name", valueOr(f.ResourceName, "(any)")).
+		action := audit.NewAction(audit.RemoveACL, "acl-filter").WithDetail("permission", f.PermissionType).
+			WithDetail("principal", valueOr(f.Principal, "(any)")).
+			WithDetail("operation", f.Operation).WithDetail("type", f.ResourceType).
+			WithDetail("name", valueOr(f.ResourceName, "(any)")).
 			WithDetail("pattern", f.ResourcePatternType).WithDetail("host", valueOr(f.Host, "(any)"))
 		// Take the outcome from the filter's error code. The broker package records its result per
 		// matched ACL, but an error response does not list the matched ACLs, so that result cannot
@@ -434,7 +478,9 @@ func (a *requestAudit) logAlterClientQuotas(req *kmsg.AlterClientQuotasRequest, 
 // lists. Kafka defines fewer than that.
 const auditedQuotaFieldsMax = 8
 
-func (a *requestAudit) logAlterCredentials(_ *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse) {
+func (a *requestAudit) logAlterCredentials(
+	_ *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse,
+) {
 	for _, got := range resp.Results {
 		a.log(audit.NewAction(audit.SetPassword, audit.UserTarget(got.User)), got.ErrorCode, got.ErrorMessage)
 	}

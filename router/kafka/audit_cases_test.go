@@ -63,7 +63,8 @@ func auditCases(c *auditedCluster) (cases []auditCase) {
 	leader := c.awaitTopic("t")
 	coordinator := c.addConsumerGroup("g", id)
 	for _, more := range [][]auditCase{
-		grpcTopicCases(id, leader), grpcAccessCases(c), consoleCases(c, id, leader), kafkaTopicCases(leader), kafkaGroupCases(coordinator), kafkaAccessCases(),
+		grpcTopicCases(id, leader), grpcAccessCases(c), consoleCases(c, id, leader), kafkaTopicCases(leader),
+		kafkaGroupCases(coordinator), kafkaAccessCases(),
 		abortTransactionCases(leader), grpcGroupCases(id), grpcNodeCases(testkit.ReserveAddr(c.t)),
 	} {
 		cases = append(cases, more...)
@@ -73,7 +74,10 @@ func auditCases(c *auditedCluster) (cases []auditCase) {
 
 func grpcTopicCases(id uint64, leader raftcore.NodeID) []auditCase {
 	create := &v1.CreateTopicRequest{Name: "new", Partitions: 1, Replicas: 1, RequestId: make([]byte, 16)}
-	alter := &v1.AlterTopicRequest{Topic: &v1.AlterTopicRequest_TopicId{TopicId: id}, RetentionMs: proto.Int64(86_400_000)}
+	alter := &v1.AlterTopicRequest{
+		Topic:       &v1.AlterTopicRequest_TopicId{TopicId: id},
+		RetentionMs: proto.Int64(86_400_000),
+	}
 	grow := &v1.AddPartitionsRequest{Topic: &v1.AddPartitionsRequest_Name{Name: "new"}, Partitions: 2}
 	return []auditCase{
 		{create, "done create-topic topic:new partitions=1 replicas=1"},
@@ -81,20 +85,26 @@ func grpcTopicCases(id uint64, leader raftcore.NodeID) []auditCase {
 		{&v1.CreateTopicRequest{Name: "a\"}\n{\"b"}, "failed create-topic topic:a\"}\n{\"b partitions=0 replicas=0"},
 		{alter, "done alter-topic topic:t retention_ms=86400000"},
 		{alter, "unchanged alter-topic topic:t retention_ms=86400000"},
-		{&v1.AlterTopicRequest{Topic: alter.Topic, Compacting: new(false)}, "unchanged alter-topic topic:t compacting=false"},
+		{&v1.AlterTopicRequest{Topic: alter.Topic, Compacting: new(false)},
+			"unchanged alter-topic topic:t compacting=false"},
 		{grow, "done add-partitions topic:new partitions=2"},
 		{grow, "unchanged add-partitions topic:new partitions=2"},
 		{&v1.KeepDeletedTopicsRequest{KeepMs: 600_000}, "done set-undelete-period cluster keep_ms=600000"},
 		{&v1.KeepDeletedTopicsRequest{KeepMs: 600_000}, "unchanged set-undelete-period cluster keep_ms=600000"},
 		{&v1.DeleteTopicRequest{Topic: &v1.DeleteTopicRequest_Name{Name: "gone"}}, "done delete-topic topic:gone"},
-		{&v1.DeleteTopicRequest{Topic: &v1.DeleteTopicRequest_Name{Name: "none"}, Now: true}, "failed delete-topic topic:none now=true"},
-		{&v1.UndeleteTopicRequest{Topic: &v1.UndeleteTopicRequest_Name{Name: "gone"}, NewName: "back"}, "done undelete-topic topic:gone new_name=back"},
-		{&v1.BlockAutoCreateRequest{Blocks: []*v1.AutoCreateBlock{{Name: "blocked", Reason: "test"}}}, "done block-auto-create topic:blocked"},
+		{&v1.DeleteTopicRequest{Topic: &v1.DeleteTopicRequest_Name{Name: "none"}, Now: true},
+			"failed delete-topic topic:none now=true"},
+		{&v1.UndeleteTopicRequest{Topic: &v1.UndeleteTopicRequest_Name{Name: "gone"}, NewName: "back"},
+			"done undelete-topic topic:gone new_name=back"},
+		{&v1.BlockAutoCreateRequest{Blocks: []*v1.AutoCreateBlock{{Name: "blocked", Reason: "test"}}},
+			"done block-auto-create topic:blocked"},
 		{&v1.UnblockAutoCreateRequest{Name: "blocked"}, "done unblock-auto-create topic:blocked"},
 		{&v1.UnblockAutoCreateRequest{All: true}, "unchanged unblock-auto-create cluster"},
-		{&v1.TransferLeaderRequest{Topic: "t", NodeId: uint64(leader)}, fmt.Sprint("unchanged transfer-leader topic:t/0 node=", leader)},
+		{&v1.TransferLeaderRequest{Topic: "t", NodeId: uint64(leader)},
+			fmt.Sprint("unchanged transfer-leader topic:t/0 node=", leader)},
 		{&v1.MovePartitionRequest{Topic: "t", Cancel: true}, "unchanged cancel-move topic:t/0"},
-		{&v1.MovePartitionRequest{Topic: "moved", Nodes: []uint64{1, 2}}, "done move-partition topic:moved/0 nodes=1,2"},
+		{&v1.MovePartitionRequest{Topic: "moved", Nodes: []uint64{1, 2}},
+			"done move-partition topic:moved/0 nodes=1,2"},
 		{&v1.UnpinPartitionsRequest{Topic: "moved", Partition: new(uint32(0))}, "done unpin-partitions topic:moved/0"},
 		{&v1.UnpinPartitionsRequest{Topic: "moved"}, "unchanged unpin-partitions topic:moved"},
 		{&v1.DropCorruptPackRequest{Topic: "t", FirstOffset: 3, LastOffset: 7},
@@ -110,19 +120,28 @@ func grpcAccessCases(c *auditedCluster) []auditCase {
 	keys := deriveSCRAMKeys(c.t, auditSecret)
 	quota := &v1.AlterUserRequest{Name: "bob", Quota: &v1.UserQuota{AppendBytes: 1 << 20}}
 	return []auditCase{
-		{&v1.CreateUserRequest{Name: "bob", Rules: []*v1.AccessRule{read}}, "done create-user user:bob | done add-acl acl:allow User:bob read topic:t"},
+		{&v1.CreateUserRequest{Name: "bob", Rules: []*v1.AccessRule{read}},
+			"done create-user user:bob | done add-acl acl:allow User:bob read topic:t"},
 		{&v1.CreateUserRequest{Name: "bob"}, "failed create-user user:bob"},
-		{&v1.AlterUserRequest{Name: "bob", Keys: keys}, "done set-password user:bob SCRAM-SHA-256=set SCRAM-SHA-512=set"},
+		{&v1.AlterUserRequest{Name: "bob", Keys: keys},
+			"done set-password user:bob SCRAM-SHA-256=set SCRAM-SHA-512=set"},
 		{quota, "done set-quota user:bob append_bytes=1048576 read_bytes=0"},
 		{quota, "unchanged set-quota user:bob append_bytes=1048576 read_bytes=0"},
-		{&v1.AlterUserRequest{Quota: &v1.UserQuota{ReadBytes: 1 << 30}}, "done set-quota cluster append_bytes=0 read_bytes=1073741824"},
-		{&v1.ChangeRulesRequest{Remove: []*v1.AccessRule{write}}, "unchanged remove-acl acl:allow User:bob write topic:t"},
-		{&v1.ChangeRulesRequest{Add: []*v1.AccessRule{read, write}}, "unchanged add-acl acl:allow User:bob read topic:t | done add-acl acl:allow User:bob write topic:t"},
+		{&v1.AlterUserRequest{Quota: &v1.UserQuota{ReadBytes: 1 << 30}},
+			"done set-quota cluster append_bytes=0 read_bytes=1073741824"},
+		{&v1.ChangeRulesRequest{Remove: []*v1.AccessRule{write}},
+			"unchanged remove-acl acl:allow User:bob write topic:t"},
+		{&v1.ChangeRulesRequest{Add: []*v1.AccessRule{read, write}},
+			"unchanged add-acl acl:allow User:bob read topic:t | done add-acl acl:allow User:bob write topic:t"},
 		{&v1.DeleteUserRequest{Name: "bob"}, "done delete-user user:bob"},
 		{&v1.SetAuthorizationRequest{}, "unchanged set-authorization cluster on=false"},
-		{&v1.SetAuthorizationRequest{AuthenticationRequired: new(false)}, "unchanged set-authentication cluster required=false"},
-		{&v1.SetAuthorizationRequest{AuthenticationRequired: new(true)}, "refused set-authentication cluster required=true"}, // authorization is off
-		{&v1.SetAuthorizationRequest{On: true}, "failed set-authorization cluster on=true"},                                  // fails because the nodes have no TLS certificates
+		{&v1.SetAuthorizationRequest{AuthenticationRequired: new(false)},
+			"unchanged set-authentication cluster required=false"},
+		// authorization is off
+		{&v1.SetAuthorizationRequest{AuthenticationRequired: new(true)},
+			"refused set-authentication cluster required=true"},
+		// fails because the nodes have no TLS certificates
+		{&v1.SetAuthorizationRequest{On: true}, "failed set-authorization cluster on=true"},
 	}
 }
 
@@ -138,8 +157,17 @@ func abortTransactionCases(leader raftcore.NodeID) []auditCase {
 
 func grpcGroupCases(id uint64) []auditCase {
 	return []auditCase{
-		{&v1.CommitOffsetsRequest{Group: "h", Offsets: []*v1.OffsetToCommit{{TopicId: id, Offset: 1}}}, "done reset-offsets group:h topic=t offsets=0:1"},
-		{&v1.CommitOffsetsRequest{Group: "h", MemberId: "member", MemberEpoch: 1, Offsets: []*v1.OffsetToCommit{{TopicId: id}}}, ""},
+		{&v1.CommitOffsetsRequest{Group: "h", Offsets: []*v1.OffsetToCommit{{TopicId: id, Offset: 1}}},
+			"done reset-offsets group:h topic=t offsets=0:1"},
+		{
+			&v1.CommitOffsetsRequest{
+				Group:       "h",
+				MemberId:    "member",
+				MemberEpoch: 1,
+				Offsets:     []*v1.OffsetToCommit{{TopicId: id}},
+			},
+			"",
+		},
 		{&v1.DeleteConsumerGroupRequest{Group: "h"}, "done delete-group group:h"},
 		{&v1.DeleteConsumerGroupRequest{Group: "h"}, "failed delete-group group:h"},
 	}
@@ -151,9 +179,19 @@ func grpcNodeCases(addr string) []auditCase {
 	addrs := fmt.Sprintf("client_addr=%s peer_addr=%[1]s", addr)
 	return []auditCase{
 		{&v1.FinalizeUpgradeRequest{}, fmt.Sprint("unchanged finalize-upgrade cluster version=", version)},
-		{&v1.JoinNodeRequest{StoreId: auditSecret, ClientAddr: addr, PeerAddr: addr, Rules: version}, "done join-node node:4 " + addrs},
-		{&v1.RegisterNodeRequest{NodeId: 4, StoreId: auditSecret, StartNumber: 1, ClientAddr: addr, PeerAddr: addr, Rules: version},
-			"done register-node node:4 " + addrs},
+		{&v1.JoinNodeRequest{StoreId: auditSecret, ClientAddr: addr, PeerAddr: addr, Rules: version},
+			"done join-node node:4 " + addrs},
+		{
+			&v1.RegisterNodeRequest{
+				NodeId:      4,
+				StoreId:     auditSecret,
+				StartNumber: 1,
+				ClientAddr:  addr,
+				PeerAddr:    addr,
+				Rules:       version,
+			},
+			"done register-node node:4 " + addrs,
+		},
 		{&v1.DrainNodeRequest{NodeId: 1, Cancel: true}, "unchanged cancel-drain node:1"},
 		{&v1.DrainNodeRequest{NodeId: 4}, "done drain-node node:4"},
 		{&v1.DrainNodeRequest{NodeId: 4, Cancel: true}, "done cancel-drain node:4"},
@@ -164,22 +202,41 @@ func grpcNodeCases(addr string) []auditCase {
 func consoleCases(c *auditedCluster, id uint64, leader raftcore.NodeID) []auditCase {
 	topic := fmt.Sprint("name=edited&confirm=edited&topic_id=", c.addTopic("edited", 1))
 	c.awaitTopic("edited")
-	rule, err := proto.Marshal(&v1.AccessRule{Principal: "User:web", Operation: "read", Kind: "topic", Name: "t", Host: "10.0.0.0/8", HostIsRange: true})
+	rule, err := proto.Marshal(&v1.AccessRule{
+		Principal:   "User:web",
+		Operation:   "read",
+		Kind:        "topic",
+		Name:        "t",
+		Host:        "10.0.0.0/8",
+		HostIsRange: true,
+	})
 	must(c.t, err)
 	return []auditCase{
-		{consoleForm{"/edit-setting", topic + "&setting=segment.ms&value=1000"}, "done alter-topic topic:edited segment.ms=1000"},
+		{consoleForm{"/edit-setting", topic + "&setting=segment.ms&value=1000"},
+			"done alter-topic topic:edited segment.ms=1000"},
 		{consoleForm{"/add-partitions", topic + "&partitions=2"}, "done add-partitions topic:edited partitions=2"},
 		{consoleForm{"/delete-topic", topic}, "done delete-topic topic:edited"},
 		{consoleForm{"/undelete-topic", topic}, "done undelete-topic topic:edited"},
 		{consoleForm{"/create-user", "name=web"}, "done create-user user:web"},
-		{consoleForm{"/set-password", "name=web&password=" + auditSecret + "&password_again=" + auditSecret}, "done set-password user:web SCRAM-SHA-256=set SCRAM-SHA-512=set"},
-		{consoleForm{"/add-acl", "principal=User:web&permission=allow&operation=read&kind=topic&resource=t&pattern=literal&host=10.0.0.0/8"}, "done add-acl acl:allow User:web read topic:t from 10.0.0.0/8"},
-		{consoleForm{"/remove-acl", "confirm=User:web&acl=" + base64.RawURLEncoding.EncodeToString(rule)}, "done remove-acl acl:allow User:web read topic:t from 10.0.0.0/8"},
+		{consoleForm{"/set-password", "name=web&password=" + auditSecret + "&password_again=" + auditSecret},
+			"done set-password user:web SCRAM-SHA-256=set SCRAM-SHA-512=set"},
+		{
+			consoleForm{
+				"/add-acl",
+				"principal=User:web&permission=allow&operation=read&kind=topic&resource=t&pattern=literal&host=10.0.0.0/8",
+			},
+			"done add-acl acl:allow User:web read topic:t from 10.0.0.0/8",
+		},
+		{consoleForm{"/remove-acl", "confirm=User:web&acl=" + base64.RawURLEncoding.EncodeToString(rule)},
+			"done remove-acl acl:allow User:web read topic:t from 10.0.0.0/8"},
 		{consoleForm{"/delete-user", "name=web&confirm=web"}, "done delete-user user:web"},
-		{consoleForm{"/create", "name=web&partitions=1&replicas=1"}, "done create-topic topic:web partitions=1 replicas=1"},
-		{consoleForm{"/reset", fmt.Sprint("group=web&to=0:1&topic_id=", id)}, "done reset-offsets group:web topic=t offsets=0:1"},
+		{consoleForm{"/create", "name=web&partitions=1&replicas=1"},
+			"done create-topic topic:web partitions=1 replicas=1"},
+		{consoleForm{"/reset", fmt.Sprint("group=web&to=0:1&topic_id=", id)},
+			"done reset-offsets group:web topic=t offsets=0:1"},
 		{consoleForm{"/delete-group", "name=web&confirm=web"}, "done delete-group group:web"},
-		{consoleForm{"/lead", fmt.Sprint("topic=t&partition=0&node=", leader)}, fmt.Sprint("unchanged transfer-leader topic:t/0 node=", leader)},
+		{consoleForm{"/lead", fmt.Sprint("topic=t&partition=0&node=", leader)},
+			fmt.Sprint("unchanged transfer-leader topic:t/0 node=", leader)},
 	}
 }
 
@@ -192,42 +249,130 @@ func kafkaTopicCases(leader raftcore.NodeID) []auditCase {
 		}
 		return all
 	}
-	truncate := kafkaRequestToNode{leader, &kmsg.DeleteRecordsRequest{TimeoutMillis: timeout, Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: "t", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 1}, {Partition: 9}}}}}}
+	truncate := kafkaRequestToNode{
+		leader,
+		&kmsg.DeleteRecordsRequest{
+			TimeoutMillis: timeout,
+			Topics: []kmsg.DeleteRecordsRequestTopic{{
+				Topic:      "t",
+				Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 1}, {Partition: 9}},
+			}},
+		},
+	}
 	return []auditCase{
 		{&kmsg.CreateTopicsRequest{TimeoutMillis: timeout, Topics: topics("k-new t")},
-			"done create-topic topic:k-new partitions=1 replicas=1 retention_ms=604800000 | failed create-topic topic:t partitions=1 replicas=1"},
-		{&kmsg.CreateTopicsRequest{ValidateOnly: true, Topics: topics("k-dry")}, "unchanged create-topic topic:k-dry validate_only=true partitions=1 replicas=1"},
-		{&kmsg.MetadataRequest{AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: text("k-auto")}}},
-			"done auto-create-topic topic:k-auto partitions=4 replicas=3 retention_ms=604800000"},
-		{&kmsg.CreatePartitionsRequest{TimeoutMillis: timeout, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "k", Count: 2}, {Topic: "none", Count: 2}}},
-			"done add-partitions topic:k partitions=2 | failed add-partitions topic:none partitions=2"},
-		{&kmsg.DeleteTopicsRequest{TimeoutMillis: timeout, Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: text("k-gone")}, {Topic: text("none")}}},
-			"done delete-topic topic:k-gone | failed delete-topic topic:none"},
+			"done create-topic topic:k-new partitions=1 replicas=1 retention_ms=604800000 | failed create-topic " +
+				"topic:t partitions=1 replicas=1"},
+		{&kmsg.CreateTopicsRequest{ValidateOnly: true, Topics: topics("k-dry")},
+			"unchanged create-topic topic:k-dry validate_only=true partitions=1 replicas=1"},
+		{
+			&kmsg.MetadataRequest{
+				AllowAutoTopicCreation: true,
+				Topics:                 []kmsg.MetadataRequestTopic{{Topic: text("k-auto")}},
+			},
+			"done auto-create-topic topic:k-auto partitions=4 replicas=3 retention_ms=604800000",
+		},
+		{
+			&kmsg.CreatePartitionsRequest{
+				TimeoutMillis: timeout,
+				Topics:        []kmsg.CreatePartitionsRequestTopic{{Topic: "k", Count: 2}, {Topic: "none", Count: 2}},
+			},
+			"done add-partitions topic:k partitions=2 | failed add-partitions topic:none partitions=2",
+		},
+		{
+			&kmsg.DeleteTopicsRequest{
+				TimeoutMillis: timeout,
+				Topics:        []kmsg.DeleteTopicsRequestTopic{{Topic: text("k-gone")}, {Topic: text("none")}},
+			},
+			"done delete-topic topic:k-gone | failed delete-topic topic:none",
+		},
 		// With a timeout of 0, the client receives REQUEST_TIMED_OUT although the topic is deleted.
-		{&kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: text("k-zero")}}}, "done delete-topic topic:k-zero"},
+		{&kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: text("k-zero")}}},
+			"done delete-topic topic:k-zero"},
 		{truncate, "done delete-records topic:t/0 before=1 | failed delete-records topic:t/9 before=0"},
 		{truncate, "unchanged delete-records topic:t/0 before=1 | failed delete-records topic:t/9 before=0"},
 		{&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{
-			{ResourceType: topic, ResourceName: "k", Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "max.message.bytes", Value: text("2000")}}},
-			{ResourceType: kmsg.ConfigResourceTypeBroker, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "ssl.key.password", Value: text(auditSecret)}}},
-		}}, `done alter-topic topic:k max.message.bytes=2000 | failed alter-configs cluster type=BROKER name="" ssl.key.password=(hidden)`},
-		{&kmsg.AlterConfigsRequest{ValidateOnly: true, Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: topic, ResourceName: "k"}}}, "unchanged alter-topic topic:k validate_only=true"},
-		{&kmsg.ElectLeadersRequest{TimeoutMillis: timeout, Topics: []kmsg.ElectLeadersRequestTopic{{Topic: "t", Partitions: []int32{0, 9}}}},
-			"unchanged transfer-leader topic:t/0 | failed transfer-leader topic:t/9"},
-		{&kmsg.AlterPartitionAssignmentsRequest{TimeoutMillis: timeout, AllowReplicationFactorChange: true, Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{
-			{Topic: "k", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{9}}, {Replicas: []int32{1, 2}}}},
-			{Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{}}},
-		}}, "failed move-partition topic:k/0 nodes=9 | done move-partition topic:k/0 nodes=1,2 | unchanged cancel-move topic:t/0"},
+			{
+				ResourceType: topic,
+				ResourceName: "k",
+				Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{
+					Name:  "max.message.bytes",
+					Value: text("2000"),
+				}},
+			},
+			{
+				ResourceType: kmsg.ConfigResourceTypeBroker,
+				Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{
+					Name:  "ssl.key.password",
+					Value: text(auditSecret),
+				}},
+			},
+		}},
+			`done alter-topic topic:k max.message.bytes=2000 | failed alter-configs cluster type=BROKER name="" ssl.key.password=(hidden)`},
+		{
+			&kmsg.AlterConfigsRequest{
+				ValidateOnly: true,
+				Resources:    []kmsg.AlterConfigsRequestResource{{ResourceType: topic, ResourceName: "k"}},
+			},
+			"unchanged alter-topic topic:k validate_only=true",
+		},
+		{
+			&kmsg.ElectLeadersRequest{
+				TimeoutMillis: timeout,
+				Topics:        []kmsg.ElectLeadersRequestTopic{{Topic: "t", Partitions: []int32{0, 9}}},
+			},
+			"unchanged transfer-leader topic:t/0 | failed transfer-leader topic:t/9",
+		},
+		{
+			&kmsg.AlterPartitionAssignmentsRequest{
+				TimeoutMillis:                timeout,
+				AllowReplicationFactorChange: true,
+				Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{
+					{
+						Topic: "k",
+						Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{
+							{Replicas: []int32{9}},
+							{Replicas: []int32{1, 2}},
+						},
+					},
+					{Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{}}},
+				},
+			},
+			"failed move-partition topic:k/0 nodes=9 | done move-partition topic:k/0 nodes=1,2 | unchanged " +
+				"cancel-move topic:t/0",
+		},
 	}
 }
 
 func kafkaGroupCases(coordinator raftcore.NodeID) []auditCase {
 	commit := func(member string, generation int32) kafkaRequestToNode {
-		return kafkaRequestToNode{coordinator, offsetRequestByName{&kmsg.OffsetCommitRequest{Group: "g", MemberID: member, Generation: generation, Topics: []kmsg.OffsetCommitRequestTopic{
-			{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1}}}, {Topic: "none", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}, {Partition: 1}}}}}}}
+		return kafkaRequestToNode{
+			coordinator,
+			offsetRequestByName{
+				&kmsg.OffsetCommitRequest{
+					Group:      "g",
+					MemberID:   member,
+					Generation: generation,
+					Topics: []kmsg.OffsetCommitRequestTopic{
+						{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1}}},
+						{Topic: "none", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}, {Partition: 1}}},
+					},
+				},
+			},
+		}
 	}
-	const reset = "done reset-offsets group:g topic=t offsets=0:1 | failed reset-offsets group:g topic=none offsets=0:0,1:0"
-	deleteOffset := kafkaRequestToNode{coordinator, &kmsg.OffsetDeleteRequest{Group: "g", Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}}}
+	const reset = "done reset-offsets group:g topic=t offsets=0:1 | failed reset-offsets group:g " +
+		"topic=none offsets=0:0,1:0"
+	deleteOffset := kafkaRequestToNode{
+		coordinator,
+		&kmsg.OffsetDeleteRequest{
+			Group: "g",
+			Topics: []kmsg.OffsetDeleteRequestTopic{{
+				Topic:      "t",
+				Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}},
+			}},
+		},
+	}
 	return []auditCase{
 		{commit("", -1), reset},
 		// A commit with generation -1 is audited as an offset reset, even if it has a member ID.
@@ -235,28 +380,55 @@ func kafkaGroupCases(coordinator raftcore.NodeID) []auditCase {
 		{commit("member", 1), ""},
 		{deleteOffset, "done delete-offsets group:g topic=t partitions=0"},
 		{deleteOffset, "unchanged delete-offsets group:g topic=t partitions=0"},
-		{kafkaRequestToNode{coordinator, &kmsg.DeleteGroupsRequest{Groups: []string{"g", "none"}}}, "done delete-group group:g | failed delete-group group:none"},
+		{kafkaRequestToNode{coordinator, &kmsg.DeleteGroupsRequest{Groups: []string{"g", "none"}}},
+			"done delete-group group:g | failed delete-group group:none"},
 	}
 }
 
 func kafkaAccessCases() []auditCase {
-	creation := kmsg.CreateACLsRequestCreation{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: "t", ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
-		Principal: "User:eve", Host: "*", Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow}
+	creation := kmsg.CreateACLsRequestCreation{
+		ResourceType:        kmsg.ACLResourceTypeTopic,
+		ResourceName:        "t",
+		ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+		Principal:           "User:eve",
+		Host:                "*",
+		Operation:           kmsg.ACLOperationRead,
+		PermissionType:      kmsg.ACLPermissionTypeAllow,
+	}
 	invalid := creation
 	invalid.Principal = "eve"
-	deletion := &kmsg.DeleteACLsRequest{Filters: []kmsg.DeleteACLsRequestFilter{{ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
-		Principal: kmsg.StringPtr("User:eve"), Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny}}}
-	quota := []kmsg.AlterClientQuotasRequestEntry{{Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: kmsg.StringPtr("eve")}},
-		Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: "producer_byte_rate", Value: 1 << 20}}}}
+	deletion := &kmsg.DeleteACLsRequest{
+		Filters: []kmsg.DeleteACLsRequestFilter{{
+			ResourceType:        kmsg.ACLResourceTypeAny,
+			ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
+			Principal:           kmsg.StringPtr("User:eve"),
+			Operation:           kmsg.ACLOperationAny,
+			PermissionType:      kmsg.ACLPermissionTypeAny,
+		}},
+	}
+	quota := []kmsg.AlterClientQuotasRequestEntry{{
+		Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: kmsg.StringPtr("eve")}},
+		Ops:    []kmsg.AlterClientQuotasRequestEntryOp{{Key: "producer_byte_rate", Value: 1 << 20}},
+	}}
 	return []auditCase{
-		{&kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{creation, invalid}}, "done add-acl acl:allow User:eve read topic:t | failed add-acl acl:allow eve read topic:t"},
+		{&kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{creation, invalid}},
+			"done add-acl acl:allow User:eve read topic:t | failed add-acl acl:allow eve read topic:t"},
 		{deletion, "done remove-acl acl:allow User:eve read topic:t"},
-		{deletion, "unchanged remove-acl acl-filter permission=ANY principal=User:eve operation=ANY type=ANY name=(any) pattern=ANY host=(any)"},
-		{&kmsg.AlterClientQuotasRequest{Entries: quota, ValidateOnly: true}, "unchanged set-quota user:eve validate_only=true producer_byte_rate=1048576"},
+		{deletion,
+			"unchanged remove-acl acl-filter permission=ANY principal=User:eve operation=ANY type=ANY name=(any) " +
+				"pattern=ANY host=(any)"},
+		{&kmsg.AlterClientQuotasRequest{Entries: quota, ValidateOnly: true},
+			"unchanged set-quota user:eve validate_only=true producer_byte_rate=1048576"},
 		{&kmsg.AlterClientQuotasRequest{Entries: quota}, "done set-quota user:eve append_bytes=1048576"},
 		{&kmsg.AlterUserSCRAMCredentialsRequest{
-			Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{Name: "eve", Mechanism: 1, Iterations: 4096, Salt: []byte(auditSecret), SaltedPassword: []byte(auditSecret)}},
-			Deletions:  []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "none", Mechanism: 1}},
+			Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{
+				Name:           "eve",
+				Mechanism:      1,
+				Iterations:     4096,
+				Salt:           []byte(auditSecret),
+				SaltedPassword: []byte(auditSecret),
+			}},
+			Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "none", Mechanism: 1}},
 		}, "done set-password user:eve SCRAM-SHA-256=set | failed set-password user:none"},
 	}
 }

@@ -84,7 +84,9 @@ func (c *auditedCluster) awaitTopic(name string) (leader raftcore.NodeID) {
 	cl := c.kafkaClient(login...)
 	for _, n := range c.IDs() {
 		testkit.Eventually(c.t, "every node has the topic and its leader", func() bool {
-			resp, err := cl.Broker(int(n)).Request(c.ctx, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}})
+			resp, err := cl.Broker(int(n)).Request(c.ctx, &kmsg.MetadataRequest{
+				Topics: []kmsg.MetadataRequestTopic{{Topic: &name}},
+			})
 			if err != nil || resp.(*kmsg.MetadataResponse).Topics[0].ErrorCode != 0 {
 				return false
 			}
@@ -150,7 +152,8 @@ func (c *auditedCluster) send(ctx context.Context, req any) (err error) {
 		ctx = metadata.NewOutgoingContext(ctx, metadata.Pairs("authorization", login))
 		// The test ignores the response, so decode it into a message type that has no fields. That
 		// works for every method.
-		err = c.conn.Invoke(ctx, fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name()), r, new(multiraftv1.DeleteConsumerGroupResponse))
+		err = c.conn.Invoke(ctx, fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name()), r,
+			new(multiraftv1.DeleteConsumerGroupResponse))
 	case kafkaRequestToNode:
 		_, err = c.kafka.Broker(int(r.node)).Request(ctx, r.Request)
 	case kmsg.Request:

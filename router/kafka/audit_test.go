@@ -140,13 +140,17 @@ func TestAuditLogHasEveryAdminRequest(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		dir := t.TempDir()
-		c := newAuditedCluster(withAdminClients(startCluster(t, 3, withAuditLogIn(dir)), insecure.NewCredentials()), dir)
+		c := newAuditedCluster(withAdminClients(startCluster(t, 3, withAuditLogIn(dir)), insecure.NewCredentials()),
+			dir)
 		cases := auditCases(c)
 		checkCasesCoverAllRequests(t, cases)
 		c.postForm(consoleForm{"/create", "name=remote"}, "X-Forwarded-For", "192.0.2.1")
 		c.checkAuditedOutcomes(c.sendAll(cases), auditLine.String)
-		if !slices.ContainsFunc(c.auditLines("User:ANONYMOUS"), func(l auditLine) bool { return l.String() == "refused submit-form /create" }) {
-			t.Error("the audit log has no line for a form posted from another host, want \"refused submit-form /create\"")
+		if !slices.ContainsFunc(c.auditLines("User:ANONYMOUS"), func(l auditLine) bool {
+			return l.String() == "refused submit-form /create"
+		}) {
+			t.Error(
+				"the audit log has no line for a form posted from another host, want \"refused submit-form /create\"")
 		}
 	})
 }
@@ -180,7 +184,8 @@ func TestAuditLogRecordsDeniedConsoleForm(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := startAuditedAuthCluster(t)
-		want := c.sendAll([]auditCase{{consoleForm{"/delete-topic", "name=t&confirm=t&topic_id=1"}, "refused submit-form /delete-topic"}})
+		want := c.sendAll([]auditCase{{consoleForm{"/delete-topic", "name=t&confirm=t&topic_id=1"},
+			"refused submit-form /delete-topic"}})
 		c.checkAuditedOutcomes(want, auditLine.String)
 	})
 }
@@ -213,7 +218,10 @@ func TestAuditLogHasUnknownOutcomes(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		kv := &pausableStore{KV: store.NewMem()}
 		c := startAuditedAuthCluster(t, func(cfg *node.Config) { cfg.KV = kv })
-		c.changeACLs([]*multiraftv1.AccessRule{allowRule(auditUser, acl.All, acl.Topic, "*"), allowRule(auditUser, acl.All, acl.Group, "*")}, nil)
+		c.changeACLs([]*multiraftv1.AccessRule{
+			allowRule(auditUser, acl.All, acl.Topic, "*"),
+			allowRule(auditUser, acl.All, acl.Group, "*"),
+		}, nil)
 		// The test blocks the disk, and a Raft group rejects further proposals once one has waited too
 		// long for the disk. Each request must therefore go to a different Raft group.
 		topic := c.addTopic("t", 1)
@@ -226,7 +234,10 @@ func TestAuditLogHasUnknownOutcomes(t *testing.T) {
 			for i, req := range []any{
 				&multiraftv1.DeleteConsumerGroupRequest{Group: "h"},
 				&kmsg.DeleteGroupsRequest{Groups: []string{"g"}},
-				&kmsg.DeleteTopicsRequest{TimeoutMillis: 30_000, Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: kmsg.StringPtr("t")}}},
+				&kmsg.DeleteTopicsRequest{
+					TimeoutMillis: 30_000,
+					Topics:        []kmsg.DeleteTopicsRequestTopic{{Topic: kmsg.StringPtr("t")}},
+				},
 			} {
 				ctx, cancel := context.WithCancel(c.ctx)
 				defer cancel()
@@ -242,7 +253,9 @@ func TestAuditLogHasUnknownOutcomes(t *testing.T) {
 				c.awaitAuditLines("unknown", i+1)
 			}
 		}()
-		c.checkAuditedOutcomes([]string{"unknown delete-group group:h", "unknown delete-group group:g", "unknown delete-topic topic:t"}, auditLine.String)
+		c.checkAuditedOutcomes(
+			[]string{"unknown delete-group group:h", "unknown delete-group group:g", "unknown delete-topic topic:t"},
+			auditLine.String)
 	})
 }
 
@@ -250,6 +263,8 @@ func TestAuditLogHasUnknownOutcomes(t *testing.T) {
 // decision, such as "allowed".
 func (c *auditedCluster) awaitAuditLines(decision string, count int) {
 	testkit.Eventually(c.t, fmt.Sprintf("%d lines have the decision %s", count, decision), func() bool {
-		return len(slices.DeleteFunc(c.auditLines("User:"+auditUser), func(l auditLine) bool { return l.Decision != decision })) >= count
+		return len(slices.DeleteFunc(c.auditLines("User:"+auditUser), func(l auditLine) bool {
+			return l.Decision != decision
+		})) >= count
 	})
 }

@@ -36,7 +36,8 @@ func startAuthCluster(t testing.TB, change ...func(*node.Config)) *authCluster {
 		cfg.User = "root"
 		cfg.Password = rootPassword
 	})...)
-	c.ctx = metadata.AppendToOutgoingContext(c.ctx, "authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("root:"+rootPassword)))
+	c.ctx = metadata.AppendToOutgoingContext(c.ctx, "authorization",
+		"Basic "+base64.StdEncoding.EncodeToString([]byte("root:"+rootPassword)))
 	g := withAdminClients(c, insecure.NewCredentials())
 	testkit.Eventually(g.t, "the first user is there", func() bool {
 		all, err := g.accessClient.ListUsers(c.ctx, &multiraftv1.ListUsersRequest{})
@@ -58,7 +59,13 @@ func deriveSCRAMKeys(t testing.TB, password string) (all []*multiraftv1.Password
 	for _, m := range []keys.Mechanism{keys.SHA256, keys.SHA512} {
 		k, err := m.New(password)
 		must(t, err)
-		all = append(all, &multiraftv1.PasswordKeys{Mechanism: string(m), Salt: k.Salt, Iterations: uint32(k.Iterations), StoredKey: k.Stored, ServerKey: k.Server})
+		all = append(all, &multiraftv1.PasswordKeys{
+			Mechanism:  string(m),
+			Salt:       k.Salt,
+			Iterations: uint32(k.Iterations),
+			StoredKey:  k.Stored,
+			ServerKey:  k.Server,
+		})
 	}
 	return all
 }
@@ -66,7 +73,11 @@ func deriveSCRAMKeys(t testing.TB, password string) (all []*multiraftv1.Password
 // createUser creates a user with the given ACLs. The password equals the user name.
 func (g *authCluster) createUser(name string, rules ...*multiraftv1.AccessRule) {
 	g.t.Helper()
-	_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: name, Keys: deriveSCRAMKeys(g.t, name), Rules: rules})
+	_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{
+		Name:  name,
+		Keys:  deriveSCRAMKeys(g.t, name),
+		Rules: rules,
+	})
 	must(g.t, err)
 }
 
@@ -79,7 +90,12 @@ func (g *authCluster) changeACLs(add, remove []*multiraftv1.AccessRule) {
 func (g *authCluster) createTopicAsAdmin(name string) {
 	g.t.Helper()
 	id := uuid.New()
-	_, err := g.adminClient.CreateTopic(g.ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: 1, Replicas: 1, RequestId: id[:]})
+	_, err := g.adminClient.CreateTopic(g.ctx, &multiraftv1.CreateTopicRequest{
+		Name:       name,
+		Partitions: 1,
+		Replicas:   1,
+		RequestId:  id[:],
+	})
 	must(g.t, err)
 }
 
@@ -91,5 +107,7 @@ func allowRule(user string, op acl.Operation, kind acl.Kind, name string) *multi
 func saslLoginAs(name string) kgo.Opt { return saslPasswordOption(name, name) }
 
 func saslPasswordOption(name, password string) kgo.Opt {
-	return kgo.SASL(scram.Sha256(func(context.Context) (scram.Auth, error) { return scram.Auth{User: name, Pass: password}, nil }))
+	return kgo.SASL(scram.Sha256(func(context.Context) (scram.Auth, error) {
+		return scram.Auth{User: name, Pass: password}, nil
+	}))
 }

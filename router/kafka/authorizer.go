@@ -37,7 +37,12 @@ type requiredACLOps struct{ topic, group, cluster, transactionalID acl.Operation
 var noACLRequired requiredACLOps
 
 func (n requiredACLOps) forResourceKind(kind acl.Kind) acl.Operation {
-	return map[acl.Kind]acl.Operation{acl.Topic: n.topic, acl.Group: n.group, acl.Cluster: n.cluster, acl.TransactionalID: n.transactionalID}[kind]
+	return map[acl.Kind]acl.Operation{
+		acl.Topic:           n.topic,
+		acl.Group:           n.group,
+		acl.Cluster:         n.cluster,
+		acl.TransactionalID: n.transactionalID,
+	}[kind]
 }
 
 func (a *authorizer) requiredOpsFor(req kmsg.Request) requiredACLOps {
@@ -138,7 +143,9 @@ func (a *authorizer) authorizedOperations(ctx context.Context, on acl.Resource) 
 
 // findTopic looks up a topic by name, or by ID if name is nil, and checks that the caller may send
 // req for it. In a lookup by ID, a topic that the caller may not describe is reported as unknown.
-func (a *authorizer) findTopic(ctx context.Context, req kmsg.Request, name *string, id [16]byte) (*metav1.Topic, error) {
+func (a *authorizer) findTopic(
+	ctx context.Context, req kmsg.Request, name *string, id [16]byte,
+) (*metav1.Topic, error) {
 	if name != nil {
 		if err := a.authorizeTopic(ctx, req, *name); err != nil {
 			return nil, err
@@ -169,7 +176,9 @@ func (a *authorizer) authorizeCreateTopic(ctx context.Context, name string) erro
 
 // authorizeConfigRequest authorizes a config request: on the topic for topic configs, and on the
 // cluster for all others.
-func (a *authorizer) authorizeConfigRequest(ctx context.Context, req kmsg.Request, kind kmsg.ConfigResourceType, name string) error {
+func (a *authorizer) authorizeConfigRequest(
+	ctx context.Context, req kmsg.Request, kind kmsg.ConfigResourceType, name string,
+) error {
 	if kind == kmsg.ConfigResourceTypeTopic {
 		return a.authorizeTopic(ctx, req, name)
 	}
@@ -191,7 +200,8 @@ func (a *authorizer) authorizeConsumerHeartbeat(ctx context.Context, req *kmsg.C
 // errGroupReadsUnauthorizedTopics is returned if the caller asks to describe a consumer group but
 // may not describe one of its topics. As in Kafka, the whole description is refused instead of
 // omitting that topic.
-var errGroupReadsUnauthorizedTopics = errors.New("cannot describe the consumer group: it reads topics that you are not authorized to describe")
+var errGroupReadsUnauthorizedTopics = errors.New(
+	"cannot describe the consumer group: it reads topics that you are not authorized to describe")
 
 // groupUsesUnauthorizedTopic reports whether a KIP-848 consumer group uses a topic that the caller
 // may not describe. It checks the subscriptions and assignments of all members.

@@ -40,7 +40,8 @@ func newTokenIssuer(t *testing.T) *tokenIssuer {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	must(t, err)
-	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: jose.JSONWebKey{Key: key, KeyID: "one"}}, nil)
+	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: jose.JSONWebKey{Key: key, KeyID: "one"}},
+		nil)
 	must(t, err)
 	set, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: key.Public(), KeyID: "one"}}})
 	must(t, err)
@@ -58,13 +59,20 @@ func (i *tokenIssuer) configureNode(cfg *node.Config) {
 
 func (i *tokenIssuer) signToken(user string, until time.Time) string {
 	i.t.Helper()
-	token, err := jwt.Signed(i.signer).Claims(jwt.Claims{Issuer: "issuer", Audience: jwt.Audience{"multiraftd"}, Subject: user, Expiry: jwt.NewNumericDate(until)}).Serialize()
+	token, err := jwt.Signed(i.signer).Claims(jwt.Claims{
+		Issuer:   "issuer",
+		Audience: jwt.Audience{"multiraftd"},
+		Subject:  user,
+		Expiry:   jwt.NewNumericDate(until),
+	}).Serialize()
 	must(i.t, err)
 	return token
 }
 
 func (i *tokenIssuer) oauthLoginAs(user string, until time.Time) kgo.Opt {
-	return kgo.SASL(oauth.Oauth(func(context.Context) (oauth.Auth, error) { return oauth.Auth{Token: i.signToken(user, until)}, nil }))
+	return kgo.SASL(oauth.Oauth(func(context.Context) (oauth.Auth, error) {
+		return oauth.Auth{Token: i.signToken(user, until)}, nil
+	}))
 }
 
 func TestOAuthAuthenticatesClients(t *testing.T) {
@@ -77,13 +85,20 @@ func TestOAuthAuthenticatesClients(t *testing.T) {
 		g.createTopicAsAdmin("else")
 		const subject = "system:serviceaccount:shop:ada" // as in the tokens of Kubernetes
 		g.changeACLs([]*multiraftv1.AccessRule{allowRule(subject, acl.Write, acl.Topic, "t")}, nil)
-		quota := &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{quotaChange(kmsg.StringPtr(subject), "producer_byte_rate", 1e9)}}
-		must(t, kerr.ErrorForCode(mustSendRequest[*kmsg.AlterClientQuotasResponse](g.cluster, g.kafkaClient(saslPasswordOption("root", rootPassword)), quota).Entries[0].ErrorCode))
+		quota := &kmsg.AlterClientQuotasRequest{
+			Entries: []kmsg.AlterClientQuotasRequestEntry{
+				quotaChange(kmsg.StringPtr(subject), "producer_byte_rate", 1e9),
+			},
+		}
+		must(t,
+			kerr.ErrorForCode(mustSendRequest[*kmsg.AlterClientQuotasResponse](g.cluster,
+				g.kafkaClient(saslPasswordOption("root", rootPassword)), quota).Entries[0].ErrorCode))
 		cl := g.kafkaClient(i.oauthLoginAs(subject, time.Now().Add(time.Hour)))
 		if err := cl.ProduceSync(g.ctx, &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
 			t.Errorf("Produce with a token and a write ACL = %v, want success", err)
 		}
-		if err := cl.ProduceSync(g.ctx, &kgo.Record{Topic: "else"}).FirstErr(); !errors.Is(err, kerr.TopicAuthorizationFailed) {
+		if err := cl.ProduceSync(g.ctx, &kgo.Record{Topic: "else"}).
+			FirstErr(); !errors.Is(err, kerr.TopicAuthorizationFailed) {
 			t.Errorf("Produce with a token but no ACL = %v, want TOPIC_AUTHORIZATION_FAILED", err)
 		}
 		for wantMessage, opt := range map[string]kgo.Opt{
@@ -92,8 +107,10 @@ func TestOAuthAuthenticatesClients(t *testing.T) {
 			"not a valid user name:": i.oauthLoginAs("a*b", time.Now().Add(time.Hour)),
 		} { // order does not matter
 			err := g.kafkaClient(opt).Ping(g.ctx)
-			if !errors.Is(err, kerr.SaslAuthenticationFailed) || !strings.Contains(err.Error(), "invalid_token") || !strings.Contains(err.Error(), wantMessage) {
-				t.Errorf("login with a bad token = %v, want SASL_AUTHENTICATION_FAILED with invalid_token and %q", err, wantMessage)
+			if !errors.Is(err, kerr.SaslAuthenticationFailed) || !strings.Contains(err.Error(), "invalid_token") ||
+				!strings.Contains(err.Error(), wantMessage) {
+				t.Errorf("login with a bad token = %v, want SASL_AUTHENTICATION_FAILED with invalid_token and %q",
+					err, wantMessage)
 			}
 		}
 	})
@@ -109,7 +126,11 @@ func (w *rawConn) authenticateBearer(token string) (lifetime time.Duration, code
 	must(w.t, kerr.ErrorForCode(handshake.ErrorCode))
 	resp := kmsg.NewPtrSASLAuthenticateResponse()
 	resp.Version = 1
-	must(w.t, resp.ReadFrom(w.roundTrip(2, &kmsg.SASLAuthenticateRequest{Version: 1, SASLAuthBytes: []byte("n,,\x01auth=Bearer " + token + "\x01\x01")})[4:]))
+	must(w.t,
+		resp.ReadFrom(w.roundTrip(2, &kmsg.SASLAuthenticateRequest{
+			Version:       1,
+			SASLAuthBytes: []byte("n,,\x01auth=Bearer " + token + "\x01\x01"),
+		})[4:]))
 	return time.Duration(resp.SessionLifetimeMillis) * time.Millisecond, resp.ErrorCode
 }
 
@@ -128,15 +149,20 @@ func TestOAuthExpiryClosesConnection(t *testing.T) {
 		for _, w := range []*rawConn{ends, stays, switchesUser} {
 			lifetime, code := w.authenticateBearer(i.signToken("ada", soon))
 			if code != 0 || lifetime <= 0 || lifetime > 3*time.Second {
-				t.Fatalf("login with a 3s token = session lifetime %v, code %d, want a lifetime in (0, 3s] and code 0", lifetime, code)
+				t.Fatalf("login with a 3s token = session lifetime %v, code %d, want a lifetime in (0, 3s] and code 0",
+					lifetime, code)
 			}
 		}
-		if lifetime, code := stays.authenticateBearer(i.signToken("ada", later)); code != 0 || lifetime < 50*time.Minute {
-			t.Errorf("reauthentication with a 1h token = session lifetime %v, code %d, want at least 50m and code 0", lifetime, code)
+		if lifetime, code := stays.authenticateBearer(i.signToken("ada", later)); code != 0 ||
+			lifetime < 50*time.Minute {
+			t.Errorf("reauthentication with a 1h token = session lifetime %v, code %d, want at least 50m and code 0",
+				lifetime, code)
 		}
 		_, code := switchesUser.authenticateBearer(i.signToken("eve", later))
 		if code != kerr.SaslAuthenticationFailed.Code || !switchesUser.isClosedByNode() {
-			t.Errorf("reauthentication as another user = code %d, want SASL_AUTHENTICATION_FAILED and a closed connection", code)
+			t.Errorf(
+				"reauthentication as another user = code %d, want SASL_AUTHENTICATION_FAILED and a "+
+					"closed connection", code)
 		}
 		if !ends.isClosedByNode() || time.Now().Before(soon.Truncate(time.Second)) {
 			t.Error("the connection stayed open or closed early, want it closed when its token expires")
@@ -159,8 +185,14 @@ func TestOAuthWithoutKeysDisconnects(t *testing.T) {
 	t.Cleanup(provider.Close)
 	c := startCluster(t, 1, i.configureNode, func(cfg *node.Config) { cfg.OAuth.Keys = provider.URL })
 	w := c.dialGroupConn(t)
-	must(t, kerr.ErrorForCode(groupRoundTrip[*kmsg.SASLHandshakeResponse](w, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "OAUTHBEARER"}).ErrorCode))
-	w.startRequest(&kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("n,,\x01auth=Bearer " + i.signToken("ada", time.Now().Add(time.Hour)) + "\x01\x01")})
+	must(t,
+		kerr.ErrorForCode(groupRoundTrip[*kmsg.SASLHandshakeResponse](w, &kmsg.SASLHandshakeRequest{
+			Version:   1,
+			Mechanism: "OAUTHBEARER",
+		}).ErrorCode))
+	w.startRequest(&kmsg.SASLAuthenticateRequest{
+		SASLAuthBytes: []byte("n,,\x01auth=Bearer " + i.signToken("ada", time.Now().Add(time.Hour)) + "\x01\x01"),
+	})
 	if _, err := w.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("reading the SaslAuthenticate response of a node without OAuth keys = %v, want EOF", err)
 	}

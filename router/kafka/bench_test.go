@@ -46,8 +46,19 @@ func BenchmarkRead(b *testing.B) {
 		must(b, err)
 	}
 	b.Run("kafka", func(b *testing.B) {
-		fetch := kmsg.NewRequestFormatter().AppendRequest(nil, &kmsg.FetchRequest{Version: 11, ReplicaID: -1, MaxWaitMillis: 100, MinBytes: 1, MaxBytes: 50 << 20, SessionEpoch: -1,
-			Topics: []kmsg.FetchRequestTopic{{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1 << 20, CurrentLeaderEpoch: -1}}}}}, 1)
+		fetch := kmsg.NewRequestFormatter().AppendRequest(nil,
+			&kmsg.FetchRequest{
+				Version:       11,
+				ReplicaID:     -1,
+				MaxWaitMillis: 100,
+				MinBytes:      1,
+				MaxBytes:      50 << 20,
+				SessionEpoch:  -1,
+				Topics: []kmsg.FetchRequestTopic{{
+					Topic:      "t",
+					Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1 << 20, CurrentLeaderEpoch: -1}},
+				}},
+			}, 1)
 		w := c.dial(c.Nodes[1].KafkaAddrs()[0])
 		b.SetBytes(int64(bytes))
 		b.ReportAllocs()
@@ -64,12 +75,17 @@ func BenchmarkRead(b *testing.B) {
 		must(b, err)
 		defer conn.Close()
 		got := &discardCodec{CodecV2: encoding.GetCodecV2("proto")}
-		req := &multiraftv1.ReadRequest{TopicId: topic.GetTopicId(), From: &multiraftv1.ReadRequest_Offset{}, MaxBytes: 1 << 20}
+		req := &multiraftv1.ReadRequest{
+			TopicId:  topic.GetTopicId(),
+			From:     &multiraftv1.ReadRequest_Offset{},
+			MaxBytes: 1 << 20,
+		}
 		b.SetBytes(int64(bytes))
 		b.ReportAllocs()
 		for b.Loop() {
 			got.receivedBytes = 0
-			rpc, err := multiraftv1.NewLogServiceClient(conn).Read(c.ctx, req, grpc.ForceCodecV2(got), grpc.MaxCallRecvMsgSize(8<<20))
+			rpc, err := multiraftv1.NewLogServiceClient(conn).Read(c.ctx, req, grpc.ForceCodecV2(got),
+				grpc.MaxCallRecvMsgSize(8<<20))
 			for err == nil {
 				_, err = rpc.Recv()
 			}

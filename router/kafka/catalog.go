@@ -85,7 +85,11 @@ func (c *metadataLookup) findPartition(topic string, n int32) (*metav1.Partition
 		return nil, err
 	}
 	if n < 0 || int(n) >= len(t.GetPartitions()) {
-		return nil, &errorWithKafkaCode{kerr.UnknownTopicOrPartition.Code, fmt.Sprintf("topic %s has partitions 0 to %d; partition %d does not exist", topic, len(t.GetPartitions())-1, n)}
+		return nil, &errorWithKafkaCode{
+			kerr.UnknownTopicOrPartition.Code,
+			fmt.Sprintf("topic %s has partitions 0 to %d; partition %d does not exist",
+				topic, len(t.GetPartitions())-1, n),
+		}
 	}
 	return t.GetPartitions()[n], nil
 }

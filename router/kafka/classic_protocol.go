@@ -25,21 +25,32 @@ func (h *groupHandler) joinGroup(_ context.Context, c *conn, r kmsg.Request) bui
 	return func(ctx context.Context) kmsg.Response {
 		req := r.(*kmsg.JoinGroupRequest)
 		join := newJoinRequest(req, client, guard.ClientHost(ctx))
-		ctx, cancel := context.WithTimeout(ctx, rebalanceTimeoutMargin+time.Duration(min(coordinator.RebalanceTimeoutMillisMax, max(join.SessionTimeoutMillis, join.RebalanceTimeoutMillis)))*time.Millisecond)
+		ctx, cancel := context.WithTimeout(ctx,
+			rebalanceTimeoutMargin+
+				time.Duration(min(coordinator.RebalanceTimeoutMillisMax,
+					max(join.SessionTimeoutMillis, join.RebalanceTimeoutMillis)))*time.Millisecond)
 		defer cancel()
-		joined, err := authorizeAndCallCoordinator(ctx, h, req, req.Group, func(reply func(coordinator.JoinResponse, error)) coordinator.Request {
-			join.Reply = reply
-			return join
-		})
+		joined, err := authorizeAndCallCoordinator(ctx, h, req, req.Group,
+			func(reply func(coordinator.JoinResponse, error)) coordinator.Request {
+				join.Reply = reply
+				return join
+			})
 		return joinResponse(req, joined, err)
 	}
 }
 
 func newJoinRequest(req *kmsg.JoinGroupRequest, clientID, host string) *coordinator.JoinRequest {
 	j := &coordinator.JoinRequest{
-		Group: req.Group, MemberID: sanitizeUTF8(req.MemberID), InstanceID: stringOrEmpty(req.InstanceID), ClientID: clientID, ClientHost: "/" + host,
-		RequireKnownMemberID: req.Version >= 4, SupportsSkipAssignment: req.Version >= 9,
-		SessionTimeoutMillis: int64(req.SessionTimeoutMillis), RebalanceTimeoutMillis: int64(max(0, req.RebalanceTimeoutMillis)), ProtocolType: sanitizeUTF8(req.ProtocolType),
+		Group:                  req.Group,
+		MemberID:               sanitizeUTF8(req.MemberID),
+		InstanceID:             stringOrEmpty(req.InstanceID),
+		ClientID:               clientID,
+		ClientHost:             "/" + host,
+		RequireKnownMemberID:   req.Version >= 4,
+		SupportsSkipAssignment: req.Version >= 9,
+		SessionTimeoutMillis:   int64(req.SessionTimeoutMillis),
+		RebalanceTimeoutMillis: int64(max(0, req.RebalanceTimeoutMillis)),
+		ProtocolType:           sanitizeUTF8(req.ProtocolType),
 	}
 	j.GeneratedMemberID = clientID
 	if j.InstanceID != "" {
@@ -82,7 +93,8 @@ func joinResponse(req *kmsg.JoinGroupRequest, j coordinator.JoinResponse, err er
 
 func (h *groupHandler) syncGroup(ctx context.Context, req *kmsg.SyncGroupRequest) kmsg.Response {
 	// SyncGroup waits until the consumer group's leader sends the assignment or is removed.
-	ctx, cancel := context.WithTimeout(ctx, rebalanceTimeoutMargin+coordinator.RebalanceTimeoutMillisMax*time.Millisecond)
+	ctx, cancel := context.WithTimeout(ctx,
+		rebalanceTimeoutMargin+coordinator.RebalanceTimeoutMillisMax*time.Millisecond)
 	defer cancel()
 	resp := kmsg.NewPtrSyncGroupResponse()
 	err := h.authorizeAndValidateGroup(ctx, req, req.Group)
@@ -93,14 +105,23 @@ func (h *groupHandler) syncGroup(ctx context.Context, req *kmsg.SyncGroupRequest
 	if err != nil {
 		return resp
 	}
-	synced, err := callCoordinator(ctx, h, req.Group, func(reply func(coordinator.SyncResponse, error)) coordinator.Request {
-		s := &coordinator.SyncRequest{Group: req.Group, Generation: req.Generation, MemberID: sanitizeUTF8(req.MemberID), InstanceID: stringOrEmpty(req.InstanceID),
-			ProtocolType: stringOrEmpty(req.ProtocolType), Protocol: stringOrEmpty(req.Protocol), Assignments: map[string][]byte{}, Reply: reply}
-		for _, a := range req.GroupAssignment {
-			s.Assignments[a.MemberID] = a.MemberAssignment
-		}
-		return s
-	})
+	synced, err := callCoordinator(ctx, h, req.Group,
+		func(reply func(coordinator.SyncResponse, error)) coordinator.Request {
+			s := &coordinator.SyncRequest{
+				Group:        req.Group,
+				Generation:   req.Generation,
+				MemberID:     sanitizeUTF8(req.MemberID),
+				InstanceID:   stringOrEmpty(req.InstanceID),
+				ProtocolType: stringOrEmpty(req.ProtocolType),
+				Protocol:     stringOrEmpty(req.Protocol),
+				Assignments:  map[string][]byte{},
+				Reply:        reply,
+			}
+			for _, a := range req.GroupAssignment {
+				s.Assignments[a.MemberID] = a.MemberAssignment
+			}
+			return s
+		})
 	resp.ErrorCode = groupErrorCode(err)
 	resp.MemberAssignment = synced.Assignment
 	resp.ProtocolType = nilIfEmpty(synced.ProtocolType)
@@ -113,7 +134,13 @@ func (h *groupHandler) heartbeat(ctx context.Context, req *kmsg.HeartbeatRequest
 	err := h.authorizeAndValidateGroup(ctx, req, req.Group)
 	if err == nil {
 		err = callCoordinatorWithoutResult(ctx, h, req.Group, func(reply func(error)) coordinator.Request {
-			return &coordinator.HeartbeatRequest{Group: req.Group, Generation: req.Generation, MemberID: sanitizeUTF8(req.MemberID), InstanceID: stringOrEmpty(req.InstanceID), Reply: reply}
+			return &coordinator.HeartbeatRequest{
+				Group:      req.Group,
+				Generation: req.Generation,
+				MemberID:   sanitizeUTF8(req.MemberID),
+				InstanceID: stringOrEmpty(req.InstanceID),
+				Reply:      reply,
+			}
 		})
 	}
 	resp.ErrorCode = groupErrorCode(err)
@@ -128,13 +155,17 @@ func (h *groupHandler) leaveGroup(ctx context.Context, req *kmsg.LeaveGroupReque
 	}
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	errs, err := authorizeAndCallCoordinator(ctx, h, req, req.Group, func(reply func([]error, error)) coordinator.Request {
-		l := &coordinator.LeaveRequest{Group: req.Group, Reply: reply}
-		for _, m := range req.Members {
-			l.Members = append(l.Members, coordinator.MemberIdentity{MemberID: sanitizeUTF8(m.MemberID), InstanceID: stringOrEmpty(m.InstanceID)})
-		}
-		return l
-	})
+	errs, err := authorizeAndCallCoordinator(ctx, h, req, req.Group,
+		func(reply func([]error, error)) coordinator.Request {
+			l := &coordinator.LeaveRequest{Group: req.Group, Reply: reply}
+			for _, m := range req.Members {
+				l.Members = append(l.Members, coordinator.MemberIdentity{
+					MemberID:   sanitizeUTF8(m.MemberID),
+					InstanceID: stringOrEmpty(m.InstanceID),
+				})
+			}
+			return l
+		})
 	resp := kmsg.NewPtrLeaveGroupResponse()
 	resp.ErrorCode = groupErrorCode(err)
 	for i, e := range errs {

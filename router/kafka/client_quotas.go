@@ -23,7 +23,9 @@ const (
 	consumerByteRateKey = "consumer_byte_rate"
 )
 
-func (h *securityHandler) describeClientQuotas(ctx context.Context, req *kmsg.DescribeClientQuotasRequest) kmsg.Response {
+func (h *securityHandler) describeClientQuotas(
+	ctx context.Context, req *kmsg.DescribeClientQuotasRequest,
+) kmsg.Response {
 	resp := kmsg.NewPtrDescribeClientQuotasResponse()
 	err := h.authorizer.authorizeCluster(ctx, req)
 	if err == nil {
@@ -41,7 +43,10 @@ func (h *securityHandler) describeClientQuotas(ctx context.Context, req *kmsg.De
 	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}
 	add := func(name *string, q *multiraftv1.UserQuota) {
 		if values := quotaValues(q, name == nil); len(values) > 0 && matchesQuotaFilter(req, name) {
-			resp.Entries = append(resp.Entries, kmsg.DescribeClientQuotasResponseEntry{Entity: []kmsg.DescribeClientQuotasResponseEntryEntity{{Type: userEntity, Name: name}}, Values: values})
+			resp.Entries = append(resp.Entries, kmsg.DescribeClientQuotasResponseEntry{
+				Entity: []kmsg.DescribeClientQuotasResponseEntryEntity{{Type: userEntity, Name: name}},
+				Values: values,
+			})
 		}
 	}
 	add(nil, all.GetQuota())
@@ -59,15 +64,34 @@ func validateQuotaFilter(all []kmsg.DescribeClientQuotasRequestComponent) error 
 		case c.EntityType == "":
 			return &errorWithKafkaCode{kerr.InvalidRequest.Code, "the quota filter has an empty entity type"}
 		case !slices.Contains([]string{userEntity, "client-id", ipEntity}, c.EntityType):
-			return &errorWithKafkaCode{kerr.UnsupportedVersion.Code, fmt.Sprintf("unknown quota entity type %.40q", c.EntityType)}
-		case slices.ContainsFunc(all[:i], func(o kmsg.DescribeClientQuotasRequestComponent) bool { return o.EntityType == c.EntityType }):
-			return &errorWithKafkaCode{kerr.InvalidRequest.Code, fmt.Sprintf("the quota filter names entity type %s more than once", c.EntityType)}
-		case c.MatchType < kmsg.QuotasMatchTypeExact || c.MatchType > kmsg.QuotasMatchTypeAny || (c.MatchType == kmsg.QuotasMatchTypeExact) != (c.Match != nil):
-			return &errorWithKafkaCode{kerr.InvalidRequest.Code, fmt.Sprintf("invalid quota filter for entity type %s: match type 0 (exact) requires a name, and match types 1 (default) and 2 (any) must not have a name", c.EntityType)}
+			return &errorWithKafkaCode{
+				kerr.UnsupportedVersion.Code,
+				fmt.Sprintf("unknown quota entity type %.40q", c.EntityType),
+			}
+		case slices.ContainsFunc(all[:i], func(o kmsg.DescribeClientQuotasRequestComponent) bool {
+			return o.EntityType == c.EntityType
+		}):
+			return &errorWithKafkaCode{
+				kerr.InvalidRequest.Code,
+				fmt.Sprintf("the quota filter names entity type %s more than once", c.EntityType),
+			}
+		case c.MatchType < kmsg.QuotasMatchTypeExact || c.MatchType > kmsg.QuotasMatchTypeAny ||
+			(c.MatchType == kmsg.QuotasMatchTypeExact) != (c.Match != nil):
+			return &errorWithKafkaCode{
+				kerr.InvalidRequest.Code,
+				fmt.Sprintf("invalid quota filter for entity type %s: match type 0 (exact) requires a name, "+
+					"and match types 1 (default) and 2 (any) must not have a name", c.EntityType),
+			}
 		}
 	}
-	if len(all) > 1 && slices.ContainsFunc(all, func(c kmsg.DescribeClientQuotasRequestComponent) bool { return c.EntityType == ipEntity }) {
-		return &errorWithKafkaCode{kerr.InvalidRequest.Code, "the quota filter must not combine entity type ip with other types"}
+	if len(all) > 1 &&
+		slices.ContainsFunc(all, func(c kmsg.DescribeClientQuotasRequestComponent) bool {
+			return c.EntityType == ipEntity
+		}) {
+		return &errorWithKafkaCode{
+			kerr.InvalidRequest.Code,
+			"the quota filter must not combine entity type ip with other types",
+		}
 	}
 	return nil
 }
@@ -77,7 +101,8 @@ func validateQuotaFilter(all []kmsg.DescribeClientQuotasRequestComponent) error 
 // type, such as client-id, matches nothing.
 func matchesQuotaFilter(req *kmsg.DescribeClientQuotasRequest, name *string) bool {
 	for _, c := range req.Components {
-		if c.EntityType != userEntity || c.MatchType == kmsg.QuotasMatchTypeDefault && name != nil || c.MatchType == kmsg.QuotasMatchTypeExact && (name == nil || *name != *c.Match) {
+		if c.EntityType != userEntity || c.MatchType == kmsg.QuotasMatchTypeDefault && name != nil ||
+			c.MatchType == kmsg.QuotasMatchTypeExact && (name == nil || *name != *c.Match) {
 			return false
 		}
 	}
@@ -118,7 +143,10 @@ func (h *securityHandler) alterClientQuotas(ctx context.Context, req *kmsg.Alter
 		}
 		change, err := parseQuotaChange(e, h.broker.Table().Meta.Version())
 		if mentions[key] > 1 {
-			err = &errorWithKafkaCode{kerr.InvalidRequest.Code, "the request changes the quota of this entity more than once"}
+			err = &errorWithKafkaCode{
+				kerr.InvalidRequest.Code,
+				"the request changes the quota of this entity more than once",
+			}
 		}
 		mentions[key] = 0
 		if denied != nil {
@@ -148,7 +176,9 @@ func quotaEntityKey(e kmsg.AlterClientQuotasRequestEntry) string {
 
 // parseQuotaChange validates one entry of an AlterClientQuotas request and converts it to a user
 // update.
-func parseQuotaChange(e kmsg.AlterClientQuotasRequestEntry, clusterVersion raftcore.Version) (*multiraftv1.AlterUserRequest, error) {
+func parseQuotaChange(
+	e kmsg.AlterClientQuotasRequestEntry, clusterVersion raftcore.Version,
+) (*multiraftv1.AlterUserRequest, error) {
 	refused := func(format string, args ...any) (*multiraftv1.AlterUserRequest, error) {
 		return nil, &errorWithKafkaCode{kerr.InvalidRequest.Code, fmt.Sprintf(format, args...)}
 	}
@@ -157,7 +187,8 @@ func parseQuotaChange(e kmsg.AlterClientQuotasRequestEntry, clusterVersion raftc
 	}
 	change := &multiraftv1.AlterUserRequest{Quota: &multiraftv1.UserQuota{}, Partly: true}
 	if name := e.Entity[0].Name; name != nil {
-		err := cmp.Or(metadata.ValidatePrincipalName(*name), metadata.CheckPrincipalSupported(metadata.PrincipalOf(*name), clusterVersion))
+		err := cmp.Or(metadata.ValidatePrincipalName(*name),
+			metadata.CheckPrincipalSupported(metadata.PrincipalOf(*name), clusterVersion))
 		if err != nil {
 			return refused("%v", err)
 		}
@@ -179,7 +210,12 @@ func parseQuotaChange(e kmsg.AlterClientQuotasRequestEntry, clusterVersion raftc
 // setQuotaLimit sets or removes one limit. A removed limit falls back to the default quota.
 func setQuotaLimit(q *multiraftv1.UserQuota, op kmsg.AlterClientQuotasRequestEntryOp) error {
 	if !op.Remove && (!(op.Value >= 1) || op.Value > math.MaxInt64 || op.Value != math.Trunc(op.Value)) {
-		return &errorWithKafkaCode{kerr.InvalidRequest.Code, fmt.Sprintf("%.40s must be a positive whole number of bytes per second; delete the quota to remove the limit", op.Key)}
+		return &errorWithKafkaCode{
+			kerr.InvalidRequest.Code,
+			fmt.Sprintf(
+				"%.40s must be a positive whole number of bytes per second; delete the quota to remove the limit",
+				op.Key),
+		}
 	}
 	bytes := uint64(op.Value)
 	if op.Remove {
@@ -196,7 +232,10 @@ func setQuotaLimit(q *multiraftv1.UserQuota, op kmsg.AlterClientQuotasRequestEnt
 		if op.Remove {
 			return nil // as in Kafka, removing a quota that is not set succeeds
 		}
-		return &errorWithKafkaCode{kerr.InvalidRequest.Code, fmt.Sprintf("quota %.60q is not supported: use %s or %s", op.Key, producerByteRateKey, consumerByteRateKey)}
+		return &errorWithKafkaCode{
+			kerr.InvalidRequest.Code,
+			fmt.Sprintf("quota %.60q is not supported: use %s or %s", op.Key, producerByteRateKey, consumerByteRateKey),
+		}
 	}
 	return nil
 }

@@ -28,7 +28,9 @@ type brokerList struct {
 }
 
 func (l brokerList) isAvailable(id int32) bool {
-	_, found := slices.BinarySearchFunc(l.available, id, func(b kmsg.MetadataResponseBroker, id int32) int { return int(b.NodeID) - int(id) })
+	_, found := slices.BinarySearchFunc(l.available, id, func(b kmsg.MetadataResponseBroker, id int32) int {
+		return int(b.NodeID) - int(id)
+	})
 	return found
 }
 
@@ -117,7 +119,13 @@ func (h *metadataHandler) describeCluster(ctx context.Context, req *kmsg.Describ
 	resp.ControllerID = list.controllerID
 	add := func(brokers []kmsg.MetadataResponseBroker, fenced bool) {
 		for _, b := range brokers {
-			resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack, IsFenced: fenced})
+			resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{
+				NodeID:   b.NodeID,
+				Host:     b.Host,
+				Port:     b.Port,
+				Rack:     b.Rack,
+				IsFenced: fenced,
+			})
 		}
 	}
 	add(list.available, false)
@@ -155,8 +163,10 @@ func (h *metadataHandler) describeQuorum(ctx context.Context, req *kmsg.Describe
 		return resp
 	}
 	t := req.Topics
-	if len(t) != 1 || t[0].Topic != metadataTopicName || len(t[0].Partitions) != 1 || t[0].Partitions[0].Partition != 0 {
-		return quorumErrorResponse(req, kerr.UnknownTopicOrPartition, "DescribeQuorum must name only partition 0 of "+metadataTopicName)
+	if len(t) != 1 || t[0].Topic != metadataTopicName || len(t[0].Partitions) != 1 ||
+		t[0].Partitions[0].Partition != 0 {
+		return quorumErrorResponse(req, kerr.UnknownTopicOrPartition,
+			"DescribeQuorum must name only partition 0 of "+metadataTopicName)
 	}
 	ctx, cancel := context.WithTimeout(ctx, describeQuorumTimeout)
 	defer cancel()
@@ -178,9 +188,15 @@ func (h *metadataHandler) describeQuorum(ctx context.Context, req *kmsg.Describe
 			continue
 		}
 		p.CurrentVoters = append(p.CurrentVoters, state)
-		resp.Nodes = append(resp.Nodes, kmsg.DescribeQuorumResponseNode{NodeID: state.ReplicaID, Listeners: peerListeners(n)})
+		resp.Nodes = append(resp.Nodes, kmsg.DescribeQuorumResponseNode{
+			NodeID:    state.ReplicaID,
+			Listeners: peerListeners(n),
+		})
 	}
-	resp.Topics = []kmsg.DescribeQuorumResponseTopic{{Topic: metadataTopicName, Partitions: []kmsg.DescribeQuorumResponseTopicPartition{p}}}
+	resp.Topics = []kmsg.DescribeQuorumResponseTopic{{
+		Topic:      metadataTopicName,
+		Partitions: []kmsg.DescribeQuorumResponseTopicPartition{p},
+	}}
 	return resp
 }
 
@@ -190,7 +206,11 @@ func quorumErrorResponse(req *kmsg.DescribeQuorumRequest, code *kerr.Error, mess
 	for _, t := range req.Topics {
 		got := kmsg.DescribeQuorumResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
-			got.Partitions = append(got.Partitions, kmsg.DescribeQuorumResponseTopicPartition{Partition: p.Partition, ErrorCode: code.Code, ErrorMessage: &message})
+			got.Partitions = append(got.Partitions, kmsg.DescribeQuorumResponseTopicPartition{
+				Partition:    p.Partition,
+				ErrorCode:    code.Code,
+				ErrorMessage: &message,
+			})
 		}
 		resp.Topics = append(resp.Topics, got)
 	}
@@ -200,7 +220,9 @@ func quorumErrorResponse(req *kmsg.DescribeQuorumRequest, code *kerr.Error, mess
 // describeQuorumMember converts the replication progress of a metadata Raft group member to a
 // DescribeQuorum entry. The leader does not record when a member last responded or caught up. Each
 // of these timestamps is therefore either the current time or -1 (unknown).
-func describeQuorumMember(m broker.QuorumMember, n *metav1.Node, commit raftcore.Index, now time.Time) kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
+func describeQuorumMember(
+	m broker.QuorumMember, n *metav1.Node, commit raftcore.Index, now time.Time,
+) kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
 	state := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
 	state.ReplicaID = int32(m.Node)
 	state.LogEndOffset = -1
@@ -266,7 +288,9 @@ func (h *metadataHandler) describeLogDirs(ctx context.Context, req *kmsg.Describ
 
 // localPartitionSizes returns the sizes of the given partitions of t. It omits a partition that
 // does not exist or has no replica on this node.
-func (h *metadataHandler) localPartitionSizes(t *metav1.Topic, numbers []int32) (sizes []kmsg.DescribeLogDirsResponseDirTopicPartition) {
+func (h *metadataHandler) localPartitionSizes(
+	t *metav1.Topic, numbers []int32,
+) (sizes []kmsg.DescribeLogDirsResponseDirTopicPartition) {
 	for _, n := range numbers {
 		if n < 0 || int(n) >= len(t.GetPartitions()) {
 			continue

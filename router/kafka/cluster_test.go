@@ -29,12 +29,18 @@ func roundTripAtVersion[T kmsg.Response](w *rawConn, version int16, req kmsg.Req
 }
 
 func quorumRequest(topic string, partition int32) *kmsg.DescribeQuorumRequest {
-	return &kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{{Topic: topic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{Partition: partition}}}}}
+	return &kmsg.DescribeQuorumRequest{
+		Topics: []kmsg.DescribeQuorumRequestTopic{{
+			Topic:      topic,
+			Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{Partition: partition}},
+		}},
+	}
 }
 
 func (w *rawConn) metadataQuorum() kmsg.DescribeQuorumResponseTopicPartition {
 	w.t.Helper()
-	return roundTripAtVersion[*kmsg.DescribeQuorumResponse](w, 2, quorumRequest("__cluster_metadata", 0)).Topics[0].Partitions[0]
+	return roundTripAtVersion[*kmsg.DescribeQuorumResponse](w, 2, quorumRequest("__cluster_metadata", 0)).
+		Topics[0].Partitions[0]
 }
 
 // listedBrokers requests the metadata of all topics and returns it with the IDs of its brokers. It
@@ -51,8 +57,10 @@ func (w *rawConn) listedBrokers() (ids []int32, resp *kmsg.MetadataResponse) {
 			named = append(named, p.Leader)
 		}
 	}
-	if resp.ErrorCode != 0 || slices.ContainsFunc(named, func(id int32) bool { return id != -1 && !slices.Contains(ids, id) }) {
-		w.t.Fatalf("Metadata = code %d, controller and leaders %v, want code 0 and only -1 or the listed brokers %v", resp.ErrorCode, named, ids)
+	if resp.ErrorCode != 0 ||
+		slices.ContainsFunc(named, func(id int32) bool { return id != -1 && !slices.Contains(ids, id) }) {
+		w.t.Fatalf("Metadata = code %d, controller and leaders %v, want code 0 and only -1 or the listed brokers %v",
+			resp.ErrorCode, named, ids)
 	}
 	return ids, resp
 }
@@ -79,7 +87,9 @@ func TestMetadataListsAvailableBrokers(t *testing.T) {
 		testkit.Eventually(t, "the failed node is omitted and its leaderships have moved", func() bool {
 			ids, resp := w.listedBrokers()
 			return len(ids) == 2 && !slices.Contains(ids, down) && resp.ControllerID != -1 && len(resp.Topics) == 1 &&
-				!slices.ContainsFunc(resp.Topics[0].Partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == -1 })
+				!slices.ContainsFunc(resp.Topics[0].Partitions, func(p kmsg.MetadataResponseTopicPartition) bool {
+					return p.Leader == -1
+				})
 		})
 		checkFailedNodeIsFenced(t, w, down)
 		checkFailedNodeIsOfflineReplica(t, w, down)
@@ -115,13 +125,20 @@ func TestMetadataListsAvailableBrokers(t *testing.T) {
 
 func checkFailedNodeIsFenced(t *testing.T, w *rawConn, down int32) {
 	for _, includeFenced := range []bool{false, true} {
-		resp := roundTripAtVersion[*kmsg.DescribeClusterResponse](w, 2, &kmsg.DescribeClusterRequest{EndpointType: 1, IncludeFencedBrokers: includeFenced})
+		resp := roundTripAtVersion[*kmsg.DescribeClusterResponse](w, 2, &kmsg.DescribeClusterRequest{
+			EndpointType:         1,
+			IncludeFencedBrokers: includeFenced,
+		})
 		wantBrokers := 2
 		if includeFenced {
 			wantBrokers = 3
 		}
-		if len(resp.Brokers) != wantBrokers || slices.ContainsFunc(resp.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool { return b.IsFenced != (b.NodeID == down) }) {
-			t.Errorf("DescribeCluster with node %d down and IncludeFencedBrokers=%v = %+v, want %d brokers, fenced exactly if down", down, includeFenced, resp.Brokers, wantBrokers)
+		if len(resp.Brokers) != wantBrokers ||
+			slices.ContainsFunc(resp.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool {
+				return b.IsFenced != (b.NodeID == down)
+			}) {
+			t.Errorf("DescribeCluster with node %d down and IncludeFencedBrokers=%v = %+v, want %d brokers, "+
+				"fenced exactly if down", down, includeFenced, resp.Brokers, wantBrokers)
 		}
 	}
 }
@@ -131,9 +148,11 @@ func checkFailedNodeIsOfflineReplica(t *testing.T, w *rawConn, down int32) {
 	if old.ErrorCode != kerr.ReplicaNotAvailable.Code || len(old.Replicas) != 2 || slices.Contains(old.Replicas, down) {
 		t.Errorf("Metadata v0 with node %d down = %+v, want REPLICA_NOT_AVAILABLE and the other 2 replicas", down, old)
 	}
-	p := roundTripAtVersion[*kmsg.DescribeTopicPartitionsResponse](w, 0, kmsg.NewPtrDescribeTopicPartitionsRequest()).Topics[0].Partitions[0]
+	p := roundTripAtVersion[*kmsg.DescribeTopicPartitionsResponse](w, 0, kmsg.NewPtrDescribeTopicPartitionsRequest()).
+		Topics[0].Partitions[0]
 	if len(p.Replicas) != 3 || len(p.ISR) != 2 || !slices.Equal(p.OfflineReplicas, []int32{down}) {
-		t.Errorf("DescribeTopicPartitions with node %d down = %+v, want 3 replicas, 2 in sync and that node offline", down, p)
+		t.Errorf("DescribeTopicPartitions with node %d down = %+v, want 3 replicas, 2 in sync and that node offline",
+			down, p)
 	}
 }
 
@@ -141,16 +160,20 @@ func checkQuorumReportsFailedNode(t *testing.T, w *rawConn, down int32) {
 	var q kmsg.DescribeQuorumResponseTopicPartition
 	testkit.Eventually(t, "only the running voters have caught up", func() bool {
 		q = w.metadataQuorum()
-		return q.ErrorCode == 0 && !slices.ContainsFunc(q.CurrentVoters, func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool {
-			return (v.LastCaughtUpTimestamp == -1) != (v.ReplicaID == down)
-		})
+		return q.ErrorCode == 0 &&
+			!slices.ContainsFunc(q.CurrentVoters, func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool {
+				return (v.LastCaughtUpTimestamp == -1) != (v.ReplicaID == down)
+			})
 	})
-	if q.LeaderID == down || q.LeaderEpoch < 2 || q.HighWatermark < 1 || len(q.CurrentVoters) != 3 || len(q.Observers) != 0 {
-		t.Errorf("DescribeQuorum with node %d down = %+v, want another leader, epoch >= 2, high watermark >= 1, 3 voters and no observers", down, q)
+	if q.LeaderID == down || q.LeaderEpoch < 2 || q.HighWatermark < 1 || len(q.CurrentVoters) != 3 ||
+		len(q.Observers) != 0 {
+		t.Errorf("DescribeQuorum with node %d down = %+v, want another leader, epoch >= 2, high watermark >= 1, "+
+			"3 voters and no observers", down, q)
 	}
 	for _, v := range q.CurrentVoters {
 		if v.ReplicaDirectoryID == [16]byte{} || (v.LogEndOffset < q.HighWatermark) != (v.ReplicaID == down) {
-			t.Errorf("DescribeQuorum with node %d down and high watermark %d has voter %+v, want a directory ID, and lag exactly if down", down, q.HighWatermark, v)
+			t.Errorf("DescribeQuorum with node %d down and high watermark %d has voter %+v, want a directory ID, "+
+				"and lag exactly if down", down, q.HighWatermark, v)
 		}
 	}
 }
@@ -202,7 +225,9 @@ func TestClusterRequestsOnOneNode(t *testing.T) {
 
 func testMetadataByTopicID(t *testing.T, w *rawConn) {
 	lookUp := func(version int16, name *string, id [16]byte) kmsg.MetadataResponseTopic {
-		return roundTripAtVersion[*kmsg.MetadataResponse](w, version, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: name, TopicID: id}}}).Topics[0]
+		return roundTripAtVersion[*kmsg.MetadataResponse](w, version, &kmsg.MetadataRequest{
+			Topics: []kmsg.MetadataRequestTopic{{Topic: name, TopicID: id}},
+		}).Topics[0]
 	}
 	id := lookUp(13, kmsg.StringPtr("a"), [16]byte{}).TopicID
 	for _, name := range []*string{nil, kmsg.StringPtr(""), kmsg.StringPtr("b")} {
@@ -231,10 +256,15 @@ func testMetadataOfMissingTopics(t *testing.T, w *rawConn) {
 		{"", kerr.InvalidTopicException, false},
 		{"a b", kerr.InvalidTopicException, false},
 	} {
-		req := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &x.name}}, IncludeTopicAuthorizedOperations: true}
+		req := &kmsg.MetadataRequest{
+			Topics:                           []kmsg.MetadataRequestTopic{{Topic: &x.name}},
+			IncludeTopicAuthorizedOperations: true,
+		}
 		got := roundTripAtVersion[*kmsg.MetadataResponse](w, 13, req).Topics[0]
-		if got.ErrorCode != x.want.Code || got.IsInternal != x.internal || got.AuthorizedOperations&(1<<acl.Create) == 0 {
-			t.Errorf("Metadata(%q) = %+v, want %v, IsInternal = %v and Create authorized", x.name, got, x.want, x.internal)
+		if got.ErrorCode != x.want.Code || got.IsInternal != x.internal ||
+			got.AuthorizedOperations&(1<<acl.Create) == 0 {
+			t.Errorf("Metadata(%q) = %+v, want %v, IsInternal = %v and Create authorized",
+				x.name, got, x.want, x.internal)
 		}
 	}
 }
@@ -265,7 +295,8 @@ func testTopicPartitionsPaging(t *testing.T, w *rawConn) {
 		}
 		got := formatPartitionPage(t, roundTripAtVersion[*kmsg.DescribeTopicPartitionsResponse](w, 0, req))
 		if got != x.want {
-			t.Errorf("DescribeTopicPartitions(%q, limit %d, cursor %v) = %q, want %q", x.topics, x.limit, x.cursor, got, x.want)
+			t.Errorf("DescribeTopicPartitions(%q, limit %d, cursor %v) = %q, want %q",
+				x.topics, x.limit, x.cursor, got, x.want)
 		}
 	}
 }
@@ -277,7 +308,8 @@ func formatPartitionPage(t *testing.T, resp *kmsg.DescribeTopicPartitionsRespons
 		for _, p := range topic.Partitions {
 			numbers = append(numbers, p.Partition)
 			if p.LeaderID != 1 || p.EligibleLeaderReplicas == nil || p.LastKnownELR == nil {
-				t.Errorf("DescribeTopicPartitions(%s) has partition %+v, want leader 1 and non-null ELR lists", *topic.Topic, p)
+				t.Errorf("DescribeTopicPartitions(%s) has partition %+v, want leader 1 and non-null ELR lists",
+					*topic.Topic, p)
 			}
 		}
 		if topic.ErrorCode != 0 {
@@ -296,9 +328,12 @@ func testAPIVersionsFeatures(t *testing.T, w *rawConn) {
 	for version := int16(3); version <= 5; version++ {
 		resp := roundTripAtVersion[*kmsg.ApiVersionsResponse](w, version, kmsg.NewPtrApiVersionsRequest())
 		f := resp.FinalizedFeatures
-		if len(resp.SupportedFeatures) != 2 || len(f) != 2 || f[0].Name != "group.version" || f[0].MaxVersionLevel != 1 ||
+		if len(resp.SupportedFeatures) != 2 || len(f) != 2 || f[0].Name != "group.version" ||
+			f[0].MaxVersionLevel != 1 ||
 			f[1].Name != "transaction.version" || f[1].MaxVersionLevel != 2 || resp.FinalizedFeaturesEpoch < 0 {
-			t.Errorf("ApiVersions v%d features = supported %+v, finalized %+v, epoch %d, want 2 supported, group.version 1, transaction.version 2, epoch >= 0", version, resp.SupportedFeatures, f, resp.FinalizedFeaturesEpoch)
+			t.Errorf("ApiVersions v%d features = supported %+v, finalized %+v, epoch %d, want 2 supported, "+
+				"group.version 1, transaction.version 2, epoch >= 0",
+				version, resp.SupportedFeatures, f, resp.FinalizedFeaturesEpoch)
 		}
 	}
 }
@@ -317,37 +352,53 @@ func testAPIVersionsIntendedBroker(t *testing.T, w *rawConn) {
 		{metadata.ClusterID, -1, kerr.InvalidRequest},
 		{nil, 1, kerr.InvalidRequest},
 	} {
-		resp := roundTripAtVersion[*kmsg.ApiVersionsResponse](w, 5, &kmsg.ApiVersionsRequest{ClusterID: x.cluster, NodeID: x.node})
+		resp := roundTripAtVersion[*kmsg.ApiVersionsResponse](w, 5, &kmsg.ApiVersionsRequest{
+			ClusterID: x.cluster,
+			NodeID:    x.node,
+		})
 		if got := kerr.ErrorForCode(resp.ErrorCode); got != x.want || (len(resp.ApiKeys) > 0) != (x.want == nil) {
-			t.Errorf("case %d: ApiVersions = %v with %d API keys, want %v, with keys only on success", i, got, len(resp.ApiKeys), x.want)
+			t.Errorf("case %d: ApiVersions = %v with %d API keys, want %v, with keys only on success",
+				i, got, len(resp.ApiKeys), x.want)
 		}
 	}
 }
 
 func testFindCoordinatorKeyTypes(t *testing.T, w *rawConn) {
 	testkit.Eventually(t, "the cluster has created its coordinators", func() bool {
-		return roundTripAtVersion[*kmsg.FindCoordinatorResponse](w, 0, &kmsg.FindCoordinatorRequest{CoordinatorKey: "g"}).ErrorCode == 0
+		return roundTripAtVersion[*kmsg.FindCoordinatorResponse](w, 0,
+			&kmsg.FindCoordinatorRequest{CoordinatorKey: "g"}).ErrorCode == 0
 	})
 	for keyType := range int8(4) {
-		resp := roundTripAtVersion[*kmsg.FindCoordinatorResponse](w, 6, &kmsg.FindCoordinatorRequest{CoordinatorType: keyType, CoordinatorKeys: []string{"g", "", "g"}})
+		resp := roundTripAtVersion[*kmsg.FindCoordinatorResponse](w, 6, &kmsg.FindCoordinatorRequest{
+			CoordinatorType: keyType,
+			CoordinatorKeys: []string{"g", "", "g"},
+		})
 		wantCode := kerr.InvalidRequest.Code
 		wantNode := int32(-1)
 		if keyType <= 1 { // a consumer group or a transactional ID
 			wantCode, wantNode = 0, 1
 		}
-		if len(resp.Coordinators) != 3 || slices.ContainsFunc(resp.Coordinators, func(c kmsg.FindCoordinatorResponseCoordinator) bool {
-			return c.ErrorCode != wantCode || c.NodeID != wantNode
-		}) {
-			t.Errorf("FindCoordinator(key type %d) = %+v, want 3 results with code %d and node %d", keyType, resp.Coordinators, wantCode, wantNode)
+		if len(resp.Coordinators) != 3 ||
+			slices.ContainsFunc(resp.Coordinators, func(c kmsg.FindCoordinatorResponseCoordinator) bool {
+				return c.ErrorCode != wantCode || c.NodeID != wantNode
+			}) {
+			t.Errorf("FindCoordinator(key type %d) = %+v, want 3 results with code %d and node %d",
+				keyType, resp.Coordinators, wantCode, wantNode)
 		}
 	}
 }
 
 func testDescribeClusterEndpointTypes(t *testing.T, w *rawConn) {
-	for endpointType, want := range []error{kerr.UnsupportedEndpointType, nil, kerr.MismatchedEndpointType, kerr.UnsupportedEndpointType} {
-		resp := roundTripAtVersion[*kmsg.DescribeClusterResponse](w, 2, &kmsg.DescribeClusterRequest{EndpointType: int8(endpointType)})
-		if kerr.ErrorForCode(resp.ErrorCode) != want || resp.EndpointType != 1 || (resp.ClusterID != "") != (want == nil) {
-			t.Errorf("DescribeCluster(endpoint type %d) = %+v, want error %v, endpoint type 1, and a cluster ID only on success", endpointType, resp, want)
+	for endpointType, want := range []error{
+		kerr.UnsupportedEndpointType, nil, kerr.MismatchedEndpointType, kerr.UnsupportedEndpointType,
+	} {
+		resp := roundTripAtVersion[*kmsg.DescribeClusterResponse](w, 2, &kmsg.DescribeClusterRequest{
+			EndpointType: int8(endpointType),
+		})
+		if kerr.ErrorForCode(resp.ErrorCode) != want || resp.EndpointType != 1 ||
+			(resp.ClusterID != "") != (want == nil) {
+			t.Errorf("DescribeCluster(endpoint type %d) = %+v, want error %v, endpoint type 1, "+
+				"and a cluster ID only on success", endpointType, resp, want)
 		}
 	}
 }
@@ -366,7 +417,13 @@ func testDescribeQuorumPartitions(t *testing.T, w *rawConn) {
 }
 
 func testDescribeLogDirsDuplicates(t *testing.T, w *rawConn) {
-	req := &kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{{Topic: "a", Partitions: []int32{1, 0, 1}}, {Topic: "a", Partitions: []int32{0}}, {Topic: "b"}}}
+	req := &kmsg.DescribeLogDirsRequest{
+		Topics: []kmsg.DescribeLogDirsRequestTopic{
+			{Topic: "a", Partitions: []int32{1, 0, 1}},
+			{Topic: "a", Partitions: []int32{0}},
+			{Topic: "b"},
+		},
+	}
 	dir := roundTripAtVersion[*kmsg.DescribeLogDirsResponse](w, 5, req).Dirs[0]
 	if len(dir.Topics) != 1 || len(dir.Topics[0].Partitions) != 2 || dir.IsCordoned {
 		t.Errorf("DescribeLogDirs with duplicate partitions = %+v, want 2 partitions of topic a, not cordoned", dir)
@@ -380,10 +437,12 @@ func TestDescribeOmitsUnauthorizedResources(t *testing.T) {
 		g := startAuthCluster(t)
 		g.createTopicAsAdmin("hidden")
 		g.createTopicAsAdmin("visible")
-		g.createUser("ada", allowRule("ada", acl.Describe, acl.Topic, "visible"), allowRule("ada", acl.Create, acl.Cluster, ""))
+		g.createUser("ada", allowRule("ada", acl.Describe, acl.Topic, "visible"),
+			allowRule("ada", acl.Create, acl.Cluster, ""))
 		ada := g.kafkaClient(saslLoginAs("ada"))
 		all := kmsg.NewPtrDescribeTopicPartitionsRequest()
-		if got := formatPartitionPage(t, sendRequestToNode[*kmsg.DescribeTopicPartitionsResponse](g.cluster, ada, 1, all)); got != "visible[0] " {
+		if got := formatPartitionPage(t,
+			sendRequestToNode[*kmsg.DescribeTopicPartitionsResponse](g.cluster, ada, 1, all)); got != "visible[0] " {
 			t.Errorf("DescribeTopicPartitions(all topics) = %q, want only the authorized visible[0]", got)
 		}
 		req := &kmsg.DescribeClusterRequest{EndpointType: 1, IncludeClusterAuthorizedOperations: true}

@@ -75,8 +75,10 @@ func testCompactedRequiresKeys(t *testing.T, c *cluster) {
 			for _, r := range p.ErrorRecords {
 				indexes = append(indexes, r.RelativeOffset)
 			}
-			if p.ErrorCode != kerr.InvalidRecord.Code || version >= firstVersionWithErrorRecords && !slices.Equal(indexes, []int32{1, 3}) {
-				t.Errorf("Produce v%d of keyless records (%v) = %v for records %v, want INVALID_RECORD, from v8 for records [1 3]", version, codec, kerr.ErrorForCode(p.ErrorCode), indexes)
+			if p.ErrorCode != kerr.InvalidRecord.Code ||
+				version >= firstVersionWithErrorRecords && !slices.Equal(indexes, []int32{1, 3}) {
+				t.Errorf("Produce v%d of keyless records (%v) = %v for records %v, want INVALID_RECORD, "+
+					"from v8 for records [1 3]", version, codec, kerr.ErrorForCode(p.ErrorCode), indexes)
 			}
 		}
 		if p := s.mustProduce(batchWithKeys(t, codec, 0, "")); p.BaseOffset != int64(codec) {
@@ -93,14 +95,26 @@ func testCompactionNeedsOptIn(t *testing.T, c *cluster) {
 	conn, err := dialGRPC(c.t, c.Configs[1].ClientAddr, insecure.NewCredentials())
 	must(t, err)
 	defer conn.Close()
-	_, err = multiraftv1.NewAdminServiceClient(conn).AlterTopic(c.ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: s.name}, Compacting: new(false)})
+	_, err = multiraftv1.NewAdminServiceClient(conn).AlterTopic(c.ctx, &multiraftv1.AlterTopicRequest{
+		Topic:      &multiraftv1.AlterTopicRequest_Name{Name: s.name},
+		Compacting: new(false),
+	})
 	must(t, err)
-	for _, same := range []string{"cleanup.policy=compact", "cleanup.policy=compact,compact", "cleanup.policy+=compact", "cleanup.policy-=delete retention.ms! segment.ms=1"} {
+	for _, same := range []string{
+		"cleanup.policy=compact",
+		"cleanup.policy=compact,compact",
+		"cleanup.policy+=compact",
+		"cleanup.policy-=delete retention.ms! segment.ms=1",
+	} {
 		s.mustAlter(same)
 	}
-	replaceAll := &kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: s.name,
-		Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: "cleanup.policy", Value: new("compact")}}}}}
-	must(t, kerr.ErrorForCode(requestAtVersion[*kmsg.AlterConfigsResponse](s.cluster, 2, replaceAll).Resources[0].ErrorCode))
+	replaceAll := &kmsg.AlterConfigsRequest{
+		Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: s.name,
+			Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: "cleanup.policy", Value: new("compact")}}}},
+	}
+	must(t,
+		kerr.ErrorForCode(
+			requestAtVersion[*kmsg.AlterConfigsResponse](s.cluster, 2, replaceAll).Resources[0].ErrorCode))
 	keyless := batchWithKeys(t, recordbatch.Plain, 0, "-", "-")
 	s.mustProduce(keyless)
 	must(t, kerr.ErrorForCode(s.deleteRecords(2, s.name, 1).ErrorCode))
@@ -117,7 +131,13 @@ func testCompactionNeedsOptIn(t *testing.T, c *cluster) {
 // settings survive a backup and restore. Setting the retention through the gRPC API fails.
 func testCompactedIgnoresRetention(t *testing.T, c *cluster) {
 	hour := time.Hour
-	topic := client.NewTopic{Name: "ignoring", Partitions: 1, Replicas: 1, Retention: client.Retention{Age: hour}, Settings: map[string]string{"cleanup.policy": "compact"}}
+	topic := client.NewTopic{
+		Name:       "ignoring",
+		Partitions: 1,
+		Replicas:   1,
+		Retention:  client.Retention{Age: hour},
+		Settings:   map[string]string{"cleanup.policy": "compact"},
+	}
 	if _, _, err := c.goClient.CreateTopicOf(c.ctx, uuid.New(), topic); !errors.Is(err, client.InvalidArgument) {
 		t.Errorf("creating a compacted topic with a retention = %v, want InvalidArgument", err)
 	}
@@ -127,7 +147,8 @@ func testCompactedIgnoresRetention(t *testing.T, c *cluster) {
 	for range 2 { // repeating the same change must succeed too
 		s.mustAlter("cleanup.policy=compact retention.bytes=5")
 	}
-	if _, _, err := c.goClient.AlterTopic(c.ctx, s.name, client.RetentionChange{Age: &hour}); !errors.Is(err, client.InvalidArgument) {
+	if _, _, err := c.goClient.AlterTopic(c.ctx, s.name,
+		client.RetentionChange{Age: &hour}); !errors.Is(err, client.InvalidArgument) {
 		t.Errorf("setting the retention of a compacted topic = %v, want InvalidArgument", err)
 	}
 
@@ -179,7 +200,9 @@ func testRequestsInCompactionGaps(t *testing.T, c *cluster) {
 	s.mustProduce(batchWithKeys(t, recordbatch.Plain, 6, "x", "c"))
 	s.mustProduce(batchWithKeys(t, recordbatch.Plain, 8, "x"))
 	s.mustAlter("cleanup.policy=compact,delete segment.ms=1")
-	testkit.Eventually(t, "the topic is compacted", func() bool { return f.fetchOffsets(partitionAtOffset(0, 0)) == "[0 2] [7] [8]" })
+	testkit.Eventually(t, "the topic is compacted", func() bool {
+		return f.fetchOffsets(partitionAtOffset(0, 0)) == "[0 2] [7] [8]"
+	})
 
 	epoch := f.metadata().Partitions[0].LeaderEpoch
 	for offset, want := range []string{"[0 2]", "[0 2]", "[0 2]", "[7]", "[7]", "[7]", "[7]", "[7]", "[8]", ""} {

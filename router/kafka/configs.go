@@ -72,7 +72,9 @@ func (h *configHandler) describeConfigs(ctx context.Context, req *kmsg.DescribeC
 }
 
 // describeResource returns the configs that one entry of a DescribeConfigs request asks for.
-func (h *configHandler) describeResource(ctx context.Context, req *kmsg.DescribeConfigsRequest, r kmsg.DescribeConfigsRequestResource) (requested []kmsg.DescribeConfigsResponseResourceConfig, err error) {
+func (h *configHandler) describeResource(
+	ctx context.Context, req *kmsg.DescribeConfigsRequest, r kmsg.DescribeConfigsRequestResource,
+) (requested []kmsg.DescribeConfigsResponseResourceConfig, err error) {
 	if err := h.authorizer.authorizeConfigRequest(ctx, req, r.ResourceType, r.ResourceName); err != nil {
 		return nil, err
 	}
@@ -92,7 +94,9 @@ func (h *configHandler) describeResource(ctx context.Context, req *kmsg.Describe
 	return requested, err
 }
 
-func (h *configHandler) resourceConfigs(kind kmsg.ConfigResourceType, name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
+func (h *configHandler) resourceConfigs(
+	kind kmsg.ConfigResourceType, name string,
+) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	switch kind {
 	case kmsg.ConfigResourceTypeTopic:
 		if err := checkConfigTopicName(name); err != nil {
@@ -126,7 +130,9 @@ func (h *configHandler) listConfigResources(ctx context.Context, req *kmsg.ListC
 	if resp.ErrorCode != 0 || req.Version == 0 {
 		return resp
 	}
-	if slices.ContainsFunc(req.ResourceTypes, func(t int8) bool { return !slices.Contains(kafkaResourceTypes, kmsg.ConfigResourceType(t)) }) {
+	if slices.ContainsFunc(req.ResourceTypes, func(t int8) bool {
+		return !slices.Contains(kafkaResourceTypes, kmsg.ConfigResourceType(t))
+	}) {
 		resp.ErrorCode = kerr.UnsupportedVersion.Code
 		return resp
 	}
@@ -134,7 +140,8 @@ func (h *configHandler) listConfigResources(ctx context.Context, req *kmsg.ListC
 		return len(req.ResourceTypes) == 0 || slices.Contains(req.ResourceTypes, int8(t))
 	}
 	add := func(t kmsg.ConfigResourceType, name string) {
-		resp.ConfigResources = append(resp.ConfigResources, kmsg.ListConfigResourcesResponseConfigResource{Name: name, Type: int8(t)})
+		resp.ConfigResources = append(resp.ConfigResources,
+			kmsg.ListConfigResourcesResponseConfigResource{Name: name, Type: int8(t)})
 	}
 	if isRequested(kmsg.ConfigResourceTypeBroker) {
 		for _, n := range h.broker.Table().Meta.Nodes() {
@@ -156,7 +163,8 @@ func invalidConfigRequestError(format string, args ...any) error {
 }
 
 func unsupportedResourceError(kind kmsg.ConfigResourceType) error {
-	return invalidConfigRequestError("config resource type %d (%v) is not supported: use a topic or a broker", kind, kind)
+	return invalidConfigRequestError("config resource type %d (%v) is not supported: use a topic or a broker",
+		kind, kind)
 }
 
 // checkConfigTopicName returns INVALID_TOPIC_EXCEPTION if no topic can have this name.
@@ -171,7 +179,9 @@ func checkConfigTopicName(name string) error {
 // configs.
 func (h *configHandler) checkIsLocalBroker(name string) error {
 	if id, err := strconv.ParseUint(name, 10, 32); err != nil || id != h.broker.Node() {
-		return invalidConfigRequestError("broker %d has no access to the configuration of broker %.40q: send the request to that broker", h.broker.Node(), name)
+		return invalidConfigRequestError(
+			"broker %d has no access to the configuration of broker %.40q: send the request to that broker",
+			h.broker.Node(), name)
 	}
 	return nil
 }
@@ -188,16 +198,25 @@ func (h *configHandler) brokerConfigs() (all []kmsg.DescribeConfigsResponseResou
 		d.Source = source
 		d.IsDefault = source == kmsg.ConfigSourceDefaultConfig
 		d.Documentation = &why
-		d.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{{Name: name, Value: &value, Source: source}}
+		d.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{{
+			Name:   name,
+			Value:  &value,
+			Source: source,
+		}}
 		all = append(all, d)
 	}
 	node := strconv.FormatUint(h.broker.Node(), 10)
 	add("node.id", node, kmsg.ConfigTypeInt, kmsg.ConfigSourceStaticBrokerConfig, "The ID of this broker (--node-id).")
-	add("broker.id", node, kmsg.ConfigTypeInt, kmsg.ConfigSourceStaticBrokerConfig, "The ID of this broker (--node-id).")
-	add("auto.create.topics.enable", strconv.FormatBool(h.serverConfig.AutoCreateTopics), kmsg.ConfigTypeBoolean, kmsg.ConfigSourceStaticBrokerConfig, "Whether topics are created on first use (--kafka-auto-create).")
-	add("delete.topic.enable", "true", kmsg.ConfigTypeBoolean, kmsg.ConfigSourceDefaultConfig, "Whether topics can be deleted. Always true.")
-	add("num.partitions", strconv.Itoa(topicdefaults.PartitionCount), kmsg.ConfigTypeInt, kmsg.ConfigSourceDefaultConfig, "The default number of partitions of a new topic.")
-	add("default.replication.factor", strconv.Itoa(int(h.metadataLookup.defaultReplicationFactor())), kmsg.ConfigTypeInt, kmsg.ConfigSourceDefaultConfig, "The default replication factor of a new topic.")
+	add("broker.id", node, kmsg.ConfigTypeInt, kmsg.ConfigSourceStaticBrokerConfig,
+		"The ID of this broker (--node-id).")
+	add("auto.create.topics.enable", strconv.FormatBool(h.serverConfig.AutoCreateTopics), kmsg.ConfigTypeBoolean,
+		kmsg.ConfigSourceStaticBrokerConfig, "Whether topics are created on first use (--kafka-auto-create).")
+	add("delete.topic.enable", "true", kmsg.ConfigTypeBoolean, kmsg.ConfigSourceDefaultConfig,
+		"Whether topics can be deleted. Always true.")
+	add("num.partitions", strconv.Itoa(topicdefaults.PartitionCount), kmsg.ConfigTypeInt,
+		kmsg.ConfigSourceDefaultConfig, "The default number of partitions of a new topic.")
+	add("default.replication.factor", strconv.Itoa(int(h.metadataLookup.defaultReplicationFactor())),
+		kmsg.ConfigTypeInt, kmsg.ConfigSourceDefaultConfig, "The default replication factor of a new topic.")
 	add("transaction.max.timeout.ms", strconv.Itoa(transaction.TimeoutMillisMax), kmsg.ConfigTypeInt,
 		kmsg.ConfigSourceDefaultConfig, "The longest transaction timeout that a producer may request.")
 	add("offsets.retention.minutes", strconv.Itoa(coordinator.OffsetRetentionMillis/60_000), kmsg.ConfigTypeInt,
@@ -221,7 +240,8 @@ func (h *configHandler) brokerConfigs() (all []kmsg.DescribeConfigsResponseResou
 	t := h.broker.TopicProperties(nil, h.metadataLookup.defaultReplicationFactor())
 	for i := range settings.KafkaTopicSettings {
 		if s := &settings.KafkaTopicSettings[i]; s.BrokerSettingName != "" {
-			add(s.BrokerSettingName, s.Default(t), kmsg.ConfigType(s.Type), kmsg.ConfigSourceDefaultConfig, s.Description)
+			add(s.BrokerSettingName, s.Default(t), kmsg.ConfigType(s.Type), kmsg.ConfigSourceDefaultConfig,
+				s.Description)
 		}
 	}
 	return all
@@ -254,7 +274,9 @@ func topicConfigs(t settings.TopicProperties) (all []kmsg.DescribeConfigsRespons
 
 // brokerSettingsWithoutDefault lists the broker settings whose default is null in Kafka. Kafka
 // omits them from the synonyms in a DescribeConfigs response.
-var brokerSettingsWithoutDefault = []string{"log.flush.interval.ms", "log.retention.ms", "log.roll.jitter.ms", "log.roll.ms"}
+var brokerSettingsWithoutDefault = []string{
+	"log.flush.interval.ms", "log.retention.ms", "log.roll.jitter.ms", "log.roll.ms",
+}
 
 // describeSetting converts a topic setting to a DescribeConfigs entry. The entry's synonyms list
 // where the value can come from: first the topic's own value, if it has one, and then the broker
@@ -270,7 +292,11 @@ func describeSetting(s *settings.Setting, t settings.TopicProperties) kmsg.Descr
 	d.Documentation = &s.Description
 	if set {
 		d.Source = kmsg.ConfigSourceDynamicTopicConfig
-		d.ConfigSynonyms = append(d.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: s.Name, Value: &value, Source: d.Source})
+		d.ConfigSynonyms = append(d.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{
+			Name:   s.Name,
+			Value:  &value,
+			Source: d.Source,
+		})
 	}
 	if s.BrokerSettingName != "" && !slices.Contains(brokerSettingsWithoutDefault, s.BrokerSettingName) {
 		d.ConfigSynonyms = append(d.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{

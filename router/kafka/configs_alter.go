@@ -48,7 +48,10 @@ func invalidRecordErrors(err error) (records []kmsg.ProduceResponseTopicPartitio
 			message = "a compacted topic does not accept a record without a key"
 		}
 		for _, i := range e.InvalidRecordIndexes {
-			records = append(records, kmsg.ProduceResponseTopicPartitionErrorRecord{RelativeOffset: i, ErrorMessage: &message})
+			records = append(records, kmsg.ProduceResponseTopicPartitionErrorRecord{
+				RelativeOffset: i,
+				ErrorMessage:   &message,
+			})
 		}
 	}
 	return records
@@ -69,9 +72,17 @@ type configUpdate struct {
 func (h *configHandler) alterConfigs(ctx context.Context, req *kmsg.AlterConfigsRequest) kmsg.Response {
 	updates := make([]configUpdate, len(req.Resources))
 	for i, r := range req.Resources {
-		updates[i] = configUpdate{configResource: configResource{r.ResourceType, r.ResourceName}, resetOmittedConfigs: true, validateOnly: req.ValidateOnly}
+		updates[i] = configUpdate{
+			configResource:      configResource{r.ResourceType, r.ResourceName},
+			resetOmittedConfigs: true,
+			validateOnly:        req.ValidateOnly,
+		}
 		for _, c := range r.Configs {
-			updates[i].ops = append(updates[i].ops, configOp{Name: c.Name, Op: kmsg.IncrementalAlterConfigOpSet, Value: c.Value})
+			updates[i].ops = append(updates[i].ops, configOp{
+				Name:  c.Name,
+				Op:    kmsg.IncrementalAlterConfigOpSet,
+				Value: c.Value,
+			})
 		}
 	}
 	resp := kmsg.NewPtrAlterConfigsResponse()
@@ -85,10 +96,16 @@ func (h *configHandler) alterConfigs(ctx context.Context, req *kmsg.AlterConfigs
 	return resp
 }
 
-func (h *configHandler) incrementalAlterConfigs(ctx context.Context, req *kmsg.IncrementalAlterConfigsRequest) kmsg.Response {
+func (h *configHandler) incrementalAlterConfigs(
+	ctx context.Context, req *kmsg.IncrementalAlterConfigsRequest,
+) kmsg.Response {
 	updates := make([]configUpdate, len(req.Resources))
 	for i, r := range req.Resources {
-		updates[i] = configUpdate{configResource: configResource{r.ResourceType, r.ResourceName}, ops: r.Configs, validateOnly: req.ValidateOnly}
+		updates[i] = configUpdate{
+			configResource: configResource{r.ResourceType, r.ResourceName},
+			ops:            r.Configs,
+			validateOnly:   req.ValidateOnly,
+		}
 	}
 	resp := kmsg.NewPtrIncrementalAlterConfigsResponse()
 	for i, err := range h.alterResources(ctx, req, updates) {
@@ -196,7 +213,8 @@ func (h *configHandler) alterBrokerConfigs(u configUpdate) error {
 	}
 	for _, o := range u.ops {
 		if o.Op != kmsg.IncrementalAlterConfigOpDelete {
-			return invalidConfigError("broker setting %.80s cannot be changed at run time: use the flags in docs/configuration.md and restart the node", o.Name)
+			return invalidConfigError("broker setting %.80s cannot be changed at run time: "+
+				"use the flags in docs/configuration.md and restart the node", o.Name)
 		}
 	}
 	return nil
@@ -237,7 +255,8 @@ func editListSetting(t settings.TopicProperties, o configOp) (*string, error) {
 		return nil, invalidConfigError("cannot append to or subtract from %.80s: the setting is not a list", o.Name)
 	}
 	if len(*o.Value) > metadata.SettingBytesMax {
-		return nil, invalidConfigError("cannot append to or subtract from %s: the value exceeds %d bytes", o.Name, metadata.SettingBytesMax)
+		return nil, invalidConfigError("cannot append to or subtract from %s: the value exceeds %d bytes",
+			o.Name, metadata.SettingBytesMax)
 	}
 	value, _ := s.EffectiveValue(t)
 	items := slices.DeleteFunc(settings.SplitList(value), func(item string) bool { return item == "" })

@@ -64,7 +64,10 @@ func batchWithTimestamps(t testing.TB, p recordbatch.Producer, codec recordbatch
 func (s configTestTopic) produce(batch []byte) kmsg.ProduceResponseTopicPartition {
 	s.t.Helper()
 	req := &kmsg.ProduceRequest{Acks: -1, TimeoutMillis: int32(testkit.Timeout.Milliseconds()),
-		Topics: []kmsg.ProduceRequestTopic{{Topic: s.name, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}}
+		Topics: []kmsg.ProduceRequestTopic{{
+			Topic:      s.name,
+			Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}},
+		}}}
 	return requestAtVersion[*kmsg.ProduceResponse](s.cluster, 11, req).Topics[0].Partitions[0]
 }
 
@@ -84,7 +87,8 @@ func (s configTestTopic) consume(n int) (all []string) {
 		fetches := cl.PollFetches(s.ctx)
 		must(s.t, fetches.Err())
 		for _, r := range fetches.Records() {
-			all = append(all, fmt.Sprint(r.Timestamp.UnixMilli(), r.Attrs.TimestampType(), recordbatch.Codec(r.Attrs.CompressionType())))
+			all = append(all, fmt.Sprint(r.Timestamp.UnixMilli(), r.Attrs.TimestampType(),
+				recordbatch.Codec(r.Attrs.CompressionType())))
 		}
 	}
 	return all
@@ -117,7 +121,11 @@ func testLogAppendTime(t *testing.T, c *cluster) {
 		t.Errorf("the retry returned %+v, want offset 0 and time %d", retry, at)
 	}
 	later := s.mustProduce(batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, 3)).LogAppendTime
-	if got, want := s.consume(3), []string{fmt.Sprint(at, " 1 gzip"), fmt.Sprint(at, " 1 gzip"), fmt.Sprint(later, " 1 none")}; !slices.Equal(got, want) {
+	if got, want :=
+		s.consume(3),
+		[]string{
+			fmt.Sprint(at, " 1 gzip"), fmt.Sprint(at, " 1 gzip"), fmt.Sprint(later, " 1 none"),
+		}; !slices.Equal(got, want) {
 		t.Errorf("a Kafka client read %q, want %q", got, want)
 	}
 	if got := s.listOffset(7, s.name, at+1); got.Offset != 2 || got.Timestamp != later {
@@ -144,17 +152,21 @@ func testLogAppendTime(t *testing.T, c *cluster) {
 }
 
 func testTimestampBounds(t *testing.T, c *cluster) {
-	s := c.newConfigTestTopic(t, "bounded", "message.timestamp.after.max.ms=3600000 message.timestamp.difference.max.ms=86400000")
+	s := c.newConfigTestTopic(t, "bounded",
+		"message.timestamp.after.max.ms=3600000 message.timestamp.difference.max.ms=86400000")
 	now := time.Now().UnixMilli()
 	hour := time.Hour.Milliseconds()
 	got := s.produce(batchWithTimestamps(t, recordbatch.None, recordbatch.LZ4, now, now+2*hour, now, now-25*hour))
-	if got.ErrorCode != kerr.InvalidTimestamp.Code || len(got.ErrorRecords) != 2 || got.ErrorRecords[0].RelativeOffset != 1 || got.ErrorRecords[1].RelativeOffset != 3 {
+	if got.ErrorCode != kerr.InvalidTimestamp.Code || len(got.ErrorRecords) != 2 ||
+		got.ErrorRecords[0].RelativeOffset != 1 || got.ErrorRecords[1].RelativeOffset != 3 {
 		t.Errorf("Produce with out-of-range timestamps = %+v, want INVALID_TIMESTAMP for records 1 and 3", got)
 	}
-	if got := s.produce(batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, make([]int64, 200)...)); len(got.ErrorRecords) != 100 {
+	if got := s.produce(batchWithTimestamps(t, recordbatch.None, recordbatch.Plain,
+		make([]int64, 200)...)); len(got.ErrorRecords) != 100 {
 		t.Errorf("%d of 200 invalid records are reported, want 100", len(got.ErrorRecords))
 	}
-	if got := s.mustProduce(batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, now-23*hour, recordbatch.NoTimestamp, now+hour/2)); got.BaseOffset != 0 || got.LogAppendTime != -1 {
+	if got := s.mustProduce(batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, now-23*hour,
+		recordbatch.NoTimestamp, now+hour/2)); got.BaseOffset != 0 || got.LogAppendTime != -1 {
 		t.Errorf("Produce with in-range timestamps = %+v, want offset 0 and LogAppendTime -1", got)
 	}
 	p, err := c.goClient.NewProducer(c.ctx, s.name, client.ProducerConfig{})
@@ -174,7 +186,8 @@ func testCompressionType(t *testing.T, c *cluster) {
 			first := s.mustProduce(batch)
 			retry := s.mustProduce(batch)
 			if first.BaseOffset != int64(sent) || retry.BaseOffset != int64(sent) {
-				t.Errorf("Produce(%v) with compression.type=%s = offset %d, and %d on retry, want %d for both", sent, codec, first.BaseOffset, retry.BaseOffset, int64(sent))
+				t.Errorf("Produce(%v) with compression.type=%s = offset %d, and %d on retry, want %d for both",
+					sent, codec, first.BaseOffset, retry.BaseOffset, int64(sent))
 			}
 			want = append(want, fmt.Sprintf("%d 0 %s", sent, strings.Replace(codec, "uncompressed", "none", 1)))
 		}
@@ -195,7 +208,9 @@ func testSizeSettings(t *testing.T, c *cluster) {
 		text     string
 	}{
 		{"max.message.bytes=10485760", huge, kerr.MessageTooLarge, "4194304 bytes (--record-bytes-max)"},
-		{"max.message.bytes=10485760", batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, make([]int64, 9000)...), kerr.MessageTooLarge, "this node accepts batches of at most 8388608 bytes"},
+		{"max.message.bytes=10485760",
+			batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, make([]int64, 9000)...), kerr.MessageTooLarge,
+			"this node accepts batches of at most 8388608 bytes"},
 		{"max.message.bytes=0", compressed, kerr.MessageTooLarge, "max.message.bytes"},
 		{"max.message.bytes=500 compression.type=uncompressed", compressed, kerr.MessageTooLarge, "compression.type"},
 		{"max.decompressed.message.bytes=500", compressed, kerr.InvalidRecord, "max.decompressed.message.bytes"},
@@ -225,19 +240,25 @@ func testRestoreKeepsTimestamps(t *testing.T, c *cluster) {
 			t.Fatalf("altering configs %q = code %d, %q, want success", change, code, text)
 		}
 		for range 2 {
-			s.mustProduce(batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, time.Now().UnixMilli(), time.Now().UnixMilli()+1))
+			s.mustProduce(batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, time.Now().UnixMilli(),
+				time.Now().UnixMilli()+1))
 		}
 		want := s.consume(8)
 		dir := filepath.Join(t.TempDir(), "backup")
 		result, err := backup.Backup(c.ctx, c.goClient, backup.Options{Dir: dir, Topics: []string{name}})
 		must(t, err)
 		if (result.Manifest.Version == 6) != (name == "switched") {
-			t.Errorf("Backup(%s) wrote format version %d, want 6 exactly if the topic uses LogAppendTime", name, result.Manifest.Version)
+			t.Errorf("Backup(%s) wrote format version %d, want 6 exactly if the topic uses LogAppendTime",
+				name, result.Manifest.Version)
 		}
 		for _, noSettings := range []bool{false, true} {
 			restored := configTestTopic{s.cluster, fmt.Sprint(name, "-", noSettings)}
 			for range 2 { // restoring a second time must succeed without duplicating records
-				_, err = backup.Restore(c.ctx, c.goClient, backup.RestoreOptions{Dir: dir, As: restored.name, NoSettings: noSettings})
+				_, err = backup.Restore(c.ctx, c.goClient, backup.RestoreOptions{
+					Dir:        dir,
+					As:         restored.name,
+					NoSettings: noSettings,
+				})
 				must(t, err)
 			}
 			for i, got := range restored.consume(8) {
@@ -257,12 +278,16 @@ func testRestoreKeepsTimestamps(t *testing.T, c *cluster) {
 // CreateTime before the backup.
 func testRestoreKeepsCompression(t *testing.T, c *cluster) {
 	s := c.newConfigTestTopic(t, "returned", "message.timestamp.type=LogAppendTime max.message.bytes=1000")
-	plain, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: make([]byte, 10_000), TimestampMillis: 1}})
+	plain, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{
+		Value:           make([]byte, 10_000),
+		TimestampMillis: 1,
+	}})
 	must(t, err)
 	compressed, err := recordbatch.Compress(plain, recordbatch.Zstd)
 	must(t, err)
 	s.mustProduce(compressed)
-	code, text := s.alterConfigs(s.kafkaClient(), kmsg.ConfigResourceTypeTopic, s.name, "message.timestamp.type=CreateTime", false)
+	code, text := s.alterConfigs(s.kafkaClient(), kmsg.ConfigResourceTypeTopic, s.name,
+		"message.timestamp.type=CreateTime", false)
 	if code != 0 {
 		t.Fatalf("setting message.timestamp.type = code %d, %q, want success", code, text)
 	}
@@ -284,10 +309,12 @@ func TestKeepTimestampsOptionRequiresACL(t *testing.T) {
 		g := startAuthCluster(t)
 		g.createTopicAsAdmin("t")
 		g.createUser("writer", allowRule("writer", acl.Write, acl.Topic, "t"))
-		g.createUser("owner", allowRule("owner", acl.Write, acl.Topic, "t"), allowRule("owner", acl.AlterConfigs, acl.Topic, "t"))
+		g.createUser("owner", allowRule("owner", acl.Write, acl.Topic, "t"),
+			allowRule("owner", acl.AlterConfigs, acl.Topic, "t"))
 		appendAs := func(user string) error {
 			ctx := testkit.Context(t)
-			p, err := g.Client(client.Config{User: user, Password: user}).NewProducer(ctx, "t", client.ProducerConfig{KeepTimestamps: true})
+			p, err := g.Client(client.Config{User: user, Password: user}).NewProducer(ctx, "t",
+				client.ProducerConfig{KeepTimestamps: true})
 			must(t, err)
 			_, err = p.Append(ctx, 0, client.Record{TimestampMillis: 1})
 			return errors.Join(err, p.Close(ctx))
@@ -297,7 +324,8 @@ func TestKeepTimestampsOptionRequiresACL(t *testing.T) {
 			return err == nil && len(all.GetUsers()) == 3
 		})
 		must(t, appendAs("writer"))
-		code, text := g.alterConfigs(g.kafkaClient(saslLoginAs("owner")), kmsg.ConfigResourceTypeTopic, "t", "message.timestamp.type=LogAppendTime", false)
+		code, text := g.alterConfigs(g.kafkaClient(saslLoginAs("owner")), kmsg.ConfigResourceTypeTopic, "t",
+			"message.timestamp.type=LogAppendTime", false)
 		if code != 0 {
 			t.Fatalf("setting message.timestamp.type = code %d, %q, want success", code, text)
 		}

@@ -18,7 +18,9 @@ import (
 )
 
 // describeConfigs returns the configs of a topic or broker as node 1 reports them, keyed by name.
-func (c *cluster) describeConfigs(cl *kgo.Client, kind kmsg.ConfigResourceType, name string, names ...string) map[string]kmsg.DescribeConfigsResponseResourceConfig {
+func (c *cluster) describeConfigs(
+	cl *kgo.Client, kind kmsg.ConfigResourceType, name string, names ...string,
+) map[string]kmsg.DescribeConfigsResponseResourceConfig {
 	c.t.Helper()
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.IncludeSynonyms = true
@@ -40,11 +42,18 @@ func (c *cluster) describeConfigs(cl *kgo.Client, kind kmsg.ConfigResourceType, 
 var configOpShorthands = []struct {
 	mark string
 	op   kmsg.IncrementalAlterConfigOp
-}{{"+=", kmsg.IncrementalAlterConfigOpAppend}, {"-=", kmsg.IncrementalAlterConfigOpSubtract}, {"=", kmsg.IncrementalAlterConfigOpSet}, {"!", kmsg.IncrementalAlterConfigOpDelete}}
+}{
+	{"+=", kmsg.IncrementalAlterConfigOpAppend},
+	{"-=", kmsg.IncrementalAlterConfigOpSubtract},
+	{"=", kmsg.IncrementalAlterConfigOpSet},
+	{"!", kmsg.IncrementalAlterConfigOpDelete},
+}
 
 // alterConfigs sends an IncrementalAlterConfigs request, and returns the error code and message.
 // changes is a space-separated list such as "retention.ms=5 cleanup.policy+=compact".
-func (c *cluster) alterConfigs(cl *kgo.Client, kind kmsg.ConfigResourceType, name, changes string, validateOnly bool) (int16, string) {
+func (c *cluster) alterConfigs(
+	cl *kgo.Client, kind kmsg.ConfigResourceType, name, changes string, validateOnly bool,
+) (int16, string) {
 	c.t.Helper()
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
 	r.ResourceType = kind
@@ -52,7 +61,11 @@ func (c *cluster) alterConfigs(cl *kgo.Client, kind kmsg.ConfigResourceType, nam
 	for _, f := range strings.Fields(changes) {
 		for _, o := range configOpShorthands {
 			if name, value, ok := strings.Cut(f, o.mark); ok {
-				r.Configs = append(r.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Op: o.op, Value: &value})
+				r.Configs = append(r.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{
+					Name:  name,
+					Op:    o.op,
+					Value: &value,
+				})
 				break
 			}
 		}
@@ -92,7 +105,8 @@ func TestTopicConfigsAlterAndDescribe(t *testing.T) {
 			{"cleanup.policy+=none", false, kerr.InvalidConfig, "cleanup.policy", "compact,delete", true},
 			{"cleanup.policy! retention.ms!", false, nil, "retention.ms", "604800000", false},
 			// A request may change each config only once.
-			{"cleanup.policy+=compact cleanup.policy-=delete", false, kerr.InvalidRequest, "cleanup.policy", "delete", false},
+			{"cleanup.policy+=compact cleanup.policy-=delete",
+				false, kerr.InvalidRequest, "cleanup.policy", "delete", false},
 			{"cleanup.policy=compact", false, nil, "cleanup.policy", "compact", true},
 			{"", false, nil, "retention.ms", "604800000", false},
 			{"cleanup.policy-=compact", false, nil, "cleanup.policy", "", true},
@@ -106,15 +120,19 @@ func TestTopicConfigsAlterAndDescribe(t *testing.T) {
 			// Deleting ("!") an unknown or default setting must succeed. MirrorMaker 2 deletes every
 			// setting that has its default value in the source cluster.
 			{"no.such! message.downconversion.enable! retention.ms=7", false, nil, "retention.ms", "7", true},
-			{"leader.replication.throttled.replicas+=0:1,0:2", false, nil, "leader.replication.throttled.replicas", "0:1,0:2", true},
-			{"leader.replication.throttled.replicas+=0:3,0:1", false, nil, "leader.replication.throttled.replicas", "0:1,0:2,0:3", true},
-			{"leader.replication.throttled.replicas-=0:2", false, nil, "leader.replication.throttled.replicas", "0:1,0:3", true},
+			{"leader.replication.throttled.replicas+=0:1,0:2", false, nil, "leader.replication.throttled.replicas",
+				"0:1,0:2", true},
+			{"leader.replication.throttled.replicas+=0:3,0:1", false, nil, "leader.replication.throttled.replicas",
+				"0:1,0:2,0:3", true},
+			{"leader.replication.throttled.replicas-=0:2", false, nil, "leader.replication.throttled.replicas",
+				"0:1,0:3", true},
 			{"leader.replication.throttled.replicas!", false, nil, "min.insync.replicas", "2", true},
 			{"no.such=1", false, kerr.InvalidConfig, "min.insync.replicas", "2", true},
 		} {
 			code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", x.change, x.validateOnly)
 			if want := x.want; want == nil && code != 0 || want != nil && (code != want.Code || text == "") {
-				t.Errorf("altering configs %q = %v, %q, want %v, with a message on error", x.change, kerr.ErrorForCode(code), text, x.want)
+				t.Errorf("altering configs %q = %v, %q, want %v, with a message on error",
+					x.change, kerr.ErrorForCode(code), text, x.want)
 			}
 			got := c.describeConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", x.name)
 			source := kmsg.ConfigSourceDefaultConfig
@@ -122,8 +140,10 @@ func TestTopicConfigsAlterAndDescribe(t *testing.T) {
 				source = kmsg.ConfigSourceDynamicTopicConfig
 			}
 			s := got[x.name]
-			if len(got) != 1 || s.Value == nil || *s.Value != x.value || s.Source != source || x.set && s.ConfigSynonyms[0].Source != source || s.ReadOnly || s.Documentation == nil {
-				t.Errorf("after %q, config %s = %q from %v with synonyms %+v, want %q from %v, writable and documented", x.change, x.name, *s.Value, s.Source, s.ConfigSynonyms, x.value, source)
+			if len(got) != 1 || s.Value == nil || *s.Value != x.value || s.Source != source ||
+				x.set && s.ConfigSynonyms[0].Source != source || s.ReadOnly || s.Documentation == nil {
+				t.Errorf("after %q, config %s = %q from %v with synonyms %+v, want %q from %v, writable and documented",
+					x.change, x.name, *s.Value, s.Source, s.ConfigSynonyms, x.value, source)
 			}
 		}
 		checkRetentionChangeUpdatesConfig(t, c, cl)
@@ -179,15 +199,24 @@ func TestAlterConfigsResetsOmittedConfigs(t *testing.T) {
 		if code != 0 {
 			t.Fatalf("setting retention.bytes and flush.ms = code %d, %q, want success", code, text)
 		}
-		want := []int16{0, kerr.InvalidRequest.Code, kerr.InvalidRequest.Code, kerr.UnknownTopicOrPartition.Code, kerr.InvalidRequest.Code, kerr.InvalidTopicException.Code}
+		want := []int16{
+			0, kerr.InvalidRequest.Code, kerr.InvalidRequest.Code, kerr.UnknownTopicOrPartition.Code,
+			kerr.InvalidRequest.Code, kerr.InvalidTopicException.Code,
+		}
 		if codes := alter("t", "twice", "twice", "missing", "", "a b"); !slices.Equal(codes, want) {
 			t.Errorf("AlterConfigs = codes %v, want %v", codes, want)
 		}
-		for name, want := range map[string]string{"segment.ms": "5000", "retention.bytes": "-1", "flush.ms": "0", "retention.ms": "604800000"} {
+		for name, want := range map[string]string{
+			"segment.ms":      "5000",
+			"retention.bytes": "-1",
+			"flush.ms":        "0",
+			"retention.ms":    "604800000",
+		} {
 			s := c.describeConfigs(cl, kmsg.ConfigResourceTypeTopic, "t")[name]
 			set := s.Source == kmsg.ConfigSourceDynamicTopicConfig
 			if *s.Value != want || set != (name == "segment.ms") {
-				t.Errorf("after AlterConfigs, %s = %s (overridden: %v), want %s, with only segment.ms overridden", name, *s.Value, set, want)
+				t.Errorf("after AlterConfigs, %s = %s (overridden: %v), want %s, with only segment.ms overridden",
+					name, *s.Value, set, want)
 			}
 		}
 	})
@@ -200,8 +229,16 @@ func TestBrokerConfigsAreReadOnly(t *testing.T) {
 		c := startCluster(t, 3)
 		cl := c.kafkaClient()
 		all := c.describeConfigs(cl, kmsg.ConfigResourceTypeBroker, "1")
-		for name, want := range map[string]string{"broker.id": "1", "auto.create.topics.enable": "true", "num.partitions": "4", "default.replication.factor": "3",
-			"min.insync.replicas": "2", "log.retention.ms": "604800000", "delete.topic.enable": "true", "message.max.bytes": strconv.Itoa(4 << 20)} {
+		for name, want := range map[string]string{
+			"broker.id":                  "1",
+			"auto.create.topics.enable":  "true",
+			"num.partitions":             "4",
+			"default.replication.factor": "3",
+			"min.insync.replicas":        "2",
+			"log.retention.ms":           "604800000",
+			"delete.topic.enable":        "true",
+			"message.max.bytes":          strconv.Itoa(4 << 20),
+		} {
 			if s, ok := all[name]; !ok || *s.Value != want || !s.ReadOnly {
 				t.Errorf("broker config %s = %+v, want read-only %q", name, s, want)
 			}
@@ -225,7 +262,8 @@ func TestBrokerConfigsAreReadOnly(t *testing.T) {
 		} {
 			code, text := c.alterConfigs(cl, x.kind, x.name, x.change, false)
 			if x.want == nil && code != 0 || x.want != nil && code != x.want.Code {
-				t.Errorf("altering %v %q with %q = %v, %q, want %v", x.kind, x.name, x.change, kerr.ErrorForCode(code), text, x.want)
+				t.Errorf("altering %v %q with %q = %v, %q, want %v",
+					x.kind, x.name, x.change, kerr.ErrorForCode(code), text, x.want)
 			}
 		}
 	})
@@ -242,7 +280,8 @@ func TestConfigResourcesListAndDescribe(t *testing.T) {
 			types   []int8
 			want    string
 		}{{0, nil, "0 []"}, {1, nil, "0 [4:1 2:t]"}, {1, []int8{2, 2, 16, 32}, "0 [2:t]"}, {1, []int8{2, 3}, "35 []"}} {
-			resp := requestAtVersion[*kmsg.ListConfigResourcesResponse](c, x.version, &kmsg.ListConfigResourcesRequest{ResourceTypes: x.types})
+			resp := requestAtVersion[*kmsg.ListConfigResourcesResponse](c, x.version,
+				&kmsg.ListConfigResourcesRequest{ResourceTypes: x.types})
 			var listed []string
 			for _, r := range resp.ConfigResources {
 				listed = append(listed, fmt.Sprint(r.Type, ":", r.Name))
@@ -260,14 +299,21 @@ func TestConfigResourcesListAndDescribe(t *testing.T) {
 			resources []resource
 			want      []int16
 		}{
-			{[]resource{topic("t"), topic("missing"), topic(""), {ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: "2"}},
-				[]int16{0, kerr.UnknownTopicOrPartition.Code, kerr.InvalidTopicException.Code, invalid}},
+			{
+				[]resource{
+					topic("t"), topic("missing"), topic(""),
+					{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: "2"},
+				},
+				[]int16{0, kerr.UnknownTopicOrPartition.Code, kerr.InvalidTopicException.Code, invalid},
+			},
 			{[]resource{topic("t"), {ResourceType: 3}}, []int16{invalid, invalid}},
 			{slices.Repeat([]resource{topic("t")}, 102), append(make([]int16, 101), invalid)},
 		} {
-			for i, r := range requestAtVersion[*kmsg.DescribeConfigsResponse](c, 4, &kmsg.DescribeConfigsRequest{Resources: x.resources}).Resources {
+			for i, r := range requestAtVersion[*kmsg.DescribeConfigsResponse](c, 4,
+				&kmsg.DescribeConfigsRequest{Resources: x.resources}).Resources {
 				if r.ErrorCode != x.want[i] || (len(r.Configs) == 0) != (r.ErrorCode != 0) {
-					t.Errorf("DescribeConfigs resource %d (%q) = code %d with %d configs, want code %d, with configs only on success", i, r.ResourceName, r.ErrorCode, len(r.Configs), x.want[i])
+					t.Errorf("DescribeConfigs resource %d (%q) = code %d with %d configs, want code %d, "+
+						"with configs only on success", i, r.ResourceName, r.ErrorCode, len(r.Configs), x.want[i])
 				}
 			}
 		}

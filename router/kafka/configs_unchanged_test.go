@@ -22,8 +22,14 @@ func TestAlterConfigsWithSameValuesSucceeds(t *testing.T) {
 		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 		for _, name := range []string{"first", "second"} {
 			c.createTopicWithLeaders(name, 1)
-			req.Resources = append(req.Resources, kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name,
-				Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "cleanup.policy", Value: kmsg.StringPtr("compact")}}})
+			req.Resources = append(req.Resources, kmsg.IncrementalAlterConfigsRequestResource{
+				ResourceType: kmsg.ConfigResourceTypeTopic,
+				ResourceName: name,
+				Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{
+					Name:  "cleanup.policy",
+					Value: kmsg.StringPtr("compact"),
+				}},
+			})
 		}
 		for _, step := range []string{"setting the policy", "setting the same policy again"} {
 			for _, r := range sendRequestToNode[*kmsg.IncrementalAlterConfigsResponse](c, cl, 1, req).Resources {

@@ -99,7 +99,13 @@ type pendingRequest struct {
 // newConn returns the conn for c. peeked holds the bytes that were read from c to detect TLS.
 func newConn(l *listener, c net.Conn, peeked []byte) *conn {
 	_, encrypted := c.(*tls.Conn)
-	k := &conn{Conn: c, id: l.server.lastConnID.Add(1), remoteAddr: c.RemoteAddr().String(), listener: l, authSession: authSession{server: l.server, usesTLS: encrypted, caller: callerFromConn(c)}}
+	k := &conn{
+		Conn:        c,
+		id:          l.server.lastConnID.Add(1),
+		remoteAddr:  c.RemoteAddr().String(),
+		listener:    l,
+		authSession: authSession{server: l.server, usesTLS: encrypted, caller: callerFromConn(c)},
+	}
 	k.reader = bufio.NewReaderSize(io.MultiReader(bytes.NewReader(peeked), c), readBufferBytes)
 	k.pendingRequestsChanged.L = &k.mu
 	k.redirectGuard.Budget = &l.server.redirectBudget
@@ -207,7 +213,8 @@ func (c *conn) respondLoop() {
 // ignoreDisconnect returns nil if the connection was closed or reset in an ordinary way, and err
 // otherwise.
 func ignoreDisconnect(ctx context.Context, err error) error {
-	if ctx.Err() != nil || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, net.ErrClosed) {
+	if ctx.Err() != nil || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) ||
+		errors.Is(err, net.ErrClosed) {
 		return nil
 	}
 	return err
@@ -254,7 +261,8 @@ func (c *conn) readRequest(ctx context.Context) (r rawRequest, err error) {
 		factor = 1
 	}
 	if limit := c.listener.broker.RequestBytesMax() / factor; size < correlationIDBytes || size > limit {
-		return r, fmt.Errorf("invalid %s request of %d bytes: the size must be between %d and %d bytes", r.key.Name(), size, correlationIDBytes, limit)
+		return r, fmt.Errorf("invalid %s request of %d bytes: the size must be between %d and %d bytes",
+			r.key.Name(), size, correlationIDBytes, limit)
 	}
 	r.reservedBytes = size * factor
 	if err := c.requestBuffer.Take(ctx, r.reservedBytes); err != nil {
@@ -271,7 +279,8 @@ func (c *conn) readRequest(ctx context.Context) (r rawRequest, err error) {
 func detectNonKafkaProtocol(prefix [requestPrefixBytes]byte) error {
 	switch {
 	case prefix[0] == 0x16 && prefix[1] == 3: // a TLS handshake record of any version
-		return errors.New("the client uses TLS on a plaintext listener: start the node with --client-tls-cert, or set security.protocol=PLAINTEXT in the client")
+		return errors.New("the client uses TLS on a plaintext listener: start the node with --client-tls-cert, " +
+			"or set security.protocol=PLAINTEXT in the client")
 	case !bytes.ContainsFunc(prefix[:4], func(r rune) bool { return r < ' ' || r > '~' }):
 		return fmt.Errorf("the client does not use the Kafka protocol: its first bytes were %q", prefix[:])
 	}
@@ -325,11 +334,13 @@ func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
 	p.correlationID = int32(binary.BigEndian.Uint32(r.body))
 	if r.version < r.minVersion || r.version > r.maxVersion {
 		if r.key != kmsg.ApiVersions {
-			return p, fmt.Errorf("unsupported %s version %d: the supported versions are %d to %d", r.key.Name(), r.version, r.minVersion, r.maxVersion)
+			return p, fmt.Errorf("unsupported %s version %d: the supported versions are %d to %d",
+				r.key.Name(), r.version, r.minVersion, r.maxVersion)
 		}
 		// The client's ApiVersions version is unsupported. Respond in version 0, which every client
 		// can decode.
-		p.version, p.buildResponse = 0, r.apiSpec.startRequest(c.authSession.callerCtx, c, &kmsg.ApiVersionsRequest{Version: -1})
+		p.version, p.buildResponse =
+			0, r.apiSpec.startRequest(c.authSession.callerCtx, c, &kmsg.ApiVersionsRequest{Version: -1})
 		return p, nil
 	}
 	c.listener.server.Counters.countRequest(r.key)
@@ -481,6 +492,7 @@ func (c *conn) sendSASLMessage(resp *kmsg.SASLAuthenticateResponse) error {
 	if resp.ErrorCode != 0 {
 		return nil
 	}
-	_, err := c.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(resp.SASLAuthBytes))), resp.SASLAuthBytes...))
+	_, err := c.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(resp.SASLAuthBytes))),
+		resp.SASLAuthBytes...))
 	return err
 }

@@ -27,7 +27,9 @@ func (h *groupHandler) consumerHeartbeat(_ context.Context, c *conn, r kmsg.Requ
 	}
 }
 
-func (h *groupHandler) handleConsumerHeartbeat(ctx context.Context, req *kmsg.ConsumerGroupHeartbeatRequest, clientID string) kmsg.Response {
+func (h *groupHandler) handleConsumerHeartbeat(
+	ctx context.Context, req *kmsg.ConsumerGroupHeartbeatRequest, clientID string,
+) kmsg.Response {
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
 	if err := h.authorizer.authorizeConsumerHeartbeat(ctx, req); err != nil {
 		resp.ErrorCode, resp.ErrorMessage = groupErrorCode(err), kmsg.StringPtr(err.Error())
@@ -41,19 +43,24 @@ func (h *groupHandler) handleConsumerHeartbeat(ctx context.Context, req *kmsg.Co
 	if req.ServerAssignor != nil && *req.ServerAssignor == "" {
 		// Reject an empty assignor name here. The coordinator would take it to mean that the member
 		// keeps its current assignor.
-		resp.ErrorCode, resp.ErrorMessage = kerr.UnsupportedAssignor.Code, kmsg.StringPtr(coordinator.ErrUnsupportedAssignor.Error())
+		resp.ErrorCode, resp.ErrorMessage =
+			kerr.UnsupportedAssignor.Code, kmsg.StringPtr(coordinator.ErrUnsupportedAssignor.Error())
 		return resp
 	}
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
 	beat := h.newConsumerHeartbeat(req, clientID, guard.ClientHost(ctx))
 	if caller, ok := access.CallerFromContext(ctx); ok && h.authorizer.accessGate.On() {
-		beat.TopicFilter = describableTopicFilter{h.authorizer.accessGate, access.Caller{User: caller.User, Host: caller.Host}}
+		beat.TopicFilter = describableTopicFilter{
+			h.authorizer.accessGate,
+			access.Caller{User: caller.User, Host: caller.Host},
+		}
 	}
-	assigned, err := callCoordinator(ctx, h, req.Group, func(reply func(coordinator.ConsumerHeartbeatResponse, error)) coordinator.Request {
-		beat.Reply = reply
-		return beat
-	})
+	assigned, err := callCoordinator(ctx, h, req.Group,
+		func(reply func(coordinator.ConsumerHeartbeatResponse, error)) coordinator.Request {
+			beat.Reply = reply
+			return beat
+		})
 	if err != nil {
 		resp.ErrorCode, resp.ErrorMessage = groupErrorCode(err), kmsg.StringPtr(err.Error())
 		return resp
@@ -62,7 +69,9 @@ func (h *groupHandler) handleConsumerHeartbeat(ctx context.Context, req *kmsg.Co
 	resp.MemberEpoch = assigned.MemberEpoch
 	resp.HeartbeatIntervalMillis = int32(assigned.HeartbeatIntervalMillis)
 	if assigned.Assignment != nil {
-		resp.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{Topics: h.toHeartbeatAssignment(assigned.Assignment)}
+		resp.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{
+			Topics: h.toHeartbeatAssignment(assigned.Assignment),
+		}
 	}
 	return resp
 }
@@ -113,11 +122,21 @@ func validateHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) string {
 	return ""
 }
 
-func (h *groupHandler) newConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest, clientID, host string) *coordinator.ConsumerHeartbeatRequest {
+func (h *groupHandler) newConsumerHeartbeat(
+	req *kmsg.ConsumerGroupHeartbeatRequest, clientID, host string,
+) *coordinator.ConsumerHeartbeatRequest {
 	b := &coordinator.ConsumerHeartbeatRequest{
-		Group: req.Group, MemberID: sanitizeUTF8(req.MemberID), GeneratedMemberID: uuid.NewString(), InstanceID: stringOrEmpty(req.InstanceID), MemberEpoch: req.MemberEpoch,
-		ClientID: clientID, ClientHost: "/" + host, Rack: stringOrEmpty(req.RackID), RebalanceTimeoutMillis: int64(max(0, req.RebalanceTimeoutMillis)),
-		Assignor: stringOrEmpty(req.ServerAssignor), TopicPattern: req.SubscribedTopicRegex,
+		Group:                  req.Group,
+		MemberID:               sanitizeUTF8(req.MemberID),
+		GeneratedMemberID:      uuid.NewString(),
+		InstanceID:             stringOrEmpty(req.InstanceID),
+		MemberEpoch:            req.MemberEpoch,
+		ClientID:               clientID,
+		ClientHost:             "/" + host,
+		Rack:                   stringOrEmpty(req.RackID),
+		RebalanceTimeoutMillis: int64(max(0, req.RebalanceTimeoutMillis)),
+		Assignor:               stringOrEmpty(req.ServerAssignor),
+		TopicPattern:           req.SubscribedTopicRegex,
 	}
 	if req.SubscribedTopicNames != nil {
 		b.SubscribedTopics = []string{}
@@ -130,7 +149,10 @@ func (h *groupHandler) newConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequ
 	}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			b.OwnedPartitions = append(b.OwnedPartitions, coordinator.Partition{TopicID: h.metadataLookup.topicIDFromUUID(t.TopicID), PartitionIndex: uint32(p)})
+			b.OwnedPartitions = append(b.OwnedPartitions, coordinator.Partition{
+				TopicID:        h.metadataLookup.topicIDFromUUID(t.TopicID),
+				PartitionIndex: uint32(p),
+			})
 		}
 	}
 	return b
@@ -138,7 +160,9 @@ func (h *groupHandler) newConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequ
 
 // toHeartbeatAssignment groups partitions by topic UUID for a heartbeat response. The input must
 // list the partitions of each topic consecutively.
-func (h *groupHandler) toHeartbeatAssignment(all []coordinator.Partition) []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic {
+func (h *groupHandler) toHeartbeatAssignment(
+	all []coordinator.Partition,
+) []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic {
 	topics := []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{}
 	last := uint64(0)
 	for _, p := range all {
@@ -158,7 +182,9 @@ const defaultAssignor = "uniform"
 
 // describeConsumerGroups describes consumer groups that use the KIP-848 protocol. Clients use
 // DescribeGroups for classic consumer groups.
-func (h *groupHandler) describeConsumerGroups(ctx context.Context, req *kmsg.ConsumerGroupDescribeRequest) kmsg.Response {
+func (h *groupHandler) describeConsumerGroups(
+	ctx context.Context, req *kmsg.ConsumerGroupDescribeRequest,
+) kmsg.Response {
 	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
 	mentions := repeatCounter[string]{}
 	for _, group := range req.Groups {
@@ -185,14 +211,19 @@ func (h *groupHandler) describeConsumerGroups(ctx context.Context, req *kmsg.Con
 			got.Members = append(got.Members, h.describeConsumer(m, req.Version))
 		}
 		if req.IncludeAuthorizedOperations {
-			got.AuthorizedOperations = h.authorizer.authorizedOperations(ctx, acl.Resource{Kind: acl.Group, Name: group})
+			got.AuthorizedOperations = h.authorizer.authorizedOperations(ctx, acl.Resource{
+				Kind: acl.Group,
+				Name: group,
+			})
 		}
 		resp.Groups = append(resp.Groups, got)
 	}
 	return resp
 }
 
-func (h *groupHandler) describeConsumer(m *coordinatorv1.Consumer, version int16) kmsg.ConsumerGroupDescribeResponseGroupMember {
+func (h *groupHandler) describeConsumer(
+	m *coordinatorv1.Consumer, version int16,
+) kmsg.ConsumerGroupDescribeResponseGroupMember {
 	d := kmsg.NewConsumerGroupDescribeResponseGroupMember()
 	d.MemberID = m.GetId()
 	d.InstanceID = nilIfEmpty(m.GetInstance())
@@ -203,7 +234,8 @@ func (h *groupHandler) describeConsumer(m *coordinatorv1.Consumer, version int16
 	d.SubscribedTopics = slices.Compact(slices.Sorted(slices.Values(m.GetTopics())))
 	d.SubscribedTopicRegex = kmsg.StringPtr(m.GetPattern())
 	// As in Kafka, a revoked partition counts as assigned until the member has released it.
-	d.Assignment, d.TargetAssignment = h.describeAssignment(slices.Concat(m.GetReads(), m.GetRevoked())), h.describeAssignment(m.GetTarget())
+	d.Assignment, d.TargetAssignment =
+		h.describeAssignment(slices.Concat(m.GetReads(), m.GetRevoked())), h.describeAssignment(m.GetTarget())
 	if m.GetAway() {
 		d.MemberEpoch = coordinator.MemberEpochStaticLeave
 	}
@@ -228,7 +260,10 @@ func (h *groupHandler) describeAssignment(all []*coordinatorv1.Assigned) kmsg.As
 		}
 		if _, listed := indexByTopic[of.GetTopicId()]; !listed {
 			indexByTopic[of.GetTopicId()] = len(a.TopicPartitions)
-			a.TopicPartitions = append(a.TopicPartitions, kmsg.AssignmentTopicPartition{TopicID: h.metadataLookup.topicUUID(of.GetTopicId()), Topic: topic.GetName()})
+			a.TopicPartitions = append(a.TopicPartitions, kmsg.AssignmentTopicPartition{
+				TopicID: h.metadataLookup.topicUUID(of.GetTopicId()),
+				Topic:   topic.GetName(),
+			})
 		}
 		t := &a.TopicPartitions[indexByTopic[of.GetTopicId()]]
 		for _, p := range of.GetPartitions() {
@@ -245,11 +280,19 @@ func (h *groupHandler) asClassicMembers(d coordinator.GroupDescription) (all []*
 		var reads []consumerprotocol.Partitions
 		for _, of := range m.GetReads() {
 			if topic, ok := h.broker.Table().Meta.Topic(of.GetTopicId()); ok {
-				reads = append(reads, consumerprotocol.Partitions{Topic: topic.GetName(), Partitions: of.GetPartitions()})
+				reads = append(reads, consumerprotocol.Partitions{
+					Topic:      topic.GetName(),
+					Partitions: of.GetPartitions(),
+				})
 			}
 		}
-		all = append(all, &coordinatorv1.Member{Id: m.GetId(), Instance: m.GetInstance(), ClientId: m.GetClientId(), Host: m.GetHost(),
-			Assignment: consumerprotocol.AppendAssignment(nil, reads)})
+		all = append(all, &coordinatorv1.Member{
+			Id:         m.GetId(),
+			Instance:   m.GetInstance(),
+			ClientId:   m.GetClientId(),
+			Host:       m.GetHost(),
+			Assignment: consumerprotocol.AppendAssignment(nil, reads),
+		})
 	}
 	return all
 }

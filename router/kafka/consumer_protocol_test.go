@@ -57,7 +57,8 @@ func TestConsumerProtocolAssignsPartitions(t *testing.T) {
 		second.mu.Lock()
 		defer second.mu.Unlock()
 		if len(second.readCountByValue) != 10 {
-			t.Errorf("a new member read %v, want only the 10 records after the committed offsets", second.readCountByValue)
+			t.Errorf("a new member read %v, want only the 10 records after the committed offsets",
+				second.readCountByValue)
 		}
 	})
 }
@@ -67,8 +68,10 @@ func TestConsumerProtocolAssignsPartitions(t *testing.T) {
 // last poll's records uncommitted during a rebalance.
 func (c *cluster) startGreedyCommitConsumer(r *consumedValueCounter, opts ...kgo.Opt) (stop func()) {
 	ctx, cancel := context.WithCancel(c.ctx)
-	cl := c.kafkaClient(append([]kgo.Opt{kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-		kgo.BlockRebalanceOnPoll(), kgo.GreedyAutoCommit(), kgo.HeartbeatInterval(100 * time.Millisecond)}, opts...)...)
+	cl := c.kafkaClient(append([]kgo.Opt{
+		kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.BlockRebalanceOnPoll(), kgo.GreedyAutoCommit(), kgo.HeartbeatInterval(100 * time.Millisecond),
+	}, opts...)...)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)

@@ -35,7 +35,10 @@ func (c *cluster) awaitAssignment(members, partitions int) (coordinator uint64) 
 		d, err := c.goClient.DescribeConsumerGroup(c.ctx, "readers")
 		must(c.t, err)
 		coordinator = d.GetCoordinator()
-		return len(d.GetMembers()) == members && !slices.ContainsFunc(d.GetMembers(), func(m *multiraftv1.ConsumerGroupMember) bool { return len(m.GetPartitions()) != partitions })
+		return len(d.GetMembers()) == members &&
+			!slices.ContainsFunc(d.GetMembers(), func(m *multiraftv1.ConsumerGroupMember) bool {
+				return len(m.GetPartitions()) != partitions
+			})
 	})
 	return coordinator
 }
@@ -106,7 +109,8 @@ func TestConsumerCrashRedeliversUncommitted(t *testing.T) {
 		<-second
 		for v, n := range rest.readCountByValue {
 			if committed[v] || n != 1 {
-				t.Errorf("record %s (committed: %v) was read %d times after the crash, want only uncommitted records, once each", v, committed[v], n)
+				t.Errorf("record %s (committed: %v) was read %d times after the crash, "+
+					"want only uncommitted records, once each", v, committed[v], n)
 			}
 		}
 	})
@@ -115,7 +119,10 @@ func TestConsumerCrashRedeliversUncommitted(t *testing.T) {
 func TestConsumerGroupMixesGoAndKafkaClients(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	for name, balancer := range map[string]kgo.GroupOpt{"classic": kgo.Balancers(kgo.CooperativeStickyBalancer()), "consumer": kgo.ServerSideBalancer()} {
+	for name, balancer := range map[string]kgo.GroupOpt{
+		"classic":  kgo.Balancers(kgo.CooperativeStickyBalancer()),
+		"consumer": kgo.ServerSideBalancer(),
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			testkit.WithFakeClock(t, func(t *testing.T) { testMixedGroup(t, balancer) })

@@ -112,8 +112,10 @@ func isTemporaryDenial(err error) bool {
 var (
 	errNoCoordinatorResponse  = errors.New("the group coordinator did not respond")
 	errUnknownTopicID         = errors.New("no topic has this ID")
-	errOffsetsForUnknownTopic = errors.New("the consumer group has offsets for a topic that is not in this node's metadata yet")
-	errTooManyRepeats         = fmt.Errorf("the request names the same consumer group or partition more than %d times", repeatsPerRequestMax)
+	errOffsetsForUnknownTopic = errors.New(
+		"the consumer group has offsets for a topic that is not in this node's metadata yet")
+	errTooManyRepeats = fmt.Errorf("the request names the same consumer group or partition more than %d times",
+		repeatsPerRequestMax)
 )
 
 // repeatCounter counts how often a request has named each consumer group or partition.
@@ -144,7 +146,13 @@ func (h *groupHandler) authorizeAndValidateGroup(ctx context.Context, req kmsg.R
 
 // authorizeAndCallCoordinator authorizes req and validates the consumer group ID. It then sends a
 // request to the consumer group's coordinator and waits for the reply.
-func authorizeAndCallCoordinator[T any](ctx context.Context, h *groupHandler, req kmsg.Request, group string, build func(reply func(T, error)) coordinator.Request) (T, error) {
+func authorizeAndCallCoordinator[T any](
+	ctx context.Context,
+	h *groupHandler,
+	req kmsg.Request,
+	group string,
+	build func(reply func(T, error)) coordinator.Request,
+) (T, error) {
 	if err := h.authorizeAndValidateGroup(ctx, req, group); err != nil {
 		var none T
 		return none, err
@@ -154,7 +162,9 @@ func authorizeAndCallCoordinator[T any](ctx context.Context, h *groupHandler, re
 
 // callCoordinator sends a request to the coordinator of a consumer group and waits for the reply.
 // build creates the request. The caller must have called authorizeAndValidateGroup.
-func callCoordinator[T any](ctx context.Context, h *groupHandler, group string, build func(reply func(T, error)) coordinator.Request) (T, error) {
+func callCoordinator[T any](
+	ctx context.Context, h *groupHandler, group string, build func(reply func(T, error)) coordinator.Request,
+) (T, error) {
 	var none T
 	type result struct {
 		value T
@@ -173,7 +183,9 @@ func callCoordinator[T any](ctx context.Context, h *groupHandler, group string, 
 
 // callCoordinatorWithoutResult is callCoordinator for a request whose only result is an error. It
 // waits for at most coordinatorTimeout.
-func callCoordinatorWithoutResult(ctx context.Context, h *groupHandler, group string, build func(reply func(error)) coordinator.Request) error {
+func callCoordinatorWithoutResult(
+	ctx context.Context, h *groupHandler, group string, build func(reply func(error)) coordinator.Request,
+) error {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
 	_, err := callCoordinator(ctx, h, group, func(reply func(struct{}, error)) coordinator.Request {

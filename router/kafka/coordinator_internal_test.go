@@ -14,7 +14,9 @@ import (
 // response must have an error code that consumers retry.
 func TestTemporaryDenialIsRetriable(t *testing.T) {
 	t.Parallel()
-	req := kmsg.OffsetFetchRequestGroup{Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: "t", Partitions: []int32{0}}}}
+	req := kmsg.OffsetFetchRequestGroup{
+		Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: "t", Partitions: []int32{0}}},
+	}
 	for _, denial := range []*access.DeniedError{
 		{Resource: acl.Resource{Kind: acl.Topic}, ACLsMayBeStale: true},
 		{Resource: acl.Resource{Kind: acl.Topic}, LoginInvalidated: true},
@@ -23,7 +25,8 @@ func TestTemporaryDenialIsRetriable(t *testing.T) {
 		if code := groupErrorCode(denial); code != kerr.CoordinatorNotAvailable.Code {
 			t.Errorf("groupErrorCode(%v) = %d, want COORDINATOR_NOT_AVAILABLE", denial, code)
 		}
-		if g := offsetFetchGroupError(&kmsg.OffsetFetchRequest{Version: 2}, req, denial); g.ErrorCode != kerr.NotCoordinator.Code || len(g.Topics) > 0 {
+		if g := offsetFetchGroupError(&kmsg.OffsetFetchRequest{Version: 2}, req,
+			denial); g.ErrorCode != kerr.NotCoordinator.Code || len(g.Topics) > 0 {
 			t.Errorf("offsetFetchGroupError(v2, %v) = %+v, want NOT_COORDINATOR and no topics", denial, g)
 		}
 		g := offsetFetchGroupError(&kmsg.OffsetFetchRequest{Version: 1}, req, denial)
@@ -35,10 +38,14 @@ func TestTemporaryDenialIsRetriable(t *testing.T) {
 
 func TestWaitingFetchReleasesReservation(t *testing.T) {
 	t.Parallel()
-	req := &kmsg.FetchRequest{Version: 12, Topics: []kmsg.FetchRequestTopic{{Topic: "t", Partitions: make([]kmsg.FetchRequestTopicPartition, 1000)}}}
+	req := &kmsg.FetchRequest{
+		Version: 12,
+		Topics:  []kmsg.FetchRequestTopic{{Topic: "t", Partitions: make([]kmsg.FetchRequestTopicPartition, 1000)}},
+	}
 	size := len(req.AppendTo(nil))
 	retained, waits := waitingRequestBytes(req, size)
 	if !waits || retained < size+1000*waitingRequestElementBytes || retained > size*decodeMemoryMultiplier/3 {
-		t.Errorf("waitingRequestBytes(Fetch of %d bytes) = %d, %v, want %d to %d, true", size, retained, waits, size+1000*waitingRequestElementBytes, size*decodeMemoryMultiplier/3)
+		t.Errorf("waitingRequestBytes(Fetch of %d bytes) = %d, %v, want %d to %d, true",
+			size, retained, waits, size+1000*waitingRequestElementBytes, size*decodeMemoryMultiplier/3)
 	}
 }

@@ -49,7 +49,8 @@ func TestOffsetsSurviveLossOfFirstNode(t *testing.T) {
 		c := startCluster(t, 1)
 		c.createTopic("t", 1)
 		c.produceRecords("t", 10)
-		member := c.kafkaClient(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit())
+		member := c.kafkaClient(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"),
+			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit())
 		if got := member.PollRecords(c.ctx, 7); got.NumRecords() == 0 {
 			t.Fatalf("PollRecords() returned no records and errors %v, want records", got.Errors())
 		}
@@ -78,7 +79,10 @@ func TestOffsetsSurviveLossOfFirstNode(t *testing.T) {
 func (c *cluster) committedOffset(group, topic string, addrs []string) int64 {
 	c.t.Helper()
 	req := kmsg.NewPtrOffsetFetchRequest()
-	req.Groups = []kmsg.OffsetFetchRequestGroup{{Group: group, Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: topic, Partitions: []int32{0}}}}}
+	req.Groups = []kmsg.OffsetFetchRequestGroup{{
+		Group:  group,
+		Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: topic, Partitions: []int32{0}}},
+	}}
 	var resp *kmsg.OffsetFetchResponse
 	testkit.Eventually(c.t, "the group has a coordinator that is up", func() (err error) {
 		// Use a new client, because clients cache the coordinator.

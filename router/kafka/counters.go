@@ -16,9 +16,19 @@ var countedAPIs = [...]struct {
 	key   kmsg.Key
 	label string
 }{
-	{kmsg.Produce, "produce"}, {kmsg.Fetch, "fetch"}, {kmsg.ListOffsets, "list_offsets"}, {kmsg.Metadata, "metadata"}, {kmsg.ApiVersions, "api_versions"},
-	{kmsg.FindCoordinator, "find_coordinator"}, {kmsg.JoinGroup, "join_group"}, {kmsg.SyncGroup, "sync_group"}, {kmsg.Heartbeat, "heartbeat"},
-	{kmsg.LeaveGroup, "leave_group"}, {kmsg.OffsetCommit, "offset_commit"}, {kmsg.OffsetFetch, "offset_fetch"}, {kmsg.InitProducerID, "init_producer_id"},
+	{kmsg.Produce, "produce"},
+	{kmsg.Fetch, "fetch"},
+	{kmsg.ListOffsets, "list_offsets"},
+	{kmsg.Metadata, "metadata"},
+	{kmsg.ApiVersions, "api_versions"},
+	{kmsg.FindCoordinator, "find_coordinator"},
+	{kmsg.JoinGroup, "join_group"},
+	{kmsg.SyncGroup, "sync_group"},
+	{kmsg.Heartbeat, "heartbeat"},
+	{kmsg.LeaveGroup, "leave_group"},
+	{kmsg.OffsetCommit, "offset_commit"},
+	{kmsg.OffsetFetch, "offset_fetch"},
+	{kmsg.InitProducerID, "init_producer_id"},
 	{kmsg.ConsumerGroupHeartbeat, "consumer_group_heartbeat"},
 }
 
@@ -57,7 +67,9 @@ type Counters struct {
 
 // Each calls f for every counter.
 func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
-	const requests, errors = "Kafka requests received by this node.", "Errors returned to Kafka clients. Each partition, consumer group or topic that fails in a request counts as one error."
+	const requests, errors = "Kafka requests received by this node.",
+		"Errors returned to Kafka clients. Each partition, consumer group or topic that fails in a request " +
+			"counts as one error."
 	for i, k := range countedAPIs {
 		f("kafka_requests_total", "request", k.label, requests, c.requestsByAPI[i].Load())
 	}
@@ -66,7 +78,8 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 		f("kafka_errors_total", "code", strings.ToLower(e.Message), errors, c.errorsByCode[e.Code].Load())
 	}
 	f("kafka_errors_total", "code", "other", errors, c.errorsByCode[0].Load())
-	const fetched = "Bytes of records that this node sent to Kafka consumers that set client.rack, by whether the consumer is in the same rack as this node."
+	const fetched = "Bytes of records that this node sent to Kafka consumers that set client.rack, " +
+		"by whether the consumer is in the same rack as this node."
 	f("kafka_rack_fetched_bytes_total", "rack", "same", fetched, c.fetchedBytesSameRack.Load())
 	f("kafka_rack_fetched_bytes_total", "rack", "other", fetched, c.fetchedBytesOtherRack.Load())
 }

@@ -21,15 +21,24 @@ func TestCountersCountNestedErrorCodes(t *testing.T) {
 	produced := kmsg.NewPtrProduceResponse()
 	committed := kmsg.NewPtrOffsetCommitResponse()
 	for _, code := range []int16{0, kerr.MessageTooLarge.Code, kerr.MessageTooLarge.Code} {
-		produced.Topics = append(produced.Topics, kmsg.ProduceResponseTopic{Partitions: []kmsg.ProduceResponseTopicPartition{{ErrorCode: code}}})
-		committed.Topics = append(committed.Topics, kmsg.OffsetCommitResponseTopic{Partitions: []kmsg.OffsetCommitResponseTopicPartition{{ErrorCode: code}}})
+		produced.Topics = append(produced.Topics, kmsg.ProduceResponseTopic{
+			Partitions: []kmsg.ProduceResponseTopicPartition{{ErrorCode: code}},
+		})
+		committed.Topics = append(committed.Topics, kmsg.OffsetCommitResponseTopic{
+			Partitions: []kmsg.OffsetCommitResponseTopicPartition{{ErrorCode: code}},
+		})
 	}
 	c.countResponse(produced)
 	c.countResponse(committed)
 	c.countResponse(&kmsg.HeartbeatResponse{ErrorCode: kerr.RebalanceInProgress.Code})
 	c.countResponse(&kmsg.ElectLeadersResponse{ErrorCode: kerr.MismatchedEndpointType.Code})
 	// Map order does not matter.
-	for label, want := range map[string]uint64{"message_too_large": 4, "rebalance_in_progress": 1, "other": 1, "not_coordinator": 0} {
+	for label, want := range map[string]uint64{
+		"message_too_large":     4,
+		"rebalance_in_progress": 1,
+		"other":                 1,
+		"not_coordinator":       0,
+	} {
 		if got := c.counterValue("kafka_errors_total", label); got != want {
 			t.Errorf("kafka_errors_total{%s} = %d, want %d", label, got, want)
 		}
@@ -44,6 +53,7 @@ func TestAdminRequestsCountedAsOther(t *testing.T) {
 	one := c.counterValue("kafka_requests_total", "fetch")
 	others := c.counterValue("kafka_requests_total", "other")
 	if one != 1 || others != uint64(len(supportedAPIs(new(listener)))-len(countedAPIs)) {
-		t.Errorf("kafka_requests_total = %d for fetch and %d for other, want 1 and the number of APIs without their own label", one, others)
+		t.Errorf("kafka_requests_total = %d for fetch and %d for other, want 1 and the number of APIs "+
+			"without their own label", one, others)
 	}
 }

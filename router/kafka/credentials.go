@@ -17,7 +17,9 @@ var scramMechanisms = map[int8]scram.Mechanism{1: scram.SHA256, 2: scram.SHA512}
 
 // describeCredentials lists the SCRAM mechanisms of users. As in Kafka, a user without a password
 // is treated as not found.
-func (h *securityHandler) describeCredentials(ctx context.Context, req *kmsg.DescribeUserSCRAMCredentialsRequest) kmsg.Response {
+func (h *securityHandler) describeCredentials(
+	ctx context.Context, req *kmsg.DescribeUserSCRAMCredentialsRequest,
+) kmsg.Response {
 	resp := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
 	err := h.authorizer.authorizeCluster(ctx, req)
 	var all *multiraftv1.ListUsersResponse
@@ -27,7 +29,10 @@ func (h *securityHandler) describeCredentials(ctx context.Context, req *kmsg.Des
 	resp.ErrorCode, resp.ErrorMessage = securityErrorCodeAndMessage(err)
 	if err != nil {
 		// Kafka repeats the error for each requested user, without the user's name.
-		resp.Results = slices.Repeat([]kmsg.DescribeUserSCRAMCredentialsResponseResult{{ErrorCode: resp.ErrorCode, ErrorMessage: resp.ErrorMessage}}, len(req.Users))
+		resp.Results = slices.Repeat([]kmsg.DescribeUserSCRAMCredentialsResponseResult{{
+			ErrorCode:    resp.ErrorCode,
+			ErrorMessage: resp.ErrorMessage,
+		}}, len(req.Users))
 		return resp
 	}
 	if len(req.Users) == 0 {
@@ -57,7 +62,9 @@ func (h *securityHandler) describeCredentials(ctx context.Context, req *kmsg.Des
 
 // describeRequestedUser returns the result for a user that the request names. user is nil if no
 // user has that name.
-func describeRequestedUser(name string, timesRequested int, user *multiraftv1.UserSummary) kmsg.DescribeUserSCRAMCredentialsResponseResult {
+func describeRequestedUser(
+	name string, timesRequested int, user *multiraftv1.UserSummary,
+) kmsg.DescribeUserSCRAMCredentialsResponseResult {
 	result := kmsg.NewDescribeUserSCRAMCredentialsResponseResult()
 	result.User = name
 	switch {
@@ -91,7 +98,9 @@ func newCredentialsResult(name string, u *multiraftv1.UserSummary) kmsg.Describe
 
 // alterCredentials sets and deletes SCRAM credentials, one user at a time. If any change for a user
 // is invalid, that user is left unchanged.
-func (h *securityHandler) alterCredentials(ctx context.Context, c *conn, req *kmsg.AlterUserSCRAMCredentialsRequest) kmsg.Response {
+func (h *securityHandler) alterCredentials(
+	ctx context.Context, c *conn, req *kmsg.AlterUserSCRAMCredentialsRequest,
+) kmsg.Response {
 	resp := kmsg.NewPtrAlterUserSCRAMCredentialsResponse()
 	denied := h.authorizer.authorizeCluster(ctx, req)
 	if logins := &c.listener.server.logins; denied == nil {
@@ -121,7 +130,11 @@ func (h *securityHandler) alterCredentials(ctx context.Context, c *conn, req *km
 			err = changes[name].err
 		}
 		if err == nil {
-			err = h.broker.AlterUser(ctx, &multiraftv1.AlterUserRequest{Name: name, Keys: changes[name].scramKeys, Partly: true})
+			err = h.broker.AlterUser(ctx, &multiraftv1.AlterUserRequest{
+				Name:   name,
+				Keys:   changes[name].scramKeys,
+				Partly: true,
+			})
 		}
 		result := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
 		result.User = name
@@ -147,12 +160,21 @@ func (k *credentialChange) upsert(u kmsg.AlterUserSCRAMCredentialsRequestUpserti
 	switch m, ok := k.validateUserAndMechanism(u.Name, u.Mechanism); {
 	case !ok:
 	case len(u.SaltedPassword) != m.KeyBytes():
-		k.recordError(kerr.UnacceptableCredential, "a salted password for SASL mechanism %s must have %d bytes, but has %d", m, m.KeyBytes(), len(u.SaltedPassword))
+		k.recordError(kerr.UnacceptableCredential,
+			"a salted password for SASL mechanism %s must have %d bytes, but has %d",
+			m, m.KeyBytes(), len(u.SaltedPassword))
 	case u.Iterations < scram.Iterations || u.Iterations > scram.IterationsMax:
-		k.recordError(kerr.UnacceptableCredential, "the SCRAM iteration count must be between %d and %d, but is %d", scram.Iterations, scram.IterationsMax, u.Iterations)
+		k.recordError(kerr.UnacceptableCredential, "the SCRAM iteration count must be between %d and %d, but is %d",
+			scram.Iterations, scram.IterationsMax, u.Iterations)
 	default:
 		keys := m.Salted(u.SaltedPassword, u.Salt, int(u.Iterations))
-		k.scramKeys = append(k.scramKeys, &multiraftv1.PasswordKeys{Mechanism: string(m), Salt: u.Salt, Iterations: uint32(u.Iterations), StoredKey: keys.Stored, ServerKey: keys.Server})
+		k.scramKeys = append(k.scramKeys, &multiraftv1.PasswordKeys{
+			Mechanism:  string(m),
+			Salt:       u.Salt,
+			Iterations: uint32(u.Iterations),
+			StoredKey:  keys.Stored,
+			ServerKey:  keys.Server,
+		})
 	}
 }
 
@@ -165,7 +187,9 @@ func (k *credentialChange) validateUserAndMechanism(user string, mechanism int8)
 		k.recordError(kerr.UnacceptableCredential, "the user name must not be empty")
 	case !known:
 		k.recordError(kerr.UnsupportedSaslMechanism, "unknown SCRAM mechanism %d", mechanism)
-	case slices.ContainsFunc(k.scramKeys, func(other *multiraftv1.PasswordKeys) bool { return other.GetMechanism() == string(m) }):
+	case slices.ContainsFunc(k.scramKeys, func(other *multiraftv1.PasswordKeys) bool {
+		return other.GetMechanism() == string(m)
+	}):
 		k.recordError(kerr.DuplicateResource, "the request changes this user's password for %s more than once", m)
 	}
 	return m, k.err == nil

@@ -11,7 +11,8 @@ import (
 
 var (
 	errTruncated    = errors.New("the request is truncated")
-	errArrayTooLong = errors.New("the request is malformed: a declared array length is too large for the size of the request")
+	errArrayTooLong = errors.New(
+		"the request is malformed: a declared array length is too large for the size of the request")
 )
 
 // decodeRequest decodes the bytes after the correlation ID: the client ID, the header's tagged
@@ -179,7 +180,9 @@ type mergedPartitionKey struct {
 // and drops topics without partitions. The result overwrites the topics slice.
 //
 // The fields function returns a topic's name or ID, and a pointer to its partition list.
-func mergeRepeatedPartitions[T, P any, K comparable](topics []T, fields func(*T) (K, *[]P), number func(P) int32) (merged []T, repeated map[mergedPartitionKey]bool) {
+func mergeRepeatedPartitions[T, P any, K comparable](
+	topics []T, fields func(*T) (K, *[]P), number func(P) int32,
+) (merged []T, repeated map[mergedPartitionKey]bool) {
 	merged = topics[:0]
 	topicIndexes := map[K]int{}
 	partitionIndexes := map[mergedPartitionKey]int{}

@@ -37,7 +37,9 @@ func (h *recordHandler) deleteRecords(ctx context.Context, req *kmsg.DeleteRecor
 }
 
 // deletePartitionRecords returns the partition's new log start offset, or -1 and an error code.
-func (h *recordHandler) deletePartitionRecords(ctx context.Context, req kmsg.Request, name string, p kmsg.DeleteRecordsRequestTopicPartition) (logStart int64, code int16) {
+func (h *recordHandler) deletePartitionRecords(
+	ctx context.Context, req kmsg.Request, name string, p kmsg.DeleteRecordsRequestTopicPartition,
+) (logStart int64, code int16) {
 	topic, err := h.authorizer.findTopic(ctx, req, &name, [16]byte{})
 	if err != nil {
 		return -1, errorCode(err)

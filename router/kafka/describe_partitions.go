@@ -18,7 +18,9 @@ const describedPartitionsMax = 2000
 // describeTopicPartitions returns one page of the partitions of the requested topics, or of all
 // topics, ordered by topic name and partition number. If more partitions remain, the response has a
 // cursor at which the next request continues.
-func (h *metadataHandler) describeTopicPartitions(ctx context.Context, c *conn, req *kmsg.DescribeTopicPartitionsRequest) kmsg.Response {
+func (h *metadataHandler) describeTopicPartitions(
+	ctx context.Context, c *conn, req *kmsg.DescribeTopicPartitionsRequest,
+) kmsg.Response {
 	resp := kmsg.NewPtrDescribeTopicPartitionsResponse()
 	if !hasValidCursor(req) {
 		for _, t := range req.Topics {
@@ -49,7 +51,9 @@ func (h *metadataHandler) describeTopicPartitions(ctx context.Context, c *conn, 
 			if len(req.Topics) > 0 {
 				// Report the error only for a topic that the request names. A listing of all topics
 				// omits a topic that was just deleted.
-				resp.Topics = append(resp.Topics, toDescribePartitionsError(h.describeMissingTopic(ctx, kmsg.MetadataRequestTopic{Topic: &name}, err, true)))
+				resp.Topics = append(resp.Topics,
+					toDescribePartitionsError(h.describeMissingTopic(ctx, kmsg.MetadataRequestTopic{Topic: &name}, err,
+						true)))
 			}
 			continue
 		}
@@ -83,7 +87,9 @@ func hasValidCursor(req *kmsg.DescribeTopicPartitionsRequest) bool {
 // selectTopicNames returns the names of the requested topics, sorted and without duplicates,
 // starting at firstName. Topics that the request names but the caller may not describe are returned
 // separately, as error entries.
-func (h *metadataHandler) selectTopicNames(ctx context.Context, req *kmsg.DescribeTopicPartitionsRequest, firstName string) (names []string, denied []kmsg.DescribeTopicPartitionsResponseTopic) {
+func (h *metadataHandler) selectTopicNames(
+	ctx context.Context, req *kmsg.DescribeTopicPartitionsRequest, firstName string,
+) (names []string, denied []kmsg.DescribeTopicPartitionsResponseTopic) {
 	if len(req.Topics) == 0 {
 		for _, t := range h.authorizer.describableTopics(ctx) {
 			if t.GetName() >= firstName {
@@ -101,7 +107,9 @@ func (h *metadataHandler) selectTopicNames(ctx context.Context, req *kmsg.Descri
 	slices.Sort(requested)
 	for _, name := range slices.Compact(requested) {
 		if err := h.authorizer.authorizeTopic(ctx, req, name); err != nil {
-			denied = append(denied, toDescribePartitionsError(h.describeMissingTopic(ctx, kmsg.MetadataRequestTopic{Topic: &name}, err, false)))
+			denied = append(denied,
+				toDescribePartitionsError(h.describeMissingTopic(ctx, kmsg.MetadataRequestTopic{Topic: &name}, err,
+					false)))
 		} else {
 			names = append(names, name)
 		}
@@ -112,22 +120,35 @@ func (h *metadataHandler) selectTopicNames(ctx context.Context, req *kmsg.Descri
 // toDescribePartitionsError converts a Metadata error entry to a DescribeTopicPartitions error
 // entry.
 func toDescribePartitionsError(t kmsg.MetadataResponseTopic) kmsg.DescribeTopicPartitionsResponseTopic {
-	return kmsg.DescribeTopicPartitionsResponseTopic{Topic: t.Topic, ErrorCode: t.ErrorCode, IsInternal: t.IsInternal, AuthorizedOperations: t.AuthorizedOperations}
+	return kmsg.DescribeTopicPartitionsResponseTopic{
+		Topic:                t.Topic,
+		ErrorCode:            t.ErrorCode,
+		IsInternal:           t.IsInternal,
+		AuthorizedOperations: t.AuthorizedOperations,
+	}
 }
 
 // describePartitionRange describes the partitions of t from first up to, but not including, end.
 // Unlike in Metadata, a partition without a leader has no error code.
-func (h *metadataHandler) describePartitionRange(ctx context.Context, t *metav1.Topic, first, end int, brokers brokerList) kmsg.DescribeTopicPartitionsResponseTopic {
+func (h *metadataHandler) describePartitionRange(
+	ctx context.Context, t *metav1.Topic, first, end int, brokers brokerList,
+) kmsg.DescribeTopicPartitionsResponseTopic {
 	got := kmsg.NewDescribeTopicPartitionsResponseTopic()
 	got.Topic, got.TopicID = kmsg.StringPtr(t.GetName()), h.metadataLookup.topicUUID(t.GetTopicId())
 	got.AuthorizedOperations = h.authorizer.authorizedOperations(ctx, acl.Resource{Kind: acl.Topic, Name: t.GetName()})
 	for i := first; i < end; i++ {
 		p := h.describePartition(int32(i), h.broker.Partition(t.GetPartitions()[i]), brokers)
 		got.Partitions = append(got.Partitions, kmsg.DescribeTopicPartitionsResponseTopicPartition{
-			Partition: p.Partition, LeaderID: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, ISR: p.ISR, OfflineReplicas: p.OfflineReplicas,
+			Partition:       p.Partition,
+			LeaderID:        p.Leader,
+			LeaderEpoch:     p.LeaderEpoch,
+			Replicas:        p.Replicas,
+			ISR:             p.ISR,
+			OfflineReplicas: p.OfflineReplicas,
 			// Raft needs no eligible leader replicas (KIP-966). Send empty lists, because the Java
 			// client fails on null lists.
-			EligibleLeaderReplicas: []int32{}, LastKnownELR: []int32{},
+			EligibleLeaderReplicas: []int32{},
+			LastKnownELR:           []int32{},
 		})
 	}
 	return got

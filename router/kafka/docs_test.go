@@ -67,7 +67,11 @@ func mandatoryACLOps(o apiSpec) requiredACLOps {
 // formatRequiredOps formats the required operations in the ACL syntax of the docs.
 func formatRequiredOps(n requiredACLOps) string {
 	var own []string
-	for _, on := range []acl.Resource{{Kind: acl.Group, Name: "g"}, {Kind: acl.Topic, Name: "orders"}, {Kind: acl.TransactionalID, Name: "tx"}} {
+	for _, on := range []acl.Resource{
+		{Kind: acl.Group, Name: "g"},
+		{Kind: acl.Topic, Name: "orders"},
+		{Kind: acl.TransactionalID, Name: "tx"},
+	} {
 		if op := n.forResourceKind(on.Kind); op != 0 {
 			own = append(own, fmt.Sprintf("`%v %v`", op, on))
 		}

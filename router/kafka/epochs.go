@@ -11,8 +11,14 @@ import (
 )
 
 var (
-	errClientEpochOlder = &errorWithKafkaCode{kerr.FencedLeaderEpoch.Code, "the request's leader epoch is older than the leader's"}
-	errClientEpochNewer = &errorWithKafkaCode{kerr.UnknownLeaderEpoch.Code, "the request's leader epoch is newer than this node's"}
+	errClientEpochOlder = &errorWithKafkaCode{
+		kerr.FencedLeaderEpoch.Code,
+		"the request's leader epoch is older than the leader's",
+	}
+	errClientEpochNewer = &errorWithKafkaCode{
+		kerr.UnknownLeaderEpoch.Code,
+		"the request's leader epoch is newer than this node's",
+	}
 )
 
 // findLeaderAndCheckEpoch returns a handle for a partition that this node leads. It returns an
@@ -64,7 +70,9 @@ func (h *recordHandler) offsetForLeaderEpoch(ctx context.Context, req *kmsg.Offs
 //
 // The result is -1 only if the requested epoch is -1 or later than the current epoch. A result of
 // -1 makes consumers reset their position.
-func lookUpEpochEndOffset(ctx context.Context, lookups *partitionLookupResults, requested kmsg.OffsetForLeaderEpochRequestTopicPartition) kmsg.OffsetForLeaderEpochResponseTopicPartition {
+func lookUpEpochEndOffset(
+	ctx context.Context, lookups *partitionLookupResults, requested kmsg.OffsetForLeaderEpochRequestTopicPartition,
+) kmsg.OffsetForLeaderEpochResponseTopicPartition {
 	got := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 	got.Partition = requested.Partition
 	got.LeaderEpoch = -1

@@ -127,7 +127,11 @@ func mapSecurityError(err error) error {
 	if _, isDenial := authorizationErrorCode(err); err == nil || isDenial || hasKafkaCode(err) {
 		return err
 	}
-	codes := map[reason.Reason]*kerr.Error{reason.InvalidArgument: kerr.InvalidRequest, reason.UnknownUser: kerr.ResourceNotFound, reason.UpgradeIncomplete: kerr.UnsupportedVersion}
+	codes := map[reason.Reason]*kerr.Error{
+		reason.InvalidArgument:   kerr.InvalidRequest,
+		reason.UnknownUser:       kerr.ResourceNotFound,
+		reason.UpgradeIncomplete: kerr.UnsupportedVersion,
+	}
 	if e, ok := codes[reason.FromError(err)]; ok {
 		return &errorWithKafkaCode{e.Code, err.Error()}
 	}

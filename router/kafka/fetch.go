@@ -129,7 +129,12 @@ type topicLookup struct {
 }
 
 func (h *recordHandler) fetch(_ context.Context, c *conn, r kmsg.Request) buildResponseFunc {
-	f := &activeFetch{recordHandler: h, conn: c, req: r.(*kmsg.FetchRequest), fetcher: broker.Fetcher{Client: sanitizeUTF8(c.clientID)}}
+	f := &activeFetch{
+		recordHandler: h,
+		conn:          c,
+		req:           r.(*kmsg.FetchRequest),
+		fetcher:       broker.Fetcher{Client: sanitizeUTF8(c.clientID)},
+	}
 	return f.buildResponse
 }
 
@@ -170,10 +175,16 @@ func (f *activeFetch) buildResponse(ctx context.Context) kmsg.Response {
 // its fetch session.
 func (f *activeFetch) updateSession(s *fetchsession.Session) {
 	for _, t := range f.req.Topics {
-		s.PutPartitions(fetchsession.TopicKey{Name: t.Topic, ID: t.TopicID}, len(t.Partitions), func(i int) (int32, fetchsession.FetchPosition) {
-			p := &t.Partitions[i]
-			return p.Partition, fetchsession.FetchPosition{Offset: p.FetchOffset, BytesMax: p.PartitionMaxBytes, CurrentLeaderEpoch: p.CurrentLeaderEpoch, LastFetchedEpoch: p.LastFetchedEpoch}
-		})
+		s.PutPartitions(fetchsession.TopicKey{Name: t.Topic, ID: t.TopicID}, len(t.Partitions),
+			func(i int) (int32, fetchsession.FetchPosition) {
+				p := &t.Partitions[i]
+				return p.Partition, fetchsession.FetchPosition{
+					Offset:             p.FetchOffset,
+					BytesMax:           p.PartitionMaxBytes,
+					CurrentLeaderEpoch: p.CurrentLeaderEpoch,
+					LastFetchedEpoch:   p.LastFetchedEpoch,
+				}
+			})
 	}
 	if s.Incremental() {
 		for _, t := range f.req.ForgottenTopics {
@@ -190,7 +201,8 @@ func (f *activeFetch) isReadyToRespond() bool {
 	} else if f.electionDeadline.IsZero() {
 		f.electionDeadline = now.Add(fetchElectionWaitMax)
 	}
-	return f.respondNow || f.quotaThrottleTime > 0 || f.foundRecordBytes >= f.bytesMin || f.rejectedPartitionCount == f.session.Len() || !now.Before(f.responseDeadline())
+	return f.respondNow || f.quotaThrottleTime > 0 || f.foundRecordBytes >= f.bytesMin ||
+		f.rejectedPartitionCount == f.session.Len() || !now.Before(f.responseDeadline())
 }
 
 // responseDeadline returns the time at which the Fetch stops waiting and responds.
@@ -253,7 +265,8 @@ func (f *activeFetch) shrinkMemoryReservation(bytes int) {
 // reserved memory, it tries to reserve more.
 func (f *activeFetch) responseBytesMax() int {
 	c := f.conn
-	if c.reservedResponseBytes == fetchReservationBytes && f.inMemoryRecordBytes >= fetchReservationBytes/2 && f.bytesMax > fetchReservationBytes {
+	if c.reservedResponseBytes == fetchReservationBytes && f.inMemoryRecordBytes >= fetchReservationBytes/2 &&
+		f.bytesMax > fetchReservationBytes {
 		if more := f.bytesMax - fetchReservationBytes; c.responseBuffer.TakeSpare(more, fetchReservationBytes) {
 			c.reservedResponseBytes += more
 		}
@@ -477,7 +490,8 @@ func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, 
 	from := raftcore.Offset(r.partition.Offset)
 	spaceLeft := f.responseBytesMax() - f.inMemoryRecordBytes
 	limit := max(0, min(int(r.partition.BytesMax), spaceLeft))
-	full := f.quotaThrottleTime > 0 || f.inMemoryRecordBytes > 0 && (limit == 0 || f.discardedBytes >= discardedBytesMax)
+	full := f.quotaThrottleTime > 0 ||
+		f.inMemoryRecordBytes > 0 && (limit == 0 || f.discardedBytes >= discardedBytesMax)
 	if full || !replica.MayHaveRecords(from) {
 		bounds, err := replica.ReadBoundsOnly(ctx, from)
 		r.setOffsetBounds(bounds.LogStart, bounds.LastStable, bounds.HighWatermark)

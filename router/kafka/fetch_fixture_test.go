@@ -49,7 +49,9 @@ func (c *cluster) createFetchTestTopic(t *testing.T, name string, partitions int
 		described := topic.metadata()
 		topic.id = described.TopicID
 		for _, p := range described.Partitions {
-			if p.Leader < 1 || summarizeFetch(topic.fetchFrom(p.Leader, topic.request(partitionAtOffset(p.Partition, 0)))) != fmt.Sprintf("%d:[0,0)", p.Partition) {
+			if p.Leader < 1 ||
+				summarizeFetch(topic.fetchFrom(p.Leader, topic.request(partitionAtOffset(p.Partition, 0)))) !=
+					fmt.Sprintf("%d:[0,0)", p.Partition) {
 				return false
 			}
 		}

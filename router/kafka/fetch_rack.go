@@ -51,7 +51,9 @@ func (f *activeFetch) locateConsumer() consumerLocation {
 // redirectToFollower redirects the consumer to a follower in the consumer's rack, if there is a
 // suitable one. It sets r.preferredReplica and leaves r without records. It validates the fetch
 // offset first, because only the leader can do that reliably.
-func (f *activeFetch) redirectToFollower(ctx context.Context, led *broker.Led, r *fetchResult) (redirected bool, err error) {
+func (f *activeFetch) redirectToFollower(
+	ctx context.Context, led *broker.Led, r *fetchResult,
+) (redirected bool, err error) {
 	nodes := slices.DeleteFunc(f.replicaSelector.FollowersInRack(led, f.req.Rack), func(n *metav1.Node) bool {
 		_, hasAddress := f.metadataLookup.brokerForNode(n)
 		return !hasAddress
@@ -105,7 +107,8 @@ func (f *activeFetch) readFromFollower(ctx context.Context, r *fetchResult, lead
 // A follower that is cut off from the cluster names the last leader that it knew. If that node is
 // no longer the leader, it redirects the consumer in turn.
 func (f *activeFetch) redirectToLeader(r *fetchResult) {
-	if r.metadata == nil || r.errorCode != kerr.NotLeaderForPartition.Code && r.errorCode != kerr.KafkaStorageError.Code {
+	if r.metadata == nil ||
+		r.errorCode != kerr.NotLeaderForPartition.Code && r.errorCode != kerr.KafkaStorageError.Code {
 		return
 	}
 	leader := f.replicaSelector.RemoteLeaderNode(r.metadata, f.consumerLocation == sameRack)

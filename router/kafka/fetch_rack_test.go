@@ -50,7 +50,9 @@ func (f *fetchTestTopic) awaitResponses(t *testing.T, want string, observe func(
 		}
 		follower := leader%3 + 1
 		got := observe(leader, follower)
-		if got != strings.NewReplacer(" LEADER", fmt.Sprint(" ", leader), " FOLLOWER", fmt.Sprint(" ", follower)).Replace(want) {
+		if got !=
+			strings.NewReplacer(" LEADER", fmt.Sprint(" ", leader), " FOLLOWER", fmt.Sprint(" ", follower)).
+				Replace(want) {
 			return fmt.Errorf("got %q with the leader %d and the follower %d", got, leader, follower)
 		}
 		return nil
@@ -89,26 +91,39 @@ func TestFetchFromFollower(t *testing.T) {
 			name, want string
 			observe    func(leader, follower int32) string
 		}{
-			{"the leader redirects only once", "0:[0,1) to FOLLOWER, " + records, func(l, r int32) string { return f.fetchTwiceInSession(l, f.requestFromRack(r, 0)) }},
+			{"the leader redirects only once", "0:[0,1) to FOLLOWER, " + records, func(l, r int32) string {
+				return f.fetchTwiceInSession(l, f.requestFromRack(r, 0))
+			}},
 			{"the leader serves its own rack", records, func(l, _ int32) string { return fetch(l, l, 0) }},
 			{"the leader serves a rack without replicas", records, func(l, _ int32) string { return fetch(l, 9, 0) }},
-			{"the leader validates the offset", "0:OFFSET_OUT_OF_RANGE", func(l, r int32) string { return fetch(l, r, 2) }},
+			{"the leader validates the offset", "0:OFFSET_OUT_OF_RANGE", func(l, r int32) string {
+				return fetch(l, r, 2)
+			}},
 			{"the follower serves its rack", records, func(_, r int32) string { return fetch(r, r, 0) }},
-			{"an idle partition leaves the responses", "0:[0,1), ", func(_, r int32) string { return f.fetchTwiceInSession(r, f.requestFromRack(r, 1)) }},
-			{"the follower refuses another rack", refused + " to LEADER", func(l, r int32) string { return fetch(r, l, 0) }},
+			{"an idle partition leaves the responses", "0:[0,1), ", func(_, r int32) string {
+				return f.fetchTwiceInSession(r, f.requestFromRack(r, 1))
+			}},
+			{"the follower refuses another rack", refused + " to LEADER", func(l, r int32) string {
+				return fetch(r, l, 0)
+			}},
 			{"the follower refuses without a rack", refused, func(_, r int32) string {
 				return summarizeFetchWithRedirect(f.fetchFrom(r, f.request(partitionAtOffset(0, 0))))
 			}},
-			{"an offset below the log start", records + refused + " to LEADER", func(_, r int32) string { return fetch(r, r, 0) + fetch(r, r, -1) }},
-			{"an offset beyond the end", records + refused + " to LEADER", func(_, r int32) string { return fetch(r, r, 0) + fetch(r, r, 2) }},
-			{"leader epochs", records + "0:FENCED_LEADER_EPOCH" + refused + " to LEADER", func(_, r int32) (got string) {
-				for _, epoch := range []int32{f.metadata().Partitions[0].LeaderEpoch, 1, 1000} {
-					req := f.requestFromRack(r, 0)
-					req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch
-					got += summarizeFetchWithRedirect(f.fetchFrom(r, req))
-				}
-				return got
+			{"an offset below the log start", records + refused + " to LEADER", func(_, r int32) string {
+				return fetch(r, r, 0) + fetch(r, r, -1)
 			}},
+			{"an offset beyond the end", records + refused + " to LEADER", func(_, r int32) string {
+				return fetch(r, r, 0) + fetch(r, r, 2)
+			}},
+			{"leader epochs",
+				records + "0:FENCED_LEADER_EPOCH" + refused + " to LEADER", func(_, r int32) (got string) {
+					for _, epoch := range []int32{f.metadata().Partitions[0].LeaderEpoch, 1, 1000} {
+						req := f.requestFromRack(r, 0)
+						req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch
+						got += summarizeFetchWithRedirect(f.fetchFrom(r, req))
+					}
+					return got
+				}},
 			{"a diverging epoch", records + refused + " to LEADER", func(_, r int32) string {
 				req := f.requestFromRack(r, 1)
 				req.Topics[0].Partitions[0].LastFetchedEpoch = 1000
@@ -133,7 +148,8 @@ func TestFetchFromFollowerReadCommitted(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := startClusterWithRacks(t)
 		f := c.createFetchTestTopic(t, "t", 1)
-		producer := c.kafkaClient(kgo.TransactionalID("p"), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
+		producer := c.kafkaClient(kgo.TransactionalID("p"), kgo.DefaultProduceTopic("t"),
+			kgo.ProducerBatchCompression(kgo.NoCompression()))
 		for _, value := range []string{"aborted", "committed", "open"} {
 			must(t, producer.BeginTransaction())
 			must(t, producer.ProduceSync(c.ctx, kgo.StringRecord(value)).FirstErr())
@@ -156,7 +172,12 @@ func TestFetchFromFollowerInCompactionGap(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := startClusterWithRacks(t)
-		_, _, err := c.goClient.CreateTopicOf(c.ctx, uuid.New(), client.NewTopic{Name: "t", Partitions: 1, Replicas: 3, Settings: map[string]string{"cleanup.policy": "compact", "segment.ms": "1"}})
+		_, _, err := c.goClient.CreateTopicOf(c.ctx, uuid.New(), client.NewTopic{
+			Name:       "t",
+			Partitions: 1,
+			Replicas:   3,
+			Settings:   map[string]string{"cleanup.policy": "compact", "segment.ms": "1"},
+		})
 		must(t, err)
 		producer := c.kafkaClient(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
 		for _, key := range []string{"a", "x", "x", "x", "b"} {
@@ -207,7 +228,9 @@ func TestFetchWaitingOnFollowerIsWoken(t *testing.T) {
 		} {
 			testkit.Step(t, tc.name, func(t *testing.T) {
 				f := c.createFetchTestTopic(t, tc.name, 1)
-				f.awaitResponses(t, "0:[0,0)", func(_, r int32) string { return summarizeFetchWithRedirect(f.fetchFrom(r, f.requestFromRack(r, 0))) })
+				f.awaitResponses(t, "0:[0,0)", func(_, r int32) string {
+					return summarizeFetchWithRedirect(f.fetchFrom(r, f.requestFromRack(r, 0)))
+				})
 				p := f.metadata().Partitions[0]
 				follower := p.Leader%3 + 1
 				req := withLongWait(f.requestFromRack(follower, 0))

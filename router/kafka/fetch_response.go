@@ -35,7 +35,8 @@ func fetchErrorCode(err error, version int16) int16 {
 		return kafkaErr.Code
 	}
 	switch code := errorCode(err); code {
-	case kerr.OffsetOutOfRange.Code, kerr.UnknownTopicOrPartition.Code, kerr.TopicAuthorizationFailed.Code, kerr.UnknownServerError.Code:
+	case kerr.OffsetOutOfRange.Code, kerr.UnknownTopicOrPartition.Code, kerr.TopicAuthorizationFailed.Code,
+		kerr.UnknownServerError.Code:
 		return code
 	case kerr.KafkaStorageError.Code:
 		if version >= fetchStorageErrorMinVersion {
@@ -63,7 +64,10 @@ func sessionErrorResponse(err error) kmsg.Response {
 // is sent. As in Kafka, the partitions keep the session's order, except that unknown and denied
 // partitions come last.
 func (f *activeFetch) responseFromResults(ctx context.Context) *fetchResponse {
-	resp := &fetchResponse{FetchResponse: kmsg.NewPtrFetchResponse(), records: make([]*broker.Records, 0, len(f.results))}
+	resp := &fetchResponse{
+		FetchResponse: kmsg.NewPtrFetchResponse(),
+		records:       make([]*broker.Records, 0, len(f.results)),
+	}
 	resp.SessionID, resp.ThrottleMillis = f.session.ID(), f.chargeFetchQuota(ctx)
 	slices.SortFunc(f.results, func(a, b fetchResult) int {
 		switch {
@@ -82,7 +86,13 @@ func (f *activeFetch) responseFromResults(ctx context.Context) *fetchResponse {
 		if f.consumerLocation != rackIgnored {
 			f.redirectToLeader(r)
 		}
-		outcome := fetchsession.ReadResult{LogStart: r.logStart, LastStable: r.lastStable, HighWatermark: r.highWatermark, HasRecords: r.records != nil, Failed: r.errorCode != 0 || r.divergence != nil || r.preferredReplica != 0}
+		outcome := fetchsession.ReadResult{
+			LogStart:      r.logStart,
+			LastStable:    r.lastStable,
+			HighWatermark: r.highWatermark,
+			HasRecords:    r.records != nil,
+			Failed:        r.errorCode != 0 || r.divergence != nil || r.preferredReplica != 0,
+		}
 		if !f.session.RecordReadResult(r.partition, outcome) {
 			continue
 		}
@@ -114,7 +124,8 @@ func (f *activeFetch) responsePartition(r *fetchResult, resp *fetchResponse) kms
 	case r.divergence != nil:
 		p.DivergingEpoch.Epoch = leaderEpoch(r.divergence.Term)
 		p.DivergingEpoch.EndOffset = int64(r.divergence.EndOffset)
-	case r.unknownOrDenied && r.errorCode != kerr.InconsistentTopicID.Code, r.errorCode == 0 && f.req.IsolationLevel == isolationReadCommitted:
+	case r.unknownOrDenied && r.errorCode != kerr.InconsistentTopicID.Code,
+		r.errorCode == 0 && f.req.IsolationLevel == isolationReadCommitted:
 		// Kafka sends an empty list of aborted transactions for an unknown or denied partition, and
 		// for a successful read_committed fetch. Otherwise it sends null.
 		p.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}
@@ -128,7 +139,9 @@ func (f *activeFetch) responsePartition(r *fetchResult, resp *fetchResponse) kms
 
 // addLeaderHint names the partition's leader in p and adds the leader's address to resp (KIP-951).
 // It does nothing if the leader is unknown or has no address on this listener.
-func (f *activeFetch) addLeaderHint(partition *metav1.Partition, p *kmsg.FetchResponseTopicPartition, resp *fetchResponse) {
+func (f *activeFetch) addLeaderHint(
+	partition *metav1.Partition, p *kmsg.FetchResponseTopicPartition, resp *fetchResponse,
+) {
 	leader := f.broker.Partition(partition).Leader
 	node, _ := f.broker.Table().Meta.Node(leader.Node) // an unknown node is nil and has no address
 	b, ok := f.authorizer.metadataLookup.brokerForNode(node)
@@ -137,9 +150,16 @@ func (f *activeFetch) addLeaderHint(partition *metav1.Partition, p *kmsg.FetchRe
 	}
 	p.CurrentLeader.LeaderID = b.NodeID
 	p.CurrentLeader.LeaderEpoch = leaderEpoch(leader.Term)
-	i, listed := slices.BinarySearchFunc(resp.Brokers, b.NodeID, func(e kmsg.FetchResponseBroker, id int32) int { return cmp.Compare(e.NodeID, id) })
+	i, listed := slices.BinarySearchFunc(resp.Brokers, b.NodeID, func(e kmsg.FetchResponseBroker, id int32) int {
+		return cmp.Compare(e.NodeID, id)
+	})
 	if !listed {
-		resp.Brokers = slices.Insert(resp.Brokers, i, kmsg.FetchResponseBroker{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack})
+		resp.Brokers = slices.Insert(resp.Brokers, i, kmsg.FetchResponseBroker{
+			NodeID: b.NodeID,
+			Host:   b.Host,
+			Port:   b.Port,
+			Rack:   b.Rack,
+		})
 	}
 }
 
@@ -208,7 +228,9 @@ func (f *fetchResponse) encodeInto(m *outgoing.Message) {
 	}
 }
 
-func encodeFetchPartition(m *outgoing.Message, p *kmsg.FetchResponseTopicPartition, records *broker.Records, version int16, flexible bool) {
+func encodeFetchPartition(
+	m *outgoing.Message, p *kmsg.FetchResponseTopicPartition, records *broker.Records, version int16, flexible bool,
+) {
 	m.CopiedBytes = binary.BigEndian.AppendUint32(m.CopiedBytes, uint32(p.Partition))
 	m.CopiedBytes = binary.BigEndian.AppendUint16(m.CopiedBytes, uint16(p.ErrorCode))
 	m.CopiedBytes = binary.BigEndian.AppendUint64(m.CopiedBytes, uint64(p.HighWatermark))

@@ -51,7 +51,8 @@ func randomFetchResponse(rnd *rand.Rand) *fetchResponse {
 		topic.TopicID = [16]byte{byte(i), 15: 1}
 		for range rnd.IntN(4) {
 			p := kmsg.NewFetchResponseTopicPartition()
-			p.Partition, p.ErrorCode, p.HighWatermark, p.LastStableOffset, p.LogStartOffset = rnd.Int32(), int16(rnd.IntN(9)), rnd.Int64(), rnd.Int64(), rnd.Int64()
+			p.Partition, p.ErrorCode, p.HighWatermark, p.LastStableOffset, p.LogStartOffset =
+				rnd.Int32(), int16(rnd.IntN(9)), rnd.Int64(), rnd.Int64(), rnd.Int64()
 			if rnd.IntN(2) == 0 {
 				p.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}
 			}
@@ -82,7 +83,10 @@ func randomFetchResponse(rnd *rand.Rand) *fetchResponse {
 }
 
 func TestFetchResponseReleaseDropsRecords(t *testing.T) {
-	f := &fetchResponse{FetchResponse: kmsg.NewPtrFetchResponse(), records: []*broker.Records{{Chunk: partition.Chunk{Batches: [][]byte{{1}}}}}}
+	f := &fetchResponse{
+		FetchResponse: kmsg.NewPtrFetchResponse(),
+		records:       []*broker.Records{{Chunk: partition.Chunk{Batches: [][]byte{{1}}}}},
+	}
 	f.releaseRecordBuffers()
 	if len(f.batches()) != 0 || len(f.records) != 1 {
 		t.Errorf("records after releaseRecordBuffers() = %+v, want 1 entry without batches", f.records)

@@ -53,7 +53,9 @@ func TestFetchOnOneNode(t *testing.T) {
 			{"SessionWakes", 2, testFetchInSessionIsWoken},
 			{"IdlePartitions", 40, func(f *fetchTestTopic) { testFetchIdlePartitions(f, 40, kv) }},
 		} {
-			testkit.Step(t, test.name, func(t *testing.T) { test.run(c.createFetchTestTopic(t, test.name, test.partitions)) })
+			testkit.Step(t, test.name, func(t *testing.T) {
+				test.run(c.createFetchTestTopic(t, test.name, test.partitions))
+			})
 		}
 	})
 }
@@ -100,8 +102,10 @@ func testFetchVersions(f *fetchTestTopic) {
 		}
 		f.appendBatch(0, 1)
 		topic := f.fetchAndCheck(req, want).Topics[0]
-		if (topic.TopicID == f.id) != (version >= 13) || (topic.Topic == f.name) != (version < 13) || (topic.Partitions[0].AbortedTransactions != nil) != (req.IsolationLevel == 1) {
-			f.t.Errorf("Fetch v%d = %+v, want the topic name before v13, its ID from v13, and an aborted list only for read_committed", version, topic)
+		if (topic.TopicID == f.id) != (version >= 13) || (topic.Topic == f.name) != (version < 13) ||
+			(topic.Partitions[0].AbortedTransactions != nil) != (req.IsolationLevel == 1) {
+			f.t.Errorf("Fetch v%d = %+v, want the topic name before v13, its ID from v13, "+
+				"and an aborted list only for read_committed", version, topic)
 		}
 	}
 }
@@ -110,7 +114,8 @@ func testFetchInvalidPartitions(f *fetchTestTopic) {
 	f.appendBatch(0, 1)
 	// If a partition is named twice, its last entry wins. Unknown partitions come last in the
 	// response.
-	f.fetchAndCheck(f.request(partitionAtOffset(-1, 0), partitionAtOffset(0, 9), partitionAtOffset(2, 0), partitionAtOffset(1, -1), partitionAtOffset(0, 0)),
+	f.fetchAndCheck(f.request(partitionAtOffset(-1, 0), partitionAtOffset(0, 9), partitionAtOffset(2, 0),
+		partitionAtOffset(1, -1), partitionAtOffset(0, 0)),
 		"0:[0,1)+ 1:OFFSET_OUT_OF_RANGE -1:UNKNOWN_TOPIC_OR_PARTITION 2:UNKNOWN_TOPIC_OR_PARTITION")
 	req := f.request(partitionAtOffset(0, 0))
 	req.Topics[0].TopicID = [16]byte{}
@@ -223,7 +228,8 @@ func testFetchSession(f *fetchTestTopic) {
 
 // If a response has space for only one batch, the partitions take turns.
 func testFetchRotatesPartitions(f *fetchTestTopic) {
-	s := f.openSession("0:[0,0) 1:[0,0) 2:[0,0)", partitionAtOffset(0, 0), partitionAtOffset(1, 0), partitionAtOffset(2, 0))
+	s := f.openSession("0:[0,0) 1:[0,0) 2:[0,0)",
+		partitionAtOffset(0, 0), partitionAtOffset(1, 0), partitionAtOffset(2, 0))
 	for partition := range 3 {
 		f.appendBatch(partition, 1)
 	}
@@ -274,7 +280,8 @@ func testFetchIdlePartitions(f *fetchTestTopic, partitions int, kv *viewCounting
 		f.fetchAndCheck(withLongWait(s.nextRequest(partitionAtOffset(7, offset))), fmt.Sprintf("7:[0,%d)+", offset+1))
 	}
 	if views := kv.viewCount.Load() - before; views >= int64(partitions) {
-		f.t.Errorf("4 Fetch requests for %d partitions opened %d read views, want fewer views than partitions", partitions, views)
+		f.t.Errorf("4 Fetch requests for %d partitions opened %d read views, want fewer views than partitions",
+			partitions, views)
 	}
 }
 
@@ -306,12 +313,19 @@ func TestFetchAfterLeaderChange(t *testing.T) {
 		for _, c := range []struct {
 			node, epoch int32
 			want        string
-		}{{before.Leader, epoch, "0:NOT_LEADER_FOR_PARTITION"}, {before.Leader, old, "0:FENCED_LEADER_EPOCH"}, {leader, old, "0:FENCED_LEADER_EPOCH"}} {
+		}{
+			{before.Leader, epoch, "0:NOT_LEADER_FOR_PARTITION"},
+			{before.Leader, old, "0:FENCED_LEADER_EPOCH"},
+			{leader, old, "0:FENCED_LEADER_EPOCH"},
+		} {
 			resp := f.checkFetchResponse(f.fetchFrom(c.node, atEpochs(1, c.epoch, -1)), c.want)
 			hint := resp.Topics[0].Partitions[0].CurrentLeader
-			if hint.LeaderID != leader || hint.LeaderEpoch != epoch || len(resp.Brokers) != 1 || resp.Brokers[0].NodeID != leader ||
-				net.JoinHostPort(resp.Brokers[0].Host, strconv.Itoa(int(resp.Brokers[0].Port))) != f.Nodes[raftcore.NodeID(leader)].KafkaAddrs()[0] {
-				t.Errorf("Fetch(node %d, epoch %d) = leader hint %+v and brokers %+v, want node %d in epoch %d with its address", c.node, c.epoch, hint, resp.Brokers, leader, epoch)
+			if hint.LeaderID != leader || hint.LeaderEpoch != epoch || len(resp.Brokers) != 1 ||
+				resp.Brokers[0].NodeID != leader ||
+				net.JoinHostPort(resp.Brokers[0].Host, strconv.Itoa(int(resp.Brokers[0].Port))) !=
+					f.Nodes[raftcore.NodeID(leader)].KafkaAddrs()[0] {
+				t.Errorf("Fetch(node %d, epoch %d) = leader hint %+v and brokers %+v, "+
+					"want node %d in epoch %d with its address", c.node, c.epoch, hint, resp.Brokers, leader, epoch)
 			}
 		}
 		// The Fetch must succeed although no record has been written in the new leader epoch.
@@ -347,21 +361,29 @@ func TestFetchSessionAuthorization(t *testing.T) {
 		ada := g.kafkaClient(saslLoginAs("ada"))
 		bob := g.kafkaClient(saslLoginAs("bob"))
 		f := &fetchTestTopic{cluster: g.cluster, name: "t"}
-		f.id = mustSendRequest[*kmsg.MetadataResponse](g.cluster, ada, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &f.name}}}).Topics[0].TopicID
+		f.id = mustSendRequest[*kmsg.MetadataResponse](g.cluster, ada, &kmsg.MetadataRequest{
+			Topics: []kmsg.MetadataRequestTopic{{Topic: &f.name}},
+		}).Topics[0].TopicID
 		send := func(cl *kgo.Client, req *kmsg.FetchRequest) *kmsg.FetchResponse {
 			return sendRequestToNode[*kmsg.FetchResponse](g.cluster, cl, 1, req)
 		}
 		req := f.request(partitionAtOffset(0, 0))
-		testkit.Eventually(t, "the partition has a leader", func() bool { return summarizeFetch(send(ada, req)) == "0:[0,0)" })
+		testkit.Eventually(t, "the partition has a leader", func() bool {
+			return summarizeFetch(send(ada, req)) == "0:[0,0)"
+		})
 		req.SessionEpoch = 0
 		s := &fetchSession{fetchTestTopic: f, sessionID: send(ada, req).SessionID}
 		req = s.nextRequest()
 		f.checkFetchResponse(send(bob, req), "FETCH_SESSION_ID_NOT_FOUND")
 		f.checkFetchResponse(send(ada, req), "")
 		g.changeACLs(nil, adaReads)
-		testkit.Eventually(t, "the session is denied", func() bool { return summarizeFetch(send(ada, s.nextRequest())) == "0:TOPIC_AUTHORIZATION_FAILED" })
+		testkit.Eventually(t, "the session is denied", func() bool {
+			return summarizeFetch(send(ada, s.nextRequest())) == "0:TOPIC_AUTHORIZATION_FAILED"
+		})
 		g.changeACLs(adaReads, nil)
-		testkit.Eventually(t, "the session is allowed again", func() bool { return summarizeFetch(send(ada, s.nextRequest())) == "0:[0,0)" })
+		testkit.Eventually(t, "the session is allowed again", func() bool {
+			return summarizeFetch(send(ada, s.nextRequest())) == "0:[0,0)"
+		})
 	})
 }
 
@@ -375,7 +397,8 @@ type writeBlockingKV struct {
 
 func (k *writeBlockingKV) Commit(b *store.Batch, sync bool) error {
 	prefix := k.prefix.Load()
-	if prefix != nil && slices.ContainsFunc(b.Ops(), func(op store.Op) bool { return bytes.HasPrefix(op.Key, *prefix) }) {
+	if prefix != nil &&
+		slices.ContainsFunc(b.Ops(), func(op store.Op) bool { return bytes.HasPrefix(op.Key, *prefix) }) {
 		<-k.writesUnblocked
 	}
 	return k.KV.Commit(b, sync)
@@ -396,7 +419,8 @@ func TestFetchAwaitsAcknowledgedRecords(t *testing.T) {
 		topic, err := f.goClient.Describe(f.ctx, f.name, false)
 		must(t, err)
 		const firstKeyGeneration = 1
-		kv.prefix.Store(new(store.StateMachineKeyPrefix(raftcore.GroupID(topic.GetPartitions()[0].GetGroupId()), firstKeyGeneration)))
+		kv.prefix.Store(new(store.StateMachineKeyPrefix(raftcore.GroupID(topic.GetPartitions()[0].GetGroupId()),
+			firstKeyGeneration)))
 
 		f.appendBatch(0, 1)
 		response := f.startRequest(1, withLongWait(f.request(partitionAtOffset(0, 0))))

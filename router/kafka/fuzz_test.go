@@ -25,7 +25,10 @@ func FuzzDecodeRequest(f *testing.F) {
 		}
 	}
 	produce := kmsg.NewPtrProduceRequest()
-	produce.Topics = []kmsg.ProduceRequestTopic{{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: make([]byte, 70)}}}}
+	produce.Topics = []kmsg.ProduceRequestTopic{{
+		Topic:      "t",
+		Partitions: []kmsg.ProduceRequestTopicPartition{{Records: make([]byte, 70)}},
+	}}
 	for _, v := range []int16{3, 11, 13} {
 		produce.Version = v
 		f.Add(int16(0), v, format.AppendRequest(nil, produce, 1)[requestPrefixBytes+correlationIDBytes:])
@@ -53,15 +56,21 @@ func TestDecodeAcceptsValidProduce(t *testing.T) {
 			topic := kmsg.NewProduceRequestTopic()
 			topic.Topic = name
 			for p := range int32(3) {
-				topic.Partitions = append(topic.Partitions, kmsg.ProduceRequestTopicPartition{Partition: p, Records: make([]byte, 61+300*p)})
+				topic.Partitions = append(topic.Partitions, kmsg.ProduceRequestTopicPartition{
+					Partition: p,
+					Records:   make([]byte, 61+300*p),
+				})
 			}
 			req.Topics = append(req.Topics, topic)
 		}
-		b := kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, 1)[requestPrefixBytes+correlationIDBytes:]
+		b := kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).
+			AppendRequest(nil, req, 1)[requestPrefixBytes+correlationIDBytes:]
 		got := kmsg.NewPtrProduceRequest()
 		got.Version = v
-		if _, err := decodeRequest(got, b); err != nil || len(got.Topics) != 2 || len(got.Topics[1].Partitions[2].Records) != 661 {
-			t.Errorf("decodeRequest(Produce v%d) = %+v, %v, want 2 topics and 661 bytes in the last partition", v, got, err)
+		if _, err := decodeRequest(got, b); err != nil || len(got.Topics) != 2 ||
+			len(got.Topics[1].Partitions[2].Records) != 661 {
+			t.Errorf("decodeRequest(Produce v%d) = %+v, %v, want 2 topics and 661 bytes in the last partition",
+				v, got, err)
 		}
 		if _, err := decodeRequest(got, b[:len(b)-1]); err == nil {
 			t.Errorf("decodeRequest(Produce v%d without its last byte) succeeded, want an error", v)
@@ -77,7 +86,8 @@ func TestDecodeLimitsEmptyProduceEntries(t *testing.T) {
 		for i := range req.Topics {
 			req.Topics[i].Partitions = make([]kmsg.ProduceRequestTopicPartition, 20)
 		}
-		b := kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, 1)[requestPrefixBytes+correlationIDBytes:]
+		b := kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).
+			AppendRequest(nil, req, 1)[requestPrefixBytes+correlationIDBytes:]
 		if _, err := decodeRequest(&kmsg.ProduceRequest{Version: 13}, b); !errors.Is(err, want) {
 			t.Errorf("decodeRequest(Produce with %d topics without records) = %v, want %v", topics, err, want)
 		}

@@ -63,13 +63,19 @@ func groupRoundTrip[T kmsg.Response](w groupConn, req kmsg.Request) T {
 }
 
 func (w groupConn) describeGroups(version int16, groups ...string) []kmsg.DescribeGroupsResponseGroup {
-	return groupRoundTrip[*kmsg.DescribeGroupsResponse](w, &kmsg.DescribeGroupsRequest{Version: version, Groups: groups}).Groups
+	return groupRoundTrip[*kmsg.DescribeGroupsResponse](w, &kmsg.DescribeGroupsRequest{
+		Version: version,
+		Groups:  groups,
+	}).Groups
 }
 
 func (w groupConn) topicID(name string) (id [16]byte) {
 	w.t.Helper()
 	testkit.Eventually(w.t, "the node knows the topic", func() bool {
-		topic := groupRoundTrip[*kmsg.MetadataResponse](w, &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}}).Topics[0]
+		topic := groupRoundTrip[*kmsg.MetadataResponse](w, &kmsg.MetadataRequest{
+			Version: 12,
+			Topics:  []kmsg.MetadataRequestTopic{{Topic: &name}},
+		}).Topics[0]
 		id = topic.TopicID
 		return topic.ErrorCode == 0
 	})
@@ -91,13 +97,22 @@ func (w groupConn) commitOffsets(req kmsg.OffsetCommitRequest, topics ...kmsg.Of
 func offsetsToCommit(name string, id [16]byte, partitions ...int32) kmsg.OffsetCommitRequestTopic {
 	t := kmsg.OffsetCommitRequestTopic{Topic: name, TopicID: id}
 	for _, p := range partitions {
-		t.Partitions = append(t.Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: p, Offset: 7, LeaderEpoch: -1})
+		t.Partitions = append(t.Partitions, kmsg.OffsetCommitRequestTopicPartition{
+			Partition:   p,
+			Offset:      7,
+			LeaderEpoch: -1,
+		})
 	}
 	return t
 }
 
-func (w groupConn) fetchOffsets(version int16, group string, topics ...kmsg.OffsetFetchRequestGroupTopic) kmsg.OffsetFetchResponseGroup {
-	req := &kmsg.OffsetFetchRequest{Version: version, Groups: []kmsg.OffsetFetchRequestGroup{{Group: group, MemberEpoch: -1, Topics: topics}}}
+func (w groupConn) fetchOffsets(
+	version int16, group string, topics ...kmsg.OffsetFetchRequestGroupTopic,
+) kmsg.OffsetFetchResponseGroup {
+	req := &kmsg.OffsetFetchRequest{
+		Version: version,
+		Groups:  []kmsg.OffsetFetchRequestGroup{{Group: group, MemberEpoch: -1, Topics: topics}},
+	}
 	return groupRoundTrip[*kmsg.OffsetFetchResponse](w, req).Groups[0]
 }
 
@@ -113,12 +128,26 @@ func formatOffsets(g kmsg.OffsetFetchResponseGroup) string {
 }
 
 func joinGroupRequest(version int16, group, member string, metadata []byte) *kmsg.JoinGroupRequest {
-	return &kmsg.JoinGroupRequest{Version: version, Group: group, MemberID: member, SessionTimeoutMillis: coordinator.SessionTimeoutMillisMax, RebalanceTimeoutMillis: coordinator.SessionTimeoutMillisMax,
-		ProtocolType: "connect", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "p", Metadata: metadata}}}
+	return &kmsg.JoinGroupRequest{
+		Version:                version,
+		Group:                  group,
+		MemberID:               member,
+		SessionTimeoutMillis:   coordinator.SessionTimeoutMillisMax,
+		RebalanceTimeoutMillis: coordinator.SessionTimeoutMillisMax,
+		ProtocolType:           "connect",
+		Protocols:              []kmsg.JoinGroupRequestProtocol{{Name: "p", Metadata: metadata}},
+	}
 }
 
 func regexJoinRequest(group, member, pattern string) *kmsg.ConsumerGroupHeartbeatRequest {
-	return &kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: group, MemberID: member, RebalanceTimeoutMillis: 60_000, SubscribedTopicRegex: &pattern, Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{}}
+	return &kmsg.ConsumerGroupHeartbeatRequest{
+		Version:                1,
+		Group:                  group,
+		MemberID:               member,
+		RebalanceTimeoutMillis: 60_000,
+		SubscribedTopicRegex:   &pattern,
+		Topics:                 []kmsg.ConsumerGroupHeartbeatRequestTopic{},
+	}
 }
 
 func wantErrors(t *testing.T, what string, got []error, want ...error) {
@@ -141,10 +170,18 @@ func TestGroupRequestsMatchKafka(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := startCluster(t, 1, func(cfg *node.Config) { cfg.MemoryBytes = 1 << 30 })
 		for name, test := range map[string]func(*testing.T, *cluster, groupConn, string){
-			"TopicIDs": testOffsetTopicIDs, "PartialCommit": testPartialCommit, "ForeignPartition": testCommitOfUnownedPartition,
-			"UnknownGroup": testUnknownGroup, "EmptyGroupID": testEmptyGroupID, "Rebalancing": testRebalancingGroup, "Repeats": testLimitOnRepeatedNames,
-			"OffsetDelete": testOffsetDeleteWithRegex, "LargeJoins": testLargeWaitingRequests, "InvalidHeartbeat": testInvalidConsumerHeartbeat,
-			"StaticRejoin": testStaticMemberRejoin, "ConsumerDescribe": testConsumerGroupDescribe,
+			"TopicIDs":         testOffsetTopicIDs,
+			"PartialCommit":    testPartialCommit,
+			"ForeignPartition": testCommitOfUnownedPartition,
+			"UnknownGroup":     testUnknownGroup,
+			"EmptyGroupID":     testEmptyGroupID,
+			"Rebalancing":      testRebalancingGroup,
+			"Repeats":          testLimitOnRepeatedNames,
+			"OffsetDelete":     testOffsetDeleteWithRegex,
+			"LargeJoins":       testLargeWaitingRequests,
+			"InvalidHeartbeat": testInvalidConsumerHeartbeat,
+			"StaticRejoin":     testStaticMemberRejoin,
+			"ConsumerDescribe": testConsumerGroupDescribe,
 		} { // order does not matter
 			testkit.Step(t, name, func(t *testing.T) {
 				c.createTopic(name, 2)
@@ -161,7 +198,8 @@ func testOffsetTopicIDs(t *testing.T, c *cluster, w groupConn, name string) {
 	partitions := func(id [16]byte) kmsg.OffsetFetchRequestGroupTopic {
 		return kmsg.OffsetFetchRequestGroupTopic{TopicID: id, Partitions: []int32{0, 1}}
 	}
-	wantErrors(t, "commit", w.commitOffsets(byID, offsetsToCommit("", old, 0, 2), offsetsToCommit("", [16]byte{}, 0)), nil, kerr.UnknownTopicOrPartition, kerr.UnknownTopicID)
+	wantErrors(t, "commit", w.commitOffsets(byID, offsetsToCommit("", old, 0, 2), offsetsToCommit("", [16]byte{}, 0)),
+		nil, kerr.UnknownTopicOrPartition, kerr.UnknownTopicID)
 	if all := w.fetchOffsets(10, name); formatOffsets(all) != "0=7/0" || all.Topics[0].TopicID != old {
 		t.Errorf("OffsetFetch(all topics) = %+v, want only offset 7 for partition 0 of topic ID %v", all, old)
 	}
@@ -175,18 +213,22 @@ func testOffsetTopicIDs(t *testing.T, c *cluster, w groupConn, name string) {
 	wantErrors(t, "commit with the old ID", w.commitOffsets(byID, offsetsToCommit("", old, 1)), kerr.UnknownTopicID)
 	got := formatOffsets(w.fetchOffsets(10, name, partitions(old), partitions(w.topicID(name))))
 	if got != "0=-1/0 1=-1/0 0=-1/100 1=-1/100" {
-		t.Errorf("OffsetFetch(old and new topic ID) = %s, want 0=-1/0 1=-1/0 0=-1/100 1=-1/100 (partition=offset/code)", got)
+		t.Errorf("OffsetFetch(old and new topic ID) = %s, want 0=-1/0 1=-1/0 0=-1/100 1=-1/100 (partition=offset/code)",
+			got)
 	}
 }
 
 func testPartialCommit(t *testing.T, _ *cluster, w groupConn, name string) {
 	topic := offsetsToCommit(name, w.topicID(name), 0, 1)
 	topic.Partitions[0].Metadata = kmsg.StringPtr(strings.Repeat("x", coordinator.OffsetMetadataBytesMax+1))
-	wantErrors(t, "commit", w.commitOffsets(kmsg.OffsetCommitRequest{Version: 8, Group: name, Generation: -1}, topic), kerr.OffsetMetadataTooLarge, nil)
+	wantErrors(t, "commit", w.commitOffsets(kmsg.OffsetCommitRequest{Version: 8, Group: name, Generation: -1}, topic),
+		kerr.OffsetMetadataTooLarge, nil)
 	if got := formatOffsets(w.fetchOffsets(8, name)); got != "1=7/0" {
 		t.Errorf("OffsetFetch after a partial commit = %s, want 1=7/0 (partition=offset/code)", got)
 	}
-	wantErrors(t, "commit by a member of the empty group", w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: 1, MemberID: "m"}, topic), kerr.UnknownMemberID, kerr.UnknownMemberID)
+	wantErrors(t, "commit by a member of the empty group",
+		w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: 1, MemberID: "m"}, topic),
+		kerr.UnknownMemberID, kerr.UnknownMemberID)
 }
 
 // A KIP-848 member commits offsets for its own partition and for another member's partition in one
@@ -197,7 +239,9 @@ func testCommitOfUnownedPartition(t *testing.T, c *cluster, w groupConn, name st
 	foreign := offsetsToCommit(name+"2", w.topicID(name+"2"), 0)
 	groupRoundTrip[kmsg.Response](w, regexJoinRequest(name, "other", name+"2"))
 	epoch := groupRoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](w, regexJoinRequest(name, "me", name)).MemberEpoch
-	wantErrors(t, "commit", w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: epoch, MemberID: "me"}, foreign, own), kerr.StaleMemberEpoch, nil)
+	wantErrors(t, "commit",
+		w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: epoch, MemberID: "me"}, foreign,
+			own), kerr.StaleMemberEpoch, nil)
 	if got := formatOffsets(w.fetchOffsets(9, name)); got != "1=7/0" {
 		t.Errorf("OffsetFetch = %s, want only the member's own partition, 1=7/0 (partition=offset/code)", got)
 	}
@@ -206,18 +250,28 @@ func testCommitOfUnownedPartition(t *testing.T, c *cluster, w groupConn, name st
 
 func testUnknownGroup(t *testing.T, _ *cluster, w groupConn, name string) {
 	topic := offsetsToCommit(name, w.topicID(name), 0)
-	wantErrors(t, "OffsetCommit 8", w.commitOffsets(kmsg.OffsetCommitRequest{Version: 8, Group: name, Generation: 1, MemberID: "m"}, topic), kerr.IllegalGeneration)
-	wantErrors(t, "OffsetCommit 9", w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: 1, MemberID: "m"}, topic), kerr.IllegalGeneration)
+	wantErrors(t, "OffsetCommit 8",
+		w.commitOffsets(kmsg.OffsetCommitRequest{Version: 8, Group: name, Generation: 1, MemberID: "m"}, topic),
+		kerr.IllegalGeneration)
+	wantErrors(t, "OffsetCommit 9",
+		w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: 1, MemberID: "m"}, topic),
+		kerr.IllegalGeneration)
 	for version, want := range map[int16]int16{5: 0, 6: kerr.GroupIDNotFound.Code} { // order does not matter
 		if g := w.describeGroups(version, name)[0]; g.State != "Dead" || g.ErrorCode != want {
 			t.Errorf("DescribeGroups v%d of an unknown group = %+v, want state Dead and code %d", version, g, want)
 		}
 	}
-	left := groupRoundTrip[*kmsg.LeaveGroupResponse](w, &kmsg.LeaveGroupRequest{Version: 3, Group: name, Members: []kmsg.LeaveGroupRequestMember{{MemberID: "m"}}})
+	left := groupRoundTrip[*kmsg.LeaveGroupResponse](w, &kmsg.LeaveGroupRequest{
+		Version: 3,
+		Group:   name,
+		Members: []kmsg.LeaveGroupRequestMember{{MemberID: "m"}},
+	})
 	if left.ErrorCode != 0 || len(left.Members) != 1 || left.Members[0].ErrorCode != kerr.UnknownMemberID.Code {
 		t.Errorf("LeaveGroup v3 of an unknown group = %+v, want code 0 and one member with UNKNOWN_MEMBER_ID", left)
 	}
-	wantErrorCode(t, "LeaveGroup 2", groupRoundTrip[*kmsg.LeaveGroupResponse](w, &kmsg.LeaveGroupRequest{Version: 2, Group: name, MemberID: "m"}).ErrorCode, kerr.UnknownMemberID)
+	wantErrorCode(t, "LeaveGroup 2",
+		groupRoundTrip[*kmsg.LeaveGroupResponse](w, &kmsg.LeaveGroupRequest{Version: 2, Group: name, MemberID: "m"}).
+			ErrorCode, kerr.UnknownMemberID)
 	// A client that has received a member ID but has not joined does not prevent the deletion of
 	// the consumer group.
 	joined := groupRoundTrip[*kmsg.JoinGroupResponse](w, joinGroupRequest(7, name, "", nil))
@@ -225,35 +279,56 @@ func testUnknownGroup(t *testing.T, _ *cluster, w groupConn, name string) {
 		t.Errorf("JoinGroup v7 without a member ID = %+v, want MEMBER_ID_REQUIRED and a null protocol", joined)
 	}
 	for _, want := range []error{nil, kerr.GroupIDNotFound} {
-		deleted := groupRoundTrip[*kmsg.DeleteGroupsResponse](w, &kmsg.DeleteGroupsRequest{Version: 3, Groups: []string{name, name}}).Groups
-		if len(deleted) != 1 || kerr.ErrorForCode(deleted[0].ErrorCode) != want || (deleted[0].ErrorMessage == nil) != (want == nil) {
-			t.Errorf("DeleteGroups v3 naming a group twice = %+v, want one result with error %v, and a message only on error", deleted, want)
+		deleted := groupRoundTrip[*kmsg.DeleteGroupsResponse](w, &kmsg.DeleteGroupsRequest{
+			Version: 3,
+			Groups:  []string{name, name},
+		}).Groups
+		if len(deleted) != 1 || kerr.ErrorForCode(deleted[0].ErrorCode) != want ||
+			(deleted[0].ErrorMessage == nil) != (want == nil) {
+			t.Errorf("DeleteGroups v3 naming a group twice = %+v, want one result with error %v, "+
+				"and a message only on error", deleted, want)
 		}
 	}
 }
 
 func testEmptyGroupID(t *testing.T, _ *cluster, w groupConn, _ string) {
-	wantErrorCode(t, "Heartbeat", groupRoundTrip[*kmsg.HeartbeatResponse](w, &kmsg.HeartbeatRequest{}).ErrorCode, kerr.InvalidGroupID)
-	wantErrorCode(t, "SyncGroup", groupRoundTrip[*kmsg.SyncGroupResponse](w, &kmsg.SyncGroupRequest{}).ErrorCode, kerr.InvalidGroupID)
-	wantErrorCode(t, "LeaveGroup", groupRoundTrip[*kmsg.LeaveGroupResponse](w, &kmsg.LeaveGroupRequest{}).ErrorCode, kerr.InvalidGroupID)
-	wantErrorCode(t, "OffsetDelete", groupRoundTrip[*kmsg.OffsetDeleteResponse](w, &kmsg.OffsetDeleteRequest{}).ErrorCode, kerr.InvalidGroupID)
-	wantErrorCode(t, "ConsumerGroupDescribe", groupRoundTrip[*kmsg.ConsumerGroupDescribeResponse](w, &kmsg.ConsumerGroupDescribeRequest{Groups: []string{""}}).Groups[0].ErrorCode, kerr.InvalidGroupID)
-	wantErrorCode(t, "DeleteGroups", groupRoundTrip[*kmsg.DeleteGroupsResponse](w, &kmsg.DeleteGroupsRequest{Groups: []string{""}}).Groups[0].ErrorCode, kerr.GroupIDNotFound)
+	wantErrorCode(t, "Heartbeat", groupRoundTrip[*kmsg.HeartbeatResponse](w, &kmsg.HeartbeatRequest{}).ErrorCode,
+		kerr.InvalidGroupID)
+	wantErrorCode(t, "SyncGroup", groupRoundTrip[*kmsg.SyncGroupResponse](w, &kmsg.SyncGroupRequest{}).ErrorCode,
+		kerr.InvalidGroupID)
+	wantErrorCode(t, "LeaveGroup", groupRoundTrip[*kmsg.LeaveGroupResponse](w, &kmsg.LeaveGroupRequest{}).ErrorCode,
+		kerr.InvalidGroupID)
+	wantErrorCode(t, "OffsetDelete",
+		groupRoundTrip[*kmsg.OffsetDeleteResponse](w, &kmsg.OffsetDeleteRequest{}).ErrorCode, kerr.InvalidGroupID)
+	wantErrorCode(t, "ConsumerGroupDescribe",
+		groupRoundTrip[*kmsg.ConsumerGroupDescribeResponse](w,
+			&kmsg.ConsumerGroupDescribeRequest{Groups: []string{""}}).Groups[0].ErrorCode, kerr.InvalidGroupID)
+	wantErrorCode(t, "DeleteGroups",
+		groupRoundTrip[*kmsg.DeleteGroupsResponse](w, &kmsg.DeleteGroupsRequest{Groups: []string{""}}).
+			Groups[0].ErrorCode, kerr.GroupIDNotFound)
 	wantErrorCode(t, "OffsetFetch", w.fetchOffsets(8, "").ErrorCode, nil)
 }
 
 func testRebalancingGroup(t *testing.T, _ *cluster, w groupConn, name string) {
 	joined := groupRoundTrip[*kmsg.JoinGroupResponse](w, joinGroupRequest(3, name, "", []byte("metadata")))
-	if g := w.describeGroups(6, name)[0]; g.State != "CompletingRebalance" || g.Protocol != "" || len(g.Members) != 1 || len(g.Members[0].ProtocolMetadata) > 0 {
-		t.Errorf("DescribeGroups before SyncGroup = %+v, want CompletingRebalance, no protocol and one member without metadata", g)
+	if g := w.describeGroups(6, name)[0]; g.State != "CompletingRebalance" || g.Protocol != "" || len(g.Members) != 1 ||
+		len(g.Members[0].ProtocolMetadata) > 0 {
+		t.Errorf("DescribeGroups before SyncGroup = %+v, want CompletingRebalance, "+
+			"no protocol and one member without metadata", g)
 	}
-	listed := groupRoundTrip[*kmsg.ListGroupsResponse](w, &kmsg.ListGroupsRequest{Version: 5, StatesFilter: []string{" completingREBALANCE "}}).Groups
+	listed := groupRoundTrip[*kmsg.ListGroupsResponse](w, &kmsg.ListGroupsRequest{
+		Version:      5,
+		StatesFilter: []string{" completingREBALANCE "},
+	}).Groups
 	if !slices.ContainsFunc(listed, func(g kmsg.ListGroupsResponseGroup) bool { return g.Group == name }) {
 		t.Errorf("ListGroups(CompletingRebalance) = %+v, want it to include %s", listed, name)
 	}
 	sync := &kmsg.SyncGroupRequest{Version: 5, Group: name, Generation: joined.Generation, MemberID: joined.MemberID}
-	wantErrorCode(t, "SyncGroup 5 without a protocol", groupRoundTrip[*kmsg.SyncGroupResponse](w, sync).ErrorCode, kerr.InconsistentGroupProtocol)
-	wantErrorCode(t, "OffsetDelete for members that are not consumers", groupRoundTrip[*kmsg.OffsetDeleteResponse](w, &kmsg.OffsetDeleteRequest{Group: name}).ErrorCode, kerr.NonEmptyGroup)
+	wantErrorCode(t, "SyncGroup 5 without a protocol",
+		groupRoundTrip[*kmsg.SyncGroupResponse](w, sync).ErrorCode, kerr.InconsistentGroupProtocol)
+	wantErrorCode(t, "OffsetDelete for members that are not consumers",
+		groupRoundTrip[*kmsg.OffsetDeleteResponse](w, &kmsg.OffsetDeleteRequest{Group: name}).ErrorCode,
+		kerr.NonEmptyGroup)
 }
 
 // A static member that joins again without its instance ID stays static. It keeps its assignment
@@ -262,22 +337,39 @@ func testStaticMemberRejoin(t *testing.T, _ *cluster, w groupConn, name string) 
 	join := joinGroupRequest(5, name, "", nil)
 	join.InstanceID = new("instance")
 	joined := groupRoundTrip[*kmsg.JoinGroupResponse](w, join)
-	groupRoundTrip[kmsg.Response](w, &kmsg.SyncGroupRequest{Group: name, Generation: joined.Generation, MemberID: joined.MemberID,
-		GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{MemberID: joined.MemberID, MemberAssignment: []byte("assignment")}}})
+	groupRoundTrip[kmsg.Response](w, &kmsg.SyncGroupRequest{
+		Group:      name,
+		Generation: joined.Generation,
+		MemberID:   joined.MemberID,
+		GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{
+			MemberID:         joined.MemberID,
+			MemberAssignment: []byte("assignment"),
+		}},
+	})
 	groupRoundTrip[kmsg.Response](w, joinGroupRequest(4, name, joined.MemberID, nil))
 	g := w.describeGroups(6, name)[0]
-	if g.State != "CompletingRebalance" || len(g.Members) != 1 || g.Members[0].InstanceID == nil || string(g.Members[0].MemberAssignment) != "assignment" {
-		t.Errorf("DescribeGroups after the rejoin = %+v, want CompletingRebalance and one static member with its assignment", g)
+	if g.State != "CompletingRebalance" || len(g.Members) != 1 || g.Members[0].InstanceID == nil ||
+		string(g.Members[0].MemberAssignment) != "assignment" {
+		t.Errorf(
+			"DescribeGroups after the rejoin = %+v, want CompletingRebalance and one static member "+
+				"with its assignment", g)
 	}
 }
 
 func testConsumerGroupDescribe(t *testing.T, _ *cluster, w groupConn, name string) {
 	w.topicID(name)
 	describe := func() kmsg.ConsumerGroupDescribeResponseGroup {
-		return groupRoundTrip[*kmsg.ConsumerGroupDescribeResponse](w, &kmsg.ConsumerGroupDescribeRequest{Groups: []string{name}}).Groups[0]
+		return groupRoundTrip[*kmsg.ConsumerGroupDescribeResponse](w,
+			&kmsg.ConsumerGroupDescribeRequest{Groups: []string{name}}).Groups[0]
 	}
 	heartbeat := func(member string, epoch int32) {
-		req := &kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: name, MemberID: member, MemberEpoch: epoch, RebalanceTimeoutMillis: -1}
+		req := &kmsg.ConsumerGroupHeartbeatRequest{
+			Version:                1,
+			Group:                  name,
+			MemberID:               member,
+			MemberEpoch:            epoch,
+			RebalanceTimeoutMillis: -1,
+		}
 		wantErrorCode(t, "heartbeat", groupRoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](w, req).ErrorCode, nil)
 	}
 	join := regexJoinRequest(name, "first", "")
@@ -288,7 +380,8 @@ func testConsumerGroupDescribe(t *testing.T, _ *cluster, w groupConn, name strin
 	first := describe().Members[0]
 	assigned := first.Assignment.TopicPartitions
 	if len(first.SubscribedTopics) != 1 || len(assigned) != 1 || len(assigned[0].Partitions) != 2 {
-		t.Errorf("ConsumerGroupDescribe during a revocation has member %+v, want 1 subscribed topic with both partitions still assigned", first)
+		t.Errorf("ConsumerGroupDescribe during a revocation has member %+v, want 1 subscribed topic with both "+
+			"partitions still assigned", first)
 	}
 	heartbeat("first", -1)
 	heartbeat("second", -1)
@@ -302,7 +395,9 @@ func testLimitOnRepeatedNames(t *testing.T, _ *cluster, w groupConn, name string
 	described := w.describeGroups(5, slices.Repeat([]string{name}, 9)...)
 	wantErrorCode(t, "8th mention of a group", described[7].ErrorCode, nil)
 	wantErrorCode(t, "9th mention of a group", described[8].ErrorCode, kerr.InvalidRequest)
-	wantErrorCode(t, "8 mentions of a partition", w.fetchOffsets(8, name, kmsg.OffsetFetchRequestGroupTopic{Topic: name, Partitions: make([]int32, 8)}).ErrorCode, nil)
+	wantErrorCode(t, "8 mentions of a partition",
+		w.fetchOffsets(8, name, kmsg.OffsetFetchRequestGroupTopic{Topic: name, Partitions: make([]int32, 8)}).ErrorCode,
+		nil)
 	g := w.fetchOffsets(8, name, kmsg.OffsetFetchRequestGroupTopic{Topic: name, Partitions: make([]int32, 9)})
 	if g.ErrorCode != kerr.InvalidRequest.Code || len(g.Topics) > 0 {
 		t.Errorf("OffsetFetch naming a partition 9 times = %+v, want INVALID_REQUEST and no topics", g)
@@ -314,16 +409,25 @@ func testLimitOnRepeatedNames(t *testing.T, _ *cluster, w groupConn, name string
 func testOffsetDeleteWithRegex(t *testing.T, c *cluster, w groupConn, name string) {
 	other := name + "2"
 	c.createTopic(other, 2)
-	wantErrors(t, "commit", w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: -1}, offsetsToCommit(name, w.topicID(name), 1), offsetsToCommit(other, w.topicID(other), 0)), nil, nil)
+	wantErrors(t, "commit",
+		w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: -1},
+			offsetsToCommit(name, w.topicID(name), 1), offsetsToCommit(other, w.topicID(other), 0)), nil, nil)
 	groupRoundTrip[kmsg.Response](w, regexJoinRequest(name, "me", name))
 	partitions := []kmsg.OffsetDeleteRequestTopicPartition{{Partition: 0}, {Partition: 2}}
 	var errs []error
-	for _, topic := range groupRoundTrip[*kmsg.OffsetDeleteResponse](w, &kmsg.OffsetDeleteRequest{Group: name, Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: name, Partitions: partitions}, {Topic: other, Partitions: partitions}}}).Topics {
+	for _, topic := range groupRoundTrip[*kmsg.OffsetDeleteResponse](w, &kmsg.OffsetDeleteRequest{
+		Group: name,
+		Topics: []kmsg.OffsetDeleteRequestTopic{
+			{Topic: name, Partitions: partitions},
+			{Topic: other, Partitions: partitions},
+		},
+	}).Topics {
 		for _, p := range topic.Partitions {
 			errs = append(errs, kerr.ErrorForCode(p.ErrorCode))
 		}
 	}
-	wantErrors(t, "OffsetDelete", errs, kerr.GroupSubscribedToTopic, kerr.UnknownTopicOrPartition, nil, kerr.UnknownTopicOrPartition)
+	wantErrors(t, "OffsetDelete", errs, kerr.GroupSubscribedToTopic, kerr.UnknownTopicOrPartition, nil,
+		kerr.UnknownTopicOrPartition)
 	if got := formatOffsets(w.fetchOffsets(9, name)); got != "1=7/0" {
 		t.Errorf("OffsetFetch after OffsetDelete = %s, want 1=7/0 (partition=offset/code)", got)
 	}
@@ -341,7 +445,8 @@ func testLargeWaitingRequests(t *testing.T, c *cluster, _ groupConn, name string
 		conns[i] = c.dialGroupConn(t)
 		// Get a member ID for each client first, so that the coordinator waits for all clients to
 		// join.
-		joins[i] = joinGroupRequest(4, name, groupRoundTrip[*kmsg.JoinGroupResponse](conns[i], joinGroupRequest(4, name, "", nil)).MemberID, large)
+		joins[i] = joinGroupRequest(4, name,
+			groupRoundTrip[*kmsg.JoinGroupResponse](conns[i], joinGroupRequest(4, name, "", nil)).MemberID, large)
 	}
 	for i, w := range conns {
 		w.startRequest(joins[i])
@@ -350,7 +455,12 @@ func testLargeWaitingRequests(t *testing.T, c *cluster, _ groupConn, name string
 	for i, w := range conns {
 		joined := readGroupResponse[*kmsg.JoinGroupResponse](w, joins[i])
 		wantErrorCode(t, "JoinGroup", joined.ErrorCode, nil)
-		syncs[i] = &kmsg.SyncGroupRequest{Group: name, Generation: joined.Generation, MemberID: joined.MemberID, GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{MemberAssignment: large}}}
+		syncs[i] = &kmsg.SyncGroupRequest{
+			Group:           name,
+			Generation:      joined.Generation,
+			MemberID:        joined.MemberID,
+			GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{MemberAssignment: large}},
+		}
 		if joined.LeaderID == joined.MemberID {
 			leader = i
 		} else {
@@ -398,7 +508,9 @@ func TestRegexSubscriptionObeysACLs(t *testing.T) {
 		g.changeACLs(slices.Concat(allow(acl.Group, "g"), allow(acl.Topic, "open")), nil)
 		w := g.dialGroupConn(t)
 		open := w.topicID("open")
-		testkit.Eventually(t, "the coordinator is elected", func() bool { return w.describeGroups(5, "g")[0].ErrorCode == 0 })
+		testkit.Eventually(t, "the coordinator is elected", func() bool {
+			return w.describeGroups(5, "g")[0].ErrorCode == 0
+		})
 		req := regexJoinRequest("g", "me", ".*")
 		assignedTopics := func() (ids [][16]byte) {
 			resp := groupRoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](w, req)
@@ -418,9 +530,11 @@ func TestRegexSubscriptionObeysACLs(t *testing.T) {
 			t.Errorf("assigned topics after the ACL change: %x, want only %x", got, secret)
 		}
 		byID := kmsg.OffsetCommitRequest{Version: 10, Group: "g", Generation: req.MemberEpoch, MemberID: "me"}
-		wantErrors(t, "commit", w.commitOffsets(byID, offsetsToCommit("", open, 0), offsetsToCommit("", secret, 0)), kerr.TopicAuthorizationFailed, nil)
+		wantErrors(t, "commit", w.commitOffsets(byID, offsetsToCommit("", open, 0), offsetsToCommit("", secret, 0)),
+			kerr.TopicAuthorizationFailed, nil)
 		byID.Group = "forbidden"
-		wantErrors(t, "commit to another group", w.commitOffsets(byID, offsetsToCommit("", [16]byte{}, 0)), kerr.GroupAuthorizationFailed)
+		wantErrors(t, "commit to another group",
+			w.commitOffsets(byID, offsetsToCommit("", [16]byte{}, 0)), kerr.GroupAuthorizationFailed)
 	})
 }
 
@@ -431,22 +545,43 @@ func TestSecurityRequestsMatchKafka(t *testing.T) {
 		c := startCluster(t, 1)
 		w := c.dialGroupConn(t)
 		ada := kmsg.StringPtr("ada")
-		altered := groupRoundTrip[*kmsg.AlterClientQuotasResponse](w, &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{
-			quotaChange(ada, "producer_byte_rate", 1), quotaChange(nil, "request_percentage", 0), quotaChange(ada, "consumer_byte_rate", 1)}}).Entries
+		altered := groupRoundTrip[*kmsg.AlterClientQuotasResponse](w, &kmsg.AlterClientQuotasRequest{
+			Entries: []kmsg.AlterClientQuotasRequestEntry{
+				quotaChange(ada, "producer_byte_rate", 1),
+				quotaChange(nil, "request_percentage", 0),
+				quotaChange(ada, "consumer_byte_rate", 1),
+			},
+		}).Entries
 		if len(altered) != 2 || altered[0].ErrorCode != kerr.InvalidRequest.Code || altered[1].ErrorCode != 0 {
-			t.Errorf("AlterClientQuotas(repeated entity, removal of an unsupported quota) = %+v, want INVALID_REQUEST and success", altered)
+			t.Errorf("AlterClientQuotas(repeated entity, removal of an unsupported quota) = %+v, "+
+				"want INVALID_REQUEST and success", altered)
 		}
 		for _, types := range [][]string{{""}, {"user", "ip"}} {
 			req := &kmsg.DescribeClientQuotasRequest{}
 			for _, entityType := range types {
-				req.Components = append(req.Components, kmsg.DescribeClientQuotasRequestComponent{EntityType: entityType, MatchType: kmsg.QuotasMatchTypeAny})
+				req.Components = append(req.Components, kmsg.DescribeClientQuotasRequestComponent{
+					EntityType: entityType,
+					MatchType:  kmsg.QuotasMatchTypeAny,
+				})
 			}
-			wantErrorCode(t, fmt.Sprintf("quota filter %q", types), groupRoundTrip[*kmsg.DescribeClientQuotasResponse](w, req).ErrorCode, kerr.InvalidRequest)
+			wantErrorCode(t, fmt.Sprintf("quota filter %q", types),
+				groupRoundTrip[*kmsg.DescribeClientQuotasResponse](w, req).ErrorCode, kerr.InvalidRequest)
 		}
-		twoPhaseCommit := &kmsg.DescribeACLsRequest{Version: 3, ResourceType: 1, ResourcePatternType: 1, Operation: 15, PermissionType: 1}
-		wantErrorCode(t, "ACL filter for TWO_PHASE_COMMIT", groupRoundTrip[*kmsg.DescribeACLsResponse](w, twoPhaseCommit).ErrorCode, nil)
-		upsert := &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{Name: "ada", Mechanism: 3}}}
-		wantErrorCode(t, "unknown mechanism and no iterations", groupRoundTrip[*kmsg.AlterUserSCRAMCredentialsResponse](w, upsert).Results[0].ErrorCode, kerr.UnsupportedSaslMechanism)
+		twoPhaseCommit := &kmsg.DescribeACLsRequest{
+			Version:             3,
+			ResourceType:        1,
+			ResourcePatternType: 1,
+			Operation:           15,
+			PermissionType:      1,
+		}
+		wantErrorCode(t, "ACL filter for TWO_PHASE_COMMIT",
+			groupRoundTrip[*kmsg.DescribeACLsResponse](w, twoPhaseCommit).ErrorCode, nil)
+		upsert := &kmsg.AlterUserSCRAMCredentialsRequest{
+			Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{Name: "ada", Mechanism: 3}},
+		}
+		wantErrorCode(t, "unknown mechanism and no iterations",
+			groupRoundTrip[*kmsg.AlterUserSCRAMCredentialsResponse](w, upsert).Results[0].ErrorCode,
+			kerr.UnsupportedSaslMechanism)
 		handshakes := c.dialGroupConn(t)
 		handshake := &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"}
 		groupRoundTrip[kmsg.Response](handshakes, handshake)
@@ -454,6 +589,8 @@ func TestSecurityRequestsMatchKafka(t *testing.T) {
 		if second.ErrorCode != kerr.IllegalSaslState.Code || len(second.SupportedMechanisms) > 0 {
 			t.Errorf("second SaslHandshake = %+v, want ILLEGAL_SASL_STATE and no mechanisms", second)
 		}
-		wantErrorCode(t, "SaslAuthenticate without a handshake", groupRoundTrip[*kmsg.SASLAuthenticateResponse](w, &kmsg.SASLAuthenticateRequest{}).ErrorCode, kerr.IllegalSaslState)
+		wantErrorCode(t, "SaslAuthenticate without a handshake",
+			groupRoundTrip[*kmsg.SASLAuthenticateResponse](w, &kmsg.SASLAuthenticateRequest{}).ErrorCode,
+			kerr.IllegalSaslState)
 	})
 }

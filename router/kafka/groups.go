@@ -31,15 +31,18 @@ func groupTypeOf(g coordinator.GroupDescription) string {
 // describeGroup authorizes req on a consumer group, and returns the coordinator's description of
 // the consumer group. It fails if req has named the consumer group too often, which mentions keeps
 // track of.
-func (h *groupHandler) describeGroup(ctx context.Context, req kmsg.Request, group string, mentions repeatCounter[string]) (coordinator.GroupDescription, error) {
+func (h *groupHandler) describeGroup(
+	ctx context.Context, req kmsg.Request, group string, mentions repeatCounter[string],
+) (coordinator.GroupDescription, error) {
 	if err := mentions.add(group); err != nil {
 		return coordinator.GroupDescription{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	return authorizeAndCallCoordinator(ctx, h, req, group, func(reply func(coordinator.GroupDescription, error)) coordinator.Request {
-		return &coordinator.DescribeGroupRequest{Group: group, Reply: reply}
-	})
+	return authorizeAndCallCoordinator(ctx, h, req, group,
+		func(reply func(coordinator.GroupDescription, error)) coordinator.Request {
+			return &coordinator.DescribeGroupRequest{Group: group, Reply: reply}
+		})
 }
 
 // checkACLsCurrent returns a retriable error if the node cannot evaluate the caller's ACLs at the
@@ -70,7 +73,10 @@ func (h *groupHandler) describeGroups(ctx context.Context, req *kmsg.DescribeGro
 		default:
 			h.fillGroupDescription(ctx, &got, d)
 			if req.IncludeAuthorizedOperations {
-				got.AuthorizedOperations = h.authorizer.authorizedOperations(ctx, acl.Resource{Kind: acl.Group, Name: group})
+				got.AuthorizedOperations = h.authorizer.authorizedOperations(ctx, acl.Resource{
+					Kind: acl.Group,
+					Name: group,
+				})
 			}
 		}
 		resp.Groups = append(resp.Groups, got)
@@ -81,7 +87,9 @@ func (h *groupHandler) describeGroups(ctx context.Context, req *kmsg.DescribeGro
 // fillGroupDescription copies a consumer group's state and members to a DescribeGroups response. As
 // in Kafka, a classic consumer group that is rebalancing has no protocol or subscriptions, but
 // keeps its last assignments.
-func (h *groupHandler) fillGroupDescription(ctx context.Context, got *kmsg.DescribeGroupsResponseGroup, d coordinator.GroupDescription) {
+func (h *groupHandler) fillGroupDescription(
+	ctx context.Context, got *kmsg.DescribeGroupsResponseGroup, d coordinator.GroupDescription,
+) {
 	rebalancing := d.State == coordinator.PreparingRebalance || d.State == coordinator.CompletingRebalance
 	got.State = d.State.String()
 	got.ProtocolType = d.ProtocolType
@@ -122,7 +130,9 @@ func (h *groupHandler) listGroups(ctx context.Context, req *kmsg.ListGroupsReque
 		// An error means that the coordinator has moved to another node, which now lists its
 		// consumer groups. Ignore the error, because NOT_COORDINATOR would make admin clients fail
 		// the whole listing.
-		return &coordinator.ListGroupsRequest{Reply: func(all []coordinator.GroupDescription, _ error) { results <- all }}
+		return &coordinator.ListGroupsRequest{
+			Reply: func(all []coordinator.GroupDescription, _ error) { results <- all },
+		}
 	})
 	resp := kmsg.NewPtrListGroupsResponse()
 	mayListAll := h.authorizer.hasClusterPermission(ctx, req)
@@ -132,9 +142,11 @@ func (h *groupHandler) listGroups(ctx context.Context, req *kmsg.ListGroupsReque
 		select {
 		case groups := <-results:
 			for _, g := range groups {
-				if wantsState(g.State.String()) && wantsType(groupTypeOf(g)) && (mayListAll || h.authorizer.canDescribeGroup(ctx, g.Group)) {
+				if wantsState(g.State.String()) && wantsType(groupTypeOf(g)) &&
+					(mayListAll || h.authorizer.canDescribeGroup(ctx, g.Group)) {
 					one := kmsg.NewListGroupsResponseGroup()
-					one.Group, one.ProtocolType, one.GroupState, one.GroupType = g.Group, g.ProtocolType, g.State.String(), groupTypeOf(g)
+					one.Group, one.ProtocolType, one.GroupState, one.GroupType =
+						g.Group, g.ProtocolType, g.State.String(), groupTypeOf(g)
 					resp.Groups = append(resp.Groups, one)
 				}
 			}
@@ -200,7 +212,9 @@ func (h *groupHandler) offsetDelete(ctx context.Context, req *kmsg.OffsetDeleteR
 	return resp
 }
 
-func (h *groupHandler) deleteOffsets(ctx context.Context, req *kmsg.OffsetDeleteRequest) (topics []kmsg.OffsetDeleteResponseTopic, err error) {
+func (h *groupHandler) deleteOffsets(
+	ctx context.Context, req *kmsg.OffsetDeleteRequest,
+) (topics []kmsg.OffsetDeleteResponseTopic, err error) {
 	d, err := h.describeGroup(ctx, req, req.Group, repeatCounter[string]{})
 	switch {
 	case err != nil:

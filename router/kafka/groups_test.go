@@ -32,7 +32,11 @@ type consumedValueCounter struct {
 }
 
 func newConsumedValueCounter(want int) *consumedValueCounter {
-	return &consumedValueCounter{readCountByValue: map[string]int{}, allValuesRead: make(chan struct{}), wantDistinctValues: want}
+	return &consumedValueCounter{
+		readCountByValue:   map[string]int{},
+		allValuesRead:      make(chan struct{}),
+		wantDistinctValues: want,
+	}
 }
 
 func (r *consumedValueCounter) add(rec *kgo.Record) {
@@ -47,7 +51,11 @@ func (r *consumedValueCounter) add(rec *kgo.Record) {
 // startGroupConsumer starts a consumer group member that reads until ctx is canceled. It commits
 // what it has read before another member takes over its partitions.
 func (c *cluster) startGroupConsumer(ctx context.Context, r *consumedValueCounter, opts ...kgo.Opt) *kgo.Client {
-	cl := c.kafkaClient(append([]kgo.Opt{kgo.ConsumerGroup("readers"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.GreedyAutoCommit()}, opts...)...)
+	cl := c.kafkaClient(append([]kgo.Opt{
+		kgo.ConsumerGroup("readers"),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.GreedyAutoCommit(),
+	}, opts...)...)
 	go func() {
 		for ctx.Err() == nil {
 			cl.PollFetches(ctx).EachRecord(r.add)
@@ -87,7 +95,8 @@ func TestConsumerGroupReadsOnceAndResumes(t *testing.T) {
 		second.mu.Lock()
 		defer second.mu.Unlock()
 		if len(second.readCountByValue) != 10 {
-			t.Errorf("a new member read %v, want only the 10 records after the committed offsets", second.readCountByValue)
+			t.Errorf("a new member read %v, want only the 10 records after the committed offsets",
+				second.readCountByValue)
 		}
 	})
 }
@@ -112,13 +121,15 @@ func TestConsumerGroupsListDescribeDelete(t *testing.T) {
 		<-r.allValuesRead
 		cl := c.kafkaClient()
 		list := mustSendRequest[*kmsg.ListGroupsResponse](c, cl, kmsg.NewPtrListGroupsRequest())
-		if len(list.Groups) != 1 || list.Groups[0].Group != "readers" || list.Groups[0].ProtocolType != "consumer" || list.Groups[0].GroupState != "Stable" {
+		if len(list.Groups) != 1 || list.Groups[0].Group != "readers" || list.Groups[0].ProtocolType != "consumer" ||
+			list.Groups[0].GroupState != "Stable" {
 			t.Errorf("ListGroups = %+v, want only the Stable consumer group readers", list.Groups)
 		}
 		describe := kmsg.NewPtrDescribeGroupsRequest()
 		describe.Groups = []string{"readers", "nobody"}
 		described := mustSendRequest[*kmsg.DescribeGroupsResponse](c, cl, describe)
-		if g := described.Groups[0]; g.State != "Stable" || len(g.Members) != 1 || g.Members[0].ClientID != "me" || g.Members[0].ClientHost != "/127.0.0.1" || len(g.Members[0].MemberAssignment) == 0 {
+		if g := described.Groups[0]; g.State != "Stable" || len(g.Members) != 1 || g.Members[0].ClientID != "me" ||
+			g.Members[0].ClientHost != "/127.0.0.1" || len(g.Members[0].MemberAssignment) == 0 {
 			t.Errorf("DescribeGroups = %+v, want Stable with one assigned member, client ID \"me\" at /127.0.0.1", g)
 		}
 		if g := described.Groups[1]; g.State != "Dead" || g.ErrorCode != kerr.GroupIDNotFound.Code {
@@ -126,7 +137,8 @@ func TestConsumerGroupsListDescribeDelete(t *testing.T) {
 		}
 		drop := kmsg.NewPtrDeleteGroupsRequest()
 		drop.Groups = []string{"readers"}
-		if code := mustSendRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).Groups[0].ErrorCode; code != kerr.NonEmptyGroup.Code {
+		if code := mustSendRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).
+			Groups[0].ErrorCode; code != kerr.NonEmptyGroup.Code {
 			t.Errorf("DeleteGroups(group with a member) = %v, want NON_EMPTY_GROUP", kerr.ErrorForCode(code))
 		}
 		must(t, member.CommitUncommittedOffsets(c.ctx))

@@ -83,7 +83,8 @@ func parseExpectedErrorTable(t *testing.T) map[string]string {
 	_, section, _ := strings.Cut(string(page), "\n## Kafka's protocol\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	rows := map[string]string{}
-	for _, cells := range regexp.MustCompile("(?m)^\\| (.+) \\| (?:closed: )?`(.+)` \\|$").FindAllStringSubmatch(section, -1) {
+	for _, cells := range regexp.MustCompile("(?m)^\\| (.+) \\| (?:closed: )?`(.+)` \\|$").
+		FindAllStringSubmatch(section, -1) {
 		rows[cells[1]] = cells[2]
 	}
 	return rows
@@ -97,17 +98,19 @@ func sizePrefixed(size uint32, rest ...byte) []byte {
 var disconnectingInputs = map[string][]byte{
 	"HTTP": []byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"),
 	// A TLS ClientHello as OpenSSL pads it. Its bytes 4 and 5 look like the API key of Fetch.
-	"TLS on a plaintext address":       {0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3},
-	"TLS with another length":          {0x16, 3, 1, 1, 55, 1, 0, 1, 0x33, 3, 3},
-	"a size below zero":                sizePrefixed(1<<31, 0, 3, 0, 1, 0, 0, 0, 1),
-	"a request above the limit":        sizePrefixed(1<<30, 0, 0, 0, 9, 0, 0, 0, 1),
-	"a size that holds nothing":        sizePrefixed(4, 0, 3, 0, 1),
-	"an unknown kind of request":       sizePrefixed(10, 0, 200, 0, 0, 0, 0, 0, 1, 255, 255),
-	"a version that is not offered":    sizePrefixed(10, 0, 3, 0, 99, 0, 0, 0, 1, 255, 255),
-	"an array of a billion topics":     sizePrefixed(14, 0, 3, 0, 1, 0, 0, 0, 1, 255, 255, 59, 154, 202, 0),
-	"a client's name without an end":   sizePrefixed(10, 0, 3, 0, 1, 0, 0, 0, 1, 127, 255),
-	"a Produce of many empty topics":   sizePrefixed(30, slices.Concat([]byte{0, 0, 0, 3, 0, 0, 0, 1, 255, 255, 255, 255, 0, 1, 0, 0, 0, 1, 0, 0, 0, 12}, make([]byte, 12))...),
-	"a Produce that ends in its topic": sizePrefixed(20, 0, 0, 0, 3, 0, 0, 0, 1, 255, 255, 255, 255, 0, 1, 0, 0, 0, 1, 0, 0),
+	"TLS on a plaintext address":     {0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3},
+	"TLS with another length":        {0x16, 3, 1, 1, 55, 1, 0, 1, 0x33, 3, 3},
+	"a size below zero":              sizePrefixed(1<<31, 0, 3, 0, 1, 0, 0, 0, 1),
+	"a request above the limit":      sizePrefixed(1<<30, 0, 0, 0, 9, 0, 0, 0, 1),
+	"a size that holds nothing":      sizePrefixed(4, 0, 3, 0, 1),
+	"an unknown kind of request":     sizePrefixed(10, 0, 200, 0, 0, 0, 0, 0, 1, 255, 255),
+	"a version that is not offered":  sizePrefixed(10, 0, 3, 0, 99, 0, 0, 0, 1, 255, 255),
+	"an array of a billion topics":   sizePrefixed(14, 0, 3, 0, 1, 0, 0, 0, 1, 255, 255, 59, 154, 202, 0),
+	"a client's name without an end": sizePrefixed(10, 0, 3, 0, 1, 0, 0, 0, 1, 127, 255),
+	"a Produce of many empty topics": sizePrefixed(30, slices.Concat(
+		[]byte{0, 0, 0, 3, 0, 0, 0, 1, 255, 255, 255, 255, 0, 1, 0, 0, 0, 1, 0, 0, 0, 12}, make([]byte, 12))...),
+	"a Produce that ends in its topic": sizePrefixed(20, 0, 0, 0, 3, 0, 0, 0, 1, 255, 255, 255, 255, 0, 1,
+		0, 0, 0, 1, 0, 0),
 }
 
 // batchCorruptions holds functions that each corrupt a batch of one record.
@@ -130,7 +133,10 @@ var batchCorruptions = map[string]func(b []byte) []byte{
 }
 
 // invalidGroupIDs holds consumer group IDs that the node must reject.
-var invalidGroupIDs = map[string]string{"a group without a name": "", "a group with a name of 10 KiB": strings.Repeat("g", 10<<10)}
+var invalidGroupIDs = map[string]string{
+	"a group without a name":        "",
+	"a group with a name of 10 KiB": strings.Repeat("g", 10<<10),
+}
 
 // Each malformed input must have the result that is documented in the file at
 // malformedInputDocPath. It must not affect a well-behaved client on another connection.
@@ -162,14 +168,21 @@ func TestMalformedInputHandledAsDocumented(t *testing.T) {
 			check(what, disconnects.awaitNextReason(c.ctx))
 		}
 		for what, corrupt := range batchCorruptions {
-			batch, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: bytes.Repeat([]byte("x"), 100)}})
+			batch, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{
+				Value: bytes.Repeat([]byte("x"), 100),
+			}})
 			must(t, err)
 			check(what, kerr.ErrorForCode(c.dial(addr).produce(corrupt(batch))).Error())
 		}
 		c.awaitCoordinators()
 		for what, group := range invalidGroupIDs {
 			resp := new(kmsg.JoinGroupResponse)
-			must(t, resp.ReadFrom(c.dial(addr).roundTrip(1, &kmsg.JoinGroupRequest{Group: group, SessionTimeoutMillis: 10_000, ProtocolType: "consumer"})[4:]))
+			must(t,
+				resp.ReadFrom(c.dial(addr).roundTrip(1, &kmsg.JoinGroupRequest{
+					Group:                group,
+					SessionTimeoutMillis: 10_000,
+					ProtocolType:         "consumer",
+				})[4:]))
 			check(what, kerr.ErrorForCode(resp.ErrorCode).Error())
 		}
 		if len(rows) > 0 {
@@ -183,6 +196,9 @@ func (w *rawConn) produce(batch []byte) int16 {
 	w.t.Helper()
 	resp := &kmsg.ProduceResponse{Version: 3}
 	must(w.t, resp.ReadFrom(w.roundTrip(1, &kmsg.ProduceRequest{Version: 3, Acks: -1, TimeoutMillis: 10_000,
-		Topics: []kmsg.ProduceRequestTopic{{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}})[4:]))
+		Topics: []kmsg.ProduceRequestTopic{{
+			Topic:      "t",
+			Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}},
+		}}})[4:]))
 	return resp.Topics[0].Partitions[0].ErrorCode
 }

@@ -23,7 +23,11 @@ func TestProduceIsReadableOverBothProtocols(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := startCluster(t, 3)
 		for codec, how := range map[string]kgo.CompressionCodec{ // order does not matter
-			"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
+			"none":   kgo.NoCompression(),
+			"gzip":   kgo.GzipCompression(),
+			"snappy": kgo.SnappyCompression(),
+			"lz4":    kgo.Lz4Compression(),
+			"zstd":   kgo.ZstdCompression(),
 		} {
 			testkit.Step(t, codec, func(t *testing.T) { checkProduceAndConsume(t, c, codec, how) })
 		}
@@ -36,11 +40,16 @@ func checkProduceAndConsume(t *testing.T, c *cluster, topic string, codec kgo.Co
 	var want []string
 	for i := range 1000 {
 		want = append(want, fmt.Sprintf("record %04d", i))
-		cl.Produce(c.ctx, &kgo.Record{Key: []byte{byte(i)}, Value: []byte(want[i]), Headers: []kgo.RecordHeader{{Key: "h", Value: []byte("v")}}}, func(_ *kgo.Record, err error) {
-			if err != nil {
-				t.Error(err)
-			}
-		})
+		cl.Produce(c.ctx,
+			&kgo.Record{
+				Key:     []byte{byte(i)},
+				Value:   []byte(want[i]),
+				Headers: []kgo.RecordHeader{{Key: "h", Value: []byte("v")}},
+			}, func(_ *kgo.Record, err error) {
+				if err != nil {
+					t.Error(err)
+				}
+			})
 	}
 	must(t, cl.Flush(c.ctx))
 	var theirs []string
@@ -50,7 +59,8 @@ func checkProduceAndConsume(t *testing.T, c *cluster, topic string, codec kgo.Co
 		fetches.EachRecord(func(r *kgo.Record) {
 			theirs = append(theirs, string(r.Value))
 			if len(r.Key) != 1 || len(r.Headers) != 1 || r.Headers[0].Key != "h" {
-				t.Errorf("consumed record %q has key %q and headers %v, want a 1-byte key and one header h", r.Value, r.Key, r.Headers)
+				t.Errorf("consumed record %q has key %q and headers %v, want a 1-byte key and one header h",
+					r.Value, r.Key, r.Headers)
 			}
 		})
 	}
@@ -58,7 +68,8 @@ func checkProduceAndConsume(t *testing.T, c *cluster, topic string, codec kgo.Co
 	slices.Sort(theirs)
 	slices.Sort(ours)
 	if !slices.Equal(theirs, want) || !slices.Equal(ours, want) {
-		t.Errorf("the Kafka client read %d records and the Go client %d, want exactly the %d produced values", len(theirs), len(ours), len(want))
+		t.Errorf("the Kafka client read %d records and the Go client %d, want exactly the %d produced values",
+			len(theirs), len(ours), len(want))
 	}
 }
 
@@ -105,7 +116,10 @@ func TestMetadataAdvertisesMatchingListener(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		addrs := [][]string{{testkit.ReserveAddr(t), testkit.ReserveAddr(t)}, {testkit.ReserveAddr(t), testkit.ReserveAddr(t)}}
+		addrs := [][]string{
+			{testkit.ReserveAddr(t), testkit.ReserveAddr(t)},
+			{testkit.ReserveAddr(t), testkit.ReserveAddr(t)},
+		}
 		c := startCluster(t, 2, func(cfg *node.Config) {
 			cfg.KafkaAddrs = addrs[cfg.ID-1]
 			cfg.AdvertiseKafka = []string{fmt.Sprintf("host:%d", 9091+cfg.ID), fmt.Sprintf("container-%d:9092", cfg.ID)}
@@ -162,7 +176,8 @@ func TestResponsesFollowRequestOrder(t *testing.T) {
 		f := kmsg.NewRequestFormatter()
 		var all []byte
 		for id := range int32(100) {
-			all = f.AppendRequest(all, []kmsg.Request{kmsg.NewPtrMetadataRequest(), kmsg.NewPtrApiVersionsRequest()}[id%2], id)
+			all = f.AppendRequest(all,
+				[]kmsg.Request{kmsg.NewPtrMetadataRequest(), kmsg.NewPtrApiVersionsRequest()}[id%2], id)
 		}
 		w.send(all)
 		for id := range int32(100) {
@@ -185,13 +200,15 @@ func TestAPIVersionsRejectsUnknownVersion(t *testing.T) {
 		w.send(b)
 		resp := kmsg.NewPtrApiVersionsResponse() // the response uses version 0
 		must(t, resp.ReadFrom(w.readResponse()[4:]))
-		if resp.ErrorCode != kerr.UnsupportedVersion.Code || len(resp.ApiKeys) != 1 || resp.ApiKeys[0].ApiKey != req.Key() {
+		if resp.ErrorCode != kerr.UnsupportedVersion.Code || len(resp.ApiKeys) != 1 ||
+			resp.ApiKeys[0].ApiKey != req.Key() {
 			t.Errorf("ApiVersions v99 = %+v, want UNSUPPORTED_VERSION and only the ApiVersions key", resp)
 		}
 		for _, k := range roundTripAtVersion[*kmsg.ApiVersionsResponse](w, resp.ApiKeys[0].MaxVersion, req).ApiKeys {
 			most := kmsg.RequestForKey(k.ApiKey).MaxVersion()
 			if k.MinVersion < 0 || k.MaxVersion < k.MinVersion || k.MaxVersion > most {
-				t.Errorf("ApiVersions lists %s v%d to v%d, want a range within 0 to %d", kmsg.NameForKey(k.ApiKey), k.MinVersion, k.MaxVersion, most)
+				t.Errorf("ApiVersions lists %s v%d to v%d, want a range within 0 to %d",
+					kmsg.NameForKey(k.ApiKey), k.MinVersion, k.MaxVersion, most)
 			}
 		}
 	})

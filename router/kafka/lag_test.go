@@ -42,7 +42,13 @@ func TestConsumerLagReportsCauseAndDuration(t *testing.T) {
 		// appended. For a consumer group that keeps committing, that record can be among either the
 		// early or the late records.
 		either := [2]time.Time{early[0], late[1]}
-		stored := map[string][2]time.Time{"nobody": late, "idle": early, "careless": early, "slow": either, "well": either}
+		stored := map[string][2]time.Time{
+			"nobody":   late,
+			"idle":     early,
+			"careless": early,
+			"slow":     either,
+			"well":     either,
+		}
 		var work sync.WaitGroup
 		ctx, stop := context.WithCancel(c.ctx)
 		t.Cleanup(func() {
@@ -78,7 +84,8 @@ func pollAndCommit(c *cluster, group string) {
 
 func newManualCommitMember(c *cluster, group string) *kgo.Client {
 	c.t.Helper()
-	return c.kafkaClient(kgo.ClientID(group), kgo.ConsumerGroup(group), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(),
+	return c.kafkaClient(kgo.ClientID(group), kgo.ConsumerGroup(group), kgo.ConsumeTopics("t"),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(),
 		kgo.FetchMaxWait(250*time.Millisecond))
 }
 
@@ -115,8 +122,11 @@ func hasLagCause(c *cluster, group string, appendTimeRange [2]time.Time) bool {
 	}
 	p := d.GetPositions()[0]
 	lag := time.Duration(p.GetLagMs()) * time.Millisecond
-	if p.GetLag() > 0 && (lag < before.Sub(appendTimeRange[1])-time.Second || lag > time.Since(appendTimeRange[0])+time.Second) || p.LagMs == nil {
-		c.t.Errorf("lag of group %s = %d records, %v, want LagMs set and within 1s of %v to %v", group, p.GetLag(), lag, before.Sub(appendTimeRange[1]), time.Since(appendTimeRange[0]))
+	if p.GetLag() > 0 &&
+		(lag < before.Sub(appendTimeRange[1])-time.Second || lag > time.Since(appendTimeRange[0])+time.Second) ||
+		p.LagMs == nil {
+		c.t.Errorf("lag of group %s = %d records, %v, want LagMs set and within 1s of %v to %v",
+			group, p.GetLag(), lag, before.Sub(appendTimeRange[1]), time.Since(appendTimeRange[0]))
 	}
 	if cause := p.GetCause(); cause != 0 && cause != wantLagCauses[group] {
 		c.t.Errorf("DescribeConsumerGroup(%s) = %v, want lag cause %v", group, d, wantLagCauses[group])
@@ -125,7 +135,9 @@ func hasLagCause(c *cluster, group string, appendTimeRange [2]time.Time) bool {
 		return false
 	}
 	if len(d.GetNotes()) != 1 || d.GetNotes()[0].GetTry() == "" || (group == "nobody") != (p.GetMemberId() == "") {
-		c.t.Errorf("DescribeConsumerGroup(%s) = %v, want one note with a remedy, and a member ID unless the group is empty", group, d)
+		c.t.Errorf(
+			"DescribeConsumerGroup(%s) = %v, want one note with a remedy, "+
+				"and a member ID unless the group is empty", group, d)
 	}
 	return true
 }

@@ -34,8 +34,14 @@ var specialTimestampMinVersions = map[int64]int16{
 const listOffsetsTimeoutMinVersion = 10
 
 var (
-	errRepeatedPartition    = &errorWithKafkaCode{kerr.InvalidRequest.Code, "the request names the partition more than once"}
-	errUnsupportedTimestamp = &errorWithKafkaCode{kerr.UnsupportedVersion.Code, "this request version does not define the negative timestamp"}
+	errRepeatedPartition = &errorWithKafkaCode{
+		kerr.InvalidRequest.Code,
+		"the request names the partition more than once",
+	}
+	errUnsupportedTimestamp = &errorWithKafkaCode{
+		kerr.UnsupportedVersion.Code,
+		"this request version does not define the negative timestamp",
+	}
 )
 
 // partitionLookupResults holds the result of looking up each partition of a request, in request
@@ -94,7 +100,8 @@ func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRe
 		topic := kmsg.NewListOffsetsResponseTopic()
 		topic.Topic = t.Topic
 		for _, p := range t.Partitions {
-			topic.Partitions = append(topic.Partitions, lookUpPartitionOffset(ctx, &found, p, req.IsolationLevel == isolationReadCommitted))
+			topic.Partitions = append(topic.Partitions,
+				lookUpPartitionOffset(ctx, &found, p, req.IsolationLevel == isolationReadCommitted))
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}
@@ -104,7 +111,12 @@ func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRe
 // lookUpPartitionOffset resolves the offset of one partition. For a timestamp, it finds the first
 // record whose producer timestamp is equal or later. If there is none, it returns offset -1 and no
 // error.
-func lookUpPartitionOffset(ctx context.Context, lookups *partitionLookupResults, requested kmsg.ListOffsetsRequestTopicPartition, committedOnly bool) kmsg.ListOffsetsResponseTopicPartition {
+func lookUpPartitionOffset(
+	ctx context.Context,
+	lookups *partitionLookupResults,
+	requested kmsg.ListOffsetsRequestTopicPartition,
+	committedOnly bool,
+) kmsg.ListOffsetsResponseTopicPartition {
 	got := kmsg.NewListOffsetsResponseTopicPartition()
 	got.Partition = requested.Partition
 	got.Timestamp = -1
@@ -138,7 +150,9 @@ func lookUpPartitionOffset(ctx context.Context, lookups *partitionLookupResults,
 	return got
 }
 
-func lookUpLogStartOrEnd(ctx context.Context, led *broker.Led, result *kmsg.ListOffsetsResponseTopicPartition, timestamp int64) error {
+func lookUpLogStartOrEnd(
+	ctx context.Context, led *broker.Led, result *kmsg.ListOffsetsResponseTopicPartition, timestamp int64,
+) error {
 	b, err := led.CurrentOffsets(ctx)
 	if err != nil {
 		return err
@@ -151,7 +165,9 @@ func lookUpLogStartOrEnd(ctx context.Context, led *broker.Led, result *kmsg.List
 	return nil
 }
 
-func lookUpOffsetByTimestamp(ctx context.Context, led *broker.Led, result *kmsg.ListOffsetsResponseTopicPartition, millis int64) error {
+func lookUpOffsetByTimestamp(
+	ctx context.Context, led *broker.Led, result *kmsg.ListOffsetsResponseTopicPartition, millis int64,
+) error {
 	var found partition.Timed
 	var ok bool
 	var err error

@@ -29,7 +29,9 @@ func TestRequiringLoginClosesAnonymousConns(t *testing.T) {
 		for _, req := range []kmsg.Request{metadata, handshake, authenticate} {
 			loggedIn.roundTrip(1, req)
 		}
-		_, err := g.accessClient.SetAuthorization(g.ctx, &multiraftv1.SetAuthorizationRequest{AuthenticationRequired: new(true)})
+		_, err := g.accessClient.SetAuthorization(g.ctx, &multiraftv1.SetAuthorizationRequest{
+			AuthenticationRequired: new(true),
+		})
 		must(t, err)
 
 		late := g.dial(addr)
@@ -45,6 +47,8 @@ func TestRequiringLoginClosesAnonymousConns(t *testing.T) {
 		loggingIn.roundTrip(3, metadata)
 		loggedIn.roundTrip(2, metadata)
 		root := g.kafkaClient(saslPasswordOption("root", rootPassword))
-		must(t, kerr.ErrorForCode(sendRequestToNode[*kmsg.DescribeClusterResponse](g.cluster, root, 1, kmsg.NewPtrDescribeClusterRequest()).ErrorCode))
+		must(t,
+			kerr.ErrorForCode(sendRequestToNode[*kmsg.DescribeClusterResponse](g.cluster, root, 1,
+				kmsg.NewPtrDescribeClusterRequest()).ErrorCode))
 	})
 }

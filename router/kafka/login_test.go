@@ -31,15 +31,20 @@ func TestSASLPasswordMechanisms(t *testing.T) {
 		g.createTopicAsAdmin("t")
 		for name, opt := range map[string]func(password string) kgo.Opt{
 			"SCRAM-SHA-256": func(p string) kgo.Opt { return saslPasswordOption("ada", p) },
-			"SCRAM-SHA-512": func(p string) kgo.Opt { return kgo.SASL(scram.Auth{User: "ada", Pass: p}.AsSha512Mechanism()) },
-			"PLAIN":         func(p string) kgo.Opt { return kgo.SASL(plain.Auth{User: "ada", Pass: p}.AsMechanism()) },
+			"SCRAM-SHA-512": func(p string) kgo.Opt {
+				return kgo.SASL(scram.Auth{User: "ada", Pass: p}.AsSha512Mechanism())
+			},
+			"PLAIN": func(p string) kgo.Opt { return kgo.SASL(plain.Auth{User: "ada", Pass: p}.AsMechanism()) },
 		} { // order does not matter
 			if err := g.kafkaClient(opt("ada")).ProduceSync(g.ctx, &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
 				t.Errorf("Produce with a %s login = %v, want success", name, err)
 			}
 			err := g.kafkaClient(opt("adam")).Ping(g.ctx)
-			if !errors.Is(err, kerr.SaslAuthenticationFailed) || !strings.Contains(err.Error(), "user or password is wrong") {
-				t.Errorf("%s login with a wrong password = %v, want SASL_AUTHENTICATION_FAILED: user or password is wrong", name, err)
+			if !errors.Is(err, kerr.SaslAuthenticationFailed) ||
+				!strings.Contains(err.Error(), "user or password is wrong") {
+				t.Errorf(
+					"%s login with a wrong password = %v, want SASL_AUTHENTICATION_FAILED: "+
+						"user or password is wrong", name, err)
 			}
 		}
 		err := g.kafkaClient(saslPasswordOption("eve", "eve")).Ping(g.ctx)
@@ -72,7 +77,11 @@ func TestSASLWithoutKafkaHeader(t *testing.T) {
 			t.Errorf("the response to a headerless PLAIN login has %d bytes, want 0", n)
 		}
 		made := kmsg.NewPtrCreateTopicsResponse()
-		must(t, made.ReadFrom(w.roundTrip(2, &kmsg.CreateTopicsRequest{TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "t", NumPartitions: 1, ReplicationFactor: 1}}})[4:]))
+		must(t,
+			made.ReadFrom(w.roundTrip(2, &kmsg.CreateTopicsRequest{
+				TimeoutMillis: 5000,
+				Topics:        []kmsg.CreateTopicsRequestTopic{{Topic: "t", NumPartitions: 1, ReplicationFactor: 1}},
+			})[4:]))
 		must(t, kerr.ErrorForCode(made.Topics[0].ErrorCode))
 
 		w = g.dial(addr)
@@ -92,12 +101,17 @@ func TestSASLFailureDelaysClose(t *testing.T) {
 		w := g.dial(g.Nodes[1].KafkaAddrs()[0])
 		resp := kmsg.NewPtrSASLAuthenticateResponse()
 		sent := time.Now()
-		must(t, resp.ReadFrom(w.roundTrip(1, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00root\x00" + rootPassword)})[4:]))
+		must(t,
+			resp.ReadFrom(
+				w.roundTrip(1, &kmsg.SASLAuthenticateRequest{
+					SASLAuthBytes: []byte("\x00root\x00" + rootPassword),
+				})[4:]))
 		if resp.ErrorCode != kerr.IllegalSaslState.Code || resp.ErrorMessage == nil {
 			t.Errorf("SaslAuthenticate without a handshake = %+v, want ILLEGAL_SASL_STATE with a message", resp)
 		}
 		if !w.isClosedByNode() || time.Since(sent) < 100*time.Millisecond {
-			t.Errorf("the connection is still open or closed too early %v after a failed login, want it closed after at least 100ms", time.Since(sent))
+			t.Errorf("the connection is still open or closed too early %v after a failed login, "+
+				"want it closed after at least 100ms", time.Since(sent))
 		}
 	})
 }
@@ -110,7 +124,10 @@ func TestPasswordChangeClosesConnections(t *testing.T) {
 		g.createTopicAsAdmin("t")
 		for name, end := range map[string]func() error{
 			"ada": func() error {
-				_, err := g.accessClient.AlterUser(g.ctx, &multiraftv1.AlterUserRequest{Name: "ada", Keys: deriveSCRAMKeys(t, "other")})
+				_, err := g.accessClient.AlterUser(g.ctx, &multiraftv1.AlterUserRequest{
+					Name: "ada",
+					Keys: deriveSCRAMKeys(t, "other"),
+				})
 				return err
 			},
 			"bob": func() error {
@@ -140,7 +157,8 @@ func TestPasswordChangeClosesConnections(t *testing.T) {
 			select {
 			case err := <-ended:
 				if err == nil {
-					t.Errorf("the waiting Fetch succeeded after %s's password was revoked, want a connection error", name)
+					t.Errorf("the waiting Fetch succeeded after %s's password was revoked, want a connection error",
+						name)
 				}
 			case <-ctx.Done():
 				t.Errorf("the connection stayed open for 5s after %s's password was revoked, want it closed", name)

@@ -17,9 +17,10 @@ import (
 const loginCheckInterval = time.Second
 
 var (
-	errPasswordChanged = errors.New("the connection's login is no longer valid: the user's password changed, or the user was deleted")
-	errTokenExpired    = errors.New("the client's OAuth token expired")
-	errLoginRequired   = errors.New("the cluster now requires authentication, and the client has not logged in")
+	errPasswordChanged = errors.New(
+		"the connection's login is no longer valid: the user's password changed, or the user was deleted")
+	errTokenExpired  = errors.New("the client's OAuth token expired")
+	errLoginRequired = errors.New("the cluster now requires authentication, and the client has not logged in")
 )
 
 // activeLogin holds the data needed to check that a connection's login is still valid.
@@ -118,7 +119,8 @@ const mechanismOAuthBearer = "OAUTHBEARER" // SASL mechanism that sends an OAuth
 // then (KIP-368).
 func (s *authSession) authenticateBearer(message []byte) error {
 	if len(message) > saslMessageBytesMax {
-		return fmt.Errorf("%w: the token has %d bytes, and the limit is %d", tokens.ErrInvalid, len(message), saslMessageBytesMax)
+		return fmt.Errorf("%w: the token has %d bytes, and the limit is %d",
+			tokens.ErrInvalid, len(message), saslMessageBytesMax)
 	}
 	token, authzID, err := tokens.ParseOAuthBearer(message)
 	if err != nil {
@@ -133,9 +135,11 @@ func (s *authSession) authenticateBearer(message []byte) error {
 	}
 	switch {
 	case authzID != "" && authzID != h.User:
-		return fmt.Errorf("the OAuth token is for user %s, but the client requested the SASL authorization ID %.80q", h.User, authzID)
+		return fmt.Errorf("the OAuth token is for user %s, but the client requested the SASL authorization ID %.80q",
+			h.User, authzID)
 	case !s.tokenExpiry.IsZero() && s.caller.User != h.User:
-		return fmt.Errorf("the connection is authenticated as %s and cannot reauthenticate as %s", s.caller.User, h.User)
+		return fmt.Errorf("the connection is authenticated as %s and cannot reauthenticate as %s",
+			s.caller.User, h.User)
 	}
 	s.sasl = saslState{}
 	s.tokenExpiry = h.ExpiresAt

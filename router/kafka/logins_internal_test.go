@@ -17,6 +17,7 @@ func TestOwnPasswordChangeClosesConnectionLater(t *testing.T) {
 	during := logins.expiredSessions(users, time.Now())
 	after := logins.expiredSessions(users, time.Now().Add(2*time.Hour))
 	if len(during) != 0 || len(after) != 1 {
-		t.Errorf("expiredSessions() = %v during the password change and %v after it, want 0 and 1 sessions", during, after)
+		t.Errorf("expiredSessions() = %v during the password change and %v after it, want 0 and 1 sessions",
+			during, after)
 	}
 }

@@ -108,7 +108,9 @@ func awaitLeader(ctx context.Context, b *broker.Direct, p *metav1.Partition, dea
 
 // resolveTopics returns the requested topics without duplicates, and an error entry for each topic
 // that cannot be returned. It auto-creates missing topics if that is allowed.
-func (h *metadataHandler) resolveTopics(ctx context.Context, req *kmsg.MetadataRequest) (topics []*metav1.Topic, missing []kmsg.MetadataResponseTopic) {
+func (h *metadataHandler) resolveTopics(
+	ctx context.Context, req *kmsg.MetadataRequest,
+) (topics []*metav1.Topic, missing []kmsg.MetadataResponseTopic) {
 	create := h.autoCreateTopics && (req.AllowAutoTopicCreation || req.Version < 4)
 	seen := map[any]bool{}
 	for _, want := range req.Topics {
@@ -145,7 +147,9 @@ var kafkaInternalTopics = []string{"__consumer_offsets", "__transaction_state", 
 
 // describeMissingTopic builds the Metadata entry of a topic whose lookup or creation failed with
 // err.
-func (h *metadataHandler) describeMissingTopic(ctx context.Context, want kmsg.MetadataRequestTopic, err error, includeOperations bool) kmsg.MetadataResponseTopic {
+func (h *metadataHandler) describeMissingTopic(
+	ctx context.Context, want kmsg.MetadataRequestTopic, err error, includeOperations bool,
+) kmsg.MetadataResponseTopic {
 	got := kmsg.NewMetadataResponseTopic()
 	got.Topic = want.Topic
 	got.TopicID = want.TopicID
@@ -172,11 +176,16 @@ func (h *metadataHandler) describeMissingTopic(ctx context.Context, want kmsg.Me
 	return got
 }
 
-func (h *metadataHandler) describeTopic(ctx context.Context, req *kmsg.MetadataRequest, t *metav1.Topic, brokers brokerList) kmsg.MetadataResponseTopic {
+func (h *metadataHandler) describeTopic(
+	ctx context.Context, req *kmsg.MetadataRequest, t *metav1.Topic, brokers brokerList,
+) kmsg.MetadataResponseTopic {
 	got := kmsg.NewMetadataResponseTopic()
 	got.Topic, got.TopicID = kmsg.StringPtr(t.GetName()), h.metadataLookup.topicUUID(t.GetTopicId())
 	if req.IncludeTopicAuthorizedOperations {
-		got.AuthorizedOperations = h.authorizer.authorizedOperations(ctx, acl.Resource{Kind: acl.Topic, Name: t.GetName()})
+		got.AuthorizedOperations = h.authorizer.authorizedOperations(ctx, acl.Resource{
+			Kind: acl.Topic,
+			Name: t.GetName(),
+		})
 	}
 	for i, placed := range t.GetPartitions() {
 		p := h.describePartition(int32(i), h.broker.Partition(placed), brokers)
@@ -205,7 +214,9 @@ func omitUnavailableReplicas(p *kmsg.MetadataResponseTopicPartition, brokers bro
 //   - Replicas that a reassignment is adding are listed too, as in Kafka. Such a replica is in the
 //     ISR only if it is the leader.
 //   - The leader is -1 unless it is an available broker.
-func (h *metadataHandler) describePartition(number int32, v broker.Partition, brokers brokerList) kmsg.MetadataResponseTopicPartition {
+func (h *metadataHandler) describePartition(
+	number int32, v broker.Partition, brokers brokerList,
+) kmsg.MetadataResponseTopicPartition {
 	p := kmsg.NewMetadataResponseTopicPartition()
 	p.Partition = number
 	p.Leader = -1
@@ -232,7 +243,9 @@ const coordinatorElectionTimeout = 2 * time.Second
 
 // findCoordinator returns the coordinator node of each requested consumer group or transactional
 // ID. Requests below version 4 name only one.
-func (h *metadataHandler) findCoordinator(ctx context.Context, c *conn, req *kmsg.FindCoordinatorRequest) kmsg.Response {
+func (h *metadataHandler) findCoordinator(
+	ctx context.Context, c *conn, req *kmsg.FindCoordinatorRequest,
+) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorElectionTimeout)
 	defer cancel()
 	resp := kmsg.NewPtrFindCoordinatorResponse()
@@ -251,7 +264,9 @@ func (h *metadataHandler) findCoordinator(ctx context.Context, c *conn, req *kms
 	return resp
 }
 
-func (h *metadataHandler) lookUpCoordinator(ctx context.Context, c *conn, req *kmsg.FindCoordinatorRequest, key string) kmsg.FindCoordinatorResponseCoordinator {
+func (h *metadataHandler) lookUpCoordinator(
+	ctx context.Context, c *conn, req *kmsg.FindCoordinatorRequest, key string,
+) kmsg.FindCoordinatorResponseCoordinator {
 	one := kmsg.NewFindCoordinatorResponseCoordinator()
 	one.Key = key
 	one.NodeID = -1

@@ -23,7 +23,8 @@ func (c *cluster) metricSums(id raftcore.NodeID) map[string]float64 {
 	page, err := io.ReadAll(resp.Body)
 	must(c.t, errors.Join(err, resp.Body.Close()))
 	sums := map[string]float64{}
-	for _, line := range regexp.MustCompile(`(?m)^multiraft_(\w+)(?:\{.*\})? (\S+)$`).FindAllStringSubmatch(string(page), -1) {
+	for _, line := range regexp.MustCompile(`(?m)^multiraft_(\w+)(?:\{.*\})? (\S+)$`).
+		FindAllStringSubmatch(string(page), -1) {
 		v, err := strconv.ParseFloat(line[2], 64)
 		must(c.t, err)
 		sums[line[1]] += v
@@ -37,7 +38,10 @@ func TestMetricsCountKafkaActivity(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := startCluster(t, 1, func(cfg *node.Config) { cfg.KafkaNoAutoCreate = true })
 		c.createTopic("t", 1)
-		names := []string{"kafka_requests_total", "kafka_errors_total", "kafka_rebalances_total", "kafka_connections", "kafka_groups", "kafka_group_members"}
+		names := []string{
+			"kafka_requests_total", "kafka_errors_total", "kafka_rebalances_total", "kafka_connections", "kafka_groups",
+			"kafka_group_members",
+		}
 		before := c.metricSums(1)
 		for _, name := range names {
 			if v, there := before[name]; !there || v != 0 {

@@ -42,14 +42,25 @@ func TestNonKafkaClientsReadTransactions(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		shared := startCluster(t, 3)
 		for name, test := range map[string]func(*transactionalTopic){ // the order does not matter
-			"reader": testReadCommittedWithGoClient, "replicas": testReadCommittedOnReplicas, "http": testReadCommittedOverHTTP, "console": testReadCommittedInConsole,
-			"consumer": testConsumerReachesEnd, "unstable": testConsumerAwaitsStableOffsets, "lag": testLagOfTransactions,
-			"backup": testBackupOfTransactions, "wait": testBackupAwaitsTransaction, "expired": testBackupAfterMarkerExpired,
+			"reader":   testReadCommittedWithGoClient,
+			"replicas": testReadCommittedOnReplicas,
+			"http":     testReadCommittedOverHTTP,
+			"console":  testReadCommittedInConsole,
+			"consumer": testConsumerReachesEnd,
+			"unstable": testConsumerAwaitsStableOffsets,
+			"lag":      testLagOfTransactions,
+			"backup":   testBackupOfTransactions,
+			"wait":     testBackupAwaitsTransaction,
+			"expired":  testBackupAfterMarkerExpired,
 		} {
 			testkit.Step(t, name, func(t *testing.T) {
 				c := &cluster{Cluster: shared.Cluster, t: t, ctx: testkit.Context(t), goClient: shared.goClient}
 				c.createTopic(name, 1)
-				p := &transactionalTopic{c, name, c.kafkaClient(kgo.TransactionalID(name), kgo.DefaultProduceTopic(name), kgo.ProducerLinger(0))}
+				p := &transactionalTopic{
+					c,
+					name,
+					c.kafkaClient(kgo.TransactionalID(name), kgo.DefaultProduceTopic(name), kgo.ProducerLinger(0)),
+				}
 				// Every subtest starts with the same log: a plain record (offset 0), a committed record
 				// and its marker (1, 2), and an aborted record and its marker (3, 4).
 				p.appendWithoutTransaction("plain")
@@ -112,7 +123,8 @@ func (p *transactionalTopic) checkReadRecords(topic string, cfg client.ReadConfi
 		got = append(got, fmt.Sprintf("%d:%s", record.Offset, record.Value))
 	}
 	if !slices.Equal(got, want) || r.Offset() != wantEnd {
-		p.t.Errorf("reading %s with %+v returned %q up to offset %d, want %q up to offset %d", topic, cfg, got, r.Offset(), want, wantEnd)
+		p.t.Errorf("reading %s with %+v returned %q up to offset %d, want %q up to offset %d",
+			topic, cfg, got, r.Offset(), want, wantEnd)
 	}
 }
 
@@ -125,7 +137,8 @@ func testReadCommittedWithGoClient(p *transactionalTopic) {
 	p.checkReadRecords(p.name, client.ReadConfig{From: client.Offset(6)}, 6)
 	p.checkReadRecords(p.name, client.ReadConfig{From: client.End()}, 5)
 	p.checkReadRecords(p.name, client.ReadConfig{From: client.Time(time.Now().Add(time.Hour))}, 5)
-	p.checkReadRecords(p.name, client.ReadConfig{From: client.Offset(2), Uncommitted: true}, 7, "3:aborted", "5:open", "6:blocked")
+	p.checkReadRecords(p.name, client.ReadConfig{From: client.Offset(2), Uncommitted: true}, 7, "3:aborted",
+		"5:open", "6:blocked")
 	p.checkReadRecords(p.name, client.ReadConfig{From: client.End(), Uncommitted: true}, 7)
 	r, err := p.goClient.NewReader(p.ctx, p.name, client.ReadConfig{From: client.Offset(1)})
 	must(p.t, err)
@@ -140,7 +153,9 @@ func testReadCommittedWithGoClient(p *transactionalTopic) {
 // readStream is the response stream of a gRPC Read call.
 type readStream = grpc.ServerStreamingClient[multiraftv1.ReadResponse]
 
-func (p *transactionalTopic) openStream(addr string, req *multiraftv1.ReadRequest) (readStream, *multiraftv1.ReadResponse) {
+func (p *transactionalTopic) openStream(
+	addr string, req *multiraftv1.ReadRequest,
+) (readStream, *multiraftv1.ReadResponse) {
 	conn, err := dialGRPC(p.t, addr, insecure.NewCredentials())
 	must(p.t, err)
 	p.t.Cleanup(func() { must(p.t, conn.Close()) })
@@ -173,18 +188,31 @@ func testReadCommittedOnReplicas(p *transactionalTopic) {
 	var tails []readStream
 	for _, id := range p.IDs() {
 		addr := p.Configs[id].ClientAddr
-		stream, first := p.openStream(addr, &multiraftv1.ReadRequest{From: &multiraftv1.ReadRequest_Offset{}, TakesGaps: true})
-		if got, err := p.receiveBatches(stream, 6); !slices.Equal(got, []int64{0, 1}) || !errors.Is(err, io.EOF) || first.GetEndOffset() != 5 {
-			p.t.Errorf("Read() on node %d = batches %v, %v, end offset %d, want [0 1], EOF, 5", id, got, err, first.GetEndOffset())
+		stream, first := p.openStream(addr, &multiraftv1.ReadRequest{
+			From:      &multiraftv1.ReadRequest_Offset{},
+			TakesGaps: true,
+		})
+		if got, err := p.receiveBatches(stream, 6); !slices.Equal(got, []int64{0, 1}) || !errors.Is(err, io.EOF) ||
+			first.GetEndOffset() != 5 {
+			p.t.Errorf("Read() on node %d = batches %v, %v, end offset %d, want [0 1], EOF, 5",
+				id, got, err, first.GetEndOffset())
 		}
 		for from, want := range map[int64][]int64{0: {0}, 2: nil, 3: nil} { // the order does not matter
-			stream, _ = p.openStream(addr, &multiraftv1.ReadRequest{From: &multiraftv1.ReadRequest_Offset{Offset: from}})
+			stream, _ = p.openStream(addr, &multiraftv1.ReadRequest{
+				From: &multiraftv1.ReadRequest_Offset{Offset: from},
+			})
 			got, err := p.receiveBatches(stream, 6)
 			if !slices.Equal(got, want) || status.Code(err) != codes.FailedPrecondition {
-				p.t.Errorf("Read() on node %d from offset %d without takes_gaps = batches %v, %v, want %v, FailedPrecondition", id, from, got, err, want)
+				p.t.Errorf(
+					"Read() on node %d from offset %d without takes_gaps = batches %v, %v, want %v, "+
+						"FailedPrecondition", id, from, got, err, want)
 			}
 		}
-		stream, _ = p.openStream(addr, &multiraftv1.ReadRequest{From: &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_END}, TakesGaps: true, Follow: true})
+		stream, _ = p.openStream(addr, &multiraftv1.ReadRequest{
+			From:      &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_END},
+			TakesGaps: true,
+			Follow:    true,
+		})
 		tails = append(tails, stream)
 	}
 	p.endTransaction(kgo.TryCommit)
@@ -215,7 +243,8 @@ func testReadCommittedOverHTTP(p *transactionalTopic) {
 		"": "01", "from=-4": "1", "from=end": "", "uncommitted=true": "0135", "uncommitted=1&from=-1": "5",
 	} {
 		got := ""
-		for _, m := range regexp.MustCompile(`"offset":(\d+)`).FindAllStringSubmatch(p.httpGet("/v1/topics/"+p.name+"/records?"+query), -1) {
+		for _, m := range regexp.MustCompile(`"offset":(\d+)`).FindAllStringSubmatch(
+			p.httpGet("/v1/topics/"+p.name+"/records?"+query), -1) {
 			got += m[1]
 		}
 		if got != want {
@@ -231,12 +260,15 @@ func testReadCommittedInConsole(p *transactionalTopic) {
 		page = p.httpGet("/tail?name=" + p.name)
 		return strings.Contains(page, "after=5")
 	})
-	if !strings.Contains(page, "committedcommitted") || strings.Contains(page, "aborted") || strings.Contains(page, "in-flight") {
+	if !strings.Contains(page, "committedcommitted") || strings.Contains(page, "aborted") ||
+		strings.Contains(page, "in-flight") {
 		p.t.Errorf("the console's live tail = %s, want exactly the committed records", page)
 	}
 	p.endTransaction(kgo.TryCommit)
 	next := html.UnescapeString(regexp.MustCompile(`data-next="([^"]+)"`).FindStringSubmatch(page)[1])
-	testkit.Eventually(p.t, "the next poll shows the committed record", func() bool { return strings.Contains(p.httpGet(next), "in-flight") })
+	testkit.Eventually(p.t, "the next poll shows the committed record", func() bool {
+		return strings.Contains(p.httpGet(next), "in-flight")
+	})
 }
 
 // consumerPosition returns the position of the consumer group that is named after the topic.
@@ -250,7 +282,10 @@ func (p *transactionalTopic) consumerPosition() *multiraftv1.ConsumerPosition {
 }
 
 func (p *transactionalTopic) commitOffset(offset int64) {
-	must(p.t, p.goClient.CommitOffsets(p.ctx, p.name, &multiraftv1.OffsetToCommit{TopicId: p.describe().GetTopicId(), Offset: offset}))
+	must(p.t, p.goClient.CommitOffsets(p.ctx, p.name, &multiraftv1.OffsetToCommit{
+		TopicId: p.describe().GetTopicId(),
+		Offset:  offset,
+	}))
 }
 
 // consume starts a consumer that reads until it receives lastValue or io.EOF. The returned function
@@ -281,7 +316,9 @@ func (p *transactionalTopic) consume(cfg client.ConsumerConfig, lastValue string
 
 func testConsumerReachesEnd(p *transactionalTopic) {
 	wait := p.consume(client.ConsumerConfig{}, "last")
-	testkit.Eventually(p.t, "the consumer has committed the offset after the last marker", func() bool { return p.consumerPosition().GetCommitted() == 5 })
+	testkit.Eventually(p.t, "the consumer has committed the offset after the last marker", func() bool {
+		return p.consumerPosition().GetCommitted() == 5
+	})
 	p.appendWithoutTransaction("last")
 	if got := wait(); !slices.Equal(got, []int64{0, 1, 5}) {
 		p.t.Errorf("consumed offsets %v, want [0 1 5]", got)
@@ -289,7 +326,8 @@ func testConsumerReachesEnd(p *transactionalTopic) {
 	p.beginTransaction("open")
 	got := p.consume(client.ConsumerConfig{ToEnd: true}, "none")()
 	if !slices.Equal(got, []int64{5}) || p.consumerPosition().GetCommitted() != 6 {
-		p.t.Errorf("consuming up to an open transaction = offsets %v, position %v, want [5] and committed offset 6", got, p.consumerPosition())
+		p.t.Errorf("consuming up to an open transaction = offsets %v, position %v, want [5] and committed offset 6",
+			got, p.consumerPosition())
 	}
 }
 
@@ -298,8 +336,17 @@ func testConsumerAwaitsStableOffsets(p *transactionalTopic) {
 	p.beginTransaction("output")
 	id, epoch, err := p.producer.ProducerID(p.ctx)
 	must(p.t, err)
-	resp, err := (&kmsg.TxnOffsetCommitRequest{TransactionalID: p.name, Group: p.name, ProducerID: id, ProducerEpoch: epoch, Generation: -1,
-		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: p.name, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 1, LeaderEpoch: -1}}}}}).RequestWith(p.ctx, p.producer)
+	resp, err := (&kmsg.TxnOffsetCommitRequest{
+		TransactionalID: p.name,
+		Group:           p.name,
+		ProducerID:      id,
+		ProducerEpoch:   epoch,
+		Generation:      -1,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{{
+			Topic:      p.name,
+			Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 1, LeaderEpoch: -1}},
+		}},
+	}).RequestWith(p.ctx, p.producer)
 	must(p.t, err)
 	if resp.Topics[0].Partitions[0].ErrorCode != 0 {
 		p.t.Fatalf("TxnOffsetCommit = %+v, want success", resp)
@@ -320,10 +367,11 @@ func testLagOfTransactions(p *transactionalTopic) {
 		p.commitOffset(committed)
 		// Retry, because the leader can report a new end offset shortly before the records reach
 		// its key-value store.
-		testkit.Eventually(p.t, fmt.Sprintf("the lag from offset %d is %d, up to offset %d", committed, lag, end), func() bool {
-			at := p.consumerPosition()
-			return at.GetLag() == lag && at.GetEnd() == end && (lag > 0 || at.LagMs != nil && at.GetLagMs() == 0)
-		})
+		testkit.Eventually(p.t, fmt.Sprintf("the lag from offset %d is %d, up to offset %d", committed, lag, end),
+			func() bool {
+				at := p.consumerPosition()
+				return at.GetLag() == lag && at.GetEnd() == end && (lag > 0 || at.LagMs != nil && at.GetLagMs() == 0)
+			})
 	}
 	wantLag(1, 4, 5)
 	wantLag(2, 0, 5)
@@ -364,8 +412,10 @@ func (p *transactionalTopic) restore(name string, o backup.Options) string {
 		restored, err := backup.Restore(p.ctx, p.goClient, backup.RestoreOptions{Dir: o.Dir, As: as})
 		must(p.t, err)
 		t := restored[0]
-		if isRepeated && (t.Records > 0 || t.WereThere != t.Topic.Records()) || slices.ContainsFunc(t.Groups, func(g backup.RestoredGroup) bool { return g.Left != "" }) {
-			p.t.Errorf("Restore(%s, repeated: %v) = %+v, want all groups restored, and all records already present if repeated", name, isRepeated, t)
+		if isRepeated && (t.Records > 0 || t.WereThere != t.Topic.Records()) ||
+			slices.ContainsFunc(t.Groups, func(g backup.RestoredGroup) bool { return g.Left != "" }) {
+			p.t.Errorf("Restore(%s, repeated: %v) = %+v, want all groups restored, "+
+				"and all records already present if repeated", name, isRepeated, t)
 		}
 	}
 	return as
@@ -382,7 +432,8 @@ func testBackupOfTransactions(p *transactionalTopic) {
 	p.backUp(runs)
 	for name, o := range runs { // the order does not matter
 		must(p.t, p.goClient.DeleteConsumerGroup(p.ctx, p.name))
-		p.checkReadRecords(p.restore(name, o), client.ReadConfig{Uncommitted: true}, 8, append(slices.Clone(initialRecords), "7:second")...)
+		p.checkReadRecords(p.restore(name, o), client.ReadConfig{Uncommitted: true}, 8,
+			append(slices.Clone(initialRecords), "7:second")...)
 		var at *multiraftv1.ConsumerPosition
 		testkit.Eventually(p.t, "the coordinator's node has reached the new partition's leader", func() bool {
 			at = p.consumerPosition()
@@ -410,7 +461,9 @@ func testBackupAwaitsTransaction(p *transactionalTopic) {
 		_, err := backup.Backup(p.ctx, p.goClient, o)
 		done <- err
 	}()
-	testkit.Eventually(p.t, "the backup waits for the partition", func() bool { return strings.Contains(o.Progress.State().Phase, p.name+"/0") })
+	testkit.Eventually(p.t, "the backup waits for the partition", func() bool {
+		return strings.Contains(o.Progress.State().Phase, p.name+"/0")
+	})
 	p.endTransaction(kgo.TryCommit)
 	must(p.t, <-done)
 	p.checkReadRecords(p.restore("copy", o), client.ReadConfig{From: client.Offset(2)}, 6, "5:open")
@@ -422,14 +475,18 @@ func testBackupAwaitsTransaction(p *transactionalTopic) {
 func testBackupAfterMarkerExpired(p *transactionalTopic) {
 	runs := p.backupOptions()
 	p.backUp(runs)
-	resp, err := (&kmsg.DeleteRecordsRequest{TimeoutMillis: 30_000, Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: p.name,
-		Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 5}}}}}).RequestWith(p.ctx, p.producer)
+	resp, err := (&kmsg.DeleteRecordsRequest{
+		TimeoutMillis: 30_000,
+		Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: p.name,
+			Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 5}}}},
+	}).RequestWith(p.ctx, p.producer)
 	must(p.t, err)
 	if resp.Topics[0].Partitions[0].LowWatermark != 5 {
 		p.t.Fatalf("DeleteRecords = %+v, want low watermark 5", resp)
 	}
 	p.runTransaction(kgo.TryCommit, "second")
 	p.backUp(runs)
-	p.checkReadRecords(p.restore("incremental", runs["incremental"]), client.ReadConfig{}, 6, append(slices.Clone(initialRecords), "5:second")...)
+	p.checkReadRecords(p.restore("incremental", runs["incremental"]), client.ReadConfig{}, 6,
+		append(slices.Clone(initialRecords), "5:second")...)
 	p.checkReadRecords(p.restore("points", runs["points"]), client.ReadConfig{}, 6, "5:second")
 }

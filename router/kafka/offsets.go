@@ -27,7 +27,9 @@ const (
 //
 // It also finds a deleted topic, by ID or by name, if the topic can still be undeleted and no new
 // topic has its name.
-func (h *groupHandler) findTopicForOffsets(ctx context.Context, req kmsg.Request, meta *metadata.State, name string, uuid [16]byte) (*metav1.Topic, error) {
+func (h *groupHandler) findTopicForOffsets(
+	ctx context.Context, req kmsg.Request, meta *metadata.State, name string, uuid [16]byte,
+) (*metav1.Topic, error) {
 	if req.GetVersion() < offsetTopicIDMinVersion {
 		return findLiveOrDeletedTopic(meta, name), h.authorizer.authorizeTopic(ctx, req, name)
 	}
@@ -46,7 +48,12 @@ func (h *groupHandler) findTopicForOffsets(ctx context.Context, req kmsg.Request
 // offsetCommit stores a consumer group's offsets. Partitions fail individually if they are unknown,
 // unauthorized or assigned to another member, or if their metadata is too large.
 func (h *groupHandler) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) kmsg.Response {
-	commit := &coordinator.OffsetCommitRequest{Group: req.Group, Generation: req.Generation, MemberID: sanitizeUTF8(req.MemberID), InstanceID: stringOrEmpty(req.InstanceID)}
+	commit := &coordinator.OffsetCommitRequest{
+		Group:      req.Group,
+		Generation: req.Generation,
+		MemberID:   sanitizeUTF8(req.MemberID),
+		InstanceID: stringOrEmpty(req.InstanceID),
+	}
 	resp := kmsg.NewPtrOffsetCommitResponse()
 	meta := h.broker.Table().Meta
 	groupErr := h.authorizeAndValidateGroup(ctx, req, req.Group)
@@ -72,7 +79,12 @@ func (h *groupHandler) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitR
 			default:
 				codes = append(codes, &got.ErrorCode)
 				commit.Offsets = append(commit.Offsets, &coordinatorv1.Committed{
-					TopicId: found.GetTopicId(), Partition: uint32(p.Partition), Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: stringOrEmpty(p.Metadata)})
+					TopicId:     found.GetTopicId(),
+					Partition:   uint32(p.Partition),
+					Offset:      p.Offset,
+					LeaderEpoch: p.LeaderEpoch,
+					Metadata:    stringOrEmpty(p.Metadata),
+				})
 			}
 		}
 		resp.Topics = append(resp.Topics, topic)
@@ -90,7 +102,9 @@ func (h *groupHandler) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitR
 // commitOffsets sends an offset commit to the coordinator. The returned map holds the errors of
 // individually rejected offsets, keyed by their index in commit.Offsets. The returned error is the
 // result for all other offsets.
-func (h *groupHandler) commitOffsets(ctx context.Context, commit *coordinator.OffsetCommitRequest) (map[int]error, error) {
+func (h *groupHandler) commitOffsets(
+	ctx context.Context, commit *coordinator.OffsetCommitRequest,
+) (map[int]error, error) {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
 	return callCoordinator(ctx, h, commit.Group, func(reply func(map[int]error, error)) coordinator.Request {
@@ -138,7 +152,9 @@ func (h *groupHandler) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchReq
 
 // fetchOffsets returns one consumer group's committed offsets for the requested partitions, or all
 // its offsets if the topic list is null.
-func (h *groupHandler) fetchOffsets(ctx context.Context, parent *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
+func (h *groupHandler) fetchOffsets(
+	ctx context.Context, parent *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup,
+) kmsg.OffsetFetchResponseGroup {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
 	resp := kmsg.NewOffsetFetchResponseGroup()
@@ -157,7 +173,9 @@ func (h *groupHandler) fetchOffsets(ctx context.Context, parent *kmsg.OffsetFetc
 
 // offsetFetchGroupError returns the response for a consumer group whose offsets could not be
 // fetched.
-func offsetFetchGroupError(parent *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup, err error) kmsg.OffsetFetchResponseGroup {
+func offsetFetchGroupError(
+	parent *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup, err error,
+) kmsg.OffsetFetchResponseGroup {
 	resp := kmsg.NewOffsetFetchResponseGroup()
 	resp.Group = req.Group
 	resp.ErrorCode = groupErrorCode(err)
@@ -193,7 +211,9 @@ func newOffsetFetchTopic(req kmsg.OffsetFetchRequestGroupTopic, code int16) kmsg
 //
 // It accepts partition numbers that this node does not know yet, because the coordinator may
 // already have offsets for newly added partitions.
-func (h *groupHandler) fetchRequestedOffsets(ctx context.Context, parent *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup) ([]kmsg.OffsetFetchResponseGroupTopic, error) {
+func (h *groupHandler) fetchRequestedOffsets(
+	ctx context.Context, parent *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup,
+) ([]kmsg.OffsetFetchResponseGroupTopic, error) {
 	meta := h.broker.Table().Meta
 	mentions := repeatCounter[coordinator.Partition]{}
 	var topics, failed []kmsg.OffsetFetchResponseGroupTopic
@@ -238,7 +258,9 @@ func (h *groupHandler) fetchRequestedOffsets(ctx context.Context, parent *kmsg.O
 
 // fetchAllOffsets returns all offsets of a consumer group. It omits deleted topics and topics that
 // the caller may not describe.
-func (h *groupHandler) fetchAllOffsets(ctx context.Context, req kmsg.OffsetFetchRequestGroup, requireStable bool) (topics []kmsg.OffsetFetchResponseGroupTopic, err error) {
+func (h *groupHandler) fetchAllOffsets(
+	ctx context.Context, req kmsg.OffsetFetchRequestGroup, requireStable bool,
+) (topics []kmsg.OffsetFetchResponseGroupTopic, err error) {
 	meta := h.broker.Table().Meta
 	offsets, err := h.readCommittedOffsets(ctx, meta, req, nil, requireStable)
 	if err != nil {
@@ -272,7 +294,13 @@ func (h *groupHandler) fetchAllOffsets(ctx context.Context, req kmsg.OffsetFetch
 //
 // This node's metadata is then stale, and that topic may be the requested one. Reporting "no
 // offset" would wrongly make the consumer reset its position.
-func (h *groupHandler) readCommittedOffsets(ctx context.Context, meta *metadata.State, req kmsg.OffsetFetchRequestGroup, partitions []coordinator.Partition, requireStable bool) ([]fetchedOffset, error) {
+func (h *groupHandler) readCommittedOffsets(
+	ctx context.Context,
+	meta *metadata.State,
+	req kmsg.OffsetFetchRequestGroup,
+	partitions []coordinator.Partition,
+	requireStable bool,
+) ([]fetchedOffset, error) {
 	read := func(partitions []coordinator.Partition) ([]fetchedOffset, error) {
 		return callCoordinator(ctx, h, req.Group, func(reply func([]fetchedOffset, error)) coordinator.Request {
 			return newOffsetFetchRequest(req, partitions, requireStable, reply)
@@ -302,18 +330,32 @@ type fetchedOffset struct {
 
 // newOffsetFetchRequest builds the coordinator request that reads a consumer group's committed
 // offsets. It passes the offsets to reply, sorted by topic ID.
-func newOffsetFetchRequest(req kmsg.OffsetFetchRequestGroup, partitions []coordinator.Partition, requireStable bool, reply func([]fetchedOffset, error)) coordinator.Request {
+func newOffsetFetchRequest(
+	req kmsg.OffsetFetchRequestGroup,
+	partitions []coordinator.Partition,
+	requireStable bool,
+	reply func([]fetchedOffset, error),
+) coordinator.Request {
 	var all []fetchedOffset
 	return &coordinator.OffsetFetchRequest{
-		Group: req.Group, MemberID: stringOrEmpty(req.MemberID), MemberEpoch: req.MemberEpoch, Partitions: partitions, RequireStable: requireStable,
+		Group:         req.Group,
+		MemberID:      stringOrEmpty(req.MemberID),
+		MemberEpoch:   req.MemberEpoch,
+		Partitions:    partitions,
+		RequireStable: requireStable,
 		OnUnstableOffset: func(p coordinator.Partition) {
-			all = append(all, fetchedOffset{&coordinatorv1.Committed{TopicId: p.TopicID, Partition: p.PartitionIndex}, true})
+			all = append(all, fetchedOffset{
+				&coordinatorv1.Committed{TopicId: p.TopicID, Partition: p.PartitionIndex},
+				true,
+			})
 		},
 		Reply: func(offsets []*coordinatorv1.Committed, err error) {
 			for _, o := range offsets {
 				all = append(all, fetchedOffset{Committed: o})
 			}
-			slices.SortStableFunc(all, func(a, b fetchedOffset) int { return cmp.Compare(a.GetTopicId(), b.GetTopicId()) })
+			slices.SortStableFunc(all, func(a, b fetchedOffset) int {
+				return cmp.Compare(a.GetTopicId(), b.GetTopicId())
+			})
 			reply(all, err)
 		},
 	}

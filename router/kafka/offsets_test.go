@@ -82,7 +82,8 @@ func TestFetchAtEndWithStaleStoreView(t *testing.T) {
 			req.Topics[0].Partitions[0].FetchOffset = offset
 			got := requestAtVersion[*kmsg.FetchResponse](c, 12, req).Topics[0].Partitions[0]
 			if err := kerr.ErrorForCode(got.ErrorCode); !errors.Is(err, want) || want == nil && got.HighWatermark != 2 {
-				t.Errorf("Fetch(offset %d) = %v, high watermark %d, want %v, and high watermark 2 on success", offset, err, got.HighWatermark, want)
+				t.Errorf("Fetch(offset %d) = %v, high watermark %d, want %v, and high watermark 2 on success",
+					offset, err, got.HighWatermark, want)
 			}
 		}
 	})
@@ -99,16 +100,22 @@ func TestOffsetFetchOfDeletedTopic(t *testing.T) {
 		c.produceRecords("t", 100)
 		topic, err := c.goClient.Describe(c.ctx, "t", false)
 		must(t, err)
-		must(t, c.goClient.CommitOffsets(c.ctx, "t", &multiraftv1.OffsetToCommit{TopicId: topic.GetTopicId(), Offset: 40}))
+		must(t, c.goClient.CommitOffsets(c.ctx, "t", &multiraftv1.OffsetToCommit{
+			TopicId: topic.GetTopicId(),
+			Offset:  40,
+		}))
 		_, err = c.goClient.DeleteTopic(c.ctx, "t")
 		must(t, err)
 		cl := c.kafkaClient()
 		testkit.Eventually(t, "the node has applied the deletion", func() bool {
-			return mustSendRequest[*kmsg.MetadataResponse](c, cl, sampleRequestsByAPI(t, "t")[kmsg.Metadata]).Topics[0].ErrorCode != 0
+			return mustSendRequest[*kmsg.MetadataResponse](c, cl, sampleRequestsByAPI(t, "t")[kmsg.Metadata]).
+				Topics[0].ErrorCode != 0
 		})
-		got := sendRequestToNode[*kmsg.OffsetFetchResponse](c, cl, 1, sampleRequestsByAPI(t, "t")[kmsg.OffsetFetch]).Groups[0].Topics[0].Partitions[0]
+		got := sendRequestToNode[*kmsg.OffsetFetchResponse](c, cl, 1, sampleRequestsByAPI(t, "t")[kmsg.OffsetFetch]).
+			Groups[0].Topics[0].Partitions[0]
 		if got.ErrorCode != 0 || got.Offset != 40 {
-			t.Errorf("OffsetFetch(deleted topic) = offset %d, code %d, want offset 40, code 0", got.Offset, got.ErrorCode)
+			t.Errorf("OffsetFetch(deleted topic) = offset %d, code %d, want offset 40, code 0",
+				got.Offset, got.ErrorCode)
 		}
 	})
 }

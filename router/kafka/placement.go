@@ -103,10 +103,16 @@ func (h *placementHandler) electLeaders(ctx context.Context, req *kmsg.ElectLead
 	case req.TimeoutMillis <= 0:
 		requestErr = errZeroTimeout
 	case req.ElectionType != preferredElection && req.ElectionType != uncleanElection:
-		requestErr = &errorWithKafkaCode{kerr.InvalidRequest.Code, fmt.Sprintf("unknown election type %d", req.ElectionType)}
+		requestErr = &errorWithKafkaCode{
+			kerr.InvalidRequest.Code,
+			fmt.Sprintf("unknown election type %d", req.ElectionType),
+		}
 	case all:
 		for _, t := range h.broker.Table().Meta.TopicsByName() {
-			req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{Topic: t.GetName(), Partitions: allPartitionNumbers(len(t.GetPartitions()))})
+			req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{
+				Topic:      t.GetName(),
+				Partitions: allPartitionNumbers(len(t.GetPartitions())),
+			})
 		}
 	}
 	resp.ErrorCode, _ = codeAndMessage(requestErr)
@@ -118,17 +124,20 @@ func (h *placementHandler) electLeaders(ctx context.Context, req *kmsg.ElectLead
 		for i, n := range t.Partitions {
 			p := &got.Partitions[i]
 			p.Partition = n
-			changes = append(changes, partitionChange{t.Topic, n, &p.ErrorCode, &p.ErrorMessage, func(ctx context.Context) error {
-				return h.electPreferredLeader(ctx, t.Topic, n, req.ElectionType)
-			}})
+			changes = append(changes, partitionChange{
+				t.Topic, n, &p.ErrorCode, &p.ErrorMessage, func(ctx context.Context) error {
+					return h.electPreferredLeader(ctx, t.Topic, n, req.ElectionType)
+				},
+			})
 		}
 		resp.Topics = append(resp.Topics, got)
 	}
 	changePartitions(ctx, req.TimeoutMillis, changes, requestErr)
 	for i, t := range resp.Topics {
-		resp.Topics[i].Partitions = slices.DeleteFunc(t.Partitions, func(p kmsg.ElectLeadersResponseTopicPartition) bool {
-			return all && p.ErrorCode == kerr.ElectionNotNeeded.Code
-		})
+		resp.Topics[i].Partitions = slices.DeleteFunc(t.Partitions,
+			func(p kmsg.ElectLeadersResponseTopicPartition) bool {
+				return all && p.ErrorCode == kerr.ElectionNotNeeded.Code
+			})
 	}
 	return resp
 }
@@ -142,11 +151,18 @@ func (h *placementHandler) electPreferredLeader(ctx context.Context, topic strin
 	to := v.Replicas[0]
 	switch {
 	case electionType != preferredElection && v.Node == 0:
-		return &errorWithKafkaCode{kerr.EligibleLeadersNotAvailable.Code, "unclean leader election is not supported: the partition elects a leader when a majority of its replicas is available"}
+		return &errorWithKafkaCode{
+			kerr.EligibleLeadersNotAvailable.Code,
+			"unclean leader election is not supported: the partition elects a leader when a majority of its " +
+				"replicas is available",
+		}
 	case v.Node == to, electionType != preferredElection:
 		return &errorWithKafkaCode{kerr.ElectionNotNeeded.Code, fmt.Sprintf("node %d is already the leader", v.Node)}
 	case !h.broker.Alive(to):
-		return &errorWithKafkaCode{kerr.PreferredLeaderNotAvailable.Code, fmt.Sprintf("the preferred leader, node %d, is not available", to)}
+		return &errorWithKafkaCode{
+			kerr.PreferredLeaderNotAvailable.Code,
+			fmt.Sprintf("the preferred leader, node %d, is not available", to),
+		}
 	}
 	err = h.broker.TransferLeader(ctx, topic, n, to)
 	if r := reason.FromError(err); r == reason.NoSuccessor || r == reason.NoLeader {
@@ -157,7 +173,9 @@ func (h *placementHandler) electPreferredLeader(ctx context.Context, topic strin
 
 // alterReassignments starts or cancels partition reassignments. Success means that the reassignment
 // has started, not that it has finished.
-func (h *placementHandler) alterReassignments(ctx context.Context, req *kmsg.AlterPartitionAssignmentsRequest) kmsg.Response {
+func (h *placementHandler) alterReassignments(
+	ctx context.Context, req *kmsg.AlterPartitionAssignmentsRequest,
+) kmsg.Response {
 	resp := kmsg.NewPtrAlterPartitionAssignmentsResponse()
 	requestErr := h.authorizer.authorizeCluster(ctx, req)
 	switch {
@@ -176,9 +194,11 @@ func (h *placementHandler) alterReassignments(ctx context.Context, req *kmsg.Alt
 		for i, to := range t.Partitions {
 			p := &got.Partitions[i]
 			p.Partition = to.Partition
-			changes = append(changes, partitionChange{t.Topic, to.Partition, &p.ErrorCode, &p.ErrorMessage, func(ctx context.Context) error {
-				return h.reassign(ctx, t.Topic, to, req.AllowReplicationFactorChange)
-			}})
+			changes = append(changes, partitionChange{
+				t.Topic, to.Partition, &p.ErrorCode, &p.ErrorMessage, func(ctx context.Context) error {
+					return h.reassign(ctx, t.Topic, to, req.AllowReplicationFactorChange)
+				},
+			})
 		}
 		resp.Topics = append(resp.Topics, got)
 	}
@@ -186,7 +206,12 @@ func (h *placementHandler) alterReassignments(ctx context.Context, req *kmsg.Alt
 	return resp
 }
 
-func (h *placementHandler) reassign(ctx context.Context, topic string, to kmsg.AlterPartitionAssignmentsRequestTopicPartition, allowReplicationFactorChange bool) error {
+func (h *placementHandler) reassign(
+	ctx context.Context,
+	topic string,
+	to kmsg.AlterPartitionAssignmentsRequestTopicPartition,
+	allowReplicationFactorChange bool,
+) error {
 	p, err := h.metadataLookup.findPartition(topic, to.Partition)
 	if err != nil {
 		return mapLookupError(err)
@@ -197,9 +222,17 @@ func (h *placementHandler) reassign(ctx context.Context, topic string, to kmsg.A
 	case err != nil:
 		return err
 	case nodes == nil && !v.Moving:
-		return &errorWithKafkaCode{kerr.NoReassignmentInProgress.Code, "no reassignment is in progress for this partition"}
+		return &errorWithKafkaCode{
+			kerr.NoReassignmentInProgress.Code,
+			"no reassignment is in progress for this partition",
+		}
 	case nodes != nil && len(nodes) != current && !allowReplicationFactorChange:
-		return &errorWithKafkaCode{kerr.InvalidReplicationFactor.Code, fmt.Sprintf("the reassignment would change the replication factor from %d to %d, which the request does not allow", current, len(nodes))}
+		return &errorWithKafkaCode{
+			kerr.InvalidReplicationFactor.Code,
+			fmt.Sprintf(
+				"the reassignment would change the replication factor from %d to %d, "+
+					"which the request does not allow", current, len(nodes)),
+		}
 	}
 	err = h.broker.Move(ctx, topic, to.Partition, nodes)
 	switch reason.FromError(err) {
@@ -222,10 +255,16 @@ func (h *placementHandler) parseReplicas(replicas []int32) (nodes []uint64, err 
 	meta := h.broker.Table().Meta
 	for _, id := range replicas {
 		if _, known := meta.Node(raftcore.NodeID(max(0, id))); !known {
-			return nil, &errorWithKafkaCode{kerr.InvalidReplicaAssignment.Code, fmt.Sprintf("the replica list includes broker %d, which is not a member of the cluster", id)}
+			return nil, &errorWithKafkaCode{
+				kerr.InvalidReplicaAssignment.Code,
+				fmt.Sprintf("the replica list includes broker %d, which is not a member of the cluster", id),
+			}
 		}
 		if slices.Contains(nodes, uint64(id)) {
-			return nil, &errorWithKafkaCode{kerr.InvalidReplicaAssignment.Code, fmt.Sprintf("the replica list includes broker %d more than once", id)}
+			return nil, &errorWithKafkaCode{
+				kerr.InvalidReplicaAssignment.Code,
+				fmt.Sprintf("the replica list includes broker %d more than once", id),
+			}
 		}
 		nodes = append(nodes, uint64(id))
 	}
@@ -235,14 +274,17 @@ func (h *placementHandler) parseReplicas(replicas []int32) (nodes []uint64, err 
 // listReassignments lists the partition moves in progress, including those that were not started
 // through the Kafka API. It omits the moves that automatic rebalancing started. Those never
 // conflict with a client's reassignment, which overrides them.
-func (h *placementHandler) listReassignments(ctx context.Context, req *kmsg.ListPartitionReassignmentsRequest) kmsg.Response {
+func (h *placementHandler) listReassignments(
+	ctx context.Context, req *kmsg.ListPartitionReassignmentsRequest,
+) kmsg.Response {
 	resp := kmsg.NewPtrListPartitionReassignmentsResponse()
 	if err := h.authorizer.authorizeCluster(ctx, req); err != nil {
 		resp.ErrorCode, resp.ErrorMessage = codeAndMessage(err)
 		for _, t := range req.Topics { // as in Kafka, an error response repeats the request's partitions
 			got := kmsg.ListPartitionReassignmentsResponseTopic{Topic: t.Topic}
 			for _, n := range t.Partitions {
-				got.Partitions = append(got.Partitions, kmsg.ListPartitionReassignmentsResponseTopicPartition{Partition: n})
+				got.Partitions = append(got.Partitions,
+					kmsg.ListPartitionReassignmentsResponseTopicPartition{Partition: n})
 			}
 			resp.Topics = append(resp.Topics, got)
 		}
@@ -250,7 +292,10 @@ func (h *placementHandler) listReassignments(ctx context.Context, req *kmsg.List
 	}
 	if req.Topics == nil {
 		for _, t := range h.authorizer.describableTopics(ctx) {
-			req.Topics = append(req.Topics, kmsg.ListPartitionReassignmentsRequestTopic{Topic: t.GetName(), Partitions: allPartitionNumbers(len(t.GetPartitions()))})
+			req.Topics = append(req.Topics, kmsg.ListPartitionReassignmentsRequestTopic{
+				Topic:      t.GetName(),
+				Partitions: allPartitionNumbers(len(t.GetPartitions())),
+			})
 		}
 	}
 	for _, t := range req.Topics {
@@ -262,7 +307,8 @@ func (h *placementHandler) listReassignments(ctx context.Context, req *kmsg.List
 				continue // unknown and hidden partitions are omitted
 			}
 			if v := h.broker.Partition(p); v.Moving {
-				got.Partitions = append(got.Partitions, describeReassignment(n, v, metadata.RaftGroupOfPartition(p).Open))
+				got.Partitions = append(got.Partitions,
+					describeReassignment(n, v, metadata.RaftGroupOfPartition(p).Open))
 			}
 		}
 		if len(got.Partitions) > 0 {
@@ -275,7 +321,9 @@ func (h *placementHandler) listReassignments(ctx context.Context, req *kmsg.List
 // describeReassignment describes the move of partition n to the nodes in target. As in Kafka, the
 // replica list starts with the target nodes in the requested order, and the lists of added and
 // removed replicas are sorted.
-func describeReassignment(n int32, v broker.Partition, target metadata.Target) kmsg.ListPartitionReassignmentsResponseTopicPartition {
+func describeReassignment(
+	n int32, v broker.Partition, target metadata.Target,
+) kmsg.ListPartitionReassignmentsResponseTopicPartition {
 	p := kmsg.NewListPartitionReassignmentsResponseTopicPartition()
 	p.Partition = n
 	p.AddingReplicas = brokerIDs(v.Adding)

@@ -110,7 +110,8 @@ func TestElectLeadersPicksPreferredReplica(t *testing.T) {
 		req.TimeoutMillis = 20_000
 		p := sendRequestToNode[*kmsg.ElectLeadersResponse](c, cl, other, req).Topics[0].Partitions[0]
 		if p.ErrorCode != kerr.PreferredLeaderNotAvailable.Code || p.ErrorMessage == nil {
-			t.Errorf("ElectLeaders with the preferred replica down = %+v, want PREFERRED_LEADER_NOT_AVAILABLE with a message", p)
+			t.Errorf("ElectLeaders with the preferred replica down = %+v, "+
+				"want PREFERRED_LEADER_NOT_AVAILABLE with a message", p)
 		}
 	})
 }
@@ -128,15 +129,23 @@ func TestReassignmentMovesPartition(t *testing.T) {
 			req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 			req.TimeoutMillis = 20_000
 			req.AllowReplicationFactorChange = allowFactorChange
-			req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: topic, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: partition, Replicas: replicas}}}}
+			req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
+				Topic: topic,
+				Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{
+					Partition: partition,
+					Replicas:  replicas,
+				}},
+			}}
 			p := sendRequestToNode[*kmsg.AlterPartitionAssignmentsResponse](c, cl, 1, req).Topics[0].Partitions[0]
 			if (p.ErrorCode == 0) != (p.ErrorMessage == nil) {
-				t.Errorf("reassignment = code %d, has message: %v, want a message exactly on error", p.ErrorCode, p.ErrorMessage != nil)
+				t.Errorf("reassignment = code %d, has message: %v, want a message exactly on error",
+					p.ErrorCode, p.ErrorMessage != nil)
 			}
 			return p.ErrorCode
 		}
 		inProgress := func() []kmsg.ListPartitionReassignmentsResponseTopic {
-			return sendRequestToNode[*kmsg.ListPartitionReassignmentsResponse](c, cl, 1, kmsg.NewPtrListPartitionReassignmentsRequest()).Topics
+			return sendRequestToNode[*kmsg.ListPartitionReassignmentsResponse](c, cl, 1,
+				kmsg.NewPtrListPartitionReassignmentsRequest()).Topics
 		}
 		before := c.partitionMetadata(cl, 1, "t").Replicas
 		// Replace the preferred leader with the one node that has no replica. The node IDs 1, 2 and 3
@@ -165,15 +174,18 @@ func TestReassignmentMovesPartition(t *testing.T) {
 			{"nobody", 0, []int32{1}, kerr.UnknownTopicOrPartition},
 		} {
 			if code := move(x.topic, x.partition, x.to); code != x.want.Code {
-				t.Errorf("reassignment of %s/%d to %v = %v, want %v", x.topic, x.partition, x.to, kerr.ErrorForCode(code), x.want)
+				t.Errorf("reassignment of %s/%d to %v = %v, want %v",
+					x.topic, x.partition, x.to, kerr.ErrorForCode(code), x.want)
 			}
 		}
-		if code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", "min.insync.replicas=2", false); code != 0 {
+		if code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", "min.insync.replicas=2",
+			false); code != 0 {
 			t.Fatalf("setting min.insync.replicas = code %d, %q, want success", code, text)
 		}
 		allowFactorChange = true
 		if code := move("t", 0, []int32{1}); code != kerr.InvalidReplicaAssignment.Code {
-			t.Errorf("reassignment to 1 replica with min.insync.replicas=2 = code %d, want INVALID_REPLICA_ASSIGNMENT", code)
+			t.Errorf("reassignment to 1 replica with min.insync.replicas=2 = code %d, want INVALID_REPLICA_ASSIGNMENT",
+				code)
 		}
 	})
 }
@@ -191,7 +203,8 @@ func TestReassignmentCanBeCanceled(t *testing.T) {
 		by := int(6 - home[0] - gone)
 		c.Stop(raftcore.NodeID(gone))
 		testkit.Eventually(t, "a running node is the controller", func() bool {
-			id := sendRequestToNode[*kmsg.DescribeClusterResponse](c, cl, by, kmsg.NewPtrDescribeClusterRequest()).ControllerID
+			id := sendRequestToNode[*kmsg.DescribeClusterResponse](c, cl, by, kmsg.NewPtrDescribeClusterRequest()).
+				ControllerID
 			return id > 0 && id != gone
 		})
 		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
@@ -200,21 +213,29 @@ func TestReassignmentCanBeCanceled(t *testing.T) {
 			to     []int32
 			moving bool
 		}{{[]int32{gone}, true}, {nil, false}} {
-			req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: x.to}}}}
+			req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
+				Topic:      "t",
+				Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: x.to}},
+			}}
 			p := sendRequestToNode[*kmsg.AlterPartitionAssignmentsResponse](c, cl, by, req).Topics[0].Partitions[0]
 			if p.ErrorCode != 0 {
 				t.Fatalf("reassignment to %v = code %d, %q, want success", x.to, p.ErrorCode, *p.ErrorMessage)
 			}
 			moves := func() []kmsg.ListPartitionReassignmentsResponseTopic {
-				return sendRequestToNode[*kmsg.ListPartitionReassignmentsResponse](c, cl, by, kmsg.NewPtrListPartitionReassignmentsRequest()).Topics
+				return sendRequestToNode[*kmsg.ListPartitionReassignmentsResponse](c, cl, by,
+					kmsg.NewPtrListPartitionReassignmentsRequest()).Topics
 			}
 			if !x.moving {
 				testkit.Eventually(t, "the canceled move is no longer listed", func() bool { return len(moves()) == 0 })
 			}
 			list := moves()
-			if x.moving && (len(list) != 1 || !slices.Equal(list[0].Partitions[0].AddingReplicas, x.to) || !slices.Equal(list[0].Partitions[0].RemovingReplicas, home) ||
-				!slices.Equal(list[0].Partitions[0].Replicas, slices.Concat(x.to, home))) {
-				t.Errorf("ListPartitionReassignments = %+v, want one that adds %v, removes %v and lists both as replicas", list, x.to, home)
+			if x.moving &&
+				(len(list) != 1 || !slices.Equal(list[0].Partitions[0].AddingReplicas, x.to) ||
+					!slices.Equal(list[0].Partitions[0].RemovingReplicas, home) ||
+					!slices.Equal(list[0].Partitions[0].Replicas, slices.Concat(x.to, home))) {
+				t.Errorf(
+					"ListPartitionReassignments = %+v, want one that adds %v, "+
+						"removes %v and lists both as replicas", list, x.to, home)
 			}
 		}
 		if p := c.partitionMetadata(cl, by, "t"); !slices.Equal(p.Replicas, home) {
@@ -237,7 +258,8 @@ func TestDescribeClusterListsBrokers(t *testing.T) {
 			t.Errorf("DescribeCluster = %+v, want code 0, 3 brokers, a controller and a cluster ID", resp)
 		}
 		req.EndpointType = 2
-		if sendRequestToNode[*kmsg.DescribeClusterResponse](c, cl, 1, req).ErrorCode != kerr.MismatchedEndpointType.Code {
+		if sendRequestToNode[*kmsg.DescribeClusterResponse](c, cl, 1, req).ErrorCode !=
+			kerr.MismatchedEndpointType.Code {
 			t.Error("DescribeCluster(controller endpoints) returned the wrong code, want MISMATCHED_ENDPOINT_TYPE")
 		}
 	})
@@ -280,12 +302,17 @@ func TestDescribeLogDirsReportsSizes(t *testing.T) {
 	partitions := 0
 	bytes := int64(0)
 	for node := 1; node <= 3; node++ {
-		for _, topics := range [][]kmsg.DescribeLogDirsRequestTopic{nil, {{Topic: "t", Partitions: []int32{0, 1, 2, 3, -1}}, {Topic: "nobody", Partitions: []int32{0}}}} {
+		for _, topics := range [][]kmsg.DescribeLogDirsRequestTopic{
+			nil,
+			{{Topic: "t", Partitions: []int32{0, 1, 2, 3, -1}}, {Topic: "nobody", Partitions: []int32{0}}},
+		} {
 			req := kmsg.NewPtrDescribeLogDirsRequest()
 			req.Topics = topics
 			resp := describe(node, req)
-			if len(resp.Dirs) != 1 || resp.Dirs[0].Dir == "" || resp.Dirs[0].TotalBytes <= 0 || resp.Dirs[0].UsableBytes > resp.Dirs[0].TotalBytes || len(resp.Dirs[0].Topics) != 1 {
-				t.Fatalf("DescribeLogDirs on node %d = %+v, want one named directory with one topic, TotalBytes > 0 and UsableBytes <= TotalBytes", node, resp)
+			if len(resp.Dirs) != 1 || resp.Dirs[0].Dir == "" || resp.Dirs[0].TotalBytes <= 0 ||
+				resp.Dirs[0].UsableBytes > resp.Dirs[0].TotalBytes || len(resp.Dirs[0].Topics) != 1 {
+				t.Fatalf("DescribeLogDirs on node %d = %+v, want one named directory with one topic, "+
+					"TotalBytes > 0 and UsableBytes <= TotalBytes", node, resp)
 			}
 			for _, p := range resp.Dirs[0].Topics[0].Partitions {
 				partitions = partitions + 1
@@ -294,6 +321,7 @@ func TestDescribeLogDirsReportsSizes(t *testing.T) {
 		}
 	}
 	if partitions != 6 || bytes < 2*5000 || bytes > 2*6000 {
-		t.Errorf("two DescribeLogDirs per node sum to %d partitions and %d bytes, want 6 and 10000 to 12000", partitions, bytes)
+		t.Errorf("two DescribeLogDirs per node sum to %d partitions and %d bytes, want 6 and 10000 to 12000",
+			partitions, bytes)
 	}
 }

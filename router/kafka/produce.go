@@ -48,8 +48,14 @@ const (
 )
 
 var (
-	errTransactionsNotEnabled = &errorWithKafkaCode{kerr.TransactionalIDAuthorizationFailed.Code, transaction.ErrNotEnabled.Error()}
-	errNoTransactionalID      = &errorWithKafkaCode{kerr.TransactionalIDAuthorizationFailed.Code, "the request has a transactional batch, but no transactional ID"}
+	errTransactionsNotEnabled = &errorWithKafkaCode{
+		kerr.TransactionalIDAuthorizationFailed.Code,
+		transaction.ErrNotEnabled.Error(),
+	}
+	errNoTransactionalID = &errorWithKafkaCode{
+		kerr.TransactionalIDAuthorizationFailed.Code,
+		"the request has a transactional batch, but no transactional ID",
+	}
 	errInvalidTransactionalID = &errorWithKafkaCode{kerr.InvalidRequest.Code, transaction.ErrInvalidID.Error()}
 	errProduceUnknownTopicID  = &errorWithKafkaCode{kerr.UnknownTopicID.Code, "no topic has this ID"}
 )
@@ -166,7 +172,10 @@ func (h *recordHandler) startProduce(ctx context.Context, c *conn, req *kmsg.Pro
 			opts := broker.AppendOptions{OldestUnacked: h.inspectBatchHeader(c, b, pending.key, p.Records)}
 			b.transactional = req.TransactionID != nil && isTransactionalBatch(p)
 			if b.transactional {
-				opts.Transaction = &transaction.Writer{ID: *req.TransactionID, AddsParticipant: req.Version >= produceMinVersionForTxnV2}
+				opts.Transaction = &transaction.Writer{
+					ID:              *req.TransactionID,
+					AddsParticipant: req.Version >= produceMinVersionForTxnV2,
+				}
 			}
 			if b.err == nil {
 				b.localLeader, b.err = h.broker.LedByID(pending.topic.GetTopicId(), p.Partition)
@@ -183,7 +192,9 @@ func (h *recordHandler) startProduce(ctx context.Context, c *conn, req *kmsg.Pro
 // not write.
 func (h *recordHandler) checkTransactionalProduce(ctx context.Context, req *kmsg.ProduceRequest) error {
 	switch {
-	case !slices.ContainsFunc(req.Topics, func(t kmsg.ProduceRequestTopic) bool { return slices.ContainsFunc(t.Partitions, isTransactionalBatch) }):
+	case !slices.ContainsFunc(req.Topics, func(t kmsg.ProduceRequestTopic) bool {
+		return slices.ContainsFunc(t.Partitions, isTransactionalBatch)
+	}):
 		return nil
 	case req.TransactionID == nil:
 		return errNoTransactionalID
@@ -197,12 +208,15 @@ func (h *recordHandler) checkTransactionalProduce(ctx context.Context, req *kmsg
 
 func isTransactionalBatch(p kmsg.ProduceRequestTopicPartition) bool {
 	var header kmsg.RecordBatch
-	return header.ReadFrom(p.Records) == nil && header.Magic == batchFormatVersion && header.Attributes&transactionalBatchFlag != 0
+	return header.ReadFrom(p.Records) == nil && header.Magic == batchFormatVersion &&
+		header.Attributes&transactionalBatchFlag != 0
 }
 
 // findProduceTopic looks up a topic and checks that the caller may write to it. A lookup by the ID
 // of a deleted topic fails, even if a new topic has the same name.
-func (h *recordHandler) findProduceTopic(ctx context.Context, req *kmsg.ProduceRequest, key produceTopicKey) (*metav1.Topic, error) {
+func (h *recordHandler) findProduceTopic(
+	ctx context.Context, req *kmsg.ProduceRequest, key produceTopicKey,
+) (*metav1.Topic, error) {
 	if req.Version < produceTopicIDMinVersion {
 		return h.authorizer.findTopic(ctx, req, &key.name, key.id)
 	}
@@ -222,22 +236,32 @@ func (h *recordHandler) findProduceTopic(ctx context.Context, req *kmsg.ProduceR
 //
 // It returns true if the batch is known to be its producer's oldest unacknowledged batch (see
 // resendTracker).
-func (h *recordHandler) inspectBatchHeader(c *conn, b *pendingProduceBatch, topic produceTopicKey, batch []byte) (oldestUnacked bool) {
+func (h *recordHandler) inspectBatchHeader(
+	c *conn, b *pendingProduceBatch, topic produceTopicKey, batch []byte,
+) (oldestUnacked bool) {
 	var header kmsg.RecordBatch
-	b.isSingleV2Batch = header.ReadFrom(batch) == nil && header.Magic == batchFormatVersion && len(batch) == recordbatch.HeaderBytes+len(header.Records)
+	b.isSingleV2Batch = header.ReadFrom(batch) == nil && header.Magic == batchFormatVersion &&
+		len(batch) == recordbatch.HeaderBytes+len(header.Records)
 	b.library = c.clientLibrary()
-	if b.library.restartsSequence() || !b.isSingleV2Batch || header.ProducerID < 0 || !h.broker.Table().Meta.Version().Has(raftcore.FeatureNonzeroFirstSequence) {
+	if b.library.restartsSequence() || !b.isSingleV2Batch || header.ProducerID < 0 ||
+		!h.broker.Table().Meta.Version().Has(raftcore.FeatureNonzeroFirstSequence) {
 		return false
 	}
 	b.resendTracker = &c.resendTracker
 	b.resendKey = newResendKey(topic, b.partition)
-	b.producer = recordbatch.Producer{ID: header.ProducerID, Epoch: header.ProducerEpoch, Sequence: header.FirstSequence}
+	b.producer = recordbatch.Producer{
+		ID:       header.ProducerID,
+		Epoch:    header.ProducerEpoch,
+		Sequence: header.FirstSequence,
+	}
 	isAlone := b.library.sendsOneBatchAtATime() && c.unansweredProduces.Load() == 0
 	return b.resendTracker.recordArrival(b.resendKey, b.producer, isAlone)
 }
 
 // awaitResult waits for the append to complete and returns the partition's response entry.
-func (b *pendingProduceBatch) awaitResult(ctx context.Context, messages *errorMessageLimiter) kmsg.ProduceResponseTopicPartition {
+func (b *pendingProduceBatch) awaitResult(
+	ctx context.Context, messages *errorMessageLimiter,
+) kmsg.ProduceResponseTopicPartition {
 	p := kmsg.NewProduceResponseTopicPartition()
 	p.Partition = b.partition
 	p.BaseOffset = -1
@@ -272,12 +296,15 @@ func (b *pendingProduceBatch) awaitResult(ctx context.Context, messages *errorMe
 
 // transactionCoordinatorErrors lists the errors with which the transaction coordinator rejects a
 // transactional batch. With these errors, Kafka's Produce response has a log start offset of -1.
-var transactionCoordinatorErrors = []int16{kerr.InvalidProducerEpoch.Code, kerr.InvalidProducerIDMapping.Code, kerr.InvalidTxnState.Code}
+var transactionCoordinatorErrors = []int16{
+	kerr.InvalidProducerEpoch.Code, kerr.InvalidProducerIDMapping.Code, kerr.InvalidTxnState.Code,
+}
 
 // errorsOmittingLogStartOffset lists the append errors for which Kafka's Produce response has a log
 // start offset of -1.
 var errorsOmittingLogStartOffset = []int16{
-	kerr.UnknownTopicOrPartition.Code, kerr.NotLeaderForPartition.Code, kerr.KafkaStorageError.Code, kerr.MessageTooLarge.Code, kerr.CorruptMessage.Code,
+	kerr.UnknownTopicOrPartition.Code, kerr.NotLeaderForPartition.Code, kerr.KafkaStorageError.Code,
+	kerr.MessageTooLarge.Code, kerr.CorruptMessage.Code,
 }
 
 // unknownProducerErrorCode returns the error code for a batch that has a non-zero sequence number
@@ -307,7 +334,13 @@ func (b *pendingProduceBatch) unknownProducerErrorCode() int16 {
 // The wait is needed during a leadership transfer, when the old leader briefly does not know the
 // new one. Without a hint, franz-go can pause the partition for 5 seconds, its minimum time between
 // Metadata requests.
-func (h *recordHandler) addProduceLeaderHint(ctx context.Context, resp *kmsg.ProduceResponse, p *kmsg.ProduceResponseTopicPartition, t *metav1.Topic, deadline time.Time) {
+func (h *recordHandler) addProduceLeaderHint(
+	ctx context.Context,
+	resp *kmsg.ProduceResponse,
+	p *kmsg.ProduceResponseTopicPartition,
+	t *metav1.Topic,
+	deadline time.Time,
+) {
 	if p.Partition < 0 || int(p.Partition) >= len(t.GetPartitions()) {
 		return
 	}
@@ -320,6 +353,11 @@ func (h *recordHandler) addProduceLeaderHint(ctx context.Context, resp *kmsg.Pro
 	p.CurrentLeader.LeaderID = addr.NodeID
 	p.CurrentLeader.LeaderEpoch = leaderEpoch(leader.Term)
 	if !slices.ContainsFunc(resp.Brokers, func(b kmsg.ProduceResponseBroker) bool { return b.NodeID == addr.NodeID }) {
-		resp.Brokers = append(resp.Brokers, kmsg.ProduceResponseBroker{NodeID: addr.NodeID, Host: addr.Host, Port: addr.Port, Rack: addr.Rack})
+		resp.Brokers = append(resp.Brokers, kmsg.ProduceResponseBroker{
+			NodeID: addr.NodeID,
+			Host:   addr.Host,
+			Port:   addr.Port,
+			Rack:   addr.Rack,
+		})
 	}
 }

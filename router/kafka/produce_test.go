@@ -40,7 +40,12 @@ func produceRequestFor(topic string, batches ...[]byte) *kmsg.ProduceRequest {
 	for i, b := range batches {
 		t.Partitions = append(t.Partitions, kmsg.ProduceRequestTopicPartition{Partition: int32(i), Records: b})
 	}
-	return &kmsg.ProduceRequest{Version: 12, Acks: -1, TimeoutMillis: int32(testkit.Timeout.Milliseconds()), Topics: []kmsg.ProduceRequestTopic{t}}
+	return &kmsg.ProduceRequest{
+		Version:       12,
+		Acks:          -1,
+		TimeoutMillis: int32(testkit.Timeout.Milliseconds()),
+		Topics:        []kmsg.ProduceRequestTopic{t},
+	}
 }
 
 // sendProduce sends a Produce request and returns the response. The request's version must use
@@ -111,10 +116,16 @@ func TestProduce(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		shared := startCluster(t, 1)
 		for name, test := range map[string]func(*testing.T, *cluster, string){ // order does not matter
-			"TopicID": testProduceByTopicID, "Acks": testProduceAcks, "LogStart": testProduceLogStart, "InvalidBatches": testProduceInvalidBatches,
-			"Transactional": testProduceTransactional, "RepeatedPartition": testProduceRepeatedPartition,
-			"UnknownProducer": testProduceUnknownProducer, "LibrdkafkaResend": testProduceLibrdkafkaResend,
-			"ContinuedSequence": testProduceContinuedSequence, "PipelinedSequence": testProducePipelinedSequence,
+			"TopicID":           testProduceByTopicID,
+			"Acks":              testProduceAcks,
+			"LogStart":          testProduceLogStart,
+			"InvalidBatches":    testProduceInvalidBatches,
+			"Transactional":     testProduceTransactional,
+			"RepeatedPartition": testProduceRepeatedPartition,
+			"UnknownProducer":   testProduceUnknownProducer,
+			"LibrdkafkaResend":  testProduceLibrdkafkaResend,
+			"ContinuedSequence": testProduceContinuedSequence,
+			"PipelinedSequence": testProducePipelinedSequence,
 		} {
 			testkit.Step(t, name, func(t *testing.T) {
 				c := *shared
@@ -144,7 +155,10 @@ func testProduceByTopicID(t *testing.T, c *cluster, topic string) {
 	oldID := c.fetchTopicMetadata(cl, topic).TopicID
 	produce(oldID, "first", "OK 0 0")
 	produce([16]byte{}, "no ID", "UNKNOWN_TOPIC_ID -1 -1")
-	sendRequestToNode[*kmsg.DeleteTopicsResponse](c, cl, 1, &kmsg.DeleteTopicsRequest{TimeoutMillis: 30_000, Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: &topic}}})
+	sendRequestToNode[*kmsg.DeleteTopicsResponse](c, cl, 1, &kmsg.DeleteTopicsRequest{
+		TimeoutMillis: 30_000,
+		Topics:        []kmsg.DeleteTopicsRequestTopic{{Topic: &topic}},
+	})
 	c.createTopicWithLeaders(topic, 1)
 	produce(oldID, "stale", "UNKNOWN_TOPIC_ID -1 -1")
 	produce(c.fetchTopicMetadata(cl, topic).TopicID, "second", "OK 0 0")
@@ -192,8 +206,10 @@ func testProduceInvalidBatches(t *testing.T, c *cluster, topic string) {
 	wrongChecksum[17]++
 	header := valid[:recordbatch.HeaderBytes]
 	records := valid[recordbatch.HeaderBytes:]
-	wantProduceResults(t, w.sendProduce(produceRequestFor(topic, nil, []byte{})), "INVALID_RECORD -1 -1", "INVALID_RECORD -1 -1")
-	wantProduceResults(t, w.sendProduce(produceRequestFor(topic, slices.Concat(valid, valid), wrongChecksum)), "INVALID_RECORD -1 -1", "CORRUPT_MESSAGE -1 -1")
+	wantProduceResults(t, w.sendProduce(produceRequestFor(topic, nil, []byte{})), "INVALID_RECORD -1 -1",
+		"INVALID_RECORD -1 -1")
+	wantProduceResults(t, w.sendProduce(produceRequestFor(topic, slices.Concat(valid, valid), wrongChecksum)),
+		"INVALID_RECORD -1 -1", "CORRUPT_MESSAGE -1 -1")
 	withS2 := setBatchAttributes(slices.Concat(header, s2.Encode(nil, records)), uint16(recordbatch.Snappy))
 	withSnappy := setBatchAttributes(slices.Concat(header, s2.EncodeSnappy(nil, records)), uint16(recordbatch.Snappy))
 	wantProduceResults(t, w.sendProduce(produceRequestFor(topic, withS2, withSnappy)), "INVALID_RECORD -1 0", "OK 0 0")
@@ -226,12 +242,19 @@ func testProduceRepeatedPartition(t *testing.T, c *cluster, topic string) {
 // new epoch. The partition must accept that restart, and must keep rejecting resends of the
 // original batch.
 func testProduceUnknownProducer(t *testing.T, c *cluster, topic string) {
-	for i, x := range [][2]string{{"apache-kafka-java", "OUT_OF_ORDER_SEQUENCE_NUMBER -1 0"}, {"kgo", "UNKNOWN_PRODUCER_ID -1 0"}} {
+	for i, x := range [][2]string{
+		{"apache-kafka-java", "OUT_OF_ORDER_SEQUENCE_NUMBER -1 0"},
+		{"kgo", "UNKNOWN_PRODUCER_ID -1 0"},
+	} {
 		w := c.dialAsLibrary(x[0])
 		for range 3 {
-			wantProduceResults(t, w.sendProduce(produceRequestFor(topic, encodeProducerBatch(t, recordbatch.Producer{ID: int64(i), Sequence: 7}, "v"))), x[1])
+			wantProduceResults(t,
+				w.sendProduce(produceRequestFor(topic,
+					encodeProducerBatch(t, recordbatch.Producer{ID: int64(i), Sequence: 7}, "v"))), x[1])
 		}
-		wantProduceResults(t, w.sendProduce(produceRequestFor(topic, encodeProducerBatch(t, recordbatch.Producer{ID: int64(i), Epoch: 1}, "v"))), fmt.Sprintf("OK %d 0", i))
+		wantProduceResults(t,
+			w.sendProduce(produceRequestFor(topic,
+				encodeProducerBatch(t, recordbatch.Producer{ID: int64(i), Epoch: 1}, "v"))), fmt.Sprintf("OK %d 0", i))
 	}
 }
 
@@ -267,7 +290,10 @@ func testProducePipelinedSequence(t *testing.T, c *cluster, topic string) {
 
 	// A long poll of the empty partition delays the responses until both batches have arrived.
 	poll := &kmsg.FetchRequest{Version: 4, ReplicaID: -1, MaxWaitMillis: 1000, MinBytes: 1, MaxBytes: 1024}
-	poll.Topics = []kmsg.FetchRequestTopic{{Topic: topic, Partitions: []kmsg.FetchRequestTopicPartition{{Partition: 1}}}}
+	poll.Topics = []kmsg.FetchRequestTopic{{
+		Topic:      topic,
+		Partitions: []kmsg.FetchRequestTopicPartition{{Partition: 1}},
+	}}
 	w := c.dialAsLibrary("")
 	for _, req := range []kmsg.Request{poll, produceRequestFor(topic, corrupt), produceRequestFor(topic, batch(1, 8))} {
 		w.send(kmsg.NewRequestFormatter().AppendRequest(nil, req, 1))
@@ -339,8 +365,10 @@ func TestProduceReturnsLeaderHint(t *testing.T) {
 					return false
 				}
 				b := resp.Brokers[0]
-				return got.CurrentLeader.LeaderID == want[0].Leader && got.CurrentLeader.LeaderEpoch == want[0].LeaderEpoch &&
-					b.NodeID == want[0].Leader && fmt.Sprintf("%s:%d", b.Host, b.Port) == c.Nodes[raftcore.NodeID(b.NodeID)].KafkaAddrs()[0]
+				return got.CurrentLeader.LeaderID == want[0].Leader &&
+					got.CurrentLeader.LeaderEpoch == want[0].LeaderEpoch &&
+					b.NodeID == want[0].Leader &&
+					fmt.Sprintf("%s:%d", b.Host, b.Port) == c.Nodes[raftcore.NodeID(b.NodeID)].KafkaAddrs()[0]
 			})
 			old := produceRequestFor("t", batch)
 			old.Version = 9

@@ -20,14 +20,16 @@ func TestResendTrackerFindsOldestBatch(t *testing.T) {
 		alone, oldest, stored bool
 	}
 	for name, steps := range map[string][]step{ // order does not matter
-		"one batch":            {{sequence: 5}, {sequence: 5, oldest: true}, {sequence: 5, oldest: true}},
-		"pipelined batches":    {{sequence: 5}, {sequence: 6}, {sequence: 5, oldest: true}, {sequence: 6}, {sequence: 5, oldest: true}},
+		"one batch": {{sequence: 5}, {sequence: 5, oldest: true}, {sequence: 5, oldest: true}},
+		"pipelined batches": {{sequence: 5}, {sequence: 6}, {sequence: 5, oldest: true}, {sequence: 6},
+			{sequence: 5, oldest: true}},
 		"an earlier batch":     {{sequence: 6}, {sequence: 5}, {sequence: 6}, {sequence: 5, oldest: true}},
 		"stored by other node": {{sequence: 5}, {sequence: 9}, {sequence: 9}, {sequence: 9, oldest: true}},
 		"stored by this node":  {{sequence: 5}, {sequence: 5, oldest: true, stored: true}, {sequence: 5}},
 		"a new epoch":          {{sequence: 5}, {epoch: 1, sequence: 5}, {epoch: 1, sequence: 5, oldest: true}},
 		"alone":                {{sequence: 5, alone: true, oldest: true}, {sequence: 6, alone: true}},
-		"wraparound":           {{sequence: math.MaxInt32}, {sequence: 0}, {sequence: math.MaxInt32, oldest: true}, {sequence: 0}},
+		"wraparound": {{sequence: math.MaxInt32}, {sequence: 0}, {sequence: math.MaxInt32, oldest: true},
+			{sequence: 0}},
 	} {
 		var tracker resendTracker
 		for i, s := range steps {
@@ -61,7 +63,13 @@ func TestResendTrackerIsBounded(t *testing.T) {
 
 func TestRecordRequestTimeoutIsClamped(t *testing.T) {
 	t.Parallel()
-	for millis, want := range map[int32]time.Duration{-1: time.Second, 0: time.Second, 2500: 2500 * time.Millisecond, math.MaxInt32: 30 * time.Second} { // order does not matter
+	// order does not matter
+	for millis, want := range map[int32]time.Duration{
+		-1:            time.Second,
+		0:             time.Second,
+		2500:          2500 * time.Millisecond,
+		math.MaxInt32: 30 * time.Second,
+	} {
 		if got := recordRequestTimeout(millis); got != want {
 			t.Errorf("recordRequestTimeout(%d ms) = %v, want %v", millis, got, want)
 		}
@@ -90,7 +98,8 @@ func TestIdentifyClientLibrary(t *testing.T) {
 		var c conn
 		c.identifyClientLibrary(&kmsg.ApiVersionsRequest{ClientSoftwareName: x.name, ClientSoftwareVersion: x.version})
 		if c.clientLibrary() != x.want {
-			t.Errorf("identifyClientLibrary(%q, %q) chose library %d, want %d", x.name, x.version, c.clientLibrary(), x.want)
+			t.Errorf("identifyClientLibrary(%q, %q) chose library %d, want %d",
+				x.name, x.version, c.clientLibrary(), x.want)
 		}
 	}
 }
@@ -126,7 +135,8 @@ func TestTransactionsBeforeUpgradeFailWithoutRetries(t *testing.T) {
 	} {
 		got, message := unsupportedCoordinatorError(coordinatorTypeTransaction, library)
 		if got != want || !strings.Contains(message, "mrctl cluster finalize") {
-			t.Errorf("unsupportedCoordinatorError(library %d) = %v, %q, want %v and a remedy", library, got, message, want)
+			t.Errorf("unsupportedCoordinatorError(library %d) = %v, %q, want %v and a remedy",
+				library, got, message, want)
 		}
 	}
 }

@@ -45,7 +45,8 @@ func (c *conn) awaitProduceQuota(ctx context.Context) {
 	for left := time.Until(c.produceThrottledUntil); left > 0 && ctx.Err() == nil; {
 		c.markIdle()
 		sleep(ctx, min(left, access.ThrottleWaitMax))
-		left = min(time.Until(c.produceThrottledUntil), c.listener.broker.Quotas().Owed(c.authSession.callerCtx, access.Appends))
+		left = min(time.Until(c.produceThrottledUntil),
+			c.listener.broker.Quotas().Owed(c.authSession.callerCtx, access.Appends))
 	}
 	c.produceThrottledUntil = time.Time{}
 }

@@ -24,7 +24,8 @@ func TestFetchQuotaThrottleExpires(t *testing.T) {
 		}()
 		err := c.awaitProduceAndFetchQuotas(t.Context())
 		if err != nil || time.Since(began) != 1500*time.Millisecond+access.ThrottleWaitMax {
-			t.Errorf("awaitProduceAndFetchQuotas() = %v after %v, want nil after %v", err, time.Since(began), 1500*time.Millisecond+access.ThrottleWaitMax)
+			t.Errorf("awaitProduceAndFetchQuotas() = %v after %v, want nil after %v",
+				err, time.Since(began), 1500*time.Millisecond+access.ThrottleWaitMax)
 		}
 	})
 }

@@ -20,14 +20,20 @@ func TestQuotaThrottlesProduceAndFetch(t *testing.T) {
 		for _, name := range []string{"ada", "bob"} {
 			g.createUser(name, allowRule(name, acl.All, acl.Topic, "t"))
 		}
-		_, err := g.accessClient.AlterUser(g.ctx, &multiraftv1.AlterUserRequest{Name: "ada", Quota: &multiraftv1.UserQuota{AppendBytes: 1, ReadBytes: 1}})
+		_, err := g.accessClient.AlterUser(g.ctx, &multiraftv1.AlterUserRequest{
+			Name:  "ada",
+			Quota: &multiraftv1.UserQuota{AppendBytes: 1, ReadBytes: 1},
+		})
 		must(t, err)
-		must(t, g.kafkaClient(saslLoginAs("bob")).ProduceSync(g.ctx, &kgo.Record{Topic: "t", Value: []byte("v")}).FirstErr())
+		must(t,
+			g.kafkaClient(saslLoginAs("bob")).ProduceSync(g.ctx, &kgo.Record{Topic: "t", Value: []byte("v")}).
+				FirstErr())
 
 		// Send each request on a new connection, because the node stops reading from a connection that
 		// it has throttled.
 		ask := func(name string, key kmsg.Key) kmsg.Response {
-			resp, err := g.kafkaClient(saslLoginAs(name), fetchByTopicName()).Broker(1).Request(g.ctx, g.withProduceTopicID(sampleRequestsByAPI(t, "t")[key]))
+			resp, err := g.kafkaClient(saslLoginAs(name), fetchByTopicName()).Broker(1).Request(g.ctx,
+				g.withProduceTopicID(sampleRequestsByAPI(t, "t")[key]))
 			must(t, err)
 			return resp
 		}
@@ -50,7 +56,8 @@ func TestQuotaThrottlesProduceAndFetch(t *testing.T) {
 			got, want answer
 		}{
 			{"ada's first append", produce("ada"), answer{slowed: true}},
-			{"the next one, a minute in debt, which a rejection would let later ones overtake", produce("ada"), answer{slowed: true}},
+			{"the next one, a minute in debt, which a rejection would let later ones overtake",
+				produce("ada"), answer{slowed: true}},
 			{"bob's", produce("bob"), answer{}},
 			{"ada's first read", fetch("ada"), answer{slowed: true, records: true}},
 			{"the next one", fetch("ada"), answer{slowed: true}},

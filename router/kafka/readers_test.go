@@ -73,7 +73,8 @@ func readWithGoClient(c *cluster, partition, records int, bytes uint32) {
 	for o := range records {
 		got, err := r.Next(c.ctx)
 		if err != nil || got.Offset != int64(o) || string(got.Value) != expectedValue(partition, o) {
-			c.t.Errorf("Next() on partition %d = %d bytes at offset %d, %v, want the value produced at offset %d", partition, len(got.Value), got.Offset, err, o)
+			c.t.Errorf("Next() on partition %d = %d bytes at offset %d, %v, want the value produced at offset %d",
+				partition, len(got.Value), got.Offset, err, o)
 			break
 		}
 	}
@@ -99,7 +100,8 @@ func readWithKafkaClient(c *cluster, partition, records int, bytes int32) {
 		}
 		for _, got := range fetches.Records() {
 			if got.Offset != int64(o) || string(got.Value) != expectedValue(partition, o) {
-				c.t.Errorf("Fetch(partition %d) = %d bytes at offset %d, want the value produced at offset %d", partition, len(got.Value), got.Offset, o)
+				c.t.Errorf("Fetch(partition %d) = %d bytes at offset %d, want the value produced at offset %d",
+					partition, len(got.Value), got.Offset, o)
 				return
 			}
 			o++
@@ -116,13 +118,30 @@ func TestSlowFetchBuffersAreNotReused(t *testing.T) {
 		c.createTopic("t", 2)
 		for p := range 2 {
 			for range batches {
-				_, err := c.goClient.AppendOnce(c.ctx, "t", p, client.Record{Value: bytes.Repeat([]byte{byte('a' + p)}, batchBytes)})
+				_, err := c.goClient.AppendOnce(c.ctx, "t", p, client.Record{
+					Value: bytes.Repeat([]byte{byte('a' + p)}, batchBytes),
+				})
 				must(t, err)
 			}
 		}
 		fetch := func(partition int32) []byte {
-			return kmsg.NewRequestFormatter().AppendRequest(nil, &kmsg.FetchRequest{Version: 11, ReplicaID: -1, MaxWaitMillis: 100, MinBytes: 1, MaxBytes: 50 << 20, SessionEpoch: -1,
-				Topics: []kmsg.FetchRequestTopic{{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{{Partition: partition, PartitionMaxBytes: 50 << 20, CurrentLeaderEpoch: -1}}}}}, 1)
+			return kmsg.NewRequestFormatter().AppendRequest(nil,
+				&kmsg.FetchRequest{
+					Version:       11,
+					ReplicaID:     -1,
+					MaxWaitMillis: 100,
+					MinBytes:      1,
+					MaxBytes:      50 << 20,
+					SessionEpoch:  -1,
+					Topics: []kmsg.FetchRequestTopic{{
+						Topic: "t",
+						Partitions: []kmsg.FetchRequestTopicPartition{{
+							Partition:          partition,
+							PartitionMaxBytes:  50 << 20,
+							CurrentLeaderEpoch: -1,
+						}},
+					}},
+				}, 1)
 		}
 		slow := c.dial(c.Nodes[1].KafkaAddrs()[0])
 		slow.send(fetch(0))
@@ -138,7 +157,8 @@ func TestSlowFetchBuffersAreNotReused(t *testing.T) {
 		a := bytes.Count(answer, []byte("aaaa"))
 		b := bytes.Count(answer, []byte("bbbb"))
 		if a < batches*batchBytes/4 || b > 0 {
-			t.Errorf("the slowly read Fetch response has %d 4-byte runs from its partition and %d from the other, want at least %d and 0", a, b, batches*batchBytes/4)
+			t.Errorf("the slowly read Fetch response has %d 4-byte runs from its partition and %d from the other, "+
+				"want at least %d and 0", a, b, batches*batchBytes/4)
 		}
 	})
 }

@@ -43,17 +43,25 @@ func (c *cluster) deleteRecords(version int16, topic string, before int64) kmsg.
 	c.t.Helper()
 	req := kmsg.NewPtrDeleteRecordsRequest()
 	req.TimeoutMillis = int32(testkit.Timeout.Milliseconds())
-	req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: topic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: before}}}}
+	req.Topics = []kmsg.DeleteRecordsRequestTopic{{
+		Topic:      topic,
+		Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: before}},
+	}}
 	return requestAtVersion[*kmsg.DeleteRecordsResponse](c, version, req).Topics[0].Partitions[0]
 }
 
-func (c *cluster) offsetForLeaderEpoch(version int16, topic string, current, epoch int32) kmsg.OffsetForLeaderEpochResponseTopicPartition {
+func (c *cluster) offsetForLeaderEpoch(
+	version int16, topic string, current, epoch int32,
+) kmsg.OffsetForLeaderEpochResponseTopicPartition {
 	c.t.Helper()
 	req := kmsg.NewPtrOffsetForLeaderEpochRequest()
 	p := kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
 	p.CurrentLeaderEpoch = current
 	p.LeaderEpoch = epoch
-	req.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{Topic: topic, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{p}}}
+	req.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{
+		Topic:      topic,
+		Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{p},
+	}}
 	return requestAtVersion[*kmsg.OffsetForLeaderEpochResponse](c, version, req).Topics[0].Partitions[0]
 }
 
@@ -78,11 +86,18 @@ func TestListOffsetsUsesRecordTimestamps(t *testing.T) {
 		c.produceWithTimestamps(cl, "t", 3000, 5000)
 		for version := int16(1); version <= 11; version++ {
 			for _, want := range []struct{ millis, offset, found int64 }{
-				{0, 0, 1000}, {1000, 0, 1000}, {1001, 1, 5000}, {5000, 1, 5000}, {5001, -1, -1}, {-1, 5, -1}, {-2, 0, -1},
+				{0, 0, 1000},
+				{1000, 0, 1000},
+				{1001, 1, 5000},
+				{5000, 1, 5000},
+				{5001, -1, -1},
+				{-1, 5, -1},
+				{-2, 0, -1},
 			} {
 				got := c.listOffset(version, "t", want.millis)
 				if got.ErrorCode != 0 || got.Offset != want.offset || got.Timestamp != want.found {
-					t.Errorf("ListOffsets v%d for timestamp %d = %+v, want offset %d, timestamp %d", version, want.millis, got, want.offset, want.found)
+					t.Errorf("ListOffsets v%d for timestamp %d = %+v, want offset %d, timestamp %d",
+						version, want.millis, got, want.offset, want.found)
 				}
 			}
 		}
@@ -90,11 +105,14 @@ func TestListOffsetsUsesRecordTimestamps(t *testing.T) {
 			minVersion            int16
 			millis, offset, found int64
 		}{{7, -3, 1, 5000}, {8, -4, 0, -1}, {9, -5, -1, -1}, {11, -6, -1, -1}} {
-			if got := c.listOffset(want.minVersion, "t", want.millis); got.ErrorCode != 0 || got.Offset != want.offset || got.Timestamp != want.found {
-				t.Errorf("ListOffsets v%d for timestamp %d = %+v, want offset %d, timestamp %d", want.minVersion, want.millis, got, want.offset, want.found)
+			if got := c.listOffset(want.minVersion, "t", want.millis); got.ErrorCode != 0 ||
+				got.Offset != want.offset || got.Timestamp != want.found {
+				t.Errorf("ListOffsets v%d for timestamp %d = %+v, want offset %d, timestamp %d",
+					want.minVersion, want.millis, got, want.offset, want.found)
 			}
 			if got := c.listOffset(want.minVersion-1, "t", want.millis); got.ErrorCode != kerr.UnsupportedVersion.Code {
-				t.Errorf("ListOffsets v%d for timestamp %d = %+v, want UNSUPPORTED_VERSION", want.minVersion-1, want.millis, got)
+				t.Errorf("ListOffsets v%d for timestamp %d = %+v, want UNSUPPORTED_VERSION",
+					want.minVersion-1, want.millis, got)
 			}
 		}
 		if got := c.listOffset(11, "unknown", -7); got.ErrorCode != kerr.UnsupportedVersion.Code {
@@ -113,20 +131,32 @@ func TestListOffsetsChecksEachPartition(t *testing.T) {
 		c.createTopicWithLeaders("t", 1)
 		term := c.listOffset(7, "t", -1).LeaderEpoch
 		latest := func(topic string, partition, epoch int32) kmsg.ListOffsetsRequestTopic {
-			return kmsg.ListOffsetsRequestTopic{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: partition, CurrentLeaderEpoch: epoch, Timestamp: -1}}}
+			return kmsg.ListOffsetsRequestTopic{
+				Topic: topic,
+				Partitions: []kmsg.ListOffsetsRequestTopicPartition{{
+					Partition:          partition,
+					CurrentLeaderEpoch: epoch,
+					Timestamp:          -1,
+				}},
+			}
 		}
 		for _, x := range []struct {
 			topics []kmsg.ListOffsetsRequestTopic
 			want   []error
 		}{
-			{[]kmsg.ListOffsetsRequestTopic{latest("t", 0, term), latest("t", 1, -1)}, []error{nil, kerr.UnknownTopicOrPartition}},
+			{[]kmsg.ListOffsetsRequestTopic{latest("t", 0, term), latest("t", 1, -1)},
+				[]error{nil, kerr.UnknownTopicOrPartition}},
 			{[]kmsg.ListOffsetsRequestTopic{latest("t", 0, 0)}, []error{nil}},
 			{[]kmsg.ListOffsetsRequestTopic{latest("t", 0, term-1)}, []error{kerr.FencedLeaderEpoch}},
 			{[]kmsg.ListOffsetsRequestTopic{latest("t", 0, term+1)}, []error{kerr.UnknownLeaderEpoch}},
-			{[]kmsg.ListOffsetsRequestTopic{latest("t", 0, -1), latest("u", 0, -1), latest("t", 0, -1)}, []error{kerr.InvalidRequest, kerr.UnknownTopicOrPartition}},
+			{[]kmsg.ListOffsetsRequestTopic{latest("t", 0, -1), latest("u", 0, -1), latest("t", 0, -1)},
+				[]error{kerr.InvalidRequest, kerr.UnknownTopicOrPartition}},
 		} {
 			var got []error
-			for _, topic := range requestAtVersion[*kmsg.ListOffsetsResponse](c, 11, &kmsg.ListOffsetsRequest{ReplicaID: -1, Topics: x.topics}).Topics {
+			for _, topic := range requestAtVersion[*kmsg.ListOffsetsResponse](c, 11, &kmsg.ListOffsetsRequest{
+				ReplicaID: -1,
+				Topics:    x.topics,
+			}).Topics {
 				for _, p := range topic.Partitions {
 					got = append(got, kerr.ErrorForCode(p.ErrorCode))
 				}
@@ -145,22 +175,43 @@ func TestDeleteRecordsChecksEachPartition(t *testing.T) {
 		c := startCluster(t, 1)
 		c.createTopic("t", 1)
 		cl := c.kafkaClient()
-		sendRequestToNode[*kmsg.CreateTopicsResponse](c, cl, 1, &kmsg.CreateTopicsRequest{TimeoutMillis: 30_000, Topics: []kmsg.CreateTopicsRequestTopic{{
-			Topic: "compacted", NumPartitions: 1, ReplicationFactor: 1, Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: "cleanup.policy", Value: kmsg.StringPtr("compact")}},
-		}}})
+		sendRequestToNode[*kmsg.CreateTopicsResponse](c, cl, 1, &kmsg.CreateTopicsRequest{
+			TimeoutMillis: 30_000,
+			Topics: []kmsg.CreateTopicsRequestTopic{{
+				Topic:             "compacted",
+				NumPartitions:     1,
+				ReplicationFactor: 1,
+				Configs: []kmsg.CreateTopicsRequestTopicConfig{{
+					Name:  "cleanup.policy",
+					Value: kmsg.StringPtr("compact"),
+				}},
+			}},
+		})
 		c.produceWithTimestamps(cl, "t", 1, 2, 3)
 		must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "compacted", Key: []byte("k")}).FirstErr())
 		before := func(topic string, offset int64) kmsg.DeleteRecordsRequestTopic {
-			return kmsg.DeleteRecordsRequestTopic{Topic: topic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: offset}}}
+			return kmsg.DeleteRecordsRequestTopic{
+				Topic:      topic,
+				Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: offset}},
+			}
 		}
-		req := &kmsg.DeleteRecordsRequest{TimeoutMillis: 30_000, Topics: []kmsg.DeleteRecordsRequestTopic{before("t", 3), before("compacted", 1), before("unknown", 1), before("t", 1)}}
+		req := &kmsg.DeleteRecordsRequest{
+			TimeoutMillis: 30_000,
+			Topics: []kmsg.DeleteRecordsRequestTopic{
+				before("t", 3), before("compacted", 1), before("unknown", 1), before("t", 1),
+			},
+		}
 		var got []string
 		for _, topic := range requestAtVersion[*kmsg.DeleteRecordsResponse](c, 2, req).Topics {
 			for _, p := range topic.Partitions {
 				got = append(got, fmt.Sprint(topic.Topic, " ", p.ErrorCode, " ", p.LowWatermark))
 			}
 		}
-		want := []string{"t 0 1", fmt.Sprint("compacted ", kerr.PolicyViolation.Code, " -1"), fmt.Sprint("unknown ", kerr.UnknownTopicOrPartition.Code, " -1")}
+		want := []string{
+			"t 0 1",
+			fmt.Sprint("compacted ", kerr.PolicyViolation.Code, " -1"),
+			fmt.Sprint("unknown ", kerr.UnknownTopicOrPartition.Code, " -1"),
+		}
 		if !slices.Equal(got, want) {
 			t.Errorf("DeleteRecords (topic, code, low watermark) = %q, want %q", got, want)
 		}
@@ -178,11 +229,13 @@ func TestDeleteRecordsAdvancesLogStart(t *testing.T) {
 		// Delete the records before offset 2, then before 1, then before 3. The second request must not
 		// move the log start offset backwards.
 		for version, want := range []int64{2, 1, 3} {
-			if got := c.deleteRecords(int16(version), "t", want); got.ErrorCode != 0 || got.LowWatermark != max(2, want) {
+			if got := c.deleteRecords(int16(version), "t", want); got.ErrorCode != 0 ||
+				got.LowWatermark != max(2, want) {
 				t.Fatalf("DeleteRecords(before %d) = %+v, want low watermark %d", want, got, max(2, want))
 			}
 			if got := c.listOffset(7, "t", -2); got.Offset != max(2, want) {
-				t.Errorf("ListOffsets(earliest) after DeleteRecords(before %d) = %+v, want offset %d", want, got, max(2, want))
+				t.Errorf("ListOffsets(earliest) after DeleteRecords(before %d) = %+v, want offset %d",
+					want, got, max(2, want))
 			}
 		}
 		if got := c.readTopic("t", 1); !slices.Equal(got, []string{"3", "4"}) {
@@ -220,12 +273,20 @@ func TestOffsetForLeaderEpochReturnsEnd(t *testing.T) {
 				end                  int64
 				code                 int16
 			}{
-				{term, term, term, 3, 0}, {-1, term, term, 3, 0}, {term, 0, 0, 0, 0}, {term, term + 1, -1, -1, 0}, {term, -1, -1, -1, 0},
-				{term + 1, term, -1, -1, kerr.UnknownLeaderEpoch.Code}, {term - 1, term, -1, -1, kerr.FencedLeaderEpoch.Code}, {term, -2, -2, 0, 0},
+				{term, term, term, 3, 0},
+				{-1, term, term, 3, 0},
+				{term, 0, 0, 0, 0},
+				{term, term + 1, -1, -1, 0},
+				{term, -1, -1, -1, 0},
+				{term + 1, term, -1, -1, kerr.UnknownLeaderEpoch.Code},
+				{term - 1, term, -1, -1, kerr.FencedLeaderEpoch.Code},
+				{term, -2, -2, 0, 0},
 			} {
 				got := c.offsetForLeaderEpoch(version, "t", want.current, want.epoch)
 				if got.ErrorCode != want.code || got.LeaderEpoch != want.last || got.EndOffset != want.end {
-					t.Errorf("OffsetForLeaderEpoch v%d (epoch %d, current %d) = %+v, want code %d, epoch %d, end offset %d", version, want.epoch, want.current, got, want.code, want.last, want.end)
+					t.Errorf(
+						"OffsetForLeaderEpoch v%d (epoch %d, current %d) = %+v, want code %d, epoch %d, "+
+							"end offset %d", version, want.epoch, want.current, got, want.code, want.last, want.end)
 				}
 			}
 		}
@@ -253,7 +314,8 @@ func TestOffsetForLeaderEpochOfNewLeader(t *testing.T) {
 	for _, epoch := range []int32{oldTerm, term} {
 		got := c.offsetForLeaderEpoch(4, "t", term, epoch)
 		if got.ErrorCode != 0 || got.LeaderEpoch != epoch || got.EndOffset != 3 {
-			t.Errorf("OffsetForLeaderEpoch(epoch %d, current %d) = %+v, want that epoch with end offset 3", epoch, term, got)
+			t.Errorf("OffsetForLeaderEpoch(epoch %d, current %d) = %+v, want that epoch with end offset 3",
+				epoch, term, got)
 		}
 	}
 }
@@ -279,7 +341,8 @@ func TestConsumerResumesAfterLeaderFailover(t *testing.T) {
 			addrs = append(addrs, n.KafkaAddrs()...)
 		}
 		asked := &epochRequestCounter{}
-		cl := c.kafkaClient(kgo.SeedBrokers(addrs...), kgo.ConsumeTopics("t"), kgo.WithHooks(asked), kgo.MetadataMinAge(50*time.Millisecond), kgo.MetadataMaxAge(time.Second))
+		cl := c.kafkaClient(kgo.SeedBrokers(addrs...), kgo.ConsumeTopics("t"), kgo.WithHooks(asked),
+			kgo.MetadataMinAge(50*time.Millisecond), kgo.MetadataMaxAge(time.Second))
 		next := int64(0)
 		consume := func(to int64) {
 			for next < to {

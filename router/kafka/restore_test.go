@@ -45,19 +45,25 @@ var (
 // consumeUntilOffsets runs a consumer group member that reads and commits each partition up to its
 // offset in stopOffsets, or until ctx is canceled. Without a committed offset the member starts at
 // the end of the log, so a lost committed offset shows up as skipped records.
-func (j *consumedRecordHistory) consumeUntilOffsets(ctx context.Context, c *cluster, stopOffsets [ordersPartitionCount]int64) (committed map[int32]int64) {
-	cl := c.kafkaClient(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()), kgo.DisableAutoCommit(),
+func (j *consumedRecordHistory) consumeUntilOffsets(
+	ctx context.Context, c *cluster, stopOffsets [ordersPartitionCount]int64,
+) (committed map[int32]int64) {
+	cl := c.kafkaClient(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()), kgo.DisableAutoCommit(),
 		kgo.BlockRebalanceOnPoll()) // commit before another member takes over the partition
 	defer cl.CloseAllowingRebalance()
 	committed = map[int32]int64{}
 	for reached := [ordersPartitionCount]int64{}; reached != stopOffsets; {
-		records := slices.DeleteFunc(cl.PollRecords(ctx, 100).Records(), func(r *kgo.Record) bool { return r.Offset >= stopOffsets[r.Partition] })
+		records := slices.DeleteFunc(cl.PollRecords(ctx, 100).Records(), func(r *kgo.Record) bool {
+			return r.Offset >= stopOffsets[r.Partition]
+		})
 		if ctx.Err() != nil {
 			return committed
 		}
 		j.mu.Lock()
 		for _, r := range records {
-			j.valuesByPartitionOffset[partitionOffsetKey(r.Partition, r.Offset)] = append(j.valuesByPartitionOffset[partitionOffsetKey(r.Partition, r.Offset)], string(r.Value))
+			j.valuesByPartitionOffset[partitionOffsetKey(r.Partition, r.Offset)] = append(
+				j.valuesByPartitionOffset[partitionOffsetKey(r.Partition, r.Offset)], string(r.Value))
 			committed[r.Partition] = r.Offset + 1
 			reached[r.Partition] = r.Offset + 1
 		}
@@ -75,7 +81,9 @@ func (j *consumedRecordHistory) consumeUntilOffsets(ctx context.Context, c *clus
 
 // verifyRemainingRecords runs two members that read the remaining records, and checks that every
 // produced record was read exactly once.
-func (j *consumedRecordHistory) verifyRemainingRecords(c *cluster, values map[string]string, committed map[int32]int64) {
+func (j *consumedRecordHistory) verifyRemainingRecords(
+	c *cluster, values map[string]string, committed map[int32]int64,
+) {
 	c.t.Helper()
 	ctx, cancel := context.WithCancel(c.ctx)
 	var members sync.WaitGroup
@@ -85,7 +93,8 @@ func (j *consumedRecordHistory) verifyRemainingRecords(c *cluster, values map[st
 	select {
 	case <-j.allRecordsRead:
 	case <-c.ctx.Done():
-		c.t.Errorf("the group read %d records before the timeout, want %d", len(j.valuesByPartitionOffset), ordersRecordCount)
+		c.t.Errorf("the group read %d records before the timeout, want %d",
+			len(j.valuesByPartitionOffset), ordersRecordCount)
 	}
 	cancel()
 	members.Wait()
@@ -100,9 +109,11 @@ func (j *consumedRecordHistory) verifyRemainingRecords(c *cluster, values map[st
 			other++
 		}
 	}
-	c.t.Logf("committed %v before; records read twice %d, skipped %d, others than at that offset before %d", committed, twice, skipped, other)
+	c.t.Logf("committed %v before; records read twice %d, skipped %d, others than at that offset before %d",
+		committed, twice, skipped, other)
 	if twice+skipped+other > 0 {
-		c.t.Errorf("the resumed consumers saw %d duplicate, %d skipped and %d changed records, want none", twice, skipped, other)
+		c.t.Errorf("the resumed consumers saw %d duplicate, %d skipped and %d changed records, want none",
+			twice, skipped, other)
 	}
 }
 
@@ -127,7 +138,10 @@ func deleteTestRecordsBefore(c *cluster, partition int32, before int64) {
 	c.t.Helper()
 	req := kmsg.NewPtrDeleteRecordsRequest()
 	req.TimeoutMillis = int32(testkit.Timeout.Milliseconds())
-	req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: "orders", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: partition, Offset: before}}}}
+	req.Topics = []kmsg.DeleteRecordsRequestTopic{{
+		Topic:      "orders",
+		Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: partition, Offset: before}},
+	}}
 	got := requestAtVersion[*kmsg.DeleteRecordsResponse](c, 2, req).Topics[0].Partitions[0]
 	if got.LowWatermark != before {
 		c.t.Fatalf("DeleteRecords(partition %d) = low watermark %d, want %d", partition, got.LowWatermark, before)
@@ -160,7 +174,10 @@ func TestConsumersResumeAfterRestore(t *testing.T) {
 		desc, err := from.goClient.Describe(from.ctx, "orders", false)
 		must(t, err)
 		for p := range uint32(ordersPartitionCount) {
-			must(t, from.goClient.CommitOffsets(from.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: desc.GetTopicId(), Partition: p}))
+			must(t, from.goClient.CommitOffsets(from.ctx, "billing", &multiraftv1.OffsetToCommit{
+				TopicId:   desc.GetTopicId(),
+				Partition: p,
+			}))
 		}
 		values := produceTestRecords(from)
 		committed := j.consumeUntilOffsets(from.ctx, from, halfwayOffsets)
@@ -178,8 +195,10 @@ func TestConsumersResumeAfterRestore(t *testing.T) {
 		to := startCluster(t, 3)
 		restored, err := backup.Restore(to.ctx, to.goClient, backup.RestoreOptions{Dir: dir, Replicas: 3})
 		must(t, err)
-		if len(restored) != 1 || len(restored[0].Groups) != 1 || restored[0].Groups[0].Left != "" || len(restored[0].Renumbered) > 0 {
-			t.Fatalf("Restore() = %+v, want one topic with its original offsets and one restored consumer group", restored)
+		if len(restored) != 1 || len(restored[0].Groups) != 1 || restored[0].Groups[0].Left != "" ||
+			len(restored[0].Renumbered) > 0 {
+			t.Fatalf("Restore() = %+v, want one topic with its original offsets and one restored consumer group",
+				restored)
 		}
 		j.verifyRemainingRecords(to, values, committed)
 		// Partition 0 is empty, so its earliest (-2) and latest (-1) offsets must be equal.
@@ -193,7 +212,8 @@ func TestConsumersResumeAfterRestore(t *testing.T) {
 		for _, p := range desc.GetPartitions() {
 			want := starts[int32(p.GetPartition())]
 			if p.GetLogStart() != want || p.GetHighWatermark() != ordersRecordCount/ordersPartitionCount {
-				t.Errorf("restored partition %d has offsets [%d, %d), want [%d, %d)", p.GetPartition(), p.GetLogStart(), p.GetHighWatermark(), want, ordersRecordCount/ordersPartitionCount)
+				t.Errorf("restored partition %d has offsets [%d, %d), want [%d, %d)", p.GetPartition(), p.GetLogStart(),
+					p.GetHighWatermark(), want, ordersRecordCount/ordersPartitionCount)
 			}
 		}
 	})

@@ -99,9 +99,18 @@ func NewServer(cfg Config) *Server {
 func (s *Server) Serve(lis net.Listener, addrIndex int) error {
 	l := newListener(s, addrIndex)
 	guarded := guard.Listen(lis, guard.Config{
-		Limits: guard.Limits{ConnectionsMax: s.ConnectionsMax, ConnectionsPerHostMax: s.ConnectionsMax, ConnectsPerSecond: hostConnectsPerSecondMax,
-			ProtocolViolationBurst: failedLoginBurstMax, ProtocolViolationsPerSecond: failedLoginsPerSecondMax, WriteTimeout: writeTimeout},
-		Overflow: guard.OverflowConfig{RejectErr: errors.New("too many Kafka connections, in total or from one client host; the limit is set by --client-connections-max")},
+		Limits: guard.Limits{
+			ConnectionsMax:              s.ConnectionsMax,
+			ConnectionsPerHostMax:       s.ConnectionsMax,
+			ConnectsPerSecond:           hostConnectsPerSecondMax,
+			ProtocolViolationBurst:      failedLoginBurstMax,
+			ProtocolViolationsPerSecond: failedLoginsPerSecondMax,
+			WriteTimeout:                writeTimeout,
+		},
+		Overflow: guard.OverflowConfig{
+			RejectErr: errors.New("too many Kafka connections, in total or from one client host; " +
+				"the limit is set by --client-connections-max"),
+		},
 		NonHTTP2: true, Counters: s.LoadSheddingCounters, Logger: s.Logger,
 	})
 	defer context.AfterFunc(s.ctx, func() { _ = guarded.Close() })() // unblocks Accept
@@ -196,7 +205,12 @@ func newListener(s *Server, addrIndex int) *listener {
 		server:             s,
 		broker:             b,
 		stuckClientWatcher: stuckclient.NewWatcher(int32(b.Node()), cat.advertisedAddrs, s.Logger),
-		recordHandler:      recordHandler{broker: b, authorizer: auth, metadataLookup: cat, replicaSelector: broker.NewReplicaSelector(b)},
+		recordHandler: recordHandler{
+			broker:          b,
+			authorizer:      auth,
+			metadataLookup:  cat,
+			replicaSelector: broker.NewReplicaSelector(b),
+		},
 		groupHandler:       groupHandler{broker: b, authorizer: auth, metadataLookup: cat},
 		topicHandler:       topicHandler{broker: b, authorizer: auth, metadataLookup: cat, logger: s.Logger},
 		configHandler:      configHandler{broker: b, authorizer: auth, metadataLookup: cat, serverConfig: &s.Config},
@@ -204,7 +218,14 @@ func newListener(s *Server, addrIndex int) *listener {
 		securityHandler:    securityHandler{broker: b, authorizer: auth},
 		transactionHandler: transactionHandler{broker: b, authorizer: auth},
 	}
-	l.metadataHandler = metadataHandler{broker: b, authorizer: auth, metadataLookup: cat, topicHandler: &l.topicHandler, autoCreateTopics: s.AutoCreateTopics, dataDir: s.DataDir}
+	l.metadataHandler = metadataHandler{
+		broker:           b,
+		authorizer:       auth,
+		metadataLookup:   cat,
+		topicHandler:     &l.topicHandler,
+		autoCreateTopics: s.AutoCreateTopics,
+		dataDir:          s.DataDir,
+	}
 	l.supportedAPIs = withAuditLog(l, supportedAPIs(l))
 	auth.supportedAPIs = l.supportedAPIs
 	return l

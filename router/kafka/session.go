@@ -118,7 +118,8 @@ func (s *authSession) handleSASLHandshake(r kmsg.Request) buildResponseFunc {
 	resp := kmsg.NewPtrSASLHandshakeResponse()
 	resp.SupportedMechanisms = s.allowedMechanisms()
 	switch {
-	case s.caller.Login != nil || s.sasl.mechanism != "" || !s.tokenExpiry.IsZero() && req.Mechanism != mechanismOAuthBearer:
+	case s.caller.Login != nil || s.sasl.mechanism != "" ||
+		!s.tokenExpiry.IsZero() && req.Mechanism != mechanismOAuthBearer:
 		resp.ErrorCode = kerr.IllegalSaslState.Code
 		resp.SupportedMechanisms = nil
 	case !slices.Contains(resp.SupportedMechanisms, req.Mechanism):
@@ -155,7 +156,12 @@ func (s *authSession) authenticate(ctx context.Context, token []byte) buildRespo
 			resp.ErrorCode = kerr.IllegalSaslState.Code
 		}
 		s.sasl.err = fmt.Errorf("authentication failed: %w", err)
-		s.server.AccessGate.Note(access.Event{Who: access.Caller{User: s.sasl.unverifiedUserName, Host: s.caller.Host}, Act: "log in", Decision: access.Refused, Why: err})
+		s.server.AccessGate.Note(access.Event{
+			Who:      access.Caller{User: s.sasl.unverifiedUserName, Host: s.caller.Host},
+			Act:      "log in",
+			Decision: access.Refused,
+			Why:      err,
+		})
 		guard.RecordViolation(ctx)
 	}
 	resp.SessionLifetimeMillis = s.remainingLifetimeMillis()
@@ -199,7 +205,8 @@ func (s *authSession) advanceSASL(token []byte) (reply []byte, err error) {
 func (s *authSession) authenticatePlain(token []byte) error {
 	parts := strings.Split(string(token), "\x00")
 	if len(parts) != 3 || parts[0] != "" && parts[0] != parts[1] {
-		return errors.New("invalid SASL PLAIN message: a user name and a password are required; the authorization ID, if set, must equal the user name")
+		return errors.New("invalid SASL PLAIN message: a user name and a password are required; " +
+			"the authorization ID, if set, must equal the user name")
 	}
 	s.sasl.unverifiedUserName = parts[1]
 	user, err := s.server.PasswordAuthenticator.Check(parts[1], parts[2])

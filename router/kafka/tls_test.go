@@ -48,7 +48,10 @@ func TestTLSRequiresClientCertificate(t *testing.T) {
 		none := clientTLS.Clone()
 		none.GetClientCertificate = nil
 		// Map order does not matter.
-		for what, opts := range map[string][]kgo.Opt{"without a certificate": {tlsDialer(t, none)}, "in plaintext": nil} {
+		for what, opts := range map[string][]kgo.Opt{
+			"without a certificate": {tlsDialer(t, none)},
+			"in plaintext":          nil,
+		} {
 			ctx, cancel := context.WithTimeout(c.ctx, time.Second)
 			if c.kafkaClient(opts...).Ping(ctx) == nil {
 				t.Errorf("Ping() %s succeeded, want an error", what)
@@ -74,7 +77,8 @@ func TestTLSOptionalAcceptsPlaintext(t *testing.T) {
 		value := make([]byte, 100_000)
 		// Map order does not matter.
 		for name, opts := range map[string][]kgo.Opt{"TLS": {tlsDialer(t, clientTLS)}, "plaintext": nil} {
-			cl := c.kafkaClient(append(opts, kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
+			cl := c.kafkaClient(append(opts, kgo.ConsumeTopics("t"),
+				kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
 			if err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Value: value}).FirstErr(); err != nil {
 				t.Fatalf("Produce over %s = %v, want success", name, err)
 			}

@@ -50,7 +50,9 @@ var (
 // If timeoutMillis is 0 or less, a successful change is reported as REQUEST_TIMED_OUT, as in Kafka.
 // The change must still be made, because librdkafka reports that response to the application as a
 // success.
-func changeTopics(ctx context.Context, timeoutMillis int32, errs []error, change func(ctx context.Context, i int) error) {
+func changeTopics(
+	ctx context.Context, timeoutMillis int32, errs []error, change func(ctx context.Context, i int) error,
+) {
 	var onSuccess error
 	if timeoutMillis <= 0 {
 		timeoutMillis = int32(adminTimeoutFallback.Milliseconds())
@@ -91,7 +93,12 @@ func hasErrorCode(err error, want *kerr.Error) bool {
 var defaultTopicConfig = &metav1.TopicConfig{RetentionMs: settings.RetentionDefault.Milliseconds()}
 
 func (h *topicHandler) defaultTopicSpec(name string) broker.TopicSpec {
-	return broker.TopicSpec{Name: name, Partitions: topicdefaults.PartitionCount, ReplicationFactor: h.metadataLookup.defaultReplicationFactor(), Retention: defaultTopicConfig}
+	return broker.TopicSpec{
+		Name:              name,
+		Partitions:        topicdefaults.PartitionCount,
+		ReplicationFactor: h.metadataLookup.defaultReplicationFactor(),
+		Retention:         defaultTopicConfig,
+	}
 }
 
 // requestedTopic is one topic of a CreateTopics request.
@@ -131,7 +138,9 @@ func (h *topicHandler) createTopics(ctx context.Context, req *kmsg.CreateTopicsR
 	return resp
 }
 
-func (h *topicHandler) describeNewTopic(ctx context.Context, t requestedTopic, err error) kmsg.CreateTopicsResponseTopic {
+func (h *topicHandler) describeNewTopic(
+	ctx context.Context, t requestedTopic, err error,
+) kmsg.CreateTopicsResponseTopic {
 	got := kmsg.NewCreateTopicsResponseTopic()
 	got.Topic = t.spec.Name
 	got.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
@@ -185,7 +194,10 @@ func (h *topicHandler) validateNewTopicName(name string) error {
 		return &errorWithKafkaCode{kerr.TopicAlreadyExists.Code, "a topic with this name already exists"}
 	}
 	if name == metadataTopicName || slices.Contains(kafkaInternalTopics, name) {
-		return &errorWithKafkaCode{kerr.InvalidRequest.Code, fmt.Sprintf("cannot create topic %s: the name is reserved for an internal topic of Apache Kafka", name)}
+		return &errorWithKafkaCode{
+			kerr.InvalidRequest.Code,
+			fmt.Sprintf("cannot create topic %s: the name is reserved for an internal topic of Apache Kafka", name),
+		}
 	}
 	return nil
 }
@@ -216,13 +228,24 @@ func parseNewTopicSettings(configs []kmsg.CreateTopicsRequestTopicConfig) []*met
 func (h *topicHandler) resolvePlacement(want kmsg.CreateTopicsRequestTopic, spec *broker.TopicSpec) error {
 	switch manual := len(want.ReplicaAssignment) > 0; {
 	case manual && (want.NumPartitions != -1 || want.ReplicationFactor != -1):
-		return &errorWithKafkaCode{kerr.InvalidRequest.Code, "a manual replica assignment cannot be combined with a partition count or a replication factor"}
+		return &errorWithKafkaCode{
+			kerr.InvalidRequest.Code,
+			"a manual replica assignment cannot be combined with a partition count or a replication factor",
+		}
 	case manual:
 		return h.assignNewTopic(want, spec)
 	case want.ReplicationFactor == 0 || want.ReplicationFactor < -1:
-		return &errorWithKafkaCode{kerr.InvalidReplicationFactor.Code, fmt.Sprintf("the replication factor is %d, but must be positive, or -1 for the default", want.ReplicationFactor)}
+		return &errorWithKafkaCode{
+			kerr.InvalidReplicationFactor.Code,
+			fmt.Sprintf("the replication factor is %d, but must be positive, or -1 for the default",
+				want.ReplicationFactor),
+		}
 	case spec.Partitions < 1 || spec.Partitions > metadata.PartitionsMax:
-		return &errorWithKafkaCode{kerr.InvalidPartitions.Code, fmt.Sprintf("the partition count is %d, but must be 1 to %d, or -1 for the default", want.NumPartitions, metadata.PartitionsMax)}
+		return &errorWithKafkaCode{
+			kerr.InvalidPartitions.Code,
+			fmt.Sprintf("the partition count is %d, but must be 1 to %d, or -1 for the default",
+				want.NumPartitions, metadata.PartitionsMax),
+		}
 	}
 	return h.checkEnoughNodes(spec.ReplicationFactor)
 }
@@ -237,7 +260,11 @@ func (h *topicHandler) checkEnoughNodes(replicationFactor uint32) error {
 		}
 	}
 	if replicationFactor > min(nodes, metadata.ReplicasMax) {
-		return &errorWithKafkaCode{kerr.InvalidReplicationFactor.Code, fmt.Sprintf("the replication factor is %d, but cannot exceed %d or the number of nodes that accept replicas, which is %d", replicationFactor, metadata.ReplicasMax, nodes)}
+		return &errorWithKafkaCode{
+			kerr.InvalidReplicationFactor.Code,
+			fmt.Sprintf("the replication factor is %d, but cannot exceed %d or the number of nodes that accept "+
+				"replicas, which is %d", replicationFactor, metadata.ReplicasMax, nodes),
+		}
 	}
 	return nil
 }
@@ -285,19 +312,26 @@ func (h *topicHandler) blockAutoCreateOfRejected(ctx context.Context, topics []r
 	case blockErr == nil:
 		for _, b := range blocks {
 			if !before.Blocks(b.GetName()) {
-				h.logger.Warn("blocked auto-creation of a topic whose settings were rejected; create the topic or run mrctl topic unblock", "topic", b.GetName(), "why", fmt.Sprintf("%.*s", metadata.AutoCreateBlockReasonBytesMax, b.GetReason()))
+				h.logger.Warn("blocked auto-creation of a topic whose settings were rejected; "+
+					"create the topic or run mrctl topic unblock", "topic", b.GetName(),
+					"why", fmt.Sprintf("%.*s", metadata.AutoCreateBlockReasonBytesMax, b.GetReason()))
 			}
 		}
 		if overflowed && !before.Overflowed {
-			h.logger.Warn("blocked auto-creation of all topics, because the list of blocked names is full; see mrctl cluster health")
+			h.logger.Warn("blocked auto-creation of all topics, because the list of blocked names is full; " +
+				"see mrctl cluster health")
 		}
 	case reason.FromError(blockErr) == reason.UpgradeIncomplete:
-		h.logger.Warn("cannot block auto-creation of topics whose settings were rejected", "first_topic", blocks[0].GetName(), "why", blockErr)
+		h.logger.Warn("cannot block auto-creation of topics whose settings were rejected",
+			"first_topic", blocks[0].GetName(), "why", blockErr)
 	default:
 		code, _ := codeAndMessage(mapAdminError(blockErr))
 		for i, err := range errs {
 			if hasErrorCode(err, kerr.InvalidConfig) {
-				errs[i] = &errorWithKafkaCode{code, fmt.Sprintf("%v; blocking the auto-creation of the topic failed: %v", err, blockErr)}
+				errs[i] = &errorWithKafkaCode{
+					code,
+					fmt.Sprintf("%v; blocking the auto-creation of the topic failed: %v", err, blockErr),
+				}
 			}
 		}
 	}
@@ -328,7 +362,8 @@ func (h *topicHandler) autoCreateTopic(ctx context.Context, name string) (*metav
 		spec.AutoCreate = true
 		_, err := h.broker.CreateTopicFromSpec(ctx, spec)
 		if err == nil {
-			h.logger.Info("auto-created topic for a Kafka client", "topic", name, "partitions", spec.Partitions, "replicas", spec.ReplicationFactor, "retention", settings.RetentionDefault)
+			h.logger.Info("auto-created topic for a Kafka client", "topic", name, "partitions", spec.Partitions,
+				"replicas", spec.ReplicationFactor, "retention", settings.RetentionDefault)
 		} else if reason.FromError(err) != reason.TopicExists {
 			h.logger.Warn("cannot auto-create topic for a Kafka client", "topic", name, "why", err)
 		}
@@ -395,7 +430,9 @@ func (h *topicHandler) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsR
 
 // findTopicToDelete resolves and authorizes one topic of a DeleteTopics request. The result holds
 // both the name and the ID if the topic was found.
-func (h *topicHandler) findTopicToDelete(ctx context.Context, req *kmsg.DeleteTopicsRequest, want kmsg.DeleteTopicsRequestTopic, repeated bool) (kmsg.DeleteTopicsResponseTopic, error) {
+func (h *topicHandler) findTopicToDelete(
+	ctx context.Context, req *kmsg.DeleteTopicsRequest, want kmsg.DeleteTopicsRequestTopic, repeated bool,
+) (kmsg.DeleteTopicsResponseTopic, error) {
 	got := kmsg.NewDeleteTopicsResponseTopic()
 	got.Topic = want.Topic
 	got.TopicID = want.TopicID
@@ -454,7 +491,11 @@ func (h *topicHandler) createPartitions(ctx context.Context, req *kmsg.CreatePar
 func (h *topicHandler) validateNewPartitions(t *metav1.Topic, want kmsg.CreatePartitionsRequestTopic) error {
 	switch have := len(t.GetPartitions()); {
 	case int(want.Count) <= have:
-		return &errorWithKafkaCode{kerr.InvalidPartitions.Code, fmt.Sprintf("cannot set the partition count to %d: the topic already has %d partitions, and the count can only be increased", want.Count, have)}
+		return &errorWithKafkaCode{
+			kerr.InvalidPartitions.Code,
+			fmt.Sprintf("cannot set the partition count to %d: the topic already has %d partitions, "+
+				"and the count can only be increased", want.Count, have),
+		}
 	case want.Count > metadata.PartitionsMax, len(want.Assignment) > metadata.PartitionsMax:
 		return errTooManyPartitions
 	case len(want.Assignment) > 0:

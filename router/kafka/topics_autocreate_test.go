@@ -23,7 +23,11 @@ import (
 )
 
 func autoCreateRequest(name string) *kmsg.MetadataRequest {
-	return &kmsg.MetadataRequest{Version: 12, AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}}
+	return &kmsg.MetadataRequest{
+		Version:                12,
+		AllowAutoTopicCreation: true,
+		Topics:                 []kmsg.MetadataRequestTopic{{Topic: &name}},
+	}
 }
 
 // autoCreateTopicOnNode asks a node to auto-create a topic, and returns the topic's error code.
@@ -110,7 +114,9 @@ func TestInternalTopicNamesAreReserved(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := startCluster(t, 1)
-		for _, name := range []string{"__consumer_offsets", "__transaction_state", "__share_group_state", "__cluster_metadata"} {
+		for _, name := range []string{
+			"__consumer_offsets", "__transaction_state", "__share_group_state", "__cluster_metadata",
+		} {
 			c.wantAutoCreateResult(1, name, kerr.UnknownTopicOrPartition)
 			c.wantCreateTopicsResult(1, createTopicsRequest(topicToCreate(name, 1, 1)), kerr.InvalidRequest)
 			if c.topicSummary(name) != nil {
@@ -156,12 +162,16 @@ func TestRejectedSettingsBlockAutoCreate(t *testing.T) {
 		validation := createTopicsRequest(topicWithUnknownSetting("validated"))
 		validation.ValidateOnly = true
 		c.wantCreateTopicsResult(1, validation, kerr.InvalidConfig)
-		c.wantCreateTopicsResult(1, createTopicsRequest(topicWithUnknownSetting("exists"), topicToCreate("no-partitions", 0, 1)), kerr.TopicAlreadyExists, kerr.InvalidPartitions)
+		c.wantCreateTopicsResult(1,
+			createTopicsRequest(topicWithUnknownSetting("exists"), topicToCreate("no-partitions", 0, 1)),
+			kerr.TopicAlreadyExists, kerr.InvalidPartitions)
 		wantAutoCreateBlockedFor(c)
 
 		for _, id := range c.IDs() {
 			name := fmt.Sprint("t", id)
-			c.wantCreateTopicsResult(id, createTopicsRequest(topicToCreate(name, 1, 1, "\xff\n"+strings.Repeat("x", 1000), "1")), kerr.InvalidConfig)
+			c.wantCreateTopicsResult(id,
+				createTopicsRequest(topicToCreate(name, 1, 1, "\xff\n"+strings.Repeat("x", 1000), "1")),
+				kerr.InvalidConfig)
 			for _, other := range c.IDs() {
 				c.wantAutoCreateResult(other, name, kerr.UnknownTopicOrPartition)
 			}
@@ -171,7 +181,9 @@ func TestRejectedSettingsBlockAutoCreate(t *testing.T) {
 		}
 		health, err := c.goClient.ClusterHealth(c.ctx)
 		must(t, err)
-		if !slices.ContainsFunc(health.GetNotes(), func(r *multiraftv1.HealthReason) bool { return r.GetWhat() == "auto-creation of topic t2 is blocked" }) {
+		if !slices.ContainsFunc(health.GetNotes(), func(r *multiraftv1.HealthReason) bool {
+			return r.GetWhat() == "auto-creation of topic t2 is blocked"
+		}) {
 			t.Errorf("ClusterHealth() notes = %v, want a note that auto-creation of t2 is blocked", health.GetNotes())
 		}
 
@@ -182,15 +194,19 @@ func TestRejectedSettingsBlockAutoCreate(t *testing.T) {
 		c.wantCreateTopicsResult(1, createTopicsRequest(topicToCreate("t1", 1, 1)), nil)
 		_, err = c.goClient.UnblockAutoCreate(c.ctx, client.Unblock{Name: "t2"})
 		must(t, err)
-		testkit.Eventually(t, "the unblocked topic is auto-created", func() bool { return c.autoCreateTopicOnNode(2, "t2") == 0 })
+		testkit.Eventually(t, "the unblocked topic is auto-created", func() bool {
+			return c.autoCreateTopicOnNode(2, "t2") == 0
+		})
 		c.wantAutoCreateResult(3, "t3", kerr.UnknownTopicOrPartition)
 
 		// Before a node returns INVALID_CONFIG, it must block auto-creation of the topic in the cluster
 		// metadata. Without a quorum it cannot, so the client must get a retriable error instead.
 		c.Stop(2, 3)
-		got := sendRawRequestToNode[*kmsg.CreateTopicsResponse](c, 1, createTopicsRequest(topicWithUnknownSetting("t4"))).Topics[0]
+		got := sendRawRequestToNode[*kmsg.CreateTopicsResponse](c, 1,
+			createTopicsRequest(topicWithUnknownSetting("t4"))).Topics[0]
 		if !kerr.IsRetriable(kerr.ErrorForCode(got.ErrorCode)) {
-			t.Errorf("CreateTopics with an invalid config and no quorum = %v, want a retriable error", kerr.ErrorForCode(got.ErrorCode))
+			t.Errorf("CreateTopics with an invalid config and no quorum = %v, want a retriable error",
+				kerr.ErrorForCode(got.ErrorCode))
 		}
 	})
 }
@@ -210,8 +226,11 @@ func TestAutoCreateBlockListOverflows(t *testing.T) {
 		c.wantAutoCreateResult(1, "unlisted", kerr.UnknownTopicOrPartition)
 		health, err := c.goClient.ClusterHealth(c.ctx)
 		must(t, err)
-		if !slices.ContainsFunc(health.GetNotes(), func(r *multiraftv1.HealthReason) bool { return r.GetWhat() == "auto-creation of all topics is blocked" }) {
-			t.Errorf("ClusterHealth() notes = %v, want a note that auto-creation of all topics is blocked", health.GetNotes())
+		if !slices.ContainsFunc(health.GetNotes(), func(r *multiraftv1.HealthReason) bool {
+			return r.GetWhat() == "auto-creation of all topics is blocked"
+		}) {
+			t.Errorf("ClusterHealth() notes = %v, want a note that auto-creation of all topics is blocked",
+				health.GetNotes())
 		}
 		resp, err := c.goClient.UnblockAutoCreate(c.ctx, client.Unblock{All: true})
 		must(t, err)
@@ -233,18 +252,24 @@ func TestCreateTopicsChecksPermissions(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := startAuthCluster(t)
-		g.createUser("ada", allowRule("ada", acl.Create, acl.Topic, "blocked"), allowRule("ada", acl.Create, acl.Topic, "created"))
+		g.createUser("ada", allowRule("ada", acl.Create, acl.Topic, "blocked"),
+			allowRule("ada", acl.Create, acl.Topic, "created"))
 		// Create a dummy topic. The call returns only after this node has applied all earlier metadata
 		// changes, including the new user and its ACLs.
 		g.createTopicAsAdmin("barrier")
-		req := createTopicsRequest(topicWithUnknownSetting("denied"), topicWithUnknownSetting("blocked"), topicToCreate("created", 1, 1))
-		got := sendRequestToNode[*kmsg.CreateTopicsResponse](g.cluster, g.kafkaClient(saslLoginAs("ada")), 1, req).Topics
+		req := createTopicsRequest(topicWithUnknownSetting("denied"), topicWithUnknownSetting("blocked"),
+			topicToCreate("created", 1, 1))
+		got := sendRequestToNode[*kmsg.CreateTopicsResponse](g.cluster, g.kafkaClient(saslLoginAs("ada")), 1, req).
+			Topics
 		if got[0].ErrorCode != kerr.TopicAuthorizationFailed.Code || got[1].ErrorCode != kerr.InvalidConfig.Code {
-			t.Errorf("CreateTopics with invalid configs = %+v, want TOPIC_AUTHORIZATION_FAILED and INVALID_CONFIG", got[:2])
+			t.Errorf("CreateTopics with invalid configs = %+v, want TOPIC_AUTHORIZATION_FAILED and INVALID_CONFIG",
+				got[:2])
 		}
 		created := got[2]
-		if created.ErrorCode != 0 || created.ConfigErrorCode != kerr.TopicAuthorizationFailed.Code || len(created.Configs) > 0 {
-			t.Errorf("CreateTopics with only the Create permission = %+v, want success, no configs and config error TOPIC_AUTHORIZATION_FAILED", created)
+		if created.ErrorCode != 0 || created.ConfigErrorCode != kerr.TopicAuthorizationFailed.Code ||
+			len(created.Configs) > 0 {
+			t.Errorf("CreateTopics with only the Create permission = %+v, want success, no configs and config error "+
+				"TOPIC_AUTHORIZATION_FAILED", created)
 		}
 		list, err := g.adminClient.ListAutoCreateBlocks(g.ctx, &multiraftv1.ListAutoCreateBlocksRequest{})
 		must(t, err)

@@ -52,7 +52,9 @@ func wantErrorPerItem[T any](t testing.TB, items []T, code func(T) int16, want .
 	}
 }
 
-func (c *cluster) wantCreateTopicsResult(id raftcore.NodeID, req *kmsg.CreateTopicsRequest, want ...*kerr.Error) []kmsg.CreateTopicsResponseTopic {
+func (c *cluster) wantCreateTopicsResult(
+	id raftcore.NodeID, req *kmsg.CreateTopicsRequest, want ...*kerr.Error,
+) []kmsg.CreateTopicsResponseTopic {
 	c.t.Helper()
 	got := sendRawRequestToNode[*kmsg.CreateTopicsResponse](c, id, req).Topics
 	wantErrorPerItem(c.t, got, func(t kmsg.CreateTopicsResponseTopic) int16 { return t.ErrorCode }, want...)
@@ -67,8 +69,12 @@ func TestTopicAdminResponses(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		shared := startCluster(t, 1)
 		for name, check := range map[string]func(*cluster){ // order does not matter
-			"CreateTopics": checkCreateTopicsResponses, "DeleteTopics": checkDeleteTopicsResponses, "CreatePartitions": checkCreatePartitionsResponses,
-			"ZeroTimeout": checkZeroTimeoutResponses, "ElectLeaders": checkElectLeadersResponses, "Reassignments": checkReassignmentResponses,
+			"CreateTopics":     checkCreateTopicsResponses,
+			"DeleteTopics":     checkDeleteTopicsResponses,
+			"CreatePartitions": checkCreatePartitionsResponses,
+			"ZeroTimeout":      checkZeroTimeoutResponses,
+			"ElectLeaders":     checkElectLeadersResponses,
+			"Reassignments":    checkReassignmentResponses,
 		} {
 			testkit.Step(t, name, func(t *testing.T) {
 				c := *shared
@@ -80,7 +86,8 @@ func TestTopicAdminResponses(t *testing.T) {
 }
 
 func checkCreateTopicsResponses(c *cluster) {
-	c.wantCreateTopicsResult(1, createTopicsRequest(topicToCreate("a.b", 1, 1, "retention.ms", "bad", "retention.ms", "5000")), nil)
+	c.wantCreateTopicsResult(1,
+		createTopicsRequest(topicToCreate("a.b", 1, 1, "retention.ms", "bad", "retention.ms", "5000")), nil)
 	if ms := c.topicSummary("a.b").GetRetention().GetRetentionMs(); ms != 5000 {
 		c.t.Errorf("retention.ms after CreateTopics set it twice = %d, want the last value, 5000", ms)
 	}
@@ -90,35 +97,53 @@ func checkCreateTopicsResponses(c *cluster) {
 	assigned.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1}}}
 	for _, validateOnly := range []bool{true, false} {
 		req := createTopicsRequest(topicToCreate("a.b", 0, 0), topicToCreate("a_b", 1, 1), nullValue, assigned,
-			topicToCreate("config-first", 0, 0, "no.such.setting", "1"), topicToCreate("factor-first", 0, 0, "min.insync.replicas", "2"),
+			topicToCreate("config-first", 0, 0, "no.such.setting", "1"),
+			topicToCreate("factor-first", 0, 0, "min.insync.replicas", "2"),
 			topicToCreate("count-first", -2, 2), topicToCreate("too-few-nodes", 1, 2), topicToCreate("valid", 1, 1))
 		req.ValidateOnly = validateOnly
 		got := c.wantCreateTopicsResult(1, req, kerr.TopicAlreadyExists, nil, nil, kerr.InvalidRequest,
-			kerr.InvalidConfig, kerr.InvalidReplicationFactor, kerr.InvalidPartitions, kerr.InvalidReplicationFactor, nil)
+			kerr.InvalidConfig, kerr.InvalidReplicationFactor, kerr.InvalidPartitions, kerr.InvalidReplicationFactor,
+			nil)
 		failed := got[0]
 		valid := got[len(got)-1]
-		if failed.Configs == nil || failed.NumPartitions != -1 || failed.TopicID != [16]byte{} || valid.TopicID == [16]byte{} {
-			c.t.Errorf("CreateTopics(validate only: %v) = failed %+v and valid %+v, want non-null configs and -1 partitions in the first, an ID only in the second", validateOnly, failed, valid)
+		if failed.Configs == nil || failed.NumPartitions != -1 || failed.TopicID != [16]byte{} ||
+			valid.TopicID == [16]byte{} {
+			c.t.Errorf("CreateTopics(validate only: %v) = failed %+v and valid %+v, want non-null configs and -1 "+
+				"partitions in the first, an ID only in the second", validateOnly, failed, valid)
 		}
 	}
-	c.wantCreateTopicsResult(1, createTopicsRequest(topicToCreate("small", 1, 1), topicToCreate("huge", math.MaxInt32, 1)), nil, kerr.InvalidPartitions)
+	c.wantCreateTopicsResult(1,
+		createTopicsRequest(topicToCreate("small", 1, 1), topicToCreate("huge", math.MaxInt32, 1)), nil,
+		kerr.InvalidPartitions)
 }
 
 func checkDeleteTopicsResponses(c *cluster) {
-	created := c.wantCreateTopicsResult(1, createTopicsRequest(topicToCreate("x", 1, 1), topicToCreate("y", 1, 1)), nil, nil)
+	created := c.wantCreateTopicsResult(1, createTopicsRequest(topicToCreate("x", 1, 1), topicToCreate("y", 1, 1)), nil,
+		nil)
 	type ref = kmsg.DeleteTopicsRequestTopic
 	xByName := ref{Topic: new("x")}
 	xByID := ref{TopicID: created[0].TopicID}
 	remove := func(topics []ref, want ...*kerr.Error) []kmsg.DeleteTopicsResponseTopic {
 		c.t.Helper()
-		got := sendRawRequestToNode[*kmsg.DeleteTopicsResponse](c, 1, &kmsg.DeleteTopicsRequest{Version: 6, TimeoutMillis: 20_000, Topics: topics}).Topics
+		got := sendRawRequestToNode[*kmsg.DeleteTopicsResponse](c, 1, &kmsg.DeleteTopicsRequest{
+			Version:       6,
+			TimeoutMillis: 20_000,
+			Topics:        topics,
+		}).Topics
 		wantErrorPerItem(c.t, got, func(t kmsg.DeleteTopicsResponseTopic) int16 { return t.ErrorCode }, want...)
 		return got
 	}
-	for _, invalid := range [][]ref{{{}}, {{Topic: xByName.Topic, TopicID: xByID.TopicID}}, {xByName, xByName}, {xByID, xByID}, {xByID, xByName}} {
+	for _, invalid := range [][]ref{
+		{{}},
+		{{Topic: xByName.Topic, TopicID: xByID.TopicID}},
+		{xByName, xByName},
+		{xByID, xByID},
+		{xByID, xByName},
+	} {
 		remove(invalid, kerr.InvalidRequest)
 	}
-	got := remove([]ref{xByName, {TopicID: created[1].TopicID}, {Topic: new("missing")}}, nil, nil, kerr.UnknownTopicOrPartition)
+	got := remove([]ref{xByName, {TopicID: created[1].TopicID}, {Topic: new("missing")}}, nil, nil,
+		kerr.UnknownTopicOrPartition)
 	if got[0].TopicID != xByID.TopicID || got[1].Topic == nil || *got[1].Topic != "y" {
 		c.t.Errorf("DeleteTopics(x by name, y by ID) = %+v, want the ID of x and the name y", got)
 	}
@@ -132,7 +157,11 @@ func checkCreatePartitionsResponses(c *cluster) {
 	type growth = kmsg.CreatePartitionsRequestTopic
 	grow := func(topics []growth, want ...*kerr.Error) {
 		c.t.Helper()
-		got := sendRawRequestToNode[*kmsg.CreatePartitionsResponse](c, 1, &kmsg.CreatePartitionsRequest{Version: 3, TimeoutMillis: 20_000, Topics: topics}).Topics
+		got := sendRawRequestToNode[*kmsg.CreatePartitionsResponse](c, 1, &kmsg.CreatePartitionsRequest{
+			Version:       3,
+			TimeoutMillis: 20_000,
+			Topics:        topics,
+		}).Topics
 		wantErrorPerItem(c.t, got, func(t kmsg.CreatePartitionsResponseTopic) int16 { return t.ErrorCode }, want...)
 	}
 	grow([]growth{{Topic: "p", Count: 2}, {Topic: "q", Count: 2}, {Topic: "p", Count: 3}}, kerr.InvalidRequest, nil)
@@ -146,7 +175,8 @@ func checkCreatePartitionsResponses(c *cluster) {
 	conns := []*rawConn{c.dial(c.Nodes[1].KafkaAddrs()[0]), c.dial(c.Nodes[1].KafkaAddrs()[0])}
 	successes := 0
 	for _, w := range conns {
-		w.send(kmsg.NewRequestFormatter().AppendRequest(nil, &kmsg.CreatePartitionsRequest{TimeoutMillis: 20_000, Topics: []growth{{Topic: "p", Count: 2}}}, 1))
+		w.send(kmsg.NewRequestFormatter().AppendRequest(nil,
+			&kmsg.CreatePartitionsRequest{TimeoutMillis: 20_000, Topics: []growth{{Topic: "p", Count: 2}}}, 1))
 	}
 	for _, w := range conns {
 		var resp kmsg.CreatePartitionsResponse
@@ -167,7 +197,11 @@ func checkZeroTimeoutResponses(c *cluster) {
 	if c.topicSummary("zero") == nil {
 		c.t.Fatal("the topic is missing after CreateTopics with timeout 0, want it created")
 	}
-	deleted := sendRawRequestToNode[*kmsg.DeleteTopicsResponse](c, 1, &kmsg.DeleteTopicsRequest{Version: 5, TimeoutMillis: -1, TopicNames: []string{"zero"}}).Topics[0]
+	deleted := sendRawRequestToNode[*kmsg.DeleteTopicsResponse](c, 1, &kmsg.DeleteTopicsRequest{
+		Version:       5,
+		TimeoutMillis: -1,
+		TopicNames:    []string{"zero"},
+	}).Topics[0]
 	if deleted.ErrorCode != kerr.RequestTimedOut.Code || c.topicSummary("zero") != nil {
 		c.t.Errorf("DeleteTopics with timeout -1 = %+v, want REQUEST_TIMED_OUT and the topic deleted", deleted)
 	}
@@ -185,8 +219,13 @@ func checkElectLeadersResponses(c *cluster) {
 			c.t.Errorf("ElectLeaders = %+v, want 2 topics, and %v at the top level and in the partition", got, want)
 		}
 	}
-	all := sendRawRequestToNode[*kmsg.ElectLeadersResponse](c, 1, &kmsg.ElectLeadersRequest{Version: 2, TimeoutMillis: 20_000}).Topics
-	if !slices.ContainsFunc(all, func(t kmsg.ElectLeadersResponseTopic) bool { return t.Topic == "e" && len(t.Partitions) == 0 }) {
+	all := sendRawRequestToNode[*kmsg.ElectLeadersResponse](c, 1, &kmsg.ElectLeadersRequest{
+		Version:       2,
+		TimeoutMillis: 20_000,
+	}).Topics
+	if !slices.ContainsFunc(all, func(t kmsg.ElectLeadersResponseTopic) bool {
+		return t.Topic == "e" && len(t.Partitions) == 0
+	}) {
 		c.t.Errorf("ElectLeaders(all partitions) = %+v, want topic e listed without partitions", all)
 	}
 }
@@ -195,16 +234,26 @@ func checkReassignmentResponses(c *cluster) {
 	c.createTopic("r", 1)
 	type move = kmsg.AlterPartitionAssignmentsRequestTopicPartition
 	req := &kmsg.AlterPartitionAssignmentsRequest{Version: 1, Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{
-		{Topic: "r", Partitions: []move{{Partition: 1}, {Replicas: []int32{1, 9}}, {Replicas: []int32{1, 1}}, {Replicas: []int32{1}}}}}}
+		{
+			Topic: "r",
+			Partitions: []move{
+				{Partition: 1},
+				{Replicas: []int32{1, 9}},
+				{Replicas: []int32{1, 1}},
+				{Replicas: []int32{1}},
+			},
+		}}}
 	code := func(p kmsg.AlterPartitionAssignmentsResponseTopicPartition) int16 { return p.ErrorCode }
 	got := sendRawRequestToNode[*kmsg.AlterPartitionAssignmentsResponse](c, 1, req)
-	wantErrorPerItem(c.t, got.Topics[0].Partitions, code, slices.Repeat([]*kerr.Error{kerr.TypedErrorForCode(got.ErrorCode)}, 4)...)
+	wantErrorPerItem(c.t, got.Topics[0].Partitions, code,
+		slices.Repeat([]*kerr.Error{kerr.TypedErrorForCode(got.ErrorCode)}, 4)...)
 	if got.ErrorCode != kerr.RequestTimedOut.Code {
 		c.t.Errorf("reassignment with timeout 0 = %+v, want REQUEST_TIMED_OUT", got)
 	}
 	req.TimeoutMillis = 20_000
 	got = sendRawRequestToNode[*kmsg.AlterPartitionAssignmentsResponse](c, 1, req)
-	wantErrorPerItem(c.t, got.Topics[0].Partitions, code, kerr.UnknownTopicOrPartition, kerr.InvalidReplicaAssignment, kerr.InvalidReplicaAssignment, nil)
+	wantErrorPerItem(c.t, got.Topics[0].Partitions, code, kerr.UnknownTopicOrPartition, kerr.InvalidReplicaAssignment,
+		kerr.InvalidReplicaAssignment, nil)
 	if got.AllowReplicationFactorChange {
 		c.t.Error("the reassignment response has AllowReplicationFactorChange = true, want false as in the request")
 	}

@@ -42,7 +42,13 @@ func TestCreateAndDeleteTopics(t *testing.T) {
 		}{
 			{"plain", -1, -1, nil, nil},
 			{"plain", -1, -1, nil, kerr.TopicAlreadyExists},
-			{"kept", 2, 3, []string{"retention.ms", "86400000", "min.insync.replicas", "2", "cleanup.policy", "delete", "segment.bytes", "1000"}, nil},
+			{
+				"kept", 2, 3,
+				[]string{
+					"retention.ms", "86400000", "min.insync.replicas", "2", "cleanup.policy", "delete",
+					"segment.bytes", "1000",
+				}, nil,
+			},
 			{"kept for good", 1, 1, nil, kerr.InvalidTopicException},
 			{"none", 0, 1, nil, kerr.InvalidPartitions},
 			{"many", 1, 9, nil, kerr.InvalidReplicationFactor},
@@ -60,7 +66,10 @@ func TestCreateAndDeleteTopics(t *testing.T) {
 			topic.NumPartitions = x.partitions
 			topic.ReplicationFactor = x.replicas
 			for i := 0; i < len(x.configs); i += 2 {
-				topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: x.configs[i], Value: &x.configs[i+1]})
+				topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{
+					Name:  x.configs[i],
+					Value: &x.configs[i+1],
+				})
 			}
 			req := kmsg.NewPtrCreateTopicsRequest()
 			req.Topics = []kmsg.CreateTopicsRequestTopic{topic}
@@ -76,16 +85,20 @@ func TestCreateAndDeleteTopics(t *testing.T) {
 			} else if got.ErrorCode != want {
 				t.Errorf("CreateTopics(%q) = code %d, %q, want success", x.name, got.ErrorCode, *got.ErrorMessage)
 			} else if len(got.Configs) < 30 || got.Configs[0].Name != "cleanup.policy" || got.Configs[0].Value == nil {
-				t.Errorf("CreateTopics(%q) = configs %+v, want at least 30, starting with a cleanup.policy value", x.name, got.Configs)
+				t.Errorf("CreateTopics(%q) = configs %+v, want at least 30, starting with a cleanup.policy value",
+					x.name, got.Configs)
 			}
 		}
-		if s := c.topicSummary("plain"); s.GetPartitions() != 4 || s.GetReplicas() != 3 || s.GetRetention().GetRetentionMs() != 7*day {
+		if s := c.topicSummary("plain"); s.GetPartitions() != 4 || s.GetReplicas() != 3 ||
+			s.GetRetention().GetRetentionMs() != 7*day {
 			t.Errorf("topic created with defaults = %+v, want 4 partitions, 3 replicas and 7 days of retention", s)
 		}
 		compact := c.topicSummary("compact")
 		both := c.topicSummary("both")
 		if compact.GetRetention().GetRetentionMs() != 0 || both.GetRetention().GetRetentionMs() != 7*day {
-			t.Errorf("topics with policies compact and compact,delete = %+v and %+v, want no retention limit and 7 days", compact, both)
+			t.Errorf(
+				"topics with policies compact and compact,delete = %+v and %+v, want no retention limit and 7 days",
+				compact, both)
 		}
 		if s := c.topicSummary("kept"); s.GetPartitions() != 2 || s.GetRetention().GetRetentionMs() != day {
 			t.Errorf("topic created with retention.ms = %+v, want 2 partitions and 1 day of retention", s)
@@ -140,8 +153,10 @@ func TestCreatePartitionsIncreasesCount(t *testing.T) {
 			req.ValidateOnly = x.validateOnly
 			req.TimeoutMillis = 20_000
 			got := sendRequestToNode[*kmsg.CreatePartitionsResponse](c, cl, 1, req).Topics[0]
-			if x.want == nil && got.ErrorCode != 0 || x.want != nil && (got.ErrorCode != x.want.Code || got.ErrorMessage == nil) {
-				t.Errorf("CreatePartitions(%s, count %d) = %v, want %v, with a message on error", x.topic, x.count, kerr.ErrorForCode(got.ErrorCode), x.want)
+			if x.want == nil && got.ErrorCode != 0 ||
+				x.want != nil && (got.ErrorCode != x.want.Code || got.ErrorMessage == nil) {
+				t.Errorf("CreatePartitions(%s, count %d) = %v, want %v, with a message on error",
+					x.topic, x.count, kerr.ErrorForCode(got.ErrorCode), x.want)
 			}
 			if n := c.topicSummary("t").GetPartitions(); n != x.have {
 				t.Errorf("after CreatePartitions(count %d) the topic has %d partitions, want %d", x.count, n, x.have)
@@ -161,7 +176,8 @@ func TestAutoCreateTopicUnlessDisabled(t *testing.T) {
 			err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "new", Value: []byte("x")}).FirstErr()
 			s := c.topicSummary("new")
 			if (err != nil) != off || (s == nil) != off || !off && (s.GetPartitions() != 4 || s.GetReplicas() != 1) {
-				t.Errorf("Produce to a new topic (auto-creation off: %v) = %v, topic %+v, want an error and no topic if off, else 4 partitions and 1 replica", off, err, s)
+				t.Errorf("Produce to a new topic (auto-creation off: %v) = %v, topic %+v, want an error and no topic "+
+					"if off, else 4 partitions and 1 replica", off, err, s)
 			}
 		}
 	})
@@ -188,7 +204,8 @@ func TestCreateTopicsRejectsDuplicates(t *testing.T) {
 			codes[topic.Topic] = topic.ErrorCode
 		}
 		if len(resp.Topics) != 2 || codes["once"] != 0 || codes["twice"] != kerr.InvalidRequest.Code {
-			t.Errorf("CreateTopics(twice, once, twice) = %+v, want 2 results, with INVALID_REQUEST for the duplicate and success for the other", resp.Topics)
+			t.Errorf("CreateTopics(twice, once, twice) = %+v, want 2 results, with INVALID_REQUEST for the duplicate "+
+				"and success for the other", resp.Topics)
 		}
 		if c.topicSummary("once") == nil || c.topicSummary("twice") != nil {
 			t.Error("CreateTopics(twice, once, twice) created the wrong topics, want only \"once\"")
@@ -220,14 +237,18 @@ func TestMetadataDeduplicatesTopics(t *testing.T) {
 		id := first[0].TopicID
 		foreign := first[0].TopicID
 		foreign[0]++ // a topic ID from another cluster
-		got := ask(kmsg.MetadataRequestTopic{Topic: &name}, kmsg.MetadataRequestTopic{TopicID: id}, kmsg.MetadataRequestTopic{Topic: &name},
-			kmsg.MetadataRequestTopic{Topic: &other}, kmsg.MetadataRequestTopic{TopicID: foreign}, kmsg.MetadataRequestTopic{Topic: &other})
+		got := ask(kmsg.MetadataRequestTopic{Topic: &name}, kmsg.MetadataRequestTopic{TopicID: id},
+			kmsg.MetadataRequestTopic{Topic: &name},
+			kmsg.MetadataRequestTopic{Topic: &other}, kmsg.MetadataRequestTopic{TopicID: foreign},
+			kmsg.MetadataRequestTopic{Topic: &other})
 		codes := map[int16]int{}
 		for _, topic := range got {
 			codes[topic.ErrorCode]++
 		}
-		if len(got) != 3 || codes[0] != 1 || codes[kerr.UnknownTopicOrPartition.Code] != 1 || codes[kerr.UnknownTopicID.Code] != 1 {
-			t.Errorf("Metadata with duplicate topics = %+v, want one each of success, UNKNOWN_TOPIC_OR_PARTITION and UNKNOWN_TOPIC_ID", got)
+		if len(got) != 3 || codes[0] != 1 || codes[kerr.UnknownTopicOrPartition.Code] != 1 ||
+			codes[kerr.UnknownTopicID.Code] != 1 {
+			t.Errorf("Metadata with duplicate topics = %+v, want one each of success, UNKNOWN_TOPIC_OR_PARTITION "+
+				"and UNKNOWN_TOPIC_ID", got)
 		}
 	})
 }
@@ -249,7 +270,8 @@ func TestMetadataReportsRemoteLeaders(t *testing.T) {
 				for _, p := range sendRequestToNode[*kmsg.MetadataResponse](c, cl, node, req).Topics[0].Partitions {
 					leaders[p.Leader]++
 					if p.Leader != -1 && (len(p.Replicas) != 1 || p.Leader != p.Replicas[0]) {
-						t.Fatalf("Metadata on node %d has partition %+v, want a single replica that is the leader", node, p)
+						t.Fatalf("Metadata on node %d has partition %+v, want a single replica that is the leader",
+							node, p)
 					}
 				}
 				return len(leaders) == 3 && leaders[-1] == 0

@@ -26,7 +26,14 @@ func TestTraceCoversProduceOnAllReplicas(t *testing.T) {
 		for i, how := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.SnappyCompression()} {
 			id := fmt.Sprintf("%032x", i+1)
 			cl := c.kafkaClient(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(how))
-			must(t, cl.ProduceSync(c.ctx, &kgo.Record{Value: make([]byte, 1000), Headers: []kgo.RecordHeader{{Key: "traceparent", Value: []byte("00-" + id + "-b7ad6b7169203331-01")}}}).FirstErr())
+			must(t,
+				cl.ProduceSync(c.ctx, &kgo.Record{
+					Value: make([]byte, 1000),
+					Headers: []kgo.RecordHeader{{
+						Key:   "traceparent",
+						Value: []byte("00-" + id + "-b7ad6b7169203331-01"),
+					}},
+				}).FirstErr())
 			awaitSpans(c, id, "append receive", "commit", "apply", "log write", "log write", "log write")
 		}
 	})
@@ -43,8 +50,13 @@ func TestTraceCoversFetchAndCommit(t *testing.T) {
 		c.createTopic("t", 1)
 		id := fmt.Sprintf("%032x", 7)
 		cl := c.kafkaClient(kgo.DefaultProduceTopic("t"))
-		must(t, cl.ProduceSync(c.ctx, &kgo.Record{Value: []byte("v"), Headers: []kgo.RecordHeader{{Key: "traceparent", Value: []byte("00-" + id + "-b7ad6b7169203331-01")}}}).FirstErr())
-		billing := c.kafkaClient(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit())
+		must(t,
+			cl.ProduceSync(c.ctx, &kgo.Record{
+				Value:   []byte("v"),
+				Headers: []kgo.RecordHeader{{Key: "traceparent", Value: []byte("00-" + id + "-b7ad6b7169203331-01")}},
+			}).FirstErr())
+		billing := c.kafkaClient(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("t"),
+			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit())
 		must(t, billing.PollFetches(c.ctx).Err())
 		must(t, billing.CommitUncommittedOffsets(c.ctx))
 		awaitSpans(c, id, "append receive", "fetch", "consume")

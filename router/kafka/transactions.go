@@ -41,7 +41,12 @@ const (
 
 // producerFencedMinVersions holds the first version of each request that can return PRODUCER_FENCED
 // instead of INVALID_PRODUCER_EPOCH.
-var producerFencedMinVersions = map[kmsg.Key]int16{kmsg.InitProducerID: 4, kmsg.AddPartitionsToTxn: 2, kmsg.AddOffsetsToTxn: 2, kmsg.EndTxn: 2}
+var producerFencedMinVersions = map[kmsg.Key]int16{
+	kmsg.InitProducerID:     4,
+	kmsg.AddPartitionsToTxn: 2,
+	kmsg.AddOffsetsToTxn:    2,
+	kmsg.EndTxn:             2,
+}
 
 // transactionErrorCodes maps the errors of package transaction to Kafka errors. An error that is
 // not listed becomes COORDINATOR_LOAD_IN_PROGRESS, after which clients repeat the request on the
@@ -65,7 +70,8 @@ func transactionErrorCode(req kmsg.Request, err error) int16 {
 	if !ok {
 		return groupErrorCode(err)
 	}
-	if since, ok := producerFencedMinVersions[kmsg.Key(req.Key())]; ok && rejection == transaction.ErrFenced && req.GetVersion() >= since {
+	if since, ok := producerFencedMinVersions[kmsg.Key(req.Key())]; ok && rejection == transaction.ErrFenced &&
+		req.GetVersion() >= since {
 		return kerr.ProducerFenced.Code
 	}
 	return cmp.Or(transactionErrorCodes[rejection], kerr.CoordinatorLoadInProgress).Code
@@ -83,7 +89,9 @@ func (c *conn) transactionConnection() transaction.Connection {
 }
 
 // initProducerID serves InitProducerId with a transactional ID.
-func (h *transactionHandler) initProducerID(ctx context.Context, c *conn, req *kmsg.InitProducerIDRequest) kmsg.Response {
+func (h *transactionHandler) initProducerID(
+	ctx context.Context, c *conn, req *kmsg.InitProducerIDRequest,
+) kmsg.Response {
 	resp := kmsg.NewPtrInitProducerIDResponse()
 	p := transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
 	resp.ProducerID = -1
@@ -97,7 +105,12 @@ func (h *transactionHandler) initProducerID(ctx context.Context, c *conn, req *k
 		// The cluster version does not allow transactions. Return a code that clients do not retry.
 		resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
 	default:
-		p, err = h.broker.Transactions().Init(ctx, transaction.InitRequest{ID: *req.TransactionalID, TimeoutMillis: req.TransactionTimeoutMillis, Producer: p, Connection: c.transactionConnection()})
+		p, err = h.broker.Transactions().Init(ctx, transaction.InitRequest{
+			ID:            *req.TransactionalID,
+			TimeoutMillis: req.TransactionTimeoutMillis,
+			Producer:      p,
+			Connection:    c.transactionConnection(),
+		})
 		resp.ProducerID = p.ID
 		resp.ProducerEpoch = p.Epoch
 		resp.ErrorCode = transactionErrorCode(req, err)
@@ -106,15 +119,24 @@ func (h *transactionHandler) initProducerID(ctx context.Context, c *conn, req *k
 }
 
 // addPartitions serves AddPartitionsToTxn. If one partition is unknown or denied, none is added.
-func (h *transactionHandler) addPartitions(ctx context.Context, c *conn, req *kmsg.AddPartitionsToTxnRequest) kmsg.Response {
+func (h *transactionHandler) addPartitions(
+	ctx context.Context, c *conn, req *kmsg.AddPartitionsToTxnRequest,
+) kmsg.Response {
 	resp := kmsg.NewPtrAddPartitionsToTxnResponse()
 	denied := h.checkTransactionalID(ctx, req, req.TransactionalID)
-	add := transaction.AddRequest{ID: req.TransactionalID, Producer: transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, Connection: c.transactionConnection()}
+	add := transaction.AddRequest{
+		ID:         req.TransactionalID,
+		Producer:   transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch},
+		Connection: c.transactionConnection(),
+	}
 	var codes []*int16 // the error code fields in resp, one for each added partition
 	allFound := true
 	for _, t := range req.Topics {
 		found, code := h.findTopic(ctx, req, t.Topic, denied)
-		topic := kmsg.AddPartitionsToTxnResponseTopic{Topic: t.Topic, Partitions: make([]kmsg.AddPartitionsToTxnResponseTopicPartition, len(t.Partitions))}
+		topic := kmsg.AddPartitionsToTxnResponseTopic{
+			Topic:      t.Topic,
+			Partitions: make([]kmsg.AddPartitionsToTxnResponseTopicPartition, len(t.Partitions)),
+		}
 		for i, p := range t.Partitions {
 			got := &topic.Partitions[i]
 			got.Partition = p
@@ -143,7 +165,9 @@ func (h *transactionHandler) addPartitions(ctx context.Context, c *conn, req *km
 //
 // denied is the error that rejected the whole request, if any. It determines the code instead of
 // the topic's ACLs.
-func (h *transactionHandler) findTopic(ctx context.Context, req kmsg.Request, name string, denied error) (*metav1.Topic, int16) {
+func (h *transactionHandler) findTopic(
+	ctx context.Context, req kmsg.Request, name string, denied error,
+) (*metav1.Topic, int16) {
 	if denied == nil {
 		denied = h.authorizer.authorizeTopic(ctx, req, name)
 	}
@@ -181,7 +205,10 @@ func (h *transactionHandler) addOffsets(ctx context.Context, c *conn, req *kmsg.
 	g, err := transactions.CoordinatorGroup(req.Group)
 	if err = cmp.Or(h.checkTxnIDAndConsumerGroup(ctx, req, req.TransactionalID, req.Group), err); err == nil {
 		err = transactions.Add(ctx, transaction.AddRequest{
-			ID: req.TransactionalID, Producer: transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, Participants: []raftcore.GroupID{g}, Connection: c.transactionConnection(),
+			ID:           req.TransactionalID,
+			Producer:     transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch},
+			Participants: []raftcore.GroupID{g},
+			Connection:   c.transactionConnection(),
 		})
 	}
 	resp.ErrorCode = transactionErrorCode(req, err)
@@ -189,7 +216,11 @@ func (h *transactionHandler) addOffsets(ctx context.Context, c *conn, req *kmsg.
 }
 
 func (h *transactionHandler) endTxn(ctx context.Context, c *conn, req *kmsg.EndTxnRequest) kmsg.Response {
-	end := transaction.EndRequest{ID: req.TransactionalID, Producer: transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, Commit: req.Commit}
+	end := transaction.EndRequest{
+		ID:       req.TransactionalID,
+		Producer: transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch},
+		Commit:   req.Commit,
+	}
 	end.RaiseEpoch = req.Version >= endTxnMinVersionForTxnV2
 	if !end.RaiseEpoch {
 		end.Connection = c.transactionConnection()
@@ -213,10 +244,20 @@ func (h *transactionHandler) endTxn(ctx context.Context, c *conn, req *kmsg.EndT
 }
 
 // commitOffsets serves TxnOffsetCommit. As in OffsetCommit, partitions can fail individually.
-func (h *transactionHandler) commitOffsets(ctx context.Context, c *conn, req *kmsg.TxnOffsetCommitRequest) kmsg.Response {
+func (h *transactionHandler) commitOffsets(
+	ctx context.Context, c *conn, req *kmsg.TxnOffsetCommitRequest,
+) kmsg.Response {
 	commit := &actors.TransactionalOffsetCommit{
-		Writer:  transaction.Writer{ID: req.TransactionalID, Producer: transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}},
-		Request: &coordinator.OffsetCommitRequest{Group: req.Group, Generation: req.Generation, MemberID: sanitizeUTF8(req.MemberID), InstanceID: stringOrEmpty(req.InstanceID)},
+		Writer: transaction.Writer{
+			ID:       req.TransactionalID,
+			Producer: transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch},
+		},
+		Request: &coordinator.OffsetCommitRequest{
+			Group:      req.Group,
+			Generation: req.Generation,
+			MemberID:   sanitizeUTF8(req.MemberID),
+			InstanceID: stringOrEmpty(req.InstanceID),
+		},
 	}
 	commit.Writer.AddsParticipant = req.Version >= offsetCommitMinVersionForTxnV2
 	if !commit.Writer.AddsParticipant {
@@ -227,7 +268,10 @@ func (h *transactionHandler) commitOffsets(ctx context.Context, c *conn, req *km
 	var codes []*int16 // the error code fields in resp, one for each offset to commit
 	for _, t := range req.Topics {
 		found, code := h.findTopic(ctx, req, t.Topic, denied)
-		topic := kmsg.TxnOffsetCommitResponseTopic{Topic: t.Topic, Partitions: make([]kmsg.TxnOffsetCommitResponseTopicPartition, len(t.Partitions))}
+		topic := kmsg.TxnOffsetCommitResponseTopic{
+			Topic:      t.Topic,
+			Partitions: make([]kmsg.TxnOffsetCommitResponseTopicPartition, len(t.Partitions)),
+		}
 		for i, p := range t.Partitions {
 			got := &topic.Partitions[i]
 			got.Partition = p.Partition
@@ -237,7 +281,12 @@ func (h *transactionHandler) commitOffsets(ctx context.Context, c *conn, req *km
 			}
 			codes = append(codes, &got.ErrorCode)
 			commit.Request.Offsets = append(commit.Request.Offsets, &coordinatorv1.Committed{
-				TopicId: found.GetTopicId(), Partition: uint32(p.Partition), Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: stringOrEmpty(p.Metadata)})
+				TopicId:     found.GetTopicId(),
+				Partition:   uint32(p.Partition),
+				Offset:      p.Offset,
+				LeaderEpoch: p.LeaderEpoch,
+				Metadata:    stringOrEmpty(p.Metadata),
+			})
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}

@@ -56,10 +56,15 @@ func (h *transactionHandler) describeProducers(ctx context.Context, req *kmsg.De
 			got := kmsg.DescribeProducersResponseTopicPartition{Partition: p}
 			got.ErrorCode, got.ErrorMessage = messages.codeAndMessage(err)
 			for _, s := range producers {
-				got.ActiveProducers = append(got.ActiveProducers, kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
-					ProducerID: s.ID, ProducerEpoch: int32(s.Epoch), LastSequence: s.LastSequence, LastTimestamp: s.LastAppendMillis,
-					CoordinatorEpoch: -1, CurrentTxnStartOffset: int64(s.TransactionStart),
-				})
+				got.ActiveProducers = append(got.ActiveProducers,
+					kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
+						ProducerID:            s.ID,
+						ProducerEpoch:         int32(s.Epoch),
+						LastSequence:          s.LastSequence,
+						LastTimestamp:         s.LastAppendMillis,
+						CoordinatorEpoch:      -1,
+						CurrentTxnStartOffset: int64(s.TransactionStart),
+					})
 			}
 			topic.Partitions = append(topic.Partitions, got)
 		}
@@ -96,16 +101,24 @@ func (h *transactionHandler) listTransactions(ctx context.Context, req *kmsg.Lis
 	// Filter by ID pattern and ACL here. Both checks are too slow to run in filter, which is called
 	// on the coordinator's goroutine.
 	all = slices.DeleteFunc(all, func(s transaction.Summary) bool {
-		return ctx.Err() != nil || !gate.Sees(ctx, acl.Resource{Kind: acl.TransactionalID, Name: s.ID}) || pattern != nil && !pattern.MatchString(s.ID)
+		return ctx.Err() != nil || !gate.Sees(ctx, acl.Resource{Kind: acl.TransactionalID, Name: s.ID}) ||
+			pattern != nil && !pattern.MatchString(s.ID)
 	})
-	if cmp.Or(err, ctx.Err(), gate.CheckCurrent(ctx, acl.Resource{Kind: acl.TransactionalID, Name: acl.AnyName})) != nil {
+	if cmp.Or(err, ctx.Err(), gate.CheckCurrent(ctx, acl.Resource{
+		Kind: acl.TransactionalID,
+		Name: acl.AnyName,
+	})) != nil {
 		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code // the only code after which admin clients retry
 		return resp
 	}
 	slices.SortFunc(all, func(a, b transaction.Summary) int { return cmp.Compare(a.ID, b.ID) })
 	resp.UnknownStateFilters = unknownStates
 	for _, s := range all {
-		resp.TransactionStates = append(resp.TransactionStates, kmsg.ListTransactionsResponseTransactionState{TransactionalID: s.ID, ProducerID: s.Producer.ID, TransactionState: string(s.State)})
+		resp.TransactionStates = append(resp.TransactionStates, kmsg.ListTransactionsResponseTransactionState{
+			TransactionalID:  s.ID,
+			ProducerID:       s.Producer.ID,
+			TransactionState: string(s.State),
+		})
 	}
 	return resp
 }
@@ -113,7 +126,9 @@ func (h *transactionHandler) listTransactions(ctx context.Context, req *kmsg.Lis
 // listTransactionsFilter combines the request's state, producer ID and duration filters into one
 // function. A duration filter matches only unfinished transactions. The second result lists the
 // requested state names that Kafka does not define.
-func listTransactionsFilter(req *kmsg.ListTransactionsRequest, nowMillis int64) (filter func(transaction.Summary) bool, unknownStates []string) {
+func listTransactionsFilter(
+	req *kmsg.ListTransactionsRequest, nowMillis int64,
+) (filter func(transaction.Summary) bool, unknownStates []string) {
 	states := map[transaction.State]bool{}
 	producers := map[int64]bool{}
 	millis := req.DurationFilterMillis
@@ -133,7 +148,9 @@ func listTransactionsFilter(req *kmsg.ListTransactionsRequest, nowMillis int64) 
 }
 
 // describeTransactions describes transactional IDs that this node coordinates.
-func (h *transactionHandler) describeTransactions(ctx context.Context, req *kmsg.DescribeTransactionsRequest) kmsg.Response {
+func (h *transactionHandler) describeTransactions(
+	ctx context.Context, req *kmsg.DescribeTransactionsRequest,
+) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
 	resp := kmsg.NewPtrDescribeTransactionsResponse()
@@ -147,7 +164,10 @@ func (h *transactionHandler) describeTransactions(ctx context.Context, req *kmsg
 		if err == nil {
 			d, err = h.broker.Transactions().Describe(ctx, id)
 		}
-		got := kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: id, ErrorCode: transactionErrorCode(req, err)}
+		got := kmsg.DescribeTransactionsResponseTransactionState{
+			TransactionalID: id,
+			ErrorCode:       transactionErrorCode(req, err),
+		}
 		if t := d.GetTransaction(); t != nil {
 			got.State = t.GetState()
 			got.TimeoutMillis = t.GetTimeoutMs()
@@ -168,8 +188,14 @@ func (h *transactionHandler) describeTransactions(ctx context.Context, req *kmsg
 }
 
 var (
-	errCommitMarker        = &errorWithKafkaCode{kerr.InvalidRequest.Code, "cannot write a commit marker: only a transaction's producer can commit it"}
-	errMarkerEpochMismatch = &errorWithKafkaCode{kerr.InvalidProducerEpoch.Code, "cannot abort the transaction: it has another producer epoch"}
+	errCommitMarker = &errorWithKafkaCode{
+		kerr.InvalidRequest.Code,
+		"cannot write a commit marker: only a transaction's producer can commit it",
+	}
+	errMarkerEpochMismatch = &errorWithKafkaCode{
+		kerr.InvalidProducerEpoch.Code,
+		"cannot abort the transaction: it has another producer epoch",
+	}
 )
 
 // txnAbortRequest serves one WriteTxnMarkers request. Even if the request has duplicates, it reads
@@ -198,7 +224,12 @@ type transactionToAbort struct {
 func (h *transactionHandler) writeTxnMarkers(ctx context.Context, req *kmsg.WriteTxnMarkersRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	w := txnAbortRequest{handler: h, authorizationErr: h.authorizer.authorizeCluster(ctx, req), txnStateByPartition: map[markerPartition]*transaction.ParticipantState{}, abortResults: map[transactionToAbort]error{}}
+	w := txnAbortRequest{
+		handler:             h,
+		authorizationErr:    h.authorizer.authorizeCluster(ctx, req),
+		txnStateByPartition: map[markerPartition]*transaction.ParticipantState{},
+		abortResults:        map[transactionToAbort]error{},
+	}
 	resp := kmsg.NewPtrWriteTxnMarkersResponse()
 	for _, m := range req.Markers {
 		marker := kmsg.WriteTxnMarkersResponseMarker{ProducerID: m.ProducerID}
@@ -206,7 +237,10 @@ func (h *transactionHandler) writeTxnMarkers(ctx context.Context, req *kmsg.Writ
 			topic := kmsg.WriteTxnMarkersResponseMarkerTopic{Topic: t.Topic}
 			for _, p := range t.Partitions {
 				code, _ := codeAndMessage(w.abort(ctx, m, markerPartition{t.Topic, p}))
-				topic.Partitions = append(topic.Partitions, kmsg.WriteTxnMarkersResponseMarkerTopicPartition{Partition: p, ErrorCode: code})
+				topic.Partitions = append(topic.Partitions, kmsg.WriteTxnMarkersResponseMarkerTopicPartition{
+					Partition: p,
+					ErrorCode: code,
+				})
 			}
 			marker.Topics = append(marker.Topics, topic)
 		}
@@ -215,7 +249,10 @@ func (h *transactionHandler) writeTxnMarkers(ctx context.Context, req *kmsg.Writ
 	return resp
 }
 
-var errTooManyMarkers = &errorWithKafkaCode{kerr.InvalidRequest.Code, "the request names more partitions than a transaction can have"}
+var errTooManyMarkers = &errorWithKafkaCode{
+	kerr.InvalidRequest.Code,
+	"the request names more partitions than a transaction can have",
+}
 
 // abort aborts the transaction that the producer in marker m has open in partition p. As in Kafka,
 // it succeeds if the producer has no open transaction there.
@@ -226,7 +263,9 @@ func (w *txnAbortRequest) abort(ctx context.Context, m kmsg.WriteTxnMarkersReque
 	}
 	t, err := w.findTransaction(ctx, m, p)
 	if t.id == "" {
-		auditTransactionAbort(ctx, audit.NewAction(audit.AbortTransaction, audit.PartitionTarget(audit.TopicTarget(p.topic), p.number)).WithDetail("producer_id", m.ProducerID), err)
+		auditTransactionAbort(ctx,
+			audit.NewAction(audit.AbortTransaction, audit.PartitionTarget(audit.TopicTarget(p.topic), p.number)).
+				WithDetail("producer_id", m.ProducerID), err)
 		return err
 	}
 	if _, isRepeated := w.abortResults[t]; !isRepeated {
@@ -244,7 +283,9 @@ func (w *txnAbortRequest) abort(ctx context.Context, m kmsg.WriteTxnMarkersReque
 // the zero value if there is none. One producer epoch can have many transactions, so the result
 // also carries the transaction's sequence number. That number keeps an abort from affecting a later
 // transaction.
-func (w *txnAbortRequest) findTransaction(ctx context.Context, m kmsg.WriteTxnMarkersRequestMarker, p markerPartition) (none transactionToAbort, err error) {
+func (w *txnAbortRequest) findTransaction(
+	ctx context.Context, m kmsg.WriteTxnMarkersRequestMarker, p markerPartition,
+) (none transactionToAbort, err error) {
 	switch {
 	case w.authorizationErr != nil:
 		return none, w.authorizationErr

@@ -51,8 +51,10 @@ func (c *cluster) listTransactions(cl *kgo.Client, change func(*kmsg.ListTransac
 }
 
 func abortMarkerRequest(topic string, producerID int64, epoch int16, partitions ...int32) *kmsg.WriteTxnMarkersRequest {
-	return &kmsg.WriteTxnMarkersRequest{Markers: []kmsg.WriteTxnMarkersRequestMarker{{ProducerID: producerID, ProducerEpoch: epoch,
-		Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: topic, Partitions: partitions}}}}}
+	return &kmsg.WriteTxnMarkersRequest{
+		Markers: []kmsg.WriteTxnMarkersRequestMarker{{ProducerID: producerID, ProducerEpoch: epoch,
+			Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: topic, Partitions: partitions}}}},
+	}
 }
 
 // An operator can find an open transaction with each admin tool, and can abort it through both the
@@ -62,7 +64,8 @@ func TestTransactionAdmin(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		dir := t.TempDir()
-		audited := newAuditedCluster(withAdminClients(startCluster(t, 3, withAuditLogIn(dir), withStableLeaders), insecure.NewCredentials()), dir)
+		audited := newAuditedCluster(withAdminClients(startCluster(t, 3, withAuditLogIn(dir), withStableLeaders),
+			insecure.NewCredentials()), dir)
 		c := audited.cluster
 		c.awaitCoordinators()
 		c.createTopic("t", 2)
@@ -71,7 +74,10 @@ func TestTransactionAdmin(t *testing.T) {
 		// Find a transactional ID whose coordinator is not on the node that leads partition 0.
 		var id string
 		for i := 0; id == ""; i++ {
-			found, err := (&kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKeys: []string{fmt.Sprint("<open>", i)}}).RequestWith(c.ctx, admin)
+			found, err := (&kmsg.FindCoordinatorRequest{
+				CoordinatorType: 1,
+				CoordinatorKeys: []string{fmt.Sprint("<open>", i)},
+			}).RequestWith(c.ctx, admin)
 			must(t, err)
 			if got := found.Coordinators[0]; got.ErrorCode == 0 && int(got.NodeID) != leader {
 				id = got.Key
@@ -96,8 +102,13 @@ func TestTransactionAdmin(t *testing.T) {
 		for _, tc := range []struct {
 			req  *kmsg.WriteTxnMarkersRequest
 			want error
-		}{{commit, kerr.InvalidRequest}, {abortMarkerRequest("t", producerID, epoch+1, 0), kerr.InvalidProducerEpoch}, {abortMarkerRequest("t", producerID, epoch, 0, 0), nil}} {
-			for _, p := range sendRequestToNode[*kmsg.WriteTxnMarkersResponse](c, admin, leader, tc.req).Markers[0].Topics[0].Partitions {
+		}{
+			{commit, kerr.InvalidRequest},
+			{abortMarkerRequest("t", producerID, epoch+1, 0), kerr.InvalidProducerEpoch},
+			{abortMarkerRequest("t", producerID, epoch, 0, 0), nil},
+		} {
+			for _, p := range sendRequestToNode[*kmsg.WriteTxnMarkersResponse](c, admin, leader, tc.req).
+				Markers[0].Topics[0].Partitions {
 				if got := kerr.ErrorForCode(p.ErrorCode); !errors.Is(got, tc.want) {
 					t.Errorf("WriteTxnMarkers(%+v) = %v, want %v", tc.req.Markers, got, tc.want)
 				}
@@ -108,7 +119,8 @@ func TestTransactionAdmin(t *testing.T) {
 		}
 
 		c.writeTransaction(newProducer("second"), "t", "aborted")
-		_, err = multiraftv1.NewTransactionAdminServiceClient(audited.conn).AbortTransaction(c.ctx, &multiraftv1.AbortTransactionRequest{TransactionalId: "second", Sequence: 2})
+		_, err = multiraftv1.NewTransactionAdminServiceClient(audited.conn).AbortTransaction(c.ctx,
+			&multiraftv1.AbortTransactionRequest{TransactionalId: "second", Sequence: 2})
 		if err == nil {
 			t.Error("AbortTransaction() with a later transaction's sequence succeeded, want an error")
 		}
@@ -120,7 +132,8 @@ func TestTransactionAdmin(t *testing.T) {
 		c.writeTransaction(last, "t", "last")
 		must(t, last.EndTransaction(c.ctx, kgo.TryCommit))
 		if got := c.readUntilValue("t", 1, kgo.ReadCommitted(), "last"); strings.Contains(fmt.Sprint(got), "aborted") {
-			t.Errorf("read_committed of partition 1 = %q, want no aborted records, although the abort named only partition 0", got)
+			t.Errorf("read_committed of partition 1 = %q, want no aborted records, "+
+				"although the abort named only partition 0", got)
 		}
 		audited.awaitAbortAuditLines("transactional-id:"+id, "transactional-id:second")
 		c.awaitClusterMetric("transactions_ended_total", 3)
@@ -175,32 +188,42 @@ func checkTransactionFilters(c *cluster, admin *kgo.Client, id string, producerI
 }
 
 func checkOpenTransactionIsDescribed(c *cluster, admin *kgo.Client, id string, producerID int64) {
-	described, err := (&kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{id, "none"}}).RequestWith(c.ctx, admin)
+	described, err := (&kmsg.DescribeTransactionsRequest{
+		TransactionalIDs: []string{id, "none"},
+	}).RequestWith(c.ctx, admin)
 	must(c.t, err)
 	slices.SortFunc(described.TransactionStates, func(a, b kmsg.DescribeTransactionsResponseTransactionState) int {
 		return strings.Compare(a.TransactionalID, b.TransactionalID)
 	})
 	s := described.TransactionStates
 	if s[0].State != "Ongoing" || s[0].ProducerID != producerID || s[0].StartTimestamp <= 0 ||
-		len(s[0].Topics) != 1 || !slices.Equal(s[0].Topics[0].Partitions, []int32{0, 1}) || s[1].ErrorCode != kerr.TransactionalIDNotFound.Code {
-		c.t.Errorf("DescribeTransactions(open, unknown) = %+v, want Ongoing for producer %d on partitions [0 1] with a start time, and TRANSACTIONAL_ID_NOT_FOUND", s, producerID)
+		len(s[0].Topics) != 1 || !slices.Equal(s[0].Topics[0].Partitions, []int32{0, 1}) ||
+		s[1].ErrorCode != kerr.TransactionalIDNotFound.Code {
+		c.t.Errorf("DescribeTransactions(open, unknown) = %+v, want Ongoing for producer %d on partitions [0 1] with "+
+			"a start time, and TRANSACTIONAL_ID_NOT_FOUND", s, producerID)
 	}
-	producers, err := (&kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "t", Partitions: []int32{1}}}}).RequestWith(c.ctx, admin)
+	producers, err := (&kmsg.DescribeProducersRequest{
+		Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "t", Partitions: []int32{1}}},
+	}).RequestWith(c.ctx, admin)
 	must(c.t, err)
-	if p := producers.Topics[0].Partitions[0].ActiveProducers; len(p) != 1 || p[0].ProducerID != producerID || p[0].CurrentTxnStartOffset != 0 || p[0].LastSequence != 0 || p[0].LastTimestamp <= 0 {
-		c.t.Errorf("DescribeProducers = %+v, want only producer %d, with a transaction from offset 0, sequence 0 and a timestamp", producers.Topics, producerID)
+	if p := producers.Topics[0].Partitions[0].ActiveProducers; len(p) != 1 || p[0].ProducerID != producerID ||
+		p[0].CurrentTxnStartOffset != 0 || p[0].LastSequence != 0 || p[0].LastTimestamp <= 0 {
+		c.t.Errorf("DescribeProducers = %+v, want only producer %d, with a transaction from offset 0, "+
+			"sequence 0 and a timestamp", producers.Topics, producerID)
 	}
 	topic, err := c.goClient.Describe(c.ctx, "t", true)
 	must(c.t, err)
 	for _, p := range topic.GetPartitions() {
 		if p.LastStableOffset == nil || p.GetLastStableOffset() != 0 || p.GetHighWatermark() != 1 {
-			c.t.Errorf("Describe() during the transaction has partition %v, want last stable offset 0 and high watermark 1", p)
+			c.t.Errorf(
+				"Describe() during the transaction has partition %v, want last stable offset 0 and high watermark 1", p)
 		}
 	}
 	for includeIdle, want := range map[bool]int{false: 1, true: 2} { // order does not matter
 		listed, err := c.goClient.ListTransactions(c.ctx, "", includeIdle)
 		if all := listed.GetTransactions(); err != nil || len(all) != want || all[0].GetTransactionalId() != id {
-			c.t.Errorf("ListTransactions(includeIdle %v) = %v, %v, want %d transactions, starting with %q", includeIdle, listed, err, want, id)
+			c.t.Errorf("ListTransactions(includeIdle %v) = %v, %v, want %d transactions, starting with %q",
+				includeIdle, listed, err, want, id)
 		}
 	}
 }
@@ -208,7 +231,9 @@ func checkOpenTransactionIsDescribed(c *cluster, admin *kgo.Client, id string, p
 func checkOpenTransactionIsMonitored(c *cluster, id string) {
 	c.awaitClusterMetric("transactional_ids", 2)
 	c.awaitClusterMetric("transactions_open", 1)
-	testkit.Eventually(c.t, "the transaction has an age", func() bool { return c.sumMetricOverNodes("transaction_oldest_open_seconds") > 0 })
+	testkit.Eventually(c.t, "the transaction has an age", func() bool {
+		return c.sumMetricOverNodes("transaction_oldest_open_seconds") > 0
+	})
 	want := `last stable 0, transaction <span class="name">` + strings.NewReplacer("<", "&lt;", ">", "&gt;").Replace(id)
 	testkit.Eventually(c.t, "the console names the transaction", func() bool {
 		resp, err := newHTTPClient(c.t).Get("http://" + c.Nodes[1].HTTPAddr() + "/topic?name=t")
@@ -240,7 +265,8 @@ func TestOptionalTransactionalIDNeedsACL(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := startAuthCluster(t)
 		g.createTopicAsAdmin("app-1")
-		g.createUser("ada", allowRule("ada", acl.All, acl.Topic, "*"), allowRule("ada", acl.All, acl.Group, "*"), allowRule("ada", acl.All, acl.Cluster, ""))
+		g.createUser("ada", allowRule("ada", acl.All, acl.Topic, "*"), allowRule("ada", acl.All, acl.Group, "*"),
+			allowRule("ada", acl.All, acl.Cluster, ""))
 		ada := g.kafkaClient(saslLoginAs("ada"))
 		requests := sampleRequestsByAPI(t, "app-1")
 		find := requests[kmsg.FindCoordinator].(*kmsg.FindCoordinatorRequest)
@@ -261,11 +287,22 @@ func TestOptionalTransactionalIDNeedsACL(t *testing.T) {
 			}
 		}
 		check("without an ACL", false, false, false)
-		g.changeACLs([]*multiraftv1.AccessRule{allowRule("ada", acl.Describe, acl.TransactionalID, "app-1"), allowRule("ada", acl.Write, acl.TransactionalID, "app")}, nil)
+		g.changeACLs([]*multiraftv1.AccessRule{
+			allowRule("ada", acl.Describe, acl.TransactionalID, "app-1"),
+			allowRule("ada", acl.Write, acl.TransactionalID, "app"),
+		}, nil)
 		check("with describe", true, false, false)
-		created := sendRequestToNode[*kmsg.CreateACLsResponse](g.cluster, ada, 1, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{{
-			ResourceType: kmsg.ACLResourceTypeTransactionalId, ResourceName: "app-", ResourcePatternType: kmsg.ACLResourcePatternTypePrefixed,
-			Principal: "User:ada", Host: "*", Operation: kmsg.ACLOperationWrite, PermissionType: kmsg.ACLPermissionTypeAllow}}})
+		created := sendRequestToNode[*kmsg.CreateACLsResponse](g.cluster, ada, 1, &kmsg.CreateACLsRequest{
+			Creations: []kmsg.CreateACLsRequestCreation{{
+				ResourceType:        kmsg.ACLResourceTypeTransactionalId,
+				ResourceName:        "app-",
+				ResourcePatternType: kmsg.ACLResourcePatternTypePrefixed,
+				Principal:           "User:ada",
+				Host:                "*",
+				Operation:           kmsg.ACLOperationWrite,
+				PermissionType:      kmsg.ACLPermissionTypeAllow,
+			}},
+		})
 		must(t, kerr.ErrorForCode(created.Results[0].ErrorCode))
 		check("with write on a prefix", true, true, true)
 	})

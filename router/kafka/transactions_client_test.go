@@ -20,14 +20,23 @@ var transactionProtocols = map[string][]kgo.Opt{"v1": {kgo.MaxVersions(kversion.
 func (c *cluster) writeTransaction(producer *kgo.Client, topic, value string) {
 	c.t.Helper()
 	must(c.t, producer.BeginTransaction())
-	must(c.t, producer.ProduceSync(c.ctx, &kgo.Record{Topic: topic, Value: []byte(value)}, &kgo.Record{Topic: topic, Partition: 1, Value: []byte(value)}).FirstErr())
+	must(c.t,
+		producer.ProduceSync(c.ctx, &kgo.Record{Topic: topic, Value: []byte(value)}, &kgo.Record{
+			Topic:     topic,
+			Partition: 1,
+			Value:     []byte(value),
+		}).FirstErr())
 }
 
 // readUntilValue reads a partition up to and including the record with the value last. It returns
 // each record as "OFFSET:VALUE".
-func (c *cluster) readUntilValue(topic string, partition int32, level kgo.IsolationLevel, last string) (records []string) {
+func (c *cluster) readUntilValue(
+	topic string, partition int32, level kgo.IsolationLevel, last string,
+) (records []string) {
 	c.t.Helper()
-	consumer := c.kafkaClient(kgo.FetchIsolationLevel(level), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {partition: kgo.NewOffset().AtStart()}}))
+	consumer := c.kafkaClient(kgo.FetchIsolationLevel(level), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{
+		topic: {partition: kgo.NewOffset().AtStart()},
+	}))
 	for {
 		fetches := consumer.PollFetches(c.ctx)
 		must(c.t, fetches.Err())
@@ -49,7 +58,8 @@ func TestTransactionsWithFranzGo(t *testing.T) {
 			testkit.Step(t, name, func(t *testing.T) {
 				c := &cluster{Cluster: c.Cluster, t: t, ctx: c.ctx, goClient: c.goClient}
 				c.createTopic(name, 2)
-				opts := append(slices.Clone(versions), kgo.TransactionalID(name), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+				opts := append(slices.Clone(versions), kgo.TransactionalID(name),
+					kgo.RecordPartitioner(kgo.ManualPartitioner()))
 				first := c.kafkaClient(opts...)
 				second := c.kafkaClient(opts...)
 				c.writeTransaction(first, name, "committed")
@@ -63,7 +73,9 @@ func TestTransactionsWithFranzGo(t *testing.T) {
 				}
 				must(t, second.EndTransaction(c.ctx, kgo.TryCommit))
 				for partition := range int32(2) {
-					if got, want := c.readUntilValue(name, partition, kgo.ReadCommitted(), "last"), []string{"0:committed", "6:last"}; !slices.Equal(got, want) {
+					if got, want :=
+						c.readUntilValue(name, partition, kgo.ReadCommitted(), "last"),
+						[]string{"0:committed", "6:last"}; !slices.Equal(got, want) {
 						t.Errorf("read_committed: got %q, want %q", got, want)
 					}
 					got := c.readUntilValue(name, partition, kgo.ReadUncommitted(), "last")
@@ -102,7 +114,8 @@ func checkTransactionalOffsetCommit(c *cluster, topic string, versions []kgo.Opt
 	must(c.t, err)
 	resp, err := (&kmsg.OffsetFetchRequest{Group: topic, RequireStable: true}).RequestWith(c.ctx, s.Client())
 	must(c.t, err)
-	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 2 || resp.Topics[0].Partitions[0].Offset < 7 || resp.Topics[0].Partitions[1].Offset < 7 {
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 2 || resp.Topics[0].Partitions[0].Offset < 7 ||
+		resp.Topics[0].Partitions[1].Offset < 7 {
 		c.t.Errorf("OffsetFetch after the transaction = %+v, want offsets of at least 7 in two partitions", resp.Topics)
 	}
 }

@@ -60,20 +60,38 @@ func (p *txnProducer) requestVersion(firstOfV2 int16) int16 {
 }
 
 func (p *txnProducer) initProducerIDRequest() *kmsg.InitProducerIDRequest {
-	return &kmsg.InitProducerIDRequest{Version: 5, TransactionalID: &p.name, TransactionTimeoutMillis: 600_000, ProducerID: p.producerID, ProducerEpoch: p.epoch}
+	return &kmsg.InitProducerIDRequest{
+		Version:                  5,
+		TransactionalID:          &p.name,
+		TransactionTimeoutMillis: 600_000,
+		ProducerID:               p.producerID,
+		ProducerEpoch:            p.epoch,
+	}
 }
 
 func (p *txnProducer) addPartitionsRequest(partitions ...int32) *kmsg.AddPartitionsToTxnRequest {
-	return &kmsg.AddPartitionsToTxnRequest{Version: 3, TransactionalID: p.name, ProducerID: p.producerID, ProducerEpoch: p.epoch,
-		Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: p.name, Partitions: partitions}}}
+	return &kmsg.AddPartitionsToTxnRequest{
+		Version:         3,
+		TransactionalID: p.name,
+		ProducerID:      p.producerID,
+		ProducerEpoch:   p.epoch,
+		Topics:          []kmsg.AddPartitionsToTxnRequestTopic{{Topic: p.name, Partitions: partitions}},
+	}
 }
 
 func (p *txnProducer) addOffsetsRequest() *kmsg.AddOffsetsToTxnRequest {
-	return &kmsg.AddOffsetsToTxnRequest{Version: 4, TransactionalID: p.name, ProducerID: p.producerID, ProducerEpoch: p.epoch, Group: p.name}
+	return &kmsg.AddOffsetsToTxnRequest{
+		Version:         4,
+		TransactionalID: p.name,
+		ProducerID:      p.producerID,
+		ProducerEpoch:   p.epoch,
+		Group:           p.name,
+	}
 }
 
 func (p *txnProducer) produceRequest(partition int32, value string) *kmsg.ProduceRequest {
-	batch := encodeProducerBatch(p.t, recordbatch.Producer{ID: p.producerID, Epoch: p.epoch, Sequence: p.nextSequence[partition]}, value)
+	batch := encodeProducerBatch(p.t,
+		recordbatch.Producer{ID: p.producerID, Epoch: p.epoch, Sequence: p.nextSequence[partition]}, value)
 	recordbatch.SetTransactional(batch, true)
 	req := produceRequestFor(p.name, batch)
 	req.Version = p.requestVersion(12)
@@ -83,12 +101,28 @@ func (p *txnProducer) produceRequest(partition int32, value string) *kmsg.Produc
 }
 
 func (p *txnProducer) commitOffsetRequest(offset int64) *kmsg.TxnOffsetCommitRequest {
-	return &kmsg.TxnOffsetCommitRequest{Version: p.requestVersion(5), TransactionalID: p.name, ProducerID: p.producerID, ProducerEpoch: p.epoch, Group: p.name, Generation: -1,
-		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: p.name, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset}}}}}
+	return &kmsg.TxnOffsetCommitRequest{
+		Version:         p.requestVersion(5),
+		TransactionalID: p.name,
+		ProducerID:      p.producerID,
+		ProducerEpoch:   p.epoch,
+		Group:           p.name,
+		Generation:      -1,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{{
+			Topic:      p.name,
+			Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset}},
+		}},
+	}
 }
 
 func (p *txnProducer) endTxnRequest(commit bool) *kmsg.EndTxnRequest {
-	return &kmsg.EndTxnRequest{Version: p.requestVersion(5), TransactionalID: p.name, ProducerID: p.producerID, ProducerEpoch: p.epoch, Commit: commit}
+	return &kmsg.EndTxnRequest{
+		Version:         p.requestVersion(5),
+		TransactionalID: p.name,
+		ProducerID:      p.producerID,
+		ProducerEpoch:   p.epoch,
+		Commit:          commit,
+	}
 }
 
 // send returns the response to a request. If the response has a new producer epoch, p adopts it.
@@ -168,7 +202,12 @@ func (p *txnProducer) endTransaction(commit bool) {
 // "none" if there is no offset, and the name of the error if the request fails.
 func (p *txnProducer) fetchOffset(requireStable bool, topics ...kmsg.OffsetFetchRequestTopic) string {
 	p.t.Helper()
-	resp := p.send(&kmsg.OffsetFetchRequest{Version: 7, Group: p.name, RequireStable: requireStable, Topics: topics}).(*kmsg.OffsetFetchResponse)
+	resp := p.send(&kmsg.OffsetFetchRequest{
+		Version:       7,
+		Group:         p.name,
+		RequireStable: requireStable,
+		Topics:        topics,
+	}).(*kmsg.OffsetFetchResponse)
 	switch errs := responseErrors(reflect.ValueOf(*resp)); {
 	case errs[0] != nil:
 		return errs[0].(*kerr.Error).Message
@@ -191,8 +230,16 @@ func (p *txnProducer) awaitStableOffset(want string) {
 // listOffsetAt returns the result of ListOffsets for partition 0 on node 1.
 func (f *fetchTestTopic) listOffsetAt(isolationLevel int8, timestamp int64) int64 {
 	f.t.Helper()
-	req := &kmsg.ListOffsetsRequest{Version: 7, ReplicaID: -1, IsolationLevel: isolationLevel, Topics: []kmsg.ListOffsetsRequestTopic{
-		{Topic: f.name, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: timestamp}}}}}
+	req := &kmsg.ListOffsetsRequest{
+		Version:        7,
+		ReplicaID:      -1,
+		IsolationLevel: isolationLevel,
+		Topics: []kmsg.ListOffsetsRequestTopic{
+			{
+				Topic:      f.name,
+				Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: timestamp}},
+			}},
+	}
 	got := f.startRequest(1, req)().(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
 	must(f.t, kerr.ErrorForCode(got.ErrorCode))
 	return got.Offset
@@ -200,7 +247,9 @@ func (f *fetchTestTopic) listOffsetAt(isolationLevel int8, timestamp int64) int6
 
 func (f *fetchTestTopic) awaitLastStableOffset(offset int64) {
 	f.t.Helper()
-	testkit.Eventually(f.t, fmt.Sprint("the last stable offset is ", offset), func() bool { return f.listOffsetAt(1, -1) == offset })
+	testkit.Eventually(f.t, fmt.Sprint("the last stable offset is ", offset), func() bool {
+		return f.listOffsetAt(1, -1) == offset
+	})
 }
 
 func withReadCommitted(req *kmsg.FetchRequest) *kmsg.FetchRequest {

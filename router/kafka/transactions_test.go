@@ -26,14 +26,27 @@ func TestTransactionRequests(t *testing.T) {
 		c := startCluster(t, 1)
 		c.awaitCoordinators()
 		for name, test := range map[string]func(*txnProducer){ // order does not matter
-			"Init": testTxnInit, "AddPartitions": testTxnAddPartitions, "Produce": testTxnProduce, "End": testTxnEnd, "Fencing": testTxnFencing,
-			"Offsets": testTxnOffsets, "OffsetErrors": testTxnOffsetErrors, "DelayedRequests": testTxnDelayedRequests,
-			"Timeout": testTxnCommitAfterTimeout, "Recreated": testTxnRecreatedTopic, "Purged": testTxnPurgedTopic,
-			"Reads": testTxnReads, "OnlyAborted": testTxnFetchOnlyAborted, "LongPoll": testTxnLongPoll, "Session": testTxnFetchSession,
+			"Init":            testTxnInit,
+			"AddPartitions":   testTxnAddPartitions,
+			"Produce":         testTxnProduce,
+			"End":             testTxnEnd,
+			"Fencing":         testTxnFencing,
+			"Offsets":         testTxnOffsets,
+			"OffsetErrors":    testTxnOffsetErrors,
+			"DelayedRequests": testTxnDelayedRequests,
+			"Timeout":         testTxnCommitAfterTimeout,
+			"Recreated":       testTxnRecreatedTopic,
+			"Purged":          testTxnPurgedTopic,
+			"Reads":           testTxnReads,
+			"OnlyAborted":     testTxnFetchOnlyAborted,
+			"LongPoll":        testTxnLongPoll,
+			"Session":         testTxnFetchSession,
 		} {
 			for protocol := 1; protocol <= 2; protocol++ {
 				name := fmt.Sprint(name, "V", protocol)
-				testkit.Step(t, name, func(t *testing.T) { test(c.createFetchTestTopic(t, name, 2).startTxnProducer(1, protocol == 2)) })
+				testkit.Step(t, name, func(t *testing.T) {
+					test(c.createFetchTestTopic(t, name, 2).startTxnProducer(1, protocol == 2))
+				})
 			}
 		}
 	})
@@ -56,7 +69,8 @@ func testTxnInit(p *txnProducer) {
 		want   error
 	}{
 		{func(r *kmsg.InitProducerIDRequest) { r.TransactionTimeoutMillis = 0 }, kerr.InvalidTransactionTimeout},
-		{func(r *kmsg.InitProducerIDRequest) { r.TransactionTimeoutMillis = transaction.TimeoutMillisMax + 1 }, kerr.InvalidTransactionTimeout},
+		{func(r *kmsg.InitProducerIDRequest) { r.TransactionTimeoutMillis = transaction.TimeoutMillisMax + 1 },
+			kerr.InvalidTransactionTimeout},
 		{func(r *kmsg.InitProducerIDRequest) { r.TransactionTimeoutMillis = transaction.TimeoutMillisMax }, nil},
 		{func(r *kmsg.InitProducerIDRequest) {
 			r.TransactionalID = new(strings.Repeat("x", transaction.IDBytesMax+1))
@@ -72,7 +86,8 @@ func testTxnInit(p *txnProducer) {
 }
 
 func testTxnAddPartitions(p *txnProducer) {
-	p.sendAndWantErrors(p.addPartitionsRequest(0, 2, -1), kerr.OperationNotAttempted, kerr.UnknownTopicOrPartition, kerr.UnknownTopicOrPartition)
+	p.sendAndWantErrors(p.addPartitionsRequest(0, 2, -1), kerr.OperationNotAttempted, kerr.UnknownTopicOrPartition,
+		kerr.UnknownTopicOrPartition)
 	// The failed request has not opened a transaction.
 	p.sendAndWantErrors(p.endTxnRequest(true), kerr.InvalidTxnState)
 	unknown := p.addPartitionsRequest(0)
@@ -84,7 +99,8 @@ func testTxnAddPartitions(p *txnProducer) {
 	// InitProducerId returns only after the transaction has ended in both partitions.
 	p.sendAndWantErrors(p.initProducerIDRequest(), nil)
 	// Partition 0 was added to the transaction but has no records, so it gets no commit marker.
-	p.wantBatches(withReadCommitted(p.request(partitionAtOffset(0, 0), partitionAtOffset(1, 0))), "0/0 2/2 0:a 1:COMMIT")
+	p.wantBatches(withReadCommitted(p.request(partitionAtOffset(0, 0), partitionAtOffset(1, 0))),
+		"0/0 2/2 0:a 1:COMMIT")
 }
 
 func testTxnProduce(p *txnProducer) {
@@ -102,7 +118,9 @@ func testTxnProduce(p *txnProducer) {
 	p.sendAndWantErrors(otherID, kerr.InvalidProducerIDMapping)
 	otherID.TransactionID = new("")
 	p.sendAndWantErrors(otherID, kerr.InvalidRequest)
-	p.sendAndWantErrors(produceRequestFor(p.name, encodeProducerBatch(p.t, recordbatch.Producer{ID: p.producerID, Sequence: 1}, "not transactional")), kerr.InvalidTxnState)
+	p.sendAndWantErrors(produceRequestFor(p.name,
+		encodeProducerBatch(p.t, recordbatch.Producer{ID: p.producerID, Sequence: 1}, "not transactional")),
+		kerr.InvalidTxnState)
 	marker := p.produceRequest(0, "")
 	marker.Topics[0].Partitions[0].Records = recordbatch.NewMarker(p.producerID, p.epoch, true, 0)
 	p.sendAndWantErrors(marker, kerr.InvalidRecord)
@@ -196,7 +214,13 @@ func testTxnFencing(p *txnProducer) {
 	p = p.withNewConnection(1)
 	p.sendAndWantErrors(p.produceRequest(0, "a"), kerr.InvalidProducerEpoch)
 	p.sendAndWantErrors(p.commitOffsetRequest(2), kerr.InvalidProducerEpoch)
-	for req, since := range map[kmsg.Request]int16{p.initProducerIDRequest(): 4, p.addPartitionsRequest(0): 2, p.addOffsetsRequest(): 2, p.endTxnRequest(true): 2} { // order does not matter
+	// order does not matter
+	for req, since := range map[kmsg.Request]int16{
+		p.initProducerIDRequest(): 4,
+		p.addPartitionsRequest(0): 2,
+		p.addOffsetsRequest():     2,
+		p.endTxnRequest(true):     2,
+	} {
 		p.sendAndWantErrors(req, kerr.ProducerFenced)
 		req.SetVersion(since)
 		p.sendAndWantErrors(req, kerr.ProducerFenced)
@@ -233,7 +257,10 @@ func testTxnOffsetErrors(p *txnProducer) {
 	stranger.Generation = 1
 	p.sendAndWantErrors(stranger, kerr.IllegalGeneration)
 	mixed := p.commitOffsetRequest(3)
-	mixed.Topics[0].Partitions = append([]kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: 2}, {Partition: 1, Metadata: new(strings.Repeat("m", 4097))}}, mixed.Topics[0].Partitions...)
+	mixed.Topics[0].Partitions = append([]kmsg.TxnOffsetCommitRequestTopicPartition{
+		{Partition: 2},
+		{Partition: 1, Metadata: new(strings.Repeat("m", 4097))},
+	}, mixed.Topics[0].Partitions...)
 	p.sendAndWantErrors(mixed, kerr.UnknownTopicOrPartition, kerr.OffsetMetadataTooLarge, nil)
 	p.endTransaction(true)
 	p.awaitStableOffset("3")
@@ -279,7 +306,10 @@ func testTxnReads(p *txnProducer) {
 	p.write(0, "a")
 	p.endTransaction(true)
 	p.write(0, "b")
-	plain, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: []byte("plain"), TimestampMillis: farFutureMillis}})
+	plain, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{
+		Value:           []byte("plain"),
+		TimestampMillis: farFutureMillis,
+	}})
 	must(p.t, err)
 	p.sendAndWantErrors(produceRequestFor(p.name, plain), nil)
 	p.wantBatches(p.request(partitionAtOffset(0, 0)), "2/4 0:a 1:COMMIT 2:b 3:plain")
@@ -347,7 +377,11 @@ func TestTransactionSurvivesCoordinatorFailover(t *testing.T) {
 		awaitVoterCount(c, 2+16, 3)
 		awaitCoordinator := func(stopped int32) (node int32) {
 			testkit.Eventually(t, "a coordinator serves requests", func() bool {
-				found := f.startRequest(stopped%3+1, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: 1, CoordinatorKey: f.name})().(*kmsg.FindCoordinatorResponse)
+				found := f.startRequest(stopped%3+1, &kmsg.FindCoordinatorRequest{
+					Version:         3,
+					CoordinatorType: 1,
+					CoordinatorKey:  f.name,
+				})().(*kmsg.FindCoordinatorResponse)
 				node = found.NodeID
 				if found.ErrorCode != 0 || node == stopped {
 					return false
@@ -386,19 +420,30 @@ func TestTransactionsNeedTransactionalIDACL(t *testing.T) {
 		g := startAuthCluster(t)
 		g.createUser("ada")
 		g.createTopicAsAdmin("t")
-		g.changeACLs([]*multiraftv1.AccessRule{allowRule("ada", acl.All, acl.Topic, "t"), allowRule("ada", acl.All, acl.Group, "t")}, nil)
+		g.changeACLs([]*multiraftv1.AccessRule{
+			allowRule("ada", acl.All, acl.Topic, "t"),
+			allowRule("ada", acl.All, acl.Group, "t"),
+		}, nil)
 		ada := g.kafkaClient(saslLoginAs("ada"))
 		p := &txnProducer{fetchTestTopic: &fetchTestTopic{cluster: g.cluster, name: "t"}}
-		for _, req := range []kmsg.Request{p.initProducerIDRequest(), p.addPartitionsRequest(0), p.addOffsetsRequest(), p.produceRequest(0, "a"), p.commitOffsetRequest(1), p.endTxnRequest(true)} {
+		for _, req := range []kmsg.Request{
+			p.initProducerIDRequest(), p.addPartitionsRequest(0), p.addOffsetsRequest(), p.produceRequest(0, "a"),
+			p.commitOffsetRequest(1), p.endTxnRequest(true),
+		} {
 			resp := sendRequestToNode[kmsg.Response](g.cluster, ada, 1, req)
 			got := responseErrors(reflect.ValueOf(resp).Elem())
 			if len(got) != 1 || got[0] != kerr.TransactionalIDAuthorizationFailed {
-				t.Errorf("%s without a transactional ID ACL = %v, want TRANSACTIONAL_ID_AUTHORIZATION_FAILED", kmsg.NameForKey(req.Key()), got)
+				t.Errorf("%s without a transactional ID ACL = %v, want TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
+					kmsg.NameForKey(req.Key()), got)
 			}
 		}
-		found := sendRequestToNode[*kmsg.FindCoordinatorResponse](g.cluster, ada, 1, &kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKeys: []string{"t"}})
+		found := sendRequestToNode[*kmsg.FindCoordinatorResponse](g.cluster, ada, 1, &kmsg.FindCoordinatorRequest{
+			CoordinatorType: 1,
+			CoordinatorKeys: []string{"t"},
+		})
 		if got := kerr.ErrorForCode(found.Coordinators[0].ErrorCode); got != kerr.TransactionalIDAuthorizationFailed {
-			t.Errorf("FindCoordinator without a transactional ID ACL = %v, want TRANSACTIONAL_ID_AUTHORIZATION_FAILED", got)
+			t.Errorf("FindCoordinator without a transactional ID ACL = %v, want TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
+				got)
 		}
 	})
 }

@@ -103,7 +103,9 @@ func (f *transactorFixture) wantCommitted(t *client.Transactor, want ...string) 
 
 // newInputConsumer creates an input topic that holds the given values, and returns a Consumer for
 // that topic.
-func (f *transactorFixture) newInputConsumer(t *client.Transactor, cfg client.ConsumerConfig, values ...string) *client.Consumer {
+func (f *transactorFixture) newInputConsumer(
+	t *client.Transactor, cfg client.ConsumerConfig, values ...string,
+) *client.Consumer {
 	f.t.Helper()
 	f.createTopic(f.name+"-in", 1)
 	f.appendInput(values...)
@@ -141,7 +143,14 @@ func (f *transactorFixture) wantCommittedOffset(want int64) {
 // caller receives the hook's error.
 func (f *transactorFixture) clientWithHook(method string, hook func() error) *client.Client {
 	return f.Client(client.Config{DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(
-		func(ctx context.Context, called string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		func(
+			ctx context.Context,
+			called string,
+			req, resp any,
+			conn *grpc.ClientConn,
+			invoke grpc.UnaryInvoker,
+			opts ...grpc.CallOption,
+		) error {
 			if err := invoke(ctx, called, req, resp, conn, opts...); err != nil || called != method {
 				return err
 			}
@@ -154,7 +163,10 @@ func TestTransactor(t *testing.T) {
 	t.Parallel()
 	withTraceHeaders := func(cfg *node.Config) { cfg.Tracing.Headers = true }
 	run := func(t *testing.T, shared *cluster, name string, test func(*transactorFixture)) {
-		f := &transactorFixture{&cluster{Cluster: shared.Cluster, t: t, ctx: testkit.Context(t), goClient: shared.goClient}, name}
+		f := &transactorFixture{
+			&cluster{Cluster: shared.Cluster, t: t, ctx: testkit.Context(t), goClient: shared.goClient},
+			name,
+		}
 		f.createTopic(name, 2)
 		test(f)
 	}
@@ -163,10 +175,18 @@ func TestTransactor(t *testing.T) {
 		testkit.WithFakeClock(t, func(t *testing.T) {
 			shared := startCluster(t, 3, withTraceHeaders)
 			for name, test := range map[string]func(*transactorFixture){ // order does not matter
-				"abort": testTransactorAborts, "fencing": testTransactorFencing, "timeout": testTransactorTimeout, "recreated": testTransactorRecreatedTopic,
-				"callers": testTransactorConcurrentUse, "rewind": testTransactorRewindsConsumer, "from-end": testAbortRewindsNewConsumer,
-				"unknown": testTransactorOutcomeUnknown, "membership": testTransactorChecksMembership, "rebalance": testTransactorDelaysRebalance,
-				"trace": testTransactorTrace, "kafka-trace": testKafkaTransactionTrace,
+				"abort":       testTransactorAborts,
+				"fencing":     testTransactorFencing,
+				"timeout":     testTransactorTimeout,
+				"recreated":   testTransactorRecreatedTopic,
+				"callers":     testTransactorConcurrentUse,
+				"rewind":      testTransactorRewindsConsumer,
+				"from-end":    testAbortRewindsNewConsumer,
+				"unknown":     testTransactorOutcomeUnknown,
+				"membership":  testTransactorChecksMembership,
+				"rebalance":   testTransactorDelaysRebalance,
+				"trace":       testTransactorTrace,
+				"kafka-trace": testKafkaTransactionTrace,
 			} {
 				testkit.Step(t, name, func(t *testing.T) { run(t, shared, name, test) })
 			}
@@ -194,7 +214,8 @@ func testTransactorAborts(f *transactorFixture) {
 	if err := f.write(ended, "late"); !errors.Is(err, client.ErrClosed) {
 		f.t.Errorf("Append() after the transaction ended = %v, want ErrClosed", err)
 	}
-	f.wantTransactionError(f.runTransaction(t, "error", func(*client.Tx) error { return errRejectedByTest }), client.ErrAborted)
+	f.wantTransactionError(f.runTransaction(t, "error", func(*client.Tx) error { return errRejectedByTest }),
+		client.ErrAborted)
 	f.wantTransactionError(f.runTransaction(t, "ignored error", func(tx *client.Tx) error {
 		_, _ = tx.Append(f.ctx, f.name, 7, client.Record{}) // the partition does not exist
 		return nil
@@ -269,7 +290,9 @@ func (f *transactorFixture) awaitTopicReplaced(deletedID uint64) {
 		must(f.t, err)
 		f.t.Cleanup(func() { must(f.t, conn.Close()) })
 		testkit.Eventually(f.t, "the node describes the new topic", func() bool {
-			d, err := v1.NewLogServiceClient(conn).Describe(f.ctx, &v1.DescribeRequest{Topic: &v1.DescribeRequest_Name{Name: f.name}})
+			d, err := v1.NewLogServiceClient(conn).Describe(f.ctx, &v1.DescribeRequest{
+				Topic: &v1.DescribeRequest_Name{Name: f.name},
+			})
 			return err == nil && d.GetTopicId() != deletedID
 		})
 	}
@@ -419,7 +442,11 @@ func testTransactorChecksMembership(f *transactorFixture) {
 	conn, err := dialGRPC(f.t, f.Configs[1].ClientAddr, insecure.NewCredentials())
 	must(f.t, err)
 	defer func() { must(f.t, conn.Close()) }()
-	_, err = v1.NewConsumerServiceClient(conn).ConsumerHeartbeat(f.ctx, &v1.ConsumerHeartbeatRequest{Group: f.name, MemberId: g.GetMembers()[0].GetMemberId(), MemberEpoch: -1})
+	_, err = v1.NewConsumerServiceClient(conn).ConsumerHeartbeat(f.ctx, &v1.ConsumerHeartbeatRequest{
+		Group:       f.name,
+		MemberId:    g.GetMembers()[0].GetMemberId(),
+		MemberEpoch: -1,
+	})
 	must(f.t, err)
 	err = f.runTransaction(t, "removed", nil)
 	f.wantTransactionError(err, client.ErrAborted)
@@ -446,7 +473,14 @@ func testTransactorDelaysRebalance(f *transactorFixture) {
 	revoked, reportRevoked := context.WithCancel(f.ctx)
 	defer reportRevoked()
 	observed, err := f.Client(client.Config{DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(
-		func(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		func(
+			ctx context.Context,
+			method string,
+			req, resp any,
+			conn *grpc.ClientConn,
+			invoke grpc.UnaryInvoker,
+			opts ...grpc.CallOption,
+		) error {
 			err := invoke(ctx, method, req, resp, conn, opts...)
 			r, ok := resp.(*v1.ConsumerHeartbeatResponse)
 			if ok && len(r.GetReads()) == 1 && len(r.GetReads()[0].GetPartitions()) == 1 {
@@ -485,7 +519,9 @@ func testTransactorFailover(f *transactorFixture) {
 		// coordinator.
 		groups, err := f.goClient.ListConsumerGroups(f.ctx)
 		must(f.t, err)
-		coordinator = raftcore.NodeID(groups[slices.IndexFunc(groups, func(g *v1.ConsumerGroupSummary) bool { return g.GetGroup() == f.name })].GetCoordinator())
+		coordinator = raftcore.NodeID(groups[slices.IndexFunc(groups, func(g *v1.ConsumerGroupSummary) bool {
+			return g.GetGroup() == f.name
+		})].GetCoordinator())
 		for _, leader := range []raftcore.NodeID{coordinator%3 + 1, coordinator} {
 			_, err = f.goClient.TransferLeader(f.ctx, f.name, 0, uint64(leader))
 			must(f.t, err)

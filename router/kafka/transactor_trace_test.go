@@ -62,8 +62,16 @@ func testTransactorTrace(f *transactorFixture) {
 		traceID = tx.TraceID()
 		return nil
 	}))
-	f.wantSpans(traceID, map[string]int{trace.SpanTransactionCoordinate: 1, trace.SpanTransactionAdd: 3, trace.SpanTransactionBegin: 3, trace.SpanAppend: 2,
-		trace.SpanTransactionDecision: 1, trace.SpanTransactionEnd: 3, trace.SpanCommit: 12, "multiraft.v1.TransactionService/EndTransaction": 1})
+	f.wantSpans(traceID, map[string]int{
+		trace.SpanTransactionCoordinate:                  1,
+		trace.SpanTransactionAdd:                         3,
+		trace.SpanTransactionBegin:                       3,
+		trace.SpanAppend:                                 2,
+		trace.SpanTransactionDecision:                    1,
+		trace.SpanTransactionEnd:                         3,
+		trace.SpanCommit:                                 12,
+		"multiraft.v1.TransactionService/EndTransaction": 1,
+	})
 }
 
 // A transaction's spans belong to the trace of its first record. In this test, the second record
@@ -71,14 +79,27 @@ func testTransactorTrace(f *transactorFixture) {
 func testKafkaTransactionTrace(f *transactorFixture) {
 	for name, versions := range transactionProtocols { // order does not matter
 		parent := trace.Derive(f.name + name)
-		producer := f.kafkaClient(append(slices.Clone(versions), kgo.TransactionalID(f.name+name), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
+		producer := f.kafkaClient(append(slices.Clone(versions), kgo.TransactionalID(f.name+name),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 		must(f.t, producer.BeginTransaction())
-		must(f.t, producer.ProduceSync(f.ctx, &kgo.Record{Topic: f.name, Headers: []kgo.RecordHeader{{Key: "traceparent", Value: []byte(parent.Traceparent())}}}).FirstErr())
+		must(f.t,
+			producer.ProduceSync(f.ctx, &kgo.Record{
+				Topic:   f.name,
+				Headers: []kgo.RecordHeader{{Key: "traceparent", Value: []byte(parent.Traceparent())}},
+			}).FirstErr())
 		must(f.t, producer.ProduceSync(f.ctx, &kgo.Record{Topic: f.name, Partition: 1}).FirstErr())
 		other := []kgo.RecordHeader{{Key: "traceparent", Value: []byte(trace.Derive("other").Traceparent())}}
 		must(f.t, producer.ProduceSync(f.ctx, &kgo.Record{Topic: f.name, Partition: 1, Headers: other}).FirstErr())
 		must(f.t, producer.EndTransaction(f.ctx, kgo.TryAbort))
-		f.wantSpans(parent.ID(), map[string]int{trace.SpanTransactionCoordinate: 1, trace.SpanTransactionAdd: 1, trace.SpanTransactionBegin: 2, trace.SpanAppend: 1,
-			trace.SpanTransactionWrite: 2, appendLinkCountKey: 1, trace.SpanTransactionDecision: 1, trace.SpanTransactionEnd: 2})
+		f.wantSpans(parent.ID(), map[string]int{
+			trace.SpanTransactionCoordinate: 1,
+			trace.SpanTransactionAdd:        1,
+			trace.SpanTransactionBegin:      2,
+			trace.SpanAppend:                1,
+			trace.SpanTransactionWrite:      2,
+			appendLinkCountKey:              1,
+			trace.SpanTransactionDecision:   1,
+			trace.SpanTransactionEnd:        2,
+		})
 	}
 }

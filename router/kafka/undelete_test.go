@@ -30,7 +30,10 @@ func TestConsumersResumeAfterUndelete(t *testing.T) {
 		// Commit offset 0 first, because a consumer group without committed offsets would start at the
 		// end and read nothing.
 		for _, p := range before.GetPartitions() {
-			must(t, c.goClient.CommitOffsets(c.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: before.GetTopicId(), Partition: p.GetPartition()}))
+			must(t, c.goClient.CommitOffsets(c.ctx, "billing", &multiraftv1.OffsetToCommit{
+				TopicId:   before.GetTopicId(),
+				Partition: p.GetPartition(),
+			}))
 		}
 		committed := j.consumeUntilOffsets(c.ctx, c, halfwayOffsets)
 		req := kmsg.NewPtrDeleteTopicsRequest()
@@ -38,7 +41,8 @@ func TestConsumersResumeAfterUndelete(t *testing.T) {
 		req.TopicNames = []string{name}
 		req.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}
 		req.TimeoutMillis = 20_000
-		must(t, kerr.ErrorForCode(mustSendRequest[*kmsg.DeleteTopicsResponse](c, c.kafkaClient(), req).Topics[0].ErrorCode))
+		must(t,
+			kerr.ErrorForCode(mustSendRequest[*kmsg.DeleteTopicsResponse](c, c.kafkaClient(), req).Topics[0].ErrorCode))
 		for _, p := range before.GetPartitions() {
 			// The test expects the undelete to restart the replicas, so wait until they have stopped. A
 			// node that applied the delete and the undelete together would keep its replica running.
@@ -49,12 +53,14 @@ func TestConsumersResumeAfterUndelete(t *testing.T) {
 		after, err := c.goClient.Describe(c.ctx, "orders", true)
 		must(t, err)
 		if !back.GetReady() || after.GetTopicId() != before.GetTopicId() {
-			t.Fatalf("UndeleteTopic() = %v with topic ID %v, want ready and the ID of %v", back, after.GetTopicId(), before)
+			t.Fatalf("UndeleteTopic() = %v with topic ID %v, want ready and the ID of %v",
+				back, after.GetTopicId(), before)
 		}
 		for i, p := range after.GetPartitions() {
 			was := before.GetPartitions()[i]
 			if p.GetHighWatermark() != was.GetHighWatermark() || p.GetTerm() <= was.GetTerm() {
-				t.Errorf("undeleted partition %d has high watermark %d in term %d, want %d in a term above %d", i, p.GetHighWatermark(), p.GetTerm(), was.GetHighWatermark(), was.GetTerm())
+				t.Errorf("undeleted partition %d has high watermark %d in term %d, want %d in a term above %d",
+					i, p.GetHighWatermark(), p.GetTerm(), was.GetHighWatermark(), was.GetTerm())
 			}
 		}
 		j.verifyRemainingRecords(c, values, committed)

@@ -66,7 +66,8 @@ func TestMessageBuffersMatchInput(t *testing.T) {
 		var m Memory
 		packed, want := buildResponse(t, v, &m, rnd)
 		if got := slices.Concat(packed.NetBuffers()...); !bytes.Equal(got, want) || packed.Len() != len(want) {
-			t.Fatalf("NetBuffers() has %d bytes and Len() = %d, want exactly the %d input bytes", len(got), packed.Len(), len(want))
+			t.Fatalf("NetBuffers() has %d bytes and Len() = %d, want exactly the %d input bytes",
+				len(got), packed.Len(), len(want))
 		}
 		packed.Release()
 		m.Release()
@@ -120,7 +121,8 @@ func TestPreallocateCapsHugeSizeHint(t *testing.T) {
 		var m Memory
 		m.Expect(bytes)
 		if len(m.freeBufferSpace) > 2*preallocatedBytesMax {
-			t.Errorf("Expect(%d) preallocated %d bytes, want at most %d", bytes, len(m.freeBufferSpace), 2*preallocatedBytesMax)
+			t.Errorf("Expect(%d) preallocated %d bytes, want at most %d",
+				bytes, len(m.freeBufferSpace), 2*preallocatedBytesMax)
 		}
 		m.Release()
 	}
@@ -144,7 +146,8 @@ func TestReleaseReturnsBuffersOnce(t *testing.T) {
 	m.Release()
 	m.Release()
 	if counting.putCount != 2 || m.freeBufferSpace != nil {
-		t.Errorf("two Release() calls returned %d buffers and kept %d bytes, want 2 and 0", counting.putCount, len(m.freeBufferSpace))
+		t.Errorf("two Release() calls returned %d buffers and kept %d bytes, want 2 and 0",
+			counting.putCount, len(m.freeBufferSpace))
 	}
 }
 
@@ -171,7 +174,8 @@ func TestMemoryReleasedIfMostlyUnused(t *testing.T) {
 		copied := &values[0][0] != &buffer[0]
 		want := usedBytes < expectedBytes
 		if released != want || copied != want || len(values[0]) != usedBytes || string(values[0][:5]) != "batch" {
-			t.Errorf("ReleaseIfMostlyUnused(%d bytes used): released %v, copied %v, value %.5q, want both %v and the value \"batch\" intact", usedBytes, released, copied, values[0], want)
+			t.Errorf("ReleaseIfMostlyUnused(%d bytes used): released %v, copied %v, value %.5q, "+
+				"want both %v and the value \"batch\" intact", usedBytes, released, copied, values[0], want)
 		}
 		m.Release()
 	}

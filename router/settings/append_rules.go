@@ -31,7 +31,13 @@ type AppendRules struct {
 // AppendRulesOf returns the settings in topic config c that affect an append. c may be nil.
 // AppendRulesOf runs for every append, so it reads the settings in one pass and does not allocate.
 func AppendRulesOf(c *metav1.TopicConfig) AppendRules {
-	r := AppendRules{BatchBytesMax: math.MaxInt, DecompressedRecordBytesMax: math.MaxInt, TimestampPastMillisMax: math.MaxInt64, TimestampFutureMillisMax: math.MaxInt64, RequiresKeys: c.GetCompacting()}
+	r := AppendRules{
+		BatchBytesMax:              math.MaxInt,
+		DecompressedRecordBytesMax: math.MaxInt,
+		TimestampPastMillisMax:     math.MaxInt64,
+		TimestampFutureMillisMax:   math.MaxInt64,
+		RequiresKeys:               c.GetCompacting(),
+	}
 	var levels [recordbatch.Zstd + 1]int
 	differenceMillisMax := int64(math.MaxInt64)
 	for _, s := range c.GetSettings() {
@@ -69,7 +75,11 @@ func AppendRulesOf(c *metav1.TopicConfig) AppendRules {
 }
 
 var codecsByCompressionType = map[string]recordbatch.Codec{
-	"uncompressed": recordbatch.Plain, "gzip": recordbatch.Gzip, "snappy": recordbatch.Snappy, "lz4": recordbatch.LZ4, "zstd": recordbatch.Zstd,
+	"uncompressed": recordbatch.Plain,
+	"gzip":         recordbatch.Gzip,
+	"snappy":       recordbatch.Snappy,
+	"lz4":          recordbatch.LZ4,
+	"zstd":         recordbatch.Zstd,
 }
 
 // AffectsTimestamps reports whether the topic replaces or limits the timestamps of records.

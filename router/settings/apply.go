@@ -29,7 +29,9 @@ func newInvalidSettingError(name, format string, args ...any) error {
 
 // FindByName returns the setting with the given Kafka name.
 func FindByName(name string) (*Setting, bool) {
-	i, ok := slices.BinarySearchFunc(KafkaTopicSettings, name, func(s Setting, name string) int { return strings.Compare(s.Name, name) })
+	i, ok := slices.BinarySearchFunc(KafkaTopicSettings, name, func(s Setting, name string) int {
+		return strings.Compare(s.Name, name)
+	})
 	if !ok {
 		return nil, false
 	}
@@ -67,7 +69,9 @@ func (s *Setting) Default(t TopicProperties) string { return s.defaultValue(t) }
 // normalized. A reset is omitted if the topic cannot have a setting of that name.
 //
 // min.insync.replicas is always validated, because the replication factor may have changed.
-func ApplyChanges(t TopicProperties, changes []*metav1.TopicSetting) (*metav1.TopicConfig, []*metav1.TopicSetting, error) {
+func ApplyChanges(
+	t TopicProperties, changes []*metav1.TopicSetting,
+) (*metav1.TopicConfig, []*metav1.TopicSetting, error) {
 	changes, err := t.normalizeChanges(changes)
 	if err != nil {
 		return nil, nil, err
@@ -87,8 +91,11 @@ func ApplyChanges(t TopicProperties, changes []*metav1.TopicSetting) (*metav1.To
 	}
 	applyRetentionChanges(t.Config, next, changes)
 	policy, _ := metadata.LookupSetting(next, metadata.SettingCleanupPolicy)
-	if policy == metadata.CompactPolicy && !t.ClusterVersion.Has(raftcore.FeatureCompaction) && (next.GetRetentionMs() != 0 || next.GetRetentionBytes() != 0) {
-		return nil, nil, newInvalidSettingError(metadata.SettingCleanupPolicy, "cannot be set to compact while the topic has a retention limit; to use cleanup.policy=compact, also set %s=-1 and %s=-1", RetentionMs, RetentionBytes)
+	if policy == metadata.CompactPolicy && !t.ClusterVersion.Has(raftcore.FeatureCompaction) &&
+		(next.GetRetentionMs() != 0 || next.GetRetentionBytes() != 0) {
+		return nil, nil, newInvalidSettingError(metadata.SettingCleanupPolicy,
+			"cannot be set to compact while the topic has a retention limit; to use cleanup.policy=compact, "+
+				"also set %s=-1 and %s=-1", RetentionMs, RetentionBytes)
 	}
 	return next, changes, nil
 }
@@ -99,14 +106,18 @@ func checkCompactionLagRange(c *metav1.TopicConfig) error {
 	minLag, _ := metadata.LookupSetting(c, compaction.SettingMinLagMs)
 	maxLag, set := metadata.LookupSetting(c, compaction.SettingMaxLagMs)
 	if set && parseIntOrMinInt64(minLag) > parseIntOrMinInt64(maxLag) {
-		return newInvalidSettingError(compaction.SettingMinLagMs, "cannot be %s while %s is %s: the minimum lag must not exceed the maximum lag", minLag, compaction.SettingMaxLagMs, maxLag)
+		return newInvalidSettingError(compaction.SettingMinLagMs,
+			"cannot be %s while %s is %s: the minimum lag must not exceed the maximum lag",
+			minLag, compaction.SettingMaxLagMs, maxLag)
 	}
 	return nil
 }
 
 // normalizeChanges validates each change separately. It returns the changes with normalized values,
 // ready to be written to the metadata Raft log.
-func (t TopicProperties) normalizeChanges(changes []*metav1.TopicSetting) (normalized []*metav1.TopicSetting, err error) {
+func (t TopicProperties) normalizeChanges(
+	changes []*metav1.TopicSetting,
+) (normalized []*metav1.TopicSetting, err error) {
 	seen := map[string]bool{}
 	for _, c := range changes {
 		if c.Value == nil && !t.supportsSettingName(c.GetName()) {
@@ -148,7 +159,9 @@ func (t TopicProperties) parseSetting(name, text string) (string, error) {
 		return "", newInvalidSettingError(name, "is not a topic setting of Kafka 3.9 to 4.4")
 	}
 	if len(name)+len(text) > metadata.SettingBytesMax {
-		return "", newInvalidSettingError(name, "cannot be set to a value of %d bytes: the name and value together must not exceed %d bytes", len(text), metadata.SettingBytesMax)
+		return "", newInvalidSettingError(name,
+			"cannot be set to a value of %d bytes: the name and value together must not exceed %d bytes",
+			len(text), metadata.SettingBytesMax)
 	}
 	valueType := s.Type
 	// Earlier releases accepted 64-bit values for the segment settings that Kafka defines as
@@ -175,7 +188,8 @@ func (t TopicProperties) parseSetting(name, text string) (string, error) {
 	}
 	if f := raftcore.FeatureExtendedTopicSettings; !t.ClusterVersion.Has(f) && !s.isValidInClusterVersion7(t, value) {
 		return "", &InvalidSettingError{Name: name, NeedsUpgrade: true, Reason: fmt.Sprintf(
-			"cannot be set to %.40q before cluster version %d, and the cluster is at version %d: upgrade all nodes, then run mrctl cluster finalize", text, f.Version(), t.ClusterVersion)}
+			"cannot be set to %.40q before cluster version %d, and the cluster is at version %d: "+
+				"upgrade all nodes, then run mrctl cluster finalize", text, f.Version(), t.ClusterVersion)}
 	}
 	return value, nil
 }

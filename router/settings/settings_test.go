@@ -22,7 +22,14 @@ func TestSettingsTableMatchesKafka(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	kinds := map[string]ValueType{"BOOLEAN": Boolean, "STRING": String, "INT": Int, "LONG": Long, "DOUBLE": Double, "LIST": List}
+	kinds := map[string]ValueType{
+		"BOOLEAN": Boolean,
+		"STRING":  String,
+		"INT":     Int,
+		"LONG":    Long,
+		"DOUBLE":  Double,
+		"LIST":    List,
+	}
 	names := map[string]bool{}
 	for _, file := range files {
 		b, err := os.ReadFile(file)
@@ -50,13 +57,20 @@ func TestSettingsTableMatchesKafka(t *testing.T) {
 			t.Errorf("description of %s = %q, want at least 20 characters and a final period", s.Name, s.Description)
 		}
 	}
-	if len(names) != len(KafkaTopicSettings) || !slices.IsSortedFunc(KafkaTopicSettings, func(a, b Setting) int { return strings.Compare(a.Name, b.Name) }) {
-		t.Errorf("KafkaTopicSettings has %d settings, want Kafka's %d, sorted by name", len(KafkaTopicSettings), len(names))
+	if len(names) != len(KafkaTopicSettings) ||
+		!slices.IsSortedFunc(KafkaTopicSettings, func(a, b Setting) int { return strings.Compare(a.Name, b.Name) }) {
+		t.Errorf("KafkaTopicSettings has %d settings, want Kafka's %d, sorted by name",
+			len(KafkaTopicSettings), len(names))
 	}
 }
 
 func newTopic() TopicProperties {
-	return TopicProperties{Config: &metav1.TopicConfig{RetentionMs: RetentionDefault.Milliseconds()}, ReplicationFactor: 3, RecordBytesMax: 1000, ClusterVersion: raftcore.Version8}
+	return TopicProperties{
+		Config:            &metav1.TopicConfig{RetentionMs: RetentionDefault.Milliseconds()},
+		ReplicationFactor: 3,
+		RecordBytesMax:    1000,
+		ClusterVersion:    raftcore.Version8,
+	}
 }
 
 const wantRejected = "(rejected)"
@@ -141,7 +155,8 @@ func TestValuesAreParsedAsInKafka(t *testing.T) {
 		topic.ClusterVersion = raftcore.Version7
 		_, err = topic.parseSetting(x.name, x.value)
 		if invalid, ok := errors.AsType[*InvalidSettingError](err); (ok && invalid.NeedsUpgrade) != x.needsVersion8 {
-			t.Errorf("parseSetting(%s=%.40q) at version 7 = %v, want NeedsUpgrade = %v", x.name, x.value, err, x.needsVersion8)
+			t.Errorf("parseSetting(%s=%.40q) at version 7 = %v, want NeedsUpgrade = %v",
+				x.name, x.value, err, x.needsVersion8)
 		}
 	}
 }
@@ -158,15 +173,18 @@ func TestApplyOmitsResetsOfUnknownNames(t *testing.T) {
 }
 
 func TestAppendRulesOfDoesNotAllocate(t *testing.T) {
-	config := &metav1.TopicConfig{Settings: parseSettings("compression.gzip.level=9 compression.type=zstd compression.zstd.level=1 " +
-		"message.timestamp.after.max.ms=9223372036854775806 message.timestamp.difference.max.ms=30")}
+	config := &metav1.TopicConfig{
+		Settings: parseSettings("compression.gzip.level=9 compression.type=zstd compression.zstd.level=1 " +
+			"message.timestamp.after.max.ms=9223372036854775806 message.timestamp.difference.max.ms=30"),
+	}
 	var rules AppendRules
 	if n := testing.AllocsPerRun(10, func() { rules = AppendRulesOf(config) }); n != 0 {
 		t.Errorf("AppendRulesOf() made %v allocations, want 0", n)
 	}
 	earliest, latest := rules.TimestampRange(100)
 	if !rules.RequiresCodec || rules.CompressionLevel != 1 || earliest != 70 || latest != math.MaxInt64 {
-		t.Errorf("AppendRulesOf() = %+v with TimestampRange(100) = %d to %d, want a required codec at level 1 and 70 to MaxInt64", rules, earliest, latest)
+		t.Errorf("AppendRulesOf() = %+v with TimestampRange(100) = %d to %d, want a required codec at level 1 "+
+			"and 70 to MaxInt64", rules, earliest, latest)
 	}
 }
 
@@ -185,7 +203,8 @@ func FuzzApplyChanges(f *testing.F) {
 			t.Errorf("ApplyChanges(normalized changes) = %v, %v, want %v", again, err, config)
 		}
 		r := AppendRulesOf(config)
-		if min(r.BatchBytesMax, r.DecompressedRecordBytesMax) < 0 || min(r.TimestampPastMillisMax, r.TimestampFutureMillisMax) < 0 {
+		if min(r.BatchBytesMax, r.DecompressedRecordBytesMax) < 0 ||
+			min(r.TimestampPastMillisMax, r.TimestampFutureMillisMax) < 0 {
 			t.Errorf("AppendRulesOf(%v) = %+v, want no negative limit", config, r)
 		}
 	})
@@ -240,8 +259,10 @@ func TestApplyValidatesSettingsTogether(t *testing.T) {
 		{"a retention for what is compacted", "cleanup.policy=compact", 3, "retention.bytes=5", "", 0},
 		{"compacted and deleted", "", 3, "cleanup.policy=compact,delete", "", week},
 		{"equal lags", "max.compaction.lag.ms=5", 3, "min.compaction.lag.ms=5", "", week},
-		{"minimum lag above the maximum", "max.compaction.lag.ms=5", 3, "min.compaction.lag.ms=6", "must not exceed the maximum lag", 0},
-		{"maximum lag below the minimum", "min.compaction.lag.ms=6", 3, "max.compaction.lag.ms=5", "must not exceed the maximum lag", 0},
+		{"minimum lag above the maximum",
+			"max.compaction.lag.ms=5", 3, "min.compaction.lag.ms=6", "must not exceed the maximum lag", 0},
+		{"maximum lag below the minimum",
+			"min.compaction.lag.ms=6", 3, "max.compaction.lag.ms=5", "must not exceed the maximum lag", 0},
 		{"a majority", "", 5, "min.insync.replicas=3", "", week},
 		{"more than a majority", "", 3, "min.insync.replicas=3", "min.insync.replicas cannot be", 0},
 		{"fewer replicas than it needs", "min.insync.replicas=2", 1, "", "min.insync.replicas cannot be", 0},
@@ -249,7 +270,12 @@ func TestApplyValidatesSettingsTogether(t *testing.T) {
 		{"what Kafka does not know", "", 3, "no.such=1", "not a topic setting of Kafka", 0},
 		{"twice", "", 3, "segment.ms=1 segment.ms=2", "more than once", 0},
 	} {
-		topic := TopicProperties{Config: &metav1.TopicConfig{RetentionMs: week}, ReplicationFactor: max(3, x.replicas), RecordBytesMax: 1000, ClusterVersion: raftcore.Version8}
+		topic := TopicProperties{
+			Config:            &metav1.TopicConfig{RetentionMs: week},
+			ReplicationFactor: max(3, x.replicas),
+			RecordBytesMax:    1000,
+			ClusterVersion:    raftcore.Version8,
+		}
 		config, _, err := ApplyChanges(topic, parseSettings(x.before))
 		if err != nil {
 			t.Errorf("%s: setup: ApplyChanges(%q) = %v, want nil", x.name, x.before, err)
@@ -263,7 +289,8 @@ func TestApplyValidatesSettingsTogether(t *testing.T) {
 		case x.want == "" && (err != nil || next.GetRetentionMs() != x.kept):
 			t.Errorf("%s: ApplyChanges(%q) = %v, %v, want a retention of %d ms", x.name, x.change, next, err, x.kept)
 		case x.want != "" && (!errors.As(err, &refused) || !strings.Contains(err.Error(), x.want)):
-			t.Errorf("%s: ApplyChanges(%q) = %v, want an InvalidSettingError containing %q", x.name, x.change, err, x.want)
+			t.Errorf("%s: ApplyChanges(%q) = %v, want an InvalidSettingError containing %q",
+				x.name, x.change, err, x.want)
 		}
 	}
 }
@@ -276,7 +303,9 @@ func TestVersion7RejectsCompactWithRetention(t *testing.T) {
 	for _, limit := range []string{"retention.ms=5", "retention.bytes=5"} {
 		_, _, err := ApplyChanges(topic, parseSettings("cleanup.policy=compact "+limit))
 		if err == nil || !strings.Contains(err.Error(), "while the topic has a retention limit") {
-			t.Errorf("ApplyChanges(cleanup.policy=compact %s) at version 7 = %v, want an error about the retention limit", limit, err)
+			t.Errorf(
+				"ApplyChanges(cleanup.policy=compact %s) at version 7 = %v, "+
+					"want an error about the retention limit", limit, err)
 		}
 	}
 }
@@ -311,8 +340,11 @@ func TestRetentionAfterCleanupPolicyChange(t *testing.T) {
 			t.Fatal(err)
 		}
 		after, _ := retentionMs.EffectiveValue(topic)
-		if before != x.wantBefore || set != (x.settings != "") || after != x.wantAfter || formatRetentionLimit(topic.Config.GetRetentionMs()) != after {
-			t.Errorf("%+v: policy change took retention.ms from %s (set: %v) to %s with config %v, want %s (set: %v) to %s", x, before, set, after, topic.Config, x.wantBefore, x.settings != "", x.wantAfter)
+		if before != x.wantBefore || set != (x.settings != "") || after != x.wantAfter ||
+			formatRetentionLimit(topic.Config.GetRetentionMs()) != after {
+			t.Errorf(
+				"%+v: policy change took retention.ms from %s (set: %v) to %s with config %v, want %s (set: "+
+					"%v) to %s", x, before, set, after, topic.Config, x.wantBefore, x.settings != "", x.wantAfter)
 		}
 	}
 }

@@ -103,68 +103,199 @@ const (
 	maxInt64Text       = "9223372036854775807"
 	logAppendTimeValue = "LogAppendTime"
 
-	segmentSettingDescription   = "This setting has no effect, because records are not stored in Kafka's segment files."
-	tieredStorageDescription    = "Tiered storage is not supported; all records are stored on the nodes."
-	throttleSettingDescription  = "Replication is not throttled per topic. To limit how fast data is copied to new replicas, start the nodes with --snapshot-rate."
-	messageFormatDescription    = "This setting of Kafka 3.9 has no effect, because records are always stored and sent in message format 2."
+	segmentSettingDescription  = "This setting has no effect, because records are not stored in Kafka's segment files."
+	tieredStorageDescription   = "Tiered storage is not supported; all records are stored on the nodes."
+	throttleSettingDescription = "Replication is not throttled per topic. " +
+		"To limit how fast data is copied to new replicas, start the nodes with --snapshot-rate."
+	messageFormatDescription = "This setting of Kafka 3.9 has no effect, because records are always stored and " +
+		"sent in message format 2."
 	flushSettingDescription     = "Every record is fsynced on a majority of replicas before it is acknowledged."
-	compressionLevelDescription = "The compression level that a node uses when compression.type makes it compress a batch with this codec."
+	compressionLevelDescription = "The compression level that a node uses when compression.type makes it compress a " +
+		"batch with this codec."
 )
 
 var (
-	checkBoolean       = checkOneOf("false", "true")
-	checkReplicaList   = checkPattern(regexp.MustCompile(`^(\*|(\d+:\d+)?(,(\d+:\d+)?)*)$`), "* or a list of PARTITION:BROKER pairs")
-	checkFormatVersion = checkPattern(regexp.MustCompile(`^\d+(\.\d+)+(-IV\d+)?$`), "a Kafka version such as 2.8 or 3.0-IV1")
+	checkBoolean     = checkOneOf("false", "true")
+	checkReplicaList = checkPattern(regexp.MustCompile(`^(\*|(\d+:\d+)?(,(\d+:\d+)?)*)$`),
+		"* or a list of PARTITION:BROKER pairs")
+	checkFormatVersion = checkPattern(regexp.MustCompile(`^\d+(\.\d+)+(-IV\d+)?$`),
+		"a Kafka version such as 2.8 or 3.0-IV1")
 )
 
 // KafkaTopicSettings lists every topic setting of Kafka 3.9 to 4.4, sorted by name. Where the range
 // of a setting differs between those releases, the table has the widest range.
 var KafkaTopicSettings = []Setting{
-	{metadata.SettingCleanupPolicy, "log.cleanup.policy", List, TakesEffect, "The delete policy removes old records according to the retention limits. The compact policy removes a record once a later record has the same key, and ignores the retention limits. The value compact,delete does both, and an empty value keeps every record.",
+	{metadata.SettingCleanupPolicy, "log.cleanup.policy", List, TakesEffect,
+		"The delete policy removes old records according to the retention limits. " +
+			"The compact policy removes a record once a later record has the same key, and ignores the retention " +
+			"limits. The value compact,delete does both, and an empty value keeps every record.",
 		fixedDefault(metadata.DeletePolicy), checkCleanupPolicy},
 	{gzipLevel, gzipLevel, Int, TakesEffect, compressionLevelDescription, fixedDefault("-1"), checkRange(1, 9)},
 	{lz4Level, lz4Level, Int, TakesEffect, compressionLevelDescription, fixedDefault("9"), checkRange(1, 17)},
-	{compressionType, compressionType, String, TakesEffect, "The codec with which batches are stored and sent to consumers: gzip, snappy, lz4, zstd or uncompressed. The default, producer, keeps the codec that the producer chose.",
+	{compressionType, compressionType, String, TakesEffect,
+		"The codec with which batches are stored and sent to consumers: gzip, snappy, lz4, zstd or uncompressed. " +
+			"The default, producer, keeps the codec that the producer chose.",
 		fixedDefault("producer"), checkOneOf("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd")},
 	{zstdLevel, zstdLevel, Int, TakesEffect, compressionLevelDescription, fixedDefault("3"), checkRange(-1<<17, 22)},
-	{compaction.SettingDeleteRetentionMs, "log.cleaner.delete.retention.ms", Long, TakesEffect, "On a compacted topic, a tombstone is kept for at least this many milliseconds after compaction has removed the older records of its key.", fixedDefault("86400000"), checkAtLeast(0)},
-	{deadLetterQueueEnable, "", Boolean, AlreadyGuaranteed, "This setting has no effect, because share groups are not supported.", fixedDefault("false"), checkBoolean},
-	{"file.delete.delay.ms", "log.segment.delete.delay.ms", Long, AlreadyGuaranteed, segmentSettingDescription, fixedDefault("60000"), checkAtLeast(0)},
-	{"flush.messages", "log.flush.interval.messages", Long, AlreadyGuaranteed, flushSettingDescription, fixedDefault("1"), checkAtLeast(1)},
-	{"flush.ms", "log.flush.interval.ms", Long, AlreadyGuaranteed, flushSettingDescription, fixedDefault("0"), checkAtLeast(0)},
-	{followerThrottledReplicas, "", List, AlreadyGuaranteed, throttleSettingDescription, fixedDefault(""), checkReplicaList},
-	{"index.interval.bytes", "log.index.interval.bytes", Int, AlreadyGuaranteed, segmentSettingDescription, fixedDefault("4096"), checkAtLeast(0)},
-	{internalSegmentBytes, "", Int, AlreadyGuaranteed, segmentSettingDescription, fixedDefault("1073741824"), checkAtLeast(math.MinInt32)},
-	{leaderThrottledReplicas, "", List, AlreadyGuaranteed, throttleSettingDescription, fixedDefault(""), checkReplicaList},
-	{localRetentionBytes, "log.local.retention.bytes", Long, AlreadyGuaranteed, tieredStorageDescription, fixedDefault("-2"), checkAtLeast(-2)},
-	{localRetentionMs, "log.local.retention.ms", Long, AlreadyGuaranteed, tieredStorageDescription, fixedDefault("-2"), checkAtLeast(-2)},
-	{compaction.SettingMaxLagMs, "log.cleaner.max.compaction.lag.ms", Long, TakesEffect, "On a compacted topic, compaction starts once a record has waited for this many milliseconds, regardless of min.cleanable.dirty.ratio. The value must not be below min.compaction.lag.ms.", fixedDefault(maxInt64Text), checkAtLeast(1)},
-	{MaxDecompressedMessageBytes, MaxDecompressedMessageBytes, Int, TakesEffect, "The maximum size in bytes of the key, value and headers of one record in a batch that the producer has compressed.", fixedDefault("2147483639"), checkRange(1, 2147483639)},
-	{MaxMessageBytes, "message.max.bytes", Int, TakesEffect, "The maximum size in bytes of a record batch, measured after compression. A higher value does not raise the node's own limits on the size of a record (--record-bytes-max) and of a batch.",
+	{
+		compaction.SettingDeleteRetentionMs,
+		"log.cleaner.delete.retention.ms",
+		Long,
+		TakesEffect,
+		"On a compacted topic, a tombstone is kept for at least this many milliseconds after compaction has removed " +
+			"the older records of its key.",
+		fixedDefault("86400000"),
+		checkAtLeast(0),
+	},
+	{deadLetterQueueEnable, "", Boolean, AlreadyGuaranteed,
+		"This setting has no effect, because share groups are not supported.", fixedDefault("false"), checkBoolean},
+	{"file.delete.delay.ms", "log.segment.delete.delay.ms", Long, AlreadyGuaranteed, segmentSettingDescription,
+		fixedDefault("60000"), checkAtLeast(0)},
+	{"flush.messages", "log.flush.interval.messages", Long, AlreadyGuaranteed, flushSettingDescription,
+		fixedDefault("1"), checkAtLeast(1)},
+	{"flush.ms", "log.flush.interval.ms", Long, AlreadyGuaranteed, flushSettingDescription, fixedDefault("0"),
+		checkAtLeast(0)},
+	{followerThrottledReplicas, "", List, AlreadyGuaranteed, throttleSettingDescription, fixedDefault(""),
+		checkReplicaList},
+	{"index.interval.bytes", "log.index.interval.bytes", Int, AlreadyGuaranteed, segmentSettingDescription,
+		fixedDefault("4096"), checkAtLeast(0)},
+	{internalSegmentBytes, "", Int, AlreadyGuaranteed, segmentSettingDescription, fixedDefault("1073741824"),
+		checkAtLeast(math.MinInt32)},
+	{leaderThrottledReplicas, "", List, AlreadyGuaranteed, throttleSettingDescription, fixedDefault(""),
+		checkReplicaList},
+	{localRetentionBytes, "log.local.retention.bytes", Long, AlreadyGuaranteed, tieredStorageDescription,
+		fixedDefault("-2"), checkAtLeast(-2)},
+	{localRetentionMs, "log.local.retention.ms", Long, AlreadyGuaranteed, tieredStorageDescription, fixedDefault("-2"),
+		checkAtLeast(-2)},
+	{
+		compaction.SettingMaxLagMs,
+		"log.cleaner.max.compaction.lag.ms",
+		Long,
+		TakesEffect,
+		"On a compacted topic, compaction starts once a record has waited for this many milliseconds, " +
+			"regardless of min.cleanable.dirty.ratio. The value must not be below min.compaction.lag.ms.",
+		fixedDefault(maxInt64Text),
+		checkAtLeast(1),
+	},
+	{
+		MaxDecompressedMessageBytes, MaxDecompressedMessageBytes, Int, TakesEffect,
+		"The maximum size in bytes of the key, value and headers of one record in a batch that the " +
+			"producer has compressed.", fixedDefault("2147483639"), checkRange(1, 2147483639),
+	},
+	{MaxMessageBytes, "message.max.bytes", Int, TakesEffect,
+		"The maximum size in bytes of a record batch, measured after compression. A higher value does not raise the " +
+			"node's own limits on the size of a record (--record-bytes-max) and of a batch.",
 		func(t TopicProperties) string { return strconv.Itoa(t.RecordBytesMax) }, checkAtLeast(0)},
-	{downconversionEnable, "", Boolean, AlreadyGuaranteed, messageFormatDescription, fixedDefault("true"), checkBoolean},
-	{messageFormatVersion, "", String, AlreadyGuaranteed, messageFormatDescription, fixedDefault("3.0-IV1"), checkFormatVersion},
-	{timestampAfterMaxMs, "log.message.timestamp.after.max.ms", Long, TakesEffect, "A batch is rejected if a record's timestamp is more than this many milliseconds later than the leader's clock. There is no limit by default.", fixedDefault(maxInt64Text), checkAtLeast(0)},
-	{timestampBeforeMaxMs, "log.message.timestamp.before.max.ms", Long, TakesEffect, "A batch is rejected if a record's timestamp is more than this many milliseconds earlier than the leader's clock. There is no limit by default.", fixedDefault(maxInt64Text), checkAtLeast(0)},
-	{timestampDifferenceMaxMs, "", Long, TakesEffect, "This setting of Kafka 3.9 provides the value of message.timestamp.after.max.ms and message.timestamp.before.max.ms if they have no limit.", fixedDefault(maxInt64Text), checkAtLeast(0)},
-	{timestampType, "log.message.timestamp.type", String, TakesEffect, "With CreateTime, records keep the timestamp that the producer set. With LogAppendTime, they get the time at which the leader stored them.", fixedDefault("CreateTime"), checkOneOf("CreateTime", logAppendTimeValue)},
-	{compaction.SettingMinDirtyRatio, "log.cleaner.min.cleanable.ratio", Double, TakesEffect, "On a compacted topic, compaction starts once this share of a partition's bytes has not been compacted yet.", fixedDefault("0.5"), checkRatio},
-	{compaction.SettingMinLagMs, "log.cleaner.min.compaction.lag.ms", Long, TakesEffect, "On a compacted topic, a record is not removed, and does not replace an older record, until this many milliseconds after it was stored.", fixedDefault("0"), checkAtLeast(0)},
-	{MinInsyncReplicas, "min.insync.replicas", Int, AlreadyGuaranteed, "A record is acknowledged once a majority of replicas has it on disk, regardless of the producer's acks setting. min.insync.replicas cannot be set higher than that majority.",
-		func(t TopicProperties) string { return strconv.Itoa(t.quorumSize()) }, func(t TopicProperties, v string) error { return checkRange(1, int64(t.quorumSize()))(t, v) }},
-	{"preallocate", "log.preallocate", Boolean, AlreadyGuaranteed, segmentSettingDescription, fixedDefault("false"), checkBoolean},
-	{remoteCopyLagBytes, "log.remote.copy.lag.bytes", Long, AlreadyGuaranteed, tieredStorageDescription, fixedDefault("-1"), checkAtLeast(-1)},
-	{remoteCopyLagMs, "log.remote.copy.lag.ms", Long, AlreadyGuaranteed, tieredStorageDescription, fixedDefault("0"), checkAtLeast(-1)},
-	{"remote.log.copy.disable", "", Boolean, AlreadyGuaranteed, tieredStorageDescription, fixedDefault("false"), checkBoolean},
-	{"remote.log.delete.on.disable", "", Boolean, AlreadyGuaranteed, tieredStorageDescription, fixedDefault("false"), checkBoolean},
+	{downconversionEnable, "", Boolean, AlreadyGuaranteed, messageFormatDescription,
+		fixedDefault("true"), checkBoolean},
+	{messageFormatVersion, "", String, AlreadyGuaranteed, messageFormatDescription, fixedDefault("3.0-IV1"),
+		checkFormatVersion},
+	{
+		timestampAfterMaxMs,
+		"log.message.timestamp.after.max.ms",
+		Long,
+		TakesEffect,
+		"A batch is rejected if a record's timestamp is more than this many milliseconds later than the leader's " +
+			"clock. There is no limit by default.",
+		fixedDefault(maxInt64Text),
+		checkAtLeast(0),
+	},
+	{
+		timestampBeforeMaxMs,
+		"log.message.timestamp.before.max.ms",
+		Long,
+		TakesEffect,
+		"A batch is rejected if a record's timestamp is more than this many milliseconds earlier than the leader's " +
+			"clock. There is no limit by default.",
+		fixedDefault(maxInt64Text),
+		checkAtLeast(0),
+	},
+	{
+		timestampDifferenceMaxMs, "", Long, TakesEffect,
+		"This setting of Kafka 3.9 provides the value of message.timestamp.after.max.ms and " +
+			"message.timestamp.before.max.ms if they have no limit.", fixedDefault(maxInt64Text), checkAtLeast(0),
+	},
+	{
+		timestampType,
+		"log.message.timestamp.type",
+		String,
+		TakesEffect,
+		"With CreateTime, records keep the timestamp that the producer set. " +
+			"With LogAppendTime, they get the time at which the leader stored them.",
+		fixedDefault("CreateTime"),
+		checkOneOf("CreateTime", logAppendTimeValue),
+	},
+	{compaction.SettingMinDirtyRatio, "log.cleaner.min.cleanable.ratio", Double, TakesEffect,
+		"On a compacted topic, compaction starts once this share of a partition's bytes has not been compacted yet.",
+		fixedDefault("0.5"), checkRatio},
+	{
+		compaction.SettingMinLagMs,
+		"log.cleaner.min.compaction.lag.ms",
+		Long,
+		TakesEffect,
+		"On a compacted topic, a record is not removed, and does not replace an older record, " +
+			"until this many milliseconds after it was stored.",
+		fixedDefault("0"),
+		checkAtLeast(0),
+	},
+	{MinInsyncReplicas, "min.insync.replicas", Int, AlreadyGuaranteed,
+		"A record is acknowledged once a majority of replicas has it on disk, regardless of the producer's acks " +
+			"setting. min.insync.replicas cannot be set higher than that majority.",
+		func(t TopicProperties) string { return strconv.Itoa(t.quorumSize()) },
+		func(t TopicProperties, v string) error { return checkRange(1, int64(t.quorumSize()))(t, v) }},
+	{"preallocate", "log.preallocate", Boolean, AlreadyGuaranteed, segmentSettingDescription,
+		fixedDefault("false"), checkBoolean},
+	{remoteCopyLagBytes, "log.remote.copy.lag.bytes", Long, AlreadyGuaranteed, tieredStorageDescription,
+		fixedDefault("-1"), checkAtLeast(-1)},
+	{remoteCopyLagMs, "log.remote.copy.lag.ms", Long, AlreadyGuaranteed, tieredStorageDescription, fixedDefault("0"),
+		checkAtLeast(-1)},
+	{"remote.log.copy.disable", "", Boolean, AlreadyGuaranteed, tieredStorageDescription,
+		fixedDefault("false"), checkBoolean},
+	{"remote.log.delete.on.disable", "", Boolean, AlreadyGuaranteed, tieredStorageDescription,
+		fixedDefault("false"), checkBoolean},
 	{"remote.storage.enable", "", Boolean, Unsupported, tieredStorageDescription, fixedDefault("false"), nil},
-	{RetentionBytes, "log.retention.bytes", Long, TakesEffect, "The oldest records are deleted while a partition is larger than this many bytes; a negative value means no size limit. The limit applies only if cleanup.policy includes delete.", fixedDefault(unlimitedValue), checkAtLeast(math.MinInt64)},
-	{RetentionMs, "log.retention.ms", Long, TakesEffect, "Records are deleted this many milliseconds after they were stored; -1 means no time limit. The limit applies only if cleanup.policy includes delete.", defaultRetentionMs, checkAtLeast(-1)},
-	{compaction.SettingSegmentBytes, "log.segment.bytes", Int, TakesEffect, "Compaction skips the newest records of a partition, as Kafka skips the active segment. It skips at most this many bytes, and never more than 64 MiB. The setting has no effect on retention.", fixedDefault("1073741824"), checkAtLeast(1)},
-	{"segment.index.bytes", "log.index.size.max.bytes", Int, AlreadyGuaranteed, segmentSettingDescription, fixedDefault("10485760"), checkAtLeast(0)},
-	{"segment.jitter.ms", "log.roll.jitter.ms", Long, AlreadyGuaranteed, segmentSettingDescription, fixedDefault("0"), checkAtLeast(0)},
-	{compaction.SettingSegmentMs, "log.roll.ms", Long, TakesEffect, "Compaction skips the newest records of a partition, as Kafka skips the active segment. It skips a record for at most this many milliseconds, and never for more than 10 minutes. The setting has no effect on retention.", fixedDefault("604800000"), checkAtLeast(1)},
-	{"unclean.leader.election.enable", "unclean.leader.election.enable", Boolean, Unsupported, "Only a replica that has all acknowledged records can become the leader.", fixedDefault("false"), nil},
+	{
+		RetentionBytes,
+		"log.retention.bytes",
+		Long,
+		TakesEffect,
+		"The oldest records are deleted while a partition is larger than this many bytes; " +
+			"a negative value means no size limit. The limit applies only if cleanup.policy includes delete.",
+		fixedDefault(unlimitedValue),
+		checkAtLeast(math.MinInt64),
+	},
+	{
+		RetentionMs, "log.retention.ms", Long, TakesEffect,
+		"Records are deleted this many milliseconds after they were stored; -1 means no time limit. " +
+			"The limit applies only if cleanup.policy includes delete.", defaultRetentionMs, checkAtLeast(-1),
+	},
+	{
+		compaction.SettingSegmentBytes,
+		"log.segment.bytes",
+		Int,
+		TakesEffect,
+		"Compaction skips the newest records of a partition, as Kafka skips the active segment. " +
+			"It skips at most this many bytes, and never more than 64 MiB. The setting has no effect on retention.",
+		fixedDefault("1073741824"),
+		checkAtLeast(1),
+	},
+	{"segment.index.bytes", "log.index.size.max.bytes", Int, AlreadyGuaranteed, segmentSettingDescription,
+		fixedDefault("10485760"), checkAtLeast(0)},
+	{"segment.jitter.ms", "log.roll.jitter.ms", Long, AlreadyGuaranteed, segmentSettingDescription, fixedDefault("0"),
+		checkAtLeast(0)},
+	{
+		compaction.SettingSegmentMs,
+		"log.roll.ms",
+		Long,
+		TakesEffect,
+		"Compaction skips the newest records of a partition, as Kafka skips the active segment. " +
+			"It skips a record for at most this many milliseconds, and never for more than 10 minutes. " +
+			"The setting has no effect on retention.",
+		fixedDefault("604800000"),
+		checkAtLeast(1),
+	},
+	{"unclean.leader.election.enable", "unclean.leader.election.enable", Boolean, Unsupported,
+		"Only a replica that has all acknowledged records can become the leader.", fixedDefault("false"), nil},
 }
 
 // IsListed reports whether s is included when all settings of topic t are listed. As in Kafka 4, a
@@ -182,7 +313,8 @@ func (s *Setting) IsListed(t TopicProperties) bool {
 // cluster version 7.
 func (s *Setting) existsInClusterVersion7() bool {
 	switch s.Name {
-	case deadLetterQueueEnable, downconversionEnable, MaxDecompressedMessageBytes, messageFormatVersion, remoteCopyLagBytes, remoteCopyLagMs, timestampDifferenceMaxMs:
+	case deadLetterQueueEnable, downconversionEnable, MaxDecompressedMessageBytes, messageFormatVersion,
+		remoteCopyLagBytes, remoteCopyLagMs, timestampDifferenceMaxMs:
 		return false
 	}
 	return true
@@ -195,7 +327,8 @@ func (s *Setting) isValidInClusterVersion7(t TopicProperties, value string) bool
 	switch s.Name {
 	case metadata.SettingCleanupPolicy:
 		return value == metadata.DeletePolicy || value == metadata.CompactPolicy
-	case compaction.SettingMaxLagMs, compaction.SettingMinDirtyRatio, compressionType, gzipLevel, lz4Level, zstdLevel, timestampType, timestampAfterMaxMs, timestampBeforeMaxMs,
+	case compaction.SettingMaxLagMs, compaction.SettingMinDirtyRatio, compressionType, gzipLevel, lz4Level, zstdLevel,
+		timestampType, timestampAfterMaxMs, timestampBeforeMaxMs,
 		followerThrottledReplicas, leaderThrottledReplicas, localRetentionBytes, localRetentionMs:
 		return value == s.defaultValue(t)
 	case MaxMessageBytes:

@@ -22,7 +22,10 @@ const (
 
 // allowedAlgorithms lists the accepted signature algorithms, all asymmetric. With a symmetric one,
 // anyone who can verify a token could also forge one.
-var allowedAlgorithms = []jose.SignatureAlgorithm{jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA}
+var allowedAlgorithms = []jose.SignatureAlgorithm{
+	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384,
+	jose.ES512, jose.EdDSA,
+}
 
 // Checker verifies JSON Web Tokens.
 type Checker struct {
@@ -60,7 +63,8 @@ func (c *Checker) RunKeyReloadLoop(ctx context.Context) {
 		next := keyReloadInterval
 		if err := c.reloadKeys(ctx); err != nil && ctx.Err() == nil {
 			next = keyReloadRetryInterval
-			c.cfg.Logger.Warn("cannot load the OAuth signing keys; any previously loaded keys remain in use", "from", c.cfg.Keys, "err", err)
+			c.cfg.Logger.Warn("cannot load the OAuth signing keys; any previously loaded keys remain in use",
+				"from", c.cfg.Keys, "err", err)
 		}
 		if !c.waitUntilReloadDue(ctx, next) {
 			return
@@ -101,7 +105,8 @@ type TokenIdentity struct {
 var ErrInvalid = errors.New("invalid_token") // the error code of RFC 6750
 
 // ErrKeysNotLoaded means that no token can be verified yet. The token itself may be valid.
-var ErrKeysNotLoaded = errors.New("cannot verify OAuth tokens: the node has not loaded the signing keys from --oauth-keys yet")
+var ErrKeysNotLoaded = errors.New(
+	"cannot verify OAuth tokens: the node has not loaded the signing keys from --oauth-keys yet")
 
 // HasKeys reports whether the signing keys have been loaded at least once.
 func (c *Checker) HasKeys() bool { return c.keys.Load() != nil }
@@ -114,7 +119,8 @@ func invalidTokenError(format string, args ...any) error {
 func (c *Checker) Check(token string) (identity TokenIdentity, err error) {
 	t, err := jwt.ParseSigned(token, allowedAlgorithms)
 	if err != nil || len(t.Headers) != 1 {
-		return identity, invalidTokenError("the token is not a JSON Web Token signed with an asymmetric algorithm (RS, PS, ES or EdDSA)")
+		return identity, invalidTokenError(
+			"the token is not a JSON Web Token signed with an asymmetric algorithm (RS, PS, ES or EdDSA)")
 	}
 	all := map[string]any{}
 	if err := c.verifySignature(t, &all); err != nil {
@@ -155,7 +161,9 @@ func (c *Checker) verifySignature(t *jwt.JSONWebToken, claims any) error {
 	case c.reloadRequests <- struct{}{}:
 	default: // a reload is already requested
 	}
-	return invalidTokenError("the token's signing key ID %.80q is unknown; the node will reload the issuer's signing keys within %v", id, keyReloadRetryInterval)
+	return invalidTokenError(
+		"the token's signing key ID %.80q is unknown; the node will reload the issuer's signing keys within %v",
+		id, keyReloadRetryInterval)
 }
 
 // validateClaims checks a token's validity period, issuer and audience.
@@ -166,12 +174,14 @@ func (c *Checker) validateClaims(claims jwt.Claims, now time.Time) error {
 	if !now.Before(claims.Expiry.Time()) {
 		return invalidTokenError("the token has expired")
 	}
-	err := claims.ValidateWithLeeway(jwt.Expected{Issuer: c.cfg.Issuer, AnyAudience: jwt.Audience{c.cfg.Audience}, Time: now}, clockLeeway)
+	err := claims.ValidateWithLeeway(
+		jwt.Expected{Issuer: c.cfg.Issuer, AnyAudience: jwt.Audience{c.cfg.Audience}, Time: now}, clockLeeway)
 	switch {
 	case errors.Is(err, jwt.ErrInvalidIssuer):
 		return invalidTokenError("the token's issuer %.80q does not match --oauth-issuer", claims.Issuer)
 	case errors.Is(err, jwt.ErrInvalidAudience):
-		return invalidTokenError("the token's audience %.80q does not include the value of --oauth-audience", []string(claims.Audience))
+		return invalidTokenError("the token's audience %.80q does not include the value of --oauth-audience",
+			[]string(claims.Audience))
 	case err != nil:
 		return invalidTokenError("the token is not valid yet")
 	}

@@ -36,10 +36,12 @@ func (c Config) Validate(reportf func(string, ...any)) {
 		return
 	}
 	if c.Issuer == "" {
-		reportf("--oauth-issuer is missing: when --oauth-keys is set, you must also name the issuer whose tokens the node accepts")
+		reportf("--oauth-issuer is missing: when --oauth-keys is set, you must also name the issuer whose " +
+			"tokens the node accepts")
 	}
 	if c.Audience == "" {
-		reportf("--oauth-audience is missing: when --oauth-keys is set, you must also set the audience (aud claim) that the node expects in tokens")
+		reportf("--oauth-audience is missing: when --oauth-keys is set, you must also set the audience (aud claim) " +
+			"that the node expects in tokens")
 	}
 	if !isURL(c.Keys) {
 		if _, err := c.loadKeys(context.Background()); err != nil {

@@ -77,7 +77,8 @@ func (c Config) openKeySource(ctx context.Context) (io.ReadCloser, error) {
 		return nil, err
 	}
 	if resp.StatusCode != http.StatusOK {
-		return nil, errors.Join(fmt.Errorf("tokens: fetching the key set from %s returned HTTP status %s", c.Keys, resp.Status), resp.Body.Close())
+		return nil, errors.Join(fmt.Errorf("tokens: fetching the key set from %s returned HTTP status %s",
+			c.Keys, resp.Status), resp.Body.Close())
 	}
 	return resp.Body, nil
 }

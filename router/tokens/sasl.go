@@ -6,7 +6,8 @@ import (
 )
 
 // ErrMalformed means that a client's message is not valid SASL OAUTHBEARER.
-var ErrMalformed = errors.New("tokens: malformed SASL OAUTHBEARER message: expected a bearer token as specified in RFC 7628")
+var ErrMalformed = errors.New(
+	"tokens: malformed SASL OAUTHBEARER message: expected a bearer token as specified in RFC 7628")
 
 // ParseOAuthBearer parses a client's first SASL OAUTHBEARER message. It returns the token and the
 // authorization identity, which is empty if the client acts as the token's own user. Other fields,

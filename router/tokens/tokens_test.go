@@ -60,7 +60,12 @@ func signToken(t testing.TB, algorithm jose.SignatureAlgorithm, key any, id stri
 
 // validClaimsWith returns valid claims with the given changes applied. A nil value removes a claim.
 func validClaimsWith(change map[string]any) map[string]any {
-	all := map[string]any{"iss": "https://issuer", "aud": []string{"else", "multiraftd"}, "sub": "ada", "exp": time.Now().Add(time.Hour).Unix()}
+	all := map[string]any{
+		"iss": "https://issuer",
+		"aud": []string{"else", "multiraftd"},
+		"sub": "ada",
+		"exp": time.Now().Add(time.Hour).Unix(),
+	}
 	for name, value := range change { // claims are independent, so order does not matter
 		all[name] = value
 		if value == nil {
@@ -74,7 +79,12 @@ func newChecker(t testing.TB, keySet []byte) *Checker {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "keys.json")
 	must(t, os.WriteFile(file, keySet, 0o600))
-	c, err := New(t.Context(), Config{Keys: file, Issuer: "https://issuer", Audience: "multiraftd", Logger: slog.New(slog.DiscardHandler)})
+	c, err := New(t.Context(), Config{
+		Keys:     file,
+		Issuer:   "https://issuer",
+		Audience: "multiraftd",
+		Logger:   slog.New(slog.DiscardHandler),
+	})
 	must(t, err)
 	return c
 }
@@ -85,29 +95,46 @@ func TestCheckVerifiesSignatureAndClaims(t *testing.T) {
 	secret := []byte(strings.Repeat("secret", 6))
 	c := newChecker(t, marshalKeySet(t, publicJWK(key, "one"), jose.JSONWebKey{Key: secret, KeyID: "shared"}))
 	in := func(d time.Duration) int64 { return time.Now().Add(d).Unix() }
-	unsigned := "eyJhbGciOiJub25lIn0." + strings.Split(signToken(t, jose.ES256, key, "one", validClaimsWith(nil)), ".")[1] + "."
+	unsigned := "eyJhbGciOiJub25lIn0." +
+		strings.Split(signToken(t, jose.ES256, key, "one", validClaimsWith(nil)), ".")[1] + "."
 	for _, tt := range []struct{ token, user, says string }{
 		{signToken(t, jose.ES256, key, "one", validClaimsWith(nil)), "ada", ""},
 		{signToken(t, jose.ES256, key, "", validClaimsWith(map[string]any{"aud": "multiraftd"})), "ada", ""},
-		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"nbf": in(10 * time.Second), "iat": in(10 * time.Second)})), "ada", ""},
+		{
+			signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{
+				"nbf": in(10 * time.Second),
+				"iat": in(10 * time.Second),
+			})),
+			"ada",
+			"",
+		},
 		{signToken(t, jose.ES256, other, "one", validClaimsWith(nil)), "", "signature is invalid"},
 		{signToken(t, jose.ES256, other, "two", validClaimsWith(nil)), "", `signing key ID "two" is unknown`},
 		{signToken(t, jose.HS256, secret, "shared", validClaimsWith(nil)), "", "signed with an asymmetric algorithm"},
 		{unsigned, "", "signed with an asymmetric algorithm"},
 		{"x.y.z", "", "not a JSON Web Token"},
-		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"iss": "https://issuer/"})), "", "does not match --oauth-issuer"},
-		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"iss": nil})), "", "does not match --oauth-issuer"},
-		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"aud": "else"})), "", "does not include the value of --oauth-audience"},
-		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"aud": nil})), "", "does not include the value of --oauth-audience"},
+		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"iss": "https://issuer/"})), "",
+			"does not match --oauth-issuer"},
+		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"iss": nil})), "",
+			"does not match --oauth-issuer"},
+		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"aud": "else"})), "",
+			"does not include the value of --oauth-audience"},
+		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"aud": nil})), "",
+			"does not include the value of --oauth-audience"},
 		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"exp": nil})), "", "no expiration time"},
-		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"exp": in(-time.Second)})), "", "has expired"},
-		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"nbf": in(time.Minute)})), "", "not valid yet"},
-		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"sub": nil})), "", "no user name in claim sub"},
+		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"exp": in(-time.Second)})),
+			"", "has expired"},
+		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"nbf": in(time.Minute)})), "",
+			"not valid yet"},
+		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"sub": nil})), "",
+			"no user name in claim sub"},
 		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"sub": 7})), "", "cannot parse"},
 	} {
 		h, err := c.Check(tt.token)
-		if (err == nil) != (tt.says == "") || h.User != tt.user || err != nil && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), tt.says)) {
-			t.Errorf("Check(token) = user %q, %v, want user %q and ErrInvalid containing %q (nil if empty)", h.User, err, tt.user, tt.says)
+		if (err == nil) != (tt.says == "") || h.User != tt.user ||
+			err != nil && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), tt.says)) {
+			t.Errorf("Check(token) = user %q, %v, want user %q and ErrInvalid containing %q (nil if empty)",
+				h.User, err, tt.user, tt.says)
 		}
 	}
 }
@@ -132,8 +159,12 @@ func TestLoadKeysFromURL(t *testing.T) {
 		"a set that is too big": {func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = w.Write(append(right, make([]byte, keySetBytesMax)...))
 		}, "larger than"},
-		"another page": {func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/else", http.StatusFound) }, "302"},
-		"an error":     {func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) }, "500"},
+		"another page": {
+			func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/else", http.StatusFound) },
+			"302",
+		},
+		"an error": {func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) },
+			"500"},
 		"nothing of use": {func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = w.Write([]byte(`{"keys": [{"kty": "oct", "k": "AAAA"}]}`))
 		}, "is a public signing key"},
@@ -141,8 +172,10 @@ func TestLoadKeysFromURL(t *testing.T) {
 		server := httptest.NewServer(http.HandlerFunc(tt.answer))
 		keys, err := Config{Keys: server.URL}.loadKeys(t.Context())
 		server.Close()
-		if tt.fails == "" && (err != nil || len(keys) != 1) || tt.fails != "" && (err == nil || !strings.Contains(err.Error(), tt.fails)) {
-			t.Errorf("%s: loadKeys() = %d keys, %v, want an error containing %q (1 key if empty)", name, len(keys), err, tt.fails)
+		if tt.fails == "" && (err != nil || len(keys) != 1) ||
+			tt.fails != "" && (err == nil || !strings.Contains(err.Error(), tt.fails)) {
+			t.Errorf("%s: loadKeys() = %d keys, %v, want an error containing %q (1 key if empty)",
+				name, len(keys), err, tt.fails)
 		}
 	}
 }
@@ -162,7 +195,12 @@ func TestKeysKeptWhenReloadFails(t *testing.T) {
 		_, _ = w.Write(marshalKeySet(t, publicJWK(key, "one")))
 	}))
 	defer server.Close()
-	c, err := New(t.Context(), Config{Keys: server.URL, Issuer: "https://issuer", Audience: "multiraftd", Logger: slog.New(slog.DiscardHandler)})
+	c, err := New(t.Context(), Config{
+		Keys:     server.URL,
+		Issuer:   "https://issuer",
+		Audience: "multiraftd",
+		Logger:   slog.New(slog.DiscardHandler),
+	})
 	must(t, err)
 	token := signToken(t, jose.ES256, key, "one", validClaimsWith(nil))
 	if _, err := c.Check(token); !errors.Is(err, ErrKeysNotLoaded) || c.HasKeys() {
@@ -215,7 +253,13 @@ func TestParseOAuthBearerMessage(t *testing.T) {
 		"n,,\x01auth=Bearer a.b.c\x01\x01":                               "a.b.c for ",
 		"n,a=ada,\x01host=h\x01port=9092\x01auth=Bearer a.b.c\x01\x01":   "a.b.c for ada",
 		"n,a=a=2Cb=3D,\x01auth=bearer a.b.c\x01logicalCluster=x\x01\x01": "a.b.c for a,b=",
-		"n,,\x01\x01": "", "": "", "n,,": "", "y,,\x01auth=Bearer x\x01\x01": "", "n,b=x,\x01auth=Bearer x\x01\x01": "", "n,,\x01auth=Basic x\x01\x01": "", "n,,\x01auth=Bearer x\x01": "",
+		"n,,\x01\x01":                     "",
+		"":                                "",
+		"n,,":                             "",
+		"y,,\x01auth=Bearer x\x01\x01":    "",
+		"n,b=x,\x01auth=Bearer x\x01\x01": "",
+		"n,,\x01auth=Basic x\x01\x01":     "",
+		"n,,\x01auth=Bearer x\x01":        "",
 	} { // cases are independent, so order does not matter
 		token, as, err := ParseOAuthBearer([]byte(message))
 		if got := token + " for " + as; err == nil && got != want || err != nil && want != "" {

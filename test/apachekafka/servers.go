@@ -17,8 +17,10 @@ import (
 const clusterID = "bXVsdGlyYWZ0ZC1jb21wYQ"
 
 // commonJVMOptions holds the options that Kafka's scripts use for both servers and tools.
-var commonJVMOptions = []string{"-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
-	"-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true"}
+var commonJVMOptions = []string{
+	"-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
+	"-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true",
+}
 
 // defaultJVMOptions holds the options that Kafka's start scripts use.
 var defaultJVMOptions = slices.Concat([]string{"-Xmx1G", "-Xms1G"}, commonJVMOptions)
@@ -27,8 +29,12 @@ var defaultJVMOptions = slices.Concat([]string{"-Xmx1G", "-Xms1G"}, commonJVMOpt
 // of Kafka's perf-test scripts. The tool logs only warnings and errors, and formats numbers with a
 // decimal point regardless of the machine's locale. lib is the directory of the JAR files.
 func ToolCommand(ctx context.Context, lib, class string, args ...string) *exec.Cmd {
-	options := []string{"-cp", filepath.Join(lib, "*"), "-Xmx512M", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Duser.language=en", "-Duser.country=US"}
-	return exec.CommandContext(ctx, "java", slices.Concat(options, commonJVMOptions, []string{"org.apache.kafka.tools." + class}, args)...)
+	options := []string{
+		"-cp", filepath.Join(lib, "*"), "-Xmx512M", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+		"-Duser.language=en", "-Duser.country=US",
+	}
+	return exec.CommandContext(ctx, "java",
+		slices.Concat(options, commonJVMOptions, []string{"org.apache.kafka.tools." + class}, args)...)
 }
 
 // Servers describes a Kafka cluster. JARDir, Dir, DataDir, BrokerAddrs and ControllerAddrs are
@@ -65,7 +71,8 @@ func (s *Servers) formatServer(ctx context.Context, i int) error {
 	if err := os.WriteFile(s.propertiesFilePath(i), []byte(s.propertiesFileContent(i)), 0o644); err != nil {
 		return err
 	}
-	format := exec.CommandContext(ctx, "java", s.javaArgs("kafka.tools.StorageTool", "format", "-t", clusterID, "-c", s.propertiesFilePath(i))...)
+	format := exec.CommandContext(ctx, "java",
+		s.javaArgs("kafka.tools.StorageTool", "format", "-t", clusterID, "-c", s.propertiesFilePath(i))...)
 	if output, err := format.CombinedOutput(); err != nil {
 		return fmt.Errorf("formatting the directory of server %d: %w: %s", i+1, err, output)
 	}
@@ -74,7 +81,8 @@ func (s *Servers) formatServer(ctx context.Context, i int) error {
 
 // Start starts server i, counting from 0, and appends its output to logFile.
 func (s *Servers) Start(i int, logFile string) (*localcluster.Process, error) {
-	return localcluster.StartProcess(exec.Command("java", s.javaArgs("kafka.Kafka", s.propertiesFilePath(i))...), logFile)
+	return localcluster.StartProcess(exec.Command("java", s.javaArgs("kafka.Kafka", s.propertiesFilePath(i))...),
+		logFile)
 }
 
 func (s *Servers) javaArgs(class string, args ...string) []string {

@@ -81,7 +81,9 @@ func startWorker(t *testing.T, p *pipeline) string {
 
 func createConnector(t *testing.T, p *pipeline, workerURL, inputFile string) {
 	t.Helper()
-	p.application.WaitUntil(t, "the worker is healthy", func() error { return callWorker(t, http.MethodGet, workerURL+"/health", nil) })
+	p.application.WaitUntil(t, "the worker is healthy", func() error {
+		return callWorker(t, http.MethodGet, workerURL+"/health", nil)
+	})
 	settings, err := json.Marshal(map[string]string{
 		"connector.class":      "Main$LineConnector",
 		"exactly.once.support": "required",

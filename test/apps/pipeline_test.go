@@ -64,7 +64,8 @@ func (p *pipeline) startApplication(t *testing.T, name, properties string, args 
 	t.Helper()
 	file := filepath.Join(p.dir, name+".properties")
 	testkit.Must(t, os.WriteFile(file, []byte(properties), 0o644))
-	p.application = harness.StartJVM(t, filepath.Join(p.dir, name+".log"), filepath.Join(harness.BinDir(t), "apps", name),
+	p.application = harness.StartJVM(t, filepath.Join(p.dir, name+".log"),
+		filepath.Join(harness.BinDir(t), "apps", name),
 		"Main", append([]string{file}, args...)...)
 }
 
@@ -87,8 +88,12 @@ func (p *pipeline) produceInput(t *testing.T, lines []string) {
 	var records []*kgo.Record
 	for i, line := range lines {
 		key, _, _ := strings.Cut(line, " ")
-		records = append(records, &kgo.Record{Topic: inputTopic, Partition: int32(i % pipelineKeyCount % partitionCount),
-			Key: []byte(key), Value: []byte(line)})
+		records = append(records, &kgo.Record{
+			Topic:     inputTopic,
+			Partition: int32(i % pipelineKeyCount % partitionCount),
+			Key:       []byte(key),
+			Value:     []byte(line),
+		})
 	}
 	testkit.Must(t, p.client.ProduceSync(testkit.Context(t), records...).FirstErr())
 }
@@ -177,7 +182,8 @@ func (p *pipeline) waitUntilOutputEqualsInput(t *testing.T) {
 			key := string(r.Key)
 			lastValues[key]++
 			if valueOf(t, r) != lastValues[key] || lastValues[key] > p.newestInputValue {
-				t.Fatalf("committed record number %d of %s has the value %s (partition %d, offset %d); the input ends at %d",
+				t.Fatalf(
+					"committed record number %d of %s has the value %s (partition %d, offset %d); the input ends at %d",
 					lastValues[key], key, r.Value, r.Partition, r.Offset, p.newestInputValue)
 			}
 		}
@@ -203,15 +209,20 @@ func (p *pipeline) checkCoordinatorFailover(t *testing.T, open *kgo.Record) {
 func (p *pipeline) checkCommitted(t *testing.T, record *kgo.Record, want bool) {
 	t.Helper()
 	output := p.readOutput(t, p.client.ReadCommitted)
-	got := slices.ContainsFunc(output, func(r *kgo.Record) bool { return r.Partition == record.Partition && r.Offset == record.Offset })
+	got := slices.ContainsFunc(output, func(r *kgo.Record) bool {
+		return r.Partition == record.Partition && r.Offset == record.Offset
+	})
 	if got != want {
-		t.Fatalf("offset %d of partition %d visible to a read_committed consumer = %t, want %t", record.Offset, record.Partition, got, want)
+		t.Fatalf("offset %d of partition %d visible to a read_committed consumer = %t, want %t",
+			record.Offset, record.Partition, got, want)
 	}
 }
 
 // readOutput reads the output topic with the given function. It retries after errors, because a
 // partition may be changing its leader.
-func (p *pipeline) readOutput(t *testing.T, read func(context.Context, string) (harness.TopicContents, error)) []*kgo.Record {
+func (p *pipeline) readOutput(
+	t *testing.T, read func(context.Context, string) (harness.TopicContents, error),
+) []*kgo.Record {
 	t.Helper()
 	var output harness.TopicContents
 	testkit.Eventually(t, "the output is readable", func() (err error) {

@@ -30,7 +30,8 @@ group.instance.id = only
 func TestStreamsExactlyOnce(t *testing.T) {
 	p := newPipeline(t)
 	start := func() {
-		p.startApplication(t, "streams-counts", fmt.Sprintf(counterAppProperties, p.bootstrapServers(), t.TempDir()), p.pauseFile)
+		p.startApplication(t, "streams-counts", fmt.Sprintf(counterAppProperties, p.bootstrapServers(), t.TempDir()),
+			p.pauseFile)
 	}
 	start()
 	p.checkProcessesNewInput(t)

@@ -131,7 +131,8 @@ func (s *streamsTest) startApplication(t *testing.T) {
 	file := filepath.Join(s.dir, "streams.properties")
 	properties := fmt.Appendf(nil, streamsProperties, applicationID, strings.Join(s.client.Addrs, ","), s.stateDir)
 	testkit.Must(t, os.WriteFile(file, properties, 0o644))
-	s.application = harness.StartJVM(t, filepath.Join(s.dir, "streams.log"), filepath.Join(harness.BinDir(t), "apps", "streams"), "Main", file)
+	s.application = harness.StartJVM(t, filepath.Join(s.dir, "streams.log"),
+		filepath.Join(harness.BinDir(t), "apps", "streams"), "Main", file)
 }
 
 // addEvents produces one event with a new ID for each selected key in each window.
@@ -222,9 +223,11 @@ func (s *streamsTest) waitUntilCompacted(t *testing.T) {
 				return err
 			}
 			if len(got.Records) != len(want) || got.MissingOffsetCount == 0 {
-				return fmt.Errorf("%d records are left and %d are removed, want %d left", len(got.Records), got.MissingOffsetCount, len(want))
+				return fmt.Errorf("%d records are left and %d are removed, want %d left",
+					len(got.Records), got.MissingOffsetCount, len(want))
 			}
-			t.Logf("%s: %d records are left and %d are removed", changelogOf(store), len(got.Records), got.MissingOffsetCount)
+			t.Logf("%s: %d records are left and %d are removed",
+				changelogOf(store), len(got.Records), got.MissingOffsetCount)
 			return nil
 		})
 	}

@@ -81,7 +81,8 @@ func compareConfigs(ctx context.Context, o options, out io.Writer) error {
 		return errors.New("-partitions needs one number, or one for each -arm, and -topics 1 at least")
 	}
 	for _, size := range o.recordSizes {
-		fmt.Fprintf(out, "== %s B, %d x %v partitions, %v each, %d rounds\n", size, o.topicCount, &o.partitions, o.duration, o.rounds)
+		fmt.Fprintf(out, "== %s B, %d x %v partitions, %v each, %d rounds\n",
+			size, o.topicCount, &o.partitions, o.duration, o.rounds)
 		each := compareOnFreshClusters
 		if o.keepClustersWarm || o.measureReads {
 			each = compareOnWarmClusters
@@ -158,7 +159,9 @@ func (o options) withCluster(ctx context.Context, configIndex int, f func(*local
 
 // withAllClusters recursively starts a cluster for each compared configuration and calls f. running
 // holds the clusters that have been started so far.
-func (o options) withAllClusters(ctx context.Context, running []*localcluster.Cluster, f func([]*localcluster.Cluster) error) error {
+func (o options) withAllClusters(
+	ctx context.Context, running []*localcluster.Cluster, f func([]*localcluster.Cluster) error,
+) error {
 	if len(running) == len(o.configs) {
 		return f(running)
 	}

@@ -34,16 +34,23 @@ func main() {
 	o := options{partitions: perConfigCounts{48}}
 	sizes := flag.String("sizes", "16,1024", "record sizes in bytes")
 	flag.StringVar(&o.binDir, "bin", "bin", "directory with multiraftd, mrctl and mrbench")
-	flag.Var(&o.partitions, "partitions", "partitions of each topic; in a comparison also a number for each arm, separated by commas")
-	flag.IntVar(&o.topicCount, "topics", 1, "compare with so many topics at once, each with an mrbench of its own; latencies are the worst of them")
-	flag.BoolVar(&o.reuseTopics, "keep", false, "with -warm: reuse the topics of the first load, so that creating and deleting them is not measured")
+	flag.Var(&o.partitions, "partitions",
+		"partitions of each topic; in a comparison also a number for each arm, separated by commas")
+	flag.IntVar(&o.topicCount, "topics", 1,
+		"compare with so many topics at once, each with an mrbench of its own; latencies are the worst of them")
+	flag.BoolVar(&o.reuseTopics, "keep", false,
+		"with -warm: reuse the topics of the first load, so that creating and deleting them is not measured")
 	flag.DurationVar(&o.duration, "duration", 20*time.Second, "how long to append, for each size")
 	flag.IntVar(&o.rounds, "rounds", 0, "compare the -arm flags in so many rounds")
-	flag.Var(&o.configs, "arm", "name=[VARIABLE=value ...] directory [flag ...]: environment, binaries and flags of multiraftd start to compare; the first is the baseline; may be repeated")
-	flag.BoolVar(&o.keepClustersWarm, "warm", false, "compare clusters that all run from the first round to the last, after a load that does not count")
+	flag.Var(&o.configs, "arm", "name=[VARIABLE=value ...] directory [flag ...]: "+
+		"environment, binaries and flags of multiraftd start to compare; the first is the baseline; may be repeated")
+	flag.BoolVar(&o.keepClustersWarm, "warm", false,
+		"compare clusters that all run from the first round to the last, after a load that does not count")
 	flag.BoolVar(&o.measureReads, "read", false, "compare how fast that first load is read; -warm is implied")
-	flag.DurationVar(&o.postLoadMeasureTime, "settle", 2*time.Second, "how long after each load what the nodes do is still counted for it")
-	flag.IntVar(&o.basePort, "ports", 0, "first of the loopback ports for the clusters that are compared, ten for each arm; 0 = free ones")
+	flag.DurationVar(&o.postLoadMeasureTime, "settle", 2*time.Second,
+		"how long after each load what the nodes do is still counted for it")
+	flag.IntVar(&o.basePort, "ports", 0,
+		"first of the loopback ports for the clusters that are compared, ten for each arm; 0 = free ones")
 	flag.Parse()
 	o.recordSizes = strings.Split(*sizes, ",")
 	o.mrbenchArgs = flag.Args()
@@ -107,7 +114,8 @@ func benchmarkRecordSize(ctx context.Context, c *localcluster.Cluster, o options
 	if err != nil {
 		return err
 	}
-	args := append([]string{"append", "--addr", c.ClientAddrsFlagValue(), "--verify"}, o.mrbenchAppendArgs(0, "bench-"+size, size)...)
+	args := append([]string{"append", "--addr", c.ClientAddrsFlagValue(), "--verify"},
+		o.mrbenchAppendArgs(0, "bench-"+size, size)...)
 	fmt.Printf("== %s B, %d partitions: mrbench %s\n", size, o.partitions.forConfig(0), strings.Join(args, " "))
 	cmd := c.Command(ctx, "mrbench", args...)
 	cmd.Stdout = os.Stdout
@@ -127,6 +135,7 @@ func benchmarkRecordSize(ctx context.Context, c *localcluster.Cluster, o options
 
 // mrbenchAppendArgs returns the arguments of `mrbench append` for the given configuration.
 func (o options) mrbenchAppendArgs(configIndex int, topic, recordSize string) []string {
-	return append([]string{"--topic", topic, "--create", "--partitions", fmt.Sprint(o.partitions.forConfig(configIndex)),
-		"--replicas", "3", "--duration", o.duration.String(), "--size", recordSize}, o.mrbenchArgs...)
+	return append(
+		[]string{"--topic", topic, "--create", "--partitions", fmt.Sprint(o.partitions.forConfig(configIndex)),
+			"--replicas", "3", "--duration", o.duration.String(), "--size", recordSize}, o.mrbenchArgs...)
 }

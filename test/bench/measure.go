@@ -18,7 +18,9 @@ const exitUsage = 2
 var nodeIDs = []int{1, 2, 3}
 
 // measureOnWarmCluster runs one measurement on a cluster that has had its warm-up load.
-func (o options) measureOnWarmCluster(ctx context.Context, c *localcluster.Cluster, configIndex int, recordSize string) (trial.Results, error) {
+func (o options) measureOnWarmCluster(
+	ctx context.Context, c *localcluster.Cluster, configIndex int, recordSize string,
+) (trial.Results, error) {
 	switch {
 	case o.measureReads:
 		return o.measureReadLoad(ctx, c, "warmup")
@@ -39,7 +41,9 @@ func waitIdle(ctx context.Context, c *localcluster.Cluster, runErr error) error 
 
 // runAppendLoad runs `mrbench append` against cluster c, with the arguments for the benchmark
 // configuration o.configs[configIndex].
-func (o options) runAppendLoad(ctx context.Context, c *localcluster.Cluster, configIndex int, topicPrefix, recordSize string) (trial.Results, error) {
+func (o options) runAppendLoad(
+	ctx context.Context, c *localcluster.Cluster, configIndex int, topicPrefix, recordSize string,
+) (trial.Results, error) {
 	return o.runMrbenchPerTopic(ctx, c, topicPrefix, func(topic string) []string {
 		return append([]string{"append"}, o.mrbenchAppendArgs(configIndex, topic, recordSize)...)
 	})
@@ -47,7 +51,9 @@ func (o options) runAppendLoad(ctx context.Context, c *localcluster.Cluster, con
 
 // measureOnTemporaryTopics runs the append load on new topics and deletes them, so that disk use
 // does not grow with each round.
-func (o options) measureOnTemporaryTopics(ctx context.Context, c *localcluster.Cluster, configIndex int, recordSize string) (trial.Results, error) {
+func (o options) measureOnTemporaryTopics(
+	ctx context.Context, c *localcluster.Cluster, configIndex int, recordSize string,
+) (trial.Results, error) {
 	f, err := o.runAppendLoad(ctx, c, configIndex, "bench", recordSize)
 	for i := 0; i < o.topicCount && err == nil; i++ {
 		err = deleteTopic(ctx, c, fmt.Sprint("bench", i))
@@ -70,8 +76,12 @@ func deleteTopic(ctx context.Context, c *localcluster.Cluster, topic string) err
 
 // measureReadLoad measures reading the topics from start to end. It sets WriteAmplification to 0 in
 // the result, because any disk writes during the run are unrelated to the reads.
-func (o options) measureReadLoad(ctx context.Context, c *localcluster.Cluster, topicPrefix string) (trial.Results, error) {
-	f, err := o.runMrbenchPerTopic(ctx, c, topicPrefix, func(topic string) []string { return []string{"read", "--topic", topic} })
+func (o options) measureReadLoad(
+	ctx context.Context, c *localcluster.Cluster, topicPrefix string,
+) (trial.Results, error) {
+	f, err := o.runMrbenchPerTopic(ctx, c, topicPrefix, func(topic string) []string {
+		return []string{"read", "--topic", topic}
+	})
 	f.WriteAmplification = 0
 	return f, err
 }
@@ -79,7 +89,9 @@ func (o options) measureReadLoad(ctx context.Context, c *localcluster.Cluster, t
 // runMrbenchPerTopic runs one mrbench process per topic, all concurrently. It returns their
 // combined results and the nodes' resource use. Each topic is named topicPrefix followed by a
 // number.
-func (o options) runMrbenchPerTopic(ctx context.Context, c *localcluster.Cluster, topicPrefix string, args func(topic string) []string) (trial.Results, error) {
+func (o options) runMrbenchPerTopic(
+	ctx context.Context, c *localcluster.Cluster, topicPrefix string, args func(topic string) []string,
+) (trial.Results, error) {
 	return trial.MeasureResourceUse(ctx, c, nodeIDs, o.postLoadMeasureTime, func() (trial.Results, error) {
 		each := make([]trial.Results, o.topicCount)
 		errs := make([]error, o.topicCount)
@@ -87,7 +99,8 @@ func (o options) runMrbenchPerTopic(ctx context.Context, c *localcluster.Cluster
 		for i := range each {
 			args := append(args(fmt.Sprint(topicPrefix, i)), "--addr", c.ClientAddrsFlagValue(), "-o", "json")
 			wg.Go(func() {
-				each[i], errs[i] = trial.RunLoadGenerator(exec.CommandContext(ctx, filepath.Join(o.binDir, "mrbench"), args...))
+				each[i], errs[i] = trial.RunLoadGenerator(exec.CommandContext(ctx, filepath.Join(o.binDir, "mrbench"),
+					args...))
 			})
 		}
 		wg.Wait()

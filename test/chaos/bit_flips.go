@@ -46,7 +46,8 @@ func runBitFlips(ctx context.Context, st *scenarioEnv) (result string, err error
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
-	l, err := c.startLoad(ctx, "bits", st.partitions, "--size", fmt.Sprint(bitFlipRecordBytes), "--rate", fmt.Sprint(bitFlipLoadRate), "--window", "65536")
+	l, err := c.startLoad(ctx, "bits", st.partitions, "--size", fmt.Sprint(bitFlipRecordBytes),
+		"--rate", fmt.Sprint(bitFlipLoadRate), "--window", "65536")
 	if err != nil {
 		return "", err
 	}
@@ -66,7 +67,8 @@ func runBitFlips(ctx context.Context, st *scenarioEnv) (result string, err error
 			if err != nil {
 				return "", fmt.Errorf("%s: %w", kind.name, err)
 			}
-			outcome += fmt.Sprintf(", and was replaced after %s using the two commands that it printed", formatSeconds(took))
+			outcome += fmt.Sprintf(", and was replaced after %s using the two commands that it printed",
+				formatSeconds(took))
 			victim, next = next, next+1
 		}
 		logProgress("%s: %s", kind.name, outcome)
@@ -76,13 +78,16 @@ func runBitFlips(ctx context.Context, st *scenarioEnv) (result string, err error
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("one bit flipped in each kind of file of one node of three, under %d records/s of %d B; %d verified, 0 missing, doubled, changed or reordered; %s",
+	return fmt.Sprintf("one bit flipped in each kind of file of one node of three, under %d records/s of %d B; "+
+		"%d verified, 0 missing, doubled, changed or reordered; %s",
 		bitFlipLoadRate, bitFlipRecordBytes, rep.Verify.Acknowledged, strings.Join(outcomes, "; ")), nil
 }
 
 // flipBitOnNode flips one bit in a file of node id and describes the outcome. exited reports
 // whether the node exited because of the corruption.
-func (c *cluster) flipBitOnNode(ctx context.Context, id int, kind dataFileKind, r *rand.Rand) (outcome string, exited bool, err error) {
+func (c *cluster) flipBitOnNode(
+	ctx context.Context, id int, kind dataFileKind, r *rand.Rand,
+) (outcome string, exited bool, err error) {
 	if !kind.flipWhileRunning {
 		if _, err := c.Kill(id); err != nil {
 			return "", false, err
@@ -115,7 +120,8 @@ func (c *cluster) flipBitOnNode(ctx context.Context, id int, kind dataFileKind, 
 		return fmt.Sprintf("nothing was wrong after %v", corruptionDetectTimeout), false, c.waitHealthy(ctx)
 	default:
 		err = c.waitHealthy(ctx)
-		return fmt.Sprintf("noticed after %s, and repaired by itself after %s", formatSeconds(after), formatSeconds(time.Since(began))), false, err
+		return fmt.Sprintf("noticed after %s, and repaired by itself after %s",
+			formatSeconds(after), formatSeconds(time.Since(began))), false, err
 	}
 }
 
@@ -167,7 +173,8 @@ func (c *cluster) expectCorruptionExit(ctx context.Context, id int) error {
 		return err
 	}
 	if log := c.LogTail(id); code != exitCorrupt || !strings.Contains(log, "mrctl node remove ") {
-		return fmt.Errorf("node %d exited with code %d, want the corruption exit code and recovery commands:\n%s", id, code, log)
+		return fmt.Errorf("node %d exited with code %d, want the corruption exit code and recovery commands:\n%s",
+			id, code, log)
 	}
 	return nil
 }

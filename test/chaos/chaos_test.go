@@ -19,7 +19,10 @@ import (
 func TestSmallScenariosLoseNoRecords(t *testing.T) {
 	testkit.SkipUnlessLong(t, "builds five programs and floods real processes")
 	bin := t.TempDir()
-	for cgo, what := range [][]string{{"../../cmd/mrctl", "../../cmd/mrbench", "../flood"}, append(buildFlags, "../../cmd/multiraftd")} {
+	for cgo, what := range [][]string{
+		{"../../cmd/mrctl", "../../cmd/mrbench", "../flood"},
+		append(buildFlags, "../../cmd/multiraftd"),
+	} {
 		build := exec.CommandContext(t.Context(), "go", append([]string{"build", "-o", bin + "/"}, what...)...)
 		// Enable cgo only for the second build (multiraftd), because the race detector needs it.
 		build.Env = append(os.Environ(), fmt.Sprint("CGO_ENABLED=", cgo))
@@ -35,13 +38,21 @@ func TestSmallScenariosLoseNoRecords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := run(ctx, options{binDir: bin, useSmallWorkloads: true, partitions: 3, floodDuration: 100 * time.Millisecond, floodKinds: []string{"headers", "garbage", "refused-frames"}}, chosen); err != nil {
+	if err := run(ctx,
+		options{
+			binDir:            bin,
+			useSmallWorkloads: true,
+			partitions:        3,
+			floodDuration:     100 * time.Millisecond,
+			floodKinds:        []string{"headers", "garbage", "refused-frames"},
+		}, chosen); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func TestSelectScenariosRejectsUnknown(t *testing.T) {
-	if _, err := selectScenarios([]string{"rolling", "stones"}); err == nil || !strings.Contains(err.Error(), "stones") {
+	if _, err := selectScenarios([]string{"rolling", "stones"}); err == nil ||
+		!strings.Contains(err.Error(), "stones") {
 		t.Errorf("selectScenarios(rolling, stones) = %v, want an error that names stones", err)
 	}
 	if all, err := selectScenarios(nil); err != nil || len(all) != len(scenarios) {
@@ -50,7 +61,18 @@ func TestSelectScenariosRejectsUnknown(t *testing.T) {
 }
 
 func TestOptionsRejectInvalidValues(t *testing.T) {
-	good := options{partitions: 1, rollingRestartsPerSignal: 1, nodeKillRounds: 1, faultCount: 1, raftGroupCount: 1, growPartitions: 1, idleMeasurementDuration: 1, floodDuration: 1, spaceDuration: 1, floodKinds: floodKinds}
+	good := options{
+		partitions:               1,
+		rollingRestartsPerSignal: 1,
+		nodeKillRounds:           1,
+		faultCount:               1,
+		raftGroupCount:           1,
+		growPartitions:           1,
+		idleMeasurementDuration:  1,
+		floodDuration:            1,
+		spaceDuration:            1,
+		floodKinds:               floodKinds,
+	}
 	if err := good.validate(); err != nil {
 		t.Fatal(err)
 	}
@@ -71,8 +93,10 @@ func TestExtractCommandsFromSuggestedFix(t *testing.T) {
 			"mrctl partition move t 0 --to 1,2 --fewer-copies && mrctl partition move t 0 --to 1,2,3"},
 		"If that is lost: mrctl node remove 3 --force, then multiraftd start --data-dir NEW_DIR --join 127.0.0.1:7071": {
 			"mrctl node remove 3 --force", "multiraftd start --data-dir NEW_DIR --join 127.0.0.1:7071"},
-		"multiraftd start --join a:1, or mrctl node drain 3 --cancel": {"multiraftd start --join a:1", "mrctl node drain 3 --cancel"},
-		"keep less: mrctl topic alter NAME, mrctl topic delete NAME":  {"mrctl topic alter NAME", "mrctl topic delete NAME"},
+		"multiraftd start --join a:1, or mrctl node drain 3 --cancel": {"multiraftd start --join a:1",
+			"mrctl node drain 3 --cancel"},
+		"keep less: mrctl topic alter NAME, mrctl topic delete NAME": {"mrctl topic alter NAME",
+			"mrctl topic delete NAME"},
 		"wait": nil,
 	} {
 		if got := commandsInSuggestedFix(try); !reflect.DeepEqual(got, want) {
@@ -113,21 +137,30 @@ func TestProcReportsCPUAndMemory(t *testing.T) {
 func TestStallsAttributedToRestartPhase(t *testing.T) {
 	at := time.Unix(1000, 0)
 	after := func(ms int) time.Time { return at.Add(time.Duration(ms) * time.Millisecond) }
-	restarts := []restartTimestamps{{signaled: after(1000), started: after(2000), healthy: after(2500)}, {signaled: after(3500), started: after(4500), healthy: after(5000)}}
+	restarts := []restartTimestamps{
+		{signaled: after(1000), started: after(2000), healthy: after(2500)},
+		{signaled: after(3500), started: after(4500), healthy: after(5000)},
+	}
 	w := findLongestStallByPhase([]appendStall{
 		{Millis: 90, At: after(100)}, {Millis: 30, At: after(2600)}, // outside any restart
 		// These stalls overlap a shutdown. The second one also overlaps a startup.
 		{Millis: 40, At: after(980)}, {Millis: 50, At: after(4490)},
 		{Millis: 60, At: after(2400)}, {Millis: 70, At: after(4800)}, // during a startup
 	}, restarts)
-	want := (longestStallByPhase{shutdown: 50 * time.Millisecond, startup: 70 * time.Millisecond, steadyState: 90 * time.Millisecond})
+	want := (longestStallByPhase{
+		shutdown:    50 * time.Millisecond,
+		startup:     70 * time.Millisecond,
+		steadyState: 90 * time.Millisecond,
+	})
 	if w != want {
 		t.Errorf("findLongestStallByPhase = %v, want %v", w, want)
 	}
 }
 
 func TestMedianOfEvenCount(t *testing.T) {
-	m := medianMillis([]time.Duration{4 * time.Millisecond, 100 * time.Millisecond, 2 * time.Millisecond, time.Millisecond})
+	m := medianMillis([]time.Duration{
+		4 * time.Millisecond, 100 * time.Millisecond, 2 * time.Millisecond, time.Millisecond,
+	})
 	if m != 3 {
 		t.Errorf("medianMillis(4ms, 100ms, 2ms, 1ms) = %v, want 3", m)
 	}
@@ -137,7 +170,14 @@ func TestIsBalancedAllowsTenPercent(t *testing.T) {
 	for _, c := range []struct {
 		counts []int
 		want   bool
-	}{{[]int{90, 100, 110}, true}, {[]int{89, 105, 106}, false}, {[]int{94, 95, 111}, false}, {[]int{2, 3, 3}, true}, {[]int{2, 3, 4}, false}, {[]int{0, 0}, false}} {
+	}{
+		{[]int{90, 100, 110}, true},
+		{[]int{89, 105, 106}, false},
+		{[]int{94, 95, 111}, false},
+		{[]int{2, 3, 3}, true},
+		{[]int{2, 3, 4}, false},
+		{[]int{0, 0}, false},
+	} {
 		if got := isBalanced(c.counts); got != c.want {
 			t.Errorf("isBalanced(%v) = %t, want %t", c.counts, got, c.want)
 		}

@@ -39,7 +39,8 @@ func runKafkaClientsScenario(ctx context.Context, st *scenarioEnv) (result strin
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
-	if _, err := c.runMrctl(ctx, "topic", "create", clientsScenarioTopic, "--partitions", fmt.Sprint(clientsTopicPartitions), "--replicas", "3"); err != nil {
+	if _, err := c.runMrctl(ctx, "topic", "create", clientsScenarioTopic,
+		"--partitions", fmt.Sprint(clientsTopicPartitions), "--replicas", "3"); err != nil {
 		return "", err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -58,12 +59,15 @@ func runKafkaClientsScenario(ctx context.Context, st *scenarioEnv) (result strin
 	}
 	t.stopProducing.Store(true)
 	producing.Wait()
-	if err := waitUntil(ctx, "the consumers have every acknowledged record", t.allConsumed); err != nil || ctx.Err() != nil {
+	if err := waitUntil(ctx, "the consumers have every acknowledged record", t.allConsumed); err != nil ||
+		ctx.Err() != nil {
 		return "", errors.Join(context.Cause(ctx), err)
 	}
-	return fmt.Sprintf("%d records of %d idempotent producers, each read by %d consumers that may not reset: 0 lost, duplicated, reordered or skipped; "+
+	return fmt.Sprintf("%d records of %d idempotent producers, each read by %d consumers that may not reset: "+
+		"0 lost, duplicated, reordered or skipped; "+
 		"%d leader transfers, %d kills, %d rounds under a quota, %d sequence restarts",
-		t.ackedRecords.Load(), clientsProducerCount, clientsConsumerCount, st.nodeKillRounds*clientsTopicPartitions, st.nodeKillRounds, (st.nodeKillRounds+1)/2, t.producerSequenceResets.Load()), nil
+		t.ackedRecords.Load(), clientsProducerCount, clientsConsumerCount, st.nodeKillRounds*clientsTopicPartitions,
+		st.nodeKillRounds, (st.nodeKillRounds+1)/2, t.producerSequenceResets.Load()), nil
 }
 
 func cancelOnError(cancel context.CancelCauseFunc, err error) {
@@ -75,7 +79,8 @@ func cancelOnError(cancel context.CancelCauseFunc, err error) {
 // transferLeadersAndKillNode transfers every partition's leadership and then kills and restarts a
 // node. In even-numbered rounds it also limits the producers with a quota.
 func (c *cluster) transferLeadersAndKillNode(ctx context.Context, round int) error {
-	if _, err := c.runMrctl(ctx, "user", "quota", "--all", "--append", []string{clientsProduceQuota, "1GB"}[round%2]); err != nil {
+	if _, err := c.runMrctl(ctx, "user", "quota",
+		"--all", "--append", []string{clientsProduceQuota, "1GB"}[round%2]); err != nil {
 		return err
 	}
 	for p := range clientsTopicPartitions {
@@ -83,7 +88,8 @@ func (c *cluster) transferLeadersAndKillNode(ctx context.Context, round int) err
 		if err != nil {
 			return err
 		}
-		if _, err := c.runMrctl(ctx, "partition", "transfer-leader", clientsScenarioTopic, fmt.Sprint(p), "--to", fmt.Sprint(leader%3+1)); err != nil {
+		if _, err := c.runMrctl(ctx, "partition", "transfer-leader", clientsScenarioTopic, fmt.Sprint(p),
+			"--to", fmt.Sprint(leader%3+1)); err != nil {
 			return err
 		}
 	}
@@ -118,7 +124,8 @@ func (t *kafkaWorkload) allConsumed() (bool, error) {
 }
 
 func (t *kafkaWorkload) produce(ctx context.Context, id int) error {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(t.brokerAddrs...), kgo.DefaultProduceTopic(clientsScenarioTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	cl, err := kgo.NewClient(kgo.SeedBrokers(t.brokerAddrs...), kgo.DefaultProduceTopic(clientsScenarioTopic),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(1000))
 	if err != nil {
 		return err
@@ -128,12 +135,16 @@ func (t *kafkaWorkload) produce(ctx context.Context, id int) error {
 	for n := 0; !t.stopProducing.Load() && sleepWithContext(ctx, 5*time.Millisecond) == nil; n++ {
 		for p := range int32(clientsTopicPartitions) {
 			done := first.Promise()
-			cl.Produce(ctx, &kgo.Record{Partition: p, Value: fmt.Appendf(nil, "%d %d %s", id, n, strings.Repeat("x", recordPaddingBytes))}, func(r *kgo.Record, err error) {
-				if err == nil {
-					t.ackedRecords.Add(1)
-				}
-				done(r, err)
-			})
+			cl.Produce(ctx,
+				&kgo.Record{
+					Partition: p,
+					Value:     fmt.Appendf(nil, "%d %d %s", id, n, strings.Repeat("x", recordPaddingBytes)),
+				}, func(r *kgo.Record, err error) {
+					if err == nil {
+						t.ackedRecords.Add(1)
+					}
+					done(r, err)
+				})
 		}
 		if id == 0 && cl.Flush(ctx) == nil && n%recordsBeforeSequenceRestart == recordsBeforeSequenceRestart-1 {
 			cl.PurgeTopicsFromClient(clientsScenarioTopic)
@@ -147,7 +158,8 @@ func (t *kafkaWorkload) produce(ctx context.Context, id int) error {
 }
 
 func (t *kafkaWorkload) consume(ctx context.Context, id int) error {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(t.brokerAddrs...), kgo.ConsumeTopics(clientsScenarioTopic), kgo.ConsumeResetOffset(kgo.NoResetOffset().AtStart()))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(t.brokerAddrs...), kgo.ConsumeTopics(clientsScenarioTopic),
+		kgo.ConsumeResetOffset(kgo.NoResetOffset().AtStart()))
 	if err != nil {
 		return err
 	}
@@ -168,7 +180,8 @@ func (t *kafkaWorkload) consume(ctx context.Context, id int) error {
 				return fmt.Errorf("consumer %d: partition %d, offset %d: %w", id, r.Partition, r.Offset, err)
 			}
 			if want := numbers[r.Partition][producer]; r.Offset != offsets[r.Partition] || n != want {
-				return fmt.Errorf("consumer %d: partition %d has record %d of producer %d at offset %d, want record %d at offset %d",
+				return fmt.Errorf(
+					"consumer %d: partition %d has record %d of producer %d at offset %d, want record %d at offset %d",
 					id, r.Partition, n, producer, r.Offset, want, offsets[r.Partition])
 			}
 			offsets[r.Partition]++

@@ -28,7 +28,13 @@ type cluster struct {
 // newCluster returns an unstarted cluster. joiners is the number of extra nodes that may join
 // later.
 func (st *scenarioEnv) newCluster(nodes, joiners int, flags ...string) (*cluster, error) {
-	c, err := localcluster.New(localcluster.Config{Bin: st.binDir, Dir: st.dir, Nodes: nodes, JoiningNodes: joiners, Flags: flags})
+	c, err := localcluster.New(localcluster.Config{
+		Bin:          st.binDir,
+		Dir:          st.dir,
+		Nodes:        nodes,
+		JoiningNodes: joiners,
+		Flags:        flags,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +52,13 @@ func (st *scenarioEnv) newKafkaCluster(commonFlags ...string) (c *cluster, addrs
 		addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", port+id-1))
 		flags[id] = []string{"--kafka-addr", addrs[id-1]}
 	}
-	l, err := localcluster.New(localcluster.Config{Bin: st.binDir, Dir: st.dir, Nodes: 3, Flags: commonFlags, NodeFlags: flags})
+	l, err := localcluster.New(localcluster.Config{
+		Bin:       st.binDir,
+		Dir:       st.dir,
+		Nodes:     3,
+		Flags:     commonFlags,
+		NodeFlags: flags,
+	})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -171,17 +183,18 @@ func sleepWithContext(ctx context.Context, d time.Duration) error {
 // exactly the given number of replicas, all on the given nodes.
 func (c *cluster) waitForReplicaPlacement(ctx context.Context, topic string, replicas int, nodes ...int) error {
 	var last []partitionInfo
-	err := waitUntil(ctx, fmt.Sprintf("topic %s has %d replicas of each partition on nodes %v", topic, replicas, nodes), func() (bool, error) {
-		parts, err := c.describeTopic(ctx, topic)
-		if err != nil {
-			return false, err
-		}
-		last = parts
-		return !slices.ContainsFunc(parts, func(p partitionInfo) bool {
-			return len(p.Replicas) != replicas || len(p.Learners) > 0 || p.Leader == 0 ||
-				slices.ContainsFunc(p.Replicas, func(n int) bool { return !slices.Contains(nodes, n) })
-		}), nil
-	})
+	err := waitUntil(ctx, fmt.Sprintf("topic %s has %d replicas of each partition on nodes %v", topic, replicas, nodes),
+		func() (bool, error) {
+			parts, err := c.describeTopic(ctx, topic)
+			if err != nil {
+				return false, err
+			}
+			last = parts
+			return !slices.ContainsFunc(parts, func(p partitionInfo) bool {
+				return len(p.Replicas) != replicas || len(p.Learners) > 0 || p.Leader == 0 ||
+					slices.ContainsFunc(p.Replicas, func(n int) bool { return !slices.Contains(nodes, n) })
+			}), nil
+		})
 	if err != nil {
 		return fmt.Errorf("%w; it is %+v", err, last)
 	}
@@ -194,7 +207,9 @@ func formatIDList(ids []int) string {
 
 // waitForLogMessage waits until the end of a node's log contains text.
 func (c *cluster) waitForLogMessage(ctx context.Context, id int, text string) error {
-	return waitUntil(ctx, fmt.Sprintf("node %d logs %q", id, text), func() (bool, error) { return strings.Contains(c.LogTail(id), text), nil })
+	return waitUntil(ctx, fmt.Sprintf("node %d logs %q", id, text), func() (bool, error) {
+		return strings.Contains(c.LogTail(id), text), nil
+	})
 }
 
 func formatSeconds(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }

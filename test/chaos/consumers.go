@@ -29,12 +29,16 @@ const (
 // group's coordinator node is killed repeatedly. That node also leads a third of the partitions.
 // Some group members are killed too.
 func runConsumerGroupScenario(ctx context.Context, st *scenarioEnv) (result string, err error) {
-	return withConsumerGroup(ctx, st, func(c *cluster, g *consumerGroup) (string, error) { return g.killCoordinatorRepeatedly(ctx, c, st) })
+	return withConsumerGroup(ctx, st, func(c *cluster, g *consumerGroup) (string, error) {
+		return g.killCoordinatorRepeatedly(ctx, c, st)
+	})
 }
 
 // withConsumerGroup starts a cluster and a classic-protocol consumer group that reads a topic,
 // calls body, and then stops both.
-func withConsumerGroup(ctx context.Context, st *scenarioEnv, body func(*cluster, *consumerGroup) (string, error)) (result string, err error) {
+func withConsumerGroup(
+	ctx context.Context, st *scenarioEnv, body func(*cluster, *consumerGroup) (string, error),
+) (result string, err error) {
 	c, addrs, err := st.newKafkaCluster()
 	if err != nil {
 		return "", err
@@ -43,10 +47,16 @@ func withConsumerGroup(ctx context.Context, st *scenarioEnv, body func(*cluster,
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
-	if _, err := c.runMrctl(ctx, "topic", "create", consumerScenarioTopic, "--partitions", fmt.Sprint(st.partitions*2), "--replicas", "3"); err != nil {
+	if _, err := c.runMrctl(ctx, "topic", "create", consumerScenarioTopic, "--partitions", fmt.Sprint(st.partitions*2),
+		"--replicas", "3"); err != nil {
 		return "", err
 	}
-	g := &consumerGroup{brokerAddrs: strings.Join(addrs, ","), checker: newConsumerReadChecker(st.partitions * 2), members: map[int]*exec.Cmd{}, groupProtocol: classicProtocol}
+	g := &consumerGroup{
+		brokerAddrs:   strings.Join(addrs, ","),
+		checker:       newConsumerReadChecker(st.partitions * 2),
+		members:       map[int]*exec.Cmd{},
+		groupProtocol: classicProtocol,
+	}
 	defer g.killAll()
 	for range groupMemberCount {
 		if err := g.addMember(); err != nil {
@@ -68,7 +78,8 @@ type consumerGroup struct {
 
 func (g *consumerGroup) addMember() error {
 	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), consumerProcessEnvVar+"="+g.brokerAddrs+" "+consumerScenarioTopic+" "+g.groupProtocol)
+	cmd.Env = append(os.Environ(),
+		consumerProcessEnvVar+"="+g.brokerAddrs+" "+consumerScenarioTopic+" "+g.groupProtocol)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -139,14 +150,21 @@ func (g *consumerGroup) killCoordinatorRepeatedly(ctx context.Context, c *cluste
 		return nil
 	})
 	r := g.checker
-	return fmt.Sprintf("%d members of a group read %d partitions while the node that coordinates it was killed %d times, and %d members: of %d records 0 lost, 0 out of order, 0 read again that were committed, %d read again that were not; longest stop of all %v, of one partition %v",
-		groupMemberCount, len(r.partitions), st.nodeKillRounds, g.membersStarted-groupMemberCount, total, r.recordsRead-total, r.longestGapBetweenReads.Round(time.Millisecond), r.longestPartitionReadGap.Round(time.Millisecond)), err
+	return fmt.Sprintf("%d members of a group read %d partitions while the node that coordinates it was killed %d "+
+		"times, and %d members: of %d records 0 lost, 0 out of order, 0 read again that were committed, "+
+		"%d read again that were not; longest stop of all %v, of one partition %v",
+		groupMemberCount, len(r.partitions), st.nodeKillRounds, g.membersStarted-groupMemberCount, total,
+		r.recordsRead-total, r.longestGapBetweenReads.Round(time.Millisecond),
+		r.longestPartitionReadGap.Round(time.Millisecond)), err
 }
 
 // produceWhileRunning produces records while body runs, and then waits until the consumer group has
 // read them all.
-func (g *consumerGroup) produceWhileRunning(ctx context.Context, st *scenarioEnv, body func(*kgo.Client) error) (total int64, err error) {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(g.brokerAddrs, ",")...), kgo.DefaultProduceTopic(consumerScenarioTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+func (g *consumerGroup) produceWhileRunning(
+	ctx context.Context, st *scenarioEnv, body func(*kgo.Client) error,
+) (total int64, err error) {
+	cl, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(g.brokerAddrs, ",")...),
+		kgo.DefaultProduceTopic(consumerScenarioTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
 		return 0, err
 	}
@@ -206,7 +224,9 @@ func (g *consumerGroup) killCoordinator(ctx context.Context, c *cluster, cl *kgo
 		return err
 	}
 	back := time.Now()
-	return waitUntil(ctx, "all partitions are read again", func() (bool, error) { return g.checker.allPartitionsReadSince(back) })
+	return waitUntil(ctx, "all partitions are read again", func() (bool, error) {
+		return g.checker.allPartitionsReadSince(back)
+	})
 }
 
 func coordinatorNode(ctx context.Context, cl *kgo.Client) (id int, err error) {
@@ -244,7 +264,8 @@ func (w *offsetAsValueProducer) run(ctx context.Context) {
 	for p := 0; ; {
 		for range consumerScenarioProduceRate / 100 {
 			p = (p + 1) % len(w.producedByPartition)
-			w.cl.Produce(context.Background(), &kgo.Record{Partition: int32(p), Value: fmt.Append(nil, w.producedByPartition[p])}, w.onProduced)
+			w.cl.Produce(context.Background(),
+				&kgo.Record{Partition: int32(p), Value: fmt.Append(nil, w.producedByPartition[p])}, w.onProduced)
 			w.producedByPartition[p]++
 		}
 		select {

@@ -32,7 +32,8 @@ type controllerKiller struct {
 // runControllerKillScenario runs joins, partition moves, a drain, a node replacement and a snapshot
 // transfer. During each it kills the metadata leader, which runs the controller.
 func runControllerKillScenario(ctx context.Context, st *scenarioEnv) (string, error) {
-	members, err := st.withControllerKiller(ctx, "members", 3, 3, controllerReplaceNodeAfter, (*controllerKiller).runAllControllerOperations)
+	members, err := st.withControllerKiller(ctx, "members", 3, 3, controllerReplaceNodeAfter,
+		(*controllerKiller).runAllControllerOperations)
 	if err != nil {
 		return "", err
 	}
@@ -44,13 +45,20 @@ func runControllerKillScenario(ctx context.Context, st *scenarioEnv) (string, er
 
 // withControllerKiller starts a cluster in a subdirectory and passes a controllerKiller for that
 // cluster to runOperations. It returns a summary of the operations that ran.
-func (st *scenarioEnv) withControllerKiller(ctx context.Context, subdir string, nodes, joiners int, replaceAfter time.Duration, runOperations func(*controllerKiller, context.Context) error) (result string, err error) {
+func (st *scenarioEnv) withControllerKiller(
+	ctx context.Context,
+	subdir string,
+	nodes, joiners int,
+	replaceAfter time.Duration,
+	runOperations func(*controllerKiller, context.Context) error,
+) (result string, err error) {
 	own := *st
 	own.dir = filepath.Join(st.dir, subdir)
 	if err := os.Mkdir(own.dir, 0o755); err != nil {
 		return "", fmt.Errorf("creating a temporary directory: %w", err)
 	}
-	c, err := own.newCluster(nodes, joiners, "--replace-after", replaceAfter.String(), "--snapshot-rate", "4MiB", "--election-timeout", "500ms")
+	c, err := own.newCluster(nodes, joiners, "--replace-after", replaceAfter.String(), "--snapshot-rate", "4MiB",
+		"--election-timeout", "500ms")
 	if err != nil {
 		return "", err
 	}
@@ -65,11 +73,17 @@ func (st *scenarioEnv) withControllerKiller(ctx context.Context, subdir string, 
 
 // runAllControllerOperations runs every kind of controller operation, under load.
 func (r *controllerKiller) runAllControllerOperations(ctx context.Context) error {
-	l, err := r.startLoad(ctx, r.topic, controllerTopicPartitions, "--size", "1024", "--rate", fmt.Sprint(controllerLoadRate), "--window", "65536")
+	l, err := r.startLoad(ctx, r.topic, controllerTopicPartitions, "--size", "1024",
+		"--rate", fmt.Sprint(controllerLoadRate), "--window", "65536")
 	if err != nil {
 		return err
 	}
-	for _, act := range []func(*controllerKiller, context.Context) error{(*controllerKiller).joinNodes, (*controllerKiller).movePartitions, (*controllerKiller).drainNode, (*controllerKiller).replaceDeadNode} {
+	for _, act := range []func(*controllerKiller, context.Context) error{
+		(*controllerKiller).joinNodes,
+		(*controllerKiller).movePartitions,
+		(*controllerKiller).drainNode,
+		(*controllerKiller).replaceDeadNode,
+	} {
 		if err := act(r, ctx); err != nil {
 			return err
 		}
@@ -78,7 +92,8 @@ func (r *controllerKiller) runAllControllerOperations(ctx context.Context) error
 	if err != nil {
 		return err
 	}
-	r.operationSummaries = append(r.operationSummaries, fmt.Sprintf("%d records verified, 0 missing, doubled, changed or reordered, longest stop of a partition %.0f ms",
+	r.operationSummaries = append(r.operationSummaries, fmt.Sprintf(
+		"%d records verified, 0 missing, doubled, changed or reordered, longest stop of a partition %.0f ms",
 		rep.Verify.Acknowledged, rep.Stops.Partitions[0].Millis))
 	return nil
 }
@@ -96,7 +111,9 @@ func (r *controllerKiller) killController(ctx context.Context, operation string,
 // forceControllerFailover kills the controller's node, waits until another node takes over, and
 // restarts the killed node. The kill must interrupt the operation, so forceControllerFailover fails
 // if done already returns true.
-func (r *controllerKiller) forceControllerFailover(ctx context.Context, operation string, controller int, done func() (bool, error)) error {
+func (r *controllerKiller) forceControllerFailover(
+	ctx context.Context, operation string, controller int, done func() (bool, error),
+) error {
 	if over, err := done(); err != nil || over {
 		return errors.Join(err, fmt.Errorf("%s was over before the controller's node could be killed", operation))
 	}
@@ -111,12 +128,14 @@ func (r *controllerKiller) forceControllerFailover(ctx context.Context, operatio
 	if err != nil {
 		return err
 	}
-	logProgress("%s: node %d, which ran the controller, killed; another one after %s", operation, controller, formatSeconds(time.Since(began)))
+	logProgress("%s: node %d, which ran the controller, killed; another one after %s",
+		operation, controller, formatSeconds(time.Since(began)))
 	return r.Start(controller)
 }
 
 func (r *controllerKiller) recordOperationSummary(operation string, began time.Time) {
-	r.operationSummaries = append(r.operationSummaries, fmt.Sprintf("%s %s", operation, formatSeconds(time.Since(began))))
+	r.operationSummaries = append(r.operationSummaries,
+		fmt.Sprintf("%s %s", operation, formatSeconds(time.Since(began))))
 	logProgress("%s: done", operation)
 }
 
@@ -133,7 +152,9 @@ func (r *controllerKiller) joinNodes(ctx context.Context) error {
 		if err := r.Join(id, strings.Join([]string{r.PeerAddr(1), r.PeerAddr(2), r.PeerAddr(3)}, ",")); err != nil {
 			return err
 		}
-		if err := r.forceControllerFailover(ctx, "join", s.MetadataLeader, func() (bool, error) { return strings.Contains(r.LogTail(id), joined), nil }); err != nil {
+		if err := r.forceControllerFailover(ctx, "join", s.MetadataLeader, func() (bool, error) {
+			return strings.Contains(r.LogTail(id), joined), nil
+		}); err != nil {
 			return err
 		}
 		if err := errors.Join(r.waitForLogMessage(ctx, id, joined), r.waitHealthy(ctx)); err != nil {
@@ -152,7 +173,10 @@ type mrctlProcess struct {
 }
 
 func (c *cluster) startMrctl(ctx context.Context, args ...string) (*mrctlProcess, error) {
-	o := &mrctlProcess{cmd: c.MrctlCommand(ctx, append(args, "--timeout", operationTimeout)...), exitResult: make(chan error, 1)}
+	o := &mrctlProcess{
+		cmd:        c.MrctlCommand(ctx, append(args, "--timeout", operationTimeout)...),
+		exitResult: make(chan error, 1),
+	}
 	o.cmd.Stdout = &o.output
 	o.cmd.Stderr = &o.output
 	if err := o.cmd.Start(); err != nil {
@@ -294,7 +318,8 @@ func (r *controllerKiller) replaceDeadNode(ctx context.Context) error {
 // controller's node during the transfer.
 func (r *controllerKiller) killDuringSnapshotTransfer(ctx context.Context) error {
 	const keeps, lines = 12 << 20, 24000
-	if _, err := r.runMrctl(ctx, "topic", "create", "snap", "--partitions", "1", "--replicas", "3", "--retention-bytes", fmt.Sprint(keeps)); err != nil {
+	if _, err := r.runMrctl(ctx, "topic", "create", "snap", "--partitions", "1", "--replicas", "3",
+		"--retention-bytes", fmt.Sprint(keeps)); err != nil {
 		return err
 	}
 	parts, err := r.describeTopic(ctx, "snap")
@@ -321,7 +346,8 @@ func (r *controllerKiller) killDuringSnapshotTransfer(ctx context.Context) error
 	if err := r.Start(n); err != nil {
 		return err
 	}
-	const received, installed = "multiraft_transport_snapshot_chunks_received_total", "multiraft_replica_snapshots_installed_total"
+	const received, installed = "multiraft_transport_snapshot_chunks_received_total",
+		"multiraft_replica_snapshots_installed_total"
 	count := func(name string) float64 {
 		v, err := r.sumMetric(ctx, name, n)
 		if err != nil { // The node does not serve metrics yet.
@@ -329,7 +355,9 @@ func (r *controllerKiller) killDuringSnapshotTransfer(ctx context.Context) error
 		}
 		return v
 	}
-	if err := waitUntil(ctx, "a snapshot is on its way", func() (bool, error) { return count(received) > 1, nil }); err != nil {
+	if err := waitUntil(ctx, "a snapshot is on its way", func() (bool, error) {
+		return count(received) > 1, nil
+	}); err != nil {
 		return err
 	}
 	if err := r.killController(ctx, "snapshot", func() (bool, error) { return count(installed) > 0, nil }); err != nil {

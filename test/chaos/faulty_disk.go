@@ -108,13 +108,16 @@ func runDiskFaults(ctx context.Context, st *scenarioEnv) (result string, err err
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
-	l, err := c.startLoad(ctx, "disks", diskFaultPartitions, "--size", "1024", "--rate", fmt.Sprint(diskFaultLoadRate), "--window", "65536")
+	l, err := c.startLoad(ctx, "disks", diskFaultPartitions, "--size", "1024", "--rate", fmt.Sprint(diskFaultLoadRate),
+		"--window", "65536")
 	if err != nil {
 		return "", err
 	}
 	p := &faultyDiskCluster{&suggestedFixCluster{cluster: c, binDir: st.binDir, nodeToReplace: 3}, d}
 	var outcomes []string
-	for _, f := range []func(context.Context) (string, error){p.injectTornWrites, p.injectFailingFsync, p.injectLostFsyncs} {
+	for _, f := range []func(context.Context) (string, error){
+		p.injectTornWrites, p.injectFailingFsync, p.injectLostFsyncs,
+	} {
 		outcome, err := f(ctx)
 		if err != nil {
 			return "", err
@@ -126,7 +129,8 @@ func runDiskFaults(ctx context.Context, st *scenarioEnv) (result string, err err
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("the disk of one node of three at fault, under %d records/s of 1 KiB; %d verified, 0 missing, doubled, changed or reordered; %s",
+	return fmt.Sprintf("the disk of one node of three at fault, under %d records/s of 1 KiB; "+
+		"%d verified, 0 missing, doubled, changed or reordered; %s",
 		diskFaultLoadRate, rep.Verify.Acknowledged, strings.Join(outcomes, "; ")), nil
 }
 
@@ -141,12 +145,15 @@ func (p *faultyDiskCluster) injectTornWrites(ctx context.Context) (string, error
 		}
 		took = append(took, back)
 	}
-	return fmt.Sprintf("%d power cuts that tear what was being written: healthy again after %.1f s", tornWriteRounds, medianMillis(took)/1000), nil
+	return fmt.Sprintf("%d power cuts that tear what was being written: healthy again after %.1f s",
+		tornWriteRounds, medianMillis(took)/1000), nil
 }
 
 // cutPowerAndRestart kills node 3, sends diskCommand to its disk, and restarts the node. It returns
 // the time until the cluster is healthy.
-func (p *faultyDiskCluster) cutPowerAndRestart(ctx context.Context, diskCommand string) (took time.Duration, err error) {
+func (p *faultyDiskCluster) cutPowerAndRestart(
+	ctx context.Context, diskCommand string,
+) (took time.Duration, err error) {
 	if err := sleepWithContext(ctx, diskFaultInterval); err != nil {
 		return 0, err
 	}
@@ -179,7 +186,8 @@ func (p *faultyDiskCluster) injectFailingFsync(ctx context.Context) (string, err
 	if err := errors.Join(p.disk.sendCommand("cut"), p.Start(3), p.waitHealthy(ctx)); err != nil {
 		return "", fmt.Errorf("after a failure: %w", err)
 	}
-	return fmt.Sprintf("an fsync that fails: the node ended after %s, and was back when the disk was", formatSeconds(ended)), nil
+	return fmt.Sprintf("an fsync that fails: the node ended after %s, and was back when the disk was",
+		formatSeconds(ended)), nil
 }
 
 // injectLostFsyncs makes the disk acknowledge fsyncs without storing the data, and then cuts the
@@ -201,7 +209,8 @@ func (p *faultyDiskCluster) injectLostFsyncs(ctx context.Context) (string, error
 	if err != nil {
 		return "", fmt.Errorf("after the disk had lied: %w", err)
 	}
-	return fmt.Sprintf("a disk that had lied for %v: healthy after %s and %d lines that health printed", diskFaultInterval, formatSeconds(time.Since(began)), typed), nil
+	return fmt.Sprintf("a disk that had lied for %v: healthy after %s and %d lines that health printed",
+		diskFaultInterval, formatSeconds(time.Since(began)), typed), nil
 }
 
 var (

@@ -23,7 +23,8 @@ const (
 // floodKinds lists the attacks that the flood command (test/flood) can run, from the lowest
 // protocol layer to the highest.
 var floodKinds = []string{
-	"silence", "connections", "streams", "resets", "pings", "headers", "garbage", "elements", "unfinished", "slow-readers", "deaf-appends",
+	"silence", "connections", "streams", "resets", "pings", "headers", "garbage", "elements", "unfinished",
+	"slow-readers", "deaf-appends",
 	"unknown-groups", "refused-frames", "empty-frames",
 }
 
@@ -64,12 +65,15 @@ func runFloods(ctx context.Context, st *scenarioEnv) (result string, err error) 
 	}
 	var worst floodResult
 	for i, kind := range st.floodKinds {
-		f, err := c.measureFlood(ctx, st, kind, append(at, "-from", fmt.Sprintf("127.0.1.%d", i+1)), normalLoadFractionOfPeak*peak)
+		f, err := c.measureFlood(ctx, st, kind, append(at, "-from", fmt.Sprintf("127.0.1.%d", i+1)),
+			normalLoadFractionOfPeak*peak)
 		if err != nil {
 			return "", fmt.Errorf("%s: %w", kind, err)
 		}
-		logProgress("%-14s %9d times: others got %5.1f %%, p99 %6.1f ms (%.1f alone); the node took %+.2f cores, %d MiB at most",
-			f.kind, f.floodOperationCount, 100*f.throughputVersusBaseline(), f.duringFlood.Append.Latency.P99, f.withoutFlood.Append.Latency.P99, f.extraCPUCores, f.peakResidentBytes>>20)
+		logProgress("%-14s %9d times: others got %5.1f %%, p99 %6.1f ms (%.1f alone); "+
+			"the node took %+.2f cores, %d MiB at most",
+			f.kind, f.floodOperationCount, 100*f.throughputVersusBaseline(), f.duringFlood.Append.Latency.P99,
+			f.withoutFlood.Append.Latency.P99, f.extraCPUCores, f.peakResidentBytes>>20)
 		if worst.kind == "" || f.throughputVersusBaseline() < worst.throughputVersusBaseline() {
 			worst = f
 		}
@@ -77,8 +81,10 @@ func runFloods(ctx context.Context, st *scenarioEnv) (result string, err error) 
 	if err := c.waitHealthy(ctx); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%d floods of one node beside %.0f records/s (%.0f %% of the peak): others got at least %.1f %% (%s)",
-		len(st.floodKinds), normalLoadFractionOfPeak*peak, 100*normalLoadFractionOfPeak, 100*worst.throughputVersusBaseline(), worst.kind), nil
+	return fmt.Sprintf(
+		"%d floods of one node beside %.0f records/s (%.0f %% of the peak): others got at least %.1f %% (%s)",
+		len(st.floodKinds), normalLoadFractionOfPeak*peak, 100*normalLoadFractionOfPeak,
+		100*worst.throughputVersusBaseline(), worst.kind), nil
 }
 
 // createFloodTopic creates a topic of a few MiB. It returns the flags that make the flood command
@@ -93,7 +99,8 @@ func (c *cluster) createFloodTopic(ctx context.Context) (args []string, err erro
 	if _, err := c.runMrctl(ctx, "topic", "create", "big", "--partitions", "1", "--replicas", "3"); err != nil {
 		return nil, err
 	}
-	if err := c.Command(ctx, "mrbench", "append", "--addr", c.ClientAddrsFlagValue(), "--topic", "big", "--size", "65536", "--records", "320").Run(); err != nil {
+	if err := c.Command(ctx, "mrbench", "append", "--addr", c.ClientAddrsFlagValue(), "--topic", "big",
+		"--size", "65536", "--records", "320").Run(); err != nil {
 		return nil, fmt.Errorf("filling a topic: %w", err)
 	}
 	var topic struct {
@@ -109,13 +116,16 @@ func (c *cluster) createFloodTopic(ctx context.Context) (args []string, err erro
 
 // measureFlood runs the append load of well-behaved clients twice: first alone, and then while a
 // flood of the given kind hits node 1.
-func (c *cluster) measureFlood(ctx context.Context, st *scenarioEnv, kind string, args []string, rate float64) (f floodResult, err error) {
+func (c *cluster) measureFlood(
+	ctx context.Context, st *scenarioEnv, kind string, args []string, rate float64,
+) (f floodResult, err error) {
 	f.kind = kind
 	cores, err := c.runFixedRateLoad(ctx, st, rate, &f.withoutFlood, nil)
 	if err != nil {
 		return f, err
 	}
-	cmd := exec.CommandContext(ctx, "nice", append([]string{"-n", fmt.Sprint(st.floodNiceLevel), filepath.Join(st.binDir, "flood"), "-kind", kind}, args...)...)
+	cmd := exec.CommandContext(ctx, "nice", append(
+		[]string{"-n", fmt.Sprint(st.floodNiceLevel), filepath.Join(st.binDir, "flood"), "-kind", kind}, args...)...)
 	var out, stderr bytes.Buffer
 	cmd.Stdout = &out
 	cmd.Stderr = &stderr
@@ -147,7 +157,9 @@ func stopFlood(cmd *exec.Cmd, in io.Closer) error { return errors.Join(in.Close(
 
 // runFixedRateLoad appends at a fixed rate and returns the number of CPU cores that node 1 used. If
 // peakMemory is not nil, it receives that node's peak resident bytes.
-func (c *cluster) runFixedRateLoad(ctx context.Context, st *scenarioEnv, rate float64, report *mrbenchReport, peakMemory *int64) (cores float64, err error) {
+func (c *cluster) runFixedRateLoad(
+	ctx context.Context, st *scenarioEnv, rate float64, report *mrbenchReport, peakMemory *int64,
+) (cores float64, err error) {
 	before, err := cpuTime(c.PID(1))
 	if err != nil {
 		return 0, err
@@ -157,8 +169,10 @@ func (c *cluster) runFixedRateLoad(ctx context.Context, st *scenarioEnv, rate fl
 	defer cancel()
 	peakBytes := make(chan int64, 1)
 	go func() { peakBytes <- c.samplePeakMemory(ctx, 1) }()
-	out, err := c.Command(ctx, "mrbench", "append", "--addr", c.ClientAddrsFlagValue(), "--topic", normalLoadTopic, "--create", "--partitions", fmt.Sprint(st.partitions),
-		"--replicas", "3", "--size", "16", "--rate", fmt.Sprint(rate), "--duration", st.floodDuration.String(), "--verify", "-o", "json").Output()
+	out, err := c.Command(ctx, "mrbench", "append", "--addr", c.ClientAddrsFlagValue(), "--topic", normalLoadTopic,
+		"--create", "--partitions", fmt.Sprint(st.partitions),
+		"--replicas", "3", "--size", "16", "--rate", fmt.Sprint(rate), "--duration", st.floodDuration.String(),
+		"--verify", "-o", "json").Output()
 	if err != nil {
 		return 0, fmt.Errorf("mrbench: %w", err)
 	}

@@ -30,7 +30,9 @@ func runManyRaftGroupsScenario(ctx context.Context, st *scenarioEnv) (result str
 	}
 	began := time.Now()
 	for left := st.raftGroupCount; left > 0; left -= partitionsMax {
-		if _, err := c.runMrctl(ctx, "topic", "create", fmt.Sprintf("many-%d", left), "--partitions", fmt.Sprint(min(left, partitionsMax)), "--replicas", "3", "--timeout", createTimeout); err != nil {
+		if _, err := c.runMrctl(ctx, "topic", "create", fmt.Sprintf("many-%d", left),
+			"--partitions", fmt.Sprint(min(left, partitionsMax)), "--replicas", "3",
+			"--timeout", createTimeout); err != nil {
 			return "", err
 		}
 	}
@@ -60,8 +62,12 @@ func runManyRaftGroupsScenario(ctx context.Context, st *scenarioEnv) (result str
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%d groups x 3 replicas: created in %s, quiet %s later; %.1f KiB of memory per group and node; idle over %s: %.3f cores per node; all 3 nodes restarted and healthy after %s; "+
-		"kill -9 of a node that led %d: all led by others after %s", st.raftGroupCount, formatSeconds(created), formatSeconds(quiet), float64(after-before)/float64(3*st.raftGroupCount)/1024, formatSeconds(st.idleMeasurementDuration), cores/3, formatSeconds(restarted), most, formatSeconds(led)), nil
+	return fmt.Sprintf("%d groups x 3 replicas: created in %s, quiet %s later; %.1f KiB of memory per group and "+
+		"node; idle over %s: %.3f cores per node; all 3 nodes restarted and healthy after %s; "+
+		"kill -9 of a node that led %d: all led by others after %s",
+		st.raftGroupCount, formatSeconds(created), formatSeconds(quiet),
+		float64(after-before)/float64(3*st.raftGroupCount)/1024, formatSeconds(st.idleMeasurementDuration), cores/3,
+		formatSeconds(restarted), most, formatSeconds(led)), nil
 }
 
 // manyGroupsCluster is a three-node cluster with many Raft groups, whose resource use and recovery

@@ -52,7 +52,8 @@ func runGrowScenario(ctx context.Context, st *scenarioEnv) (result string, err e
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
-	if _, err := c.runMrctl(ctx, "topic", "create", "grow", "--partitions", fmt.Sprint(st.growPartitions), "--replicas", "3"); err != nil {
+	if _, err := c.runMrctl(ctx, "topic", "create", "grow", "--partitions", fmt.Sprint(st.growPartitions),
+		"--replicas", "3"); err != nil {
 		return "", err
 	}
 	p, err := newPacedProducer(addrs[:3], "grow", st.growPartitions)
@@ -71,11 +72,16 @@ func runGrowScenario(ctx context.Context, st *scenarioEnv) (result string, err e
 		return "", err
 	}
 	settledAt := g.lastChangeAt()
-	return fmt.Sprintf("3 -> 6 nodes (racks: %t), %d partitions, %d records/s of %d B: %d replicas moved (%d necessary) in %s, leaders even after %s (%d transfers), no move in the next %s; "+
-		"replicas per node %v, leaders %v; produce latency before: %s; during: %s; after: %s; %d of %d health checks failed; %d records verified, 0 missing, duplicated, changed or reordered",
-		st.growWithRacks, st.growPartitions, growLoadRate, pacedRecordBytes, g.movedReplicaCount(), g.necessaryMoveCount(), formatSeconds(g.lastMoveAt.Sub(g.joinedAt)), formatSeconds(settledAt.Sub(g.joinedAt)),
-		g.after.leaderTransfers-g.before.leaderTransfers, formatSeconds(growSettleDuration), g.after.replicas, g.after.leaders,
-		p.formatLatency(g.joinedAt.Add(-growBaselineDuration), g.joinedAt), p.formatLatency(g.joinedAt, settledAt), p.formatLatency(settledAt, time.Now()),
+	return fmt.Sprintf("3 -> 6 nodes (racks: %t), %d partitions, %d records/s of %d B: "+
+		"%d replicas moved (%d necessary) in %s, leaders even after %s (%d transfers), no move in the next %s; "+
+		"replicas per node %v, leaders %v; produce latency before: %s; during: %s; after: %s; "+
+		"%d of %d health checks failed; %d records verified, 0 missing, duplicated, changed or reordered",
+		st.growWithRacks, st.growPartitions, growLoadRate, pacedRecordBytes, g.movedReplicaCount(),
+		g.necessaryMoveCount(), formatSeconds(g.lastMoveAt.Sub(g.joinedAt)), formatSeconds(settledAt.Sub(g.joinedAt)),
+		g.after.leaderTransfers-g.before.leaderTransfers, formatSeconds(growSettleDuration), g.after.replicas,
+		g.after.leaders,
+		p.formatLatency(g.joinedAt.Add(-growBaselineDuration), g.joinedAt), p.formatLatency(g.joinedAt, settledAt),
+		p.formatLatency(settledAt, time.Now()),
 		g.failedHealthChecks, g.healthChecks, p.sentRecords), nil
 }
 
@@ -94,12 +100,15 @@ func (g *clusterGrowth) run(ctx context.Context, c *cluster) (err error) {
 	if err := c.joinThreeNodes(ctx); err != nil {
 		return err
 	}
-	for len(g.after.replicas) < 6 || !isBalanced(g.after.replicas) || !isBalanced(g.after.leaders) || time.Since(g.lastChangeAt()) < growSettleDuration {
+	for len(g.after.replicas) < 6 || !isBalanced(g.after.replicas) || !isBalanced(g.after.leaders) ||
+		time.Since(g.lastChangeAt()) < growSettleDuration {
 		if err := g.poll(ctx, c); err != nil {
-			return fmt.Errorf("waiting for even counts (replicas %v, leaders %v): %w", g.after.replicas, g.after.leaders, err)
+			return fmt.Errorf("waiting for even counts (replicas %v, leaders %v): %w",
+				g.after.replicas, g.after.leaders, err)
 		}
 		if 100*g.movedReplicaCount() > (100+growTolerancePercent)*g.necessaryMoveCount() {
-			return fmt.Errorf("%d replicas were moved, but only %d moves are necessary; replicas per node: %v", g.movedReplicaCount(), g.necessaryMoveCount(), g.after.replicas)
+			return fmt.Errorf("%d replicas were moved, but only %d moves are necessary; replicas per node: %v",
+				g.movedReplicaCount(), g.necessaryMoveCount(), g.after.replicas)
 		}
 	}
 	return nil

@@ -85,7 +85,8 @@ func (l *ledger) requestCommit(t *transfer, postings []posting) error {
 			l.transfersByOffset[p.partition] = map[int64]*transfer{}
 		}
 		if other := l.transfersByOffset[p.partition][p.offset]; other != nil {
-			return fmt.Errorf("lost: transfers %d and %d were both acknowledged at offset %d of partition %d", other.id, t.id, p.offset, p.partition)
+			return fmt.Errorf("lost: transfers %d and %d were both acknowledged at offset %d of partition %d",
+				other.id, t.id, p.offset, p.partition)
 		}
 		l.transfersByOffset[p.partition][p.offset] = t
 		for _, r := range l.readers {
@@ -113,7 +114,8 @@ func (t *transfer) recordObservedResult(result transferState, evidence string) e
 		t.state = result
 		t.resultSource = evidence
 	default:
-		return fmt.Errorf("transfer %d is both committed and aborted: %s, but %s; its postings are %+v", t.id, t.resultSource, evidence, t.postings)
+		return fmt.Errorf("transfer %d is both committed and aborted: %s, but %s; its postings are %+v",
+			t.id, t.resultSource, evidence, t.postings)
 	}
 	return nil
 }
@@ -146,11 +148,13 @@ func (r *ledgerReader) read(partition int32, offset int64, value []byte) error {
 	position := &r.nextOffsets[partition]
 	byOffset := r.ledger.transfersByOffset[partition]
 	if offset < *position {
-		return fmt.Errorf("duplicated: offset %d of partition %d was returned after offset %d", offset, partition, *position-1)
+		return fmt.Errorf("duplicated: offset %d of partition %d was returned after offset %d",
+			offset, partition, *position-1)
 	}
 	for ; *position <= offset; *position++ {
 		if t := byOffset[*position]; t != nil && (*position < offset || value == nil) {
-			err := t.recordObservedResult(transferAborted, fmt.Sprintf("a reader skipped offset %d of partition %d", *position, partition))
+			err := t.recordObservedResult(transferAborted,
+				fmt.Sprintf("a reader skipped offset %d of partition %d", *position, partition))
 			if err != nil {
 				return fmt.Errorf("lost or torn: %w", err)
 			}
@@ -163,7 +167,8 @@ func (r *ledgerReader) read(partition int32, offset int64, value []byte) error {
 	got := posting{partition: partition, offset: offset}
 	_, err := fmt.Sscan(string(value), &id, &got.account, &got.amount)
 	if err != nil || id < 0 || id >= len(r.ledger.transfers) {
-		return fmt.Errorf("offset %d of partition %d has the record %q, which no producer wrote", offset, partition, value)
+		return fmt.Errorf("offset %d of partition %d has the record %q, which no producer wrote",
+			offset, partition, value)
 	}
 	return r.apply(r.ledger.transfers[id], got)
 }
@@ -173,9 +178,11 @@ func (r *ledgerReader) apply(t *transfer, got posting) error {
 		return fmt.Errorf("uncommitted: %+v of transfer %d is visible, but its commit was not requested", got, t.id)
 	}
 	if r.ledger.transfersByOffset[got.partition][got.offset] != t {
-		return fmt.Errorf("duplicated: %+v of transfer %d is not among its acknowledged postings %+v", got, t.id, t.postings)
+		return fmt.Errorf("duplicated: %+v of transfer %d is not among its acknowledged postings %+v",
+			got, t.id, t.postings)
 	}
-	err := t.recordObservedResult(transferCommitted, fmt.Sprintf("a reader saw offset %d of partition %d", got.offset, got.partition))
+	err := t.recordObservedResult(transferCommitted,
+		fmt.Sprintf("a reader saw offset %d of partition %d", got.offset, got.partition))
 	if err != nil {
 		return fmt.Errorf("aborted or torn: %w", err)
 	}
@@ -206,7 +213,8 @@ func (r *ledgerReader) checkBalancesSumToZero() error {
 	}
 	r.balanceCheckCount++
 	if r.balanceSum+inTransit != 0 {
-		return fmt.Errorf("wrong sum: the balances add up to %d, and %d is in transit, at offsets %v", r.balanceSum, inTransit, r.nextOffsets)
+		return fmt.Errorf("wrong sum: the balances add up to %d, and %d is in transit, at offsets %v",
+			r.balanceSum, inTransit, r.nextOffsets)
 	}
 	return nil
 }
@@ -232,7 +240,8 @@ func (l *ledger) checkComplete() error {
 		for _, p := range t.postings {
 			for _, r := range l.readers {
 				if p.offset >= r.nextOffsets[p.partition] {
-					return fmt.Errorf("lost: %+v of transfer %d was acknowledged, but its partition ends at offset %d", p, t.id, r.nextOffsets[p.partition])
+					return fmt.Errorf("lost: %+v of transfer %d was acknowledged, but its partition ends at offset %d",
+						p, t.id, r.nextOffsets[p.partition])
 				}
 			}
 		}

@@ -32,7 +32,8 @@ func runResizeScenario(ctx context.Context, st *scenarioEnv) (result string, err
 		return "", err
 	}
 	logProgress("peak: %.0f records/s", peak)
-	l, err := c.startLoad(ctx, "life", st.partitions, "--size", "16", "--rate", fmt.Sprint(int(peak/2)), "--window", "65536")
+	l, err := c.startLoad(ctx, "life", st.partitions, "--size", "16", "--rate", fmt.Sprint(int(peak/2)),
+		"--window", "65536")
 	if err != nil {
 		return "", err
 	}
@@ -50,8 +51,10 @@ func runResizeScenario(ctx context.Context, st *scenarioEnv) (result string, err
 		return "", err
 	}
 	worst := r.Stops.Partitions[0]
-	return fmt.Sprintf("peak %.0f records/s of 16 B; 3 -> 5 -> 3 nodes under %.0f/s (%.0f %% of it): %s; %d records verified, 0 missing, doubled, changed or reordered; "+
-		"longest stop: all %.0f ms, one partition %.0f ms; %s", peak, r.Append.PerSecond, 100*r.Append.PerSecond/peak, formatSteps(steps, r.Stops.Listed),
+	return fmt.Sprintf("peak %.0f records/s of 16 B; 3 -> 5 -> 3 nodes under %.0f/s (%.0f %% of it): %s; "+
+		"%d records verified, 0 missing, doubled, changed or reordered; "+
+		"longest stop: all %.0f ms, one partition %.0f ms; %s",
+		peak, r.Append.PerSecond, 100*r.Append.PerSecond/peak, formatSteps(steps, r.Stops.Listed),
 		r.Verify.Acknowledged, r.Stops.All.Millis, worst.Millis, replaced), nil
 }
 
@@ -72,7 +75,9 @@ func (c *clusterResizer) growAndShrink(ctx context.Context, partitions int) (ste
 		do   func() error
 	}{
 		{"two joined", func() error { return errors.Join(c.joinNode(ctx, 4, 1), c.joinNode(ctx, 5, 1)) }},
-		{fmt.Sprintf("%d partitions moved", partitions), func() error { return c.movePartitionsToNewNodes(ctx, "life", partitions) }},
+		{fmt.Sprintf("%d partitions moved", partitions), func() error {
+			return c.movePartitionsToNewNodes(ctx, "life", partitions)
+		}},
 		{"two of the first drained, stopped and removed", func() error { return c.removeOriginalNodes(ctx) }},
 	} {
 		from := time.Now()
@@ -96,7 +101,8 @@ func formatSteps(steps []timedStep, stalls []appendStall) string {
 				longest = max(longest, one.Millis)
 			}
 		}
-		all = append(all, fmt.Sprintf("%s in %s (a partition stood still for up to %.0f ms)", s.description, formatSeconds(s.endedAt.Sub(s.startedAt)), longest))
+		all = append(all, fmt.Sprintf("%s in %s (a partition stood still for up to %.0f ms)",
+			s.description, formatSeconds(s.endedAt.Sub(s.startedAt)), longest))
 	}
 	return strings.Join(all, ", ")
 }
@@ -145,7 +151,8 @@ func (c *clusterResizer) movePartition(ctx context.Context, topic string, p int)
 	if p%3 == 0 {
 		to[1] = new[(p+1)%2]
 	}
-	_, err := c.runMrctl(ctx, "partition", "move", topic, fmt.Sprint(p), "--to", formatIDList(to), "--timeout", operationTimeout)
+	_, err := c.runMrctl(ctx, "partition", "move", topic, fmt.Sprint(p), "--to", formatIDList(to),
+		"--timeout", operationTimeout)
 	return err
 }
 
@@ -186,7 +193,8 @@ func (c *clusterResizer) killAndReplace(ctx context.Context, partitions int) (st
 	if err := c.joinNode(ctx, 6, 4); err != nil {
 		return "", err
 	}
-	l, err := c.startLoad(ctx, "after", partitions, "--size", "16", "--rate", fmt.Sprint(rollingRecordsPerSecond), "--window", fmt.Sprint(rollingInFlightWindow))
+	l, err := c.startLoad(ctx, "after", partitions, "--size", "16", "--rate", fmt.Sprint(rollingRecordsPerSecond),
+		"--window", fmt.Sprint(rollingInFlightWindow))
 	if err != nil {
 		return "", err
 	}
@@ -209,6 +217,8 @@ func (c *clusterResizer) killAndReplace(ctx context.Context, partitions int) (st
 	if _, err := c.runMrctl(ctx, "node", "remove", "3", "--force"); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("a permanently killed node was replaced automatically %s after the kill (--replace-after %s), %d more records verified, longest partition outage %.0f ms",
-		formatSeconds(took), replaceDeadNodeAfter, r.Verify.Acknowledged, r.Stops.Partitions[0].Millis), c.waitHealthy(ctx)
+	return fmt.Sprintf("a permanently killed node was replaced automatically %s after the kill (--replace-after %s), "+
+		"%d more records verified, longest partition outage %.0f ms",
+		formatSeconds(took), replaceDeadNodeAfter, r.Verify.Acknowledged,
+		r.Stops.Partitions[0].Millis), c.waitHealthy(ctx)
 }

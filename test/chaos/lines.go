@@ -24,7 +24,8 @@ const lineBytes = 1000
 func numberedLine(n int) []byte {
 	// printable has 64 characters, so each character encodes 6 random bits.
 	const printable = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ+/"
-	l := append(fmt.Appendf(make([]byte, 0, lineBytes+1), "%010d %s ", n, recordPayloadMarker), make([]byte, lineBytes)...)[:lineBytes]
+	l := append(fmt.Appendf(make([]byte, 0, lineBytes+1), "%010d %s ", n, recordPayloadMarker),
+		make([]byte, lineBytes)...)[:lineBytes]
 	random := rand.NewPCG(uint64(n), 0)
 	for i := 12 + len(recordPayloadMarker); i < lineBytes; {
 		for bits, k := random.Uint64(), 0; k < 10 && i < lineBytes; i, k, bits = i+1, k+1, bits>>6 {
@@ -64,7 +65,8 @@ func (c *cluster) readAndVerifyLines(ctx context.Context, topic string, node, n 
 	if _, err := c.runMrctl(ctx, "partition", "transfer-leader", topic, "0", "--to", fmt.Sprint(node)); err != nil {
 		return 0, err
 	}
-	cmd := c.Command(ctx, "mrctl", "--addr", c.ClientAddr(node), "read", topic, "--partition", "0", "--from", "start", "--to", "end", "--print", "offset,key,value")
+	cmd := c.Command(ctx, "mrctl", "--addr", c.ClientAddr(node), "read", topic, "--partition", "0", "--from", "start",
+		"--to", "end", "--print", "offset,key,value")
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.StdoutPipe()

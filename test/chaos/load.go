@@ -50,8 +50,11 @@ func (s appendStall) duration() time.Duration {
 // startLoad creates a topic and appends to it until stopAndVerify is called. It returns once every
 // partition has records.
 func (c *cluster) startLoad(ctx context.Context, topic string, partitions int, args ...string) (*loadGenerator, error) {
-	all := append([]string{"append", "--addr", c.ClientAddrsFlagValue(), "--topic", topic, "--create", "--partitions", fmt.Sprint(partitions), "--replicas", "3",
-		"--until-eof", "--verify", "-o", "json"}, args...)
+	all := append([]string{
+		"append", "--addr", c.ClientAddrsFlagValue(), "--topic", topic,
+		"--create", "--partitions", fmt.Sprint(partitions), "--replicas", "3",
+		"--until-eof", "--verify", "-o", "json",
+	}, args...)
 	l := &loadGenerator{exited: make(chan struct{})}
 	cmd := c.Command(ctx, "mrbench", all...)
 	cmd.Stdout = &l.stdout
@@ -114,7 +117,8 @@ func (l *loadGenerator) stopAndVerify() (*mrbenchReport, error) {
 		return nil, fmt.Errorf("mrbench: %w: %s%s", l.exitErr, l.stdout.Bytes(), l.stderr.Bytes())
 	case err != nil:
 		return nil, err
-	case r.Verify == nil || r.Verify.Acknowledged == 0 || r.Verify.Acknowledged != r.Append.Records || len(r.Stops.Partitions) == 0:
+	case r.Verify == nil || r.Verify.Acknowledged == 0 || r.Verify.Acknowledged != r.Append.Records ||
+		len(r.Stops.Partitions) == 0:
 		return nil, fmt.Errorf("mrbench verified nothing, or not all: %s", l.stdout.Bytes())
 	case r.Verify.Missing+r.Verify.Doubled+r.Verify.Changed+r.Verify.Reordered > 0:
 		return nil, fmt.Errorf("mrbench found faults and ended with 0: %s", l.stdout.Bytes())
@@ -132,7 +136,8 @@ func parseBenchReport(out []byte) (*mrbenchReport, error) {
 
 // measurePeakRate returns the cluster's maximum rate of 16 B records per second, measured over d.
 func (c *cluster) measurePeakRate(ctx context.Context, partitions int, d time.Duration) (float64, error) {
-	out, err := c.Command(ctx, "mrbench", "append", "--addr", c.ClientAddrsFlagValue(), "--topic", "peak", "--create", "--partitions", fmt.Sprint(partitions),
+	out, err := c.Command(ctx, "mrbench", "append", "--addr", c.ClientAddrsFlagValue(), "--topic", "peak",
+		"--create", "--partitions", fmt.Sprint(partitions),
 		"--replicas", "3", "--size", "16", "--duration", d.String(), "-o", "json").Output()
 	if err != nil {
 		return 0, fmt.Errorf("mrbench: %w", err)

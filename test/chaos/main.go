@@ -29,22 +29,33 @@ type scenario struct {
 var scenarios = []scenario{
 	{"life", "3 -> 5 -> 3 nodes and a replacement, under half of the peak", runResizeScenario},
 	{"grow", "3 -> 6 nodes under load; replicas and leaders are balanced automatically", runGrowScenario},
-	{"zones", "6 nodes in 3 racks; one rack is replaced and returns, then each rack is killed in turn", runZonesScenario},
+	{"zones", "6 nodes in 3 racks; one rack is replaced and returns, then each rack is killed in turn",
+		runZonesScenario},
 	{spaceScenarioName, "compaction, rack outages, drains and rebalancing on small disks", runSpaceScenario},
-	{"snapshot", "a follower that was down too long catches up by snapshot, also with a cut stream and flipped bits", runSnapshotScenario},
-	{"controller", "joins, moves, a drain, a replacement and a snapshot, the controller's node killed in the middle of each", runControllerKillScenario},
-	{"remedies", "each problem that cluster health detects is caused, reported and fixed with the suggested remedy", runSuggestedFixScenario},
+	{"snapshot", "a follower that was down too long catches up by snapshot, also with a cut stream and flipped bits",
+		runSnapshotScenario},
+	{"controller",
+		"joins, moves, a drain, a replacement and a snapshot, the controller's node killed in the middle of each",
+		runControllerKillScenario},
+	{"remedies", "each problem that cluster health detects is caused, reported and fixed with the suggested remedy",
+		runSuggestedFixScenario},
 	{"bits", "one bit flipped in each kind of file of a node", runBitFlips},
-	{"recover", "2 of 3 disks lost under load, and the way out that multiraftd recover prints", newRecoveryScenario(3, 2)},
+	{"recover", "2 of 3 disks lost under load, and the way out that multiraftd recover prints",
+		newRecoveryScenario(3, 2)},
 	{"recover5", "3 of 5 disks lost, likewise", newRecoveryScenario(5, 3)},
 	{"disks", "a node's disk tears what is written, fails, and lies", runDiskFaults},
 	{"rolling", "rolling restarts with SIGTERM and with SIGKILL, in turn", runRollingRestartScenario},
 	{"strangers", "one node flooded in every way there is, beside a normal load", runFloods},
 	{"consumers", "a group reads on while its coordinator, leaders and members are killed", runConsumerGroupScenario},
-	{"protocols", "a group is rolled over to the protocol in which the coordinator assigns, and back", runProtocolSwitchScenario},
-	{"clients", "idempotent Kafka producers and consumers that may not reset, under leader transfers, kills and a quota", runKafkaClientsScenario},
-	{"transactions", "money is moved between accounts in transactions while nodes are killed and paused", runTransactionsScenario},
-	{"groups", "many groups x 3 replicas: creation, memory, idle processors, restart, loss of a node", runManyRaftGroupsScenario},
+	{"protocols", "a group is rolled over to the protocol in which the coordinator assigns, and back",
+		runProtocolSwitchScenario},
+	{"clients",
+		"idempotent Kafka producers and consumers that may not reset, under leader transfers, kills and a quota",
+		runKafkaClientsScenario},
+	{"transactions", "money is moved between accounts in transactions while nodes are killed and paused",
+		runTransactionsScenario},
+	{"groups", "many groups x 3 replicas: creation, memory, idle processors, restart, loss of a node",
+		runManyRaftGroupsScenario},
 }
 
 // scenarioEnv holds the options and the working directory of one scenario run.
@@ -87,12 +98,15 @@ func main() {
 	flag.IntVar(&o.nodeKillRounds, "rounds", 10, "how often the node is killed that coordinates a consumer group")
 	flag.IntVar(&o.faultCount, "faults", faultCountDefault, "number of kills and pauses in the transactions scenario")
 	flag.IntVar(&o.raftGroupCount, "groups", 1000, "how many groups, where many are made")
-	flag.IntVar(&o.growPartitions, "grow-partitions", growPartitionsDefault, "number of partitions in the grow scenario")
+	flag.IntVar(&o.growPartitions, "grow-partitions", growPartitionsDefault,
+		"number of partitions in the grow scenario")
 	flag.BoolVar(&o.growWithRacks, "grow-racks", true, "put the nodes of the grow scenario in three racks")
-	flag.DurationVar(&o.idleMeasurementDuration, "idle", time.Minute, "how long to measure what many groups cost while nothing happens")
+	flag.DurationVar(&o.idleMeasurementDuration, "idle", time.Minute,
+		"how long to measure what many groups cost while nothing happens")
 	flag.DurationVar(&o.floodDuration, "flooding", 5*time.Second, "how long each kind of flood lasts")
 	flag.DurationVar(&o.spaceDuration, "space-time", 10*time.Minute, "how long the space scenario starts new rounds")
-	flag.IntVar(&o.floodNiceLevel, "flood-nice", 19, "priority of floods: at 19 they get the processors that others leave, at 0 they take them from others")
+	flag.IntVar(&o.floodNiceLevel, "flood-nice", 19,
+		"priority of floods: at 19 they get the processors that others leave, at 0 they take them from others")
 	floods := flag.String("floods", strings.Join(floodKinds, ","), "kinds of flood, with commas between them")
 	flag.Usage = usage
 	flag.Parse()
@@ -116,7 +130,8 @@ func main() {
 }
 
 func (o *options) validate() error {
-	if o.partitions < 1 || o.rollingRestartsPerSignal < 1 || o.nodeKillRounds < 1 || o.faultCount < 1 || o.raftGroupCount < 1 || o.growPartitions < 1 || o.idleMeasurementDuration <= 0 || o.floodDuration <= 0 ||
+	if o.partitions < 1 || o.rollingRestartsPerSignal < 1 || o.nodeKillRounds < 1 || o.faultCount < 1 ||
+		o.raftGroupCount < 1 || o.growPartitions < 1 || o.idleMeasurementDuration <= 0 || o.floodDuration <= 0 ||
 		o.spaceDuration <= 0 {
 		return errors.New("numbers and times must be above 0")
 	}

@@ -49,16 +49,25 @@ func runConsumerProcess(spec string) error {
 		return errors.Join(err, out.Flush())
 	}
 	printErr := make(chan error, 1)
-	opts := []kgo.Opt{kgo.SeedBrokers(strings.Split(addrs, ",")...), kgo.ConsumeTopics(topic), kgo.ConsumerGroup(consumerGroupName),
-		kgo.SessionTimeout(memberSessionTimeout), kgo.HeartbeatInterval(memberHeartbeatInterval), kgo.RebalanceTimeout(2 * memberSessionTimeout), kgo.FetchMaxWait(memberHeartbeatInterval),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
+	opts := []kgo.Opt{
+		kgo.SeedBrokers(strings.Split(addrs, ",")...),
+		kgo.ConsumeTopics(topic),
+		kgo.ConsumerGroup(consumerGroupName),
+		kgo.SessionTimeout(memberSessionTimeout),
+		kgo.HeartbeatInterval(memberHeartbeatInterval),
+		kgo.RebalanceTimeout(2 * memberSessionTimeout),
+		kgo.FetchMaxWait(memberHeartbeatInterval),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.DisableAutoCommit(),
+		kgo.BlockRebalanceOnPoll(),
 		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, to map[string][]int32) {
 			for _, p := range to[topic] {
 				if err := emit("assigned %d", p); err != nil {
 					printErr <- err
 				}
 			}
-		})}
+		}),
+	}
 	if protocol == consumerProtocol {
 		opts = append(opts, kgo.ServerSideBalancer())
 	}

@@ -38,7 +38,8 @@ type latencySample struct {
 }
 
 func newPacedProducer(addrs []string, topic string, partitions int) (*pacedProducer, error) {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(addrs...), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	cl, err := kgo.NewClient(kgo.SeedBrokers(addrs...), kgo.DefaultProduceTopic(topic),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(pacedLinger))
 	if err != nil {
 		return nil, fmt.Errorf("creating a Kafka client: %w", err)
@@ -55,14 +56,15 @@ func (p *pacedProducer) value(n int) []byte {
 }
 
 func (p *pacedProducer) send(ctx context.Context, dueAt time.Time) {
-	p.client.Produce(ctx, &kgo.Record{Partition: int32(p.sentRecords % p.partitions), Value: p.value(p.sentRecords)}, func(_ *kgo.Record, err error) {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.samples = append(p.samples, latencySample{dueAt, time.Since(dueAt)})
-		if p.firstErr == nil {
-			p.firstErr = err
-		}
-	})
+	p.client.Produce(ctx, &kgo.Record{Partition: int32(p.sentRecords % p.partitions), Value: p.value(p.sentRecords)},
+		func(_ *kgo.Record, err error) {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.samples = append(p.samples, latencySample{dueAt, time.Since(dueAt)})
+			if p.firstErr == nil {
+				p.firstErr = err
+			}
+		})
 	p.sentRecords++
 }
 
@@ -80,7 +82,9 @@ func (p *pacedProducer) sendWhileRunning(ctx context.Context, perSecond int, f f
 	running, stop := context.WithCancel(ctx)
 	var sender sync.WaitGroup
 	sender.Go(func() {
-		for dueAt := time.Now(); running.Err() == nil && sleepWithContext(running, time.Until(dueAt)) == nil; dueAt = dueAt.Add(time.Second / time.Duration(perSecond)) {
+		for dueAt := time.Now(); running.Err() == nil &&
+			sleepWithContext(running, time.Until(dueAt)) == nil; dueAt = dueAt.Add(
+			time.Second / time.Duration(perSecond)) {
 			p.send(ctx, dueAt)
 		}
 	})
@@ -124,7 +128,8 @@ func (p *pacedProducer) verify(ctx context.Context) error {
 			offset := nextOffsets[r.Partition]
 			want := offset*p.partitions + int(r.Partition)
 			if r.Offset != int64(offset) || !slices.Equal(r.Value, p.value(want)) {
-				return fmt.Errorf("partition %d has %.8x at offset %d, want record %#x at offset %d", r.Partition, r.Value, r.Offset, want, offset)
+				return fmt.Errorf("partition %d has %.8x at offset %d, want record %#x at offset %d",
+					r.Partition, r.Value, r.Offset, want, offset)
 			}
 			nextOffsets[r.Partition]++
 			read++

@@ -27,8 +27,12 @@ func runProtocolSwitchScenario(ctx context.Context, st *scenarioEnv) (result str
 			return g.switchProtocol(ctx, cl, classicProtocol)
 		})
 		r := g.checker
-		return fmt.Sprintf("%d members of a group that read %d partitions were replaced by members of the consumer protocol, one by one, and these by members of the classic one: of %d records 0 lost, 0 out of order, 0 read again that were committed, %d read again that were not; longest stop of all %v, of one partition %v",
-			groupMemberCount, len(r.partitions), total, r.recordsRead-total, r.longestGapBetweenReads.Round(time.Millisecond), r.longestPartitionReadGap.Round(time.Millisecond)), err
+		return fmt.Sprintf("%d members of a group that read %d partitions were replaced by members of the consumer "+
+			"protocol, one by one, and these by members of the classic one: of %d records 0 lost, 0 out of order, "+
+			"0 read again that were committed, %d read again that were not; "+
+			"longest stop of all %v, of one partition %v",
+			groupMemberCount, len(r.partitions), total, r.recordsRead-total,
+			r.longestGapBetweenReads.Round(time.Millisecond), r.longestPartitionReadGap.Round(time.Millisecond)), err
 	})
 }
 
@@ -63,5 +67,7 @@ func (g *consumerGroup) switchProtocol(ctx context.Context, cl *kgo.Client, prot
 // waitAllPartitionsRead waits until new records have been read from every partition.
 func (g *consumerGroup) waitAllPartitionsRead(ctx context.Context) error {
 	since := time.Now()
-	return waitUntil(ctx, "all partitions are read", func() (bool, error) { return g.checker.allPartitionsReadSince(since) })
+	return waitUntil(ctx, "all partitions are read", func() (bool, error) {
+		return g.checker.allPartitionsReadSince(since)
+	})
 }

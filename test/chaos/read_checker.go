@@ -54,7 +54,10 @@ func (r *consumerReadChecker) handleMemberOutputLine(member int, line string) {
 	part := &r.partitions[p]
 	switch what {
 	case "assigned":
-		part.progressByMember[member] = &assignmentProgress{committedOffsetWhenAssigned: part.committedOffset, nextOffset: -1}
+		part.progressByMember[member] = &assignmentProgress{
+			committedOffsetWhenAssigned: part.committedOffset,
+			nextOffset:                  -1,
+		}
 	case "committed":
 		part.committedOffset = max(part.committedOffset, a)
 	case "read":
@@ -70,9 +73,11 @@ func (r *consumerReadChecker) handleRead(member, p int, first, last int64) {
 		r.fail("member %d reads partition %d, which it was not assigned", member, p)
 		return
 	case s.nextOffset < 0 && first < s.committedOffsetWhenAssigned:
-		r.fail("partition %d: member %d begins at %d, and %d was committed before: records are doubled", p, member, first, s.committedOffsetWhenAssigned)
+		r.fail("partition %d: member %d begins at %d, and %d was committed before: records are doubled",
+			p, member, first, s.committedOffsetWhenAssigned)
 	case s.nextOffset < 0 && first > part.readUpToOffset, s.nextOffset >= 0 && first != s.nextOffset:
-		r.fail("partition %d: member %d reads %d after %d: records are lost, or out of order", p, member, first, max(s.nextOffset, part.readUpToOffset))
+		r.fail("partition %d: member %d reads %d after %d: records are lost, or out of order",
+			p, member, first, max(s.nextOffset, part.readUpToOffset))
 	}
 	s.nextOffset = last + 1
 	part.readUpToOffset = max(part.readUpToOffset, last+1)

@@ -56,8 +56,11 @@ func newRecoveryScenario(nodes, lost int) func(context.Context, *scenarioEnv) (s
 		if err != nil {
 			return "", err
 		}
-		return fmt.Sprintf("%d of %d disks lost under load with %d partitions: the report took %s, and every partition took appends again %s after the first line was typed, and a consumer that had been there all the time had them after %s; %s; %s; %s",
-			lost, nodes, st.raftGroupCount, formatSeconds(d.timeToRecoveryReport), formatSeconds(d.timeToFirstAppends), formatSeconds(d.timeToConsumerResume), kept, refused, grown), nil
+		return fmt.Sprintf("%d of %d disks lost under load with %d partitions: "+
+			"the report took %s, and every partition took appends again %s after the first line was typed, "+
+			"and a consumer that had been there all the time had them after %s; %s; %s; %s",
+			lost, nodes, st.raftGroupCount, formatSeconds(d.timeToRecoveryReport), formatSeconds(d.timeToFirstAppends),
+			formatSeconds(d.timeToConsumerResume), kept, refused, grown), nil
 	}
 }
 
@@ -94,7 +97,13 @@ func newDiskLossCluster(st *scenarioEnv, nodes, lost int) (*diskLossCluster, err
 			d.survivors = append(d.survivors, id)
 		}
 	}
-	l, err := localcluster.New(localcluster.Config{Bin: st.binDir, Dir: st.dir, Nodes: nodes, JoiningNodes: lost, NodeFlags: flags})
+	l, err := localcluster.New(localcluster.Config{
+		Bin:          st.binDir,
+		Dir:          st.dir,
+		Nodes:        nodes,
+		JoiningNodes: lost,
+		NodeFlags:    flags,
+	})
 	d.cluster = &cluster{l, st.dir}
 	return d, err
 }
@@ -106,7 +115,8 @@ func (d *diskLossCluster) loseDisks(ctx context.Context) (err error) {
 	if err := d.start(ctx); err != nil {
 		return err
 	}
-	if _, err := d.runMrctl(ctx, "topic", "create", recoverTopic, "--partitions", fmt.Sprint(d.partitions), "--replicas", "3", "--timeout", createTimeout); err != nil {
+	if _, err := d.runMrctl(ctx, "topic", "create", recoverTopic, "--partitions", fmt.Sprint(d.partitions),
+		"--replicas", "3", "--timeout", createTimeout); err != nil {
 		return err
 	}
 	d.load, err = newRecoveryWorkload(d.brokers[:len(d.lostNodes)+len(d.survivors)], d.partitions)
@@ -135,7 +145,8 @@ func (d *diskLossCluster) loseDisks(ctx context.Context) (err error) {
 		}
 	}
 	d.load.stop()
-	logProgress("the disks of nodes %v are gone; %d records had been acknowledged", d.lostNodes, d.load.ackedRecords.Load())
+	logProgress("the disks of nodes %v are gone; %d records had been acknowledged",
+		d.lostNodes, d.load.ackedRecords.Load())
 	return d.load.err()
 }
 
@@ -179,7 +190,8 @@ func (d *diskLossCluster) runDisasterRecovery(ctx context.Context) error {
 		return fmt.Errorf("%w: not in %v", err, d.load.partitionsNotResumed())
 	}
 	d.timeToConsumerResume = time.Since(began)
-	logProgress("the consumer that was there before has gone on everywhere after %s", formatSeconds(d.timeToConsumerResume))
+	logProgress("the consumer that was there before has gone on everywhere after %s",
+		formatSeconds(d.timeToConsumerResume))
 	return nil
 }
 
@@ -277,7 +289,8 @@ func (d *diskLossCluster) runRecoverCommand(ctx context.Context, id int, line st
 // guarantees that all records before the offset guaranteedEndOffset survive.
 type recoveryReportRow struct{ guaranteedEndOffset, endOffset int64 }
 
-var reportRowPattern = regexp.MustCompile(`topic ` + recoverTopic + ` partition (\d+) .*? (\d+) +(\d+) +(?:-|all|\d+ to \d+)\s*$`)
+var reportRowPattern = regexp.MustCompile(
+	`topic ` + recoverTopic + ` partition (\d+) .*? (\d+) +(\d+) +(?:-|all|\d+ to \d+)\s*$`)
 
 func parseRecoveryReport(out string) (map[int]recoveryReportRow, error) {
 	reported := map[int]recoveryReportRow{}
@@ -313,15 +326,20 @@ func (d *diskLossCluster) checkLostRecords(ctx context.Context) (string, error) 
 		reported, cut := d.reportRows[p]
 		switch {
 		case cut && kept < min(reported.guaranteedEndOffset, acked):
-			return "", fmt.Errorf("partition %d: the report guaranteed all records below offset %d, but the log ends at %d", p, reported.guaranteedEndOffset, kept)
+			return "", fmt.Errorf(
+				"partition %d: the report guaranteed all records below offset %d, but the log ends at %d",
+				p, reported.guaranteedEndOffset, kept)
 		case !cut && kept < acked:
-			return "", fmt.Errorf("partition %d was left alone, and has lost records from offset %d to %d", p, kept, acked)
+			return "", fmt.Errorf("partition %d was left alone, and has lost records from offset %d to %d",
+				p, kept, acked)
 		case kept < acked:
 			gone = gone + acked - kept
 			partitions = partitions + 1
 		}
 	}
-	return fmt.Sprintf("of %d acknowledged records %d are gone, in %d partitions, all of them behind the offsets that the report had named for %d partitions", d.load.ackedRecords.Load(), gone, partitions, len(d.reportRows)), nil
+	return fmt.Sprintf("of %d acknowledged records %d are gone, in %d partitions, all of them behind the offsets "+
+		"that the report had named for %d partitions",
+		d.load.ackedRecords.Load(), gone, partitions, len(d.reportRows)), nil
 }
 
 // checkLostNodesRejected restarts all lost nodes at the same time on their old disks, and checks
@@ -348,7 +366,9 @@ func (d *diskLossCluster) checkLostNodesRejected(ctx context.Context) (string, e
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("the %d old disks, started again together, ended with exit %d after %s, and all %d partitions are as they were", len(d.lostNodes), exitDataDirRefused, formatSeconds(took), len(keptEnds)), nil
+	return fmt.Sprintf(
+		"the %d old disks, started again together, ended with exit %d after %s, and all %d partitions are as "+
+			"they were", len(d.lostNodes), exitDataDirRefused, formatSeconds(took), len(keptEnds)), nil
 }
 
 // replaceLostNodes joins new nodes, and waits until some of the recovered partitions have three
@@ -371,7 +391,8 @@ func (d *diskLossCluster) replaceLostNodes(ctx context.Context) (string, error) 
 		}
 		return whole >= some, err
 	})
-	return fmt.Sprintf("with %d new nodes %d of these had 3 copies again after %s", len(d.lostNodes), some, formatSeconds(time.Since(began))), err
+	return fmt.Sprintf("with %d new nodes %d of these had 3 copies again after %s",
+		len(d.lostNodes), some, formatSeconds(time.Since(began))), err
 }
 
 // newKafkaClient returns a client with a single seed broker.

@@ -35,10 +35,15 @@ type recoveryWorkload struct {
 }
 
 func newRecoveryWorkload(brokers []string, partitions int) (*recoveryWorkload, error) {
-	l := &recoveryWorkload{endOffsets: make([]atomic.Int64, partitions), consumerResumed: make([]atomic.Bool, partitions)}
+	l := &recoveryWorkload{
+		endOffsets:      make([]atomic.Int64, partitions),
+		consumerResumed: make([]atomic.Bool, partitions),
+	}
 	var err, errConsumer error
-	l.producer, err = kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.DefaultProduceTopic(recoverTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	l.consumer, errConsumer = kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.ConsumeTopics(recoverTopic), kgo.ConsumerGroup(recoverConsumerGroup),
+	l.producer, err = kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.DefaultProduceTopic(recoverTopic),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	l.consumer, errConsumer = kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.ConsumeTopics(recoverTopic),
+		kgo.ConsumerGroup(recoverConsumerGroup),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.AutoCommitInterval(recoverCommitInterval))
 	return l, errors.Join(err, errConsumer)
 }
@@ -102,7 +107,8 @@ func (l *recoveryWorkload) onProduced(r *kgo.Record, err error) {
 	}
 	if string(r.Value) != fmt.Sprint(r.Offset) {
 		l.mu.Lock()
-		l.loadErr = errors.Join(l.loadErr, fmt.Errorf("record %s of partition %d is at offset %d", r.Value, r.Partition, r.Offset))
+		l.loadErr = errors.Join(l.loadErr,
+			fmt.Errorf("record %s of partition %d is at offset %d", r.Value, r.Partition, r.Offset))
 		l.mu.Unlock()
 	}
 	l.endOffsets[r.Partition].Store(r.Offset + 1)
@@ -126,7 +132,8 @@ func (l *recoveryWorkload) err() error {
 // appendPostRecoveryRecords appends a record with the value postRecoveryRecordValue to every
 // partition. That record marks the end of the records that survived the recovery.
 func (l *recoveryWorkload) appendPostRecoveryRecords(ctx context.Context, broker string) error {
-	cl, err := newKafkaClient(broker, kgo.DefaultProduceTopic(recoverTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	cl, err := newKafkaClient(broker, kgo.DefaultProduceTopic(recoverTopic),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
 		return err
 	}

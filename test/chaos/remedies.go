@@ -53,7 +53,8 @@ var suggestedFixCases = []suggestedFixCase{
 // runSuggestedFixScenario causes each problem that `mrctl cluster health` can report, and applies
 // the suggested fix.
 func runSuggestedFixScenario(ctx context.Context, st *scenarioEnv) (result string, err error) {
-	c, err := st.newCluster(3, 3, "--election-timeout", fixScenarioElectionTimeout.String(), "--replace-after", "0", "--snapshot-rate", "2MiB")
+	c, err := st.newCluster(3, 3, "--election-timeout", fixScenarioElectionTimeout.String(), "--replace-after", "0",
+		"--snapshot-rate", "2MiB")
 	if err != nil {
 		return "", err
 	}
@@ -83,7 +84,8 @@ func runSuggestedFixScenario(ctx context.Context, st *scenarioEnv) (result strin
 			return "", fmt.Errorf("%s, after the remedy: %w", i.name, err)
 		}
 	}
-	return fmt.Sprintf("each fault was reported with exit 10 and cleared by its suggested fix, and all %d appended lines are intact: %s", w.linesAppended, strings.Join(all, ", ")), nil
+	return fmt.Sprintf("each fault was reported with exit 10 and cleared by its suggested fix, "+
+		"and all %d appended lines are intact: %s", w.linesAppended, strings.Join(all, ", ")), nil
 }
 
 func (w *suggestedFixCluster) startAndCreateTopics(ctx context.Context) error {
@@ -150,7 +152,8 @@ func (w *suggestedFixCluster) testNoQuorum(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !strings.Contains(r.Try, "start the nodes that are not alive") || !strings.Contains(r.Why, "nodes [1 3] do not respond") {
+	if !strings.Contains(r.Try, "start the nodes that are not alive") ||
+		!strings.Contains(r.Why, "nodes [1 3] do not respond") {
 		return fmt.Errorf("unexpected health finding %+v", r)
 	}
 	return errors.Join(w.Start(1), w.Start(3))
@@ -222,7 +225,8 @@ func (w *suggestedFixCluster) testFullDisk(ctx context.Context) error {
 // follower. The follower lags because it must catch up through a snapshot that is limited to 2
 // MiB/s.
 func (w *suggestedFixCluster) testLaggingFollower(ctx context.Context) error {
-	if _, err := w.runMrctl(ctx, "topic", "create", "short", "--partitions", "1", "--replicas", "3", "--retention-bytes", "12MiB"); err != nil {
+	if _, err := w.runMrctl(ctx, "topic", "create", "short", "--partitions", "1", "--replicas", "3",
+		"--retention-bytes", "12MiB"); err != nil {
 		return err
 	}
 	if _, err := w.Kill(3); err != nil {

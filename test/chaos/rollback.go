@@ -62,7 +62,8 @@ func (w *suggestedFixCluster) rollBackDisk(ctx context.Context, n int) (done boo
 		return false, err
 	}
 	copied := os.CopyFS(back, os.DirFS(w.DataDir(n)))
-	if err := errors.Join(copied, w.disk.thaw(ctx), w.appendMoreLines(ctx, 500), w.waitHealthy(ctx), w.waitCaughtUp(ctx, "log")); err != nil {
+	if err := errors.Join(copied, w.disk.thaw(ctx), w.appendMoreLines(ctx, 500), w.waitHealthy(ctx),
+		w.waitCaughtUp(ctx, "log")); err != nil {
 		return false, err
 	}
 	if _, err := w.Kill(n); err != nil {
@@ -72,7 +73,8 @@ func (w *suggestedFixCluster) rollBackDisk(ctx context.Context, n int) (done boo
 	if err != nil || after != before {
 		return false, errors.Join(err, os.RemoveAll(back))
 	}
-	if err := errors.Join(removeDirContents(w.DataDir(n)), os.CopyFS(w.DataDir(n), os.DirFS(back)), os.RemoveAll(back)); err != nil {
+	if err := errors.Join(removeDirContents(w.DataDir(n)), os.CopyFS(w.DataDir(n), os.DirFS(back)),
+		os.RemoveAll(back)); err != nil {
 		return false, fmt.Errorf("restoring a data directory: %w", err)
 	}
 	return true, nil
@@ -149,7 +151,9 @@ func (w *suggestedFixCluster) readTermAndCommit(ctx context.Context) (r termAndC
 // expectProblemAfterRestart starts a node and waits until `mrctl cluster health` reports a
 // problem that matches pattern. The report must suggest restarting the node. The function restarts
 // it, and checks that the problem is reported again.
-func (w *suggestedFixCluster) expectProblemAfterRestart(ctx context.Context, id int, pattern string) (r healthProblem, err error) {
+func (w *suggestedFixCluster) expectProblemAfterRestart(
+	ctx context.Context, id int, pattern string,
+) (r healthProblem, err error) {
 	for range 2 {
 		if err := w.Start(id); err != nil {
 			return r, err
@@ -158,7 +162,8 @@ func (w *suggestedFixCluster) expectProblemAfterRestart(ctx context.Context, id 
 		if err != nil {
 			return r, err
 		}
-		if !strings.Contains(r.Try, fmt.Sprintf("restart node %d and keep its log for a bug report. If the replica fails again, ", id)) {
+		if !strings.Contains(r.Try,
+			fmt.Sprintf("restart node %d and keep its log for a bug report. If the replica fails again, ", id)) {
 			return r, fmt.Errorf("the remedy is %q", r.Try)
 		}
 		if _, err := w.Kill(id); err != nil {
@@ -191,7 +196,8 @@ func (w *suggestedFixCluster) testNodeRolledBack(ctx context.Context) error {
 	if _, err := w.runMrctl(ctx, "topic", "create", "since", "--partitions", "1", "--replicas", "3"); err != nil {
 		return err
 	}
-	if err := errors.Join(w.waitHealthy(ctx), w.waitRaftLogReplicated(ctx, metadataRaftGroupID), w.waitCaughtUp(ctx, "log")); err != nil {
+	if err := errors.Join(w.waitHealthy(ctx), w.waitRaftLogReplicated(ctx, metadataRaftGroupID),
+		w.waitCaughtUp(ctx, "log")); err != nil {
 		return err
 	}
 	if _, err := w.Kill(n); err != nil {
@@ -200,7 +206,8 @@ func (w *suggestedFixCluster) testNodeRolledBack(ctx context.Context) error {
 	if err := errors.Join(os.RemoveAll(w.DataDir(n)), os.Rename(back, w.DataDir(n))); err != nil {
 		return err
 	}
-	r, err := w.expectProblemAfterRestart(ctx, n, fmt.Sprintf("^the replica of the metadata Raft group on node %d has failed", n))
+	r, err := w.expectProblemAfterRestart(ctx, n,
+		fmt.Sprintf("^the replica of the metadata Raft group on node %d has failed", n))
 	if err != nil {
 		return err
 	}

@@ -50,13 +50,17 @@ func runRollingRestartScenario(ctx context.Context, st *scenarioEnv) (result str
 		term = append(term, t)
 		kill = append(kill, k)
 	}
-	return fmt.Sprintf("3 nodes restarted one after the other, %d partitions, %d records/s; longest stop of a partition: SIGTERM %s; SIGKILL %s",
+	return fmt.Sprintf("3 nodes restarted one after the other, %d partitions, %d records/s; "+
+		"longest stop of a partition: SIGTERM %s; SIGKILL %s",
 		st.partitions, rollingRecordsPerSecond, formatStalls(term), formatStalls(kill)), nil
 }
 
 // runRollingRestart restarts every node once under load. It calls stopNode to stop each node.
-func (c *cluster) runRollingRestart(ctx context.Context, topic string, partitions int, stopNode func(context.Context, int) error) (w longestStallByPhase, err error) {
-	l, err := c.startLoad(ctx, topic, partitions, "--size", "16", "--rate", fmt.Sprint(rollingRecordsPerSecond), "--window", fmt.Sprint(rollingInFlightWindow))
+func (c *cluster) runRollingRestart(
+	ctx context.Context, topic string, partitions int, stopNode func(context.Context, int) error,
+) (w longestStallByPhase, err error) {
+	l, err := c.startLoad(ctx, topic, partitions, "--size", "16", "--rate", fmt.Sprint(rollingRecordsPerSecond),
+		"--window", fmt.Sprint(rollingInFlightWindow))
 	if err != nil {
 		return w, err
 	}
@@ -76,12 +80,15 @@ func (c *cluster) runRollingRestart(ctx context.Context, topic string, partition
 		return w, err
 	}
 	w = findLongestStallByPhase(r.Stops.Listed, all)
-	logProgress("%s: longest stop at a node's end %v, at its start %v, else %v", topic, w.shutdown, w.startup, w.steadyState)
+	logProgress("%s: longest stop at a node's end %v, at its start %v, else %v",
+		topic, w.shutdown, w.startup, w.steadyState)
 	_, err = c.runMrctl(ctx, "topic", "delete", topic)
 	return w, err
 }
 
-func (c *cluster) restart(ctx context.Context, id int, stopNode func(context.Context, int) error) (r restartTimestamps, err error) {
+func (c *cluster) restart(
+	ctx context.Context, id int, stopNode func(context.Context, int) error,
+) (r restartTimestamps, err error) {
 	if err := sleepWithContext(ctx, pauseBetweenRestartSteps); err != nil {
 		return r, err
 	}
@@ -142,7 +149,8 @@ func formatStalls(all []longestStallByPhase) string {
 		starts = append(starts, w.startup)
 		calms = append(calms, w.steadyState)
 	}
-	return fmt.Sprintf("at a node's end %s, median %.0f ms (at its start %s, while nothing happens %s)", formatMillis(ends), medianMillis(ends), formatMillis(starts), formatMillis(calms))
+	return fmt.Sprintf("at a node's end %s, median %.0f ms (at its start %s, while nothing happens %s)",
+		formatMillis(ends), medianMillis(ends), formatMillis(starts), formatMillis(calms))
 }
 
 // formatMillis formats stall durations. Zero is shown as "<20", because mrbench does not list

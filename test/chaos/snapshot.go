@@ -26,8 +26,18 @@ type snapshotTestConfig struct {
 }
 
 var (
-	fullSnapshotTestConfig  = snapshotTestConfig{retentionBytes: 32 << 20, recordsToAppend: 60000, disconnects: 20, bitFlips: 3}
-	smallSnapshotTestConfig = snapshotTestConfig{retentionBytes: 4 << 20, recordsToAppend: 6000, disconnects: 2, bitFlips: 1}
+	fullSnapshotTestConfig = snapshotTestConfig{
+		retentionBytes:  32 << 20,
+		recordsToAppend: 60000,
+		disconnects:     20,
+		bitFlips:        3,
+	}
+	smallSnapshotTestConfig = snapshotTestConfig{
+		retentionBytes:  4 << 20,
+		recordsToAppend: 6000,
+		disconnects:     2,
+		bitFlips:        1,
+	}
 )
 
 // snapshotCatchUpTest keeps node 3 down until it needs a snapshot, and checks its recovery.
@@ -62,7 +72,8 @@ func runSnapshotScenario(ctx context.Context, st *scenarioEnv) (result string, e
 	if st.useSmallWorkloads {
 		b.snapshotTestConfig = smallSnapshotTestConfig
 	}
-	if _, err := c.runMrctl(ctx, "topic", "create", b.topic, "--partitions", "1", "--replicas", "3", "--retention-bytes", fmt.Sprint(b.retentionBytes)); err != nil {
+	if _, err := c.runMrctl(ctx, "topic", "create", b.topic, "--partitions", "1", "--replicas", "3",
+		"--retention-bytes", fmt.Sprint(b.retentionBytes)); err != nil {
 		return "", err
 	}
 	if st.useSmallWorkloads {
@@ -122,12 +133,15 @@ func (b *snapshotCatchUpTest) testCatchUpWithFaults(ctx context.Context, cuts, f
 	}
 	resumed := after.streamsResumed - before.streamsResumed
 	if cutsDone != cuts || flipsDone != flips || installed < 1 || refused < float64(flips) || resumed < float64(cuts) {
-		return "", fmt.Errorf("%d of %d cuts, %d of %d flips, %v snapshots installed, %v chunks refused, %v streams resumed",
+		return "", fmt.Errorf(
+			"%d of %d cuts, %d of %d flips, %v snapshots installed, %v chunks refused, %v streams resumed",
 			cutsDone, cuts, flipsDone, flips, installed, refused, resumed)
 	}
 	logProgress("%d cuts, %d flips: caught up after %s", cuts, flips, formatSeconds(took))
-	return fmt.Sprintf("%d cuts, %d flips, %.0f streams resumed, %.0f chunks refused, %.0f sent, %.0f snapshots installed, %s, %d lines read there as appended",
-		cutsDone, flipsDone, resumed, refused, after.chunksSent-before.chunksSent, installed, formatSeconds(took), read), nil
+	return fmt.Sprintf("%d cuts, %d flips, %.0f streams resumed, %.0f chunks refused, %.0f sent, "+
+		"%.0f snapshots installed, %s, %d lines read there as appended",
+		cutsDone, flipsDone, resumed, refused, after.chunksSent-before.chunksSent, installed,
+		formatSeconds(took), read), nil
 }
 
 // killUntilLogTruncated kills the follower (laggingNode), and appends records until the leader has

@@ -58,7 +58,8 @@ func runTransactionsScenario(ctx context.Context, st *scenarioEnv) (result strin
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
-	if _, err := c.runMrctl(ctx, "topic", "create", bankTopic, "--partitions", fmt.Sprint(ledgerPartitionCount), "--replicas", "3"); err != nil {
+	if _, err := c.runMrctl(ctx, "topic", "create", bankTopic, "--partitions", fmt.Sprint(ledgerPartitionCount),
+		"--replicas", "3"); err != nil {
 		return "", err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -92,9 +93,12 @@ func runTransactionsScenario(ctx context.Context, st *scenarioEnv) (result strin
 	for _, r := range b.ledger.readers {
 		sumChecks += r.balanceCheckCount
 	}
-	return fmt.Sprintf("%d kills and %d pauses; %d transfers committed and %d aborted, with %d fenced zombies, %d interrupted commits and %d abandoned producers: "+
+	return fmt.Sprintf("%d kills and %d pauses; %d transfers committed and %d aborted, with %d fenced zombies, "+
+		"%d interrupted commits and %d abandoned producers: "+
 		"the sum held at all %d reads; 0 lost, duplicated, torn or hanging, and 0 aborted ones visible",
-		st.faultCount-pauses, pauses, b.ledger.countTransfers(transferCommitted), b.ledger.countTransfers(transferAborted), b.fencedProducerCount.Load(), b.interruptedCommits.Load(), b.abandonedTransactions.Load(), sumChecks), nil
+		st.faultCount-pauses, pauses, b.ledger.countTransfers(transferCommitted),
+		b.ledger.countTransfers(transferAborted), b.fencedProducerCount.Load(), b.interruptedCommits.Load(),
+		b.abandonedTransactions.Load(), sumChecks), nil
 }
 
 // newKafkaClient returns a client that retries quickly, because faults follow each other within a
@@ -147,13 +151,17 @@ func (b *bankWorkload) waitForCommits(ctx context.Context, c *cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, bankProgressTimeout)
 	defer cancel()
 	for _, addr := range b.brokerAddrs {
-		err := waitUntil(ctx, "a node listens on "+addr, func() (bool, error) { return acceptsConnections(ctx, addr), c.UnexpectedExitError() })
+		err := waitUntil(ctx, "a node listens on "+addr, func() (bool, error) {
+			return acceptsConnections(ctx, addr), c.UnexpectedExitError()
+		})
 		if err != nil {
 			return err
 		}
 	}
 	want := b.commits.Load() + commitsBetweenFaults
-	return waitUntil(ctx, "transfers commit", func() (bool, error) { return b.commits.Load() >= want, c.UnexpectedExitError() })
+	return waitUntil(ctx, "transfers commit", func() (bool, error) {
+		return b.commits.Load() >= want, c.UnexpectedExitError()
+	})
 }
 
 func acceptsConnections(ctx context.Context, addr string) bool {
@@ -217,7 +225,9 @@ func (b *bankWorkload) checkFinalState(ctx context.Context) error {
 		return errors.Join(lastErr, err)
 	}
 	for _, r := range b.ledger.readers {
-		err := waitUntil(ctx, fmt.Sprint("the readers reach the offsets ", ends), func() (bool, error) { return r.hasReached(ends), nil })
+		err := waitUntil(ctx, fmt.Sprint("the readers reach the offsets ", ends), func() (bool, error) {
+			return r.hasReached(ends), nil
+		})
 		if err != nil {
 			return err
 		}
@@ -227,17 +237,24 @@ func (b *bankWorkload) checkFinalState(ctx context.Context) error {
 
 func checkNoOpenTransactions(lastStable, highWatermarks [ledgerPartitionCount]int64) error {
 	if lastStable != highWatermarks {
-		return fmt.Errorf("hanging: the last stable offsets are %v, and the high watermarks are %v", lastStable, highWatermarks)
+		return fmt.Errorf("hanging: the last stable offsets are %v, and the high watermarks are %v",
+			lastStable, highWatermarks)
 	}
 	return nil
 }
 
 // listEndOffsets returns the last stable offset or the high watermark of each partition.
-func listEndOffsets(ctx context.Context, cl *kgo.Client, lastStable bool) (ends [ledgerPartitionCount]int64, err error) {
+func listEndOffsets(
+	ctx context.Context, cl *kgo.Client, lastStable bool,
+) (ends [ledgerPartitionCount]int64, err error) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	topic := kmsg.ListOffsetsRequestTopic{Topic: bankTopic}
 	for p := range int32(ledgerPartitionCount) {
-		topic.Partitions = append(topic.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p, CurrentLeaderEpoch: -1, Timestamp: -1})
+		topic.Partitions = append(topic.Partitions, kmsg.ListOffsetsRequestTopicPartition{
+			Partition:          p,
+			CurrentLeaderEpoch: -1,
+			Timestamp:          -1,
+		})
 	}
 	req.Topics = append(req.Topics, topic)
 	if lastStable {

@@ -67,9 +67,16 @@ func classifyClientError(operation string, err error) error {
 
 // newClient returns a client that has already obtained its producer ID. That fences all earlier
 // clients with the same transactional ID.
-func (p *transferProducer) newClient(ctx context.Context, transactionalID string, timeout time.Duration) (*kgo.Client, error) {
-	opts := []kgo.Opt{kgo.TransactionalID(transactionalID), kgo.TransactionTimeout(timeout), kgo.DefaultProduceTopic(bankTopic),
-		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0)}
+func (p *transferProducer) newClient(
+	ctx context.Context, transactionalID string, timeout time.Duration,
+) (*kgo.Client, error) {
+	opts := []kgo.Opt{
+		kgo.TransactionalID(transactionalID),
+		kgo.TransactionTimeout(timeout),
+		kgo.DefaultProduceTopic(bankTopic),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProducerLinger(0),
+	}
 	if p.txnProtocolVersion == 1 {
 		// Kafka 3.7 predates transaction protocol version 2.
 		opts = append(opts, kgo.MaxVersions(kversion.V3_7_0()))
@@ -138,7 +145,10 @@ func writeTransferRecords(ctx context.Context, cl *kgo.Client, t *transfer, n in
 	}
 	postings := make([]posting, min(n, 2+rand.IntN(3)))
 	for i, partition := range rand.Perm(n)[:len(postings)] {
-		postings[i] = posting{partition: int32(partition), account: partition*accountsPerPartition + rand.IntN(accountsPerPartition)}
+		postings[i] = posting{
+			partition: int32(partition),
+			account:   partition*accountsPerPartition + rand.IntN(accountsPerPartition),
+		}
 		if i > 0 {
 			postings[i].amount = 1 + rand.Int64N(1000)
 			postings[0].amount -= postings[i].amount
@@ -174,7 +184,8 @@ func (p *transferProducer) commit(ctx context.Context, t *transfer, postings []p
 	}
 	_, epoch, err := p.client.ProducerID(ctx)
 	if err == nil && (epoch != epochBefore) != (p.txnProtocolVersion == 2) {
-		return fmt.Errorf("a commit in protocol version %d led from epoch %d to %d", p.txnProtocolVersion, epochBefore, epoch)
+		return fmt.Errorf("a commit in protocol version %d led from epoch %d to %d",
+			p.txnProtocolVersion, epochBefore, epoch)
 	}
 	return classifyClientError("reading the epoch", err)
 }

@@ -34,7 +34,9 @@ func nodesInRack(rack string) []int {
 
 // newSixNodeCluster returns an unstarted cluster of three bootstrap nodes and three nodes that may
 // join, and the Kafka addresses of all six.
-func (st *scenarioEnv) newSixNodeCluster(withRacks bool, commonFlags ...string) (c *cluster, kafkaAddrs []string, err error) {
+func (st *scenarioEnv) newSixNodeCluster(
+	withRacks bool, commonFlags ...string,
+) (c *cluster, kafkaAddrs []string, err error) {
 	port, err := localcluster.FreePorts(6)
 	if err != nil {
 		return nil, nil, err
@@ -47,8 +49,14 @@ func (st *scenarioEnv) newSixNodeCluster(withRacks bool, commonFlags ...string) 
 			flags[id] = append(flags[id], "--rack", rackOf(id))
 		}
 	}
-	l, err := localcluster.New(localcluster.Config{Bin: st.binDir, Dir: st.dir, Nodes: 3, JoiningNodes: 3, NodeFlags: flags,
-		Flags: append(commonFlags, "--rebalance-after", rebalanceDelay.String())})
+	l, err := localcluster.New(localcluster.Config{
+		Bin:          st.binDir,
+		Dir:          st.dir,
+		Nodes:        3,
+		JoiningNodes: 3,
+		NodeFlags:    flags,
+		Flags:        append(commonFlags, "--rebalance-after", rebalanceDelay.String()),
+	})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -91,7 +99,8 @@ func runZonesScenario(ctx context.Context, st *scenarioEnv) (result string, err 
 	if err := errors.Join(c.waitForCoordinators(ctx), c.waitHealthy(ctx)); err != nil {
 		return "", err
 	}
-	l, err := c.startLoad(ctx, "zones", st.partitions, "--size", "16", "--rate", fmt.Sprint(rackTestRecordsPerSecond), "--window", fmt.Sprint(rollingInFlightWindow))
+	l, err := c.startLoad(ctx, "zones", st.partitions, "--size", "16", "--rate", fmt.Sprint(rackTestRecordsPerSecond),
+		"--window", fmt.Sprint(rollingInFlightWindow))
 	if err != nil {
 		return "", err
 	}
@@ -109,10 +118,12 @@ func runZonesScenario(ctx context.Context, st *scenarioEnv) (result string, err 
 		return "", err
 	}
 	worst := r.Stops.Partitions[0]
-	result = fmt.Sprintf("6 nodes in 3 racks, %d Raft groups, %d records/s: %s; %d records verified, 0 missing, duplicated, changed or reordered; longest stall of a partition %.0f ms",
+	result = fmt.Sprintf("6 nodes in 3 racks, %d Raft groups, %d records/s: %s; %d records verified, 0 missing, "+
+		"duplicated, changed or reordered; longest stall of a partition %.0f ms",
 		c.groupCount, rackTestRecordsPerSecond, formatStepDurations(steps, worst), r.Verify.Acknowledged, worst.Millis)
 	if worst.duration() > writeStallMax {
-		return "", fmt.Errorf("writes to partition %d stalled for more than %v at %s: %s", worst.Partition, writeStallMax, worst.At.Format(time.TimeOnly), result)
+		return "", fmt.Errorf("writes to partition %d stalled for more than %v at %s: %s",
+			worst.Partition, writeStallMax, worst.At.Format(time.TimeOnly), result)
 	}
 	return result, nil
 }
@@ -180,9 +191,10 @@ func (c *multiRackCluster) killRackUntilReplaced(ctx context.Context, rack strin
 	if err := c.killRack(ctx, rack); err != nil {
 		return err
 	}
-	return c.waitForVoters(ctx, 2, "has three voters outside rack "+rack, func(votersByRack map[string]int, voters int) bool {
-		return voters == 3 && votersByRack[rack] == 0
-	})
+	return c.waitForVoters(ctx, 2, "has three voters outside rack "+rack,
+		func(votersByRack map[string]int, voters int) bool {
+			return voters == 3 && votersByRack[rack] == 0
+		})
 }
 
 func (c *multiRackCluster) killAndRestartRack(ctx context.Context, rack string) error {
@@ -224,7 +236,9 @@ func (c *multiRackCluster) waitRackLossTolerated(ctx context.Context) error {
 // waitForVoters waits until isMet is true for the voters of every Raft group whose ID is at least
 // firstGroup. A firstGroup of 2 skips the metadata Raft group, whose ID is 1. Each attempt checks
 // all these Raft groups again.
-func (c *multiRackCluster) waitForVoters(ctx context.Context, firstGroup int, condition string, isMet func(votersByRack map[string]int, voters int) bool) error {
+func (c *multiRackCluster) waitForVoters(
+	ctx context.Context, firstGroup int, condition string, isMet func(votersByRack map[string]int, voters int) bool,
+) error {
 	var group int
 	var voters []int
 	err := waitUntil(ctx, "every Raft group "+condition, func() (_ bool, err error) {

@@ -20,13 +20,27 @@ type cluster struct {
 
 // withCluster starts the servers of a system, calls measure, kills the servers and deletes their
 // data. serverFlags apply only to multiraftd.
-func withCluster(ctx context.Context, o *options, system string, serverFlags []string, measure func(context.Context, *options, *cluster) error) error {
-	servers, err := kafkabench.Start(ctx, kafkabench.Config{Name: system, BinDir: o.binDir, UseApacheKafka: system == apacheKafka, KafkaSettings: kafkaSettings, Flags: serverFlags})
+func withCluster(
+	ctx context.Context,
+	o *options,
+	system string,
+	serverFlags []string,
+	measure func(context.Context, *options, *cluster) error,
+) error {
+	servers, err := kafkabench.Start(ctx, kafkabench.Config{
+		Name:           system,
+		BinDir:         o.binDir,
+		UseApacheKafka: system == apacheKafka,
+		KafkaSettings:  kafkaSettings,
+		Flags:          serverFlags,
+	})
 	if err != nil {
 		return err
 	}
 	c := &cluster{Cluster: servers}
-	err = c.disk.sampleDuring(ctx, c.DataDirs, o.diskGBMax*1e9, func(ctx context.Context) error { return measure(ctx, o, c) })
+	err = c.disk.sampleDuring(ctx, c.DataDirs, o.diskGBMax*1e9, func(ctx context.Context) error {
+		return measure(ctx, o, c)
+	})
 	if err = errors.Join(err, c.Close()); err != nil {
 		return fmt.Errorf("%s: %w", system, err)
 	}

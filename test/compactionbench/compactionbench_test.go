@@ -17,7 +17,11 @@ import (
 // Two cycles return the keys in different orders.
 func TestKeyGeneratorIsUniformPerCycle(t *testing.T) {
 	t.Parallel()
-	for _, o := range []keyGenerator{{keyCount: 1, updatesPerKey: 1}, {keyCount: 256, updatesPerKey: 4}, {keyCount: 1001, updatesPerKey: 3}} {
+	for _, o := range []keyGenerator{
+		{keyCount: 1, updatesPerKey: 1},
+		{keyCount: 256, updatesPerKey: 4},
+		{keyCount: 1001, updatesPerKey: 3},
+	} {
 		var cycles [2][]uint64
 		for i := range cycles {
 			counts := make([]uint64, o.keyCount)
@@ -27,7 +31,8 @@ func TestKeyGeneratorIsUniformPerCycle(t *testing.T) {
 				cycles[i] = append(cycles[i], key)
 			}
 			if slices.Min(counts) != o.updatesPerKey {
-				t.Errorf("generator %+v returned a key %d times in one cycle, want %d", o, slices.Min(counts), o.updatesPerKey)
+				t.Errorf("generator %+v returned a key %d times in one cycle, want %d",
+					o, slices.Min(counts), o.updatesPerKey)
 			}
 		}
 		if o.keyCount > 1 && slices.Equal(cycles[0], cycles[1]) {
@@ -49,8 +54,10 @@ func TestBatchEncoderRoundTrip(t *testing.T) {
 			t.Fatalf("decoding the batch = %d records, %v, want %d", len(p.Records), p.Err, n)
 		}
 		for i, r := range p.Records {
-			if len(r.Key)+len(r.Value) != recordBytes || binary.BigEndian.Uint64(r.Key) != uint64(n+i) || binary.BigEndian.Uint64(r.Value) != uint64(2*n+i) {
-				t.Fatalf("record %d of %d has key %x and value %x, want key %#x, version %#x and %d bytes in total", i, n, r.Key, r.Value, n+i, 2*n+i, recordBytes)
+			if len(r.Key)+len(r.Value) != recordBytes || binary.BigEndian.Uint64(r.Key) != uint64(n+i) ||
+				binary.BigEndian.Uint64(r.Value) != uint64(2*n+i) {
+				t.Fatalf("record %d of %d has key %x and value %x, want key %#x, version %#x and %d bytes in total",
+					i, n, r.Key, r.Value, n+i, 2*n+i, recordBytes)
 			}
 		}
 	}
@@ -87,9 +94,18 @@ func TestReportGoals(t *testing.T) {
 	t.Parallel()
 	r := report{
 		multiraftd: systemResults{
-			load:             &loadResults{liveBytes: 100 * mib, peakDiskBytes: 429 * mib, settledDiskBytes: 428 * mib, cpuSecondsPerGB: 14, cleanerCPUSecondsPerGB: math.NaN()},
+			load: &loadResults{
+				liveBytes:              100 * mib,
+				peakDiskBytes:          429 * mib,
+				settledDiskBytes:       428 * mib,
+				cpuSecondsPerGB:        14,
+				cleanerCPUSecondsPerGB: math.NaN(),
+			},
 			baselineCPUPerGB: 10,
-			rounds:           roundResults{p99Millis: samplesByCondition{{10, 10}, {9, 13}}, throughputTopicRecordsPerSecond: samplesByCondition{{100, 200}, {90, 180}}},
+			rounds: roundResults{
+				p99Millis:                       samplesByCondition{{10, 10}, {9, 13}},
+				throughputTopicRecordsPerSecond: samplesByCondition{{100, 200}, {90, 180}},
+			},
 		},
 		kafka: systemResults{load: &loadResults{cleanerCPUSecondsPerGB: 10}},
 	}

@@ -40,7 +40,9 @@ type loadResults struct {
 
 // measureLoad runs the load on a new compacted topic, waits until the topic is fully compacted, and
 // verifies it. name is the name of the topic and of the CPU profile.
-func measureLoad(ctx context.Context, o *options, c *cluster, name string, keys, updates int) (results *loadResults, err error) {
+func measureLoad(
+	ctx context.Context, o *options, c *cluster, name string, keys, updates int,
+) (results *loadResults, err error) {
 	err = c.withTopic(ctx, name, o.partitions, keys, updates, []string{compactPolicy}, func(t *topic) error {
 		profiled := make(chan error, 1)
 		go func() { profiled <- profileLeader(ctx, o, t) }()
@@ -88,14 +90,19 @@ func (r *loadResults) produceAndAwaitCompaction(ctx context.Context, o *options,
 	}
 	c.Logf("writing %d keys %d times", t.keyCount, updates)
 	c.disk.takeSamples()
-	r.produceResult, err = t.produce(ctx, workload{batchRecords: batchRecordsMax, recordsPerSecond: o.loadRecordsPerSecond, recordsPerKey: float64(updates)})
+	r.produceResult, err = t.produce(ctx, workload{
+		batchRecords:     batchRecordsMax,
+		recordsPerSecond: o.loadRecordsPerSecond,
+		recordsPerKey:    float64(updates),
+	})
 	if err != nil {
 		return err
 	}
 	loadEnd := time.Now()
 	samples := c.disk.takeSamples()
 	r.medianDiskBytes = trial.Median(samples)
-	c.Logf("wrote %.0f records/s, with a median of %.0f MiB on disk; waiting until the topic is clean", r.recordsPerSecond(), r.medianDiskBytes/mib)
+	c.Logf("wrote %.0f records/s, with a median of %.0f MiB on disk; waiting until the topic is clean",
+		r.recordsPerSecond(), r.medianDiskBytes/mib)
 
 	ctx, cancel := context.WithTimeout(ctx, o.compactionTimeout)
 	defer cancel()
@@ -135,7 +142,11 @@ func explainTimeout(ctx context.Context, err error) error {
 func measureCPUWithoutCompaction(ctx context.Context, o *options, c *cluster) (cpuPerGB float64, err error) {
 	c.Logf("writing to a topic without compaction")
 	err = c.withTopic(ctx, "baseline", o.partitions, o.keyCount, o.updatesPerKey, nil, func(t *topic) error {
-		p, cpuSeconds, err := t.produceMeasuringCPU(ctx, workload{batchRecords: batchRecordsMax, recordsPerSecond: o.loadRecordsPerSecond, recordsPerKey: baselineLoadFraction * float64(o.updatesPerKey)})
+		p, cpuSeconds, err := t.produceMeasuringCPU(ctx, workload{
+			batchRecords:     batchRecordsMax,
+			recordsPerSecond: o.loadRecordsPerSecond,
+			recordsPerKey:    baselineLoadFraction * float64(o.updatesPerKey),
+		})
 		if err == nil {
 			cpuPerGB = cpuSeconds / p.gigabytes()
 		}

@@ -56,10 +56,13 @@ func parseFlags(args []string) (*options, error) {
 	f.IntVar(&o.keyCount, "keys", 1_000_000, "number of keys")
 	f.IntVar(&o.updatesPerKey, "updates", 100, "records per key")
 	f.IntVar(&o.partitions, "partitions", 1, "partitions per topic")
-	f.IntVar(&o.loadRecordsPerSecond, "rate", 1_000_000, "maximum records per second in the parts load and memory; 0 for no limit")
-	f.DurationVar(&o.settlePeriod, "settle", 22*time.Second, "how long multiraftd's disk use must be constant to count as settled; its store collects garbage every 20 s")
+	f.IntVar(&o.loadRecordsPerSecond, "rate", 1_000_000,
+		"maximum records per second in the parts load and memory; 0 for no limit")
+	f.DurationVar(&o.settlePeriod, "settle", 22*time.Second,
+		"how long multiraftd's disk use must be constant to count as settled; its store collects garbage every 20 s")
 	f.DurationVar(&o.compactionTimeout, "clean-timeout", 10*time.Minute, "how long to wait for cleaning to finish")
-	f.StringVar(&o.profileDir, "profile", "", "directory for CPU profiles of multiraftd's leader: load.prof and memory.prof")
+	f.StringVar(&o.profileDir, "profile", "",
+		"directory for CPU profiles of multiraftd's leader: load.prof and memory.prof")
 	f.IntVar(&o.profileSeconds, "profile-seconds", 30, "length of a CPU profile, which starts with the load")
 	f.Float64Var(&o.diskGBMax, "disk-gb-max", 44, "stop if the three servers together use more GB of disk")
 	f.IntVar(&o.rounds, "rounds", 4, "rounds of the parts latency and throughput")
@@ -71,17 +74,21 @@ func parseFlags(args []string) (*options, error) {
 	if err := f.Parse(args); err != nil {
 		return nil, err
 	}
-	o.systems, o.selectedMeasurements, o.serverFlags = strings.Split(*systems, ","), strings.Split(*parts, ","), strings.Fields(*serverFlags)
+	o.systems, o.selectedMeasurements, o.serverFlags =
+		strings.Split(*systems, ","), strings.Split(*parts, ","), strings.Fields(*serverFlags)
 	switch {
 	case f.NArg() > 0:
 		return nil, fmt.Errorf("unexpected argument %q", f.Arg(0))
-	case min(o.updatesPerKey, o.memoryTestUpdatesPerKey, o.partitions, o.rounds, o.roundRecordsPerSecond, o.profileSeconds) < 1 || o.roundDuration <= 0 || o.loadRecordsPerSecond < 0:
+	case min(o.updatesPerKey, o.memoryTestUpdatesPerKey, o.partitions, o.rounds, o.roundRecordsPerSecond,
+		o.profileSeconds) < 1 || o.roundDuration <= 0 || o.loadRecordsPerSecond < 0:
 		return nil, errors.New("counts, rates and durations must be positive; only -rate may be 0")
 	case min(o.keyCount, o.memoryTestKeyCount) < producerCount(o.partitions):
-		return nil, fmt.Errorf("-keys and -memory-keys must be at least %d, the number of producers", producerCount(o.partitions))
+		return nil, fmt.Errorf("-keys and -memory-keys must be at least %d, the number of producers",
+			producerCount(o.partitions))
 	}
 	return o, errors.Join(kafkabench.CheckChoices("-systems", o.systems, multiraftd, apacheKafka),
-		kafkabench.CheckChoices("-parts", o.selectedMeasurements, loadMeasurement, latencyMeasurement, throughputMeasurement, memoryMeasurement))
+		kafkabench.CheckChoices("-parts", o.selectedMeasurements, loadMeasurement, latencyMeasurement,
+			throughputMeasurement, memoryMeasurement))
 }
 
 func main() {
@@ -109,16 +116,19 @@ func run(ctx context.Context, o *options, r *report) error {
 		if system == apacheKafka {
 			results = &r.kafka
 		}
-		if o.isMeasurementSelected(loadMeasurement) || o.isMeasurementSelected(latencyMeasurement) || o.isMeasurementSelected(throughputMeasurement) {
+		if o.isMeasurementSelected(loadMeasurement) || o.isMeasurementSelected(latencyMeasurement) ||
+			o.isMeasurementSelected(throughputMeasurement) {
 			errs = append(errs, withCluster(ctx, o, system, o.serverFlags, results.measure))
 		}
 	}
 	if o.isMeasurementSelected(memoryMeasurement) {
 		flags := append([]string{"--memory", fmt.Sprintf("%dMiB", o.nodeMemoryMiB)}, o.serverFlags...)
-		errs = append(errs, withCluster(ctx, o, multiraftd, flags, func(ctx context.Context, o *options, c *cluster) (err error) {
-			r.lowMemoryResults, err = measureLoad(ctx, o, c, memoryMeasurement, o.memoryTestKeyCount, o.memoryTestUpdatesPerKey)
-			return err
-		}))
+		errs = append(errs,
+			withCluster(ctx, o, multiraftd, flags, func(ctx context.Context, o *options, c *cluster) (err error) {
+				r.lowMemoryResults, err = measureLoad(ctx, o, c, memoryMeasurement, o.memoryTestKeyCount,
+					o.memoryTestUpdatesPerKey)
+				return err
+			}))
 	}
 	return errors.Join(errs...)
 }

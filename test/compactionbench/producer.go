@@ -53,8 +53,16 @@ type producer struct {
 func newProducer(t *topic, client *kgo.Client, index, updates int) *producer {
 	count := producerCount(t.partitions)
 	keys := (t.keyCount - index + count - 1) / count
-	return &producer{topic: t, client: client, index: uint64(index), producerCount: uint64(count), partition: int32(index % t.partitions),
-		encoder: newBatchEncoder(batchRecordsMax), keyGenerator: keyGenerator{keyCount: uint64(keys), updatesPerKey: uint64(updates)}, lastVersionByKey: make([]uint64, keys)}
+	return &producer{
+		topic:            t,
+		client:           client,
+		index:            uint64(index),
+		producerCount:    uint64(count),
+		partition:        int32(index % t.partitions),
+		encoder:          newBatchEncoder(batchRecordsMax),
+		keyGenerator:     keyGenerator{keyCount: uint64(keys), updatesPerKey: uint64(updates)},
+		lastVersionByKey: make([]uint64, keys),
+	}
 }
 
 // start obtains a producer ID, and waits until the partition accepts a record.
@@ -96,7 +104,8 @@ func (p *producer) sendUpdates(ctx context.Context, n int) error {
 
 // send writes the encoder's first n records, and waits for the acknowledgment.
 func (p *producer) send(ctx context.Context, n int, timestamp time.Time) error {
-	p.header.NumRecords, p.header.FirstTimestamp, p.header.MaxTimestamp = int32(n), timestamp.UnixMilli(), timestamp.UnixMilli()
+	p.header.NumRecords, p.header.FirstTimestamp, p.header.MaxTimestamp =
+		int32(n), timestamp.UnixMilli(), timestamp.UnixMilli()
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks = -1
 	req.TimeoutMillis = kafkabench.RequestTimeoutMillis
@@ -186,7 +195,8 @@ func (p *producer) run(ctx context.Context, w workload, start time.Time, result 
 	for turn := p.index; result.records < records; turn += p.producerCount {
 		due := time.Since(start)
 		if w.recordsPerSecond > 0 {
-			due = time.Duration(float64(turn) * float64(w.batchRecords) / float64(w.recordsPerSecond) * float64(time.Second))
+			due = time.Duration(
+				float64(turn) * float64(w.batchRecords) / float64(w.recordsPerSecond) * float64(time.Second))
 		}
 		if w.duration > 0 && due >= w.duration {
 			break

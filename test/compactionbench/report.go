@@ -48,12 +48,20 @@ var loadReportRows = []struct {
 	{"Peak disk / live data", func(l *loadResults) float64 { return l.peakDiskBytes / l.liveBytes }},
 	{"Median disk / live data", func(l *loadResults) float64 { return l.medianDiskBytes / l.liveBytes }},
 	{"Settled disk / live data", func(l *loadResults) float64 { return l.settledDiskBytes / l.liveBytes }},
-	{"Time from the end of the load until clean, s", func(l *loadResults) float64 { return l.timeUntilCompacted.Seconds() }},
-	{"Readable records per key at the end", func(l *loadResults) float64 { return float64(l.readableRecords) * recordBytes / l.liveBytes }},
+	{"Time from the end of the load until clean, s", func(l *loadResults) float64 {
+		return l.timeUntilCompacted.Seconds()
+	}},
+	{"Readable records per key at the end", func(l *loadResults) float64 {
+		return float64(l.readableRecords) * recordBytes / l.liveBytes
+	}},
 	{"Peak resident memory per server, MiB", func(l *loadResults) float64 { return l.peakResidentBytes / mib }},
 	{"Compaction passes", func(l *loadResults) float64 { return l.compactionCounter("passes") }},
-	{"Bytes read by the cleaner per byte produced", func(l *loadResults) float64 { return l.compactionCounter("read_bytes") / 1e9 / l.gigabytes() }},
-	{"Bytes written by the cleaner per byte produced", func(l *loadResults) float64 { return l.compactionCounter("written_bytes") / 1e9 / l.gigabytes() }},
+	{"Bytes read by the cleaner per byte produced", func(l *loadResults) float64 {
+		return l.compactionCounter("read_bytes") / 1e9 / l.gigabytes()
+	}},
+	{"Bytes written by the cleaner per byte produced", func(l *loadResults) float64 {
+		return l.compactionCounter("written_bytes") / 1e9 / l.gigabytes()
+	}},
 	{"Records removed, millions", func(l *loadResults) float64 { return l.compactionCounter("removed_records") / 1e6 }},
 	{"CPU with compaction, s per GB", func(l *loadResults) float64 { return l.cpuSecondsPerGB }},
 	{"CPU of the cleaner threads, s per GB", func(l *loadResults) float64 { return l.cleanerCPUSecondsPerGB }},
@@ -95,7 +103,8 @@ func (s samplesByCondition) formatRatio() string {
 func (r *report) markdown(o *options) string {
 	var comparison, memory kafkabench.Table
 	addComparison := func(name string, ours, kafka float64) {
-		comparison.Add(name, kafkabench.FormatNumber(ours), kafkabench.FormatNumber(kafka), kafkabench.FormatNumber(ours/kafka))
+		comparison.Add(name, kafkabench.FormatNumber(ours), kafkabench.FormatNumber(kafka),
+			kafkabench.FormatNumber(ours/kafka))
 	}
 	for _, row := range loadReportRows {
 		addComparison(row.name, valueOrNaN(r.multiraftd.load, row.value), valueOrNaN(r.kafka.load, row.value))
@@ -106,8 +115,10 @@ func (r *report) markdown(o *options) string {
 	addComparison("CPU without compaction, s per GB", ourBaseline, kafkaBaseline)
 	addComparison("CPU for cleaning (the difference), s per GB", ourCleaning, kafkaCleaning)
 	addArms := func(name, unit string, ours, kafka samplesByCondition) {
-		addComparison(name+" without cleaning, "+unit, trial.Median(ours[withoutCompaction]), trial.Median(kafka[withoutCompaction]))
-		addComparison(name+" while cleaning, "+unit, trial.Median(ours[duringCompaction]), trial.Median(kafka[duringCompaction]))
+		addComparison(name+" without cleaning, "+unit, trial.Median(ours[withoutCompaction]),
+			trial.Median(kafka[withoutCompaction]))
+		addComparison(name+" while cleaning, "+unit, trial.Median(ours[duringCompaction]),
+			trial.Median(kafka[duringCompaction]))
 		comparison.Add(name+", while cleaning / without", ours.formatRatio(), kafka.formatRatio(), "")
 	}
 	ours := r.multiraftd.rounds
@@ -118,8 +129,10 @@ func (r *report) markdown(o *options) string {
 
 	const loadFormat = "Keys: %d. Records per key: %d. Partitions: %d."
 	goals := r.goalsTable(o)
-	return comparison.Markdown(fmt.Sprintf(loadFormat, o.keyCount, o.updatesPerKey, o.partitions), "Measurement", "multiraftd", "Kafka", "multiraftd / Kafka") +
-		memory.Markdown(fmt.Sprintf(loadFormat+" `--memory %dMiB`.", o.memoryTestKeyCount, o.memoryTestUpdatesPerKey, o.partitions, o.nodeMemoryMiB), "Measurement", "multiraftd") +
+	return comparison.Markdown(fmt.Sprintf(loadFormat, o.keyCount, o.updatesPerKey, o.partitions), "Measurement",
+		"multiraftd", "Kafka", "multiraftd / Kafka") +
+		memory.Markdown(fmt.Sprintf(loadFormat+" `--memory %dMiB`.", o.memoryTestKeyCount, o.memoryTestUpdatesPerKey,
+			o.partitions, o.nodeMemoryMiB), "Measurement", "multiraftd") +
 		goals.Markdown("Goals for multiraftd:", "Goal", "Limit", "Measured", "Met")
 }
 
@@ -127,7 +140,8 @@ func (r *report) markdown(o *options) string {
 func (r *report) goalsTable(o *options) (t kafkabench.Table) {
 	atMost := func(name string, limit, measured float64) {
 		if !math.IsNaN(measured) {
-			t.Add(name, "at most "+kafkabench.FormatNumber(limit), kafkabench.FormatNumber(measured), kafkabench.YesOrNo(measured <= limit))
+			t.Add(name, "at most "+kafkabench.FormatNumber(limit),
+				kafkabench.FormatNumber(measured), kafkabench.YesOrNo(measured <= limit))
 		}
 	}
 	if l := r.multiraftd.load; l != nil {
@@ -138,16 +152,20 @@ func (r *report) goalsTable(o *options) (t kafkabench.Table) {
 	}
 	if l := r.kafka.load; l != nil {
 		_, cleaning := r.multiraftd.cpuPerGB()
-		atMost("CPU for cleaning / CPU of Kafka's cleaner threads", cpuRatioToKafkaMax, cleaning/l.cleanerCPUSecondsPerGB)
+		atMost("CPU for cleaning / CPU of Kafka's cleaner threads",
+			cpuRatioToKafkaMax, cleaning/l.cleanerCPUSecondsPerGB)
 	}
 	p99 := r.multiraftd.rounds.p99Millis
 	other := r.multiraftd.rounds.throughputTopicRecordsPerSecond
-	t.AddRatioGoal("Produce p99, while cleaning / without", fmt.Sprint("at most ", p99LatencyRatioMax), p99[duringCompaction], p99[withoutCompaction],
+	t.AddRatioGoal("Produce p99, while cleaning / without",
+		fmt.Sprint("at most ", p99LatencyRatioMax), p99[duringCompaction], p99[withoutCompaction],
 		func(ratio float64) bool { return ratio <= p99LatencyRatioMax })
-	t.AddRatioGoal("Other topic, while cleaning / without", fmt.Sprint("at least ", throughputRatioMin), other[duringCompaction], other[withoutCompaction],
+	t.AddRatioGoal("Other topic, while cleaning / without",
+		fmt.Sprint("at least ", throughputRatioMin), other[duringCompaction], other[withoutCompaction],
 		func(ratio float64) bool { return ratio >= throughputRatioMin })
 	if r.lowMemoryResults != nil {
-		atMost("Peak resident memory with a memory limit, MiB", float64(o.nodeMemoryMiB), r.lowMemoryResults.peakResidentBytes/mib)
+		atMost("Peak resident memory with a memory limit, MiB",
+			float64(o.nodeMemoryMiB), r.lowMemoryResults.peakResidentBytes/mib)
 	}
 	return t
 }

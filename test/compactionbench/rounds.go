@@ -54,7 +54,11 @@ func (r *systemResults) measureRounds(ctx context.Context, o *options, c *cluste
 	return c.withTopic(ctx, "plain", o.partitions, o.keyCount, 1, nil, func(plain *topic) error {
 		return c.withTopic(ctx, "compacted", o.partitions, o.keyCount, 1, alwaysDue, func(compacted *topic) error {
 			return c.withTopic(ctx, "other", o.partitions, o.keyCount, 1, nil, func(other *topic) error {
-				runner := roundRunner{options: o, topics: [conditionCount]*topic{withoutCompaction: plain, duringCompaction: compacted}, throughputTopic: other}
+				runner := roundRunner{
+					options:         o,
+					topics:          [conditionCount]*topic{withoutCompaction: plain, duringCompaction: compacted},
+					throughputTopic: other,
+				}
 				if err := runner.run(ctx); err != nil {
 					return err
 				}
@@ -72,7 +76,10 @@ func (r *roundRunner) run(ctx context.Context) error {
 	if _, err := compacted.produce(ctx, workload{batchRecords: batchRecordsMax, recordsPerKey: 1}); err != nil {
 		return err
 	}
-	if _, err := r.throughputTopic.produce(ctx, workload{batchRecords: throughputBatchRecords, duration: r.options.roundDuration}); err != nil {
+	if _, err := r.throughputTopic.produce(ctx, workload{
+		batchRecords: throughputBatchRecords,
+		duration:     r.options.roundDuration,
+	}); err != nil {
 		return err
 	}
 	previousArm := duringCompaction
@@ -102,10 +109,17 @@ func (r *roundRunner) measureCondition(ctx context.Context, round, arm int) erro
 	o, t := r.options, r.topics[arm]
 	// Write one segment's worth of records first. On the compacted topic, this triggers a
 	// compaction, which then starts together with the measurement.
-	if _, err := t.produce(ctx, workload{batchRecords: batchRecordsMax, recordsPerKey: float64(segmentBytes) / recordBytes / float64(t.keyCount)}); err != nil {
+	if _, err := t.produce(ctx, workload{
+		batchRecords:  batchRecordsMax,
+		recordsPerKey: float64(segmentBytes) / recordBytes / float64(t.keyCount),
+	}); err != nil {
 		return err
 	}
-	steady := workload{batchRecords: roundBatchRecords, recordsPerSecond: o.roundRecordsPerSecond, duration: o.roundDuration}
+	steady := workload{
+		batchRecords:     roundBatchRecords,
+		recordsPerSecond: o.roundRecordsPerSecond,
+		duration:         o.roundDuration,
+	}
 	if o.isMeasurementSelected(latencyMeasurement) {
 		p, cpuSeconds, err := t.produceMeasuringCPU(ctx, steady)
 		if err != nil {
@@ -113,18 +127,23 @@ func (r *roundRunner) measureCondition(ctx context.Context, round, arm int) erro
 		}
 		r.results.p99Millis[arm] = append(r.results.p99Millis[arm], p.p99Millis())
 		r.results.cpuCores[arm] = append(r.results.cpuCores[arm], cpuSeconds/p.elapsed.Seconds())
-		t.cluster.Logf("round %d, topic %s: p99 %.1f ms at %.0f records/s", round+1, t.name, p.p99Millis(), p.recordsPerSecond())
+		t.cluster.Logf("round %d, topic %s: p99 %.1f ms at %.0f records/s",
+			round+1, t.name, p.p99Millis(), p.recordsPerSecond())
 	}
 	if o.isMeasurementSelected(throughputMeasurement) {
 		var wg sync.WaitGroup
 		var steadyErr error
 		wg.Go(func() { _, steadyErr = t.produce(ctx, steady) })
-		p, err := r.throughputTopic.produce(ctx, workload{batchRecords: throughputBatchRecords, duration: o.roundDuration})
+		p, err := r.throughputTopic.produce(ctx, workload{
+			batchRecords: throughputBatchRecords,
+			duration:     o.roundDuration,
+		})
 		wg.Wait()
 		if err := errors.Join(err, steadyErr); err != nil {
 			return err
 		}
-		r.results.throughputTopicRecordsPerSecond[arm] = append(r.results.throughputTopicRecordsPerSecond[arm], p.recordsPerSecond())
+		r.results.throughputTopicRecordsPerSecond[arm] = append(r.results.throughputTopicRecordsPerSecond[arm],
+			p.recordsPerSecond())
 		t.cluster.Logf("round %d, topic %s: %.0f records/s on the other topic", round+1, t.name, p.recordsPerSecond())
 	}
 	return nil

@@ -36,14 +36,18 @@ type topic struct {
 // withTopic creates a topic with settings of the form name=value, and calls f once every partition
 // has accepted a record. The topic's producers will write keys distinct keys. They write in cycles,
 // and the updates parameter is the number of writes per key in one cycle.
-func (c *cluster) withTopic(ctx context.Context, name string, partitions, keys, updates int, settings []string, f func(*topic) error) (err error) {
+func (c *cluster) withTopic(
+	ctx context.Context, name string, partitions, keys, updates int, settings []string, f func(*topic) error,
+) (err error) {
 	t := &topic{cluster: c, name: name, partitions: partitions, keyCount: keys}
 	t.admin, err = c.Connect()
 	if err != nil {
 		return err
 	}
 	defer t.admin.Close()
-	settings = append([]string{fmt.Sprint("segment.bytes=", segmentBytes), fmt.Sprint("segment.ms=", segmentAge.Milliseconds())}, settings...)
+	settings = append(
+		[]string{fmt.Sprint("segment.bytes=", segmentBytes), fmt.Sprint("segment.ms=", segmentAge.Milliseconds())},
+		settings...)
 	t.id, err = kafkabench.CreateTopic(ctx, t.admin, name, partitions, settings...)
 	if err != nil {
 		return fmt.Errorf("creating topic %s: %w", name, err)
@@ -102,8 +106,15 @@ func (t *topic) requestFullCompaction(ctx context.Context) error {
 		return err
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.name,
-		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "max.compaction.lag.ms", Op: kmsg.IncrementalAlterConfigOpSet, Value: kmsg.StringPtr("1000")}}}}
+	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeTopic,
+		ResourceName: t.name,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{
+			Name:  "max.compaction.lag.ms",
+			Op:    kmsg.IncrementalAlterConfigOpSet,
+			Value: kmsg.StringPtr("1000"),
+		}},
+	}}
 	return kafkabench.Retry(ctx, func() error {
 		resp, err := req.RequestWith(ctx, t.admin)
 		if err != nil {

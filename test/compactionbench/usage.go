@@ -39,7 +39,9 @@ type diskSampler struct {
 
 // sampleDuring samples the disk use of dirs while f runs. It cancels f if their total size exceeds
 // bytesMax.
-func (d *diskSampler) sampleDuring(ctx context.Context, dirs []string, bytesMax float64, f func(context.Context) error) error {
+func (d *diskSampler) sampleDuring(
+	ctx context.Context, dirs []string, bytesMax float64, f func(context.Context) error,
+) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var wg sync.WaitGroup
@@ -181,7 +183,9 @@ func peakResidentBytes(pids []int) (float64, error) {
 // awaitIdle waits until the servers have neither compacted nor changed their disk use for the given
 // period. It returns the resource usage at the start of that period. It calls beforeSample before
 // each sample.
-func (c *cluster) awaitIdle(ctx context.Context, period time.Duration, beforeSample func() error) (resourceUsage, error) {
+func (c *cluster) awaitIdle(
+	ctx context.Context, period time.Duration, beforeSample func() error,
+) (resourceUsage, error) {
 	idleSince, err := c.readUsage()
 	for previous := idleSince; err == nil && previous.sampledAt.Sub(idleSince.sampledAt) < period; {
 		if err := errors.Join(beforeSample(), kafkabench.Sleep(ctx, samplePeriod)); err != nil {
@@ -189,7 +193,8 @@ func (c *cluster) awaitIdle(ctx context.Context, period time.Duration, beforeSam
 		}
 		metrics, metricsErr := c.Metrics(ctx)
 		u, usageErr := c.readUsage()
-		if metrics["multiraft_compaction_partitions_due"] > 0 || math.Abs(u.totalDiskBytes-previous.totalDiskBytes) > idleDiskChangeBytesMax ||
+		if metrics["multiraft_compaction_partitions_due"] > 0 ||
+			math.Abs(u.totalDiskBytes-previous.totalDiskBytes) > idleDiskChangeBytesMax ||
 			u.cleanerCPUSeconds-previous.cleanerCPUSeconds > idleCleanerCPUSecondsMax {
 			idleSince = u
 		}

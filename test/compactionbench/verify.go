@@ -22,7 +22,9 @@ func (t *topic) lastVersion(key uint64) uint64 {
 // scan reads a partition from the given offset, and calls visit for each record whose key is not
 // dummyRecordKey. If visit returns false, scan stops and returns that record's offset. The result
 // atEnd is true if scan has reached the end of the partition.
-func (t *topic) scan(ctx context.Context, partition int32, offset int64, visit func(key, version uint64) bool) (stoppedAt int64, atEnd bool, err error) {
+func (t *topic) scan(
+	ctx context.Context, partition int32, offset int64, visit func(key, version uint64) bool,
+) (stoppedAt int64, atEnd bool, err error) {
 	leader, err := t.leader(ctx, partition)
 	if err != nil {
 		return 0, false, err
@@ -30,16 +32,19 @@ func (t *topic) scan(ctx context.Context, partition int32, offset int64, visit f
 	for {
 		fetched, next, err := t.fetch(ctx, &leader, partition, offset)
 		if err != nil {
-			return 0, false, fmt.Errorf("reading partition %d of topic %s at offset %d: %w", partition, t.name, offset, err)
+			return 0, false, fmt.Errorf("reading partition %d of topic %s at offset %d: %w",
+				partition, t.name, offset, err)
 		}
 		for _, r := range fetched.Records {
 			if len(r.Key) != keyBytes || len(r.Value) != recordBytes-keyBytes {
-				return 0, false, fmt.Errorf("the record at offset %d of partition %d has the wrong size", r.Offset, partition)
+				return 0, false, fmt.Errorf("the record at offset %d of partition %d has the wrong size",
+					r.Offset, partition)
 			}
 			switch key := binary.BigEndian.Uint64(r.Key); {
 			case key == dummyRecordKey:
 			case key >= uint64(t.keyCount):
-				return 0, false, fmt.Errorf("the record at offset %d of partition %d has a key that was never written", r.Offset, partition)
+				return 0, false, fmt.Errorf("the record at offset %d of partition %d has a key that was never written",
+					r.Offset, partition)
 			case !visit(key, binary.BigEndian.Uint64(r.Value)):
 				return r.Offset, false, nil
 			}
@@ -53,7 +58,9 @@ func (t *topic) scan(ctx context.Context, partition int32, offset int64, visit f
 
 // fetch sends a Fetch request to the broker whose ID is in *leader. After a failure, it looks up
 // the partition's leader again and updates *leader.
-func (t *topic) fetch(ctx context.Context, leader *int, partition int32, offset int64) (fetched kgo.FetchPartition, next int64, err error) {
+func (t *topic) fetch(
+	ctx context.Context, leader *int, partition int32, offset int64,
+) (fetched kgo.FetchPartition, next int64, err error) {
 	p := kmsg.NewFetchRequestTopicPartition()
 	p.Partition = partition
 	p.FetchOffset = offset
@@ -62,7 +69,11 @@ func (t *topic) fetch(ctx context.Context, leader *int, partition int32, offset 
 	req.MaxWaitMillis = 500
 	req.MinBytes = 1
 	req.MaxBytes = fetchBytesMax
-	req.Topics = []kmsg.FetchRequestTopic{{Topic: t.name, TopicID: t.id, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
+	req.Topics = []kmsg.FetchRequestTopic{{
+		Topic:      t.name,
+		TopicID:    t.id,
+		Partitions: []kmsg.FetchRequestTopicPartition{p},
+	}}
 	attempts := 0
 	err = kafkabench.Retry(ctx, func() (err error) {
 		attempts++
@@ -132,7 +143,8 @@ func (t *topic) verify(ctx context.Context) (records int, err error) {
 func (t *topic) checkVersions(versionsByKey []uint64) error {
 	for key, got := range versionsByKey {
 		if want := t.lastVersion(uint64(key)); got != want {
-			return fmt.Errorf("key %d of topic %s has version %d, but its last version is %d (0 means no record)", key, t.name, got, want)
+			return fmt.Errorf("key %d of topic %s has version %d, but its last version is %d (0 means no record)",
+				key, t.name, got, want)
 		}
 	}
 	return nil

@@ -101,8 +101,10 @@ func TestWriteInputWritesWholeLines(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if in.lines != 1000 || bytes.Count(data, []byte("\n")) != 1000 || !bytes.HasSuffix(data, []byte("\n")) || in.bytes != int64(len(data)) {
-		t.Errorf("writeInput(1000) = %+v for a file of %d bytes, want 1000 complete lines and the file's size", in, len(data))
+	if in.lines != 1000 || bytes.Count(data, []byte("\n")) != 1000 || !bytes.HasSuffix(data, []byte("\n")) ||
+		in.bytes != int64(len(data)) {
+		t.Errorf("writeInput(1000) = %+v for a file of %d bytes, want 1000 complete lines and the file's size",
+			in, len(data))
 	}
 }
 

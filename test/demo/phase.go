@@ -53,7 +53,8 @@ func (p *failoverRun) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	printResult("%s: %d records appended in %.1f s, through %d kills of the leader", p, p.input.lines, time.Since(began).Seconds(), len(gaps))
+	printResult("%s: %d records appended in %.1f s, through %d kills of the leader",
+		p, p.input.lines, time.Since(began).Seconds(), len(gaps))
 	if err := p.waitHealthy(ctx); err != nil {
 		return err
 	}
@@ -61,12 +62,14 @@ func (p *failoverRun) run(ctx context.Context) error {
 		return err
 	}
 	slices.Sort(gaps)
-	printResult("%s: SIGKILL to first new acknowledgement: median %s, max %s", p, formatSeconds(median(gaps)), formatSeconds(gaps[len(gaps)-1]))
+	printResult("%s: SIGKILL to first new acknowledgement: median %s, max %s",
+		p, formatSeconds(median(gaps)), formatSeconds(gaps[len(gaps)-1]))
 	return nil
 }
 
 func (p *failoverRun) createTopic(ctx context.Context) error {
-	out, err := p.cluster.MrctlCommand(ctx, "topic", "create", p.topic, "--partitions", fmt.Sprint(p.partitions), "--replicas", "3").CombinedOutput()
+	out, err := p.cluster.MrctlCommand(ctx, "topic", "create", p.topic, "--partitions", fmt.Sprint(p.partitions),
+		"--replicas", "3").CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("creating topic %s: %w: %s", p.topic, err, out)
 	}
@@ -116,7 +119,9 @@ type appendProcess struct {
 
 func (p *failoverRun) startAppend(ctx context.Context) (*appendProcess, error) {
 	rate := float64(p.input.lines) / (float64(p.leaderKills+2) * p.killInterval.Seconds())
-	args := []string{"append", p.topic, "--receipt", "--rate", fmt.Sprint(int(rate) + 1), "--timeout", ackWaitMax.String()}
+	args := []string{
+		"append", p.topic, "--receipt", "--rate", fmt.Sprint(int(rate) + 1), "--timeout", ackWaitMax.String(),
+	}
 	if p.partitions == 1 {
 		args = append(args, "--partition", "0")
 	}
@@ -198,7 +203,8 @@ func (p *failoverRun) killLeaderOnce(ctx context.Context, a *appendProcess, part
 	if err != nil {
 		return 0, fmt.Errorf("node %d, which led partition %d in term %d: %w", node, partition, term, err)
 	}
-	logProgress("killed node %d, leader of partition %d in term %d: appends went on after %s in term %d (%d records acknowledged)",
+	logProgress("killed node %d, leader of partition %d in term %d: "+
+		"appends went on after %s in term %d (%d records acknowledged)",
 		node, partition, term, formatSeconds(gap), a.ackTracker.highestTerm(partition), a.ackTracker.ackedRecordCount())
 	if err := sleepUnlessAppendExits(ctx, a, time.Until(killed.Add(p.killInterval*2/5))); err != nil {
 		return 0, err
@@ -208,7 +214,9 @@ func (p *failoverRun) killLeaderOnce(ctx context.Context, a *appendProcess, part
 
 // waitStableLeader waits until the cluster is healthy and the partition's leader has acknowledged
 // an append in its current Raft term. It returns the leader's node ID and term.
-func (p *failoverRun) waitStableLeader(ctx context.Context, a *appendProcess, partition int) (node int, term uint64, err error) {
+func (p *failoverRun) waitStableLeader(
+	ctx context.Context, a *appendProcess, partition int,
+) (node int, term uint64, err error) {
 	if err := p.waitHealthy(ctx); err != nil {
 		return 0, 0, err
 	}
@@ -223,12 +231,15 @@ func (p *failoverRun) waitStableLeader(ctx context.Context, a *appendProcess, pa
 			return node, term, nil
 		}
 		if err := sleepUnlessAppendExits(ctx, a, leaderPollInterval); err != nil {
-			return 0, 0, fmt.Errorf("waiting for a leader (now node %d, term %d; receipts carry term %d): %w", node, term, a.ackTracker.highestTerm(partition), err)
+			return 0, 0, fmt.Errorf("waiting for a leader (now node %d, term %d; receipts carry term %d): %w",
+				node, term, a.ackTracker.highestTerm(partition), err)
 		}
 	}
 }
 
-func awaitAck(ctx context.Context, a *appendProcess, ackTimes <-chan time.Time, killedAt time.Time) (time.Duration, error) {
+func awaitAck(
+	ctx context.Context, a *appendProcess, ackTimes <-chan time.Time, killedAt time.Time,
+) (time.Duration, error) {
 	t := time.NewTimer(ackWaitMax)
 	defer t.Stop()
 	select {

@@ -68,8 +68,11 @@ func verifyThreePartitions(ctx context.Context, p *failoverRun) error {
 }
 
 // readPartition runs `mrctl read` on a whole partition and passes its stdout to consume.
-func (p *failoverRun) readPartition(ctx context.Context, partition int, format string, consume func(io.Reader) error) error {
-	cmd := p.cluster.MrctlCommand(ctx, "read", p.topic, "--partition", fmt.Sprint(partition), "--from", "start", "--to", "end", "--print", format)
+func (p *failoverRun) readPartition(
+	ctx context.Context, partition int, format string, consume func(io.Reader) error,
+) error {
+	cmd := p.cluster.MrctlCommand(ctx, "read", p.topic, "--partition", fmt.Sprint(partition), "--from", "start",
+		"--to", "end", "--print", format)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.StdoutPipe()

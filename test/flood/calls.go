@@ -46,14 +46,17 @@ func (t *floodTarget) dialGRPC(addr string) (*grpc.ClientConn, error) {
 	dial := func(ctx context.Context, to string) (net.Conn, error) {
 		return guardtest.DialTCP(ctx, t.sourceAddr, to)
 	}
-	return grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(dial),
+	return grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(dial),
 		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(rawCodec{}), grpc.MaxCallSendMsgSize(64<<20)))
 }
 
 func floodEmptyAppendItems(ctx context.Context, t *floodTarget) error {
 	// Seven million encoded, empty AppendItem messages.
 	empty := bytes.Repeat([]byte{0x0a, 0}, 7<<20)
-	return t.repeatRejectedCall(ctx, func(conn *grpc.ClientConn) error { return conn.Invoke(ctx, appendOnceRPCPath, empty, new([]byte)) })
+	return t.repeatRejectedCall(ctx, func(conn *grpc.ClientConn) error {
+		return conn.Invoke(ctx, appendOnceRPCPath, empty, new([]byte))
+	})
 }
 
 func floodMalformedRequests(ctx context.Context, t *floodTarget) error {
@@ -114,7 +117,11 @@ func (t *floodTarget) sendRaftFrames(ctx context.Context, heartbeats int, nextGr
 	}
 	unknownID := 1_000_000 + t.operationCount.Add(1)
 	h := &raftv1.Header{ClusterId: t.clusterID, FromNode: unknownID, StartNumber: 1, BootId: make([]byte, 16)}
-	handshake, err := proto.Marshal(&raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Handshake{Handshake: &raftv1.Handshake{Header: h, StoreId: "another", ToNode: t.nodeID, Version: math.MaxUint32}}})
+	handshake, err := proto.Marshal(&raftv1.ExchangeRequest{
+		Message: &raftv1.ExchangeRequest_Handshake{
+			Handshake: &raftv1.Handshake{Header: h, StoreId: "another", ToNode: t.nodeID, Version: math.MaxUint32},
+		},
+	})
 	if err != nil {
 		return err
 	}

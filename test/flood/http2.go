@@ -33,7 +33,9 @@ func waitClosed(ctx context.Context, c *guardtest.Client) {
 
 // repeatUntilConnectionCloses opens a connection and calls f repeatedly until f fails. That failure
 // is not returned, because the node is expected to close a flooding connection.
-func (t *floodTarget) repeatUntilConnectionCloses(ctx context.Context, f func(c *guardtest.Client) error, settings ...http2.Setting) error {
+func (t *floodTarget) repeatUntilConnectionCloses(
+	ctx context.Context, f func(c *guardtest.Client) error, settings ...http2.Setting,
+) error {
 	c, err := t.dialHTTP2(ctx, settings...)
 	if err != nil {
 		return err
@@ -160,11 +162,18 @@ func floodPings(ctx context.Context, t *floodTarget) error {
 // floodSlowReaders requests a whole topic on each of 100 gRPC streams, and grants no HTTP/2
 // flow-control window for the responses.
 func floodSlowReaders(ctx context.Context, t *floodTarget) error {
-	req, err := guardtest.EncodeMessage(&multiraftv1.ReadRequest{TopicId: t.topicID, From: &multiraftv1.ReadRequest_Offset{}, Follow: true, MaxBytes: 8 << 20})
+	req, err := guardtest.EncodeMessage(&multiraftv1.ReadRequest{
+		TopicId:  t.topicID,
+		From:     &multiraftv1.ReadRequest_Offset{},
+		Follow:   true,
+		MaxBytes: 8 << 20,
+	})
 	if err != nil {
 		return err
 	}
-	return t.openCallsWithoutReading(ctx, 100, readRPCPath, func(c *guardtest.Client, id uint32) error { return c.Send(id, req, true) })
+	return t.openCallsWithoutReading(ctx, 100, readRPCPath, func(c *guardtest.Client, id uint32) error {
+		return c.Send(id, req, true)
+	})
 }
 
 // floodAppendsIgnoringResponses sends appends that fail immediately, and never reads the responses.
@@ -178,12 +187,16 @@ func floodAppendsIgnoringResponses(ctx context.Context, t *floodTarget) error {
 		return err
 	}
 	b = bytes.Repeat(b, 8) // enough to fill a flow-control window
-	return t.openCallsWithoutReading(ctx, 40, appendRPCPath, func(c *guardtest.Client, id uint32) error { return c.Send(id, b, false) })
+	return t.openCallsWithoutReading(ctx, 40, appendRPCPath, func(c *guardtest.Client, id uint32) error {
+		return c.Send(id, b, false)
+	})
 }
 
 // openCallsWithoutReading opens calls on one connection, never reads their responses, and keeps the
 // connection open.
-func (t *floodTarget) openCallsWithoutReading(ctx context.Context, calls int, path string, send func(*guardtest.Client, uint32) error) error {
+func (t *floodTarget) openCallsWithoutReading(
+	ctx context.Context, calls int, path string, send func(*guardtest.Client, uint32) error,
+) error {
 	n := 0
 	return t.repeatUntilConnectionCloses(ctx, func(c *guardtest.Client) error {
 		n++

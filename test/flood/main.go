@@ -65,8 +65,10 @@ func main() {
 	flag.Uint64Var(&t.raftGroupID, "group", 0, "id of a group that is there")
 	flag.Parse()
 	k, ok := floodKinds[*name]
-	if !ok || t.clientAddr == "" || t.peerAddr == "" || t.clusterID == "" || t.topicID == 0 || t.raftGroupID == 0 || flag.NArg() > 0 {
-		fmt.Fprintln(os.Stderr, "flood: -kind, -client, -peer, -cluster, -topic and -group are needed, and nothing else")
+	if !ok || t.clientAddr == "" || t.peerAddr == "" || t.clusterID == "" || t.topicID == 0 || t.raftGroupID == 0 ||
+		flag.NArg() > 0 {
+		fmt.Fprintln(os.Stderr,
+			"flood: -kind, -client, -peer, -cluster, -topic and -group are needed, and nothing else")
 		flag.Usage()
 		os.Exit(2)
 	}

@@ -29,7 +29,10 @@ func dial(ctx context.Context, from, to string) (*kafkaConn, error) {
 		return nil, err
 	}
 	k := &kafkaConn{Conn: c, formatter: kmsg.NewRequestFormatter(kmsg.FormatterClientID("idle"))}
-	for _, req := range []kmsg.Request{&kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "idle", ClientSoftwareVersion: "1"}, &kmsg.MetadataRequest{Version: 9}} {
+	for _, req := range []kmsg.Request{
+		&kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "idle", ClientSoftwareVersion: "1"},
+		&kmsg.MetadataRequest{Version: 9},
+	} {
 		if _, err := k.roundTrip(req); err != nil {
 			return nil, err
 		}
@@ -67,8 +70,14 @@ type groupMember struct {
 }
 
 func (c *kafkaConn) joinGroup(group string) (*groupMember, error) {
-	req := &kmsg.JoinGroupRequest{Version: 3, Group: group, SessionTimeoutMillis: 45_000, RebalanceTimeoutMillis: 60_000, ProtocolType: "consumer",
-		Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: make([]byte, 20)}}}
+	req := &kmsg.JoinGroupRequest{
+		Version:                3,
+		Group:                  group,
+		SessionTimeoutMillis:   45_000,
+		RebalanceTimeoutMillis: 60_000,
+		ProtocolType:           "consumer",
+		Protocols:              []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: make([]byte, 20)}},
+	}
 	resp, err := c.roundTrip(req)
 	if err != nil {
 		return nil, err
@@ -96,7 +105,12 @@ func (m *groupMember) sendHeartbeats(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		resp, err := m.roundTrip(&kmsg.HeartbeatRequest{Version: 2, Group: m.group, Generation: m.generation, MemberID: m.id})
+		resp, err := m.roundTrip(&kmsg.HeartbeatRequest{
+			Version:    2,
+			Group:      m.group,
+			Generation: m.generation,
+			MemberID:   m.id,
+		})
 		if err == nil {
 			err = kerr.ErrorForCode(resp.(*kmsg.HeartbeatResponse).ErrorCode)
 		}

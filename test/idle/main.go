@@ -37,7 +37,9 @@ func main() {
 
 // run measures the node three times: without clients, with idle connections, and with idle consumer
 // groups too.
-func run(ctx context.Context, n *nodeProcess, kafkaAddrs []string, connections, groups int, duration time.Duration) error {
+func run(
+	ctx context.Context, n *nodeProcess, kafkaAddrs []string, connections, groups int, duration time.Duration,
+) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	alone, err := n.measureResourceUsage(ctx, duration)
@@ -55,7 +57,9 @@ func run(ctx context.Context, n *nodeProcess, kafkaAddrs []string, connections, 
 	}); err != nil {
 		return err
 	}
-	if err := n.printResourceUsage(ctx, duration, &alone, fmt.Sprintf("%d connections, made in %v", connections, time.Since(began).Round(time.Millisecond)), connections); err != nil {
+	if err := n.printResourceUsage(ctx, duration, &alone,
+		fmt.Sprintf("%d connections, made in %v", connections, time.Since(began).Round(time.Millisecond)),
+		connections); err != nil {
 		return err
 	}
 	began = time.Now()
@@ -72,18 +76,22 @@ func run(ctx context.Context, n *nodeProcess, kafkaAddrs []string, connections, 
 	}); err != nil {
 		return err
 	}
-	return n.printResourceUsage(ctx, duration, &alone, fmt.Sprintf("%d groups, joined in %v", groups, time.Since(began).Round(time.Millisecond)), groups)
+	return n.printResourceUsage(ctx, duration, &alone,
+		fmt.Sprintf("%d groups, joined in %v", groups, time.Since(began).Round(time.Millisecond)), groups)
 }
 
 // printResourceUsage measures and prints the node's memory and CPU use. It also prints the memory
 // cost per client: the growth since the previous measurement, divided by clientCount. The caller
 // passes the previous measurement in *before, and the function replaces it with the new one.
-func (n *nodeProcess) printResourceUsage(ctx context.Context, duration time.Duration, before *resourceUsage, label string, clientCount int) error {
+func (n *nodeProcess) printResourceUsage(
+	ctx context.Context, duration time.Duration, before *resourceUsage, label string, clientCount int,
+) error {
 	now, err := n.measureResourceUsage(ctx, duration)
 	if err != nil {
 		return fmt.Errorf("%w: %w", err, context.Cause(ctx))
 	}
-	fmt.Printf("with %s: %.1f MiB, %.3f cores; %.1f KiB each\n", label, bytesToMiB(now.memoryBytes), now.cpuCores, float64(now.memoryBytes-before.memoryBytes)/1024/float64(max(clientCount, 1)))
+	fmt.Printf("with %s: %.1f MiB, %.3f cores; %.1f KiB each\n", label, bytesToMiB(now.memoryBytes), now.cpuCores,
+		float64(now.memoryBytes-before.memoryBytes)/1024/float64(max(clientCount, 1)))
 	*before = now
 	return nil
 }

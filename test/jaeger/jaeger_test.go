@@ -50,7 +50,13 @@ func newFixtureWithNodeFlags(t *testing.T, joiners int, nodeFlags map[int][]stri
 		t.Fatal(err)
 	}
 	t.Cleanup(r.jaeger.Close)
-	r.cluster, err = localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir(), JoiningNodes: joiners, NodeFlags: nodeFlags, Flags: append([]string{"--otlp-endpoint", r.jaeger.OTLPEndpoint}, flags...)})
+	r.cluster, err = localcluster.New(localcluster.Config{
+		Bin:          bin,
+		Dir:          t.TempDir(),
+		JoiningNodes: joiners,
+		NodeFlags:    nodeFlags,
+		Flags:        append([]string{"--otlp-endpoint", r.jaeger.OTLPEndpoint}, flags...),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +88,8 @@ var traceIDPattern = regexp.MustCompile(`(?m)^trace ([0-9a-f]{32})$`)
 // appendTracedRecord appends one traced record with mrctl, and returns the trace ID.
 func (r *fixture) appendTracedRecord(topic, value string) string {
 	r.t.Helper()
-	cmd := r.cluster.MrctlCommand(r.ctx, "append", topic, "--partition", "0", "--trace", "--otlp-endpoint", r.jaeger.OTLPEndpoint)
+	cmd := r.cluster.MrctlCommand(r.ctx, "append", topic, "--partition", "0",
+		"--trace", "--otlp-endpoint", r.jaeger.OTLPEndpoint)
 	var stderr bytes.Buffer
 	cmd.Stdin = strings.NewReader(value + "\n")
 	cmd.Stderr = &stderr
@@ -100,8 +107,19 @@ func (r *fixture) appendTracedRecord(topic, value string) string {
 // a partition with three replicas. The append must go directly to the leader. Fsync spans are
 // omitted, because one fsync can serve the writes of several traces.
 var expectedAppendSpanCounts = map[string]int{
-	"append": 1, "append receive": 1, "router dispatch": 1, "mailbox wait": 3, "propose": 1, "replicate": 2, "send": 2, "receive": 2,
-	"log write": 3, "answer": 2, "commit": 1, "apply": 1, "reply": 1,
+	"append":          1,
+	"append receive":  1,
+	"router dispatch": 1,
+	"mailbox wait":    3,
+	"propose":         1,
+	"replicate":       2,
+	"send":            2,
+	"receive":         2,
+	"log write":       3,
+	"answer":          2,
+	"commit":          1,
+	"apply":           1,
+	"reply":           1,
 }
 
 // spansAllowedToRepeat names the spans that a trace may contain more often than expected. A Raft
@@ -110,9 +128,20 @@ var spansAllowedToRepeat = map[string]bool{"send": true, "receive": true, "mailb
 
 // allowedParentSpans lists the valid parent spans for each span name.
 var allowedParentSpans = map[string][]string{
-	"append": {""}, "append receive": {"append"}, "router dispatch": {"append receive"}, "propose": {"append receive"}, "commit": {"append receive"},
-	"apply": {"append receive"}, "reply": {"append receive"}, "replicate": {"append receive"}, "send": {"replicate"}, "receive": {"replicate"},
-	"answer": {"replicate"}, "mailbox wait": {"append receive", "replicate"}, "log write": {"append receive", "replicate"}, "fsync": {"append receive", "replicate"},
+	"append":          {""},
+	"append receive":  {"append"},
+	"router dispatch": {"append receive"},
+	"propose":         {"append receive"},
+	"commit":          {"append receive"},
+	"apply":           {"append receive"},
+	"reply":           {"append receive"},
+	"replicate":       {"append receive"},
+	"send":            {"replicate"},
+	"receive":         {"replicate"},
+	"answer":          {"replicate"},
+	"mailbox wait":    {"append receive", "replicate"},
+	"log write":       {"append receive", "replicate"},
+	"fsync":           {"append receive", "replicate"},
 }
 
 func countSpans(spans []Span, name string) (n int) {
@@ -215,7 +244,8 @@ func (r *fixture) checkAppendTrace(spans []Span) {
 		return spans[slices.IndexFunc(spans, func(s Span) bool { return s.Name == name })]
 	}
 	for _, order := range [][]string{
-		{"append", "append receive", "router dispatch", "propose", "replicate", "send", "receive"}, {"propose", "commit", "apply", "reply"},
+		{"append", "append receive", "router dispatch", "propose", "replicate", "send", "receive"},
+		{"propose", "commit", "apply", "reply"},
 	} {
 		for i, name := range order[1:] {
 			if one(name).StartMicros < one(order[i]).StartMicros {
@@ -251,8 +281,10 @@ func (r *fixture) checkFsyncSpanLinks(write Span) {
 			return "no span " + to.SpanID
 		}
 		f := spans[i]
-		if f.Name != "fsync" || f.ProcessName != write.ProcessName || !slices.Contains(f.Links, Link{write.TraceID, write.ID}) {
-			r.t.Errorf("log write span of %s links to span %q of %s with links %v, want an fsync span of the same process that links back", write.ProcessName, f.Name, f.ProcessName, f.Links)
+		if f.Name != "fsync" || f.ProcessName != write.ProcessName ||
+			!slices.Contains(f.Links, Link{write.TraceID, write.ID}) {
+			r.t.Errorf("log write span of %s links to span %q of %s with links %v, want an fsync span of the same "+
+				"process that links back", write.ProcessName, f.Name, f.ProcessName, f.Links)
 		}
 		return ""
 	}, func() string { return "the fsync of a write is not there" })
@@ -278,8 +310,12 @@ func formatTree(spans []Span) string {
 	var below func(parent string, depth int)
 	line := func(s Span, depth int) {
 		name := strings.Repeat("  ", depth) + s.Name
-		fmt.Fprintf(&b, "%-28s %-8s node %-2s +%6d us %7d us", name, s.Service[:min(8, len(s.Service))], s.NodeID, s.StartMicros-spans[0].StartMicros, s.DurationMicros)
-		for _, key := range []string{"multiraft.index", "multiraft.appends_merged", "multiraft.to_node", "multiraft.quorum", "multiraft.fsync.writes", "multiraft.pre_vote", "multiraft.result", "otel.status_description"} {
+		fmt.Fprintf(&b, "%-28s %-8s node %-2s +%6d us %7d us",
+			name, s.Service[:min(8, len(s.Service))], s.NodeID, s.StartMicros-spans[0].StartMicros, s.DurationMicros)
+		for _, key := range []string{
+			"multiraft.index", "multiraft.appends_merged", "multiraft.to_node", "multiraft.quorum",
+			"multiraft.fsync.writes", "multiraft.pre_vote", "multiraft.result", "otel.status_description",
+		} {
 			if v := s.Tags[key]; v != "" {
 				fmt.Fprintf(&b, " %s=%s", strings.TrimPrefix(key, "multiraft."), v)
 			}
@@ -317,8 +353,10 @@ func TestAppendTraceCoversThreeNodes(t *testing.T) {
 			t.Errorf("mrctl trace output does not contain span %q:\n%s", name, drawn)
 		}
 	}
-	t.Logf("mrctl trace:\n%s\nmrctl trace --jaeger:\n%s", drawn, r.runMrctl("trace", spans[0].TraceID, "--jaeger", r.jaeger.BaseURL))
-	out, err := r.cluster.MrctlCommand(r.ctx, "trace", strings.Repeat("1", 32), "--jaeger", r.jaeger.BaseURL).CombinedOutput()
+	t.Logf("mrctl trace:\n%s\nmrctl trace --jaeger:\n%s",
+		drawn, r.runMrctl("trace", spans[0].TraceID, "--jaeger", r.jaeger.BaseURL))
+	out, err := r.cluster.MrctlCommand(r.ctx, "trace", strings.Repeat("1", 32), "--jaeger", r.jaeger.BaseURL).
+		CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "not found in Jaeger") {
 		t.Errorf("mrctl trace with an unknown ID = %v, want a failure with \"not found in Jaeger\":\n%s", err, out)
 	}
@@ -327,7 +365,8 @@ func TestAppendTraceCoversThreeNodes(t *testing.T) {
 func TestAppendTraceIsCompleteUnderLoad(t *testing.T) {
 	r := newFixture(t)
 	r.runMrctl("topic", "create", "orders", "--partitions", "1", "--replicas", "3")
-	load := r.cluster.Command(r.ctx, "mrbench", "append", "--addr", r.cluster.ClientAddrsFlagValue(), "--topic", "orders", "--partitions", "1", "--replicas", "3",
+	load := r.cluster.Command(r.ctx, "mrbench", "append", "--addr", r.cluster.ClientAddrsFlagValue(),
+		"--topic", "orders", "--partitions", "1", "--replicas", "3",
 		"--rate", "1000", "--duration", "8s", "--size", "100", "--clients", "4", "--mode", "unary")
 	var output bytes.Buffer
 	load.Stdout = &output
@@ -387,13 +426,15 @@ func TestElectionTraceHasVotesAndCommit(t *testing.T) {
 		}
 		for _, spans := range traces {
 			e := spans[slices.IndexFunc(spans, func(s Span) bool { return s.Name == "election" })]
-			if e.Tags["multiraft.result"] != "won" || e.Tags["multiraft.term"] <= fmt.Sprint(term) || e.Tags["multiraft.group"] != "2" {
+			if e.Tags["multiraft.result"] != "won" || e.Tags["multiraft.term"] <= fmt.Sprint(term) ||
+				e.Tags["multiraft.group"] != "2" {
 				continue
 			}
 			found = spans
 			// Keep polling until the election trace is complete. Some spans are exported only after
 			// the new leader has stopped waiting for the killed node.
-			if countSpans(spans, "commit") == 1 && countSpans(spans, "apply") == 1 && len(nodesInTrace(spans)) == 2 && orphanSpanNames(spans) == nil {
+			if countSpans(spans, "commit") == 1 && countSpans(spans, "apply") == 1 && len(nodesInTrace(spans)) == 2 &&
+				orphanSpanNames(spans) == nil {
 				return ""
 			}
 			return fmt.Sprintf("not whole: of nodes %v, orphans %v", nodesInTrace(spans), orphanSpanNames(spans))
@@ -407,7 +448,8 @@ func TestElectionTraceHasVotesAndCommit(t *testing.T) {
 		}
 	}
 	if nodes := nodesInTrace(found); nodes[fmt.Sprint(old)] || !granted["true"] || !granted["false"] {
-		t.Errorf("election trace has nodes %v and granted votes %v (keyed by pre_vote), want both a pre-vote and a vote, and no span of the killed node %d", nodes, granted, old)
+		t.Errorf("election trace has nodes %v and granted votes %v (keyed by pre_vote), want both a pre-vote and a "+
+			"vote, and no span of the killed node %d", nodes, granted, old)
 	}
 	t.Logf("the change of leader:\n%s", formatTree(found))
 }
@@ -448,11 +490,13 @@ func TestReplicaMoveTracesMembershipChanges(t *testing.T) {
 		}
 		for _, spans := range traces {
 			found = spans
-			if spans[0].Tags["multiraft.group"] == "2" && countSpans(spans, "membership change") >= 3 && nodesInTrace(spans)["4"] && orphanSpanNames(spans) == nil {
+			if spans[0].Tags["multiraft.group"] == "2" && countSpans(spans, "membership change") >= 3 &&
+				nodesInTrace(spans)["4"] && orphanSpanNames(spans) == nil {
 				return ""
 			}
 		}
-		return fmt.Sprintf("no whole trace of a move; of the latest: nodes %v, orphans %v", nodesInTrace(found), orphanSpanNames(found))
+		return fmt.Sprintf("no whole trace of a move; of the latest: nodes %v, orphans %v",
+			nodesInTrace(found), orphanSpanNames(found))
 	}, func() string { return "the partition has been moved; there is\n" + formatTree(found) })
 	t.Logf("the move:\n%s", formatTree(found))
 }

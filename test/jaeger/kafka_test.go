@@ -35,7 +35,8 @@ func TestKafkaProduceTraceCoversThreeNodes(t *testing.T) {
 	for _, digit := range []string{"1", "2"} {
 		id = strings.Repeat(digit, 32)
 		header := kgo.RecordHeader{Key: "traceparent", Value: []byte("00-" + id + "-b7ad6b7169203331-01")}
-		err := cl.ProduceSync(r.ctx, &kgo.Record{Value: []byte("hello"), Headers: []kgo.RecordHeader{header}}).FirstErr()
+		err := cl.ProduceSync(r.ctx, &kgo.Record{Value: []byte("hello"), Headers: []kgo.RecordHeader{header}}).
+			FirstErr()
 		if err != nil {
 			t.Fatal(err)
 		}

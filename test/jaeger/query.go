@@ -112,8 +112,17 @@ func (a *queryResponse) spans(i int) []Span {
 	for _, s := range data.Spans {
 		p := data.Processes[s.ProcessID]
 		ptags := tagsToMap(p.Tags)
-		span := Span{ID: s.SpanID, TraceID: s.TraceID, Name: s.OperationName, StartMicros: s.StartTime, DurationMicros: s.Duration, Tags: tagsToMap(s.Tags), Warnings: s.Warnings,
-			Service: p.ServiceName, NodeID: ptags["multiraft.node"]}
+		span := Span{
+			ID:             s.SpanID,
+			TraceID:        s.TraceID,
+			Name:           s.OperationName,
+			StartMicros:    s.StartTime,
+			DurationMicros: s.Duration,
+			Tags:           tagsToMap(s.Tags),
+			Warnings:       s.Warnings,
+			Service:        p.ServiceName,
+			NodeID:         ptags["multiraft.node"],
+		}
 		span.ProcessName = strings.Join([]string{p.ServiceName, ptags["service.instance.id"], span.NodeID}, " ")
 		for _, r := range s.References {
 			switch r.RefType {

@@ -36,10 +36,16 @@ func Start(ctx context.Context, binary, dir string) (*Server, error) {
 		return nil, err
 	}
 	defer log.Close() // The child process has its own file descriptor for the log.
-	s := &Server{QueryClient: QueryClient{"http://" + port(0)}, OTLPEndpoint: "http://" + port(1), exited: make(chan struct{})}
+	s := &Server{
+		QueryClient:  QueryClient{"http://" + port(0)},
+		OTLPEndpoint: "http://" + port(1),
+		exited:       make(chan struct{}),
+	}
 	s.cmd = exec.Command(binary, "--memory.max-traces", "20000",
-		"--query.http-server.host-port", port(0), "--collector.otlp.grpc.host-port", port(1), "--collector.otlp.http.host-port", port(2),
-		"--collector.grpc-server.host-port", port(3), "--collector.http-server.host-port", port(4), "--query.grpc-server.host-port", port(5),
+		"--query.http-server.host-port", port(0), "--collector.otlp.grpc.host-port", port(1),
+		"--collector.otlp.http.host-port", port(2),
+		"--collector.grpc-server.host-port", port(3), "--collector.http-server.host-port", port(4),
+		"--query.grpc-server.host-port", port(5),
 		"--admin.http.host-port", port(6))
 	s.cmd.Stdout = log
 	s.cmd.Stderr = log

@@ -22,16 +22,29 @@ func (r *fixture) certPath(name string) string { return filepath.Join(r.dir, "ce
 // enableAuth creates certificates and configures the cluster to bootstrap with TLS and
 // authorization. Kafka clients may still connect in plaintext.
 func (r *fixture) enableAuth(ctx context.Context, cfg *localcluster.Config) error {
-	steps := [][]string{{"ca", r.certPath("")}, {"client", r.certPath(""), adminUser}, {"client", r.certPath(""), testSuiteUser}}
+	steps := [][]string{
+		{"ca", r.certPath("")},
+		{"client", r.certPath(""), adminUser},
+		{"client", r.certPath(""), testSuiteUser},
+	}
 	for id := 1; id <= nodeCount; id++ {
 		steps = append(steps, []string{"node", r.certPath(""), fmt.Sprint(id), "localhost", "127.0.0.1"})
-		pair := []string{r.certPath(fmt.Sprintf("node-%d.crt", id)), r.certPath(fmt.Sprintf("node-%d.key", id)), r.certPath("ca.crt")}
-		cfg.NodeFlags[id] = append(cfg.NodeFlags[id], "--client-tls-cert", pair[0], "--client-tls-key", pair[1], "--client-tls-ca", pair[2],
+		pair := []string{
+			r.certPath(fmt.Sprintf("node-%d.crt", id)),
+			r.certPath(fmt.Sprintf("node-%d.key", id)),
+			r.certPath("ca.crt"),
+		}
+		cfg.NodeFlags[id] = append(cfg.NodeFlags[id], "--client-tls-cert", pair[0], "--client-tls-key", pair[1],
+			"--client-tls-ca", pair[2],
 			"--peer-tls-cert", pair[0], "--peer-tls-key", pair[1], "--peer-tls-ca", pair[2], "--tls-optional",
 			"--oauth-keys", r.certPath("keys.json"), "--oauth-issuer", tokenIssuer, "--oauth-audience", tokenAudience,
-			"--authorization", "on", "--admins", "User:"+adminUser, "--user", adminUser, "--password-file", r.passwordFile(adminUser))
+			"--authorization", "on", "--admins", "User:"+adminUser, "--user", adminUser,
+			"--password-file", r.passwordFile(adminUser))
 	}
-	cfg.MrctlFlags = []string{"--tls-ca", r.certPath("ca.crt"), "--tls-cert", r.certPath("client-" + adminUser + ".crt"), "--tls-key", r.certPath("client-" + adminUser + ".key")}
+	cfg.MrctlFlags = []string{
+		"--tls-ca", r.certPath("ca.crt"), "--tls-cert", r.certPath("client-" + adminUser + ".crt"),
+		"--tls-key", r.certPath("client-" + adminUser + ".key"),
+	}
 	for _, args := range steps {
 		_, err := r.runProgram(ctx, "", filepath.Join(r.binDir, "mrctl"), append([]string{"cert"}, args...)...)
 		if err != nil {
@@ -49,7 +62,10 @@ func (r *fixture) createTestSuiteUser(ctx context.Context) error {
 	if err := r.createUser(ctx, testSuiteUser, "--read", "*", "--write", "*", "--group", "*"); err != nil {
 		return err
 	}
-	for _, rule := range []string{"create topic:*", "delete topic:*", "delete group:*", "alter topic:*", "alter-configs topic:*", "write transactional-id:*"} {
+	for _, rule := range []string{
+		"create topic:*", "delete topic:*", "delete group:*", "alter topic:*", "alter-configs topic:*",
+		"write transactional-id:*",
+	} {
 		if err := r.addAllowACL(ctx, testSuiteUser, rule); err != nil {
 			return err
 		}
@@ -62,7 +78,8 @@ func (r *fixture) createUser(ctx context.Context, name string, grants ...string)
 	if err := os.WriteFile(r.passwordFile(name), []byte(name+"\n"), 0o600); err != nil {
 		return err
 	}
-	return r.runMrctl(ctx, append([]string{"user", "create", name, "--password-file", r.passwordFile(name)}, grants...)...)
+	return r.runMrctl(ctx,
+		append([]string{"user", "create", name, "--password-file", r.passwordFile(name)}, grants...)...)
 }
 
 // addAllowACL adds an ACL such as "create topic:*".

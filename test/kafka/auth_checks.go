@@ -15,27 +15,47 @@ import (
 func authChecks() (all clientCheckSuite) {
 	for _, protocol := range []string{"SASL_SSL", "SASL_PLAINTEXT"} {
 		for _, mechanism := range []string{"SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"} {
-			all = append(all, clientCheck{name: fmt.Sprintf("KcatWritesAndReads/%s/%s", protocol, mechanism), run: newKcatSASLCheck(protocol, mechanism)},
-				clientCheck{name: fmt.Sprintf("PythonWritesAndReads/%s/%s", protocol, mechanism), run: newPythonSASLCheck(protocol, mechanism)})
+			all = append(all,
+				clientCheck{
+					name: fmt.Sprintf("KcatWritesAndReads/%s/%s", protocol, mechanism),
+					run:  newKcatSASLCheck(protocol, mechanism),
+				},
+				clientCheck{
+					name: fmt.Sprintf("PythonWritesAndReads/%s/%s", protocol, mechanism),
+					run:  newPythonSASLCheck(protocol, mechanism),
+				})
 		}
 	}
-	all = append(all, clientCheck{name: "PythonWritesAndReads/SASL_SSL/OAUTHBEARER", run: newPythonSASLCheck("SASL_SSL", "OAUTHBEARER")}, clientCheck{name: "JavaLogsInByAToken", skipWhenShort: true, run: checkJavaBearerToken})
-	return append(all, clientCheck{name: "KcatIsRefused", run: checkKcatAccessDenied}, clientCheck{name: "JavaWritesAndReadsInAGroup", run: checkJavaWithSASL},
-		clientCheck{name: "JavaIsRefused", skipWhenShort: true, run: checkJavaAccessDenied}, clientCheck{name: "KafkaAclsChangesRules", run: checkKafkaACLsTool},
-		clientCheck{name: "KafkaConfigsChangesPasswords", run: checkPasswordSetAndDelete}, clientCheck{name: "KafkaConfigsChangesQuotas", skipWhenShort: true, run: checkKafkaQuotas})
+	all = append(all,
+		clientCheck{
+			name: "PythonWritesAndReads/SASL_SSL/OAUTHBEARER",
+			run:  newPythonSASLCheck("SASL_SSL", "OAUTHBEARER"),
+		}, clientCheck{name: "JavaLogsInByAToken", skipWhenShort: true, run: checkJavaBearerToken})
+	return append(all, clientCheck{name: "KcatIsRefused", run: checkKcatAccessDenied},
+		clientCheck{name: "JavaWritesAndReadsInAGroup", run: checkJavaWithSASL},
+		clientCheck{name: "JavaIsRefused", skipWhenShort: true, run: checkJavaAccessDenied},
+		clientCheck{name: "KafkaAclsChangesRules", run: checkKafkaACLsTool},
+		clientCheck{name: "KafkaConfigsChangesPasswords", run: checkPasswordSetAndDelete}, clientCheck{
+			name:          "KafkaConfigsChangesQuotas",
+			skipWhenShort: true,
+			run:           checkKafkaQuotas,
+		})
 }
 
 // kcatFlags returns the flags that make kcat log in.
 func (r *fixture) kcatFlags(protocol, mechanism, user, password string) []string {
-	return []string{"-b", seedBrokers(), "-X", "security.protocol=" + protocol, "-X", "ssl.ca.location=" + r.certPath("ca.crt"),
-		"-X", "sasl.mechanism=" + mechanism, "-X", "sasl.username=" + user, "-X", "sasl.password=" + password}
+	return []string{
+		"-b", seedBrokers(), "-X", "security.protocol=" + protocol, "-X", "ssl.ca.location=" + r.certPath("ca.crt"),
+		"-X", "sasl.mechanism=" + mechanism, "-X", "sasl.username=" + user, "-X", "sasl.password=" + password,
+	}
 }
 
 func newKcatSASLCheck(protocol, mechanism string) func(context.Context, *fixture) error {
 	return func(ctx context.Context, r *fixture) error {
 		const records = 500
 		name := strings.ToLower("kcat-" + protocol + "-" + mechanism)
-		if err := errors.Join(r.createTopic(ctx, name), r.createUser(ctx, name, "--read", name, "--write", name)); err != nil {
+		if err := errors.Join(r.createTopic(ctx, name),
+			r.createUser(ctx, name, "--read", name, "--write", name)); err != nil {
 			return err
 		}
 		flags := r.kcatFlags(protocol, mechanism, name, name)
@@ -56,8 +76,12 @@ func checkKcatAccessDenied(ctx context.Context, r *fixture) error {
 		return err
 	}
 	// The two cases are independent, so map order does not matter.
-	for password, want := range map[string]string{"wrong": "user or password is wrong", "eve": "Topic authorization failed"} {
-		_, err := r.runProgram(ctx, "x\n", "kcat", append(r.kcatFlags("SASL_SSL", "SCRAM-SHA-512", "eve", password), "-t", "secret", "-P", "-X", "message.timeout.ms=5000")...)
+	for password, want := range map[string]string{
+		"wrong": "user or password is wrong",
+		"eve":   "Topic authorization failed",
+	} {
+		_, err := r.runProgram(ctx, "x\n", "kcat", append(r.kcatFlags("SASL_SSL", "SCRAM-SHA-512", "eve", password),
+			"-t", "secret", "-P", "-X", "message.timeout.ms=5000")...)
 		if err == nil || !strings.Contains(err.Error(), want) {
 			return fmt.Errorf("with the password %s: want %q, got %w", password, want, err)
 		}
@@ -74,12 +98,15 @@ func newPythonSASLCheck(protocol, mechanism string) func(context.Context, *fixtu
 	return func(ctx context.Context, r *fixture) error {
 		name := strings.ToLower("python-" + protocol + "-" + mechanism)
 		file := filepath.Join(r.dir, "guarded.py")
-		if err := errors.Join(r.createTopic(ctx, name), r.createUser(ctx, name, "--read", name, "--write", name, "--group", name), os.WriteFile(file, pythonAuthScript, 0o644)); err != nil {
+		if err := errors.Join(r.createTopic(ctx, name),
+			r.createUser(ctx, name, "--read", name, "--write", name, "--group", name),
+			os.WriteFile(file, pythonAuthScript, 0o644)); err != nil {
 			return err
 		}
 		token, err := r.signJWT(name)
 		if err == nil {
-			_, err = r.runProgram(ctx, "", "/usr/bin/python3", file, seedBrokers(), protocol, mechanism, name, r.certPath("ca.crt"), token)
+			_, err = r.runProgram(ctx, "", "/usr/bin/python3", file, seedBrokers(), protocol, mechanism, name,
+				r.certPath("ca.crt"), token)
 		}
 		return err
 	}
@@ -99,21 +126,25 @@ sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule require
 
 func checkJavaWithSASL(ctx context.Context, r *fixture) error {
 	const records = 500
-	if err := errors.Join(r.createTopic(ctx, "java"), r.createUser(ctx, "java", "--read", "java", "--write", "java", "--group", "java-*")); err != nil {
+	if err := errors.Join(r.createTopic(ctx, "java"),
+		r.createUser(ctx, "java", "--read", "java", "--write", "java", "--group", "java-*")); err != nil {
 		return err
 	}
 	file, err := r.writeJavaLoginProperties("java")
 	if err != nil {
 		return err
 	}
-	if _, err := r.runJavaTool(ctx, distinctLines(records), "ConsoleProducer", "--topic", "java", "--command-config", file); err != nil {
+	if _, err := r.runJavaTool(ctx, distinctLines(records), "ConsoleProducer", "--topic", "java",
+		"--command-config", file); err != nil {
 		return err
 	}
-	got, err := r.runJavaTool(ctx, "", "consumer.ConsoleConsumer", "--topic", "java", "--group", "java-readers", "--from-beginning", "--max-messages", fmt.Sprint(records), "--command-config", file)
+	got, err := r.runJavaTool(ctx, "", "consumer.ConsoleConsumer", "--topic", "java", "--group", "java-readers",
+		"--from-beginning", "--max-messages", fmt.Sprint(records), "--command-config", file)
 	if err != nil {
 		return err
 	}
-	out, err := r.runJavaTool(ctx, "", "consumer.group.ConsumerGroupCommand", "--describe", "--group", "java-readers", "--command-config", file)
+	out, err := r.runJavaTool(ctx, "", "consumer.group.ConsumerGroupCommand", "--describe", "--group", "java-readers",
+		"--command-config", file)
 	if err == nil && !strings.Contains(out, fmt.Sprint(records)) {
 		err = fmt.Errorf("the group's offset is not %d: %s", records, out)
 	}
@@ -152,17 +183,20 @@ func checkKafkaACLsTool(ctx context.Context, r *fixture) error {
 	acls := func(args ...string) (string, error) {
 		return r.runJavaTool(ctx, "", "AclCommand", append(args, "--command-config", file)...)
 	}
-	if _, err := acls("--add", "--allow-principal", "User:acl", "--consumer", "--topic", "acl-", "--resource-pattern-type", "prefixed", "--group", "acl-"); err != nil {
+	if _, err := acls("--add", "--allow-principal", "User:acl", "--consumer", "--topic", "acl-",
+		"--resource-pattern-type", "prefixed", "--group", "acl-"); err != nil {
 		return err
 	}
 	out, err := acls("--list", "--topic", "acl-1", "--resource-pattern-type", "match")
 	if err != nil || !strings.Contains(out, "User:acl") || !strings.Contains(out, "READ") {
 		return fmt.Errorf("the rules do not show: %s, %w", out, err)
 	}
-	if _, err := acls("--add", "--allow-principal", "User:acl", "--producer", "--topic", "acl", "--transactional-id", "x"); err != nil {
+	if _, err := acls("--add", "--allow-principal", "User:acl", "--producer", "--topic", "acl",
+		"--transactional-id", "x"); err != nil {
 		return fmt.Errorf("adding the ACLs of a transactional producer: %w", err)
 	}
-	if _, err := acls("--remove", "--force", "--allow-principal", "User:acl", "--consumer", "--topic", "acl-", "--resource-pattern-type", "prefixed", "--group", "acl-"); err != nil {
+	if _, err := acls("--remove", "--force", "--allow-principal", "User:acl", "--consumer", "--topic", "acl-",
+		"--resource-pattern-type", "prefixed", "--group", "acl-"); err != nil {
 		return err
 	}
 	out, err = acls("--list", "--principal", "User:acl")
@@ -178,15 +212,18 @@ func (r *fixture) runKafkaConfigs(ctx context.Context, user string, args ...stri
 	if err != nil {
 		return "", err
 	}
-	return r.runJavaTool(ctx, "", "ConfigCommand", append(args, "--command-config", file, "--entity-type", "users", "--entity-name", user)...)
+	return r.runJavaTool(ctx, "", "ConfigCommand",
+		append(args, "--command-config", file, "--entity-type", "users", "--entity-name", user)...)
 }
 
 // checkPasswordSetAndDelete sets a user's password, logs in with it, and deletes it.
 func checkPasswordSetAndDelete(ctx context.Context, r *fixture) error {
-	if _, err := r.runKafkaConfigs(ctx, "carol", "--alter", "--add-config", "SCRAM-SHA-512=[iterations=8192,password=carol]"); err != nil {
+	if _, err := r.runKafkaConfigs(ctx, "carol",
+		"--alter", "--add-config", "SCRAM-SHA-512=[iterations=8192,password=carol]"); err != nil {
 		return err
 	}
-	if out, err := r.runKafkaConfigs(ctx, "carol", "--describe"); err != nil || !strings.Contains(out, "SCRAM-SHA-512=iterations=8192") {
+	if out, err := r.runKafkaConfigs(ctx, "carol", "--describe"); err != nil ||
+		!strings.Contains(out, "SCRAM-SHA-512=iterations=8192") {
 		return fmt.Errorf("described is %s, %w", out, err)
 	}
 	login := append(r.kcatFlags("SASL_SSL", "SCRAM-SHA-512", "carol", "carol"), "-L", "-m", "5")
@@ -207,7 +244,8 @@ func checkKafkaQuotas(ctx context.Context, r *fixture) error {
 	if _, err := r.runKafkaConfigs(ctx, "dave", "--alter", "--add-config", "producer_byte_rate=1000000"); err != nil {
 		return err
 	}
-	if out, err := r.runKafkaConfigs(ctx, "dave", "--describe"); err != nil || !strings.Contains(out, "producer_byte_rate=1000000") {
+	if out, err := r.runKafkaConfigs(ctx, "dave", "--describe"); err != nil ||
+		!strings.Contains(out, "producer_byte_rate=1000000") {
 		return fmt.Errorf("described is %s, %w", out, err)
 	}
 	if _, err := r.runKafkaConfigs(ctx, "dave", "--alter", "--delete-config", "producer_byte_rate"); err != nil {

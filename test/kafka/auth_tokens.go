@@ -29,7 +29,8 @@ func (r *fixture) writeSigningKeys() error {
 	if err != nil {
 		return err
 	}
-	r.jwtSigner, err = jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: jose.JSONWebKey{Key: key, KeyID: "one"}}, nil)
+	r.jwtSigner, err = jose.NewSigner(
+		jose.SigningKey{Algorithm: jose.ES256, Key: jose.JSONWebKey{Key: key, KeyID: "one"}}, nil)
 	if err != nil {
 		return err
 	}
@@ -40,15 +41,21 @@ func (r *fixture) writeSigningKeys() error {
 // signJWT returns a signed JWT for user.
 func (r *fixture) signJWT(user string) (string, error) {
 	now := time.Now()
-	return jwt.Signed(r.jwtSigner).Claims(jwt.Claims{Issuer: tokenIssuer, Audience: jwt.Audience{tokenAudience}, Subject: user,
-		IssuedAt: jwt.NewNumericDate(now), Expiry: jwt.NewNumericDate(now.Add(tokenLifetime))}).Serialize()
+	return jwt.Signed(r.jwtSigner).Claims(jwt.Claims{
+		Issuer:   tokenIssuer,
+		Audience: jwt.Audience{tokenAudience},
+		Subject:  user,
+		IssuedAt: jwt.NewNumericDate(now),
+		Expiry:   jwt.NewNumericDate(now.Add(tokenLifetime)),
+	}).Serialize()
 }
 
 // checkJavaBearerToken checks that the Java client can log in with a token that it reads from a
 // file.
 func checkJavaBearerToken(ctx context.Context, r *fixture) error {
 	const records = 100
-	if err := errors.Join(r.createTopic(ctx, "bearer"), r.addAllowACL(ctx, "bearer", "write topic:bearer"), r.addAllowACL(ctx, "bearer", "read topic:bearer")); err != nil {
+	if err := errors.Join(r.createTopic(ctx, "bearer"), r.addAllowACL(ctx, "bearer", "write topic:bearer"),
+		r.addAllowACL(ctx, "bearer", "read topic:bearer")); err != nil {
 		return err
 	}
 	token, err := r.signJWT("bearer")
@@ -57,7 +64,8 @@ func checkJavaBearerToken(ctx context.Context, r *fixture) error {
 	}
 	tokenFile := filepath.Join(r.dir, "bearer.jwt")
 	file := filepath.Join(r.dir, "bearer.properties")
-	err = errors.Join(os.WriteFile(tokenFile, []byte(token), 0o600), os.WriteFile(file, fmt.Appendf(nil, `security.protocol=SASL_SSL
+	err = errors.Join(os.WriteFile(tokenFile, []byte(token), 0o600),
+		os.WriteFile(file, fmt.Appendf(nil, `security.protocol=SASL_SSL
 ssl.truststore.type=PEM
 ssl.truststore.location=%s
 sasl.mechanism=OAUTHBEARER
@@ -69,11 +77,15 @@ sasl.oauthbearer.token.endpoint.url=file://%s
 		return err
 	}
 	java := func(input, class string, args ...string) (string, error) {
-		return r.runProgram(ctx, input, "java", append([]string{"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file://" + tokenFile}, kafkaToolArgs(r, class, args...)...)...)
+		return r.runProgram(ctx, input, "java", append(
+			[]string{"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file://" + tokenFile},
+			kafkaToolArgs(r, class, args...)...)...)
 	}
-	if _, err := java(distinctLines(records), "ConsoleProducer", "--topic", "bearer", "--command-config", file); err != nil {
+	if _, err := java(distinctLines(records), "ConsoleProducer", "--topic", "bearer",
+		"--command-config", file); err != nil {
 		return err
 	}
-	got, err := java("", "consumer.ConsoleConsumer", "--topic", "bearer", "--partition", "0", "--offset", "earliest", "--max-messages", fmt.Sprint(records), "--command-config", file)
+	got, err := java("", "consumer.ConsoleConsumer", "--topic", "bearer", "--partition", "0", "--offset", "earliest",
+		"--max-messages", fmt.Sprint(records), "--command-config", file)
 	return errors.Join(err, checkSameLines(got, distinctLines(records)))
 }

@@ -68,7 +68,8 @@ func (r *fixture) runProgram(ctx context.Context, input, program string, args ..
 	cmd.Stdout = &stdout
 	cmd.Stderr = &stderr
 	if err := cmd.Run(); err != nil {
-		return "", fmt.Errorf("%s %s: %w\n%s%s", program, strings.Join(args, " "), errors.Join(err, ctx.Err()), &stdout, &stderr)
+		return "", fmt.Errorf("%s %s: %w\n%s%s",
+			program, strings.Join(args, " "), errors.Join(err, ctx.Err()), &stdout, &stderr)
 	}
 	return stdout.String(), nil
 }

@@ -92,7 +92,8 @@ type compactionSuite struct{}
 func (compactionSuite) runTests(ctx context.Context, r *fixture, suite string) (testOutcomes, error) {
 	l := newCompactedLog()
 	goClients := filepath.Join(r.binDir, "kafka", "goclients")
-	if err := errors.Join(os.WriteFile(filepath.Join(r.dir, "read_offsets.py"), pythonReaderSource, 0o644), os.WriteFile(filepath.Join(r.dir, "ReadOffsets.java"), javaReaderSource, 0o644)); err != nil {
+	if err := errors.Join(os.WriteFile(filepath.Join(r.dir, "read_offsets.py"), pythonReaderSource, 0o644),
+		os.WriteFile(filepath.Join(r.dir, "ReadOffsets.java"), javaReaderSource, 0o644)); err != nil {
 		return nil, err
 	}
 	if _, err := r.runProgram(ctx, l.producerInput, goClients, "create", seedBrokers(), compactedTopic); err != nil {
@@ -102,7 +103,8 @@ func (compactionSuite) runTests(ctx context.Context, r *fixture, suite string) (
 		return nil, err
 	}
 	return clientCheckSuite{
-		l.newReaderCheck("Java", "java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(r.binDir, "kafka", "java", "*"), "ReadOffsets.java"),
+		l.newReaderCheck("Java", "java", "-Xmx256m", "-XX:TieredStopAtLevel=1",
+			"-cp", filepath.Join(r.binDir, "kafka", "java", "*"), "ReadOffsets.java"),
 		{name: "StartsInGap/librdkafka", run: l.checkKcatFromAllOffsets},
 		l.newReaderCheck("franz-go", goClients, "franz-go"),
 		l.newReaderCheck("sarama", goClients, "sarama"),
@@ -149,7 +151,8 @@ func (l *compactedLog) checkKcatFromAllOffsets(ctx context.Context, r *fixture) 
 }
 
 func (l *compactedLog) checkKcatFromOffset(ctx context.Context, r *fixture, start int) error {
-	got, err := r.runProgram(ctx, "", "kcat", "-b", seedBrokers(), "-t", compactedTopic, "-p", "0", "-C", "-o", strconv.Itoa(start), "-e", "-q",
+	got, err := r.runProgram(ctx, "", "kcat", "-b", seedBrokers(), "-t", compactedTopic, "-p", "0", "-C",
+		"-o", strconv.Itoa(start), "-e", "-q",
 		"-X", "auto.offset.reset=error", "-X", "fetch.wait.max.ms=10", "-f", `%o %k %s\n`)
 	if err != nil {
 		return err

@@ -40,7 +40,8 @@ func checkOnlyLoopbackInterface() error {
 	interfaces, err := net.Interfaces()
 	for _, i := range interfaces {
 		if i.Flags&net.FlagLoopback == 0 {
-			return fmt.Errorf("the network has %s: the suites dial fixed addresses, so start them by make test-kafka, which gives them a network of their own", i.Name)
+			return fmt.Errorf("the network has %s: the suites dial fixed addresses, "+
+				"so start them by make test-kafka, which gives them a network of their own", i.Name)
 		}
 	}
 	return err
@@ -65,7 +66,10 @@ func newFixture(ctx context.Context, o options, list knownFailures, s suite) (*f
 	}
 	flags := map[int][]string{}
 	for id := 1; id <= nodeCount; id++ {
-		flags[id] = []string{"--kafka-addr", strings.Replace(kafkaAddr(id), "localhost", "127.0.0.1", 1), "--advertise-kafka", kafkaAddr(id)}
+		flags[id] = []string{
+			"--kafka-addr", strings.Replace(kafkaAddr(id), "localhost", "127.0.0.1", 1),
+			"--advertise-kafka", kafkaAddr(id),
+		}
 	}
 	cfg := localcluster.Config{Bin: o.binDir, Dir: r.dir, Nodes: nodeCount, NodeFlags: flags}
 	var err error

@@ -32,7 +32,12 @@ func (g goTestSuite) runTests(ctx context.Context, r *fixture, suite string) (te
 		}
 	}
 	deadline, _ := ctx.Deadline() // The context always has a deadline, the suite's timeout.
-	args := []string{"-test.v", "-test.count=1", fmt.Sprintf("-test.timeout=%v", time.Until(deadline)-testBinaryTimeoutMargin), "-test.run=" + g.selectRunPattern(r.options)}
+	args := []string{
+		"-test.v",
+		"-test.count=1",
+		fmt.Sprintf("-test.timeout=%v", time.Until(deadline)-testBinaryTimeoutMargin),
+		"-test.run=" + g.selectRunPattern(r.options),
+	}
 	if left := r.expectedFailures.skipPattern(); left != "" {
 		args = append(args, "-test.skip="+left)
 	}

@@ -17,16 +17,28 @@ func (r *fixture) runJavaTool(ctx context.Context, input, class string, args ...
 
 func kafkaToolArgs(r *fixture, class string, args ...string) []string {
 	jars := filepath.Join(r.binDir, "kafka", "java", "*")
-	return append([]string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", jars, "org.apache.kafka.tools." + class, "--bootstrap-server", seedBrokers()}, args...)
+	return append([]string{
+		"-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", jars, "org.apache.kafka.tools." + class,
+		"--bootstrap-server", seedBrokers(),
+	}, args...)
 }
 
 func javaChecks() clientCheckSuite {
 	return clientCheckSuite{
 		{name: "ClientCompatibilityTest", run: checkClientCompatibility},
 		{name: "ConsoleConsumerReadsWhatConsoleProducerHasWritten", skipWhenShort: true, run: checkConsoleTools},
-		{name: "VerifiableConsumerReadsEachRecordOfWhichVerifiableProducerWasTold", run: newVerifiableClientsCheck("classic")},
-		{name: "VerifiableConsumerReadsEachRecordWhenTheCoordinatorAssigns", run: newVerifiableClientsCheck("consumer", "--group-remote-assignor", "range")},
-		{name: "TwoConsoleConsumersShareATopicWhenTheCoordinatorAssigns", run: newMultiConsumerGroupCheck("consumer", "consumer")},
+		{
+			name: "VerifiableConsumerReadsEachRecordOfWhichVerifiableProducerWasTold",
+			run:  newVerifiableClientsCheck("classic"),
+		},
+		{
+			name: "VerifiableConsumerReadsEachRecordWhenTheCoordinatorAssigns",
+			run:  newVerifiableClientsCheck("consumer", "--group-remote-assignor", "range"),
+		},
+		{
+			name: "TwoConsoleConsumersShareATopicWhenTheCoordinatorAssigns",
+			run:  newMultiConsumerGroupCheck("consumer", "consumer"),
+		},
 		{name: "ConsoleConsumersOfBothProtocolsShareATopic", run: newMultiConsumerGroupCheck("classic", "consumer")},
 		{name: "AdminToolsWorkWithOneNodeDown", run: checkAdminToolsWithNodeDown}, // last, because the node stays down
 	}
@@ -34,7 +46,8 @@ func javaChecks() clientCheckSuite {
 
 // createTopic creates a topic with one partition.
 func (r *fixture) createTopic(ctx context.Context, topic string) error {
-	out, err := r.cluster.MrctlCommand(ctx, "topic", "create", topic, "--partitions", "1", "--replicas", fmt.Sprint(nodeCount)).CombinedOutput()
+	out, err := r.cluster.MrctlCommand(ctx, "topic", "create", topic, "--partitions", "1",
+		"--replicas", fmt.Sprint(nodeCount)).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("creating a topic: %w: %s", err, out)
 	}
@@ -45,9 +58,12 @@ func checkClientCompatibility(ctx context.Context, r *fixture) error {
 	if err := r.createTopic(ctx, "compatibility"); err != nil {
 		return err
 	}
-	out, err := r.runJavaTool(ctx, "", "ClientCompatibilityTest", "--topic", "compatibility", "--num-cluster-nodes", fmt.Sprint(nodeCount),
-		"--offsets-for-times-supported", "true", "--cluster-id-supported", "true", "--expect-record-too-large-exception", "false",
-		"--create-topics-supported", "true", "--describe-acls-supported", "true", "--describe-configs-supported", "true",
+	out, err := r.runJavaTool(ctx, "", "ClientCompatibilityTest", "--topic", "compatibility",
+		"--num-cluster-nodes", fmt.Sprint(nodeCount),
+		"--offsets-for-times-supported", "true", "--cluster-id-supported", "true",
+		"--expect-record-too-large-exception", "false",
+		"--create-topics-supported", "true", "--describe-acls-supported", "true",
+		"--describe-configs-supported", "true",
 		"--idempotent-producer-supported", "true")
 	if err == nil && !strings.Contains(out, "SUCCESS") {
 		return fmt.Errorf("exited with code 0 but did not print SUCCESS: %s", out)
@@ -63,7 +79,8 @@ func checkConsoleTools(ctx context.Context, r *fixture) error {
 	if _, err := r.runJavaTool(ctx, distinctLines(records), "ConsoleProducer", "--topic", "console"); err != nil {
 		return err
 	}
-	got, err := r.runJavaTool(ctx, "", "consumer.ConsoleConsumer", "--topic", "console", "--partition", "0", "--offset", "earliest", "--max-messages", fmt.Sprint(records))
+	got, err := r.runJavaTool(ctx, "", "consumer.ConsoleConsumer", "--topic", "console", "--partition", "0",
+		"--offset", "earliest", "--max-messages", fmt.Sprint(records))
 	if err != nil {
 		return err
 	}
@@ -76,15 +93,17 @@ func newVerifiableClientsCheck(protocol string, args ...string) func(ctx context
 	return func(ctx context.Context, r *fixture) error {
 		const records = 5000
 		topic := "verifiable-" + protocol
-		out, err := r.runJavaTool(ctx, "", "VerifiableProducer", "--topic", topic, "--max-messages", fmt.Sprint(records))
+		out, err := r.runJavaTool(ctx, "", "VerifiableProducer", "--topic", topic,
+			"--max-messages", fmt.Sprint(records))
 		if err != nil {
 			return err
 		}
 		if n := strings.Count(out, `"name":"producer_send_success"`); n != records {
 			return fmt.Errorf("%d of %d records were acknowledged", n, records)
 		}
-		out, err = r.runJavaTool(ctx, "", "VerifiableConsumer", append([]string{"--topic", topic, "--group-id", topic, "--group-protocol", protocol, "--reset-policy", "earliest",
-			"--max-messages", fmt.Sprint(records), "--verbose"}, args...)...)
+		out, err = r.runJavaTool(ctx, "", "VerifiableConsumer", append(
+			[]string{"--topic", topic, "--group-id", topic, "--group-protocol", protocol, "--reset-policy", "earliest",
+				"--max-messages", fmt.Sprint(records), "--verbose"}, args...)...)
 		if err != nil {
 			return err
 		}
@@ -101,13 +120,16 @@ func newMultiConsumerGroupCheck(protocols ...string) func(ctx context.Context, r
 	return func(ctx context.Context, r *fixture) error {
 		const records = 3000
 		topic := "shared-" + protocols[0]
-		if out, err := r.cluster.MrctlCommand(ctx, "topic", "create", topic, "--partitions", fmt.Sprint(len(protocols)), "--replicas", fmt.Sprint(nodeCount)).CombinedOutput(); err != nil {
+		if out, err := r.cluster.MrctlCommand(ctx, "topic", "create", topic, "--partitions", fmt.Sprint(len(protocols)),
+			"--replicas", fmt.Sprint(nodeCount)).CombinedOutput(); err != nil {
 			return fmt.Errorf("creating a topic: %w: %s", err, out)
 		}
 		var members []*consumerProcess
 		for i, protocol := range protocols {
-			m, err := r.startConsumerProcess(ctx, fmt.Sprintf("%s%d", topic, i), "java", kafkaToolArgs(r, "consumer.ConsoleConsumer",
-				"--topic", topic, "--group", topic, "--from-beginning", "--command-property", "group.protocol="+protocol)...)
+			m, err := r.startConsumerProcess(ctx, fmt.Sprintf("%s%d", topic, i), "java",
+				kafkaToolArgs(r, "consumer.ConsoleConsumer",
+					"--topic", topic, "--group", topic,
+					"--from-beginning", "--command-property", "group.protocol="+protocol)...)
 			if err != nil {
 				return err
 			}
@@ -116,7 +138,8 @@ func newMultiConsumerGroupCheck(protocols ...string) func(ctx context.Context, r
 		if err := r.waitPartitionsAssigned(ctx, topic, len(protocols)); err != nil {
 			return err
 		}
-		if _, err := r.runJavaTool(ctx, distinctLines(records), "ConsoleProducer", "--topic", topic, "--command-property", "batch.size=1000"); err != nil {
+		if _, err := r.runJavaTool(ctx, distinctLines(records), "ConsoleProducer", "--topic", topic,
+			"--command-property", "batch.size=1000"); err != nil {
 			return err
 		}
 		read := func() (all string) {
@@ -139,7 +162,8 @@ func newMultiConsumerGroupCheck(protocols ...string) func(ctx context.Context, r
 // have one partition each.
 func (r *fixture) waitPartitionsAssigned(ctx context.Context, group string, members int) error {
 	for {
-		out, err := r.runJavaTool(ctx, "", "consumer.group.ConsumerGroupCommand", "--describe", "--group", group, "--members")
+		out, err := r.runJavaTool(ctx, "", "consumer.group.ConsumerGroupCommand", "--describe", "--group", group,
+			"--members")
 		if ctx.Err() != nil {
 			return fmt.Errorf("the group is not shared: %w: %s", err, out)
 		}
@@ -158,7 +182,8 @@ func checkAdminToolsWithNodeDown(ctx context.Context, r *fixture) error {
 	if _, err := r.runProgram(ctx, distinctLines(1), "kcat", "-b", seedBrokers(), "-t", name, "-P"); err != nil {
 		return err
 	}
-	if _, err := r.runProgram(ctx, "", "kcat", "-b", seedBrokers(), "-G", name, "-o", "beginning", "-e", name); err != nil {
+	if _, err := r.runProgram(ctx, "", "kcat", "-b", seedBrokers(), "-G", name, "-o", "beginning",
+		"-e", name); err != nil {
 		return err
 	}
 	if err := r.killAndAwaitMetadataUpdate(ctx, 1); err != nil {
@@ -166,7 +191,8 @@ func checkAdminToolsWithNodeDown(ctx context.Context, r *fixture) error {
 	}
 	for _, tool := range []struct{ command, wantPattern string }{
 		{"FeatureCommand describe", `Feature: group\.version\s.*FinalizedVersionLevel: 1\s`},
-		{"MetadataQuorumCommand describe --status", `(?s)LeaderId:\s+[23]\n.*CurrentVoters:.*"id": 1,.*"id": 2,.*"id": 3,`},
+		{"MetadataQuorumCommand describe --status",
+			`(?s)LeaderId:\s+[23]\n.*CurrentVoters:.*"id": 1,.*"id": 2,.*"id": 3,`},
 		{"TopicCommand --describe --topic " + name, `Leader: [23]\s+Replicas: \d,\d,\d\s+Isr: [23],[23]\s`},
 		{"ConfigCommand --alter --topic " + name + " --add-config retention.ms=86400000", `Completed updating config`},
 		{"ConfigCommand --describe --topic " + name, `retention\.ms=86400000`},

@@ -13,18 +13,22 @@ import (
 // kcatChecks returns the checks for Debian's kcat, which uses an old librdkafka.
 func kcatChecks() (all clientCheckSuite) {
 	for _, codec := range []string{"none", "gzip", "snappy", "lz4", "zstd"} {
-		all = append(all, clientCheck{name: "ConsumesWhatItHasProducedWith/" + codec, run: func(ctx context.Context, r *fixture) error {
-			const some = 2000
-			topic := "kcat-" + codec
-			if _, err := r.runProgram(ctx, distinctLines(some), "kcat", "-b", seedBrokers(), "-t", topic, "-P", "-z", codec); err != nil {
-				return err
-			}
-			got, err := r.runProgram(ctx, "", "kcat", "-b", seedBrokers(), "-t", topic, "-C", "-e", "-q")
-			if err != nil {
-				return err
-			}
-			return checkSameLines(got, distinctLines(some))
-		}})
+		all = append(all, clientCheck{
+			name: "ConsumesWhatItHasProducedWith/" + codec,
+			run: func(ctx context.Context, r *fixture) error {
+				const some = 2000
+				topic := "kcat-" + codec
+				if _, err := r.runProgram(ctx, distinctLines(some), "kcat", "-b", seedBrokers(), "-t", topic, "-P",
+					"-z", codec); err != nil {
+					return err
+				}
+				got, err := r.runProgram(ctx, "", "kcat", "-b", seedBrokers(), "-t", topic, "-C", "-e", "-q")
+				if err != nil {
+					return err
+				}
+				return checkSameLines(got, distinctLines(some))
+			},
+		})
 	}
 	return append(all, clientCheck{name: "TwoMembersOfAGroupShareATopic", run: checkKcatConsumerGroup})
 }
@@ -41,16 +45,20 @@ func checkKcatConsumerGroup(ctx context.Context, r *fixture) error {
 	defer cancel() // Stop the kcat consumers, which never exit on their own.
 	var members [2]*consumerProcess
 	for i := range members {
-		m, err := r.startConsumerProcess(ctx, fmt.Sprintf("member%d", i), "kcat", "-b", seedBrokers(), "-u", "-X", "auto.offset.reset=earliest", "-G", "kcat-readers", "kcat-shared")
+		m, err := r.startConsumerProcess(ctx, fmt.Sprintf("member%d", i), "kcat", "-b", seedBrokers(), "-u", "-X",
+			"auto.offset.reset=earliest", "-G", "kcat-readers", "kcat-shared")
 		if err != nil {
 			return err
 		}
 		members[i] = m
 	}
-	if err := waitUntil(ctx, func() bool { return members[0].hasAssignedPartitions(2) && members[1].hasAssignedPartitions(2) }); err != nil {
+	if err := waitUntil(ctx, func() bool {
+		return members[0].hasAssignedPartitions(2) && members[1].hasAssignedPartitions(2)
+	}); err != nil {
 		return fmt.Errorf("the partitions are not shared: %w", err)
 	}
-	if _, err := r.runProgram(ctx, distinctLines(some), "kcat", "-b", seedBrokers(), "-t", "kcat-shared", "-P"); err != nil {
+	if _, err := r.runProgram(ctx, distinctLines(some), "kcat", "-b", seedBrokers(), "-t", "kcat-shared",
+		"-P"); err != nil {
 		return err
 	}
 	read := func() string { return members[0].readStdout() + members[1].readStdout() }
@@ -64,7 +72,9 @@ func checkKcatConsumerGroup(ctx context.Context, r *fixture) error {
 // context is done.
 type consumerProcess struct{ stdoutFile, stderrFile string }
 
-func (r *fixture) startConsumerProcess(ctx context.Context, name, program string, args ...string) (*consumerProcess, error) {
+func (r *fixture) startConsumerProcess(
+	ctx context.Context, name, program string, args ...string,
+) (*consumerProcess, error) {
 	m := &consumerProcess{filepath.Join(r.dir, name+".records"), filepath.Join(r.dir, name+".notes")}
 	records, err := os.Create(m.stdoutFile)
 	if err != nil {

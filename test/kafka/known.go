@@ -48,7 +48,8 @@ func readKnownFailures(files fs.FS, suite string) (knownFailures, error) {
 			name = name[1:]
 		}
 		if _, twice := list[name]; !ok || twice || strings.TrimSpace(reason) == "" {
-			return nil, fmt.Errorf("%s:%d: a line is a test, a colon and its reason, and each test stands there once", file, i+1)
+			return nil, fmt.Errorf("%s:%d: a line is a test, a colon and its reason, and each test stands there once",
+				file, i+1)
 		}
 		list[name] = expectedFailure{reason, k}
 	}

@@ -35,7 +35,12 @@ func TestReadOutcomesOmitsParentTests(t *testing.T) {
 }
 
 func TestCompareOutcomesWithKnownFailures(t *testing.T) {
-	files := fstest.MapFS{"known/x.txt": {Data: []byte("# why\n\nTestBad: it is.\nTestMended: it was.\n~TestFast: at times.\n~TestSlow: at times.\nTestGone: it is.\n!TestHangs/a+b: it does.\n")}}
+	files := fstest.MapFS{
+		"known/x.txt": {
+			Data: []byte("# why\n\nTestBad: it is.\nTestMended: it was.\n~TestFast: at times.\n~TestSlow: at times.\n" +
+				"TestGone: it is.\n!TestHangs/a+b: it does.\n"),
+		},
+	}
 	list, err := readKnownFailures(files, "x")
 	if err != nil {
 		t.Fatal(err)
@@ -43,8 +48,18 @@ func TestCompareOutcomesWithKnownFailures(t *testing.T) {
 	if left := list.skipPattern(); left != `^TestHangs$/^a\+b$` {
 		t.Errorf(`skipPattern() = %s, want ^TestHangs$/^a\+b$`, left)
 	}
-	all := testOutcomes{"TestBad": failed, "TestMended": passed, "TestFast": passed, "TestSlow": unfinished, "TestNew": failed, "TestElsewhere": skipped}
-	for whole, want := range map[bool][]string{false: {"TestMended", "TestNew"}, true: {"TestMended", "TestNew", "TestGone"}} {
+	all := testOutcomes{
+		"TestBad":       failed,
+		"TestMended":    passed,
+		"TestFast":      passed,
+		"TestSlow":      unfinished,
+		"TestNew":       failed,
+		"TestElsewhere": skipped,
+	}
+	for whole, want := range map[bool][]string{
+		false: {"TestMended", "TestNew"},
+		true:  {"TestMended", "TestNew", "TestGone"},
+	} {
 		v := compareOutcomes(all, list, whole)
 		var found []string
 		for _, f := range v.unexpectedResults {
@@ -52,7 +67,8 @@ func TestCompareOutcomesWithKnownFailures(t *testing.T) {
 			found = append(found, name)
 		}
 		if v.passed != 1 || v.failedAsExpected != 2 || v.skipped != 1 || !slices.Equal(found, want) {
-			t.Errorf("compareOutcomes(whole suite: %v) = %+v, want 1 passed, 2 expected failures, 1 skipped and unexpected results for %v", whole, v, want)
+			t.Errorf("compareOutcomes(whole suite: %v) = %+v, want 1 passed, 2 expected failures, "+
+				"1 skipped and unexpected results for %v", whole, v, want)
 		}
 	}
 }

@@ -116,7 +116,8 @@ func runAll(ctx context.Context, o options, out io.Writer) error {
 			found = true
 			fmt.Fprintf(out, "   suite output and node logs: %s\n", filepath.Join(o.binDir, "kafka", "run", s.name))
 		}
-		fmt.Fprintf(&table, "%-20s %4d passed, %3d failed as listed, %3d skipped, %3d findings\n", s.name, v.passed, v.failedAsExpected, v.skipped, len(v.unexpectedResults))
+		fmt.Fprintf(&table, "%-20s %4d passed, %3d failed as listed, %3d skipped, %3d findings\n",
+			s.name, v.passed, v.failedAsExpected, v.skipped, len(v.unexpectedResults))
 	}
 	fmt.Fprint(out, "\n", &table)
 	if found {

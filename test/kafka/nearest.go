@@ -52,7 +52,9 @@ func (r *fixture) startProxies() (err error) {
 	if err != nil {
 		return err
 	}
-	r.cluster.SetNodeFlags(joiningNode, []string{"--rack", consumerRack, "--kafka-addr", addr, "--advertise-kafka", r.kafkaProxy.addr()})
+	r.cluster.SetNodeFlags(joiningNode, []string{
+		"--rack", consumerRack, "--kafka-addr", addr, "--advertise-kafka", r.kafkaProxy.addr(),
+	})
 	return nil
 }
 
@@ -85,12 +87,31 @@ func (followerFetchSuite) runTests(ctx context.Context, r *fixture, suite string
 	defer cancel() // stops the clients
 	goClients := filepath.Join(r.binDir, "kafka", "goclients")
 	n := &followerFetchRun{fixture: r, clients: []*rackAwareConsumer{
-		{name: "Java", command: []string{"java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(r.binDir, "kafka", "java", "*"), "FollowInRack.java", seedBrokers(), followerFetchTopic, consumerRack}},
-		{name: "librdkafka", command: []string{filepath.Join(r.binDir, "kafka", "librdkafka-follow"), seedBrokers(), followerFetchTopic, consumerRack}},
-		{name: "kcat", cannotFallBackToLeader: true, command: []string{"kcat", "-b", seedBrokers(), "-t", followerFetchTopic, "-p", "0", "-C", "-o", "0", "-u", "-q", "-X", "client.rack=" + consumerRack, "-X", "auto.offset.reset=error", "-f", `%o %k\n`}},
+		{
+			name: "Java",
+			command: []string{
+				"java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(r.binDir, "kafka", "java", "*"),
+				"FollowInRack.java", seedBrokers(), followerFetchTopic, consumerRack,
+			},
+		},
+		{
+			name: "librdkafka",
+			command: []string{
+				filepath.Join(r.binDir, "kafka", "librdkafka-follow"), seedBrokers(), followerFetchTopic, consumerRack,
+			},
+		},
+		{
+			name:                   "kcat",
+			cannotFallBackToLeader: true,
+			command: []string{
+				"kcat", "-b", seedBrokers(), "-t", followerFetchTopic, "-p", "0", "-C", "-o", "0", "-u", "-q", "-X",
+				"client.rack=" + consumerRack, "-X", "auto.offset.reset=error", "-f", `%o %k\n`,
+			},
+		},
 		{name: "franz-go", command: []string{goClients, "follow", seedBrokers(), followerFetchTopic, consumerRack}},
 	}}
-	err := errors.Join(os.WriteFile(filepath.Join(r.dir, "FollowInRack.java"), javaRackReaderSource, 0o644), r.createTopic(ctx, followerFetchTopic), n.movePartitionTo(ctx, "1,2,3"), r.cluster.Start(joiningNode))
+	err := errors.Join(os.WriteFile(filepath.Join(r.dir, "FollowInRack.java"), javaRackReaderSource, 0o644),
+		r.createTopic(ctx, followerFetchTopic), n.movePartitionTo(ctx, "1,2,3"), r.cluster.Start(joiningNode))
 	if err == nil {
 		n.producer, err = r.startConsumerProcess(ctx, "producer", goClients, "count", seedBrokers(), followerFetchTopic)
 	}
@@ -99,10 +120,14 @@ func (followerFetchSuite) runTests(ctx context.Context, r *fixture, suite string
 	}
 	var checks clientCheckSuite
 	for _, c := range n.clients {
-		checks = append(checks, clientCheck{name: "FetchesFromOwnRack/" + c.name, run: func(ctx context.Context, _ *fixture) error { return n.checkFetchesFromOwnRack(ctx, c) }})
+		checks = append(checks, clientCheck{
+			name: "FetchesFromOwnRack/" + c.name,
+			run:  func(ctx context.Context, _ *fixture) error { return n.checkFetchesFromOwnRack(ctx, c) },
+		})
 	}
 	outcomes, err := append(checks, n.faultChecks(ctx)...).runTests(ctx, r, suite)
-	return outcomes, errors.Join(err, os.WriteFile(filepath.Join(r.dir, "figures.txt"), []byte(n.measurementReport.String()), 0o644))
+	return outcomes, errors.Join(err,
+		os.WriteFile(filepath.Join(r.dir, "figures.txt"), []byte(n.measurementReport.String()), 0o644))
 }
 
 // faultChecks returns one check for each injected fault. The checks share consumers that run until
@@ -111,13 +136,19 @@ func (followerFetchSuite) runTests(ctx context.Context, r *fixture, suite string
 func (n *followerFetchRun) faultChecks(suiteCtx context.Context) (checks clientCheckSuite) {
 	type step = func(context.Context) error
 	add := func(name string, followerResponds bool, inject, heal step) {
-		checks = append(checks, clientCheck{name: "SkipsAndRepeatsNothing/" + name, run: func(ctx context.Context, _ *fixture) error {
-			n.clients = slices.DeleteFunc(n.clients, func(c *rackAwareConsumer) bool { return c.cannotFallBackToLeader && !followerResponds })
-			if err := errors.Join(n.startClients(suiteCtx), n.awaitSameRackFetching(ctx)); err != nil {
-				return err
-			}
-			return errors.Join(n.checkConsumersDuringFault(ctx, name, inject), heal(ctx), n.awaitSameRackFetching(ctx))
-		}})
+		checks = append(checks, clientCheck{
+			name: "SkipsAndRepeatsNothing/" + name,
+			run: func(ctx context.Context, _ *fixture) error {
+				n.clients = slices.DeleteFunc(n.clients, func(c *rackAwareConsumer) bool {
+					return c.cannotFallBackToLeader && !followerResponds
+				})
+				if err := errors.Join(n.startClients(suiteCtx), n.awaitSameRackFetching(ctx)); err != nil {
+					return err
+				}
+				return errors.Join(n.checkConsumersDuringFault(ctx, name, inject), heal(ctx),
+					n.awaitSameRackFetching(ctx))
+			},
+		})
 	}
 	do := func(f func()) step {
 		return func(context.Context) error {
@@ -203,7 +234,9 @@ func (n *followerFetchRun) processes() (all []*consumerProcess) {
 }
 
 // checkConsumersDuringFault injects a fault, and checks that all consumers keep receiving records.
-func (n *followerFetchRun) checkConsumersDuringFault(ctx context.Context, name string, inject func(context.Context) error) error {
+func (n *followerFetchRun) checkConsumersDuringFault(
+	ctx context.Context, name string, inject func(context.Context) error,
+) error {
 	before, err := n.fetchedBytes(ctx, 1, 2)
 	injected := make(chan error, 1)
 	// Inject the fault in the background, because a fault such as a replica move takes time, and

@@ -59,22 +59,42 @@ type transactionalClient struct {
 
 func transactionalClients(r *fixture) []*transactionalClient {
 	program := func(name string, command []string, repeatPatterns ...string) *transactionalClient {
-		return &transactionalClient{name: name, command: slices.Concat(command, []string{seedBrokers(), name}), recordsBeforeRestart: 6,
-			wantOutput: transactionOutput, wantRecords: committedValues + committedValues, retryLogPatterns: repeatPatterns}
+		return &transactionalClient{
+			name:                 name,
+			command:              slices.Concat(command, []string{seedBrokers(), name}),
+			recordsBeforeRestart: 6,
+			wantOutput:           transactionOutput,
+			wantRecords:          committedValues + committedValues,
+			retryLogPatterns:     repeatPatterns,
+		}
 	}
 	java := func(jars string) []string {
-		return []string{"java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(r.binDir, "kafka", jars, "*"),
-			"-Dorg.slf4j.simpleLogger.log.org.apache.kafka.clients.producer.internals.TransactionManager=trace", "Transactions.java"}
+		return []string{
+			"java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(r.binDir, "kafka", jars, "*"),
+			"-Dorg.slf4j.simpleLogger.log.org.apache.kafka.clients.producer.internals.TransactionManager=trace",
+			"Transactions.java",
+		}
 	}
 	lines := distinctLines(100) // kcat reads its input in blocks, so it needs more than one line
 	return []*transactionalClient{
-		program("java-3.9", java("java3.9"), `EndTxnResponseData\(.*errorCode=14\b`, `TxnOffsetCommitResponseData\(.*errorCode=14\b`),
+		program("java-3.9", java("java3.9"), `EndTxnResponseData\(.*errorCode=14\b`,
+			`TxnOffsetCommitResponseData\(.*errorCode=14\b`),
 		program("java-4.4", java("java")),
-		program("sarama", []string{filepath.Join(r.binDir, "kafka", "goclients"), "transact"}, `endtxn.*still loading`, `txn-offset-commit.*still loading`),
+		program("sarama", []string{filepath.Join(r.binDir, "kafka", "goclients"), "transact"}, `endtxn.*still loading`,
+			`txn-offset-commit.*still loading`),
 		// The -E flag keeps kcat running during the restart. Without it, kcat exits once it has
 		// lost its connections to all nodes.
-		{name: "librdkafka", input: lines, recordsBeforeRestart: 1, wantRecords: lines, retryLogPatterns: []string{`EndTxn.*COORDINATOR_LOAD_IN_PROGRESS`},
-			command: []string{"kcat", "-b", seedBrokers(), "-P", "-E", "-t", "librdkafka", "-p", "0", "-m", "60", "-d", "eos", "-X", "transactional.id=librdkafka", "-X", "transaction.timeout.ms=300000"}},
+		{
+			name:                 "librdkafka",
+			input:                lines,
+			recordsBeforeRestart: 1,
+			wantRecords:          lines,
+			retryLogPatterns:     []string{`EndTxn.*COORDINATOR_LOAD_IN_PROGRESS`},
+			command: []string{
+				"kcat", "-b", seedBrokers(), "-P", "-E", "-t", "librdkafka", "-p", "0", "-m", "60", "-d", "eos", "-X",
+				"transactional.id=librdkafka", "-X", "transaction.timeout.ms=300000",
+			},
+		},
 	}
 }
 
@@ -97,10 +117,15 @@ func (transactionSuite) runTests(ctx context.Context, r *fixture, suite string) 
 	for _, c := range clients {
 		// Wait until the client has written recordsBeforeRestart records. With -c N, kcat exits
 		// after it has read N records.
-		_, waitErr := r.runProgram(c.processCtx, "", "kcat", "-b", seedBrokers(), "-C", "-t", c.name, "-c", strconv.Itoa(c.recordsBeforeRestart), "-X", "isolation.level=read_uncommitted", "-X", "fetch.wait.max.ms=10")
-		checks = append(checks, clientCheck{name: "Transactions/" + c.name, run: func(ctx context.Context, r *fixture) error {
-			return errors.Join(c.finishAndVerify(ctx, r), waitErr)
-		}})
+		_, waitErr := r.runProgram(c.processCtx, "", "kcat", "-b", seedBrokers(), "-C", "-t", c.name,
+			"-c", strconv.Itoa(c.recordsBeforeRestart), "-X", "isolation.level=read_uncommitted", "-X",
+			"fetch.wait.max.ms=10")
+		checks = append(checks, clientCheck{
+			name: "Transactions/" + c.name,
+			run: func(ctx context.Context, r *fixture) error {
+				return errors.Join(c.finishAndVerify(ctx, r), waitErr)
+			},
+		})
 	}
 	if err := r.restartNodesOneByOne(ctx); err != nil {
 		return nil, err
@@ -109,7 +134,8 @@ func (transactionSuite) runTests(ctx context.Context, r *fixture, suite string) 
 }
 
 func (c *transactionalClient) start(ctx context.Context, r *fixture) (err error) {
-	if err := r.runMrctl(ctx, "topic", "create", c.name, "--partitions", "2", "--replicas", fmt.Sprint(nodeCount)); err != nil {
+	if err := r.runMrctl(ctx, "topic", "create", c.name, "--partitions", "2",
+		"--replicas", fmt.Sprint(nodeCount)); err != nil {
 		return err
 	}
 	cmd := r.command(ctx, c.command[0], c.command[1:]...)

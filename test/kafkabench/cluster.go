@@ -132,8 +132,16 @@ func (c *Cluster) WaitHealthy(ctx context.Context) error {
 func KafkaJARDir(binDir string) string { return filepath.Join(binDir, "kafka", "server") }
 
 func (c *Cluster) startKafka(ctx context.Context, config Config, controllers []string) error {
-	servers := apachekafka.Servers{JARDir: KafkaJARDir(config.BinDir), Dir: c.dir, DataDir: c.dir,
-		BrokerAddrs: c.Brokers, ControllerAddrs: controllers, SASLBrokerAddrs: c.SASLBrokers, TLS: config.TLS, Settings: config.KafkaSettings}
+	servers := apachekafka.Servers{
+		JARDir:          KafkaJARDir(config.BinDir),
+		Dir:             c.dir,
+		DataDir:         c.dir,
+		BrokerAddrs:     c.Brokers,
+		ControllerAddrs: controllers,
+		SASLBrokerAddrs: c.SASLBrokers,
+		TLS:             config.TLS,
+		Settings:        config.KafkaSettings,
+	}
 	if config.TLS {
 		tlsSettings, err := c.writeKafkaKeyStore()
 		if err != nil {
@@ -172,7 +180,8 @@ func (c *Cluster) Kill(brokerID int) (err error) {
 		return nil
 	}
 	if !p.Running() {
-		return fmt.Errorf("a server exited unexpectedly; the end of its log:\n%s", localcluster.ReadLogTail(c.kafkaLogFile(brokerID-1)))
+		return fmt.Errorf("a server exited unexpectedly; the end of its log:\n%s",
+			localcluster.ReadLogTail(c.kafkaLogFile(brokerID-1)))
 	}
 	_, err = p.Kill()
 	return err

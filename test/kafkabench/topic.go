@@ -25,7 +25,8 @@ func Retry(ctx context.Context, f func() error) error {
 	for start := time.Now(); ; {
 		err := f()
 		kafkaErr, isKafkaErr := errors.AsType[*kerr.Error](err)
-		if err == nil || isKafkaErr && !kafkaErr.Retriable || time.Since(start) > retryTimeout || Sleep(ctx, retryDelay) != nil {
+		if err == nil || isKafkaErr && !kafkaErr.Retriable || time.Since(start) > retryTimeout ||
+			Sleep(ctx, retryDelay) != nil {
 			return err
 		}
 	}
@@ -45,7 +46,9 @@ func Sleep(ctx context.Context, d time.Duration) error {
 }
 
 // CreateTopic creates a topic with settings of the form name=value, and returns its ID.
-func CreateTopic(ctx context.Context, client *kgo.Client, topic string, partitions int, settings ...string) (id [16]byte, err error) {
+func CreateTopic(
+	ctx context.Context, client *kgo.Client, topic string, partitions int, settings ...string,
+) (id [16]byte, err error) {
 	spec := kmsg.NewCreateTopicsRequestTopic()
 	spec.Topic = topic
 	spec.NumPartitions = int32(partitions)

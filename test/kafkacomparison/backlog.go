@@ -33,7 +33,8 @@ func prepareColdBacklog(ctx context.Context, r *runner) ([]benchmarkStep, error)
 	measure := func(ctx context.Context, c *cluster, _ scaleFactor) (metrics, error) {
 		return consumeUncachedBacklog(ctx, c, backlog, producers)
 	}
-	return []benchmarkStep{{clusters: clusters, measure: measure}}, fillTopic(ctx, clusters, backlog, r.scale.count(backlogRecords))
+	return []benchmarkStep{{clusters: clusters, measure: measure}},
+		fillTopic(ctx, clusters, backlog, r.scale.count(backlogRecords))
 }
 
 // consumeUncachedBacklog reads a whole topic from the disk, while the producers write to another
@@ -68,10 +69,16 @@ func consumeUncachedBacklog(ctx context.Context, c *cluster, backlog topic, prod
 	backlogMB := float64(end.sum()) * kib / 1e6
 	readMB := float64(readAfter-readBefore) / 1e6
 	if readMB < diskReadFractionMin*backlogMB {
-		return nil, fmt.Errorf("the servers read only %.0f of %.0f MB from the disk, so the backlog was cached; set TMPDIR to a directory on a disk", readMB, backlogMB)
+		return nil, fmt.Errorf("the servers read only %.0f of %.0f MB from the disk, so the backlog was cached; "+
+			"set TMPDIR to a directory on a disk", readMB, backlogMB)
 	}
 	m := result.metrics()
-	return metrics{mbPerSecond: backlogMB / elapsed.Seconds(), diskReadMB: readMB, latencyP50: m[latencyP50], latencyP99: m[latencyP99]}, nil
+	return metrics{
+		mbPerSecond: backlogMB / elapsed.Seconds(),
+		diskReadMB:  readMB,
+		latencyP50:  m[latencyP50],
+		latencyP99:  m[latencyP99],
+	}, nil
 }
 
 // evictFromPageCache drops the servers' data files from the page cache. Other files stay cached.
@@ -82,7 +89,8 @@ func (c *cluster) evictFromPageCache() error {
 		if err != nil {
 			return err
 		}
-		return errors.Join(os.NewSyscallError("fadvise", unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)), f.Close())
+		return errors.Join(os.NewSyscallError("fadvise", unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)),
+			f.Close())
 	})
 }
 

@@ -58,16 +58,39 @@ func (s scaleFactor) duration(d time.Duration) time.Duration {
 // allCases lists the cases in the order in which they run and are reported.
 var allCases = []benchmarkCase{
 	{"produce-100B", prepareProducerTool(100, 1_500_000), []row{
-		{label: "producer-perf-test, 100 B", unit: "records/s", metric: recordsPerSecond, higherIsBetter: true, goalRatio: 1.5},
-		{label: "producer-perf-test, 100 B: server CPU", unit: "µs per record", metric: serverCPUPerRecord, goalRatio: 1.0 / 3},
+		{
+			label:          "producer-perf-test, 100 B",
+			unit:           "records/s",
+			metric:         recordsPerSecond,
+			higherIsBetter: true,
+			goalRatio:      1.5,
+		},
+		{
+			label:     "producer-perf-test, 100 B: server CPU",
+			unit:      "µs per record",
+			metric:    serverCPUPerRecord,
+			goalRatio: 1.0 / 3,
+		},
 	}},
 	{"produce-1KiB", prepareProducerTool(kib, 300_000), []row{
-		{label: "producer-perf-test, 1 KiB", unit: "records/s", metric: recordsPerSecond, higherIsBetter: true, goalRatio: 2.5},
+		{
+			label:          "producer-perf-test, 1 KiB",
+			unit:           "records/s",
+			metric:         recordsPerSecond,
+			higherIsBetter: true,
+			goalRatio:      2.5,
+		},
 		{label: "producer-perf-test, 1 KiB: server CPU", unit: "µs per record", metric: serverCPUPerRecord},
 		{label: "Memory per node after producer-perf-test", unit: "MB", metric: memoryPerNode, goalRatio: 1.0 / 3},
 	}},
 	{"consume", prepareConsumerTool, []row{
-		{label: "consumer-perf-test, 1 KiB", unit: "MiB/s", metric: fetchMiBPerSecond, higherIsBetter: true, goalRatio: 1.2},
+		{
+			label:          "consumer-perf-test, 1 KiB",
+			unit:           "MiB/s",
+			metric:         fetchMiBPerSecond,
+			higherIsBetter: true,
+			goalRatio:      1.2,
+		},
 	}},
 	{"e2e", prepareLatencyTool, []row{
 		{label: "e2e-latency: average", unit: "ms", metric: latencyMean},
@@ -75,7 +98,12 @@ var allCases = []benchmarkCase{
 		{label: "e2e-latency: p99", unit: "whole ms", metric: latencyP99, valuesAreRoundedDown: true, goalRatio: 0.5},
 	}},
 	{"tail", prepareTailingConsumers, []row{
-		{label: "100 tailing consumers: server CPU", unit: "µs per record", metric: serverCPUPerRecord, goalRatio: 1.0 / 3},
+		{
+			label:     "100 tailing consumers: server CPU",
+			unit:      "µs per record",
+			metric:    serverCPUPerRecord,
+			goalRatio: 1.0 / 3,
+		},
 	}},
 	{"keys", prepareRandomKeys, []row{
 		{label: "50 producers with random keys", unit: "records/s", metric: recordsPerSecond, higherIsBetter: true},
@@ -89,11 +117,26 @@ var allCases = []benchmarkCase{
 		{label: "Draining an uncached backlog: produce p99", unit: "ms", metric: latencyP99},
 	}},
 	{"tls", prepareTLS, []row{
-		{label: "producer-perf-test, 1 KiB, TLS and SCRAM", unit: "records/s", metric: recordsPerSecond, higherIsBetter: true},
+		{
+			label:          "producer-perf-test, 1 KiB, TLS and SCRAM",
+			unit:           "records/s",
+			metric:         recordsPerSecond,
+			higherIsBetter: true,
+		},
 	}},
 	{"partitions", prepareManyPartitions, []row{
-		{label: "50 busy partitions", unit: "records/s", metric: metricKey(fewPartitionsStepName, recordsPerSecond), higherIsBetter: true},
-		{label: "5,000 busy partitions", unit: "records/s", metric: metricKey(manyPartitionsStepName, recordsPerSecond), higherIsBetter: true},
+		{
+			label:          "50 busy partitions",
+			unit:           "records/s",
+			metric:         metricKey(fewPartitionsStepName, recordsPerSecond),
+			higherIsBetter: true,
+		},
+		{
+			label:          "5,000 busy partitions",
+			unit:           "records/s",
+			metric:         metricKey(manyPartitionsStepName, recordsPerSecond),
+			higherIsBetter: true,
+		},
 		{label: "5,000 busy partitions, relative to 50", metric: metricKey(manyPartitionsStepName, recordsPerSecond),
 			divisorMetric: metricKey(fewPartitionsStepName, recordsPerSecond), higherIsBetter: true, goalRatio: 0.9},
 	}},

@@ -92,7 +92,8 @@ type svgWriter struct{ strings.Builder }
 func (w *svgWriter) element(format string, args ...any) { fmt.Fprintf(w, format+"\n", args...) }
 
 func (w *svgWriter) text(x, y float64, anchor, color, text string) {
-	w.element(`<text x="%.1f" y="%.1f" text-anchor="%s" fill="%s">%s</text>`, x, y, anchor, color, html.EscapeString(text))
+	w.element(`<text x="%.1f" y="%.1f" text-anchor="%s" fill="%s">%s</text>`,
+		x, y, anchor, color, html.EscapeString(text))
 }
 
 func (w *svgWriter) line(x1, y1, x2, y2 float64, color string) {
@@ -101,7 +102,8 @@ func (w *svgWriter) line(x1, y1, x2, y2 float64, color string) {
 
 // box draws a bar between two x positions, centered on y.
 func (w *svgWriter) box(x1, x2, y float64, color string) {
-	w.element(`<rect x="%.1f" y="%.1f" width="%.1f" height="%d" fill="%s"/>`, min(x1, x2), y-barHeight/2, math.Abs(x2-x1), barHeight, color)
+	w.element(`<rect x="%.1f" y="%.1f" width="%.1f" height="%d" fill="%s"/>`,
+		min(x1, x2), y-barHeight/2, math.Abs(x2-x1), barHeight, color)
 }
 
 func (w *svgWriter) diamond(x, y float64) {
@@ -118,12 +120,15 @@ func (r *results) chart() string {
 	axis := newLogAxis(bars)
 	plotBottom := float64(plotTop + len(bars)*rowHeight)
 	var w svgWriter
-	w.element(`<svg xmlns="http://www.w3.org/2000/svg" width="%[1]d" height="%[2]g" viewBox="0 0 %[1]d %[2]g" role="img" `+
-		`font-family="Helvetica, Arial, sans-serif" font-size="13">`, chartWidth, plotBottom+footerHeight)
+	w.element(
+		`<svg xmlns="http://www.w3.org/2000/svg" width="%[1]d" height="%[2]g" viewBox="0 0 %[1]d %[2]g" role="img" `+
+			`font-family="Helvetica, Arial, sans-serif" font-size="13">`, chartWidth, plotBottom+footerHeight)
 	w.element(`<title>%s</title>`, title)
 	w.element(`<rect width="100%%" height="100%%" rx="6" fill="%s"/>`, colorBackground)
-	w.element(`<text x="%d" y="32" font-size="17" font-weight="bold" fill="%s">%s</text>`, chartMargin, colorText, title)
-	w.text(chartMargin, 53, "start", colorMuted, "multiraftd fsyncs every record on a majority of the replicas. Kafka has its default setting, and does not fsync.")
+	w.element(`<text x="%d" y="32" font-size="17" font-weight="bold" fill="%s">%s</text>`,
+		chartMargin, colorText, title)
+	w.text(chartMargin, 53, "start", colorMuted, "multiraftd fsyncs every record on a majority of the replicas. "+
+		"Kafka has its default setting, and does not fsync.")
 	w.drawLegend(80)
 	for exponent := axis.minExponent; exponent <= axis.maxExponent; exponent++ {
 		x := axis.xPosition(math.Exp2(exponent))
@@ -134,7 +139,8 @@ func (r *results) chart() string {
 		w.line(x, plotTop, x, plotBottom, colorGrid)
 		w.text(x, plotBottom+17, "middle", colorMuted, label)
 	}
-	w.text((plotLeft+plotRight)/2, plotBottom+39, "middle", colorMuted, "Factor by which multiraftd is better (log scale)")
+	w.text((plotLeft+plotRight)/2, plotBottom+39, "middle", colorMuted,
+		"Factor by which multiraftd is better (log scale)")
 	w.line(axis.xPosition(1), plotTop, axis.xPosition(1), plotBottom, colorText)
 	for i, b := range bars {
 		w.drawBar(b, axis, plotTop+(float64(i)+0.5)*rowHeight)

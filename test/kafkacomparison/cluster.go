@@ -45,13 +45,17 @@ func (r *runner) sharedClusters(ctx context.Context, topics ...topic) ([]*cluste
 			return nil, err
 		}
 	}
-	return r.longLivedClusters, forEachCluster(r.longLivedClusters, func(c *cluster) error { return c.createTopics(ctx, topics...) })
+	return r.longLivedClusters, forEachCluster(r.longLivedClusters, func(c *cluster) error {
+		return c.createTopics(ctx, topics...)
+	})
 }
 
 // startClusters starts and warms up one cluster for each selected system (multiraftd, Kafka). It
 // appends every started cluster to *owner, even if it then fails, so that the caller can close
 // them.
-func (r *runner) startClusters(ctx context.Context, owner *[]*cluster, config kafkabench.Config) (started []*cluster, err error) {
+func (r *runner) startClusters(
+	ctx context.Context, owner *[]*cluster, config kafkabench.Config,
+) (started []*cluster, err error) {
 	config.BinDir = r.binDir
 	config.Binary = r.binary
 	config.KafkaSettings = slices.Concat(kafkaSettings, config.KafkaSettings)

@@ -51,7 +51,8 @@ func watchDisk(ctx context.Context) error {
 		free := float64(stat.Bavail) * float64(stat.Bsize)
 		mostFree = max(mostFree, free)
 		if mostFree-free > caseDiskBytesMax || free < freeDiskBytesMin {
-			return fmt.Errorf("the case took %.0f GB in %s and left %.0f GB free; lower -scale or -rounds", (mostFree-free)/1e9, os.TempDir(), free/1e9)
+			return fmt.Errorf("the case took %.0f GB in %s and left %.0f GB free; lower -scale or -rounds",
+				(mostFree-free)/1e9, os.TempDir(), free/1e9)
 		}
 		if err := kafkabench.Sleep(ctx, diskPollInterval); err != nil {
 			return err

@@ -75,7 +75,10 @@ type loadResult struct {
 }
 
 func (r loadResult) metrics() metrics {
-	m := metrics{recordsPerSecond: float64(r.records) / r.elapsed.Seconds(), serverCPUPerRecord: microsPerRecord(r.serverCPU, r.records)}
+	m := metrics{
+		recordsPerSecond:   float64(r.records) / r.elapsed.Seconds(),
+		serverCPUPerRecord: microsPerRecord(r.serverCPU, r.records),
+	}
 	if n := len(r.latencies); n > 0 {
 		m[latencyP50], m[latencyP99] = r.latencies[n/2].Seconds()*1e3, r.latencies[n*99/100].Seconds()*1e3
 	}
@@ -150,9 +153,14 @@ func (r *loadRun) close() {
 // connect creates the producers. Each writes a few records, so that it has its connections, its
 // metadata and its producer ID before the measurement. connect returns the number of these records.
 func (r *loadRun) connect(ctx context.Context, c *cluster) (records int, err error) {
-	opts := []kgo.Opt{kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(batchBytesMax), kgo.ProducerLinger(linger),
-		kgo.MaxBufferedRecords(r.bufferedRecordsMax), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.ProduceRequestTimeout(kafkabench.RequestTimeoutMillis * time.Millisecond)}
+	opts := []kgo.Opt{
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.ProducerBatchMaxBytes(batchBytesMax),
+		kgo.ProducerLinger(linger),
+		kgo.MaxBufferedRecords(r.bufferedRecordsMax),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProduceRequestTimeout(kafkabench.RequestTimeoutMillis * time.Millisecond),
+	}
 	if r.randomKeys {
 		opts = append(opts, kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil)))
 	}
@@ -166,7 +174,9 @@ func (r *loadRun) connect(ctx context.Context, c *cluster) (records int, err err
 		}
 		r.clients = append(r.clients, client)
 	}
-	primed := slices.DeleteFunc(slices.Clone(r.partitions), func(p topicPartition) bool { return p.partition >= warmupPartitionsMax })
+	primed := slices.DeleteFunc(slices.Clone(r.partitions), func(p topicPartition) bool {
+		return p.partition >= warmupPartitionsMax
+	})
 	return r.producers * len(primed), inParallel(ctx, r.producers, func(ctx context.Context, i int) error {
 		var batch []*kgo.Record
 		for _, p := range primed {

@@ -73,10 +73,15 @@ func prepareFixedRates(ctx context.Context, r *runner) (steps []benchmarkStep, e
 			return nil, err
 		}
 	}
-	r.currentResult.Note = fmt.Sprintf("Both systems get the same fixed rates, which are percentages of %.0f records/s (%s).", peak, source)
+	r.currentResult.Note = fmt.Sprintf(
+		"Both systems get the same fixed rates, which are percentages of %.0f records/s (%s).", peak, source)
 	for _, percent := range percentsOfPeakThroughput {
 		l.targetRecordsPerSecond = peak * float64(percent) / 100
-		steps = append(steps, benchmarkStep{name: fixedRateStepName(percent), clusters: clusters, measure: l.newMeasureFunc(fixedRateDuration)})
+		steps = append(steps, benchmarkStep{
+			name:     fixedRateStepName(percent),
+			clusters: clusters,
+			measure:  l.newMeasureFunc(fixedRateDuration),
+		})
 	}
 	return steps, nil
 }
@@ -84,8 +89,14 @@ func prepareFixedRates(ctx context.Context, r *runner) (steps []benchmarkStep, e
 // measureLowestPeakThroughput measures each system's peak throughput as the median of several
 // rounds. It returns the lowest peak, and a text for the report that lists the peaks of all
 // systems.
-func (r *runner) measureLowestPeakThroughput(ctx context.Context, clusters []*cluster, l load) (lowest float64, source string, err error) {
-	runs := pairStepsWithClusters([]benchmarkStep{{name: "peak", clusters: clusters, measure: l.newMeasureFunc(peakDuration)}})
+func (r *runner) measureLowestPeakThroughput(
+	ctx context.Context, clusters []*cluster, l load,
+) (lowest float64, source string, err error) {
+	runs := pairStepsWithClusters([]benchmarkStep{{
+		name:     "peak",
+		clusters: clusters,
+		measure:  l.newMeasureFunc(peakDuration),
+	}})
 	peaks := make([][]float64, len(runs))
 	err = trial.RunInRotatingOrder(peakThroughputRounds, len(runs), func(round, i int) error {
 		m, err := r.measure(ctx, runs[i], fmt.Sprint("round ", round+1), r.scale)
@@ -115,7 +126,8 @@ func prepareRetention(ctx context.Context, r *runner) ([]benchmarkStep, error) {
 	measure := func(ctx context.Context, c *cluster, s scaleFactor) (metrics, error) {
 		return measureAtRetentionLimit(ctx, c, t, s.duration(retentionDuration))
 	}
-	return []benchmarkStep{{clusters: clusters, measure: measure}}, fillTopic(ctx, clusters, t, 2*segmentBytes*t.partitions/kib)
+	return []benchmarkStep{{clusters: clusters, measure: measure}},
+		fillTopic(ctx, clusters, t, 2*segmentBytes*t.partitions/kib)
 }
 
 // measureAtRetentionLimit measures producing for at least the given duration. It continues until
@@ -127,7 +139,9 @@ func measureAtRetentionLimit(ctx context.Context, c *cluster, t topic, duration 
 	}
 	var after offsets
 	result, err := oneKiBRecordLoad(t).produceAndVerify(ctx, c, func() (err error) {
-		for wait, end := duration, time.Now().Add(duration+3*retentionDuration); time.Now().Before(end); wait = retentionPollInterval {
+		for wait, end :=
+			duration,
+			time.Now().Add(duration+3*retentionDuration); time.Now().Before(end); wait = retentionPollInterval {
 			if err := kafkabench.Sleep(ctx, wait); err != nil {
 				return err
 			}
@@ -136,7 +150,8 @@ func measureAtRetentionLimit(ctx context.Context, c *cluster, t topic, duration 
 				return err
 			}
 		}
-		return fmt.Errorf("retention deleted no records in %d of %d partitions", countUnchangedOffsets(before, after), t.partitions)
+		return fmt.Errorf("retention deleted no records in %d of %d partitions",
+			countUnchangedOffsets(before, after), t.partitions)
 	})
 	m := result.metrics()
 	m[deletedRecords] = float64(after.sum() - before.sum())
@@ -179,7 +194,10 @@ func prepareManyPartitions(ctx context.Context, r *runner) ([]benchmarkStep, err
 		_, err := firstWrites.produceAndVerify(ctx, c, nil)
 		return err
 	})
-	return []benchmarkStep{{fewPartitionsStepName, small, few.newMeasureFunc(loadDuration)}, {manyPartitionsStepName, large, many.newMeasureFunc(loadDuration)}}, err
+	return []benchmarkStep{
+		{fewPartitionsStepName, small, few.newMeasureFunc(loadDuration)},
+		{manyPartitionsStepName, large, many.newMeasureFunc(loadDuration)},
+	}, err
 }
 
 func partitionTestLoad(partitionsPerTopic int) load {

@@ -24,7 +24,9 @@ const (
 )
 
 // shortRunFlags holds the flags that -short stands for.
-var shortRunFlags = []string{"-rounds=1", "-scale=0.1", "-warmup=4s", "-cases=produce-1KiB,consume,e2e,tail,keys,latency"}
+var shortRunFlags = []string{
+	"-rounds=1", "-scale=0.1", "-warmup=4s", "-cases=produce-1KiB,consume,e2e,tail,keys,latency",
+}
 
 // options holds the command's flags.
 type options struct {
@@ -45,17 +47,23 @@ func parseFlags(args []string) (*options, error) {
 	f := flag.NewFlagSet("kafkacomparison", flag.ExitOnError)
 	systems := f.String("systems", multiraftd+","+kafka, "systems to measure")
 	cases := f.String("cases", strings.Join(caseNames(), ","), "cases to run")
-	short := f.Bool("short", false, "run a quick check; sets "+strings.Join(shortRunFlags, " ")+" unless these flags are given")
-	report := f.Bool("report", false, "measure nothing, and report the results files that follow the flags; a later file replaces the cases of earlier ones")
+	short := f.Bool("short", false,
+		"run a quick check; sets "+strings.Join(shortRunFlags, " ")+" unless these flags are given")
+	report := f.Bool("report", false, "measure nothing, and report the results files that follow the flags; "+
+		"a later file replaces the cases of earlier ones")
 	f.StringVar(&o.binDir, "bin", "bin", "directory of multiraftd and mrctl, with Kafka's JAR files in kafka/server")
 	f.StringVar(&o.binary, "multiraftd", "", "multiraftd binary to measure instead of the one in -bin")
-	f.StringVar(&o.profileDir, "profile", "", "directory for CPU profiles of the multiraftd nodes, which are taken in additional runs")
-	f.StringVar(&o.resultsFile, "out", "bin/kafka-comparison-"+time.Now().Format("20060102-150405")+".json", "results file, which is rewritten after every case")
-	f.StringVar(&o.chartFile, "chart", "bin/kafka-comparison.svg", "chart file, which is written if both systems have results")
+	f.StringVar(&o.profileDir, "profile", "",
+		"directory for CPU profiles of the multiraftd nodes, which are taken in additional runs")
+	f.StringVar(&o.resultsFile, "out", "bin/kafka-comparison-"+time.Now().Format("20060102-150405")+".json",
+		"results file, which is rewritten after every case")
+	f.StringVar(&o.chartFile, "chart", "bin/kafka-comparison.svg",
+		"chart file, which is written if both systems have results")
 	f.IntVar(&o.rounds, "rounds", 5, "rounds per case")
 	f.Float64Var((*float64)(&o.scale), "scale", 1, "factor for the record counts and durations of all measurements")
 	f.DurationVar(&o.warmup, "warmup", time.Minute, "warm-up of a new Kafka cluster; multiraftd gets a twentieth of it")
-	f.Float64Var(&o.peakRate, "peak", 0, "peak rate of the case latency, in records/s (default: the lowest peak of the measured systems)")
+	f.Float64Var(&o.peakRate, "peak", 0,
+		"peak rate of the case latency, in records/s (default: the lowest peak of the measured systems)")
 	if err := f.Parse(args); err != nil {
 		return nil, err
 	}
@@ -75,7 +83,8 @@ func parseFlags(args []string) (*options, error) {
 	case !(o.scale > 0 && o.scale <= scaleMax):
 		return nil, fmt.Errorf("-scale must be above 0 and at most %d", scaleMax)
 	}
-	return o, errors.Join(kafkabench.CheckChoices("-systems", o.systems, multiraftd, kafka), kafkabench.CheckChoices("-cases", o.cases, caseNames()...))
+	return o, errors.Join(kafkabench.CheckChoices("-systems", o.systems, multiraftd, kafka),
+		kafkabench.CheckChoices("-cases", o.cases, caseNames()...))
 }
 
 func main() {

@@ -51,7 +51,8 @@ func (e *ratioEstimate) String() string {
 	case !e.hasInterval():
 		return trial.FormatSignificantDigits(e.ratio)
 	}
-	return fmt.Sprintf("%s (%s to %s)", trial.FormatSignificantDigits(e.ratio), trial.FormatSignificantDigits(e.low), trial.FormatSignificantDigits(e.high))
+	return fmt.Sprintf("%s (%s to %s)", trial.FormatSignificantDigits(e.ratio), trial.FormatSignificantDigits(e.low),
+		trial.FormatSignificantDigits(e.high))
 }
 
 // measuredRow is a row of the report, together with the benchmark results that it shows.
@@ -172,7 +173,8 @@ func (r *results) markdown() string {
 		if row.result.Error != "" {
 			table.Add(label, "", "", "", row.formatGoal(), "failed")
 		} else {
-			table.Add(label, row.formatValue(multiraftd), row.formatValue(kafka), row.ratio().String(), row.formatGoal(), row.formatOutcome())
+			table.Add(label, row.formatValue(multiraftd), row.formatValue(kafka), row.ratio().String(),
+				row.formatGoal(), row.formatOutcome())
 		}
 		for _, note := range row.notes() {
 			if !slices.Contains(notes, note) {
@@ -180,7 +182,8 @@ func (r *results) markdown() string {
 			}
 		}
 	}
-	return table.Markdown("Medians of the rounds. The ratio is multiraftd's value divided by Kafka's, with its 95% confidence interval.",
+	return table.Markdown(
+		"Medians of the rounds. The ratio is multiraftd's value divided by Kafka's, with its 95% confidence interval.",
 		"Case", "multiraftd", "Kafka", "Ratio", "Goal", "Result") + strings.Join(notes, "")
 }
 

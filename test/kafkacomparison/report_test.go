@@ -45,7 +45,8 @@ func TestReportRows(t *testing.T) {
 		"| at least 1.2 | missed, but the interval includes the goal |",
 		"p50 (whole ms) | 1 | 0 | 3.00 | at most 1 | missed |",
 		"(µs per record) | 1,500 |  |  | at most 0.33 |  |",
-		"relative to 50 | 0.80 (0.80 to 0.80) | 0.20 (0.20 to 0.20) | 4.00 (4.00 to 4.00) | multiraftd at least 0.9 | missed |",
+		"relative to 50 | 0.80 (0.80 to 0.80) | 0.20 (0.20 to 0.20) | 4.00 (4.00 to 4.00) | multiraftd at " +
+			"least 0.9 | missed |",
 		"random keys (records/s) |  |  |  |  | failed |",
 		`The case keys failed: "a broker exited"`,
 	} {
@@ -59,7 +60,12 @@ func TestReadResultsPrefersLaterFile(t *testing.T) {
 	t.Parallel()
 	files := []string{filepath.Join(t.TempDir(), "first.json"), filepath.Join(t.TempDir(), "second.json")}
 	for i, r := range []results{
-		{Cases: []caseResult{newCaseResult("keys", recordsPerSecond, []float64{1}, []float64{1}), newCaseResult("tls", recordsPerSecond, []float64{2}, []float64{1})}},
+		{
+			Cases: []caseResult{
+				newCaseResult("keys", recordsPerSecond, []float64{1}, []float64{1}),
+				newCaseResult("tls", recordsPerSecond, []float64{2}, []float64{1}),
+			},
+		},
 		{Cases: []caseResult{newCaseResult("keys", recordsPerSecond, []float64{4}, []float64{1})}},
 	} {
 		if err := r.write(files[i]); err != nil {
@@ -97,8 +103,10 @@ func TestChartBarsPointRightWhenBetter(t *testing.T) {
 	one := newLogAxis(all.bars()).xPosition(1)
 	drawn := image.Rects[len(image.Rects)-2:]
 	won, lost := drawn[0], drawn[1]
-	if won.Color != colorBetterThanKafka || math.Abs(won.X-one) > 0.1 || lost.Color != colorWorseThanKafka || lost.X > one-10 {
-		t.Errorf("chart bars = %+v, want a %s bar starting at x=%v (ratio 1) and a %s bar to its left", drawn, colorBetterThanKafka, one, colorWorseThanKafka)
+	if won.Color != colorBetterThanKafka || math.Abs(won.X-one) > 0.1 || lost.Color != colorWorseThanKafka ||
+		lost.X > one-10 {
+		t.Errorf("chart bars = %+v, want a %s bar starting at x=%v (ratio 1) and a %s bar to its left",
+			drawn, colorBetterThanKafka, one, colorWorseThanKafka)
 	}
 }
 
@@ -112,7 +120,9 @@ func TestExplicitFlagsOverrideShortFlag(t *testing.T) {
 
 func TestFlagsRejectInvalidValues(t *testing.T) {
 	t.Parallel()
-	for _, args := range []string{"-report", "file.json", "-rounds 0", "-scale 0", "-scale NaN", "-peak -1", "-cases none", "-systems nats"} {
+	for _, args := range []string{
+		"-report", "file.json", "-rounds 0", "-scale 0", "-scale NaN", "-peak -1", "-cases none", "-systems nats",
+	} {
 		if _, err := parseFlags(strings.Fields(args)); err == nil {
 			t.Errorf("parseFlags(%q) succeeded, want an error", args)
 		}

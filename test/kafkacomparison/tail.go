@@ -38,7 +38,8 @@ func measureTailingConsumers(ctx context.Context, c *cluster, t topic, records i
 	if err != nil {
 		return nil, err
 	}
-	producer, err := c.Connect(kgo.ProducerLinger(0), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic(t.name))
+	producer, err := c.Connect(kgo.ProducerLinger(0), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.DefaultProduceTopic(t.name))
 	if err != nil {
 		return nil, err
 	}
@@ -57,20 +58,28 @@ func measureTailingConsumers(ctx context.Context, c *cluster, t topic, records i
 		return nil, err
 	}
 	start := time.Now()
-	cpu, err := measureCPU(c.PIDs, func() error { return deliverToAllConsumers(ctx, producer, consumers, records, tailBusyPartitions) })
-	return metrics{serverCPUPerRecord: microsPerRecord(cpu, records), recordsPerSecond: float64(records) / time.Since(start).Seconds()}, err
+	cpu, err := measureCPU(c.PIDs, func() error {
+		return deliverToAllConsumers(ctx, producer, consumers, records, tailBusyPartitions)
+	})
+	return metrics{
+		serverCPUPerRecord: microsPerRecord(cpu, records),
+		recordsPerSecond:   float64(records) / time.Since(start).Seconds(),
+	}, err
 }
 
 // deliverToAllConsumers produces one record per tailProduceInterval, round-robin over the given
 // number of partitions. It returns when every consumer has received all the records.
-func deliverToAllConsumers(ctx context.Context, producer *kgo.Client, consumers []*kgo.Client, records, partitions int) error {
+func deliverToAllConsumers(
+	ctx context.Context, producer *kgo.Client, consumers []*kgo.Client, records, partitions int,
+) error {
 	start := time.Now()
 	return inParallel(ctx, len(consumers)+1, func(ctx context.Context, i int) error {
 		if i < len(consumers) {
 			return consume(ctx, consumers[i], records)
 		}
 		for n := range records {
-			if err := producer.ProduceSync(ctx, &kgo.Record{Partition: int32(n % partitions), Value: randomSlice(100)}).FirstErr(); err != nil {
+			if err := producer.ProduceSync(ctx, &kgo.Record{Partition: int32(n % partitions), Value: randomSlice(100)}).
+				FirstErr(); err != nil {
 				return err
 			}
 			if err := kafkabench.Sleep(ctx, time.Duration(n+1)*tailProduceInterval-time.Since(start)); err != nil {

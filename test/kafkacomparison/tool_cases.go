@@ -40,13 +40,16 @@ type toolRun struct {
 }
 
 // runTool runs one of Kafka's tools against a cluster, through its SASL listeners if it has any.
-func (r *runner) runTool(ctx context.Context, c *cluster, class string, t topic, records int, args ...string) (run toolRun, err error) {
+func (r *runner) runTool(
+	ctx context.Context, c *cluster, class string, t topic, records int, args ...string,
+) (run toolRun, err error) {
 	brokers := c.Brokers
 	if c.SASLBrokers != nil {
 		brokers = c.SASLBrokers
 		args = append(args, "--command-config", c.clientPropertiesFile())
 	}
-	args = append(args, "--bootstrap-server", strings.Join(brokers, ","), "--topic", t.name, "--num-records", fmt.Sprint(records))
+	args = append(args, "--bootstrap-server", strings.Join(brokers, ","), "--topic", t.name,
+		"--num-records", fmt.Sprint(records))
 	var stdout, stderr strings.Builder
 	cmd := apachekafka.ToolCommand(ctx, kafkabench.KafkaJARDir(r.binDir), class, args...)
 	cmd.Stdout = &stdout
@@ -73,7 +76,8 @@ func (run toolRun) parse(parser func(output string, records int) (metrics, error
 	if err != nil {
 		return nil, fmt.Errorf("%w; the tool printed:\n%s", err, run.output[max(0, len(run.output)-toolLogBytesMax):])
 	}
-	m[serverCPUPerRecord], m[clientCPUPerRecord] = microsPerRecord(run.serverCPU, records), microsPerRecord(run.clientCPU, records)
+	m[serverCPUPerRecord], m[clientCPUPerRecord] =
+		microsPerRecord(run.serverCPU, records), microsPerRecord(run.clientCPU, records)
 	return m, nil
 }
 
@@ -90,7 +94,8 @@ func (r *runner) producerToolSteps(clusters []*cluster, t topic, recordBytes, re
 		var run toolRun
 		n := s.count(records)
 		err := c.verifyAppends(ctx, []topic{t}, func() (_ int, err error) {
-			run, err = r.runTool(ctx, c, "ProducerPerformance", t, n, "--record-size", fmt.Sprint(recordBytes), "--throughput", "-1")
+			run, err = r.runTool(ctx, c, "ProducerPerformance", t, n, "--record-size", fmt.Sprint(recordBytes),
+				"--throughput", "-1")
 			return n, err
 		})
 		if err != nil {
@@ -126,7 +131,8 @@ func prepareConsumerTool(ctx context.Context, r *runner) ([]benchmarkStep, error
 		}
 		return run.parse(parseConsumerOutput, end.sum())
 	}
-	return []benchmarkStep{{clusters: clusters, measure: measure}}, fillTopic(ctx, clusters, t, r.scale.count(consumerToolRecords))
+	return []benchmarkStep{{clusters: clusters, measure: measure}},
+		fillTopic(ctx, clusters, t, r.scale.count(consumerToolRecords))
 }
 
 // prepareLatencyTool prepares the case that runs Kafka's e2e-latency tool. The case does not check

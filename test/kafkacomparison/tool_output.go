@@ -28,15 +28,17 @@ var (
 
 	// consumerSummaryPattern matches the result of consumer-perf-test. It includes the header line,
 	// so that it stops matching if a Kafka release changes the columns.
-	consumerSummaryPattern = compileSummaryPattern(`start.time, end.time, data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, ` +
-		`rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec\n(?:WARNING: .*\n)?(?:[^,\n]+, ){4}#, (?:[^,\n]+, ){3}#, [^,\n]+`)
+	consumerSummaryPattern = compileSummaryPattern(
+		`start.time, end.time, data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, ` +
+			`rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec\n(?:WARNING: .*\n)?(?:[^,\n]+, ){4}#, (?:[^,\n]+, ){3}#, [^,\n]+`)
 
 	latencySummaryPattern = compileSummaryPattern(`Avg latency: # ms\nPercentiles: 50th = #, 99th = #, 99\.9th = \d+`)
 
 	// loggedErrorPattern matches a log message of level ERROR, or the start of an uncaught or
 	// printed exception. producer-perf-test prints the exception of a failed record and exits with
 	// code 0.
-	loggedErrorPattern = regexp.MustCompile(`(?m)^(?:\[.*\] ERROR |Exception in thread |org\.apache\.kafka\.common\.errors\.).*$`)
+	loggedErrorPattern = regexp.MustCompile(
+		`(?m)^(?:\[.*\] ERROR |Exception in thread |org\.apache\.kafka\.common\.errors\.).*$`)
 )
 
 func findLoggedError(stderr string) string { return loggedErrorPattern.FindString(stderr) }

@@ -108,7 +108,8 @@ var listItemKeyPattern = regexp.MustCompile(`\[[^\]]*\]`)
 func wildcardPattern(text, anyText string) string {
 	var alternatives []string
 	for alternative := range strings.SplitSeq(text, "|") {
-		alternatives = append(alternatives, strings.ReplaceAll(regexp.QuoteMeta(strings.TrimSpace(alternative)), `\*`, anyText))
+		alternatives = append(alternatives,
+			strings.ReplaceAll(regexp.QuoteMeta(strings.TrimSpace(alternative)), `\*`, anyText))
 	}
 	return "(?:" + strings.Join(alternatives, "|") + ")"
 }
@@ -146,7 +147,8 @@ func (list acceptedDifferences) accept(d *difference) (accepted bool) {
 	e := d.step.exchange
 	for _, entry := range list {
 		for _, c := range entry.Cases {
-			if c.Request == e.Key.Name() && c.versions.contains(e.Version) && c.field.MatchString(d.field) && c.kafka.MatchString(d.kafka) &&
+			if c.Request == e.Key.Name() && c.versions.contains(e.Version) && c.field.MatchString(d.field) &&
+				c.kafka.MatchString(d.kafka) &&
 				c.multiraftd.MatchString(d.multiraftd) && c.matchesRequest(d) {
 				accepted = true
 				c.matched = true

@@ -65,7 +65,8 @@ func parseDifferencePattern(text string) (acceptedDifferences, error) {
 
 func TestPatternMatchesOnlyItsDifference(t *testing.T) {
 	t.Parallel()
-	const first, second = "Topics[a].Partitions[0].ErrorCode: NONE, INVALID_RECORD", "Topics[a].Partitions[1].ErrorCode: NONE, INVALID_RECORD"
+	const first, second = "Topics[a].Partitions[0].ErrorCode: NONE, INVALID_RECORD",
+		"Topics[a].Partitions[1].ErrorCode: NONE, INVALID_RECORD"
 	for _, c := range []struct{ old, new, want string }{
 		{"", "", first},
 		{"when: value1", "when: ''", ""},
@@ -81,7 +82,9 @@ func TestPatternMatchesOnlyItsDifference(t *testing.T) {
 			t.Fatal(err)
 		}
 		invalid := kerr.InvalidRecord.Code
-		checkDifferences(t, mustCompare(t, testKafka.transcript(testKafka.produce(0, 0)), testMultiraftd.transcript(testMultiraftd.produce(invalid, invalid)), list), c.want)
+		checkDifferences(t,
+			mustCompare(t, testKafka.transcript(testKafka.produce(0, 0)),
+				testMultiraftd.transcript(testMultiraftd.produce(invalid, invalid)), list), c.want)
 	}
 }
 
@@ -105,7 +108,9 @@ func TestParseRejectsInvalidPatterns(t *testing.T) {
 // reportText compares fake recordings of Kafka and multiraftd, and returns the report. In the
 // recordings, every script of the plan sends one Produce request of version 9. The two responses
 // differ only in the script named "random/7".
-func reportText(t *testing.T, p testPlan, offered apiVersions, accepted acceptedDifferences) (text string, passed bool) {
+func reportText(
+	t *testing.T, p testPlan, offered apiVersions, accepted acceptedDifferences,
+) (text string, passed bool) {
 	t.Helper()
 	kafka := &recording{Offered: offered}
 	multiraftd := &recording{Offered: offered}
@@ -150,10 +155,17 @@ func TestReportPassesOrListsFailures(t *testing.T) {
 	}{
 		{"no difference", testPlan{}, onlyCompared, false, nil},
 		{"accepted difference", testPlan{short: true, seed: 7, randomScriptCount: 1}, onlyCompared, true, nil},
-		{"difference", testPlan{seed: 7, randomScriptCount: 1}, onlyCompared, false, []string{"SEED=7 ARGS='-run random/7'", "1 Produce v9 to leader",
-			"DIFFERENT Topics[a].Partitions[1].ErrorCode: kafka NONE, multiraftd INVALID_RECORD", "\nProduce Topics[*].Partitions[*].ErrorCode\n"}},
-		{"version never compared", testPlan{short: true}, apiVersions{kmsg.Produce: {8, 9}}, false, []string{"offers Produce in versions [8]"}},
-		{"request without a generator", testPlan{short: true}, apiVersions{kmsg.Produce: {9, 9}, kmsg.EndTxn: {0, 1}}, false, []string{"offers EndTxn in versions [0 1]"}},
+		{"difference", testPlan{seed: 7, randomScriptCount: 1}, onlyCompared, false,
+			[]string{
+				"SEED=7 ARGS='-run random/7'",
+				"1 Produce v9 to leader",
+				"DIFFERENT Topics[a].Partitions[1].ErrorCode: kafka NONE, multiraftd INVALID_RECORD",
+				"\nProduce Topics[*].Partitions[*].ErrorCode\n",
+			}},
+		{"version never compared", testPlan{short: true}, apiVersions{kmsg.Produce: {8, 9}}, false,
+			[]string{"offers Produce in versions [8]"}},
+		{"request without a generator", testPlan{short: true}, apiVersions{kmsg.Produce: {9, 9}, kmsg.EndTxn: {0, 1}},
+			false, []string{"offers EndTxn in versions [0 1]"}},
 		{"unmatched case in a partial run", testPlan{seed: 8, randomScriptCount: 1}, onlyCompared, true, nil},
 	} {
 		list, err := parseDifferencePattern(sampleDifferencePattern)
@@ -164,8 +176,10 @@ func TestReportPassesOrListsFailures(t *testing.T) {
 			list = nil
 		}
 		text, passed := reportText(t, c.plan, c.offered, list)
-		if passed != (c.want == nil) || slices.ContainsFunc(c.want, func(part string) bool { return !strings.Contains(text, part) }) {
-			t.Errorf("%s: passed() = %v, want %v and a report containing %q:\n%s", c.name, passed, c.want == nil, c.want, text)
+		if passed != (c.want == nil) ||
+			slices.ContainsFunc(c.want, func(part string) bool { return !strings.Contains(text, part) }) {
+			t.Errorf("%s: passed() = %v, want %v and a report containing %q:\n%s",
+				c.name, passed, c.want == nil, c.want, text)
 		}
 	}
 }
@@ -177,7 +191,8 @@ func TestReportListsUnmatchedPatterns(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		text, _ := reportText(t, testPlan{seed: defaultSeed, randomScriptCount: fullRandomScriptCount}, apiVersions{kmsg.Produce: {9, 9}}, list)
+		text, _ := reportText(t, testPlan{seed: defaultSeed, randomScriptCount: fullRandomScriptCount},
+			apiVersions{kmsg.Produce: {9, 9}}, list)
 		if strings.Contains(text, "no script shows: Produce 3-9") != want {
 			t.Errorf("pattern with %q reported as unmatched = %v, want %v:\n%s", extra, !want, want, text)
 		}

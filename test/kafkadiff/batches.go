@@ -55,8 +55,18 @@ type batch struct {
 // newBatch returns a valid, uncompressed batch with one record for each timestamp. The timestamps
 // are relative to baseTimestamp.
 func newBatch(timestamps ...int64) *batch {
-	b := &batch{RecordBatch: kmsg.RecordBatch{PartitionLeaderEpoch: -1, Magic: 2, ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1,
-		FirstTimestamp: baseTimestamp + timestamps[0], NumRecords: int32(len(timestamps)), LastOffsetDelta: int32(len(timestamps) - 1)}}
+	b := &batch{
+		RecordBatch: kmsg.RecordBatch{
+			PartitionLeaderEpoch: -1,
+			Magic:                2,
+			ProducerID:           -1,
+			ProducerEpoch:        -1,
+			FirstSequence:        -1,
+			FirstTimestamp:       baseTimestamp + timestamps[0],
+			NumRecords:           int32(len(timestamps)),
+			LastOffsetDelta:      int32(len(timestamps) - 1),
+		},
+	}
 	for i, timestamp := range timestamps {
 		b.MaxTimestamp = max(b.MaxTimestamp, baseTimestamp+timestamp)
 		b.records = append(b.records, kmsg.Record{OffsetDelta: int32(i), TimestampDelta64: timestamp - timestamps[0],
@@ -88,7 +98,8 @@ func (b *batch) encode() []byte {
 			header.Records = record.AppendTo(header.Records)
 		}
 		if compressor := compressors[kgo.CompressionCodecType(b.Attributes&codecMask)]; compressor != nil {
-			header.Records, _ = compressor.Compress(new(bytes.Buffer), header.Records) // The second result is the codec.
+			// The second result is the codec.
+			header.Records, _ = compressor.Compress(new(bytes.Buffer), header.Records)
 		}
 	}
 	encoded := header.AppendTo(nil)
@@ -143,8 +154,17 @@ func decodeBatch(data []byte) (decodedBatch, error) {
 	if err := b.ReadFrom(data); err != nil {
 		return decodedBatch{}, err
 	}
-	decoded := decodedBatch{FirstOffset: b.FirstOffset, PartitionLeaderEpoch: b.PartitionLeaderEpoch, Magic: b.Magic, Attributes: b.Attributes,
-		LastOffsetDelta: b.LastOffsetDelta, MaxTimestamp: b.MaxTimestamp, ProducerID: b.ProducerID, ProducerEpoch: b.ProducerEpoch, FirstSequence: b.FirstSequence}
+	decoded := decodedBatch{
+		FirstOffset:          b.FirstOffset,
+		PartitionLeaderEpoch: b.PartitionLeaderEpoch,
+		Magic:                b.Magic,
+		Attributes:           b.Attributes,
+		LastOffsetDelta:      b.LastOffsetDelta,
+		MaxTimestamp:         b.MaxTimestamp,
+		ProducerID:           b.ProducerID,
+		ProducerEpoch:        b.ProducerEpoch,
+		FirstSequence:        b.FirstSequence,
+	}
 	if uint32(b.CRC) != crc32.Checksum(data[batchCRCEnd:], castagnoli) {
 		return decoded, errors.New("wrong CRC")
 	}
@@ -155,14 +175,17 @@ func decodeBatch(data []byte) (decodedBatch, error) {
 	for len(rest) > 0 {
 		length, lengthSize := binary.Varint(rest)
 		var r kmsg.Record
-		if lengthSize <= 0 || length < 0 || length > int64(len(rest)-lengthSize) || r.ReadFrom(rest[:lengthSize+int(length)]) != nil {
+		if lengthSize <= 0 || length < 0 || length > int64(len(rest)-lengthSize) ||
+			r.ReadFrom(rest[:lengthSize+int(length)]) != nil {
 			return decoded, errors.New("malformed record")
 		}
 		timestamp := b.FirstTimestamp + r.TimestampDelta64
 		if b.Attributes&logAppendTimeBit != 0 {
 			timestamp = b.MaxTimestamp
 		}
-		decoded.Records = append(decoded.Records, decodedRecord{b.FirstOffset + int64(r.OffsetDelta), timestamp, r.Key, r.Value, r.Headers})
+		decoded.Records = append(decoded.Records, decodedRecord{
+			b.FirstOffset + int64(r.OffsetDelta), timestamp, r.Key, r.Value, r.Headers,
+		})
 		rest = rest[lengthSize+int(length):]
 	}
 	if len(decoded.Records) != int(b.NumRecords) {
@@ -211,7 +234,9 @@ var batchDefects = []batchDefect{
 	{"transactional batch", encodeWithChange(func(b *batch) { b.Attributes |= transactionalBit })},
 	{"log append time from producer", encodeWithChange(func(b *batch) { b.Attributes |= logAppendTimeBit })},
 	{"unknown codec", encodeWithChange(func(b *batch) { b.Attributes |= codecMask })},
-	{"corrupt gzip data", encodeWithChange(func(b *batch) { b.withCodec(kgo.CodecGzip).Records = []byte("not gzip data") })},
+	{"corrupt gzip data", encodeWithChange(func(b *batch) {
+		b.withCodec(kgo.CodecGzip).Records = []byte("not gzip data")
+	})},
 	{"wrong max timestamp", encodeWithChange(func(b *batch) { b.MaxTimestamp = b.FirstTimestamp - 1 })},
 	{"producer ID without sequence", encodeWithChange(func(b *batch) { b.withProducer(unknownProducerID, 0, -1) })},
 }

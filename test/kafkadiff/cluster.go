@@ -109,7 +109,10 @@ func (c *cluster) prepare(ctx context.Context) error {
 // every broker lists all brokers.
 func (c *cluster) readIDAndVersions(cl *client) error {
 	for _, broker := range allBrokers {
-		resp, err := call[*kmsg.MetadataResponse](cl, broker, &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{}})
+		resp, err := call[*kmsg.MetadataResponse](cl, broker, &kmsg.MetadataRequest{
+			Version: 12,
+			Topics:  []kmsg.MetadataRequestTopic{},
+		})
 		if err != nil {
 			return err
 		}
@@ -130,7 +133,11 @@ func (c *cluster) readIDAndVersions(cl *client) error {
 }
 
 func createMarkerTopic(cl *client) error {
-	err := createTopics(cl, kmsg.CreateTopicsRequestTopic{Topic: metadataMarkerTopic, NumPartitions: 1, ReplicationFactor: 3})
+	err := createTopics(cl, kmsg.CreateTopicsRequestTopic{
+		Topic:             metadataMarkerTopic,
+		NumPartitions:     1,
+		ReplicationFactor: 3,
+	})
 	if errors.Is(err, kerr.TopicAlreadyExists) {
 		// An earlier attempt created the topic, although its request timed out.
 		return nil
@@ -139,7 +146,11 @@ func createMarkerTopic(cl *client) error {
 }
 
 func createTopics(cl *client, topics ...kmsg.CreateTopicsRequestTopic) error {
-	resp, err := call[*kmsg.CreateTopicsResponse](cl, cl.cluster.liveBrokers()[0], &kmsg.CreateTopicsRequest{Version: 4, Topics: topics, TimeoutMillis: adminTimeoutMillis})
+	resp, err := call[*kmsg.CreateTopicsResponse](cl, cl.cluster.liveBrokers()[0], &kmsg.CreateTopicsRequest{
+		Version:       4,
+		Topics:        topics,
+		TimeoutMillis: adminTimeoutMillis,
+	})
 	if err != nil {
 		return err
 	}
@@ -163,7 +174,9 @@ func createLoginUser(cl *client) error {
 		if err != nil {
 			return err
 		}
-		if err := callExpectingSuccess(cl, 1, &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{upsertion}}); err != nil {
+		if err := callExpectingSuccess(cl, 1, &kmsg.AlterUserSCRAMCredentialsRequest{
+			Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{upsertion},
+		}); err != nil {
 			return err
 		}
 	}
@@ -227,7 +240,11 @@ func checkProducerIDs(cl *client) (err error) {
 // yet. The lookup makes Kafka create its internal transaction topic, which would otherwise appear
 // in the middle of a script.
 func checkTransactionCoordinator(cl *client) error {
-	resp, err := call[*kmsg.FindCoordinatorResponse](cl, 1, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: coordinatorTypeTransaction, CoordinatorKey: sharedNamePrefix})
+	resp, err := call[*kmsg.FindCoordinatorResponse](cl, 1, &kmsg.FindCoordinatorRequest{
+		Version:         3,
+		CoordinatorType: coordinatorTypeTransaction,
+		CoordinatorKey:  sharedNamePrefix,
+	})
 	if err == nil && resp.ErrorCode == kerr.CoordinatorNotAvailable.Code {
 		return kerr.CoordinatorNotAvailable
 	}
@@ -262,11 +279,14 @@ func (c *cluster) writeMetadataMarker(cl *client, needed int64) (done bool, err 
 	}
 	number := c.lastStartedMarker.Add(1)
 	value := strconv.FormatInt(time.Hour.Milliseconds()+number, 10)
-	if err := callExpectingSuccess(cl, c.liveBrokers()[0], setConfigRequest(metadataMarkerTopic, metadataMarkerSetting, value)); err != nil {
+	if err := callExpectingSuccess(cl, c.liveBrokers()[0],
+		setConfigRequest(metadataMarkerTopic, metadataMarkerSetting, value)); err != nil {
 		return false, fmt.Errorf("writing a metadata marker: %w", err)
 	}
 	for _, broker := range c.liveBrokers() {
-		err := poll(cl.ctx, preconditionTimeout, "every broker has applied the metadata marker", func() error { return checkMetadataMarker(cl, broker, value) })
+		err := poll(cl.ctx, preconditionTimeout, "every broker has applied the metadata marker", func() error {
+			return checkMetadataMarker(cl, broker, value)
+		})
 		if err != nil {
 			return false, err
 		}
@@ -276,7 +296,8 @@ func (c *cluster) writeMetadataMarker(cl *client, needed int64) (done bool, err 
 }
 
 func checkMetadataMarker(cl *client, broker int32, want string) error {
-	resp, err := call[*kmsg.DescribeConfigsResponse](cl, broker, describeConfigsRequest(1, metadataMarkerTopic, metadataMarkerSetting))
+	resp, err := call[*kmsg.DescribeConfigsResponse](cl, broker,
+		describeConfigsRequest(1, metadataMarkerTopic, metadataMarkerSetting))
 	if err != nil {
 		return err
 	}

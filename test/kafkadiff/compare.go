@@ -93,21 +93,31 @@ func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedDifferen
 			return nil, fmt.Errorf("%s: %w", t.Script, err)
 		}
 		if t.Failure != "" {
-			c.problems = append(c.problems, fmt.Sprintf("the script failed on %s after %d requests: %s", []string{kafkaName, multiraftdName}[side], len(t.Exchanges), t.Failure))
+			c.problems = append(c.problems, fmt.Sprintf("the script failed on %s after %d requests: %s",
+				[]string{kafkaName, multiraftdName}[side], len(t.Exchanges), t.Failure))
 		}
 	}
 	diverged := false
 	for i := 0; i < min(len(kafka.Exchanges), len(multiraftd.Exchanges)) && !diverged; i++ {
-		s := &comparedRequest{script: c.script, number: i + 1, exchange: multiraftd.Exchanges[i], request: requests[1][i], responses: [2]*messageNode{responses[0][i], responses[1][i]}}
+		s := &comparedRequest{
+			script:    c.script,
+			number:    i + 1,
+			exchange:  multiraftd.Exchanges[i],
+			request:   requests[1][i],
+			responses: [2]*messageNode{responses[0][i], responses[1][i]},
+		}
 		other := (&comparedRequest{exchange: kafka.Exchanges[i], request: requests[0][i]})
 		if other.describe(nil) != s.describe(nil) {
 			if !c.hasDifferenceIn(s.exchange.Key) {
-				c.recordRequestMismatch(fmt.Sprintf("request %d differs\n      kafka:      %s\n      multiraftd: %s", i+1, other.describe(nil), s.describe(nil)))
+				c.recordRequestMismatch(fmt.Sprintf("request %d differs\n      kafka:      %s\n      multiraftd: %s",
+					i+1, other.describe(nil), s.describe(nil)))
 			}
 			diverged = true
 			break
 		}
-		s.followsDeleteRecords = slices.ContainsFunc(kafka.Exchanges[:i], func(e *exchange) bool { return e.Key == kmsg.DeleteRecords })
+		s.followsDeleteRecords = slices.ContainsFunc(kafka.Exchanges[:i], func(e *exchange) bool {
+			return e.Key == kmsg.DeleteRecords
+		})
 		s.compareNodes("", nil, s.responses[0], s.responses[1])
 		for _, d := range s.differences {
 			d.accepted = accepted.accept(d)
@@ -117,7 +127,8 @@ func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedDifferen
 	}
 	c.skippedSteps = max(len(kafka.Exchanges), len(multiraftd.Exchanges)) - len(c.steps)
 	if c.skippedSteps > 0 && !diverged {
-		c.recordRequestMismatch(fmt.Sprintf("the script sent %d requests to kafka and %d to multiraftd", len(kafka.Exchanges), len(multiraftd.Exchanges)))
+		c.recordRequestMismatch(fmt.Sprintf("the script sent %d requests to kafka and %d to multiraftd",
+			len(kafka.Exchanges), len(multiraftd.Exchanges)))
 	}
 	return c, nil
 }
@@ -126,7 +137,9 @@ func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedDifferen
 // of the given type. Later requests of that type may then differ too, because some are built from
 // the previous response. For example, a heartbeat repeats the assignment that it received.
 func (c *comparison) hasDifferenceIn(key kmsg.Key) bool {
-	return slices.ContainsFunc(c.steps, func(s *comparedRequest) bool { return s.exchange.Key == key && len(s.differences) > 0 })
+	return slices.ContainsFunc(c.steps, func(s *comparedRequest) bool {
+		return s.exchange.Key == key && len(s.differences) > 0
+	})
 }
 
 // recordRequestMismatch records that the script sent different requests to Kafka and to multiraftd.
@@ -174,7 +187,13 @@ func normalizeTranscript(t *transcript) (requests, responses []*messageNode, err
 // compareNodes adds the differences between two nodes to the step.
 func (s *comparedRequest) compareNodes(field string, keys []string, kafka, multiraftd *messageNode) {
 	add := func(field string, keys []string, kafka, multiraftd string) {
-		s.differences = append(s.differences, &difference{step: s, field: cmp.Or(field, outcomeField), keys: keys, kafka: kafka, multiraftd: multiraftd})
+		s.differences = append(s.differences, &difference{
+			step:       s,
+			field:      cmp.Or(field, outcomeField),
+			keys:       keys,
+			kafka:      kafka,
+			multiraftd: multiraftd,
+		})
 	}
 	if kafka.kind == scalarNode || multiraftd.kind == scalarNode || len(kafka.children)+len(multiraftd.children) == 0 {
 		if a, b := valueText(field, kafka), valueText(field, multiraftd); a != b {
@@ -252,8 +271,11 @@ func pairChildren(a, b *messageNode) (pairs [][2]*messageNode) {
 
 // stateChangingRequests lists the requests, other than metadataChangingRequests, that change a
 // cluster's state.
-var stateChangingRequests = []kmsg.Key{kmsg.Produce, kmsg.DeleteRecords, kmsg.OffsetCommit, kmsg.OffsetDelete, kmsg.DeleteGroups,
-	kmsg.JoinGroup, kmsg.SyncGroup, kmsg.LeaveGroup, kmsg.ConsumerGroupHeartbeat, kmsg.AddPartitionsToTxn, kmsg.AddOffsetsToTxn, kmsg.TxnOffsetCommit, kmsg.EndTxn}
+var stateChangingRequests = []kmsg.Key{
+	kmsg.Produce, kmsg.DeleteRecords, kmsg.OffsetCommit, kmsg.OffsetDelete, kmsg.DeleteGroups,
+	kmsg.JoinGroup, kmsg.SyncGroup, kmsg.LeaveGroup, kmsg.ConsumerGroupHeartbeat, kmsg.AddPartitionsToTxn,
+	kmsg.AddOffsetsToTxn, kmsg.TxnOffsetCommit, kmsg.EndTxn,
+}
 
 // showsStateDivergence reports whether the difference suggests that one cluster applied the request
 // and the other did not, so that their states have diverged.
@@ -271,7 +293,9 @@ func (d *difference) showsStateDivergence() bool {
 	if strings.HasSuffix(d.field, "ErrorCode") {
 		return d.kafka == noError || d.multiraftd == noError
 	}
-	return d.field == outcomeField || (d.kafka == absent || d.multiraftd == absent) && !strings.Contains(d.field, "Configs[") && !strings.Contains(d.field, "Brokers[")
+	return d.field == outcomeField ||
+		(d.kafka == absent || d.multiraftd == absent) && !strings.Contains(d.field, "Configs[") &&
+			!strings.Contains(d.field, "Brokers[")
 }
 
 func isValidateOnly(req kmsg.Request) bool {

@@ -30,10 +30,24 @@ var (
 )
 
 func (c testCluster) exchange(req kmsg.Request, resp kmsg.Response) *exchange {
-	partitions := slices.Repeat([]partitionLeaderState{{Leader: 1, Epoch: c.epoch, PreviousEpoch: -1, LeaderPlaced: true, ReplicasPlaced: true}}, 2)
+	partitions := slices.Repeat([]partitionLeaderState{{
+		Leader:         1,
+		Epoch:          c.epoch,
+		PreviousEpoch:  -1,
+		LeaderPlaced:   true,
+		ReplicasPlaced: true,
+	}}, 2)
 	resp.SetVersion(req.GetVersion())
-	return &exchange{Key: kmsg.Key(req.Key()), Version: req.GetVersion(), Broker: 1, Role: "leader", Request: req.AppendTo(nil), Response: resp.AppendTo(nil),
-		Outcome: outcomeResponse, Partitions: map[string][]partitionLeaderState{testPrefix + "a": partitions, topicIDText(c.topicID): partitions}}
+	return &exchange{
+		Key:        kmsg.Key(req.Key()),
+		Version:    req.GetVersion(),
+		Broker:     1,
+		Role:       "leader",
+		Request:    req.AppendTo(nil),
+		Response:   resp.AppendTo(nil),
+		Outcome:    outcomeResponse,
+		Partitions: map[string][]partitionLeaderState{testPrefix + "a": partitions, topicIDText(c.topicID): partitions},
+	}
 }
 
 func (c testCluster) transcript(exchanges ...*exchange) *transcript {
@@ -44,11 +58,20 @@ func (c testCluster) transcript(exchanges ...*exchange) *transcript {
 // metadata returns a transcript with one valid Metadata response, as modified by the change
 // function.
 func (c testCluster) metadata(change func(*kmsg.MetadataResponse)) *transcript {
-	resp := &kmsg.MetadataResponse{ControllerID: 1, Brokers: []kmsg.MetadataResponseBroker{{NodeID: 1, Host: "127.0.0.1", Port: c.port}},
-		Topics: []kmsg.MetadataResponseTopic{{Topic: new(testPrefix + "a"), TopicID: c.topicID}}}
+	resp := &kmsg.MetadataResponse{
+		ControllerID: 1,
+		Brokers:      []kmsg.MetadataResponseBroker{{NodeID: 1, Host: "127.0.0.1", Port: c.port}},
+		Topics:       []kmsg.MetadataResponseTopic{{Topic: new(testPrefix + "a"), TopicID: c.topicID}},
+	}
 	for number := range int32(2) {
 		resp.Topics[0].Partitions = append(resp.Topics[0].Partitions,
-			kmsg.MetadataResponseTopicPartition{Partition: number, Leader: 1, LeaderEpoch: c.epoch, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2, 3}})
+			kmsg.MetadataResponseTopicPartition{
+				Partition:   number,
+				Leader:      1,
+				LeaderEpoch: c.epoch,
+				Replicas:    []int32{1, 2, 3},
+				ISR:         []int32{1, 2, 3},
+			})
 	}
 	change(resp)
 	return c.transcript(c.exchange(metadataRequest(12, testPrefix+"a"), resp))
@@ -59,7 +82,12 @@ func (c testCluster) metadata(change func(*kmsg.MetadataResponse)) *transcript {
 func (c testCluster) fetch(encode func(*batch) []byte) *transcript {
 	b := newBatch(1, 2).withProducer(c.producerID, 0, 0).withCodec(c.codec)
 	b.PartitionLeaderEpoch = c.epoch
-	resp := &kmsg.FetchResponse{Topics: []kmsg.FetchResponseTopic{{TopicID: c.topicID, Partitions: []kmsg.FetchResponseTopicPartition{kmsg.NewFetchResponseTopicPartition()}}}}
+	resp := &kmsg.FetchResponse{
+		Topics: []kmsg.FetchResponseTopic{{
+			TopicID:    c.topicID,
+			Partitions: []kmsg.FetchResponseTopicPartition{kmsg.NewFetchResponseTopicPartition()},
+		}},
+	}
 	resp.Topics[0].Partitions[0].RecordBatches = encode(b)
 	return c.transcript(c.exchange(fetchRequest(13, &topic{id: c.topicID}, 0, 0), resp))
 }
@@ -70,7 +98,10 @@ func (c testCluster) produce(errorCodes ...int16) *exchange {
 	resp := &kmsg.ProduceResponse{Topics: []kmsg.ProduceResponseTopic{{Topic: testPrefix + "a"}}}
 	req.Topics[0].Partitions = nil
 	for i, code := range errorCodes {
-		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Partition: int32(i), Records: newBatch(int64(i)).encode()})
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{
+			Partition: int32(i),
+			Records:   newBatch(int64(i)).encode(),
+		})
 		p := kmsg.NewProduceResponseTopicPartition()
 		p.Partition = int32(i)
 		p.ErrorCode = code
@@ -115,23 +146,31 @@ func TestCompareMetadata(t *testing.T) {
 		{"another controller", func(r *response) { r.ControllerID = 2 }, ""},
 		{"order of partitions", func(r *response) { slices.Reverse(r.Topics[0].Partitions) }, ""},
 		{"order of the ISR", func(r *response) { slices.Reverse(r.Topics[0].Partitions[0].ISR) }, ""},
-		{"topic of another script", func(r *response) { r.Topics = append(r.Topics, kmsg.MetadataResponseTopic{Topic: new("kd00001234-a")}) }, ""},
+		{"topic of another script",
+			func(r *response) { r.Topics = append(r.Topics, kmsg.MetadataResponseTopic{Topic: new("kd00001234-a")}) },
+			""},
 		{"no controller", func(r *response) { r.ControllerID = -1 }, "ControllerID: a live broker, -1"},
 		{"wrong port", func(r *response) { r.Brokers[0].Port = 1 }, "Brokers[1].Port: port of broker 1, 1"},
 		{"empty instead of null", func(r *response) { r.Brokers[0].Rack = new("") }, `Brokers[1].Rack: null, ""`},
 		{"wrong topic ID", func(r *response) { r.Topics[0].TopicID = [16]byte{} }, "Topics[a].TopicID: a#1, 0"},
-		{"wrong leader", func(r *response) { r.Topics[0].Partitions[1].Leader = 2 }, "Topics[a].Partitions[1].Leader: 1, 2"},
-		{"wrong epoch", func(r *response) { r.Topics[0].Partitions[0].LeaderEpoch-- }, "Topics[a].Partitions[0].LeaderEpoch: current, current-1"},
-		{"order of replicas", func(r *response) { slices.Reverse(r.Topics[0].Partitions[0].Replicas) }, "Topics[a].Partitions[0].Replicas: [1 2 3], [3 2 1]"},
-		{"missing partition", func(r *response) { r.Topics[0].Partitions = r.Topics[0].Partitions[:1] }, "Topics[a].Partitions[1]: present, absent"},
-		{"duplicate topic", func(r *response) { r.Topics = append(r.Topics, r.Topics[0]) }, "Topics[a]: absent, present"},
+		{"wrong leader",
+			func(r *response) { r.Topics[0].Partitions[1].Leader = 2 }, "Topics[a].Partitions[1].Leader: 1, 2"},
+		{"wrong epoch", func(r *response) { r.Topics[0].Partitions[0].LeaderEpoch-- },
+			"Topics[a].Partitions[0].LeaderEpoch: current, current-1"},
+		{"order of replicas", func(r *response) { slices.Reverse(r.Topics[0].Partitions[0].Replicas) },
+			"Topics[a].Partitions[0].Replicas: [1 2 3], [3 2 1]"},
+		{"missing partition", func(r *response) { r.Topics[0].Partitions = r.Topics[0].Partitions[:1] },
+			"Topics[a].Partitions[1]: present, absent"},
+		{"duplicate topic",
+			func(r *response) { r.Topics = append(r.Topics, r.Topics[0]) }, "Topics[a]: absent, present"},
 		{"error hides other fields", func(r *response) {
 			r.Topics[0].ErrorCode = 3
 			r.Topics[0].Partitions = nil
 		}, "Topics[a].ErrorCode: NONE, UNKNOWN_TOPIC_OR_PARTITION"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			checkDifferences(t, mustCompare(t, testKafka.metadata(func(*response) {}), testMultiraftd.metadata(c.change), nil), c.want)
+			checkDifferences(t,
+				mustCompare(t, testKafka.metadata(func(*response) {}), testMultiraftd.metadata(c.change), nil), c.want)
 		})
 	}
 }
@@ -146,14 +185,18 @@ func TestCompareRecords(t *testing.T) {
 	}{
 		{"producer ID and epoch", (*batch).encode, ""},
 		{"incomplete last batch", func(b *batch) []byte { return append(b.encode(), b.encode()[:30]...) }, ""},
-		{"extra batch", func(b *batch) []byte { return append(b.encode(), b.encode()...) }, batches + "[1]: absent, present"},
+		{"extra batch",
+			func(b *batch) []byte { return append(b.encode(), b.encode()...) }, batches + "[1]: absent, present"},
 		{"null records", func(*batch) []byte { return nil }, batches + ": present, null"},
 		{"codec", encodeWithChange(func(b *batch) { b.withCodec(kgo.CodecZstd) }), batches + "[0].Attributes: 1, 4"},
-		{"null key", encodeWithChange(func(b *batch) { b.records[1].Key = nil }), batches + `[0].Records[1].Key: "key", null`},
-		{"no producer ID", encodeWithChange(func(b *batch) { b.ProducerID = -1 }), batches + "[0].ProducerID: producer#1, -1"},
+		{"null key",
+			encodeWithChange(func(b *batch) { b.records[1].Key = nil }), batches + `[0].Records[1].Key: "key", null`},
+		{"no producer ID",
+			encodeWithChange(func(b *batch) { b.ProducerID = -1 }), batches + "[0].ProducerID: producer#1, -1"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			checkDifferences(t, mustCompare(t, testKafka.fetch((*batch).encode), testMultiraftd.fetch(c.encode), nil), c.want)
+			checkDifferences(t, mustCompare(t, testKafka.fetch((*batch).encode), testMultiraftd.fetch(c.encode), nil),
+				c.want)
 		})
 	}
 }
@@ -208,7 +251,9 @@ func TestCompareFindsChangeInEveryField(t *testing.T) {
 			leaf.SetZero()
 			// The comparison must report every change that alters the encoded response. A field
 			// that is absent from the latest response version is not encoded, so it is exempt.
-			if !slices.Equal(original.Response, changed.Response) && len(mustCompare(t, testKafka.transcript(original), testKafka.transcript(changed), nil).unacceptedDifferences()) == 0 {
+			if !slices.Equal(original.Response, changed.Response) &&
+				len(mustCompare(t, testKafka.transcript(original), testKafka.transcript(changed), nil).
+					unacceptedDifferences()) == 0 {
 				t.Errorf("compareTranscripts found no difference after field %s changed", name)
 			}
 		}
@@ -220,7 +265,9 @@ func TestCompareDetectsMissingResponse(t *testing.T) {
 	closed := testMultiraftd.produce(0)
 	closed.Response = nil
 	closed.Outcome = outcomeClosed
-	checkDifferences(t, mustCompare(t, testKafka.transcript(testKafka.produce(0)), testMultiraftd.transcript(closed), nil), "(outcome): response, connection closed")
+	checkDifferences(t,
+		mustCompare(t, testKafka.transcript(testKafka.produce(0)), testMultiraftd.transcript(closed), nil),
+		"(outcome): response, connection closed")
 }
 
 func TestCompareStopsAfterDivergence(t *testing.T) {
@@ -237,9 +284,11 @@ func TestCompareStopsAfterDivergence(t *testing.T) {
 	} {
 		kafka := testKafka.transcript(testKafka.produce(c.kafkaError), testKafka.produce(0))
 		kafka.Independent = c.independent
-		got := mustCompare(t, kafka, testMultiraftd.transcript(testMultiraftd.produce(kerr.CorruptMessage.Code), testMultiraftd.produce(0)), nil)
+		got := mustCompare(t, kafka,
+			testMultiraftd.transcript(testMultiraftd.produce(kerr.CorruptMessage.Code), testMultiraftd.produce(0)), nil)
 		if len(got.steps) != c.wantCompared || len(got.unacceptedDifferences()) != 1 {
-			t.Errorf("%s: %d requests compared with %d differences, want %d with 1", c.name, len(got.steps), len(got.unacceptedDifferences()), c.wantCompared)
+			t.Errorf("%s: %d requests compared with %d differences, want %d with 1",
+				c.name, len(got.steps), len(got.unacceptedDifferences()), c.wantCompared)
 		}
 	}
 }
@@ -272,5 +321,6 @@ func TestCompareIgnoresConcurrentOrder(t *testing.T) {
 	}
 	lost := kerr.InvalidRecord.Code
 	checkDifferences(t, mustCompare(t, race(testKafka, 0, lost), race(testMultiraftd, lost, 0), nil), "")
-	checkDifferences(t, mustCompare(t, race(testKafka, 0, lost), race(testMultiraftd, 0, 0), nil), "Topics[a].Partitions[0].ErrorCode: INVALID_RECORD, NONE")
+	checkDifferences(t, mustCompare(t, race(testKafka, 0, lost), race(testMultiraftd, 0, 0), nil),
+		"Topics[a].Partitions[0].ErrorCode: INVALID_RECORD, NONE")
 }

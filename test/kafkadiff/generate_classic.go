@@ -59,8 +59,14 @@ func (g *classicGroup) protocols(userData string, names ...string) (all []kmsg.J
 
 // firstJoinRequest returns the request with which a new member joins.
 func (g *classicGroup) firstJoinRequest(version int16) kmsg.JoinGroupRequest {
-	return kmsg.JoinGroupRequest{Version: version, Group: g.name(), SessionTimeoutMillis: memberTimeoutMillis,
-		RebalanceTimeoutMillis: memberTimeoutMillis, ProtocolType: "consumer", Protocols: g.protocols("", "range", "roundrobin")}
+	return kmsg.JoinGroupRequest{
+		Version:                version,
+		Group:                  g.name(),
+		SessionTimeoutMillis:   memberTimeoutMillis,
+		RebalanceTimeoutMillis: memberTimeoutMillis,
+		ProtocolType:           "consumer",
+		Protocols:              g.protocols("", "range", "roundrobin"),
+	}
 }
 
 // ensureMember returns a member. If the consumer group has none, a member joins.
@@ -77,7 +83,10 @@ func (g *classicGroup) ensureMember() *classicMember {
 // describe returns the coordinator's view of the consumer group. The request is not recorded for
 // the comparison.
 func (g *classicGroup) describe() kmsg.DescribeGroupsResponseGroup {
-	resp, err := call[*kmsg.DescribeGroupsResponse](g.s.client, g.s.primaryBroker, &kmsg.DescribeGroupsRequest{Version: 5, Groups: []string{g.name()}})
+	resp, err := call[*kmsg.DescribeGroupsResponse](g.s.client, g.s.primaryBroker, &kmsg.DescribeGroupsRequest{
+		Version: 5,
+		Groups:  []string{g.name()},
+	})
 	g.s.must(err)
 	g.s.must(firstError(resp))
 	if len(resp.Groups) != 1 {
@@ -123,9 +132,13 @@ func (g *classicGroup) rejoin(m *classicMember) {
 	case kmsg.SyncGroup:
 		s.send(s.routeToCoordinator(), g.syncRequest(pickVersion(s, kmsg.SyncGroup), id))
 	case kmsg.OffsetCommit:
-		s.send(s.routeToCoordinator(), commitRequest(pickVersion(s, kmsg.OffsetCommit), id, s.topics.liveByName[s.name("a")], 1, 0))
+		s.send(s.routeToCoordinator(),
+			commitRequest(pickVersion(s, kmsg.OffsetCommit), id, s.topics.liveByName[s.name("a")], 1, 0))
 	default:
-		s.send(s.routeToCoordinator(), &kmsg.DescribeGroupsRequest{Version: pickVersion(s, kmsg.DescribeGroups), Groups: []string{id.group}})
+		s.send(s.routeToCoordinator(), &kmsg.DescribeGroupsRequest{
+			Version: pickVersion(s, kmsg.DescribeGroups),
+			Groups:  []string{id.group},
+		})
 	}
 	if resp, ok := s.send(s.routeToCoordinator(), &m.lastJoinRequest).(*kmsg.JoinGroupResponse); ok {
 		g.applyJoinResponse(m, m.lastJoinRequest, resp)
@@ -180,13 +193,15 @@ func sendRandomJoinGroup(s *script, version int16) {
 func mutateJoinRequest(s *script, req *kmsg.JoinGroupRequest) {
 	switch s.rand.IntN(7) {
 	case 0:
-		req.SessionTimeoutMillis = pick[int32](s, sessionTimeoutMillisMin-1, sessionTimeoutMillisMax, sessionTimeoutMillisMax+1, 0, -1)
+		req.SessionTimeoutMillis = pick[int32](s, sessionTimeoutMillisMin-1, sessionTimeoutMillisMax,
+			sessionTimeoutMillisMax+1, 0, -1)
 	case 1:
 		req.MemberID = s.name("stranger")
 	case 2:
 		req.ProtocolType = pick(s, "", "connect")
 	case 3:
-		req.Protocols = s.groups.classic.protocols("", pick(s, []string{}, []string{"roundrobin"}, []string{"sticky"})...)
+		req.Protocols = s.groups.classic.protocols("",
+			pick(s, []string{}, []string{"roundrobin"}, []string{"sticky"})...)
 	case 4:
 		req.Group = s.groups.name(secondaryBrokerGroupLabel)
 	case 5:
@@ -198,15 +213,27 @@ func mutateJoinRequest(s *script, req *kmsg.JoinGroupRequest) {
 
 // syncRequest returns a SyncGroup request without assignments.
 func (g *classicGroup) syncRequest(version int16, id memberIdentity) *kmsg.SyncGroupRequest {
-	return &kmsg.SyncGroupRequest{Version: version, Group: id.group, Generation: id.generation, MemberID: id.memberID, InstanceID: id.instanceID,
-		ProtocolType: &g.leader.lastJoinRequest.ProtocolType, Protocol: g.protocol}
+	return &kmsg.SyncGroupRequest{
+		Version:      version,
+		Group:        id.group,
+		Generation:   id.generation,
+		MemberID:     id.memberID,
+		InstanceID:   id.instanceID,
+		ProtocolType: &g.leader.lastJoinRequest.ProtocolType,
+		Protocol:     g.protocol,
+	}
 }
 
 // assignments returns SyncGroup assignments that give each member one partition of the topic "a".
 func (g *classicGroup) assignments() (all []kmsg.SyncGroupRequestGroupAssignment) {
 	for i, m := range g.members {
-		assigned := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: g.s.name("a"), Partitions: []int32{int32(i)}}}}
-		all = append(all, kmsg.SyncGroupRequestGroupAssignment{MemberID: m.lastJoinRequest.MemberID, MemberAssignment: assigned.AppendTo(nil)})
+		assigned := kmsg.ConsumerMemberAssignment{
+			Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: g.s.name("a"), Partitions: []int32{int32(i)}}},
+		}
+		all = append(all, kmsg.SyncGroupRequestGroupAssignment{
+			MemberID:         m.lastJoinRequest.MemberID,
+			MemberAssignment: assigned.AppendTo(nil),
+		})
 	}
 	return all
 }
@@ -232,7 +259,10 @@ func sendRandomSyncGroup(s *script, version int16) {
 	req.Protocol = pickUsualOrUnusual(s, req.Protocol, nil, new("other"))
 	if m == g.leader || chance(s, 10) {
 		all := g.assignments()
-		req.GroupAssignment = pickUsualOrUnusual(s, all, nil, all[:1], append(all, kmsg.SyncGroupRequestGroupAssignment{MemberID: s.name("stranger"), MemberAssignment: []byte("x")}))
+		req.GroupAssignment = pickUsualOrUnusual(s, all, nil, all[:1], append(all, kmsg.SyncGroupRequestGroupAssignment{
+			MemberID:         s.name("stranger"),
+			MemberAssignment: []byte("x"),
+		}))
 	}
 	pending := s.sendAsync(s.routeToCoordinator(), req)
 	if waitsForLeader {
@@ -242,7 +272,13 @@ func sendRandomSyncGroup(s *script, version int16) {
 }
 
 func heartbeatRequest(version int16, id memberIdentity) *kmsg.HeartbeatRequest {
-	return &kmsg.HeartbeatRequest{Version: version, Group: id.group, Generation: id.generation, MemberID: id.memberID, InstanceID: id.instanceID}
+	return &kmsg.HeartbeatRequest{
+		Version:    version,
+		Group:      id.group,
+		Generation: id.generation,
+		MemberID:   id.memberID,
+		InstanceID: id.instanceID,
+	}
 }
 
 func sendRandomHeartbeat(s *script, version int16) {
@@ -259,10 +295,16 @@ func sendRandomLeaveGroup(s *script, version int16) {
 	g := &s.groups.classic
 	id := maybeInvalidateIdentity(s, g.identityOf(g.ensureMember()))
 	req := &kmsg.LeaveGroupRequest{Version: version, Group: id.group, MemberID: id.memberID,
-		Members: []kmsg.LeaveGroupRequestMember{{MemberID: id.memberID, InstanceID: id.instanceID, Reason: pickUsualOrUnusual(s, nil, new("a reason"))}}}
+		Members: []kmsg.LeaveGroupRequestMember{{
+			MemberID:   id.memberID,
+			InstanceID: id.instanceID,
+			Reason:     pickUsualOrUnusual(s, nil, new("a reason")),
+		}}}
 	if chance(s, 30) {
 		other := pick(s, g.members...).lastJoinRequest
-		req.Members = append(req.Members, pick(s, kmsg.LeaveGroupRequestMember{MemberID: other.MemberID, InstanceID: other.InstanceID}, kmsg.LeaveGroupRequestMember{MemberID: s.name("stranger")}))
+		req.Members = append(req.Members, pick(s,
+			kmsg.LeaveGroupRequestMember{MemberID: other.MemberID, InstanceID: other.InstanceID},
+			kmsg.LeaveGroupRequestMember{MemberID: s.name("stranger")}))
 	}
 	req.Members = pickUsualOrUnusual(s, req.Members, nil)
 	s.send(s.routeToCoordinator(), req)
@@ -288,7 +330,10 @@ func (g *classicGroup) dropDepartedMembers() {
 func (g *classicGroup) removeMembers() {
 	for _, m := range g.members {
 		// The error code does not matter: a member that is already gone needs no removal.
-		_, err := call[kmsg.Response](g.s.client, g.s.primaryBroker, &kmsg.LeaveGroupRequest{Group: g.name(), MemberID: m.lastJoinRequest.MemberID})
+		_, err := call[kmsg.Response](g.s.client, g.s.primaryBroker, &kmsg.LeaveGroupRequest{
+			Group:    g.name(),
+			MemberID: m.lastJoinRequest.MemberID,
+		})
 		g.s.must(err)
 	}
 }

@@ -13,7 +13,12 @@ const (
 
 func sendRandomAPIVersions(s *script, version int16) {
 	to := s.withNewConn(s.routeToAnyBroker(), s.cluster.addrs)
-	req := &kmsg.ApiVersionsRequest{Version: version, ClientSoftwareName: pickUsualOrUnusual(s, "kafkadiff", "", "bad name"), ClientSoftwareVersion: pickUsualOrUnusual(s, "1.0", "", "-1"), NodeID: -1}
+	req := &kmsg.ApiVersionsRequest{
+		Version:               version,
+		ClientSoftwareName:    pickUsualOrUnusual(s, "kafkadiff", "", "bad name"),
+		ClientSoftwareVersion: pickUsualOrUnusual(s, "1.0", "", "-1"),
+		NodeID:                -1,
+	}
 	if chance(s, 50) {
 		req.ClusterID = pickUsualOrUnusual(s, &s.cluster.id, nil, new("another cluster"))
 		req.NodeID = pickUsualOrUnusual(s, to.broker, -1, nextBroker(to.broker))
@@ -22,8 +27,12 @@ func sendRandomAPIVersions(s *script, version int16) {
 }
 
 func sendRandomDescribeCluster(s *script, version int16) {
-	s.send(s.routeToAnyBroker(), &kmsg.DescribeClusterRequest{Version: version, IncludeClusterAuthorizedOperations: chance(s, 50),
-		EndpointType: pickUsualOrUnusual[int8](s, endpointTypeBroker, 0, 2, 3), IncludeFencedBrokers: chance(s, 50)})
+	s.send(s.routeToAnyBroker(), &kmsg.DescribeClusterRequest{
+		Version:                            version,
+		IncludeClusterAuthorizedOperations: chance(s, 50),
+		EndpointType:                       pickUsualOrUnusual[int8](s, endpointTypeBroker, 0, 2, 3),
+		IncludeFencedBrokers:               chance(s, 50),
+	})
 }
 
 func describeQuorumRequest(version int16, topic string, partitions ...int32) *kmsg.DescribeQuorumRequest {
@@ -35,7 +44,8 @@ func describeQuorumRequest(version int16, topic string, partitions ...int32) *km
 }
 
 func sendRandomDescribeQuorum(s *script, version int16) {
-	req := describeQuorumRequest(version, pickUsualOrUnusual(s, quorumTopic, s.name("missing")), pickUsualOrUnusual(s, []int32{0}, []int32{1}, []int32{0, 0}, nil)...)
+	req := describeQuorumRequest(version, pickUsualOrUnusual(s, quorumTopic, s.name("missing")),
+		pickUsualOrUnusual(s, []int32{0}, []int32{1}, []int32{0, 0}, nil)...)
 	req.Topics = pickUsualOrUnusual(s, req.Topics, nil, slices.Repeat(req.Topics, 2))
 	s.send(s.routeToAnyBroker(), req)
 }
@@ -46,7 +56,10 @@ func sendRandomDescribeLogDirs(s *script, version int16) {
 	if !chance(s, 20) { // A null list selects all topics.
 		req.Topics = []kmsg.DescribeLogDirsRequestTopic{}
 		for _, targets := range pickPartitions(s, false) {
-			req.Topics = append(req.Topics, kmsg.DescribeLogDirsRequestTopic{Topic: targets[0].name, Partitions: partitionNumbers(targets)})
+			req.Topics = append(req.Topics, kmsg.DescribeLogDirsRequestTopic{
+				Topic:      targets[0].name,
+				Partitions: partitionNumbers(targets),
+			})
 		}
 	}
 	s.send(s.routeToAnyBroker(), req)
@@ -56,16 +69,27 @@ func sendRandomElectLeaders(s *script, version int16) {
 	ensureDataTopics(s)
 	// Never send a null topic list. It would select all partitions, including those of other test
 	// scripts.
-	req := &kmsg.ElectLeadersRequest{Version: version, ElectionType: pickUsualOrUnusual[int8](s, 0, 1), TimeoutMillis: adminTimeoutMillis, Topics: []kmsg.ElectLeadersRequestTopic{}}
+	req := &kmsg.ElectLeadersRequest{
+		Version:       version,
+		ElectionType:  pickUsualOrUnusual[int8](s, 0, 1),
+		TimeoutMillis: adminTimeoutMillis,
+		Topics:        []kmsg.ElectLeadersRequestTopic{},
+	}
 	for _, targets := range pickPartitions(s, false) {
-		req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{Topic: targets[0].name, Partitions: partitionNumbers(targets)})
+		req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{
+			Topic:      targets[0].name,
+			Partitions: partitionNumbers(targets),
+		})
 	}
 	s.send(s.routeToAnyBroker(), req)
 }
 
 // reassignment returns an item for AlterPartitionAssignments. Nil replicas cancel a reassignment.
 func reassignment(topic string, number int32, replicas []int32) kmsg.AlterPartitionAssignmentsRequestTopic {
-	return kmsg.AlterPartitionAssignmentsRequestTopic{Topic: topic, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: number, Replicas: replicas}}}
+	return kmsg.AlterPartitionAssignmentsRequestTopic{
+		Topic:      topic,
+		Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: number, Replicas: replicas}},
+	}
 }
 
 // sendRandomAlterReassignments sends a random AlterPartitionReassignments request that may reorder
@@ -73,7 +97,11 @@ func reassignment(topic string, number int32, replicas []int32) kmsg.AlterPartit
 // moves.
 func sendRandomAlterReassignments(s *script, version int16) {
 	ensureDataTopics(s)
-	req := &kmsg.AlterPartitionAssignmentsRequest{Version: version, TimeoutMillis: adminTimeoutMillis, AllowReplicationFactorChange: version == 0 || !chance(s, 50)}
+	req := &kmsg.AlterPartitionAssignmentsRequest{
+		Version:                      version,
+		TimeoutMillis:                adminTimeoutMillis,
+		AllowReplicationFactorChange: version == 0 || !chance(s, 50),
+	}
 	byTopic := pickPartitions(s, false)
 	for _, targets := range byTopic {
 		topic := kmsg.AlterPartitionAssignmentsRequestTopic{Topic: targets[0].name}
@@ -84,7 +112,10 @@ func sendRandomAlterReassignments(s *script, version int16) {
 			} else if !req.AllowReplicationFactorChange && chance(s, 30) {
 				replicas = []int32{s.primaryBroker, s.secondaryBroker}
 			}
-			topic.Partitions = append(topic.Partitions, kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: t.number, Replicas: replicas})
+			topic.Partitions = append(topic.Partitions, kmsg.AlterPartitionAssignmentsRequestTopicPartition{
+				Partition: t.number,
+				Replicas:  replicas,
+			})
 		}
 		req.Topics = append(req.Topics, topic)
 	}
@@ -99,7 +130,10 @@ func sendRandomAlterReassignments(s *script, version int16) {
 }
 
 func listReassignmentsRequest(topic string, partitions ...int32) *kmsg.ListPartitionReassignmentsRequest {
-	return &kmsg.ListPartitionReassignmentsRequest{TimeoutMillis: adminTimeoutMillis, Topics: []kmsg.ListPartitionReassignmentsRequestTopic{{Topic: topic, Partitions: partitions}}}
+	return &kmsg.ListPartitionReassignmentsRequest{
+		TimeoutMillis: adminTimeoutMillis,
+		Topics:        []kmsg.ListPartitionReassignmentsRequestTopic{{Topic: topic, Partitions: partitions}},
+	}
 }
 
 func sendRandomListReassignments(s *script, version int16) {
@@ -107,7 +141,10 @@ func sendRandomListReassignments(s *script, version int16) {
 	req := &kmsg.ListPartitionReassignmentsRequest{Version: version, TimeoutMillis: adminTimeoutMillis}
 	if !chance(s, 20) { // A null list selects all topics.
 		for _, targets := range pickPartitions(s, false) {
-			req.Topics = append(req.Topics, kmsg.ListPartitionReassignmentsRequestTopic{Topic: targets[0].name, Partitions: partitionNumbers(targets)})
+			req.Topics = append(req.Topics, kmsg.ListPartitionReassignmentsRequestTopic{
+				Topic:      targets[0].name,
+				Partitions: partitionNumbers(targets),
+			})
 		}
 	}
 	s.send(s.routeToAnyBroker(), req)

@@ -20,10 +20,12 @@ type topicSetting struct {
 }
 
 var topicSettings = []topicSetting{
-	{"cleanup.policy", []string{"delete", "compact", "delete,compact", "compact,delete"}, []string{"", "compact,", "none", "DELETE"}},
+	{"cleanup.policy", []string{"delete", "compact", "delete,compact", "compact,delete"},
+		[]string{"", "compact,", "none", "DELETE"}},
 	{"compression.gzip.level", []string{"1", "9", "-1"}, []string{"0", "10"}},
 	{"compression.lz4.level", []string{"1", "17"}, []string{"0", "18"}},
-	{"compression.type", []string{"producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"}, []string{"none", "GZIP", ""}},
+	{"compression.type", []string{"producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"},
+		[]string{"none", "GZIP", ""}},
 	{"compression.zstd.level", []string{"1", "22", "-131072"}, []string{"23", "-131073"}},
 	{"delete.retention.ms", []string{"0", "1000"}, []string{"-1"}},
 	{"file.delete.delay.ms", []string{"0", "1000"}, []string{"-1"}},
@@ -47,7 +49,8 @@ var topicSettings = []topicSetting{
 	{"remote.log.delete.on.disable", []string{"false", "true"}, []string{""}},
 	{"remote.storage.enable", []string{"false"}, []string{"true"}},
 	{"retention.bytes", []string{"-1", "1000000", maxInt64Text}, []string{"0", "1", "-2"}},
-	{"retention.ms", []string{"-1", "3600000", maxInt64Text}, []string{"0", "1", "-2", " 1000 ", "+1000", "1.5", "1e3", "", "9223372036854775808"}},
+	{"retention.ms", []string{"-1", "3600000", maxInt64Text},
+		[]string{"0", "1", "-2", " 1000 ", "+1000", "1.5", "1e3", "", "9223372036854775808"}},
 	{"segment.bytes", []string{"1048576", "2147483647"}, []string{"1048575", "2147483648"}},
 	{"segment.index.bytes", []string{"1024", "10485760"}, []string{"4", "3"}},
 	{"segment.jitter.ms", []string{"0", "1000"}, []string{"-1"}},
@@ -80,13 +83,22 @@ func pickSettings(s *script, validateOnly bool) []settingValue {
 		if validateOnly && chance(s, 30) {
 			chosen.value = new(pick(s, setting.edgeCaseValues...))
 		}
-		return pickUsualOrUnusual(s, chosen, settingValue{"no.such.setting", new("1")}, settingValue{"retention.ms", new("soon")}, settingValue{"retention.ms", nil}, settingValue{"retention.ms", new("7200000")})
+		return pickUsualOrUnusual(s, chosen, settingValue{"no.such.setting", new("1")},
+			settingValue{"retention.ms", new("soon")}, settingValue{"retention.ms", nil}, settingValue{
+				"retention.ms", new("7200000"),
+			})
 	}, func(v settingValue) string { return v.name })
 }
 
 func setConfigRequest(topic, name, value string) *kmsg.IncrementalAlterConfigsRequest {
-	return &kmsg.IncrementalAlterConfigsRequest{Version: 1, Resources: []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic,
-		ResourceName: topic, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}}}}}
+	return &kmsg.IncrementalAlterConfigsRequest{
+		Version: 1,
+		Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+			ResourceType: kmsg.ConfigResourceTypeTopic,
+			ResourceName: topic,
+			Configs:      []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}},
+		}},
+	}
 }
 
 // describeConfigsRequest returns a request for the named settings of a topic, or for all of them.
@@ -116,16 +128,26 @@ func pickResources(s *script, anyKind bool) []configResource {
 	existing := ensureSettingsTestTopic(s)
 	return randomDistinctList(s, func() configResource {
 		if anyKind && chance(s, 25) {
-			return pick(s, configResource{kmsg.ConfigResourceTypeBroker, fmt.Sprint(s.primaryBroker)}, configResource{kmsg.ConfigResourceTypeBroker, fmt.Sprint(s.secondaryBroker)},
+			return pick(s, configResource{kmsg.ConfigResourceTypeBroker, fmt.Sprint(s.primaryBroker)},
+				configResource{kmsg.ConfigResourceTypeBroker, fmt.Sprint(s.secondaryBroker)},
 				configResource{kmsg.ConfigResourceTypeBroker, ""}, configResource{kmsg.ConfigResourceTypeBroker, "x"},
-				configResource{kmsg.ConfigResourceTypeGroupConfig, s.name("group")}, configResource{kmsg.ConfigResourceTypeClientMetrics, s.name("metrics")})
+				configResource{kmsg.ConfigResourceTypeGroupConfig, s.name("group")}, configResource{
+					kmsg.ConfigResourceTypeClientMetrics, s.name("metrics"),
+				})
 		}
-		return configResource{kmsg.ConfigResourceTypeTopic, pickUsualOrUnusual(s, existing, s.name("missing"), s.name("bad name"), "")}
+		return configResource{
+			kmsg.ConfigResourceTypeTopic,
+			pickUsualOrUnusual(s, existing, s.name("missing"), s.name("bad name"), ""),
+		}
 	}, func(r configResource) configResource { return r })
 }
 
 func sendRandomDescribeConfigs(s *script, version int16) {
-	req := &kmsg.DescribeConfigsRequest{Version: version, IncludeSynonyms: chance(s, 50), IncludeDocumentation: chance(s, 30)}
+	req := &kmsg.DescribeConfigsRequest{
+		Version:              version,
+		IncludeSynonyms:      chance(s, 50),
+		IncludeDocumentation: chance(s, 30),
+	}
 	// For version 0, request only topic settings. Kafka no longer supports version 0, so the test
 	// sends it a newer version and converts the response. That conversion is exact only for topics.
 	for _, r := range pickResources(s, version > 0) {
@@ -133,7 +155,8 @@ func sendRandomDescribeConfigs(s *script, version int16) {
 		if chance(s, 70) {
 			resource.ConfigNames = randomList(s, func() string {
 				if r.kind == kmsg.ConfigResourceTypeBroker {
-					return pick(s, "node.id", "num.partitions", "default.replication.factor", "message.max.bytes", "auto.create.topics.enable", "no.such.setting")
+					return pick(s, "node.id", "num.partitions", "default.replication.factor", "message.max.bytes",
+						"auto.create.topics.enable", "no.such.setting")
 				}
 				return pick(s, topicSettings...).name
 			})
@@ -161,7 +184,10 @@ func sendRandomAlterConfigs(s *script, version int16) {
 	for _, r := range pickResources(s, req.ValidateOnly) {
 		resource := kmsg.AlterConfigsRequestResource{ResourceType: r.kind, ResourceName: r.name}
 		for _, c := range pickSettingsFor(s, r, req.ValidateOnly) {
-			resource.Configs = append(resource.Configs, kmsg.AlterConfigsRequestResourceConfig{Name: c.name, Value: c.value})
+			resource.Configs = append(resource.Configs, kmsg.AlterConfigsRequestResourceConfig{
+				Name:  c.name,
+				Value: c.value,
+			})
 		}
 		req.Resources = append(req.Resources, resource)
 	}
@@ -192,11 +218,17 @@ func sendRandomIncrementalAlterConfigs(s *script, version int16) {
 	for _, r := range pickResources(s, req.ValidateOnly) {
 		resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: r.kind, ResourceName: r.name}
 		for _, c := range pickSettingsFor(s, r, req.ValidateOnly) {
-			op := pick(s, kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpDelete)
+			op := pick(s, kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpSet,
+				kmsg.IncrementalAlterConfigOpDelete)
 			if req.ValidateOnly {
-				op = pickUsualOrUnusual(s, op, kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract)
+				op = pickUsualOrUnusual(s, op, kmsg.IncrementalAlterConfigOpAppend,
+					kmsg.IncrementalAlterConfigOpSubtract)
 			}
-			resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: c.name, Op: op, Value: c.value})
+			resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{
+				Name:  c.name,
+				Op:    op,
+				Value: c.value,
+			})
 		}
 		req.Resources = append(req.Resources, resource)
 	}
@@ -208,8 +240,15 @@ func sendRandomListConfigResources(s *script, version int16) {
 	ensureSettingsTestTopic(s)
 	kinds := []kmsg.ConfigResourceType{kmsg.ConfigResourceTypeTopic, kmsg.ConfigResourceTypeBroker}
 	if chance(s, 40) {
-		kinds = slices.Concat(kinds, []kmsg.ConfigResourceType{kmsg.ConfigResourceTypeBrokerLogger, kmsg.ConfigResourceTypeClientMetrics,
-			kmsg.ConfigResourceTypeGroupConfig, kmsg.ConfigResourceTypeUnknown})
+		kinds = slices.Concat(kinds, []kmsg.ConfigResourceType{
+			kmsg.ConfigResourceTypeBrokerLogger,
+			kmsg.ConfigResourceTypeClientMetrics,
+			kmsg.ConfigResourceTypeGroupConfig,
+			kmsg.ConfigResourceTypeUnknown,
+		})
 	}
-	s.send(s.routeToAnyBroker(), &kmsg.ListConfigResourcesRequest{Version: version, ResourceTypes: randomList(s, func() int8 { return int8(pick(s, kinds...)) })})
+	s.send(s.routeToAnyBroker(), &kmsg.ListConfigResourcesRequest{
+		Version:       version,
+		ResourceTypes: randomList(s, func() int8 { return int8(pick(s, kinds...)) }),
+	})
 }

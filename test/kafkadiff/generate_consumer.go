@@ -35,7 +35,13 @@ type consumerMember struct {
 // heartbeatRequest returns a ConsumerGroupHeartbeat request that changes neither the member's
 // subscription nor its assignment.
 func (g *consumerGroup) heartbeatRequest(version int16, m *consumerMember) *kmsg.ConsumerGroupHeartbeatRequest {
-	return &kmsg.ConsumerGroupHeartbeatRequest{Version: version, Group: g.s.groups.name(kip848GroupLabel), MemberID: m.id, MemberEpoch: m.epoch, RebalanceTimeoutMillis: -1}
+	return &kmsg.ConsumerGroupHeartbeatRequest{
+		Version:                version,
+		Group:                  g.s.groups.name(kip848GroupLabel),
+		MemberID:               m.id,
+		MemberEpoch:            m.epoch,
+		RebalanceTimeoutMillis: -1,
+	}
 }
 
 // joinRequest returns the heartbeat with which a member joins and subscribes to the topic "a".
@@ -53,7 +59,9 @@ func (g *consumerGroup) joinRequest(version int16, m *consumerMember) *kmsg.Cons
 }
 
 func (g *consumerGroup) newMember() *consumerMember {
-	return &consumerMember{mayUseSecondTopic: slices.ContainsFunc(g.members, func(m *consumerMember) bool { return !m.mayUseSecondTopic })}
+	return &consumerMember{
+		mayUseSecondTopic: slices.ContainsFunc(g.members, func(m *consumerMember) bool { return !m.mayUseSecondTopic }),
+	}
 }
 
 // ensureMember returns a member. If the consumer group has none, a member joins.
@@ -75,7 +83,9 @@ func (g *consumerGroup) heartbeat(m *consumerMember, req *kmsg.ConsumerGroupHear
 	}
 }
 
-func (g *consumerGroup) applyHeartbeatResponse(m *consumerMember, req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) {
+func (g *consumerGroup) applyHeartbeatResponse(
+	m *consumerMember, req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse,
+) {
 	if resp.ErrorCode != 0 {
 		return
 	}
@@ -92,7 +102,10 @@ func (g *consumerGroup) applyHeartbeatResponse(m *consumerMember, req *kmsg.Cons
 	if resp.Assignment != nil {
 		m.assigned = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		for _, t := range resp.Assignment.Topics {
-			m.assigned = append(m.assigned, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: t.TopicID, Partitions: t.Partitions})
+			m.assigned = append(m.assigned, kmsg.ConsumerGroupHeartbeatRequestTopic{
+				TopicID:    t.TopicID,
+				Partitions: t.Partitions,
+			})
 		}
 		aliases := g.s.transcript.Aliases
 		slices.SortFunc(m.assigned, func(a, b kmsg.ConsumerGroupHeartbeatRequestTopic) int {
@@ -116,7 +129,8 @@ func (g *consumerGroup) pickSubscription(m *consumerMember) []string {
 	if m.mayUseSecondTopic && chance(s, 30) {
 		return []string{s.name("b")}
 	}
-	return pickUsualOrUnusual(s, []string{s.name("a")}, []string{}, []string{s.name("a"), s.name("missing")}, []string{s.name("a"), s.name("a")})
+	return pickUsualOrUnusual(s, []string{s.name("a")}, []string{}, []string{s.name("a"), s.name("missing")},
+		[]string{s.name("a"), s.name("a")})
 }
 
 func sendRandomConsumerGroupHeartbeat(s *script, version int16) {
@@ -170,7 +184,10 @@ func (g *consumerGroup) sendRandomJoin(version int16, m *consumerMember) {
 		case 1:
 			req.SubscribedTopicNames = nil
 		case 2:
-			req.Topics = pick(s, nil, []kmsg.ConsumerGroupHeartbeatRequestTopic{{TopicID: unknownTopicID, Partitions: []int32{0}}})
+			req.Topics = pick(s, nil, []kmsg.ConsumerGroupHeartbeatRequestTopic{{
+				TopicID:    unknownTopicID,
+				Partitions: []int32{0},
+			}})
 		case 3:
 			req.Group = pick(s, "", s.groups.name(secondaryBrokerGroupLabel))
 		case 4:
@@ -191,7 +208,8 @@ func (g *consumerGroup) sendRandomJoin(version int16, m *consumerMember) {
 
 // makeHeartbeatInvalid changes a member's heartbeat so that the coordinator should reject it.
 func makeHeartbeatInvalid(s *script, m *consumerMember, req *kmsg.ConsumerGroupHeartbeatRequest) {
-	change := pick(s, "future epoch", "epoch -3", "unknown member", "empty member ID", "unknown instance", "unknown group", "static leave without instance")
+	change := pick(s, "future epoch", "epoch -3", "unknown member", "empty member ID", "unknown instance",
+		"unknown group", "static leave without instance")
 	s.annotateNextRequest(change)
 	switch change {
 	case "future epoch":
@@ -215,7 +233,11 @@ func makeHeartbeatInvalid(s *script, m *consumerMember, req *kmsg.ConsumerGroupH
 func sendRandomConsumerGroupDescribe(s *script, version int16) {
 	ensureGroups(s)
 	names := randomNames(s, func() string { return pick(s, s.groups.name(kip848GroupLabel), s.groups.pickName()) })
-	s.send(s.routeToCoordinator(), &kmsg.ConsumerGroupDescribeRequest{Version: version, Groups: names, IncludeAuthorizedOperations: chance(s, 50)})
+	s.send(s.routeToCoordinator(), &kmsg.ConsumerGroupDescribeRequest{
+		Version:                     version,
+		Groups:                      names,
+		IncludeAuthorizedOperations: chance(s, 50),
+	})
 }
 
 // removeMembers makes all members leave the consumer group. The requests are not recorded for the

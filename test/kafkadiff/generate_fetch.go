@@ -65,7 +65,8 @@ func fetchRequest(version int16, t *topic, offset int64, numbers ...int32) *kmsg
 
 // fetchAll fetches all records of a partition from its leader.
 func fetchAll(s *script, t *topic, number int32) {
-	s.send(routeToLeaderOf(t, number), fetchRequest(latestVersion(s, kmsg.Fetch), t, t.partitions[number].start, number))
+	s.send(routeToLeaderOf(t, number),
+		fetchRequest(latestVersion(s, kmsg.Fetch), t, t.partitions[number].start, number))
 }
 
 func sendRandomFetch(s *script, version int16) {
@@ -81,9 +82,10 @@ func sendRandomFetch(s *script, version int16) {
 	// high watermark lags by an unknown amount, so it returns an unpredictable number of records.
 	// To keep those records from affecting anything else, such a request gets no size limit and
 	// must leave no state for later requests.
-	readsFollower := version >= fetchFromFollowerVersionMin && slices.ContainsFunc(slices.Concat(byTopic...), func(t partitionRef) bool {
-		return t.state() != nil && !t.isLedBy(to.broker)
-	})
+	readsFollower := version >= fetchFromFollowerVersionMin &&
+		slices.ContainsFunc(slices.Concat(byTopic...), func(t partitionRef) bool {
+			return t.state() != nil && !t.isLedBy(to.broker)
+		})
 	limited := !readsFollower && !s.topics.brokerRewritesBatches && chance(s, 40)
 	pickLimit := func() int32 {
 		if !limited {
@@ -103,7 +105,8 @@ func sendRandomFetch(s *script, version int16) {
 			p.PartitionMaxBytes = pickLimit()
 			p.CurrentLeaderEpoch = pickCurrentEpoch(s, t)
 			if state := t.state(); t.isLedBy(to.broker) {
-				p.LastFetchedEpoch = pickUsualOrUnusual(s, -1, state.Epoch, state.Epoch, state.olderEpoch(), state.Epoch+1)
+				p.LastFetchedEpoch = pickUsualOrUnusual(s, -1, state.Epoch, state.Epoch,
+					state.olderEpoch(), state.Epoch+1)
 			} else if state != nil {
 				p.FetchOffset = state.start
 			}
@@ -134,7 +137,11 @@ func makeFetchIncremental(s *script, req *kmsg.FetchRequest) {
 	}
 	if chance(s, 30) {
 		for _, targets := range pickPartitions(s, req.Version >= fetchByTopicIDVersionMin) {
-			req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{Topic: targets[0].name, TopicID: targets[0].id, Partitions: partitionNumbers(targets)})
+			req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{
+				Topic:      targets[0].name,
+				TopicID:    targets[0].id,
+				Partitions: partitionNumbers(targets),
+			})
 		}
 	}
 }
@@ -153,18 +160,36 @@ func sendSessionFetch(s *script, req *kmsg.FetchRequest) {
 }
 
 func listOffsetsRequest(version int16, t *topic, number int32, timestamp int64) *kmsg.ListOffsetsRequest {
-	return &kmsg.ListOffsetsRequest{Version: version, ReplicaID: -1, TimeoutMillis: adminTimeoutMillis, Topics: []kmsg.ListOffsetsRequestTopic{
-		{Topic: t.name, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: number, CurrentLeaderEpoch: -1, Timestamp: timestamp}}}}}
+	return &kmsg.ListOffsetsRequest{
+		Version:       version,
+		ReplicaID:     -1,
+		TimeoutMillis: adminTimeoutMillis,
+		Topics: []kmsg.ListOffsetsRequestTopic{
+			{
+				Topic: t.name,
+				Partitions: []kmsg.ListOffsetsRequestTopicPartition{{
+					Partition:          number,
+					CurrentLeaderEpoch: -1,
+					Timestamp:          timestamp,
+				}},
+			}},
+	}
 }
 
 func sendRandomListOffsets(s *script, version int16) {
 	ensureRecords(s)
-	req := &kmsg.ListOffsetsRequest{Version: version, ReplicaID: -1, IsolationLevel: pick[int8](s, 0, 1), TimeoutMillis: adminTimeoutMillis}
+	req := &kmsg.ListOffsetsRequest{
+		Version:        version,
+		ReplicaID:      -1,
+		IsolationLevel: pick[int8](s, 0, 1),
+		TimeoutMillis:  adminTimeoutMillis,
+	}
 	for _, targets := range pickPartitions(s, false) {
 		topic := kmsg.ListOffsetsRequestTopic{Topic: targets[0].name}
 		for _, t := range targets {
 			// The values from -4 to -6 select offsets in tiered storage.
-			timestamp := pick(s, latestOffset, earliestOffset, baseTimestamp+s.rand.Int64N(110), baseTimestamp+s.rand.Int64N(50))
+			timestamp := pick(s, latestOffset, earliestOffset, baseTimestamp+s.rand.Int64N(110),
+				baseTimestamp+s.rand.Int64N(50))
 			if chance(s, 35) {
 				timestamp = pick[int64](s, maxTimestampOffset, maxTimestampOffset, -4, -5, -6, -7, 0, math.MaxInt64)
 			}
@@ -173,7 +198,11 @@ func sendRandomListOffsets(s *script, version int16) {
 				// timestamps, two batches can tie by chance, so the result would depend on timing.
 				timestamp = latestOffset
 			}
-			topic.Partitions = append(topic.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: t.number, CurrentLeaderEpoch: pickCurrentEpoch(s, t), Timestamp: timestamp})
+			topic.Partitions = append(topic.Partitions, kmsg.ListOffsetsRequestTopicPartition{
+				Partition:          t.number,
+				CurrentLeaderEpoch: pickCurrentEpoch(s, t),
+				Timestamp:          timestamp,
+			})
 		}
 		req.Topics = append(req.Topics, topic)
 	}
@@ -186,7 +215,10 @@ func sendRandomOffsetForLeaderEpoch(s *script, version int16) {
 	for _, targets := range pickPartitions(s, false) {
 		topic := kmsg.OffsetForLeaderEpochRequestTopic{Topic: targets[0].name}
 		for _, t := range targets {
-			p := kmsg.OffsetForLeaderEpochRequestTopicPartition{Partition: t.number, CurrentLeaderEpoch: pickCurrentEpoch(s, t)}
+			p := kmsg.OffsetForLeaderEpochRequestTopicPartition{
+				Partition:          t.number,
+				CurrentLeaderEpoch: pickCurrentEpoch(s, t),
+			}
 			if state := t.state(); state != nil {
 				p.LeaderEpoch = pick(s, state.Epoch, pickUsualOrUnusual(s, state.olderEpoch(), state.Epoch+1, -1))
 			}

@@ -21,8 +21,12 @@ func sendRandomFindCoordinator(s *script, version int16) {
 	// The request usually asks for a consumer group's coordinator, which is the only choice in
 	// version 0. The two other types are invalid on purpose: 3 is undefined, and share groups
 	// (KIP-932) need keys in another format.
-	s.send(s.routeToAnyBroker(), &kmsg.FindCoordinatorRequest{Version: version, CoordinatorKey: s.groups.pickName(), CoordinatorKeys: keys,
-		CoordinatorType: pickUsualOrUnusual[int8](s, coordinatorTypeGroup, coordinatorTypeShare, 3)})
+	s.send(s.routeToAnyBroker(), &kmsg.FindCoordinatorRequest{
+		Version:         version,
+		CoordinatorKey:  s.groups.pickName(),
+		CoordinatorKeys: keys,
+		CoordinatorType: pickUsualOrUnusual[int8](s, coordinatorTypeGroup, coordinatorTypeShare, 3),
+	})
 }
 
 // memberIdentity holds the fields by which a request identifies a member of a consumer group.
@@ -46,7 +50,11 @@ func pickMemberIdentity(s *script) memberIdentity {
 	if len(members) > 0 && chance(s, 70) {
 		return maybeInvalidateIdentity(s, pick(s, members...))
 	}
-	id := memberIdentity{group: s.groups.name(pickUsualOrUnusual(s, memberlessGroupLabel, classicGroupLabel, kip848GroupLabel, secondaryBrokerGroupLabel)), generation: -1}
+	id := memberIdentity{
+		group: s.groups.name(pickUsualOrUnusual(s, memberlessGroupLabel, classicGroupLabel, kip848GroupLabel,
+			secondaryBrokerGroupLabel)),
+		generation: -1,
+	}
 	if chance(s, 5) {
 		id.memberID = pick(s, "", s.name("stranger"))
 		id.generation = pick[int32](s, -1, 0, 1)
@@ -59,7 +67,8 @@ func maybeInvalidateIdentity(s *script, id memberIdentity) memberIdentity {
 	if !chance(s, 30) {
 		return id
 	}
-	change := pick(s, "future generation", "generation 0", "generation -1", "unknown member", "empty member ID", "unknown instance", "unknown group", "non-coordinator")
+	change := pick(s, "future generation", "generation 0", "generation -1", "unknown member", "empty member ID",
+		"unknown instance", "unknown group", "non-coordinator")
 	s.annotateNextRequest(change)
 	switch change {
 	case "future generation":
@@ -82,12 +91,25 @@ func maybeInvalidateIdentity(s *script, id memberIdentity) memberIdentity {
 	return id
 }
 
-func commitRequest(version int16, id memberIdentity, t *topic, offset int64, numbers ...int32) *kmsg.OffsetCommitRequest {
-	req := &kmsg.OffsetCommitRequest{Version: version, Group: id.group, Generation: id.generation, MemberID: id.memberID, InstanceID: id.instanceID, RetentionTimeMillis: -1}
+func commitRequest(
+	version int16, id memberIdentity, t *topic, offset int64, numbers ...int32,
+) *kmsg.OffsetCommitRequest {
+	req := &kmsg.OffsetCommitRequest{
+		Version:             version,
+		Group:               id.group,
+		Generation:          id.generation,
+		MemberID:            id.memberID,
+		InstanceID:          id.instanceID,
+		RetentionTimeMillis: -1,
+	}
 	if t != nil {
 		req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: t.name, TopicID: t.id}}
 		for _, number := range numbers {
-			req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: number, Offset: offset, LeaderEpoch: -1})
+			req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.OffsetCommitRequestTopicPartition{
+				Partition:   number,
+				Offset:      offset,
+				LeaderEpoch: -1,
+			})
 		}
 	}
 	return req
@@ -104,9 +126,14 @@ func sendRandomOffsetCommit(s *script, version int16) {
 	for _, targets := range pickPartitions(s, version >= offsetsByTopicIDVersionMin) {
 		topic := kmsg.OffsetCommitRequestTopic{Topic: targets[0].name, TopicID: targets[0].id}
 		for _, t := range targets {
-			topic.Partitions = append(topic.Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: t.number,
-				Offset: pickUsualOrUnusual(s, s.rand.Int64N(100), 0, -1, -2, math.MaxInt64), LeaderEpoch: pickUsualOrUnusual(s, pick[int32](s, -1, 5), 0, -2, math.MaxInt32),
-				Metadata: pickUsualOrUnusual(s, pick(s, nil, new(""), new("metadata")), new(strings.Repeat("m", offsetMetadataBytesMax)), new(strings.Repeat("m", offsetMetadataBytesMax+1)))})
+			topic.Partitions = append(topic.Partitions, kmsg.OffsetCommitRequestTopicPartition{
+				Partition:   t.number,
+				Offset:      pickUsualOrUnusual(s, s.rand.Int64N(100), 0, -1, -2, math.MaxInt64),
+				LeaderEpoch: pickUsualOrUnusual(s, pick[int32](s, -1, 5), 0, -2, math.MaxInt32),
+				Metadata: pickUsualOrUnusual(s, pick(s, nil, new(""), new("metadata")),
+					new(strings.Repeat("m", offsetMetadataBytesMax)),
+					new(strings.Repeat("m", offsetMetadataBytesMax+1))),
+			})
 		}
 		req.Topics = append(req.Topics, topic)
 	}
@@ -122,20 +149,28 @@ func ensureCommittedOffsets(s *script) {
 	ensureDataTopics(s)
 	if _, used := s.groups.nameByLabel[memberlessGroupLabel]; !used {
 		id := memberIdentity{group: s.groups.name(memberlessGroupLabel), generation: -1}
-		s.send(s.routeToCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), id, s.topics.liveByName[s.name("a")], 7, 0, 1))
+		s.send(s.routeToCoordinator(),
+			commitRequest(latestVersion(s, kmsg.OffsetCommit), id, s.topics.liveByName[s.name("a")], 7, 0, 1))
 	}
 }
 
 // fetchOffsetsRequest returns a request for all committed offsets of a consumer group.
 func fetchOffsetsRequest(version int16, group string) *kmsg.OffsetFetchRequest {
-	return &kmsg.OffsetFetchRequest{Version: version, Group: group, Groups: []kmsg.OffsetFetchRequestGroup{{Group: group, MemberEpoch: -1}}}
+	return &kmsg.OffsetFetchRequest{
+		Version: version,
+		Group:   group,
+		Groups:  []kmsg.OffsetFetchRequestGroup{{Group: group, MemberEpoch: -1}},
+	}
 }
 
 func sendRandomOffsetFetch(s *script, version int16) {
 	ensureCommittedOffsets(s)
 	pickGroup := func() kmsg.OffsetFetchRequestGroup {
 		id := pickMemberIdentity(s)
-		group := kmsg.OffsetFetchRequestGroup{Group: pickUsualOrUnusual(s, id.group, s.groups.name(missingGroupLabel)), MemberEpoch: -1}
+		group := kmsg.OffsetFetchRequestGroup{
+			Group:       pickUsualOrUnusual(s, id.group, s.groups.name(missingGroupLabel)),
+			MemberEpoch: -1,
+		}
 		if chance(s, 50) {
 			group.MemberID = &id.memberID
 			group.MemberEpoch = id.generation
@@ -143,7 +178,11 @@ func sendRandomOffsetFetch(s *script, version int16) {
 		if version < 2 || !chance(s, 40) { // From version 2, a null list selects all topics.
 			group.Topics = []kmsg.OffsetFetchRequestGroupTopic{}
 			for _, targets := range pickPartitions(s, version >= offsetsByTopicIDVersionMin) {
-				group.Topics = append(group.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: targets[0].name, TopicID: targets[0].id, Partitions: partitionNumbers(targets)})
+				group.Topics = append(group.Topics, kmsg.OffsetFetchRequestGroupTopic{
+					Topic:      targets[0].name,
+					TopicID:    targets[0].id,
+					Partitions: partitionNumbers(targets),
+				})
 			}
 		}
 		return group
@@ -166,7 +205,10 @@ func sendRandomOffsetFetch(s *script, version int16) {
 
 func sendRandomOffsetDelete(s *script, version int16) {
 	ensureCommittedOffsets(s)
-	req := &kmsg.OffsetDeleteRequest{Version: version, Group: pick(s, s.groups.name(memberlessGroupLabel), s.groups.pickName())}
+	req := &kmsg.OffsetDeleteRequest{
+		Version: version,
+		Group:   pick(s, s.groups.name(memberlessGroupLabel), s.groups.pickName()),
+	}
 	for _, targets := range pickPartitions(s, false) {
 		topic := kmsg.OffsetDeleteRequestTopic{Topic: targets[0].name}
 		for _, t := range targets {
@@ -190,7 +232,11 @@ func ensureGroups(s *script) {
 
 func sendRandomDescribeGroups(s *script, version int16) {
 	ensureGroups(s)
-	s.send(s.routeToCoordinator(), &kmsg.DescribeGroupsRequest{Version: version, Groups: randomNames(s, s.groups.pickName), IncludeAuthorizedOperations: chance(s, 50)})
+	s.send(s.routeToCoordinator(), &kmsg.DescribeGroupsRequest{
+		Version:                     version,
+		Groups:                      randomNames(s, s.groups.pickName),
+		IncludeAuthorizedOperations: chance(s, 50),
+	})
 }
 
 func sendRandomListGroups(s *script, version int16) {
@@ -198,18 +244,25 @@ func sendRandomListGroups(s *script, version int16) {
 	req := &kmsg.ListGroupsRequest{Version: version}
 	if chance(s, 40) {
 		req.StatesFilter = randomList(s, func() string {
-			return pick(s, "Empty", "Stable", "stable", " STABLE ", "CompletingRebalance", "Reconciling", "Dead", "nonsense")
+			return pick(s, "Empty", "Stable", "stable", " STABLE ",
+				"CompletingRebalance", "Reconciling", "Dead", "nonsense")
 		})
 	}
 	if chance(s, 40) {
-		req.TypesFilter = randomList(s, func() string { return pick(s, "classic", "consumer", "Consumer", "share", "nonsense") })
+		req.TypesFilter = randomList(s, func() string {
+			return pick(s, "classic", "consumer", "Consumer", "share", "nonsense")
+		})
 	}
-	s.send(pickUsualOrUnusual(s, s.routeToCoordinator(), route{broker: s.secondaryBroker, role: "non-coordinator"}), req)
+	s.send(pickUsualOrUnusual(s, s.routeToCoordinator(), route{broker: s.secondaryBroker, role: "non-coordinator"}),
+		req)
 }
 
 func sendRandomDeleteGroups(s *script, version int16) {
 	ensureGroups(s)
-	s.send(s.routeToCoordinator(), &kmsg.DeleteGroupsRequest{Version: version, Groups: randomNames(s, s.groups.pickName)})
+	s.send(s.routeToCoordinator(), &kmsg.DeleteGroupsRequest{
+		Version: version,
+		Groups:  randomNames(s, s.groups.pickName),
+	})
 	simple := memberIdentity{group: s.groups.name(memberlessGroupLabel), generation: -1}
 	s.send(s.routeToCoordinator(), fetchOffsetsRequest(latestVersion(s, kmsg.OffsetFetch), simple.group))
 	if a := s.topics.liveByName[s.name("a")]; a != nil && pick(s, true, false) {

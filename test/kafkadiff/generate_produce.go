@@ -32,12 +32,26 @@ func newProducer(s *script) *producer {
 	resp, err := call[*kmsg.InitProducerIDResponse](s.client, s.primaryBroker, &kmsg.InitProducerIDRequest{})
 	s.must(err)
 	s.must(firstError(resp))
-	return &producer{id: resp.ProducerID, epoch: resp.ProducerEpoch, nextSequence: map[*partition]int32{}, lastBatch: map[*partition]*batch{}}
+	return &producer{
+		id:           resp.ProducerID,
+		epoch:        resp.ProducerEpoch,
+		nextSequence: map[*partition]int32{},
+		lastBatch:    map[*partition]*batch{},
+	}
 }
 
 func produceRequest(version int16, t *topic, number int32, records []byte) *kmsg.ProduceRequest {
-	return &kmsg.ProduceRequest{Version: version, Acks: acksAll, TimeoutMillis: adminTimeoutMillis, Topics: []kmsg.ProduceRequestTopic{
-		{Topic: t.name, TopicID: t.id, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: number, Records: records}}}}}
+	return &kmsg.ProduceRequest{
+		Version:       version,
+		Acks:          acksAll,
+		TimeoutMillis: adminTimeoutMillis,
+		Topics: []kmsg.ProduceRequestTopic{
+			{
+				Topic:      t.name,
+				TopicID:    t.id,
+				Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: number, Records: records}},
+			}},
+	}
 }
 
 // routeToLeaderOf returns the route to the leader of a partition.
@@ -72,7 +86,11 @@ func applyProduceResponse(resp kmsg.Response, t partitionRef, b *batch) bool {
 func sendRandomProduce(s *script, version int16) {
 	ensureDataTopics(s)
 	to := pickLeaderRoute(s)
-	req := &kmsg.ProduceRequest{Version: version, Acks: pickUsualOrUnusual[int16](s, acksAll, 1, 1, 0, 2), TimeoutMillis: adminTimeoutMillis}
+	req := &kmsg.ProduceRequest{
+		Version:       version,
+		Acks:          pickUsualOrUnusual[int16](s, acksAll, 1, 1, 0, 2),
+		TimeoutMillis: adminTimeoutMillis,
+	}
 	if req.Acks == 1 {
 		// Also try tiny timeouts. They cannot make the result depend on timing, because Kafka
 		// applies the timeout only with acks=all.
@@ -94,7 +112,10 @@ func sendRandomProduce(s *script, version int16) {
 				records = b.encode()
 			}
 			batches = append(batches, b)
-			topic.Partitions = append(topic.Partitions, kmsg.ProduceRequestTopicPartition{Partition: t.number, Records: records})
+			topic.Partitions = append(topic.Partitions, kmsg.ProduceRequestTopicPartition{
+				Partition: t.number,
+				Records:   records,
+			})
 		}
 		req.Topics = append(req.Topics, topic)
 	}
@@ -123,7 +144,8 @@ func pickBatch(s *script, version int16) *batch {
 		r := &b.records[i]
 		r.Key = pick(s, r.Key, nil, []byte{})
 		r.Value = pickUsualOrUnusual(s, r.Value, nil, []byte{}, slices.Repeat([]byte("long"), 100))
-		r.Headers = pickUsualOrUnusual(s, nil, []kmsg.Header{{Key: "h", Value: []byte("1")}, {Key: "h"}}, []kmsg.Header{{Value: []byte{}}})
+		r.Headers = pickUsualOrUnusual(s, nil, []kmsg.Header{{Key: "h", Value: []byte("1")}, {Key: "h"}},
+			[]kmsg.Header{{Value: []byte{}}})
 	}
 	codec := pick(s, kgo.CodecNone, pick(s, allCodecs...))
 	if codec == kgo.CodecZstd && version < produceZstdVersionMin && s.usualValuesOnly {
@@ -185,7 +207,10 @@ func sendRandomDeleteRecords(s *script, version int16) {
 		topic := kmsg.DeleteRecordsRequestTopic{Topic: targets[0].name}
 		for _, t := range targets {
 			// The offset -1 means the high watermark.
-			topic.Partitions = append(topic.Partitions, kmsg.DeleteRecordsRequestTopicPartition{Partition: t.number, Offset: pickUsualOrUnusual(s, pickOffset(s, t), -1, 0)})
+			topic.Partitions = append(topic.Partitions, kmsg.DeleteRecordsRequestTopicPartition{
+				Partition: t.number,
+				Offset:    pickUsualOrUnusual(s, pickOffset(s, t), -1, 0),
+			})
 		}
 		req.Topics = append(req.Topics, topic)
 	}

@@ -27,12 +27,22 @@ var scramMechanisms = []scramMechanism{{"SCRAM-SHA-256", 1, sha256.New}, {"SCRAM
 // upsertion returns the AlterUserSCRAMCredentials item that sets a user's password.
 func (m scramMechanism) upsertion(user, password string) (kmsg.AlterUserSCRAMCredentialsRequestUpsertion, error) {
 	salted, err := pbkdf2.Key(m.newHash, password, []byte(scramSalt), scramIterations, m.newHash().Size())
-	return kmsg.AlterUserSCRAMCredentialsRequestUpsertion{Name: user, Mechanism: m.number, Iterations: scramIterations, Salt: []byte(scramSalt), SaltedPassword: salted}, err
+	return kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
+		Name:           user,
+		Mechanism:      m.number,
+		Iterations:     scramIterations,
+		Salt:           []byte(scramSalt),
+		SaltedPassword: salted,
+	}, err
 }
 
 func sendRandomSASLHandshake(s *script, version int16) {
 	to := s.withNewConn(s.routeToAnyBroker(), s.cluster.saslAddrs)
-	req := &kmsg.SASLHandshakeRequest{Version: version, Mechanism: pickUsualOrUnusual(s, pick(s, mechanismPlain, scramMechanisms[0].name, scramMechanisms[1].name), "GSSAPI", "plain", "")}
+	req := &kmsg.SASLHandshakeRequest{
+		Version: version,
+		Mechanism: pickUsualOrUnusual(s, pick(s, mechanismPlain, scramMechanisms[0].name, scramMechanisms[1].name),
+			"GSSAPI", "plain", ""),
+	}
 	resp, ok := s.send(to, req).(*kmsg.SASLHandshakeResponse)
 	// Do not repeat a version 0 handshake, because the connection then carries raw SASL messages
 	// without Kafka headers.
@@ -46,7 +56,10 @@ func sendRandomSASLAuthenticate(s *script, version int16) {
 	to := s.withNewConn(s.routeToAnyBroker(), s.cluster.saslAddrs)
 	// authenticate sends one message. It returns the reply, and whether the server accepted it.
 	authenticate := func(message string) (string, bool) {
-		resp, ok := s.send(to, &kmsg.SASLAuthenticateRequest{Version: version, SASLAuthBytes: []byte(message)}).(*kmsg.SASLAuthenticateResponse)
+		resp, ok := s.send(to, &kmsg.SASLAuthenticateRequest{
+			Version:       version,
+			SASLAuthBytes: []byte(message),
+		}).(*kmsg.SASLAuthenticateResponse)
 		if !ok || resp.ErrorCode != 0 {
 			return "", false
 		}

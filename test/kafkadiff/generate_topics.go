@@ -26,14 +26,21 @@ func metadataRequest(version int16, names ...string) *kmsg.MetadataRequest {
 
 func sendRandomMetadata(s *script, version int16) {
 	ensureDataTopics(s)
-	req := &kmsg.MetadataRequest{Version: version, IncludeClusterAuthorizedOperations: chance(s, 50), IncludeTopicAuthorizedOperations: chance(s, 50)}
+	req := &kmsg.MetadataRequest{
+		Version:                            version,
+		IncludeClusterAuthorizedOperations: chance(s, 50),
+		IncludeTopicAuthorizedOperations:   chance(s, 50),
+	}
 	var created []string
 	switch {
 	case chance(s, 15): // A null list selects all topics.
 	case version >= metadataByTopicIDVersionMin && chance(s, 30):
 		req.Topics = randomList(s, func() kmsg.MetadataRequestTopic {
 			ref := pickTopic(s, true)
-			return kmsg.MetadataRequestTopic{TopicID: ref.id, Topic: pickUsualOrUnusual(s, nil, new(""), new(s.name("a")))}
+			return kmsg.MetadataRequestTopic{
+				TopicID: ref.id,
+				Topic:   pickUsualOrUnusual(s, nil, new(""), new(s.name("a"))),
+			}
 		})
 	default:
 		req.AllowAutoTopicCreation = version < autoCreateOptOutVersionMin || chance(s, 30)
@@ -72,9 +79,13 @@ func sendRandomDescribeTopicPartitions(s *script, version int16) {
 	// topics, including those of other test scripts, and their partitions would count toward the
 	// limit.
 	if len(req.Topics) > 0 && !s.usualValuesOnly {
-		req.ResponsePartitionLimit = pick[int32](s, 2000, 1, 2, 4, 5, pickUsualOrUnusual[int32](s, 3, 0, -1, math.MaxInt32))
+		req.ResponsePartitionLimit = pick[int32](s, 2000, 1, 2, 4, 5,
+			pickUsualOrUnusual[int32](s, 3, 0, -1, math.MaxInt32))
 		if chance(s, 40) {
-			req.Cursor = &kmsg.DescribeTopicPartitionsRequestCursor{Topic: pickUsualOrUnusual(s, pick(s, req.Topics...).Topic, s.name("other")), Partition: pick[int32](s, 0, 1, 3, 4, 100, -1)}
+			req.Cursor = &kmsg.DescribeTopicPartitionsRequestCursor{
+				Topic:     pickUsualOrUnusual(s, pick(s, req.Topics...).Topic, s.name("other")),
+				Partition: pick[int32](s, 0, 1, 3, 4, 100, -1),
+			}
 		}
 	}
 	s.send(s.routeToAnyBroker(), req)
@@ -84,9 +95,14 @@ func sendRandomCreateTopics(s *script, version int16) {
 	if chance(s, 30) {
 		ensureDataTopics(s)
 	}
-	req := &kmsg.CreateTopicsRequest{Version: version, TimeoutMillis: adminTimeoutMillis, ValidateOnly: version >= 1 && chance(s, 50)}
+	req := &kmsg.CreateTopicsRequest{
+		Version:       version,
+		TimeoutMillis: adminTimeoutMillis,
+		ValidateOnly:  version >= 1 && chance(s, 50),
+	}
 	fresh := []string{s.uniqueName("new"), s.uniqueName("new")}
-	req.Topics = randomDistinctList(s, func() kmsg.CreateTopicsRequestTopic { return pickTopicSpec(s, fresh, req.ValidateOnly) },
+	req.Topics = randomDistinctList(s,
+		func() kmsg.CreateTopicsRequestTopic { return pickTopicSpec(s, fresh, req.ValidateOnly) },
 		func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
 	s.send(s.routeToAnyBroker(), req)
 	for _, name := range fresh {
@@ -100,15 +116,21 @@ func sendRandomCreateTopics(s *script, version int16) {
 // on purpose are used only if validateOnly is set. Otherwise only Kafka would create the topic, and
 // the clusters would diverge.
 func pickTopicSpec(s *script, freshNames []string, validateOnly bool) kmsg.CreateTopicsRequestTopic {
-	t := kmsg.CreateTopicsRequestTopic{Topic: pickUsualOrUnusual(s, pick(s, freshNames...), "", ".", "..", s.name("bad name")),
-		NumPartitions: pickUsualOrUnusual(s, pick[int32](s, 1, 1, 2), -1, -1, 0, -2), ReplicationFactor: pickUsualOrUnusual[int16](s, 3, -1, 1, 2, 0, 4, -2, math.MaxInt16)}
+	t := kmsg.CreateTopicsRequestTopic{
+		Topic:             pickUsualOrUnusual(s, pick(s, freshNames...), "", ".", "..", s.name("bad name")),
+		NumPartitions:     pickUsualOrUnusual(s, pick[int32](s, 1, 1, 2), -1, -1, 0, -2),
+		ReplicationFactor: pickUsualOrUnusual[int16](s, 3, -1, 1, 2, 0, 4, -2, math.MaxInt16),
+	}
 	if existing := s.name("a"); s.topics.liveByName[existing] != nil && chance(s, 20) {
 		t.Topic = existing
 	}
 	if validateOnly && chance(s, 20) {
 		t.NumPartitions = pickUsualOrUnusual[int32](s, -1, 1)
 		t.ReplicationFactor = pickUsualOrUnusual[int16](s, -1, 3)
-		t.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Partition: pickUsualOrUnusual[int32](s, 0, 1), Replicas: pickReplicas(s)}}
+		t.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{
+			Partition: pickUsualOrUnusual[int32](s, 0, 1),
+			Replicas:  pickReplicas(s),
+		}}
 	}
 	if chance(s, 50) {
 		for _, c := range pickSettings(s, validateOnly) {
@@ -124,7 +146,8 @@ func pickReplicas(s *script) []int32 {
 	if chance(s, 50) {
 		slices.Reverse(valid[1:])
 	}
-	return pickUsualOrUnusual(s, valid, []int32{}, []int32{s.primaryBroker, s.primaryBroker, s.secondaryBroker}, []int32{s.primaryBroker, s.secondaryBroker, unknownBroker}, []int32{s.primaryBroker, s.secondaryBroker, -1})
+	return pickUsualOrUnusual(s, valid, []int32{}, []int32{s.primaryBroker, s.primaryBroker, s.secondaryBroker},
+		[]int32{s.primaryBroker, s.secondaryBroker, unknownBroker}, []int32{s.primaryBroker, s.secondaryBroker, -1})
 }
 
 func sendRandomDeleteTopics(s *script, version int16) {
@@ -142,7 +165,10 @@ func sendRandomDeleteTopics(s *script, version int16) {
 			if !chance(s, 50) {
 				return kmsg.DeleteTopicsRequestTopic{Topic: new(pickName())}
 			}
-			return kmsg.DeleteTopicsRequestTopic{TopicID: pickTopic(s, true).id, Topic: pickUsualOrUnusual(s, nil, new(pickName()))}
+			return kmsg.DeleteTopicsRequestTopic{
+				TopicID: pickTopic(s, true).id,
+				Topic:   pickUsualOrUnusual(s, nil, new(pickName())),
+			}
 		})
 	}
 	s.send(s.routeToAnyBroker(), req)
@@ -155,7 +181,11 @@ const partitionCountMax = 6
 
 func sendRandomCreatePartitions(s *script, version int16) {
 	ensureDataTopics(s)
-	req := &kmsg.CreatePartitionsRequest{Version: version, TimeoutMillis: adminTimeoutMillis, ValidateOnly: chance(s, 50)}
+	req := &kmsg.CreatePartitionsRequest{
+		Version:       version,
+		TimeoutMillis: adminTimeoutMillis,
+		ValidateOnly:  chance(s, 50),
+	}
 	for _, name := range randomNames(s, func() string { return pickTopicName(s) }) {
 		count := int32(1)
 		if t := s.topics.liveByName[name]; t != nil {
@@ -163,7 +193,10 @@ func sendRandomCreatePartitions(s *script, version int16) {
 		}
 		// Usually add two partitions, so that topic "a" keeps an even partition count. Two
 		// consumers then get equally many partitions, whichever assignor the broker uses.
-		t := kmsg.CreatePartitionsRequestTopic{Topic: name, Count: pickUsualOrUnusual(s, min(count+2, partitionCountMax), count, count-1, 0, -1)}
+		t := kmsg.CreatePartitionsRequestTopic{
+			Topic: name,
+			Count: pickUsualOrUnusual(s, min(count+2, partitionCountMax), count, count-1, 0, -1),
+		}
 		if req.ValidateOnly && chance(s, 30) {
 			t.Assignment = randomList(s, func() kmsg.CreatePartitionsRequestTopicAssignment {
 				return kmsg.CreatePartitionsRequestTopicAssignment{Replicas: pickReplicas(s)}

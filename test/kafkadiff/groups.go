@@ -60,7 +60,8 @@ func (gs *groupSet) name(label string) string {
 	broker := gs.coordinatorOf(label)
 	unused := gs.unusedNames[broker]
 	if len(unused) == 0 {
-		gs.s.must(fmt.Errorf("broker %d coordinates too few of %d consumer group names", broker, groupNameCandidateCount))
+		gs.s.must(fmt.Errorf("broker %d coordinates too few of %d consumer group names",
+			broker, groupNameCandidateCount))
 	}
 	gs.nameByLabel[label] = unused[0]
 	gs.unusedNames[broker] = unused[1:]
@@ -70,7 +71,8 @@ func (gs *groupSet) name(label string) string {
 
 // pickName returns the name of any of the script's consumer groups.
 func (gs *groupSet) pickName() string {
-	return gs.name(pickUsualOrUnusual(gs.s, pick(gs.s, classicGroupLabel, kip848GroupLabel, memberlessGroupLabel), missingGroupLabel, secondaryBrokerGroupLabel))
+	return gs.name(pickUsualOrUnusual(gs.s, pick(gs.s, classicGroupLabel, kip848GroupLabel, memberlessGroupLabel),
+		missingGroupLabel, secondaryBrokerGroupLabel))
 }
 
 // awaitCoordinatorWrites waits until the group coordinator on script.primaryBroker has committed

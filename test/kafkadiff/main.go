@@ -58,13 +58,17 @@ func main() {
 func parseFlags(args []string) (o options, err error) {
 	flags := flag.NewFlagSet("kafkadiff", flag.ContinueOnError)
 	flags.StringVar(&o.binDir, "bin", "bin", "directory with multiraftd, mrctl and kafka/server")
-	flags.StringVar(&o.resultsDir, "results", "bin/kafka/diff-results", "directory for the recordings, the report and the servers' logs")
+	flags.StringVar(&o.resultsDir, "results", "bin/kafka/diff-results",
+		"directory for the recordings, the report and the servers' logs")
 	flags.BoolVar(&o.short, "short", false, "run one sweep of each request type, and fewer random sequences")
-	flags.IntVar(&o.randomScriptCount, "sequences", -1, fmt.Sprintf("number of random sequences; -1 means %d, or %d with -short", fullRandomScriptCount, shortRandomScriptCount))
+	flags.IntVar(&o.randomScriptCount, "sequences", -1, fmt.Sprintf(
+		"number of random sequences; -1 means %d, or %d with -short", fullRandomScriptCount, shortRandomScriptCount))
 	flags.Uint64Var(&o.seed, "seed", defaultSeed, "seed of the first random sequence; each further sequence adds 1")
 	flags.IntVar(&o.parallelScriptsMax, "parallel", 16, "number of scripts that run concurrently on each cluster")
-	pattern := flags.String("run", "", "run only the scripts whose whole name matches this regular expression, such as 'sweep/Fetch/.*'")
-	clusters := flags.String("record", kafkaName+","+multiraftdName, "clusters to run, or none; the recordings of the others are loaded from -results")
+	pattern := flags.String("run", "",
+		"run only the scripts whose whole name matches this regular expression, such as 'sweep/Fetch/.*'")
+	clusters := flags.String("record", kafkaName+","+multiraftdName,
+		"clusters to run, or none; the recordings of the others are loaded from -results")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
@@ -107,7 +111,8 @@ func run(ctx context.Context, o options) error {
 	}
 	var full bytes.Buffer
 	path := filepath.Join(o.resultsDir, "report.txt")
-	if err := errors.Join(r.write(os.Stdout, true), r.write(&full, false), os.WriteFile(path, full.Bytes(), 0o644)); err != nil {
+	if err := errors.Join(r.write(os.Stdout, true), r.write(&full, false),
+		os.WriteFile(path, full.Bytes(), 0o644)); err != nil {
 		return err
 	}
 	if !r.passed() {
@@ -131,7 +136,13 @@ func recordBothClusters(ctx context.Context, o options) (kafka, multiraftd *reco
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		multiraftd = obtain(recorder{options: o, name: multiraftdName, start: startMultiraftd, clusterAgeMax: multiraftdClusterAgeMax, multiraftdVersions: offers})
+		multiraftd = obtain(recorder{
+			options:            o,
+			name:               multiraftdName,
+			start:              startMultiraftd,
+			clusterAgeMax:      multiraftdClusterAgeMax,
+			multiraftdVersions: offers,
+		})
 	})
 	wg.Go(func() {
 		kafka = obtain(recorder{options: o, name: kafkaName, start: startKafka, multiraftdVersions: offers})
@@ -216,7 +227,8 @@ func (r *recorder) runScriptsOnNewCluster(ctx context.Context, round int) (err e
 	}
 	ready := time.Since(started)
 	r.runPendingScripts(ctx, c, started)
-	fmt.Printf("%s: ready after %.0f s, stopped after %.0f s; %d scripts done, %d left\n", r.name, ready.Seconds(), time.Since(started).Seconds(), len(r.result.Transcripts), len(r.pendingScripts))
+	fmt.Printf("%s: ready after %.0f s, stopped after %.0f s; %d scripts done, %d left\n",
+		r.name, ready.Seconds(), time.Since(started).Seconds(), len(r.result.Transcripts), len(r.pendingScripts))
 	return ctx.Err()
 }
 
@@ -258,7 +270,8 @@ func (r *recorder) saveLogs(dir string, round int) error {
 		if err != nil {
 			return err
 		}
-		if err := os.WriteFile(filepath.Join(r.resultsDir, fmt.Sprintf("%s%d-%s", r.name, round, filepath.Base(log))), text, 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(r.resultsDir, fmt.Sprintf("%s%d-%s", r.name, round, filepath.Base(log))),
+			text, 0o644); err != nil {
 			return err
 		}
 	}

@@ -70,10 +70,15 @@ func (n *messageNode) String() string {
 
 var (
 	// keyFields lists the fields that identify a list item, in the order in which they form its key.
-	keyFields = []string{"ApiKey", "Topic", "TopicID", "Partition", "Group", "MemberID", "User", "NodeID", "ReplicaID", "Entity", "Type",
-		"ResourceType", "ResourcePatternType", "ResourceName", "Name", "Key", "Principal", "Operation", "PermissionType", "Mechanism"}
+	keyFields = []string{
+		"ApiKey", "Topic", "TopicID", "Partition", "Group", "MemberID", "User", "NodeID", "ReplicaID", "Entity", "Type",
+		"ResourceType", "ResourcePatternType", "ResourceName", "Name", "Key", "Principal", "Operation",
+		"PermissionType", "Mechanism",
+	}
 	// orderedListFields lists the fields in which the order of the items has a meaning.
-	orderedListFields = []string{"Replicas", "ConfigSynonyms", "RecordBatches", "Records", "Headers", "Protocols", "Creations", "Filters"}
+	orderedListFields = []string{
+		"Replicas", "ConfigSynonyms", "RecordBatches", "Records", "Headers", "Protocols", "Creations", "Filters",
+	}
 	// regroupableListFields names the list fields that a message splits up by topic or by resource,
 	// such as the Partitions of each topic.
 	regroupableListFields = []string{"Partitions", "ACLs"}
@@ -136,7 +141,8 @@ func (n *normalizer) normalize(e *exchange) (request, response *messageNode, err
 	}
 	response = n.convert(valueContext{exchange: e, request: req}, "", reflect.ValueOf(resp))
 	if joined, ok := resp.(*kmsg.JoinGroupResponse); ok && joined.Generation > 0 {
-		response.child("Generation").value = relativeEpoch(int64(joined.Generation), int64(n.generationByMember[joined.MemberID]), "the member's last")
+		response.child("Generation").value = relativeEpoch(int64(joined.Generation),
+			int64(n.generationByMember[joined.MemberID]), "the member's last")
 		n.generationByMember[joined.MemberID] = joined.Generation
 	}
 	return request, response, nil
@@ -172,7 +178,10 @@ func (n *normalizer) convertStruct(sc valueContext, name string, v reflect.Value
 		case "Version", "ErrorMessage":
 		case "UnknownTags":
 			if tags := value.Interface().(kmsg.Tags); tags.Len() > 0 {
-				result.children = append(result.children, &messageNode{name: field.Name, value: strconv.Itoa(tags.Len())})
+				result.children = append(result.children, &messageNode{
+					name:  field.Name,
+					value: strconv.Itoa(tags.Len()),
+				})
 			}
 		default:
 			result.children = append(result.children, n.convert(sc, field.Name, value))
@@ -180,7 +189,8 @@ func (n *normalizer) convertStruct(sc valueContext, name string, v reflect.Value
 	}
 	// If a request names a partition that the receiving broker does not lead, add a synthetic
 	// NotLeader field to that partition. Patterns in accepted.yaml can then match such requests.
-	if sc.request == nil && sc.partition != nil && result.child("Partition") != nil && sc.exchange.Role != "any broker" &&
+	if sc.request == nil && sc.partition != nil && result.child("Partition") != nil &&
+		sc.exchange.Role != "any broker" &&
 		!strings.Contains(sc.exchange.Role, "coordinator") && sc.partition.Leader != sc.exchange.Broker {
 		result.children = append(result.children, &messageNode{name: "NotLeader", value: "true"})
 	}
@@ -246,7 +256,8 @@ func (n *normalizer) convertList(sc valueContext, name string, v reflect.Value) 
 // isNullableInResponse reports whether a list field of a response is nullable, so that clients can
 // distinguish a null list from an empty one.
 func isNullableInResponse(key kmsg.Key, field string) bool {
-	return field == "AbortedTransactions" || key == kmsg.CreateTopics && field == "Configs" || key == kmsg.DescribeClientQuotas && field == "Entries"
+	return field == "AbortedTransactions" || key == kmsg.CreateTopics && field == "Configs" ||
+		key == kmsg.DescribeClientQuotas && field == "Entries"
 }
 
 // itemKey returns the text that identifies a list item, or "" if it has no identifying field.
@@ -278,7 +289,9 @@ func mergeItemsWithSameKey(items []*messageNode) []*messageNode {
 	var kept []*messageNode
 	groupByKey := map[string]*messageNode{}
 	for _, item := range items {
-		i := slices.IndexFunc(item.children, func(c *messageNode) bool { return c.kind == listNode && slices.Contains(regroupableListFields, c.name) })
+		i := slices.IndexFunc(item.children, func(c *messageNode) bool {
+			return c.kind == listNode && slices.Contains(regroupableListFields, c.name)
+		})
 		if i < 0 || item.child("ErrorCode") != nil {
 			kept = append(kept, item)
 		} else if group := groupByKey[item.name]; group != nil {
@@ -402,7 +415,8 @@ func firstError(resp kmsg.Response, ignored ...*kerr.Error) error {
 			}
 		} else if v.Kind() == reflect.Struct {
 			code := v.FieldByName("ErrorCode")
-			if code.IsValid() && code.Int() != 0 && !slices.Contains(ignored, kerr.TypedErrorForCode(int16(code.Int()))) {
+			if code.IsValid() && code.Int() != 0 &&
+				!slices.Contains(ignored, kerr.TypedErrorForCode(int16(code.Int()))) {
 				return kerr.ErrorForCode(int16(code.Int()))
 			}
 			for i := 0; i < v.NumField() && err == nil; i++ {

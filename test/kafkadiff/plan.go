@@ -76,12 +76,18 @@ var randomSenderByRequestType = map[kmsg.Key]randomRequestSender{
 // ACLs. A random script takes most of its requests from one list, so that they build on each other.
 // A type that occurs several times in a list is chosen more often.
 var relatedRequestTypes = [][]kmsg.Key{
-	{kmsg.Produce, kmsg.Produce, kmsg.Produce, kmsg.Fetch, kmsg.Fetch, kmsg.Fetch, kmsg.ListOffsets, kmsg.DeleteRecords, kmsg.OffsetForLeaderEpoch},
-	{kmsg.Produce, kmsg.Produce, kmsg.Fetch, kmsg.Fetch, kmsg.ListOffsets, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.IncrementalAlterConfigs, kmsg.OffsetCommit, kmsg.OffsetFetch},
-	{kmsg.Metadata, kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.DescribeTopicPartitions, kmsg.DescribeConfigs, kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs},
-	{kmsg.JoinGroup, kmsg.JoinGroup, kmsg.SyncGroup, kmsg.SyncGroup, kmsg.Heartbeat, kmsg.LeaveGroup, kmsg.OffsetCommit, kmsg.OffsetFetch, kmsg.OffsetDelete, kmsg.DescribeGroups, kmsg.ListGroups, kmsg.DeleteGroups},
-	{kmsg.ConsumerGroupHeartbeat, kmsg.ConsumerGroupHeartbeat, kmsg.ConsumerGroupHeartbeat, kmsg.ConsumerGroupHeartbeat, kmsg.ConsumerGroupDescribe, kmsg.OffsetCommit, kmsg.OffsetFetch, kmsg.OffsetDelete, kmsg.ListGroups},
-	{kmsg.CreateACLs, kmsg.DescribeACLs, kmsg.DeleteACLs, kmsg.AlterClientQuotas, kmsg.DescribeClientQuotas, kmsg.AlterUserSCRAMCredentials, kmsg.DescribeUserSCRAMCredentials},
+	{kmsg.Produce, kmsg.Produce, kmsg.Produce, kmsg.Fetch, kmsg.Fetch, kmsg.Fetch, kmsg.ListOffsets, kmsg.DeleteRecords,
+		kmsg.OffsetForLeaderEpoch},
+	{kmsg.Produce, kmsg.Produce, kmsg.Fetch, kmsg.Fetch, kmsg.ListOffsets, kmsg.DeleteTopics, kmsg.CreatePartitions,
+		kmsg.IncrementalAlterConfigs, kmsg.OffsetCommit, kmsg.OffsetFetch},
+	{kmsg.Metadata, kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.DescribeTopicPartitions,
+		kmsg.DescribeConfigs, kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs},
+	{kmsg.JoinGroup, kmsg.JoinGroup, kmsg.SyncGroup, kmsg.SyncGroup, kmsg.Heartbeat, kmsg.LeaveGroup, kmsg.OffsetCommit,
+		kmsg.OffsetFetch, kmsg.OffsetDelete, kmsg.DescribeGroups, kmsg.ListGroups, kmsg.DeleteGroups},
+	{kmsg.ConsumerGroupHeartbeat, kmsg.ConsumerGroupHeartbeat, kmsg.ConsumerGroupHeartbeat, kmsg.ConsumerGroupHeartbeat,
+		kmsg.ConsumerGroupDescribe, kmsg.OffsetCommit, kmsg.OffsetFetch, kmsg.OffsetDelete, kmsg.ListGroups},
+	{kmsg.CreateACLs, kmsg.DescribeACLs, kmsg.DeleteACLs, kmsg.AlterClientQuotas, kmsg.DescribeClientQuotas,
+		kmsg.AlterUserSCRAMCredentials, kmsg.DescribeUserSCRAMCredentials},
 }
 
 // scriptSpec describes a test script. The script's name also seeds its random numbers.
@@ -112,17 +118,27 @@ func (p testPlan) includesDefaultScripts() bool {
 // scripts returns the scripts in the order in which they start.
 func (p testPlan) scripts(offered apiVersions) []scriptSpec {
 	all := slices.Concat(compactionScenarios, recordScenarios, topicScenarios, groupScenarios, transactionScenarios)
-	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(offered)), func(key kmsg.Key) bool { return randomSenderByRequestType[key] == nil })
+	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(offered)), func(key kmsg.Key) bool {
+		return randomSenderByRequestType[key] == nil
+	})
 	for number := 1; number == 1 || !p.short && number <= versionSweepsPerType; number++ {
 		for _, key := range keys {
-			all = append(all, scriptSpec{name: fmt.Sprintf("sweep/%s/%d", key.Name(), number), run: func(s *script) { sendEveryVersion(s, key, number == 1) }})
+			all = append(all, scriptSpec{
+				name: fmt.Sprintf("sweep/%s/%d", key.Name(), number),
+				run:  func(s *script) { sendEveryVersion(s, key, number == 1) },
+			})
 		}
 	}
 	for i := range uint64(p.randomScriptCount) {
-		all = append(all, scriptSpec{name: fmt.Sprint(randomScriptPrefix, p.seed+i), run: func(s *script) { sendRandomRequests(s, keys) }})
+		all = append(all, scriptSpec{
+			name: fmt.Sprint(randomScriptPrefix, p.seed+i),
+			run:  func(s *script) { sendRandomRequests(s, keys) },
+		})
 	}
 	all = slices.Concat(all, transactionAdminScenarios, clusterScenarios)
-	return slices.DeleteFunc(all, func(spec scriptSpec) bool { return p.filter != nil && !p.filter.MatchString(spec.name) })
+	return slices.DeleteFunc(all, func(spec scriptSpec) bool {
+		return p.filter != nil && !p.filter.MatchString(spec.name)
+	})
 }
 
 // sendEveryVersion sends random requests of one type, in every version that multiraftd supports. If

@@ -37,7 +37,8 @@ type report struct {
 func compareRecordings(p testPlan, kafka, multiraftd *recording, accepted acceptedDifferences) (*report, error) {
 	r := new(report)
 	if !maps.Equal(kafka.Offered, multiraftd.Offered) {
-		r.problems = append(r.problems, "multiraftd offered other versions when Kafka's responses were recorded; record both clusters again")
+		r.problems = append(r.problems,
+			"multiraftd offered other versions when Kafka's responses were recorded; record both clusters again")
 		return r, nil
 	}
 	for _, spec := range p.scripts(multiraftd.Offered) {
@@ -90,7 +91,8 @@ func (r *report) checkCoverage(offered apiVersions) {
 			}
 		}
 		if len(missing) > 0 {
-			r.problems = append(r.problems, fmt.Sprintf("multiraftd offers %s in versions %v, which were never compared", key.Name(), missing))
+			r.problems = append(r.problems,
+				fmt.Sprintf("multiraftd offers %s in versions %v, which were never compared", key.Name(), missing))
 		}
 	}
 }
@@ -133,7 +135,8 @@ func (r *report) write(out io.Writer, brief bool) error {
 			differences += len(s.differences)
 		}
 	}
-	w.line("%d of %d scripts failed. %d requests were compared, and %d were skipped after the clusters had diverged.", len(failures), len(r.comparisons), steps, skipped)
+	w.line("%d of %d scripts failed. %d requests were compared, and %d were skipped after the clusters had diverged.",
+		len(failures), len(r.comparisons), steps, skipped)
 	w.line("%d differing fields are listed in accepted.yaml, and %d are not.", differences-unaccepted, unaccepted)
 	_, err := io.WriteString(out, w.String())
 	return err

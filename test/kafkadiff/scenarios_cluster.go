@@ -19,11 +19,19 @@ var clusterScenarios = []scriptSpec{
 func defaultQuotaScenario(s *script) {
 	// The default quota also applies to the test's own clients, so use a value that is too high to
 	// throttle them.
-	for _, op := range []kmsg.AlterClientQuotasRequestEntryOp{{Key: producerRateKey, Value: 1e12}, {Key: producerRateKey, Remove: true}} {
-		s.send(s.routeToAnyBroker(), &kmsg.AlterClientQuotasRequest{Version: latestVersion(s, kmsg.AlterClientQuotas), Entries: []kmsg.AlterClientQuotasRequestEntry{quotaEntry(nil, op)}})
+	for _, op := range []kmsg.AlterClientQuotasRequestEntryOp{
+		{Key: producerRateKey, Value: 1e12},
+		{Key: producerRateKey, Remove: true},
+	} {
+		s.send(s.routeToAnyBroker(), &kmsg.AlterClientQuotasRequest{
+			Version: latestVersion(s, kmsg.AlterClientQuotas),
+			Entries: []kmsg.AlterClientQuotasRequestEntry{quotaEntry(nil, op)},
+		})
 		for _, match := range []kmsg.QuotasMatchType{kmsg.QuotasMatchTypeDefault, kmsg.QuotasMatchTypeAny} {
-			s.send(s.routeToAnyBroker(), &kmsg.DescribeClientQuotasRequest{Version: latestVersion(s, kmsg.DescribeClientQuotas),
-				Components: []kmsg.DescribeClientQuotasRequestComponent{{EntityType: userEntity, MatchType: match}}})
+			s.send(s.routeToAnyBroker(), &kmsg.DescribeClientQuotasRequest{
+				Version:    latestVersion(s, kmsg.DescribeClientQuotas),
+				Components: []kmsg.DescribeClientQuotasRequestComponent{{EntityType: userEntity, MatchType: match}},
+			})
 		}
 	}
 }
@@ -32,7 +40,8 @@ func defaultQuotaScenario(s *script) {
 // route to it. If the lookup returns an error code, the route goes to s.primaryBroker.
 func findCoordinatorOf(s *script, group string) route {
 	to := s.routeToCoordinator()
-	resp, err := call[*kmsg.FindCoordinatorResponse](s.client, s.primaryBroker, &kmsg.FindCoordinatorRequest{CoordinatorKey: group})
+	resp, err := call[*kmsg.FindCoordinatorResponse](s.client, s.primaryBroker,
+		&kmsg.FindCoordinatorRequest{CoordinatorKey: group})
 	s.must(err)
 	if resp.ErrorCode == 0 {
 		to.broker = resp.NodeID
@@ -45,7 +54,10 @@ func emptyGroupIDScenario(s *script) {
 	to := findCoordinatorOf(s, "")
 	id := memberIdentity{generation: -1}
 	s.send(to, &kmsg.DescribeGroupsRequest{Version: latestVersion(s, kmsg.DescribeGroups), Groups: []string{""}})
-	s.send(to, &kmsg.ConsumerGroupDescribeRequest{Version: latestVersion(s, kmsg.ConsumerGroupDescribe), Groups: []string{""}})
+	s.send(to, &kmsg.ConsumerGroupDescribeRequest{
+		Version: latestVersion(s, kmsg.ConsumerGroupDescribe),
+		Groups:  []string{""},
+	})
 	s.send(to, heartbeatRequest(latestVersion(s, kmsg.Heartbeat), id))
 	s.send(to, &kmsg.SyncGroupRequest{Version: 3})
 	s.send(to, &kmsg.LeaveGroupRequest{Version: 2})
@@ -76,7 +88,8 @@ func brokerDownScenario(s *script) {
 	s.topics.awaitAndRecordLeaders(single.name, "has its preferred leader", hasPreferredLeader)
 	produce(s, a, secondaryBrokerPartition, newBatch(1, 2))
 	id := memberIdentity{group: s.groups.name(secondaryBrokerGroupLabel), generation: -1}
-	s.send(route{broker: s.secondaryBroker, role: "coordinator"}, commitRequest(latestVersion(s, kmsg.OffsetCommit), id, a, 2, secondaryBrokerPartition))
+	s.send(route{broker: s.secondaryBroker, role: "coordinator"},
+		commitRequest(latestVersion(s, kmsg.OffsetCommit), id, a, 2, secondaryBrokerPartition))
 
 	killSecondaryBroker(s, a, single)
 	describeDegradedCluster(s, a, single)
@@ -100,11 +113,14 @@ func brokerDownScenario(s *script) {
 func killSecondaryBroker(s *script, a, single *topic) {
 	s.must(s.cluster.kill(s.secondaryBroker))
 	s.cluster.downBroker = s.secondaryBroker
-	s.topics.awaitAndRecordLeaders(a.name, "has a live leader and an offline replica", func(p kmsg.MetadataResponseTopicPartition) bool {
-		return p.Leader > 0 && p.Leader != s.secondaryBroker && !slices.Contains(p.ISR, s.secondaryBroker) && slices.Contains(p.OfflineReplicas, s.secondaryBroker)
-	})
+	s.topics.awaitAndRecordLeaders(a.name, "has a live leader and an offline replica",
+		func(p kmsg.MetadataResponseTopicPartition) bool {
+			return p.Leader > 0 && p.Leader != s.secondaryBroker && !slices.Contains(p.ISR, s.secondaryBroker) &&
+				slices.Contains(p.OfflineReplicas, s.secondaryBroker)
+		})
 	a.partitions[secondaryBrokerPartition].LeaderPlaced = false
-	s.topics.awaitAndRecordLeaders(single.name, "has no leader that is down", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader != s.secondaryBroker })
+	s.topics.awaitAndRecordLeaders(single.name, "has no leader that is down",
+		func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader != s.secondaryBroker })
 	s.await("the coordinators have moved", func() error { return checkCoordinators(s.client) })
 	s.awaitMetadata()
 }
@@ -114,13 +130,24 @@ func describeDegradedCluster(s *script, a, single *topic) {
 		s.send(s.routeToAnyBroker(), metadataRequest(version, a.name, single.name))
 	}
 	for _, includeFenced := range []bool{false, true} {
-		s.send(s.routeToAnyBroker(), &kmsg.DescribeClusterRequest{Version: latestVersion(s, kmsg.DescribeCluster), EndpointType: endpointTypeBroker, IncludeFencedBrokers: includeFenced})
+		s.send(s.routeToAnyBroker(), &kmsg.DescribeClusterRequest{
+			Version:              latestVersion(s, kmsg.DescribeCluster),
+			EndpointType:         endpointTypeBroker,
+			IncludeFencedBrokers: includeFenced,
+		})
 	}
 	s.send(s.routeToAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), a.name))
-	s.send(s.routeToAnyBroker(), &kmsg.InitProducerIDRequest{Version: latestVersion(s, kmsg.InitProducerID), ProducerID: -1, ProducerEpoch: -1})
+	s.send(s.routeToAnyBroker(), &kmsg.InitProducerIDRequest{
+		Version:       latestVersion(s, kmsg.InitProducerID),
+		ProducerID:    -1,
+		ProducerEpoch: -1,
+	})
 	for _, req := range []kmsg.Request{
 		describeQuorumRequest(latestVersion(s, kmsg.DescribeQuorum), quorumTopic, 0),
-		&kmsg.DescribeTopicPartitionsRequest{ResponsePartitionLimit: 2000, Topics: []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: a.name}, {Topic: single.name}}},
+		&kmsg.DescribeTopicPartitionsRequest{
+			ResponsePartitionLimit: 2000,
+			Topics:                 []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: a.name}, {Topic: single.name}},
+		},
 		&kmsg.ListConfigResourcesRequest{Version: 1, ResourceTypes: []int8{int8(kmsg.ConfigResourceTypeBroker)}},
 	} {
 		if _, ok := s.offeredVersions[kmsg.Key(req.Key())]; ok {
@@ -131,8 +158,15 @@ func describeDegradedCluster(s *script, a, single *topic) {
 
 func administerDegradedCluster(s *script, a, single *topic) {
 	for _, electionType := range []int8{0, 1} {
-		s.send(s.routeToAnyBroker(), &kmsg.ElectLeadersRequest{Version: latestVersion(s, kmsg.ElectLeaders), ElectionType: electionType, TimeoutMillis: adminTimeoutMillis,
-			Topics: []kmsg.ElectLeadersRequestTopic{{Topic: a.name, Partitions: []int32{0, secondaryBrokerPartition}}, {Topic: single.name, Partitions: []int32{0}}}})
+		s.send(s.routeToAnyBroker(), &kmsg.ElectLeadersRequest{
+			Version:       latestVersion(s, kmsg.ElectLeaders),
+			ElectionType:  electionType,
+			TimeoutMillis: adminTimeoutMillis,
+			Topics: []kmsg.ElectLeadersRequestTopic{
+				{Topic: a.name, Partitions: []int32{0, secondaryBrokerPartition}},
+				{Topic: single.name, Partitions: []int32{0}},
+			},
+		})
 	}
 	reassignToDownBroker(s)
 	s.send(s.routeToAnyBroker(), setConfigRequest(a.name, "retention.ms", "3600000"))

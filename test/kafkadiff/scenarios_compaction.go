@@ -38,7 +38,8 @@ func compactionKeysScenario(s *script) {
 	for version := s.offeredVersions[kmsg.Produce].Min; version <= latestVersion(s, kmsg.Produce); version++ {
 		for _, codec := range allCodecs {
 			if codec != kgo.CodecZstd || version >= produceZstdVersionMin {
-				s.send(s.routeToLeader(), produceRequest(version, t, 0, newBatch(1, 2, 3, 4).withoutKeys(1, 3).withCodec(codec).encode()))
+				s.send(s.routeToLeader(),
+					produceRequest(version, t, 0, newBatch(1, 2, 3, 4).withoutKeys(1, 3).withCodec(codec).encode()))
 			}
 		}
 	}
@@ -73,7 +74,8 @@ func compactionPoliciesScenario(s *script) {
 		req := setConfigRequest(t.name, "cleanup.policy", change.value)
 		req.Resources[0].Configs[0].Op = change.op
 		s.send(s.routeToAnyBroker(), req)
-		s.send(s.routeToAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), t.name, "cleanup.policy"))
+		s.send(s.routeToAnyBroker(),
+			describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), t.name, "cleanup.policy"))
 		produce(s, t, 0, newBatch(3).withoutKeys(0))
 		deleteRecordsBefore(s, t, 0, 1)
 		deleteRecordsBefore(s, t, 0, 1000)
@@ -86,12 +88,21 @@ func compactionPoliciesScenario(s *script) {
 func compactionSettingsScenario(s *script) {
 	t := s.topics.create("a", 1, "cleanup.policy", "compact")
 	for _, setting := range [][2]string{
-		{"retention.bytes", "1000"}, {"cleanup.policy", "compact,delete"}, {"cleanup.policy", "compact"}, {"retention.ms", "60000"},
-		{"max.compaction.lag.ms", "1000"}, {"min.compaction.lag.ms", "1001"}, {"min.compaction.lag.ms", "1000"}, {"max.compaction.lag.ms", "999"},
-		{"min.cleanable.dirty.ratio", "1"}, {"min.cleanable.dirty.ratio", "1e-3d"}, {"min.cleanable.dirty.ratio", ".00025"},
+		{"retention.bytes", "1000"},
+		{"cleanup.policy", "compact,delete"},
+		{"cleanup.policy", "compact"},
+		{"retention.ms", "60000"},
+		{"max.compaction.lag.ms", "1000"},
+		{"min.compaction.lag.ms", "1001"},
+		{"min.compaction.lag.ms", "1000"},
+		{"max.compaction.lag.ms", "999"},
+		{"min.cleanable.dirty.ratio", "1"},
+		{"min.cleanable.dirty.ratio", "1e-3d"},
+		{"min.cleanable.dirty.ratio", ".00025"},
 	} {
 		s.send(s.routeToAnyBroker(), setConfigRequest(t.name, setting[0], setting[1]))
-		s.send(s.routeToAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), t.name, setting[0], "retention.ms"))
+		s.send(s.routeToAnyBroker(),
+			describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), t.name, setting[0], "retention.ms"))
 	}
 }
 
@@ -114,7 +125,8 @@ func compactedRecordsScenario(s *script) {
 	}
 	for i, codec := range allCodecs {
 		at := int64(10 * i)
-		b := newBatch(at, at+5, at+2, at+3).withKeys(oldKey, fmt.Sprint("a", i), oldKey, fmt.Sprint("b", i)).withCodec(codec)
+		b := newBatch(at, at+5, at+2, at+3).withKeys(oldKey, fmt.Sprint("a", i), oldKey, fmt.Sprint("b", i)).
+			withCodec(codec)
 		// Use a compressible value, because multiraftd compresses a compacted batch only if that
 		// saves space.
 		b.records[1].Value = bytes.Repeat([]byte("long"), 100)
@@ -125,7 +137,8 @@ func compactedRecordsScenario(s *script) {
 	s.topics.moveLeaders(assignment{t.name: {0: replicasLedBy(s.secondaryBroker)}})
 	s.awaitMetadata()
 	s.topics.awaitAndRecordLeaders(t.name, "has its preferred leader", hasPreferredLeader)
-	write(newBatch(61, 62, 63).withKeys("deleted", "d", oldKey), 1, "last record removed", "last record removed", "offset after the last remaining record")
+	write(newBatch(61, 62, 63).withKeys("deleted", "d", oldKey), 1, "last record removed", "last record removed",
+		"offset after the last remaining record")
 	write(newBatch(64).withKeys(oldKey), 1)
 	tombstone := newBatch(65).withKeys("deleted")
 	tombstone.records[0].Value = nil
@@ -145,12 +158,24 @@ func compactedRecordsScenario(s *script) {
 		req.Topics[0].Partitions[0].PartitionMaxBytes = 1
 		s.send(routeToLeaderOf(t, 0), req)
 	}
-	for _, timestamp := range []int64{latestOffset, earliestOffset, maxTimestampOffset, 0, baseTimestamp + 6, baseTimestamp + 61, baseTimestamp + 63} {
+	for _, timestamp := range []int64{
+		latestOffset, earliestOffset, maxTimestampOffset, 0, baseTimestamp + 6, baseTimestamp + 61, baseTimestamp + 63,
+	} {
 		s.send(routeToLeaderOf(t, 0), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, timestamp))
 	}
 	for _, epoch := range []int32{t.partitions[0].PreviousEpoch, t.partitions[0].Epoch} {
-		s.send(routeToLeaderOf(t, 0), &kmsg.OffsetForLeaderEpochRequest{Version: latestVersion(s, kmsg.OffsetForLeaderEpoch), ReplicaID: -1, Topics: []kmsg.OffsetForLeaderEpochRequestTopic{
-			{Topic: t.name, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{CurrentLeaderEpoch: -1, LeaderEpoch: epoch}}}}})
+		s.send(routeToLeaderOf(t, 0), &kmsg.OffsetForLeaderEpochRequest{
+			Version:   latestVersion(s, kmsg.OffsetForLeaderEpoch),
+			ReplicaID: -1,
+			Topics: []kmsg.OffsetForLeaderEpochRequestTopic{
+				{
+					Topic: t.name,
+					Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{
+						CurrentLeaderEpoch: -1,
+						LeaderEpoch:        epoch,
+					}},
+				}},
+		})
 	}
 }
 
@@ -160,7 +185,8 @@ func awaitRecordCount(s *script, t *topic, want int) {
 	s.await(t.name+" is compacted", func() error {
 		count := 0
 		for offset := int64(0); offset < t.partitions[0].end; {
-			resp, err := call[*kmsg.FetchResponse](s.client, t.partitions[0].Leader, fetchRequest(latestVersion(s, kmsg.Fetch), t, offset, 0))
+			resp, err := call[*kmsg.FetchResponse](s.client, t.partitions[0].Leader,
+				fetchRequest(latestVersion(s, kmsg.Fetch), t, offset, 0))
 			if err != nil {
 				return err
 			}

@@ -18,20 +18,39 @@ var groupScenarios = []scriptSpec{
 
 // inspectGroup sends every request that reads the state of a consumer group.
 func inspectGroup(s *script, name string) {
-	s.send(s.routeToCoordinator(), &kmsg.DescribeGroupsRequest{Version: latestVersion(s, kmsg.DescribeGroups), Groups: []string{name}})
-	s.send(s.routeToCoordinator(), &kmsg.ConsumerGroupDescribeRequest{Version: latestVersion(s, kmsg.ConsumerGroupDescribe), Groups: []string{name}})
+	s.send(s.routeToCoordinator(), &kmsg.DescribeGroupsRequest{
+		Version: latestVersion(s, kmsg.DescribeGroups),
+		Groups:  []string{name},
+	})
+	s.send(s.routeToCoordinator(), &kmsg.ConsumerGroupDescribeRequest{
+		Version: latestVersion(s, kmsg.ConsumerGroupDescribe),
+		Groups:  []string{name},
+	})
 	s.send(s.routeToCoordinator(), &kmsg.ListGroupsRequest{Version: latestVersion(s, kmsg.ListGroups)})
 	s.send(s.routeToCoordinator(), fetchOffsetsRequest(latestVersion(s, kmsg.OffsetFetch), name))
 }
 
 // tryDeleteOffsetAndGroup tries to delete an offset of a consumer group, and then the group.
 func tryDeleteOffsetAndGroup(s *script, name string, t *topic) {
-	s.send(s.routeToCoordinator(), &kmsg.OffsetDeleteRequest{Group: name, Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: t.name, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}})
-	s.send(s.routeToCoordinator(), &kmsg.DeleteGroupsRequest{Version: latestVersion(s, kmsg.DeleteGroups), Groups: []string{name}})
+	s.send(s.routeToCoordinator(), &kmsg.OffsetDeleteRequest{
+		Group: name,
+		Topics: []kmsg.OffsetDeleteRequestTopic{{
+			Topic:      t.name,
+			Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}},
+		}},
+	})
+	s.send(s.routeToCoordinator(), &kmsg.DeleteGroupsRequest{
+		Version: latestVersion(s, kmsg.DeleteGroups),
+		Groups:  []string{name},
+	})
 }
 
 func (g *classicGroup) leave(m *classicMember) {
-	g.s.send(g.s.routeToCoordinator(), &kmsg.LeaveGroupRequest{Version: latestVersion(g.s, kmsg.LeaveGroup), Group: g.name(), Members: []kmsg.LeaveGroupRequestMember{{MemberID: m.lastJoinRequest.MemberID}}})
+	g.s.send(g.s.routeToCoordinator(), &kmsg.LeaveGroupRequest{
+		Version: latestVersion(g.s, kmsg.LeaveGroup),
+		Group:   g.name(),
+		Members: []kmsg.LeaveGroupRequestMember{{MemberID: m.lastJoinRequest.MemberID}},
+	})
 	g.dropDepartedMembers()
 }
 
@@ -43,7 +62,8 @@ func classicGroupScenario(s *script) {
 		s.annotateNextRequest(note)
 		s.send(s.routeToCoordinator(), heartbeatRequest(latestVersion(s, kmsg.Heartbeat), id))
 		s.annotateNextRequest(note)
-		s.send(s.routeToCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), id, t, int64(len(s.transcript.Exchanges)), 0, 1))
+		s.send(s.routeToCoordinator(),
+			commitRequest(latestVersion(s, kmsg.OffsetCommit), id, t, int64(len(s.transcript.Exchanges)), 0, 1))
 		inspectGroup(s, id.group)
 	}
 	first := g.ensureMember()
@@ -93,7 +113,11 @@ func staticMembersScenario(s *script) {
 		}
 	}
 	inspectGroup(s, g.name())
-	s.send(s.routeToCoordinator(), &kmsg.LeaveGroupRequest{Version: latestVersion(s, kmsg.LeaveGroup), Group: g.name(), Members: []kmsg.LeaveGroupRequestMember{{InstanceID: new("follower")}}})
+	s.send(s.routeToCoordinator(), &kmsg.LeaveGroupRequest{
+		Version: latestVersion(s, kmsg.LeaveGroup),
+		Group:   g.name(),
+		Members: []kmsg.LeaveGroupRequestMember{{InstanceID: new("follower")}},
+	})
 	g.dropDepartedMembers()
 }
 
@@ -106,7 +130,8 @@ func consumerGroupScenario(s *script) {
 	name := s.groups.name(kip848GroupLabel)
 	commit := func(note string, m *consumerMember, epoch int32) {
 		s.annotateNextRequest(note)
-		s.send(s.routeToCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), memberIdentity{name, m.id, nil, epoch}, t, 1, 0, 1, 2, 3))
+		s.send(s.routeToCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit),
+			memberIdentity{name, m.id, nil, epoch}, t, 1, 0, 1, 2, 3))
 	}
 	first := g.ensureMember()
 	g.acknowledgeAssignment(version, first)
@@ -117,10 +142,15 @@ func consumerGroupScenario(s *script) {
 	inspectGroup(s, name)
 	for _, m := range []*consumerMember{first, second, first, second, second} {
 		g.acknowledgeAssignment(version, m)
-		s.send(s.routeToCoordinator(), &kmsg.ConsumerGroupDescribeRequest{Version: latestVersion(s, kmsg.ConsumerGroupDescribe), Groups: []string{name}})
+		s.send(s.routeToCoordinator(), &kmsg.ConsumerGroupDescribeRequest{
+			Version: latestVersion(s, kmsg.ConsumerGroupDescribe),
+			Groups:  []string{name},
+		})
 	}
 	tryDeleteOffsetAndGroup(s, name, t)
-	s.send(s.routeToCoordinator(), heartbeatRequest(latestVersion(s, kmsg.Heartbeat), memberIdentity{name, first.id, nil, first.epoch}))
+	s.send(s.routeToCoordinator(), heartbeatRequest(latestVersion(s, kmsg.Heartbeat), memberIdentity{
+		name, first.id, nil, first.epoch,
+	}))
 	commit("future epoch", first, first.epoch+100)
 	// Simulate a lost response: the first member sends a heartbeat with its previous epoch.
 	retry := g.heartbeatRequest(version, first)
@@ -175,7 +205,11 @@ func protocolUpgradeScenario(s *script) {
 	upgraded := consumer.ensureMember()
 	inspectGroup(s, classic.name())
 	s.send(s.routeToCoordinator(), heartbeatRequest(latestVersion(s, kmsg.Heartbeat), classic.identityOf(old)))
-	s.send(s.routeToCoordinator(), &kmsg.LeaveGroupRequest{Version: latestVersion(s, kmsg.LeaveGroup), Group: classic.name(), Members: []kmsg.LeaveGroupRequestMember{{MemberID: old.lastJoinRequest.MemberID}}})
+	s.send(s.routeToCoordinator(), &kmsg.LeaveGroupRequest{
+		Version: latestVersion(s, kmsg.LeaveGroup),
+		Group:   classic.name(),
+		Members: []kmsg.LeaveGroupRequestMember{{MemberID: old.lastJoinRequest.MemberID}},
+	})
 	consumer.acknowledgeAssignment(latestVersion(s, kmsg.ConsumerGroupHeartbeat), upgraded)
 	inspectGroup(s, classic.name())
 }
@@ -191,6 +225,7 @@ func concurrentCommitsScenario(s *script) {
 	}
 	s.sendConcurrently([]route{s.routeToCoordinator()}, commits...)
 	inspectGroup(s, id.group)
-	s.sendConcurrently([]route{s.routeToCoordinator()}, slices.Repeat([]kmsg.Request{&kmsg.DeleteGroupsRequest{Groups: []string{id.group}}}, 4)...)
+	s.sendConcurrently([]route{s.routeToCoordinator()},
+		slices.Repeat([]kmsg.Request{&kmsg.DeleteGroupsRequest{Groups: []string{id.group}}}, 4)...)
 	inspectGroup(s, id.group)
 }

@@ -36,7 +36,8 @@ func batchDefectsScenario(s *script) {
 	t := s.topics.create("a", int32(len(batchDefects)))
 	for i, defect := range batchDefects {
 		s.annotateNextRequest(defect.name)
-		s.send(routeToLeaderOf(t, int32(i)), produceRequest(latestVersion(s, kmsg.Produce), t, int32(i), defect.encode(newBatch(1, 2))))
+		s.send(routeToLeaderOf(t, int32(i)),
+			produceRequest(latestVersion(s, kmsg.Produce), t, int32(i), defect.encode(newBatch(1, 2))))
 	}
 }
 
@@ -131,7 +132,10 @@ func timestampBoundsScenario(s *script) {
 func timestampSearchScenario(s *script) {
 	t := s.topics.create("a", 1)
 	search := func() {
-		for _, timestamp := range []int64{latestOffset, earliestOffset, maxTimestampOffset, 0, baseTimestamp + 20, baseTimestamp + 31, baseTimestamp + 50, baseTimestamp + 51} {
+		for _, timestamp := range []int64{
+			latestOffset, earliestOffset, maxTimestampOffset, 0, baseTimestamp + 20, baseTimestamp + 31,
+			baseTimestamp + 50, baseTimestamp + 51,
+		} {
 			s.send(s.routeToLeader(), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, timestamp))
 		}
 	}
@@ -148,8 +152,14 @@ func timestampSearchScenario(s *script) {
 }
 
 func deleteRecordsBefore(s *script, t *topic, number int32, offset int64) {
-	deleteRecords(s, routeToLeaderOf(t, number), &kmsg.DeleteRecordsRequest{Version: latestVersion(s, kmsg.DeleteRecords), TimeoutMillis: adminTimeoutMillis,
-		Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: t.name, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: number, Offset: offset}}}}})
+	deleteRecords(s, routeToLeaderOf(t, number), &kmsg.DeleteRecordsRequest{
+		Version:       latestVersion(s, kmsg.DeleteRecords),
+		TimeoutMillis: adminTimeoutMillis,
+		Topics: []kmsg.DeleteRecordsRequestTopic{{
+			Topic:      t.name,
+			Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: number, Offset: offset}},
+		}},
+	})
 }
 
 func idempotenceScenario(s *script) {
@@ -194,11 +204,14 @@ func concurrentProducersScenario(s *script) {
 	version := latestVersion(s, kmsg.Produce)
 	request := func(b *batch) kmsg.Request { return produceRequest(version, t, 0, b.encode()) }
 	s.sendConcurrently([]route{s.routeToLeader()}, slices.Repeat([]kmsg.Request{request(newBatch(1, 2))}, 5)...)
-	s.sendConcurrently([]route{s.routeToLeader()}, slices.Repeat([]kmsg.Request{request(newBatch(3).withProducer(p.id, 0, 0))}, 5)...)
+	s.sendConcurrently([]route{s.routeToLeader()},
+		slices.Repeat([]kmsg.Request{request(newBatch(3).withProducer(p.id, 0, 0))}, 5)...)
 	// Pipeline batches with the sequence numbers 1, 2, 4 and 3. The result is deterministic,
 	// because a broker handles the requests of one connection in order.
-	s.pipeline(s.routeToLeader(), request(newBatch(4).withProducer(p.id, 0, 1)), request(newBatch(5).withProducer(p.id, 0, 2)),
-		request(newBatch(6).withProducer(p.id, 0, 4)), request(newBatch(7).withProducer(p.id, 0, 3)), listOffsetsRequest(4, t, 0, latestOffset))
+	s.pipeline(s.routeToLeader(), request(newBatch(4).withProducer(p.id, 0, 1)),
+		request(newBatch(5).withProducer(p.id, 0, 2)),
+		request(newBatch(6).withProducer(p.id, 0, 4)), request(newBatch(7).withProducer(p.id, 0, 3)),
+		listOffsetsRequest(4, t, 0, latestOffset))
 	fetchAll(s, t, 0)
 }
 
@@ -214,7 +227,8 @@ func fetchLimitsScenario(s *script) {
 	for _, total := range limits {
 		for _, each := range limits {
 			req := fetchRequest(latestVersion(s, kmsg.Fetch), t, 1, 1, 0)
-			req.MaxBytes, req.Topics[0].Partitions[0].PartitionMaxBytes, req.Topics[0].Partitions[1].PartitionMaxBytes = total, each, each
+			req.MaxBytes, req.Topics[0].Partitions[0].PartitionMaxBytes, req.Topics[0].Partitions[1].PartitionMaxBytes =
+				total, each, each
 			s.send(s.routeToLeader(), req)
 		}
 	}
@@ -312,8 +326,18 @@ func leaderChangeScenario(s *script) {
 			list.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch
 			s.send(to, fetch)
 			s.send(to, list)
-			s.send(to, &kmsg.OffsetForLeaderEpochRequest{Version: latestVersion(s, kmsg.OffsetForLeaderEpoch), ReplicaID: -1, Topics: []kmsg.OffsetForLeaderEpochRequestTopic{
-				{Topic: t.name, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{CurrentLeaderEpoch: -1, LeaderEpoch: epoch}}}}})
+			s.send(to, &kmsg.OffsetForLeaderEpochRequest{
+				Version:   latestVersion(s, kmsg.OffsetForLeaderEpoch),
+				ReplicaID: -1,
+				Topics: []kmsg.OffsetForLeaderEpochRequestTopic{
+					{
+						Topic: t.name,
+						Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{
+							CurrentLeaderEpoch: -1,
+							LeaderEpoch:        epoch,
+						}},
+					}},
+			})
 		}
 		diverged := fetchRequest(latestVersion(s, kmsg.Fetch), t, 3, 0)
 		diverged.Topics[0].Partitions[0].LastFetchedEpoch = epoch

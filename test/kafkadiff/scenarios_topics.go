@@ -41,8 +41,11 @@ func deleteTopicRequest(name string) *kmsg.DeleteTopicsRequest {
 }
 
 func createPartitionsRequest(s *script, name string, count int32) *kmsg.CreatePartitionsRequest {
-	return &kmsg.CreatePartitionsRequest{Version: latestVersion(s, kmsg.CreatePartitions), TimeoutMillis: adminTimeoutMillis,
-		Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: name, Count: count}}}
+	return &kmsg.CreatePartitionsRequest{
+		Version:       latestVersion(s, kmsg.CreatePartitions),
+		TimeoutMillis: adminTimeoutMillis,
+		Topics:        []kmsg.CreatePartitionsRequestTopic{{Topic: name, Count: count}},
+	}
 }
 
 // topicLimitsScenario sends validate-only CreateTopics requests with unusual names, partition
@@ -59,7 +62,9 @@ func topicLimitsScenario(s *script) {
 		s.send(s.routeToAnyBroker(), req)
 	}
 	longest := s.name(strings.Repeat("n", topicNameBytesMax-len(s.transcript.Prefix)))
-	for _, name := range []string{longest, longest + "n", s.name("x_y"), s.name("X.Y"), s.name("ä"), s.name("a/b"), quorumTopic} {
+	for _, name := range []string{
+		longest, longest + "n", s.name("x_y"), s.name("X.Y"), s.name("ä"), s.name("a/b"), quorumTopic,
+	} {
 		validate(name, 1)
 		s.send(s.routeToAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), name))
 	}
@@ -91,8 +96,15 @@ func recreatedTopicScenario(s *script) {
 		incremental.SessionID = s.session.id
 		incremental.SessionEpoch = s.session.epoch
 		sendSessionFetch(s, incremental)
-		s.send(s.routeToAnyBroker(), &kmsg.MetadataRequest{Version: latestVersion(s, kmsg.Metadata), Topics: []kmsg.MetadataRequestTopic{{TopicID: old.id}}})
-		s.send(s.routeToAnyBroker(), &kmsg.DeleteTopicsRequest{Version: deleteByTopicIDVersionMin, TimeoutMillis: adminTimeoutMillis, Topics: []kmsg.DeleteTopicsRequestTopic{{TopicID: old.id}}})
+		s.send(s.routeToAnyBroker(), &kmsg.MetadataRequest{
+			Version: latestVersion(s, kmsg.Metadata),
+			Topics:  []kmsg.MetadataRequestTopic{{TopicID: old.id}},
+		})
+		s.send(s.routeToAnyBroker(), &kmsg.DeleteTopicsRequest{
+			Version:       deleteByTopicIDVersionMin,
+			TimeoutMillis: adminTimeoutMillis,
+			Topics:        []kmsg.DeleteTopicsRequestTopic{{TopicID: old.id}},
+		})
 		s.send(s.routeToLeader(), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), old, 0, latestOffset))
 		for _, version := range []int16{fetchByTopicIDVersionMin - 1, latestVersion(s, kmsg.Fetch)} {
 			s.send(s.routeToLeader(), fetchRequest(version, old, 2, 0))
@@ -120,7 +132,11 @@ func recreatedTopicOffsetsScenario(s *script) {
 		for _, version := range []int16{offsetsByTopicIDVersionMin - 1, latestVersion(s, kmsg.OffsetFetch)} {
 			req := fetchOffsetsRequest(version, id.group)
 			s.send(s.routeToCoordinator(), req)
-			req.Groups[0].Topics = []kmsg.OffsetFetchRequestGroupTopic{{Topic: old.name, TopicID: old.id, Partitions: []int32{0}}}
+			req.Groups[0].Topics = []kmsg.OffsetFetchRequestGroupTopic{{
+				Topic:      old.name,
+				TopicID:    old.id,
+				Partitions: []int32{0},
+			}}
 			s.send(s.routeToCoordinator(), req)
 		}
 		s.send(s.routeToCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), id, old, 5, 0))
@@ -152,8 +168,10 @@ func concurrentAdminsScenario(s *script) {
 	s.topics.moveLeadersToFixedBrokers(name)
 	race(createPartitionsRequest(s, name, 2))
 	s.topics.moveLeadersToFixedBrokers(name)
-	s.sendConcurrently(routesToLiveBrokers(s), setConfigRequest(name, "retention.ms", "3600000"), setConfigRequest(name, "retention.bytes", "1000000"), setConfigRequest(name, "segment.ms", "1000"))
-	s.send(s.routeToAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), name, "retention.ms", "retention.bytes", "segment.ms"))
+	s.sendConcurrently(routesToLiveBrokers(s), setConfigRequest(name, "retention.ms", "3600000"),
+		setConfigRequest(name, "retention.bytes", "1000000"), setConfigRequest(name, "segment.ms", "1000"))
+	s.send(s.routeToAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), name, "retention.ms",
+		"retention.bytes", "segment.ms"))
 	race(deleteTopicRequest(name))
 	s.topics.recordDeletedTopics()
 }
@@ -187,7 +205,11 @@ func autoCreationAfterRefusalScenario(s *script) {
 // replicationFactorScenario removes a replica from one topic, and adds replicas to another.
 func replicationFactorScenario(s *script) {
 	shrunk := s.topics.create("shrunk", 1)
-	s.must(createTopics(s.client, kmsg.CreateTopicsRequestTopic{Topic: s.name("grown"), NumPartitions: 1, ReplicationFactor: 1}))
+	s.must(createTopics(s.client, kmsg.CreateTopicsRequestTopic{
+		Topic:             s.name("grown"),
+		NumPartitions:     1,
+		ReplicationFactor: 1,
+	}))
 	grown := s.topics.awaitAndRecordLeaders(s.name("grown"), "has its preferred leader", hasPreferredLeader)
 	s.awaitMetadata()
 	for _, t := range []*topic{shrunk, grown} {
@@ -199,13 +221,15 @@ func replicationFactorScenario(s *script) {
 		s.send(s.routeToAnyBroker(), reassignRequest(s, t, 0, replicas))
 		s.topics.awaitReassignments(t.name, 0)
 		s.awaitMetadata()
-		s.topics.awaitAndRecordLeaders(t.name, "has its new replicas", func(p kmsg.MetadataResponseTopicPartition) bool {
-			return len(p.Replicas) == len(replicas) && hasPreferredLeader(p)
-		})
+		s.topics.awaitAndRecordLeaders(t.name, "has its new replicas",
+			func(p kmsg.MetadataResponseTopicPartition) bool {
+				return len(p.Replicas) == len(replicas) && hasPreferredLeader(p)
+			})
 		s.send(s.routeToAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), t.name))
 		s.send(routeToLeaderOf(t, 0), listOffsetsRequest(3, t, 0, latestOffset))
 	}
-	s.send(route{broker: nextBroker(s.secondaryBroker), role: "former replica"}, fetchRequest(latestVersion(s, kmsg.Fetch), shrunk, 0, 0))
+	s.send(route{broker: nextBroker(s.secondaryBroker), role: "former replica"},
+		fetchRequest(latestVersion(s, kmsg.Fetch), shrunk, 0, 0))
 }
 
 // zeroTimeoutScenario sends admin requests, such as CreateTopics, with a timeout of 0. It compares
@@ -220,7 +244,10 @@ func zeroTimeoutScenario(s *script) {
 	grow.TimeoutMillis = 0
 	remove.TimeoutMillis = 0
 	create.TimeoutMillis = 0
-	elect := &kmsg.ElectLeadersRequest{Version: latestVersion(s, kmsg.ElectLeaders), Topics: []kmsg.ElectLeadersRequestTopic{{Topic: t.name, Partitions: []int32{0}}}}
+	elect := &kmsg.ElectLeadersRequest{
+		Version: latestVersion(s, kmsg.ElectLeaders),
+		Topics:  []kmsg.ElectLeadersRequestTopic{{Topic: t.name, Partitions: []int32{0}}},
+	}
 	for _, req := range []kmsg.Request{elect, reassign, grow, remove, create} {
 		s.send(s.routeToAnyBroker(), req)
 	}
@@ -237,8 +264,14 @@ func ensureTopicExists(s *script, name string) {
 }
 
 func reassignRequest(s *script, t *topic, number int32, replicas []int32) *kmsg.AlterPartitionAssignmentsRequest {
-	return &kmsg.AlterPartitionAssignmentsRequest{Version: latestVersion(s, kmsg.AlterPartitionAssignments), TimeoutMillis: adminTimeoutMillis,
-		AllowReplicationFactorChange: true, Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{reassignment(t.name, number, replicas)}}
+	return &kmsg.AlterPartitionAssignmentsRequest{
+		Version:                      latestVersion(s, kmsg.AlterPartitionAssignments),
+		TimeoutMillis:                adminTimeoutMillis,
+		AllowReplicationFactorChange: true,
+		Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{
+			reassignment(t.name, number, replicas),
+		},
+	}
 }
 
 // settingValuesScenario tries every value in topicSettings with validate-only
@@ -250,8 +283,16 @@ func settingValuesScenario(s *script) {
 			incremental := setConfigRequest(name, setting.name, value)
 			incremental.ValidateOnly = true
 			s.send(s.routeToAnyBroker(), incremental)
-			s.send(s.routeToAnyBroker(), &kmsg.AlterConfigsRequest{Version: latestVersion(s, kmsg.AlterConfigs), ValidateOnly: true, Resources: []kmsg.AlterConfigsRequestResource{
-				{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name, Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: setting.name, Value: &value}}}}})
+			s.send(s.routeToAnyBroker(), &kmsg.AlterConfigsRequest{
+				Version:      latestVersion(s, kmsg.AlterConfigs),
+				ValidateOnly: true,
+				Resources: []kmsg.AlterConfigsRequestResource{
+					{
+						ResourceType: kmsg.ConfigResourceTypeTopic,
+						ResourceName: name,
+						Configs:      []kmsg.AlterConfigsRequestResourceConfig{{Name: setting.name, Value: &value}},
+					}},
+			})
 			create := createTopicRequest(s, s.name("new"), 1)
 			create.ValidateOnly = true
 			create.Topics[0].Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: setting.name, Value: &value}}
@@ -293,8 +334,12 @@ func storedSettingsScenario(s *script) {
 // nonTopicSettingsScenario describes and validates the settings of resources other than topics.
 func nonTopicSettingsScenario(s *script) {
 	to := route{broker: 1, role: "any broker"}
-	for _, r := range []configResource{{kmsg.ConfigResourceTypeBroker, "1"}, {kmsg.ConfigResourceTypeBroker, ""},
-		{kmsg.ConfigResourceTypeGroupConfig, s.name("group")}, {kmsg.ConfigResourceTypeClientMetrics, s.name("metrics")}} {
+	for _, r := range []configResource{
+		{kmsg.ConfigResourceTypeBroker, "1"},
+		{kmsg.ConfigResourceTypeBroker, ""},
+		{kmsg.ConfigResourceTypeGroupConfig, s.name("group")},
+		{kmsg.ConfigResourceTypeClientMetrics, s.name("metrics")},
+	} {
 		setting := pickSettingsFor(s, r, true)[0]
 		describe := describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), r.name)
 		incremental := setConfigRequest(r.name, setting.name, *setting.value)
@@ -304,8 +349,16 @@ func nonTopicSettingsScenario(s *script) {
 		incremental.Resources[0].ResourceType = r.kind
 		s.send(to, describe)
 		s.send(to, incremental)
-		s.send(to, &kmsg.AlterConfigsRequest{Version: latestVersion(s, kmsg.AlterConfigs), ValidateOnly: true, Resources: []kmsg.AlterConfigsRequestResource{
-			{ResourceType: r.kind, ResourceName: r.name, Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: setting.name, Value: setting.value}}}}})
+		s.send(to, &kmsg.AlterConfigsRequest{
+			Version:      latestVersion(s, kmsg.AlterConfigs),
+			ValidateOnly: true,
+			Resources: []kmsg.AlterConfigsRequestResource{
+				{
+					ResourceType: r.kind,
+					ResourceName: r.name,
+					Configs:      []kmsg.AlterConfigsRequestResourceConfig{{Name: setting.name, Value: setting.value}},
+				}},
+		})
 	}
 }
 
@@ -331,12 +384,25 @@ func unusualACLsScenario(s *script) {
 		func(a *acl) { a.Operation = kmsg.ACLOperationClusterAction },
 		func(a *acl) { a.PermissionType = kmsg.ACLPermissionTypeAny },
 	} {
-		a := acl{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: s.name("orders"), ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
-			Principal: "User:" + userNames(s)[0], Host: "*", Operation: kmsg.ACLOperationDescribe, PermissionType: kmsg.ACLPermissionTypeAllow}
+		a := acl{
+			ResourceType:        kmsg.ACLResourceTypeTopic,
+			ResourceName:        s.name("orders"),
+			ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+			Principal:           "User:" + userNames(s)[0],
+			Host:                "*",
+			Operation:           kmsg.ACLOperationDescribe,
+			PermissionType:      kmsg.ACLPermissionTypeAllow,
+		}
 		change(&a)
-		s.send(s.routeToAnyBroker(), &kmsg.CreateACLsRequest{Version: latestVersion(s, kmsg.CreateACLs), Creations: []acl{a}})
+		s.send(s.routeToAnyBroker(), &kmsg.CreateACLsRequest{
+			Version:   latestVersion(s, kmsg.CreateACLs),
+			Creations: []acl{a},
+		})
 	}
-	s.must(callExpectingSuccess(s.client, s.primaryBroker, &kmsg.DeleteACLsRequest{Version: 1, Filters: []kmsg.DeleteACLsRequestFilter{aclFilterFor(otherPrincipal)}}))
+	s.must(callExpectingSuccess(s.client, s.primaryBroker, &kmsg.DeleteACLsRequest{
+		Version: 1,
+		Filters: []kmsg.DeleteACLsRequestFilter{aclFilterFor(otherPrincipal)},
+	}))
 }
 
 // unusualQuotasScenario sends validate-only AlterClientQuotas requests for quotas other than a
@@ -346,8 +412,14 @@ func unusualQuotasScenario(s *script) {
 	user := entity{Type: userEntity, Name: new(s.name("alice"))}
 	clientID := entity{Type: "client-id", Name: new(s.name("client"))}
 	validate := func(key string, entities ...entity) {
-		s.send(s.routeToAnyBroker(), &kmsg.AlterClientQuotasRequest{Version: latestVersion(s, kmsg.AlterClientQuotas), ValidateOnly: true,
-			Entries: []kmsg.AlterClientQuotasRequestEntry{{Entity: entities, Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: key, Value: 50}}}}})
+		s.send(s.routeToAnyBroker(), &kmsg.AlterClientQuotasRequest{
+			Version:      latestVersion(s, kmsg.AlterClientQuotas),
+			ValidateOnly: true,
+			Entries: []kmsg.AlterClientQuotasRequestEntry{{
+				Entity: entities,
+				Ops:    []kmsg.AlterClientQuotasRequestEntryOp{{Key: key, Value: 50}},
+			}},
+		})
 	}
 	validate(producerRateKey, clientID)
 	validate(producerRateKey, user, clientID)
@@ -360,6 +432,11 @@ func unusualQuotasScenario(s *script) {
 // version, as a client that is newer than the broker would.
 func unknownVersionScenario(s *script) {
 	for _, version := range []int16{99, 3} {
-		s.send(route{broker: s.primaryBroker, role: "any broker"}, &kmsg.ApiVersionsRequest{Version: version, ClientSoftwareName: "kafkadiff", ClientSoftwareVersion: "1", NodeID: -1})
+		s.send(route{broker: s.primaryBroker, role: "any broker"}, &kmsg.ApiVersionsRequest{
+			Version:               version,
+			ClientSoftwareName:    "kafkadiff",
+			ClientSoftwareVersion: "1",
+			NodeID:                -1,
+		})
 	}
 }

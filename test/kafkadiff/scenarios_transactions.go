@@ -22,8 +22,16 @@ func transactionScenariosOf(protocol string, v transactionVersions) []scriptSpec
 	return []scriptSpec{
 		{name: prefix + "/reads", run: func(s *script) { transactionReadsScenario(s, "transactions "+protocol, v) }},
 		{name: prefix + "/offsets", run: func(s *script) { transactionOffsetsScenario(s, v) }},
-		{name: prefix + "/states", run: func(s *script) { transactionStatesScenario(s, v) }, hasIndependentRequests: true},
-		{name: prefix + "/identities", run: func(s *script) { wrongProducerIdentityScenario(s, v) }, hasIndependentRequests: true},
+		{
+			name:                   prefix + "/states",
+			run:                    func(s *script) { transactionStatesScenario(s, v) },
+			hasIndependentRequests: true,
+		},
+		{
+			name:                   prefix + "/identities",
+			run:                    func(s *script) { wrongProducerIdentityScenario(s, v) },
+			hasIndependentRequests: true,
+		},
 	}
 }
 
@@ -32,7 +40,14 @@ func transactionScenariosOf(protocol string, v transactionVersions) []scriptSpec
 func transactionVersionsScenario(s *script) {
 	t := s.topics.create("a", 1)
 	for i := range int16(6) {
-		v := transactionVersions{init: i, addPartitions: min(i, 3), addOffsets: min(i, 4), produce: 7 + i, commitOffsets: i, end: i}
+		v := transactionVersions{
+			init:          i,
+			addPartitions: min(i, 3),
+			addOffsets:    min(i, 4),
+			produce:       7 + i,
+			commitOffsets: i,
+			end:           i,
+		}
 		p := newTransactionalProducer(s, v, t)
 		s.send(s.routeToAnyBroker(), p.findCoordinatorRequest(1+i))
 		p.write(0)
@@ -129,7 +144,10 @@ func transactionOffsetsScenario(s *script, v transactionVersions) {
 		s.groups.awaitCoordinatorWrites()
 		named := stableOffsetsRequest(s, 9)
 		named.Groups[0].Topics = []kmsg.OffsetFetchRequestGroupTopic{{Topic: t.name, Partitions: []int32{0, 1}}}
-		for _, req := range []kmsg.Request{named, stableOffsetsRequest(s, 7), stableOffsetsRequest(s, 10), fetchOffsetsRequest(9, s.groups.name(memberlessGroupLabel))} {
+		for _, req := range []kmsg.Request{
+			named, stableOffsetsRequest(s, 7), stableOffsetsRequest(s, 10),
+			fetchOffsetsRequest(9, s.groups.name(memberlessGroupLabel)),
+		} {
 			s.annotateNextRequest(note)
 			s.send(s.routeToCoordinator(), req)
 		}
@@ -138,7 +156,8 @@ func transactionOffsetsScenario(s *script, v transactionVersions) {
 	for i, note := range []string{"first offset is pending", "offset is pending", "pending offset is superseded"} {
 		p.commitOffset(int64(10 + i))
 		if i == 2 {
-			s.send(s.routeToCoordinator(), commitRequest(9, memberIdentity{group: s.groups.name(memberlessGroupLabel), generation: -1}, t, 20, 0, 1))
+			s.send(s.routeToCoordinator(), commitRequest(9,
+				memberIdentity{group: s.groups.name(memberlessGroupLabel), generation: -1}, t, 20, 0, 1))
 		}
 		fetch(note)
 		p.endTransaction(i != 1)
@@ -159,7 +178,8 @@ func transactionStatesScenario(s *script, v transactionVersions) {
 			func(p *transactionalProducer) kmsg.Request { return p.produceRequest(1) },
 			func(p *transactionalProducer) kmsg.Request { return p.initRequest() },
 			func(p *transactionalProducer) kmsg.Request {
-				return produceRequest(v.produce, t, 0, newBatch(1).withProducer(p.id, p.epoch, p.nextSequence[0]).encode())
+				return produceRequest(v.produce, t, 0,
+					newBatch(1).withProducer(p.id, p.epoch, p.nextSequence[0]).encode())
 			},
 		} {
 			p := newTransactionalProducer(s, v, t)
@@ -185,7 +205,8 @@ func transactionStatesScenario(s *script, v transactionVersions) {
 
 // awaitNoOpenTransaction waits until partition 0 has no open transaction.
 func (p *transactionalProducer) awaitNoOpenTransaction() {
-	resp, err := call[*kmsg.ListOffsetsResponse](p.s.client, p.s.primaryBroker, listOffsetsRequest(4, p.topic, 0, latestOffset))
+	resp, err := call[*kmsg.ListOffsetsResponse](p.s.client, p.s.primaryBroker,
+		listOffsetsRequest(4, p.topic, 0, latestOffset))
 	p.s.must(err)
 	awaitLastStableOffset(p.s, p.topic, 0, resp.Topics[0].Partitions[0].Offset)
 }
@@ -223,7 +244,10 @@ func transactionArgumentsScenario(s *script) {
 		p.send(p.addPartitionsRequest(numbers...))
 	}
 	add := p.addPartitionsRequest(1)
-	add.Topics = append(add.Topics, kmsg.AddPartitionsToTxnRequestTopic{Topic: s.name("missing"), Partitions: []int32{0}})
+	add.Topics = append(add.Topics, kmsg.AddPartitionsToTxnRequestTopic{
+		Topic:      s.name("missing"),
+		Partitions: []int32{0},
+	})
 	p.send(add)
 	p.commitOffset(1)
 	for _, change := range []func(*kmsg.TxnOffsetCommitRequest){
@@ -243,7 +267,12 @@ func transactionArgumentsScenario(s *script) {
 		p.send(req)
 	}
 	member := s.groups.classic.identityOf(s.groups.classic.ensureMember())
-	for _, id := range []memberIdentity{member, {generation: -1}, {memberID: member.memberID, generation: member.generation + 100}, {memberID: s.name("stranger"), generation: member.generation}} {
+	for _, id := range []memberIdentity{
+		member,
+		{generation: -1},
+		{memberID: member.memberID, generation: member.generation + 100},
+		{memberID: s.name("stranger"), generation: member.generation},
+	} {
 		add := p.addOffsetsRequest()
 		req := p.commitOffsetRequest(3)
 		add.Group = member.group

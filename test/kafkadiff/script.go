@@ -53,8 +53,14 @@ func runScript(ctx context.Context, c *cluster, offered apiVersions, spec script
 	hash := fnv.New64a()
 	hash.Write([]byte(spec.name))
 	s := &script{client: newClient(ctx, c), offeredVersions: offered, seed: hash.Sum64()}
-	s.transcript = &transcript{Script: spec.name, Prefix: fmt.Sprintf("kd%08x-", uint32(s.seed)), Independent: spec.hasIndependentRequests,
-		Aliases: map[string]string{c.id: "this cluster"}, BrokerByPort: c.brokerByPort(), Start: time.Now()}
+	s.transcript = &transcript{
+		Script:       spec.name,
+		Prefix:       fmt.Sprintf("kd%08x-", uint32(s.seed)),
+		Independent:  spec.hasIndependentRequests,
+		Aliases:      map[string]string{c.id: "this cluster"},
+		BrokerByPort: c.brokerByPort(),
+		Start:        time.Now(),
+	}
 	s.reseedForNextStep()
 	s.primaryBroker = pick(s, allBrokers...)
 	s.secondaryBroker = nextBroker(s.primaryBroker)
@@ -157,9 +163,12 @@ func (s *script) withNewConn(to route, addrs []string) route {
 
 // metadataChangingRequests lists the requests whose effects reach the brokers through the metadata
 // log.
-var metadataChangingRequests = []kmsg.Key{kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.AlterConfigs,
-	kmsg.IncrementalAlterConfigs, kmsg.CreateACLs, kmsg.DeleteACLs, kmsg.AlterClientQuotas, kmsg.AlterUserSCRAMCredentials,
-	kmsg.AlterPartitionAssignments, kmsg.ElectLeaders}
+var metadataChangingRequests = []kmsg.Key{
+	kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.AlterConfigs,
+	kmsg.IncrementalAlterConfigs, kmsg.CreateACLs, kmsg.DeleteACLs, kmsg.AlterClientQuotas,
+	kmsg.AlterUserSCRAMCredentials,
+	kmsg.AlterPartitionAssignments, kmsg.ElectLeaders,
+}
 
 // send sends a request, and records it and its response for the comparison between the clusters. It
 // returns nil if there is no response. After a request that may change the metadata, it waits until
@@ -225,8 +234,17 @@ func (s *script) sendConcurrently(routes []route, reqs ...kmsg.Request) {
 // write sends a request without reading its response, and records the request in the script's
 // transcript.
 func (s *script) write(to route, req kmsg.Request) *pendingCall {
-	e := &exchange{Key: kmsg.Key(req.Key()), Version: req.GetVersion(), Broker: to.broker, Role: to.role, Note: strings.Join(s.nextRequestNotes, ", "),
-		Request: req.AppendTo(nil), Partitions: s.topics.leaderships(), DeletedTopics: slices.Sorted(maps.Keys(s.topics.deletedNames)), DownBroker: s.cluster.downBroker}
+	e := &exchange{
+		Key:           kmsg.Key(req.Key()),
+		Version:       req.GetVersion(),
+		Broker:        to.broker,
+		Role:          to.role,
+		Note:          strings.Join(s.nextRequestNotes, ", "),
+		Request:       req.AppendTo(nil),
+		Partitions:    s.topics.leaderships(),
+		DeletedTopics: slices.Sorted(maps.Keys(s.topics.deletedNames)),
+		DownBroker:    s.cluster.downBroker,
+	}
 	s.nextRequestNotes = nil
 	sent, err := e.decodeRequest()
 	s.must(err)

@@ -17,9 +17,11 @@ const (
 )
 
 // kafkaJVMOptions favor a quick start and low memory use over throughput.
-var kafkaJVMOptions = []string{"-Xmx384m", "-Xms192m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData",
+var kafkaJVMOptions = []string{
+	"-Xmx384m", "-Xms192m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData",
 	"-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote", "-Djava.awt.headless=true",
-	"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dorg.slf4j.simpleLogger.showDateTime=true"}
+	"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dorg.slf4j.simpleLogger.showDateTime=true",
+}
 
 var kafkaSettings = []string{
 	// These settings make Kafka's defaults match those of multiraftd.
@@ -117,11 +119,23 @@ func startMultiraftd(ctx context.Context, binDir, dir string) (*servers, error) 
 		_, err := nodes.Kill(int(broker))
 		return err
 	}
-	return &servers{addrs: addrs, saslAddrs: addrs, kill: kill, exitError: nodes.UnexpectedExitError, stop: nodes.Close}, nil
+	return &servers{
+		addrs:     addrs,
+		saslAddrs: addrs,
+		kill:      kill,
+		exitError: nodes.UnexpectedExitError,
+		stop:      nodes.Close,
+	}, nil
 }
 
 func startKafka(ctx context.Context, binDir, dir string) (*servers, error) {
-	config := apachekafka.Servers{JARDir: filepath.Join(binDir, "kafka", "server"), Dir: dir, DataDir: dir, Settings: kafkaSettings, JVMOptions: kafkaJVMOptions}
+	config := apachekafka.Servers{
+		JARDir:     filepath.Join(binDir, "kafka", "server"),
+		Dir:        dir,
+		DataDir:    dir,
+		Settings:   kafkaSettings,
+		JVMOptions: kafkaJVMOptions,
+	}
 	_, err := os.Stat(config.JARDir)
 	if err != nil {
 		return nil, fmt.Errorf("finding Kafka's JAR files: %w; run make test-kafka-diff", err)
@@ -143,7 +157,13 @@ func startKafka(ctx context.Context, binDir, dir string) (*servers, error) {
 		}
 		k.running[broker] = process
 	}
-	return &servers{addrs: config.BrokerAddrs, saslAddrs: config.SASLBrokerAddrs, kill: k.kill, exitError: k.exitError, stop: k.stop}, nil
+	return &servers{
+		addrs:     config.BrokerAddrs,
+		saslAddrs: config.SASLBrokerAddrs,
+		kill:      k.kill,
+		exitError: k.exitError,
+		stop:      k.stop,
+	}, nil
 }
 
 // kafkaProcesses holds the Kafka servers that have been started and not killed.
@@ -169,7 +189,8 @@ func (k *kafkaProcesses) kill(broker int32) error {
 func (k *kafkaProcesses) exitError() error {
 	for _, broker := range allBrokers {
 		if process := k.running[broker]; process != nil && !process.Running() {
-			return fmt.Errorf("server %d has exited; the end of its log:\n%s", broker, localcluster.ReadLogTail(k.logFile(broker)))
+			return fmt.Errorf("server %d has exited; the end of its log:\n%s",
+				broker, localcluster.ReadLogTail(k.logFile(broker)))
 		}
 	}
 	return nil

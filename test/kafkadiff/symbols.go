@@ -42,7 +42,8 @@ func (n *normalizer) placeholderFor(sc valueContext, field string, value int64) 
 		}
 	case "ControllerID", "Leader", "LeaderID":
 		return brokerPlaceholder(sc, int32(value))
-	case "Timestamp", "MaxTimestamp", "LogAppendTime", "LastFetchTimestamp", "LastCaughtUpTimestamp", "StartTimestamp", "LastTimestamp":
+	case "Timestamp", "MaxTimestamp", "LogAppendTime", "LastFetchTimestamp", "LastCaughtUpTimestamp", "StartTimestamp",
+		"LastTimestamp":
 		// Replace a recent wall-clock time with "now". Recent starts one minute before the test
 		// script did, because a quorum member's LastFetchTimestamp can be that early.
 		if at := time.UnixMilli(value); at.After(n.transcript.Start.Add(-time.Minute)) && !at.After(n.transcript.End) {
@@ -115,7 +116,9 @@ func epochPlaceholder(sc valueContext, field string, value int64) string {
 		return relativeEpoch(value, sc.groupEpoch, "group epoch")
 	}
 	p := sc.partition
-	if p == nil || !slices.Contains([]string{"LeaderEpoch", "CurrentLeaderEpoch", "LastFetchedEpoch", "PartitionLeaderEpoch", "Epoch"}, field) {
+	if p == nil ||
+		!slices.Contains(
+			[]string{"LeaderEpoch", "CurrentLeaderEpoch", "LastFetchedEpoch", "PartitionLeaderEpoch", "Epoch"}, field) {
 		return ""
 	}
 	switch int32(value) {
@@ -141,7 +144,8 @@ func relativeEpoch(value, reference int64, referenceName string) string {
 // settings count as defaults, because the test uses them to give Kafka the same defaults as
 // multiraftd.
 func isDefaultSource(source kmsg.ConfigSource) bool {
-	return source == kmsg.ConfigSourceDefaultConfig || source == kmsg.ConfigSourceStaticBrokerConfig || source == kmsg.ConfigSourceDynamicDefaultBrokerConfig
+	return source == kmsg.ConfigSourceDefaultConfig || source == kmsg.ConfigSourceStaticBrokerConfig ||
+		source == kmsg.ConfigSourceDynamicDefaultBrokerConfig
 }
 
 // normalizeConfigSources rewrites every config source that is a server-side default to
@@ -185,7 +189,8 @@ func normalizeConcurrentResponse(resp kmsg.Response) {
 		// Depending on timing, a client gets either the topic's metadata or a retriable error.
 		// Reduce both to the topic name.
 		for i, t := range resp.Topics {
-			if t.ErrorCode == 0 || t.ErrorCode == kerr.UnknownTopicOrPartition.Code || t.ErrorCode == kerr.LeaderNotAvailable.Code {
+			if t.ErrorCode == 0 || t.ErrorCode == kerr.UnknownTopicOrPartition.Code ||
+				t.ErrorCode == kerr.LeaderNotAvailable.Code {
 				resp.Topics[i] = kmsg.MetadataResponseTopic{Topic: t.Topic}
 			}
 		}

@@ -20,7 +20,11 @@ func ensureDataTopics(s *script) {
 	for _, label := range []string{"a", "b"} {
 		name := s.name(label)
 		if s.topics.liveByName[name] == nil && (!s.topics.deletedNames[name] || s.usualValuesOnly || chance(s, 30)) {
-			specs = append(specs, kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: dataTopicPartitionCounts[label], ReplicationFactor: 3})
+			specs = append(specs, kmsg.CreateTopicsRequestTopic{
+				Topic:             name,
+				NumPartitions:     dataTopicPartitionCounts[label],
+				ReplicationFactor: 3,
+			})
 		}
 	}
 	if len(specs) > 0 {
@@ -47,7 +51,8 @@ func ensureRecords(s *script) {
 // pickTopicName usually returns the name of topic "a" or "b", which hold the test's records.
 // Sometimes it returns an unknown or invalid name.
 func pickTopicName(s *script) string {
-	return pickUsualOrUnusual(s, s.name(pick(s, "a", "a", "b")), s.name("missing"), s.name("missing"), s.name("bad name"), "")
+	return pickUsualOrUnusual(s, s.name(pick(s, "a", "a", "b")), s.name("missing"), s.name("missing"),
+		s.name("bad name"), "")
 }
 
 // topicRef holds the name and ID by which a request refers to a topic. The topic may not exist.
@@ -105,7 +110,8 @@ func pickPartitions(s *script, byID bool) (byTopic [][]partitionRef) {
 		if t.topic != nil {
 			count = int32(len(t.topic.partitions))
 		}
-		t.number = pickUsualOrUnusual(s, pick[int32](s, 0, 0, 1, 3)%count, secondaryBrokerPartition, secondaryBrokerPartition, count, -1, math.MaxInt32)
+		t.number = pickUsualOrUnusual(s, pick[int32](s, 0, 0, 1, 3)%count, secondaryBrokerPartition,
+			secondaryBrokerPartition, count, -1, math.MaxInt32)
 		return t
 	}, func(t partitionRef) partitionRef { return t })
 	repeatTopics := chance(s, 5)
@@ -162,5 +168,6 @@ func pickOffset(s *script, t partitionRef) int64 {
 	if p == nil {
 		return 0
 	}
-	return pickUsualOrUnusual(s, pick(s, p.start, p.end, p.start+s.rand.Int64N(p.end-p.start+1)), p.start-1, p.end+1, -2, math.MaxInt64)
+	return pickUsualOrUnusual(s, pick(s, p.start, p.end, p.start+s.rand.Int64N(p.end-p.start+1)), p.start-1, p.end+1,
+		-2, math.MaxInt64)
 }

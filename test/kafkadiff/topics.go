@@ -41,7 +41,12 @@ type partition struct {
 }
 
 func newTopicSet(s *script) *topicSet {
-	ts := &topicSet{s: s, liveByName: map[string]*topic{}, deletedNames: map[string]bool{}, deletedIDByName: map[string][16]byte{}}
+	ts := &topicSet{
+		s:               s,
+		liveByName:      map[string]*topic{},
+		deletedNames:    map[string]bool{},
+		deletedIDByName: map[string][16]byte{},
+	}
 	s.cleanups = append(s.cleanups, func() {
 		defer ts.remove(slices.Sorted(maps.Keys(ts.liveByName))...)
 		ts.checkLeadersUnchanged()
@@ -91,7 +96,11 @@ func (ts *topicSet) remove(names ...string) {
 	if len(names) == 0 {
 		return
 	}
-	ts.s.must(callExpectingSuccess(ts.s.client, ts.s.cluster.liveBrokers()[0], &kmsg.DeleteTopicsRequest{Version: 4, TopicNames: names, TimeoutMillis: adminTimeoutMillis}))
+	ts.s.must(callExpectingSuccess(ts.s.client, ts.s.cluster.liveBrokers()[0], &kmsg.DeleteTopicsRequest{
+		Version:       4,
+		TopicNames:    names,
+		TimeoutMillis: adminTimeoutMillis,
+	}))
 	ts.s.awaitMetadata()
 	for _, name := range names {
 		delete(ts.liveByName, name)
@@ -108,7 +117,9 @@ func (ts *topicSet) lookUp(broker int32, name string) (kmsg.MetadataResponseTopi
 		return kmsg.MetadataResponseTopic{}, fmt.Errorf("the metadata of %s lists %d topics", name, len(resp.Topics))
 	}
 	t := resp.Topics[0]
-	slices.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return int(a.Partition - b.Partition) })
+	slices.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int {
+		return int(a.Partition - b.Partition)
+	})
 	return t, kerr.ErrorForCode(t.ErrorCode)
 }
 
@@ -184,7 +195,9 @@ func (ts *topicSet) awaitAndRecordLeaders(name, condition string, check partitio
 	}
 	for i, reported := range metadata.Partitions {
 		if i == len(t.partitions) {
-			t.partitions = append(t.partitions, &partition{partitionLeaderState: partitionLeaderState{Epoch: reported.LeaderEpoch, PreviousEpoch: -1}})
+			t.partitions = append(t.partitions, &partition{
+				partitionLeaderState: partitionLeaderState{Epoch: reported.LeaderEpoch, PreviousEpoch: -1},
+			})
 		}
 		p := t.partitions[i]
 		if p.Epoch != reported.LeaderEpoch {
@@ -218,7 +231,9 @@ func (ts *topicSet) moveLeadersToFixedBrokers(names ...string) {
 	for _, name := range names {
 		detour[name] = map[int32][]int32{}
 		final[name] = map[int32][]int32{}
-		for i, p := range ts.awaitTopic(name, "has a leader", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader > 0 }).Partitions {
+		for i, p := range ts.awaitTopic(name, "has a leader", func(p kmsg.MetadataResponseTopicPartition) bool {
+			return p.Leader > 0
+		}).Partitions {
 			if known := ts.liveByName[name]; known != nil && i < len(known.partitions) {
 				continue
 			}
@@ -254,7 +269,10 @@ func (ts *topicSet) moveLeaders(a assignment) {
 			reassign.Topics = append(reassign.Topics, reassignment(name, number, a[name][number]))
 		}
 		if len(a[name]) > 0 {
-			elect.Topics = append(elect.Topics, kmsg.ElectLeadersRequestTopic{Topic: name, Partitions: slices.Sorted(maps.Keys(a[name]))})
+			elect.Topics = append(elect.Topics, kmsg.ElectLeadersRequestTopic{
+				Topic:      name,
+				Partitions: slices.Sorted(maps.Keys(a[name])),
+			})
 		}
 	}
 	if len(elect.Topics) == 0 {
@@ -279,7 +297,8 @@ func (ts *topicSet) moveLeaders(a assignment) {
 // awaitReassignments waits until none of the topic's given partitions is being reassigned.
 func (ts *topicSet) awaitReassignments(name string, partitions ...int32) {
 	ts.s.await("the reassignments of "+name+" have finished", func() error {
-		resp, err := call[*kmsg.ListPartitionReassignmentsResponse](ts.s.client, ts.s.primaryBroker, listReassignmentsRequest(name, partitions...))
+		resp, err := call[*kmsg.ListPartitionReassignmentsResponse](ts.s.client, ts.s.primaryBroker,
+			listReassignmentsRequest(name, partitions...))
 		if err != nil {
 			return err
 		}
@@ -299,7 +318,8 @@ func (ts *topicSet) checkLeadersUnchanged() {
 		ts.s.must(err)
 		for i, p := range ts.liveByName[name].partitions {
 			if i < len(reported.Partitions) && p.LeaderPlaced && reported.Partitions[i].LeaderEpoch != p.Epoch {
-				ts.s.must(fmt.Errorf("the leader of %s/%d changed unexpectedly; the machine may be overloaded", name, i))
+				ts.s.must(fmt.Errorf("the leader of %s/%d changed unexpectedly; the machine may be overloaded",
+					name, i))
 			}
 		}
 	}

@@ -39,7 +39,14 @@ type transactionalProducer struct {
 
 // newTransactionalProducer initializes a producer with a new transactional ID.
 func newTransactionalProducer(s *script, versions transactionVersions, t *topic) *transactionalProducer {
-	p := &transactionalProducer{s: s, versions: versions, topic: t, transactionalID: s.uniqueName("transaction"), id: -1, epoch: -1}
+	p := &transactionalProducer{
+		s:               s,
+		versions:        versions,
+		topic:           t,
+		transactionalID: s.uniqueName("transaction"),
+		id:              -1,
+		epoch:           -1,
+	}
 	s.await("the transaction coordinator serves requests", func() error {
 		found, err := call[*kmsg.FindCoordinatorResponse](s.client, s.primaryBroker, p.findCoordinatorRequest(3))
 		if err != nil || found.ErrorCode != 0 {
@@ -78,20 +85,42 @@ func (p *transactionalProducer) updateIDAndEpoch(resp kmsg.Response) {
 }
 
 func (p *transactionalProducer) findCoordinatorRequest(version int16) *kmsg.FindCoordinatorRequest {
-	return &kmsg.FindCoordinatorRequest{Version: version, CoordinatorType: coordinatorTypeTransaction, CoordinatorKey: p.transactionalID, CoordinatorKeys: []string{p.transactionalID}}
+	return &kmsg.FindCoordinatorRequest{
+		Version:         version,
+		CoordinatorType: coordinatorTypeTransaction,
+		CoordinatorKey:  p.transactionalID,
+		CoordinatorKeys: []string{p.transactionalID},
+	}
 }
 
 func (p *transactionalProducer) initRequest() *kmsg.InitProducerIDRequest {
-	return &kmsg.InitProducerIDRequest{Version: p.versions.init, TransactionalID: new(p.transactionalID), TransactionTimeoutMillis: transactionTimeoutMillis, ProducerID: p.id, ProducerEpoch: p.epoch}
+	return &kmsg.InitProducerIDRequest{
+		Version:                  p.versions.init,
+		TransactionalID:          new(p.transactionalID),
+		TransactionTimeoutMillis: transactionTimeoutMillis,
+		ProducerID:               p.id,
+		ProducerEpoch:            p.epoch,
+	}
 }
 
 func (p *transactionalProducer) addPartitionsRequest(numbers ...int32) *kmsg.AddPartitionsToTxnRequest {
-	return &kmsg.AddPartitionsToTxnRequest{Version: p.versions.addPartitions, TransactionalID: p.transactionalID, ProducerID: p.id, ProducerEpoch: p.epoch,
-		Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: p.topic.name, Partitions: numbers}}}
+	return &kmsg.AddPartitionsToTxnRequest{
+		Version:         p.versions.addPartitions,
+		TransactionalID: p.transactionalID,
+		ProducerID:      p.id,
+		ProducerEpoch:   p.epoch,
+		Topics:          []kmsg.AddPartitionsToTxnRequestTopic{{Topic: p.topic.name, Partitions: numbers}},
+	}
 }
 
 func (p *transactionalProducer) addOffsetsRequest() *kmsg.AddOffsetsToTxnRequest {
-	return &kmsg.AddOffsetsToTxnRequest{Version: p.versions.addOffsets, TransactionalID: p.transactionalID, ProducerID: p.id, ProducerEpoch: p.epoch, Group: p.s.groups.name(memberlessGroupLabel)}
+	return &kmsg.AddOffsetsToTxnRequest{
+		Version:         p.versions.addOffsets,
+		TransactionalID: p.transactionalID,
+		ProducerID:      p.id,
+		ProducerEpoch:   p.epoch,
+		Group:           p.s.groups.name(memberlessGroupLabel),
+	}
 }
 
 // produceRequest returns a request with the partition's next batch, which has one record.
@@ -104,12 +133,32 @@ func (p *transactionalProducer) produceRequest(number int32) *kmsg.ProduceReques
 }
 
 func (p *transactionalProducer) commitOffsetRequest(offset int64) *kmsg.TxnOffsetCommitRequest {
-	return &kmsg.TxnOffsetCommitRequest{Version: p.versions.commitOffsets, TransactionalID: p.transactionalID, ProducerID: p.id, ProducerEpoch: p.epoch, Group: p.s.groups.name(memberlessGroupLabel), Generation: -1,
-		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: p.topic.name, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset, LeaderEpoch: -1, Metadata: new("metadata")}}}}}
+	return &kmsg.TxnOffsetCommitRequest{
+		Version:         p.versions.commitOffsets,
+		TransactionalID: p.transactionalID,
+		ProducerID:      p.id,
+		ProducerEpoch:   p.epoch,
+		Group:           p.s.groups.name(memberlessGroupLabel),
+		Generation:      -1,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{{
+			Topic: p.topic.name,
+			Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{
+				Offset:      offset,
+				LeaderEpoch: -1,
+				Metadata:    new("metadata"),
+			}},
+		}},
+	}
 }
 
 func (p *transactionalProducer) endRequest(commit bool) *kmsg.EndTxnRequest {
-	return &kmsg.EndTxnRequest{Version: p.versions.end, TransactionalID: p.transactionalID, ProducerID: p.id, ProducerEpoch: p.epoch, Commit: commit}
+	return &kmsg.EndTxnRequest{
+		Version:         p.versions.end,
+		TransactionalID: p.transactionalID,
+		ProducerID:      p.id,
+		ProducerEpoch:   p.epoch,
+		Commit:          commit,
+	}
 }
 
 // send sends one of the producer's requests to the broker that serves it.
@@ -147,7 +196,9 @@ func (p *transactionalProducer) commitOffset(offset int64) {
 func (p *transactionalProducer) endTransaction(commit bool) {
 	req := p.endRequest(commit)
 	p.updateIDAndEpoch(p.send(req))
-	p.s.await("the transaction has ended", func() error { return callExpectingSuccess(p.s.client, p.coordinator.broker, req) })
+	p.s.await("the transaction has ended", func() error {
+		return callExpectingSuccess(p.s.client, p.coordinator.broker, req)
+	})
 }
 
 // fence starts another producer with the same transactional ID, which aborts the open transaction.
@@ -157,7 +208,9 @@ func (p *transactionalProducer) fence() {
 	req := p.initRequest()
 	req.ProducerID = -1
 	req.ProducerEpoch = -1
-	p.s.await("another producer has started", func() error { return callExpectingSuccess(p.s.client, p.coordinator.broker, req) })
+	p.s.await("another producer has started", func() error {
+		return callExpectingSuccess(p.s.client, p.coordinator.broker, req)
+	})
 }
 
 // awaitLastStableOffset waits until a partition's last stable offset has reached the given offset.
@@ -184,7 +237,9 @@ func stableOffsetsRequest(s *script, version int16) *kmsg.OffsetFetchRequest {
 func awaitStableOffsets(s *script, t *topic) {
 	req := stableOffsetsRequest(s, 7)
 	req.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: t.name, Partitions: []int32{0}}}
-	s.await("the committed offsets are stable", func() error { return callExpectingSuccess(s.client, s.primaryBroker, req) })
+	s.await("the committed offsets are stable", func() error {
+		return callExpectingSuccess(s.client, s.primaryBroker, req)
+	})
 }
 
 // removeAbortedBatches does to a Fetch response what a read_committed consumer does: it drops the

@@ -94,7 +94,8 @@ func (e *exchange) decodeRequest() (kmsg.Request, error) {
 
 func decodeResponse(key kmsg.Key, version int16, body []byte) (kmsg.Response, error) {
 	// A server rejects an unknown version of ApiVersions with a response in version 0.
-	if key == kmsg.ApiVersions && len(body) >= 2 && int16(binary.BigEndian.Uint16(body)) == kerr.UnsupportedVersion.Code {
+	if key == kmsg.ApiVersions && len(body) >= 2 &&
+		int16(binary.BigEndian.Uint16(body)) == kerr.UnsupportedVersion.Code {
 		version = 0
 	}
 	resp := key.Response()

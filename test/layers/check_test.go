@@ -15,7 +15,8 @@ func findStructureViolations(t *sourceTree) []string {
 	var found violationList
 	for _, name := range t.topLevelNames {
 		if !slices.Contains(allowedRootEntries, name) {
-			found.add(name, "is not allowed at the top level: move it into a directory, or add it to allowedRootEntries with a reason")
+			found.add(name, "is not allowed at the top level: move it into a directory, "+
+				"or add it to allowedRootEntries with a reason")
 		}
 	}
 	for _, files := range t.packages() {
@@ -62,7 +63,9 @@ func (fs *violationList) checkFileLength(f sourceFile) {
 }
 
 func (fs *violationList) checkImports(f sourceFile) {
-	at := slices.IndexFunc(importRules, func(r importRule) bool { return matchesAny(f.dir, splitWords(r.packagePattern)) })
+	at := slices.IndexFunc(importRules, func(r importRule) bool {
+		return matchesAny(f.dir, splitWords(r.packagePattern))
+	})
 	if at < 0 {
 		fs.add(f.path, "the package has no import rule: add it to importRules")
 		return
@@ -83,7 +86,8 @@ func (fs *violationList) checkImports(f sourceFile) {
 func (fs *violationList) checkDependencies(f sourceFile, imported string) {
 	for _, rule := range dependencyRules {
 		exempt := f.isTest && !rule.appliesToTests
-		if !exempt && matchesAny(imported, splitWords(rule.restrictedImports)) && !f.matches(splitWords(rule.allowedImporters)) {
+		if !exempt && matchesAny(imported, splitWords(rule.restrictedImports)) &&
+			!f.matches(splitWords(rule.allowedImporters)) {
 			fs.add(f.path, "imports %s, which belongs in %s: %s", imported, rule.allowedImporters, rule.reason)
 		}
 	}

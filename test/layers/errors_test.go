@@ -49,7 +49,12 @@ func TestErrorDocsListEveryRPC(t *testing.T) {
 	known := make(map[string]bool)
 	for _, f := range []protoreflect.FileDescriptor{
 		multiraftv1.File_multiraft_v1_transaction_proto,
-		multiraftv1.File_multiraft_v1_log_proto, multiraftv1.File_multiraft_v1_admin_proto, multiraftv1.File_multiraft_v1_consumer_proto, multiraftv1.File_multiraft_v1_access_proto, multiraftv1.File_multiraft_v1_transaction_admin_proto, raftv1.File_multiraft_raft_v1_raft_proto,
+		multiraftv1.File_multiraft_v1_log_proto,
+		multiraftv1.File_multiraft_v1_admin_proto,
+		multiraftv1.File_multiraft_v1_consumer_proto,
+		multiraftv1.File_multiraft_v1_access_proto,
+		multiraftv1.File_multiraft_v1_transaction_admin_proto,
+		raftv1.File_multiraft_raft_v1_raft_proto,
 	} {
 		for i := range f.Services().Len() {
 			service := f.Services().Get(i)

@@ -12,7 +12,8 @@ const fileLinesMax = 500
 
 // allowedRootEntries lists the names allowed in the project's root directory. docs/design.md
 // describes them.
-var allowedRootEntries = splitWords(`go.mod go.sum Makefile README.md LICENSE CONTRIBUTING.md .ci .git .gitignore bin dist
+var allowedRootEntries = splitWords(
+	`go.mod go.sum Makefile README.md LICENSE CONTRIBUTING.md .ci .git .gitignore bin dist
 	proto actors router raftcore transport node client cmd internal deploy docs test`)
 
 // bannedPackageNames lists package names that are forbidden because they do not describe a purpose.
@@ -48,62 +49,150 @@ var importRules = []importRule{
 	{packagePattern: "raftcore/store/journal", allowedImports: ""},
 	{packagePattern: "raftcore/transaction", allowedImports: "raftcore raftcore/store proto/..."},
 	{packagePattern: "raftcore/partition", allowedImports: "raftcore raftcore/store raftcore/transaction proto/..."},
-	{packagePattern: "raftcore/compaction", allowedImports: "raftcore raftcore/store raftcore/partition raftcore/metadata raftcore/transaction proto/..."},
+	{
+		packagePattern: "raftcore/compaction",
+		allowedImports: "raftcore raftcore/store raftcore/partition raftcore/metadata raftcore/transaction proto/...",
+	},
 	{packagePattern: "raftcore/acl", allowedImports: ""},
 	{packagePattern: "raftcore/metadata", allowedImports: "raftcore raftcore/acl raftcore/store proto/..."},
 	{packagePattern: "raftcore/rebalance", allowedImports: "raftcore raftcore/metadata proto/..."},
 	{packagePattern: "raftcore/coordinator", allowedImports: "raftcore raftcore/store raftcore/transaction proto/..."},
-	{packagePattern: "raftcore/recovery", allowedImports: "raftcore raftcore/store raftcore/metadata raftcore/partition raftcore/coordinator raftcore/transaction proto/..."},
+	{
+		packagePattern: "raftcore/recovery",
+		allowedImports: "raftcore raftcore/store raftcore/metadata raftcore/partition raftcore/coordinator " +
+			"raftcore/transaction proto/...",
+	},
 	{packagePattern: "actors", allowedImports: "raftcore/... proto/...", allowedTestImports: "test/rot"},
-	{packagePattern: "internal/controller", allowedImports: "actors raftcore raftcore/metadata raftcore/rebalance proto/...", allowedTestImports: "raftcore/store"},
-	{packagePattern: "internal/cleaner", allowedImports: "actors raftcore raftcore/compaction raftcore/store", allowedTestImports: "raftcore/partition proto/..."},
+	{
+		packagePattern:     "internal/controller",
+		allowedImports:     "actors raftcore raftcore/metadata raftcore/rebalance proto/...",
+		allowedTestImports: "raftcore/store",
+	},
+	{
+		packagePattern:     "internal/cleaner",
+		allowedImports:     "actors raftcore raftcore/compaction raftcore/store",
+		allowedTestImports: "raftcore/partition proto/...",
+	},
 	{packagePattern: "internal/repairer", allowedImports: "actors raftcore raftcore/store proto/..."},
 	// The transport uses raftcore/measure only for metrics, and does not depend on Raft.
-	{packagePattern: "transport", allowedImports: "proto/... raftcore/measure transport/dial transport/guard transport/tlsfiles", allowedTestImports: "transport/guard/guardtest transport/tlsfiles/issue"},
+	{
+		packagePattern:     "transport",
+		allowedImports:     "proto/... raftcore/measure transport/dial transport/guard transport/tlsfiles",
+		allowedTestImports: "transport/guard/guardtest transport/tlsfiles/issue",
+	},
 	{packagePattern: "transport/packing", allowedImports: "", allowedTestImports: "proto/..."},
 	{packagePattern: "transport/dial", allowedImports: "transport/packing"}, // shared by all code that dials nodes
 	// Both the peer server and the client server use package guard for connection limits, so guard
 	// must not import either server.
-	{packagePattern: "transport/guard", allowedImports: "transport/packing", allowedTestImports: "proto/... transport/guard/guardtest transport/tlsfiles/issue"},
+	{
+		packagePattern:     "transport/guard",
+		allowedImports:     "transport/packing",
+		allowedTestImports: "proto/... transport/guard/guardtest transport/tlsfiles/issue",
+	},
 	{packagePattern: "transport/guard/guardtest", allowedImports: ""}, // a client for tests only
 	// The peer server, the client server and the command-line tools share the certificate code.
 	{packagePattern: "transport/tlsfiles", allowedImports: "", allowedTestImports: "transport/tlsfiles/issue"},
 	{packagePattern: "transport/tlsfiles/issue", allowedImports: "transport/tlsfiles"},
 	// Package router holds only aliases, which programs outside this module import.
-	{packagePattern: "router", allowedImports: "actors router/api router/dispatch", allowedTestImports: "raftcore/... proto/..."},
+	{
+		packagePattern:     "router",
+		allowedImports:     "actors router/api router/dispatch",
+		allowedTestImports: "raftcore/... proto/...",
+	},
 	{packagePattern: "router/reason", allowedImports: ""},
-	{packagePattern: "router/access", allowedImports: "raftcore raftcore/measure raftcore/acl raftcore/metadata proto/...", allowedTestImports: "raftcore/store"},
+	{
+		packagePattern:     "router/access",
+		allowedImports:     "raftcore raftcore/measure raftcore/acl raftcore/metadata proto/...",
+		allowedTestImports: "raftcore/store",
+	},
 	// Package tokens verifies third-party JWTs, independently of the cluster's users.
 	{packagePattern: "router/tokens", allowedImports: "", allowedTestImports: "proto/decodetest"},
 	{packagePattern: "router/outgoing", allowedImports: "raftcore/store transport/packing"},
 	{packagePattern: "router/settings", allowedImports: "raftcore raftcore/compaction raftcore/metadata proto/..."},
 	// Package dispatch imports transport/guard only to read that package's metric counters.
-	{packagePattern: "router/dispatch", allowedImports: "internal/cleaner internal/controller internal/repairer router/reason actors raftcore/... proto/... transport/guard"},
-	{packagePattern: "router/outcome", allowedImports: "actors raftcore/coordinator raftcore/transaction router/dispatch router/reason"},
-	{packagePattern: "router/internal/audit", allowedImports: "router/access router/reason router/settings raftcore/acl raftcore/metadata proto/..."},
-	{packagePattern: "router/internal/flow", allowedImports: "router/access router/dispatch router/reason actors transport/guard"},
-	{packagePattern: "router/internal/health", allowedImports: "internal/insync raftcore raftcore/acl raftcore/metadata proto/..."},
-	{packagePattern: "router/internal/lag", allowedImports: "router/internal/health router/dispatch actors raftcore/... proto/..."},
-	{packagePattern: "router/internal/tailcache", allowedImports: "actors raftcore raftcore/partition proto/recordbatch"},
-	{packagePattern: "router/broker", allowedImports: "router/outcome internal/insync router/internal/... router/access router/outgoing router/dispatch router/reason router/settings actors raftcore/... proto/... transport/guard"},
-	{packagePattern: "router/api", allowedImports: "router/outcome router/broker router/internal/audit router/internal/flow router/internal/lag router/access router/outgoing router/dispatch router/reason actors raftcore/... proto/... transport/dial transport/guard transport/packing transport/tlsfiles", allowedTestImports: "transport transport/guard/guardtest transport/tlsfiles/issue"},
+	{
+		packagePattern: "router/dispatch",
+		allowedImports: "internal/cleaner internal/controller internal/repairer router/reason actors raftcore/... " +
+			"proto/... transport/guard",
+	},
+	{
+		packagePattern: "router/outcome",
+		allowedImports: "actors raftcore/coordinator raftcore/transaction router/dispatch router/reason",
+	},
+	{
+		packagePattern: "router/internal/audit",
+		allowedImports: "router/access router/reason router/settings raftcore/acl raftcore/metadata proto/...",
+	},
+	{
+		packagePattern: "router/internal/flow",
+		allowedImports: "router/access router/dispatch router/reason actors transport/guard",
+	},
+	{
+		packagePattern: "router/internal/health",
+		allowedImports: "internal/insync raftcore raftcore/acl raftcore/metadata proto/...",
+	},
+	{
+		packagePattern: "router/internal/lag",
+		allowedImports: "router/internal/health router/dispatch actors raftcore/... proto/...",
+	},
+	{
+		packagePattern: "router/internal/tailcache",
+		allowedImports: "actors raftcore raftcore/partition proto/recordbatch",
+	},
+	{
+		packagePattern: "router/broker",
+		allowedImports: "router/outcome internal/insync router/internal/... router/access router/outgoing " +
+			"router/dispatch router/reason router/settings actors raftcore/... proto/... transport/guard",
+	},
+	{
+		packagePattern: "router/api",
+		allowedImports: "router/outcome router/broker router/internal/audit router/internal/flow " +
+			"router/internal/lag router/access router/outgoing router/dispatch router/reason actors raftcore/... " +
+			"proto/... transport/dial transport/guard transport/packing transport/tlsfiles",
+		allowedTestImports: "transport transport/guard/guardtest transport/tlsfiles/issue",
+	},
 	{packagePattern: "router/kafka/internal/fetchsession", allowedImports: "router/access router/broker"},
 	// The tests of router/kafka import client/backup, to check that consumers resume after a
 	// restore.
-	{packagePattern: "router/kafka", allowedImports: "router/outcome actors router/kafka/internal/... router/internal/audit internal/topicdefaults router/access router/outgoing router/broker router/reason router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles", allowedTestImports: "node client client/backup transport/tlsfiles/issue test/testkit/nodes"},
+	{
+		packagePattern: "router/kafka",
+		allowedImports: "router/outcome actors router/kafka/internal/... " +
+			"router/internal/audit internal/topicdefaults router/access router/outgoing router/broker router/reason " +
+			"router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles",
+		allowedTestImports: "node client client/backup transport/tlsfiles/issue test/testkit/nodes",
+	},
 	{packagePattern: "router/kafka/internal/redirect", allowedImports: ""},
 	{packagePattern: "router/kafka/internal/stuckclient", allowedImports: ""},
-	{packagePattern: "node/console", allowedImports: "internal/recordshift internal/topicdefaults proto/... raftcore raftcore/compaction raftcore/metadata raftcore/acl router/access router/api router/settings", allowedTestImports: "node client transport/tlsfiles/issue test/testkit/nodes"},
-	{packagePattern: "node", allowedImports: "proto/... raftcore/... actors router/... transport transport/dial transport/guard transport/tlsfiles node/tracing node/httpapi node/console node/internal/workers node/internal/rollout node/internal/hostcheck node/internal/discovery", allowedTestImports: "test/rot client client/backup transport/guard/guardtest transport/tlsfiles/issue"},
+	{
+		packagePattern: "node/console",
+		allowedImports: "internal/recordshift internal/topicdefaults proto/... " +
+			"raftcore raftcore/compaction raftcore/metadata raftcore/acl router/access router/api router/settings",
+		allowedTestImports: "node client transport/tlsfiles/issue test/testkit/nodes",
+	},
+	{
+		packagePattern: "node",
+		allowedImports: "proto/... raftcore/... actors router/... " +
+			"transport transport/dial transport/guard transport/tlsfiles node/tracing node/httpapi node/console " +
+			"node/internal/workers node/internal/rollout node/internal/hostcheck node/internal/discovery",
+		allowedTestImports: "test/rot client client/backup transport/guard/guardtest transport/tlsfiles/issue",
+	},
 	{packagePattern: "node/internal/workers", allowedImports: ""},
 	{packagePattern: "node/internal/rollout", allowedImports: "internal/insync proto/... raftcore"},
 	{packagePattern: "node/internal/hostcheck", allowedImports: ""},
 	{packagePattern: "node/internal/discovery", allowedImports: ""},
 	{packagePattern: "node/tracing", allowedImports: "proto/..."},
-	{packagePattern: "node/httpapi", allowedImports: "proto/...", allowedTestImports: "node client raftcore test/testkit/nodes"},
+	{
+		packagePattern:     "node/httpapi",
+		allowedImports:     "proto/...",
+		allowedTestImports: "node client raftcore test/testkit/nodes",
+	},
 	// The tests of package client may import node and raftcore, because an example starts a node,
 	// and a node's configuration uses raftcore's ID types.
-	{packagePattern: "client", allowedImports: "proto/... transport/dial", allowedTestImports: "node raftcore raftcore/store client/clienttest test/testkit/nodes"},
+	{
+		packagePattern:     "client",
+		allowedImports:     "proto/... transport/dial",
+		allowedTestImports: "node raftcore raftcore/store client/clienttest test/testkit/nodes",
+	},
 	{packagePattern: "client/backup", allowedImports: "client proto/...", allowedTestImports: "client/clienttest"},
 	{packagePattern: "client/backup/bucket", allowedImports: "client/backup"},
 	{packagePattern: "client/clienttest", allowedImports: "proto/..."}, // a fake server for tests only
@@ -111,17 +200,45 @@ var importRules = []importRule{
 	{packagePattern: "cmd/internal/cliutil", allowedImports: ""},
 	{packagePattern: "cmd/internal/buildinfo", allowedImports: ""},
 	{packagePattern: "cmd/internal/mangen", allowedImports: ""}, // generates man pages for any command
-	{packagePattern: "cmd/multiraftd", allowedImports: "cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen proto/... raftcore/... actors transport transport/tlsfiles transport/tlsfiles/issue node node/tracing", allowedTestImports: "client client/backup cmd/... test/localcluster test/testkit/nodes"},
-	{packagePattern: "cmd/mrctl", allowedImports: "cmd/mrctl/internal/... cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen client", allowedTestImports: "proto/... node client/backup client/clienttest transport/tlsfiles transport/tlsfiles/issue test/testkit/nodes"},
+	{
+		packagePattern: "cmd/multiraftd",
+		allowedImports: "cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen proto/... raftcore/... " +
+			"actors transport transport/tlsfiles transport/tlsfiles/issue node node/tracing",
+		allowedTestImports: "client client/backup cmd/... test/localcluster test/testkit/nodes",
+	},
+	{
+		packagePattern: "cmd/mrctl",
+		allowedImports: "cmd/mrctl/internal/... " +
+			"cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen client",
+		allowedTestImports: "proto/... node client/backup client/clienttest transport/tlsfiles " +
+			"transport/tlsfiles/issue test/testkit/nodes",
+	},
 	{packagePattern: "cmd/mrctl/internal/output", allowedImports: "proto/..."},
 	{packagePattern: "cmd/mrctl/internal/flagvalue", allowedImports: "cmd/internal/cliutil client"},
-	{packagePattern: "cmd/mrctl/internal/cli", allowedImports: "cmd/mrctl/internal/output cmd/internal/cliutil client transport/tlsfiles"},
+	{
+		packagePattern: "cmd/mrctl/internal/cli",
+		allowedImports: "cmd/mrctl/internal/output cmd/internal/cliutil client transport/tlsfiles",
+	},
 	// The mrctl subcommand packages share cli, flagvalue and output, and never import each other.
-	{packagePattern: "cmd/mrctl/internal/...", allowedImports: "cmd/mrctl/internal/cli cmd/mrctl/internal/flagvalue cmd/mrctl/internal/output internal/recordshift internal/topicdefaults cmd/internal/cliutil proto/... client client/backup client/backup/bucket node/tracing transport/tlsfiles transport/tlsfiles/issue", allowedTestImports: "client/clienttest"},
-	{packagePattern: "cmd/mrbench", allowedImports: "cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen proto/... client cmd/mrbench/load transport/tlsfiles", allowedTestImports: "node client/clienttest"},
+	{
+		packagePattern: "cmd/mrctl/internal/...",
+		allowedImports: "cmd/mrctl/internal/cli cmd/mrctl/internal/flagvalue cmd/mrctl/internal/output " +
+			"internal/recordshift internal/topicdefaults cmd/internal/cliutil proto/... " +
+			"client client/backup client/backup/bucket node/tracing transport/tlsfiles transport/tlsfiles/issue",
+		allowedTestImports: "client/clienttest",
+	},
+	{
+		packagePattern: "cmd/mrbench",
+		allowedImports: "cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen proto/... " +
+			"client cmd/mrbench/load transport/tlsfiles",
+		allowedTestImports: "node client/clienttest",
+	},
 	// Package load also benchmarks systems other than multiraftd, so it imports no system's client.
 	{packagePattern: "cmd/mrbench/load", allowedImports: "", allowedTestImports: "proto/recordbatch"},
-	{packagePattern: "test/sim", allowedImports: "proto/... raftcore/... actors router/... transport node client test/sim/... test/v2/..."},
+	{
+		packagePattern: "test/sim",
+		allowedImports: "proto/... raftcore/... actors router/... transport node client test/sim/... test/v2/...",
+	},
 	{packagePattern: "test/sim/sweep", allowedImports: "test/sim/planted"},
 	{packagePattern: "test/ports", allowedImports: ""},
 	// Testkit imports no product code, so that every package's tests can import it.
@@ -137,7 +254,10 @@ var importRules = []importRule{
 	// The simulator's model of compaction must not share code with the product's implementation
 	// (raftcore/compaction), so that they cannot have the same bug.
 	{packagePattern: "test/sim/compacted", allowedImports: "proto/... raftcore raftcore/partition raftcore/store"},
-	{packagePattern: "test/sim/transactional", allowedImports: "actors proto/... raftcore raftcore/coordinator raftcore/partition raftcore/transaction"},
+	{
+		packagePattern: "test/sim/transactional",
+		allowedImports: "actors proto/... raftcore raftcore/coordinator raftcore/partition raftcore/transaction",
+	},
 	// The simulator's checks of replica rebalancing must not share code with the product's planner
 	// (raftcore/rebalance), so that they cannot have the same bug.
 	{packagePattern: "test/sim/rebalancing", allowedImports: "proto/... raftcore raftcore/metadata"},
@@ -164,14 +284,22 @@ var importRules = []importRule{
 	{packagePattern: "test/compactionbench", allowedImports: "test/kafkabench test/trial"},
 	{packagePattern: "test/transactionbench", allowedImports: "test/kafkabench test/trial"},
 	{packagePattern: "test/soak", allowedImports: "test/kafkabench test/trial"},
-	{packagePattern: "test/mirrormaker", allowedImports: "", allowedTestImports: "test/apachekafka test/apps/harness test/localcluster"},
+	{
+		packagePattern:     "test/mirrormaker",
+		allowedImports:     "",
+		allowedTestImports: "test/apachekafka test/apps/harness test/localcluster",
+	},
 	{packagePattern: "test/apps", allowedImports: "", allowedTestImports: "test/apps/harness test/localcluster"},
 	{packagePattern: "test/apps/harness", allowedImports: "test/localcluster test/testkit"},
 	{packagePattern: "test/manifests", allowedImports: "", allowedTestImports: "test/localcluster"},
 	{packagePattern: "test/prometheus", allowedImports: "", allowedTestImports: "test/localcluster"},
 	{packagePattern: "test/protocol", allowedImports: "", allowedTestImports: "test/localcluster"},
 	{packagePattern: "test/systemd", allowedImports: "", allowedTestImports: "test/localcluster"},
-	{packagePattern: "test/page", allowedImports: "", allowedTestImports: "client proto/... test/localcluster test/page/browser"},
+	{
+		packagePattern:     "test/page",
+		allowedImports:     "",
+		allowedTestImports: "client proto/... test/localcluster test/page/browser",
+	},
 	{packagePattern: "test/page/browser", allowedImports: ""},
 	{packagePattern: "test/packages", allowedImports: ""}, // tests the release packages by installing them
 	{packagePattern: "test/flood", allowedImports: "proto/... transport/guard/guardtest"},
@@ -190,22 +318,43 @@ type dependencyRule struct {
 }
 
 var dependencyRules = []dependencyRule{
-	{restrictedImports: "github.com/asynkron/protoactor-go/...", allowedImporters: "actors internal/cleaner internal/controller internal/repairer router/dispatch node test/sim", appliesToTests: true,
-		reason: "other packages must not depend on the actor library"},
-	{restrictedImports: "go.etcd.io/raft/v3/...", allowedImporters: "raftcore/... actors internal/cleaner internal/repairer", appliesToTests: true,
-		reason: "only raftcore runs Raft; actors only forward raftpb messages"},
+	{
+		restrictedImports: "github.com/asynkron/protoactor-go/...",
+		allowedImporters: "actors internal/cleaner internal/controller internal/repairer " +
+			"router/dispatch node test/sim",
+		appliesToTests: true,
+		reason:         "other packages must not depend on the actor library",
+	},
+	{
+		restrictedImports: "go.etcd.io/raft/v3/...",
+		allowedImporters:  "raftcore/... actors internal/cleaner internal/repairer",
+		appliesToTests:    true,
+		reason:            "only raftcore runs Raft; actors only forward raftpb messages",
+	},
 	// damage.go distinguishes Pebble's checksum errors from other errors.
-	{restrictedImports: "github.com/cockroachdb/pebble/v2/...", allowedImporters: "raftcore/store/pebble*.go raftcore/store/damage.go node",
-		reason: "only the store accesses the disk; node may pass it a file system"},
+	{
+		restrictedImports: "github.com/cockroachdb/pebble/v2/...",
+		allowedImporters:  "raftcore/store/pebble*.go raftcore/store/damage.go node",
+		reason:            "only the store accesses the disk; node may pass it a file system",
+	},
 	{restrictedImports: "go.opentelemetry.io/otel/...", allowedImporters: "node/...", appliesToTests: true,
 		reason: "other packages use a narrow tracer interface, which the simulator omits"},
 	// The listed packages under test/ use franz-go as a third-party client.
-	{restrictedImports: "github.com/twmb/franz-go/...", allowedImporters: "router/kafka/... proto/consumerprotocol test/apps/harness test/chaos test/compactionbench test/idle test/kafka/survival test/kafkabench test/kafkacomparison test/kafkadiff test/soak test/transactionbench",
-		reason: "the rest must not know Kafka's requests and codes"},
+	{
+		restrictedImports: "github.com/twmb/franz-go/...",
+		allowedImporters: "router/kafka/... proto/consumerprotocol test/apps/harness test/chaos " +
+			"test/compactionbench test/idle test/kafka/survival test/kafkabench test/kafkacomparison test/kafkadiff " +
+			"test/soak test/transactionbench",
+		reason: "the rest must not know Kafka's requests and codes",
+	},
 	{restrictedImports: "github.com/minio/minio-go/v7/...", allowedImporters: "client/backup/bucket",
 		reason: "programs that back up to directories must not link the S3 client"},
-	{restrictedImports: "google.golang.org/grpc/...", allowedImporters: "proto/... transport/... router router/api router/outgoing node/... client/... cmd/... test/flood test/testkit/nodes",
-		reason: "the core and the actors know nothing of RPC"},
+	{
+		restrictedImports: "google.golang.org/grpc/...",
+		allowedImporters: "proto/... transport/... router router/api router/outgoing node/... client/... cmd/... " +
+			"test/flood test/testkit/nodes",
+		reason: "the core and the actors know nothing of RPC",
+	},
 }
 
 // determinismRule keeps source files deterministic. It forbids go statements, bannedImports and
@@ -218,13 +367,18 @@ type determinismRule struct {
 	reason         string
 }
 
-const wallClockFunctions = "time.Now time.Since time.Until time.Sleep time.After time.AfterFunc time.Tick time.NewTimer time.NewTicker"
+const wallClockFunctions = "time.Now time.Since time.Until time.Sleep time.After time.AfterFunc time.Tick " +
+	"time.NewTimer time.NewTicker"
 
 var determinismRules = []determinismRule{
 	// host.go is exempt because it parses addresses with net/netip, which does no I/O.
-	{appliesToPaths: "raftcore raftcore/diskspace raftcore/measure raftcore/partition raftcore/compaction raftcore/metadata raftcore/acl raftcore/coordinator raftcore/transaction raftcore/recovery", exemptFiles: "raftcore/acl/host.go",
+	{
+		appliesToPaths: "raftcore raftcore/diskspace raftcore/measure raftcore/partition raftcore/compaction " +
+			"raftcore/metadata raftcore/acl raftcore/coordinator raftcore/transaction raftcore/recovery",
+		exemptFiles:   "raftcore/acl/host.go",
 		bannedImports: "time os net/... sync log/... context math/rand/... crypto/rand io/fs",
-		reason:        "the core and the machines take messages and ticks and return effects, nothing else"},
+		reason:        "the core and the machines take messages and ticks and return effects, nothing else",
+	},
 	// The Pebble files are exempt, because they do the real disk I/O.
 	{appliesToPaths: "raftcore/store raftcore/store/journal", exemptFiles: "raftcore/store/pebble*.go",
 		bannedImports: "time os net/... log/... context math/rand/... crypto/rand",
@@ -240,10 +394,14 @@ var determinismRules = []determinismRule{
 		bannedImports: "os net/... math/rand/... crypto/rand",
 		bannedCalls:   wallClockFunctions,
 		reason:        "the Router actor runs in the simulator"},
-	{appliesToPaths: "transport/outbox*.go transport/inproc*.go transport/fifo*.go transport/queue*.go transport/size*.go transport/losses*.go transport/incarnations*.go transport/snapshot_transfer*.go transport/traces*.go",
+	{
+		appliesToPaths: "transport/outbox*.go transport/inproc*.go transport/fifo*.go transport/queue*.go " +
+			"transport/size*.go transport/losses*.go transport/incarnations*.go transport/snapshot_transfer*.go " +
+			"transport/traces*.go",
 		bannedImports: "os net/... math/rand/... crypto/rand",
 		bannedCalls:   wallClockFunctions,
-		reason:        "the envelope logic and the in-process network run in the simulator"},
+		reason:        "the envelope logic and the in-process network run in the simulator",
+	},
 	// test/sim/main.go is exempt. It runs outside the simulated cluster, and uses processes, files
 	// and wall time.
 	{appliesToPaths: "test/sim", exemptFiles: "test/sim/main.go",

@@ -104,7 +104,10 @@ func TestBrokenLinksAreFound(t *testing.T) {
 	// The path is split in two, so that TestLinksResolve does not report it as a broken link.
 	const gone = "docs" + "/gone.md"
 	got := brokenLinks(t, fstest.MapFS{
-		"a.md":     {Data: []byte("# A\n[1](#a) [2](#b) [3](sub/b.md#the-x-flag-1) [4](sub/b.md#comment) [5](c.md) `[6](d.md)` [7](https://example.org)")},
+		"a.md": {
+			Data: []byte("# A\n[1](#a) [2](#b) [3](sub/b.md#the-x-flag-1) [4](sub/b.md#comment) [5](c.md) " +
+				"`[6](d.md)` [7](https://example.org)"),
+		},
 		"sub/b.md": {Data: []byte("## The `x` flag\n## The `x` flag\n```sh\n# comment\n```\n[8](../a.md)")},
 		"main.go":  {Data: []byte("// See " + gone)},
 	})

@@ -54,7 +54,9 @@ func newExportDataLookup(dirs []string) (func(string) (io.ReadCloser, error), er
 // findUncommentedMapLoops finds the loops over maps in a package that do not explain why their
 // iteration order is harmless. A comment counts as an explanation if it contains the word "order"
 // and is on the loop's line or directly above it.
-func findUncommentedMapLoops(fset *token.FileSet, pkg string, files []sourceFile, lookup importer.Lookup) ([]string, error) {
+func findUncommentedMapLoops(
+	fset *token.FileSet, pkg string, files []sourceFile, lookup importer.Lookup,
+) ([]string, error) {
 	var syntax []*ast.File
 	for _, f := range files {
 		syntax = append(syntax, f.syntaxTree)
@@ -72,7 +74,9 @@ func findUncommentedMapLoops(fset *token.FileSet, pkg string, files []sourceFile
 				return true
 			}
 			if _, is := info.TypeOf(r.X).Underlying().(*types.Map); is && !hasIterationOrderComment(fset, f, r.Pos()) {
-				found = append(found, formatPosition(fset.Position(r.Pos()))+": ranges over a map: sort the keys, or explain in a comment why the order does not matter")
+				found = append(found,
+					formatPosition(fset.Position(r.Pos()))+
+						": ranges over a map: sort the keys, or explain in a comment why the order does not matter")
 			}
 			return true
 		})
@@ -161,13 +165,19 @@ func TestMapRangeRequiresOrderComment(t *testing.T) {
 		{"explained further up", "// The order does not matter.\n\nfor range m {}", 1},
 		{"a slice", "for range []int{1} {}", 0},
 	} {
-		tree, err := loadTree(fstest.MapFS{"actors/a.go": {Data: []byte("package actors\n\ntype named map[int]int\n\nfunc f(m map[int]int) {\n" + c.body + "\n}\n")}})
+		tree, err := loadTree(fstest.MapFS{
+			"actors/a.go": {
+				Data: []byte(
+					"package actors\n\ntype named map[int]int\n\nfunc f(m map[int]int) {\n" + c.body + "\n}\n"),
+			},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		found, err := findUncommentedMapLoops(tree.fset, "actors", tree.files, nil)
 		if err != nil || len(found) != c.want {
-			t.Errorf("%s: found %d map loops without a comment, want %d: %q (%v)", c.name, len(found), c.want, found, err)
+			t.Errorf("%s: found %d map loops without a comment, want %d: %q (%v)",
+				c.name, len(found), c.want, found, err)
 		}
 	}
 }

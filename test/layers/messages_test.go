@@ -94,7 +94,8 @@ func TestFailureMessageNeedsWords(t *testing.T) {
 		`t.Fatalf(format, args...)`:                    0,
 		`_ = fmt.Errorf("%s: %w", name, f.Error(), e)`: 0,
 	} {
-		found := findViolationsInFile(t, "client/a_test.go", "package client\nimport \"fmt\"\nfunc f() { "+statement+" }")
+		found := findViolationsInFile(t, "client/a_test.go",
+			"package client\nimport \"fmt\"\nfunc f() { "+statement+" }")
 		if len(found) != want {
 			t.Errorf("violations in %s = %q, want %d", statement, found, want)
 		}

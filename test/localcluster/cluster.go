@@ -74,7 +74,13 @@ func New(c Config) (*Cluster, error) {
 			return nil, err
 		}
 	}
-	return &Cluster{config: c, basePort: base, processByNode: make(map[int]*Process), advertisedPeerAddrs: make(map[int]string), binaryByNode: make(map[int]string)}, nil
+	return &Cluster{
+		config:              c,
+		basePort:            base,
+		processByNode:       make(map[int]*Process),
+		advertisedPeerAddrs: make(map[int]string),
+		binaryByNode:        make(map[int]string),
+	}, nil
 }
 
 // StartAll starts every bootstrap node that is not running.
@@ -181,7 +187,8 @@ func (c *Cluster) Wait(ctx context.Context, id int) (code int, err error) {
 func (c *Cluster) UnexpectedExitError() error {
 	for id := 1; id <= c.nodeCount(); id++ {
 		if p := c.processByNode[id]; p != nil && !p.Running() && !p.signaled.Load() {
-			return fmt.Errorf("node %d ended by itself (%w); the end of its log:\n%s", id, exitStatusAsError(p.exitErr), c.LogTail(id))
+			return fmt.Errorf("node %d ended by itself (%w); the end of its log:\n%s",
+				id, exitStatusAsError(p.exitErr), c.LogTail(id))
 		}
 	}
 	return nil
@@ -266,7 +273,8 @@ func addStderrToError(err error) error {
 
 // MrctlCommand returns an mrctl command for this cluster. The process is killed when ctx is done.
 func (c *Cluster) MrctlCommand(ctx context.Context, args ...string) *exec.Cmd {
-	return c.Command(ctx, "mrctl", slices.Concat([]string{"--addr", c.ClientAddrsFlagValue()}, c.config.MrctlFlags, args)...)
+	return c.Command(ctx, "mrctl",
+		slices.Concat([]string{"--addr", c.ClientAddrsFlagValue()}, c.config.MrctlFlags, args)...)
 }
 
 // Command returns a command for a binary in Config.Bin. The process is killed when ctx is done.

@@ -100,7 +100,8 @@ func TestWaitHealthyReportsExitedNode(t *testing.T) {
 	}
 	<-c.processByNode[1].exited
 	err := c.WaitHealthy(t.Context())
-	if err == nil || !strings.Contains(err.Error(), "node 1") || !strings.Contains(err.Error(), "exit status 4") || !strings.Contains(err.Error(), "no space left") {
+	if err == nil || !strings.Contains(err.Error(), "node 1") || !strings.Contains(err.Error(), "exit status 4") ||
+		!strings.Contains(err.Error(), "no space left") {
 		t.Errorf("WaitHealthy = %v, want an error with \"node 1\", \"exit status 4\" and \"no space left\"", err)
 	}
 }
@@ -115,7 +116,8 @@ func TestWaitHealthyStopsOnCanceledContext(t *testing.T) {
 }
 
 func TestLeaderParsesMrctlOutput(t *testing.T) {
-	c := newClusterWithFakeBinaries(t, "exit 0", `echo '{"name":"t","id":3,"partitions":[{"partition":0,"leader":1,"term":2},{"partition":1,"group":4,"leader":3,"term":7}]}'`)
+	c := newClusterWithFakeBinaries(t, "exit 0",
+		`echo '{"name":"t","id":3,"partitions":[{"partition":0,"leader":1,"term":2},{"partition":1,"group":4,"leader":3,"term":7}]}'`)
 	node, term, err := c.Leader(t.Context(), "t", 1)
 	if err != nil || node != 3 || term != 7 {
 		t.Errorf("Leader(t, 1) = node %d, term %d, %v, want node 3, term 7", node, term, err)

@@ -8,7 +8,9 @@ import (
 func TestMetricSamplesAreSummedByName(t *testing.T) {
 	sums := make(map[string]float64)
 	for range 2 {
-		err := sumMetricSamples(strings.NewReader("# HELP a_total Words.\n# TYPE a_total counter\na_total{reason=\"x y\"} 1\na_total{reason=\"z\"} 2\nb_total 1e3\n"), sums)
+		err := sumMetricSamples(strings.NewReader(
+			"# HELP a_total Words.\n# TYPE a_total counter\na_total{reason=\"x y\"} 1\n"+
+				"a_total{reason=\"z\"} 2\nb_total 1e3\n"), sums)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -64,7 +64,8 @@ var buildBinaries = sync.OnceValue(func() (err error) {
 	if err != nil {
 		return err
 	}
-	if out, err := exec.Command("go", "build", "-o", binDir+"/", "../../cmd/multiraftd", "../../cmd/mrctl").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-o", binDir+"/", "../../cmd/multiraftd", "../../cmd/mrctl").
+		CombinedOutput(); err != nil {
 		return fmt.Errorf("building: %w\n%s", err, out)
 	}
 	return nil
@@ -85,7 +86,15 @@ func newPods(t *testing.T, names []string, domains ...string) *localPods {
 	t.Helper()
 	base, err := localcluster.FreePorts(len(names) * len(containerPorts))
 	must(t, err)
-	p := &localPods{t: t, binDir: binDir, dir: t.TempDir(), podNames: names, basePort: base, localAddrs: map[string]string{}, processByPod: map[string]*exec.Cmd{}}
+	p := &localPods{
+		t:            t,
+		binDir:       binDir,
+		dir:          t.TempDir(),
+		podNames:     names,
+		basePort:     base,
+		localAddrs:   map[string]string{},
+		processByPod: map[string]*exec.Cmd{},
+	}
 	for _, name := range names {
 		for _, domain := range domains {
 			for _, port := range containerPorts {
@@ -255,7 +264,8 @@ func (p *localPods) runMrctl(ctx context.Context, args ...string) (string, error
 			addrs = append(addrs, p.addr(name, "7070"))
 		}
 	}
-	return runWithStdin(exec.CommandContext(ctx, filepath.Join(p.binDir, "mrctl"), append([]string{"--addr", strings.Join(addrs, ",")}, args...)...), "")
+	return runWithStdin(exec.CommandContext(ctx, filepath.Join(p.binDir, "mrctl"),
+		append([]string{"--addr", strings.Join(addrs, ",")}, args...)...), "")
 }
 
 func (p *localPods) mustRunMrctl(ctx context.Context, args ...string) string {
@@ -304,7 +314,8 @@ type kafkaClient struct {
 }
 
 func (k kafkaClient) run(ctx context.Context, pod, stdin string, args ...string) (string, error) {
-	return runWithStdin(exec.CommandContext(ctx, "kcat", slices.Concat([]string{"-b", k.pods.addr(pod, k.port)}, k.flags, args)...), stdin)
+	return runWithStdin(exec.CommandContext(ctx, "kcat",
+		slices.Concat([]string{"-b", k.pods.addr(pod, k.port)}, k.flags, args)...), stdin)
 }
 
 // waitForTopic waits until every running pod returns complete Kafka metadata. The metadata must
@@ -328,7 +339,8 @@ func (k kafkaClient) waitForTopic(ctx context.Context) {
 
 func (k kafkaClient) produce(ctx context.Context, lines string) {
 	k.pods.t.Helper()
-	_, err := k.run(ctx, k.pods.podNames[0], lines, "-P", "-E", "-t", "hello", "-p", "0", "-X", "enable.idempotence=true")
+	_, err := k.run(ctx, k.pods.podNames[0], lines, "-P", "-E", "-t", "hello", "-p", "0", "-X",
+		"enable.idempotence=true")
 	must(k.pods.t, err)
 }
 

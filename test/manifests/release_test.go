@@ -91,7 +91,9 @@ func newHelmRelease(t *testing.T, podsMax int) *helmRelease {
 // affected.
 func (r *helmRelease) renderChart(ctx context.Context, flags ...string) {
 	r.t.Helper()
-	args := append([]string{"template", "multiraftd", "../../deploy/helm/multiraftd", "--namespace=logs", "--kube-version=1.32.0"}, flags...)
+	args := append(
+		[]string{"template", "multiraftd", "../../deploy/helm/multiraftd", "--namespace=logs", "--kube-version=1.32.0"},
+		flags...)
 	text, err := runWithStdin(exec.CommandContext(ctx, cmp.Or(os.Getenv("HELM"), "helm"), args...), "")
 	must(r.t, err)
 	r.objectByKind = map[string]kubernetesObject{}
@@ -109,7 +111,11 @@ func (r *helmRelease) renderChart(ctx context.Context, flags ...string) {
 // would start.
 func (r *helmRelease) resolveContainer(pod, zone string, template podTemplate, spec containerSpec) container {
 	r.t.Helper()
-	fields := map[string]string{"metadata.name": pod, "metadata.namespace": "logs", "metadata.labels['topology.kubernetes.io/zone']": zone}
+	fields := map[string]string{
+		"metadata.name":      pod,
+		"metadata.namespace": "logs",
+		"metadata.labels['topology.kubernetes.io/zone']": zone,
+	}
 	c := container{program: "/multiraftd", env: map[string]string{}}
 	if len(spec.Command) > 0 {
 		c.program = spec.Command[0]

@@ -39,7 +39,12 @@ func TestComposeReachableFromHostAndContainers(t *testing.T) {
 			p.localAddrs[published[:i]] = p.addr(name, published[i+1:])
 		}
 		delete(s.Environment, "OTEL_EXPORTER_OTLP_ENDPOINT") // Jaeger is not running
-		p.start(name, container{program: "/multiraftd", args: s.Command, env: s.Environment, mounts: []mount{{path: "/data", volume: name}}})
+		p.start(name, container{
+			program: "/multiraftd",
+			args:    s.Command,
+			env:     s.Environment,
+			mounts:  []mount{{path: "/data", volume: name}},
+		})
 	}
 	p.waitHealthy(ctx)
 	p.mustRunMrctl(ctx, "topic", "create", "hello", "--partitions", "3", "--replicas", "3")
@@ -154,7 +159,8 @@ func (r *helmRelease) forceSnapshotForThirdPod(ctx context.Context) (group uint6
 	for lines.Len() < 24<<20 {
 		lines.WriteString(strings.Repeat(rand.Text(), 1000) + "\n")
 	}
-	_, err := kafkaClient{pods: r.localPods, port: "9092"}.run(ctx, podName(1), lines.String(), "-P", "-E", "-t", "bulk")
+	_, err := kafkaClient{pods: r.localPods, port: "9092"}.run(ctx, podName(1), lines.String(), "-P",
+		"-E", "-t", "bulk")
 	must(r.t, err)
 	r.waitUntil("retention has truncated the Raft log", func() error {
 		first := min(r.fetchReplicaStatus(ctx, 1, group).FirstIndex, r.fetchReplicaStatus(ctx, 2, group).FirstIndex)

@@ -30,10 +30,22 @@ func newTLSSecret(t *testing.T) map[string]string {
 	must(t, err)
 	from := time.Now().Add(-time.Hour)
 	until := time.Now().AddDate(1, 0, 0)
-	ca := &x509.Certificate{Subject: pkix.Name{CommonName: "CA"}, NotBefore: from, NotAfter: until, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
+	ca := &x509.Certificate{
+		Subject:               pkix.Name{CommonName: "CA"},
+		NotBefore:             from,
+		NotAfter:              until,
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageCertSign,
+	}
 	leaf := &x509.Certificate{
-		Subject: pkix.Name{CommonName: "multiraftd"}, NotBefore: from, NotAfter: until, DNSNames: []string{"multiraftd"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+		Subject:     pkix.Name{CommonName: "multiraftd"},
+		NotBefore:   from,
+		NotAfter:    until,
+		DNSNames:    []string{"multiraftd"},
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		KeyUsage:    x509.KeyUsageDigitalSignature,
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
 	for id := 1; id <= 10; id++ {
 		leaf.URIs = append(leaf.URIs, &url.URL{Scheme: "multiraftd", Host: "node", Path: fmt.Sprint("/", id)})
@@ -41,7 +53,11 @@ func newTLSSecret(t *testing.T) map[string]string {
 	caDER, caErr := x509.CreateCertificate(rand.Reader, ca, ca, caKey.Public(), caKey)
 	leafDER, leafErr := x509.CreateCertificate(rand.Reader, leaf, ca, key.Public(), caKey)
 	keyDER, keyErr := x509.MarshalPKCS8PrivateKey(key)
-	return map[string]string{"ca.crt": encode("CERTIFICATE", caDER, caErr), "tls.crt": encode("CERTIFICATE", leafDER, leafErr), "tls.key": encode("PRIVATE KEY", keyDER, keyErr)}
+	return map[string]string{
+		"ca.crt":  encode("CERTIFICATE", caDER, caErr),
+		"tls.crt": encode("CERTIFICATE", leafDER, leafErr),
+		"tls.key": encode("PRIVATE KEY", keyDER, keyErr),
+	}
 }
 
 func (r *helmRelease) tlsFile(name string) string {

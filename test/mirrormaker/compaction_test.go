@@ -19,7 +19,9 @@ import (
 const mirrorMakerOffsetsTopic = "mm2-offsets.kafka.internal"
 
 // internalTopics lists the topics in multiraftd that MirrorMaker reads when it starts.
-var internalTopics = []string{mirrorMakerOffsetsTopic, "mm2-configs.kafka.internal", "mm2-status.kafka.internal", "kafka.checkpoints.internal"}
+var internalTopics = []string{
+	mirrorMakerOffsetsTopic, "mm2-configs.kafka.internal", "mm2-status.kafka.internal", "kafka.checkpoints.internal",
+}
 
 // testCompactedTopics checks that compacted topics arrive with their settings and tombstones, and
 // that the settings take effect in multiraftd.
@@ -29,8 +31,9 @@ func (m *migrationFixture) testCompactedTopics(t *testing.T) {
 		// retention.ms is 1.
 		{"profiles", 2, settings{"cleanup.policy": "compact", "retention.ms": "1", "max.compaction.lag.ms": "2000",
 			"min.compaction.lag.ms": "500", "min.cleanable.dirty.ratio": "0.01", "delete.retention.ms": "172800000"}},
-		{"windows", 3, settings{"cleanup.policy": "compact,delete", "retention.ms": "259200000", "max.compaction.lag.ms": "2000",
-			"compression.type": "lz4"}},
+		{"windows", 3,
+			settings{"cleanup.policy": "compact,delete", "retention.ms": "259200000", "max.compaction.lag.ms": "2000",
+				"compression.type": "lz4"}},
 	}
 	for _, topic := range topics {
 		m.source.CreateTopic(t, topic.name, topic.partitions, topic.settings)
@@ -88,7 +91,8 @@ func (m *migrationFixture) waitForCompactedRecords(t *testing.T, topic topic, wa
 	m.mirrorMaker.WaitUntil(t, "topic "+topic.name+" is compacted", func() error {
 		got, err := m.target.ReadTopic(t.Context(), topic.name)
 		if err == nil && (got.MissingOffsetCount == 0 || formatRecords(got.Records) != formatRecords(want)) {
-			return fmt.Errorf("%d records are removed, and these are left:\n%s\nwant:\n%s", got.MissingOffsetCount, formatRecords(got.Records), formatRecords(want))
+			return fmt.Errorf("%d records are removed, and these are left:\n%s\nwant:\n%s",
+				got.MissingOffsetCount, formatRecords(got.Records), formatRecords(want))
 		}
 		return err
 	})
@@ -98,7 +102,8 @@ func (m *migrationFixture) waitForCompactedRecords(t *testing.T, topic topic, wa
 func formatRecords(records []*kgo.Record) string {
 	var lines []string
 	for _, r := range records {
-		lines = append(lines, fmt.Sprintf("partition %d, key %q, value %q, tombstone %t", r.Partition, r.Key, r.Value, r.Value == nil))
+		lines = append(lines,
+			fmt.Sprintf("partition %d, key %q, value %q, tombstone %t", r.Partition, r.Key, r.Value, r.Value == nil))
 	}
 	slices.Sort(lines)
 	return strings.Join(lines, "\n")
@@ -192,7 +197,8 @@ func (m *migrationFixture) testRestart(t *testing.T) {
 	m.produceToAllPartitions(t, ordersTopic)
 	m.startMirrorMaker(t)
 	m.waitForMirrorMakerOffsets(t, ordersTopic)
-	m.target.consume(t, ordersTopic.name, len(m.producedByTopic[ordersTopic.name])) // fails unless all new records arrive
+	// fails unless all new records arrive
+	m.target.consume(t, ordersTopic.name, len(m.producedByTopic[ordersTopic.name]))
 	if after := countOldRecords(); after != before {
 		t.Fatalf("MirrorMaker copied %d records again after its restart", after-before)
 	}

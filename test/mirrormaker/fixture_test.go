@@ -87,10 +87,12 @@ func (f *fixture) startMirrorMaker(t *testing.T) {
 	// The documented configuration excludes rejectedSetting, a topic setting that multiraftd
 	// rejects. Remove that exclusion, because one test needs MirrorMaker to copy the setting.
 	properties := bytes.Replace(documented[1], []byte(", "+rejectedSetting), nil, 1)
-	properties = fmt.Appendf(properties, mirrorMakerConfigOverrides, strings.Join(f.source.Addrs, ","), strings.Join(f.target.Addrs, ","))
+	properties = fmt.Appendf(properties, mirrorMakerConfigOverrides, strings.Join(f.source.Addrs, ","),
+		strings.Join(f.target.Addrs, ","))
 	file := filepath.Join(f.dir, "mirrormaker.properties")
 	testkit.Must(t, os.WriteFile(file, properties, 0o644))
-	f.mirrorMaker = harness.StartJVM(t, f.logFile("mirrormaker"), f.mirrorMakerJARDir, "org.apache.kafka.connect.mirror.MirrorMaker", file)
+	f.mirrorMaker = harness.StartJVM(t, f.logFile("mirrormaker"), f.mirrorMakerJARDir,
+		"org.apache.kafka.connect.mirror.MirrorMaker", file)
 }
 
 func (f *fixture) logFile(name string) string { return filepath.Join(f.dir, name+".log") }

@@ -34,7 +34,11 @@ const (
 // An auto-created topic has 4 partitions. None of these topics has 4, so the test cannot mistake an
 // auto-created topic for one that MirrorMaker has copied.
 var (
-	ordersTopic           = topic{"orders", 6, settings{"retention.ms": "259200000", "retention.bytes": "1073741824", "segment.bytes": "52428800"}}
+	ordersTopic = topic{
+		"orders",
+		6,
+		settings{"retention.ms": "259200000", "retention.bytes": "1073741824", "segment.bytes": "52428800"},
+	}
 	noRetentionLimitTopic = topic{"forever", 2, settings{"retention.ms": "-1"}}
 	compressedTopic       = topic{"compressed", 1, settings{"compression.type": "lz4", "retention.ms": "-1"}}
 	largeRecordTopic      = topic{"large", 1, settings{"max.message.bytes": "10485760"}}
@@ -56,7 +60,10 @@ func TestMirrorMaker(t *testing.T) {
 		{"4.4", "server", "mirror4.3"},
 	} {
 		t.Run(kafka.version, func(t *testing.T) {
-			m := &migrationFixture{fixture: newFixture(t, kafka.brokerLib, kafka.mirrorMakerLib), producedByTopic: map[string][]*kgo.Record{}}
+			m := &migrationFixture{
+				fixture:         newFixture(t, kafka.brokerLib, kafka.mirrorMakerLib),
+				producedByTopic: map[string][]*kgo.Record{},
+			}
 			for _, topic := range initialTopics {
 				m.source.CreateTopic(t, topic.name, topic.partitions, topic.settings)
 				m.produceToAllPartitions(t, topic)
@@ -99,7 +106,8 @@ func (m *migrationFixture) testCommittedOffsets(t *testing.T) {
 	m.source.commitOffset(t, consumerGroup, ordersTopic.name, m.sourceEndOffset(ordersTopic))
 	copies := m.target.consume(t, ordersTopic.name, len(m.producedByTopic[ordersTopic.name]))[0]
 	m.mirrorMaker.WaitUntil(t, "the committed offset is copied", func() error {
-		return m.target.CheckCommittedOffset(t.Context(), consumerGroup, ordersTopic.name, 0, copies[len(copies)-1].Offset+1)
+		return m.target.CheckCommittedOffset(t.Context(), consumerGroup, ordersTopic.name, 0,
+			copies[len(copies)-1].Offset+1)
 	})
 }
 
@@ -109,7 +117,8 @@ func (m *migrationFixture) testCommittedOffsets(t *testing.T) {
 func (m *migrationFixture) testChangedSettings(t *testing.T) {
 	changed := []topic{
 		{ordersTopic.name, ordersTopic.partitions, settings{"retention.ms": "-1", "compression.type": "lz4"}},
-		{noRetentionLimitTopic.name, noRetentionLimitTopic.partitions, settings{"retention.ms": "2592000000", "max.message.bytes": "10485760"}},
+		{noRetentionLimitTopic.name, noRetentionLimitTopic.partitions,
+			settings{"retention.ms": "2592000000", "max.message.bytes": "10485760"}},
 		{compressedTopic.name, compressedTopic.partitions, settings{}},
 		{largeRecordTopic.name, largeRecordTopic.partitions, settings{"message.timestamp.type": "LogAppendTime"}},
 		{logAppendTimeTopic.name, logAppendTimeTopic.partitions, settings{"retention.bytes": "1073741824"}},
@@ -182,7 +191,11 @@ func (m *migrationFixture) produceToAllPartitions(t *testing.T, topic topic) {
 	var records []*kgo.Record
 	for partition := range topic.partitions {
 		for i := range recordsPerPartition {
-			records = append(records, &kgo.Record{Topic: topic.name, Partition: partition, Value: fmt.Appendf(nil, "value %d", i)})
+			records = append(records, &kgo.Record{
+				Topic:     topic.name,
+				Partition: partition,
+				Value:     fmt.Appendf(nil, "value %d", i),
+			})
 		}
 	}
 	m.produce(t, records...)
@@ -214,7 +227,8 @@ func (m *migrationFixture) waitForTopic(t *testing.T, want topic) {
 			return err
 		}
 		if len(partitions) != int(want.partitions) || len(partitions[0].Replicas) != harness.NodeCount {
-			return fmt.Errorf("the partitions are %+v, want %d with %d replicas", partitions, want.partitions, harness.NodeCount)
+			return fmt.Errorf("the partitions are %+v, want %d with %d replicas",
+				partitions, want.partitions, harness.NodeCount)
 		}
 		explicit, effective, err := m.target.DescribeSettings(t.Context(), want.name)
 		if err != nil {
@@ -247,12 +261,15 @@ func (m *migrationFixture) checkRecords(t *testing.T, topic topic) {
 		got := copies[want.Partition][0]
 		copies[want.Partition] = copies[want.Partition][1:]
 		switch {
-		case !bytes.Equal(got.Key, want.Key) || !bytes.Equal(got.Value, want.Value) || !reflect.DeepEqual(got.Headers, want.Headers):
-			t.Fatalf("record %s was copied with key %q, value %.40q and headers %q, want %q, %.40q and %q", where, got.Key, got.Value, got.Headers, want.Key, want.Value, want.Headers)
+		case !bytes.Equal(got.Key, want.Key) || !bytes.Equal(got.Value, want.Value) ||
+			!reflect.DeepEqual(got.Headers, want.Headers):
+			t.Fatalf("record %s was copied with key %q, value %.40q and headers %q, want %q, %.40q and %q",
+				where, got.Key, got.Value, got.Headers, want.Key, want.Value, want.Headers)
 		case (got.Attrs.CompressionType() == codecLZ4) != wantLZ4:
 			t.Fatalf("record %s has codec %d, want LZ4: %t", where, got.Attrs.CompressionType(), wantLZ4)
 		case (got.Attrs.TimestampType() == logAppendTime) != wantAppendTime:
-			t.Fatalf("record %s has timestamp type %d, want LogAppendTime: %t", where, got.Attrs.TimestampType(), wantAppendTime)
+			t.Fatalf("record %s has timestamp type %d, want LogAppendTime: %t",
+				where, got.Attrs.TimestampType(), wantAppendTime)
 		case !wantAppendTime && !got.Timestamp.Equal(want.Timestamp):
 			t.Fatalf("%s has timestamp %v, want %v", where, got.Timestamp, want.Timestamp)
 		}

@@ -26,7 +26,11 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	r := &fixture{objectStore: newObjectStore(t), binDir: os.Getenv("S3_TEST_BIN"), backupURL: "s3://" + bucket + "/nightly"}
+	r := &fixture{
+		objectStore: newObjectStore(t),
+		binDir:      os.Getenv("S3_TEST_BIN"),
+		backupURL:   "s3://" + bucket + "/nightly",
+	}
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	t.Cleanup(cancel)
 	r.ctx = ctx
@@ -57,7 +61,8 @@ func (r *fixture) newCluster() *localcluster.Cluster {
 // mrctlCommand returns an mrctl command with the object store's address and credentials.
 func (r *fixture) mrctlCommand(c *localcluster.Cluster, args ...string) *exec.Cmd {
 	cmd := c.MrctlCommand(r.ctx, args...)
-	cmd.Env = append(os.Environ(), "AWS_ENDPOINT_URL="+r.url(), "AWS_ACCESS_KEY_ID="+accessKey, "AWS_SECRET_ACCESS_KEY="+secretKey)
+	cmd.Env = append(os.Environ(), "AWS_ENDPOINT_URL="+r.url(), "AWS_ACCESS_KEY_ID="+accessKey,
+		"AWS_SECRET_ACCESS_KEY="+secretKey)
 	return cmd
 }
 
@@ -82,7 +87,8 @@ func (r *fixture) mustRunMrctl(c *localcluster.Cluster, args ...string) string {
 // startContinuousBackup starts a process that takes a backup every second.
 func (r *fixture) startContinuousBackup(logFile string) *localcluster.Process {
 	r.Helper()
-	p, err := localcluster.StartProcess(r.mrctlCommand(r.cluster, "backup", r.backupURL, "--every", "1s", "--keep", "8"), logFile)
+	p, err := localcluster.StartProcess(r.mrctlCommand(r.cluster, "backup", r.backupURL, "--every", "1s",
+		"--keep", "8"), logFile)
 	if err != nil {
 		r.Fatal(err)
 	}
@@ -111,7 +117,9 @@ func (r *fixture) waitForLogMessage(logFile, text string, count int) {
 // startLoad starts appending to a topic, for longer than the test runs.
 func (r *fixture) startLoad() *localcluster.Process {
 	r.Helper()
-	p, err := localcluster.StartProcess(r.cluster.Command(r.ctx, "mrbench", "append", "--addr", r.cluster.ClientAddrsFlagValue(), "--topic", "orders", "--create", "--partitions", "6", "--replicas", "3",
+	p, err := localcluster.StartProcess(r.cluster.Command(r.ctx, "mrbench", "append",
+		"--addr", r.cluster.ClientAddrsFlagValue(), "--topic", "orders", "--create", "--partitions", "6",
+		"--replicas", "3",
 		"--size", "1000", "--rate", "500", "--duration", "8m"), filepath.Join(r.TempDir(), "load"))
 	if err != nil {
 		r.Fatal(err)
@@ -177,16 +185,19 @@ func TestContinuousBackupAndRestore(t *testing.T) {
 	r.mustRunMrctl(r.cluster, "backup", r.backupURL, "--keep", "8")
 	other := r.newCluster()
 	r.mustRunMrctl(other, "restore", r.backupURL)
-	r.mustRunMrctl(other, "restore", r.backupURL, "--topic", "orders", "--as", "before", "--until", shown.Points[3].Ended.Format(time.RFC3339))
+	r.mustRunMrctl(other, "restore", r.backupURL, "--topic", "orders", "--as", "before",
+		"--until", shown.Points[3].Ended.Format(time.RFC3339))
 	for partition := range 6 {
 		args := []string{"--partition", fmt.Sprint(partition), "--print", "offset,key,value"}
 		want := r.mustRunMrctl(r.cluster, append([]string{"read", "orders"}, args...)...)
 		if got := r.mustRunMrctl(other, append([]string{"read", "orders"}, args...)...); got != want || want == "" {
-			t.Errorf("partition %d: read %d bytes after the restore, want the same non-empty content as the source (%d bytes)", partition, len(got), len(want))
+			t.Errorf("partition %d: read %d bytes after the restore, want the same non-empty content as the "+
+				"source (%d bytes)", partition, len(got), len(want))
 		}
 		got := r.mustRunMrctl(other, append([]string{"read", "before"}, args...)...)
 		if !strings.HasPrefix(want, got) || len(got) == 0 || len(got) >= len(want) {
-			t.Errorf("partition %d: read %d bytes after restore --until, want a non-empty proper prefix of the source's %d bytes", partition, len(got), len(want))
+			t.Errorf("partition %d: read %d bytes after restore --until, want a non-empty proper prefix of the "+
+				"source's %d bytes", partition, len(got), len(want))
 		}
 	}
 }

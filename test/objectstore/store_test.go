@@ -42,10 +42,19 @@ func newObjectStore(t *testing.T) *objectStore {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &objectStore{T: t, seaweedFSBinary: filepath.Join(bin, "seaweedfs", "bin", "weed"), dir: t.TempDir(), basePort: base}
+	s := &objectStore{
+		T:               t,
+		seaweedFSBinary: filepath.Join(bin, "seaweedfs", "bin", "weed"),
+		dir:             t.TempDir(),
+		basePort:        base,
+	}
 	t.Cleanup(s.stop)
-	identities, err := json.Marshal(map[string]any{"identities": []any{map[string]any{"name": "test", "actions": []string{"Admin", "Read", "Write", "List", "Tagging"},
-		"credentials": []any{map[string]any{"accessKey": accessKey, "secretKey": secretKey}}}}})
+	identities, err := json.Marshal(map[string]any{
+		"identities": []any{
+			map[string]any{"name": "test", "actions": []string{"Admin", "Read", "Write", "List", "Tagging"},
+				"credentials": []any{map[string]any{"accessKey": accessKey, "secretKey": secretKey}}},
+		},
+	})
 	if err == nil {
 		err = os.WriteFile(filepath.Join(s.dir, "s3.json"), identities, 0o600)
 	}
@@ -53,11 +62,16 @@ func newObjectStore(t *testing.T) *objectStore {
 		t.Fatal(err)
 	}
 	s.start()
-	client, err := minio.New(fmt.Sprintf("127.0.0.1:%d", s.basePort), &minio.Options{Creds: credentials.NewStaticV4(accessKey, secretKey, ""), Region: "us-east-1"})
+	client, err := minio.New(fmt.Sprintf("127.0.0.1:%d", s.basePort), &minio.Options{
+		Creds:  credentials.NewStaticV4(accessKey, secretKey, ""),
+		Region: "us-east-1",
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.waitUntil("the store takes a bucket", func() error { return client.MakeBucket(t.Context(), bucket, minio.MakeBucketOptions{}) })
+	s.waitUntil("the store takes a bucket", func() error {
+		return client.MakeBucket(t.Context(), bucket, minio.MakeBucketOptions{})
+	})
 	return s
 }
 
@@ -67,8 +81,10 @@ func (s *objectStore) url() string { return fmt.Sprintf("http://127.0.0.1:%d", s
 func (s *objectStore) start() {
 	s.Helper()
 	port := func(name string, i int) string { return fmt.Sprintf("-%s=%d", name, s.basePort+i) }
-	cmd := exec.Command(s.seaweedFSBinary, "server", "-dir="+s.dir, "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-volume.max=100", "-master.volumeSizeLimitMB=64", "-filer", "-s3",
-		port("s3.port", 0), port("master.port", 1), port("master.port.grpc", 2), port("volume.port", 3), port("volume.port.grpc", 4), port("filer.port", 5), port("filer.port.grpc", 6),
+	cmd := exec.Command(s.seaweedFSBinary, "server", "-dir="+s.dir, "-ip=127.0.0.1", "-ip.bind=127.0.0.1",
+		"-volume.max=100", "-master.volumeSizeLimitMB=64", "-filer", "-s3",
+		port("s3.port", 0), port("master.port", 1), port("master.port.grpc", 2), port("volume.port", 3),
+		port("volume.port.grpc", 4), port("filer.port", 5), port("filer.port.grpc", 6),
 		port("s3.port.grpc", 7), "-s3.config="+filepath.Join(s.dir, "s3.json"))
 	cmd.Dir = s.dir
 	var err error

@@ -28,7 +28,8 @@ func TestDebianInstallUpgradeAndPurge(t *testing.T) {
 	want := "first\n"
 	checkRecords(t, first, want)
 	if took := time.Since(begin); took > installToFirstReadTimeout {
-		t.Errorf("installing the package and reading the first record took %v, want at most %v", took, installToFirstReadTimeout)
+		t.Errorf("installing the package and reading the first record took %v, want at most %v",
+			took, installToFirstReadTimeout)
 	} else {
 		t.Logf("%.1f s from the package to the first record", took.Seconds())
 	}
@@ -55,7 +56,8 @@ func TestDebianInstallUpgradeAndPurge(t *testing.T) {
 		m.stopNode()
 	}
 	first.runShell("dpkg -r multiraftd")
-	if fileExists(first.hostPath("usr/bin/multiraftd")) || !fileExists(first.hostPath("var/lib/multiraftd/data")) || !fileExists(first.hostPath("etc/multiraftd/tls/node.key")) {
+	if fileExists(first.hostPath("usr/bin/multiraftd")) || !fileExists(first.hostPath("var/lib/multiraftd/data")) ||
+		!fileExists(first.hostPath("etc/multiraftd/tls/node.key")) {
 		t.Error("dpkg -r kept the binary or deleted the data or TLS key, want only the binary removed")
 	}
 	first.install(later)

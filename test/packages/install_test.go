@@ -22,7 +22,8 @@ func newUserGoModule(t *testing.T) *userGoModule {
 	distDir(t)
 	dir := t.TempDir()
 	mustRunCommand(t, "git", "clone", "--quiet", "--bare", "../..", filepath.Join(dir, "multiraftd.git"))
-	commit := strings.TrimSpace(mustRunCommand(t, "git", "--git-dir", filepath.Join(dir, "multiraftd.git"), "rev-parse", "HEAD"))
+	commit := strings.TrimSpace(mustRunCommand(t, "git", "--git-dir", filepath.Join(dir, "multiraftd.git"),
+		"rev-parse", "HEAD"))
 	return &userGoModule{t, dir, commit}
 }
 
@@ -33,8 +34,10 @@ func (o *userGoModule) runGo(args ...string) string {
 	o.t.Helper()
 	cmd := exec.CommandContext(o.t.Context(), "go", args...)
 	cmd.Dir = o.dir
-	cmd.Env = append(os.Environ(), "GOBIN="+o.dir, "GOPRIVATE="+modulePath, "GOPROXY=off", "GOSUMDB=off", "GOFLAGS="+os.Getenv("GOFLAGS")+" -mod=mod", "GOWORK=off",
-		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://"+o.dir+"/multiraftd.git.insteadOf", "GIT_CONFIG_VALUE_0=https://"+modulePath)
+	cmd.Env = append(os.Environ(), "GOBIN="+o.dir, "GOPRIVATE="+modulePath, "GOPROXY=off", "GOSUMDB=off",
+		"GOFLAGS="+os.Getenv("GOFLAGS")+" -mod=mod", "GOWORK=off",
+		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://"+o.dir+"/multiraftd.git.insteadOf",
+		"GIT_CONFIG_VALUE_0=https://"+modulePath)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		o.t.Fatalf("go %v: %v\n%s", args, err, out)

@@ -24,7 +24,8 @@ type chrootMachine struct {
 func newChrootMachine(t *testing.T, root string) *chrootMachine {
 	t.Helper()
 	must(t, os.MkdirAll(root, 0o755))
-	mustRunCommand(t, "tar", "-C", root, "--exclude=./usr/share/locale", "--exclude=./usr/share/zoneinfo", "--exclude=./var/cache/apt/*", "-xf", os.Getenv("TEST_DIST_DEBIAN"))
+	mustRunCommand(t, "tar", "-C", root, "--exclude=./usr/share/locale", "--exclude=./usr/share/zoneinfo",
+		"--exclude=./var/cache/apt/*", "-xf", os.Getenv("TEST_DIST_DEBIAN"))
 	must(t, syscall.Mount("proc", filepath.Join(root, "proc"), "proc", 0, ""))
 	t.Cleanup(func() { must(t, syscall.Unmount(filepath.Join(root, "proc"), 0)) })
 	return &chrootMachine{t: t, root: root}
@@ -64,7 +65,8 @@ func (m *chrootMachine) startNodeAsync() (wait func()) {
 	unit, err := os.ReadFile(m.hostPath(systemdUnitFile))
 	must(m.t, err)
 	line := strings.Fields(string(execStartPattern.FindSubmatch(unit)[1]))
-	m.nodeProcess = exec.CommandContext(m.t.Context(), "chroot", append([]string{"--userspec=multiraftd:multiraftd", m.root}, line...)...)
+	m.nodeProcess = exec.CommandContext(m.t.Context(), "chroot",
+		append([]string{"--userspec=multiraftd:multiraftd", m.root}, line...)...)
 	stderr, err := m.nodeProcess.StderrPipe()
 	must(m.t, err)
 	must(m.t, m.nodeProcess.Start())
@@ -103,7 +105,8 @@ func (m *chrootMachine) verifySystemdUnit() {
 	unit, err := os.ReadFile(m.hostPath(systemdUnitFile))
 	must(m.t, err)
 	shown := filepath.Join(m.t.TempDir(), "multiraftd.service")
-	must(m.t, os.WriteFile(shown, []byte(strings.ReplaceAll(string(unit), "=/usr/bin/", "="+m.hostPath("usr/bin")+"/")), 0o644))
+	must(m.t, os.WriteFile(shown, []byte(strings.ReplaceAll(string(unit), "=/usr/bin/", "="+m.hostPath("usr/bin")+"/")),
+		0o644))
 	logged := mustRunCommand(m.t, "systemd-analyze", "verify", shown)
 	if strings.Contains(logged, "multiraftd.service") {
 		m.t.Errorf("systemd-analyze verify reported problems in the unit:\n%s", logged)

@@ -9,7 +9,8 @@ import (
 func TestRPMInstallAndErase(t *testing.T) {
 	file := distFile(t, "*_linux_amd64.rpm")
 	root := t.TempDir()
-	if said := mustRunCommand(t, "rpm", "-qp", "--qf", "%{NAME} %{ARCH} %{LICENSE}", file); said != "multiraftd x86_64 Apache-2.0" {
+	if said := mustRunCommand(t, "rpm", "-qp", "--qf", "%{NAME} %{ARCH} %{LICENSE}",
+		file); said != "multiraftd x86_64 Apache-2.0" {
 		t.Errorf("RPM name, architecture and license = %q, want \"multiraftd x86_64 Apache-2.0\"", said)
 	}
 	settings := mustRunCommand(t, "rpm", "-qpc", file)

@@ -41,7 +41,8 @@ func (r *fixture) eval(result any, script string, args ...any) {
 func (r *fixture) click(label string) {
 	r.Helper()
 	r.navigate(func() {
-		r.eval(nil, `[...document.querySelectorAll("main a, main button")].findLast(e => e.checkVisibility() && e.textContent.startsWith(args[0])).click()`, label)
+		r.eval(nil,
+			`[...document.querySelectorAll("main a, main button")].findLast(e => e.checkVisibility() && e.textContent.startsWith(args[0])).click()`, label)
 	})
 }
 
@@ -60,7 +61,8 @@ func (r *fixture) checkHTTPStatus(want int) {
 		Status int
 		Text   string
 	}
-	r.eval(&got, `({status: performance.getEntriesByType("navigation")[0].responseStatus, text: document.body.innerText})`)
+	r.eval(&got,
+		`({status: performance.getEntriesByType("navigation")[0].responseStatus, text: document.body.innerText})`)
 	if got.Status != want {
 		r.Fatalf("HTTP status = %d, want %d; page text:\n%s", got.Status, want, got.Text)
 	}
@@ -117,15 +119,20 @@ func TestActionsWithoutAuthorization(t *testing.T) {
 // who has the necessary ACLs but is not a super user.
 func TestActionsWithACLs(t *testing.T) {
 	r := newFixture(t, true)
-	must(t, r.client.CreateUser(r.ctx, "operator", "a", client.Allow("operator", "all", "topic:*"), client.Allow("operator", "all", "group:*"), client.Allow("operator", "all", "cluster")))
-	must(t, r.client.CreateUser(r.ctx, "viewer", "b", client.Allow("viewer", "describe", "topic:*"), client.Allow("viewer", "describe", "group:*")))
+	must(t, r.client.CreateUser(r.ctx, "operator", "a", client.Allow("operator", "all", "topic:*"),
+		client.Allow("operator", "all", "group:*"), client.Allow("operator", "all", "cluster")))
+	must(t, r.client.CreateUser(r.ctx, "viewer", "b", client.Allow("viewer", "describe", "topic:*"),
+		client.Allow("viewer", "describe", "group:*")))
 	r.checkAllActions(loginAs("operator", "a"), loginAs("viewer", "b"), true)
 
 	// The user "writer" may append, but may not view the append's trace. The console must still
 	// confirm the append.
 	must(t, r.client.CreateUser(r.ctx, "writer", "c", client.Allow("writer", "write", "topic:events")))
-	r.runAction(consoleAction{"append without the permission to read", "/topic?name=events", nil, map[string]string{"partition": "2"}, "Append", "The record was appended.",
-		func() bool { return r.describeTopic("events").GetPartitions()[2].GetHighWatermark() == 1 }}, loginAs("writer", "c"), loginAs("viewer", "b"))
+	r.runAction(consoleAction{
+		"append without the permission to read",
+		"/topic?name=events", nil, map[string]string{"partition": "2"}, "Append", "The record was appended.",
+		func() bool { return r.describeTopic("events").GetPartitions()[2].GetHighWatermark() == 1 },
+	}, loginAs("writer", "c"), loginAs("viewer", "b"))
 }
 
 func (r *fixture) checkAllActions(allowed, denied identityHeaders, useScripts bool) {
@@ -138,7 +145,11 @@ func (r *fixture) checkAllActions(allowed, denied identityHeaders, useScripts bo
 		}
 		_, err := r.client.AppendOnce(r.ctx, "events", p, records...)
 		must(r, err)
-		must(r, r.client.CommitOffsets(r.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: id, Partition: uint32(p), Offset: 5}))
+		must(r, r.client.CommitOffsets(r.ctx, "billing", &multiraftv1.OffsetToCommit{
+			TopicId:   id,
+			Partition: uint32(p),
+			Offset:    5,
+		}))
 	}
 	r.checkReadOnlyActions(allowed, denied)
 	for _, a := range slices.Concat(r.topicActions(), r.consumerGroupActions(), r.userAndACLActions()) {
@@ -190,7 +201,8 @@ func (r *fixture) topicActions() []consoleAction {
 	}
 	var firstLeader uint64
 	return []consoleAction{
-		{"create a topic", "/", nil, values{"name": "fresh", "partitions": "1"}, "Create", "Replication factor", func() bool { return r.topicExists("fresh") }},
+		{"create a topic", "/", nil, values{"name": "fresh", "partitions": "1"}, "Create", "Replication factor",
+			func() bool { return r.topicExists("fresh") }},
 		{"transfer leadership", page, nil, nil, "node ", "Partitions", func() bool {
 			leader := r.describeTopic("fresh").GetPartitions()[0].GetLeader()
 			if firstLeader == 0 {
@@ -198,16 +210,23 @@ func (r *fixture) topicActions() []consoleAction {
 			}
 			return leader != firstLeader
 		}},
-		{"add partitions", page, []string{"Add partitions"}, values{"partitions": "6", "confirm": "fresh"}, "Add partitions", "The partitions were added.",
+		{"add partitions", page, []string{"Add partitions"}, values{"partitions": "6", "confirm": "fresh"},
+			"Add partitions", "The partitions were added.",
 			func() bool { return len(r.describeTopic("fresh").GetPartitions()) == 6 }},
-		{"append by key", page, nil, values{"key": "cust-39", "value": "one\ntwo"}, "Append", "acknowledged after the quorum",
+		{"append by key",
+			page, nil, values{"key": "cust-39", "value": "one\ntwo"}, "Append", "acknowledged after the quorum",
 			func() bool { return r.lastRecordValue("fresh", partitioner.Of([]byte("cust-39"), 6)) == "one\ntwo" }},
-		{"change a setting", "/edit-setting?name=fresh&setting=compression.type", nil, values{"value": "zstd"}, "Change setting", "zstd", func() bool { return compression() == "zstd" }},
-		{"reset a setting", "/edit-setting?name=fresh&setting=compression.type", nil, nil, "Reset to default", "The setting was changed.", func() bool { return compression() == "" }},
-		{"change the retention", "/edit-setting?name=fresh&setting=retention.ms", nil, values{"value": "3600000", "confirm": "fresh"}, "Change setting", "3600000",
+		{"change a setting", "/edit-setting?name=fresh&setting=compression.type", nil, values{"value": "zstd"},
+			"Change setting", "zstd", func() bool { return compression() == "zstd" }},
+		{"reset a setting", "/edit-setting?name=fresh&setting=compression.type", nil, nil, "Reset to default",
+			"The setting was changed.", func() bool { return compression() == "" }},
+		{"change the retention", "/edit-setting?name=fresh&setting=retention.ms", nil,
+			values{"value": "3600000", "confirm": "fresh"}, "Change setting", "3600000",
 			func() bool { return r.describeTopic("fresh").GetRetentionMs() == 3600000 }},
-		{"delete a topic", page, []string{"Delete topic"}, values{"confirm": "fresh"}, "Delete topic", "The topic was deleted.", func() bool { return !r.topicExists("fresh") }},
-		{"undelete a topic", "/", []string{"Deleted topics", "Undelete"}, nil, "Undelete topic", "The topic was undeleted.", func() bool { return r.topicExists("fresh") }},
+		{"delete a topic", page, []string{"Delete topic"}, values{"confirm": "fresh"}, "Delete topic",
+			"The topic was deleted.", func() bool { return !r.topicExists("fresh") }},
+		{"undelete a topic", "/", []string{"Deleted topics", "Undelete"}, nil, "Undelete topic",
+			"The topic was undeleted.", func() bool { return r.topicExists("fresh") }},
 	}
 }
 
@@ -216,19 +235,25 @@ func (r *fixture) consumerGroupActions() []consoleAction {
 		return func() bool {
 			g, err := r.client.DescribeConsumerGroup(r.ctx, "billing")
 			must(r, err)
-			return slices.EqualFunc(g.GetPositions(), want, func(p *multiraftv1.ConsumerPosition, offset int64) bool { return p.GetCommitted() == offset })
+			return slices.EqualFunc(g.GetPositions(), want, func(p *multiraftv1.ConsumerPosition, offset int64) bool {
+				return p.GetCommitted() == offset
+			})
 		}
 	}
 	const preview = "/reset?group=billing&topic=events"
 	return []consoleAction{
-		{"reset one partition", preview + "&partition=1&to=%2B3", nil, nil, "Reset offsets", "Offsets reset.", committed(5, 8)},
-		{"reset all partitions", preview + "&to=latest", nil, nil, "Reset offsets", "Offsets reset.", committed(20, 20)},
-		{"delete a consumer group", "/group?name=billing", []string{"Delete consumer group"}, map[string]string{"confirm": "billing"}, "Delete consumer group", "was deleted.", func() bool {
-			all, err := r.client.ListConsumerGroups(r.ctx)
-			must(r, err)
-			return len(all) == 0
-		}},
-		{"add a partition to a consumed topic", "/topic?name=events", []string{"Add partitions"}, map[string]string{"confirm": "events"}, "Add partitions", "were added.",
+		{"reset one partition", preview + "&partition=1&to=%2B3", nil, nil, "Reset offsets", "Offsets reset.",
+			committed(5, 8)},
+		{"reset all partitions", preview + "&to=latest", nil, nil, "Reset offsets", "Offsets reset.",
+			committed(20, 20)},
+		{"delete a consumer group", "/group?name=billing", []string{"Delete consumer group"},
+			map[string]string{"confirm": "billing"}, "Delete consumer group", "was deleted.", func() bool {
+				all, err := r.client.ListConsumerGroups(r.ctx)
+				must(r, err)
+				return len(all) == 0
+			}},
+		{"add a partition to a consumed topic", "/topic?name=events", []string{"Add partitions"},
+			map[string]string{"confirm": "events"}, "Add partitions", "were added.",
 			func() bool { return len(r.describeTopic("events").GetPartitions()) == 3 }},
 	}
 }
@@ -239,12 +264,15 @@ func (r *fixture) userAndACLActions() []consoleAction {
 	hasPassword := func(user string) bool {
 		resp, err := r.client.ListUsers(r.ctx)
 		must(r, err)
-		return slices.ContainsFunc(resp.GetUsers(), func(u *multiraftv1.UserSummary) bool { return u.GetName() == user && len(u.GetMechanisms()) == 2 })
+		return slices.ContainsFunc(resp.GetUsers(), func(u *multiraftv1.UserSummary) bool {
+			return u.GetName() == user && len(u.GetMechanisms()) == 2
+		})
 	}
 	aclExists := func() bool {
 		rules, err := r.client.ListRules(r.ctx, "User:eve")
 		must(r, err)
-		return len(rules) == 1 && rules[0].GetDeny() && rules[0].GetPrefixed() && rules[0].GetName() == "pay" && rules[0].GetHost() == "127.0.0.1"
+		return len(rules) == 1 && rules[0].GetDeny() && rules[0].GetPrefixed() && rules[0].GetName() == "pay" &&
+			rules[0].GetHost() == "127.0.0.1"
 	}
 	// logsIn reports whether the user can log in with the password. A cluster without authorization
 	// accepts any password, so logsIn also checks that the user has a stored password.
@@ -258,13 +286,26 @@ func (r *fixture) userAndACLActions() []consoleAction {
 		return err == nil && hasPassword(user)
 	}
 	return []consoleAction{
-		{"create a user", "/users", []string{"Create a user"}, values{"name": "eve", "password": "old", "password_again": "old"}, "Create user", "The user was created.",
+		{"create a user", "/users", []string{"Create a user"},
+			values{"name": "eve", "password": "old", "password_again": "old"}, "Create user", "The user was created.",
 			func() bool { return logsIn("eve", "old") }},
-		{"change a password", "/users?q=bob", []string{"Change password"}, values{"password": "new pässword", "password_again": "new pässword"}, "Change password", "was changed.",
+		{"change a password", "/users?q=bob", []string{"Change password"},
+			values{"password": "new pässword", "password_again": "new pässword"}, "Change password", "was changed.",
 			func() bool { return logsIn("bob", "new pässword") }},
-		{"add an ACL", "/acls", []string{"Add an ACL"}, values{"principal": "User:eve", "permission": "deny", "resource": "pay", "pattern": "prefix", "host": "127.0.0.1"}, "Add ACL", "The ACL was added.", aclExists},
-		{"remove an ACL", "/acls?q=User:eve", []string{"Remove"}, values{"confirm": "User:eve"}, "Remove ACL", "The ACL was removed.", func() bool { return !aclExists() }},
-		{"delete a user", "/users?q=eve", []string{"Delete"}, values{"confirm": "eve"}, "Delete user", "were deleted.", func() bool { return !hasPassword("eve") }},
+		{
+			"add an ACL", "/acls", []string{"Add an ACL"},
+			values{
+				"principal":  "User:eve",
+				"permission": "deny",
+				"resource":   "pay",
+				"pattern":    "prefix",
+				"host":       "127.0.0.1",
+			}, "Add ACL", "The ACL was added.", aclExists,
+		},
+		{"remove an ACL", "/acls?q=User:eve", []string{"Remove"}, values{"confirm": "User:eve"}, "Remove ACL",
+			"The ACL was removed.", func() bool { return !aclExists() }},
+		{"delete a user", "/users?q=eve", []string{"Delete"}, values{"confirm": "eve"}, "Delete user", "were deleted.",
+			func() bool { return !hasPassword("eve") }},
 	}
 }
 
@@ -283,10 +324,27 @@ func (r *fixture) checkReadOnlyActions(allowed, denied identityHeaders) {
 	type values = map[string]string
 	for _, a := range []consoleAction{
 		{name: "browse", path: "/topic?name=events", button: "← Older", resultText: "secret-0-0."},
-		{name: "browse from the start", path: "/topic?name=events&from=earliest", button: "Newer →", resultText: "secret-1-19."},
-		{name: "search", path: "/topic?name=events", formValues: values{"find": "-1-7."}, button: "Show", resultText: "secret-1-7."},
+		{
+			name:       "browse from the start",
+			path:       "/topic?name=events&from=earliest",
+			button:     "Newer →",
+			resultText: "secret-1-19.",
+		},
+		{
+			name:       "search",
+			path:       "/topic?name=events",
+			formValues: values{"find": "-1-7."},
+			button:     "Show",
+			resultText: "secret-1-7.",
+		},
 		{name: "open the live tail", path: "/topic?name=events", button: "Live tail", resultText: "secret-1-19."},
-		{name: "preview a reset", path: "/group?name=billing", formValues: values{"partition": "1", "to": "1h"}, button: "Preview reset", resultText: "will read 5 records again"},
+		{
+			name:       "preview a reset",
+			path:       "/group?name=billing",
+			formValues: values{"partition": "1", "to": "1h"},
+			button:     "Preview reset",
+			resultText: "will read 5 records again",
+		},
 		{name: "list users", path: "/users", button: "Search", resultText: "Create a user"},
 		{name: "list ACLs", path: "/acls", button: "Search", resultText: "Add an ACL"},
 	} {
@@ -326,11 +384,14 @@ func (r *fixture) checkLiveTail(allowed, denied identityHeaders) {
 	r.actAs(allowed)
 	r.openPage(r.url(2, "/tail?name=stream"))
 	for p := range 3 {
-		_, err := r.client.AppendOnce(r.ctx, "stream", p, client.Record{Value: fmt.Appendf(nil, "%s live-%d", injectedHTML, p)})
+		_, err := r.client.AppendOnce(r.ctx, "stream", p, client.Record{
+			Value: fmt.Appendf(nil, "%s live-%d", injectedHTML, p),
+		})
 		must(r, err)
 		r.waitForText(fmt.Sprint(injectedHTML, " live-", p))
 	}
-	must(r, r.browser.WaitUntil(`document.querySelectorAll("#tail tbody tr").length === 3 && !document.querySelector("img")`, time.Second))
+	must(r, r.browser.WaitUntil(
+		`document.querySelectorAll("#tail tbody tr").length === 3 && !document.querySelector("img")`, time.Second))
 	r.eval(nil, `document.getElementById("pause").click()`)
 	r.waitForText("Resume")
 	_, err := r.client.AppendOnce(r.ctx, "stream", 0, make([]client.Record, 150)...)

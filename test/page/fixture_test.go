@@ -84,7 +84,8 @@ const rootPassword = "root-password"
 func (r *fixture) enableSecurity(cluster *localcluster.Config, cl *client.Config) {
 	file := func(name string) string { return filepath.Join(cluster.Dir, "certs", name) }
 	issue := func(args ...string) {
-		out, err := exec.CommandContext(r.ctx, filepath.Join(cluster.Bin, "mrctl"), append([]string{"cert"}, args...)...).CombinedOutput()
+		out, err := exec.CommandContext(r.ctx, filepath.Join(cluster.Bin, "mrctl"),
+			append([]string{"cert"}, args...)...).CombinedOutput()
 		if err != nil {
 			r.Fatalf("mrctl cert %v failed: %v: %s", args, err, out)
 		}
@@ -99,7 +100,8 @@ func (r *fixture) enableSecurity(cluster *localcluster.Config, cl *client.Config
 		issue("node", file(""), fmt.Sprint(id), "127.0.0.1")
 		for _, side := range []string{"--client", "--peer"} {
 			cluster.NodeFlags[id] = append(cluster.NodeFlags[id], side+"-tls-ca", file("ca.crt"),
-				side+"-tls-cert", file(fmt.Sprintf("node-%d.crt", id)), side+"-tls-key", file(fmt.Sprintf("node-%d.key", id)))
+				side+"-tls-cert", file(fmt.Sprintf("node-%d.crt", id)), side+"-tls-key",
+				file(fmt.Sprintf("node-%d.key", id)))
 		}
 	}
 	ca, err := os.ReadFile(file("ca.crt"))
@@ -171,7 +173,8 @@ func (r *fixture) waitForText(words string) {
 	r.Helper()
 	quoted, err := json.Marshal(words)
 	must(r, err)
-	if err := r.browser.WaitUntil(fmt.Sprintf("document.body.innerText.includes(%s)", quoted), 30*time.Second); err != nil {
+	if err := r.browser.WaitUntil(fmt.Sprintf("document.body.innerText.includes(%s)", quoted),
+		30*time.Second); err != nil {
 		var text string
 		must(r, r.browser.Eval("document.body.innerText", &text))
 		r.Fatalf("waiting for the text %q failed: %v; page text:\n%s", words, err, text)
@@ -256,6 +259,7 @@ func (r *fixture) ignoreHTTPErrors(status int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.browserErrors = slices.DeleteFunc(r.browserErrors, func(f string) bool {
-		return strings.Contains(f, fmt.Sprint("Failed to load resource: the server responded with a status of ", status))
+		return strings.Contains(f,
+			fmt.Sprint("Failed to load resource: the server responded with a status of ", status))
 	})
 }

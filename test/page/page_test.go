@@ -68,7 +68,8 @@ func (r *fixture) checkHealthyClusterOverview() {
 
 func (r *fixture) checkRecordsDisplayed() {
 	append := r.cluster.MrctlCommand(r.ctx, "append", "orders", "--key-separator", "\t")
-	append.Stdin = strings.NewReader("customer-1\t{\"amount\":12,\"currency\":\"EUR\"}\ncustomer-2\tplain\n\x00\x01\xff\n")
+	append.Stdin = strings.NewReader(
+		"customer-1\t{\"amount\":12,\"currency\":\"EUR\"}\ncustomer-2\tplain\n\x00\x01\xff\n")
 	out, err := append.CombinedOutput()
 	if err != nil {
 		r.Fatalf("mrctl append failed: %v: %s", err, out)
@@ -76,7 +77,8 @@ func (r *fixture) checkRecordsDisplayed() {
 	r.openPage(r.url(2, "/topic?name=orders"))
 	r.waitForText("customer-1")
 	r.waitForText("binary, 3 B")
-	must(r, r.browser.Eval(`[...document.querySelectorAll(".records tr")].find(row => row.innerText.includes("customer-1")).querySelector("details").open = true`, nil))
+	must(r,
+		r.browser.Eval(`[...document.querySelectorAll(".records tr")].find(row => row.innerText.includes("customer-1")).querySelector("details").open = true`, nil))
 	r.waitForText("\"amount\": 12,\n")
 	r.openPage(r.url(2, "/topic?name=orders&find=CUSTOMER-2"))
 	r.waitForText("3 records searched, 1 found. The search is complete")
@@ -92,8 +94,18 @@ func (r *fixture) checkHTMLEscaping() {
 		r.Fatalf("mrctl append failed: %v: %s", err, out)
 	}
 	must(r, r.commitOffset(injectedHTML, id, 0))
-	for _, path := range []string{"/topic?name=marked", "/topic?name=marked&find=%3Cscript%3E", "/tail?name=marked", "/delete-group?name=" + queryEscape(injectedHTML), "/delete-user?name=" + queryEscape(injectedHTML), "/groups", "/group?name=" + queryEscape(injectedHTML), "/reset?to=end&topic=marked&group=" + queryEscape(injectedHTML),
-		"/?q=" + queryEscape(injectedHTML), "/topic?name=" + queryEscape(injectedHTML)} {
+	for _, path := range []string{
+		"/topic?name=marked",
+		"/topic?name=marked&find=%3Cscript%3E",
+		"/tail?name=marked",
+		"/delete-group?name=" + queryEscape(injectedHTML),
+		"/delete-user?name=" + queryEscape(injectedHTML),
+		"/groups",
+		"/group?name=" + queryEscape(injectedHTML),
+		"/reset?to=end&topic=marked&group=" + queryEscape(injectedHTML),
+		"/?q=" + queryEscape(injectedHTML),
+		"/topic?name=" + queryEscape(injectedHTML),
+	} {
 		r.openPage(r.url(1, path))
 		r.waitForText("<script>alert(2)</script>"[:len("<script>")])
 		var images int
@@ -114,7 +126,8 @@ func (r *fixture) submitForms() {
 	must(r, r.browser.Eval(`document.querySelector("button.do").click()`, nil))
 	r.waitForText("The consumer group will resume from the new offsets.")
 	r.openPage(r.url(1, "/topic?name=orders"))
-	must(r, r.browser.Eval(`document.querySelector("#append textarea").value = "by hand"; document.querySelector("#append form").requestSubmit()`, nil))
+	must(r,
+		r.browser.Eval(`document.querySelector("#append textarea").value = "by hand"; document.querySelector("#append form").requestSubmit()`, nil))
 	r.waitForText("acknowledged after the quorum of nodes")
 	r.waitForText("fsync")
 	r.screenshot("append", desktop)
@@ -137,14 +150,19 @@ func (r *fixture) checkPageWithManyTopics() {
 	r.openPage(r.url(1, "/?q=tenant&sort=size&page=7"))
 	r.waitForText("151–175 of " + strings.TrimPrefix(fmt.Sprintf("%d,%03d", topics/1000, topics%1000), "0,"))
 	took := r.medianLatency(r.url(1, "/"))
-	r.Logf("%d topics: %v; node 1 uses %d MiB, %d before the console was opened, %d before the topics were created", topics, took, r.residentBytes(1)>>20, unseen>>20, before>>20)
+	r.Logf("%d topics: %v; node 1 uses %d MiB, %d before the console was opened, %d before the topics were created",
+		topics, took, r.residentBytes(1)>>20, unseen>>20, before>>20)
 	if took > overviewLatencyMax {
 		r.Errorf("median latency of / with %d topics = %v, want at most %v", topics, took, overviewLatencyMax)
 	}
 	r.screenshot("topics", desktop)
-	for _, path := range []string{"/?sort=replication", "/?sort=lag&q=tenant", "/groups", "/topic?name=orders", "/settings?name=orders", "/tail?name=orders", "/deleted", "/users", "/acls"} {
+	for _, path := range []string{
+		"/?sort=replication", "/?sort=lag&q=tenant", "/groups", "/topic?name=orders", "/settings?name=orders",
+		"/tail?name=orders", "/deleted", "/users", "/acls",
+	} {
 		if took := r.medianLatency(r.url(1, path)); took > overviewLatencyMax {
-			r.Errorf("median latency of %s with %d topics = %v, want at most %v", path, topics, took, overviewLatencyMax)
+			r.Errorf("median latency of %s with %d topics = %v, want at most %v",
+				path, topics, took, overviewLatencyMax)
 		}
 	}
 	r.checkNoBrowserErrors()

@@ -51,7 +51,14 @@ func startMultiraftdServers(ctx context.Context, bin string, s *serverSet, onSta
 // that a three-node cluster needs.
 func newKafkaServerStarter(settings ...string) startServersFunc {
 	return func(ctx context.Context, bin string, s *serverSet, onStarted func(pids []int) error) error {
-		k := apachekafka.Servers{JARDir: runParams{binDir: bin}.programPath(kafkaJarDir), Dir: s.dir, DataDir: s.dir, BrokerAddrs: s.clientAddrs, ControllerAddrs: s.peerAddrs, Settings: settings}
+		k := apachekafka.Servers{
+			JARDir:          runParams{binDir: bin}.programPath(kafkaJarDir),
+			Dir:             s.dir,
+			DataDir:         s.dir,
+			BrokerAddrs:     s.clientAddrs,
+			ControllerAddrs: s.peerAddrs,
+			Settings:        settings,
+		}
 		if err := k.Format(ctx); err != nil {
 			return err
 		}
@@ -91,8 +98,10 @@ func (s *serverSet) runKafkaLoad(ctx context.Context, l runParams, pids []int) (
 	if err != nil {
 		return trial.Results{}, err
 	}
-	f.MemoryMB, f.CPUMicrosPerRecord = after.MemoryBytes/1e6, float64((after.CPUTime-before.CPUTime).Microseconds())/float64(f.Records)
-	f.ReadMBPerS, err = measureReadThroughput(exec.CommandContext(ctx, l.programPath(kafkaLoadProgram), "read", "-addr", addrs))
+	f.MemoryMB, f.CPUMicrosPerRecord =
+		after.MemoryBytes/1e6, float64((after.CPUTime-before.CPUTime).Microseconds())/float64(f.Records)
+	f.ReadMBPerS, err = measureReadThroughput(exec.CommandContext(ctx, l.programPath(kafkaLoadProgram), "read",
+		"-addr", addrs))
 	return f, err
 }
 

@@ -53,18 +53,24 @@ func main() {
 func parseFlags(args []string) (options, error) {
 	var o options
 	f := flag.NewFlagSet("compare", flag.ContinueOnError)
-	f.StringVar(&o.binDir, "bin", "bin", "directory with multiraftd, mrctl and mrbench, and with the other systems in peers/")
+	f.StringVar(&o.binDir, "bin", "bin",
+		"directory with multiraftd, mrctl and mrbench, and with the other systems in peers/")
 	f.IntVar(&o.rounds, "rounds", 4, "how often each system runs under each workload")
 	f.DurationVar(&o.duration, "duration", 3*time.Second, "how long to append, each time")
-	f.DurationVar(&o.warmup, "warmup", 20*time.Second, "how long the same load runs before, uncounted, on systems that are reached by Kafka's protocol: Java compiles as it runs")
-	f.IntVar(&o.consumersToRestart, "restarts", 0, "instead of workloads: restart so many consumers of a group one after the other, here and on Apache Kafka")
+	f.DurationVar(&o.warmup, "warmup", 20*time.Second,
+		"how long the same load runs before, uncounted, on systems that are reached by Kafka's protocol: "+
+			"Java compiles as it runs")
+	f.IntVar(&o.consumersToRestart, "restarts", 0,
+		"instead of workloads: restart so many consumers of a group one after the other, here and on Apache Kafka")
 	workloadNames := f.String("workloads", joinNames(workloads), "which workloads; also "+joinNames(kafkaWorkloads))
-	systemNames := f.String("systems", joinNames(systems), "which systems; also "+joinNames(kafkaSystems)+". The others are compared with the first")
+	systemNames := f.String("systems", joinNames(systems),
+		"which systems; also "+joinNames(kafkaSystems)+". The others are compared with the first")
 	if err := f.Parse(args); err != nil {
 		return options{}, err
 	}
 	if o.rounds < 1 || o.duration <= 0 || o.warmup < 0 {
-		return options{}, fmt.Errorf("want -rounds 1 and a positive -duration at least, not %d and %v", o.rounds, o.duration)
+		return options{}, fmt.Errorf("want -rounds 1 and a positive -duration at least, not %d and %v",
+			o.rounds, o.duration)
 	}
 	var errs [2]error
 	o.workloads, errs[0] = selectByName(slices.Concat(workloads, kafkaWorkloads), *workloadNames)
@@ -120,7 +126,8 @@ func compareSystems(ctx context.Context, o options, out, progress io.Writer) err
 			}
 			t.rows[at].addResult(f, err)
 			failed = failed || err != nil
-			fmt.Fprintf(progress, "%4.0f s  %s, round %d: %s: %s\n", time.Since(begun).Seconds(), w.name, round+1, s.name, formatOutcome(f, err))
+			fmt.Fprintf(progress, "%4.0f s  %s, round %d: %s: %s\n",
+				time.Since(begun).Seconds(), w.name, round+1, s.name, formatOutcome(f, err))
 			return nil
 		})
 		if err != nil {

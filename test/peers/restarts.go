@@ -79,7 +79,8 @@ func compareConsumerRestarts(ctx context.Context, o options, out, progress io.Wr
 		}
 		r.addResult(f, err)
 		failed = failed || err != nil
-		fmt.Fprintf(progress, "%4.0f s  round %d: %s, %s: %+v %v\n", time.Since(begun).Seconds(), round+1, consumerRestartSystems[r.systemIndex].name, rebalanceProtocols[r.protocolIndex].name, f, err)
+		fmt.Fprintf(progress, "%4.0f s  round %d: %s, %s: %+v %v\n", time.Since(begun).Seconds(), round+1,
+			consumerRestartSystems[r.systemIndex].name, rebalanceProtocols[r.protocolIndex].name, f, err)
 		return nil
 	})
 	if err != nil {
@@ -103,9 +104,13 @@ func (r *consumerRestartRow) addResult(f consumerRestartResult, err error) {
 func measureConsumerRestart(ctx context.Context, o options, r consumerRestartRow) (consumerRestartResult, error) {
 	return withServers(func(s *serverSet) (f consumerRestartResult, err error) {
 		err = consumerRestartSystems[r.systemIndex].serve(ctx, o.binDir, s, func([]int) error {
-			flags := append([]string{"-addr", strings.Join(s.clientAddrs, ","), "-members", fmt.Sprint(o.consumersToRestart), "-partitions", fmt.Sprint(partitionsPerMember * o.consumersToRestart)},
+			flags := append([]string{
+				"-addr", strings.Join(s.clientAddrs, ","), "-members", fmt.Sprint(o.consumersToRestart),
+				"-partitions", fmt.Sprint(partitionsPerMember * o.consumersToRestart),
+			},
 				rebalanceProtocols[r.protocolIndex].flags...)
-			output, err := exec.CommandContext(ctx, runParams{binDir: o.binDir}.programPath(consumerRestartProgram), flags...).Output()
+			output, err := exec.CommandContext(ctx, runParams{binDir: o.binDir}.programPath(consumerRestartProgram),
+				flags...).Output()
 			if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 				return fmt.Errorf("%w: %s", err, exit.Stderr)
 			}
@@ -119,8 +124,10 @@ func measureConsumerRestart(ctx context.Context, o options, r consumerRestartRow
 }
 
 func printConsumerRestartTable(out io.Writer, o options, rows []consumerRestartRow) {
-	fmt.Fprintf(out, "%d members, %d partitions; medians of %d rounds\n\n", o.consumersToRestart, partitionsPerMember*o.consumersToRestart, o.rounds)
-	fmt.Fprintln(out, "| Members | System | first record after, ms | all restarted after, s | records read late by, ms: p50 / p99 / most | read twice |")
+	fmt.Fprintf(out, "%d members, %d partitions; medians of %d rounds\n\n",
+		o.consumersToRestart, partitionsPerMember*o.consumersToRestart, o.rounds)
+	fmt.Fprintln(out, "| Members | System | first record after, ms | all restarted after, s | records read late by, "+
+		"ms: p50 / p99 / most | read twice |")
 	fmt.Fprintln(out, "|---|---|---|---|---|---|")
 	for _, r := range rows {
 		of := func(get func(consumerRestartResult) float64) string {
@@ -134,9 +141,14 @@ func printConsumerRestartTable(out io.Writer, o options, rows []consumerRestartR
 			slices.Sort(all)
 			return trial.FormatSignificantDigits(all[len(all)/2])
 		}
-		fmt.Fprintf(out, "| %s | %s | %s | %s | %s / %s / %s | %s |\n", rebalanceProtocols[r.protocolIndex].name, consumerRestartSystems[r.systemIndex].name,
-			of(func(f consumerRestartResult) float64 { return f.FirstRecordMillis }), of(func(f consumerRestartResult) float64 { return f.RestartSeconds }),
-			of(func(f consumerRestartResult) float64 { return f.DelayP50 }), of(func(f consumerRestartResult) float64 { return f.DelayP99 }),
-			of(func(f consumerRestartResult) float64 { return f.DelayMax }), of(func(f consumerRestartResult) float64 { return f.RecordsReadTwice }))
+		fmt.Fprintf(out, "| %s | %s | %s | %s | %s / %s / %s | %s |\n",
+			rebalanceProtocols[r.protocolIndex].name, consumerRestartSystems[r.systemIndex].name,
+			of(func(f consumerRestartResult) float64 { return f.FirstRecordMillis }),
+			of(func(f consumerRestartResult) float64 { return f.RestartSeconds }),
+			of(func(f consumerRestartResult) float64 { return f.DelayP50 }),
+			of(func(f consumerRestartResult) float64 { return f.DelayP99 }),
+			of(func(f consumerRestartResult) float64 { return f.DelayMax }), of(func(f consumerRestartResult) float64 {
+				return f.RecordsReadTwice
+			}))
 	}
 }

@@ -67,7 +67,8 @@ func (s *serverSet) runLoad(ctx context.Context, l runParams, program string, ar
 	f, err := trial.RunLoadGenerator(exec.CommandContext(ctx, l.programPath(program), append(l.flags("-"), args...)...))
 	for i, p := range s.processes {
 		if !p.Running() {
-			err = errors.Join(err, fmt.Errorf("server %d has ended by itself; the end of its log:\n%s", i+1, localcluster.ReadLogTail(s.logFile(i))))
+			err = errors.Join(err, fmt.Errorf("server %d has ended by itself; the end of its log:\n%s",
+				i+1, localcluster.ReadLogTail(s.logFile(i))))
 		}
 	}
 	return f, err

@@ -57,30 +57,82 @@ const (
 
 var systems = []benchmarkedSystem{
 	{name: "multiraftd", fsyncGuarantee: fsyncOnMajority, run: newMultiraftdBenchmark(modeStream),
-		notes: "Default settings; mrbench, batches of the client up to 256 KiB with a linger of 2 ms; none with one record in flight."},
-	{name: "multiraftd-single", fsyncGuarantee: fsyncOnMajority, run: newMultiraftdBenchmark(modeSingleRecord), adaptWorkload: skipIfOneRecordInFlight,
-		notes: "The same without batches of the client: every record is a batch of its own on the stream, as NATS's are. A client has 5 of them in flight per partition at most."},
-	{name: "multiraftd-unary", fsyncGuarantee: fsyncOnMajority, run: newMultiraftdBenchmark(modeUnary), adaptWorkload: limitToOneCallPerClient,
-		notes: "The same, every record in a unary call of its own, as etcd's are: at most 4,096 callers, one call at a time each."},
-	{name: "nats-always", fsyncGuarantee: fsyncOnMajority, run: newNATSBenchmark("always"), requiredBinaries: natsBinaries,
-		notes: "JetStream, a file stream with 3 replicas per partition, sync_interval: always, otherwise default; asynchronous publish, a connection per client. Its client has no batches."},
+		notes: "Default settings; mrbench, batches of the client up to 256 KiB with a linger of 2 ms; " +
+			"none with one record in flight."},
+	{
+		name:           "multiraftd-single",
+		fsyncGuarantee: fsyncOnMajority,
+		run:            newMultiraftdBenchmark(modeSingleRecord),
+		adaptWorkload:  skipIfOneRecordInFlight,
+		notes: "The same without batches of the client: every record is a batch of its own on the stream, " +
+			"as NATS's are. A client has 5 of them in flight per partition at most.",
+	},
+	{
+		name:           "multiraftd-unary",
+		fsyncGuarantee: fsyncOnMajority,
+		run:            newMultiraftdBenchmark(modeUnary),
+		adaptWorkload:  limitToOneCallPerClient,
+		notes: "The same, every record in a unary call of its own, as etcd's are: " +
+			"at most 4,096 callers, one call at a time each.",
+	},
+	{
+		name:             "nats-always",
+		fsyncGuarantee:   fsyncOnMajority,
+		run:              newNATSBenchmark("always"),
+		requiredBinaries: natsBinaries,
+		notes: "JetStream, a file stream with 3 replicas per partition, sync_interval: " +
+			"always, otherwise default; asynchronous publish, a connection per client. Its client has no batches.",
+	},
 	{name: "nats-default", fsyncGuarantee: fsyncOnNoReplica, run: newNATSBenchmark(""), requiredBinaries: natsBinaries,
-		notes: "The same with the default sync_interval of 2 minutes: a majority has written the record and not fsynced it; power loss can take what was acknowledged."},
-	{name: "etcd", fsyncGuarantee: fsyncOnMajority, run: runEtcd, adaptWorkload: limitConcurrentCalls, requiredBinaries: []string{"etcd", "etcdload"},
-		notes: "Default settings but for a quota of 8 GiB. One Raft group: partitions are prefixes of keys, a record is a Put of a new key. At most 4,096 concurrent calls; its client has no batches."},
-	{name: "dragonboat", fsyncGuarantee: fsyncOnMajority, run: runDragonboat, requiredBinaries: []string{"dragonboatload"},
-		notes: "Default log store. A library: three NodeHosts and the clients in one process, who propose at the leader without a connection; the state machine does nothing. Both are in its favour."},
+		notes: "The same with the default sync_interval of 2 minutes: " +
+			"a majority has written the record and not fsynced it; power loss can take what was acknowledged."},
+	{
+		name:             "etcd",
+		fsyncGuarantee:   fsyncOnMajority,
+		run:              runEtcd,
+		adaptWorkload:    limitConcurrentCalls,
+		requiredBinaries: []string{"etcd", "etcdload"},
+		notes: "Default settings but for a quota of 8 GiB. One Raft group: partitions are prefixes of " +
+			"keys, a record is a Put of a new key. At most 4,096 concurrent calls; its client has no batches.",
+	},
+	{
+		name:             "dragonboat",
+		fsyncGuarantee:   fsyncOnMajority,
+		run:              runDragonboat,
+		requiredBinaries: []string{"dragonboatload"},
+		notes: "Default log store. A library: three NodeHosts and the clients in one process, " +
+			"who propose at the leader without a connection; the state machine does nothing. Both are in its favour.",
+	},
 }
 
 // kafkaSystems lists the systems that `make compare-kafka-fsync` compares. All of them are driven
 // by the same Kafka client.
 var kafkaSystems = []benchmarkedSystem{
-	{name: "multiraftd-kafka", fsyncGuarantee: fsyncOnMajority, run: newKafkaBenchmark(startMultiraftdServers), requiredBinaries: []string{kafkaLoadProgram},
-		notes: "Default settings and --kafka-addr. All three through franz-go with its default limits: idempotent, acks=all, no compression, a linger of 10 ms; none with one record in flight."},
-	{name: "kafka-flush", fsyncGuarantee: fsyncOnISR, run: newKafkaBenchmark(newKafkaServerStarter("min.insync.replicas=2", "log.flush.interval.messages=1")), requiredBinaries: []string{kafkaLoadProgram, kafkaJarDir},
-		notes: "KRaft, three servers that are brokers and controllers, the heap and options of its scripts; an fsync per batch, of the log and its three indexes."},
-	{name: "kafka-default", fsyncGuarantee: fsyncOnNoReplica, run: newKafkaBenchmark(newKafkaServerStarter("min.insync.replicas=2")), requiredBinaries: []string{kafkaLoadProgram, kafkaJarDir},
-		notes: "The same as it is installed: it leaves fsyncs to the operating system; power loss can take what was acknowledged."},
+	{
+		name:             "multiraftd-kafka",
+		fsyncGuarantee:   fsyncOnMajority,
+		run:              newKafkaBenchmark(startMultiraftdServers),
+		requiredBinaries: []string{kafkaLoadProgram},
+		notes: "Default settings and --kafka-addr. All three through franz-go with its default limits: " +
+			"idempotent, acks=all, no compression, a linger of 10 ms; none with one record in flight.",
+	},
+	{
+		name:           "kafka-flush",
+		fsyncGuarantee: fsyncOnISR,
+		run: newKafkaBenchmark(newKafkaServerStarter("min.insync.replicas=2",
+			"log.flush.interval.messages=1")),
+		requiredBinaries: []string{kafkaLoadProgram, kafkaJarDir},
+		notes: "KRaft, three servers that are brokers and controllers, the heap and options of its " +
+			"scripts; an fsync per batch, of the log and its three indexes.",
+	},
+	{
+		name:             "kafka-default",
+		fsyncGuarantee:   fsyncOnNoReplica,
+		run:              newKafkaBenchmark(newKafkaServerStarter("min.insync.replicas=2")),
+		requiredBinaries: []string{kafkaLoadProgram, kafkaJarDir},
+		notes: "The same as it is installed: it leaves fsyncs to the operating system; " +
+			"power loss can take what was acknowledged.",
+	},
 }
 
 var natsBinaries = []string{"nats-server", "natsload"}
@@ -112,7 +164,11 @@ const (
 
 func newMultiraftdBenchmark(m sendMode) func(context.Context, runParams) (trial.Results, error) {
 	return func(ctx context.Context, l runParams) (trial.Results, error) {
-		return trial.BenchmarkMultiraftd(ctx, trial.Config{BinDir: l.binDir, MrbenchDir: l.binDir, MrbenchArgs: append(l.flags("--"), m.flags(l)...)})
+		return trial.BenchmarkMultiraftd(ctx, trial.Config{
+			BinDir:      l.binDir,
+			MrbenchDir:  l.binDir,
+			MrbenchArgs: append(l.flags("--"), m.flags(l)...),
+		})
 	}
 }
 
@@ -136,7 +192,13 @@ func (l runParams) flags(flagPrefix string) []string {
 	for _, one := range []struct {
 		name  string
 		value any
-	}{{"partitions", l.partitions}, {"clients", l.clients}, {"window", l.recordsInFlight}, {"size", l.recordBytes}, {"duration", l.duration}} {
+	}{
+		{"partitions", l.partitions},
+		{"clients", l.clients},
+		{"window", l.recordsInFlight},
+		{"size", l.recordBytes},
+		{"duration", l.duration},
+	} {
 		f = append(f, flagPrefix+one.name, fmt.Sprint(one.value))
 	}
 	return f

@@ -71,7 +71,8 @@ func (r *resultRow) formatThroughputRatio(base *resultRow) string {
 	case 1:
 		return trial.FormatSignificantDigits(mid) + " (one round)"
 	default:
-		return fmt.Sprintf("%s (%s to %s)", trial.FormatSignificantDigits(mid), trial.FormatSignificantDigits(low), trial.FormatSignificantDigits(high))
+		return fmt.Sprintf("%s (%s to %s)",
+			trial.FormatSignificantDigits(mid), trial.FormatSignificantDigits(low), trial.FormatSignificantDigits(high))
 	}
 }
 
@@ -143,7 +144,8 @@ func (t *resultTable) print(w io.Writer) {
 
 // printNotes prints each system's durability guarantee, settings and versions.
 func printNotes(w io.Writer, systems []benchmarkedSystem, versions map[string]string) {
-	fmt.Fprintf(w, "Figures are medians over the rounds; MB are 10^6 bytes of values. Ratios are of records/s, over the pairs of the rounds.\n\n")
+	fmt.Fprintf(w, "Figures are medians over the rounds; MB are 10^6 bytes of values. "+
+		"Ratios are of records/s, over the pairs of the rounds.\n\n")
 	for _, s := range systems {
 		fmt.Fprintf(w, "- %s: fsync before the acknowledgement: %s. %s", s.name, s.fsyncGuarantee, s.notes)
 		if v := versions[s.name]; v != "" {
@@ -154,7 +156,10 @@ func printNotes(w io.Writer, systems []benchmarkedSystem, versions map[string]st
 }
 
 // modulesInVersionReport lists the modules whose versions are printed.
-var modulesInVersionReport = []string{"github.com/nats-io/nats-server/v2", "github.com/nats-io/nats.go", "go.etcd.io/etcd/server/v3", "go.etcd.io/etcd/client/v3", "github.com/lni/dragonboat/v3", "github.com/twmb/franz-go"}
+var modulesInVersionReport = []string{
+	"github.com/nats-io/nats-server/v2", "github.com/nats-io/nats.go", "go.etcd.io/etcd/server/v3",
+	"go.etcd.io/etcd/client/v3", "github.com/lni/dragonboat/v3", "github.com/twmb/franz-go",
+}
 
 // kafkaJarDir is the directory of Apache Kafka's JAR files, relative to thirdPartyBinSubdir.
 const kafkaJarDir = "../kafka/server"
@@ -179,7 +184,8 @@ func readVersions(dir string, systems []benchmarkedSystem) (map[string]string, e
 		for _, program := range s.requiredBinaries {
 			of, err := programVersions(dir, program)
 			if err != nil {
-				return nil, fmt.Errorf("%s: %w; make compare builds it, make compare-kafka-fsync Apache Kafka", s.name, err)
+				return nil, fmt.Errorf("%s: %w; make compare builds it, make compare-kafka-fsync Apache Kafka",
+					s.name, err)
 			}
 			list = append(list, of...)
 		}

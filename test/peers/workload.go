@@ -33,5 +33,6 @@ func (w workload) displayName() string { return w.name }
 
 // String describes all parameters of the workload.
 func (w workload) String() string {
-	return fmt.Sprintf("%d partitions, %d replicas, records of %d B, %d clients, %d records in flight", w.partitions, replicationFactor, w.recordBytes, w.clients, w.recordsInFlight)
+	return fmt.Sprintf("%d partitions, %d replicas, records of %d B, %d clients, %d records in flight",
+		w.partitions, replicationFactor, w.recordBytes, w.clients, w.recordsInFlight)
 }

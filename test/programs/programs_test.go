@@ -68,8 +68,10 @@ func newBuildWorkspace(t *testing.T) *buildWorkspace {
 	top, err := filepath.Abs("../..")
 	must(t, err)
 	// Copy the project's go.mod and go.sum, so that the go command downloads nothing.
-	mod := strings.Replace(readFile(t, filepath.Join(top, "go.mod")), "module "+modulePath, "module example.com/programs", 1)
-	writeFile(t, filepath.Join(w.srcDir, "go.mod"), mod+"\nrequire "+modulePath+" v0.0.0\n\nreplace "+modulePath+" => "+top+"\n")
+	mod := strings.Replace(readFile(t, filepath.Join(top, "go.mod")), "module "+modulePath,
+		"module example.com/programs", 1)
+	writeFile(t, filepath.Join(w.srcDir, "go.mod"),
+		mod+"\nrequire "+modulePath+" v0.0.0\n\nreplace "+modulePath+" => "+top+"\n")
 	writeFile(t, filepath.Join(w.srcDir, "go.sum"), readFile(t, filepath.Join(top, "go.sum")))
 	return w
 }

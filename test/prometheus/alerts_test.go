@@ -181,7 +181,9 @@ func runPromtool(args ...string) (string, error) {
 func TestPromtoolChecksPass(t *testing.T) {
 	requireTools(t, "promtool")
 	for _, args := range [][]string{
-		{"check", "rules", "--lint=all", "--lint-fatal", "alerts.yaml"}, append([]string{"test", "rules"}, promtoolTestFiles...), {"check", "config", "prometheus.yaml"},
+		{"check", "rules", "--lint=all", "--lint-fatal", "alerts.yaml"},
+		append([]string{"test", "rules"}, promtoolTestFiles...),
+		{"check", "config", "prometheus.yaml"},
 	} {
 		if out, err := runPromtool(args...); err != nil {
 			t.Errorf("promtool %v: %v\n%s", args, err, out)
@@ -207,7 +209,8 @@ func TestPromtoolDetectsNeverFiringAlerts(t *testing.T) {
 	for _, rule := range r.Groups[0].Rules {
 		line := []byte("expr: " + rule.Expr + "\n")
 		if bytes.Count(text, line) != 1 {
-			t.Fatalf("alerts.yaml has the expr line of %s %d times, want exactly once", rule.Alert, bytes.Count(text, line))
+			t.Fatalf("alerts.yaml has the expr line of %s %d times, want exactly once",
+				rule.Alert, bytes.Count(text, line))
 		}
 		text = bytes.Replace(text, line, []byte("expr: vector(0) > 1\n"), 1)
 	}

@@ -41,7 +41,8 @@ func startMonitoredCluster(ctx context.Context, t *testing.T) (*localcluster.Clu
 	t.Helper()
 	bin := t.TempDir()
 	dir := t.TempDir()
-	if out, err := exec.Command("go", "build", "-o", bin+"/", "../../cmd/multiraftd", "../../cmd/mrctl", "../../cmd/mrbench").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-o", bin+"/", "../../cmd/multiraftd", "../../cmd/mrctl",
+		"../../cmd/mrbench").CombinedOutput(); err != nil {
 		t.Fatalf("go build failed: %v\n%s", err, out)
 	}
 	c, err := localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir()})
@@ -53,10 +54,13 @@ func startMonitoredCluster(ctx context.Context, t *testing.T) (*localcluster.Clu
 	for id := 1; id <= 3; id++ {
 		targets = append(targets, c.HTTPAddr(id))
 	}
-	must(t, os.WriteFile(filepath.Join(dir, "alerts.yaml"), []byte(shortenDurations(t, string(readFile(t, "alerts.yaml")))), 0o644))
+	must(t, os.WriteFile(filepath.Join(dir, "alerts.yaml"),
+		[]byte(shortenDurations(t, string(readFile(t, "alerts.yaml")))), 0o644))
 	config := filepath.Join(dir, "prometheus.yaml")
-	must(t, os.WriteFile(config, fmt.Appendf(nil, "global: {scrape_interval: %dms, evaluation_interval: %[1]dms}\nrule_files: [alerts.yaml]\n"+
-		"scrape_configs: [{job_name: multiraftd, static_configs: [{targets: [%s]}]}]\n", scrapeInterval.Milliseconds(), strings.Join(targets, ", ")), 0o644))
+	must(t, os.WriteFile(config,
+		fmt.Appendf(nil, "global: {scrape_interval: %dms, evaluation_interval: %[1]dms}\nrule_files: [alerts.yaml]\n"+
+			"scrape_configs: [{job_name: multiraftd, static_configs: [{targets: [%s]}]}]\n",
+			scrapeInterval.Milliseconds(), strings.Join(targets, ", ")), 0o644))
 	return c, startPrometheus(ctx, t, config)
 }
 
@@ -64,7 +68,8 @@ func startMonitoredCluster(ctx context.Context, t *testing.T) (*localcluster.Clu
 func startLoad(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)
-	load := c.Command(ctx, "mrbench", "mixed", "--addr", c.ClientAddrsFlagValue(), "--topic", "events", "--create", "--partitions", "6", "--replicas", "3",
+	load := c.Command(ctx, "mrbench", "mixed", "--addr", c.ClientAddrsFlagValue(), "--topic", "events",
+		"--create", "--partitions", "6", "--replicas", "3",
 		"--duration", liveTestTimeout.String(), "--size", "100", "--clients", "2", "--window", "50", "--rate", "200")
 	load.WaitDelay = time.Second
 	must(t, load.Start())
@@ -84,7 +89,9 @@ func TestLiveAlertsAndDashboards(t *testing.T) {
 	begin := time.Now()
 	startLoad(ctx, t, c)
 	prom.waitUntil(t, "all nodes are scraped and appends are counted", func() bool {
-		n, err := prom.countSamples(t, "(sum(up) == 3) and (sum(rate(multiraft_router_appends_admitted_total[5s])) > 1)", time.Now().Add(-time.Second))
+		n, err := prom.countSamples(t,
+			"(sum(up) == 3) and (sum(rate(multiraft_router_appends_admitted_total[5s])) > 1)",
+			time.Now().Add(-time.Second))
 		must(t, err)
 		return n > 0
 	})
@@ -94,17 +101,23 @@ func TestLiveAlertsAndDashboards(t *testing.T) {
 	// can also fire for the other nodes, because their scrapes may fail.
 	watch := []struct{ name, instance string }{{"MultiraftdNodeDown", c.HTTPAddr(3)}, {"MultiraftdUnderReplicated", ""}}
 	for _, a := range watch {
-		prom.waitUntil(t, a.name+" is quiet before anything happens", func() bool { return prom.alertState(t, a.name, a.instance) == "" })
+		prom.waitUntil(t, a.name+" is quiet before anything happens", func() bool {
+			return prom.alertState(t, a.name, a.instance) == ""
+		})
 	}
 	_, err := c.Kill(3)
 	must(t, err)
 	for _, a := range watch {
-		took := prom.waitUntil(t, a.name+" fires", func() bool { return prom.alertState(t, a.name, a.instance) == "firing" })
+		took := prom.waitUntil(t, a.name+" fires", func() bool {
+			return prom.alertState(t, a.name, a.instance) == "firing"
+		})
 		t.Logf("%s fired after another %v", a.name, took.Round(time.Millisecond))
 	}
 	must(t, c.Start(3))
 	for _, a := range watch {
-		took := prom.waitUntil(t, a.name+" has resolved", func() bool { return prom.alertState(t, a.name, a.instance) == "" })
+		took := prom.waitUntil(t, a.name+" has resolved", func() bool {
+			return prom.alertState(t, a.name, a.instance) == ""
+		})
 		t.Logf("%s had resolved after another %v", a.name, took.Round(time.Millisecond))
 	}
 	prom.waitUntil(t, "a consumer group is behind", func() bool {
@@ -127,7 +140,8 @@ func readPartitionFromLeader(ctx context.Context, t *testing.T, c *localcluster.
 		if id != 1 && id != 2 {
 			continue
 		}
-		read := c.Command(ctx, "mrctl", "--addr", c.ClientAddr(id), "read", "events", "--partition", fmt.Sprint(p), "--from", "start", "--to", "end")
+		read := c.Command(ctx, "mrctl", "--addr", c.ClientAddr(id), "read", "events", "--partition", fmt.Sprint(p),
+			"--from", "start", "--to", "end")
 		if out, err := read.CombinedOutput(); err != nil {
 			t.Fatalf("reading from node %d: %v\n%s", id, err, out)
 		}
@@ -148,7 +162,8 @@ func createLaggingConsumerGroup(ctx context.Context, t *testing.T, c *localclust
 
 func checkAllQueriesReturnData(t *testing.T, prom *promServer, instance string, since time.Time) {
 	t.Helper()
-	values := strings.NewReplacer("$__rate_interval", fmt.Sprintf("%dms", rateWindow.Milliseconds()), "$job", "multiraftd", "$instance", instance)
+	values := strings.NewReplacer("$__rate_interval", fmt.Sprintf("%dms", rateWindow.Milliseconds()), "$job",
+		"multiraftd", "$instance", instance)
 	asked, answered := 0, 0
 	for name, d := range loadDashboards(t) {
 		for _, p := range d.Panels {

@@ -34,7 +34,8 @@ func startPrometheus(ctx context.Context, t *testing.T, config string) *promServ
 	s := &promServer{baseURL: "http://" + addr, logPath: filepath.Join(dir, "log")}
 	out, err := os.Create(s.logPath)
 	must(t, err)
-	cmd := exec.Command("prometheus", "--config.file="+config, "--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+addr)
+	cmd := exec.Command("prometheus", "--config.file="+config, "--storage.tsdb.path="+filepath.Join(dir, "data"),
+		"--web.listen-address="+addr)
 	cmd.Stdout = out
 	cmd.Stderr = out
 	must(t, cmd.Start())
@@ -125,7 +126,9 @@ func (s *promServer) countSamples(t *testing.T, expr string, since time.Time) (n
 		Result []struct{ Values [][2]any }
 	}
 	stamp := func(at time.Time) string { return strconv.FormatFloat(float64(at.UnixMilli())/1000, 'f', 3, 64) }
-	if err := s.get(t, "/api/v1/query_range", url.Values{"query": {expr}, "start": {stamp(since)}, "end": {stamp(time.Now())}, "step": {"1"}}, &data); err != nil {
+	if err := s.get(t, "/api/v1/query_range",
+		url.Values{"query": {expr}, "start": {stamp(since)}, "end": {stamp(time.Now())}, "step": {"1"}},
+		&data); err != nil {
 		return 0, err
 	}
 	for _, series := range data.Result {

@@ -68,7 +68,8 @@ func TestPythonClientExactlyOnceOnFailover(t *testing.T) {
 	defer cancel()
 	bin := t.TempDir()
 	dir := installPythonClient(t)
-	if out, err := exec.Command("go", "build", "-o", bin+"/", "../../cmd/multiraftd", "../../cmd/mrctl").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-o", bin+"/", "../../cmd/multiraftd", "../../cmd/mrctl").
+		CombinedOutput(); err != nil {
 		t.Fatalf("go build failed: %v\n%s", err, out)
 	}
 	c, err := localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir()})
@@ -78,7 +79,8 @@ func TestPythonClientExactlyOnceOnFailover(t *testing.T) {
 	must(t, c.WaitHealthy(ctx))
 
 	var stderr bytes.Buffer
-	client := exec.CommandContext(ctx, pythonPath, "client.py", c.ClientAddrsFlagValue(), "numbers", fmt.Sprint(recordCount))
+	client := exec.CommandContext(ctx, pythonPath, "client.py", c.ClientAddrsFlagValue(), "numbers",
+		fmt.Sprint(recordCount))
 	client.Dir = dir
 	client.Stderr = &stderr
 	stdout, err := client.StdoutPipe()
@@ -101,8 +103,10 @@ func TestPythonClientExactlyOnceOnFailover(t *testing.T) {
 		t.Fatalf("Python client failed with %v after printing %q:\n%s", err, last, stderr.String())
 	}
 	var read, retries int
-	if _, err := fmt.Sscanf(last, "read %d after %d retries", &read, &retries); err != nil || read != recordCount || retries == 0 || killed == 0 {
-		t.Errorf("Python client's last line = %q (killed node: %d), want %d records read with at least 1 retry after a leader kill", last, killed, recordCount)
+	if _, err := fmt.Sscanf(last, "read %d after %d retries", &read, &retries); err != nil || read != recordCount ||
+		retries == 0 || killed == 0 {
+		t.Errorf("Python client's last line = %q (killed node: "+
+			"%d), want %d records read with at least 1 retry after a leader kill", last, killed, recordCount)
 	}
 	t.Logf("node %d killed; the client: %s", killed, last)
 	out, err := c.MrctlCommand(ctx, "read", "numbers", "--partition", "0", "--from", "start", "--to", "end").Output()

@@ -43,7 +43,14 @@ func newACLChecker(sim *simulation, seed uint64) *aclChecker {
 	if rnd.IntN(3) > 0 || sim.upgrade.initialVersion != raftcore.LatestSupportedVersion {
 		return nil
 	}
-	return &aclChecker{sim: sim, rnd: rnd, aclModel: newACLModel(), aclStalenessMax: 2*electionTimeout + time.Duration(rnd.Int64N(int64(3*electionTimeout))), requireAuth: rnd.IntN(2) == 0, highestRevisionByNode: map[uint64]uint64{}}
+	return &aclChecker{
+		sim:                   sim,
+		rnd:                   rnd,
+		aclModel:              newACLModel(),
+		aclStalenessMax:       2*electionTimeout + time.Duration(rnd.Int64N(int64(3*electionTimeout))),
+		requireAuth:           rnd.IntN(2) == 0,
+		highestRevisionByNode: map[uint64]uint64{},
+	}
 }
 
 // authRequired reports whether nodes enforce ACLs even if the metadata disables them.
@@ -57,12 +64,19 @@ func (a *aclChecker) enableAuthAndStartClients(topics []*trackedTopic) {
 	}
 	topic := topics[0]
 	a.topics = []string{topic.createCommand.GetName()}
-	first := &metav1.ChangeAccess{Revision: new(uint64), Authorization: proto.Bool(true), Users: []*metav1.User{newUser("ada", 1), newUser("bob", 1)}, Rules: []*metav1.Rule{a.randomACL(), a.randomACL()}}
+	first := &metav1.ChangeAccess{
+		Revision:      new(uint64),
+		Authorization: proto.Bool(true),
+		Users:         []*metav1.User{newUser("ada", 1), newUser("bob", 1)},
+		Rules:         []*metav1.Rule{a.randomACL(), a.randomACL()},
+	}
 	for !a.latest().authEnabled && a.sim.eventLoop.now < bootstrapTimeout && a.sim.violation == nil {
 		a.proposeACLChange(first)
 		a.sim.eventLoop.runUntil(a.sim.eventLoop.now + electionTimeout/2)
 	}
-	if !a.sim.eventLoop.await(bootstrapTimeout, func() bool { return a.latest().authEnabled && a.describeNodeWithStaleACLs() == "" }) {
+	if !a.sim.eventLoop.await(bootstrapTimeout, func() bool {
+		return a.latest().authEnabled && a.describeNodeWithStaleACLs() == ""
+	}) {
 		a.sim.failf("liveness", "rules are not asked everywhere: %s", a.describeNodeWithStaleACLs())
 		return
 	}
@@ -124,8 +138,11 @@ func (a *aclChecker) randomACL() *metav1.Rule {
 		on.Name = on.Name[:1]
 	}
 	return metadata.RuleToProto(acl.Rule{
-		Principal: metadata.PrincipalOf(append(userNames, "*")[a.rnd.IntN(len(userNames)+1)]), Host: acl.AnyHost, Pattern: on,
-		Operation: []acl.Operation{acl.Read, acl.Write}[a.rnd.IntN(2)], Deny: a.rnd.IntN(8) == 0,
+		Principal: metadata.PrincipalOf(append(userNames, "*")[a.rnd.IntN(len(userNames)+1)]),
+		Host:      acl.AnyHost,
+		Pattern:   on,
+		Operation: []acl.Operation{acl.Read, acl.Write}[a.rnd.IntN(2)],
+		Deny:      a.rnd.IntN(8) == 0,
 	})
 }
 
@@ -147,9 +164,10 @@ func (a *aclChecker) randomExistingACLs() (subset []*metav1.Rule) {
 // a later simulation event, so that the ACL model has applied the change by then.
 func (a *aclChecker) proposeACLChange(c *metav1.ChangeAccess) {
 	sim := a.sim
-	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}}, func(res actors.ProposeResult) {
-		sim.eventLoop.scheduleAfter(0, func() { a.checkProposalResult(res) })
-	})
+	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}},
+		func(res actors.ProposeResult) {
+			sim.eventLoop.scheduleAfter(0, func() { a.checkProposalResult(res) })
+		})
 }
 
 func (a *aclChecker) checkProposalResult(res actors.ProposeResult) {
@@ -160,12 +178,16 @@ func (a *aclChecker) checkProposalResult(res actors.ProposeResult) {
 	result, _ := res.Outcome.Value.(*metadata.Access)
 	cause, _ := res.Outcome.Value.(error)
 	switch v := res.Outcome.Verdict; {
-	case v == raftcore.Accepted && result != nil && result.Revision() <= a.latest().revision && a.stateByRevision[result.Revision()].diff(result) == "":
+	case v == raftcore.Accepted && result != nil && result.Revision() <= a.latest().revision &&
+		a.stateByRevision[result.Revision()].diff(result) == "":
 		sim.recordFault(usersOrACLsChanged, "users and rules have revision %d", result.Revision())
-	case v == raftcore.Refused && (errors.Is(cause, metadata.ErrUsersOrACLsChanged) || errors.Is(cause, metadata.ErrUnknownUser) || errors.Is(cause, metadata.ErrInvalid)):
+	case v == raftcore.Refused &&
+		(errors.Is(cause, metadata.ErrUsersOrACLsChanged) || errors.Is(cause, metadata.ErrUnknownUser) ||
+			errors.Is(cause, metadata.ErrInvalid)):
 		sim.recordFault(userOrACLChangeRejected, "")
 	default:
-		sim.failf("a change of rules is lost", "entry %d: %v %v, the log has revision %d", res.EntryPosition.Index, v, res.Outcome.Value, a.latest().revision)
+		sim.failf("a change of rules is lost", "entry %d: %v %v, the log has revision %d",
+			res.EntryPosition.Index, v, res.Outcome.Value, a.latest().revision)
 	}
 }
 
@@ -184,7 +206,8 @@ func (a *aclChecker) checkNodeACLs(n *node) {
 	case before != nil && revision < before.Revision():
 		a.sim.failf("rules go back", "node %d shows revision %d after %d", n.id, revision, before.Revision())
 	case revision > a.latest().revision:
-		a.sim.failf("unknown ACL revision", "node %d shows revision %d, the log has %d", n.id, revision, a.latest().revision)
+		a.sim.failf("unknown ACL revision", "node %d shows revision %d, the log has %d",
+			n.id, revision, a.latest().revision)
 	default:
 		a.compareWithModel(n, actual, a.stateByRevision[revision])
 		a.highestRevisionByNode[n.id] = max(a.highestRevisionByNode[n.id], revision)
@@ -210,8 +233,10 @@ func (a *aclChecker) awaitACLPropagation() {
 	if a == nil || a.sim.violation != nil {
 		return
 	}
-	if !a.sim.eventLoop.await(a.aclStalenessMax, func() bool { return a.describeNodeWithStaleACLs() == "" }) && a.sim.violation == nil {
-		a.sim.failf("liveness", "an ACL change has not reached every node %v after all faults healed: %s", a.aclStalenessMax, a.describeNodeWithStaleACLs())
+	if !a.sim.eventLoop.await(a.aclStalenessMax, func() bool { return a.describeNodeWithStaleACLs() == "" }) &&
+		a.sim.violation == nil {
+		a.sim.failf("liveness", "an ACL change has not reached every node %v after all faults healed: %s",
+			a.aclStalenessMax, a.describeNodeWithStaleACLs())
 	}
 }
 
@@ -236,8 +261,18 @@ type loginSession struct {
 }
 
 func (a *aclChecker) startClient(i int, name string, topic *trackedTopic) {
-	ac := &authClient{checker: a, userName: name, usesPassword: a.rnd.IntN(4) > 0, sessionByNode: map[uint64]*loginSession{}}
-	ac.producer = &producer{sim: a.sim, clientID: authClientIDBase + i, partition: topic.partitions[i%len(topic.partitions)], authClient: ac}
+	ac := &authClient{
+		checker:       a,
+		userName:      name,
+		usesPassword:  a.rnd.IntN(4) > 0,
+		sessionByNode: map[uint64]*loginSession{},
+	}
+	ac.producer = &producer{
+		sim:        a.sim,
+		clientID:   authClientIDBase + i,
+		partition:  topic.partitions[i%len(topic.partitions)],
+		authClient: ac,
+	}
 	ac.reader = &readerClient{sim: a.sim, id: authClientIDBase + i, partitions: topic.partitions}
 	a.sim.workload.producers = append(a.sim.workload.producers, ac.producer)
 	ac.producer.produceLoop()
@@ -281,9 +316,15 @@ func (ac *authClient) commitOffset() {
 		return
 	}
 	ac.commitCount++
-	(&consumerMember{group: c, coordinatorNode: n}).callCoordinator(electionTimeout, func(reply func(error)) coordinator.Request {
-		return &coordinator.OffsetCommitRequest{Group: "guest-" + ac.userName, Generation: -1, Reply: reply, Offsets: []*coordinatorv1.Committed{{TopicId: consumedTopicID, Offset: ac.commitCount}}}
-	}, func(error) {})
+	(&consumerMember{group: c, coordinatorNode: n}).callCoordinator(electionTimeout,
+		func(reply func(error)) coordinator.Request {
+			return &coordinator.OffsetCommitRequest{
+				Group:      "guest-" + ac.userName,
+				Generation: -1,
+				Reply:      reply,
+				Offsets:    []*coordinatorv1.Committed{{TopicId: consumedTopicID, Offset: ac.commitCount}},
+			}
+		}, func(error) {})
 }
 
 // authorize runs the node's authorization check, as the gRPC services do for each request, and
@@ -330,7 +371,8 @@ func (ac *authClient) connect(n *node) bool {
 // may do that only if the user was changed or deleted.
 func (ac *authClient) checkLogoutDueToUserChange(n *node) {
 	if ac.checker.expectedACLsOnNode(n).accounts[ac.userName] == ac.sessionByNode[n.id].account {
-		ac.checker.sim.failf("a login ends", "node %d wrongly reports that user %s was deleted or has a new password", n.id, ac.userName)
+		ac.checker.sim.failf("a login ends", "node %d wrongly reports that user %s was deleted or has a new password",
+			n.id, ac.userName)
 	}
 	delete(ac.sessionByNode, n.id)
 }
@@ -348,16 +390,20 @@ func (ac *authClient) checkAuthzDecision(n *node, op acl.Operation, resource acl
 	enforced := l.authEnabled || ac.checker.requireAuth
 	switch want := !enforced || l.allows(ac.userName, op, resource); {
 	case want != (err == nil):
-		sim.failf("a node decides otherwise than by the rules that it has applied", "node %d, revision %d: %s, %s %v: %v", n.id, l.revision, ac.userName, op, resource, err)
+		sim.failf("a node decides otherwise than by the rules that it has applied",
+			"node %d, revision %d: %s, %s %v: %v", n.id, l.revision, ac.userName, op, resource, err)
 	case enforced && session.user != nil && l.accounts[ac.userName] != session.account:
-		sim.failf("a login outlives its password", "node %d, revision %d: %s logged in as %+v, and is %+v", n.id, l.revision, ac.userName, session.account, l.accounts[ac.userName])
+		sim.failf("a login outlives its password", "node %d, revision %d: %s logged in as %+v, and is %+v",
+			n.id, l.revision, ac.userName, session.account, l.accounts[ac.userName])
 	// A node that has not applied any ACL change yet cannot know that authorization is enabled.
 	// Skip the staleness checks for it, unless requireAuth forces authorization on.
 	case l.revision == 0 && !ac.checker.requireAuth:
 	case l.supersededAt > 0 && l.supersededAt < sim.eventLoop.now-n.aclStalenessMax():
-		sim.failf("a node goes by rules that were changed long ago", "node %d decides by revision %d, which ended at %v", n.id, l.revision, l.supersededAt)
+		sim.failf("a node goes by rules that were changed long ago",
+			"node %d decides by revision %d, which ended at %v", n.id, l.revision, l.supersededAt)
 	case l.revision < ac.checker.highestRevisionByNode[n.id]:
-		sim.failf("a node goes by older rules than before", "node %d decides by revision %d, and has shown %d", n.id, l.revision, ac.checker.highestRevisionByNode[n.id])
+		sim.failf("a node goes by older rules than before", "node %d decides by revision %d, and has shown %d",
+			n.id, l.revision, ac.checker.highestRevisionByNode[n.id])
 	}
 }
 
@@ -394,7 +440,8 @@ func (a *aclChecker) describeNodeWithStaleACLs() string {
 		}
 		actual := n.routerCore.Table().Meta.Access().Revision()
 		if actual != a.latest().revision || !n.routerCore.Informed() {
-			return fmt.Sprintf("node %d shows revision %d of %d, informed: %v", n.id, actual, a.latest().revision, n.routerCore.Informed())
+			return fmt.Sprintf("node %d shows revision %d of %d, informed: %v",
+				n.id, actual, a.latest().revision, n.routerCore.Informed())
 		}
 	}
 	return ""

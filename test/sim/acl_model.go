@@ -37,7 +37,12 @@ func (l *aclState) apply(c *metav1.ChangeAccess) *aclState {
 	if c.Revision != nil && c.GetRevision() != l.revision || !l.isValid(c) {
 		return l
 	}
-	next := &aclState{revision: l.revision + 1, authEnabled: l.authEnabled, accounts: map[string]userAccount{}, acls: map[acl.Rule]bool{}}
+	next := &aclState{
+		revision:    l.revision + 1,
+		authEnabled: l.authEnabled,
+		accounts:    map[string]userAccount{},
+		acls:        map[acl.Rule]bool{},
+	}
 	// Each account is copied independently of the others, so map order does not matter.
 	for name, a := range l.accounts {
 		if !slices.Contains(c.GetGone(), name) {
@@ -45,7 +50,8 @@ func (l *aclState) apply(c *metav1.ChangeAccess) *aclState {
 		}
 	}
 	for r := range l.acls { // ACLs are independent: the order does not matter
-		if !slices.Contains(c.GetGone(), strings.TrimPrefix(r.Principal, "User:")) && !slices.ContainsFunc(c.GetLifted(), func(p *metav1.Rule) bool { return metadata.RuleFromProto(p) == r }) {
+		if !slices.Contains(c.GetGone(), strings.TrimPrefix(r.Principal, "User:")) &&
+			!slices.ContainsFunc(c.GetLifted(), func(p *metav1.Rule) bool { return metadata.RuleFromProto(p) == r }) {
 			next.acls[r] = true
 		}
 	}
@@ -85,7 +91,8 @@ const invalidUserName = "a:b"
 // allows evaluates the ACLs one by one. A matching deny overrides every allow.
 func (l *aclState) allows(user string, op acl.Operation, resource acl.Resource) (allowed bool) {
 	for r := range l.acls { // a deny always wins: the order does not matter
-		matches := (r.Principal == metadata.PrincipalOf(user) || r.Principal == acl.AnyPrincipal) && r.Operation == op && r.Kind == resource.Kind &&
+		matches := (r.Principal == metadata.PrincipalOf(user) || r.Principal == acl.AnyPrincipal) &&
+			r.Operation == op && r.Kind == resource.Kind &&
 			(r.Name == resource.Name || r.Prefixed && strings.HasPrefix(resource.Name, r.Name))
 		if matches && r.Deny {
 			return false
@@ -125,7 +132,11 @@ type aclModel struct {
 
 func newACLModel() aclModel {
 	first := &aclState{}
-	return aclModel{stateByLogIndex: []*aclState{first, first}, stateByRevision: []*aclState{first}, userByID: map[uint64]userIdentity{}}
+	return aclModel{
+		stateByLogIndex: []*aclState{first, first},
+		stateByRevision: []*aclState{first},
+		userByID:        map[uint64]userIdentity{},
+	}
 }
 
 func (l *aclModel) latest() *aclState { return l.stateByRevision[len(l.stateByRevision)-1] }
@@ -187,7 +198,12 @@ func decodeAccessChange(payload []byte) *metav1.ChangeAccess {
 // password. Real password hashing would be too slow: it deliberately takes a millisecond.
 func newUser(name string, passwordByte byte) *metav1.User {
 	return &metav1.User{Name: name, Credentials: []*metav1.Credential{{
-		Mechanism: "SCRAM-SHA-256", Salt: []byte("salt"), Iterations: 4096, StoredKey: bytes.Repeat([]byte{passwordByte}, 32), ServerKey: make([]byte, 32)}}}
+		Mechanism:  "SCRAM-SHA-256",
+		Salt:       []byte("salt"),
+		Iterations: 4096,
+		StoredKey:  bytes.Repeat([]byte{passwordByte}, 32),
+		ServerKey:  make([]byte, 32),
+	}}}
 }
 
 func fakePasswordOf(u *metav1.User) byte { return u.GetCredentials()[0].GetStoredKey()[0] }

@@ -55,7 +55,8 @@ func (c *wrongClockFault) toggleWrongClockLoop() {
 			sim.recordFault(clockWrong, "node %d's clock is off by %v years", n.id, int(c.clockOffset/year))
 		}
 	}
-	sim.eventLoop.scheduleAfter(electionTimeout+time.Duration(c.rnd.Int64N(int64(20*electionTimeout))), c.toggleWrongClockLoop)
+	sim.eventLoop.scheduleAfter(electionTimeout+time.Duration(c.rnd.Int64N(int64(20*electionTimeout))),
+		c.toggleWrongClockLoop)
 }
 
 // isPlausibleTime reports whether a timestamp is within half a year of the true time.
@@ -81,8 +82,11 @@ func (c *wrongClockFault) checkEntryTimestamps(n *node, env *raftv1.Envelope) {
 		l.retention.hasFutureTimestamps = c.clockOffset > 0
 		proposed := time.Duration(entry.Time-startUnixMillis)*time.Millisecond - c.clockOffset
 		s := n.status(l.group)
-		if s != nil && entry.Origin == (raftcore.Origin{Replica: s.Replica, Start: n.storedIdentity.Start}) && n.clock.couldDetectWrongClock(s.Voters, proposed-2*electionTimeout) {
-			c.sim.failf("an entry is of another year", "node %d, group %d: entry %d, proposed at %v, though it knew the clocks of %v", n.id, l.group, e.GetIndex(), proposed, s.Voters)
+		if s != nil && entry.Origin == (raftcore.Origin{Replica: s.Replica, Start: n.storedIdentity.Start}) &&
+			n.clock.couldDetectWrongClock(s.Voters, proposed-2*electionTimeout) {
+			c.sim.failf("an entry is of another year",
+				"node %d, group %d: entry %d, proposed at %v, though it knew the clocks of %v",
+				n.id, l.group, e.GetIndex(), proposed, s.Voters)
 		}
 		return
 	}
@@ -98,14 +102,16 @@ func (c *wrongClockFault) restartToForgetPeerClocks() {
 	if c.nodeID == 0 || !sim.faultInjector.enabled {
 		return
 	}
-	sim.eventLoop.scheduleAfter(2*electionTimeout+time.Duration(c.rnd.Int64N(int64(4*electionTimeout))), c.restartToForgetPeerClocks)
+	sim.eventLoop.scheduleAfter(2*electionTimeout+time.Duration(c.rnd.Int64N(int64(4*electionTimeout))),
+		c.restartToForgetPeerClocks)
 	wrongNode := sim.nodes[c.nodeID-1]
 	if wrongNode.clock.injectedOffset == 0 || !wrongNode.up {
 		return
 	}
 	silent := sim.nodes[c.rnd.IntN(len(sim.nodes))]
 	if silent != wrongNode {
-		sim.recordFault(nodeIsolated, "node %d is cut off, while the clock of node %d is wrong", silent.id, wrongNode.id)
+		sim.recordFault(nodeIsolated, "node %d is cut off, while the clock of node %d is wrong",
+			silent.id, wrongNode.id)
 		for _, n := range sim.nodes {
 			if n != silent {
 				sim.network.blockLink(silent.id, n.id, correctClockIsolationTime)

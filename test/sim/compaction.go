@@ -56,7 +56,13 @@ func newCompactionDriver(sim *simulation, seed uint64) compactionDriver {
 		return compactionDriver{sim: sim}
 	}
 	rnd := rand.New(rand.NewPCG(seed, 38))
-	d := compactionDriver{sim: sim, rnd: rnd, generator: compacted.Generator{Rand: rnd}, modelByGroup: map[raftcore.GroupID]*compacted.Partition{}, writesOffsetGaps: rnd.IntN(4) == 0}
+	d := compactionDriver{
+		sim:              sim,
+		rnd:              rnd,
+		generator:        compacted.Generator{Rand: rnd},
+		modelByGroup:     map[raftcore.GroupID]*compacted.Partition{},
+		writesOffsetGaps: rnd.IntN(4) == 0,
+	}
 	// A pack (a batch of compacted records) must fit in a Raft entry, as it does with the
 	// production limits.
 	d.compactedEntryBytesMax = 100 + rnd.IntN(1500)
@@ -94,7 +100,9 @@ func (d *compactionDriver) createTopicAndStartClients() {
 	for i := range d.topic.createCommand.GetPartitions() {
 		d.failOnError(nil, 0, d.model.AddPartition(d.topic.firstOffset(i)))
 	}
-	if !sim.eventLoop.await(bootstrapTimeout, func() bool { return len(d.topic.partitions) > 0 && sim.livenessChecker.hasLeaders(d.topic) }) {
+	if !sim.eventLoop.await(bootstrapTimeout, func() bool {
+		return len(d.topic.partitions) > 0 && sim.livenessChecker.hasLeaders(d.topic)
+	}) {
 		sim.failf("liveness", "the topic with keyed records does not come up")
 		return
 	}
@@ -174,16 +182,19 @@ func (d *compactionDriver) leaderClockMillisMax() int64 {
 // up to lastTruncated, the replica must still store the entries that hold compacted records, and no
 // others. If readsRecords is set, checkReplica also compares all of the replica's records with the
 // model.
-func (d *compactionDriver) checkReplica(n *node, v store.View, g raftcore.GroupID, generation uint64, lastTruncated raftcore.Index, readsRecords bool) {
+func (d *compactionDriver) checkReplica(
+	n *node, v store.View, g raftcore.GroupID, generation uint64, lastTruncated raftcore.Index, readsRecords bool,
+) {
 	model := d.modelByGroup[g]
 	if model == nil {
 		return
 	}
 	var stored []raftcore.Index
-	d.failOnError(n, g, v.Scan([]byte(entryKey(g, generation, 0)), []byte(entryKey(g, generation, lastTruncated+1)), false, func(key, _ []byte) bool {
-		stored = append(stored, indexOfKey(string(key)))
-		return true
-	}))
+	d.failOnError(n, g, v.Scan([]byte(entryKey(g, generation, 0)), []byte(entryKey(g, generation, lastTruncated+1)),
+		false, func(key, _ []byte) bool {
+			stored = append(stored, indexOfKey(string(key)))
+			return true
+		}))
 	source := compacted.NewReplicaView(v, g, generation)
 	d.failOnError(n, g, compacted.CheckRetainedRaftEntries(source, stored, lastTruncated))
 	if readsRecords {
@@ -216,7 +227,9 @@ func (d *compactionDriver) checkRecoveredPartition(kv *store.MemKV, l *observedP
 
 // withReplicaView calls f with a view of the replica of Raft group g. The view reads from the
 // store view that openView returns.
-func withReplicaView(openView func() (store.View, error), g raftcore.GroupID, f func(compacted.ReplicaView) error) error {
+func withReplicaView(
+	openView func() (store.View, error), g raftcore.GroupID, f func(compacted.ReplicaView) error,
+) error {
 	v, err := openView()
 	if err != nil {
 		return err
@@ -280,7 +293,8 @@ func (d *compactionDriver) alterSettings(c compacted.SettingsChange) {
 			// published status, and the leader responds before it publishes.
 			sim.eventLoop.scheduleAfter(0, func() {
 				d.model.AcknowledgeSettingsChange(res.EntryPosition.Index)
-				sim.recordFault(cleanupSettingsAltered, "the settings of topic %d at index %d are acknowledged", d.topic.topicID, res.EntryPosition.Index)
+				sim.recordFault(cleanupSettingsAltered, "the settings of topic %d at index %d are acknowledged",
+					d.topic.topicID, res.EntryPosition.Index)
 			})
 		})
 	})
@@ -302,7 +316,8 @@ func (d *compactionDriver) shouldPauseUpgrade(current raftcore.Version) bool {
 			return true
 		}
 		d.upgradePausedUntil = d.sim.eventLoop.now + time.Duration(d.rnd.Int64N(int64(2*electionTimeout)))
-		d.sim.recordFault(compactPolicySetBeforeUpgrade, "topic %d has the compact policy at cluster version 7", d.topic.topicID)
+		d.sim.recordFault(compactPolicySetBeforeUpgrade, "topic %d has the compact policy at cluster version 7",
+			d.topic.topicID)
 	}
 	return d.sim.eventLoop.now < d.upgradePausedUntil
 }
@@ -336,7 +351,10 @@ func (d *compactionDriver) replayOldCompactionCommand(n *node) {
 	l := d.topic.partitions[d.rnd.IntN(len(d.topic.partitions))]
 	if old := l.compactionModel.AppliedCompactionCommands(); len(old) > 0 && n == d.sim.leaderOf(l.group) {
 		payload := old[len(old)-1-d.rnd.IntN(min(len(old), 10))]
-		n.routerCore.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.Propose{Payload: payload, Reply: proposeReplyFunc(func(actors.ProposeResult) {})}})
+		n.routerCore.Dispatch(dispatch.Routed{
+			Group: l.group,
+			Msg:   &actors.Propose{Payload: payload, Reply: proposeReplyFunc(func(actors.ProposeResult) {})},
+		})
 	}
 }
 
@@ -348,7 +366,9 @@ func (d *compactionDriver) appendOffsetGapsLoop(l *observedPartition) {
 	if sim.faultPhaseOver {
 		return
 	}
-	sim.workload.afterThinkTime(time.Duration(d.rnd.Int64N(int64(electionTimeout/2))), func() { d.appendOffsetGapsLoop(l) })
+	sim.workload.afterThinkTime(time.Duration(d.rnd.Int64N(int64(electionTimeout/2))), func() {
+		d.appendOffsetGapsLoop(l)
+	})
 	n := sim.leaderOf(l.group)
 	if n == nil || !n.routerCore.Version().Has(raftcore.FeatureCompaction) {
 		return
@@ -363,13 +383,16 @@ func (d *compactionDriver) appendOffsetGapsLoop(l *observedPartition) {
 		panic("mrsim: a batch that can't be encoded: " + err.Error())
 	}
 	partition.MarkToKeepOriginalOffsets(payload, n.status(l.group).HighWatermark+raftcore.Offset(d.rnd.IntN(30)))
-	n.routerCore.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.Propose{Payload: payload, Reply: proposeReplyFunc(func(res actors.ProposeResult) {
-		if v := res.Outcome.Verdict; res.Err == nil && v == raftcore.Accepted {
-			sim.recordFault(offsetGapBatchAppended, "")
-		} else if res.Err == nil && v != raftcore.Refused {
-			sim.failf("a good batch is refused", "group %d: a batch that keeps its offsets: %v", l.group, v)
-		}
-	})}})
+	n.routerCore.Dispatch(dispatch.Routed{
+		Group: l.group,
+		Msg: &actors.Propose{Payload: payload, Reply: proposeReplyFunc(func(res actors.ProposeResult) {
+			if v := res.Outcome.Verdict; res.Err == nil && v == raftcore.Accepted {
+				sim.recordFault(offsetGapBatchAppended, "")
+			} else if res.Err == nil && v != raftcore.Refused {
+				sim.failf("a good batch is refused", "group %d: a batch that keeps its offsets: %v", l.group, v)
+			}
+		})},
+	})
 }
 
 const (
@@ -409,7 +432,8 @@ func (d *compactionDriver) awaitCompacted() {
 		if !sim.eventLoop.await(compactionRunTimeout, func() bool {
 			return sim.faultCounts[compactionRunCompleted] > passes || d.isFullyCompacted() || d.hasFarFutureTimestamp()
 		}) {
-			sim.failf("liveness", "compaction makes no progress for %v with the settings %+v; first partition: %+v", compactionRunTimeout, s, d.model.Partitions[0].Summary())
+			sim.failf("liveness", "compaction makes no progress for %v with the settings %+v; first partition: %+v",
+				compactionRunTimeout, s, d.model.Partitions[0].Summary())
 		}
 	}
 	if d.isFullyCompacted() {

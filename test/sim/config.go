@@ -32,7 +32,8 @@ type simConfig struct {
 }
 
 func (s simConfig) String() string {
-	return fmt.Sprintf("%d nodes, %d partitions of %d replicas, %d+%d producers, %d readers, faults for %v", s.nodes, s.partitions, s.replicationFactor, s.producers, s.nonIdempotentProducers, s.readers, s.faultPhaseDuration)
+	return fmt.Sprintf("%d nodes, %d partitions of %d replicas, %d+%d producers, %d readers, faults for %v", s.nodes,
+		s.partitions, s.replicationFactor, s.producers, s.nonIdempotentProducers, s.readers, s.faultPhaseDuration)
 }
 
 // lateFrameDelayMax is the longest delay of a late network frame. It is long enough that a frame
@@ -44,10 +45,16 @@ const clockDriftPercentMax = 10
 
 func randomConfig(rnd *rand.Rand) simConfig {
 	s := simConfig{
-		nodes: []int{3, 3, 4, 4, 5}[rnd.IntN(5)], partitions: 1 + rnd.IntN(3), replicationFactor: 3,
-		producers: 1 + rnd.IntN(3), nonIdempotentProducers: rnd.IntN(2), readers: 1 + rnd.IntN(3),
-		faultPhaseDuration: time.Duration(4+rnd.IntN(7)) * time.Second, faultIntervalMax: time.Duration(200+rnd.IntN(1800)) * time.Millisecond,
-		reorderFrames: rnd.IntN(2) == 0, frameDelayMax: time.Duration(2+rnd.IntN(60)) * time.Millisecond,
+		nodes:                  []int{3, 3, 4, 4, 5}[rnd.IntN(5)],
+		partitions:             1 + rnd.IntN(3),
+		replicationFactor:      3,
+		producers:              1 + rnd.IntN(3),
+		nonIdempotentProducers: rnd.IntN(2),
+		readers:                1 + rnd.IntN(3),
+		faultPhaseDuration:     time.Duration(4+rnd.IntN(7)) * time.Second,
+		faultIntervalMax:       time.Duration(200+rnd.IntN(1800)) * time.Millisecond,
+		reorderFrames:          rnd.IntN(2) == 0,
+		frameDelayMax:          time.Duration(2+rnd.IntN(60)) * time.Millisecond,
 	}
 	if rnd.IntN(3) > 0 {
 		s.frameLossPerMille = rnd.Uint64N(150)
@@ -66,7 +73,10 @@ func randomConfig(rnd *rand.Rand) simConfig {
 		s.frameDuplicatePerMille = max(s.frameDuplicatePerMille, 50+rnd.Uint64N(100))
 	}
 	for range s.nodes {
-		s.diskLatencyMaxByNode = append(s.diskLatencyMaxByNode, []time.Duration{2 * time.Millisecond, 2 * time.Millisecond, 20 * time.Millisecond, 60 * time.Millisecond}[rnd.IntN(4)])
+		s.diskLatencyMaxByNode = append(s.diskLatencyMaxByNode,
+			[]time.Duration{
+				2 * time.Millisecond, 2 * time.Millisecond, 20 * time.Millisecond, 60 * time.Millisecond,
+			}[rnd.IntN(4)])
 		s.clockDrifts = append(s.clockDrifts, 1+float64(rnd.IntN(2*clockDriftPercentMax+1)-clockDriftPercentMax)/100)
 		s.clockSkews = append(s.clockSkews, time.Duration(rnd.Int64N(int64(2*clockSkewMax)))-clockSkewMax)
 	}
@@ -78,7 +88,11 @@ func randomConfig(rnd *rand.Rand) simConfig {
 	}
 	// Enable a random subset of the fault kinds (swarm testing). Some states are reachable only
 	// when certain faults are absent.
-	for _, k := range []faultKind{linkCutOneWay, nodeIsolated, outboundLinksCut, networkSplit, nodeCrashed, nodeCrashed, allNodesCrashed, crashDuringDiskCommit, writeError, readError, slowDisk, stalledDisk, clockJump, nodePaused, peerExitFalselyReported, producerEpochBumped, partitionMoved, leadershipTransferred, fullDisk, gracefulStop} {
+	for _, k := range []faultKind{
+		linkCutOneWay, nodeIsolated, outboundLinksCut, networkSplit, nodeCrashed, nodeCrashed, allNodesCrashed,
+		crashDuringDiskCommit, writeError, readError, slowDisk, stalledDisk, clockJump, nodePaused,
+		peerExitFalselyReported, producerEpochBumped, partitionMoved, leadershipTransferred, fullDisk, gracefulStop,
+	} {
 		if rnd.IntN(3) > 0 {
 			s.faultWeights[k] += 1 + rnd.IntN(4)
 		}
@@ -115,8 +129,9 @@ func randomSnapshotConfig(seed uint64) snapshotConfig {
 		return snapshotConfig{}
 	}
 	s := snapshotConfig{
-		metadataLogRetention: actors.Keep{Entries: 2 + rnd.IntN(12), Bytes: 1 << 20},
-		chunkBytes:           100 + rnd.IntN(900), metadataCommandIntervalMax: time.Duration(20+rnd.IntN(200)) * time.Millisecond,
+		metadataLogRetention:       actors.Keep{Entries: 2 + rnd.IntN(12), Bytes: 1 << 20},
+		chunkBytes:                 100 + rnd.IntN(900),
+		metadataCommandIntervalMax: time.Duration(20+rnd.IntN(200)) * time.Millisecond,
 	}
 	if rnd.IntN(3) > 0 {
 		s.chunkLossPerMille = rnd.Uint64N(300)

@@ -51,7 +51,12 @@ func newConsumerGroup(sim *simulation, seed uint64) *consumerGroup {
 	if kind > 1 || sim.upgrade.initialVersion != raftcore.LatestSupportedVersion {
 		return nil
 	}
-	c := &consumerGroup{sim: sim, rnd: rnd, leaderByGeneration: map[int32]string{}, assignmentsByGeneration: map[int32]map[string]string{}}
+	c := &consumerGroup{
+		sim:                     sim,
+		rnd:                     rnd,
+		leaderByGeneration:      map[int32]string{},
+		assignmentsByGeneration: map[int32]map[string]string{},
+	}
 	c.serverSideAssignment = kind == 1
 	if c.serverSideAssignment {
 		c.partitionsAddedAt = time.Duration(rnd.Int64N(int64(40 * electionTimeout)))
@@ -65,16 +70,19 @@ func (c *consumerGroup) start() {
 		return
 	}
 	sim := c.sim
-	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_CreateCoordinators{CreateCoordinators: &metav1.CreateCoordinators{Groups: 1}}}, func(res actors.ProposeResult) {
-		if t, ok := res.Outcome.Value.(*metav1.Topic); ok && res.Err == nil && c.coordinatorRaftGroup == 0 {
-			c.coordinatorRaftGroup = raftcore.GroupID(t.GetPartitions()[0].GetGroupId())
-			sim.logf("group %d coordinates consumers", c.coordinatorRaftGroup)
-			for range 2 + c.rnd.IntN(consumersMax-1) {
-				c.addMember()
+	sim.proposeMetadata(nil,
+		&metav1.Command{
+			Command: &metav1.Command_CreateCoordinators{CreateCoordinators: &metav1.CreateCoordinators{Groups: 1}},
+		}, func(res actors.ProposeResult) {
+			if t, ok := res.Outcome.Value.(*metav1.Topic); ok && res.Err == nil && c.coordinatorRaftGroup == 0 {
+				c.coordinatorRaftGroup = raftcore.GroupID(t.GetPartitions()[0].GetGroupId())
+				sim.logf("group %d coordinates consumers", c.coordinatorRaftGroup)
+				for range 2 + c.rnd.IntN(consumersMax-1) {
+					c.addMember()
+				}
+				c.fetchOffsetsLoop()
 			}
-			c.fetchOffsetsLoop()
-		}
-	})
+		})
 	sim.eventLoop.scheduleAfter(electionTimeout/2, c.start)
 }
 
@@ -127,7 +135,8 @@ func (c *consumerGroup) maybeCrashCoordinator() {
 // checkJoinResponse checks that all members of a generation receive the same group leader.
 func (c *consumerGroup) checkJoinResponse(m *consumerMember, generation int32, leader string) {
 	if before, known := c.leaderByGeneration[generation]; known && before != leader && leader != "" {
-		c.sim.failf("a generation has two leaders", "generation %d: the leader was %q, but consumer %d received %q", generation, before, m.consumerNumber, leader)
+		c.sim.failf("a generation has two leaders", "generation %d: the leader was %q, but consumer %d received %q",
+			generation, before, m.consumerNumber, leader)
 	}
 	c.leaderByGeneration[generation] = leader
 }
@@ -136,7 +145,9 @@ func (c *consumerGroup) checkJoinResponse(m *consumerMember, generation int32, l
 // leader computed for it in this generation.
 func (c *consumerGroup) checkSyncResponse(m *consumerMember, assignment string) {
 	if want := c.assignmentsByGeneration[m.generation][m.memberID]; want != assignment {
-		c.sim.failf("a consumer reads what it was not assigned", "generation %d: consumer %d reads %q, but its leader assigned %q", m.generation, m.consumerNumber, assignment, want)
+		c.sim.failf("a consumer reads what it was not assigned",
+			"generation %d: consumer %d reads %q, but its leader assigned %q",
+			m.generation, m.consumerNumber, assignment, want)
 	}
 	if m.generation > c.latestGeneration {
 		c.latestGeneration = m.generation
@@ -153,17 +164,21 @@ func (c *consumerGroup) leaveAfterAssignmentSettles() {
 		return
 	}
 	sim := c.sim
-	if !sim.eventLoop.await(convergeTimeout, func() bool { return c.describeAssignmentProblem() == "" }) && sim.violation == nil {
-		sim.failf("liveness", "consumers have not converged %v after all faults healed: %s", convergeTimeout, c.describeAssignmentProblem())
+	if !sim.eventLoop.await(convergeTimeout, func() bool { return c.describeAssignmentProblem() == "" }) &&
+		sim.violation == nil {
+		sim.failf("liveness", "consumers have not converged %v after all faults healed: %s",
+			convergeTimeout, c.describeAssignmentProblem())
 	}
 	c.stopped = true
 	for _, m := range c.members {
 		m.leaveGroup()
 	}
 	if !sim.eventLoop.await(convergeTimeout, func() bool {
-		return c.allMembersLeft() && sim.livenessChecker.hasNoPendingWork() && sim.livenessChecker.describeUnconvergedReplica() == ""
+		return c.allMembersLeft() && sim.livenessChecker.hasNoPendingWork() &&
+			sim.livenessChecker.describeUnconvergedReplica() == ""
 	}) && sim.violation == nil {
-		sim.failf("liveness", "not over %v after the consumers have left: %s%s", convergeTimeout, sim.livenessChecker.describePendingWork(), sim.livenessChecker.describeUnconvergedReplica())
+		sim.failf("liveness", "not over %v after the consumers have left: %s%s", convergeTimeout,
+			sim.livenessChecker.describePendingWork(), sim.livenessChecker.describeUnconvergedReplica())
 	}
 }
 
@@ -188,7 +203,8 @@ func (c *consumerGroup) describeAssignmentProblem() string {
 			continue
 		}
 		if !m.hasCurrentAssignment || m.generation != c.latestGeneration {
-			return fmt.Sprintf("consumer %d is in generation %d of %d, stable: %v", m.consumerNumber, m.generation, c.latestGeneration, m.hasCurrentAssignment)
+			return fmt.Sprintf("consumer %d is in generation %d of %d, stable: %v",
+				m.consumerNumber, m.generation, c.latestGeneration, m.hasCurrentAssignment)
 		}
 		for _, p := range m.assignment {
 			readers[p]++
@@ -228,7 +244,8 @@ func (r *offsetCommitHistory) checkFetchedCommit(tag string, sentAt time.Duratio
 		return fmt.Sprintf("%q, which was refused", tag)
 	}
 	for _, c := range r.commits {
-		if c.acked && c.endedAt < sentAt && (i < 0 || r.commits[i].ackedBefore(c) || r.commits[i].generation < c.generation) {
+		if c.acked && c.endedAt < sentAt &&
+			(i < 0 || r.commits[i].ackedBefore(c) || r.commits[i].generation < c.generation) {
 			return fmt.Sprintf("%q, though %q was acknowledged after that", tag, c.uniqueMetadata)
 		}
 	}

@@ -31,7 +31,13 @@ type corruptionInjector struct {
 // newCorruptionInjector enables corruption for a quarter of the seeds.
 func newCorruptionInjector(sim *simulation, seed uint64) corruptionInjector {
 	if rnd := rand.New(rand.NewPCG(seed, 23)); rnd.IntN(4) == 0 {
-		return corruptionInjector{sim: sim, rnd: rnd, everCorruptReplicas: map[replicaKey]bool{}, replicasAwaitingReplacement: map[replicaKey]bool{}, stoppedCorruptReplicas: map[replicaKey]bool{}}
+		return corruptionInjector{
+			sim:                         sim,
+			rnd:                         rnd,
+			everCorruptReplicas:         map[replicaKey]bool{},
+			replicasAwaitingReplacement: map[replicaKey]bool{},
+			stoppedCorruptReplicas:      map[replicaKey]bool{},
+		}
 	}
 	return corruptionInjector{sim: sim}
 }
@@ -56,7 +62,8 @@ func (cr *corruptionInjector) corruptEntriesLoop() {
 	if g == sim.partialLeaveJointFault.group && sim.partialLeaveJointFault.jointConfigExitIndex > 0 {
 		return
 	}
-	if l == nil || !l.routerCore.Table().Meta.Version().Has(raftcore.FeatureReplaceCorruptReplica) || len(l.status(g).Voters) < 3 {
+	if l == nil || !l.routerCore.Table().Meta.Version().Has(raftcore.FeatureReplaceCorruptReplica) ||
+		len(l.status(g).Voters) < 3 {
 		return
 	}
 	// Skip a Raft group with fewer than three replicas before or after its current move. Otherwise
@@ -117,11 +124,18 @@ type corruptionSpec struct {
 //     corruption late, usually after the replacement below has started.
 //   - The next entry, on replacedNode only. This corruption cannot be repaired, so the cluster must
 //     replace the replica on replacedNode.
-func (cr *corruptionInjector) corruptAllButOneVoter(leader *actors.Status, sharedIndex raftcore.Index, replacedNode raftcore.NodeID) {
+func (cr *corruptionInjector) corruptAllButOneVoter(
+	leader *actors.Status, sharedIndex raftcore.Index, replacedNode raftcore.NodeID,
+) {
 	for _, id := range leader.Voters {
 		c := corruptionSpec{firstIndex: sharedIndex, lastIndex: sharedIndex, scrubDelay: 10 * electionTimeout}
 		if id == replacedNode {
-			c = corruptionSpec{firstIndex: sharedIndex + 1, lastIndex: sharedIndex + 1, mayStopReplica: true, unrepairable: true}
+			c = corruptionSpec{
+				firstIndex:     sharedIndex + 1,
+				lastIndex:      sharedIndex + 1,
+				mayStopReplica: true,
+				unrepairable:   true,
+			}
 		}
 		if n := cr.sim.node(id); n != nil {
 			cr.applyCorruption(n, leader, c)
@@ -133,7 +147,9 @@ func (cr *corruptionInjector) corruptAllButOneVoter(leader *actors.Status, share
 // range starts at sharedIndex half of the time, so that the same entries are corrupt on several
 // nodes. mayStop allows corruption that stops the replica. leader is the status of the Raft group's
 // leader.
-func (cr *corruptionInjector) corruptRandomRange(n *node, leader *actors.Status, sharedIndex raftcore.Index, mayStop bool) {
+func (cr *corruptionInjector) corruptRandomRange(
+	n *node, leader *actors.Status, sharedIndex raftcore.Index, mayStop bool,
+) {
 	rnd := cr.rnd
 	s, err := store.InspectReplica(n.memStore.SyncedView(), leader.Group)
 	if err != nil || s.LastIndex == s.TruncatedIndex {
@@ -146,8 +162,11 @@ func (cr *corruptionInjector) corruptRandomRange(n *node, leader *actors.Status,
 		first = s.TruncatedIndex + 1 + raftcore.Index(rnd.Uint64N(uint64(s.LastIndex-s.TruncatedIndex)))
 	}
 	cr.applyCorruption(n, leader, corruptionSpec{
-		firstIndex: first, lastIndex: first + raftcore.Index(rnd.IntN(8)), mayStopReplica: mayStop, unrepairable: mayStop && rnd.IntN(2) == 0,
-		scrubDelay: time.Duration(rnd.Int64N(int64(6 * electionTimeout))),
+		firstIndex:     first,
+		lastIndex:      first + raftcore.Index(rnd.IntN(8)),
+		mayStopReplica: mayStop,
+		unrepairable:   mayStop && rnd.IntN(2) == 0,
+		scrubDelay:     time.Duration(rnd.Int64N(int64(6 * electionTimeout))),
 	})
 }
 
@@ -166,7 +185,8 @@ func (cr *corruptionInjector) applyCorruption(n *node, leader *actors.Status, c 
 	hit := 0
 	for i := c.firstIndex; i <= c.lastIndex; i++ {
 		key := entryKey(g, s.KeyGeneration, i)
-		if (c.mayStopReplica || i <= s.AppliedIndex) && n.corruptValues.hasIntactEntry(n.memStore.SyncedView(), key) && n.corruptValues.hasIntactEntry(live, key) && cr.isIntactOnOtherVoter(n, leader, i) {
+		if (c.mayStopReplica || i <= s.AppliedIndex) && n.corruptValues.hasIntactEntry(n.memStore.SyncedView(), key) &&
+			n.corruptValues.hasIntactEntry(live, key) && cr.isIntactOnOtherVoter(n, leader, i) {
 			n.corruptValues.byKey[key] = corruptValue{c.unrepairable}
 			hit++
 		}
@@ -179,7 +199,8 @@ func (cr *corruptionInjector) applyCorruption(n *node, leader *actors.Status, c 
 	if c.unrepairable {
 		cr.replicasAwaitingReplacement[key] = true
 	}
-	cr.sim.recordFault(entriesCorrupted, "node %d loses %d entries from %d of group %d, replica %d; unrepairable: %v", n.id, hit, c.firstIndex, g, s.Replica, c.unrepairable)
+	cr.sim.recordFault(entriesCorrupted, "node %d loses %d entries from %d of group %d, replica %d; unrepairable: %v",
+		n.id, hit, c.firstIndex, g, s.Replica, c.unrepairable)
 	cr.sim.eventLoop.scheduleAfter(c.scrubDelay, func() { n.corruptValues.scrubUntilRepaired(g) })
 }
 
@@ -189,23 +210,33 @@ func (cr *corruptionInjector) applyCorruption(n *node, leader *actors.Status, c 
 // copy. Otherwise a membership change could remove the only intact copy before the corruption is
 // detected.
 func (cr *corruptionInjector) isIntactOnOtherVoter(n *node, leader *actors.Status, i raftcore.Index) (kept bool) {
-	stable := cr.sim.reassigner.rnd == nil && cr.sim.rebalanceDriver.checker == nil && !leader.Joint && len(leader.Learners) == 0
+	stable := cr.sim.reassigner.rnd == nil && cr.sim.rebalanceDriver.checker == nil && !leader.Joint &&
+		len(leader.Learners) == 0
 	for _, other := range cr.sim.nodes {
 		if other == n {
 			continue
 		}
-		if !stable && slices.ContainsFunc(other.corruptValues.keysOfGroup(leader.Group), func(key string) bool { return indexOfKey(key) == i }) {
+		if !stable &&
+			slices.ContainsFunc(other.corruptValues.keysOfGroup(leader.Group), func(key string) bool {
+				return indexOfKey(key) == i
+			}) {
 			return false
 		}
 		s, err := store.InspectReplica(other.memStore.SyncedView(), leader.Group)
-		kept = kept || err == nil && slices.Contains(leader.VoterIDs, s.Replica) && other.corruptValues.hasIntactEntry(other.memStore.SyncedView(), entryKey(leader.Group, s.KeyGeneration, i))
+		kept = kept ||
+			err == nil && slices.Contains(leader.VoterIDs, s.Replica) &&
+				other.corruptValues.hasIntactEntry(other.memStore.SyncedView(),
+					entryKey(leader.Group, s.KeyGeneration, i))
 	}
 	return kept
 }
 
 func (cr *corruptionInjector) isEntryCorruptOnAnyNode(key string) bool {
 	return slices.ContainsFunc(cr.sim.nodes, func(n *node) bool {
-		return len(n.corruptValues.byKey) > 0 && slices.ContainsFunc(n.corruptValues.keysOfGroup(groupOfKey(key)), func(lost string) bool { return indexOfKey(lost) == indexOfKey(key) })
+		return len(n.corruptValues.byKey) > 0 &&
+			slices.ContainsFunc(n.corruptValues.keysOfGroup(groupOfKey(key)), func(lost string) bool {
+				return indexOfKey(lost) == indexOfKey(key)
+			})
 	})
 }
 
@@ -214,7 +245,9 @@ func (cr *corruptionInjector) isEntryCorruptOnAnyNode(key string) bool {
 func (cr *corruptionInjector) isEntryRetained(key string) bool {
 	l := cr.sim.recordChecker.partitionByGroup[groupOfKey(key)]
 	records, ok := cr.sim.stateMachineChecker.referenceByGroup[groupOfKey(key)].stateMachine.(actors.RecordStateMachine)
-	return ok && l != nil && !l.deletionRequested && (indexOfKey(key) > records.Discarded() || slices.Contains(cr.sim.compaction.compactedEntryIndexes(l.group), indexOfKey(key)))
+	return ok && l != nil && !l.deletionRequested &&
+		(indexOfKey(key) > records.Discarded() ||
+			slices.Contains(cr.sim.compaction.compactedEntryIndexes(l.group), indexOfKey(key)))
 }
 
 // isIntactOnOtherDisk reports whether any disk holds an intact copy of a log entry, not counting
@@ -225,7 +258,9 @@ func (cr *corruptionInjector) isIntactOnOtherDisk(n *node, key string) (found bo
 		v := other.corruptValues.viewIncludingUnsyncedWrites()
 		err := v.Scan([]byte(entryKey(g, 0, 0)), []byte(entryKey(g+1, 0, 0)), false, func(k, _ []byte) bool {
 			at := string(k)
-			found = found || isEntryKey(at) && indexOfKey(at) == indexOfKey(key) && (other != n || at != key) && other.corruptValues.hasIntactEntry(v, at)
+			found = found ||
+				isEntryKey(at) && indexOfKey(at) == indexOfKey(key) && (other != n || at != key) &&
+					other.corruptValues.hasIntactEntry(v, at)
 			return !found
 		})
 		if err := errors.Join(err, v.Close()); err != nil {
@@ -262,7 +297,8 @@ func (cr *corruptionInjector) recordReplicaReplaced(s *actors.Status) {
 	}
 	// Keys are independent, so the order does not matter.
 	maps.DeleteFunc(cr.replicasAwaitingReplacement, func(key replicaKey, _ bool) bool {
-		return key.group == s.Group && !slices.Contains(slices.Concat(s.VoterIDs, s.OutgoingIDs, s.LearnerIDs), key.replica)
+		return key.group == s.Group &&
+			!slices.Contains(slices.Concat(s.VoterIDs, s.OutgoingIDs, s.LearnerIDs), key.replica)
 	})
 }
 
@@ -291,7 +327,8 @@ func (cr *corruptionInjector) checkCorruptReplicaStaysDown(n *node, s *actors.St
 		cr.checkCorruptReplicasTombstoned(n)
 		cr.maybeCrashBeforeReplacement(n)
 	case s.Failure == "" && cr.stoppedCorruptReplicas[key]:
-		cr.sim.failf("a damaged replica runs again", "node %d, group %d, replica %d, %v in term %d", n.id, s.Group, s.Replica, s.Role, s.Term)
+		cr.sim.failf("a damaged replica runs again", "node %d, group %d, replica %d, %v in term %d",
+			n.id, s.Group, s.Replica, s.Role, s.Term)
 	}
 }
 
@@ -307,7 +344,8 @@ func (cr *corruptionInjector) checkCorruptReplicasTombstoned(n *node) {
 	}
 	for _, m := range marks {
 		if _, err := store.CurrentKeyGeneration(v, m.Group); !errors.Is(err, store.ErrReplicaDeleted) {
-			cr.sim.failf("a damaged replica could run again", "node %d, group %d, replica %d has no tombstone: %v", n.id, m.Group, m.Replica, err)
+			cr.sim.failf("a damaged replica could run again", "node %d, group %d, replica %d has no tombstone: %v",
+				n.id, m.Group, m.Replica, err)
 		}
 	}
 }
@@ -321,7 +359,8 @@ func (cr *corruptionInjector) maybeCrashBeforeReplacement(n *node) {
 	cr.sim.eventLoop.scheduleAfter(time.Duration(cr.rnd.Int64N(int64(100*time.Millisecond))), func() {
 		if n.stillRunning(incarnation) {
 			kept, unsynced := n.crash()
-			cr.sim.recordFault(nodeCrashed, "node %d loses power with a damaged replica, %d of %d unsynced commits stay", n.id, kept, unsynced)
+			cr.sim.recordFault(nodeCrashed,
+				"node %d loses power with a damaged replica, %d of %d unsynced commits stay", n.id, kept, unsynced)
 			n.restartLater(electionTimeout)
 		}
 	})
@@ -344,7 +383,8 @@ func (cr *corruptionInjector) describeRemainingCorruption() string {
 	for _, g := range cr.sim.activeRaftGroups() {
 		for _, n := range cr.sim.nodes {
 			if s := n.status(g); len(n.corruptValues.keysOfGroup(g)) > 0 || s != nil && s.Damage != "" {
-				return fmt.Sprintf("node %d has %d corrupt entries of group %d: %+v", n.id, len(n.corruptValues.keysOfGroup(g)), g, s)
+				return fmt.Sprintf("node %d has %d corrupt entries of group %d: %+v",
+					n.id, len(n.corruptValues.keysOfGroup(g)), g, s)
 			}
 		}
 	}

@@ -109,7 +109,9 @@ func (ds *disasterScenario) loseDisksAndRecover() {
 	if plan == nil {
 		return
 	}
-	sim.recordFault(disksLost, "the disks of nodes %v are lost; %d groups are recovered from other replicas, %d need no recovery", lost, len(plan.GroupRecoveries), plan.HealthyGroupCount)
+	sim.recordFault(disksLost,
+		"the disks of nodes %v are lost; %d groups are recovered from other replicas, %d need no recovery",
+		lost, len(plan.GroupRecoveries), plan.HealthyGroupCount)
 	rc := &recoveredCluster{sim: sim, recoveryPlan: plan, lastTermBeforeDisaster: map[raftcore.GroupID]uint64{}}
 	for r := range sim.raftChecker.leaderByTerm { // takes the maximum: the order does not matter
 		rc.lastTermBeforeDisaster[r.group] = max(rc.lastTermBeforeDisaster[r.group], r.term)
@@ -197,7 +199,8 @@ func (rc *recoveredCluster) start(survivors []*node) {
 	if sim.violation != nil {
 		return
 	}
-	if !sim.eventLoop.await(recoveryTimeout, func() bool { return rc.describeLeaderlessGroup() == "" }) && sim.violation == nil {
+	if !sim.eventLoop.await(recoveryTimeout, func() bool { return rc.describeLeaderlessGroup() == "" }) &&
+		sim.violation == nil {
 		sim.failf("no afterlife", "%s, %v after a recovery", rc.describeLeaderlessGroup(), recoveryTimeout)
 	}
 	rc.checkRecoveredRecords()
@@ -229,7 +232,9 @@ func (rc *recoveredCluster) describeLeaderlessGroup() string {
 			return fmt.Sprintf("group %d, %v, has no leader", d.Group, &d.Partition)
 		}
 		if s := l.status(d.Group); s.Term <= rc.lastTermBeforeDisaster[d.Group] {
-			rc.sim.failf("a term comes twice", "group %d: node %d leads it in term %d after a recovery, and there was a leader in term %d", d.Group, l.id, s.Term, rc.lastTermBeforeDisaster[d.Group])
+			rc.sim.failf("a term comes twice",
+				"group %d: node %d leads it in term %d after a recovery, and there was a leader in term %d",
+				d.Group, l.id, s.Term, rc.lastTermBeforeDisaster[d.Group])
 		}
 	}
 	// Every Raft group needs a leader, so map order does not matter.
@@ -295,7 +300,9 @@ func (rc *recoveredCluster) checkRecoveredRecords() {
 				continue
 			}
 			if i >= len(values) || values[i] != v {
-				rc.sim.failf("recovery lost guaranteed records", "group %d: records below offset %d were guaranteed, but %d is missing; the log starts at %d and has %d records", g, below, at, start, len(values))
+				rc.sim.failf("recovery lost guaranteed records",
+					"group %d: records below offset %d were guaranteed, but %d is missing; "+
+						"the log starts at %d and has %d records", g, below, at, start, len(values))
 				return
 			}
 		}
@@ -310,16 +317,23 @@ func (rc *recoveredCluster) checkPartitionsAcceptAppends() {
 		if d.TopicID == 0 || n == nil {
 			continue
 		}
-		payload, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: encodeRecordValue(1), TimestampMillis: 1}})
+		payload, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{
+			Value:           encodeRecordValue(1),
+			TimestampMillis: 1,
+		}})
 		if err != nil {
 			panic("mrsim: a batch that can't be encoded: " + err.Error())
 		}
 		asked++
-		n.routerCore.Dispatch(dispatch.Routed{Group: d.Group, Msg: &actors.Propose{Payload: payload, Reply: proposeReplyFunc(func(res actors.ProposeResult) {
-			if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted && res.Outcome.Offset >= d.SurvivingEndOffset {
-				stored++
-			}
-		})}})
+		n.routerCore.Dispatch(dispatch.Routed{
+			Group: d.Group,
+			Msg: &actors.Propose{Payload: payload, Reply: proposeReplyFunc(func(res actors.ProposeResult) {
+				if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted &&
+					res.Outcome.Offset >= d.SurvivingEndOffset {
+					stored++
+				}
+			})},
+		})
 	}
 	if !rc.sim.eventLoop.await(progressTimeout, func() bool { return stored == asked }) && rc.sim.violation == nil {
 		rc.sim.failf("no afterlife", "of %d appends after a recovery %d are stored", asked, stored)
@@ -341,11 +355,14 @@ func (rc *recoveredCluster) restartLostNodes(lost []raftcore.NodeID) {
 	for _, id := range lost {
 		rc.startNode(sim.node(id))
 	}
-	for end := sim.eventLoop.now + lostNodeObservationTime; sim.eventLoop.now < end && sim.violation == nil; sim.eventLoop.runUntil(sim.eventLoop.now + awaitPollInterval) {
+	for end := sim.eventLoop.now +
+		lostNodeObservationTime; sim.eventLoop.now < end && sim.violation == nil; sim.eventLoop.runUntil(
+		sim.eventLoop.now + awaitPollInterval) {
 		for _, n := range rc.nodes {
 			for _, g := range n.routerCore.Table().Groups() {
 				if s := n.status(g); s != nil && slices.Contains(lost, s.Leader) && s.Leader != 0 {
-					sim.failf("an old disk is believed", "node %d follows node %d in group %d, term %d", n.id, s.Leader, g, s.Term)
+					sim.failf("an old disk is believed", "node %d follows node %d in group %d, term %d",
+						n.id, s.Leader, g, s.Term)
 				}
 			}
 		}
@@ -375,12 +392,23 @@ func (rc *recoveredCluster) startNode(old *node) *recoveredNode {
 	}
 	n.routerCore = nodes.Assemble(self, nodes.Parts{
 		KV: n.kv, Sender: n, Snapshots: n, Clock: n, Space: &n.diskSpace, Logger: discardLogger, Dispatcher: n,
-		OnFailure:     func(err error) { rc.sim.failf("a node fails after a recovery", "node %d: %v", n.id, err) },
-		Controller:    actors.ControllerConfig{RebalanceAfterTicks: rc.sim.rebalanceDriver.ticksStableBeforeMove, MinuteTicks: rc.sim.joinAndDrainDriver.ticksPerMinute, Coordinators: -1},
+		OnFailure: func(err error) { rc.sim.failf("a node fails after a recovery", "node %d: %v", n.id, err) },
+		Controller: actors.ControllerConfig{
+			RebalanceAfterTicks: rc.sim.rebalanceDriver.ticksStableBeforeMove,
+			MinuteTicks:         rc.sim.joinAndDrainDriver.ticksPerMinute,
+			Coordinators:        -1,
+		},
 		Adjust:        func(c *dispatch.Config) { c.Partitions = rc.sim.singleBatchProducers.limits },
 		ActorCounters: &rc.sim.actorMetrics, CoreCounters: &raftcore.Counters{}, RouterCounters: &dispatch.Counters{},
 	})
-	n.transportLink = rc.sim.network.inProcessTransport.Attach(transport.Identity{ClusterID: self.Cluster, DataDirID: self.StoreID, NodeID: n.id, BootHistory: self.LatestStart(), DisasterRecoveryCount: self.Recovery}, n)
+	n.transportLink = rc.sim.network.inProcessTransport.Attach(
+		transport.Identity{
+			ClusterID:             self.Cluster,
+			DataDirID:             self.StoreID,
+			NodeID:                n.id,
+			BootHistory:           self.LatestStart(),
+			DisasterRecoveryCount: self.Recovery,
+		}, n)
 	n.transportLink.SetSnapshotReceiver(n)
 	n.tickLoop()
 	return n
@@ -458,6 +486,8 @@ func (n *recoveredNode) Lost(to uint64, groups []uint64) { n.routerCore.Lost(to,
 func (n *recoveredNode) Gone(peer uint64) { n.routerCore.Gone(peer) }
 
 // OnSnapshotChunk implements transport.SnapshotChunkReceiver.
-func (n *recoveredNode) OnSnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
+func (n *recoveredNode) OnSnapshotChunk(
+	from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error),
+) {
 	api.SnapshotChunkReceiver{Core: n.routerCore}.OnSnapshotChunk(from, req, reply)
 }

@@ -25,6 +25,7 @@ func TestDisasterRecoveryFencesLostDisks(t *testing.T) {
 		returned = returned + r.FaultCounts[lostDisksReturned]
 	}
 	if recovered < disasterSeedCount/4 || returned != recovered {
-		t.Errorf("%d seeds had %d disaster recoveries and %d returns of lost disks, want at least %d recoveries and as many returns", disasterSeedCount, recovered, returned, disasterSeedCount/4)
+		t.Errorf("%d seeds had %d disaster recoveries and %d returns of lost disks, want at least %d recoveries "+
+			"and as many returns", disasterSeedCount, recovered, returned, disasterSeedCount/4)
 	}
 }

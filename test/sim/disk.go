@@ -128,7 +128,8 @@ func (d *disk) Commit(b *store.Batch, sync bool) error {
 			return err
 		}
 		kept, unsynced := d.node.crash()
-		d.node.sim.recordFault(crashDuringDiskCommit, "node %d loses power in a commit, %d of %d unsynced commits stay", d.node.id, kept, unsynced)
+		d.node.sim.recordFault(crashDuringDiskCommit, "node %d loses power in a commit, %d of %d unsynced commits stay",
+			d.node.id, kept, unsynced)
 		d.node.restartLater(2 * time.Second)
 		return errNodeDown
 	}
@@ -157,7 +158,8 @@ func (d *disk) nextWriteLatency() time.Duration {
 	if sim.processingCosts != nil {
 		return sim.processingCosts.diskTimePerCommit * time.Duration(max(1, d.logWriter.commitCount))
 	}
-	return sim.randomDuration(0, max(d.slowDiskLatencyMax, sim.config.diskLatencyMaxByNode[int(d.node.id-1)%len(sim.config.diskLatencyMaxByNode)]))
+	return sim.randomDuration(0, max(d.slowDiskLatencyMax,
+		sim.config.diskLatencyMaxByNode[int(d.node.id-1)%len(sim.config.diskLatencyMaxByNode)]))
 }
 
 // stall blocks all writes for the given duration.
@@ -183,7 +185,8 @@ func (d *disk) endStall() {
 // healthy reports whether at least faultFreeDurationMin has passed since the disk was last
 // slow or stalled.
 func (d *disk) healthy() bool {
-	return d.slowDiskLatencyMax == 0 && d.stalledUntil <= d.node.sim.eventLoop.now && d.node.sim.eventLoop.now-d.healthySince >= faultFreeDurationMin
+	return d.slowDiskLatencyMax == 0 && d.stalledUntil <= d.node.sim.eventLoop.now &&
+		d.node.sim.eventLoop.now-d.healthySince >= faultFreeDurationMin
 }
 
 // In many simulations the nodes store Raft entries in a journal (append-only files), as in
@@ -229,10 +232,18 @@ func (n *node) openJournal() {
 	}
 	j := n.journaledDisk
 	if j == nil {
-		j = &journaledDisk{sim: n.sim, node: n, rnd: rand.New(rand.NewPCG(n.sim.seed, 1000+n.id)), fileSystem: journal.NewMemFS(), indexStore: store.NewMem()}
+		j = &journaledDisk{
+			sim:        n.sim,
+			node:       n,
+			rnd:        rand.New(rand.NewPCG(n.sim.seed, 1000+n.id)),
+			fileSystem: journal.NewMemFS(),
+			indexStore: store.NewMem(),
+		}
 		j.open()
 		b := new(store.Batch)
-		forEachKV(n.sim, n.memStore.SyncedView(), func(key, value []byte) { b.Set(bytes.Clone(key), bytes.Clone(value)) })
+		forEachKV(n.sim, n.memStore.SyncedView(), func(key, value []byte) {
+			b.Set(bytes.Clone(key), bytes.Clone(value))
+		})
 		j.commit(b, true)
 		n.journaledDisk = j
 		return
@@ -263,7 +274,9 @@ func (j *journaledDisk) open() {
 
 func (j *journaledDisk) commit(b *store.Batch, sync bool) {
 	err := j.kv.Commit(b, sync)
-	j.fileWriteCountByCommit, j.journalEndByCommit = append(j.fileWriteCountByCommit, j.fileSystem.WriteCount()), append(j.journalEndByCommit, j.kv.JournalEndPosition())
+	j.fileWriteCountByCommit, j.journalEndByCommit =
+		append(j.fileWriteCountByCommit, j.fileSystem.WriteCount()),
+		append(j.journalEndByCommit, j.kv.JournalEndPosition())
 	if sync {
 		j.fileWriteCountByCommit, j.journalEndByCommit, j.syncedFileWriteCount = nil, nil, j.fileSystem.WriteCount()
 	}
@@ -316,9 +329,11 @@ func (j *journaledDisk) crash(keepCommits int) (kept int) {
 		kept++
 	}
 	if kept < keepCommits {
-		j.sim.failf("journal", "of %d commits %d are left, and %d were written", len(j.journalEndByCommit), kept, keepCommits)
+		j.sim.failf("journal", "of %d commits %d are left, and %d were written",
+			len(j.journalEndByCommit), kept, keepCommits)
 	}
-	j.fileWriteCountByCommit, j.journalEndByCommit, j.syncedFileWriteCount, j.crashed = nil, nil, j.fileSystem.WriteCount(), true
+	j.fileWriteCountByCommit, j.journalEndByCommit, j.syncedFileWriteCount, j.crashed =
+		nil, nil, j.fileSystem.WriteCount(), true
 	return kept
 }
 
@@ -453,17 +468,21 @@ func (n *node) metadataListsNode(m *node) bool {
 // leader has had time to learn that a majority of the voters' disks is nearly full.
 func (ds *diskFullInjector) checkAppendAdmission(n *node, s *actors.Status) {
 	sim := ds.sim
-	if sim.network.hasBlockedLinks() || sim.eventLoop.now-sim.network.lastReconnectAt < diskFullReportDelayMax || !n.hadTimeToReportDiskSpace() {
+	if sim.network.hasBlockedLinks() || sim.eventLoop.now-sim.network.lastReconnectAt < diskFullReportDelayMax ||
+		!n.hadTimeToReportDiskSpace() {
 		return
 	}
 	full := 0
 	for _, id := range s.Voters {
 		m := sim.node(id)
-		if m != nil && m.hadTimeToReportDiskSpace() && m.metadataListsNode(n) && m.volume.injectedLevel != actors.DiskSpaceEnough && sim.eventLoop.now-m.diskFullSince >= diskFullReportDelayMax {
+		if m != nil && m.hadTimeToReportDiskSpace() && m.metadataListsNode(n) &&
+			m.volume.injectedLevel != actors.DiskSpaceEnough &&
+			sim.eventLoop.now-m.diskFullSince >= diskFullReportDelayMax {
 			full++
 		}
 	}
 	if full > len(s.Voters)/2 {
-		sim.failf("an append is let in though a majority of disks is full", "node %d, group %d: %d of %d voters", n.id, s.Group, full, len(s.Voters))
+		sim.failf("an append is let in though a majority of disks is full", "node %d, group %d: %d of %d voters",
+			n.id, s.Group, full, len(s.Voters))
 	}
 }

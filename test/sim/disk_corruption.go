@@ -42,7 +42,8 @@ func (d *disk) Restore(key, value []byte) (bool, error) {
 		return false, nil
 	}
 	delete(d.node.corruptValues.byKey, string(key))
-	d.node.sim.recordFault(entryRepaired, "node %d repairs entry %d of group %d", d.node.id, indexOfKey(string(key)), groupOfKey(string(key)))
+	d.node.sim.recordFault(entryRepaired, "node %d repairs entry %d of group %d",
+		d.node.id, indexOfKey(string(key)), groupOfKey(string(key)))
 	return true, nil
 }
 
@@ -159,7 +160,9 @@ func (cv *corruptValueTracker) clearOverwrittenCorruption(b *store.Batch) {
 			continue
 		}
 		// Keys are independent, so the order does not matter.
-		maps.DeleteFunc(cv.byKey, func(key string, _ corruptValue) bool { return string(op.Key) <= key && key < string(op.Value) })
+		maps.DeleteFunc(cv.byKey, func(key string, _ corruptValue) bool {
+			return string(op.Key) <= key && key < string(op.Value)
+		})
 	}
 }
 
@@ -178,7 +181,8 @@ func (cv *corruptValueTracker) hasIntactEntry(v store.View, key string) bool {
 	m := cv.node.sim.stateMachineChecker.referenceByGroup[groupOfKey(key)]
 	at, data, err := store.ReadEntryData(v, groupOfKey(key), keyGenerationOf(key), indexOfKey(key))
 	_, lost := cv.byKey[key]
-	return err == nil && !lost && m != nil && at.Index <= m.appliedIndex && entryHash(at, data) == m.entryHashes[at.Index]
+	return err == nil && !lost && m != nil && at.Index <= m.appliedIndex &&
+		entryHash(at, data) == m.entryHashes[at.Index]
 }
 
 // checkLastCopyNotDeleted checks that a batch does not delete the last intact copy of a committed
@@ -195,8 +199,11 @@ func (cv *corruptValueTracker) checkLastCopyNotDeleted(b *store.Batch) {
 		}
 		err := v.Scan(op.Key, op.Value, false, func(k, _ []byte) bool {
 			key := string(k)
-			if isEntryKey(key) && n.sim.corruptionInjector.isEntryCorruptOnAnyNode(key) && n.sim.corruptionInjector.isEntryRetained(key) && cv.hasIntactEntry(v, key) && !n.sim.corruptionInjector.isIntactOnOtherDisk(n, key) {
-				n.sim.failf("the last intact copy is deleted", "node %d, group %d, entry %d", n.id, groupOfKey(key), indexOfKey(key))
+			if isEntryKey(key) && n.sim.corruptionInjector.isEntryCorruptOnAnyNode(key) &&
+				n.sim.corruptionInjector.isEntryRetained(key) && cv.hasIntactEntry(v, key) &&
+				!n.sim.corruptionInjector.isIntactOnOtherDisk(n, key) {
+				n.sim.failf("the last intact copy is deleted", "node %d, group %d, entry %d",
+					n.id, groupOfKey(key), indexOfKey(key))
 			}
 			return true
 		})

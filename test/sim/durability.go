@@ -53,7 +53,8 @@ func (dc *durabilityChecker) checkDiskAtStart() {
 		for i := s.TruncatedIndex + 1; i <= s.LastIndex; i++ {
 			at, _, err := store.ReadEntryData(v, g.Group, g.KeyGeneration, i)
 			if err != nil || at.Term < term || at.Term > s.Term {
-				n.sim.failf("disk", "node %d, group %d: entry %d is of term %d, after term %d, hard state %d (%v)", n.id, g.Group, i, at.Term, term, s.Term, err)
+				n.sim.failf("disk", "node %d, group %d: entry %d is of term %d, after term %d, hard state %d (%v)",
+					n.id, g.Group, i, at.Term, term, s.Term, err)
 				return
 			}
 			term = at.Term
@@ -78,7 +79,8 @@ func (dc *durabilityChecker) checkFsyncedBeforeResponse(env *raftv1.Envelope) {
 			return
 		}
 		if err != nil || s.Term < env.GetTerm() || s.Term == env.GetTerm() && s.Vote != env.GetToReplica() {
-			sim.failf("a vote before it is durable", "node %d, group %d votes for replica %d in term %d; its disk has term %d, vote %d (%v)",
+			sim.failf("a vote before it is durable",
+				"node %d, group %d votes for replica %d in term %d; its disk has term %d, vote %d (%v)",
 				n.id, g, env.GetToReplica(), env.GetTerm(), s.Term, s.Vote, err)
 			return
 		}
@@ -89,7 +91,8 @@ func (dc *durabilityChecker) checkFsyncedBeforeResponse(env *raftv1.Envelope) {
 			return
 		}
 		if err != nil || s.Term < env.GetTerm() || s.Term == env.GetTerm() && uint64(s.LastIndex) < env.GetIndex() {
-			sim.failf("an append acknowledged before it is durable", "node %d, group %d acknowledges index %d in term %d; its disk has entries to %d, term %d (%v)",
+			sim.failf("an append acknowledged before it is durable",
+				"node %d, group %d acknowledges index %d in term %d; its disk has entries to %d, term %d (%v)",
 				n.id, g, env.GetIndex(), env.GetTerm(), s.LastIndex, s.Term, err)
 		}
 	}
@@ -114,7 +117,8 @@ func (dc *durabilityChecker) checkOneVotePerTerm(env *raftv1.Envelope) {
 	at := groupTermKey{raftcore.GroupID(env.GetGroupId()), env.GetTerm(), raftcore.ReplicaID(env.GetFromReplica())}
 	to := raftcore.ReplicaID(env.GetToReplica())
 	if before, ok := n.sim.raftChecker.voteByTermAndVoter[at]; ok && before != to {
-		n.sim.failf("a vote changes within a term", "node %d, group %d, term %d: replica %d, before it replica %d", n.id, at.group, at.term, to, before)
+		n.sim.failf("a vote changes within a term", "node %d, group %d, term %d: replica %d, before it replica %d",
+			n.id, at.group, at.term, to, before)
 	}
 	n.sim.raftChecker.voteByTermAndVoter[at] = to
 }
@@ -131,10 +135,13 @@ func (dc *durabilityChecker) checkStartNumberIncreases(self store.Node) {
 		return
 	}
 	if self.Start <= last.Start || bytes.Equal(self.BootID, last.BootID) {
-		n.sim.failf("a start number comes twice", "node %d: start %d, boot id %x, after %d, %x", n.id, self.Start, self.BootID, last.Start, last.BootID)
+		n.sim.failf("a start number comes twice", "node %d: start %d, boot id %x, after %d, %x",
+			n.id, self.Start, self.BootID, last.Start, last.BootID)
 	}
-	if self.Start == last.Start+1 && (len(self.EarlierBootIDs) == 0 || !bytes.Equal(self.EarlierBootIDs[0], last.BootID)) {
-		n.sim.failf("a start forgets the one before", "node %d: start %d, boot ids before it %x, it was %x", n.id, self.Start, self.EarlierBootIDs, last.BootID)
+	if self.Start == last.Start+1 &&
+		(len(self.EarlierBootIDs) == 0 || !bytes.Equal(self.EarlierBootIDs[0], last.BootID)) {
+		n.sim.failf("a start forgets the one before", "node %d: start %d, boot ids before it %x, it was %x",
+			n.id, self.Start, self.EarlierBootIDs, last.BootID)
 	}
 }
 
@@ -145,8 +152,12 @@ func (dc *durabilityChecker) checkStartNumberIncreases(self store.Node) {
 func (dc *durabilityChecker) checkNoReplicaVanished(groups []store.StoredReplica) {
 	for _, g := range slices.Sorted(maps.Keys(dc.highestHostedReplicaID)) {
 		hosted := metadata.Removal{Group: g, Replica: dc.highestHostedReplicaID[g]}
-		if !slices.ContainsFunc(groups, func(s store.StoredReplica) bool { return s.Group == g && dc.isReplicaAccountedFor(s, hosted) }) {
-			dc.node.sim.failf("a replica is gone from the disk", "node %d: group %d, replica %d was deleted without a removal or without a tombstone", dc.node.id, g, hosted.Replica)
+		if !slices.ContainsFunc(groups, func(s store.StoredReplica) bool {
+			return s.Group == g && dc.isReplicaAccountedFor(s, hosted)
+		}) {
+			dc.node.sim.failf("a replica is gone from the disk",
+				"node %d: group %d, replica %d was deleted without a removal or without a tombstone",
+				dc.node.id, g, hosted.Replica)
 		}
 	}
 }
@@ -157,7 +168,8 @@ func (dc *durabilityChecker) isReplicaAccountedFor(s store.StoredReplica, hosted
 		return s.Replica > hosted.Replica
 	}
 	key := replicaKey{hosted.Group, hosted.Replica}
-	deleted := n.sim.membershipChecker.deletedReplicas[key] || s.IsTombstone && n.sim.corruptionInjector.everCorruptReplicas[key]
+	deleted := n.sim.membershipChecker.deletedReplicas[key] ||
+		s.IsTombstone && n.sim.corruptionInjector.everCorruptReplicas[key]
 	if !s.IsTombstone {
 		return !deleted
 	}
@@ -166,7 +178,9 @@ func (dc *durabilityChecker) isReplicaAccountedFor(s store.StoredReplica, hosted
 }
 
 // checkSnapshotResponse checks that an acknowledged snapshot is fsynced when the response is sent.
-func (dc *durabilityChecker) checkSnapshotResponse(req *raftv1.InstallSnapshotRequest, resp *raftv1.InstallSnapshotResponse) {
+func (dc *durabilityChecker) checkSnapshotResponse(
+	req *raftv1.InstallSnapshotRequest, resp *raftv1.InstallSnapshotResponse,
+) {
 	n := dc.node
 	if !resp.GetSuccess() {
 		return
@@ -185,8 +199,10 @@ func (dc *durabilityChecker) checkSnapshotResponse(req *raftv1.InstallSnapshotRe
 		held = at.Term == req.GetLastIncludedTerm()
 	}
 	if err != nil || s.Term < resp.GetTerm() || uint64(s.LastIndex) < resp.GetMatchIndex() || !held {
-		n.sim.failf("a snapshot acknowledged before it is durable", "node %d, group %d acknowledges a snapshot at %d and a log to %d in term %d; its disk has %+v (%v)",
-			n.id, req.GetHeader().GetGroupId(), req.GetLastIncludedIndex(), resp.GetMatchIndex(), resp.GetTerm(), s, err)
+		n.sim.failf("a snapshot acknowledged before it is durable",
+			"node %d, group %d acknowledges a snapshot at %d and a log to %d in term %d; its disk has %+v (%v)",
+			n.id, req.GetHeader().GetGroupId(), req.GetLastIncludedIndex(), resp.GetMatchIndex(),
+			resp.GetTerm(), s, err)
 		return
 	}
 	n.sim.stateMachineChecker.checkStoredState(n, g)
@@ -205,7 +221,8 @@ func (dc *durabilityChecker) checkVoteAfterSnapshot(s store.ReplicaSummary) {
 	before := dc.replicasOnDiskAtStart[s.Group]
 	sent := dc.node.sim.raftChecker.voteByTermAndVoter[groupTermKey{s.Group, s.Term, s.Replica}]
 	if vote != 0 && vote != s.Replica && vote != sent && (before.Term != s.Term || before.Vote != s.Vote) {
-		dc.node.sim.failf("a vote that was not cast", "node %d, group %d, term %d: stored vote %d, sent vote %d", dc.node.id, s.Group, s.Term, vote, sent)
+		dc.node.sim.failf("a vote that was not cast", "node %d, group %d, term %d: stored vote %d, sent vote %d",
+			dc.node.id, s.Group, s.Term, vote, sent)
 	}
 }
 
@@ -213,7 +230,9 @@ func (dc *durabilityChecker) checkVoteAfterSnapshot(s store.ReplicaSummary) {
 func (dc *durabilityChecker) checkVoteUnchanged(s store.ReplicaSummary) {
 	sent, ok := dc.node.sim.raftChecker.voteByTermAndVoter[groupTermKey{s.Group, s.Term, s.Replica}]
 	if ok && s.Vote != uint64(sent) {
-		dc.node.sim.failf("a vote changes on the disk", "node %d, group %d, term %d: voted for replica %d, but the stored vote is %d", dc.node.id, s.Group, s.Term, sent, s.Vote)
+		dc.node.sim.failf("a vote changes on the disk",
+			"node %d, group %d, term %d: voted for replica %d, but the stored vote is %d",
+			dc.node.id, s.Group, s.Term, sent, s.Vote)
 	}
 }
 

@@ -102,14 +102,20 @@ const (
 )
 
 var faultNames = [numFaultKinds]string{
-	"frames lost", "frames doubled", "frames delayed", "frames very late", "frames overtaken", "one-way cuts", "nodes cut off", "nodes with outbound traffic dropped", "splits",
-	"crashes", "crashes of all", "crashes in a commit", "crashes that lost unsynced writes", "write errors", "read errors",
-	"slow disks", "stalled disks", "clock jumps", "drifting clocks", "pauses", "news of a process's end", "false news of it",
+	"frames lost", "frames doubled", "frames delayed", "frames very late", "frames overtaken", "one-way cuts",
+	"nodes cut off", "nodes with outbound traffic dropped", "splits",
+	"crashes", "crashes of all", "crashes in a commit", "crashes that lost unsynced writes",
+	"write errors", "read errors",
+	"slow disks", "stalled disks", "clock jumps", "drifting clocks", "pauses", "news of a process's end",
+	"false news of it",
 	"requests lost", "answers lost", "batches sent again", "producers reborn",
 	"partitions moved", "leaders handed over", "replicas deleted",
 	"snapshot streams broken", "snapshot chunks spoilt", "logs replaced by snapshots",
 	"nodes joined", "nodes drained",
-	"full disks", "appends refused by full disks", "topics deleted", "topics created again", "leaders moved for balance", "old leaders that met others than the new one", "leader transfers hidden from the old leader", "membership changes hidden from the remaining members", "leaders that are answered when they have been succeeded",
+	"full disks", "appends refused by full disks", "topics deleted", "topics created again",
+	"leaders moved for balance", "old leaders that met others than the new one",
+	"leader transfers hidden from the old leader", "membership changes hidden from the remaining members",
+	"leaders that are answered when they have been succeeded",
 	"graceful stops", "nodes whose replicas were replaced", "clocks years off", "settings altered", "clusters upgraded",
 	"programs that slept before they tried again", "producers that were forgotten",
 	"topics given another number of replicas", "moves canceled", "records deleted by clients",
@@ -120,15 +126,22 @@ var faultNames = [numFaultKinds]string{
 	"topics deleted by mistake", "topics undeleted",
 	"joint memberships that lasted",
 	"entries repaired in place", "producers that restarted their sequence", "offsets beyond a leader's stored log",
-	"compaction passes", "superseded records removed", "tombstones expired", "stale compaction commands", "topics fully compacted",
-	"cleanup settings altered", "compact policies set before version 8", "batches appended at their own offsets", "compacted partitions read to the end",
+	"compaction passes", "superseded records removed", "tombstones expired", "stale compaction commands",
+	"topics fully compacted",
+	"cleanup settings altered", "compact policies set before version 8", "batches appended at their own offsets",
+	"compacted partitions read to the end",
 	"backlogs followed by records within the minimum lag", "clusters that reclaimed space on small disks",
 	"writes pending when a drain ended", "transaction messages delayed",
-	"transactions committed", "transactions aborted", "transactions aborted by a timeout or an operator", "zombie producers fenced", "producer IDs that ran out of epochs",
-	"requests rejected on an old connection", "aborted records omitted from reads", "compacted records omitted from transactional reads",
-	"automatic moves to another rack", "automatic moves to even out replica counts", "metadata voters spread over racks", "automatic moves off a full disk",
-	"automatic moves during faults", "automatic moves overridden by an operator", "pauses of rebalancing", "commands that unpinned partitions",
-	"racks lost", "racks lost beyond the replacement delay", "rack labels changed", "rack losses that all Raft groups survived",
+	"transactions committed", "transactions aborted", "transactions aborted by a timeout or an operator",
+	"zombie producers fenced", "producer IDs that ran out of epochs",
+	"requests rejected on an old connection", "aborted records omitted from reads",
+	"compacted records omitted from transactional reads",
+	"automatic moves to another rack", "automatic moves to even out replica counts",
+	"metadata voters spread over racks", "automatic moves off a full disk",
+	"automatic moves during faults", "automatic moves overridden by an operator", "pauses of rebalancing",
+	"commands that unpinned partitions",
+	"racks lost", "racks lost beyond the replacement delay", "rack labels changed",
+	"rack losses that all Raft groups survived",
 }
 
 func (k faultKind) String() string { return faultNames[k] }
@@ -162,7 +175,10 @@ func (fi *faultInjector) stop() {
 	fi.enabled = false
 	sim.network.lossy = false
 	sim.network.healAllFaultsCount++
-	sim.network.inProcessTransport.SetFaults(transport.NetworkFaults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
+	sim.network.inProcessTransport.SetFaults(transport.NetworkFaults{
+		DelayMin: time.Millisecond,
+		DelayMax: 2 * time.Millisecond,
+	})
 	// RestoreLink sends no messages, so the order does not matter.
 	for at, n := range sim.network.blockCountByLink {
 		if n > 0 {
@@ -197,7 +213,8 @@ func (fi *faultInjector) injectLoop() {
 		return
 	}
 	fi.inject(fi.randomKind())
-	fi.sim.eventLoop.scheduleAfter(fi.sim.randomDuration(20*time.Millisecond, fi.sim.config.faultIntervalMax), fi.injectLoop)
+	fi.sim.eventLoop.scheduleAfter(fi.sim.randomDuration(20*time.Millisecond, fi.sim.config.faultIntervalMax),
+		fi.injectLoop)
 }
 
 func (fi *faultInjector) randomKind() faultKind {
@@ -295,7 +312,8 @@ func (fi *faultInjector) maybeCrashNewLeader(n *node, s *actors.Status) {
 	sim.eventLoop.scheduleAfter(sim.randomDuration(0, 20*time.Millisecond), func() {
 		if n.stillRunning(incarnation) {
 			kept, unsynced := n.crash()
-			sim.recordFault(nodeCrashed, "node %d loses power after its election, %d of %d unsynced commits stay", n.id, kept, unsynced)
+			sim.recordFault(nodeCrashed, "node %d loses power after its election, %d of %d unsynced commits stay",
+				n.id, kept, unsynced)
 			n.restartLater(sim.randomDuration(10*time.Millisecond, electionTimeout))
 		}
 	})

@@ -84,7 +84,10 @@ const leaderTransferDelay = 200 * time.Millisecond
 
 func (lf *leaderFaultInjector) transferLeadership(call *leaderTransferCall, g raftcore.GroupID) {
 	call.node.pendingRequests[call] = true
-	call.node.routerCore.Dispatch(dispatch.Routed{Group: g, Msg: &actors.TransferLeadership{ToNode: call.to, Reply: call}})
+	call.node.routerCore.Dispatch(dispatch.Routed{
+		Group: g,
+		Msg:   &actors.TransferLeadership{ToNode: call.to, Reply: call},
+	})
 }
 
 type leaderTransferCall struct {
@@ -150,7 +153,9 @@ func (lf *leaderFaultInjector) maybeReconnectStaleLeader(n *node, g raftcore.Gro
 func (lf *leaderFaultInjector) hideTransferFromOldLeader(old *node, successor uint64, g raftcore.GroupID) {
 	sim := lf.sim
 	d := sim.randomDuration(electionTimeout/2, 2*electionTimeout)
-	sim.recordFault(oldLeaderUnawareOfTransfer, "node %d transfers leadership of group %d to node %d and does not learn the outcome for %v", old.id, g, successor, d)
+	sim.recordFault(oldLeaderUnawareOfTransfer,
+		"node %d transfers leadership of group %d to node %d and does not learn the outcome for %v",
+		old.id, g, successor, d)
 	for _, m := range sim.nodes {
 		switch m.id {
 		case old.id:
@@ -184,7 +189,9 @@ func newDeposeLeaderRand(seed uint64) *rand.Rand {
 
 func (lf *leaderFaultInjector) scheduleDeposeLeader() {
 	if lf.deposeLeaderRand != nil {
-		lf.sim.eventLoop.scheduleAfter(electionTimeout/2+time.Duration(lf.deposeLeaderRand.Int64N(int64(2*electionTimeout))), lf.deposeLeaderDuringRead)
+		lf.sim.eventLoop.scheduleAfter(
+			electionTimeout/2+time.Duration(lf.deposeLeaderRand.Int64N(int64(2*electionTimeout))),
+			lf.deposeLeaderDuringRead)
 	}
 }
 
@@ -220,12 +227,15 @@ func (lf *leaderFaultInjector) deposeLeaderDuringRead() {
 		return
 	}
 	d := electionTimeout/2 + time.Duration(lf.deposeLeaderRand.Int64N(int64(electionTimeout)))
-	sim.recordFault(leaderDeposed, "node %d, which leads group %d, is answered up to %v later, and succeeded", old.id, g, d)
+	sim.recordFault(leaderDeposed, "node %d, which leads group %d, is answered up to %v later, and succeeded",
+		old.id, g, d)
 	for _, m := range sim.nodes {
 		sim.network.inProcessTransport.SetExtraDelay(m.id, old.id, d)
 	}
 	sim.workload.scheduleEndOffsetReads(old, g, time.Millisecond, 1)
-	sim.eventLoop.scheduleAfter(clientDelayMax+sim.config.frameDelayMax+5*time.Millisecond, func() { lf.forceElection(old, g, d) })
+	sim.eventLoop.scheduleAfter(clientDelayMax+sim.config.frameDelayMax+5*time.Millisecond, func() {
+		lf.forceElection(old, g, d)
+	})
 }
 
 func (lf *leaderFaultInjector) forceElection(old *node, g raftcore.GroupID, d time.Duration) {
@@ -292,7 +302,8 @@ func (p *hiddenJointExitFault) onRaftMessageSent(n *node, to uint64, env *raftv1
 		index := uint64(findJointConfigExitIndex(n.status(g), env))
 		// Skip a Raft group with a corrupt replica. This fault takes the leader down, and that Raft
 		// group would then have no majority.
-		if index == 0 || p.jointConfigExitIndex > 0 || p.rnd.IntN(2) == 0 || sim.corruptionInjector.hasCorruptReplica(g) {
+		if index == 0 || p.jointConfigExitIndex > 0 || p.rnd.IntN(2) == 0 ||
+			sim.corruptionInjector.hasCorruptReplica(g) {
 			return
 		}
 		p.group = g
@@ -305,7 +316,8 @@ func (p *hiddenJointExitFault) onRaftMessageSent(n *node, to uint64, env *raftv1
 		})
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE:
 		s := n.status(g)
-		if p.jointConfigExitIndex > 0 && g == p.group && to == p.leader.id && !env.GetReject() && env.GetIndex() >= p.jointConfigExitIndex && s != nil && slices.Contains(s.VoterIDs, s.Replica) {
+		if p.jointConfigExitIndex > 0 && g == p.group && to == p.leader.id && !env.GetReject() &&
+			env.GetIndex() >= p.jointConfigExitIndex && s != nil && slices.Contains(s.VoterIDs, s.Replica) {
 			sim.network.blockLink(to, n.id, jointConfigExitTimeout)
 		}
 	}
@@ -316,15 +328,20 @@ func (p *hiddenJointExitFault) onRaftMessageSent(n *node, to uint64, env *raftv1
 // time the delay is longer, so that the outgoing replicas can be deleted first.
 func (p *hiddenJointExitFault) onReplicaStatusChange(n *node, last, s *actors.Status) {
 	sim := p.sim
-	if p.jointConfigExitIndex == 0 || n != p.leader || s.Group != p.group || last == nil || !last.Joint || s.Joint || !sim.faultInjector.enabled {
+	if p.jointConfigExitIndex == 0 || n != p.leader || s.Group != p.group || last == nil || !last.Joint || s.Joint ||
+		!sim.faultInjector.enabled {
 		return
 	}
-	sim.recordFault(jointConfigExitHidden, "group %d: membership %v is in effect, but node %d has not sent it to any remaining member", s.Group, s.Voters, n.id)
+	sim.recordFault(jointConfigExitHidden,
+		"group %d: membership %v is in effect, but node %d has not sent it to any remaining member",
+		s.Group, s.Voters, n.id)
 	more := 50 * time.Millisecond
 	if p.rnd.IntN(2) == 0 {
 		more = electionTimeout
 	}
-	sim.eventLoop.scheduleAfter(sim.config.frameDelayMax+time.Duration(p.rnd.Int64N(int64(more))), func() { p.jointConfigExitApplied = true })
+	sim.eventLoop.scheduleAfter(sim.config.frameDelayMax+time.Duration(p.rnd.Int64N(int64(more))), func() {
+		p.jointConfigExitApplied = true
+	})
 }
 
 // delayedJointExitFault keeps Raft groups in a joint configuration for longer. For a while, it
@@ -362,7 +379,9 @@ func (l *delayedJointExitFault) shouldDrop(n *node, env *raftv1.Envelope) bool {
 	end := groupIndexKey{g, findJointConfigExitIndex(n.status(g), env)}
 	if end.index != 0 && l.dropDeadlineByEntry[end] == 0 {
 		l.dropDeadlineByEntry[end] = sim.eventLoop.now + jointConfigExitDelay
-		sim.recordFault(jointConfigExitDelayed, "group %d: entry %d, which ends its joint membership, is not delivered for %v", g, end.index, jointConfigExitDelay)
+		sim.recordFault(jointConfigExitDelayed,
+			"group %d: entry %d, which ends its joint membership, is not delivered for %v",
+			g, end.index, jointConfigExitDelay)
 	}
 	return sim.eventLoop.now < l.dropDeadlineByEntry[end]
 }

@@ -46,7 +46,8 @@ func (lc *livenessChecker) describePendingWork() string {
 	sim := lc.sim
 	for _, p := range slices.Concat(sim.workload.producers, sim.singleBatchProducers.producers) {
 		if len(p.unackedBatches) > 0 {
-			return fmt.Sprintf("producer %d waits for %d batches in group %d, leader %d", p.clientID, len(p.unackedBatches), p.partition.group, p.leader)
+			return fmt.Sprintf("producer %d waits for %d batches in group %d, leader %d",
+				p.clientID, len(p.unackedBatches), p.partition.group, p.leader)
 		}
 	}
 	for _, n := range sim.nodes {
@@ -78,7 +79,8 @@ func (lc *livenessChecker) describeLeaderlessGroup(g raftcore.GroupID) string {
 	var all []string
 	for _, n := range lc.sim.nodes {
 		if s := n.status(g); s != nil {
-			all = append(all, fmt.Sprintf("node %d: %v in term %d, log %d-%d, commit %d, voters %v, outgoing %v", n.id, s.Role, s.Term, s.FirstIndex, s.Last, s.Commit, s.Voters, s.OutgoingIDs))
+			all = append(all, fmt.Sprintf("node %d: %v in term %d, log %d-%d, commit %d, voters %v, outgoing %v",
+				n.id, s.Role, s.Term, s.FirstIndex, s.Last, s.Commit, s.Voters, s.OutgoingIDs))
 		}
 	}
 	return fmt.Sprintf("group %d has no leader: %s", g, strings.Join(all, "; "))
@@ -100,10 +102,12 @@ func (lc *livenessChecker) describeUnconvergedReplica() string {
 			}
 			s := sim.node(id).status(g)
 			if s == nil || s.Applied != want.Last || want.Applied != want.Last {
-				return fmt.Sprintf("group %d: node %d has applied %v of %d; the leader shows %+v", g, id, s, want.Last, want)
+				return fmt.Sprintf("group %d: node %d has applied %v of %d; the leader shows %+v",
+					g, id, s, want.Last, want)
 			}
 			if stored := sim.node(id).storedAppliedIndex(g); stored != want.Last {
-				return fmt.Sprintf("group %d: node %d has stored what it applied up to %d of %d", g, id, stored, want.Last)
+				return fmt.Sprintf("group %d: node %d has stored what it applied up to %d of %d",
+					g, id, stored, want.Last)
 			}
 		}
 		if stale := lc.describeStaleLeaderHint(g, l, want.Term); stale != "" {
@@ -122,7 +126,9 @@ func (lc *livenessChecker) describeStaleLeaderHint(g raftcore.GroupID, l *node, 
 			continue
 		}
 		if known := n.routerCore.Leader(g); known != (dispatch.Leader{Node: raftcore.NodeID(l.id), Term: term}) {
-			return fmt.Sprintf("group %d: node %d takes node %d for its leader in term %d, and node %d leads in term %d", g, n.id, known.Node, known.Term, l.id, term)
+			return fmt.Sprintf(
+				"group %d: node %d takes node %d for its leader in term %d, and node %d leads in term %d",
+				g, n.id, known.Node, known.Term, l.id, term)
 		}
 	}
 	return ""
@@ -211,7 +217,8 @@ func (lc *livenessChecker) describeMissingReplicas(meta *metadata.State, g raftc
 	}
 	slices.Sort(nodes)
 	if voters := l.status(g).Voters; !ok || !slices.Equal(nodes, voters) || len(voters) < requested {
-		return fmt.Sprintf("group %d has replicas on %v, its metadata lists %v, and %d were requested", g, voters, nodes, requested)
+		return fmt.Sprintf("group %d has replicas on %v, its metadata lists %v, and %d were requested",
+			g, voters, nodes, requested)
 	}
 	return ""
 }
@@ -245,7 +252,8 @@ func (n *node) describeLeftoverReplicaData() (description string) {
 		// key generation (8 bytes) and the key type (1 byte).
 		prefix := len(lo) - 9
 		err = v.Scan(lo[:prefix], hi[:prefix], false, func(_, _ []byte) bool {
-			description = fmt.Sprintf("node %d has data of the deleted replica %d of group %d", n.id, g.Replica, g.Group)
+			description = fmt.Sprintf("node %d has data of the deleted replica %d of group %d",
+				n.id, g.Replica, g.Group)
 			return false
 		})
 		if err != nil {
@@ -287,7 +295,8 @@ func (lc *livenessChecker) describeUnquiescedReplica() string {
 		// A quiesced (idle) leader no longer updates its status. It must not quiesce while it
 		// reports under-replication, because it would then report that forever.
 		if s := l.status(g); s.UnderReplicated() {
-			return fmt.Sprintf("group %d is quiet, and node %d, which leads it, shows a member as away: %+v", g, l.id, s.Progress)
+			return fmt.Sprintf("group %d is quiet, and node %d, which leads it, shows a member as away: %+v",
+				g, l.id, s.Progress)
 		}
 	}
 	return ""

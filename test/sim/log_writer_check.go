@@ -70,7 +70,9 @@ func (d *disk) scheduleLogWriter(f func()) {
 func (d *disk) checkPreVotesNotDelayed() {
 	for _, g := range d.logWriter.groupsWithPreVoteResponse {
 		if !slices.ContainsFunc(d.logWriter.writesInCurrentRun, func(t raftGroupWrite) bool { return t.group == g }) {
-			d.node.sim.failf("an answer waits for other groups", "node %d, group %d answers a request for a pre-vote with a commit in which it has nothing", d.node.id, g)
+			d.node.sim.failf("an answer waits for other groups",
+				"node %d, group %d answers a request for a pre-vote with a commit in which it has nothing",
+				d.node.id, g)
 		}
 	}
 }
@@ -84,8 +86,11 @@ func (d *disk) checkWritesWereBatched(b *store.Batch, sync bool) {
 		return
 	}
 	wr.commitCount++
-	if wr.commitCount > 1 && l.messagesPerIterationMax == 0 && wr.lastCommitBytes+b.Bytes() <= d.commitBytesMax() && !hasOnlyHardStates(b) {
-		d.node.sim.failf("the log leaves what waits", "node %d: %d bytes after a commit of %d, for which there was room", d.node.id, b.Bytes(), wr.lastCommitBytes)
+	if wr.commitCount > 1 && l.messagesPerIterationMax == 0 && wr.lastCommitBytes+b.Bytes() <= d.commitBytesMax() &&
+		!hasOnlyHardStates(b) {
+		d.node.sim.failf("the log leaves what waits",
+			"node %d: %d bytes after a commit of %d, for which there was room",
+			d.node.id, b.Bytes(), wr.lastCommitBytes)
 	}
 	wr.lastCommitBytes = b.Bytes()
 	for _, op := range b.Ops() {
@@ -142,8 +147,10 @@ func (d *disk) checkCampaignAndVoteTiming(env *raftv1.Envelope) {
 		// Fail if a node starts an election while its log writes have been waiting too long for the
 		// disk. A node that was paused during that wait is exempt, because it could not notice the
 		// delay.
-		if wr.waitingForDisk && sim.eventLoop.now-wr.waitingForDiskSince > logWriterLagMax && n.healthySince <= wr.waitingForDiskSince {
-			sim.failf("a campaign while the log is behind", "node %d, group %d: its log has taken nothing for %v", n.id, g, sim.eventLoop.now-wr.waitingForDiskSince)
+		if wr.waitingForDisk && sim.eventLoop.now-wr.waitingForDiskSince > logWriterLagMax &&
+			n.healthySince <= wr.waitingForDiskSince {
+			sim.failf("a campaign while the log is behind", "node %d, group %d: its log has taken nothing for %v",
+				n.id, g, sim.eventLoop.now-wr.waitingForDiskSince)
 		}
 	case raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE, raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE:
 		switch {
@@ -151,7 +158,8 @@ func (d *disk) checkCampaignAndVoteTiming(env *raftv1.Envelope) {
 		case pre:
 			wr.groupsWithPreVoteResponse = append(wr.groupsWithPreVoteResponse, g)
 		case !pre && sim.limits.messagesPerIterationMax == 0 && wr.voteDelayedByOtherRaftGroups(g):
-			sim.failf("a vote waits for other groups' records", "node %d, group %d votes for replica %d after %d commits", n.id, g, env.GetToReplica(), wr.commitCount)
+			sim.failf("a vote waits for other groups' records",
+				"node %d, group %d votes for replica %d after %d commits", n.id, g, env.GetToReplica(), wr.commitCount)
 		}
 		if !pre {
 			wr.recordResponseAsWrite(g)
@@ -173,7 +181,9 @@ func (wr *logWriterState) recordResponseAsWrite(g raftcore.GroupID) {
 // the vote of Raft group g. That is the case if the log writer stored their log entries before it
 // stored the vote, and g had no earlier write of its own to wait for.
 func (wr *logWriterState) voteDelayedByOtherRaftGroups(g raftcore.GroupID) bool {
-	return slices.ContainsFunc(wr.writesInCurrentRun, func(t raftGroupWrite) bool { return t.commitNumber < wr.commitCount && !t.hardStateOnly }) &&
+	return slices.ContainsFunc(wr.writesInCurrentRun, func(t raftGroupWrite) bool {
+		return t.commitNumber < wr.commitCount && !t.hardStateOnly
+	}) &&
 		!slices.ContainsFunc(wr.writesInCurrentRun, func(t raftGroupWrite) bool {
 			return t.group == g && (t.commitNumber < wr.commitCount || !t.hardStateOnly)
 		})
@@ -188,7 +198,8 @@ const stalledLeaderTimeMax = 3 * electionTimeout / 2
 func (d *disk) checkStalledLeader(env *raftv1.Envelope) {
 	n := d.node
 	t := env.GetType()
-	if t != raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT && t != raftv1.MessageType_MESSAGE_TYPE_APPEND || d.stalledUntil <= n.sim.eventLoop.now {
+	if t != raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT && t != raftv1.MessageType_MESSAGE_TYPE_APPEND ||
+		d.stalledUntil <= n.sim.eventLoop.now {
 		return
 	}
 	// A paused node misses its ticks, so it cannot notice that its disk has stalled. If the node
@@ -210,7 +221,8 @@ func (d *disk) checkStalledLeader(env *raftv1.Envelope) {
 	case !known:
 		d.leaderWritesStalledSince[g] = n.sim.eventLoop.now
 	case n.sim.eventLoop.now-since > stalledLeaderTimeMax:
-		n.sim.failf("a leader with a stalled disk keeps leading", "node %d, group %d, term %d: %v after its disk took its last entry, it sends %v",
+		n.sim.failf("a leader with a stalled disk keeps leading",
+			"node %d, group %d, term %d: %v after its disk took its last entry, it sends %v",
 			n.id, g, s.Term, n.sim.eventLoop.now-since, env.GetType())
 	}
 }

@@ -49,7 +49,9 @@ func main() {
 		// Ignore Ctrl-C, which the terminal sends to the workers too. The parent process stops a
 		// worker by closing its stdin.
 		signal.Ignore(os.Interrupt)
-		err = sweep.RunSeedRequestLoop(os.Stdin, os.Stdout, func(seed uint64) sweep.Result { return runSeed(seed, nil) })
+		err = sweep.RunSeedRequestLoop(os.Stdin, os.Stdout, func(seed uint64) sweep.Result {
+			return runSeed(seed, nil)
+		})
 	case o.runMutationSelfTest:
 		err = sweep.CheckMutationsDetected(o.sweep, os.Stdout)
 	case o.seed != 0:
@@ -74,10 +76,13 @@ func parseFlags(args []string, errOut io.Writer) (options, error) {
 	fs.Uint64Var(&o.seed, "seed", 0, "run this seed alone")
 	fs.BoolVar(&o.verbose, "v", false, "with -seed: log each event")
 	fs.IntVar(&o.sweep.WorkerCount, "jobs", runtime.NumCPU(), "processes that run at once")
-	fs.DurationVar(&o.sweep.SeedTimeout, "seed-timeout", sweep.SeedTimeoutDefault, "in a sweep: fail a seed that runs for longer than this")
+	fs.DurationVar(&o.sweep.SeedTimeout, "seed-timeout", sweep.SeedTimeoutDefault,
+		"in a sweep: fail a seed that runs for longer than this")
 	fs.BoolVar(&o.runMutationSelfTest, "selftest", false, "plant each bug of test/sim/planted in turn and look for it")
-	fs.StringVar(&o.sweep.MutationName, "bug", "", "activate this planted bug; with -selftest, check only these (comma-separated)")
-	fs.IntVar(&o.overloadScenarioPartitions, "crowd", 0, "with -seed: run a crowd with so many partitions instead, on nodes that are busy for a while")
+	fs.StringVar(&o.sweep.MutationName, "bug", "",
+		"activate this planted bug; with -selftest, check only these (comma-separated)")
+	fs.IntVar(&o.overloadScenarioPartitions, "crowd", 0,
+		"with -seed: run a crowd with so many partitions instead, on nodes that are busy for a while")
 	fs.BoolVar(&o.runAsSweepWorker, "worker", false, "run the seeds named on standard input (used by mrsim itself)")
 	if err := fs.Parse(args); err != nil {
 		return o, err

@@ -63,7 +63,12 @@ var buildWithMutations = sync.OnceValues(func() (binary string, err error) {
 
 func TestSeedsViolateNoInvariant(t *testing.T) {
 	seedCount := testkit.ShortOrFull(4, sweepSeedCount)
-	o := sweep.Options{FirstSeed: testkit.Seed(), SeedCount: seedCount, WorkerCount: runtime.NumCPU(), FaultNames: faultNames[:]}
+	o := sweep.Options{
+		FirstSeed:   testkit.Seed(),
+		SeedCount:   seedCount,
+		WorkerCount: runtime.NumCPU(),
+		FaultNames:  faultNames[:],
+	}
 	t.Logf("seeds %d to %d", o.FirstSeed, o.FirstSeed+o.SeedCount-1)
 	var out bytes.Buffer
 	if err := sweep.Run(t.Context(), o, &out, io.Discard); err != nil {
@@ -77,7 +82,10 @@ func TestSeedsViolateNoInvariant(t *testing.T) {
 // trivially.
 func TestSeedsExerciseCompaction(t *testing.T) {
 	const seedsMax = 30
-	missing := []faultKind{compactionRunCompleted, recordSuperseded, tombstoneExpired, topicFullyCompacted, cleanupSettingsAltered, keyedPartitionFullyRead}
+	missing := []faultKind{
+		compactionRunCompleted, recordSuperseded, tombstoneExpired, topicFullyCompacted, cleanupSettingsAltered,
+		keyedPartitionFullyRead,
+	}
 	for seed := uint64(1); seed <= seedsMax && len(missing) > 0; seed++ {
 		if !seedHasKeyedTopic(seed) {
 			continue
@@ -139,7 +147,8 @@ func TestRackScenarioIsDeterministic(t *testing.T) {
 	testkit.SkipUnlessLong(t, "runs a simulation twice")
 	seed := testkit.Seed()
 	if first, second := runRackScenario(seed, nil), runRackScenario(seed, nil); first.TraceHash != second.TraceHash {
-		t.Errorf("two runs of seed %d have trace hashes %x and %x, want them equal", seed, first.TraceHash, second.TraceHash)
+		t.Errorf("two runs of seed %d have trace hashes %x and %x, want them equal",
+			seed, first.TraceHash, second.TraceHash)
 	}
 }
 
@@ -166,7 +175,8 @@ func TestTransactionScenarioIsDeterministic(t *testing.T) {
 	first := runTransactionScenario(seed, nil)
 	second := runTransactionScenario(seed, nil)
 	if first.TraceHash != second.TraceHash {
-		t.Errorf("two runs of seed %d have trace hashes %x and %x, want them equal", seed, first.TraceHash, second.TraceHash)
+		t.Errorf("two runs of seed %d have trace hashes %x and %x, want them equal",
+			seed, first.TraceHash, second.TraceHash)
 	}
 }
 
@@ -174,7 +184,9 @@ func TestOverloadedClusterElectsLeaders(t *testing.T) {
 	testkit.Integration(t)
 	r := runOverloadScenario(1, 200, func(string) {})
 	if r.Violation != "" || r.FaultCounts[nodeCrashed] != 1 || r.AckedRecords == 0 {
-		t.Errorf("overload scenario had violation %q, %d crashes and %d acknowledged records, want none, 1 and at least 1", r.Violation, r.FaultCounts[nodeCrashed], r.AckedRecords)
+		t.Errorf(
+			"overload scenario had violation %q, %d crashes and %d acknowledged records, "+
+				"want none, 1 and at least 1", r.Violation, r.FaultCounts[nodeCrashed], r.AckedRecords)
 	}
 }
 
@@ -183,15 +195,20 @@ func TestSeedRunnerPrintsSummaryOnInterrupt(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	var out bytes.Buffer
-	err := sweep.Run(ctx, sweep.Options{FirstSeed: 1, SeedCount: 100, WorkerCount: 1, FaultNames: faultNames[:]}, &out, io.Discard)
-	if err == nil || !strings.Contains(err.Error(), "interrupted after") || !strings.Contains(out.String(), "simulated hours") {
-		t.Errorf("sweep.Run(canceled context) = %v, want an \"interrupted after\" error and a summary in:\n%s", err, &out)
+	err := sweep.Run(ctx, sweep.Options{FirstSeed: 1, SeedCount: 100, WorkerCount: 1, FaultNames: faultNames[:]},
+		&out, io.Discard)
+	if err == nil || !strings.Contains(err.Error(), "interrupted after") ||
+		!strings.Contains(out.String(), "simulated hours") {
+		t.Errorf("sweep.Run(canceled context) = %v, want an \"interrupted after\" error and a summary in:\n%s",
+			err, &out)
 	}
 }
 
 func TestSeedRunnerEndsWhenWorkersDie(t *testing.T) {
 	var out bytes.Buffer
-	err := sweep.Run(t.Context(), sweep.Options{FirstSeed: 1, SeedCount: 100, WorkerCount: 2, WorkerBinary: "false", FaultNames: faultNames[:]}, &out, io.Discard)
+	err := sweep.Run(t.Context(),
+		sweep.Options{FirstSeed: 1, SeedCount: 100, WorkerCount: 2, WorkerBinary: "false", FaultNames: faultNames[:]},
+		&out, io.Discard)
 	if err == nil || !strings.Contains(out.String(), "the worker died") {
 		t.Errorf("sweep.Run(failing workers) = %v, want an error and \"the worker died\" in:\n%s", err, &out)
 	}
@@ -200,7 +217,15 @@ func TestSeedRunnerEndsWhenWorkersDie(t *testing.T) {
 func TestSeedRunnerFailsHangingSeed(t *testing.T) {
 	worker := filepath.Join(t.TempDir(), "worker")
 	testkit.Must(t, os.WriteFile(worker, []byte("#!/bin/sh\nread seed\nread never\n"), 0o700))
-	err := sweep.Run(t.Context(), sweep.Options{FirstSeed: 17, SeedCount: 100, WorkerCount: 1, WorkerBinary: worker, SeedTimeout: 10 * time.Millisecond, FaultNames: faultNames[:]}, io.Discard, io.Discard)
+	err := sweep.Run(t.Context(),
+		sweep.Options{
+			FirstSeed:    17,
+			SeedCount:    100,
+			WorkerCount:  1,
+			WorkerBinary: worker,
+			SeedTimeout:  10 * time.Millisecond,
+			FaultNames:   faultNames[:],
+		}, io.Discard, io.Discard)
 	if err == nil || !strings.Contains(err.Error(), "seed 17 ") || !strings.Contains(err.Error(), "did not end") {
 		t.Errorf("sweep.Run(hanging worker) = %v, want an error that seed 17 did not end", err)
 	}
@@ -219,47 +244,60 @@ var regressionSeeds = map[uint64]string{
 	4254: "raftcore: two reigns in one term, by votes asked for before the candidate's own was synced",
 	4608: "raftcore: the same",
 
-	21870:        "mrsim: a deposed leader's report was taken for the report of a later membership change",
-	22509:        "mrsim: a longer segment.ms was expected to protect records that had already left the head",
-	31105:        "mrsim: a record that an abandoned pass had removed counted as a second copy of its key",
-	31305:        "mrsim: a producer that had stored a batch after being idle was not considered to have been idle",
-	52137:        "mrsim: a transaction in a permanently deleted topic was expected to get its end command",
-	57470:        "mrsim: a consumer that had rejoined did not acknowledge its assignment until it was evicted",
-	80052:        "mrsim: the only replica that a canceled move kept was corrupted",
-	80888:        "controller: a corrupt leader was asked to transfer to a healthy voter only while a hopeless transfer was still running",
-	86908:        "mrsim: an orphaned transaction in a permanently deleted topic was expected to end as decided",
-	1000351:      "mrsim: the time for which a leader with a stalled disk was paused counted against it",
-	1002480:      "mrsim: a leader that had not learned of a topic's deletion counted a deleted replica as missing",
-	1004822:      "raftcore: a group that lost its leader at the end of a membership change could not elect another",
-	5000191:      "actors: a leader went quiet by what it had made of the target before",
-	8001558:      "actors: a snapshot announced with an election was cancelled by it",
-	8001764:      "mrsim: a drain that was planned among the faults came when all was to be well",
-	90016727:     "mrsim: a leader that had won when it went on after a pause was called healthy, with the ticks of the pause still to come",
-	340013316:    "actors: of five voters four stepped in at once for one that could not win, and split the vote, again and again",
-	360017541:    "mrsim: the metadata group's log had grown to a snapshot of more chunks than could be sent while all was well",
-	370009587:    "actors: a drain left two voters because the node that could vote instead had been silent for two seconds, and one of the two was lost",
-	500007753:    "mrsim: an earlier fault reconnected a permanently isolated node",
-	500007902:    "mrsim: the leader of two replicas was called healthy while a third of all messages was lost",
-	500016075:    "mrsim: a node went down permanently while two replicas were moving to it",
-	700003795:    "mrsim: the same, while all nodes were down and none could be queried",
-	800010910:    "mrsim: a leader was expected to know of the full disk of a newly joined node that knew no peers",
-	1797829590:   "transport: snapshots to a node whose disk has stalled held all places for minutes",
-	4000015035:   "raftcore/coordinator: a member's commit from before it joined again undid a later one",
-	4000015364:   "mrsim: a quorum was expected to progress immediately although it needed a snapshot of hundreds of chunks",
-	4000016111:   "raftcore/coordinator: a member was evicted just after it was asked to revoke a partition",
-	4000016666:   "actors: a paused coordinator acknowledged heartbeats after it had been replaced",
-	6000000081:   "actors: a leader whose disk stalled with every append synced refused all others and kept the lead",
-	6000000376:   "mrsim: the end of a short pause resumed a permanently paused node",
-	6000000996:   "mrsim: a quorum was expected to progress immediately although lost acknowledgements made it need a snapshot",
-	6000004013:   "mrsim: a lost node's replicas were missed elsewhere while another node was drained",
-	6000005488:   "mrsim: hundreds of programs asked more of a partition than its small appends could carry",
-	7000004780:   "mrsim: a learner in place of a damaged voter counted as the voter, and its leader was called healthy",
-	7000006185:   "raftcore: a leader went quiet with a member shown as away that was there, and whose answers had been lost",
-	7000013697:   "mrsim: a replica lost its entries before a majority durably knew that an earlier replica had been replaced",
-	7000019217:   "transport: snapshots to a node with a stalled disk took the only slot from each other and starved other nodes",
-	8100002338:   "mrsim: a topic that was deleted late was undeleted after its undelete period",
-	8100003342:   "dispatch: of many failed replicas a node reported the first ones alone, and the first could not be replaced before the next",
-	9500000096:   "mrsim: a node that had started 25 times could not register: an entry had no room for its earlier starts",
+	21870: "mrsim: a deposed leader's report was taken for the report of a later membership change",
+	22509: "mrsim: a longer segment.ms was expected to protect records that had already left the head",
+	31105: "mrsim: a record that an abandoned pass had removed counted as a second copy of its key",
+	31305: "mrsim: a producer that had stored a batch after being idle was not considered to have been idle",
+	52137: "mrsim: a transaction in a permanently deleted topic was expected to get its end command",
+	57470: "mrsim: a consumer that had rejoined did not acknowledge its assignment until it was evicted",
+	80052: "mrsim: the only replica that a canceled move kept was corrupted",
+	80888: "controller: a corrupt leader was asked to transfer to a healthy voter only while a hopeless " +
+		"transfer was still running",
+	86908:   "mrsim: an orphaned transaction in a permanently deleted topic was expected to end as decided",
+	1000351: "mrsim: the time for which a leader with a stalled disk was paused counted against it",
+	1002480: "mrsim: a leader that had not learned of a topic's deletion counted a deleted replica as missing",
+	1004822: "raftcore: a group that lost its leader at the end of a membership change could not elect another",
+	5000191: "actors: a leader went quiet by what it had made of the target before",
+	8001558: "actors: a snapshot announced with an election was cancelled by it",
+	8001764: "mrsim: a drain that was planned among the faults came when all was to be well",
+	90016727: "mrsim: a leader that had won when it went on after a pause was called healthy, " +
+		"with the ticks of the pause still to come",
+	340013316: "actors: of five voters four stepped in at once for one that could not win, " +
+		"and split the vote, again and again",
+	360017541: "mrsim: the metadata group's log had grown to a snapshot of more chunks than could be sent " +
+		"while all was well",
+	370009587: "actors: a drain left two voters because the node that could vote instead had been silent for two " +
+		"seconds, and one of the two was lost",
+	500007753:  "mrsim: an earlier fault reconnected a permanently isolated node",
+	500007902:  "mrsim: the leader of two replicas was called healthy while a third of all messages was lost",
+	500016075:  "mrsim: a node went down permanently while two replicas were moving to it",
+	700003795:  "mrsim: the same, while all nodes were down and none could be queried",
+	800010910:  "mrsim: a leader was expected to know of the full disk of a newly joined node that knew no peers",
+	1797829590: "transport: snapshots to a node whose disk has stalled held all places for minutes",
+	4000015035: "raftcore/coordinator: a member's commit from before it joined again undid a later one",
+	4000015364: "mrsim: a quorum was expected to progress immediately although it needed a snapshot of " +
+		"hundreds of chunks",
+	4000016111: "raftcore/coordinator: a member was evicted just after it was asked to revoke a partition",
+	4000016666: "actors: a paused coordinator acknowledged heartbeats after it had been replaced",
+	6000000081: "actors: a leader whose disk stalled with every append synced refused all others and kept the lead",
+	6000000376: "mrsim: the end of a short pause resumed a permanently paused node",
+	6000000996: "mrsim: a quorum was expected to progress immediately although lost acknowledgements made " +
+		"it need a snapshot",
+	6000004013: "mrsim: a lost node's replicas were missed elsewhere while another node was drained",
+	6000005488: "mrsim: hundreds of programs asked more of a partition than its small appends could carry",
+	7000004780: "mrsim: a learner in place of a damaged voter counted as the voter, " +
+		"and its leader was called healthy",
+	7000006185: "raftcore: a leader went quiet with a member shown as away that was there, " +
+		"and whose answers had been lost",
+	7000013697: "mrsim: a replica lost its entries before a majority durably knew that an earlier replica " +
+		"had been replaced",
+	7000019217: "transport: snapshots to a node with a stalled disk took the only slot from each other and " +
+		"starved other nodes",
+	8100002338: "mrsim: a topic that was deleted late was undeleted after its undelete period",
+	8100003342: "dispatch: of many failed replicas a node reported the first ones alone, " +
+		"and the first could not be replaced before the next",
+	9500000096: "mrsim: a node that had started 25 times could not register: " +
+		"an entry had no room for its earlier starts",
 	34872116653:  "mrsim: a leader was called stalled whose last entry had been synced in between",
 	468238226002: "mrsim: one small append at a time was to carry hundreds of entries while all was well",
 
@@ -289,7 +327,8 @@ func TestRegressionSeedsPass(t *testing.T) {
 	close(results)
 	for r := range results {
 		if r.Violation != "" {
-			t.Errorf("seed %d (original bug: %s) violated an invariant: %s", r.Seed, regressionSeeds[r.Seed], r.Violation)
+			t.Errorf("seed %d (original bug: %s) violated an invariant: %s",
+				r.Seed, regressionSeeds[r.Seed], r.Violation)
 		}
 	}
 }
@@ -303,10 +342,12 @@ func TestSeedTraceIsDeterministic(t *testing.T) {
 		third := runSeed(seed, nil)
 		runtime.GOMAXPROCS(before)
 		if first.TraceHash != second.TraceHash || first.TraceHash != third.TraceHash {
-			t.Errorf("three runs of seed %d have trace hashes %x, %x and %x (GOMAXPROCS=1), want them equal", seed, first.TraceHash, second.TraceHash, third.TraceHash)
+			t.Errorf("three runs of seed %d have trace hashes %x, %x and %x (GOMAXPROCS=1), want them equal",
+				seed, first.TraceHash, second.TraceHash, third.TraceHash)
 		}
 		if first.AckedRecords == 0 || first.TraceHash == fnvOffset {
-			t.Errorf("seed %d acknowledged %d records with trace hash %x, want at least 1 record and a non-empty trace", seed, first.AckedRecords, first.TraceHash)
+			t.Errorf("seed %d acknowledged %d records with trace hash %x, want at least 1 record and a non-empty trace",
+				seed, first.AckedRecords, first.TraceHash)
 		}
 	}
 	if a, b := runSeed(1, nil), runSeed(2, nil); a.TraceHash == b.TraceHash {
@@ -320,7 +361,8 @@ func TestVerboseLoggingKeepsTraceHash(t *testing.T) {
 	verbose := runSeed(3, func(string) { lines++ })
 	quiet := runSeed(3, nil)
 	if verbose.TraceHash != quiet.TraceHash || lines == 0 {
-		t.Fatalf("verbose run has trace hash %x and %d log lines, want the non-verbose hash %x and at least 1 line", verbose.TraceHash, lines, quiet.TraceHash)
+		t.Fatalf("verbose run has trace hash %x and %d log lines, want the non-verbose hash %x and at least 1 line",
+			verbose.TraceHash, lines, quiet.TraceHash)
 	}
 }
 
@@ -336,7 +378,13 @@ func TestMutationsAreDetected(t *testing.T) {
 		t.Errorf("planted.Bugs() = %d mutations, %v, want at least 20", len(bugs), err)
 	}
 	for _, name := range []string{"ack-before-fsync", "vote-not-synced", "waiters-kept", "session-not-stored"} {
-		found, seeds, err := sweep.FindFailingSeed(sweep.Options{FirstSeed: 1, SeedCount: 100, WorkerCount: 1, WorkerBinary: binary, MutationName: name})
+		found, seeds, err := sweep.FindFailingSeed(sweep.Options{
+			FirstSeed:    1,
+			SeedCount:    100,
+			WorkerCount:  1,
+			WorkerBinary: binary,
+			MutationName: name,
+		})
 		if err != nil || found == nil {
 			t.Errorf("mutation %s was not detected in %d seeds (error: %v)", name, seeds, err)
 			continue
@@ -373,7 +421,8 @@ func TestMutationFailsIfSourceChanged(t *testing.T) {
 	// Apply the same mutation repeatedly. The repeat must fail, because the first application has
 	// replaced the text that it looks for.
 	twice := append(bugs[:1:1], bugs[0], bugs[0])
-	if _, err := planted.WriteBuildOverlay(root, t.TempDir(), twice); err == nil || !strings.Contains(err.Error(), bugs[0].Name) {
+	if _, err := planted.WriteBuildOverlay(root, t.TempDir(), twice); err == nil ||
+		!strings.Contains(err.Error(), bugs[0].Name) {
 		t.Fatalf("WriteBuildOverlay(repeated mutation) = %v, want an error that names %s", err, bugs[0].Name)
 	}
 }

@@ -53,7 +53,9 @@ var errNoResponse = errors.New("no answer")
 
 // callCoordinator sends a request to the group coordinator. It calls onDone exactly once, with the
 // response's error or errNoResponse. If the member has died, onDone is not called.
-func (m *consumerMember) callCoordinator(timeout time.Duration, request func(reply func(error)) coordinator.Request, onDone func(error)) {
+func (m *consumerMember) callCoordinator(
+	timeout time.Duration, request func(reply func(error)) coordinator.Request, onDone func(error),
+) {
 	sim, done := m.group.sim, false
 	end := func(err error) {
 		if !done && !m.exited {
@@ -133,13 +135,23 @@ func (m *consumerMember) joinGroup() {
 	m.hasCurrentAssignment = false
 	var got coordinator.JoinResponse
 	m.callCoordinator(joinTimeout, func(reply func(error)) coordinator.Request {
-		return &coordinator.JoinRequest{Group: "readers", MemberID: m.memberID, GeneratedMemberID: fmt.Sprintf("c%d-%d", m.consumerNumber, m.group.sim.eventLoop.now), RequireKnownMemberID: m.consumerNumber%2 == 0,
-			SessionTimeoutMillis: sessionTimeout.Milliseconds(), RebalanceTimeoutMillis: rebalanceTimeout.Milliseconds(), ProtocolType: "consumer",
-			Protocols: []*coordinatorv1.Protocol{{Name: "range", Metadata: []byte(fmt.Sprint(m.consumerNumber))}},
+		return &coordinator.JoinRequest{
+			Group:                  "readers",
+			MemberID:               m.memberID,
+			GeneratedMemberID:      fmt.Sprintf("c%d-%d", m.consumerNumber, m.group.sim.eventLoop.now),
+			RequireKnownMemberID:   m.consumerNumber%2 == 0,
+			SessionTimeoutMillis:   sessionTimeout.Milliseconds(),
+			RebalanceTimeoutMillis: rebalanceTimeout.Milliseconds(),
+			ProtocolType:           "consumer",
+			Protocols: []*coordinatorv1.Protocol{{
+				Name:     "range",
+				Metadata: []byte(fmt.Sprint(m.consumerNumber)),
+			}},
 			Reply: func(j coordinator.JoinResponse, err error) {
 				got = j
 				reply(err)
-			}}
+			},
+		}
 	}, func(err error) {
 		switch {
 		case err == nil:
@@ -180,11 +192,16 @@ func (m *consumerMember) syncGroup(j coordinator.JoinResponse) {
 	}
 	var got coordinator.SyncResponse
 	m.callCoordinator(joinTimeout, func(reply func(error)) coordinator.Request {
-		return &coordinator.SyncRequest{Group: "readers", Generation: m.generation, MemberID: m.memberID, Assignments: assignments,
+		return &coordinator.SyncRequest{
+			Group:       "readers",
+			Generation:  m.generation,
+			MemberID:    m.memberID,
+			Assignments: assignments,
 			Reply: func(s coordinator.SyncResponse, err error) {
 				got = s
 				reply(err)
-			}}
+			},
+		}
 	}, func(err error) {
 		if err != nil {
 			m.rejoinAfterError(err)
@@ -256,7 +273,8 @@ func (m *consumerMember) fetchOffsets(partitions []int, onDone func(error)) {
 				tag = got[i].GetMetadata()
 			}
 			if problem := m.group.offsetCommits[p].checkFetchedCommit(tag, sentAt); err == nil && problem != "" {
-				m.group.sim.failf("a commit is lost", "partition %d: consumer %d fetched %s", p, m.consumerNumber, problem)
+				m.group.sim.failf("a commit is lost", "partition %d: consumer %d fetched %s",
+					p, m.consumerNumber, problem)
 			}
 		}
 		onDone(err)
@@ -271,7 +289,12 @@ func (m *consumerMember) heartbeatLoop(generation int32) {
 			return
 		}
 		m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
-			return &coordinator.HeartbeatRequest{Group: "readers", Generation: generation, MemberID: m.memberID, Reply: reply}
+			return &coordinator.HeartbeatRequest{
+				Group:      "readers",
+				Generation: generation,
+				MemberID:   m.memberID,
+				Reply:      reply,
+			}
 		}, func(err error) { m.handleHeartbeatOrCommitResponse(generation, err) })
 		m.heartbeatLoop(generation)
 	})
@@ -288,9 +311,13 @@ func (m *consumerMember) handleHeartbeatOrCommitResponse(generation int32, err e
 	switch {
 	case err == nil:
 		m.lastSuccessAt = sim.eventLoop.now
-	case (errors.Is(err, coordinator.ErrUnknownMember) || errors.Is(err, coordinator.ErrOldGeneration)) && sim.eventLoop.now-m.lastSuccessAt < sessionTimeout/2:
-		sim.failf("a live consumer is evicted", "consumer %d of generation %d, %v after its last successful response: %v", m.consumerNumber, generation, sim.eventLoop.now-m.lastSuccessAt, err)
-	case errors.Is(err, coordinator.ErrRebalancing), errors.Is(err, coordinator.ErrOldGeneration), errors.Is(err, coordinator.ErrUnknownMember):
+	case (errors.Is(err, coordinator.ErrUnknownMember) || errors.Is(err, coordinator.ErrOldGeneration)) &&
+		sim.eventLoop.now-m.lastSuccessAt < sessionTimeout/2:
+		sim.failf("a live consumer is evicted",
+			"consumer %d of generation %d, %v after its last successful response: %v",
+			m.consumerNumber, generation, sim.eventLoop.now-m.lastSuccessAt, err)
+	case errors.Is(err, coordinator.ErrRebalancing), errors.Is(err, coordinator.ErrOldGeneration),
+		errors.Is(err, coordinator.ErrUnknownMember):
 		m.rejoinAfterError(err)
 	default:
 		var notLeader *actors.NotLeaderError
@@ -323,10 +350,19 @@ func (m *consumerMember) sendCommit(generation int32, onDone func(error)) {
 	var all []*offsetCommit
 	r := &coordinator.OffsetCommitRequest{Group: "readers", Generation: generation, MemberID: m.memberID}
 	for _, p := range m.assignment {
-		one := &offsetCommit{generation: generation, uniqueMetadata: fmt.Sprintf("%d/%d/%d", generation, m.consumerNumber, m.commitCount), sentAt: sim.eventLoop.now}
+		one := &offsetCommit{
+			generation:     generation,
+			uniqueMetadata: fmt.Sprintf("%d/%d/%d", generation, m.consumerNumber, m.commitCount),
+			sentAt:         sim.eventLoop.now,
+		}
 		m.group.offsetCommits[p].commits = append(m.group.offsetCommits[p].commits, one)
 		all = append(all, one)
-		r.Offsets = append(r.Offsets, &coordinatorv1.Committed{TopicId: consumedTopicID, Partition: uint32(p), Offset: int64(m.commitCount), Metadata: one.uniqueMetadata})
+		r.Offsets = append(r.Offsets, &coordinatorv1.Committed{
+			TopicId:   consumedTopicID,
+			Partition: uint32(p),
+			Offset:    int64(m.commitCount),
+			Metadata:  one.uniqueMetadata,
+		})
 	}
 	late := generation < m.group.latestGeneration
 	m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
@@ -339,14 +375,17 @@ func (m *consumerMember) sendCommit(generation int32, onDone func(error)) {
 }
 
 func (m *consumerMember) recordCommitResult(all []*offsetCommit, generation int32, late bool, err error) {
-	rejected := errors.Is(err, coordinator.ErrRebalancing) || errors.Is(err, coordinator.ErrOldGeneration) || errors.Is(err, coordinator.ErrUnknownMember)
+	rejected := errors.Is(err, coordinator.ErrRebalancing) || errors.Is(err, coordinator.ErrOldGeneration) ||
+		errors.Is(err, coordinator.ErrUnknownMember)
 	for _, c := range all {
 		c.endedAt = m.group.sim.eventLoop.now
 		c.acked = err == nil
 		c.rejected = rejected
 	}
 	if late && err == nil {
-		m.group.sim.failf("an earlier generation commits", "consumer %d of generation %d, after others received their assignments for generation %d", m.consumerNumber, generation, m.group.latestGeneration)
+		m.group.sim.failf("an earlier generation commits",
+			"consumer %d of generation %d, after others received their assignments for generation %d",
+			m.consumerNumber, generation, m.group.latestGeneration)
 	}
 }
 
@@ -357,9 +396,18 @@ func (m *consumerMember) leaveGroup() {
 	m.hasCurrentAssignment = false
 	m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
 		if m.group.serverSideAssignment && !m.usesClassicProtocol {
-			return &coordinator.ConsumerHeartbeatRequest{Group: "readers", MemberID: m.memberID, MemberEpoch: coordinator.MemberEpochLeave, Reply: func(_ coordinator.ConsumerHeartbeatResponse, err error) { reply(err) }}
+			return &coordinator.ConsumerHeartbeatRequest{
+				Group:       "readers",
+				MemberID:    m.memberID,
+				MemberEpoch: coordinator.MemberEpochLeave,
+				Reply:       func(_ coordinator.ConsumerHeartbeatResponse, err error) { reply(err) },
+			}
 		}
-		return &coordinator.LeaveRequest{Group: "readers", Members: []coordinator.MemberIdentity{{MemberID: m.memberID}}, Reply: func(_ []error, err error) { reply(err) }}
+		return &coordinator.LeaveRequest{
+			Group:   "readers",
+			Members: []coordinator.MemberIdentity{{MemberID: m.memberID}},
+			Reply:   func(_ []error, err error) { reply(err) },
+		}
 	}, func(err error) {
 		if err == nil || errors.Is(err, coordinator.ErrUnknownMember) {
 			m.exited = true

@@ -122,7 +122,10 @@ func (m *consumerMember) sendDuplicateHeartbeat(r coordinator.ConsumerHeartbeatR
 	incarnation := to.incarnation
 	m.group.sim.eventLoop.scheduleAfter(m.group.sim.randomDuration(clientDelayMax, requestDelayMax), func() {
 		if to.stillRunning(incarnation) {
-			to.routerCore.Dispatch(dispatch.Routed{Group: m.group.coordinatorRaftGroup, Msg: &actors.ConsumerGroupRequest{Request: &r}})
+			to.routerCore.Dispatch(dispatch.Routed{
+				Group: m.group.coordinatorRaftGroup,
+				Msg:   &actors.ConsumerGroupRequest{Request: &r},
+			})
 		}
 	})
 }
@@ -149,7 +152,8 @@ func (m *consumerMember) newHeartbeat() *coordinator.ConsumerHeartbeatRequest {
 	isAckOverdue := !m.assignmentReconciled && now-m.lastFullHeartbeatAt > rebalanceTimeout/4
 	if m.generation == coordinator.MemberEpochJoin || m.needsFullHeartbeat || m.group.rnd.IntN(4) == 0 || isAckOverdue {
 		m.lastFullHeartbeatAt = now
-		r.SubscribedTopics, r.RebalanceTimeoutMillis, r.OwnedPartitions = []string{"shared"}, rebalanceTimeout.Milliseconds(), m.ownedPartitions()
+		r.SubscribedTopics, r.RebalanceTimeoutMillis, r.OwnedPartitions =
+			[]string{"shared"}, rebalanceTimeout.Milliseconds(), m.ownedPartitions()
 	}
 	return r
 }
@@ -167,7 +171,9 @@ func (m *consumerMember) ownedPartitions() []coordinator.Partition {
 }
 
 // handleHeartbeatResponse applies a heartbeat response.
-func (m *consumerMember) handleHeartbeatResponse(a coordinator.ConsumerHeartbeatResponse, sent time.Duration, err error) {
+func (m *consumerMember) handleHeartbeatResponse(
+	a coordinator.ConsumerHeartbeatResponse, sent time.Duration, err error,
+) {
 	var notLeader *actors.NotLeaderError
 	m.needsFullHeartbeat = err != nil
 	evicted := errors.Is(err, coordinator.ErrUnknownMember) || errors.Is(err, coordinator.ErrFencedEpoch)
@@ -175,7 +181,9 @@ func (m *consumerMember) handleHeartbeatResponse(a coordinator.ConsumerHeartbeat
 	// left voluntarily.
 	sinceAck := m.group.sim.eventLoop.now - m.lastAckedRequestSentAt
 	if evicted && m.assignmentReconciled && sinceAck < sessionTimeout/2 && !m.group.stopped {
-		m.group.sim.failf("a live consumer is evicted", "consumer %d of epoch %d, %v after its last acknowledged heartbeat: %v", m.consumerNumber, m.generation, sinceAck, err)
+		m.group.sim.failf("a live consumer is evicted",
+			"consumer %d of epoch %d, %v after its last acknowledged heartbeat: %v",
+			m.consumerNumber, m.generation, sinceAck, err)
 	}
 	switch {
 	case err == nil:
@@ -242,7 +250,8 @@ func (m *consumerMember) startReadingAssignedPartitions() {
 		for _, p := range fresh {
 			m.group.startReading(m, p)
 		}
-		m.group.sim.recordFault(consumersRebalanced, "consumer %d begins with %v in epoch %d, classic: %v", m.consumerNumber, fresh, generation, m.usesClassicProtocol)
+		m.group.sim.recordFault(consumersRebalanced, "consumer %d begins with %v in epoch %d, classic: %v",
+			m.consumerNumber, fresh, generation, m.usesClassicProtocol)
 		m.group.maybeCrashCoordinator()
 		m.commitOwnedOffsetsLoop(name)
 	})
@@ -252,7 +261,9 @@ func (m *consumerMember) startReadingAssignedPartitions() {
 func (c *consumerGroup) startReading(m *consumerMember, p int) {
 	for _, other := range c.members {
 		if other != m && other.isReading(p) {
-			c.sim.failf("two consumers read a partition", "partition %d: consumer %d of epoch %d, and consumer %d of epoch %d", p, other.consumerNumber, other.generation, m.consumerNumber, m.generation)
+			c.sim.failf("two consumers read a partition",
+				"partition %d: consumer %d of epoch %d, and consumer %d of epoch %d",
+				p, other.consumerNumber, other.generation, m.consumerNumber, m.generation)
 		}
 	}
 	m.ownerEpochByPartition[p] = c.partitionOwners[p].setOwner(m)
@@ -298,10 +309,19 @@ func (m *consumerMember) commitOwnedOffsets(onDone func(error)) {
 	r := &coordinator.OffsetCommitRequest{Group: "readers", Generation: m.generation, MemberID: m.memberID}
 	for p := range consumedPartitionCount {
 		if reader, ok := m.ownerEpochByPartition[p]; ok && m.isReading(p) {
-			one := &offsetCommit{generation: int32(reader), uniqueMetadata: fmt.Sprintf("%d/%d/%d", reader, m.consumerNumber, m.commitCount), sentAt: m.group.sim.eventLoop.now}
+			one := &offsetCommit{
+				generation:     int32(reader),
+				uniqueMetadata: fmt.Sprintf("%d/%d/%d", reader, m.consumerNumber, m.commitCount),
+				sentAt:         m.group.sim.eventLoop.now,
+			}
 			m.group.offsetCommits[p].commits = append(m.group.offsetCommits[p].commits, one)
 			all = append(all, one)
-			r.Offsets = append(r.Offsets, &coordinatorv1.Committed{TopicId: consumedTopicID, Partition: uint32(p), Offset: int64(m.commitCount), Metadata: one.uniqueMetadata})
+			r.Offsets = append(r.Offsets, &coordinatorv1.Committed{
+				TopicId:   consumedTopicID,
+				Partition: uint32(p),
+				Offset:    int64(m.commitCount),
+				Metadata:  one.uniqueMetadata,
+			})
 		}
 	}
 	m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
@@ -334,7 +354,12 @@ func (m *consumerMember) classicHeartbeatLoop() {
 	generation := m.generation
 	sent := m.group.sim.eventLoop.now
 	m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
-		return &coordinator.HeartbeatRequest{Group: "readers", Generation: generation, MemberID: m.memberID, Reply: reply}
+		return &coordinator.HeartbeatRequest{
+			Group:      "readers",
+			Generation: generation,
+			MemberID:   m.memberID,
+			Reply:      reply,
+		}
 	}, func(err error) {
 		if err == nil {
 			m.lastAckedRequestSentAt = sent
@@ -376,13 +401,20 @@ func (m *consumerMember) sendClassicJoinGroup() {
 	subscription := consumerprotocol.AppendSubscription(nil, consumerprotocol.Subscription{Topics: []string{"shared"}})
 	var got coordinator.JoinResponse
 	m.callCoordinator(joinTimeout, func(reply func(error)) coordinator.Request {
-		return &coordinator.JoinRequest{Group: "readers", MemberID: m.memberID, GeneratedMemberID: fmt.Sprintf("c%d-%d", m.consumerNumber, m.group.sim.eventLoop.now), RequireKnownMemberID: true,
-			SessionTimeoutMillis: sessionTimeout.Milliseconds(), RebalanceTimeoutMillis: rebalanceTimeout.Milliseconds(), ProtocolType: consumerprotocol.Type,
-			Protocols: []*coordinatorv1.Protocol{{Name: "range", Metadata: subscription}},
+		return &coordinator.JoinRequest{
+			Group:                  "readers",
+			MemberID:               m.memberID,
+			GeneratedMemberID:      fmt.Sprintf("c%d-%d", m.consumerNumber, m.group.sim.eventLoop.now),
+			RequireKnownMemberID:   true,
+			SessionTimeoutMillis:   sessionTimeout.Milliseconds(),
+			RebalanceTimeoutMillis: rebalanceTimeout.Milliseconds(),
+			ProtocolType:           consumerprotocol.Type,
+			Protocols:              []*coordinatorv1.Protocol{{Name: "range", Metadata: subscription}},
 			Reply: func(j coordinator.JoinResponse, err error) {
 				got = j
 				reply(err)
-			}}
+			},
+		}
 	}, func(err error) {
 		if got.MemberID != "" {
 			m.memberID = got.MemberID
@@ -406,9 +438,17 @@ func (m *consumerMember) sendClassicSyncGroup(j coordinator.JoinResponse) {
 		id := j.Members[p%len(j.Members)].GetId()
 		shares[id] = append(shares[id], uint32(p))
 	}
-	r := &coordinator.SyncRequest{Group: "readers", Generation: j.Generation, MemberID: m.memberID, Assignments: map[string][]byte{}}
+	r := &coordinator.SyncRequest{
+		Group:       "readers",
+		Generation:  j.Generation,
+		MemberID:    m.memberID,
+		Assignments: map[string][]byte{},
+	}
 	for id, share := range shares { // fills another map: the order does not matter
-		r.Assignments[id] = consumerprotocol.AppendAssignment(nil, []consumerprotocol.Partitions{{Topic: "shared", Partitions: share}})
+		r.Assignments[id] = consumerprotocol.AppendAssignment(nil, []consumerprotocol.Partitions{{
+			Topic:      "shared",
+			Partitions: share,
+		}})
 	}
 	var got coordinator.SyncResponse
 	m.callCoordinator(joinTimeout, func(reply func(error)) coordinator.Request {

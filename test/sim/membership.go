@@ -40,9 +40,13 @@ type membershipChecker struct {
 
 func newMembershipChecker(sim *simulation) membershipChecker {
 	return membershipChecker{
-		sim: sim, nodeByReplica: map[replicaKey]uint64{}, deletedReplicas: map[replicaKey]bool{}, checkedLearnerPromotions: map[replicaKey]bool{},
-		latestStatusByGroup: map[raftcore.GroupID]*actors.Status{}, lastNonJointStatus: map[raftcore.GroupID]*actors.Status{},
-		lastJointIndex: map[raftcore.GroupID]raftcore.Index{},
+		sim:                      sim,
+		nodeByReplica:            map[replicaKey]uint64{},
+		deletedReplicas:          map[replicaKey]bool{},
+		checkedLearnerPromotions: map[replicaKey]bool{},
+		latestStatusByGroup:      map[raftcore.GroupID]*actors.Status{},
+		lastNonJointStatus:       map[raftcore.GroupID]*actors.Status{},
+		lastJointIndex:           map[raftcore.GroupID]raftcore.Index{},
 	}
 }
 
@@ -68,7 +72,8 @@ func (mc *membershipChecker) checkMembershipChangeDurable(led *raftv1.LedGroup) 
 	voters := led.GetConfState().GetVoters()
 	jointIndex, pending := mc.lastJointIndex[g]
 	latest := mc.latestStatusByGroup[g]
-	if !pending || latest.Joint || len(led.GetConfState().GetVotersOutgoing()) > 0 || led.GetTargetId() == 0 || led.GetTargetId() != latest.FollowedTarget {
+	if !pending || latest.Joint || len(led.GetConfState().GetVotersOutgoing()) > 0 || led.GetTargetId() == 0 ||
+		led.GetTargetId() != latest.FollowedTarget {
 		return
 	}
 	if !slices.EqualFunc(voters, latest.VoterIDs, func(a uint64, b raftcore.ReplicaID) bool { return a == uint64(b) }) {
@@ -95,7 +100,8 @@ func (mc *membershipChecker) checkMembershipChangeDurable(led *raftv1.LedGroup) 
 		}
 	}
 	if informed <= len(voters)/2 {
-		mc.sim.failf("a membership change is reported too early", "group %d: only %d of the voters %v have fsynced a commit index above %d", g, informed, voters, jointIndex)
+		mc.sim.failf("a membership change is reported too early",
+			"group %d: only %d of the voters %v have fsynced a commit index above %d", g, informed, voters, jointIndex)
 	}
 }
 
@@ -104,7 +110,8 @@ func (mc *membershipChecker) checkMembershipChangeDurable(led *raftv1.LedGroup) 
 func (mc *membershipChecker) checkReplicaIDNotReused(n *node, s *actors.Status) {
 	key := replicaKey{s.Group, s.Replica}
 	if at, ok := mc.nodeByReplica[key]; ok && at != n.id {
-		mc.sim.failf("a replica id is used twice", "group %d, replica %d: nodes %d and %d", s.Group, s.Replica, at, n.id)
+		mc.sim.failf("a replica id is used twice", "group %d, replica %d: nodes %d and %d",
+			s.Group, s.Replica, at, n.id)
 	}
 	mc.nodeByReplica[key] = n.id
 	if mc.deletedReplicas[key] {
@@ -122,7 +129,8 @@ func (mc *membershipChecker) checkLearnerPromotions(s *actors.Status) {
 	sim := mc.sim
 	for _, p := range s.Progress {
 		key := replicaKey{s.Group, p.Replica}
-		if mc.checkedLearnerPromotions[key] || sim.corruptionInjector.everCorruptReplicas[key] || !slices.Contains(s.VoterIDs, p.Replica) || slices.Contains(s.OutgoingIDs, p.Replica) {
+		if mc.checkedLearnerPromotions[key] || sim.corruptionInjector.everCorruptReplicas[key] ||
+			!slices.Contains(s.VoterIDs, p.Replica) || slices.Contains(s.OutgoingIDs, p.Replica) {
 			continue
 		}
 		m := sim.node(p.Node)
@@ -135,7 +143,9 @@ func (mc *membershipChecker) checkLearnerPromotions(s *actors.Status) {
 			return // the replica may already be deleted with its topic
 		}
 		if err != nil || at.LastIndex == 0 {
-			sim.failf("a replica is made a voter before it is filled", "group %d, replica %d on node %d: its disk has entries to %d (%v)", s.Group, p.Replica, p.Node, at.LastIndex, err)
+			sim.failf("a replica is made a voter before it is filled",
+				"group %d, replica %d on node %d: its disk has entries to %d (%v)",
+				s.Group, p.Replica, p.Node, at.LastIndex, err)
 		}
 		mc.checkedLearnerPromotions[key] = true
 	}
@@ -156,7 +166,8 @@ func (mc *membershipChecker) checkDeletedReplicas(n *node, deleted []metadata.Re
 		if err != nil || !slices.ContainsFunc(groups, func(g store.StoredReplica) bool {
 			return g.Group == d.Group && (g.Replica > d.Replica || g.Replica == d.Replica && g.IsTombstone)
 		}) {
-			mc.sim.failf("reported deleted before it is", "node %d, group %d, replica %d (%v)", n.id, d.Group, d.Replica, err)
+			mc.sim.failf("reported deleted before it is", "node %d, group %d, replica %d (%v)",
+				n.id, d.Group, d.Replica, err)
 		}
 	}
 }
@@ -170,8 +181,10 @@ func (mc *membershipChecker) checkOutgoingVotersNotDeleted(meta *metadata.State,
 	}
 	for _, id := range s.OutgoingIDs {
 		key := replicaKey{g, id}
-		if !mc.sim.corruptionInjector.everCorruptReplicas[key] && meta.Removes(raftcore.NodeID(mc.nodeByReplica[key]), metadata.Removal{Group: g, Replica: id}) {
-			mc.sim.failf("a voter is ordered deleted", "group %d, replica %d: the voters are %v, and still %v", g, id, s.VoterIDs, s.OutgoingIDs)
+		if !mc.sim.corruptionInjector.everCorruptReplicas[key] &&
+			meta.Removes(raftcore.NodeID(mc.nodeByReplica[key]), metadata.Removal{Group: g, Replica: id}) {
+			mc.sim.failf("a voter is ordered deleted", "group %d, replica %d: the voters are %v, and still %v",
+				g, id, s.VoterIDs, s.OutgoingIDs)
 		}
 	}
 }
@@ -204,7 +217,8 @@ func (mc *membershipChecker) hasQuorumWithout(n *node) bool {
 				continue
 			}
 			target, _ := meta.Target(g)
-			if !hasQuorum(s.Voters) || !hasQuorum(mc.nodesHostingReplicas(g, s.OutgoingIDs)) || !hasQuorum(target.Nodes()) {
+			if !hasQuorum(s.Voters) || !hasQuorum(mc.nodesHostingReplicas(g, s.OutgoingIDs)) ||
+				!hasQuorum(target.Nodes()) {
 				return false
 			}
 		}
@@ -212,7 +226,9 @@ func (mc *membershipChecker) hasQuorumWithout(n *node) bool {
 	return true
 }
 
-func (mc *membershipChecker) nodesHostingReplicas(g raftcore.GroupID, replicas []raftcore.ReplicaID) (nodes []raftcore.NodeID) {
+func (mc *membershipChecker) nodesHostingReplicas(
+	g raftcore.GroupID, replicas []raftcore.ReplicaID,
+) (nodes []raftcore.NodeID) {
 	for _, r := range replicas {
 		nodes = append(nodes, raftcore.NodeID(mc.nodeByReplica[replicaKey{g, r}]))
 	}
@@ -261,14 +277,20 @@ func (ra *partitionReassigner) changeReplicationFactor(l *node, r *trackedTopic)
 	if sim.joinAndDrainDriver.willDrainNode {
 		maxReplicas--
 	}
-	if r.topicID == 0 || r.deletionRequested || r.softDeleted || r.createCommand.GetReplicas() < 3 || maxReplicas < 3 || !l.routerCore.Version().Has(raftcore.FeatureAlterReplicationFactor) {
+	if r.topicID == 0 || r.deletionRequested || r.softDeleted || r.createCommand.GetReplicas() < 3 || maxReplicas < 3 ||
+		!l.routerCore.Version().Has(raftcore.FeatureAlterReplicationFactor) {
 		return
 	}
 	replicas := uint32(3 + ra.rnd.IntN(min(maxReplicas, metadata.ReplicasMax)-2))
 	for _, l := range r.partitions {
 		l.lowestReplicationFactor = min(l.lowestReplicationFactor, int(replicas))
 	}
-	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: r.topicID, Replicas: proto.Uint32(replicas)}}},
+	sim.proposeMetadata(nil,
+		&metav1.Command{
+			Command: &metav1.Command_AlterTopic{
+				AlterTopic: &metav1.AlterTopic{TopicId: r.topicID, Replicas: proto.Uint32(replicas)},
+			},
+		},
 		func(res actors.ProposeResult) {
 			if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
 				sim.recordFault(replicationFactorChanged, "topic %d is to have %d replicas", r.topicID, replicas)
@@ -294,11 +316,12 @@ func (ra *partitionReassigner) cancelMove(meta *metadata.State) {
 	for _, m := range g.Current {
 		t.Voters = append(t.Voters, uint64(m.Node))
 	}
-	ra.sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}}, func(res actors.ProposeResult) {
-		if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
-			ra.sim.recordFault(moveCanceled, "group %d is to go back to nodes %v", g.ID, t.GetVoters())
-		}
-	})
+	ra.sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}},
+		func(res actors.ProposeResult) {
+			if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
+				ra.sim.recordFault(moveCanceled, "group %d is to go back to nodes %v", g.ID, t.GetVoters())
+			}
+		})
 }
 
 // movePartition moves a random partition to random nodes. It does nothing unless there are more
@@ -315,12 +338,13 @@ func (ra *partitionReassigner) movePartition() {
 	for _, i := range sim.rnd.Perm(len(sim.nodes))[:sim.config.replicationFactor] {
 		t.Voters = append(t.Voters, uint64(i+1))
 	}
-	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}}, func(res actors.ProposeResult) {
-		if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
-			if l := sim.recordChecker.partitionByGroup[g]; l != nil {
-				l.lowestReplicationFactor = min(l.lowestReplicationFactor, len(t.GetVoters()))
+	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}},
+		func(res actors.ProposeResult) {
+			if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
+				if l := sim.recordChecker.partitionByGroup[g]; l != nil {
+					l.lowestReplicationFactor = min(l.lowestReplicationFactor, len(t.GetVoters()))
+				}
+				sim.recordFault(partitionMoved, "group %d is to go to nodes %v", g, t.GetVoters())
 			}
-			sim.recordFault(partitionMoved, "group %d is to go to nodes %v", g, t.GetVoters())
-		}
-	})
+		})
 }

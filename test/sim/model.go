@@ -40,8 +40,16 @@ type referenceStateMachine struct {
 
 // newReferenceStateMachine returns the reference state machine for a new Raft group. writeInitial
 // writes the group's initial state, and may be nil.
-func newReferenceStateMachine(g raftcore.GroupID, writeInitial func(*store.Batch, []byte), l partition.Limits) (m *referenceStateMachine, err error) {
-	m = &referenceStateMachine{appliedIndex: initialAppliedIndex, nextProposalSeq: map[raftcore.Origin]uint64{}, keyValueHashes: map[string]uint64{}, hashSumByIndex: make([]uint64, initialAppliedIndex+1), entryHashes: make([]uint64, initialAppliedIndex+1)}
+func newReferenceStateMachine(
+	g raftcore.GroupID, writeInitial func(*store.Batch, []byte), l partition.Limits,
+) (m *referenceStateMachine, err error) {
+	m = &referenceStateMachine{
+		appliedIndex:    initialAppliedIndex,
+		nextProposalSeq: map[raftcore.Origin]uint64{},
+		keyValueHashes:  map[string]uint64{},
+		hashSumByIndex:  make([]uint64, initialAppliedIndex+1),
+		entryHashes:     make([]uint64, initialAppliedIndex+1),
+	}
 	kv := store.NewMem()
 	b := new(store.Batch)
 	if writeInitial != nil {
@@ -79,13 +87,20 @@ const initialAppliedIndex = 1
 func (m *referenceStateMachine) apply(at raftcore.Position, data []byte) (applied *compacted.AppliedEntry) {
 	if e, err := raftcore.DecodeEntry(data); err == nil {
 		if e.FirstSeq < m.nextProposalSeq[e.Origin] {
-			m.duplicateProposalDescription = fmt.Sprintf("entry %d has proposal %d of %+v", at.Index, e.FirstSeq, e.Origin)
+			m.duplicateProposalDescription = fmt.Sprintf("entry %d has proposal %d of %+v",
+				at.Index, e.FirstSeq, e.Origin)
 		}
 		m.nextProposalSeq[e.Origin] = e.FirstSeq + uint64(len(e.Payloads))
 		m.clusterVersion = max(m.clusterVersion, e.Version)
 		e.Version = m.clusterVersion
 		b := new(store.Batch)
-		applied = &compacted.AppliedEntry{Position: at, Data: data, Entry: e, Outcomes: m.stateMachine.Apply(at, &e, b), Writes: b}
+		applied = &compacted.AppliedEntry{
+			Position: at,
+			Data:     data,
+			Entry:    e,
+			Outcomes: m.stateMachine.Apply(at, &e, b),
+			Writes:   b,
+		}
 		for _, op := range b.Ops() {
 			m.applyOp(op)
 		}
@@ -122,17 +137,20 @@ func (m *referenceStateMachine) deleteKey(key string) {
 // compareWithStoredState returns the sum of the hashes of all keys and values in a replica's state,
 // which is stored under prefix. If m is at the same applied index as the replica, difference
 // describes how the two states differ.
-func (m *referenceStateMachine) compareWithStoredState(v store.View, prefix []byte, applied raftcore.Index) (sum uint64, difference string, err error) {
+func (m *referenceStateMachine) compareWithStoredState(
+	v store.View, prefix []byte, applied raftcore.Index,
+) (sum uint64, difference string, err error) {
 	found := 0
-	err = v.Scan(prefix, append(bytes.Clone(prefix), bytes.Repeat([]byte{0xff}, 32)...), false, func(key, value []byte) bool {
-		h := keyValueHash(key[len(prefix):], value)
-		sum += h
-		if m != nil && m.appliedIndex == applied && m.keyValueHashes[string(key[len(prefix):])] != h {
-			difference = fmt.Sprintf(": key %x", key[len(prefix):])
-		}
-		found++
-		return true
-	})
+	err = v.Scan(prefix, append(bytes.Clone(prefix), bytes.Repeat([]byte{0xff}, 32)...), false,
+		func(key, value []byte) bool {
+			h := keyValueHash(key[len(prefix):], value)
+			sum += h
+			if m != nil && m.appliedIndex == applied && m.keyValueHashes[string(key[len(prefix):])] != h {
+				difference = fmt.Sprintf(": key %x", key[len(prefix):])
+			}
+			found++
+			return true
+		})
 	if m != nil && m.appliedIndex == applied && difference == "" && found != len(m.keyValueHashes) {
 		difference = fmt.Sprintf(": %d keys of %d", found, len(m.keyValueHashes))
 	}
@@ -154,7 +172,9 @@ type stateMachineChecker struct {
 
 // initialStateWriter returns the function that writes a Raft group's initial state, or nil if that
 // state is empty. known is false if no node's metadata lists the Raft group yet.
-func (mc *stateMachineChecker) initialStateWriter(g raftcore.GroupID) (writeInitial func(*store.Batch, []byte), known bool) {
+func (mc *stateMachineChecker) initialStateWriter(
+	g raftcore.GroupID,
+) (writeInitial func(*store.Batch, []byte), known bool) {
 	if g == raftcore.MetadataGroup {
 		return nil, true
 	}
@@ -222,7 +242,8 @@ func (mc *stateMachineChecker) advanceReferenceMachine(n *node, s *actors.Status
 		sim.failf("a proposal comes twice", "group %d: %s", s.Group, m.duplicateProposalDescription)
 	}
 	if err != nil {
-		sim.failf("an entry is applied that is not stored", "node %d, group %d has applied %d: %v", n.id, s.Group, s.Applied, err)
+		sim.failf("an entry is applied that is not stored", "node %d, group %d has applied %d: %v",
+			n.id, s.Group, s.Applied, err)
 	}
 }
 
@@ -239,14 +260,17 @@ func (mc *stateMachineChecker) checkStoredState(n *node, g raftcore.GroupID) {
 		return // deleted or not yet created; other checks cover that
 	}
 	state, err2 := store.LoadAppliedState(v, g, generation)
-	sum, differs, err3 := mc.referenceByGroup[g].compareWithStoredState(v, store.StateMachineKeyPrefix(g, generation), state.AppliedIndex)
+	sum, differs, err3 := mc.referenceByGroup[g].compareWithStoredState(v, store.StateMachineKeyPrefix(g, generation),
+		state.AppliedIndex)
 	if err = errors.Join(err, err2, err3); err != nil {
 		mc.sim.failf("the store can't be read", "node %d, group %d: %v", n.id, g, err)
 		return
 	}
 	m := mc.referenceByGroup[g]
 	if m != nil && state.AppliedIndex <= m.appliedIndex && sum != m.hashSumByIndex[state.AppliedIndex] {
-		mc.sim.failf("state machines differ", "node %d, group %d has stored something else at index %d than what the log makes of it%s", n.id, g, state.AppliedIndex, differs)
+		mc.sim.failf("state machines differ",
+			"node %d, group %d has stored something else at index %d than what the log makes of it%s",
+			n.id, g, state.AppliedIndex, differs)
 	}
 	mc.checkAppliedLogEntries(n, v, g, generation, state)
 	mc.sim.compaction.checkReplica(n, v, g, generation, state.LastTruncated.Index, true)
@@ -254,7 +278,9 @@ func (mc *stateMachineChecker) checkStoredState(n *node, g raftcore.GroupID) {
 
 // checkAppliedLogEntries compares every applied entry in a replica's log with the reference state
 // machine. This also covers entries that no client reads.
-func (mc *stateMachineChecker) checkAppliedLogEntries(n *node, v store.View, g raftcore.GroupID, generation uint64, state store.State) {
+func (mc *stateMachineChecker) checkAppliedLogEntries(
+	n *node, v store.View, g raftcore.GroupID, generation uint64, state store.State,
+) {
 	m := mc.referenceByGroup[g]
 	if m == nil {
 		return
@@ -262,7 +288,8 @@ func (mc *stateMachineChecker) checkAppliedLogEntries(n *node, v store.View, g r
 	for i := state.LastTruncated.Index + 1; i <= min(state.AppliedIndex, m.appliedIndex); i++ {
 		at, data, err := store.ReadEntryData(v, g, generation, i)
 		if err != nil || entryHash(at, data) != m.entryHashes[i] {
-			mc.sim.failf("a copy lacks an entry", "node %d, group %d: entry %d of %d-%d is not what was applied (%v)", n.id, g, i, state.LastTruncated.Index+1, state.AppliedIndex, err)
+			mc.sim.failf("a copy lacks an entry", "node %d, group %d: entry %d of %d-%d is not what was applied (%v)",
+				n.id, g, i, state.LastTruncated.Index+1, state.AppliedIndex, err)
 			return
 		}
 	}
@@ -270,8 +297,12 @@ func (mc *stateMachineChecker) checkAppliedLogEntries(n *node, v store.View, g r
 	// A compacted partition may keep records outside its Raft log. checkReplica reads them all.
 	compactable, ok := m.stateMachine.(actors.CompactedStateMachine)
 	isCompacted := ok && compactable.Summary().Revision > 0
-	if records, ok := m.stateMachine.(actors.RecordStateMachine); ok && !isCompacted && state.AppliedIndex == m.appliedIndex && state.LastTruncated.Index > max(records.Discarded(), initialAppliedIndex) {
-		mc.sim.failf("a copy lacks records", "node %d, group %d: its log is truncated to %d, which records stand in from %d on", n.id, g, state.LastTruncated.Index, records.Discarded()+1)
+	if records, ok := m.stateMachine.(actors.RecordStateMachine); ok && !isCompacted &&
+		state.AppliedIndex == m.appliedIndex &&
+		state.LastTruncated.Index > max(records.Discarded(), initialAppliedIndex) {
+		mc.sim.failf("a copy lacks records",
+			"node %d, group %d: its log is truncated to %d, which records stand in from %d on",
+			n.id, g, state.LastTruncated.Index, records.Discarded()+1)
 	}
 }
 

@@ -28,7 +28,9 @@ type network struct {
 func newNetwork(sim *simulation) network {
 	return network{
 		sim: sim, blockCountByLink: map[[2]uint64]int{}, reconnectCountByLink: map[[2]uint64]int{},
-		inProcessTransport: transport.NewInprocNetwork(sim.eventLoop.scheduleAfter, func(n uint64) uint64 { return sim.rnd.Uint64N(n) }),
+		inProcessTransport: transport.NewInprocNetwork(sim.eventLoop.scheduleAfter, func(n uint64) uint64 {
+			return sim.rnd.Uint64N(n)
+		}),
 	}
 }
 
@@ -98,10 +100,17 @@ func (nw *network) blockLink(from, to uint64, d time.Duration) {
 func (nw *network) configuredFaults() transport.NetworkFaults {
 	sim := nw.sim
 	return transport.NetworkFaults{
-		FlushDelay:   time.Duration(sim.limits.peerSendDelayMillis) * time.Millisecond,
-		LossPerMille: sim.config.frameLossPerMille, DuplicatePerMille: sim.config.frameDuplicatePerMille, AllowReordering: sim.config.reorderFrames,
-		DelayMin: time.Millisecond, DelayMax: sim.config.frameDelayMax, LongDelayPerMille: sim.config.lateFramePerMille, DelayedDuplicatePerMille: sim.config.lateDuplicatePerMille, LongDelayMax: lateFrameDelayMax,
-		ChunkLossPerMille: max(sim.config.frameLossPerMille, sim.config.snapshots.chunkLossPerMille), ChunkCorruptPerMille: sim.config.snapshots.chunkCorruptPerMille,
+		FlushDelay:               time.Duration(sim.limits.peerSendDelayMillis) * time.Millisecond,
+		LossPerMille:             sim.config.frameLossPerMille,
+		DuplicatePerMille:        sim.config.frameDuplicatePerMille,
+		AllowReordering:          sim.config.reorderFrames,
+		DelayMin:                 time.Millisecond,
+		DelayMax:                 sim.config.frameDelayMax,
+		LongDelayPerMille:        sim.config.lateFramePerMille,
+		DelayedDuplicatePerMille: sim.config.lateDuplicatePerMille,
+		LongDelayMax:             lateFrameDelayMax,
+		ChunkLossPerMille:        max(sim.config.frameLossPerMille, sim.config.snapshots.chunkLossPerMille),
+		ChunkCorruptPerMille:     sim.config.snapshots.chunkCorruptPerMille,
 	}
 }
 
@@ -119,8 +128,10 @@ func (nw *network) isolate(n *node) {
 func (nw *network) collectFaultCounts() {
 	sim := nw.sim
 	c := nw.inProcessTransport.Counters()
-	sim.faultCounts[frameLost], sim.faultCounts[frameDuplicated], sim.faultCounts[frameReordered], sim.faultCounts[frameVeryLate] = c.FramesLost.Load(), c.FramesDuplicated.Load(), c.FramesReordered.Load(), c.FramesDelayed.Load()
-	sim.faultCounts[snapshotChunkLost], sim.faultCounts[snapshotChunkCorrupted] = c.SnapshotChunksLost.Load(), c.SnapshotChunksCorrupted.Load()
+	sim.faultCounts[frameLost], sim.faultCounts[frameDuplicated], sim.faultCounts[frameReordered], sim.faultCounts[frameVeryLate] =
+		c.FramesLost.Load(), c.FramesDuplicated.Load(), c.FramesReordered.Load(), c.FramesDelayed.Load()
+	sim.faultCounts[snapshotChunkLost], sim.faultCounts[snapshotChunkCorrupted] =
+		c.SnapshotChunksLost.Load(), c.SnapshotChunksCorrupted.Load()
 	sim.faultCounts[snapshotInstalled] = sim.actorMetrics.SnapshotsInstalled.Load()
 	if sim.config.frameDelayMax > 2*time.Millisecond {
 		sim.faultCounts[frameDelayed] = c.FramesSent.Load()
@@ -137,7 +148,9 @@ func (nw *network) makeLossy() {
 
 // isIsolated reports whether all of a node's outbound links are cut.
 func (nw *network) isIsolated(n *node) bool {
-	return !slices.ContainsFunc(nw.sim.nodes, func(m *node) bool { return m != n && nw.blockCountByLink[[2]uint64{n.id, m.id}] == 0 })
+	return !slices.ContainsFunc(nw.sim.nodes, func(m *node) bool {
+		return m != n && nw.blockCountByLink[[2]uint64{n.id, m.id}] == 0
+	})
 }
 
 // hasBlockedLinks reports whether any direction of any link is cut.
@@ -162,7 +175,8 @@ func (nw *network) reconnect(from, to uint64) {
 }
 
 func (nw *network) canReach(from, to *node) bool {
-	return from == to || nw.blockCountByLink[[2]uint64{from.id, to.id}] == 0 && nw.blockCountByLink[[2]uint64{to.id, from.id}] == 0
+	return from == to ||
+		nw.blockCountByLink[[2]uint64{from.id, to.id}] == 0 && nw.blockCountByLink[[2]uint64{to.id, from.id}] == 0
 }
 
 const forever = 1000 * time.Hour

@@ -195,7 +195,12 @@ func (n *node) start() {
 	n.durabilityChecker.checkDiskAtStart()
 	n.openJournal()
 	n.volume.publish()
-	n.disk = &disk{node: n, incarnation: n.incarnation, healthySince: n.sim.eventLoop.now, dispatcher: n.newActorDispatcher()}
+	n.disk = &disk{
+		node:         n,
+		incarnation:  n.incarnation,
+		healthySince: n.sim.eventLoop.now,
+		dispatcher:   n.newActorDispatcher(),
+	}
 	self, err := n.incrementStartNumber()
 	if err != nil {
 		// The error is either a failed write or a power loss. After a power loss, the node is
@@ -210,8 +215,15 @@ func (n *node) start() {
 	n.runsOldBuild = n.sim.upgrade.shouldStartOldBuild()
 	n.sim.logf("node %d starts, for the %d. time; with old state machines: %v", n.id, self.Start, n.runsOldBuild)
 	n.routerCore = nodes.Assemble(self, nodes.Parts{
-		KV: n.disk, Sender: invariantCheckingSender{n, n.incarnation}, Snapshots: invariantCheckingSender{n, n.incarnation}, Clock: &n.clock, Space: n.diskSpace, Logger: n.sim.rebalanceDriver.newLogger(n),
-		Dispatcher: mailboxDispatcher{n, n.incarnation}, Partitions: n.disk.dispatcher, Disk: diskDispatcher{n, n.incarnation},
+		KV:             n.disk,
+		Sender:         invariantCheckingSender{n, n.incarnation},
+		Snapshots:      invariantCheckingSender{n, n.incarnation},
+		Clock:          &n.clock,
+		Space:          n.diskSpace,
+		Logger:         n.sim.rebalanceDriver.newLogger(n),
+		Dispatcher:     mailboxDispatcher{n, n.incarnation},
+		Partitions:     n.disk.dispatcher,
+		Disk:           diskDispatcher{n, n.incarnation},
 		OnFailure:      n.fatalErrorHandler(n.incarnation),
 		Controller:     n.sim.joinAndDrainDriver.controllerConfig(),
 		MetadataKeep:   n.sim.config.snapshots.metadataLogRetention,
@@ -222,7 +234,9 @@ func (n *node) start() {
 	})
 	n.authorizer = nodes.NewGate(n.routerCore, gates.Config{Insists: n.sim.aclChecker.authRequired()})
 	n.lastACLState = nil
-	n.transportLink = n.sim.network.inProcessTransport.Attach(transport.Identity{ClusterID: "sim", DataDirID: storeID(n.id), NodeID: n.id, BootHistory: self.LatestStart()}, traceHashingReceiver{n, n.incarnation})
+	n.transportLink = n.sim.network.inProcessTransport.Attach(
+		transport.Identity{ClusterID: "sim", DataDirID: storeID(n.id), NodeID: n.id, BootHistory: self.LatestStart()},
+		traceHashingReceiver{n, n.incarnation})
 	n.transportLink.SetSnapshotReceiver(traceHashingReceiver{n, n.incarnation})
 	n.tickLoop(n.incarnation)
 	if n.sim.schedulesJournalGC {
@@ -270,12 +284,28 @@ func (n *node) registerInMetadata(incarnation int) {
 	}
 	rec, ok := n.routerCore.Table().Meta.Node(raftcore.NodeID(n.id))
 	if !ok || rec.GetStartNumber() < n.storedIdentity.Start {
-		n.sim.proposeMetadata(n, &metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{EarlierBootIds: n.storedIdentity.EarlierBootIDs, Node: &metav1.Node{
-			NodeId: n.id, StoreId: storeID(n.id), StartNumber: n.storedIdentity.Start, BootId: n.storedIdentity.BootID, Rack: n.sim.rebalanceDriver.rackOf(n.id),
-			ClientAddr: fmt.Sprintf("node-%d:1", n.id), PeerAddr: fmt.Sprintf("node-%d:2", n.id), Rules: n.maxSupportedVersion(),
-		}}}}, nil)
+		n.sim.proposeMetadata(n,
+			&metav1.Command{
+				Command: &metav1.Command_RegisterNode{
+					RegisterNode: &metav1.RegisterNode{
+						EarlierBootIds: n.storedIdentity.EarlierBootIDs,
+						Node: &metav1.Node{
+							NodeId:      n.id,
+							StoreId:     storeID(n.id),
+							StartNumber: n.storedIdentity.Start,
+							BootId:      n.storedIdentity.BootID,
+							Rack:        n.sim.rebalanceDriver.rackOf(n.id),
+							ClientAddr:  fmt.Sprintf("node-%d:1", n.id),
+							PeerAddr:    fmt.Sprintf("node-%d:2", n.id),
+							Rules:       n.maxSupportedVersion(),
+						},
+					},
+				},
+			}, nil)
 	}
-	n.sim.eventLoop.scheduleAfter(registerInterval+n.sim.randomDuration(0, registerInterval), func() { n.registerInMetadata(incarnation) })
+	n.sim.eventLoop.scheduleAfter(registerInterval+n.sim.randomDuration(0, registerInterval), func() {
+		n.registerInMetadata(incarnation)
+	})
 }
 
 const (
@@ -362,7 +392,8 @@ type mailboxDispatcher struct {
 
 // Schedule implements actor.Dispatcher.
 func (d mailboxDispatcher) Schedule(f func()) {
-	d.node.sim.eventLoop.runnableMailboxes = append(d.node.sim.eventLoop.runnableMailboxes, runnableMailbox{d.node, d.incarnation, f})
+	d.node.sim.eventLoop.runnableMailboxes = append(d.node.sim.eventLoop.runnableMailboxes,
+		runnableMailbox{d.node, d.incarnation, f})
 }
 
 // Throughput implements actor.Dispatcher.
@@ -460,18 +491,22 @@ func (r traceHashingReceiver) Frame(from uint64, f *raftv1.Frame) {
 }
 
 // OnSnapshotChunk implements transport.SnapshotChunkReceiver.
-func (r traceHashingReceiver) OnSnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
+func (r traceHashingReceiver) OnSnapshotChunk(
+	from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error),
+) {
 	if !r.node.stillRunning(r.incarnation) {
 		return
 	}
-	r.node.sim.addToTraceHash(uint64(r.node.sim.eventLoop.now), from, r.node.id, req.GetOffset(), uint64(len(req.GetData())))
+	r.node.sim.addToTraceHash(uint64(r.node.sim.eventLoop.now), from, r.node.id, req.GetOffset(),
+		uint64(len(req.GetData())))
 	r.node.sim.diskSpaceChecker.onSnapshotChunk(r.node, req)
-	api.SnapshotChunkReceiver{Core: r.node.routerCore}.OnSnapshotChunk(from, req, func(resp *raftv1.InstallSnapshotResponse, err error) {
-		if r.node.stillRunning(r.incarnation) {
-			r.node.durabilityChecker.checkSnapshotResponse(req, resp)
-			reply(resp, err)
-		}
-	})
+	api.SnapshotChunkReceiver{Core: r.node.routerCore}.OnSnapshotChunk(from, req,
+		func(resp *raftv1.InstallSnapshotResponse, err error) {
+			if r.node.stillRunning(r.incarnation) {
+				r.node.durabilityChecker.checkSnapshotResponse(req, resp)
+				reply(resp, err)
+			}
+		})
 }
 
 // Lost implements transport.Receiver.

@@ -34,7 +34,12 @@ type joinAndDrainDriver struct {
 // newJoinAndDrainDriver decides at random whether the simulation adds nodes, drains a node and
 // replaces the replicas of dead nodes.
 func newJoinAndDrainDriver(sim *simulation) joinAndDrainDriver {
-	lc := joinAndDrainDriver{sim: sim, nodeIDByStoreID: map[string]uint64{}, lastMetadataByNode: map[uint64]*metadata.State{}, ticksPerMinute: 20 + sim.rnd.IntN(100)}
+	lc := joinAndDrainDriver{
+		sim:                sim,
+		nodeIDByStoreID:    map[string]uint64{},
+		lastMetadataByNode: map[uint64]*metadata.State{},
+		ticksPerMinute:     20 + sim.rnd.IntN(100),
+	}
 	if sim.config.nodes < 5 {
 		lc.remainingJoinCount = sim.rnd.IntN(3)
 	}
@@ -48,7 +53,12 @@ func newJoinAndDrainDriver(sim *simulation) joinAndDrainDriver {
 func (lc *joinAndDrainDriver) controllerConfig() actors.ControllerConfig {
 	// Disable automatic creation of consumer group coordinators, because consumerGroup.start
 	// creates one itself.
-	return actors.ControllerConfig{ReplaceAfterTicks: lc.replaceDeadNodeAfterTicks, RebalanceAfterTicks: lc.sim.rebalanceDriver.ticksStableBeforeMove, MinuteTicks: lc.ticksPerMinute, Coordinators: -1}
+	return actors.ControllerConfig{
+		ReplaceAfterTicks:   lc.replaceDeadNodeAfterTicks,
+		RebalanceAfterTicks: lc.sim.rebalanceDriver.ticksStableBeforeMove,
+		MinuteTicks:         lc.ticksPerMinute,
+		Coordinators:        -1,
+	}
 }
 
 // scheduleJoinsAndDrain schedules new nodes to join the cluster, and one node to be drained, at
@@ -75,13 +85,18 @@ func (lc *joinAndDrainDriver) joinNewNode() {
 		if len(sim.nodes) >= int(id) && !sim.randomBoolPerMille(200) {
 			return
 		}
-		sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: &metav1.Node{
-			StoreId: storeID, Rack: sim.rebalanceDriver.rackOf(id), ClientAddr: fmt.Sprintf("node-%d:1", id), PeerAddr: fmt.Sprintf("node-%d:2", id), Rules: uint32(raftcore.LatestSupportedVersion),
-		}}}}, func(res actors.ProposeResult) {
-			if n, ok := res.Outcome.Value.(*metav1.Node); ok && res.Err == nil {
-				lc.onJoined(storeID, n.GetNodeId())
-			}
-		})
+		sim.proposeMetadata(nil,
+			&metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: &metav1.Node{
+				StoreId:    storeID,
+				Rack:       sim.rebalanceDriver.rackOf(id),
+				ClientAddr: fmt.Sprintf("node-%d:1", id),
+				PeerAddr:   fmt.Sprintf("node-%d:2", id),
+				Rules:      uint32(raftcore.LatestSupportedVersion),
+			}}}}, func(res actors.ProposeResult) {
+				if n, ok := res.Outcome.Value.(*metav1.Node); ok && res.Err == nil {
+					lc.onJoined(storeID, n.GetNodeId())
+				}
+			})
 		sim.eventLoop.scheduleAfter(sim.randomDuration(200*time.Millisecond, electionTimeout), send)
 	}
 	send()
@@ -118,7 +133,12 @@ func (lc *joinAndDrainDriver) onJoined(storeID string, id uint64) {
 func newJoinedNode(sim *simulation, id uint64) *node {
 	n := newNodeWithEmptyDisk(sim, id, 1, 0)
 	b := new(store.Batch)
-	store.PutNodeRecord(b, store.Node{Cluster: "sim", StoreID: storeID(id), NodeID: raftcore.NodeID(id), State: raftv1.StoreState_STORE_STATE_FORMED})
+	store.PutNodeRecord(b, store.Node{
+		Cluster: "sim",
+		StoreID: storeID(id),
+		NodeID:  raftcore.NodeID(id),
+		State:   raftv1.StoreState_STORE_STATE_FORMED,
+	})
 	store.PutJoiningReplica(b, raftcore.MetadataGroup, raftcore.ReplicaID(id))
 	if err := n.memStore.Commit(b, true); err != nil {
 		panic(fmt.Sprintf("mrsim: node %d: %v", id, err))
@@ -136,7 +156,9 @@ func (lc *joinAndDrainDriver) drainRandomNode() {
 	lc.drainNodeID = uint64(1 + sim.rnd.IntN(len(sim.nodes)))
 	lc.setDraining(true)
 	if lc.willCancelDrain {
-		sim.eventLoop.scheduleAfter(sim.randomDuration(electionTimeout, 4*electionTimeout), func() { lc.setDraining(false) })
+		sim.eventLoop.scheduleAfter(sim.randomDuration(electionTimeout, 4*electionTimeout), func() {
+			lc.setDraining(false)
+		})
 	}
 }
 
@@ -155,13 +177,14 @@ func (lc *joinAndDrainDriver) setDraining(on bool) {
 		if acked || on != lc.drainRequested {
 			return
 		}
-		sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: c}}, func(res actors.ProposeResult) {
-			if res.Err == nil && !acked {
-				acked = true
-				lc.drainAcked = on
-				sim.recordFault(nodeDrained, "node %d is to be drained: %v", c.GetNodeId(), on)
-			}
-		})
+		sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: c}},
+			func(res actors.ProposeResult) {
+				if res.Err == nil && !acked {
+					acked = true
+					lc.drainAcked = on
+					sim.recordFault(nodeDrained, "node %d is to be drained: %v", c.GetNodeId(), on)
+				}
+			})
 		sim.eventLoop.scheduleAfter(sim.randomDuration(200*time.Millisecond, electionTimeout), send)
 	}
 	send()
@@ -185,7 +208,8 @@ func (lc *joinAndDrainDriver) checkReplicaPlacement(n *node) {
 				sim.failf("a replica is placed and ordered deleted", "node %d: group %d, replica %d", n.id, g.ID, m.ID)
 			}
 			if before != nil && lc.wasPlacedOnDrainingNode(before, meta, g, m) {
-				sim.failf("a draining node gets a replica", "node %d: group %d, replica %d on node %d", n.id, g.ID, m.ID, m.Node)
+				sim.failf("a draining node gets a replica", "node %d: group %d, replica %d on node %d",
+					n.id, g.ID, m.ID, m.Node)
 			}
 		}
 		return sim.violation == nil
@@ -195,7 +219,9 @@ func (lc *joinAndDrainDriver) checkReplicaPlacement(n *node) {
 // wasPlacedOnDrainingNode reports whether replica m was placed on a node that was already draining.
 // It compares two metadata states; the first is older. The node must be draining in both states,
 // because otherwise m may have been placed before the drain began.
-func (lc *joinAndDrainDriver) wasPlacedOnDrainingNode(before, meta *metadata.State, g metadata.Group, m metadata.Member) bool {
+func (lc *joinAndDrainDriver) wasPlacedOnDrainingNode(
+	before, meta *metadata.State, g metadata.Group, m metadata.Member,
+) bool {
 	previous, ok := before.Group(g.ID)
 	if !ok || !g.Moving || slices.Contains(previous.Placed(), m) || !slices.Contains(g.Open.Voters, m) {
 		return false
@@ -218,9 +244,13 @@ func (lc *joinAndDrainDriver) awaitDrained() {
 		return
 	}
 	if !sim.eventLoop.await(convergeTimeout, func() bool {
-		return lc.describeReplicaOnNode(lc.drainNodeID) == "" && sim.livenessChecker.hasNoPendingWork() && sim.livenessChecker.describeUnconvergedReplica() == ""
+		return lc.describeReplicaOnNode(lc.drainNodeID) == "" && sim.livenessChecker.hasNoPendingWork() &&
+			sim.livenessChecker.describeUnconvergedReplica() == ""
 	}) && sim.violation == nil {
-		sim.failf("liveness", "node %d is not drained %v after all faults healed: %s", lc.drainNodeID, convergeTimeout, lc.describeReplicaOnNode(lc.drainNodeID)+sim.livenessChecker.describePendingWork()+sim.livenessChecker.describeUnconvergedReplica())
+		sim.failf("liveness", "node %d is not drained %v after all faults healed: %s",
+			lc.drainNodeID, convergeTimeout,
+			lc.describeReplicaOnNode(lc.drainNodeID)+sim.livenessChecker.describePendingWork()+
+				sim.livenessChecker.describeUnconvergedReplica())
 	}
 }
 
@@ -256,7 +286,8 @@ func (lc *joinAndDrainDriver) awaitReplicaReplacement() {
 		if !lc.expectsReplicaReplacement() {
 			return
 		}
-		sim.failf("liveness", "the replicas of node %d are not replaced %v after a quorum has healed: %s", sim.unavailableNode.id, convergeTimeout, lc.describeGroupOnUnavailableNode())
+		sim.failf("liveness", "the replicas of node %d are not replaced %v after a quorum has healed: %s",
+			sim.unavailableNode.id, convergeTimeout, lc.describeGroupOnUnavailableNode())
 		return
 	}
 	sim.recordFault(deadNodeReplaced, "nothing is placed on node %d any more, which stays away", sim.unavailableNode.id)
@@ -266,7 +297,9 @@ func (lc *joinAndDrainDriver) awaitReplicaReplacement() {
 // replicas.
 func (lc *joinAndDrainDriver) expectsReplicaReplacement() bool {
 	sim := lc.sim
-	return sim.unavailableNode != nil && (!sim.unavailableNode.up || sim.unavailableNode.paused || sim.network.isIsolated(sim.unavailableNode)) && lc.otherNodesCanHostReplicas()
+	return sim.unavailableNode != nil &&
+		(!sim.unavailableNode.up || sim.unavailableNode.paused || sim.network.isIsolated(sim.unavailableNode)) &&
+		lc.otherNodesCanHostReplicas()
 }
 
 // otherNodesCanHostReplicas reports whether there are enough nodes to host all replicas of every
@@ -300,7 +333,9 @@ func (lc *joinAndDrainDriver) describeGroupOnUnavailableNode() (description stri
 		return "no leader of the metadata group"
 	}
 	l.routerCore.Table().Meta.Groups(func(g metadata.Group) bool {
-		if slices.ContainsFunc(g.Placed(), func(m metadata.Member) bool { return uint64(m.Node) == lc.sim.unavailableNode.id }) {
+		if slices.ContainsFunc(g.Placed(), func(m metadata.Member) bool {
+			return uint64(m.Node) == lc.sim.unavailableNode.id
+		}) {
 			description = fmt.Sprintf("group %d, moving: %v", g.ID, g.Moving)
 		}
 		return description == ""

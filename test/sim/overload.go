@@ -25,8 +25,14 @@ type processingCosts struct {
 // idleNodeCosts and overloadedNodeCosts were measured on real two-CPU nodes, when idle and when
 // overloaded.
 var (
-	idleNodeCosts       = processingCosts{cpuTimePerActorRun: 20 * time.Microsecond, diskTimePerCommit: 10 * time.Millisecond}
-	overloadedNodeCosts = processingCosts{cpuTimePerActorRun: 400 * time.Microsecond, diskTimePerCommit: 600 * time.Millisecond}
+	idleNodeCosts = processingCosts{
+		cpuTimePerActorRun: 20 * time.Microsecond,
+		diskTimePerCommit:  10 * time.Millisecond,
+	}
+	overloadedNodeCosts = processingCosts{
+		cpuTimePerActorRun: 400 * time.Microsecond,
+		diskTimePerCommit:  600 * time.Millisecond,
+	}
 )
 
 const (
@@ -43,7 +49,14 @@ func runOverloadScenario(seed uint64, partitions int, logLine func(string)) swee
 	sim := newSimulationWithoutNodes(seed, logLine)
 	sim.processingCosts = &processingCosts{}
 	*sim.processingCosts = idleNodeCosts
-	sim.config = simConfig{nodes: 3, partitions: partitions, replicationFactor: 3, clockDrifts: []float64{1, 1.01, 0.99}, clockSkews: make([]time.Duration, 3), diskLatencyMaxByNode: make([]time.Duration, 3)}
+	sim.config = simConfig{
+		nodes:                3,
+		partitions:           partitions,
+		replicationFactor:    3,
+		clockDrifts:          []float64{1, 1.01, 0.99},
+		clockSkews:           make([]time.Duration, 3),
+		diskLatencyMaxByNode: make([]time.Duration, 3),
+	}
 	sim.upgrade = rollingUpgrade{sim: sim, initialVersion: raftcore.LatestSupportedVersion}
 	sim.joinAndDrainDriver = newJoinAndDrainDriver(sim)
 	sim.wrongClockFault.rnd = sim.rnd
@@ -52,7 +65,15 @@ func runOverloadScenario(seed uint64, partitions int, logLine func(string)) swee
 	cs := &overloadScenario{sim}
 	cs.bootstrap()
 	recoveryTime := cs.crashUnderLoad()
-	r := sweep.Result{Seed: seed, TraceHash: sim.traceHash, AckedRecords: sim.workload.ackedRecords, SimulatedTime: sim.eventLoop.now, FaultCounts: sim.faultCounts[:], RecoveryTime: recoveryTime, QuiesceCount: sim.actorMetrics.QuietStarts.Load()}
+	r := sweep.Result{
+		Seed:          seed,
+		TraceHash:     sim.traceHash,
+		AckedRecords:  sim.workload.ackedRecords,
+		SimulatedTime: sim.eventLoop.now,
+		FaultCounts:   sim.faultCounts[:],
+		RecoveryTime:  recoveryTime,
+		QuiesceCount:  sim.actorMetrics.QuietStarts.Load(),
+	}
 	if sim.violation != nil {
 		r.Violation = sim.violation.String()
 	}
@@ -70,16 +91,22 @@ func (cs *overloadScenario) bootstrap() {
 		sim.failf("liveness", "the cluster does not come up")
 	}
 	for left := sim.config.partitions; left > 0; left -= metadata.PartitionsMax {
-		sim.topicAdmin.createNamedTopic(fmt.Sprintf("crowd-%d", len(sim.topicAdmin.trackedTopics)), min(left, metadata.PartitionsMax), sim.config.replicationFactor, nil)
+		sim.topicAdmin.createNamedTopic(fmt.Sprintf("crowd-%d", len(sim.topicAdmin.trackedTopics)),
+			min(left, metadata.PartitionsMax), sim.config.replicationFactor, nil)
 	}
 	if !cs.await(overloadBootstrapTimeout, func() bool {
 		return len(sim.recordChecker.partitionByGroup) == sim.config.partitions && cs.countLeaderlessPartitions() == 0
 	}) {
-		sim.failf("liveness", "%d of %d partitions are there, %d without a leader", len(sim.recordChecker.partitionByGroup), sim.config.partitions, cs.countLeaderlessPartitions())
+		sim.failf("liveness", "%d of %d partitions are there, %d without a leader",
+			len(sim.recordChecker.partitionByGroup), sim.config.partitions, cs.countLeaderlessPartitions())
 		return
 	}
 	for i := range overloadProducerCount {
-		p := &producer{sim: sim, clientID: i + 1, partition: sim.topicAdmin.trackedTopics[0].partitions[i%len(sim.topicAdmin.trackedTopics[0].partitions)]}
+		p := &producer{
+			sim:       sim,
+			clientID:  i + 1,
+			partition: sim.topicAdmin.trackedTopics[0].partitions[i%len(sim.topicAdmin.trackedTopics[0].partitions)],
+		}
 		sim.workload.producers = append(sim.workload.producers, p)
 		p.produceLoop()
 	}
@@ -108,20 +135,23 @@ func (cs *overloadScenario) crashUnderLoad() time.Duration {
 	allLed := cs.await(overloadRecoveryTimeout, func() bool { return cs.countLeaderlessPartitions() == 0 })
 	cs.logProgress()
 	if !allLed {
-		sim.failf("an overload does not pass", "%d of %d partitions have no leader %v after it", cs.countLeaderlessPartitions(), len(sim.recordChecker.partitionByGroup), overloadRecoveryTimeout)
+		sim.failf("an overload does not pass", "%d of %d partitions have no leader %v after it",
+			cs.countLeaderlessPartitions(), len(sim.recordChecker.partitionByGroup), overloadRecoveryTimeout)
 	}
 	for _, p := range sim.workload.producers {
 		p.stopped = true
 	}
 	if !cs.await(progressTimeout, sim.livenessChecker.hasNoPendingWork) {
-		sim.failf("liveness", "not over %v after all partitions have a leader: %s", progressTimeout, sim.livenessChecker.describePendingWork())
+		sim.failf("liveness", "not over %v after all partitions have a leader: %s",
+			progressTimeout, sim.livenessChecker.describePendingWork())
 	}
 	return sim.eventLoop.now - began
 }
 
 func (cs *overloadScenario) logProgress() {
 	c := &cs.sim.actorMetrics
-	cs.sim.logf("%d partitions have no leader; %d elections, %d terms, %d writes wait", cs.countLeaderlessPartitions(), c.Elections.Load(), c.TermChanges.Load(), c.QueueWrites.Load())
+	cs.sim.logf("%d partitions have no leader; %d elections, %d terms, %d writes wait",
+		cs.countLeaderlessPartitions(), c.Elections.Load(), c.TermChanges.Load(), c.QueueWrites.Load())
 }
 
 // countLeaderlessPartitions counts the partitions without a leader.

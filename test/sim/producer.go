@@ -171,7 +171,8 @@ func (p *producer) send(b *recordBatch, pipelined bool) {
 	ago := b.millisSinceFirstSent(sim.eventLoop.now)
 	b.inFlight = true
 	b.pipelined = pipelined
-	b.historyRef = p.partition.operationHistory.RecordAppend(int64(sim.eventLoop.now), p.clientID, p.toHistoryProducer(b), b.recordValues)
+	b.historyRef = p.partition.operationHistory.RecordAppend(int64(sim.eventLoop.now), p.clientID,
+		p.toHistoryProducer(b), b.recordValues)
 	call := &appendCall{producer: p, batch: b, attempt: b.latestAttempt, historyRef: b.historyRef}
 	sim.eventLoop.scheduleAfter(requestTimeout, func() { call.finish(nil) })
 	to := p.presumedLeader()
@@ -185,12 +186,17 @@ func (p *producer) send(b *recordBatch, pipelined bool) {
 			call.finish(nil)
 			return
 		}
-		if p.authClient != nil && !p.authClient.authorize(to, acl.Write, acl.Resource{Kind: acl.Topic, Name: sim.aclChecker.topics[0]}) {
-			sim.eventLoop.scheduleAfter(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() { call.finish(&actors.ProposeResult{Err: errDenied}) })
+		if p.authClient != nil &&
+			!p.authClient.authorize(to, acl.Write, acl.Resource{Kind: acl.Topic, Name: sim.aclChecker.topics[0]}) {
+			sim.eventLoop.scheduleAfter(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
+				call.finish(&actors.ProposeResult{Err: errDenied})
+			})
 			return
 		}
 		if sim.diskFullInjector.rejectsAppend(to, p.partition.group) {
-			sim.eventLoop.scheduleAfter(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() { call.finish(&actors.ProposeResult{Err: errDiskFull}) })
+			sim.eventLoop.scheduleAfter(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
+				call.finish(&actors.ProposeResult{Err: errDiskFull})
+			})
 			return
 		}
 		call.node = to
@@ -245,10 +251,12 @@ func (c *appendCall) OnProposalResult(res actors.ProposeResult) {
 	}
 	delete(c.node.pendingRequests, c)
 	res.Outcome = partition.OutcomeForProducer(res.Outcome)
-	sim.addToTraceHash(uint64(c.producer.clientID), uint64(c.batch.seq), uint64(res.Outcome.Verdict), uint64(res.Outcome.Offset))
+	sim.addToTraceHash(uint64(c.producer.clientID), uint64(c.batch.seq), uint64(res.Outcome.Verdict),
+		uint64(res.Outcome.Offset))
 	if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
 		sim.recordChecker.checkAck(c.node, c.producer.partition, res, c.batch.recordValues)
-		c.producer.partition.retention.recordAppend(res.Outcome.Offset+raftcore.Offset(len(c.batch.recordValues))-1, c.arrivedAt)
+		c.producer.partition.retention.recordAppend(res.Outcome.Offset+raftcore.Offset(len(c.batch.recordValues))-1,
+			c.arrivedAt)
 	}
 	if sim.randomBoolPerMille(c.producer.messageLossPerMille()) {
 		sim.recordFault(responseLost, "")
@@ -301,7 +309,8 @@ func (p *producer) handleResponse(b *recordBatch, res *actors.ProposeResult) {
 		p.finishSequenceReset(res)
 		return
 	}
-	stored := res != nil && res.Err == nil && (res.Outcome.Verdict == raftcore.Accepted || res.Outcome.Verdict == raftcore.Duplicate)
+	stored := res != nil && res.Err == nil &&
+		(res.Outcome.Verdict == raftcore.Accepted || res.Outcome.Verdict == raftcore.Duplicate)
 	switch {
 	case stored:
 		p.dequeue(b)
@@ -342,10 +351,12 @@ func (p *producer) pauseAfterFailure(b *recordBatch, res *actors.ProposeResult) 
 			return
 		}
 		if b == p.unackedBatches[0] && !b.pipelined && !p.resetIfStateExpired(v) {
-			p.sim.failf("a producer's session is lost", "group %d: producer %d, sequence %d: %v", p.partition.group, p.producerID, b.seq, v)
+			p.sim.failf("a producer's session is lost", "group %d: producer %d, sequence %d: %v",
+				p.partition.group, p.producerID, b.seq, v)
 		}
 	default:
-		p.sim.failf("a good batch is refused", "group %d: producer %d, sequence %d: %v", p.partition.group, p.producerID, b.seq, v)
+		p.sim.failf("a good batch is refused", "group %d: producer %d, sequence %d: %v",
+			p.partition.group, p.producerID, b.seq, v)
 	}
 }
 
@@ -412,7 +423,8 @@ const sequenceResetPerMille = 30
 // partition could mistake the new batch for a retry. To avoid that, the reset happens only after so
 // many batches that the partition no longer remembers the first one.
 func (p *producer) maybeResetSequence() {
-	if p.idempotent() && p.sim.faultInjector.enabled && len(p.unackedBatches) == 0 && p.seq > batchRecordsMax*(batchesInFlightMax+1) && p.sim.randomBoolPerMille(sequenceResetPerMille) {
+	if p.idempotent() && p.sim.faultInjector.enabled && len(p.unackedBatches) == 0 &&
+		p.seq > batchRecordsMax*(batchesInFlightMax+1) && p.sim.randomBoolPerMille(sequenceResetPerMille) {
 		p.sim.recordFault(producerSequenceReset, "producer %d restarts its sequence at %d", p.clientID, p.seq)
 		p.seq = 0
 		p.sequenceResetPending = true
@@ -424,7 +436,8 @@ func (p *producer) maybeResetSequence() {
 // continues in a new epoch.
 func (p *producer) finishSequenceReset(res *actors.ProposeResult) {
 	if res != nil && res.Err == nil && res.Outcome.Verdict == raftcore.Duplicate {
-		p.sim.failf("new records are acknowledged as a duplicate", "group %d: producer %d, offset %d", p.partition.group, p.producerID, res.Outcome.Offset)
+		p.sim.failf("new records are acknowledged as a duplicate", "group %d: producer %d, offset %d",
+			p.partition.group, p.producerID, res.Outcome.Offset)
 	}
 	p.updateLeader(res)
 	p.bumpEpoch()

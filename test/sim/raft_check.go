@@ -43,7 +43,9 @@ type raftChecker struct {
 
 func newRaftChecker(sim *simulation) raftChecker {
 	return raftChecker{
-		sim: sim, leaderByTerm: map[groupTermKey]leaderInfo{}, voteByTermAndVoter: map[groupTermKey]raftcore.ReplicaID{},
+		sim:                    sim,
+		leaderByTerm:           map[groupTermKey]leaderInfo{},
+		voteByTermAndVoter:     map[groupTermKey]raftcore.ReplicaID{},
 		referenceStatusByIndex: map[groupIndexKey]*actors.Status{},
 	}
 }
@@ -101,15 +103,18 @@ func (rc *raftChecker) checkReplicaStatus(n *node, last, s *actors.Status) {
 		case s.Commit < last.Commit:
 			sim.failf("the commit index falls", "node %d, group %d: %d after %d", n.id, s.Group, s.Commit, last.Commit)
 		case s.HighWatermark < last.HighWatermark:
-			sim.failf("the watermark falls", "node %d, group %d: %d after %d", n.id, s.Group, s.HighWatermark, last.HighWatermark)
+			sim.failf("the watermark falls", "node %d, group %d: %d after %d",
+				n.id, s.Group, s.HighWatermark, last.HighWatermark)
 		case s.LastStable < last.LastStable:
-			sim.failf("the last stable offset falls", "node %d, group %d: %d after %d", n.id, s.Group, s.LastStable, last.LastStable)
+			sim.failf("the last stable offset falls", "node %d, group %d: %d after %d",
+				n.id, s.Group, s.LastStable, last.LastStable)
 		case s.LogStart < last.LogStart:
 			sim.failf("the log start falls", "node %d, group %d: %d after %d", n.id, s.Group, s.LogStart, last.LogStart)
 		}
 	}
 	if s.Applied > s.Commit {
-		sim.failf("applied before committed", "node %d, group %d: applied %d, commit %d", n.id, s.Group, s.Applied, s.Commit)
+		sim.failf("applied before committed", "node %d, group %d: applied %d, commit %d",
+			n.id, s.Group, s.Applied, s.Commit)
 	}
 	if last == nil {
 		rc.checkStatusAfterRestart(n, s)
@@ -137,7 +142,8 @@ func (rc *raftChecker) checkReplicaStatus(n *node, last, s *actors.Status) {
 // on the log must equal those of the reference.
 func (rc *raftChecker) checkLogMatching(n *node, s *actors.Status) {
 	if s.LogStart > s.HighWatermark {
-		rc.sim.failf("a truncation past the end", "node %d, group %d: log start %d, watermark %d", n.id, s.Group, s.LogStart, s.HighWatermark)
+		rc.sim.failf("a truncation past the end", "node %d, group %d: log start %d, watermark %d",
+			n.id, s.Group, s.LogStart, s.HighWatermark)
 	}
 	at := groupIndexKey{s.Group, s.Applied}
 	known, ok := rc.referenceStatusByIndex[at]
@@ -146,7 +152,8 @@ func (rc *raftChecker) checkLogMatching(n *node, s *actors.Status) {
 		return
 	}
 	if field, a, b := diffStatus(known, s); field != "" {
-		rc.sim.failf("logs differ", "group %d: having applied %d, nodes %d and %d differ in %s: %v and %v", s.Group, s.Applied, known.Node, n.id, field, a, b)
+		rc.sim.failf("logs differ", "group %d: having applied %d, nodes %d and %d differ in %s: %v and %v",
+			s.Group, s.Applied, known.Node, n.id, field, a, b)
 	}
 }
 
@@ -206,7 +213,9 @@ const faultFreeDurationMin = 3 * electionTimeout
 // exempt, because its nodes are too busy to process all messages in time.
 func (rc *raftChecker) checkStepDown(n *node, last, s *actors.Status) {
 	sim := rc.sim
-	if last == nil || last.Role != raftcore.Leader || s.Role == raftcore.Leader || s.Term != last.Term || sim.network.lossy || sim.eventLoop.now-sim.network.lastReconnectAt < faultFreeDurationMin || !n.disk.healthy() || sim.processingCosts != nil {
+	if last == nil || last.Role != raftcore.Leader || s.Role == raftcore.Leader || s.Term != last.Term ||
+		sim.network.lossy || sim.eventLoop.now-sim.network.lastReconnectAt < faultFreeDurationMin ||
+		!n.disk.healthy() || sim.processingCosts != nil {
 		return
 	}
 	if sim.network.hasBlockedLinks() {
@@ -224,7 +233,8 @@ func (rc *raftChecker) checkStepDown(n *node, last, s *actors.Status) {
 	}
 	following := rc.leaderAndHealthyFollowers(n, s)
 	if isMajority(following, s.VoterIDs) && (!s.Joint || isMajority(following, s.OutgoingIDs)) {
-		sim.failf("a healthy leader gives up", "node %d, group %d, term %d: replicas %v follow it, of voters %v and, until the change ends, %v",
+		sim.failf("a healthy leader gives up",
+			"node %d, group %d, term %d: replicas %v follow it, of voters %v and, until the change ends, %v",
 			n.id, s.Group, s.Term, following, s.VoterIDs, s.OutgoingIDs)
 	}
 }
@@ -259,19 +269,23 @@ func isMajority(replicas, voters []raftcore.ReplicaID) bool {
 // healthy reports whether the node and its disk have been free of faults for
 // faultFreeDurationMin.
 func (n *node) healthy() bool {
-	return n.up && !n.paused && !n.hadIOError && n.disk.healthy() && n.sim.eventLoop.now-n.healthySince >= faultFreeDurationMin
+	return n.up && !n.paused && !n.hadIOError && n.disk.healthy() &&
+		n.sim.eventLoop.now-n.healthySince >= faultFreeDurationMin
 }
 
 // checkStatusAfterRestart checks the first status that a replica publishes after its node has
 // started. The status must not be older than the state that was on the node's disk.
 func (rc *raftChecker) checkStatusAfterRestart(n *node, s *actors.Status) {
-	n.durabilityChecker.highestHostedReplicaID[s.Group] = max(n.durabilityChecker.highestHostedReplicaID[s.Group], s.Replica)
+	n.durabilityChecker.highestHostedReplicaID[s.Group] = max(n.durabilityChecker.highestHostedReplicaID[s.Group],
+		s.Replica)
 	disk, ok := n.durabilityChecker.replicasOnDiskAtStart[s.Group]
 	if !ok || disk.Replica != s.Replica {
 		return // the replica was created after the node started
 	}
-	if s.Term < disk.Term || s.Commit < max(disk.CommitIndex, disk.AppliedIndex) || s.Applied < disk.AppliedIndex || s.Last < disk.AppliedIndex || s.FirstIndex <= disk.TruncatedIndex {
-		rc.sim.failf("a replica begins before its end", "node %d, group %d: it shows term %d, log %d-%d, commit %d, applied %d; its disk had %+v",
+	if s.Term < disk.Term || s.Commit < max(disk.CommitIndex, disk.AppliedIndex) || s.Applied < disk.AppliedIndex ||
+		s.Last < disk.AppliedIndex || s.FirstIndex <= disk.TruncatedIndex {
+		rc.sim.failf("a replica begins before its end",
+			"node %d, group %d: it shows term %d, log %d-%d, commit %d, applied %d; its disk had %+v",
 			n.id, s.Group, s.Term, s.FirstIndex, s.Last, s.Commit, s.Applied, disk)
 	}
 }

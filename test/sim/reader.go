@@ -63,7 +63,9 @@ func (r *readerClient) readFromNode(n *node, l *observedPartition, from raftcore
 	ref := l.operationHistory.RecordRead(int64(r.sim.eventLoop.now), r.id, l.toHistoryOffset(from))
 	p, err := readRecords(v, l.group, from, r.sim.readOptions(1+r.sim.rnd.IntN(2000)))
 	var outside *partition.OutOfRangeError
-	if errors.As(err, &outside) && n.servesFollowerReads(l.group) && errors.Is(partition.CheckFollowerFetchOffset(from, outside.LogStart, outside.HighWatermark), partition.ErrOutOfRange) {
+	if errors.As(err, &outside) && n.servesFollowerReads(l.group) &&
+		errors.Is(partition.CheckFollowerFetchOffset(from, outside.LogStart, outside.HighWatermark),
+			partition.ErrOutOfRange) {
 		r.sim.failf("a follower reports an offset as out of range", "node %d, group %d: %v", n.id, l.group, outside)
 	}
 	switch {
@@ -80,7 +82,8 @@ func (r *readerClient) readFromNode(n *node, l *observedPartition, from raftcore
 		r.sim.failf("a read fails", "node %d, group %d, from offset %d: %v", n.id, l.group, from, err)
 		return
 	case mustHaveData && len(p.recordValues) == 0:
-		r.sim.failf("readable, and not there", "node %d, group %d: nothing at offset %d, watermark %d", n.id, l.group, from, p.highWatermark)
+		r.sim.failf("readable, and not there", "node %d, group %d: nothing at offset %d, watermark %d",
+			n.id, l.group, from, p.highWatermark)
 		return
 	}
 	l.operationHistory.RecordReadResponse(ref, int64(r.sim.eventLoop.now), p.recordValues)
@@ -95,7 +98,13 @@ func (r *readerClient) readEndOffset(l *observedPartition) {
 }
 
 func (r *readerClient) readEndOffsetFrom(n *node, l *observedPartition) {
-	call := &endOffsetCall{reader: r, partition: l, historyRef: l.operationHistory.RecordOffsetsRequest(int64(r.sim.eventLoop.now), r.id), node: n, incarnation: n.incarnation}
+	call := &endOffsetCall{
+		reader:      r,
+		partition:   l,
+		historyRef:  l.operationHistory.RecordOffsetsRequest(int64(r.sim.eventLoop.now), r.id),
+		node:        n,
+		incarnation: n.incarnation,
+	}
 	r.sim.eventLoop.scheduleAfter(r.sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
 		if n.stillRunning(call.incarnation) {
 			n.pendingRequests[call] = true
@@ -123,7 +132,8 @@ func (c *endOffsetCall) OnEndOffset(start, high raftcore.Offset, term uint64, er
 	}
 	sim.addToTraceHash(uint64(start), uint64(high), term)
 	sim.eventLoop.scheduleAfter(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
-		c.partition.operationHistory.RecordOffsetsResponse(c.historyRef, int64(sim.eventLoop.now), c.partition.toHistoryOffset(start), c.partition.toHistoryOffset(high))
+		c.partition.operationHistory.RecordOffsetsResponse(c.historyRef, int64(sim.eventLoop.now),
+			c.partition.toHistoryOffset(start), c.partition.toHistoryOffset(high))
 	})
 }
 
@@ -137,12 +147,17 @@ func (r *readerClient) waitAndReadNextRecord(l *observedPartition) {
 	next := l.firstOffset + raftcore.Offset(len(l.valueByOffset))
 	incarnation := n.incarnation
 	reply := make(chan error, 1)
-	n.routerCore.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.WaitReadableRequest{ID: uint64(r.id)<<32 | r.waitRequestCount, Offset: next, Reply: reply}})
+	n.routerCore.Dispatch(dispatch.Routed{
+		Group: l.group,
+		Msg:   &actors.WaitReadableRequest{ID: uint64(r.id)<<32 | r.waitRequestCount, Offset: next, Reply: reply},
+	})
 	h, _ := n.routerCore.Table().Hosted(l.group)
 	r.pollForNextRecord(n, incarnation, h.Replica, l, next, reply)
 }
 
-func (r *readerClient) pollForNextRecord(n *node, incarnation int, replica raftcore.ReplicaID, l *observedPartition, next raftcore.Offset, reply chan error) {
+func (r *readerClient) pollForNextRecord(
+	n *node, incarnation int, replica raftcore.ReplicaID, l *observedPartition, next raftcore.Offset, reply chan error,
+) {
 	if r.stopped || !n.stillRunning(incarnation) {
 		return
 	}
@@ -156,7 +171,9 @@ func (r *readerClient) pollForNextRecord(n *node, incarnation int, replica raftc
 			r.readFromNode(n, l, next, !ok || h.Replica == replica)
 		}
 	default:
-		r.sim.eventLoop.scheduleAfter(10*time.Millisecond, func() { r.pollForNextRecord(n, incarnation, replica, l, next, reply) })
+		r.sim.eventLoop.scheduleAfter(10*time.Millisecond, func() {
+			r.pollForNextRecord(n, incarnation, replica, l, next, reply)
+		})
 	}
 }
 
@@ -168,11 +185,20 @@ func (d *compactionDriver) startKeyedReadersLoop(l *observedPartition) {
 		return
 	}
 	if n := sim.randomLeaderOf(l.group); n != nil {
-		r := &keyedPartitionReader{driver: d, partition: l, table: l.compactionModel.NewKeyValueTable(), node: n, incarnation: n.incarnation, thinkTimeMax: 20 * time.Millisecond << d.rnd.IntN(8)}
+		r := &keyedPartitionReader{
+			driver:       d,
+			partition:    l,
+			table:        l.compactionModel.NewKeyValueTable(),
+			node:         n,
+			incarnation:  n.incarnation,
+			thinkTimeMax: 20 * time.Millisecond << d.rnd.IntN(8),
+		}
 		n.pendingRequests[r] = true
 		n.routerCore.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.ReadEndOffset{Reply: r}})
 	}
-	sim.workload.afterThinkTime(time.Duration(d.rnd.Int64N(int64(electionTimeout/2))), func() { d.startKeyedReadersLoop(l) })
+	sim.workload.afterThinkTime(time.Duration(d.rnd.Int64N(int64(electionTimeout/2))), func() {
+		d.startKeyedReadersLoop(l)
+	})
 }
 
 // keyedPartitionReader is a client that reads a partition with keyed records once from start to
@@ -341,7 +367,9 @@ func (c *followerReadCheck) stopReplication(n *node, length time.Duration) {
 }
 
 func (c *followerReadCheck) partitionGroups() []raftcore.GroupID {
-	return slices.DeleteFunc(c.sim.activeRaftGroups(), func(g raftcore.GroupID) bool { return c.sim.recordChecker.partitionByGroup[g] == nil })
+	return slices.DeleteFunc(c.sim.activeRaftGroups(), func(g raftcore.GroupID) bool {
+		return c.sim.recordChecker.partitionByGroup[g] == nil
+	})
 }
 
 func (c *followerReadCheck) runFor(d time.Duration) {
@@ -366,7 +394,9 @@ func (c *followerReadCheck) checkStaleFollowersRefuse(g raftcore.GroupID) {
 		stored := h.Board.StoredBounds().HighWatermark
 		highest = max(highest, stored)
 		if stored < required && n.servesFollowerReads(g) {
-			c.sim.failf("a stale follower serves consumers", "node %d, group %d: its high watermark is %d, but another replica had %d at least %v ago", n.id, g, stored, required, followerStalenessMax)
+			c.sim.failf("a stale follower serves consumers",
+				"node %d, group %d: its high watermark is %d, but another replica had %d at least %v ago",
+				n.id, g, stored, required, followerStalenessMax)
 		}
 	}
 	c.highWatermarks[g] = append(c.highWatermarks[g], highest)

@@ -34,7 +34,8 @@ type rebalanceDriver struct {
 // seedHasRebalancing would select them. They were recorded before rebalancing existed, and
 // automatic moves would change the events that they reproduce.
 var seedsWithoutRebalancing = []uint64{
-	177, 216, 2360, 4254, 4608, 21870, 31305, 52137, 57470, 1004822, 8001764, 500007902, 800010910, 6000000081, 6000000996,
+	177, 216, 2360, 4254, 4608, 21870, 31305, 52137, 57470, 1004822, 8001764, 500007902, 800010910,
+	6000000081, 6000000996,
 	6000005488, 7000006185, 8100003342, 468238226002,
 }
 
@@ -143,7 +144,10 @@ func (d *rebalanceDriver) observeTick(n *node) {
 		return
 	}
 	d.checker.ObserveTick(raftcore.NodeID(n.id), rebalancing.ControllerView{
-		Tick: live.Tick(), Term: s.Term, Metadata: n.routerCore.Table().Meta, ResumedFromPause: n.healthySince == d.sim.eventLoop.now,
+		Tick:             live.Tick(),
+		Term:             s.Term,
+		Metadata:         n.routerCore.Table().Meta,
+		ResumedFromPause: n.healthySince == d.sim.eventLoop.now,
 		TicksSinceLastMessage: func(peer raftcore.NodeID) int {
 			ticks, _ := live.Silence(peer) // 0 for the node itself
 			return ticks
@@ -166,7 +170,8 @@ func (d *rebalanceDriver) awaitBalanced(idle time.Duration, measureDisks func() 
 	if d.checker == nil {
 		return
 	}
-	for began := sim.eventLoop.now; sim.violation == nil; sim.eventLoop.runUntil(sim.eventLoop.now + electionTimeout/2) {
+	for began := sim.eventLoop.now; sim.violation == nil; sim.eventLoop.runUntil(
+		sim.eventLoop.now + electionTimeout/2) {
 		obstacle := d.describePendingRebalance(measureDisks())
 		if obstacle == "" && sim.eventLoop.now-d.lastMoveAt < idle {
 			obstacle = "automatic moves do not stop"
@@ -175,7 +180,8 @@ func (d *rebalanceDriver) awaitBalanced(idle time.Duration, measureDisks func() 
 			return
 		}
 		if sim.eventLoop.now-began >= reassignTimeout {
-			sim.failf("liveness", "not balanced %v after all faults healed, and %v after the last automatic move: %s", reassignTimeout, sim.eventLoop.now-d.lastMoveAt, obstacle)
+			sim.failf("liveness", "not balanced %v after all faults healed, and %v after the last automatic move: %s",
+				reassignTimeout, sim.eventLoop.now-d.lastMoveAt, obstacle)
 		}
 		if meta := d.Metadata(); meta != nil && !metadata.RebalancingEnabled(meta) {
 			d.operator.SetRebalancing(true)
@@ -240,7 +246,9 @@ type rackScenario struct {
 
 // rackLayouts lists the possible assignments of nodes to racks. Each letter is the rack of one
 // node, in the order in which the nodes start.
-var rackLayouts = []string{"abcabc", "abcabc", "aabbcc", "abcaabc", "abcab", "aaabc", "abcaa", "aaaabc", "ababab", "abcdab"}
+var rackLayouts = []string{
+	"abcabc", "abcabc", "aabbcc", "abcaabc", "abcab", "aaabc", "abcaa", "aaaabc", "ababab", "abcdab",
+}
 
 // With these sizes, one replica fills a few percent of a small disk.
 const (
@@ -255,13 +263,22 @@ func seedRunsRackScenario(seed uint64) bool { return rand.New(rand.NewPCG(seed, 
 func runRackScenario(seed uint64, logLine func(string)) sweep.Result {
 	sc := newRackScenario(seed, logLine)
 	sim := sc.sim
-	for _, phase := range []func(){sc.createTopics, sc.injectFaults, sc.restoreAllNodes, sc.checkRackLossSurvived, sc.restoreAllNodes, sc.checkRebalancingFinishes} {
+	for _, phase := range []func(){
+		sc.createTopics, sc.injectFaults, sc.restoreAllNodes, sc.checkRackLossSurvived, sc.restoreAllNodes,
+		sc.checkRebalancingFinishes,
+	} {
 		if sim.violation == nil {
 			phase()
 		}
 	}
 	sim.network.collectFaultCounts()
-	r := sweep.Result{Seed: seed, TraceHash: sim.traceHash, SimulatedTime: sim.eventLoop.now, AckedRecords: sim.workload.ackedRecords, FaultCounts: sim.faultCounts[:]}
+	r := sweep.Result{
+		Seed:          seed,
+		TraceHash:     sim.traceHash,
+		SimulatedTime: sim.eventLoop.now,
+		AckedRecords:  sim.workload.ackedRecords,
+		FaultCounts:   sim.faultCounts[:],
+	}
 	if sim.violation != nil {
 		r.Violation = "racks: " + sim.violation.String()
 	}
@@ -300,7 +317,8 @@ func (sc *rackScenario) createTopics() {
 	sim := sc.sim
 	if !sim.eventLoop.await(bootstrapTimeout, func() bool {
 		meta := sc.driver.Metadata()
-		return meta != nil && meta.Version() == raftcore.LatestSupportedVersion && sim.livenessChecker.allNodesRegistered()
+		return meta != nil && meta.Version() == raftcore.LatestSupportedVersion &&
+			sim.livenessChecker.allNodesRegistered()
 	}) {
 		sim.failf("liveness", "the cluster does not come up")
 		return
@@ -317,7 +335,13 @@ func (sc *rackScenario) createTopics() {
 	for _, topic := range sim.topicAdmin.trackedTopics {
 		for _, l := range topic.partitions {
 			id := len(sim.workload.producers) + 1
-			sim.workload.producers = append(sim.workload.producers, &producer{sim: sim, clientID: id, producerID: int64(id), partition: l, stopped: true})
+			sim.workload.producers = append(sim.workload.producers, &producer{
+				sim:        sim,
+				clientID:   id,
+				producerID: int64(id),
+				partition:  l,
+				stopped:    true,
+			})
 		}
 	}
 }
@@ -447,7 +471,9 @@ func (sc *rackScenario) checkRackLossSurvived() {
 	meta := sc.driver.Metadata()
 	lost := sc.takeDownRandomRack(forever)
 	keepsMajority := func(voters []raftcore.NodeID) bool {
-		return len(slices.DeleteFunc(slices.Clone(voters), func(id raftcore.NodeID) bool { return slices.Contains(lost, sim.node(id)) })) > len(voters)/2
+		return len(slices.DeleteFunc(slices.Clone(voters), func(id raftcore.NodeID) bool {
+			return slices.Contains(lost, sim.node(id))
+		})) > len(voters)/2
 	}
 	var producers []*producer
 	for _, p := range sim.workload.producers {
@@ -457,8 +483,10 @@ func (sc *rackScenario) checkRackLossSurvived() {
 		}
 	}
 	waits := func(p *producer) bool { return len(p.unackedBatches) > 0 }
-	if !sim.eventLoop.await(progressTimeout, func() bool { return !slices.ContainsFunc(producers, waits) }) && sim.violation == nil {
-		sim.failf("liveness", "group %d acknowledges no write for %v after the loss of nodes %v", producers[slices.IndexFunc(producers, waits)].partition.group, progressTimeout, lost)
+	if !sim.eventLoop.await(progressTimeout, func() bool { return !slices.ContainsFunc(producers, waits) }) &&
+		sim.violation == nil {
+		sim.failf("liveness", "group %d acknowledges no write for %v after the loss of nodes %v",
+			producers[slices.IndexFunc(producers, waits)].partition.group, progressTimeout, lost)
 	}
 	voters, _ := meta.Target(raftcore.MetadataGroup)
 	if !keepsMajority(voters.Nodes()) {
@@ -471,7 +499,8 @@ func (sc *rackScenario) checkRackLossSurvived() {
 	// Sometimes keep it down until the remaining racks have rebalanced too.
 	if ticks := sim.joinAndDrainDriver.replaceDeadNodeAfterTicks; ticks > 0 {
 		sc.driver.CountEvent(rebalancing.RackDownUntilReplicasMoved, "")
-		sim.eventLoop.runUntil(began + time.Duration(ticks)*tickInterval + sim.randomDuration(3*electionTimeout, 12*electionTimeout))
+		sim.eventLoop.runUntil(
+			began + time.Duration(ticks)*tickInterval + sim.randomDuration(3*electionTimeout, 12*electionTimeout))
 	}
 }
 

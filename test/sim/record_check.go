@@ -45,7 +45,9 @@ type recordChecker struct {
 }
 
 // checkValuesUnchanged compares values observed at an offset with all earlier observations.
-func (rc *recordChecker) checkValuesUnchanged(l *observedPartition, observer string, offset raftcore.Offset, values []uint64) {
+func (rc *recordChecker) checkValuesUnchanged(
+	l *observedPartition, observer string, offset raftcore.Offset, values []uint64,
+) {
 	for i, v := range values {
 		at := offset + raftcore.Offset(i)
 		known, ok := l.valueByOffset[at]
@@ -54,7 +56,8 @@ func (rc *recordChecker) checkValuesUnchanged(l *observedPartition, observer str
 			continue
 		}
 		if known != v {
-			rc.sim.failf("a record changes", "group %d, offset %d: %s has %d, it was %d", l.group, at, observer, v, known)
+			rc.sim.failf("a record changes", "group %d, offset %d: %s has %d, it was %d",
+				l.group, at, observer, v, known)
 			return
 		}
 	}
@@ -75,7 +78,8 @@ func (rc *recordChecker) checkAck(n *node, l *observedPartition, res actors.Prop
 	}
 	have, need := rc.countFsyncedVoters(l.group, res.EntryPosition, h.Board.Load().Voters)
 	if have < need || res.FsyncedReplicas < need {
-		rc.sim.failf("acknowledged before it is durable on a majority", "node %d, group %d, index %d: durable on %d nodes, reported %d, need %d",
+		rc.sim.failf("acknowledged before it is durable on a majority",
+			"node %d, group %d, index %d: durable on %d nodes, reported %d, need %d",
 			n.id, l.group, res.EntryPosition.Index, have, res.FsyncedReplicas, need)
 	}
 	rc.checkValuesUnchanged(l, "an acknowledgement", res.Outcome.Offset, values)
@@ -93,7 +97,8 @@ func (rc *recordChecker) checkRead(n *node, l *observedPartition, from raftcore.
 		return
 	}
 	if have, need := rc.countFsyncedVoters(l.group, p.lastEntryPosition, h.Board.Load().Voters); have < need {
-		rc.sim.failf("served before it is committed", "node %d, group %d, offset %d at index %d: on the disks of %d nodes, need %d",
+		rc.sim.failf("served before it is committed",
+			"node %d, group %d, offset %d at index %d: on the disks of %d nodes, need %d",
 			n.id, l.group, p.nextOffset-1, p.lastEntryPosition.Index, have, need)
 	}
 }
@@ -101,7 +106,9 @@ func (rc *recordChecker) checkRead(n *node, l *observedPartition, from raftcore.
 // countFsyncedVoters returns how many voters have fsynced a log entry, and how many are needed for
 // a quorum. If too few of the given voters have the entry, it counts the Raft group's latest voters
 // instead, because a membership change may have deleted some of the old replicas.
-func (rc *recordChecker) countFsyncedVoters(g raftcore.GroupID, at raftcore.Position, voters []raftcore.NodeID) (have, need int) {
+func (rc *recordChecker) countFsyncedVoters(
+	g raftcore.GroupID, at raftcore.Position, voters []raftcore.NodeID,
+) (have, need int) {
 	have, need = rc.countFsyncedOnNodes(g, at, voters)
 	now := rc.sim.membershipChecker.latestStatusByGroup[g]
 	if have < need && now != nil {
@@ -116,7 +123,9 @@ func (rc *recordChecker) countFsyncedVoters(g raftcore.GroupID, at raftcore.Posi
 	return have, need
 }
 
-func (rc *recordChecker) countFsyncedOnNodes(g raftcore.GroupID, at raftcore.Position, voters []raftcore.NodeID) (have, need int) {
+func (rc *recordChecker) countFsyncedOnNodes(
+	g raftcore.GroupID, at raftcore.Position, voters []raftcore.NodeID,
+) (have, need int) {
 	for _, id := range voters {
 		if n := rc.sim.node(id); n != nil && n.durabilityChecker.hasSyncedEntry(g, at) {
 			have++
@@ -185,7 +194,9 @@ type readResult struct {
 }
 
 // readRecords reads from a single store view, like the router's Read call.
-func readRecords(v store.View, g raftcore.GroupID, from raftcore.Offset, limit partition.ReadOptions) (readResult, error) {
+func readRecords(
+	v store.View, g raftcore.GroupID, from raftcore.Offset, limit partition.ReadOptions,
+) (readResult, error) {
 	generation, err := store.CurrentKeyGeneration(v, g)
 	if err != nil {
 		return readResult{}, err
@@ -296,7 +307,8 @@ func (c *laggingReplicaReadCheck) OnEndOffset(_, high raftcore.Offset, _ uint64,
 // partition.UnconfirmedHighWatermark if there is none. The result reports whether the node could
 // decide. If it is false, the node needs a confirmed high watermark.
 func (c *laggingReplicaReadCheck) checkAgainstHighWatermark(confirmed raftcore.Offset) bool {
-	err := partition.CheckFetchOffset(c.errFromStore.Offset, c.errFromStore.LogStart, c.errFromStore.HighWatermark, confirmed)
+	err := partition.CheckFetchOffset(c.errFromStore.Offset, c.errFromStore.LogStart,
+		c.errFromStore.HighWatermark, confirmed)
 	if errors.Is(err, partition.ErrOutOfRange) {
 		c.node.sim.failf("a valid offset is out of range", "node %d, group %d: %v", c.node.id, c.group, err)
 	}

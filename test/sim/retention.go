@@ -81,7 +81,8 @@ func (rc *recordChecker) checkLogAfterTruncation(n *node, g raftcore.GroupID) {
 		return // the replica is deleted or not yet created
 	}
 	if s.TruncatedIndex > s.AppliedIndex {
-		rc.sim.failf("a truncation past what is applied", "node %d, group %d: truncated to %d, applied %d", n.id, g, s.TruncatedIndex, s.AppliedIndex)
+		rc.sim.failf("a truncation past what is applied", "node %d, group %d: truncated to %d, applied %d",
+			n.id, g, s.TruncatedIndex, s.AppliedIndex)
 	}
 	generation, err := store.CurrentKeyGeneration(v, g)
 	if err != nil || g == raftcore.MetadataGroup {
@@ -102,7 +103,9 @@ func (rc *recordChecker) checkLogAfterTruncation(n *node, g raftcore.GroupID) {
 		return
 	}
 	if p, err := readRecords(v, g, start, rc.sim.readOptions(1)); err != nil || len(p.recordValues) == 0 {
-		rc.sim.failf("a record is gone that is not truncated", "node %d, group %d: offset %d, which the log starts with: %d records, %v", n.id, g, start, len(p.recordValues), err)
+		rc.sim.failf("a record is gone that is not truncated",
+			"node %d, group %d: offset %d, which the log starts with: %d records, %v",
+			n.id, g, start, len(p.recordValues), err)
 	}
 }
 
@@ -129,7 +132,8 @@ func retentionOf(c *metav1.TopicConfig) partition.Retention {
 // allowsDeletion reports whether this retention permits removing some records. age is the age of
 // the newest removed record, and remainingBytes is the partition's size after the removal.
 func (p *retentionSetting) allowsDeletion(age time.Duration, remainingBytes int64) bool {
-	return p.Millis > 0 && age+retentionClockSkewTolerance >= time.Duration(p.Millis)*time.Millisecond || p.Bytes > 0 && remainingBytes >= p.Bytes
+	return p.Millis > 0 && age+retentionClockSkewTolerance >= time.Duration(p.Millis)*time.Millisecond ||
+		p.Bytes > 0 && remainingBytes >= p.Bytes
 }
 
 // alterRetention requests a new retention; nil means unlimited.
@@ -143,16 +147,20 @@ func (r *trackedTopic) alterRetention(c *metav1.TopicConfig) {
 	r.maybeBlockMetadataUpdates()
 	sim.logf("topic %d is to be kept for %d ms, %d bytes", r.topicID, p.Millis, p.Bytes)
 	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{
-		TopicId: r.topicID, RetentionMs: proto.Int64(p.Millis), RetentionBytes: proto.Int64(p.Bytes)}}}, func(res actors.ProposeResult) {
-		switch {
-		case errors.Is(res.Err, actors.ErrOutcomeUnknown):
-		case res.Err != nil || res.Outcome.Verdict != raftcore.Accepted:
-			r.possiblyActiveRetentions = slices.DeleteFunc(r.possiblyActiveRetentions, func(q *retentionSetting) bool { return q == p })
-		default:
-			p.metadataIndex = res.EntryPosition.Index
-			r.reloadConfigOnLeaders(func() { r.onRetentionChangeAcked(p) })
-		}
-	})
+		TopicId: r.topicID, RetentionMs: proto.Int64(p.Millis), RetentionBytes: proto.Int64(p.Bytes)}}},
+		func(res actors.ProposeResult) {
+			switch {
+			case errors.Is(res.Err, actors.ErrOutcomeUnknown):
+			case res.Err != nil || res.Outcome.Verdict != raftcore.Accepted:
+				r.possiblyActiveRetentions = slices.DeleteFunc(r.possiblyActiveRetentions,
+					func(q *retentionSetting) bool {
+						return q == p
+					})
+			default:
+				p.metadataIndex = res.EntryPosition.Index
+				r.reloadConfigOnLeaders(func() { r.onRetentionChangeAcked(p) })
+			}
+		})
 }
 
 // maybeBlockMetadataUpdates sometimes blocks messages from the metadata leader to a
@@ -206,7 +214,10 @@ func (c *topicConfigReloadCall) send() {
 		sim.eventLoop.scheduleAfter(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
 			if n.stillRunning(attempt.incarnation) {
 				n.pendingRequests[&attempt] = true
-				n.routerCore.Dispatch(dispatch.Routed{Group: c.partition.group, Msg: &actors.RecheckRetentionSettings{Reply: topicConfigReloadAttempt{c, &attempt}}})
+				n.routerCore.Dispatch(dispatch.Routed{
+					Group: c.partition.group,
+					Msg:   &actors.RecheckRetentionSettings{Reply: topicConfigReloadAttempt{c, &attempt}},
+				})
 			}
 		})
 	}
@@ -233,8 +244,11 @@ func (r topicConfigReloadAttempt) OnEndOffset(_, _ raftcore.Offset, _ uint64, er
 // onRetentionChangeAcked records that the retention setting p was acknowledged, so earlier settings
 // no longer apply.
 func (r *trackedTopic) onRetentionChangeAcked(p *retentionSetting) {
-	r.sim.recordFault(topicSettingsAltered, "retention of topic %d is acknowledged as %d ms, %d bytes", r.topicID, p.Millis, p.Bytes)
-	r.possiblyActiveRetentions = slices.DeleteFunc(r.possiblyActiveRetentions, func(q *retentionSetting) bool { return q.metadataIndex > 0 && q.metadataIndex < p.metadataIndex })
+	r.sim.recordFault(topicSettingsAltered, "retention of topic %d is acknowledged as %d ms, %d bytes",
+		r.topicID, p.Millis, p.Bytes)
+	r.possiblyActiveRetentions = slices.DeleteFunc(r.possiblyActiveRetentions, func(q *retentionSetting) bool {
+		return q.metadataIndex > 0 && q.metadataIndex < p.metadataIndex
+	})
 }
 
 // retentionState holds what the simulator needs to check that a partition does not delete records
@@ -294,8 +308,11 @@ func (rc *recordChecker) checkRetention(s *actors.Status) {
 	}
 	i := slices.IndexFunc(sim.topicAdmin.trackedTopics, func(r *trackedTopic) bool { return r.topicID == l.topicID })
 	age := sim.eventLoop.now - newest
-	if !slices.ContainsFunc(sim.topicAdmin.trackedTopics[i].possiblyActiveRetentions, func(p *retentionSetting) bool { return p.allowsDeletion(age, s.Bytes) }) {
-		sim.failf("a record goes before its time", "node %d, group %d: log start %d, the last record before it was there for %v, %d bytes stay; promised: %v",
+	if !slices.ContainsFunc(sim.topicAdmin.trackedTopics[i].possiblyActiveRetentions, func(p *retentionSetting) bool {
+		return p.allowsDeletion(age, s.Bytes)
+	}) {
+		sim.failf("a record goes before its time",
+			"node %d, group %d: log start %d, the last record before it was there for %v, %d bytes stay; promised: %v",
 			s.Node, s.Group, s.LogStart, age, s.Bytes, sim.topicAdmin.trackedTopics[i].possibleRetentionLimits())
 	}
 }
@@ -424,10 +441,13 @@ func (c *partitionCommandCall) OnProposalResult(res actors.ProposeResult) {
 	switch v := res.Outcome.Verdict; {
 	case res.Err != nil:
 	case v != raftcore.Accepted && v != raftcore.Duplicate:
-		sim.failf("an order of the leader's node is refused", "group %d, records before %d: %v", c.partition.group, c.deleteBeforeOffset, v)
+		sim.failf("an order of the leader's node is refused", "group %d, records before %d: %v",
+			c.partition.group, c.deleteBeforeOffset, v)
 	case res.Outcome.Offset < c.deleteBeforeOffset:
-		sim.failf("deleted records are there", "group %d: those before %d were to go, the log starts at %d", c.partition.group, c.deleteBeforeOffset, res.Outcome.Offset)
+		sim.failf("deleted records are there", "group %d: those before %d were to go, the log starts at %d",
+			c.partition.group, c.deleteBeforeOffset, res.Outcome.Offset)
 	case v == raftcore.Accepted && c.deleteBeforeOffset > 0:
-		sim.recordFault(recordsDeleted, "records before offset %d of group %d are deleted", c.deleteBeforeOffset, c.partition.group)
+		sim.recordFault(recordsDeleted, "records before offset %d of group %d are deleted",
+			c.deleteBeforeOffset, c.partition.group)
 	}
 }

@@ -83,11 +83,22 @@ func runStandardScenario(seed uint64, logLine func(string)) sweep.Result {
 	if sim.violation == nil && !sim.eventLoop.await(convergeTimeout, func() bool {
 		return sim.livenessChecker.hasNoPendingWork() && sim.livenessChecker.describeUnconvergedReplica() == ""
 	}) {
-		sim.failf("liveness", "not alike in the end: %s%s", sim.livenessChecker.describePendingWork(), sim.livenessChecker.describeUnconvergedReplica())
+		sim.failf("liveness", "not alike in the end: %s%s",
+			sim.livenessChecker.describePendingWork(), sim.livenessChecker.describeUnconvergedReplica())
 	}
 	windows := sim.recordChecker.checkFinalLogs()
 	sim.network.collectFaultCounts()
-	r := sweep.Result{Seed: seed, TraceHash: sim.traceHash, SimulatedTime: sim.eventLoop.now, AckedRecords: sim.workload.ackedRecords, FaultCounts: sim.faultCounts[:], RecoveryTime: healTime, PorcupineWindows: windows, LogTruncations: sim.raftChecker.logTruncationCount, QuiesceCount: sim.actorMetrics.QuietStarts.Load()}
+	r := sweep.Result{
+		Seed:             seed,
+		TraceHash:        sim.traceHash,
+		SimulatedTime:    sim.eventLoop.now,
+		AckedRecords:     sim.workload.ackedRecords,
+		FaultCounts:      sim.faultCounts[:],
+		RecoveryTime:     healTime,
+		PorcupineWindows: windows,
+		LogTruncations:   sim.raftChecker.logTruncationCount,
+		QuiesceCount:     sim.actorMetrics.QuietStarts.Load(),
+	}
 	if sim.violation != nil {
 		r.Violation = sim.violation.String()
 	}
@@ -113,7 +124,9 @@ func (sc *standardScenario) bootstrap() {
 		return
 	}
 	topic := sim.topicAdmin.createTopic(sim.config.partitions, sim.config.replicationFactor)
-	if !sim.eventLoop.await(bootstrapTimeout, func() bool { return len(topic.partitions) > 0 && sim.livenessChecker.hasLeaders(topic) }) {
+	if !sim.eventLoop.await(bootstrapTimeout, func() bool {
+		return len(topic.partitions) > 0 && sim.livenessChecker.hasLeaders(topic)
+	}) {
 		sim.failf("liveness", "the topic does not come up")
 		return
 	}
@@ -151,7 +164,9 @@ func (sc *standardScenario) maybeCreateLowReplicationTopic() {
 		return
 	}
 	topic := sim.topicAdmin.createNamedTopic("few", 1, 1+rnd.IntN(2), nil)
-	if !sim.eventLoop.await(bootstrapTimeout, func() bool { return len(topic.partitions) > 0 && sim.livenessChecker.hasLeaders(topic) }) {
+	if !sim.eventLoop.await(bootstrapTimeout, func() bool {
+		return len(topic.partitions) > 0 && sim.livenessChecker.hasLeaders(topic)
+	}) {
 		sim.failf("liveness", "the topic with few replicas does not come up")
 		return
 	}
@@ -182,7 +197,9 @@ func (sc *standardScenario) runFaultPhase() {
 	sim.aclChecker.proposeACLChangesLoop()
 	sim.corruptionInjector.corruptEntriesLoop()
 	sim.topicUndeleter.deleteUndeleteLoop()
-	sim.eventLoop.scheduleAfter(sim.randomDuration(0, sim.config.faultPhaseDuration), func() { sim.topicAdmin.createTopic(1+sim.rnd.IntN(3), 3) })
+	sim.eventLoop.scheduleAfter(sim.randomDuration(0, sim.config.faultPhaseDuration), func() {
+		sim.topicAdmin.createTopic(1+sim.rnd.IntN(3), 3)
+	})
 	length := sim.config.faultPhaseDuration
 	if sim.workload.hasIdlePeriods {
 		sim.eventLoop.scheduleAfter(sim.randomDuration(0, electionTimeout), sim.workload.startIdlePeriod)
@@ -219,7 +236,8 @@ func (sc *standardScenario) stopFaultsAndAwaitProgress() time.Duration {
 	}
 	began := sim.eventLoop.now
 	if !sim.livenessChecker.awaitIdle() {
-		sim.failf("liveness", "not over %v after a quorum has healed: %s", progressTimeout, sim.livenessChecker.describePendingWork())
+		sim.failf("liveness", "not over %v after a quorum has healed: %s",
+			progressTimeout, sim.livenessChecker.describePendingWork())
 	}
 	return sim.eventLoop.now - began
 }
@@ -280,12 +298,16 @@ func (sc *standardScenario) restoreAllNodes() {
 	if !sim.eventLoop.await(convergeTimeout, func() bool {
 		return sim.livenessChecker.hasNoPendingWork() && sim.livenessChecker.describeUnconvergedReplica() == ""
 	}) && sim.violation == nil {
-		sim.failf("liveness", "replicas have not converged %v after all faults healed: %s%s", convergeTimeout, sim.livenessChecker.describePendingWork(), sim.livenessChecker.describeUnconvergedReplica())
+		sim.failf("liveness", "replicas have not converged %v after all faults healed: %s%s", convergeTimeout,
+			sim.livenessChecker.describePendingWork(), sim.livenessChecker.describeUnconvergedReplica())
 	}
 	if !sim.eventLoop.await(reassignTimeout, func() bool {
-		return sim.livenessChecker.describePendingReassignment() == "" && sim.livenessChecker.hasNoPendingWork() && sim.livenessChecker.describeUnconvergedReplica() == ""
+		return sim.livenessChecker.describePendingReassignment() == "" && sim.livenessChecker.hasNoPendingWork() &&
+			sim.livenessChecker.describeUnconvergedReplica() == ""
 	}) && sim.violation == nil {
-		sim.failf("liveness", "reassignments have not settled %v after all faults healed: %s %s%s", reassignTimeout, sim.livenessChecker.describePendingReassignment(), sim.livenessChecker.describePendingWork(), sim.livenessChecker.describeUnconvergedReplica())
+		sim.failf("liveness", "reassignments have not settled %v after all faults healed: %s %s%s",
+			reassignTimeout, sim.livenessChecker.describePendingReassignment(),
+			sim.livenessChecker.describePendingWork(), sim.livenessChecker.describeUnconvergedReplica())
 	}
 	for _, g := range sim.activeRaftGroups() {
 		sim.stateMachineChecker.checkVotersStoredState(g)
@@ -309,8 +331,12 @@ func (sc *standardScenario) pauseHealthyLeader() {
 	n.pauseProcess()
 	sim.eventLoop.runUntil(sim.eventLoop.now + sim.randomDuration(electionTimeout, 3*electionTimeout/2))
 	n.resumeProcess()
-	if !sim.eventLoop.await(progressTimeout, sim.livenessChecker.hasNoPendingWork) || !sim.eventLoop.await(convergeTimeout, func() bool { return sim.livenessChecker.describeUnconvergedReplica() == "" }) {
-		sim.failf("liveness", "not over %v after a drill: %s%s", progressTimeout, sim.livenessChecker.describePendingWork(), sim.livenessChecker.describeUnconvergedReplica())
+	if !sim.eventLoop.await(progressTimeout, sim.livenessChecker.hasNoPendingWork) ||
+		!sim.eventLoop.await(convergeTimeout, func() bool {
+			return sim.livenessChecker.describeUnconvergedReplica() == ""
+		}) {
+		sim.failf("liveness", "not over %v after a drill: %s%s", progressTimeout,
+			sim.livenessChecker.describePendingWork(), sim.livenessChecker.describeUnconvergedReplica())
 	}
 }
 
@@ -337,8 +363,11 @@ func (sc *standardScenario) checkQuiescence() {
 		sim.eventLoop.runUntil(sim.eventLoop.now + sim.randomDuration(idlePeriodMin, idlePeriodMax))
 		sim.faultInjector.stop()
 	}
-	if !sim.eventLoop.await(quiesceTimeout, func() bool { return sim.livenessChecker.describeUnquiescedReplica() == "" }) {
-		sim.failf("liveness", "not quiet %v after clients have stopped: %s", quiesceTimeout, sim.livenessChecker.describeUnquiescedReplica())
+	if !sim.eventLoop.await(quiesceTimeout, func() bool {
+		return sim.livenessChecker.describeUnquiescedReplica() == ""
+	}) {
+		sim.failf("liveness", "not quiet %v after clients have stopped: %s",
+			quiesceTimeout, sim.livenessChecker.describeUnquiescedReplica())
 		return
 	}
 	sc.injectFaultWhileQuiesced()
@@ -356,7 +385,8 @@ func (sc *standardScenario) checkQuiescence() {
 		sim.faultInjector.stop()
 	}
 	if !sim.eventLoop.await(progressTimeout, sim.livenessChecker.hasNoPendingWork) {
-		sim.failf("liveness", "not over %v after quiet groups were startled: %s", progressTimeout, sim.livenessChecker.describePendingWork())
+		sim.failf("liveness", "not over %v after quiet groups were startled: %s",
+			progressTimeout, sim.livenessChecker.describePendingWork())
 	}
 	// Let the Raft groups quiesce while one node is unavailable. That node must still catch up when
 	// it returns.
@@ -421,7 +451,8 @@ const leaderBalanceCheckPerMille = 200
 // together. A follower that misses one starts an election, which would look like a leadership move.
 func (sc *standardScenario) checkLeaderBalancing() {
 	sim := sc.sim
-	if sim.violation != nil || !sim.randomBoolPerMille(leaderBalanceCheckPerMille) || sim.limits.transportLimits.ControlMessagesMax > 0 {
+	if sim.violation != nil || !sim.randomBoolPerMille(leaderBalanceCheckPerMille) ||
+		sim.limits.transportLimits.ControlMessagesMax > 0 {
 		return
 	}
 	minute := time.Duration(sim.joinAndDrainDriver.ticksPerMinute) * tickInterval
@@ -444,7 +475,8 @@ func (sc *standardScenario) checkLeaderBalancing() {
 			}
 			last, movedBefore := movedAt[g]
 			if movedBefore && sim.eventLoop.now-last < shortestMinute-leaderTransferDelayTolerance {
-				sim.failf("a leader moves twice in a minute", "group %d: after %v, a minute is %v", g, sim.eventLoop.now-last, minute)
+				sim.failf("a leader moves twice in a minute", "group %d: after %v, a minute is %v",
+					g, sim.eventLoop.now-last, minute)
 			}
 			movedAt[g] = sim.eventLoop.now
 			sim.recordFault(leaderRebalanced, "")

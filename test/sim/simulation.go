@@ -151,18 +151,24 @@ func newSimulationWithoutNodes(seed uint64, logLine func(string)) *simulation {
 	sim.network = newNetwork(sim)
 
 	sim.workload = workload{sim: sim, allocatedProducerIDs: map[int64]bool{}}
-	sim.topicAdmin, sim.singleBatchProducers, sim.recordDeleter = topicAdmin{sim: sim}, singleBatchProducers{sim: sim}, recordDeleter{sim: sim}
+	sim.topicAdmin, sim.singleBatchProducers, sim.recordDeleter =
+		topicAdmin{sim: sim}, singleBatchProducers{sim: sim}, recordDeleter{sim: sim}
 	sim.topicUndeleter, sim.reassigner = topicUndeleter{sim: sim}, partitionReassigner{sim: sim}
 	sim.joinAndDrainDriver, sim.upgrade = joinAndDrainDriver{sim: sim}, rollingUpgrade{sim: sim}
 	sim.compaction = compactionDriver{sim: sim}
 	sim.rebalanceDriver = rebalanceDriver{sim: sim, ticksStableBeforeMove: int(forever / tickInterval)}
 
-	sim.faultInjector, sim.leaderFaultInjector, sim.diskFullInjector = faultInjector{sim: sim}, leaderFaultInjector{sim: sim}, diskFullInjector{sim: sim}
-	sim.partialLeaveJointFault, sim.delayedLeaveJointFault = hiddenJointExitFault{sim: sim}, delayedJointExitFault{sim: sim}
+	sim.faultInjector, sim.leaderFaultInjector, sim.diskFullInjector =
+		faultInjector{sim: sim}, leaderFaultInjector{sim: sim}, diskFullInjector{sim: sim}
+	sim.partialLeaveJointFault, sim.delayedLeaveJointFault =
+		hiddenJointExitFault{sim: sim}, delayedJointExitFault{sim: sim}
 	sim.wrongClockFault, sim.corruptionInjector = wrongClockFault{sim: sim}, corruptionInjector{sim: sim}
 
 	sim.raftChecker, sim.membershipChecker = newRaftChecker(sim), newMembershipChecker(sim)
-	sim.stateMachineChecker = stateMachineChecker{sim: sim, referenceByGroup: map[raftcore.GroupID]*referenceStateMachine{}}
+	sim.stateMachineChecker = stateMachineChecker{
+		sim:              sim,
+		referenceByGroup: map[raftcore.GroupID]*referenceStateMachine{},
+	}
 	sim.recordChecker = recordChecker{sim: sim, partitionByGroup: map[raftcore.GroupID]*observedPartition{}}
 	sim.diskSpaceChecker = diskSpaceChecker{sim: sim}
 	sim.outcomeChecker = newOutcomeChecker(sim)
@@ -300,7 +306,10 @@ func (sim *simulation) proposeMetadata(from *node, c *metav1.Command, onResult f
 	incarnation := to.incarnation
 	sim.eventLoop.scheduleAfter(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
 		if to.stillRunning(incarnation) {
-			to.dispatchRequest(raftcore.MetadataGroup, &actors.Propose{Payload: data, Reply: metadataProposalCallback{to, incarnation, onResult}})
+			to.dispatchRequest(raftcore.MetadataGroup, &actors.Propose{
+				Payload: data,
+				Reply:   metadataProposalCallback{to, incarnation, onResult},
+			})
 		}
 	})
 }

@@ -47,6 +47,7 @@ func TestSmallDiskScenarioIsDeterministic(t *testing.T) {
 	first := runSmallDiskScenario(seed, nil)
 	second := runSmallDiskScenario(seed, nil)
 	if first.TraceHash != second.TraceHash {
-		t.Errorf("two runs of seed %d have trace hashes %x and %x, want them equal", seed, first.TraceHash, second.TraceHash)
+		t.Errorf("two runs of seed %d have trace hashes %x and %x, want them equal",
+			seed, first.TraceHash, second.TraceHash)
 	}
 }

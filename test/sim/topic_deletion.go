@@ -38,7 +38,8 @@ func (ta *topicAdmin) scheduleTopicDeletion() {
 			for i := range r.partitions {
 				sim.workload.startProducer(r.partitions[i])
 			}
-			sim.eventLoop.scheduleAfter(sim.randomDuration(commandInFlightTimeMax, sim.config.faultPhaseDuration/2), r.delete)
+			sim.eventLoop.scheduleAfter(sim.randomDuration(commandInFlightTimeMax, sim.config.faultPhaseDuration/2),
+				r.delete)
 		})
 	})
 }
@@ -82,7 +83,9 @@ func (r *trackedTopic) sendDelete() {
 			r.deleted = true
 			sim.recordFault(topicDeleted, "topic %d is deleted", r.topicID)
 			if sim.randomBoolPerMille(topicRecreatePerMille) {
-				sim.topicAdmin.createNamedTopic(r.createCommand.GetName(), 1, 3, func() { sim.recordFault(topicRecreated, "") })
+				sim.topicAdmin.createNamedTopic(r.createCommand.GetName(), 1, 3, func() {
+					sim.recordFault(topicRecreated, "")
+				})
 			}
 		default:
 			sim.failf("a topic can't be deleted", "topic %d: %v", r.topicID, res.Outcome.Verdict)
@@ -110,7 +113,8 @@ func (r *trackedTopic) checkPresenceInMetadata(n *node, visible bool) {
 	case known && !before && visible:
 		r.sim.failf("a deleted topic is back", "node %d: topic %d, %s", n.id, r.topicID, r.createCommand.GetName())
 	case known && before && !visible && !r.deletionRequested:
-		r.sim.failf("a topic is gone", "node %d: topic %d, %s, which was never deleted", n.id, r.topicID, r.createCommand.GetName())
+		r.sim.failf("a topic is gone", "node %d: topic %d, %s, which was never deleted",
+			n.id, r.topicID, r.createCommand.GetName())
 	}
 	if known || visible {
 		r.presentInNodeMetadata[by] = visible
@@ -165,10 +169,13 @@ func (u *topicUndeleter) deleteUndeleteLoop() {
 	}
 	sim.eventLoop.scheduleAfter(u.randomDuration(0, 6*electionTimeout), u.deleteUndeleteLoop)
 	r := sim.topicAdmin.trackedTopics[u.rnd.IntN(len(sim.topicAdmin.trackedTopics))]
-	if r.topicID != 0 && !r.deletionRequested && !r.softDeleted && sim.eventLoop.now-r.undeletedAt > commandInFlightTimeMax {
+	if r.topicID != 0 && !r.deletionRequested && !r.softDeleted &&
+		sim.eventLoop.now-r.undeletedAt > commandInFlightTimeMax {
 		r.softDeleted = true
 		r.everSoftDeleted = true
-		r.proposeWithRetry(&metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: r.topicID, Waits: true}}}, func(once bool) {
+		r.proposeWithRetry(&metav1.Command{
+			Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: r.topicID, Waits: true}},
+		}, func(once bool) {
 			sim.recordFault(topicSoftDeleted, "topic %d is deleted by mistake", r.topicID)
 			if once && u.rnd.IntN(2) == 0 {
 				// Undelete quickly, before the deleted topic's replicas have stopped. This is safe
@@ -250,13 +257,17 @@ func (u *topicUndeleter) setShortGracePeriod() {
 		return
 	}
 	keep := u.randomDuration(time.Millisecond, 10*electionTimeout).Milliseconds()
-	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_AlterCluster{AlterCluster: &metav1.AlterCluster{KeepDeletedMs: &keep}}}, func(res actors.ProposeResult) {
-		if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
-			u.gracePeriodShortened = true
-		} else if err, refused := res.Outcome.Value.(error); refused && !errors.Is(res.Err, actors.ErrOutcomeUnknown) {
-			sim.failf("a setting of the cluster is refused", "%v", err)
-		}
-	})
+	sim.proposeMetadata(nil,
+		&metav1.Command{
+			Command: &metav1.Command_AlterCluster{AlterCluster: &metav1.AlterCluster{KeepDeletedMs: &keep}},
+		}, func(res actors.ProposeResult) {
+			if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
+				u.gracePeriodShortened = true
+			} else if err, refused := res.Outcome.Value.(error); refused &&
+				!errors.Is(res.Err, actors.ErrOutcomeUnknown) {
+				sim.failf("a setting of the cluster is refused", "%v", err)
+			}
+		})
 	sim.eventLoop.scheduleAfter(electionTimeout, u.setShortGracePeriod)
 }
 

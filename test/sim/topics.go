@@ -48,12 +48,28 @@ func (ta *topicAdmin) createNamedTopic(name string, partitions, replicas int, on
 	return ta.createTopicWithConfig(name, partitions, replicas, ta.chooseRetention(), onCreated)
 }
 
-func (ta *topicAdmin) createTopicWithConfig(name string, partitions, replicas int, config *metav1.TopicConfig, onCreated func()) *trackedTopic {
-	r := &trackedTopic{sim: ta.sim, createRequestNumber: len(ta.trackedTopics) + 1, onCreated: onCreated, presentInNodeMetadata: map[nodeProcessKey]bool{}}
+func (ta *topicAdmin) createTopicWithConfig(
+	name string, partitions, replicas int, config *metav1.TopicConfig, onCreated func(),
+) *trackedTopic {
+	r := &trackedTopic{
+		sim:                   ta.sim,
+		createRequestNumber:   len(ta.trackedTopics) + 1,
+		onCreated:             onCreated,
+		presentInNodeMetadata: map[nodeProcessKey]bool{},
+	}
 	id := binary.BigEndian.AppendUint64(make([]byte, metadata.RequestIDBytes-8), uint64(r.createRequestNumber))
-	r.createCommand = &metav1.CreateTopic{Name: name, Partitions: uint32(partitions), Replicas: uint32(replicas), RequestId: id,
-		Config: config, FirstOffsets: ta.sim.firstOffsetPicker.pickOffsets(partitions)}
-	r.possiblyActiveRetentions = []*retentionSetting{{Retention: retentionOf(r.createCommand.GetConfig()), metadataIndex: 1}}
+	r.createCommand = &metav1.CreateTopic{
+		Name:         name,
+		Partitions:   uint32(partitions),
+		Replicas:     uint32(replicas),
+		RequestId:    id,
+		Config:       config,
+		FirstOffsets: ta.sim.firstOffsetPicker.pickOffsets(partitions),
+	}
+	r.possiblyActiveRetentions = []*retentionSetting{{
+		Retention:     retentionOf(r.createCommand.GetConfig()),
+		metadataIndex: 1,
+	}}
 	ta.trackedTopics = append(ta.trackedTopics, r)
 	r.sendCreate()
 	return r
@@ -63,11 +79,12 @@ func (r *trackedTopic) sendCreate() {
 	if r.topicID != 0 {
 		return
 	}
-	r.sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: r.createCommand}}, func(res actors.ProposeResult) {
-		if t, ok := res.Outcome.Value.(*metav1.Topic); ok && res.Err == nil {
-			r.sim.eventLoop.scheduleAfter(r.sim.randomDuration(0, clientDelayMax), func() { r.handleCreated(t) })
-		}
-	})
+	r.sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: r.createCommand}},
+		func(res actors.ProposeResult) {
+			if t, ok := res.Outcome.Value.(*metav1.Topic); ok && res.Err == nil {
+				r.sim.eventLoop.scheduleAfter(r.sim.randomDuration(0, clientDelayMax), func() { r.handleCreated(t) })
+			}
+		})
 	r.sim.eventLoop.scheduleAfter(r.sim.randomDuration(100*time.Millisecond, electionTimeout), r.sendCreate)
 }
 
@@ -77,7 +94,8 @@ func (r *trackedTopic) handleCreated(t *metav1.Topic) {
 	sim := r.sim
 	if r.topicID != 0 {
 		if r.topicID != t.GetTopicId() {
-			sim.failf("a topic is created twice", "request %d: topics %d and %d", r.createRequestNumber, r.topicID, t.GetTopicId())
+			sim.failf("a topic is created twice", "request %d: topics %d and %d",
+				r.createRequestNumber, r.topicID, t.GetTopicId())
 		}
 		return
 	}
@@ -89,7 +107,14 @@ func (r *trackedTopic) handleCreated(t *metav1.Topic) {
 			sim.failf("a group id is used twice", "group %d", g)
 			return
 		}
-		l := &observedPartition{group: g, topicID: r.topicID, partitionIndex: uint32(i), lowestReplicationFactor: int(r.createCommand.GetReplicas()), valueByOffset: map[raftcore.Offset]uint64{}, firstOffset: r.firstOffset(uint32(i))}
+		l := &observedPartition{
+			group:                   g,
+			topicID:                 r.topicID,
+			partitionIndex:          uint32(i),
+			lowestReplicationFactor: int(r.createCommand.GetReplicas()),
+			valueByOffset:           map[raftcore.Offset]uint64{},
+			firstOffset:             r.firstOffset(uint32(i)),
+		}
 		l.retention.logStart = l.firstOffset
 		if l.firstOffset > 0 {
 			sim.recordFault(topicStartedAtNonzeroOffset, "group %d begins at offset %d", g, l.firstOffset)
@@ -113,14 +138,16 @@ func (ta *topicAdmin) checkTopicsInMetadata(n *node) {
 	seen := map[string]uint64{}
 	for _, t := range meta.TopicsAfter(0) {
 		if other, twice := seen[string(t.GetRequestId())]; twice {
-			ta.sim.failf("a topic is created twice", "node %d: topics %d and %d from one request", n.id, other, t.GetTopicId())
+			ta.sim.failf("a topic is created twice", "node %d: topics %d and %d from one request",
+				n.id, other, t.GetTopicId())
 		}
 		seen[string(t.GetRequestId())] = t.GetTopicId()
 	}
 	for _, r := range ta.trackedTopics {
 		r.checkPresenceInMetadata(n, seen[string(r.createCommand.GetRequestId())] != 0)
 		if id, ok := seen[string(r.createCommand.GetRequestId())]; ok && r.topicID != 0 && id != r.topicID {
-			ta.sim.failf("a topic changes", "node %d: request %d has topic %d, but its client received %d", n.id, r.createRequestNumber, id, r.topicID)
+			ta.sim.failf("a topic changes", "node %d: request %d has topic %d, but its client received %d",
+				n.id, r.createRequestNumber, id, r.topicID)
 		}
 	}
 }

@@ -53,13 +53,21 @@ func seedRunsTransactionScenario(seed uint64) bool {
 func runTransactionScenario(seed uint64, logLine func(string)) sweep.Result {
 	sc := newTransactionScenario(seed, logLine)
 	sim := sc.sim
-	for _, phase := range []func(){sc.createCoordinators, sc.createTopics, sc.injectFaults, sc.awaitClients, sc.restoreAllNodes, sc.awaitTransactionsEnded, sc.checkFinalState} {
+	for _, phase := range []func(){
+		sc.createCoordinators, sc.createTopics, sc.injectFaults, sc.awaitClients, sc.restoreAllNodes,
+		sc.awaitTransactionsEnded, sc.checkFinalState,
+	} {
 		if sim.violation == nil {
 			phase()
 		}
 	}
 	sim.network.collectFaultCounts()
-	r := sweep.Result{Seed: seed, TraceHash: sim.traceHash, SimulatedTime: sim.eventLoop.now, FaultCounts: sim.faultCounts[:]}
+	r := sweep.Result{
+		Seed:          seed,
+		TraceHash:     sim.traceHash,
+		SimulatedTime: sim.eventLoop.now,
+		FaultCounts:   sim.faultCounts[:],
+	}
 	if sim.violation != nil {
 		r.Violation = "transactions: " + sim.violation.String()
 	}
@@ -69,8 +77,17 @@ func runTransactionScenario(seed uint64, logLine func(string)) sweep.Result {
 func newTransactionScenario(seed uint64, logLine func(string)) *transactionScenario {
 	sim := newSimulationWithoutNodes(seed, logLine)
 	rnd := rand.New(rand.NewPCG(seed, 44))
-	sc := &transactionScenario{standardScenario: standardScenario{sim: sim}, rnd: rnd, messageDelayPerMille: 20 + rnd.IntN(300), modelByGroup: map[raftcore.GroupID]*transactional.Partition{}}
-	sc.limits = transaction.Limits{Epoch: 5, GraceMillis: 500 + rnd.Int64N(2000), BeginWaitMillis: 500 + rnd.Int64N(2000)}
+	sc := &transactionScenario{
+		standardScenario:     standardScenario{sim: sim},
+		rnd:                  rnd,
+		messageDelayPerMille: 20 + rnd.IntN(300),
+		modelByGroup:         map[raftcore.GroupID]*transactional.Partition{},
+	}
+	sc.limits = transaction.Limits{
+		Epoch:           5,
+		GraceMillis:     500 + rnd.Int64N(2000),
+		BeginWaitMillis: 500 + rnd.Int64N(2000),
+	}
 	sc.model, sim.transactions = transactional.NewModel(transactionalClusterAdapter{sc}), sc
 
 	sim.config = randomConfig(sim.rnd)
@@ -118,7 +135,12 @@ func (sc *transactionScenario) createCoordinators() {
 	sc.await(bootstrapTimeout, func() string {
 		coordinators := sim.nodes[0].routerCore.Table().Meta.Coordinators()
 		if coordinators == nil {
-			sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_CreateCoordinators{CreateCoordinators: &metav1.CreateCoordinators{Groups: count}}}, nil)
+			sim.proposeMetadata(nil,
+				&metav1.Command{
+					Command: &metav1.Command_CreateCoordinators{
+						CreateCoordinators: &metav1.CreateCoordinators{Groups: count},
+					},
+				}, nil)
 			return "there are no coordinators"
 		}
 		for _, p := range coordinators.GetPartitions() {
@@ -239,13 +261,16 @@ func (sc *transactionScenario) readLoop() {
 	l := sc.partitions[sc.rnd.IntN(len(sc.partitions))]
 	n := sim.nodes[sc.rnd.IntN(len(sim.nodes))]
 	if s := n.status(l.group); s != nil && !n.paused {
-		sc.read(n, l, s.LogStart+raftcore.Offset(sc.rnd.Int64N(int64(s.HighWatermark-s.LogStart)+1)), sc.rnd.IntN(4) > 0)
+		sc.read(n, l, s.LogStart+raftcore.Offset(sc.rnd.Int64N(int64(s.HighWatermark-s.LogStart)+1)),
+			sc.rnd.IntN(4) > 0)
 	}
 }
 
 // read reads one chunk from node n and checks it. It returns the next offset, or false if the read
 // has failed.
-func (sc *transactionScenario) read(n *node, l *observedPartition, from raftcore.Offset, committedOnly bool) (next raftcore.Offset, ok bool) {
+func (sc *transactionScenario) read(
+	n *node, l *observedPartition, from raftcore.Offset, committedOnly bool,
+) (next raftcore.Offset, ok bool) {
 	opts := sc.sim.readOptions(1 + sc.rnd.IntN(2000))
 	opts.ReadCommitted, opts.WithTransactionMarkers = committedOnly, sc.rnd.IntN(2) == 0
 	chunk, err := n.readChunk(l.group, from, opts)
@@ -265,7 +290,9 @@ func (sc *transactionScenario) read(n *node, l *observedPartition, from raftcore
 	return chunk.Next, sc.sim.violation == nil
 }
 
-func (n *node) readChunk(g raftcore.GroupID, from raftcore.Offset, opts partition.ReadOptions) (_ partition.Chunk, err error) {
+func (n *node) readChunk(
+	g raftcore.GroupID, from raftcore.Offset, opts partition.ReadOptions,
+) (_ partition.Chunk, err error) {
 	v, err := n.routerCore.View()
 	if err != nil {
 		return partition.Chunk{}, err
@@ -275,7 +302,8 @@ func (n *node) readChunk(g raftcore.GroupID, from raftcore.Offset, opts partitio
 	if err != nil {
 		return partition.Chunk{}, err
 	}
-	return partition.Read(v, store.StateMachineKeyPrefix(g, generation), partition.NewRaftEntrySource(v, g, generation), from, opts)
+	return partition.Read(v, store.StateMachineKeyPrefix(g, generation), partition.NewRaftEntrySource(v, g, generation),
+		from, opts)
 }
 
 // onEntryApplied passes an entry to the model when the first replica has applied it. sc may be nil.
@@ -304,7 +332,8 @@ func (sc *transactionScenario) onEntryApplied(g raftcore.GroupID, a *compacted.A
 // checkReplicaOffsets checks the offsets that a replica has published. sc may be nil.
 func (sc *transactionScenario) checkReplicaOffsets(s *actors.Status) {
 	if sc != nil && sc.modelByGroup[s.Group] != nil {
-		sc.modelByGroup[s.Group].CheckOffsets(s.LogStart, s.LastStable, s.HighWatermark, sc.sim.recordChecker.partitionByGroup[s.Group].retention.requestedDeleteOffset)
+		sc.modelByGroup[s.Group].CheckOffsets(s.LogStart, s.LastStable, s.HighWatermark,
+			sc.sim.recordChecker.partitionByGroup[s.Group].retention.requestedDeleteOffset)
 	}
 }
 

@@ -70,7 +70,8 @@ func (n *node) maxSupportedVersion() uint32 {
 // completesDuringFaultPhase is set.
 func (u *rollingUpgrade) scheduleUpgradeCompletion() {
 	if u.rnd != nil && u.completesDuringFaultPhase {
-		u.sim.eventLoop.scheduleAfter(time.Duration(u.rnd.Int64N(int64(u.sim.config.faultPhaseDuration))), u.restartOldNodes)
+		u.sim.eventLoop.scheduleAfter(time.Duration(u.rnd.Int64N(int64(u.sim.config.faultPhaseDuration))),
+			u.restartOldNodes)
 	}
 }
 
@@ -128,9 +129,11 @@ func (u *rollingUpgrade) finishUpgradeAndCheck() {
 		u.restartOldNodes()
 	}
 	if !sim.eventLoop.await(convergeTimeout, func() bool {
-		return u.versionRaised() && sim.livenessChecker.hasNoPendingWork() && sim.livenessChecker.describeUnconvergedReplica() == ""
+		return u.versionRaised() && sim.livenessChecker.hasNoPendingWork() &&
+			sim.livenessChecker.describeUnconvergedReplica() == ""
 	}) && sim.violation == nil {
-		sim.failf("liveness", "the cluster version is not raised %v after all faults healed: %s%s", convergeTimeout, sim.livenessChecker.describePendingWork(), sim.livenessChecker.describeUnconvergedReplica())
+		sim.failf("liveness", "the cluster version is not raised %v after all faults healed: %s%s", convergeTimeout,
+			sim.livenessChecker.describePendingWork(), sim.livenessChecker.describeUnconvergedReplica())
 	}
 }
 
@@ -165,7 +168,8 @@ func (m oldBuildPartitionMachine) Apply(at raftcore.Position, e *raftcore.Entry,
 // of a newer cluster version. That build would apply the entry incorrectly, without any error.
 func (n *node) checkEntryVersion(at raftcore.Position, e *raftcore.Entry) {
 	if e.Version > raftcore.Version2 {
-		n.sim.failf("an earlier build gets what it can't read", "node %d: entry %d is of version %d", n.id, at.Index, e.Version)
+		n.sim.failf("an earlier build gets what it can't read", "node %d: entry %d is of version %d",
+			n.id, at.Index, e.Version)
 	}
 }
 
@@ -192,7 +196,8 @@ func (m *oldBuildMetadataMachine) Apply(at raftcore.Position, e *raftcore.Entry,
 	before := m.oldMachine.Apply(at, e, b)
 	for i := range before {
 		if before[i].Verdict != now[i].Verdict {
-			m.node.sim.failf("two builds decide otherwise", "node %d, entry %d, command %d: %v, now %v", m.node.id, at.Index, i, before[i], now[i])
+			m.node.sim.failf("two builds decide otherwise", "node %d, entry %d, command %d: %v, now %v",
+				m.node.id, at.Index, i, before[i], now[i])
 		}
 	}
 	return now

@@ -33,18 +33,19 @@ func (wl *workload) allocateProducerID(onAllocated func(int64)) {
 		if done {
 			return
 		}
-		sim.proposeMetadata(nil, metadata.NewAllocateProducerIDsCommand(1, sim.upgrade.initialVersion, "sim"), func(res actors.ProposeResult) {
-			r, ok := res.Outcome.Value.(*metadata.ProducerIDRange)
-			if res.Err != nil || !ok || done {
-				return
-			}
-			done = true
-			if wl.allocatedProducerIDs[r.First] {
-				sim.failf("a producer id is given out twice", "%d", r.First)
-			}
-			wl.allocatedProducerIDs[r.First] = true
-			sim.eventLoop.scheduleAfter(sim.randomDuration(0, clientDelayMax), func() { onAllocated(r.First) })
-		})
+		sim.proposeMetadata(nil, metadata.NewAllocateProducerIDsCommand(1, sim.upgrade.initialVersion, "sim"),
+			func(res actors.ProposeResult) {
+				r, ok := res.Outcome.Value.(*metadata.ProducerIDRange)
+				if res.Err != nil || !ok || done {
+					return
+				}
+				done = true
+				if wl.allocatedProducerIDs[r.First] {
+					sim.failf("a producer id is given out twice", "%d", r.First)
+				}
+				wl.allocatedProducerIDs[r.First] = true
+				sim.eventLoop.scheduleAfter(sim.randomDuration(0, clientDelayMax), func() { onAllocated(r.First) })
+			})
 		sim.eventLoop.scheduleAfter(electionTimeout, send)
 	}
 	send()
@@ -71,7 +72,9 @@ func (wl *workload) scheduleEndOffsetReads(n *node, g raftcore.GroupID, within t
 		i := slices.IndexFunc(r.partitions, func(l *observedPartition) bool { return l.group == g })
 		for range times {
 			if i >= 0 && !r.stopped {
-				wl.sim.eventLoop.scheduleAfter(wl.sim.randomDuration(0, within), func() { r.readEndOffsetFrom(n, r.partitions[i]) })
+				wl.sim.eventLoop.scheduleAfter(wl.sim.randomDuration(0, within), func() {
+					r.readEndOffsetFrom(n, r.partitions[i])
+				})
 			}
 		}
 	}
@@ -86,9 +89,13 @@ func (wl *workload) generateMetadataLoad() {
 		return
 	}
 	if wl.estimateSnapshotChunks() < metadataSnapshotChunksMax {
-		sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}}}, nil)
+		sim.proposeMetadata(nil,
+			&metav1.Command{
+				Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}},
+			}, nil)
 	}
-	sim.eventLoop.scheduleAfter(sim.randomDuration(0, sim.config.snapshots.metadataCommandIntervalMax), wl.generateMetadataLoad)
+	sim.eventLoop.scheduleAfter(sim.randomDuration(0, sim.config.snapshots.metadataCommandIntervalMax),
+		wl.generateMetadataLoad)
 }
 
 // metadataSnapshotChunksMax limits how large generateMetadataLoad lets a snapshot of the metadata
@@ -174,7 +181,12 @@ func newSingleBatchProducers(sim *simulation, seed uint64) singleBatchProducers 
 		return singleBatchProducers{sim: sim, limits: partition.Limits{BlockRows: blocks}}
 	}
 	return singleBatchProducers{sim: sim, rnd: rnd, lastProducerID: firstSingleBatchProducerID,
-		limits: partition.Limits{Sessions: 2 + rnd.IntN(6), Windows: 1 + rnd.IntN(3), IdleMillis: producerIdleTimeout.Milliseconds(), BlockRows: blocks}}
+		limits: partition.Limits{
+			Sessions:   2 + rnd.IntN(6),
+			Windows:    1 + rnd.IntN(3),
+			IdleMillis: producerIdleTimeout.Milliseconds(),
+			BlockRows:  blocks,
+		}}
 }
 
 // startProducersLoop starts one producer after another on a partition, until the fault phase ends.
@@ -184,11 +196,20 @@ func (s *singleBatchProducers) startProducersLoop(l *observedPartition) {
 		return
 	}
 	if s.countUnackedProducers(l) < unackedProducersMax {
-		p := &producer{sim: sim, clientID: firstSingleBatchClientID + len(s.producers), partition: l, producerID: s.newProducerID(), stopped: true, lastAckedBatchFirstSentAt: sim.eventLoop.now}
+		p := &producer{
+			sim:                       sim,
+			clientID:                  firstSingleBatchClientID + len(s.producers),
+			partition:                 l,
+			producerID:                s.newProducerID(),
+			stopped:                   true,
+			lastAckedBatchFirstSentAt: sim.eventLoop.now,
+		}
 		s.producers = append(s.producers, p)
 		p.addBatch()
 	}
-	sim.eventLoop.scheduleAfter(s.randomDuration(10*time.Millisecond, 300*time.Millisecond), func() { s.startProducersLoop(l) })
+	sim.eventLoop.scheduleAfter(s.randomDuration(10*time.Millisecond, 300*time.Millisecond), func() {
+		s.startProducersLoop(l)
+	})
 }
 
 // countUnackedProducers counts the producers on l whose batch is not yet acknowledged.
@@ -239,7 +260,8 @@ func (b *recordBatch) millisSinceFirstSent(now time.Duration) int64 {
 // earlier batch.
 func (p *producer) resetIfStateExpired(v raftcore.Verdict) bool {
 	s := &p.sim.singleBatchProducers
-	if v != raftcore.UnknownProducer && (v != raftcore.SequenceGap || p.unackedBatches[0].latestAttempt < 2) || s.rnd == nil {
+	if v != raftcore.UnknownProducer && (v != raftcore.SequenceGap || p.unackedBatches[0].latestAttempt < 2) ||
+		s.rnd == nil {
 		return false
 	}
 	idle := p.sim.eventLoop.now - p.lastAckedBatchFirstSentAt

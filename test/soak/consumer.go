@@ -42,9 +42,12 @@ func (w *workload) createConsumers(ctx context.Context) (err error) {
 	}
 	assigned := make(chan struct{})
 	closeAssigned := sync.OnceFunc(func() { close(assigned) })
-	w.groupConsumer, err = w.newConsumer(&w.eventsTopic, kgo.ConsumerGroup(consumerGroup), kgo.AutoCommitInterval(offsetCommitInterval),
+	w.groupConsumer, err = w.newConsumer(&w.eventsTopic, kgo.ConsumerGroup(consumerGroup),
+		kgo.AutoCommitInterval(offsetCommitInterval),
 		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { closeAssigned() }),
-		kgo.AutoCommitCallback(func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
+		kgo.AutoCommitCallback(func(
+			_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error,
+		) {
 			// Ignore context.Canceled: the client cancels a periodic offset commit when it makes
 			// its final commit.
 			if err := offsetCommitError(resp, err); err != nil && !errors.Is(err, context.Canceled) {
@@ -127,8 +130,9 @@ func (w *workload) verifyFinalState(ctx context.Context) (err error) {
 	for _, p := range w.producers {
 		for _, c := range []*consumer{w.groupConsumer, w.readCommittedConsumer} {
 			if read := c.checker; c.topic == p.topic && !slices.Equal(read[p.index], p.nextSequences) {
-				err = errors.Join(err, fmt.Errorf("producer %d wrote %v records to the partitions of topic %s, but the consumer read %v",
-					p.index, p.nextSequences, p.topic.name, read[p.index]))
+				err = errors.Join(err,
+					fmt.Errorf("producer %d wrote %v records to the partitions of topic %s, but the consumer read %v",
+						p.index, p.nextSequences, p.topic.name, read[p.index]))
 			}
 		}
 	}

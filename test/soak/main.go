@@ -50,10 +50,12 @@ func parseFlags(args []string) (*options, error) {
 	f := flag.NewFlagSet("soak", flag.ExitOnError)
 	f.StringVar(&o.binDir, "bin", "bin", "directory of multiraftd and mrctl")
 	f.StringVar(&o.csvFile, "csv", "bin/soak.csv", "file for the samples")
-	f.StringVar(&o.profileDir, "profile", "", "directory for heap profiles of the nodes, which are taken after the warm-up and at the end")
+	f.StringVar(&o.profileDir, "profile", "",
+		"directory for heap profiles of the nodes, which are taken after the warm-up and at the end")
 	f.DurationVar(&o.duration, "duration", 30*time.Minute, "length of the run, including the warm-up")
 	f.DurationVar(&o.warmup, "warmup", 5*time.Minute, "initial part of the run that the summary ignores")
-	f.IntVar(&o.recordsPerSecond, "rate", 0, "records per second of all producers together (default: half the measured peak)")
+	f.IntVar(&o.recordsPerSecond, "rate", 0,
+		"records per second of all producers together (default: half the measured peak)")
 	if err := f.Parse(args); err != nil {
 		return nil, err
 	}
@@ -63,8 +65,10 @@ func parseFlags(args []string) (*options, error) {
 	case o.warmup < warmupMin:
 		return nil, fmt.Errorf("-warmup must be at least %v", warmupMin)
 	case o.duration < o.warmup || o.duration-o.warmup < samplesAfterWarmupMin*samplePeriod:
-		return nil, fmt.Errorf("-duration must exceed -warmup (%v) by at least %v", o.warmup, samplesAfterWarmupMin*samplePeriod)
-	case o.recordsPerSecond != 0 && (o.recordsPerSecond < recordsPerSecondMin || o.recordsPerSecond > recordsPerSecondMax):
+		return nil, fmt.Errorf("-duration must exceed -warmup (%v) by at least %v",
+			o.warmup, samplesAfterWarmupMin*samplePeriod)
+	case o.recordsPerSecond != 0 &&
+		(o.recordsPerSecond < recordsPerSecondMin || o.recordsPerSecond > recordsPerSecondMax):
 		return nil, fmt.Errorf("-rate must be between %d and %d", recordsPerSecondMin, recordsPerSecondMax)
 	}
 	return o, nil
@@ -107,7 +111,8 @@ func run(ctx context.Context, o *options) (err error) {
 	fillTime := o.warmup / warmupToRetainedBytesRatio
 	config := workloadConfig{name: "soak", binDir: o.binDir, duration: o.duration, recordsPerSecond: rate,
 		retainedBytes: min(rate*valueBytes*fillTime.Seconds(), retainedBytesMax), compactionLag: fillTime}
-	fmt.Printf("Running for %v at %.0f records/s, with a warm-up of %v. Retention keeps %.0f MiB.\n\n", o.duration, rate, o.warmup, config.retainedBytes/mebibyte)
+	fmt.Printf("Running for %v at %.0f records/s, with a warm-up of %v. Retention keeps %.0f MiB.\n\n",
+		o.duration, rate, o.warmup, config.retainedBytes/mebibyte)
 
 	var steady []sample
 	err = runWorkload(ctx, config, func(ctx context.Context, w *workload) (err error) {
@@ -121,7 +126,8 @@ func run(ctx context.Context, o *options) (err error) {
 	text, summaryErr := summarize(steady, rate)
 	fmt.Print("\n", text)
 	if err == nil {
-		fmt.Println("The consumers read every committed record once and in order, and no aborted record. Every key has its last value.")
+		fmt.Println("The consumers read every committed record once and in order, and no aborted record. " +
+			"Every key has its last value.")
 	}
 	return errors.Join(err, summaryErr)
 }

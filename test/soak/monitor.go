@@ -25,7 +25,8 @@ func monitor(ctx context.Context, o *options, w *workload, csv io.Writer) (stead
 	if _, err := fmt.Fprintln(csv, strings.Join(csvHeader[:], ",")); err != nil {
 		return nil, err
 	}
-	fmt.Println("minute  records/s  p50 ms  p99 ms  txn p99 ms  memory MiB  disk MiB  goroutines  open files  group lag  read_committed lag  server cores")
+	fmt.Println("minute  records/s  p50 ms  p99 ms  txn p99 ms  memory MiB  disk MiB  goroutines  open files  group " +
+		"lag  read_committed lag  server cores")
 	var previous, lastPrinted sample
 	var sincePrinted windowLatencies
 	warmupSamples := int(o.warmup / samplePeriod)
@@ -72,8 +73,10 @@ func (s sample) csvRow() string {
 func printProgress(s, earlier sample, latencies *windowLatencies) {
 	fmt.Printf("%6.1f  %9.0f  %6.1f  %6.1f  %10.1f  %10.0f  %8.0f  %10.0f  %10.0f  %9.0f  %18.0f  %12.2f\n",
 		s[elapsedSeconds]/60, s.rateSince(earlier, acknowledgedRecords),
-		latencies.idempotent.quantileMillis(0.5), latencies.idempotent.quantileMillis(0.99), latencies.transactional.quantileMillis(0.99),
-		s[memoryMiB], s[diskMiB], s[goroutines], s[openFiles], s[consumerGroupLag], s[readCommittedLag], s.rateSince(earlier, cpuSeconds))
+		latencies.idempotent.quantileMillis(0.5), latencies.idempotent.quantileMillis(0.99),
+		latencies.transactional.quantileMillis(0.99),
+		s[memoryMiB], s[diskMiB], s[goroutines], s[openFiles], s[consumerGroupLag], s[readCommittedLag],
+		s.rateSince(earlier, cpuSeconds))
 }
 
 // saveHeapProfiles saves a heap profile of each node, unless dir is empty.
@@ -83,7 +86,8 @@ func (w *workload) saveHeapProfiles(ctx context.Context, dir, phase string) erro
 		if err != nil {
 			return fmt.Errorf("profiling node %d: %w", node, err)
 		}
-		if err := os.WriteFile(filepath.Join(dir, fmt.Sprintf("heap-%s-node%d.prof", phase, node)), profile, 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, fmt.Sprintf("heap-%s-node%d.prof", phase, node)), profile,
+			0o644); err != nil {
 			return err
 		}
 	}

@@ -38,8 +38,13 @@ type producer struct {
 func (w *workload) createProducers(ctx context.Context) error {
 	for _, t := range []*topic{&w.eventsTopic, &w.stateTopic, &w.ordersTopic} {
 		for i := range t.producerCount {
-			opts := []kgo.Opt{kgo.DefaultProduceTopic(t.name), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(linger),
-				kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.StopProducerOnDataLossDetected()}
+			opts := []kgo.Opt{
+				kgo.DefaultProduceTopic(t.name),
+				kgo.RecordPartitioner(kgo.ManualPartitioner()),
+				kgo.ProducerLinger(linger),
+				kgo.ProducerBatchCompression(kgo.NoCompression()),
+				kgo.StopProducerOnDataLossDetected(),
+			}
 			if t == &w.ordersTopic {
 				opts = append(opts, kgo.TransactionalID(fmt.Sprint("soak-", i)))
 			}
@@ -54,7 +59,13 @@ func (w *workload) createProducers(ctx context.Context) error {
 			if err != nil {
 				return fmt.Errorf("starting a producer for topic %s: %w", t.name, err)
 			}
-			w.producers = append(w.producers, &producer{workload: w, topic: t, client: client, index: i, nextSequences: make([]uint64, t.partitionCount)})
+			w.producers = append(w.producers, &producer{
+				workload:      w,
+				topic:         t,
+				client:        client,
+				index:         i,
+				nextSequences: make([]uint64, t.partitionCount),
+			})
 		}
 	}
 	return nil
@@ -95,7 +106,8 @@ func (p *producer) runTransaction(ctx context.Context, abort bool) error {
 func (p *producer) produceFor(ctx context.Context, d time.Duration, aborted bool) error {
 	share := p.topic.recordFraction / float64(p.topic.producerCount)
 	for end := time.Now().Add(d); time.Now().Before(end) && !p.workload.stopping.Load(); {
-		for due := int64(p.workload.recordCountDueByNow() * share); p.sentRecords < due && ctx.Err() == nil; p.sentRecords++ {
+		for due := int64(
+			p.workload.recordCountDueByNow() * share); p.sentRecords < due && ctx.Err() == nil; p.sentRecords++ {
 			p.send(ctx, p.nextRecord(aborted), float64(p.sentRecords+1)/share)
 		}
 		if err := kafkabench.Sleep(ctx, pacingInterval); err != nil {

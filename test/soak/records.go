@@ -136,7 +136,10 @@ type keyedRecordGenerator struct {
 }
 
 func newKeyedRecordGenerator(keys int) *keyedRecordGenerator {
-	return &keyedRecordGenerator{versions: make(keyVersions, keys), zipf: rand.NewZipf(rand.New(rand.NewPCG(1, 1)), 1.5, 100, uint64(keys-1))}
+	return &keyedRecordGenerator{
+		versions: make(keyVersions, keys),
+		zipf:     rand.NewZipf(rand.New(rand.NewPCG(1, 1)), 1.5, 100, uint64(keys-1)),
+	}
 }
 
 func (k *keyedRecordGenerator) nextRecord(partitions int) *kgo.Record {

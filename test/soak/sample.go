@@ -59,14 +59,28 @@ const (
 )
 
 var csvHeader = [columnCount]string{
-	elapsedSeconds: "seconds", recordsPerSecond: "records_per_second", p50Millis: "p50_ms", p99Millis: "p99_ms",
-	transactionalP99Millis: "transactional_p99_ms",
-	memoryMiB:              "memory_mib", diskMiB: "disk_mib", goroutines: "goroutines", openFiles: "open_files",
-	consumerGroupLag: "group_lag_records", readCommittedLag: "read_committed_lag_records",
-	acknowledgedRecords: "acknowledged_records", cpuSeconds: "cpu_seconds", electionsWon: "elections_won",
-	compactionPasses: "compaction_passes", compactionFailures: "compaction_failures", compactedRecords: "compacted_records",
-	eventsTopicDeletedRecords: "events_deleted", ordersTopicDeletedRecords: "orders_deleted",
-	transactionsCommitted: "transactions_committed", transactionsAborted: "transactions_aborted", offsetCommits: "offset_commits",
+	elapsedSeconds:            "seconds",
+	recordsPerSecond:          "records_per_second",
+	p50Millis:                 "p50_ms",
+	p99Millis:                 "p99_ms",
+	transactionalP99Millis:    "transactional_p99_ms",
+	memoryMiB:                 "memory_mib",
+	diskMiB:                   "disk_mib",
+	goroutines:                "goroutines",
+	openFiles:                 "open_files",
+	consumerGroupLag:          "group_lag_records",
+	readCommittedLag:          "read_committed_lag_records",
+	acknowledgedRecords:       "acknowledged_records",
+	cpuSeconds:                "cpu_seconds",
+	electionsWon:              "elections_won",
+	compactionPasses:          "compaction_passes",
+	compactionFailures:        "compaction_failures",
+	compactedRecords:          "compacted_records",
+	eventsTopicDeletedRecords: "events_deleted",
+	ordersTopicDeletedRecords: "orders_deleted",
+	transactionsCommitted:     "transactions_committed",
+	transactionsAborted:       "transactions_aborted",
+	offsetCommits:             "offset_commits",
 }
 
 // metricColumns lists the columns that come from the nodes' metrics.
@@ -123,7 +137,8 @@ func (w *workload) takeSample(ctx context.Context, previous sample) (s sample, w
 		totalDiskBytes += diskBytes
 	}
 	if totalDiskBytes > diskBytesMax {
-		return s, nil, fmt.Errorf("the nodes use %.1f GB of disk, more than the limit of %.0f GB", totalDiskBytes/1e9, diskBytesMax/1e9)
+		return s, nil, fmt.Errorf("the nodes use %.1f GB of disk, more than the limit of %.0f GB",
+			totalDiskBytes/1e9, diskBytesMax/1e9)
 	}
 	s[eventsTopicDeletedRecords], err = w.sumLogStartOffsets(ctx, &w.eventsTopic)
 	if err != nil {

@@ -123,7 +123,8 @@ multiraft_transactions_ended_total{result="aborted_by_operator"} 5
 	}
 	got := []float64{s[goroutines], s[transactionsCommitted], s[transactionsAborted], s[compactionPasses]}
 	if want := []float64{7, 18, 2, 4}; !slices.Equal(got, want) {
-		t.Errorf("goroutines, commits, aborts and compaction passes after addMetrics for 2 nodes = %v, want %v", got, want)
+		t.Errorf("goroutines, commits, aborts and compaction passes after addMetrics for 2 nodes = %v, want %v",
+			got, want)
 	}
 }
 

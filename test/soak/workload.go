@@ -75,7 +75,9 @@ type workload struct {
 
 // runWorkload starts a cluster and runs the workload until observe returns. It then verifies the
 // records and deletes the cluster.
-func runWorkload(ctx context.Context, config workloadConfig, observe func(context.Context, *workload) error) (err error) {
+func runWorkload(
+	ctx context.Context, config workloadConfig, observe func(context.Context, *workload) error,
+) (err error) {
 	w := &workload{workloadConfig: config, keyedRecords: newKeyedRecordGenerator(compactedKeyCount),
 		eventsTopic: topic{name: "events", partitionCount: 48, producerCount: 1, recordFraction: 0.7},
 		stateTopic:  topic{name: "state", partitionCount: 6, producerCount: 1, recordFraction: 0.1},
@@ -90,7 +92,8 @@ func runWorkload(ctx context.Context, config workloadConfig, observe func(contex
 		}
 		err = errors.Join(err, w.cluster.Close())
 	}()
-	ctx, cancel := context.WithTimeoutCause(ctx, config.duration+setupAndVerifyTimeMax, fmt.Errorf("the run exceeded its duration by %v", setupAndVerifyTimeMax))
+	ctx, cancel := context.WithTimeoutCause(ctx, config.duration+setupAndVerifyTimeMax,
+		fmt.Errorf("the run exceeded its duration by %v", setupAndVerifyTimeMax))
 	defer cancel()
 	ctx, w.fail = context.WithCancelCause(ctx)
 	defer w.fail(nil)
@@ -150,7 +153,9 @@ func (w *workload) createTopics(ctx context.Context) (err error) {
 		return err
 	}
 	for _, t := range []*topic{&w.eventsTopic, &w.stateTopic, &w.ordersTopic} {
-		settings := []string{fmt.Sprintf("retention.bytes=%.0f", w.retainedBytes*t.recordFraction/float64(t.partitionCount))}
+		settings := []string{
+			fmt.Sprintf("retention.bytes=%.0f", w.retainedBytes*t.recordFraction/float64(t.partitionCount)),
+		}
 		if t == &w.stateTopic {
 			settings = []string{"cleanup.policy=compact", fmt.Sprint("segment.bytes=", activeSegmentBytes),
 				fmt.Sprint("max.compaction.lag.ms=", w.compactionLag.Milliseconds())}
@@ -164,7 +169,8 @@ func (w *workload) createTopics(ctx context.Context) (err error) {
 
 // acknowledgedRecordCount returns the number of acknowledged records of all topics.
 func (w *workload) acknowledgedRecordCount() int64 {
-	return w.eventsTopic.acknowledgedCount.Load() + w.stateTopic.acknowledgedCount.Load() + w.ordersTopic.acknowledgedCount.Load()
+	return w.eventsTopic.acknowledgedCount.Load() + w.stateTopic.acknowledgedCount.Load() +
+		w.ordersTopic.acknowledgedCount.Load()
 }
 
 // recordCountDueByNow returns how many records all producers together should have sent by now.

@@ -41,7 +41,11 @@ func newLoopbackCluster(t *testing.T) *loopbackCluster {
 		m.runMrctl(t, "cert", "node", certs, fmt.Sprint(i), "127.0.0.1")
 		tls := filepath.Join(m.machineDir(i), "tls")
 		must(t, os.MkdirAll(tls, 0o700))
-		for from, to := range map[string]string{"ca.crt": "ca.crt", fmt.Sprintf("node-%d.crt", i): "node.crt", fmt.Sprintf("node-%d.key", i): "node.key"} {
+		for from, to := range map[string]string{
+			"ca.crt":                      "ca.crt",
+			fmt.Sprintf("node-%d.crt", i): "node.crt",
+			fmt.Sprintf("node-%d.key", i): "node.key",
+		} {
 			text, err := os.ReadFile(filepath.Join(certs, from))
 			must(t, err)
 			must(t, os.WriteFile(filepath.Join(tls, to), text, 0o600))
@@ -76,7 +80,8 @@ func (m *loopbackCluster) writeConfig(t *testing.T, i int) string {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/deploy.md")
 	must(t, err)
-	line := regexp.MustCompile(`(?m)^ *(sed .* deploy/systemd/multiraftd.yaml) > /etc/multiraftd/multiraftd.yaml$`).FindSubmatch(page)
+	line := regexp.MustCompile(`(?m)^ *(sed .* deploy/systemd/multiraftd.yaml) > /etc/multiraftd/multiraftd.yaml$`).
+		FindSubmatch(page)
 	if line == nil {
 		t.Fatal("docs/deploy.md has no sed command that edits the sample configuration")
 	}
@@ -98,12 +103,17 @@ func (m *loopbackCluster) writeConfig(t *testing.T, i int) string {
 
 func TestUneditedSampleConfigIsRejected(t *testing.T) {
 	requireTools(t)
-	out, err := exec.CommandContext(t.Context(), buildDaemon(t), "start", "--config", sampleConfigFileName, "--data-dir", t.TempDir()).CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), buildDaemon(t), "start", "--config", sampleConfigFileName,
+		"--data-dir", t.TempDir()).CombinedOutput()
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.ExitCode() != 2 {
 		t.Errorf("multiraftd start with the unedited sample config = %v, want exit status 2", err)
 	}
-	for _, want := range []string{"--node-id is missing", "--advertise-client must be a host:port", "--advertise-peer must be a host:port"} {
+	for _, want := range []string{
+		"--node-id is missing",
+		"--advertise-client must be a host:port",
+		"--advertise-peer must be a host:port",
+	} {
 		if !bytes.Contains(out, []byte(want)) {
 			t.Errorf("the output does not contain %q:\n%s", want, out)
 		}
@@ -134,7 +144,8 @@ func TestDeployGuideBootstrapsCluster(t *testing.T) {
 	}
 	certs := filepath.Join(m.dir, "certs")
 	for i := 1; i <= 3; i++ { // query each node separately
-		output := m.runMrctl(t, "--addr", m.addr(i, "7071"), "--tls-ca", certs+"/ca.crt", "--tls-cert", certs+"/client-me.crt", "--tls-key", certs+"/client-me.key", "node", "list")
+		output := m.runMrctl(t, "--addr", m.addr(i, "7071"), "--tls-ca", certs+"/ca.crt",
+			"--tls-cert", certs+"/client-me.crt", "--tls-key", certs+"/client-me.key", "node", "list")
 		for j := 1; j <= 3; j++ {
 			if !strings.Contains(output, m.addr(j, "7071")) {
 				t.Errorf("mrctl node list on node %d does not list node %d:\n%s", i, j, output)

@@ -62,7 +62,8 @@ func TestUnitRestartsOnlyAfterCrash(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			end := runAndSignalDaemon(t, m, test.signal, test.args...)
 			if got := wouldRestart(t, end); got != test.wantRestart {
-				t.Errorf("wouldRestart(exit status %d, signal %d) = %v, want %v", end.ExitStatus(), end.Signal(), got, test.wantRestart)
+				t.Errorf("wouldRestart(exit status %d, signal %d) = %v, want %v",
+					end.ExitStatus(), end.Signal(), got, test.wantRestart)
 			}
 		})
 	}
@@ -82,8 +83,9 @@ func runAndSignalDaemon(t *testing.T, m *loopbackCluster, signal syscall.Signal,
 	stderr, err := os.Create(log)
 	must(t, err)
 	defer stderr.Close()
-	cmd := exec.CommandContext(ctx, filepath.Join(m.binDir, "multiraftd"), append([]string{"start", "--config", m.writeConfig(t, 1),
-		"--data-dir", filepath.Join(dir, "data"), "--bootstrap", "1=" + m.addr(1, "7081")}, args...)...)
+	cmd := exec.CommandContext(ctx, filepath.Join(m.binDir, "multiraftd"),
+		append([]string{"start", "--config", m.writeConfig(t, 1),
+			"--data-dir", filepath.Join(dir, "data"), "--bootstrap", "1=" + m.addr(1, "7081")}, args...)...)
 	cmd.Stderr = stderr
 	must(t, cmd.Start())
 	if signal != 0 {

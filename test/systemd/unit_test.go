@@ -48,7 +48,8 @@ func must(t *testing.T, err error) {
 func buildDaemon(t *testing.T) (daemon string) {
 	t.Helper()
 	daemon = filepath.Join(t.TempDir(), "multiraftd")
-	out, err := exec.Command("go", "build", "-o", filepath.Dir(daemon)+"/", "../../cmd/multiraftd", "../../cmd/mrctl").CombinedOutput()
+	out, err := exec.Command("go", "build", "-o", filepath.Dir(daemon)+"/", "../../cmd/multiraftd", "../../cmd/mrctl").
+		CombinedOutput()
 	if err != nil {
 		t.Fatalf("go build failed: %v\n%s", err, out)
 	}
@@ -80,7 +81,8 @@ func TestUnitPassesSystemdVerify(t *testing.T) {
 	text, err := os.ReadFile(file)
 	must(t, err)
 	must(t, os.WriteFile(file, bytes.Replace(text, []byte("ProtectSystem="), []byte("ProtectSistem="), 1), 0o644))
-	if out, err := exec.Command("systemd-analyze", "verify", "--man=no", file).CombinedOutput(); err == nil && len(out) == 0 {
+	if out, err := exec.Command("systemd-analyze", "verify", "--man=no", file).CombinedOutput(); err == nil &&
+		len(out) == 0 {
 		t.Error("systemd-analyze verify accepted a unit with a misspelled key, want an error or warning")
 	}
 }
@@ -92,7 +94,8 @@ const exposureScoreTenthsMax = 15
 func TestUnitExposureScore(t *testing.T) {
 	requireTools(t, "systemd-analyze")
 	file := writeUnitFile(t, buildDaemon(t))
-	out, err := exec.Command("systemd-analyze", "security", "--offline=true", fmt.Sprintf("--threshold=%d", exposureScoreTenthsMax), "--no-pager", file).CombinedOutput()
+	out, err := exec.Command("systemd-analyze", "security", "--offline=true",
+		fmt.Sprintf("--threshold=%d", exposureScoreTenthsMax), "--no-pager", file).CombinedOutput()
 	if err != nil {
 		t.Errorf("systemd-analyze security: %v\n%s", err, out)
 	}
@@ -156,7 +159,8 @@ func TestDaemonObeysSyscallFilter(t *testing.T) {
 	stderr, err := os.Create(log)
 	must(t, err)
 	defer stderr.Close()
-	cmd := exec.CommandContext(ctx, "strace", "-f", "-qq", "-o", trace, daemon, "start", "--config", m.writeConfig(t, 1), "--bootstrap", "1="+m.addr(1, "7081"))
+	cmd := exec.CommandContext(ctx, "strace", "-f", "-qq", "-o", trace, daemon, "start",
+		"--config", m.writeConfig(t, 1), "--bootstrap", "1="+m.addr(1, "7081"))
 	cmd.Stderr = stderr
 	// Strace does not forward signals, so signal the whole process group.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

@@ -76,8 +76,13 @@ var fastMetadataRefreshOpt = kgo.MetadataMinAge(20 * time.Millisecond)
 
 // newProducer returns an idempotent producer that already has a producer ID.
 func (c *cluster) newProducer(ctx context.Context, topic string, opts ...kgo.Opt) (*kgo.Client, error) {
-	client, err := c.Connect(append([]kgo.Opt{fastMetadataRefreshOpt, kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0)}, opts...)...)
+	client, err := c.Connect(append([]kgo.Opt{
+		fastMetadataRefreshOpt,
+		kgo.DefaultProduceTopic(topic),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.ProducerLinger(0),
+	}, opts...)...)
 	if err != nil {
 		return nil, err
 	}
@@ -99,8 +104,11 @@ func (c *cluster) newConsumer(from []*kgo.Record) (*kgo.Client, error) {
 	for _, r := range from {
 		offsets[r.Partition] = kgo.NewOffset().At(r.Offset)
 	}
-	return c.Connect(fastMetadataRefreshOpt, kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }), kgo.FetchMaxWait(100*time.Millisecond),
-		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{from[0].Topic: offsets}))
+	return c.Connect(fastMetadataRefreshOpt,
+		kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }),
+		kgo.FetchMaxWait(100*time.Millisecond),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{from[0].Topic: offsets}))
 }
 
 // commitRecords writes records in one transaction, and returns the time just before it sent EndTxn.
@@ -140,7 +148,8 @@ func (c *cluster) saveCPUProfiles(ctx context.Context, o *options, name string, 
 	errs := make([]error, 1+kafkabench.ServerCount)
 	for node := 1; node <= kafkabench.ServerCount; node++ {
 		wg.Go(func() {
-			errs[node] = c.SaveCPUProfile(ctx, node, cpuProfileSeconds, filepath.Join(o.profileDir, fmt.Sprintf("%s-node%d.prof", name, node)))
+			errs[node] = c.SaveCPUProfile(ctx, node, cpuProfileSeconds,
+				filepath.Join(o.profileDir, fmt.Sprintf("%s-node%d.prof", name, node)))
 		})
 	}
 	errs[0] = load(cpuProfileSeconds * time.Second)

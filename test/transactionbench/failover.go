@@ -38,7 +38,9 @@ func (c *cluster) measureFailover(ctx context.Context, o *options, r *systemResu
 // manyPartitionTopic. As soon as EndTxn returns, it kills the server that is the transaction
 // coordinator. At that moment the commit is decided, but the transaction markers are still being
 // written. It returns the killed server and the time until a consumer has received all the records.
-func (c *cluster) killCoordinatorAfterCommit(ctx context.Context, transactionalID string) (victim int, elapsed time.Duration, err error) {
+func (c *cluster) killCoordinatorAfterCommit(
+	ctx context.Context, transactionalID string,
+) (victim int, elapsed time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(ctx, measurementTimeoutMargin)
 	defer cancel()
 	producer, err := c.newProducer(ctx, manyPartitionTopic, kgo.TransactionalID(transactionalID))

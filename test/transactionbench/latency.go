@@ -59,8 +59,10 @@ func measureLatency(ctx context.Context, o *options, clusters []*cluster, r *rep
 			if err != nil {
 				return c.wrapWithSystemName(err)
 			}
-			c.Logf("round %d, protocol version %d: %.0f transactions/s, visible after %.1f ms", round+1, protocol+1, s.transactionsPerSecond, s.visibilityDelayP50Millis)
-			r.resultsFor(c.Name).latencyByProtocol[protocol] = append(r.resultsFor(c.Name).latencyByProtocol[protocol], s)
+			c.Logf("round %d, protocol version %d: %.0f transactions/s, visible after %.1f ms",
+				round+1, protocol+1, s.transactionsPerSecond, s.visibilityDelayP50Millis)
+			r.resultsFor(c.Name).latencyByProtocol[protocol] = append(r.resultsFor(c.Name).latencyByProtocol[protocol],
+				s)
 			return nil
 		})
 		if err != nil {
@@ -91,11 +93,14 @@ func (c *requestCounter) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _
 
 // runSequentialTransactions commits one-record transactions, one after another, for the duration d,
 // while a consumer reads them.
-func (c *cluster) runSequentialTransactions(ctx context.Context, protocol int, partition int32, d time.Duration) (s latencySample, err error) {
+func (c *cluster) runSequentialTransactions(
+	ctx context.Context, protocol int, partition int32, d time.Duration,
+) (s latencySample, err error) {
 	ctx, cancel := context.WithTimeout(ctx, d+measurementTimeoutMargin)
 	defer cancel()
 	var requests requestCounter
-	producer, err := c.newProducer(ctx, latencyTopic, append([]kgo.Opt{kgo.TransactionalID(latencyBenchmark), kgo.WithHooks(&requests)}, txnProtocolOptions[protocol]...)...)
+	producer, err := c.newProducer(ctx, latencyTopic, append(
+		[]kgo.Opt{kgo.TransactionalID(latencyBenchmark), kgo.WithHooks(&requests)}, txnProtocolOptions[protocol]...)...)
 	if err != nil {
 		return s, err
 	}
@@ -106,7 +111,9 @@ func (c *cluster) runSequentialTransactions(ctx context.Context, protocol int, p
 		return s, err
 	}
 	if _, epoch, err := producer.ProducerID(ctx); err != nil || (epoch != first.ProducerEpoch) != (protocol == 1) {
-		return s, fmt.Errorf("the producer does not use protocol version %d: a commit led from epoch %d to %d (error: %v)", protocol+1, first.ProducerEpoch, epoch, err)
+		return s, fmt.Errorf(
+			"the producer does not use protocol version %d: a commit led from epoch %d to %d (error: %v)",
+			protocol+1, first.ProducerEpoch, epoch, err)
 	}
 	consumer, err := c.newConsumer([]*kgo.Record{first})
 	if err != nil {
@@ -136,7 +143,9 @@ func (c *cluster) runSequentialTransactions(ctx context.Context, protocol int, p
 
 // timeTransactions commits one-record transactions for the duration d. It returns their rate and
 // median latencies in s, and their number in count.
-func timeTransactions(ctx context.Context, producer, consumer *kgo.Client, partition int32, d time.Duration) (s latencySample, count float64, err error) {
+func timeTransactions(
+	ctx context.Context, producer, consumer *kgo.Client, partition int32, d time.Duration,
+) (s latencySample, count float64, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var visibleAt, endSentAt []time.Time

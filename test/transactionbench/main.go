@@ -42,16 +42,21 @@ func parseFlags(args []string) (*options, error) {
 	o := new(options)
 	f := flag.NewFlagSet("transactionbench", flag.ExitOnError)
 	systems := f.String("systems", "multiraftd,kafka,kafka-fsync", "systems to measure")
-	parts := f.String("parts", "", "measurements to run: latency, throughput, failover, overhead (default: all, but overhead only with -baseline)")
+	parts := f.String("parts", "",
+		"measurements to run: latency, throughput, failover, overhead (default: all, but overhead only with -baseline)")
 	f.StringVar(&o.binDir, "bin", "bin", "directory of multiraftd and mrctl, with Kafka's JAR files in kafka/server")
 	f.StringVar(&o.baselineBinary, "baseline", "", "multiraftd binary of an earlier build, for the part overhead")
-	f.StringVar(&o.profileDir, "profile", "", "directory for CPU profiles of the multiraftd nodes, which are taken in additional runs")
+	f.StringVar(&o.profileDir, "profile", "",
+		"directory for CPU profiles of the multiraftd nodes, which are taken in additional runs")
 	f.IntVar(&o.rounds, "rounds", 6, "rounds of the parts latency and throughput")
 	f.IntVar(&o.overheadRounds, "overhead-rounds", 20, "rounds of the part overhead")
-	f.IntVar(&o.producerCount, "producers", 1, "producers in the parts throughput and overhead; each writes to all partitions")
-	f.IntVar(&o.coordinatorKillCount, "kills", 5, "how often multiraftd's coordinator is killed; Kafka's is killed once")
+	f.IntVar(&o.producerCount, "producers", 1,
+		"producers in the parts throughput and overhead; each writes to all partitions")
+	f.IntVar(&o.coordinatorKillCount, "kills", 5,
+		"how often multiraftd's coordinator is killed; Kafka's is killed once")
 	f.DurationVar(&o.duration, "duration", time.Second, "length of each measurement in a round")
-	f.DurationVar(&o.warmup, "warmup", 12*time.Second, "length of Kafka's warm-up for the part latency; the other warm-ups take a third of it")
+	f.DurationVar(&o.warmup, "warmup", 12*time.Second,
+		"length of Kafka's warm-up for the part latency; the other warm-ups take a third of it")
 	if err := f.Parse(args); err != nil {
 		return nil, err
 	}
@@ -73,7 +78,8 @@ func parseFlags(args []string) (*options, error) {
 		return nil, errors.New("the part overhead requires -baseline")
 	}
 	return o, errors.Join(kafkabench.CheckChoices("-systems", o.systems, multiraftd, kafkaDefault, kafkaFsync),
-		kafkabench.CheckChoices("-parts", o.benchmarks, latencyBenchmark, throughputBenchmark, failoverBenchmark, overheadBenchmark))
+		kafkabench.CheckChoices("-parts", o.benchmarks, latencyBenchmark, throughputBenchmark, failoverBenchmark,
+			overheadBenchmark))
 }
 
 func main() {
@@ -84,7 +90,8 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	var r report
-	if o.isBenchmarkSelected(latencyBenchmark) || o.isBenchmarkSelected(throughputBenchmark) || o.isBenchmarkSelected(failoverBenchmark) {
+	if o.isBenchmarkSelected(latencyBenchmark) || o.isBenchmarkSelected(throughputBenchmark) ||
+		o.isBenchmarkSelected(failoverBenchmark) {
 		err = compareSystems(ctx, o, &r)
 	}
 	if o.isBenchmarkSelected(overheadBenchmark) {
@@ -104,7 +111,12 @@ func main() {
 func compareSystems(ctx context.Context, o *options, r *report) error {
 	var configs []kafkabench.Config
 	for _, name := range o.systems {
-		config := kafkabench.Config{Name: name, BinDir: o.binDir, UseApacheKafka: name != multiraftd, KafkaSettings: []string{"min.insync.replicas=2"}}
+		config := kafkabench.Config{
+			Name:           name,
+			BinDir:         o.binDir,
+			UseApacheKafka: name != multiraftd,
+			KafkaSettings:  []string{"min.insync.replicas=2"},
+		}
 		if name == kafkaFsync {
 			config.KafkaSettings = append(config.KafkaSettings, "log.flush.interval.messages=1")
 		}

@@ -47,7 +47,11 @@ type systemResults struct {
 }
 
 func (r *report) resultsFor(system string) *systemResults {
-	return map[string]*systemResults{multiraftd: &r.multiraftd, kafkaDefault: &r.kafkaDefault, kafkaFsync: &r.kafkaFsync}[system]
+	return map[string]*systemResults{
+		multiraftd:   &r.multiraftd,
+		kafkaDefault: &r.kafkaDefault,
+		kafkaFsync:   &r.kafkaFsync,
+	}[system]
 }
 
 func extractValues[T any](samples []T, value func(T) float64) (values []float64) {
@@ -83,14 +87,18 @@ func (r *report) markdown() string {
 				return formatMedian(extractValues(s.latencyByProtocol[protocol], value))
 			})
 			if ours := extractValues(r.multiraftd.latencyByProtocol[protocol], value); withRatios {
-				ratios.Add(name, kafkabench.FormatRatio(ours, extractValues(r.kafkaDefault.latencyByProtocol[protocol], value)), kafkabench.FormatRatio(ours, extractValues(r.kafkaFsync.latencyByProtocol[protocol], value)))
+				ratios.Add(name,
+					kafkabench.FormatRatio(ours, extractValues(r.kafkaDefault.latencyByProtocol[protocol], value)),
+					kafkabench.FormatRatio(ours, extractValues(r.kafkaFsync.latencyByProtocol[protocol], value)))
 			}
 		}
 		addLatency("transactions/s", true, transactionsPerSecond)
 		addLatency("p50, ms", true, transactionP50)
 		addLatency("EndTxn until visible, p50, ms", true, visibilityDelayP50)
 		addLatency("requests per transaction", false, func(s latencySample) float64 { return s.requestsPerTransaction })
-		addLatency("Raft entries per transaction", false, func(s latencySample) float64 { return s.raftEntriesPerTransaction })
+		addLatency("Raft entries per transaction", false, func(s latencySample) float64 {
+			return s.raftEntriesPerTransaction
+		})
 	}
 	addRow("Idempotent, records/s", func(s *systemResults) string {
 		return formatMedian(extractValues(s.throughput[baselineResultIndex], recordsPerSecond))
@@ -99,19 +107,28 @@ func (r *report) markdown() string {
 		return formatMedian(extractValues(s.throughput[measuredResultIndex], recordsPerSecond))
 	})
 	addRow("100 ms transactions / idempotent", func(s *systemResults) string {
-		return kafkabench.FormatRatio(extractValues(s.throughput[measuredResultIndex], recordsPerSecond), extractValues(s.throughput[baselineResultIndex], recordsPerSecond))
+		return kafkabench.FormatRatio(extractValues(s.throughput[measuredResultIndex], recordsPerSecond),
+			extractValues(s.throughput[baselineResultIndex], recordsPerSecond))
 	})
 	addRow("100 ms transactions with flush and commit, ms", func(s *systemResults) string {
-		return formatMedian(extractValues(s.throughput[measuredResultIndex], func(s throughputSample) float64 { return s.transactionMillis }))
+		return formatMedian(extractValues(s.throughput[measuredResultIndex], func(s throughputSample) float64 {
+			return s.transactionMillis
+		}))
 	})
-	addRow("Coordinator killed until visible, median, s", func(s *systemResults) string { return formatMedian(s.failoverSeconds) })
-	addRow("Coordinator killed until visible, longest, s", func(s *systemResults) string { return kafkabench.FormatNumber(s.longestFailoverSeconds()) })
+	addRow("Coordinator killed until visible, median, s", func(s *systemResults) string {
+		return formatMedian(s.failoverSeconds)
+	})
+	addRow("Coordinator killed until visible, longest, s", func(s *systemResults) string {
+		return kafkabench.FormatNumber(s.longestFailoverSeconds())
+	})
 	current := extractValues(r.throughputByBuild[measuredResultIndex], recordsPerSecond)
 	baseline := extractValues(r.throughputByBuild[baselineResultIndex], recordsPerSecond)
-	overhead.Add("Idempotent, records/s", formatMedian(current), formatMedian(baseline), kafkabench.FormatRatio(current, baseline))
+	overhead.Add("Idempotent, records/s",
+		formatMedian(current), formatMedian(baseline), kafkabench.FormatRatio(current, baseline))
 	goals := r.goalsTable()
 	return results.Markdown("Medians of all rounds:", "Measurement", "multiraftd", "Kafka, default", "Kafka, fsync") +
-		ratios.Markdown("Ratios, with 95% confidence intervals:", "Measurement", "multiraftd / Kafka, default", "multiraftd / Kafka, fsync") +
+		ratios.Markdown("Ratios, with 95% confidence intervals:", "Measurement", "multiraftd / Kafka, default",
+			"multiraftd / Kafka, fsync") +
 		overhead.Markdown("Topics without transactions:", "Measurement", "This build", "Baseline", "Ratio") +
 		goals.Markdown("Goals for multiraftd:", "Goal", "Limit", "Measured", "Met")
 }
@@ -120,23 +137,33 @@ func (r *report) markdown() string {
 // not measured have no row.
 func (r *report) goalsTable() (t kafkabench.Table) {
 	atLeast := func(name string, limit float64, measured, base []float64) {
-		t.AddRatioGoal(name, fmt.Sprint("at least ", limit), measured, base, func(ratio float64) bool { return ratio >= limit })
+		t.AddRatioGoal(name, fmt.Sprint("at least ", limit), measured, base, func(ratio float64) bool {
+			return ratio >= limit
+		})
 	}
 	atMost := func(name string, limit, measured float64) {
 		if !math.IsNaN(measured) {
-			t.Add(name, fmt.Sprint("at most ", limit), kafkabench.FormatNumber(measured), kafkabench.YesOrNo(measured <= limit))
+			t.Add(name, fmt.Sprint("at most ", limit), kafkabench.FormatNumber(measured),
+				kafkabench.YesOrNo(measured <= limit))
 		}
 	}
 	for protocol, ours := range r.multiraftd.latencyByProtocol {
 		prefix := fmt.Sprintf("Back to back, version %d: ", protocol+1)
 		rates := extractValues(ours, transactionsPerSecond)
-		atLeast(prefix+"rate / Kafka, fsync", rateVsKafkaFsyncMin, rates, extractValues(r.kafkaFsync.latencyByProtocol[protocol], transactionsPerSecond))
-		atLeast(prefix+"rate / Kafka, default", rateVsKafkaDefaultMin, rates, extractValues(r.kafkaDefault.latencyByProtocol[protocol], transactionsPerSecond))
+		atLeast(prefix+"rate / Kafka, fsync", rateVsKafkaFsyncMin, rates,
+			extractValues(r.kafkaFsync.latencyByProtocol[protocol], transactionsPerSecond))
+		atLeast(prefix+"rate / Kafka, default", rateVsKafkaDefaultMin, rates,
+			extractValues(r.kafkaDefault.latencyByProtocol[protocol], transactionsPerSecond))
 		atMost(prefix+"p50, ms", transactionP50MillisMax, trial.Median(extractValues(ours, transactionP50)))
-		atMost(prefix+"EndTxn until visible, p50, ms", visibilityDelayP50MillisMax, trial.Median(extractValues(ours, visibilityDelayP50)))
+		atMost(prefix+"EndTxn until visible, p50, ms", visibilityDelayP50MillisMax,
+			trial.Median(extractValues(ours, visibilityDelayP50)))
 	}
-	atLeast("100 ms transactions / idempotent", txnThroughputRatioMin, extractValues(r.multiraftd.throughput[measuredResultIndex], recordsPerSecond), extractValues(r.multiraftd.throughput[baselineResultIndex], recordsPerSecond))
+	atLeast("100 ms transactions / idempotent", txnThroughputRatioMin,
+		extractValues(r.multiraftd.throughput[measuredResultIndex], recordsPerSecond),
+		extractValues(r.multiraftd.throughput[baselineResultIndex], recordsPerSecond))
 	atMost("Coordinator killed until visible, longest, s", failoverSecondsMax, r.multiraftd.longestFailoverSeconds())
-	atLeast("Topics without transactions / baseline", throughputVsBaselineMin, extractValues(r.throughputByBuild[measuredResultIndex], recordsPerSecond), extractValues(r.throughputByBuild[baselineResultIndex], recordsPerSecond))
+	atLeast("Topics without transactions / baseline", throughputVsBaselineMin,
+		extractValues(r.throughputByBuild[measuredResultIndex], recordsPerSecond),
+		extractValues(r.throughputByBuild[baselineResultIndex], recordsPerSecond))
 	return t
 }

@@ -41,7 +41,9 @@ type loadGenerator struct {
 }
 
 // withLoadGenerator starts the producers, runs them for the warm-up period, and then calls f.
-func (c *cluster) withLoadGenerator(ctx context.Context, o *options, transactional bool, warmup time.Duration, f func(*loadGenerator) error) error {
+func (c *cluster) withLoadGenerator(
+	ctx context.Context, o *options, transactional bool, warmup time.Duration, f func(*loadGenerator) error,
+) error {
 	g := &loadGenerator{transactional: transactional}
 	for i := range o.producerCount {
 		opts := []kgo.Opt{kgo.MaxBufferedRecords(bufferedRecordsMax / o.producerCount)}
@@ -84,10 +86,15 @@ func (g *loadGenerator) run(ctx context.Context, d time.Duration) (s throughputS
 	}
 	wg.Wait()
 	seconds := time.Since(start).Seconds()
-	return throughputSample{float64(records) / seconds, seconds * 1000 * float64(len(g.producers)) / float64(transactions)}, err
+	return throughputSample{
+		float64(records) / seconds,
+		seconds * 1000 * float64(len(g.producers)) / float64(transactions),
+	}, err
 }
 
-func (g *loadGenerator) runProducer(ctx context.Context, producer *kgo.Client, end time.Time) (records, commits int, err error) {
+func (g *loadGenerator) runProducer(
+	ctx context.Context, producer *kgo.Client, end time.Time,
+) (records, commits int, err error) {
 	if !g.transactional {
 		records, err = produceUntil(ctx, producer, end)
 		return records, 0, err
@@ -116,7 +123,8 @@ func produceUntil(ctx context.Context, producer *kgo.Client, end time.Time) (rec
 	first := kgo.AbortingFirstErrPromise(producer)
 	for run := 0; run < manyPartitionCount || time.Now().Before(end) && ctx.Err() == nil; run++ {
 		for range recordsPerBatch {
-			producer.Produce(ctx, &kgo.Record{Partition: int32(run % manyPartitionCount), Value: value}, first.Promise())
+			producer.Produce(ctx, &kgo.Record{Partition: int32(run % manyPartitionCount), Value: value},
+				first.Promise())
 		}
 		records += recordsPerBatch
 	}
@@ -128,7 +136,9 @@ func produceUntil(ctx context.Context, producer *kgo.Client, end time.Time) (rec
 
 // runAlternatingRounds runs both load generators in each round, and swaps their order between
 // rounds. It appends each sample of generators[i] to results[i].
-func runAlternatingRounds(ctx context.Context, rounds int, d time.Duration, generators [2]*loadGenerator, results *[2][]throughputSample) error {
+func runAlternatingRounds(
+	ctx context.Context, rounds int, d time.Duration, generators [2]*loadGenerator, results *[2][]throughputSample,
+) error {
 	return trial.RunInRotatingOrder(rounds, len(generators), func(_, i int) error {
 		s, err := generators[i].run(ctx, d)
 		if err == nil {
@@ -149,11 +159,13 @@ func (c *cluster) measureThroughput(ctx context.Context, o *options, r *systemRe
 	c.Logf("comparing transactional with idempotent throughput")
 	return c.withLoadGenerator(ctx, o, false, o.warmup/6, func(idempotent *loadGenerator) error {
 		return c.withLoadGenerator(ctx, o, true, o.warmup/6, func(transactional *loadGenerator) error {
-			err := runAlternatingRounds(ctx, o.rounds, o.duration, [2]*loadGenerator{measuredResultIndex: transactional, baselineResultIndex: idempotent}, &r.throughput)
+			err := runAlternatingRounds(ctx, o.rounds, o.duration,
+				[2]*loadGenerator{measuredResultIndex: transactional, baselineResultIndex: idempotent}, &r.throughput)
 			if err != nil {
 				return err
 			}
-			return errors.Join(c.profileLoad(ctx, o, "transactional", transactional), c.profileLoad(ctx, o, "idempotent", idempotent))
+			return errors.Join(c.profileLoad(ctx, o, "transactional", transactional),
+				c.profileLoad(ctx, o, "idempotent", idempotent))
 		})
 	})
 }
@@ -161,12 +173,19 @@ func (c *cluster) measureThroughput(ctx context.Context, o *options, r *systemRe
 // compareWithBaselineBuild compares the throughput of idempotent (non-transactional) producers on
 // this build and on a baseline build. It starts a new cluster for each build.
 func compareWithBaselineBuild(ctx context.Context, o *options, r *report) error {
-	configs := []kafkabench.Config{measuredResultIndex: {Name: multiraftd, BinDir: o.binDir}, baselineResultIndex: {Name: "baseline", BinDir: o.binDir, Binary: o.baselineBinary}}
+	configs := []kafkabench.Config{
+		measuredResultIndex: {Name: multiraftd, BinDir: o.binDir},
+		baselineResultIndex: {Name: "baseline", BinDir: o.binDir, Binary: o.baselineBinary},
+	}
 	return withClusters(ctx, configs, func(clusters []*cluster) error {
-		return clusters[measuredResultIndex].withLoadGenerator(ctx, o, false, o.warmup/3, func(current *loadGenerator) error {
-			return clusters[baselineResultIndex].withLoadGenerator(ctx, o, false, o.warmup/3, func(baseline *loadGenerator) error {
-				return runAlternatingRounds(ctx, o.overheadRounds, o.duration, [2]*loadGenerator{measuredResultIndex: current, baselineResultIndex: baseline}, &r.throughputByBuild)
+		return clusters[measuredResultIndex].withLoadGenerator(ctx, o, false, o.warmup/3,
+			func(current *loadGenerator) error {
+				return clusters[baselineResultIndex].withLoadGenerator(ctx, o, false, o.warmup/3,
+					func(baseline *loadGenerator) error {
+						return runAlternatingRounds(ctx, o.overheadRounds, o.duration,
+							[2]*loadGenerator{measuredResultIndex: current, baselineResultIndex: baseline},
+							&r.throughputByBuild)
+					})
 			})
-		})
 	})
 }

@@ -9,7 +9,11 @@ func TestReportShowsWhetherGoalsAreMet(t *testing.T) {
 	t.Parallel()
 	rates := func(perSecond ...float64) (byProtocol [2][]latencySample) {
 		for _, v := range perSecond {
-			byProtocol[1] = append(byProtocol[1], latencySample{transactionsPerSecond: v, transactionP50Millis: 5, visibilityDelayP50Millis: 4})
+			byProtocol[1] = append(byProtocol[1], latencySample{
+				transactionsPerSecond:    v,
+				transactionP50Millis:     5,
+				visibilityDelayP50Millis: 4,
+			})
 		}
 		return byProtocol
 	}
@@ -18,12 +22,18 @@ func TestReportShowsWhetherGoalsAreMet(t *testing.T) {
 			// multiraftd has three samples and Kafka only two, as if the benchmark had failed in
 			// its third round.
 			latencyByProtocol: rates(300, 600, 900),
-			throughput:        [2][]throughputSample{measuredResultIndex: {{recordsPerSecond: 85}, {recordsPerSecond: 99}}, baselineResultIndex: {{recordsPerSecond: 100}, {recordsPerSecond: 100}}},
-			failoverSeconds:   []float64{0.1, 2.5, 0.2},
+			throughput: [2][]throughputSample{
+				measuredResultIndex: {{recordsPerSecond: 85}, {recordsPerSecond: 99}},
+				baselineResultIndex: {{recordsPerSecond: 100}, {recordsPerSecond: 100}},
+			},
+			failoverSeconds: []float64{0.1, 2.5, 0.2},
 		},
-		kafkaDefault:      systemResults{latencyByProtocol: rates(400, 800)},
-		kafkaFsync:        systemResults{latencyByProtocol: rates(100, 200)},
-		throughputByBuild: [2][]throughputSample{measuredResultIndex: {{recordsPerSecond: 97}}, baselineResultIndex: {{recordsPerSecond: 100}}},
+		kafkaDefault: systemResults{latencyByProtocol: rates(400, 800)},
+		kafkaFsync:   systemResults{latencyByProtocol: rates(100, 200)},
+		throughputByBuild: [2][]throughputSample{
+			measuredResultIndex: {{recordsPerSecond: 97}},
+			baselineResultIndex: {{recordsPerSecond: 100}},
+		},
 	}
 	got := r.markdown()
 	for _, want := range []string{
@@ -49,7 +59,9 @@ func TestReportShowsWhetherGoalsAreMet(t *testing.T) {
 
 func TestParseFlagsRejectsInvalidValues(t *testing.T) {
 	t.Parallel()
-	for _, args := range []string{"-parts disk", "-parts overhead", "-systems nats", "-rounds 0", "-producers 0", "-duration 0", "latency"} {
+	for _, args := range []string{
+		"-parts disk", "-parts overhead", "-systems nats", "-rounds 0", "-producers 0", "-duration 0", "latency",
+	} {
 		if _, err := parseFlags(strings.Fields(args)); err == nil {
 			t.Errorf("parseFlags(%q) succeeded, want an error", args)
 		}

@@ -39,7 +39,9 @@ func usageOfNodes(c *localcluster.Cluster, nodes []int) (ResourceUsage, error) {
 // MeasureResourceUse calls load, and adds the nodes' CPU, memory and disk use to the returned
 // results. It assumes that every node has a replica of every partition. The nodes keep writing to
 // disk after the load ends, so it waits for settleTime before the final sample.
-func MeasureResourceUse(ctx context.Context, c *localcluster.Cluster, nodes []int, settleTime time.Duration, load func() (Results, error)) (Results, error) {
+func MeasureResourceUse(
+	ctx context.Context, c *localcluster.Cluster, nodes []int, settleTime time.Duration, load func() (Results, error),
+) (Results, error) {
 	before, err := sampleResourceUsage(ctx, c, nodes)
 	if err != nil {
 		return Results{}, err

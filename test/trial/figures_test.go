@@ -7,10 +7,13 @@ func TestParseReportRejectsInvalidInput(t *testing.T) {
 	if err != nil || f.RecordsPerS != 4.5 || f.MBPerS != 0.25 || f.Latency.P50 != 1.5 || f.Latency.P99 != 2.5 {
 		t.Errorf("ParseReport(append report) = %+v, %v, want 4.5 records/s, 0.25 MB/s, p50 1.5 and p99 2.5", f, err)
 	}
-	if f, err := ParseReport([]byte(`{"command":"read","read":{"records":9,"records_per_s":4.5}}`)); err != nil || f.RecordsPerS != 4.5 {
+	if f, err := ParseReport([]byte(`{"command":"read","read":{"records":9,"records_per_s":4.5}}`)); err != nil ||
+		f.RecordsPerS != 4.5 {
 		t.Errorf("ParseReport(read report) = %+v, %v, want 4.5 records/s", f, err)
 	}
-	for _, bad := range []string{``, `{}`, `{"append":{"records_per_s":9,"errors":1}}`, `{"append":{"records_per_s":"many"}}`} {
+	for _, bad := range []string{
+		``, `{}`, `{"append":{"records_per_s":9,"errors":1}}`, `{"append":{"records_per_s":"many"}}`,
+	} {
 		if f, err := ParseReport([]byte(bad)); err == nil {
 			t.Errorf("ParseReport(%q) = %+v, want an error", bad, f)
 		}

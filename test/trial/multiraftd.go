@@ -30,10 +30,12 @@ func BenchmarkMultiraftd(ctx context.Context, config Config) (f Results, err err
 		return Results{}, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	err = WithCluster(ctx, localcluster.Config{Bin: config.BinDir, Dir: dir, Flags: config.ServerFlags}, func(c *localcluster.Cluster) error {
-		f, err = RunLoadGenerator(exec.CommandContext(ctx, filepath.Join(config.MrbenchDir, "mrbench"), append([]string{"append", "--addr", c.ClientAddrsFlagValue(), "-o", "json"}, config.MrbenchArgs...)...))
-		return err
-	})
+	err = WithCluster(ctx, localcluster.Config{Bin: config.BinDir, Dir: dir, Flags: config.ServerFlags},
+		func(c *localcluster.Cluster) error {
+			f, err = RunLoadGenerator(exec.CommandContext(ctx, filepath.Join(config.MrbenchDir, "mrbench"),
+				append([]string{"append", "--addr", c.ClientAddrsFlagValue(), "-o", "json"}, config.MrbenchArgs...)...))
+			return err
+		})
 	return f, err
 }
 

@@ -38,7 +38,10 @@ func RatioWithConfidenceInterval(measured, base []float64) (ratio, low, high flo
 // studentTQuantile returns the 97.5% quantile of the t-distribution with the given degrees of
 // freedom.
 func studentTQuantile(degrees int) float64 {
-	table := []float64{12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228, 2.201, 2.179, 2.160, 2.145, 2.131, 2.120, 2.110, 2.101, 2.093}
+	table := []float64{
+		12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228, 2.201, 2.179, 2.160, 2.145, 2.131, 2.120,
+		2.110, 2.101, 2.093,
+	}
 	if degrees <= len(table) {
 		return table[degrees-1]
 	}

@@ -20,13 +20,15 @@ func TestRatioConfidenceInterval(t *testing.T) {
 	down := math.Exp(-0.1)
 	ratio, low, high = RatioWithConfidenceInterval([]float64{100 * up, 200 * down, 400 * up, 100 * down}, base)
 	if math.Abs(ratio-1) > 1e-9 || math.Abs(math.Log(high)-0.18371) > 1e-4 || math.Abs(math.Log(low)+0.18371) > 1e-4 {
-		t.Errorf("RatioWithConfidenceInterval(varying ratios) = %v (%v to %v), want 1 (0.8322 to 1.2017)", ratio, low, high)
+		t.Errorf("RatioWithConfidenceInterval(varying ratios) = %v (%v to %v), want 1 (0.8322 to 1.2017)",
+			ratio, low, high)
 	}
 	a := studentTQuantile(19)
 	b := studentTQuantile(20)
 	c := studentTQuantile(1000)
 	if a < b || b < c || c < 1.960 || b < 2.086 {
-		t.Errorf("studentTQuantile of 19, 20, 1000 = %v, %v, %v, want non-increasing values, the last two at least 2.086 and 1.960", a, b, c)
+		t.Errorf("studentTQuantile of 19, 20, 1000 = %v, %v, %v, want non-increasing values, "+
+			"the last two at least 2.086 and 1.960", a, b, c)
 	}
 }
 
@@ -55,6 +57,7 @@ func TestRoundsRotateConfigurationOrder(t *testing.T) {
 		turn++
 		return failed
 	}); !errors.Is(err, failed) || turn != 1 {
-		t.Errorf("RunInRotatingOrder(failing callback) = %v after %d calls, want the callback's error after 1", err, turn)
+		t.Errorf("RunInRotatingOrder(failing callback) = %v after %d calls, want the callback's error after 1",
+			err, turn)
 	}
 }

@@ -7,7 +7,8 @@ import (
 )
 
 func TestUsageParsesProcFiles(t *testing.T) {
-	const status = "Name:\tjava\nVmRSS:\t  900 kB\nRssAnon:\t     500 kB\nRssFile:\t     388 kB\nRssShmem:\t       12 kB\n"
+	const status = "Name:\tjava\nVmRSS:\t  900 kB\nRssAnon:\t     500 kB\nRssFile:\t     388 kB\n" +
+		"RssShmem:\t       12 kB\n"
 	if got := parseResidentMemory(status); got != 512*1024 {
 		t.Errorf("parseResidentMemory = %v bytes, want 512 KiB", got)
 	}

@@ -37,7 +37,8 @@ func newBacklog(t *testing.T, nodes int, dir string) *backlog {
 	cfg := localcluster.Config{Dir: dir, Nodes: nodes}
 	b := &backlog{upgradeCluster: startOldRelease(t, release{clusterVersion: 8}, cfg, backlogTestTimeout)}
 	b.runOldMrctl("", "topic", "create", "t", "--partitions", "1", "--config", "cleanup.policy=compact",
-		"--config", "min.compaction.lag.ms=45000", "--config", "min.cleanable.dirty.ratio=0", "--config", "segment.ms=100")
+		"--config", "min.compaction.lag.ms=45000", "--config", "min.cleanable.dirty.ratio=0",
+		"--config", "segment.ms=100")
 
 	b.must(b.appendKeys(0, 1))
 	return b

@@ -9,7 +9,8 @@ import (
 // runOldMrctl runs the mrctl of the earlier release.
 func (r *upgradeCluster) runOldMrctl(stdin string, args ...string) string {
 	r.t.Helper()
-	cmd := r.Command(r.ctx, filepath.Join(r.oldRelease.binDirName(), "mrctl"), append([]string{"--addr", r.ClientAddrsFlagValue()}, args...)...)
+	cmd := r.Command(r.ctx, filepath.Join(r.oldRelease.binDirName(), "mrctl"),
+		append([]string{"--addr", r.ClientAddrsFlagValue()}, args...)...)
 	cmd.Stdin = strings.NewReader(stdin)
 	out, err := cmd.Output()
 	if err != nil {
@@ -22,9 +23,13 @@ func (r *upgradeCluster) runOldMrctl(stdin string, args ...string) string {
 // mrctl, and checks that both outputs equal want.
 func (r *upgradeCluster) verifyOldAndNewMrctlRead(topic, want string) {
 	r.t.Helper()
-	for build, ctl := range map[string]func(string, ...string) string{"this": r.runMrctl, "the earlier": r.runOldMrctl} {
+	for build, ctl := range map[string]func(string, ...string) string{
+		"this":        r.runMrctl,
+		"the earlier": r.runOldMrctl,
+	} {
 		if got := ctl("", "read", topic, "--from", "start", "--to", "end"); got != want {
-			r.t.Errorf("mrctl read %s with %s build returned %d bytes that differ from the expected %d bytes", topic, build, len(got), len(want))
+			r.t.Errorf("mrctl read %s with %s build returned %d bytes that differ from the expected %d bytes",
+				topic, build, len(got), len(want))
 		}
 	}
 }

@@ -24,14 +24,19 @@ func (r *upgradeCluster) createCompactTopic(name string) {
 	defer cl.Close()
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: 1, ReplicationFactor: 3,
-		Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: "cleanup.policy", Value: new("compact")}, {Name: "segment.ms", Value: new("1")}}}}
+		Configs: []kmsg.CreateTopicsRequestTopicConfig{
+			{Name: "cleanup.policy", Value: new("compact")},
+			{Name: "segment.ms", Value: new("1")},
+		}}}
 	resp, err := req.RequestWith(r.ctx, cl)
 	r.must(err)
 	r.must(kerr.ErrorForCode(resp.Topics[0].ErrorCode))
 	r.runMrctl(numberedLines(), "append", name, "--key", "k")
 }
 
-func (r *upgradeCluster) alterTopic(name string, req *multiraftv1.AlterTopicRequest) (*multiraftv1.AlterTopicResponse, error) {
+func (r *upgradeCluster) alterTopic(
+	name string, req *multiraftv1.AlterTopicRequest,
+) (*multiraftv1.AlterTopicResponse, error) {
 	r.t.Helper()
 	conn, err := grpc.NewClient(r.ClientAddr(1), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	r.must(err)
@@ -56,11 +61,14 @@ func TestCompactionRequiresOptIn(t *testing.T) {
 	r := newUpgradeCluster(t, release{clusterVersion: 7})
 	r.createCompactTopic("old")
 	r.rollingRestart("", 1, 2, 3, 4, 5)
-	if _, err := r.alterTopic("old", &multiraftv1.AlterTopicRequest{Compacting: new(true)}); err == nil || !strings.Contains(err.Error(), "finalize") {
+	if _, err := r.alterTopic("old", &multiraftv1.AlterTopicRequest{Compacting: new(true)}); err == nil ||
+		!strings.Contains(err.Error(), "finalize") {
 		t.Errorf("AlterTopic(Compacting) before finalizing = %v, want an error that mentions finalize", err)
 	}
 	r.runMrctl("", "cluster", "finalize")
-	resp, err := r.alterTopic("old", &multiraftv1.AlterTopicRequest{Settings: []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("compact")}}})
+	resp, err := r.alterTopic("old", &multiraftv1.AlterTopicRequest{
+		Settings: []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("compact")}},
+	})
 	if err != nil || resp.GetCompacting() {
 		t.Errorf("AlterTopic(unchanged cleanup.policy=compact) = %v, %v, want success with Compacting false", resp, err)
 	}
@@ -71,8 +79,13 @@ func TestCompactionRequiresOptIn(t *testing.T) {
 	_, err = r.alterTopic("old", &multiraftv1.AlterTopicRequest{Compacting: new(true)})
 	r.must(err)
 	r.awaitTopicCompacted("old")
-	for _, args := range [][]string{{"read", "old"}, {"read", "old", "--group", "g"}, {"backup", filepath.Join(t.TempDir(), "backup"), "--topic", "old"}} {
-		out, err := r.Command(r.ctx, filepath.Join(r.oldRelease.binDirName(), "mrctl"), append([]string{"--addr", r.ClientAddrsFlagValue()}, args...)...).CombinedOutput()
+	for _, args := range [][]string{
+		{"read", "old"},
+		{"read", "old", "--group", "g"},
+		{"backup", filepath.Join(t.TempDir(), "backup"), "--topic", "old"},
+	} {
+		out, err := r.Command(r.ctx, filepath.Join(r.oldRelease.binDirName(), "mrctl"),
+			append([]string{"--addr", r.ClientAddrsFlagValue()}, args...)...).CombinedOutput()
 		t.Logf("the earlier mrctl %v: %v, %s", args, err, out)
 		if err == nil || !strings.Contains(string(out), "Upgrade the client") {
 			t.Errorf("old mrctl %v on a compacted topic = %v, want a failure with \"Upgrade the client\"", args, err)

@@ -81,7 +81,8 @@ func testRebalancingRequiresOptIn(t *testing.T, r *upgradeCluster) {
 	})
 	r.must(r.WaitHealthy(r.ctx))
 	if replicas := r.countPartitionReplicas(joined); s.Enabled || s.Running.Count > 0 || replicas > 0 {
-		t.Fatalf("rebalance status before opting in = %+v with %d replicas on the new node, want disabled, no running moves and 0 replicas", s, replicas)
+		t.Fatalf("rebalance status before opting in = %+v with %d replicas on the new node, want disabled, "+
+			"no running moves and 0 replicas", s, replicas)
 	}
 
 	r.runMrctl("", "cluster", "rebalance", "--resume")

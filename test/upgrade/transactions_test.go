@@ -41,7 +41,8 @@ func TestTransactionsRequireFinalize(t *testing.T) {
 	producer := newClient(kgo.TransactionalID("id0"))
 	for _, commit := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
 		r.must(producer.BeginTransaction())
-		r.must(producer.ProduceSync(r.ctx, &kgo.Record{Topic: "t", Value: fmt.Append(nil, "commit=", commit)}).FirstErr())
+		r.must(producer.ProduceSync(r.ctx, &kgo.Record{Topic: "t", Value: fmt.Append(nil, "commit=", commit)}).
+			FirstErr())
 		r.must(producer.EndTransaction(r.ctx, commit))
 	}
 	fetches := newClient(kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted())).PollFetches(r.ctx)

@@ -90,7 +90,14 @@ func startOldRelease(t *testing.T, from release, cfg localcluster.Config, testTi
 			t.Error(err)
 		}
 	})
-	r := &upgradeCluster{Cluster: c, t: t, ctx: ctx, oldRelease: from, oldBinary: filepath.Join(bin, from.binDirName(), "multiraftd"), kafkaAddrs: map[int]string{}}
+	r := &upgradeCluster{
+		Cluster:    c,
+		t:          t,
+		ctx:        ctx,
+		oldRelease: from,
+		oldBinary:  filepath.Join(bin, from.binDirName(), "multiraftd"),
+		kafkaAddrs: map[int]string{},
+	}
 	for id := 1; id <= cfg.Nodes; id++ {
 		r.kafkaAddrs[id] = testkit.ReserveAddr(t)
 		r.SetNodeBinary(id, r.oldBinary)
@@ -235,13 +242,17 @@ func testUpgradeRollbackFinalize(t *testing.T, r *upgradeCluster) {
 	r.createAndVerifyTopic()
 	r.rollingRestart(r.oldBinary, 2, 4)
 	r.createAndVerifyTopic()
-	if out, err := r.MrctlCommand(r.ctx, "cluster", "finalize").CombinedOutput(); err == nil || !strings.Contains(string(out), "upgrade") {
-		t.Errorf("mrctl cluster finalize with 2 nodes on the old build = %v, want a failure that mentions upgrade:\n%s", err, out)
+	if out, err := r.MrctlCommand(r.ctx, "cluster", "finalize").CombinedOutput(); err == nil ||
+		!strings.Contains(string(out), "upgrade") {
+		t.Errorf("mrctl cluster finalize with 2 nodes on the old build = %v, want a failure that mentions upgrade:\n%s",
+			err, out)
 	}
 	r.rollingRestart("", 2, 4)
 	r.verifyTopicsAndMetadata()
-	if v := r.clusterVersion(); v != r.oldRelease.clusterVersion || r.servesKafka(1) != (v >= firstKafkaClusterVersion) {
-		t.Errorf("before finalizing: cluster version %d, Kafka clients served: %v, want %d, %v", v, r.servesKafka(1), r.oldRelease.clusterVersion, r.oldRelease.clusterVersion >= firstKafkaClusterVersion)
+	if v := r.clusterVersion(); v != r.oldRelease.clusterVersion ||
+		r.servesKafka(1) != (v >= firstKafkaClusterVersion) {
+		t.Errorf("before finalizing: cluster version %d, Kafka clients served: %v, want %d, %v",
+			v, r.servesKafka(1), r.oldRelease.clusterVersion, r.oldRelease.clusterVersion >= firstKafkaClusterVersion)
 	}
 	r.verifyIPRangeACLIsRejected()
 	r.runMrctl("", "cluster", "finalize")
@@ -263,8 +274,10 @@ func testUpgradeRollbackFinalize(t *testing.T, r *upgradeCluster) {
 		r.must(err)
 		r.SetNodeBinary(id, r.oldBinary)
 		r.must(r.Start(id))
-		if code, err := r.Wait(r.ctx, id); err != nil || code != 3 || !strings.Contains(r.LogTail(id), r.oldRelease.dataDirTooNewError) {
-			t.Errorf("old build on finalized node %d exited with status %d, %v, want 3 and %q in the log:\n%s", id, code, err, r.oldRelease.dataDirTooNewError, r.LogTail(id))
+		if code, err := r.Wait(r.ctx, id); err != nil || code != 3 ||
+			!strings.Contains(r.LogTail(id), r.oldRelease.dataDirTooNewError) {
+			t.Errorf("old build on finalized node %d exited with status %d, %v, want 3 and %q in the log:\n%s",
+				id, code, err, r.oldRelease.dataDirTooNewError, r.LogTail(id))
 		}
 		r.createAndVerifyTopic()
 		r.SetNodeBinary(id, "")

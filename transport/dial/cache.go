@@ -83,7 +83,12 @@ func (n *dnsCache) lookupAddrs(ctx context.Context, host string) ([]string, erro
 	case <-fallback:
 		return cached, nil
 	case <-ctx.Done():
-		return nil, &net.DNSError{Err: "stopped waiting for a DNS response", Name: host, IsTimeout: errors.Is(ctx.Err(), context.DeadlineExceeded), IsTemporary: true}
+		return nil, &net.DNSError{
+			Err:         "stopped waiting for a DNS response",
+			Name:        host,
+			IsTimeout:   errors.Is(ctx.Err(), context.DeadlineExceeded),
+			IsTemporary: true,
+		}
 	}
 	if q.err != nil && cached != nil && !isNotFound(q.err) {
 		return cached, nil

@@ -91,7 +91,8 @@ func TestLookupPrefersTimeoutOverNotFound(t *testing.T) {
 			l.addResult(a)
 		}
 		if err := l.resultError(); !errors.Is(err, c.want) || l.pendingIPFamilyCount != 0 {
-			t.Errorf("after query results %v: resultError() = %v with %d IP families pending, want %v with 0", c.answers, err, l.pendingIPFamilyCount, c.want)
+			t.Errorf("after query results %v: resultError() = %v with %d IP families pending, want %v with 0",
+				c.answers, err, l.pendingIPFamilyCount, c.want)
 		}
 	}
 }
@@ -168,7 +169,9 @@ func testLookupFallsBackToLastAddress(t *testing.T) {
 }
 
 func TestDNSCacheSizeIsLimited(t *testing.T) {
-	n := newDNSCache(func(context.Context, string, string) ([]netip.Addr, error) { return parseAsLookupResult("127.0.0.1") })
+	n := newDNSCache(func(context.Context, string, string) ([]netip.Addr, error) {
+		return parseAsLookupResult("127.0.0.1")
+	})
 	for i := range cacheEntriesMax + 100 {
 		if _, err := n.lookupAddrs(t.Context(), fmt.Sprintf("node-%d", i)); err != nil {
 			t.Fatal(err)
@@ -200,7 +203,8 @@ func TestLookupTimesOutWithContext(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	var failure *net.DNSError
-	if _, err := newDNSCache(silent.LookupNetIP).lookupAddrs(ctx, "node-1.test"); !errors.As(err, &failure) || !failure.Timeout() {
+	if _, err := newDNSCache(silent.LookupNetIP).lookupAddrs(ctx, "node-1.test"); !errors.As(err, &failure) ||
+		!failure.Timeout() {
 		t.Errorf("lookupAddrs with an unresponsive DNS server = %v, want a DNS timeout", err)
 	}
 }

@@ -14,7 +14,8 @@ import (
 // error.
 var (
 	grpcWrapperPattern = regexp.MustCompile(`^(?:last |latest )?(?:connection error: |balancer error: )*desc = (".*")$`)
-	dialPrefixPattern  = regexp.MustCompile(`^(?:transport: )?(?:Error while dialing: )?(?:dial tcp(?: [^ ]+)?: )?(?:connect: )?`)
+	dialPrefixPattern  = regexp.MustCompile(
+		`^(?:transport: )?(?:Error while dialing: )?(?:dial tcp(?: [^ ]+)?: )?(?:connect: )?`)
 )
 
 // ShortErrorCause returns a short description of why a call failed, such as "connection refused".

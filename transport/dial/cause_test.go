@@ -27,8 +27,12 @@ func TestCauseFromGRPCMessageStripsWrapping(t *testing.T) {
 }
 
 func TestShortErrorCauseUnwrapsErrors(t *testing.T) {
-	refused := status.Error(codes.Unavailable, `connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:1: connect: connection refused"`)
-	for want, err := range map[string]error{"connection refused": fmt.Errorf("probe 127.0.0.1:1: %w", refused), "another": errors.New("another")} {
+	refused := status.Error(codes.Unavailable,
+		`connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:1: connect: connection refused"`)
+	for want, err := range map[string]error{
+		"connection refused": fmt.Errorf("probe 127.0.0.1:1: %w", refused),
+		"another":            errors.New("another"),
+	} {
 		if got := ShortErrorCause(err); got != want {
 			t.Errorf("ShortErrorCause(%v) = %q, want %q", err, got, want)
 		}

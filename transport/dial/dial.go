@@ -17,7 +17,8 @@ import (
 // first use, and verifies certificates against the host in addr. opts override the defaults. If
 // they include a custom dialer, it receives addr unresolved.
 func NewNodeConn(addr string, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
-	all := slices.Concat([]grpc.DialOption{grpc.WithContextDialer(TCP), grpc.WithNoProxy()}, packing.DialOptions(), opts)
+	all := slices.Concat([]grpc.DialOption{grpc.WithContextDialer(TCP), grpc.WithNoProxy()},
+		packing.DialOptions(), opts)
 	return grpc.NewClient("passthrough:///"+url.PathEscape(addr), all...)
 }
 

@@ -30,7 +30,10 @@ func must(t *testing.T, err error) {
 }
 
 func TestNodeConnDialsAddressUnchanged(t *testing.T) {
-	for _, addr := range []string{"127.0.0.1:7081", "node-1:7081", "[::1]:7081", "[fe80::1%eth0]:7081", "unix:7081", "a?b:7081", "a#b:7081", "%41:7081", "/a:7081"} {
+	for _, addr := range []string{
+		"127.0.0.1:7081", "node-1:7081", "[::1]:7081", "[fe80::1%eth0]:7081", "unix:7081", "a?b:7081", "a#b:7081",
+		"%41:7081", "/a:7081",
+	} {
 		dialled := make(chan string, 1)
 		dial := func(_ context.Context, addr string) (net.Conn, error) {
 			select {
@@ -39,7 +42,8 @@ func TestNodeConnDialsAddressUnchanged(t *testing.T) {
 			}
 			return nil, errors.New("refused")
 		}
-		conn, err := NewNodeConn(addr, grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()))
+		conn, err := NewNodeConn(addr, grpc.WithContextDialer(dial),
+			grpc.WithTransportCredentials(insecure.NewCredentials()))
 		if err != nil {
 			t.Errorf("NewNodeConn(%q) failed: %v", addr, err)
 			continue
@@ -57,8 +61,12 @@ func TestNodeConnResolvesNameOnReconnect(t *testing.T) {
 	first, addr := startHealthServer(t, "127.0.0.1:0")
 	_, port, err := net.SplitHostPort(addr)
 	must(t, err)
-	conn, err := NewNodeConn(net.JoinHostPort("node-1.test", port), grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: time.Millisecond, Multiplier: 1, MaxDelay: time.Millisecond}, MinConnectTimeout: time.Second}))
+	conn, err := NewNodeConn(net.JoinHostPort("node-1.test", port),
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: time.Millisecond, Multiplier: 1, MaxDelay: time.Millisecond},
+			MinConnectTimeout: time.Second,
+		}))
 	must(t, err)
 	defer func() { must(t, conn.Close()) }()
 	// gRPC's own resolver repeats a DNS lookup only after 30 s. This timeout is shorter, so that
@@ -140,8 +148,10 @@ func (n *fakeDNSServer) answerQueries(conn net.PacketConn) {
 		m.Additionals = nil
 		if q := m.Questions[0]; q.Type == dnsmessage.TypeA {
 			for _, ip := range *n.addrs.Load() {
-				m.Answers = append(m.Answers, dnsmessage.Resource{Header: dnsmessage.ResourceHeader{Name: q.Name, Type: q.Type, Class: q.Class},
-					Body: &dnsmessage.AResource{A: ip}})
+				m.Answers = append(m.Answers, dnsmessage.Resource{
+					Header: dnsmessage.ResourceHeader{Name: q.Name, Type: q.Type, Class: q.Class},
+					Body:   &dnsmessage.AResource{A: ip},
+				})
 			}
 		}
 		if reply, err := m.Pack(); err == nil {

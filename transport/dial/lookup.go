@@ -41,7 +41,12 @@ type queryResult struct {
 func (r resolver) lookupHost(host string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
-	l := &hostLookup{ctx: ctx, resolve: r, results: make(chan queryResult, 1+2*len(addressFamilies)), pendingIPFamilyCount: len(addressFamilies)}
+	l := &hostLookup{
+		ctx:                  ctx,
+		resolve:              r,
+		results:              make(chan queryResult, 1+2*len(addressFamilies)),
+		pendingIPFamilyCount: len(addressFamilies),
+	}
 	l.startQuery("ip", host, len(addressFamilies))
 	splitFamilies := time.After(separateIPv4IPv6QueryDelay)
 	skipSearchDomains := time.After(separateIPv4IPv6QueryDelay + skipSearchDomainsDelay)

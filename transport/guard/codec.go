@@ -59,7 +59,8 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 type TooManyElementsError struct{ Bytes, ElementsMax int }
 
 func (e *TooManyElementsError) Error() string {
-	return fmt.Sprintf("too many elements in the protobuf message: a message of %d bytes may hold at most %d nested messages and repeated strings", e.Bytes, e.ElementsMax)
+	return fmt.Sprintf("too many elements in the protobuf message: "+
+		"a message of %d bytes may hold at most %d nested messages and repeated strings", e.Bytes, e.ElementsMax)
 }
 
 func checkElementCount(b []byte, d protoreflect.MessageDescriptor) error {

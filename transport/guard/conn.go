@@ -67,8 +67,16 @@ type inboundStream struct {
 }
 
 func newConn(c net.Conn, l *Listener, host string) *conn {
-	g := &conn{Conn: c, listener: l, host: host, inboundStreams: map[uint32]*inboundStream{}, plaintext: !l.usesTLS && !l.nonHTTP2}
-	g.inboundParser, g.outboundParser = frameParser{sink: (*inboundFrameSink)(g), prefaceBytesLeft: clientPrefaceBytes}, frameParser{sink: (*outboundFrameSink)(g)}
+	g := &conn{
+		Conn:           c,
+		listener:       l,
+		host:           host,
+		inboundStreams: map[uint32]*inboundStream{},
+		plaintext:      !l.usesTLS && !l.nonHTTP2,
+	}
+	g.inboundParser, g.outboundParser =
+		frameParser{sink: (*inboundFrameSink)(g), prefaceBytesLeft: clientPrefaceBytes},
+		frameParser{sink: (*outboundFrameSink)(g)}
 	return g
 }
 

@@ -30,7 +30,8 @@ func TestWriteTimeoutRestartsOnProgress(t *testing.T) {
 				<-time.After(writeRetryInterval)
 				synctest.Wait()
 				if age := time.Since(LastWriteProgress(ctx)); (age <= writeRetryInterval) != (want == nil) {
-					t.Errorf("client reads %d bytes/s: last write progress was %v ago, want within %v: %t", bytesPerSecond, age, writeRetryInterval, want == nil)
+					t.Errorf("client reads %d bytes/s: last write progress was %v ago, want within %v: %t",
+						bytesPerSecond, age, writeRetryInterval, want == nil)
 				}
 			}
 			if err := <-written; !errors.Is(err, want) {

@@ -27,8 +27,21 @@ const testTimeout = 30 * time.Second // only guards against a hang
 
 // veryHighLimits returns limits that no test reaches. Each test lowers the limit that it checks.
 func veryHighLimits() Limits {
-	return Limits{ConnectionsMax: 1000, ConnectionsPerHostMax: 1000, StreamResetBurst: 1000, ProtocolViolationBurst: 1000, ConnectsPerSecond: 1e6, StreamResetsPerSecond: 1e6, ProtocolViolationsPerSecond: 1e6,
-		StreamsMax: 1 << 20, GuaranteedStreamsPerConn: 1, PartialMessageBytesMax: 1 << 40, MessageBytesMax: 1 << 30, DecompressedBytesMax: 1 << 40, WriteTimeout: time.Hour}
+	return Limits{
+		ConnectionsMax:              1000,
+		ConnectionsPerHostMax:       1000,
+		StreamResetBurst:            1000,
+		ProtocolViolationBurst:      1000,
+		ConnectsPerSecond:           1e6,
+		StreamResetsPerSecond:       1e6,
+		ProtocolViolationsPerSecond: 1e6,
+		StreamsMax:                  1 << 20,
+		GuaranteedStreamsPerConn:    1,
+		PartialMessageBytesMax:      1 << 40,
+		MessageBytesMax:             1 << 30,
+		DecompressedBytesMax:        1 << 40,
+		WriteTimeout:                time.Hour,
+	}
 }
 
 var (
@@ -37,7 +50,12 @@ var (
 )
 
 func newTestListener(l net.Listener, limits Limits) *Listener {
-	return Listen(l, Config{Limits: limits, TooManyCallsErr: errTestTooManyCalls, NoMemoryErr: errTestNoMemory, Counters: new(Counters)})
+	return Listen(l, Config{
+		Limits:          limits,
+		TooManyCallsErr: errTestTooManyCalls,
+		NoMemoryErr:     errTestNoMemory,
+		Counters:        new(Counters),
+	})
 }
 
 // testServer is a gRPC server behind a Listener. It accepts any method and echoes each message.
@@ -75,7 +93,8 @@ func startEchoServerOn(t *testing.T, l *Listener) *testServer {
 		// Copy the server's config now, because some tests later replace s.certs to change only the
 		// client.
 		config := s.certs.server
-		opts = append(opts, grpc.Creds(s.Credentials(func() *tls.Config { return config }, s.recordHandshakeError)), grpc.ConnectionTimeout(s.handshakeTimeout))
+		opts = append(opts, grpc.Creds(s.Credentials(func() *tls.Config { return config }, s.recordHandshakeError)),
+			grpc.ConnectionTimeout(s.handshakeTimeout))
 	}
 	g := grpc.NewServer(opts...)
 	WrapServiceRegistrar(g).RegisterService(&testService, s)
@@ -90,7 +109,9 @@ func startEchoServerOn(t *testing.T, l *Listener) *testServer {
 		g.Stop()
 		loop.Wait()
 		if p, n := s.partialMessageBytes.Load(), s.openStreamCount.Load(); p != 0 || n != 0 || len(s.conns) != 0 {
-			t.Errorf("after Stop, the listener counts %d partial message bytes, %d streams and %d connections, want 0 each", p, n, len(s.conns))
+			t.Errorf(
+				"after Stop, the listener counts %d partial message bytes, %d streams and %d connections, "+
+					"want 0 each", p, n, len(s.conns))
 		}
 		for name, h := range s.hosts {
 			if h.connCount != 0 {
@@ -151,7 +172,9 @@ func (s *testServer) sendPartialMessage(c *guardtest.Client, announced, sent int
 	// A message above 64 KiB exceeds the initial HTTP/2 flow-control window, so wait until the
 	// server enlarges the window.
 	if announced > 1<<16 {
-		s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.WindowIncrementByStream[id] >= int64(announced) }))
+		s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
+			return seen.WindowIncrementByStream[id] >= int64(announced)
+		}))
 	}
 	s.must(c.Send(id, make([]byte, sent), false))
 	testkit.Eventually(s.t, "the server has read the bytes", func() bool {

@@ -74,7 +74,8 @@ func (f *frameParser) feed(b []byte) {
 func (f *frameParser) parseHeader() {
 	f.headerLen = 0
 	f.payloadBytesLeft = int(f.headerBuf[0])<<16 | int(f.headerBuf[1])<<8 | int(f.headerBuf[2])
-	f.frameType, f.flags, f.streamID, f.paddingBytes = f.headerBuf[3], f.headerBuf[4], binary.BigEndian.Uint32(f.headerBuf[5:])&streamIDMask, 0
+	f.frameType, f.flags, f.streamID, f.paddingBytes =
+		f.headerBuf[3], f.headerBuf[4], binary.BigEndian.Uint32(f.headerBuf[5:])&streamIDMask, 0
 	if f.frameType == frameData && f.flags&flagPadded != 0 {
 		f.paddingBytes = unknownPadding
 	}

@@ -60,7 +60,12 @@ func writeRandomFrame(t *rapid.T, fr *http2.Framer, want *recordingSink) {
 		err = fr.WriteDataPadded(stream, last, content, make([]byte, padding))
 	case 2:
 		want.onFrameHeader(frameHeaders, stream, 3)
-		err = fr.WriteHeaders(http2.HeadersFrameParam{StreamID: stream, BlockFragment: []byte("abc"), EndStream: last, EndHeaders: true})
+		err = fr.WriteHeaders(http2.HeadersFrameParam{
+			StreamID:      stream,
+			BlockFragment: []byte("abc"),
+			EndStream:     last,
+			EndHeaders:    true,
+		})
 	case 3:
 		want.onFrameHeader(frameRST, stream, 4)
 		want.onStreamEnd(stream, true)
@@ -131,7 +136,8 @@ func TestMessageTrackerCountsPartialBytes(t *testing.T) {
 			b = b[n:]
 		}
 		if held != int64(len(open)) || m.partialMessageBytes != held {
-			t.Fatalf("partialMessageBytes = %d and consume results sum to %d, want %d for both", m.partialMessageBytes, held, len(open))
+			t.Fatalf("partialMessageBytes = %d and consume results sum to %d, want %d for both",
+				m.partialMessageBytes, held, len(open))
 		}
 	})
 }
@@ -139,7 +145,9 @@ func TestMessageTrackerCountsPartialBytes(t *testing.T) {
 // FuzzFrames checks that no input crashes the parser, and that the memory counted for partial
 // messages never exceeds the input size plus the per-frame overhead.
 func FuzzFrames(f *testing.F) {
-	f.Add([]byte(http2.ClientPreface+"\x00\x00\x05\x01\x04\x00\x00\x00\x01....."+"\x00\x00\x03\x00\x08\x00\x00\x00\x01\xff.."), 3)
+	f.Add([]byte(
+		http2.ClientPreface+"\x00\x00\x05\x01\x04\x00\x00\x00\x01....."+"\x00\x00\x03\x00\x08\x00\x00\x00\x01\xff.."),
+		3)
 	f.Fuzz(func(t *testing.T, b []byte, piece int) {
 		l := newTestListener(nil, veryHighLimits())
 		c := newConn(nil, l, "host")
@@ -152,11 +160,13 @@ func FuzzFrames(f *testing.F) {
 		costs := int64(len(b) / frameHeaderBytes * frameMemoryOverheadBytes)
 		held := l.partialMessageBytes.Load()
 		if held < 0 || held > int64(len(b))+costs || l.openStreamCount.Load() != int64(len(c.inboundStreams)) {
-			t.Fatalf("after parsing %d bytes: %d partial message bytes and %d open streams, want 0 to %d bytes and %d streams", len(b), held, l.openStreamCount.Load(), int64(len(b))+costs, len(c.inboundStreams))
+			t.Fatalf("after parsing %d bytes: %d partial message bytes and %d open streams, want 0 to %d bytes and "+
+				"%d streams", len(b), held, l.openStreamCount.Load(), int64(len(b))+costs, len(c.inboundStreams))
 		}
 		c.untrackAllStreams()
 		if l.partialMessageBytes.Load() != 0 || l.openStreamCount.Load() != 0 {
-			t.Fatalf("after untrackAllStreams: %d partial message bytes and %d open streams, want 0 and 0", l.partialMessageBytes.Load(), l.openStreamCount.Load())
+			t.Fatalf("after untrackAllStreams: %d partial message bytes and %d open streams, want 0 and 0",
+				l.partialMessageBytes.Load(), l.openStreamCount.Load())
 		}
 	})
 }

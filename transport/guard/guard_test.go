@@ -73,9 +73,13 @@ func TestPartialMessageIsReleasedOnStreamEnd(t *testing.T) {
 	over, err := c.OpenStream(testMethod)
 	s.must(err)
 	s.must(c.Send(over, append(guardtest.GRPCLengthPrefix(false, 1<<30+1), make([]byte, 5000)...), false))
-	s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return strings.HasPrefix(seen.StreamOutcomes[over], "8 ") }))
+	s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
+		return strings.HasPrefix(seen.StreamOutcomes[over], "8 ")
+	}))
 	s.must(c.Send(over, make([]byte, 5000), false))
-	testkit.Eventually(s.t, "the partial message is released", func() bool { return s.partialMessageBytes.Load() < 1000 })
+	testkit.Eventually(s.t, "the partial message is released", func() bool {
+		return s.partialMessageBytes.Load() < 1000
+	})
 	s.must(c.Send(small, make([]byte, 400), true))
 	testkit.Eventually(s.t, "no partial message is held", func() bool { return s.partialMessageBytes.Load() == 0 })
 }
@@ -101,7 +105,9 @@ func TestStreamLimitGuaranteesStreamsPerConn(t *testing.T) {
 			return strings.HasPrefix(seen.StreamOutcomes[id], "8 too many calls")
 		}))
 	}
-	testkit.Eventually(s.t, "all streams are in use", func() bool { return s.openStreamCount.Load() == int64(limits.StreamsMax) })
+	testkit.Eventually(s.t, "all streams are in use", func() bool {
+		return s.openStreamCount.Load() == int64(limits.StreamsMax)
+	})
 	// Although the stream limit is reached, another connection can still make calls one at a time.
 	for range 10 {
 		s.must(s.callEcho(10))
@@ -110,7 +116,9 @@ func TestStreamLimitGuaranteesStreamsPerConn(t *testing.T) {
 		t.Errorf("%d calls refused, want 10", n)
 	}
 	s.must(greedy.Reset(1))
-	testkit.Eventually(s.t, "a stream is free", func() bool { return s.openStreamCount.Load() < int64(limits.StreamsMax) })
+	testkit.Eventually(s.t, "a stream is free", func() bool {
+		return s.openStreamCount.Load() < int64(limits.StreamsMax)
+	})
 	before := len(s.receivedCallContexts())
 	open()
 	testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.receivedCallContexts()) == before+1 })
@@ -122,8 +130,10 @@ func TestConnectionLimits(t *testing.T) {
 		hosts  []string // source addresses of the accepted connections
 		many   string   // source address of one more connection, which exceeds the limit
 	}{
-		"in all":        {Limits{ConnectionsMax: 3, ConnectionsPerHostMax: 3}, []string{"127.0.0.1", "127.0.0.2", "127.0.0.3"}, "127.0.0.4"},
-		"from one host": {Limits{ConnectionsMax: 9, ConnectionsPerHostMax: 2}, []string{"127.0.0.1", "127.0.0.2", "127.0.0.2"}, "127.0.0.2"},
+		"in all": {Limits{ConnectionsMax: 3, ConnectionsPerHostMax: 3},
+			[]string{"127.0.0.1", "127.0.0.2", "127.0.0.3"}, "127.0.0.4"},
+		"from one host": {Limits{ConnectionsMax: 9, ConnectionsPerHostMax: 2},
+			[]string{"127.0.0.1", "127.0.0.2", "127.0.0.2"}, "127.0.0.2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			limits := veryHighLimits()
@@ -230,11 +240,20 @@ func TestTokenBucketRefillsAndGoesNegative(t *testing.T) {
 		after time.Duration
 		n     int
 		left  float64
-	}{{0, 10, 0}, {0, 1, -1}, {time.Second, 1, 0}, {time.Hour, 11, -1}, {0, 100, -10}, {5 * time.Second, 0, 0}, {2500 * time.Millisecond, 4, 1}} {
+	}{
+		{0, 10, 0},
+		{0, 1, -1},
+		{time.Second, 1, 0},
+		{time.Hour, 11, -1},
+		{0, 100, -10},
+		{5 * time.Second, 0, 0},
+		{2500 * time.Millisecond, 4, 1},
+	} {
 		now = now.Add(step.after)
 		a.refill(2, 10, now)
 		if ok := a.spend(step.n, 10); ok != (step.left >= 0) || a.tokens != step.left {
-			t.Errorf("step %d: spend(%d) = %v with %v tokens left, want %v with %v", i, step.n, ok, a.tokens, step.left >= 0, step.left)
+			t.Errorf("step %d: spend(%d) = %v with %v tokens left, want %v with %v",
+				i, step.n, ok, a.tokens, step.left >= 0, step.left)
 		}
 	}
 }
@@ -265,13 +284,18 @@ func TestListenerEvictsIdleHosts(t *testing.T) {
 		l.mu.Unlock()
 	}
 	if n := len(l.hosts); n > idleHostEvictionThreshold || l.hosts["connected"] == nil || l.hosts["7"] == nil {
-		t.Errorf("after eviction: %d hosts, connected host %v, rate-limited host %v, want at most %d hosts with both kept", n, l.hosts["connected"], l.hosts["7"], idleHostEvictionThreshold)
+		t.Errorf(
+			"after eviction: %d hosts, connected host %v, rate-limited host %v, want at most %d "+
+				"hosts with both kept", n, l.hosts["connected"], l.hosts["7"], idleHostEvictionThreshold)
 	}
 }
 
 func TestIPv6AddressesInOnePrefixShareHost(t *testing.T) {
 	for addr, want := range map[string]string{
-		"10.1.2.3:80": "10.1.2.3", "[::ffff:10.1.2.3]:80": "10.1.2.3", "[2001:db8:1:2:3::4]:80": "2001:db8:1:2::/64", "[fe80::1%eth0]:80": "fe80::/64",
+		"10.1.2.3:80":            "10.1.2.3",
+		"[::ffff:10.1.2.3]:80":   "10.1.2.3",
+		"[2001:db8:1:2:3::4]:80": "2001:db8:1:2::/64",
+		"[fe80::1%eth0]:80":      "fe80::/64",
 	} {
 		a, err := net.ResolveTCPAddr("tcp", addr)
 		if err != nil {

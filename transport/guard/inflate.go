@@ -113,7 +113,8 @@ func (l *Listener) reserveDecompressionMemory(c *conn, n int) bool {
 	return true
 }
 
-var errInflateNoMemory, errInflateTooLarge = errors.New("no memory is available to decompress the message"), errors.New("decompressed message is too large")
+var errInflateNoMemory, errInflateTooLarge = errors.New("no memory is available to decompress the message"),
+	errors.New("decompressed message is too large")
 
 // decompress decompresses b if it is gzip data, and otherwise returns b unchanged. If decompression
 // would exceed a limit of the Listener, it sets a.limitErr and returns (nil, nil).
@@ -131,7 +132,8 @@ func (a *messageReceiveState) decompress(b []byte) ([]byte, error) {
 		a.limitErr = l.errNoMemory
 		err = nil
 	case errors.Is(err, errInflateTooLarge):
-		a.limitErr = status.Errorf(codes.ResourceExhausted, "decompressed message exceeds the limit of %d bytes", l.limits.MessageBytesMax)
+		a.limitErr = status.Errorf(codes.ResourceExhausted, "decompressed message exceeds the limit of %d bytes",
+			l.limits.MessageBytesMax)
 		err = nil
 	}
 	if a.limitErr != nil {

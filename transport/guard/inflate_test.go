@@ -53,12 +53,14 @@ func TestCompressedCallsSucceed(t *testing.T) {
 	limits.ProtocolViolationBurst = 3
 	limits.ProtocolViolationsPerSecond = 1e-9
 	s := startEchoServer(t, limits)
-	conn, err := grpc.NewClient("passthrough:///"+s.addr, grpc.WithTransportCredentials(s.credentials()), grpc.WithDefaultCallOptions(grpc.UseCompressor(grpcgzip.Name)))
+	conn, err := grpc.NewClient("passthrough:///"+s.addr, grpc.WithTransportCredentials(s.credentials()),
+		grpc.WithDefaultCallOptions(grpc.UseCompressor(grpcgzip.Name)))
 	s.must(err)
 	defer func() { s.must(conn.Close()) }()
 	for _, size := range []int{0, 1, 100, 1 << 20} {
 		for range 5 {
-			err := conn.Invoke(s.ctx, "/any.Known/Call", wrapperspb.Bytes(make([]byte, size)), new(wrapperspb.BytesValue))
+			err := conn.Invoke(s.ctx, "/any.Known/Call", wrapperspb.Bytes(make([]byte, size)),
+				new(wrapperspb.BytesValue))
 			if err != nil {
 				t.Fatalf("gzip call with %d bytes failed: %v", size, err)
 			}
@@ -78,8 +80,11 @@ func TestDecompressedSizeIsLimited(t *testing.T) {
 		return gzipped(t, b)
 	}
 	c := s.dial()
-	if outcome := s.awaitCallStatus(c, s.sendGzipped(c, "/any.Known/Call", message(2<<20), true)); outcome != "8 decompressed message exceeds the limit of 1048576 bytes" {
-		t.Errorf("gzip call above MessageBytesMax: status = %q, want 8 (ResourceExhausted) with the size limit", outcome)
+	if outcome := s.awaitCallStatus(c,
+		s.sendGzipped(c, "/any.Known/Call", message(2<<20), true)); outcome !=
+		"8 decompressed message exceeds the limit of 1048576 bytes" {
+		t.Errorf("gzip call above MessageBytesMax: status = %q, want 8 (ResourceExhausted) with the size limit",
+			outcome)
 	}
 	held := func(want int) {
 		t.Helper()
@@ -94,13 +99,15 @@ func TestDecompressedSizeIsLimited(t *testing.T) {
 	// that half, and a second one from the same host must be rejected.
 	first := s.sendGzipped(c, "/any.Known/Hold", message(1<<20-100), true)
 	held(1<<20 - 100)
-	if outcome := s.awaitCallStatus(c, s.sendGzipped(c, "/any.Known/Hold", message(1<<20-100), true)); outcome != "8 no room to inflate" {
+	if outcome := s.awaitCallStatus(c,
+		s.sendGzipped(c, "/any.Known/Hold", message(1<<20-100), true)); outcome != "8 no room to inflate" {
 		t.Errorf("gzip call above the host's decompression budget: status = %q, want \"8 no room to inflate\"", outcome)
 	}
 	other, err := s.dialFrom("127.0.0.2")
 	s.must(err)
 	defer other.Close()
-	if outcome := s.awaitCallStatus(other, s.sendGzipped(other, "/any.Known/Call", message(1<<19), true)); outcome != "0 " {
+	if outcome := s.awaitCallStatus(other,
+		s.sendGzipped(other, "/any.Known/Call", message(1<<19), true)); outcome != "0 " {
 		t.Errorf("gzip call from another host: status = %q, want 0 (OK)", outcome)
 	}
 	s.must(c.Reset(first))
@@ -148,8 +155,11 @@ func FuzzInflate(f *testing.F) {
 				room += n
 				return room <= 2*most
 			})
-			if len(out) > room || room > 2*most && !errors.Is(err, errInflateNoMemory) || err == nil && len(out) > most {
-				t.Fatalf("inflate(%d bytes) = %d bytes, %v with %d reserved, want output within the reservation and the limit %d, and errInflateNoMemory if a reservation is denied", len(packed), len(out), err, room, most)
+			if len(out) > room || room > 2*most && !errors.Is(err, errInflateNoMemory) ||
+				err == nil && len(out) > most {
+				t.Fatalf("inflate(%d bytes) = %d bytes, %v with %d reserved, want output within the reservation and "+
+					"the limit %d, and errInflateNoMemory if a reservation is denied",
+					len(packed), len(out), err, room, most)
 			}
 		}
 	})

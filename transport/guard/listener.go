@@ -127,8 +127,18 @@ func Listen(l net.Listener, cfg Config) *Listener {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Listener{Listener: l, limits: cfg.Limits, overflow: cfg.Overflow, errTooManyCalls: cfg.TooManyCallsErr, errNoMemory: cfg.NoMemoryErr, nonHTTP2: cfg.NonHTTP2, counters: cfg.Counters, log: cfg.Logger,
-		conns: map[*conn]struct{}{}, hosts: map[string]*hostState{}}
+	return &Listener{
+		Listener:        l,
+		limits:          cfg.Limits,
+		overflow:        cfg.Overflow,
+		errTooManyCalls: cfg.TooManyCallsErr,
+		errNoMemory:     cfg.NoMemoryErr,
+		nonHTTP2:        cfg.NonHTTP2,
+		counters:        cfg.Counters,
+		log:             cfg.Logger,
+		conns:           map[*conn]struct{}{},
+		hosts:           map[string]*hostState{},
+	}
 }
 
 // ServerOptions returns the options that the gRPC server on l must use. A TLS server also needs
@@ -136,7 +146,13 @@ func Listen(l net.Listener, cfg Config) *Listener {
 func (l *Listener) ServerOptions() []grpc.ServerOption {
 	//lint:ignore SA1019 the replacement API is process-wide and would affect other gRPC servers
 	passthrough := grpc.RPCDecompressor(passthroughDecompressor{})
-	return []grpc.ServerOption{grpc.InTapHandle(l.admitCall), grpc.ForceServerCodecV2(Codec()), experimental.BufferPool(packing.BufferPool()), grpc.MaxRecvMsgSize(l.limits.MessageBytesMax), passthrough}
+	return []grpc.ServerOption{
+		grpc.InTapHandle(l.admitCall),
+		grpc.ForceServerCodecV2(Codec()),
+		experimental.BufferPool(packing.BufferPool()),
+		grpc.MaxRecvMsgSize(l.limits.MessageBytesMax),
+		passthrough,
+	}
 }
 
 // Accept implements net.Listener. It enforces the connection limits, which keep unauthenticated
@@ -169,7 +185,12 @@ func (l *Listener) admitConn(c *conn) bool {
 	if h == nil {
 		l.evictIdleHosts(now)
 		full := func(burst int) tokenBucket { return tokenBucket{tokens: float64(burst), refilledAt: now} }
-		h = &hostState{connectBucket: full(l.limits.ConnectionsPerHostMax), overflowConnectBucket: full(l.overflow.totalSlots()), streamResetBucket: full(l.limits.StreamResetBurst), violationBucket: full(l.limits.ProtocolViolationBurst)}
+		h = &hostState{
+			connectBucket:         full(l.limits.ConnectionsPerHostMax),
+			overflowConnectBucket: full(l.overflow.totalSlots()),
+			streamResetBucket:     full(l.limits.StreamResetBurst),
+			violationBucket:       full(l.limits.ProtocolViolationBurst),
+		}
 		l.hosts[c.host] = h
 	}
 	l.refillBuckets(h, now)
@@ -206,8 +227,11 @@ func (l *Listener) evictIdleHosts(now time.Time) {
 	}
 	for name, h := range l.hosts {
 		l.refillBuckets(h, now)
-		if h.connCount == 0 && h.decompressedBytes == 0 && h.connectBucket.tokens == float64(l.limits.ConnectionsPerHostMax) && h.overflowConnectBucket.tokens == float64(l.overflow.totalSlots()) &&
-			h.streamResetBucket.tokens == float64(l.limits.StreamResetBurst) && h.violationBucket.tokens == float64(l.limits.ProtocolViolationBurst) {
+		if h.connCount == 0 && h.decompressedBytes == 0 &&
+			h.connectBucket.tokens == float64(l.limits.ConnectionsPerHostMax) &&
+			h.overflowConnectBucket.tokens == float64(l.overflow.totalSlots()) &&
+			h.streamResetBucket.tokens == float64(l.limits.StreamResetBurst) &&
+			h.violationBucket.tokens == float64(l.limits.ProtocolViolationBurst) {
 			delete(l.hosts, name)
 		}
 	}
@@ -288,7 +312,8 @@ func (l *Listener) admitCall(ctx context.Context, call *tap.Info) (context.Conte
 		l.counters.Calls.Add(1)
 		return nil, l.overflow.RejectErr
 	}
-	if l.openStreamCount.Load() <= int64(l.limits.StreamsMax) || c == nil || c.openStreamCount() <= l.limits.GuaranteedStreamsPerConn {
+	if l.openStreamCount.Load() <= int64(l.limits.StreamsMax) || c == nil ||
+		c.openStreamCount() <= l.limits.GuaranteedStreamsPerConn {
 		return ctx, nil
 	}
 	l.counters.Calls.Add(1)

@@ -56,7 +56,8 @@ const (
 func (l *Listener) countFreeConnSlots(s connSlotKind, h *hostState) int {
 	switch s {
 	case slotRegular:
-		return min(l.limits.ConnectionsPerHostMax, hostConnsPerFreeSlotMax*(l.limits.ConnectionsMax-l.connCountBySlotKind[s])) - h.connCountBySlotKind[s]
+		return min(l.limits.ConnectionsPerHostMax,
+			hostConnsPerFreeSlotMax*(l.limits.ConnectionsMax-l.connCountBySlotKind[s])) - h.connCountBySlotKind[s]
 	case slotOverflowForNodes:
 		return l.overflow.ExtraConnsForNodes - l.connCountBySlotKind[s] - h.connCountBySlotKind[s]
 	default:
@@ -77,7 +78,8 @@ func (l *Listener) assignConnSlot(c *conn, h *hostState) bool {
 	if l.overflow.IsNodeHost != nil && l.overflow.IsNodeHost(c.host) {
 		s = slotOverflowForNodes
 	}
-	if h.overflowConnectBucket.tokens < 1 || l.countFreeConnSlots(s, h) <= 0 && !l.evictOldestOverflowConn(s, c.host, h) {
+	if h.overflowConnectBucket.tokens < 1 ||
+		l.countFreeConnSlots(s, h) <= 0 && !l.evictOldestOverflowConn(s, c.host, h) {
 		return false
 	}
 	h.overflowConnectBucket.spend(1, l.overflow.totalSlots())
@@ -175,7 +177,8 @@ func (l *Listener) logRefusedConnection(c *conn) {
 	}
 	l.mu.Unlock()
 	if due {
-		l.log.Warn("listener is refusing new connections", "addr", l.Addr().String(), "host", c.host, "from_host", hostConns, "open", open, "most", l.limits.ConnectionsMax, "refused", refused, "why", why)
+		l.log.Warn("listener is refusing new connections", "addr", l.Addr().String(), "host", c.host,
+			"from_host", hostConns, "open", open, "most", l.limits.ConnectionsMax, "refused", refused, "why", why)
 	}
 }
 
@@ -208,7 +211,8 @@ func (c *conn) sendGoAwayAndClose(to io.Writer) error {
 	payload := binary.BigEndian.AppendUint32(nil, c.lastStreamID())
 	payload = binary.BigEndian.AppendUint32(payload, codeNoError)
 	// Ignore a write error, because the connection is closed next anyway.
-	_, _ = to.Write(encodeFrame(frameGoAway, 0, 0, append(payload, status.Convert(c.listener.overflow.RejectErr).Message()...)))
+	_, _ = to.Write(encodeFrame(frameGoAway, 0, 0,
+		append(payload, status.Convert(c.listener.overflow.RejectErr).Message()...)))
 	c.forceClose()
 	return net.ErrClosed
 }

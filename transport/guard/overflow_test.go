@@ -28,9 +28,15 @@ func startServerWithOverflow(t *testing.T, log *bytes.Buffer) *testServer {
 	limits := veryHighLimits()
 	limits.ConnectionsMax = 2
 	return startEchoServerOn(t, Listen(lis, Config{
-		Limits: limits, TooManyCallsErr: errTestTooManyCalls, NoMemoryErr: errTestNoMemory, Counters: new(Counters), Logger: slog.New(slog.NewTextHandler(log, nil)),
+		Limits:          limits,
+		TooManyCallsErr: errTestTooManyCalls,
+		NoMemoryErr:     errTestNoMemory,
+		Counters:        new(Counters),
+		Logger:          slog.New(slog.NewTextHandler(log, nil)),
 		Overflow: OverflowConfig{
-			ExtraConnsForAnyHost: 2, ExtraConnsForNodes: 2, IsNodeHost: func(host string) bool { return host == "127.0.0.9" },
+			ExtraConnsForAnyHost: 2,
+			ExtraConnsForNodes:   2,
+			IsNodeHost:           func(host string) bool { return host == "127.0.0.9" },
 			AllowsCall: func(call *tap.Info, fromNodeHost bool) bool {
 				return call.FullMethodName == operatorMethod || fromNodeHost && call.FullMethodName == nodeMethod
 			},
@@ -84,8 +90,13 @@ func TestOverflowAdmitsOperatorsAndNodes(t *testing.T) {
 			who        *guardtest.Client
 			path, want string
 		}{
-			{operator, operatorMethod, "0 "}, {operator, testMethod, overflowRejectionStatus}, {operator, nodeMethod, overflowRejectionStatus}, {operator, operatorMethod, "0 "},
-			{node, nodeMethod, "0 "}, {node, operatorMethod, "0 "}, {node, testMethod, overflowRejectionStatus},
+			{operator, operatorMethod, "0 "},
+			{operator, testMethod, overflowRejectionStatus},
+			{operator, nodeMethod, overflowRejectionStatus},
+			{operator, operatorMethod, "0 "},
+			{node, nodeMethod, "0 "},
+			{node, operatorMethod, "0 "},
+			{node, testMethod, overflowRejectionStatus},
 		} {
 			if outcome := s.callForStatus(try.who, try.path); outcome != try.want {
 				t.Errorf("call to %s on an overflow connection: status = %q, want %q", try.path, outcome, try.want)
@@ -94,7 +105,9 @@ func TestOverflowAdmitsOperatorsAndNodes(t *testing.T) {
 		s.must(full[0].Close())
 		// The operator connected while the listener was full, so its calls to testMethod were rejected.
 		// Another connection has now closed, so those calls must succeed.
-		testkit.Eventually(s.t, "a call is admitted", func() bool { return s.callForStatus(operator, testMethod) == "0 " })
+		testkit.Eventually(s.t, "a call is admitted", func() bool {
+			return s.callForStatus(operator, testMethod) == "0 "
+		})
 		if n := s.counters.Connections.Load(); n != 2 {
 			t.Errorf("%d connections counted as over the limit, want 2", n)
 		}
@@ -138,14 +151,18 @@ func TestRefusalWarningsAreRateLimited(t *testing.T) {
 			c := s.mustDial("127.0.0.3")
 			s.must(c.Close())
 		}
-		testkit.Eventually(s.t, "the refused connections are counted", func() bool { return s.counters.Connections.Load() == 100 })
+		testkit.Eventually(s.t, "the refused connections are counted", func() bool {
+			return s.counters.Connections.Load() == 100
+		})
 		// It is safe to read the log buffer now. The listener warns at most once per
 		// refusalWarningInterval, so it finished writing long before it counted the last connection.
 		s.Listener.mu.Lock()
 		defer s.Listener.mu.Unlock()
 		got := log.String()
-		if strings.Count(got, "\n") != 1 || !strings.Contains(got, "refusing new connections") || !strings.Contains(got, "host=127.0.0.3") {
-			t.Errorf("log after 100 refused connections:\n%s\nwant one \"refusing new connections\" line with host=127.0.0.3", got)
+		if strings.Count(got, "\n") != 1 || !strings.Contains(got, "refusing new connections") ||
+			!strings.Contains(got, "host=127.0.0.3") {
+			t.Errorf("log after 100 refused connections:\n%s\n"+
+				"want one \"refusing new connections\" line with host=127.0.0.3", got)
 		}
 	})
 }

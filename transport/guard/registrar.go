@@ -21,7 +21,9 @@ func (r guardedRegistrar) RegisterService(d *grpc.ServiceDesc, impl any) {
 	wrapped.Methods = slices.Clone(d.Methods)
 	wrapped.Streams = slices.Clone(d.Streams)
 	for i, m := range d.Methods {
-		wrapped.Methods[i].Handler = func(srv any, ctx context.Context, dec func(any) error, in grpc.UnaryServerInterceptor) (any, error) {
+		wrapped.Methods[i].Handler = func(
+			srv any, ctx context.Context, dec func(any) error, in grpc.UnaryServerInterceptor,
+		) (any, error) {
 			a := &messageReceiveState{conn: connOf(ctx)}
 			defer a.releaseMemory()
 			return m.Handler(srv, ctx, func(into any) error { return a.finishReceive(dec(a.prepareReceive(into))) }, in)

@@ -24,7 +24,9 @@ import (
 // config is called for each handshake, and onFailure for each failed one. A client that only
 // connects and disconnects, such as a port probe, does not count as a failure. A handshake is
 // limited in size, and in time by the server's ConnectionTimeout.
-func (l *Listener) Credentials(config func() *tls.Config, onFailure func(host string, err error)) credentials.TransportCredentials {
+func (l *Listener) Credentials(
+	config func() *tls.Config, onFailure func(host string, err error),
+) credentials.TransportCredentials {
 	l.usesTLS = true
 	return &serverCredentials{l, config, onFailure}
 }
@@ -40,7 +42,8 @@ type serverCredentials struct {
 }
 
 var (
-	errWrongListener     = errors.New("guard: cannot start the handshake: the connection was accepted by a different listener")
+	errWrongListener = errors.New(
+		"guard: cannot start the handshake: the connection was accepted by a different listener")
 	errNoHTTP2           = errors.New("the client does not offer HTTP/2 (ALPN h2)")
 	errHandshakeTooLarge = fmt.Errorf("TLS handshake exceeds %d bytes", tlsHandshakeBytesMax)
 )
@@ -60,7 +63,10 @@ func (o *serverCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials
 	}
 	if err == nil {
 		a.conn.markHandshakeDone()
-		info := credentials.TLSInfo{State: t.ConnectionState(), CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}
+		info := credentials.TLSInfo{
+			State:          t.ConnectionState(),
+			CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity},
+		}
 		return &tlsConn{t, a.conn}, info, nil
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
@@ -98,7 +104,8 @@ const (
 	frameSettings          = 0x4
 	flagEndHeaders         = 0x4
 	codeInadequateSecurity = 0xc
-	tlsRequiredMessage     = "this address requires TLS, but the client speaks plaintext; configure the client with the cluster's CA certificate"
+	tlsRequiredMessage     = "this address requires TLS, but the client speaks plaintext; " +
+		"configure the client with the cluster's CA certificate"
 )
 
 var errPlaintext = errors.New("the client sent plaintext HTTP/2 to a TLS listener")
@@ -130,7 +137,11 @@ func encodeFrame(kind, flags byte, stream uint32, payload []byte) []byte {
 // tlsRequiredMessage. It is HPACK-encoded without the dynamic table.
 func encodeTLSRequiredResponse() []byte {
 	b := []byte{0x88} // HPACK encoding of the header ":status: 200"
-	for _, h := range [][2]string{{"content-type", "application/grpc"}, {"grpc-status", strconv.Itoa(int(codes.Unavailable))}, {"grpc-message", tlsRequiredMessage}} {
+	for _, h := range [][2]string{
+		{"content-type", "application/grpc"},
+		{"grpc-status", strconv.Itoa(int(codes.Unavailable))},
+		{"grpc-message", tlsRequiredMessage},
+	} {
 		b = append(append(b, 0, byte(len(h[0]))), h[0]...)
 		// HPACK encodes a length below 127 in a single byte, and all of these strings are that
 		// short.

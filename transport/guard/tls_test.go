@@ -49,7 +49,11 @@ func newTestCerts() (*testCerts, error) {
 	}
 	roots := x509.NewCertPool()
 	roots.AddCert(cert)
-	common := &tls.Config{Certificates: []tls.Certificate{pair}, NextProtos: []string{"h2"}, MinVersion: tls.VersionTLS13}
+	common := &tls.Config{
+		Certificates: []tls.Certificate{pair},
+		NextProtos:   []string{"h2"},
+		MinVersion:   tls.VersionTLS13,
+	}
 	server := common.Clone()
 	client := common.Clone()
 	server.ClientAuth = tls.RequireAndVerifyClientCert
@@ -165,8 +169,9 @@ func TestHandshakeFailureIsCounted(t *testing.T) {
 		why    string
 		counts uint64
 	}{
-		"garbage":                             {[]byte("\x16\x03\x01\x00\x05garbage"), "tls: ", 1},
-		"no_TLS":                              {[]byte("GET / HTTP/1.1\r\n\r\n"), "first record does not look like a TLS handshake", 1},
+		"garbage": {[]byte("\x16\x03\x01\x00\x05garbage"), "tls: ", 1},
+		"no_TLS": {[]byte("GET / HTTP/1.1\r\n\r\n"),
+			"first record does not look like a TLS handshake", 1},
 		"half_a_hello" + stalledSubtestSuffix: {hello[:len(hello)/2], "i/o timeout", 1},
 		"nothing" + stalledSubtestSuffix:      {nil, "i/o timeout", 1},
 		"an_endless_hello":                    {oversizedClientHello(), "TLS handshake exceeds", 1},
@@ -179,14 +184,18 @@ func TestHandshakeFailureIsCounted(t *testing.T) {
 				defer conn.Close()
 				_, _ = conn.Write(tc.send) // the server may not read all of an oversized handshake
 				if tc.send != nil && !strings.HasSuffix(name, stalledSubtestSuffix) {
-					testkit.Eventually(s.t, "the failed handshake is counted", func() bool { return s.counters.Handshakes.Load() > 0 })
+					testkit.Eventually(s.t, "the failed handshake is counted", func() bool {
+						return s.counters.Handshakes.Load() > 0
+					})
 					s.must(conn.Close())
 				} else {
 					_, _ = io.Copy(io.Discard, conn) // wait until the server closes the connection
 				}
 				testkit.Eventually(s.t, "the failure is reported", func() bool { return s.handshakeError() != nil })
-				if err := s.handshakeError(); !strings.Contains(err.Error(), tc.why) || s.counters.Handshakes.Load() != tc.counts {
-					t.Errorf("handshake error = %v with %d failures counted, want %q with %d", err, s.counters.Handshakes.Load(), tc.why, tc.counts)
+				if err := s.handshakeError(); !strings.Contains(err.Error(), tc.why) ||
+					s.counters.Handshakes.Load() != tc.counts {
+					t.Errorf("handshake error = %v with %d failures counted, want %q with %d",
+						err, s.counters.Handshakes.Load(), tc.why, tc.counts)
 				}
 				s.must(s.callEcho(1000))
 			})
@@ -245,7 +254,9 @@ func TestHandshakeExplainsPlaintextRejection(t *testing.T) {
 		if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), tlsRequiredMessage) {
 			t.Errorf("plaintext call = %v, want Unavailable with %q", err, tlsRequiredMessage)
 		}
-		testkit.Eventually(s.t, "plaintext is reported", func() bool { return errors.Is(s.handshakeError(), errPlaintext) })
+		testkit.Eventually(s.t, "plaintext is reported", func() bool {
+			return errors.Is(s.handshakeError(), errPlaintext)
+		})
 	})
 }
 
@@ -273,7 +284,11 @@ func TestHandshakeRequiresHTTP2(t *testing.T) {
 	c := tls.Client(conn, other)
 	defer conn.Close()
 	s.must(c.HandshakeContext(s.ctx))
-	testkit.Eventually(s.t, "the handshake has failed", func() bool { return errors.Is(s.handshakeError(), errNoHTTP2) || s.counters.Handshakes.Load() > 0 })
+	testkit.Eventually(s.t, "the handshake has failed", func() bool {
+		return errors.Is(s.handshakeError(), errNoHTTP2) || s.counters.Handshakes.Load() > 0
+	})
 	s.must(conn.Close())
-	testkit.Eventually(s.t, "missing HTTP/2 is reported", func() bool { return errors.Is(s.handshakeError(), errNoHTTP2) })
+	testkit.Eventually(s.t, "missing HTTP/2 is reported", func() bool {
+		return errors.Is(s.handshakeError(), errNoHTTP2)
+	})
 }

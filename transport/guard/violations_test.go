@@ -20,25 +20,36 @@ import (
 var testService = grpc.ServiceDesc{
 	ServiceName: "any.Known",
 	HandlerType: (*any)(nil),
-	Methods: []grpc.MethodDesc{{MethodName: "Call", Handler: func(_ any, _ context.Context, dec func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
-		m := new(wrapperspb.BytesValue)
-		return m, dec(m)
-	}}},
-	Streams: []grpc.StreamDesc{{StreamName: "Stream", ClientStreams: true, ServerStreams: true, Handler: func(_ any, stream grpc.ServerStream) error {
-		for {
-			if err := stream.RecvMsg(new(wrapperspb.BytesValue)); errors.Is(err, io.EOF) {
-				return nil
-			} else if err != nil {
-				return err
+	Methods: []grpc.MethodDesc{{
+		MethodName: "Call",
+		Handler: func(_ any, _ context.Context, dec func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+			m := new(wrapperspb.BytesValue)
+			return m, dec(m)
+		},
+	}},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Stream",
+			ClientStreams: true,
+			ServerStreams: true,
+			Handler: func(_ any, stream grpc.ServerStream) error {
+				for {
+					if err := stream.RecvMsg(new(wrapperspb.BytesValue)); errors.Is(err, io.EOF) {
+						return nil
+					} else if err != nil {
+						return err
+					}
+				}
+			},
+		},
+		{StreamName: "Hold", ServerStreams: true, Handler: func(_ any, stream grpc.ServerStream) error {
+			err := stream.RecvMsg(new(wrapperspb.BytesValue))
+			if err == nil {
+				<-stream.Context().Done()
 			}
-		}
-	}}, {StreamName: "Hold", ServerStreams: true, Handler: func(_ any, stream grpc.ServerStream) error {
-		err := stream.RecvMsg(new(wrapperspb.BytesValue))
-		if err == nil {
-			<-stream.Context().Done()
-		}
-		return err
-	}}},
+			return err
+		}},
+	},
 }
 
 // callAndCheckStatus calls path with a valid message if validMessage is true, and otherwise with an
@@ -73,8 +84,12 @@ func TestViolationLimitBlocksHost(t *testing.T) {
 		endless[i] = hpack.HeaderField{Name: "x-many", Value: strings.Repeat("x", 100), Sensitive: true}
 	}
 	for name, offend := range map[string]func(*testServer, *guardtest.Client){
-		"no message":              func(s *testServer, c *guardtest.Client) { s.callAndCheckStatus(c, "/any.Known/Call", false) },
-		"no message, in a stream": func(s *testServer, c *guardtest.Client) { s.callAndCheckStatus(c, "/any.Known/Stream", false) },
+		"no message": func(s *testServer, c *guardtest.Client) {
+			s.callAndCheckStatus(c, "/any.Known/Call", false)
+		},
+		"no message, in a stream": func(s *testServer, c *guardtest.Client) {
+			s.callAndCheckStatus(c, "/any.Known/Stream", false)
+		},
 		"headers without an end": func(s *testServer, c *guardtest.Client) {
 			// The server may close the connection during the write.
 			_, _ = c.OpenStream(testMethod, endless...)
@@ -91,7 +106,9 @@ func TestViolationLimitBlocksHost(t *testing.T) {
 		"what is not taken": func(s *testServer, c *guardtest.Client) {
 			before := len(s.receivedCallContexts())
 			s.sendPartialMessage(c, 1000, 500)
-			testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.receivedCallContexts()) == before+1 })
+			testkit.Eventually(s.t, "the call arrives", func() bool {
+				return len(s.receivedCallContexts()) == before+1
+			})
 			CloseConnection(s.receivedCallContexts()[before])
 			s.must(c.Await(s.ctx, isClosed))
 		},

@@ -31,7 +31,10 @@ func BufferPool() mem.BufferPool { return &sharedBufferPool }
 
 // DialOptions returns the options that make a client connection use BufferPool and Codec.
 func DialOptions() []grpc.DialOption {
-	return []grpc.DialOption{experimental.WithBufferPool(&sharedBufferPool), grpc.WithDefaultCallOptions(grpc.ForceCodecV2(Codec()))}
+	return []grpc.DialOption{
+		experimental.WithBufferPool(&sharedBufferPool),
+		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(Codec())),
+	}
 }
 
 // Get implements mem.BufferPool.

@@ -11,10 +11,18 @@ import (
 )
 
 func TestBufferPoolSizeClasses(t *testing.T) {
-	for _, c := range []struct{ length, capacity int }{{0, 1}, {1, 1}, {4096, 4096}, {4097, 8192}, {1 << bufferSizeLog2Max, 1 << bufferSizeLog2Max}, {1<<bufferSizeLog2Max + 1, 0}} {
+	for _, c := range []struct{ length, capacity int }{
+		{0, 1},
+		{1, 1},
+		{4096, 4096},
+		{4097, 8192},
+		{1 << bufferSizeLog2Max, 1 << bufferSizeLog2Max},
+		{1<<bufferSizeLog2Max + 1, 0},
+	} {
 		b := sharedBufferPool.Get(c.length)
 		if len(*b) != c.length || c.capacity != 0 && cap(*b) != c.capacity {
-			t.Errorf("Get(%d) returned length %d and capacity %d, want %d and %d (0 means any capacity)", c.length, len(*b), cap(*b), c.length, c.capacity)
+			t.Errorf("Get(%d) returned length %d and capacity %d, want %d and %d (0 means any capacity)",
+				c.length, len(*b), cap(*b), c.length, c.capacity)
 		}
 		sharedBufferPool.Put(b)
 	}

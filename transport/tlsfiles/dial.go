@@ -20,7 +20,9 @@ import (
 //
 // verifyCert is an additional check of the server's certificate, after TLS verification. onFailure
 // is called for each failed handshake. Both may be nil.
-func (f *Files) Dial(verifyCert func(*x509.Certificate) error, onFailure func(addr string, err error)) credentials.TransportCredentials {
+func (f *Files) Dial(
+	verifyCert func(*x509.Certificate) error, onFailure func(addr string, err error),
+) credentials.TransportCredentials {
 	if f == nil {
 		return insecure.NewCredentials()
 	}
@@ -40,7 +42,9 @@ type clientCredentials struct {
 }
 
 // ClientHandshake implements credentials.TransportCredentials.
-func (d *clientCredentials) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (d *clientCredentials) ClientHandshake(
+	ctx context.Context, authority string, raw net.Conn,
+) (net.Conn, credentials.AuthInfo, error) {
 	// Strip the IPv6 zone, which is local to this host and never appears in a certificate.
 	name, port, err := net.SplitHostPort(authority)
 	if err == nil {

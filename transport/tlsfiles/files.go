@@ -66,7 +66,9 @@ type Counters struct{ Reloads, ReloadFailures atomic.Uint64 }
 // Each calls f for every counter. address is the label value that identifies the node's listener.
 func (c *Counters) Each(address string, f func(name, label, value, help string, v uint64)) {
 	f("tls_reloads_total", "address", address, "Successful reloads of changed TLS certificate files.", c.Reloads.Load())
-	f("tls_reload_failures_total", "address", address, "Failed reloads of changed TLS certificate files. The previous certificates stay in use.", c.ReloadFailures.Load())
+	f("tls_reload_failures_total", "address", address,
+		"Failed reloads of changed TLS certificate files. The previous certificates stay in use.",
+		c.ReloadFailures.Load())
 }
 
 // Files holds the loaded certificates and reloads them when their files change. It is safe for
@@ -166,13 +168,15 @@ func (f *Files) currentCerts() *loadedCerts {
 	if f.loadErr != "" {
 		if changed || f.loadErr != before {
 			f.cfg.Counters.ReloadFailures.Add(1)
-			f.cfg.Logger.Warn("cannot reload changed TLS certificate files; the previous certificates stay in use", "why", errs)
+			f.cfg.Logger.Warn("cannot reload changed TLS certificate files; the previous certificates stay in use",
+				"why", errs)
 		}
 		return f.activeCerts
 	}
 	f.activeCerts = next
 	f.cfg.Counters.Reloads.Add(1)
-	f.cfg.Logger.Info("reloaded TLS certificate files", "cert", f.cfg.Cert, "serial", next.keyPair.Leaf.SerialNumber.Text(16), "until", next.keyPair.Leaf.NotAfter)
+	f.cfg.Logger.Info("reloaded TLS certificate files",
+		"cert", f.cfg.Cert, "serial", next.keyPair.Leaf.SerialNumber.Text(16), "until", next.keyPair.Leaf.NotAfter)
 	return f.activeCerts
 }
 
@@ -231,10 +235,13 @@ func ForClient(p Paths, serverName string) (*tls.Config, []string) {
 		m := new(loadedCerts)
 		if chain := c.readKeyPair(m, f); len(f.messages) == 0 {
 			if c.checkValidityPeriod(chain[0], f) && !allowsUsage(chain[0], x509.ExtKeyUsageClientAuth) {
-				f.add("cert", p.Cert, "the certificate is not valid for client authentication; its extended key usage must include clientAuth")
+				f.add("cert", p.Cert, "the certificate is not valid for client authentication; "+
+					"its extended key usage must include clientAuth")
 			}
 		}
-		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &m.keyPair, nil }
+		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			return &m.keyPair, nil
+		}
 	}
 	if len(f.messages) > 0 {
 		return nil, f.messages

@@ -91,25 +91,47 @@ func TestLoadErrorsMentionFlagAndFile(t *testing.T) {
 		"no certificate": {change(func(p *tlsfiles.Paths) { p.Cert = "" }), []string{"--peer-tls-cert is missing: "}},
 		"a CA alone":     {tlsfiles.Paths{CA: d.filePath("ca.crt")}, []string{"--peer-tls-cert is missing: "}},
 		"no CA":          {change(func(p *tlsfiles.Paths) { p.CA = "" }), []string{"--peer-tls-ca is missing: "}},
-		"no such files":  {tlsfiles.Paths{Cert: "/no/c", Key: "/no/k", CA: "/no/ca"}, []string{"--peer-tls-ca /no/ca: no such file", "--peer-tls-cert /no/c: no such file", "--peer-tls-key /no/k: no such file"}},
-		"a directory":    {change(func(p *tlsfiles.Paths) { p.Key = d.dir }), []string{"--peer-tls-key " + d.dir + ": not a regular file"}},
-		"no PEM":         {change(func(p *tlsfiles.Paths) { p.Cert = p.Key }), []string{"good.key: the file contains no certificate"}},
-		"a broken one":   {change(func(p *tlsfiles.Paths) { p.CA = garbage }), []string{"--peer-tls-ca " + garbage + ": x509: "}},
-		"a large one":    {change(func(p *tlsfiles.Paths) { p.CA = large }), []string{"--peer-tls-ca " + large + ": the file is larger than"}},
-		"another's key":  {change(func(p *tlsfiles.Paths) { p.Key = d.filePath("old.key") }), []string{"--peer-tls-key " + d.filePath("old.key") + ": the private key does not match the certificate in " + d.filePath("good.crt")}},
-		"expired":        {d.paths("old"), []string{"--peer-tls-cert " + d.filePath("old.crt") + ": the certificate expired at "}},
+		"no such files": {tlsfiles.Paths{Cert: "/no/c", Key: "/no/k", CA: "/no/ca"},
+			[]string{
+				"--peer-tls-ca /no/ca: no such file",
+				"--peer-tls-cert /no/c: no such file",
+				"--peer-tls-key /no/k: no such file",
+			}},
+		"a directory": {change(func(p *tlsfiles.Paths) { p.Key = d.dir }),
+			[]string{"--peer-tls-key " + d.dir + ": not a regular file"}},
+		"no PEM": {change(func(p *tlsfiles.Paths) { p.Cert = p.Key }),
+			[]string{"good.key: the file contains no certificate"}},
+		"a broken one": {change(func(p *tlsfiles.Paths) { p.CA = garbage }),
+			[]string{"--peer-tls-ca " + garbage + ": x509: "}},
+		"a large one": {change(func(p *tlsfiles.Paths) { p.CA = large }),
+			[]string{"--peer-tls-ca " + large + ": the file is larger than"}},
+		"another's key": {change(func(p *tlsfiles.Paths) { p.Key = d.filePath("old.key") }),
+			[]string{
+				"--peer-tls-key " + d.filePath("old.key") + ": the private key does not match the certificate in " +
+					d.filePath("good.crt"),
+			}},
+		"expired": {d.paths("old"),
+			[]string{"--peer-tls-cert " + d.filePath("old.crt") + ": the certificate expired at "}},
 		"of another CA": {change(func(p *tlsfiles.Paths) {
 			*p = other.paths("foreign")
 			p.CA = d.filePath("ca.crt")
-		}), []string{"foreign.crt: the certificate does not chain to a CA in --peer-tls-ca (file " + d.filePath("ca.crt")}},
-		"a client's":       {d.paths("client"), []string{"client.crt: the certificate has no subject alternative name", "client.crt: the certificate is not valid for server authentication"}},
+		}),
+			[]string{
+				"foreign.crt: the certificate does not chain to a CA in --peer-tls-ca (file " + d.filePath("ca.crt"),
+			}},
+		"a client's": {d.paths("client"),
+			[]string{
+				"client.crt: the certificate has no subject alternative name",
+				"client.crt: the certificate is not valid for server authentication",
+			}},
 		"all that is good": {d.paths("good"), nil},
 		"none":             {tlsfiles.Paths{}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, faults := tlsfiles.Load(tlsfiles.Config{Paths: tc.paths, Name: "peer-tls", Mutual: true})
 			if len(faults) != len(tc.want) || (f != nil) != (tc.want == nil && tc.paths.Set()) {
-				t.Fatalf("Load returned errors %q (files loaded: %t), want %q, and files only for valid paths", faults, f != nil, tc.want)
+				t.Fatalf("Load returned errors %q (files loaded: %t), want %q, and files only for valid paths",
+					faults, f != nil, tc.want)
 			}
 			for i, want := range tc.want {
 				if !strings.HasPrefix(faults[i], "--peer-tls-") || !strings.Contains(faults[i], want) {
@@ -138,7 +160,13 @@ func TestReloadAcceptsOnlyValidFiles(t *testing.T) {
 	d.issueNode("third", 3, d.Until())
 	log := new(bytes.Buffer)
 	counters := new(tlsfiles.Counters)
-	f, faults := tlsfiles.Load(tlsfiles.Config{Paths: d.paths("n"), Name: "peer-tls", Mutual: true, Counters: counters, Logger: slog.New(slog.NewTextHandler(log, nil))})
+	f, faults := tlsfiles.Load(tlsfiles.Config{
+		Paths:    d.paths("n"),
+		Name:     "peer-tls",
+		Mutual:   true,
+		Counters: counters,
+		Logger:   slog.New(slog.NewTextHandler(log, nil)),
+	})
 	if len(faults) > 0 {
 		t.Fatalf("Load failed: %q", faults)
 	}
@@ -188,7 +216,8 @@ func TestReloadAcceptsOnlyValidFiles(t *testing.T) {
 	moved := map[string]uint64{}
 	counters.Each("peer", func(name, label, value, help string, v uint64) {
 		if label != "address" || value != "peer" || help == "" {
-			t.Errorf("counter %s has label %s=%s and help %q, want address=peer and help text", name, label, value, help)
+			t.Errorf("counter %s has label %s=%s and help %q, want address=peer and help text",
+				name, label, value, help)
 		}
 		moved[name] = v
 	})
@@ -203,7 +232,12 @@ func TestReloadRetriesEverySecond(t *testing.T) {
 		counters := new(tlsfiles.Counters)
 		d.issueNode("n", 1, d.Until())
 		d.issueNode("next", 2, d.Until())
-		f, faults := tlsfiles.Load(tlsfiles.Config{Paths: d.paths("n"), Name: "peer-tls", Mutual: true, Counters: counters})
+		f, faults := tlsfiles.Load(tlsfiles.Config{
+			Paths:    d.paths("n"),
+			Name:     "peer-tls",
+			Mutual:   true,
+			Counters: counters,
+		})
 		next, err := os.ReadFile(d.filePath("next.crt"))
 		err = errors.Join(err, os.Rename(d.filePath("next.key"), d.filePath("n.key")))
 		if err != nil || len(faults) > 0 {
@@ -213,7 +247,8 @@ func TestReloadRetriesEverySecond(t *testing.T) {
 			t.Helper()
 			err := tlsfiles.CheckNode(f.Server().Certificates[0].Leaf, id)
 			if err != nil || counters.ReloadFailures.Load() != 1 {
-				t.Errorf("CheckNode(served certificate, %d) = %v with %d reload failures, want nil with 1", id, err, counters.ReloadFailures.Load())
+				t.Errorf("CheckNode(served certificate, %d) = %v with %d reload failures, want nil with 1",
+					id, err, counters.ReloadFailures.Load())
 			}
 		}
 		info, err := os.Stat(d.writeFile("n.crt", strings.Repeat("x", len(next))))
@@ -272,13 +307,19 @@ func TestCheckNodeReadsIDFromCertURI(t *testing.T) {
 			t.Errorf("CheckNode(URI %s, node 8) = %v, want ErrOtherNode: %t", uri, err, bound)
 		}
 	}
-	for _, uri := range []string{"multiraftd://node/0", "multiraftd://node/07", "multiraftd://node/+7", "multiraftd://node/", "multiraftd://node", "multiraftd://nodes/7", "multiraftd:7",
-		"multiraftd://node/7/8", "multiraftd://node//7", "multiraftd://node/7?x", "multiraftd://node/7#x", "multiraftd://a@node/7", "multiraftd://node:1/7", "multiraftd://node/%37", "multiraftd://node/18446744073709551616"} {
+	for _, uri := range []string{
+		"multiraftd://node/0", "multiraftd://node/07", "multiraftd://node/+7", "multiraftd://node/",
+		"multiraftd://node", "multiraftd://nodes/7", "multiraftd:7",
+		"multiraftd://node/7/8", "multiraftd://node//7", "multiraftd://node/7?x", "multiraftd://node/7#x",
+		"multiraftd://a@node/7", "multiraftd://node:1/7", "multiraftd://node/%37",
+		"multiraftd://node/18446744073709551616",
+	} {
 		u, err := url.Parse(uri)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := tlsfiles.CheckNode(&x509.Certificate{URIs: []*url.URL{u}}, 7); !errors.Is(err, tlsfiles.ErrOtherNode) {
+		if err := tlsfiles.CheckNode(&x509.Certificate{URIs: []*url.URL{u}},
+			7); !errors.Is(err, tlsfiles.ErrOtherNode) {
 			t.Errorf("CheckNode(malformed URI %s, node 7) = %v, want ErrOtherNode", uri, err)
 		}
 	}
@@ -299,19 +340,24 @@ func TestForClientValidatesPaths(t *testing.T) {
 		want       string
 		none       bool
 	}{
-		"nothing":          {none: true},
-		"a CA":             {paths: tlsfiles.Paths{CA: all.CA}},
-		"a name":           {serverName: "x"},
-		"all":              {paths: all, serverName: "x"},
-		"half a pair":      {paths: tlsfiles.Paths{Cert: all.Cert}, want: "--tls-key is missing: "},
-		"the other half":   {paths: tlsfiles.Paths{Key: all.Key}, want: "--tls-cert is missing: "},
-		"no such CA":       {paths: tlsfiles.Paths{CA: "/no/ca"}, want: "--tls-ca /no/ca: no such file"},
-		"the CA's own key": {paths: tlsfiles.Paths{Cert: all.Cert, Key: d.filePath("ca.key")}, want: "--tls-key " + d.filePath("ca.key") + ": the private key does not match"},
+		"nothing":        {none: true},
+		"a CA":           {paths: tlsfiles.Paths{CA: all.CA}},
+		"a name":         {serverName: "x"},
+		"all":            {paths: all, serverName: "x"},
+		"half a pair":    {paths: tlsfiles.Paths{Cert: all.Cert}, want: "--tls-key is missing: "},
+		"the other half": {paths: tlsfiles.Paths{Key: all.Key}, want: "--tls-cert is missing: "},
+		"no such CA":     {paths: tlsfiles.Paths{CA: "/no/ca"}, want: "--tls-ca /no/ca: no such file"},
+		"the CA's own key": {
+			paths: tlsfiles.Paths{Cert: all.Cert, Key: d.filePath("ca.key")},
+			want:  "--tls-key " + d.filePath("ca.key") + ": the private key does not match",
+		},
 	} {
 		cfg, faults := tlsfiles.ForClient(tc.paths, tc.serverName)
 		got := strings.Join(faults, "; ")
-		if !strings.HasPrefix(got, tc.want) || (tc.want == "") != (got == "") || (cfg == nil) != (tc.none || tc.want != "") {
-			t.Errorf("%s: ForClient = %v, %q, want error prefix %q and nil config: %t", name, cfg, got, tc.want, tc.none || tc.want != "")
+		if !strings.HasPrefix(got, tc.want) || (tc.want == "") != (got == "") ||
+			(cfg == nil) != (tc.none || tc.want != "") {
+			t.Errorf("%s: ForClient = %v, %q, want error prefix %q and nil config: %t",
+				name, cfg, got, tc.want, tc.none || tc.want != "")
 		}
 	}
 }
@@ -321,7 +367,11 @@ func TestHandshakeWarningsAreRateLimited(t *testing.T) {
 		d := newTestCertAuthority(t)
 		d.issueNode("n", 1, d.Until())
 		log := new(bytes.Buffer)
-		f, faults := tlsfiles.Load(tlsfiles.Config{Paths: d.paths("n"), Name: "client-tls", Logger: slog.New(slog.NewTextHandler(log, nil))})
+		f, faults := tlsfiles.Load(tlsfiles.Config{
+			Paths:  d.paths("n"),
+			Name:   "client-tls",
+			Logger: slog.New(slog.NewTextHandler(log, nil)),
+		})
 		if len(faults) > 0 {
 			t.Fatalf("Load failed: %q", faults)
 		}

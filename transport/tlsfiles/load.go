@@ -24,7 +24,8 @@ type configProblems struct {
 }
 
 func (f *configProblems) add(setting, file, format string, args ...any) {
-	f.messages = append(f.messages, fmt.Sprintf("--%s-%s %s: ", f.flagPrefix, setting, file)+fmt.Sprintf(format, args...))
+	f.messages = append(f.messages,
+		fmt.Sprintf("--%s-%s %s: ", f.flagPrefix, setting, file)+fmt.Sprintf(format, args...))
 }
 
 func (f *configProblems) addMissingFlag(setting, why string) {
@@ -118,7 +119,8 @@ func (c *Config) checkChain(chain []*x509.Certificate, roots *x509.CertPool, f *
 		return
 	}
 	if len(leaf.DNSNames)+len(leaf.IPAddresses) == 0 {
-		bad("the certificate has no subject alternative name; add the host name or IP address used to connect to this node")
+		bad("the certificate has no subject alternative name; " +
+			"add the host name or IP address used to connect to this node")
 	}
 	if !allowsUsage(leaf, x509.ExtKeyUsageServerAuth) {
 		bad("the certificate is not valid for server authentication; its extended key usage must include serverAuth")
@@ -132,7 +134,11 @@ func (c *Config) checkChain(chain []*x509.Certificate, roots *x509.CertPool, f *
 	if roots == nil {
 		return
 	}
-	_, err := leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: newCertPool(chain[1:]), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
+	_, err := leaf.Verify(x509.VerifyOptions{
+		Roots:         roots,
+		Intermediates: newCertPool(chain[1:]),
+		KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
+	})
 	if err != nil {
 		bad("the certificate does not chain to a CA in --%s-ca (file %s): %v", c.Name, c.CA, err)
 	}
@@ -171,7 +177,8 @@ func (c *Config) buildTLSConfigs(m *loadedCerts, roots *x509.CertPool) {
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &m.keyPair, nil },
 	}
 	if c.Mutual {
-		m.server.VerifyConnection, m.client.VerifyConnection = nodeCertVerifier(x509.ExtKeyUsageServerAuth), nodeCertVerifier(x509.ExtKeyUsageClientAuth)
+		m.server.VerifyConnection, m.client.VerifyConnection =
+			nodeCertVerifier(x509.ExtKeyUsageServerAuth), nodeCertVerifier(x509.ExtKeyUsageClientAuth)
 	}
 }
 
@@ -190,10 +197,12 @@ func nodeCertVerifier(usage x509.ExtKeyUsage) func(tls.ConnectionState) error {
 	}
 }
 
-var errNotNodeCert = errors.New("not a node certificate: a peer's certificate must allow both serverAuth and clientAuth in its extended key usage")
+var errNotNodeCert = errors.New(
+	"not a node certificate: a peer's certificate must allow both serverAuth and clientAuth in its extended key usage")
 
 func allowsUsage(c *x509.Certificate, usage x509.ExtKeyUsage) bool {
-	return len(c.ExtKeyUsage)+len(c.UnknownExtKeyUsage) == 0 || slices.Contains(c.ExtKeyUsage, usage) || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)
+	return len(c.ExtKeyUsage)+len(c.UnknownExtKeyUsage) == 0 || slices.Contains(c.ExtKeyUsage, usage) ||
+		slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)
 }
 
 func newCertPool(certs []*x509.Certificate) *x509.CertPool {

@@ -34,7 +34,8 @@ func NodeIDs(c *x509.Certificate) (ids []uint64, err error) {
 		}
 		id, err := strconv.ParseUint(strings.TrimPrefix(u.Path, "/"), 10, 64)
 		if err != nil || id == 0 || *u != *NodeURI(id) {
-			return nil, fmt.Errorf("%w: the certificate's node URI %q is not of the form %s://%s/ID", ErrOtherNode, u, nodeURIScheme, nodeURIHost)
+			return nil, fmt.Errorf("%w: the certificate's node URI %q is not of the form %s://%s/ID",
+				ErrOtherNode, u, nodeURIScheme, nodeURIHost)
 		}
 		ids = append(ids, id)
 	}

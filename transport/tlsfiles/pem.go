@@ -42,7 +42,9 @@ func parseCerts(b []byte) (certs []*x509.Certificate, err error) {
 		certs = append(certs, c)
 	}
 	if len(certs) == 0 {
-		return nil, fmt.Errorf("the file contains no certificate%s; expected a PEM block that starts with -----BEGIN CERTIFICATE-----", unexpectedContentHint(b))
+		return nil, fmt.Errorf(
+			"the file contains no certificate%s; expected a PEM block that starts with -----BEGIN CERTIFICATE-----",
+			unexpectedContentHint(b))
 	}
 	return certs, nil
 }
@@ -55,17 +57,21 @@ func unexpectedContentHint(b []byte) string {
 	}
 	switch {
 	case bytes.Contains(b, []byte("-----BEGIN")):
-		return "; found a malformed PEM block (-----BEGIN and -----END must each start a line, with only base64 between them)"
+		return "; found a malformed PEM block (-----BEGIN and -----END must each start a line, " +
+			"with only base64 between them)"
 	case len(b) > 0 && b[0] == 0x30:
 		// DER and PKCS #12 files start with 0x30, the tag of an ASN.1 sequence.
-		return "; found binary data such as DER or PKCS #12 (convert the file to PEM with openssl x509 or openssl pkcs12)"
+		return "; found binary data such as DER or PKCS #12 (convert the file to PEM with openssl x509 " +
+			"or openssl pkcs12)"
 	}
 	return ""
 }
 
 var (
-	errEncryptedKey = errors.New("encrypted private keys are not supported; remove the passphrase with openssl pkey -in FILE -out NEWFILE")
-	errSSHKey       = errors.New("the file contains an SSH key; expected a TLS key that starts with -----BEGIN PRIVATE KEY-----")
+	errEncryptedKey = errors.New(
+		"encrypted private keys are not supported; remove the passphrase with openssl pkey -in FILE -out NEWFILE")
+	errSSHKey = errors.New(
+		"the file contains an SSH key; expected a TLS key that starts with -----BEGIN PRIVATE KEY-----")
 )
 
 // checkUnencryptedPrivateKey returns an error unless b contains a PEM private key that needs no
@@ -82,7 +88,9 @@ func checkUnencryptedPrivateKey(b []byte) error {
 		}
 		return nil
 	}
-	return fmt.Errorf("the file contains no private key%s; expected a PEM block that starts with -----BEGIN PRIVATE KEY-----", unexpectedContentHint(b))
+	return fmt.Errorf(
+		"the file contains no private key%s; expected a PEM block that starts with -----BEGIN PRIVATE KEY-----",
+		unexpectedContentHint(b))
 }
 
 // ReadPair reads a certificate and its private key.

@@ -42,14 +42,19 @@ func TestLoadAcceptsBOMAndCRLFAndUTF16(t *testing.T) {
 	// silently skip the first certificate, and the test would then find only one.
 	chain := string(d.readFile("n.crt")) + string(d.readFile("ca.crt"))
 	for how, save := range textEncodings {
-		p := tlsfiles.Paths{Cert: d.writeFile("saved.crt", save(chain)), Key: d.writeFile("saved.key", save(string(d.readFile("n.key")))), CA: d.writeFile("saved-ca.crt", save(string(d.readFile("ca.crt"))))}
+		p := tlsfiles.Paths{
+			Cert: d.writeFile("saved.crt", save(chain)),
+			Key:  d.writeFile("saved.key", save(string(d.readFile("n.key")))),
+			CA:   d.writeFile("saved-ca.crt", save(string(d.readFile("ca.crt")))),
+		}
 		f, faults := tlsfiles.Load(tlsfiles.Config{Paths: p, Name: "peer-tls", Mutual: true})
 		if len(faults) > 0 {
 			t.Errorf("%s: Load failed: %q", how, faults)
 			continue
 		}
 		if got := f.Server().Certificates[0]; len(got.Certificate) != 2 || tlsfiles.CheckNode(got.Leaf, 1) != nil {
-			t.Errorf("%s: Load found %d certificates with leaf URIs %v, want 2 with a leaf for node 1", how, len(got.Certificate), got.Leaf.URIs)
+			t.Errorf("%s: Load found %d certificates with leaf URIs %v, want 2 with a leaf for node 1",
+				how, len(got.Certificate), got.Leaf.URIs)
 		}
 	}
 }
@@ -59,7 +64,8 @@ func TestLoadExplainsUnusableKey(t *testing.T) {
 	d.issueNode("n", 1, d.Until())
 	block, _ := pem.Decode(d.readFile("n.key"))
 	//lint:ignore SA1019 openssl still writes such keys
-	legacy, err := x509.EncryptPEMBlock(rand.Reader, "EC PRIVATE KEY", block.Bytes, []byte("secret"), x509.PEMCipherAES256)
+	legacy, err := x509.EncryptPEMBlock(rand.Reader, "EC PRIVATE KEY",
+		block.Bytes, []byte("secret"), x509.PEMCipherAES256)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,10 +76,12 @@ func TestLoadExplainsUnusableKey(t *testing.T) {
 		"encrypted":         {as("ENCRYPTED PRIVATE KEY"), "encrypted private keys are not supported"},
 		"encrypted, of old": {string(pem.EncodeToMemory(legacy)), "encrypted private keys are not supported"},
 		"for SSH":           {as("OPENSSH PRIVATE KEY"), "the file contains an SSH key"},
-		"a certificate":     {string(d.readFile("n.crt")), "the file contains no private key; found a PEM block of type CERTIFICATE"},
-		"binary":            {string(block.Bytes), "the file contains no private key; found binary data"},
-		"indented":          {"  " + strings.ReplaceAll(string(d.readFile("n.key")), "\n", "\n  "), "the file contains no private key; found a malformed PEM block"},
-		"empty":             {"", "the file contains no private key; expected a PEM block"},
+		"a certificate": {string(d.readFile("n.crt")),
+			"the file contains no private key; found a PEM block of type CERTIFICATE"},
+		"binary": {string(block.Bytes), "the file contains no private key; found binary data"},
+		"indented": {"  " + strings.ReplaceAll(string(d.readFile("n.key")), "\n", "\n  "),
+			"the file contains no private key; found a malformed PEM block"},
+		"empty": {"", "the file contains no private key; expected a PEM block"},
 	} {
 		p := d.paths("n")
 		p.Key = d.writeFile("other.key", tt.key)
@@ -86,7 +94,11 @@ func TestLoadExplainsUnusableKey(t *testing.T) {
 
 // FuzzPEM checks that ReadPair never panics, and never succeeds on a file without a private key.
 func FuzzPEM(f *testing.F) {
-	for _, s := range []string{"", "\xef\xbb\xbf-----BEGIN CERTIFICATE-----\n", "-----BEGIN PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\n\n-----END PRIVATE KEY-----\n", "\xff\xfe-\x00", "0\x82"} {
+	for _, s := range []string{
+		"", "\xef\xbb\xbf-----BEGIN CERTIFICATE-----\n",
+		"-----BEGIN PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\n\n-----END PRIVATE KEY-----\n",
+		"\xff\xfe-\x00", "0\x82",
+	} {
 		f.Add([]byte(s))
 	}
 	dir := f.TempDir()

@@ -79,7 +79,8 @@ func (a Addressing) toMinioLookupType(endpoint *url.URL) (minio.BucketLookupType
 		return minio.BucketLookupPath, nil
 	case AddressingVirtualHost:
 		if net.ParseIP(endpoint.Hostname()) != nil {
-			return 0, fmt.Errorf("virtual-host addressing requires an endpoint with a host name, but %s has an IP address; use path addressing", endpoint)
+			return 0, fmt.Errorf("virtual-host addressing requires an endpoint with a host name, "+
+				"but %s has an IP address; use path addressing", endpoint)
 		}
 		return minio.BucketLookupDNS, nil
 	}
@@ -104,8 +105,16 @@ type Bucket struct {
 // Open validates c, loads the credentials and returns a Bucket. Open sends no request, so an
 // unreachable object store is detected only on first use.
 func Open(c Config) (*Bucket, error) {
-	return open(c, &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext, TLSHandshakeTimeout: dialTimeout,
-		ResponseHeaderTimeout: responseTimeout, IdleConnTimeout: responseTimeout, MaxIdleConnsPerHost: 16, DisableCompression: true}, time.Now)
+	return open(c,
+		&http.Transport{
+			Proxy:                 http.ProxyFromEnvironment,
+			DialContext:           (&net.Dialer{Timeout: dialTimeout}).DialContext,
+			TLSHandshakeTimeout:   dialTimeout,
+			ResponseHeaderTimeout: responseTimeout,
+			IdleConnTimeout:       responseTimeout,
+			MaxIdleConnsPerHost:   16,
+			DisableCompression:    true,
+		}, time.Now)
 }
 
 // open is like Open, but lets tests replace the network and the clock.
@@ -127,8 +136,14 @@ func open(c Config, transport *http.Transport, now func() time.Time) (*Bucket, e
 	if err != nil {
 		return nil, err
 	}
-	client, err := minio.New(endpoint.Host, &minio.Options{Creds: keys, Secure: endpoint.Scheme == "https", Region: region, BucketLookup: lookup,
-		Transport: credentialRenewingTransport{transport, keys}, MaxRetries: requestTriesMax})
+	client, err := minio.New(endpoint.Host, &minio.Options{
+		Creds:        keys,
+		Secure:       endpoint.Scheme == "https",
+		Region:       region,
+		BucketLookup: lookup,
+		Transport:    credentialRenewingTransport{transport, keys},
+		MaxRetries:   requestTriesMax,
+	})
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", c.URL, err)
 	}
@@ -149,7 +164,8 @@ func parseURL(s string) (bucket, prefix string, err error) {
 	}
 	bucket, path, _ := strings.Cut(rest, "/")
 	if !ok || bucket == "" || strings.ContainsAny(bucket, "@:?#% ") {
-		return "", "", fmt.Errorf("%q has no valid bucket name; use s3://BUCKET/PATH, and set the object store's address with --s3-endpoint or AWS_ENDPOINT_URL", s)
+		return "", "", fmt.Errorf("%q has no valid bucket name; "+
+			"use s3://BUCKET/PATH, and set the object store's address with --s3-endpoint or AWS_ENDPOINT_URL", s)
 	}
 	var parts []string
 	for part := range strings.SplitSeq(path, "/") {
@@ -170,7 +186,8 @@ func parseURL(s string) (bucket, prefix string, err error) {
 func parseEndpoint(s string) (*url.URL, error) {
 	u, err := url.Parse(s)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Trim(u.Path, "/") != "" {
-		return nil, fmt.Errorf("invalid object store endpoint %q; use https://HOST or http://HOST:PORT, without a path", s)
+		return nil, fmt.Errorf("invalid object store endpoint %q; use https://HOST or http://HOST:PORT, without a path",
+			s)
 	}
 	return u, nil
 }
@@ -187,9 +204,19 @@ func (b *Bucket) Put(ctx context.Context, name string, content io.Reader) error 
 	n, err := io.CopyN(&first, content, uploadPartBytes)
 	switch {
 	case errors.Is(err, io.EOF): // the content fits in one part
-		_, err = b.s3Client.Client.PutObject(ctx, b.bucketName, b.keyPrefix+name, bytes.NewReader(first.Bytes()), n, minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: b.sendsMD5, Progress: uploadProgressReporter{ctx}})
+		_, err = b.s3Client.Client.PutObject(ctx, b.bucketName, b.keyPrefix+name, bytes.NewReader(first.Bytes()), n,
+			minio.PutObjectOptions{
+				DisableMultipart: true,
+				SendContentMd5:   b.sendsMD5,
+				Progress:         uploadProgressReporter{ctx},
+			})
 	case err == nil:
-		_, err = b.s3Client.Client.PutObject(ctx, b.bucketName, b.keyPrefix+name, io.MultiReader(&first, content), -1, minio.PutObjectOptions{PartSize: uploadPartBytes, SendContentMd5: b.sendsMultipartMD5, Progress: uploadProgressReporter{ctx}})
+		_, err = b.s3Client.Client.PutObject(ctx, b.bucketName, b.keyPrefix+name, io.MultiReader(&first, content), -1,
+			minio.PutObjectOptions{
+				PartSize:       uploadPartBytes,
+				SendContentMd5: b.sendsMultipartMD5,
+				Progress:       uploadProgressReporter{ctx},
+			})
 	}
 	return b.wrapErrorWithAdvice(err)
 }
@@ -198,7 +225,11 @@ func (b *Bucket) Put(ctx context.Context, name string, content io.Reader) error 
 // [backup.Swapper] with a conditional write. If the object store does not implement conditional
 // writes, Swap writes unconditionally.
 func (b *Bucket) Swap(ctx context.Context, name string, old, content []byte) error {
-	options := minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: b.sendsMD5, Progress: uploadProgressReporter{ctx}}
+	options := minio.PutObjectOptions{
+		DisableMultipart: true,
+		SendContentMd5:   b.sendsMD5,
+		Progress:         uploadProgressReporter{ctx},
+	}
 	if old == nil {
 		options.SetMatchETagExcept("*")
 	} else if etag, err := b.etagIfContentMatches(ctx, name, old); err != nil {
@@ -206,7 +237,8 @@ func (b *Bucket) Swap(ctx context.Context, name string, old, content []byte) err
 	} else {
 		options.SetMatchETag(etag)
 	}
-	_, err := b.s3Client.Client.PutObject(ctx, b.bucketName, b.keyPrefix+name, bytes.NewReader(content), int64(len(content)), options)
+	_, err := b.s3Client.Client.PutObject(ctx, b.bucketName, b.keyPrefix+name, bytes.NewReader(content),
+		int64(len(content)), options)
 	switch minio.ToErrorResponse(err).StatusCode {
 	case http.StatusPreconditionFailed, http.StatusConflict:
 		return backup.ErrChanged
@@ -245,12 +277,20 @@ func (b *Bucket) Get(ctx context.Context, name string) (io.ReadCloser, int64, er
 	if err != nil {
 		return nil, 0, b.wrapErrorWithAdvice(err)
 	}
-	return &resumableDownload{ctx: ctx, bucket: b, objectKey: b.keyPrefix + name, etag: info.ETag, objectSizeBytes: info.Size, body: body}, info.Size, nil
+	return &resumableDownload{
+		ctx:             ctx,
+		bucket:          b,
+		objectKey:       b.keyPrefix + name,
+		etag:            info.ETag,
+		objectSizeBytes: info.Size,
+		body:            body,
+	}, info.Size, nil
 }
 
 // Remove deletes a file. It implements [backup.Place].
 func (b *Bucket) Remove(ctx context.Context, name string) error {
-	err := b.wrapErrorWithAdvice(b.s3Client.Client.RemoveObject(ctx, b.bucketName, b.keyPrefix+name, minio.RemoveObjectOptions{}))
+	err := b.wrapErrorWithAdvice(b.s3Client.Client.RemoveObject(ctx, b.bucketName, b.keyPrefix+name,
+		minio.RemoveObjectOptions{}))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -261,7 +301,10 @@ func (b *Bucket) Remove(ctx context.Context, name string) error {
 func (b *Bucket) List(ctx context.Context) (all []backup.File, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for o := range b.s3Client.Client.ListObjects(ctx, b.bucketName, minio.ListObjectsOptions{Prefix: b.keyPrefix, Recursive: true}) {
+	for o := range b.s3Client.Client.ListObjects(ctx, b.bucketName, minio.ListObjectsOptions{
+		Prefix:    b.keyPrefix,
+		Recursive: true,
+	}) {
 		if o.Err != nil {
 			return nil, b.wrapErrorWithAdvice(o.Err)
 		}
@@ -296,7 +339,8 @@ func (d *resumableDownload) Read(p []byte) (int, error) {
 				return n, nil
 			}
 		}
-		if err == nil || d.readOffset >= d.objectSizeBytes || d.ctx.Err() != nil || d.reconnectsWithoutData == requestTriesMax {
+		if err == nil || d.readOffset >= d.objectSizeBytes || d.ctx.Err() != nil ||
+			d.reconnectsWithoutData == requestTriesMax {
 			return n, err
 		}
 		d.reconnectsWithoutData++
@@ -308,7 +352,8 @@ func (d *resumableDownload) Read(p []byte) (int, error) {
 
 func (d *resumableDownload) reopenAtReadOffset() error {
 	var o minio.GetObjectOptions
-	if err := errors.Join(o.SetRange(d.readOffset, d.objectSizeBytes-1), o.SetMatchETag(d.etag), d.body.Close()); err != nil {
+	if err := errors.Join(o.SetRange(d.readOffset, d.objectSizeBytes-1), o.SetMatchETag(d.etag),
+		d.body.Close()); err != nil {
 		return err
 	}
 	body, _, _, err := d.bucket.s3Client.GetObject(d.ctx, d.bucket.bucketName, d.objectKey, o)

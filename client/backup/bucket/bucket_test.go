@@ -49,13 +49,20 @@ func openBucketOnTestNetwork(t *testing.T, handler http.HandlerFunc) *Bucket {
 
 func TestParseURL(t *testing.T) {
 	for url, want := range map[string]string{
-		"s3://logs": "logs ", "s3://logs/": "logs ", "S3://logs/a/b": "logs a/b/", "s3://logs//a/b//": "logs a/b/", "s3://logs/ä b": "logs ä b/",
+		"s3://logs":        "logs ",
+		"s3://logs/":       "logs ",
+		"S3://logs/a/b":    "logs a/b/",
+		"s3://logs//a/b//": "logs a/b/",
+		"s3://logs/ä b":    "logs ä b/",
 	} {
 		if bucket, prefix, err := parseURL(url); err != nil || bucket+" "+prefix != want {
 			t.Errorf("parseURL(%q) = %q, %q, %v, want bucket and prefix %q", url, bucket, prefix, err, want)
 		}
 	}
-	for _, url := range []string{"", "s3:", "s3:/logs", "s3://", "s3:///a", "s3://id:secret@logs/a", "s3://logs:9000/a", "s3://logs/../a", "https://logs.s3.amazonaws.com"} {
+	for _, url := range []string{
+		"", "s3:", "s3:/logs", "s3://", "s3:///a", "s3://id:secret@logs/a", "s3://logs:9000/a", "s3://logs/../a",
+		"https://logs.s3.amazonaws.com",
+	} {
 		if _, _, err := parseURL(url); err == nil {
 			t.Errorf("parseURL(%q) succeeded, want an error", url)
 		}
@@ -63,7 +70,9 @@ func TestParseURL(t *testing.T) {
 }
 
 func TestParseEndpointRequiresScheme(t *testing.T) {
-	for _, url := range []string{"localhost:8333", "127.0.0.1", "ftp://x", "http://", "https://host/path", "http://a b"} {
+	for _, url := range []string{
+		"localhost:8333", "127.0.0.1", "ftp://x", "http://", "https://host/path", "http://a b",
+	} {
 		if _, err := parseEndpoint(url); err == nil || !strings.Contains(err.Error(), "https://HOST") {
 			t.Errorf("parseEndpoint(%q) = %v, want an error suggesting https://HOST", url, err)
 		}
@@ -75,7 +84,8 @@ func TestParseEndpointRequiresScheme(t *testing.T) {
 
 func TestCredentialsFromConfigOrFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "credentials")
-	text := "\ufeff# mine\n[default]\naws_access_key_id = AK\r\naws_secret_access_key=a+b/c=\n\n[ profile other ]\nAWS_ACCESS_KEY_ID=other\naws_secret_access_key = s\naws_session_token = t\ncredential_process = /bin/false x\n"
+	text := "\ufeff# mine\n[default]\naws_access_key_id = AK\r\naws_secret_access_key=a+b/c=\n\n[ profile other ]\n" +
+		"AWS_ACCESS_KEY_ID=other\naws_secret_access_key = s\naws_session_token = t\ncredential_process = /bin/false x\n"
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +94,8 @@ func TestCredentialsFromConfigOrFile(t *testing.T) {
 		want     s3Credentials
 		wantText string
 	}{
-		{Config{AccessKey: "a", SecretKey: "b", SessionToken: "c", CredentialsFile: file}, s3Credentials{"a", "b", "c"}, ""},
+		{Config{AccessKey: "a", SecretKey: "b", SessionToken: "c", CredentialsFile: file},
+			s3Credentials{"a", "b", "c"}, ""},
 		{Config{CredentialsFile: file}, s3Credentials{"AK", "a+b/c=", ""}, ""},
 		{Config{CredentialsFile: file, Profile: "other"}, s3Credentials{"other", "s", "t"}, ""},
 		{Config{CredentialsFile: file, Profile: "third"}, s3Credentials{}, "under [third]"},
@@ -93,8 +104,10 @@ func TestCredentialsFromConfigOrFile(t *testing.T) {
 		{Config{}, s3Credentials{}, "set AWS_ACCESS_KEY_ID"},
 	} {
 		got, err := tt.config.loadS3Credentials()
-		if got != tt.want || (err == nil) != (tt.wantText == "") || err != nil && !strings.Contains(err.Error(), tt.wantText) {
-			t.Errorf("loadS3Credentials(%+v) = %+v, %v, want %+v and error text %q", tt.config, got, err, tt.want, tt.wantText)
+		if got != tt.want || (err == nil) != (tt.wantText == "") ||
+			err != nil && !strings.Contains(err.Error(), tt.wantText) {
+			t.Errorf("loadS3Credentials(%+v) = %+v, %v, want %+v and error text %q",
+				tt.config, got, err, tt.want, tt.wantText)
 		}
 	}
 }
@@ -104,7 +117,8 @@ func FuzzParseCredentialsFile(f *testing.F) {
 	f.Add("[", "")
 	f.Fuzz(func(t *testing.T, file, profile string) {
 		k := parseCredentialsFile(file, profile)
-		if !strings.Contains(file, k.accessKeyID) || !strings.Contains(file, k.secretKey) || !strings.Contains(file, k.sessionToken) {
+		if !strings.Contains(file, k.accessKeyID) || !strings.Contains(file, k.secretKey) ||
+			!strings.Contains(file, k.sessionToken) {
 			t.Errorf("parseCredentialsFile() = %+v, want only values that occur in the file", k)
 		}
 	})
@@ -113,8 +127,14 @@ func FuzzParseCredentialsFile(f *testing.F) {
 func TestS3ErrorsIncludeSuggestedFix(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		for code, want := range map[string]string{
-			"NoSuchBucket": "bucket logs does not exist at http://127.0.0.1", "InvalidAccessKeyId": "check AWS_ACCESS_KEY_ID", "SignatureDoesNotMatch": "check AWS_SECRET_ACCESS_KEY",
-			"BadDigest": "was corrupted", "RequestTimeTooSkewed": "this machine's clock", "AccessDenied": "s3:PutObject", "ExpiredToken": "obtain new credentials", "AuthorizationHeaderMalformed": "AWS_REGION=eu-central-1",
+			"NoSuchBucket":                 "bucket logs does not exist at http://127.0.0.1",
+			"InvalidAccessKeyId":           "check AWS_ACCESS_KEY_ID",
+			"SignatureDoesNotMatch":        "check AWS_SECRET_ACCESS_KEY",
+			"BadDigest":                    "was corrupted",
+			"RequestTimeTooSkewed":         "this machine's clock",
+			"AccessDenied":                 "s3:PutObject",
+			"ExpiredToken":                 "obtain new credentials",
+			"AuthorizationHeaderMalformed": "AWS_REGION=eu-central-1",
 		} {
 			b := openBucketOnTestNetwork(t, func(w http.ResponseWriter, _ *http.Request) {
 				w.Header().Set("Content-Type", "application/xml")
@@ -123,9 +143,11 @@ func TestS3ErrorsIncludeSuggestedFix(t *testing.T) {
 			})
 			_, err := b.List(t.Context())
 			if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, fs.ErrNotExist) {
-				t.Errorf("List() with S3 error %s = %v, want an error containing %q, not fs.ErrNotExist", code, err, want)
+				t.Errorf("List() with S3 error %s = %v, want an error containing %q, not fs.ErrNotExist",
+					code, err, want)
 			}
-			if err := b.Put(t.Context(), "x", strings.NewReader("y")); err == nil || !strings.Contains(err.Error(), want) {
+			if err := b.Put(t.Context(), "x", strings.NewReader("y")); err == nil ||
+				!strings.Contains(err.Error(), want) {
 				t.Errorf("Put() with S3 error %s = %v, want an error containing %q", code, err, want)
 			}
 		}
@@ -140,7 +162,8 @@ func TestGetResumesBrokenDownload(t *testing.T) {
 		if requests.Add(1) > 1 {
 			_, err := fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-", &from)
 			if err != nil || r.Header.Get("If-Match") != `"tag"` {
-				t.Errorf("resumed GET has headers %v (parse error %v), want a Range and If-Match with the ETag", r.Header, err)
+				t.Errorf("resumed GET has headers %v (parse error %v), want a Range and If-Match with the ETag",
+					r.Header, err)
 			}
 		}
 		w.Header().Set("ETag", `"tag"`)
@@ -159,7 +182,8 @@ func TestGetResumesBrokenDownload(t *testing.T) {
 	}
 	got, err := io.ReadAll(r)
 	if err = errors.Join(err, r.Close()); err != nil || string(got) != content || requests.Load() != 3 {
-		t.Errorf("ReadAll() = %d bytes, %v after %d requests, want the object's %d bytes after 3", len(got), err, requests.Load(), len(content))
+		t.Errorf("ReadAll() = %d bytes, %v after %d requests, want the object's %d bytes after 3",
+			len(got), err, requests.Load(), len(content))
 	}
 }
 
@@ -209,7 +233,8 @@ func TestSwapUsesConditionalWrite(t *testing.T) {
 			got += <-writes
 		}
 		if !errors.Is(err, c.want) || got != c.wantWrite {
-			t.Errorf("%s: Swap() = %v with If-Match|If-None-Match headers %q, want %v with %q", name, err, got, c.want, c.wantWrite)
+			t.Errorf("%s: Swap() = %v with If-Match|If-None-Match headers %q, want %v with %q",
+				name, err, got, c.want, c.wantWrite)
 		}
 	}
 }

@@ -23,7 +23,8 @@ type s3Credentials struct{ accessKeyID, secretKey, sessionToken string }
 func (c *Config) newCredentials(transport *http.Transport, now func() time.Time) (*credentials.Credentials, error) {
 	if c.UseRole {
 		if c.AccessKey != "" || c.SecretKey != "" || c.CredentialsFile != "" {
-			return nil, errors.New("an IAM role (--s3-role) cannot be combined with an access key or a credentials file (--s3-credentials); choose one")
+			return nil, errors.New("an IAM role (--s3-role) cannot be combined with an access key or a credentials " +
+				"file (--s3-credentials); choose one")
 		}
 		role, err := newRoleCredentialsProvider(c.Region, transport, now)
 		if err != nil {
@@ -61,7 +62,12 @@ func (p *credentialsFileProvider) Retrieve() (credentials.Value, error) {
 	if keys, err := p.config.loadS3Credentials(); err == nil {
 		p.lastLoadedCredentials = keys
 	}
-	return credentials.Value{AccessKeyID: p.lastLoadedCredentials.accessKeyID, SecretAccessKey: p.lastLoadedCredentials.secretKey, SessionToken: p.lastLoadedCredentials.sessionToken, SignerType: credentials.SignatureV4}, nil
+	return credentials.Value{
+		AccessKeyID:     p.lastLoadedCredentials.accessKeyID,
+		SecretAccessKey: p.lastLoadedCredentials.secretKey,
+		SessionToken:    p.lastLoadedCredentials.sessionToken,
+		SignerType:      credentials.SignatureV4,
+	}, nil
 }
 
 func (p *credentialsFileProvider) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {
@@ -75,16 +81,20 @@ func (c *Config) loadS3Credentials() (s3Credentials, error) {
 	case c.AccessKey != "" || c.SecretKey != "":
 		return s3Credentials{}, errors.New("only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set; set both")
 	case c.CredentialsFile == "":
-		return s3Credentials{}, errors.New("no credentials for the object store; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, pass a credentials file with --s3-credentials, or use an IAM role with --s3-role")
+		return s3Credentials{}, errors.New("no credentials for the object store; set AWS_ACCESS_KEY_ID and " +
+			"AWS_SECRET_ACCESS_KEY, pass a credentials file with --s3-credentials, or use an IAM role with --s3-role")
 	}
 	b, err := os.ReadFile(c.CredentialsFile)
 	if err != nil {
-		return s3Credentials{}, fmt.Errorf("read the object store credentials: %w; fix the file, or use AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead", err)
+		return s3Credentials{}, fmt.Errorf("read the object store credentials: %w; "+
+			"fix the file, or use AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead", err)
 	}
 	profile := cmp.Or(c.Profile, defaultProfile)
 	k := parseCredentialsFile(string(b), profile)
 	if k.accessKeyID == "" || k.secretKey == "" {
-		return s3Credentials{}, fmt.Errorf("read the object store credentials: %s must set aws_access_key_id and aws_secret_access_key under [%s]", c.CredentialsFile, profile)
+		return s3Credentials{}, fmt.Errorf(
+			"read the object store credentials: %s must set aws_access_key_id and aws_secret_access_key under [%s]",
+			c.CredentialsFile, profile)
 	}
 	return k, nil
 }

@@ -24,7 +24,8 @@ func (b *Bucket) wrapErrorWithAdvice(err error) error {
 		err = unreachable.Err
 	}
 	if unreachable != nil || errors.As(err, &dial) {
-		return fmt.Errorf("the object store at %s is unreachable: %w; check --s3-endpoint or AWS_ENDPOINT_URL", b.endpoint, err)
+		return fmt.Errorf("the object store at %s is unreachable: %w; check --s3-endpoint or AWS_ENDPOINT_URL",
+			b.endpoint, err)
 	}
 	var r minio.ErrorResponse
 	if !errors.As(err, &r) {
@@ -44,19 +45,25 @@ func (b *Bucket) wrapErrorWithAdvice(err error) error {
 func (b *Bucket) adviceForS3Error(r *minio.ErrorResponse) string {
 	switch r.Code {
 	case "NoSuchBucket":
-		return fmt.Sprintf("bucket %s does not exist at %s; create the bucket or choose another one", b.bucketName, b.endpoint)
+		return fmt.Sprintf("bucket %s does not exist at %s; create the bucket or choose another one",
+			b.bucketName, b.endpoint)
 	case "InvalidAccessKeyId":
-		return fmt.Sprintf("the object store at %s does not recognize the access key; check AWS_ACCESS_KEY_ID", b.endpoint)
+		return fmt.Sprintf("the object store at %s does not recognize the access key; check AWS_ACCESS_KEY_ID",
+			b.endpoint)
 	case "SignatureDoesNotMatch":
 		return "the secret key does not match the access key; check AWS_SECRET_ACCESS_KEY"
 	case "ExpiredToken", "InvalidToken":
-		return "the object store credentials have expired or do not match AWS_SESSION_TOKEN; obtain new credentials. To renew them without a restart, use --s3-credentials FILE or --s3-role"
+		return "the object store credentials have expired or do not match AWS_SESSION_TOKEN; obtain new credentials. " +
+			"To renew them without a restart, use --s3-credentials FILE or --s3-role"
 	case "BadDigest":
-		return fmt.Sprintf("an upload was corrupted on its way to %s; check the network and any proxy, and run the backup again", b.endpoint)
+		return fmt.Sprintf(
+			"an upload was corrupted on its way to %s; check the network and any proxy, and run the backup again",
+			b.endpoint)
 	case "RequestTimeTooSkewed", "RequestExpired":
 		return "this machine's clock differs too much from the object store's clock; synchronize the clock"
 	case "AccessDenied":
-		return fmt.Sprintf("access to bucket %s was denied; the access key needs s3:ListBucket, s3:GetObject, s3:PutObject and s3:DeleteObject", b.bucketName)
+		return fmt.Sprintf("access to bucket %s was denied; the access key needs s3:ListBucket, s3:GetObject, "+
+			"s3:PutObject and s3:DeleteObject", b.bucketName)
 	case "AuthorizationHeaderMalformed", "PermanentRedirect", "IllegalLocationConstraintException":
 		if r.Region != "" {
 			return fmt.Sprintf("bucket %s is in another region; set AWS_REGION=%s", b.bucketName, r.Region)

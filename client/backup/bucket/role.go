@@ -39,13 +39,23 @@ type roleCredentialService struct {
 func credentialServiceFromEnv() (roleCredentialService, error) {
 	switch {
 	case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
-		return roleCredentialService{name: "STS with the token in AWS_WEB_IDENTITY_TOKEN_FILE", endpoint: cmp.Or(os.Getenv("AWS_ENDPOINT_URL_STS"), os.Getenv("AWS_ENDPOINT_URL")), isRemote: true}, nil
-	case os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") != "" || os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI") != "":
+		return roleCredentialService{
+			name:     "STS with the token in AWS_WEB_IDENTITY_TOKEN_FILE",
+			endpoint: cmp.Or(os.Getenv("AWS_ENDPOINT_URL_STS"), os.Getenv("AWS_ENDPOINT_URL")),
+			isRemote: true,
+		}, nil
+	case os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") != "" ||
+		os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI") != "":
 		return roleCredentialService{name: "the container credentials endpoint"}, nil
 	case strings.EqualFold(strings.TrimSpace(os.Getenv("AWS_EC2_METADATA_DISABLED")), "true"):
-		return roleCredentialService{}, errors.New("cannot use an IAM role: AWS_EC2_METADATA_DISABLED is true, and neither a web identity nor container credentials are configured")
+		return roleCredentialService{}, errors.New(
+			"cannot use an IAM role: AWS_EC2_METADATA_DISABLED is true, and neither a web identity nor container " +
+				"credentials are configured")
 	}
-	return roleCredentialService{name: "the instance metadata service", endpoint: strings.TrimRight(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/")}, nil
+	return roleCredentialService{
+		name:     "the instance metadata service",
+		endpoint: strings.TrimRight(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/"),
+	}, nil
 }
 
 // roleCredentialsProvider obtains the temporary credentials of an IAM role, and renews them when
@@ -61,7 +71,9 @@ type roleCredentialsProvider struct {
 
 // newRoleCredentialsProvider returns a provider for the role that the environment selects. It sends
 // no request.
-func newRoleCredentialsProvider(region string, transport *http.Transport, now func() time.Time) (*roleCredentialsProvider, error) {
+func newRoleCredentialsProvider(
+	region string, transport *http.Transport, now func() time.Time,
+) (*roleCredentialsProvider, error) {
 	service, err := credentialServiceFromEnv()
 	if err != nil {
 		return nil, err
@@ -73,13 +85,22 @@ func newRoleCredentialsProvider(region string, transport *http.Transport, now fu
 		transport.Proxy = nil
 	}
 	// Redirects are not followed, because they would send the request's token to another address.
-	client := &http.Client{Transport: responseSizeLimiter{transport}, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-	iam := credentials.IAM{Expiry: credentials.Expiry{CurrentTime: now}, Client: client, Endpoint: service.endpoint, Region: region}
+	client := &http.Client{
+		Transport:     responseSizeLimiter{transport},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	iam := credentials.IAM{
+		Expiry:   credentials.Expiry{CurrentTime: now},
+		Client:   client,
+		Endpoint: service.endpoint,
+		Region:   region,
+	}
 	return &roleCredentialsProvider{serviceName: service.name, iam: iam, now: now}, nil
 }
 
 func (p *roleCredentialsProvider) IsExpired() bool {
-	return p.iam.IsExpired() && (!p.now().Before(p.nextRenewalAttemptAt) || !p.now().Before(p.currentCredentials.Expiration))
+	return p.iam.IsExpired() &&
+		(!p.now().Before(p.nextRenewalAttemptAt) || !p.now().Before(p.currentCredentials.Expiration))
 }
 
 // Retrieve requests new credentials. If that fails, it returns the current ones until they expire,
@@ -102,7 +123,8 @@ func (p *roleCredentialsProvider) Retrieve() (credentials.Value, error) {
 		// Use %v instead of %w, so that callers cannot match the cause. They would mistake a
 		// missing token file for a missing backup, and an unreachable credential service for an
 		// unreachable object store.
-		return credentials.Value{}, fmt.Errorf("cannot obtain the credentials of an IAM role from %s: %v", p.serviceName, err)
+		return credentials.Value{}, fmt.Errorf("cannot obtain the credentials of an IAM role from %s: %v",
+			p.serviceName, err)
 	}
 	return p.currentCredentials, nil
 }

@@ -88,9 +88,10 @@ func (m *mockAWS) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case path == "/container":
 		issue("container "+r.Header.Get("Authorization"), asJSON)
 	case path == "/sts":
-		issue("sts "+r.FormValue("WebIdentityToken"), `<AssumeRoleWithWebIdentityResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><AssumeRoleWithWebIdentityResult><Credentials>`+
-			`<AccessKeyId>key%d</AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>session</SessionToken><Expiration>%s</Expiration>`+
-			`</Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`)
+		issue("sts "+r.FormValue("WebIdentityToken"),
+			`<AssumeRoleWithWebIdentityResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><AssumeRoleWithWebIdentityResult><Credentials>`+
+				`<AccessKeyId>key%d</AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>session</SessionToken><Expiration>%s</Expiration>`+
+				`</Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`)
 	default:
 		m.log.add("unexpected " + path)
 	}
@@ -122,8 +123,10 @@ func TestIAMRoleCredentialsAreRenewed(t *testing.T) {
 			putAt(105, "failure", "key3 session")
 			putAt(105, "key3 session")
 			m.clockMinutes.Store(111)
-			if err := putSmallFile(t, b); err == nil || !strings.Contains(err.Error(), "cannot obtain the credentials of an IAM role") {
-				t.Errorf("Put() with expired credentials and a failing renewal = %v, want a \"cannot obtain the credentials\" error", err)
+			if err := putSmallFile(t, b); err == nil ||
+				!strings.Contains(err.Error(), "cannot obtain the credentials of an IAM role") {
+				t.Errorf("Put() with expired credentials and a failing renewal = %v, want a \"cannot obtain the "+
+					"credentials\" error", err)
 			}
 			m.credentialHandlerOverride.Store(nil)
 			putAt(112, "failure", source+" "+secondToken, "key4 session")
@@ -136,7 +139,8 @@ func TestIAMRoleIsNotUsedByDefault(t *testing.T) {
 	if _, err := m.open(Config{}); err == nil || !strings.Contains(err.Error(), "--s3-role") {
 		t.Errorf("open(no credentials) = %v, want an error suggesting --s3-role", err)
 	}
-	if _, err := m.open(Config{UseRole: true, CredentialsFile: "f"}); err == nil || !strings.Contains(err.Error(), "cannot be combined") {
+	if _, err := m.open(Config{UseRole: true, CredentialsFile: "f"}); err == nil ||
+		!strings.Contains(err.Error(), "cannot be combined") {
 		t.Errorf("open(UseRole and CredentialsFile) = %v, want a \"cannot be combined\" error", err)
 	}
 	b, err := m.open(Config{AccessKey: "static", SecretKey: "s"})
@@ -179,12 +183,16 @@ func TestIAMRoleErrorsNameTheCause(t *testing.T) {
 	wantFailure := func(want string) {
 		t.Helper()
 		_, _, err := b.Get(t.Context(), "x")
-		if err == nil || !strings.Contains(err.Error(), "from the container credentials endpoint") || !strings.Contains(err.Error(), want) || errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("Get() = %v, want a container credentials endpoint error containing %q, not fs.ErrNotExist", err, want)
+		if err == nil || !strings.Contains(err.Error(), "from the container credentials endpoint") ||
+			!strings.Contains(err.Error(), want) || errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("Get() = %v, want a container credentials endpoint error containing %q, not fs.ErrNotExist",
+				err, want)
 		}
 	}
 	for want, handler := range map[string]http.HandlerFunc{
-		"no access key": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"Expiration":"2099-01-01T00:00:00Z"}`) },
+		"no access key": func(w http.ResponseWriter, _ *http.Request) {
+			fmt.Fprint(w, `{"Expiration":"2099-01-01T00:00:00Z"}`)
+		},
 		"too large": func(w http.ResponseWriter, _ *http.Request) {
 			fmt.Fprint(w, strings.Repeat(" ", credentialResponseBytesMax+1))
 		},

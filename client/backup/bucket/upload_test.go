@@ -31,7 +31,11 @@ type mockNetwork struct {
 func newMockNetwork(t *testing.T, server *httptest.Server) *mockNetwork {
 	t.Cleanup(server.Close)
 	addr := server.Listener.Addr().String()
-	n := &mockNetwork{Server: server, addrWithHostName: strings.Replace(addr, "127.0.0.1", "store.test", 1), transport: server.Client().Transport.(*http.Transport).Clone()}
+	n := &mockNetwork{
+		Server:           server,
+		addrWithHostName: strings.Replace(addr, "127.0.0.1", "store.test", 1),
+		transport:        server.Client().Transport.(*http.Transport).Clone(),
+	}
 	n.transport.DialContext = func(ctx context.Context, network, to string) (net.Conn, error) {
 		if to != addr && !strings.HasSuffix(to, n.addrWithHostName) {
 			t.Errorf("client dialed %s, want only the mock server %s", to, addr)
@@ -93,7 +97,8 @@ func TestUploadsHaveContentMD5(t *testing.T) {
 		body, err := io.ReadAll(r.Body)
 		switch sum := md5.Sum(body); {
 		case r.Method == http.MethodPut:
-			log.add(fmt.Sprint(len(body), err == nil && r.Header.Get("Content-MD5") == base64.StdEncoding.EncodeToString(sum[:])))
+			log.add(fmt.Sprint(len(body),
+				err == nil && r.Header.Get("Content-MD5") == base64.StdEncoding.EncodeToString(sum[:])))
 			w.Header().Set("ETag", `"tag"`)
 		case r.URL.Query().Has("uploads"):
 			fmt.Fprint(w, "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>")
@@ -101,7 +106,8 @@ func TestUploadsHaveContentMD5(t *testing.T) {
 			fmt.Fprint(w, "<CompleteMultipartUploadResult><Bucket>logs</Bucket></CompleteMultipartUploadResult>")
 		}
 	})))
-	b, err := open(Config{URL: "s3://logs", Endpoint: n.URL, AccessKey: "id", SecretKey: "secret"}, n.transport, time.Now)
+	b, err := open(Config{URL: "s3://logs", Endpoint: n.URL, AccessKey: "id", SecretKey: "secret"},
+		n.transport, time.Now)
 	must(t, err)
 	for _, size := range []int{0, 5, uploadPartBytes + 3} {
 		must(t, b.Put(t.Context(), "x", bytes.NewReader(make([]byte, size))))
@@ -112,7 +118,9 @@ func TestUploadsHaveContentMD5(t *testing.T) {
 
 func TestAddressingStyles(t *testing.T) {
 	var log requestLog
-	n := newMockNetwork(t, httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { log.add(r.Host + r.URL.Path) })))
+	n := newMockNetwork(t, httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		log.add(r.Host + r.URL.Path)
+	})))
 	c := Config{URL: "s3://logs/a", Endpoint: "http://" + n.addrWithHostName, AccessKey: "id", SecretKey: "secret"}
 	for _, c.Addressing = range []Addressing{AddressingAuto, AddressingPath, AddressingVirtualHost} {
 		b, err := open(c, n.transport, time.Now)

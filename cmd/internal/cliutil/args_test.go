@@ -12,10 +12,21 @@ import (
 // newTestCommandTree returns a command tree with command groups, arguments and flags.
 func newTestCommandTree() *cobra.Command {
 	run := func(*cobra.Command, []string) error { return nil }
-	root := &cobra.Command{Use: "prog", RunE: run, Args: WithDetailedArgErrors(cobra.NoArgs), SilenceErrors: true, SilenceUsage: true}
+	root := &cobra.Command{
+		Use:           "prog",
+		RunE:          run,
+		Args:          WithDetailedArgErrors(cobra.NoArgs),
+		SilenceErrors: true,
+		SilenceUsage:  true,
+	}
 	root.SetFlagErrorFunc(ExplainFlagError)
 	topic := &cobra.Command{Use: "topic", RunE: run, Args: WithDetailedArgErrors(cobra.NoArgs)}
-	create := &cobra.Command{Use: "create NAME DIR --partitions N [--replicas N]", RunE: run, Args: WithDetailedArgErrors(cobra.ExactArgs(2)), SuggestFor: []string{"new"}}
+	create := &cobra.Command{
+		Use:        "create NAME DIR --partitions N [--replicas N]",
+		RunE:       run,
+		Args:       WithDetailedArgErrors(cobra.ExactArgs(2)),
+		SuggestFor: []string{"new"},
+	}
 	create.Flags().Int("partitions", 0, "")
 	create.Flags().Int("replicas", 0, "")
 	create.Flags().Int("replication-factor", 0, "")
@@ -23,7 +34,13 @@ func newTestCommandTree() *cobra.Command {
 	SetUnexpectedArgHint(create, "the rest comes from stdin")
 	cluster := &cobra.Command{Use: "cluster", RunE: run, Args: WithDetailedArgErrors(cobra.NoArgs)}
 	cluster.AddCommand(&cobra.Command{Use: "status", RunE: run, Args: WithDetailedArgErrors(cobra.NoArgs)})
-	topic.AddCommand(create, &cobra.Command{Use: "list", RunE: run, Args: WithDetailedArgErrors(cobra.NoArgs), SuggestFor: []string{"ls"}, Aliases: []string{"all"}})
+	topic.AddCommand(create, &cobra.Command{
+		Use:        "list",
+		RunE:       run,
+		Args:       WithDetailedArgErrors(cobra.NoArgs),
+		SuggestFor: []string{"ls"},
+		Aliases:    []string{"all"},
+	})
 	root.AddCommand(topic, cluster)
 	return root
 }
@@ -65,7 +82,14 @@ func TestPathExpandsTilde(t *testing.T) {
 	t.Setenv("USERPROFILE", home)
 	t.Chdir(t.TempDir())
 	for typed, want := range map[string]string{
-		"~/x": filepath.Join(home, "x"), "~": home, "~/": home, "x/~": "x/~", "/~/x": "/~/x", "": "", "./~/x": "./~/x", "~nobody-has-this-name/x": "~nobody-has-this-name/x",
+		"~/x":                     filepath.Join(home, "x"),
+		"~":                       home,
+		"~/":                      home,
+		"x/~":                     "x/~",
+		"/~/x":                    "/~/x",
+		"":                        "",
+		"./~/x":                   "./~/x",
+		"~nobody-has-this-name/x": "~nobody-has-this-name/x",
 	} {
 		if got, err := ExpandHome(typed); err != nil || got != want {
 			t.Errorf("ExpandHome(%q) = %q, %v, want %q", typed, got, err, want)

@@ -22,8 +22,11 @@ type LoginFlags struct {
 
 // Bind adds --user and --password-file to f.
 func (l *LoginFlags) Bind(f *pflag.FlagSet) {
-	f.StringVar(&l.User, "user", os.Getenv(userEnv), "user `name` to authenticate as, if authorization is enabled (environment "+userEnv+")")
-	f.StringVar(&l.PasswordFile, "password-file", os.Getenv(passwordFileEnv), "`file` that contains the password for --user (environment "+passwordFileEnv+"); you can instead put the password in the environment variable "+passwordEnv)
+	f.StringVar(&l.User, "user", os.Getenv(userEnv),
+		"user `name` to authenticate as, if authorization is enabled (environment "+userEnv+")")
+	f.StringVar(&l.PasswordFile, "password-file", os.Getenv(passwordFileEnv),
+		"`file` that contains the password for --user (environment "+passwordFileEnv+
+			"); you can instead put the password in the environment variable "+passwordEnv)
 }
 
 // Password returns the user's password, or "" if no user or no password was given. It ignores

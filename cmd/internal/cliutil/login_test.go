@@ -36,7 +36,8 @@ func TestEnvPasswordIgnoredForOtherUser(t *testing.T) {
 			t.Fatal(err)
 		}
 		if password, err := l.Password(); l.User != tt.wantUser || password != tt.want || (err != nil) != tt.wrong {
-			t.Errorf("case %+v: Password() = %q, %v for user %q, want %q for user %q, error: %t", tt, password, err, l.User, tt.want, tt.wantUser, tt.wrong)
+			t.Errorf("case %+v: Password() = %q, %v for user %q, want %q for user %q, error: %t",
+				tt, password, err, l.User, tt.want, tt.wantUser, tt.wrong)
 		}
 	}
 }

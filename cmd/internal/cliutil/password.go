@@ -33,7 +33,8 @@ func ReadPasswordFile(file string) (string, error) {
 		return "", err
 	}
 	if len(b) > passwordBytesMax {
-		return "", fmt.Errorf("password file %s has more than %d bytes: the file must contain only the password", file, passwordBytesMax)
+		return "", fmt.Errorf("password file %s has more than %d bytes: the file must contain only the password",
+			file, passwordBytesMax)
 	}
 	return parsePassword(file, b)
 }

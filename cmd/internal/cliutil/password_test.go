@@ -25,7 +25,13 @@ func TestPasswordFileEncodings(t *testing.T) {
 }
 
 func TestPasswordFileErrors(t *testing.T) {
-	for saved, why := range map[string]string{"": "is empty", "\r\n": "is empty", "a\nb\n": "more than one line", "\xe4": "not UTF-8", strings.Repeat("x", passwordBytesMax+1): "more than 4096 bytes"} {
+	for saved, why := range map[string]string{
+		"":                                      "is empty",
+		"\r\n":                                  "is empty",
+		"a\nb\n":                                "more than one line",
+		"\xe4":                                  "not UTF-8",
+		strings.Repeat("x", passwordBytesMax+1): "more than 4096 bytes",
+	} {
 		file := filepath.Join(t.TempDir(), "password")
 		if err := os.WriteFile(file, []byte(saved), 0o600); err != nil {
 			t.Fatal(err)

@@ -14,7 +14,8 @@ import (
 // argument, and then exits.
 func Main(root *cobra.Command) {
 	if len(os.Args) != 2 {
-		fmt.Fprintln(os.Stderr, "this binary was built with the \"manual\" tag to generate man pages and shell completions; pass the output directory as its only argument")
+		fmt.Fprintln(os.Stderr, "this binary was built with the \"manual\" tag to generate man pages and shell "+
+			"completions; pass the output directory as its only argument")
 		os.Exit(2)
 	}
 	if err := WriteManAndCompletions(root, os.Args[1]); err != nil {
@@ -37,7 +38,8 @@ func WriteManAndCompletions(root *cobra.Command, dir string) error {
 		}
 	}
 	return errors.Join(
-		doc.GenManTree(root, &doc.GenManHeader{Section: "1", Source: "multiraftd", Manual: "multiraftd"}, filepath.Join(dir, "man1")),
+		doc.GenManTree(root, &doc.GenManHeader{Section: "1", Source: "multiraftd", Manual: "multiraftd"},
+			filepath.Join(dir, "man1")),
 		root.GenBashCompletionFileV2(filepath.Join(dir, "bash", name), true),
 		root.GenZshCompletionFile(filepath.Join(dir, "zsh", "_"+name)),
 		root.GenFishCompletionFile(filepath.Join(dir, "fish", name+".fish"), true))

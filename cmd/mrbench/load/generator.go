@@ -158,7 +158,9 @@ func (g *Generator) choosePartition(now time.Duration, bytes int) {
 // partition, starting with the oldest. Use it in a Producer that completes each partition's records
 // in order.
 func (g *Generator) CompleteOldestRecords(partition, records int, err error) {
-	g.completeInFlightRecords(partition, records, err, func(visit func(*inFlightSlot)) (int, bool) { return g.inFlight.removeOldest(partition, records, visit) })
+	g.completeInFlightRecords(partition, records, err, func(visit func(*inFlightSlot)) (int, bool) {
+		return g.inFlight.removeOldest(partition, records, visit)
+	})
 }
 
 // CompleteRecord reports err as the result of the in-flight record with the given sequence number.
@@ -169,7 +171,9 @@ func (g *Generator) CompleteRecord(partition int, sequence uint64, err error) {
 	})
 }
 
-func (g *Generator) completeInFlightRecords(partition, records int, err error, removeFromWindow func(visit func(*inFlightSlot)) (removed int, queueEmpty bool)) {
+func (g *Generator) completeInFlightRecords(
+	partition, records int, err error, removeFromWindow func(visit func(*inFlightSlot)) (removed int, queueEmpty bool),
+) {
 	g.ackMu.Lock()
 	defer g.ackMu.Unlock()
 	now := g.timeSinceStart()
@@ -186,7 +190,9 @@ func (g *Generator) completeInFlightRecords(partition, records int, err error, r
 	}
 	switch {
 	case removed != records:
-		g.onFailure(fmt.Errorf("the producer reported results for %d records of partition %d, but only %d records were in flight", records, partition, removed))
+		g.onFailure(fmt.Errorf(
+			"the producer reported results for %d records of partition %d, but only %d records were in flight",
+			records, partition, removed))
 	case err != nil:
 		g.firstErr = cmp.Or(g.firstErr, err)
 		g.onFailure(err)

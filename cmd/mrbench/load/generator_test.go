@@ -80,8 +80,17 @@ func (f *fakeProducer) runAckLoop() {
 
 func newTestGenerator(window int, records uint64) *Generator {
 	start := time.Now()
-	return &Generator{payload: NewPayload(7, 16), partitionCount: 5, recordLimit: records, batchBytes: 1 << 20,
-		timeSinceStart: func() time.Duration { return time.Since(start) }, onFailure: func(error) {}, inFlight: newInFlightWindow(window, 5), stallTracker: newStallTracker(5), latencyHistogram: newHistogram()}
+	return &Generator{
+		payload:          NewPayload(7, 16),
+		partitionCount:   5,
+		recordLimit:      records,
+		batchBytes:       1 << 20,
+		timeSinceStart:   func() time.Duration { return time.Since(start) },
+		onFailure:        func(error) {},
+		inFlight:         newInFlightWindow(window, 5),
+		stallTracker:     newStallTracker(5),
+		latencyHistogram: newHistogram(),
+	}
 }
 
 func TestGeneratorLimitsInFlightRecords(t *testing.T) {
@@ -93,8 +102,11 @@ func TestGeneratorLimitsInFlightRecords(t *testing.T) {
 		if p.maxInFlight > size || p.maxInFlight == 0 {
 			t.Errorf("run() had a peak of %d records in flight, want 1 to the window size %d", p.maxInFlight, size)
 		}
-		if g.appendedRecordCount != 5000 || g.ackedRecordCount.Load() != 5000 || g.latencyHistogram.sampleCount != 5000 || g.ackedBatchCount == 0 {
-			t.Errorf("run() with window %d: %d appended, %d acknowledged, %d latency samples, %d batches, want 5000 of the first three and at least 1 batch", size, g.appendedRecordCount, g.ackedRecordCount.Load(), g.latencyHistogram.sampleCount, g.ackedBatchCount)
+		if g.appendedRecordCount != 5000 || g.ackedRecordCount.Load() != 5000 ||
+			g.latencyHistogram.sampleCount != 5000 || g.ackedBatchCount == 0 {
+			t.Errorf("run() with window %d: %d appended, %d acknowledged, %d latency samples, %d batches, "+
+				"want 5000 of the first three and at least 1 batch", size, g.appendedRecordCount,
+				g.ackedRecordCount.Load(), g.latencyHistogram.sampleCount, g.ackedBatchCount)
 		}
 	}
 }
@@ -105,7 +117,8 @@ func TestGeneratorTracksFailedRecords(t *testing.T) {
 	g.onFailure = func(error) { failures++ }
 	g.run(t.Context(), newFakeProducer(g.CompleteOldestRecords, errors.New("invalid batch")))
 	if g.failedSequences.count() != 100 || g.ackedRecordCount.Load() != 0 || failures == 0 {
-		t.Errorf("run() with a failing producer: %d records failed, %d acknowledged, %d onFailure calls, want 100, 0 and at least 1", g.failedSequences.count(), g.ackedRecordCount.Load(), failures)
+		t.Errorf("run() with a failing producer: %d records failed, %d acknowledged, %d onFailure calls, "+
+			"want 100, 0 and at least 1", g.failedSequences.count(), g.ackedRecordCount.Load(), failures)
 	}
 }
 
@@ -119,7 +132,8 @@ func TestGeneratorCancelWithFullWindow(t *testing.T) {
 	}()
 	g.run(ctx, p)
 	if g.appendedRecordCount != 4 || !p.closed {
-		t.Errorf("canceled run() appended %d records, producer closed: %v, want 4 and true", g.appendedRecordCount, p.closed)
+		t.Errorf("canceled run() appended %d records, producer closed: %v, want 4 and true",
+			g.appendedRecordCount, p.closed)
 	}
 }
 
@@ -150,7 +164,8 @@ func TestGeneratorFailsOnUnexpectedAck(t *testing.T) {
 	g.inFlight.add(2, 0, 0)
 	g.CompleteOldestRecords(2, 2, nil)
 	if failure == nil || g.ackedRecordCount.Load() != 0 {
-		t.Errorf("completing 2 records with 1 in flight reported %v and acknowledged %d, want an error and 0", failure, g.ackedRecordCount.Load())
+		t.Errorf("completing 2 records with 1 in flight reported %v and acknowledged %d, want an error and 0",
+			failure, g.ackedRecordCount.Load())
 	}
 }
 
@@ -163,10 +178,13 @@ func TestGeneratorFollowsTargetRate(t *testing.T) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	if !g.waitForScheduledTime(t.Context(), timer, 9) || g.maxScheduleLag != 0 {
-		t.Errorf("waitForScheduledTime() for a record due now returned false or the wrong lag (%v), want true and 0s", g.maxScheduleLag)
+		t.Errorf("waitForScheduledTime() for a record due now returned false or the wrong lag (%v), want true and 0s",
+			g.maxScheduleLag)
 	}
 	if !g.waitForScheduledTime(t.Context(), timer, 6) || g.maxScheduleLag != 3*time.Second {
-		t.Errorf("waitForScheduledTime() for a record due 3s ago returned false or the wrong lag (%v), want true and 3s", g.maxScheduleLag)
+		t.Errorf(
+			"waitForScheduledTime() for a record due 3s ago returned false or the wrong lag (%v), want true and 3s",
+			g.maxScheduleLag)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -203,7 +221,8 @@ func TestWindowKeepsPartitionOrder(t *testing.T) {
 	for range 10000 {
 		if p := rng.IntN(3); rng.IntN(2) == 0 && inFlight < 16 {
 			if only := w.add(p, seq, 0); only != (len(model[p]) == 0) {
-				t.Fatalf("add() = %v with %d other records in flight on the partition, want true exactly when there are none", only, len(model[p]))
+				t.Fatalf("add() = %v with %d other records in flight on the partition, "+
+					"want true exactly when there are none", only, len(model[p]))
 			}
 			model[p] = append(model[p], seq)
 			inFlight++
@@ -213,7 +232,8 @@ func TestWindowKeepsPartitionOrder(t *testing.T) {
 			var got []uint64
 			taken, empty := w.removeOldest(p, n, func(s *inFlightSlot) { got = append(got, s.sequence) })
 			if taken != min(n, len(model[p])) || taken != len(got) {
-				t.Fatalf("removeOldest(%d) with %d in flight removed %d and visited %d, want %d", n, len(model[p]), taken, len(got), min(n, len(model[p])))
+				t.Fatalf("removeOldest(%d) with %d in flight removed %d and visited %d, want %d",
+					n, len(model[p]), taken, len(got), min(n, len(model[p])))
 			}
 			for i := range got {
 				if got[i] != model[p][i] {
@@ -254,7 +274,8 @@ func TestWindowAcceptsOutOfOrderAcks(t *testing.T) {
 			}
 		})
 		if taken != 1 || empty != (len(model[p]) == 0) {
-			t.Fatalf("removeBySequence() = %d, empty %v with %d records left, want 1, %v", taken, empty, len(model[p]), len(model[p]) == 0)
+			t.Fatalf("removeBySequence() = %d, empty %v with %d records left, want 1, %v",
+				taken, empty, len(model[p]), len(model[p]) == 0)
 		}
 	}
 	for p := range model { // the remaining records must still be in order
@@ -265,7 +286,8 @@ func TestWindowAcceptsOutOfOrderAcks(t *testing.T) {
 			model[p] = model[p][1:]
 		})
 		if len(model[p]) != 0 || w.headSlotByPartition[p] != noSlotIndex || w.tailSlotByPartition[p] != noSlotIndex {
-			t.Errorf("draining partition %d left sequences %v, want none and the head and tail slots cleared", p, model[p])
+			t.Errorf("draining partition %d left sequences %v, want none and the head and tail slots cleared",
+				p, model[p])
 		}
 	}
 	if taken, _ := w.removeBySequence(0, 12345, func(*inFlightSlot) {}); taken != 0 {

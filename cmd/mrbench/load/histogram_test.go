@@ -19,10 +19,12 @@ func TestHistogramBucketWidth(t *testing.T) {
 				continue
 			}
 			if edge := bucketUpperEdge(b); edge < v || float64(edge-v) > float64(v)/128 {
-				t.Errorf("bucketIndex(%d) = %d with upper edge %d, want an edge from the value to 1/128 above it", v, b, edge)
+				t.Errorf("bucketIndex(%d) = %d with upper edge %d, want an edge from the value to 1/128 above it",
+					v, b, edge)
 			}
 			if b > 0 && bucketUpperEdge(b-1) >= v {
-				t.Errorf("bucketIndex(%d) = %d, want a lower bucket because the previous one reaches %d", v, b, bucketUpperEdge(b-1))
+				t.Errorf("bucketIndex(%d) = %d, want a lower bucket because the previous one reaches %d",
+					v, b, bucketUpperEdge(b-1))
 			}
 		}
 	}
@@ -47,7 +49,8 @@ func TestHistogramQuantileAccuracy(t *testing.T) {
 		}
 	}
 	if a.maxSample != values[len(values)-1] || a.sampleCount != 20000 {
-		t.Errorf("the merged histogram has maximum %v and %d samples, want %v and 20000", a.maxSample, a.sampleCount, values[len(values)-1])
+		t.Errorf("the merged histogram has maximum %v and %d samples, want %v and 20000",
+			a.maxSample, a.sampleCount, values[len(values)-1])
 	}
 }
 
@@ -59,6 +62,7 @@ func TestHistogramEmptyAndExtremeValues(t *testing.T) {
 	h.record(-1)
 	h.record(time.Hour)
 	if h.quantile(0.5) != 0 || h.quantile(0.99) != time.Hour {
-		t.Errorf("p50 and p99 of the samples -1ns and 1h = %v and %v, want 0s and 1h", h.quantile(0.5), h.quantile(0.99))
+		t.Errorf("p50 and p99 of the samples -1ns and 1h = %v and %v, want 0s and 1h",
+			h.quantile(0.5), h.quantile(0.99))
 	}
 }

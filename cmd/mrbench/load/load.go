@@ -68,9 +68,19 @@ func (l *Load) Clients() []*Generator { return l.generators }
 // records, the target rate and the in-flight limit. The Generator must not be used before
 // l.startedAt is set.
 func (l *Load) newGenerator(c Config, id int, p *Payload) *Generator {
-	g := &Generator{id: id, payload: p, partitionCount: c.Partitions, currentPartition: id * c.Partitions / c.Clients, batchBytes: c.BatchBytes, linger: c.Linger,
-		timeSinceStart: func() time.Duration { return time.Since(l.startedAt) }, onFailure: func(err error) { l.stop(err) },
-		inFlight: newInFlightWindow(c.InFlightRecordsMax/c.Clients, c.Partitions), stallTracker: l.stallTracker, latencyHistogram: newHistogram()}
+	g := &Generator{
+		id:               id,
+		payload:          p,
+		partitionCount:   c.Partitions,
+		currentPartition: id * c.Partitions / c.Clients,
+		batchBytes:       c.BatchBytes,
+		linger:           c.Linger,
+		timeSinceStart:   func() time.Duration { return time.Since(l.startedAt) },
+		onFailure:        func(err error) { l.stop(err) },
+		inFlight:         newInFlightWindow(c.InFlightRecordsMax/c.Clients, c.Partitions),
+		stallTracker:     l.stallTracker,
+		latencyHistogram: newHistogram(),
+	}
 	if c.RecordsPerSecond > 0 {
 		g.recordIntervalNanos = float64(time.Second) * float64(c.Clients) / c.RecordsPerSecond
 		g.startDelay = time.Duration(g.recordIntervalNanos * float64(id) / float64(c.Clients))
@@ -92,7 +102,9 @@ func (l *Load) newGenerator(c Config, id int, p *Payload) *Generator {
 //   - All records have been appended, or an append fails.
 //
 // Run then closes the producers, which waits for the result of every record.
-func (l *Load) Run(ctx context.Context, producers []Producer, duration time.Duration, input io.Reader, progress io.Writer) *Result {
+func (l *Load) Run(
+	ctx context.Context, producers []Producer, duration time.Duration, input io.Reader, progress io.Writer,
+) *Result {
 	ctx, l.stop = context.WithCancelCause(ctx)
 	defer l.stop(nil)
 	if duration > 0 {
@@ -145,7 +157,11 @@ func (l *Load) collectResult() *Result {
 func (l *Load) ClientOutcomes() []ClientOutcome {
 	outcomes := make([]ClientOutcome, len(l.generators))
 	for i, g := range l.generators {
-		outcomes[i] = ClientOutcome{ClientID: g.id, AppendedRecords: g.appendedRecordCount, FailedSequences: g.failedSequences}
+		outcomes[i] = ClientOutcome{
+			ClientID:        g.id,
+			AppendedRecords: g.appendedRecordCount,
+			FailedSequences: g.failedSequences,
+		}
 	}
 	return outcomes
 }

@@ -24,20 +24,24 @@ func TestLoadEndsAtInputEOF(t *testing.T) {
 	var progress strings.Builder
 	res := l.Run(t.Context(), []Producer{newFakeProducer(g.CompleteOldestRecords, nil)}, 0, r, &progress)
 	if res.Err != nil || res.AckedRecords == 0 || res.AckedRecords != g.appendedRecordCount {
-		t.Errorf("Run() until input EOF = %+v, want no error and all %d appended records (at least 1) acknowledged", res, g.appendedRecordCount)
+		t.Errorf("Run() until input EOF = %+v, want no error and all %d appended records (at least 1) acknowledged",
+			res, g.appendedRecordCount)
 	}
 }
 
 func TestLoadSumsResultsOfAllClients(t *testing.T) {
-	l := New(Config{Partitions: 5, Clients: 3, InFlightRecordsMax: 30, TotalRecords: 1000, BatchBytes: 1 << 20}, NewPayload(7, 16))
+	l := New(Config{Partitions: 5, Clients: 3, InFlightRecordsMax: 30, TotalRecords: 1000, BatchBytes: 1 << 20},
+		NewPayload(7, 16))
 	var producers []Producer
 	for _, g := range l.Clients() {
 		producers = append(producers, newFakeProducer(g.CompleteOldestRecords, nil))
 	}
 	res := l.Run(t.Context(), producers, 0, nil, io.Discard)
 	f := res.Stats(16)
-	if res.Err != nil || f.Records != 1000 || f.FailedRecords != 0 || f.RecordsPerS <= 0 || math.Abs(f.MBPerS/f.RecordsPerS-16e-6) > 1e-12 || f.LatencyMillis.Max < f.LatencyMillis.P50 {
-		t.Errorf("Run() = stats %+v, %v, want 1000 records, no failures, and consistent rates and latencies", f, res.Err)
+	if res.Err != nil || f.Records != 1000 || f.FailedRecords != 0 || f.RecordsPerS <= 0 ||
+		math.Abs(f.MBPerS/f.RecordsPerS-16e-6) > 1e-12 || f.LatencyMillis.Max < f.LatencyMillis.P50 {
+		t.Errorf("Run() = stats %+v, %v, want 1000 records, no failures, and consistent rates and latencies",
+			f, res.Err)
 	}
 	appended := uint64(0)
 	for i, o := range l.ClientOutcomes() {
@@ -66,7 +70,10 @@ func (p *failOnCloseProducer) Close(context.Context) error {
 
 func TestLoadReportsFailureDuringClose(t *testing.T) {
 	l := New(Config{Partitions: 1, Clients: 1, InFlightRecordsMax: 1, BatchBytes: 1}, NewPayload(7, 16))
-	p := &failOnCloseProducer{neverAckProducer{windowFull: make(chan struct{}), appendsUntilWindowFull: 1}, l.Clients()[0]}
+	p := &failOnCloseProducer{
+		neverAckProducer{windowFull: make(chan struct{}), appendsUntilWindowFull: 1},
+		l.Clients()[0],
+	}
 	r, w := io.Pipe()
 	go func() {
 		<-p.windowFull

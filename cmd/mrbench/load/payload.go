@@ -94,7 +94,8 @@ func (p *Payload) ParseValue(value []byte) (client int, sequence uint64, fromThi
 	if p.fakeLogLines != nil {
 		return client, sequence, true, bytes.Equal(value[ValueHeaderBytes:], p.logLineFor(sequence)[ValueHeaderBytes:])
 	}
-	return client, sequence, true, matchesMaskedRandomBytes(value[ValueHeaderBytes:], p.randomBytes[ValueHeaderBytes:], invertibleHash64(recordID))
+	return client, sequence, true, matchesMaskedRandomBytes(value[ValueHeaderBytes:], p.randomBytes[ValueHeaderBytes:],
+		invertibleHash64(recordID))
 }
 
 // SequenceFromValue returns the sequence number in the header of a pseudorandom (non-text) value. A

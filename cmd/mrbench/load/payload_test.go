@@ -26,7 +26,8 @@ func TestPayloadBatchIsIncompressible(t *testing.T) {
 		t.Fatal(err)
 	}
 	if ratio := float64(len(small)) / float64(len(batch)); ratio < compressedSizeRatioMin {
-		t.Errorf("zstd compressed the batch from %d to %d bytes, ratio %.3f, want at least %v", len(batch), len(small), ratio, compressedSizeRatioMin)
+		t.Errorf("zstd compressed the batch from %d to %d bytes, ratio %.3f, want at least %v",
+			len(batch), len(small), ratio, compressedSizeRatioMin)
 	}
 }
 
@@ -48,7 +49,8 @@ func TestPayloadIncompressibleAtAnySize(t *testing.T) {
 			t.Fatal(err)
 		}
 		if ratio := float64(len(small)) / float64(len(batch)); ratio < compressedSizeRatioMin {
-			t.Errorf("zstd compressed %d-byte values from %d to %d bytes, ratio %.3f, want at least %v", size, len(batch), len(small), ratio, compressedSizeRatioMin)
+			t.Errorf("zstd compressed %d-byte values from %d to %d bytes, ratio %.3f, want at least %v",
+				size, len(batch), len(small), ratio, compressedSizeRatioMin)
 		}
 	}
 }
@@ -59,8 +61,10 @@ func TestParseValueDetectsBitFlips(t *testing.T) {
 		for _, sequence := range []uint64{0, 1, 1 << 40, sequenceMask} {
 			value := p.NewValueBuffer()
 			p.FillValue(value, ClientsMax-1, sequence)
-			if client, seq, ours, intact := p.ParseValue(value); client != ClientsMax-1 || seq != sequence || !ours || !intact || SequenceFromValue(value) != sequence {
-				t.Errorf("ParseValue(%d bytes) = client %d, sequence %d, ours %v, intact %v, want %d, %d, true, true, with SequenceFromValue agreeing", size, client, seq, ours, intact, ClientsMax-1, sequence)
+			if client, seq, ours, intact := p.ParseValue(value); client != ClientsMax-1 || seq != sequence || !ours ||
+				!intact || SequenceFromValue(value) != sequence {
+				t.Errorf("ParseValue(%d bytes) = client %d, sequence %d, ours %v, intact %v, want %d, %d, true, "+
+					"true, with SequenceFromValue agreeing", size, client, seq, ours, intact, ClientsMax-1, sequence)
 			}
 			if _, _, ours, _ := NewPayload(4, size).ParseValue(value); ours {
 				t.Errorf("ParseValue(%d bytes from another run) = ours true, want false", size)
@@ -68,7 +72,8 @@ func TestParseValueDetectsBitFlips(t *testing.T) {
 			for bit := range size * 8 {
 				value[bit/8] ^= 1 << (bit % 8)
 				if _, _, ours, intact := p.ParseValue(value); ours && intact {
-					t.Errorf("ParseValue(%d bytes with bit %d flipped) = ours and intact, want the flip detected", size, bit)
+					t.Errorf("ParseValue(%d bytes with bit %d flipped) = ours and intact, want the flip detected",
+						size, bit)
 				}
 				value[bit/8] ^= 1 << (bit % 8)
 			}

@@ -110,15 +110,26 @@ type PartitionStall struct {
 func (s *stallTracker) report(runStart time.Time) *StallReport {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	report := &StallReport{LongestOverall: Stall{toMillis(s.topicStalls.longestStall), runStart.Add(s.topicStalls.longestStallStart)}}
+	report := &StallReport{
+		LongestOverall: Stall{toMillis(s.topicStalls.longestStall), runStart.Add(s.topicStalls.longestStallStart)},
+	}
 	for p := range s.stallsByPartition {
 		l := &s.stallsByPartition[p]
-		report.LongestByPartition = append(report.LongestByPartition, PartitionStall{p, Stall{toMillis(l.longestStall), runStart.Add(l.longestStallStart)}})
+		report.LongestByPartition = append(report.LongestByPartition, PartitionStall{
+			p,
+			Stall{toMillis(l.longestStall), runStart.Add(l.longestStallStart)},
+		})
 		for _, one := range l.stallsToReport {
-			report.StallsByStartTime = append(report.StallsByStartTime, PartitionStall{p, Stall{toMillis(one.length), runStart.Add(one.start)}})
+			report.StallsByStartTime = append(report.StallsByStartTime, PartitionStall{
+				p, Stall{toMillis(one.length), runStart.Add(one.start)},
+			})
 		}
 	}
-	slices.SortStableFunc(report.LongestByPartition, func(a, b PartitionStall) int { return cmp.Compare(b.DurationMillis, a.DurationMillis) })
-	slices.SortStableFunc(report.StallsByStartTime, func(a, b PartitionStall) int { return a.StartedAt.Compare(b.StartedAt) })
+	slices.SortStableFunc(report.LongestByPartition, func(a, b PartitionStall) int {
+		return cmp.Compare(b.DurationMillis, a.DurationMillis)
+	})
+	slices.SortStableFunc(report.StallsByStartTime, func(a, b PartitionStall) int {
+		return a.StartedAt.Compare(b.StartedAt)
+	})
 	return report
 }

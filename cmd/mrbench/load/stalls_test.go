@@ -22,8 +22,11 @@ func TestStallsExcludeIdleTime(t *testing.T) {
 	s.recordAck(1, 1004, true)
 	s.recordAck(0, 1021, true)
 	got := s.report(at)
-	if len(got.LongestByPartition) != 2 || got.LongestByPartition[0].Partition != 0 || got.LongestByPartition[0].DurationMillis != 21e-6 || !got.LongestByPartition[0].StartedAt.Equal(at.Add(1000)) {
-		t.Errorf("report().LongestByPartition = %+v, want 2 stalls, the first of 21ns on partition 0 starting at 1000ns", got.LongestByPartition)
+	if len(got.LongestByPartition) != 2 || got.LongestByPartition[0].Partition != 0 ||
+		got.LongestByPartition[0].DurationMillis != 21e-6 || !got.LongestByPartition[0].StartedAt.Equal(at.Add(1000)) {
+		t.Errorf(
+			"report().LongestByPartition = %+v, want 2 stalls, the first of 21ns on partition 0 starting at 1000ns",
+			got.LongestByPartition)
 	}
 	if got.LongestOverall.DurationMillis != 17e-6 || !got.LongestOverall.StartedAt.Equal(at.Add(1004)) {
 		t.Errorf("report().LongestOverall = %+v, want a stall of 17ns starting at 1004ns", got.LongestOverall)

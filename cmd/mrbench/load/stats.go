@@ -32,9 +32,21 @@ type LatencyQuantiles struct {
 func (r *Result) Stats(valueBytes int) *Stats {
 	n := float64(r.AckedRecords)
 	seconds := r.Elapsed.Seconds()
-	return &Stats{Records: r.AckedRecords, ElapsedSeconds: seconds, RecordsPerS: divideOrZero(n, seconds), MBPerS: divideOrZero(n*float64(valueBytes)/1e6, seconds),
-		Batches: r.AckedBatches, RecordsPerBatch: divideOrZero(n, float64(r.AckedBatches)), FailedRecords: r.FailedRecords,
-		LatencyMillis: LatencyQuantiles{toMillis(r.latencyHistogram.quantile(0.5)), toMillis(r.latencyHistogram.quantile(0.99)), toMillis(r.latencyHistogram.quantile(0.999)), toMillis(r.latencyHistogram.maxSample)}}
+	return &Stats{
+		Records:         r.AckedRecords,
+		ElapsedSeconds:  seconds,
+		RecordsPerS:     divideOrZero(n, seconds),
+		MBPerS:          divideOrZero(n*float64(valueBytes)/1e6, seconds),
+		Batches:         r.AckedBatches,
+		RecordsPerBatch: divideOrZero(n, float64(r.AckedBatches)),
+		FailedRecords:   r.FailedRecords,
+		LatencyMillis: LatencyQuantiles{
+			toMillis(r.latencyHistogram.quantile(0.5)),
+			toMillis(r.latencyHistogram.quantile(0.99)),
+			toMillis(r.latencyHistogram.quantile(0.999)),
+			toMillis(r.latencyHistogram.maxSample),
+		},
+	}
 }
 
 func toMillis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }

@@ -18,7 +18,11 @@ const (
 // compressible: they differ only in the time, host, trace ID, message template and two numbers.
 func NewTextPayload(runID uint32, valueBytes int) *Payload {
 	rng := rand.New(rand.NewPCG(uint64(runID), uint64(valueBytes)))
-	p := &Payload{runID: runID, valueBytes: valueBytes, fakeLogLines: make([][]byte, max(2, min(fakeLogLinesMax, fakeLogTotalBytesMax/max(valueBytes, 1))))}
+	p := &Payload{
+		runID:        runID,
+		valueBytes:   valueBytes,
+		fakeLogLines: make([][]byte, max(2, min(fakeLogLinesMax, fakeLogTotalBytesMax/max(valueBytes, 1)))),
+	}
 	for i := range p.fakeLogLines {
 		p.fakeLogLines[i] = newLogLine(rng, i, valueBytes)
 	}
@@ -40,7 +44,8 @@ var fakeLogLineFormats = []string{
 func newLogLine(rng *rand.Rand, lineIndex, size int) []byte {
 	b := make([]byte, ValueHeaderBytes, ValueHeaderBytes+size+256)
 	for len(b) < size {
-		b = fmt.Appendf(b, " 2026-12-23T%02d:%02d:%02d.%03dZ host-%d trace=%016x ", lineIndex/3600%24, lineIndex/60%60, lineIndex%60, rng.IntN(1000), rng.IntN(20), rng.Uint64())
+		b = fmt.Appendf(b, " 2026-12-23T%02d:%02d:%02d.%03dZ host-%d trace=%016x ",
+			lineIndex/3600%24, lineIndex/60%60, lineIndex%60, rng.IntN(1000), rng.IntN(20), rng.Uint64())
 		b = fmt.Appendf(b, fakeLogLineFormats[rng.IntN(len(fakeLogLineFormats))], rng.IntN(1_000_000), rng.IntN(500))
 	}
 	return b[:size:size]

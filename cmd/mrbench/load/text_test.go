@@ -10,7 +10,8 @@ func TestTextPayloadRoundTrip(t *testing.T) {
 			p.FillValue(value, 5, sequence)
 			client, seq, ours, intact := p.ParseValue(value)
 			if client != 5 || seq != sequence || !ours || !intact || len(value) != size {
-				t.Errorf("ParseValue(%d bytes) = client %d, sequence %d, ours %v, intact %v, want 5, %d, true, true and %d bytes", len(value), client, seq, ours, intact, sequence, size)
+				t.Errorf("ParseValue(%d bytes) = client %d, sequence %d, ours %v, intact %v, want 5, %d, true, "+
+					"true and %d bytes", len(value), client, seq, ours, intact, sequence, size)
 			}
 		}
 		if size > ValueHeaderBytes {

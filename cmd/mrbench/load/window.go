@@ -27,7 +27,12 @@ type inFlightWindow struct {
 }
 
 func newInFlightWindow(size, partitions int) *inFlightWindow {
-	w := &inFlightWindow{slots: make([]inFlightSlot, size), headSlotByPartition: make([]int32, partitions), tailSlotByPartition: make([]int32, partitions), slotFreed: make(chan struct{}, 1)}
+	w := &inFlightWindow{
+		slots:               make([]inFlightSlot, size),
+		headSlotByPartition: make([]int32, partitions),
+		tailSlotByPartition: make([]int32, partitions),
+		slotFreed:           make(chan struct{}, 1),
+	}
 	for i := range w.slots {
 		w.slots[i].nextSlotIndex = int32(i + 1)
 	}
@@ -95,7 +100,9 @@ func (w *inFlightWindow) removeOldest(partition, n int, visit func(*inFlightSlot
 // removeBySequence removes the record with the given sequence number from any position in the
 // partition's queue and calls visit for it. It returns the number removed (0 or 1) and whether the
 // queue is now empty.
-func (w *inFlightWindow) removeBySequence(partition int, sequence uint64, visit func(*inFlightSlot)) (removed int, queueEmpty bool) {
+func (w *inFlightWindow) removeBySequence(
+	partition int, sequence uint64, visit func(*inFlightSlot),
+) (removed int, queueEmpty bool) {
 	w.mu.Lock()
 	prev := int32(noSlotIndex)
 	i := w.headSlotByPartition[partition]

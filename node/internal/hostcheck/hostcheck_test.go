@@ -10,11 +10,15 @@ import (
 // CheckFileWritable and CheckDirWritable must return an error exactly when really creating the file
 // or directory fails.
 func TestWritableChecksMatchFileSystem(t *testing.T) {
-	for _, name := range []string{"new", "new/", "new/new", "new/../new", "file", "file/new", "dir", "dir/new", "readonly/new", "dangling", "dangling/new", "broken", "loop"} {
+	for _, name := range []string{
+		"new", "new/", "new/new", "new/../new", "file", "file/new", "dir", "dir/new", "readonly/new", "dangling",
+		"dangling/new", "broken", "loop",
+	} {
 		for _, isDir := range []bool{false, true} {
 			t.Chdir(t.TempDir())
 			if err := errors.Join(os.WriteFile("file", nil, 0o600), os.Mkdir("dir", 0o700), os.Mkdir("readonly", 0o500),
-				os.Symlink("dir/new", "dangling"), os.Symlink("new/new", "broken"), os.Symlink("loop", "loop")); err != nil {
+				os.Symlink("dir/new", "dangling"), os.Symlink("new/new", "broken"),
+				os.Symlink("loop", "loop")); err != nil {
 				t.Fatal(err)
 			}
 			var predicted, actual error
@@ -26,7 +30,8 @@ func TestWritableChecksMatchFileSystem(t *testing.T) {
 				actual = os.WriteFile(name, nil, 0o600)
 			}
 			if (predicted == nil) != (actual == nil) {
-				t.Errorf("writability check of %s (directory: %v) = %v, but creating it = %v, want both to succeed or both to fail", name, isDir, predicted, actual)
+				t.Errorf("writability check of %s (directory: %v) = %v, but creating it = %v, "+
+					"want both to succeed or both to fail", name, isDir, predicted, actual)
 			}
 		}
 	}

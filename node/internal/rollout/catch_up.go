@@ -14,7 +14,8 @@ import (
 
 var (
 	errCheckInProgress       = errors.New("another request is checking whether this node's replicas have caught up")
-	errMetadataLeaderUnknown = errors.New("cannot check whether this node's replicas have caught up: the metadata leader did not respond")
+	errMetadataLeaderUnknown = errors.New(
+		"cannot check whether this node's replicas have caught up: the metadata leader did not respond")
 )
 
 // CatchUpTracker tracks whether all voter replicas on a node have caught up with their leaders
@@ -52,7 +53,9 @@ func (u *CatchUpTracker) Check(ctx context.Context, buildView func() *ClusterVie
 	}
 
 	c := buildView()
-	pending := slices.DeleteFunc(slices.Clone(c.LocalRaftGroups), func(g raftcore.GroupID) bool { return u.caughtUp[g] })
+	pending := slices.DeleteFunc(slices.Clone(c.LocalRaftGroups), func(g raftcore.GroupID) bool {
+		return u.caughtUp[g]
+	})
 	s := c.queryStatuses(ctx, append([]raftcore.GroupID{raftcore.MetadataGroup}, pending...))
 	// The check needs to know which nodes are down. A node that has just started may not have
 	// reached its peers yet, so its own view is unreliable. Require a response from the leader of
@@ -62,7 +65,9 @@ func (u *CatchUpTracker) Check(ctx context.Context, buildView func() *ClusterVie
 	}
 	pending = slices.DeleteFunc(pending, func(g raftcore.GroupID) bool { return !u.isStillCatchingUp(s, g, c.SelfID) })
 	if len(pending) > 0 {
-		return fmt.Errorf("%d of this node's %d replicas have not caught up since it started, for example in Raft group %d", len(pending), len(c.LocalRaftGroups), pending[0])
+		return fmt.Errorf(
+			"%d of this node's %d replicas have not caught up since it started, for example in Raft group %d",
+			len(pending), len(c.LocalRaftGroups), pending[0])
 	}
 	u.allReplicasCaughtUp.Store(true)
 	u.caughtUp = nil
@@ -94,7 +99,8 @@ func (u *CatchUpTracker) isStillCatchingUp(s *statusResponses, g raftcore.GroupI
 	// shorter than the target, so the leader's current last index is enough.
 	//
 	// A full disk does not count here. If it made every node unready, no client could free space.
-	u.caughtUp[g] = insync.CaughtUp(leader, local) && local.GetApplied() >= min(u.targetIndexes[g], leader.GetLastIndex())
+	u.caughtUp[g] = insync.CaughtUp(leader, local) &&
+		local.GetApplied() >= min(u.targetIndexes[g], leader.GetLastIndex())
 	return !u.caughtUp[g]
 }
 

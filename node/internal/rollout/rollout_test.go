@@ -33,7 +33,16 @@ type fixture struct {
 func newFixture() *fixture {
 	f := &fixture{replicas: map[raftcore.NodeID]*multiraftv1.ReplicaStatus{}}
 	for _, n := range []raftcore.NodeID{1, 2, 3} {
-		f.replicas[n] = &multiraftv1.ReplicaStatus{NodeId: uint64(n), GroupId: uint64(partitionRaftGroup), Role: follower, Term: 5, LastIndex: 100, Commit: 100, Applied: 100, Voters: []uint64{1, 2, 3}}
+		f.replicas[n] = &multiraftv1.ReplicaStatus{
+			NodeId:    uint64(n),
+			GroupId:   uint64(partitionRaftGroup),
+			Role:      follower,
+			Term:      5,
+			LastIndex: 100,
+			Commit:    100,
+			Applied:   100,
+			Voters:    []uint64{1, 2, 3},
+		}
 	}
 	f.replicas[2].Role = leader
 	return f
@@ -47,7 +56,9 @@ func (f *fixture) setVoters(voters ...uint64) {
 
 func (f *fixture) clusterView() *ClusterView {
 	f.viewsBuilt++
-	alive := slices.DeleteFunc([]raftcore.NodeID{1, 2, 3, 4}, func(n raftcore.NodeID) bool { return slices.Contains(f.downNodes, n) })
+	alive := slices.DeleteFunc([]raftcore.NodeID{1, 2, 3, 4}, func(n raftcore.NodeID) bool {
+		return slices.Contains(f.downNodes, n)
+	})
 	return &ClusterView{
 		SelfID: 1, LocalRaftGroups: []raftcore.GroupID{raftcore.MetadataGroup, partitionRaftGroup}, LiveNodes: alive,
 		IsPartition:      func(g raftcore.GroupID) bool { return g == partitionRaftGroup && !f.isCoordinator },
@@ -55,7 +66,9 @@ func (f *fixture) clusterView() *ClusterView {
 		IsNodeGone: func(n raftcore.NodeID) bool {
 			return slices.Contains(f.stoppingNodes, n) || slices.Contains(f.downNodes, n)
 		},
-		QueryNodeStatus: func(_ context.Context, req *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error) {
+		QueryNodeStatus: func(
+			_ context.Context, req *multiraftv1.NodeStatusRequest,
+		) (*multiraftv1.NodeStatusResponse, error) {
 			n := raftcore.NodeID(req.GetNodeId())
 			if n == 1 && f.onQuery != nil {
 				f.onQuery()
@@ -68,7 +81,12 @@ func (f *fixture) clusterView() *ClusterView {
 				resp.Hears = append(resp.Hears, uint64(peer))
 			}
 			if n == 4 {
-				resp.Replicas = append(resp.Replicas, &multiraftv1.ReplicaStatus{NodeId: uint64(n), GroupId: uint64(raftcore.MetadataGroup), Role: leader, Voters: []uint64{4}})
+				resp.Replicas = append(resp.Replicas, &multiraftv1.ReplicaStatus{
+					NodeId:  uint64(n),
+					GroupId: uint64(raftcore.MetadataGroup),
+					Role:    leader,
+					Voters:  []uint64{4},
+				})
 			} else if slices.Contains(req.GetGroupIds(), uint64(partitionRaftGroup)) {
 				resp.Replicas = append(resp.Replicas, f.replicas[n])
 			}
@@ -107,7 +125,8 @@ func TestCatchUpScenarios(t *testing.T) {
 		{"peers not reached yet", func(f *fixture) { f.unresponsiveNodes = []raftcore.NodeID{2, 3} }, true},
 		{"metadata leader not reached yet", func(f *fixture) { f.downNodes = []raftcore.NodeID{2, 3, 4} }, true},
 		{"quorum is down", func(f *fixture) { f.downNodes = []raftcore.NodeID{2, 3} }, false},
-		{"quorum has failed", func(f *fixture) { f.replicas[2].Failure, f.replicas[3].Failure = "corrupt", "corrupt" }, false},
+		{"quorum has failed",
+			func(f *fixture) { f.replicas[2].Failure, f.replicas[3].Failure = "corrupt", "corrupt" }, false},
 		{"only replica has failed", func(f *fixture) {
 			f.setVoters(1)
 			f.downNodes = []raftcore.NodeID{2, 3}
@@ -153,7 +172,8 @@ func TestCatchUpCompletesUnderLoad(t *testing.T) {
 	if err := u.Check(t.Context(), f.clusterView); err != nil {
 		t.Fatal(err)
 	}
-	f.replicas[2].Lagging, f.onQuery = []uint64{1}, func() { t.Error("Check() queried the cluster after the catch-up completed, want no query") }
+	f.replicas[2].Lagging, f.onQuery =
+		[]uint64{1}, func() { t.Error("Check() queried the cluster after the catch-up completed, want no query") }
 	if err := u.Check(t.Context(), f.clusterView); err != nil {
 		t.Errorf("Check() with new lag after the catch-up completed = %v, want nil", err)
 	}
@@ -224,7 +244,8 @@ func TestStopCheckPassesUnderLoad(t *testing.T) {
 		commit, followerIndex uint64
 		wantWait              bool
 	}{{100, 90, true}, {200, 95, true}, {300, 150, true}, {400, 390, false}} {
-		f.replicas[2].Commit, f.replicas[2].LastIndex, f.replicas[3].LastIndex = step.commit, step.commit, step.followerIndex
+		f.replicas[2].Commit, f.replicas[2].LastIndex, f.replicas[3].LastIndex =
+			step.commit, step.commit, step.followerIndex
 		if err := p.Check(t.Context(), f.clusterView()); (err != nil) != step.wantWait {
 			t.Errorf("Check(%+v) = %v, want waiting = %t", step, err, step.wantWait)
 		}
@@ -233,13 +254,23 @@ func TestStopCheckPassesUnderLoad(t *testing.T) {
 
 func TestStatusQueryBatchesRaftGroups(t *testing.T) {
 	var sizes []int
-	c := &ClusterView{SelfID: 1, LiveNodes: []raftcore.NodeID{1}, QueryNodeStatus: func(_ context.Context, req *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error) {
-		sizes = append(sizes, len(req.GetGroupIds()))
-		return &multiraftv1.NodeStatusResponse{NodeId: 1, Replicas: []*multiraftv1.ReplicaStatus{{GroupId: uint64(len(sizes))}}}, nil
-	}}
+	c := &ClusterView{
+		SelfID:    1,
+		LiveNodes: []raftcore.NodeID{1},
+		QueryNodeStatus: func(
+			_ context.Context, req *multiraftv1.NodeStatusRequest,
+		) (*multiraftv1.NodeStatusResponse, error) {
+			sizes = append(sizes, len(req.GetGroupIds()))
+			return &multiraftv1.NodeStatusResponse{
+				NodeId:   1,
+				Replicas: []*multiraftv1.ReplicaStatus{{GroupId: uint64(len(sizes))}},
+			}, nil
+		},
+	}
 	s := c.queryStatuses(t.Context(), make([]raftcore.GroupID, raftGroupsPerQueryMax+1))
 	if !slices.Equal(sizes, []int{raftGroupsPerQueryMax, 1}) || len(s.runningReplicas) != 2 {
-		t.Errorf("queryStatuses() sent requests of sizes %v and found %d replicas, want [%d 1] and 2", sizes, len(s.runningReplicas), raftGroupsPerQueryMax)
+		t.Errorf("queryStatuses() sent requests of sizes %v and found %d replicas, want [%d 1] and 2",
+			sizes, len(s.runningReplicas), raftGroupsPerQueryMax)
 	}
 }
 

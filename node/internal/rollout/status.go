@@ -60,9 +60,11 @@ func (c *ClusterView) queryStatuses(ctx context.Context, groups []raftcore.Group
 	}
 	wg.Wait()
 	s := &statusResponses{
-		diskSpace:       map[raftcore.NodeID]multiraftv1.DiskSpace{},
-		respondingNodes: map[raftcore.NodeID]bool{}, recentlySeenNodes: map[raftcore.NodeID]bool{},
-		runningReplicas: map[replicaKey]*multiraftv1.ReplicaStatus{}, leaders: map[raftcore.GroupID]*multiraftv1.ReplicaStatus{},
+		diskSpace:         map[raftcore.NodeID]multiraftv1.DiskSpace{},
+		respondingNodes:   map[raftcore.NodeID]bool{},
+		recentlySeenNodes: map[raftcore.NodeID]bool{},
+		runningReplicas:   map[replicaKey]*multiraftv1.ReplicaStatus{},
+		leaders:           map[raftcore.GroupID]*multiraftv1.ReplicaStatus{},
 	}
 	for i, resp := range responses {
 		if resp != nil {
@@ -73,7 +75,9 @@ func (c *ClusterView) queryStatuses(ctx context.Context, groups []raftcore.Group
 }
 
 // queryNode returns the status of node n, or nil if n does not respond.
-func (c *ClusterView) queryNode(ctx context.Context, n raftcore.NodeID, groups []raftcore.GroupID) *multiraftv1.NodeStatusResponse {
+func (c *ClusterView) queryNode(
+	ctx context.Context, n raftcore.NodeID, groups []raftcore.GroupID,
+) *multiraftv1.NodeStatusResponse {
 	all := new(multiraftv1.NodeStatusResponse)
 	for chunk := range slices.Chunk(groups, raftGroupsPerQueryMax) {
 		req := &multiraftv1.NodeStatusRequest{NodeId: uint64(n)}

@@ -46,7 +46,8 @@ func (p *StopChecker) Check(ctx context.Context, c *ClusterView) error {
 	}
 	p.previousCommitIndexes = commits
 	if len(needed) > 0 {
-		return fmt.Errorf("%d Raft groups, for example group %d, need this node for their quorum until another replica is back and has caught up", len(needed), needed[0])
+		return fmt.Errorf("%d Raft groups, for example group %d, need this node for their quorum until another "+
+			"replica is back and has caught up", len(needed), needed[0])
 	}
 	return nil
 }

@@ -35,7 +35,8 @@ func TestCacheReusesGoroutines(t *testing.T) {
 		h.Schedule(func() { h.Schedule(func() {}) })
 		synctest.Wait()
 		if len(h.idleGoroutines) != idleGoroutinesMax || h.idleGoroutines[0] != waiting {
-			t.Errorf("cache has %d idle goroutines, oldest reused = %v, want %d and false", len(h.idleGoroutines), h.idleGoroutines[0] != waiting, idleGoroutinesMax)
+			t.Errorf("cache has %d idle goroutines, oldest reused = %v, want %d and false",
+				len(h.idleGoroutines), h.idleGoroutines[0] != waiting, idleGoroutinesMax)
 		}
 	})
 }

@@ -50,7 +50,11 @@ var processStartTime = time.Now()
 
 // NewPool returns a pool that takes its goroutines from h.
 func NewPool(h *GoroutineCache) *Pool {
-	return &Pool{goroutineCache: h, workerLimit: workersPerCPU * runtime.GOMAXPROCS(0), stallTimeout: stallTimeoutDefault}
+	return &Pool{
+		goroutineCache: h,
+		workerLimit:    workersPerCPU * runtime.GOMAXPROCS(0),
+		stallTimeout:   stallTimeoutDefault,
+	}
 }
 
 // Schedule implements actor.Dispatcher.

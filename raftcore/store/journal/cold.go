@@ -62,8 +62,10 @@ func (b *pageCacheBypassPolicy) shouldBypass(r uncachedRange) bool {
 func (b *pageCacheBypassPolicy) recordRead(s ValueSpan) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if slices.ContainsFunc(b.recentUncachedRanges[:min(b.uncachedRangeCount, trackedUncachedRangesMax)], func(r uncachedRange) bool { return r.from <= s.Position && s.Position < r.to }) {
-		b.bypassPauseBytesLeft = min(b.bypassPauseBytesLeft+bypassPauseBytesPerByteRead*int(s.Length), bypassPauseBytesMax)
+	if slices.ContainsFunc(b.recentUncachedRanges[:min(b.uncachedRangeCount, trackedUncachedRangesMax)],
+		func(r uncachedRange) bool { return r.from <= s.Position && s.Position < r.to }) {
+		b.bypassPauseBytesLeft = min(b.bypassPauseBytesLeft+bypassPauseBytesPerByteRead*int(s.Length),
+			bypassPauseBytesMax)
 	}
 }
 

@@ -76,7 +76,8 @@ func TestReadAfterWritePausesCacheBypass(t *testing.T) {
 	must(t, err)
 	for i, past := range []bool{false, false, true} {
 		if cold, _ := write(run); (cold != nil) != past {
-			t.Errorf("write %d after a read bypassed the page cache with %d bytes, want bypass = %v", i, len(cold), past)
+			t.Errorf("write %d after a read bypassed the page cache with %d bytes, want bypass = %v",
+				i, len(cold), past)
 		}
 	}
 }

@@ -39,7 +39,8 @@ func appendFrameHeader(dst, ops []byte, values []Value, at, synced Position) []b
 	dst = append(dst, head[:]...)
 	for _, v := range values {
 		dst = binary.LittleEndian.AppendUint32(dst, uint32(v.size()))
-		dst = binary.LittleEndian.AppendUint32(dst, crc32.Update(crc32.Checksum(v.Header, crc32cTable), crc32cTable, v.Data))
+		dst = binary.LittleEndian.AppendUint32(dst,
+			crc32.Update(crc32.Checksum(v.Header, crc32cTable), crc32cTable, v.Data))
 	}
 	binary.LittleEndian.PutUint32(dst[4:], crc32.Update(crc32.Checksum(dst[8:], crc32cTable), crc32cTable, ops))
 	return dst
@@ -57,7 +58,8 @@ func appendSegmentEndFrame(dst []byte, at, synced Position) []byte {
 // not start with a header, or if the journal position stored in the header differs from the given
 // one.
 func frameHeaderSize(b []byte, at Position) int {
-	if len(b) < frameHeaderBytes || binary.LittleEndian.Uint32(b) != frameMagic || Position(binary.LittleEndian.Uint64(b[16:])) != at {
+	if len(b) < frameHeaderBytes || binary.LittleEndian.Uint32(b) != frameMagic ||
+		Position(binary.LittleEndian.Uint64(b[16:])) != at {
 		return 0
 	}
 	ops := uint64(binary.LittleEndian.Uint32(b[8:]))

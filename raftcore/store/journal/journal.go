@@ -87,7 +87,9 @@ func (j *Journal) Append(ops []byte, values []Value) ([]ValueSpan, error) {
 	j.valueSpans = j.valueSpans[:0]
 	end := at + Position(len(head)+len(ops))
 	for i, v := range values {
-		j.valueSpans = append(j.valueSpans, ValueSpan{end, uint32(v.size()), binary.LittleEndian.Uint32(head[frameHeaderBytes+i*valueHeaderBytes+4:])})
+		j.valueSpans = append(j.valueSpans, ValueSpan{
+			end, uint32(v.size()), binary.LittleEndian.Uint32(head[frameHeaderBytes+i*valueHeaderBytes+4:]),
+		})
 		j.frameBuffers = append(j.frameBuffers, v.Header, v.Data)
 		end += Position(v.size())
 	}
@@ -143,7 +145,8 @@ func (j *Journal) WriteSyncMarker() error {
 	}
 	end := j.EndPosition()
 	at := (j.writeOffset/blockBytes + 1) * blockBytes
-	err := j.currentFile.WriteParts([][]byte{appendFrameHeader(nil, nil, nil, PositionAt(j.currentSegment.id, at), end)}, at)
+	err := j.currentFile.WriteParts(
+		[][]byte{appendFrameHeader(nil, nil, nil, PositionAt(j.currentSegment.id, at), end)}, at)
 	if err == nil {
 		err = j.currentFile.Sync()
 	}
@@ -282,7 +285,8 @@ func (j *Journal) readAtPosition(b []byte, at Position) error {
 	case n == len(b):
 		return nil
 	case err == io.EOF:
-		return fmt.Errorf("%w: Raft log segment file %s is truncated: it ends before %v", ErrDamaged, SegmentFileName(at.Segment()), at+Position(len(b)))
+		return fmt.Errorf("%w: Raft log segment file %s is truncated: it ends before %v",
+			ErrDamaged, SegmentFileName(at.Segment()), at+Position(len(b)))
 	}
 	return err
 }

@@ -42,7 +42,8 @@ type appendedFrame struct {
 }
 
 func (c *appendedFrame) equal(o *appendedFrame) bool {
-	return c.encodedOps == o.encodedOps && slices.Equal(c.values, o.values) && slices.Equal(c.spans, o.spans) && c.end == o.end
+	return c.encodedOps == o.encodedOps && slices.Equal(c.values, o.values) && slices.Equal(c.spans, o.spans) &&
+		c.end == o.end
 }
 
 func appendTestFrame(t testing.TB, j *Journal, ops string, values ...string) appendedFrame {
@@ -61,7 +62,11 @@ func appendTestFrame(t testing.TB, j *Journal, ops string, values ...string) app
 func openAndReplay(o Options, from Position) (j *Journal, replayed []appendedFrame, err error) {
 	j, err = Open(o, from, func(f *Frame) error {
 		if len(f.EncodedOps) > 0 {
-			replayed = append(replayed, appendedFrame{encodedOps: string(f.EncodedOps), spans: slices.Clone(f.ValueSpans), end: f.EndPosition})
+			replayed = append(replayed, appendedFrame{
+				encodedOps: string(f.EncodedOps),
+				spans:      slices.Clone(f.ValueSpans),
+				end:        f.EndPosition,
+			})
 		}
 		return nil
 	})
@@ -100,7 +105,8 @@ func TestCrashKeepsSyncedPrefix(t *testing.T) {
 				t.Fatalf("seed %d: Open() = %v, want success", seed, err)
 			}
 			if !slices.EqualFunc(replayed, want, func(a, b appendedFrame) bool { return a.equal(&b) }) {
-				t.Fatalf("seed %d: Open() replayed %d commits, want the %d stored commits unchanged", seed, len(replayed), len(want))
+				t.Fatalf("seed %d: Open() replayed %d commits, want the %d stored commits unchanged",
+					seed, len(replayed), len(want))
 			}
 			synced := len(want)
 			for range rnd.IntN(30) {
@@ -127,13 +133,15 @@ func TestCrashKeepsSyncedPrefix(t *testing.T) {
 				synced = len(want)
 			}
 			o.FS = simulatePowerLoss(o.FS, rnd)
-			after, replayed, err := openAndReplay(Options{FS: simulatePowerLoss(o.FS, rnd), SegmentBytes: o.SegmentBytes}, from)
+			after, replayed, err := openAndReplay(
+				Options{FS: simulatePowerLoss(o.FS, rnd), SegmentBytes: o.SegmentBytes}, from)
 			if err != nil {
 				t.Fatalf("seed %d: Open() after a crash = %v, want success", seed, err)
 			}
 			must(t, after.Close())
 			if len(replayed) < synced || len(replayed) > len(want) {
-				t.Fatalf("seed %d: Open() after a crash replayed %d commits, want %d (synced) to %d (appended)", seed, len(replayed), synced, len(want))
+				t.Fatalf("seed %d: Open() after a crash replayed %d commits, want %d (synced) to %d (appended)",
+					seed, len(replayed), synced, len(want))
 			}
 			want = want[:len(replayed)]
 		}
@@ -169,7 +177,8 @@ func TestBitFlipIsDetectedOrHarmless(t *testing.T) {
 		// Open reported no corruption, so it must have replayed all data unchanged. This happens if
 		// the flipped bit was in the final sync marker, which holds no data.
 		if !slices.EqualFunc(replayed, want, func(a, b appendedFrame) bool { return a.equal(&b) }) {
-			t.Fatalf("seed %d: Open() after a bit flip replayed %d commits, want ErrDamaged or all %d unchanged", seed, len(replayed), len(want))
+			t.Fatalf("seed %d: Open() after a bit flip replayed %d commits, want ErrDamaged or all %d unchanged",
+				seed, len(replayed), len(want))
 		}
 		must(t, j.Close())
 	}
@@ -197,7 +206,11 @@ func TestWriteFailureIsPermanent(t *testing.T) {
 		}
 		m.InjectWriteError(nil)
 		// The order of the checks does not matter.
-		for what, err := range map[string]error{"Sync": j.Sync(), "WriteSyncMarker": j.WriteSyncMarker(), "Close": j.Close()} {
+		for what, err := range map[string]error{
+			"Sync":            j.Sync(),
+			"WriteSyncMarker": j.WriteSyncMarker(),
+			"Close":           j.Close(),
+		} {
 			if !errors.Is(err, broken) {
 				t.Fatalf("%s() after a failed %s = %v, want the injected error", what, first, err)
 			}
@@ -211,7 +224,8 @@ func TestPinnedSegmentStaysReadable(t *testing.T) {
 	must(t, err)
 	var old []appendedFrame
 	for n := range 10 {
-		old = append(old, appendTestFrame(t, j, "x", fmt.Sprintf("value %d of a segment of its own, which has to be longer than the limit of a hundred bytes", n)))
+		old = append(old, appendTestFrame(t, j, "x", fmt.Sprintf(
+			"value %d of a segment of its own, which has to be longer than the limit of a hundred bytes", n)))
 	}
 	early := j.Pin()
 	count := len(m.files)
@@ -220,8 +234,10 @@ func TestPinnedSegmentStaysReadable(t *testing.T) {
 	j.Drop(3)
 	j.Unpin(late)
 	must(t, j.DeleteDropped())
-	if _, err := j.ReadValueInto(nil, old[2].spans[0]); err != nil || len(m.files) != count || len(j.Segments()) != count-3 {
-		t.Fatalf("reading a dropped but pinned segment = %v with %d files and %d segments, want nil with %d and %d", err, len(m.files), len(j.Segments()), count, count-3)
+	if _, err := j.ReadValueInto(nil, old[2].spans[0]); err != nil || len(m.files) != count ||
+		len(j.Segments()) != count-3 {
+		t.Fatalf("reading a dropped but pinned segment = %v with %d files and %d segments, want nil with %d and %d",
+			err, len(m.files), len(j.Segments()), count, count-3)
 	}
 	j.Unpin(early)
 	must(t, j.DeleteDropped())
@@ -247,7 +263,8 @@ func TestOpenFilesAreLimited(t *testing.T) {
 	for _, c := range all {
 		v, err := j.ReadValueInto([]byte("a "), c.spans[0])
 		if err != nil || string(v) != "a value" || j.openFileCount > openFilesMax {
-			t.Fatalf("ReadValueInto() = %q, %v with %d open files, want \"a value\" with at most %d", v, err, j.openFileCount, openFilesMax)
+			t.Fatalf("ReadValueInto() = %q, %v with %d open files, want \"a value\" with at most %d",
+				v, err, j.openFileCount, openFilesMax)
 		}
 	}
 	must(t, j.Close())
@@ -345,7 +362,8 @@ func TestLargeFramesSkipPreallocation(t *testing.T) {
 		appendTestFrame(t, j, "set", string(make([]byte, bytes)))
 	}
 	if float64(c.writtenBytes) > 1.05*frames*bytes {
-		t.Errorf("appending %d bytes in large frames wrote %d bytes, want at most 5%% more", frames*bytes, c.writtenBytes)
+		t.Errorf("appending %d bytes in large frames wrote %d bytes, want at most 5%% more",
+			frames*bytes, c.writtenBytes)
 	}
 }
 

@@ -7,7 +7,8 @@ import "fmt"
 // The caller must have called Pin.
 func (j *Journal) ReadUnverified(dst []byte, s ValueSpan, offset int) error {
 	if offset < 0 || offset+len(dst) > int(s.Length) {
-		return fmt.Errorf("journal: cannot read %d bytes at offset %d of a value of %d bytes", len(dst), offset, s.Length)
+		return fmt.Errorf("journal: cannot read %d bytes at offset %d of a value of %d bytes",
+			len(dst), offset, s.Length)
 	}
 
 	j.pageCacheBypass.recordRead(s)

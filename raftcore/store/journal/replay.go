@@ -86,9 +86,11 @@ func (j *Journal) replaySegment(start Position, isLast bool, replay func(*Frame)
 	case err != nil || isSealed:
 		return err
 	case !isLast:
-		return fmt.Errorf("%w: Raft log segment file %s is corrupt at byte %d (a later segment exists, so this is not an interrupted write)", ErrDamaged, SegmentFileName(s.id), end.Offset())
+		return fmt.Errorf("%w: Raft log segment file %s is corrupt at byte %d (a later segment exists, "+
+			"so this is not an interrupted write)", ErrDamaged, SegmentFileName(s.id), end.Offset())
 	case synced > end:
-		return fmt.Errorf("%w: Raft log segment file %s was fsynced up to byte %d, but is valid only up to byte %d", ErrDamaged, SegmentFileName(s.id), synced.Offset(), end.Offset())
+		return fmt.Errorf("%w: Raft log segment file %s was fsynced up to byte %d, but is valid only up to byte %d",
+			ErrDamaged, SegmentFileName(s.id), synced.Offset(), end.Offset())
 	}
 	if j.onTornTail != nil {
 		j.onTornTail(end)
@@ -173,7 +175,9 @@ func (r *segmentReader) readFrame(at Position) (*Frame, error) {
 
 // walkFrames calls f for each frame from position start onward. It stops at the end-of-segment
 // frame, at an invalid header, or when f returns false.
-func (r *segmentReader) walkFrames(start Position, f func(*Frame) (bool, error)) (end Position, isSealed bool, err error) {
+func (r *segmentReader) walkFrames(
+	start Position, f func(*Frame) (bool, error),
+) (end Position, isSealed bool, err error) {
 	for at := start; ; {
 		frame, err := r.readFrame(at)
 		if err != nil || frame == nil || frame.endsSegment {
@@ -210,7 +214,8 @@ func (r *segmentReader) findSyncedPosition(start Position) (synced Position, err
 	case err != nil:
 		return 0, err
 	case end < start:
-		return 0, fmt.Errorf("%w: Raft log segment file %s was fsynced up to byte %d, but is valid only up to byte %d", ErrDamaged, SegmentFileName(r.segmentID), start.Offset(), end.Offset())
+		return 0, fmt.Errorf("%w: Raft log segment file %s was fsynced up to byte %d, but is valid only up to byte %d",
+			ErrDamaged, SegmentFileName(r.segmentID), start.Offset(), end.Offset())
 	case isSealed:
 		return synced, nil
 	}

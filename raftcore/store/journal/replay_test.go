@@ -23,7 +23,8 @@ func TestOpenDetectsLostLastBlock(t *testing.T) {
 	block := end / blockBytes * blockBytes
 	clear(m.files[SegmentFileName(1)].data[block:][:blockBytes])
 	if _, replayed, err := openAndReplay(Options{FS: m}, 0); !errors.Is(err, ErrDamaged) {
-		t.Errorf("Open() after losing the last synced block = %v with %d of 41 commits replayed, want ErrDamaged", err, len(replayed))
+		t.Errorf("Open() after losing the last synced block = %v with %d of 41 commits replayed, want ErrDamaged",
+			err, len(replayed))
 	}
 }
 
@@ -55,8 +56,10 @@ func TestOpenIgnoresFramesOnlyInPageCache(t *testing.T) {
 	must(t, j.Sync())
 	appendTestFrame(t, j, "in the page cache")
 	var cuts []Position
-	_, replayed, err := openAndReplay(Options{FS: failedFsyncFS{m}, OnTornTail: func(end Position) { cuts = append(cuts, end) }}, 0)
+	_, replayed, err := openAndReplay(
+		Options{FS: failedFsyncFS{m}, OnTornTail: func(end Position) { cuts = append(cuts, end) }}, 0)
 	if err != nil || len(replayed) != 1 || len(cuts) != 1 || cuts[0] != stored.end {
-		t.Errorf("Open() = %v, replayed %v and truncated at %v, want only the synced frame and one truncation at %v", err, replayed, cuts, stored.end)
+		t.Errorf("Open() = %v, replayed %v and truncated at %v, want only the synced frame and one truncation at %v",
+			err, replayed, cuts, stored.end)
 	}
 }

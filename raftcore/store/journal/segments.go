@@ -126,7 +126,8 @@ func (s *segmentRegistry) evictIdleFile() error {
 	}
 	var idle *segment
 	for _, candidate := range s.byID { // map order does not matter: lastUseTick is unique
-		if candidate.file != nil && candidate.refCount == 0 && (idle == nil || candidate.lastUseTick < idle.lastUseTick) {
+		if candidate.file != nil && candidate.refCount == 0 &&
+			(idle == nil || candidate.lastUseTick < idle.lastUseTick) {
 			idle = candidate
 		}
 	}

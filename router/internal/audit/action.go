@@ -151,7 +151,8 @@ func (a Action) WithSetting(name string, value *string) Action {
 }
 
 func quoteIfNeeded(text string) string {
-	if text == "" || strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' || r == '"' || r == '=' }) {
+	if text == "" ||
+		strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' || r == '"' || r == '=' }) {
 		return strconv.Quote(text)
 	}
 	return text

@@ -38,7 +38,11 @@ func TestActionWithManyCallsLogsOneLine(t *testing.T) {
 			call.LogIfSucceeded(nil, err)
 			call.End(err)
 		}
-		request.LogActionResult(ActionResult{Action: NewAction(TransferLeader, "topic:t/0"), Err: errs[len(errs)-1], Decision: access.Failed})
+		request.LogActionResult(ActionResult{
+			Action:   NewAction(TransferLeader, "topic:t/0"),
+			Err:      errs[len(errs)-1],
+			Decision: access.Failed,
+		})
 		request.End()
 		if !slices.Equal(lines, []string{want + " transfer-leader topic:t/0"}) {
 			t.Errorf("audit log after calls returning %v = %q, want one %q line", errs, lines, want)
@@ -57,7 +61,8 @@ func TestAppliedChangeLoggedDespiteError(t *testing.T) {
 	request.LogResult(ActionsForRequest(nil, req), err)
 	request.End()
 	if !slices.Equal(lines, []string{"done alter-topic topic:t"}) {
-		t.Errorf("audit log of an applied change that returned an error = %q, want only \"done alter-topic topic:t\"", lines)
+		t.Errorf("audit log of an applied change that returned an error = %q, want only \"done alter-topic topic:t\"",
+			lines)
 	}
 }
 
@@ -66,10 +71,15 @@ func TestRedundantACLChangeLoggedAsUnchanged(t *testing.T) {
 	rule := func(user string) *multiraftv1.AccessRule {
 		return &multiraftv1.AccessRule{Principal: user, Operation: "alter", Kind: "cluster"}
 	}
-	ctx, call := StartCall(t.Context(), newOrigin(&lines), &multiraftv1.ChangeRulesRequest{Remove: []*multiraftv1.AccessRule{rule("User:a"), rule("User:b")}})
+	ctx, call := StartCall(t.Context(), newOrigin(&lines), &multiraftv1.ChangeRulesRequest{
+		Remove: []*multiraftv1.AccessRule{rule("User:a"), rule("User:b")},
+	})
 	SetAccessChange(ctx, nil, &metav1.ChangeAccess{})
 	call.LogIfSucceeded(nil, nil)
-	if !slices.Equal(lines, []string{"unchanged remove-acl acl:allow User:a alter cluster", "unchanged remove-acl acl:allow User:b alter cluster"}) {
+	if !slices.Equal(lines, []string{
+		"unchanged remove-acl acl:allow User:a alter cluster",
+		"unchanged remove-acl acl:allow User:b alter cluster",
+	}) {
 		t.Errorf("audit log after removing two absent ACLs = %q, want one \"unchanged remove-acl\" line each", lines)
 	}
 }
@@ -82,12 +92,14 @@ func TestRequestLimitsAuditLines(t *testing.T) {
 	}
 	request.LogActionResult(ActionResult{Decision: access.Done})
 	if len(lines) != linesPerRequestMax+1 || lines[linesPerRequestMax] != "done" {
-		t.Errorf("audit log of an oversized request has %d lines ending in %q, want %d ending in \"done\"", len(lines), lines[len(lines)-1], linesPerRequestMax+1)
+		t.Errorf("audit log of an oversized request has %d lines ending in %q, want %d ending in \"done\"",
+			len(lines), lines[len(lines)-1], linesPerRequestMax+1)
 	}
 }
 
 func TestAuditDetailsQuoteAmbiguousText(t *testing.T) {
-	got := NewAction(AlterTopic, ClusterTarget).WithDetail("a b", "c=d").WithDetail("e", "").WithDetail("f", 1).toAuditEvent(access.Caller{}, access.Done, nil).Details
+	got := NewAction(AlterTopic, ClusterTarget).WithDetail("a b", "c=d").WithDetail("e", "").WithDetail("f", 1).
+		toAuditEvent(access.Caller{}, access.Done, nil).Details
 	if want := `"a b"="c=d" e="" f=1`; got != want {
 		t.Errorf("audit event details = %s, want %s", got, want)
 	}

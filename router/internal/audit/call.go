@@ -73,7 +73,12 @@ func StartCall(ctx context.Context, o Origin, req any) (context.Context, *Call) 
 		return ctx, nil
 	}
 	who, isNode := o.caller(ctx)
-	c := &Call{gate: o.Gate, caller: who, actions: actions, isRoutineNodeRequest: isNode && isRoutineNodeRequestType(req)}
+	c := &Call{
+		gate:                 o.Gate,
+		caller:               who,
+		actions:              actions,
+		isRoutineNodeRequest: isNode && isRoutineNodeRequestType(req),
+	}
 	c.isOwnBootstrapRequest = isNode && !o.Forwarded && isBootstrapRequest(req)
 	c.request, _ = ctx.Value(requestContextKey{}).(*Request)
 	return context.WithValue(ctx, callContextKey{}, c), c
@@ -187,7 +192,8 @@ func (c *Call) logAccessChange() {
 	}
 	c.logACLChanges()
 	if change.Authorization != nil {
-		c.log(requested, before.Authorization() != change.GetAuthorization(), fmt.Sprint("authorization: ", change.GetAuthorization()), nil)
+		c.log(requested, before.Authorization() != change.GetAuthorization(),
+			fmt.Sprint("authorization: ", change.GetAuthorization()), nil)
 	}
 	if required := change.AuthenticationRequired; required != nil {
 		c.log(requested, before.AuthenticationRequired() != *required, "", nil)
@@ -195,7 +201,8 @@ func (c *Call) logAccessChange() {
 	if q := change.GetQuota(); q != nil {
 		was := before.QuotaOf("")
 		c.log(requested, q.GetAppendBytes() != was.GetAppendBytes() || q.GetReadBytes() != was.GetReadBytes(),
-			fmt.Sprintf("set the default user quota: %d bytes per second for appends, %d bytes per second for reads", q.GetAppendBytes(), q.GetReadBytes()), nil)
+			fmt.Sprintf("set the default user quota: %d bytes per second for appends, %d bytes per second for reads",
+				q.GetAppendBytes(), q.GetReadBytes()), nil)
 	}
 	if c.lineCount == 0 { // None of the cases above has logged a line, so log the request itself.
 		c.log(requested, !proto.Equal(change, &metav1.ChangeAccess{Revision: change.Revision}), "", nil)

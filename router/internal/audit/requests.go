@@ -35,7 +35,8 @@ func ActionsForRequest(meta *metadata.State, req any) iter.Seq[Action] {
 	case *multiraftv1.AbortTransactionRequest:
 		return singleAction(NewAction(AbortTransaction, TransactionalIDTarget(r.GetTransactionalId())))
 	case *multiraftv1.CreateUserRequest:
-		return appendACLActions([]Action{withQuota(NewAction(CreateUser, UserTarget(r.GetName())), r.GetQuota(), false)}, nil, r.GetRules())
+		return appendACLActions(
+			[]Action{withQuota(NewAction(CreateUser, UserTarget(r.GetName())), r.GetQuota(), false)}, nil, r.GetRules())
 	case *multiraftv1.AlterUserRequest:
 		return singleAction(alterUserAction(r))
 	case *multiraftv1.DeleteUserRequest:
@@ -48,7 +49,8 @@ func ActionsForRequest(meta *metadata.State, req any) iter.Seq[Action] {
 	case *multiraftv1.SetAuthorizationRequest:
 		if r.AuthenticationRequired != nil {
 			// A request that sets AuthenticationRequired does not change the authorization setting.
-			return singleAction(NewAction(SetAuthentication, ClusterTarget).WithDetail("required", r.GetAuthenticationRequired()))
+			return singleAction(NewAction(SetAuthentication, ClusterTarget).WithDetail("required",
+				r.GetAuthenticationRequired()))
 		}
 		return singleAction(NewAction(SetAuthorization, ClusterTarget).WithDetail("on", r.GetOn() || r.First != nil))
 	case *multiraftv1.BlockAutoCreateRequest:
@@ -90,7 +92,8 @@ func topicAction(meta *metadata.State, req any) Action {
 		}
 		return NewAction(UnblockAutoCreate, TopicTarget(r.GetName()))
 	case *DeleteRecordsRequest:
-		return NewAction(DeleteRecords, PartitionTarget(TopicTargetByID(meta, r.TopicID), r.Partition)).WithDetail("before", r.Before)
+		return NewAction(DeleteRecords, PartitionTarget(TopicTargetByID(meta, r.TopicID), r.Partition)).
+			WithDetail("before", r.Before)
 	case *multiraftv1.DropCorruptPackRequest:
 		if !r.GetDryRun() {
 			return NewAction(DropCorruptPack, PartitionTarget(TopicTarget(r.GetTopic()), r.GetPartition())).
@@ -112,13 +115,15 @@ func placementAction(req any) Action {
 		// Audit only a request that starts a move. A request with a target ID just reads the
 		// progress of an earlier move.
 		if r.GetTargetId() == 0 {
-			return NewAction(MovePartition, target).WithDetail("nodes", JoinWithCommas(r.GetNodes()[:min(len(r.GetNodes()), metadata.ReplicasMax+1)]))
+			return NewAction(MovePartition, target).WithDetail("nodes",
+				JoinWithCommas(r.GetNodes()[:min(len(r.GetNodes()), metadata.ReplicasMax+1)]))
 		}
 	case *multiraftv1.TransferLeaderRequest:
 		if r.GetNodeId() == 0 {
 			return NewAction(TransferLeader, PartitionTarget(TopicTarget(r.GetTopic()), r.GetPartition()))
 		}
-		return NewAction(TransferLeader, PartitionTarget(TopicTarget(r.GetTopic()), r.GetPartition())).WithDetail("node", r.GetNodeId())
+		return NewAction(TransferLeader, PartitionTarget(TopicTarget(r.GetTopic()), r.GetPartition())).
+			WithDetail("node", r.GetNodeId())
 	case *multiraftv1.SetRebalancingRequest:
 		return NewAction(SetRebalancing, ClusterTarget).WithDetail("enabled", r.GetEnabled())
 	case *multiraftv1.UnpinPartitionsRequest:
@@ -127,9 +132,11 @@ func placementAction(req any) Action {
 		}
 		return NewAction(UnpinPartitions, PartitionTarget(TopicTarget(r.GetTopic()), r.GetPartition()))
 	case *multiraftv1.RegisterNodeRequest:
-		return NewAction(RegisterNode, nodeTarget(r.GetNodeId())).WithDetail("client_addr", r.GetClientAddr()).WithDetail("peer_addr", r.GetPeerAddr())
+		return NewAction(RegisterNode, nodeTarget(r.GetNodeId())).WithDetail("client_addr", r.GetClientAddr()).
+			WithDetail("peer_addr", r.GetPeerAddr())
 	case *multiraftv1.JoinNodeRequest:
-		return NewAction(JoinNode, ClusterTarget).WithDetail("client_addr", r.GetClientAddr()).WithDetail("peer_addr", r.GetPeerAddr())
+		return NewAction(JoinNode, ClusterTarget).WithDetail("client_addr", r.GetClientAddr()).
+			WithDetail("peer_addr", r.GetPeerAddr())
 	case *multiraftv1.DrainNodeRequest:
 		if r.GetCancel() {
 			return NewAction(CancelDrain, nodeTarget(r.GetNodeId()))
@@ -188,7 +195,8 @@ func requestedTopicTarget(meta *metadata.State, r topicRequest) string {
 }
 
 func createTopicAction(r *multiraftv1.CreateTopicRequest) Action {
-	a := NewAction(CreateTopic, TopicTarget(r.GetName())).WithDetail("partitions", r.GetPartitions()).WithDetail("replicas", r.GetReplicas()).
+	a := NewAction(CreateTopic, TopicTarget(r.GetName())).WithDetail("partitions", r.GetPartitions()).
+		WithDetail("replicas", r.GetReplicas()).
 		WithFlag("pinned", len(r.GetAssignments()) > 0)
 	if r.GetAutoCreate() {
 		a.Operation = AutoCreateTopic
@@ -246,7 +254,9 @@ func resetOffsetsActions(meta *metadata.State, r *multiraftv1.CommitOffsetsReque
 	}
 	return func(yield func(Action) bool) {
 		sorted := slices.Clone(r.GetOffsets())
-		slices.SortStableFunc(sorted, func(a, b *multiraftv1.OffsetToCommit) int { return cmp.Compare(a.GetTopicId(), b.GetTopicId()) })
+		slices.SortStableFunc(sorted, func(a, b *multiraftv1.OffsetToCommit) int {
+			return cmp.Compare(a.GetTopicId(), b.GetTopicId())
+		})
 		var offsets []string
 		for i, o := range sorted {
 			if len(offsets) <= metadata.PartitionsMax {
@@ -255,7 +265,8 @@ func resetOffsetsActions(meta *metadata.State, r *multiraftv1.CommitOffsetsReque
 			if i+1 < len(sorted) && sorted[i+1].GetTopicId() == o.GetTopicId() {
 				continue
 			}
-			if !yield(NewAction(ResetOffsets, ConsumerGroupTarget(r.GetGroup())).WithTopic(TopicTargetByID(meta, o.GetTopicId())).WithDetail("offsets", JoinWithCommas(offsets))) {
+			if !yield(NewAction(ResetOffsets, ConsumerGroupTarget(r.GetGroup())).
+				WithTopic(TopicTargetByID(meta, o.GetTopicId())).WithDetail("offsets", JoinWithCommas(offsets))) {
 				return
 			}
 			offsets = nil
@@ -326,8 +337,13 @@ func appendACLActions(first []Action, remove, add []*multiraftv1.AccessRule) ite
 func aclAction(operation string, r *multiraftv1.AccessRule) Action {
 	kind, kindOK := acl.ParseResourceType(r.GetKind())
 	aclOperation, operationOK := acl.ParseOperation(r.GetOperation())
-	a := NewAction(operation, ACLTarget(acl.Rule{Principal: r.GetPrincipal(), Host: cmp.Or(r.GetHost(), acl.AnyHost), Operation: aclOperation, Deny: r.GetDeny(),
-		Pattern: acl.Pattern{Resource: acl.Resource{Kind: kind, Name: r.GetName()}, Prefixed: r.GetPrefixed()}}))
+	a := NewAction(operation, ACLTarget(acl.Rule{
+		Principal: r.GetPrincipal(),
+		Host:      cmp.Or(r.GetHost(), acl.AnyHost),
+		Operation: aclOperation,
+		Deny:      r.GetDeny(),
+		Pattern:   acl.Pattern{Resource: acl.Resource{Kind: kind, Name: r.GetName()}, Prefixed: r.GetPrefixed()},
+	}))
 	if !kindOK || !operationOK {
 		return a.WithDetail("kind", r.GetKind()).WithDetail("operation", r.GetOperation())
 	}

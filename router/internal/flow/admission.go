@@ -54,9 +54,15 @@ type Config struct {
 func NewAdmission(cfg Config) *Admission {
 	bytesMax := cmp.Or(cfg.NodeInFlightBytesMax, nodeInFlightBytesDefault)
 	return &Admission{
-		nodeInFlightBytesMax: bytesMax, partitionInFlightBytesMax: cmp.Or(cfg.PartitionInFlightBytesMax, partitionInFlightBytesDefault),
-		backpressureQueue: diskBackpressureQueue{dispatcher: cfg.Dispatcher, dispatchWindowDuration: cfg.ElectionTimeout / 4, dispatchWindowBytesMax: bytesMax / dispatchWindowLimitDivisor},
-		dispatcher:        cfg.Dispatcher, counters: cfg.Counters,
+		nodeInFlightBytesMax:      bytesMax,
+		partitionInFlightBytesMax: cmp.Or(cfg.PartitionInFlightBytesMax, partitionInFlightBytesDefault),
+		backpressureQueue: diskBackpressureQueue{
+			dispatcher:             cfg.Dispatcher,
+			dispatchWindowDuration: cfg.ElectionTimeout / 4,
+			dispatchWindowBytesMax: bytesMax / dispatchWindowLimitDivisor,
+		},
+		dispatcher: cfg.Dispatcher,
+		counters:   cfg.Counters,
 	}
 }
 
@@ -201,7 +207,9 @@ type ResultReceiver interface{ OnResult(actors.ProposeResult) }
 // capacity stays reserved until OnProposalResult or Release is called.
 func (p *Proposal) Admit(now time.Time) error {
 	if !p.NodeAdmission.tryAcquire(p.Bytes, p.NodeAdmission.nodeInFlightBytesMax, nodeInFlightAppendsMax) {
-		return reason.Errorf(reason.Overloaded, "the node is overloaded: %d appends totaling %d bytes are in flight; retry later", p.NodeAdmission.proposals.Load(), p.NodeAdmission.bytes.Load())
+		return reason.Errorf(reason.Overloaded,
+			"the node is overloaded: %d appends totaling %d bytes are in flight; retry later",
+			p.NodeAdmission.proposals.Load(), p.NodeAdmission.bytes.Load())
 	}
 	p.admittedAt = now
 	if p.Replica == nil {
@@ -210,7 +218,9 @@ func (p *Proposal) Admit(now time.Time) error {
 	l := replicaProposalListOf(p.Replica)
 	if !l.tryAcquire(p.Bytes, p.NodeAdmission.partitionInFlightBytesMax, partitionInFlightAppendsMax) {
 		p.NodeAdmission.release(p.Bytes)
-		return reason.Errorf(reason.Overloaded, "the partition is overloaded: %d appends totaling %d bytes are in flight; retry later", l.proposals.Load(), l.bytes.Load())
+		return reason.Errorf(reason.Overloaded,
+			"the partition is overloaded: %d appends totaling %d bytes are in flight; retry later",
+			l.proposals.Load(), l.bytes.Load())
 	}
 	p.replicaProposals = l
 	l.add(p)
@@ -234,7 +244,8 @@ func (p *Proposal) BeginCoordinatorWait() error {
 	waiting := a.bytesAwaitingCoordinator.Add(p.Bytes)
 	if waiting > max(p.Bytes, a.nodeInFlightBytesMax/coordinatorWaitBytesDivisor) {
 		a.bytesAwaitingCoordinator.Add(-p.Bytes)
-		return reason.Errorf(reason.Overloaded, "the node is overloaded: appends totaling %d bytes are waiting for their transaction coordinators; retry later", waiting-p.Bytes)
+		return reason.Errorf(reason.Overloaded, "the node is overloaded: "+
+			"appends totaling %d bytes are waiting for their transaction coordinators; retry later", waiting-p.Bytes)
 	}
 	if p.lifecycleStage.CompareAndSwap(stageDispatched, stageAwaitingCoordinator) {
 		a.backpressureQueue.onProposalReleased(p)

@@ -36,7 +36,9 @@ func TestAdmissionEnforcesLimitsAndReleases(t *testing.T) {
 		p.OnProposalResult(actors.ProposeResult{})
 		p.OnProposalResult(actors.ProposeResult{}) // a second result is ignored
 	}
-	if node.bytes.Load() != 0 || node.proposals.Load() != 0 || replicaProposalListOf(h).bytes.Load() != 0 || replicaProposalListOf(h).listHead != nil {
-		t.Fatalf("after all proposals completed, the node counts %d bytes and %d proposals, want none on the node or the replica", node.bytes.Load(), node.proposals.Load())
+	if node.bytes.Load() != 0 || node.proposals.Load() != 0 || replicaProposalListOf(h).bytes.Load() != 0 ||
+		replicaProposalListOf(h).listHead != nil {
+		t.Fatalf("after all proposals completed, the node counts %d bytes and %d proposals, "+
+			"want none on the node or the replica", node.bytes.Load(), node.proposals.Load())
 	}
 }

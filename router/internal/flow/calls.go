@@ -37,7 +37,11 @@ type CallTracker struct {
 
 // NewCallTracker returns a tracker that accepts requests until [CallTracker.Drain] is called.
 func NewCallTracker() *CallTracker {
-	c := &CallTracker{ConcurrentReadsMax: DefaultConcurrentReadsMax, DrainTimeout: defaultDrainTimeout, allCallsExited: make(chan struct{})}
+	c := &CallTracker{
+		ConcurrentReadsMax: DefaultConcurrentReadsMax,
+		DrainTimeout:       defaultDrainTimeout,
+		allCallsExited:     make(chan struct{}),
+	}
 	c.DrainStartedCtx, c.signalDrainStarted = context.WithCancel(context.Background())
 	c.DrainEndedCtx, c.signalDrainEnded = context.WithCancel(context.Background())
 	return c
@@ -72,7 +76,8 @@ func (c *CallTracker) BeginReadCall() error {
 	}
 	if c.activeReadCount.Add(1) > c.ConcurrentReadsMax {
 		c.EndReadCall()
-		return reason.Errorf(reason.Overloaded, "the node is overloaded: %d reads are in progress; retry later", c.ConcurrentReadsMax)
+		return reason.Errorf(reason.Overloaded, "the node is overloaded: %d reads are in progress; retry later",
+			c.ConcurrentReadsMax)
 	}
 	return nil
 }

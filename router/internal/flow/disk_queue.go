@@ -78,7 +78,9 @@ func (q *diskBackpressureQueue) dispatchOrEnqueue(ps ...*Proposal) {
 
 // freeDispatchWindowBytes returns how many more bytes fit in the dispatch window.
 func (q *diskBackpressureQueue) freeDispatchWindowBytes() int64 {
-	return max(dispatchWindowBytesMin, min(q.dispatchWindowBytesMax, q.dispatcher.LogPace()*q.dispatchWindowDuration.Milliseconds()/1000)) - q.dispatchedBytes.Load()
+	return max(dispatchWindowBytesMin,
+		min(q.dispatchWindowBytesMax, q.dispatcher.LogPace()*q.dispatchWindowDuration.Milliseconds()/1000)) -
+		q.dispatchedBytes.Load()
 }
 
 // sendToReplicas sends proposals to their replicas, skipping those that were abandoned while
@@ -171,7 +173,8 @@ func (q *diskBackpressureQueue) dequeueProposalsThatFit() []*Proposal {
 func (q *diskBackpressureQueue) rejectExpiredAppends(now time.Time) {
 	for _, p := range q.findExpiredProposals(now.Add(-diskQueueTimeout)) {
 		if q.markDispatched(p) {
-			actors.FailRequest(&p.Msg, reason.Errorf(reason.Overloaded, "the append waited more than %v for the partition leader's disk; retry later", diskQueueTimeout))
+			actors.FailRequest(&p.Msg, reason.Errorf(reason.Overloaded,
+				"the append waited more than %v for the partition leader's disk; retry later", diskQueueTimeout))
 		}
 	}
 }

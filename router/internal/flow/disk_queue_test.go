@@ -81,7 +81,10 @@ func (e resultRecorder) OnResult(res actors.ProposeResult) {
 
 func newQueueFixture(t *testing.T) *queueFixture {
 	log := &fakeDispatcher{t: t}
-	return &queueFixture{NewAdmission(Config{Dispatcher: log, ElectionTimeout: time.Second}), log, map[string]error{}, time.Unix(1_700_000_000, 0)}
+	return &queueFixture{
+		NewAdmission(Config{Dispatcher: log, ElectionTimeout: time.Second}), log, map[string]error{},
+		time.Unix(1_700_000_000, 0),
+	}
 }
 
 // admitAndSend admits and sends one append of the given size for each name. The name is the
@@ -89,7 +92,13 @@ func newQueueFixture(t *testing.T) *queueFixture {
 func (q *queueFixture) admitAndSend(h *dispatch.Hosted, bytes int64, names ...string) (ps []*Proposal) {
 	q.fakeDispatcher.t.Helper()
 	for _, name := range names {
-		p := &Proposal{Replica: h, NodeAdmission: q.Admission, Bytes: bytes, ResultReceiver: resultRecorder{q, name}, Msg: actors.Propose{Payload: []byte(name)}}
+		p := &Proposal{
+			Replica:        h,
+			NodeAdmission:  q.Admission,
+			Bytes:          bytes,
+			ResultReceiver: resultRecorder{q, name},
+			Msg:            actors.Propose{Payload: []byte(name)},
+		}
 		p.Msg.Reply = p
 		must(q.fakeDispatcher.t, p.Admit(q.now))
 		ps = append(ps, p)
@@ -100,8 +109,12 @@ func (q *queueFixture) admitAndSend(h *dispatch.Hosted, bytes int64, names ...st
 
 func (q *queueFixture) checkQueueEmpty() {
 	q.fakeDispatcher.t.Helper()
-	if q.proposals.Load() != 0 || q.bytes.Load() != 0 || q.backpressureQueue.dispatchedBytes.Load() != 0 || q.backpressureQueue.queuedCount.Load() != 0 || q.backpressureQueue.queuedProposals != nil {
-		q.fakeDispatcher.t.Fatalf("disk queue has %d appends, %d bytes, %d dispatched bytes and %d queued appends, want it empty", q.proposals.Load(), q.bytes.Load(), q.backpressureQueue.dispatchedBytes.Load(), q.backpressureQueue.queuedCount.Load())
+	if q.proposals.Load() != 0 || q.bytes.Load() != 0 || q.backpressureQueue.dispatchedBytes.Load() != 0 ||
+		q.backpressureQueue.queuedCount.Load() != 0 || q.backpressureQueue.queuedProposals != nil {
+		q.fakeDispatcher.t.Fatalf(
+			"disk queue has %d appends, %d bytes, %d dispatched bytes and %d queued appends, want it empty",
+			q.proposals.Load(), q.bytes.Load(), q.backpressureQueue.dispatchedBytes.Load(),
+			q.backpressureQueue.queuedCount.Load())
 	}
 }
 
@@ -227,6 +240,7 @@ func TestBytesAwaitingCoordinatorAreLimited(t *testing.T) {
 	q.fakeDispatcher.completeOldest(fitting + 1)
 	q.checkQueueEmpty()
 	if q.bytesAwaitingCoordinator.Load() != 0 {
-		t.Errorf("bytesAwaitingCoordinator after all proposals completed = %d, want 0", q.bytesAwaitingCoordinator.Load())
+		t.Errorf("bytesAwaitingCoordinator after all proposals completed = %d, want 0",
+			q.bytesAwaitingCoordinator.Load())
 	}
 }

@@ -71,7 +71,13 @@ type BufferReservation struct {
 // the limit is ResponseBufferBytesMax.
 func NewBufferLimiter(bytesMax int) *BufferLimiter {
 	limit := int64(cmp.Or(bytesMax, ResponseBufferBytesMax))
-	o := &BufferLimiter{bytesMax: limit, hostBytesMax: limit / HostBufferLimitDivisor, bytesByHost: map[string]int64{}, sendingReservations: map[*BufferReservation]struct{}{}, waitersByHost: map[string]*hostWaitQueue{}}
+	o := &BufferLimiter{
+		bytesMax:            limit,
+		hostBytesMax:        limit / HostBufferLimitDivisor,
+		bytesByHost:         map[string]int64{},
+		sendingReservations: map[*BufferReservation]struct{}{},
+		waitersByHost:       map[string]*hostWaitQueue{},
+	}
 	o.evictTimer = time.AfterFunc(0, o.evictStalledClients)
 	o.evictTimer.Stop()
 	return o
@@ -89,7 +95,12 @@ type BufferUsage struct {
 func (o *BufferLimiter) Usage() BufferUsage {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return BufferUsage{ReservedBytes: o.usedBytes, ClientHostCount: len(o.bytesByHost), BlockedSendCount: len(o.sendingReservations), WaitingCallCount: o.callsAwaitingSpace}
+	return BufferUsage{
+		ReservedBytes:    o.usedBytes,
+		ClientHostCount:  len(o.bytesByHost),
+		BlockedSendCount: len(o.sendingReservations),
+		WaitingCallCount: o.callsAwaitingSpace,
+	}
 }
 
 // HostBytesMax returns how many bytes the clients of one host may reserve in total.
@@ -108,7 +119,8 @@ func (o *BufferLimiter) NewReservation(ctx context.Context, host string, forward
 // fitsWithinLimits reports whether n more bytes are within the total and per-host limits. The
 // caller must hold s.limiter.mu.
 func (s *BufferReservation) fitsWithinLimits(n int64) bool {
-	return s.limiter.usedBytes+n <= s.limiter.bytesMax && s.limiter.bytesByHost[s.clientHost]+n <= s.limiter.hostBytesMax
+	return s.limiter.usedBytes+n <= s.limiter.bytesMax &&
+		s.limiter.bytesByHost[s.clientHost]+n <= s.limiter.hostBytesMax
 }
 
 // TryTake reserves n bytes if they fit, and reports whether it did.
@@ -130,7 +142,8 @@ func (s *BufferReservation) TakeOrReject(n int64) error {
 	if s.TryTake(n) {
 		return nil
 	}
-	return reason.Errorf(reason.Overloaded, "this node's response buffer is full because clients are reading responses too slowly; retry later")
+	return reason.Errorf(reason.Overloaded,
+		"this node's response buffer is full because clients are reading responses too slowly; retry later")
 }
 
 // Take reserves n bytes, and waits for space if necessary. The caller must first send any earlier
@@ -151,7 +164,9 @@ func (s *BufferReservation) AwaitSpace(ctx context.Context, n int64) error {
 	}
 	defer s.limiter.adjustCallsAwaitingSpace(-1)
 	if s.limiter.adjustCallsAwaitingSpace(1) > BufferWaitersMax {
-		return reason.Errorf(reason.Overloaded, "this node's response buffer is full and %d calls are already waiting for space; retry later", BufferWaitersMax)
+		return reason.Errorf(reason.Overloaded,
+			"this node's response buffer is full and %d calls are already waiting for space; retry later",
+			BufferWaitersMax)
 	}
 	return s.enqueueAndWait(ctx, n, false)
 }

@@ -179,7 +179,9 @@ func (o *BufferLimiter) selectClientsToEvict(now time.Time) (victims []*BufferRe
 // waiting call can reserve n bytes. It picks the clients that have stalled longest, until enough
 // space would be free. Space held by clients that are already being disconnected counts as free.
 // The caller must hold o.mu.
-func (o *BufferLimiter) selectStalledClients(waiting *BufferReservation, n int64, now time.Time) (victims []*BufferReservation, nextCheckIn time.Duration) {
+func (o *BufferLimiter) selectStalledClients(
+	waiting *BufferReservation, n int64, now time.Time,
+) (victims []*BufferReservation, nextCheckIn time.Duration) {
 	// If the waiting call would exceed its host's limit, only disconnecting clients of the same
 	// host frees space that it can use.
 	hostExcess := o.bytesByHost[waiting.clientHost] + n - o.hostBytesMax

@@ -62,7 +62,8 @@ func TestBufferEvictsLongestStalledClient(t *testing.T) {
 	} {
 		victims, next := o.selectStalledClients(elsewhere, step.wanted, at(step.now))
 		if !slices.Equal(victims, step.victims) || next != step.next {
-			t.Errorf("selectStalledClients(%d MiB, after %v) = %+v, %v, want %+v, %v", step.wanted>>20, step.now, victims, next, step.victims, step.next)
+			t.Errorf("selectStalledClients(%d MiB, after %v) = %+v, %v, want %+v, %v",
+				step.wanted>>20, step.now, victims, next, step.victims, step.next)
 		}
 	}
 }
@@ -73,7 +74,14 @@ func TestBufferKeepsClientThatMakesProgress(t *testing.T) {
 	tcp, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	listener := guard.Listen(tcp, guard.Config{NonHTTP2: true, Counters: new(guard.Counters),
-		Limits: guard.Limits{ConnectionsMax: 8, ConnectionsPerHostMax: 8, ConnectsPerSecond: 100, ProtocolViolationBurst: 8, ProtocolViolationsPerSecond: 1, WriteTimeout: time.Hour}})
+		Limits: guard.Limits{
+			ConnectionsMax:              8,
+			ConnectionsPerHostMax:       8,
+			ConnectsPerSecond:           100,
+			ProtocolViolationBurst:      8,
+			ProtocolViolationsPerSecond: 1,
+			WriteTimeout:                time.Hour,
+		}})
 	client, err := net.Dial("tcp", tcp.Addr().String())
 	must(t, err)
 	server, err := listener.Accept()
@@ -112,7 +120,8 @@ func TestBufferEvictsOnlyFromHostAtLimit(t *testing.T) {
 	}
 	waiting := newClientReservation(t.Context(), o, "host")
 	if waiting.TryTake(11) || !waiting.TryTake(10) || !newClientReservation(t.Context(), o, "third").TryTake(10) {
-		t.Error("TryTake() with 10 bytes left for the host is wrong, want 11 rejected, 10 granted, and 10 granted to another host")
+		t.Error("TryTake() with 10 bytes left for the host is wrong, want 11 rejected, 10 granted, " +
+			"and 10 granted to another host")
 	}
 	if victims, _ := o.selectStalledClients(waiting, 1, long); !slices.Equal(victims, []*BufferReservation{own}) {
 		t.Errorf("evicted %+v, want only the client on the same host", victims)
@@ -234,7 +243,8 @@ func TestBufferTakeWaitsForRelease(t *testing.T) {
 	full.Close()
 	full.Give(7) // a release after Close is ignored
 	if !full.TryTake(7) || o.usedBytes != 0 || len(o.bytesByHost) != 0 {
-		t.Errorf("TryTake() after Close() left %d bytes in use (by host: %v), want it to succeed and reserve nothing", o.usedBytes, o.bytesByHost)
+		t.Errorf("TryTake() after Close() left %d bytes in use (by host: %v), want it to succeed and reserve nothing",
+			o.usedBytes, o.bytesByHost)
 	}
 }
 

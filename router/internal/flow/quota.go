@@ -27,7 +27,9 @@ func (a *Admission) ChargeQuota(ctx context.Context, quotas *access.Quotas, byte
 
 // ChargeQuotaAndWait charges an append to its user's quota and sleeps until the quota allows the
 // append. It is meant for unary calls.
-func (a *Admission) ChargeQuotaAndWait(ctx context.Context, quotas *access.Quotas, calls *CallTracker, bytes int) error {
+func (a *Admission) ChargeQuotaAndWait(
+	ctx context.Context, quotas *access.Quotas, calls *CallTracker, bytes int,
+) error {
 	wait, err := a.ChargeQuota(ctx, quotas, bytes)
 	if err != nil || wait == 0 {
 		return err
@@ -59,7 +61,11 @@ type QuotaQueue struct {
 
 // NewQuotaQueue returns a new QuotaQueue. Each append stream needs its own.
 func (a *Admission) NewQuotaQueue() QuotaQueue {
-	return QuotaQueue{backpressureQueue: &a.backpressureQueue, nodeThrottledBytes: &a.quotaThrottledBytes, nowNanos: a.counters.Now}
+	return QuotaQueue{
+		backpressureQueue:  &a.backpressureQueue,
+		nodeThrottledBytes: &a.quotaThrottledBytes,
+		nowNanos:           a.counters.Now,
+	}
 }
 
 // Send forwards appends to the disk queue, from which they go to their replicas. It delays an
@@ -86,7 +92,8 @@ func (l *QuotaQueue) sendDueAppends(now time.Time) {
 	n := 0
 	for ; n < len(l.throttledProposals) && l.throttledProposals[n].remainingQuotaDelay(now) <= 0; n++ {
 		l.nodeThrottledBytes.Add(-l.throttledProposals[n].Bytes)
-		l.throttledProposals[n].Msg.AdmittedAtNanos = l.nowNanos() // exclude the quota delay from the append latency metric
+		// exclude the quota delay from the append latency metric
+		l.throttledProposals[n].Msg.AdmittedAtNanos = l.nowNanos()
 	}
 	if n > 0 {
 		l.backpressureQueue.dispatchOrEnqueue(l.throttledProposals[:n:n]...)

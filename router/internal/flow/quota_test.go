@@ -14,7 +14,13 @@ import (
 func (q *queueFixture) admitWithQuotaDelays(names string, seconds ...int) (ps []*Proposal) {
 	h := &dispatch.Hosted{}
 	for i, s := range seconds {
-		p := &Proposal{Replica: h, NodeAdmission: q.Admission, Bytes: 1, QuotaDelay: time.Duration(s) * time.Second, ResultReceiver: resultRecorder{q, names[i : i+1]}}
+		p := &Proposal{
+			Replica:        h,
+			NodeAdmission:  q.Admission,
+			Bytes:          1,
+			QuotaDelay:     time.Duration(s) * time.Second,
+			ResultReceiver: resultRecorder{q, names[i : i+1]},
+		}
 		p.Msg.Payload, p.Msg.Reply = []byte(names[i:i+1]), p
 		must(q.fakeDispatcher.t, p.Admit(time.Now()))
 		ps = append(ps, p)
@@ -26,7 +32,11 @@ func TestQuotaQueueDelaysAppendsInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newQueueFixture(t)
 		held := new(atomic.Int64)
-		l := &QuotaQueue{backpressureQueue: &q.backpressureQueue, nodeThrottledBytes: held, nowNanos: func() int64 { return 7 }}
+		l := &QuotaQueue{
+			backpressureQueue:  &q.backpressureQueue,
+			nodeThrottledBytes: held,
+			nowNanos:           func() int64 { return 7 },
+		}
 		after := func(d time.Duration, want string) {
 			t.Helper()
 			<-time.After(d) // uses synctest's fake clock

@@ -22,8 +22,11 @@ func (c *ClusterView) missingNodeCertProblems() []*multiraftv1.HealthReason {
 			continue
 		}
 		nodes.Add(fmt.Sprintf("node %d cannot prove its identity to the other nodes", id),
-			"the node's TLS certificate (--client-tls-cert) does not contain its node ID. Because authorization is enabled, the other nodes reject requests that this node forwards",
-			fmt.Sprintf("issue a new node certificate: mrctl cert node DIR %d HOST (DIR is the directory of your CA). Replace the node's --client-tls-cert and --client-tls-key files with the new certificate and key; no restart is needed", id))
+			"the node's TLS certificate (--client-tls-cert) does not contain its node ID. "+
+				"Because authorization is enabled, the other nodes reject requests that this node forwards",
+			fmt.Sprintf("issue a new node certificate: mrctl cert node DIR %d HOST (DIR is the directory of your "+
+				"CA). Replace the node's --client-tls-cert and --client-tls-key files with the new certificate and "+
+				"key; no restart is needed", id))
 	}
 	return nodes.findingsWithOverflowSummary()
 }
@@ -60,7 +63,8 @@ func unmatchableACLNotes(rules *acl.Rules) []*multiraftv1.HealthReason {
 			list = &denies
 		}
 		list.Add(fmt.Sprintf("an ACL never matches: %s", quote.Printable(r.String())), why,
-			"first remove the ACL, then add a corrected one if you need it. To remove the ACL, run: "+removeACLCommand(r))
+			"first remove the ACL, then add a corrected one if you need it. To remove the ACL, run: "+
+				removeACLCommand(r))
 	}
 	return append(denies.findingsWithOverflowSummary(), allows.findingsWithOverflowSummary()...)
 }
@@ -71,7 +75,9 @@ func removeACLCommand(r acl.Rule) string {
 	if r.Deny {
 		permission = "--deny"
 	}
-	words := []string{"mrctl acl remove", permission, quote.Word(r.Principal), r.Operation.String(), quote.Word(r.Pattern.String())}
+	words := []string{
+		"mrctl acl remove", permission, quote.Word(r.Principal), r.Operation.String(), quote.Word(r.Pattern.String()),
+	}
 	if !r.Prefixed && r.Name != acl.AnyName && strings.HasSuffix(r.Name, "*") {
 		words = append(words, "--literal")
 	}
@@ -92,8 +98,9 @@ func anonymousAccessNotes(a *metadata.Access) []*multiraftv1.HealthReason {
 		if !r.Deny && metadata.ReasonACLNeverMatches(r) == "" && !a.Rules().Overrides(acl.AnonymousPrincipal, r) {
 			return []*multiraftv1.HealthReason{{
 				What: "an ACL for User:* also admits anonymous clients",
-				Why:  fmt.Sprintf("the ACL %q applies to clients without credentials too, so a user who is denied can get access by leaving out the password", r),
-				Try:  "once all clients have credentials, run: mrctl cluster authentication required",
+				Why: fmt.Sprintf("the ACL %q applies to clients without credentials too, "+
+					"so a user who is denied can get access by leaving out the password", r),
+				Try: "once all clients have credentials, run: mrctl cluster authentication required",
 			}}
 		}
 	}

@@ -18,13 +18,15 @@ func uncompactedTopicNotes(topics []*metav1.Topic, clusterVersion raftcore.Versi
 	why := "compaction was turned off, or the topic got its policy before the cluster supported compaction"
 	try := "if the topic needs only the latest record of each key, run "
 	if !clusterVersion.Has(raftcore.FeatureCompaction) {
-		why = fmt.Sprintf("compaction requires cluster version %d, and the cluster is at version %d", raftcore.FeatureCompaction.Version(), clusterVersion)
+		why = fmt.Sprintf("compaction requires cluster version %d, and the cluster is at version %d",
+			raftcore.FeatureCompaction.Version(), clusterVersion)
 		try = "upgrade all nodes and run mrctl cluster finalize. Then, " + try
 	}
 	var notes FindingList
 	for _, t := range topics {
 		if metadata.CleanupPolicyOf(t.GetConfig()).Compact && !t.GetConfig().GetCompacting() {
-			notes.Add(fmt.Sprintf("topic %s has the cleanup policy compact but is not being compacted", t.GetName()), why,
+			notes.Add(fmt.Sprintf("topic %s has the cleanup policy compact but is not being compacted", t.GetName()),
+				why,
 				try+quote.Command("mrctl topic alter %s --compaction on", t.GetName()))
 		}
 	}

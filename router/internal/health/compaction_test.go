@@ -11,16 +11,30 @@ import (
 
 func TestHealthReportsUncompactedTopics(t *testing.T) {
 	topic := func(name, policy string, compacting bool) *metav1.Topic {
-		return &metav1.Topic{Name: name, Config: &metav1.TopicConfig{Compacting: compacting, Settings: []*metav1.TopicSetting{{Name: metadata.SettingCleanupPolicy, Value: &policy}}}}
+		return &metav1.Topic{
+			Name: name,
+			Config: &metav1.TopicConfig{
+				Compacting: compacting,
+				Settings:   []*metav1.TopicSetting{{Name: metadata.SettingCleanupPolicy, Value: &policy}},
+			},
+		}
 	}
-	topics := []*metav1.Topic{{Name: "plain"}, topic("deleting", "delete", false), topic("compacted", "compact", true), topic("old", "compact", false), topic("paused", "compact,delete", false)}
+	topics := []*metav1.Topic{
+		{Name: "plain"},
+		topic("deleting", "delete", false),
+		topic("compacted", "compact", true),
+		topic("old", "compact", false),
+		topic("paused", "compact,delete", false),
+	}
 	for _, version := range []raftcore.Version{raftcore.Version7, raftcore.Version8} {
 		notes := uncompactedTopicNotes(topics, version)
-		if len(notes) != 2 || !strings.HasPrefix(notes[1].GetWhat(), "topic paused ") || !strings.HasSuffix(notes[0].GetTry(), "mrctl topic alter old --compaction on") {
+		if len(notes) != 2 || !strings.HasPrefix(notes[1].GetWhat(), "topic paused ") ||
+			!strings.HasSuffix(notes[0].GetTry(), "mrctl topic alter old --compaction on") {
 			t.Fatalf("version %d: the notes are %v, want the topics old and paused", version, notes)
 		}
 		if strings.Contains(notes[0].GetTry(), "cluster finalize") != (version == raftcore.Version7) {
-			t.Errorf("version %d: advice for an uncompacted topic = %q, want \"cluster finalize\" in it exactly at version 7", version, notes[0].GetTry())
+			t.Errorf("version %d: advice for an uncompacted topic = %q, want \"cluster finalize\" in it "+
+				"exactly at version 7", version, notes[0].GetTry())
 		}
 	}
 }

@@ -17,7 +17,8 @@ func (c *ClusterView) corruptionProblems() []*multiraftv1.HealthReason {
 		g := &c.raftGroups[i]
 		n, replaced := g.placement.Replaces()
 		if replaced {
-			corrupt.Add(fmt.Sprintf("the replica of %s on node %d is corrupt: %s", g.displayName, n, g.placement.Open.Damage),
+			corrupt.Add(fmt.Sprintf("the replica of %s on node %d is corrupt: %s",
+				g.displayName, n, g.placement.Open.Damage),
 				"some of the replica's stored data cannot be read",
 				"wait: the replica is being rebuilt on the same node from the other replicas")
 		}
@@ -25,9 +26,11 @@ func (c *ClusterView) corruptionProblems() []*multiraftv1.HealthReason {
 			if on := raftcore.NodeID(st.GetNodeId()); !replaced || on != n {
 				why := st.GetFailure()
 				if why == "" {
-					why = "some of the replica's stored data is corrupt; the replica keeps running and serves its intact data"
+					why = "some of the replica's stored data is corrupt; " +
+						"the replica keeps running and serves its intact data"
 				}
-				corrupt.Add(fmt.Sprintf("the replica of %s on node %d is corrupt: %s", g.displayName, on, st.GetDamage()), why, c.corruptionAdvice(g, st))
+				corrupt.Add(fmt.Sprintf("the replica of %s on node %d is corrupt: %s",
+					g.displayName, on, st.GetDamage()), why, c.corruptionAdvice(g, st))
 			}
 		}
 	}
@@ -39,22 +42,29 @@ func (c *ClusterView) corruptionProblems() []*multiraftv1.HealthReason {
 func (c *ClusterView) corruptionAdvice(g *raftGroupState, st *multiraftv1.ReplicaStatus) string {
 	switch {
 	case g.id == raftcore.MetadataGroup:
-		return fmt.Sprintf("wait while the corrupt entries are repaired from the other nodes. If the corruption persists, stop the node and replace it: %s", c.cliCommandsToReplaceNode(raftcore.NodeID(st.GetNodeId())))
+		return fmt.Sprintf("wait while the corrupt entries are repaired from the other nodes. If the corruption "+
+			"persists, stop the node and replace it: %s", c.cliCommandsToReplaceNode(raftcore.NodeID(st.GetNodeId())))
 	case g.leader != 0 && len(g.corruptReplicas) >= len(g.voters) && c.mayHavePacks(g):
 		return fmt.Sprintf("the partition has no intact replica. If the corruption persists, "+
 			"list the compacted records that are lost, and then drop them: %s. "+
 			"If no pack is corrupt, export the readable records and delete the topic, or restore it from a backup",
 			quote.Command("mrctl partition drop-corrupt-pack %s %s", g.topic, g.partition))
 	case len(g.assignedNodes) < 2:
-		return fmt.Sprintf("the corrupt replica cannot be repaired because the partition has no other replica. Export the records that are still readable, then delete the topic: %s. Restore the topic from a backup if you have one", quote.Command("mrctl topic delete %s", g.topic))
+		return fmt.Sprintf("the corrupt replica cannot be repaired because the partition has no other replica. "+
+			"Export the records that are still readable, then delete the topic: %s. "+
+			"Restore the topic from a backup if you have one", quote.Command("mrctl topic delete %s", g.topic))
 	case g.leader == 0:
 		return "start the nodes that are not alive: their replicas are needed to repair the corrupt replica"
 	case !max(c.meta.Version(), c.localClusterVersion).Has(raftcore.FeatureReplaceCorruptReplica):
-		return "upgrade all nodes and run mrctl cluster finalize, which enables automatic rebuilding of corrupt replicas. Alternatively, replace the replica manually: " + cliCommandsToReplaceReplica(g, raftcore.NodeID(st.GetNodeId()))
+		return "upgrade all nodes and run mrctl cluster finalize, which enables automatic rebuilding of corrupt " +
+			"replicas. Alternatively, replace the replica manually: " +
+			cliCommandsToReplaceReplica(g, raftcore.NodeID(st.GetNodeId()))
 	case st.GetFailure() == "" && len(g.voters) < 3:
-		return "wait while the corrupt entries are repaired from the other replica. If the corruption persists, replace the replica: " + cliCommandsToReplaceReplica(g, raftcore.NodeID(st.GetNodeId()))
+		return "wait while the corrupt entries are repaired from the other replica. If the corruption persists, " +
+			"replace the replica: " + cliCommandsToReplaceReplica(g, raftcore.NodeID(st.GetNodeId()))
 	}
-	return "wait while the corrupt entries are repaired from the other replicas. If the repair fails, the corrupt replica is rebuilt automatically. The rebuild starts once a majority of the replicas is intact and caught up"
+	return "wait while the corrupt entries are repaired from the other replicas. If the repair fails, the corrupt " +
+		"replica is rebuilt automatically. The rebuild starts once a majority of the replicas is intact and caught up"
 }
 
 // mayHavePacks reports whether g is a partition of a compacted topic, even if compaction is paused.

@@ -14,7 +14,11 @@ func TestHealthAdviceForCorruptReplica(t *testing.T) {
 	current := []metadata.Member{{ID: 1, Node: 1}, {ID: 2, Node: 2}, {ID: 3, Node: 3}}
 	filling := metadata.Group{Current: current, Moving: true, Open: metadata.Target{
 		Voters: []metadata.Member{{ID: 1, Node: 1}, {ID: 2, Node: 2}, {ID: 4, Node: 3}}, Damage: "000007.seg"}}
-	damaged := []*multiraftv1.ReplicaStatus{{NodeId: 3, Failure: "000007.seg is damaged: checksum", Damage: "000007.seg"}}
+	damaged := []*multiraftv1.ReplicaStatus{{
+		NodeId:  3,
+		Failure: "000007.seg is damaged: checksum",
+		Damage:  "000007.seg",
+	}}
 	members := []raftcore.NodeID{1, 2, 3}
 	for _, row := range []struct {
 		group  raftGroupState
@@ -22,19 +26,32 @@ func TestHealthAdviceForCorruptReplica(t *testing.T) {
 		try    string
 	}{
 		{raftGroupState{placement: filling}, raftcore.Version4, "the replica is being rebuilt"},
-		{raftGroupState{placement: filling, corruptReplicas: damaged}, raftcore.Version4, "the replica is being rebuilt"},
-		{raftGroupState{corruptReplicas: damaged, leader: 1, assignedNodes: members}, raftcore.Version4, "the corrupt replica is rebuilt automatically"},
-		{raftGroupState{corruptReplicas: damaged, leader: 1, assignedNodes: members}, raftcore.Version3, "mrctl cluster finalize"},
-		{raftGroupState{corruptReplicas: damaged, assignedNodes: members}, raftcore.Version4, "start the nodes that are not alive"},
-		{raftGroupState{corruptReplicas: damaged, leader: 3, assignedNodes: members[2:]}, raftcore.Version4, "no other replica"},
+		{raftGroupState{placement: filling, corruptReplicas: damaged}, raftcore.Version4,
+			"the replica is being rebuilt"},
+		{raftGroupState{corruptReplicas: damaged, leader: 1, assignedNodes: members}, raftcore.Version4,
+			"the corrupt replica is rebuilt automatically"},
+		{raftGroupState{corruptReplicas: damaged, leader: 1, assignedNodes: members}, raftcore.Version3,
+			"mrctl cluster finalize"},
+		{raftGroupState{corruptReplicas: damaged, assignedNodes: members}, raftcore.Version4,
+			"start the nodes that are not alive"},
+		{raftGroupState{corruptReplicas: damaged, leader: 3, assignedNodes: members[2:]}, raftcore.Version4,
+			"no other replica"},
 	} {
 		row.group.id = 5
 		row.group.displayName = "group 5 (topic t, partition 0)"
 		row.group.topic = "t"
-		c := &ClusterView{meta: metadata.EmptyState(), localClusterVersion: row.raised, nodes: []*metav1.Node{{NodeId: 1}}, raftGroups: []raftGroupState{row.group}}
+		c := &ClusterView{
+			meta:                metadata.EmptyState(),
+			localClusterVersion: row.raised,
+			nodes:               []*metav1.Node{{NodeId: 1}},
+			raftGroups:          []raftGroupState{row.group},
+		}
 		reasons := c.corruptionProblems()
-		if len(reasons) != 1 || reasons[0].GetWhat() != "the replica of group 5 (topic t, partition 0) on node 3 is corrupt: 000007.seg" || !strings.Contains(reasons[0].GetTry(), row.try) {
-			t.Errorf("corruptionProblems() = %v, want one problem for 000007.seg on node 3 with advice containing %q", reasons, row.try)
+		if len(reasons) != 1 ||
+			reasons[0].GetWhat() != "the replica of group 5 (topic t, partition 0) on node 3 is corrupt: 000007.seg" ||
+			!strings.Contains(reasons[0].GetTry(), row.try) {
+			t.Errorf("corruptionProblems() = %v, want one problem for 000007.seg on node 3 with advice containing %q",
+				reasons, row.try)
 		}
 	}
 }

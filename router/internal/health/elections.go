@@ -44,10 +44,14 @@ func (c *ClusterView) LeaderlessGroupsToRecheck() (groups []uint64) {
 // UpdateReplicaStatuses updates the replica statuses of the given Raft groups after a second status
 // query. The newer map holds each node's second response. A node without a second response keeps
 // its old statuses.
-func (in ClusterViewInput) UpdateReplicaStatuses(groups []uint64, newer map[raftcore.NodeID]*multiraftv1.NodeStatusResponse) {
+func (in ClusterViewInput) UpdateReplicaStatuses(
+	groups []uint64, newer map[raftcore.NodeID]*multiraftv1.NodeStatusResponse,
+) {
 	for _, n := range in.Nodes {
 		if status := in.StatusByNode[n]; status != nil && newer[n] != nil {
-			status.Replicas = slices.DeleteFunc(status.Replicas, func(r *multiraftv1.ReplicaStatus) bool { return slices.Contains(groups, r.GetGroupId()) })
+			status.Replicas = slices.DeleteFunc(status.Replicas, func(r *multiraftv1.ReplicaStatus) bool {
+				return slices.Contains(groups, r.GetGroupId())
+			})
 			status.Replicas = append(status.Replicas, newer[n].GetReplicas()...)
 		}
 	}

@@ -11,10 +11,17 @@ import (
 
 func TestRecheckFindsLeaderAfterTransfer(t *testing.T) {
 	nodes := []raftcore.NodeID{1, 2, 3}
-	responses := func(leader raftcore.NodeID, responding ...raftcore.NodeID) map[raftcore.NodeID]*multiraftv1.NodeStatusResponse {
+	responses := func(
+		leader raftcore.NodeID, responding ...raftcore.NodeID,
+	) map[raftcore.NodeID]*multiraftv1.NodeStatusResponse {
 		all := map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{}
 		for _, n := range responding {
-			r := &multiraftv1.ReplicaStatus{GroupId: 1, NodeId: uint64(n), Role: multiraftv1.ReplicaRole_REPLICA_ROLE_FOLLOWER, Voters: []uint64{1, 2, 3}}
+			r := &multiraftv1.ReplicaStatus{
+				GroupId: 1,
+				NodeId:  uint64(n),
+				Role:    multiraftv1.ReplicaRole_REPLICA_ROLE_FOLLOWER,
+				Voters:  []uint64{1, 2, 3},
+			}
 			if n == leader {
 				r.Role = multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER
 			}
@@ -22,7 +29,11 @@ func TestRecheckFindsLeaderAfterTransfer(t *testing.T) {
 		}
 		return all
 	}
-	in := ClusterViewInput{Meta: metadata.EmptyState(), Nodes: nodes, ReplicaNodes: func(raftcore.GroupID) []raftcore.NodeID { return nodes }}
+	in := ClusterViewInput{
+		Meta:         metadata.EmptyState(),
+		Nodes:        nodes,
+		ReplicaNodes: func(raftcore.GroupID) []raftcore.NodeID { return nodes },
+	}
 
 	in.StatusByNode = responses(0, 1)
 	if got := NewClusterView(in).LeaderlessGroupsToRecheck(); got != nil {
@@ -37,6 +48,7 @@ func TestRecheckFindsLeaderAfterTransfer(t *testing.T) {
 	view := NewClusterView(in)
 	g := view.raftGroups[0]
 	if g.leader != 2 || len(g.nodesWithoutRunningReplica) > 0 || view.LeaderlessGroupsToRecheck() != nil {
-		t.Errorf("after the recheck, leader = %d and missing replicas = %v, want 2 and none", g.leader, g.nodesWithoutRunningReplica)
+		t.Errorf("after the recheck, leader = %d and missing replicas = %v, want 2 and none",
+			g.leader, g.nodesWithoutRunningReplica)
 	}
 }

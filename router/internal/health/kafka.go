@@ -26,13 +26,16 @@ func (c *ClusterView) kafkaAddressFindings() (problems, notes []*multiraftv1.Hea
 			continue
 		}
 		list := &idle
-		why := "Kafka clients will be unable to reach any partition that this node leads. The node leads no partitions at the moment"
+		why := "Kafka clients will be unable to reach any partition that this node leads. " +
+			"The node leads no partitions at the moment"
 		if led := c.leaderReplicaCount(n); led > 0 {
 			list = &leading
-			why = fmt.Sprintf("this node leads %d Raft groups (partitions or consumer group coordinators). Kafka clients cannot reach those groups, because they must connect directly to the leader", led)
+			why = fmt.Sprintf("this node leads %d Raft groups (partitions or consumer group coordinators). "+
+				"Kafka clients cannot reach those groups, because they must connect directly to the leader", led)
 		}
 		list.Add(fmt.Sprintf("node %d has no address for Kafka clients", n.GetNodeId()), why,
-			fmt.Sprintf("restart the node with --kafka-addr set (for comparison, another node's Kafka address is %s). If you do not use Kafka clients, remove --kafka-addr from all nodes instead", example))
+			fmt.Sprintf("restart the node with --kafka-addr set (for comparison, another node's Kafka address is "+
+				"%s). If you do not use Kafka clients, remove --kafka-addr from all nodes instead", example))
 	}
 	return leading.findingsWithOverflowSummary(), idle.findingsWithOverflowSummary()
 }
@@ -44,7 +47,8 @@ func (c *ClusterView) closedKafkaListenerProblems() []*multiraftv1.HealthReason 
 	for _, n := range c.nodes {
 		if c.statusByNode[raftcore.NodeID(n.GetNodeId())].GetKafkaClosed() {
 			closed.Add(fmt.Sprintf("node %d does not serve Kafka clients yet", n.GetNodeId()),
-				"the other nodes have not learned this node's Kafka address yet, because the node has just started or an upgrade was just finalized",
+				"the other nodes have not learned this node's Kafka address yet, because the node has just started "+
+					"or an upgrade was just finalized",
 				"wait a moment. If the problem persists, check the node's log")
 		}
 	}
@@ -54,7 +58,8 @@ func (c *ClusterView) closedKafkaListenerProblems() []*multiraftv1.HealthReason 
 // leaderReplicaCount returns how many Raft groups a node leads, excluding the metadata Raft group.
 func (c *ClusterView) leaderReplicaCount(n *metav1.Node) (count int) {
 	for _, st := range c.statusByNode[raftcore.NodeID(n.GetNodeId())].GetReplicas() {
-		if st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER && st.GetGroupId() != uint64(raftcore.MetadataGroup) {
+		if st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER &&
+			st.GetGroupId() != uint64(raftcore.MetadataGroup) {
 			count++
 		}
 	}
@@ -80,8 +85,10 @@ func (c *ClusterView) kafkaUpgradeRequiredNotes() []*multiraftv1.HealthReason {
 	}
 	return []*multiraftv1.HealthReason{{
 		What: "Kafka clients are rejected until the upgrade is finalized",
-		Why:  fmt.Sprintf("nodes %v have a Kafka listener but cannot use it yet. Serving Kafka clients requires cluster version %d, and the cluster is at version %d", waiting, raftcore.FeatureKafkaListener.Version(), c.meta.Version()),
-		Try:  try,
+		Why: fmt.Sprintf("nodes %v have a Kafka listener but cannot use it yet. "+
+			"Serving Kafka clients requires cluster version %d, and the cluster is at version %d",
+			waiting, raftcore.FeatureKafkaListener.Version(), c.meta.Version()),
+		Try: try,
 	}}
 }
 
@@ -93,13 +100,15 @@ func blockedAutoCreationNotes(blocks metadata.AutoCreateBlocks) []*multiraftv1.H
 	var notes FindingList
 	if blocks.Overflowed {
 		notes.Add("auto-creation of all topics is blocked",
-			fmt.Sprintf("Kafka clients tried to create more than %d topics with rejected settings, and the cluster cannot list that many blocked names", metadata.AutoCreateBlocksMax),
+			fmt.Sprintf("Kafka clients tried to create more than %d topics with rejected settings, "+
+				"and the cluster cannot list that many blocked names", metadata.AutoCreateBlocksMax),
 			"create the topics that you need with supported settings, then run mrctl topic unblock --all")
 	}
 	for _, b := range blocks.Listed {
 		notes.Add(fmt.Sprintf("auto-creation of topic %s is blocked", b.GetName()),
 			"a Kafka client tried to create the topic with rejected settings: "+b.GetReason(),
-			"create the topic with supported settings. To auto-create it with the default settings instead, run mrctl topic unblock NAME. To list all blocked names, run mrctl topic list --blocked")
+			"create the topic with supported settings. To auto-create it with the default settings instead, "+
+				"run mrctl topic unblock NAME. To list all blocked names, run mrctl topic list --blocked")
 	}
 	return notes.findingsWithOverflowSummary()
 }

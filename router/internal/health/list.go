@@ -30,7 +30,11 @@ func (l *FindingList) findingsWithOverflowSummary() []*multiraftv1.HealthReason 
 		return l.findings
 	}
 	last := l.findings[len(l.findings)-1]
-	return append(l.findings, &multiraftv1.HealthReason{What: fmt.Sprintf("%d more like this", l.omittedCount), Why: last.GetWhy(), Try: last.GetTry()})
+	return append(l.findings, &multiraftv1.HealthReason{
+		What: fmt.Sprintf("%d more like this", l.omittedCount),
+		Why:  last.GetWhy(),
+		Try:  last.GetTry(),
+	})
 }
 
 // Findings returns the findings in the list, and the number of findings that did not fit.

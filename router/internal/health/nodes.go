@@ -39,7 +39,8 @@ func (c *ClusterView) isCutOffFromMajority() bool {
 // lostMajorityAdvice is added to a Raft group's advice when a majority of its nodes does not
 // respond. The text is conditional, because the health check cannot determine whether the nodes are
 // permanently lost.
-const lostMajorityAdvice = "If the disks of a majority are permanently lost, stop all nodes and run multiraftd recover --data-dir DIR on a surviving node to preview a disaster recovery"
+const lostMajorityAdvice = "If the disks of a majority are permanently lost, stop all nodes and run multiraftd " +
+	"recover --data-dir DIR on a surviving node to preview a disaster recovery"
 
 // leaderlessAdvice returns what the operator should do about a Raft group that has no leader.
 func (c *ClusterView) leaderlessAdvice(g *raftGroupState) string {
@@ -65,8 +66,12 @@ func (c *ClusterView) cutOffFromMajorityProblems() []*multiraftv1.HealthReason {
 		}
 	}
 	alone.Add(fmt.Sprintf("node %d cannot reach a majority of the nodes", c.localNode),
-		fmt.Sprintf("node %d can reach only nodes %v out of the metadata Raft group's voters %v. This node also produced the health report, so the report may be wrong about the other nodes", c.localNode, c.respondingNodes(c.metadataVoters()), c.metadataVoters()),
-		fmt.Sprintf("query another node: mrctl %s cluster health. If that node responds, check the network of node %d. If no other node responds, start the nodes that are down. %s", others, c.localNode, lostMajorityAdvice))
+		fmt.Sprintf("node %d can reach only nodes %v out of the metadata Raft group's voters %v. "+
+			"This node also produced the health report, so the report may be wrong about the other nodes",
+			c.localNode, c.respondingNodes(c.metadataVoters()), c.metadataVoters()),
+		fmt.Sprintf("query another node: mrctl %s cluster health. "+
+			"If that node responds, check the network of node %d. If no other node responds, "+
+			"start the nodes that are down. %s", others, c.localNode, lostMajorityAdvice))
 	return alone.findingsWithOverflowSummary()
 }
 
@@ -92,16 +97,20 @@ func (c *ClusterView) unresponsiveNodeProblems() []*multiraftv1.HealthReason {
 		}
 		if by := heard[id]; by != 0 {
 			nodes.Add(fmt.Sprintf("node %d does not respond on its client address", id),
-				fmt.Sprintf("node %d still sends peer traffic to node %d, so it is running. However, it does not respond to requests on its client address %s", id, by, n.GetClientAddr()),
-				"the node may be starting or stopping, so wait a moment and check again. If the problem persists, check the node's log and the network path to its client address")
+				fmt.Sprintf("node %d still sends peer traffic to node %d, so it is running. "+
+					"However, it does not respond to requests on its client address %s", id, by, n.GetClientAddr()),
+				"the node may be starting or stopping, so wait a moment and check again. "+
+					"If the problem persists, check the node's log and the network path to its client address")
 			continue
 		}
-		try := "restart the node with its usual command line and data directory. If its data directory is lost, replace the node: " + c.cliCommandsToReplaceNode(id)
+		try := "restart the node with its usual command line and data directory. If its data directory is lost, " +
+			"replace the node: " + c.cliCommandsToReplaceNode(id)
 		if c.isCutOffFromMajority() {
 			try = "start the node if it is not running"
 		}
 		nodes.Add(fmt.Sprintf("node %d is not alive", id),
-			fmt.Sprintf("no reachable node has recently received a message from node %d (client address %s)", id, n.GetClientAddr()), try)
+			fmt.Sprintf("no reachable node has recently received a message from node %d (client address %s)",
+				id, n.GetClientAddr()), try)
 	}
 	return nodes.findingsWithOverflowSummary()
 }
@@ -128,7 +137,9 @@ func (c *ClusterView) nodeConnectivityProblems() []*multiraftv1.HealthReason {
 	for _, l := range cut {
 		links.Add(fmt.Sprintf("the network link between nodes %d and %d is down", l.a, l.b),
 			fmt.Sprintf("both nodes are running, but nodes %v receive no messages over this link", notReceiving[l]),
-			fmt.Sprintf("check the network between the peer addresses %s and %s. Do not remove either node. A Raft group stays available as long as a majority of its replicas can reach each other", c.peerAddr(l.a), c.peerAddr(l.b)))
+			fmt.Sprintf("check the network between the peer addresses %s and %s. Do not remove either node. "+
+				"A Raft group stays available as long as a majority of its replicas can reach each other",
+				c.peerAddr(l.a), c.peerAddr(l.b)))
 	}
 	return links.findingsWithOverflowSummary()
 }

@@ -17,7 +17,10 @@ func TestHealthAdvisesRecoveryIfMajorityIsDown(t *testing.T) {
 	// -1 if none should.
 	for runningNodes, want := range map[int]int{2: 0, 3: 2, 4: -1} {
 		c := ClusterView{localNode: 1, statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{},
-			raftGroups: []raftGroupState{{id: raftcore.MetadataGroup, leader: 1, assignedNodes: all, voters: all}, {id: 7, assignedNodes: all[2:]}}}
+			raftGroups: []raftGroupState{
+				{id: raftcore.MetadataGroup, leader: 1, assignedNodes: all, voters: all},
+				{id: 7, assignedNodes: all[2:]},
+			}}
 		for i, id := range all {
 			c.nodes = append(c.nodes, &metav1.Node{NodeId: uint64(id)})
 			if i < runningNodes {
@@ -25,7 +28,9 @@ func TestHealthAdvisesRecoveryIfMajorityIsDown(t *testing.T) {
 			}
 		}
 		problems := c.availabilityProblems()
-		got := slices.IndexFunc(problems, func(r *multiraftv1.HealthReason) bool { return strings.Contains(r.GetTry(), "multiraftd recover") })
+		got := slices.IndexFunc(problems, func(r *multiraftv1.HealthReason) bool {
+			return strings.Contains(r.GetTry(), "multiraftd recover")
+		})
 		if got != want {
 			t.Errorf("%d running nodes: finding %d suggests a recovery, want %d: %v", runningNodes, got, want, problems)
 		}

@@ -26,7 +26,10 @@ type rackFailureCheck struct {
 }
 
 func newRackFailureCheck(c *ClusterView) rackFailureCheck {
-	return rackFailureCheck{c, metadata.NewRackLayout(c.nodes), metadata.RebalancingEnabled(c.meta), metadata.RebalancingWasConfigured(c.meta)}
+	return rackFailureCheck{
+		c, metadata.NewRackLayout(c.nodes), metadata.RebalancingEnabled(c.meta),
+		metadata.RebalancingWasConfigured(c.meta),
+	}
 }
 
 // findings returns a problem for each rack whose failure would stop some Raft groups, if a safer
@@ -44,14 +47,17 @@ func (r rackFailureCheck) findings() (problems, notes []*multiraftv1.HealthReaso
 	var movableList, pinnedList FindingList
 	for _, rack := range slices.Sorted(maps.Keys(movable)) {
 		groups := movable[rack]
-		movableList.Add(fmt.Sprintf("%s would stop if rack %s fails; being moved: %d", groups, quote.Printable(rack), groups.movingGroupCount),
+		movableList.Add(fmt.Sprintf("%s would stop if rack %s fails; being moved: %d",
+			groups, quote.Printable(rack), groups.movingGroupCount),
 			groups.explainLostMajority(), r.rebalancingAdvice())
 	}
 	for _, rack := range slices.Sorted(maps.Keys(pinned)) {
 		groups := pinned[rack]
-		pinnedList.Add(fmt.Sprintf("%s with pinned replicas would stop if rack %s fails", groups, quote.Printable(rack)),
+		pinnedList.Add(fmt.Sprintf("%s with pinned replicas would stop if rack %s fails",
+			groups, quote.Printable(rack)),
 			groups.explainLostMajority()+". An operator chose these nodes, so the replicas are not moved automatically",
-			"move the replicas yourself, or allow automatic moves: "+quote.Command("mrctl partition unpin %s %s", groups.exampleGroup.topic, groups.exampleGroup.partition))
+			"move the replicas yourself, or allow automatic moves: "+
+				quote.Command("mrctl partition unpin %s %s", groups.exampleGroup.topic, groups.exampleGroup.partition))
 	}
 	notes = slices.Concat(pinnedList.findingsWithOverflowSummary(), r.layoutNotes(), r.view.rackSpaceNotes())
 	if !r.rebalancingEverEnabled {
@@ -88,7 +94,8 @@ func (r rackFailureCheck) dependentGroupsByRack() (movable, pinned map[string]ra
 		}
 		groups := byRack[rack]
 		groups.add(g, voters)
-		if g.placement.Moving && r.layout.CountInRack(g.placement.Open.Nodes(), rack) < r.layout.CountInRack(voters, rack) {
+		if g.placement.Moving &&
+			r.layout.CountInRack(g.placement.Open.Nodes(), rack) < r.layout.CountInRack(voters, rack) {
 			groups.movingGroupCount++
 		}
 		byRack[rack] = groups
@@ -101,10 +108,12 @@ func (r rackFailureCheck) dependentGroupsByRack() (movable, pinned map[string]ra
 func (r rackFailureCheck) rebalancingAdvice() string {
 	const resume = "mrctl cluster rebalance --resume"
 	if !r.supportsRebalancing() {
-		return fmt.Sprintf("automatic repair requires cluster version %d. Upgrade all nodes, run mrctl cluster finalize, and then run %s", raftcore.FeatureRebalancing.Version(), resume)
+		return fmt.Sprintf("automatic repair requires cluster version %d. Upgrade all nodes, "+
+			"run mrctl cluster finalize, and then run %s", raftcore.FeatureRebalancing.Version(), resume)
 	}
 	if !r.rebalancingEnabled {
-		return "rebalancing is off. To see the moves that it would make, run mrctl cluster rebalance. To start them, run " + resume
+		return "rebalancing is off. To see the moves that it would make, run mrctl cluster rebalance. " +
+			"To start them, run " + resume
 	}
 	respondingByRack := map[string]int{}
 	for _, n := range r.view.eligibleNodesForReplica(nil) {
@@ -112,10 +121,13 @@ func (r rackFailureCheck) rebalancingAdvice() string {
 	}
 	for _, rack := range r.layout.Racks() {
 		if respondingByRack[rack] == 0 {
-			return fmt.Sprintf("start the nodes of rack %s. Replicas move there automatically once the nodes have been up for --rebalance-after", quote.Printable(rack))
+			return fmt.Sprintf("start the nodes of rack %s. Replicas move there automatically once the nodes have "+
+				"been up for --rebalance-after", quote.Printable(rack))
 		}
 	}
-	return "wait while the replicas are moved. The moves start once no node has joined, restarted or gone down for --rebalance-after. To see the progress, run mrctl cluster rebalance. If no move is planned, see the finding about replicas that are waiting for disk space"
+	return "wait while the replicas are moved. The moves start once no node has joined, restarted or gone down for " +
+		"--rebalance-after. To see the progress, run mrctl cluster rebalance. " +
+		"If no move is planned, see the finding about replicas that are waiting for disk space"
 }
 
 // layoutNotes returns health notes if the racks prevent a safe or even placement of replicas: some
@@ -133,18 +145,22 @@ func (r rackFailureCheck) layoutNotes() []*multiraftv1.HealthReason {
 			}
 		}
 		notes.Add(fmt.Sprintf("nodes %v have no rack", unlabeled),
-			"other nodes have a rack. The spread of replicas over racks is neither checked nor repaired until every node has one",
+			"other nodes have a rack. The spread of replicas over racks is neither checked nor repaired until "+
+				"every node has one",
 			"restart these nodes one at a time with --rack set")
 	case len(racks) < faultTolerantRacksMin && len(r.view.nodes) >= faultTolerantRacksMin:
 		notes.Add("the nodes are in fewer than three racks",
-			fmt.Sprintf("the racks are %q. However replicas are placed, each Raft group loses its majority with one of these racks", racks),
+			fmt.Sprintf("the racks are %q. However replicas are placed, each Raft group loses its majority with "+
+				"one of these racks", racks),
 			"to survive the loss of a rack, run nodes in at least three racks")
 	case len(racks) == faultTolerantRacksMin:
 		most := max(r.layout.NodeCount(racks[0]), r.layout.NodeCount(racks[1]), r.layout.NodeCount(racks[2]))
 		for _, rack := range racks {
 			if count := r.layout.NodeCount(rack); 2*count <= most {
 				notes.Add(fmt.Sprintf("rack %s has far fewer nodes than another rack", quote.Printable(rack)),
-					fmt.Sprintf("its node count is %d, and that of the largest rack is %d. Each of three racks holds a replica of every partition with replication factor 3, so each node of this rack carries at least twice the load", count, most),
+					fmt.Sprintf("its node count is %d, and that of the largest rack is %d. "+
+						"Each of three racks holds a replica of every partition with replication factor 3, "+
+						"so each node of this rack carries at least twice the load", count, most),
 					"add nodes to this rack, or give its nodes larger disks")
 			}
 		}
@@ -196,7 +212,8 @@ func (d rackDependentGroups) String() string {
 }
 
 func (d rackDependentGroups) explainLostMajority() string {
-	return fmt.Sprintf("the voters outside this rack are not a majority. For example, %s has its voters on nodes %v", d.exampleGroup.displayName, d.exampleVoters)
+	return fmt.Sprintf("the voters outside this rack are not a majority. For example, %s has its voters on nodes %v",
+		d.exampleGroup.displayName, d.exampleVoters)
 }
 
 func countWithNoun(count int, noun string) string {

@@ -23,8 +23,16 @@ func newViewWithRacks(racks string, metadataVoters nodeIDs, placements ...nodeID
 		n.Rack = strings.Trim(racks[i:i+1], "-")
 	}
 	for i, nodes := range placements {
-		c.raftGroups = append(c.raftGroups, raftGroupState{id: raftcore.GroupID(i + 2), displayName: "the partition", topic: "t", partition: i,
-			leader: nodes[0], voters: nodes, assignedNodes: nodes, placement: metadata.Group{Current: membersOn(nodes)}})
+		c.raftGroups = append(c.raftGroups, raftGroupState{
+			id:            raftcore.GroupID(i + 2),
+			displayName:   "the partition",
+			topic:         "t",
+			partition:     i,
+			leader:        nodes[0],
+			voters:        nodes,
+			assignedNodes: nodes,
+			placement:     metadata.Group{Current: membersOn(nodes)},
+		})
 	}
 	return c
 }
@@ -66,10 +74,13 @@ func TestRackFindings(t *testing.T) {
 		{"no racks", newViewWithRacks("----", spread, twoInA), "", ""},
 		{"one node", newViewWithRacks("a", nodeIDs{1}, nodeIDs{1}), "", ""},
 		{"spread, or only one replica", newViewWithRacks("abcabc", spread, spread, nodeIDs{1}), "", ""},
-		{"every kind of group", mixed, "2 partitions, 1 consumer group coordinator and the metadata Raft group would stop if rack a fails; being moved: 1",
+		{"every kind of group", mixed,
+			"2 partitions, 1 consumer group coordinator and the metadata Raft group would stop if rack a fails; " +
+				"being moved: 1",
 			"1 partition with pinned replicas would stop if rack b fails"},
 		{"not opted in", upgrading, "", "1 partition would stop if rack a fails; being moved: 0"},
-		{"five voters are too many", newViewWithRacks("aaabc", nodeIDs{1, 2, 3, 4, 5}), "the metadata Raft group would stop if rack a fails; being moved: 0",
+		{"five voters are too many", newViewWithRacks("aaabc", nodeIDs{1, 2, 3, 4, 5}),
+			"the metadata Raft group would stop if rack a fails; being moved: 0",
 			"rack b has far fewer nodes than another rack | rack c has far fewer nodes than another rack"},
 		{"two racks", newViewWithRacks("abab", spread, spread), "", "the nodes are in fewer than three racks"},
 		{"a node without a rack", newViewWithRacks("abca-", spread, twoInA), "", "nodes [5] have no rack"},
@@ -78,7 +89,8 @@ func TestRackFindings(t *testing.T) {
 		check.rebalancingEverEnabled = tt.view != upgrading
 		problems, notes := check.findings()
 		if joinFindingSummaries(problems) != tt.problems || joinFindingSummaries(notes) != tt.notes {
-			t.Errorf("%s: findings() = problems %q, notes %q, want %q, %q", tt.name, joinFindingSummaries(problems), joinFindingSummaries(notes), tt.problems, tt.notes)
+			t.Errorf("%s: findings() = problems %q, notes %q, want %q, %q",
+				tt.name, joinFindingSummaries(problems), joinFindingSummaries(notes), tt.problems, tt.notes)
 		}
 	}
 }
@@ -103,14 +115,20 @@ func TestRackRepairAdvice(t *testing.T) {
 
 func TestReasonsNotToStopRack(t *testing.T) {
 	c := newViewWithRacks("abcabc", nodeIDs{1, 2, 3}, nodeIDs{1, 4, 2})
-	for rack, want := range map[string]string{"a": "the partition would lose its quorum without rack a", "b": "", "c": ""} { // order does not matter
+	// order does not matter
+	for rack, want := range map[string]string{
+		"a": "the partition would lose its quorum without rack a",
+		"b": "",
+		"c": "",
+	} {
 		if got := joinFindingSummaries(c.ReasonsNotToStopRack(rack)); got != want {
 			t.Errorf("ReasonsNotToStopRack(%q) = %q, want %q", rack, got, want)
 		}
 	}
 	c.raftGroups[1].laggingNodes = nodeIDs{4}
 	if got := c.ReasonsNotToStopRack("b"); len(got) != 1 || !strings.HasPrefix(got[0].GetTry(), "wait for nodes [4]") {
-		t.Errorf("ReasonsNotToStopRack(\"b\") with a lagging voter in another rack = %v, want one reason advising to wait for node 4", got)
+		t.Errorf("ReasonsNotToStopRack(\"b\") with a lagging voter in another rack = %v, "+
+			"want one reason advising to wait for node 4", got)
 	}
 }
 
@@ -137,7 +155,9 @@ func TestSafeToStopDuringMembershipChange(t *testing.T) {
 		if tt.automatic {
 			g.startAutomaticMove(g.voters...)
 		}
-		blocked := slices.DeleteFunc(nodeIDs{1, 2, 3, 4, 5}, func(n raftcore.NodeID) bool { return len(c.ReasonsNotToStopNode(n)) == 0 })
+		blocked := slices.DeleteFunc(nodeIDs{1, 2, 3, 4, 5}, func(n raftcore.NodeID) bool {
+			return len(c.ReasonsNotToStopNode(n)) == 0
+		})
 		if !slices.Equal(blocked, tt.blocked) {
 			t.Errorf("%s: nodes %v cannot stop, want %v", tt.name, blocked, tt.blocked)
 		}
@@ -147,9 +167,22 @@ func TestSafeToStopDuringMembershipChange(t *testing.T) {
 // A learner without a running replica counts as missing only if an operator started its move. In
 // this test, a move is adding learner 4, and neither node 4 nor voter 3 has a running replica.
 func TestHealthIgnoresLearnerOfAutomaticMove(t *testing.T) {
-	for reason, want := range map[metav1.MoveReason]nodeIDs{metav1.MoveReason_MOVE_REASON_DISK: {3}, metav1.MoveReason_MOVE_REASON_UNSPECIFIED: {3, 4}} { // order does not matter
-		g := mergeReplicaStatuses(raftGroupState{placement: metadata.Group{Moving: true, Open: metadata.Target{Reason: reason}}}, []*multiraftv1.ReplicaStatus{
-			{NodeId: 1, Role: multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER, Voters: []uint64{1, 2, 3}, Learners: []uint64{4}}, {NodeId: 2}})
+	// order does not matter
+	for reason, want := range map[metav1.MoveReason]nodeIDs{
+		metav1.MoveReason_MOVE_REASON_DISK:        {3},
+		metav1.MoveReason_MOVE_REASON_UNSPECIFIED: {3, 4},
+	} {
+		g := mergeReplicaStatuses(
+			raftGroupState{placement: metadata.Group{Moving: true, Open: metadata.Target{Reason: reason}}},
+			[]*multiraftv1.ReplicaStatus{
+				{
+					NodeId:   1,
+					Role:     multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER,
+					Voters:   []uint64{1, 2, 3},
+					Learners: []uint64{4},
+				},
+				{NodeId: 2},
+			})
 		g.ignoreLearnersOfAutomaticMove()
 		if !slices.Equal(g.nodesWithoutRunningReplica, want) {
 			t.Errorf("%v: nodes without a running replica = %v, want %v", reason, g.nodesWithoutRunningReplica, want)

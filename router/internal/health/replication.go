@@ -31,7 +31,8 @@ func (c *ClusterView) underReplicationFindings() []*multiraftv1.HealthReason {
 	for _, g := range c.raftGroups {
 		if want := wantedReplicaCount(&g); g.leader != 0 && !g.inJointConsensus && len(g.voters) < want {
 			few.Add(fmt.Sprintf("%s has only %d of %d replicas", g.displayName, len(g.voters), want),
-				fmt.Sprintf("the replication factor is %d, but the partition has replicas only on nodes %v", want, g.voters), c.underReplicationAdvice(&g, most[g.placement.Topic]))
+				fmt.Sprintf("the replication factor is %d, but the partition has replicas only on nodes %v",
+					want, g.voters), c.underReplicationAdvice(&g, most[g.placement.Topic]))
 		}
 	}
 	return few.findingsWithOverflowSummary()
@@ -56,15 +57,20 @@ func (c *ClusterView) underReplicationAdvice(g *raftGroupState, largestReplicaCo
 	missing := want - len(g.voters)
 	switch {
 	case len(free) < missing:
-		return fmt.Sprintf("add a node to hold the missing replicas of topic %s: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s", g.topic, c.addrForJoinCommand(0))
+		return fmt.Sprintf("add a node to hold the missing replicas of topic %s: "+
+			"multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr "+
+			"HOST:PORT --join %s", g.topic, c.addrForJoinCommand(0))
 	case g.placement.Moving || g.placement.Copies() == want:
 		return "wait while the controller creates the missing replicas"
 	case !c.canChangeReplicationFactor():
-		return quote.Command("mrctl partition move %s %s --to "+formatNodeList(append(slices.Clone(g.voters), free[:missing]...)), g.topic, g.partition)
+		return quote.Command(
+			"mrctl partition move %s %s --to "+formatNodeList(append(slices.Clone(g.voters), free[:missing]...)),
+			g.topic, g.partition)
 	}
 	try := "restore the missing replicas: " + quote.Command("mrctl topic alter %s --replicas %s", g.topic, want)
 	if largestReplicaCount < want {
-		try += ". If you want the topic to have fewer replicas, lower its replication factor instead: " + quote.Command("mrctl topic alter %s --replicas %s", g.topic, largestReplicaCount)
+		try += ". If you want the topic to have fewer replicas, lower its replication factor instead: " +
+			quote.Command("mrctl topic alter %s --replicas %s", g.topic, largestReplicaCount)
 	}
 	return try
 }
@@ -74,7 +80,8 @@ func (c *ClusterView) underReplicationAdvice(g *raftGroupState, largestReplicaCo
 func (c *ClusterView) eligibleNodesForReplica(nodesWithReplica []raftcore.NodeID) (spare []raftcore.NodeID) {
 	for _, n := range c.nodes {
 		id := raftcore.NodeID(n.GetNodeId())
-		if c.statusByNode[id] != nil && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && !slices.Contains(nodesWithReplica, id) {
+		if c.statusByNode[id] != nil && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING &&
+			!slices.Contains(nodesWithReplica, id) {
 			spare = append(spare, id)
 		}
 	}
@@ -91,7 +98,8 @@ func (c *ClusterView) metadataVoterFindings() (problems, notes []*multiraftv1.He
 		return nil, nil
 	}
 	few.Add(fmt.Sprintf("the metadata Raft group has voters only on nodes %v", voters),
-		"the metadata Raft group has fewer than three voters. If one voter goes down, you cannot change topics, nodes or partitions", c.metadataVotersAdvice())
+		"the metadata Raft group has fewer than three voters. If one voter goes down, you cannot change topics, "+
+			"nodes or partitions", c.metadataVotersAdvice())
 	if len(voters) == 1 && len(c.nodes) > 2 {
 		return few.findingsWithOverflowSummary(), nil
 	}
@@ -101,8 +109,10 @@ func (c *ClusterView) metadataVoterFindings() (problems, notes []*multiraftv1.He
 func (c *ClusterView) metadataVotersAdvice() string {
 	for _, n := range c.nodes {
 		if n.GetState() == metav1.NodeState_NODE_STATE_DRAINING {
-			return fmt.Sprintf("cancel the drain: mrctl node drain %d --cancel. Alternatively, add a new node, which replaces the draining node as a voter in the metadata Raft group", n.GetNodeId())
+			return fmt.Sprintf("cancel the drain: mrctl node drain %d --cancel. Alternatively, add a new node, "+
+				"which replaces the draining node as a voter in the metadata Raft group", n.GetNodeId())
 		}
 	}
-	return fmt.Sprintf("add nodes until at least three are running: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s", c.addrForJoinCommand(0))
+	return fmt.Sprintf("add nodes until at least three are running: multiraftd start --data-dir NEW_DIR "+
+		"--client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s", c.addrForJoinCommand(0))
 }

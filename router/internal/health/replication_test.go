@@ -21,10 +21,17 @@ func TestHealthAdviceForTooFewReplicas(t *testing.T) {
 		want   string
 	}{
 		{"another partition has all", [][]raftcore.NodeID{{1}, {1, 2, 3}}, 3, more},
-		{"another partition has more", [][]raftcore.NodeID{{1}, {1, 2}}, 3, more + ". If you want the topic to have fewer replicas, lower its replication factor instead: mrctl topic alter t --replicas 2"},
+		{"another partition has more", [][]raftcore.NodeID{{1}, {1, 2}}, 3,
+			more +
+				". If you want the topic to have fewer replicas, lower its replication factor instead: " +
+				"mrctl topic alter t --replicas 2"},
 		{"there is no node for them", [][]raftcore.NodeID{{1}, {1}}, 2, add},
 	} {
-		s := ClusterView{localClusterVersion: raftcore.Version3, meta: metadata.EmptyState(), statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{}}
+		s := ClusterView{
+			localClusterVersion: raftcore.Version3,
+			meta:                metadata.EmptyState(),
+			statusByNode:        map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{},
+		}
 		topic := &metav1.Topic{Name: "t", Replicas: 3}
 		for n := range c.nodes {
 			s.nodes = append(s.nodes, &metav1.Node{NodeId: n + 1})
@@ -33,7 +40,14 @@ func TestHealthAdviceForTooFewReplicas(t *testing.T) {
 		for i, voters := range c.voters {
 			topic.Partitions = append(topic.Partitions, &metav1.Partition{})
 			g := metadata.Group{Topic: topic, Partition: uint32(i), Current: make([]metadata.Member, len(voters))}
-			s.raftGroups = append(s.raftGroups, raftGroupState{leader: 1, topic: "t", partition: i, placement: g, voters: voters, assignedNodes: voters})
+			s.raftGroups = append(s.raftGroups, raftGroupState{
+				leader:        1,
+				topic:         "t",
+				partition:     i,
+				placement:     g,
+				voters:        voters,
+				assignedNodes: voters,
+			})
 		}
 		got := s.underReplicationFindings()[0].GetTry()
 		if got != c.want && !(c.want == add && strings.HasPrefix(got, add)) {

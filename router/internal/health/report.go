@@ -21,7 +21,11 @@ func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.Clust
 	} else {
 		notes = append(notes, few...)
 	}
-	for _, check := range []func() (reasons, notes []*multiraftv1.HealthReason){c.metadataVoterFindings, c.kafkaAddressFindings, newRackFailureCheck(c).findings} {
+	for _, check := range []func() (reasons, notes []*multiraftv1.HealthReason){
+		c.metadataVoterFindings,
+		c.kafkaAddressFindings,
+		newRackFailureCheck(c).findings,
+	} {
 		moreReasons, moreNotes := check()
 		reasons = append(reasons, moreReasons...)
 		notes = append(notes, moreNotes...)
@@ -33,7 +37,8 @@ func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.Clust
 	notes = append(notes, futureLogTimeNotes(c.meta.Topics(), c.raftGroups, c.nowMillis)...)
 	notes = append(notes, unmatchableACLNotes(c.meta.Access().Rules())...)
 	notes = slices.Concat(notes, c.plaintextListenerNotes(), blockedAutoCreationNotes(c.meta.AutoCreateBlocks()),
-		uncompactedTopicNotes(c.meta.Topics(), max(c.meta.Version(), c.localClusterVersion)), longTransactionNotes(c.raftGroups, c.nowMillis), MergeConsumerLagNotes(c.nodes, c.statusByNode))
+		uncompactedTopicNotes(c.meta.Topics(), max(c.meta.Version(), c.localClusterVersion)),
+		longTransactionNotes(c.raftGroups, c.nowMillis), MergeConsumerLagNotes(c.nodes, c.statusByNode))
 	return &multiraftv1.ClusterHealthResponse{Healthy: len(reasons) == 0, Reasons: reasons, Notes: notes}
 }
 
@@ -45,8 +50,10 @@ func (c *ClusterView) availabilityProblems() []*multiraftv1.HealthReason {
 		// No node is registered yet, so the cluster is still bootstrapping. Report only that.
 		return []*multiraftv1.HealthReason{{
 			What: "the cluster is still bootstrapping: no node is registered yet",
-			Why:  fmt.Sprintf("nodes can register only after the metadata Raft group has elected a leader. The election requires a majority of the bootstrap nodes %v", c.raftGroups[0].assignedNodes),
-			Try:  "wait a moment. If the problem persists, start the bootstrap nodes that are down and check their logs",
+			Why: fmt.Sprintf("nodes can register only after the metadata Raft group has elected a leader. "+
+				"The election requires a majority of the bootstrap nodes %v", c.raftGroups[0].assignedNodes),
+			Try: "wait a moment. If the problem persists, start the bootstrap nodes that are down " +
+				"and check their logs",
 		}}
 	}
 	var unregistered, failed, lost, leaderless, missing, diverged FindingList
@@ -54,55 +61,73 @@ func (c *ClusterView) availabilityProblems() []*multiraftv1.HealthReason {
 		if !slices.ContainsFunc(c.nodes, func(m *metav1.Node) bool { return m.GetNodeId() == uint64(n) }) {
 			unregistered.Add(fmt.Sprintf("node %d is not registered", n),
 				"the node is a member of the metadata Raft group but has not registered its addresses yet",
-				"if the node is starting or was just removed from the cluster, wait a moment for this problem to clear. Otherwise, start the node")
+				"if the node is starting or was just removed from the cluster, wait a moment for this problem to "+
+					"clear. Otherwise, start the node")
 		}
 	}
 	for _, g := range c.raftGroups {
 		for _, st := range g.failedReplicas {
-			failed.Add(fmt.Sprintf("the replica of %s on node %d has failed", g.displayName, st.GetNodeId()), st.GetFailure(), c.failedReplicaAdvice(&g, raftcore.NodeID(st.GetNodeId())))
+			failed.Add(fmt.Sprintf("the replica of %s on node %d has failed", g.displayName, st.GetNodeId()),
+				st.GetFailure(), c.failedReplicaAdvice(&g, raftcore.NodeID(st.GetNodeId())))
 		}
 		if g.quorumLost { // lost quorum explains the Raft group's other problems, so skip them
 			lost.Add(g.displayName+" has permanently lost its quorum",
-				fmt.Sprintf("nodes %v were removed and cannot rejoin, and the Raft group's remaining voters are not a majority", g.decommissionedNodes),
+				fmt.Sprintf(
+					"nodes %v were removed and cannot rejoin, and the Raft group's remaining voters "+
+						"are not a majority", g.decommissionedNodes),
 				g.lostQuorumAdvice())
 			continue
 		}
 		if g.leader == 0 {
-			leaderless.Add(g.displayName+" has no leader", fmt.Sprintf("none of the reachable replicas is the leader. A leader election requires a majority of nodes %v. Currently, %s", g.assignedNodes, c.describeUnresponsiveNodes(g.assignedNodes)),
+			leaderless.Add(g.displayName+" has no leader",
+				fmt.Sprintf("none of the reachable replicas is the leader. A leader election requires a majority of "+
+					"nodes %v. Currently, %s", g.assignedNodes, c.describeUnresponsiveNodes(g.assignedNodes)),
 				c.leaderlessAdvice(&g))
 		}
 		for _, n := range g.divergedNodes {
 			diverged.Add(fmt.Sprintf("the replica of %s on node %d has diverged from the leader", g.displayName, n),
-				"the replica and the leader applied the same log entries but have different state, so one of them is wrong", c.divergedReplicaAdvice(&g, n))
+				"the replica and the leader applied the same log entries but have different state, "+
+					"so one of them is wrong", c.divergedReplicaAdvice(&g, n))
 		}
 		if len(g.nodesWithoutRunningReplica) > 0 {
-			missing.Add(g.displayName+" is under-replicated", fmt.Sprintf("the Raft group should have replicas on nodes %v, but no replica is running on nodes %v", g.assignedNodes, g.nodesWithoutRunningReplica),
+			missing.Add(g.displayName+" is under-replicated",
+				fmt.Sprintf("the Raft group should have replicas on nodes %v, but no replica is running on nodes %v",
+					g.assignedNodes, g.nodesWithoutRunningReplica),
 				c.missingReplicaAdvice(&g))
 		}
 	}
-	return slices.Concat(c.cutOffFromMajorityProblems(), c.unresponsiveNodeProblems(), c.nodeConnectivityProblems(), unregistered.findingsWithOverflowSummary(), c.diskProblems(), diverged.findingsWithOverflowSummary(), c.corruptionProblems(), failed.findingsWithOverflowSummary(), lost.findingsWithOverflowSummary(), leaderless.findingsWithOverflowSummary(), missing.findingsWithOverflowSummary(), c.voterSnapshotProblems(), c.placementControllerProblems())
+	return slices.Concat(c.cutOffFromMajorityProblems(), c.unresponsiveNodeProblems(), c.nodeConnectivityProblems(),
+		unregistered.findingsWithOverflowSummary(), c.diskProblems(), diverged.findingsWithOverflowSummary(),
+		c.corruptionProblems(), failed.findingsWithOverflowSummary(), lost.findingsWithOverflowSummary(),
+		leaderless.findingsWithOverflowSummary(), missing.findingsWithOverflowSummary(), c.voterSnapshotProblems(),
+		c.placementControllerProblems())
 }
 
 // lostQuorumAdvice returns how to recover or export a partition that has permanently lost its
 // quorum. The advice includes a command that exports the records. That command names an end offset,
 // because only a leader could look up the end of the log.
 func (g *raftGroupState) lostQuorumAdvice() string {
-	const recoverAdvice = "stop all nodes and run multiraftd recover --data-dir DIR, which restores the partition from its most up-to-date replica. If no replica is left, the partition restarts empty"
+	const recoverAdvice = "stop all nodes and run multiraftd recover --data-dir DIR, which restores the partition " +
+		"from its most up-to-date replica. If no replica is left, the partition restarts empty"
 	if g.placement.Coordinates() {
 		return recoverAdvice
 	}
-	left := "export the records that you need from the topic's other partitions; this partition has no records left to export"
+	left := "export the records that you need from the topic's other partitions; " +
+		"this partition has no records left to export"
 	if start, end := g.replicaWithLongestLog.GetLogStart(), g.replicaWithLongestLog.GetHighWatermark(); end > start {
-		left = fmt.Sprintf("export the partition's remaining records: %s. Also export what you need from the topic's other partitions",
+		left = fmt.Sprintf(
+			"export the partition's remaining records: %s. Also export what you need from the topic's other partitions",
 			quote.Command("mrctl read %s --partition %s --to %s", g.topic, g.partition, end))
 	}
 	return recoverAdvice + ". If you cannot stop the cluster, " + left + ". " +
-		fmt.Sprintf("After the export, delete the topic: %s. Restore the topic from a backup if you have one", quote.Command("mrctl topic delete %s", g.topic))
+		fmt.Sprintf("After the export, delete the topic: %s. Restore the topic from a backup if you have one",
+			quote.Command("mrctl topic delete %s", g.topic))
 }
 
 // cliCommandsToReplaceNode returns the commands that replace node n with a new node.
 func (c *ClusterView) cliCommandsToReplaceNode(n raftcore.NodeID) string {
-	return fmt.Sprintf("mrctl node remove %d --force, then multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s",
+	return fmt.Sprintf("mrctl node remove %d --force, then multiraftd start --data-dir NEW_DIR --client-addr "+
+		"HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s",
 		n, c.addrForJoinCommand(n))
 }
 
@@ -144,24 +169,29 @@ func (c *ClusterView) failedReplicaAdvice(g *raftGroupState, n raftcore.NodeID) 
 		if len(c.nodes) < 2 {
 			return restart
 		}
-		return fmt.Sprintf("restart node %d and keep its log for a bug report. If the replica fails again, stop the node and replace it: %s", n, c.cliCommandsToReplaceNode(n))
+		return fmt.Sprintf("restart node %d and keep its log for a bug report. If the replica fails again, "+
+			"stop the node and replace it: %s", n, c.cliCommandsToReplaceNode(n))
 	}
 	if len(g.assignedNodes) < 2 {
 		return restart
 	}
-	return fmt.Sprintf("restart node %d and keep its log for a bug report. If the replica fails again, replace it: %s", n, cliCommandsToReplaceReplica(g, n))
+	return fmt.Sprintf("restart node %d and keep its log for a bug report. If the replica fails again, replace it: %s",
+		n, cliCommandsToReplaceReplica(g, n))
 }
 
 // cliCommandsToReplaceReplica returns the commands that replace the replica on node n with a new
 // one.
 func cliCommandsToReplaceReplica(g *raftGroupState, n raftcore.NodeID) string {
 	without := slices.DeleteFunc(slices.Clone(g.assignedNodes), func(m raftcore.NodeID) bool { return m == n })
-	return quote.Command("mrctl partition move %s %s --to "+formatNodeList(without)+" --fewer-copies", g.topic, g.partition) +
+	return quote.Command("mrctl partition move %s %s --to "+formatNodeList(without)+" --fewer-copies",
+		g.topic, g.partition) +
 		" && " + quote.Command("mrctl partition move %s %s --to "+formatNodeList(g.assignedNodes), g.topic, g.partition)
 }
 
 func (g *raftGroupState) hasFailedReplicaOn(n raftcore.NodeID) bool {
-	return slices.ContainsFunc(g.failedReplicas, func(st *multiraftv1.ReplicaStatus) bool { return st.GetNodeId() == uint64(n) })
+	return slices.ContainsFunc(g.failedReplicas, func(st *multiraftv1.ReplicaStatus) bool {
+		return st.GetNodeId() == uint64(n)
+	})
 }
 
 func (c *ClusterView) missingReplicaAdvice(g *raftGroupState) string {
@@ -171,7 +201,9 @@ func (c *ClusterView) missingReplicaAdvice(g *raftGroupState) string {
 		}
 	}
 	if len(g.decommissionedNodes) > 0 {
-		return fmt.Sprintf("wait while the replicas of the removed nodes %v are rebuilt on other nodes. If no other node can hold the replicas, add a node: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s",
+		return fmt.Sprintf("wait while the replicas of the removed nodes %v are rebuilt on other nodes. "+
+			"If no other node can hold the replicas, add a node: multiraftd start --data-dir NEW_DIR --client-addr "+
+			"HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s",
 			g.decommissionedNodes, c.addrForJoinCommand(0))
 	}
 	return "wait while the missing replicas are built. If a replica has failed, restart its node"
@@ -193,7 +225,9 @@ func (c *ClusterView) placementControllerProblems() []*multiraftv1.HealthReason 
 
 // MergeConsumerLagNotes collects the health notes about lagging consumer groups from the status
 // responses of all nodes.
-func MergeConsumerLagNotes(nodes []*metav1.Node, responses map[raftcore.NodeID]*multiraftv1.NodeStatusResponse) []*multiraftv1.HealthReason {
+func MergeConsumerLagNotes(
+	nodes []*metav1.Node, responses map[raftcore.NodeID]*multiraftv1.NodeStatusResponse,
+) []*multiraftv1.HealthReason {
 	var behind FindingList
 	for _, n := range nodes {
 		resp := responses[raftcore.NodeID(n.GetNodeId())]

@@ -12,9 +12,18 @@ import (
 
 func TestHealthReportsOneProblemDuringBootstrap(t *testing.T) {
 	members := []raftcore.NodeID{1, 2, 3}
-	c := ClusterView{raftGroups: []raftGroupState{{id: raftcore.MetadataGroup, displayName: "the metadata Raft group", assignedNodes: members, nodesWithoutRunningReplica: members[:2]}}}
-	if r := c.availabilityProblems(); len(r) != 1 || !strings.Contains(r[0].GetWhat(), "still bootstrapping") || !strings.Contains(r[0].GetWhy(), "[1 2 3]") {
-		t.Errorf("availabilityProblems() with no registered node = %v, want one \"still bootstrapping\" problem naming [1 2 3]", r)
+	c := ClusterView{
+		raftGroups: []raftGroupState{{
+			id:                         raftcore.MetadataGroup,
+			displayName:                "the metadata Raft group",
+			assignedNodes:              members,
+			nodesWithoutRunningReplica: members[:2],
+		}},
+	}
+	if r := c.availabilityProblems(); len(r) != 1 || !strings.Contains(r[0].GetWhat(), "still bootstrapping") ||
+		!strings.Contains(r[0].GetWhy(), "[1 2 3]") {
+		t.Errorf("availabilityProblems() with no registered node = %v, want one \"still bootstrapping\" "+
+			"problem naming [1 2 3]", r)
 	}
 	c.nodes = []*metav1.Node{{NodeId: 1, ClientAddr: "a:1"}}
 	var all []string
@@ -22,8 +31,10 @@ func TestHealthReportsOneProblemDuringBootstrap(t *testing.T) {
 		all = append(all, r.GetWhat())
 	}
 	text := strings.Join(all, "; ")
-	if !strings.Contains(text, "node 2 is not registered; node 3 is not registered; the metadata Raft group has no leader") {
-		t.Errorf("availabilityProblems() with only node 1 registered = %q, want nodes 2 and 3 unregistered and no metadata leader", text)
+	if !strings.Contains(text,
+		"node 2 is not registered; node 3 is not registered; the metadata Raft group has no leader") {
+		t.Errorf("availabilityProblems() with only node 1 registered = %q, want nodes 2 and 3 unregistered and "+
+			"no metadata leader", text)
 	}
 }
 
@@ -38,15 +49,23 @@ func TestHealthAdviceForFailedReplica(t *testing.T) {
 	}
 	members := []raftcore.NodeID{1, 2, 3}
 	c.raftGroups = []raftGroupState{
-		{id: raftcore.MetadataGroup, displayName: "the metadata Raft group", leader: 2, assignedNodes: members, failedReplicas: []*multiraftv1.ReplicaStatus{{NodeId: 1, Failure: failure}}},
+		{
+			id:             raftcore.MetadataGroup,
+			displayName:    "the metadata Raft group",
+			leader:         2,
+			assignedNodes:  members,
+			failedReplicas: []*multiraftv1.ReplicaStatus{{NodeId: 1, Failure: failure}},
+		},
 		{id: 7, displayName: "group 7", topic: "t", partition: 3, leader: 2, assignedNodes: members,
 			failedReplicas: []*multiraftv1.ReplicaStatus{{NodeId: 1, Failure: failure}, {NodeId: 3, Failure: failure}}},
 	}
-	const replaceNode = "mrctl node remove 1 --force, then multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join bbb:1"
+	const replaceNode = "mrctl node remove 1 --force, then multiraftd start --data-dir NEW_DIR --client-addr " +
+		"HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join bbb:1"
 	want := map[string]string{
 		"the replica of the metadata Raft group on node 1 has failed": replaceNode,
 		"the replica of group 7 on node 1 has failed":                 replaceNode,
-		"the replica of group 7 on node 3 has failed":                 "mrctl partition move t 3 --to 1,2 --fewer-copies && mrctl partition move t 3 --to 1,2,3",
+		"the replica of group 7 on node 3 has failed": "mrctl partition move t 3 --to 1,2 " +
+			"--fewer-copies && mrctl partition move t 3 --to 1,2,3",
 	}
 	for _, r := range c.availabilityProblems() {
 		try, ok := want[r.GetWhat()]
@@ -82,13 +101,18 @@ func TestQuorumReportedLostOnlyWhenCertain(t *testing.T) {
 		replicas []*multiraftv1.ReplicaStatus
 		want     bool
 	}{
-		{"a minority was removed", metadata.Group{Current: on(1, 2, 4)}, []*multiraftv1.ReplicaStatus{status(1, 1, 2, 4), status(2, 1, 2, 4)}, false},
-		{"a majority was removed", metadata.Group{Current: on(1, 4, 5)}, []*multiraftv1.ReplicaStatus{status(1, 1, 4, 5)}, true},
+		{"a minority was removed", metadata.Group{Current: on(1, 2, 4)},
+			[]*multiraftv1.ReplicaStatus{status(1, 1, 2, 4), status(2, 1, 2, 4)}, false},
+		{"a majority was removed",
+			metadata.Group{Current: on(1, 4, 5)}, []*multiraftv1.ReplicaStatus{status(1, 1, 4, 5)}, true},
 		{"the one that is left is away", metadata.Group{Current: on(1, 4, 5)}, nil, false},
-		{"the one that is left has failed", metadata.Group{Current: on(1, 4, 5)}, []*multiraftv1.ReplicaStatus{{NodeId: 1, Voters: []uint64{1, 4, 5}, Failure: "x"}}, false},
-		{"those in their place are empty", moving, []*multiraftv1.ReplicaStatus{status(1, 1, 4, 5), status(2), status(3)}, true},
+		{"the one that is left has failed", metadata.Group{Current: on(1, 4, 5)},
+			[]*multiraftv1.ReplicaStatus{{NodeId: 1, Voters: []uint64{1, 4, 5}, Failure: "x"}}, false},
+		{"those in their place are empty",
+			moving, []*multiraftv1.ReplicaStatus{status(1, 1, 4, 5), status(2), status(3)}, true},
 		{"one in their place is away", moving, []*multiraftv1.ReplicaStatus{status(1, 1, 4, 5), status(2)}, false},
-		{"one in their place knows newer voters", moving, []*multiraftv1.ReplicaStatus{status(1, 1, 4, 5), status(2), status(3, 1, 2, 3)}, false},
+		{"one in their place knows newer voters",
+			moving, []*multiraftv1.ReplicaStatus{status(1, 1, 4, 5), status(2), status(3, 1, 2, 3)}, false},
 	} {
 		if got := hasLostQuorum(&c.group, c.replicas, func(n raftcore.NodeID) bool { return n > 3 }); got != c.want {
 			t.Errorf("%s: hasLostQuorum() = %v, want %v", c.name, got, c.want)
@@ -101,9 +125,16 @@ func TestLostQuorumExportCommandHasEndOffset(t *testing.T) {
 		replicas []*multiraftv1.ReplicaStatus
 		want     string
 	}{
-		{[]*multiraftv1.ReplicaStatus{{NodeId: 1, HighWatermark: 7}, {NodeId: 2, HighWatermark: 9}, {NodeId: 3, HighWatermark: 11, Failure: "x"}},
-			"export the partition's remaining records: mrctl read t --partition 4 --to 9. "},
-		{[]*multiraftv1.ReplicaStatus{{NodeId: 1, HighWatermark: 7, LogStart: 7}}, "this partition has no records left to export. "},
+		{
+			[]*multiraftv1.ReplicaStatus{
+				{NodeId: 1, HighWatermark: 7},
+				{NodeId: 2, HighWatermark: 9},
+				{NodeId: 3, HighWatermark: 11, Failure: "x"},
+			},
+			"export the partition's remaining records: mrctl read t --partition 4 --to 9. ",
+		},
+		{[]*multiraftv1.ReplicaStatus{{NodeId: 1, HighWatermark: 7, LogStart: 7}},
+			"this partition has no records left to export. "},
 		{nil, "this partition has no records left to export. "},
 	} {
 		g := mergeReplicaStatuses(raftGroupState{topic: "t", partition: 4}, c.replicas)
@@ -114,10 +145,18 @@ func TestLostQuorumExportCommandHasEndOffset(t *testing.T) {
 }
 
 func TestHealthAdviceQuotesTopicAndAddress(t *testing.T) {
-	g := &raftGroupState{topic: "-t", assignedNodes: []raftcore.NodeID{1, 2}, replicaWithLongestLog: &multiraftv1.ReplicaStatus{HighWatermark: 9}}
-	c := &ClusterView{nodes: []*metav1.Node{{NodeId: 1, ClientAddr: "[::1]:7071"}}, statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}}}
+	g := &raftGroupState{
+		topic:                 "-t",
+		assignedNodes:         []raftcore.NodeID{1, 2},
+		replicaWithLongestLog: &multiraftv1.ReplicaStatus{HighWatermark: 9},
+	}
+	c := &ClusterView{
+		nodes:        []*metav1.Node{{NodeId: 1, ClientAddr: "[::1]:7071"}},
+		statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}},
+	}
 	for _, tt := range []struct{ advice, want string }{
-		{cliCommandsToReplaceReplica(g, 2), "mrctl partition move --to 1 --fewer-copies -- -t 0 && mrctl partition move --to 1,2 -- -t 0"},
+		{cliCommandsToReplaceReplica(g, 2),
+			"mrctl partition move --to 1 --fewer-copies -- -t 0 && mrctl partition move --to 1,2 -- -t 0"},
 		{g.lostQuorumAdvice(), "mrctl read --partition 0 --to 9 -- -t. "},
 		{g.lostQuorumAdvice(), "mrctl topic delete -- -t. "},
 		{c.cliCommandsToReplaceNode(2), "--join '[::1]:7071'"},

@@ -9,8 +9,12 @@ import (
 // Status summarizes the nodes and Raft groups. The caller must fill in the response's ClusterId and
 // Recovery fields.
 func (c *ClusterView) Status() *multiraftv1.ClusterStatusResponse {
-	resp := &multiraftv1.ClusterStatusResponse{MetadataLeader: uint64(c.raftGroups[0].leader), Groups: uint32(len(c.raftGroups)), Version: uint32(c.meta.Version()),
-		AuthenticationRequired: c.meta.Access().AuthenticationRequired()}
+	resp := &multiraftv1.ClusterStatusResponse{
+		MetadataLeader:         uint64(c.raftGroups[0].leader),
+		Groups:                 uint32(len(c.raftGroups)),
+		Version:                uint32(c.meta.Version()),
+		AuthenticationRequired: c.meta.Access().AuthenticationRequired(),
+	}
 	placed := c.replicaCountByNode()
 	for _, n := range c.nodes {
 		resp.Nodes = append(resp.Nodes, c.nodeInfo(n, placed))
@@ -45,9 +49,16 @@ func (c *ClusterView) replicaCountByNode() map[raftcore.NodeID]int {
 // placement in the metadata.
 func (c *ClusterView) nodeInfo(n *metav1.Node, replicaCounts map[raftcore.NodeID]int) *multiraftv1.NodeInfo {
 	resp, alive := c.statusByNode[raftcore.NodeID(n.GetNodeId())]
-	info := &multiraftv1.NodeInfo{NodeId: n.GetNodeId(), ClientAddr: n.GetClientAddr(), PeerAddr: n.GetPeerAddr(), Rack: n.GetRack(),
-		Alive: alive, Replicas: uint32(len(resp.GetReplicas())), Draining: n.GetState() == metav1.NodeState_NODE_STATE_DRAINING,
-		Version: max(n.GetRules(), uint32(raftcore.Version2))}
+	info := &multiraftv1.NodeInfo{
+		NodeId:     n.GetNodeId(),
+		ClientAddr: n.GetClientAddr(),
+		PeerAddr:   n.GetPeerAddr(),
+		Rack:       n.GetRack(),
+		Alive:      alive,
+		Replicas:   uint32(len(resp.GetReplicas())),
+		Draining:   n.GetState() == metav1.NodeState_NODE_STATE_DRAINING,
+		Version:    max(n.GetRules(), uint32(raftcore.Version2)),
+	}
 	if !alive {
 		info.Replicas = uint32(replicaCounts[raftcore.NodeID(n.GetNodeId())])
 	}

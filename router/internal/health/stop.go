@@ -19,7 +19,9 @@ func (c *ClusterView) ReasonsNotToStopNode(n raftcore.NodeID) []*multiraftv1.Hea
 		if c.canDrain(n) {
 			return fmt.Sprintf("move the node's replicas to other nodes: mrctl node drain %d", n)
 		}
-		return fmt.Sprintf("add a node, because no existing node can take over this node's replicas: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s. Then run mrctl node drain %d", c.addrForJoinCommand(n), n)
+		return fmt.Sprintf("add a node, because no existing node can take over this node's replicas: "+
+			"multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT "+
+			"--join %s. Then run mrctl node drain %d", c.addrForJoinCommand(n), n)
 	})
 	return shutdownCheck{c, []raftcore.NodeID{n}, "node", fmt.Sprint(n), advice}.reasonsNotToStop()
 }
@@ -33,7 +35,8 @@ func (c *ClusterView) ReasonsNotToStopRack(rack string) []*multiraftv1.HealthRea
 		}
 	}
 	advice := func() string {
-		return "spread the replicas over at least three racks, which requires a replication factor of at least 3. For the repair that is possible now, run mrctl cluster health"
+		return "spread the replicas over at least three racks, which requires a replication factor of at least 3. " +
+			"For the repair that is possible now, run mrctl cluster health"
 	}
 	return shutdownCheck{c, nodes, "rack", quote.Printable(rack), advice}.reasonsNotToStop()
 }
@@ -60,11 +63,13 @@ func (s shutdownCheck) reasonsNotToStop() []*multiraftv1.HealthReason {
 		switch {
 		case !slices.ContainsFunc(s.nodesToStop, g.mayVote):
 		case g.leader == 0:
-			needs.Add(g.displayName+" has no leader", "the Raft group has no leader, so mrctl cannot check whether stopping the "+s.targetKind+" is safe",
+			needs.Add(g.displayName+" has no leader",
+				"the Raft group has no leader, so mrctl cannot check whether stopping the "+s.targetKind+" is safe",
 				"find out why there is no leader: mrctl cluster health")
 		case !known:
 			needs.Add(g.displayName+" has a membership change in progress",
-				"until the membership change completes, the Raft group needs a majority of both its old and its new voters", "wait a moment and check again")
+				"until the membership change completes, the Raft group needs a majority of both its old "+
+					"and its new voters", "wait a moment and check again")
 		default:
 			// The desired voters need a quorum too. The leader counts a stopped node as in sync for
 			// an election timeout, and may switch to the desired voters in that time.
@@ -73,8 +78,11 @@ func (s shutdownCheck) reasonsNotToStop() []*multiraftv1.HealthReason {
 					continue
 				}
 				if left, needed := s.remainingVoters(g, voters), len(voters)/2+1; len(left) < needed {
-					needs.Add(fmt.Sprintf("%s would lose its quorum without %s %s", g.displayName, s.targetKind, s.targetName),
-						fmt.Sprintf("only nodes %v would remain running and caught up, but a quorum requires %d of %d voters", left, needed, len(voters)),
+					needs.Add(fmt.Sprintf("%s would lose its quorum without %s %s",
+						g.displayName, s.targetKind, s.targetName),
+						fmt.Sprintf(
+							"only nodes %v would remain running and caught up, "+
+								"but a quorum requires %d of %d voters", left, needed, len(voters)),
 						s.safeStopAdvice(g, voters))
 					break
 				}
@@ -111,7 +119,8 @@ func (g *raftGroupState) voterSets() (sets [][]raftcore.NodeID, known bool) {
 	case !g.inJointConsensus:
 		return [][]raftcore.NodeID{g.voters}, true
 	}
-	known = g.placement.Open.Automatic() && slices.Equal(slices.Sorted(slices.Values(g.voters)), slices.Sorted(slices.Values(g.placement.Open.Nodes())))
+	known = g.placement.Open.Automatic() &&
+		slices.Equal(slices.Sorted(slices.Values(g.voters)), slices.Sorted(slices.Values(g.placement.Open.Nodes())))
 	return [][]raftcore.NodeID{g.voters, g.votersInMetadata()}, known
 }
 
@@ -182,7 +191,9 @@ func (s shutdownCheck) safeStopAdvice(g *raftGroupState, voters []raftcore.NodeI
 		return fmt.Sprintf("free disk space on nodes %v first. For instructions, run mrctl cluster health", full)
 	}
 	if len(behind) > 0 {
-		return fmt.Sprintf("wait for nodes %v to catch up and for the cluster to be healthy. To check, run mrctl cluster health", behind)
+		return fmt.Sprintf(
+			"wait for nodes %v to catch up and for the cluster to be healthy. To check, run mrctl cluster health",
+			behind)
 	}
 	return s.placementAdvice()
 }

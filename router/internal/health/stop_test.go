@@ -23,8 +23,21 @@ func newTestClusterView(nodes uint64, metadataVoters []raftcore.NodeID, down ...
 	}
 	three := []raftcore.NodeID{1, 2, 3}
 	c.raftGroups = []raftGroupState{
-		{id: raftcore.MetadataGroup, displayName: "the metadata Raft group", leader: 1, voters: metadataVoters, assignedNodes: metadataVoters},
-		{id: 2, displayName: "group 2", leader: 1, voters: three, assignedNodes: three, nodesWithoutRunningReplica: down},
+		{
+			id:            raftcore.MetadataGroup,
+			displayName:   "the metadata Raft group",
+			leader:        1,
+			voters:        metadataVoters,
+			assignedNodes: metadataVoters,
+		},
+		{
+			id:                         2,
+			displayName:                "group 2",
+			leader:                     1,
+			voters:                     three,
+			assignedNodes:              three,
+			nodesWithoutRunningReplica: down,
+		},
 	}
 	return c
 }
@@ -52,7 +65,8 @@ func TestDrainAdvisedOnlyWithSpareNode(t *testing.T) {
 	} {
 		needs := want.c.ReasonsNotToStopNode(2)
 		if len(needs) == 0 || !strings.HasPrefix(needs[len(needs)-1].GetTry(), want.try) {
-			t.Errorf("%s: ReasonsNotToStopNode(2) = %v, want the last advice to start with %q", want.name, needs, want.try)
+			t.Errorf("%s: ReasonsNotToStopNode(2) = %v, want the last advice to start with %q",
+				want.name, needs, want.try)
 		}
 	}
 	if needs := newTestClusterView(3, three).ReasonsNotToStopNode(2); len(needs) != 0 {
@@ -74,7 +88,8 @@ func TestHealthReportsTooFewMetadataVoters(t *testing.T) {
 	} {
 		reasons, notes := newTestClusterView(c.nodes, c.votes).metadataVoterFindings()
 		if len(reasons) != c.reasons || len(notes) != c.notes {
-			t.Errorf("metadataVoterFindings(%d nodes, voters %v) = %v, %v, want %d problems and %d notes", c.nodes, c.votes, reasons, notes, c.reasons, c.notes)
+			t.Errorf("metadataVoterFindings(%d nodes, voters %v) = %v, %v, want %d problems and %d notes",
+				c.nodes, c.votes, reasons, notes, c.reasons, c.notes)
 		}
 	}
 	drained := newTestClusterView(3, []raftcore.NodeID{1})

@@ -41,9 +41,11 @@ func longTransactionNotes(groups []raftGroupState, nowMillis int64) []*multiraft
 		}
 		delete(partitionCounts, id)
 		notes.Add(fmt.Sprintf("the transaction of %q has been open for %v and holds back consumers", id, age(g)),
-			fmt.Sprintf("read_committed consumers of topic %s, partition %d, cannot read past offset %d until the transaction ends. Partitions held back: %d. The transaction's timeout is %v",
+			fmt.Sprintf("read_committed consumers of topic %s, partition %d, cannot read past offset %d until the "+
+				"transaction ends. Partitions held back: %d. The transaction's timeout is %v",
 				g.topic, g.partition, t.GetLastStableOffset(), count, time.Duration(t.GetTimeoutMs())*time.Millisecond),
-			"check the producer. If it will not commit, restart it, wait for the timeout, or discard the transaction's records: "+quote.Command("mrctl txn abort %s", id))
+			"check the producer. If it will not commit, restart it, wait for the timeout, "+
+				"or discard the transaction's records: "+quote.Command("mrctl txn abort %s", id))
 	}
 	return notes.findingsWithOverflowSummary()
 }

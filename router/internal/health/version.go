@@ -15,14 +15,18 @@ func (c *ClusterView) upgradeProgressNotes() []*multiraftv1.HealthReason {
 	case len(behind) > 0:
 		return []*multiraftv1.HealthReason{{
 			What: fmt.Sprintf("an upgrade is in progress: nodes %v run an earlier build than the others", behind),
-			Why:  fmt.Sprintf("the cluster is limited to version %d, the highest version that all nodes support", known),
-			Try:  "upgrade the remaining nodes. A node that is permanently lost blocks the upgrade until you remove it: mrctl node remove ID --force",
+			Why: fmt.Sprintf("the cluster is limited to version %d, the highest version that all nodes support",
+				known),
+			Try: "upgrade the remaining nodes. A node that is permanently lost blocks the upgrade until you remove " +
+				"it: mrctl node remove ID --force",
 		}}
 	case known > max(c.meta.Version(), c.localClusterVersion):
 		return []*multiraftv1.HealthReason{{
 			What: "an upgrade is ready to be finalized",
-			Why:  fmt.Sprintf("all nodes support cluster version %d, but the cluster is still at version %d. The upgrade can be rolled back until it is finalized. The upgrade is finalized automatically once all nodes have been up for a day", known, c.meta.Version()),
-			Try:  "mrctl cluster finalize",
+			Why: fmt.Sprintf("all nodes support cluster version %d, but the cluster is still at version %d. "+
+				"The upgrade can be rolled back until it is finalized. The upgrade is finalized automatically once "+
+				"all nodes have been up for a day", known, c.meta.Version()),
+			Try: "mrctl cluster finalize",
 		}}
 	}
 	return nil
@@ -48,7 +52,11 @@ func divergedNodes(leader *multiraftv1.ReplicaStatus, replicas []*multiraftv1.Re
 // state.
 func (c *ClusterView) divergedReplicaAdvice(g *raftGroupState, n raftcore.NodeID) string {
 	if g.topic == "" {
-		return fmt.Sprintf("copy the data directories of nodes %d and %d for a bug report. Then stop node %d and replace it: %s", n, g.leader, n, c.cliCommandsToReplaceNode(n))
+		return fmt.Sprintf(
+			"copy the data directories of nodes %d and %d for a bug report. Then stop node %d and replace it: %s",
+			n, g.leader, n, c.cliCommandsToReplaceNode(n))
 	}
-	return fmt.Sprintf("copy the data directories of nodes %d and %d for a bug report. Then replace the diverged replica: %s", n, g.leader, cliCommandsToReplaceReplica(g, n))
+	return fmt.Sprintf(
+		"copy the data directories of nodes %d and %d for a bug report. Then replace the diverged replica: %s",
+		n, g.leader, cliCommandsToReplaceReplica(g, n))
 }

@@ -75,7 +75,14 @@ type ClusterViewInput struct {
 
 // NewClusterView combines the nodes' responses into the state of each Raft group.
 func NewClusterView(in ClusterViewInput) *ClusterView {
-	c := &ClusterView{localNode: in.LocalNode, nodes: in.Meta.Nodes(), meta: in.Meta, localClusterVersion: in.ClusterVersion, statusByNode: in.StatusByNode, nowMillis: in.NowMillis}
+	c := &ClusterView{
+		localNode:           in.LocalNode,
+		nodes:               in.Meta.Nodes(),
+		meta:                in.Meta,
+		localClusterVersion: in.ClusterVersion,
+		statusByNode:        in.StatusByNode,
+		nowMillis:           in.NowMillis,
+	}
 	c.stoppingNodes = in.StoppingNodes
 
 	byGroup := map[raftcore.GroupID][]*multiraftv1.ReplicaStatus{}
@@ -97,7 +104,8 @@ func NewClusterView(in ClusterViewInput) *ClusterView {
 			g.quorumLost = g.leader == 0 && hasLostQuorum(&placed, byGroup[g.id], removed)
 			g.ignoreLearnersOfAutomaticMove()
 		}
-		g.decommissionedNodes = slices.DeleteFunc(slices.Clone(g.nodesWithoutRunningReplica), func(n raftcore.NodeID) bool { return !removed(n) })
+		g.decommissionedNodes = slices.DeleteFunc(slices.Clone(g.nodesWithoutRunningReplica),
+			func(n raftcore.NodeID) bool { return !removed(n) })
 		c.raftGroups = append(c.raftGroups, g)
 	}
 	for _, g := range c.meta.AllGroups() {
@@ -166,7 +174,9 @@ func mergeReplicaStatuses(g raftGroupState, replicas []*multiraftv1.ReplicaStatu
 // statuses, so such a learner belongs to a move that started between the two reads.
 func (g *raftGroupState) ignoreLearnersOfAutomaticMove() {
 	if g.leader != 0 && (!g.placement.Moving || g.placement.Open.Automatic()) {
-		g.nodesWithoutRunningReplica = slices.DeleteFunc(g.nodesWithoutRunningReplica, func(n raftcore.NodeID) bool { return !slices.Contains(g.voters, n) })
+		g.nodesWithoutRunningReplica = slices.DeleteFunc(g.nodesWithoutRunningReplica, func(n raftcore.NodeID) bool {
+			return !slices.Contains(g.voters, n)
+		})
 	}
 }
 
@@ -184,7 +194,9 @@ func (g *raftGroupState) votersInMetadata() (nodes []raftcore.NodeID) {
 //
 // A replica's voter list may be newer than the metadata. The result is therefore true only if every
 // remaining replica has responded, and none of their voter lists has a remaining majority.
-func hasLostQuorum(g *metadata.Group, replicas []*multiraftv1.ReplicaStatus, isRemoved func(raftcore.NodeID) bool) bool {
+func hasLostQuorum(
+	g *metadata.Group, replicas []*multiraftv1.ReplicaStatus, isRemoved func(raftcore.NodeID) bool,
+) bool {
 	mostGone := func(voters []raftcore.NodeID) bool {
 		left := slices.DeleteFunc(slices.Clone(voters), isRemoved)
 		return len(left) < len(voters)/2+1
@@ -200,7 +212,9 @@ func hasLostQuorum(g *metadata.Group, replicas []*multiraftv1.ReplicaStatus, isR
 		if isRemoved(m.Node) {
 			continue
 		}
-		i := slices.IndexFunc(replicas, func(st *multiraftv1.ReplicaStatus) bool { return st.GetNodeId() == uint64(m.Node) })
+		i := slices.IndexFunc(replicas, func(st *multiraftv1.ReplicaStatus) bool {
+			return st.GetNodeId() == uint64(m.Node)
+		})
 		if i < 0 || replicas[i].GetFailure() != "" || !mostGone(toNodeIDs(replicas[i].GetVoters())) {
 			return false
 		}

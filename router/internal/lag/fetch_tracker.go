@@ -66,7 +66,9 @@ func (p *fetchPosition) refreshTimeFromSession() {
 
 // recordFetch records that a consumer has fetched from the given offset, and returns the consumer's
 // updated position. session is nil if the fetch is not part of a fetch session.
-func (f *fetchTracker) recordFetch(fetcher Fetcher, session *SessionActivity, from raftcore.Offset, now time.Time) fetchPosition {
+func (f *fetchTracker) recordFetch(
+	fetcher Fetcher, session *SessionActivity, from raftcore.Offset, now time.Time,
+) fetchPosition {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := range f.positions {
@@ -126,7 +128,9 @@ func (f *fetchTracker) expireStalePositions(now time.Time) {
 	for i := range f.positions {
 		f.positions[i].refreshTimeFromSession()
 	}
-	f.positions = slices.DeleteFunc(f.positions, func(pos fetchPosition) bool { return now.Sub(pos.fetchedAt) > fetcherTTL })
+	f.positions = slices.DeleteFunc(f.positions, func(pos fetchPosition) bool {
+		return now.Sub(pos.fetchedAt) > fetcherTTL
+	})
 	if len(f.positions) == 0 {
 		f.positions = nil
 	}
@@ -140,7 +144,8 @@ func (f *fetchTracker) lookup(fetcher Fetcher, now time.Time) (found fetchPositi
 	defer f.mu.Unlock()
 	f.expireStalePositions(now)
 	for _, pos := range f.positions {
-		if pos.fetcher.Member != fetcher.Member && (pos.fetcher.Member != "" || pos.fetcher.Client != fetcher.Client || pos.fetcher.Host != fetcher.Host) {
+		if pos.fetcher.Member != fetcher.Member &&
+			(pos.fetcher.Member != "" || pos.fetcher.Client != fetcher.Client || pos.fetcher.Host != fetcher.Host) {
 			continue
 		}
 		if !ok {

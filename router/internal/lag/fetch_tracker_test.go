@@ -23,8 +23,10 @@ func TestFetchTrackerRecordsAndExpires(t *testing.T) {
 	// Record a fetch from a second connection with the same client ID and host.
 	f.recordFetch(other, nil, 7, now.Add(time.Second))
 	f.recordFetch(Fetcher{Member: "another"}, nil, 1, now)
-	if l, ok := f.lookup(asked, now); !ok || l.initialFetchOffset != 5 || l.latestFetchOffset != 7 || !l.fetchedAt.Equal(now.Add(time.Second)) {
-		t.Errorf("lookup() after fetches at offsets 5, 9 and 7 = %+v, %v, want initial offset 5, latest 7 and the last fetch's time", l, ok)
+	if l, ok := f.lookup(asked, now); !ok || l.initialFetchOffset != 5 || l.latestFetchOffset != 7 ||
+		!l.fetchedAt.Equal(now.Add(time.Second)) {
+		t.Errorf("lookup() after fetches at offsets 5, 9 and 7 = %+v, %v, want initial offset 5, "+
+			"latest 7 and the last fetch's time", l, ok)
 	}
 	f.recordFetch(program, nil, 2, now.Add(2*time.Second)) // the consumer seeks back to offset 2
 	if l, _ := f.lookup(asked, now); l.initialFetchOffset != 2 {

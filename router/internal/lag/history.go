@@ -55,7 +55,8 @@ func (h *lagHistory) resetForMember(member string, at time.Duration) *lagHistory
 		n.memberAssignmentTimes = h.memberAssignmentTimes
 	}
 	if member != "" {
-		n.memberAssignmentTimes = append(slices.Clone(n.memberAssignmentTimes[max(0, len(n.memberAssignmentTimes)-memberChurnThreshold+1):]), at)
+		n.memberAssignmentTimes = append(slices.Clone(
+			n.memberAssignmentTimes[max(0, len(n.memberAssignmentTimes)-memberChurnThreshold+1):]), at)
 	}
 	return n
 }
@@ -64,7 +65,8 @@ func (h *lagHistory) resetForMember(member string, at time.Duration) *lagHistory
 // recently, which suggests that members keep joining and leaving the consumer group.
 func (h *lagHistory) hasMemberChurn(now, interval time.Duration) bool {
 	n := len(h.memberAssignmentTimes)
-	return n == memberChurnThreshold && now-h.memberAssignmentTimes[0] < historySamplesMax*interval && now-h.memberAssignmentTimes[n-1] < stallThresholdIntervals*interval
+	return n == memberChurnThreshold && now-h.memberAssignmentTimes[0] < historySamplesMax*interval &&
+		now-h.memberAssignmentTimes[n-1] < stallThresholdIntervals*interval
 }
 
 func (h *lagHistory) add(p lagSample) {
@@ -93,7 +95,8 @@ type lagDiagnosis struct {
 // sinceLastFetch is negative if that member has not fetched recently.
 func (h *lagHistory) diagnose(now lagSample, sinceLastFetch, interval time.Duration) lagDiagnosis {
 	stallTime := stallThresholdIntervals * interval
-	if now.timeLag < acceptableLagIntervalsMax*interval || len(h.samples) == 0 || h.isFirstCommit(now) || now.sinceTrackerStart-h.samples[0].sinceTrackerStart < stallTime {
+	if now.timeLag < acceptableLagIntervalsMax*interval || len(h.samples) == 0 || h.isFirstCommit(now) ||
+		now.sinceTrackerStart-h.samples[0].sinceTrackerStart < stallTime {
 		return lagDiagnosis{}
 	}
 	sinceCommit, longestGap := h.commitIntervals(now)
@@ -151,5 +154,6 @@ func (h *lagHistory) estimateCatchUpTime(now lagSample) time.Duration {
 	if gained <= 0 {
 		return 0
 	}
-	return time.Duration(float64(now.logEndOffset-now.committedOffset) / float64(gained) * float64(now.sinceTrackerStart-first.sinceTrackerStart))
+	return time.Duration(float64(now.logEndOffset-now.committedOffset) / float64(gained) *
+		float64(now.sinceTrackerStart-first.sinceTrackerStart))
 }

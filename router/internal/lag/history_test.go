@@ -19,7 +19,12 @@ type consumerScenario struct {
 func (w consumerScenario) diagnoseAfter(seconds int64) lagDiagnosis {
 	t := &lagHistory{memberID: "m"}
 	at := func(s int64) lagSample {
-		return lagSample{sinceTrackerStart: time.Duration(s) * time.Second, committedOffset: w.committedOffset(s), logEndOffset: w.endOffset(s), timeLag: time.Duration(w.lagSeconds(s)) * time.Second}
+		return lagSample{
+			sinceTrackerStart: time.Duration(s) * time.Second,
+			committedOffset:   w.committedOffset(s),
+			logEndOffset:      w.endOffset(s),
+			timeLag:           time.Duration(w.lagSeconds(s)) * time.Second,
+		}
 	}
 	for s := int64(0); s < seconds; s += 10 {
 		t.add(at(s))
@@ -46,23 +51,89 @@ func TestHistoryDiagnosesLagCause(t *testing.T) {
 		cause multiraftv1.LagCause
 		soon  time.Duration // expected catch-up time, or 0 to skip that check
 	}{
-		"it has been watched for less than a minute": {consumerScenario{constantSeries(0), constantSeries(100), linearSeries(1), -1}, 50, 0, 0},
-		"it asks for nothing":                        {consumerScenario{constantSeries(0), constantSeries(100), linearSeries(1), -1}, 60, multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING, 0},
-		"it has asked for nothing for two minutes":   {consumerScenario{constantSeries(0), constantSeries(100), linearSeries(1), 2 * time.Minute}, 60, multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING, 0},
-		"it commits nothing":                         {consumerScenario{constantSeries(0), constantSeries(100), linearSeries(1), time.Second}, 60, multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING, 0},
-		"what it lacks is new":                       {consumerScenario{constantSeries(0), constantSeries(100), constantSeries(9), time.Second}, 600, 0, 0},
-		"it commits once a minute":                   {consumerScenario{stepwise, linearSeries(100), behindStep, time.Second}, 659, 0, 0},
-		"more comes than it gets done":               {consumerScenario{linearSeries(50), linearSeries(70), linearSeries(1), time.Second}, 300, multiraftv1.LagCause_LAG_CAUSE_SLOW, 0},
-		"it gets on, and nothing comes":              {consumerScenario{linearSeries(50), constantSeries(60_000), constantSeries(600), time.Second}, 200, multiraftv1.LagCause_LAG_CAUSE_SLOW, 1000 * time.Second},
-		"it has got stuck a moment ago":              {consumerScenario{hangs, constantSeries(60_000), linearSeries(1), time.Second}, 130, multiraftv1.LagCause_LAG_CAUSE_SLOW, 0},
-		"it has got stuck, and asks for more":        {consumerScenario{hangs, constantSeries(60_000), linearSeries(1), time.Second}, 170, multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING, 0},
-		"it has got stuck, and asks for nothing":     {consumerScenario{hangs, constantSeries(60_000), linearSeries(1), -1}, 170, multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING, 0},
-		"it commits for the first time":              {consumerScenario{begins, constantSeries(60_000), linearSeries(1), time.Second}, 200, 0, 0},
-		"it has begun to commit two minutes ago":     {consumerScenario{begins, constantSeries(60_000), linearSeries(1), time.Second}, 320, multiraftv1.LagCause_LAG_CAUSE_SLOW, 59_880 * time.Second},
+		"it has been watched for less than a minute": {
+			consumerScenario{constantSeries(0), constantSeries(100), linearSeries(1), -1},
+			50,
+			0,
+			0,
+		},
+		"it asks for nothing": {
+			consumerScenario{constantSeries(0), constantSeries(100), linearSeries(1), -1},
+			60,
+			multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING,
+			0,
+		},
+		"it has asked for nothing for two minutes": {
+			consumerScenario{constantSeries(0), constantSeries(100), linearSeries(1), 2 * time.Minute},
+			60,
+			multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING,
+			0,
+		},
+		"it commits nothing": {
+			consumerScenario{constantSeries(0), constantSeries(100), linearSeries(1), time.Second},
+			60,
+			multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING,
+			0,
+		},
+		"what it lacks is new": {
+			consumerScenario{constantSeries(0), constantSeries(100), constantSeries(9), time.Second},
+			600,
+			0,
+			0,
+		},
+		"it commits once a minute": {
+			consumerScenario{stepwise, linearSeries(100), behindStep, time.Second},
+			659,
+			0,
+			0,
+		},
+		"more comes than it gets done": {
+			consumerScenario{linearSeries(50), linearSeries(70), linearSeries(1), time.Second},
+			300,
+			multiraftv1.LagCause_LAG_CAUSE_SLOW,
+			0,
+		},
+		"it gets on, and nothing comes": {
+			consumerScenario{linearSeries(50), constantSeries(60_000), constantSeries(600), time.Second},
+			200,
+			multiraftv1.LagCause_LAG_CAUSE_SLOW,
+			1000 * time.Second,
+		},
+		"it has got stuck a moment ago": {
+			consumerScenario{hangs, constantSeries(60_000), linearSeries(1), time.Second},
+			130,
+			multiraftv1.LagCause_LAG_CAUSE_SLOW,
+			0,
+		},
+		"it has got stuck, and asks for more": {
+			consumerScenario{hangs, constantSeries(60_000), linearSeries(1), time.Second},
+			170,
+			multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING,
+			0,
+		},
+		"it has got stuck, and asks for nothing": {
+			consumerScenario{hangs, constantSeries(60_000), linearSeries(1), -1},
+			170,
+			multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING,
+			0,
+		},
+		"it commits for the first time": {
+			consumerScenario{begins, constantSeries(60_000), linearSeries(1), time.Second},
+			200,
+			0,
+			0,
+		},
+		"it has begun to commit two minutes ago": {
+			consumerScenario{begins, constantSeries(60_000), linearSeries(1), time.Second},
+			320,
+			multiraftv1.LagCause_LAG_CAUSE_SLOW,
+			59_880 * time.Second,
+		},
 	} {
 		v := test.consumerScenario.diagnoseAfter(test.after)
 		if v.cause != test.cause || test.soon != 0 && v.catchUpTime.Round(time.Second) != test.soon {
-			t.Errorf("%s: diagnosed lag cause = %v with catch-up time %v, want %v and %v (0s: any)", name, v.cause, v.catchUpTime, test.cause, test.soon)
+			t.Errorf("%s: diagnosed lag cause = %v with catch-up time %v, want %v and %v (0s: any)",
+				name, v.cause, v.catchUpTime, test.cause, test.soon)
 		}
 	}
 }
@@ -73,6 +144,7 @@ func TestHistoryIsBounded(t *testing.T) {
 		h.add(lagSample{sinceTrackerStart: time.Duration(i)})
 	}
 	if n := len(h.samples); n != historySamplesMax || h.samples[n-1].sinceTrackerStart != 10*historySamplesMax-1 {
-		t.Errorf("overfilled lag history has %d samples ending in %v, want %d ending in the newest", n, h.samples[n-1], historySamplesMax)
+		t.Errorf("overfilled lag history has %d samples ending in %v, want %d ending in the newest",
+			n, h.samples[n-1], historySamplesMax)
 	}
 }

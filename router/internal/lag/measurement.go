@@ -95,7 +95,12 @@ func (st *Measurement) waitsForTransaction() bool {
 // toSample converts the measurement to a lag history sample. The parameter is the time since the
 // Tracker was created.
 func (st *Measurement) toSample(at time.Duration) lagSample {
-	p := lagSample{sinceTrackerStart: at, committedOffset: -1, logEndOffset: st.LeaderResponse.GetEnd(), timeLag: time.Duration(st.Position.GetLagMs()) * time.Millisecond}
+	p := lagSample{
+		sinceTrackerStart: at,
+		committedOffset:   -1,
+		logEndOffset:      st.LeaderResponse.GetEnd(),
+		timeLag:           time.Duration(st.Position.GetLagMs()) * time.Millisecond,
+	}
 	if st.Position.Committed != nil {
 		p.committedOffset = st.Position.GetCommitted()
 	}
@@ -106,8 +111,10 @@ func (st *Measurement) toSample(at time.Duration) lagSample {
 // returns false during a rebalance. It also returns false after a recent offset commit, because
 // some clients commit without joining the consumer group.
 func (st *Measurement) hasNoConsumer(interval time.Duration) bool {
-	settled := st.groupState == multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY || st.groupState == multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE
-	return settled && st.leaderRespondedAtMillis-st.Position.GetCommittedTimeMs() >= (stallThresholdIntervals*interval).Milliseconds()
+	settled := st.groupState == multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY ||
+		st.groupState == multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE
+	return settled &&
+		st.leaderRespondedAtMillis-st.Position.GetCommittedTimeMs() >= (stallThresholdIntervals*interval).Milliseconds()
 }
 
 // hostOf returns a member's host in the form that Fetcher uses, without Kafka's leading slash.

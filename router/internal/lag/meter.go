@@ -18,7 +18,13 @@ const QueriesPerRPCMax = 1500
 
 // MeasureLocalReplicas evaluates lag queries against the replicas on this node.
 func (mon *Monitor) MeasureLocalReplicas(req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
-	m := &lagQueryEvaluator{localNode: mon.localNode, tracer: mon.tracer, routingTable: mon.localNode.Table(), now: time.Now(), searchBytesLeft: searchBytesPerCallMax}
+	m := &lagQueryEvaluator{
+		localNode:       mon.localNode,
+		tracer:          mon.tracer,
+		routingTable:    mon.localNode.Table(),
+		now:             time.Now(),
+		searchBytesLeft: searchBytesPerCallMax,
+	}
 	resp := &multiraftv1.MeasureLagResponse{Answers: make([]*multiraftv1.LagAnswer, len(req.GetQuestions()))}
 	if t := mon.localNode.Time(); t.Known {
 		resp.NowMs = t.Millis
@@ -62,7 +68,8 @@ func (m *lagQueryEvaluator) measure(q *multiraftv1.LagQuestion) (*multiraftv1.La
 	last := fetchPosition{}
 	seen := false
 	if q.GetMemberId() != "" {
-		last, seen = consumerActivityOf(h).fetches.lookup(Fetcher{Member: q.GetMemberId(), Client: q.GetClientId(), Host: q.GetHost()}, m.now)
+		last, seen = consumerActivityOf(h).fetches.lookup(
+			Fetcher{Member: q.GetMemberId(), Client: q.GetClientId(), Host: q.GetHost()}, m.now)
 	}
 	if seen {
 		fetched := int64(last.latestFetchOffset)
@@ -95,7 +102,9 @@ func (m *lagQueryEvaluator) measure(q *multiraftv1.LagQuestion) (*multiraftv1.La
 //   - End: the offset up to which a consumer can read.
 //   - Next: the offset of the next record that a consumer would receive.
 //   - TimeMs: the append time of that record.
-func (m *lagQueryEvaluator) measureLagFromOffset(h *dispatch.Hosted, st *actors.Status, from raftcore.Offset, q *multiraftv1.LagQuestion, a *multiraftv1.LagAnswer) error {
+func (m *lagQueryEvaluator) measureLagFromOffset(
+	h *dispatch.Hosted, st *actors.Status, from raftcore.Offset, q *multiraftv1.LagQuestion, a *multiraftv1.LagAnswer,
+) error {
 	// Assume that the consumer group uses read_committed. The exception is a position past the last
 	// stable offset, which only read_uncommitted can reach.
 	committedOnly := from <= st.LastStable
@@ -146,7 +155,11 @@ func (m *lagQueryEvaluator) openPartition(g raftcore.GroupID) (p *storedPartitio
 	if err != nil {
 		return nil, err
 	}
-	return &storedPartition{m.storeView, store.StateMachineKeyPrefix(g, generation), partition.NewRaftEntrySource(m.storeView, g, generation)}, nil
+	return &storedPartition{
+		m.storeView,
+		store.StateMachineKeyPrefix(g, generation),
+		partition.NewRaftEntrySource(m.storeView, g, generation),
+	}, nil
 }
 
 // logAppendTime returns the log append time of the first record at or after offset o, in Unix

@@ -35,7 +35,8 @@ func TestAppendTimeOfCorruptDataIsUnknown(t *testing.T) {
 	testkit.Must(t, err)
 	m := &lagQueryEvaluator{storeView: corruptView{v, store.StateMachineKeyPrefix(group, 1)}}
 	a := new(multiraftv1.LagAnswer)
-	if err := m.measureLagFromOffset(&dispatch.Hosted{Group: group}, &actors.Status{LastStable: 1, HighWatermark: 1}, 0, new(multiraftv1.LagQuestion), a); a.GetTimeMs() != 0 || a.GetEnd() != 1 || err != nil {
+	if err := m.measureLagFromOffset(&dispatch.Hosted{Group: group}, &actors.Status{LastStable: 1, HighWatermark: 1}, 0,
+		new(multiraftv1.LagQuestion), a); a.GetTimeMs() != 0 || a.GetEnd() != 1 || err != nil {
 		t.Errorf("measureLagFromOffset() on corrupt data = %v, %v, want end 1, no time and no error", a, err)
 	}
 	testkit.Must(t, v.Close())

@@ -31,13 +31,17 @@ type Cluster interface {
 	// CoordinatedGroups describes the consumer groups that this node coordinates, with at most
 	// offsetsMax committed offsets in total. skippedGroups counts the consumer groups that were
 	// omitted to stay within that limit.
-	CoordinatedGroups(ctx context.Context, offsetsMax int) (groups []*multiraftv1.DescribeConsumerGroupResponse, skippedGroups int)
+	CoordinatedGroups(
+		ctx context.Context, offsetsMax int,
+	) (groups []*multiraftv1.DescribeConsumerGroupResponse, skippedGroups int)
 	// RaftGroupOf returns the Raft group of a partition.
 	RaftGroupOf(t *dispatch.Table, topic uint64, partition uint32) (raftcore.GroupID, error)
 	// ReplicaNodes returns the nodes that have a replica of a Raft group.
 	ReplicaNodes(*dispatch.Table, raftcore.GroupID) []raftcore.NodeID
 	// MeasureLagOnNode sends lag queries to another node.
-	MeasureLagOnNode(context.Context, raftcore.NodeID, *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error)
+	MeasureLagOnNode(
+		context.Context, raftcore.NodeID, *multiraftv1.MeasureLagRequest,
+	) (*multiraftv1.MeasureLagResponse, error)
 }
 
 // Monitor measures the lag of consumer groups by querying the nodes that hold their partitions.
@@ -70,14 +74,18 @@ func (mon *Monitor) Run(ctx context.Context) {
 
 // MeasureCoordinatedGroups measures the lag of the consumer groups that this node coordinates.
 // skippedGroups counts the consumer groups that were omitted to stay within trackedOffsetsMax.
-func (mon *Monitor) MeasureCoordinatedGroups(ctx context.Context) (groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Measurement, skippedGroups int) {
+func (mon *Monitor) MeasureCoordinatedGroups(
+	ctx context.Context,
+) (groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Measurement, skippedGroups int) {
 	groups, skippedGroups = mon.cluster.CoordinatedGroups(ctx, trackedOffsetsMax)
 	return groups, mon.MeasureConsumerGroups(ctx, groups), skippedGroups
 }
 
 // MeasureConsumerGroups fills in the lag and its likely cause for every partition of the given
 // consumer groups.
-func (mon *Monitor) MeasureConsumerGroups(ctx context.Context, groups []*multiraftv1.DescribeConsumerGroupResponse) []*Measurement {
+func (mon *Monitor) MeasureConsumerGroups(
+	ctx context.Context, groups []*multiraftv1.DescribeConsumerGroupResponse,
+) []*Measurement {
 	all := mon.prepareQueries(groups)
 	leaders := map[raftcore.NodeID][]*Measurement{}
 	for _, st := range all {
@@ -108,7 +116,9 @@ func (mon *Monitor) queriesForFollowers(all []*Measurement) map[raftcore.NodeID]
 	table := mon.localNode.Table()
 	others := map[raftcore.NodeID][]*Measurement{}
 	for _, st := range all {
-		if st.LeaderResponse == nil || st.LeaderResponse.GetNext() == st.LeaderResponse.GetEnd() || st.query.GetMemberId() == "" || st.SinceLastFetch >= 0 && st.SinceLastFetch < mon.tracker.measurementInterval {
+		if st.LeaderResponse == nil || st.LeaderResponse.GetNext() == st.LeaderResponse.GetEnd() ||
+			st.query.GetMemberId() == "" ||
+			st.SinceLastFetch >= 0 && st.SinceLastFetch < mon.tracker.measurementInterval {
 			continue
 		}
 		leader := mon.localNode.Leader(st.RaftGroup).Node
@@ -144,7 +154,14 @@ func (mon *Monitor) prepareQueries(groups []*multiraftv1.DescribeConsumerGroupRe
 				q.ConsumerGroup = g.GetGroup()
 				q.CommittedTimeMs = p.GetCommittedTimeMs()
 			}
-			st := &Measurement{key: groupPartitionKey{g.GetGroup(), p.GetTopicId(), p.GetPartition()}, RaftGroup: id, groupState: g.GetState(), Position: p, query: q, SinceLastFetch: -1}
+			st := &Measurement{
+				key:            groupPartitionKey{g.GetGroup(), p.GetTopicId(), p.GetPartition()},
+				RaftGroup:      id,
+				groupState:     g.GetState(),
+				Position:       p,
+				query:          q,
+				SinceLastFetch: -1,
+			}
 			mon.tracker.useCachedAppendTime(st)
 			all = append(all, st)
 		}
@@ -177,7 +194,9 @@ func (mon *Monitor) queryNodes(ctx context.Context, byNode map[raftcore.NodeID][
 	wg.Wait()
 }
 
-func (mon *Monitor) queryNode(ctx context.Context, n raftcore.NodeID, all []*Measurement) (*multiraftv1.MeasureLagResponse, error) {
+func (mon *Monitor) queryNode(
+	ctx context.Context, n raftcore.NodeID, all []*Measurement,
+) (*multiraftv1.MeasureLagResponse, error) {
 	req := &multiraftv1.MeasureLagRequest{}
 	for _, st := range all {
 		req.Questions = append(req.Questions, st.query)

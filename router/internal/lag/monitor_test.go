@@ -30,10 +30,16 @@ func (fakeTwoReplicaCluster) ReplicaNodes(*dispatch.Table, raftcore.GroupID) []r
 // consumer may have been redirected to a follower.
 func TestMonitorQueriesFollowersIfNoRecentFetch(t *testing.T) {
 	mon := NewMonitor(NewTracker(0), fakeTwoReplicaCluster{}, fakeTwoReplicaCluster{}, nil)
-	for sinceLastFetch, want := range map[time.Duration]int{-1: 1, time.Second: 0, defaultMeasurementInterval: 1} { // order does not matter
-		m := &Measurement{query: &multiraftv1.LagQuestion{MemberId: "m"}, LeaderResponse: &multiraftv1.LagAnswer{End: new(int64(1))}, SinceLastFetch: sinceLastFetch}
+	// order does not matter
+	for sinceLastFetch, want := range map[time.Duration]int{-1: 1, time.Second: 0, defaultMeasurementInterval: 1} {
+		m := &Measurement{
+			query:          &multiraftv1.LagQuestion{MemberId: "m"},
+			LeaderResponse: &multiraftv1.LagAnswer{End: new(int64(1))},
+			SinceLastFetch: sinceLastFetch,
+		}
 		if got := len(mon.queriesForFollowers([]*Measurement{m})[2]); got != want {
-			t.Errorf("%v since the leader's last fetch: %d queries for the follower, want %d", sinceLastFetch, got, want)
+			t.Errorf("%v since the leader's last fetch: %d queries for the follower, want %d",
+				sinceLastFetch, got, want)
 		}
 	}
 }

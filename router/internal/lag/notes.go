@@ -39,7 +39,9 @@ type lagFinding struct {
 
 // lagFindingsOf groups a consumer group's lagging partitions by topic, cause and member. It
 // considers only the partitions for which include returns true.
-func lagFindingsOf(g *multiraftv1.DescribeConsumerGroupResponse, include func(*multiraftv1.ConsumerPosition) bool) (all []*lagFinding) {
+func lagFindingsOf(
+	g *multiraftv1.DescribeConsumerGroupResponse, include func(*multiraftv1.ConsumerPosition) bool,
+) (all []*lagFinding) {
 	for _, p := range g.GetPositions() {
 		if p.GetCause() == multiraftv1.LagCause_LAG_CAUSE_UNSPECIFIED || !include(p) {
 			continue
@@ -52,7 +54,13 @@ func lagFindingsOf(g *multiraftv1.DescribeConsumerGroupResponse, include func(*m
 		})
 		if i < 0 {
 			i = len(all)
-			all = append(all, &lagFinding{group: g, topic: p.GetTopic(), cause: p.GetCause(), member: findMember(g, p.GetMemberId()), catchUpTime: 1})
+			all = append(all, &lagFinding{
+				group:       g,
+				topic:       p.GetTopic(),
+				cause:       p.GetCause(),
+				member:      findMember(g, p.GetMemberId()),
+				catchUpTime: 1,
+			})
 		}
 		all[i].addPartition(p)
 	}
@@ -66,7 +74,8 @@ func lagFindingsOf(g *multiraftv1.DescribeConsumerGroupResponse, include func(*m
 // because the application may have stopped reading them on purpose.
 func findingsToHealthNotes(all []*lagFinding) (notes []*multiraftv1.HealthReason, omittedCount int) {
 	slices.SortStableFunc(all, func(a, b *lagFinding) int {
-		return cmp.Or(boolToInt(a.member == nil)-boolToInt(b.member == nil), cmp.Compare(b.oldestRecordAge, a.oldestRecordAge))
+		return cmp.Or(boolToInt(a.member == nil)-boolToInt(b.member == nil),
+			cmp.Compare(b.oldestRecordAge, a.oldestRecordAge))
 	})
 	var list health.FindingList
 	for _, b := range all {
@@ -83,7 +92,9 @@ func boolToInt(b bool) int {
 }
 
 func findMember(g *multiraftv1.DescribeConsumerGroupResponse, id string) *multiraftv1.ConsumerGroupMember {
-	i := slices.IndexFunc(g.GetMembers(), func(m *multiraftv1.ConsumerGroupMember) bool { return m.GetMemberId() == id })
+	i := slices.IndexFunc(g.GetMembers(), func(m *multiraftv1.ConsumerGroupMember) bool {
+		return m.GetMemberId() == id
+	})
 	if i < 0 {
 		return nil
 	}
@@ -109,31 +120,46 @@ func (b *lagFinding) addHealthNote(to *health.FindingList) {
 	age := formatDuration(b.oldestRecordAge)
 	topic := b.topic
 	member := quote.Printable(b.member.GetMemberId())
-	consumer := fmt.Sprintf("%s on %s", cmp.Or(quote.Printable(b.member.GetClientId()), "no client ID"), cmp.Or(hostOf(b.member), "an unknown host"))
+	consumer := fmt.Sprintf("%s on %s",
+		cmp.Or(quote.Printable(b.member.GetClientId()), "no client ID"), cmp.Or(hostOf(b.member), "an unknown host"))
 	withLag := func(cause string) string {
 		return fmt.Sprintf("the lag is %d records on %s, and %s", b.lagRecords, b.formatPartitionList(), cause)
 	}
 	switch b.cause {
 	case multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER:
 		why := "the consumer group has no members"
-		try := "restart the consumers, or delete the consumer group if it is no longer needed: " + quote.Command("mrctl consumer delete %s", g.GetGroup())
+		try := "restart the consumers, or delete the consumer group if it is no longer needed: " +
+			quote.Command("mrctl consumer delete %s", g.GetGroup())
 		if n := len(g.GetMembers()); n > 0 {
 			why = fmt.Sprintf("none of the consumer group's %d members is assigned the lagging partitions", n)
-			try = fmt.Sprintf("subscribe the consumers to topic %s, or ignore this note if they no longer need the topic", topic)
+			try = fmt.Sprintf(
+				"subscribe the consumers to topic %s, or ignore this note if they no longer need the topic", topic)
 		}
-		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: no consumer is reading", group, age, topic), withLag(why), try)
+		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: no consumer is reading", group, age, topic),
+			withLag(why), try)
 	case multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING:
-		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is not fetching", group, age, topic, member),
+		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is not fetching",
+			group, age, topic, member),
 			withLag("the consumer sends heartbeats but no fetch requests"),
-			fmt.Sprintf("check whether the consumer (%s) is stuck on a record or has paused the partition, then restart that consumer", consumer))
+			fmt.Sprintf("check whether the consumer (%s) is stuck on a record or has paused the partition, "+
+				"then restart that consumer", consumer))
 	case multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING:
-		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is not committing offsets", group, age, topic, member),
-			withLag("the consumer fetches records but does not commit offsets; if it stops, the next consumer will read the same records again"),
-			fmt.Sprintf("make the consumer (%s) commit offsets after processing, with enable.auto.commit or an explicit commit. If it is already set up to commit, check its log for a record that fails repeatedly", consumer))
+		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is not committing offsets",
+			group, age, topic, member),
+			withLag("the consumer fetches records but does not commit offsets; "+
+				"if it stops, the next consumer will read the same records again"),
+			fmt.Sprintf("make the consumer (%s) commit offsets after processing, with enable.auto.commit or an "+
+				"explicit commit. If it is already set up to commit, check its log for a record that fails repeatedly",
+				consumer))
 	case multiraftv1.LagCause_LAG_CAUSE_UNSETTLED:
-		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: members keep joining and leaving", group, age, topic),
-			withLag(fmt.Sprintf("%d members joined the consumer group within a few minutes, each staying less than a minute", memberChurnThreshold)),
-			fmt.Sprintf("check the logs of the consumer (%s) and its host for crashes or out-of-memory kills. Also check for slow processing: a consumer that takes too long on a record is removed from its group", consumer))
+		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: members keep joining and leaving",
+			group, age, topic),
+			withLag(fmt.Sprintf(
+				"%d members joined the consumer group within a few minutes, each staying less than a minute",
+				memberChurnThreshold)),
+			fmt.Sprintf("check the logs of the consumer (%s) and its host for crashes or out-of-memory kills. "+
+				"Also check for slow processing: a consumer that takes too long on a record is removed from its group",
+				consumer))
 	case multiraftv1.LagCause_LAG_CAUSE_OPEN_TRANSACTION:
 		why := "read_committed consumers cannot read them until the transaction ends"
 		if len(g.GetMembers()) == 0 {
@@ -148,7 +174,8 @@ func (b *lagFinding) addHealthNote(to *health.FindingList) {
 		if b.catchUpTime > 0 {
 			why = fmt.Sprintf("at the current rate the consumer will catch up in %s", formatDuration(b.catchUpTime))
 		}
-		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is too slow", group, age, topic, member), withLag(why), b.slowConsumerAdvice(consumer))
+		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is too slow",
+			group, age, topic, member), withLag(why), b.slowConsumerAdvice(consumer))
 	}
 }
 
@@ -156,9 +183,12 @@ func (b *lagFinding) addHealthNote(to *health.FindingList) {
 // the consumer has more than one partition.
 func (b *lagFinding) slowConsumerAdvice(consumer string) string {
 	if len(b.member.GetPartitions()) > 1 {
-		return fmt.Sprintf("start another consumer in the group to take over some of the %d partitions of the slow consumer (%s). Alternatively, make the slow consumer process records faster", len(b.member.GetPartitions()), consumer)
+		return fmt.Sprintf("start another consumer in the group to take over some of the %d partitions of the slow "+
+			"consumer (%s). Alternatively, make the slow consumer process records faster",
+			len(b.member.GetPartitions()), consumer)
 	}
-	return fmt.Sprintf("make the slow consumer (%s) spend less time on each record. Adding consumers would not help, because the slow consumer reads only one partition", consumer)
+	return fmt.Sprintf("make the slow consumer (%s) spend less time on each record. Adding consumers would not help, "+
+		"because the slow consumer reads only one partition", consumer)
 }
 
 // formatPartitionList formats the finding's partition numbers and truncates a long list.

@@ -29,7 +29,9 @@ func consumerActivityOf(h *dispatch.Hosted) *replicaConsumerActivity {
 // RecordFetch records that a consumer fetches from a replica, starting at the given offset. tracer
 // and session may be nil. Later requests in the fetch session count as fetches at the same offset,
 // until LeaveFetchSession is called.
-func RecordFetch(h *dispatch.Hosted, tracer actors.Tracer, fetcher Fetcher, session *SessionActivity, from raftcore.Offset) {
+func RecordFetch(
+	h *dispatch.Hosted, tracer actors.Tracer, fetcher Fetcher, session *SessionActivity, from raftcore.Offset,
+) {
 	r := consumerActivityOf(h)
 	now := time.Now()
 	if f := r.fetches.recordFetch(fetcher, session, from, now); tracer != nil {

@@ -28,7 +28,9 @@ func (w *Tracker) ConsumerLag() (all []TopicLag, skippedGroups int) {
 	for _, g := range groups {
 		all = append(all, lagByTopic(g)...)
 	}
-	slices.SortFunc(all, func(a, b TopicLag) int { return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Topic, b.Topic)) })
+	slices.SortFunc(all, func(a, b TopicLag) int {
+		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Topic, b.Topic))
+	})
 	return all, skippedGroups
 }
 

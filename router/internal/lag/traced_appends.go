@@ -56,7 +56,12 @@ func (ts *tracedAppends) add(span *trace.Span, r *multiraftv1.Receipt, now time.
 		ts.appends = ts.appends[1:]
 	}
 	first := raftcore.Offset(r.GetFirstOffset())
-	ts.appends = append(ts.appends, &tracedAppend{span: span.At(), firstOffset: first, endOffsetExclusive: first + raftcore.Offset(r.GetCount()), storedAt: now})
+	ts.appends = append(ts.appends, &tracedAppend{
+		span:               span.At(),
+		firstOffset:        first,
+		endOffsetExclusive: first + raftcore.Offset(r.GetCount()),
+		storedAt:           now,
+	})
 }
 
 // expire drops the appends that are older than tracedAppendTTL. The list is sorted oldest first.
@@ -114,7 +119,8 @@ func (ts *tracedAppends) recordCommit(t actors.Tracer, q *multiraftv1.LagQuestio
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	for _, ta := range ts.appends {
-		if q.Committed != nil && int64(ta.endOffsetExclusive) <= q.GetCommitted() && len(ta.fetches) > 0 && q.GetCommittedTimeMs() >= ta.storedAt.UnixMilli() {
+		if q.Committed != nil && int64(ta.endOffsetExclusive) <= q.GetCommitted() && len(ta.fetches) > 0 &&
+			q.GetCommittedTimeMs() >= ta.storedAt.UnixMilli() {
 			ta.emitConsumeSpan(t, q)
 		}
 	}
@@ -137,10 +143,12 @@ func (ta *tracedAppend) emitConsumeSpan(t actors.Tracer, q *multiraftv1.LagQuest
 	ta.groupsThatCommitted = append(ta.groupsThatCommitted, q.GetConsumerGroup())
 	from := ta.fetches[0]
 	for _, a := range ta.fetches {
-		if a.fetcher.Member == q.GetMemberId() || a.fetcher.Member == "" && a.fetcher.Client == q.GetClientId() && a.fetcher.Host == q.GetHost() {
+		if a.fetcher.Member == q.GetMemberId() ||
+			a.fetcher.Member == "" && a.fetcher.Client == q.GetClientId() && a.fetcher.Host == q.GetHost() {
 			from = a
 		}
 	}
-	span := t.Start(trace.SpanConsume, from.span).As(trace.Consumer).Set(trace.Text(trace.AttrConsumerGroup, q.GetConsumerGroup()))
+	span := t.Start(trace.SpanConsume, from.span).As(trace.Consumer).Set(
+		trace.Text(trace.AttrConsumerGroup, q.GetConsumerGroup()))
 	span.Since(from.fetchedAt).EndAt(time.UnixMilli(q.GetCommittedTimeMs()))
 }

@@ -13,7 +13,8 @@ import (
 type spanRecorder struct{ spans []*trace.Span }
 
 func (e *spanRecorder) Start(name string, parent trace.Context) *trace.Span {
-	return trace.New(name, trace.Context{TraceID: parent.TraceID, SpanID: [8]byte{byte(len(e.spans) + 100)}}, parent.SpanID, time.Now(), e)
+	return trace.New(name, trace.Context{TraceID: parent.TraceID, SpanID: [8]byte{byte(len(e.spans) + 100)}},
+		parent.SpanID, time.Now(), e)
 }
 
 func (e *spanRecorder) Ended(s *trace.Span) { e.spans = append(e.spans, s) }
@@ -30,7 +31,8 @@ func TestTracedAppendFetchAndConsumeSpans(t *testing.T) {
 	var f fetchTracker
 	tracer := new(spanRecorder)
 	stored := time.Now()
-	appended := trace.New(trace.SpanAppend, trace.Context{TraceID: [16]byte{1}, SpanID: [8]byte{1}}, [8]byte{}, stored, nil)
+	appended := trace.New(trace.SpanAppend, trace.Context{TraceID: [16]byte{1}, SpanID: [8]byte{1}},
+		[8]byte{}, stored, nil)
 	ts.add(appended, &multiraftv1.Receipt{FirstOffset: 10, Count: 2}, stored)
 	ts.add(appended, &multiraftv1.Receipt{FirstOffset: 10, Count: 2, Duplicate: true}, stored)
 	anna := Fetcher{Client: "anna", Host: "h"}
@@ -50,7 +52,13 @@ func TestTracedAppendFetchAndConsumeSpans(t *testing.T) {
 	ts.recordCommit(tracer, lagQueryWithCommit("billing", 12, done))
 	ts.recordFetch(tracer, f.recordFetch(anna, nil, 12, got), got)
 	ts.recordFetch(tracer, f.recordFetch(anna, nil, 13, got), got)
-	for _, q := range []*multiraftv1.LagQuestion{lagQueryWithCommit("billing", 11, done), lagQueryWithCommit("billing", 12, done), lagQueryWithCommit("billing", 30, done), lagQueryWithCommit("audit", 12, done), lagQueryWithCommit("old", 12, stored.Add(-time.Hour))} {
+	for _, q := range []*multiraftv1.LagQuestion{
+		lagQueryWithCommit("billing", 11, done),
+		lagQueryWithCommit("billing", 12, done),
+		lagQueryWithCommit("billing", 30, done),
+		lagQueryWithCommit("audit", 12, done),
+		lagQueryWithCommit("old", 12, stored.Add(-time.Hour)),
+	} {
 		ts.recordCommit(tracer, q)
 	}
 	want := []string{trace.SpanFetch, trace.SpanConsume, trace.SpanConsume}
@@ -62,13 +70,21 @@ func TestTracedAppendFetchAndConsumeSpans(t *testing.T) {
 	if fetch.Parent != appended.Context.SpanID || !fetch.Began.Equal(stored) || !fetch.Over.Equal(got) {
 		t.Errorf("fetch span = %+v, want a child of the append span from %v to %v", fetch, stored, got)
 	}
-	if consume.Parent != fetch.Context.SpanID || !consume.Began.Equal(got) || !consume.Over.Equal(done) || consume.Attrs[0].Text != "billing" {
-		t.Errorf("consume span = %+v, want a child of the fetch span for group billing from %v to %v", consume, got, done)
+	if consume.Parent != fetch.Context.SpanID || !consume.Began.Equal(got) || !consume.Over.Equal(done) ||
+		consume.Attrs[0].Text != "billing" {
+		t.Errorf("consume span = %+v, want a child of the fetch span for group billing from %v to %v",
+			consume, got, done)
 	}
 }
 
 func lagQueryWithCommit(group string, committed int64, at time.Time) *multiraftv1.LagQuestion {
-	return &multiraftv1.LagQuestion{ConsumerGroup: group, Committed: &committed, CommittedTimeMs: at.UnixMilli(), ClientId: "anna", Host: "h"}
+	return &multiraftv1.LagQuestion{
+		ConsumerGroup:   group,
+		Committed:       &committed,
+		CommittedTimeMs: at.UnixMilli(),
+		ClientId:        "anna",
+		Host:            "h",
+	}
 }
 
 func TestTracedAppendsAreBoundedAndExpire(t *testing.T) {
@@ -78,7 +94,8 @@ func TestTracedAppendsAreBoundedAndExpire(t *testing.T) {
 		ts.add(&trace.Span{}, &multiraftv1.Receipt{FirstOffset: int64(i), Count: 1}, now)
 	}
 	if len(ts.appends) != tracedAppendsMax || ts.appends[0].firstOffset != 2*tracedAppendsMax {
-		t.Errorf("after exceeding the limit, %d traced appends are kept from offset %d, want %d from offset %d", len(ts.appends), ts.appends[0].firstOffset, tracedAppendsMax, 2*tracedAppendsMax)
+		t.Errorf("after exceeding the limit, %d traced appends are kept from offset %d, want %d from offset %d",
+			len(ts.appends), ts.appends[0].firstOffset, tracedAppendsMax, 2*tracedAppendsMax)
 	}
 	ts.add(&trace.Span{}, &multiraftv1.Receipt{Count: 1}, now.Add(2*tracedAppendTTL))
 	if len(ts.appends) != 1 {

@@ -72,7 +72,9 @@ type storedPartition struct {
 //
 // The search stops early after searchReadsPerQueryMax reads, or when bytesLeft is used up. It then
 // returns the offset that it has reached.
-func (p *storedPartition) firstConsumableOffset(from, end raftcore.Offset, committedOnly bool, bytesLeft *int) (raftcore.Offset, error) {
+func (p *storedPartition) firstConsumableOffset(
+	from, end raftcore.Offset, committedOnly bool, bytesLeft *int,
+) (raftcore.Offset, error) {
 	if has, err := partition.HasTransactions(p.view, p.keyPrefix); !has || err != nil {
 		return from, err
 	}
@@ -82,7 +84,11 @@ func (p *storedPartition) firstConsumableOffset(from, end raftcore.Offset, commi
 		return at, data, err
 	}
 	for reads := 0; from < end && reads < searchReadsPerQueryMax && (reads == 0 || *bytesLeft > 0); reads++ {
-		c, err := partition.Read(p.view, p.keyPrefix, countedEntries, from, partition.ReadOptions{MaxBytes: 1, IndexRowsPerScan: 2, ReadCommitted: committedOnly})
+		c, err := partition.Read(p.view, p.keyPrefix, countedEntries, from, partition.ReadOptions{
+			MaxBytes:         1,
+			IndexRowsPerScan: 2,
+			ReadCommitted:    committedOnly,
+		})
 		var outOfRange *partition.OutOfRangeError
 		switch {
 		case errors.As(err, &outOfRange):

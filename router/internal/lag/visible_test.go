@@ -19,7 +19,8 @@ func TestSkippableRangeKeepsHighestOffsets(t *testing.T) {
 	} {
 		r.add(step.from, step.to)
 		if r.advancePastRange(step.skipFrom) != step.want {
-			t.Errorf("after add(%d, %d), advancePastRange(%d) = %d, want %d", step.from, step.to, step.skipFrom, r.advancePastRange(step.skipFrom), step.want)
+			t.Errorf("after add(%d, %d), advancePastRange(%d) = %d, want %d",
+				step.from, step.to, step.skipFrom, r.advancePastRange(step.skipFrom), step.want)
 		}
 	}
 }

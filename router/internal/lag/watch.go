@@ -87,7 +87,9 @@ func (w *Tracker) diagnoseLagCause(st *Measurement) {
 
 // storeMeasurements saves the latest lag measurements in place of the previous ones. It also adds a
 // sample to the lag history of each lagging partition.
-func (w *Tracker) storeMeasurements(groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Measurement, skippedGroups int) {
+func (w *Tracker) storeMeasurements(
+	groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Measurement, skippedGroups int,
+) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	histories := map[groupPartitionKey]*lagHistory{}

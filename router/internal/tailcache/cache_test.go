@@ -64,7 +64,12 @@ func TestCacheMissesOnOtherKeyOrLowerLimit(t *testing.T) {
 	key := Key{RaftGroup: 7}
 	chunk := readToEnd(t, 10, 1)
 	putTwice(c, key, 10, chunk)
-	for _, other := range []Key{{RaftGroup: 7 + slotCount}, {RaftGroup: 7, CommittedOnly: true}, {RaftGroup: 7, WithMarkers: true}, {RaftGroup: 7, WithAppendTimes: true}} {
+	for _, other := range []Key{
+		{RaftGroup: 7 + slotCount},
+		{RaftGroup: 7, CommittedOnly: true},
+		{RaftGroup: 7, WithMarkers: true},
+		{RaftGroup: 7, WithAppendTimes: true},
+	} {
 		if _, ok := c.Get(other, 10, slotBytesMax); ok {
 			t.Errorf("Get(%+v) hit another key's entry, want a miss", other)
 		}

@@ -73,7 +73,10 @@ func (c *Client) DescribePartitions(ctx context.Context, topic string) ([]kmsg.M
 // itself. effective holds all settings, including those that have their default value.
 func (c *Client) DescribeSettings(ctx context.Context, topic string) (explicit, effective Settings, err error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic}}
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeTopic,
+		ResourceName: topic,
+	}}
 	resp, err := req.RequestWith(ctx, c)
 	if err != nil {
 		return nil, nil, err

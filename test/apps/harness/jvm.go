@@ -33,7 +33,8 @@ func StartJVM(t *testing.T, logFile, lib, class string, args ...string) *JVM {
 	// Use a temporary directory that the test removes, because a killed JVM does not delete its
 	// temporary files, such as the native library of RocksDB.
 	options := []string{"-Djava.io.tmpdir=" + t.TempDir(), "-cp", lib + ":" + filepath.Join(lib, "*"), class}
-	process, err := localcluster.StartProcess(exec.Command("java", slices.Concat(JVMOptions, options, args)...), logFile)
+	process, err := localcluster.StartProcess(exec.Command("java", slices.Concat(JVMOptions, options, args)...),
+		logFile)
 	testkit.Must(t, err)
 	return AdoptJVM(t, process, logFile)
 }
@@ -48,7 +49,8 @@ func AdoptJVM(t *testing.T, process *localcluster.Process, logFile string) *JVM 
 		}
 		j.Kill(t)
 		if t.Failed() {
-			t.Logf("the end of %s (ARGS=-artifacts keeps all logs):\n%s", filepath.Base(logFile), localcluster.ReadLogTail(logFile))
+			t.Logf("the end of %s (ARGS=-artifacts keeps all logs):\n%s",
+				filepath.Base(logFile), localcluster.ReadLogTail(logFile))
 		}
 	})
 	return j

@@ -58,7 +58,9 @@ func (c *Client) ReadCommitted(ctx context.Context, topic string) (TopicContents
 	return c.read(ctx, topic, readCommitted, kgo.ReadCommitted())
 }
 
-func (c *Client) read(ctx context.Context, topic string, listLevel int8, fetchLevel kgo.IsolationLevel) (TopicContents, error) {
+func (c *Client) read(
+	ctx context.Context, topic string, listLevel int8, fetchLevel kgo.IsolationLevel,
+) (TopicContents, error) {
 	ctx, cancel := context.WithTimeout(ctx, testkit.Timeout)
 	defer cancel()
 	next, err := c.listOffsets(ctx, topic, earliestOffset, listLevel)
@@ -82,7 +84,8 @@ func (c *Client) read(ctx context.Context, topic string, listLevel int8, fetchLe
 		for next[partition] < end {
 			fetches := consumer.PollFetches(ctx)
 			if err := fetches.Err(); err != nil {
-				return TopicContents{}, fmt.Errorf("reading %s/%d at offset %d of %d: %w", topic, partition, next[partition], end, err)
+				return TopicContents{}, fmt.Errorf("reading %s/%d at offset %d of %d: %w",
+					topic, partition, next[partition], end, err)
 			}
 			for record := range fetches.RecordsAll() {
 				if !record.Attrs.IsControl() {
@@ -104,7 +107,11 @@ func (c *Client) listOffsets(ctx context.Context, topic string, timestamp int64,
 	}
 	item := kmsg.ListOffsetsRequestTopic{Topic: topic}
 	for _, p := range partitions {
-		item.Partitions = append(item.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: -1, Timestamp: timestamp})
+		item.Partitions = append(item.Partitions, kmsg.ListOffsetsRequestTopicPartition{
+			Partition:          p.Partition,
+			CurrentLeaderEpoch: -1,
+			Timestamp:          timestamp,
+		})
 	}
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Topics = append(req.Topics, item)

@@ -14,8 +14,11 @@ import (
 )
 
 // chromiumFlags run Chromium headless and disable its background network traffic.
-var chromiumFlags = []string{"--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
-	"--disable-sync", "--disable-extensions", "--hide-scrollbars", "--remote-debugging-pipe"}
+var chromiumFlags = []string{
+	"--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
+	"--disable-component-update",
+	"--disable-sync", "--disable-extensions", "--hide-scrollbars", "--remote-debugging-pipe",
+}
 
 // Browser is a Chromium process with one tab. It is not safe for concurrent use.
 type Browser struct {
@@ -164,7 +167,8 @@ func (b *Browser) attachToTab() error {
 	var attached struct {
 		SessionID string `json:"sessionId"`
 	}
-	if err := b.CallDevTools("Target.attachToTarget", map[string]any{"targetId": target.TargetID, "flatten": true}, &attached); err != nil {
+	if err := b.CallDevTools("Target.attachToTarget", map[string]any{"targetId": target.TargetID, "flatten": true},
+		&attached); err != nil {
 		return err
 	}
 	b.sessionID = attached.SessionID

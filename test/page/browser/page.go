@@ -19,11 +19,18 @@ func (b *Browser) EmulateDisplay(display Display) error {
 	if display.DarkMode {
 		scheme = "dark"
 	}
-	err := b.CallDevTools("Emulation.setEmulatedMedia", map[string]any{"features": []map[string]string{{"name": "prefers-color-scheme", "value": scheme}}}, nil)
+	err := b.CallDevTools("Emulation.setEmulatedMedia",
+		map[string]any{"features": []map[string]string{{"name": "prefers-color-scheme", "value": scheme}}}, nil)
 	if err != nil {
 		return err
 	}
-	return b.CallDevTools("Emulation.setDeviceMetricsOverride", map[string]any{"width": display.Width, "height": display.Height, "deviceScaleFactor": 1, "mobile": display.Mobile}, nil)
+	return b.CallDevTools("Emulation.setDeviceMetricsOverride",
+		map[string]any{
+			"width":             display.Width,
+			"height":            display.Height,
+			"deviceScaleFactor": 1,
+			"mobile":            display.Mobile,
+		}, nil)
 }
 
 // Open navigates to url and waits until the page has loaded.
@@ -53,7 +60,8 @@ func (b *Browser) Eval(expression string, value any) error {
 			} `json:"exception"`
 		} `json:"exceptionDetails"`
 	}
-	err := b.CallDevTools("Runtime.evaluate", map[string]any{"expression": expression, "returnByValue": true, "awaitPromise": true}, &resp)
+	err := b.CallDevTools("Runtime.evaluate",
+		map[string]any{"expression": expression, "returnByValue": true, "awaitPromise": true}, &resp)
 	if err != nil {
 		return err
 	}
@@ -106,7 +114,8 @@ func (b *Browser) SaveScreenshot(file string) error {
 	var shot struct {
 		Data []byte `json:"data"`
 	}
-	err := b.CallDevTools("Page.captureScreenshot", map[string]any{"format": "png", "captureBeyondViewport": true}, &shot)
+	err := b.CallDevTools("Page.captureScreenshot", map[string]any{"format": "png", "captureBeyondViewport": true},
+		&shot)
 	if err != nil {
 		return err
 	}

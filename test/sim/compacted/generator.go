@@ -40,7 +40,8 @@ func (g Generator) oneOf(values ...int64) int64 { return values[g.Rand.IntN(len(
 func (g Generator) Settings() Settings {
 	s := g.FastCompactionSettings()
 	s.CleanupPolicy = []string{Compact, Compact, Compact, CompactAndDelete, CompactAndDelete, Delete}[g.Rand.IntN(6)]
-	s.RetentionMillis, s.RetentionBytes = g.oneOf(0, 0, 500+g.Rand.Int64N(8000), hourMillis), g.oneOf(0, 0, 500+g.Rand.Int64N(8000))
+	s.RetentionMillis, s.RetentionBytes =
+		g.oneOf(0, 0, 500+g.Rand.Int64N(8000), hourMillis), g.oneOf(0, 0, 500+g.Rand.Int64N(8000))
 	switch g.Rand.IntN(8) {
 	case 0:
 		s.MinCompactionLagMillis = hourMillis
@@ -58,8 +59,12 @@ func (g Generator) Settings() Settings {
 // AllowsFullCompaction).
 func (g Generator) FastCompactionSettings() Settings {
 	s := Settings{
-		CleanupPolicy: Compact, DeleteRetentionMillis: g.oneOf(0, g.Rand.Int64N(500), g.Rand.Int64N(4000)), MinCompactionLagMillis: g.oneOf(0, 0, g.Rand.Int64N(3000)),
-		SegmentMillis: 1 + g.Rand.Int64N(3000), SegmentBytes: g.oneOf(100+g.Rand.Int64N(2000), largeSegmentBytes), DirtyPercentMin: g.oneOf(0, 10, 50, 90),
+		CleanupPolicy:          Compact,
+		DeleteRetentionMillis:  g.oneOf(0, g.Rand.Int64N(500), g.Rand.Int64N(4000)),
+		MinCompactionLagMillis: g.oneOf(0, 0, g.Rand.Int64N(3000)),
+		SegmentMillis:          1 + g.Rand.Int64N(3000),
+		SegmentBytes:           g.oneOf(100+g.Rand.Int64N(2000), largeSegmentBytes),
+		DirtyPercentMin:        g.oneOf(0, 10, 50, 90),
 	}
 	s.MaxCompactionLagMillis = s.MinCompactionLagMillis + 1 + g.Rand.Int64N(3000)
 	return s
@@ -86,11 +91,16 @@ func (g Generator) SparseBatch(ids []uint64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return recordbatch.Filter(b, func(r recordbatch.KeyedRecord) bool { return r.Offset == int64(len(ids)-1) || g.Rand.IntN(2) == 0 })
+	return recordbatch.Filter(b, func(r recordbatch.KeyedRecord) bool {
+		return r.Offset == int64(len(ids)-1) || g.Rand.IntN(2) == 0
+	})
 }
 
 func (g Generator) record(id uint64) recordbatch.Record {
-	r := recordbatch.Record{Headers: []recordbatch.Header{{Key: recordIDHeaderKey, Value: binary.BigEndian.AppendUint64(nil, id)}}, TimestampMillis: g.Rand.Int64N(timestampMax)}
+	r := recordbatch.Record{
+		Headers:         []recordbatch.Header{{Key: recordIDHeaderKey, Value: binary.BigEndian.AppendUint64(nil, id)}},
+		TimestampMillis: g.Rand.Int64N(timestampMax),
+	}
 	if g.UniformKeys > 0 {
 		r.Key = binary.AppendUvarint(nil, uint64(g.Rand.IntN(g.UniformKeys)))
 		r.Value = bytes.Repeat([]byte{byte(id)}, g.ValueBytes)

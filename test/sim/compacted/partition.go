@@ -52,8 +52,12 @@ type raftEntry struct {
 // AddPartition adds an empty partition that starts at the given offset.
 func (t *Topic) AddPartition(first raftcore.Offset) error {
 	p := &Partition{
-		topic: t, latestByKey: map[string]*modelRecord{}, state: partition.Summary{LogStart: first, HighWatermark: first},
-		decodedBatches: batchCache{}, kv: store.NewMem(), entries: map[raftcore.Index]raftEntry{},
+		topic:          t,
+		latestByKey:    map[string]*modelRecord{},
+		state:          partition.Summary{LogStart: first, HighWatermark: first},
+		decodedBatches: batchCache{},
+		kv:             store.NewMem(),
+		entries:        map[raftcore.Index]raftEntry{},
 	}
 	t.Partitions = append(t.Partitions, p)
 	b := new(store.Batch)
@@ -120,7 +124,8 @@ func (p *Partition) Apply(a *AppliedEntry, b RecordRemovalLimits) (effects Compa
 		return effects, err
 	}
 	if p.state.HighWatermark != high {
-		return effects, violationf("the high watermark is wrong", "it is %d, but the accepted batches end at offset %d", p.state.HighWatermark, high)
+		return effects, violationf("the high watermark is wrong", "it is %d, but the accepted batches end at offset %d",
+			p.state.HighWatermark, high)
 	}
 	if err := p.checkLogStart(before.LogStart, b); err != nil || p.state.Revision == before.Revision {
 		return effects, err
@@ -142,7 +147,8 @@ func (p *Partition) addCompactionCommand(payload []byte, a *AppliedEntry, verdic
 	case verdict == raftcore.Accepted:
 		p.compactionCommands = append(p.compactionCommands, payload)
 	case verdict != raftcore.Refused && (!isRepeat || len(a.Entry.Payloads) == 1):
-		return violationf("a compaction command is invalid", "%v, in an entry of cluster version %d with %d payloads", verdict, a.Entry.Version, len(a.Entry.Payloads))
+		return violationf("a compaction command is invalid", "%v, in an entry of cluster version %d with %d payloads",
+			verdict, a.Entry.Version, len(a.Entry.Payloads))
 	}
 	return nil
 }
@@ -164,7 +170,8 @@ func (p *Partition) appendBatch(payload []byte, a *AppliedEntry, base raftcore.O
 		want = max(want, raftcore.Offset(info.BaseOffset))
 	}
 	if base != want || info.LeaderEpoch > 0 && int64(base) != info.BaseOffset {
-		return violationf("a batch is stored at the wrong offset", "offset %d, high watermark %d, header %+v", base, p.state.HighWatermark, info)
+		return violationf("a batch is stored at the wrong offset", "offset %d, high watermark %d, header %+v",
+			base, p.state.HighWatermark, info)
 	}
 	batch := bytes.Clone(payload)
 	recordbatch.SetBase(batch, int64(base), int32(a.Position.Term))

@@ -25,9 +25,13 @@ func (r *record) id() uint64 { return binary.BigEndian.Uint64(r.Headers[0].Value
 // isCopyOf reports whether r is unchanged from the original. The codec may have changed to none,
 // because compaction stores a batch uncompressed if that is smaller.
 func (r *record) isCopyOf(original *record) bool {
-	return r.Offset == original.Offset && r.TimestampMillis == original.TimestampMillis && r.leaderEpoch == original.leaderEpoch &&
-		(r.codec == original.codec || r.codec == recordbatch.Plain) && equalNullable(r.Key, original.Key) && equalNullable(r.Value, original.Value) &&
-		slices.EqualFunc(r.Headers, original.Headers, func(a, b recordbatch.Header) bool { return a.Key == b.Key && equalNullable(a.Value, b.Value) })
+	return r.Offset == original.Offset && r.TimestampMillis == original.TimestampMillis &&
+		r.leaderEpoch == original.leaderEpoch &&
+		(r.codec == original.codec || r.codec == recordbatch.Plain) && equalNullable(r.Key, original.Key) &&
+		equalNullable(r.Value, original.Value) &&
+		slices.EqualFunc(r.Headers, original.Headers, func(a, b recordbatch.Header) bool {
+			return a.Key == b.Key && equalNullable(a.Value, b.Value)
+		})
 }
 
 func equalNullable(a, b []byte) bool { return (a == nil) == (b == nil) && bytes.Equal(a, b) }
@@ -44,7 +48,8 @@ func decodeBatch(b []byte) ([]record, error) {
 		decoded, err = recordbatch.Decode(b)
 	}
 	if err != nil || len(decoded) == 0 || decoded[len(decoded)-1].Offset != info.EndOffset()-1 {
-		return nil, violationf("a stored batch is malformed", "header %+v, %d records, error %v", info, len(decoded), err)
+		return nil, violationf("a stored batch is malformed", "header %+v, %d records, error %v",
+			info, len(decoded), err)
 	}
 	records := make([]record, len(decoded))
 	for i := range decoded {

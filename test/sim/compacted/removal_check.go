@@ -27,20 +27,26 @@ func (p *Partition) checkLogStart(before raftcore.Offset, b RecordRemovalLimits)
 		}
 	}
 	if !p.topic.anySettingsVersionMatches(func(v settingsVersion) bool {
-		return v.CleanupPolicy != Compact && (v.RetentionBytes > 0 || v.RetentionMillis > 0 && newestMillis+v.RetentionMillis <= b.LeaderTimeMillisMax)
+		return v.CleanupPolicy != Compact &&
+			(v.RetentionBytes > 0 || v.RetentionMillis > 0 && newestMillis+v.RetentionMillis <= b.LeaderTimeMillisMax)
 	}) {
-		return violationf("the log start moves without a reason", "from offset %d to %d, past a record of time %d at time %d; settings %+v", before, p.state.LogStart, newestMillis, b.LeaderTimeMillisMax, p.topic.settingsVersions)
+		return violationf("the log start moves without a reason",
+			"from offset %d to %d, past a record of time %d at time %d; settings %+v",
+			before, p.state.LogStart, newestMillis, b.LeaderTimeMillisMax, p.topic.settingsVersions)
 	}
 	return nil
 }
 
 // checkCompactionCommand checks the state after an accepted compaction command.
-func (p *Partition) checkCompactionCommand(s ReplicaView, before *partition.Summary, b RecordRemovalLimits, effects *CompactionCounts) error {
+func (p *Partition) checkCompactionCommand(
+	s ReplicaView, before *partition.Summary, b RecordRemovalLimits, effects *CompactionCounts,
+) error {
 	now := &p.state
 	switch {
 	case !p.topic.anySettingsVersionMatches(func(v settingsVersion) bool { return v.isCompacting }):
 		return violationf("a topic is compacted although compaction is off", "settings %+v", p.topic.settingsVersions)
-	case now.LogStart != before.LogStart || now.CleanEnd < before.CleanEnd || now.Horizon < before.Horizon || now.PurgedEnd < before.PurgedEnd:
+	case now.LogStart != before.LogStart || now.CleanEnd < before.CleanEnd || now.Horizon < before.Horizon ||
+		now.PurgedEnd < before.PurgedEnd:
 		return violationf("compaction moves an offset that it must not move", "before %+v, after %+v", *before, *now)
 	}
 	missing, err := p.findMissingRecords(s)
@@ -59,7 +65,8 @@ func (p *Partition) checkCompactionCommand(s ReplicaView, before *partition.Summ
 		case r.offset() < before.CleanEnd && p.isExpiredTombstone(r, b):
 			effects.ExpiredTombstones++
 		default:
-			return violationf("compaction removes a record without a reason", "%+v, whose successor is %+v, at time %d; before %+v, after %+v; settings %+v",
+			return violationf("compaction removes a record without a reason",
+				"%+v, whose successor is %+v, at time %d; before %+v, after %+v; settings %+v",
 				*r, r.nextWithSameKey, b.LeaderTimeMillisMax, *before, *now, p.topic.settingsVersions)
 		}
 	}
@@ -91,11 +98,13 @@ func (p *Partition) findMissingRecords(s ReplicaView) (missing []*modelRecord, e
 			case served[0].isCopyOf(&r.record) && served[0].appendTimeMillis == r.appendTimeMillis:
 				served = served[1:]
 			default:
-				return nil, violationf("compaction changes or restores a record", "read %+v, expected %+v", served[0], *r)
+				return nil, violationf("compaction changes or restores a record",
+					"read %+v, expected %+v", served[0], *r)
 			}
 		}
 		if len(served) > 0 {
-			return nil, violationf("compaction changes or restores a record", "read %+v, which is not in the log", served[0])
+			return nil, violationf("compaction changes or restores a record", "read %+v, which is not in the log",
+				served[0])
 		}
 		next = end
 	}
@@ -111,22 +120,24 @@ func (p *Partition) findMissingRecords(s ReplicaView) (missing []*modelRecord, e
 // packedEnd has already left the active segment. Only min.compaction.lag.ms then applies to its
 // age, even if segment.ms has been raised since.
 func (p *Partition) isSuperseded(r *modelRecord, packedEnd raftcore.Offset, b RecordRemovalLimits) bool {
-	return r.nextWithSameKey != nil && r.nextWithSameKey.offset() < p.state.Horizon && p.topic.anySettingsVersionMatches(func(v settingsVersion) bool {
-		age := v.compactableAgeMillisMin()
-		if r.nextWithSameKey.offset() < packedEnd {
-			age = v.MinCompactionLagMillis
-		}
-		return v.isCompacting && (age == 0 || r.nextWithSameKey.appendTimeMillis+age <= b.LeaderTimeMillisMax)
-	})
+	return r.nextWithSameKey != nil && r.nextWithSameKey.offset() < p.state.Horizon &&
+		p.topic.anySettingsVersionMatches(func(v settingsVersion) bool {
+			age := v.compactableAgeMillisMin()
+			if r.nextWithSameKey.offset() < packedEnd {
+				age = v.MinCompactionLagMillis
+			}
+			return v.isCompacting && (age == 0 || r.nextWithSameKey.appendTimeMillis+age <= b.LeaderTimeMillisMax)
+		})
 }
 
 // isExpiredTombstone reports whether r is a tombstone that compaction may remove, because its
 // delete.retention.ms has passed. The tombstone must also lie in the fully compacted part of the
 // log. In that part, checkKeysAreUnique has verified that no older value of the key remains.
 func (p *Partition) isExpiredTombstone(r *modelRecord, b RecordRemovalLimits) bool {
-	return r.isTombstone() && r.offset() < p.state.PurgedEnd && p.topic.anySettingsVersionMatches(func(v settingsVersion) bool {
-		return v.isCompacting && r.compactedAtMillis+v.DeleteRetentionMillis <= b.LeaderTimeMillisMax
-	})
+	return r.isTombstone() && r.offset() < p.state.PurgedEnd &&
+		p.topic.anySettingsVersionMatches(func(v settingsVersion) bool {
+			return v.isCompacting && r.compactedAtMillis+v.DeleteRetentionMillis <= b.LeaderTimeMillisMax
+		})
 }
 
 // checkKeysAreUnique checks that each key occurs at most once in the fully compacted part of the
@@ -138,11 +149,13 @@ func (p *Partition) isExpiredTombstone(r *modelRecord, b RecordRemovalLimits) bo
 func (p *Partition) checkKeysAreUnique(retained []*modelRecord) error {
 	for _, r := range retained {
 		next := r.nextWithSameKey
-		for next != nil && next.removedAtRevision != 0 && next.nextWithSameKey != nil && next.nextWithSameKey.offset() < p.state.Horizon {
+		for next != nil && next.removedAtRevision != 0 && next.nextWithSameKey != nil &&
+			next.nextWithSameKey.offset() < p.state.Horizon {
 			next = next.nextWithSameKey
 		}
 		if next != nil && next.offset() < p.state.CleanEnd {
-			return violationf("a superseded record stays before the clean end", "key %q at offsets %d and %d; %+v", r.Key, r.Offset, next.Offset, p.state)
+			return violationf("a superseded record stays before the clean end", "key %q at offsets %d and %d; %+v",
+				r.Key, r.Offset, next.Offset, p.state)
 		}
 	}
 	return nil
@@ -158,18 +171,25 @@ func (p *Partition) checkOffsetLookups(s ReplicaView, retained []*modelRecord) e
 	// A lookup may return an offset whose record compaction has removed. The result is correct if a
 	// read from that offset begins with the first retained record that matches the lookup.
 	check := func(search string, got raftcore.Offset, err error, matches func(*modelRecord) bool) error {
-		if err != nil || slices.IndexFunc(retained, matches) != slices.IndexFunc(retained, func(r *modelRecord) bool { return r.offset() >= got }) {
-			return violationf("a search returns the wrong offset", "the search by %s for %+v returns offset %d, error %v; %+v", search, *probe, got, err, p.state)
+		if err != nil ||
+			slices.IndexFunc(retained, matches) !=
+				slices.IndexFunc(retained, func(r *modelRecord) bool { return r.offset() >= got }) {
+			return violationf("a search returns the wrong offset",
+				"the search by %s for %+v returns offset %d, error %v; %+v", search, *probe, got, err, p.state)
 		}
 		return nil
 	}
 	_, end, err := partition.LeaderEpochEndOffset(s.View, s.keyPrefix, s.entries, uint64(probe.leaderEpoch))
 	byEpoch := check("leader epoch", end, err, func(r *modelRecord) bool { return r.leaderEpoch > probe.leaderEpoch })
 	first, err := partition.OffsetAtAppendTime(s.View, s.keyPrefix, s.entries, probe.appendTimeMillis)
-	byAppendTime := check("append time", first, err, func(r *modelRecord) bool { return r.appendTimeMillis >= probe.appendTimeMillis })
+	byAppendTime := check("append time", first, err, func(r *modelRecord) bool {
+		return r.appendTimeMillis >= probe.appendTimeMillis
+	})
 	found, _, err := partition.FindByTimestamp(s.View, s.keyPrefix, s.entries, probe.TimestampMillis)
 	if errors.Is(err, partition.ErrTimeIndexIncomplete) { // the partition predates the time index
 		return errors.Join(byEpoch, byAppendTime)
 	}
-	return errors.Join(byEpoch, byAppendTime, check("timestamp", found.Offset, err, func(r *modelRecord) bool { return r.TimestampMillis >= probe.TimestampMillis }))
+	return errors.Join(byEpoch, byAppendTime, check("timestamp", found.Offset, err, func(r *modelRecord) bool {
+		return r.TimestampMillis >= probe.TimestampMillis
+	}))
 }

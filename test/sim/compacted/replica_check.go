@@ -31,7 +31,9 @@ const fullScanReadBytes = 1 << 20
 // readWithAppendTimes returns the records of one Raft entry, starting at the given offset, and the
 // offset after them. The entry may be a pack (an entry of compacted records). The starting offset
 // must be below the high watermark.
-func (s ReplicaView) readWithAppendTimes(cache batchCache, from raftcore.Offset) (served []modelRecord, end raftcore.Offset, err error) {
+func (s ReplicaView) readWithAppendTimes(
+	cache batchCache, from raftcore.Offset,
+) (served []modelRecord, end raftcore.Offset, err error) {
 	batches, err := partition.ReadStoredBatches(s.View, s.keyPrefix, s.entries, from, 1)
 	if err != nil {
 		return nil, 0, err
@@ -56,7 +58,9 @@ func (s ReplicaView) readWithAppendTimes(cache batchCache, from raftcore.Offset)
 // read reads from a replica as a client does, and checks the result against the model. The replica
 // must serve exactly the records that remain after the compaction commands that it has applied so
 // far.
-func (p *Partition) read(s ReplicaView, from raftcore.Offset, opts partition.ReadOptions) (c partition.Chunk, served []record, err error) {
+func (p *Partition) read(
+	s ReplicaView, from raftcore.Offset, opts partition.ReadOptions,
+) (c partition.Chunk, served []record, err error) {
 	c, err = partition.Read(s.View, s.keyPrefix, s.entries, from, opts)
 	if err != nil {
 		return c, nil, err
@@ -79,7 +83,9 @@ func (p *Partition) read(s ReplicaView, from raftcore.Offset, opts partition.Rea
 		return r.removedAtRevision != 0 && r.removedAtRevision <= c.Compaction.Revision
 	})
 	if !slices.EqualFunc(served, want, func(got record, r *modelRecord) bool { return got.isCopyOf(&r.record) }) {
-		return c, nil, violationf("a read differs from the log", "offsets [%d, %d) at revision %d have %d records, but the read returns %+v", from, c.Next, c.Compaction.Revision, len(want), served)
+		return c, nil, violationf("a read differs from the log",
+			"offsets [%d, %d) at revision %d have %d records, but the read returns %+v",
+			from, c.Next, c.Compaction.Revision, len(want), served)
 	}
 	return c, served, nil
 }
@@ -118,7 +124,8 @@ func CheckRetainedRaftEntries(s ReplicaView, stored []raftcore.Index, lastTrunca
 		stored, err = s.withoutUncompactedEntries(stored, held)
 	}
 	if err == nil && !slices.Equal(held, stored) {
-		return violationf("the truncated log holds the wrong entries", "up to index %d, the store has the entries %v, but the packs are in %v", lastTruncated, stored, held)
+		return violationf("the truncated log holds the wrong entries",
+			"up to index %d, the store has the entries %v, but the packs are in %v", lastTruncated, stored, held)
 	}
 	return err
 }
@@ -198,9 +205,11 @@ func (p *Partition) CheckRecoveredReplica(s ReplicaView, end raftcore.Offset) er
 	}
 	for _, r := range p.recordsIn(state.LogStart, end) {
 		got, isServed := byOffset[r.Offset]
-		mayBeRemoved := r.Key != nil && state.Revision > 0 && (r.offset() < state.PurgedEnd || lastOffsetByKey[string(r.Key)] > r.Offset)
+		mayBeRemoved := r.Key != nil && state.Revision > 0 &&
+			(r.offset() < state.PurgedEnd || lastOffsetByKey[string(r.Key)] > r.Offset)
 		if isServed && !got.isCopyOf(&r.record) || !isServed && !mayBeRemoved {
-			return violationf("recovery lost guaranteed records", "offsets before %d were guaranteed, but %+v is missing or changed; %+v", end, *r, state)
+			return violationf("recovery lost guaranteed records",
+				"offsets before %d were guaranteed, but %+v is missing or changed; %+v", end, *r, state)
 		}
 	}
 	return nil

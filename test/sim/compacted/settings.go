@@ -40,7 +40,10 @@ func (s *Settings) kafkaSettings() []*metav1.TopicSetting {
 		{Name: "cleanup.policy", Value: new(s.CleanupPolicy)},
 		{Name: "delete.retention.ms", Value: number(s.DeleteRetentionMillis)},
 		{Name: "max.compaction.lag.ms", Value: number(s.MaxCompactionLagMillis)},
-		{Name: "min.cleanable.dirty.ratio", Value: new(strconv.FormatFloat(float64(s.DirtyPercentMin)/100, 'f', 2, 64))},
+		{
+			Name:  "min.cleanable.dirty.ratio",
+			Value: new(strconv.FormatFloat(float64(s.DirtyPercentMin)/100, 'f', 2, 64)),
+		},
 		{Name: "min.compaction.lag.ms", Value: number(s.MinCompactionLagMillis)},
 		{Name: "segment.bytes", Value: number(s.SegmentBytes)},
 		{Name: "segment.ms", Value: number(s.SegmentMillis)},
@@ -88,12 +91,20 @@ type Topic struct {
 // create the real topic. If s is nil, the model uses the delete cleanup policy and the TopicConfig
 // is nil.
 func NewTopic(s *Settings, isCompacting bool) (*Topic, *metav1.TopicConfig) {
-	t := &Topic{settingsVersions: []settingsVersion{{Settings: Settings{CleanupPolicy: Delete}}}, requestedChanges: map[string]SettingsChange{}}
+	t := &Topic{
+		settingsVersions: []settingsVersion{{Settings: Settings{CleanupPolicy: Delete}}},
+		requestedChanges: map[string]SettingsChange{},
+	}
 	if s == nil {
 		return t, nil
 	}
 	t.settingsVersions[0] = settingsVersion{Settings: *s, isCompacting: isCompacting}
-	return t, &metav1.TopicConfig{RetentionMs: s.RetentionMillis, RetentionBytes: s.RetentionBytes, Settings: s.kafkaSettings(), Compacting: isCompacting}
+	return t, &metav1.TopicConfig{
+		RetentionMs:    s.RetentionMillis,
+		RetentionBytes: s.RetentionBytes,
+		Settings:       s.kafkaSettings(),
+		Compacting:     isCompacting,
+	}
 }
 
 // LatestSettings returns the latest committed settings, and whether they enable compaction.
@@ -106,7 +117,11 @@ func (t *Topic) LatestSettings() (s Settings, isCompacting bool) {
 // proposes the command, the caller must pass the encoded command to Topic.ExpectSettingsChange.
 func (c *SettingsChange) AlterCommand(topicID uint64) *metav1.Command {
 	return &metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{
-		TopicId: topicID, RetentionMs: new(c.RetentionMillis), RetentionBytes: new(c.RetentionBytes), Settings: c.kafkaSettings(), Compacting: c.Compacting,
+		TopicId:        topicID,
+		RetentionMs:    new(c.RetentionMillis),
+		RetentionBytes: new(c.RetentionBytes),
+		Settings:       c.kafkaSettings(),
+		Compacting:     c.Compacting,
 	}}}
 }
 

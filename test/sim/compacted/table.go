@@ -21,7 +21,11 @@ type KeyValueTable struct {
 // NewKeyValueTable returns an empty KeyValueTable for a client that will read the whole partition.
 // Call it just before the client asks the leader for the log start and end offsets.
 func (p *Partition) NewKeyValueTable() *KeyValueTable {
-	return &KeyValueTable{model: p, compactedUpToAtReadStart: p.state.CleanEnd, offsetByKey: map[string]raftcore.Offset{}}
+	return &KeyValueTable{
+		model:                    p,
+		compactedUpToAtReadStart: p.state.CleanEnd,
+		offsetByKey:              map[string]raftcore.Offset{},
+	}
 }
 
 // SetLeaderOffsets stores the offsets that the partition's leader has returned to the client.
@@ -41,7 +45,8 @@ func (t *KeyValueTable) IsComplete() bool { return t.nextOffset >= t.endOffset }
 // rules as the broker's Read call, so it does nothing if the replica lags too far behind.
 func (t *KeyValueTable) ReadChunk(s ReplicaView, opts partition.ReadOptions) error {
 	local, err := partition.LoadSummary(s.View, s.keyPrefix)
-	if err != nil || t.nextOffset >= local.HighWatermark || !partition.IsCompactionCaughtUp(local.CleanEnd, t.leaderCompactedUpTo) {
+	if err != nil || t.nextOffset >= local.HighWatermark ||
+		!partition.IsCompactionCaughtUp(local.CleanEnd, t.leaderCompactedUpTo) {
 		return err
 	}
 	c, served, err := t.model.read(s, t.nextOffset, opts)
@@ -71,7 +76,9 @@ func (t *KeyValueTable) checkNoDeletedValue(served []record) error {
 	for i := range served {
 		r := t.model.recordsIn(served[i].offset(), served[i].offset()+1)[0]
 		if s := r.nextWithSameKey; s != nil && s.isTombstone() && s.offset() < t.compactedUpToAtReadStart {
-			return violationf("a reader gets a deleted value", "key %q at offset %d, deleted at offset %d; the clean end was %d before the read", r.Key, r.Offset, s.Offset, t.compactedUpToAtReadStart)
+			return violationf("a reader gets a deleted value",
+				"key %q at offset %d, deleted at offset %d; the clean end was %d before the read",
+				r.Key, r.Offset, s.Offset, t.compactedUpToAtReadStart)
 		}
 	}
 	return nil
@@ -91,9 +98,12 @@ func (t *KeyValueTable) Check() error {
 		}
 		switch got, hasValue := t.offsetByKey[string(r.Key)]; {
 		case !r.isTombstone() && (!hasValue || got != r.offset()):
-			return violationf("a reader misses the latest value of a key", "key %q at offset %d, in a read of the offsets [%d, %d)", r.Key, r.Offset, t.startOffset, t.endOffset)
+			return violationf("a reader misses the latest value of a key",
+				"key %q at offset %d, in a read of the offsets [%d, %d)", r.Key, r.Offset, t.startOffset, t.endOffset)
 		case r.isTombstone() && hasValue && (r.removedAtRevision == 0 || r.offset() < t.compactedUpToAtReadStart):
-			return violationf("a reader keeps a deleted key", "key %q from offset %d, deleted at offset %d, in a read of the offsets [%d, %d)", r.Key, got, r.Offset, t.startOffset, t.endOffset)
+			return violationf("a reader keeps a deleted key",
+				"key %q from offset %d, deleted at offset %d, in a read of the offsets [%d, %d)",
+				r.Key, got, r.Offset, t.startOffset, t.endOffset)
 		}
 	}
 	return nil

@@ -56,7 +56,8 @@ func (lm *appendLogMatcher) checkRecordsMatchLog(r OpRef) *Violation {
 			return newViolation(RuleLostRecord, "%s; the final log is [%d, %d) and does not have %d at %d",
 				lm.history.Describe(r), lm.history.logStart, len(lm.recordValueByOffset), v, o)
 		}
-		return newViolation(RuleChangedRecord, "%s; offset %d should hold %d and holds %d%s", lm.history.Describe(r), o, v, lm.recordValueByOffset[o], lm.describeObservingOp(o))
+		return newViolation(RuleChangedRecord, "%s; offset %d should hold %d and holds %d%s",
+			lm.history.Describe(r), o, v, lm.recordValueByOffset[o], lm.describeObservingOp(o))
 	}
 	return nil
 }
@@ -85,7 +86,8 @@ func (lm *appendLogMatcher) checkBatchesMatchAppends() *Violation {
 			continue
 		}
 		if offset, acked := lm.ackedOffset(int32(i)); acked {
-			return newViolation(RuleOffsetAckedTwice, "offset %d was given to another append of the same records as well as to %s",
+			return newViolation(RuleOffsetAckedTwice,
+				"offset %d was given to another append of the same records as well as to %s",
 				offset, lm.describeAttempts(s))
 		}
 		if len(lm.unobservedOffsets) == 0 {
@@ -99,7 +101,8 @@ func (lm *appendLogMatcher) checkBatchesMatchAppends() *Violation {
 		c := &lm.distinctBatches[o.distinctBatchIndex]
 		appended := lm.describeAttempts(&lm.appendsWithRetries[c.appendIndexes[0]])
 		if !slices.ContainsFunc(c.appendIndexes, lm.mayHaveBeenStored) {
-			return newViolation(RuleFailedAppendStored, "the log has at %d what cannot be stored: %s", o.baseOffset, appended)
+			return newViolation(RuleFailedAppendStored, "the log has at %d what cannot be stored: %s",
+				o.baseOffset, appended)
 		}
 		return newViolation(RuleStoredTwice, "the batch at %d occurs %d times; %d appends can have stored it, first %s",
 			o.baseOffset, len(c.storedBatchIndexes), len(c.appendIndexes), appended)
@@ -126,14 +129,18 @@ func (lm *appendLogMatcher) checkEndOffsets() *Violation {
 		end := op.endOffset()
 		switch {
 		case end > int64(len(lm.recordValueByOffset)):
-			return newViolation(RuleLostRecord, "the final log ends at %d: %s", len(lm.recordValueByOffset), lm.history.Describe(OpRef(i)))
+			return newViolation(RuleLostRecord, "the final log ends at %d: %s",
+				len(lm.recordValueByOffset), lm.history.Describe(OpRef(i)))
 		case op.Kind == GetOffsets && (op.LogStart < 0 || op.LogStart > end):
-			return newViolation(RuleInvalidLogStart, "the log start is not within the log: %s", lm.history.Describe(OpRef(i)))
+			return newViolation(RuleInvalidLogStart, "the log start is not within the log: %s",
+				lm.history.Describe(OpRef(i)))
 		case op.Kind == GetOffsets && op.LogStart > lm.history.logStart:
-			return newViolation(RuleInvalidLogStart, "the final log starts at %d: %s", lm.history.logStart, lm.history.Describe(OpRef(i)))
+			return newViolation(RuleInvalidLogStart, "the final log starts at %d: %s",
+				lm.history.logStart, lm.history.Describe(OpRef(i)))
 		case lm.isInsideBatch(end):
 			o := lm.storedBatches[lm.storedBatchByOffset[end]]
-			return newViolation(RuleEndOffsetInsideBatch, "the batch at [%d, %d) is one: %s", o.baseOffset, o.endOffset, lm.history.Describe(OpRef(i)))
+			return newViolation(RuleEndOffsetInsideBatch, "the batch at [%d, %d) is one: %s",
+				o.baseOffset, o.endOffset, lm.history.Describe(OpRef(i)))
 		}
 	}
 	return nil
@@ -141,7 +148,8 @@ func (lm *appendLogMatcher) checkEndOffsets() *Violation {
 
 // isInsideBatch reports whether offset is inside a batch, after its first record.
 func (lm *appendLogMatcher) isInsideBatch(offset int64) bool {
-	return offset > 0 && offset < int64(len(lm.recordValueByOffset)) && lm.storedBatchByOffset[offset] != noIndex && lm.storedBatchByOffset[offset] == lm.storedBatchByOffset[offset-1]
+	return offset > 0 && offset < int64(len(lm.recordValueByOffset)) && lm.storedBatchByOffset[offset] != noIndex &&
+		lm.storedBatchByOffset[offset] == lm.storedBatchByOffset[offset-1]
 }
 
 // checkProducerSequences checks the stored batches of each idempotent producer. Within an epoch,
@@ -207,7 +215,8 @@ func (lm *appendLogMatcher) checkBatchSequence(o int32, want Producer, previous 
 		after = lm.history.Describe(previous)
 	}
 	if wrongOrder {
-		return newViolation(RuleSequenceOutOfOrder, "at %d stands %s, after %s", lm.storedBatches[o].baseOffset, lm.history.Describe(r), after)
+		return newViolation(RuleSequenceOutOfOrder, "at %d stands %s, after %s",
+			lm.storedBatches[o].baseOffset, lm.history.Describe(r), after)
 	}
 	return newViolation(RuleSequenceGap, "at %d stands %s, after %s: sequence %d is missing",
 		lm.storedBatches[o].baseOffset, lm.history.Describe(r), after, want.Sequence)

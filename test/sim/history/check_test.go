@@ -8,7 +8,8 @@ func checkLinearizable(t *testing.T, h *History) error {
 	t.Helper()
 	stats, err := CheckWithPorcupine(h, PorcupineLimits{})
 	if stats.UndecidedWindows > 0 {
-		t.Errorf("CheckWithPorcupine left %d of %d windows undecided after %d steps, want 0", stats.UndecidedWindows, stats.Windows, stats.MostStepsPerWindow)
+		t.Errorf("CheckWithPorcupine left %d of %d windows undecided after %d steps, want 0",
+			stats.UndecidedWindows, stats.Windows, stats.MostStepsPerWindow)
 	}
 	return err
 }
@@ -27,7 +28,9 @@ func TestCheckersAcceptCorrectHistories(t *testing.T) {
 			fired[what] += n
 		}
 	}
-	for _, what := range []string{"leader", "unknown", "lost", "late", "retry", "gap", "duplicate", "forgotten", "truncate"} {
+	for _, what := range []string{
+		"leader", "unknown", "lost", "late", "retry", "gap", "duplicate", "forgotten", "truncate",
+	} {
 		if fired[what] < 100 {
 			t.Errorf("generator produced event %q %d times, want at least 100", what, fired[what])
 		}

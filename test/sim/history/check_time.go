@@ -51,7 +51,9 @@ func (lm *appendLogMatcher) checkRealTimeOrder() *Violation {
 
 // checkResponseNotStale checks that the response to r is not stale. Its end offset and log start
 // offset must be at least those that other responses had returned before r was called.
-func (lm *appendLogMatcher) checkResponseNotStale(r OpRef, provenEnd int64, endProof OpRef, logStart int64, logStartProof OpRef) *Violation {
+func (lm *appendLogMatcher) checkResponseNotStale(
+	r OpRef, provenEnd int64, endProof OpRef, logStart int64, logStartProof OpRef,
+) *Violation {
 	op := &lm.history.ops[r]
 	if !op.returnedExactEndOffset() {
 		return nil
@@ -72,7 +74,8 @@ func (lm *appendLogMatcher) checkResponseNotStale(r OpRef, provenEnd int64, endP
 func (lm *appendLogMatcher) checkSentBeforeObserved(provenBy []OpRef) *Violation {
 	for _, o := range lm.storedBatches {
 		r := provenBy[o.baseOffset]
-		if o.appendIndex == noIndex || r == noIndex || lm.earliestStoreTime(o.appendIndex).Before(lm.history.ops[r].ReturnTime) {
+		if o.appendIndex == noIndex || r == noIndex ||
+			lm.earliestStoreTime(o.appendIndex).Before(lm.history.ops[r].ReturnTime) {
 			continue
 		}
 		rule := RuleEndOffsetTooHigh
@@ -83,7 +86,8 @@ func (lm *appendLogMatcher) checkSentBeforeObserved(provenBy []OpRef) *Violation
 			rule = RuleReadBeforeAppend
 		}
 		return newViolation(rule, "[%d, %d) was appended by %s, after it had been shown by %s",
-			o.baseOffset, o.endOffset, lm.describeAttempts(&lm.appendsWithRetries[o.appendIndex]), lm.history.Describe(r))
+			o.baseOffset, o.endOffset, lm.describeAttempts(&lm.appendsWithRetries[o.appendIndex]),
+			lm.history.Describe(r))
 	}
 	return nil
 }

@@ -112,7 +112,8 @@ func TestCheckersAgreeOnPerturbedHistories(t *testing.T) {
 				t.Fatalf("seed %d: CheckWithPorcupine stats = %+v, want no undecided windows", seed, stats)
 			}
 			if isDetectableByPorcupine(err) != (other != nil) {
-				t.Fatalf("seed %d, %d responses per window: Check = %v, CheckWithPorcupine = %v, want them to agree", seed, answers, err, other)
+				t.Fatalf("seed %d, %d responses per window: Check = %v, CheckWithPorcupine = %v, want them to agree",
+					seed, answers, err, other)
 			}
 		}
 		if isDetectableByPorcupine(err) {
@@ -137,12 +138,20 @@ func checkWithNaiveModel(h *History, stepsMax int) (ok, decided bool) {
 		if op.Outcome == Failed || op.Kind != Append && op.Outcome == Unknown {
 			continue
 		}
-		ops = append(ops, porcupine.Operation{Input: OpRef(i), Call: 2 * op.CallTime.Seq, Return: logicalTime(op.ReturnTime)})
+		ops = append(ops, porcupine.Operation{
+			Input:  OpRef(i),
+			Call:   2 * op.CallTime.Seq,
+			Return: logicalTime(op.ReturnTime),
+		})
 	}
 	// Add a read of the final log after all responses. An unanswered append may never have been
 	// stored. Porcupine can order such an append after this read, where no other operation observes
 	// it.
-	ops = append(ops, porcupine.Operation{Input: OpRef(noIndex), Call: 2*h.lastEventTime.Seq + 1, Return: infiniteTime - 1})
+	ops = append(ops, porcupine.Operation{
+		Input:  OpRef(noIndex),
+		Call:   2*h.lastEventTime.Seq + 1,
+		Return: infiniteTime - 1,
+	})
 	taken := 0
 	ok = porcupine.CheckOperations(porcupine.Model{
 		Init: func() any { return []uint64(nil) },
@@ -217,7 +226,8 @@ func TestCheckAgreesWithReferenceModel(t *testing.T) {
 		}
 	}
 	if good < 300 || bad < 300 || undecided > 60 {
-		t.Errorf("reference model accepted %d histories, rejected %d and left %d undecided, want at least 300, at least 300 and at most 60", good, bad, undecided)
+		t.Errorf("reference model accepted %d histories, rejected %d and left %d undecided, want at least 300, "+
+			"at least 300 and at most 60", good, bad, undecided)
 	}
 	t.Logf("%d good, %d bad, %d undecided", good, bad, undecided)
 }

@@ -149,9 +149,12 @@ func (g *historyGenerator) timeOutRequest(c *generatedClient, r *generatedReques
 func (g *historyGenerator) finishRequest(c *generatedClient, r *generatedRequest, maybeUnstored bool) {
 	c.inFlight = slices.DeleteFunc(c.inFlight, func(o *generatedRequest) bool { return o == r })
 	idempotent := c.producer.ID != 0
-	if r.kind == Append && (maybeUnstored && (idempotent || g.randomBoolPercent(50)) || !idempotent && g.randomBoolPercent(5)) {
+	if r.kind == Append &&
+		(maybeUnstored && (idempotent || g.randomBoolPercent(50)) || !idempotent && g.randomBoolPercent(5)) {
 		c.batchesToRetry = append(c.batchesToRetry, r.batch)
-		slices.SortStableFunc(c.batchesToRetry, func(a, b generatedBatch) int { return int(a.producer.Sequence - b.producer.Sequence) })
+		slices.SortStableFunc(c.batchesToRetry, func(a, b generatedBatch) int {
+			return int(a.producer.Sequence - b.producer.Sequence)
+		})
 	}
 }
 

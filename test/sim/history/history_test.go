@@ -71,7 +71,11 @@ func TestCheckRejectsOutOfRangeOffsets(t *testing.T) {
 		h.SetFinalLog(0, []uint64{1, 2, 3, 4})
 		expectViolation(t, h, RuleWrongOffset)
 	}
-	for high, rule := range map[int64]string{-1: RuleInvalidLogStart, math.MinInt64: RuleInvalidLogStart, math.MaxInt64: RuleLostRecord} {
+	for high, rule := range map[int64]string{
+		-1:            RuleInvalidLogStart,
+		math.MinInt64: RuleInvalidLogStart,
+		math.MaxInt64: RuleLostRecord,
+	} {
 		h := new(History)
 		h.RecordOffsetsResponse(h.RecordOffsetsRequest(0, 1), 1, 0, high)
 		h.SetFinalLog(0, nil)
@@ -217,7 +221,8 @@ func TestViolationDescribesOperations(t *testing.T) {
 			}
 		}
 	}
-	want := "{client 1 appends [71 72] as producer 4 epoch 2 sequence 0 at 100ns #1, acknowledged as [0, 2) at 250ns #2}"
+	want := "{client 1 appends [71 72] as producer 4 epoch 2 sequence 0 at 100ns #1, " +
+		"acknowledged as [0, 2) at 250ns #2}"
 	if err := Check(h); !strings.Contains(err.Error(), want) {
 		t.Errorf("Check = %v, want a violation containing %q", err, want)
 	}
@@ -239,10 +244,12 @@ func TestCheckersRejectMisrecordedHistory(t *testing.T) {
 			h.RecordOffsetsResponse(r, 1, 0, 0)
 			h.RecordOffsetsResponse(r, 2, 0, 0)
 		},
-		"end acknowledged":  func(h *History) { h.RecordAck(h.RecordOffsetsRequest(0, 1), 1, 0) },
-		"append with bound": func(h *History) { h.RecordOffsetsResponse(h.RecordAppend(0, 1, Producer{}, []uint64{2}), 1, 0, 0) },
-		"zero value":        func(h *History) { h.RecordAppend(0, 1, Producer{}, []uint64{0}) },
-		"value twice":       func(h *History) { h.RecordAppend(0, 1, Producer{}, []uint64{2, 2}) },
+		"end acknowledged": func(h *History) { h.RecordAck(h.RecordOffsetsRequest(0, 1), 1, 0) },
+		"append with bound": func(h *History) {
+			h.RecordOffsetsResponse(h.RecordAppend(0, 1, Producer{}, []uint64{2}), 1, 0, 0)
+		},
+		"zero value":  func(h *History) { h.RecordAppend(0, 1, Producer{}, []uint64{0}) },
+		"value twice": func(h *History) { h.RecordAppend(0, 1, Producer{}, []uint64{2, 2}) },
 		"value in two batches": func(h *History) {
 			h.RecordAppend(0, 1, Producer{}, []uint64{2, 3})
 			h.RecordAppend(0, 1, Producer{}, []uint64{2, 4})
@@ -277,7 +284,8 @@ func TestPorcupineStepLimitIsNotViolation(t *testing.T) {
 	}
 	full, err := CheckWithPorcupine(h, PorcupineLimits{})
 	if err != nil || full.UndecidedWindows != 0 || full.Windows != stats.Windows || full.MostStepsPerWindow <= 40 {
-		t.Errorf("CheckWithPorcupine(default limits) = %+v, %v, want %d windows, none undecided, and MostStepsPerWindow above 40", full, err, stats.Windows)
+		t.Errorf("CheckWithPorcupine(default limits) = %+v, %v, want %d windows, none undecided, "+
+			"and MostStepsPerWindow above 40", full, err, stats.Windows)
 	}
 }
 
@@ -294,6 +302,7 @@ func TestPorcupineCountsSkippedWindows(t *testing.T) {
 	h.ops[i].HighWatermark = math.MaxInt64
 	stats, err := CheckWithPorcupine(h, PorcupineLimits{ResponsesPerWindowMin: 20})
 	if err == nil || stats.Windows+stats.SkippedWindows != whole.Windows || stats.SkippedWindows == 0 {
-		t.Errorf("CheckWithPorcupine(corrupted history) = %+v, %v, want a violation, some skipped windows, and the window total of %+v", stats, err, whole)
+		t.Errorf("CheckWithPorcupine(corrupted history) = %+v, %v, want a violation, some skipped windows, "+
+			"and the window total of %+v", stats, err, whole)
 	}
 }

@@ -66,7 +66,10 @@ func newAppendLogMatcher(h *History) (*appendLogMatcher, error) {
 	if h.recordingErr != nil {
 		return nil, h.recordingErr
 	}
-	lm := &appendLogMatcher{history: h, batchPositionByValue: make(map[uint64]recordPositionInBatch, int64(len(h.finalLog))+h.logStart)}
+	lm := &appendLogMatcher{
+		history:              h,
+		batchPositionByValue: make(map[uint64]recordPositionInBatch, int64(len(h.finalLog))+h.logStart),
+	}
 	if err := lm.groupAppendsByContent(); err != nil {
 		return nil, err
 	}
@@ -95,7 +98,10 @@ func (lm *appendLogMatcher) groupAppendsByContent() error {
 		if op.Producer.ID == 0 || !attempted {
 			s = int32(len(lm.appendsWithRetries))
 			ofProducer[op.Producer] = s
-			lm.appendsWithRetries = append(lm.appendsWithRetries, appendWithRetries{distinctBatchIndex: c, storedBatchIndex: noIndex})
+			lm.appendsWithRetries = append(lm.appendsWithRetries, appendWithRetries{
+				distinctBatchIndex: c,
+				storedBatchIndex:   noIndex,
+			})
 			lm.distinctBatches[c].appendIndexes = append(lm.distinctBatches[c].appendIndexes, s)
 		}
 		if lm.appendsWithRetries[s].distinctBatchIndex != c {
@@ -112,13 +118,15 @@ func (lm *appendLogMatcher) groupAppendsByContent() error {
 // and adds them if they are new. A value must be nonzero and belong to only one batch.
 func (lm *appendLogMatcher) findOrAddDistinctBatch(r OpRef) (int32, error) {
 	values := lm.history.ValuesOfOp(r)
-	if p, known := lm.batchPositionByValue[values[0]]; known && slices.Equal(lm.distinctBatches[p.distinctBatchIndex].recordValues, values) {
+	if p, known := lm.batchPositionByValue[values[0]]; known &&
+		slices.Equal(lm.distinctBatches[p.distinctBatchIndex].recordValues, values) {
 		return p.distinctBatchIndex, nil
 	}
 	c := int32(len(lm.distinctBatches))
 	for i, v := range values {
 		if _, known := lm.batchPositionByValue[v]; known || v == 0 {
-			return 0, fmt.Errorf("%w: %s: value %d is zero or belongs to another batch too", ErrInvalidRecording, lm.history.Describe(r), v)
+			return 0, fmt.Errorf("%w: %s: value %d is zero or belongs to another batch too",
+				ErrInvalidRecording, lm.history.Describe(r), v)
 		}
 		lm.batchPositionByValue[v] = recordPositionInBatch{distinctBatchIndex: c, indexInBatch: int32(i)}
 	}
@@ -174,7 +182,8 @@ func (lm *appendLogMatcher) splitIntoBatches() {
 		}
 		p, appended := lm.batchPositionByValue[lm.recordValueByOffset[o]]
 		if !appended {
-			lm.setBatchSplitViolation(newViolation(RulePhantomRecord, "offset %d holds %d, which was never appended%s", o, lm.recordValueByOffset[o], lm.describeObservingOp(o)))
+			lm.setBatchSplitViolation(newViolation(RulePhantomRecord, "offset %d holds %d, which was never appended%s",
+				o, lm.recordValueByOffset[o], lm.describeObservingOp(o)))
 			o++
 			firstUnmatched = o
 			continue
@@ -211,14 +220,16 @@ func (lm *appendLogMatcher) checkBatchIsWhole(c int32, base, o, firstUnmatched i
 	values := lm.distinctBatches[c].recordValues
 	first := lm.appendsWithRetries[lm.distinctBatches[c].appendIndexes[0]].attempts[0]
 	if base < firstUnmatched {
-		return newViolation(RuleTornBatch, "offset %d holds %d, from the middle of the batch of %s, without what comes before it%s",
+		return newViolation(RuleTornBatch,
+			"offset %d holds %d, from the middle of the batch of %s, without what comes before it%s",
 			o, lm.recordValueByOffset[o], lm.history.Describe(first), lm.describeObservingOp(o))
 	}
 	for i, v := range values {
 		at := base + int64(i)
 		switch {
 		case at >= int64(len(lm.recordValueByOffset)):
-			return newViolation(RuleTornBatch, "the log ends at %d, within the batch at %d of %s", len(lm.recordValueByOffset), base, lm.history.Describe(first))
+			return newViolation(RuleTornBatch, "the log ends at %d, within the batch at %d of %s",
+				len(lm.recordValueByOffset), base, lm.history.Describe(first))
 		case at < lm.history.logStart && lm.recordValueByOffset[at] == 0, lm.recordValueByOffset[at] == v:
 		default:
 			return newViolation(RuleTornBatch, "offset %d holds %d, but %d follows in the batch at %d of %s%s",
@@ -237,7 +248,12 @@ func (lm *appendLogMatcher) addStoredBatch(c int32, base int64) int64 {
 	for o := base; o < end; o++ {
 		lm.storedBatchByOffset[o] = n
 	}
-	lm.storedBatches = append(lm.storedBatches, storedBatchRange{baseOffset: base, endOffset: end, distinctBatchIndex: c, appendIndex: noIndex})
+	lm.storedBatches = append(lm.storedBatches, storedBatchRange{
+		baseOffset:         base,
+		endOffset:          end,
+		distinctBatchIndex: c,
+		appendIndex:        noIndex,
+	})
 	lm.distinctBatches[c].storedBatchIndexes = append(lm.distinctBatches[c].storedBatchIndexes, n)
 	return end
 }

@@ -61,19 +61,36 @@ func (b *modelStepBuilder) buildSteps() []modelStep {
 			continue
 		}
 		s := modelStep{
-			kind: stepCheckEndOffsetEquals, op: OpRef(i), offset: op.Offset, endOffset: op.endOffset(), recordValues: lm.history.ValuesOfOp(OpRef(i)),
-			callTime: logicalTime(op.CallTime), returnTime: logicalTime(op.ReturnTime), offsetForChoosingWindow: op.endOffset(),
+			kind:                    stepCheckEndOffsetEquals,
+			op:                      OpRef(i),
+			offset:                  op.Offset,
+			endOffset:               op.endOffset(),
+			recordValues:            lm.history.ValuesOfOp(OpRef(i)),
+			callTime:                logicalTime(op.CallTime),
+			returnTime:              logicalTime(op.ReturnTime),
+			offsetForChoosingWindow: op.endOffset(),
 		}
 		if op.Kind == GetOffsets {
 			s.offset = s.endOffset
 		}
 		if op.Kind == Read {
-			s.kind, s.endOffset, s.offsetForChoosingWindow = stepCheckEndOffsetAtLeast, lm.endOffsetImpliedByResponse(OpRef(i)), lm.roundUpToBatchEnd(lm.endOffsetImpliedByResponse(OpRef(i)))
+			s.kind, s.endOffset, s.offsetForChoosingWindow =
+				stepCheckEndOffsetAtLeast, lm.endOffsetImpliedByResponse(OpRef(i)),
+				lm.roundUpToBatchEnd(lm.endOffsetImpliedByResponse(OpRef(i)))
 		}
 		steps = append(steps, s)
 	}
 	for _, o := range lm.unobservedOffsets {
-		steps = append(steps, modelStep{kind: stepAppend, op: noIndex, offset: o, endOffset: o + 1, recordValues: []uint64{0}, callTime: 0, returnTime: infiniteTime, offsetForChoosingWindow: o + 1})
+		steps = append(steps, modelStep{
+			kind:                    stepAppend,
+			op:                      noIndex,
+			offset:                  o,
+			endOffset:               o + 1,
+			recordValues:            []uint64{0},
+			callTime:                0,
+			returnTime:              infiniteTime,
+			offsetForChoosingWindow: o + 1,
+		})
 	}
 	return steps
 }
@@ -93,13 +110,24 @@ func (b *modelStepBuilder) addStepsForAppend(steps []modelStep, n int32) []model
 	if acked || s.storedBatchIndex != noIndex {
 		end := offset + int64(len(values))
 		steps = append(steps, modelStep{
-			kind: stepAppend, op: lm.firstPossiblyStoredAttempt(n), offset: offset, endOffset: end, recordValues: values,
-			callTime: logicalTime(lm.earliestStoreTime(n)), returnTime: b.latestStoreTime(n), offsetForChoosingWindow: end,
+			kind:                    stepAppend,
+			op:                      lm.firstPossiblyStoredAttempt(n),
+			offset:                  offset,
+			endOffset:               end,
+			recordValues:            values,
+			callTime:                logicalTime(lm.earliestStoreTime(n)),
+			returnTime:              b.latestStoreTime(n),
+			offsetForChoosingWindow: end,
 		})
 	}
 	for _, r := range s.attempts {
 		op := &lm.history.ops[r]
-		observed := modelStep{kind: stepCheckEndOffsetAtLeast, op: r, callTime: logicalTime(op.CallTime), returnTime: logicalTime(op.ReturnTime)}
+		observed := modelStep{
+			kind:       stepCheckEndOffsetAtLeast,
+			op:         r,
+			callTime:   logicalTime(op.CallTime),
+			returnTime: logicalTime(op.ReturnTime),
+		}
 		switch {
 		case op.Outcome == Done && len(s.attempts) > 1:
 			observed.offset, observed.endOffset, observed.recordValues = op.Offset, op.endOffset(), values
@@ -153,7 +181,8 @@ func (b *modelStepBuilder) firstObservedTime(offset int64) int64 {
 			if seq == 0 || e >= 0 {
 				continue
 			}
-			for end := min(lm.endOffsetImpliedByResponse(^e), int64(len(lm.recordValueByOffset))); known < end; known++ {
+			for end := min(lm.endOffsetImpliedByResponse(^e),
+				int64(len(lm.recordValueByOffset))); known < end; known++ {
 				b.observedTimeByOffset[known] = 2 * int64(seq)
 			}
 		}
@@ -225,7 +254,12 @@ func newPorcupineModel(win *historyWindow, stepsMax int) (*int, porcupine.Model)
 func (t *logState) apply(s *modelStep) (bool, any) {
 	switch {
 	case s.kind == stepAppend && t.endOffset == s.offset:
-		return true, &logState{previous: t, endOffset: s.endOffset, lastBatchValues: s.recordValues, hash: mixHash(t.hash, s.recordValues[0])}
+		return true, &logState{
+			previous:        t,
+			endOffset:       s.endOffset,
+			lastBatchValues: s.recordValues,
+			hash:            mixHash(t.hash, s.recordValues[0]),
+		}
 	case s.kind == stepCheckEndOffsetEquals && t.endOffset == s.endOffset && t.contains(s.offset, s.recordValues),
 		s.kind == stepCheckEndOffsetAtLeast && t.endOffset >= s.endOffset && t.contains(s.offset, s.recordValues):
 		return true, t
@@ -258,7 +292,8 @@ func (t *logState) contains(offset int64, values []uint64) bool {
 
 func (t *logState) equal(o *logState) bool {
 	for ; t != o; t, o = t.previous, o.previous {
-		if t == nil || o == nil || t.endOffset != o.endOffset || t.hash != o.hash || !slices.Equal(t.lastBatchValues, o.lastBatchValues) {
+		if t == nil || o == nil || t.endOffset != o.endOffset || t.hash != o.hash ||
+			!slices.Equal(t.lastBatchValues, o.lastBatchValues) {
 			return false
 		}
 	}

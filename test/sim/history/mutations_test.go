@@ -12,22 +12,24 @@ var historyMutations = []struct {
 	checkOnly string
 	apply     func(m *historyMutator) bool
 }{
-	{"the log loses its end from an acknowledged batch on", []string{RuleLostRecord, RuleWrongOffset}, "", func(m *historyMutator) bool {
-		_, op := m.pickOp(m.isAckedAndInLog)
-		if op == nil {
-			return false
-		}
-		m.finalLog = m.finalLog[:op.Offset-m.logStart]
-		return true
-	}},
-	{"the log loses an acknowledged batch from its middle", []string{RuleLostRecord, RuleWrongOffset, RuleChangedRecord}, "", func(m *historyMutator) bool {
-		_, op := m.pickOp(m.isAckedAndInLog)
-		if op == nil {
-			return false
-		}
-		m.finalLog = slices.Delete(m.finalLog, int(op.Offset-m.logStart), int(op.endOffset()-m.logStart))
-		return true
-	}},
+	{"the log loses its end from an acknowledged batch on",
+		[]string{RuleLostRecord, RuleWrongOffset}, "", func(m *historyMutator) bool {
+			_, op := m.pickOp(m.isAckedAndInLog)
+			if op == nil {
+				return false
+			}
+			m.finalLog = m.finalLog[:op.Offset-m.logStart]
+			return true
+		}},
+	{"the log loses an acknowledged batch from its middle",
+		[]string{RuleLostRecord, RuleWrongOffset, RuleChangedRecord}, "", func(m *historyMutator) bool {
+			_, op := m.pickOp(m.isAckedAndInLog)
+			if op == nil {
+				return false
+			}
+			m.finalLog = slices.Delete(m.finalLog, int(op.Offset-m.logStart), int(op.endOffset()-m.logStart))
+			return true
+		}},
 	{"a batch is acknowledged that was never stored", []string{RuleLostRecord}, "", func(m *historyMutator) bool {
 		_, op := m.pickOp(func(r OpRef, op *Op) bool { return m.neverStored(r) && op.Outcome == Unknown })
 		if op == nil {
@@ -36,15 +38,16 @@ var historyMutations = []struct {
 		op.Outcome, op.Offset, op.ReturnTime = Done, m.logEndOffset(), m.nextEventTime(m.lastEventTime.Time)
 		return true
 	}},
-	{"a batch is acknowledged at another's offset", []string{RuleChangedRecord, RuleLostRecord}, "", func(m *historyMutator) bool {
-		_, op := m.pickOp(func(r OpRef, op *Op) bool { return m.neverStored(r) && op.Outcome == Unknown })
-		_, other := m.pickOp(m.isAckedAndInLog)
-		if op == nil || other == nil {
-			return false
-		}
-		op.Outcome, op.Offset, op.ReturnTime = Done, other.Offset, m.nextEventTime(m.lastEventTime.Time)
-		return true
-	}},
+	{"a batch is acknowledged at another's offset",
+		[]string{RuleChangedRecord, RuleLostRecord}, "", func(m *historyMutator) bool {
+			_, op := m.pickOp(func(r OpRef, op *Op) bool { return m.neverStored(r) && op.Outcome == Unknown })
+			_, other := m.pickOp(m.isAckedAndInLog)
+			if op == nil || other == nil {
+				return false
+			}
+			op.Outcome, op.Offset, op.ReturnTime = Done, other.Offset, m.nextEventTime(m.lastEventTime.Time)
+			return true
+		}},
 	{"a batch is acknowledged beside where it stands", []string{RuleWrongOffset}, "", func(m *historyMutator) bool {
 		_, op := m.pickOp(m.isAckedAndInLog)
 		if op == nil {
@@ -70,7 +73,9 @@ var historyMutations = []struct {
 		return true
 	}},
 	{"two records of a batch are exchanged", []string{RuleChangedRecord}, "", func(m *historyMutator) bool {
-		_, op := m.pickOp(func(r OpRef, op *Op) bool { return m.isAckedAndInLog(r, op) && op.valuesEnd-op.valuesStart > 1 })
+		_, op := m.pickOp(func(r OpRef, op *Op) bool {
+			return m.isAckedAndInLog(r, op) && op.valuesEnd-op.valuesStart > 1
+		})
 		if op == nil {
 			return false
 		}
@@ -122,51 +127,56 @@ var historyMutations = []struct {
 		return true
 	}},
 	{"a batch that is nowhere is called a duplicate", []string{RuleFalseDuplicate}, "", func(m *historyMutator) bool {
-		_, op := m.pickOp(func(r OpRef, op *Op) bool { return m.neverStored(r) && op.Outcome == Unknown && op.Producer.ID != 0 })
+		_, op := m.pickOp(func(r OpRef, op *Op) bool {
+			return m.neverStored(r) && op.Outcome == Unknown && op.Producer.ID != 0
+		})
 		if op == nil || len(m.lm.unobservedOffsets) > 0 {
 			return false
 		}
 		op.Outcome, op.ReturnTime = Duplicate, m.nextEventTime(m.lastEventTime.Time)
 		return true
 	}},
-	{"a producer's batches change places", []string{RuleSequenceOutOfOrder, RuleSequenceGap}, "its model has no sequences", func(m *historyMutator) bool {
-		o := m.pickStoredBatch(func(o *storedBatchRange) bool {
-			next := m.nextBatchOfProducer(o)
-			return next != nil && next.endOffset-next.baseOffset == o.endOffset-o.baseOffset
-		})
-		if o == nil {
-			return false
-		}
-		a := m.firstAttempt(o).Producer
-		b := m.firstAttempt(m.nextBatchOfProducer(o)).Producer
-		m.setProducer(o, b)
-		m.setProducer(m.nextBatchOfProducer(o), a)
-		return true
-	}},
-	{"a producer's batch is stored without the one before", []string{RuleSequenceGap}, "its model has no sequences", func(m *historyMutator) bool {
-		o := m.pickStoredBatch(func(o *storedBatchRange) bool {
-			return m.firstAttempt(o).Producer.ID != 0 && m.nextBatchOfProducer(o) == nil
-		})
-		if o == nil || len(m.lm.unobservedOffsets) > 0 {
-			return false
-		}
-		p := m.firstAttempt(o).Producer
-		p.Sequence += 1000
-		m.setProducer(o, p)
-		return true
-	}},
-	{"an old epoch's batch is stored after a newer one's", []string{RuleSequenceOutOfOrder}, "its model has no epochs", func(m *historyMutator) bool {
-		o := m.pickStoredBatch(func(o *storedBatchRange) bool {
-			return m.nextBatchOfProducer(o) != nil && m.firstAttempt(o).Producer.Sequence == 0
-		})
-		if o == nil {
-			return false
-		}
-		p := m.firstAttempt(o).Producer
-		p.Epoch++
-		m.setProducer(o, p)
-		return true
-	}},
+	{"a producer's batches change places",
+		[]string{RuleSequenceOutOfOrder, RuleSequenceGap}, "its model has no sequences", func(m *historyMutator) bool {
+			o := m.pickStoredBatch(func(o *storedBatchRange) bool {
+				next := m.nextBatchOfProducer(o)
+				return next != nil && next.endOffset-next.baseOffset == o.endOffset-o.baseOffset
+			})
+			if o == nil {
+				return false
+			}
+			a := m.firstAttempt(o).Producer
+			b := m.firstAttempt(m.nextBatchOfProducer(o)).Producer
+			m.setProducer(o, b)
+			m.setProducer(m.nextBatchOfProducer(o), a)
+			return true
+		}},
+	{"a producer's batch is stored without the one before", []string{RuleSequenceGap}, "its model has no sequences",
+		func(m *historyMutator) bool {
+			o := m.pickStoredBatch(func(o *storedBatchRange) bool {
+				return m.firstAttempt(o).Producer.ID != 0 && m.nextBatchOfProducer(o) == nil
+			})
+			if o == nil || len(m.lm.unobservedOffsets) > 0 {
+				return false
+			}
+			p := m.firstAttempt(o).Producer
+			p.Sequence += 1000
+			m.setProducer(o, p)
+			return true
+		}},
+	{"an old epoch's batch is stored after a newer one's", []string{RuleSequenceOutOfOrder}, "its model has no epochs",
+		func(m *historyMutator) bool {
+			o := m.pickStoredBatch(func(o *storedBatchRange) bool {
+				return m.nextBatchOfProducer(o) != nil && m.firstAttempt(o).Producer.Sequence == 0
+			})
+			if o == nil {
+				return false
+			}
+			p := m.firstAttempt(o).Producer
+			p.Epoch++
+			m.setProducer(o, p)
+			return true
+		}},
 	{"acknowledged appends stand in the wrong order", realTimeOrderRules, "", swapAckedBatches},
 	{"an end is stale", []string{RuleStaleEndOffset}, "", func(m *historyMutator) bool {
 		_, op := m.pickOp(func(r OpRef, op *Op) bool {
@@ -209,7 +219,8 @@ var historyMutations = []struct {
 	}},
 	{"an end is within a batch", []string{RuleEndOffsetInsideBatch}, "", func(m *historyMutator) bool {
 		_, op := m.pickOp(func(r OpRef, op *Op) bool {
-			return op.Kind == GetOffsets && op.Outcome == Done && op.HighWatermark > 0 && m.lm.isInsideBatch(op.HighWatermark-1)
+			return op.Kind == GetOffsets && op.Outcome == Done && op.HighWatermark > 0 &&
+				m.lm.isInsideBatch(op.HighWatermark-1)
 		})
 		if op == nil {
 			return false
@@ -260,14 +271,15 @@ var historyMutations = []struct {
 		op.LogStart = m.rng.Int64N(m.logStartBefore(op))
 		return true
 	}},
-	{"a log start is above what was truncated", []string{RuleInvalidLogStart}, "its model has no log start", func(m *historyMutator) bool {
-		_, op := m.pickOp(func(r OpRef, op *Op) bool { return op.Kind == GetOffsets && op.Outcome == Done })
-		if op == nil {
-			return false
-		}
-		op.LogStart = m.logStart + 1
-		return true
-	}},
+	{"a log start is above what was truncated", []string{RuleInvalidLogStart}, "its model has no log start",
+		func(m *historyMutator) bool {
+			_, op := m.pickOp(func(r OpRef, op *Op) bool { return op.Kind == GetOffsets && op.Outcome == Done })
+			if op == nil {
+				return false
+			}
+			op.LogStart = m.logStart + 1
+			return true
+		}},
 }
 
 // swapAckedBatches exchanges two acknowledged batches in the log and in all responses.
@@ -278,7 +290,8 @@ func swapAckedBatches(m *historyMutator) bool {
 		return false
 	}
 	rb, b := m.pickOp(func(r OpRef, op *Op) bool {
-		return plain(r, op) && op.valuesEnd-op.valuesStart == a.valuesEnd-a.valuesStart && a.ReturnTime.Before(op.CallTime)
+		return plain(r, op) && op.valuesEnd-op.valuesStart == a.valuesEnd-a.valuesStart &&
+			a.ReturnTime.Before(op.CallTime)
 	})
 	if b == nil {
 		return false
@@ -313,7 +326,8 @@ func (m *historyMutator) neverStored(r OpRef) bool {
 // findAckedDuplicateAppend returns a second append of the same records as r, or noIndex. Both
 // appends must be non-idempotent, acknowledged and still in the log.
 func (m *historyMutator) findAckedDuplicateAppend(r OpRef) OpRef {
-	if m.ops[r].Kind != Append || m.ops[r].Producer.ID != 0 || m.ops[r].Outcome != Done || m.ops[r].Offset < m.logStart {
+	if m.ops[r].Kind != Append || m.ops[r].Producer.ID != 0 || m.ops[r].Outcome != Done ||
+		m.ops[r].Offset < m.logStart {
 		return noIndex
 	}
 	for _, s := range m.lm.distinctBatches[m.lm.appendsWithRetries[m.lm.appendIndexByOp[r]].distinctBatchIndex].appendIndexes {

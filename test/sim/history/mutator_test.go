@@ -122,7 +122,8 @@ func TestCheckersDetectEachMutation(t *testing.T) {
 				}
 				err := checkLinearizable(t, m.History)
 				if p.checkOnly == "" && (!errors.As(err, &v) || v.Rule != RuleLinearizability) {
-					t.Fatalf("seed %d: CheckWithPorcupine = %v, want a linearizability violation (Check = %v)", seed, err, Check(m.History))
+					t.Fatalf("seed %d: CheckWithPorcupine = %v, want a linearizability violation (Check = %v)",
+						seed, err, Check(m.History))
 				}
 			}
 		})

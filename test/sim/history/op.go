@@ -91,7 +91,8 @@ func (op *Op) describe(values []uint64) string {
 	case Append:
 		fmt.Fprintf(&b, "appends %s", formatValues(values))
 		if op.Producer.ID != 0 {
-			fmt.Fprintf(&b, " as producer %d epoch %d sequence %d", op.Producer.ID, op.Producer.Epoch, op.Producer.Sequence)
+			fmt.Fprintf(&b, " as producer %d epoch %d sequence %d",
+				op.Producer.ID, op.Producer.Epoch, op.Producer.Sequence)
 		}
 	case GetOffsets:
 		b.WriteString("asks for the end")

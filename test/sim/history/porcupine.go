@@ -172,7 +172,13 @@ func (ws *porcupineWindowChecker) buildWindows(responses int) []historyWindow {
 	for i := range windows {
 		win := &windows[i]
 		win.steps = append(win.steps, modelStep{
-			kind: stepCheckEndOffsetEquals, op: noIndex, offset: win.startOffset, endOffset: win.endOffset, recordValues: lm.recordValueByOffset[win.startOffset:win.endOffset], callTime: min(win.endTime, infiniteTime-1), returnTime: infiniteTime,
+			kind:         stepCheckEndOffsetEquals,
+			op:           noIndex,
+			offset:       win.startOffset,
+			endOffset:    win.endOffset,
+			recordValues: lm.recordValueByOffset[win.startOffset:win.endOffset],
+			callTime:     min(win.endTime, infiniteTime-1),
+			returnTime:   infiniteTime,
 		})
 		for j := range win.steps {
 			lm.checkAndTrimRecordsBelow(&win.steps[j], win.startOffset)
@@ -199,7 +205,9 @@ func windowIndexOf(cuts []windowBoundary, s modelStep) int {
 
 // checkWindowLinearizable runs the Porcupine linearizability checker on the operations of one time
 // window.
-func (ws *porcupineWindowChecker) checkWindowLinearizable(win *historyWindow, stepsMax int, stats *PorcupineStats) *Violation {
+func (ws *porcupineWindowChecker) checkWindowLinearizable(
+	win *historyWindow, stepsMax int, stats *PorcupineStats,
+) *Violation {
 	ops := make([]porcupine.Operation, len(win.steps))
 	for i := range win.steps {
 		s := &win.steps[i]
@@ -279,7 +287,8 @@ func (ws *porcupineWindowChecker) describeFailure(win *historyWindow, partial []
 	if n > printedFailingStepsMax {
 		text += fmt.Sprintf("\n\tand %d more", n-printedFailingStepsMax)
 	}
-	return newViolation(RuleLinearizability, "of %d operations from offset %d on, %d have an order and bring the log to %d; none of these can be next:%s",
+	return newViolation(RuleLinearizability,
+		"of %d operations from offset %d on, %d have an order and bring the log to %d; none of these can be next:%s",
 		len(win.steps)-1, win.startOffset, len(longest), end, text)
 }
 
@@ -290,6 +299,7 @@ func (ws *porcupineWindowChecker) stepText(s *modelStep) string {
 	case s.kind == stepAppend:
 		return fmt.Sprintf("{an unobserved record at %d}", s.offset)
 	default:
-		return fmt.Sprintf("{the final log, which holds %s in [%d, %d)}", formatValues(s.recordValues), s.offset, s.endOffset)
+		return fmt.Sprintf("{the final log, which holds %s in [%d, %d)}",
+			formatValues(s.recordValues), s.offset, s.endOffset)
 	}
 }

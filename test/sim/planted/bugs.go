@@ -70,7 +70,8 @@ func parseBug(name, text string) (Bug, error) {
 			from, body, ok2 = strings.Cut(body, replacementMark)
 			to, body, ok3 = strings.Cut(body, endMark)
 			if !ok1 || !ok2 || !ok3 || from == "" {
-				return b, fmt.Errorf("%s: want %q, the source, %q, the source with the bug, %q", file, originalMark, replacementMark, endMark)
+				return b, fmt.Errorf("%s: want %q, the source, %q, the source with the bug, %q",
+					file, originalMark, replacementMark, endMark)
 			}
 			b.replacements = append(b.replacements, sourceReplacement{file, from, to})
 		}
@@ -135,7 +136,8 @@ func applySourceReplacement(root string, sources map[string]string, name string,
 	if n := strings.Count(text, c.original); n != 1 {
 		return fmt.Errorf("%s: the source stands there %d times, want once:\n%s", c.file, n, c.original)
 	}
-	sources[c.file] = strings.Replace(text, c.original, strings.ReplaceAll(c.replacement, "BUG", fmt.Sprintf("planted.On(%q)", name)), 1)
+	sources[c.file] = strings.Replace(text, c.original,
+		strings.ReplaceAll(c.replacement, "BUG", fmt.Sprintf("planted.On(%q)", name)), 1)
 	return nil
 }
 

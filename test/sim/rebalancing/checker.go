@@ -117,7 +117,8 @@ func (c *Checker) CheckProposal(leader raftcore.NodeID, t *metav1.SetTarget) (au
 	if automatic {
 		g, _ := h.Metadata.Group(id)
 		if g.Moving || len(next) != len(g.Current) || len(nodesNotIn(next, g.DesiredNodes())) != 1 {
-			c.cluster.Failf("an automatic move does not replace exactly one replica", "group %d: from %v to %v; already moving: %v", id, g.DesiredNodes(), next, g.Moving)
+			c.cluster.Failf("an automatic move does not replace exactly one replica",
+				"group %d: from %v to %v; already moving: %v", id, g.DesiredNodes(), next, g.Moving)
 		}
 		c.checkMove(h, id, g.DesiredNodes(), next)
 	}
@@ -141,8 +142,10 @@ func (c *Checker) checkMetadataVoters(h *observedController, next []raftcore.Nod
 		c.checkMove(h, raftcore.MetadataGroup, current, next)
 		return true
 	}
-	if h.Metadata.Version().Has(raftcore.FeatureRebalancing) && l.allNodesHaveRack && !l.dependsOnOneRack(current) && !l.canPickRackSafeVoters(len(next), nil, l.activeNodes) {
-		c.cluster.Failf("more voters make the metadata group depend on one rack", "from %v to %v; the racks are %v", current, next, l.rackByNode)
+	if h.Metadata.Version().Has(raftcore.FeatureRebalancing) && l.allNodesHaveRack && !l.dependsOnOneRack(current) &&
+		!l.canPickRackSafeVoters(len(next), nil, l.activeNodes) {
+		c.cluster.Failf("more voters make the metadata group depend on one rack", "from %v to %v; the racks are %v",
+			current, next, l.rackByNode)
 	}
 	return false
 }
@@ -160,11 +163,13 @@ func (c *Checker) checkMove(h *observedController, g raftcore.GroupID, current, 
 		fail("an automatic move starts while rebalancing is off", "term %d", h.Term)
 	}
 	if stableTicks := h.Tick - h.nodesChangedAtTick; stableTicks < c.ticksStableBeforeMove {
-		fail("an automatic move starts too early", "the nodes have been stable for %d of %d ticks", stableTicks, c.ticksStableBeforeMove)
+		fail("an automatic move starts too early", "the nodes have been stable for %d of %d ticks",
+			stableTicks, c.ticksStableBeforeMove)
 	}
 	for _, n := range h.nodes {
 		if id := raftcore.NodeID(n.id); h.isUnreachable(id) && (!n.down || slices.Contains(next, id)) {
-			fail("an automatic move starts while a node is unreachable", "node %d has been silent for %d ticks", id, h.TicksSinceLastMessage(id))
+			fail("an automatic move starts while a node is unreachable", "node %d has been silent for %d ticks",
+				id, h.TicksSinceLastMessage(id))
 		}
 	}
 	l := newRackLayout(h.Metadata)

@@ -70,7 +70,9 @@ func (c *Checker) applyAcceptedCommand(command *metav1.Command, version raftcore
 }
 
 var eventByReason = map[metav1.MoveReason]Event{
-	metav1.MoveReason_MOVE_REASON_RACK: MovedForRackSpread, metav1.MoveReason_MOVE_REASON_DISK: MovedForDiskUsage, metav1.MoveReason_MOVE_REASON_REPLICA_COUNT: MovedForReplicaCount,
+	metav1.MoveReason_MOVE_REASON_RACK:          MovedForRackSpread,
+	metav1.MoveReason_MOVE_REASON_DISK:          MovedForDiskUsage,
+	metav1.MoveReason_MOVE_REASON_REPLICA_COUNT: MovedForReplicaCount,
 }
 
 func (c *Checker) applyMove(t *metav1.SetTarget) {
@@ -87,7 +89,8 @@ func (c *Checker) applyMove(t *metav1.SetTarget) {
 			c.cluster.CountEvent(MoveDuringFaults, "")
 		}
 	case t.GetOrdered() && c.groupsInAutomaticMove[g]:
-		c.cluster.CountEvent(MoveOverridden, "an operator redirects the automatic move of group %d to nodes %v", g, t.GetVoters())
+		c.cluster.CountEvent(MoveOverridden, "an operator redirects the automatic move of group %d to nodes %v",
+			g, t.GetVoters())
 	}
 	c.pinnedGroups[g] = t.GetOrdered()
 	delete(c.groupsInAutomaticMove, g)

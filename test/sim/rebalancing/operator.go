@@ -50,7 +50,9 @@ func (o Operator) Start() {
 
 // SetRebalancing proposes to turn rebalancing on or off.
 func (o Operator) SetRebalancing(enabled bool) {
-	o.Cluster.Propose(&metav1.Command{Command: &metav1.Command_SetRebalancing{SetRebalancing: &metav1.SetRebalancing{Enabled: enabled}}})
+	o.Cluster.Propose(&metav1.Command{
+		Command: &metav1.Command_SetRebalancing{SetRebalancing: &metav1.SetRebalancing{Enabled: enabled}},
+	})
 }
 
 // MaybeInterfereWithMove sometimes reacts to a proposed automatic replica move, as an operator

@@ -61,7 +61,8 @@ func (l rackLayout) canPickRackSafeVoters(count int, chosen, candidates []raftco
 		return !l.dependsOnOneRack(chosen)
 	}
 	return len(candidates) > 0 &&
-		(l.canPickRackSafeVoters(count, append(chosen, candidates[0]), candidates[1:]) || l.canPickRackSafeVoters(count, chosen, candidates[1:]))
+		(l.canPickRackSafeVoters(count, append(chosen, candidates[0]), candidates[1:]) ||
+			l.canPickRackSafeVoters(count, chosen, candidates[1:]))
 }
 
 func (l rackLayout) allActive(nodes []raftcore.NodeID) bool {
@@ -90,7 +91,9 @@ func (l rackLayout) candidateMoves(nodes []raftcore.NodeID) (moves []candidateMo
 			after := slices.Clone(nodes)
 			after[i] = to
 			if _, pairs := l.measureRackSpread(after); pairs <= pairsBefore {
-				moves = append(moves, candidateMove{from, to, pairs < pairsBefore && l.allNodesHaveRack && l.dependsOnOneRack(nodes)})
+				moves = append(moves, candidateMove{
+					from, to, pairs < pairsBefore && l.allNodesHaveRack && l.dependsOnOneRack(nodes),
+				})
 			}
 		}
 	}
@@ -152,13 +155,15 @@ func (c *Checker) DescribeImbalance(meta *metadata.State, disks DiskUsage) (desc
 				description = "it depends on one rack"
 			case replicaCounts[m.from]-replicaCounts[m.to] >= 2 && to+replica <= targetUsageForCountMoveMax:
 				description = fmt.Sprintf("the replica counts are %v", replicaCounts)
-			case replica > 0 && from >= sourceUsageForDiskMoveMin && from-to >= max(usageGapForDiskMoveMin, 3*replica) &&
+			case replica > 0 && from >= sourceUsageForDiskMoveMin &&
+				from-to >= max(usageGapForDiskMoveMin, 3*replica) &&
 				to+replica <= targetUsageForRackMoveMax:
 				description = fmt.Sprintf("the disks are %.2f and %.2f full", from, to)
 			default:
 				continue
 			}
-			return fmt.Sprintf("group %d on nodes %v should move from node %d to node %d: %s; the racks are %v", g.ID, g.DesiredNodes(), m.from, m.to, description, l.rackByNode)
+			return fmt.Sprintf("group %d on nodes %v should move from node %d to node %d: %s; the racks are %v",
+				g.ID, g.DesiredNodes(), m.from, m.to, description, l.rackByNode)
 		}
 	}
 	target, _ := meta.Target(raftcore.MetadataGroup)

@@ -46,7 +46,8 @@ func CheckMutationsDetected(o Options, out io.Writer) error {
 			return fmt.Errorf("%s: %w", b.Name, err)
 		}
 		if found == nil {
-			fmt.Fprintf(out, "%-28s NOT FOUND in %d seeds, %v: %s\n", b.Name, seeds, time.Since(began).Round(time.Second), b.Description)
+			fmt.Fprintf(out, "%-28s NOT FOUND in %d seeds, %v: %s\n",
+				b.Name, seeds, time.Since(began).Round(time.Second), b.Description)
 			continue
 		}
 		last = max(last, found.Seed)
@@ -74,7 +75,9 @@ func selectMutations(all []planted.Bug, names string) (selected []planted.Bug, e
 // verifyUnmutatedSeedsPass is the last step of the simulator's self-test, which checks that the
 // simulator detects deliberate bugs (mutations). It checks that the seeds up to lastSeed pass when
 // no mutation is active, and then prints how many mutations were detected.
-func verifyUnmutatedSeedsPass(o Options, out io.Writer, binary string, bugCount int, seedsToDetect []uint64, lastSeed uint64) error {
+func verifyUnmutatedSeedsPass(
+	o Options, out io.Writer, binary string, bugCount int, seedsToDetect []uint64, lastSeed uint64,
+) error {
 	clean := o
 	clean.WorkerBinary = binary
 	clean.MutationName = ""
@@ -96,8 +99,10 @@ func verifyUnmutatedSeedsPass(o Options, out io.Writer, binary string, bugCount 
 		return fmt.Errorf("%d of %d planted bugs found", len(seedsToDetect), bugCount)
 	}
 	slices.Sort(seedsToDetect)
-	fmt.Fprintf(out, "%d of %d planted bugs found, median %d seeds, at most %d; the same %d seeds are clean without them\n",
-		len(seedsToDetect), bugCount, seedsToDetect[len(seedsToDetect)/2], seedsToDetect[len(seedsToDetect)-1], clean.SeedCount)
+	fmt.Fprintf(out,
+		"%d of %d planted bugs found, median %d seeds, at most %d; the same %d seeds are clean without them\n",
+		len(seedsToDetect), bugCount, seedsToDetect[len(seedsToDetect)/2], seedsToDetect[len(seedsToDetect)-1],
+		clean.SeedCount)
 	return nil
 }
 
@@ -151,7 +156,8 @@ func ProjectRoot() (string, error) {
 			return dir, nil
 		}
 		if dir == filepath.Dir(dir) {
-			return "", errors.New("no go.mod here or above: the planted bugs are changes of the project's source, so run this in a checkout")
+			return "", errors.New("no go.mod here or above: the planted bugs are changes of the project's source, " +
+				"so run this in a checkout")
 		}
 	}
 }

@@ -35,7 +35,8 @@ func Run(ctx context.Context, o Options, out, progress io.Writer) error {
 		}
 		if now := time.Now(); now.Sub(lastProgress) >= progressInterval {
 			lastProgress = now
-			fmt.Fprintf(progress, "%d of %d seeds in %v, %d failed\n", t.seedCount, o.SeedCount, now.Sub(began).Round(time.Second), len(t.failedResults))
+			fmt.Fprintf(progress, "%d of %d seeds in %v, %d failed\n",
+				t.seedCount, o.SeedCount, now.Sub(began).Round(time.Second), len(t.failedResults))
 		}
 		return len(t.failedResults) < failedSeedsMax && ctx.Err() == nil
 	})

@@ -48,7 +48,11 @@ type ResultTotals struct {
 
 // NewResultTotals returns an empty ResultTotals for the seeds and fault kinds of o.
 func NewResultTotals(o Options) *ResultTotals {
-	return &ResultTotals{firstSeed: o.FirstSeed, faultNames: o.FaultNames, faultCounts: make([]uint64, len(o.FaultNames))}
+	return &ResultTotals{
+		firstSeed:   o.FirstSeed,
+		faultNames:  o.FaultNames,
+		faultCounts: make([]uint64, len(o.FaultNames)),
+	}
 }
 
 // Add counts the result of one seed.
@@ -63,7 +67,8 @@ func (t *ResultTotals) Add(r Result) {
 	t.porcupineWindows += uint64(r.PorcupineWindows)
 	t.logTruncationCount += r.LogTruncations
 	t.quiesceCount += r.QuiesceCount
-	t.combinedTraceHash += xxhash.Sum64(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, r.Seed), r.TraceHash))
+	t.combinedTraceHash += xxhash.Sum64(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, r.Seed),
+		r.TraceHash))
 	if r.Violation != "" {
 		t.failedResults = append(t.failedResults, r)
 	}
@@ -75,13 +80,17 @@ func (t *ResultTotals) Print(out io.Writer, took time.Duration) {
 	for k, n := range t.faultCounts {
 		fmt.Fprintf(out, "%10d %s\n", n, t.faultNames[k])
 	}
-	fmt.Fprintf(out, "everything pending ended at most %v after a quorum had healed; porcupine searched %d windows; logs were cut %d times; replicas went quiet %d times\n", t.recoveryTimeMax, t.porcupineWindows, t.logTruncationCount, t.quiesceCount)
+	fmt.Fprintf(out, "everything pending ended at most %v after a quorum had healed; porcupine searched %d windows; "+
+		"logs were cut %d times; replicas went quiet %d times\n",
+		t.recoveryTimeMax, t.porcupineWindows, t.logTruncationCount, t.quiesceCount)
 	faults := uint64(0)
 	for _, n := range t.faultCounts {
 		faults += n
 	}
-	fmt.Fprintf(out, "%d seeds from %d in %v (%.1f per s), %.2f simulated hours, %d records acknowledged, %d faults fired; traces %016x\n",
-		t.seedCount, t.firstSeed, took.Round(time.Millisecond), float64(t.seedCount)/took.Seconds(), t.simulatedTime.Hours(), t.ackedRecords, faults, t.combinedTraceHash)
+	fmt.Fprintf(out, "%d seeds from %d in %v (%.1f per s), %.2f simulated hours, %d records acknowledged, "+
+		"%d faults fired; traces %016x\n",
+		t.seedCount, t.firstSeed, took.Round(time.Millisecond), float64(t.seedCount)/took.Seconds(),
+		t.simulatedTime.Hours(), t.ackedRecords, faults, t.combinedTraceHash)
 }
 
 // Err returns an error if a seed failed or if no record was acknowledged.
@@ -93,7 +102,8 @@ func (t *ResultTotals) Err() error {
 		return nil
 	}
 	first := t.failedResults[0]
-	return fmt.Errorf("%d of %d seeds failed; seed %d (make sim SEED=%d V=1) %s", len(t.failedResults), t.seedCount, first.Seed, first.Seed, first.Violation)
+	return fmt.Errorf("%d of %d seeds failed; seed %d (make sim SEED=%d V=1) %s",
+		len(t.failedResults), t.seedCount, first.Seed, first.Seed, first.Violation)
 }
 
 // faultsNeverInjected returns the names of the fault kinds that no seed injected.

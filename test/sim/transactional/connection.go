@@ -137,11 +137,19 @@ func callGroupLeader[T any](c *client, g raftcore.GroupID, build messageBuilder[
 		c.After(c.randomDuration(networkDelayMax), func() { finish(value, err) })
 	})
 	if c.usesTransactionsV2 && c.shouldInjectFault() {
-		deliverRequest(c, g, conn, conn.lastRequestArrivalTime-c.Now()+c.randomDuration(lateRequestDelayMax), build, func(T, error) {})
+		deliverRequest(c, g, conn, conn.lastRequestArrivalTime-c.Now()+c.randomDuration(lateRequestDelayMax), build,
+			func(T, error) {})
 	}
 }
 
-func deliverRequest[T any](c *client, g raftcore.GroupID, conn *connection, delay time.Duration, build messageBuilder[T], reply func(T, error)) {
+func deliverRequest[T any](
+	c *client,
+	g raftcore.GroupID,
+	conn *connection,
+	delay time.Duration,
+	build messageBuilder[T],
+	reply func(T, error),
+) {
 	r := &request{conn.node, g}
 	c.pendingRequests = append(c.pendingRequests, r)
 	c.After(delay, func() {

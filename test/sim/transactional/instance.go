@@ -42,13 +42,21 @@ type consumerGroupMember struct {
 }
 
 func (in *appInstance) String() string {
-	return fmt.Sprintf("instance %d of %s (version 2: %v, producer %v)", in.instanceNumber, in.pipeline.name, in.usesTransactionsV2, in.producer)
+	return fmt.Sprintf("instance %d of %s (version 2: %v, producer %v)",
+		in.instanceNumber, in.pipeline.name, in.usesTransactionsV2, in.producer)
 }
 
 func (w *Workload) startInstance(p *transactionalPipeline) {
 	in := &appInstance{
-		client: w.newClient(w.randomBoolPerMille(500)), workload: w, model: w.model, pipeline: p, instanceNumber: len(p.instances), transactionalID: p.name,
-		transactionTimeout: time.Second + w.randomDuration(2*time.Second), member: &consumerGroupMember{generation: -1}, producer: transaction.NoProducer,
+		client:             w.newClient(w.randomBoolPerMille(500)),
+		workload:           w,
+		model:              w.model,
+		pipeline:           p,
+		instanceNumber:     len(p.instances),
+		transactionalID:    p.name,
+		transactionTimeout: time.Second + w.randomDuration(2*time.Second),
+		member:             &consumerGroupMember{generation: -1},
+		producer:           transaction.NoProducer,
 	}
 	p.instances = append(p.instances, in)
 	if !p.usesConsumerGroupFencing {
@@ -127,64 +135,87 @@ func (in *appInstance) joinGroup() {
 	in.setCurrentStepName("join the group")
 	p := in.pipeline
 	earlier := slices.Clone(in.pipeline.consumerGroupMembers)
-	callGroupLeader(in.client, in.CoordinatorOf(p.name), func(_ transaction.Connection, reply func(coordinator.JoinResponse, error)) any {
-		in.workload.lastMemberID++
-		return &actors.ConsumerGroupRequest{Request: &coordinator.JoinRequest{
-			Group: p.name, InstanceID: groupInstanceID, GeneratedMemberID: fmt.Sprint("member-", in.workload.lastMemberID), ProtocolType: "consumer",
-			SessionTimeoutMillis: coordinator.SessionTimeoutMillisMax, RebalanceTimeoutMillis: 1000, Protocols: []*coordinatorv1.Protocol{{Name: "range"}}, Reply: reply,
-		}}
-	}, func(joined coordinator.JoinResponse, err error) {
-		if err != nil {
-			in.afterBackoff(in.joinGroup)
-			return
-		}
-		in.syncGroup(&consumerGroupMember{memberID: joined.MemberID, instanceID: groupInstanceID, generation: joined.Generation}, earlier)
-	})
+	callGroupLeader(in.client, in.CoordinatorOf(p.name),
+		func(_ transaction.Connection, reply func(coordinator.JoinResponse, error)) any {
+			in.workload.lastMemberID++
+			return &actors.ConsumerGroupRequest{Request: &coordinator.JoinRequest{
+				Group:                  p.name,
+				InstanceID:             groupInstanceID,
+				GeneratedMemberID:      fmt.Sprint("member-", in.workload.lastMemberID),
+				ProtocolType:           "consumer",
+				SessionTimeoutMillis:   coordinator.SessionTimeoutMillisMax,
+				RebalanceTimeoutMillis: 1000,
+				Protocols:              []*coordinatorv1.Protocol{{Name: "range"}},
+				Reply:                  reply,
+			}}
+		}, func(joined coordinator.JoinResponse, err error) {
+			if err != nil {
+				in.afterBackoff(in.joinGroup)
+				return
+			}
+			in.syncGroup(
+				&consumerGroupMember{
+					memberID:   joined.MemberID,
+					instanceID: groupInstanceID,
+					generation: joined.Generation,
+				}, earlier)
+		})
 }
 
 // syncGroup sends the SyncGroup request with which member m finishes joining its consumer group.
 // earlier lists the group's previous members. On success, syncGroup marks them as replaced.
 func (in *appInstance) syncGroup(m *consumerGroupMember, earlier []*consumerGroupMember) {
 	p := in.pipeline
-	callWithRetries(in.client, in.CoordinatorOf(p.name), func(_ transaction.Connection, reply func(coordinator.SyncResponse, error)) any {
-		return &actors.ConsumerGroupRequest{Request: &coordinator.SyncRequest{
-			Group: p.name, Generation: m.generation, MemberID: m.memberID, InstanceID: groupInstanceID, Assignments: map[string][]byte{m.memberID: {0}}, Reply: reply,
-		}}
-	}, func(_ coordinator.SyncResponse, err error) {
-		if err != nil {
-			in.afterBackoff(in.joinGroup)
-			return
-		}
-		for _, replaced := range earlier {
-			replaced.isReplaced = true
-		}
-		in.member = m
-		p.consumerGroupMembers = append(p.consumerGroupMembers, m)
-		in.initProducer()
-	})
+	callWithRetries(in.client, in.CoordinatorOf(p.name),
+		func(_ transaction.Connection, reply func(coordinator.SyncResponse, error)) any {
+			return &actors.ConsumerGroupRequest{Request: &coordinator.SyncRequest{
+				Group:       p.name,
+				Generation:  m.generation,
+				MemberID:    m.memberID,
+				InstanceID:  groupInstanceID,
+				Assignments: map[string][]byte{m.memberID: {0}},
+				Reply:       reply,
+			}}
+		}, func(_ coordinator.SyncResponse, err error) {
+			if err != nil {
+				in.afterBackoff(in.joinGroup)
+				return
+			}
+			for _, replaced := range earlier {
+				replaced.isReplaced = true
+			}
+			in.member = m
+			p.consumerGroupMembers = append(p.consumerGroupMembers, m)
+			in.initProducer()
+		})
 }
 
 // initProducer requests a new producer epoch from the coordinator (InitProducerId). That request
 // also aborts any open transaction of the transactional ID.
 func (in *appInstance) initProducer() {
 	in.setCurrentStepName("init the producer")
-	r := transaction.InitRequest{ID: in.transactionalID, TimeoutMillis: int32(in.transactionTimeout.Milliseconds()), Producer: in.producer}
+	r := transaction.InitRequest{
+		ID:            in.transactionalID,
+		TimeoutMillis: int32(in.transactionTimeout.Milliseconds()),
+		Producer:      in.producer,
+	}
 	in.model.coordinatorView(in.transactionalID).operatorMayAbort = in.pipeline.operatorMayAbort
-	callWithRetries(in.client, in.CoordinatorOf(in.transactionalID), func(conn transaction.Connection, reply func(transaction.Producer, error)) any {
-		attempt := r
-		attempt.SpareProducerID = in.workload.newProducerID()
-		attempt.Connection = conn
-		attempt.Reply = reply
-		return &actors.TransactionRequest{Request: &attempt}
-	}, func(next transaction.Producer, err error) {
-		if err != nil {
-			in.model.checkRejectionJustified(in, err)
-			in.exitAsFenced()
-			return
-		}
-		in.setProducer(next)
-		in.resumeFromCommittedOffset()
-	})
+	callWithRetries(in.client, in.CoordinatorOf(in.transactionalID),
+		func(conn transaction.Connection, reply func(transaction.Producer, error)) any {
+			attempt := r
+			attempt.SpareProducerID = in.workload.newProducerID()
+			attempt.Connection = conn
+			attempt.Reply = reply
+			return &actors.TransactionRequest{Request: &attempt}
+		}, func(next transaction.Producer, err error) {
+			if err != nil {
+				in.model.checkRejectionJustified(in, err)
+				in.exitAsFenced()
+				return
+			}
+			in.setProducer(next)
+			in.resumeFromCommittedOffset()
+		})
 }
 
 func (in *appInstance) setProducer(next transaction.Producer) {

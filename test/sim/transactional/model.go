@@ -26,7 +26,11 @@ type Model struct {
 
 // NewModel returns a model without partitions.
 func NewModel(c Cluster) *Model {
-	return &Model{cluster: c, transactionByName: map[string]*clientTransaction{}, viewByTransactionalID: map[string]*coordinatorView{}}
+	return &Model{
+		cluster:               c,
+		transactionByName:     map[string]*clientTransaction{},
+		viewByTransactionalID: map[string]*coordinatorView{},
+	}
 }
 
 // transactionResult is how a transaction has ended, or "" if that is not known.
@@ -65,8 +69,13 @@ type clientTransaction struct {
 
 func (m *Model) newTransaction(in *appInstance, inputs int64) *clientTransaction {
 	t := &clientTransaction{
-		name: fmt.Sprint("t", len(m.transactionByName)), member: in.member, firstInputOffset: in.nextInputOffset, endInputOffset: in.nextInputOffset + inputs,
-		producerInitsBeforeBegin: m.coordinatorView(in.transactionalID).initProducerCount, beganAfterFaults: !m.cluster.InjectsFaults(), isWriting: true,
+		name:                     fmt.Sprint("t", len(m.transactionByName)),
+		member:                   in.member,
+		firstInputOffset:         in.nextInputOffset,
+		endInputOffset:           in.nextInputOffset + inputs,
+		producerInitsBeforeBegin: m.coordinatorView(in.transactionalID).initProducerCount,
+		beganAfterFaults:         !m.cluster.InjectsFaults(),
+		isWriting:                true,
 	}
 	m.transactionByName[t.name] = t
 	in.pipeline.transactions = append(in.pipeline.transactions, t)
@@ -78,12 +87,14 @@ func (m *Model) newTransaction(in *appInstance, inputs int64) *clientTransaction
 func (m *Model) recordResult(t *clientTransaction, r transactionResult, evidence string) {
 	switch {
 	case r == committed && !t.isCommitRequested:
-		m.cluster.Failf("a transaction commits without its producer's request", "%s is committed according to %s", t.name, evidence)
+		m.cluster.Failf("a transaction commits without its producer's request", "%s is committed according to %s",
+			t.name, evidence)
 	case t.result == "":
 		t.result = r
 		t.resultEvidence = evidence
 	case t.result != r:
-		m.cluster.Failf("a transaction is not atomic", "%s is %s according to %s, but %s according to %s", t.name, t.result, t.resultEvidence, r, evidence)
+		m.cluster.Failf("a transaction is not atomic", "%s is %s according to %s, but %s according to %s",
+			t.name, t.result, t.resultEvidence, r, evidence)
 	}
 }
 
@@ -106,7 +117,11 @@ func (m *Model) newRecord(t *clientTransaction, p *Partition, key byte) *record 
 }
 
 func (r *record) encode() recordbatch.Record {
-	return recordbatch.Record{Key: []byte{r.key}, Value: binary.BigEndian.AppendUint32(nil, uint32(r.id)), TimestampMillis: 1}
+	return recordbatch.Record{
+		Key:             []byte{r.key},
+		Value:           binary.BigEndian.AppendUint32(nil, uint32(r.id)),
+		TimestampMillis: 1,
+	}
 }
 
 // decodeRecord is the inverse of record.encode. It returns nil for a record that no client created.
@@ -134,23 +149,31 @@ func (p *transactionalPipeline) committedInputOffset() (end int64) {
 // p. finalOffset is its last committed input offset. Each input record below that offset must have
 // one committed output record, and no later input record may have any.
 func (m *Model) checkExactlyOnce(p *transactionalPipeline, finalOffset int64) {
-	all := slices.DeleteFunc(slices.Clone(p.transactions), func(t *clientTransaction) bool { return t.result != committed })
-	slices.SortStableFunc(all, func(a, b *clientTransaction) int { return cmp.Compare(a.firstInputOffset, b.firstInputOffset) })
+	all := slices.DeleteFunc(slices.Clone(p.transactions), func(t *clientTransaction) bool {
+		return t.result != committed
+	})
+	slices.SortStableFunc(all, func(a, b *clientTransaction) int {
+		return cmp.Compare(a.firstInputOffset, b.firstInputOffset)
+	})
 	next := int64(0)
 	for _, t := range all {
 		// Input records before t may seem to have no output. That is allowed if the model may have
 		// missed the commit of their transaction. It misses a commit if the transaction wrote only
 		// to a topic that was deleted before the commit marker arrived.
 		if t.firstInputOffset < next || t.firstInputOffset > next && !p.mayHaveUnobservedCommit(next) {
-			m.cluster.Failf("an input does not have exactly one output", "%s: %s starts at input %d, but the transactions before it end at %d", p.name, t.name, t.firstInputOffset, next)
+			m.cluster.Failf("an input does not have exactly one output",
+				"%s: %s starts at input %d, but the transactions before it end at %d",
+				p.name, t.name, t.firstInputOffset, next)
 		}
 		if slices.ContainsFunc(t.outputs, func(r *record) bool { return r.offset < 0 }) {
-			m.cluster.Failf("a transaction is not atomic", "%s is committed according to %s, but one of its records is not stored", t.name, t.resultEvidence)
+			m.cluster.Failf("a transaction is not atomic",
+				"%s is committed according to %s, but one of its records is not stored", t.name, t.resultEvidence)
 		}
 		next = t.endInputOffset
 	}
 	if next != finalOffset {
-		m.cluster.Failf("an input does not have exactly one output", "%s: the inputs before %d have outputs, but the committed offset is %d", p.name, next, finalOffset)
+		m.cluster.Failf("an input does not have exactly one output",
+			"%s: the inputs before %d have outputs, but the committed offset is %d", p.name, next, finalOffset)
 	}
 }
 
@@ -159,7 +182,8 @@ func (m *Model) checkExactlyOnce(p *transactionalPipeline, finalOffset int64) {
 // and all its output partitions are deleted, so that no marker shows the result.
 func (p *transactionalPipeline) mayHaveUnobservedCommit(firstInput int64) bool {
 	return slices.ContainsFunc(p.transactions, func(t *clientTransaction) bool {
-		return t.firstInputOffset == firstInput && t.isCommitRequested && t.result == "" && !slices.ContainsFunc(t.outputs, func(r *record) bool { return !r.partition.IsDeleted })
+		return t.firstInputOffset == firstInput && t.isCommitRequested && t.result == "" &&
+			!slices.ContainsFunc(t.outputs, func(r *record) bool { return !r.partition.IsDeleted })
 	})
 }
 
@@ -262,6 +286,7 @@ func (m *Model) checkEndMatchesCoordinatorDecision(c *coordinatorv1.ParticipantC
 	decisions := m.coordinatorView(c.GetId()).decisions
 	n := int(c.GetNumber().GetSequence())
 	if n > len(decisions) || decisions[n-1] != resultOf(c.GetResult()) {
-		m.cluster.Failf("a participant ends an undecided transaction", "%v; the coordinator has decided %v", c, decisions)
+		m.cluster.Failf("a participant ends an undecided transaction", "%v; the coordinator has decided %v",
+			c, decisions)
 	}
 }

@@ -127,15 +127,18 @@ func decodeBatch(batch []byte) (recordbatch.Info, []recordbatch.Record, error) {
 // client's request to delete records.
 func (p *Partition) CheckOffsets(logStart, lastStable, highWatermark, deleteBefore raftcore.Offset) {
 	if int(highWatermark) > len(p.log) {
-		p.failf("a partition has offsets without records or markers", "high watermark %d, expected at most %d", highWatermark, len(p.log))
+		p.failf("a partition has offsets without records or markers", "high watermark %d, expected at most %d",
+			highWatermark, len(p.log))
 		return
 	}
 	stable := p.lastStableByHighWatermark[highWatermark]
 	if lastStable != max(stable, logStart) {
-		p.failf("the last stable offset is wrong", "%d instead of %d, with the offsets %d to %d", lastStable, stable, logStart, highWatermark)
+		p.failf("the last stable offset is wrong", "%d instead of %d, with the offsets %d to %d",
+			lastStable, stable, logStart, highWatermark)
 	}
 	if logStart > max(stable, deleteBefore) {
-		p.failf("retention deletes records of an open transaction", "log start %d, last stable offset %d", logStart, stable)
+		p.failf("retention deletes records of an open transaction", "log start %d, last stable offset %d",
+			logStart, stable)
 	}
 }
 
@@ -146,8 +149,10 @@ func (p *Partition) CheckRead(from raftcore.Offset, opts partition.ReadOptions, 
 	if opts.ReadCommitted {
 		end = max(from, chunk.LastStable)
 	}
-	if chunk.Next > end || chunk.Next <= from && from < end || opts.WithTransactionMarkers && chunk.Next > from && len(chunk.Batches) == 0 {
-		p.failf("a read ends at the wrong offset", "%+v: %d batches from %d to %d, and the readable records end at %d", opts, len(chunk.Batches), from, chunk.Next, end)
+	if chunk.Next > end || chunk.Next <= from && from < end ||
+		opts.WithTransactionMarkers && chunk.Next > from && len(chunk.Batches) == 0 {
+		p.failf("a read ends at the wrong offset", "%+v: %d batches from %d to %d, and the readable records end at %d",
+			opts, len(chunk.Batches), from, chunk.Next, end)
 		return nil
 	}
 	next := from
@@ -166,7 +171,8 @@ func (p *Partition) CheckRead(from raftcore.Offset, opts partition.ReadOptions, 
 			case offset < from:
 				continue
 			case offset < next || offset >= chunk.Next || r == nil || r != p.log[offset]:
-				p.failf("a read returns the wrong record", "offset %d of a read from %d to %d: %+v", offset, from, chunk.Next, records[i])
+				p.failf("a read returns the wrong record", "offset %d of a read from %d to %d: %+v",
+					offset, from, chunk.Next, records[i])
 				return nil
 			case opts.ReadCommitted && !r.isCommitted():
 				p.failf("an aborted record is read", "offset %d, of %s", offset, r.transaction.name)
@@ -195,7 +201,8 @@ func (p *Partition) checkOmittedRecords(from, to raftcore.Offset, committedOnly 
 		case mayBeCompacted && slices.ContainsFunc(p.log[r.offset+1:chunk.LastStable], supersedes):
 			p.model.cluster.CountEvent(RecordCompacted)
 		default:
-			p.failf("a read omits a record", "offset %d with the key %c; last stable offset %d, %+v", r.offset, r.key, chunk.LastStable, chunk.Compaction)
+			p.failf("a read omits a record", "offset %d with the key %c; last stable offset %d, %+v",
+				r.offset, r.key, chunk.LastStable, chunk.Compaction)
 		}
 	}
 }

@@ -49,21 +49,32 @@ func (in *appInstance) addParticipants(groups []raftcore.GroupID, next func()) {
 		return
 	}
 	producer := in.producer
-	callWithLimitedRetries(in, in.CoordinatorOf(in.transactionalID), writeAttemptsMax, func(conn transaction.Connection, reply func(struct{}, error)) any {
-		return &actors.TransactionRequest{Request: &transaction.AddRequest{ID: in.transactionalID, Producer: producer, Participants: groups, Connection: conn, Reply: errorOnlyReply(reply)}}
-	}, func(err error) {
-		if err != nil {
-			in.initProducer()
-			return
-		}
-		next()
-	})
+	callWithLimitedRetries(in, in.CoordinatorOf(in.transactionalID), writeAttemptsMax,
+		func(conn transaction.Connection, reply func(struct{}, error)) any {
+			return &actors.TransactionRequest{
+				Request: &transaction.AddRequest{
+					ID:           in.transactionalID,
+					Producer:     producer,
+					Participants: groups,
+					Connection:   conn,
+					Reply:        errorOnlyReply(reply),
+				},
+			}
+		}, func(err error) {
+			if err != nil {
+				in.initProducer()
+				return
+			}
+			next()
+		})
 }
 
 // callWithLimitedRetries is like callWithRetries, but stops after the given number of attempts.
 // Without the limit, a request to a deleted topic would repeat forever. The function also checks
 // that the producer is rejected only if its ID or epoch has been replaced.
-func callWithLimitedRetries(in *appInstance, g raftcore.GroupID, attempts int, build messageBuilder[struct{}], done func(error)) {
+func callWithLimitedRetries(
+	in *appInstance, g raftcore.GroupID, attempts int, build messageBuilder[struct{}], done func(error),
+) {
 	callGroupLeader(in.client, g, build, func(_ struct{}, err error) {
 		in.model.checkRejectionJustified(in, err)
 		if err == nil || attempts == 1 || isProducerRejected(err) || isMemberRejected(err) {
@@ -80,12 +91,16 @@ func (in *appInstance) writerIdentity() transaction.Writer {
 
 // writeOutputs writes the records of transaction t to all their partitions concurrently. Sometimes
 // it aborts t before the writes are acknowledged.
-func (in *appInstance) writeOutputs(t *clientTransaction, groups []raftcore.GroupID, recordsByGroup map[raftcore.GroupID][]*record) {
+func (in *appInstance) writeOutputs(
+	t *clientTransaction, groups []raftcore.GroupID, recordsByGroup map[raftcore.GroupID][]*record,
+) {
 	left := len(groups)
 	for _, g := range groups {
 		var payloads [][]byte
 		for records := range slices.Chunk(recordsByGroup[g], 1+in.rnd.IntN(2)) {
-			payloads = append(payloads, in.workload.encodeBatch(recordbatch.Producer{ID: in.producer.ID, Epoch: in.producer.Epoch, Sequence: in.nextSequence[g]}, records))
+			payloads = append(payloads, in.workload.encodeBatch(
+				recordbatch.Producer{ID: in.producer.ID, Epoch: in.producer.Epoch, Sequence: in.nextSequence[g]},
+				records))
 			in.nextSequence[g] += int32(len(records))
 		}
 		in.writeBatches(t, g, payloads, writeAttemptsMax, func() {
@@ -120,7 +135,9 @@ func (in *appInstance) abortWithNewEpoch(t *clientTransaction) {
 
 // writeBatches sends all batches for one partition without waiting between them, and retries the
 // batches that fail.
-func (in *appInstance) writeBatches(t *clientTransaction, g raftcore.GroupID, payloads [][]byte, attempts int, done func()) {
+func (in *appInstance) writeBatches(
+	t *clientTransaction, g raftcore.GroupID, payloads [][]byte, attempts int, done func(),
+) {
 	if !t.isWriting {
 		return
 	}
@@ -130,14 +147,16 @@ func (in *appInstance) writeBatches(t *clientTransaction, g raftcore.GroupID, pa
 	writer := in.writerIdentity()
 	onAllResponses := func() {
 		stored := 0
-		for stored < len(payloads) && errs[stored] == nil && (verdicts[stored] == raftcore.Accepted || verdicts[stored] == raftcore.Duplicate) {
+		for stored < len(payloads) && errs[stored] == nil &&
+			(verdicts[stored] == raftcore.Accepted || verdicts[stored] == raftcore.Duplicate) {
 			stored++
 		}
 		switch {
 		case stored == len(payloads):
 			done()
 		case errs[stored] == nil:
-			in.Failf("a transactional batch is refused although it is in sequence", "%v, %s, group %d: %v", in, t.name, g, verdicts[stored])
+			in.Failf("a transactional batch is refused although it is in sequence", "%v, %s, group %d: %v",
+				in, t.name, g, verdicts[stored])
 		case isProducerRejected(errs[stored]) || attempts == 1:
 			in.model.checkRejectionJustified(in, errs[stored])
 			in.abandonWrites(t)
@@ -170,25 +189,39 @@ func (in *appInstance) commitOffset(t *clientTransaction) {
 			// this offset commit.
 			in.maybeStartReplacement(150)
 		}
-		callWithLimitedRetries(in, g, writeAttemptsMax, func(conn transaction.Connection, reply func(struct{}, error)) any {
-			return &actors.TransactionalOffsetCommit{Writer: writer, Connection: conn, Request: &coordinator.OffsetCommitRequest{
-				Group: in.pipeline.name, Generation: m.generation, MemberID: m.memberID, InstanceID: m.instanceID, Producer: &writer.Producer,
-				Offsets: []*coordinatorv1.Committed{{TopicId: inputTopicID, Offset: t.endInputOffset, Metadata: t.name}}, Reply: errorOnlyReply(reply),
-			}}
-		}, func(err error) {
-			switch {
-			case isMemberRejected(err):
-				// The consumer group has rejected this member, so exit without aborting. The open
-				// transaction is left to time out.
-				in.exitAsFenced()
-			case err != nil:
-				in.abortWithNewEpoch(t)
-			case in.InjectsFaults() && in.randomBoolPerMille(250):
-				in.runStepWithFaults(func() { in.endTransaction(t, aborted) })
-			default:
-				in.runStepWithFaults(func() { in.endTransaction(t, committed) })
-			}
-		})
+		callWithLimitedRetries(in, g, writeAttemptsMax,
+			func(conn transaction.Connection, reply func(struct{}, error)) any {
+				return &actors.TransactionalOffsetCommit{
+					Writer:     writer,
+					Connection: conn,
+					Request: &coordinator.OffsetCommitRequest{
+						Group:      in.pipeline.name,
+						Generation: m.generation,
+						MemberID:   m.memberID,
+						InstanceID: m.instanceID,
+						Producer:   &writer.Producer,
+						Offsets: []*coordinatorv1.Committed{{
+							TopicId:  inputTopicID,
+							Offset:   t.endInputOffset,
+							Metadata: t.name,
+						}},
+						Reply: errorOnlyReply(reply),
+					},
+				}
+			}, func(err error) {
+				switch {
+				case isMemberRejected(err):
+					// The consumer group has rejected this member, so exit without aborting. The open
+					// transaction is left to time out.
+					in.exitAsFenced()
+				case err != nil:
+					in.abortWithNewEpoch(t)
+				case in.InjectsFaults() && in.randomBoolPerMille(250):
+					in.runStepWithFaults(func() { in.endTransaction(t, aborted) })
+				default:
+					in.runStepWithFaults(func() { in.endTransaction(t, committed) })
+				}
+			})
 	})
 }
 
@@ -197,43 +230,51 @@ func (in *appInstance) commitOffset(t *clientTransaction) {
 func (in *appInstance) endTransaction(t *clientTransaction, wanted transactionResult) {
 	in.setCurrentStepName("end " + t.name + " as " + string(wanted))
 	t.isCommitRequested = wanted == committed
-	r := transaction.EndRequest{ID: in.transactionalID, Producer: in.producer, Commit: wanted == committed, RaiseEpoch: in.usesTransactionsV2, AwaitParticipants: in.randomBoolPerMille(200)}
+	r := transaction.EndRequest{
+		ID:                in.transactionalID,
+		Producer:          in.producer,
+		Commit:            wanted == committed,
+		RaiseEpoch:        in.usesTransactionsV2,
+		AwaitParticipants: in.randomBoolPerMille(200),
+	}
 	deliveries := 0
-	callWithRetries(in.client, in.CoordinatorOf(in.transactionalID), func(conn transaction.Connection, reply func(transaction.Producer, error)) any {
-		deliveries++
-		attempt := r
-		attempt.SpareProducerID = in.workload.newProducerID()
-		attempt.Connection = conn
-		attempt.Reply = reply
-		return &actors.TransactionRequest{Request: &attempt}
-	}, func(next transaction.Producer, err error) {
-		if err != nil {
-			// The coordinator rejected the request, which normally means that t is aborted.
-			// However, an earlier delivery of this request may have committed t, and the
-			// coordinator may have forgotten that commit. It forgets when a producer calls
-			// InitProducerId. In transaction protocol version 1, it also forgets when a delayed
-			// request opens a new transaction.
-			mayBeForgotten := in.model.coordinatorView(in.transactionalID).initProducerCount > t.producerInitsBeforeBegin || !in.usesTransactionsV2 && errors.Is(err, transaction.ErrFenced)
-			in.model.checkRejectionJustified(in, err)
-			if deliveries == 1 || !mayBeForgotten {
-				in.model.recordResult(t, aborted, "the response "+err.Error())
+	callWithRetries(in.client, in.CoordinatorOf(in.transactionalID),
+		func(conn transaction.Connection, reply func(transaction.Producer, error)) any {
+			deliveries++
+			attempt := r
+			attempt.SpareProducerID = in.workload.newProducerID()
+			attempt.Connection = conn
+			attempt.Reply = reply
+			return &actors.TransactionRequest{Request: &attempt}
+		}, func(next transaction.Producer, err error) {
+			if err != nil {
+				// The coordinator rejected the request, which normally means that t is aborted.
+				// However, an earlier delivery of this request may have committed t, and the
+				// coordinator may have forgotten that commit. It forgets when a producer calls
+				// InitProducerId. In transaction protocol version 1, it also forgets when a delayed
+				// request opens a new transaction.
+				mayBeForgotten := in.model.coordinatorView(in.transactionalID).initProducerCount >
+					t.producerInitsBeforeBegin || !in.usesTransactionsV2 && errors.Is(err, transaction.ErrFenced)
+				in.model.checkRejectionJustified(in, err)
+				if deliveries == 1 || !mayBeForgotten {
+					in.model.recordResult(t, aborted, "the response "+err.Error())
+				}
+				in.initProducer()
+				return
 			}
-			in.initProducer()
-			return
-		}
-		in.model.recordResult(t, wanted, "the response to its producer")
-		if in.usesTransactionsV2 {
-			in.setProducer(next)
-		}
-		in.nextInputOffset = t.firstInputOffset
-		if wanted == committed {
-			in.nextInputOffset = t.endInputOffset
-			in.pipeline.isFinished = in.pipeline.isFinished || t.beganAfterFaults
-		}
-		if in.randomBoolPerMille(700) {
-			in.beginTransaction()
-			return
-		}
-		in.After(in.randomDuration(300*time.Millisecond), in.resumeFromCommittedOffset)
-	})
+			in.model.recordResult(t, wanted, "the response to its producer")
+			if in.usesTransactionsV2 {
+				in.setProducer(next)
+			}
+			in.nextInputOffset = t.firstInputOffset
+			if wanted == committed {
+				in.nextInputOffset = t.endInputOffset
+				in.pipeline.isFinished = in.pipeline.isFinished || t.beganAfterFaults
+			}
+			if in.randomBoolPerMille(700) {
+				in.beginTransaction()
+				return
+			}
+			in.After(in.randomDuration(300*time.Millisecond), in.resumeFromCommittedOffset)
+		})
 }

@@ -54,10 +54,19 @@ func (p *transactionalPipeline) newestInstance() *appInstance { return p.instanc
 // StartWorkload starts transactional clients that write to the model's partitions. After the faults
 // end, each client application (a pipeline) commits one more transaction and stops.
 func StartWorkload(m *Model, rnd *rand.Rand) *Workload {
-	n := &network{Cluster: m.cluster, rnd: rnd, faultsPerMille: 5 + rnd.IntN(50), lastConnectionIDByNode: map[Node]uint64{}}
+	n := &network{
+		Cluster:                m.cluster,
+		rnd:                    rnd,
+		faultsPerMille:         5 + rnd.IntN(50),
+		lastConnectionIDByNode: map[Node]uint64{},
+	}
 	w := &Workload{network: n, model: m, lastProducerID: firstProducerID}
 	for i := range 2 + rnd.IntN(3) {
-		p := &transactionalPipeline{name: fmt.Sprint("pipeline-", i), usesConsumerGroupFencing: rnd.IntN(3) == 0, operatorMayAbort: rnd.IntN(5) == 0}
+		p := &transactionalPipeline{
+			name:                     fmt.Sprint("pipeline-", i),
+			usesConsumerGroupFencing: rnd.IntN(3) == 0,
+			operatorMayAbort:         rnd.IntN(5) == 0,
+		}
 		w.pipelines = append(w.pipelines, p)
 		w.startInstance(p)
 		if p.operatorMayAbort {
@@ -79,7 +88,13 @@ func (w *Workload) operatorAbortLoop(c *client, p *transactionalPipeline) {
 	w.After(w.randomDuration(4*time.Second), func() {
 		if id := p.newestInstance().transactionalID; w.InjectsFaults() {
 			callGroupLeader(c, w.CoordinatorOf(id), func(_ transaction.Connection, reply func(struct{}, error)) any {
-				return &actors.TransactionRequest{Request: &transaction.AbortRequest{ID: id, Producer: transaction.NoProducer, Reply: errorOnlyReply(reply)}}
+				return &actors.TransactionRequest{
+					Request: &transaction.AbortRequest{
+						ID:       id,
+						Producer: transaction.NoProducer,
+						Reply:    errorOnlyReply(reply),
+					},
+				}
 			}, func(struct{}, error) { w.operatorAbortLoop(c, p) })
 		}
 	})
@@ -140,19 +155,24 @@ func (f proposeReply) OnProposalResult(res actors.ProposeResult) {
 // retries while an open transaction has a pending offset commit.
 func (w *Workload) fetchCommittedOffset(c *client, p *transactionalPipeline, done func(offset int64)) {
 	atLeast := p.committedInputOffset()
-	callWithRetries(c, w.CoordinatorOf(p.name), func(_ transaction.Connection, reply func([]*coordinatorv1.Committed, error)) any {
-		return &actors.ConsumerGroupRequest{Request: &coordinator.OffsetFetchRequest{Group: p.name, RequireStable: true, Reply: reply}}
-	}, func(offsets []*coordinatorv1.Committed, err error) {
-		var fetched *coordinatorv1.Committed
-		if len(offsets) > 0 {
-			fetched = offsets[0]
-			w.model.recordResult(w.model.transactionByName[fetched.GetMetadata()], committed, "a fetched offset")
-		}
-		if err != nil || fetched.GetOffset() < atLeast {
-			w.Failf("a committed transaction's offset is missing", "%s: fetched offset %d, error %v, but the inputs before %d are committed", p.name, fetched.GetOffset(), err, atLeast)
-		}
-		done(fetched.GetOffset())
-	})
+	callWithRetries(c, w.CoordinatorOf(p.name),
+		func(_ transaction.Connection, reply func([]*coordinatorv1.Committed, error)) any {
+			return &actors.ConsumerGroupRequest{
+				Request: &coordinator.OffsetFetchRequest{Group: p.name, RequireStable: true, Reply: reply},
+			}
+		}, func(offsets []*coordinatorv1.Committed, err error) {
+			var fetched *coordinatorv1.Committed
+			if len(offsets) > 0 {
+				fetched = offsets[0]
+				w.model.recordResult(w.model.transactionByName[fetched.GetMetadata()], committed, "a fetched offset")
+			}
+			if err != nil || fetched.GetOffset() < atLeast {
+				w.Failf("a committed transaction's offset is missing",
+					"%s: fetched offset %d, error %v, but the inputs before %d are committed",
+					p.name, fetched.GetOffset(), err, atLeast)
+			}
+			done(fetched.GetOffset())
+		})
 }
 
 // DescribeRunningClient describes a transactional client that has not finished its work, or returns
@@ -190,7 +210,13 @@ func (w *Workload) CheckOutputsAndLeaveGroups() (isDone func() bool) {
 		w.fetchCommittedOffset(c, p, func(offset int64) {
 			w.model.checkExactlyOnce(p, offset)
 			callWithRetries(c, w.CoordinatorOf(p.name), func(_ transaction.Connection, reply func([]error, error)) any {
-				return &actors.ConsumerGroupRequest{Request: &coordinator.LeaveRequest{Group: p.name, Members: []coordinator.MemberIdentity{{InstanceID: groupInstanceID}}, Reply: reply}}
+				return &actors.ConsumerGroupRequest{
+					Request: &coordinator.LeaveRequest{
+						Group:   p.name,
+						Members: []coordinator.MemberIdentity{{InstanceID: groupInstanceID}},
+						Reply:   reply,
+					},
+				}
 			}, func([]error, error) { left-- }) // ignore errors: the member may never have joined
 		})
 	}

@@ -94,7 +94,8 @@ func TestChartIsValidForEachSetOfValues(t *testing.T) {
 func TestChartRendersOptionalObjects(t *testing.T) {
 	c := renderChart(t, "log", chartDir, "--values", valuesDir+"/secure.yaml")
 	if len(c.jobs) != 1 || len(c.cronJobs) != 1 || len(c.serviceMonitors) != 1 {
-		t.Fatalf("secure.yaml rendered %d Jobs, %d CronJobs and %d ServiceMonitors, want 1 each", len(c.jobs), len(c.cronJobs), len(c.serviceMonitors))
+		t.Fatalf("secure.yaml rendered %d Jobs, %d CronJobs and %d ServiceMonitors, want 1 each",
+			len(c.jobs), len(c.cronJobs), len(c.serviceMonitors))
 	}
 	spread := c.statefulSets[0].Spec.Template.Spec.TopologySpreadConstraints[0]
 	if spread.WhenUnsatisfiable != corev1.DoNotSchedule {
@@ -103,7 +104,9 @@ func TestChartRendersOptionalObjects(t *testing.T) {
 	same := renderChart(t, "log", chartDir, "--values", valuesDir+"/secure.yaml")
 	changed := renderChart(t, "log", chartDir, "--values", valuesDir+"/secure.yaml", "--set=topics[0].name=other")
 	if name := c.jobs[0].Name; name != same.jobs[0].Name || name == changed.jobs[0].Name {
-		t.Errorf("Job %s is named %s with the same values and %s with another topic, want a new name only for the latter", name, same.jobs[0].Name, changed.jobs[0].Name)
+		t.Errorf(
+			"Job %s is named %s with the same values and %s with another topic, "+
+				"want a new name only for the latter", name, same.jobs[0].Name, changed.jobs[0].Name)
 	}
 
 	c = renderChart(t, "log", chartDir, "--values", valuesDir+"/customized.yaml")
@@ -112,8 +115,10 @@ func TestChartRendersOptionalObjects(t *testing.T) {
 	}
 	var settings map[string]any
 	must(t, yaml.UnmarshalStrict([]byte(c.configMaps[0].Data["no-2.yaml"]), &settings))
-	if settings["oauth-issuer"] != "a\n---\nb: c" || settings["advertise-kafka"] != "no-2.no-peers.default.svc:9092,192.0.2.1:30002" {
-		t.Errorf("settings of pod 2 = %v, want the multi-line oauth-issuer intact, and its internal and external address in advertise-kafka", settings)
+	if settings["oauth-issuer"] != "a\n---\nb: c" ||
+		settings["advertise-kafka"] != "no-2.no-peers.default.svc:9092,192.0.2.1:30002" {
+		t.Errorf("settings of pod 2 = %v, want the multi-line oauth-issuer intact, and its internal and external "+
+			"address in advertise-kafka", settings)
 	}
 }
 
@@ -137,10 +142,12 @@ func TestChartWorksAsSubchart(t *testing.T) {
 	must(t, os.CopyFS(filepath.Join(parent, "charts", "multiraftd"), os.DirFS(chartDir)))
 	must(t, os.WriteFile(filepath.Join(parent, "Chart.yaml"), []byte(`
 {apiVersion: v2, name: shop, version: 1.0.0, dependencies: [{name: multiraftd, alias: kafka, version: "*", condition: kafka.enabled}]}`), 0o644))
-	must(t, os.WriteFile(filepath.Join(parent, "values.yaml"), []byte("{global: {team: shop}, kafka: {enabled: true, nodes: 1, topics: [{name: orders}]}}"), 0o644))
+	must(t, os.WriteFile(filepath.Join(parent, "values.yaml"),
+		[]byte("{global: {team: shop}, kafka: {enabled: true, nodes: 1, topics: [{name: orders}]}}"), 0o644))
 	set := renderChart(t, "shop", parent).statefulSets[0]
 	if got := flagValue(set, "--bootstrap"); *set.Spec.Replicas != 1 || got != "1=shop-kafka-1.shop-kafka-peers:7080" {
-		t.Errorf("subchart rendered %d pods with --bootstrap=%s, want 1 with 1=shop-kafka-1.shop-kafka-peers:7080", *set.Spec.Replicas, got)
+		t.Errorf("subchart rendered %d pods with --bootstrap=%s, want 1 with 1=shop-kafka-1.shop-kafka-peers:7080",
+			*set.Spec.Replicas, got)
 	}
 }
 

@@ -19,7 +19,9 @@ func loadComposeProject(t *testing.T, text []byte) (*types.Project, error) {
 	dir, err := filepath.Abs(dockerDir)
 	must(t, err)
 	return loader.LoadWithContext(t.Context(), types.ConfigDetails{
-		WorkingDir: dir, ConfigFiles: []types.ConfigFile{{Filename: filepath.Join(dir, "compose.yaml"), Content: text}}, Environment: types.Mapping{},
+		WorkingDir:  dir,
+		ConfigFiles: []types.ConfigFile{{Filename: filepath.Join(dir, "compose.yaml"), Content: text}},
+		Environment: types.Mapping{},
 	}, func(o *loader.Options) { o.Profiles = []string{"*"} })
 }
 
@@ -52,7 +54,8 @@ func TestComposeFileIsValid(t *testing.T) {
 	if !slices.Equal(slices.Sorted(slices.Values(project.ServiceNames())), want) {
 		t.Errorf("Compose services = %v, want %v", project.ServiceNames(), want)
 	}
-	if _, err := loadComposeProject(t, []byte(strings.Replace(string(text), "stop_grace_period", "stop_grace", 1))); err == nil {
+	if _, err := loadComposeProject(t,
+		[]byte(strings.Replace(string(text), "stop_grace_period", "stop_grace", 1))); err == nil {
 		t.Error("loading a Compose file with a misspelled key succeeded, want an error")
 	}
 }
@@ -78,7 +81,9 @@ func TestGrafanaProvisioningMatchesCompose(t *testing.T) {
 	}
 	readYAML(t, "../../../deploy/grafana/provisioning/dashboards/multiraftd.yaml", &boards)
 	for _, p := range boards.Providers {
-		if !slices.ContainsFunc(project.Services["grafana"].Volumes, func(v types.ServiceVolumeConfig) bool { return v.Target == p.Options.Path }) {
+		if !slices.ContainsFunc(project.Services["grafana"].Volumes, func(v types.ServiceVolumeConfig) bool {
+			return v.Target == p.Options.Path
+		}) {
 			t.Errorf("service grafana has no volume at the dashboard path %s", p.Options.Path)
 		}
 	}

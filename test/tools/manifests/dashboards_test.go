@@ -28,7 +28,8 @@ func TestDashboardsMatchGrafanaSchema(t *testing.T) {
 		if err := d.Validate(); err != nil {
 			t.Errorf("validating %s failed: %v", file, err)
 		}
-		if err := new(dashboard.Dashboard).UnmarshalJSONStrict(bytes.Replace(text, []byte(`"gridPos"`), []byte(`"gridPlace"`), 1)); err == nil || err.Error() == "" {
+		if err := new(dashboard.Dashboard).UnmarshalJSONStrict(
+			bytes.Replace(text, []byte(`"gridPos"`), []byte(`"gridPlace"`), 1)); err == nil || err.Error() == "" {
 			t.Errorf("UnmarshalJSONStrict(%s with a misspelled key) succeeded, want an error", file)
 		}
 	}

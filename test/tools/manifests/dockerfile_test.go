@@ -38,7 +38,8 @@ func parseDockerfileStages(t *testing.T) (build, image instructions.Stage) {
 	all, args, err := instructions.Parse(parsed.AST, nil)
 	must(t, err)
 	if len(all) != 2 || len(args) != 0 || all[0].Name != "build" {
-		t.Fatalf("Dockerfile has %d stages and %d global ARGs, want 2 (the first named build) and 0", len(all), len(args))
+		t.Fatalf("Dockerfile has %d stages and %d global ARGs, want 2 (the first named build) and 0",
+			len(all), len(args))
 	}
 	return all[0], all[1]
 }
@@ -217,7 +218,10 @@ func commandInImage(ctx context.Context, root string, line ...string) *exec.Cmd 
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	cmd.Dir = "/"
 	cmd.Env = []string{}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Chroot: root, Credential: &syscall.Credential{Uid: nonRootID, Gid: nonRootID}}
+	cmd.SysProcAttr = &syscall.SysProcAttr{
+		Chroot:     root,
+		Credential: &syscall.Credential{Uid: nonRootID, Gid: nonRootID},
+	}
 	return cmd
 }
 
@@ -236,7 +240,8 @@ func TestImageRunsInChrootAsNonRoot(t *testing.T) {
 	}
 	addrs := freeAddrs(t, 3)
 	var stderr bytes.Buffer
-	node := commandInImage(ctx, root, "/multiraftd", "start", "--data-dir=/data", "--node-id=1", "--bootstrap=1="+addrs[0], "--peer-addr="+addrs[0], "--client-addr="+addrs[1], "--http-addr="+addrs[2])
+	node := commandInImage(ctx, root, "/multiraftd", "start", "--data-dir=/data", "--node-id=1",
+		"--bootstrap=1="+addrs[0], "--peer-addr="+addrs[0], "--client-addr="+addrs[1], "--http-addr="+addrs[2])
 	node.Stderr = &stderr
 	must(t, node.Start())
 	ready := waitUntilReady(ctx, "http://"+addrs[2]+"/readyz")

@@ -130,8 +130,11 @@ func loadManifests(t *testing.T) *manifestObjects {
 		must(t, err)
 		c.decodeDocuments(t, text)
 	}
-	if len(c.statefulSets) != 1 || len(c.services) != 2 || len(c.configMaps) != 1 || len(c.disruptionBudgets) != 1 || len(c.networkPolicies) != 1 {
-		t.Fatalf("manifests = %+v, want 1 StatefulSet, 2 Services, 1 ConfigMap, 1 PodDisruptionBudget and 1 NetworkPolicy", c)
+	if len(c.statefulSets) != 1 || len(c.services) != 2 || len(c.configMaps) != 1 || len(c.disruptionBudgets) != 1 ||
+		len(c.networkPolicies) != 1 {
+		t.Fatalf(
+			"manifests = %+v, want 1 StatefulSet, 2 Services, 1 ConfigMap, "+
+				"1 PodDisruptionBudget and 1 NetworkPolicy", c)
 	}
 	return c
 }
@@ -139,7 +142,8 @@ func loadManifests(t *testing.T) *manifestObjects {
 func TestManifestsMatchKubernetesSchema(t *testing.T) {
 	loadManifests(t).check(t)
 	for _, spec := range []string{"{selektor: {a: b}}", "{Selector: {a: b}}", "{selector: {a: 1}}"} {
-		err := new(manifestObjects).decodeObject([]byte("apiVersion: v1\nkind: Service\nmetadata: {name: a}\nspec: " + spec))
+		err := new(manifestObjects).decodeObject([]byte(
+			"apiVersion: v1\nkind: Service\nmetadata: {name: a}\nspec: " + spec))
 		if err == nil {
 			t.Errorf("the invalid spec %s was accepted", spec)
 		}
@@ -158,9 +162,15 @@ selector: {matchLabels: {app.kubernetes.io/name: multiraftd, app.kubernetes.io/c
 volumeClaimTemplates:
   - {metadata: {name: data}, spec: {accessModes: [ReadWriteOncePod], resources: {requests: {storage: 50Gi}}}}
 `), &want))
-	got := appsv1.StatefulSetSpec{ServiceName: set.Spec.ServiceName, PodManagementPolicy: set.Spec.PodManagementPolicy, Selector: set.Spec.Selector, VolumeClaimTemplates: set.Spec.VolumeClaimTemplates}
+	got := appsv1.StatefulSetSpec{
+		ServiceName:          set.Spec.ServiceName,
+		PodManagementPolicy:  set.Spec.PodManagementPolicy,
+		Selector:             set.Spec.Selector,
+		VolumeClaimTemplates: set.Spec.VolumeClaimTemplates,
+	}
 	if set.Name != "multiraftd" || set.Spec.Ordinals.Start != 1 || !reflect.DeepEqual(got, want) {
-		t.Errorf("StatefulSet %s has first ordinal %d and immutable fields %+v, want multiraftd, 1 and %+v", set.Name, set.Spec.Ordinals.Start, got, want)
+		t.Errorf("StatefulSet %s has first ordinal %d and immutable fields %+v, want multiraftd, 1 and %+v",
+			set.Name, set.Spec.Ordinals.Start, got, want)
 	}
 }
 
@@ -274,7 +284,8 @@ func flagValue(set *appsv1.StatefulSet, flag string) string {
 func (c *manifestObjects) checkConfigFiles(t *testing.T, set *appsv1.StatefulSet) {
 	t.Helper()
 	for i := range *set.Spec.Replicas {
-		file := strings.ReplaceAll(filepath.Base(flagValue(set, "--config")), "$(POD_NAME)", fmt.Sprint(set.Name, "-", i+1))
+		file := strings.ReplaceAll(filepath.Base(flagValue(set, "--config")), "$(POD_NAME)",
+			fmt.Sprint(set.Name, "-", i+1))
 		var settings map[string]any
 		must(t, yaml.UnmarshalStrict([]byte(c.configMaps[0].Data[file]), &settings))
 		if settings["data-dir"] != "/data" {
@@ -292,10 +303,12 @@ func (c *manifestObjects) checkShutdown(t *testing.T, set *appsv1.StatefulSet) {
 	// seconds that docs/configuration.md asks for.
 	grace := *pod.TerminationGracePeriodSeconds
 	if grace < pod.Containers[0].Lifecycle.PreStop.Sleep.Seconds+int64(wait.Seconds())+30 {
-		t.Errorf("terminationGracePeriodSeconds = %d, want at least the preStop sleep + --shutdown-wait (%v) + 30 s", grace, wait)
+		t.Errorf("terminationGracePeriodSeconds = %d, want at least the preStop sleep + --shutdown-wait (%v) + 30 s",
+			grace, wait)
 	}
 	r := set.Spec.PersistentVolumeClaimRetentionPolicy
-	if r.WhenDeleted != appsv1.RetainPersistentVolumeClaimRetentionPolicyType || r.WhenScaled != appsv1.RetainPersistentVolumeClaimRetentionPolicyType {
+	if r.WhenDeleted != appsv1.RetainPersistentVolumeClaimRetentionPolicyType ||
+		r.WhenScaled != appsv1.RetainPersistentVolumeClaimRetentionPolicyType {
 		t.Errorf("PVC retention policy = %+v, want Retain when deleted and when scaled", r)
 	}
 	if u := c.disruptionBudgets[0].Spec.MaxUnavailable; u.IntValue() != 1 {
@@ -309,11 +322,15 @@ func checkPod(t *testing.T, pod corev1.PodSpec, claims ...string) {
 	t.Helper()
 	for _, container := range slices.Concat(pod.InitContainers, pod.Containers) {
 		own := container.SecurityContext
-		if !*pod.SecurityContext.RunAsNonRoot || *own.AllowPrivilegeEscalation || !*own.ReadOnlyRootFilesystem || !slices.Equal(own.Capabilities.Drop, []corev1.Capability{"ALL"}) || *pod.AutomountServiceAccountToken {
-			t.Errorf("container %s has security contexts %+v and %+v, want non-root, no privilege escalation, a read-only root, no capabilities and no service account token", container.Name, pod.SecurityContext, own)
+		if !*pod.SecurityContext.RunAsNonRoot || *own.AllowPrivilegeEscalation || !*own.ReadOnlyRootFilesystem ||
+			!slices.Equal(own.Capabilities.Drop, []corev1.Capability{"ALL"}) || *pod.AutomountServiceAccountToken {
+			t.Errorf("container %s has security contexts %+v and %+v, want non-root, no privilege escalation, "+
+				"a read-only root, no capabilities and no service account token",
+				container.Name, pod.SecurityContext, own)
 		}
 		for _, m := range container.VolumeMounts {
-			if !slices.Contains(claims, m.Name) && !slices.ContainsFunc(pod.Volumes, func(v corev1.Volume) bool { return v.Name == m.Name }) {
+			if !slices.Contains(claims, m.Name) &&
+				!slices.ContainsFunc(pod.Volumes, func(v corev1.Volume) bool { return v.Name == m.Name }) {
 				t.Errorf("container %s mounts the undefined volume %s", container.Name, m.Name)
 			}
 		}

@@ -54,7 +54,9 @@ func startDiskServer(dir string) (*forgetful.Process, error) {
 
 // runLoadAndCutPower starts the cluster and the load, cuts the power after the given time, restarts
 // the cluster and verifies the records.
-func runLoadAndCutPower(ctx context.Context, c cluster, disk *forgetful.Process, addrs []string, loadDuration time.Duration) (got recordCounts, err error) {
+func runLoadAndCutPower(
+	ctx context.Context, c cluster, disk *forgetful.Process, addrs []string, loadDuration time.Duration,
+) (got recordCounts, err error) {
 	starting, cancel := context.WithTimeout(ctx, clusterReadyTimeout)
 	defer cancel()
 	if err := c.start(starting); err != nil {

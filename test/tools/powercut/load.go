@@ -47,12 +47,14 @@ func createTopicAndProducer(ctx context.Context, addrs []string) (*producerLoad,
 		case <-time.After(retryDelay):
 		}
 	}
-	return &producerLoad{client: cl, acknowledged: make([]atomic.Bool, recordsMax)}, produceToEveryPartition(ctx, cl, recordsMax)
+	return &producerLoad{client: cl, acknowledged: make([]atomic.Bool, recordsMax)},
+		produceToEveryPartition(ctx, cl, recordsMax)
 }
 
 func connect(addrs []string, more ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append(more, kgo.SeedBrokers(addrs...), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.RequiredAcks(kgo.AllISRAcks()), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.UnknownTopicRetries(-1))...)
+		kgo.RequiredAcks(kgo.AllISRAcks()), kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.UnknownTopicRetries(-1))...)
 }
 
 func createTopic(ctx context.Context, cl *kgo.Client) error {
@@ -96,7 +98,9 @@ func (l *producerLoad) produceUntilPowerCut(ctx context.Context, loadDuration ti
 	go func() {
 		defer close(ended)
 		for n := uint64(0); ctx.Err() == nil && n < recordsMax; n++ {
-			l.client.Produce(ctx, newRecord(int(n/64%partitions), n), func(_ *kgo.Record, err error) { l.acknowledged[n].Store(err == nil) })
+			l.client.Produce(ctx, newRecord(int(n/64%partitions), n), func(_ *kgo.Record, err error) {
+				l.acknowledged[n].Store(err == nil)
+			})
 		}
 	}()
 	select {

@@ -53,8 +53,10 @@ func parseFlags(args []string) (o options, err error) {
 	f := flag.NewFlagSet("powercut", flag.ContinueOnError)
 	f.StringVar(&o.binDir, "bin", "bin", "directory with multiraftd and mrctl, and with Apache Kafka in kafka/server")
 	f.IntVar(&o.rounds, "rounds", 20, "how often the power of each system is cut, earlier runs included")
-	f.StringVar(&o.resultsPath, "results", "bin/powercut.jsonl", "results file for all power cuts: a run resumes where the previous one ended; remove the file to start over")
-	f.DurationVar(&o.loadDurationMax, "load", 10*time.Second, "the longest load before a cut; the shortest is half of it")
+	f.StringVar(&o.resultsPath, "results", "bin/powercut.jsonl",
+		"results file for all power cuts: a run resumes where the previous one ended; remove the file to start over")
+	f.DurationVar(&o.loadDurationMax, "load", 10*time.Second,
+		"the longest load before a cut; the shortest is half of it")
 	list := f.String("systems", "multiraftd,kafka-flush,kafka-default", "which systems")
 	if err := f.Parse(args); err != nil {
 		return o, err
@@ -96,7 +98,8 @@ func compareSystems(ctx context.Context, o options, out, progress io.Writer) err
 			if ctx.Err() != nil {
 				break
 			}
-			fmt.Fprintf(progress, "%s, round %d: %s: %s\n", time.Now().Format(time.TimeOnly), round, s.name, describeRound(got, err))
+			fmt.Fprintf(progress, "%s, round %d: %s: %s\n",
+				time.Now().Format(time.TimeOnly), round, s.name, describeRound(got, err))
 			if err != nil {
 				failed++
 			} else if err := done.add(s.name, got); err != nil {
@@ -106,16 +109,19 @@ func compareSystems(ctx context.Context, o options, out, progress io.Writer) err
 	}
 	printTotals(out, o.systems, done)
 	if failed > 0 {
-		return fmt.Errorf("%d rounds failed, and are not in the table: the same command again makes up for them", failed)
+		return fmt.Errorf("%d rounds failed, and are not in the table: the same command again makes up for them",
+			failed)
 	}
 	return nil
 }
 
 func printTotals(out io.Writer, systems []systemUnderTest, done *resultsFile) {
-	fmt.Fprintf(out, "| System | Power cuts | Acknowledged | Lost | Cuts with a loss | Doubled |\n|---|---|---|---|---|---|\n")
+	fmt.Fprintf(out,
+		"| System | Power cuts | Acknowledged | Lost | Cuts with a loss | Doubled |\n|---|---|---|---|---|---|\n")
 	for _, s := range systems {
 		x := done.totalsFor(s.name)
-		fmt.Fprintf(out, "| %s | %d | %d | %d | %d | %d |\n", s.name, x.rounds, x.acknowledged, x.lost, x.roundsWithLoss, x.duplicated)
+		fmt.Fprintf(out, "| %s | %d | %d | %d | %d | %d |\n",
+			s.name, x.rounds, x.acknowledged, x.lost, x.roundsWithLoss, x.duplicated)
 	}
 }
 

@@ -72,8 +72,16 @@ type kafkaCluster struct {
 
 func kafkaClusterFactory(settings ...string) func(context.Context, clusterLayout) (cluster, error) {
 	return func(ctx context.Context, layout clusterLayout) (cluster, error) {
-		k := &kafkaCluster{Servers: apachekafka.Servers{JARDir: filepath.Join(layout.binDir, "kafka", "server"), Dir: layout.workDir, DataDir: layout.dataDir,
-			BrokerAddrs: layout.clientAddrs, ControllerAddrs: layout.peerAddrs, Settings: settings}}
+		k := &kafkaCluster{
+			Servers: apachekafka.Servers{
+				JARDir:          filepath.Join(layout.binDir, "kafka", "server"),
+				Dir:             layout.workDir,
+				DataDir:         layout.dataDir,
+				BrokerAddrs:     layout.clientAddrs,
+				ControllerAddrs: layout.peerAddrs,
+				Settings:        settings,
+			},
+		}
 		return k, k.Format(ctx)
 	}
 }

@@ -67,8 +67,18 @@ func Dial(ctx context.Context, from, to string, settings ...http2.Setting) (*Cli
 // NewClient takes ownership of conn and sends the HTTP/2 client preface and settings. If conn is
 // closed, ReceivedFrames.Closed becomes true.
 func NewClient(conn net.Conn, settings ...http2.Setting) *Client {
-	c := &Client{Conn: conn, nextStreamID: 1, readerDone: make(chan struct{}), receivedChanged: make(chan struct{}), framer: http2.NewFramer(conn, conn),
-		received: ReceivedFrames{StreamOutcomes: map[uint32]string{}, WindowIncrementByStream: map[uint32]int64{}, Settings: map[http2.SettingID]uint32{}}}
+	c := &Client{
+		Conn:            conn,
+		nextStreamID:    1,
+		readerDone:      make(chan struct{}),
+		receivedChanged: make(chan struct{}),
+		framer:          http2.NewFramer(conn, conn),
+		received: ReceivedFrames{
+			StreamOutcomes:          map[uint32]string{},
+			WindowIncrementByStream: map[uint32]int64{},
+			Settings:                map[http2.SettingID]uint32{},
+		},
+	}
 	c.headerEncoder = hpack.NewEncoder(&c.headerBlock)
 	c.framer.ReadMetaHeaders = hpack.NewDecoder(4096, nil) // default HPACK table size
 	c.framer.SetReuseFrames()
@@ -120,7 +130,9 @@ func (c *Client) readFramesLoop() {
 		case *http2.RSTStreamFrame:
 			c.updateReceived(func(s *ReceivedFrames) { s.recordStreamOutcome(f.StreamID, "RST "+f.ErrCode.String()) })
 		case *http2.GoAwayFrame:
-			c.updateReceived(func(s *ReceivedFrames) { s.GoAwayReason = f.ErrCode.String() + " " + string(f.DebugData()) })
+			c.updateReceived(func(s *ReceivedFrames) {
+				s.GoAwayReason = f.ErrCode.String() + " " + string(f.DebugData())
+			})
 		case *http2.MetaHeadersFrame:
 			c.recordTrailers(f)
 		}
@@ -168,7 +180,8 @@ func (c *Client) Await(ctx context.Context, cond func(*ReceivedFrames) bool) err
 		c.mu.Lock()
 		ok := cond(&c.received)
 		changed := c.receivedChanged
-		seen := fmt.Sprintf("%d streams ended, GOAWAY %q, closed %v", len(c.received.StreamOutcomes), c.received.GoAwayReason, c.received.Closed)
+		seen := fmt.Sprintf("%d streams ended, GOAWAY %q, closed %v",
+			len(c.received.StreamOutcomes), c.received.GoAwayReason, c.received.Closed)
 		c.mu.Unlock()
 		if ok {
 			return nil
@@ -185,8 +198,12 @@ func (c *Client) Await(ctx context.Context, cond func(*ReceivedFrames) bool) err
 // that gRPC requires. Large headers are split across CONTINUATION frames.
 func (c *Client) OpenStream(path string, extraHeaders ...hpack.HeaderField) (id uint32, err error) {
 	fields := append([]hpack.HeaderField{
-		{Name: ":method", Value: "POST"}, {Name: ":scheme", Value: "http"}, {Name: ":path", Value: path}, {Name: ":authority", Value: "hostile"},
-		{Name: "content-type", Value: "application/grpc"}, {Name: "te", Value: "trailers"},
+		{Name: ":method", Value: "POST"},
+		{Name: ":scheme", Value: "http"},
+		{Name: ":path", Value: path},
+		{Name: ":authority", Value: "hostile"},
+		{Name: "content-type", Value: "application/grpc"},
+		{Name: "te", Value: "trailers"},
 	}, extraHeaders...)
 	err = c.withWriteLock(func() error {
 		id = c.nextStreamID
@@ -198,7 +215,11 @@ func (c *Client) OpenStream(path string, extraHeaders ...hpack.HeaderField) (id 
 			}
 		}
 		part := c.headerBlock.Next(FrameBytesMax)
-		err := c.framer.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: part, EndHeaders: c.headerBlock.Len() == 0})
+		err := c.framer.WriteHeaders(http2.HeadersFrameParam{
+			StreamID:      id,
+			BlockFragment: part,
+			EndHeaders:    c.headerBlock.Len() == 0,
+		})
 		for err == nil && c.headerBlock.Len() > 0 {
 			part = c.headerBlock.Next(FrameBytesMax)
 			err = c.framer.WriteContinuation(id, c.headerBlock.Len() == 0, part)

@@ -96,7 +96,9 @@ func (a *Authority) Client(name string, until time.Time) (Pair, error) {
 
 func (a *Authority) sign(t *x509.Certificate) (Pair, error) {
 	if t.NotAfter.After(a.cert.NotAfter) {
-		return Pair{}, fmt.Errorf("the CA expires at %s, but the new certificate would be valid for longer; choose a shorter validity period", a.cert.NotAfter.Format(time.RFC3339))
+		return Pair{}, fmt.Errorf(
+			"the CA expires at %s, but the new certificate would be valid for longer; "+
+				"choose a shorter validity period", a.cert.NotAfter.Format(time.RFC3339))
 	}
 	p, _, _, err := generateSignedCert(t, a)
 	return p, err
@@ -111,14 +113,18 @@ func newCertTemplate(name string, until time.Time) *x509.Certificate {
 		from = until
 	}
 	return &x509.Certificate{
-		Subject: pkix.Name{Organization: []string{organization}, CommonName: name}, NotBefore: from.Add(-clockSkewAllowance), NotAfter: until,
-		KeyUsage: x509.KeyUsageDigitalSignature,
+		Subject:   pkix.Name{Organization: []string{organization}, CommonName: name},
+		NotBefore: from.Add(-clockSkewAllowance),
+		NotAfter:  until,
+		KeyUsage:  x509.KeyUsageDigitalSignature,
 	}
 }
 
 // generateSignedCert generates a key and a certificate from template t, signed by a. If a is nil,
 // the certificate is self-signed.
-func generateSignedCert(t *x509.Certificate, a *Authority) (p Pair, cert *x509.Certificate, key *ecdsa.PrivateKey, err error) {
+func generateSignedCert(
+	t *x509.Certificate, a *Authority,
+) (p Pair, cert *x509.Certificate, key *ecdsa.PrivateKey, err error) {
 	key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return p, nil, nil, err
@@ -166,7 +172,8 @@ func (p Pair) Write(cert, key string) error {
 func createExclusive(name string, content []byte, mode os.FileMode) error {
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if errors.Is(err, os.ErrExist) {
-		return fmt.Errorf("%s already exists and will not be overwritten; move the file or choose another directory", name)
+		return fmt.Errorf("%s already exists and will not be overwritten; move the file or choose another directory",
+			name)
 	}
 	if err != nil {
 		return err

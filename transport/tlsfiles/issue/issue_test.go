@@ -62,12 +62,17 @@ func TestAuthorityRejectsInvalidRequests(t *testing.T) {
 	if err != nil || !again.Until().Equal(ca.Until()) {
 		t.Fatalf("OpenAuthority = %v, %v, want a CA that expires at %v", again, err, ca.Until())
 	}
-	for want, hosts := range map[string][]string{"requires at least one host name": nil, `"a:7081" is not a host name`: {"b", "a:7081"}, `"" is not a host name`: {""}} {
+	for want, hosts := range map[string][]string{
+		"requires at least one host name": nil,
+		`"a:7081" is not a host name`:     {"b", "a:7081"},
+		`"" is not a host name`:           {""},
+	} {
 		if _, err := ca.Node(1, hosts, ca.Until()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Node(hosts %q) = %v, want an error containing %q", hosts, err, want)
 		}
 	}
-	if _, err := ca.Client("x", ca.Until().Add(time.Minute)); err == nil || !strings.Contains(err.Error(), "the CA expires at") {
+	if _, err := ca.Client("x", ca.Until().Add(time.Minute)); err == nil ||
+		!strings.Contains(err.Error(), "the CA expires at") {
 		t.Errorf("Client(expiry later than the CA's) = %v, want an error containing \"the CA expires at\"", err)
 	}
 	leaf, err := ca.Client("x", ca.Until())
@@ -77,7 +82,8 @@ func TestAuthorityRejectsInvalidRequests(t *testing.T) {
 	if err := leaf.Write(filepath.Join(dir, "x.crt"), filepath.Join(dir, "x.key")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := issue.OpenAuthority(filepath.Join(dir, "x.crt"), filepath.Join(dir, "x.key")); err == nil || !strings.Contains(err.Error(), "not a CA certificate") {
+	if _, err := issue.OpenAuthority(filepath.Join(dir, "x.crt"), filepath.Join(dir, "x.key")); err == nil ||
+		!strings.Contains(err.Error(), "not a CA certificate") {
 		t.Errorf("OpenAuthority(client certificate) = %v, want a \"not a CA certificate\" error", err)
 	}
 }

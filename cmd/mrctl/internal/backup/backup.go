@@ -60,11 +60,16 @@ func NewCommand(o *cli.Options) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error { return b.run(cmd, args[0]) },
 	}
 	f := cmd.Flags()
-	f.StringVar(&b.intervalFlag, "every", "", "run a backup at this `interval`, such as 1h, until stopped; without --keep, all restore points are kept")
-	f.StringVar(&b.restorePointsToKeepFlag, "keep", "", "keep the last `N` backups as restore points; \"all\" keeps every backup")
-	f.StringArrayVar(&b.clientBackupOptions.Topics, "topic", nil, "back up only this `topic`; can be repeated (default: all topics)")
-	f.BoolVar(&b.clientBackupOptions.Incremental, "incremental", false, "add new records to the existing backup at the destination, if there is one")
-	f.BoolVar(&b.clientBackupOptions.NoConsumers, "no-consumers", false, "do not back up the committed offsets of consumer groups")
+	f.StringVar(&b.intervalFlag, "every", "",
+		"run a backup at this `interval`, such as 1h, until stopped; without --keep, all restore points are kept")
+	f.StringVar(&b.restorePointsToKeepFlag, "keep", "",
+		"keep the last `N` backups as restore points; \"all\" keeps every backup")
+	f.StringArrayVar(&b.clientBackupOptions.Topics, "topic", nil,
+		"back up only this `topic`; can be repeated (default: all topics)")
+	f.BoolVar(&b.clientBackupOptions.Incremental, "incremental", false,
+		"add new records to the existing backup at the destination, if there is one")
+	f.BoolVar(&b.clientBackupOptions.NoConsumers, "no-consumers", false,
+		"do not back up the committed offsets of consumer groups")
 	f.BoolVar(&b.clientBackupOptions.NoUsers, "no-users", false, "do not back up users, ACLs and quotas")
 	b.s3.bind(cmd.PersistentFlags())
 	cmd.AddCommand(newVerifyCommand(o, &b.s3), newShowCommand(o, &b.s3), newTrialRestoreCommand(o, &b.s3))
@@ -98,7 +103,15 @@ func (b *backupOptions) run(cmd *cobra.Command, location string) error {
 	if err := b.Validate(); err != nil {
 		return err
 	}
-	return (&backupScheduler{backupOptions: b, cmd: cmd, interval: every, location: location, destination: place, now: time.Now, waitUntil: waitUntil}).run(cmd.Context())
+	return (&backupScheduler{
+		backupOptions: b,
+		cmd:           cmd,
+		interval:      every,
+		location:      location,
+		destination:   place,
+		now:           time.Now,
+		waitUntil:     waitUntil,
+	}).run(cmd.Context())
 }
 
 // parseRestorePointsToKeep parses --keep, the number of restore points to keep. It returns 0 if the
@@ -145,7 +158,16 @@ type backupTopicJSON struct {
 
 func newBackupSummaryJSON(dir string, manifest *backup.Manifest) backupSummaryJSON {
 	m := manifest.Latest()
-	v := backupSummaryJSON{Location: dir, ID: m.ID, ClusterID: m.Cluster, StartedAt: m.Began, FinishedAt: m.Ended, Topics: []backupTopicJSON{}, ConsumerGroupCount: len(m.ConsumerGroups()), RestorePointCount: max(len(manifest.Points), 1)}
+	v := backupSummaryJSON{
+		Location:           dir,
+		ID:                 m.ID,
+		ClusterID:          m.Cluster,
+		StartedAt:          m.Began,
+		FinishedAt:         m.Ended,
+		Topics:             []backupTopicJSON{},
+		ConsumerGroupCount: len(m.ConsumerGroups()),
+		RestorePointCount:  max(len(manifest.Points), 1),
+	}
 	if m.Access != nil {
 		v.UserCount = len(m.Access.Users)
 	}
@@ -173,7 +195,11 @@ type topicIncrementJSON struct {
 }
 
 func newBackupRunJSON(dir string, res *backup.Result) *backupRunJSON {
-	v := &backupRunJSON{backupSummaryJSON: newBackupSummaryJSON(dir, res.Manifest), Topics: []topicIncrementJSON{}, Warnings: output.EmptyIfNil(res.Notes)}
+	v := &backupRunJSON{
+		backupSummaryJSON: newBackupSummaryJSON(dir, res.Manifest),
+		Topics:            []topicIncrementJSON{},
+		Warnings:          output.EmptyIfNil(res.Notes),
+	}
 	v.Holdback = res.Holdback
 	for _, t := range v.backupSummaryJSON.Topics {
 		added := res.Added[t.ID]
@@ -194,12 +220,14 @@ func printBackupResult(o *cli.Options, cmd *cobra.Command, dir string, res *back
 		fmt.Fprintf(cmd.ErrOrStderr(), "users in the backup: %d\n", v.UserCount)
 	}
 	if len(res.Manifest.Points) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "restore points: %d (the oldest was created at %s)\n", v.RestorePointCount, formatUTC(res.Manifest.Points[0].Ended))
+		fmt.Fprintf(cmd.ErrOrStderr(), "restore points: %d (the oldest was created at %s)\n",
+			v.RestorePointCount, formatUTC(res.Manifest.Points[0].Ended))
 	}
 	return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
 		fmt.Fprintln(w, "TOPIC\tPARTITIONS\tRECORDS\tBYTES\tNEW-RECORDS\tNEW-BYTES")
 		for _, t := range v.Topics {
-			fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%d\t%d\n", t.Name, t.Partitions, t.Records, t.Bytes, t.NewRecords, t.NewBytes)
+			fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%d\t%d\n", t.Name, t.Partitions, t.Records, t.Bytes,
+				t.NewRecords, t.NewBytes)
 		}
 	})
 }
@@ -247,7 +275,8 @@ command does not contact a cluster.`,
 				}
 			})
 			if err == nil && !v.OK {
-				err = fmt.Errorf("verification of %s failed: %w (problems: %d)", args[0], backup.ErrDamaged, len(problems))
+				err = fmt.Errorf("verification of %s failed: %w (problems: %d)",
+					args[0], backup.ErrDamaged, len(problems))
 			}
 			return err
 		},
@@ -291,21 +320,25 @@ func newShowCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
 			}{m, len(m.ConsumerGroups()), all.Points, held}
 			removeCredentials(m, shown.Points)
 			err = o.PrintJSONOrText(cmd.OutOrStdout(), shown, func(w io.Writer) {
-				fmt.Fprintf(w, "CLUSTER\t%s\nBACKUP\t%s\nBEGAN\t%s\nENDED\t%s\nCONSUMER-GROUPS\t%d\n\n", m.Cluster, m.ID, m.Began.Format(time.RFC3339),
+				fmt.Fprintf(w, "CLUSTER\t%s\nBACKUP\t%s\nBEGAN\t%s\nENDED\t%s\nCONSUMER-GROUPS\t%d\n\n", m.Cluster,
+					m.ID, m.Began.Format(time.RFC3339),
 					m.Ended.Format(time.RFC3339), shown.ConsumerGroups)
 				if len(all.Points) > 0 {
 					fmt.Fprintln(w, "POINT\tTOPICS\tRECORDS")
 					for i := range all.Points {
-						fmt.Fprintf(w, "%s\t%d\t%d\n", formatUTC(all.Points[i].Ended), len(all.Points[i].Topics), all.Points[i].Records())
+						fmt.Fprintf(w, "%s\t%d\t%d\n", formatUTC(all.Points[i].Ended), len(all.Points[i].Topics),
+							all.Points[i].Records())
 					}
 					fmt.Fprintln(w)
 				}
-				fmt.Fprintln(w, "TOPIC\tPARTITION\tSTART-OFFSET\tEND-OFFSET\tBYTES\tREPLICAS\tRETENTION\tRETENTION-BYTES")
+				fmt.Fprintln(w,
+					"TOPIC\tPARTITION\tSTART-OFFSET\tEND-OFFSET\tBYTES\tREPLICAS\tRETENTION\tRETENTION-BYTES")
 				for i := range m.Topics {
 					t := &m.Topics[i]
 					for j := range t.Partitions {
 						p := &t.Partitions[j]
-						fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%d\t%d\t%s\t%s\n", t.Name, p.Partition, p.Start, p.End, p.Bytes(), t.Replicas,
+						fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%d\t%d\t%s\t%s\n", t.Name, p.Partition, p.Start, p.End,
+							p.Bytes(), t.Replicas,
 							flagvalue.FormatRetentionTime(t.RetentionMillis), flagvalue.FormatSize(t.RetentionBytes))
 					}
 				}
@@ -364,7 +397,8 @@ func showProgress(out io.Writer, p *backup.Progress) (stop func()) {
 			last = backup.State{Phase: s.Phase}
 		}
 		if s.Phase != "" {
-			fmt.Fprintf(out, "%s: %d of %d partitions, %d records, %s, %.1f MB/s\n", s.Phase, s.Partitions, s.PartitionsAll, s.Records,
+			fmt.Fprintf(out, "%s: %d of %d partitions, %d records, %s, %.1f MB/s\n",
+				s.Phase, s.Partitions, s.PartitionsAll, s.Records,
 				formatByteProgress(s), float64(s.Bytes-last.Bytes)/1e6/now.Sub(at).Seconds())
 		}
 		last, at = s, now
@@ -381,5 +415,6 @@ func formatByteProgress(s backup.State) string {
 // printThroughput prints the totals and the throughput of a finished backup or restore.
 func printThroughput(out io.Writer, verb string, s backup.State, startedAt time.Time) {
 	took := time.Since(startedAt)
-	fmt.Fprintf(out, "%s %d records, %.1f MB, in %v: %.1f MB/s\n", verb, s.Records, float64(s.Bytes)/1e6, took.Round(time.Millisecond), float64(s.Bytes)/1e6/took.Seconds())
+	fmt.Fprintf(out, "%s %d records, %.1f MB, in %v: %.1f MB/s\n",
+		verb, s.Records, float64(s.Bytes)/1e6, took.Round(time.Millisecond), float64(s.Bytes)/1e6/took.Seconds())
 }

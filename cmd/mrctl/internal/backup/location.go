@@ -26,11 +26,17 @@ type s3Flags struct {
 }
 
 func (f *s3Flags) bind(flags *pflag.FlagSet) {
-	flags.StringVar(&f.endpoint, "s3-endpoint", "", "`URL` of the object store, such as http://127.0.0.1:8333 (environment AWS_ENDPOINT_URL; default: Amazon S3)")
+	flags.StringVar(&f.endpoint, "s3-endpoint", "",
+		"`URL` of the object store, such as http://127.0.0.1:8333 (environment AWS_ENDPOINT_URL; default: Amazon S3)")
 	flags.StringVar(&f.region, "s3-region", "", "`region` of the bucket (environment AWS_REGION; default us-east-1)")
-	flags.StringVar(&f.credentialsFile, "s3-credentials", "", "AWS credentials `file`. By default, mrctl tries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, then the file named in AWS_SHARED_CREDENTIALS_FILE, then ~/.aws/credentials")
-	flags.BoolVar(&f.useRole, "s3-role", false, "use an IAM role instead of an access key: a web identity (AWS_WEB_IDENTITY_TOKEN_FILE), the container's role, or the EC2 instance's role")
-	flags.StringVar(&f.addressing, "s3-addressing", "auto", "`style` of request URLs: path (HOST/BUCKET), virtual (BUCKET.HOST), or auto, which is virtual for Amazon S3 and path for most other object stores")
+	flags.StringVar(&f.credentialsFile, "s3-credentials", "",
+		"AWS credentials `file`. By default, mrctl tries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, "+
+			"then the file named in AWS_SHARED_CREDENTIALS_FILE, then ~/.aws/credentials")
+	flags.BoolVar(&f.useRole, "s3-role", false, "use an IAM role instead of an access key: "+
+		"a web identity (AWS_WEB_IDENTITY_TOKEN_FILE), the container's role, or the EC2 instance's role")
+	flags.StringVar(&f.addressing, "s3-addressing", "auto",
+		"`style` of request URLs: path (HOST/BUCKET), virtual (BUCKET.HOST), or auto, which is virtual for Amazon S3 "+
+			"and path for most other object stores")
 }
 
 // openLocation returns the backup location for a command-line argument, which is a directory or an
@@ -51,9 +57,14 @@ func (f *s3Flags) openLocation(location string) (backup.Place, error) {
 // bucketConfig builds the S3 configuration from the flags and the AWS environment variables. If a
 // flag selects credentials, all credentials in the environment are ignored.
 func (f *s3Flags) bucketConfig(location string) (c bucket.Config, err error) {
-	c = bucket.Config{URL: location, UseRole: f.useRole, CredentialsFile: f.credentialsFile,
-		Endpoint: cmp.Or(f.endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL")),
-		Region:   cmp.Or(f.region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")), Profile: os.Getenv("AWS_PROFILE")}
+	c = bucket.Config{
+		URL:             location,
+		UseRole:         f.useRole,
+		CredentialsFile: f.credentialsFile,
+		Endpoint:        cmp.Or(f.endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL")),
+		Region:          cmp.Or(f.region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
+		Profile:         os.Getenv("AWS_PROFILE"),
+	}
 	c.Addressing, err = parseAddressing(f.addressing)
 	if err != nil || f.useRole {
 		return c, err

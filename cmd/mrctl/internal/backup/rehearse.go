@@ -90,10 +90,14 @@ to the system's temporary directory unless you set --work-dir.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd, args[0]) },
 	}
 	f := cmd.Flags()
-	f.StringVar(&r.restoreTimeFlag, "until", "", "test a point-in-time restore of the records stored before this `TIME`")
-	f.StringArrayVar(&r.topics, "topic", nil, "restore only this `topic`; can be repeated (default: all topics in the backup)")
-	f.StringVar(&r.multiraftdPath, "multiraftd", "", "`path` of the multiraftd binary (default: next to mrctl, or on the PATH)")
-	f.StringVar(&r.workDir, "work-dir", "", "`directory` for the temporary cluster's data (default: the system's temporary directory)")
+	f.StringVar(&r.restoreTimeFlag, "until", "",
+		"test a point-in-time restore of the records stored before this `TIME`")
+	f.StringArrayVar(&r.topics, "topic", nil,
+		"restore only this `topic`; can be repeated (default: all topics in the backup)")
+	f.StringVar(&r.multiraftdPath, "multiraftd", "",
+		"`path` of the multiraftd binary (default: next to mrctl, or on the PATH)")
+	f.StringVar(&r.workDir, "work-dir", "",
+		"`directory` for the temporary cluster's data (default: the system's temporary directory)")
 	return cmd
 }
 
@@ -103,7 +107,13 @@ func (r *trialRestoreOptions) run(cmd *cobra.Command, location string) (err erro
 	}
 	// Restore with compaction off, so that no record is removed before the restored topics are
 	// compared with the backup.
-	o := backup.RestoreOptions{Topics: r.topics, Replicas: 1, NoCompaction: true, Timeout: r.Timeout, Note: func(n string) { fmt.Fprintln(cmd.ErrOrStderr(), n) }}
+	o := backup.RestoreOptions{
+		Topics:       r.topics,
+		Replicas:     1,
+		NoCompaction: true,
+		Timeout:      r.Timeout,
+		Note:         func(n string) { fmt.Fprintln(cmd.ErrOrStderr(), n) },
+	}
 	o.Until, err = parseUntilFlag(cmd, r.restoreTimeFlag)
 	if err != nil {
 		return err
@@ -153,7 +163,8 @@ func findMultiraftd() (string, error) {
 	}
 	path, err := exec.LookPath(name)
 	if err != nil {
-		return "", cli.UsageError(errors.New("cannot start a temporary cluster for the test restore: multiraftd is not next to mrctl or on the PATH; pass its path with --multiraftd"))
+		return "", cli.UsageError(errors.New("cannot start a temporary cluster for the test restore: " +
+			"multiraftd is not next to mrctl or on the PATH; pass its path with --multiraftd"))
 	}
 	return path, nil
 }
@@ -161,7 +172,9 @@ func findMultiraftd() (string, error) {
 // restoreAndCompare restores the backup into the temporary cluster and verifies the restored
 // records. To verify them, it runs backup.Restore a second time. Restore compares the records that
 // a topic already holds with the backup.
-func (r *trialRestoreOptions) restoreAndCompare(cluster *tempCluster, stderr io.Writer, o backup.RestoreOptions) (*trialRestoreResult, error) {
+func (r *trialRestoreOptions) restoreAndCompare(
+	cluster *tempCluster, stderr io.Writer, o backup.RestoreOptions,
+) (*trialRestoreResult, error) {
 	c, err := client.Open(client.Config{Addrs: []string{cluster.addr}, UnreachableTimeout: r.Timeout})
 	if err != nil {
 		return nil, err
@@ -198,13 +211,17 @@ func (r *trialRestoreResult) checkRepeatRestoreWasNoOp(restored []backup.Restore
 	groups := map[string]bool{}
 	for _, t := range restored {
 		if t.Records > 0 || t.WereThere != t.Topic.Records() {
-			return fmt.Errorf("test restore of topic %s is incomplete: %d of %d records were restored", t.Topic.Name, t.WereThere, t.Topic.Records())
+			return fmt.Errorf("test restore of topic %s is incomplete: %d of %d records were restored",
+				t.Topic.Name, t.WereThere, t.Topic.Records())
 		}
-		r.Topics = append(r.Topics, restoredTopicSummary{t.Topic.Name, len(t.Topic.Partitions), t.WereThere, t.Topic.Bytes()})
+		r.Topics = append(r.Topics, restoredTopicSummary{
+			t.Topic.Name, len(t.Topic.Partitions), t.WereThere, t.Topic.Bytes(),
+		})
 		for _, g := range t.Groups {
 			groups[g.Name] = true
 			if g.Left != "" {
-				return fmt.Errorf("test restore did not restore the offsets of consumer group %s: %s", quote.Printable(g.Name), g.Left)
+				return fmt.Errorf("test restore did not restore the offsets of consumer group %s: %s",
+					quote.Printable(g.Name), g.Left)
 			}
 		}
 	}
@@ -219,7 +236,8 @@ func (r *trialRestoreOptions) printResult(cmd *cobra.Command, res *trialRestoreR
 		records = records + t.Records
 		size = size + t.Bytes
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "the restored data matches the backup: %d records, %.1f MB, %d consumer groups. The restore took %.1f s and the comparison took %.1f s\n",
+	fmt.Fprintf(cmd.ErrOrStderr(), "the restored data matches the backup: %d records, %.1f MB, %d consumer groups. "+
+		"The restore took %.1f s and the comparison took %.1f s\n",
 		records, float64(size)/1e6, res.ConsumerGroupCount, res.RestoreSeconds, res.CompareSeconds)
 	return r.PrintJSONOrText(cmd.OutOrStdout(), res, func(w io.Writer) {
 		fmt.Fprintln(w, "TOPIC\tPARTITIONS\tRECORDS\tBYTES\tSTATUS")
@@ -252,7 +270,8 @@ func startTempCluster(ctx context.Context, binary, dir string) (*tempCluster, er
 	r.terminate = terminate
 	ctx, cancel := context.WithCancelCause(ctx)
 	r.ctx = ctx
-	cmd := exec.CommandContext(running, binary, "dev", "--nodes", "1", "--base-port", fmt.Sprint(base), "--kafka-port", "0", "--data-dir", dir, "--log-level", "error")
+	cmd := exec.CommandContext(running, binary, "dev", "--nodes", "1", "--base-port", fmt.Sprint(base),
+		"--kafka-port", "0", "--data-dir", dir, "--log-level", "error")
 	cmd.Stderr = &r.stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = tempClusterStopTimeout
@@ -282,7 +301,8 @@ func startTempCluster(ctx context.Context, binary, dir string) (*tempCluster, er
 func (r *tempCluster) stop() error {
 	select {
 	case <-r.exited:
-		return fmt.Errorf("the temporary cluster for the test restore exited unexpectedly (%v): %s", r.exitErr, r.stderrTail())
+		return fmt.Errorf("the temporary cluster for the test restore exited unexpectedly (%v): %s",
+			r.exitErr, r.stderrTail())
 	default:
 	}
 	r.terminate()
@@ -307,7 +327,8 @@ func findFreeBasePort() (int, error) {
 			return base, nil
 		}
 	}
-	return 0, fmt.Errorf("cannot start a temporary cluster: no free ports between %d and %d", firstBasePort, firstBasePort+basePortTriesMax*basePortStep)
+	return 0, fmt.Errorf("cannot start a temporary cluster: no free ports between %d and %d",
+		firstBasePort, firstBasePort+basePortTriesMax*basePortStep)
 }
 
 func areDevClusterPortsFree(basePort int) bool {

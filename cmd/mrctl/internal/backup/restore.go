@@ -45,7 +45,8 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 	var s3 s3Flags
 	var until, users string
 	cmd := &cobra.Command{
-		Use:   "restore " + locationUsagePlaceholder + " [--until TIME] [--topic NAME]... [--as NEWNAME] [--replicas N]",
+		Use: "restore " + locationUsagePlaceholder +
+			" [--until TIME] [--topic NAME]... [--as NEWNAME] [--replicas N]",
 		Short: "Restore topics, committed offsets, users and ACLs from a backup",
 		Long:  restoreHelp,
 		Example: cli.FormatExamples(
@@ -104,14 +105,20 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 	f.StringVar(&until, "until", "", "restore only the data stored before this `TIME`")
 	f.BoolVar(&r.RewindConsumers, "rewind-consumers", false,
 		"with --until, take the committed offsets from the last backup before that time")
-	f.StringVar(&users, "users", "", "`policy` for users and ACLs: \"add\" restores the missing ones, and \"none\" skips them all. The default is \"add\" on a cluster with no ACLs and at most one user. On other clusters, or with --topic, the default is \"none\"")
-	f.StringArrayVar(&r.Topics, "topic", nil, "restore only this `topic`; can be repeated (default: all topics in the backup)")
+	f.StringVar(&users, "users", "", "`policy` for users and ACLs: \"add\" restores the missing ones, "+
+		"and \"none\" skips them all. The default is \"add\" on a cluster with no ACLs and at most one user. "+
+		"On other clusters, or with --topic, the default is \"none\"")
+	f.StringArrayVar(&r.Topics, "topic", nil,
+		"restore only this `topic`; can be repeated (default: all topics in the backup)")
 	f.StringVar(&r.As, "as", "", "restore the topic selected by --topic under this `name`")
 	cli.BindReplicasFlag(cmd, &r.Replicas, "number of replicas of each partition (default: as in the backup)")
-	f.BoolVar(&r.NoSettings, "no-settings", false, "do not restore Kafka topic settings; use this if the cluster rejects them")
-	f.BoolVar(&r.NoCompaction, "no-compaction", false, "leave compaction off for the topics that were compacted when they were backed up")
+	f.BoolVar(&r.NoSettings, "no-settings", false,
+		"do not restore Kafka topic settings; use this if the cluster rejects them")
+	f.BoolVar(&r.NoCompaction, "no-compaction", false,
+		"leave compaction off for the topics that were compacted when they were backed up")
 	f.BoolVar(&r.NoConsumers, "no-consumers", false, "do not restore the committed offsets of consumer groups")
-	f.BoolVar(&r.Renumber, "renumber", false, "renumber records so that every partition starts at offset 0; use this if the target cluster's version is too old to keep the original offsets")
+	f.BoolVar(&r.Renumber, "renumber", false, "renumber records so that every partition starts at offset 0; "+
+		"use this if the target cluster's version is too old to keep the original offsets")
 	return cmd
 }
 
@@ -166,7 +173,8 @@ func printIncompleteRestore(out io.Writer, restored []backup.Restored) {
 			names += " (possibly created)"
 		}
 	}
-	fmt.Fprintf(out, "the restore is incomplete. To resume it, rerun the command. To undo it, run mrctl topic delete on each topic listed here. Topics created:%s\n", names)
+	fmt.Fprintf(out, "the restore is incomplete. To resume it, rerun the command. "+
+		"To undo it, run mrctl topic delete on each topic listed here. Topics created:%s\n", names)
 }
 
 func printRestoredTopics(o *cli.Options, cmd *cobra.Command, restored []backup.Restored) error {
@@ -190,10 +198,15 @@ func printRestoredTopics(o *cli.Options, cmd *cobra.Command, restored []backup.R
 	}
 	views := []view{}
 	for _, r := range restored {
-		v := view{r.Topic.Name, r.As, r.ID, len(r.Topic.Partitions), r.Records, r.WereThere, []renumberedView{}, []groupView{}}
+		v := view{
+			r.Topic.Name, r.As, r.ID, len(r.Topic.Partitions), r.Records, r.WereThere,
+			[]renumberedView{}, []groupView{},
+		}
 		for _, p := range r.Renumbered {
 			v.Renumbered = append(v.Renumbered, renumberedView(p))
-			fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d was renumbered to start at offset 0: every offset is %d lower than in the backup\n", r.As, p.Partition, p.By)
+			fmt.Fprintf(cmd.ErrOrStderr(),
+				"%s/%d was renumbered to start at offset 0: every offset is %d lower than in the backup\n",
+				r.As, p.Partition, p.By)
 		}
 		for _, g := range r.Groups {
 			v.Groups = append(v.Groups, groupView(g))
@@ -229,7 +242,8 @@ func printRestoredConsumerGroups(out io.Writer, restored []backup.Restored) {
 			continue
 		}
 		listed++
-		fmt.Fprintf(out, "offsets of consumer group %s were not restored: %s\n", quote.Printable(name), quote.Printable(skipped[name]))
+		fmt.Fprintf(out, "offsets of consumer group %s were not restored: %s\n",
+			quote.Printable(name), quote.Printable(skipped[name]))
 	}
 	if unlisted > 0 {
 		fmt.Fprintf(out, "offsets of %d more consumer groups were not restored; use -o json to list them\n", unlisted)

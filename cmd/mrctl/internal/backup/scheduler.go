@@ -56,7 +56,8 @@ func (k *backupScheduler) run(ctx context.Context) error {
 		case err != nil:
 			next = k.now().Add(backoff)
 			backoff = min(2*backoff, k.interval)
-			k.logf("backup failed: %v; the latest successful backup started at %s; retrying at %s", err, formatUTC(last), formatUTC(next))
+			k.logf("backup failed: %v; the latest successful backup started at %s; retrying at %s",
+				err, formatUTC(last), formatUTC(next))
 			continue
 		}
 		last = began
@@ -104,7 +105,9 @@ func (k *backupScheduler) runOnce(ctx context.Context) error {
 		records = records + t.NewRecords
 		bytes = bytes + t.NewBytes
 	}
-	_, err = fmt.Fprintf(k.cmd.OutOrStdout(), "%s  backed up %d new records (%.1f MB) in %.1fs; restore points: %d (the oldest was created at %s)\n", formatUTC(v.FinishedAt), records, float64(bytes)/1e6,
+	_, err = fmt.Fprintf(k.cmd.OutOrStdout(),
+		"%s  backed up %d new records (%.1f MB) in %.1fs; restore points: %d (the oldest was created at %s)\n",
+		formatUTC(v.FinishedAt), records, float64(bytes)/1e6,
 		v.ElapsedSeconds, v.RestorePointCount, formatUTC(res.Manifest.Points[0].Ended))
 	return err
 }
@@ -136,7 +139,9 @@ func waitUntil(ctx context.Context, t time.Time) {
 
 // runBackup makes one backup. It opens a new client each time, because the cluster's addresses may
 // change between scheduled backups.
-func (b *backupOptions) runBackup(ctx context.Context, cmd *cobra.Command, destination backup.Place) (*backup.Result, error) {
+func (b *backupOptions) runBackup(
+	ctx context.Context, cmd *cobra.Command, destination backup.Place,
+) (*backup.Result, error) {
 	c, err := b.OpenClient(ctx)
 	if err != nil {
 		return nil, err

@@ -74,8 +74,13 @@ func newTestScheduler(t *testing.T, c *clienttest.Cluster, dir string, waitsMax 
 	cmd.SetContext(ctx)
 	o := &cli.Options{NodeAddrs: strings.Join(c.Addrs(), ","), Timeout: 2 * time.Second, OutputFormat: "text"}
 	o.DialOptions = dialOptions(t)
-	n.backupScheduler = backupScheduler{backupOptions: &backupOptions{Options: o, intervalFlag: "1h", clientBackupOptions: backup.Options{Keep: 4}}, cmd: cmd, interval: time.Hour, location: dir, destination: backup.Folder(dir),
-		now: func() time.Time { return n.fakeNow },
+	n.backupScheduler = backupScheduler{
+		backupOptions: &backupOptions{Options: o, intervalFlag: "1h", clientBackupOptions: backup.Options{Keep: 4}},
+		cmd:           cmd,
+		interval:      time.Hour,
+		location:      dir,
+		destination:   backup.Folder(dir),
+		now:           func() time.Time { return n.fakeNow },
 		waitUntil: func(_ context.Context, until time.Time) {
 			if len(n.waitDurations) == waitsMax {
 				cancel()
@@ -85,7 +90,8 @@ func newTestScheduler(t *testing.T, c *clienttest.Cluster, dir string, waitsMax 
 			if until.After(n.fakeNow) {
 				n.fakeNow = until
 			}
-		}}
+		},
+	}
 	return n
 }
 
@@ -99,8 +105,10 @@ func TestSchedulerRunsHourlyAndKeepsLastN(t *testing.T) {
 		if err := n.backupScheduler.run(n.cmd.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s]" || strings.Count(n.out.String(), "\n") != 6 || !strings.Contains(n.out.String(), "backed up 10 new records") {
-			t.Errorf("the scheduler waited %v, want 0s then 5 times 1h, and 6 output lines including a backup of 10 new records:\n%s%s", n.waitDurations, n.out.String(), n.stderr.String())
+		if fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s]" ||
+			strings.Count(n.out.String(), "\n") != 6 || !strings.Contains(n.out.String(), "backed up 10 new records") {
+			t.Errorf("the scheduler waited %v, want 0s then 5 times 1h, and 6 output lines including a backup of 10 "+
+				"new records:\n%s%s", n.waitDurations, n.out.String(), n.stderr.String())
 		}
 		m, err := backup.Load(dir)
 		if err != nil || len(m.Points) != 4 {
@@ -109,8 +117,11 @@ func TestSchedulerRunsHourlyAndKeepsLastN(t *testing.T) {
 		// After a restart, the scheduler must wait until the next hourly backup is due instead of
 		// making a backup immediately.
 		n = newTestScheduler(t, c, dir, 1)
-		if err := n.backupScheduler.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waitDurations) != "[1h0m0s]" || !strings.Contains(n.stderr.String(), "the next backup is due at") {
-			t.Errorf("run() after a restart = %v with waits %v, want nil, one 1h wait and the next due time in stderr:\n%s", err, n.waitDurations, n.stderr.String())
+		if err := n.backupScheduler.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waitDurations) != "[1h0m0s]" ||
+			!strings.Contains(n.stderr.String(), "the next backup is due at") {
+			t.Errorf(
+				"run() after a restart = %v with waits %v, want nil, one 1h wait and the next due "+
+					"time in stderr:\n%s", err, n.waitDurations, n.stderr.String())
 		}
 	})
 }
@@ -130,7 +141,8 @@ func TestSchedulerRetriesAllButFirstBackup(t *testing.T) {
 		n := newTestScheduler(t, c, dir, 5)
 		n.Timeout = 50 * time.Millisecond
 		if err := n.backupScheduler.run(n.cmd.Context()); err == nil || len(n.waitDurations) != 1 {
-			t.Fatalf("run() with a failing first backup = %v with waits %v, want an error after one wait", err, n.waitDurations)
+			t.Fatalf("run() with a failing first backup = %v with waits %v, want an error after one wait",
+				err, n.waitDurations)
 		}
 		leaderless = false
 		n = newTestScheduler(t, c, dir, 5)
@@ -144,8 +156,11 @@ func TestSchedulerRetriesAllButFirstBackup(t *testing.T) {
 			}
 		}
 		err := n.backupScheduler.run(n.cmd.Context())
-		if err != nil || fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1m0s 2m0s 57m0s]" && fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1m0s 2m0s 1h0m0s]" {
-			t.Errorf("run() with two failing backups = %v with waits %v, want nil and waits 0s, 1h, 1m, 2m, then 57m or 1h:\n%s%s", err, n.waitDurations, n.out.String(), n.stderr.String())
+		if err != nil ||
+			fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1m0s 2m0s 57m0s]" &&
+				fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1m0s 2m0s 1h0m0s]" {
+			t.Errorf("run() with two failing backups = %v with waits %v, want nil and waits 0s, 1h, 1m, 2m, "+
+				"then 57m or 1h:\n%s%s", err, n.waitDurations, n.out.String(), n.stderr.String())
 		}
 		stderr := n.stderr.String()
 		if strings.Count(stderr, "backup failed: ") != 2 || !strings.Contains(stderr, "retrying at") {

@@ -65,7 +65,11 @@ type Options struct {
 
 // NewOptions returns the options for one run of mrctl. BindFlags attaches the global flags to them.
 func NewOptions(version string, stdout, stderr io.Writer) *Options {
-	o := &Options{Stdout: &output.Stdout{Writer: stdout}, Stderr: &lockedWriter{Writer: output.EscapingWriter{Writer: stderr}}, Version: version}
+	o := &Options{
+		Stdout:  &output.Stdout{Writer: stdout},
+		Stderr:  &lockedWriter{Writer: output.EscapingWriter{Writer: stderr}},
+		Version: version,
+	}
 	o.PromptPassword = o.promptTerminal
 	o.Interactive = isTerminal(os.Stdin) && isTerminal(stdout) && isTerminal(stderr)
 	return o
@@ -73,13 +77,23 @@ func NewOptions(version string, stdout, stderr io.Writer) *Options {
 
 // BindFlags defines the global flags.
 func (o *Options) BindFlags(flags *pflag.FlagSet) {
-	flags.StringVar(&o.NodeAddrs, "addr", cmp.Or(os.Getenv(addrEnv), defaultAddrs), "comma-separated client (gRPC) addresses of one or more nodes (environment "+addrEnv+")")
-	flags.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnvPrefix+"CA"), cliutil.LocalNodeTLSFile("ca.crt")), "PEM `file` with the CA certificate that signed the nodes' certificates; enables TLS (environment "+tlsEnvPrefix+"CA)")
-	flags.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnvPrefix+"CERT"), cliutil.LocalNodeTLSFile("node.crt")), "PEM `file` with the client certificate for mutual TLS (environment "+tlsEnvPrefix+"CERT)")
-	flags.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnvPrefix+"KEY"), cliutil.LocalNodeTLSFile("node.key")), "PEM `file` with the private key for --tls-cert (environment "+tlsEnvPrefix+"KEY)")
-	flags.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnvPrefix+"SERVER_NAME"), "host `name` that the nodes' certificates must match, instead of the host in --addr. Enables TLS; without --tls-ca, the system CAs are used (environment "+tlsEnvPrefix+"SERVER_NAME)")
+	flags.StringVar(&o.NodeAddrs, "addr", cmp.Or(os.Getenv(addrEnv), defaultAddrs),
+		"comma-separated client (gRPC) addresses of one or more nodes (environment "+addrEnv+")")
+	flags.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnvPrefix+"CA"), cliutil.LocalNodeTLSFile("ca.crt")),
+		"PEM `file` with the CA certificate that signed the nodes' certificates; enables TLS (environment "+
+			tlsEnvPrefix+"CA)")
+	flags.StringVar(&o.tls.Cert, "tls-cert",
+		cmp.Or(os.Getenv(tlsEnvPrefix+"CERT"), cliutil.LocalNodeTLSFile("node.crt")),
+		"PEM `file` with the client certificate for mutual TLS (environment "+tlsEnvPrefix+"CERT)")
+	flags.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnvPrefix+"KEY"), cliutil.LocalNodeTLSFile("node.key")),
+		"PEM `file` with the private key for --tls-cert (environment "+tlsEnvPrefix+"KEY)")
+	flags.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnvPrefix+"SERVER_NAME"),
+		"host `name` that the nodes' certificates must match, instead of the host in --addr. Enables TLS; "+
+			"without --tls-ca, the system CAs are used (environment "+tlsEnvPrefix+"SERVER_NAME)")
 	o.Login.Bind(flags)
-	cliutil.DurationVar(flags, &o.Timeout, "timeout", 30*time.Second, "time limit for the command; the append, read, backup and restore commands time out only after this long without progress")
+	cliutil.DurationVar(flags, &o.Timeout, "timeout", 30*time.Second,
+		"time limit for the command; the append, read, backup and restore commands time out only after this "+
+			"long without progress")
 	flags.StringVarP(&o.OutputFormat, "output", "o", "text", "output `format`: text or json")
 }
 
@@ -122,7 +136,15 @@ func (o *Options) OpenTracedClient(ctx context.Context, tracer client.Tracer) (*
 	if err != nil {
 		return nil, err
 	}
-	cfg := client.Config{Addrs: addrs, TLS: tlsConfig, User: o.Login.User, Password: password, UnreachableTimeout: min(unreachableTimeout, o.Timeout/2), Logger: o.newClientLogger(), Tracer: tracer}
+	cfg := client.Config{
+		Addrs:              addrs,
+		TLS:                tlsConfig,
+		User:               o.Login.User,
+		Password:           password,
+		UnreachableTimeout: min(unreachableTimeout, o.Timeout/2),
+		Logger:             o.newClientLogger(),
+		Tracer:             tracer,
+	}
 	cfg.DialOptions = o.DialOptions
 	c, err := client.OpenInRack(cfg, o.Rack)
 	if err != nil {
@@ -151,7 +173,8 @@ func (o *Options) resolvePassword(ctx context.Context) (string, error) {
 	}
 	password, err = o.PromptPassword(ctx, "Password for "+o.Login.User+": ")
 	if errors.Is(err, ErrNoTerminal) {
-		return "", UsageError(fmt.Errorf("%w for user %s: use --password-file or set MULTIRAFT_PASSWORD", err, o.Login.User))
+		return "", UsageError(fmt.Errorf("%w for user %s: use --password-file or set MULTIRAFT_PASSWORD",
+			err, o.Login.User))
 	}
 	return password, err
 }
@@ -164,7 +187,8 @@ func (o *Options) WarnIfAnonymous(ctx context.Context, c *client.Client) {
 		return
 	}
 	if _, err := c.ListUsers(ctx); errors.Is(err, client.NotAllowed) {
-		fmt.Fprintln(o.Stderr, "mrctl: the list may be incomplete because authorization is enabled and you are not authenticated; use --user and --password-file")
+		fmt.Fprintln(o.Stderr, "mrctl: the list may be incomplete because authorization is enabled and you are not "+
+			"authenticated; use --user and --password-file")
 	}
 }
 

@@ -49,7 +49,10 @@ func TestLoggerFormatsClientMessages(t *testing.T) {
 
 func TestPasswordPromptsAtTerminal(t *testing.T) {
 	answers := map[string]string{"Password for ada: ": "y"}
-	o := &Options{OutputFormat: "text", PromptPassword: func(_ context.Context, question string) (string, error) { return answers[question], nil }}
+	o := &Options{
+		OutputFormat:   "text",
+		PromptPassword: func(_ context.Context, question string) (string, error) { return answers[question], nil },
+	}
 	o.Login.User = "ada"
 	if password, err := o.resolvePassword(t.Context()); password != "y" || err != nil {
 		t.Errorf("resolvePassword() = %q, %v, want the typed password y", password, err)

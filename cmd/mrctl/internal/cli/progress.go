@@ -44,7 +44,9 @@ const progressPollInterval = 250 * time.Millisecond
 // PollUntilDone waits for a long-running cluster operation, such as a drain, by calling poll
 // until poll returns done. It prints each new state to stderr, prefixed with label. It fails if the
 // state does not change within --timeout.
-func (o *Options) PollUntilDone(cmd *cobra.Command, label string, poll func(context.Context, *client.Client) (state string, done bool, err error)) error {
+func (o *Options) PollUntilDone(
+	cmd *cobra.Command, label string, poll func(context.Context, *client.Client) (state string, done bool, err error),
+) error {
 	c, err := o.OpenClient(cmd.Context())
 	if err != nil {
 		return err
@@ -52,7 +54,12 @@ func (o *Options) PollUntilDone(cmd *cobra.Command, label string, poll func(cont
 	return errors.Join(o.pollProgress(cmd, c, label, poll), c.Close())
 }
 
-func (o *Options) pollProgress(cmd *cobra.Command, c *client.Client, label string, poll func(context.Context, *client.Client) (string, bool, error)) error {
+func (o *Options) pollProgress(
+	cmd *cobra.Command,
+	c *client.Client,
+	label string,
+	poll func(context.Context, *client.Client) (string, bool, error),
+) error {
 	last := ""
 	changed := time.Now()
 	for {
@@ -74,7 +81,8 @@ func (o *Options) pollProgress(cmd *cobra.Command, c *client.Client, label strin
 			return nil
 		}
 		if time.Since(changed) > o.Timeout {
-			return fmt.Errorf("%s: no progress for %v (last status: %s); mrctl stopped waiting, but the operation continues in the cluster. Rerun the command to keep watching", label, o.Timeout, last)
+			return fmt.Errorf("%s: no progress for %v (last status: %s); mrctl stopped waiting, but the operation "+
+				"continues in the cluster. Rerun the command to keep watching", label, o.Timeout, last)
 		}
 		select {
 		case <-cmd.Context().Done():

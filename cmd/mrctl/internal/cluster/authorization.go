@@ -39,7 +39,8 @@ to them too. See "mrctl cluster authentication".`,
 				v := struct {
 					Authorization bool `json:"authorization"`
 				}{on}
-				message := "Authorization is enabled. The cluster verified that every node can authenticate to the other nodes, and that you have permission to disable authorization again."
+				message := "Authorization is enabled. The cluster verified that every node can authenticate to the " +
+					"other nodes, and that you have permission to disable authorization again."
 				if !on {
 					message = authorizationOffMessage(ctx, c)
 				}
@@ -53,7 +54,8 @@ to them too. See "mrctl cluster authentication".`,
 // started with "--authorization on" still enforces ACLs, whatever the cluster setting is.
 func authorizationOffMessage(ctx context.Context, c *client.Client) string {
 	if users, err := c.ListUsers(ctx); err == nil && users.GetAuthorization() {
-		return "Authorization is disabled for the cluster, but nodes started with --authorization on still enforce ACLs. Restart those nodes without the flag."
+		return "Authorization is disabled for the cluster, but nodes started with --authorization on still enforce " +
+			"ACLs. Restart those nodes without the flag."
 	}
 	return "Authorization is disabled. Any client that can connect to a node has full access."
 }
@@ -71,7 +73,8 @@ connections. Health probes need no credentials.
 
 To require authentication, authorization must be enabled. To prevent a lockout, you and
 every running node must be able to authenticate.`,
-		Example:   cli.FormatExamples("mrctl --user admin --password-file admin.password cluster authentication required"),
+		Example: cli.FormatExamples(
+			"mrctl --user admin --password-file admin.password cluster authentication required"),
 		Args:      cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs),
 		ValidArgs: []string{"required", "optional"},
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -85,7 +88,8 @@ every running node must be able to authenticate.`,
 				}{required}
 				message := "Authentication is required. Nodes reject clients without credentials."
 				if !required {
-					message = "Authentication is optional. ACLs for User:* and User:ANONYMOUS apply to clients without credentials."
+					message = "Authentication is optional. ACLs for User:* and User:ANONYMOUS apply to clients " +
+						"without credentials."
 				}
 				return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintln(w, message) })
 			})

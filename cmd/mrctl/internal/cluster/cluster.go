@@ -25,7 +25,8 @@ func NewCommand(o *cli.Options) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: cli.RequireSubcommand,
 	}
-	cmd.AddCommand(newStatusCommand(o), newHealthCommand(o), newRebalanceCommand(o), newFinalizeUpgradeCommand(o), newAuthorizationCommand(o), newAuthenticationCommand(o), newUndeletePeriodCommand(o))
+	cmd.AddCommand(newStatusCommand(o), newHealthCommand(o), newRebalanceCommand(o), newFinalizeUpgradeCommand(o),
+		newAuthorizationCommand(o), newAuthenticationCommand(o), newUndeletePeriodCommand(o))
 	return cmd
 }
 
@@ -56,11 +57,22 @@ type nodeStatus struct {
 }
 
 func newClusterStatus(st *multiraftv1.ClusterStatusResponse) *clusterStatus {
-	s := &clusterStatus{ClusterID: st.GetClusterId(), MetadataLeader: st.GetMetadataLeader(), Nodes: []nodeStatus{}, RaftGroupCount: st.GetGroups(),
-		LeaderlessRaftGroups: output.EmptyIfNil(st.GetLeaderless()), UnderReplicatedRaftGroups: output.EmptyIfNil(st.GetUnderReplicated()), ClusterVersion: st.GetVersion(), LastDisasterRecoveryID: formatRecoveryID(st.GetRecovery())}
+	s := &clusterStatus{
+		ClusterID:                 st.GetClusterId(),
+		MetadataLeader:            st.GetMetadataLeader(),
+		Nodes:                     []nodeStatus{},
+		RaftGroupCount:            st.GetGroups(),
+		LeaderlessRaftGroups:      output.EmptyIfNil(st.GetLeaderless()),
+		UnderReplicatedRaftGroups: output.EmptyIfNil(st.GetUnderReplicated()),
+		ClusterVersion:            st.GetVersion(),
+		LastDisasterRecoveryID:    formatRecoveryID(st.GetRecovery()),
+	}
 	s.AuthenticationRequired = st.GetAuthenticationRequired()
 	for _, n := range st.GetNodes() {
-		s.Nodes = append(s.Nodes, nodeStatus{n.GetNodeId(), n.GetClientAddr(), n.GetPeerAddr(), n.GetRack(), n.GetAlive(), n.GetLeaders(), n.GetReplicas(), n.GetDraining(), n.GetVersion()})
+		s.Nodes = append(s.Nodes, nodeStatus{
+			n.GetNodeId(), n.GetClientAddr(), n.GetPeerAddr(), n.GetRack(), n.GetAlive(), n.GetLeaders(),
+			n.GetReplicas(), n.GetDraining(), n.GetVersion(),
+		})
 	}
 	return s
 }
@@ -82,7 +94,8 @@ func (s *clusterStatus) writeText(w io.Writer) {
 	fmt.Fprintf(w, "Raft groups:\t%d\n", s.RaftGroupCount)
 	fmt.Fprintf(w, "Nodes down (%d):\t%v\n", len(down), down)
 	fmt.Fprintf(w, "Leaderless Raft groups (%d):\t%v\n", len(s.LeaderlessRaftGroups), s.LeaderlessRaftGroups)
-	fmt.Fprintf(w, "Under-replicated Raft groups (%d):\t%v\n\n", len(s.UnderReplicatedRaftGroups), s.UnderReplicatedRaftGroups)
+	fmt.Fprintf(w, "Under-replicated Raft groups (%d):\t%v\n\n",
+		len(s.UnderReplicatedRaftGroups), s.UnderReplicatedRaftGroups)
 	writeNodeTable(w, s.Nodes)
 }
 
@@ -93,7 +106,8 @@ func writeNodeTable(w io.Writer, nodes []nodeStatus) {
 		if rack == "" {
 			rack = "-"
 		}
-		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%t\t%d\t%d\t%t\t%d\n", n.ID, n.ClientAddr, n.PeerAddr, rack, n.Alive, n.LeaderCount, n.ReplicaCount, n.Draining, n.MaxSupportedClusterVersion)
+		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%t\t%d\t%d\t%t\t%d\n", n.ID, n.ClientAddr, n.PeerAddr, rack, n.Alive,
+			n.LeaderCount, n.ReplicaCount, n.Draining, n.MaxSupportedClusterVersion)
 	}
 }
 
@@ -146,7 +160,11 @@ func newHealthCommand(o *cli.Options) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				h := &clusterHealth{Healthy: resp.GetHealthy(), UnhealthyReasons: output.ConvertHealthReasons(resp.GetReasons()), Notes: output.ConvertHealthReasons(resp.GetNotes())}
+				h := &clusterHealth{
+					Healthy:          resp.GetHealthy(),
+					UnhealthyReasons: output.ConvertHealthReasons(resp.GetReasons()),
+					Notes:            output.ConvertHealthReasons(resp.GetNotes()),
+				}
 				if err := o.PrintJSONOrText(cmd.OutOrStdout(), h, h.writeText); err != nil {
 					return err
 				}
@@ -164,7 +182,9 @@ type finalizeUpgradeResult struct {
 }
 
 func (f *finalizeUpgradeResult) writeText(w io.Writer) {
-	fmt.Fprintf(w, "The cluster is finalized at version %d. Nodes can no longer be rolled back to an earlier release.\n", f.ClusterVersion)
+	fmt.Fprintf(w,
+		"The cluster is finalized at version %d. Nodes can no longer be rolled back to an earlier release.\n",
+		f.ClusterVersion)
 }
 
 func newFinalizeUpgradeCommand(o *cli.Options) *cobra.Command {

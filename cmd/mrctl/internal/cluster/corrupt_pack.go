@@ -66,7 +66,8 @@ The command fails if the pack is readable, or if another replica may have an int
 			})
 		},
 	}
-	cmd.Flags().StringVar(&offsets, "confirm", "", "permanently delete the pack with these `offsets`, given as FIRST-LAST")
+	cmd.Flags().StringVar(&offsets, "confirm", "",
+		"permanently delete the pack with these `offsets`, given as FIRST-LAST")
 	return cmd
 }
 

@@ -37,7 +37,9 @@ GROUP column of "mrctl topic describe".`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := strconv.ParseUint(args[0], 10, 64)
 			if err != nil {
-				return cli.UsageError(fmt.Errorf("the Raft group ID must be a number, not %q; for a consumer group, run: %s", args[0], quote.Command("mrctl consumer describe %s", args[0])))
+				return cli.UsageError(fmt.Errorf(
+					"the Raft group ID must be a number, not %q; for a consumer group, run: %s",
+					args[0], quote.Command("mrctl consumer describe %s", args[0])))
 			}
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.DescribeGroup(ctx, id)
@@ -76,7 +78,9 @@ type lostOffsetRange struct {
 func newLostOffsetRanges(lost []*multiraftv1.LostRange) []lostOffsetRange {
 	all := []lostOffsetRange{}
 	for _, l := range lost {
-		all = append(all, lostOffsetRange{formatRecoveryID(l.GetRecovery()), l.GetSureOffset(), l.GetEndOffset(), l.GetProvenOffset()})
+		all = append(all, lostOffsetRange{
+			formatRecoveryID(l.GetRecovery()), l.GetSureOffset(), l.GetEndOffset(), l.GetProvenOffset(),
+		})
 	}
 	return all
 }
@@ -92,9 +96,12 @@ func formatRecoveryID(number uint64) string {
 }
 
 func (l *lostOffsetRange) writeText(w io.Writer) {
-	fmt.Fprintf(w, "LOST\tin recovery %s: acknowledged records at or above offset %d may have been lost; earlier records are intact. Records appended after the recovery start at offset %d.", l.DisasterRecoveryID, l.FirstPossiblyLostOffset, l.EndOffsetAfterRecovery)
+	fmt.Fprintf(w, "LOST\tin recovery %s: acknowledged records at or above offset %d may have been lost; "+
+		"earlier records are intact. Records appended after the recovery start at offset %d.",
+		l.DisasterRecoveryID, l.FirstPossiblyLostOffset, l.EndOffsetAfterRecovery)
 	if l.KnownLossEndOffset > l.EndOffsetAfterRecovery {
-		fmt.Fprintf(w, " Before the recovery, the partition had records up to at least offset %d.", l.KnownLossEndOffset-1)
+		fmt.Fprintf(w, " Before the recovery, the partition had records up to at least offset %d.",
+			l.KnownLossEndOffset-1)
 	}
 	fmt.Fprintln(w)
 }
@@ -166,14 +173,37 @@ type logEntrySummary struct {
 }
 
 func newRaftGroupDescription(g *multiraftv1.DescribeGroupResponse) *raftGroupDescription {
-	d := &raftGroupDescription{RaftGroupID: g.GetGroupId(), Topic: g.GetTopic(), Partition: g.GetPartition(), Replicas: []replicaStatus{}, LostRanges: newLostOffsetRanges(g.GetLost())}
+	d := &raftGroupDescription{
+		RaftGroupID: g.GetGroupId(),
+		Topic:       g.GetTopic(),
+		Partition:   g.GetPartition(),
+		Replicas:    []replicaStatus{},
+		LostRanges:  newLostOffsetRanges(g.GetLost()),
+	}
 	for _, r := range g.GetReplicas() {
-		d.Replicas = append(d.Replicas, replicaStatus{NodeID: r.GetNodeId(), ReplicaID: r.GetReplicaId(), Role: output.EnumName(r.GetRole(), "REPLICA_ROLE_"),
-			Term: r.GetTerm(), Leader: r.GetLeader(), LastIndex: r.GetLastIndex(), CommitIndex: r.GetCommit(), AppliedIndex: r.GetApplied(),
-			HighWatermark: r.GetHighWatermark(), LogStartOffset: r.GetLogStart(), AppliedEntriesHash: fmt.Sprintf("%016x", r.GetHash()),
-			StateMachineHash: fmt.Sprintf("%016x", r.GetMachineHash()), ClusterVersion: r.GetVersion(),
-			Voters: output.EmptyIfNil(r.GetVoters()), Learners: output.EmptyIfNil(r.GetLearners()), FailureMessage: r.GetFailure(),
-			Quiesced: r.GetQuiet(), QueuedMessageCount: r.GetMailboxMessages(), StoredRecordBytes: r.GetRecordBytes(), LaggingFollowers: output.EmptyIfNil(r.GetLagging()), RaftInternals: newReplicaRaftInternals(r.GetDetail())})
+		d.Replicas = append(d.Replicas, replicaStatus{
+			NodeID:             r.GetNodeId(),
+			ReplicaID:          r.GetReplicaId(),
+			Role:               output.EnumName(r.GetRole(), "REPLICA_ROLE_"),
+			Term:               r.GetTerm(),
+			Leader:             r.GetLeader(),
+			LastIndex:          r.GetLastIndex(),
+			CommitIndex:        r.GetCommit(),
+			AppliedIndex:       r.GetApplied(),
+			HighWatermark:      r.GetHighWatermark(),
+			LogStartOffset:     r.GetLogStart(),
+			AppliedEntriesHash: fmt.Sprintf("%016x", r.GetHash()),
+			StateMachineHash:   fmt.Sprintf("%016x", r.GetMachineHash()),
+			ClusterVersion:     r.GetVersion(),
+			Voters:             output.EmptyIfNil(r.GetVoters()),
+			Learners:           output.EmptyIfNil(r.GetLearners()),
+			FailureMessage:     r.GetFailure(),
+			Quiesced:           r.GetQuiet(),
+			QueuedMessageCount: r.GetMailboxMessages(),
+			StoredRecordBytes:  r.GetRecordBytes(),
+			LaggingFollowers:   output.EmptyIfNil(r.GetLagging()),
+			RaftInternals:      newReplicaRaftInternals(r.GetDetail()),
+		})
 	}
 	return d
 }
@@ -182,15 +212,28 @@ func newReplicaRaftInternals(d *multiraftv1.ReplicaDetail) *replicaRaftInternals
 	if d == nil {
 		return nil
 	}
-	v := &replicaRaftInternals{VotedFor: d.GetVote(), StorageGeneration: d.GetGeneration(), PendingProposals: d.GetProposalsWaiting(), PendingLinearizableReads: d.GetReadsWaiting(),
-		ReadersAwaitingRecords: d.GetReadersWaiting(), UnsyncedWrites: d.GetWritesUnsynced(), OutgoingSnapshots: d.GetSnapshotsSending(), ReceivingSnapshot: d.GetSnapshotReceiving(),
-		MemberProgress: []replicationProgress{}, LatestEntries: []logEntrySummary{}}
+	v := &replicaRaftInternals{
+		VotedFor:                 d.GetVote(),
+		StorageGeneration:        d.GetGeneration(),
+		PendingProposals:         d.GetProposalsWaiting(),
+		PendingLinearizableReads: d.GetReadsWaiting(),
+		ReadersAwaitingRecords:   d.GetReadersWaiting(),
+		UnsyncedWrites:           d.GetWritesUnsynced(),
+		OutgoingSnapshots:        d.GetSnapshotsSending(),
+		ReceivingSnapshot:        d.GetSnapshotReceiving(),
+		MemberProgress:           []replicationProgress{},
+		LatestEntries:            []logEntrySummary{},
+	}
 	for _, m := range d.GetMembers() {
-		v.MemberProgress = append(v.MemberProgress, replicationProgress{m.GetReplicaId(), m.GetNodeId(), m.GetVoter(), output.EnumName(m.GetState(), "MEMBER_STATE_"),
-			m.GetMatch(), m.GetNext(), m.GetActive(), m.GetPaused(), m.GetInflight(), m.GetPendingSnapshot()})
+		v.MemberProgress = append(v.MemberProgress, replicationProgress{
+			m.GetReplicaId(), m.GetNodeId(), m.GetVoter(), output.EnumName(m.GetState(), "MEMBER_STATE_"),
+			m.GetMatch(), m.GetNext(), m.GetActive(), m.GetPaused(), m.GetInflight(), m.GetPendingSnapshot(),
+		})
 	}
 	for _, e := range d.GetEntries() {
-		v.LatestEntries = append(v.LatestEntries, logEntrySummary{e.GetIndex(), e.GetTerm(), e.GetKind(), e.GetAppends(), e.GetBytes(), e.GetTimeMs()})
+		v.LatestEntries = append(v.LatestEntries, logEntrySummary{
+			e.GetIndex(), e.GetTerm(), e.GetKind(), e.GetAppends(), e.GetBytes(), e.GetTimeMs(),
+		})
 	}
 	return v
 }
@@ -206,23 +249,29 @@ func (d *raftGroupDescription) writeText(w io.Writer) {
 		}
 		fmt.Fprintln(w)
 	}
-	fmt.Fprintln(w, "NODE\tREPLICA\tROLE\tLEADER\tRAFT-TERM\tRAFT-INDEX\tRAFT-COMMIT\tRAFT-APPLIED-INDEX\tLOG-START-OFFSET\tHIGH-WATERMARK\tHASH\tVOTERS\tLEARNERS\tERRORS")
+	fmt.Fprintln(w,
+		"NODE\tREPLICA\tROLE\tLEADER\tRAFT-TERM\tRAFT-INDEX\tRAFT-COMMIT\tRAFT-APPLIED-INDEX\tLOG-START-OFFSET\tHIGH-WATERMARK\tHASH\tVOTERS\tLEARNERS\tERRORS")
 	for _, r := range d.Replicas {
 		failure := r.FailureMessage
 		if failure == "" {
 			failure = "-"
 		}
-		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s\t%s\t%s\t%s\n", r.NodeID, r.ReplicaID, r.Role, output.FormatIDOrNone(r.Leader), r.Term, r.LastIndex,
-			r.CommitIndex, r.AppliedIndex, r.LogStartOffset, r.HighWatermark, r.AppliedEntriesHash, output.FormatList(r.Voters), output.FormatList(r.Learners), failure)
+		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s\t%s\t%s\t%s\n", r.NodeID, r.ReplicaID, r.Role,
+			output.FormatIDOrNone(r.Leader), r.Term, r.LastIndex,
+			r.CommitIndex, r.AppliedIndex, r.LogStartOffset, r.HighWatermark, r.AppliedEntriesHash,
+			output.FormatList(r.Voters), output.FormatList(r.Learners), failure)
 	}
-	fmt.Fprintln(w, "\nNODE\tQUIET\tMAILBOX\tVOTE\tPROPOSALS\tREADS\tREADERS\tUNSYNCED\tSNAPSHOTS-OUT\tSNAPSHOT-IN\tGENERATION")
+	fmt.Fprintln(w,
+		"\nNODE\tQUIET\tMAILBOX\tVOTE\tPROPOSALS\tREADS\tREADERS\tUNSYNCED\tSNAPSHOTS-OUT\tSNAPSHOT-IN\tGENERATION")
 	for _, r := range d.Replicas {
 		if r.RaftInternals == nil {
 			fmt.Fprintf(w, "%d\t%t\t%d\t(no response)\n", r.NodeID, r.Quiesced, r.QueuedMessageCount)
 			continue
 		}
 		v := r.RaftInternals
-		fmt.Fprintf(w, "%d\t%t\t%d\t%s\t%d\t%d\t%d\t%d\t%d\t%t\t%d\n", r.NodeID, r.Quiesced, r.QueuedMessageCount, output.FormatIDOrNone(v.VotedFor), v.PendingProposals, v.PendingLinearizableReads, v.ReadersAwaitingRecords, v.UnsyncedWrites,
+		fmt.Fprintf(w, "%d\t%t\t%d\t%s\t%d\t%d\t%d\t%d\t%d\t%t\t%d\n", r.NodeID, r.Quiesced, r.QueuedMessageCount,
+			output.FormatIDOrNone(v.VotedFor), v.PendingProposals, v.PendingLinearizableReads, v.ReadersAwaitingRecords,
+			v.UnsyncedWrites,
 			v.OutgoingSnapshots, v.ReceivingSnapshot, v.StorageGeneration)
 	}
 	for _, r := range d.Replicas {
@@ -235,9 +284,12 @@ func (d *raftGroupDescription) writeText(w io.Writer) {
 // writeProgressAndEntries prints each member's replication progress and the latest log entries, as
 // reported by the leader.
 func (v *replicaRaftInternals) writeProgressAndEntries(w io.Writer, node uint64) {
-	fmt.Fprintf(w, "\nReplication progress, as reported by the leader (node %d):\n\nNODE\tREPLICA\tVOTER\tSTATE\tMATCH\tNEXT\tACTIVE\tPAUSED\tINFLIGHT\tSNAPSHOT\n", node)
+	fmt.Fprintf(w, "\nReplication progress, as reported by the leader (node %d):\n\n"+
+		"NODE\tREPLICA\tVOTER\tSTATE\tMATCH\tNEXT\tACTIVE\tPAUSED\tINFLIGHT\tSNAPSHOT\n", node)
 	for _, m := range v.MemberProgress {
-		fmt.Fprintf(w, "%d\t%d\t%t\t%s\t%d\t%d\t%t\t%t\t%d\t%s\n", m.NodeID, m.ReplicaID, m.Voter, m.State, m.MatchIndex, m.NextIndex, m.RecentlyActive, m.Paused, m.InflightMessages, output.FormatIDOrNone(m.PendingSnapshotIndex))
+		fmt.Fprintf(w, "%d\t%d\t%t\t%s\t%d\t%d\t%t\t%t\t%d\t%s\n", m.NodeID, m.ReplicaID, m.Voter, m.State,
+			m.MatchIndex, m.NextIndex, m.RecentlyActive, m.Paused, m.InflightMessages,
+			output.FormatIDOrNone(m.PendingSnapshotIndex))
 	}
 	fmt.Fprintln(w, "\nLatest Raft log entries:\n\nINDEX\tTERM\tKIND\tAPPENDS\tBYTES\tTIME")
 	for _, e := range v.LatestEntries {

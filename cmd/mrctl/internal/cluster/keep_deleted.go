@@ -30,7 +30,9 @@ DURATION ago is purged immediately.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			keep, err := time.ParseDuration(args[0])
 			if err != nil || keep < 0 || keep%time.Millisecond != 0 {
-				return cli.UsageError(fmt.Errorf("invalid duration %q: want a value such as 24h, 90m or 0 that is a whole number of milliseconds", args[0]))
+				return cli.UsageError(fmt.Errorf(
+					"invalid duration %q: want a value such as 24h, "+
+						"90m or 0 that is a whole number of milliseconds", args[0]))
 			}
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				if err := c.KeepDeletedTopics(ctx, keep); err != nil {

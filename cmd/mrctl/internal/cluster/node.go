@@ -89,14 +89,15 @@ have already moved.`,
 				return err
 			}
 			var resp *multiraftv1.DrainNodeResponse
-			err = o.PollUntilDone(cmd, fmt.Sprintf("node %d", id), func(ctx context.Context, c *client.Client) (string, bool, error) {
-				var err error
-				resp, err = c.DrainNode(ctx, id, cancel)
-				if err != nil {
-					return "", false, err
-				}
-				return formatDrainProgress(resp, cancel), resp.GetDone() || cancel, nil
-			})
+			err = o.PollUntilDone(cmd, fmt.Sprintf("node %d", id),
+				func(ctx context.Context, c *client.Client) (string, bool, error) {
+					var err error
+					resp, err = c.DrainNode(ctx, id, cancel)
+					if err != nil {
+						return "", false, err
+					}
+					return formatDrainProgress(resp, cancel), resp.GetDone() || cancel, nil
+				})
 			if err != nil {
 				return err
 			}
@@ -106,7 +107,8 @@ have already moved.`,
 				if cancel {
 					status = "IN USE"
 				}
-				fmt.Fprintf(w, "NODE\tSTATUS\tREPLICAS\tLEADERS\n%d\t%s\t%d\t%d\n", id, status, d.ReplicasLeft, d.LeadersLeft)
+				fmt.Fprintf(w, "NODE\tSTATUS\tREPLICAS\tLEADERS\n%d\t%s\t%d\t%d\n", id, status,
+					d.ReplicasLeft, d.LeadersLeft)
 			})
 		},
 	}
@@ -159,7 +161,9 @@ If the node is permanently lost and cannot be drained, use --force.`,
 					Node    uint64 `json:"node"`
 					Removed bool   `json:"removed"`
 				}{id, true}
-				return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintf(w, "NODE\tSTATUS\n%d\tREMOVED\n", id) })
+				return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
+					fmt.Fprintf(w, "NODE\tSTATUS\n%d\tREMOVED\n", id)
+				})
 			})
 		},
 	}
@@ -197,7 +201,8 @@ with code 10.`,
 					return err
 				}
 			case len(args) > 0 || rack == "":
-				return cli.UsageError(fmt.Errorf("%s needs ID or --rack NAME, and checks only one node or rack", cmd.CommandPath()))
+				return cli.UsageError(fmt.Errorf("%s needs ID or --rack NAME, and checks only one node or rack",
+					cmd.CommandPath()))
 			}
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				if err := v.queryCluster(ctx, c); err != nil {

@@ -70,7 +70,10 @@ type partitionMoveResult struct {
 }
 
 func newPartitionMoveResult(topic string, partition uint32, r *multiraftv1.MovePartitionResponse) partitionMoveResult {
-	return partitionMoveResult{topic, partition, r.GetTargetId(), r.GetDone(), output.EmptyIfNil(r.GetVoters()), output.EmptyIfNil(r.GetLearners()), r.GetPinned(), r.GetCriticalRack()}
+	return partitionMoveResult{
+		topic, partition, r.GetTargetId(), r.GetDone(), output.EmptyIfNil(r.GetVoters()),
+		output.EmptyIfNil(r.GetLearners()), r.GetPinned(), r.GetCriticalRack(),
+	}
 }
 
 func newMoveCommand(o *cli.Options) *cobra.Command {
@@ -119,10 +122,14 @@ until you run "mrctl partition unpin".`,
 			return movePartition(o, cmd, args[0], p, nodes, noWait)
 		},
 	}
-	cmd.Flags().StringVar(&to, "to", "", "comma-separated IDs of all `nodes` that should have a replica; the first becomes the leader")
-	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait for the move to finish; rerun the command without this flag to watch the progress")
-	cmd.Flags().BoolVar(&fewer, "fewer-copies", false, "allow the move to reduce the number of replicas below the topic's replication factor")
-	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel the move in progress and return the partition to its original nodes")
+	cmd.Flags().StringVar(&to, "to", "",
+		"comma-separated IDs of all `nodes` that should have a replica; the first becomes the leader")
+	cmd.Flags().BoolVar(&noWait, "no-wait", false,
+		"do not wait for the move to finish; rerun the command without this flag to watch the progress")
+	cmd.Flags().BoolVar(&fewer, "fewer-copies", false,
+		"allow the move to reduce the number of replicas below the topic's replication factor")
+	cmd.Flags().BoolVar(&cancel, "cancel", false,
+		"cancel the move in progress and return the partition to its original nodes")
 	return cmd
 }
 
@@ -131,18 +138,19 @@ until you run "mrctl partition unpin".`,
 func cancelMove(o *cli.Options, cmd *cobra.Command, topic string, partition uint32, noWait bool) error {
 	var resp *multiraftv1.MovePartitionResponse
 	status := "TAKEN BACK"
-	err := o.PollUntilDone(cmd, fmt.Sprintf("%s/%d", topic, partition), func(ctx context.Context, c *client.Client) (string, bool, error) {
-		var err error
-		if resp != nil {
-			resp, err = c.MoveProgress(ctx, topic, partition, resp.GetTargetId())
-		} else if resp, err = c.CancelMove(ctx, topic, partition); resp.GetDone() {
-			status = "NOT MOVING"
-		}
-		if err != nil {
-			return "", false, err
-		}
-		return formatMoveProgress(resp), resp.GetDone() || noWait, nil
-	})
+	err := o.PollUntilDone(cmd, fmt.Sprintf("%s/%d", topic, partition),
+		func(ctx context.Context, c *client.Client) (string, bool, error) {
+			var err error
+			if resp != nil {
+				resp, err = c.MoveProgress(ctx, topic, partition, resp.GetTargetId())
+			} else if resp, err = c.CancelMove(ctx, topic, partition); resp.GetDone() {
+				status = "NOT MOVING"
+			}
+			if err != nil {
+				return "", false, err
+			}
+			return formatMoveProgress(resp), resp.GetDone() || noWait, nil
+		})
 	if err != nil {
 		return err
 	}
@@ -154,21 +162,26 @@ func cancelMove(o *cli.Options, cmd *cobra.Command, topic string, partition uint
 
 func printMoveResult(o *cli.Options, cmd *cobra.Command, m partitionMoveResult, status string) error {
 	if m.QuorumCriticalRack != "" {
-		fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: warning: on these nodes, the partition stops if rack %s fails\n", m.Topic, m.Partition, quote.Printable(m.QuorumCriticalRack))
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: warning: on these nodes, the partition stops if rack %s fails\n",
+			m.Topic, m.Partition, quote.Printable(m.QuorumCriticalRack))
 	}
 	if m.Pinned {
-		fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: the partition is pinned, so rebalancing skips it; to unpin it, run: %s\n", m.Topic, m.Partition,
+		fmt.Fprintf(cmd.ErrOrStderr(),
+			"%s/%d: the partition is pinned, so rebalancing skips it; to unpin it, run: %s\n", m.Topic, m.Partition,
 			quote.Command("mrctl partition unpin %s %s", m.Topic, m.Partition))
 	}
 	return o.PrintJSONOrText(cmd.OutOrStdout(), m, func(w io.Writer) {
-		fmt.Fprintf(w, "TOPIC\tPARTITION\tSTATUS\tREPLICAS\n%s\t%d\t%s\t%s\n", m.Topic, m.Partition, status, output.FormatList(m.Voters))
+		fmt.Fprintf(w, "TOPIC\tPARTITION\tSTATUS\tREPLICAS\n%s\t%d\t%s\t%s\n", m.Topic, m.Partition, status,
+			output.FormatList(m.Voters))
 	})
 }
 
 // checkMoveKeepsEnoughReplicas rejects a move that would reduce a partition's replica count to
 // below the topic's replication factor. Only mrctl makes this check. The nodes accept such a move
 // from other API callers.
-func checkMoveKeepsEnoughReplicas(o *cli.Options, cmd *cobra.Command, topic string, partition uint32, nodes []uint64) error {
+func checkMoveKeepsEnoughReplicas(
+	o *cli.Options, cmd *cobra.Command, topic string, partition uint32, nodes []uint64,
+) error {
 	return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 		desc, err := c.Describe(ctx, topic, false, partition)
 		if err != nil {
@@ -186,25 +199,30 @@ func checkMoveKeepsEnoughReplicas(o *cli.Options, cmd *cobra.Command, topic stri
 		if i >= 0 && len(nodes) >= int(topics[i].GetReplicas()) {
 			return nil
 		}
-		return cli.UsageError(fmt.Errorf("partition %s/%d has %d replicas (on nodes %v), and this move would reduce the replica count to %d. In --to, list every node that should have a replica, or add --fewer-copies to confirm the reduction",
+		return cli.UsageError(fmt.Errorf("partition %s/%d has %d replicas (on nodes %v), and this move would reduce "+
+			"the replica count to %d. In --to, list every node that should have a replica, "+
+			"or add --fewer-copies to confirm the reduction",
 			topic, partition, len(now), now, len(nodes)))
 	})
 }
 
-func movePartition(o *cli.Options, cmd *cobra.Command, topic string, partition uint32, nodes []uint64, noWait bool) error {
+func movePartition(
+	o *cli.Options, cmd *cobra.Command, topic string, partition uint32, nodes []uint64, noWait bool,
+) error {
 	var resp *multiraftv1.MovePartitionResponse
-	err := o.PollUntilDone(cmd, fmt.Sprintf("%s/%d", topic, partition), func(ctx context.Context, c *client.Client) (string, bool, error) {
-		var err error
-		if resp == nil {
-			resp, err = c.MovePartition(ctx, topic, partition, nodes)
-		} else {
-			resp, err = c.MoveProgress(ctx, topic, partition, resp.GetTargetId())
-		}
-		if err != nil {
-			return "", false, err
-		}
-		return formatMoveProgress(resp), resp.GetDone() || noWait, nil
-	})
+	err := o.PollUntilDone(cmd, fmt.Sprintf("%s/%d", topic, partition),
+		func(ctx context.Context, c *client.Client) (string, bool, error) {
+			var err error
+			if resp == nil {
+				resp, err = c.MovePartition(ctx, topic, partition, nodes)
+			} else {
+				resp, err = c.MoveProgress(ctx, topic, partition, resp.GetTargetId())
+			}
+			if err != nil {
+				return "", false, err
+			}
+			return formatMoveProgress(resp), resp.GetDone() || noWait, nil
+		})
 	if err != nil {
 		return err
 	}
@@ -232,7 +250,8 @@ func transferLeaderAfterMove(o *cli.Options, cmd *cobra.Command, topic string, p
 		return err
 	})
 	if err != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: cannot transfer leadership to node %d: %v; to retry, run: %s\n", topic, partition, node, err,
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: cannot transfer leadership to node %d: %v; to retry, run: %s\n",
+			topic, partition, node, err,
 			quote.Command("mrctl partition transfer-leader %s %s --to %s", topic, partition, node))
 		return
 	}
@@ -300,7 +319,8 @@ func newTransferLeaderCommand(o *cli.Options) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().Uint64Var(&to, "to", 0, "ID of the `node` that should become the leader; the node must have a replica (required)")
+	cmd.Flags().Uint64Var(&to, "to", 0,
+		"ID of the `node` that should become the leader; the node must have a replica (required)")
 	cliutil.RequireFlags(cmd, "to")
 	return cmd
 }

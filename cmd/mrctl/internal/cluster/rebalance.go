@@ -107,9 +107,17 @@ type pinnedPartition struct {
 }
 
 func newRebalanceStatus(r *multiraftv1.DescribeRebalancingResponse) *rebalanceStatus {
-	s := &rebalanceStatus{Enabled: r.GetEnabled(), HasPlan: r.GetHasPlan(), MillisUntilMovesStart: r.GetWaitMs(), WaitingForNodes: output.EmptyIfNil(r.GetWaitingForNodes()),
-		RunningMoves: newAutomaticMoves(r.GetRunning()), PlannedMoves: newAutomaticMoves(r.GetPlanned()), CompletedMoves: newAutomaticMoves(r.GetCompleted()).moveTotals,
-		PinnedPartitions: []pinnedPartition{}, PinnedPartitionCount: r.GetPinnedCount()}
+	s := &rebalanceStatus{
+		Enabled:               r.GetEnabled(),
+		HasPlan:               r.GetHasPlan(),
+		MillisUntilMovesStart: r.GetWaitMs(),
+		WaitingForNodes:       output.EmptyIfNil(r.GetWaitingForNodes()),
+		RunningMoves:          newAutomaticMoves(r.GetRunning()),
+		PlannedMoves:          newAutomaticMoves(r.GetPlanned()),
+		CompletedMoves:        newAutomaticMoves(r.GetCompleted()).moveTotals,
+		PinnedPartitions:      []pinnedPartition{},
+		PinnedPartitionCount:  r.GetPinnedCount(),
+	}
 	for _, p := range r.GetPinned() {
 		s.PinnedPartitions = append(s.PinnedPartitions, pinnedPartition{p.GetTopic(), p.GetPartition()})
 	}
@@ -119,7 +127,10 @@ func newRebalanceStatus(r *multiraftv1.DescribeRebalancingResponse) *rebalanceSt
 func newAutomaticMoves(list *multiraftv1.AutomaticMoves) automaticMoves {
 	all := automaticMoves{moveTotals{list.GetCount(), list.GetBytes()}, []automaticMove{}}
 	for _, m := range list.GetMoves() {
-		all.Moves = append(all.Moves, automaticMove{m.GetTopic(), m.GetPartition(), m.GetFromNode(), m.GetToNode(), m.GetBytes(), output.EnumName(m.GetReason(), "AUTOMATIC_MOVE_REASON_")})
+		all.Moves = append(all.Moves, automaticMove{
+			m.GetTopic(), m.GetPartition(), m.GetFromNode(), m.GetToNode(), m.GetBytes(),
+			output.EnumName(m.GetReason(), "AUTOMATIC_MOVE_REASON_"),
+		})
 	}
 	return all
 }
@@ -152,7 +163,8 @@ func (s *rebalanceStatus) writeText(w io.Writer) {
 	}
 	fmt.Fprintf(w, "Rebalancing:\t%s\nState:\t%s\n", onOrOff, s.describeState())
 	if s.HasPlan {
-		fmt.Fprintf(w, "Completed moves:\t%v\nRunning moves:\t%v\nPlanned moves:\t%v\n", s.CompletedMoves, s.RunningMoves.moveTotals, s.PlannedMoves.moveTotals)
+		fmt.Fprintf(w, "Completed moves:\t%v\nRunning moves:\t%v\nPlanned moves:\t%v\n",
+			s.CompletedMoves, s.RunningMoves.moveTotals, s.PlannedMoves.moveTotals)
 	}
 	if s.PinnedPartitionCount > 0 {
 		var names []string
@@ -174,7 +186,8 @@ func (s *rebalanceStatus) writeText(w io.Writer) {
 func (a automaticMoves) writeRows(w io.Writer, state string) {
 	listed := a.Moves[:min(len(a.Moves), rebalanceTextRowsMax)]
 	for _, m := range listed {
-		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s\t%s\t%s\n", m.Topic, m.Partition, m.SourceNodeID, m.TargetNodeID, formatMegabytes(m.Bytes), m.Reason, state)
+		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s\t%s\t%s\n", m.Topic, m.Partition, m.SourceNodeID, m.TargetNodeID,
+			formatMegabytes(m.Bytes), m.Reason, state)
 	}
 	if more := int(a.Count) - len(listed); more > 0 {
 		fmt.Fprintf(w, "and %d more %s\n", more, state)
@@ -194,7 +207,8 @@ pinned after "mrctl partition move" or a Kafka partition reassignment.`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if len(args) > 2 {
-				return cli.UsageError(fmt.Errorf("unexpected argument %q: %s takes only TOPIC and PARTITION", args[2], cmd.CommandPath()))
+				return cli.UsageError(fmt.Errorf("unexpected argument %q: %s takes only TOPIC and PARTITION",
+					args[2], cmd.CommandPath()))
 			}
 			var partition uint32
 			if len(args) == 2 {
@@ -216,7 +230,9 @@ pinned after "mrctl partition move" or a Kafka partition reassignment.`,
 				if err != nil {
 					return err
 				}
-				return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintf(w, "TOPIC\tUNPINNED-PARTITIONS\n%s\t%d\n", v.Topic, v.Unpinned) })
+				return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
+					fmt.Fprintf(w, "TOPIC\tUNPINNED-PARTITIONS\n%s\t%d\n", v.Topic, v.Unpinned)
+				})
 			})
 		},
 	}

@@ -8,15 +8,29 @@ import (
 )
 
 func TestRebalanceTextTruncatesLongLists(t *testing.T) {
-	resp := &multiraftv1.DescribeRebalancingResponse{HasPlan: true, Planned: &multiraftv1.AutomaticMoves{Count: 5000, Bytes: 7e9}, PinnedCount: 2000}
+	resp := &multiraftv1.DescribeRebalancingResponse{
+		HasPlan:     true,
+		Planned:     &multiraftv1.AutomaticMoves{Count: 5000, Bytes: 7e9},
+		PinnedCount: 2000,
+	}
 	for i := range uint32(1000) {
-		resp.Planned.Moves = append(resp.Planned.Moves, &multiraftv1.AutomaticMove{Topic: "t", Partition: i, FromNode: 1, ToNode: 4, Bytes: 14e5,
-			Reason: multiraftv1.AutomaticMoveReason_AUTOMATIC_MOVE_REASON_REPLICA_COUNT})
+		resp.Planned.Moves = append(resp.Planned.Moves, &multiraftv1.AutomaticMove{
+			Topic:     "t",
+			Partition: i,
+			FromNode:  1,
+			ToNode:    4,
+			Bytes:     14e5,
+			Reason:    multiraftv1.AutomaticMoveReason_AUTOMATIC_MOVE_REASON_REPLICA_COUNT,
+		})
 		resp.Pinned = append(resp.Pinned, &multiraftv1.PinnedPartition{Topic: "p", Partition: i})
 	}
 	var out strings.Builder
 	newRebalanceStatus(resp).writeText(&out)
-	for _, want := range []string{"Planned moves:\t5000 (7000.0 MB)\n", " p/19 and 1980 more\n", "t\t19\t1\t4\t1.4 MB\treplica_count\tplanned\nand 4980 more planned\n"} {
+	for _, want := range []string{
+		"Planned moves:\t5000 (7000.0 MB)\n",
+		" p/19 and 1980 more\n",
+		"t\t19\t1\t4\t1.4 MB\treplica_count\tplanned\nand 4980 more planned\n",
+	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("writeText() output lacks %q:\n%s", want, &out)
 		}

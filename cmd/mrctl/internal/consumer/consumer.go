@@ -165,19 +165,42 @@ a suggested fix.`,
 }
 
 func newConsumerGroupDescription(g *multiraftv1.DescribeConsumerGroupResponse) *consumerGroupDescription {
-	d := &consumerGroupDescription{Group: g.GetGroup(), State: groupStateName(g.GetState()), CoordinatorNodeID: g.GetCoordinator(),
-		Members: []consumerMember{}, Partitions: []partitionLag{}, Notes: output.ConvertHealthReasons(g.GetNotes())}
+	d := &consumerGroupDescription{
+		Group:             g.GetGroup(),
+		State:             groupStateName(g.GetState()),
+		CoordinatorNodeID: g.GetCoordinator(),
+		Members:           []consumerMember{},
+		Partitions:        []partitionLag{},
+		Notes:             output.ConvertHealthReasons(g.GetNotes()),
+	}
 	for _, m := range g.GetMembers() {
-		member := consumerMember{ID: m.GetMemberId(), GroupInstanceID: m.GetInstance(), ClientID: m.GetClientId(), Host: m.GetHost(), Partitions: []topicPartition{}}
+		member := consumerMember{
+			ID:              m.GetMemberId(),
+			GroupInstanceID: m.GetInstance(),
+			ClientID:        m.GetClientId(),
+			Host:            m.GetHost(),
+			Partitions:      []topicPartition{},
+		}
 		for _, p := range m.GetPartitions() {
 			member.Partitions = append(member.Partitions, topicPartition{p.GetTopic(), p.GetPartition()})
 		}
 		d.Members = append(d.Members, member)
 	}
 	for _, p := range g.GetPositions() {
-		d.Partitions = append(d.Partitions, partitionLag{Topic: p.GetTopic(), Partition: p.GetPartition(), CommittedOffset: p.Committed, LogEndOffset: p.End, LagRecords: p.Lag,
-			LagSeconds: millisToSeconds(p.LagMs), LagCause: lagCauseName(p.GetCause()), MemberID: p.GetMemberId(), EstimatedCatchUpSeconds: millisToSeconds(p.CatchesUpMs),
-			HighWatermark: p.HighWatermark, TotalLagRecords: p.TotalLag, TotalLagSeconds: millisToSeconds(p.TotalLagMs)})
+		d.Partitions = append(d.Partitions, partitionLag{
+			Topic:                   p.GetTopic(),
+			Partition:               p.GetPartition(),
+			CommittedOffset:         p.Committed,
+			LogEndOffset:            p.End,
+			LagRecords:              p.Lag,
+			LagSeconds:              millisToSeconds(p.LagMs),
+			LagCause:                lagCauseName(p.GetCause()),
+			MemberID:                p.GetMemberId(),
+			EstimatedCatchUpSeconds: millisToSeconds(p.CatchesUpMs),
+			HighWatermark:           p.HighWatermark,
+			TotalLagRecords:         p.TotalLag,
+			TotalLagSeconds:         millisToSeconds(p.TotalLagMs),
+		})
 	}
 	return d
 }
@@ -200,12 +223,14 @@ func lagCauseName(c multiraftv1.LagCause) string {
 // writeText prints the description, using the column names of "rpk group describe" where they
 // apply.
 func (d *consumerGroupDescription) writeText(w io.Writer) {
-	fmt.Fprintf(w, "GROUP\t%s\nSTATE\t%s\nCOORDINATOR\t%d\nMEMBERS\t%d\n", quote.Printable(d.Group), d.State, d.CoordinatorNodeID, len(d.Members))
+	fmt.Fprintf(w, "GROUP\t%s\nSTATE\t%s\nCOORDINATOR\t%d\nMEMBERS\t%d\n", quote.Printable(d.Group), d.State,
+		d.CoordinatorNodeID, len(d.Members))
 	if len(d.Members) > 0 {
 		fmt.Fprintln(w, "\nMEMBER-ID\tINSTANCE\tCLIENT-ID\tHOST\tPARTITIONS")
 	}
 	for _, m := range d.Members {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\n", quote.Printable(m.ID), output.DashIfEmpty(m.GroupInstanceID), output.DashIfEmpty(m.ClientID), output.DashIfEmpty(m.Host), len(m.Partitions))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\n", quote.Printable(m.ID), output.DashIfEmpty(m.GroupInstanceID),
+			output.DashIfEmpty(m.ClientID), output.DashIfEmpty(m.Host), len(m.Partitions))
 	}
 	if len(d.Partitions) > 0 {
 		fmt.Fprintln(w, "\nTOPIC\tPARTITION\tCURRENT-OFFSET\tLOG-END-OFFSET\tLAG\tLAG-SECONDS\tCAUSE\tMEMBER-ID")
@@ -220,7 +245,9 @@ func (d *consumerGroupDescription) writeText(w io.Writer) {
 			p.LagSeconds = p.TotalLagSeconds
 		}
 
-		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Topic, p.Partition, formatOrDash(p.CommittedOffset), formatOrDash(p.LogEndOffset), formatOrDash(p.LagRecords), formatOrDash(p.LagSeconds), output.DashIfEmpty(p.LagCause), output.DashIfEmpty(p.MemberID))
+		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Topic, p.Partition, formatOrDash(p.CommittedOffset),
+			formatOrDash(p.LogEndOffset), formatOrDash(p.LagRecords), formatOrDash(p.LagSeconds),
+			output.DashIfEmpty(p.LagCause), output.DashIfEmpty(p.MemberID))
 	}
 
 	if heldBack > 0 {

@@ -29,7 +29,8 @@ type resetOptions struct {
 func newResetCommand(o *cli.Options) *cobra.Command {
 	r := &resetOptions{Options: o}
 	cmd := &cobra.Command{
-		Use:   "reset GROUP --topic TOPIC [--partition N] --to start|earliest|end|latest|OFFSET|+N|-N|@TIME [--dry-run]",
+		Use: "reset GROUP --topic TOPIC [--partition N] --to start|earliest|end|latest|OFFSET|+N|-N|@TIME " +
+			"[--dry-run]",
 		Short: "Reset the committed offsets of an inactive consumer group",
 		Long: `Reset a consumer group's committed offsets in all partitions of a topic, or in one
 partition. The consumer group must have no members, so stop its consumers first.
@@ -61,13 +62,17 @@ includes all of those.`,
 			if err != nil {
 				return cli.UsageError(err)
 			}
-			return r.WithClient(cmd, func(ctx context.Context, c *client.Client) error { return r.resetOffsets(ctx, cmd, c) })
+			return r.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
+				return r.resetOffsets(ctx, cmd, c)
+			})
 		},
 	}
 	f := cmd.Flags()
 	f.StringVar(&r.topic, "topic", "", "`topic` in which to reset the offsets (required)")
 	f.Int64Var(&r.partition, "partition", -1, "reset only this partition instead of all partitions")
-	f.StringVar(&r.targetPositionFlag, "to", "", "`target` to reset the offsets to: start (or earliest), end (or latest), an offset, +N or -N to move by N records, @TIME, or a duration such as 15m for 15 minutes ago (required)")
+	f.StringVar(&r.targetPositionFlag, "to", "", "`target` to reset the offsets to: "+
+		"start (or earliest), end (or latest), an offset, +N or -N to move by N records, @TIME, "+
+		"or a duration such as 15m for 15 minutes ago (required)")
 	f.BoolVar(&r.dryRun, "dry-run", false, "print the new offsets without committing them")
 	cliutil.RequireFlags(cmd, "topic", "to")
 	return cmd
@@ -109,7 +114,11 @@ func (r *resetOptions) resetOffsets(ctx context.Context, cmd *cobra.Command, c *
 			return err
 		}
 		done.Partitions = append(done.Partitions, partitionResetResult{r.topic, p.GetPartition(), committed, offset})
-		offsets = append(offsets, &multiraftv1.OffsetToCommit{TopicId: topic.GetTopicId(), Partition: p.GetPartition(), Offset: offset})
+		offsets = append(offsets, &multiraftv1.OffsetToCommit{
+			TopicId:   topic.GetTopicId(),
+			Partition: p.GetPartition(),
+			Offset:    offset,
+		})
 	}
 	if !r.dryRun {
 		if err := c.CommitOffsets(ctx, r.consumerGroup, offsets...); err != nil {
@@ -159,14 +168,17 @@ func (r *resetOptions) committedOffsets(ctx context.Context, c *client.Client) (
 
 // resolveOffset converts the value of --to into an offset in partition p. committed is nil if the
 // partition has no committed offset.
-func (r *resetOptions) resolveOffset(ctx context.Context, c *client.Client, p *multiraftv1.PartitionInfo, committed *int64) (int64, error) {
+func (r *resetOptions) resolveOffset(
+	ctx context.Context, c *client.Client, p *multiraftv1.PartitionInfo, committed *int64,
+) (int64, error) {
 	// Use the last stable offset as the end, not the high watermark. Resetting to an offset inside
 	// an open transaction would make the consumer group skip part of that transaction.
 	start := p.GetLogStart()
 	end := p.CommittedEnd()
 	switch to := r.target; {
 	case to.IsRelative && committed == nil:
-		fmt.Fprintf(r.Stderr, "%s/%d: there is no committed offset to move from; using the log start, offset %d\n", r.topic, p.GetPartition(), start)
+		fmt.Fprintf(r.Stderr, "%s/%d: there is no committed offset to move from; using the log start, offset %d\n",
+			r.topic, p.GetPartition(), start)
 		return start, nil
 	case to.IsRelative:
 		return r.shiftOffset(ctx, c, p, *committed)
@@ -177,7 +189,11 @@ func (r *resetOptions) resolveOffset(ctx context.Context, c *client.Client, p *m
 	case to.Position == client.Offset(to.OffsetOrDelta):
 		return r.clampToReadableRange(p, to.OffsetOrDelta), nil
 	}
-	reader, err := c.NewReader(ctx, r.topic, client.ReadConfig{Partition: p.GetPartition(), From: r.target.Position, To: client.Offset(end)})
+	reader, err := c.NewReader(ctx, r.topic, client.ReadConfig{
+		Partition: p.GetPartition(),
+		From:      r.target.Position,
+		To:        client.Offset(end),
+	})
 	if err != nil {
 		return 0, err
 	}
@@ -195,7 +211,8 @@ func (r *resetOptions) clampToReadableRange(p *multiraftv1.PartitionInfo, offset
 	end := p.CommittedEnd()
 	within := min(max(offset, start), end)
 	if within != offset {
-		fmt.Fprintf(r.Stderr, "%s/%d: offset %d is out of range (log start %d, log end %d); using offset %d\n", r.topic, p.GetPartition(), offset, start, end, within)
+		fmt.Fprintf(r.Stderr, "%s/%d: offset %d is out of range (log start %d, log end %d); using offset %d\n",
+			r.topic, p.GetPartition(), offset, start, end, within)
 	}
 	return within
 }
@@ -238,7 +255,8 @@ func (r *resetOptions) shiftOffset(
 }
 
 func groupInUseError(group string) error {
-	return fmt.Errorf("cannot change consumer group %q while it has members: stop its consumers. If they have crashed, wait until %s shows no members", group, quote.Command("mrctl consumer describe %s", group))
+	return fmt.Errorf("cannot change consumer group %q while it has members: stop its consumers. If they have "+
+		"crashed, wait until %s shows no members", group, quote.Command("mrctl consumer describe %s", group))
 }
 
 // addHintIfGroupInUse replaces a ConsumerGroupInUse error with one that suggests a fix.
@@ -263,7 +281,9 @@ func newDeleteCommand(o *cli.Options) *cobra.Command {
 				v := struct {
 					Group string `json:"group"`
 				}{args[0]}
-				return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintf(w, "GROUP\tSTATUS\n%s\tDELETED\n", quote.Printable(v.Group)) })
+				return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
+					fmt.Fprintf(w, "GROUP\tSTATUS\n%s\tDELETED\n", quote.Printable(v.Group))
+				})
 			})
 		},
 	}

@@ -33,7 +33,8 @@ func ParsePosition(flagName, s string) (client.Position, error) {
 	case "end":
 		return client.End(), nil
 	}
-	at, err := parseOffset(flagName, s, "start (or earliest), end (or latest), an offset, a time such as @2026-01-31T12:00:00Z, or a duration such as 15m for 15 minutes ago")
+	at, err := parseOffset(flagName, s, "start (or earliest), end (or latest), an offset, "+
+		"a time such as @2026-01-31T12:00:00Z, or a duration such as 15m for 15 minutes ago")
 	if err == nil {
 		return at, nil
 	}

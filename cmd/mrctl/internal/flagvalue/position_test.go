@@ -13,8 +13,10 @@ import (
 // to the expected position or fail with an error that names the flag.
 func FuzzParsePosition(f *testing.F) {
 	for _, s := range []string{
-		"start", "end", "0", "7", "-1", "+5", "007", "9223372036854775807", "9223372036854775808", "@2026-01-31T12:00:00Z", "@2026-01-31T12:00:00.5+02:00",
-		"@9999-12-31T23:59:59Z", "@0000-01-01T00:00:00Z", "@", "@2026-01-31", "", "START", "earliest", "Latest", "0x1", "1e3",
+		"start", "end", "0", "7", "-1", "+5", "007", "9223372036854775807", "9223372036854775808",
+		"@2026-01-31T12:00:00Z", "@2026-01-31T12:00:00.5+02:00",
+		"@9999-12-31T23:59:59Z", "@0000-01-01T00:00:00Z", "@", "@2026-01-31", "", "START", "earliest",
+		"Latest", "0x1", "1e3",
 	} {
 		f.Add(s)
 	}
@@ -47,7 +49,8 @@ func FuzzParsePosition(f *testing.F) {
 				t.Errorf("ParseEndPosition(%q) accepted a duration or time, want an error", s)
 			}
 		case errTo == nil || !strings.Contains(errFrom.Error(), "--from") || !strings.Contains(errTo.Error(), "--to"):
-			t.Errorf("parsing %q returned %v for --from and %v for --to, want errors that name each flag", s, errFrom, errTo)
+			t.Errorf("parsing %q returned %v for --from and %v for --to, want errors that name each flag",
+				s, errFrom, errTo)
 		}
 	})
 }
@@ -63,7 +66,10 @@ func checkPosition(t *testing.T, s string, got client.Position, err error, want 
 // may be relative to the committed offset. Every other value must mean the same as it does for
 // "read --from".
 func FuzzResetTarget(f *testing.F) {
-	for _, s := range []string{"+5", "-5", " +5\r\n", "+0", "-0", "5", "+", "+-5", "+ 5", "@+5", "+15m", "-15m", "", " Earliest", "+9223372036854775808", "-9223372036854775808"} {
+	for _, s := range []string{
+		"+5", "-5", " +5\r\n", "+0", "-0", "5", "+", "+-5", "+ 5", "@+5", "+15m", "-15m", "", " Earliest",
+		"+9223372036854775808", "-9223372036854775808",
+	} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
@@ -82,7 +88,8 @@ func FuzzResetTarget(f *testing.F) {
 				t.Errorf("ParseResetTarget(%q) = %+v, %v, want %+v", s, target, err, want)
 			}
 		case target.IsRelative || (err == nil) != (errPosition == nil):
-			t.Errorf("ParseResetTarget(%q) = %+v, %v, want an absolute target that fails exactly when ParsePosition does (%v)", s, target, err, errPosition)
+			t.Errorf("ParseResetTarget(%q) = %+v, %v, want an absolute target that fails exactly when "+
+				"ParsePosition does (%v)", s, target, err, errPosition)
 		}
 	})
 }

@@ -24,7 +24,8 @@ func ParseRetentionTime(s string) (time.Duration, error) {
 	case err != nil:
 		return 0, fmt.Errorf("%w, or %s", err, Unlimited)
 	case d < time.Millisecond || d%time.Millisecond != 0:
-		return 0, errors.New("the retention time must be " + Unlimited + " or a duration of at least 1ms, in whole milliseconds")
+		return 0, errors.New(
+			"the retention time must be " + Unlimited + " or a duration of at least 1ms, in whole milliseconds")
 	}
 	return d, nil
 }

@@ -7,7 +7,13 @@ import (
 )
 
 func TestParseRetentionRejectsZero(t *testing.T) {
-	for in, want := range map[string]time.Duration{"7d": 7 * 24 * time.Hour, "1h30m": 90 * time.Minute, "1ms": time.Millisecond, "unlimited": 0, "Unlimited": 0} {
+	for in, want := range map[string]time.Duration{
+		"7d":        7 * 24 * time.Hour,
+		"1h30m":     90 * time.Minute,
+		"1ms":       time.Millisecond,
+		"unlimited": 0,
+		"Unlimited": 0,
+	} {
 		if got, err := ParseRetentionTime(in); err != nil || got != want {
 			t.Errorf("ParseRetentionTime(%q) = %v, %v, want %v", in, got, err, want)
 		}

@@ -11,7 +11,10 @@ import (
 
 // The time layouts that ParseTime accepts, with and without a time zone.
 var (
-	layoutsWithZone    = []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05 MST", "2006-01-02T15:04 MST"}
+	layoutsWithZone = []string{
+		time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05 MST",
+		"2006-01-02T15:04 MST",
+	}
 	layoutsWithoutZone = []string{"2006-01-02T15:04:05", "2006-01-02T15:04", "2006-01-02"}
 )
 
@@ -28,7 +31,8 @@ func ParseTime(s string, loc *time.Location) (time.Time, error) {
 			continue
 		}
 		if name, offset := t.Zone(); offset == 0 && name != "" && name != "UTC" && name != "GMT" {
-			return time.Time{}, fmt.Errorf("ambiguous time zone %s in %q: use a UTC offset such as +02:00, or Z for UTC", name, s)
+			return time.Time{}, fmt.Errorf(
+				"ambiguous time zone %s in %q: use a UTC offset such as +02:00, or Z for UTC", name, s)
 		}
 		return t, nil
 	}
@@ -37,7 +41,8 @@ func ParseTime(s string, loc *time.Location) (time.Time, error) {
 			return t, nil
 		}
 	}
-	return time.Time{}, fmt.Errorf("invalid time %q: want a format such as 2026-12-24T10:00:00Z, 2026-12-24T10:00:00+01:00 or \"2026-12-24 10:00\" (local time)", s)
+	return time.Time{}, fmt.Errorf("invalid time %q: want a format such as 2026-12-24T10:00:00Z, "+
+		"2026-12-24T10:00:00+01:00 or \"2026-12-24 10:00\" (local time)", s)
 }
 
 // ParseInterval parses a duration of at least one second, such as the value of --every.

@@ -40,14 +40,22 @@ func FuzzParseTime(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if again, err := ParseTime(at.Format(time.RFC3339Nano), time.UTC); at.Year() > 0 && (err != nil || !again.Equal(at)) {
+		if again, err := ParseTime(at.Format(time.RFC3339Nano), time.UTC); at.Year() > 0 &&
+			(err != nil || !again.Equal(at)) {
 			t.Errorf("ParseTime(%q) = %v, which reparses as %v, %v, want the same time", s, at, again, err)
 		}
 	})
 }
 
 func TestParseIntervalFormats(t *testing.T) {
-	for typed, want := range map[string]time.Duration{"1h": time.Hour, "1H": time.Hour, "90 m": 90 * time.Minute, "1d": 24 * time.Hour, "1h30m": 90 * time.Minute, "10s": 10 * time.Second} {
+	for typed, want := range map[string]time.Duration{
+		"1h":    time.Hour,
+		"1H":    time.Hour,
+		"90 m":  90 * time.Minute,
+		"1d":    24 * time.Hour,
+		"1h30m": 90 * time.Minute,
+		"10s":   10 * time.Second,
+	} {
 		if got, err := ParseInterval(typed); err != nil || got != want {
 			t.Errorf("ParseInterval(%q) = %v, %v, want %v", typed, got, err, want)
 		}

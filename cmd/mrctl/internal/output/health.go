@@ -28,6 +28,7 @@ func ConvertHealthReasons(all []*multiraftv1.HealthReason) []HealthReason {
 // WriteHealthReasons prints each problem with its cause and suggested fix.
 func WriteHealthReasons(w io.Writer, reasons []HealthReason) {
 	for _, r := range reasons {
-		fmt.Fprintf(w, "\nWhat:\t%s\nWhy:\t%s\nTry:\t%s\n", quote.Printable(r.Problem), quote.Printable(r.Cause), quote.Printable(r.SuggestedFix))
+		fmt.Fprintf(w, "\nWhat:\t%s\nWhy:\t%s\nTry:\t%s\n", quote.Printable(r.Problem), quote.Printable(r.Cause),
+			quote.Printable(r.SuggestedFix))
 	}
 }

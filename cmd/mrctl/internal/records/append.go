@@ -95,17 +95,27 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.IntVar(&a.partition, "partition", client.AnyPartition, "send all records to this partition instead of choosing one by key")
+	f.IntVar(&a.partition, "partition", client.AnyPartition,
+		"send all records to this partition instead of choosing one by key")
 	f.StringVar(&a.key, "key", "", "use this key for every record")
-	f.StringVar(&a.keySeparator, "key-separator", "", "split each line into key and value at the first `separator`. Escapes such as \\t and \\x1f are allowed. A line without the separator has no key")
-	f.BoolVar(&a.emptyValueIsTombstone, "tombstone", false, "store an empty value as null, which deletes the record's key from a compacted topic; requires --key or --key-separator")
-	f.StringVar(&a.inputFormat, "input", "", "`format` of stdin: \"bytes\" stores each line unchanged and turns off encoding warnings; \"text\" converts to UTF-8 and strips the byte-order mark and trailing carriage returns")
+	f.StringVar(&a.keySeparator, "key-separator", "",
+		"split each line into key and value at the first `separator`. Escapes such as \\t and \\x1f are allowed. "+
+			"A line without the separator has no key")
+	f.BoolVar(&a.emptyValueIsTombstone, "tombstone", false,
+		"store an empty value as null, which deletes the record's key from a compacted topic; "+
+			"requires --key or --key-separator")
+	f.StringVar(&a.inputFormat, "input", "", "`format` of stdin: \"bytes\" stores each line unchanged and turns off "+
+		"encoding warnings; \"text\" converts to UTF-8 and strips the byte-order mark and trailing carriage returns")
 	f.Float64Var(&a.recordsPerSecond, "rate", 0, "produce at most this many records per second; 0 means no limit")
 	f.IntVar(&a.batchBytes, "batch-bytes", 0, "send a batch when it reaches this many bytes (default 256 KiB)")
 	f.StringVar(&a.compressionName, "compress", "none", "compression `codec`: gzip, snappy, lz4, zstd or none")
-	f.BoolVar(&a.printAcks, "receipt", false, "print a receipt for each acknowledged batch: its partition, first offset, record count, Raft term and index, and how many replicas fsynced it")
-	f.BoolVar(&a.tracingEnabled, "trace", false, fmt.Sprintf("trace the first %d batches and print their trace IDs to stderr", TracedBatchesMax))
-	f.StringVar(&a.otlpEndpoint, "otlp-endpoint", "", "with --trace, export mrctl's own spans to this OTLP `endpoint` (default: from the OTEL_* environment variables, if set)")
+	f.BoolVar(&a.printAcks, "receipt", false, "print a receipt for each acknowledged batch: "+
+		"its partition, first offset, record count, Raft term and index, and how many replicas fsynced it")
+	f.BoolVar(&a.tracingEnabled, "trace", false,
+		fmt.Sprintf("trace the first %d batches and print their trace IDs to stderr", TracedBatchesMax))
+	f.StringVar(&a.otlpEndpoint, "otlp-endpoint", "",
+		"with --trace, export mrctl's own spans to this OTLP `endpoint` (default: "+
+			"from the OTEL_* environment variables, if set)")
 	cliutil.SetUnexpectedArgHint(cmd, "to produce records from a file, redirect stdin: mrctl append TOPIC < FILE")
 	return cmd
 }
@@ -131,7 +141,8 @@ func (a *appendOptions) validate(cmd *cobra.Command) error {
 	var err error
 	a.compression, err = recordbatch.ParseCodec(a.compressionName)
 	if err != nil {
-		return cli.UsageError(fmt.Errorf("--compress must be gzip, snappy, lz4, zstd or none, not %q", a.compressionName))
+		return cli.UsageError(fmt.Errorf("--compress must be gzip, snappy, lz4, zstd or none, not %q",
+			a.compressionName))
 	}
 	if cmd.Flags().Changed("key-separator") {
 		a.keySeparator, err = parseSeparator(a.keySeparator)
@@ -157,7 +168,14 @@ func (a *appendOptions) run(cmd *cobra.Command) error {
 	}
 	ctx, fail := context.WithCancelCause(cmd.Context())
 	defer fail(nil)
-	t := &ackTracker{options: a, stderr: cmd.ErrOrStderr(), ackOutputWriter: bufio.NewWriter(cmd.OutOrStdout()), cancelAppend: fail, startedAt: time.Now(), lastFlushAt: time.Now()}
+	t := &ackTracker{
+		options:         a,
+		stderr:          cmd.ErrOrStderr(),
+		ackOutputWriter: bufio.NewWriter(cmd.OutOrStdout()),
+		cancelAppend:    fail,
+		startedAt:       time.Now(),
+		lastFlushAt:     time.Now(),
+	}
 	err = a.addMissingKeyHint(cmd.Context(), c, a.produce(ctx, c, cmd.InOrStdin(), t))
 	fmt.Fprintf(t.stderr, "appended %d records\n", t.ackedRecords())
 	err = errors.Join(err, c.Close())
@@ -182,7 +200,8 @@ func (a *appendOptions) addMissingKeyHint(ctx context.Context, c *client.Client,
 		return err
 	}
 	if a.keySeparator != "" {
-		return fmt.Errorf("%w; line %d has no key: start every line with a key and the separator %q", err, line, a.keySeparator)
+		return fmt.Errorf("%w; line %d has no key: start every line with a key and the separator %q",
+			err, line, a.keySeparator)
 	}
 	return fmt.Errorf("%w; set the key with --key, or read a key from each line with --key-separator", err)
 }
@@ -196,7 +215,8 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 		return err
 	}
 	if a.compression != client.NoCompression && !p.Compresses() {
-		fmt.Fprintln(t.stderr, "mrctl: storing records uncompressed: the cluster does not accept compressed records until its upgrade is finalized (mrctl cluster finalize)")
+		fmt.Fprintln(t.stderr, "mrctl: storing records uncompressed: "+
+			"the cluster does not accept compressed records until its upgrade is finalized (mrctl cluster finalize)")
 	}
 	feeding, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -212,7 +232,8 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 	}
 	stopProgress := cli.RunPeriodically(cli.ProgressInterval, report)
 	eofReader := NewEOFTrackingReader(stdin)
-	err = a.appendStdin(feeding, p, eofReader, newStdinRecordReader(eofReader, p.RecordBytesMax(), a.inputFormat, a.keySeparator, t.stderr))
+	err = a.appendStdin(feeding, p, eofReader,
+		newStdinRecordReader(eofReader, p.RecordBytesMax(), a.inputFormat, a.keySeparator, t.stderr))
 	// Close delivers the records that the producer has accepted, even if a later input line was
 	// invalid. It waits at most DeliveryTimeout. After an interrupt or a failed batch, ctx is
 	// canceled and Close does not wait.
@@ -231,7 +252,9 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 // appendStdin appends each line of stdin as a record. It returns an error if it stops before the
 // end of the input. If it stops because a batch failed, however, it returns nil, because ackTracker
 // already holds the error of that batch.
-func (a *appendOptions) appendStdin(ctx context.Context, p *client.Producer, stdin *EOFTrackingReader, in *stdinRecordReader) error {
+func (a *appendOptions) appendStdin(
+	ctx context.Context, p *client.Producer, stdin *EOFTrackingReader, in *stdinRecordReader,
+) error {
 	limiter := newRateLimiter(a.recordsPerSecond)
 	stop := make(chan error, 1)
 	// A read of stdin cannot be interrupted, so this goroutine is abandoned if ctx ends first.
@@ -282,7 +305,9 @@ func appendInterruptedError(ctx context.Context) error {
 	return nil // a batch failed, and ackTracker reports that error
 }
 
-func (a *appendOptions) appendLines(ctx context.Context, p *client.Producer, in *stdinRecordReader, limiter *rateLimiter) error {
+func (a *appendOptions) appendLines(
+	ctx context.Context, p *client.Producer, in *stdinRecordReader, limiter *rateLimiter,
+) error {
 	for {
 		line, err := in.next()
 		if errors.Is(err, io.EOF) {
@@ -370,14 +395,17 @@ func errorTakesPrecedence(err, current error) bool {
 
 func (t *ackTracker) printReceipt(r client.Receipt) error {
 	if t.options.OutputFormat == "json" {
-		line, err := json.Marshal(AppendReceipt{r.Partition, r.Offset, r.Count, r.Term, r.Index, r.Fsynced, r.Duplicate})
+		line, err := json.Marshal(AppendReceipt{
+			r.Partition, r.Offset, r.Count, r.Term, r.Index, r.Fsynced, r.Duplicate,
+		})
 		if err != nil {
 			return err
 		}
 		if _, err := t.ackOutputWriter.Write(append(line, '\n')); err != nil {
 			return err
 		}
-	} else if _, err := fmt.Fprintf(t.ackOutputWriter, "%d\t%d\t%d\t%d\t%d\t%d\n", r.Partition, r.Offset, r.Count, r.Term, r.Index, r.Fsynced); err != nil {
+	} else if _, err := fmt.Fprintf(t.ackOutputWriter, "%d\t%d\t%d\t%d\t%d\t%d\n", r.Partition, r.Offset, r.Count,
+		r.Term, r.Index, r.Fsynced); err != nil {
 		return err
 	}
 	if now := time.Now(); now.Sub(t.lastFlushAt) >= ackOutputFlushInterval {
@@ -436,7 +464,8 @@ func (t *ackTracker) printProgress() {
 	t.flushAckOutput()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	fmt.Fprintf(t.stderr, "%d records acknowledged, %.0f/s\n", t.ackedRecordCount, float64(t.ackedRecordCount)/time.Since(t.startedAt).Seconds())
+	fmt.Fprintf(t.stderr, "%d records acknowledged, %.0f/s\n",
+		t.ackedRecordCount, float64(t.ackedRecordCount)/time.Since(t.startedAt).Seconds())
 }
 
 // isTerminal reports whether stdin is a terminal.
@@ -449,4 +478,5 @@ func isTerminal(stdin io.Reader) bool {
 }
 
 // errStdoutClosed stops "append --receipt" when the reader of stdout has exited.
-var errStdoutClosed = errors.New("stopped producing before the end of stdin: stdout was closed, so the --receipt output cannot be printed")
+var errStdoutClosed = errors.New(
+	"stopped producing before the end of stdin: stdout was closed, so the --receipt output cannot be printed")

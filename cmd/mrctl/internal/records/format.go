@@ -44,7 +44,9 @@ func parsePrintFormat(format string) (recordPrintFunc, error) {
 	for name := range strings.SplitSeq(format, ",") {
 		w, ok := printFuncByFieldName[name]
 		if !ok {
-			return nil, fmt.Errorf("--print must be json or a comma-separated list of partition, offset, timestamp, key and value, not %q", format)
+			return nil, fmt.Errorf(
+				"--print must be json or a comma-separated list of partition, offset, timestamp, "+
+					"key and value, not %q", format)
 		}
 		writers = append(writers, w)
 	}

@@ -35,7 +35,8 @@ func FuzzLineReader(f *testing.F) {
 			line, err := in.next()
 			if len(part) > int(bytesMax) {
 				if err == nil || !strings.HasPrefix(err.Error(), "line "+strconv.Itoa(i+1)+" has") {
-					t.Fatalf("next() at oversized line %d (%d bytes) = %v, want a size error with the line number", i+1, len(part), err)
+					t.Fatalf("next() at oversized line %d (%d bytes) = %v, want a size error with the line number",
+						i+1, len(part), err)
 				}
 				return
 			}
@@ -71,9 +72,11 @@ func checkKeyValueSplit(t *testing.T, line []byte, separator string) {
 	switch {
 	case separator == "" || !bytes.Contains(line, []byte(separator)):
 		if r.Key != nil || !bytes.Equal(r.Value, line) {
-			t.Fatalf("recordFromLine(%q) = key %q, value %q, want a nil key and the whole line as value", line, r.Key, r.Value)
+			t.Fatalf("recordFromLine(%q) = key %q, value %q, want a nil key and the whole line as value",
+				line, r.Key, r.Value)
 		}
-	case r.Key == nil || bytes.Contains(r.Key, []byte(separator)) || string(r.Key)+separator+string(r.Value) != string(line):
+	case r.Key == nil || bytes.Contains(r.Key, []byte(separator)) ||
+		string(r.Key)+separator+string(r.Value) != string(line):
 		t.Fatalf("recordFromLine(%q) = key %q, value %q, want a split at the first %q", line, r.Key, r.Value, separator)
 	}
 }
@@ -86,13 +89,20 @@ func FuzzPrintRecord(f *testing.F) {
 	f.Add("json", []byte{}, []byte("ü\x00"), "", []byte{0xed, 0xa0, 0x80}, int64(1)<<62)
 	f.Add("partition,timestamp,,value", []byte{}, []byte{}, "", []byte{}, int64(0))
 	f.Fuzz(func(t *testing.T, format string, value, key []byte, header string, headerValue []byte, number int64) {
-		r := client.Record{Key: key, Value: value, Headers: []client.Header{{Key: header, Value: headerValue}}, Offset: number, TimestampMillis: -number}
+		r := client.Record{
+			Key:             key,
+			Value:           value,
+			Headers:         []client.Header{{Key: header, Value: headerValue}},
+			Offset:          number,
+			TimestampMillis: -number,
+		}
 		if number%3 == 0 {
 			r.Key = nil
 			r.Value = nil
 		}
 		if write, err := parsePrintFormat(format); err == nil && format != "json" {
-			tabs := bytes.Count(r.Key, []byte("\t"))*strings.Count(format, "key") + bytes.Count(r.Value, []byte("\t"))*strings.Count(format, "value")
+			tabs := bytes.Count(r.Key, []byte("\t"))*strings.Count(format, "key") +
+				bytes.Count(r.Value, []byte("\t"))*strings.Count(format, "value")
 			if line := printRecord(t, write, &r); bytes.Count(line, []byte("\t")) != strings.Count(format, ",")+tabs {
 				t.Errorf("--print %s printed %q, want one tab between fields", format, line)
 			}
@@ -135,8 +145,10 @@ func checkJSONMatchesRecord(t *testing.T, r *client.Record, line []byte) {
 	}
 	header := r.Headers[0]
 	h := got.Headers[0]
-	if got.Offset != r.Offset || got.Timestamp != r.TimestampMillis || !jsonFieldEquals(got.Key, got.KeyBase64, r.Key) || !jsonFieldEquals(got.Value, got.ValueBase64, r.Value) ||
-		!jsonFieldEquals(h.Key, h.KeyBase64, []byte(header.Key)) || !jsonFieldEquals(h.Value, h.ValueBase64, header.Value) {
+	if got.Offset != r.Offset || got.Timestamp != r.TimestampMillis ||
+		!jsonFieldEquals(got.Key, got.KeyBase64, r.Key) || !jsonFieldEquals(got.Value, got.ValueBase64, r.Value) ||
+		!jsonFieldEquals(h.Key, h.KeyBase64, []byte(header.Key)) ||
+		!jsonFieldEquals(h.Value, h.ValueBase64, header.Value) {
 		t.Errorf("writeJSON(%+v) = %s, want every field preserved", r, line)
 	}
 }

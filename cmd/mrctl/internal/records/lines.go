@@ -40,7 +40,9 @@ func (l *lineReader) next() ([]byte, error) {
 		return nil, io.EOF
 	}
 	if len(line) > l.lineBytesMax {
-		return nil, addCarriageReturnHint(fmt.Errorf("line %d has %d bytes, which exceeds the record size limit of %d bytes", l.lineNumber, len(line), l.lineBytesMax), line)
+		return nil, addCarriageReturnHint(fmt.Errorf(
+			"line %d has %d bytes, which exceeds the record size limit of %d bytes",
+			l.lineNumber, len(line), l.lineBytesMax), line)
 	}
 	return line, nil
 }
@@ -53,7 +55,9 @@ func (l *lineReader) readLongLine(part []byte) ([]byte, error) {
 		part, err := l.in.ReadSlice('\n')
 		l.longLineBuffer = append(l.longLineBuffer, part...)
 		if len(l.longLineBuffer) > l.lineBytesMax+1 {
-			return nil, addCarriageReturnHint(fmt.Errorf("line %d has more than %d bytes, which is the record size limit", l.lineNumber, l.lineBytesMax), l.longLineBuffer)
+			return nil, addCarriageReturnHint(fmt.Errorf(
+				"line %d has more than %d bytes, which is the record size limit", l.lineNumber, l.lineBytesMax),
+				l.longLineBuffer)
 		}
 		if !errors.Is(err, bufio.ErrBufferFull) {
 			return l.longLineBuffer, err

@@ -96,14 +96,21 @@ func NewReadCommand(o *cli.Options) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.Int64Var(&r.partition, "partition", -1, "read only this partition instead of all partitions")
-	f.StringVar(&r.fromPosition, "from", "start", "`where` to start reading: start (or earliest), end (or latest), an offset, @TIME, or a duration such as 15m for 15 minutes ago")
-	f.StringVar(&r.toPosition, "to", "end", "stop reading before this `offset`; \"end\" or \"latest\" means each partition's end offset when the command starts")
+	f.StringVar(&r.fromPosition, "from", "start",
+		"`where` to start reading: start (or earliest), end (or latest), an offset, @TIME, or a duration such as 15m "+
+			"for 15 minutes ago")
+	f.StringVar(&r.toPosition, "to", "end", "stop reading before this `offset`; "+
+		"\"end\" or \"latest\" means each partition's end offset when the command starts")
 	f.Int64Var(&r.maxRecords, "max", 0, "stop after this many records; 0 means no limit")
 	f.BoolVar(&r.follow, "follow", false, "keep waiting for new records instead of exiting at the end")
-	f.BoolVar(&r.readUncommitted, "uncommitted", false, "also print the records of open and aborted transactions, like Kafka's read_uncommitted")
-	f.StringVar(&r.consumerGroup, "group", "", "join this consumer `group`, resume from its committed offsets, and commit the offsets of the printed records")
-	f.StringVar(&r.preferredRack, "rack", "", "prefer replicas in this `rack` or availability zone, like Kafka's client.rack")
-	f.StringVar(&r.printFormat, "print", "value", "record `fields` to print: json, or a comma-separated list of partition, offset, timestamp, key and value")
+	f.BoolVar(&r.readUncommitted, "uncommitted", false,
+		"also print the records of open and aborted transactions, like Kafka's read_uncommitted")
+	f.StringVar(&r.consumerGroup, "group", "",
+		"join this consumer `group`, resume from its committed offsets, and commit the offsets of the printed records")
+	f.StringVar(&r.preferredRack, "rack", "",
+		"prefer replicas in this `rack` or availability zone, like Kafka's client.rack")
+	f.StringVar(&r.printFormat, "print", "value",
+		"record `fields` to print: json, or a comma-separated list of partition, offset, timestamp, key and value")
 	return cmd
 }
 
@@ -134,7 +141,13 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 	if r.OutputFormat == "json" && !f.Changed("print") {
 		r.printFormat = "json"
 	}
-	r.readConfig = client.ReadConfig{From: from, To: to, Follow: r.follow, RetryTimeout: r.Timeout, Uncommitted: r.readUncommitted}
+	r.readConfig = client.ReadConfig{
+		From:         from,
+		To:           to,
+		Follow:       r.follow,
+		RetryTimeout: r.Timeout,
+		Uncommitted:  r.readUncommitted,
+	}
 	r.writeRecord, err = parsePrintFormat(r.printFormat)
 	if err != nil {
 		return cli.UsageError(err)
@@ -299,14 +312,18 @@ func (r *readOptions) skipRetentionGaps(reader *client.Reader, cfg client.ReadCo
 	reader.SkipTruncated(func(first, next int64) {
 		first = max(first, from)
 		if first < next {
-			fmt.Fprintf(r.Stderr, "%s/%d: retention deleted offsets %d to %d before they were read; continuing at offset %d\n", r.topic, cfg.Partition, first, next-1, next)
+			fmt.Fprintf(r.Stderr,
+				"%s/%d: retention deleted offsets %d to %d before they were read; continuing at offset %d\n",
+				r.topic, cfg.Partition, first, next-1, next)
 		}
 	})
 }
 
 // printPartition prints records of one partition. remaining is how many more records --max allows,
 // or negative for no limit. printPartition returns the new value of remaining.
-func (r *readOptions) printPartition(ctx context.Context, pr partitionReader, out *bufio.Writer, remaining int64) (int64, error) {
+func (r *readOptions) printPartition(
+	ctx context.Context, pr partitionReader, out *bufio.Writer, remaining int64,
+) (int64, error) {
 	for n := 0; remaining != 0; n++ {
 		if n%recordsPerCancelCheck == 0 && ctx.Err() != nil {
 			return remaining, ctx.Err()
@@ -333,7 +350,9 @@ func (r *readOptions) printPartition(ctx context.Context, pr partitionReader, ou
 
 // followPartitions prints new records of several partitions as they arrive (--follow). One
 // goroutine per partition reads batches of records, and the calling goroutine prints them.
-func (r *readOptions) followPartitions(ctx context.Context, readers []partitionReader, out *bufio.Writer, remaining int64) error {
+func (r *readOptions) followPartitions(
+	ctx context.Context, readers []partitionReader, out *bufio.Writer, remaining int64,
+) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	batches := make(chan partitionBatch)
 	var wg sync.WaitGroup
@@ -371,7 +390,9 @@ type partitionBatch struct {
 
 // followPartition reads one partition and sends its records on the batches channel until ctx ends.
 // On an error it calls fail, which stops the readers of all partitions.
-func followPartition(ctx context.Context, fail context.CancelCauseFunc, pr partitionReader, batches chan<- partitionBatch) {
+func followPartition(
+	ctx context.Context, fail context.CancelCauseFunc, pr partitionReader, batches chan<- partitionBatch,
+) {
 	for {
 		next := partitionBatch{partition: pr.partition}
 		for len(next.records) == 0 || pr.Buffered() > 0 && len(next.records) < followBatchRecordsMax {

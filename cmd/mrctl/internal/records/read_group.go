@@ -22,13 +22,16 @@ func (r *readOptions) validateConsumerGroupFlags(cmd *cobra.Command) error {
 	case r.consumerGroup == "":
 		return cli.UsageError(errors.New("--group needs a consumer group name"))
 	case f.Changed("partition"):
-		return cli.UsageError(errors.New("--group and --partition cannot be used together: the consumer group assigns partitions to its members"))
+		return cli.UsageError(errors.New(
+			"--group and --partition cannot be used together: the consumer group assigns partitions to its members"))
 	case r.readUncommitted:
-		return cli.UsageError(errors.New("--group and --uncommitted cannot be used together: a consumer group reads only committed records"))
+		return cli.UsageError(errors.New(
+			"--group and --uncommitted cannot be used together: a consumer group reads only committed records"))
 	case f.Changed("to"):
 		return cli.UsageError(errors.New("--group and --to cannot be used together; use --max to stop early"))
 	case r.readConfig.From == client.Offset(r.explicitStartOffset()):
-		return cli.UsageError(errors.New("with --group, --from cannot be an offset: use start, end or @TIME, or set the committed offset with mrctl consumer reset"))
+		return cli.UsageError(errors.New("with --group, --from cannot be an offset: " +
+			"use start, end or @TIME, or set the committed offset with mrctl consumer reset"))
 	}
 	return nil
 }
@@ -39,7 +42,11 @@ func (r *readOptions) validateConsumerGroupFlags(cmd *cobra.Command) error {
 func (r *readOptions) readAsConsumerGroupMember(ctx context.Context, c *client.Client, out *bufio.Writer) (err error) {
 	joining, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
-	k, err := c.NewConsumer(joining, r.consumerGroup, []string{r.topic}, client.ConsumerConfig{From: r.readConfig.From, ToEnd: !r.follow, RetryTimeout: r.Timeout})
+	k, err := c.NewConsumer(joining, r.consumerGroup, []string{r.topic}, client.ConsumerConfig{
+		From:         r.readConfig.From,
+		ToEnd:        !r.follow,
+		RetryTimeout: r.Timeout,
+	})
 	if err != nil {
 		return err
 	}

@@ -63,11 +63,13 @@ func (r *utf8DecodingReader) detectEncoding() io.Reader {
 }
 
 // errNotText reports input that is not valid for --input text.
-var errNotText = errors.New("input must be UTF-8 text, or UTF-16 text that starts with a byte-order mark; convert the input first, for example with iconv -f WINDOWS-1252 -t UTF-8")
+var errNotText = errors.New("input must be UTF-8 text, or UTF-16 text that starts with a byte-order mark; " +
+	"convert the input first, for example with iconv -f WINDOWS-1252 -t UTF-8")
 
 // validateAndTrimLine checks that line is valid text and strips a trailing CR.
 func (r *utf8DecodingReader) validateAndTrimLine(line []byte) ([]byte, error) {
-	if !utf8.Valid(line) || bytes.IndexByte(line, 0) >= 0 || r.inputIsUTF16 && bytes.ContainsRune(line, utf8.RuneError) {
+	if !utf8.Valid(line) || bytes.IndexByte(line, 0) >= 0 ||
+		r.inputIsUTF16 && bytes.ContainsRune(line, utf8.RuneError) {
 		return nil, errNotText
 	}
 	return bytes.TrimSuffix(line, []byte("\r")), nil
@@ -84,7 +86,9 @@ type stdinRecordReader struct {
 	warnedAboutCR   bool // the warning about a CR inside a line has been printed
 }
 
-func newStdinRecordReader(stdin io.Reader, lineBytesMax int, inputFormat, separator string, stderr io.Writer) *stdinRecordReader {
+func newStdinRecordReader(
+	stdin io.Reader, lineBytesMax int, inputFormat, separator string, stderr io.Writer,
+) *stdinRecordReader {
 	s := &stdinRecordReader{keySeparator: separator, stderr: stderr}
 	switch inputFormat {
 	case inputFormatText:
@@ -101,7 +105,8 @@ func newStdinRecordReader(stdin io.Reader, lineBytesMax int, inputFormat, separa
 func (s *stdinRecordReader) next() ([]byte, error) {
 	line, err := s.lineReader.next()
 	if errors.Is(err, io.EOF) && s.keySeparator != "" && !s.sawKeySeparator && s.lineNumber > 1 {
-		fmt.Fprintf(s.stderr, "mrctl: no input line contains the key separator %q, so no record has a key\n", s.keySeparator)
+		fmt.Fprintf(s.stderr, "mrctl: no input line contains the key separator %q, so no record has a key\n",
+			s.keySeparator)
 	}
 	if err != nil {
 		return nil, err
@@ -154,9 +159,11 @@ func (d *encodingChecker) checkLine(line []byte, lineNumber int, hasKeySeparator
 			return err
 		}
 	}
-	if !d.warnedAboutCRLF && !d.isUTF16Input && bytes.HasSuffix(line, []byte("\r")) && !hasStrayCarriageReturn(line) && utf8.Valid(line) {
+	if !d.warnedAboutCRLF && !d.isUTF16Input && bytes.HasSuffix(line, []byte("\r")) && !hasStrayCarriageReturn(line) &&
+		utf8.Valid(line) {
 		d.warnedAboutCRLF = true
-		d.warn("line %d ends in CR LF, and the CR is stored in the record; use --input text to strip the CR, or --input bytes to silence this warning", lineNumber)
+		d.warn("line %d ends in CR LF, and the CR is stored in the record; use --input text to strip the CR, "+
+			"or --input bytes to silence this warning", lineNumber)
 	}
 	return nil
 }
@@ -170,9 +177,11 @@ func (d *encodingChecker) checkFirstLine(line []byte, hasKeySeparator bool) erro
 	case d.isUTF16Input:
 		d.warn("stdin looks like UTF-16, so records will be split in the middle of characters; %s", inputEncodingHint)
 	case bytes.HasPrefix(line, bomUTF8) && hasKeySeparator:
-		d.warn("stdin begins with a byte-order mark, which is stored in the first key; use --input text to strip the mark, or --input bytes to silence this warning")
+		d.warn("stdin begins with a byte-order mark, which is stored in the first key; " +
+			"use --input text to strip the mark, or --input bytes to silence this warning")
 	case bytes.HasPrefix(line, bomUTF8):
-		d.warn("stdin begins with a byte-order mark, which is stored in the first record; use --input text to strip the mark, or --input bytes to silence this warning")
+		d.warn("stdin begins with a byte-order mark, which is stored in the first record; " +
+			"use --input text to strip the mark, or --input bytes to silence this warning")
 	}
 	return nil
 }
@@ -222,7 +231,8 @@ func parseSeparator(s string) (string, error) {
 	case s == "":
 		return "", errors.New("--key-separator must not be empty")
 	case strings.Contains(s, "\n"):
-		return "", errors.New("--key-separator cannot contain a newline; for a literal backslash followed by n, write \\\\n")
+		return "", errors.New(
+			"--key-separator cannot contain a newline; for a literal backslash followed by n, write \\\\n")
 	}
 	return s, nil
 }

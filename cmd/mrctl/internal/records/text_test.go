@@ -14,14 +14,17 @@ import (
 // FuzzParseSeparator checks that a separator without escapes is unchanged, and that an accepted
 // separator is not empty and contains no newline.
 func FuzzParseSeparator(f *testing.F) {
-	for _, s := range []string{`\t`, `\\t`, `\`, `\\`, `\x1f`, `\x`, `\xzz`, `\n`, "\n", "", ":", `\\\t`, `a\tb`, `\x0a`, `\r`, "ü"} {
+	for _, s := range []string{
+		`\t`, `\\t`, `\`, `\\`, `\x1f`, `\x`, `\xzz`, `\n`, "\n", "", ":", `\\\t`, `a\tb`, `\x0a`, `\r`, "ü",
+	} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
 		got, err := parseSeparator(s)
 		switch {
 		case err != nil && got != "", err == nil && (got == "" || strings.Contains(got, "\n")):
-			t.Errorf("parseSeparator(%q) = %q, %v, want either an error or a nonempty separator without a newline", s, got, err)
+			t.Errorf("parseSeparator(%q) = %q, %v, want either an error or a nonempty separator without a newline",
+				s, got, err)
 		case err == nil && !strings.Contains(s, `\`) && got != s:
 			t.Errorf("parseSeparator(%q) = %q, want it unchanged", s, got)
 		}
@@ -29,7 +32,17 @@ func FuzzParseSeparator(f *testing.F) {
 }
 
 func TestParseSeparatorEscapes(t *testing.T) {
-	for typed, want := range map[string]string{`\t`: "\t", `\\t`: `\t`, `\`: `\`, `\\`: `\\`, `\|`: `\|`, `\x1F`: "\x1f", `\x1`: `\x1`, `a\tb`: "a\tb", `\\n`: `\n`} {
+	for typed, want := range map[string]string{
+		`\t`:   "\t",
+		`\\t`:  `\t`,
+		`\`:    `\`,
+		`\\`:   `\\`,
+		`\|`:   `\|`,
+		`\x1F`: "\x1f",
+		`\x1`:  `\x1`,
+		`a\tb`: "a\tb",
+		`\\n`:  `\n`,
+	} {
 		if got, err := parseSeparator(typed); err != nil || got != want {
 			t.Errorf("parseSeparator(%q) = %q, %v, want %q", typed, got, err, want)
 		}
@@ -58,7 +71,8 @@ func FuzzUTF8DecodingReader(f *testing.F) {
 		}
 		line, err := r.validateAndTrimLine(got)
 		if err == nil && (!utf8.Valid(line) || len(line) < len(got)-1) || err != nil && !errors.Is(err, errNotText) {
-			t.Errorf("validateAndTrimLine(%q) = %q, %v, want errNotText or valid UTF-8 with at most 1 byte trimmed", got, line, err)
+			t.Errorf("validateAndTrimLine(%q) = %q, %v, want errNotText or valid UTF-8 with at most 1 byte trimmed",
+				got, line, err)
 		}
 	})
 }

@@ -29,7 +29,14 @@ func (a *appendOptions) newTracer(ctx context.Context) (*firstBatchesTracer, err
 	if !a.tracingEnabled {
 		return nil, nil
 	}
-	t, err := tracing.New(ctx, tracing.Config{Service: "mrctl", Instance: "mrctl", Version: a.Version, Ratio: 1, Endpoint: a.otlpEndpoint, RingSpansMax: -1})
+	t, err := tracing.New(ctx, tracing.Config{
+		Service:      "mrctl",
+		Instance:     "mrctl",
+		Version:      a.Version,
+		Ratio:        1,
+		Endpoint:     a.otlpEndpoint,
+		RingSpansMax: -1,
+	})
 	if err != nil {
 		return nil, cli.UsageError(err)
 	}

@@ -44,14 +44,19 @@ for a principal (a user).
 		Args: cobra.NoArgs,
 		RunE: cli.RequireSubcommand,
 	}
-	cmd.AddCommand(newACLListCommand(o), newACLAddCommand(o, "allow", "Add an ACL that allows an operation", client.Allow),
-		newACLAddCommand(o, "deny", "Add an ACL that denies an operation; deny takes precedence over allow", client.Deny), newACLRemoveCommand(o), newACLExplainCommand(o))
+	cmd.AddCommand(newACLListCommand(o),
+		newACLAddCommand(o, "allow", "Add an ACL that allows an operation", client.Allow),
+		newACLAddCommand(o, "deny", "Add an ACL that denies an operation; deny takes precedence over allow",
+			client.Deny), newACLRemoveCommand(o), newACLExplainCommand(o))
 	return cmd
 }
 
 // aclOperations lists the ACL operations for shell completion. The cluster, not mrctl, checks which
 // operations are valid for a resource.
-var aclOperations = []string{"read", "write", "create", "delete", "alter", "describe", "describe-configs", "alter-configs", "cluster-action", "idempotent-write", "all"}
+var aclOperations = []string{
+	"read", "write", "create", "delete", "alter", "describe", "describe-configs", "alter-configs", "cluster-action",
+	"idempotent-write", "all",
+}
 
 // completeACLArgs provides shell completion for the arguments PRINCIPAL OPERATION RESOURCE.
 func completeACLArgs(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
@@ -61,21 +66,26 @@ func completeACLArgs(_ *cobra.Command, args []string, _ string) ([]string, cobra
 	case 1:
 		return aclOperations, cobra.ShellCompDirectiveNoFileComp
 	case 2:
-		return []string{"topic:", "group:", "transactional-id:", "cluster"}, cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
+		return []string{"topic:", "group:", "transactional-id:", "cluster"},
+			cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
 	}
 	return nil, cobra.ShellCompDirectiveNoFileComp
 }
 
 // parseACL parses the arguments PRINCIPAL OPERATION RESOURCE. newACL is client.Allow or
 // client.Deny. An empty clientIP makes the ACL apply to any address.
-func parseACL(args []string, clientIP string, newACL func(user, operation, resource string) *multiraftv1.AccessRule) (*multiraftv1.AccessRule, error) {
+func parseACL(
+	args []string, clientIP string, newACL func(user, operation, resource string) *multiraftv1.AccessRule,
+) (*multiraftv1.AccessRule, error) {
 	if !strings.Contains(args[2], ":") && args[2] != "cluster" {
-		return nil, cli.UsageError(fmt.Errorf("invalid resource %q: want topic:NAME, group:NAME, transactional-id:NAME or cluster", args[2]))
+		return nil, cli.UsageError(fmt.Errorf(
+			"invalid resource %q: want topic:NAME, group:NAME, transactional-id:NAME or cluster", args[2]))
 	}
 	// The "User:" prefix is optional. Reject any other prefix, so that a principal such as user:ada
 	// or Group:admins is not mistaken for a user name.
 	if strings.Contains(args[0], ":") && !strings.HasPrefix(args[0], "User:") {
-		return nil, fmt.Errorf("invalid principal %q: want User:NAME (case-sensitive); other principal types are not supported", args[0])
+		return nil, fmt.Errorf(
+			"invalid principal %q: want User:NAME (case-sensitive); other principal types are not supported", args[0])
 	}
 	r := newACL(strings.TrimPrefix(args[0], "User:"), args[1], args[2])
 	r.Host = clientIP
@@ -124,7 +134,9 @@ func newACLJSON(r *multiraftv1.AccessRule) *aclJSON {
 	if r == nil {
 		return nil
 	}
-	return &aclJSON{r.GetPrincipal(), r.GetOperation(), formatResource(r), r.GetDeny(), r.GetHost(), r.GetNeverMatches()}
+	return &aclJSON{
+		r.GetPrincipal(), r.GetOperation(), formatResource(r), r.GetDeny(), r.GetHost(), r.GetNeverMatches(),
+	}
 }
 
 func newACLListCommand(o *cli.Options) *cobra.Command {
@@ -171,12 +183,17 @@ the output cannot grant access that the ACL does not grant now.`,
 	}
 }
 
-func newACLAddCommand(o *cli.Options, verb, short string, newACL func(user, operation, resource string) *multiraftv1.AccessRule) *cobra.Command {
+func newACLAddCommand(
+	o *cli.Options, verb, short string, newACL func(user, operation, resource string) *multiraftv1.AccessRule,
+) *cobra.Command {
 	var from string
 	cmd := &cobra.Command{
-		Use: verb + " PRINCIPAL OPERATION RESOURCE [--from IP|CIDR]", Short: short, Long: short + ".\n\n" + aclSyntaxHelp,
-		Example: cli.FormatExamples("mrctl acl " + verb + " User:billing read 'topic:orders.*'"),
-		Args:    cobra.ExactArgs(3), ValidArgsFunction: completeACLArgs,
+		Use:               verb + " PRINCIPAL OPERATION RESOURCE [--from IP|CIDR]",
+		Short:             short,
+		Long:              short + ".\n\n" + aclSyntaxHelp,
+		Example:           cli.FormatExamples("mrctl acl " + verb + " User:billing read 'topic:orders.*'"),
+		Args:              cobra.ExactArgs(3),
+		ValidArgsFunction: completeACLArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			rule, err := parseACL(args, from, newACL)
 			if err != nil {
@@ -197,7 +214,8 @@ func newACLAddCommand(o *cli.Options, verb, short string, newACL func(user, oper
 			})
 		},
 	}
-	cmd.Flags().StringVar(&from, "from", "", "apply the ACL only to clients at this `IP` address, or in a CIDR range such as 10.0.0.0/8 (default: any address)")
+	cmd.Flags().StringVar(&from, "from", "", "apply the ACL only to clients at this `IP` address, "+
+		"or in a CIDR range such as 10.0.0.0/8 (default: any address)")
 	return cmd
 }
 
@@ -208,7 +226,8 @@ func warnIfResourceNameSuspicious(o *cli.Options, rule *multiraftv1.AccessRule) 
 	resources := map[string]string{"group": "consumer groups", "transactional-id": "transactional IDs"}[rule.GetKind()]
 	name := rule.GetName()
 	if resources != "" && name != "*" && (strings.Contains(name, "*") || quote.Printable(name) != name) {
-		fmt.Fprintf(o.Stderr, "mrctl: warning: the ACL applies only to %s with exactly the characters %q; a * is a wildcard only at the end of a name\n", resources, name)
+		fmt.Fprintf(o.Stderr, "mrctl: warning: the ACL applies only to %s with exactly the characters %q; "+
+			"a * is a wildcard only at the end of a name\n", resources, name)
 	}
 }
 
@@ -221,10 +240,13 @@ func warnIfPrincipalSuspicious(ctx context.Context, o *cli.Options, c *client.Cl
 	name := strings.TrimPrefix(rule.GetPrincipal(), "User:")
 	switch {
 	case name == "*" && !rule.GetDeny() && !users.GetAuthenticationRequired():
-		fmt.Fprintln(o.Stderr, "mrctl: warning: User:* includes anonymous clients, so a user who is denied can get this access by leaving out the password; to reject anonymous clients, run: mrctl cluster authentication required")
+		fmt.Fprintln(o.Stderr, "mrctl: warning: User:* includes anonymous clients, so a user who is denied can get "+
+			"this access by leaving out the password; to reject anonymous clients, run: "+
+			"mrctl cluster authentication required")
 	case name == "*" || name == "ANONYMOUS" || err != nil:
 	case !slices.ContainsFunc(users.GetUsers(), func(u *multiraftv1.UserSummary) bool { return u.GetName() == name }):
-		fmt.Fprintf(o.Stderr, "mrctl: note: there is no user named %q; until there is, the ACL applies only to a client certificate or an OAuth token with exactly this name\n", name)
+		fmt.Fprintf(o.Stderr, "mrctl: note: there is no user named %q; until there is, the ACL applies only to a "+
+			"client certificate or an OAuth token with exactly this name\n", name)
 	}
 }
 
@@ -253,7 +275,8 @@ type aclRemoveFlags struct {
 func (f aclRemoveFlags) selectACLs(args []string) (rules []*multiraftv1.AccessRule, err error) {
 	if len(args) == 4 {
 		if f.allow && args[0] == "deny" || f.deny && args[0] == "allow" {
-			return nil, cli.UsageError(fmt.Errorf("the argument %s contradicts the flag; use only --allow or only --deny", args[0]))
+			return nil, cli.UsageError(fmt.Errorf(
+				"the argument %s contradicts the flag; use only --allow or only --deny", args[0]))
 		}
 		f.allow = args[0] == "allow"
 		f.deny = args[0] == "deny"
@@ -291,7 +314,9 @@ deny before PRINCIPAL as "mrctl acl list" does.
 			"mrctl acl remove User:billing read 'topic:orders.*'",
 			"mrctl acl remove --deny User:billing read topic:orders.secret",
 		),
-		Args:              func(cmd *cobra.Command, args []string) error { return cobra.ExactArgs(3)(cmd, stripAllowOrDeny(args)) },
+		Args: func(cmd *cobra.Command, args []string) error {
+			return cobra.ExactArgs(3)(cmd, stripAllowOrDeny(args))
+		},
 		ValidArgsFunction: completeACLArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			rules, err := flags.selectACLs(args)
@@ -319,10 +344,12 @@ deny before PRINCIPAL as "mrctl acl list" does.
 			})
 		},
 	}
-	cmd.Flags().StringVar(&flags.clientIP, "from", "", "remove the ACL that applies only to clients at this `IP` address or CIDR range")
+	cmd.Flags().StringVar(&flags.clientIP, "from", "",
+		"remove the ACL that applies only to clients at this `IP` address or CIDR range")
 	cmd.Flags().BoolVar(&flags.allow, "allow", false, "remove only the allow ACL")
 	cmd.Flags().BoolVar(&flags.deny, "deny", false, "remove only the deny ACL")
-	cmd.Flags().BoolVar(&flags.matchNameLiterally, "literal", false, "treat a trailing * as part of the resource name, as in a LITERAL ACL from a Kafka tool")
+	cmd.Flags().BoolVar(&flags.matchNameLiterally, "literal", false,
+		"treat a trailing * as part of the resource name, as in a LITERAL ACL from a Kafka tool")
 	return cmd
 }
 
@@ -363,16 +390,27 @@ evaluates the ACLs even when authorization is disabled.
 			// name, not as a prefix match.
 			_, name, _ := strings.Cut(args[2], ":")
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
-				resp, err := c.ExplainAccess(ctx, &multiraftv1.ExplainAccessRequest{Principal: asked.GetPrincipal(), Operation: asked.GetOperation(), Kind: asked.GetKind(), Name: name, Host: from})
+				resp, err := c.ExplainAccess(ctx, &multiraftv1.ExplainAccessRequest{
+					Principal: asked.GetPrincipal(),
+					Operation: asked.GetOperation(),
+					Kind:      asked.GetKind(),
+					Name:      name,
+					Host:      from,
+				})
 				if err != nil {
 					return err
 				}
-				v := ACLExplanation{resp.GetAllowed(), newACLJSON(resp.GetRule()), resp.GetAdmin(), resp.GetAuthorization()}
-				if err := o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintln(w, formatAccessDecision(asked, resp)) }); err != nil {
+				v := ACLExplanation{
+					resp.GetAllowed(), newACLJSON(resp.GetRule()), resp.GetAdmin(), resp.GetAuthorization(),
+				}
+				if err := o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
+					fmt.Fprintln(w, formatAccessDecision(asked, resp))
+				}); err != nil {
 					return err
 				}
 				if !resp.GetAuthorization() {
-					fmt.Fprintln(o.Stderr, "mrctl: authorization is disabled, so ACLs are not enforced and every client has full access")
+					fmt.Fprintln(o.Stderr,
+						"mrctl: authorization is disabled, so ACLs are not enforced and every client has full access")
 				}
 				if !resp.GetAllowed() {
 					return cli.ErrCheckFailed
@@ -381,7 +419,8 @@ evaluates the ACLs even when authorization is disabled.
 			})
 		},
 	}
-	cmd.Flags().StringVar(&from, "from", "", "check access for a client at this `IP` address (default: ignore IP-specific ACLs)")
+	cmd.Flags().StringVar(&from, "from", "",
+		"check access for a client at this `IP` address (default: ignore IP-specific ACLs)")
 	return cmd
 }
 

@@ -98,10 +98,12 @@ pass "any" to make the certificate valid for every node ID.`,
 				var err error
 				id, err = strconv.ParseUint(args[1], 10, 32)
 				if err != nil || id == 0 || strconv.FormatUint(id, 10) != args[1] {
-					return cli.UsageError(fmt.Errorf("invalid node ID %q: want a positive integer or %q", args[1], anyNodeIDKeyword))
+					return cli.UsageError(fmt.Errorf("invalid node ID %q: want a positive integer or %q",
+						args[1], anyNodeIDKeyword))
 				}
 			}
-			return issueCert(o, cmd, args[0], "node-"+args[1], days, func(ca *issue.Authority, until time.Time) (issue.Pair, error) { return ca.Node(id, args[2:], until) })
+			return issueCert(o, cmd, args[0], "node-"+args[1], days,
+				func(ca *issue.Authority, until time.Time) (issue.Pair, error) { return ca.Node(id, args[2:], until) })
 		},
 	}
 	bindDaysFlag(cmd, &days, leafValidityDays)
@@ -122,9 +124,11 @@ DIR/client-NAME.crt and DIR/client-NAME.key.`,
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !clientNamePattern.MatchString(args[1]) {
-				return cli.UsageError(fmt.Errorf("invalid client name %q: want up to 64 letters, digits, dots, underscores or hyphens, not starting with a dot", args[1]))
+				return cli.UsageError(fmt.Errorf("invalid client name %q: want up to 64 letters, digits, dots, "+
+					"underscores or hyphens, not starting with a dot", args[1]))
 			}
-			return issueCert(o, cmd, args[0], "client-"+args[1], days, func(ca *issue.Authority, until time.Time) (issue.Pair, error) { return ca.Client(args[1], until) })
+			return issueCert(o, cmd, args[0], "client-"+args[1], days,
+				func(ca *issue.Authority, until time.Time) (issue.Pair, error) { return ca.Client(args[1], until) })
 		},
 	}
 	bindDaysFlag(cmd, &days, leafValidityDays)
@@ -149,7 +153,13 @@ func certExpiryTime(o *cli.Options, days int) (time.Time, error) {
 
 // issueCert opens the CA in dir, calls sign to create a certificate, and writes the certificate and
 // its key to dir.
-func issueCert(o *cli.Options, cmd *cobra.Command, dir, name string, days int, sign func(*issue.Authority, time.Time) (issue.Pair, error)) error {
+func issueCert(
+	o *cli.Options,
+	cmd *cobra.Command,
+	dir, name string,
+	days int,
+	sign func(*issue.Authority, time.Time) (issue.Pair, error),
+) error {
 	until, err := certExpiryTime(o, days)
 	if err != nil {
 		return err
@@ -167,7 +177,9 @@ func issueCert(o *cli.Options, cmd *cobra.Command, dir, name string, days int, s
 
 // writeCert writes a certificate and its key to dir and prints their paths. err is the result of
 // creating the certificate. If err is not nil, writeCert returns it and writes nothing.
-func writeCert(o *cli.Options, cmd *cobra.Command, dir, name string, pair issue.Pair, expiry time.Time, err error) error {
+func writeCert(
+	o *cli.Options, cmd *cobra.Command, dir, name string, pair issue.Pair, expiry time.Time, err error,
+) error {
 	cert := filepath.Join(dir, name+".crt")
 	key := filepath.Join(dir, name+".key")
 	if err == nil {

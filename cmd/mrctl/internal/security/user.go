@@ -26,7 +26,8 @@ func NewUserCommand(o *cli.Options) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: cli.RequireSubcommand,
 	}
-	cmd.AddCommand(newUserCreateCommand(o), newUserListCommand(o), newUserDeleteCommand(o), newUserPasswordCommand(o), newUserQuotaCommand(o))
+	cmd.AddCommand(newUserCreateCommand(o), newUserListCommand(o), newUserDeleteCommand(o), newUserPasswordCommand(o),
+		newUserQuotaCommand(o))
 	return cmd
 }
 
@@ -43,7 +44,8 @@ type userChangeResult struct {
 // it can be redirected to a file for --password-file.
 func (u *userChangeResult) print(o *cli.Options, cmd *cobra.Command) error {
 	if u.Password != "" && o.OutputFormat == "text" {
-		fmt.Fprintf(o.Stderr, "%s: %s; save the generated password, which cannot be shown again:\n", u.Name, u.statusMessage)
+		fmt.Fprintf(o.Stderr, "%s: %s; save the generated password, which cannot be shown again:\n",
+			u.Name, u.statusMessage)
 	}
 	return o.PrintJSONOrText(cmd.OutOrStdout(), u, func(w io.Writer) {
 		if u.Password != "" {
@@ -83,20 +85,28 @@ mrctl prompts for the new password unless you pass --new-password-file, --genera
 password.`,
 		Example: cli.FormatExamples(
 			"mrctl user create billing --read 'orders.*' --group 'billing.*' --generate > billing.password",
-			"mrctl user create shop --write orders --new-password-file shop.password --user admin --password-file admin.password",
+			"mrctl user create shop --write orders --new-password-file shop.password --user admin "+
+				"--password-file admin.password",
 		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			rules := append(newAllowACLs(args[0], "read", "topic", *patterns["read"]), newAllowACLs(args[0], "write", "topic", *patterns["write"])...)
+			rules := append(newAllowACLs(args[0], "read", "topic", *patterns["read"]),
+				newAllowACLs(args[0], "write", "topic", *patterns["write"])...)
 			rules = append(rules, newAllowACLs(args[0], "read", "group", *patterns["group"])...)
 			return createUser(o, cmd, args[0], &password, rules, ifNotExists)
 		},
 	}
-	cmd.Flags().StringArrayVar(patterns["read"], "read", nil, "allow the user to consume from topics that match this `pattern`")
-	cmd.Flags().StringArrayVar(patterns["write"], "write", nil, "allow the user to produce to topics that match this `pattern`")
-	cmd.Flags().StringArrayVar(patterns["group"], "group", nil, "allow the user to join consumer groups that match this `pattern`")
-	cmd.Flags().BoolVar(&password.usesCertificate, "certificate", false, "create a user that authenticates with a client certificate for NAME instead of a password (see mrctl cert client)")
-	cmd.Flags().BoolVar(&ifNotExists, "if-not-exists", false, "succeed without changing the password or ACLs if the user already exists")
+	cmd.Flags().StringArrayVar(patterns["read"], "read", nil,
+		"allow the user to consume from topics that match this `pattern`")
+	cmd.Flags().StringArrayVar(patterns["write"], "write", nil,
+		"allow the user to produce to topics that match this `pattern`")
+	cmd.Flags().StringArrayVar(patterns["group"], "group", nil,
+		"allow the user to join consumer groups that match this `pattern`")
+	cmd.Flags().BoolVar(&password.usesCertificate, "certificate", false,
+		"create a user that authenticates with a client certificate for NAME instead of a password (see "+
+			"mrctl cert client)")
+	cmd.Flags().BoolVar(&ifNotExists, "if-not-exists", false,
+		"succeed without changing the password or ACLs if the user already exists")
 	password.defineFlags(cmd)
 	cmd.MarkFlagsMutuallyExclusive("certificate", newPasswordFileFlagName)
 	cmd.MarkFlagsMutuallyExclusive("certificate", "generate")
@@ -113,7 +123,14 @@ func newAllowACLs(user, operation, resourceKind string, patterns []string) (acls
 	return acls
 }
 
-func createUser(o *cli.Options, cmd *cobra.Command, name string, source *passwordSource, acls []*multiraftv1.AccessRule, ifNotExists bool) error {
+func createUser(
+	o *cli.Options,
+	cmd *cobra.Command,
+	name string,
+	source *passwordSource,
+	acls []*multiraftv1.AccessRule,
+	ifNotExists bool,
+) error {
 	if err := o.Validate(); err != nil {
 		return err
 	}
@@ -198,11 +215,15 @@ func newUserListCommand(o *cli.Options) *cobra.Command {
 					return err
 				}
 				if !resp.GetAuthorization() {
-					fmt.Fprintln(o.Stderr, "mrctl: authorization is disabled, so every client has full access; to enable it, run: mrctl cluster authorization on")
+					fmt.Fprintln(o.Stderr, "mrctl: authorization is disabled, so every client has full access; "+
+						"to enable it, run: mrctl cluster authorization on")
 				}
 				lines := make([]userSummary, 0, len(resp.GetUsers()))
 				for _, u := range resp.GetUsers() {
-					lines = append(lines, userSummary{u.GetName(), output.EmptyIfNil(u.GetMechanisms()), u.GetRules(), effectiveQuota(u.GetQuota(), resp.GetQuota())})
+					lines = append(lines, userSummary{
+						u.GetName(), output.EmptyIfNil(u.GetMechanisms()), u.GetRules(),
+						effectiveQuota(u.GetQuota(), resp.GetQuota()),
+					})
 				}
 				return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) {
 					fmt.Fprintln(w, "NAME\tLOGS-IN-WITH\tRULES\tAPPENDS\tREADS")
@@ -211,7 +232,8 @@ func newUserListCommand(o *cli.Options) *cobra.Command {
 						if len(l.SASLMechanisms) == 0 {
 							with = "certificate"
 						}
-						fmt.Fprintf(w, "%s\t%s\t%d\t%v\t%v\n", l.Name, with, l.ACLCount, l.Quota.ProduceLimit, l.Quota.ConsumeLimit)
+						fmt.Fprintf(w, "%s\t%s\t%d\t%v\t%v\n", l.Name, with, l.ACLCount, l.Quota.ProduceLimit,
+							l.Quota.ConsumeLimit)
 					}
 				})
 			})
@@ -238,7 +260,9 @@ The cluster refuses to delete the last administrator who can log in.`,
 					Name  string `json:"name"`
 					Rules uint32 `json:"rules"`
 				}{args[0], rules}
-				return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintf(w, "USER\tSTATUS\tRULES\n%s\tdeleted\t%d\n", v.Name, v.Rules) })
+				return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
+					fmt.Fprintf(w, "USER\tSTATUS\tRULES\n%s\tdeleted\t%d\n", v.Name, v.Rules)
+				})
 			})
 		},
 	}

@@ -20,8 +20,10 @@ const PasswordFileFlagName = "password-file"
 
 const newPasswordFileFlagName = "new-password-file"
 
-var errAmbiguousPasswordFile = errors.New("--password-file after the command name could be your login password or the new password. " +
-	"Pass the new password with --new-password-file, or use --generate; --password-file is then your login password")
+var errAmbiguousPasswordFile = errors.New(
+	"--password-file after the command name could be your login password or the new password. " +
+		"Pass the new password with --new-password-file, or use --generate; " +
+		"--password-file is then your login password")
 
 // passwordSource obtains a user's new password from a file, a random generator or a prompt.
 type passwordSource struct {
@@ -39,7 +41,9 @@ func (p *passwordSource) defineFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&p.newPasswordFile, newPasswordFileFlagName, "", "`file` that contains the user's new password")
 	f.BoolVar(&p.generatePassword, "generate", false, "generate a random password and print it once")
-	f.StringVar(&p.subcommandPasswordFile, PasswordFileFlagName, "", "`file` that contains the password for --user. If it follows the command name and no other flag sets the new password, it is an older spelling of --new-password-file")
+	f.StringVar(&p.subcommandPasswordFile, PasswordFileFlagName, "",
+		"`file` that contains the password for --user. If it follows the command name and no other flag sets the new "+
+			"password, it is an older spelling of --new-password-file")
 	cmd.MarkFlagsMutuallyExclusive(newPasswordFileFlagName, "generate")
 }
 
@@ -61,9 +65,11 @@ func (p *passwordSource) newPassword(cmd *cobra.Command, user string) (password 
 		err = cli.UsageError(errAmbiguousPasswordFile)
 	case err != nil || password != login || user == p.options.Login.User:
 	case mayBeLoginFile:
-		err = cli.UsageError(fmt.Errorf("%s contains the password of %s: %w", p.newPasswordFile, p.options.Login.User, errAmbiguousPasswordFile))
+		err = cli.UsageError(fmt.Errorf("%s contains the password of %s: %w",
+			p.newPasswordFile, p.options.Login.User, errAmbiguousPasswordFile))
 	default:
-		fmt.Fprintf(p.options.Stderr, "mrctl: warning: the new password of %s is the same as the password of %s\n", user, p.options.Login.User)
+		fmt.Fprintf(p.options.Stderr, "mrctl: warning: the new password of %s is the same as the password of %s\n",
+			user, p.options.Login.User)
 	}
 	return password, generated, err
 }
@@ -81,7 +87,8 @@ func (p *passwordSource) interpretPasswordFileFlag(cmd *cobra.Command) (mayBeLog
 	case p.subcommandPasswordFile == "":
 		return false, nil
 	case hasNewPassword && hasLoginFile:
-		return false, errors.New("--password-file is given both before and after the command name; pass it once, with your login password")
+		return false, errors.New(
+			"--password-file is given both before and after the command name; pass it once, with your login password")
 	case hasNewPassword:
 		p.options.Login.PasswordFile = p.subcommandPasswordFile
 		return false, nil

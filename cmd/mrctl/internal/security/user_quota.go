@@ -82,7 +82,8 @@ type quotaFlags struct{ produceRate, consumeRate string }
 
 // applyTo parses the flags and updates q with their values.
 func (t quotaFlags) applyTo(q *multiraftv1.UserQuota) error {
-	return cli.UsageError(errors.Join(parseRateFlag("--append", t.produceRate, &q.AppendBytes, &q.AppendsAsAll), parseRateFlag("--read", t.consumeRate, &q.ReadBytes, &q.ReadsAsAll)))
+	return cli.UsageError(errors.Join(parseRateFlag("--append", t.produceRate, &q.AppendBytes, &q.AppendsAsAll),
+		parseRateFlag("--read", t.consumeRate, &q.ReadBytes, &q.ReadsAsAll)))
 }
 
 func parseRateFlag(flag, value string, bytesPerSecond *uint64, inheritDefault *bool) (err error) {
@@ -127,7 +128,9 @@ one user.`,
 			case isDefault == (len(args) == 1):
 				return cli.UsageError(errors.New("user quota needs either a user name or --all"))
 			case isDefault && (flags.produceRate == defaultQuotaKeyword || flags.consumeRate == defaultQuotaKeyword):
-				return cli.UsageError(errors.New("\"" + defaultQuotaKeyword + "\" is not a valid value with --all, which changes the default quota itself; set --append or --read to a rate such as 10MB/s, or to " + flagvalue.Unlimited))
+				return cli.UsageError(errors.New("\"" + defaultQuotaKeyword +
+					"\" is not a valid value with --all, which changes the default quota itself; " +
+					"set --append or --read to a rate such as 10MB/s, or to " + flagvalue.Unlimited))
 			}
 			if err := flags.applyTo(new(multiraftv1.UserQuota)); err != nil {
 				return err
@@ -135,8 +138,12 @@ one user.`,
 			return updateAndPrintQuota(o, cmd, strings.Join(args, ""), flags)
 		},
 	}
-	cmd.Flags().StringVar(&flags.produceRate, "append", "", "produce quota: a `rate` such as 10MB/s; \""+flagvalue.Unlimited+"\" removes the limit, and \""+defaultQuotaKeyword+"\" applies the default quota")
-	cmd.Flags().StringVar(&flags.consumeRate, "read", "", "consume quota: a `rate` such as 10MB/s; \""+flagvalue.Unlimited+"\" removes the limit, and \""+defaultQuotaKeyword+"\" applies the default quota")
+	cmd.Flags().StringVar(&flags.produceRate, "append", "",
+		"produce quota: a `rate` such as 10MB/s; \""+flagvalue.Unlimited+"\" removes the limit, and \""+
+			defaultQuotaKeyword+"\" applies the default quota")
+	cmd.Flags().StringVar(&flags.consumeRate, "read", "",
+		"consume quota: a `rate` such as 10MB/s; \""+flagvalue.Unlimited+"\" removes the limit, and \""+
+			defaultQuotaKeyword+"\" applies the default quota")
 	cmd.Flags().BoolVar(&isDefault, "all", false, "show or change the default quota instead of one user's quota")
 	return cmd
 }
@@ -163,7 +170,9 @@ func updateAndPrintQuota(o *cli.Options, cmd *cobra.Command, name string, flags 
 			}
 		}
 		q := effectiveQuota(own, defaults)
-		return o.PrintJSONOrText(cmd.OutOrStdout(), q, func(w io.Writer) { fmt.Fprintf(w, "APPENDS\tREADS\n%v\t%v\n", q.ProduceLimit, q.ConsumeLimit) })
+		return o.PrintJSONOrText(cmd.OutOrStdout(), q, func(w io.Writer) {
+			fmt.Fprintf(w, "APPENDS\tREADS\n%v\t%v\n", q.ProduceLimit, q.ConsumeLimit)
+		})
 	})
 }
 

@@ -31,7 +31,8 @@ type alterResult struct {
 
 func (t *alterResult) writeText(w io.Writer) {
 	head := "TOPIC\tRETENTION\tRETENTION-BYTES"
-	line := fmt.Sprintf("%s\t%s\t%s", t.Name, flagvalue.FormatRetentionTime(t.RetentionMs), flagvalue.FormatSize(t.RetentionBytes))
+	line := fmt.Sprintf("%s\t%s\t%s", t.Name, flagvalue.FormatRetentionTime(t.RetentionMs),
+		flagvalue.FormatSize(t.RetentionBytes))
 	if t.ReplicationFactor > 0 {
 		head = head + "\tREPLICAS"
 		line = fmt.Sprintf("%s\t%d", line, t.ReplicationFactor)
@@ -86,7 +87,8 @@ func newAlterCommand(o *cli.Options) *cobra.Command {
 	var flags topicChangeFlags
 	var a alterOptions
 	cmd := &cobra.Command{
-		Use:   "alter NAME [--retention DURATION] [--retention-bytes SIZE] [--config NAME=VALUE]... [--reset-config NAME]... [--compaction on|off] [--partitions N] [--replicas N [--no-wait]]",
+		Use: "alter NAME [--retention DURATION] [--retention-bytes SIZE] [--config NAME=VALUE]... " +
+			"[--reset-config NAME]... [--compaction on|off] [--partitions N] [--replicas N [--no-wait]]",
 		Short: "Change a topic's retention, settings, partition count or replication factor",
 		Long:  topicAlterHelp,
 		Example: cli.FormatExamples(
@@ -108,7 +110,8 @@ func newAlterCommand(o *cli.Options) *cobra.Command {
 			case extend && a.partitionCount == 0:
 				return cli.UsageError(errors.New("--partitions must be at least 1"))
 			case !resize && !extend && !a.changesRetention() && !a.changesSettings():
-				return cli.UsageError(errors.New("topic alter needs --retention, --retention-bytes, --config, --reset-config, --compaction, --partitions or --replicas"))
+				return cli.UsageError(errors.New("topic alter needs --retention, --retention-bytes, --config, " +
+					"--reset-config, --compaction, --partitions or --replicas"))
 			}
 			a.topic = args[0]
 			return alterTopic(o, cmd, &a)
@@ -116,8 +119,11 @@ func newAlterCommand(o *cli.Options) *cobra.Command {
 	}
 	flags.defineFlags(cmd)
 	cli.BindReplicasFlag(cmd, &a.replicationFactor, "new number of replicas of each partition")
-	cmd.Flags().Uint32Var(&a.partitionCount, "partitions", 0, "new total number of partitions; the partition count can only increase")
-	cmd.Flags().BoolVar(&a.noWait, "no-wait", false, "do not wait for the replication factor change to finish; rerun the command without this flag to watch the progress")
+	cmd.Flags().Uint32Var(&a.partitionCount, "partitions", 0,
+		"new total number of partitions; the partition count can only increase")
+	cmd.Flags().BoolVar(&a.noWait, "no-wait", false,
+		"do not wait for the replication factor change to finish; "+
+			"rerun the command without this flag to watch the progress")
 	return cmd
 }
 
@@ -131,8 +137,10 @@ type topicChangeFlags struct {
 func (f *topicChangeFlags) defineFlags(cmd *cobra.Command) {
 	f.retention.defineFlags(cmd)
 	f.settings.defineFlags(cmd)
-	cmd.Flags().StringArrayVar(&f.settings.settingsToReset, "reset-config", nil, "reset the Kafka topic setting `NAME` to its default; can be repeated")
-	cmd.Flags().StringVar(&f.compaction, "compaction", "", "turn log compaction `on|off` without changing cleanup.policy, which must include compact")
+	cmd.Flags().StringArrayVar(&f.settings.settingsToReset, "reset-config", nil,
+		"reset the Kafka topic setting `NAME` to its default; can be repeated")
+	cmd.Flags().StringVar(&f.compaction, "compaction", "",
+		"turn log compaction `on|off` without changing cleanup.policy, which must include compact")
 }
 
 func (f *topicChangeFlags) parse(cmd *cobra.Command) (change client.TopicChange, err error) {
@@ -205,7 +213,9 @@ func alterTopic(o *cli.Options, cmd *cobra.Command, a *alterOptions) error {
 // alterRetentionAndSettings changes the topic's retention, settings and compaction, and stores the
 // result in v. It sends all changes in one request, because a partly applied change could make the
 // topic delete records that it should keep.
-func (a *alterOptions) alterRetentionAndSettings(ctx context.Context, c *client.Client, v *alterResult, stderr io.Writer) error {
+func (a *alterOptions) alterRetentionAndSettings(
+	ctx context.Context, c *client.Client, v *alterResult, stderr io.Writer,
+) error {
 	resp, err := c.AlterTopicWith(ctx, a.topic, a.change)
 	if err != nil {
 		return err
@@ -218,7 +228,8 @@ func (a *alterOptions) alterRetentionAndSettings(ctx context.Context, c *client.
 		v.CompactionEnabled = new(resp.GetCompacting())
 	}
 	if topicSettings(a.change.Settings).hasCompactPolicy() && a.change.Compacting == nil && !resp.GetCompacting() {
-		fmt.Fprintf(stderr, "mrctl: the topic is not being compacted. To turn compaction on, run: %s\n", quote.Command("mrctl topic alter %s --compaction on", a.topic))
+		fmt.Fprintf(stderr, "mrctl: the topic is not being compacted. To turn compaction on, run: %s\n",
+			quote.Command("mrctl topic alter %s --compaction on", a.topic))
 	}
 	return nil
 }
@@ -246,7 +257,9 @@ func (a *alterOptions) alterPartitionsAndReplicas(ctx context.Context, c *client
 
 // pollReplicationFactorChange checks once whether every partition of a topic has the given number
 // of replicas. state is a progress message, such as "2 of 4 partitions have 3 replicas".
-func pollReplicationFactorChange(ctx context.Context, c *client.Client, topic string, replicas uint32) (state string, done bool, err error) {
+func pollReplicationFactorChange(
+	ctx context.Context, c *client.Client, topic string, replicas uint32,
+) (state string, done bool, err error) {
 	desc, err := c.Describe(ctx, topic, false)
 	if err != nil {
 		return "", false, err

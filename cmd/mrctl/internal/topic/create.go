@@ -20,7 +20,8 @@ func newCreateCommand(o *cli.Options) *cobra.Command {
 	var retention retentionFlags
 	var configs topicSettingsFlags
 	cmd := &cobra.Command{
-		Use:   "create NAME [--partitions N] [--replicas N] [--retention DURATION] [--retention-bytes SIZE] [--config NAME=VALUE]... [--if-not-exists]",
+		Use: "create NAME [--partitions N] [--replicas N] [--retention DURATION] [--retention-bytes SIZE] " +
+			"[--config NAME=VALUE]... [--if-not-exists]",
 		Short: "Create a topic",
 		Long: `Create a topic and wait until every partition has a leader.
 
@@ -49,7 +50,13 @@ of each key, and rejects records without a key.`,
 				var id uint64
 				var ready bool
 				create := func(n uint32) (err error) {
-					id, ready, err = createTopic(ctx, c, client.NewTopic{Name: args[0], Partitions: partitions, Replicas: n, Retention: client.Retention{Age: age, Bytes: bytes}, Settings: settings})
+					id, ready, err = createTopic(ctx, c, client.NewTopic{
+						Name:       args[0],
+						Partitions: partitions,
+						Replicas:   n,
+						Retention:  client.Retention{Age: age, Bytes: bytes},
+						Settings:   settings,
+					})
 					return err
 				}
 				if cmd.Flags().Changed("replicas") {
@@ -64,14 +71,17 @@ of each key, and rejects records without a key.`,
 					return err
 				}
 				if !cmd.Flags().Changed("partitions") || !cmd.Flags().Changed("replicas") {
-					fmt.Fprintf(o.Stderr, "mrctl: created topic %s with partition count %d and replication factor %d\n", args[0], partitions, replicas)
+					fmt.Fprintf(o.Stderr, "mrctl: created topic %s with partition count %d and replication factor %d\n",
+						args[0], partitions, replicas)
 				}
 				return printCreatedTopic(o, cmd, args[0], id, ready)
 			})
 		},
 	}
 	cmd.Flags().Uint32Var(&partitions, "partitions", topicdefaults.PartitionCount, "number of partitions")
-	cli.BindReplicasFlag(cmd, &replicas, fmt.Sprintf("number of replicas of each partition (default %d, or the number of nodes in a smaller cluster)", topicdefaults.ReplicationFactor))
+	cli.BindReplicasFlag(cmd, &replicas, fmt.Sprintf(
+		"number of replicas of each partition (default %d, or the number of nodes in a smaller cluster)",
+		topicdefaults.ReplicationFactor))
 	cmd.Flags().BoolVar(&ifNotExists, "if-not-exists", false, "succeed without changing the topic if it already exists")
 	retention.defineFlags(cmd)
 	configs.defineFlags(cmd)
@@ -99,7 +109,9 @@ func createTopic(ctx context.Context, c *client.Client, t client.NewTopic) (id u
 	case err != nil && !errors.Is(err, client.NotAllowed):
 		return id, ready, fmt.Errorf("the topic was created, but its settings could not be checked: %w", err)
 	case desc.GetTopicId() == id && len(desc.GetSettings()) == 0:
-		return id, ready, errors.New("the topic was created without its settings, because a node runs an earlier release that does not support them; upgrade all nodes, then run mrctl cluster finalize and mrctl topic alter")
+		return id, ready, errors.New("the topic was created without its settings, because a node runs an earlier " +
+			"release that does not support them; upgrade all nodes, then run mrctl cluster finalize and " +
+			"mrctl topic alter")
 	}
 	return id, ready, nil
 }
@@ -111,14 +123,18 @@ func createTopic(ctx context.Context, c *client.Client, t client.NewTopic) (id u
 // It counts the nodes only after the first attempt fails, because counting needs more permissions
 // than creating a topic does. Draining nodes are counted too, as they are for auto-created topics.
 // A drain therefore never lowers the replication factor of a new topic.
-func createWithDefaultReplication(ctx context.Context, c *client.Client, create func(replicas uint32) error) (uint32, error) {
+func createWithDefaultReplication(
+	ctx context.Context, c *client.Client, create func(replicas uint32) error,
+) (uint32, error) {
 	rejected := create(topicdefaults.ReplicationFactor)
 	if !errors.Is(rejected, client.NotEnoughNodes) {
 		return topicdefaults.ReplicationFactor, rejected
 	}
 	status, err := c.ClusterStatus(ctx)
 	if err != nil {
-		return 0, fmt.Errorf("the cluster has too few nodes for the default replication factor of %d; set a lower one with --replicas. mrctl could not count the nodes to lower it automatically: %w", topicdefaults.ReplicationFactor, err)
+		return 0, fmt.Errorf("the cluster has too few nodes for the default replication factor of %d; "+
+			"set a lower one with --replicas. mrctl could not count the nodes to lower it automatically: %w",
+			topicdefaults.ReplicationFactor, err)
 	}
 	nodes := uint32(len(status.GetNodes()))
 	if nodes >= topicdefaults.ReplicationFactor {
@@ -141,7 +157,8 @@ func printCreatedTopic(o *cli.Options, cmd *cobra.Command, name string, id uint6
 		fmt.Fprintf(w, "TOPIC\tSTATUS\n%s\t%s\n", name, status)
 	})
 	if err == nil && !ready {
-		err = errors.New("the topic was created, but at least one partition has no leader yet; see mrctl cluster health")
+		err = errors.New(
+			"the topic was created, but at least one partition has no leader yet; see mrctl cluster health")
 	}
 	return err
 }
@@ -151,5 +168,7 @@ func printExistingTopic(o *cli.Options, cmd *cobra.Command, name string) error {
 		Name    string `json:"name"`
 		Existed bool   `json:"existed"`
 	}{name, true}
-	return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintf(w, "TOPIC\tSTATUS\n%s\tEXISTS\n", name) })
+	return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
+		fmt.Fprintf(w, "TOPIC\tSTATUS\n%s\tEXISTS\n", name)
+	})
 }

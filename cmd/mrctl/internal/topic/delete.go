@@ -44,15 +44,19 @@ With --now, the deletion is permanent and the disk space is freed within a minut
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case (len(args) == 1) == (id != 0):
-				return cli.UsageError(errors.New("topic delete needs either a topic name or --id; use --id with --now to purge an already deleted topic"))
+				return cli.UsageError(errors.New("topic delete needs either a topic name or --id; " +
+					"use --id with --now to purge an already deleted topic"))
 			case id != 0 && !now:
-				return cli.UsageError(errors.New("topic delete --id permanently purges a deleted topic, so it requires --now"))
+				return cli.UsageError(errors.New(
+					"topic delete --id permanently purges a deleted topic, so it requires --now"))
 			}
 			return deleteTopic(o, cmd, strings.Join(args, ""), id, now)
 		},
 	}
-	cmd.Flags().BoolVar(&now, "now", false, "delete the topic permanently and free its disk space; the topic cannot be undeleted")
-	cmd.Flags().Uint64Var(&id, "id", 0, "`ID` of an already deleted topic to purge, given instead of NAME; requires --now (see mrctl topic list --deleted)")
+	cmd.Flags().BoolVar(&now, "now", false,
+		"delete the topic permanently and free its disk space; the topic cannot be undeleted")
+	cmd.Flags().Uint64Var(&id, "id", 0, "`ID` of an already deleted topic to purge, given instead of NAME; "+
+		"requires --now (see mrctl topic list --deleted)")
 	return cmd
 }
 
@@ -89,7 +93,8 @@ func deleteTopic(o *cli.Options, cmd *cobra.Command, name string, id uint64, per
 		}
 		v.UndeletePeriodMs = kept.Milliseconds()
 		if kept > 0 {
-			fmt.Fprintf(o.Stderr, "mrctl: to undo the deletion within %s, run: %s\n", flagvalue.FormatRetentionTime(v.UndeletePeriodMs), quote.Command("mrctl topic undelete %s", name))
+			fmt.Fprintf(o.Stderr, "mrctl: to undo the deletion within %s, run: %s\n",
+				flagvalue.FormatRetentionTime(v.UndeletePeriodMs), quote.Command("mrctl topic undelete %s", name))
 		}
 		return o.PrintJSONOrText(cmd.OutOrStdout(), v, v.writeText)
 	})
@@ -117,14 +122,16 @@ provided that you have permission to create ACLs.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if (len(args) == 1) == (u.ID != 0) {
-				return cli.UsageError(errors.New("topic undelete needs either the name of the deleted topic or its --id"))
+				return cli.UsageError(errors.New(
+					"topic undelete needs either the name of the deleted topic or its --id"))
 			}
 			u.Name = strings.Join(args, "")
 			return undeleteTopic(o, cmd, u)
 		},
 	}
 	cmd.Flags().StringVar(&u.As, "as", "", "restore the topic under this `name` (default: its original name)")
-	cmd.Flags().Uint64Var(&u.ID, "id", 0, "`ID` of the deleted topic to restore, given instead of NAME (see mrctl topic list --deleted)")
+	cmd.Flags().Uint64Var(&u.ID, "id", 0,
+		"`ID` of the deleted topic to restore, given instead of NAME (see mrctl topic list --deleted)")
 	return cmd
 }
 
@@ -135,7 +142,8 @@ func undeleteTopic(o *cli.Options, cmd *cobra.Command, u client.Undelete) error 
 			return err
 		}
 		if n := t.GetRulesLeft(); n > 0 {
-			fmt.Fprintf(o.Stderr, "mrctl: %d ACLs were not copied from the topic's old name to its new name %s; add them with mrctl acl, which requires the alter permission on the cluster\n", n, t.GetName())
+			fmt.Fprintf(o.Stderr, "mrctl: %d ACLs were not copied from the topic's old name to its new name %s; "+
+				"add them with mrctl acl, which requires the alter permission on the cluster\n", n, t.GetName())
 		}
 		v := struct {
 			Name  string `json:"name"`
@@ -150,7 +158,8 @@ func undeleteTopic(o *cli.Options, cmd *cobra.Command, u client.Undelete) error 
 			fmt.Fprintf(w, "TOPIC\tSTATUS\n%s\t%s\n", v.Name, status)
 		})
 		if err == nil && !v.Ready {
-			err = errors.New("the topic was undeleted, but at least one partition has no leader yet; see mrctl cluster health")
+			err = errors.New(
+				"the topic was undeleted, but at least one partition has no leader yet; see mrctl cluster health")
 		}
 		return err
 	})
@@ -179,19 +188,26 @@ func listDeletedTopics(o *cli.Options, cmd *cobra.Command) error {
 		}
 		lines := make([]DeletedTopicSummary, 0, len(list.GetTopics()))
 		for _, t := range list.GetTopics() {
-			lines = append(lines, DeletedTopicSummary{t.GetName(), t.GetTopicId(), t.GetPartitions(), t.GetReplicas(), formatDate(t.GetDeletedMs()), formatDate(t.GetEndsMs()), t.GetRecordBytes()})
+			lines = append(lines, DeletedTopicSummary{
+				t.GetName(), t.GetTopicId(), t.GetPartitions(), t.GetReplicas(), formatDate(t.GetDeletedMs()),
+				formatDate(t.GetEndsMs()), t.GetRecordBytes(),
+			})
 		}
-		return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) { writeDeletedTopicsTable(w, lines, list) })
+		return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) {
+			writeDeletedTopicsTable(w, lines, list)
+		})
 	})
 }
 
 func writeDeletedTopicsTable(w io.Writer, lines []DeletedTopicSummary, list *multiraftv1.ListDeletedTopicsResponse) {
 	fmt.Fprintln(w, "NAME\tID\tPARTITIONS\tREPLICAS\tDELETED\tENDS\tBYTES")
 	for _, l := range lines {
-		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s\t%s\t%d\n", l.Name, l.ID, l.PartitionCount, l.ReplicationFactor, output.DashIfEmpty(l.DeletedAt), output.DashIfEmpty(l.UndeleteDeadline), l.RecordBytes)
+		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s\t%s\t%d\n", l.Name, l.ID, l.PartitionCount, l.ReplicationFactor,
+			output.DashIfEmpty(l.DeletedAt), output.DashIfEmpty(l.UndeleteDeadline), l.RecordBytes)
 	}
 	if list.GetKeepMs() == 0 {
-		fmt.Fprintln(w, "\nThis cluster deletes topics permanently. To keep deleted topics for a day, run: mrctl cluster keep-deleted 24h")
+		fmt.Fprintln(w, "\nThis cluster deletes topics permanently. To keep deleted topics for a day, run: "+
+			"mrctl cluster keep-deleted 24h")
 	}
 }
 

@@ -15,8 +15,10 @@ import (
 type retentionFlags struct{ maxAge, maxBytes string }
 
 func (f *retentionFlags) defineFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.maxAge, "retention", flagvalue.Unlimited, "how long to keep records: a `duration` such as 7d or 90m, or "+flagvalue.Unlimited)
-	cmd.Flags().StringVar(&f.maxBytes, "retention-bytes", flagvalue.Unlimited, "how much data to keep per partition: a `size` such as 10GiB or 512MiB, or "+flagvalue.Unlimited)
+	cmd.Flags().StringVar(&f.maxAge, "retention", flagvalue.Unlimited,
+		"how long to keep records: a `duration` such as 7d or 90m, or "+flagvalue.Unlimited)
+	cmd.Flags().StringVar(&f.maxBytes, "retention-bytes", flagvalue.Unlimited,
+		"how much data to keep per partition: a `size` such as 10GiB or 512MiB, or "+flagvalue.Unlimited)
 }
 
 // parse parses both flags. A result of 0 means unlimited.

@@ -25,7 +25,8 @@ type topicSettingsFlags struct{ assignments, settingsToReset []string }
 // defineFlags defines the --config flag. The flag is a StringArray, which does not split at commas,
 // because a value such as "compact,delete" contains one.
 func (f *topicSettingsFlags) defineFlags(cmd *cobra.Command) {
-	cmd.Flags().StringArrayVar(&f.assignments, "config", nil, "set a Kafka topic setting, given as `NAME=VALUE`, such as cleanup.policy=compact; can be repeated")
+	cmd.Flags().StringArrayVar(&f.assignments, "config", nil,
+		"set a Kafka topic setting, given as `NAME=VALUE`, such as cleanup.policy=compact; can be repeated")
 }
 
 // parse returns the topic settings that the --config flags assign. The cluster, not mrctl,
@@ -36,7 +37,8 @@ func (f *topicSettingsFlags) parse(cmd *cobra.Command) (topicSettings, error) {
 	for _, assignment := range f.assignments {
 		name, value, ok := strings.Cut(assignment, "=")
 		if !ok || name == "" {
-			return nil, cli.UsageError(fmt.Errorf("invalid --config %q: the value must have the form NAME=VALUE", assignment))
+			return nil, cli.UsageError(fmt.Errorf("invalid --config %q: the value must have the form NAME=VALUE",
+				assignment))
 		}
 		settings[name] = value
 		names = append(names, name)
@@ -45,11 +47,14 @@ func (f *topicSettingsFlags) parse(cmd *cobra.Command) (topicSettings, error) {
 	for i, name := range names {
 		switch flag := retentionFlagBySetting[name]; {
 		case name == "" || strings.ContainsAny(name, "=,"):
-			return nil, cli.UsageError(fmt.Errorf("%q is not the name of a setting; repeat --config or --reset-config for each setting, and give --reset-config no value", name))
+			return nil, cli.UsageError(fmt.Errorf(
+				"%q is not the name of a setting; repeat --config or --reset-config for each setting, "+
+					"and give --reset-config no value", name))
 		case i > 0 && name == names[i-1]:
 			return nil, cli.UsageError(fmt.Errorf("the setting %q is given more than once", name))
 		case flag != "" && cmd.Flags().Changed(flag):
-			return nil, cli.UsageError(fmt.Errorf("--%s and the setting %s cannot be used together, because they set the same limit", flag, name))
+			return nil, cli.UsageError(fmt.Errorf(
+				"--%s and the setting %s cannot be used together, because they set the same limit", flag, name))
 		}
 	}
 	return settings, nil

@@ -28,7 +28,8 @@ func NewCommand(o *cli.Options) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: cli.RequireSubcommand,
 	}
-	cmd.AddCommand(newCreateCommand(o), newListCommand(o), newDescribeCommand(o), newAlterCommand(o), newDeleteCommand(o), newUndeleteCommand(o), newUnblockCommand(o))
+	cmd.AddCommand(newCreateCommand(o), newListCommand(o), newDescribeCommand(o), newAlterCommand(o),
+		newDeleteCommand(o), newUndeleteCommand(o), newUnblockCommand(o))
 	return cmd
 }
 
@@ -77,14 +78,17 @@ func newListCommand(o *cli.Options) *cobra.Command {
 				return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) {
 					fmt.Fprintln(w, "NAME\tPARTITIONS\tREPLICAS\tRETENTION\tRETENTION-BYTES")
 					for _, l := range lines {
-						fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%s\n", l.Name, l.PartitionCount, l.ReplicationFactor, flagvalue.FormatRetentionTime(l.RetentionMs), flagvalue.FormatSize(l.RetentionBytes))
+						fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%s\n", l.Name, l.PartitionCount, l.ReplicationFactor,
+							flagvalue.FormatRetentionTime(l.RetentionMs), flagvalue.FormatSize(l.RetentionBytes))
 					}
 				})
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&deleted, "deleted", false, "list the deleted topics that can still be undeleted, with their expiry time and size")
-	cmd.Flags().BoolVar(&blocked, "blocked", false, "list the names that are not auto-created, because a Kafka client tried to create them with rejected settings")
+	cmd.Flags().BoolVar(&deleted, "deleted", false,
+		"list the deleted topics that can still be undeleted, with their expiry time and size")
+	cmd.Flags().BoolVar(&blocked, "blocked", false,
+		"list the names that are not auto-created, because a Kafka client tried to create them with rejected settings")
 	cmd.MarkFlagsMutuallyExclusive("deleted", "blocked")
 	return cmd
 }
@@ -167,12 +171,27 @@ func describeTopic(ctx context.Context, c *client.Client, topic string) (*Descri
 }
 
 func newDescription(desc *multiraftv1.DescribeResponse) *Description {
-	t := &Description{Name: desc.GetName(), ID: desc.GetTopicId(), Partitions: []partitionDescription{},
-		RetentionMs: desc.GetRetentionMs(), RetentionBytes: desc.GetRetentionBytes(), TopicConfigs: settingsFromProto(desc.GetSettings()), CompactionEnabled: desc.GetCompacting()}
+	t := &Description{
+		Name:              desc.GetName(),
+		ID:                desc.GetTopicId(),
+		Partitions:        []partitionDescription{},
+		RetentionMs:       desc.GetRetentionMs(),
+		RetentionBytes:    desc.GetRetentionBytes(),
+		TopicConfigs:      settingsFromProto(desc.GetSettings()),
+		CompactionEnabled: desc.GetCompacting(),
+	}
 	for _, p := range desc.GetPartitions() {
-		t.Partitions = append(t.Partitions, partitionDescription{Partition: p.GetPartition(), RaftGroupID: p.GetGroupId(),
-			Leader: p.GetLeader(), Term: p.GetTerm(), Replicas: output.EmptyIfNil(p.GetReplicas()), Learners: output.EmptyIfNil(p.GetLearners()),
-			HighWatermark: p.GetHighWatermark(), LogStartOffset: p.GetLogStart(), Pinned: p.GetPinned()})
+		t.Partitions = append(t.Partitions, partitionDescription{
+			Partition:      p.GetPartition(),
+			RaftGroupID:    p.GetGroupId(),
+			Leader:         p.GetLeader(),
+			Term:           p.GetTerm(),
+			Replicas:       output.EmptyIfNil(p.GetReplicas()),
+			Learners:       output.EmptyIfNil(p.GetLearners()),
+			HighWatermark:  p.GetHighWatermark(),
+			LogStartOffset: p.GetLogStart(),
+			Pinned:         p.GetPinned(),
+		})
 		if p.LastStableOffset != nil && p.GetLastStableOffset() < p.GetHighWatermark() {
 			t.Partitions[len(t.Partitions)-1].LastStableOffset = p.LastStableOffset
 		}
@@ -183,7 +202,8 @@ func newDescription(desc *multiraftv1.DescribeResponse) *Description {
 // writeText prints the description with the columns of "rpk topic describe -p". EPOCH is the Raft
 // term.
 func (t *Description) writeText(w io.Writer) {
-	fmt.Fprintf(w, "NAME\t%s\nID\t%d\nPARTITIONS\t%d\nRETENTION\t%s\nRETENTION-BYTES\t%s\n", t.Name, t.ID, len(t.Partitions), flagvalue.FormatRetentionTime(t.RetentionMs), flagvalue.FormatSize(t.RetentionBytes))
+	fmt.Fprintf(w, "NAME\t%s\nID\t%d\nPARTITIONS\t%d\nRETENTION\t%s\nRETENTION-BYTES\t%s\n", t.Name, t.ID,
+		len(t.Partitions), flagvalue.FormatRetentionTime(t.RetentionMs), flagvalue.FormatSize(t.RetentionBytes))
 	topicSettings(t.TopicConfigs).writeText(w, t.CompactionEnabled)
 	var pinned []uint32
 	for _, p := range t.Partitions {
@@ -197,8 +217,10 @@ func (t *Description) writeText(w io.Writer) {
 	fmt.Fprintln(w)
 	fmt.Fprintln(w, "PARTITION\tLEADER\tEPOCH\tREPLICAS\tLOG-START-OFFSET\tHIGH-WATERMARK\tLEARNERS\tGROUP")
 	for _, p := range t.Partitions {
-		fmt.Fprintf(w, "%d\t%s\t%d\t%s\t%s\t%s\t%s\t%d\n", p.Partition, output.FormatIDOrNone(p.Leader), p.Term, output.FormatList(p.Replicas),
-			formatOffsetOrDash(p.LogStartOffset), formatOffsetOrDash(p.HighWatermark), output.FormatList(p.Learners), p.RaftGroupID)
+		fmt.Fprintf(w, "%d\t%s\t%d\t%s\t%s\t%s\t%s\t%d\n", p.Partition, output.FormatIDOrNone(p.Leader), p.Term,
+			output.FormatList(p.Replicas),
+			formatOffsetOrDash(p.LogStartOffset), formatOffsetOrDash(p.HighWatermark), output.FormatList(p.Learners),
+			p.RaftGroupID)
 	}
 	header := "\nPARTITION\tLAST-STABLE-OFFSET\n"
 	for _, p := range t.Partitions {

@@ -14,7 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/internal/quote"
 )
 
-const blocklistOverflowWarning = "mrctl: no topic is auto-created, because the list of blocked names has overflowed; to allow auto-creation again, run: mrctl topic unblock --all"
+const blocklistOverflowWarning = "mrctl: no topic is auto-created, because the list of blocked names has overflowed; " +
+	"to allow auto-creation again, run: mrctl topic unblock --all"
 
 // AutoCreateBlocklist is the output of "mrctl topic list --blocked": the topic names that Kafka
 // clients may not auto-create.

@@ -33,7 +33,8 @@ func timelineBarWidth() int {
 
 func (t *SpanTree) sortByStartTime() {
 	slices.SortStableFunc(t.Spans, func(a, b traceSpan) int {
-		return cmp.Or(cmp.Compare(a.StartUnixNanos, b.StartUnixNanos), cmp.Compare(b.DurationNanos, a.DurationNanos), cmp.Compare(a.ID, b.ID))
+		return cmp.Or(cmp.Compare(a.StartUnixNanos, b.StartUnixNanos), cmp.Compare(b.DurationNanos, a.DurationNanos),
+			cmp.Compare(a.ID, b.ID))
 	})
 }
 
@@ -50,7 +51,12 @@ type timeline struct {
 }
 
 func newTimeline(t *SpanTree, columns int) *timeline {
-	d := &timeline{tree: t, barWidth: columns, childrenBySpanID: map[string][]int{}, isSpanDrawn: make([]bool, len(t.Spans))}
+	d := &timeline{
+		tree:             t,
+		barWidth:         columns,
+		childrenBySpanID: map[string][]int{},
+		isSpanDrawn:      make([]bool, len(t.Spans)),
+	}
 	known := map[string]bool{}
 	for _, s := range t.Spans {
 		known[s.ID] = true
@@ -84,7 +90,9 @@ func (d *timeline) addSpan(i int, prefix, childPrefix string, depth int) {
 	}
 	d.isSpanDrawn[i] = true
 	s := &d.tree.Spans[i]
-	d.textColumnsByRow = append(d.textColumnsByRow, [4]string{prefix + s.Name, s.ProcessName, formatDuration(s.DurationNanos), d.formatSpanAnnotations(s)})
+	d.textColumnsByRow = append(d.textColumnsByRow, [4]string{
+		prefix + s.Name, s.ProcessName, formatDuration(s.DurationNanos), d.formatSpanAnnotations(s),
+	})
 	d.durationBars = append(d.durationBars, d.drawBar(s))
 	for n, c := range d.childrenBySpanID[s.ID] {
 		branch, indent := "├ ", "│ "
@@ -115,9 +123,19 @@ func (d *timeline) drawBar(s *traceSpan) string {
 // displayedSpanAttributes lists the span attributes that the timeline prints, with a short label
 // for each.
 var displayedSpanAttributes = []struct{ key, label string }{
-	{trace.AttrMerged, "merged"}, {trace.AttrTo, "to node"}, {trace.AttrQuorum, "quorum"}, {trace.AttrOffset, "offset"}, {trace.AttrFsynced, "fsynced"},
-	{trace.AttrSharedWrites, "writes"}, {trace.AttrSharedAppends, "appends"}, {trace.AttrChange, "change"}, {trace.AttrResult, "result"}, {trace.AttrTarget, "target"},
-	{trace.AttrClient, "client"}, {trace.AttrMember, "member"}, {trace.AttrConsumerGroup, "group"},
+	{trace.AttrMerged, "merged"},
+	{trace.AttrTo, "to node"},
+	{trace.AttrQuorum, "quorum"},
+	{trace.AttrOffset, "offset"},
+	{trace.AttrFsynced, "fsynced"},
+	{trace.AttrSharedWrites, "writes"},
+	{trace.AttrSharedAppends, "appends"},
+	{trace.AttrChange, "change"},
+	{trace.AttrResult, "result"},
+	{trace.AttrTarget, "target"},
+	{trace.AttrClient, "client"},
+	{trace.AttrMember, "member"},
+	{trace.AttrConsumerGroup, "group"},
 }
 
 func (d *timeline) formatSpanAnnotations(s *traceSpan) string {
@@ -152,11 +170,13 @@ func (d *timeline) renderLines() []string {
 		}
 	}
 	lines := []string{
-		fmt.Sprintf("trace %s: %s, %d spans, %s", d.tree.ID, formatDuration(d.endNanos-d.beginNanos), len(d.textColumnsByRow), strings.Join(slices.Sorted(maps.Keys(processes)), ", ")),
+		fmt.Sprintf("trace %s: %s, %d spans, %s", d.tree.ID, formatDuration(d.endNanos-d.beginNanos),
+			len(d.textColumnsByRow), strings.Join(slices.Sorted(maps.Keys(processes)), ", ")),
 		fmt.Sprintf("began %s", time.Unix(0, d.beginNanos).UTC().Format(time.RFC3339Nano)),
 	}
 	for i, r := range d.textColumnsByRow {
-		line := padRight(r[0], widths[0]) + "  " + padRight(r[1], widths[1]) + "  " + strings.Repeat(" ", widths[2]-utf8.RuneCountInString(r[2])) + r[2] + " |" + d.durationBars[i] + "|"
+		line := padRight(r[0], widths[0]) + "  " + padRight(r[1], widths[1]) + "  " +
+			strings.Repeat(" ", widths[2]-utf8.RuneCountInString(r[2])) + r[2] + " |" + d.durationBars[i] + "|"
 		if r[3] != "" {
 			line += " " + r[3]
 		}

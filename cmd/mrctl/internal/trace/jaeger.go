@@ -82,8 +82,15 @@ func (a *jaegerResponse) toSpanTree(id string) *SpanTree {
 	data := a.Data[0]
 	for _, s := range data.Spans {
 		p := data.Processes[s.ProcessID]
-		span := traceSpan{ID: s.SpanID, Name: s.OperationName, ProcessName: p.ServiceName, StartUnixNanos: s.StartTime * 1000, DurationNanos: s.Duration * 1000,
-			Attributes: map[string]any{}, Links: []traceLink{}}
+		span := traceSpan{
+			ID:             s.SpanID,
+			Name:           s.OperationName,
+			ProcessName:    p.ServiceName,
+			StartUnixNanos: s.StartTime * 1000,
+			DurationNanos:  s.Duration * 1000,
+			Attributes:     map[string]any{},
+			Links:          []traceLink{},
+		}
 		for _, tag := range p.Tags {
 			if tag.Key == trace.AttrNode {
 				span.ProcessName = fmt.Sprintf("node %v", tag.Value)

@@ -47,7 +47,8 @@ spans. The command exits with code 1 if the trace is not found.`,
 			return t.draw(cmd.OutOrStdout(), timelineBarWidth())
 		},
 	}
-	cmd.Flags().StringVar(&jaeger, "jaeger", "", "fetch the trace from the Jaeger query API at this `URL`, such as http://127.0.0.1:16686")
+	cmd.Flags().StringVar(&jaeger, "jaeger", "",
+		"fetch the trace from the Jaeger query API at this `URL`, such as http://127.0.0.1:16686")
 	return cmd
 }
 
@@ -66,13 +67,15 @@ func findTrace(o *cli.Options, cmd *cobra.Command, traceID, jaegerURL string) (*
 		found, nodeErr := c.Trace(ctx, traceID)
 		switch {
 		case len(found) > 0 && nodeErr != nil:
-			fmt.Fprintf(cmd.ErrOrStderr(), "mrctl: spans may be missing because some nodes did not return theirs: %v\n", nodeErr)
+			fmt.Fprintf(cmd.ErrOrStderr(), "mrctl: spans may be missing because some nodes did not return theirs: %v\n",
+				nodeErr)
 		case errors.Is(nodeErr, client.ErrUnreachable) && found == nil:
 			return nodeErr
 		case len(found) == 0 && nodeErr != nil:
 			return fmt.Errorf("trace %s not found on any reachable node: %v", traceID, nodeErr)
 		case len(found) == 0:
-			return fmt.Errorf("trace %s not found on any node: the trace was not sampled, or newer traces have evicted it", traceID)
+			return fmt.Errorf(
+				"trace %s not found on any node: the trace was not sampled, or newer traces have evicted it", traceID)
 		}
 		t = spanTreeFromNodeResponses(traceID, found)
 		return nil
@@ -107,9 +110,17 @@ func spanTreeFromNodeResponses(id string, responses []*multiraftv1.GetTraceRespo
 	t := &SpanTree{ID: id}
 	for _, a := range responses {
 		for _, s := range a.GetSpans() {
-			span := traceSpan{ID: fmt.Sprintf("%x", s.GetSpanId()), ParentID: fmt.Sprintf("%x", s.GetParentSpanId()), Name: s.GetName(),
-				ProcessName: fmt.Sprintf("node %d", a.GetNodeId()), StartUnixNanos: s.GetStartUnixNano(), DurationNanos: s.GetEndUnixNano() - s.GetStartUnixNano(),
-				Attributes: map[string]any{}, Links: []traceLink{}, ErrorMessage: s.GetFailure()}
+			span := traceSpan{
+				ID:             fmt.Sprintf("%x", s.GetSpanId()),
+				ParentID:       fmt.Sprintf("%x", s.GetParentSpanId()),
+				Name:           s.GetName(),
+				ProcessName:    fmt.Sprintf("node %d", a.GetNodeId()),
+				StartUnixNanos: s.GetStartUnixNano(),
+				DurationNanos:  s.GetEndUnixNano() - s.GetStartUnixNano(),
+				Attributes:     map[string]any{},
+				Links:          []traceLink{},
+				ErrorMessage:   s.GetFailure(),
+			}
 			for _, attr := range s.GetAttributes() {
 				switch v := attr.GetValue().(type) {
 				case *multiraftv1.TraceAttribute_Text:

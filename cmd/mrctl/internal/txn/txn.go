@@ -39,8 +39,14 @@ type transactionSummary struct {
 }
 
 func newTransactionSummary(t *multiraftv1.TransactionSummary) transactionSummary {
-	s := transactionSummary{ID: t.GetTransactionalId(), State: t.GetState(), ProducerID: t.GetProducerId(), ProducerEpoch: t.GetProducerEpoch(),
-		TimeoutMillis: t.GetTimeoutMs(), CoordinatorNodeID: t.GetCoordinator()}
+	s := transactionSummary{
+		ID:                t.GetTransactionalId(),
+		State:             t.GetState(),
+		ProducerID:        t.GetProducerId(),
+		ProducerEpoch:     t.GetProducerEpoch(),
+		TimeoutMillis:     t.GetTimeoutMs(),
+		CoordinatorNodeID: t.GetCoordinator(),
+	}
 	if t != nil {
 		s.StartMillis = t.StartMs
 	}
@@ -84,12 +90,15 @@ and PrepareAbort, the result is decided, but some partitions have not stored it.
 					o.WarnIfAnonymous(ctx, c)
 				}
 				if resp.GetOmitted() > 0 {
-					fmt.Fprintf(o.Stderr, "mrctl: warning: %d more transactional IDs are not listed; select fewer with --prefix\n", resp.GetOmitted())
+					fmt.Fprintf(o.Stderr,
+						"mrctl: warning: %d more transactional IDs are not listed; select fewer with --prefix\n",
+						resp.GetOmitted())
 				}
 				return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) {
 					fmt.Fprintln(w, "TRANSACTIONAL-ID\tSTATE\tAGE\tTIMEOUT\tPRODUCER-ID\tCOORDINATOR")
 					for _, s := range lines {
-						fmt.Fprintf(w, "%s\t%s\t%s\t%v\t%d\t%d\n", quote.Printable(s.ID), s.State, s.formatAge(), s.timeout(), s.ProducerID, s.CoordinatorNodeID)
+						fmt.Fprintf(w, "%s\t%s\t%s\t%v\t%d\t%d\n", quote.Printable(s.ID), s.State, s.formatAge(),
+							s.timeout(), s.ProducerID, s.CoordinatorNodeID)
 					}
 				})
 			})
@@ -124,7 +133,11 @@ func newDescribeCommand(o *cli.Options) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				d := transactionDescription{newTransactionSummary(resp.GetTransaction()), []topicPartitions{}, resp.GetHasOffsets()}
+				d := transactionDescription{
+					newTransactionSummary(resp.GetTransaction()),
+					[]topicPartitions{},
+					resp.GetHasOffsets(),
+				}
 				for _, t := range resp.GetTopics() {
 					d.Topics = append(d.Topics, topicPartitions{t.GetName(), t.GetPartitions()})
 				}
@@ -135,8 +148,10 @@ func newDescribeCommand(o *cli.Options) *cobra.Command {
 }
 
 func (d transactionDescription) writeText(w io.Writer) {
-	fmt.Fprintf(w, "TRANSACTIONAL-ID\t%s\nSTATE\t%s\nAGE\t%s\nTIMEOUT\t%v\nPRODUCER-ID\t%d\nPRODUCER-EPOCH\t%d\nCOORDINATOR\t%d\nCOMMITS-OFFSETS\t%t\n",
-		quote.Printable(d.ID), d.State, d.formatAge(), d.timeout(), d.ProducerID, d.ProducerEpoch, d.CoordinatorNodeID, d.HasConsumerOffsets)
+	fmt.Fprintf(w, "TRANSACTIONAL-ID\t%s\nSTATE\t%s\nAGE\t%s\nTIMEOUT\t%v\nPRODUCER-ID\t%d\nPRODUCER-EPOCH\t%d\n"+
+		"COORDINATOR\t%d\nCOMMITS-OFFSETS\t%t\n",
+		quote.Printable(d.ID), d.State, d.formatAge(), d.timeout(), d.ProducerID, d.ProducerEpoch, d.CoordinatorNodeID,
+		d.HasConsumerOffsets)
 	if len(d.Topics) > 0 {
 		fmt.Fprintln(w, "\nTOPIC\tPARTITIONS")
 	}

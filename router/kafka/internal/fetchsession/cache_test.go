@@ -99,7 +99,8 @@ func TestCacheRejectsConcurrentSessionUse(t *testing.T) {
 	id := createSession(t, c, testOwner, 1, startTime)
 	s, err := c.Acquire(Request{Owner: testOwner, ID: id, Epoch: 1}, startTime, putPartitions(0))
 	must(t, err)
-	if err := sendRequest(c, Request{Owner: testOwner, ID: id, Epoch: 2}, startTime, putPartitions(0)); !errors.Is(err, ErrInvalidEpoch) {
+	if err := sendRequest(c, Request{Owner: testOwner, ID: id, Epoch: 2}, startTime,
+		putPartitions(0)); !errors.Is(err, ErrInvalidEpoch) {
 		t.Errorf("Acquire(session in use) = %v, want ErrInvalidEpoch", err)
 	}
 	must(t, sendRequest(c, Request{Owner: testOwner, ID: id, Epoch: epochNoSession}, startTime, putPartitions(0)))
@@ -121,10 +122,12 @@ func TestCacheLimitsMemory(t *testing.T) {
 	later := startTime.Add(idleTimeBeforeEviction)
 	kept := createSession(t, c, second, 10, later.Add(-1))
 	if kept == 0 || createSession(t, c, third, 1, later.Add(-1)) != 0 {
-		t.Fatalf("a second host got no session (ID %d) or a third got one, want the cache to fill up and keep its recent sessions", kept)
+		t.Fatalf("a second host got no session (ID %d) or a third got one, want the cache to fill up and keep "+
+			"its recent sessions", kept)
 	}
 	if createSession(t, c, third, 1, later) == 0 || c.sessions[first] != nil || c.sessions[kept] == nil {
-		t.Fatal("creating a session in a full cache failed or evicted the wrong one, want only the least recently used evicted")
+		t.Fatal("creating a session in a full cache failed or evicted the wrong one, " +
+			"want only the least recently used evicted")
 	}
 	err := sendRequest(c, Request{Owner: second, ID: kept, Epoch: 1}, later, putPartitions(11))
 	if !errors.Is(err, ErrNotFound) || c.sessions[kept] != nil {
@@ -136,10 +139,13 @@ func TestCacheLimitsMemory(t *testing.T) {
 
 func TestCacheClosesSessionWithoutPartitions(t *testing.T) {
 	c := NewCache(1 << 20)
-	s, err := c.Acquire(Request{Owner: testOwner, ID: createSession(t, c, testOwner, 2, startTime), Epoch: 1}, startTime, func(s *Session) { s.RemovePartitions(testTopic, []int32{0, 1, 1, 7}) })
+	s, err := c.Acquire(Request{Owner: testOwner, ID: createSession(t, c, testOwner, 2, startTime), Epoch: 1},
+		startTime, func(s *Session) { s.RemovePartitions(testTopic, []int32{0, 1, 1, 7}) })
 	must(t, err)
 	if s.ID() != 0 || len(s.TakePartitionsToRead()) != 0 || s.estimatedBytes != bytesPerSession {
-		t.Errorf("after removing all partitions the session has ID %d and %d bytes, want ID 0, %d bytes and nothing to read", s.ID(), s.estimatedBytes, bytesPerSession)
+		t.Errorf(
+			"after removing all partitions the session has ID %d and %d bytes, want ID 0, "+
+				"%d bytes and nothing to read", s.ID(), s.estimatedBytes, bytesPerSession)
 	}
 	c.Release(s, startTime)
 	requireEmpty(t, c)
@@ -165,7 +171,8 @@ func TestSessionSkipsIdlePartitions(t *testing.T) {
 			r.Epoch++
 			must(t, sendRequest(c, r, startTime, func(s *Session) {
 				if len(s.Changed()) != 1 || !slices.Equal(s.TakePartitionsToRead(), want) || len(s.Changed()) != 0 {
-					t.Errorf("a session of %d partitions has the wrong pending changes, want partitions 3 and 7, and one signal that taking them clears", count)
+					t.Errorf("a session of %d partitions has the wrong pending changes, want partitions 3 and 7, "+
+						"and one signal that taking them clears", count)
 				}
 			}))
 		}))

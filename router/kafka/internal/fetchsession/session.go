@@ -125,8 +125,12 @@ type Session struct {
 
 func newSession(r Request) *Session {
 	return &Session{
-		owner: r.Owner, usesTopicIDs: r.UsesTopicIDs, estimatedBytes: bytesPerSession,
-		topics: map[TopicKey]*Topic{}, partitions: map[partitionKey]*Partition{}, replicaChanged: make(chan struct{}, 1),
+		owner:          r.Owner,
+		usesTopicIDs:   r.UsesTopicIDs,
+		estimatedBytes: bytesPerSession,
+		topics:         map[TopicKey]*Topic{},
+		partitions:     map[partitionKey]*Partition{},
+		replicaChanged: make(chan struct{}, 1),
 	}
 }
 
@@ -163,7 +167,15 @@ func (s *Session) PutPartitions(key TopicKey, count int, partition func(i int) (
 		p := s.partitions[partitionKey{t, index}]
 		if p == nil {
 			s.lastReadOrder++
-			p = &Partition{Topic: t, Index: index, session: s, readOrder: s.lastReadOrder, sentLogStart: -1, sentLastStable: -1, sentHighWatermark: -1}
+			p = &Partition{
+				Topic:             t,
+				Index:             index,
+				session:           s,
+				readOrder:         s.lastReadOrder,
+				sentLogStart:      -1,
+				sentLastStable:    -1,
+				sentHighWatermark: -1,
+			}
 			s.partitions[partitionKey{t, index}] = p
 			t.partitionCount++
 			s.estimatedBytes += partitionBytes(t)
@@ -248,7 +260,8 @@ type ReadResult struct {
 // A partition that returned records moves to the end of the read order. If responses are too small
 // for all available records, the partitions are therefore served round-robin.
 func (s *Session) RecordReadResult(p *Partition, o ReadResult) (include bool) {
-	include = !s.incremental || o.HasRecords || o.Failed || o.LogStart != p.sentLogStart || o.LastStable != p.sentLastStable || o.HighWatermark != p.sentHighWatermark
+	include = !s.incremental || o.HasRecords || o.Failed || o.LogStart != p.sentLogStart ||
+		o.LastStable != p.sentLastStable || o.HighWatermark != p.sentHighWatermark
 	p.sentLogStart = o.LogStart
 	p.sentLastStable = o.LastStable
 	p.sentHighWatermark = o.HighWatermark

@@ -76,7 +76,12 @@ func (g *Guard) AllowRedirectToFollower(group uint64, offset int64, now time.Tim
 	case e.destination != redirectsPaused:
 		e.lastPauseDuration = 0
 	}
-	g.entries[group] = redirectEntry{offset: offset, lastPauseDuration: e.lastPauseDuration, redirectOrResumeTime: now, destination: toFollower}
+	g.entries[group] = redirectEntry{
+		offset:               offset,
+		lastPauseDuration:    e.lastPauseDuration,
+		redirectOrResumeTime: now,
+		destination:          toFollower,
+	}
 	return true
 }
 

@@ -172,7 +172,8 @@ func (c *Conn) warnClientStuck() {
 	if c.isLocalClientOnAdvertisedAddr(advertised) || !c.watcher.allowWarning(c.host, c.watcher.now()) {
 		return
 	}
-	c.watcher.logger.Warn("Kafka client fetched metadata but never connected to an advertised address; if the client hangs, set --advertise-kafka on each node to an address that the client can reach",
+	c.watcher.logger.Warn("Kafka client fetched metadata but never connected to an advertised address; "+
+		"if the client hangs, set --advertise-kafka on each node to an address that the client can reach",
 		"host", c.host, "client", c.clientID[:min(len(c.clientID), clientIDBytesMax)], "told", advertised)
 }
 
@@ -186,5 +187,6 @@ func (c *Conn) isLocalClientOnAdvertisedAddr(advertised []string) bool {
 	if !localIsTCP || !remoteIsTCP || !remote.IP.IsLoopback() && !remote.IP.Equal(local.IP) {
 		return false
 	}
-	return slices.Contains(advertised, local.String()) || local.IP.IsLoopback() && slices.Contains(advertised, "localhost:"+strconv.Itoa(local.Port))
+	return slices.Contains(advertised, local.String()) ||
+		local.IP.IsLoopback() && slices.Contains(advertised, "localhost:"+strconv.Itoa(local.Port))
 }

@@ -35,7 +35,8 @@ type fixture struct {
 
 func newFixture() *fixture {
 	f := new(fixture)
-	f.Watcher = NewWatcher(thisNode, func() []string { return []string{"192.0.2.1:9092", "localhost:9093"} }, slog.New(slog.NewTextHandler(&f.log, nil)))
+	f.Watcher = NewWatcher(thisNode, func() []string { return []string{"192.0.2.1:9092", "localhost:9093"} },
+		slog.New(slog.NewTextHandler(&f.log, nil)))
 	f.clock, f.now = time.Unix(0, 0), func() time.Time { return f.clock }
 	return f
 }
@@ -63,7 +64,11 @@ func (f *fixture) repeatForAMinute(interval time.Duration, step func()) {
 // lookUpLeaders passes a Metadata request and its response to c. The response has one topic, whose
 // partitions have the given leaders.
 func lookUpLeaders(c *Conn, allowAutoCreation bool, leaders ...int32) {
-	c.ObserveRequest(&kmsg.MetadataRequest{Version: 12, AllowAutoTopicCreation: allowAutoCreation, Topics: make([]kmsg.MetadataRequestTopic, 1)}, "client")
+	c.ObserveRequest(&kmsg.MetadataRequest{
+		Version:                12,
+		AllowAutoTopicCreation: allowAutoCreation,
+		Topics:                 make([]kmsg.MetadataRequestTopic, 1),
+	}, "client")
 	var topic kmsg.MetadataResponseTopic
 	for _, leader := range leaders {
 		p := kmsg.MetadataResponseTopicPartition{Leader: leader}
@@ -77,7 +82,9 @@ func lookUpLeaders(c *Conn, allowAutoCreation bool, leaders ...int32) {
 
 func lookUpCoordinator(c *Conn, node int32) {
 	c.ObserveRequest(&kmsg.FindCoordinatorRequest{}, "client")
-	c.ObserveResponse(&kmsg.FindCoordinatorResponse{Coordinators: []kmsg.FindCoordinatorResponseCoordinator{{NodeID: node}}})
+	c.ObserveResponse(&kmsg.FindCoordinatorResponse{
+		Coordinators: []kmsg.FindCoordinatorResponseCoordinator{{NodeID: node}},
+	})
 }
 
 // retryLikeProducer repeats the Metadata request of a producer that cannot reach this node.
@@ -169,8 +176,12 @@ func TestWatcherIgnoresWorkingClients(t *testing.T) {
 			}
 			waitLikeJavaProducer(f, thisNode)
 		}},
-		{"a Java producer that may use another node", func(f *fixture) { waitLikeJavaProducer(f, thisNode, otherNode) }},
-		{"a client that sent this node's ID", func(f *fixture) { f.retryLikeProducer(f.connect("h", &kmsg.ApiVersionsRequest{NodeID: thisNode})) }},
+		{"a Java producer that may use another node", func(f *fixture) {
+			waitLikeJavaProducer(f, thisNode, otherNode)
+		}},
+		{"a client that sent this node's ID", func(f *fixture) {
+			f.retryLikeProducer(f.connect("h", &kmsg.ApiVersionsRequest{NodeID: thisNode}))
+		}},
 		{"a local client on an advertised address", func(f *fixture) {
 			f.retryLikeProducer(f.Watch("h", fakeEndpoints{"192.0.2.1:9092", "192.0.2.1:50000"}))
 			f.retryLikeProducer(f.Watch("h", fakeEndpoints{"127.0.0.1:9093", "127.0.0.1:50000"}))

@@ -60,7 +60,13 @@ func (s *retrySeries) add(now time.Time) bool {
 // NewWatcher returns a Watcher for a listener of the given node. advertisedAddrs returns the
 // host:port addresses that the listener advertises for all nodes.
 func NewWatcher(nodeID int32, advertisedAddrs func() []string, logger *slog.Logger) *Watcher {
-	return &Watcher{nodeID: nodeID, advertisedAddrs: advertisedAddrs, logger: logger, now: time.Now, hosts: map[string]*hostState{}}
+	return &Watcher{
+		nodeID:          nodeID,
+		advertisedAddrs: advertisedAddrs,
+		logger:          logger,
+		now:             time.Now,
+		hosts:           map[string]*hostState{},
+	}
 }
 
 // getOrCreateHostState returns the state of a host, or nil if too many hosts are tracked. The

@@ -50,7 +50,10 @@ func (i imageBuilder) writeArchive(out string, platforms []string) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", p, err)
 		}
-		index = mutate.AppendManifests(index, mutate.IndexAddendum{Add: img, Descriptor: v1.Descriptor{Platform: platform}})
+		index = mutate.AppendManifests(index, mutate.IndexAddendum{
+			Add:        img,
+			Descriptor: v1.Descriptor{Platform: platform},
+		})
 	}
 	scratch, err := os.MkdirTemp("", "image-")
 	if err != nil {
@@ -63,7 +66,9 @@ func (i imageBuilder) writeArchive(out string, platforms []string) error {
 	if err != nil {
 		return err
 	}
-	name := map[string]string{"org.opencontainers.image.ref.name": strings.NewReplacer("~", "-", "+", "-").Replace(i.version)}
+	name := map[string]string{
+		"org.opencontainers.image.ref.name": strings.NewReplacer("~", "-", "+", "-").Replace(i.version),
+	}
 	if err := path.AppendIndex(index, layout.WithAnnotations(name)); err != nil {
 		return err
 	}
@@ -77,7 +82,8 @@ func (i imageBuilder) buildForPlatform(platform *v1.Platform, dir string) (v1.Im
 	if err != nil {
 		return nil, err
 	}
-	img, err := mutate.Append(mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON),
+	img, err := mutate.Append(mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1),
+		types.OCIConfigJSON),
 		mutate.Addendum{Layer: layer, History: v1.History{CreatedBy: "make dist", Created: v1.Time{Time: i.timestamp}}})
 	if err != nil {
 		return nil, err
@@ -99,7 +105,11 @@ func (i imageBuilder) runConfig(img v1.Image, platform *v1.Platform) *v1.ConfigF
 		Env:          []string{"TMPDIR=/data"},
 		Volumes:      map[string]struct{}{"/data": {}},
 		ExposedPorts: map[string]struct{}{"7070/tcp": {}, "7080/tcp": {}, "7090/tcp": {}, "9092/tcp": {}},
-		Labels:       map[string]string{"org.opencontainers.image.title": "multiraftd", "org.opencontainers.image.version": i.version, "org.opencontainers.image.licenses": "Apache-2.0"},
+		Labels: map[string]string{
+			"org.opencontainers.image.title":    "multiraftd",
+			"org.opencontainers.image.version":  i.version,
+			"org.opencontainers.image.licenses": "Apache-2.0",
+		},
 	}
 	return file
 }

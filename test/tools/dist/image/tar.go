@@ -37,12 +37,15 @@ func (i imageBuilder) buildLayer(dir string) (v1.Layer, error) {
 			return nil, err
 		}
 	}
-	err := errors.Join(i.addTarEntry(w, tar.Header{Name: "data/", Typeflag: tar.TypeDir, Mode: 0o755, Uid: nonRootID, Gid: nonRootID}, nil),
+	err := errors.Join(i.addTarEntry(w,
+		tar.Header{Name: "data/", Typeflag: tar.TypeDir, Mode: 0o755, Uid: nonRootID, Gid: nonRootID}, nil),
 		i.addTarEntry(w, tar.Header{Name: caBundlePath, Mode: 0o644}, trustedCAsPEM()), w.Close())
 	if err != nil {
 		return nil, err
 	}
-	return tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(b.Bytes())), nil }, tarball.WithMediaType(types.OCILayer))
+	return tarball.LayerFromOpener(
+		func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(b.Bytes())), nil },
+		tarball.WithMediaType(types.OCILayer))
 }
 
 func (i imageBuilder) addTarEntry(w *tar.Writer, h tar.Header, content []byte) error {

@@ -17,7 +17,11 @@ import (
 var codecNames = []string{"none", "gzip", "snappy", "lz4", "zstd"}
 
 var codecsByName = map[string]kgo.CompressionCodec{
-	"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
+	"none":   kgo.NoCompression(),
+	"gzip":   kgo.GzipCompression(),
+	"snappy": kgo.SnappyCompression(),
+	"lz4":    kgo.Lz4Compression(),
+	"zstd":   kgo.ZstdCompression(),
 }
 
 // createAndFillTopic creates a compacted topic whose records are eligible for compaction
@@ -29,8 +33,13 @@ func createAndFillTopic(seeds []string, topic string, input io.Reader) error {
 	}
 	defer client.Close()
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: topic, NumPartitions: 1, ReplicationFactor: -1, Configs: []kmsg.CreateTopicsRequestTopicConfig{
-		{Name: "cleanup.policy", Value: new("compact")}, {Name: "max.compaction.lag.ms", Value: new("1")}}}}
+	req.Topics = []kmsg.CreateTopicsRequestTopic{{
+		Topic:             topic,
+		NumPartitions:     1,
+		ReplicationFactor: -1,
+		Configs: []kmsg.CreateTopicsRequestTopicConfig{
+			{Name: "cleanup.policy", Value: new("compact")}, {Name: "max.compaction.lag.ms", Value: new("1")}},
+	}}
 	resp, err := req.RequestWith(context.Background(), client)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
@@ -50,7 +59,8 @@ func createAndFillTopic(seeds []string, topic string, input io.Reader) error {
 
 // writeBatch writes records of the form KEY=VALUE as one batch.
 func writeBatch(seeds []string, topic, codec string, records []string) error {
-	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.DefaultProduceTopic(topic), kgo.ManualFlushing(), kgo.ProducerBatchCompression(codecsByName[codec]))
+	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.DefaultProduceTopic(topic), kgo.ManualFlushing(),
+		kgo.ProducerBatchCompression(codecsByName[codec]))
 	if err != nil {
 		return err
 	}

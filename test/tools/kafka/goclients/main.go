@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-var errUsage = errors.New("usage: goclients create|transact|count SEEDS TOPIC, goclients follow SEEDS TOPIC RACK, or goclients CLIENT SEEDS TOPIC END START [START...]")
+var errUsage = errors.New("usage: goclients create|transact|count SEEDS TOPIC, goclients follow SEEDS TOPIC RACK, " +
+	"or goclients CLIENT SEEDS TOPIC END START [START...]")
 
 func main() {
 	if err := run(os.Args[1:]); err != nil {

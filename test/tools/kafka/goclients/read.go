@@ -75,7 +75,12 @@ func readWithSarama(seeds []string, topic string, start, end int64) error {
 }
 
 func readWithKafkaGo(seeds []string, topic string, start, end int64) error {
-	reader := kafkago.NewReader(kafkago.ReaderConfig{Brokers: seeds, Topic: topic, MaxWait: fetchWait, OffsetOutOfRangeError: true})
+	reader := kafkago.NewReader(kafkago.ReaderConfig{
+		Brokers:               seeds,
+		Topic:                 topic,
+		MaxWait:               fetchWait,
+		OffsetOutOfRangeError: true,
+	})
 	if err := reader.SetOffset(start); err != nil {
 		return err
 	}

@@ -64,7 +64,8 @@ func (s saramaTransactions) produce() error {
 		return errors.Join(err, first.CommitTxn())
 	}
 	if err := errors.Join(s.run(first, "committed", 1, first.CommitTxn), s.run(first, "aborted", 0, first.AbortTxn),
-		s.run(first, "across restart", 0, commitAfterEndOfInput), s.run(first, "after restart", 2, first.CommitTxn)); err != nil {
+		s.run(first, "across restart", 0, commitAfterEndOfInput),
+		s.run(first, "after restart", 2, first.CommitTxn)); err != nil {
 		return err
 	}
 	return s.run(first, "fenced", 0, func() error {
@@ -87,7 +88,11 @@ func (s saramaTransactions) produce() error {
 func (s saramaTransactions) run(p sarama.SyncProducer, value string, offset int64, end func() error) error {
 	err := p.BeginTxn()
 	for partition := int32(0); partition < transactionPartitions && err == nil; partition++ {
-		_, _, err = p.SendMessage(&sarama.ProducerMessage{Topic: s.topic, Partition: partition, Value: sarama.StringEncoder(value)})
+		_, _, err = p.SendMessage(&sarama.ProducerMessage{
+			Topic:     s.topic,
+			Partition: partition,
+			Value:     sarama.StringEncoder(value),
+		})
 	}
 	if err == nil && offset != 0 {
 		err = p.AddOffsetsToTxn(map[string][]*sarama.PartitionOffsetMetadata{s.topic: {{Offset: offset}}}, s.topic)

@@ -33,13 +33,19 @@ type cluster struct {
 }
 
 func openCluster(ctx context.Context, o driver.Options) (driver.System, error) {
-	for _, name := range []string{"raft", "rsm", "transport", "grpc", "dragonboat", "logdb", "config", "settings", "utils"} {
+	for _, name := range []string{
+		"raft", "rsm", "transport", "grpc", "dragonboat", "logdb", "config", "settings", "utils",
+	} {
 		logger.GetLogger(name).SetLevel(logger.ERROR)
 	}
 	c := &cluster{options: o}
 	members := make(map[uint64]dragonboat.Target)
 	for i, addr := range o.Addrs {
-		host, err := dragonboat.NewNodeHost(config.NodeHostConfig{NodeHostDir: filepath.Join(o.Dir, fmt.Sprintf("host%d", i+1)), RTTMillisecond: rttMillis, RaftAddress: addr})
+		host, err := dragonboat.NewNodeHost(config.NodeHostConfig{
+			NodeHostDir:    filepath.Join(o.Dir, fmt.Sprintf("host%d", i+1)),
+			RTTMillisecond: rttMillis,
+			RaftAddress:    addr,
+		})
 		if err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
@@ -62,8 +68,13 @@ func openCluster(ctx context.Context, o driver.Options) (driver.System, error) {
 // startReplicas starts the replicas of a partition's Raft group.
 func (c *cluster) startReplicas(partition int, members map[uint64]dragonboat.Target) error {
 	for i, host := range c.hosts {
-		err := host.StartCluster(members, false, newNoopStateMachine, config.Config{NodeID: uint64(i + 1), ClusterID: uint64(partition + 1),
-			ElectionRTT: electionRTT, HeartbeatRTT: heartbeatRTT, CheckQuorum: true})
+		err := host.StartCluster(members, false, newNoopStateMachine, config.Config{
+			NodeID:       uint64(i + 1),
+			ClusterID:    uint64(partition + 1),
+			ElectionRTT:  electionRTT,
+			HeartbeatRTT: heartbeatRTT,
+			CheckQuorum:  true,
+		})
 		if err != nil {
 			return err
 		}

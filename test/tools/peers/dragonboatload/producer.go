@@ -63,7 +63,8 @@ func (p *producer) Append(_ context.Context, partition int, sequence uint64, val
 // dragonboat's queue is full, as dragonboat's documentation recommends.
 func (p *producer) propose(partition int, value []byte) (*dragonboat.RequestState, error) {
 	for {
-		state, err := p.cluster.leaders[partition].Propose(p.cluster.sessions[partition], value, p.cluster.options.Timeout)
+		state, err := p.cluster.leaders[partition].Propose(p.cluster.sessions[partition], value,
+			p.cluster.options.Timeout)
 		if !errors.Is(err, dragonboat.ErrSystemBusy) {
 			return state, err
 		}
@@ -81,7 +82,8 @@ func (p *producer) awaitResult(partition int, pending proposal) error {
 			return nil
 		}
 		if !r.Dropped() {
-			return fmt.Errorf("a proposal to group %d: timeout %v, rejected %v, terminated %v", partition+1, r.Timeout(), r.Rejected(), r.Terminated())
+			return fmt.Errorf("a proposal to group %d: timeout %v, rejected %v, terminated %v",
+				partition+1, r.Timeout(), r.Rejected(), r.Terminated())
 		}
 		time.Sleep(busyRetryDelay)
 		var err error

@@ -28,7 +28,12 @@ type workerPoolProducer struct {
 // NewWorkerPoolProducer returns a producer with n goroutines. Each makes one blocking call at a
 // time and reports the result to generator. closeTimeout is how long Close waits for the last
 // calls.
-func NewWorkerPoolProducer(n int, generator *load.Generator, closeTimeout time.Duration, call func(partition int, sequence uint64, value []byte) error) load.Producer {
+func NewWorkerPoolProducer(
+	n int,
+	generator *load.Generator,
+	closeTimeout time.Duration,
+	call func(partition int, sequence uint64, value []byte) error,
+) load.Producer {
 	c := &workerPoolProducer{records: make(chan queuedRecord, n), closeTimeout: closeTimeout}
 	for range n {
 		c.workers.Go(func() {

@@ -74,7 +74,8 @@ func Main(open func(context.Context, Options) (System, error)) {
 	flag.IntVar(&o.Clients, "clients", 1, "clients")
 	flag.IntVar(&o.InFlightMax, "window", 1, "records in flight, all clients together")
 	flag.IntVar(&o.ValueBytes, "size", load.ValueHeaderBytes, "bytes of a record's value")
-	flag.IntVar(&o.BytesPerPartitionVisit, "run-bytes", 256<<10, "bytes that a client appends to a partition before it takes the next one; as mrbench")
+	flag.IntVar(&o.BytesPerPartitionVisit, "run-bytes", 256<<10,
+		"bytes that a client appends to a partition before it takes the next one; as mrbench")
 	flag.DurationVar(&o.Duration, "duration", 10*time.Second, "how long to append")
 	flag.DurationVar(&o.Timeout, "timeout", time.Minute, "for all to be ready, and for the last acknowledgements")
 	flag.Parse()
@@ -90,7 +91,8 @@ func Main(open func(context.Context, Options) (System, error)) {
 
 func (o *Options) validate() error {
 	if o.Partitions < 1 || o.Clients < 1 || o.Clients > load.ClientsMax || o.InFlightMax < o.Clients {
-		return fmt.Errorf("want a partition, 1 to %d clients and a record in flight for each, not %d, %d and %d", load.ClientsMax, o.Partitions, o.Clients, o.InFlightMax)
+		return fmt.Errorf("want a partition, 1 to %d clients and a record in flight for each, not %d, %d and %d",
+			load.ClientsMax, o.Partitions, o.Clients, o.InFlightMax)
 	}
 	if o.ValueBytes < load.ValueHeaderBytes {
 		return fmt.Errorf("want -size %d at least, not %d", load.ValueHeaderBytes, o.ValueBytes)
@@ -98,7 +100,9 @@ func (o *Options) validate() error {
 	return nil
 }
 
-func run(ctx context.Context, o Options, open func(context.Context, Options) (System, error), out io.Writer) (err error) {
+func run(
+	ctx context.Context, o Options, open func(context.Context, Options) (System, error), out io.Writer,
+) (err error) {
 	if err := o.validate(); err != nil {
 		return err
 	}
@@ -109,7 +113,13 @@ func run(ctx context.Context, o Options, open func(context.Context, Options) (Sy
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	l := load.New(load.Config{Partitions: o.Partitions, Clients: o.Clients, InFlightRecordsMax: o.InFlightMax, BatchBytes: o.BytesPerPartitionVisit, Linger: linger},
+	l := load.New(load.Config{
+		Partitions:         o.Partitions,
+		Clients:            o.Clients,
+		InFlightRecordsMax: o.InFlightMax,
+		BatchBytes:         o.BytesPerPartitionVisit,
+		Linger:             linger,
+	},
 		load.NewPayload(rand.Uint32(), o.ValueBytes))
 	var producers []load.Producer
 	for id, g := range l.Clients() {

@@ -23,16 +23,17 @@ type fakeSystem struct {
 }
 
 func (m *fakeSystem) Producer(_ context.Context, _ int, generator *load.Generator) (load.Producer, error) {
-	return NewWorkerPoolProducer(m.options.InFlightPerClient(), generator, time.Minute, func(partition int, _ uint64, value []byte) error {
-		m.inFlightMax.Store(max(m.inFlightMax.Load(), m.inFlight.Add(1)))
-		defer m.inFlight.Add(-1)
-		m.appendCalls.Add(1)
-		m.recordsByPartition[partition].Add(1)
-		if len(value) != m.options.ValueBytes {
-			return errors.New("the value has another size")
-		}
-		return m.appendErr
-	}), nil
+	return NewWorkerPoolProducer(m.options.InFlightPerClient(), generator, time.Minute,
+		func(partition int, _ uint64, value []byte) error {
+			m.inFlightMax.Store(max(m.inFlightMax.Load(), m.inFlight.Add(1)))
+			defer m.inFlight.Add(-1)
+			m.appendCalls.Add(1)
+			m.recordsByPartition[partition].Add(1)
+			if len(value) != m.options.ValueBytes {
+				return errors.New("the value has another size")
+			}
+			return m.appendErr
+		}), nil
 }
 
 func (m *fakeSystem) Close() error {
@@ -42,7 +43,15 @@ func (m *fakeSystem) Close() error {
 
 func runWithFakeSystem(t *testing.T, m *fakeSystem) (map[string]load.Stats, error) {
 	t.Helper()
-	o := Options{Partitions: 4, Clients: 2, InFlightMax: 20, ValueBytes: 100, BytesPerPartitionVisit: 1, Duration: 50 * time.Millisecond, Timeout: time.Minute}
+	o := Options{
+		Partitions:             4,
+		Clients:                2,
+		InFlightMax:            20,
+		ValueBytes:             100,
+		BytesPerPartitionVisit: 1,
+		Duration:               50 * time.Millisecond,
+		Timeout:                time.Minute,
+	}
 	var out strings.Builder
 	err := run(t.Context(), o, func(_ context.Context, o Options) (System, error) {
 		m.options = o
@@ -60,7 +69,8 @@ func TestRunReportsAcknowledgedRecords(t *testing.T) {
 	report, err := runWithFakeSystem(t, m)
 	f := report["append"]
 	if err != nil || f.Records == 0 || f.Records != uint64(m.appendCalls.Load()) || f.FailedRecords != 0 || !m.closed {
-		t.Errorf("run = %+v, %v after %d appends (system closed: %v), want one record per append, at least one, no failures and a closed system", f, err, m.appendCalls.Load(), m.closed)
+		t.Errorf("run = %+v, %v after %d appends (system closed: %v), want one record per append, at least one, "+
+			"no failures and a closed system", f, err, m.appendCalls.Load(), m.closed)
 	}
 	if inFlightMax := m.inFlightMax.Load(); inFlightMax > 20 {
 		t.Errorf("peak records in flight = %d, want at most 20", inFlightMax)
@@ -75,7 +85,8 @@ func TestRunReportsAcknowledgedRecords(t *testing.T) {
 func TestRunFailsOnRejectedRecord(t *testing.T) {
 	m := &fakeSystem{appendErr: errors.New("disk full")}
 	if report, err := runWithFakeSystem(t, m); !errors.Is(err, m.appendErr) || !m.closed {
-		t.Errorf("run with failing appends = %+v, %v (system closed: %v), want error %q and a closed system", report, err, m.closed, m.appendErr)
+		t.Errorf("run with failing appends = %+v, %v (system closed: %v), want error %q and a closed system",
+			report, err, m.closed, m.appendErr)
 	}
 }
 
@@ -85,7 +96,10 @@ func TestOptionsRejectInvalidValues(t *testing.T) {
 		t.Error(err)
 	}
 	for _, invalidate := range []func(*Options){
-		func(o *Options) { o.Partitions = 0 }, func(o *Options) { o.Clients = 0 }, func(o *Options) { o.InFlightMax = 1 }, func(o *Options) { o.ValueBytes = 15 },
+		func(o *Options) { o.Partitions = 0 },
+		func(o *Options) { o.Clients = 0 },
+		func(o *Options) { o.InFlightMax = 1 },
+		func(o *Options) { o.ValueBytes = 15 },
 		func(o *Options) { o.Clients = load.ClientsMax + 1 },
 	} {
 		bad := good

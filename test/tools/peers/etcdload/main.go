@@ -58,9 +58,10 @@ func (c *cluster) Producer(_ context.Context, client int, generator *load.Genera
 	if err != nil {
 		return nil, err
 	}
-	return driver.NewWorkerPoolProducer(c.options.InFlightPerClient(), generator, c.options.Timeout, func(partition int, sequence uint64, value []byte) error {
-		return c.put(conn, fmt.Sprintf("p%02d/%04x/%012x", partition, client, sequence), string(value))
-	}), nil
+	return driver.NewWorkerPoolProducer(c.options.InFlightPerClient(), generator, c.options.Timeout,
+		func(partition int, sequence uint64, value []byte) error {
+			return c.put(conn, fmt.Sprintf("p%02d/%04x/%012x", partition, client, sequence), string(value))
+		}), nil
 }
 
 // put writes one key and returns when etcd has applied it. etcd rejects requests while 5,000

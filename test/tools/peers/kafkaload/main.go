@@ -74,8 +74,10 @@ func (c *cluster) connect() (*kgo.Client, error) {
 	if c.options.InFlightMax == 1 {
 		wait = 0 // with one record in flight, lingering cannot fill the batch
 	}
-	cl, err := kgo.NewClient(kgo.SeedBrokers(c.options.Addrs...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RequiredAcks(kgo.AllISRAcks()),
-		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(wait), kgo.MaxBufferedRecords(2*c.options.InFlightMax))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(c.options.Addrs...), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.RequiredAcks(kgo.AllISRAcks()),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(wait),
+		kgo.MaxBufferedRecords(2*c.options.InFlightMax))
 	if err == nil {
 		c.clients = append(c.clients, cl)
 	}

@@ -44,7 +44,8 @@ type readReport struct {
 
 // readAll reads all partitions up to the end offsets that they have when it starts.
 func readAll(ctx context.Context, addrs []string) (c readReport, err error) {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(addrs...), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(addrs...), kgo.ConsumeTopics(topic),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
 		return c, err
 	}

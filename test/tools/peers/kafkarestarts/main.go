@@ -62,7 +62,8 @@ func parseFlags() (o options) {
 
 // measureRollingRestart performs a rolling restart of a consumer group under load.
 func measureRollingRestart(ctx context.Context, o options) (*restartReport, error) {
-	admin, err := kgo.NewClient(kgo.SeedBrokers(o.addrs...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic(topic))
+	admin, err := kgo.NewClient(kgo.SeedBrokers(o.addrs...), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.DefaultProduceTopic(topic))
 	if err != nil {
 		return nil, err
 	}

@@ -28,7 +28,8 @@ type groupMember struct {
 // warmUpGroupCoordinator makes the servers create their group coordinators, which they do on first
 // use. It reads a record with a separate consumer group.
 func (r *consumerGroup) warmUpGroupCoordinator(ctx context.Context) error {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(r.addrs...), kgo.ConsumerGroup("first"), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(r.addrs...), kgo.ConsumerGroup("first"), kgo.ConsumeTopics(topic),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
 		return err
 	}
@@ -40,7 +41,10 @@ func (r *consumerGroup) startMember() (*groupMember, error) {
 	m := &groupMember{assigned: make(chan struct{})}
 	var once sync.Once
 	opts := []kgo.Opt{
-		kgo.SeedBrokers(r.addrs...), kgo.ConsumerGroup(topic), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.SeedBrokers(r.addrs...),
+		kgo.ConsumerGroup(topic),
+		kgo.ConsumeTopics(topic),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchMaxWait(500 * time.Millisecond),
 		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, given map[string][]int32) {
 			if len(given[topic]) > 0 {

@@ -17,7 +17,10 @@ type timestampProducer struct {
 }
 
 func (s *timestampProducer) newRecord(partition int) *kgo.Record {
-	return &kgo.Record{Partition: int32(partition), Value: binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixNano()))}
+	return &kgo.Record{
+		Partition: int32(partition),
+		Value:     binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixNano())),
+	}
 }
 
 // awaitPartitionsWritable waits until every partition accepts records.

@@ -70,9 +70,16 @@ func (c *cluster) createStreams(ctx context.Context, serverClients []jetstream.J
 	errs := make([]error, len(c.subjects))
 	var creating sync.WaitGroup
 	for p, subject := range c.subjects {
-		config := jetstream.StreamConfig{Name: fmt.Sprintf("stream%d", p), Subjects: []string{subject}, Replicas: replicas, Storage: jetstream.FileStorage}
+		config := jetstream.StreamConfig{
+			Name:     fmt.Sprintf("stream%d", p),
+			Subjects: []string{subject},
+			Replicas: replicas,
+			Storage:  jetstream.FileStorage,
+		}
 		creating.Go(func() {
-			err := driver.RetryUntilSuccess(ctx, func() error { return ensureStreamReady(ctx, serverClients[0], config) })
+			err := driver.RetryUntilSuccess(ctx, func() error {
+				return ensureStreamReady(ctx, serverClients[0], config)
+			})
 			for _, js := range serverClients { // servers learn of the stream at different times
 				err = cmp.Or(err, driver.RetryUntilSuccess(ctx, func() error { return publishProbe(ctx, js, subject) }))
 			}
@@ -136,8 +143,12 @@ func (c *cluster) Producer(ctx context.Context, client int, generator *load.Gene
 	// Set the library's limit on pending messages so high that only the workload's own limit on
 	// records in flight applies.
 	p.js, err = jetstream.New(conn, jetstream.WithPublishAsyncMaxPending(2*c.options.InFlightPerClient()),
-		jetstream.WithPublishAsyncAckHandler(func(_ jetstream.JetStream, m *nats.Msg, _ *jetstream.PubAck) { p.onPublishResult(m, nil) }),
-		jetstream.WithPublishAsyncErrHandler(func(_ jetstream.JetStream, m *nats.Msg, err error) { p.onPublishResult(m, err) }))
+		jetstream.WithPublishAsyncAckHandler(func(_ jetstream.JetStream, m *nats.Msg, _ *jetstream.PubAck) {
+			p.onPublishResult(m, nil)
+		}),
+		jetstream.WithPublishAsyncErrHandler(func(_ jetstream.JetStream, m *nats.Msg, err error) {
+			p.onPublishResult(m, err)
+		}))
 	return p, err
 }
 

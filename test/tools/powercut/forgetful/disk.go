@@ -48,7 +48,11 @@ type Disk struct {
 // Mount creates a disk in the empty directory dir, mounts it on a subdirectory, and returns that
 // mount point.
 func Mount(dir string) (d *Disk, mountPoint string, err error) {
-	d = &Disk{liveDir: filepath.Join(dir, "live"), durableDir: filepath.Join(dir, "kept"), mountPoint: filepath.Join(dir, "disk")}
+	d = &Disk{
+		liveDir:    filepath.Join(dir, "live"),
+		durableDir: filepath.Join(dir, "kept"),
+		mountPoint: filepath.Join(dir, "disk"),
+	}
 	for _, subdir := range []string{d.liveDir, d.durableDir, d.mountPoint} {
 		if err := os.Mkdir(subdir, 0o755); err != nil {
 			return nil, "", err

@@ -50,7 +50,13 @@ func TestPowerCutKeepsOnlyFsyncedData(t *testing.T) {
 	if err := d.CutPower(); err != nil {
 		t.Fatal(err)
 	}
-	for name, want := range map[string]string{"synced": "one", "renamed": "two", "never": "", "overwritten": "four", "shorter": "five"} {
+	for name, want := range map[string]string{
+		"synced":      "one",
+		"renamed":     "two",
+		"never":       "",
+		"overwritten": "four",
+		"shorter":     "five",
+	} {
 		if got, err := os.ReadFile(filepath.Join(d.Dir, "folder", name)); err != nil || string(got) != want {
 			t.Errorf("ReadFile(%s) after a power cut = %q, %v, want %q", name, got, err, want)
 		}
@@ -76,15 +82,18 @@ func TestDiskInjectsFaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := os.ReadFile(path); err != nil || strings.Trim(string(got), "a") != "" {
-		t.Errorf("ReadFile after an ignored fsync and a power cut = %.20q, %v, want only the earlier \"a\" bytes", got, err)
+		t.Errorf("ReadFile after an ignored fsync and a power cut = %.20q, %v, want only the earlier \"a\" bytes",
+			got, err)
 	}
-	if err := errors.Join(os.WriteFile(path, []byte(strings.Repeat("d", 64<<10)), 0o644), d.sendCommand(commandTornWrites)); err != nil {
+	if err := errors.Join(os.WriteFile(path, []byte(strings.Repeat("d", 64<<10)), 0o644),
+		d.sendCommand(commandTornWrites)); err != nil {
 		t.Fatal(err)
 	}
 	got, err := os.ReadFile(path)
 	n := strings.Count(string(got), strings.Repeat("d", sectorBytes))
 	if err != nil || n < 16 || n > 112 || len(got)%sectorBytes != 0 {
-		t.Errorf("ReadFile after a torn write = %d of 128 new sectors in %d bytes, %v, want 16 to 112 and only whole sectors", n, len(got), err)
+		t.Errorf("ReadFile after a torn write = %d of 128 new sectors in %d bytes, %v, "+
+			"want 16 to 112 and only whole sectors", n, len(got), err)
 	}
 }
 
@@ -97,7 +106,8 @@ func writeScenarioFiles(disk string) error {
 		writePartlySyncedFile(at("synced"), "one", "and more"),
 		writePartlySyncedFile(at("before"), "two", ""), os.Rename(at("before"), at("renamed")),
 		writePartlySyncedFile(at("never"), "", "three"),
-		writePartlySyncedFile(at("overwritten"), "four", ""), os.WriteFile(at("overwritten"), []byte("nine lives"), 0o644),
+		writePartlySyncedFile(at("overwritten"), "four", ""),
+		os.WriteFile(at("overwritten"), []byte("nine lives"), 0o644),
 		writePartlySyncedFile(at("shorter"), "five", ""), os.Truncate(at("shorter"), 2),
 		writePartlySyncedFile(at("deleted"), "six", ""), os.Remove(at("deleted")))
 }

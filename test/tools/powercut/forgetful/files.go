@@ -154,7 +154,8 @@ func (p *fileCopies) persistDirty(minAge time.Duration) error {
 	if err := p.durable.Truncate(info.Size()); err != nil {
 		return err
 	}
-	if _, err := io.Copy(io.NewOffsetWriter(p.durable, u.start), io.NewSectionReader(p.live, u.start, u.end-u.start)); err != nil {
+	if _, err := io.Copy(io.NewOffsetWriter(p.durable, u.start),
+		io.NewSectionReader(p.live, u.start, u.end-u.start)); err != nil {
 		return err
 	}
 	u.start = 0

@@ -43,7 +43,9 @@ func mirrorToDurableTree(errno syscall.Errno, repeat func() error) syscall.Errno
 }
 
 // Create implements fuse.NodeCreater.
-func (n *node) Create(ctx context.Context, name string, flags, mode uint32, out *wire.EntryOut) (*fuse.Inode, fuse.FileHandle, uint32, syscall.Errno) {
+func (n *node) Create(
+	ctx context.Context, name string, flags, mode uint32, out *wire.EntryOut,
+) (*fuse.Inode, fuse.FileHandle, uint32, syscall.Errno) {
 	inode, handle, _, errno := n.LoopbackNode.Create(ctx, name, flags, mode, out)
 	if errno != 0 {
 		return nil, nil, 0, errno
@@ -76,7 +78,9 @@ func (n *node) wrapHandle(handle fuse.FileHandle, path string, flags uint32) (fu
 }
 
 // Setattr implements fuse.NodeSetattrer.
-func (n *node) Setattr(ctx context.Context, handle fuse.FileHandle, in *wire.SetAttrIn, out *wire.AttrOut) syscall.Errno {
+func (n *node) Setattr(
+	ctx context.Context, handle fuse.FileHandle, in *wire.SetAttrIn, out *wire.AttrOut,
+) syscall.Errno {
 	if _, sized := in.GetSize(); !sized || handle != nil {
 		return n.LoopbackNode.Setattr(ctx, handle, in, out)
 	}
@@ -91,34 +95,48 @@ func (n *node) Setattr(ctx context.Context, handle fuse.FileHandle, in *wire.Set
 // Mkdir implements fuse.NodeMkdirer.
 func (n *node) Mkdir(ctx context.Context, name string, mode uint32, out *wire.EntryOut) (*fuse.Inode, syscall.Errno) {
 	inode, errno := n.LoopbackNode.Mkdir(ctx, name, mode, out)
-	return inode, mirrorToDurableTree(errno, func() error { return os.Mkdir(n.tracker.durablePath(n.livePath(name)), os.FileMode(mode)) })
+	return inode, mirrorToDurableTree(errno, func() error {
+		return os.Mkdir(n.tracker.durablePath(n.livePath(name)), os.FileMode(mode))
+	})
 }
 
 // Rmdir implements fuse.NodeRmdirer.
 func (n *node) Rmdir(ctx context.Context, name string) syscall.Errno {
-	return mirrorToDurableTree(n.LoopbackNode.Rmdir(ctx, name), func() error { return os.Remove(n.tracker.durablePath(n.livePath(name))) })
+	return mirrorToDurableTree(n.LoopbackNode.Rmdir(ctx, name), func() error {
+		return os.Remove(n.tracker.durablePath(n.livePath(name)))
+	})
 }
 
 // Unlink implements fuse.NodeUnlinker.
 func (n *node) Unlink(ctx context.Context, name string) syscall.Errno {
-	return mirrorToDurableTree(n.LoopbackNode.Unlink(ctx, name), func() error { return os.Remove(n.tracker.durablePath(n.livePath(name))) })
+	return mirrorToDurableTree(n.LoopbackNode.Unlink(ctx, name), func() error {
+		return os.Remove(n.tracker.durablePath(n.livePath(name)))
+	})
 }
 
 // Rename implements fuse.NodeRenamer.
-func (n *node) Rename(ctx context.Context, name string, parent fuse.InodeEmbedder, newName string, flags uint32) syscall.Errno {
+func (n *node) Rename(
+	ctx context.Context, name string, parent fuse.InodeEmbedder, newName string, flags uint32,
+) syscall.Errno {
 	if flags != 0 {
 		return syscall.EINVAL
 	}
 	from := n.livePath(name)
 	to := parent.(*node).livePath(newName)
-	return mirrorToDurableTree(n.LoopbackNode.Rename(ctx, name, parent, newName, 0), func() error { return os.Rename(n.tracker.durablePath(from), n.tracker.durablePath(to)) })
+	return mirrorToDurableTree(n.LoopbackNode.Rename(ctx, name, parent, newName, 0), func() error {
+		return os.Rename(n.tracker.durablePath(from), n.tracker.durablePath(to))
+	})
 }
 
 // Link implements fuse.NodeLinker.
-func (n *node) Link(ctx context.Context, target fuse.InodeEmbedder, name string, out *wire.EntryOut) (*fuse.Inode, syscall.Errno) {
+func (n *node) Link(
+	ctx context.Context, target fuse.InodeEmbedder, name string, out *wire.EntryOut,
+) (*fuse.Inode, syscall.Errno) {
 	from := target.(*node).livePath("")
 	inode, errno := n.LoopbackNode.Link(ctx, target, name, out)
-	return inode, mirrorToDurableTree(errno, func() error { return os.Link(n.tracker.durablePath(from), n.tracker.durablePath(n.livePath(name))) })
+	return inode, mirrorToDurableTree(errno, func() error {
+		return os.Link(n.tracker.durablePath(from), n.tracker.durablePath(n.livePath(name)))
+	})
 }
 
 // Symlink implements fuse.NodeSymlinker. It is unsupported, because the servers under test need no
@@ -134,12 +152,16 @@ func (n *node) Mknod(context.Context, string, uint32, uint32, *wire.EntryOut) (*
 
 // Tmpfile implements fuse.NodeTmpfiler. It is unsupported, because a file without a name cannot be
 // mirrored in the directory of data that survives a power cut.
-func (n *node) Tmpfile(context.Context, uint32, uint32, *wire.EntryOut) (*fuse.Inode, fuse.FileHandle, uint32, syscall.Errno) {
+func (n *node) Tmpfile(
+	context.Context, uint32, uint32, *wire.EntryOut,
+) (*fuse.Inode, fuse.FileHandle, uint32, syscall.Errno) {
 	return nil, nil, 0, syscall.ENOTSUP
 }
 
 // CopyFileRange implements fuse.NodeCopyFileRanger. It returns ENOSYS, so that the kernel falls
 // back to reads and writes, which are tracked.
-func (n *node) CopyFileRange(context.Context, fuse.FileHandle, uint64, *fuse.Inode, fuse.FileHandle, uint64, uint64, uint64) (uint32, syscall.Errno) {
+func (n *node) CopyFileRange(
+	context.Context, fuse.FileHandle, uint64, *fuse.Inode, fuse.FileHandle, uint64, uint64, uint64,
+) (uint32, syscall.Errno) {
 	return 0, syscall.ENOSYS
 }

@@ -18,7 +18,11 @@ func main() {
 
 func follow(seeds, topic, rack string) error {
 	c, err := kafka.NewConsumer(&kafka.ConfigMap{
-		"bootstrap.servers": seeds, "client.rack": rack, "auto.offset.reset": "error", "group.id": "follow", "enable.auto.commit": false,
+		"bootstrap.servers":  seeds,
+		"client.rack":        rack,
+		"auto.offset.reset":  "error",
+		"group.id":           "follow",
+		"enable.auto.commit": false,
 	})
 	if err != nil {
 		return err
