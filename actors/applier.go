@@ -38,12 +38,14 @@ func (a *applier) openStateMachine() error {
 	if err != nil {
 		return err
 	}
+
 	a.stateMachine, err = a.cfg.OpenMachine(v, store.StateMachineKeyPrefix(a.cfg.Group, a.log.KeyGeneration()))
 	if records, ok := a.stateMachine.(RecordStateMachine); ok && err == nil &&
 		records.Discarded() > a.appliedState.AppliedIndex {
 		err = fmt.Errorf("%w: retention has deleted the Raft log through index %d, but the replica has applied it "+
 			"only through index %d", store.ErrDamaged, records.Discarded(), a.appliedState.AppliedIndex)
 	}
+
 	if err == nil {
 		a.findDeadEntries(v)
 	}
@@ -67,10 +69,12 @@ func (a *applier) apply(m *raftpb.Message) {
 	for _, e := range m.GetEntries() {
 		a.applyEntry(e, w.Batch, began)
 	}
+
 	a.cfg.Counters.observeSince(&a.cfg.Counters.Apply, began)
 	a.appliedEntrySizes.recordAppliedEntries(a.cfg.Keep, m.GetEntries())
 	a.truncateLog()
 	a.putAppliedState(w.Batch)
+
 	b := a.appliedOffsetBounds()
 	w.CompletionMessage = &WriteCompleted{
 		ActorIncarnation:    a.cfg.Incarnation,
@@ -81,6 +85,7 @@ func (a *applier) apply(m *raftpb.Message) {
 		lastStable:          b.LastStable,
 		appliedIndex:        a.appliedState.AppliedIndex,
 	}
+
 	a.disk.pendingWrites++
 	a.submitWrite(w)
 	a.linearizableReads.completeAppliedReads()
@@ -104,6 +109,7 @@ func (a *applier) applyEntry(e *raftpb.Entry, b *store.Batch, committedAtNanos i
 	if at.Index != a.appliedState.AppliedIndex+1 {
 		panic("cannot apply a Raft entry: its index does not follow the last applied index")
 	}
+
 	a.appliedState.AppliedEntriesHash = raftcore.AddEntryToLogHash(a.appliedState.AppliedEntriesHash, at,
 		int32(e.GetType()), e.GetData())
 	a.appliedState.AppliedIndex = at.Index
@@ -120,8 +126,10 @@ func (a *applier) applyEntry(e *raftpb.Entry, b *store.Batch, committedAtNanos i
 	if len(e.GetData()) == 0 { // the no-op entry that starts a leader's term
 		return
 	}
+
 	entry, err := raftcore.DecodeEntry(e.GetData())
 	var newer *raftcore.NewerVersionError
+
 	// This build is too old to apply the entry. Skipping the entry would make this replica diverge
 	// from replicas on newer builds, so stop instead.
 	if errors.As(err, &newer) {
@@ -131,6 +139,7 @@ func (a *applier) applyEntry(e *raftpb.Entry, b *store.Batch, committedAtNanos i
 		a.cfg.Counters.Undecodable.Add(1)
 		return
 	}
+
 	outcomes := a.applyAtClusterVersion(&entry, at, b)
 	if entry.Origin == a.proposalOrigin && a.proposer.waiters.len() > 0 {
 		a.proposer.completeProposals(&entry, at, outcomes, committedAtNanos)
@@ -147,6 +156,7 @@ func (a *applier) applyAtClusterVersion(e *raftcore.Entry, at raftcore.Position,
 		a.appliedState.ClusterVersion = e.Version
 		a.appliedState.StateMachineHash = 0
 	}
+
 	e.Version = a.appliedState.ClusterVersion
 	before := len(b.Ops())
 	outcomes := a.stateMachine.Apply(at, e, b)
@@ -163,6 +173,7 @@ func (a *applier) applyConfChange(e *raftpb.Entry) {
 		a.cfg.Counters.Undecodable.Add(1)
 		return
 	}
+
 	a.appliedState.ConfState = cs
 	a.appliedState.Members = members
 	a.membersChanged = true
@@ -177,11 +188,13 @@ func (a *applier) reloadFromSnapshot() {
 	if err := a.openStateMachine(); err != nil {
 		panic(fmt.Errorf("cannot load the installed snapshot of Raft group %d: %w", a.cfg.Group, err))
 	}
+
 	a.reloadingSnapshot = false
 	a.raftCore.SetMembers(a.appliedState.Members)
 	a.raftCore.SetMembershipTargetID(a.appliedState.LastAssignmentID)
 	a.membersChanged = true
 	clear(a.nonMemberPeers)
+
 	b := a.appliedOffsetBounds()
 	a.cfg.Board.watches.resetBounds(b, a.cfg.Incarnation)
 	a.readWaiters.setReadableBounds(b)

@@ -45,6 +45,7 @@ func (b *Backlog) Tick() {
 	if b == nil {
 		return
 	}
+
 	now := b.nowTicks.Add(1)
 	if b.Progress == nil {
 		return
@@ -99,6 +100,7 @@ func (b *Backlog) recordWriteQueued() int64 {
 	if b == nil {
 		return 0
 	}
+
 	now := b.nowTicks.Load()
 	if b.pendingWrites.Add(1) == 1 {
 		b.oldestQueuedTick.Store(now)
@@ -121,9 +123,11 @@ func (b *Backlog) recordWritesFinished(writes int) {
 	if b == nil {
 		return
 	}
+
 	now := b.nowTicks.Load()
 	b.oldestQueuedTick.Store(now)
 	b.lastProgressTick.Store(now)
+
 	// Decrement pendingWrites last. Once it is 0, a concurrent recordWriteQueued call sets
 	// oldestQueuedTick and lastProgressTick. The Store calls above must not overwrite those values.
 	b.pendingWrites.Add(-int64(writes))
@@ -144,6 +148,7 @@ func (b *Backlog) recordThroughput(bytes int, startMillis int64) {
 	if b == nil || b.Clock == nil || bytes < throughputSampleBytesMin {
 		return
 	}
+
 	b.throughputWindowBytes += int64(bytes)
 	b.throughputWindowMillis += b.nowMillis() - startMillis
 	if b.throughputWindowMillis >= throughputWindowMillisMin {

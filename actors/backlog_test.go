@@ -66,18 +66,22 @@ func TestResponseWaitsForEarlierSyncedWrite(t *testing.T) {
 	r.diskStalled = true
 	r.queueForReplica(newInboundMessages(2, voteRequest(voteMsgType, 2, 7)))
 	first := r.runUntilIdle()
+
 	// Node 2 repeats its vote request and node 3 sends one too. Neither may get a response until
 	// the vote for node 2 is durable.
 	r.queueForReplica(newInboundMessages(2, voteRequest(voteMsgType, 2, 7)))
 	r.queueForReplica(newInboundMessages(3, voteRequest(voteMsgType, 3, 7)))
+
 	if out := slices.Concat(first, r.runUntilIdle()); countMessagesOfType(out, voteRespMsgType) != 0 ||
 		len(r.heldWrites) != 1 {
 		t.Fatalf("before the vote was fsynced: sent %v with %d writes pending, want no vote response and 1 write",
 			out, len(r.heldWrites))
 	}
+
 	if out := r.endDiskStall(); countMessagesOfType(out, voteRespMsgType) != 3 {
 		t.Fatalf("after the vote was fsynced: sent %v, want 3 vote responses", out)
 	}
+
 	r.diskStalled = true
 	r.queueForReplica(newInboundMessages(2, voteRequest(voteMsgType, 2, 7)))
 	if out := r.runUntilIdle(); countMessagesOfType(out, voteRespMsgType) != 1 {
@@ -98,6 +102,7 @@ func TestCampaignSuppressedByLogBacklog(t *testing.T) {
 	b.recordWriteStarted(since)
 	tickOverloadMonitor(b, ElectionTicksDefault+1)
 	r.queueForReplica(&StartCampaign{})
+
 	for range 3 * ElectionTicksDefault {
 		r.ticks.addTick()
 		r.queueForReplica(ticksPending{})
@@ -105,6 +110,7 @@ func TestCampaignSuppressedByLogBacklog(t *testing.T) {
 			t.Fatalf("follower with a write backlog sent %v, want no pre-votes", out)
 		}
 	}
+
 	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
 		Type: raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW,
 		Term: 1,
@@ -112,6 +118,7 @@ func TestCampaignSuppressedByLogBacklog(t *testing.T) {
 	if out := r.runUntilIdle(); countMessagesOfType(out, voteMsgType) != 0 {
 		t.Fatalf("follower with a write backlog sent %v after TimeoutNow, want no vote requests", out)
 	}
+
 	b.recordWritesFinished(1)
 	r.ticks.addTick()
 	r.queueForReplica(ticksPending{})
@@ -126,6 +133,7 @@ func TestLogWriteWaitTracksOldestWrite(t *testing.T) {
 	if b.Log() != 0 {
 		t.Fatalf("Backlog.Log() without writes = %d, want 0", b.Log())
 	}
+
 	b.recordWriteQueued()
 	tickOverloadMonitor(b, 3)
 	second := b.recordWriteQueued()
@@ -133,11 +141,13 @@ func TestLogWriteWaitTracksOldestWrite(t *testing.T) {
 	if b.Log() != 5 {
 		t.Errorf("Backlog.Log() = %d, want 5 ticks (age of the first write)", b.Log())
 	}
+
 	b.recordWritesFinished(1)
 	b.recordWriteStarted(second)
 	if b.Log() != 2 {
 		t.Errorf("Backlog.Log() = %d, want 2 ticks (age of the second write)", b.Log())
 	}
+
 	b.recordWritesFinished(1)
 	if b.Log() != 0 {
 		t.Errorf("Backlog.Log() after all writes finished = %d, want 0", b.Log())
@@ -171,6 +181,7 @@ func TestLogWriterBatchesAllQueuedWrites(t *testing.T) {
 	for range many {
 		r.system.Root.Send(r.logWriterPID, newTestWrite("k", true, nil, nil))
 	}
+
 	r.runUntilIdle()
 	if len(kv.keysPerCommit) != 1 || len(kv.keysPerCommit[0]) != many {
 		t.Fatalf("LogWriter made %d commits, want 1 with all %d writes", len(kv.keysPerCommit), many)
@@ -185,6 +196,7 @@ func TestLogWriterCommitsVotesFirst(t *testing.T) {
 	})
 	r.dispatcher.runUntilIdle()
 	kv.keysPerCommit = nil
+
 	one := actor.NewPID("here", "one")
 	two := actor.NewPID("here", "two")
 	large := func(key string, of *actor.PID) *WriteRequest {
@@ -192,17 +204,20 @@ func TestLogWriterCommitsVotesFirst(t *testing.T) {
 		w.Batch.Set([]byte(key), make([]byte, commitBytesMaxDefault))
 		return w
 	}
+
 	vote := func(key string, of *actor.PID) *WriteRequest {
 		w := newTestWrite(key, true, of, nil)
 		w.hardStateOnly = true
 		return w
 	}
+
 	for _, w := range []*WriteRequest{
 		large("a", one), large("b", one), vote("vote of one", one), vote("vote of two", two), large("c", two),
 		vote("later vote of two", two),
 	} {
 		r.system.Root.Send(r.logWriterPID, w)
 	}
+
 	r.runUntilIdle()
 	order := slices.Compact(slices.Concat(kv.keysPerCommit...))
 	if want := []string{"vote of two", "a", "b", "vote of one", "c", "later vote of two"}; !slices.Equal(order, want) {

@@ -22,6 +22,7 @@ func BenchmarkAppend(b *testing.B) {
 				r.electAsLeader()
 				ms := make([]any, batch)
 				b.ReportAllocs()
+
 				for i := 0; b.Loop(); i++ {
 					since := r.counters.nowNanos()
 					for j := range ms {
@@ -33,6 +34,7 @@ func BenchmarkAppend(b *testing.B) {
 					}
 					r.tickAndAckAll(0, ms...)
 				}
+
 				b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*batch), "ns/append")
 			})
 		}

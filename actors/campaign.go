@@ -62,10 +62,12 @@ func (c *campaigner) ticksToPassToRaft(ticks int) int {
 	if ticks == 0 || !c.cfg.Backlog.Overloaded() || isMetadataLeader {
 		return min(ticks, 1)
 	}
+
 	c.ticksIgnoredInOverload++
 	if c.ticksIgnoredInOverload < overloadTickSlowdown {
 		return 0
 	}
+
 	c.ticksIgnoredInOverload = 0
 	return 1
 }
@@ -101,6 +103,7 @@ func (c *campaigner) campaignIfDue(ticks int) {
 	if c.ticksUntilCampaign > 0 {
 		return
 	}
+
 	st := c.raftCore.Status()
 	if st.Leader != 0 {
 		c.campaignAttemptsLeft = 0
@@ -109,6 +112,7 @@ func (c *campaigner) campaignIfDue(ticks int) {
 	if st.Role == raftcore.Candidate || c.isDiskBacklogged() {
 		return
 	}
+
 	c.campaignAttemptsLeft--
 	c.ticksUntilCampaign = 1
 	if err := c.raftCore.Campaign(); err != nil {
@@ -131,12 +135,14 @@ func (c *campaigner) onVoteRequest(m *raftpb.Message) {
 	if t := m.GetType(); t != raftpb.MsgPreVote && t != raftpb.MsgVote || c.raftCore.Status().Leader != 0 {
 		return
 	}
+
 	last, err := c.log.LastIndex()
 	if err != nil {
 		// This replica's log cannot be compared with the candidate's, so keep any scheduled
 		// campaign.
 		return
 	}
+
 	term, err := c.log.Term(last)
 	switch {
 	case err != nil: // the logs cannot be compared; keep any scheduled campaign
@@ -161,6 +167,7 @@ func (c *campaigner) campaignInsteadOfCandidate(candidate uint64) {
 	if c.campaignAttemptsLeft == 0 {
 		lost = 0
 	}
+
 	rank, ok := positionInCampaignOrder(c.cfg.Group, c.appliedState.ConfState.GetVoters(), uint64(c.log.Replica()),
 		candidate, lost)
 	switch {
@@ -186,6 +193,7 @@ func (c *campaigner) onNodeExited(n raftcore.NodeID, delayTicks int) {
 	if leader == 0 || c.nodeOf(leader) != n || leader == c.log.Replica() {
 		return
 	}
+
 	if err := c.raftCore.ForgetLeader(); err != nil {
 		if !errors.Is(err, raftcore.ErrReplicaQuarantined) {
 			c.cfg.Logger.Warn("Raft leader's process has exited, but this follower cannot start an early election",
@@ -193,6 +201,7 @@ func (c *campaigner) onNodeExited(n raftcore.NodeID, delayTicks int) {
 		}
 		return
 	}
+
 	c.cfg.Counters.LeadersGone.Add(1)
 	rank, ok := positionInCampaignOrder(c.cfg.Group, c.appliedState.ConfState.GetVoters(),
 		uint64(c.log.Replica()), uint64(leader))

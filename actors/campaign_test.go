@@ -26,6 +26,7 @@ func TestFailoverElectsLeaderWithoutTicks(t *testing.T) {
 			g.nodes[2].queueForReplica(&NodeExited{Node: 1})
 			g.nodes[3].queueForReplica(&NodeExited{Node: 1})
 			g.runUntilIdle()
+
 			leader := 5 - behind
 			if behind == 1 {
 				leader = 2
@@ -48,15 +49,18 @@ func TestCampaignOrderDiffersByRaftGroup(t *testing.T) {
 				t.Fatalf("positionInCampaignOrder(group %d, voter %d) = %d, %v, want a unique position from 0 to 3",
 					g, self, turn, ok)
 			}
+
 			turns[turn] = true
 			if turn == 0 {
 				first[self]++
 			}
 		}
 	}
+
 	if !maps.Equal(first, map[uint64]int{1: 30, 3: 30, 5: 30, 8: 30}) {
 		t.Errorf("number of groups in which each voter campaigns first = %v, want 30 each", first)
 	}
+
 	for _, self := range []uint64{2, 4} {
 		if _, ok := positionInCampaignOrder(1, []uint64{1, 2}, self, 2); ok {
 			t.Errorf(
@@ -74,6 +78,7 @@ func TestCampaignDeferredAfterGrantingPreVote(t *testing.T) {
 	g.isolatedNodes[1] = true
 	g.nodes[3].queueForReplica(&NodeExited{Node: 1})
 	g.runUntilIdle()
+
 	last := g.nodes[3].status().Last
 	term := g.nodes[3].status().Term
 	for range 3 * campaignStaggerTicks {
@@ -88,9 +93,11 @@ func TestCampaignDeferredAfterGrantingPreVote(t *testing.T) {
 		}}})
 		g.tick(1)
 	}
+
 	if st := g.nodes[3].status(); st.Role != raftcore.Follower || st.Leader != 0 {
 		t.Errorf("status while granting pre-votes = %+v, want a follower without a leader", st)
 	}
+
 	g.tick(2 * campaignStaggerTicks) // long enough for node 2 or node 3 to win an election
 	if st := g.nodes[3].status(); st.Leader != 2 && st.Leader != 3 {
 		t.Errorf("status after the pre-votes stopped = %+v, want leader 2 or 3", st)
@@ -113,6 +120,7 @@ func TestElectionSucceedsIfFirstCandidateLags(t *testing.T) {
 		for _, id := range []raftcore.NodeID{1, 2, 3} {
 			g.nodes[id].crash()
 		}
+
 		g.nodes[2].queueForReplica(&StartCampaign{})
 		g.runUntilIdle()
 		for range c.asks {
@@ -120,6 +128,7 @@ func TestElectionSucceedsIfFirstCandidateLags(t *testing.T) {
 			g.nodes[2].queueForReplica(ticksPending{})
 			g.runUntilIdle()
 		}
+
 		if st := g.nodes[3].status(); st.Leader != 3 && (st.Leader != 1 || c.away == 1) {
 			t.Errorf("status after a restart with node %d down (0: none) = %+v, want a running node 1 or 3 as leader",
 				c.away, st)
@@ -135,6 +144,7 @@ func TestLateTicksStretchElectionTimeout(t *testing.T) {
 		for range 5 {
 			r.ticks.addTick()
 		}
+
 		r.queueForReplica(ticksPending{})
 		if countMessagesOfType(r.runUntilIdle(), preVoteMsgType) == 0 {
 			continue

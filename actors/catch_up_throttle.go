@@ -29,6 +29,7 @@ func (t *catchUpThrottle) admit(
 	if bytes == 0 {
 		return true
 	}
+
 	_, total := space.Bytes()
 	if total == 0 {
 		return true

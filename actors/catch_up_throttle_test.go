@@ -17,6 +17,7 @@ func TestCatchUpWaitsForDiskSpace(t *testing.T) {
 			Entries: []*raftpb.Entry{{Index: new(uint64(5)), Data: e.AppendTo(nil)}},
 		}
 	}
+
 	missedPack := newAppend("mrreplace-records", 5)
 
 	var space Space
@@ -53,6 +54,7 @@ func TestCatchUpWaitsForDiskSpace(t *testing.T) {
 	for range measurementsPerAppendWithoutRoom {
 		space.Update(low, total)
 	}
+
 	wantAdmitted("no room after the wait", missedPack, 1)
 
 	throttle.endReservation()

@@ -153,6 +153,7 @@ func (c *compactionScheduler) advanceTicks(ticks int) {
 	if c.ticksUntilJobCheck > 0 {
 		return
 	}
+
 	c.ticksUntilJobCheck = min(c.cfg.ElectionTicks, c.cfg.RetentionTicks)
 	if c.job != nil && c.job.finished.Load() {
 		c.compactionInProgress = false
@@ -162,16 +163,19 @@ func (c *compactionScheduler) advanceTicks(ticks int) {
 		!c.cfg.Gate.Version().Has(raftcore.FeatureCompaction) {
 		return
 	}
+
 	records, ok := c.stateMachine.(CompactedStateMachine)
 	if !ok {
 		return
 	}
+
 	s := records.Summary()
 	now := c.timeFromVoterClocks()
 	isClean := s.DirtyStart() == s.HighWatermark && !records.HasTombstonesToExpire()
 	if isClean || !now.Agreed || !c.needsNewJob(s.RowBytes, now.Millis) {
 		return
 	}
+
 	c.job = &CompactionJob{
 		Group:     c.cfg.Group,
 		Replica:   c.selfPID,
@@ -179,6 +183,7 @@ func (c *compactionScheduler) advanceTicks(ticks int) {
 		Policy:    c.cfg.Compaction,
 		NowMillis: now.Millis,
 	}
+
 	c.uncompactedBytesAtJobStart = s.RowBytes
 	c.cfg.Compact(c.job)
 }
@@ -226,6 +231,7 @@ func (c *compactionScheduler) proposeIfSettingsConfirmed() {
 	if m == nil || !c.settingsChecker.checkOrRequestConfirmation() {
 		return
 	}
+
 	// Cancel the job if the voters' clocks disagree. Tombstone retention is measured from the
 	// timestamp of the compaction's last Raft entry, so a wrong time could remove tombstones too
 	// early.
@@ -233,11 +239,13 @@ func (c *compactionScheduler) proposeIfSettingsConfirmed() {
 		c.cancelJob()
 		return
 	}
+
 	c.commandsInFlight = m
 	c.completedCommandCount = 0
 	c.acceptedCommandCount = 0
 	c.lastCommandIndex = 0
 	c.commandsAwaitingSettings = nil
+
 	for _, payload := range m.Payloads {
 		c.proposer.queuedProposals = append(c.proposer.queuedProposals, &Propose{
 			Payload:             payload,
@@ -266,6 +274,7 @@ func (c *compactionScheduler) OnProposalResult(res ProposeResult) {
 	default:
 		c.cancelJob()
 	}
+
 	c.completedCommandCount++
 	c.onAppliedStateStored(c.storedAppliedIndex)
 }

@@ -18,6 +18,7 @@ func TestOperatorReplacementCancelsRunningPass(t *testing.T) {
 		c.Compaction = compaction.Policy{Enabled: true}
 		c.Compact = func(j *CompactionJob) { job = j }
 	})
+
 	r.electAsLeader()
 	r.commitPayload(encodeTestBatch(1))
 	r.tickWithFollowerAcks(testRetentionCheckTicks)

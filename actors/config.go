@@ -180,6 +180,7 @@ func (c ReplicaConfig) withDefaults() ReplicaConfig {
 	if c.RetentionTicks == 0 {
 		c.RetentionTicks = retentionCheckTicksDefault
 	}
+
 	c.TurnMessagesMax = cmp.Or(c.TurnMessagesMax, messagesPerIterationMax)
 	c.ShortEntriesBytesMax = cmp.Or(c.ShortEntriesBytesMax, lowDiskAppendBytesMax)
 	c.MinuteTicks = cmp.Or(c.MinuteTicks, TicksPerMinuteDefault)

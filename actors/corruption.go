@@ -40,11 +40,13 @@ func (m *sharedState) recordCorruption(err error) {
 	if _, repairable := damage.CorruptEntryRef(); repairable {
 		return
 	}
+
 	if generation, known := damage.KeyGeneration(); known && generation != m.log.KeyGeneration() {
 		// The corrupt data is not part of this replica's current data, so ignore it. It belongs to
 		// a replaced replica, or to a snapshot that is not installed.
 		return
 	}
+
 	m.cfg.Logger.Error("replica is corrupt and keeps running until the controller can safely replace it",
 		"group", m.cfg.Group, "file", damage.File, "err", damage)
 	m.corruption = damage
@@ -106,6 +108,7 @@ func (l *raftStorage) toRaftError(i uint64, err error) error {
 	if l.replicaState.raftCore == nil || raftcore.Index(i) > l.replicaState.raftCore.Status().Applied {
 		panic(damage)
 	}
+
 	l.replicaState.recordCorruption(damage)
 	l.lastReadCorrupt = true
 	return raft.ErrCompacted

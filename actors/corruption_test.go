@@ -20,6 +20,7 @@ func newCorruptLeader(t *testing.T, configure func(*ReplicaConfig)) *fixture {
 		c.CacheBytes = 1
 		configure(c)
 	})
+
 	r.electAsLeader()
 	for _, p := range []string{"a", "b", "c"} {
 		ms, _ := newProposals(t, p)
@@ -28,6 +29,7 @@ func newCorruptLeader(t *testing.T, configure func(*ReplicaConfig)) *fixture {
 			2)))
 		r.runUntilIdle()
 	}
+
 	if n, err := kv.CorruptMatchingValues(testGroupID, rot.IsEntryKey); n < 3 || err != nil {
 		t.Fatalf("CorruptMatchingValues(all entries) = %d, %v, want at least 3 entries", n, err)
 	}
@@ -63,6 +65,7 @@ func TestCorruptReplicaKeepsRunning(t *testing.T) {
 		&store.CorruptionError{Group: testGroupID, File: rot.CorruptFileName},
 	})
 	r.runUntilIdle()
+
 	st := r.status()
 	if len(r.panics) != 0 || st.Damage != rot.CorruptFileName || st.Failure != "" || !st.Standing().Corrupt {
 		t.Fatalf(

@@ -107,6 +107,7 @@ func (c *Counters) EachHistogram(f func(name, label, value, help string, r measu
 				"from the proposal to fsync on a majority. "+
 				"apply: from commit to apply.", s.d.Read())
 	}
+
 	f("replica_entry_appends", "", "",
 		"Number of client appends and internal commands batched into each Raft log entry.", c.EntryAppends.Read())
 	f("replica_replication_duration_seconds", "", "",

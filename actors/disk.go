@@ -40,11 +40,13 @@ func (d *diskWriteTracker) submitStorageAppend(effects *raftcore.Effects, u *Raf
 	w.Sync = effects.MustSync
 	w.hardStateOnly = len(m.GetEntries()) == 0 && m.GetSnapshot() == nil
 	d.log.Append(w.Batch, m)
+
 	// Let the store treat a follower's entries as rarely read (cold), because most clients read from
 	// the leader.
 	if d.leaderTerm == 0 && d.cfg.Gate.Version().Has(raftcore.FeatureJournalFollowerDataLast) {
 		w.Batch.MarkCold()
 	}
+
 	done := &WriteCompleted{ActorIncarnation: d.cfg.Incarnation, SnapshotInstalled: m.GetSnapshot() != nil}
 	w.entryCount, done.submittedAtNanos = len(m.GetEntries()), d.cfg.Counters.nowNanos()
 	if d.traces.tracedEntries != nil || d.traces.incomingWrites != nil || d.traces.election != nil {
@@ -53,6 +55,7 @@ func (d *diskWriteTracker) submitStorageAppend(effects *raftcore.Effects, u *Raf
 	if done.SnapshotInstalled {
 		d.snapshotReceiver.onSnapshotInstalled(m)
 	}
+
 	for _, resp := range m.GetResponses() {
 		switch {
 		case raftcore.ReplicaID(resp.GetTo()) == d.log.Replica():
@@ -73,12 +76,14 @@ func (d *diskWriteTracker) submitStorageAppend(effects *raftcore.Effects, u *Raf
 			}
 		}
 	}
+
 	if len(done.Responses) > 0 {
 		w.CompletionMessage = done
 		d.pendingWrites++
 		done.proposalCount = d.metrics.proposalsAwaitingLogWrite
 		d.metrics.proposalsAwaitingLogWrite = 0
 	}
+
 	d.submitWriteUnlessEmpty(w, done)
 	return answered
 }
@@ -161,15 +166,18 @@ func (d *diskWriteTracker) transferLeadershipIfStalled() {
 	if d.leaderTerm == 0 || d.stallTicks < d.stallTicksBeforeTransfer || d.leaderTransfer.hasPendingWork() {
 		return
 	}
+
 	to := d.leaderTransfer.pickSuccessor(nil)
 	if to == 0 { // no eligible follower; retry on the next tick
 		return
 	}
+
 	d.stallTicksBeforeTransfer = d.stallTicks + d.cfg.ElectionTicks
 	d.cfg.Counters.StallHandovers.Add(1)
 	d.cfg.Logger.Warn("disk stalled; transferring leadership to another node",
 		"group", d.cfg.Group, "ticks", d.stallTicks, "to", d.appliedState.Members[to])
 	d.leaderTransfer.beginTransfer(&TransferLeadership{ToReplica: to})
+
 	// A leadership transfer normally waits for pending appends to commit first. Skip that wait,
 	// because the stalled disk blocks them.
 	d.leaderTransfer.leaderTransferState.ticksUntilTimeout = 0
@@ -242,10 +250,12 @@ func (a *fsyncBarrier) registerPendingFsync(w *WriteRequest) {
 func (a *fsyncBarrier) popUnblockedWrite(w *WriteRequest) *WriteRequest {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	if len(a.heldWrites) == 0 || a.heldWrites[0].fsyncBarrierSeq > w.fsyncBarrierSeq {
 		a.durableWriteCount = w.fsyncBarrierSeq
 		return nil
 	}
+
 	first := a.heldWrites[0]
 	a.heldWrites[0] = nil
 	a.heldWrites = a.heldWrites[1:]
@@ -283,9 +293,11 @@ func (o *heldResponseSender) sendResponses(ctx actor.SenderContext, w *WriteRequ
 		}
 		o.peerSender.Send(out.Node, out.Envelope)
 	}
+
 	for _, u := range w.heldRPCResponses {
 		u.reply.OnRPCResponse(u.response)
 	}
+
 	if w.CompletionMessage != nil {
 		ctx.Send(w.Requester, w.CompletionMessage)
 	}

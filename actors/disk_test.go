@@ -23,11 +23,13 @@ func TestDiskStallIncludesStateMachineWrites(t *testing.T) {
 	if !ends[0].completed || ends[0].Err != nil || r.status().Stalled {
 		t.Fatalf("append = %+v with status %+v, want it completed with no error and no stall yet", ends[0], r.status())
 	}
+
 	for range ElectionTicksDefault {
 		r.ticks.addTick()
 		r.queueForReplica(ticksPending{})
 		r.runUntilIdle()
 	}
+
 	if !r.status().Stalled {
 		t.Fatalf("status after a state machine write blocked for an election timeout = %+v, want Stalled", r.status())
 	}
@@ -38,10 +40,12 @@ func TestDiskNotStalledWhileMakingProgress(t *testing.T) {
 	r := newFixtureWith(t, nil, func(cfg *ReplicaConfig) { cfg.Backlog = log })
 	r.electAsLeader()
 	r.diskStalled = true // block this replica's writes, but not those of other replicas
+
 	ms, _ := newProposals(t, "a")
 	r.queueForReplica(ms...)
 	r.runUntilIdle()
 	log.recordWriteQueued()
+
 	beats := func(ticks int, others bool) (n int) {
 		for range ticks {
 			log.Tick()
@@ -52,6 +56,7 @@ func TestDiskNotStalledWhileMakingProgress(t *testing.T) {
 		}
 		return n
 	}
+
 	// The leader should send one heartbeat per tick to each of its two followers, for five election
 	// timeouts.
 	const both = 2 * 5 * ElectionTicksDefault
@@ -60,6 +65,7 @@ func TestDiskNotStalledWhileMakingProgress(t *testing.T) {
 		t.Fatalf("while other writes complete: %d heartbeats in %d ticks, %d leader transfers, stalled %v, "+
 			"want 2 per tick, 0, false", n, both/2, r.counters.StallHandovers.Load(), r.status().Stalled)
 	}
+
 	progress := uint64(0)
 	log.Progress = func() uint64 {
 		progress++
@@ -68,6 +74,7 @@ func TestDiskNotStalledWhileMakingProgress(t *testing.T) {
 	if n := beats(5*ElectionTicksDefault, false); n != both {
 		t.Fatalf("leader sent %d heartbeats while the disk made progress on other work, want %d", n, both)
 	}
+
 	log.Progress = nil
 	beats(ElectionTicksDefault+1, false)
 	if !r.status().Stalled || r.counters.StallHandovers.Load() != 1 {
@@ -125,6 +132,7 @@ func TestFollowerMarksEntriesAsRarelyRead(t *testing.T) {
 		ms, _ := newProposals(t, payload)
 		r.queueForReplica(ms...)
 	}
+
 	for name, c := range map[string]struct {
 		version raftcore.Version
 		append  func(*fixture)

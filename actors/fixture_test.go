@@ -96,9 +96,11 @@ func (m *payloadListMachine) Bounds() (raftcore.Offset, raftcore.Offset) {
 func (r *fixture) Send(to raftcore.NodeID, env *raftv1.Envelope) {
 	r.sentMessages = append(r.sentMessages, sentMessage{to, env})
 }
+
 func (r *fixture) SendControl(to raftcore.NodeID, c *raftv1.Control) {
 	r.sentControlMessages = append(r.sentControlMessages, sentControlMessage{to, c})
 }
+
 func (r *fixture) SteadyMillis() int64 { return r.nowMillis }
 func (r *fixture) NowMillis() int64    { return 1_700_000_000_000 + r.nowMillis }
 
@@ -133,6 +135,7 @@ func newFixtureWith(t testing.TB, wrapStore func(store.KV) store.KV, configure f
 		publishedStatus: &Board{},
 		ticks:           &TickCount{},
 	}
+
 	r.kv = store.NewMem()
 	b := new(store.Batch)
 	store.PutBirth(b, store.Birth{
@@ -140,12 +143,14 @@ func newFixtureWith(t testing.TB, wrapStore func(store.KV) store.KV, configure f
 		Replica: 1,
 		Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3},
 	})
+
 	if err := r.kv.Commit(b, true); err != nil {
 		t.Fatal(err)
 	}
 	if wrapStore != nil {
 		r.kv = wrapStore(r.kv)
 	}
+
 	silent := slog.New(slog.NewTextHandler(io.Discard, nil))
 	r.system = actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return silent }))
 	opts := []actor.PropsOption{
@@ -154,6 +159,7 @@ func newFixtureWith(t testing.TB, wrapStore func(store.KV) store.KV, configure f
 			r.panics = append(r.panics, reason)
 		})),
 	}
+
 	var asked ReplicaConfig
 	configure(&asked)
 	r.logWriterPID = r.system.Root.Spawn(LogWriterProps(LogWriterConfig{
@@ -165,11 +171,13 @@ func newFixtureWith(t testing.TB, wrapStore func(store.KV) store.KV, configure f
 		Gate:      asked.Gate,
 		Backlog:   asked.Backlog,
 	}, opts...))
+
 	gate := r.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		w, ok := ctx.Message().(*WriteRequest)
 		if !ok {
 			return
 		}
+
 		if done, ok := w.CompletionMessage.(*WriteCompleted); r.diskStalled ||
 			ok && done.IsStateMachineWrite && r.holdStateMachineWrites {
 			r.heldWrites = append(r.heldWrites, w)
@@ -177,6 +185,7 @@ func newFixtureWith(t testing.TB, wrapStore func(store.KV) store.KV, configure f
 		}
 		ctx.Send(r.logWriterPID, w)
 	}, opts...))
+
 	cfg := ReplicaConfig{
 		Group:       testGroupID,
 		Node:        1,
@@ -194,8 +203,10 @@ func newFixtureWith(t testing.TB, wrapStore func(store.KV) store.KV, configure f
 		Core:        &r.raftCounters,
 		Logger:      silent,
 	}
+
 	configure(&cfg)
 	opts = append(opts, actor.WithMailbox(func() actor.Mailbox { return newBatchingMailbox(0) }))
+
 	// Like ReplicaProps, but keeps a pointer to the Replica.
 	r.replicaPID = r.system.Root.Spawn(actor.PropsFromProducer(func() actor.Actor {
 		r.replicaActor = newReplica(cfg)
@@ -251,6 +262,7 @@ func (r *fixture) electAsLeader() {
 		ask := requireOneMessage(r.t, r.runUntilIdle(), step.ask, 2)
 		r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: step.answer, Term: ask.Term}))
 	}
+
 	app := requireOneMessage(r.t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 	r.queueForReplica(newAppendAck(app))
 	r.runUntilIdle()
@@ -282,6 +294,7 @@ func requireOneMessage(t testing.TB, out []sentMessage, typ raftv1.MessageType, 
 			found = s.env
 		}
 	}
+
 	if found == nil {
 		t.Fatalf("replica sent %v, want one %v to node %d", out, typ, to)
 	}

@@ -82,6 +82,7 @@ func (t *followerLagTracker) onRaftMessage(m *raftpb.Message) {
 		t.lastLeaderMessageTerm = m.GetTerm()
 		t.recordLostLeaderContact()
 	}
+
 	t.ticksSinceLeaderMessage = 0
 	if kind == raftpb.MsgApp && t.reconnectWaitTicksLeft > 0 {
 		// Only an append carries the leader's real commit index. A heartbeat's commit index is
@@ -126,11 +127,13 @@ func (t *followerLagTracker) isInSync(st raftcore.Status, quiesced bool) bool {
 		t.ticksSinceLeaderMessage = 0
 		t.reconnectWaitTicksLeft = 0
 	}
+
 	if st.Role != raftcore.Follower || st.Leader == 0 || st.Term != t.lastLeaderMessageTerm ||
 		t.ticksSinceLeaderMessage >= t.cfg.ElectionTicks {
 		t.recordLostLeaderContact()
 		return false
 	}
+
 	return t.reconnectWaitTicksLeft == 0 && st.Term >= t.termNeededForSync &&
 		st.Applied >= t.appliedIndexNeededForSync && t.appliedState.AppliedTerm == st.Term &&
 		t.fatalErr == nil && !t.reloadingSnapshot &&
@@ -144,12 +147,14 @@ func (t *followerLagTracker) advanceTicks(ticks int) {
 	} else if t.newTermAnnouncementsLeft == newTermAnnouncementsMax {
 		t.announceNewTerm()
 	}
+
 	t.ticksSinceLeaderMessage += ticks
 	t.reconnectWaitTicksLeft = max(0, t.reconnectWaitTicksLeft-ticks)
 	t.ticksSinceLagCheck += ticks
 	if t.ticksSinceLagCheck < t.cfg.ElectionTicks {
 		return
 	}
+
 	st := t.raftCore.Status()
 	t.ticksSinceLagCheck = 0
 	t.commitAtPreviousCheck = t.commitAtLastCheck
@@ -158,6 +163,7 @@ func (t *followerLagTracker) advanceTicks(ticks int) {
 		t.notifyLaggingVoters(t.commitAtPreviousCheck)
 		return
 	}
+
 	t.announceNewTerm()
 	if st.Applied < t.commitAtPreviousCheck {
 		// The follower has committed entries that it is slow to apply.
@@ -185,6 +191,7 @@ func (t *followerLagTracker) announceNewTerm() {
 	if t.newTermAnnouncementsLeft == 0 {
 		return
 	}
+
 	if t.raftCore.Status().Term > t.lastTermAsLeader {
 		t.newTermAnnouncementsLeft--
 		for _, id := range t.appliedState.ConfState.GetVoters() {

@@ -17,6 +17,7 @@ func newGroupWithInSyncFollowers(t *testing.T, quiesces bool) *testRaftGroup {
 	for _, m := range g.nodes { // order does not matter
 		m.versionGate.setVersion(raftcore.Version8)
 	}
+
 	g.propose("one")
 	g.tick(3)
 	g.wantInSync(false, true, true)
@@ -45,6 +46,7 @@ func TestFollowerWithoutAppendsIsOutOfSync(t *testing.T) {
 	if st := g.nodes[1].status(); !st.IsInSyncVoter(st.Progress[1]) || st.IsInSyncVoter(st.Progress[2]) {
 		t.Errorf("leader status = %+v, want node 2 in sync and node 3 out of sync", st)
 	}
+
 	g.nodes[3].dropsIncoming = nil
 	g.tick(3)
 	g.wantInSync(false, true, true)
@@ -98,12 +100,14 @@ func TestQuiescedFollowerOnOneWayLinkIsOutOfSync(t *testing.T) {
 		g.tickUntil("the leader quiesces", func() bool { return g.nodes[1].status().Quiet })
 		g.wantInSync(false, true, true)
 		g.dropControlMessagesTo[3] = false
+
 		if quiesceLost {
 			g.tick(retentionCheckTicksDefault)
 		} else {
 			g.propose("three")
 			g.tick(1)
 		}
+
 		g.wantInSync(false, true, false)
 	}
 }
@@ -127,12 +131,14 @@ func TestFollowerInSyncUnderLowerTermLeader(t *testing.T) {
 	for _, id := range []raftcore.NodeID{2, 3} {
 		g.nodes[id].dropsIncoming = func(e *raftv1.Envelope) bool { return e.GetFromReplica() == 1 }
 	}
+
 	abandonedTerm := g.nodes[1].status().Term + 10
 	g.nodes[1].queueForReplica(&InboundMessages{
 		From: 2,
 		Envelopes: []*raftv1.Envelope{{GroupId: uint64(testGroupID), FromReplica: 2, ToReplica: 1,
 			Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: abandonedTerm}},
 	})
+
 	g.runUntilIdle()
 	g.tick(1)
 	g.wantInSync(false, false, false) // nodes 2 and 3 have learned that node 1 was deposed
@@ -168,6 +174,7 @@ func TestIdleFollowerStaysInSyncWithoutMessages(t *testing.T) {
 		t.Fatalf("idle group sent %d messages and %d notifications, want none and all replicas quiesced",
 			g.sentMessageCount-before, watcher.visibleChanges)
 	}
+
 	follower.queueForReplica(&FollowerLagNotice{Term: follower.status().Term, Commit: follower.status().Commit + 1})
 	g.runUntilIdle()
 	g.wantInSync(false, true, false)
@@ -189,11 +196,13 @@ func TestFollowerIsInSyncAfterLateQuiescing(t *testing.T) {
 	for _, deliver := range g.delayedCommitUpdates {
 		deliver()
 	}
+
 	g.nodes[3].ticks.addTick()
 	g.dispatcher.runOne() // node 3 applies the last entry; its write stays pending
 	for range ElectionTicksDefault - 1 {
 		g.nodes[3].ticks.addTick()
 	}
+
 	g.runUntilIdle()
 	g.tickUntil("all are quiesced", g.allQuiesced)
 	g.wantInSync(false, true, true)

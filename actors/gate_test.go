@@ -17,6 +17,7 @@ func storedVersion(t *testing.T, kv store.KV) raftcore.Version {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	n, _, err := store.LoadNodeRecord(v)
 	if err := errors.Join(err, v.Close()); err != nil {
 		t.Fatal(err)
@@ -66,6 +67,7 @@ func TestVersionGateBlocksOldBuildsBeforeWrite(t *testing.T) {
 		}
 		return nil
 	})
+
 	r.runUntilIdle()
 	r.queueForReplica(appendFromLeader(initialPosition, &raftcore.Entry{Payloads: [][]byte{[]byte("early")}}))
 	r.runUntilIdle()
@@ -73,17 +75,20 @@ func TestVersionGateBlocksOldBuildsBeforeWrite(t *testing.T) {
 		t.Fatalf("after an unversioned entry: blockOlderBuilds calls %v, gate version %d, "+
 			"replica version %d, want none, 2, 0", closed, gate.Version(), r.status().Version)
 	}
+
 	r.queueForReplica(appendFromLeader(raftcore.Position{Index: 2, Term: 5}, &raftcore.Entry{
 		Version:  raftcore.Version3,
 		Payloads: [][]byte{[]byte("late")},
 	}))
 	r.runUntilIdle()
+
 	if !slices.Equal(closed, []raftcore.Version{raftcore.Version3}) || gate.Version() != raftcore.Version3 ||
 		storedVersion(t, r.kv) != raftcore.Version3 {
 		t.Errorf(
 			"after a version 3 entry: blockOlderBuilds calls %v, gate version %d, store version %d, want [3], 3, 3",
 			closed, gate.Version(), storedVersion(t, r.kv))
 	}
+
 	if r.status().Version != raftcore.Version3 || len(r.stateMachine.payloads) != 2 {
 		t.Errorf("replica applied %v at version %d, want 2 payloads at version 3",
 			r.stateMachine.payloads, r.status().Version)
@@ -114,13 +119,16 @@ func TestProposalUsesStoreClusterVersion(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		r.queueForReplica(newAppendAck(app))
 		r.runUntilIdle()
 		return &e
 	}
+
 	if e := propose(); e.Version != 0 {
 		t.Errorf("entry version before the store upgrade = %d, want 0", e.Version)
 	}
+
 	raise := &WriteRequest{Batch: new(store.Batch)}
 	raise.Batch.Require(raftcore.Version3)
 	r.system.Root.Send(r.logWriterPID, raise)
@@ -139,6 +147,7 @@ func TestApplyUnknownVersionStopsReplica(t *testing.T) {
 	}))
 	r.runUntilIdle()
 	var newer *raftcore.NewerVersionError
+
 	if len(r.panics) != 1 || !errors.As(r.panics[0].(error), &newer) || storedVersion(t, r.kv) != raftcore.Version2 {
 		t.Errorf(
 			"after an entry of an unknown version: panics %v, store version %d, "+

@@ -70,6 +70,7 @@ func (c *groupCoordinator) handleRequest(m *ConsumerGroupRequest) {
 		c.requestsAwaitingActivation = append(c.requestsAwaitingActivation, m)
 		return
 	}
+
 	c.detectProcessPause()
 	// Confirm leadership before serving an offset fetch. A deposed leader could return a stale
 	// offset, and the consumer would then read records twice.
@@ -80,6 +81,7 @@ func (c *groupCoordinator) handleRequest(m *ConsumerGroupRequest) {
 		})
 		return
 	}
+
 	c.activeCoordinator.Serve(r)
 }
 
@@ -128,6 +130,7 @@ func (w requestAwaitingReadIndex) OnEndOffset(_, _ raftcore.Offset, _ uint64, er
 		w.request.Refuse(err)
 		return
 	}
+
 	w.coordinator.onLeadershipConfirmed(w.processResumedAtMillis)
 	w.coordinator.activeCoordinator.Serve(w.request)
 }
@@ -139,6 +142,7 @@ func (c *groupCoordinator) activateIfLeader() {
 	if !ok || c.activeCoordinator != nil || c.leaderTerm == 0 || c.appliedState.AppliedTerm != c.leaderTerm {
 		return
 	}
+
 	c.rebalancesAlreadyCounted, c.lastPauseCheckMillis, c.processResumedAtMillis = 0, c.clock.SteadyMillis(), 0
 	c.activeCoordinator = coordinator.NewCoordinator(machine, c.leaderTerm, c.cfg.Coordinator, c.cfg.Topics,
 		c.proposeCommand)
@@ -196,6 +200,7 @@ func (c *groupCoordinator) runCommandCallbacks() {
 			e.callback(e.err)
 		}
 	}
+
 	if len(c.proposer.queuedProposals)+len(c.linearizableReads.pendingReads) > before {
 		c.scheduleLoopIteration()
 	}
@@ -209,6 +214,7 @@ func (c *groupCoordinator) deactivate(err error) {
 		c.activeCoordinator.Shutdown(err)
 		c.activeCoordinator = nil
 	}
+
 	for _, m := range c.requestsAwaitingActivation {
 		m.Request.Refuse(err)
 	}
@@ -219,12 +225,14 @@ func (c *groupCoordinator) advanceTicks(ticks int) {
 	if c.activeCoordinator == nil {
 		return
 	}
+
 	c.detectProcessPause()
 	c.activeCoordinator.AdvanceClock(c.ticksToMillis(ticks))
 	c.ticksUntilExpiryCheck -= ticks
 	if c.ticksUntilExpiryCheck > 0 {
 		return
 	}
+
 	c.ticksUntilExpiryCheck = offsetExpiryCheckMinutes * c.cfg.MinuteTicks
 	if t := c.timeFromVoterClocks(); t.Agreed && c.cfg.TopicDeleted != nil {
 		c.activeCoordinator.ExpireOffsets(t.Millis, c.cfg.TopicDeleted, c.cfg.TopicMissedTo)

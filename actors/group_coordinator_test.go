@@ -39,10 +39,12 @@ func TestCoordinatorCommitWaitsForQuorum(t *testing.T) {
 	got := &replyRecorder{}
 	r.electAsLeader()
 	r.queueForReplica(got.offsetCommitRequest())
+
 	out := r.runUntilIdle()
 	if len(got.errs) > 0 {
 		t.Fatalf("offset commit returned %v before its entry was replicated, want no response", got.errs)
 	}
+
 	r.queueForReplica(newAppendAck(requireOneMessage(t, out, raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.runUntilIdle()
 	if len(got.errs) != 1 || got.errs[0] != nil {
@@ -72,6 +74,7 @@ func TestCoordinatorRejectsStaleTermProposal(t *testing.T) {
 	if !errors.As(res.Err, &not) {
 		t.Errorf("Propose(stale term) = %+v, want NotLeaderError", res)
 	}
+
 	last := r.status().Last
 	if last != raftcore.Index(2) {
 		t.Errorf("last index after a rejected proposal = %d, want 2", last)
@@ -90,6 +93,7 @@ func TestCoordinatorStepDownFailsWaiters(t *testing.T) {
 		Protocols:            []*coordinatorv1.Protocol{{Name: "range"}},
 		Reply:                func(_ coordinator.JoinResponse, err error) { got.reply(err) },
 	}
+
 	r.queueForReplica(got.offsetCommitRequest(), &ConsumerGroupRequest{Request: join})
 	r.runUntilIdle()
 	r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{
@@ -113,8 +117,10 @@ func TestCoordinatorConfirmsLeaderAfterPause(t *testing.T) {
 	if len(got.errs) != 1 {
 		t.Fatalf("consumer heartbeat responses before the pause = %v, want 1", got.errs)
 	}
+
 	r.nowMillis += 5000
 	r.ticks.addTick()
+
 	// The pause must be detected even if a tick arrives before the request.
 	r.queueForReplica(ticksPending{})
 	r.runUntilIdle()
@@ -124,10 +130,12 @@ func TestCoordinatorConfirmsLeaderAfterPause(t *testing.T) {
 			Reply: func(coordinator.GroupOffsetsResponse, error) { surveyed = true },
 		},
 	})
+
 	r.runUntilIdle()
 	if !surveyed {
 		t.Error("GroupOffsetsRequest got no response after the pause, want one without a leadership check")
 	}
+
 	r.queueForReplica(beat)
 	ask := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
 	if len(got.errs) != 1 {
@@ -135,16 +143,19 @@ func TestCoordinatorConfirmsLeaderAfterPause(t *testing.T) {
 			"consumer heartbeat responses before leadership was confirmed = %v, "+
 				"want only the 1 from before the pause", got.errs)
 	}
+
 	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
 		Type:    raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE,
 		Term:    ask.Term,
 		Context: ask.Context,
 	}))
+
 	r.runUntilIdle()
 	if len(got.errs) != 2 || !errors.Is(got.errs[1], coordinator.ErrUnknownMember) {
 		t.Fatalf("consumer heartbeat responses after leadership was confirmed = %v, want 2, the last ErrUnknownMember",
 			got.errs)
 	}
+
 	r.queueForReplica(beat)
 	r.runUntilIdle()
 	if len(got.errs) != 3 {
@@ -166,6 +177,7 @@ func TestConsumerRebalanceBlocksLeaderBalancing(t *testing.T) {
 			Reply:                func(_ coordinator.JoinResponse, err error) { got.reply(err) },
 		},
 	})
+
 	r.runUntilIdle()
 	balance := r.requestLeaderTransfer(TransferLeadership{ToReplica: 2, Term: r.status().Term})
 	stop := r.requestLeaderTransfer(TransferLeadership{ToNode: 2})

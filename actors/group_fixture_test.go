@@ -40,6 +40,7 @@ func (m *persistentMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *st
 		if at.Index < m.lastAppliedIndex {
 			panic("applied twice")
 		}
+
 		m.lastAppliedIndex = at.Index
 		n := len(m.payloads)
 		b.Set(binary.BigEndian.AppendUint64(append(slices.Clone(m.prefix), 0), uint64(n)),
@@ -121,6 +122,7 @@ func newGroupWithQuiescence(t *testing.T, logLimits Keep, enableQuiescence bool)
 		logLimits:             logLimits,
 		quiescenceEnabled:     enableQuiescence,
 	}
+
 	g.system = actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return silent }))
 	for id := raftcore.NodeID(1); id <= testVoterCount; id++ {
 		b := new(store.Batch)
@@ -131,6 +133,7 @@ func newGroupWithQuiescence(t *testing.T, logLimits Keep, enableQuiescence bool)
 		})
 		g.addNode(id, b)
 	}
+
 	g.runUntilIdle()
 	g.tickUntil("node 1 leads", func() bool {
 		return g.nodes[1].status().Role == raftcore.Leader && g.nodes[2].status().Leader == 1
@@ -165,12 +168,14 @@ func (m *testNode) start() {
 			m.group.panics = append(m.group.panics, reason)
 		})),
 	}
+
 	m.logWriterPID = m.group.system.Root.Spawn(LogWriterProps(LogWriterConfig{
 		Log:       m.kv,
 		Sender:    m,
 		OnFailure: func(err error) { m.group.t.Errorf("LogWriter of node %d failed: %v", m.id, err) },
 		Counters:  &m.counters,
 	}, opts...))
+
 	m.replicaPID = m.group.system.Root.Spawn(ReplicaProps(ReplicaConfig{
 		Group:       testGroupID,
 		Node:        m.id,
@@ -218,6 +223,7 @@ func (m *testNode) Send(to raftcore.NodeID, env *raftv1.Envelope) {
 		if target.dropsIncoming != nil && target.dropsIncoming(env) {
 			return
 		}
+
 		env = proto.Clone(env).(*raftv1.Envelope)
 		if m.group.delayCommitUpdatesTo[to] && env.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND &&
 			len(env.GetEntries()) == 0 {
@@ -226,6 +232,7 @@ func (m *testNode) Send(to raftcore.NodeID, env *raftv1.Envelope) {
 			})
 			return
 		}
+
 		m.group.system.Root.Send(target.replicaPID, &InboundMessages{From: m.id, Envelopes: []*raftv1.Envelope{env}})
 	}
 }
@@ -236,6 +243,7 @@ func (m *testNode) SendControl(to raftcore.NodeID, c *raftv1.Control) {
 	if target == nil || m.group.isolatedNodes[m.id] || m.group.isolatedNodes[to] || m.group.dropControlMessagesTo[to] {
 		return
 	}
+
 	switch c.GetKind() { // convert control messages to actor messages, as the Router does
 	case raftv1.Control_KIND_QUIESCE:
 		m.group.nodes[to].queueForReplica(&LeaderQuiesced{
@@ -342,15 +350,18 @@ func (c *snapshotStream) sendNextChunk() RaftRPCResponse {
 			return RaftRPCResponse{Err: err}
 		}
 	}
+
 	data, last, err := c.source.Chunk(c.nextChunk)
 	if err != nil {
 		return RaftRPCResponse{Err: err}
 	}
+
 	a := c.sendChunk(c.offset, data, last)
 	if a.Err == nil && a.Snapshot == nil {
 		c.nextChunk = c.nextChunk + 1
 		c.offset = c.offset + uint64(len(data))
 	}
+
 	c.sentLastChunk = last
 	return a
 }
@@ -368,12 +379,14 @@ func (c *snapshotStream) sendChunk(offset uint64, data []byte, last bool) RaftRP
 	if c.group.modifyChunk != nil {
 		c.group.modifyChunk(c, req)
 	}
+
 	a := &snapshotChunkResult{}
 	c.group.nodes[c.to].queueForReplica(&RaftRPC{From: c.from, Snapshot: req, Reply: a})
 	if c.group.onChunkStaged != nil {
 		c.group.dispatcher.runOne()
 		c.group.onChunkStaged()
 	}
+
 	c.group.runUntilIdle()
 	if !a.completed {
 		c.group.t.Fatalf("InstallSnapshot(chunk at offset %d) did not complete", offset)

@@ -45,6 +45,7 @@ func (h *leaderTransfer) beginTransfer(m *TransferLeadership) {
 	if h.hasPendingWork() {
 		return
 	}
+
 	h.leaderTransferState.newLeader = to
 	h.leaderTransferState.term = h.leaderTerm
 	h.leaderTransferState.ticksUntilTimeout = h.cfg.ElectionTicks / 2
@@ -63,6 +64,7 @@ func (h *leaderTransfer) resolveNewLeader(m *TransferLeadership) (raftcore.Repli
 	if h.leaderTerm == 0 || m.Term != 0 && m.Term != h.leaderTerm {
 		return 0, h.notLeaderError()
 	}
+
 	to := m.ToReplica
 	if to == 0 && m.ToNode != 0 {
 		for _, id := range h.appliedState.ConfState.GetVoters() {
@@ -76,6 +78,7 @@ func (h *leaderTransfer) resolveNewLeader(m *TransferLeadership) (raftcore.Repli
 			to = h.pickSuccessor(m.AvoidNodes)
 		}
 	}
+
 	switch {
 	case to != 0 && h.leaderTransferState.newLeader == to:
 		return to, nil
@@ -87,6 +90,7 @@ func (h *leaderTransfer) resolveNewLeader(m *TransferLeadership) (raftcore.Repli
 	case !h.raftCore.CanTransferLeaderTo(to) || isTrueForNode(h.cfg.Silent, h.nodeOf(to)):
 		return 0, ErrNoEligibleNewLeader
 	}
+
 	return to, nil
 }
 
@@ -125,6 +129,7 @@ func (h *leaderTransfer) advancePhase() {
 	if !t.hasPendingWork() {
 		return
 	}
+
 	st := h.raftCore.Status()
 	switch {
 	case st.Role == raftcore.Leader && st.Term == t.term && isTrueForNode(h.cfg.Silent, h.nodeOf(t.newLeader)):
@@ -151,6 +156,7 @@ func (h *leaderTransfer) advancePhase() {
 		h.finish(0, h.notLeaderError())
 		return
 	}
+
 	if t.raftTransferStarted && t.ticksUntilTimeout <= 0 {
 		h.finish(0, ErrTransferTimeout)
 	}
@@ -173,6 +179,7 @@ func (h *leaderTransfer) finish(to raftcore.NodeID, err error) {
 	if t.hasPendingWork() && err != nil {
 		h.cfg.Counters.TransfersLost.Add(1)
 	}
+
 	for _, reply := range t.replies {
 		reply.OnTransferResult(to, err)
 	}

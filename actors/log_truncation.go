@@ -39,18 +39,22 @@ func (t *appliedEntrySizes) recordAppliedEntries(keep Keep, applied []*raftpb.En
 	if raftcore.Index(applied[0].GetIndex()) != t.lastIndex+1 {
 		*t = appliedEntrySizes{}
 	}
+
 	for _, e := range applied {
 		t.entrySizes = append(t.entrySizes, len(e.GetData()))
 		t.totalBytes += len(e.GetData())
 	}
+
 	t.lastIndex = raftcore.Index(applied[len(applied)-1].GetIndex())
 	if len(t.entrySizes) <= keep.Entries+keep.Entries/4 && t.totalBytes <= keep.Bytes+keep.Bytes/4 {
 		return
 	}
+
 	n := 0
 	for ; len(t.entrySizes)-n > keep.Entries || t.totalBytes > keep.Bytes; n++ {
 		t.totalBytes -= t.entrySizes[n]
 	}
+
 	t.entrySizes = t.entrySizes[n:]
 	t.logLimitsExceeded = true
 }
@@ -88,6 +92,7 @@ func (a *applier) truncateLog() bool {
 	if a.reloadingSnapshot {
 		return false
 	}
+
 	to := a.appliedEntrySizes.highestTruncatableIndex(a.cfg.Keep, a.appliedState.LastTruncated.Index)
 	if records, ok := a.stateMachine.(RecordStateMachine); ok {
 		to = max(to, records.Discarded())
@@ -98,6 +103,7 @@ func (a *applier) truncateLog() bool {
 	if to <= a.appliedState.LastTruncated.Index {
 		return false
 	}
+
 	to = a.keepEntriesForLaggingMember(min(to, a.raftCore.Status().Applied))
 	if floor, busy := a.outgoingSnapshots.highestTruncatableIndex(); busy && a.cfg.Space.Level() != DiskSpaceCritical {
 		to = min(to, floor)
@@ -105,6 +111,7 @@ func (a *applier) truncateLog() bool {
 	if to <= a.appliedState.LastTruncated.Index {
 		return false
 	}
+
 	term, err := a.termOfLastTruncated(to)
 	// Skip the truncation if the entry's term cannot be read. Either the entry is corrupt, or the
 	// store has failed or closed and the node is stopping.
@@ -112,6 +119,7 @@ func (a *applier) truncateLog() bool {
 		a.recordCorruption(err)
 		return false
 	}
+
 	a.cfg.Logger.Debug("discarding applied Raft log entries",
 		"group", a.cfg.Group, "from", a.appliedState.LastTruncated.Index+1, "to", to)
 	a.cfg.Counters.Discards.Add(1)
@@ -197,10 +205,12 @@ func (a *applier) keepEntriesForLaggingMember(to raftcore.Index) raftcore.Index 
 	if !ok || a.leaderTerm == 0 {
 		return to
 	}
+
 	s := records.Summary()
 	w := &a.truncationDelay
 	slowest := to
 	isScarce := a.cfg.Space.IsScarce()
+
 	for _, p := range a.membershipChanger.memberProgress {
 		// A member without room for a snapshot cannot use the entries, and they enlarge the snapshot.
 		lacksRoom := a.outgoingSnapshots.refusalOf(p.Replica).count > 0
@@ -208,10 +218,12 @@ func (a *applier) keepEntriesForLaggingMember(to raftcore.Index) raftcore.Index 
 			slowest = min(slowest, p.Match)
 		}
 	}
+
 	if s.Revision == 0 || slowest == to || a.repairStatus().State != NoRepair {
 		w.catchUpTargetIndex = 0
 		return to
 	}
+
 	if slowest >= w.catchUpTargetIndex {
 		w.catchUpTargetIndex = to
 		w.waitStartTick = w.nowTicks
@@ -222,6 +234,7 @@ func (a *applier) keepEntriesForLaggingMember(to raftcore.Index) raftcore.Index 
 	if isScarce {
 		waitTicksMax = min(waitTicksMax, scarceSpaceDelayElectionTimeouts*a.cfg.ElectionTicks)
 	}
+
 	snapshotIsCheaper := w.appliedBytes-w.appliedBytesAtWaitStart > max(s.RowBytes+s.PackBytes, catchUpBytesMin)
 	if w.nowTicks-w.waitStartTick >= int64(waitTicksMax) || snapshotIsCheaper ||
 		a.cfg.Space.Level() == DiskSpaceCritical {

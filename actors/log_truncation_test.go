@@ -32,9 +32,11 @@ func TestTruncationNotDelayedIfLogIsCorrupt(t *testing.T) {
 		},
 		outgoingSnapshots: new(outgoingSnapshots),
 	}
+
 	if got := a.keepEntriesForLaggingMember(discarded); got != matched {
 		t.Errorf("an intact leader truncates its log up to entry %d, want %d", got, matched)
 	}
+
 	a.latestRepairStatus.State = Repairing
 	if got := a.keepEntriesForLaggingMember(discarded); got != discarded {
 		t.Errorf("a leader with a corrupt entry truncates its log up to entry %d, want %d", got, discarded)
@@ -46,6 +48,7 @@ func TestScarceSpaceDelaysTruncationOnlyBrieflyAndForActiveMembers(t *testing.T)
 	const down, slow, discarded = 10, 40, 50
 	cfg := ReplicaConfig{MinuteTicks: 600, ElectionTicks: 10, Space: new(Space)}
 	cfg.Space.Update(5<<30, 100<<30)
+
 	a := &applier{
 		sharedState: &sharedState{
 			cfg:          cfg,
@@ -58,6 +61,7 @@ func TestScarceSpaceDelaysTruncationOnlyBrieflyAndForActiveMembers(t *testing.T)
 		},
 		outgoingSnapshots: new(outgoingSnapshots),
 	}
+
 	if got := a.keepEntriesForLaggingMember(discarded); got != slow {
 		t.Errorf("the leader truncates its log up to entry %d, want %d", got, slow)
 	}

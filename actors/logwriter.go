@@ -77,6 +77,7 @@ func LogWriterProps(cfg LogWriterConfig, opts ...actor.PropsOption) *actor.Props
 		}
 		return b
 	}))
+
 	out := heldResponseSender{cfg.Sender, cfg.Tracing, cfg.Counters}
 	return actor.PropsFromProducer(func() actor.Actor { return &LogWriter{cfg: cfg, responseSender: out} }, opts...)
 }
@@ -104,9 +105,11 @@ func (l *LogWriter) commitNextBatch(ctx actor.Context) {
 		l.writesLeftFromLastBatch = 0
 		return
 	}
+
 	if l.queuedBytes > l.cfg.CommitBytesMax {
 		moveVotesFirst(l.queue)
 	}
+
 	n := l.fillBatch(l.queue)
 	if err := l.commitAndRecordMetrics(l.queue[:n]); err != nil {
 		l.failed = true
@@ -114,6 +117,7 @@ func (l *LogWriter) commitNextBatch(ctx actor.Context) {
 		l.cfg.OnFailure(err)
 		return
 	}
+
 	l.sendResponses(ctx, l.queue[:n])
 	l.writesLeftFromLastBatch = copy(l.queue, l.queue[n:])
 	clear(l.queue[l.writesLeftFromLastBatch:])
@@ -162,10 +166,12 @@ func (l *LogWriter) commitAndRecordMetrics(ws []*WriteRequest) (err error) {
 			err = fmt.Errorf("panic while writing the Raft log: %v", reason)
 		}
 	}()
+
 	sync := false
 	appends := uint64(0)
 	entries := 0
 	var fsync *trace.Span
+
 	for _, w := range ws {
 		if w.traceState != nil {
 			fsync = l.startFsyncSpan(fsync, w.traceState)
@@ -176,16 +182,19 @@ func (l *LogWriter) commitAndRecordMetrics(ws []*WriteRequest) (err error) {
 			appends++
 		}
 	}
+
 	c := l.cfg.Counters
 	began := c.nowNanos()
 	beganMillis := l.cfg.Backlog.nowMillis()
 	if err := l.commitBatchToStore(sync); err != nil {
 		return err
 	}
+
 	l.cfg.Backlog.recordThroughput(l.batch.Bytes(), beganMillis)
 	if fsync != nil {
 		endFsyncSpan(fsync, ws, appends)
 	}
+
 	c.Commits.Add(1)
 	c.CommitBytes.Observe(l.batch.Bytes())
 	if sync {
@@ -194,6 +203,7 @@ func (l *LogWriter) commitAndRecordMetrics(ws []*WriteRequest) (err error) {
 		c.SyncedAppends.Add(appends)
 		c.SyncEntries.Observe(entries)
 	}
+
 	return nil
 }
 
@@ -208,10 +218,12 @@ func (l *LogWriter) commitBatchToStore(sync bool) error {
 	if err := l.cfg.Gate.blockOlderBuilds(v); err != nil {
 		return fmt.Errorf("cannot record in the data directory that it requires cluster version %d: %w", v, err)
 	}
+
 	store.PutFormatVersion(&l.batch, v)
 	if err := l.cfg.Log.Commit(&l.batch, true); err != nil {
 		return err
 	}
+
 	l.cfg.Gate.setVersion(v)
 	return nil
 }
@@ -227,6 +239,7 @@ func (l *LogWriter) sendResponses(ctx actor.Context, ws []*WriteRequest) {
 		if w.fsyncBarrier == nil {
 			continue
 		}
+
 		for a := w.fsyncBarrier.popUnblockedWrite(w); a != nil; a = w.fsyncBarrier.popUnblockedWrite(w) {
 			l.responseSender.sendResponses(ctx, a)
 		}

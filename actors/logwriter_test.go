@@ -25,6 +25,7 @@ func TestLogWriterSharesFsyncAcrossGroups(t *testing.T) {
 	for _, k := range []string{"a", "b", "c", "d"} {
 		r.system.Root.Send(r.logWriterPID, newTestWrite("test/"+k, k != "d", nil, nil))
 	}
+
 	r.runUntilIdle()
 	c := r.counters.Commits.Load() - commits
 	s := r.counters.Syncs.Load() - syncs
@@ -47,6 +48,7 @@ func TestLogWriterAcksNothingAfterFailure(t *testing.T) {
 			})
 			r.electAsLeader()
 			kv.commitsBeforeFailure = 0
+
 			ms, results := newProposals(t, "a")
 			r.queueForReplica(ms...)
 			app := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
@@ -56,6 +58,7 @@ func TestLogWriterAcksNothingAfterFailure(t *testing.T) {
 				Index:   9,
 				LogTerm: app.Term,
 			}))
+
 			r.runUntilIdle()
 			// The disk recovers, but the LogWriter must not write again.
 			kv.commitsBeforeFailure = 1 << 30

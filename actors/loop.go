@@ -23,6 +23,7 @@ func (r *Replica) runLoopIteration() {
 		r.shutdown()
 		return
 	}
+
 	r.processPendingTicks()
 	r.leaderTransfer.advancePhase()
 	r.groupCoordinator.activateIfLeader()
@@ -50,6 +51,7 @@ func (r *Replica) processPendingTicks() {
 		r.tickWhileQuiesced(n)
 		return
 	}
+
 	r.quiescence.ticksSinceQuiesceRequest += n
 	r.advanceExpiryTimers(r.quiescence.takeSkippedTicks())
 	if n > 0 && r.quiescence.tryQuiesceLeader(r.hasPendingWork) {
@@ -57,10 +59,12 @@ func (r *Replica) processPendingTicks() {
 		r.traces.endSpansOnQuiesce()
 		return
 	}
+
 	n = min(n, r.cfg.ElectionTicks-1)
 	for _, p := range r.components() {
 		p.advanceTicks(n)
 	}
+
 	r.applier.truncationDelay.nowTicks += int64(n)
 	r.traces.advanceTicks(n)
 	if n > 0 {
@@ -77,6 +81,7 @@ func (r *Replica) tickWhileQuiesced(ticks int) {
 		// quiesced gets no heartbeats, so it may not know that it lags.
 		r.followerLag.notifyLaggingVoters(r.appliedState.AppliedIndex)
 	}
+
 	r.advanceExpiryTimers(ticks)
 	if len(r.proposer.queuedProposals) > 0 || r.transactions.hasPendingWork() {
 		r.quiescence.wake()
@@ -115,6 +120,7 @@ func (r *Replica) processRaftReady(u *RaftRPC) (answered bool) {
 		if !ok {
 			return answered
 		}
+
 		r.cfg.Counters.Readies.Add(1)
 		if eff.LeaderChanged && r.cfg.Tracing.Tracer != nil {
 			r.traces.updateElectionTrace(&eff)
@@ -122,6 +128,7 @@ func (r *Replica) processRaftReady(u *RaftRPC) (answered bool) {
 		if r.traces.pendingProposals != nil || r.traces.confChangeSpan != nil {
 			r.traces.matchProposalsToEntries(eff.StorageAppend)
 		}
+
 		// The local disk write is submitted before the messages to peers, so that replication
 		// starts first. The Go scheduler runs the most recently woken goroutine first. Replication
 		// should start first because it takes longer than the local write.
@@ -130,6 +137,7 @@ func (r *Replica) processRaftReady(u *RaftRPC) (answered bool) {
 				u, answered = nil, true
 			}
 		}
+
 		for _, m := range eff.Messages {
 			if u.isAnsweredBy(m) {
 				u.Reply.OnRPCResponse(r.raftRPCs.buildResponse(u, m))
@@ -138,10 +146,12 @@ func (r *Replica) processRaftReady(u *RaftRPC) (answered bool) {
 			}
 			r.sendRaftMessage(m)
 		}
+
 		r.traces.endProposeSpans()
 		if eff.StorageApply != nil {
 			r.applier.apply(eff.StorageApply)
 		}
+
 		r.linearizableReads.confirmReadBatches(eff.ReadStates)
 		r.updateLeadership()
 	}
@@ -159,11 +169,13 @@ func (r *Replica) sendRaftMessage(m *raftpb.Message) {
 		r.outgoingSnapshots.startSnapshotTransfer(m)
 		return
 	}
+
 	node := r.nodeOf(raftcore.ReplicaID(m.GetTo()))
 	if node == 0 {
 		r.cfg.Counters.UnknownMember.Add(1)
 		return
 	}
+
 	r.metrics.startReplicationTimer(m)
 	if r.traces.hasOpenTraces() {
 		if contexts := r.traces.traceContextsFor(m); contexts != nil {
@@ -171,6 +183,7 @@ func (r *Replica) sendRaftMessage(m *raftpb.Message) {
 			return
 		}
 	}
+
 	r.cfg.Sender.Send(node, raftcore.ToEnvelope(r.cfg.Group, m))
 }
 
@@ -183,6 +196,7 @@ func (r *Replica) onWriteCompleted(m *WriteCompleted) {
 	if m.SnapshotInstalled {
 		r.applier.reloadFromSnapshot()
 	}
+
 	for _, resp := range m.Responses {
 		if err := r.raftCore.StepLocal(resp); err != nil {
 			panic(err)
@@ -191,10 +205,12 @@ func (r *Replica) onWriteCompleted(m *WriteCompleted) {
 			r.traces.recordAck(resp)
 		}
 	}
+
 	r.disk.pendingWrites--
 	if m.wasEmptyWrite {
 		return
 	}
+
 	r.disk.stallTicks = 0
 	r.disk.stallTicksBeforeTransfer = r.cfg.ElectionTicks
 	if m.IsStateMachineWrite {
@@ -204,6 +220,7 @@ func (r *Replica) onWriteCompleted(m *WriteCompleted) {
 		r.compaction.onAppliedStateStored(m.appliedIndex)
 		return
 	}
+
 	r.metrics.recordWriteLatency(m)
 }
 
@@ -216,14 +233,17 @@ func (r *Replica) updateLeadership() {
 	if st.Role == raftcore.Leader {
 		leading = st.Term
 	}
+
 	r.metrics.recordRole(st)
 	if leading == r.leaderTerm {
 		return
 	}
+
 	r.proposer.waiters.failAll(ErrOutcomeUnknown)
 	if r.leaderTerm != 0 {
 		r.traces.failOpenSpans(ErrOutcomeUnknown)
 	}
+
 	r.linearizableReads.failReadBatches(r.notLeaderError())
 	r.outgoingSnapshots.cancelTransfersOfOtherTerms(leading)
 	r.metrics.appendsBeingTimed = r.metrics.appendsBeingTimed[:0]
@@ -236,6 +256,7 @@ func (r *Replica) updateLeadership() {
 	r.compaction.cancelJob()
 	r.transactions.deactivate(r.notLeaderError())
 	r.groupCoordinator.deactivate(ErrOutcomeUnknown)
+
 	if leading != 0 {
 		r.campaigner.campaignAttemptsLeft = 0
 		r.cfg.Counters.LeaderStarts.Add(1)

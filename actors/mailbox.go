@@ -75,9 +75,11 @@ func (b *batchingMailbox) PostUserMessage(m any) {
 	if b.onUserMessagePosted != nil {
 		b.onUserMessagePosted(m)
 	}
+
 	b.mu.Lock()
 	b.userQueue = append(b.userQueue, m)
 	b.mu.Unlock()
+
 	b.undeliveredCount.Add(1)
 	b.scheduleIfIdle()
 }
@@ -119,11 +121,13 @@ func (b *batchingMailbox) deliverQueuedMessages() {
 			b.invoker.EscalateFailure(reason, msg)
 		}
 	}()
+
 	for i := 0; ; i++ {
 		if i > b.dispatcher.Throughput() {
 			i = 0
 			runtime.Gosched()
 		}
+
 		msg = b.popSystemMessage()
 		if msg != nil {
 			b.handleSystemMessage(msg)
@@ -136,6 +140,7 @@ func (b *batchingMailbox) deliverQueuedMessages() {
 		if b.suspended.Load() {
 			return
 		}
+
 		msg = b.nextMessage()
 		if msg == nil {
 			return
@@ -168,9 +173,11 @@ func (b *batchingMailbox) nextMessage() any {
 			return m
 		}
 	}
+
 	if b.deliveredInThisIteration == 0 {
 		return nil
 	}
+
 	b.deliveredInThisIteration = 0
 	return mailboxDrained{}
 }
@@ -187,11 +194,13 @@ func (b *batchingMailbox) popSystemMessage() any {
 	if b.systemMessageCount.Load() == 0 {
 		return nil
 	}
+
 	b.mu.Lock()
 	m := b.systemQueue[0]
 	b.systemQueue[0] = nil
 	b.systemQueue = b.systemQueue[1:]
 	b.mu.Unlock()
+
 	b.systemMessageCount.Add(-1)
 	return m
 }
@@ -203,9 +212,11 @@ func (b *batchingMailbox) popUserMessage() any {
 		}
 		b.swapQueues()
 	}
+
 	if b.nextIndexInBatch == len(b.currentBatch) {
 		return nil
 	}
+
 	m := b.currentBatch[b.nextIndexInBatch]
 	b.currentBatch[b.nextIndexInBatch] = nil
 	b.nextIndexInBatch++

@@ -17,14 +17,17 @@ func TestMailboxFailsMessagePostedDuringStop(t *testing.T) {
 			box = &batchingMailbox{}
 			return box
 		})))
+
 	disp.runUntilIdle()
 	system.Root.Stop(pid)
 	disp.runUntilIdle()
+
 	// Simulate a race: a sender saw that the actor was running, but enqueues its message only after
 	// the actor has stopped.
 	box.mu.Lock()
 	box.userQueue = append(box.userQueue, &Propose{Reply: late})
 	box.mu.Unlock()
+
 	box.undeliveredCount.Add(1)
 	box.scheduleIfIdle()
 	disp.runUntilIdle()

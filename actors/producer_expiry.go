@@ -44,21 +44,25 @@ func (p *producerExpiry) advanceTicks(ticks int) {
 	if p.ticksUntilExpiryCheck > 0 {
 		return
 	}
+
 	p.ticksUntilExpiryCheck = p.cfg.RetentionTicks
 	producers, ok := p.stateMachine.(ProducerStateMachine)
 	if !ok {
 		return
 	}
+
 	_, high := p.stateMachine.Bounds()
 	p.highWatermarkHistory.record(high)
 	if p.leaderTerm == 0 || p.expiryInFlight {
 		return
 	}
+
 	f, ok := producers.BuildProducerExpiry(p.highWatermarkHistory.highWatermarkTicksAgo(
 		p.millisToTicks(producers.ProducerIdleMillis())))
 	if !ok {
 		return
 	}
+
 	p.cfg.Logger.Debug("proposing to expire idle producer state",
 		"group", p.cfg.Group, "before", f.ExpireSessionsBefore, "short", f.TrimDedupWindowsBefore)
 	p.expiryInFlight = true
@@ -127,6 +131,7 @@ func (w *watermarkHistory) record(high raftcore.Offset) {
 	if n := len(w.samples); n > 0 && w.samples[n-1].highWatermark == high {
 		return
 	}
+
 	w.samples = append(w.samples, watermarkSample{w.nowTicks, high})
 	for i := 1; i < len(w.samples)-1; {
 		before := w.samples[i-1].tick

@@ -23,6 +23,7 @@ func newProducerExpiryFixture(t *testing.T) *fixture {
 			return partition.Open(v, prefix, partition.Limits{Sessions: 2, IdleMillis: 60_000})
 		}
 	})
+
 	r.electAsLeader()
 	return r
 }
@@ -35,6 +36,7 @@ func (r *fixture) proposeFirstBatch(producer int64, ticksAgo int64) raftcore.Ver
 	if err != nil {
 		r.t.Fatal(err)
 	}
+
 	res := &proposalResult{t: r.t}
 	r.queueForReplica(&Propose{Payload: b, FirstSentAgoMillis: ticksAgo * 60_000 / testProducerIdleTicks, Reply: res})
 	r.ackUntilIdle(r.runUntilIdle())
@@ -57,10 +59,12 @@ func TestProducerExpiryIgnoresClockJumps(t *testing.T) {
 	for id := range int64(4) {
 		r.wantFirstBatchResult(id, 0, raftcore.Accepted)
 	}
+
 	r.nowMillis += 100 * 24 * 3600 * 1000
 	r.tickWithFollowerAcks(testProducerIdleTicks - 1)
 	r.wantFirstBatchResult(0, 0, raftcore.Duplicate)
 	r.tickWithFollowerAcks(2 * testRetentionCheckTicks)
+
 	// Expired producers are removed only when the next batch is applied, so append one.
 	r.wantFirstBatchResult(99, 0, raftcore.Accepted)
 	r.wantFirstBatchResult(0, testProducerIdleTicks+2*testRetentionCheckTicks, raftcore.UnknownProducer)
@@ -72,8 +76,10 @@ func TestProducerExpiryAcceptsRecentRetry(t *testing.T) {
 	for id := range int64(4) {
 		r.wantFirstBatchResult(id, 0, raftcore.Accepted)
 	}
+
 	r.tickWithFollowerAcks(2 * testProducerIdleTicks)
 	r.wantFirstBatchResult(10, 1, raftcore.Accepted)
+
 	// Producer 11's retry must be accepted, because it cannot be a duplicate. Its first attempt was
 	// sent after the last write of every expired producer. If that attempt had been stored,
 	// producer 11's state would still exist.

@@ -44,14 +44,17 @@ func (a *proposer) proposeQueued() {
 		a.rejectQueuedProposals(ErrDiskStalled)
 		return
 	}
+
 	a.rejectInvalidProposals()
 	if len(a.queuedProposals) == 0 {
 		return
 	}
+
 	now, ok := a.timestampForNewEntries()
 	if !ok {
 		return
 	}
+
 	buf := entryBufferPool.Get().(*[]byte)
 	entries := a.mergeIntoEntries(a.queuedProposals, now, buf)
 	err := a.raftCore.Propose(entries)
@@ -62,6 +65,7 @@ func (a *proposer) proposeQueued() {
 		a.rejectQueuedProposals(a.translateProposeError(err))
 		return
 	}
+
 	proposed := a.cfg.Counters.nowNanos()
 	for _, p := range a.queuedProposals {
 		if p.proposeSpan != nil {
@@ -70,6 +74,7 @@ func (a *proposer) proposeQueued() {
 		a.waiters.push(a.nextProposalSeq, proposalWaiter{p.Reply, proposed})
 		a.nextProposalSeq++
 	}
+
 	a.metrics.recordProposed(a.queuedProposals, proposed)
 	a.cfg.Counters.Proposals.Add(uint64(len(a.queuedProposals)))
 	a.cfg.Counters.Entries.Add(uint64(len(entries)))
@@ -127,6 +132,7 @@ func (a *proposer) completeProposals(
 	now := a.cfg.Counters.nowNanos()
 	settled := 0
 	proposed := int64(0)
+
 	for i := range outcomes {
 		if w, ok := a.waiters.popAndFailSkippedWaiters(e.FirstSeq + uint64(i)); ok {
 			w.OnProposalResult(ProposeResult{
@@ -139,6 +145,7 @@ func (a *proposer) completeProposals(
 			proposed = w.proposedAtNanos
 		}
 	}
+
 	if a.cfg.Counters.Nanos != nil && settled > 0 {
 		// Record the latencies. All proposals in an entry were proposed at the same time, so one
 		// start time serves for all of them.
@@ -215,6 +222,7 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 	for _, p := range proposals {
 		total += len(p.Payload)
 	}
+
 	rest := slices.Grow((*buf)[:0], total+(total/a.cfg.EntryBytesMax+2)*raftcore.EntryOverheadBytesMax(len(proposals)))
 	*buf = rest
 	e := raftcore.Entry{
@@ -223,6 +231,7 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 		Time:     nowMillis,
 		Version:  a.cfg.Gate.Version(),
 	}
+
 	size := 0
 	cut := func() {
 		encoded := e.AppendTo(rest)
@@ -233,6 +242,7 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 		e.Payloads = e.Payloads[:0]
 		size = 0
 	}
+
 	for i, p := range proposals {
 		needsNewEntry := i > 0 &&
 			(partition.IsReplacement(p.Payload) || partition.IsReplacement(proposals[i-1].Payload))
@@ -243,6 +253,7 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 		e.Payloads = append(e.Payloads, p.Payload)
 		size += len(p.Payload)
 	}
+
 	cut()
 	return entries
 }
@@ -279,9 +290,11 @@ func (q *proposalWaiterQueue) popAndFailSkippedWaiters(seq uint64) (w proposalWa
 	if seq < q.firstSeq {
 		return w, false
 	}
+
 	for q.headIndex < len(q.waiters) && q.firstSeq < seq {
 		q.pop().OnProposalResult(ProposeResult{Err: ErrOutcomeUnknown})
 	}
+
 	if q.headIndex == len(q.waiters) {
 		return w, false
 	}
@@ -293,6 +306,7 @@ func (q *proposalWaiterQueue) pop() proposalWaiter {
 	q.waiters[q.headIndex] = proposalWaiter{}
 	q.headIndex++
 	q.firstSeq++
+
 	if q.headIndex == len(q.waiters) {
 		q.waiters = q.waiters[:0]
 		q.headIndex = 0
@@ -302,6 +316,7 @@ func (q *proposalWaiterQueue) pop() proposalWaiter {
 		q.waiters = q.waiters[:n]
 		q.headIndex = 0
 	}
+
 	return r
 }
 

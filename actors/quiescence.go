@@ -64,6 +64,7 @@ func (q *quiescence) tryQuiesceLeader(hasPendingWork func() bool) bool {
 		!q.raftCore.CanQuiesceLeader(q.lastStateChangeTick, q.cfg.Gone) {
 		return false
 	}
+
 	st := q.raftCore.Status()
 	for _, id := range slices.Concat(q.appliedState.ConfState.GetVoters(), q.appliedState.ConfState.GetLearners()) {
 		if raftcore.ReplicaID(id) != q.log.Replica() {
@@ -76,6 +77,7 @@ func (q *quiescence) tryQuiesceLeader(hasPendingWork func() bool) bool {
 			})
 		}
 	}
+
 	// Update the followers' replication progress in the published Status one last time. A follower
 	// may have reconnected since the last tick, and a quiesced leader does not update the progress.
 	q.membershipChanger.updateMemberProgress()
@@ -98,6 +100,7 @@ func (q *quiescence) tryQuiesceFollower(hasPendingWork func() bool) {
 	if m == nil {
 		return
 	}
+
 	st := q.raftCore.Status()
 	switch {
 	// Ignore the request to quiesce if the replica has failed or is already quiesced, or if its
@@ -111,6 +114,7 @@ func (q *quiescence) tryQuiesceFollower(hasPendingWork func() bool) {
 	default:
 		q.sendWakeToLeader(m.From)
 	}
+
 	q.quiesceRequest = nil
 }
 
@@ -155,12 +159,14 @@ func (q *quiescence) isLateResponse(msg any) bool {
 	if !ok || q.leaderTerm == 0 {
 		return false
 	}
+
 	last := q.raftCore.Status().LastIndex
 	if !slices.ContainsFunc(q.membershipChanger.memberProgress, func(p raftcore.Progress) bool {
 		return p.Node == in.From && p.Match == last
 	}) {
 		return false
 	}
+
 	return !slices.ContainsFunc(in.Heartbeats, func(h *raftv1.GroupHeartbeat) bool {
 		return !h.GetResponse() || h.GetTerm() != q.leaderTerm
 	}) && !slices.ContainsFunc(in.Envelopes, func(e *raftv1.Envelope) bool {
@@ -177,10 +183,12 @@ func (q *quiescence) onNodeSuspectedDown(n raftcore.NodeID, delayTicks int) {
 	if q.quiesceRequest != nil && q.quiesceRequest.From == n {
 		q.quiesceRequest = nil
 	}
+
 	q.mustTickBeforeQuiescing = true
 	if !q.quiesced {
 		return
 	}
+
 	switch {
 	case q.leaderTerm != 0 && q.hasMemberOnNode(n):
 		q.wake()
@@ -212,6 +220,7 @@ func (q *quiescence) wakeForMessage(msg any) {
 	default:
 		q.mustTickBeforeQuiescing = true
 	}
+
 	if q.leaderTerm == 0 && !leaderAwake {
 		q.sendWakeToLeader(q.nodeOf(q.raftCore.Status().Leader))
 	}
@@ -226,6 +235,7 @@ func (q *quiescence) leaderAwaitsResponse(msg any) bool {
 	if !ok || in.From != q.nodeOf(st.Leader) {
 		return false
 	}
+
 	return slices.ContainsFunc(in.Heartbeats, func(h *raftv1.GroupHeartbeat) bool {
 		return h.GetTerm() == st.Term && len(h.GetContext()) > 0
 	}) || slices.ContainsFunc(in.Envelopes, func(e *raftv1.Envelope) bool {

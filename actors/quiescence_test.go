@@ -38,15 +38,18 @@ func TestQuiesceStopsMessagesUntilAppend(t *testing.T) {
 	if st := g.nodes[1].status(); st.Role != raftcore.Leader || st.Term != term {
 		t.Fatalf("status after 50 quiesced election timeouts = %+v, want leader in term %d", st, term)
 	}
+
 	g.propose("two") // commits without a tick
 	for id, m := range g.nodes {
 		if m.status().Quiet {
 			t.Errorf("node %d is quiesced after an append, want it awake", id)
 		}
 	}
+
 	if c := &g.nodes[1].counters; c.QuietStarts.Load() != 1 || c.QuietEnds.Load() != 1 {
 		t.Errorf("leader quiesced %d times and woke %d times, want 1 and 1", c.QuietStarts.Load(), c.QuietEnds.Load())
 	}
+
 	g.tickUntil("all replicas are quiesced again", g.allQuiesced)
 	if st := g.nodes[2].status(); st.Term != term || len(g.nodes[2].stateMachine.payloads) != 2 {
 		t.Errorf("follower status = %+v with payloads %q, want term %d and 2 payloads",
@@ -63,6 +66,7 @@ func TestAppendToQuiescedGroupNeedsNoHeartbeat(t *testing.T) {
 		if !g.allQuiesced() {
 			t.Fatal("group is awake one idle tick after an append, want it quiesced")
 		}
+
 		// Each follower accounts for four messages: the append, its acknowledgment, the commit
 		// index update and the request to quiesce.
 		if n := g.sentMessageCount - before; n != 8 {
@@ -76,12 +80,14 @@ func TestQuiesceRecoversFromLostCommitUpdate(t *testing.T) {
 	g.tickUntil("all replicas are quiesced", g.allQuiesced)
 	g.delayCommitUpdatesTo[3] = true
 	g.propose("one")
+
 	term := g.nodes[1].status().Term
 	g.tick(1)
 	if !g.nodes[1].status().Quiet || g.nodes[3].status().Quiet {
 		t.Fatalf("quiesced: leader %v, follower that missed the commit %v; want true, false",
 			g.nodes[1].status().Quiet, g.nodes[3].status().Quiet)
 	}
+
 	g.tick(ElectionTicksDefault - 2)
 	if st := g.nodes[3].status(); !g.allQuiesced() || st.Term != term || st.Commit != g.nodes[1].status().Commit {
 		t.Errorf("follower status after a lost commit update = %+v, want the leader's commit index, "+
@@ -97,14 +103,17 @@ func TestQuiesceWaitsForLateCommitUpdate(t *testing.T) {
 	st := g.nodes[1].status()
 	m.queueForReplica(&LeaderQuiesced{1, st.Term, st.Commit})
 	g.runUntilIdle()
+
 	before := g.sentMessageCount
 	if m.status().Quiet || m.status().Last != st.Commit || m.status().Commit == st.Commit {
 		t.Fatalf("follower status before the commit update = %+v, want awake with last entry %d uncommitted",
 			m.status(), st.Commit)
 	}
+
 	for _, tell := range g.delayedCommitUpdates {
 		tell()
 	}
+
 	g.runUntilIdle()
 	if !m.status().Quiet || g.sentMessageCount != before {
 		t.Errorf("after the late commit update: quiesced = %v, %d messages sent, want true, 0",
@@ -119,6 +128,7 @@ func TestQuiesceRequiresMatchingLeaderAndLog(t *testing.T) {
 	g.tickUntil("node 2 has applied the entry", func() bool {
 		return m.status().Applied == m.status().Last && m.status().Commit == g.nodes[1].status().Last
 	})
+
 	st := m.status()
 	for name, q := range map[string]LeaderQuiesced{
 		"another term":       {1, st.Term - 1, st.Commit},
@@ -133,6 +143,7 @@ func TestQuiesceRequiresMatchingLeaderAndLog(t *testing.T) {
 			t.Errorf("follower quiesced on a mismatched LeaderQuiesced (%s), want it awake", name)
 		}
 	}
+
 	g.nodes[1].queueForReplica(&LeaderQuiesced{2, st.Term, st.Commit})
 	m.queueForReplica(&LeaderQuiesced{1, st.Term, st.Commit})
 	g.runUntilIdle()
@@ -200,6 +211,7 @@ func TestQuiescedFollowersReplaceDeadLeader(t *testing.T) {
 		g.nodes[id].queueForReplica(&NodeSuspectedDown{Node: 5 - id})
 		g.nodes[id].queueForReplica(&NodeSuspectedDown{Node: 1})
 	}
+
 	g.runUntilIdle()
 	if st := g.nodes[2].status(); st.Role != raftcore.Leader || st.Commit != st.Last {
 		t.Errorf("node 2 after NodeSuspectedDown(leader) = %+v, want a leader with its whole log committed", st)
@@ -216,6 +228,7 @@ func TestQuiesceCanceledIfLeaderMayBeDown(t *testing.T) {
 		g.nodes[id].queueForReplica(&LeaderQuiesced{From: 1, Term: st.Term, Commit: st.Commit})
 		g.nodes[id].queueForReplica(&NodeSuspectedDown{Node: 1})
 	}
+
 	g.tick(5 * ElectionTicksDefault)
 	if st := g.nodes[2].status(); st.Leader == 1 || st.Leader == 0 {
 		t.Errorf("node 2 after NodeSuspectedDown(leader 1) = %+v, want a new leader", st)
@@ -225,19 +238,23 @@ func TestQuiesceCanceledIfLeaderMayBeDown(t *testing.T) {
 func TestQuiescedLeaderWakesIfMemberIsDown(t *testing.T) {
 	g := newQuiescedGroup(t)
 	g.isolatedNodes[3] = true
+
 	// A node that hosts no member must not wake the leader.
 	g.nodes[1].queueForReplica(&NodeSuspectedDown{Node: 9})
 	g.runUntilIdle()
 	if !g.nodes[1].status().Quiet {
 		t.Error("NodeSuspectedDown(non-member) woke the leader, want it quiesced")
 	}
+
 	g.nodes[1].queueForReplica(&NodeSuspectedDown{Node: 3})
 	g.tick(3 * ElectionTicksDefault)
 	if st := g.nodes[1].status(); st.Quiet || !st.UnderReplicated() || st.Role != raftcore.Leader {
 		t.Errorf("status after NodeSuspectedDown(member) = %+v, want an awake, under-replicated leader", st)
 	}
+
 	g.isolatedNodes[3] = false
 	g.tickUntil("all replicas are quiesced again", g.allQuiesced)
+
 	// The leader quiesced as soon as node 3 responded. Its status must show node 3 as caught up.
 	if st := g.nodes[1].status(); st.UnderReplicated() {
 		t.Errorf("quiesced leader after node 3 returned = %+v, want it not under-replicated", st)
@@ -252,26 +269,31 @@ func TestQuiesceSkipsDownMemberUntilItReturns(t *testing.T) {
 	for _, id := range []raftcore.NodeID{1, 2} {
 		g.nodes[id].queueForReplica(&NodeSuspectedDown{Node: 3})
 	}
+
 	g.tickUntil("nodes 1 and 2 are quiesced", func() bool {
 		return g.nodes[1].status().Quiet && g.nodes[2].status().Quiet
 	})
 	if st := g.nodes[1].status(); !st.UnderReplicated() || st.Role != raftcore.Leader {
 		t.Fatalf("quiesced status with node 3 down = %+v, want an under-replicated leader", st)
 	}
+
 	before := g.sentMessageCount
 	g.tick(5 * ElectionTicksDefault)
 	if n := g.sentMessageCount - before; n != 0 {
 		t.Fatalf("quiesced group sent %d messages, want 0", n)
 	}
+
 	delete(g.downNodes, 3)
 	delete(g.isolatedNodes, 3)
 	for _, id := range []raftcore.NodeID{1, 2} {
 		g.nodes[id].queueForReplica(&NodeReachable{3})
 	}
+
 	g.runUntilIdle()
 	if g.nodes[1].status().Quiet {
 		t.Fatal("leader is quiesced after NodeReachable(lagging member), want it awake")
 	}
+
 	g.tickUntil("all replicas are quiesced", g.allQuiesced)
 	if st := g.nodes[3].status(); st.Commit != g.nodes[1].status().Commit || g.nodes[1].status().UnderReplicated() {
 		t.Errorf("node 3 after it returned = %+v, want the leader's commit index and a fully replicated group", st)
@@ -289,14 +311,17 @@ func TestQuiescedLeaderIgnoresLateResponses(t *testing.T) {
 		leader.queueForReplica(&InboundMessages{From: 2, Heartbeats: []*raftv1.GroupHeartbeat{h}})
 		g.runUntilIdle()
 	}
+
 	term := leader.status().Term
 	stepped := leader.raftCounters.Stepped.Load()
 	for range 3 {
 		answer(&raftv1.GroupHeartbeat{Term: term})
 	}
+
 	if !g.allQuiesced() || leader.raftCounters.Stepped.Load() != stepped+3 {
 		t.Fatal("a response to an earlier message woke the group or was not stepped")
 	}
+
 	// A late response to a ReadIndex heartbeat must not wake the leader either.
 	answer(&raftv1.GroupHeartbeat{Term: term, Context: make([]byte, 8)})
 	stored := func(reject bool) {
@@ -314,10 +339,12 @@ func TestQuiescedLeaderIgnoresLateResponses(t *testing.T) {
 		})
 		g.runUntilIdle()
 	}
+
 	stored(false)
 	if !g.allQuiesced() {
 		t.Error("a late heartbeat or append response woke the group, want it quiesced")
 	}
+
 	stored(true)
 	if leader.status().Quiet {
 		t.Error("leader is quiesced after a rejected append, want it awake")
@@ -331,6 +358,7 @@ func TestQuiesceRequiresQuorum(t *testing.T) {
 		g.isolatedNodes[id] = true
 		g.nodes[1].queueForReplica(&NodeSuspectedDown{Node: id})
 	}
+
 	g.tick(6 * ElectionTicksDefault)
 	if st := g.nodes[1].status(); st.Quiet || st.Role == raftcore.Leader {
 		t.Errorf("status without a quorum = %+v, want an awake non-leader", st)
@@ -369,6 +397,7 @@ func TestFrequentWakeupsDoNotDelayRetention(t *testing.T) {
 		r.tickRespectingQuiescence(2 * testRetentionCheckTicks)
 		r.commitPayload(encodeTestBatch(1))
 	}
+
 	if n := r.counters.Truncations.Load(); n != 1 || r.status().LogStart != 2 {
 		t.Errorf("frequently woken leader made %d retention truncations, status %+v, want 1 and log start 2",
 			n, r.status())
@@ -384,14 +413,17 @@ func newQuiescedPartition(t *testing.T) *fixture {
 		c.RetentionTicks = 10 * testRetentionCheckTicks
 		c.GoesQuiet = true
 	})
+
 	r.electAsLeader()
 	r.commitPayload(encodeTestBatch(2))
 	for range 2 {
 		r.tickAndAckAll(1)
 	}
+
 	if !r.status().Quiet {
 		t.Fatalf("status after 2 idle ticks = %+v, want quiesced", r.status())
 	}
+
 	r.tickRespectingQuiescence(10 * testRetentionCheckTicks)
 	r.nowMillis = 5000
 	return r
@@ -419,6 +451,7 @@ func TestQuiescedGroupIgnoresStatusPolls(t *testing.T) {
 	if asked != 1 || !g.allQuiesced() {
 		t.Errorf("GroupOffsetsRequest got %d responses, quiesced = %v, want 1, true", asked, g.allQuiesced())
 	}
+
 	g.nodes[1].queueForReplica(&ConsumerGroupRequest{
 		Request: &coordinator.DescribeGroupRequest{Reply: func(coordinator.GroupDescription, error) { count() }},
 	})
@@ -436,6 +469,7 @@ func TestQuiescedLeaderIgnoresLostAppendReport(t *testing.T) {
 	if out := r.runUntilIdle(); len(out) != 0 || !r.status().Quiet || r.counters.QuietEnds.Load() != wakes {
 		t.Fatalf("PeerUnreachable woke the leader, which sent %v, want it quiesced with no messages", out)
 	}
+
 	proposals, _ := newProposals(t, "a")
 	r.queueForReplica(proposals...)
 	requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)

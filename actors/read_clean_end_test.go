@@ -18,6 +18,7 @@ func (m fullyCompactedMachine) Summary() (s partition.Summary) {
 }
 
 func (fullyCompactedMachine) HasTombstonesToExpire() bool { return false }
+
 func (fullyCompactedMachine) RangesWithoutUncompactedRecords(store.View, store.IndexRange) ([]store.IndexRange, error) {
 	return nil, nil
 }
@@ -44,6 +45,7 @@ func TestLinearizableReadHasCompactedOffset(t *testing.T) {
 	r.replicaActor.stateMachine = fullyCompactedMachine{r.replicaActor.stateMachine}
 	proposals, _ := newProposals(t, "a")
 	r.queueForReplica(proposals...)
+
 	ack := newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2))
 	read := &compactedOffsetRecorder{}
 	r.queueForReplica(&ReadEndOffset{read})
@@ -53,6 +55,7 @@ func TestLinearizableReadHasCompactedOffset(t *testing.T) {
 		Term:    beat.Term,
 		Context: beat.Context,
 	}))
+
 	r.runUntilIdle()
 	if read.compactedUpTo != 1 {
 		t.Errorf("ReadEndOffset = %+v, want compacted offset 1", read)

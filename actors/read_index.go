@@ -35,6 +35,7 @@ func (r *readIndexQueue) startReadBatch() {
 	if len(r.pendingReads) == 0 {
 		return
 	}
+
 	replies := slices.Clone(r.pendingReads)
 	clear(r.pendingReads)
 	r.pendingReads = r.pendingReads[:0]
@@ -42,6 +43,7 @@ func (r *readIndexQueue) startReadBatch() {
 		failReads(replies, r.notLeaderError())
 		return
 	}
+
 	last := len(r.readBatches)
 	// Add the reads to r.rounds before calling requestReadIndex, which can panic on corrupt data.
 	// After a panic, shutdown can then still find the reads and fail them.
@@ -71,6 +73,7 @@ func (r *readIndexQueue) confirmReadBatches(states []raftcore.ReadState) {
 			}
 		}
 	}
+
 	if len(states) > 0 {
 		r.completeAppliedReads()
 	}
@@ -95,6 +98,7 @@ func (r *readIndexQueue) completeAppliedReads() {
 		if !round.leadershipConfirmed || round.readIndex > r.appliedState.AppliedIndex {
 			return false
 		}
+
 		for _, reply := range round.replies {
 			if c, ok := reply.(SummaryReply); ok {
 				c.OnPartitionSummary(s, r.leaderTerm)
@@ -102,6 +106,7 @@ func (r *readIndexQueue) completeAppliedReads() {
 			}
 			reply.OnEndOffset(s.LogStart, s.HighWatermark, r.leaderTerm, nil)
 		}
+
 		return true
 	})
 }
@@ -115,10 +120,12 @@ func (r *readIndexQueue) advanceTicks(ticks int) {
 		if round.leadershipConfirmed {
 			continue
 		}
+
 		round.ticksSinceAttempt += ticks
 		if round.ticksSinceAttempt < r.cfg.ElectionTicks {
 			continue
 		}
+
 		if round.attempts == readAttemptsMax {
 			failReads(round.replies, ErrReadTimeout)
 			// Mark the failed reads as finished. The next call of advanceTicks removes them.
@@ -126,6 +133,7 @@ func (r *readIndexQueue) advanceTicks(ticks int) {
 			round.replies = nil
 			continue
 		}
+
 		if err := r.requestReadIndex(round); err != nil {
 			failReads(round.replies, r.notLeaderError())
 			round.attempts = 0

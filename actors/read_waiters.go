@@ -115,14 +115,17 @@ func (b *Board) Watch(w *Watch) {
 	l := &b.watches
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if w.active {
 		return
 	}
+
 	w.active = true
 	w.next = l.first
 	if w.next != nil {
 		w.next.prev = w
 	}
+
 	l.first = w
 	l.length++
 }
@@ -232,9 +235,11 @@ func (l *watchList) remove(w *Watch) {
 	} else {
 		w.prev.next = w.next
 	}
+
 	if w.next != nil {
 		w.next.prev = w.prev
 	}
+
 	w.active = false
 	w.prev = nil
 	w.next = nil

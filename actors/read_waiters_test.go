@@ -30,6 +30,7 @@ func TestWatchReportsOneWrite(t *testing.T) {
 	_, lastWatcher := watchBoard(b)
 	b.Watch(first) // registering a watch again has no effect
 	b.Unwatch(canceled)
+
 	for _, payload := range []string{"a", "b"} {
 		ms, _ := newProposals(t, payload)
 		r.queueForReplica(ms...)
@@ -37,11 +38,13 @@ func TestWatchReportsOneWrite(t *testing.T) {
 			2)))
 		r.runUntilIdle()
 	}
+
 	if want := []bool{false, true}; !slices.Equal(firstWatcher.notifications, want) ||
 		!slices.Equal(lastWatcher.notifications, want) || canceledWatcher.notifications != nil {
 		t.Errorf("watchers got %v and %v, the canceled watcher %v, want %v for both and none",
 			firstWatcher, lastWatcher, canceledWatcher, want)
 	}
+
 	got := b.StoredBounds()
 	want := (StoredBounds{LastStable: 2, HighWatermark: 2, Current: true})
 	if got != want || b.watches.count() != 0 {
@@ -77,6 +80,7 @@ func TestStoreVersionChangesWithEveryWrite(t *testing.T) {
 	if _, ok := b.StoreVersion(); ok {
 		t.Error("StoreVersion() returned a version before the replica started, want none")
 	}
+
 	seen := map[StoreVersion]bool{}
 	requireNewVersion := func(b *Board, after string) {
 		t.Helper()
@@ -86,12 +90,14 @@ func TestStoreVersionChangesWithEveryWrite(t *testing.T) {
 		}
 		seen[v] = true
 	}
+
 	b.watches.resetBounds(StoredBounds{}, 1)
 	requireNewVersion(&b, "the start")
 	b.watches.beginWrite()
 	if _, ok := b.StoreVersion(); ok {
 		t.Error("StoreVersion() returned a version during a write, want none")
 	}
+
 	b.watches.endWrite(StoredBounds{})
 	requireNewVersion(&b, "a write that leaves the bounds unchanged")
 	b.watches.resetBounds(StoredBounds{}, 1)
@@ -100,6 +106,7 @@ func TestStoreVersionChangesWithEveryWrite(t *testing.T) {
 	if _, ok := b.StoreVersion(); ok {
 		t.Error("StoreVersion() returned a version after the replica stopped, want none")
 	}
+
 	var restarted Board
 	restarted.watches.resetBounds(StoredBounds{}, 2)
 	requireNewVersion(&restarted, "a restart of the actor")

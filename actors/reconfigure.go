@@ -33,6 +33,7 @@ func (s *membershipChanger) advanceTicks(ticks int) {
 	if ticks == 0 {
 		return
 	}
+
 	s.ticksAsLeader += ticks
 	s.updateMemberProgress()
 	s.confChangePostponed = s.leaderTerm != 0 && s.leaderTransfer.hasPendingWork()
@@ -44,12 +45,14 @@ func (s *membershipChanger) advanceTicks(ticks int) {
 		s.lastMembershipStep = raftcore.MembershipStep{}
 		return
 	}
+
 	var err error
 	stalled := s.snapshots.refusingReplicas()
 	s.lastMembershipStep, err = s.raftCore.StepTowardTargetMembership(s.targetMembership, stalled...)
 	if s.traces.replicaMove != nil {
 		s.traces.endFinishedReplicaMoveSpan()
 	}
+
 	switch {
 	// These errors are temporary, and the next tick retries the change.
 	case errors.Is(err, raftcore.ErrNotLeader), errors.Is(err, raftcore.ErrProposalDropped):
@@ -88,6 +91,7 @@ func (s *membershipChanger) updateMemberProgress() {
 		s.memberProgress = nil
 		return
 	}
+
 	now := s.raftCore.AppendProgress(s.progressScratch[:0])
 	s.progressScratch = now
 	if !slices.Equal(now, s.memberProgress) {

@@ -37,9 +37,11 @@ func (r *fixture) tickAndCollectMessages(ticks int) (all []sentMessage) {
 					answers = append(answers, newAppendAck(s.env))
 				}
 			}
+
 			if len(answers) == 0 {
 				break
 			}
+
 			r.queueForReplica(answers...)
 			out = r.runUntilIdle()
 		}
@@ -81,6 +83,7 @@ func (r *fixture) makeNode2Leader() {
 		LogTerm: st.Term,
 		Context: []byte("CampaignTransfer"),
 	}))
+
 	r.runUntilIdle()
 	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
 		Type:    raftv1.MessageType_MESSAGE_TYPE_APPEND,
@@ -98,18 +101,22 @@ func TestTransferWaitsForPendingAppends(t *testing.T) {
 	r.electAsLeader()
 	ms, early := newProposals(t, "a")
 	r.queueForReplica(ms...)
+
 	app := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 	end := r.requestLeaderTransfer(TransferLeadership{ToNode: 2})
 	ms, late := newProposals(t, "b", "c")
 	r.queueForReplica(ms...)
+
 	for _, s := range r.runUntilIdle() {
 		if s.env.Type == raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW {
 			t.Fatal("leader sent TimeoutNow with an append pending, want it to wait")
 		}
 	}
+
 	if r.status().Transfer != 2 {
 		t.Fatalf("status during the leader transfer = %+v, want Transfer 2", r.status())
 	}
+
 	r.queueForReplica(newAppendAck(app))
 	requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, 2)
 	if !early[0].completed || early[0].Err != nil {
@@ -118,10 +125,12 @@ func TestTransferWaitsForPendingAppends(t *testing.T) {
 	if late[0].completed || end.completed {
 		t.Fatal("the transfer or a held append completed before a new leader took over")
 	}
+
 	r.makeNode2Leader()
 	if !end.completed || end.err != nil || end.newLeader != 2 || r.status().Transfer != 0 {
 		t.Fatalf("leader transfer = %+v, want new leader 2 and no transfer left in the status", end)
 	}
+
 	for _, res := range late {
 		var not *NotLeaderError
 		if !res.completed || !errors.As(res.Err, &not) || not.Leader != 2 {
@@ -140,10 +149,12 @@ func TestTransferTimeoutKeepsLeader(t *testing.T) {
 	if end.completed || held[0].completed {
 		t.Fatal("the transfer or a held append completed before the transfer timeout")
 	}
+
 	r.tickAndCollectMessages(2)
 	if !end.completed || !errors.Is(end.err, ErrTransferTimeout) {
 		t.Fatalf("leader transfer after an election timeout = %+v, want ErrTransferTimeout", end)
 	}
+
 	r.tickAndCollectMessages(2)
 	if !held[0].completed || held[0].Err != nil {
 		t.Fatalf("held append after the transfer timed out = %+v, want success", held[0])
@@ -155,6 +166,7 @@ func TestTransferTimeoutResumesAllAppends(t *testing.T) {
 	r := newFixtureWith(t, nil, func(cfg *ReplicaConfig) { cfg.EntryBytesMax = 4 * messagesPerIterationMax * size })
 	r.electAsLeader()
 	r.requestLeaderTransfer(TransferLeadership{ToNode: 2})
+
 	ms, held := newProposals(t, slices.Repeat([]string{strings.Repeat("x", size)}, 5*messagesPerIterationMax)...)
 	r.queueForReplica(ms...)
 	r.tickAndCollectMessages(ElectionTicksDefault + 3)
@@ -174,6 +186,7 @@ func TestTransferRejectsInvalidRequests(t *testing.T) {
 	if !errors.As(early.err, &not) {
 		t.Fatalf("leader transfer on a non-leader = %v, want NotLeaderError", early.err)
 	}
+
 	r = newFixture(t, nil)
 	r.electAsLeader()
 	term := r.status().Term
@@ -181,21 +194,25 @@ func TestTransferRejectsInvalidRequests(t *testing.T) {
 	unknown := r.requestLeaderTransfer(TransferLeadership{ToNode: 9})
 	old := r.requestLeaderTransfer(TransferLeadership{ToNode: 2, Term: term - 1})
 	r.runUntilIdle()
+
 	if !errors.Is(silent.err, ErrNoEligibleNewLeader) || !errors.Is(unknown.err, ErrNoEligibleNewLeader) ||
 		!errors.As(old.err, &not) {
 		t.Fatalf("transfer to an unresponsive node = %v, to an unknown node = %v, in an old term = %v, "+
 			"want ErrNoEligibleNewLeader twice, then NotLeaderError", silent.err, unknown.err, old.err)
 	}
+
 	first := r.requestLeaderTransfer(TransferLeadership{ToNode: 2})
 	same := r.requestLeaderTransfer(TransferLeadership{ToReplica: 2, Term: term})
 	other := r.requestLeaderTransfer(TransferLeadership{ToNode: 3})
 	best := r.requestLeaderTransfer(TransferLeadership{})
 	r.runUntilIdle()
+
 	if !errors.Is(other.err, ErrTransferInProgress) || first.completed || same.completed || best.completed {
 		t.Fatalf(
 			"conflicting transfer = %v, compatible transfers = %+v, %+v, %+v, "+
 				"want ErrTransferInProgress and 3 pending", other.err, first, same, best)
 	}
+
 	r.system.Root.Stop(r.replicaPID)
 	late := r.requestLeaderTransfer(TransferLeadership{ToNode: 2})
 	r.runUntilIdle()
@@ -211,11 +228,13 @@ func TestTransferAvoidsStoppingNodeByDefault(t *testing.T) {
 		cfg.Leaving = func(n raftcore.NodeID) bool { return n == 2 }
 	})
 	r.electAsLeader() // only node 2 responds, and it is stopping
+
 	best := r.requestLeaderTransfer(TransferLeadership{})
 	r.runUntilIdle()
 	if !errors.Is(best.err, ErrNoEligibleNewLeader) {
 		t.Fatalf("leader transfer whose only candidate is stopping = %+v, want ErrNoEligibleNewLeader", best)
 	}
+
 	r.requestLeaderTransfer(TransferLeadership{ToNode: 2})
 	requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, 2)
 }
@@ -227,6 +246,7 @@ func TestTransferRejectsUnresponsiveNode(t *testing.T) {
 	})
 	r.electAsLeader()
 	silent = true
+
 	ms, early := newProposals(t, "a")
 	r.queueForReplica(ms...)
 	app := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
@@ -234,12 +254,14 @@ func TestTransferRejectsUnresponsiveNode(t *testing.T) {
 	best := r.requestLeaderTransfer(TransferLeadership{})
 	ms, late := newProposals(t, "b")
 	r.queueForReplica(ms...)
+
 	// The rejected transfers must not block appends.
 	next := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 	if !errors.Is(named.err, ErrNoEligibleNewLeader) || !errors.Is(best.err, ErrNoEligibleNewLeader) {
 		t.Fatalf("transfer to unresponsive node 2 = %+v, to any node = %+v, want ErrNoEligibleNewLeader for both",
 			named, best)
 	}
+
 	r.queueForReplica(newAppendAck(app), newAppendAck(next))
 	r.runUntilIdle()
 	if !early[0].completed || !late[0].completed || late[0].Err != nil {
@@ -256,6 +278,7 @@ func TestTransferAbortsWhenTargetGoesDown(t *testing.T) {
 	end := r.requestLeaderTransfer(TransferLeadership{ToNode: 2})
 	requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, 2)
 	silent = true
+
 	ms, held := newProposals(t, "a")
 	r.queueForReplica(ms...)
 	r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
@@ -275,6 +298,7 @@ func TestTransferAvoidsJustRestartedNode(t *testing.T) {
 		Term:  st.Term,
 		Index: uint64(st.Last),
 	}))
+
 	r.runUntilIdle()
 	for returned, want := range map[raftcore.NodeID]raftcore.ReplicaID{2: 3, 3: 2} {
 		r.replicaActor.cfg.Returned = func(n raftcore.NodeID) bool { return n == returned }
@@ -282,6 +306,7 @@ func TestTransferAvoidsJustRestartedNode(t *testing.T) {
 			t.Errorf("pickSuccessor() with node %d just restarted = replica %d, want %d", returned, to, want)
 		}
 	}
+
 	r.replicaActor.cfg.Returned = func(raftcore.NodeID) bool { return true }
 	if to := r.replicaActor.leaderTransfer.pickSuccessor([]raftcore.NodeID{2}); to != 3 {
 		t.Errorf("pickSuccessor() with only a just restarted candidate = %d, want 3", to)
@@ -303,6 +328,7 @@ func TestReconfigureMakesOneChangeAtATime(t *testing.T) {
 	if out := r.runUntilIdle(); len(out) != 0 {
 		t.Fatalf("SetTargetMembership sent %v before any tick, want no messages", out)
 	}
+
 	r.tickAndCollectMessages(3)
 	st := r.status()
 	if !slices.Equal(st.LearnerIDs, []raftcore.ReplicaID{4}) || st.Joint || st.FollowedTarget != 1 ||
@@ -310,30 +336,36 @@ func TestReconfigureMakesOneChangeAtATime(t *testing.T) {
 		t.Fatalf("status after SetTargetMembership = %+v, want target 1 waiting for learner 4 to catch up, not joint",
 			st)
 	}
+
 	r.tickAndCollectMessages(20)
 	if r.counters.Changes.Load() != 1 {
 		t.Fatalf("%d membership changes while the learner is unresponsive, want 1", r.counters.Changes.Load())
 	}
+
 	i := slices.IndexFunc(r.status().Progress, func(p raftcore.Progress) bool { return p.Replica == 4 })
 	if i < 0 || r.status().Progress[i].Node != 4 {
 		t.Fatalf("published progress = %+v, want it to include replica 4 on node 4", r.status().Progress)
 	}
+
 	r.queueForReplica(newInboundMessages(4, &raftv1.Envelope{
 		Type:  raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE,
 		Term:  st.Term,
 		Index: uint64(st.Last),
 	}))
+
 	r.tickAndCollectMessages(1)
 	st = r.status()
 	if !st.Joint || !slices.Equal(st.VoterIDs, []raftcore.ReplicaID{1, 2, 4}) ||
 		!slices.Equal(st.OutgoingIDs, []raftcore.ReplicaID{1, 2, 3}) {
 		t.Fatalf("status after the learner caught up = %+v, want joint voters [1 2 4] and outgoing [1 2 3]", st)
 	}
+
 	r.tickAndCollectMessages(3)
 	if r.status().Joint || r.counters.Changes.Load() != 3 || r.status().Role != raftcore.Leader {
 		t.Fatalf("%d membership changes with status %+v, want 3 and a leader that has left joint consensus",
 			r.counters.Changes.Load(), r.status())
 	}
+
 	r.tickAndCollectMessages(20)
 	if r.counters.Changes.Load() != 3 {
 		t.Fatalf("got %d membership changes, want 3: the target is already reached", r.counters.Changes.Load())
@@ -350,6 +382,7 @@ func (r *fixture) applyConfChange(changes ...*raftpb.ConfChangeSingle) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
+
 	r.dispatcher.runUntilIdle()
 	conf := raftv1.EntryType_ENTRY_TYPE_CONF_CHANGE_V2
 	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
@@ -360,6 +393,7 @@ func (r *fixture) applyConfChange(changes ...*raftpb.ConfChangeSingle) {
 		Commit:  3,
 		Entries: []*raftv1.LogEntry{{Term: 9, Index: 2, Type: conf, Data: data}, {Term: 9, Index: 3, Type: conf}},
 	}))
+
 	r.runUntilIdle()
 	if st := r.status(); st.Applied != 3 || st.Joint {
 		r.t.Fatalf("status after the membership change = %+v, want applied index 3, not joint", st)
@@ -377,6 +411,7 @@ func (r *fixture) wantNoCampaign() {
 		Term:   9,
 		Commit: 3,
 	}))
+
 	out = append(out, r.runUntilIdle()...)
 	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
 		Type: raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW,
@@ -390,6 +425,7 @@ func (r *fixture) wantNoCampaign() {
 			r.t.Fatalf("non-voter sent %v, want no vote requests", s.env)
 		}
 	}
+
 	if st := r.status(); st.Role != raftcore.Follower || st.Term != 9 {
 		r.t.Fatalf("status of the non-voter = %+v, want a follower in term 9", st)
 	}
@@ -410,6 +446,7 @@ func TestRemovedReplicaIdlesAndKeepsData(t *testing.T) {
 	if st := r.status(); slices.Contains(st.VoterIDs, 1) || st.membershipRole() != "no member" {
 		t.Fatalf("status after the removal = %+v, want replica 1 not to be a member", st)
 	}
+
 	r.wantNoCampaign()
 	if st := r.status(); st.Failure != "" || st.Applied != 3 {
 		t.Fatalf("status of the removed replica = %+v, want no failure and applied index 3", st)
@@ -421,6 +458,7 @@ func TestResponseReachesNonMemberLeader(t *testing.T) {
 		c.Vouch = func(id raftcore.ReplicaID, n raftcore.NodeID) bool { return id == 8 && n == 5 }
 	})
 	r.dispatcher.runUntilIdle()
+
 	app := &raftv1.Envelope{
 		Type:    raftv1.MessageType_MESSAGE_TYPE_APPEND,
 		Term:    9,
@@ -429,6 +467,7 @@ func TestResponseReachesNonMemberLeader(t *testing.T) {
 		Commit:  1,
 		Entries: []*raftv1.LogEntry{{Term: 9, Index: 2}},
 	}
+
 	in := newInboundMessages(8, app)
 	in.From = 5
 	r.queueForReplica(in)
@@ -454,6 +493,7 @@ func TestCheckQuorumKeepsFollowersActive(t *testing.T) {
 				tick+1, st.Progress)
 		}
 	}
+
 	g.isolatedNodes[3] = true
 	g.tick(2 * ElectionTicksDefault)
 	if !g.nodes[1].status().UnderReplicated() {

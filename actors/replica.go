@@ -61,6 +61,7 @@ func (r *Replica) Receive(ctx actor.Context) {
 	if r.quiescence.quiesced && wakesReplica(ctx.Message()) && !r.quiescence.isLateResponse(ctx.Message()) {
 		r.quiescence.wakeForMessage(ctx.Message())
 	}
+
 	switch m := ctx.Message().(type) {
 	case mailboxDrained:
 		r.runLoopIteration()
@@ -185,6 +186,7 @@ func (r *Replica) start(ctx actor.Context) {
 	if err := r.openLogAndRaft(); err != nil {
 		panic(fmt.Errorf("cannot open the replica of Raft group %d: %w", r.cfg.Group, err))
 	}
+
 	r.rpcLoggingEnabled = debugEnabled(r.cfg.Logger)
 	r.disk.responseSender = heldResponseSender{r.cfg.Sender, r.cfg.Tracing, r.cfg.Counters}
 	if w := r.newWrite(); r.log.DropLeftoverData(w.Batch) {
@@ -193,10 +195,12 @@ func (r *Replica) start(ctx actor.Context) {
 	if r.cfg.Campaign {
 		r.campaigner.campaignAttemptsLeft = earlyCampaignAttemptsMax
 	}
+
 	r.readWaiters.readableBounds = r.appliedOffsetBounds()
 	r.cfg.Board.watches.resetBounds(r.appliedOffsetBounds(), r.cfg.Incarnation)
 	r.disk.stallTicksBeforeTransfer = r.cfg.ElectionTicks
 	r.metrics.role, r.metrics.term = raftcore.Follower, r.raftCore.Status().Term
+
 	// Spread the retention checks of the node's Raft groups over different ticks.
 	r.retention.ticksUntilRetentionCheck = int(uint64(r.cfg.Group) % uint64(r.cfg.RetentionTicks))
 	r.publishStatus()
@@ -218,6 +222,7 @@ func newReplica(cfg ReplicaConfig) *Replica {
 		metrics:        &r.metrics,
 		traces:         &r.traces,
 	}
+
 	r.linearizableReads.sharedState = m
 	r.disk = diskWriteTracker{
 		sharedState:      m,
@@ -227,6 +232,7 @@ func newReplica(cfg ReplicaConfig) *Replica {
 		metrics:          &r.metrics,
 		traces:           &r.traces,
 	}
+
 	r.applier = applier{
 		sharedState:       m,
 		proposer:          &r.proposer,
@@ -237,6 +243,7 @@ func newReplica(cfg ReplicaConfig) *Replica {
 		membershipChanger: &r.membershipChanger,
 		traces:            &r.traces,
 	}
+
 	r.campaigner.sharedState = m
 	r.leaderTransfer = leaderTransfer{sharedState: m, proposer: &r.proposer, traces: &r.traces}
 	r.membershipChanger = membershipChanger{
@@ -251,6 +258,7 @@ func newReplica(cfg ReplicaConfig) *Replica {
 		retention:         &r.retention,
 		compaction:        &r.compaction,
 	}
+
 	r.compaction = compactionScheduler{sharedState: m, proposer: &r.proposer, settingsChecker: &r.settingsChecker}
 	r.producerExpiry = producerExpiry{sharedState: m, proposer: &r.proposer}
 	r.groupCoordinator = groupCoordinator{
@@ -259,12 +267,14 @@ func newReplica(cfg ReplicaConfig) *Replica {
 		linearizableReads: &r.linearizableReads,
 		clock:             WithMonotonicClock(r.cfg.Clock),
 	}
+
 	r.transactions = transactionLeader{
 		sharedState:       m,
 		proposer:          &r.proposer,
 		linearizableReads: &r.linearizableReads,
 		groupCoordinator:  &r.groupCoordinator,
 	}
+
 	r.raftRPCs.sharedState = m
 	r.quiescence = quiescence{sharedState: m, campaigner: &r.campaigner, membershipChanger: &r.membershipChanger}
 	r.followerLag = followerLagTracker{sharedState: m, membershipChanger: &r.membershipChanger}
@@ -278,10 +288,12 @@ func (r *Replica) openLogAndRaft() (err error) {
 	if err != nil {
 		return err
 	}
+
 	r.log.SetCacheBudget(r.cfg.Recent)
 	if err := r.applier.openStateMachine(); err != nil {
 		return err
 	}
+
 	r.proposalOrigin = raftcore.Origin{Replica: r.log.Replica(), Start: r.cfg.Start}
 	r.proposer.nextProposalSeq = r.cfg.FirstProposal
 	r.raftCore, err = raftcore.New(raftcore.Config{

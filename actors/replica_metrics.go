@@ -85,6 +85,7 @@ func (t *replicaMetrics) recordWriteLatency(m *WriteCompleted) {
 	if c.Nanos == nil {
 		return
 	}
+
 	took := c.nowNanos() - m.submittedAtNanos
 	c.LogWrite.Observe(took)
 	if m.proposalCount > 0 {

@@ -14,19 +14,23 @@ func TestProposalsAreMergedIntoOneEntry(t *testing.T) {
 	r.electAsLeader()
 	ms, results := newProposals(t, "a", "b", "c")
 	r.queueForReplica(ms...)
+
 	app := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 	if len(app.Entries) != 1 {
 		t.Fatalf("3 queued proposals produced %d entries, want 1", len(app.Entries))
 	}
+
 	e, err := raftcore.DecodeEntry(app.Entries[0].Data)
 	if err != nil || len(e.Payloads) != 3 || string(e.Payloads[2]) != "c" {
 		t.Fatalf(`DecodeEntry() = %+v, %v, want 3 payloads ending with "c"`, e, err)
 	}
+
 	for _, res := range results {
 		if res.completed {
 			t.Fatal("a proposal completed before a quorum stored it")
 		}
 	}
+
 	r.queueForReplica(newAppendAck(app))
 	r.runUntilIdle()
 	for i, res := range results {
@@ -48,6 +52,7 @@ func TestFollowerAckWaitsForFsync(t *testing.T) {
 		Commit:  1,
 		Entries: []*raftv1.LogEntry{{Term: term, Index: 2}},
 	}))
+
 	// Run only the replica. The response must come from the LogWriter, which has not run yet.
 	r.sentMessages = nil
 	f := r.dispatcher.queue[0]
@@ -56,6 +61,7 @@ func TestFollowerAckWaitsForFsync(t *testing.T) {
 	if len(r.sentMessages) != 0 {
 		t.Fatalf("sent %v before the log was synced", r.sentMessages)
 	}
+
 	syncs := r.counters.Syncs.Load()
 	resp := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, 2)
 	if resp.Index != 2 || resp.Reject || r.counters.Syncs.Load() != syncs+1 {
@@ -75,11 +81,13 @@ func TestStepDownReturnsOutcomeUnknown(t *testing.T) {
 		Term: r.status().Term + 1,
 	}))
 	r.runUntilIdle()
+
 	for _, res := range results {
 		if !res.completed || !errors.Is(res.Err, ErrOutcomeUnknown) {
 			t.Fatalf("proposal in flight during a step-down = %+v, want ErrOutcomeUnknown", res)
 		}
 	}
+
 	ms, results = newProposals(t, "c")
 	r.queueForReplica(ms...)
 	r.runUntilIdle()
@@ -126,11 +134,13 @@ func TestInvalidMessagesChangeNothing(t *testing.T) {
 	} {
 		r.queueForReplica(newInboundMessages(3, env))
 	}
+
 	r.queueForReplica(newInboundMessages(99, &raftv1.Envelope{
 		Type:   raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
 		Term:   before.Term + 1,
 		Commit: 1000,
 	}))
+
 	if out := r.runUntilIdle(); len(out) != 0 {
 		t.Fatalf("responses to invalid messages = %v, want none", out)
 	}
@@ -150,10 +160,12 @@ func TestCommitBeyondLogMarksReplicaCorrupt(t *testing.T) {
 		Term:   r.status().Term + 1,
 		Commit: 1000,
 	}))
+
 	r.runUntilIdle()
 	if len(r.panics) != 1 {
 		t.Fatalf("a commit index beyond the log caused %d panics, want 1", len(r.panics))
 	}
+
 	// The replica is treated as corrupt: it never runs again and is replaced.
 	err, _ := r.panics[0].(error)
 	var damage *store.CorruptionError
@@ -171,6 +183,7 @@ func TestTwoVoterLogLossIsNotMarkedCorrupt(t *testing.T) {
 		Term:   r.status().Term + 1,
 		Commit: 1000,
 	}))
+
 	r.runUntilIdle()
 	if s := r.status(); s.Failure == "" || s.Damage != "" || len(r.panics) > 0 {
 		t.Fatalf("after log loss with 2 voters, status = %+v, panics = %v, want a failure without corruption or panics",
@@ -183,12 +196,14 @@ func TestPanicStopsReplicaAndFailsRequests(t *testing.T) {
 	r.electAsLeader()
 	ms, results := newProposals(t, "a", "panic", "b")
 	r.queueForReplica(ms...)
+
 	app := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 	r.queueForReplica(newAppendAck(app))
 	r.runUntilIdle()
 	if len(r.panics) != 1 {
 		t.Fatalf("supervisor received %v after a state machine panic, want 1 panic", r.panics)
 	}
+
 	for _, res := range results {
 		if !res.completed || !errors.Is(res.Err, ErrOutcomeUnknown) {
 			t.Fatalf("proposal in flight during a panic = %+v, want ErrOutcomeUnknown", res)
@@ -215,6 +230,7 @@ func TestConcurrentReadsShareOneReadIndex(t *testing.T) {
 	r.queueForReplica(ms...)
 	r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.runUntilIdle()
+
 	reads := []*readEndOffsetResult{{}, {}}
 	r.queueForReplica(&ReadEndOffset{reads[0]}, &ReadEndOffset{reads[1]})
 	beat := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
@@ -222,11 +238,13 @@ func TestConcurrentReadsShareOneReadIndex(t *testing.T) {
 		t.Fatalf("ReadIndex heartbeat = %v, read completed = %v, want an 8-byte context and false",
 			beat, reads[0].completed)
 	}
+
 	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
 		Type:    raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE,
 		Term:    beat.Term,
 		Context: beat.Context,
 	}))
+
 	r.runUntilIdle()
 	for _, b := range reads {
 		if !b.completed || b.err != nil || b.highWatermark != 1 {
@@ -241,11 +259,13 @@ func TestLinearizableReadFailsWithoutQuorum(t *testing.T) {
 	read := &readEndOffsetResult{}
 	r.queueForReplica(&ReadEndOffset{read})
 	r.runUntilIdle()
+
 	for range 200 {
 		r.ticks.addTick()
 		r.queueForReplica(ticksPending{})
 		r.runUntilIdle()
 	}
+
 	if !read.completed || read.err == nil {
 		t.Fatalf("ReadEndOffset without a quorum = %+v, want an error", read)
 	}
@@ -258,12 +278,14 @@ func TestWaitReadableWakesAfterCommit(t *testing.T) {
 	gone := make(chan error, 1)
 	r.queueForReplica(&WaitReadableRequest{ID: 1, Offset: 0, Reply: done},
 		&WaitReadableRequest{ID: 2, Offset: 0, Reply: gone}, &CancelWaitReadable{ID: 2})
+
 	ms, _ := newProposals(t, "a")
 	r.queueForReplica(ms...)
 	app := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 	if len(done) != 0 {
 		t.Fatal("waiter notified before the record was committed")
 	}
+
 	r.queueForReplica(newAppendAck(app))
 	r.runUntilIdle()
 	if len(done) != 1 || <-done != nil || len(gone) != 0 {
@@ -285,11 +307,13 @@ func TestNodeExitStartsElectionImmediately(t *testing.T) {
 	if out := r.runUntilIdle(); len(out) != 0 || r.status().Leader != 3 {
 		t.Fatalf("after NodeExited(follower), sent %v with status %+v, want no messages and leader 3", out, r.status())
 	}
+
 	r.queueForReplica(&NodeExited{Node: 3})
 	ask := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, 2)
 	if ask.Term != term+1 {
 		t.Fatalf("pre-vote term after the leader exited = %d, want %d", ask.Term, term+1)
 	}
+
 	// The leader is alive after all, although NodeExited reported that its process had exited. Its
 	// next heartbeat must end the campaign.
 	r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{
@@ -297,6 +321,7 @@ func TestNodeExitStartsElectionImmediately(t *testing.T) {
 		Term: term,
 	}))
 	r.runUntilIdle()
+
 	for range 5 {
 		r.ticks.addTick()
 		r.queueForReplica(ticksPending{})
@@ -306,6 +331,7 @@ func TestNodeExitStartsElectionImmediately(t *testing.T) {
 			}
 		}
 	}
+
 	if s := r.status(); s.Leader != 3 || s.Term != term {
 		t.Fatalf("status after the leader's heartbeat = %+v, want leader 3 in term %d", s, term)
 	}
@@ -314,6 +340,7 @@ func TestNodeExitStartsElectionImmediately(t *testing.T) {
 func TestDiskStallSuppressesLeaderMessages(t *testing.T) {
 	r := newFixture(t, nil)
 	r.electAsLeader()
+
 	// beats advances time and counts the heartbeats sent to node 2. Node 2 responds to them, so
 	// that CheckQuorum passes.
 	beats := func(ticks int) (n int) {
@@ -332,9 +359,11 @@ func TestDiskStallSuppressesLeaderMessages(t *testing.T) {
 		}
 		return n
 	}
+
 	if n := beats(30); n != 30 {
 		t.Fatalf("idle leader sent %d heartbeats in 30 ticks, want 30", n)
 	}
+
 	r.diskStalled = true
 	ms, _ := newProposals(t, "a")
 	r.queueForReplica(ms...)
@@ -362,12 +391,14 @@ func TestStalledLeaderSendsNoAppendsUntilDiskRecovers(t *testing.T) {
 	// then has no successor, so it starts no leadership transfer, which would queue proposals.
 	heartbeat := requireOneMessage(t, tick(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
 	r.diskStalled = true
+
 	proposals, _ := newProposals(t, "a")
 	r.queueForReplica(proposals...)
 	r.runUntilIdle()
 	for range ElectionTicksDefault {
 		tick()
 	}
+
 	if s := r.status(); s.Role != raftcore.Leader || !s.Stalled {
 		t.Fatalf("status after a write blocked for an election timeout = %+v, want a stalled leader", s)
 	}
@@ -385,6 +416,7 @@ func TestStalledLeaderSendsNoAppendsUntilDiskRecovers(t *testing.T) {
 		r.queueForReplica(newInboundMessages(2, response))
 		return r.runUntilIdle()
 	}
+
 	if out := respond(); len(out) > 0 {
 		t.Fatalf("leader with a stalled disk sent %v, want nothing", out)
 	}
@@ -393,6 +425,7 @@ func TestStalledLeaderSendsNoAppendsUntilDiskRecovers(t *testing.T) {
 	for _, w := range r.heldWrites {
 		r.system.Root.Send(r.logWriterPID, w)
 	}
+
 	r.runUntilIdle()
 
 	for range 5 {
@@ -408,6 +441,7 @@ func TestStepDownCommitReportsMajorityFsynced(t *testing.T) {
 	r.electAsLeader()
 	ms, ends := newProposals(t, "a")
 	r.queueForReplica(ms...)
+
 	app := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 	r.queueForReplica(newAppendAck(app), newInboundMessages(3, &raftv1.Envelope{
 		Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,

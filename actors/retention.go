@@ -49,17 +49,20 @@ func (r *retentionEnforcer) advanceTicks(ticks int) {
 	if r.ticksUntilRetentionCheck > 0 {
 		return
 	}
+
 	r.ticksUntilRetentionCheck = r.cfg.RetentionTicks
 	records, ok := r.stateMachine.(RecordStateMachine)
 	if !ok || r.leaderTerm == 0 || r.truncationInFlight || r.cfg.Retention == (partition.Retention{}) {
 		return
 	}
+
 	t, ok, err := r.buildTruncationIfDue(records)
 	if err != nil {
 		r.recordCorruption(err)
 		r.cfg.Logger.Error("cannot enforce retention on the partition", "group", r.cfg.Group, "err", err)
 		return
 	}
+
 	if ok && !r.settingsChecker.checkOrRequestConfirmation() {
 		return
 	}
@@ -69,6 +72,7 @@ func (r *retentionEnforcer) advanceTicks(ticks int) {
 	if !ok {
 		return
 	}
+
 	r.cfg.Logger.Debug("proposing log truncation for retention", "group", r.cfg.Group, "to", t.To, "discard", t.Discard)
 	r.cfg.Counters.Truncations.Add(1)
 	r.truncationInFlight = true
@@ -94,6 +98,7 @@ func (r *retentionEnforcer) buildTruncationIfDue(
 	if known && !keep.Due(r.oldestRecord, records.Bytes(), now) {
 		return t, false, nil
 	}
+
 	v, err := r.cfg.Log.View()
 	if err != nil {
 		return t, false, err
@@ -103,12 +108,14 @@ func (r *retentionEnforcer) buildTruncationIfDue(
 			err = closeErr
 		}
 	}()
+
 	prefix := store.StateMachineKeyPrefix(r.cfg.Group, r.log.KeyGeneration())
 	entries := partition.NewRaftEntrySource(v, r.cfg.Group, r.log.KeyGeneration())
 	r.oldestRecord, err = partition.LoadOldestRecord(v, prefix, entries)
 	if err != nil {
 		return t, false, err
 	}
+
 	if r.oldestRecord.Offset != start || !keep.Due(r.oldestRecord, records.Bytes(), now) {
 		// Either no record is due for deletion, or the store still holds records from before the
 		// log start offset, because the previous truncation has not been written yet.

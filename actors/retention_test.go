@@ -88,10 +88,12 @@ func (r *fixture) storedLog() (entries []raftcore.Index, st store.State) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
+
 	st, err = store.LoadAppliedState(v, testGroupID, 1)
 	if err != nil {
 		r.t.Fatal(err)
 	}
+
 	for i := raftcore.Index(1); i <= r.status().Last; i++ {
 		if _, _, err := store.ReadEntryData(v, testGroupID, 1, i); err == nil {
 			entries = append(entries, i)
@@ -99,6 +101,7 @@ func (r *fixture) storedLog() (entries []raftcore.Index, st store.State) {
 			r.t.Fatalf("ReadEntryData(%d) = %v, want nil or ErrNotFound", i, err)
 		}
 	}
+
 	if err := v.Close(); err != nil {
 		r.t.Fatal(err)
 	}
@@ -111,26 +114,31 @@ func TestRetentionTruncatesExpiredRecords(t *testing.T) {
 	r.commitPayload(encodeTestBatch(2))
 	second := r.commitPayload(encodeTestBatch(3))
 	r.nowMillis = 500
+
 	third := r.commitPayload(encodeTestBatch(4))
 	r.tickWithFollowerAcks(3 * testRetentionCheckTicks)
 	if n := r.counters.Truncations.Load(); n != 0 || r.status().LogStart != 0 {
 		t.Fatalf("before any record expired: %d truncations, log start %d, want 0 and 0", n, r.status().LogStart)
 	}
+
 	r.nowMillis = 1400
 	r.tickWithFollowerAcks(3 * testRetentionCheckTicks)
 	if n := r.counters.Truncations.Load(); n != 1 {
 		t.Fatalf("%d truncations after 2 batches expired, want 1", n)
 	}
+
 	if s := r.status(); s.LogStart != 5 || s.HighWatermark != 9 || s.FirstIndex != second+1 ||
 		s.Bytes != int64(len(encodeTestBatch(4))) {
 		t.Fatalf("status after 2 batches expired = %+v, want offsets [5, 9), first index %d and only the "+
 			"third batch's bytes", s, second+1)
 	}
+
 	entries, st := r.storedLog()
 	if entries[0] != third || st.LastTruncated.Index != second || st.LastTruncated.Term != r.status().Term {
 		t.Fatalf("stored entries = %v, last truncated = %+v, want entries from %d, and index %d in the current term",
 			entries, st.LastTruncated, third, second)
 	}
+
 	r.nowMillis = 10_000
 	r.tickWithFollowerAcks(3 * testRetentionCheckTicks)
 	if s := r.status(); s.LogStart != 9 || s.Bytes != 0 || r.counters.Truncations.Load() != 2 {
@@ -149,6 +157,7 @@ func TestRetentionTruncatesRejectedBatches(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	refuse := func() {
 		for range 20 {
 			res := &proposalResult{t: t}
@@ -159,12 +168,14 @@ func TestRetentionTruncatesRejectedBatches(t *testing.T) {
 			}
 		}
 	}
+
 	refuse()
 	r.tickWithFollowerAcks(10 * testRetentionCheckTicks)
 	if entries, _ := r.storedLog(); len(entries) != 1 || r.counters.Truncations.Load() != 1 {
 		t.Errorf("log of only rejected batches has entries %v after %d truncations, want 1 entry after 1",
 			entries, r.counters.Truncations.Load())
 	}
+
 	refuse()
 	first := r.commitPayload(encodeTestBatch(1))
 	r.tickWithFollowerAcks(10 * testRetentionCheckTicks)
@@ -183,11 +194,13 @@ func TestRetentionPolicyUpdateTakesEffect(t *testing.T) {
 	for range 4 {
 		r.commitPayload(encodeTestBatch(1))
 	}
+
 	r.nowMillis = 1 << 40
 	r.tickWithFollowerAcks(2 * testRetentionCheckTicks)
 	if r.status().LogStart != 0 {
 		t.Fatal("records were deleted despite unlimited retention")
 	}
+
 	r.queueForReplica(&SetRetention{Retention: partition.Retention{Bytes: int64(2 * len(encodeTestBatch(1)))}})
 	r.tickWithFollowerAcks(2 * testRetentionCheckTicks)
 	if s := r.status(); s.LogStart != 2 {
@@ -200,6 +213,7 @@ func TestRetentionIsNotProposedByFollower(t *testing.T) {
 	r.dispatcher.runUntilIdle()
 	r.replicateFromNode2(5, encodeTestEntry(1, encodeTestBatch(1)), encodeTestEntry(2, encodeTestBatch(1)))
 	r.nowMillis = 1 << 40
+
 	for range 4 * testRetentionCheckTicks {
 		r.ticks.addTick()
 		r.queueForReplica(ticksPending{}, newInboundMessages(2, &raftv1.Envelope{
@@ -211,6 +225,7 @@ func TestRetentionIsNotProposedByFollower(t *testing.T) {
 		}))
 		r.runUntilIdle()
 	}
+
 	if s := r.status(); s.Leader != 2 || s.LogStart != 0 || r.counters.Truncations.Load() != 0 {
 		t.Fatalf("follower with expired records has status %+v and %d truncations, want leader 2, log start 0 and none",
 			s, r.counters.Truncations.Load())
@@ -227,9 +242,11 @@ func (r *fixture) replicateFromNode2(term uint64, entries ...[]byte) {
 		LogTerm: 1,
 		Commit:  1 + uint64(len(entries)),
 	}
+
 	for i, data := range entries {
 		app.Entries = append(app.Entries, &raftv1.LogEntry{Term: term, Index: uint64(2 + i), Data: data})
 	}
+
 	r.queueForReplica(newInboundMessages(2, app))
 	r.runUntilIdle()
 }
@@ -247,11 +264,13 @@ func TestTruncationWaitsForRaftAppliedIndex(t *testing.T) {
 		t.Fatalf("with the state machine write blocked: log start %d, first index %d, want 1 and 2",
 			s.LogStart, s.FirstIndex)
 	}
+
 	for range 30 {
 		r.ticks.addTick()
 		r.queueForReplica(ticksPending{})
 		r.runUntilIdle()
 	}
+
 	if len(r.panics) > 0 || r.status().Failure != "" {
 		t.Fatalf("campaign with a pending truncation caused panics %v and failure %q, want neither",
 			r.panics, r.status().Failure)
@@ -259,10 +278,12 @@ func TestTruncationWaitsForRaftAppliedIndex(t *testing.T) {
 	if role := r.status().Role; role != raftcore.PreCandidate {
 		t.Fatalf("role after 30 ticks without a leader = %v, want PreCandidate", role)
 	}
+
 	r.holdStateMachineWrites = false
 	for _, w := range r.heldWrites {
 		r.system.Root.Send(r.logWriterPID, w)
 	}
+
 	r.runUntilIdle()
 	entries, st := r.storedLog()
 	if r.status().FirstIndex != 3 || st.LastTruncated.Index != 2 || !slices.Equal(entries, []raftcore.Index{3, 4}) {
@@ -290,11 +311,13 @@ func TestTruncationWaitsForSnapshotTransfer(t *testing.T) {
 			space.Set(c.level)
 			r := newPartitionFixture(t, func(cfg *ReplicaConfig) { cfg.Space = space })
 			r.dispatcher.runUntilIdle()
+
 			if c.snapshot != 0 {
 				s := &outgoingSnapshot{source: &SnapshotSource{}}
 				s.source.highestTruncatableIndex.Store(uint64(c.snapshot))
 				r.replicaActor.outgoingSnapshots.transfers = []*outgoingSnapshot{s}
 			}
+
 			r.replicateFromNode2(5, encodeTestEntry(1, encodeTestBatch(1)), encodeTestEntry(2, encodeTestBatch(1)),
 				encodeTestEntry(3, encodeTestBatch(1)))
 			app := &raftv1.Envelope{
@@ -314,12 +337,14 @@ func TestTruncationWaitsForSnapshotTransfer(t *testing.T) {
 						}.AppendTo(nil)),
 				}},
 			}
+
 			r.queueForReplica(newInboundMessages(2, app))
 			r.runUntilIdle()
 			if s := r.status(); s.LogStart != 2 || s.FirstIndex != c.first {
 				t.Fatalf("after the truncation: log start %d, first index %d, want 2 and %d",
 					s.LogStart, s.FirstIndex, c.first)
 			}
+
 			r.replicaActor.outgoingSnapshots.transfers = nil
 			r.queueForReplica(loopIterationRequest{})
 			r.runUntilIdle()
@@ -342,6 +367,7 @@ func TestNearlyFullFollowerDropsLargeAppends(t *testing.T) {
 	if last := r.status().Last; last != 2 {
 		t.Fatalf("last index after a large append at DiskSpaceLow = %d, want 2", last)
 	}
+
 	space.Set(DiskSpaceCritical)
 	third := func(data []byte) *InboundMessages {
 		return newInboundMessages(2, &raftv1.Envelope{
@@ -353,11 +379,13 @@ func TestNearlyFullFollowerDropsLargeAppends(t *testing.T) {
 			Entries: []*raftv1.LogEntry{{Term: 5, Index: 3, Data: data}},
 		})
 	}
+
 	r.queueForReplica(third(large))
 	if out := r.runUntilIdle(); len(out) > 0 || r.status().Last != 2 || r.counters.AppendsShort.Load() != 1 {
 		t.Fatalf("large append at DiskSpaceCritical: sent %v, last index %d, %d dropped, want no messages, 2, 1",
 			out, r.status().Last, r.counters.AppendsShort.Load())
 	}
+
 	r.queueForReplica(third(small))
 	requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, 2)
 	if r.status().Last != 3 {
@@ -406,6 +434,7 @@ func TestDiskStallTransfersLeadership(t *testing.T) {
 				}
 			}
 		}
+
 		pass(phase)
 		r.diskStalled = true
 		ms, _ := newProposals(t, "a")
@@ -417,6 +446,7 @@ func TestDiskStallTransfersLeadership(t *testing.T) {
 		if asked > 0 || r.status().Stalled {
 			t.Fatalf("phase %d: leader sent TimeoutNow or reported a stall before an election timeout passed", phase)
 		}
+
 		pass(3)
 		if asked != 1 || r.counters.StallHandovers.Load() != 1 || !r.status().Stalled {
 			t.Errorf(
@@ -434,6 +464,7 @@ type fixedTruncationMachine struct {
 
 func (m *fixedTruncationMachine) Bytes() int64              { return 0 }
 func (m *fixedTruncationMachine) Discarded() raftcore.Index { return m.truncatedIndex }
+
 func (m *fixedTruncationMachine) RaftLogOnlyTruncation(raftcore.Index) (partition.Truncation, bool) {
 	return partition.Truncation{}, false
 }
@@ -447,10 +478,12 @@ func TestOpenRejectsTruncationPastAppliedIndex(t *testing.T) {
 				return &fixedTruncationMachine{truncatedIndex: to}, nil
 			}
 		})
+
 		r.runUntilIdle()
 		if opens != (len(r.panics) == 0) {
 			t.Errorf("opening a replica truncated to entry %d caused panics %v, want success = %t", to, r.panics, opens)
 		}
+
 		for _, reason := range r.panics {
 			if err, _ := reason.(error); !errors.Is(err, store.ErrDamaged) {
 				t.Errorf("opening the replica panicked with %v, want ErrDamaged", reason)

@@ -18,9 +18,11 @@ func (r *Replica) stepInboundMessages(m *InboundMessages) {
 	if m.TracedEntries != nil {
 		r.traces.recordIncomingWriteTraces(m.TracedEntries)
 	}
+
 	for _, h := range m.Heartbeats {
 		r.stepRaftMessage(m.From, raftcore.FromGroupHeartbeat(h))
 	}
+
 	for _, env := range m.Envelopes {
 		msg, err := raftcore.FromEnvelope(env)
 		if err != nil {
@@ -42,10 +44,12 @@ func (r *Replica) stepRaftMessage(from raftcore.NodeID, m *raftpb.Message) {
 	if m.GetType() == raftpb.MsgTimeoutNow && r.campaigner.isDiskBacklogged() {
 		return
 	}
+
 	err := r.raftCore.Step(from, m)
 	if r.rpcLoggingEnabled {
 		r.logRPC(from, m, err)
 	}
+
 	switch {
 	case errors.Is(err, raftcore.ErrReplicaQuarantined):
 		r.stopAfterDiskRollback()
@@ -67,6 +71,7 @@ func (r *Replica) stepRaftRPCs() {
 	if len(r.raftRPCs.queuedRPCs) == 0 {
 		return
 	}
+
 	waiting := r.raftRPCs.queuedRPCs
 	r.raftRPCs.queuedRPCs = nil
 	var served []uint64
@@ -82,6 +87,7 @@ func (r *Replica) stepRaftRPCs() {
 		}
 		r.raftRPCs.queuedRPCs = append(r.raftRPCs.queuedRPCs, u)
 	}
+
 	if len(r.raftRPCs.queuedRPCs) > 0 {
 		r.scheduleLoopIteration()
 	}
@@ -100,6 +106,7 @@ func (r *Replica) stepRaftRPC(u *RaftRPC) {
 			r.logRPC(u.From, u.raftMessage, err)
 		}
 	}
+
 	if err != nil {
 		u.Reply.OnRPCResponse(RaftRPCResponse{Err: err})
 		return
@@ -127,6 +134,7 @@ func (r *Replica) installSnapshot(u *RaftRPC) {
 	if r.rpcLoggingEnabled {
 		r.logRPC(u.From, u.raftMessage, err)
 	}
+
 	if err != nil {
 		u.Reply.OnRPCResponse(RaftRPCResponse{Err: err})
 	} else {
@@ -135,6 +143,7 @@ func (r *Replica) installSnapshot(u *RaftRPC) {
 			u.Reply.OnRPCResponse(r.raftRPCs.buildResponse(u, nil))
 		}
 	}
+
 	in := r.snapshotReceiver.incoming
 	if in != nil &&
 		(in.key == snapshotKeyOf(u.From, u.Snapshot) || in.key.lastIncluded.Index <= r.raftCore.Status().Commit) {
@@ -151,6 +160,7 @@ func (r *Replica) onSnapshotTransferEnded(m *snapshotTransferEnded) {
 	if i < 0 || r.fatalErr != nil {
 		return // the transfer was already abandoned
 	}
+
 	s := r.outgoingSnapshots.transfers[i]
 	r.cfg.Logger.Debug("snapshot transfer to a follower ended",
 		"group", r.cfg.Group, "to", s.source.toReplica, "snapshot", s.source.snapshotID,
@@ -196,6 +206,7 @@ func (r *Replica) logRPC(from raftcore.NodeID, m *raftpb.Message, err error) {
 	if !ok {
 		return
 	}
+
 	args := []any{"group", r.cfg.Group, "from_node", from, "from_replica", m.GetFrom(), "term", m.GetTerm()}
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat:
@@ -213,6 +224,7 @@ func (r *Replica) logRPC(from raftcore.NodeID, m *raftpb.Message, err error) {
 		at := m.GetSnapshot().GetMetadata()
 		args = append(args, "last_included_index", at.GetIndex(), "last_included_term", at.GetTerm())
 	}
+
 	if err != nil {
 		args = append(args, "refused", err)
 	}

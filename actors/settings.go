@@ -70,6 +70,7 @@ func (s *retentionSettingsChecker) checkOrRequestConfirmation() bool {
 	if s.settingsConfirmed || s.cfg.AskSettings == nil {
 		return true
 	}
+
 	if !s.requestInFlight {
 		s.requestInFlight = true
 		s.requestID++

@@ -24,6 +24,7 @@ func newUnconfirmedSettingsFixture(t *testing.T) (r *fixture, requestIDs *[]uint
 	if len(*requestIDs) > 0 {
 		t.Fatalf("AskSettings calls before any record expired = %v, want none", *requestIDs)
 	}
+
 	r.nowMillis = 10_000
 	return r, requestIDs
 }
@@ -42,6 +43,7 @@ func TestSettingsConfirmedBeforeRetentionDeletes(t *testing.T) {
 	if !slices.Equal(*questions, []uint64{1}) {
 		t.Errorf("AskSettings request IDs = %v, want [1]", *questions)
 	}
+
 	r.queueForReplica(&SetRetention{Retention: partition.Retention{Millis: 20_000}},
 		&RetentionSettingsConfirmed{RequestID: 1})
 	r.tickWithFollowerAcks(5 * testRetentionCheckTicks)
@@ -65,6 +67,7 @@ func TestSettingsStaleResponseIsIgnored(t *testing.T) {
 		t.Errorf("RecheckRetentionSettings = %v with AskSettings request IDs %v, want nil and [1 2]",
 			end.err, *questions)
 	}
+
 	r.queueForReplica(&RetentionSettingsConfirmed{RequestID: 2})
 	r.ackUntilIdle(r.runUntilIdle())
 	r.wantLogStart("immediately after the confirmation", 1)
@@ -85,6 +88,7 @@ func TestSettingsRecheckWaitsForTruncation(t *testing.T) {
 		t.Fatalf("truncation in flight = %v, RecheckRetentionSettings = %v, want true and no reply yet",
 			r.replicaActor.retention.truncationInFlight, end.err)
 	}
+
 	r.ackUntilIdle(out)
 	r.tickWithFollowerAcks(1)
 	r.wantLogStart("after the truncation committed", 1)
@@ -106,12 +110,14 @@ func TestSettingsRecheckPausesCompaction(t *testing.T) {
 			c.AskSettings = func(id uint64) { requestID = id }
 			c.Compact = func(j *CompactionJob) { job = j }
 		})
+
 		r.electAsLeader()
 		r.commitPayload(encodeTestBatch(1))
 		r.tickWithFollowerAcks(testRetentionCheckTicks)
 		if job == nil {
 			t.Fatal("the leader created no compaction job")
 		}
+
 		before := r.counters.Proposals.Load()
 		r.queueForReplica(&ProposeCompaction{Job: job, Payloads: [][]byte{[]byte("command")}})
 		r.queueForReplica(&RecheckRetentionSettings{Reply: &readErrorRecorder{}})
@@ -122,6 +128,7 @@ func TestSettingsRecheckPausesCompaction(t *testing.T) {
 		if changed {
 			r.queueForReplica(&SetRetention{})
 		}
+
 		r.queueForReplica(&RetentionSettingsConfirmed{RequestID: requestID})
 		r.runUntilIdle()
 		if proposed := r.counters.Proposals.Load() > before; proposed == changed || job.Canceled() != changed {

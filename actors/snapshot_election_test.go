@@ -25,6 +25,7 @@ func TestElectionWinKeepsNewSnapshotTransfer(t *testing.T) {
 		Type: raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE,
 		Term: ask.Term,
 	}))
+
 	term := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_VOTE, 2).Term
 	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
 		Type: raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE,
@@ -32,6 +33,7 @@ func TestElectionWinKeepsNewSnapshotTransfer(t *testing.T) {
 	}),
 		// The vote and the append response arrive in the same event loop iteration.
 		newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: term}))
+
 	r.runUntilIdle()
 	if st := r.status(); st.Role != raftcore.Leader || len(sent) != 1 {
 		t.Fatalf("after the election, %d snapshots started with status %+v, want 1 from a leader", len(sent), st)
@@ -39,6 +41,7 @@ func TestElectionWinKeepsNewSnapshotTransfer(t *testing.T) {
 	if sent[0].cancelled.Load() || len(r.replicaActor.outgoingSnapshots.transfers) != 1 {
 		t.Error("the election win canceled the snapshot from the same Ready, want the transfer to continue")
 	}
+
 	r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{
 		Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
 		Term: term + 1,

@@ -23,6 +23,7 @@ func TestSnapshotRestartsToFreeDiskSpace(t *testing.T) {
 	view := &spaceRetainingView{View: c.source.storeView}
 	c.source.storeView = view
 	c.source.diskSpace = &Space{}
+
 	for _, step := range []struct {
 		level SpaceLevel
 		keeps bool
@@ -35,6 +36,7 @@ func TestSnapshotRestartsToFreeDiskSpace(t *testing.T) {
 				step.level, step.keeps, a, step.want)
 		}
 	}
+
 	c.endTransfer(RaftRPCResponse{Err: ErrNoSpace})
 	if resp := g.awaitSnapshot().sendRemainingChunks(); !resp.GetSuccess() {
 		t.Fatalf("snapshot retry after ErrNoSpace = %v, want success", resp)

@@ -38,6 +38,7 @@ func newGroupNeedingSnapshot(t *testing.T, paddingBytes int) *testRaftGroup {
 	if n := len(g.snapshotStreams); n != 0 {
 		t.Fatalf("leader started %d snapshots to an isolated node, want 0", n)
 	}
+
 	g.isolatedNodes[3] = false
 	return g
 }
@@ -50,6 +51,7 @@ func (g *testRaftGroup) wantCaughtUp(id raftcore.NodeID) {
 		b := g.nodes[id].status()
 		return a.Applied == b.Applied && a.Hash == b.Hash && b.Leader == 1
 	})
+
 	if want, got := g.nodes[1].stateMachine.payloads, g.nodes[id].stateMachine.payloads; !slices.Equal(want, got) {
 		g.t.Fatalf("node %d applied %d payloads, want the same %d payloads as node 1", id, len(got), len(want))
 	}
@@ -68,15 +70,18 @@ func (m *testNode) wantOnlyOneDataCopy(want uint64) {
 	if err != nil {
 		m.group.t.Fatal(err)
 	}
+
 	gen, err := store.CurrentKeyGeneration(v, testGroupID)
 	if err != nil || gen != want {
 		m.group.t.Fatalf("CurrentKeyGeneration() = %d, %v, want %d", gen, err, want)
 	}
+
 	for _, other := range []uint64{gen - 1, gen + 1} {
 		lo := store.StateMachineKeyPrefix(testGroupID, other)
 		hi := store.StateMachineKeyPrefix(testGroupID, other)
 		lo[len(lo)-1] = 0
 		hi[len(hi)-1] = 255
+
 		if err := v.Scan(lo, hi, false, func(key, _ []byte) bool {
 			m.group.t.Errorf("key %x of generation %d is still stored, want only generation %d", key, other, gen)
 			return true
@@ -84,6 +89,7 @@ func (m *testNode) wantOnlyOneDataCopy(want uint64) {
 			m.group.t.Fatal(err)
 		}
 	}
+
 	if err := v.Close(); err != nil {
 		m.group.t.Fatal(err)
 	}
@@ -94,6 +100,7 @@ func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 	if s := g.nodes[1].status(); g.nodes[1].counters.Discarded.Load() == 0 {
 		t.Fatalf("leader truncated no log entries, want at least 1; status %+v", s)
 	}
+
 	before := g.nodes[3].status()
 	c := g.awaitSnapshot()
 	resp := c.sendRemainingChunks()
@@ -101,16 +108,19 @@ func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 		t.Fatalf("snapshot response = %v at chunk %d, want success with match index %d at chunk 2 or later",
 			resp, c.nextChunk, c.baseRequest.GetLastIncludedIndex())
 	}
+
 	after := g.nodes[3].status()
 	if after.Applied <= before.Applied || after.Commit < raftcore.Index(resp.GetMatchIndex()) {
 		t.Fatalf("want the snapshot to advance the applied index and commit index %d:\nbefore %+v\nafter  %+v",
 			resp.GetMatchIndex(), before, after)
 	}
+
 	g.wantCaughtUp(3)
 	g.nodes[3].wantOnlyOneDataCopy(2)
 	if n := len(g.snapshotStreams); n != 1 {
 		t.Fatalf("leader started %d snapshots, want 1", n)
 	}
+
 	g.nodes[3].crash()
 	g.wantCaughtUp(3)
 }
@@ -120,11 +130,13 @@ func TestSnapshotInitializesEmptyReplica(t *testing.T) {
 	g.propose(makePayloads("x", 5, 100<<10)...)
 	b := new(store.Batch)
 	store.PutJoiningReplica(b, testGroupID, 4)
+
 	joiner := g.addNode(4, b)
 	g.tick(100)
 	if st := joiner.status(); st.Role != raftcore.Follower || st.Term != 0 {
 		t.Fatalf("status before any message: got %+v, want a follower in term 0", st)
 	}
+
 	g.nodes[1].queueForReplica(&SetTargetMembership{
 		Target: raftcore.TargetMembership{
 			ID:       1,
@@ -132,15 +144,18 @@ func TestSnapshotInitializesEmptyReplica(t *testing.T) {
 			Learners: map[raftcore.ReplicaID]raftcore.NodeID{4: 4},
 		},
 	})
+
 	resp := g.awaitSnapshot().sendRemainingChunks()
 	if !resp.GetSuccess() {
 		t.Fatalf("snapshot to an empty replica = %v, want success", resp)
 	}
+
 	g.wantCaughtUp(4)
 	joiner.wantOnlyOneDataCopy(2)
 	if st := joiner.status(); !slices.Equal(st.Learners, []raftcore.NodeID{4}) || len(st.Voters) != 3 {
 		t.Fatalf("status after the snapshot = %+v, want 3 voters and learner 4", st)
 	}
+
 	joiner.crash()
 	g.wantCaughtUp(4)
 }
@@ -153,11 +168,13 @@ func TestSnapshotResumesAtNextOffset(t *testing.T) {
 			t.Fatalf("non-final snapshot chunk = %+v, want no error and no response", a)
 		}
 	}
+
 	where := c.offset
 	data, _, err := c.source.Chunk(0)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, offset := range map[string]uint64{
 		"a chunk that came before": where - uint64(len(data)),
 		"one too far":              where + 1,
@@ -167,12 +184,14 @@ func TestSnapshotResumesAtNextOffset(t *testing.T) {
 			t.Fatalf("out-of-order snapshot chunk (%s) = %+v, want a rejection with next offset %d", name, a, where)
 		}
 	}
+
 	if a := c.sendChunk(where, nil, false); a.Err != nil || a.Snapshot != nil {
 		t.Fatalf("empty snapshot chunk at the expected offset = %+v, want no error and no response", a)
 	}
 	if resp := c.sendRemainingChunks(); !resp.GetSuccess() {
 		t.Fatalf("resumed snapshot = %v, want success", resp)
 	}
+
 	g.wantCaughtUp(3)
 	if n := g.nodes[3].counters.SnapshotsBegun.Load(); n != 1 {
 		t.Fatalf("SnapshotsBegun after a resumed snapshot = %d, want 1", n)
@@ -186,13 +205,16 @@ func TestSnapshotFinalResponseCanBeRepeated(t *testing.T) {
 	for a.Err == nil && a.Snapshot == nil {
 		a = c.sendNextChunk()
 	}
+
 	if !a.Snapshot.GetSuccess() {
 		t.Fatalf("final snapshot chunk = %+v, want success", a)
 	}
+
 	end := c.baseRequest.GetLastIncludedIndex()
 	if again := c.sendChunk(0, nil, false); !again.Snapshot.GetSuccess() || again.Snapshot.GetMatchIndex() < end {
 		t.Fatalf("chunk repeated after the install = %+v, want success with a match index of at least %d", again, end)
 	}
+
 	c.endTransfer(a)
 	g.wantCaughtUp(3)
 }
@@ -205,6 +227,7 @@ func TestSnapshotChunkResentAfterBadChecksum(t *testing.T) {
 	if a := c.sendNextChunk(); !errors.Is(a.Err, ErrSnapshotChecksum) {
 		t.Fatalf("snapshot chunk with a flipped bit = %+v, want ErrSnapshotChecksum", a)
 	}
+
 	g.modifyChunk = nil
 	if resp := c.sendRemainingChunks(); !resp.GetSuccess() {
 		t.Fatalf("snapshot after resending the corrupt chunk = %v, want success", resp)
@@ -226,8 +249,10 @@ func TestSnapshotWithInvalidContentIsDropped(t *testing.T) {
 	if after := g.nodes[3].status(); after.Applied != before.Applied || after.Hash != before.Hash {
 		t.Fatalf("an invalid snapshot changed the applied index or hash:\ngot  %+v\nwant %+v", after, before)
 	}
+
 	g.nodes[3].wantOnlyOneDataCopy(1)
 	g.modifyChunk = nil
+
 	// Raft learns of the failure and retries.
 	if resp := g.awaitSnapshot().sendRemainingChunks(); !resp.GetSuccess() {
 		t.Fatalf("snapshot retry after invalid content = %v, want success", resp)
@@ -275,12 +300,14 @@ func TestSnapshotInvalidRequestStoresNothing(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		c.baseRequest = open
 		var refusal *raftcore.RejectionError
 		if a := c.sendChunk(0, []byte("x"), false); !errors.As(a.Err, &refusal) || refusal.Reason != row.want {
 			t.Errorf("InstallSnapshot(%s) = %+v, want rejection %v", name, a, row.want)
 		}
 	}
+
 	g.modifyChunk = nil
 	if a := c.sendChunk(0, make([]byte, SnapshotChunkBytesMax+1), false); !errors.Is(a.Err, ErrSnapshotChunkTooLarge) {
 		t.Fatalf("InstallSnapshot(oversized chunk) = %+v, want ErrSnapshotChunkTooLarge", a)
@@ -322,17 +349,20 @@ func TestSnapshotIgnoredByRaftIsDropped(t *testing.T) {
 	c := g.awaitSnapshot()
 	term := uint64(0)
 	g.onChunkStaged = func() { term = g.advanceTermOfNode3() }
+
 	a := c.sendNextChunk()
 	g.onChunkStaged = nil
 	if a.Err != nil || a.Snapshot.GetSuccess() || a.Snapshot.GetTerm() != term || !c.sentLastChunk {
 		t.Fatalf("snapshot chunk during a term change = %+v (final: %t), want the final chunk rejected with term %d",
 			a, c.sentLastChunk, term)
 	}
+
 	m := g.nodes[3]
 	if m.counters.SnapshotsDropped.Load() != 1 || m.counters.SnapshotsInstalled.Load() != 0 || m.status().Applied > 6 {
 		t.Fatalf("%d snapshots dropped, %d installed, status %+v, want 1, 0 and applied index at most 6",
 			m.counters.SnapshotsDropped.Load(), m.counters.SnapshotsInstalled.Load(), m.status())
 	}
+
 	m.wantOnlyOneDataCopy(1)
 	c.endTransfer(a)
 	if s := g.nodes[1].status(); s.Role == raftcore.Leader {
@@ -347,15 +377,18 @@ func TestPartialSnapshotDeletedOnRestart(t *testing.T) {
 	c.sendNextChunk()
 	g.nodes[3].crash()
 	g.nodes[3].wantOnlyOneDataCopy(1)
+
 	a := c.sendNextChunk()
 	if a.Err != nil || a.Snapshot == nil || a.Snapshot.GetNextOffset() != 0 || a.Snapshot.GetSuccess() {
 		t.Fatalf("snapshot chunk after the follower restarted = %+v, want a rejection with next offset 0", a)
 	}
+
 	c.nextChunk = 0
 	c.offset = 0
 	if resp := c.sendRemainingChunks(); !resp.GetSuccess() {
 		t.Fatalf("snapshot resent from offset 0 = %v, want success", resp)
 	}
+
 	g.wantCaughtUp(3)
 	g.nodes[3].wantOnlyOneDataCopy(2)
 }
@@ -371,11 +404,13 @@ func TestSnapshotTimesOutOnSenderAndReceiver(t *testing.T) {
 	if n := g.nodes[3].counters.SnapshotsDropped.Load(); n != 1 {
 		t.Fatalf("follower's SnapshotsDropped after the idle timeout = %d, want 1", n)
 	}
+
 	g.nodes[3].wantOnlyOneDataCopy(1)
 	a := c.sendNextChunk()
 	if !errors.Is(a.Err, ErrSnapshotCancelled) {
 		t.Fatalf("snapshot chunk after the idle timeout = %+v, want ErrSnapshotCancelled", a)
 	}
+
 	c.endTransfer(a) // report a late result for the transfer that timed out
 	if resp := g.awaitSnapshot().sendRemainingChunks(); !resp.GetSuccess() {
 		t.Fatalf("snapshot retry after a timeout = %v, want success", resp)
@@ -389,6 +424,7 @@ func TestSnapshotResultIsReportedOnce(t *testing.T) {
 	c.endTransfer(RaftRPCResponse{Err: errors.New("planted")})
 	c.source.Ended(nil, errors.New("planted again"))
 	g.tick(snapshotRetryTicks)
+
 	d := g.awaitSnapshot()
 	c.source.Ended(&raftv1.InstallSnapshotResponse{Success: true, Term: 1, MatchIndex: 1}, nil)
 	g.runUntilIdle()
@@ -418,10 +454,12 @@ func TestSnapshotInFlightLimitsTruncation(t *testing.T) {
 	c.sendNextChunk()
 	at := c.baseRequest.GetLastIncludedIndex()
 	g.propose(makePayloads("meanwhile", 40, 0)...)
+
 	v, err := g.nodes[1].kv.View()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s, err := store.OpenSnapshot(v, testGroupID)
 	if err != nil || uint64(s.State.LastTruncated.Index) > at {
 		t.Fatalf("OpenSnapshot() = log truncated to %d, %v, want at most index %d of the snapshot in flight",
@@ -430,6 +468,7 @@ func TestSnapshotInFlightLimitsTruncation(t *testing.T) {
 	if resp := c.sendRemainingChunks(); !resp.GetSuccess() {
 		t.Fatalf("snapshot with concurrent appends = %v, want success", resp)
 	}
+
 	g.wantCaughtUp(3)
 	if n := len(g.snapshotStreams); n != 1 {
 		t.Fatalf("leader started %d snapshots, want 1", n)
@@ -457,10 +496,12 @@ func TestTruncationKeepsConfiguredEntries(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			s, err := store.OpenSnapshot(v, testGroupID)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			kept := int(s.State.AppliedIndex - s.State.LastTruncated.Index)
 			if kept < row.want || kept > row.want+row.want/4+1 {
 				t.Errorf("with limits %+v, node %d keeps %d entries, want %d to %d",
@@ -470,6 +511,7 @@ func TestTruncationKeepsConfiguredEntries(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		g.nodes[2].crash()
 		g.propose(makePayloads("y", row.n, row.data)...)
 	}
@@ -483,6 +525,7 @@ func TestSnapshotMessageWithoutDataIsRejected(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	env := raftcore.ToEnvelope(testGroupID, &raftpb.Message{
 		Type: raftpb.MsgSnap.Enum(),
 		From: new(uint64(1)),
@@ -496,6 +539,7 @@ func TestSnapshotMessageWithoutDataIsRejected(t *testing.T) {
 			},
 		},
 	})
+
 	g.nodes[3].queueForReplica(&InboundMessages{From: 1, Envelopes: []*raftv1.Envelope{env}})
 	g.runUntilIdle()
 	if n := g.nodes[3].raftCounters.Refused(raftcore.ReasonSnapshotNotReceived); n != 1 {
@@ -513,24 +557,29 @@ func TestSnapshotInstallIsAtomicForReaders(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		gen, err := store.CurrentKeyGeneration(v, testGroupID)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		state, err := store.LoadAppliedState(v, testGroupID, gen)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		opened, err := openPersistentMachine(v, store.StateMachineKeyPrefix(testGroupID, gen))
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		read := opened.(*persistentMachine)
 		if read.lastAppliedIndex > state.AppliedIndex ||
 			len(read.payloads) != before && len(read.payloads) != len(g.nodes[1].stateMachine.payloads) {
 			t.Fatalf("generation %d, applied index %d: read %d payloads up to entry %d, want the complete state from "+
 				"before or after the snapshot", gen, state.AppliedIndex, len(read.payloads), read.lastAppliedIndex)
 		}
+
 		if _, _, err := store.ReadEntryData(v, testGroupID, gen, state.AppliedIndex); err != nil {
 			t.Fatalf("generation %d: reading the last applied entry failed: %v", gen, err)
 		}
@@ -539,6 +588,7 @@ func TestSnapshotInstallIsAtomicForReaders(t *testing.T) {
 		}
 		seen[len(read.payloads)] = true
 	}
+
 	c := g.awaitSnapshot()
 	g.onChunkStaged = func() {
 		for len(g.dispatcher.queue) > 0 {
@@ -547,6 +597,7 @@ func TestSnapshotInstallIsAtomicForReaders(t *testing.T) {
 		}
 		read()
 	}
+
 	c.sendRemainingChunks()
 	if len(seen) != 2 {
 		t.Fatalf("readers saw the payload counts %v, want 2 counts: before and after the snapshot", seen)

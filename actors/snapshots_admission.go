@@ -72,6 +72,7 @@ func (s *snapshotReceiver) reserveOrRefuse(u *RaftRPC) *snapshotReservation {
 		u.Reply.OnRPCResponse(RaftRPCResponse{Err: err})
 		return nil
 	}
+
 	s.recordCorruption(err)
 	snapshot.OldBytes = oldSize.Bytes
 

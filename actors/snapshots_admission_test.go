@@ -37,6 +37,7 @@ func (g *testRaftGroup) wantSnapshotInstalled() {
 	if resp := g.awaitSnapshot().sendRemainingChunks(); !resp.GetSuccess() {
 		g.t.Fatalf("snapshot response = %v, want success", resp)
 	}
+
 	g.wantCaughtUp(3)
 	g.tick(1)
 
@@ -58,6 +59,7 @@ func TestSnapshotWaitsForMissingSpace(t *testing.T) {
 			t.Fatalf("leader started %d snapshots, want %d", n, attempt)
 		}
 	}
+
 	if n := g.nodes[3].counters.SnapshotChunks.Load(); n != 0 || refusal.GetReplaceable() {
 		t.Fatalf("%d chunks stored and refusal %v, want no chunk and no replacement", n, refusal)
 	}
@@ -66,6 +68,7 @@ func TestSnapshotWaitsForMissingSpace(t *testing.T) {
 	for ; space.IsWanted() && measurements <= spaceWantedMeasurements; measurements++ {
 		space.Update(18<<20, smallDiskBytes)
 	}
+
 	if measurements != spaceWantedMeasurements {
 		t.Errorf("IsWanted() was true for %d measurements, want %d", measurements, spaceWantedMeasurements)
 	}

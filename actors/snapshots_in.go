@@ -88,28 +88,34 @@ func (s *snapshotReceiver) receiveChunk(u *RaftRPC) (needed bool) {
 	if err == nil {
 		err = checkChunk(req)
 	}
+
 	if err != nil {
 		s.cfg.Counters.ChunksRefused.Add(1)
 		u.Reply.OnRPCResponse(RaftRPCResponse{Err: err})
 		return true
 	}
+
 	if !s.raftCore.NeedsSnapshot(u.raftMessage) {
 		return false
 	}
+
 	reservation, admitted := s.admitChunk(u)
 	if !admitted {
 		return true
 	}
+
 	w := s.newWrite()
 	if req.GetOffset() == 0 {
 		s.startReceiving(w.Batch, u)
 		s.incoming.reservation = reservation
 	}
+
 	in := s.incoming
 	if in == nil || in.key != snapshotKeyOf(u.From, req) || in.nextByteOffset != req.GetOffset() {
 		u.Reply.OnRPCResponse(RaftRPCResponse{Snapshot: s.buildResumeResponse(u)})
 		return true
 	}
+
 	if err := in.addChunk(w.Batch, req); err != nil {
 		s.cfg.Logger.Warn("rejected a snapshot from the leader",
 			"group", s.cfg.Group, "from", u.From, "snapshot", req.GetSnapshotId(), "err", err)
@@ -118,6 +124,7 @@ func (s *snapshotReceiver) receiveChunk(u *RaftRPC) (needed bool) {
 		u.Reply.OnRPCResponse(RaftRPCResponse{Err: err})
 		return true
 	}
+
 	s.cfg.Counters.SnapshotChunks.Add(1)
 	w.CompletionMessage = &snapshotChunkStored{s.cfg.Incarnation, u, in, req.GetDone()}
 	s.submitWrite(w)
@@ -149,6 +156,7 @@ func (s *snapshotReceiver) startReceiving(b *store.Batch, u *RaftRPC) {
 	if u.Trace.Valid() {
 		s.traces.startSnapshotReceiveSpan(s.incoming, u)
 	}
+
 	s.cfg.Counters.SnapshotsBegun.Add(1)
 	s.cfg.Logger.Debug("receiving a snapshot from the leader",
 		"group", s.cfg.Group, "from", u.From, "snapshot", key.snapshotID,
@@ -166,6 +174,7 @@ func (in *incomingSnapshot) addChunk(b *store.Batch, req *raftv1.InstallSnapshot
 	if err := in.staging.AddChunk(b, req.GetData(), req.GetDone()); err != nil {
 		return err
 	}
+
 	in.nextByteOffset += uint64(len(req.GetData()))
 	return nil
 }
@@ -221,6 +230,7 @@ func (s *snapshotReceiver) advanceTicks(ticks int) {
 	if s.incoming == nil {
 		return
 	}
+
 	s.incoming.idleTicks += ticks
 	if s.incoming.idleTicks >= snapshotIdleElectionTimeouts*s.cfg.ElectionTicks {
 		s.cfg.Logger.Warn("discarded a partly received snapshot: timed out waiting for the next chunk",

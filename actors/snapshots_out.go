@@ -112,6 +112,7 @@ func (s *SnapshotSource) Open() (*raftv1.InstallSnapshotRequest, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s.storeView = view
 	s.diskSpace.BeginSnapshotSend()
 
@@ -119,11 +120,13 @@ func (s *SnapshotSource) Open() (*raftv1.InstallSnapshotRequest, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if s.content.SourceReplica != s.fromReplica {
 		return nil, fmt.Errorf(
 			"%w: the replica that was sending the snapshot has been replaced by replica %d on the same node",
 			ErrSnapshotCancelled, s.content.SourceReplica)
 	}
+
 	if s.content.State.Members[s.toReplica] == 0 {
 		return nil, ErrSnapshotTooOld
 	}
@@ -165,6 +168,7 @@ func (s *SnapshotSource) Chunk(i int) (data []byte, last bool, err error) {
 	if s.blocksFreeingSpace() {
 		return nil, false, ErrNoSpace
 	}
+
 	data, next, last, err := s.content.ReadChunk(s.chunkCursors[i], s.chunkBytes)
 	if err != nil {
 		return nil, false, err
@@ -172,6 +176,7 @@ func (s *SnapshotSource) Chunk(i int) (data []byte, last bool, err error) {
 	if !last && i+1 == len(s.chunkCursors) {
 		s.chunkCursors = append(s.chunkCursors, next)
 	}
+
 	s.chunksRead.Add(1)
 	return data, last, nil
 }
@@ -242,6 +247,7 @@ func (o *outgoingSnapshots) startSnapshotTransfer(m *raftpb.Message) {
 		}
 		return s.source.toReplica == to
 	})
+
 	o.lastSnapshotID++
 	source := &SnapshotSource{
 		kv:          o.cfg.Log,
@@ -254,6 +260,7 @@ func (o *outgoingSnapshots) startSnapshotTransfer(m *raftpb.Message) {
 		chunkBytes:  o.cfg.ChunkBytes,
 		notifyEnded: func(m *snapshotTransferEnded) { o.rootContext.Send(o.selfPID, m) },
 	}
+
 	source.highestTruncatableIndex.Store(m.GetSnapshot().GetMetadata().GetIndex())
 	o.describeNeed(source)
 	s := &outgoingSnapshot{source: source, node: o.nodeOf(to), startedAtNanos: o.cfg.Counters.nowNanos()}
@@ -261,6 +268,7 @@ func (o *outgoingSnapshots) startSnapshotTransfer(m *raftpb.Message) {
 	if o.cfg.Tracing.Tracer != nil {
 		o.traces.startSnapshotSendSpan(s, m)
 	}
+
 	o.cfg.Counters.SnapshotsAnnounced.Add(1)
 	o.cfg.Logger.Debug("sending a snapshot to a follower",
 		appendTraceID(s.span, "group", o.cfg.Group, "to", to, "node", s.node,
@@ -278,6 +286,7 @@ func (o *outgoingSnapshots) reportResultToRaft(i int, succeeded bool) {
 	if !succeeded {
 		o.transfers[i].failSpan(errNotAcknowledged)
 	}
+
 	o.transfers = slices.Delete(o.transfers, i, i+1)
 	if succeeded {
 		o.cfg.Counters.observeSince(&o.cfg.Counters.Snapshot, began)
@@ -302,11 +311,13 @@ func (o *outgoingSnapshots) advanceTicks(ticks int) {
 			}
 			continue
 		}
+
 		if n := s.source.chunksRead.Load(); n != s.chunksAtLastCheck {
 			s.chunksAtLastCheck = n
 			s.idleTicks = 0
 			continue
 		}
+
 		s.idleTicks += ticks
 		if s.idleTicks >= snapshotIdleElectionTimeouts*o.cfg.ElectionTicks {
 			o.cfg.Logger.Warn("aborted a snapshot transfer to a follower: timed out without progress",

@@ -133,6 +133,7 @@ func (b *Board) Fail(g raftcore.GroupID, id raftcore.ReplicaID, n raftcore.NodeI
 	if last := b.latestStatus.Load(); last != nil {
 		s = *last
 	}
+
 	// Clear the corruption fields, because a Status with Failure and Damage but no Repair means
 	// that the replica is permanently disabled. Board.Mark sets Damage again once that is recorded
 	// on disk.
@@ -161,6 +162,7 @@ func (r *Replica) publishStatus() {
 		AppliedTerm: r.appliedState.AppliedTerm,
 		Hash:        r.appliedState.AppliedEntriesHash,
 	}
+
 	s.Version = r.appliedState.ClusterVersion
 	s.MachineHash = r.appliedState.StateMachineHash
 	offsets := r.partitionSummary()
@@ -168,6 +170,7 @@ func (r *Replica) publishStatus() {
 	s.LastStable = offsets.LastStable
 	s.HighWatermark = offsets.HighWatermark
 	s.CleanEnd = offsets.CleanEnd
+
 	repair := r.repairStatus()
 	s.Damage = repair.File
 	s.Repair = repair.State
@@ -175,6 +178,7 @@ func (r *Replica) publishStatus() {
 		s.Damage = r.corruption.File
 		s.Repair = NoRepair
 	}
+
 	s.FirstStoredIndex = r.firstStoredIndex()
 	s.FirstIndex = r.appliedState.LastTruncated.Index + 1
 	s.Stalled = r.disk.stallTicks >= r.cfg.ElectionTicks
@@ -189,6 +193,7 @@ func (r *Replica) publishStatus() {
 		s.Failure = r.fatalErr.Error()
 		s.Leader = 0
 	}
+
 	s.FollowedTarget, s.Told, s.Quiet =
 		r.appliedState.LastAssignmentID, r.raftCore.MajorityKnowsConfChangeCommitted(), r.quiescence.quiesced
 	r.fillMembership(&s, last)
@@ -201,11 +206,13 @@ func (r *Replica) publishStatus() {
 	if r.leaderTransfer.hasPendingWork() {
 		s.Transfer = r.nodeOf(r.leaderTransfer.leaderTransferState.newLeader)
 	}
+
 	s.InSync = r.followerLag.isInSync(st, r.quiescence.quiesced) && !s.Stalled && s.Damage == ""
 	s.LastLeader = s.Leader
 	if s.Leader == 0 && last != nil {
 		s.LastLeader = last.LastLeader
 	}
+
 	s.ledForElectionTimeout = r.membershipChanger.ticksAsLeader >= r.cfg.ElectionTicks
 	r.groupCoordinator.fillStatus(&s)
 	r.transactions.fillStatus(&s)
@@ -256,6 +263,7 @@ func (r *Replica) fillMembership(s, last *Status) {
 		s.OutgoingIDs = last.OutgoingIDs
 		return
 	}
+
 	r.membersChanged = false
 	conf := r.appliedState.ConfState
 	s.Voters, s.Learners = r.nodesOf(conf.GetVoters()), r.nodesOf(conf.GetLearners())
@@ -398,6 +406,7 @@ func (r *Replica) inspect(m *InspectReplica) {
 		ReceivingSnapshot:        r.snapshotReceiver.incoming != nil,
 		StoreGeneration:          r.log.KeyGeneration(),
 	}
+
 	for _, round := range r.linearizableReads.readBatches {
 		in.PendingLinearizableReads += len(round.replies)
 	}
@@ -417,6 +426,7 @@ func (r *Replica) summarizeLastEntries() (all []raftcore.EntrySummary) {
 		all = append(all, raftcore.SummarizeEntry(ents[0]))
 		bytes += all[len(all)-1].Bytes
 	}
+
 	slices.Reverse(all)
 	return all
 }

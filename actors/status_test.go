@@ -17,6 +17,7 @@ func TestStatusSummaryChangesAreRecorded(t *testing.T) {
 	next.Term = 3
 	stalled.Term = 3
 	stalled.Stalled = true
+
 	for _, step := range []struct {
 		what  string
 		show  func()

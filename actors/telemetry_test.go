@@ -36,6 +36,7 @@ func TestMetricsCountMessageToUnknownMember(t *testing.T) {
 	r.ticks.addTick()
 	r.queueForReplica(ticksPending{})
 	r.runUntilIdle()
+
 	shown := map[string]uint64{}
 	r.counters.Each(func(name, _, _, _ string, v uint64) { shown[name] = v })
 	if shown["replica_messages_without_member_total"] == 0 {
@@ -50,6 +51,7 @@ func (r *fixture) tickAndAckAll(ticks int, ms ...any) {
 		r.ticks.addTick()
 		r.queueForReplica(ticksPending{})
 	}
+
 	r.queueForReplica(ms...)
 	for out := r.runUntilIdle(); len(out) > 0; out = r.runUntilIdle() {
 		for _, s := range out {
@@ -78,18 +80,21 @@ func TestMetricsRecordAppendStageLatencies(t *testing.T) {
 	for _, m := range ms {
 		m.(*Propose).AdmittedAtNanos = r.counters.nowNanos()
 	}
+
 	r.tickAndAckAll(0, ms...)
 	for _, res := range results {
 		if !res.completed || res.Err != nil || res.CompletedAtNanos == 0 {
 			t.Fatalf("proposal = %+v, want success with a completion time", res)
 		}
 	}
+
 	for _, stage := range []string{"queue", "fsync", "commit", "apply"} {
 		if got := readHistogram(&r.counters, "append_stage_duration_seconds", stage); got.Count() != 3 || got.Sum <= 0 {
 			t.Errorf("latency histogram of stage %s has %d appends totaling %v s, want 3 and a positive total",
 				stage, got.Count(), got.Sum)
 		}
 	}
+
 	after := r.counters.EntryAppends.Read()
 	if after.Count()-before.Count() != 1 || after.Sum-before.Sum != 3 {
 		t.Errorf("EntryAppends recorded %d entries with %v appends, want 1 with 3",
@@ -125,12 +130,14 @@ func TestMetricsTrackWriteQueue(t *testing.T) {
 	if n := r.counters.QueueWrites.Load(); n != 0 {
 		t.Errorf("QueueWrites = %d before the write reached the LogWriter, want 0", n)
 	}
+
 	w := r.heldWrites[0].(*WriteRequest)
 	r.system.Root.Send(r.logWriterPID, w) // the write stays queued until runUntilIdle
 	if n, b := r.counters.QueueWrites.Load(), r.counters.QueueBytes.Load(); n != 1 || b != int64(w.Batch.Bytes()) ||
 		b == 0 {
 		t.Errorf("write queue = %d writes, %d bytes, want 1 non-empty write of %d bytes", n, b, w.Batch.Bytes())
 	}
+
 	r.runUntilIdle()
 	if n, b := r.counters.QueueWrites.Load(), r.counters.QueueBytes.Load(); n != 0 || b != 0 {
 		t.Errorf("idle write queue = %d writes, %d bytes, want empty", n, b)

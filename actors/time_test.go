@@ -20,6 +20,7 @@ func newVoterTimeFixture(t *testing.T, now *Time) *fixture {
 			return *now
 		}
 	})
+
 	r.electAsLeader()
 	return r
 }
@@ -55,10 +56,12 @@ func TestAppendWaitsForVoterClocks(t *testing.T) {
 			if res.completed == c.waits {
 				t.Fatalf("append before any tick = %+v, want completed = %t", res, !c.waits)
 			}
+
 			r.tickWithFollowerAcks(c.ticks - 1)
 			if res.completed == c.waits {
 				t.Fatalf("append after %d ticks = %+v, want completed = %t", c.ticks-1, res, !c.waits)
 			}
+
 			now = c.laterTime
 			r.tickWithFollowerAcks(min(c.ticks, 1))
 			if !res.completed || !errors.Is(res.Err, c.err) {
@@ -81,6 +84,7 @@ func TestRetentionByAgeNeedsClockAgreement(t *testing.T) {
 			t.Errorf("log start = %d without clock agreement (%+v), want 0", r.status().LogStart, now)
 		}
 	}
+
 	now.Agreed = true
 	r.tickWithFollowerAcks(3 * testRetentionCheckTicks)
 	if r.status().LogStart != 1 {

@@ -83,11 +83,13 @@ func TestTraceSpansFailOnStepDown(t *testing.T) {
 	r.electAsLeader()
 	p, res := rec.sampledProposal(t, "a")
 	r.queueForReplica(p)
+
 	app := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 	if len(rec.sentContexts[2]) < 2 || rec.sentContexts[2][len(rec.sentContexts[2])-1].Index != app.Entries[0].Index {
 		t.Fatalf("trace contexts sent to node 2 = %v, want at least 2, the last for the appended entry",
 			rec.sentContexts[2])
 	}
+
 	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
 		Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
 		Term: app.Term + 1,
@@ -96,11 +98,13 @@ func TestTraceSpansFailOnStepDown(t *testing.T) {
 	if !res.completed || res.Err != ErrOutcomeUnknown {
 		t.Fatalf("proposal after a step-down = %+v, want ErrOutcomeUnknown", res.ProposeResult)
 	}
+
 	for _, name := range []string{trace.SpanReplicate, trace.SpanCommit} {
 		if f := rec.failuresOf(name); !slices.Contains(f, ErrOutcomeUnknown.Error()) {
 			t.Errorf("errors of %s spans after a step-down = %q, want one with ErrOutcomeUnknown", name, f)
 		}
 	}
+
 	for _, name := range rec.openSpans() {
 		if name != trace.SpanAppend { // the caller owns the append span
 			t.Errorf("span %s is still open after a step-down, want it ended", name)
@@ -115,10 +119,12 @@ func TestTraceEndsIfFollowerNeverAcks(t *testing.T) {
 	r.queueForReplica(p)
 	r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.runUntilIdle()
+
 	// There are two commit spans, because the no-op entry that starts the term is traced too.
 	if f := rec.failuresOf(trace.SpanCommit); !slices.Equal(f, []string{"", ""}) {
 		t.Fatalf("errors of commit spans = %q, want 2 spans without errors", f)
 	}
+
 	for range spanWaitElectionTimeoutsMax*ElectionTicksDefault + 1 {
 		r.ticks.addTick()
 		r.queueForReplica(ticksPending{}, newInboundMessages(2, &raftv1.Envelope{
@@ -127,6 +133,7 @@ func TestTraceEndsIfFollowerNeverAcks(t *testing.T) {
 		}))
 		r.runUntilIdle()
 	}
+
 	f := rec.failuresOf(trace.SpanReplicate)
 	if !slices.Contains(f, errNotAcknowledged.Error()) || !slices.Contains(f, "") {
 		t.Errorf("errors of replicate spans = %q, want both a success and errNotAcknowledged", f)
@@ -144,9 +151,11 @@ func TestTraceStateIsBounded(t *testing.T) {
 		r.queueForReplica(p)
 		r.runUntilIdle()
 	}
+
 	if n := len(r.replicaActor.traces.tracedEntries); n > tracedEntriesMax {
 		t.Errorf("%d unacknowledged entries are traced, want at most %d", n, tracedEntriesMax)
 	}
+
 	var arrived []IncomingTracedEntry
 	for i := range 3 * tracedWritesMax {
 		arrived = append(arrived, IncomingTracedEntry{
@@ -154,6 +163,7 @@ func TestTraceStateIsBounded(t *testing.T) {
 			MailboxSpan: rec.Start(trace.SpanMailbox, trace.Context{}),
 		})
 	}
+
 	r.replicaActor.traces.recordIncomingWriteTraces(arrived)
 	if n := len(r.replicaActor.traces.incomingWrites); n != tracedWritesMax {
 		t.Errorf("%d incoming writes are traced in one loop iteration, want %d", n, tracedWritesMax)
@@ -182,6 +192,7 @@ func TestTraceNestsConfChangeInReplicaMove(t *testing.T) {
 	r.queueForReplica(ticksPending{})
 	r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.runUntilIdle()
+
 	at := trace.Derive("rig", uint64(testGroupID), 9)
 	i := slices.IndexFunc(rec.endedSpans, func(s *trace.Span) bool { return s.Name == trace.SpanMembership })
 	if i < 0 || rec.endedSpans[i].Above() != at || rec.endedSpans[i].Failure != "" {
@@ -190,6 +201,7 @@ func TestTraceNestsConfChangeInReplicaMove(t *testing.T) {
 	if m := r.replicaActor.traces.replicaMove; m == nil || m.span.At() != at || m.span.Parent != [8]byte{} {
 		t.Errorf("replica move trace = %+v, want root span %v", m, at)
 	}
+
 	commit := slices.IndexFunc(rec.endedSpans, func(s *trace.Span) bool {
 		return s.Name == trace.SpanCommit && s.Above() == rec.endedSpans[i].At()
 	})
@@ -207,6 +219,7 @@ func TestDebugLogShowsRPCsWithTraceIDs(t *testing.T) {
 	})
 	rec.fixture = r
 	r.electAsLeader()
+
 	term := r.status().Term
 	in := newInboundMessages(2, &raftv1.Envelope{
 		Type:    raftv1.MessageType_MESSAGE_TYPE_APPEND,
@@ -215,6 +228,7 @@ func TestDebugLogShowsRPCsWithTraceIDs(t *testing.T) {
 		LogTerm: term,
 		Entries: []*raftv1.LogEntry{{Term: term + 1, Index: uint64(r.status().Last) + 1}},
 	})
+
 	at := trace.Context{TraceID: [16]byte{0xab}, SpanID: [8]byte{1}}
 	in.TracedEntries = []IncomingTracedEntry{{
 		Index:       r.status().Last + 1,
@@ -222,6 +236,7 @@ func TestDebugLogShowsRPCsWithTraceIDs(t *testing.T) {
 	}}
 	r.queueForReplica(in)
 	r.runUntilIdle()
+
 	for _, want := range []string{
 		"msg=RequestVoteResponse", "pre_vote=true", "msg=AppendEntriesResponse", "success=true", "msg=AppendEntries ",
 		"entries=1", "trace_id=" + at.ID(),
@@ -230,6 +245,7 @@ func TestDebugLogShowsRPCsWithTraceIDs(t *testing.T) {
 			t.Errorf("debug log lacks %q:\n%s", want, &out)
 		}
 	}
+
 	if !r.replicaActor.rpcLoggingEnabled {
 		t.Error("rpcLoggingEnabled = false at debug level, want true")
 	}

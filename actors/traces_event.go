@@ -55,6 +55,7 @@ func (t *eventTraces) startVoteSpan(m *raftpb.Message) []trace.Carried {
 	if e == nil || kind != raftpb.MsgVote && kind != raftpb.MsgPreVote {
 		return nil
 	}
+
 	preVote := kind == raftpb.MsgPreVote
 	s := t.cfg.Tracing.startSpan(trace.SpanVote, e.span.At()).Set(
 		trace.Number(trace.AttrTo, uint64(t.nodeOf(raftcore.ReplicaID(m.GetTo())))),
@@ -72,6 +73,7 @@ func (t *eventTraces) updateElectionTrace(effects *raftcore.Effects) {
 		if t.election != nil {
 			return
 		}
+
 		t.wonElectionTraceID = ""
 		var parent trace.Context
 		i := slices.IndexFunc(t.writes.incomingWrites, func(a incomingWriteTrace) bool { return a.index == 0 })
@@ -80,6 +82,7 @@ func (t *eventTraces) updateElectionTrace(effects *raftcore.Effects) {
 			// transfer, so continue the transfer's trace.
 			parent = t.writes.incomingWrites[i].parent
 		}
+
 		if s := t.cfg.Tracing.startSpan(trace.SpanElection, parent); s != nil {
 			t.election = &electionTrace{span: s.Set(trace.Number(trace.AttrGroup, uint64(t.cfg.Group)))}
 		}
@@ -107,6 +110,7 @@ func (t *eventTraces) endElectionTrace(result string, term uint64) {
 		}
 		a.span.Set(trace.Text(trace.AttrResult, "not waited for")).End()
 	}
+
 	t.wonElectionTraceID = ""
 	if result == "won" {
 		t.wonElectionTraceID = e.span.At().ID()
@@ -161,6 +165,7 @@ func (t *eventTraces) startConfChangeSpan(change *raftpb.ConfChangeV2) {
 	if t.cfg.Tracing.Tracer == nil {
 		return
 	}
+
 	var parent trace.Context
 	if t.membershipChanger.targetMembership.ID != 0 && len(t.membershipChanger.targetMembership.Voters) > 0 {
 		parent = t.replicaMoveRootContext(t.membershipChanger.targetMembership.ID)
@@ -176,6 +181,7 @@ func (t *eventTraces) startConfChangeSpan(change *raftpb.ConfChangeV2) {
 			}
 		}
 	}
+
 	// If the span of an earlier change is still open, Raft has silently dropped that change.
 	t.confChangeSpan.Fail(ErrOutcomeUnknown)
 	t.confChangeSpan.End()

@@ -156,6 +156,7 @@ func (t *writeTraces) startReplicateSpans(m *raftpb.Message) []trace.Carried {
 		if e == nil || e.position.Term != sent.GetTerm() {
 			continue
 		}
+
 		for i := range e.tracedAppends {
 			w := &e.tracedAppends[i]
 			s := w.spanForFollower(to)
@@ -164,6 +165,7 @@ func (t *writeTraces) startReplicateSpans(m *raftpb.Message) []trace.Carried {
 					trace.Number(trace.AttrTo, uint64(t.nodeOf(to)))).Set(t.groupSpanAttrs(e.position)...)
 				w.followerSpans = append(w.followerSpans, followerSpan{to, s})
 			}
+
 			contexts = append(contexts, trace.Carried{
 				Index:   sent.GetIndex(),
 				Context: s.At(),
@@ -203,6 +205,7 @@ func (t *writeTraces) recordRaftRPCTrace(u *RaftRPC) {
 		t.incomingWrites = append(t.incomingWrites, incomingWriteTrace{parent: u.Trace})
 		return
 	}
+
 	for i := range u.Append.GetEntries() {
 		if len(t.incomingWrites) < tracedWritesMax {
 			t.incomingWrites = append(t.incomingWrites, incomingWriteTrace{
@@ -224,6 +227,7 @@ func (t *writeTraces) recordAck(m *raftpb.Message) {
 	if m.GetType() != raftpb.MsgAppResp || m.GetReject() || m.GetTerm() != t.leaderTerm {
 		return
 	}
+
 	from := raftcore.ReplicaID(m.GetFrom())
 	for _, e := range t.tracedEntries {
 		if uint64(e.position.Index) > m.GetIndex() || slices.Contains(e.ackedReplicas, from) {
@@ -234,6 +238,7 @@ func (t *writeTraces) recordAck(m *raftpb.Message) {
 			e.tracedAppends[i].spanForFollower(from).End()
 		}
 	}
+
 	t.removeEntries(t.isFullyReplicated)
 }
 
@@ -258,6 +263,7 @@ func (t *writeTraces) startApplySpans(at raftcore.Position) (applySpans []*trace
 		t.removeEntries(func(other *tracedEntry) bool { return other == e })
 		return nil
 	}
+
 	e.committed = true
 	quorum := trace.Text(trace.AttrQuorum, t.formatQuorumNodes(e.ackedReplicas))
 	for i := range e.tracedAppends {
@@ -265,6 +271,7 @@ func (t *writeTraces) startApplySpans(at raftcore.Position) (applySpans []*trace
 		w.commitSpan.Set(quorum).End()
 		applySpans = append(applySpans, t.cfg.Tracing.startSpan(trace.SpanApply, w.parent))
 	}
+
 	t.removeEntries(t.isFullyReplicated)
 	return applySpans
 }
@@ -288,11 +295,13 @@ func (t *writeTraces) advanceTicks(ticks int) {
 	if t.tracedEntries == nil {
 		return
 	}
+
 	for _, e := range t.tracedEntries {
 		if e.committed {
 			e.ticksSinceCommit += ticks
 		}
 	}
+
 	t.removeEntries(func(e *tracedEntry) bool {
 		return e.ticksSinceCommit >= spanWaitElectionTimeoutsMax*t.cfg.ElectionTicks
 	})
@@ -325,6 +334,7 @@ func (e *tracedEntry) endSpans(cause error) {
 			w.commitSpan.Fail(cause)
 			w.commitSpan.End()
 		}
+
 		for _, m := range w.followerSpans {
 			if !slices.Contains(e.ackedReplicas, m.to) {
 				m.span.Fail(cause)

@@ -74,6 +74,7 @@ func endFsyncSpan(fsync *trace.Span, ws []*WriteRequest, appends uint64) {
 			s.Link(fsync.At())
 		}
 	}
+
 	fsync.Set(trace.Number(trace.AttrSharedWrites, len(ws)), trace.Number(trace.AttrSharedAppends, appends))
 	fsync.End()
 	for _, w := range ws {
@@ -99,12 +100,14 @@ func (t Tracing) startResponseSpans(w *writeRequestTrace, env *raftv1.Envelope) 
 	default:
 		return nil
 	}
+
 	for len(w.responseSpanParents) > 0 && uint64(w.responseSpanParents[0].index) <= upTo {
 		contexts = append(contexts, trace.Carried{
 			Sending: t.startSpan(trace.SpanAnswer, w.responseSpanParents[0].parent),
 		})
 		w.responseSpanParents = w.responseSpanParents[1:]
 	}
+
 	return contexts
 }
 
@@ -138,10 +141,12 @@ func (t *traces) matchProposalsToEntries(m *raftpb.Message) {
 		if len(t.pendingProposals) == 0 || e.GetType() != raftpb.EntryNormal || len(e.GetData()) == 0 {
 			continue
 		}
+
 		entry, err := raftcore.DecodeEntry(e.GetData())
 		if err != nil || entry.Origin != t.proposalOrigin {
 			continue
 		}
+
 		placed := &tracedEntry{position: raftcore.Position{Index: raftcore.Index(e.GetIndex()), Term: e.GetTerm()}}
 		t.pendingProposals = slices.DeleteFunc(t.pendingProposals, func(p pendingProposalTrace) bool {
 			if p.seq < entry.FirstSeq || p.seq-entry.FirstSeq >= uint64(len(entry.Payloads)) {
@@ -155,6 +160,7 @@ func (t *traces) matchProposalsToEntries(m *raftpb.Message) {
 		})
 		t.addEntry(placed)
 	}
+
 	for _, p := range t.pendingProposals { // the remaining proposals did not enter the log
 		p.proposeSpan.Fail(ErrOutcomeUnknown)
 		p.proposeSpan.End()
@@ -187,12 +193,14 @@ func (t *traces) startWriteSpans(m *raftpb.Message) *writeRequestTrace {
 			w.spans = append(w.spans, s.Set(t.groupSpanAttrs(pos)...))
 		}
 	}
+
 	for _, e := range m.GetEntries() {
 		if own := t.findEntry(raftcore.Index(e.GetIndex())); own != nil && own.position.Term == e.GetTerm() {
 			for i := range own.tracedAppends {
 				write(own.tracedAppends[i].parent, e)
 			}
 		}
+
 		for _, a := range t.incomingWrites {
 			if a.index == raftcore.Index(e.GetIndex()) {
 				write(a.parent, e)
@@ -200,6 +208,7 @@ func (t *traces) startWriteSpans(m *raftpb.Message) *writeRequestTrace {
 			}
 		}
 	}
+
 	t.addVoteWriteSpans(m, &w)
 	if len(w.spans) == 0 {
 		return nil
@@ -212,11 +221,13 @@ func (t *traces) recordResponse(m *raftpb.Message) {
 	if t.tracedEntries != nil {
 		t.recordAck(m)
 	}
+
 	e := t.election
 	kind := m.GetType()
 	if e == nil || kind != raftpb.MsgVoteResp && kind != raftpb.MsgPreVoteResp {
 		return
 	}
+
 	for _, a := range e.voteSpans {
 		if uint64(a.to) == m.GetFrom() && a.preVote == (kind == raftpb.MsgPreVoteResp) {
 			result := "granted"
@@ -226,6 +237,7 @@ func (t *traces) recordResponse(m *raftpb.Message) {
 			a.span.Set(trace.Text(trace.AttrResult, result)).End()
 		}
 	}
+
 	e.voteSpans = slices.DeleteFunc(e.voteSpans, func(a voteSpan) bool {
 		return uint64(a.to) == m.GetFrom() && a.preVote == (kind == raftpb.MsgPreVoteResp)
 	})
@@ -237,10 +249,12 @@ func (t *traces) failOpenSpans(cause error) {
 		p.proposeSpan.Fail(cause)
 		p.proposeSpan.End()
 	}
+
 	t.endProposeSpans()
 	for _, e := range t.tracedEntries {
 		e.endSpans(cause)
 	}
+
 	t.pendingProposals = nil
 	t.tracedEntries = nil
 	t.confChangeSpan.Fail(cause)

@@ -110,6 +110,7 @@ func (t *transactionLeader) serve(msg any) {
 		failTransactionRequest(msg, t.notLeaderError())
 		return
 	}
+
 	switch m := msg.(type) {
 	case *Propose:
 		t.admitTransactionalAppend(m)
@@ -155,6 +156,7 @@ func (t *transactionLeader) admitTransactionalAppend(m *Propose) {
 			return
 		}
 	}
+
 	t.traces.SaveProducerTrace(*m.Transaction, m.ProducerTrace)
 	t.participant.Admit(*m.Transaction, func(err error) {
 		if err != nil {
@@ -181,6 +183,7 @@ func (t *transactionLeader) commitOffsets(m *TransactionalOffsetCommit) {
 		m.Request.Refuse(err)
 		return
 	}
+
 	t.traces.SaveProducerTrace(m.Writer, m.ProducerTrace)
 	t.participant.Admit(m.Writer, func(err error) {
 		if err != nil {
@@ -203,6 +206,7 @@ func (t *transactionLeader) deliverToCoordinator(m *TransactionMessage) {
 	if c == nil {
 		return
 	}
+
 	deliver := func() {
 		t.traces.TraceBeginRequest(m.Message)
 		c.Receive(m.From, m.Message)
@@ -211,6 +215,7 @@ func (t *transactionLeader) deliverToCoordinator(m *TransactionMessage) {
 		deliver()
 		return
 	}
+
 	resumedAt := t.groupCoordinator.processResumedAtMillis
 	t.ConfirmLeadership(func(err error) {
 		// Deliver the message only if this replica is still the coordinator. Otherwise the message
@@ -232,6 +237,7 @@ func (t *transactionLeader) activateIfLeader() {
 	if _, ok := t.stateMachine.(*coordinator.StateMachine); ok && t.cfg.TransactionCluster != nil {
 		t.activate()
 	}
+
 	waiting := t.messagesAwaitingActivation
 	t.messagesAwaitingActivation = nil
 	for _, m := range waiting {
@@ -243,6 +249,7 @@ func (t *transactionLeader) activate() {
 	if t.participant != nil {
 		return
 	}
+
 	cfg := transaction.Config{
 		Group:    t.cfg.Group,
 		Term:     t.leaderTerm,
@@ -251,6 +258,7 @@ func (t *transactionLeader) activate() {
 		Limits:   t.cfg.Transactions,
 		Counters: &t.cfg.Counters.Transactions,
 	}
+
 	if tracer := t.cfg.Tracing.Tracer; tracer != nil {
 		var coordinated *transaction.CoordinatorState
 		if m, ok := t.stateMachine.(*coordinator.StateMachine); ok {
@@ -258,6 +266,7 @@ func (t *transactionLeader) activate() {
 		}
 		t.traces, cfg.Cluster = transaction.NewTraces(cfg, coordinated, tracer.Start)
 	}
+
 	switch m := t.stateMachine.(type) {
 	case TransactionalStateMachine:
 		t.participant = transaction.NewParticipant(m.Transactions(), cfg)
@@ -281,9 +290,11 @@ func (t *transactionLeader) deactivate(err error) {
 	if t.participant != nil {
 		t.participant.Shutdown(err)
 	}
+
 	for _, m := range t.messagesAwaitingActivation {
 		failTransactionRequest(m, err)
 	}
+
 	t.traces.Shutdown(err)
 	t.coordinator = nil
 	t.participant = nil
@@ -325,6 +336,7 @@ func proposeTransactionCommand[T any](
 		reply.OnProposalResult(ProposeResult{Err: encodeErr})
 		return
 	}
+
 	p := &Propose{Payload: payload, Term: t.leaderTerm, Reply: reply}
 	if span != nil {
 		p.proposeSpan = t.cfg.Tracing.startSpan(trace.SpanPropose, span.At())
@@ -382,6 +394,7 @@ func (t *transactionLeader) advanceExpiryTimers(ticks int) {
 		t.cfg.TransactionCluster == nil {
 		return
 	}
+
 	if t.coordinator != nil {
 		t.coordinator.AdvanceClock(t.ticksToMillis(ticks))
 		t.traces.DropFinishedTransactions()
@@ -393,10 +406,12 @@ func (t *transactionLeader) advanceExpiryTimers(ticks int) {
 			}
 		}
 	}
+
 	t.ticksUntilOrphanedTxnCheck -= ticks
 	if t.ticksUntilOrphanedTxnCheck > 0 {
 		return
 	}
+
 	t.ticksUntilOrphanedTxnCheck = t.cfg.RetentionTicks
 	if m, ok := t.stateMachine.(TransactionalStateMachine); ok && m.Transactions().HasOpen() {
 		t.activate()

@@ -56,6 +56,7 @@ func (r *fixture) queueTransactionalAppend(waitErr error) *appendWaitRecorder {
 	if err != nil {
 		r.t.Fatal(err)
 	}
+
 	recordbatch.SetTransactional(b, true)
 	a := &appendWaitRecorder{proposalResult: proposalResult{t: r.t}, waitErr: waitErr}
 	r.queueForReplica(&Propose{
@@ -75,18 +76,21 @@ func TestTransactionalAppendAwaitsCoordinator(t *testing.T) {
 		t.Fatalf("transactional appends = %+v and %+v, coordinator requests = %v, want ErrOverloaded, "+
 			"a waiting append and 1 request", refused, a, cluster.sentMessages)
 	}
+
 	request := cluster.sentMessages[0].GetBeginRequest()
 	begin := &coordinatorv1.ParticipantCommand{
 		Id:       "id",
 		Producer: request.GetProducer(),
 		Number:   &coordinatorv1.TransactionNumber{Sequence: 1},
 	}
+
 	r.queueForReplica(&TransactionMessage{
 		Message: &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_BeginResponse_{
 			BeginResponse: &coordinatorv1.TransactionMessage_BeginResponse{Request: request, Begin: begin}}},
 	})
 	r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.runUntilIdle()
+
 	s := r.status()
 	if a.isWaiting || !a.completed || a.Err != nil || s.HighWatermark != 1 || s.LastStable != 0 ||
 		s.OldestTransaction.GetCommand().GetId() != "id" {

@@ -42,6 +42,7 @@ func TestVoteRPCResponseWaitsForFsync(t *testing.T) {
 	r := newFixture(t, func(kv store.KV) store.KV { return syncObserverKV{kv, func() { synced = true }} })
 	r.dispatcher.runUntilIdle()
 	synced = false
+
 	res := r.requestVote(2, 7)
 	for len(r.dispatcher.queue) > 0 && !res.completed {
 		f := r.dispatcher.queue[0]
@@ -51,9 +52,11 @@ func TestVoteRPCResponseWaitsForFsync(t *testing.T) {
 			t.Fatal("RequestVote returned before the vote was fsynced")
 		}
 	}
+
 	if res.Err != nil || !res.Vote.GetVoteGranted() || res.Vote.GetTerm() != 7 {
 		t.Fatalf("RequestVote(term 7) = %+v, want the vote granted in term 7", res.RaftRPCResponse)
 	}
+
 	again := r.requestVote(2, 7)
 	other := r.requestVote(3, 7)
 	r.runUntilIdle()
@@ -88,6 +91,7 @@ func TestAppendRPCsGetSeparateResponses(t *testing.T) {
 		if i == 0 {
 			prevTerm = 1
 		}
+
 		r.queueForReplica(&RaftRPC{From: 2, Reply: res, Append: &raftv1.AppendEntriesRequest{
 			Header:       newRPCHeader(2),
 			Term:         7,
@@ -97,12 +101,14 @@ func TestAppendRPCsGetSeparateResponses(t *testing.T) {
 			Entries:      []*raftv1.LogEntry{{Term: 7}},
 		}})
 	}
+
 	r.runUntilIdle()
 	for i, res := range results {
 		if res.Err != nil || !res.Append.GetSuccess() {
 			t.Fatalf("AppendEntries %d = %+v, want success", i, res.RaftRPCResponse)
 		}
 	}
+
 	if s := r.status(); s.Last != 4 || s.Leader != 2 {
 		t.Fatalf("status after 3 AppendEntries = %+v, want last index 4 and leader 2", s)
 	}
@@ -133,6 +139,7 @@ func TestBurstOfTicksDoesNotDeposeLeader(t *testing.T) {
 	for range 1000 {
 		r.ticks.addTick()
 	}
+
 	r.queueForReplica(ticksPending{})
 	r.runUntilIdle()
 	if s := r.status(); s.Role != raftcore.Leader || s.Term != term {
@@ -146,10 +153,12 @@ func TestPanicFailsQueuedRequests(t *testing.T) {
 	ms, held := newProposals(t, "in the log")
 	r.queueForReplica(ms...)
 	r.runUntilIdle()
+
 	ms, queued := newProposals(t, "queued behind the panic")
 	foreign := &raftpb.Message{Type: raftpb.MsgApp.Enum(), From: new(uint64(2)), To: new(uint64(1))}
 	r.queueForReplica(&WriteCompleted{ActorIncarnation: 1, Responses: []*raftpb.Message{foreign}}, ms[0])
 	r.runUntilIdle()
+
 	ms, later := newProposals(t, "sent afterwards")
 	r.queueForReplica(ms...)
 	r.runUntilIdle()
@@ -162,6 +171,7 @@ func TestPanicFailsQueuedRequests(t *testing.T) {
 	if !queued[0].completed || !errors.Is(queued[0].Err, ErrStopped) {
 		t.Fatalf("proposal queued behind the panic = %+v, want ErrStopped", queued[0])
 	}
+
 	// A request sent after the actor has stopped gets no result in this test. In production, the
 	// router fails such requests.
 	if later[0].completed {

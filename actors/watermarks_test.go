@@ -15,6 +15,7 @@ func TestWatermarkHistoryStaysAccurateAndSmall(t *testing.T) {
 		if m%9973 != 0 {
 			continue
 		}
+
 		for _, ago := range []raftcore.Offset{0, 1, 15, 60, 7 * 24 * 60, m} {
 			got := w.highWatermarkTicksAgo(int64(ago) * minute)
 			want := max(0, m-ago)
@@ -24,6 +25,7 @@ func TestWatermarkHistoryStaysAccurateAndSmall(t *testing.T) {
 			}
 		}
 	}
+
 	if n := len(w.samples); n > 150 {
 		t.Fatalf("history has %d samples after a year, want at most 150", n)
 	}

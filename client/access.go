@@ -49,6 +49,7 @@ func deriveSCRAMKeys(password string) (all []*multiraftv1.PasswordKeys, err erro
 		if err != nil {
 			return nil, err
 		}
+
 		all = append(all, &multiraftv1.PasswordKeys{
 			Mechanism:  string(m),
 			Salt:       k.Salt,
@@ -89,6 +90,7 @@ func (c *Client) CreateUserOf(ctx context.Context, req *multiraftv1.CreateUserRe
 		req = proto.CloneOf(req)
 		req.Rules = rules
 	}
+
 	err = c.rpcClient.callAccessService(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
 		_, err := s.CreateUser(ctx, req)
 		return err
@@ -102,6 +104,7 @@ func (c *Client) CreateUserOf(ctx context.Context, req *multiraftv1.CreateUserRe
 				"but its response was lost",
 		}
 	}
+
 	return err
 }
 
@@ -112,6 +115,7 @@ func (c *Client) SetPassword(ctx context.Context, name, password string) error {
 	if err != nil {
 		return err
 	}
+
 	return c.rpcClient.callAccessService(ctx, "change the password of user "+name,
 		func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
 			_, err := s.AlterUser(ctx, &multiraftv1.AlterUserRequest{Name: name, Keys: keys})
@@ -181,6 +185,7 @@ func (c *Client) ChangeRules(
 	if err != nil {
 		return nil, err
 	}
+
 	err = c.rpcClient.callAccessService(ctx, "change ACLs",
 		func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
 			resp, err = s.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{Add: add, Remove: remove})
@@ -225,6 +230,7 @@ func normalizeACLHosts(
 			rules[i].Host = addr.Unmap().String()
 		}
 	}
+
 	if !slices.ContainsFunc(rules, (*multiraftv1.AccessRule).GetHostIsRange) {
 		return rules, nil
 	}
@@ -250,6 +256,7 @@ func requireClusterVersion(ctx context.Context, c *Client, op, feature string, m
 	case err != nil || users.GetVersion() >= minVersion:
 		return err
 	}
+
 	return &Error{Op: op, Code: codes.FailedPrecondition, Reason: UpgradeIncomplete,
 		Message: fmt.Sprintf("%s requires cluster version %d: upgrade all nodes, then run mrctl cluster finalize",
 			feature, minVersion)}
@@ -303,6 +310,7 @@ func (c *Client) SetAuthenticationRequired(ctx context.Context, required bool) e
 	if err := requireClusterVersion(ctx, c, op, "this setting", clusterVersionForRequiredAuth); err != nil {
 		return err
 	}
+
 	return c.rpcClient.callAccessService(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
 		// Set On for the sake of older builds. They read only On, and would disable authorization
 		// if it were false. Current builds ignore On when AuthenticationRequired is set.

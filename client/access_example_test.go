@@ -22,6 +22,7 @@ func ExampleClient_CreateUser() {
 		log.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
+
 	n, err := node.Start(ctx, node.Config{ // an embedded node stands in for a cluster
 		ID:            1,
 		DataDir:       dir,
@@ -37,14 +38,17 @@ func ExampleClient_CreateUser() {
 		log.Fatal(err)
 	}
 	defer n.Close()
+
 	if err := n.Ready(ctx); err != nil {
 		log.Fatal(err)
 	}
+
 	admin, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}, User: "root", Password: "first"})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer admin.Close()
+
 	if _, _, err := admin.CreateTopic(ctx, "orders.eu", 1, 1); err != nil {
 		log.Fatal(err)
 	}
@@ -58,6 +62,7 @@ func ExampleClient_CreateUser() {
 		log.Fatal(err)
 	}
 	defer billing.Close()
+
 	topics, err := billing.ListTopics(ctx)
 	fmt.Println(len(topics), err)
 	_, err = billing.AppendOnce(ctx, "orders.eu", 0, client.Record{Value: []byte("a chair")})

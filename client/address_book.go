@@ -43,9 +43,11 @@ func newAddressBook(seeds []string) *addressBook {
 func (d *addressBook) setNodeAddrs(nodes []*multiraftv1.NodeAddress) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if len(nodes) > 0 {
 		clear(d.addrByNode)
 	}
+
 	for _, n := range nodes {
 		if n.GetClientAddr() != "" {
 			d.addrByNode[n.GetNodeId()] = n.GetClientAddr()
@@ -81,10 +83,12 @@ func (d *addressBook) usableNodeAddr(node uint64, now time.Time) string {
 func (d *addressBook) addrsToTry(node uint64, now time.Time) []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	d.roundRobinCounter++
 	all := d.allAddrs()
 	n := d.roundRobinCounter % len(all)
 	all = append(all[n:], all[:n]...)
+
 	preferred := d.addrByNode[node]
 	slices.SortStableFunc(all, func(a, b string) int {
 		return cmp.Or(d.failedAddrs[a].backoffEnd(now).Compare(d.failedAddrs[b].backoffEnd(now)),
@@ -100,11 +104,13 @@ func (d *addressBook) allAddrs() []string {
 	for id := range d.addrByNode {
 		ids = append(ids, id)
 	}
+
 	slices.Sort(ids)
 	addrs := make([]string, 0, len(ids)+len(d.seedAddrs))
 	for _, id := range ids {
 		addrs = append(addrs, d.addrByNode[id])
 	}
+
 	for _, s := range d.seedAddrs {
 		if !slices.Contains(addrs, s) {
 			addrs = append(addrs, s)
@@ -134,12 +140,14 @@ func (o addrFailure) backoffEnd(now time.Time) time.Time {
 func (d *addressBook) markFailed(addr string, now time.Time, cause *Error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	o := d.failedAddrs[addr]
 	d.failedAddrs[addr] = addrFailure{
 		backoffUntil:        now.Add(backoffDelay(o.consecutiveFailures, 0)),
 		consecutiveFailures: o.consecutiveFailures + 1,
 		lastError:           cause.Message,
 	}
+
 	if d.outage.startedAt.IsZero() && !slices.ContainsFunc(d.allAddrs(), d.isHealthy) {
 		d.outage.startedAt = now
 	}

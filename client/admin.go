@@ -22,6 +22,7 @@ func (c *Client) Describe(
 		Linearizable: linearizable,
 		Partitions:   partitions,
 	}
+
 	var resp *multiraftv1.DescribeResponse
 	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
 		operationName:  "describe " + topic,
@@ -34,6 +35,7 @@ func (c *Client) Describe(
 	if err != nil {
 		return nil, err
 	}
+
 	c.addressBook.setNodeAddrs(resp.GetNodes())
 	return resp, nil
 }
@@ -107,6 +109,7 @@ func (c *Client) FinalizeUpgrade(ctx context.Context) (version uint32, err error
 			return err
 		},
 	})
+
 	var e *Error
 	if errors.As(err, &e) && e.Code == codes.Unimplemented && !e.addrLacksClientAPI() {
 		return 0, fmt.Errorf(

@@ -41,6 +41,7 @@ func (a *unaryAppender) lookupTopicAndAppend(
 	if err != nil {
 		return Receipt{}, false, err
 	}
+
 	r, err = a.appendToKnownTopic(ctx, desc, partition, records)
 	if err != nil {
 		a.evictCachedTopic(topic)
@@ -56,10 +57,12 @@ func (a *unaryAppender) appendToKnownTopic(
 			"topic %s has only partitions 0 to %d; partition %d does not exist",
 			desc.GetName(), len(desc.GetPartitions())-1, partition)
 	}
+
 	item, err := newAppendItem(desc, partition, records)
 	if err != nil {
 		return Receipt{}, err
 	}
+
 	span := a.client.startAppendSpan(desc.GetName(), uint32(partition), len(records), trace.Context{})
 	item.Traceparent = span.At().Traceparent()
 	var receipt *multiraftv1.Receipt
@@ -78,6 +81,7 @@ func (a *unaryAppender) appendToKnownTopic(
 			return nil
 		},
 	})
+
 	endAppendSpan(span, receiptFromProto(receipt), err)
 	return receiptFromProto(receipt), err
 }
@@ -96,10 +100,12 @@ func newAppendItem(
 			stamped[i].TimestampMillis = now
 		}
 	}
+
 	batch, err := recordbatch.Encode(nil, recordbatch.None, stamped)
 	if err != nil {
 		return nil, errors.Join(InvalidBatch, err)
 	}
+
 	return &multiraftv1.AppendItem{
 		TopicId:   desc.GetTopicId(),
 		Partition: uint32(partition),
@@ -115,13 +121,16 @@ func (a *unaryAppender) lookupTopic(
 	a.client.mu.Lock()
 	desc = a.topicCache[topic]
 	a.client.mu.Unlock()
+
 	if desc != nil {
 		return desc, true, nil
 	}
+
 	desc, err = a.client.Describe(ctx, topic, false)
 	if err != nil {
 		return nil, false, err
 	}
+
 	a.client.mu.Lock()
 	a.topicCache[topic] = desc
 	a.client.mu.Unlock()

@@ -64,11 +64,13 @@ func (t Ticket) Wait(ctx context.Context) (int64, error) {
 	if t.batch == nil {
 		return -1, ErrClosed // the zero Ticket belongs to no producer
 	}
+
 	select {
 	case <-t.batch.ackDelivered:
 	case <-ctx.Done():
 		return -1, unknownOutcomeError(ctx.Err())
 	}
+
 	ack := &t.batch.ack
 	if ack.Err != nil || ack.Receipt.Offset < 0 {
 		return -1, ack.Err
@@ -163,6 +165,7 @@ func (b *batch) assignSequenceNumber(p recordbatch.Producer) (err error) {
 		b.encodedWithoutSequence = nil
 		return nil
 	}
+
 	b.encodedWithSequence, err = b.builder.Batch(p)
 	b.builder = recordbatch.Builder{}
 	return err

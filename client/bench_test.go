@@ -15,17 +15,20 @@ func BenchmarkAppend(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer cluster.Close()
+
 	cluster.CreateTopic("t", 1)
 	c, err := Open(Config{Addrs: cluster.Addrs()})
 	if err != nil {
 		b.Fatal(err)
 	}
 	defer c.Close()
+
 	ctx := context.Background()
 	p, err := c.NewProducer(ctx, "t", ProducerConfig{})
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	value := make([]byte, 100)
 	b.ReportAllocs()
 	b.SetBytes(int64(len(value)))
@@ -34,6 +37,7 @@ func BenchmarkAppend(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
+
 	if err := p.Close(ctx); err != nil {
 		b.Fatal(err)
 	}

@@ -38,6 +38,7 @@ func newClient(cfg Config, addrs *addressBook, cluster *clusterBinding) *Client 
 		mu:             &c.mu,
 		connsByAddr:    make(map[string]*grpc.ClientConn),
 	}
+
 	c.unaryAppender = unaryAppender{client: c, topicCache: make(map[string]*multiraftv1.DescribeResponse)}
 	c.nodeProber = nodeProber{
 		interval: healthCheckInterval,
@@ -64,6 +65,7 @@ func Open(cfg Config) (*Client, error) {
 func (c *Client) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.rpcClient.closed.Store(true)
 	var errs []error
 	for addr, conn := range c.rpcClient.connsByAddr {

@@ -29,6 +29,7 @@ func TestValidateReportsAllErrors(t *testing.T) {
 	if _, err := Open(Config{}); err == nil {
 		t.Error("Open(Config{}) succeeded, want an error")
 	}
+
 	producer := ProducerConfig{BatchBytes: -1, InFlight: 6, DeliveryTimeout: -1}
 	if err := producer.Validate(); err == nil || len(err.(interface{ Unwrap() []error }).Unwrap()) != 3 {
 		t.Errorf("ProducerConfig.Validate() with 3 invalid fields = %v, want 3 errors", err)
@@ -43,6 +44,7 @@ func TestCreateTopicRetryIsIdempotent(t *testing.T) {
 			calls++
 			return clienttest.BreakAfter
 		})
+
 		id, ready, err := c.CreateTopic(testContext(t), "t", 3, 2)
 		if err != nil || id != 1 || !ready || calls != 1 {
 			t.Fatalf("CreateTopic() with a lost response = ID %d, ready %v, %v after %d creations, want ID 1, "+
@@ -54,6 +56,7 @@ func TestCreateTopicRetryIsIdempotent(t *testing.T) {
 		if _, _, err := c.CreateTopic(testContext(t), "u", 3, 3); !errors.Is(err, NotEnoughNodes) {
 			t.Errorf("CreateTopic(3 replicas) on 2 nodes = %v, want NotEnoughNodes", err)
 		}
+
 		topics, err := c.ListTopics(testContext(t))
 		if err != nil || len(topics) != 1 || topics[0].GetName() != "t" {
 			t.Errorf("ListTopics() = %v, %v, want only topic t", topics, err)
@@ -69,6 +72,7 @@ func TestAdminCallsWorkWithNodeDown(t *testing.T) {
 		if err != nil || len(st.GetNodes()) != 3 || st.GetNodes()[1].GetAlive() {
 			t.Errorf("ClusterStatus() = %v, %v, want 3 nodes with node 2 down", st, err)
 		}
+
 		health, err := c.ClusterHealth(testContext(t))
 		if err != nil || health.GetHealthy() {
 			t.Errorf("ClusterHealth() with a node down = %v, %v, want unhealthy", health, err)
@@ -130,12 +134,14 @@ func TestAppendOnceNeverRetriesUnknownOutcome(t *testing.T) {
 				}
 				return clienttest.None
 			})
+
 			receipt, err := c.AppendOnce(testContext(t), "t", 0, Record{Value: []byte("x")})
 			unknown := fault >= clienttest.UnknownStored
 			if errors.Is(err, OutcomeUnknown) != unknown || unknown && calls != 1 {
 				t.Errorf("fault %d: AppendOnce() = %v after %d attempts, want OutcomeUnknown = %v and no retry of "+
 					"an unknown outcome", fault, err, calls, unknown)
 			}
+
 			records, rerr := cluster.Records("t", 0)
 			if rerr != nil || len(records) != i+1 || err == nil && receipt.Offset != int64(i) {
 				t.Errorf("fault %d: after AppendOnce, Records() = %d records, %v and the receipt is %+v, "+
@@ -150,21 +156,25 @@ func TestErrorClassification(t *testing.T) {
 	if !errors.Is(plain, ErrUnreachable) || !plain.retriable() || !plain.mayHaveBeenStored() {
 		t.Errorf("errorFromStatus(Unavailable) = %+v, want ErrUnreachable, retriable and possibly stored", plain)
 	}
+
 	refused := &Error{
 		Op:       "append",
 		Code:     codes.Unavailable,
 		Reason:   NotLeader,
 		Metadata: map[string]string{"leader_id": "3", "leader_addr": "c:1"},
 	}
+
 	node, addr := refused.leaderHint()
 	if node != 3 || addr != "c:1" || errors.Is(refused, ErrUnreachable) || refused.mayHaveBeenStored() {
 		t.Errorf(
 			"NotLeader error has leader hint %d, %q, want 3, \"c:1\", and neither ErrUnreachable "+
 				"nor possibly stored", node, addr)
 	}
+
 	if !errors.Is(fmt.Errorf("x: %w", refused), NotLeader) || errors.Is(refused, NoLeader) {
 		t.Error("errors.Is misclassified a NotLeader error, want it to match NotLeader when wrapped and not NoLeader")
 	}
+
 	late := errorFromStatus("read", context.DeadlineExceeded)
 	if late.Code != codes.DeadlineExceeded || !late.retriable() {
 		t.Errorf("errorFromStatus(context.DeadlineExceeded) = %+v, want a retriable DeadlineExceeded", late)
@@ -178,14 +188,17 @@ func TestAddressBookTriesFailedNodesLast(t *testing.T) {
 	if addr := d.usableNodeAddr(2, testStartTime); addr != "" {
 		t.Errorf("usableNodeAddr(2) after markFailed = %q, want no address", addr)
 	}
+
 	for range 3 {
 		if order := d.addrsToTry(2, testStartTime); len(order) != 3 || order[2] != "b:1" {
 			t.Errorf("addrsToTry(2) = %v, want 3 addresses with the failed b:1 last", order)
 		}
 	}
+
 	if order := d.addrsToTry(2, testStartTime.Add(time.Minute)); order[0] != "b:1" {
 		t.Errorf("addrsToTry(2) a minute after the failure = %v, want b:1 first", order)
 	}
+
 	d.markHealthy("b:1")
 	if addr := d.usableNodeAddr(2, testStartTime); addr != "b:1" {
 		t.Errorf("usableNodeAddr(2) after markHealthy = %q, want b:1", addr)

@@ -70,10 +70,12 @@ func (b *clusterBinding) nodeMissedDisasterRecovery(header metadata.MD) bool {
 	if len(id) == 0 || known == nil || id[0] != *known {
 		return false
 	}
+
 	reported := uint64(0)
 	if number := header.Get(disasterRecoveryNumberHeader); len(number) > 0 {
 		reported, _ = strconv.ParseUint(number[0], 10, 64) // a malformed number counts as 0
 	}
+
 	for {
 		highest := b.latestDisasterRecoveryNumber.Load()
 		if reported <= highest {
@@ -95,6 +97,7 @@ func (b *clusterBinding) learnOrVerifyClusterID(header metadata.MD, err error) b
 	if err == nil {
 		b.clusterID.CompareAndSwap(nil, &id[0])
 	}
+
 	known := b.clusterID.Load()
 	return known == nil || *known == id[0]
 }

@@ -38,6 +38,7 @@ func wantWrongCluster(t *testing.T, err error) {
 	if !errors.Is(err, WrongCluster) {
 		t.Fatalf("request to a different cluster returned %v, want WrongCluster", err)
 	}
+
 	for _, words := range []string{
 		`belongs to cluster "another"`,
 		`for cluster "6f1b0a52-`,
@@ -58,6 +59,7 @@ func TestProducerFailsOnWrongCluster(t *testing.T) {
 				p := newTestProducer(t, c, "t", cfg)
 				appendNumberedRecords(t, p, 0, 10)
 				cluster.Close()
+
 				// Wait for the disconnect. Otherwise the next record could be sent on a connection to
 				// the stopped cluster and fail with OutcomeUnknown.
 				awaitDisconnect(t, p)
@@ -78,14 +80,17 @@ func awaitDisconnect(t *testing.T, p *Producer) {
 	p.client.mu.Lock()
 	conns := slices.Collect(maps.Values(p.client.rpcClient.connsByAddr))
 	p.client.mu.Unlock()
+
 	for _, conn := range conns {
 		if !conn.WaitForStateChange(testContext(t), connectivity.Ready) {
 			t.Fatal("connection is still ready after its node stopped, want it disconnected")
 		}
 	}
+
 	p.mu.Lock()
 	senders := slices.Collect(maps.Values(p.sendersByAddr))
 	p.mu.Unlock()
+
 	for _, sender := range senders {
 		if s, ok := sender.(*streamSender); ok {
 			<-s.ctx.Done()
@@ -109,17 +114,20 @@ func TestReaderFailsOnWrongCluster(t *testing.T) {
 		r := newTestReader(t, c, ReadConfig{Follow: true})
 		wantReadRange(t, r, 0, 10)
 		cluster.Close()
+
 		users := startOtherCluster(t, cluster.Addrs()...)
 		other, err := Open(onTestNetwork(t, Config{Addrs: users.Addrs()}))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer other.Close()
+
 		appendNumberedRecords(t, newTestProducer(t, other, "users", ProducerConfig{}), 0, 20)
 		rec, err := r.Next(testContext(t))
 		if err == nil {
 			t.Fatalf("Next() from a different cluster = %q at offset %d, want an error", rec.Value, rec.Offset)
 		}
+
 		wantWrongCluster(t, err)
 		_, err = c.ListTopics(testContext(t))
 		wantWrongCluster(t, err)
@@ -132,6 +140,7 @@ func TestClientSkipsOtherClustersAddress(t *testing.T) {
 		cluster.StopNode(1)
 		users := startOtherCluster(t, cluster.Addrs()[0])
 		p := newTestProducer(t, c, "t", ProducerConfig{})
+
 		// Repeat, so that the round-robin order puts each address first at some point.
 		for i := range 12 {
 			cluster.MoveLeader("t", 0, uint64(2+i%2))
@@ -143,6 +152,7 @@ func TestClientSkipsOtherClustersAddress(t *testing.T) {
 				t.Fatalf("Next() = %q, %v, want \"an order\"", rec.Value, err)
 			}
 		}
+
 		elections := 5
 		cluster.SetFault(func(clienttest.Call) clienttest.Fault {
 			if elections == 0 {
@@ -151,6 +161,7 @@ func TestClientSkipsOtherClustersAddress(t *testing.T) {
 			elections--
 			return clienttest.NoLeader
 		})
+
 		if _, err := c.AppendOnce(testContext(t), "t", 0, Record{}); err != nil || elections != 0 {
 			t.Errorf("AppendOnce() = %v with %d NoLeader faults left, want nil with 0 left", err, elections)
 		}
@@ -172,6 +183,7 @@ func TestClientPicksClusterThatHasTheTopic(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer c.Close()
+
 			if _, err := appendOneRecord(t, newTestProducer(t, c, "t", ProducerConfig{})); err != nil {
 				t.Errorf("address order %d: append failed: %v", i, err)
 			}
@@ -193,6 +205,7 @@ func TestConcurrentCallsReachOnlyOneCluster(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			var names sync.Map
 			var calls sync.WaitGroup
 			for range 4 {
@@ -205,12 +218,14 @@ func TestConcurrentCallsReachOnlyOneCluster(t *testing.T) {
 					names.Store(topics[0].GetName(), true)
 				})
 			}
+
 			calls.Wait()
 			if _, orders := names.Load("t"); orders {
 				if _, both := names.Load("users"); both {
 					t.Fatal("concurrent ListTopics calls on one client reached two clusters, want one")
 				}
 			}
+
 			if err := c.Close(); err != nil {
 				t.Fatal(err)
 			}
@@ -236,6 +251,7 @@ func TestRetryNeverWritesToSecondCluster(t *testing.T) {
 			if method != multiraftv1.AdminService_CreateTopic_FullMethodName || lost {
 				return call(ctx, method, req, reply, conn, opts...)
 			}
+
 			lost = true
 			// Send the request without opts. The client then never sees the response header, and so
 			// does not learn the cluster ID from it.
@@ -244,6 +260,7 @@ func TestRetryNeverWritesToSecondCluster(t *testing.T) {
 			}
 			return status.Error(codes.Unavailable, "the answer is lost")
 		}
+
 		c, err := Open(onTestNetwork(t, Config{
 			Addrs:       []string{cluster.Addrs()[0], users.Addrs()[0]},
 			DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(lose)},
@@ -252,6 +269,7 @@ func TestRetryNeverWritesToSecondCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
+
 		_, _, err = c.CreateTopic(testContext(t), "new", 1, 1)
 		if !lost || !errors.Is(err, WrongCluster) {
 			t.Errorf("CreateTopic() = %v (first response dropped: %v), want WrongCluster after a dropped response",
@@ -274,10 +292,12 @@ func TestClientAcceptsMissingClusterID(t *testing.T) {
 		if _, _, err := c.CreateTopic(testContext(t), "new", 1, 1); err != nil {
 			t.Error(err)
 		}
+
 		cluster.SetID("named after an upgrade")
 		if _, err := c.ListTopics(testContext(t)); err != nil {
 			t.Error(err)
 		}
+
 		cluster.SetID("another")
 		if _, err := c.ListTopics(testContext(t)); !errors.Is(err, WrongCluster) {
 			t.Errorf("ListTopics() after the cluster ID changed = %v, want WrongCluster", err)

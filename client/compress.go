@@ -72,6 +72,7 @@ func (c *compressor) runWorker() {
 			c.storeCompressionResult(b, raw, err)
 			continue
 		}
+
 		select {
 		case <-c.wake:
 		case <-c.producer.ctx.Done():
@@ -86,6 +87,7 @@ func (c *compressor) runWorker() {
 func (c *compressor) nextQueuedBatch() (*batch, func(recordbatch.Producer) ([]byte, error)) {
 	c.producer.mu.Lock()
 	defer c.producer.mu.Unlock()
+
 	for len(c.pendingBatches) > 0 {
 		b := c.pendingBatches[0]
 		c.pendingBatches[0] = nil
@@ -101,9 +103,11 @@ func (c *compressor) nextQueuedBatch() (*batch, func(recordbatch.Producer) ([]by
 			// The batch was already encoded for an earlier send attempt, so reuse those bytes.
 			return b, func(recordbatch.Producer) ([]byte, error) { return raw, nil }
 		}
+
 		built := b.builder
 		return b, built.Batch
 	}
+
 	return nil, nil
 }
 
@@ -112,6 +116,7 @@ func (c *compressor) nextQueuedBatch() (*batch, func(recordbatch.Producer) ([]by
 func (c *compressor) storeCompressionResult(b *batch, raw []byte, err error) {
 	c.producer.mu.Lock()
 	defer c.producer.mu.Unlock()
+
 	b.awaitsCompression = false
 	switch {
 	case b.completed:
@@ -124,6 +129,7 @@ func (c *compressor) storeCompressionResult(b *batch, raw []byte, err error) {
 		b.builder = recordbatch.Builder{}
 		b.requestTraceparent = b.traceparentFromRecords
 	}
+
 	c.producer.sendAndScheduleQueue(b.queue, time.Now())
 }
 

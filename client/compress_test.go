@@ -74,12 +74,14 @@ func (w *appendRecorder) countRetries(t *testing.T) (n int) {
 	t.Helper()
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	first := map[recordbatch.Producer][]byte{}
 	for _, it := range w.items {
 		info, err := recordbatch.Check(it.GetBatch())
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		p := recordbatch.Producer{ID: info.ProducerID, Epoch: info.Epoch, Sequence: info.BaseSequence}
 		if was, ok := first[p]; ok {
 			n++
@@ -87,8 +89,10 @@ func (w *appendRecorder) countRetries(t *testing.T) (n int) {
 				t.Errorf("batch with sequence %d was resent with different bytes, want identical bytes", p.Sequence)
 			}
 		}
+
 		first[p] = it.GetBatch()
 	}
+
 	return n
 }
 
@@ -101,10 +105,12 @@ func TestCompressedExactlyOnceUnderFaults(t *testing.T) {
 				cluster.CreateTopic("t", 1)
 				cluster.SetFault(randomFaults(uint64(compression), clienttest.NotLeader, clienttest.Overloaded,
 					clienttest.UnknownLost, clienttest.UnknownStored, clienttest.BreakBefore, clienttest.BreakAfter))
+
 				c, sent := openRecordingClient(t, cluster)
 				p := newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 4 << 10, Compression: compression})
 				appendNumberedRecords(t, p, 0, 5000)
 				wantNumberedRecords(t, cluster, "t", 0, 5000)
+
 				// Require only half of the batches to be compressed. Small batches are sent
 				// uncompressed, because compression would enlarge them.
 				if all, n := cluster.Batches("t", 0), cluster.Compressed("t", 0); !p.Compresses() || n < all/2 {
@@ -131,10 +137,12 @@ func TestCompressionStartsAfterUpgrade(t *testing.T) {
 			t.Fatalf(
 				"cluster without compression support stored %d compressed batches, want 0 and Compresses() = false", n)
 		}
+
 		cluster.SetPlainOnly(false)
 		p.mu.Lock()
 		p.nextMetadataRefreshAt = time.Time{} // make the metadata refresh due
 		p.mu.Unlock()
+
 		for ctx := testContext(t); cluster.Compressed("t", 0) == 0; {
 			if ctx.Err() != nil {
 				t.Fatal("timed out waiting for a compressed batch after the cluster upgrade")
@@ -153,6 +161,7 @@ func TestCompressedBatchRetriedOnStaleNode(t *testing.T) {
 		if !p.Compresses() {
 			t.Fatal("Compresses() = false on a cluster that supports compression, want true")
 		}
+
 		cluster.SetPlainOnly(true)
 		refusals := 0
 		enough := make(chan struct{})
@@ -163,16 +172,19 @@ func TestCompressedBatchRetriedOnStaleNode(t *testing.T) {
 			}
 			return clienttest.None
 		})
+
 		ctx := testContext(t)
 		// A batch that does not shrink is sent uncompressed, so the record must compress well.
 		if _, err := p.Append(ctx, 0, Record{Value: make([]byte, 4096)}); err != nil {
 			t.Fatal(err)
 		}
+
 		select {
 		case <-enough:
 		case <-ctx.Done():
 			t.Fatal("timed out waiting for the producer to retry the rejected batch twice")
 		}
+
 		cluster.SetPlainOnly(false)
 		if err := p.Flush(ctx); err != nil || cluster.Compressed("t", 0) != 1 {
 			t.Errorf("Flush() = %v with %d compressed batches stored, want nil and 1", err, cluster.Compressed("t", 0))
@@ -185,6 +197,7 @@ func TestCopyingBatchesPreservesCompression(t *testing.T) {
 	for _, name := range []string{"from", "as", "plain", "early"} {
 		cluster.CreateTopic(name, 1)
 	}
+
 	appendNumberedRecords(t, newTestProducer(t, c, "from", ProducerConfig{Compression: Gzip}), 0, 1000)
 	for _, x := range []struct {
 		to              string
@@ -195,6 +208,7 @@ func TestCopyingBatchesPreservesCompression(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		batches := readAllBatches(t, r)
 		cluster.SetPlainOnly(x.old)
 		p := newTestProducer(t, c, x.to, ProducerConfig{})
@@ -203,9 +217,11 @@ func TestCopyingBatchesPreservesCompression(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		if err := p.Flush(testContext(t)); err != nil {
 			t.Fatal(err)
 		}
+
 		wantNumberedRecords(t, cluster, x.to, 0, 1000)
 		if n := cluster.Compressed(x.to, 0); n != x.want {
 			t.Errorf("copy to topic %q stored %d compressed batches, want %d", x.to, n, x.want)
@@ -218,6 +234,7 @@ func TestCompressedBatchKeepsTraceparent(t *testing.T) {
 		"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
 	cluster, _ := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
+
 	c, sent := openRecordingClient(t, cluster)
 	p := newTestProducer(t, c, "t", ProducerConfig{Compression: Zstd, Linger: time.Hour})
 	for _, header := range []string{"no context", not, sampled} {
@@ -229,6 +246,7 @@ func TestCompressedBatchKeepsTraceparent(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if err := p.Flush(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
@@ -251,12 +269,14 @@ func BenchmarkCompress(b *testing.B) {
 						i%60, i%1000, i*7919%100_000, i*31%9000),
 				})
 			}
+
 			var size int
 			for b.Loop() {
 				var built recordbatch.Builder
 				for i := range records {
 					built.Add(&records[i])
 				}
+
 				packed, err := built.Batch(recordbatch.None)
 				if err == nil {
 					packed, err = recordbatch.Compress(packed, compression)
@@ -266,6 +286,7 @@ func BenchmarkCompress(b *testing.B) {
 				}
 				size = len(packed)
 			}
+
 			b.ReportMetric(float64(size)/float64(len(records)), "B/record")
 		})
 	}

@@ -96,14 +96,17 @@ func (c *Config) Validate() error {
 	if len(c.Addrs) == 0 {
 		errs = append(errs, errors.New("client: no address given in Config.Addrs"))
 	}
+
 	for _, a := range c.Addrs {
 		if _, port, err := net.SplitHostPort(a); err != nil || port == "" {
 			errs = append(errs, fmt.Errorf("client: address %q is not host:port", a))
 		}
 	}
+
 	if c.UnreachableTimeout < 0 {
 		errs = append(errs, errors.New("client: Config.UnreachableTimeout must not be negative"))
 	}
+
 	errs = append(errs, c.validateLogin()...)
 	return errors.Join(errs...)
 }

@@ -81,12 +81,14 @@ func newConsumer(
 		return nil, errors.New("client: NewConsumer requires at least one topic and a start position " +
 			"(ConsumerConfig.From) of Start, End or a Time, not an Offset")
 	}
+
 	setDefault(&cfg.ReleaseTimeout, time.Minute)
 	m := newConsumerGroupMember(c, group, topics, cfg, isTransactional)
 	interval, err := m.join(ctx)
 	if err != nil {
 		return nil, m.abortJoin(err)
 	}
+
 	m.wg.Go(func() { m.run(interval) })
 	return &Consumer{member: m}, nil
 }
@@ -97,6 +99,7 @@ func (k *Consumer) Next(ctx context.Context) (Consumed, error) {
 	if k.member.assignment.markRecordProcessed() {
 		k.member.requestHeartbeat()
 	}
+
 	for {
 		if err := ctx.Err(); err != nil {
 			return Consumed{}, err
@@ -104,6 +107,7 @@ func (k *Consumer) Next(ctx context.Context) (Consumed, error) {
 		if r, ok := k.nextBufferedRecord(); ok {
 			return r, nil
 		}
+
 		endOfRecords, _ := k.member.assignment.endOfRecordsState()
 		select {
 		case <-ctx.Done():
@@ -123,6 +127,7 @@ func (k *Consumer) nextBufferedRecord() (Consumed, bool) {
 	if len(k.bufferedRecords) == 0 {
 		return Consumed{}, false
 	}
+
 	s := k.currentBatch.partition
 	r := k.bufferedRecords[0]
 	k.bufferedRecords = k.bufferedRecords[1:]
@@ -144,6 +149,7 @@ func (k *Consumer) decodeCurrentBatch() {
 	} else if err == nil {
 		k.bufferedRecords, err = k.currentBatch.decodeRecords()
 	}
+
 	switch {
 	case err == nil:
 	case errors.Is(err, io.EOF):
@@ -179,6 +185,7 @@ func (k *Consumer) Commit(ctx context.Context) error {
 	if k.member.assignment.isTransactional {
 		return errors.New("client: the Consumer belongs to a Transactor, so only Transactor.Do can commit its offsets")
 	}
+
 	k.member.assignment.markRecordProcessed()
 	stored := make(chan error, 1)
 	select {
@@ -188,6 +195,7 @@ func (k *Consumer) Commit(ctx context.Context) error {
 	case <-ctx.Done():
 		return k.member.pendingCommitError(ctx.Err())
 	}
+
 	select {
 	case err := <-stored:
 		return err

@@ -73,12 +73,14 @@ func newConsumerAssignment(isTransactional bool) *consumerAssignment {
 func (a *consumerAssignment) markRecordInProgress(s *assignedPartition, nextOffset int64) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	if s.isRevoked {
 		return false
 	}
 	if a.isTransactional {
 		s.joinTransaction(nextOffset - 1)
 	}
+
 	a.currentRecordPartition = s
 	a.offsetAfterCurrentRecord = nextOffset
 	return true
@@ -90,10 +92,12 @@ func (a *consumerAssignment) markRecordInProgress(s *assignedPartition, nextOffs
 func (a *consumerAssignment) markRecordProcessed() (revoked bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	s := a.currentRecordPartition
 	if s == nil {
 		return false
 	}
+
 	s.nextOffsetToProcess = a.offsetAfterCurrentRecord
 	a.currentRecordPartition = nil
 	return s.isRevoked
@@ -146,11 +150,13 @@ func (a *consumerAssignment) markGapProcessed(s *assignedPartition, gapEnd int64
 func (a *consumerAssignment) uncommittedOffsets() map[uint64][]*multiraftv1.OffsetToCommit {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	all := map[uint64][]*multiraftv1.OffsetToCommit{}
 	for _, s := range a.partitions { // all offsets are committed, so order does not matter
 		if a.isTransactional && s.startOffsetCommitDone == nil {
 			continue
 		}
+
 		// Compare with != instead of >. After a disaster recovery has truncated the partition, the
 		// processed offset can be below the committed offset, and must still be committed.
 		if s.startOffsetCommitDone != nil || s.nextOffsetToProcess >= 0 && s.nextOffsetToProcess != s.committedOffset {
@@ -161,12 +167,14 @@ func (a *consumerAssignment) uncommittedOffsets() map[uint64][]*multiraftv1.Offs
 			})
 		}
 	}
+
 	return all
 }
 
 func (a *consumerAssignment) markCommitted(offsets []*multiraftv1.OffsetToCommit) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	for _, o := range offsets {
 		if s := a.partitions[topicPartition{o.GetTopicId(), o.GetPartition()}]; s != nil {
 			s.committedOffset = o.GetOffset()
@@ -184,6 +192,7 @@ func (a *consumerAssignment) markCommitted(offsets []*multiraftv1.OffsetToCommit
 func (a *consumerAssignment) releaseRevokedPartitions() (owned []*multiraftv1.PartitionsOfTopic) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	topics := map[uint64]*multiraftv1.PartitionsOfTopic{}
 	for key, s := range a.partitions { // the result is a set, so the order does not matter
 		if s.isRevoked && s != a.currentRecordPartition && !s.inTransaction &&
@@ -191,6 +200,7 @@ func (a *consumerAssignment) releaseRevokedPartitions() (owned []*multiraftv1.Pa
 			delete(a.partitions, key)
 			continue
 		}
+
 		t := topics[s.topicID]
 		if t == nil {
 			t = &multiraftv1.PartitionsOfTopic{TopicId: s.topicID}
@@ -199,6 +209,7 @@ func (a *consumerAssignment) releaseRevokedPartitions() (owned []*multiraftv1.Pa
 		}
 		t.Partitions = append(t.Partitions, s.partition)
 	}
+
 	return owned
 }
 
@@ -211,6 +222,7 @@ func (a *consumerAssignment) applyAssignment(
 ) (added map[topicPartition]*assignedPartition, canRelease bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	assigned := map[topicPartition]bool{}
 	added = map[topicPartition]*assignedPartition{}
 	for _, t := range topics {
@@ -228,6 +240,7 @@ func (a *consumerAssignment) applyAssignment(
 			}
 		}
 	}
+
 	for key, s := range a.partitions { // the order of partitions does not matter
 		if !assigned[key] {
 			s.isRevoked = true
@@ -235,6 +248,7 @@ func (a *consumerAssignment) applyAssignment(
 			canRelease = canRelease || s != a.currentRecordPartition && !s.inTransaction
 		}
 	}
+
 	maps.Copy(a.partitions, added)
 	return added, canRelease
 }
@@ -246,12 +260,14 @@ func (a *consumerAssignment) setInitialOffsets(
 ) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	for key, s := range added { // the order of partitions does not matter
 		if offset, ok := a.resumeOffsets[key]; ok {
 			s.nextOffsetToProcess = offset
 			delete(a.resumeOffsets, key)
 		}
 	}
+
 	for _, p := range committed {
 		if s := added[topicPartition{p.GetTopicId(), p.GetPartition()}]; s != nil {
 			s.nextOffsetToProcess = p.GetCommitted()
@@ -285,6 +301,7 @@ func (a *consumerAssignment) fetchBytesPerPartition() uint32 {
 func (a *consumerAssignment) dropAllPartitions() (willRedeliver bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	for _, s := range a.partitions { // the order of partitions does not matter
 		willRedeliver = willRedeliver || s.committedOffset >= 0 && s.nextOffsetToProcess > s.committedOffset ||
 			s == a.currentRecordPartition
@@ -295,6 +312,7 @@ func (a *consumerAssignment) dropAllPartitions() (willRedeliver bool) {
 		s.isRevoked = true
 		s.cancelFetch()
 	}
+
 	clear(a.partitions)
 	return willRedeliver
 }
@@ -316,11 +334,13 @@ func (a *consumerAssignment) allPartitionsReadToEnd() bool {
 func (a *consumerAssignment) markEndOfRecords() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	for _, s := range a.partitions { // the order of partitions does not matter
 		if s.isRevokedForReread {
 			return
 		}
 	}
+
 	a.hasNoMoreRecords = true
 	close(a.endOfRecords)
 }

@@ -66,11 +66,13 @@ func (f *fetcher) run(ctx context.Context, s *assignedPartition, cfg ReadConfig,
 		cancel:            func() {},
 	}
 	defer r.disconnect()
+
 	r.onOffsetRewound = func(to int64) { f.assignment.rewindProcessedOffset(s, to) }
 	r.SkipTruncated(func(first, next int64) {
 		f.client.cfg.Logger.Warn("multiraftd: retention deleted records before the consumer group read them",
 			"topic", s.topic, "partition", s.partition, "from", first, "before", next)
 	})
+
 	for {
 		c := f.fetchNextBatch(ctx, s, r)
 		if errors.Is(c.err, UnknownTopic) || errors.Is(c.err, UnknownPartition) {
@@ -82,14 +84,17 @@ func (f *fetcher) run(ctx context.Context, s *assignedPartition, cfg ReadConfig,
 				continue
 			}
 		}
+
 		if ctx.Err() != nil {
 			return
 		}
+
 		select {
 		case f.batches <- c:
 		case <-ctx.Done():
 			return
 		}
+
 		if c.err != nil {
 			return
 		}
@@ -103,6 +108,7 @@ func (f *fetcher) fetchNextBatch(ctx context.Context, s *assignedPartition, r *R
 		if c.err != nil {
 			return c
 		}
+
 		f.assignment.setStartOffset(s, r.nextOffset)
 		if f.onStartOffsetKnown != nil {
 			c.err = f.onStartOffsetKnown(ctx, s)
@@ -111,6 +117,7 @@ func (f *fetcher) fetchNextBatch(ctx context.Context, s *assignedPartition, r *R
 			}
 		}
 	}
+
 	c.batch, c.firstOffset, c.err = r.nextRawBatch(ctx)
 	c.endOffset = r.endOffset
 	if c.err != nil {
@@ -152,13 +159,16 @@ func (c *fetchResult) decodeRecords() ([]Record, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	all, err := recordbatch.Decode(plain)
 	if err != nil {
 		return nil, err
 	}
+
 	for len(all) > 0 && all[0].Offset < c.firstOffset {
 		all = all[1:]
 	}
+
 	for n := len(all); c.endOffset >= 0 && n > 0 && all[n-1].Offset >= c.endOffset; n-- {
 		all = all[:n-1]
 	}

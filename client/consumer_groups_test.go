@@ -20,10 +20,12 @@ func TestConsumerGroupCommitAndDelete(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	d, err := c.DescribeConsumerGroup(ctx, "g")
 	if at := d.GetPositions(); err != nil || len(at) != 2 || at[0].GetCommitted() != 5 || at[1].GetCommitted() != 4 {
 		t.Fatalf("DescribeConsumerGroup() = %v, %v, want committed offsets 5 and 4", d, err)
 	}
+
 	d.Members = append(d.Members, &multiraftv1.ConsumerGroupMember{MemberId: "m"})
 	cluster.SetConsumerGroup(d)
 	if err := c.CommitOffsets(ctx, "g", &multiraftv1.OffsetToCommit{TopicId: 1}); !errors.Is(err, ConsumerGroupInUse) {
@@ -32,6 +34,7 @@ func TestConsumerGroupCommitAndDelete(t *testing.T) {
 	if err := c.DeleteConsumerGroup(ctx, "g"); !errors.Is(err, ConsumerGroupInUse) {
 		t.Errorf("deleting an active group: got %v, want ConsumerGroupInUse", err)
 	}
+
 	d.Members = nil
 	cluster.SetConsumerGroup(d)
 	if err := c.DeleteConsumerGroup(ctx, "g"); err != nil {

@@ -90,6 +90,7 @@ func newConsumerGroupMember(
 		commitRequests:     make(chan chan error),
 		heartbeatRequested: make(chan struct{}, 1),
 	}
+
 	m.ctx, m.cancel = context.WithCancelCause(context.Background())
 	m.fetcher = &fetcher{client: c.newFetchClient(), batches: make(chan fetchResult), assignment: m.assignment}
 	if isTransactional && cfg.From != Start() {
@@ -111,11 +112,13 @@ func (m *consumerGroupMember) join(ctx context.Context) (interval time.Duration,
 	if m.cfg.ToEnd {
 		m.endOffsetsAtJoin = map[topicPartition]int64{}
 	}
+
 	for _, name := range m.topics {
 		topic, err := m.client.Describe(ctx, name, m.cfg.ToEnd)
 		if err != nil {
 			return 0, err
 		}
+
 		m.client.warnIfRackUnknown(topic.GetNodes())
 		for _, p := range topic.GetPartitions() {
 			at := topicPartition{topic.GetTopicId(), p.GetPartition()}
@@ -125,6 +128,7 @@ func (m *consumerGroupMember) join(ctx context.Context) (interval time.Duration,
 			}
 		}
 	}
+
 	m.joinRequestSent = true
 	return m.runHeartbeatCycle(ctx)
 }
@@ -140,6 +144,7 @@ func (m *consumerGroupMember) run(interval time.Duration) {
 		case <-m.heartbeatRequested:
 		case result = <-m.commitRequests:
 		}
+
 		next, err := m.runHeartbeatCycle(m.ctx)
 		switch {
 		case err == nil:
@@ -149,6 +154,7 @@ func (m *consumerGroupMember) run(interval time.Duration) {
 		case !errors.Is(err, ErrUnreachable):
 			m.cancel(err)
 		}
+
 		if result != nil {
 			result <- m.commitErrorToReport(err)
 		}
@@ -209,6 +215,7 @@ func (m *consumerGroupMember) commitAndHeartbeat(ctx context.Context) (interval 
 		if err != nil {
 			return 0, err
 		}
+
 		m.memberEpoch = resp.GetMemberEpoch()
 		m.trackPartitionWait(resp.GetAwaitsStableOffsets(), time.Now())
 		interval = time.Duration(resp.GetHeartbeatIntervalMs()) * time.Millisecond
@@ -249,6 +256,7 @@ func (m *consumerGroupMember) commitProcessedOffsets(ctx context.Context) error 
 			MemberEpoch: m.memberEpoch,
 			Offsets:     offsets,
 		})
+
 		last := lastAttemptError(err)
 		if err != nil && !errors.Is(last, UnknownTopic) && !errors.Is(last, UnknownPartition) {
 			return err
@@ -278,6 +286,7 @@ func (m *consumerGroupMember) startFetch(s *assignedPartition) {
 	if s.nextOffsetToProcess >= 0 {
 		cfg.From = Offset(s.nextOffsetToProcess)
 	}
+
 	if m.endOffsetsAtJoin != nil {
 		cfg.Follow = false
 		// If a partition was created after the Consumer joined, the map returns an end offset of 0,
@@ -288,6 +297,7 @@ func (m *consumerGroupMember) startFetch(s *assignedPartition) {
 			s.isReadToEnd = s.nextOffsetToProcess >= end
 		}
 	}
+
 	ctx, stop := context.WithCancel(m.ctx)
 	m.assignment.setFetchCancelFunc(s, stop)
 	if !s.isReadToEnd {
@@ -303,15 +313,18 @@ func (m *consumerGroupMember) stopIfAllPartitionsRead(
 	if !m.assignment.allPartitionsReadToEnd() || !m.partitionWaitStartedAt.IsZero() {
 		return interval, nil
 	}
+
 	group, err := m.client.DescribeConsumerGroup(ctx, m.groupName)
 	if err != nil {
 		return 0, err
 	}
+
 	// Wait while a rebalance is in progress, because it may assign more partitions to this member.
 	if group.GetState() != multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE {
 		m.logRebalanceWait(time.Now())
 		return min(interval, rebalancePollInterval), nil
 	}
+
 	m.assignment.markEndOfRecords()
 	return interval, nil
 }
@@ -356,6 +369,7 @@ func (m *consumerGroupMember) abortJoin(cause error) error {
 	m.wg.Wait()
 	ctx, cancel := context.WithTimeout(context.Background(), abortJoinTimeout)
 	defer cancel()
+
 	if m.joinRequestSent {
 		// Ignore the error: the leave request fails if the join never took effect.
 		_, _ = m.heartbeat(ctx, leaveMemberEpoch)

@@ -104,6 +104,7 @@ func TestConsumerResumesAtCommittedOffset(t *testing.T) {
 					t.Fatalf("step %+v: Next() = offset %d, %v, want offset %d", step, r.Offset, err, next+i)
 				}
 			}
+
 			next += step.records
 			if step.commits {
 				if err := k.Commit(testContext(t)); err != nil {
@@ -113,8 +114,10 @@ func TestConsumerResumesAtCommittedOffset(t *testing.T) {
 				// The last record was not marked as processed, so the next consumer receives it again.
 				next--
 			}
+
 			closeConsumer(t, k)
 		}
+
 		d, err := c.DescribeConsumerGroup(testContext(t), "g")
 		if err != nil || len(d.GetMembers()) != 0 || d.GetPositions()[0].GetCommitted() != next {
 			t.Errorf("DescribeConsumerGroup() = %v, %v, want no members and committed offset %d", d, err, next)
@@ -130,17 +133,20 @@ func TestConsumersSharePartitions(t *testing.T) {
 		for range 150 {
 			all.consumeOne(t, first)
 		}
+
 		second := newTestConsumer(t, c, ConsumerConfig{})
 		// Without a Commit, the first consumer's last record would still count as being processed, so
 		// the rebalance could not take that record's partition away.
 		if err := first.Commit(testContext(t)); err != nil {
 			t.Fatal(err)
 		}
+
 		awaitConsumerGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool {
 			return len(d.GetMembers()[0].GetPartitions()) == 2 && len(d.GetMembers()[1].GetPartitions()) == 2
 		})
 		counts := make(chan recordCountsByPartition)
 		ctx, cancel := context.WithCancel(testContext(t))
+
 		for _, k := range []*Consumer{first, second} {
 			go func() {
 				own := recordCountsByPartition{}
@@ -153,11 +159,13 @@ func TestConsumersSharePartitions(t *testing.T) {
 				counts <- own
 			}()
 		}
+
 		awaitConsumerGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool {
 			return !slices.ContainsFunc(d.GetPositions(), func(p *multiraftv1.ConsumerPosition) bool {
 				return p.GetCommitted() < 100
 			})
 		})
+
 		cancel()
 		a, b := <-counts, <-counts
 		closeConsumer(t, first)
@@ -181,9 +189,11 @@ func TestConsumerRejoinsAfterRemoval(t *testing.T) {
 		for range 10 {
 			all.consumeOne(t, k)
 		}
+
 		if err := k.Commit(testContext(t)); err != nil {
 			t.Fatal(err)
 		}
+
 		all.consumeOne(t, k)
 		cluster.ForgetConsumers("g")
 		if err := k.Commit(testContext(t)); !errors.Is(err, ConsumerReplaced) {
@@ -192,12 +202,15 @@ func TestConsumerRejoinsAfterRemoval(t *testing.T) {
 		if r, err := k.Next(testContext(t)); err != nil || r.Offset != 10 {
 			t.Errorf("Next() after %d records and a rejoin = offset %d, %v, want offset 10", all.total(), r.Offset, err)
 		}
+
 		for all.total() < 100 {
 			all.consumeOne(t, k)
 		}
+
 		if err := k.Commit(testContext(t)); err != nil {
 			t.Errorf("Commit() after rejoining failed: %v", err)
 		}
+
 		closeConsumer(t, k)
 		if !strings.Contains(log.String(), "was removed from the consumer group") {
 			t.Errorf("client log = %q, want a line about the removal from the consumer group", log.String())
@@ -213,17 +226,21 @@ func TestConsumerSurvivesClusterOutage(t *testing.T) {
 		for range 50 {
 			all.consumeOne(t, k)
 		}
+
 		for id := uint64(1); id <= 3; id++ {
 			cluster.StopNode(id)
 		}
+
 		for id := uint64(1); id <= 3; id++ {
 			if err := cluster.StartNode(id); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		for i := range 3 {
 			cluster.MoveLeader("t", i, uint64(i+1))
 		}
+
 		for all.total() < 600 {
 			all.consumeOne(t, k)
 		}
@@ -244,15 +261,19 @@ func TestConsumerStopsAtEndOfAssignedPartitions(t *testing.T) {
 				}
 				n++
 			}
+
 			if _, err := k.Next(testContext(t)); !errors.Is(err, io.EOF) {
 				t.Errorf("Next() after the last record = %v, want io.EOF", err)
 			}
+
 			closeConsumer(t, k)
 			return n
 		}
+
 		if n := count(); n != 20 {
 			t.Errorf("consumer with 1 of 3 partitions read %d records, want 20", n)
 		}
+
 		closeConsumer(t, other)
 		if n := count(); n != 40 {
 			t.Errorf("sole consumer read %d records, want the remaining 40", n)
@@ -271,21 +292,26 @@ func TestConsumerAdaptsToTopicChanges(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		all := recordCountsByPartition{}
 		for range 10 {
 			all.consumeOne(t, k)
 		}
+
 		if _, _, err := c.AddPartitions(testContext(t), "t", 2); err != nil {
 			t.Fatal(err)
 		}
+
 		appendNumberedRecords(t, newTestProducer(t, c, "t", ProducerConfig{}), 1, 5)
 		for range 5 {
 			all.consumeOne(t, k)
 		}
+
 		cluster.DeleteTopic("t")
 		if err := k.Commit(testContext(t)); err != nil {
 			t.Errorf("Commit() after one of two topics was deleted = %v, want nil", err)
 		}
+
 		cluster.CreateTopic("t", 1)
 		appendNumberedRecords(t, newTestProducer(t, c, "t", ProducerConfig{}), 0, 5)
 		if r, err := k.Next(testContext(t)); err != nil || r.Partition != 0 || r.Offset != 0 {
@@ -307,6 +333,7 @@ func TestConsumerRetriesUnknownTopic(t *testing.T) {
 			}
 			return clienttest.None
 		})
+
 		k := newTestConsumer(t, c, ConsumerConfig{})
 		all := recordCountsByPartition{}
 		for range 10 {
@@ -324,18 +351,22 @@ func TestCommittedOffsetOverridesStartPosition(t *testing.T) {
 			return d.GetPositions()[0].Committed != nil
 		})
 		closeConsumer(t, k) // commits the end offset, so that the next consumer starts there
+
 		p := newTestProducer(t, c, "t", ProducerConfig{})
 		if _, err := p.Append(testContext(t), 0, Record{Value: []byte("100")}); err != nil {
 			t.Fatal(err)
 		}
+
 		k = newTestConsumer(t, c, ConsumerConfig{From: End()})
 		if r, err := k.Next(testContext(t)); err != nil || r.Offset != 100 {
 			t.Errorf("Next() = offset %d, %v, want the committed offset 100", r.Offset, err)
 		}
+
 		closeConsumer(t, k)
 		if err := c.DeleteConsumerGroup(testContext(t), "g"); err != nil {
 			t.Fatal(err)
 		}
+
 		cluster.Truncate("t", 0)
 		k = newTestConsumer(t, c, ConsumerConfig{})
 		if r, err := k.Next(testContext(t)); err != nil || r.Offset == 0 || r.Offset > 50 {
@@ -352,18 +383,21 @@ func TestConsumerReportsOffsetOutOfRange(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		if err := c.CommitOffsets(testContext(t), "g", &multiraftv1.OffsetToCommit{
 			TopicId: topic.GetTopicId(),
 			Offset:  99,
 		}); err != nil {
 			t.Fatal(err)
 		}
+
 		k := newTestConsumer(t, c, ConsumerConfig{})
 		if _, err := k.Next(testContext(t)); !errors.Is(err, OffsetOutOfRange) ||
 			!strings.Contains(err.Error(), "consumer group g: t/0") {
 			t.Errorf("Next() with a committed offset past the end = %v, want OffsetOutOfRange naming group g and t/0",
 				err)
 		}
+
 		closeConsumer(t, k)
 		for _, topics := range [][]string{nil, {"t", "none"}} {
 			if _, err := c.NewConsumer(testContext(t), "g", topics, ConsumerConfig{}); err == nil {
@@ -392,6 +426,7 @@ func TestConsumerLeavesAfterCanceledJoin(t *testing.T) {
 			}
 			return err
 		}
+
 		impatient := openTestClient(t, Config{
 			Addrs:       cluster.Addrs(),
 			DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(lost)},
@@ -400,6 +435,7 @@ func TestConsumerLeavesAfterCanceledJoin(t *testing.T) {
 		if !errors.Is(err, context.Canceled) {
 			t.Fatalf("NewConsumer() canceled while joining = %v, want context.Canceled", err)
 		}
+
 		awaitConsumerGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool {
 			return len(d.GetMembers()) == 0
 		})

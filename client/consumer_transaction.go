@@ -57,11 +57,13 @@ func (m *consumerGroupMember) commitStartOffset(ctx context.Context, s *assigned
 	if committed == nil {
 		return nil
 	}
+
 	m.requestHeartbeat()
 	var timeout <-chan time.Time
 	if m.cfg.RetryTimeout > 0 {
 		timeout = time.After(m.cfg.RetryTimeout)
 	}
+
 	select {
 	case <-committed:
 		return nil
@@ -101,12 +103,14 @@ func (a *consumerAssignment) offsetsForTransaction() (
 	a.markRecordProcessed()
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	for _, s := range a.partitions { // all offsets are committed, so order does not matter
 		// Add s to the transaction if its offset differs from the committed one, even if s has
 		// returned no record. For example, the offset at which reading started may be uncommitted.
 		if !s.isRevoked && s.nextOffsetToProcess >= 0 && s.nextOffsetToProcess != s.committedOffset {
 			s.joinTransaction(s.nextOffsetToProcess)
 		}
+
 		if s.inTransaction {
 			s.transactionCommitOffset = s.nextOffsetToProcess
 			offsets = append(offsets, &multiraftv1.OffsetToCommit{
@@ -116,6 +120,7 @@ func (a *consumerAssignment) offsetsForTransaction() (
 			})
 		}
 	}
+
 	return offsets, a.memberEpoch, !a.hasLostPartitions
 }
 
@@ -134,12 +139,14 @@ func (m *consumerGroupMember) endTransaction(committed bool) {
 func (a *consumerAssignment) endTransaction(committed bool) (canRelease bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	a.currentRecordPartition = nil
 	a.hasLostPartitions = false
 	for _, s := range a.partitions { // the order of partitions does not matter
 		if !s.inTransaction {
 			continue
 		}
+
 		s.inTransaction = false
 		if committed {
 			s.committedOffset = s.transactionCommitOffset
@@ -148,6 +155,7 @@ func (a *consumerAssignment) endTransaction(committed bool) (canRelease bool) {
 		}
 		canRelease = canRelease || s.isRevoked
 	}
+
 	return canRelease
 }
 
@@ -158,6 +166,7 @@ func (a *consumerAssignment) rewindPartition(s *assignedPartition) {
 	if s.committedOffset < 0 {
 		a.resumeOffsets[s.topicPartition] = s.transactionStartOffset
 	}
+
 	s.isRevoked = true
 	s.isRevokedForReread = true
 	s.cancelFetch()

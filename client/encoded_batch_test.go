@@ -41,22 +41,26 @@ func TestNextBatchResumesAfterFaults(t *testing.T) {
 			}
 			return clienttest.None
 		})
+
 		r := newTestReader(t, c, ReadConfig{ResponseBytes: 1000})
 		got := readAllBatches(t, r)
 		if len(got) != want || r.Offset() != 2000 {
 			t.Fatalf("NextBatch returned %d batches up to offset %d, want %d up to offset 2000",
 				len(got), r.Offset(), want)
 		}
+
 		records, err := cluster.Records("t", 0)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		next := int64(0)
 		for _, b := range got {
 			rs, err := recordbatch.Decode(b)
 			if err != nil || rs[0].Offset != next {
 				t.Fatalf("Decode(batch) = %v, %v, want records from offset %d", rs, err, next)
 			}
+
 			for i := range rs {
 				if string(rs[i].Value) != string(records[next].Value) {
 					t.Fatalf("value read at offset %d = %q, want %q", next, rs[i].Value, records[next].Value)
@@ -74,6 +78,7 @@ func TestFirstBatchMayPrecedeStartOffset(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	info, err := recordbatch.ParseHeader(first)
 	if err != nil || info.BaseOffset > 7 || info.BaseOffset+int64(info.Count) <= 7 ||
 		r.Offset() != info.BaseOffset+int64(info.Count) {
@@ -94,10 +99,12 @@ func encodeBatches(t *testing.T, n int) (batches [][]byte, records int) {
 			rs = append(rs, Record{Value: fmt.Append(nil, records), TimestampMillis: int64(records)})
 			records++
 		}
+
 		b, err := recordbatch.Encode(nil, recordbatch.Producer{ID: 99, Epoch: 3, Sequence: 1 << 20}, rs)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		recordbatch.SetBase(b, 1<<40, 77)
 		batches = append(batches, b)
 	}
@@ -111,6 +118,7 @@ func TestAppendBatchExactlyOnceUnderFaults(t *testing.T) {
 		cluster.CreateTopic("t", 1)
 		cluster.SetFault(randomFaults(3, clienttest.NotLeader, clienttest.Overloaded, clienttest.UnknownLost,
 			clienttest.UnknownStored, clienttest.BreakBefore, clienttest.BreakAfter))
+
 		p := newTestProducer(t, c, "t", ProducerConfig{})
 		batches, records := encodeBatches(t, 100)
 		for _, b := range batches {
@@ -123,6 +131,7 @@ func TestAppendBatchExactlyOnceUnderFaults(t *testing.T) {
 			}
 			clear(b) // AppendBatch must have copied b
 		}
+
 		if err := p.Flush(testContext(t)); err != nil {
 			t.Fatal(err)
 		}
@@ -143,10 +152,12 @@ func TestAppendBatchRenewsExpiredProducerID(t *testing.T) {
 				}
 				cluster.ForgetProducers("t", 0)
 			}
+
 			if _, err := p.AppendBatch(testContext(t), 0, b); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		if err := p.Flush(testContext(t)); err != nil {
 			t.Fatal(err)
 		}
@@ -162,6 +173,7 @@ func wantStoredBatches(t *testing.T, cluster *clienttest.Cluster, batches, recor
 		t.Fatalf("partition has %d batches and %d records (error %v), want %d and %d",
 			n, len(got), err, batches, records)
 	}
+
 	for i, r := range got {
 		if string(r.Value) != fmt.Sprint(i) || r.TimestampMillis != int64(i) || r.Offset != int64(i) {
 			t.Fatalf("stored record = %+v, want value, timestamp and offset %d", r, i)
@@ -177,6 +189,7 @@ func TestAppendAndAppendBatchKeepOrder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for range 3 {
 		if _, err := p.Append(testContext(t), 0, Record{Value: []byte("r")}); err != nil {
 			t.Fatal(err)
@@ -185,14 +198,17 @@ func TestAppendAndAppendBatchKeepOrder(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if err := p.Flush(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
+
 	rs, err := cluster.Records("t", 0)
 	var values []byte
 	for _, r := range rs {
 		values = append(values, r.Value...)
 	}
+
 	if err != nil || string(values) != "rbrbrb" {
 		t.Errorf("values stored by alternating Append and AppendBatch = %q, %v, want \"rbrbrb\"", values, err)
 	}
@@ -207,6 +223,7 @@ func TestAppendBatchRejectsInvalidInput(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		bad := bytes.Clone(good)
 		bad[len(bad)-1]++
 		for _, tt := range []struct {
@@ -223,10 +240,12 @@ func TestAppendBatchRejectsInvalidInput(t *testing.T) {
 				t.Errorf("AppendBatch(partition %d, %d bytes) = %v, want %s", tt.partition, len(tt.batch), err, tt.want)
 			}
 		}
+
 		cluster.MoveLeader("t", 0, 0)
 		if _, err := p.AppendBatch(testContext(t), 0, good); err != nil {
 			t.Fatal(err)
 		}
+
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		if _, err := p.AppendBatch(ctx, 0, good); !errors.Is(err, context.Canceled) {
@@ -253,6 +272,7 @@ func TestCreateTopicDedupesByRequestID(t *testing.T) {
 	if _, err := create(two); !errors.Is(err, TopicExists) {
 		t.Errorf("CreateTopicAs(different request ID) = %v, want TopicExists", err)
 	}
+
 	cluster.DeleteTopic("t")
 	if id, err := create(one); err != nil || id == first {
 		t.Errorf("CreateTopicAs(same request ID) after deletion = topic %d, %v, want a new topic ID", id, err)

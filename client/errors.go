@@ -279,6 +279,7 @@ func errorFromStatus(op string, err error) *Error {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		st = status.FromContextError(err)
 	}
+
 	e := &Error{Op: op, Code: st.Code(), Message: withTroubleshootingHint(dial.CauseFromGRPCMessage(st.Message()))}
 	for _, d := range st.Details() {
 		switch d := d.(type) {
@@ -291,6 +292,7 @@ func errorFromStatus(op string, err error) *Error {
 			e.RetryAfter = d.GetRetryDelay().AsDuration()
 		}
 	}
+
 	return e
 }
 

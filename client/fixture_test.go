@@ -32,11 +32,13 @@ func startCluster(t *testing.T, nodes int) (*clienttest.Cluster, *Client) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(cluster.Close)
 	c, err := Open(onTestNetwork(t, Config{Addrs: cluster.Addrs()}))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := c.Close(); err != nil {
 			t.Error(err)
@@ -57,6 +59,7 @@ func newTestProducer(t *testing.T, c *Client, topic string, cfg ProducerConfig) 
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel() // make Close return immediately; tests flush the records that they check
@@ -73,6 +76,7 @@ func appendNumberedRecords(t *testing.T, p *Producer, partition, n int) {
 			t.Fatal(err)
 		}
 	}
+
 	if err := p.Flush(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
@@ -87,6 +91,7 @@ func wantNumberedRecords(t *testing.T, cluster *clienttest.Cluster, topic string
 	if len(records) != n {
 		t.Fatalf("partition %s/%d has %d records, want %d", topic, partition, len(records), n)
 	}
+
 	for i, r := range records {
 		if string(r.Value) != fmt.Sprint(i) || r.Offset != int64(i) {
 			t.Fatalf("stored record = %q at offset %d, want value and offset %d", r.Value, r.Offset, i)

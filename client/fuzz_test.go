@@ -20,6 +20,7 @@ func FuzzAddress(f *testing.F) {
 	} {
 		f.Add(addr)
 	}
+
 	f.Fuzz(func(t *testing.T, addr string) {
 		dialled := make(chan string, 16)
 		refuse := func(_ context.Context, addr string) (net.Conn, error) {
@@ -29,14 +30,17 @@ func FuzzAddress(f *testing.F) {
 			}
 			return nil, errors.New("refused")
 		}
+
 		c, err := Open(Config{Addrs: []string{addr}, DialOptions: []grpc.DialOption{grpc.WithContextDialer(refuse)}})
 		if err != nil {
 			return
 		}
+
 		conn, err := c.rpcClient.getOrCreateConn(addr)
 		if err != nil {
 			t.Fatalf("getOrCreateConn(%q) = %v, want nil because Open accepted the address", addr, err)
 		}
+
 		// Skip host names, which need DNS.
 		if host, _, err := net.SplitHostPort(addr); err == nil && isIP(host) {
 			conn.Connect()
@@ -44,6 +48,7 @@ func FuzzAddress(f *testing.F) {
 				t.Errorf("client dialed %q, want the configured address %q", got, addr)
 			}
 		}
+
 		if err := c.Close(); err != nil {
 			t.Error(err)
 		}

@@ -27,6 +27,7 @@ func (c *Config) validateLogin() (errs []error) {
 			errors.New("client: Config.User and Config.Password must be set together; "+
 				"omit both to authenticate with a client certificate"))
 	}
+
 	if strings.Contains(c.User, ":") {
 		errs = append(errs, errors.New("client: the user name (Config.User) must not contain a colon"))
 	}
@@ -38,6 +39,7 @@ func (c *Config) loginOptions(addr string) []grpc.DialOption {
 	if c.User == "" {
 		return nil
 	}
+
 	token := base64.StdEncoding.EncodeToString([]byte(c.User + ":" + c.Password))
 	return []grpc.DialOption{
 		grpc.WithPerRPCCredentials(&basicAuth{
@@ -58,6 +60,7 @@ func (l *basicAuth) GetRequestMetadata(ctx context.Context, _ ...string) (map[st
 	if l.isLoopbackAddr || credentials.CheckSecurityLevel(call.AuthInfo, credentials.PrivacyAndIntegrity) == nil {
 		return l.header, nil
 	}
+
 	refusal, err := status.New(codes.Unauthenticated,
 		"cannot send a password to a remote host in plaintext; enable TLS with --tls-ca (Config.TLS in Go)").
 		WithDetails(&errdetails.ErrorInfo{Domain: errorDomain, Reason: string(LoginFailed)})

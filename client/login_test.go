@@ -32,6 +32,7 @@ func TestCredentialsSentWithEveryCall(t *testing.T) {
 		c := openClientAs(t, cluster, "ada", "a:b ü")
 		appendNumberedRecords(t, newTestProducer(t, c, "t", ProducerConfig{}), 0, 10)
 		wantReadRange(t, newTestReader(t, c, ReadConfig{}), 0, 10)
+
 		for name, other := range map[string]*Client{
 			"no credentials": anonymous,
 			"wrong password": openClientAs(t, cluster, "ada", "b"),
@@ -59,6 +60,7 @@ func TestAuthFailureEndsProducerAndReader(t *testing.T) {
 			appendNumberedRecords(t, p, 0, 10)
 			wantReadRange(t, r, 0, 10)
 			cluster.SetLogin("ada", "two")
+
 			// Restart the nodes to close the open streams. A stream is authenticated only when it
 			// opens, so it would keep working with the old password.
 			for id := range uint64(3) {
@@ -67,9 +69,11 @@ func TestAuthFailureEndsProducerAndReader(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			if _, err := r.Next(testContext(t)); !errors.Is(err, LoginFailed) {
 				t.Errorf("Next() after a password change = %v, want LoginFailed", err)
 			}
+
 			for range 2 {
 				if _, err := appendOneRecord(t, p); !errors.Is(err, LoginFailed) {
 					t.Errorf("append (unary %v) after a password change = %v, want LoginFailed", unary, err)
@@ -88,6 +92,7 @@ func TestAuthDenialFailsEveryRecord(t *testing.T) {
 		appendNumberedRecords(t, p, 0, 10)
 		cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.Denied })
 		var tickets []Ticket
+
 		for range 100 { // enough for many batches
 			ticket, err := p.Append(testContext(t), 0, Record{Value: []byte("an order")})
 			if err != nil {
@@ -95,15 +100,18 @@ func TestAuthDenialFailsEveryRecord(t *testing.T) {
 			}
 			tickets = append(tickets, ticket)
 		}
+
 		for i, ticket := range tickets {
 			_, err := ticket.Wait(testContext(t))
 			if !errors.Is(err, NotAllowed) || !strings.Contains(err.Error(), "may not write") {
 				t.Fatalf("Wait() for denied record %d = %v, want NotAllowed containing \"may not write\"", i, err)
 			}
 		}
+
 		if _, err := r.Next(testContext(t)); !errors.Is(err, NotAllowed) {
 			t.Errorf("Next() without permission = %v, want NotAllowed", err)
 		}
+
 		cluster.SetFault(nil)
 		// Discard the append error, which the next Flush would otherwise return again.
 		_ = p.Flush(testContext(t))
@@ -129,6 +137,7 @@ func TestAuthDenialIsRetriedBriefly(t *testing.T) {
 				return clienttest.None
 			}
 		}
+
 		p := newTestProducer(t, c, "t", ProducerConfig{})
 		cluster.SetFault(late())
 		appendNumberedRecords(t, p, 0, 10)
@@ -145,6 +154,7 @@ func TestAuthRequiresTLSForRemoteNodes(t *testing.T) {
 		AuthInfo: credentials.TLSInfo{
 			CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}},
 	})
+
 	for _, tt := range []struct {
 		addr   string
 		ctx    context.Context

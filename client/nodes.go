@@ -61,6 +61,7 @@ func (c *Client) CanStopRack(ctx context.Context, rack string) (*multiraftv1.Can
 	if rack == "" {
 		return nil, errors.New("check whether a rack can stop: the rack name is empty")
 	}
+
 	resp, err := callAdmin(ctx, c, fmt.Sprintf("check whether rack %q can stop", rack),
 		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.CanStopResponse, error) {
 			return a.CanStop(ctx, &multiraftv1.CanStopRequest{Rack: rack})

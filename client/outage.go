@@ -39,6 +39,7 @@ func (c *rpcClient) logOutage(op string, now time.Time) {
 func (d *addressBook) nextOutageLogEvent(now time.Time) (startedAt time.Time, warn, ended bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	s := &d.outage
 	switch {
 	case s.startedAt.IsZero():
@@ -48,6 +49,7 @@ func (d *addressBook) nextOutageLogEvent(now time.Time) (startedAt time.Time, wa
 		warn = true
 		s.loggedAt = now
 	}
+
 	return s.startedAt, warn, ended
 }
 
@@ -70,6 +72,7 @@ func (d *addressBook) withOutageDetails(e *Error) *Error {
 func (d *addressBook) failureSummary() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	var messages []string
 	addrsByMessage := map[string][]string{}
 	for _, addr := range d.allAddrs() {
@@ -82,6 +85,7 @@ func (d *addressBook) failureSummary() string {
 		}
 		addrsByMessage[o.lastError] = append(addrsByMessage[o.lastError], addr)
 	}
+
 	for i, message := range messages {
 		messages[i] = strings.Join(addrsByMessage[message], ", ") + ": " + message
 	}

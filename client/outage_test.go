@@ -32,6 +32,7 @@ func openTestClient(t *testing.T, cfg Config) *Client {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := c.Close(); err != nil {
 			t.Error(err)
@@ -48,6 +49,7 @@ func TestUnreachableErrorListsAddresses(t *testing.T) {
 			UnreachableTimeout: time.Nanosecond,
 			Logger:             slog.New(slog.DiscardHandler),
 		})
+
 		_, err := c.ListTopics(testContext(t))
 		want := "no node is reachable: " + strings.Join(addrs, ", ") +
 			": connection refused; check that the nodes are running"
@@ -72,6 +74,7 @@ func TestDeadlineDuringBackoffKeepsUnreachableError(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		inner, cancel := context.WithCancel(testContext(t))
 		defer cancel()
+
 		ctx := &lateContext{Context: inner}
 		failAttempt := func(
 			context.Context, string, any, any, *grpc.ClientConn, grpc.UnaryInvoker, ...grpc.CallOption,
@@ -83,6 +86,7 @@ func TestDeadlineDuringBackoffKeepsUnreachableError(t *testing.T) {
 			time.AfterFunc(500*time.Millisecond, cancel) // much later than the first retry is due
 			return status.Error(codes.Unavailable, "connection refused")
 		}
+
 		c := openTestClient(t, Config{
 			Addrs:       unusedAddrs(t, 1),
 			DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(failAttempt)},
@@ -104,6 +108,7 @@ func TestOutageIsLoggedPeriodically(t *testing.T) {
 			t.Errorf("outage log has %d lines, want %d and the text %q:\n%s", n, want, last, log.String())
 		}
 	}
+
 	at := testStartTime
 	c.addressBook.markFailed("a:1", at, refused)
 	c.rpcClient.logOutage("describe t", at.Add(time.Hour)) // logs nothing: b:1 has not failed yet
@@ -142,9 +147,11 @@ func TestClientSkipsAddressWithoutClientAPI(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		peer := grpc.NewServer() // serves no client API, like a node's port for Raft traffic
 		go func() { _ = peer.Serve(lis) }()
 		defer peer.Stop()
+
 		wrong := lis.Addr().String()
 		alone := openTestClient(t, Config{Addrs: []string{wrong}})
 		_, err = alone.ListTopics(testContext(t))
@@ -154,17 +161,20 @@ func TestClientSkipsAddressWithoutClientAPI(t *testing.T) {
 			t.Errorf("ListTopics() on a peer address = %v, want a \"not the client address\" error with a peer "+
 				"address hint, not ErrUnreachable", err)
 		}
+
 		cluster, direct := startCluster(t, 1)
 		cluster.CreateTopic("t", 1)
 		if _, err := direct.AppendOnce(testContext(t), "t", 0, Record{Value: []byte("x")}); err != nil {
 			t.Fatal(err)
 		}
+
 		for _, addrs := range [][]string{{wrong, cluster.Addrs()[0]}, {cluster.Addrs()[0], wrong}} {
 			both := openTestClient(t, Config{Addrs: addrs})
 			r, err := both.NewReader(testContext(t), "t", ReadConfig{})
 			if err != nil {
 				t.Fatalf("NewReader() with a peer address and a client address failed: %v", err)
 			}
+
 			r.leaderNodeID = 0 // make the Reader forget the leader, as during an election
 			if rec, err := r.Next(testContext(t)); err != nil || string(rec.Value) != "x" {
 				t.Errorf("Next() with a peer address and a client address = %v, %v, want value x", rec, err)
@@ -173,12 +183,14 @@ func TestClientSkipsAddressWithoutClientAPI(t *testing.T) {
 				t.Error(err)
 			}
 		}
+
 		cluster.StopNode(1)
 		down := openTestClient(t, Config{
 			Addrs:              append([]string{wrong}, cluster.Addrs()...),
 			UnreachableTimeout: time.Nanosecond,
 			Logger:             slog.New(slog.DiscardHandler),
 		})
+
 		want := wrong + ": unknown service"
 		if _, err := down.ListTopics(testContext(t)); !errors.Is(err, ErrUnreachable) ||
 			!strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "connection refused") {
@@ -196,23 +208,28 @@ func TestReaderSkipsRecordsDeletedByRetention(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for _, skips := range []bool{false, true} {
 		r, err := c.NewReader(testContext(t), "t", ReadConfig{ResponseBytes: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var from, next int64
 		if skips {
 			r.SkipTruncated(func(f, n int64) { from, next = f, n })
 		}
+
 		first, err := r.Next(testContext(t))
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		// Simulate a slow reader that is disconnected while retention deletes records.
 		r.disconnect()
 		cluster.Truncate("t", 0)
 		cluster.Truncate("t", 0)
+
 		second, err := r.Next(testContext(t))
 		if !skips && !errors.Is(err, OffsetOutOfRange) {
 			t.Errorf("Next() after offset %d and a truncation = %v, %v, want OffsetOutOfRange",

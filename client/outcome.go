@@ -70,6 +70,7 @@ func recordAttempt(
 	case e.Reason == conclusiveReasons[method]:
 		outcome.mayHaveTakenEffect = false
 	}
+
 	return err
 }
 

@@ -85,6 +85,7 @@ func (f *transactionFixture) replaceResponse(name string, response, later error)
 		if err != nil || replacedAt.Load() != nil {
 			return err
 		}
+
 		replacedAt.Store(new(time.Now()))
 		return response
 	})
@@ -209,6 +210,7 @@ func testRetriedDeletions(f *transactionFixture) {
 		testkit.Must(f.t, err)
 		return errConnection
 	}))
+
 	_, err := c.DeleteTopic(f.ctx, f.name)
 	wantOutcome(f.t, "DeleteTopic(topic that another client deleted)", err, client.UnknownTopic, false)
 }
@@ -231,6 +233,7 @@ func testConsumerCommitOutcome(f *transactionFixture) {
 			}
 			return send()
 		}))
+
 	k, err := c.NewConsumer(f.ctx, f.name, []string{f.name}, client.ConsumerConfig{})
 	testkit.Must(f.t, err)
 	consumeAndCommit := func(ctx context.Context) error {

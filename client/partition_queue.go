@@ -95,6 +95,7 @@ func (q *partitionQueue) nextSendableBatch(now time.Time, inFlightMax int) *batc
 	if q.pausedAfterError || now.Before(q.backoffUntil) {
 		return nil
 	}
+
 	for _, b := range q.closedBatches[:min(len(q.closedBatches), inFlightMax)] {
 		if !b.isWaitingToBeSent() {
 			continue
@@ -104,6 +105,7 @@ func (q *partitionQueue) nextSendableBatch(now time.Time, inFlightMax int) *batc
 		}
 		return b
 	}
+
 	return nil
 }
 
@@ -123,6 +125,7 @@ func (q *partitionQueue) assignSequenceNumber(b *batch, isTransactional bool) er
 	if !b.isAlreadyEncoded {
 		q.lastBatchBytes = len(b.encodedWithSequence)
 	}
+
 	q.producerIDAndSequence.Sequence = recordbatch.NextSequence(q.producerIDAndSequence.Sequence, b.ack.Records)
 	return nil
 }
@@ -190,11 +193,13 @@ func (q *partitionQueue) canRetry(e *Error) bool {
 	if e.isAccessDenied() {
 		return q.consecutiveFailures < accessDeniedTriesMax
 	}
+
 	// UpgradeIncomplete means that the batch is compressed, and that this node has not learned yet
 	// that the cluster accepts compressed batches. It soon will, so retry.
 	if e.Reason == UpgradeIncomplete {
 		return true
 	}
+
 	// WrongCluster means that this address now belongs to another cluster. Retry, because other
 	// addresses may still belong to the Client's cluster. If none does, the metadataRefresher fails
 	// the batch.
@@ -271,6 +276,7 @@ func (q *partitionQueue) resumeAfterError() {
 		q.retryOnOtherNode = false
 		q.consecutiveFailures++
 	}
+
 	q.pausedAfterError = false
 	q.hasSequenceGap = false
 	q.canResendAllBatches = false
@@ -289,6 +295,7 @@ func (q *partitionQueue) clearSequenceNumbers() {
 			b.complete(Receipt{}, unknownOutcomeError(q.lastErr))
 			continue
 		}
+
 		b.mayHaveBeenStored = false
 		b.firstSentAt = time.Time{}
 		b.clearSequenceNumber()
@@ -302,6 +309,7 @@ func (q *partitionQueue) canRenewProducerID() bool {
 	if !q.needsProducerID || q.pausedAfterError {
 		return false
 	}
+
 	for _, b := range q.closedBatches {
 		if b.encodedWithSequence != nil {
 			return false
@@ -322,6 +330,7 @@ func (q *partitionQueue) failAllBatches(cause error) {
 	if q.openBatch != nil {
 		q.closedBatches = append(q.closedBatches, q.openBatch)
 	}
+
 	for _, b := range q.closedBatches {
 		if b.completed {
 			continue
@@ -330,6 +339,7 @@ func (q *partitionQueue) failAllBatches(cause error) {
 		b.inFlightSender = nil
 		b.complete(Receipt{}, batchErrorToReport(b, cause))
 	}
+
 	q.openBatch = nil
 	q.inFlightBatchCount = 0
 	q.flushRequested = false
@@ -349,9 +359,11 @@ func (q *partitionQueue) popCompletedBatches(now time.Time) []*batch {
 	for n < len(q.closedBatches) && q.closedBatches[n].completed {
 		n++
 	}
+
 	if n == 0 {
 		return nil
 	}
+
 	popped := append([]*batch(nil), q.closedBatches[:n]...)
 	clear(q.closedBatches[:n])
 	q.closedBatches = q.closedBatches[n:]

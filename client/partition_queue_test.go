@@ -37,6 +37,7 @@ func newQueueFixture(t *testing.T, batches int) *queueFixture {
 		now:    testStartTime,
 		sender: &fakeSender{"a"},
 	}
+
 	for i := range batches {
 		qt.addBatch(i)
 	}
@@ -109,6 +110,7 @@ func TestQueueResendsSameBytesInOrder(t *testing.T) {
 	qt.now = qt.now.Add(time.Minute)
 	qt.wantCount("sent with a response pending", len(qt.markSendableBatchesSent()), 0)
 	qt.queue.handleError(out[2], newTestAppendError(UnknownProducer, 0), qt.now)
+
 	again := qt.markSendableBatchesSent()
 	qt.wantCount("resent", len(again), 3)
 	for i, s := range qt.baseSequences(again) {
@@ -116,6 +118,7 @@ func TestQueueResendsSameBytesInOrder(t *testing.T) {
 			t.Fatalf("resent batch %d has base sequence %d, want %d", i, s, 2*i)
 		}
 	}
+
 	if string(again[0].encodedWithSequence) != first {
 		t.Fatal("first batch was resent with different bytes, want identical bytes")
 	}
@@ -132,15 +135,18 @@ func TestQueueBacksOffWhileOverloaded(t *testing.T) {
 		if s := qt.baseSequences(out); s[0] != 0 || s[1] != 2 || s[2] != 4 {
 			t.Fatalf("base sequences of the sent batches = %v, want [0 2 4]", s)
 		}
+
 		qt.queue.handleError(out[0], newTestAppendError(Overloaded, asked), qt.now)
 		qt.queue.handleError(out[1], newTestAppendError(SequenceGap, 0), qt.now)
 		qt.queue.handleError(out[2], newTestAppendError(Overloaded, asked), qt.now)
 		if wait := qt.queue.backoffUntil.Sub(qt.now); wait < least || wait > least+least/4+1 {
 			t.Fatalf("backoff after Overloaded = %v, want %v plus at most 25%% jitter", wait, least)
 		}
+
 		qt.wantCount("sent during backoff", len(qt.markSendableBatchesSent()), 0)
 		qt.now = qt.queue.backoffUntil
 	}
+
 	out := qt.markSendableBatchesSent()
 	qt.queue.handleAck(out[0], Receipt{})
 	qt.queue.handleError(out[1], newTestAppendError(Overloaded, asked), qt.now)
@@ -158,11 +164,13 @@ func TestQueueSkipsBackoffWhenNodeStops(t *testing.T) {
 		qt.wantCount("sent with a response pending", len(qt.markSendableBatchesSent()), 0)
 		qt.queue.handleError(b, newTestAppendError(Stopping, 100*time.Millisecond), qt.now)
 	}
+
 	again := qt.markSendableBatchesSent()
 	qt.wantCount("resent immediately", len(again), 3)
 	for _, b := range again { // the node that receives the retries is shutting down too
 		qt.queue.handleError(b, newTestAppendError(Stopping, 100*time.Millisecond), qt.now)
 	}
+
 	qt.wantCount("sent a third time immediately", len(qt.markSendableBatchesSent()), 0)
 	qt.now = qt.now.Add(125 * time.Millisecond)
 	again = qt.markSendableBatchesSent()
@@ -199,6 +207,7 @@ func TestQueueFailsOldestBatchOnSequenceGap(t *testing.T) {
 	qt.queue.handleError(out[0], newTestAppendError(SequenceGap, 0), qt.now)
 	qt.queue.handleError(out[1], newTestAppendError(SequenceGap, 0), qt.now)
 	qt.wantCount("sent after a sequence gap", len(qt.markSendableBatchesSent()), 0)
+
 	popped := qt.queue.popCompletedBatches(qt.now)
 	qt.wantCount("completed", len(popped), 1)
 	if !errors.Is(popped[0].ack.Err, SequenceGap) {
@@ -207,6 +216,7 @@ func TestQueueFailsOldestBatchOnSequenceGap(t *testing.T) {
 	if !qt.queue.canRenewProducerID() {
 		t.Fatal("canRenewProducerID() after a sequence gap = false, want true")
 	}
+
 	qt.queue.renewProducerID(recordbatch.Producer{ID: 8})
 	again := qt.markSendableBatchesSent()
 	qt.wantCount("sent with the new producer ID", len(again), 1)
@@ -221,6 +231,7 @@ func TestQueueRenewsExpiredProducerID(t *testing.T) {
 	for _, b := range qt.markSendableBatchesSent() {
 		qt.queue.handleError(b, newTestAppendError(UnknownProducer, 0), qt.now)
 	}
+
 	qt.wantCount("sent without a producer ID", len(qt.markSendableBatchesSent()), 0)
 	qt.queue.renewProducerID(recordbatch.Producer{ID: 9})
 	again := qt.markSendableBatchesSent()
@@ -239,6 +250,7 @@ func TestQueueOutcomeUnknownIfProducerIDExpires(t *testing.T) {
 	for _, b := range out {
 		qt.queue.handleError(b, newTestAppendError(UnknownProducer, 0), qt.now)
 	}
+
 	qt.queue.resumeAfterError()
 	popped := qt.queue.popCompletedBatches(qt.now)
 	qt.wantCount("completed", len(popped), 2)
@@ -258,6 +270,7 @@ func TestQueueRetryReportsTimeSinceFirstSend(t *testing.T) {
 	if ago := b.millisSinceFirstSend(qt.now); ago != nil {
 		t.Fatalf("millisSinceFirstSend() after NotLeader = %d, want nil because nothing was stored", *ago)
 	}
+
 	for minutes := range uint64(3) {
 		qt.queue.handleError(b, newTestAppendError(OutcomeUnknown, 0), qt.now)
 		qt.now = qt.now.Add(time.Minute)
@@ -267,6 +280,7 @@ func TestQueueRetryReportsTimeSinceFirstSend(t *testing.T) {
 				minutes+2, ago, (minutes+2)*60_000)
 		}
 	}
+
 	qt.queue.handleError(b, newTestAppendError(UnknownProducer, 0), qt.now)
 	if !b.completed || !errors.Is(b.ack.Err, OutcomeUnknown) {
 		t.Fatalf("possibly stored batch after UnknownProducer: completed %v, error %v, want true, OutcomeUnknown",
@@ -280,6 +294,7 @@ func TestQueueTimeoutReportsUnknownOutcome(t *testing.T) {
 	qt.queue.failAllBatches(ErrTimedOut)
 	popped := qt.queue.popCompletedBatches(qt.now)
 	qt.wantCount("completed", len(popped), 7)
+
 	for i, b := range popped {
 		sent := i < testInFlightLimit
 		if errors.Is(b.ack.Err, OutcomeUnknown) != sent || errors.Is(b.ack.Err, ErrTimedOut) == sent {
@@ -315,6 +330,7 @@ func TestQueueRetriesOutOfOrderBatch(t *testing.T) {
 	q := &partitionQueue{producerIDAndSequence: recordbatch.Producer{ID: 7}}
 	sender := &fakeSender{}
 	var batches []*batch
+
 	for i := range 2 {
 		q.openBatch = newBatch(q, now)
 		q.openBatch.addRecord(&Record{Value: []byte("v")}, 10)
@@ -323,9 +339,11 @@ func TestQueueRetriesOutOfOrderBatch(t *testing.T) {
 		if err := q.assignSequenceNumber(b, false); err != nil {
 			t.Fatal(err)
 		}
+
 		q.markSent(b, sender, uint64(i), now)
 		batches = append(batches, b)
 	}
+
 	gap := &Error{Reason: SequenceGap, Code: codes.FailedPrecondition}
 	q.handleAck(batches[0], Receipt{Count: 1})
 	q.handleError(batches[1], gap, now)
@@ -333,10 +351,12 @@ func TestQueueRetriesOutOfOrderBatch(t *testing.T) {
 	if batches[1].completed {
 		t.Fatalf("out-of-order batch completed with %v after SequenceGap, want a retry", batches[1].ack.Err)
 	}
+
 	b := q.nextSendableBatch(now, 5)
 	if b != batches[1] {
 		t.Fatal("nextSendableBatch() did not return the out-of-order batch, want it retried")
 	}
+
 	q.markSent(b, sender, 3, now)
 	q.handleError(b, gap, now)
 	if !b.completed && !q.hasSequenceGap {

@@ -15,6 +15,7 @@ func TestProducerFindsAddedPartitions(t *testing.T) {
 		if _, _, err := c.CreateTopic(ctx, "t", 1, 1); err != nil {
 			t.Fatal(err)
 		}
+
 		p := newTestProducer(t, c, "t", ProducerConfig{})
 		appendNumberedRecords(t, p, 0, 3)
 		if _, ready, err := c.AddPartitions(ctx, "t", 4); err != nil || !ready {
@@ -26,15 +27,18 @@ func TestProducerFindsAddedPartitions(t *testing.T) {
 		if _, err := p.Append(ctx, 3, Record{Value: []byte("x")}); !errors.Is(err, UnknownPartition) {
 			t.Errorf("Append(new partition) before a metadata refresh = %v, want UnknownPartition", err)
 		}
+
 		p.mu.Lock()
 		p.nextMetadataRefreshAt = time.Time{} // make the metadata refresh due
 		p.mu.Unlock()
+
 		for p.Partitions() != 4 {
 			testkit.AdvanceClock(t, 100*time.Millisecond)
 			if _, err := p.Append(ctx, AnyPartition, Record{Value: []byte("x")}); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		appendNumberedRecords(t, p, 3, 3)
 	})
 }

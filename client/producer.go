@@ -97,19 +97,23 @@ func (c *Client) NewProducer(ctx context.Context, topic string, cfg ProducerConf
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+
 	desc, err := c.Describe(ctx, topic, false)
 	if err != nil {
 		return nil, err
 	}
+
 	if cfg.KeepOffsets {
 		if err := c.checkCanKeepOffsets(ctx); err != nil {
 			return nil, err
 		}
 	}
+
 	id, err := c.rpcClient.newProducerID(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	p := newProducer(c, cfg.withDefaults(), desc, id)
 	p.startGoroutines()
 	return p, nil
@@ -153,6 +157,7 @@ func newProducer(c *Client, cfg ProducerConfig, desc *multiraftv1.DescribeRespon
 		closeDone:        make(chan struct{}),
 		wakeTimerLoop:    make(chan struct{}, 1),
 	}
+
 	p.metadataRefresher = metadataRefresher{producer: p, wake: make(chan struct{}, 1)}
 	p.ackNotifier = ackNotifier{producer: p, wake: make(chan struct{}, 1)}
 	p.compressor = compressor{producer: p, wake: make(chan struct{}, 1)}
@@ -163,6 +168,7 @@ func newProducer(c *Client, cfg ProducerConfig, desc *multiraftv1.DescribeRespon
 	if p.recordBytesMax == 0 {
 		p.recordBytesMax = math.MaxInt32 // no limit reported; the node checks record sizes
 	}
+
 	// Cap the batch size at the node's record size limit. The node's batch size limit is higher
 	// than its record size limit, so no batch is rejected as too large.
 	p.cfg.BatchBytes = min(p.cfg.BatchBytes, p.recordBytesMax)
@@ -182,6 +188,7 @@ func (p *Producer) applyMetadata(desc *multiraftv1.DescribeResponse, id recordba
 			producerIDAndSequence: id,
 		})
 	}
+
 	// Once set, clusterAcceptsCompression stays set. A later response that reports no support for
 	// compression can only come from a node with stale metadata.
 	p.clusterAcceptsCompression = p.clusterAcceptsCompression || desc.GetTakesCompressed()
@@ -194,6 +201,7 @@ func (c *rpcClient) newProducerID(ctx context.Context) (recordbatch.Producer, er
 	if err != nil {
 		return recordbatch.None, err
 	}
+
 	if resp.GetEpoch() < 0 || resp.GetEpoch() > math.MaxInt16 || resp.GetProducerId() < 1 {
 		return recordbatch.None, fmt.Errorf(
 			"client: the node returned an invalid producer ID or epoch (ID %d, epoch %d)",
@@ -228,21 +236,26 @@ func (p *Producer) Append(ctx context.Context, partition int, r Record) (Ticket,
 		return Ticket{}, newClientSideAppendError(InvalidArgument, codes.InvalidArgument,
 			"a Producer with KeepOffsets accepts only encoded batches; use AppendBatch")
 	}
+
 	if partition != AnyPartition {
 		if err := p.checkPartition(partition); err != nil {
 			return Ticket{}, err
 		}
 	}
+
 	if n := r.Bytes(); n > p.recordBytesMax {
 		return Ticket{}, newClientSideAppendError(RecordTooLarge, codes.InvalidArgument,
 			"a record of %d bytes exceeds the limit of %d bytes", n, p.recordBytesMax)
 	}
+
 	bytes := r.EncodedBytesMax()
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if err := p.reserveBuffer(ctx, bytes); err != nil {
 		return Ticket{}, err
 	}
+
 	now := time.Now()
 	if r.TimestampMillis == 0 {
 		r.TimestampMillis = now.UnixMilli()
@@ -269,14 +282,17 @@ func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byt
 	if err := p.checkPartition(partition); err != nil {
 		return Ticket{}, err
 	}
+
 	check := recordbatch.Check
 	if p.cfg.KeepOffsets {
 		check = recordbatch.CheckStored
 	}
+
 	info, err := check(encoded)
 	if err != nil {
 		return Ticket{}, newClientSideAppendError(InvalidBatch, codes.InvalidArgument, "%v", err)
 	}
+
 	if info.LogAppendTime && !p.keepsLogAppendTime {
 		// ToCreateTime also decompresses the batch. Compress it again, so that it does not exceed
 		// the topic's size limit.
@@ -285,17 +301,21 @@ func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byt
 			encoded, err = recordbatch.Compress(encoded, recordbatch.Codec(info.Compression))
 		}
 	}
+
 	if err == nil {
 		encoded, err = p.decompressIfUnsupported(encoded)
 	}
 	if err != nil {
 		return Ticket{}, newClientSideAppendError(InvalidBatch, codes.InvalidArgument, "%v", err)
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if err := p.reserveBuffer(ctx, len(encoded)); err != nil {
 		return Ticket{}, err
 	}
+
 	now := time.Now()
 	q := p.partitionQueues[partition]
 	b := newBatch(q, now)
@@ -343,19 +363,23 @@ func (p *Producer) reserveBuffer(ctx context.Context, bytes int) error {
 			p.bufferedBytes += bytes
 			return nil
 		}
+
 		if len(p.inFlightBatches) == 0 {
 			// No batch is in flight, so no acknowledgment will free buffer space. Send the partly
 			// filled batches now, without waiting for ProducerConfig.Linger.
 			p.flushOpenBatches(time.Now())
 		}
+
 		space := p.bufferSpaceFreed
 		p.mu.Unlock()
+
 		var err error
 		select {
 		case <-space:
 		case <-ctx.Done():
 			err = fmt.Errorf("append: the producer's buffer is full: %w", ctx.Err())
 		}
+
 		p.mu.Lock()
 		if err != nil {
 			return err
@@ -388,11 +412,13 @@ func (p *Producer) addRecord(q *partitionQueue, r Record, bytes int, now time.Ti
 		q.closeOpenBatch(now)
 		p.sendAndScheduleQueue(q, now)
 	}
+
 	if q.openBatch == nil {
 		q.openBatch = newBatch(q, now)
 		q.openBatch.builder.Grow(q.lastBatchBytes)
 		p.bufferedBytes += q.openBatch.reservedBufferBytes
 	}
+
 	b := q.openBatch
 	t := Ticket{batch: b, recordIndex: b.addRecord(&r, bytes)}
 	if p.cfg.Linger == 0 {
@@ -414,6 +440,7 @@ func (p *Producer) Flush(ctx context.Context) error {
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	err := p.firstErrSinceFlush
 	p.firstErrSinceFlush = nil
 	return err
@@ -436,12 +463,14 @@ func (p *Producer) flushAndWait(ctx context.Context) error {
 func (p *Producer) startFlush() []chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	var last []chan struct{}
 	// Results are delivered in order. So it is enough to wait for each partition's newest batch,
 	// and for the last of the batches that are completed but may not be delivered yet.
 	if p.ackNotifier.lastCompletedBatch != nil {
 		last = append(last, p.ackNotifier.lastCompletedBatch.ackDelivered)
 	}
+
 	for _, q := range p.partitionQueues {
 		if q.openBatch != nil {
 			last = append(last, q.openBatch.ackDelivered)
@@ -449,6 +478,7 @@ func (p *Producer) startFlush() []chan struct{} {
 			last = append(last, q.closedBatches[n-1].ackDelivered)
 		}
 	}
+
 	p.flushOpenBatches(time.Now())
 	return last
 }
@@ -472,11 +502,13 @@ func (p *Producer) Close(ctx context.Context) error {
 	p.closed = true
 	p.releaseBuffer(0) // wake the Append calls that are waiting for buffer space
 	p.mu.Unlock()
+
 	if !alreadyClosed {
 		p.closeErr = p.shutdown(ctx)
 		close(p.closeDone)
 		return p.closeErr
 	}
+
 	select {
 	case <-p.closeDone:
 		return p.closeErr
@@ -493,8 +525,10 @@ func (p *Producer) shutdown(ctx context.Context) error {
 		q.failAllBatches(ErrClosed)
 		p.collectCompletedBatches(q, now)
 	}
+
 	clear(p.inFlightBatches)
 	p.mu.Unlock()
+
 	p.cancel()
 	p.wg.Wait()
 	p.mu.Lock()

@@ -19,12 +19,15 @@ func (n *ackNotifier) run() {
 		acks := n.undeliveredBatches
 		n.undeliveredBatches = nil
 		n.producer.mu.Unlock()
+
 		for _, b := range acks {
 			n.deliverAck(b)
 		}
+
 		if len(acks) > 0 {
 			continue
 		}
+
 		select {
 		case <-n.wake:
 		case <-n.producer.ctx.Done():
@@ -44,6 +47,7 @@ func (n *ackNotifier) deliverAck(b *batch) {
 	case errors.Is(b.ack.Err, OutcomeUnknown) && !errors.Is(first, OutcomeUnknown):
 		n.producer.firstErrSinceFlush = errors.Join(first, b.ack.Err)
 	}
+
 	n.producer.releaseBuffer(b.reservedBufferBytes)
 	n.producer.mu.Unlock()
 	close(b.ackDelivered)

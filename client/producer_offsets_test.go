@@ -18,22 +18,26 @@ func TestProducerKeepOffsets(t *testing.T) {
 		if _, err := c.NewProducer(ctx, "t", cfg); !errors.Is(err, UpgradeIncomplete) {
 			t.Fatalf("NewProducer(KeepOffsets) on an old cluster = %v, want UpgradeIncomplete", err)
 		}
+
 		cluster.SetVersion(8)
 		p := newTestProducer(t, c, "t", cfg)
 		if _, err := p.Append(ctx, 0, Record{}); !errors.Is(err, InvalidArgument) {
 			t.Errorf("Append() with KeepOffsets = %v, want InvalidArgument", err)
 		}
+
 		appendAt := func(first, last int64) (int64, error) {
 			b, err := recordbatch.EncodeWithOffsets(nil, recordbatch.None, []Record{{Offset: first}, {Offset: last}})
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			ticket, err := p.AppendBatch(ctx, 0, b)
 			if err != nil {
 				t.Fatal(err)
 			}
 			return ticket.Wait(ctx)
 		}
+
 		if offset, err := appendAt(5, 9); offset != 5 || err != nil {
 			t.Fatalf("AppendBatch(offsets 5 and 9) = offset %d, %v, want offset 5", offset, err)
 		}

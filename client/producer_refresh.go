@@ -23,11 +23,13 @@ func (r *metadataRefresher) run() {
 			return
 		case <-r.wake:
 		}
+
 		r.renewProducerIDs()
 		r.refreshPartitionLeaders()
 		if sleep(r.producer.ctx, metadataRefreshIntervalMin) != nil {
 			return
 		}
+
 		// Wake runTimerLoop. If a queue still lacks a leader or a producer ID, that loop requests
 		// another refresh.
 		signalWithoutBlocking(r.producer.wakeTimerLoop)
@@ -39,9 +41,11 @@ func (r *metadataRefresher) run() {
 func (r *metadataRefresher) refreshPartitionLeaders() {
 	ctx, cancel := context.WithTimeout(r.producer.ctx, rpcAttemptTimeout)
 	defer cancel()
+
 	desc, err := r.producer.client.Describe(ctx, r.producer.topic, false)
 	r.producer.mu.Lock()
 	defer r.producer.mu.Unlock()
+
 	now := time.Now()
 	r.failBatchesIfFatal(err, now)
 	if err == nil && desc.GetTopicId() == r.producer.topicID {
@@ -50,6 +54,7 @@ func (r *metadataRefresher) refreshPartitionLeaders() {
 			Epoch: r.producer.partitionQueues[0].producerIDAndSequence.Epoch,
 		})
 	}
+
 	for i, q := range r.producer.partitionQueues {
 		if err == nil && i < len(desc.GetPartitions()) && desc.GetTopicId() == r.producer.topicID {
 			info := desc.GetPartitions()[i]
@@ -65,17 +70,21 @@ func (r *metadataRefresher) renewProducerIDs() {
 	if r.producer.transactionalID != "" || len(r.queuesNeedingProducerID()) == 0 {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(r.producer.ctx, rpcAttemptTimeout)
 	defer cancel()
+
 	id, err := r.producer.client.rpcClient.newProducerID(ctx)
 	r.producer.mu.Lock()
 	defer r.producer.mu.Unlock()
+
 	now := time.Now()
 	r.failBatchesIfFatal(err, now)
 	for _, q := range r.producer.partitionQueues {
 		if !q.canRenewProducerID() {
 			continue
 		}
+
 		if err == nil {
 			q.renewProducerID(id)
 		} else {
@@ -94,6 +103,7 @@ func (r *metadataRefresher) failBatchesIfFatal(err error, now time.Time) {
 	if !errors.As(err, &e) || e.Reason != WrongCluster && !e.isAccessDenied() {
 		return
 	}
+
 	refusal := *e
 	refusal.Op = "append"
 	for _, q := range r.producer.partitionQueues {

@@ -31,6 +31,7 @@ func (p *Producer) sendReadyBatches(q *partitionQueue, now time.Time) {
 	if q.inFlightBatchCount == 0 && q.needsProducerID && p.transactionalID != "" && !q.isIdle() {
 		q.failAllBatches(cannotContinueTransactionError(q.partition))
 	}
+
 	// Remove the completed batches first, so that they do not count against the in-flight limit.
 	p.collectCompletedBatches(q, now)
 	if q.inFlightBatchCount == 0 && q.offsetPreservationErr != nil && !q.isIdle() {
@@ -43,12 +44,14 @@ func (p *Producer) sendReadyBatches(q *partitionQueue, now time.Time) {
 	if p.shouldCompressLocked() {
 		p.compressor.enqueue(q)
 	}
+
 	for b := q.nextSendableBatch(now, p.cfg.InFlight); b != nil; b = q.nextSendableBatch(now, p.cfg.InFlight) {
 		if err := q.assignSequenceNumber(b, p.transactionalID != ""); err != nil {
 			b.complete(Receipt{}, err)
 			p.collectCompletedBatches(q, now)
 			continue
 		}
+
 		sender := p.senderFor(q, now)
 		if sender == nil {
 			break
@@ -97,6 +100,7 @@ func (p *Producer) sendBatch(q *partitionQueue, b *batch, sender appendSender, n
 		TransactionalId: p.transactionalID,
 		Content:         &multiraftv1.AppendItem_Batch{Batch: b.encodedWithSequence},
 	}
+
 	if p.client.cfg.Tracer != nil {
 		p.traceBatch(b)
 		item.Traceparent = b.span.At().Traceparent()
@@ -117,12 +121,14 @@ func (p *Producer) senderFor(q *partitionQueue, now time.Time) appendSender {
 	if q.leaderNodeID != 0 {
 		addr = p.client.addressBook.usableNodeAddr(q.leaderNodeID, now)
 	}
+
 	switch {
 	case addr == "" && q.inFlightSender != nil && p.sendersByAddr[q.inFlightSender.address()] == q.inFlightSender:
 		return q.inFlightSender
 	case addr == "":
 		addr = p.client.addressBook.addrsToTry(q.leaderNodeID, now)[0]
 	}
+
 	sender := p.sendersByAddr[addr]
 	if q.inFlightBatchCount > 0 && sender != q.inFlightSender {
 		return nil
@@ -143,6 +149,7 @@ func (p *Producer) startSender(addr string, q *partitionQueue, now time.Time) ap
 		q.pauseForRetry(e, now)
 		return nil
 	}
+
 	if p.cfg.Unary {
 		p.sendersByAddr[addr] = newUnarySender(p.ctx, conn, addr, p, &p.wg)
 	} else {
@@ -157,6 +164,7 @@ func (p *Producer) collectCompletedBatches(q *partitionQueue, now time.Time) {
 	if len(popped) == 0 {
 		return
 	}
+
 	for _, b := range popped {
 		if p.cfg.KeepOffsets && b.ack.Err != nil && q.offsetPreservationErr == nil {
 			q.offsetPreservationErr = fmt.Errorf(
@@ -164,6 +172,7 @@ func (p *Producer) collectCompletedBatches(q *partitionQueue, now time.Time) {
 				q.partition, b.ack.Err)
 		}
 	}
+
 	p.ackNotifier.undeliveredBatches = append(p.ackNotifier.undeliveredBatches, popped...)
 	p.ackNotifier.lastCompletedBatch = popped[len(popped)-1]
 	signalWithoutBlocking(p.ackNotifier.wake)
@@ -174,6 +183,7 @@ func (p *Producer) collectCompletedBatches(q *partitionQueue, now time.Time) {
 func (p *Producer) handleAppendResults(sender appendSender, results []appendResult) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	now := time.Now()
 	touched := make(map[*partitionQueue]struct{}, len(results))
 	for _, o := range results {
@@ -182,6 +192,7 @@ func (p *Producer) handleAppendResults(sender appendSender, results []appendResu
 			// The Producer no longer waits for this request, or this is a duplicate response.
 			continue
 		}
+
 		delete(p.inFlightBatches, o.requestID)
 		touched[b.queue] = struct{}{}
 		if o.err == nil {
@@ -189,9 +200,11 @@ func (p *Producer) handleAppendResults(sender appendSender, results []appendResu
 			b.queue.handleAck(b, receiptFromProto(o.receipt))
 			continue
 		}
+
 		b.queue.handleError(b, o.err, now)
 		p.rerouteAfterError(b.queue, sender, o.err, now)
 	}
+
 	for q := range touched {
 		p.sendAndScheduleQueue(q, now)
 	}
@@ -232,14 +245,17 @@ func (p *Producer) untrackInFlightBatches(q *partitionQueue, sender appendSender
 func (p *Producer) handleSenderFailure(sender appendSender, e *Error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	sender.stop()
 	if p.sendersByAddr[sender.address()] == sender {
 		delete(p.sendersByAddr, sender.address())
 	}
+
 	now := time.Now()
 	if !p.closed {
 		p.client.addressBook.markFailed(sender.address(), now, e)
 	}
+
 	for _, q := range p.partitionQueues {
 		p.untrackInFlightBatches(q, sender)
 		q.handleSenderFailure(sender, e, now)
@@ -255,6 +271,7 @@ func (p *Producer) handleSenderFailure(sender appendSender, e *Error) {
 func (p *Producer) runTimerLoop() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+
 	for {
 		select {
 		case <-p.ctx.Done():
@@ -271,6 +288,7 @@ func (p *Producer) runTimerLoop() {
 func (p *Producer) processActiveQueues(now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.nextQueueCheckAt = now.Add(idleQueueCheckInterval)
 	needsRefresh := p.lastRequestID != p.requestIDAtLastRefresh && now.After(p.nextMetadataRefreshAt)
 	p.dropIdleQueues()
@@ -282,6 +300,7 @@ func (p *Producer) processActiveQueues(now time.Time) time.Duration {
 			p.nextQueueCheckAt = at
 		}
 	}
+
 	if needsRefresh {
 		signalWithoutBlocking(p.metadataRefresher.wake)
 	}
@@ -305,15 +324,18 @@ func (p *Producer) enforceTimeouts(q *partitionQueue, now time.Time) {
 	if b == nil {
 		return
 	}
+
 	if b.inFlightSender != nil && now.Sub(b.lastSentAt) > appendTimeout {
 		b.inFlightSender.stop() // this triggers handleSenderFailure, which retries the batches
 		if addr := b.inFlightSender.address(); p.sendersByAddr[addr] == b.inFlightSender {
 			delete(p.sendersByAddr, addr)
 		}
 	}
+
 	if p.cfg.DeliveryTimeout == 0 || now.Sub(q.deliveryTimeoutStart) < p.cfg.DeliveryTimeout {
 		return
 	}
+
 	p.untrackInFlightBatches(q, nil)
 	if q.lastErr != nil {
 		q.failAllBatches(fmt.Errorf("%w: %w", ErrTimedOut, q.lastErr))

@@ -35,9 +35,11 @@ func TestProducerTimerSkipsIdlePartitions(t *testing.T) {
 	if _, err := p.Append(t.Context(), 7, Record{}); err != nil {
 		t.Fatal(err)
 	}
+
 	p.processActiveQueues(time.Now())
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if len(p.activeQueues) != 1 || p.activeQueues[0].partition != 7 {
 		t.Errorf("producer has %d active queues, want only the queue of partition 7", len(p.activeQueues))
 	}
@@ -58,13 +60,16 @@ func TestProducerKeepsNilAndEmptyDistinct(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if err := p.Flush(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := cluster.Records("t", 0)
 	if err != nil || len(got) != len(sent) {
 		t.Fatalf("Records() = %d records, %v, want %d", len(got), err, len(sent))
 	}
+
 	for i := range sent {
 		got[i].Offset, got[i].TimestampMillis = 0, 0
 		if !reflect.DeepEqual(got[i], sent[i]) {
@@ -106,6 +111,7 @@ func TestProducerExactlyOnceUnderFaults(t *testing.T) {
 					for partition := range 2 {
 						wg.Go(func() { appendNumberedRecords(t, p, partition, 300) })
 					}
+
 					wg.Wait()
 					wantNumberedRecords(t, cluster, "t", 0, 300)
 					wantNumberedRecords(t, cluster, "t", 1, 300)
@@ -123,10 +129,12 @@ func TestProducerSurvivesFailover(t *testing.T) {
 		p := newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 100, OnAck: func(Ack) { acks <- struct{}{} }})
 		var wg sync.WaitGroup
 		wg.Go(func() { appendNumberedRecords(t, p, 0, 3000) })
+
 		for round := range 6 {
 			for range 3 {
 				<-acks // wait for progress between failures
 			}
+
 			id := uint64(round%3 + 1)
 			cluster.StopNode(id)
 			<-acks
@@ -135,6 +143,7 @@ func TestProducerSurvivesFailover(t *testing.T) {
 			}
 			cluster.MoveLeader("t", 0, id)
 		}
+
 		wg.Wait()
 		wantNumberedRecords(t, cluster, "t", 0, 3000)
 	})
@@ -150,6 +159,7 @@ func TestProducerWaitsForLeader(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		asked := make(chan struct{})
 		var once sync.Once
 		cluster.SetFault(func(clienttest.Call) clienttest.Fault {
@@ -171,11 +181,13 @@ func TestProducerRenewsExpiredProducerID(t *testing.T) {
 		p := newTestProducer(t, c, "t", ProducerConfig{})
 		appendNumberedRecords(t, p, 0, 10)
 		cluster.ForgetProducers("t", 0)
+
 		for i := 10; i < 20; i++ {
 			if _, err := p.Append(testContext(t), 0, Record{Value: fmt.Append(nil, i)}); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		if err := p.Flush(testContext(t)); err != nil {
 			t.Fatal(err)
 		}
@@ -196,6 +208,7 @@ func TestProducerContinuesAfterFailedBatch(t *testing.T) {
 		if err := p.Flush(testContext(t)); !errors.Is(err, BatchTooLarge) {
 			t.Fatalf("Flush() of a rejected batch = %v, want BatchTooLarge", err)
 		}
+
 		cluster.SetFault(nil)
 		appendNumberedRecords(t, p, 0, 3)
 		wantNumberedRecords(t, cluster, "t", 0, 3)
@@ -217,6 +230,7 @@ func TestProducerRetriesDiskFull(t *testing.T) {
 			}
 			return clienttest.DiskFull
 		})
+
 		p := newTestProducer(t, c, "t", ProducerConfig{})
 		appendNumberedRecords(t, p, 0, 3)
 		wantNumberedRecords(t, cluster, "t", 0, 3)
@@ -238,11 +252,13 @@ func TestProducerCloseReportsUnknownOutcome(t *testing.T) {
 				once.Do(func() { close(called) })
 				return fault
 			})
+
 			p := newTestProducer(t, c, "t", ProducerConfig{})
 			ticket, err := p.Append(testContext(t), 0, Record{Value: []byte("x")})
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			<-called
 			if fault == clienttest.NoLeader {
 				// An attempt that is in flight during Close would make the outcome unknown.
@@ -254,6 +270,7 @@ func TestProducerCloseReportsUnknownOutcome(t *testing.T) {
 					return q.lastErr != nil && q.oldestPendingBatch().inFlightSender == nil
 				})
 			}
+
 			ctx, cancel := context.WithCancel(context.Background())
 			cancel()
 			if err := p.Close(ctx); !errors.Is(err, context.Canceled) {
@@ -278,21 +295,26 @@ func TestProducerSecondCloseWaits(t *testing.T) {
 		if _, err := p.Append(testContext(t), 0, Record{Value: []byte("0")}); err != nil {
 			t.Fatal(err)
 		}
+
 		first := make(chan error, 1)
 		go func() { first <- p.Close(testContext(t)) }()
+
 		// The buffer is full, so this Append blocks until the goroutine above has called Close.
 		if _, err := p.Append(testContext(t), 0, Record{}); !errors.Is(err, ErrClosed) {
 			t.Fatalf("Append() during Close = %v, want ErrClosed", err)
 		}
+
 		ended, cancel := context.WithCancel(context.Background())
 		cancel()
 		if err := p.Close(ended); !errors.Is(err, context.Canceled) {
 			t.Errorf("second Close(canceled context) while the first flushes = %v, want context.Canceled", err)
 		}
+
 		cluster.MoveLeader("t", 0, 1)
 		if err := p.Close(testContext(t)); err != nil {
 			t.Error(err)
 		}
+
 		wantNumberedRecords(t, cluster, "t", 0, 1)
 		if err := <-first; err != nil {
 			t.Error(err)
@@ -310,6 +332,7 @@ func TestProducerFailsAfterClientClose(t *testing.T) {
 			if err := c.Close(); err != nil {
 				t.Fatal(err)
 			}
+
 			for range 2 { // the second append checks that the Producer keeps failing
 				ticket, err := p.Append(testContext(t), 0, Record{})
 				if err != nil {
@@ -319,6 +342,7 @@ func TestProducerFailsAfterClientClose(t *testing.T) {
 					t.Errorf("config %+v: Wait() after Client.Close = %v, want ErrClosed", cfg, err)
 				}
 			}
+
 			if err := p.Close(testContext(t)); !errors.Is(err, ErrClosed) {
 				t.Errorf("config %+v: Producer.Close() after Client.Close = %v, want ErrClosed", cfg, err)
 			}
@@ -335,14 +359,17 @@ func TestProducerFullBufferBlocksAppend(t *testing.T) {
 		ctx, cancel := context.WithCancel(testContext(t))
 		time.AfterFunc(20*time.Millisecond, cancel)
 		var err error
+
 		taken := 0
 		for ; err == nil; taken++ {
 			_, err = p.Append(ctx, 0, Record{Value: make([]byte, 100)})
 		}
+
 		if !errors.Is(err, context.Canceled) || taken > 10 {
 			t.Fatalf("Append call %d without a leader = %v, want a full buffer and context.Canceled by call 10",
 				taken, err)
 		}
+
 		cluster.MoveLeader("t", 0, 1)
 		if _, err := p.Append(testContext(t), 0, Record{Value: make([]byte, 100)}); err != nil {
 			t.Fatal(err)
@@ -393,14 +420,17 @@ func TestProducerPartitioning(t *testing.T) {
 				}
 			}
 		}
+
 		if err := p.Flush(testContext(t)); err != nil {
 			t.Fatal(err)
 		}
+
 		for partition := range 4 {
 			records, err := cluster.Records("t", partition)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			free := 0
 			for _, r := range records {
 				if r.Key == nil {
@@ -409,6 +439,7 @@ func TestProducerPartitioning(t *testing.T) {
 					t.Fatalf("key %q was stored in partition %d, want %d", r.Key, partition, KeyPartition(r.Key, 4))
 				}
 			}
+
 			if free < 20 {
 				t.Errorf("partition %d has %d of the 400 keyless records, want at least 20", partition, free)
 			}

@@ -57,6 +57,7 @@ func TestProducerTimeoutEndsFlush(t *testing.T) {
 		p := newTestProducer(t, c, "t", ProducerConfig{DeliveryTimeout: 50 * time.Millisecond})
 		_, err := p.Append(testContext(t), 0, Record{})
 		testkit.Must(t, err)
+
 		// The outcome is unknown if an attempt is in flight when the timeout expires.
 		if err := p.Flush(testContext(t)); !errors.Is(err, ErrTimedOut) && !errors.Is(err, OutcomeUnknown) {
 			t.Errorf("Flush() without a leader = %v, want ErrTimedOut or OutcomeUnknown", err)

@@ -44,10 +44,12 @@ func OpenInRack(cfg Config, rack string) (*Client, error) {
 	if !utf8.ValidString(rack) {
 		return nil, fmt.Errorf("client: rack %q is not valid UTF-8", rack)
 	}
+
 	c, err := Open(cfg)
 	if err != nil {
 		return nil, err
 	}
+
 	c.rack = rack
 	return c, nil
 }
@@ -57,21 +59,25 @@ func (c *Client) warnIfRackUnknown(nodes []*multiraftv1.NodeAddress) {
 	if c.rack == "" {
 		return
 	}
+
 	var racks []string
 	for _, n := range nodes {
 		if n.GetRack() != "" {
 			racks = append(racks, n.GetRack())
 		}
 	}
+
 	if slices.Contains(racks, c.rack) || c.hasLoggedUnknownRack.Swap(true) {
 		return
 	}
+
 	if len(racks) == 0 {
 		c.cfg.Logger.Warn(
 			"multiraftd: the nodes have no racks or run an older release; reading from the partition leaders",
 			"rack", c.rack)
 		return
 	}
+
 	slices.Sort(racks)
 	c.cfg.Logger.Warn("multiraftd: no node is in this rack; reading from the partition leaders",
 		"rack", c.rack, "known", strings.Join(slices.Compact(racks), " "))
@@ -182,6 +188,7 @@ type nodeProbe struct {
 func (p *nodeProber) watchStream(streamCtx context.Context, conn *grpc.ClientConn, cancelStream func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	probe := p.probes[conn]
 	if probe == nil || probe.ctx.Err() != nil {
 		probe = &nodeProbe{}
@@ -189,6 +196,7 @@ func (p *nodeProber) watchStream(streamCtx context.Context, conn *grpc.ClientCon
 		p.probes[conn] = probe
 		go p.run(probe, conn)
 	}
+
 	probe.streamCount++
 	stop := context.AfterFunc(probe.ctx, cancelStream)
 	context.AfterFunc(streamCtx, func() {
@@ -211,6 +219,7 @@ func (p *nodeProber) run(probe *nodeProbe, conn *grpc.ClientConn) {
 		var sentTo peer.Peer
 		_, err := healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{}, grpc.Peer(&sentTo))
 		cancel()
+
 		// Give up on the node only if a health check was sent and then timed out. Other failures
 		// need no action:
 		//

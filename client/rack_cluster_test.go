@@ -39,6 +39,7 @@ func startRackCluster(t *testing.T, size int, options ...nodes.Option) *rackClus
 		Cluster: nodes.Start(t, size, append(options, func(cfg *node.Config) { cfg.Rack = rackOf(cfg.ID) })...),
 	}
 	c.admin = c.Client(client.Config{})
+
 	_, _, err := c.admin.CreateTopic(testkit.Context(t), "t", 1, 3)
 	testkit.Must(t, err)
 	c.producer, err = c.admin.NewProducer(testkit.Context(t), "t", client.ProducerConfig{})
@@ -85,6 +86,7 @@ func (c *rackCluster) newReader(id raftcore.NodeID) *rackReader {
 		s, err := open(ctx, desc, conn, method, opts...)
 		return nodeTrackingStream{s, conn.Target(), &r.lastServingNodeAddr}, err
 	}
+
 	cl, err := client.OpenInRack(client.Config{Addrs: []string{c.Configs[1].ClientAddr},
 		DialOptions: []grpc.DialOption{nodes.DialOption(c.t), grpc.WithChainStreamInterceptor(track)}}, rackOf(id))
 	testkit.Must(c.t, err)
@@ -102,6 +104,7 @@ func (r *rackReader) reopen() {
 	if r.reader != nil {
 		testkit.Must(t, r.reader.Close())
 	}
+
 	var err error
 	r.reader, err = r.client.NewReader(testkit.Context(t), "t", client.ReadConfig{
 		From:   client.Offset(r.nextOffset),
@@ -118,6 +121,7 @@ func (r *rackReader) appendAndRead(id raftcore.NodeID) bool {
 	ctx := testkit.Context(t)
 	ticket, err := r.cluster.producer.Append(ctx, 0, client.Record{Value: []byte("v")})
 	testkit.Must(t, err)
+
 	last, err := ticket.Wait(ctx)
 	testkit.Must(t, err)
 	for ; r.nextOffset <= last; r.nextOffset++ {
@@ -199,6 +203,7 @@ func TestRackReadSurvivesFollowerFaults(t *testing.T) {
 				cfg.KV = stallingKV{cfg.KV, stall}
 			}
 		})
+
 		moveTo := func(ids ...uint64) {
 			move, err := c.admin.MovePartition(testkit.Context(t), "t", 0, ids)
 			testkit.Must(t, err)
@@ -210,6 +215,7 @@ func TestRackReadSurvivesFollowerFaults(t *testing.T) {
 				return move.GetDone()
 			})
 		}
+
 		moveTo(1, 2, follower)
 		r := c.newReader(follower)
 		for _, fault := range []struct {
@@ -233,6 +239,7 @@ func TestRackReadSurvivesFollowerFaults(t *testing.T) {
 				t.Logf("%s: read the next record after %v", fault.name, time.Since(began))
 			}()
 		}
+
 		r.awaitReadsFrom(follower)
 	})
 }

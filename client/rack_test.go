@@ -51,17 +51,20 @@ func newRackFixture(t *testing.T, rack string, options ...grpc.DialOption) *rack
 	for i, name := range []string{"a", "b", "c"} {
 		f.cluster.SetRack(uint64(i+1), name)
 	}
+
 	cfg := Config{Addrs: f.cluster.Addrs(), Logger: slog.New(slog.NewTextHandler(&f.log, nil)),
 		DialOptions: append(options, grpc.WithChainStreamInterceptor(f.intercept))}
 	c, err := OpenInRack(onTestNetwork(t, cfg), rack)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := c.Close(); err != nil {
 			t.Error(err)
 		}
 	})
+
 	f.client = c
 	c.nodeProber.timeout = time.Hour // so that health checks do not time out on a slow test machine
 	return f
@@ -108,13 +111,16 @@ func (s *observedReadStream) RecvMsg(m any) error {
 	if err := s.ClientStream.RecvMsg(m); err != nil || len(m.(*multiraftv1.ReadResponse).GetBatches()) == 0 {
 		return err
 	}
+
 	f := s.fixture
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	s.batchResponseCount++
 	if s.node == 3 && f.failAfterResponses > 0 && s.batchResponseCount > f.failAfterResponses {
 		return status.Error(codes.Unavailable, "connection broken")
 	}
+
 	f.servingNodeIDs = slices.Compact(append(f.servingNodeIDs, s.node))
 	return nil
 }
@@ -148,6 +154,7 @@ func TestRackReaderUsesReplicaInRack(t *testing.T) {
 				wantReadRange(t, newTestReader(t, f.client, ReadConfig{}), 0, rackTestRecordCount)
 				wantReadRange(t, newTestReader(t, f.client, ReadConfig{From: Offset(17), To: Offset(42)}), 17, 42)
 				f.wantServingNodes(t, tt.wantSource)
+
 				log := f.log.String()
 				if !strings.Contains(log, tt.wantWarning) || strings.Count(log, "\n") != min(len(tt.wantWarning), 1) {
 					t.Errorf("client log = %q, want only the warning %q, once (no output if empty)",
@@ -171,11 +178,13 @@ func TestConsumerReadsFromReplicaInRack(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for want := range int64(rackTestRecordCount) {
 			if rec, err := k.Next(testContext(t)); err != nil || rec.Offset != want {
 				t.Errorf("Next() = offset %d, %v, want offset %d", rec.Offset, err, want)
 			}
 		}
+
 		if _, err := k.Next(testContext(t)); !errors.Is(err, io.EOF) {
 			t.Errorf("Next() after the last record = %v, want io.EOF", err)
 		}
@@ -203,6 +212,7 @@ func TestRackReaderUsesLeaderAfterFollowerError(t *testing.T) {
 				injected.Store(true)
 				return fault
 			})
+
 			wantReadRange(t, newTestReader(t, f.client, ReadConfig{RetryTimeout: time.Nanosecond}), 0,
 				rackTestRecordCount)
 			f.wantServingNodes(t, 1)
@@ -243,6 +253,7 @@ func TestRackReaderWaitsForLeader(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			refusalsLeft := 2
 			refuse := func(
 				ctx context.Context,
@@ -259,6 +270,7 @@ func TestRackReaderWaitsForLeader(t *testing.T) {
 				refusalsLeft--
 				return &failingReadStream{ClientStream: s, err: refusal.Err()}, nil
 			}
+
 			f := newRackFixture(t, "a", grpc.WithChainStreamInterceptor(refuse))
 			wantReadRange(t, newTestReader(t, f.client, ReadConfig{Follow: true, RetryTimeout: time.Nanosecond}), 0,
 				rackTestRecordCount)
@@ -301,12 +313,14 @@ func TestRedirectDelayBacksOff(t *testing.T) {
 		}
 		now = now.Add(time.Duration(millis+1) * time.Millisecond)
 	}
+
 	wantDelay(0)
 	for _, millis := range []uint32{5000, 10000, 20000, 40000, 60000, 60000} {
 		s.followRedirect(node, now)
 		s.abandonTargetReplica(now)
 		wantDelay(millis)
 	}
+
 	s.followRedirect(node, now)
 	now = now.Add(redirectDelayMax)
 	s.abandonTargetReplica(now)
@@ -345,6 +359,7 @@ func TestRackReaderLeavesUnresponsiveFollower(t *testing.T) {
 			}
 			return dataDroppingConn{conn, &muted}, nil
 		}
+
 		// Shorten the timeout only for health checks of the muted node, so that the checks of other
 		// nodes do not time out on a slow machine.
 		shortenProbe := func(
@@ -362,12 +377,15 @@ func TestRackReaderLeavesUnresponsiveFollower(t *testing.T) {
 			if !muted.Load() {
 				return nil
 			}
+
 			ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 			defer cancel()
+
 			err := call(ctx, method, req, reply, conn, opts...)
 			probeTimedOut.Store(status.Code(err) == codes.DeadlineExceeded)
 			return err
 		}
+
 		f = newRackFixture(t, "c", grpc.WithContextDialer(dial), grpc.WithChainUnaryInterceptor(shortenProbe))
 		f.client.nodeProber.interval = 10 * time.Millisecond
 		producer := newTestProducer(t, f.client, "t", ProducerConfig{})
@@ -380,6 +398,7 @@ func TestRackReaderLeavesUnresponsiveFollower(t *testing.T) {
 			t.Fatalf("Next() with an unresponsive follower = offset %d, %v, want offset %d",
 				rec.Offset, err, rackTestRecordCount)
 		}
+
 		f.wantServingNodes(t, 3, 1)
 		if !probeTimedOut.Load() {
 			t.Error("the Reader left the follower, but no health check timed out")

@@ -151,10 +151,12 @@ func (c *Client) NewReader(ctx context.Context, topic string, cfg ReadConfig) (*
 		return nil, errors.New(
 			"client: the position at which to stop reading (ReadConfig.To) must be an Offset or End, not a Time")
 	}
+
 	desc, err := c.Describe(ctx, topic, false)
 	if err != nil {
 		return nil, err
 	}
+
 	if int(cfg.Partition) >= len(desc.GetPartitions()) {
 		return nil, &Error{
 			Op:     "read",
@@ -164,6 +166,7 @@ func (c *Client) NewReader(ctx context.Context, topic string, cfg ReadConfig) (*
 				topic, len(desc.GetPartitions())-1, cfg.Partition),
 		}
 	}
+
 	c.warnIfRackUnknown(desc.GetNodes())
 	return &Reader{
 		client:                 c,
@@ -244,6 +247,7 @@ func (r *Reader) decompressUnlessRawRequested(batch []byte) ([]byte, error) {
 	if r.cfg.Compressed {
 		return batch, nil
 	}
+
 	plain, err := decompress(batch)
 	if err == nil {
 		plain, err = recordbatch.ToCreateTime(plain)
@@ -328,6 +332,7 @@ func (r *Reader) forEachBatchUntil(ctx context.Context, take func(batch []byte) 
 			}
 			continue
 		}
+
 		gapStart := r.nextOffset
 		r.advanceTo(r.responseEndOffset)
 		if r.startOffsetKnown && r.endOffset >= 0 && r.nextOffset >= r.endOffset {
@@ -341,6 +346,7 @@ func (r *Reader) forEachBatchUntil(ctx context.Context, take func(batch []byte) 
 			return err
 		}
 	}
+
 	r.disconnect()
 	return r.terminalErr
 }
@@ -352,6 +358,7 @@ func (r *Reader) decodeIntoRecordBuffer(batch []byte) error {
 	if err != nil {
 		return r.wrapDecodeError(err)
 	}
+
 	records, err := recordbatch.Decode(batch)
 	if err != nil {
 		return r.wrapDecodeError(err)
@@ -359,6 +366,7 @@ func (r *Reader) decodeIntoRecordBuffer(batch []byte) error {
 	if base := records[0].Offset; base > r.nextOffset && r.responseEndOffset == 0 {
 		return r.offsetGapError(base)
 	}
+
 	from := r.nextOffset
 	r.advanceTo(records[len(records)-1].Offset + 1)
 	r.bufferedRecords = records[countRecordsBeforeOffset(records, from):countRecordsBeforeOffset(records, r.nextOffset)]
@@ -390,6 +398,7 @@ func (r *Reader) advancePastBatch(batch []byte) (hasUnread bool, err error) {
 	if info.BaseOffset > r.nextOffset && r.responseEndOffset == 0 {
 		return false, r.offsetGapError(info.BaseOffset)
 	}
+
 	if end := info.EndOffset(); end > r.nextOffset {
 		r.nextOffset = end
 		r.hasReadRecords = true

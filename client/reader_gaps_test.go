@@ -42,6 +42,7 @@ func TestReaderDetectsGapBetweenResponses(t *testing.T) {
 	recordbatch.SetBase(batch, 5, 0)
 	withRecord := &multiraftv1.ReadResponse{FromOffset: new(int64(0)), NextOffset: 7, Batches: [][]byte{batch}}
 	keepalive := &multiraftv1.ReadResponse{NextOffset: 7}
+
 	for from, want := range map[int64]error{7: io.EOF, 8: ErrGap} { // the order does not matter
 		r := newScriptedReader(withRecord, keepalive, &multiraftv1.ReadResponse{FromOffset: &from, NextOffset: 12})
 		if record, err := r.Next(t.Context()); err != nil || record.Offset != 5 {

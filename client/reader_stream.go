@@ -20,6 +20,7 @@ func (r *Reader) receiveResponse(ctx context.Context) error {
 	if r.stream == nil {
 		return r.openStream(ctx)
 	}
+
 	stop := context.AfterFunc(ctx, r.cancel)
 	resp, err := r.stream.Recv()
 	stop()
@@ -30,6 +31,7 @@ func (r *Reader) receiveResponse(ctx context.Context) error {
 		r.redirect.receivedRedirect = resp.Redirect
 		return nil
 	}
+
 	r.consecutiveFailures = 0
 	r.redirect.consecutiveRedirects = 0
 	r.undecodedBatches = resp.GetBatches()
@@ -38,11 +40,13 @@ func (r *Reader) receiveResponse(ctx context.Context) error {
 	if resp.FromOffset == nil {
 		return nil
 	}
+
 	if resp.GetFromOffset() > r.nextOffset {
 		r.terminalErr = r.offsetGapError(resp.GetFromOffset())
 		r.disconnect()
 		return r.terminalErr
 	}
+
 	r.responseEndOffset = resp.GetNextOffset()
 	r.compactionProgress = resp.GetCompaction()
 	if r.endOffsetMayIncrease() {
@@ -65,15 +69,18 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 	if wasOpen && time.Since(r.streamOpenedAt) > streamOpenTimeout {
 		r.consecutiveFailures = 0 // the stream worked for a while, so reset the backoff
 	}
+
 	redirect := r.redirect.receivedRedirect
 	r.disconnect()
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
+
 	e := errorFromStatus(fmt.Sprintf("read %s/%d", r.topic, r.cfg.Partition), err)
 	if r.handleRedirect(redirect, e, time.Now()) {
 		return nil
 	}
+
 	if e.Reason == OffsetOutOfRange && r.startPosition.kind == positionStart && r.startOffsetKnown &&
 		!r.hasReadRecords {
 		// Retention deleted the first record before it was read. Look up the log start offset
@@ -81,9 +88,11 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 		r.startOffsetKnown = false
 		return nil
 	}
+
 	if r.onRecordsSkipped != nil && r.skipToLogStart(e.logStartOffset()) {
 		return nil
 	}
+
 	othersMayKnow := e.Reason == UnknownTopic || e.Reason == WrongCluster || e.addrLacksClientAPI()
 	retry := e.retriable() || othersMayKnow && r.consecutiveFailures < unknownTopicTriesMax ||
 		e.isAccessDenied() && r.consecutiveFailures < accessDeniedTriesMax
@@ -91,6 +100,7 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 		r.terminalErr = e
 		return r.terminalErr
 	}
+
 	now := time.Now()
 	// Waiting for a leader election must not count toward RetryTimeout. For a Client without a
 	// rack, the replica keeps the stream open during that wait, and a long-lived stream resets the
@@ -108,11 +118,13 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 		r.client.addressBook.markFailed(r.addr, now, e)
 		r.client.rpcClient.logOutage(e.Op, now)
 	}
+
 	r.leaderNodeID = 0 // forget the leader, so that the next stream can use any node
 	if node, addr := e.leaderHint(); node != 0 {
 		r.client.addressBook.setNodeAddr(node, addr)
 		r.leaderNodeID = node
 	}
+
 	r.consecutiveFailures++
 	return sleep(ctx, backoffDelay(r.consecutiveFailures-1, e.retryDelay(r.consecutiveFailures-1)))
 }
@@ -127,6 +139,7 @@ func (r *Reader) skipToLogStart(logStart int64) bool {
 	if !r.startOffsetKnown && r.startPosition.kind != positionOffset || logStart <= next {
 		return false
 	}
+
 	r.onRecordsSkipped(next, logStart)
 	r.nextOffset = logStart
 	r.startPosition = Offset(logStart)
@@ -140,11 +153,13 @@ func (r *Reader) openStream(ctx context.Context) error {
 	if r.addr == "" {
 		r.addr = r.client.addressBook.addrsToTry(r.leaderNodeID, time.Now())[0]
 	}
+
 	conn, err := r.client.rpcClient.getOrCreateConn(r.addr)
 	if err != nil {
 		r.terminalErr = err
 		return err
 	}
+
 	// The stream outlives this call, so detach it from ctx. Reader.disconnect cancels the stream.
 	sctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	r.cancel = cancel
@@ -152,10 +167,12 @@ func (r *Reader) openStream(ctx context.Context) error {
 	timer := time.AfterFunc(streamOpenTimeout, cancel)
 	defer stop()
 	defer timer.Stop()
+
 	rpc, err := multiraftv1.NewLogServiceClient(conn).Read(sctx, r.buildReadRequest())
 	if err != nil {
 		return r.handleError(ctx, err)
 	}
+
 	first, err := rpc.Recv()
 	if err != nil {
 		return r.handleError(ctx, err)
@@ -163,6 +180,7 @@ func (r *Reader) openStream(ctx context.Context) error {
 	if r.client.rack != "" {
 		r.client.nodeProber.watchStream(rpc.Context(), conn, cancel)
 	}
+
 	r.client.addressBook.markHealthy(r.addr)
 	r.client.rpcClient.logOutage("", time.Now())
 	r.stream = rpc
@@ -172,6 +190,7 @@ func (r *Reader) openStream(ctx context.Context) error {
 		r.disconnect()
 		return r.terminalErr
 	}
+
 	r.applyFirstResponse(first)
 	return nil
 }
@@ -187,6 +206,7 @@ func (r *Reader) handleRecoveryTruncation(first *multiraftv1.ReadResponse) error
 			"read %s/%d at offset %d: %w: records already read from offset %d onward may have "+
 				"been lost or replaced", r.topic, r.cfg.Partition, requested, ErrLogRewound, to)
 	}
+
 	if to < requested {
 		r.client.cfg.Logger.Warn("multiraftd: a disaster recovery of the cluster truncated the partition; "+
 			"reading continues at an earlier offset",
@@ -196,6 +216,7 @@ func (r *Reader) handleRecoveryTruncation(first *multiraftv1.ReadResponse) error
 			r.onOffsetRewound(to)
 		}
 	}
+
 	if first.Recovery != nil {
 		r.disasterRecoveryNumber = first.Recovery
 	}
@@ -216,6 +237,7 @@ func (r *Reader) buildReadRequest() *multiraftv1.ReadRequest {
 		Recovery:           r.disasterRecoveryNumber,
 		Uncommitted:        r.cfg.Uncommitted,
 	}
+
 	req.Rack, req.RedirectAfterMs = r.client.rack, r.redirect.remainingBackoffMillis(time.Now())
 	switch r.startPosition.kind {
 	case positionOffset:
@@ -227,9 +249,11 @@ func (r *Reader) buildReadRequest() *multiraftv1.ReadRequest {
 	default:
 		req.From = &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_START}
 	}
+
 	if r.startOffsetKnown {
 		req.From = &multiraftv1.ReadRequest_Offset{Offset: r.nextOffset}
 	}
+
 	if to := r.cfg.To; !r.cfg.Follow && (r.endOffset >= 0 || to.kind == positionOffset) {
 		end := to.value
 		if r.endOffset >= 0 {
@@ -237,6 +261,7 @@ func (r *Reader) buildReadRequest() *multiraftv1.ReadRequest {
 		}
 		req.ToOffset, req.EndMayMove = &end, r.endOffsetMayIncrease()
 	}
+
 	return req
 }
 
@@ -249,6 +274,7 @@ func (r *Reader) applyFirstResponse(first *multiraftv1.ReadResponse) {
 	if r.startOffsetKnown {
 		return
 	}
+
 	r.startOffsetKnown = true
 	r.startOffset = first.GetNextOffset()
 	r.nextOffset = first.GetNextOffset()

@@ -28,6 +28,7 @@ func newTestReader(t *testing.T, c *Client, cfg ReadConfig) *Reader {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := r.Close(); err != nil {
 			t.Error(err)
@@ -48,6 +49,7 @@ func wantReadRange(t *testing.T, r *Reader, from, to int64) {
 			t.Fatalf("Next() = offset %d, value %q, want offset and value %d", rec.Offset, rec.Value, want)
 		}
 	}
+
 	if r.cfg.Follow {
 		return
 	}
@@ -94,6 +96,7 @@ func TestReaderStopsAtInitialEndOffset(t *testing.T) {
 		if _, err := r.Next(testContext(t)); err != nil {
 			t.Fatal(err)
 		}
+
 		p := newTestProducer(t, c, "t", ProducerConfig{})
 		if _, err := p.Append(testContext(t), 0, Record{Value: []byte("later")}); err != nil {
 			t.Fatal(err)
@@ -101,6 +104,7 @@ func TestReaderStopsAtInitialEndOffset(t *testing.T) {
 		if err := p.Flush(testContext(t)); err != nil {
 			t.Fatal(err)
 		}
+
 		cluster.StopNode(1)
 		wantReadRange(t, r, 1, 50)
 	})
@@ -116,6 +120,7 @@ func TestReaderFollowsNewRecords(t *testing.T) {
 		if _, err := r.Next(ctx); !errors.Is(err, context.Canceled) {
 			t.Fatalf("Next() canceled while waiting for records = %v, want context.Canceled", err)
 		}
+
 		cluster.StopNode(1)
 		p := newTestProducer(t, c, "t", ProducerConfig{})
 		for i := 10; i < 20; i++ {
@@ -157,10 +162,12 @@ func TestReaderDetectsGapAndCorruption(t *testing.T) {
 	if err := records.assignSequenceNumber(testProducerID); err != nil {
 		t.Fatal(err)
 	}
+
 	setBaseOffset(records.encodedWithSequence, 6)
 	if err := r.decodeIntoRecordBuffer(records.encodedWithSequence); !errors.Is(err, ErrGap) {
 		t.Fatalf("decodeIntoRecordBuffer(base offset 6) at offset 5 = %v, want ErrGap", err)
 	}
+
 	records.encodedWithSequence[len(records.encodedWithSequence)-1] ^= 1
 	if err := r.decodeIntoRecordBuffer(records.encodedWithSequence); err == nil || errors.Is(err, ErrGap) {
 		t.Fatalf("decodeIntoRecordBuffer(corrupt batch) = %v, want an error other than ErrGap", err)
@@ -176,6 +183,7 @@ func TestReaderAllIteratesToEnd(t *testing.T) {
 		}
 		n++
 	}
+
 	if n != 25 {
 		t.Fatalf("All() yielded %d records, want 25", n)
 	}

@@ -21,6 +21,7 @@ func TestRemoveNodeKeepsMetadataQuorum(t *testing.T) {
 			resp, err := all.CanStop(t.Context(), 1)
 			return err == nil && resp.GetCanStop()
 		})
+
 		status, err := all.ClusterStatus(t.Context())
 		testkit.Must(t, err)
 
@@ -35,6 +36,7 @@ func TestRemoveNodeKeepsMetadataQuorum(t *testing.T) {
 		if len(failed) != 1 || !strings.Contains(failed[0].Error(), "needs it for its quorum") {
 			t.Fatalf("errors of two concurrent forced removals = %v, want one about the quorum", failed)
 		}
+
 		_, _, err = admin.CreateTopic(t.Context(), "t", 1, 1)
 		testkit.Must(t, err)
 	})

@@ -36,16 +36,19 @@ type rpcClient struct {
 func (c *rpcClient) getOrCreateConn(addr string) (*grpc.ClientConn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.closed.Load() {
 		return nil, ErrClosed
 	}
 	if conn, ok := c.connsByAddr[addr]; ok {
 		return conn, nil
 	}
+
 	conn, err := dial.NewNodeConn(addr, slices.Concat(c.dialOptions(), c.cfg.loginOptions(addr), c.cfg.DialOptions)...)
 	if err != nil {
 		return nil, fmt.Errorf("client: cannot connect to %s: %w", addr, err)
 	}
+
 	c.connsByAddr[addr] = conn
 	return conn, nil
 }
@@ -55,6 +58,7 @@ func (c *rpcClient) dialOptions() []grpc.DialOption {
 	if c.cfg.TLS != nil {
 		creds = credentials.NewTLS(c.cfg.TLS)
 	}
+
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(creds),
 		grpc.WithChainUnaryInterceptor(c.clusterBinding.interceptUnary, recordAttempt),
@@ -109,6 +113,7 @@ func (c *rpcClient) retryUntilFinal(ctx context.Context, r unaryRequest) error {
 		if res.isFinal {
 			return res.err
 		}
+
 		if res.anyNodeResponded {
 			unreachableSince = time.Now()
 			if !logged && time.Since(start) >= outageLogDelay {
@@ -119,6 +124,7 @@ func (c *rpcClient) retryUntilFinal(ctx context.Context, r unaryRequest) error {
 		} else if t := c.cfg.UnreachableTimeout; t > 0 && time.Since(unreachableSince) >= t {
 			return res.err
 		}
+
 		if err := sleep(ctx, backoffDelay(tries, retryDelayForError(res.err, tries))); err != nil {
 			return fmt.Errorf("%w: %w", err, res.err)
 		}
@@ -148,10 +154,12 @@ func (c *rpcClient) tryAllNodes(ctx context.Context, r unaryRequest) tryAllNodes
 		if err == nil {
 			return tryAllNodesResult{isFinal: true}
 		}
+
 		var e *Error
 		if !errors.As(err, &e) || r.atMostOnce && outcomeOf(ctx).mayHaveTakenEffect {
 			return tryAllNodesResult{err: err, isFinal: true}
 		}
+
 		switch {
 		case e.Reason == WrongCluster:
 			wrongClusterErr = err
@@ -160,17 +168,20 @@ func (c *rpcClient) tryAllNodes(ctx context.Context, r unaryRequest) tryAllNodes
 			wrongAddrErr = err
 			continue
 		}
+
 		if ctx.Err() != nil {
 			return tryAllNodesResult{
 				err:     fmt.Errorf("%w: %w", ctx.Err(), c.addressBook.withOutageDetails(e)),
 				isFinal: true,
 			}
 		}
+
 		if !e.isUnreachable() || !res.anyNodeResponded {
 			// Remember this error, unless it is a connection failure and an earlier node has
 			// responded with an error of its own.
 			res.err, res.anyNodeResponded = err, !e.isUnreachable()
 		}
+
 		switch {
 		case e.Reason == UnknownTopic || e.Reason == UnknownGroup || e.Reason == UnknownPartition || e.isAccessDenied():
 			missingErr = err
@@ -178,6 +189,7 @@ func (c *rpcClient) tryAllNodes(ctx context.Context, r unaryRequest) tryAllNodes
 			return tryAllNodesResult{err: err, isFinal: true}
 		}
 	}
+
 	if missingErr != nil {
 		return tryAllNodesResult{err: missingErr, isFinal: true}
 	}
@@ -198,8 +210,10 @@ func (c *rpcClient) attemptOnNode(ctx context.Context, addr string, r unaryReque
 	if err != nil {
 		return err
 	}
+
 	actx, cancel := context.WithTimeout(ctx, r.attemptTimeout)
 	defer cancel()
+
 	if r.changesState {
 		err = c.clusterBinding.ensureClusterIDKnown(actx, conn)
 	}
@@ -210,10 +224,12 @@ func (c *rpcClient) attemptOnNode(ctx context.Context, addr string, r unaryReque
 		c.addressBook.markHealthy(addr)
 		return nil
 	}
+
 	var e *Error
 	if !errors.As(err, &e) {
 		e = errorFromStatus(r.operationName, err)
 	}
+
 	switch {
 	// The node is unreachable or too slow, or the address is not a client address of this cluster.
 	case e.Reason == "" && e.retriable(), e.Reason == WrongCluster, e.addrLacksClientAPI():
@@ -221,6 +237,7 @@ func (c *rpcClient) attemptOnNode(ctx context.Context, addr string, r unaryReque
 	case e.Reason != "" && e.Reason != Stopping:
 		c.addressBook.markHealthy(addr) // the node is reachable, although it returned an error
 	}
+
 	if e.addrLacksClientAPI() {
 		node := "a node"
 		// A node that is too old to support consumer groups also returns "unknown service", so word
@@ -230,6 +247,7 @@ func (c *rpcClient) attemptOnNode(ctx context.Context, addr string, r unaryReque
 		}
 		e.Message = fmt.Sprintf("%s is not the client address of %s: %s", addr, node, e.Message)
 	}
+
 	return e
 }
 
@@ -269,6 +287,7 @@ func (e *Error) retryDelay(failures int) time.Duration {
 func sleep(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
+
 	select {
 	case <-t.C:
 		// If the process was paused, the deadline may have passed although ctx is not done yet. A
@@ -278,5 +297,6 @@ func sleep(ctx context.Context, d time.Duration) error {
 		}
 	case <-ctx.Done():
 	}
+
 	return ctx.Err()
 }

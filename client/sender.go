@@ -84,6 +84,7 @@ func (s *streamSender) run(client multiraftv1.LogServiceClient, wg *sync.WaitGro
 		s.handler.handleSenderFailure(s, e)
 		return
 	}
+
 	wg.Go(func() { s.receiveResults(rpc) })
 	for {
 		select {
@@ -91,6 +92,7 @@ func (s *streamSender) run(client multiraftv1.LogServiceClient, wg *sync.WaitGro
 			return
 		case <-s.wake:
 		}
+
 		for items := s.takePendingItems(); len(items) > 0; items = s.takePendingItems() {
 			if rpc.Send(&multiraftv1.AppendRequest{Items: items}) != nil {
 				return // the receive goroutine reports the error
@@ -103,11 +105,13 @@ func (s *streamSender) run(client multiraftv1.LogServiceClient, wg *sync.WaitGro
 func (s *streamSender) takePendingItems() []*multiraftv1.AppendItem {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	n, bytes := 0, 0
 	for n < len(s.pendingItems) && (n == 0 || bytes < appendRequestBytesMax) {
 		bytes += proto.Size(s.pendingItems[n])
 		n++
 	}
+
 	items := s.pendingItems[:n:n]
 	s.pendingItems = s.pendingItems[n:]
 	if len(s.pendingItems) == 0 {
@@ -126,6 +130,7 @@ func (s *streamSender) receiveResults(
 			s.handler.handleSenderFailure(s, appendStreamError(err))
 			return
 		}
+
 		results := make([]appendResult, 0, len(resp.GetResults()))
 		for _, r := range resp.GetResults() {
 			o := appendResult{requestID: r.GetRequestId(), receipt: r.GetReceipt()}
@@ -134,6 +139,7 @@ func (s *streamSender) receiveResults(
 			}
 			results = append(results, o)
 		}
+
 		s.handler.handleAppendResults(s, results)
 	}
 }

@@ -49,10 +49,12 @@ func (c *Client) DeleteTopicNow(ctx context.Context, name string) (id uint64, er
 	if !errors.Is(err, UnknownTopic) {
 		return id, err
 	}
+
 	list, listErr := c.ListDeletedTopics(ctx)
 	if listErr != nil { // earlier builds do not implement ListDeletedTopics
 		return id, errors.Join(err, listErr)
 	}
+
 	found := false
 	for _, t := range list.GetTopics() {
 		if t.GetName() != name {
@@ -61,12 +63,14 @@ func (c *Client) DeleteTopicNow(ctx context.Context, name string) (id uint64, er
 		if dropErr := c.DropDeletedTopic(ctx, t.GetTopicId()); dropErr != nil {
 			return t.GetTopicId(), dropErr
 		}
+
 		if !found {
 			id = t.GetTopicId()
 			err = nil
 			found = true
 		}
 	}
+
 	return id, err
 }
 
@@ -140,6 +144,7 @@ func (c *Client) UndeleteTopic(ctx context.Context, u Undelete) (*multiraftv1.Un
 		if err != nil {
 			return nil, err
 		}
+
 		// The list has the newest topic first. Iterate backward, so that the newest match wins.
 		for _, t := range slices.Backward(list.GetTopics()) {
 			if t.GetName() == u.Name {
@@ -147,15 +152,18 @@ func (c *Client) UndeleteTopic(ctx context.Context, u Undelete) (*multiraftv1.Un
 			}
 		}
 	}
+
 	req := &multiraftv1.UndeleteTopicRequest{
 		Topic:   &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: u.ID},
 		NewName: u.As,
 	}
+
 	if u.ID == 0 {
 		// No deleted topic has this name. Send the name anyway, so that the node returns a
 		// descriptive error.
 		req.Topic = &multiraftv1.UndeleteTopicRequest_Name{Name: u.Name}
 	}
+
 	var resp *multiraftv1.UndeleteTopicResponse
 	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
 		operationName:  op,

@@ -175,6 +175,7 @@ func (c *rpcClient) checkTopicIsCompacted(ctx context.Context, name string, id u
 		Partitions: []uint32{0},
 	}
 	var desc *multiraftv1.DescribeResponse
+
 	err := c.callWithRetries(ctx, unaryRequest{
 		operationName:  "check that the new topic " + name + " is compacted",
 		attemptTimeout: rpcAttemptTimeout,
@@ -275,12 +276,15 @@ func (c *Client) alterTopic(
 		Settings:       settingsToProto(change.Settings),
 		Compacting:     change.Compacting,
 	}
+
 	if age := change.Retention.Age; age != nil {
 		req.RetentionMs = proto.Int64(age.Milliseconds())
 	}
+
 	for _, setting := range change.ResetSettings {
 		req.Settings = append(req.Settings, &multiraftv1.TopicSetting{Name: setting})
 	}
+
 	id, err = c.withTopicID(ctx, name, func(id uint64) error {
 		req.Topic = &multiraftv1.AlterTopicRequest_TopicId{TopicId: id}
 		return c.rpcClient.callWithRetries(ctx, unaryRequest{

@@ -18,16 +18,19 @@ func TestTopicRetentionCreateAndAlter(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		bytes := int64(5)
 		altered, now, err := c.AlterTopic(ctx, "t", RetentionChange{Bytes: &bytes})
 		if err != nil || altered != id || now != (Retention{time.Hour, 5}) {
 			t.Fatalf("AlterTopic(Bytes 5) = topic %d, %+v, %v, want topic %d, Age 1h, Bytes 5", altered, now, err, id)
 		}
+
 		forever := time.Duration(0)
 		_, now, err = c.AlterTopic(ctx, "t", RetentionChange{Age: &forever})
 		if err != nil || now != (Retention{0, 5}) {
 			t.Fatalf("AlterTopic(Age 0) = %+v, %v, want Age 0, Bytes 5", now, err)
 		}
+
 		desc, err := c.Describe(ctx, "t", false)
 		if err != nil || desc.GetRetentionMs() != 0 || desc.GetRetentionBytes() != 5 {
 			t.Fatalf("Describe() = %v, %v, want retention_ms 0, retention_bytes 5", desc, err)
@@ -49,6 +52,7 @@ func TestDeleteTopicRetryIsIdempotent(t *testing.T) {
 			}
 			return clienttest.None
 		})
+
 		if id, err := c.DeleteTopic(testContext(t), "t"); err != nil || id != 1 || calls.Load() != 2 {
 			t.Fatalf("DeleteTopic() with a lost response = ID %d, %v after %d attempts, want ID 1 after 2",
 				id, err, calls.Load())
@@ -67,18 +71,22 @@ func TestRecreatedTopicRejectsOldID(t *testing.T) {
 		cluster.CreateTopic("t", 1)
 		p := newTestProducer(t, c, "t", ProducerConfig{})
 		appendNumberedRecords(t, p, 0, 3)
+
 		r, err := c.NewReader(ctx, "t", ReadConfig{Follow: true})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for range 3 {
 			if _, err := r.Next(ctx); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		if _, err := c.DeleteTopic(ctx, "t"); err != nil {
 			t.Fatal(err)
 		}
+
 		cluster.CreateTopic("t", 1)
 		if _, err := p.Append(ctx, 0, Record{}); err != nil {
 			t.Fatal(err)
@@ -92,6 +100,7 @@ func TestRecreatedTopicRejectsOldID(t *testing.T) {
 		if records, err := cluster.Records("t", 0); err != nil || len(records) != 0 {
 			t.Errorf("Records(recreated topic) = %d records, %v, want 0", len(records), err)
 		}
+
 		// Unlike the Producer, AppendOnce looks up the topic name again and finds the new topic.
 		if _, err := c.AppendOnce(ctx, "t", 0, Record{}); err != nil {
 			t.Errorf("AppendOnce(recreated topic) failed: %v", err)
@@ -115,6 +124,7 @@ func TestAppendOnceFindsRecreatedTopic(t *testing.T) {
 			}
 			cluster.DeleteTopic("t")
 		}
+
 		if _, err := c.AppendOnce(testContext(t), "t", 0, Record{}); !errors.Is(err, UnknownTopic) {
 			t.Errorf("AppendOnce(deleted topic) = %v, want UnknownTopic", err)
 		}
@@ -131,6 +141,7 @@ func TestReaderSkipsToNewLogStartOffset(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		reads := 0
 		cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
 			// The fake cluster calls this function when a stream opens and before each response.
@@ -144,6 +155,7 @@ func TestReaderSkipsToNewLogStartOffset(t *testing.T) {
 			}
 			return clienttest.None
 		})
+
 		r, err := c.NewReader(ctx, "t", ReadConfig{ResponseBytes: 1})
 		if err != nil {
 			t.Fatal(err)
@@ -154,6 +166,7 @@ func TestReaderSkipsToNewLogStartOffset(t *testing.T) {
 		if _, err := r.Next(ctx); err != nil {
 			t.Fatalf("Next() at offset 2 failed: %v", err)
 		}
+
 		r, err = c.NewReader(ctx, "t", ReadConfig{From: Offset(0)})
 		if err != nil {
 			t.Fatal(err)
@@ -176,17 +189,20 @@ func TestCreateTopicChecksFirstOffsets(t *testing.T) {
 		})
 		return err
 	}
+
 	for range 2 {
 		if err := create(1, 0, 7); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if r, err := c.AppendOnce(ctx, "t1", 1, Record{}); err != nil || r.Offset != 7 {
 		t.Errorf("AppendOnce() = %+v, %v, want the configured first offset 7", r, err)
 	}
 	if err := create(1); !errors.Is(err, ErrFirstOffsets) {
 		t.Errorf("CreateTopicOf(same request ID, no FirstOffsets) = %v, want ErrFirstOffsets", err)
 	}
+
 	cluster.SetPlainOnly(true) // simulate old nodes that ignore FirstOffsets
 	if err := create(2, 0, 7); !errors.Is(err, ErrFirstOffsets) {
 		t.Errorf("CreateTopicOf(FirstOffsets [0 7]) on an old node = %v, want ErrFirstOffsets", err)
@@ -206,6 +222,7 @@ func TestTopicChangesFailOnOlderRelease(t *testing.T) {
 	ctx := testContext(t)
 	compact := map[string]string{"cleanup.policy": "compact"}
 	retention := RetentionChange{Bytes: new(int64(5))}
+
 	if _, _, err := c.CreateTopicOf(ctx, [RequestIDBytes]byte{1}, NewTopic{
 		Name:       "t",
 		Partitions: 1,
@@ -215,6 +232,7 @@ func TestTopicChangesFailOnOlderRelease(t *testing.T) {
 	}); !errors.Is(err, UpgradeIncomplete) {
 		t.Errorf("create with compaction: got %v, want UpgradeIncomplete", err)
 	}
+
 	if _, _, err := c.CreateTopicOf(ctx, [RequestIDBytes]byte{2}, NewTopic{
 		Name:       "u",
 		Partitions: 1,
@@ -223,9 +241,11 @@ func TestTopicChangesFailOnOlderRelease(t *testing.T) {
 	}); err != nil {
 		t.Errorf("CreateTopicOf(no compaction) on an old node = %v, want nil", err)
 	}
+
 	if err := c.SetCompaction(ctx, "t", true); !errors.Is(err, UpgradeIncomplete) {
 		t.Errorf("SetCompaction: got %v, want UpgradeIncomplete", err)
 	}
+
 	for i, change := range []TopicChange{
 		{Settings: compact},
 		{ResetSettings: []string{"segment.ms"}},

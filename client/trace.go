@@ -16,10 +16,12 @@ func (c *Client) startAppendSpan(topic string, partition uint32, records int, pa
 	if c.cfg.Tracer == nil {
 		return nil
 	}
+
 	span := c.cfg.Tracer.Start(trace.SpanClientAppend, parent)
 	if span == nil {
 		return nil
 	}
+
 	return span.As(trace.Producer).Set(
 		trace.Text(trace.AttrMessagingSystem, "multiraft"), trace.Text(trace.AttrMessagingOperation, "append"),
 		trace.Text(trace.AttrMessagingType, "send"),
@@ -36,6 +38,7 @@ func endAppendSpan(span *trace.Span, r Receipt, err error) {
 		span.Set(trace.Number(trace.AttrOffset, r.Offset), trace.Number(trace.AttrTerm, r.Term),
 			trace.Number(trace.AttrIndex, r.Index))
 	}
+
 	span.Fail(err)
 	span.End()
 }
@@ -59,6 +62,7 @@ func (c *Client) Trace(ctx context.Context, id string) ([]*multiraftv1.GetTraceR
 	if err != nil {
 		return nil, err
 	}
+
 	responses := make([]*multiraftv1.GetTraceResponse, len(st.GetNodes()))
 	errs := make([]error, len(st.GetNodes()))
 	var wg sync.WaitGroup
@@ -71,6 +75,7 @@ func (c *Client) Trace(ctx context.Context, id string) ([]*multiraftv1.GetTraceR
 			}
 		})
 	}
+
 	wg.Wait()
 	var found []*multiraftv1.GetTraceResponse
 	for _, a := range responses {
@@ -86,8 +91,10 @@ func (c *rpcClient) getTrace(ctx context.Context, addr, id string) (*multiraftv1
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, rpcAttemptTimeout)
 	defer cancel()
+
 	resp, err := multiraftv1.NewAdminServiceClient(conn).GetTrace(ctx, &multiraftv1.GetTraceRequest{TraceId: id})
 	if err != nil {
 		return nil, errorFromStatus("trace "+id, err)

@@ -43,9 +43,11 @@ func (tx *Tx) Append(ctx context.Context, topic string, partition int, r Record)
 		return Ticket{}, err
 	}
 	defer tx.appendsInProgress.Done()
+
 	ticket, err := p.Append(ctx, partition, r)
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
+
 	tx.firstErr = cmp.Or(tx.firstErr, err)
 	tx.hasWrites = tx.hasWrites || err == nil
 	return ticket, err
@@ -59,6 +61,7 @@ func (tx *Tx) TraceID() string { return tx.span.At().ID() }
 func (tx *Tx) beginAppend(ctx context.Context, topic string) (*Producer, error) {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
+
 	if tx.rejectsAppends {
 		return nil, fmt.Errorf("append: the transaction has ended: %w", ErrClosed)
 	}
@@ -68,6 +71,7 @@ func (tx *Tx) beginAppend(ctx context.Context, topic string) (*Producer, error) 
 	if tx.firstErr != nil {
 		return nil, tx.firstErr
 	}
+
 	tx.appendsInProgress.Add(1)
 	return tx.producers[topic], nil
 }
@@ -87,6 +91,7 @@ func (tx *Tx) addProducer(ctx context.Context, topic string) error {
 		p.startGoroutines()
 		t.producers[topic] = p
 	}
+
 	p.beginTransaction(
 		recordbatch.Producer{ID: t.producerIDAndEpoch.GetProducerId(), Epoch: int16(t.producerIDAndEpoch.GetEpoch())},
 		tx.span.At())
@@ -103,18 +108,22 @@ func (tx *Tx) finishWrites(ctx context.Context, cause error) error {
 	tx.mu.Lock()
 	tx.rejectsAppends = true
 	tx.mu.Unlock()
+
 	tx.appendsInProgress.Wait()
 	if err := cmp.Or(cause, tx.firstErr); err != nil {
 		return err
 	}
+
 	for _, p := range tx.producers { // the order of topics does not matter
 		p.startFlush()
 	}
+
 	for _, k := range tx.transactor.consumers {
 		if err := tx.commitOffsets(ctx, k.member); err != nil {
 			return err
 		}
 	}
+
 	for _, p := range tx.producers { // the order of topics does not matter
 		if err := p.Flush(ctx); err != nil {
 			return lastAttemptError(err) // the abort discards any records that are still in flight
@@ -136,9 +145,11 @@ func (tx *Tx) commitOffsets(ctx context.Context, m *consumerGroupMember) error {
 				"transaction's records",
 		}
 	}
+
 	if len(offsets) == 0 {
 		return nil
 	}
+
 	t := tx.transactor
 	req := &multiraftv1.CommitTransactionOffsetsRequest{TransactionalId: t.id, Producer: t.producerIDAndEpoch,
 		Commit: &multiraftv1.CommitOffsetsRequest{
@@ -147,6 +158,7 @@ func (tx *Tx) commitOffsets(ctx context.Context, m *consumerGroupMember) error {
 			MemberEpoch: epoch,
 			Offsets:     offsets,
 		}}
+
 	tx.hasWrites = true
 	err := t.callTransactionService(ctx, "commit offsets of consumer group "+m.groupName+" in transaction of",
 		0, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
@@ -175,8 +187,10 @@ func (p *Producer) discard() {
 		q.failAllBatches(ErrAborted)
 		p.collectCompletedBatches(q, time.Now())
 	}
+
 	clear(p.inFlightBatches)
 	p.mu.Unlock()
+
 	p.cancel()
 	p.wg.Wait()
 }

@@ -92,11 +92,13 @@ func testConsumerCommitsStartOffset(f *transactionFixture) {
 		first, err = k.Next(ctx)
 		return err
 	})
+
 	if err := t.Do(f.ctx, func(*client.Tx) error {
 		return errors.New("rejected")
 	}); !errors.Is(err, client.ErrAborted) {
 		f.t.Errorf("Do(failing callback) = %v, want ErrAborted", err)
 	}
+
 	testkit.Must(f.t, k.Close())
 	if at := f.describeConsumerGroup().GetPositions(); len(at) != 1 || at[0].GetCommitted() != first.Offset {
 		f.t.Errorf("consumer group positions after the abort = %v, want one with committed offset %d", at, first.Offset)
@@ -133,6 +135,7 @@ func testAbortIsNotRepeated(f *transactionFixture) {
 		}
 		return err
 	})
+
 	err := f.newTransactor().Do(f.ctx, func(tx *client.Tx) error {
 		testkit.Must(f.t, f.appendInTransaction(tx))
 		if err := operator.AbortTransaction(f.ctx, f.name); !errors.Is(err, client.OutcomeUnknown) || attempts != 1 {
@@ -152,6 +155,7 @@ func testAbortIsNotRepeated(f *transactionFixture) {
 func testTransactorEndsUnconfirmedCommit(f *transactionFixture) {
 	ctx, cancel := context.WithCancel(f.ctx)
 	defer cancel()
+
 	t := f.newTransactor(func(
 		ctx context.Context,
 		method string,
@@ -167,10 +171,12 @@ func testTransactorEndsUnconfirmedCommit(f *transactionFixture) {
 		}
 		return invoke(ctx, method, req, resp, conn, opts...)
 	})
+
 	f.appendOutsideTransaction()
 	k, err := t.NewConsumer(f.ctx, f.name, []string{f.name}, client.ConsumerConfig{})
 	testkit.Must(f.t, err)
 	defer func() { testkit.Must(f.t, k.Close()) }()
+
 	_, err = k.Next(f.ctx)
 	testkit.Must(f.t, err)
 	if err := t.Do(ctx, f.appendInTransaction); !errors.Is(err, client.OutcomeUnknown) {
@@ -212,12 +218,14 @@ func testRebalanceWaitsForOpenTransaction(f *transactionFixture) {
 		TimeoutMs:       3_600_000,
 	})
 	testkit.Must(f.t, err)
+
 	req := &v1.ConsumerHeartbeatRequest{
 		Group:            f.name,
 		MemberId:         "member",
 		Topics:           []string{f.name},
 		ReleaseTimeoutMs: 60_000,
 	}
+
 	heartbeat := func(wantTopics int) {
 		f.t.Helper()
 		resp, err := v1.NewConsumerServiceClient(conn).ConsumerHeartbeat(f.ctx, req)
@@ -226,12 +234,14 @@ func testRebalanceWaitsForOpenTransaction(f *transactionFixture) {
 			f.t.Fatalf("ConsumerHeartbeat() = %v, %v, want partitions of %d topics", resp, err, wantTopics)
 		}
 	}
+
 	wantState := func(want v1.ConsumerGroupState) {
 		f.t.Helper()
 		if got := f.describeConsumerGroup().GetState(); got != want {
 			f.t.Errorf("consumer group state = %v, want %v", got, want)
 		}
 	}
+
 	heartbeat(1)
 	_, err = transactions.CommitTransactionOffsets(f.ctx, &v1.CommitTransactionOffsetsRequest{
 		TransactionalId: f.name,
@@ -244,6 +254,7 @@ func testRebalanceWaitsForOpenTransaction(f *transactionFixture) {
 		},
 	})
 	testkit.Must(f.t, err)
+
 	// The consumer group is still stable. Offsets that an open transaction has committed delay a
 	// rebalance only when the partition moves to a new member.
 	wantState(v1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE)
@@ -292,6 +303,7 @@ func testOldReaderFailsAtOpenTransaction(f *transactionFixture) {
 				resp, err = stream.Recv()
 				batches += len(resp.GetBatches())
 			}
+
 			if batches != tt.wantBatches || status.Code(err) != tt.want {
 				f.t.Errorf("Read(%v) = %d batches, %v, want %d batches, code %v",
 					tt.req, batches, err, tt.wantBatches, tt.want)

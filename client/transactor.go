@@ -81,6 +81,7 @@ func (c *Client) NewTransactor(ctx context.Context, id string, cfg TransactorCon
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+
 	setDefault(&cfg.Timeout, time.Minute)
 	t := &Transactor{client: c, id: id, cfg: cfg, semaphore: make(chan struct{}, 1), producers: map[string]*Producer{}}
 	err := t.initProducer(ctx)
@@ -89,6 +90,7 @@ func (c *Client) NewTransactor(ctx context.Context, id string, cfg TransactorCon
 			Message: "no node at the client's addresses supports transactions; " +
 				"upgrade all nodes, then run mrctl cluster finalize (" + e.Message + ")"}
 	}
+
 	if err != nil {
 		return nil, err
 	}
@@ -116,9 +118,11 @@ func (t *Transactor) NewConsumer(
 		return nil, err
 	}
 	defer t.releaseSemaphore()
+
 	if t.terminalErr != nil {
 		return nil, t.terminalErr
 	}
+
 	k, err := newConsumer(ctx, t.client, group, topics, cfg, true)
 	if err == nil {
 		t.consumers = append(t.consumers, k)
@@ -148,13 +152,16 @@ func (t *Transactor) Do(ctx context.Context, fn func(tx *Tx) error) (err error) 
 		return &abortedError{t.id, err}
 	}
 	defer t.releaseSemaphore()
+
 	if t.terminalErr != nil {
 		return t.terminalErr
 	}
+
 	tx := t.newTx()
 	// If fn panics, err keeps this value, so the deferred call aborts the transaction.
 	err = errFunctionPanicked
 	defer func() { err = t.commitOrAbort(ctx, tx, err) }()
+
 	if !time.Now().Before(t.renewEpochAt) {
 		if _, err := t.renewEpoch(tx.withTrace(ctx)); err != nil {
 			return err
@@ -176,9 +183,11 @@ func (t *Transactor) commitOrAbort(ctx context.Context, tx *Tx, cause error) (er
 	if cause != nil {
 		err = t.abort(ctx, tx, cause)
 	}
+
 	for _, k := range t.consumers {
 		k.member.endTransaction(err == nil)
 	}
+
 	t.consumers = slices.DeleteFunc(t.consumers, func(k *Consumer) bool { return k.isClosed.Load() })
 	tx.span.Fail(err)
 	tx.span.End()
@@ -192,6 +201,7 @@ func (t *Transactor) commit(ctx context.Context) (abortCause, unknown error) {
 	if err := ctx.Err(); err != nil {
 		return err, nil
 	}
+
 	err := t.endTransaction(ctx, true)
 	switch {
 	case err == nil:
@@ -203,6 +213,7 @@ func (t *Transactor) commit(ctx context.Context) (abortCause, unknown error) {
 	case errors.Is(err, OutcomeUnknown):
 		return nil, t.unconfirmedCommitError(err)
 	}
+
 	return err, nil
 }
 
@@ -281,6 +292,7 @@ func (t *Transactor) acquireSemaphore(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
+
 	if t.stopRenewal != nil {
 		t.stopRenewal()
 		t.stopRenewal = nil

@@ -109,6 +109,7 @@ func (t *Transactor) scheduleRenewal() (stop func()) {
 
 	renewal.mu.Lock()
 	defer renewal.mu.Unlock()
+
 	renewal.timer = time.AfterFunc(time.Until(t.renewEpochAt), func() { renewal.run(ctx) })
 
 	return func() {

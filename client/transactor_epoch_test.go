@@ -36,6 +36,7 @@ func TestTransactionalIDExpiry(t *testing.T) {
 				return send()
 			}
 		}
+
 		idle := f.newTransactor(onRPC("EndTransaction", rejectWhile(&isDown)))
 
 		// The node would accept a second InitTransactions.
@@ -45,6 +46,7 @@ func TestTransactionalIDExpiry(t *testing.T) {
 		).NewTransactor(f.ctx, "expiring", client.TransactorConfig{})
 		testkit.Must(t, err)
 		defer fenced.Close()
+
 		hasStarted.Store(true)
 		isCutOff.Store(true)
 
@@ -61,6 +63,7 @@ func TestTransactionalIDExpiry(t *testing.T) {
 			isDown.Store(false)
 			testkit.AdvanceClock(t, 2*time.Minute)
 		}
+
 		testkit.Eventually(t, "the transactional ID has expired", func() error {
 			_, err := f.client.DescribeTransaction(f.ctx, "expiring")
 			if !errors.Is(err, client.UnknownTransactionalID) {

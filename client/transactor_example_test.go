@@ -25,23 +25,28 @@ func ExampleTransactor() {
 			log.Fatal(err)
 		}
 	}
+
 	dir, err := os.MkdirTemp("", "example-")
 	check(err)
 	defer os.RemoveAll(dir)
+
 	n, err := node.Start(ctx, node.Config{ // an embedded node stands in for a cluster
 		ID: 1, DataDir: dir, ClientAddr: "127.0.0.1:0", PeerAddr: "127.0.0.1:0",
 		Bootstrap: map[raftcore.NodeID]string{1: "127.0.0.1:0"},
 	})
 	check(err)
 	defer n.Close()
+
 	check(n.Ready(ctx))
 	c, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}})
 	check(err)
 	defer c.Close()
+
 	for _, topic := range []string{"orders", "invoices"} {
 		_, _, err := c.CreateTopic(ctx, topic, 1, 1)
 		check(err)
 	}
+
 	_, err = c.AppendOnce(ctx, "orders", 0, client.Record{Value: []byte("a chair")},
 		client.Record{Value: []byte("a table")})
 	check(err)
@@ -59,11 +64,13 @@ func writeInvoices(ctx context.Context, c *client.Client) (err error) {
 		return err
 	}
 	defer t.Close()
+
 	orders, err := t.NewConsumer(ctx, "billing", []string{"orders"}, client.ConsumerConfig{ToEnd: true})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, orders.Close()) }()
+
 	for attempt := 1; ; attempt++ {
 		order, err := orders.Next(ctx)
 		if errors.Is(err, io.EOF) {
@@ -71,6 +78,7 @@ func writeInvoices(ctx context.Context, c *client.Client) (err error) {
 		} else if err != nil {
 			return err
 		}
+
 		// The transaction also commits the Consumer's offset for the order record.
 		err = t.Do(ctx, func(tx *client.Tx) error {
 			_, err := tx.Append(ctx, "invoices", client.AnyPartition, client.Record{Value: bytes.ToUpper(order.Value)})

@@ -37,6 +37,7 @@ func TestAbortedErrorIsNeverFencedOrUnknown(t *testing.T) {
 		"id",
 		errors.Join(unknownOutcomeError(nil), &Error{Reason: ProducerFenced}, fs.ErrExist),
 	}
+
 	_, hasDetails := errors.AsType[*Error](err)
 	if !errors.Is(err, ErrAborted) || !errors.Is(err, fs.ErrExist) || !hasDetails || errors.Is(err, OutcomeUnknown) ||
 		errors.Is(err, ProducerFenced) {

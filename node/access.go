@@ -24,14 +24,17 @@ func (c *Config) validateAuthSettings(reportProblem func(string, ...any)) {
 			reportProblem("--admins %q: want a principal of the form User:NAME", a)
 		}
 	}
+
 	if (c.User == "") != (c.Password == "") {
 		reportProblem("--user and a password (--password-file or MULTIRAFT_PASSWORD) must be set together")
 	}
+
 	if c.User != "" {
 		if err := clustermeta.ValidateUserName(c.User); err != nil {
 			reportProblem("--user %q: %v", c.User, err)
 		}
 	}
+
 	if !c.Authorization {
 		return
 	}
@@ -39,6 +42,7 @@ func (c *Config) validateAuthSettings(reportProblem func(string, ...any)) {
 		reportProblem("--admins is missing: --authorization on requires at least one super user (User:NAME) who can " +
 			"create the first ACL")
 	}
+
 	if len(c.Bootstrap) > 1 && (!c.ClientTLS.Set() || c.ClientTLS.CA == "") {
 		reportProblem("--authorization on requires --client-tls-cert, --client-tls-key and --client-tls-ca in a " +
 			"multi-node cluster, " +
@@ -111,6 +115,7 @@ func (n *Node) logAuthorizationMode(ctx context.Context) {
 	if n.Ready(ctx) != nil {
 		return // The node is stopping. The cause is logged elsewhere.
 	}
+
 	if n.authorizer.On() {
 		n.cfg.Logger.Info("authorization is on: client requests are checked against ACLs",
 			"admins", strings.Join(n.cfg.Admins, ","))

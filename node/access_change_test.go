@@ -45,11 +45,13 @@ func startAuthCluster(t *testing.T) *authCluster {
 		cfg.Admins = []string{"User:root"}
 		l.Configs[id+1] = cfg
 	}
+
 	l.Start(1, 2, 3)
 	admin := o.clientTLS("root")
 	l.enableAuthorization(admin, l.clientAddr(1))
 	g := &authCluster{inProcessCluster: l, conns: map[raftcore.NodeID]*grpc.ClientConn{}}
 	g.accessClient = multiraftv1.NewAccessServiceClient(g.connect(l.clientAddr(1), admin))
+
 	nobody := admin.Clone()
 	nobody.Certificates = nil
 	for id := range raftcore.NodeID(3) {
@@ -118,6 +120,7 @@ func TestRevokedAccessAppliesToOpenConnections(t *testing.T) {
 			})
 			return err
 		}
+
 		rules := func(add, remove []*multiraftv1.AccessRule) error {
 			_, err := g.accessClient.ChangeRules(g.ctx, &multiraftv1.ChangeRulesRequest{Add: add, Remove: remove})
 			return err
@@ -127,6 +130,7 @@ func TestRevokedAccessAppliesToOpenConnections(t *testing.T) {
 			return err
 		}
 		var leader raftcore.NodeID
+
 		for _, step := range []struct {
 			what string
 			do   func() error
@@ -176,10 +180,12 @@ func TestLastAdminSurvivesConcurrentDeletes(t *testing.T) {
 			})
 			must(t, err)
 		}
+
 		loginAs := func(name string) context.Context {
 			return metadata.AppendToOutgoingContext(g.ctx, "authorization",
 				"Basic "+base64.StdEncoding.EncodeToString([]byte(name+":secret")))
 		}
+
 		for id := range raftcore.NodeID(3) {
 			testkit.Eventually(t, "the node knows both users", func() bool {
 				_, err := multiraftv1.NewAccessServiceClient(g.conns[id+1]).ListUsers(loginAs("bob"),
@@ -187,20 +193,24 @@ func TestLastAdminSurvivesConcurrentDeletes(t *testing.T) {
 				return err == nil
 			})
 		}
+
 		deleteSelf := func(name string, id raftcore.NodeID) error {
 			_, err := multiraftv1.NewAccessServiceClient(g.conns[id]).DeleteUser(loginAs(name),
 				&multiraftv1.DeleteUserRequest{Name: name})
 			return err
 		}
+
 		errs := make([]error, len(names))
 		var wg sync.WaitGroup
 		for i, name := range names {
 			wg.Go(func() { errs[i] = deleteSelf(name, raftcore.NodeID(i+1)) })
 		}
+
 		wg.Wait()
 		if (errs[0] == nil) == (errs[1] == nil) {
 			t.Fatalf("concurrent DeleteUser() of the last 2 administrators = %v, want exactly 1 success", errs)
 		}
+
 		last := names[1-slices.Index(errs, nil)]
 		for id := range raftcore.NodeID(3) {
 			err := deleteSelf(last, id+1)
@@ -209,6 +219,7 @@ func TestLastAdminSurvivesConcurrentDeletes(t *testing.T) {
 					id+1, last, err)
 			}
 		}
+
 		// The last administrator cannot delete itself, but a super user (Config.Admins) may delete it.
 		_, err := g.accessClient.DeleteUser(g.ctx, &multiraftv1.DeleteUserRequest{Name: last})
 		must(t, err)
@@ -229,10 +240,12 @@ func TestRestartedNodeIgnoresRevokedACL(t *testing.T) {
 		})
 		must(t, err)
 		g.awaitStatusCodeOnAllNodes("a user is made", codes.OK)
+
 		down := raftcore.NodeID(3)
 		if g.replicaStatus(1, raftcore.MetadataGroup).Leader == down {
 			down = 2
 		}
+
 		g.Stop(down)
 		_, err = g.accessClient.ChangeRules(g.ctx, &multiraftv1.ChangeRulesRequest{Remove: testUserReadACL})
 		must(t, err)
@@ -248,6 +261,7 @@ func TestRestartedNodeIgnoresRevokedACL(t *testing.T) {
 			}
 			asked <- nil
 		}()
+
 		g.Start(down)
 		g.awaitStatusCodeOnAllNodes("a node was down", codes.PermissionDenied)
 		cancel()

@@ -25,16 +25,19 @@ func (g *authCluster) openAnonymousStreams(conn *grpc.ClientConn) []func() error
 		})
 		return err
 	})
+
 	read, err := log.Read(g.ctx, &multiraftv1.ReadRequest{
 		TopicId: topic.GetTopicId(),
 		Follow:  true,
 		From:    &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_END},
 	})
+
 	g.must(err)
 	_, err = read.Recv()
 	g.must(err)
 	appends, err := log.Append(g.ctx)
 	g.must(err)
+
 	// Send an invalid append and wait for its error response, to make sure that the node is serving
 	// the stream.
 	g.must(appends.Send(&multiraftv1.AppendRequest{Items: []*multiraftv1.AppendItem{{}}}))
@@ -65,22 +68,26 @@ func TestRequiredAuthenticationOnAllNodes(t *testing.T) {
 			Rules: []*multiraftv1.AccessRule{{Principal: "User:*", Operation: "all", Kind: "topic", Name: "*"}},
 		})
 		must(t, err)
+
 		down := raftcore.NodeID(3)
 		if g.replicaStatus(1, raftcore.MetadataGroup).Leader == down {
 			down = 2
 		}
+
 		streams := g.openAnonymousStreams(g.conns[1])
 		g.Stop(down)
 		_, err = g.accessClient.SetAuthorization(g.ctx, &multiraftv1.SetAuthorizationRequest{
 			AuthenticationRequired: new(true),
 		})
 		must(t, err)
+
 		for i, wait := range streams {
 			if err := wait(); status.Code(err) != codes.Unauthenticated {
 				t.Errorf("anonymous stream %d ended with %v after authentication became required, want Unauthenticated",
 					i, err)
 			}
 		}
+
 		g.Start(down)
 		g.awaitStatusCodeOnAllNodes("authentication is required", codes.OK)
 		for _, id := range g.IDs() {
@@ -105,6 +112,7 @@ func TestRequiredAuthenticationOverHTTP(t *testing.T) {
 		for _, kind := range []string{"topic", "group", "cluster"} {
 			rules = append(rules, &multiraftv1.AccessRule{Principal: "User:*", Operation: "all", Kind: kind, Name: "*"})
 		}
+
 		_, err := n.grpcServices.ChangeRules(t.Context(), &multiraftv1.ChangeRulesRequest{Add: rules})
 		must(t, err)
 		wantStatus := func(login string, want int, paths ...string) {
@@ -115,6 +123,7 @@ func TestRequiredAuthenticationOverHTTP(t *testing.T) {
 				}
 			}
 		}
+
 		paths := []string{"/v1/topics", "/metrics", "/debug/groups", "/debug/pprof/cmdline"}
 		wantStatus("", http.StatusOK, paths...)
 		_, err = n.grpcServices.SetAuthorization(t.Context(), &multiraftv1.SetAuthorizationRequest{

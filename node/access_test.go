@@ -63,6 +63,7 @@ func (o *testCA) clientTLS(name string) *tls.Config {
 	paths := o.writeCertFiles("client-"+name, p, err)
 	pair, err := tls.LoadX509KeyPair(paths.Cert, paths.Key)
 	must(o.t, err)
+
 	root, err := os.ReadFile(paths.CA)
 	must(o.t, err)
 	roots := x509.NewCertPool()
@@ -98,6 +99,7 @@ func TestEnableTLSAndAuthByRollingRestart(t *testing.T) {
 			})
 			l.appendRecord() // the client still uses plaintext, which all nodes accept
 		}
+
 		addrs := clientAddrs(l.testCluster)
 		admin := o.clientTLS("root")
 		must(t, l.client.Close())
@@ -106,14 +108,17 @@ func TestEnableTLSAndAuthByRollingRestart(t *testing.T) {
 			l.restartWithConfig(id, func(c *Config) { c.TLSOptional = false })
 			l.appendRecord()
 		}
+
 		l.enableAuthorization(admin, l.Configs[1].ClientAddr)
 		for _, n := range l.Nodes {
 			testkit.Eventually(l.t, "every node enforces ACLs", n.authorizer.On)
 		}
+
 		l.appendRecord()
 		stranger, err := dialClient(t, client.Config{Addrs: addrs, TLS: o.clientTLS("stranger")})
 		must(t, err)
 		defer stranger.Close()
+
 		if _, err := stranger.Describe(l.ctx, "t", false); !errors.Is(err, client.NotAllowed) {
 			t.Errorf("unauthorized Describe() = %v, want NotAllowed", err)
 		}
@@ -167,6 +172,7 @@ func TestAuthorizationEnforcedFromBootstrap(t *testing.T) {
 			!strings.Contains(err.Error(), "User:ANONYMOUS is not authorized to create topic:t") {
 			t.Errorf("anonymous CreateTopic() = %v, want NotAllowed for User:ANONYMOUS on topic:t", err)
 		}
+
 		awaitFirstUser(t, n)
 		if _, err := n.passwordVerifier.Check("root", "secret"); err != nil {
 			t.Errorf("checking the first user's password failed: %v", err)
@@ -194,16 +200,20 @@ func TestJoinUsesPasswordUntilNodeHasCert(t *testing.T) {
 			Password:   "secret",
 			Join:       []string{first.ClientAddr()},
 		}
+
 		second, err := Start(t.Context(), onTestNetwork(t, cfg))
 		must(t, err)
 		defer second.Close()
 		must(t, second.Ready(t.Context()))
+
 		c, err := dialClient(t, client.Config{Addrs: []string{second.ClientAddr()}, TLS: o.clientTLS("root")})
 		must(t, err)
 		defer c.Close()
+
 		if _, _, err := c.CreateTopic(t.Context(), "t", 1, 1); !errors.Is(err, client.NotAllowed) {
 			t.Errorf("CreateTopic() forwarded by a node without a node certificate = %v, want NotAllowed", err)
 		}
+
 		bound, err := o.ca.Node(2, []string{"127.0.0.1"}, o.ca.Until())
 		must(t, errors.Join(err, os.Remove(own.Cert), os.Remove(own.Key), bound.Write(own.Cert, own.Key)))
 		_, _, err = c.CreateTopic(t.Context(), "t", 1, 1)

@@ -81,6 +81,7 @@ func Assemble(self store.Node, p Parts) *dispatch.Core {
 	if p.Disk != nil {
 		disk = append(disk, actor.WithDispatcher(p.Disk))
 	}
+
 	p.Controller.Cluster = self.Cluster
 	cfg := dispatch.Config{
 		Replica: actors.ReplicaConfig{
@@ -120,6 +121,7 @@ func Assemble(self store.Node, p Parts) *dispatch.Core {
 		KnownSince:     self.Known.Since,
 		InformedMax:    aclStalenessMax,
 	}
+
 	if p.Adjust != nil {
 		p.Adjust(&cfg)
 	}
@@ -138,6 +140,7 @@ func (n *Node) actorDependencies() Parts {
 		partitions = workers.NewPool(&n.actorGoroutines)
 		disk = workers.YieldingDispatcher{GoroutineCache: &n.actorGoroutines}
 	}
+
 	return Parts{
 		KV:           n.kv,
 		Sender:       transportSender{n.peerTransport},

@@ -46,6 +46,7 @@ func metadataWithTopicOnNode(t *testing.T, n uint64) *metadata.State {
 	must(t, err)
 	machine, err := metadata.Open(view, store.StateMachineKeyPrefix(raftcore.MetadataGroup, 1))
 	must(t, err)
+
 	for _, c := range []*metav1.Command{
 		{
 			Command: &metav1.Command_RegisterNode{
@@ -68,5 +69,6 @@ func metadataWithTopicOnNode(t *testing.T, n uint64) *metadata.State {
 		machine.Apply(raftcore.Position{Index: 2, Term: 1}, &raftcore.Entry{Payloads: [][]byte{payload}},
 			new(store.Batch))
 	}
+
 	return machine.State()
 }

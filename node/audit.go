@@ -88,6 +88,7 @@ func (a *auditLog) reopen() error {
 		}
 		_ = a.file.Close() // the file is not buffered, so a failed Close loses no data
 	}
+
 	var err error
 	a.file, err = os.OpenFile(a.path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	return err
@@ -107,16 +108,20 @@ func (a *auditLog) record(e access.Event) {
 		Target:     truncateAuditField(e.Target, auditFieldBytesMax),
 		Details:    truncateAuditField(e.Details, auditDetailsBytesMax),
 	}
+
 	if e.Why != nil {
 		line.Reason = truncateAuditField(e.Why.Error(), auditFieldBytesMax)
 	}
+
 	text := line.encode()
 	limit := auditQueueBytesMax
 	if e.Decision != access.Done && e.Decision != access.Unknown {
 		limit /= 2
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	if len(a.queuedText)+len(text) > limit {
 		a.droppedLines.Add(1)
 		return
@@ -180,6 +185,7 @@ func (a *auditLog) writeLoop() {
 	defer close(a.stopped)
 	t := time.NewTicker(auditFlushInterval)
 	defer t.Stop()
+
 	for {
 		select {
 		case <-t.C:
@@ -198,9 +204,11 @@ func (a *auditLog) flush() {
 	text := a.queuedText
 	a.queuedText = nil
 	a.mu.Unlock()
+
 	if len(text) == 0 {
 		return
 	}
+
 	err := a.reopen()
 	if err == nil {
 		_, err = a.file.Write(text)
@@ -208,6 +216,7 @@ func (a *auditLog) flush() {
 	if err == nil {
 		return
 	}
+
 	a.droppedLines.Add(uint64(bytes.Count(text, []byte("\n"))))
 	if now := time.Now(); now.Sub(a.errorLoggedAt) >= auditErrorLogInterval {
 		a.errorLoggedAt = now

@@ -38,11 +38,13 @@ func startNodeBlockedOnFirstUser(t *testing.T) (n *Node, auditFile string, relea
 	kv.markBlocked = sync.OnceFunc(func() { close(kv.blocked) })
 	kv.release = sync.OnceFunc(func() { close(kv.released) })
 	auditFile = filepath.Join(t.TempDir(), "audit.log")
+
 	cfg := clusterConfigs(t, 1, withAuthorization)[1]
 	cfg.KV = kv
 	cfg.User = firstUserName
 	cfg.AuditLog = auditFile
 	cfg.ElectionTimeout = electionTimeoutMin
+
 	n, err := Start(t.Context(), cfg)
 	must(t, err)
 	t.Cleanup(func() {

@@ -25,6 +25,7 @@ func TestAuditLogEscapesAndTruncatesNames(t *testing.T) {
 		Target:   name,
 		Details:  name,
 	})
+
 	a.record(access.Event{Target: "a" + strings.Repeat("é", auditFieldBytesMax)})
 	a.close()
 	lines := awaitAuditLines(t, file, 2)
@@ -34,6 +35,7 @@ func TestAuditLogEscapesAndTruncatesNames(t *testing.T) {
 	if want := "a" + strings.Repeat("é", auditFieldBytesMax/2-1) + "..."; lines[1].Target != want {
 		t.Errorf("long target was logged as %q, want %q", lines[1].Target, want)
 	}
+
 	text, err := os.ReadFile(file)
 	must(t, err)
 	if strings.ContainsFunc(string(text), func(r rune) bool { return r != '\n' && !unicode.IsPrint(r) }) {
@@ -49,6 +51,7 @@ func TestAuditQueueReservesSpaceForAdminActions(t *testing.T) {
 	for _, d := range []access.Decision{access.Refused, access.Failed, access.Done, access.Unknown} {
 		a.record(access.Event{Decision: d})
 	}
+
 	queued := string(a.queuedText[auditQueueBytesMax/2:])
 	if a.droppedLines.Load() != 2 || !strings.Contains(queued, `"done"`) || !strings.Contains(queued, `"unknown"`) {
 		t.Errorf(

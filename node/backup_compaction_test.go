@@ -54,6 +54,7 @@ func (f *compactedBackupFixture) testRestoreOmitsDeletedKey() {
 	f.appendBatch("a", "1")
 	f.awaitRecords("table", "1:deleted=0", "2:b=0", "3:c=0", "4:a=1")
 	must(f, f.client.CommitOffsets(f.ctx, "g", &multiraftv1.OffsetToCommit{TopicId: topicID, Offset: 1}))
+
 	runs := map[string]backup.Options{
 		"incremental": {Dir: filepath.Join(f.TempDir(), "backup"), Topics: []string{"table"}, Incremental: true},
 		"points":      {Dir: filepath.Join(f.TempDir(), "backup"), Topics: []string{"table"}, Keep: 2},
@@ -62,6 +63,7 @@ func (f *compactedBackupFixture) testRestoreOmitsDeletedKey() {
 		_, err := backup.Backup(f.ctx, f.client, o)
 		must(f, err)
 	}
+
 	f.appendBatch("d", "0", "deleted", "", "b", "1")
 	want := []string{"3:c=0", "4:a=1", "5:d=0", "7:b=1"}
 	f.awaitRecords("table", want...)
@@ -69,6 +71,7 @@ func (f *compactedBackupFixture) testRestoreOmitsDeletedKey() {
 		_, err := backup.Backup(f.ctx, f.client, o)
 		must(f, err)
 	}
+
 	must(f, f.client.DeleteConsumerGroup(f.ctx, "g"))
 	for name, o := range runs {
 		_, err := backup.Restore(f.ctx, f.client, backup.RestoreOptions{Dir: o.Dir, As: name})
@@ -110,6 +113,7 @@ func (f *compactedBackupFixture) compareRecords(topic string, want []string) err
 	if err != nil {
 		return err
 	}
+
 	var got []string
 	for record, err := range r.All(f.ctx) {
 		if err != nil {
@@ -117,6 +121,7 @@ func (f *compactedBackupFixture) compareRecords(topic string, want []string) err
 		}
 		got = append(got, fmt.Sprintf("%d:%s=%s", record.Offset, record.Key, record.Value))
 	}
+
 	if !slices.Equal(got, want) {
 		err = fmt.Errorf("topic %s holds %q, want %q", topic, got, want)
 	}
@@ -133,6 +138,7 @@ func (f *compactedBackupFixture) wantTopic(topic string, isCompacting bool, reco
 	must(f, f.compareRecords(topic, records))
 	topics, err := f.client.ListTopics(f.ctx)
 	must(f, err)
+
 	if !slices.ContainsFunc(topics, func(t *multiraftv1.TopicSummary) bool {
 		return t.GetName() == topic && t.GetCompacting() == isCompacting
 	}) {

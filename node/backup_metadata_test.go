@@ -32,6 +32,7 @@ func TestBackupWarnsAboutStaleTopicList(t *testing.T) {
 				t.Errorf("Backup() = %+v, want one topic and warning = %t", result, want)
 			}
 		}
+
 		for _, addr := range clientAddrs(cluster) {
 			wantWarning(openClient(t, client.Config{Addrs: []string{addr}}), false)
 		}

@@ -114,6 +114,7 @@ func (f *transactionBackupFixture) begin(id, topic string, partitions int) (comm
 			must(f, err)
 		}
 	})
+
 	f.Cleanup(commit)
 
 	return commit
@@ -140,6 +141,7 @@ func (f *transactionBackupFixture) wantOffsets(want string, topics ...string) *b
 			got = append(got, fmt.Sprintf("%s=%d", at.Group, at.Offset))
 		}
 	}
+
 	if strings.Join(got, " ") != want {
 		f.Errorf("Backup(%q) stored the offsets %q, want %s", topics, got, want)
 	}
@@ -185,6 +187,7 @@ func TestBackupTxnFirstRun(t *testing.T) {
 			f.createTopic(name, 1)
 			commitOthers = append(commitOthers, f.begin(name, name, 1))
 		}
+
 		f.commitOffset("g", 5)
 
 		began := time.Now()
@@ -192,6 +195,7 @@ func TestBackupTxnFirstRun(t *testing.T) {
 		if took := time.Since(began); took >= 4*f.options.Timeout {
 			f.Errorf("Backup() took %v, want one wait of %v", took, f.options.Timeout)
 		}
+
 		for _, want := range []string{"wide/3 offsets 0 to 0 (transactional ID slow)", "from the start: g"} {
 			if !strings.Contains(strings.Join(result.Notes, "\n"), want) {
 				f.Errorf("Backup() warned %q, want %q", result.Notes, want)
@@ -204,6 +208,7 @@ func TestBackupTxnFirstRun(t *testing.T) {
 		for _, commit := range commitOthers {
 			commit()
 		}
+
 		result = f.wantOffsets("g=5")
 		if result.Holdback != nil || len(result.Notes) > 0 || len(f.historyFiles()) > 0 {
 			f.Errorf("Backup() = %+v with the files %q, want no trace of a holdback", result, f.historyFiles())
@@ -216,6 +221,7 @@ func TestBackupTxnChangedGroupsAndTopics(t *testing.T) {
 		for _, group := range []string{"busy", "deleted", "idle", "reset"} {
 			f.commitOffset(group, 5)
 		}
+
 		f.backUp()
 
 		f.begin("slow", "out", 1)
@@ -223,6 +229,7 @@ func TestBackupTxnChangedGroupsAndTopics(t *testing.T) {
 		f.commitOffset("new", 9)
 		f.commitOffset("reset", 2)
 		must(f, f.client.DeleteConsumerGroup(f.ctx, "deleted"))
+
 		held := f.wantOffsets("busy=5 idle=5 new=0 reset=0").Holdback
 		if got := fmt.Sprint(held.Groups, held.GroupsAtStart); got != "[busy new reset] [new reset]" {
 			f.Errorf("Groups, GroupsAtStart = %s, want [busy new reset] [new reset]", got)
@@ -251,6 +258,7 @@ func TestBackupTxnTopicFilter(t *testing.T) {
 		if len(notes) != 1 || !strings.HasSuffix(notes[0], ": out") {
 			f.Errorf("Backup(in) warned %q, want a warning about the topic out", notes)
 		}
+
 		f.wantOffsets("g=1")
 
 		// The blocked topic must not freeze the offsets of runs that omit it.
@@ -278,6 +286,7 @@ func TestBackupTxnCorruptHistory(t *testing.T) {
 		if err != nil || len(problems) != 1 {
 			f.Errorf("Verify() = %v, %v, want one problem", problems, err)
 		}
+
 		f.restore(time.Time{})
 		f.wantOffsets("g=0")
 	})
@@ -295,6 +304,7 @@ func TestBackupTxnOutputAddedDuringRun(t *testing.T) {
 			f.begin("b", "out", 2)()
 			f.commitOffset("g", 1)
 		})
+
 		intercept := grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, resp any,
 			conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
 			if strings.HasSuffix(method, "/ListConsumerGroups") {
@@ -418,6 +428,7 @@ func TestBackupTxnConcurrentCopiers(t *testing.T) {
 			commit()
 			commit = commitNext
 		}
+
 		if totals[4] <= totals[3] || totals[3] <= totals[2] {
 			f.Errorf("the sums of the restored offsets are %v, want them to grow", totals)
 		}

@@ -80,6 +80,7 @@ func (f *bootstrapper) run(ctx context.Context) error {
 		if round%probeRoundsPerLogLine == 0 {
 			f.log.Info("bootstrapping the cluster", "waiting", waitReason)
 		}
+
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("bootstrapping the cluster: %s: %w", waitReason, ctx.Err())
@@ -108,6 +109,7 @@ func (f *bootstrapper) runProbeRound(ctx context.Context) (waitReason string, er
 				return "", err
 			}
 		}
+
 		// Bootstrap needs every peer, so stop probing at the first peer that is not ready. A node
 		// that may join an existing cluster keeps probing, because finding one cluster member is
 		// enough for a join.
@@ -116,6 +118,7 @@ func (f *bootstrapper) runProbeRound(ctx context.Context) (waitReason string, er
 		}
 		responses[id] = resp
 	}
+
 	if waitReason != "" {
 		return waitReason, nil
 	}
@@ -140,6 +143,7 @@ func (f *bootstrapper) checkProbeResponse(id raftcore.NodeID, a *raftv1.ProbeRes
 				id, f.peerAddrs[id], a.GetNodeId()),
 		}
 	}
+
 	formed := a.GetState() == raftv1.StoreState_STORE_STATE_FORMED
 	if formed && f.self.State == raftv1.StoreState_STORE_STATE_EMPTY {
 		return &DataError{
@@ -152,18 +156,21 @@ func (f *bootstrapper) checkProbeResponse(id raftcore.NodeID, a *raftv1.ProbeRes
 				a.GetClusterId(), id, f.self.NodeID, f.self.NodeID, f.self.NodeID, quote.Word(f.peerAddrs[id])),
 		}
 	}
+
 	if !formed && !bytes.Equal(a.GetBootstrapHash(), hashBootstrapList(f.self.Bootstrap)) {
 		return &DataError{
 			fmt.Sprintf("node %d at %s was started with a different --bootstrap list than this node (%s): "+
 				"all nodes must use the same list", id, f.peerAddrs[id], f.self.Bootstrap),
 		}
 	}
+
 	if f.self.Cluster != "" && a.GetClusterId() != "" && a.GetClusterId() != f.self.Cluster {
 		return &DataError{
 			fmt.Sprintf("node %d at %s belongs to cluster %s, but this node belongs to cluster %s",
 				id, f.peerAddrs[id], a.GetClusterId(), f.self.Cluster),
 		}
 	}
+
 	return nil
 }
 
@@ -185,6 +192,7 @@ func (f *bootstrapper) chooseClusterID(
 			next.Cluster = uuid
 		}
 	}
+
 	if next.Cluster == "" {
 		if lowest := sortedIDs(f.peerAddrs); len(lowest) > 0 && lowest[0] < f.self.NodeID {
 			return fmt.Sprintf("node %d, which has the lowest ID in --bootstrap, has not generated the cluster ID yet",
@@ -192,6 +200,7 @@ func (f *bootstrapper) chooseClusterID(
 		}
 		next.Cluster = f.newClusterID()
 	}
+
 	next.State = raftv1.StoreState_STORE_STATE_FOUNDING
 	b := new(store.Batch)
 	return "", f.saveBootstrapState(b, next)
@@ -212,6 +221,7 @@ func (f *bootstrapper) completeBootstrap(
 		members[raftcore.ReplicaID(id)] = id
 		version = min(version, raftcore.Version(responses[id].GetVersion()))
 	}
+
 	next := f.self
 	next.State = raftv1.StoreState_STORE_STATE_FORMED
 	b := new(store.Batch)
@@ -220,6 +230,7 @@ func (f *bootstrapper) completeBootstrap(
 		Replica: raftcore.ReplicaID(f.self.NodeID),
 		Members: members,
 	})
+
 	// The new cluster starts with the highest cluster version (the version of the storage and
 	// replication formats) that all initial nodes support.
 	if version.Has(raftcore.FeatureStoredClusterVersion) {
@@ -230,6 +241,7 @@ func (f *bootstrapper) completeBootstrap(
 		}
 		next.Format = uint32(version)
 	}
+
 	return "", f.saveBootstrapState(b, next)
 }
 
@@ -238,6 +250,7 @@ func (f *bootstrapper) saveBootstrapState(b *store.Batch, next store.Node) error
 	if err := f.kv.Commit(b, true); err != nil {
 		return err
 	}
+
 	f.self = next
 	f.onStateSaved(next)
 	f.log.Info("bootstrapping the cluster",

@@ -48,12 +48,14 @@ func (f *bootstrapFixture) restartFromStore(id raftcore.NodeID) {
 	if err != nil {
 		f.t.Fatal(err)
 	}
+
 	peers := map[raftcore.NodeID]string{}
 	for other, addr := range f.peerAddrs {
 		if other != id {
 			peers[other] = addr
 		}
 	}
+
 	f.nodes[id] = &bootstrapper{
 		self:         self,
 		kv:           f.kvs[id],
@@ -119,10 +121,12 @@ func (f *bootstrapFixture) wantSameClusterID() {
 			f.t.Fatalf("identity of node %d = %+v, want a completed bootstrap with node 1's cluster ID",
 				id, f.nodes[id].self)
 		}
+
 		v, err := f.kvs[id].View()
 		if err != nil {
 			f.t.Fatal(err)
 		}
+
 		groups, err := store.LoadReplicas(v)
 		if err != nil || len(groups) != 1 || groups[0].Group != raftcore.MetadataGroup ||
 			uint64(groups[0].Replica) != uint64(id) {
@@ -150,6 +154,7 @@ func TestBootstrapResumesAfterCrash(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			f.kvs[id+1] = f.kvs[id+1].Crash(func(int) int { return 0 })
 			f.restartFromStore(id + 1)
 			f.runToCompletion()
@@ -177,6 +182,7 @@ func TestBootstrapResumesAfterLostWrite(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	f.runToCompletion()
 	f.wantSameClusterID()
 }
@@ -189,6 +195,7 @@ func TestBootstrapRejectsWipedNode(t *testing.T) {
 		for _, id := range wiped {
 			f.wipeStore(id)
 		}
+
 		for _, id := range wiped {
 			_, err := f.runProbeRound(id)
 			var data *DataError
@@ -200,6 +207,7 @@ func TestBootstrapRejectsWipedNode(t *testing.T) {
 					wiped, id, f.nodes[id].self)
 			}
 		}
+
 		if f.clusterIDsGenerated != 1 {
 			t.Fatalf("bootstrap generated %d cluster IDs, want only %s", f.clusterIDsGenerated, first)
 		}
@@ -212,6 +220,7 @@ func TestWipedNodesDoNotBootstrapNewCluster(t *testing.T) {
 	f.wipeStore(2)
 	f.wipeStore(3)
 	f.isDown[1] = true
+
 	for range 10 {
 		for _, id := range []raftcore.NodeID{2, 3} {
 			if waitReason, err := f.runProbeRound(id); err != nil || waitReason == "" {
@@ -220,6 +229,7 @@ func TestWipedNodesDoNotBootstrapNewCluster(t *testing.T) {
 			}
 		}
 	}
+
 	f.isDown[1] = false
 	if _, err := f.runProbeRound(2); err == nil {
 		t.Fatal("probe round on wiped node 2 succeeded with node 1 reachable, want an error")
@@ -234,15 +244,18 @@ func TestWipedNodeCannotRejoinViaLaggingPeer(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if f.isBootstrapComplete(1) || !f.isBootstrapComplete(2) || !f.isBootstrapComplete(3) {
 		t.Fatal("setup: wrong nodes completed the bootstrap, want nodes 2 and 3 but not node 1")
 	}
+
 	f.wipeStore(3)
 	f.isDown[2] = true
 	if waitReason, err := f.runProbeRound(3); err != nil || waitReason == "" {
 		t.Fatalf("probe round on wiped node 3 with node 2 down = %q, %v, want a wait reason and no error",
 			waitReason, err)
 	}
+
 	f.isDown[2] = false
 	if _, err := f.runProbeRound(3); err == nil {
 		t.Fatal("probe round on wiped node 3 succeeded under its old ID, want an error")
@@ -256,6 +269,7 @@ func TestBootstrapRejectsDifferentNodeLists(t *testing.T) {
 	if _, err := f.runProbeRound(1); !errors.As(err, &data) {
 		t.Fatalf("probe round with different node lists = %v, want a DataError", err)
 	}
+
 	f = newBootstrapFixture(t)
 	f.peerAddrs[2], f.peerAddrs[3] = f.peerAddrs[3], f.peerAddrs[2]
 	if _, err := f.runProbeRound(1); !errors.As(err, &data) {
@@ -276,9 +290,11 @@ func TestBootstrapResumesWithStoredNodeList(t *testing.T) {
 			State:     raftv1.StoreState_STORE_STATE_FOUNDING,
 			Bootstrap: "1=127.0.0.1:1,2=" + testkit.ReserveAddr(t) + ",3=" + testkit.ReserveAddr(t),
 		})
+
 		if err := kv.Commit(b, true); err != nil {
 			t.Fatal(err)
 		}
+
 		ctx, cancel := context.WithCancel(t.Context())
 		waits := slog.New(slog.NewTextHandler(cancelingLogWriter{"is unreachable", cancel}, nil))
 		cfg := Config{ID: 1, KV: kv, ClientAddr: "127.0.0.1:0", PeerAddr: "127.0.0.1:0", Logger: waits}
@@ -286,11 +302,13 @@ func TestBootstrapResumesWithStoredNodeList(t *testing.T) {
 		if !errors.Is(err, context.Canceled) {
 			t.Fatalf("Start() = %v, want context.Canceled while waiting for the other bootstrap nodes", err)
 		}
+
 		v, err := kv.View()
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer v.Close()
+
 		if groups, err := store.LoadReplicas(v); err != nil || len(groups) != 0 {
 			t.Fatalf("LoadReplicas() = %+v, %v, want no replicas before the bootstrap completes", groups, err)
 		}
@@ -321,12 +339,14 @@ func TestBootstrapOrJoinFindsExistingCluster(t *testing.T) {
 	if waitReason, err := f.runProbeRound(1); waitReason == "" || err != nil {
 		t.Errorf("probe round without a reachable member = %q, %v, want a wait reason and no error", waitReason, err)
 	}
+
 	f.isDown[2] = false
 	f.nodes[2].self = store.Node{State: raftv1.StoreState_STORE_STATE_EMPTY}
 	if waitReason, err := f.runProbeRound(1); waitReason == "" || err != nil {
 		t.Errorf("probe round that reaches only a joining node = %q, %v, want a wait reason and no error",
 			waitReason, err)
 	}
+
 	f.isDown[2], f.isDown[3] = true, false
 	if _, err := f.runProbeRound(1); !errors.Is(err, errClusterExists) || f.clusterIDsGenerated != 1 {
 		t.Errorf("probe round with a reachable member = %v with %d cluster IDs generated, want errClusterExists and 1",
@@ -340,6 +360,7 @@ func TestBootstrapOrJoinChoosesNodeID(t *testing.T) {
 		Bootstrap:       map[raftcore.NodeID]string{1: "a:1", 2: "b:1"},
 		AdvertisePeer:   "b:1",
 	}
+
 	if self, err := resolveIdentity(store.Node{}, false, cfg); err != nil || self.NodeID != 2 ||
 		self.Bootstrap != "1=a:1,2=b:1" {
 		t.Errorf("resolveIdentity(listed node) = %+v, %v, want node 2 with the list 1=a:1,2=b:1", self, err)
@@ -348,10 +369,12 @@ func TestBootstrapOrJoinChoosesNodeID(t *testing.T) {
 		self.NodeID != 7 {
 		t.Errorf("resolveIdentity(existing member) = %+v, %v, want node 7", self, err)
 	}
+
 	cfg.AdvertisePeer = "c:1"
 	if self, err := resolveIdentity(store.Node{}, false, cfg); err != nil || self.NodeID != 0 || self.Bootstrap != "" {
 		t.Errorf("resolveIdentity(unlisted node) = %+v, %v, want no node ID and no bootstrap list", self, err)
 	}
+
 	for _, invalid := range []Config{
 		{BootstrapOrJoin: true},
 		{BootstrapOrJoin: true, ID: 1, Bootstrap: cfg.Bootstrap},

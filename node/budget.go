@@ -43,6 +43,7 @@ func memoryBudgetFor(bytes int64) memoryBudget {
 	if bytes <= 0 || bytes >= memoryBytesForFullBuffers {
 		return memoryBudget{}
 	}
+
 	part := func(full, floor int) int { return max(int(int64(full)*bytes/memoryBytesForFullBuffers), floor) }
 	return memoryBudget{
 		nodeInFlightBytesMax:      part(256<<20, 32<<20),

@@ -18,6 +18,7 @@ func TestMemoryBudgetBufferSizesAreWithinBounds(t *testing.T) {
 	if got := memoryBudgetFor(memoryBytesForFullBuffers); got != (memoryBudget{}) {
 		t.Errorf("memoryBudgetFor(%d) = %+v, want the zero value (default sizes)", memoryBytesForFullBuffers, got)
 	}
+
 	frame := new(transport.Config)
 	frame.EnvelopeBytesMax = 16 * mib
 	for _, size := range []int64{256, 512, 1024, 2047} {
@@ -27,6 +28,7 @@ func TestMemoryBudgetBufferSizesAreWithinBounds(t *testing.T) {
 			b.receiveBufferBytesMax/2 < frame.FrameBytesMax() {
 			t.Errorf("memoryBudgetFor(%d MiB) = %+v, want every buffer to fit the largest message", size, b)
 		}
+
 		held := b.nodeInFlightBytesMax + 2*b.receiveBufferBytesMax + b.unreadResponseBytesMax +
 			2*b.peerSendQueueBytes*5/4 + 4*b.memtableBytes + b.blockCacheBytes + b.sharedEntryCacheBytes
 		if most := int(max(size, 400)) * mib * 7 / 10; held > most {

@@ -42,11 +42,13 @@ func (p *learnerCatchUpTracker) reportStageChanges(t *dispatch.Table) {
 	if p.lastTableWithoutLearners != nil && t.SameGroups(p.lastTableWithoutLearners) {
 		return
 	}
+
 	p.lastTableWithoutLearners = t
 	for _, g := range t.Groups() {
 		if p.isVoter[g] {
 			continue
 		}
+
 		h, _ := t.Hosted(g)
 		st := h.Board.Load()
 		if st == nil || catchUpStageOf(st) < len(catchUpStages)-1 {
@@ -55,6 +57,7 @@ func (p *learnerCatchUpTracker) reportStageChanges(t *dispatch.Table) {
 		if st == nil {
 			continue
 		}
+
 		stage := catchUpStageOf(st)
 		// Report each stage (learner, caught up, voter) that the replica has reached since the
 		// previous call. Skip a replica that has been a voter from the start.
@@ -62,6 +65,7 @@ func (p *learnerCatchUpTracker) reportStageChanges(t *dispatch.Table) {
 			p.lastReportedStage[g]++
 			p.reportStage(catchUpStages[p.lastReportedStage[g]], g)
 		}
+
 		if stage == len(catchUpStages)-1 {
 			p.isVoter[g] = true
 			delete(p.lastReportedStage, g)
@@ -109,6 +113,7 @@ func (h *sharedNodeState) clusterViewForRollingRestart() *rollout.ClusterView {
 		LiveNodes:       []raftcore.NodeID{h.ID()},
 		QueryNodeStatus: h.grpcServices.NodeStatus,
 	}
+
 	c.IsNodeGone = func(n raftcore.NodeID) bool {
 		silentTicks, isKnown := live.Silence(n)
 		return live.Leaving(n) || !isKnown || silentTicks >= peerGoneAfterElectionTimeouts*ticksPerElectionTimeout
@@ -124,6 +129,7 @@ func (h *sharedNodeState) clusterViewForRollingRestart() *rollout.ClusterView {
 		target, _ := t.Meta.Target(g)
 		return outgoing, target.Nodes()
 	}
+
 	for _, n := range t.Meta.Nodes() {
 		if id := raftcore.NodeID(n.GetNodeId()); id != c.SelfID && live.Alive(id) {
 			c.LiveNodes = append(c.LiveNodes, id)
@@ -150,6 +156,7 @@ func outgoingVoters(meta *metadata.State, st *actors.Status) (nodes []raftcore.N
 		}
 		nodes = append(nodes, n)
 	}
+
 	return nodes
 }
 

@@ -35,6 +35,7 @@ func (c *Config) loadCerts(counters *certCounters) (all listenerCerts, faults []
 		Logger:   c.Logger,
 		Counters: &counters.client,
 	})
+
 	all.peer, more = tlsfiles.Load(tlsfiles.Config{
 		Paths:    c.PeerTLS,
 		Name:     "peer-tls",
@@ -54,9 +55,11 @@ func (c *Config) validateTLS(reportProblem func(string, ...any)) {
 			faults = append(faults, err.Error())
 		}
 	}
+
 	for _, f := range faults {
 		reportProblem("%s", f)
 	}
+
 	if c.TLSOptional && !c.ClientTLS.Set() && !c.PeerTLS.Set() {
 		reportProblem("--tls-optional requires TLS: also set --client-tls-* or --peer-tls-*")
 	}

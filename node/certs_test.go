@@ -27,10 +27,12 @@ func newCertFiles(t *testing.T, id uint64) tlsfiles.Paths {
 		Key:  filepath.Join(dir, "n.key"),
 		CA:   filepath.Join(dir, "ca.crt"),
 	}
+
 	ca, root, err := issue.NewAuthority(time.Now().Add(time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	own, err := ca.Node(id, []string{"127.0.0.1"}, ca.Until())
 	if err := errors.Join(err, root.Write(p.CA, filepath.Join(dir, "ca.key")), own.Write(p.Cert, p.Key)); err != nil {
 		t.Fatal(err)
@@ -70,6 +72,7 @@ func TestPublicPeerAddrNeedsTLSOrInsecureFlag(t *testing.T) {
 				PeerAddr:      "0.0.0.0:7081",
 				AdvertisePeer: "a:7081",
 			}
+
 			tc.change(&cfg)
 			err := cfg.Validate()
 			if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
@@ -101,6 +104,7 @@ func TestJoinWithTLSFallsBackToClientAddr(t *testing.T) {
 					asked = addr
 					return &multiraftv1.JoinNodeResponse{}, tc.joined
 				}}
+
 			_, err := j.tryJoin(t.Context(), "here")
 			if asked != tc.asked || (err == nil) != (tc.want == "") ||
 				err != nil && !strings.Contains(err.Error(), tc.want) {

@@ -36,20 +36,24 @@ func TestCompactedKeyStaysDeletedAfterOutage(t *testing.T) {
 		}
 		forBoth(func(l *compactedTestTopic) { l.appendKeyValues("deleted=1", "kept=1", "changed=1") })
 		forBoth(func(l *compactedTestTopic) { l.awaitCompacted(3) })
+
 		down := raftcore.NodeID(1)
 		for down == byLog.leader() || down == bySnapshot.leader() {
 			down++
 		}
+
 		logGeneration := byLog.mustLoadReplica(down).storageKeyVersion
 		snapshotGeneration := bySnapshot.mustLoadReplica(down).storageKeyVersion
 		last := c.replicaStatus(down, bySnapshot.group).Last
 		c.stopNode(down)
 		forBoth(func(l *compactedTestTopic) { l.appendKeyValues("deleted", "changed=2") })
 		forBoth(func(l *compactedTestTopic) { l.awaitCompacted(2) })
+
 		// Write 2 MiB so that the stopped node will need a snapshot of this topic. A leader retains log
 		// entries for a lagging replica only while they are smaller than a snapshot.
 		bySnapshot.appendKeyValues("changed="+strings.Repeat("x", 2<<20), "changed=3")
 		bySnapshot.awaitCompacted(2)
+
 		leader := bySnapshot.leader()
 		testkit.Eventually(t, "the leader has truncated its log", func() bool {
 			return c.replicaStatus(leader, bySnapshot.group).FirstIndex > last+1
@@ -108,6 +112,7 @@ func TestCompactedTopicEndToEnd(t *testing.T) {
 
 		var concurrent sync.WaitGroup
 		defer concurrent.Wait()
+
 		for name, test := range map[string]func(*testing.T, *proxiedCluster){ // the order does not matter
 			"new replica":           testAddReplicaToCompactedTopic,
 			"corrupt pack":          testRepairOfCompactedRecords,
@@ -140,6 +145,7 @@ func testAddReplicaToCompactedTopic(t *testing.T, c *proxiedCluster) {
 		s := c.replicaStatus(added, l.group)
 		return len(s.VoterIDs) == 3 && !s.Joint
 	})
+
 	// Raft ignores a leadership transfer until the new leader has stored the effect of the last
 	// membership change, which is later than the status shows it. Wait for a later write.
 	l.appendKeyValues("afterChange=1")
@@ -156,12 +162,14 @@ func testRepairOfCompactedRecords(t *testing.T, c *proxiedCluster) {
 	l.awaitCompacted(3)
 	id := l.leader()
 	l.awaitRaftLogTruncation(id)
+
 	before := l.mustLoadReplica(id)
 	disk := c.Configs[id].KV.(*rot.KV)
 	n, err := disk.CorruptMatchingValues(l.group, rot.MatchEntryAt(before.firstCompactedEntryIndex))
 	if n != 1 || err != nil {
 		t.Fatalf("CorruptMatchingValues(first compacted entry) = %d, %v, want 1 entry", n, err)
 	}
+
 	l.wantCompactedRecordsReadable()
 	testkit.Eventually(t, "the pack is repaired", func() bool { return disk.ReportAllCorruption() == 0 })
 	if after := l.mustLoadReplica(id); after != before {
@@ -175,12 +183,14 @@ func testUndeleteCompactedTopic(t *testing.T, c *proxiedCluster) {
 	old.awaitCompacted(3)
 	id, err := c.client.DeleteTopic(c.ctx, old.name)
 	must(t, err)
+
 	for _, n := range c.Nodes { // the order does not matter
 		testkit.Eventually(t, "the topic is deleted", func() bool {
 			_, ok := n.core.Table().Meta.Topic(id)
 			return !ok
 		})
 	}
+
 	recreated := newCompactedTestTopic(t, c, old.name, 3)
 	recreated.appendKeyValues("b=2", "b=3")
 	old.name = "undeleted"
@@ -233,6 +243,7 @@ func testIdleTopicIsNotRecompacted(t *testing.T, c *proxiedCluster) {
 	for id := range c.Nodes { // the order does not matter
 		testkit.Eventually(t, "the replica is quiesced", func() bool { return c.replicaStatus(id, l.group).Quiet })
 	}
+
 	if after := l.mustLoadReplica(1); after != before {
 		t.Errorf("an idle partition was compacted again: %+v became %+v", before, after)
 	}
@@ -250,12 +261,14 @@ func testDeletePolicyStopsCompaction(t *testing.T, c *proxiedCluster) {
 		Settings: []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("delete")}},
 	})
 	must(t, errors.Join(err, conn.Close()))
+
 	// A compaction command from before the cleanup.policy change may still be in flight. Append a
 	// record and wait for it: the Raft log applies any such command first.
 	l.appendKeyValues("b=1")
 	testkit.Eventually(t, "node 1 has stored the append", func() bool {
 		return l.mustLoadReplica(1).endOffset == l.endOffset
 	})
+
 	before := l.mustLoadReplica(1).CompactionState
 	l.appendKeyValues("a=5", "a=6")
 	awaitTwoCompactions(t, c, "to-delete-control")

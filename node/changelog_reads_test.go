@@ -34,6 +34,7 @@ func openClientWithReadHook(
 		}
 		return wrap(s), nil
 	}
+
 	return openClient(t, client.Config{
 		Addrs:       clientAddrs(c.testCluster),
 		DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(intercept)},
@@ -66,6 +67,7 @@ func testReaderOnCompactedTopic(t *testing.T, c *proxiedCluster) {
 		if !between.IsZero() {
 			return s
 		}
+
 		return &failAfterOneResponseStream{ClientStream: s, beforeFailure: func() {
 			between = time.Now().Add(2 * time.Millisecond)
 			testkit.Eventually(t, "time passes", func() bool { return time.Now().After(between) })
@@ -73,10 +75,12 @@ func testReaderOnCompactedTopic(t *testing.T, c *proxiedCluster) {
 			l.awaitCompacted(3)
 		}}
 	})
+
 	if got := l.read(broken, client.ReadConfig{}); got != l.expectedCompactedRecords() || between.IsZero() {
 		t.Errorf("read %s (reconnected: %t), want %s after a reconnect",
 			got, !between.IsZero(), l.expectedCompactedRecords())
 	}
+
 	for _, x := range []struct {
 		cfg  client.ReadConfig
 		keys string
@@ -114,6 +118,7 @@ func testConsumerOnCompactedTopic(t *testing.T, c *proxiedCluster) {
 	l.awaitCompacted(3)
 	resume()
 	var got []client.Record
+
 	for err == nil {
 		var r client.Consumed
 		r, err = k.Next(c.ctx)
@@ -121,10 +126,12 @@ func testConsumerOnCompactedTopic(t *testing.T, c *proxiedCluster) {
 			got = append(got, r.Record)
 		}
 	}
+
 	must(t, k.Close())
 	if !errors.Is(err, io.EOF) || formatKeyValueRecords(got) != l.expectedCompactedRecords() {
 		t.Errorf("consumed %s, %v; want %s", formatKeyValueRecords(got), err, l.expectedCompactedRecords())
 	}
+
 	position := func() (p *multiraftv1.ConsumerPosition) {
 		// Retry, because the response has no lag while the coordinator cannot reach the partition's
 		// leader.
@@ -136,10 +143,12 @@ func testConsumerOnCompactedTopic(t *testing.T, c *proxiedCluster) {
 		})
 		return p
 	}
+
 	p := position()
 	if p.GetCommitted() != 4 || p.GetLag() != 0 {
 		t.Errorf("consumer position after reading all records = %v, want committed offset 4 and lag 0", p)
 	}
+
 	// A consumer group may commit an offset whose record was compacted away. Its lag in
 	// milliseconds is then measured from the next remaining record.
 	must(t, c.client.CommitOffsets(c.ctx, "g", &multiraftv1.OffsetToCommit{TopicId: p.GetTopicId(), Offset: 0}))

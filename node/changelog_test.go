@@ -55,6 +55,7 @@ func newCompactedTestTopic(t *testing.T, c *proxiedCluster, name string, replica
 		},
 	})
 	must(t, err)
+
 	l := &compactedTestTopic{t: t, ctx: c.ctx, cluster: c, name: name, latestByKey: map[string]client.Record{}}
 	l.awaitTopicInMetadata()
 	return l
@@ -84,6 +85,7 @@ func (l *compactedTestTopic) appendKeyValues(changes ...string) {
 	must(l.t, err)
 	_, err = p.AppendBatch(l.ctx, 0, batch)
 	must(l.t, errors.Join(err, p.Close(l.ctx)))
+
 	for _, r := range records {
 		r.Offset = l.endOffset
 		l.latestByKey[string(r.Key)] = r
@@ -136,20 +138,24 @@ func (l *compactedTestTopic) loadReplica(id raftcore.NodeID) (s storedReplica, e
 		return s, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
+
 	s.storageKeyVersion, err = store.CurrentKeyGeneration(v, l.group)
 	if err != nil {
 		return s, err
 	}
+
 	prefix := store.StateMachineKeyPrefix(l.group, s.storageKeyVersion)
 	pack, _, packErr := partition.FindPack(v, prefix, 0, nil)
 	chunk, err := partition.Read(v, prefix, partition.NewRaftEntrySource(v, l.group, s.storageKeyVersion), 0,
 		partition.ReadOptions{MaxBytes: math.MaxInt})
 	var all []client.Record
+
 	for _, b := range chunk.Batches {
 		records, decodeErr := recordbatch.Decode(b)
 		all = append(all, records...)
 		err = errors.Join(err, decodeErr)
 	}
+
 	s.CompactionState = chunk.Compaction
 	s.records = formatKeyValueRecords(all)
 	s.firstCompactedEntryIndex = pack.RaftIndex
@@ -180,6 +186,7 @@ func (l *compactedTestTopic) awaitCompacted(replicas int) {
 					fmt.Errorf("node %d does not store the expected compacted records: %+v, %v", id, s, err))
 			}
 		}
+
 		if len(l.cluster.Nodes)-len(problems) >= replicas {
 			return nil
 		}
@@ -203,6 +210,7 @@ func (l *compactedTestTopic) read(c *client.Client, cfg client.ReadConfig) strin
 		must(l.t, err)
 		all = append(all, record)
 	}
+
 	must(l.t, r.Close())
 	return formatKeyValueRecords(all)
 }

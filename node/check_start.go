@@ -31,6 +31,7 @@ func (c *Config) CheckStart(ctx context.Context) error {
 	if err := c.Validate(); err != nil {
 		return err
 	}
+
 	var faults []string
 	report := func(flag string, err error) {
 		switch {
@@ -41,6 +42,7 @@ func (c *Config) CheckStart(ctx context.Context) error {
 			faults = append(faults, flag+": "+err.Error())
 		}
 	}
+
 	report("--client-connections-max", c.checkConnectionLimit())
 	report("--audit-log", c.checkAuditLogPath())
 	isRunning := false
@@ -49,6 +51,7 @@ func (c *Config) CheckStart(ctx context.Context) error {
 		isRunning, err = c.checkDataDirUsable()
 		report("--data-dir", err)
 	}
+
 	faults = append(faults, c.listenAddrProblems(isRunning)...)
 	report("--otlp-endpoint", c.checkTraceExporter(ctx))
 	if len(faults) > 0 {
@@ -63,11 +66,13 @@ func (c *Config) checkAuditLogPath() error {
 	if c.AuditLog == "" {
 		return nil
 	}
+
 	file, fileErr := resolvePath(c.AuditLog)
 	dataDir, dirErr := resolvePath(c.DataDir)
 	if err := cmp.Or(fileErr, dirErr); err != nil {
 		return err
 	}
+
 	const separator = string(filepath.Separator)
 	if c.KV == nil &&
 		(filepath.Dir(file) == dataDir && !isAllowedInDataDir(filepath.Base(file)) ||
@@ -75,6 +80,7 @@ func (c *Config) checkAuditLogPath() error {
 		return fmt.Errorf("%s overlaps the data directory %s, which must contain only the node's data; "+
 			"put the audit log in another directory", c.AuditLog, c.DataDir)
 	}
+
 	return hostcheck.CheckFileWritable(c.AuditLog)
 }
 
@@ -88,6 +94,7 @@ func resolvePath(name string) (string, error) {
 	if resolved, err := filepath.EvalSymlinks(name); err == nil {
 		return resolved, nil
 	}
+
 	dir, err := resolvePath(filepath.Dir(name))
 	return filepath.Join(dir, filepath.Base(name)), err
 }
@@ -103,6 +110,7 @@ func (c *Config) checkDataDirUsable() (isRunning bool, err error) {
 		hostcheck.CheckDirWritable(filepath.Join(c.DataDir, journalDir)), lockErr); err != nil {
 		return isRunning, err
 	}
+
 	if isRunning {
 		// The running node has locked its key-value store. Read its node ID and bootstrap list from
 		// the separate file that it wrote at startup.
@@ -113,6 +121,7 @@ func (c *Config) checkDataDirUsable() (isRunning bool, err error) {
 		return true, c.checkPeerCertMatchesNode(resolveIdentity(
 			store.Node{NodeID: last.NodeID, Bootstrap: last.Bootstrap}, true, *c))
 	}
+
 	if _, err := os.Stat(filepath.Join(c.DataDir, storeDir)); errors.Is(err, fs.ErrNotExist) {
 		return false, c.checkPeerCertMatchesNode(resolveIdentity(store.Node{}, false, *c))
 	}
@@ -132,6 +141,7 @@ func (c *Config) checkStoreOfStoppedNode() (err error) {
 		return storeOpenError(err, c.DataDir, c.ID)
 	}
 	defer func() { err = errors.Join(err, kv.Close()) }()
+
 	self, err := loadIdentity(kv, *c)
 	if err := c.checkPeerCertMatchesNode(self, err); err != nil {
 		return err
@@ -176,10 +186,12 @@ func (c *Config) listenAddrProblems(isRunning bool) (problems []string) {
 				l.flag, l.addr, all[j].flag, all[j].addr))
 			continue
 		}
+
 		lis, err := c.listen(l.addr)
 		if err == nil {
 			err = lis.Close()
 		}
+
 		isOwnAddr := errors.Is(err, syscall.EADDRINUSE) && isRunning &&
 			(!hasRecord || slices.ContainsFunc(last.ListenAddrs, overlaps))
 		if err != nil && !isOwnAddr {

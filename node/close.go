@@ -30,12 +30,14 @@ func (n *Node) close() error {
 			stop()
 		}
 	}
+
 	if n.httpServer != nil {
 		errs = append(errs, n.httpServer.Close())
 	}
 	if n.meterProvider != nil {
 		errs = append(errs, n.meterProvider.Shutdown(context.Background()))
 	}
+
 	ended := make(chan error, 1)
 	go func() { ended <- errors.Join(n.closeServers(), n.stopActors()) }()
 	var storage *StorageError
@@ -49,9 +51,11 @@ func (n *Node) close() error {
 			errs = append(errs, fmt.Errorf("%w after %v; the storage has failed and is blocking that read or write",
 				ErrStoreInUse, failedStorageCloseTimeout))
 		}
+
 		n.stopTracing()
 		return errors.Join(append(errs, n.closeListeners())...)
 	}
+
 	errs = append(errs, <-ended)
 	n.stopTracing()
 	if n.auditLog != nil {
@@ -91,6 +95,7 @@ func (n *Node) closeServers() (err error) {
 	if n.peerTransport != nil {
 		err = n.peerTransport.Close()
 	}
+
 	n.backgroundLoops.Wait()
 	return err
 }

@@ -39,6 +39,7 @@ func TestProposalsFailAfterClose(t *testing.T) {
 			testkit.WithFakeClock(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
+
 				kv := commitFailingKV{store.NewMem(), make(chan struct{})}
 				n := startNode(t, func(cfg *Config) { cfg.KV = kv })
 				if fails {
@@ -49,9 +50,11 @@ func TestProposalsFailAfterClose(t *testing.T) {
 						t.Errorf("Err() = %v, want errDiskBroken", n.Err())
 					}
 				}
+
 				if err := n.Close(); err != nil {
 					t.Fatal(err)
 				}
+
 				// The proposal must fail with ErrStopped. A replica that was still running would return
 				// a not-leader or unknown-outcome error instead.
 				select {

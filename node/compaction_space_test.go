@@ -40,6 +40,7 @@ func TestMinimumLagKeepsNoReplacedPacks(t *testing.T) {
 			"min.compaction.lag.ms":     "8000",
 			"segment.ms":                "100",
 		}
+
 		_, _, err := c.CreateTopicOf(ctx, [client.RequestIDBytes]byte{1},
 			client.NewTopic{Name: "t", Partitions: 1, Replicas: 3, Settings: settings})
 		must(t, err)
@@ -51,6 +52,7 @@ func TestMinimumLagKeepsNoReplacedPacks(t *testing.T) {
 			})
 			must(t, err)
 		}
+
 		for key := range keys {
 			write(key)
 		}
@@ -59,6 +61,7 @@ func TestMinimumLagKeepsNoReplacedPacks(t *testing.T) {
 		const bytesMax = 3 * (keys + updates) * valueBytes
 		everySecond := time.NewTicker(time.Second)
 		defer everySecond.Stop()
+
 		for key := range updates {
 			<-everySecond.C
 			write(key)

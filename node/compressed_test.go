@@ -27,15 +27,18 @@ func TestGzipClientAppendsAndReads(t *testing.T) {
 		c, err := dialClient(t, client.Config{Addrs: []string{n.ClientAddr()}, DialOptions: options})
 		must(t, err)
 		defer func() { must(t, c.Close()) }()
+
 		_, _, err = c.CreateTopic(t.Context(), "t", 1, 1)
 		must(t, err)
 		for i := range records {
 			_, err := c.AppendOnce(t.Context(), "t", 0, client.Record{Value: fmt.Appendf(nil, "record %d", i)})
 			must(t, err)
 		}
+
 		r, err := c.NewReader(t.Context(), "t", client.ReadConfig{})
 		must(t, err)
 		defer r.Close()
+
 		for i := 0; ; i++ {
 			rec, err := r.Next(t.Context())
 			if errors.Is(err, io.EOF) {
@@ -44,6 +47,7 @@ func TestGzipClientAppendsAndReads(t *testing.T) {
 				}
 				return
 			}
+
 			must(t, err)
 			if string(rec.Value) != fmt.Sprintf("record %d", i) {
 				t.Fatalf(`value at offset %d = %q, want "record %[1]d"`, i, rec.Value)
@@ -59,6 +63,7 @@ func TestRegisteredGzipCompressorRoundTrip(t *testing.T) {
 	must(t, err)
 	_, err = w.Write(make([]byte, 1000))
 	must(t, errors.Join(err, w.Close()))
+
 	r, err := c.Decompress(&squeezed)
 	must(t, err)
 	if b, err := io.ReadAll(r); err != nil || len(b) != 1000 {

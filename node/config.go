@@ -236,6 +236,7 @@ func (c *Config) Validate() error {
 	if c.DataDir == "" && c.KV == nil {
 		reportProblem("--data-dir is missing: set it to the directory for the node's data")
 	}
+
 	c.validateAddrs(reportProblem)
 	for _, f := range []struct{ flag, text string }{
 		{"--rack", c.Rack},
@@ -248,6 +249,7 @@ func (c *Config) Validate() error {
 			reportProblem("%s %q is not UTF-8", f.flag, f.text)
 		}
 	}
+
 	c.validateKafka(reportProblem)
 	c.validateAuthSettings(reportProblem)
 	c.OAuth.Validate(reportProblem)
@@ -307,10 +309,12 @@ func (c *Config) validateAddrs(reportProblem func(string, ...any)) {
 			}
 			continue
 		}
+
 		if err := checkAddr(a.addr); err != nil {
 			reportProblem("%s %q: %v", a.flag, a.addr, err)
 		}
 	}
+
 	for _, a := range []struct{ flag, addr, advertise string }{
 		{"client", c.ClientAddr, c.AdvertiseClient}, {"peer", c.PeerAddr, c.AdvertisePeer},
 	} {
@@ -320,6 +324,7 @@ func (c *Config) validateAddrs(reportProblem func(string, ...any)) {
 				a.flag, advertised)
 		}
 	}
+
 	host, _, err := net.SplitHostPort(c.PeerAddr)
 	if err == nil && !c.Insecure && c.PeerTLS.Set() && c.TLSOptional && !isLoopback(host) {
 		reportProblem("--tls-optional leaves --peer-addr %s open to unauthenticated plaintext connections: "+
@@ -342,6 +347,7 @@ func (c *Config) validateBootstrap(reportProblem func(string, ...any)) {
 		reportProblem("--bootstrap lists %d nodes: the maximum is %d; add further nodes with --join",
 			len(c.Bootstrap), bootstrapNodesMax)
 	}
+
 	seen := map[string]raftcore.NodeID{}
 	for _, id := range sortedIDs(c.Bootstrap) {
 		addr := c.Bootstrap[id]
@@ -353,6 +359,7 @@ func (c *Config) validateBootstrap(reportProblem func(string, ...any)) {
 		}
 		seen[addr] = id
 	}
+
 	own, ok := c.Bootstrap[c.ID]
 	switch {
 	case c.BootstrapOrJoin:
@@ -372,11 +379,13 @@ func (c *Config) validateJoin(reportProblem func(string, ...any)) {
 	if len(c.Join) > joinAddrsMax {
 		reportProblem("--join lists %d addresses: the maximum is %d", len(c.Join), joinAddrsMax)
 	}
+
 	for _, addr := range c.Join {
 		if err := checkAddr(addr); err != nil {
 			reportProblem("--join: address %q: %v", addr, err)
 		}
 	}
+
 	if len(c.Join) > 0 && len(c.Bootstrap) > 0 {
 		reportProblem("--join and --bootstrap cannot be combined: " +
 			"use --bootstrap for a new cluster or --join for an existing one")

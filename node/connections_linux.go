@@ -9,6 +9,7 @@ func memoryAndOpenFileLimits() (memoryBytes, openFilesMax uint64) {
 	if syscall.Sysinfo(&info) == nil {
 		memoryBytes = uint64(info.Totalram) * uint64(info.Unit)
 	}
+
 	var limit syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) == nil {
 		openFilesMax = limit.Cur

@@ -32,6 +32,7 @@ func newCorruptPackFixture(t *testing.T, nodes ...uint64) *corruptPackFixture {
 	for key := range 3 {
 		f.topic.appendKeyValues(fmt.Sprint(key, "=", strings.Repeat("v", 600<<10)))
 	}
+
 	f.topic.awaitCompacted(len(nodes))
 
 	_, err := f.client.TransferLeader(f.ctx, "t", 0, 1)
@@ -64,6 +65,7 @@ func (f *corruptPackFixture) corrupt(offset raftcore.Offset, nodes ...raftcore.N
 	must(f.t, err)
 	generation, err := store.CurrentKeyGeneration(v, g)
 	must(f.t, err)
+
 	pack, _, err := partition.FindPack(v, store.StateMachineKeyPrefix(g, generation), offset, nil)
 	must(f.t, errors.Join(err, v.Close()))
 
@@ -87,6 +89,7 @@ func (f *corruptPackFixture) awaitRecovered(replicas int, lostKeys ...string) {
 	for _, key := range lostKeys {
 		delete(f.topic.latestByKey, key)
 	}
+
 	f.topic.appendKeyValues("new=1", "new=2")
 	f.topic.awaitCompacted(replicas)
 
@@ -108,6 +111,7 @@ func TestDropCorruptPackNeedsAllCopiesLost(t *testing.T) {
 				t.Fatalf("DropCorruptPack() = %v, want PackNotLost with %q", err, message)
 			}
 		}
+
 		wantRefusal("not corrupt")
 
 		f.corrupt(1, 1, 2)
@@ -145,12 +149,14 @@ func TestDropCorruptPackConcurrently(t *testing.T) {
 					}
 				})
 			}
+
 			callers.Wait()
 
 			if n := dropped.Load(); n != 1 {
 				t.Fatalf("8 calls for offset %d dropped %d packs, want 1", offset, n)
 			}
 		}
+
 		f.awaitRecovered(3, "1", "2")
 	})
 }

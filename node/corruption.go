@@ -25,12 +25,14 @@ func withNodeReplacementHint(err error, id raftcore.NodeID) error {
 	if !errors.Is(err, store.ErrDamaged) {
 		return err
 	}
+
 	name := fmt.Sprint(id)
 	hint := ""
 	if id == 0 { // the node ID is unknown, because it was part of the corrupt data
 		name = "ID"
 		hint = " (to find this node's ID, look for the node that mrctl cluster status shows as down)"
 	}
+
 	return fmt.Errorf("%w. Replace this node: run mrctl node remove %s --force%s, then multiraftd start --data-dir "+
 		"NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join ADDR", err, name, hint)
 }
@@ -41,19 +43,23 @@ func checkMetadataIntact(kv store.KV, id raftcore.NodeID) error {
 	if err != nil {
 		return err
 	}
+
 	marks, err := store.LoadCorruptMarks(v)
 	if err := errors.Join(err, v.Close()); err != nil {
 		return &StorageError{withNodeReplacementHint(err, id)}
 	}
+
 	i := slices.IndexFunc(marks, func(m store.Mark) bool { return m.Group == raftcore.MetadataGroup })
 	if i < 0 {
 		return nil
 	}
+
 	damage := &store.CorruptionError{
 		Group: raftcore.MetadataGroup,
 		File:  marks[i].File,
 		Err:   errors.New(cmp.Or(marks[i].Reason, "unknown")),
 	}
+
 	return &StorageError{
 		withNodeReplacementHint(fmt.Errorf("cannot start this node's replica of the metadata Raft group: %w", damage),
 			id),

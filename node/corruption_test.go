@@ -57,6 +57,7 @@ func (r *corruptibleCluster) appendInBackground(topic string) {
 			r.t.Error(err)
 			return
 		}
+
 		for {
 			select {
 			case <-r.stopAppending:
@@ -66,6 +67,7 @@ func (r *corruptibleCluster) appendInBackground(topic string) {
 				return
 			default:
 			}
+
 			ticket, err := p.Append(r.ctx, 0, client.Record{Value: recordValue(r.appendedRecordCount, 100)})
 			if err == nil {
 				_, err = ticket.Wait(r.ctx)
@@ -74,6 +76,7 @@ func (r *corruptibleCluster) appendInBackground(topic string) {
 				r.t.Errorf("appending record %d failed: %v", r.appendedRecordCount, err)
 				return
 			}
+
 			r.appendedRecordCount++
 			testkit.AdvanceClock(r.t, 10*time.Millisecond)
 		}
@@ -89,6 +92,7 @@ func (r *corruptibleCluster) stopProducerAndVerify(topic string) {
 	reader, err := r.client.NewReader(r.ctx, topic, client.ReadConfig{})
 	must(r.t, err)
 	defer func() { must(r.t, reader.Close()) }()
+
 	for i := range r.appendedRecordCount {
 		rec, err := reader.Next(r.ctx)
 		must(r.t, err)
@@ -96,6 +100,7 @@ func (r *corruptibleCluster) stopProducerAndVerify(topic string) {
 			r.t.Fatalf("read record %d at offset %d, want offset %[1]d and the appended value", i, rec.Offset)
 		}
 	}
+
 	if _, high := reader.Bounds(); high != int64(r.appendedRecordCount) {
 		r.t.Errorf("high watermark = %d, want %d (the number of appended records)", high, r.appendedRecordCount)
 	}
@@ -111,12 +116,14 @@ func (r *corruptibleCluster) corruptAndAwaitReplacement(id raftcore.NodeID, g ra
 	if n, err := r.corruptibleStores[id].CorruptMatchingValues(g, rot.IsEntryKey); n == 0 || err != nil {
 		r.t.Fatalf("CorruptMatchingValues(all entries) = %d, %v, want at least 1 entry", n, err)
 	}
+
 	detect()
 	testkit.Eventually(r.t, fmt.Sprintf("node %d has replaced replica %d of group %d", id, old, g), func() bool {
 		now := r.replicaStatus(id, g)
 		return now.Replica > old && now.Failure == "" && slices.Contains(now.VoterIDs, now.Replica) &&
 			len(now.VoterIDs) == 3 && !now.Joint
 	})
+
 	for id, n := range r.Nodes { // nodes are independent: the order does not matter
 		if n.Err() != nil {
 			r.t.Fatalf("node %d has failed: %v", id, n.Err())
@@ -130,6 +137,7 @@ func (r *corruptibleCluster) readFromNode(id raftcore.NodeID, topic string) {
 	conn, err := dialGRPC(r.t, r.Configs[id].ClientAddr, insecure.NewCredentials())
 	must(r.t, err)
 	defer func() { must(r.t, conn.Close()) }()
+
 	desc, err := r.client.Describe(r.ctx, topic, false)
 	must(r.t, err)
 	stream, err := multiraftv1.NewLogServiceClient(conn).Read(r.ctx, &multiraftv1.ReadRequest{
@@ -140,6 +148,7 @@ func (r *corruptibleCluster) readFromNode(id raftcore.NodeID, topic string) {
 	for err == nil {
 		_, err = stream.Recv()
 	}
+
 	// Accept both a complete read (io.EOF) and Unavailable. If the replica has already detected the
 	// corruption, another node serves the read. Otherwise the read fails with Unavailable, and a
 	// real client would retry on another node.
@@ -167,6 +176,7 @@ func TestCorruptReplicaReplacedWithoutLoss(t *testing.T) {
 		for _, disk := range r.corruptibleStores { // disks are independent: the order does not matter
 			disk.RejectRepairs()
 		}
+
 		_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 3)
 		must(t, err)
 		g := r.raftGroupOf("t")
@@ -178,6 +188,7 @@ func TestCorruptReplicaReplacedWithoutLoss(t *testing.T) {
 				}
 			}
 		}()
+
 		for range 2 {
 			var leader raftcore.NodeID
 			testkit.Eventually(r.t, "there is a leader", func() bool {
@@ -189,11 +200,13 @@ func TestCorruptReplicaReplacedWithoutLoss(t *testing.T) {
 			follower := leader%3 + 1
 			r.corruptAndAwaitReplacement(follower, g, func() { r.readFromNode(follower, "t") })
 		}
+
 		r.stopProducerAndVerify("t")
 		counted := 0.0
 		for id := range r.Nodes { // the order does not matter for a sum
 			counted += r.metricValue(id, "router_replicas_damaged_total")
 		}
+
 		if counted != 4 {
 			t.Errorf("%v damaged replicas were counted, want 4", counted)
 		}
@@ -213,6 +226,7 @@ func TestRepairTwoCorruptReplicas(t *testing.T) {
 		must(t, err)
 		g := r.raftGroupOf("t")
 		r.stopNode3AndAppend(g)
+
 		last := r.replicaStatus(1, g).Applied
 		// nodes are independent: the order does not matter
 		for id, index := range map[raftcore.NodeID]raftcore.Index{1: last - 3, 2: last - 1} {
@@ -221,6 +235,7 @@ func TestRepairTwoCorruptReplicas(t *testing.T) {
 				t.Fatalf("CorruptMatchingValues(entry %d) = %d, %v, want 1 entry", index, n, err)
 			}
 		}
+
 		r.startNodes(3)
 		testkit.Eventually(t, "both entries are repaired", func() bool {
 			return r.corruptibleStores[1].ReportAllCorruption()+r.corruptibleStores[2].ReportAllCorruption() == 0
@@ -230,6 +245,7 @@ func TestRepairTwoCorruptReplicas(t *testing.T) {
 				r.replicaStatus(1, g).Damage+r.replicaStatus(2, g).Damage == ""
 		})
 		r.stopProducerAndVerify("t")
+
 		for id := raftcore.NodeID(1); id <= 2; id++ {
 			repaired := r.metricValue(id, "replica_entries_repaired_total")
 			replaced := r.metricValue(id, "router_replicas_damaged_total")
@@ -260,6 +276,7 @@ func TestRepairMetadataEntries(t *testing.T) {
 		if n == 0 || err != nil {
 			t.Fatalf("CorruptMatchingValues(metadata entry 2) = %d, %v, want at least 1 entry", n, err)
 		}
+
 		testkit.Eventually(t, "the entry is repaired", func() bool {
 			return r.corruptibleStores[2].ReportAllCorruption() == 0
 		})
@@ -278,12 +295,14 @@ func TestCorruptMetadataStopsNode(t *testing.T) {
 			rot.IsAppliedStateKey); n == 0 || err != nil {
 			t.Fatalf("CorruptMatchingValues(applied state) = %d, %v, want at least 1 value", n, err)
 		}
+
 		r.StartWithoutWaiting(2)
 		select {
 		case <-r.Nodes[2].Done():
 		case <-r.ctx.Done():
 			t.Fatal("node 2 kept running with corrupt metadata, want it to stop")
 		}
+
 		wantOut := func(err error) {
 			t.Helper()
 			var storage *StorageError
@@ -293,6 +312,7 @@ func TestCorruptMetadataStopsNode(t *testing.T) {
 					err)
 			}
 		}
+
 		wantOut(r.Nodes[2].Err())
 		must(t, r.Nodes[2].Close())
 		cfg := Config{KV: r.corruptibleStores[2], ClientAddr: r.Configs[2].ClientAddr, PeerAddr: r.Configs[2].PeerAddr}
@@ -311,19 +331,23 @@ func TestOnlyReplicaKeepsServingWhenCorrupt(t *testing.T) {
 		_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 1)
 		must(t, err)
 		r.appendRecords("t", 0, 10, 10)
+
 		g := r.raftGroupOf("t")
 		id := raftcore.NodeID(1)
 		for r.replicaStatus(id, g).Leader != id {
 			id++
 		}
+
 		if n, err := r.corruptibleStores[id].CorruptMatchingValues(g, rot.IsEntryKey); n == 0 || err != nil {
 			t.Fatalf("CorruptMatchingValues(all entries) = %d, %v, want at least 1 entry", n, err)
 		}
+
 		r.corruptibleStores[id].ReportAllCorruption()
 		testkit.Eventually(r.t, "replicas_damaged is 1", func() bool {
 			return r.metricValue(id, "replicas_damaged") == 1
 		})
 		r.appendRecords("t", 10, 20, 10)
+
 		health, err := r.client.ClusterHealth(r.ctx)
 		must(t, err)
 		want := fmt.Sprintf("the replica of Raft group %d (topic t, partition 0) on node %d is corrupt: %s",

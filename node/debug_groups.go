@@ -71,6 +71,7 @@ func (p *httpHandlers) serveRaftGroupDetail(w http.ResponseWriter, r *http.Reque
 			http.StatusBadRequest)
 		return
 	}
+
 	st := p.grpcServices.Replica(r.Context(), raftcore.GroupID(id))
 	if st == nil {
 		http.Error(w, fmt.Sprintf("Raft group %d has no replica on node %d", id, p.self.NodeID), http.StatusNotFound)
@@ -85,6 +86,7 @@ func (p *httpHandlers) writeReplicaStatus(t io.Writer, st *multiraftv1.ReplicaSt
 	if st.GetFailure() != "" {
 		fmt.Fprintf(t, "failed\t%s\n", st.GetFailure())
 	}
+
 	d := st.GetDetail()
 	fmt.Fprintf(t, "state\t%s in term %d, leader %s\n", roleName(st), st.GetTerm(), idOrDash(st.GetLeader()))
 	fmt.Fprintf(t, "log\tentry indexes: first %d, last %d, committed %d, applied %d, hash %016x\n",
@@ -95,17 +97,20 @@ func (p *httpHandlers) writeReplicaStatus(t io.Writer, st *multiraftv1.ReplicaSt
 		st.GetMailboxMessages(), yesNo(st.GetQuiet()), yesNo(st.GetStalled()))
 	fmt.Fprintf(t, "members\tvoters on nodes %v, learners on nodes %v, in joint consensus: %s\n",
 		st.GetVoters(), st.GetLearners(), yesNo(st.GetJoint()))
+
 	if d == nil {
 		fmt.Fprintln(t,
 			"\nthe replica did not respond to the status query, so the values above are the last ones that it reported")
 		return
 	}
+
 	fmt.Fprintf(t, "vote\t%s, generation %d\n", idOrDash(d.GetVote()), d.GetGeneration())
 	fmt.Fprintf(t, "waiting\t%d proposals, %d end offset queries, %d readers, %d unsynced writes\n",
 		d.GetProposalsWaiting(), d.GetReadsWaiting(), d.GetReadersWaiting(), d.GetWritesUnsynced())
 	fmt.Fprintf(t, "snapshots\t%d being sent, receiving a snapshot: %s\n",
 		d.GetSnapshotsSending(), yesNo(d.GetSnapshotReceiving()))
 	fmt.Fprintln(t, "\nREPLICA\tNODE\tVOTER\tSTATE\tMATCH\tNEXT\tACTIVE\tPAUSED\tINFLIGHT\tSNAPSHOT")
+
 	for _, m := range d.GetMembers() {
 		// The state is unspecified if this replica is not the leader. Only a leader tracks the
 		// replication progress of the members, so print dashes instead.
@@ -113,10 +118,12 @@ func (p *httpHandlers) writeReplicaStatus(t io.Writer, st *multiraftv1.ReplicaSt
 			fmt.Fprintf(t, "%d\t%d\t%s\t-\t-\t-\t-\t-\t-\t-\n", m.GetReplicaId(), m.GetNodeId(), yesNo(m.GetVoter()))
 			continue
 		}
+
 		fmt.Fprintf(t, "%d\t%d\t%s\t%s\t%d\t%d\t%s\t%s\t%d\t%s\n", m.GetReplicaId(), m.GetNodeId(), yesNo(m.GetVoter()),
 			memberStateName(m), m.GetMatch(), m.GetNext(),
 			yesNo(m.GetActive()), yesNo(m.GetPaused()), m.GetInflight(), idOrDash(m.GetPendingSnapshot()))
 	}
+
 	fmt.Fprintln(t, "\nINDEX\tTERM\tKIND\tAPPENDS\tBYTES\tTIME")
 	for _, e := range d.GetEntries() {
 		at := "-"
@@ -184,6 +191,7 @@ func wantsJSON(r *http.Request) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("invalid query string: %w", err)
 	}
+
 	switch format := strings.ToLower(strings.Join(slices.Compact(q["format"]), ",")); format {
 	case "json":
 		return true, nil

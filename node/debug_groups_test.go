@@ -19,9 +19,11 @@ func httpGetFromNode(t testing.TB, n *Node, path string) (status int, body strin
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.httpListener.Addr().String()+path,
 		nil)
 	must(t, err)
+
 	resp, err := newHTTPClient(t, nil).Do(req)
 	must(t, err)
 	defer resp.Body.Close()
+
 	data, err := io.ReadAll(resp.Body)
 	must(t, err)
 	return resp.StatusCode, string(data)
@@ -65,6 +67,7 @@ func TestDebugGroupsShowsReplicaStatus(t *testing.T) {
 				!strings.Contains(collapseSpaces(list), "1 metadata ") {
 				t.Errorf("node %d: /debug/groups lacks %q or the metadata group:\n%s", id, want, list)
 			}
+
 			_, text := httpGetFromNode(t, n, fmt.Sprintf("/debug/groups/%d", g))
 			wants := []string{
 				fmt.Sprintf("group %d (orders/0), replica %d on node %d", g, st.Replica, id),
@@ -74,17 +77,20 @@ func TestDebugGroupsShowsReplicaStatus(t *testing.T) {
 				fmt.Sprintf("\n%d  ", st.Last),
 				"appends",
 			}
+
 			if st.Role == raftcore.Leader {
 				led++
 				wants = append(wants, fmt.Sprintf("yes replicate %d %d yes no", st.Last, st.Last+1))
 			} else {
 				wants = append(wants, "yes - - - - - - -")
 			}
+
 			for _, want := range wants {
 				if !strings.Contains(collapseSpaces(text), collapseSpaces(want)) {
 					t.Errorf("node %d: /debug/groups/%d lacks %q:\n%s", id, g, want, text)
 				}
 			}
+
 			_, data := httpGetFromNode(t, n, fmt.Sprintf("/debug/groups/%d?format=json", g))
 			want := `"high_watermark":"20"`
 			if !strings.Contains(compactJSON(t, data), want) || !strings.Contains(data, "mailbox_messages") ||
@@ -93,6 +99,7 @@ func TestDebugGroupsShowsReplicaStatus(t *testing.T) {
 					id, g, data, want)
 			}
 		}
+
 		if led != 1 {
 			t.Errorf("the partition has %d leaders, want 1", led)
 		}

@@ -25,24 +25,29 @@ func TestDiskFullStopsNodeWithoutDataLoss(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: it mounts a small tmpfs")
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
+
 	disk := t.TempDir()
 	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=320m"); err != nil {
 		t.Fatalf("mounting a tmpfs: %v", err)
 	}
+
 	t.Cleanup(func() {
 		// Detach lazily, because a store that has failed keeps its files open.
 		if err := syscall.Unmount(disk, syscall.MNT_DETACH); err != nil {
 			t.Errorf("unmounting: %v", err)
 		}
 	})
+
 	peer := testkit.ReserveAddr(t)
 	dir := filepath.Join(disk, "data")
 	n, c := startWithFakeFreeSpace(ctx, t, dir, peer)
 	if _, _, err := c.CreateTopic(ctx, "t", 1, 1); err != nil {
 		t.Fatalf("CreateTopic() failed: %v", errors.Join(err, n.Close()))
 	}
+
 	acked := appendUntilFailure(ctx, t, n, c)
 	var failed *StorageError
 	if !errors.As(n.Err(), &failed) || !errors.Is(n.Err(), syscall.ENOSPC) {
@@ -54,16 +59,19 @@ func TestDiskFullStopsNodeWithoutDataLoss(t *testing.T) {
 	if acked < 32 {
 		t.Fatalf("%d records were acknowledged before the node failed with %v, want at least 32", acked, failed)
 	}
+
 	// The failed store keeps its directory locked until the process exits, so restart from a copy.
 	copied := filepath.Join(t.TempDir(), "data")
 	if err := os.CopyFS(copied, os.DirFS(dir)); err != nil {
 		t.Fatal(err)
 	}
+
 	n, c = startWithFakeFreeSpace(ctx, t, copied, peer)
 	r, err := c.NewReader(ctx, "t", client.ReadConfig{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	read := 0
 	for _, err := range r.All(ctx) {
 		if err != nil {
@@ -72,6 +80,7 @@ func TestDiskFullStopsNodeWithoutDataLoss(t *testing.T) {
 		}
 		read++
 	}
+
 	if read < acked {
 		t.Errorf("read %d records after the restart, want at least the %d acknowledged records", read, acked)
 	}
@@ -100,6 +109,7 @@ func startWithFakeFreeSpace(ctx context.Context, t *testing.T, dir, peer string)
 	if err := n.Ready(ctx); err != nil {
 		t.Fatalf("Ready() failed: %v", errors.Join(err, n.Close()))
 	}
+
 	c, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}})
 	if err != nil {
 		t.Fatalf("client.Open() failed: %v", errors.Join(err, n.Close()))
@@ -112,6 +122,7 @@ func appendUntilFailure(ctx context.Context, t *testing.T, n *Node, c *client.Cl
 	t.Helper()
 	running, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	go func() {
 		select {
 		case <-n.Done():
@@ -135,6 +146,7 @@ func appendUntilFailure(ctx context.Context, t *testing.T, n *Node, c *client.Cl
 			}
 		}
 	}
+
 	return acked
 }
 

@@ -19,6 +19,7 @@ func ExampleStart() {
 		log.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
+
 	ctx := context.Background()
 	n, err := node.Start(ctx, node.Config{
 		ID: 1, DataDir: dir, ClientAddr: "127.0.0.1:0", PeerAddr: "127.0.0.1:0",
@@ -28,14 +29,17 @@ func ExampleStart() {
 		log.Fatal(err)
 	}
 	defer n.Close()
+
 	if err := n.Ready(ctx); err != nil {
 		log.Fatal(err)
 	}
+
 	c, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer c.Close()
+
 	_, ready, err := c.CreateTopic(ctx, "events", 1, 1)
 	fmt.Println("ready:", ready, err)
 	// Output: ready: true <nil>

@@ -41,6 +41,7 @@ func checkNotExcludedByRecovery(dir string) error {
 	} else if err != nil {
 		return &DataError{fmt.Sprintf("cannot read the data directory: %v", err)}
 	}
+
 	return &DataError{
 		fmt.Sprintf("this node cannot rejoin the cluster, because a disaster recovery (multiraftd recover) excluded "+
 			"it. The exclusion is recorded in data directory %s, in the file %s. "+

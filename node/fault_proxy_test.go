@@ -47,6 +47,7 @@ func newFaultProxy(t *testing.T, to string) *faultProxy {
 		random:          rand.New(rand.NewPCG(1, 2)),
 		bytesUntilFault: 600 << 10,
 	}
+
 	w.goroutines.Go(w.acceptLoop)
 	t.Cleanup(func() {
 		must(t, l.Close())
@@ -64,20 +65,24 @@ func (w *faultProxy) acceptLoop() {
 		if err != nil {
 			return
 		}
+
 		if w.dropNewConns.Load() {
 			w.mu.Lock()
 			w.openConns[near] = true
 			w.mu.Unlock()
 			continue
 		}
+
 		far, err := testkit.NetworkOf(w.t).Dial(context.Background(), w.targetAddr)
 		if err != nil {
 			_ = near.Close() // the target node is down, so close the client's connection too
 			continue
 		}
+
 		w.mu.Lock()
 		w.openConns[near], w.openConns[far] = true, true
 		w.mu.Unlock()
+
 		w.goroutines.Go(func() { w.forward(far, near, true) })
 		w.goroutines.Go(func() { w.forward(near, far, false) })
 	}
@@ -96,11 +101,13 @@ func (w *faultProxy) forward(to, from net.Conn, injectFaults bool) {
 		if snapshot && !w.injectFaultIfDue(buf[:n]) {
 			return
 		}
+
 		if n > 0 {
 			if _, err := to.Write(buf[:n]); err != nil {
 				return
 			}
 		}
+
 		if err != nil {
 			return // the connection was closed, or reset because a node stopped
 		}
@@ -133,10 +140,12 @@ func (w *faultProxy) injectFaultIfDue(b []byte) bool {
 		w.mu.Unlock()
 		return true
 	}
+
 	w.bytesUntilFault = 300<<10 + w.random.IntN(400<<10)
 	flips := w.bitFlipsToInject.Load() > 0
 	cuts := w.disconnectsToInject.Load() > 0
 	w.mu.Unlock()
+
 	switch {
 	case flips:
 		w.bitFlipsToInject.Add(-1)
@@ -146,5 +155,6 @@ func (w *faultProxy) injectFaultIfDue(b []byte) bool {
 		w.closeAllConns()
 		return false
 	}
+
 	return true
 }

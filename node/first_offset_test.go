@@ -26,6 +26,7 @@ func TestReplicasStartAtTopicFirstOffset(t *testing.T) {
 		if err != nil || !ready {
 			t.Fatalf("CreateTopicOf() = ready %v, %v, want a ready topic", ready, err)
 		}
+
 		g := a.raftGroupOf("t")
 		all := func(high raftcore.Offset) func() bool {
 			return func() bool {
@@ -37,6 +38,7 @@ func TestReplicasStartAtTopicFirstOffset(t *testing.T) {
 				return true
 			}
 		}
+
 		restart := func() {
 			t.Helper()
 			for id := range a.Configs {
@@ -44,6 +46,7 @@ func TestReplicasStartAtTopicFirstOffset(t *testing.T) {
 			}
 			a.startNodes(1, 2, 3)
 		}
+
 		_, err = a.client.AlterReplicas(a.ctx, "t", 3)
 		must(t, err)
 		testkit.Eventually(a.t, "all replicas are empty and start at the first offset", all(first))
@@ -51,15 +54,18 @@ func TestReplicasStartAtTopicFirstOffset(t *testing.T) {
 		for _, n := range a.Nodes {
 			installed += n.counters.actors.SnapshotsInstalled.Load()
 		}
+
 		if installed != 2 {
 			t.Errorf("adding 2 replicas installed %d snapshots, want 2", installed)
 		}
+
 		restart()
 		testkit.Eventually(a.t, "all replicas start at the first offset after a restart", all(first))
 		r, err := a.client.AppendOnce(a.ctx, "t", 0, client.Record{Value: []byte("x")})
 		if err != nil || r.Offset != first {
 			t.Fatalf("first AppendOnce() = %+v, %v, want offset %d", r, err, int64(first))
 		}
+
 		testkit.Eventually(a.t, "all replicas have the first record", all(first+1))
 		restart()
 		testkit.Eventually(a.t, "all replicas have the first record after a restart", all(first+1))

@@ -81,6 +81,7 @@ func (i *inboundFrameLimiter) Frame(from uint64, f *raftv1.Frame) {
 	if !i.isRegisteredNode(from) {
 		peerKey = sharedKeyForUnknownPeers
 	}
+
 	for _, piece := range splitFrame(f) {
 		size := estimateFrameBytes(piece)
 		if peerKey == sharedKeyForUnknownPeers && i.unknownPeerRateLimiter.Wait(i.ctx, int(size)) != nil ||
@@ -101,17 +102,21 @@ func splitFrame(f *raftv1.Frame) (all []*raftv1.Frame) {
 	if len(f.GetHeartbeats())+len(f.GetEnvelopes())+len(f.GetControls()) <= messagesPerSubframeMax {
 		return []*raftv1.Frame{f}
 	}
+
 	for part := range slices.Chunk(f.GetHeartbeats(), messagesPerSubframeMax) {
 		all = append(all, &raftv1.Frame{Header: f.GetHeader(), Heartbeats: part})
 	}
+
 	first := len(all)
 	for part := range slices.Chunk(f.GetEnvelopes(), messagesPerSubframeMax) {
 		all = append(all, &raftv1.Frame{Header: f.GetHeader(), Envelopes: part})
 	}
+
 	distributeTraceContexts(f.GetTraces(), all[first:])
 	for part := range slices.Chunk(f.GetControls(), messagesPerSubframeMax) {
 		all = append(all, &raftv1.Frame{Header: f.GetHeader(), Controls: part})
 	}
+
 	all[len(all)-1].Report = f.GetReport()
 	return all
 }
@@ -120,12 +125,14 @@ func distributeTraceContexts(traces []*raftv1.TraceContext, pieces []*raftv1.Fra
 	if len(traces) == 0 {
 		return
 	}
+
 	pieceOf := map[uint64]*raftv1.Frame{}
 	for _, piece := range slices.Backward(pieces) {
 		for _, e := range piece.GetEnvelopes() {
 			pieceOf[e.GetGroupId()] = piece
 		}
 	}
+
 	for _, t := range traces {
 		if piece := pieceOf[t.GetGroupId()]; piece != nil {
 			piece.Traces = append(piece.Traces, t)
@@ -141,6 +148,7 @@ func (i *inboundFrameLimiter) reserveQueueBytes(peerKey uint64, size int64) bool
 		if ok {
 			return true
 		}
+
 		select {
 		case <-freed:
 		case <-i.ctx.Done():
@@ -152,16 +160,19 @@ func (i *inboundFrameLimiter) reserveQueueBytes(peerKey uint64, size int64) bool
 func (i *inboundFrameLimiter) tryReserveQueueBytes(peerKey uint64, size int64) (freed <-chan struct{}, ok bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
+
 	limit := int64(peerQueuedBytesMax)
 	if peerKey == sharedKeyForUnknownPeers {
 		limit = unknownPeersQueuedBytesMax
 	}
+
 	if held := i.queuedBytesByPeer[peerKey]; held > 0 && held+size > limit {
 		if i.capacityFreed == nil {
 			i.capacityFreed = make(chan struct{})
 		}
 		return i.capacityFreed, false
 	}
+
 	i.queuedBytesByPeer[peerKey] += size
 	return nil, true
 }
@@ -169,6 +180,7 @@ func (i *inboundFrameLimiter) tryReserveQueueBytes(peerKey uint64, size int64) (
 func (i *inboundFrameLimiter) releaseQueueBytes(peerKey uint64, size int64) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
+
 	i.queuedBytesByPeer[peerKey] -= size
 	if i.queuedBytesByPeer[peerKey] == 0 {
 		delete(i.queuedBytesByPeer, peerKey)

@@ -41,14 +41,17 @@ func TestFrameLimiterIsolatesPeers(t *testing.T) {
 		// limit.
 		i.Frame(1, frameWithEntryBytes(peerQueuedBytesMax))
 		var through atomic.Int64
+
 		for range 3 {
 			go func() {
 				i.Frame(1, frameWithEntryBytes(1))
 				through.Add(1)
 			}()
 		}
+
 		i.Frame(2, frameWithEntryBytes(1000))
 		i.Frame(2, frameWithEntryBytes(1000))
+
 		// IDs 11 and 12 are unregistered peers, which all share one limit.
 		i.Frame(11, frameWithEntryBytes(peerQueuedBytesMax))
 		go func() {
@@ -56,16 +59,19 @@ func TestFrameLimiterIsolatesPeers(t *testing.T) {
 			through.Add(10)
 		}()
 		synctest.Wait()
+
 		if through.Load() != 0 || len(done[1]) != 1 || len(done[2]) != 2 || len(done[11]) != 1 {
 			t.Fatalf(
 				"over-limit counter = %d, frames by peer = %v, want 0, and 1, 2 and 1 frames from peers 1, "+
 					"2 and 11", through.Load(), done)
 		}
+
 		done[1][0]()
 		synctest.Wait()
 		if n := through.Load(); n != 3 {
 			t.Fatalf("%d blocked frames were delivered after peer 1's frame was released, want 3", n)
 		}
+
 		done[11][0]()
 		// Advance synctest's fake clock, so that the rate limit for unknown peers admits the next
 		// frame.
@@ -74,11 +80,13 @@ func TestFrameLimiterIsolatesPeers(t *testing.T) {
 		if through.Load() != 13 {
 			t.Fatal("unknown peer 12's frame is still blocked after peer 11's was released, want it delivered")
 		}
+
 		for _, all := range [][]func(){done[1][1:], done[2], done[12]} {
 			for _, f := range all {
 				f()
 			}
 		}
+
 		if len(i.queuedBytesByPeer) != 0 {
 			t.Errorf("queued bytes after all frames were released = %v, want none", i.queuedBytesByPeer)
 		}
@@ -113,10 +121,12 @@ func TestFrameLimiterSplitsLargeFrameInOrder(t *testing.T) {
 			len(got.GetControls()) > 0 && len(f.GetEnvelopes()) > 0 {
 			t.Error("subframes are out of order, want heartbeats, then envelopes, then controls")
 		}
+
 		got.Heartbeats = append(got.Heartbeats, f.GetHeartbeats()...)
 		got.Envelopes = append(got.Envelopes, f.GetEnvelopes()...)
 		got.Controls = append(got.Controls, f.GetControls()...)
 		got.Traces = append(got.Traces, f.GetTraces()...)
+
 		for _, tr := range f.GetTraces() {
 			if !slices.ContainsFunc(f.GetEnvelopes(), func(e *raftv1.Envelope) bool {
 				return e.GetGroupId() == tr.GetGroupId()
@@ -124,18 +134,22 @@ func TestFrameLimiterSplitsLargeFrameInOrder(t *testing.T) {
 				t.Errorf("trace context of group %d is not in the same subframe as its envelope", tr.GetGroupId())
 			}
 		}
+
 		if rep := f.GetReport(); rep != nil {
 			reports = append(reports, rep)
 		}
+
 		hand(from, f, then)
 		then()
 	}
+
 	f := &raftv1.Frame{Header: &raftv1.Header{FromNode: 1}, Report: &raftv1.NodeReport{LedCount: 3000}}
 	for n := range uint64(3000) {
 		f.Heartbeats = append(f.Heartbeats, &raftv1.GroupHeartbeat{GroupId: n})
 		f.Envelopes = append(f.Envelopes, &raftv1.Envelope{GroupId: n})
 		f.Controls = append(f.Controls, &raftv1.Control{GroupId: n})
 	}
+
 	f.Traces = []*raftv1.TraceContext{{GroupId: 1}, {GroupId: 1000}, {GroupId: 1001}, {GroupId: 2999}}
 	i.Frame(1, f)
 	if !slices.Equal(got.GetHeartbeats(), f.GetHeartbeats()) || !slices.Equal(got.GetEnvelopes(), f.GetEnvelopes()) ||
@@ -148,6 +162,7 @@ func TestFrameLimiterSplitsLargeFrameInOrder(t *testing.T) {
 	if len(done[1]) != 3*12 {
 		t.Errorf("frame was split into %d subframes, want 36", len(done[1]))
 	}
+
 	small := &raftv1.Frame{Controls: f.GetControls()[:1], Traces: []*raftv1.TraceContext{{GroupId: 1}}}
 	if all := splitFrame(small); len(all) != 1 || all[0] != small {
 		t.Errorf("splitFrame(small frame) = %d frames, want only the original frame", len(all))
@@ -162,17 +177,21 @@ func TestFrameLimiterThrottlesUnknownPeers(t *testing.T) {
 		for range 100 {
 			i.Frame(1, frameWithEntryBytes(unknownPeersBytesPerSecond/10))
 		}
+
 		if d := time.Since(began); d != 0 {
 			t.Errorf("frames from a known peer were delayed by %v, want 0", d)
 		}
+
 		// Unknown peers send 21 frames. The first is not delayed, and the rate limit delays each of
 		// the others by 0.1 s.
 		for n := range uint64(21) {
 			i.Frame(11+n%2, frameWithEntryBytes(unknownPeersBytesPerSecond/10))
 		}
+
 		if d := time.Since(began); d < 2*time.Second || d > 2*time.Second+time.Millisecond*10 {
 			t.Errorf("frames from unknown peers took %v, want 2s", d)
 		}
+
 		ctx, stop := context.WithCancel(t.Context())
 		i.ctx = ctx
 		go i.Frame(11, frameWithEntryBytes(1))

@@ -22,6 +22,7 @@ func FuzzParseBootstrap(f *testing.F) {
 	} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, s string) {
 		set, err := ParseBootstrap(s)
 		if err != nil {
@@ -30,6 +31,7 @@ func FuzzParseBootstrap(f *testing.F) {
 			}
 			return
 		}
+
 		canonical := FormatBootstrap(set)
 		again, err := ParseBootstrap(canonical)
 		if err != nil || !maps.Equal(again, set) || FormatBootstrap(again) != canonical {
@@ -39,6 +41,7 @@ func FuzzParseBootstrap(f *testing.F) {
 		if len(set) == 0 || set[0] != "" {
 			t.Errorf("ParseBootstrap(%q) = %v, want a non-empty list without node 0", s, set)
 		}
+
 		for id, addr := range set {
 			checkBootstrapConfig(t, Config{
 				ID:         id,
@@ -63,9 +66,11 @@ func checkBootstrapConfig(t *testing.T, c Config) {
 		}
 		return
 	}
+
 	if len(c.Bootstrap) > bootstrapNodesMax {
 		t.Errorf("Validate() accepted %d bootstrap nodes, want at most %d", len(c.Bootstrap), bootstrapNodesMax)
 	}
+
 	byAddr := map[string]raftcore.NodeID{}
 	for id, addr := range c.Bootstrap {
 		_, port, err := net.SplitHostPort(addr)

@@ -44,10 +44,12 @@ func (n *Node) Handover(ctx context.Context) error {
 	if !n.actorsStarted.Load() {
 		return nil
 	}
+
 	n.core.Leave()
 	begin := time.Now()
 	moved := 0
 	var lastErr error
+
 	for {
 		led := n.raftGroupsToHandOver()
 		if len(led) == 0 {
@@ -55,6 +57,7 @@ func (n *Node) Handover(ctx context.Context) error {
 				"node", n.ID(), "groups", moved, "took", time.Since(begin).Round(time.Millisecond))
 			return nil
 		}
+
 		for len(led) > 0 && ctx.Err() == nil {
 			part := led[:min(len(led), concurrentLeaderTransfersMax)]
 			led = led[len(part):]
@@ -64,6 +67,7 @@ func (n *Node) Handover(ctx context.Context) error {
 				lastErr = err
 			}
 		}
+
 		// Before retrying, wait one heartbeat interval so that lagging followers can catch up.
 		select {
 		case <-ctx.Done():
@@ -87,6 +91,7 @@ func (n *Node) WaitUntilSafeToStop(ctx context.Context) error {
 	if !n.actorsStarted.Load() {
 		return nil
 	}
+
 	var stop rollout.StopChecker
 	for round := 0; ; round++ {
 		// Do not let ctx cancel stop.Check. A canceled check would report a failed query, and hide
@@ -99,6 +104,7 @@ func (n *Node) WaitUntilSafeToStop(ctx context.Context) error {
 		if round%stopChecksBetweenLogLines == 0 {
 			n.cfg.Logger.Info("delaying the shutdown", "node", n.ID(), "waiting", reason)
 		}
+
 		select {
 		case <-ctx.Done():
 			return errors.Join(reason, ctx.Err())
@@ -119,6 +125,7 @@ func (n *Node) raftGroupsToHandOver() (led []raftcore.GroupID) {
 	live := n.core.Liveness()
 	self := n.ID()
 	stays := func(id raftcore.NodeID) bool { return id != self && live.Alive(id) && !live.Leaving(id) }
+
 	for _, g := range t.Groups() {
 		h, _ := t.Hosted(g)
 		s := h.Board.Load()
@@ -126,6 +133,7 @@ func (n *Node) raftGroupsToHandOver() (led []raftcore.GroupID) {
 			led = append(led, g)
 		}
 	}
+
 	return led
 }
 
@@ -136,6 +144,7 @@ func (n *Node) transferLeaderships(ctx context.Context, groups []raftcore.GroupI
 	for _, g := range groups {
 		n.core.Dispatch(dispatch.Routed{Group: g, Msg: &actors.TransferLeadership{Reply: ends}})
 	}
+
 	for range groups {
 		select {
 		case err := <-ends:
@@ -148,6 +157,7 @@ func (n *Node) transferLeaderships(ctx context.Context, groups []raftcore.GroupI
 			return moved, lastErr
 		}
 	}
+
 	return moved, lastErr
 }
 

@@ -23,6 +23,7 @@ func encodeBatch(p recordbatch.Producer, values ...string) []byte {
 	for _, v := range values {
 		rs = append(rs, recordbatch.Record{Value: []byte(v), TimestampMillis: 1})
 	}
+
 	b, err := recordbatch.Encode(nil, p, rs)
 	if err != nil {
 		panic(err)
@@ -51,6 +52,7 @@ func (s *hostileClient) invalidAppendCases() (all []invalidInputCase) {
 				"LogService.Append", input, s.followerID, func() error { return s.sendOnAppendStream(it()) },
 			})
 	}
+
 	good := encodeBatch(recordbatch.None, "x")
 	batch := func(input string, b []byte) {
 		add(input, func() *multiraftv1.AppendItem { return newAppendItem(s.topicID, 0, b) })
@@ -69,6 +71,7 @@ func (s *hostileClient) invalidAppendCases() (all []invalidInputCase) {
 			Content: &multiraftv1.AppendItem_Records{Records: &multiraftv1.RecordList{}},
 		}
 	})
+
 	batch("bytes that are no batch", []byte("hello"))
 	batch("half a batch", good[:len(good)/2])
 	flipped := bytes.Clone(good)
@@ -117,6 +120,7 @@ func (s *hostileClient) sendOnAppendStream(items ...*multiraftv1.AppendItem) err
 			items[i] = &multiraftv1.AppendItem{}
 		}
 	}
+
 	rpc, err := s.logClient().Append(s.ctx)
 	if err != nil {
 		return err
@@ -127,6 +131,7 @@ func (s *hostileClient) sendOnAppendStream(items ...*multiraftv1.AppendItem) err
 	if err := rpc.CloseSend(); err != nil {
 		return err
 	}
+
 	resp, err := rpc.Recv()
 	if err != nil {
 		return err
@@ -134,10 +139,12 @@ func (s *hostileClient) sendOnAppendStream(items ...*multiraftv1.AppendItem) err
 	if _, err := rpc.Recv(); !errors.Is(err, io.EOF) {
 		return errors.Join(errors.New("the stream did not end after its results"), err)
 	}
+
 	e := resp.GetResults()[0].GetError()
 	if e == nil {
 		return nil
 	}
+
 	st, err := status.New(codes.Code(e.GetCode()), e.GetMessage()).WithDetails(
 		&errdetails.ErrorInfo{Reason: e.GetReason()})
 	if err != nil {
@@ -155,12 +162,14 @@ func (s *hostileClient) invalidReadCases() (all []invalidInputCase) {
 			for err == nil {
 				_, err = rpc.Recv()
 			}
+
 			if errors.Is(err, io.EOF) {
 				return nil
 			}
 			return err
 		}})
 	}
+
 	offset := func(o int64) func(*multiraftv1.ReadRequest) {
 		return func(r *multiraftv1.ReadRequest) { r.From = &multiraftv1.ReadRequest_Offset{Offset: o} }
 	}
@@ -184,12 +193,14 @@ func (s *hostileClient) invalidReadCases() (all []invalidInputCase) {
 	add("responses of 1 byte", func(r *multiraftv1.ReadRequest) { r.MaxBytes = 1 })
 	add("a topic that is not there", func(r *multiraftv1.ReadRequest) { r.TopicId = 99 })
 	add("partition 2^32-1", func(r *multiraftv1.ReadRequest) { r.Partition = math.MaxUint32 })
+
 	describe := func(input string, req *multiraftv1.DescribeRequest) {
 		all = append(all, invalidInputCase{"LogService.Describe", input, s.followerID, func() error {
 			_, err := s.logClient().Describe(s.ctx, req)
 			return err
 		}})
 	}
+
 	named := func(n string) *multiraftv1.DescribeRequest {
 		return &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: n}}
 	}
@@ -225,6 +236,7 @@ func (s *hostileClient) invalidAdminCases() (all []invalidInputCase) {
 			return err
 		})
 	}
+
 	const id = "sixteen bytes id"
 	create("no name", "", 1, 3, id)
 	create("a name that is a path", "../t", 1, 3, id)
@@ -238,6 +250,7 @@ func (s *hostileClient) invalidAdminCases() (all []invalidInputCase) {
 	create("more replicas than nodes", "u", 1, 4, id)
 	create("a request id of 5 bytes", "u", 1, 3, "short")
 	create("the name of another's topic", "t", 1, 3, id)
+
 	begin := func(input string, offsets ...int64) {
 		add("CreateTopic", input, func() error {
 			_, err := s.adminClient().CreateTopic(s.ctx, &multiraftv1.CreateTopicRequest{
@@ -250,6 +263,7 @@ func (s *hostileClient) invalidAdminCases() (all []invalidInputCase) {
 			return err
 		})
 	}
+
 	begin("first offset -1", -1)
 	begin("first offset 2^60+1", 1<<60+1)
 	begin("a million first offsets", make([]int64, 1_000_000)...)
@@ -259,6 +273,7 @@ func (s *hostileClient) invalidAdminCases() (all []invalidInputCase) {
 			return err
 		})
 	}
+
 	group("group 0", 0)
 	group("a group that is not there", 4711)
 	group("group 2^64-1", math.MaxUint64)
@@ -271,6 +286,7 @@ func (s *hostileClient) invalidAdminCases() (all []invalidInputCase) {
 			return err
 		})
 	}
+
 	status("groups that are not there", []uint64{4711, math.MaxUint64})
 	status("one group 100000 times", sliceOfOnes(metadata.ClusterPartitionsMax))
 	status("one group 100001 times", sliceOfOnes(metadata.ClusterPartitionsMax+1))
@@ -296,11 +312,13 @@ func (s *hostileClient) invalidRegisterNodeCases() (all []invalidInputCase) {
 				ClientAddr:  s.clientAddr(s.secondFollower),
 				PeerAddr:    s.peerAddr(s.secondFollower),
 			}
+
 			mutate(req)
 			_, err := s.adminClient().RegisterNode(s.ctx, req)
 			return err
 		}})
 	}
+
 	add("node 0", func(r *multiraftv1.RegisterNodeRequest) { r.NodeId = 0 })
 	add("another node's id", func(r *multiraftv1.RegisterNodeRequest) { r.NodeId = uint64(s.leader) })
 	add("another store", func(r *multiraftv1.RegisterNodeRequest) { r.StoreId = "another" })

@@ -62,6 +62,7 @@ func startInProcessCluster(t *testing.T, options ...func(*Config)) *inProcessClu
 	if !ready {
 		t.Fatal("CreateTopic() = ready false, want true")
 	}
+
 	topic, err := l.client.Describe(ctx, "t", false)
 	l.must(err)
 	l.partitionRaftGroup = raftcore.GroupID(topic.GetPartitions()[0].GetGroupId())
@@ -108,6 +109,7 @@ func (l *inProcessCluster) assertAppendedRecordsStored() {
 	r, err := l.client.NewReader(l.ctx, "t", client.ReadConfig{})
 	l.must(err)
 	defer r.Close()
+
 	for i := 0; ; i++ {
 		rec, err := r.Next(l.ctx)
 		if errors.Is(err, io.EOF) {
@@ -116,6 +118,7 @@ func (l *inProcessCluster) assertAppendedRecordsStored() {
 			}
 			return
 		}
+
 		l.must(err)
 		if string(rec.Value) != fmt.Sprintf("record %d", i) {
 			l.t.Fatalf(`value at offset %d = %q, want "record %[1]d"`, i, rec.Value)
@@ -130,6 +133,7 @@ func (l *inProcessCluster) replicaStatus(id raftcore.NodeID, g raftcore.GroupID)
 	if !ok {
 		l.t.Fatalf("node %d has no replica of group %d", id, g)
 	}
+
 	s := h.Board.Load()
 	if s == nil {
 		return actors.Status{}
@@ -160,6 +164,7 @@ func (l *inProcessCluster) awaitReplicasInSync() raftGroupStatuses {
 				return r.Leader == 0 || r.Last != r.Applied || r.Applied != all[0].Applied || r.Term != all[0].Term
 			})
 		})
+
 		for id := range l.Nodes {
 			if r := l.replicaStatus(id, g); r.Applied == s[g].Applied && r.Hash != s[g].Hash {
 				l.t.Fatalf("group %d at index %d: log hash on node %d = %x, want %x",
@@ -210,6 +215,7 @@ func (l *inProcessCluster) leaderAndFollower() (leader, follower raftcore.NodeID
 			return leader, id
 		}
 	}
+
 	l.t.Fatal("the partition has no running follower, want at least 1")
 	return 0, 0
 }
@@ -275,6 +281,7 @@ func (l *inProcessCluster) counterValue(id raftcore.NodeID, name, label string) 
 			}
 		})
 	}
+
 	if !known {
 		l.t.Fatalf("node %d has no counter %s with label %q", id, name, label)
 	}

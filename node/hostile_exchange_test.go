@@ -27,21 +27,25 @@ func frameRequest(f *raftv1.Frame) *raftv1.ExchangeRequest {
 func (s *hostileClient) sendOnExchangeStream(to raftcore.NodeID, ms ...*raftv1.ExchangeRequest) (err error) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
+
 	stream, err := s.raftClient(to).Exchange(ctx)
 	if err != nil {
 		return err
 	}
+
 	for _, m := range ms {
 		if err := stream.Send(m); err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
 	}
+
 	if len(ms) == 1 {
 		// The single message is a handshake. The node rejects or acknowledges it in its first
 		// response.
 		_, err = stream.Recv()
 		return err
 	}
+
 	for err == nil {
 		_, err = stream.Recv()
 	}
@@ -74,6 +78,7 @@ func (s *hostileClient) invalidHandshakeCases() (all []invalidInputCase) {
 			return s.sendHandshake(s.follower, h)
 		})
 	}
+
 	shake("a handshake without header", func(h *raftv1.Handshake) { h.Header = nil })
 	shake("another cluster", func(h *raftv1.Handshake) { h.Header.ClusterId = "another" })
 	shake("from node 0", func(h *raftv1.Handshake) { h.Header.FromNode = 0 })
@@ -93,12 +98,14 @@ func (s *hostileClient) invalidHandshakeCases() (all []invalidInputCase) {
 	add("17 nodes that nobody knows", func() error {
 		ctx, cancel := context.WithCancel(s.ctx)
 		defer cancel()
+
 		var last error
 		for id := range uint64(17) {
 			stream, err := raftv1.NewRaftServiceClient(s.dial(s.peerAddr(s.follower))).Exchange(ctx)
 			if err != nil {
 				return err
 			}
+
 			h := s.validHandshake(s.secondFollower, s.follower)
 			h.Header.FromNode = 100 + id
 			h.Header.StartNumber = math.MaxUint64
@@ -106,13 +113,16 @@ func (s *hostileClient) invalidHandshakeCases() (all []invalidInputCase) {
 			if err := stream.Send(handshakeRequest(h)); err != nil {
 				return err
 			}
+
 			_, last = stream.Recv()
 			if last != nil {
 				return last
 			}
 		}
+
 		return nil
 	})
+
 	after := func(input string, ms ...*raftv1.ExchangeRequest) {
 		add(input, func() error {
 			h := s.validHandshake(s.secondFollower, s.follower)
@@ -122,6 +132,7 @@ func (s *hostileClient) invalidHandshakeCases() (all []invalidInputCase) {
 			return s.sendOnExchangeStream(s.follower, append([]*raftv1.ExchangeRequest{handshakeRequest(h)}, ms...)...)
 		})
 	}
+
 	add("nothing in the first message", func() error {
 		return s.sendOnExchangeStream(s.follower, &raftv1.ExchangeRequest{})
 	})
@@ -153,10 +164,12 @@ func (s *hostileClient) sendFrame(from, to raftcore.NodeID, f *raftv1.Frame) err
 	if up {
 		header = s.peerIdentityHeader(from)
 	}
+
 	stream, err := s.raftClient(to).Exchange(s.ctx)
 	if err != nil {
 		return err
 	}
+
 	f.Header = header
 	for _, m := range []*raftv1.ExchangeRequest{
 		handshakeRequest(&raftv1.Handshake{
@@ -171,14 +184,17 @@ func (s *hostileClient) sendFrame(from, to raftcore.NodeID, f *raftv1.Frame) err
 			return err
 		}
 	}
+
 	if err := stream.CloseSend(); err != nil {
 		return err
 	}
+
 	// Read until the stream ends. The receiver may end it early, when the impersonated node
 	// reconnects with its own stream.
 	for err == nil {
 		_, err = stream.Recv()
 	}
+
 	if up {
 		testkit.Eventually(s.t, "the real node has reconnected its Exchange stream", func() bool {
 			return s.Nodes[from].peerTransport.Connected(uint64(to))
@@ -219,6 +235,7 @@ func (f frameCaseBuilder) addEnvelopeCase(
 			ToReplica:   h.GetToReplica(),
 			Term:        b.Term,
 		}
+
 		mutate(e)
 		return f.sendFrame(from(), to(), &raftv1.Frame{Envelopes: []*raftv1.Envelope{e}})
 	}})
@@ -236,6 +253,7 @@ func (f frameCaseBuilder) addHeartbeatCase(
 			ToReplica:   h.GetToReplica(),
 			Term:        b.Term,
 		}
+
 		mutate(e)
 		return f.sendFrame(from(), to(), &raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{e}})
 	}})

@@ -45,6 +45,7 @@ func (l *inProcessCluster) openStreamAsUnknownPeer(ctx context.Context, id uint6
 	stream, err := l.dial(l.peerAddr(1)).NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true},
 		"/multiraft.raft.v1.RaftService/Exchange", grpc.ForceCodecV2(rawCodec{}))
 	l.must(err)
+
 	h := &raftv1.Header{ClusterId: l.Nodes[1].Cluster(), FromNode: id, StartNumber: 1, BootId: make([]byte, 16)}
 	b, err := proto.Marshal(handshakeRequest(&raftv1.Handshake{
 		Header:  h,
@@ -52,6 +53,7 @@ func (l *inProcessCluster) openStreamAsUnknownPeer(ctx context.Context, id uint6
 		ToNode:  1,
 		Version: uint32(raftcore.LatestSupportedVersion),
 	}))
+
 	l.must(err)
 	l.must(stream.SendMsg(b))
 	l.must(stream.RecvMsg(new([]byte)))
@@ -89,6 +91,7 @@ func floodIncompleteHandshakes(l *inProcessCluster, atPeak func()) {
 			conns = append(conns, c)
 		}
 	}
+
 	late := l.counterValue(1, "transport_refused_total", "handshake_timeout")
 	ended := make(chan error, 10)
 	peer := raftv1.NewRaftServiceClient(l.dial(l.peerAddr(1)))
@@ -100,6 +103,7 @@ func floodIncompleteHandshakes(l *inProcessCluster, atPeak func()) {
 			ended <- err
 		}()
 	}
+
 	atPeak()
 	for _, c := range conns {
 		for err := error(nil); err == nil; { // read until the node closes the connection
@@ -107,11 +111,13 @@ func floodIncompleteHandshakes(l *inProcessCluster, atPeak func()) {
 		}
 		l.must(c.Close())
 	}
+
 	for range cap(ended) {
 		if err := <-ended; status.Code(err) != codes.DeadlineExceeded {
 			l.t.Errorf("Exchange() without a handshake = %v, want DeadlineExceeded", err)
 		}
 	}
+
 	if n := l.counterValue(1, "transport_refused_total", "handshake_timeout") - late; n != uint64(cap(ended)) {
 		l.t.Errorf("node counted %d handshake timeouts, want %d", n, cap(ended))
 	}
@@ -121,6 +127,7 @@ func floodUnknownRaftGroups(l *inProcessCluster, atPeak func()) {
 	const groups, perFrame = 1_000_000, 4000
 	ctx, cancel := context.WithCancel(l.ctx)
 	defer cancel()
+
 	x := l.openStreamAsUnknownPeer(ctx, 90)
 	table := len(l.Nodes[1].core.Table().Groups())
 	counted := l.counterValue(1, "router_messages_unknown_group_total", "")
@@ -130,17 +137,21 @@ func floodUnknownRaftGroups(l *inProcessCluster, atPeak func()) {
 	for n := 0; n < groups; n += perFrame {
 		l.must(x.SendMsg(x.encodeHeartbeatFrame(perFrame, func(i int) uint64 { return uint64(1_000_000 + n + i) })))
 	}
+
 	testkit.Eventually(l.t, "all messages for unknown groups are counted", func() bool {
 		return l.counterValue(1, "router_messages_unknown_group_total", "") == counted+groups
 	})
+
 	// The flooding peer never reads the node's "unknown group" replies. The node's send queue
 	// therefore fills, and most replies are dropped.
 	if d := l.counterValue(1, "transport_controls_dropped_total", "queue_full") - dropped; d < groups/2 {
 		l.t.Errorf("node dropped %d control messages to a peer that never reads, want at least %d", d, groups/2)
 	}
+
 	more := x.encodeHeartbeatFrame(perFrame, func(i int) uint64 { return uint64(5_000_000 + i) })
 	end := repeatInBackground(ctx, func(context.Context) { l.must(x.SendMsg(more)) })
 	defer end()
+
 	atPeak()
 	end()
 	after, err := countStoredRaftGroups(l.Nodes[1])
@@ -158,12 +169,14 @@ func floodInvalidHeartbeats(l *inProcessCluster, atPeak func()) {
 	frames := chooseFloodSize(500, 25)
 	ctx, cancel := context.WithCancel(l.ctx)
 	defer cancel()
+
 	refused := func() uint64 {
 		return l.counterValue(1, "raft_messages_refused_total", "node") +
 			l.counterValue(1, "raft_messages_refused_total", "to")
 	}
 	before := refused()
 	var sent sync.WaitGroup
+
 	for i := range uint64(connections) {
 		x := l.openStreamAsUnknownPeer(ctx, 91+i)
 		f := x.encodeHeartbeatFrame(perFrame, func(int) uint64 { return uint64(l.partitionRaftGroup) })
@@ -173,6 +186,7 @@ func floodInvalidHeartbeats(l *inProcessCluster, atPeak func()) {
 			}
 		})
 	}
+
 	atPeak()
 	sent.Wait()
 	testkit.Eventually(l.t, "all flood messages are rejected", func() bool {
@@ -183,10 +197,12 @@ func floodInvalidHeartbeats(l *inProcessCluster, atPeak func()) {
 func floodStreamsOnOneConn(l *inProcessCluster, atPeak func()) {
 	cs, end := l.dialManyRawHTTP2(1, l.clientAddr(1))
 	defer end()
+
 	for range 10_000 {
 		_, err := cs[0].OpenStream(appendPath)
 		l.must(err)
 	}
+
 	refused := 0
 	l.must(cs[0].Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
 		refused = len(seen.StreamOutcomes)
@@ -206,6 +222,7 @@ func floodStreamsOnOneConn(l *inProcessCluster, atPeak func()) {
 func floodStreamsOnManyConns(l *inProcessCluster, atPeak func()) {
 	cs, end := l.dialManyRawHTTP2(chooseFloodSize(100, 10), l.clientAddr(1))
 	defer end()
+
 	shed := l.counterValue(1, "router_shed_total", "call")
 	forEachConn(cs, func(c *guardtest.Client) {
 		for range 900 {
@@ -215,6 +232,7 @@ func floodStreamsOnManyConns(l *inProcessCluster, atPeak func()) {
 			}
 		}
 	})
+
 	want := uint64(len(cs)*900 - 4096 - 8*len(cs))
 	testkit.Eventually(l.t, "the excess calls are rejected", func() bool {
 		return l.counterValue(1, "router_shed_total", "call") >= shed+want
@@ -243,18 +261,22 @@ func floodConnections(l *inProcessCluster, atPeak func()) {
 	clientsBefore, peersBefore := shed()
 	clients, end := l.dialManyRawHTTP2(clientConnectionLimit, l.clientAddr(1))
 	defer end()
+
 	peers, endPeers := l.dialManyRawHTTP2(200, l.peerAddr(1))
 	defer endPeers()
+
 	for _, all := range [][]*guardtest.Client{clients, peers} {
 		for _, c := range all {
 			_ = c.Ping() // fails on connections that the node has closed
 		}
 	}
+
 	testkit.Eventually(l.t, "the excess connections are rejected", func() bool {
 		clients, peers := shed()
 		return clients >= clientsBefore+clientConnectionLimit/4 && peers == peersBefore+200-128
 	})
 	atPeak()
+
 	for what, all := range map[string][]*guardtest.Client{"client": clients[:clientsMin], "peer": peers[:128]} {
 		for i, c := range all {
 			l.must(c.Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
@@ -265,6 +287,7 @@ func floodConnections(l *inProcessCluster, atPeak func()) {
 			}))
 		}
 	}
+
 	operator := l.dial(l.clientAddr(1), grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) {
 		return guardtest.DialTCP(ctx, l.floodSourceIP, to)
 	}))
@@ -289,6 +312,7 @@ func floodStreamResets(l *inProcessCluster, atPeak func()) {
 	flood := func(context.Context) {
 		cs, end := l.dialManyRawHTTP2(1, l.clientAddr(1))
 		defer end()
+
 		for done := false; !done; {
 			for range 100 {
 				id, err := cs[0].OpenStream(appendPath)
@@ -296,18 +320,22 @@ func floodStreamResets(l *inProcessCluster, atPeak func()) {
 					return
 				}
 			}
+
 			l.must(cs[0].Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
 				done = seen.Closed
 				return true
 			}))
 		}
 	}
+
 	flood(l.ctx)
 	testkit.Eventually(l.t, "the stream reset flood is counted", func() bool {
 		return l.counterValue(1, "router_shed_total", "resets") > shed
 	})
+
 	stop := repeatInBackground(l.ctx, flood)
 	defer stop()
+
 	atPeak()
 	stop()
 }
@@ -338,6 +366,7 @@ func (l *inProcessCluster) sendIncompleteRequests(c *guardtest.Client, path stri
 		if err == nil {
 			err = c.Send(id, guardtest.GRPCLengthPrefix(false, size), false)
 		}
+
 		if err == nil {
 			// Wait for the server to enlarge the flow control window, which gRPC does once it knows
 			// the message size.
@@ -345,6 +374,7 @@ func (l *inProcessCluster) sendIncompleteRequests(c *guardtest.Client, path stri
 				return seen.Closed || seen.WindowIncrementByStream[id] >= size-8<<20
 			})
 		}
+
 		if err != nil || c.Send(id, content, false) != nil {
 			return // the node closed the connection to free memory
 		}
@@ -356,6 +386,7 @@ func floodWithEmptyAppends(l *inProcessCluster, atPeak func()) {
 	for i := range empty {
 		empty[i] = []byte{0x0a, 0}[i%2] // each byte pair encodes one empty AppendItem
 	}
+
 	conn := l.dial(l.clientAddr(1))
 	send := func(ctx context.Context) {
 		stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, appendPath,
@@ -366,6 +397,7 @@ func floodWithEmptyAppends(l *inProcessCluster, atPeak func()) {
 		if err == nil || errors.Is(err, io.EOF) {
 			err = stream.RecvMsg(new([]byte))
 		}
+
 		// The expected code is Internal. Unavailable is accepted too: the node limits the total
 		// size of the requests that it is still receiving, and these concurrent large requests may
 		// exceed that limit.
@@ -373,12 +405,14 @@ func floodWithEmptyAppends(l *inProcessCluster, atPeak func()) {
 			l.t.Errorf("Append(flood of empty items) = %v, want Internal or Unavailable", err)
 		}
 	}
+
 	var ends []func()
 	for range chooseFloodSize(16, 1) {
 		end := repeatInBackground(l.ctx, send)
 		defer end()
 		ends = append(ends, end)
 	}
+
 	atPeak()
 	for _, end := range ends {
 		end()
@@ -393,12 +427,14 @@ func floodCompressionBombs(l *inProcessCluster, atPeak func()) {
 		From:    &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_END},
 		Follow:  true,
 	})
+
 	l.must(err)
 	req = protowire.AppendBytes(protowire.AppendTag(req, 99, protowire.BytesType), make([]byte, 15<<20))
 	small := gzipBytes(req)
 	refused := l.counterValue(1, "router_shed_total", "inflated")
 	cs, end := l.dialManyRawHTTP2(chooseFloodSize(100, 10), l.clientAddr(1))
 	defer end()
+
 	forEachConn(cs, func(c *guardtest.Client) {
 		for range 10 {
 			id, err := c.OpenStream(readPath, hpack.HeaderField{Name: "grpc-encoding", Value: "gzip"})
@@ -406,6 +442,7 @@ func floodCompressionBombs(l *inProcessCluster, atPeak func()) {
 			l.must(c.Send(id, append(guardtest.GRPCLengthPrefix(true, len(small)), small...), true))
 		}
 	})
+
 	testkit.Eventually(l.t, "the excess compressed requests are rejected", func() bool {
 		return l.counterValue(1, "router_shed_total", "inflated") >= refused+uint64(len(cs)*10-8)
 	})
@@ -419,6 +456,7 @@ func floodSlowReaders(l *inProcessCluster, atPeak func()) {
 		Follow:   true,
 		MaxBytes: 8 << 20,
 	})
+
 	l.must(err)
 	connect := func() (cs []*guardtest.Client, end func()) {
 		cs, end = l.dialManyRawHTTP2(chooseFloodSize(40, 4), l.clientAddr(1), http2.Setting{
@@ -435,24 +473,29 @@ func floodSlowReaders(l *inProcessCluster, atPeak func()) {
 		})
 		return cs, end
 	}
+
 	severed := l.counterValue(1, "router_shed_total", "stalled_reader")
 	_, end := connect()
 	defer end()
+
 	testkit.Eventually(l.t, "a stalled reader is disconnected", func() bool {
 		return l.counterValue(1, "router_shed_total", "stalled_reader") > severed
 	})
 	_, endMore := connect()
 	defer endMore()
+
 	testkit.Eventually(l.t, "the node buffers over 24 MiB for clients", func() bool {
 		return l.Nodes[1].grpcServices.HeldBytes() > 24<<20
 	})
 	atPeak()
+
 	// During the flood, the node must still serve a client that reads its responses.
 	rpc, err := multiraftv1.NewLogServiceClient(l.dial(l.clientAddr(1))).Read(l.ctx, &multiraftv1.ReadRequest{
 		TopicId: l.slowReaderTopicID,
 		From:    &multiraftv1.ReadRequest_Offset{},
 	})
 	l.must(err)
+
 	for next := int64(0); ; {
 		resp, err := rpc.Recv()
 		if errors.Is(err, io.EOF) {
@@ -461,6 +504,7 @@ func floodSlowReaders(l *inProcessCluster, atPeak func()) {
 			}
 			return
 		}
+
 		l.must(err)
 		next = resp.GetNextOffset()
 	}
@@ -471,6 +515,7 @@ func floodAppendsWithoutReading(l *inProcessCluster, atPeak func()) {
 	for i := range uint64(1000) { // each item fails immediately, because the topic is unknown
 		req.Items = append(req.Items, &multiraftv1.AppendItem{RequestId: i, TopicId: 99})
 	}
+
 	b, err := guardtest.EncodeMessage(req)
 	l.must(err)
 	cs, end := l.dialManyRawHTTP2(chooseFloodSize(50, 4), l.clientAddr(1), http2.Setting{
@@ -478,6 +523,7 @@ func floodAppendsWithoutReading(l *inProcessCluster, atPeak func()) {
 		Val: 1,
 	})
 	defer end()
+
 	forEachConn(cs, func(c *guardtest.Client) {
 		for range 40 {
 			id, err := c.OpenStream(appendPath)
@@ -487,6 +533,7 @@ func floodAppendsWithoutReading(l *inProcessCluster, atPeak func()) {
 			}
 		}
 	})
+
 	testkit.Eventually(l.t, "the node buffers over 24 MiB for clients", func() bool {
 		return l.Nodes[1].grpcServices.HeldBytes() > 24<<20
 	})
@@ -501,9 +548,11 @@ func floodOversizedHeaders(l *inProcessCluster, atPeak func()) {
 		}
 		return all
 	}
+
 	for _, addr := range []string{l.clientAddr(1), l.peerAddr(1)} {
 		cs, end := l.dialManyRawHTTP2(1, addr)
 		defer end()
+
 		for range 10 { // each stream has more than 8 KiB of headers
 			id, err := cs[0].OpenStream(appendPath, headers(100)...)
 			l.must(err)
@@ -511,10 +560,12 @@ func floodOversizedHeaders(l *inProcessCluster, atPeak func()) {
 				return seen.StreamOutcomes[id] == "RST FRAME_SIZE_ERROR"
 			}))
 		}
+
 		_, err := cs[0].OpenStream(appendPath, hpack.HeaderField{Name: "x-long", Value: strings.Repeat("x", 9000)})
 		l.must(err)
 		l.must(cs[0].Await(l.ctx, isConnClosed))
 	}
+
 	long := headers(10_000) // 1 MiB, in about 60 CONTINUATION frames
 	stop := repeatInBackground(l.ctx, func(context.Context) {
 		cs, end := l.dialManyRawHTTP2(1, l.clientAddr(1))
@@ -523,6 +574,7 @@ func floodOversizedHeaders(l *inProcessCluster, atPeak func()) {
 		l.must(cs[0].Await(l.ctx, isConnClosed))
 	})
 	defer stop()
+
 	atPeak()
 	stop()
 }
@@ -539,6 +591,7 @@ func floodPings(l *inProcessCluster, atPeak func()) {
 		}))
 		stop()
 	}
+
 	stop := repeatInBackground(l.ctx, func(context.Context) {
 		cs, end := l.dialManyRawHTTP2(1, l.clientAddr(1))
 		for range 100 {
@@ -547,6 +600,7 @@ func floodPings(l *inProcessCluster, atPeak func()) {
 		end()
 	})
 	defer stop()
+
 	atPeak()
 	stop()
 }

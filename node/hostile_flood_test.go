@@ -72,6 +72,7 @@ func TestFloodsUseBoundedMemory(t *testing.T) {
 	l := startInProcessCluster(t, withOnDiskStore(t), func(cfg *Config) { cfg.ElectionTimeout = 2 * time.Second })
 	l.createSlowReaderTopic()
 	l.runNormalClient(func() {})
+
 	before := liveHeapBytes()
 	for i, f := range floodCases() {
 		// Use a new source address for each flood, because the node's limits are per host.
@@ -80,11 +81,13 @@ func TestFloodsUseBoundedMemory(t *testing.T) {
 			outer := l.t
 			l.t = t
 			defer func() { l.t = outer }()
+
 			testkit.Eventually(l.t, "the previous flood's memory is freed", func() bool {
 				return liveHeapBytes()-before < retainedHeapBytesMax
 			})
 			began := time.Now()
 			var cost int64
+
 			held := false
 			f.run(l, func() {
 				cost = (liveHeapBytes() - before) >> 20
@@ -93,6 +96,7 @@ func TestFloodsUseBoundedMemory(t *testing.T) {
 					held = true
 				})
 			})
+
 			if !held {
 				t.Fatal("the flood ended without a heap measurement at its peak")
 			}
@@ -102,6 +106,7 @@ func TestFloodsUseBoundedMemory(t *testing.T) {
 			t.Logf("%v; at its worst %d MiB; others went on", time.Since(began).Round(time.Millisecond), cost)
 		})
 	}
+
 	testkit.Eventually(l.t, "the memory of all floods is freed", func() bool {
 		return liveHeapBytes()-before < retainedHeapBytesMax
 	})
@@ -134,12 +139,15 @@ func (l *inProcessCluster) runNormalClient(measure func()) {
 	cl, err := client.Open(client.Config{Addrs: []string{l.clientAddr(1), l.clientAddr(2), l.clientAddr(3)}})
 	l.must(err)
 	defer func() { l.must(cl.Close()) }()
+
 	whole := l.client
 	l.client = cl
 	defer func() { l.client = whole }()
+
 	for range appends {
 		l.appendRecord()
 	}
+
 	measure()
 	l.assertNormalClientIsServed()
 	l.assertAppendedRecordsStored()
@@ -152,6 +160,7 @@ func (l *inProcessCluster) createSlowReaderTopic() {
 	id, _, err := l.client.CreateTopic(l.ctx, "big", 1, 3)
 	l.must(err)
 	l.slowReaderTopicID = id
+
 	p, err := l.client.NewProducer(l.ctx, "big", client.ProducerConfig{})
 	l.must(err)
 	for range 20 {
@@ -172,6 +181,7 @@ func (l *inProcessCluster) dialManyRawHTTP2(
 		l.must(err)
 		all = append(all, c)
 	}
+
 	return all, func() {
 		for _, c := range all {
 			_ = c.Close() // the node may have closed the connection already
@@ -197,6 +207,7 @@ func repeatInBackground(ctx context.Context, f func(context.Context)) (end func(
 			f(ctx)
 		}
 	})
+
 	return func() {
 		cancel()
 		wg.Wait()

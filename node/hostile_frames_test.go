@@ -44,6 +44,7 @@ func (s *hostileClient) harmfulRaftMessageCases() (all []invalidInputCase) {
 			h.FromReplica = 99
 			h.Commit = 1000
 		})
+
 	f.addHeartbeatCase("a heartbeat for another replica", s.leaderID, s.followerID, func(h *raftv1.GroupHeartbeat) {
 		h.ToReplica = 7
 	})
@@ -55,6 +56,7 @@ func (s *hostileClient) harmfulRaftMessageCases() (all []invalidInputCase) {
 		e.Index = math.MaxUint64
 		e.Context = []byte("CampaignTransfer")
 	})
+
 	f.addCaseFromLeader("a vote in term 2^64-1, by transfer", func(e *raftv1.Envelope) {
 		e.Type = kindVote
 		e.Term = math.MaxUint64
@@ -62,6 +64,7 @@ func (s *hostileClient) harmfulRaftMessageCases() (all []invalidInputCase) {
 		e.Index = math.MaxUint64
 		e.Context = []byte("CampaignTransfer")
 	})
+
 	f.addCaseFromLeader("a vote in a term 2^32+1 ahead", func(e *raftv1.Envelope) {
 		e.Type, e.Term = kindVote, e.GetTerm()+excessiveTermIncrease
 	})
@@ -71,6 +74,7 @@ func (s *hostileClient) harmfulRaftMessageCases() (all []invalidInputCase) {
 			Term:  e.GetTerm(),
 		})
 	})
+
 	f.addCaseFromLeader("an append at index 2^64-2", func(e *raftv1.Envelope) {
 		e.Type, e.Index, e.LogTerm, e.Commit, e.Entries =
 			kindAppend, math.MaxUint64-1, 1, math.MaxUint64, []*raftv1.LogEntry{{Index: 5, Term: 1}}
@@ -87,11 +91,13 @@ func (s *hostileClient) harmfulRaftMessageCases() (all []invalidInputCase) {
 			kindVoteResponse, true, uint64(s.replicaStatus(s.follower, s.partitionRaftGroup).Applied), e.GetTerm()+1
 		e.Term++
 	})
+
 	f.addCaseFromLeader("a granted vote that says an entry is committed", func(e *raftv1.Envelope) {
 		e.Type = kindVoteResponse
 		e.Commit = 1
 		e.CommitTerm = 1
 	})
+
 	f.addCaseFromLeader("a vote with a reject hint", func(e *raftv1.Envelope) {
 		e.Type = kindVote
 		e.RejectHint = 1
@@ -102,6 +108,7 @@ func (s *hostileClient) harmfulRaftMessageCases() (all []invalidInputCase) {
 		e.Index = 1
 		e.LogTerm = 1
 	})
+
 	f.addCaseFromLeader("an order of this node to itself", func(e *raftv1.Envelope) {
 		e.Type = raftv1.MessageType_MESSAGE_TYPE_UNSPECIFIED
 	})
@@ -121,6 +128,7 @@ func (s *hostileClient) casesThatWouldPanicRaft() (all []invalidInputCase) {
 		e.Index = 9
 		e.LogTerm = 9
 	})
+
 	f.addCaseFromLeader("an append that skips its first entry", func(e *raftv1.Envelope) {
 		s.convertToAppendEntries(e, &raftv1.LogEntry{Index: 1_000_000, Term: e.GetTerm()})
 	})
@@ -129,6 +137,7 @@ func (s *hostileClient) casesThatWouldPanicRaft() (all []invalidInputCase) {
 			h.Response = true
 			h.Context = make([]byte, 7)
 		})
+
 	f.addHeartbeatCase("a read round of 1 byte", s.leaderID, s.followerID, func(h *raftv1.GroupHeartbeat) {
 		h.Context = make([]byte, 1)
 	})
@@ -141,6 +150,7 @@ func (s *hostileClient) casesThatWouldPanicRaft() (all []invalidInputCase) {
 			Data:  []byte{0xff},
 		})
 	})
+
 	f.addCaseFromLeader("an entry that is empty", func(e *raftv1.Envelope) {
 		s.convertToAppendEntries(e, &raftv1.LogEntry{})
 	})
@@ -202,6 +212,7 @@ func (s *hostileClient) malformedFrameCases() (all []invalidInputCase) {
 			Term:  e.GetTerm() + 1,
 		})
 	})
+
 	f.addCaseFromLeader("an entry of unknown type", func(e *raftv1.Envelope) {
 		s.convertToAppendEntries(e, &raftv1.LogEntry{
 			Index: uint64(s.replicaStatus(s.follower, s.partitionRaftGroup).Last) + 1,
@@ -209,6 +220,7 @@ func (s *hostileClient) malformedFrameCases() (all []invalidInputCase) {
 			Type:  99,
 		})
 	})
+
 	f.addCaseFromLeader("a snapshot without voters", func(e *raftv1.Envelope) {
 		convertToSnapshotMessage(e, &raftv1.ConfState{Learners: []uint64{1}})
 	})
@@ -262,6 +274,7 @@ func (s *hostileClient) inconsistentRaftMessageCases() (all []invalidInputCase) 
 		e.Type = kindVote
 		e.GroupId = math.MaxUint64
 	})
+
 	control := func(input string, c *raftv1.Control) {
 		all = append(all, invalidInputCase{"RaftService.Exchange", input, s.followerID, func() error {
 			return s.sendFrame(s.leader, s.follower, &raftv1.Frame{
@@ -270,6 +283,7 @@ func (s *hostileClient) inconsistentRaftMessageCases() (all []invalidInputCase) 
 			})
 		}})
 	}
+
 	g := uint64(s.partitionRaftGroup)
 	control("a control that says the group is unknown", &raftv1.Control{
 		Kind:    raftv1.Control_KIND_GROUP_UNKNOWN,
@@ -280,6 +294,7 @@ func (s *hostileClient) inconsistentRaftMessageCases() (all []invalidInputCase) 
 		GroupId:   g,
 		ReplicaId: 1,
 	})
+
 	st := s.replicaStatus(s.follower, s.partitionRaftGroup)
 	control("a control that says the group goes quiet, of another term", &raftv1.Control{
 		Kind:    raftv1.Control_KIND_QUIESCE,
@@ -287,12 +302,14 @@ func (s *hostileClient) inconsistentRaftMessageCases() (all []invalidInputCase) 
 		Term:    st.Term + 1,
 		Commit:  uint64(st.Commit),
 	})
+
 	control("a control that says the group goes quiet, of entries that are not here", &raftv1.Control{
 		Kind:    raftv1.Control_KIND_QUIESCE,
 		GroupId: g,
 		Term:    st.Term,
 		Commit:  math.MaxUint64,
 	})
+
 	control("a control that says the group may not be quiet", &raftv1.Control{
 		Kind:    raftv1.Control_KIND_WAKE,
 		GroupId: g,

@@ -113,6 +113,7 @@ func (rawCodec) Unmarshal(mem.BufferSlice, any) error { return nil }
 func (s *hostileClient) callWithRawBytes(addr, method string, b []byte) error {
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
+
 	stream, err := s.cachedConn(addr).NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, method,
 		grpc.ForceCodecV2(rawCodec{}))
 	if err != nil {
@@ -124,9 +125,11 @@ func (s *hostileClient) callWithRawBytes(addr, method string, b []byte) error {
 	if err := stream.CloseSend(); err != nil {
 		return err
 	}
+
 	for err == nil {
 		err = stream.RecvMsg(new([]byte))
 	}
+
 	if errors.Is(err, io.EOF) {
 		return nil
 	}
@@ -149,6 +152,7 @@ func (s *hostileClient) sendCompressionBomb(addr, method string) error {
 
 	c := guardtest.NewClient(conn)
 	defer c.Close()
+
 	id, err := c.OpenStream(method, hpack.HeaderField{Name: "grpc-encoding", Value: "gzip"})
 	if err != nil {
 		return err
@@ -156,6 +160,7 @@ func (s *hostileClient) sendCompressionBomb(addr, method string) error {
 	if err := c.Send(id, append(guardtest.GRPCLengthPrefix(true, len(bomb)), bomb...), true); err != nil {
 		return err
 	}
+
 	var end string
 	if err := c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
 		end = seen.StreamOutcomes[id]
@@ -163,6 +168,7 @@ func (s *hostileClient) sendCompressionBomb(addr, method string) error {
 	}); err != nil {
 		return err
 	}
+
 	number, text, _ := strings.Cut(end, " ")
 	var code codes.Code
 	if err := code.UnmarshalJSON([]byte(number)); err != nil {
@@ -189,13 +195,16 @@ func (s *hostileClient) casesForEveryRPC() (all []invalidInputCase) {
 			addr = s.peerAddr
 			elsewhere = s.clientAddr
 		}
+
 		var methods []string
 		for _, m := range svc.desc.Methods {
 			methods = append(methods, m.MethodName)
 		}
+
 		for _, m := range svc.desc.Streams {
 			methods = append(methods, m.StreamName)
 		}
+
 		for i, m := range methods {
 			rpc := svc.name + "." + m
 			path := "/" + svc.desc.ServiceName + "/" + m
@@ -209,6 +218,7 @@ func (s *hostileClient) casesForEveryRPC() (all []invalidInputCase) {
 				return s.callWithRawBytes(addr(s.follower), path, make([]byte, 20<<20))
 			})
 			add(compressionBombInputName, func() error { return s.sendCompressionBomb(addr(s.follower), path) })
+
 			if i == 0 {
 				add(wrongListenerInputName, func() error {
 					return s.callWithRawBytes(elsewhere(s.follower), path, nil)

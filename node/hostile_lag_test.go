@@ -20,11 +20,13 @@ func (s *hostileClient) invalidMeasureLagCases() (all []invalidInputCase) {
 			return err
 		}})
 	}
+
 	ask("groups that are not there, or have no records",
 		[]*multiraftv1.LagQuestion{{}, {GroupId: 4711}, {GroupId: math.MaxUint64}, {GroupId: 1}},
 		func(a []*multiraftv1.LagAnswer) bool {
 			return len(a) == 4 && a[0].End == nil && a[1].End == nil && a[2].End == nil && a[3].GetEnd() == 0
 		})
+
 	first := int64(math.MinInt64)
 	last := int64(math.MaxInt64)
 	ask("offsets -2^63 and 2^63-1",
@@ -34,6 +36,7 @@ func (s *hostileClient) invalidMeasureLagCases() (all []invalidInputCase) {
 		}, func(a []*multiraftv1.LagAnswer) bool {
 			return len(a) == 2 && a[0].GetNext() == 0 && a[0].GetTimeMs() > 0 && a[1].GetNext() == a[1].GetEnd()
 		})
+
 	ask("1501 questions", make([]*multiraftv1.LagQuestion, 1501), nil)
 	return all
 }

@@ -42,6 +42,7 @@ func TestListenersAdvertiseHTTP2Limits(t *testing.T) {
 				if len(seen.Settings) == 0 {
 					return false
 				}
+
 				for id, v := range want {
 					if seen.Settings[id] != v {
 						t.Errorf("listener %s: HTTP/2 setting %v = %d, want %d", addr, id, seen.Settings[id], v)
@@ -58,10 +59,13 @@ func TestListenersAdvertiseHTTP2Limits(t *testing.T) {
 type endlessZerosCompressor struct{ decompressedBytes atomic.Int64 }
 
 func (*endlessZerosCompressor) Name() string { return "bomb" }
+
 func (*endlessZerosCompressor) Compress(w io.Writer) (io.WriteCloser, error) {
 	return nil, fmt.Errorf("a bomb does not shrink")
 }
+
 func (b *endlessZerosCompressor) Decompress(io.Reader) (io.Reader, error) { return b, nil }
+
 func (b *endlessZerosCompressor) Read(p []byte) (int, error) {
 	clear(p)
 	b.decompressedBytes.Add(int64(len(p)))
@@ -94,6 +98,7 @@ func TestDecompressionStopsAtLimit(t *testing.T) {
 				}
 				return end != ""
 			}))
+
 			if n := registeredZerosCompressor.decompressedBytes.Load() - before; n < 16<<20 || n > 32<<20 {
 				t.Errorf("compression bomb to %s was decompressed to %d MiB, want 16 to 32", path, n>>20)
 			}
@@ -119,6 +124,7 @@ func TestInvalidCommitIndexStopsOnlyOneReplica(t *testing.T) {
 			// The failed replica is gone, and its replacement has not started yet.
 			return &actors.Status{}
 		}
+
 		first := shown(group).Replica
 		// Resend the forged heartbeat until the node has stopped (quarantined) the replica. A heartbeat
 		// can be lost, because the real leader reconnects and its stream replaces the forged one.
@@ -126,17 +132,21 @@ func TestInvalidCommitIndexStopsOnlyOneReplica(t *testing.T) {
 			s.sendTooHighCommitIndex(victim)
 			testkit.AdvanceClock(t, 10*time.Millisecond)
 		}
+
 		if shown(raftcore.MetadataGroup).Failure != "" {
 			t.Error(
 				"an invalid commit index also stopped the metadata replica, want only the partition replica stopped")
 		}
+
 		for range 20 {
 			l.appendRecord()
 		}
+
 		testkit.Eventually(l.t, "a replacement replica is a voter", func() bool {
 			now := shown(group)
 			return now.Replica != first && slices.Contains(now.VoterIDs, now.Replica) && !now.Joint
 		})
+
 		after := l.awaitReplicasInSync()
 		if after[group].Applied < before[group].Applied+20 {
 			t.Errorf("20 appends changed the status from %+v to %+v, want at least 20 more entries applied",

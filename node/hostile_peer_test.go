@@ -92,6 +92,7 @@ func (s *hostileClient) invalidAppendEntriesCases() (all []invalidInputCase) {
 			return err
 		}})
 	}
+
 	add("no header", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.Header = nil })
 	for _, row := range s.invalidHeaderMutations() {
 		add(row.input, s.leaderID, func(r *raftv1.AppendEntriesRequest) {
@@ -99,6 +100,7 @@ func (s *hostileClient) invalidAppendEntriesCases() (all []invalidInputCase) {
 			r.LeaderId = r.GetHeader().GetFromReplica()
 		})
 	}
+
 	add("a leader that is not the sender", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.LeaderId++ })
 	add("term 0", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.Term = 0 })
 	add("term 2^64-1", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.Term = math.MaxUint64 })
@@ -118,11 +120,13 @@ func (s *hostileClient) invalidAppendEntriesCases() (all []invalidInputCase) {
 	})
 	add("another leader of this term",
 		func() raftcore.NodeID { return s.secondFollower }, func(*raftv1.AppendEntriesRequest) {})
+
 	entries := func(input string, es func(next, term uint64) []*raftv1.LogEntry) {
 		add(input, s.leaderID, func(r *raftv1.AppendEntriesRequest) {
 			r.Entries = es(r.GetPrevLogIndex()+1, r.GetTerm())
 		})
 	}
+
 	entries("entries with a gap", func(next, term uint64) []*raftv1.LogEntry {
 		return []*raftv1.LogEntry{{Term: term, Index: next}, {Term: term, Index: next + 2}}
 	})
@@ -165,6 +169,7 @@ func (s *hostileClient) invalidRequestVoteCases() (all []invalidInputCase) {
 				LastLogIndex: b.GetPrevLogIndex(),
 				LastLogTerm:  b.GetPrevLogTerm(),
 			}
+
 			mutate(req)
 			resp, err := s.raftClient(s.follower).RequestVote(s.ctx, req)
 			if err == nil && resp.GetVoteGranted() {
@@ -173,6 +178,7 @@ func (s *hostileClient) invalidRequestVoteCases() (all []invalidInputCase) {
 			return err
 		}})
 	}
+
 	add("no header", func(r *raftv1.RequestVoteRequest) { r.Header = nil })
 	for _, row := range s.invalidHeaderMutations() {
 		add(row.input, func(r *raftv1.RequestVoteRequest) {
@@ -180,6 +186,7 @@ func (s *hostileClient) invalidRequestVoteCases() (all []invalidInputCase) {
 			r.CandidateId = r.GetHeader().GetFromReplica()
 		})
 	}
+
 	add("a candidate that is not the sender", func(r *raftv1.RequestVoteRequest) { r.CandidateId++ })
 	add("term 0", func(r *raftv1.RequestVoteRequest) { r.Term = 0 })
 	add("term 2^64-1, by transfer", func(r *raftv1.RequestVoteRequest) {
@@ -188,6 +195,7 @@ func (s *hostileClient) invalidRequestVoteCases() (all []invalidInputCase) {
 		r.LastLogTerm = math.MaxUint64
 		r.LeadershipTransfer = true
 	})
+
 	add("a term 2^32+1 ahead", func(r *raftv1.RequestVoteRequest) { r.Term += excessiveTermIncrease })
 	add("an earlier term", func(r *raftv1.RequestVoteRequest) {
 		r.Term = r.GetTerm() - 2
@@ -235,11 +243,13 @@ func (s *hostileClient) casesImpersonatingStoppedNode() (all []invalidInputCase)
 		ToReplica:   h.GetToReplica(),
 		Term:        s.replicaStatus(s.follower, s.partitionRaftGroup).Term,
 	}
+
 	s.convertToAppendEntries(e, &raftv1.LogEntry{Term: e.GetTerm(), Data: make([]byte, 15<<20)})
 	e.Entries[0].Index = e.GetIndex() + 1
 	all = append(all, invalidInputCase{"RaftService.Exchange", "entries above the limit", s.followerID, func() error {
 		return s.sendFrame(s.secondFollower, s.follower, &raftv1.Frame{Envelopes: []*raftv1.Envelope{e}})
 	}})
+
 	for _, row := range []struct {
 		input  string
 		mutate func(*raftv1.Header)
@@ -257,6 +267,7 @@ func (s *hostileClient) casesImpersonatingStoppedNode() (all []invalidInputCase)
 			row.mutate(h)
 			return h
 		}
+
 		all = append(all,
 			invalidInputCase{"RaftService.AppendEntries", row.input, s.followerID, func() error {
 				_, err := s.raftClient(s.follower).AppendEntries(s.ctx,
@@ -280,6 +291,7 @@ func (s *hostileClient) casesImpersonatingStoppedNode() (all []invalidInputCase)
 				})
 			}})
 	}
+
 	return all
 }
 

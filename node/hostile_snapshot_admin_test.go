@@ -29,12 +29,14 @@ func (s *hostileClient) invalidInstallSnapshotCases() (all []invalidInputCase) {
 			})...)
 		}})
 	}
+
 	one := func(input string, mutate func(*raftv1.InstallSnapshotRequest)) {
 		add(input, func(r *raftv1.InstallSnapshotRequest) []*raftv1.InstallSnapshotRequest {
 			mutate(r)
 			return []*raftv1.InstallSnapshotRequest{r}
 		})
 	}
+
 	one("no header", func(r *raftv1.InstallSnapshotRequest) { r.Header = nil })
 	for _, row := range s.invalidHeaderMutations() {
 		one(row.input, func(r *raftv1.InstallSnapshotRequest) {
@@ -42,6 +44,7 @@ func (s *hostileClient) invalidInstallSnapshotCases() (all []invalidInputCase) {
 			r.LeaderId = r.GetHeader().GetFromReplica()
 		})
 	}
+
 	one("a leader that is not the sender", func(r *raftv1.InstallSnapshotRequest) { r.LeaderId++ })
 	one("term 0", func(r *raftv1.InstallSnapshotRequest) { r.Term = 0 })
 	one("term 2^64-1", func(r *raftv1.InstallSnapshotRequest) { r.Term = math.MaxUint64 })
@@ -93,11 +96,13 @@ func (s *hostileClient) sendSnapshot(rs ...*raftv1.InstallSnapshotRequest) error
 	if err != nil {
 		return err
 	}
+
 	for _, r := range rs {
 		if err := stream.Send(r); err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
 	}
+
 	resp, err := stream.CloseAndRecv()
 	if err == nil && resp.GetSuccess() {
 		return errors.New("it is in force")
@@ -128,10 +133,12 @@ func (s *hostileClient) invalidNodeAdminCases() (all []invalidInputCase) {
 			return err
 		})
 	}
+
 	add("RemoveNode", "a node that has replicas", func() error {
 		_, err := s.adminClient().RemoveNode(s.ctx, &multiraftv1.RemoveNodeRequest{NodeId: uint64(s.secondFollower)})
 		return err
 	})
+
 	join := func(input string, mutate func(*multiraftv1.JoinNodeRequest)) {
 		add("JoinNode", input, func() error {
 			req := &multiraftv1.JoinNodeRequest{
@@ -144,6 +151,7 @@ func (s *hostileClient) invalidNodeAdminCases() (all []invalidInputCase) {
 			return err
 		})
 	}
+
 	join("no store", func(r *multiraftv1.JoinNodeRequest) { r.StoreId = "" })
 	join("no addresses", func(r *multiraftv1.JoinNodeRequest) { r.PeerAddr = "" })
 	join("a store id of 5 MiB", func(r *multiraftv1.JoinNodeRequest) { r.StoreId = strings.Repeat("s", 5<<20) })
@@ -166,6 +174,7 @@ func (s *hostileClient) invalidPartitionAdminCases() (all []invalidInputCase) {
 			return err
 		})
 	}
+
 	move("a topic that is not there", "nobody's", 0, 1)
 	move("a name of 1 MiB", strings.Repeat("n", 1<<20), 0, 1)
 	move("partition 2^32-1", "t", math.MaxUint32, 1)
@@ -175,6 +184,7 @@ func (s *hostileClient) invalidPartitionAdminCases() (all []invalidInputCase) {
 	move("to one node twice", "t", 0, 1, 1)
 	move("to 8 nodes", "t", 0, 1, 2, 3, 4, 5, 6, 7, 8)
 	move("to a million nodes", "t", 0, make([]uint64, 1_000_000)...)
+
 	transfer := func(input, topic string, partition uint32, to uint64) {
 		add("TransferLeader", input, func() error {
 			_, err := s.adminClient().TransferLeader(s.ctx, &multiraftv1.TransferLeaderRequest{
@@ -185,17 +195,20 @@ func (s *hostileClient) invalidPartitionAdminCases() (all []invalidInputCase) {
 			return err
 		})
 	}
+
 	transfer("a topic that is not there", "nobody's", 0, 1)
 	transfer("a name of 1 MiB", strings.Repeat("n", 1<<20), 0, 1)
 	transfer("partition 2^32-1", "t", math.MaxUint32, 1)
 	transfer("to a node that nobody knows", "t", 0, 99)
 	transfer("to node 2^64-1", "t", 0, math.MaxUint64)
+
 	alter := func(input string, req *multiraftv1.AlterTopicRequest) {
 		add("AlterTopic", input, func() error {
 			_, err := s.adminClient().AlterTopic(s.ctx, req)
 			return err
 		})
 	}
+
 	alter("no topic", &multiraftv1.AlterTopicRequest{RetentionMs: new(int64(1))})
 	alter("nothing to change", &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}})
 	alter("topic 2^64-1", &multiraftv1.AlterTopicRequest{
@@ -214,12 +227,14 @@ func (s *hostileClient) invalidPartitionAdminCases() (all []invalidInputCase) {
 		Topic:          &multiraftv1.AlterTopicRequest_Name{Name: "t"},
 		RetentionBytes: new(int64(-1)),
 	})
+
 	set := func(name, value string) *multiraftv1.AlterTopicRequest {
 		return &multiraftv1.AlterTopicRequest{
 			Topic:    &multiraftv1.AlterTopicRequest_Name{Name: "t"},
 			Settings: []*multiraftv1.TopicSetting{{Name: name, Value: &value}},
 		}
 	}
+
 	alter("a setting that nobody knows", set("no.such", "1"))
 	alter("a setting that would have no effect", set("remote.storage.enable", "true"))
 	alter("a setting of 1 MiB", set("segment.ms", strings.Repeat("0", 1<<20)+"1"))
@@ -229,6 +244,7 @@ func (s *hostileClient) invalidPartitionAdminCases() (all []invalidInputCase) {
 			return err
 		})
 	}
+
 	extend("no topic", &multiraftv1.AddPartitionsRequest{Partitions: 5})
 	extend("topic 2^64-1", &multiraftv1.AddPartitionsRequest{
 		Topic:      &multiraftv1.AddPartitionsRequest_TopicId{TopicId: math.MaxUint64},
@@ -243,12 +259,14 @@ func (s *hostileClient) invalidPartitionAdminCases() (all []invalidInputCase) {
 		Topic:      &multiraftv1.AddPartitionsRequest_Name{Name: "t"},
 		Partitions: math.MaxUint32,
 	})
+
 	remove := func(input string, req *multiraftv1.DeleteTopicRequest) {
 		add("DeleteTopic", input, func() error {
 			_, err := s.adminClient().DeleteTopic(s.ctx, req)
 			return err
 		})
 	}
+
 	remove("no topic", &multiraftv1.DeleteTopicRequest{})
 	remove("a topic that is not there", &multiraftv1.DeleteTopicRequest{
 		Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "nobody's"},
@@ -273,6 +291,7 @@ func (s *hostileClient) invalidDeletedTopicCases() (all []invalidInputCase) {
 			return err
 		})
 	}
+
 	undelete("no topic", &multiraftv1.UndeleteTopicRequest{})
 	undelete("topic 2^64-1", &multiraftv1.UndeleteTopicRequest{
 		Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: math.MaxUint64},
@@ -280,12 +299,14 @@ func (s *hostileClient) invalidDeletedTopicCases() (all []invalidInputCase) {
 	undelete("a name of 1 MiB", &multiraftv1.UndeleteTopicRequest{
 		Topic: &multiraftv1.UndeleteTopicRequest_Name{Name: strings.Repeat("n", 1<<20)},
 	})
+
 	keep := func(input string, ms int64) {
 		add("KeepDeletedTopics", input, func() error {
 			_, err := s.adminClient().KeepDeletedTopics(s.ctx, &multiraftv1.KeepDeletedTopicsRequest{KeepMs: ms})
 			return err
 		})
 	}
+
 	keep("-1 ms", -1)
 	keep("2^63-1 ms", math.MaxInt64)
 	return all

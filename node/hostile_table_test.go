@@ -49,22 +49,26 @@ func loadExpectedRejections(t *testing.T) map[string]expectedRejection {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	rows := map[string]expectedRejection{}
 	for line := range strings.Lines(string(page)) {
 		cells := rejectionTableRowPattern.FindStringSubmatch(strings.TrimSpace(line))
 		if cells == nil {
 			continue
 		}
+
 		name := cells[1] + ": " + cells[2]
 		if _, twice := rows[name]; twice {
 			t.Errorf("testdata/hostile.md has two rows for %s", name)
 		}
+
 		answer, counted, _ := strings.Cut(cells[3], "counted as")
 		row := expectedRejection{isRejectedAfterCommit: cells[4] != "-"}
 		row.code, row.reason = firstTwoBacktickedWords(answer)
 		row.counterName, row.counterLabel = firstTwoBacktickedWords(counted)
 		rows[name] = row
 	}
+
 	return rows
 }
 
@@ -122,6 +126,7 @@ func (s caseRunner) runCase(c invalidInputCase, row expectedRejection) error {
 	if row.counterName != "" {
 		counted = s.counterValue(at, row.counterName, row.counterLabel)
 	}
+
 	goesUp := func() bool {
 		return row.counterName == "" || s.counterValue(at, row.counterName, row.counterLabel) > counted
 	}
@@ -150,6 +155,7 @@ func (s caseRunner) runCase(c invalidInputCase, row expectedRejection) error {
 			})
 		}
 	}
+
 	if !goesUp() {
 		return errors.New("it is not counted")
 	}
@@ -172,11 +178,13 @@ func (s caseRunner) runAllCases(
 				c.name(), code, reason, err, s.increasedRejectionCounters(c.targetNode(), counted))
 			continue
 		}
+
 		delete(rows, c.name())
 		testkit.Step(t, c.name(), func(t *testing.T) {
 			outer := s.t
 			s.t = t
 			defer func() { s.t = outer }()
+
 			before, after := s.runCaseRetryingOnElection(c, row)
 			refused++
 			if !row.isRejectedAfterCommit {
@@ -256,9 +264,11 @@ func TestEveryRPCHasInvalidInputCases(t *testing.T) {
 		for _, m := range s.desc.Methods {
 			methods = append(methods, m.MethodName)
 		}
+
 		for _, m := range s.desc.Streams {
 			methods = append(methods, m.StreamName)
 		}
+
 		for _, m := range methods {
 			for _, input := range []string{malformedInputName, oversizedInputName, compressionBombInputName} {
 				if _, ok := rows[fmt.Sprintf("%s.%s: %s", s.name, m, input)]; !ok {
@@ -277,6 +287,7 @@ func TestInvalidRequestsRejectedAsDocumented(t *testing.T) {
 		l := startInProcessCluster(t)
 		s := newHostileClient(l)
 		refused, unchanged := caseRunner{s}.runAllCases(t, s.allCases(), rows)
+
 		// The remaining cases impersonate a node, which must be stopped first. A running node would
 		// reconnect, and its new stream would replace the forged one.
 		s.stopSecondFollower()
@@ -285,6 +296,7 @@ func TestInvalidRequestsRejectedAsDocumented(t *testing.T) {
 		for name := range rows {
 			t.Errorf("nothing tests the row %q of testdata/hostile.md", name)
 		}
+
 		l.assertAppendedRecordsStored()
 		for id := range l.Nodes {
 			n := l.counterValue(id, "router_replicas_failed_total", "") +
@@ -293,6 +305,7 @@ func TestInvalidRequestsRejectedAsDocumented(t *testing.T) {
 				t.Errorf("node %d has %d failed replicas after the invalid requests, want 0", id, n)
 			}
 		}
+
 		t.Logf("%d rows, %d with the documented response, hash chains unchanged after %d",
 			total, refused+more, unchanged+moreUnchanged)
 	})

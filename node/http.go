@@ -23,6 +23,7 @@ func (p *httpHandlers) newHTTPServer() (*http.Server, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { writeHealthProbeResult(w, p.Err()) })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
@@ -31,6 +32,7 @@ func (p *httpHandlers) newHTTPServer() (*http.Server, error) {
 	mux.HandleFunc("GET /readyz/caught-up", func(w http.ResponseWriter, r *http.Request) {
 		writeHealthProbeResult(w, p.checkNodeCaughtUp(r.Context()))
 	})
+
 	serveMetrics := func(w http.ResponseWriter, r *http.Request) {
 		if !p.storeOpened.Load() {
 			writeHealthProbeResult(w, errStoreOpening)
@@ -38,15 +40,18 @@ func (p *httpHandlers) newHTTPServer() (*http.Server, error) {
 		}
 		metrics.ServeHTTP(w, r)
 	}
+
 	if !p.cfg.MetricsOpen {
 		serveMetrics = p.requirePermission(p.checkMayListAllResources, serveMetrics)
 	}
+
 	mux.HandleFunc("GET /metrics", serveMetrics)
 	mux.Handle("/v1/", p.authenticateAPI(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		p.httpAPIHandler().ServeHTTP(w, r)
 	})))
 	p.registerRaftGroupEndpoints(mux)
 	mux.HandleFunc("/", p.serveConsole)
+
 	// Map order does not matter.
 	for path, page := range map[string]http.HandlerFunc{
 		"":        pprof.Index,
@@ -57,6 +62,7 @@ func (p *httpHandlers) newHTTPServer() (*http.Server, error) {
 	} {
 		mux.HandleFunc("GET /debug/pprof/"+path, p.requirePermission(p.checkAlterClusterPermission, page))
 	}
+
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w = perWriteDeadlineWriter{w}
 		if strings.HasPrefix(r.URL.Path, "/debug/") {
@@ -67,6 +73,7 @@ func (p *httpHandlers) newHTTPServer() (*http.Server, error) {
 		}
 		mux.ServeHTTP(w, r)
 	})
+
 	conns := &httpConnLimiter{idleSequenceByConn: map[net.Conn]uint64{}}
 	return &http.Server{
 		Handler:           handler,
@@ -92,6 +99,7 @@ func (p *httpHandlers) newConsole() *console.Console {
 	if p.httpListener == nil {
 		return nil
 	}
+
 	return console.New(console.Config{
 		Node:     p.self.NodeID,
 		Cluster:  p.self.Cluster,

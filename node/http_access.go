@@ -91,13 +91,16 @@ func (c *optionalTLSConn) detectTLS() error {
 	if _, err := io.ReadFull(c.Conn, c.peekedBytes); err != nil || c.peekedBytes[0] != tlsHandshakeByte {
 		return err
 	}
+
 	cfg := c.tlsFiles.Server().Clone()
 	cfg.NextProtos = []string{"http/1.1"}
+
 	// Make the client certificate optional. A client without one can still log in with a password,
 	// or use the endpoints that need no login.
 	if cfg.ClientAuth == tls.RequireAndVerifyClientCert {
 		cfg.ClientAuth = tls.VerifyClientCertIfGiven
 	}
+
 	t := tls.Server(&peekedByteConn{c}, cfg)
 	if err := t.Handshake(); err != nil {
 		if !errors.Is(err, io.EOF) {
@@ -105,6 +108,7 @@ func (c *optionalTLSConn) detectTLS() error {
 		}
 		return err
 	}
+
 	c.tlsConn.Store(t)
 	return nil
 }
@@ -153,17 +157,20 @@ func requestCredentials(r *http.Request) api.Shown {
 	if !ok {
 		return s
 	}
+
 	s.Host = remoteHost(raw)
 	conn, ok := raw.(*optionalTLSConn)
 	if !ok {
 		return s
 	}
+
 	if t := conn.tlsConn.Load(); t != nil {
 		s.Encrypted = true
 		if certs := t.ConnectionState().PeerCertificates; len(certs) > 0 {
 			s.Cert = certs[0]
 		}
 	}
+
 	return s
 }
 
@@ -180,6 +187,7 @@ func (p *httpHandlers) authenticateAPI(page http.Handler) http.HandlerFunc {
 			httpapi.Reject(w, r, errStoreOpening.Error(), http.StatusServiceUnavailable)
 			return
 		}
+
 		err := crossOrigin.Check(r)
 		caller := access.Caller{Host: requestCredentials(r).Host}
 		authEnabled := p.authorizer.On()
@@ -216,6 +224,7 @@ func (p *httpHandlers) requirePermission(
 			page(w, r)
 			return
 		}
+
 		caller, err := p.grpcServices.Caller(requestCredentials(r))
 		ctx := access.ContextWithCaller(r.Context(), caller)
 		if err == nil {

@@ -49,9 +49,11 @@ func httpGetStatus(t *testing.T, tlsConfig *tls.Config, url, login string) int {
 	if name, password, ok := strings.Cut(login, ":"); ok {
 		req.SetBasicAuth(name, password)
 	}
+
 	resp, err := newHTTPClient(t, tlsConfig).Do(req)
 	must(t, err)
 	defer resp.Body.Close()
+
 	_, err = io.Copy(io.Discard, resp.Body)
 	must(t, err)
 	return resp.StatusCode
@@ -71,11 +73,13 @@ func TestHTTPEndpointsEnforceACLs(t *testing.T) {
 			},
 		})
 		must(t, err)
+
 		nobody := o.clientTLS("nobody").Clone()
 		root := o.clientTLS("root")
 		ada := o.clientTLS("ada")
 		eve := o.clientTLS("eve")
 		nobody.Certificates = nil
+
 		for _, tc := range []struct {
 			who       string
 			tlsConfig *tls.Config
@@ -106,6 +110,7 @@ func TestHTTPEndpointsEnforceACLs(t *testing.T) {
 				}
 			}
 		}
+
 		// Map order does not matter.
 		for path, want := range map[string]int{"/livez": 200, "/metrics": 401} {
 			if got := httpGetStatus(t, nil, "http://"+n.HTTPAddr()+path, ""); got != want {
@@ -140,6 +145,7 @@ func awaitAuditLines(t *testing.T, file string, count int) (lines []auditLine) {
 		}
 		return err
 	})
+
 	for line := range bytes.Lines(text) {
 		var l auditLine
 		must(t, json.Unmarshal(line, &l))
@@ -160,15 +166,18 @@ func TestAuditLogRecordsDenialsAndChanges(t *testing.T) {
 		if first := awaitAuditLines(t, file, 2); first[0].Principal != "node 1" || first[0].Action != "put user root" {
 			t.Errorf(`audit log = %+v, want "put user root" by node 1 first`, first)
 		}
+
 		must(t, os.Rename(file, file+".1"))
 		httpGetStatus(t, nobody, "https://"+n.HTTPAddr()+"/metrics", "root:wrong")
 		httpGetStatus(t, o.clientTLS("eve"), "https://"+n.HTTPAddr()+"/metrics", "")
 		root := access.ContextWithCaller(t.Context(), access.Caller{User: "root", Host: "10.0.0.9"})
 		must(t, n.authorizer.May(root, acl.Delete, acl.Resource{Kind: acl.Topic, Name: "orders"}))
+
 		_, err := n.grpcServices.ChangeRules(root, &multiraftv1.ChangeRulesRequest{
 			Add: []*multiraftv1.AccessRule{{Principal: "User:ada", Operation: "read", Kind: "topic", Name: "orders"}},
 		})
 		must(t, err)
+
 		want := []string{
 			"User:root 127.0.0.1 log in: refused, user or password is wrong",
 			"User:eve 127.0.0.1 describe cluster: refused, User:eve is not authorized to describe cluster: " +

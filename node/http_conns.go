@@ -32,6 +32,7 @@ type httpConnLimiter struct {
 func (h *httpConnLimiter) onStateChange(c net.Conn, s http.ConnState) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	switch s {
 	case http.StateNew, http.StateIdle:
 		h.lastIdleSequence++
@@ -41,15 +42,18 @@ func (h *httpConnLimiter) onStateChange(c net.Conn, s http.ConnState) {
 	default:
 		delete(h.idleSequenceByConn, c)
 	}
+
 	if len(h.idleSequenceByConn) <= httpConnectionsMax {
 		return
 	}
+
 	var oldest net.Conn
 	for c, since := range h.idleSequenceByConn {
 		if since > 0 && (oldest == nil || since < h.idleSequenceByConn[oldest]) {
 			oldest = c
 		}
 	}
+
 	if oldest != nil {
 		delete(h.idleSequenceByConn, oldest)
 		closeImmediately(oldest)

@@ -16,6 +16,7 @@ func TestHTTPEvictsIdleConnections(t *testing.T) {
 	s.Config.ConnState = conns.onStateChange
 	s.Start()
 	defer s.Close()
+
 	var all []net.Conn
 	for range httpConnectionsMax + 50 {
 		c, err := net.Dial("tcp", s.Listener.Addr().String())
@@ -23,6 +24,7 @@ func TestHTTPEvictsIdleConnections(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
+
 		all = append(all, c)
 		if _, err := io.WriteString(c, "GET /livez HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
 			t.Fatal(err)
@@ -31,6 +33,7 @@ func TestHTTPEvictsIdleConnections(t *testing.T) {
 			t.Fatalf("GET /livez on connection %d read %d bytes, %v, want a response", len(all), n, err)
 		}
 	}
+
 	held := 0
 	for _, c := range all { // count the connections that are still open
 		_, _ = io.WriteString(c, "GET /livez HTTP/1.1\r\nHost: x\r\n\r\n")
@@ -38,6 +41,7 @@ func TestHTTPEvictsIdleConnections(t *testing.T) {
 			held++
 		}
 	}
+
 	if held != httpConnectionsMax {
 		t.Errorf("%d HTTP connections stayed open, want the limit of %d", held, httpConnectionsMax)
 	}

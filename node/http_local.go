@@ -29,6 +29,7 @@ func (p *httpHandlers) checkClientOnSameHost(r *http.Request, caller access.Call
 		return fmt.Errorf("the HTTP API serves only local clients while authorization is disabled, "+
 			"and the request appears to come through a proxy (%s): connect directly, %s", sign, remedy)
 	}
+
 	if host := hostName(r.Host); !isLoopback(host) && host != hostName(p.cfg.HTTPAddr) {
 		return fmt.Errorf(
 			"the Host header %.100q is not allowed while authorization is disabled: use localhost in the URL, %s",
@@ -55,6 +56,7 @@ func detectProxyForwarding(r *http.Request) string {
 			return "header " + name
 		}
 	}
+
 	// Detect nginx without proxy headers: before 1.29.7, it forwards requests as HTTP/1.0 with
 	// "Connection: close" by default. A direct HTTP/1.0 client, such as curl --http1.0, does not
 	// send that header, because HTTP/1.0 closes the connection anyway.
@@ -73,15 +75,18 @@ func (p *httpHandlers) checkDebugHostHeader(r *http.Request) error {
 	if p.actorsStarted.Load() {
 		authEnabled = p.authorizer.On()
 	}
+
 	host := hostName(r.Host)
 	if authEnabled || p.cfg.HTTPOpen || !isLoopback(requestCredentials(r).Host) {
 		return nil
 	}
+
 	// Allow the hosts that DNS rebinding cannot use: an empty host, an IP address, and a .localhost
 	// name, which browsers resolve without the DNS.
 	if host == "" || net.ParseIP(host) != nil || strings.HasSuffix("."+host, ".localhost") {
 		return nil
 	}
+
 	machine, _ := os.Hostname() // on failure the name is empty, which matches no host
 	own := slices.Concat(
 		[]string{machine, p.cfg.HTTPAddr, p.cfg.ClientAddr, p.cfg.PeerAddr, p.cfg.AdvertiseClient, p.cfg.AdvertisePeer},
@@ -89,6 +94,7 @@ func (p *httpHandlers) checkDebugHostHeader(r *http.Request) error {
 	if slices.ContainsFunc(own, func(addr string) bool { return hostName(addr) == host }) {
 		return nil
 	}
+
 	return fmt.Errorf("the Host header %.100q is not allowed for /debug/ while authorization is disabled: "+
 		"use localhost or an IP address in the URL, enable authorization, or start the node with --http-open", host)
 }

@@ -21,6 +21,7 @@ func statusOfRawHTTPRequest(t *testing.T, n *Node, path, version string, headers
 	conn, err := testkit.NetworkOf(t).Dial(t.Context(), n.HTTPAddr())
 	must(t, err)
 	defer conn.Close()
+
 	_, err = fmt.Fprintf(conn, "GET %s HTTP/%s\r\n%s\r\n\r\n", path, version, strings.Join(headers, "\r\n"))
 	must(t, err)
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)

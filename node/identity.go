@@ -101,9 +101,11 @@ func makeDurableDir(dir string) error {
 		}
 		parents = append(parents, filepath.Dir(d))
 	}
+
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
+
 	for _, p := range parents {
 		if err := syncDir(p); err != nil {
 			return err
@@ -122,6 +124,7 @@ func checkDataDir(dir string) error {
 	if err != nil {
 		return &DataError{fmt.Sprintf("cannot read the data directory: %v", err)}
 	}
+
 	for _, n := range names {
 		if !isAllowedInDataDir(n.Name()) {
 			return &DataError{
@@ -130,6 +133,7 @@ func checkDataDir(dir string) error {
 			}
 		}
 	}
+
 	return checkVersionFile(dir)
 }
 
@@ -148,6 +152,7 @@ func loadIdentity(kv store.KV, cfg Config) (store.Node, error) {
 	if err != nil {
 		return store.Node{}, err
 	}
+
 	self, ok, err := store.LoadNodeRecord(v)
 	if err := errors.Join(err, v.Close()); err != nil {
 		return store.Node{}, &DataError{withNodeReplacementHint(err, cfg.ID).Error()}
@@ -164,6 +169,7 @@ func resolveIdentity(self store.Node, isStored bool, cfg Config) (store.Node, er
 		}
 		cfg = cfg.chooseBootstrapOrJoin()
 	}
+
 	if self.NodeID == 0 && cfg.ID != 0 && len(cfg.Join) > 0 {
 		return store.Node{}, &UsageError{
 			[]string{
@@ -172,6 +178,7 @@ func resolveIdentity(self store.Node, isStored bool, cfg Config) (store.Node, er
 			},
 		}
 	}
+
 	set := FormatBootstrap(cfg.Bootstrap)
 	if !isStored {
 		if set == "" && len(cfg.Join) == 0 {
@@ -182,11 +189,13 @@ func resolveIdentity(self store.Node, isStored bool, cfg Config) (store.Node, er
 				},
 			}
 		}
+
 		return store.Node{
 			Format: store.FormatVersion, StoreID: uuid.NewString(), NodeID: cfg.ID,
 			State: raftv1.StoreState_STORE_STATE_EMPTY, Bootstrap: set,
 		}, nil
 	}
+
 	// A stored identity without a node ID means that an earlier join was interrupted.
 	if self.NodeID == 0 && len(cfg.Join) == 0 {
 		return store.Node{}, &UsageError{
@@ -196,12 +205,14 @@ func resolveIdentity(self store.Node, isStored bool, cfg Config) (store.Node, er
 			},
 		}
 	}
+
 	if cfg.ID != 0 && self.NodeID != 0 && cfg.ID != self.NodeID {
 		return store.Node{}, &DataError{
 			fmt.Sprintf("this data directory belongs to node %d, not to node %d: "+
 				"start with --node-id %d, or correct --data-dir", self.NodeID, cfg.ID, self.NodeID),
 		}
 	}
+
 	if set != "" && set != self.Bootstrap {
 		return store.Node{}, &DataError{
 			fmt.Sprintf("this data directory was created with --bootstrap %s, not %s: start with the original list, "+
@@ -210,6 +221,7 @@ func resolveIdentity(self store.Node, isStored bool, cfg Config) (store.Node, er
 				"addresses in --join", self.Bootstrap, set),
 		}
 	}
+
 	return self, nil
 }
 
@@ -223,6 +235,7 @@ func (c Config) chooseBootstrapOrJoin() Config {
 			return c
 		}
 	}
+
 	c.Join = c.joinAddrs()
 	c.Bootstrap = nil
 	return c

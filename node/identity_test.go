@@ -37,12 +37,14 @@ func TestStartRejectsNewerStoreFormat(t *testing.T) {
 		}
 		return kv
 	}
+
 	kv := open()
 	b := new(store.Batch)
 	store.PutNodeRecord(b, store.Node{Format: uint32(raftcore.LatestSupportedVersion) + 1, NodeID: 1})
 	if err := errors.Join(kv.Commit(b, true), kv.Close()); err != nil {
 		t.Fatal(err)
 	}
+
 	// Try twice. The same error on the second start shows that the first did not change the store's
 	// format.
 	for range 2 {
@@ -62,6 +64,7 @@ func TestStartRejectsUnrelatedDirectory(t *testing.T) {
 			for _, file := range []string{"thesis.txt", reserveFileName} {
 				must(t, os.WriteFile(filepath.Join(dir, file), []byte("mine"), 0o600))
 			}
+
 			cfg := singleNodeConfig(t, dir)
 			cfg.FreeSpace = func(string) (uint64, uint64, error) { return free, 100 << 30, nil }
 			_, err := Start(t.Context(), cfg)
@@ -83,6 +86,7 @@ func TestStartAcceptsMountPointAsDataDir(t *testing.T) {
 	for _, name := range ignoredDirEntryPatterns {
 		must(t, os.Mkdir(filepath.Join(dir, strings.Replace(name, "*", "0000000000a1b2c300000001", 1)), 0o700))
 	}
+
 	n, err := Start(t.Context(), singleNodeConfig(t, dir))
 	must(t, err)
 	must(t, n.Close())
@@ -115,10 +119,12 @@ func TestValidateReportsAllProblems(t *testing.T) {
 		ConsumerSessionTimeout: time.Second,
 		Bootstrap:              map[raftcore.NodeID]string{1: "a:1", 2: "a:1"},
 	})
+
 	var usage *UsageError
 	if !errors.As(err, &usage) {
 		t.Fatalf("Start(invalid config) = %v, want a UsageError", err)
 	}
+
 	for _, want := range []string{
 		"--data-dir", "--client-addr", "--peer-addr", "--insecure", "--election-timeout", "--record-bytes-max",
 		"--node-id", "same address",
@@ -137,9 +143,11 @@ func TestAdvertisedAddrUsesBoundPort(t *testing.T) {
 	cfg.ClientAddr = "localhost:0"
 	cfg.PeerAddr = "localhost:0"
 	cfg.Bootstrap = map[raftcore.NodeID]string{1: "localhost:0"}
+
 	n, err := Start(t.Context(), cfg)
 	must(t, err)
 	defer n.Close()
+
 	for told, lis := range map[string]net.Listener{
 		n.cfg.AdvertiseClient: n.clientListener,
 		n.cfg.AdvertisePeer:   n.peerListener,
@@ -159,6 +167,7 @@ func TestValidateRejectsAdvertisedWildcardAddr(t *testing.T) {
 			t.Errorf("Validate(wildcard address %s) = %v, want an error that requires --advertise-client "+
 				"and --advertise-peer", addr, err)
 		}
+
 		cfg.AdvertiseClient = "a:7070"
 		cfg.AdvertisePeer = "a:7080"
 		if err := cfg.Validate(); err != nil {
@@ -190,11 +199,13 @@ func TestStartFailureReleasesResources(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer first.Close()
+
 	cfg := singleNodeConfig(t, t.TempDir())
 	cfg.HTTPAddr = first.ClientAddr() // already in use
 	if _, err := Start(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "--http-addr") {
 		t.Fatalf("Start(HTTP address in use) = %v, want an error that names --http-addr", err)
 	}
+
 	cfg.HTTPAddr = ""
 	second, err := Start(t.Context(), cfg)
 	if err != nil {
@@ -216,15 +227,18 @@ func TestStartReportsCorruptStore(t *testing.T) {
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	manifests, err := filepath.Glob(filepath.Join(dir, storeDir, "MANIFEST-*"))
 	if err != nil || len(manifests) == 0 {
 		t.Fatalf("Glob(MANIFEST-*) = %v, %v, want at least 1 file", manifests, err)
 	}
+
 	for _, m := range manifests {
 		if err := os.WriteFile(m, []byte("garbage"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	var storage *StorageError
 	if _, err := Start(t.Context(), singleNodeConfig(t, dir)); !errors.As(err, &storage) {
 		t.Fatalf("Start(corrupt manifest) = %v, want a StorageError", err)
@@ -246,17 +260,20 @@ func TestLiveButNotReadyDuringBootstrap(t *testing.T) {
 					t.Error(err)
 					continue
 				}
+
 				resp.Body.Close()
 				if resp.StatusCode != want {
 					t.Errorf("GET %s during bootstrap = status %d, want %d", path, resp.StatusCode, want)
 				}
 			}
+
 			if conn, err := testkit.NetworkOf(t).Dial(t.Context(), cfg.ClientAddr); err == nil {
 				conn.Close()
 				t.Error("dialing the client port succeeded during bootstrap, want an error")
 			}
 			cancel()
 		}}, nil))
+
 		if _, err := Start(ctx, cfg); !errors.Is(err, context.Canceled) {
 			t.Fatalf("Start() canceled during bootstrap = %v, want context.Canceled", err)
 		}

@@ -62,6 +62,7 @@ func (j *joiner) run(ctx context.Context) error {
 			return err
 		}
 	}
+
 	for round := 0; ; round++ {
 		var why []string
 		for _, addr := range j.memberAddrs {
@@ -74,9 +75,11 @@ func (j *joiner) run(ctx context.Context) error {
 			}
 			why = append(why, addr+": "+dial.ShortErrorCause(err))
 		}
+
 		if round%probeRoundsPerLogLine == 0 {
 			j.log.Info("joining the cluster", "waiting", strings.Join(why, "; "))
 		}
+
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("joining the cluster: %s: %w", strings.Join(why, "; "), ctx.Err())
@@ -100,12 +103,15 @@ func (j *joiner) tryJoin(ctx context.Context, addr string) (*multiraftv1.JoinNod
 	case err != nil && status.Code(err) != codes.Unimplemented && !j.usesTLS:
 		return nil, err
 	}
+
 	ctx, cancel = context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
+
 	resp, joinErr := j.callJoinNode(ctx, addr, j.joinRequest)
 	if joinErr == nil || err == nil || status.Code(err) == codes.Unimplemented || j.fatalJoinError(joinErr) != nil {
 		return resp, joinErr
 	}
+
 	return nil, status.Errorf(codes.Unavailable, "cannot join through this --join address: "+
 		"the connection failed both as a peer address (%s) and as a client address (%s)",
 		dial.ShortErrorCause(err), dial.ShortErrorCause(joinErr))
@@ -117,6 +123,7 @@ func (j *joiner) fatalJoinError(err error) error {
 	if api.IsRetriable(err) || status.Code(err) == codes.Unknown {
 		return nil
 	}
+
 	switch status.Code(err) {
 	case codes.FailedPrecondition:
 		return &DataError{
@@ -126,6 +133,7 @@ func (j *joiner) fatalJoinError(err error) error {
 	case codes.InvalidArgument:
 		return &UsageError{[]string{status.Convert(err).Message()}}
 	}
+
 	return nil
 }
 
@@ -136,12 +144,14 @@ func (j *joiner) saveMembership(resp *multiraftv1.JoinNodeResponse) error {
 	next.Cluster = resp.GetClusterId()
 	next.NodeID = raftcore.NodeID(resp.GetNodeId())
 	next.Recovery = resp.GetRecovery()
+
 	peers := map[raftcore.NodeID]string{}
 	for _, n := range resp.GetNodes() {
 		if n.GetNodeId() != resp.GetNodeId() {
 			peers[raftcore.NodeID(n.GetNodeId())] = n.GetPeerAddr()
 		}
 	}
+
 	next.Contacts = FormatBootstrap(peers)
 	b := new(store.Batch)
 	store.PutNodeRecord(b, next)
@@ -149,6 +159,7 @@ func (j *joiner) saveMembership(resp *multiraftv1.JoinNodeResponse) error {
 	if err := j.kv.Commit(b, true); err != nil {
 		return err
 	}
+
 	j.self = next
 	j.onIdentitySaved(next)
 	j.log.Info(fmt.Sprintf("joined cluster %s as node %d", next.Cluster, next.NodeID), "node", next.NodeID,

@@ -28,6 +28,7 @@ func TestJoinRejectsExplicitNodeID(t *testing.T) {
 		store.PutNodeRecord(b, n)
 		must(t, kv.Commit(b, true))
 	}
+
 	refused := func(when string) {
 		t.Helper()
 		var usage *UsageError
@@ -37,6 +38,7 @@ func TestJoinRejectsExplicitNodeID(t *testing.T) {
 				when, err)
 		}
 	}
+
 	refused("at first")
 	put(store.Node{Format: store.FormatVersion, StoreID: "s"})
 	refused("when it had begun to join")

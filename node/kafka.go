@@ -21,16 +21,19 @@ func (c *Config) validateKafka(reportProblem func(string, ...any)) {
 	if n := len(c.KafkaAddrs); n > api.KafkaAddrsMax {
 		reportProblem("--kafka-addr lists %d addresses: the maximum is %d", n, api.KafkaAddrsMax)
 	}
+
 	if n := len(c.AdvertiseKafka); n > 0 && n != len(c.KafkaAddrs) {
 		reportProblem("--advertise-kafka lists %d addresses, but --kafka-addr lists %d: "+
 			"set one advertised address for each listener", n, len(c.KafkaAddrs))
 		return
 	}
+
 	for i, addr := range c.KafkaAddrs {
 		advertised := addr
 		if len(c.AdvertiseKafka) > 0 {
 			advertised = c.AdvertiseKafka[i]
 		}
+
 		if err := checkAddr(addr); err != nil {
 			reportProblem("--kafka-addr %q: %v", addr, err)
 		} else if err := checkAddr(advertised); err != nil {
@@ -59,6 +62,7 @@ func (n *Node) checkKafkaPortsFree(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if len(n.cfg.AdvertiseKafka) == 0 {
 		n.cfg.AdvertiseKafka = advertised
 	}
@@ -101,6 +105,7 @@ func (n *Node) serveKafka(ctx context.Context) {
 	if len(n.cfg.KafkaAddrs) == 0 || !n.awaitKafkaRegistration(ctx) {
 		return
 	}
+
 	for i, addr := range n.cfg.KafkaAddrs {
 		lis, err := n.cfg.listenWithRetry(ctx, addr)
 		if err != nil {
@@ -109,6 +114,7 @@ func (n *Node) serveKafka(ctx context.Context) {
 		}
 		n.backgroundLoops.Go(func() { n.failOnKafkaError(ctx, n.kafkaServer.Serve(lis, i)) })
 	}
+
 	n.kafkaListening.Store(true)
 	n.cfg.Logger.Info("serving Kafka clients", "addr", n.cfg.KafkaAddrs, "told", n.cfg.AdvertiseKafka)
 }
@@ -124,12 +130,14 @@ func (n *Node) failOnKafkaError(ctx context.Context, err error) {
 func (n *Node) awaitKafkaRegistration(ctx context.Context) bool {
 	t := time.NewTicker(registrationCheckInterval)
 	defer t.Stop()
+
 	for warned := false; ; {
 		v := n.core.Version()
 		meta := n.core.Table().Meta
 		if v.Has(raftcore.FeatureKafkaListener) && n.isRegistered(meta) {
 			return true
 		}
+
 		known, behind := meta.KnownByAll()
 		if !warned && !v.Has(raftcore.FeatureKafkaListener) && len(meta.Nodes()) > 0 {
 			warned = true
@@ -138,6 +146,7 @@ func (n *Node) awaitKafkaRegistration(ctx context.Context) bool {
 				"version", v, "needs", raftcore.FeatureKafkaListener.Version(), "known_by_all", known,
 				"earlier_builds", behind)
 		}
+
 		select {
 		case <-ctx.Done():
 			return false
@@ -151,6 +160,7 @@ func (n *Node) newKafkaServer() *kafka.Server {
 	if limit == 0 {
 		limit = defaultKafkaConnectionsMax
 	}
+
 	return kafka.NewServer(kafka.Config{
 		Broker:                n.grpcServices.Direct(n.memoryBudget.receiveBufferBytesMax),
 		TLS:                   n.certs.client,

@@ -23,6 +23,7 @@ func TestHealthRequiresOpenKafkaListeners(t *testing.T) {
 			for _, r := range health.GetReasons() {
 				closed = closed || strings.Contains(r.GetWhat(), "node 1 does not serve Kafka clients yet")
 			}
+
 			if closed == served || closed && health.GetHealthy() {
 				t.Errorf("Kafka listeners open = %v: ClusterHealth() = %v, want unhealthy with a Kafka reason "+
 					"exactly when they are closed", served, health)

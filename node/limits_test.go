@@ -14,6 +14,7 @@ func TestLimitsDocMatchesCode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for what, want := range map[string]string{
 		"Topic name length":      fmt.Sprintf("%d characters", metadata.TopicNameBytesMax),
 		"Partitions per topic":   formatThousands(metadata.PartitionsMax),

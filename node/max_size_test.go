@@ -42,6 +42,7 @@ func (l *maxRecordSizeFixture) maxSizeBatch(extraBytes int) (batch []byte, value
 		rest -= bytes
 		values = append(values, recordValue(len(l.valueHashes)+i, bytes))
 	}
+
 	encode := func() []byte {
 		var records []client.Record
 		for _, v := range values {
@@ -51,6 +52,7 @@ func (l *maxRecordSizeFixture) maxSizeBatch(extraBytes int) (batch []byte, value
 		must(l.t, err)
 		return b
 	}
+
 	// Shorten the first value by the encoding overhead, so that the batch has the exact size.
 	values[0] = values[0][len(encode())-appendBytesMax-extraBytes:]
 	batch = encode()
@@ -72,6 +74,7 @@ func (l *maxRecordSizeFixture) appendMaxSizeBatchAndRecord() {
 	ticket, err := l.producer.AppendBatch(l.ctx, 0, batch)
 	must(l.t, err)
 	l.assertAckAtNextOffset(ticket, values...)
+
 	v := l.maxSizeRecord(0)
 	ticket, err = l.producer.Append(l.ctx, 0, client.Record{Value: v})
 	must(l.t, err)
@@ -95,6 +98,7 @@ func (l *maxRecordSizeFixture) assertOversizedAppendsFail() {
 	if _, err := p.Append(l.ctx, 0, client.Record{Value: l.maxSizeRecord(1)}); !errors.Is(err, client.RecordTooLarge) {
 		l.t.Errorf("Append(record 1 byte over the limit) = %v, want RecordTooLarge", err)
 	}
+
 	batch, _ := l.maxSizeBatch(1)
 	_, err := p.AppendBatch(l.ctx, 0, batch)
 	must(l.t, err)
@@ -110,11 +114,13 @@ func (l *maxRecordSizeFixture) assertRecordsReadable(topic string, offsetShift i
 	r, err := l.client.NewReader(l.ctx, topic, client.ReadConfig{})
 	must(l.t, err)
 	next := int64(-1)
+
 	for {
 		rec, err := r.Next(l.ctx)
 		if errors.Is(err, io.EOF) {
 			break
 		}
+
 		must(l.t, err)
 		if next < 0 {
 			next = rec.Offset
@@ -125,9 +131,11 @@ func (l *maxRecordSizeFixture) assertRecordsReadable(topic string, offsetShift i
 		}
 		next++
 	}
+
 	if next+offsetShift != int64(len(l.valueHashes)) {
 		l.t.Fatalf("%s ends at offset %d, want %d", topic, next+offsetShift, len(l.valueHashes))
 	}
+
 	start, _ := r.Bounds()
 	must(l.t, r.Close())
 	return start
@@ -142,6 +150,7 @@ func (l *maxRecordSizeFixture) forceSnapshotCatchUp(g raftcore.GroupID) {
 	for range 3 {
 		l.appendMaxSizeBatchAndRecord()
 	}
+
 	testkit.Eventually(l.t, "nodes 1 and 2 have truncated the entries that node 3 needs", func() bool {
 		return l.replicaStatus(1, g).FirstIndex > last+1 && l.replicaStatus(2, g).FirstIndex > last+1
 	})
@@ -166,10 +175,12 @@ func TestMaxSizeRecordAndBatchEndToEnd(t *testing.T) {
 				l.proxiedCluster = newProxiedCluster(t, func(a *proxiedCluster) {
 					a.configureNode = func(c *Config) { c.RecordBytesMax = most }
 				})
+
 				_, ready, err := l.client.CreateTopicWith(l.ctx, "t", 1, 3, client.Retention{Bytes: 2 * appendBytesMax})
 				if err != nil || !ready {
 					t.Fatalf("CreateTopicWith() = ready %v, %v, want a ready topic", ready, err)
 				}
+
 				g := l.raftGroupOf("t")
 				l.producer = l.newProducer()
 				l.appendMaxSizeBatchAndRecord()
@@ -179,11 +190,13 @@ func TestMaxSizeRecordAndBatchEndToEnd(t *testing.T) {
 				l.assertOversizedAppendsFail()
 				l.forceSnapshotCatchUp(g)
 				must(t, l.producer.Close(l.ctx))
+
 				for id := range l.Configs {
 					l.stopNode(id)
 					l.startNodes(id)
 					must(t, l.Nodes[id].Ready(l.ctx))
 				}
+
 				l.assertRecordsReadable("t", 0)
 				l.assertRecordsReadable("again", l.backupAndRestore(l.ctx, "t", "again"))
 			})
@@ -198,6 +211,7 @@ func (l *maxRecordSizeFixture) backupAndRestore(ctx context.Context, topic, rest
 	dir := filepath.Join(l.t.TempDir(), "backup")
 	_, err := backup.Backup(ctx, l.client, backup.Options{Dir: dir, Topics: []string{topic}})
 	must(l.t, err)
+
 	topics, err := backup.Restore(ctx, l.client, backup.RestoreOptions{Dir: dir, As: restoredName, Renumber: true})
 	must(l.t, err)
 	if len(topics) != 1 || len(topics[0].Renumbered) != 1 {

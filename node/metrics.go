@@ -107,10 +107,12 @@ func (s *metricSet) addCounterSource(c counterSource) {
 		labels, values := labelNameAndValueSlices(label, value)
 		s.add(counter, name, help, labels, metricPoint{labelValues: values, value: float64(v)})
 	})
+
 	h, ok := c.(histogramSource)
 	if !ok {
 		return
 	}
+
 	h.EachHistogram(func(name, label, value, help string, r measure.Reading) {
 		labels, values := labelNameAndValueSlices(label, value)
 		s.add(histogram, name, help, labels, metricPoint{labelValues: values, histogramSnapshot: r})
@@ -136,10 +138,12 @@ func (f *nodeMetrics) collectMetrics() []*metric {
 	for _, c := range f.counterSources() {
 		s.addCounterSource(c)
 	}
+
 	rackCounters := new(broker.RackCounters)
 	if f.actorsStarted.Load() {
 		rackCounters = f.grpcServices.RackCounters()
 	}
+
 	s.addCounterSource(rackCounters)
 	f.addGauges(s)
 	slices.SortFunc(s.metrics, func(a, b *metric) int { return cmp.Compare(a.name, b.name) })
@@ -156,6 +160,7 @@ func (f *nodeMetrics) metricsHandler() (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	about := resource.NewSchemaless(attribute.String("service.name", "multiraftd"),
 		attribute.String("service.version", f.cfg.Version))
 	f.meterProvider = sdkmetric.NewMeterProvider(sdkmetric.WithReader(exporter), sdkmetric.WithResource(about))
@@ -167,5 +172,6 @@ func (f *nodeMetrics) metricsHandler() (http.Handler, error) {
 			return nil, err
 		}
 	}
+
 	return promhttp.HandlerFor(reg, promhttp.HandlerOpts{}), nil
 }

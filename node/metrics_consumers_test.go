@@ -15,6 +15,7 @@ func TestCountGroupsMissingLagMetrics(t *testing.T) {
 	for i := range consumerLagSeriesMax + 5 {
 		all = append(all, api.TopicLag{Group: fmt.Sprint("g", i/2), Topic: fmt.Sprint("t", i%2)})
 	}
+
 	if n := countGroupsMissingLagMetrics(all[:consumerLagSeriesMax], 0); n != 0 {
 		t.Errorf("countGroupsMissingLagMetrics(within the series limit) = %d, want 0", n)
 	}

@@ -68,11 +68,13 @@ func (f *nodeMetrics) takeScrapeSnapshot() *scrapeSnapshot {
 	if !f.actorsStarted.Load() {
 		return s
 	}
+
 	s.routingTable, s.liveness = f.core.Table(), f.core.Liveness()
 	s.racks = metadata.NewRackLayout(s.routingTable.Meta.Nodes())
 	if status := f.core.RebalanceStatus(); status != nil {
 		s.rebalanceStatus = *status
 	}
+
 	for _, g := range s.routingTable.Groups() {
 		h, _ := s.routingTable.Hosted(g)
 		s.replicas = append(s.replicas, scrapedReplica{g, h.Board.Load(), h.Board.Waiting()})
@@ -88,6 +90,7 @@ func (s *scrapeSnapshot) addReplicaToTotals(g *scrapedReplica) {
 	if st != nil && st.Damage != "" {
 		s.corruptReplicaCount++
 	}
+
 	switch {
 	case st == nil:
 		s.leaderlessReplicaCount++
@@ -110,9 +113,11 @@ func (s *scrapeSnapshot) addReplicaToTotals(g *scrapedReplica) {
 			s.rackDependentRaftGroupCount++
 		}
 	}
+
 	if st.Quiet {
 		s.quiescedReplicaCount++
 	}
+
 	s.consumerGroupCount = s.consumerGroupCount + st.ConsumerGroups
 	s.consumerGroupMemberCount = s.consumerGroupMemberCount + st.Consumers
 	s.transactionalIDCount = s.transactionalIDCount + st.TransactionalIDs
@@ -140,6 +145,7 @@ func rebalanceGauge(weight func(rebalance.Move) float64) func(*scrapeSnapshot, e
 		}
 		return sum
 	}
+
 	return func(s *scrapeSnapshot, f emitSeriesFunc) {
 		f(total(s.rebalanceStatus.Planned), "planned")
 		f(total(s.rebalanceStatus.Running), "running")
@@ -178,6 +184,7 @@ func raftGroupGauge(value func(g *scrapedReplica) float64) func(*scrapeSnapshot,
 			if g.status == nil {
 				continue
 			}
+
 			topic, partition := "", ""
 			if t, p, ok := s.routingTable.Meta.Partition(g.groupID); ok {
 				topic = t.GetName()

@@ -133,10 +133,12 @@ func newMetricsFixture(t *testing.T) *metricsFixture {
 	for i := range m.freeDiskBytes {
 		m.freeDiskBytes[i].Store(fakeDiskBytes)
 	}
+
 	dirs := [5]string{}
 	for i := range dirs {
 		dirs[i] = t.TempDir()
 	}
+
 	m.proxiedCluster = newProxiedCluster(t, func(a *proxiedCluster) {
 		a.storeOptions = store.PebbleOptions{Counters: &m.storeCounters}
 		a.configureNode = func(cfg *Config) {
@@ -147,9 +149,11 @@ func newMetricsFixture(t *testing.T) *metricsFixture {
 			cfg.CompactionBytesPerSecond = slowCompactionBytesPerSecond
 			m.mu.Lock()
 			defer m.mu.Unlock()
+
 			if cfg.DataDir == "" {
 				cfg.DataDir = dirs[id]
 			}
+
 			cfg.FreeSpace = func(string) (uint64, uint64, error) {
 				free := m.freeDiskBytes[id].Load()
 				return free, fakeDiskBytes + free%2, nil
@@ -183,6 +187,7 @@ func (m *metricsFixture) recordChangedMetrics(source string, all []*metric) {
 			if x.kind == histogram {
 				now = float64(p.histogramSnapshot.Count())
 			}
+
 			key := fmt.Sprint(source, x.name, p.labelValues)
 			before, seen := m.lastValues[key]
 			m.lastValues[key] = now
@@ -235,6 +240,7 @@ func TestEveryMetricChangesInSomeScenario(t *testing.T) {
 		"transport_snapshot_streams_resumed_total", "replica_snapshot_duration_seconds",
 		"transport_losses_reported_total",
 		"transport_connections_lost_total", "transport_peer_connected", "node_start_number", "groups_under_replicated")
+
 	m.runScenario("a long life of the metadata group",
 		m.createManyTopics, "replica_entries_discarded_total", "groups_without_series")
 	m.runScenario("many snapshots at once, and a leader that ends",
@@ -277,11 +283,13 @@ func (m *metricsFixture) assertAllMetricsChanged(t *testing.T) {
 			t.Errorf("metric %s is not documented in %s", name, metricsDocPath)
 		}
 	}
+
 	for line := range strings.Lines(string(page)) {
 		name, ok := strings.CutPrefix(line, "| `"+metricPrefix)
 		if !ok || strings.Count(line, " | ") < 4 {
 			continue
 		}
+
 		name, _, _ = strings.Cut(name, "`")
 		where, elsewhere := metricsTestedElsewhere[name]
 		switch {
@@ -328,6 +336,7 @@ func (m *metricsFixture) runThrottledCompaction() {
 		Compacting: new(false),
 	})
 	must(m.t, err)
+
 	p, err := m.client.NewProducer(m.ctx, "compacted", client.ProducerConfig{})
 	must(m.t, err)
 	for i := range 2 {
@@ -337,6 +346,7 @@ func (m *metricsFixture) runThrottledCompaction() {
 		})
 		must(m.t, err)
 	}
+
 	must(m.t, p.Close(m.ctx))
 	setFreeSpace := func(bytes uint64, want actors.SpaceLevel) {
 		for id := raftcore.NodeID(1); id <= 3; id++ {
@@ -346,9 +356,11 @@ func (m *metricsFixture) runThrottledCompaction() {
 			})
 		}
 	}
+
 	setFreeSpace(fakeDiskBytes/32, actors.DiskSpaceCritical)
 	must(m.t, m.client.SetCompaction(m.ctx, "compacted", true))
 	testkit.Eventually(m.t, "a compaction has failed", m.metricsChangedCondition("compaction_failures_total"))
+
 	// Turn compaction off and on, so that the failed compaction is retried without a delay.
 	must(m.t, m.client.SetCompaction(m.ctx, "compacted", false))
 	setFreeSpace(fakeDiskBytes, actors.DiskSpaceEnough)

@@ -78,11 +78,13 @@ func (m *metricsFixture) appendAndRead() {
 			m.scrape()
 		}
 	}
+
 	must(m.t, p.Close(m.ctx))
 	for id := raftcore.NodeID(1); id <= 3; id++ {
 		_, err := m.clientFor(id).ListTopics(m.ctx)
 		must(m.t, err)
 	}
+
 	r, err := m.client.NewReader(m.ctx, "orders", client.ReadConfig{})
 	must(m.t, err)
 	for _, err := range r.All(m.ctx) {
@@ -140,28 +142,33 @@ func (m *metricsFixture) exceedConcurrentSnapshotLimit() {
 	for i := range groups {
 		groups[i] = m.createTopic(name(i), 1, client.Retention{Bytes: 1 << 20})
 	}
+
 	m.stopNode(3)
 	for i := range groups {
 		for j := range 10 { // each call appends one Raft log entry of four records
 			m.appendRecords(name(i), 4*j, 4*j+4, recordBytes)
 		}
 	}
+
 	for i, g := range groups {
 		m.moveLeader(name(i), 1)
 		testkit.Eventually(m.t, "node 1 has truncated its log", func() bool {
 			return m.replicaStatus(1, g).LogStart > 0 && m.replicaStatus(1, g).FirstIndex > 5
 		})
 	}
+
 	gate := make(chan struct{})
 	m.proxy.unblockSnapshots.Store(&gate)
 	m.startNodes(3)
 	testkit.Eventually(m.t, "a snapshot is refused", m.metricsChangedCondition("transport_snapshots_refused_total"))
+
 	one := m.Nodes[1]
 	m.stopNode(1)
 	m.recordChangedMetrics("1", one.collectMetrics())
 	m.proxy.unblockSnapshots.Store(nil)
 	close(gate)
 	m.startNodes(1)
+
 	for _, g := range groups {
 		testkit.Eventually(m.t, "node 3 has caught up", func() bool {
 			m.scrape()
@@ -183,6 +190,7 @@ func (m *metricsFixture) fillDisks() {
 	if m.awaitLeader(g) == 1 {
 		m.t.Error("node 1 is still the leader after an append with its disk full, want another leader")
 	}
+
 	// Stop node 3, so that node 1 has to drop the "disk full" control messages that it sends to
 	// node 3.
 	m.stopNode(3)
@@ -212,18 +220,22 @@ func (m *metricsFixture) stallFollowerDisk() {
 	m.moveLeader("slowly", 1)
 	m.appendRecords("slowly", 0, 5, 100)
 	testkit.Eventually(m.t, "node 3 has caught up", func() bool { return m.isNode3CaughtUp(g) })
+
 	release := m.faultInjectingStores[3].blockCommits()
 	defer release()
+
 	ctx, cancel := context.WithTimeout(m.ctx, 5*time.Second)
 	if to, err := m.client.TransferLeader(ctx, "slowly", 0, 3); err == nil {
 		m.t.Errorf("TransferLeader(node 3 with a stalled disk) = leader %d, want an error", to)
 	}
+
 	cancel()
 	testkit.Eventually(m.t, "the apply lag metrics change", func() bool {
 		// Only the first Raft groups have their own series, so append to the first topic.
 		m.appendRecords("orders", 0, 1, 100)
 		return m.metricsChangedCondition("apply_lag_entries", "group_apply_lag_entries")()
 	})
+
 	release()
 	testkit.Eventually(m.t, "node 3 has caught up", func() bool { return m.isNode3CaughtUp(g) })
 }
@@ -234,6 +246,7 @@ func (m *metricsFixture) stallLeaderDisk() {
 	m.moveLeader("stuck", 2)
 	release := m.faultInjectingStores[2].blockCommits()
 	defer release()
+
 	var appending sync.WaitGroup
 	appending.Go(func() {
 		p, err := m.client.NewProducer(m.ctx, "stuck", client.ProducerConfig{})
@@ -247,6 +260,7 @@ func (m *metricsFixture) stallLeaderDisk() {
 			m.t.Error(err)
 		}
 	})
+
 	testkit.Eventually(m.t, "the stalled leader transfers its leadership", func() error {
 		for _, name := range []string{"replica_leader_messages_held_total", "replica_stall_handovers_total"} {
 			if !m.metricsChangedCondition(name)() {
@@ -255,6 +269,7 @@ func (m *metricsFixture) stallLeaderDisk() {
 		}
 		return nil
 	})
+
 	release()
 	appending.Wait()
 }
@@ -269,6 +284,7 @@ func (m *metricsFixture) joinAndDrainNode() {
 	m.kvs[4] = nopCloseKV{}
 	m.mu.Unlock()
 	must(m.t, n.Ready(m.ctx))
+
 	id := uint64(n.ID())
 	move, err := m.client.MovePartition(m.ctx, "moving", 0, []uint64{id, 1, 2})
 	must(m.t, err)
@@ -278,6 +294,7 @@ func (m *metricsFixture) joinAndDrainNode() {
 		must(m.t, err)
 		return p.GetDone()
 	})
+
 	testkit.Eventually(m.t, "node 4 leads the partition", func() bool {
 		ctx, cancel := context.WithTimeout(m.ctx, time.Second)
 		defer cancel()
@@ -285,12 +302,14 @@ func (m *metricsFixture) joinAndDrainNode() {
 		to, _ := m.client.TransferLeader(ctx, "moving", 0, id)
 		return to == id
 	})
+
 	testkit.Eventually(m.t, "node 4 is drained", func() bool {
 		m.scrape()
 		d, err := m.client.DrainNode(m.ctx, id, false)
 		must(m.t, err)
 		return d.GetDone()
 	})
+
 	m.scrape()
 	must(m.t, m.client.RemoveNode(m.ctx, id, false))
 	m.stopNode(4)
@@ -356,6 +375,7 @@ func (m *metricsFixture) exceedConnectionLimit() {
 			_ = c.Close() // nothing was sent, so a close error does not matter
 		}
 	}()
+
 	n := m.Nodes[1]
 	// Addresses are independent: the order does not matter.
 	for addr, refused := range map[string]*atomic.Uint64{
@@ -389,6 +409,7 @@ func (m *metricsFixture) impersonateNode() {
 	testkit.Eventually(m.t, "node 2 has caught up", func() bool {
 		return m.replicaStatus(2, g).Applied == m.replicaStatus(1, g).Applied
 	})
+
 	self := m.Nodes[3].self
 	m.stopNode(3)
 	identity := transport.Identity{
@@ -398,6 +419,7 @@ func (m *metricsFixture) impersonateNode() {
 		BootHistory:             self.LatestStart().Next(make([]byte, lineage.IDBytes)),
 		SupportedClusterVersion: uint32(raftcore.LatestSupportedVersion),
 	}
+
 	l, err := net.Listen("tcp", m.Configs[3].PeerAddr)
 	must(m.t, err)
 	tr, err := transport.Listen(transport.Config{
@@ -410,12 +432,14 @@ func (m *metricsFixture) impersonateNode() {
 	testkit.Eventually(m.t, "the fake node 3 is connected to nodes 1 and 2", func() bool {
 		return tr.Connected(1) && tr.Connected(2)
 	})
+
 	two := m.replicaStatus(2, g)
 	tr.Send(1, &raftv1.Envelope{GroupId: uint64(g), FromReplica: 3, ToReplica: 1, Term: 1})
 	tr.SendControl(1, &raftv1.Control{Kind: raftv1.Control_KIND_REPLICA_FAILED, GroupId: uint64(g), ReplicaId: 3})
 	testkit.Eventually(m.t, "the invalid message and the replica failure are counted",
 		m.metricsChangedCondition("raft_messages_refused_total", "router_peer_replica_failed_total"))
 	m.sendInvalidRPCs(identity, g, two)
+
 	st := m.replicaStatus(2, g)
 	tr.Send(2, &raftv1.Envelope{
 		GroupId:     uint64(g),
@@ -425,8 +449,10 @@ func (m *metricsFixture) impersonateNode() {
 		Term:        st.Term + 5,
 		Commit:      uint64(st.Last) + 1000,
 	})
+
 	testkit.Eventually(m.t, "node 2 quarantines its replica", m.metricsChangedCondition("raft_quarantines_total"))
 	must(m.t, tr.Close())
+
 	// Check that the real node 3 can still start. Each start of a node has a sequence number, and
 	// the impersonator has already used the number of node 3's next start.
 	m.startNodes(3)
@@ -457,6 +483,7 @@ func (m *metricsFixture) sendInvalidRPCs(id transport.Identity, g raftcore.Group
 		FromReplica: voterIDOnNode(3, st),
 		ToReplica:   uint64(st.Replica),
 	}
+
 	var prev uint64
 	testkit.Eventually(m.t, "node 2 accepts the forged AppendEntries", func() bool {
 		now := m.replicaStatus(2, g)
@@ -473,10 +500,12 @@ func (m *metricsFixture) sendInvalidRPCs(id transport.Identity, g raftcore.Group
 		must(m.t, err)
 		return resp.GetSuccess()
 	})
+
 	testkit.Eventually(m.t, "the undecodable entry is counted",
 		m.metricsChangedCondition("replica_entries_undecodable_total"))
 	stream, err := rpc.InstallSnapshot(m.ctx)
 	must(m.t, err)
+
 	now := m.replicaStatus(2, g)
 	data := []byte("\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff")
 	must(m.t, stream.Send(&raftv1.InstallSnapshotRequest{
@@ -493,6 +522,7 @@ func (m *metricsFixture) sendInvalidRPCs(id transport.Identity, g raftcore.Group
 			Voters: []uint64{uint64(st.VoterIDs[0]), uint64(st.VoterIDs[1]), uint64(st.VoterIDs[2])},
 		},
 	}))
+
 	if _, err := stream.CloseAndRecv(); err == nil {
 		m.t.Error("InstallSnapshot(invalid data) succeeded, want an error")
 	}
@@ -509,6 +539,7 @@ func (m *metricsFixture) closeWithStalledDisk() {
 		m.faultInjectingStores[2].blockCommits(),
 		m.faultInjectingStores[3].blockCommits(),
 	}
+
 	ctx, cancel := context.WithCancel(m.ctx)
 	var proposing, closing sync.WaitGroup
 	proposing.Go(func() {
@@ -519,16 +550,19 @@ func (m *metricsFixture) closeWithStalledDisk() {
 		items, _ := m.Nodes[1].grpcServices.Admitted()
 		return items > 0 && h.Board.Load().Last > 2
 	})
+
 	n := m.Nodes[1]
 	closing.Go(func() {
 		if err := n.Close(); err != nil {
 			m.t.Error(err)
 		}
 	})
+
 	testkit.Eventually(m.t, "the proposal is abandoned", m.metricsChangedCondition("router_proposals_abandoned_total"))
 	for _, release := range releases {
 		release()
 	}
+
 	closing.Wait()
 	cancel()
 	proposing.Wait()

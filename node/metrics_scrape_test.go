@@ -25,10 +25,12 @@ func startNodeWith1000Partitions(t testing.TB) *Node {
 	n := startNode(t)
 	c, err := dialClient(t, client.Config{Addrs: []string{n.ClientAddr()}})
 	must(t, err)
+
 	_, ready, err := c.CreateTopic(t.Context(), "wide", 1000, 1)
 	if err != nil || !ready {
 		t.Fatalf("CreateTopic(1000 partitions) = ready %v, %v, want a ready topic", ready, err)
 	}
+
 	must(t, c.Close())
 	testkit.Eventually(t, "the node hosts the coordinators too", func() bool {
 		return len(n.core.Table().Groups()) == expectedRaftGroupCount
@@ -53,10 +55,12 @@ func TestMetricsOutputSizeAndLint(t *testing.T) {
 	if got := strings.Count(text, "\nmultiraft_group_term{"); got != raftGroupSeriesMax {
 		t.Errorf("%d groups have series, want %d", got, raftGroupSeriesMax)
 	}
+
 	want := fmt.Sprintf("\nmultiraft_groups_without_series %d\n", expectedRaftGroupCount-raftGroupSeriesMax)
 	if !strings.Contains(text, want) {
 		t.Errorf("/metrics does not contain %q", want)
 	}
+
 	problems, err := promlint.New(strings.NewReader(text)).Lint()
 	must(t, err)
 	for _, p := range problems {
@@ -64,10 +68,12 @@ func TestMetricsOutputSizeAndLint(t *testing.T) {
 			t.Errorf("promlint rejects metric %s: %s", p.Metric, p.Text)
 		}
 	}
+
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
 		return // promtool is not installed, but promlint has run the same checks
 	}
+
 	check := exec.CommandContext(t.Context(), promtool, "check", "metrics")
 	check.Stdin = strings.NewReader(text)
 	if said, err := check.CombinedOutput(); err != nil {

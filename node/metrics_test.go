@@ -50,6 +50,7 @@ func generateMetricsDoc(all []*metric) []byte {
 		fmt.Fprintf(&b, "| `%s%s` | %s | %s | `%s`%s | %s |\n",
 			metricPrefix, m.name, m.kind, joinInBackticks(m.labels), m.otelName(), unit, m.help)
 	}
+
 	b.WriteString(labelsDocIntro)
 	for _, m := range all {
 		if len(m.labels) != 1 || m.kind == gauge {
@@ -61,6 +62,7 @@ func generateMetricsDoc(all []*metric) []byte {
 		}
 		fmt.Fprintf(&b, "| `%s%s` | `%s` | %s |\n", metricPrefix, m.name, m.labels[0], joinInBackticks(values))
 	}
+
 	return b.Bytes()
 }
 
@@ -90,6 +92,7 @@ func checkGeneratedDoc(t *testing.T, path string, want []byte) {
 			t.Fatal(err)
 		}
 	}
+
 	have, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

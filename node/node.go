@@ -145,6 +145,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err := cmp.Or(cfg.Validate(), cfg.checkConnectionLimit()); err != nil {
 		return nil, err
 	}
+
 	n := newNode()
 	n.cfg = cfg.withDefaults()
 	n.memoryBudget = memoryBudgetFor(cfg.MemoryBytes)
@@ -153,6 +154,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.clock = systemClock{startTime: time.Now()}
 	n.counters.actors.Nanos = n.clock.monotonicNanos
 	n.counters.router.Nanos = n.clock.monotonicNanos
+
 	for _, step := range []func(context.Context) error{
 		n.security.loadCerts, n.security.openAuditLog, n.security.loadTokenVerifier, n.bindListeners,
 		n.serveHTTP, n.openStore,
@@ -163,6 +165,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 			return nil, errors.Join(err, n.Close())
 		}
 	}
+
 	return n, nil
 }
 
@@ -186,6 +189,7 @@ func (n *Node) bindListeners(ctx context.Context) error {
 		}
 		*l.to = lis
 	}
+
 	n.cfg.AdvertiseClient = cmp.Or(n.cfg.AdvertiseClient, boundAddr(n.cfg.ClientAddr, n.clientListener))
 	n.cfg.AdvertisePeer = cmp.Or(n.cfg.AdvertisePeer, boundAddr(n.cfg.PeerAddr, n.peerListener))
 	return n.checkKafkaPortsFree(ctx)
@@ -220,6 +224,7 @@ func (c *Config) listenWithRetry(ctx context.Context, addr string) (net.Listener
 		if !errors.Is(err, syscall.EADDRINUSE) || time.Now().After(deadline) {
 			return lis, err
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
@@ -235,11 +240,13 @@ func (n *Node) openStore(context.Context) (err error) {
 		}
 		defer n.logWhileStoreOpens()()
 	}
+
 	n.startDiskMonitor()
 	n.kv, err = openStore(n.cfg, n.memoryBudget, n.onStoreFailure, &n.counters.store, &n.diskSpace)
 	if err != nil {
 		return err
 	}
+
 	n.advertisedIdentity, err = loadIdentity(n.kv, n.cfg)
 	if err != nil {
 		return err
@@ -258,6 +265,7 @@ func (n *Node) logWhileStoreOpens() (opened func()) {
 	n.backgroundLoops.Go(func() {
 		t := time.NewTicker(storeOpeningLogInterval)
 		defer t.Stop()
+
 		for began := time.Now(); ; {
 			select {
 			case <-ctx.Done():
@@ -282,6 +290,7 @@ func (n *Node) startDiskMonitor() {
 			return
 		}
 	}
+
 	w := &diskMonitor{
 		dir:              n.cfg.DataDir,
 		queryFreeSpace:   free,
@@ -289,11 +298,13 @@ func (n *Node) startDiskMonitor() {
 		sharedDiskStatus: &n.diskSpace,
 		log:              n.cfg.Logger,
 	}
+
 	// Poll once now, but only if the data directory exists. On a first start, openStore creates it
 	// later.
 	if _, err := os.Stat(w.dir); err == nil {
 		w.pollFreeSpace()
 	}
+
 	var ctx context.Context
 	ctx, n.stopDiskMonitor = context.WithCancel(context.Background())
 	n.backgroundLoops.Go(func() { w.run(ctx) })
@@ -318,6 +329,7 @@ func (n *Node) startPeerTransport(context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	n.storeOpened.Store(true)
 	return n.enforceStoredClusterVersion()
 }
@@ -329,6 +341,7 @@ func (o *clusterSetup) bootstrapOrJoin(ctx context.Context) error {
 	if o.advertisedIdentity.State == raftv1.StoreState_STORE_STATE_FORMED {
 		return nil
 	}
+
 	becomeMember, err := o.newBootstrapStep()
 	if o.advertisedIdentity.Bootstrap == "" {
 		becomeMember = o.newJoinStep()
@@ -337,6 +350,7 @@ func (o *clusterSetup) bootstrapOrJoin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	// Close the client listener during the bootstrap or join, so that connections are refused
 	// instead of hanging.
 	addr := o.clientListener.Addr().String()
@@ -346,6 +360,7 @@ func (o *clusterSetup) bootstrapOrJoin(ctx context.Context) error {
 	if err := becomeMember(ctx); err != nil {
 		return err
 	}
+
 	o.clientListener, err = o.cfg.listenWithRetry(ctx, addr)
 	if err != nil {
 		return fmt.Errorf("--client-addr: %w", err)
@@ -360,6 +375,7 @@ func (o *clusterSetup) newBootstrapStep() (func(context.Context) error, error) {
 	if err != nil {
 		return nil, &DataError{fmt.Sprintf("cannot parse the --bootstrap list stored in the data directory: %v", err)}
 	}
+
 	delete(peers, o.advertisedIdentity.NodeID)
 	f := bootstrapper{
 		self:                   o.advertisedIdentity,
@@ -372,14 +388,17 @@ func (o *clusterSetup) newBootstrapStep() (func(context.Context) error, error) {
 		log:                    o.cfg.Logger,
 		mayJoinExistingCluster: o.cfg.BootstrapOrJoin,
 	}
+
 	return func(ctx context.Context) error {
 		if err := f.run(ctx); !errors.Is(err, errClusterExists) {
 			return err
 		}
+
 		// The cluster already exists, so join it and get a new node ID. The ID in the --bootstrap
 		// list must not be reused, because it may belong to a member that has lost its data.
 		o.cfg.Logger.Warn("the cluster already exists, so this node joins it with a new ID. " +
 			"If the node has lost its data directory, remove its old ID with mrctl node remove --force")
+
 		self := o.identity()
 		self.NodeID = 0
 		self.Bootstrap = ""
@@ -416,12 +435,14 @@ func (n *Node) startActors(ctx context.Context) (err error) {
 	if err != nil {
 		return &StorageError{err}
 	}
+
 	n.setIdentity(n.self)
 	n.cfg.Logger.Info("starting as a cluster member",
 		"node", n.self.NodeID, "cluster", n.self.Cluster, "start", n.self.Start)
 	if err := n.startTracing(ctx); err != nil {
 		return err
 	}
+
 	n.core = Assemble(n.self, n.actorDependencies())
 	n.security.initAccessControl()
 	n.grpcServices = api.NewServices(n.grpcServicesConfig())
@@ -472,10 +493,12 @@ func (n *Node) serveHTTP(context.Context) (err error) {
 	if n.httpListener == nil {
 		return nil
 	}
+
 	n.httpServer, err = n.newHTTPServer()
 	if err != nil {
 		return err
 	}
+
 	n.backgroundLoops.Go(func() {
 		if err := n.httpServer.Serve(optionalTLSListener{
 			n.httpListener, n.certs.client,
@@ -490,6 +513,7 @@ func (n *Node) serveHTTP(context.Context) (err error) {
 func (n *Node) tickLoop(ctx context.Context) {
 	t := time.NewTicker(n.cfg.ElectionTimeout / ticksPerElectionTimeout)
 	defer t.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():

@@ -34,6 +34,7 @@ func OpenOffline(dir string, change bool) (store.KV, error) {
 		cfg := Config{DataDir: dir}
 		return openStore(cfg.withDefaults(), memoryBudgetFor(0), nil, nil, nil)
 	}
+
 	kv, err := store.OpenReadOnly(store.PebbleOptions{
 		Dir:        filepath.Join(dir, storeDir),
 		JournalDir: filepath.Join(dir, journalDir),
@@ -67,10 +68,12 @@ func CopyOffline(dir, name string) (to string, err error) {
 	if _, err := os.Stat(to); err == nil {
 		return to, nil
 	}
+
 	unfinished := to + ".unfinished"
 	if err := errors.Join(os.RemoveAll(unfinished), os.Mkdir(unfinished, 0o700)); err != nil {
 		return to, err
 	}
+
 	for _, part := range []string{storeDir, journalDir} {
 		if err := copyFiles(filepath.Join(dir, part), filepath.Join(unfinished, part)); err != nil {
 			return to, err
@@ -86,12 +89,14 @@ func copyFiles(from, to string) error {
 		// entries) if the store has not created it yet.
 		return nil
 	}
+
 	if err != nil {
 		return err
 	}
 	if err := os.Mkdir(to, 0o700); err != nil {
 		return err
 	}
+
 	last := ""
 	for _, n := range names {
 		if strings.HasSuffix(n.Name(), ".seg") {
@@ -100,6 +105,7 @@ func copyFiles(from, to string) error {
 			last = n.Name()
 		}
 	}
+
 	for _, n := range names {
 		// Skip the lock file: closing any descriptor of it would release this process's lock.
 		if n.Name() == storeLockFile || n.IsDir() {
@@ -110,6 +116,7 @@ func copyFiles(from, to string) error {
 			return err
 		}
 	}
+
 	return syncDir(to)
 }
 
@@ -117,15 +124,18 @@ func copyFile(from, to string, immutable bool) (err error) {
 	if immutable && os.Link(from, to) == nil {
 		return nil
 	}
+
 	source, err := os.Open(from)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, source.Close()) }()
+
 	target, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
+
 	_, err = io.Copy(target, source)
 	return errors.Join(err, target.Sync(), target.Close())
 }
@@ -155,11 +165,13 @@ func (r *registration) writeLastStartInfo(v raftcore.Version) {
 	if r.cfg.KV != nil || r.cfg.StartSettings == "" || !v.Has(raftcore.FeatureSavedStartupSettings) {
 		return
 	}
+
 	self := r.identity()
 	record := lastStartInfo{NodeID: self.NodeID, Bootstrap: self.Bootstrap, Settings: r.cfg.StartSettings}
 	for _, l := range r.cfg.listenAddrs() {
 		record.ListenAddrs = append(record.ListenAddrs, l.addr)
 	}
+
 	text, err := json.Marshal(record)
 	if err == nil {
 		err = writeFileSynced(filepath.Join(r.cfg.DataDir, storeDir), lastStartInfoFile, string(text))

@@ -59,6 +59,7 @@ func newPowerLossCluster(t *testing.T) *powerLossCluster {
 		t:           t,
 		disks:       map[raftcore.NodeID]*vfs.MemFS{},
 	}
+
 	for id := range configs {
 		c.disks[id] = vfs.NewCrashableMem()
 	}
@@ -79,6 +80,7 @@ func (c *powerLossCluster) start() {
 		if err != nil {
 			c.t.Fatalf("opening the store of node %d failed: %v", id, err)
 		}
+
 		cfg.KV = powerFailureKV{kv, c.power}
 		c.Configs[id] = cfg
 	}
@@ -115,6 +117,7 @@ func TestPowerLossKeepsAcknowledgedRecords(t *testing.T) {
 	rounds := testkit.QuickOrLong(10, 100)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
+
 	c := newPowerLossCluster(t)
 	c.start()
 	for _, n := range c.Nodes {
@@ -122,14 +125,17 @@ func TestPowerLossKeepsAcknowledgedRecords(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	cl, err := client.Open(client.Config{Addrs: clientAddrs(c.testCluster)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer cl.Close()
+
 	if _, _, err := cl.CreateTopic(ctx, "t", 1, 3); err != nil {
 		t.Fatal(err)
 	}
+
 	acked := make(chan int64, 1<<16)
 	p, err := cl.NewProducer(ctx, "t", client.ProducerConfig{
 		BatchBytes:  512,
@@ -144,11 +150,14 @@ func TestPowerLossKeepsAcknowledgedRecords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var wg sync.WaitGroup
 	// Wait cannot hang: the deferred endAppends below runs first and stops the appends.
 	defer wg.Wait()
+
 	appending, endAppends := context.WithCancel(ctx)
 	defer endAppends()
+
 	wg.Go(func() {
 		for i := 0; ; i++ {
 			if _, err := p.Append(appending, 0, client.Record{Value: fmt.Appendf(nil, "record %d", i)}); err != nil {
@@ -159,6 +168,7 @@ func TestPowerLossKeepsAcknowledgedRecords(t *testing.T) {
 			}
 		}
 	})
+
 	high := int64(0)
 	for range rounds {
 		for n := 0; n < perRound; n++ {
@@ -168,17 +178,21 @@ func TestPowerLossKeepsAcknowledgedRecords(t *testing.T) {
 				t.Fatalf("waiting for an append to be acknowledged failed: %v", ctx.Err())
 			}
 		}
+
 		c.losePower()
 		c.start()
 	}
+
 	endAppends()
 	wg.Wait()
 	if err := p.Close(ctx); err != nil {
 		t.Fatal(err)
 	}
+
 	for len(acked) > 0 {
 		high = <-acked
 	}
+
 	t.Logf("%d records acknowledged in %d rounds", high, rounds)
 	assertRecordCount(ctx, t, cl, high)
 	c.stop()
@@ -191,6 +205,7 @@ func assertRecordCount(ctx context.Context, t *testing.T, cl *client.Client, n i
 		t.Fatal(err)
 	}
 	defer r.Close()
+
 	for i := int64(0); ; i++ {
 		rec, err := r.Next(ctx)
 		if errors.Is(err, io.EOF) {
@@ -199,6 +214,7 @@ func assertRecordCount(ctx context.Context, t *testing.T, cl *client.Client, n i
 			}
 			return
 		}
+
 		if err != nil {
 			t.Fatal(err)
 		}

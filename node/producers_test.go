@@ -29,19 +29,23 @@ func TestDeduplicationSurvivesManyNewProducers(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
+
 		n := startNode(t)
 		c, err := dialClient(t, client.Config{Addrs: []string{n.ClientAddr()}})
 		must(t, err)
 		defer func() { must(t, c.Close()) }()
+
 		topic, _, err := c.CreateTopic(ctx, "t", 1, 1)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		conn, err := dialGRPC(t, n.ClientAddr(), insecure.NewCredentials())
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer conn.Close()
+
 		log := multiraftv1.NewLogServiceClient(conn)
 		once := func() *multiraftv1.Receipt {
 			r, err := log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: firstBatchOfProducer(t, topic, 1)})
@@ -50,9 +54,11 @@ func TestDeduplicationSurvivesManyNewProducers(t *testing.T) {
 			}
 			return r.GetReceipt()
 		}
+
 		if r := once(); r.GetDuplicate() {
 			t.Fatalf("first append reported as a duplicate: %v", r)
 		}
+
 		appendFromNewProducers(ctx, t, log, topic, 40_000)
 		if r := once(); !r.GetDuplicate() || r.GetFirstOffset() != 0 {
 			t.Fatalf("retried AppendOnce() = %v, want a duplicate at offset 0", r)
@@ -70,19 +76,23 @@ func appendFromNewProducers(
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for sent := 0; sent < count; sent += together {
 		req := &multiraftv1.AppendRequest{}
 		for i := range together {
 			req.Items = append(req.Items, firstBatchOfProducer(t, topic, int64(2+sent+i)))
 		}
+
 		if err := stream.Send(req); err != nil {
 			t.Fatal(err)
 		}
+
 		for answered := 0; answered < together; {
 			resp, err := stream.Recv()
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			for _, r := range resp.GetResults() {
 				if r.GetReceipt() == nil || r.GetReceipt().GetDuplicate() {
 					t.Fatalf("new producer: got %v, want a receipt that is not a duplicate", r)

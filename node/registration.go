@@ -91,6 +91,7 @@ func (r *registration) notReadyReason() error {
 	if !r.actorsStarted.Load() {
 		return errors.New("the cluster is bootstrapping: not all nodes in --bootstrap have responded yet")
 	}
+
 	t := r.core.Table()
 	h, ok := t.Hosted(raftcore.MetadataGroup)
 	if !ok {
@@ -102,14 +103,17 @@ func (r *registration) notReadyReason() error {
 	if !r.isRegistered(t.Meta) {
 		return errors.New("this node is not registered in the cluster metadata yet")
 	}
+
 	for _, g := range t.Groups() {
 		if h, _ := t.Hosted(g); h.Board.Load() == nil {
 			return errors.New("replicas are still starting")
 		}
 	}
+
 	if !r.isKafkaReady() {
 		return errKafkaNotListening
 	}
+
 	// Wait until this node's copy of the cluster metadata is up to date. Before that, the node
 	// cannot be sure that authorization is disabled. It enforces ACLs as a precaution if any user
 	// exists, so it could wrongly deny clients.
@@ -135,20 +139,24 @@ func (r *registration) notReadyReason() error {
 func (r *registration) registrationLoop(ctx context.Context) {
 	t := time.NewTicker(registrationCheckInterval)
 	defer t.Stop()
+
 	var seen *metadata.State
 	ready := false
 	catchUp := newLearnerCatchUpTracker(r.logReplicaCatchUpStage)
 	leaderSeenAt := time.Now()
+
 	for {
 		if meta := r.core.Table().Meta; meta != seen {
 			seen = meta
 			r.updateTransportPeers()
 		}
+
 		r.refreshPeerAddrs(ctx)
 		catchUp.reportStageChanges(r.core.Table())
 		if r.hasMetadataLeader() {
 			leaderSeenAt = time.Now()
 		}
+
 		leaderless := time.Since(leaderSeenAt) > timeoutsWithoutLeaderMax*r.cfg.ElectionTimeout
 		if leaderless || !r.isRegistered(seen) {
 			r.registerSelf(ctx)
@@ -156,6 +164,7 @@ func (r *registration) registrationLoop(ctx context.Context) {
 			ready = true
 			r.readyOnce.Do(func() { close(r.ready) })
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -180,6 +189,7 @@ func (r *registration) metadataLeaderContact() (live, connected bool) {
 	if !ok {
 		return false, false
 	}
+
 	st := h.Board.Load()
 	if !hasLiveLeader(st, r.core.Liveness()) {
 		return false, false
@@ -229,6 +239,7 @@ func (r *registration) registerSelf(ctx context.Context) {
 		Rules:          uint32(raftcore.LatestSupportedVersion),
 		KafkaAddrs:     r.kafkaAddrsToRegister(),
 	}
+
 	localCtx, cancel := context.WithTimeout(ctx, r.cfg.ElectionTimeout)
 	_, err := r.grpcServices.RegisterNode(localCtx, req)
 	cancel()
@@ -236,6 +247,7 @@ func (r *registration) registerSelf(ctx context.Context) {
 		r.discoverPeerAddrChanges(ctx)
 		err = r.registerThroughPeers(ctx, req)
 	}
+
 	if err == nil || api.IsRetriable(err) || status.Code(err) == codes.Unimplemented {
 		// Keep running after success or a transient error. Unimplemented counts as transient: it
 		// means that a different gRPC server is listening on the peer's address for the moment.
@@ -285,6 +297,7 @@ func (r *registration) refreshPeerAddrs(ctx context.Context) {
 		r.discoverPeerAddrChanges(ctx)
 		r.lastLeaderSearchAt = time.Now()
 	}
+
 	if time.Since(r.lastAddrPruneAt) > timeoutsBetweenAddrPrunes*r.cfg.ElectionTimeout {
 		r.peerFinder.Prune(ctx)
 		r.lastAddrPruneAt = time.Now()
@@ -323,10 +336,12 @@ func (r *registration) registerThroughPeer(
 ) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+
 	resp, err := r.probePeer(ctx, addr)
 	if err != nil {
 		return err
 	}
+
 	// Recovery counts the disaster recoveries that a node has been through. If the peer's count is
 	// higher, the cluster was recovered without this node. Mark this node's data directory as
 	// excluded before registering. The peer would reject the registration, which stops this node
@@ -336,11 +351,13 @@ func (r *registration) registerThroughPeer(
 		return status.Errorf(codes.Unavailable,
 			"node %d reports that the cluster went through a disaster recovery without this node", resp.GetNodeId())
 	}
+
 	if resp.GetClusterId() != r.self.Cluster || resp.GetClientAddr() == "" {
 		return status.Errorf(codes.Unavailable,
 			"cannot register this node with the cluster: "+
 				"node %d at %s is not in this cluster or has no client address", resp.GetNodeId(), addr)
 	}
+
 	return r.setup.withAdminClient(resp.GetClientAddr(), func(a multiraftv1.AdminServiceClient) error {
 		_, err := a.RegisterNode(api.WithClusterID(r.cfg.withCredentials(ctx), r.self.Cluster), req)
 		if api.IsWrongCluster(err) {
@@ -365,15 +382,18 @@ func (r *registration) recordedPeerAddrs() map[uint64]string {
 		if err != nil { // should not happen: the peer list was validated before it was stored
 			r.cfg.Logger.Error("cannot parse the stored addresses of other nodes", "stored", set, "err", err)
 		}
+
 		for id, addr := range known {
 			if _, removed := meta.Removed(id); !removed {
 				peers[uint64(id)] = addr
 			}
 		}
 	}
+
 	for _, rec := range meta.Nodes() {
 		peers[rec.GetNodeId()] = rec.GetPeerAddr()
 	}
+
 	delete(peers, uint64(r.self.NodeID))
 	return peers
 }
@@ -386,10 +406,12 @@ func (r *registration) lookupRegisteredPeer(id uint64) (store transport.Register
 	if !r.actorsStarted.Load() {
 		return store, false
 	}
+
 	meta := r.core.Table().Meta
 	if _, removed := meta.Removed(raftcore.NodeID(id)); removed {
 		return transport.RegisteredNode{DataDirID: removedNodeStoreID}, true
 	}
+
 	rec, ok := meta.Node(raftcore.NodeID(id))
 	return transport.RegisteredNode{
 		BootHistory: lineage.Start{Number: rec.GetStartNumber(), ID: rec.GetBootId()},

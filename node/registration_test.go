@@ -53,17 +53,21 @@ func TestLearnerNotReadyWhenLeaderHangs(t *testing.T) {
 		joiner.Join = []string{c.Configs[1].PeerAddr}
 		c.Configs[2] = joiner
 		c.Start(2)
+
 		n := c.Nodes[2]
 		testkit.Eventually(t, "node 2 has coordinator replicas, and all have a leader", func() bool {
 			s := n.takeScrapeSnapshot()
 			return len(s.replicas) > 1 && s.leaderlessReplicaCount == 0
 		})
+
 		metadata, _ := n.core.Table().Hosted(raftcore.MetadataGroup)
 		if st := metadata.Board.Load(); slices.Contains(st.VoterIDs, st.Replica) {
 			t.Fatal("node 2 is a voter of the metadata group, want a learner")
 		}
+
 		leader.frozen.Store(true)
 		defer close(leader.thawed)
+
 		testkit.Eventually(t, "node 2 reports that it has no leader", func() error {
 			err := n.notReadyReason()
 			if err == nil || !strings.Contains(err.Error(), "no leader of the metadata Raft group") {
@@ -150,6 +154,7 @@ func TestClusterSurvivesAllAddressesChanging(t *testing.T) {
 			cfg.ClientAddr = testkit.ReserveAddr(t)
 			c.Configs[id] = cfg
 		}
+
 		// Start fails the test unless the three nodes elect a leader and register their new addresses.
 		c.Start(c.IDs()...)
 	})
@@ -179,6 +184,7 @@ func TestRunningNodeFindsLeaderAtNewAddress(t *testing.T) {
 			cfg.PeerAddr = join[id-1]
 			c.Configs[id] = cfg
 		}
+
 		c.Start(moved...)
 		testkit.Eventually(t, "node 1 has the new addresses in its metadata", func() error {
 			for _, id := range moved {
@@ -201,10 +207,12 @@ func TestRegisterDetectsDisasterRecovery(t *testing.T) {
 		c := startCluster(t, 2)
 		recovered, old := c.Nodes[1], c.Nodes[2]
 		recovered.identityMu.Lock()
+
 		// Make node 1 report to its peers that it has been through a disaster recovery. Its stored
 		// identity does not change.
 		recovered.advertisedIdentity.Recovery++
 		recovered.identityMu.Unlock()
+
 		if err := old.registerThroughPeer(t.Context(), c.Configs[1].PeerAddr,
 			&multiraftv1.RegisterNodeRequest{}); err == nil {
 			t.Error("registerThroughPeer() succeeded on a node that a disaster recovery excluded, want an error")

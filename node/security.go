@@ -51,6 +51,7 @@ func (s *securitySetup) loadTokenVerifier(ctx context.Context) (err error) {
 	if cfg.Keys == "" {
 		return nil
 	}
+
 	cfg.Logger = s.cfg.Logger
 	s.oauthTokenChecker, err = tokens.New(ctx, cfg)
 	if err != nil {
@@ -79,6 +80,7 @@ func (s *securitySetup) initAccessControl() {
 		s.auditLog.nodeID.Store(uint64(s.self.NodeID))
 		cfg.Noted = s.auditLog.record
 	}
+
 	meta := func() *clustermeta.State { return s.core.Table().Meta }
 	s.authorizer = NewGate(s.core, cfg)
 	s.passwordVerifier = access.NewPasswords(meta)
@@ -102,11 +104,13 @@ func (s *securitySetup) bootstrapAuthorization(ctx context.Context) {
 			}
 			return
 		}
+
 		if s.core.Version().Has(raftcore.FeatureAccessControl) && s.registration.isRegistered(s.core.Table().Meta) {
 			if err := s.tryBootstrapAuthorization(ctx); err != nil && !api.IsRetriable(err) {
 				s.cfg.Logger.Warn("cannot create the initial user (--user) of the new cluster", "err", err)
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -125,6 +129,7 @@ func (s *securitySetup) tryBootstrapAuthorization(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
+
 			req.Keys = append(req.Keys, &multiraftv1.PasswordKeys{
 				Mechanism:  string(m),
 				Salt:       k.Salt,
@@ -134,6 +139,7 @@ func (s *securitySetup) tryBootstrapAuthorization(ctx context.Context) error {
 			})
 		}
 	}
+
 	_, err := s.grpcServices.SetAuthorization(ctx, &multiraftv1.SetAuthorizationRequest{On: true, First: req})
 	return err
 }

@@ -52,6 +52,7 @@ func (l *compactedTestTopic) readInChunks(chunkBytes uint32) (all []byte, err er
 	conn, err := dialGRPC(l.t, l.cluster.Configs[1].ClientAddr, insecure.NewCredentials())
 	must(l.t, err)
 	defer func() { must(l.t, conn.Close()) }()
+
 	desc, err := l.cluster.client.Describe(l.ctx, l.name, false)
 	must(l.t, err)
 
@@ -60,6 +61,7 @@ func (l *compactedTestTopic) readInChunks(chunkBytes uint32) (all []byte, err er
 		MaxBytes: chunkBytes, TakesGaps: true, LogTimes: true,
 	})
 	must(l.t, err)
+
 	for {
 		resp, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -86,11 +88,13 @@ func TestSmallFetchReadsPartOfPack(t *testing.T) {
 				c.kvs[cfg.ID] = kv
 			}
 		})
+
 		topic := newCompactedTestTopic(t, c, "t", 1)
 		random := testkit.Rand()
 		for range 500 {
 			topic.appendKeyValues(fmt.Sprint(random.IntN(1000), "=", strings.Repeat("v", random.IntN(8<<10))))
 		}
+
 		topic.awaitCompacted(1)
 		want, err := topic.readInChunks(1 << 20)
 		must(t, err)

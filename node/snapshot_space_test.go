@@ -181,6 +181,7 @@ func TestRebuildAdmitsOneConcurrentMove(t *testing.T) {
 				t.Errorf("MovePartition() = %v, want success or a move in progress", err)
 			}
 		}
+
 		if accepted != 1 {
 			t.Errorf("%d moves were accepted, want 1", accepted)
 		}

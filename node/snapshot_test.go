@@ -47,9 +47,11 @@ func newProxiedCluster(t *testing.T, change func(*proxiedCluster)) *proxiedClust
 		kvs:           map[raftcore.NodeID]store.KV{},
 		configureNode: func(*Config) {},
 	}
+
 	if change != nil {
 		change(a)
 	}
+
 	configs := clusterConfigs(t, 3, func(cfg *Config) {
 		if cfg.ID == 3 {
 			a.proxy = newFaultProxy(t, cfg.PeerAddr)
@@ -59,12 +61,14 @@ func newProxiedCluster(t *testing.T, change func(*proxiedCluster)) *proxiedClust
 		cfg.retentionCheckTicks = ticksPerElectionTimeout
 		a.disks[cfg.ID] = vfs.NewMem()
 	})
+
 	a.testCluster = testkit.NewCluster(t, configs, Start)
 	t.Cleanup(func() {
 		for id := range a.Nodes {
 			a.stopNode(id)
 		}
 	})
+
 	a.startNodes(1, 2, 3)
 	a.client = openClient(t, client.Config{Addrs: clientAddrs(a.testCluster)[:2]})
 	for _, n := range a.Nodes {
@@ -161,12 +165,14 @@ func (a *proxiedCluster) createTopicNeedingSnapshot(topic string) (g raftcore.Gr
 	if err != nil || !ready {
 		a.t.Fatalf("CreateTopicWith(%q) = ready %v, %v, want a ready topic", topic, ready, err)
 	}
+
 	g = a.raftGroupOf(topic)
 	a.appendRecords(topic, 0, 20, recordBytes)
 	testkit.Eventually(a.t, "node 3 has the first records", func() bool {
 		h, ok := a.Nodes[3].core.Table().Hosted(g)
 		return ok && h.Board.StoredBounds().HighWatermark == 20 && a.replicaStatus(3, g).HighWatermark == 20
 	})
+
 	last := a.replicaStatus(3, g).Last
 	a.stopNode(3)
 	a.appendRecords(topic, 20, total, recordBytes)
@@ -205,16 +211,19 @@ func (a *proxiedCluster) readOffsetRangeFromStore(
 			a.t.Error(err)
 		}
 	}()
+
 	gen, err := store.CurrentKeyGeneration(v, g)
 	if err != nil {
 		a.t.Error(err)
 		return 0, 0
 	}
+
 	prefix := store.StateMachineKeyPrefix(g, gen)
 	start, high, err = partition.ReadBounds(v, prefix)
 	if err != nil {
 		a.t.Error(err)
 	}
+
 	source := func(i raftcore.Index) (raftcore.Position, []byte, error) { return store.ReadEntryData(v, g, gen, i) }
 	for next := start; next < high; {
 		chunk, err := partition.Read(v, prefix, source, next, partition.ReadOptions{MaxBytes: 1 << 20})
@@ -225,6 +234,7 @@ func (a *proxiedCluster) readOffsetRangeFromStore(
 		}
 		next = chunk.Next
 	}
+
 	return start, high
 }
 
@@ -244,14 +254,17 @@ func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 				a.proxy.disconnectsToInject.Store(row.cuts)
 				a.proxy.bitFlipsToInject.Store(row.flips)
 				a.restartNode3AndCatchUp(g)
+
 				start, high := a.readOffsetRangeFromStore(3, g)
 				if start == 0 || int(high) != records {
 					t.Fatalf("node 3 stores offsets [%d, %d), want a start above 0 and end %d", start, high, records)
 				}
+
 				c := &a.Nodes[3].counters.actors
 				if c.SnapshotsInstalled.Load() == 0 {
 					t.Fatal("node 3 installed no snapshot while catching up, want at least 1")
 				}
+
 				resumed := a.Nodes[1].peerTransport.Counters().SnapshotStreamsResumed.Load() +
 					a.Nodes[2].peerTransport.Counters().SnapshotStreamsResumed.Load()
 				if row.cuts+row.flips > 0 && resumed < uint64(row.cuts+row.flips)/2 {
@@ -266,6 +279,7 @@ func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 				if left := a.proxy.bitFlipsToInject.Load(); left != 0 {
 					t.Fatalf("the proxy did not inject %d of %d bit flips", left, row.flips)
 				}
+
 				t.Logf("%d streams resumed, %d chunks, %d refused, %d begun, %d installed",
 					resumed, c.SnapshotChunks.Load(), c.ChunksRefused.Load(), c.SnapshotsBegun.Load(),
 					c.SnapshotsInstalled.Load())
@@ -286,17 +300,20 @@ func TestSnapshotDoesNotBlockOtherRaftGroups(t *testing.T) {
 		})
 		_, _, err := a.client.CreateTopic(a.ctx, "other", 1, 3)
 		must(t, err)
+
 		other := a.raftGroupOf("other")
 		g, _ := a.createTopicNeedingSnapshot("t")
 		a.startNodes(3)
 		c := &a.Nodes[3].counters.actors
 		testkit.Eventually(a.t, "the snapshot arrives", func() bool { return c.SnapshotChunks.Load() > 0 })
+
 		terms := [2]uint64{a.replicaStatus(1, g).Term, a.replicaStatus(1, other).Term}
 		began := time.Now()
 		appended := 0
 		slowest := time.Duration(0)
 		followed := raftcore.Index(0)
 		first := a.replicaStatus(3, other).Applied
+
 		for c.SnapshotsInstalled.Load() == 0 {
 			one := time.Now()
 			_, err := a.client.AppendOnce(a.ctx, "other", 0, client.Record{Value: []byte("x")})
@@ -306,6 +323,7 @@ func TestSnapshotDoesNotBlockOtherRaftGroups(t *testing.T) {
 			testkit.AdvanceClock(t, 10*time.Millisecond)
 			followed = a.replicaStatus(3, other).Applied - first
 		}
+
 		t.Logf("%d appends to another group acknowledged in the %v of the snapshot, the slowest in %v; "+
 			"node 3 applied %d entries of it", appended, time.Since(began), slowest, followed)
 		if appended < 100 || followed < 50 {
@@ -315,6 +333,7 @@ func TestSnapshotDoesNotBlockOtherRaftGroups(t *testing.T) {
 		if now := [2]uint64{a.replicaStatus(1, g).Term, a.replicaStatus(1, other).Term}; now != terms {
 			t.Errorf("got terms %v, want %v: a follower missed heartbeats", now, terms)
 		}
+
 		testkit.Eventually(a.t, "node 3 has caught up", func() bool {
 			return a.isNode3CaughtUp(g) && a.isNode3CaughtUp(other)
 		})
@@ -332,6 +351,7 @@ func TestSnapshotInstallIsAtomicForReaders(t *testing.T) {
 	gate := make(chan struct{})
 	releaseSnapshot := sync.OnceFunc(func() { close(gate) })
 	defer releaseSnapshot()
+
 	a.proxy.unblockSnapshots.Store(&gate)
 	a.startNodes(3)
 
@@ -389,9 +409,11 @@ func TestSnapshotCatchesUpMetadataReplica(t *testing.T) {
 			_, _, err := a.client.CreateTopic(a.ctx, fmt.Sprint("topic", i), 1, 3)
 			must(t, err)
 		}
+
 		if first := a.replicaStatus(1, raftcore.MetadataGroup).FirstIndex; first < 12 {
 			t.Fatalf("first index of the metadata log = %d, want at least 12", first)
 		}
+
 		a.startNodes(3)
 		testkit.Eventually(a.t, "node 3 knows all topics", func() bool {
 			return len(a.Nodes[3].core.Table().Meta.Topics()) == 24 && a.isNode3CaughtUp(raftcore.MetadataGroup)
@@ -399,6 +421,7 @@ func TestSnapshotCatchesUpMetadataReplica(t *testing.T) {
 		if n := a.Nodes[3].counters.actors.SnapshotsInstalled.Load(); n == 0 {
 			t.Fatal("node 3 installed no snapshot while catching up, want at least 1")
 		}
+
 		must(t, a.Nodes[3].Ready(a.ctx))
 		a.stopNode(3)
 		a.startNodes(3)

@@ -66,6 +66,7 @@ func (w *diskMonitor) updateSpaceLevel() error {
 	if err != nil {
 		return err
 	}
+
 	thresholds := diskspace.ThresholdsFor(total)
 	was := w.sharedDiskStatus.Level()
 	level := w.sharedDiskStatus.Update(free, total)
@@ -73,6 +74,7 @@ func (w *diskMonitor) updateSpaceLevel() error {
 		w.log.Warn("free disk space crossed a threshold", "level", level, "was", was, "free_bytes", free,
 			"bytes", total, "low_mark", thresholds.Low, "short_mark", thresholds.Critical)
 	}
+
 	switch {
 	case w.dir == "": // a node with an in-memory store has no place for a reserve file
 	case level == actors.DiskSpaceCritical:
@@ -94,6 +96,7 @@ func (w *diskMonitor) updateSpaceLevel() error {
 			return fmt.Errorf("cannot create the reserve file, which sets aside disk space for emergencies: %w", err)
 		}
 	}
+
 	return err
 }
 
@@ -105,16 +108,19 @@ func (w *diskMonitor) createReserveFile(bytes int64) error {
 		(w.fallocateUnsupported || !isSparse(info)) {
 		return nil
 	}
+
 	f, err := os.OpenFile(w.reserveFilePath(), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
+
 	if !w.fallocateUnsupported {
 		if err = w.preallocate(f, bytes); err == nil {
 			err = checkBlocksAllocated(f)
 		}
 		w.fallocateUnsupported = errors.Is(err, errors.ErrUnsupported)
 	}
+
 	if w.fallocateUnsupported {
 		err = extendReserveFile(f, bytes)
 	}
@@ -141,6 +147,7 @@ func extendReserveFile(f *os.File, bytes int64) error {
 	if err != nil {
 		return err
 	}
+
 	piece := make([]byte, min(reserveFileChunkBytes, bytes-info.Size()))
 	if _, err := rand.Read(piece); err != nil {
 		return err
@@ -155,6 +162,7 @@ func extendReserveFile(f *os.File, bytes int64) error {
 func (w *diskMonitor) run(ctx context.Context) {
 	t := time.NewTicker(diskPollInterval)
 	defer t.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():

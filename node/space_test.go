@@ -53,6 +53,7 @@ func TestReserveFileIsDeletedAndRecreated(t *testing.T) {
 		log:              slog.New(slog.NewTextHandler(&said, nil)),
 		queryFreeSpace:   func(string) (uint64, uint64, error) { return free, 1 << 30, fault },
 	}
+
 	reserve := func() int64 {
 		t.Helper()
 		info, err := os.Stat(filepath.Join(w.dir, reserveFileName))
@@ -64,6 +65,7 @@ func TestReserveFileIsDeletedAndRecreated(t *testing.T) {
 		}
 		return info.Size()
 	}
+
 	for _, step := range []struct {
 		free    uint64
 		level   actors.SpaceLevel
@@ -85,18 +87,22 @@ func TestReserveFileIsDeletedAndRecreated(t *testing.T) {
 				step.free, level, have, step.level, step.reserve)
 		}
 	}
+
 	if err := os.Truncate(filepath.Join(w.dir, reserveFileName), 5); err != nil {
 		t.Fatal(err)
 	}
+
 	w.pollFreeSpace()
 	if reserve() != 64*mib {
 		t.Fatal("pollFreeSpace() did not restore a truncated reserve file to 64 MiB")
 	}
+
 	said.Reset()
 	fault = errors.New("planted")
 	for range 3 {
 		w.pollFreeSpace()
 	}
+
 	if w.sharedDiskStatus.Level() != actors.DiskSpaceEnough || strings.Count(said.String(), "planted") != 1 {
 		t.Fatalf("got level %v and log %q, want DiskSpaceEnough and the error logged once",
 			w.sharedDiskStatus.Level(), said.String())
@@ -116,10 +122,12 @@ func TestReserveFileWithoutFallocate(t *testing.T) {
 			asked++
 			return refusal
 		}}
+
 	want := int64(reserveFileBytes(total))
 	for range want / reserveFileChunkBytes {
 		w.pollFreeSpace()
 	}
+
 	var st syscall.Stat_t
 	if err := syscall.Stat(w.reserveFilePath(), &st); err != nil || st.Size != want || st.Blocks*512 < want ||
 		asked != 1 {
@@ -127,15 +135,18 @@ func TestReserveFileWithoutFallocate(t *testing.T) {
 			"reserve file = %d bytes in %d blocks, %v after %d fallocate calls, want %d allocated bytes and 1 call",
 			st.Size, st.Blocks, err, asked, want)
 	}
+
 	if err := os.Remove(w.reserveFilePath()); err != nil {
 		t.Fatal(err)
 	}
+
 	w.fallocateUnsupported = false
 	refusal = syscall.EDQUOT
 	asked = 0
 	for range reserveFileRetryPollCount + 2 {
 		w.pollFreeSpace()
 	}
+
 	if asked != 2 {
 		t.Errorf("fallocate was called %d times in a minute over the disk quota, want 2", asked)
 	}
@@ -163,6 +174,7 @@ func TestReserveFileIsNotSparse(t *testing.T) {
 	for range want / reserveFileChunkBytes {
 		w.pollFreeSpace()
 	}
+
 	var st syscall.Stat_t
 	if err := syscall.Stat(w.reserveFilePath(), &st); err != nil || st.Size != want || st.Blocks*512 < want {
 		t.Errorf("reserve file = %d bytes in %d blocks, %v, want %d allocated bytes", st.Size, st.Blocks, err, want)

@@ -14,6 +14,7 @@ func TestStartSettingsSavedFromClusterVersion8(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(n.cfg.DataDir, storeDir), 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	n.writeLastStartInfo(raftcore.Version7)
 	before := StartSettingsOffline(n.cfg.DataDir)
 	n.writeLastStartInfo(raftcore.Version8)

@@ -21,6 +21,7 @@ func TestHealthProbesRespondWhileStoreOpens(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	var first sync.Once
 	opening := make(chan struct{})
 	open := make(chan struct{})
@@ -40,6 +41,7 @@ func TestHealthProbesRespondWhileStoreOpens(t *testing.T) {
 			return 64 << 20, 64 << 20, nil
 		},
 	}
+
 	started := make(chan *Node, 1)
 	go func() {
 		n, err := Start(ctx, cfg)
@@ -48,6 +50,7 @@ func TestHealthProbesRespondWhileStoreOpens(t *testing.T) {
 		}
 		started <- n
 	}()
+
 	<-opening
 	for path, want := range map[string]struct {
 		status int
@@ -70,11 +73,13 @@ func TestHealthProbesRespondWhileStoreOpens(t *testing.T) {
 				path, resp.StatusCode, text, want.status, want.text)
 		}
 	}
+
 	close(open)
 	n := <-started
 	if n == nil {
 		return
 	}
+
 	must(t, n.Ready(ctx))
 	must(t, n.Close())
 }

@@ -44,6 +44,7 @@ func startTracedCluster(t *testing.T, ratio float64) *tracedCluster {
 		ctx:      testkit.Context(t),
 		exporter: &spanRetainingExporter{tracetest.NewInMemoryExporter()},
 	}
+
 	nodes := startCluster(t, 3, func(cfg *Config) { cfg.Tracing = tracing.Config{Ratio: ratio, Exporter: c.exporter} })
 	c.nodes = nodes.Nodes
 	var err error
@@ -62,12 +63,14 @@ func (c *tracedCluster) createTopic(topic string) *multiraftv1.PartitionInfo {
 	_, _, err := c.client.CreateTopic(c.ctx, topic, 1, 3)
 	must(c.t, err)
 	g := raftcore.GroupID(c.describePartition(topic).GetGroupId())
+
 	for _, n := range c.nodes {
 		testkit.Eventually(c.t, "all nodes know the leader", func() bool {
 			h, ok := n.core.Table().Hosted(g)
 			return ok && h.Board.Load() != nil && h.Board.Load().Leader != 0
 		})
 	}
+
 	return c.describePartition(topic)
 }
 
@@ -107,6 +110,7 @@ func newSpanTree(id string, all []sdktrace.ReadOnlySpan) *spanTree {
 			tree.byID[s.SpanContext().SpanID()] = s
 		}
 	}
+
 	slices.SortStableFunc(tree.spans, func(a, b sdktrace.ReadOnlySpan) int {
 		return a.StartTime().Compare(b.StartTime())
 	})
@@ -214,6 +218,7 @@ func (tree *spanTree) checkAppendTraceStructure(t *testing.T) {
 		case s.StartTime().Before(parent.StartTime()):
 			t.Errorf("span %q starts before its parent %q", s.Name(), parent.Name())
 		}
+
 		if s.EndTime().Before(s.StartTime()) {
 			t.Errorf("span %q ends before it starts", s.Name())
 		}
@@ -221,9 +226,11 @@ func (tree *spanTree) checkAppendTraceStructure(t *testing.T) {
 			t.Errorf("span %q has error status %q, want none", s.Name(), s.Status().Description)
 		}
 	}
+
 	if roots != 1 {
 		t.Errorf("append trace has %d root spans, want 1", roots)
 	}
+
 	for _, w := range tree.spansNamed(trace.SpanWrite) {
 		if len(w.Links()) != 1 {
 			t.Errorf("write span has %d links, want 1 to the fsync span", len(w.Links()))
@@ -233,6 +240,7 @@ func (tree *spanTree) checkAppendTraceStructure(t *testing.T) {
 			t.Error("a write span links to an fsync span that does not link back")
 		}
 	}
+
 	if t.Failed() {
 		t.Logf("the trace has\n%s", tree)
 	}
@@ -260,6 +268,7 @@ func TestAppendTraceCoversAllReplicas(t *testing.T) {
 		_, err = ticket.Wait(c.ctx)
 		must(t, err)
 		must(t, p.Close(c.ctx))
+
 		tree := c.awaitTrace(c.awaitTraceIDs(trace.SpanClientAppend, 1)[0], expectedSpansPerAppend)
 		tree.checkAppendTraceStructure(t)
 		c.awaitFsyncLinks()
@@ -268,6 +277,7 @@ func TestAppendTraceCoversAllReplicas(t *testing.T) {
 			one(trace.SpanPropose), one(trace.SpanReplicate), one(trace.SpanSend), one(trace.SpanReceive))
 		assertSpansStartInOrder(t, one(trace.SpanPropose), one(trace.SpanCommit), one(trace.SpanApply),
 			one(trace.SpanReply))
+
 		leader := spanNodeID(one(trace.SpanAppend))
 		seen := map[int64]bool{}
 		for _, w := range tree.spansNamed(trace.SpanWrite) {
@@ -277,9 +287,11 @@ func TestAppendTraceCoversAllReplicas(t *testing.T) {
 					spanNodeID(w), on.Name(), leader)
 			}
 		}
+
 		if len(seen) != 3 {
 			t.Errorf("trace has write spans from %d nodes, want 3", len(seen))
 		}
+
 		q := strings.Split(spanAttribute(one(trace.SpanCommit), trace.AttrQuorum), ",")
 		if len(q) != 2 || q[0] == q[1] {
 			t.Errorf("quorum of the commit span = %v, want 2 distinct members", q)
@@ -306,11 +318,13 @@ func TestBatchedAppendTracesShareFsyncSpan(t *testing.T) {
 		for name, n := range expectedSpansPerAppend {
 			once[name] = n
 		}
+
 		delete(once, trace.SpanReply) // a unary append has no separate reply span
 		for sent, merged := together, false; !merged; sent += together {
 			if c.ctx.Err() != nil {
 				t.Fatal("timed out before any concurrent appends were merged into one proposal")
 			}
+
 			var all sync.WaitGroup
 			for range together {
 				all.Go(func() {
@@ -320,6 +334,7 @@ func TestBatchedAppendTracesShareFsyncSpan(t *testing.T) {
 					}
 				})
 			}
+
 			all.Wait()
 			testkit.AdvanceClock(t, 100*time.Millisecond)
 
@@ -329,6 +344,7 @@ func TestBatchedAppendTracesShareFsyncSpan(t *testing.T) {
 				merged = merged || spanAttribute(tree.spansNamed(trace.SpanPropose)[0], trace.AttrMerged) != "1"
 			}
 		}
+
 		c.awaitFsyncLinks()
 	})
 }
@@ -379,6 +395,7 @@ func TestElectionTraceCoversVoters(t *testing.T) {
 			}
 			return ""
 		}
+
 		testkit.Eventually(c.t, "an election of the group is traced", func() bool { return won() != "" })
 		var tree *spanTree
 		testkit.Eventually(c.t, "the election trace is complete", func() bool {
@@ -393,6 +410,7 @@ func TestElectionTraceCoversVoters(t *testing.T) {
 				// pre-vote, the vote and the new leader's first log entry.
 				len(tree.spansNamed(trace.SpanAnswer)) > 3
 		})
+
 		leader := spanNodeID(tree.spansNamed(trace.SpanElection)[0])
 		granted := map[string]bool{}
 		for _, v := range tree.spansNamed(trace.SpanVote) {
@@ -400,11 +418,13 @@ func TestElectionTraceCoversVoters(t *testing.T) {
 				granted[spanAttribute(v, trace.AttrPreVote)] = true
 			}
 		}
+
 		for _, s := range tree.spansNamed(trace.SpanReceive) {
 			if spanNodeID(s) == leader {
 				t.Error("election trace has a receive span on the leader, want them only on followers")
 			}
 		}
+
 		if leader != int64(part.GetLeader()) || !granted["true"] || !granted["false"] {
 			t.Errorf("election span is on node %d with grants %v (keyed by pre-vote), "+
 				"want node %d with a pre-vote and a vote", leader, granted, part.GetLeader())
@@ -449,16 +469,19 @@ func TestSnapshotTraceCoversBothNodes(t *testing.T) {
 			}
 			return false
 		})
+
 		out := tree.spansNamed(trace.SpanSnapshot)[0]
 		in := tree.spansNamed(trace.SpanSnapshotIn)[0]
 		install := tree.spansNamed(trace.SpanInstall)[0]
 		assertSpansStartInOrder(t, out, in, install)
+
 		if spanNodeID(in) != 3 || spanNodeID(install) != 3 || spanNodeID(out) == 3 ||
 			in.Parent().SpanID() != out.SpanContext().SpanID() ||
 			install.Parent().SpanID() != out.SpanContext().SpanID() {
 			t.Errorf("want node 3's receive and install spans as children of another node's snapshot span, got:\n%s",
 				tree)
 		}
+
 		if n := spanAttribute(out, trace.AttrChunks); n == "" || n == "0" {
 			t.Errorf("snapshot span reports %q chunks, want at least 1", n)
 		}

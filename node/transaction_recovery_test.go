@@ -28,10 +28,12 @@ func (a *proxiedCluster) recoverOnNode1(edit func(*recovery.Report)) *recovery.P
 	report, err := recovery.BuildReport(kv, partition.Limits{})
 	must(t, err)
 	edit(report)
+
 	plan, err := recovery.BuildPlan([]*recovery.Report{report}, []raftcore.NodeID{2, 3})
 	must(t, err)
 	v, err := kv.View()
 	must(t, err)
+
 	self, _, err := store.LoadNodeRecord(v)
 	must(t, errors.Join(err, v.Close()))
 	b := new(store.Batch)
@@ -57,6 +59,7 @@ func TestDisasterRecoveryAbortsTransactions(t *testing.T) {
 				}
 			}
 		})
+
 		newClient := func(opts ...kgo.Opt) *kgo.Client {
 			opts = append(opts, kgo.Dialer(testkit.NetworkOf(t).DialContext))
 			cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(c.Configs[1].KafkaAddrs...),
@@ -66,12 +69,14 @@ func TestDisasterRecoveryAbortsTransactions(t *testing.T) {
 			t.Cleanup(cl.Close)
 			return cl
 		}
+
 		write := func(id, value string) *kgo.Client {
 			cl := newClient(kgo.TransactionalID(id))
 			must(t, cl.BeginTransaction())
 			must(t, cl.ProduceSync(c.ctx, kgo.StringRecord(value)).FirstErr())
 			return cl
 		}
+
 		_, _, err := c.client.CreateTopicOf(c.ctx, [client.RequestIDBytes]byte([]byte(rand.Text())), client.NewTopic{
 			Name:       "t",
 			Partitions: 1,
@@ -79,11 +84,13 @@ func TestDisasterRecoveryAbortsTransactions(t *testing.T) {
 		})
 		must(t, err)
 		must(t, write("known", "before").EndTransaction(c.ctx, kgo.TryCommit))
+
 		// Stop node 3, so that every Raft commit needs both node 1 and node 2. Node 1, which the test
 		// recovers from, then has every committed entry.
 		c.stopNode(3)
 		known := write("known", "aborted")
 		write("orphan", "orphaned")
+
 		id, epoch, err := known.ProducerID(c.ctx)
 		must(t, err)
 		commit, err := (&kmsg.TxnOffsetCommitRequest{
@@ -99,6 +106,7 @@ func TestDisasterRecoveryAbortsTransactions(t *testing.T) {
 		}).RequestWith(c.ctx, known)
 		must(t, err)
 		must(t, kerr.ErrorForCode(commit.Topics[0].Partitions[0].ErrorCode))
+
 		meta := c.Nodes[1].core.Table().Meta
 		coordinator, _ := meta.CoordinatorOf("orphan")
 		lost := raftcore.GroupID(meta.Coordinators().GetPartitions()[coordinator].GetGroupId())
@@ -112,6 +120,7 @@ func TestDisasterRecoveryAbortsTransactions(t *testing.T) {
 			t.Errorf("recovery plan has offset resets %+v, want 1 that resets a pending transactional offset to 4",
 				resets)
 		}
+
 		end, err := (&kmsg.EndTxnRequest{
 			TransactionalID: "known",
 			ProducerID:      id,
@@ -122,6 +131,7 @@ func TestDisasterRecoveryAbortsTransactions(t *testing.T) {
 		if end.ErrorCode != kerr.ProducerFenced.Code {
 			t.Errorf("a commit after the recovery returned %v, want PRODUCER_FENCED", kerr.ErrorForCode(end.ErrorCode))
 		}
+
 		must(t, write("known", "after").EndTransaction(c.ctx, kgo.TryCommit))
 		consumer := newClient(kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 		values := []string(nil)
@@ -130,9 +140,11 @@ func TestDisasterRecoveryAbortsTransactions(t *testing.T) {
 			must(t, fetches.Err())
 			fetches.EachRecord(func(r *kgo.Record) { values = append(values, string(r.Value)) })
 		}
+
 		if !slices.Equal(values, []string{"before", "after"}) {
 			t.Errorf("read %q, want only the committed records", values)
 		}
+
 		testkit.Eventually(t, "one orphaned transaction is counted", func() bool {
 			return c.Nodes[1].counters.actors.Transactions.Orphaned.Load() == 1
 		})

@@ -35,6 +35,7 @@ func (r *registration) raiseClusterVersion(v raftcore.Version) error {
 			return err
 		}
 	}
+
 	r.writeLastStartInfo(v)
 	r.peerTransport.RequireClusterVersion(uint32(v))
 	r.cfg.Logger.Info("this node now uses a higher cluster version (like Kafka's metadata.version): "+
@@ -50,10 +51,12 @@ func (r *registration) enforceStoredClusterVersion() error {
 	if !v.Has(raftcore.FeatureStoredClusterVersion) {
 		return nil
 	}
+
 	r.peerTransport.RequireClusterVersion(uint32(v))
 	if r.cfg.KV != nil {
 		return nil
 	}
+
 	r.writeLastStartInfo(v)
 	return writeVersionFile(r.cfg.DataDir, v)
 }
@@ -75,6 +78,7 @@ func writeFileSynced(dir, name, text string) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = f.WriteString(text)
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err

@@ -126,6 +126,7 @@ func (c *Config) Validate() error {
 			faults = append(faults, fmt.Errorf("%w: %s", ErrInvalidConfig, what))
 		}
 	}
+
 	fault(c.Group == 0, "the Raft group ID is not set")
 	fault(isReservedID(c.SelfID), "the replica id is not set or is a reserved value")
 	fault(c.Storage == nil, "the Raft log storage is not set")
@@ -133,6 +134,7 @@ func (c *Config) Validate() error {
 	fault(len(c.Members) == 0 && c.AppliedIndex != 0,
 		"the replica has applied entries, but the list of Raft group members is empty")
 	fault(c.EntryBytesMax < 0, "the maximum entry size must not be negative")
+
 	l := c.Limits.withDefaults()
 	fault(l.InFlightBytesMax < l.AppendBytesMax, "the limit on unacknowledged bytes (InFlightBytesMax) must be at "+
 		"least the size limit of one append message (AppendBytesMax)")
@@ -190,10 +192,13 @@ func (discardLogger) Warningf(string, ...any) {}
 func (discardLogger) Error(...any)            {}
 func (discardLogger) Errorf(string, ...any)   {}
 func (discardLogger) Fatal(v ...any)          { panic(fmt.Sprint(v...)) }
+
 func (discardLogger) Fatalf(f string, v ...any) {
 	panic(fmt.Sprintf(f, v...))
 }
+
 func (discardLogger) Panic(v ...any) { panic(fmt.Sprint(v...)) }
+
 func (discardLogger) Panicf(f string, v ...any) {
 	panic(fmt.Sprintf(f, v...))
 }

@@ -138,6 +138,7 @@ func New(cfg Config) (*Core, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+
 	c := new(Core)
 	c.linkEmbeddedComponents()
 	c.cfg = cfg.withDefaults()
@@ -157,6 +158,7 @@ func (c *Core) loadFromStorage() (err error) {
 			err = fmt.Errorf("%w: %v", ErrInconsistentState, p)
 		}
 	}()
+
 	hard, conf, err := c.cfg.Storage.InitialState()
 	if err != nil {
 		return err
@@ -165,20 +167,24 @@ func (c *Core) loadFromStorage() (err error) {
 		return fmt.Errorf("%w: applied index %d is higher than commit index %d",
 			ErrInconsistentState, c.cfg.AppliedIndex, hard.GetCommit())
 	}
+
 	last, err := c.cfg.Storage.LastIndex()
 	if err != nil {
 		return err
 	}
+
 	c.lastApplied.Index = c.cfg.AppliedIndex
 	c.lastApplied.Term, err = c.cfg.Storage.Term(uint64(c.cfg.AppliedIndex))
 	if err != nil {
 		return fmt.Errorf("%w: cannot read the term of the last applied entry (index %d): %w",
 			ErrInconsistentState, c.cfg.AppliedIndex, err)
 	}
+
 	c.confState = raftpb.EnsureConfState(conf)
 	c.cachedLastIndex = Index(last)
 	c.lastIndexLowerBound = Index(last)
 	c.cachedCommitIndex = Index(hard.GetCommit())
+
 	// Leave syncedTermAndVote zero, so that the stored term and vote count as not yet fsynced.
 	// Before the restart, the node may have written them without an fsync.
 	c.emittedTermAndVote = termAndVote{hard.GetTerm(), hard.GetVote()}
@@ -186,6 +192,7 @@ func (c *Core) loadFromStorage() (err error) {
 	if err != nil {
 		return err
 	}
+
 	c.lastReportedLeadership = c.currentLeadership()
 	return nil
 }
@@ -195,11 +202,13 @@ func (r *coreState) Propose(entries [][]byte) error {
 	if err := r.requireLeader(); err != nil || len(entries) == 0 {
 		return err
 	}
+
 	m := &raftpb.Message{
 		Type:    raftpb.MsgProp.Enum(),
 		From:    new(uint64(r.cfg.SelfID)),
 		Entries: make([]*raftpb.Entry, len(entries)),
 	}
+
 	for i, data := range entries {
 		if len(data) > r.cfg.EntryBytesMax {
 			return fmt.Errorf("%w: the Raft entry has %d bytes, but the limit is %d",
@@ -207,6 +216,7 @@ func (r *coreState) Propose(entries [][]byte) error {
 		}
 		m.Entries[i] = &raftpb.Entry{Data: data}
 	}
+
 	err := r.rawNode.Step(m)
 	if errors.Is(err, raft.ErrProposalDropped) {
 		return ErrProposalDropped
@@ -233,6 +243,7 @@ func (c *Core) Step(from NodeID, m *raftpb.Message) error {
 		c.cfg.Counters.Refuse(ReasonReplicaQuarantined)
 		return ErrReplicaQuarantined
 	}
+
 	st := c.rawNode.BasicStatus()
 	reason := c.validate(from, m, st)
 	if reason == ReasonReplicaQuarantined {
@@ -240,10 +251,12 @@ func (c *Core) Step(from NodeID, m *raftpb.Message) error {
 		c.cfg.Counters.Quarantines.Add(1)
 		return ErrReplicaQuarantined
 	}
+
 	if reason != reasonNone {
 		c.cfg.Counters.Refuse(reason)
 		return rejectionErrorFor(reason)
 	}
+
 	c.lowerLastIndexBound(m, st)
 	err := c.rawNode.Step(m)
 	// etcd/raft may not know a sender that passed validation. This happens when a snapshot has
@@ -252,6 +265,7 @@ func (c *Core) Step(from NodeID, m *raftpb.Message) error {
 		c.cfg.Counters.Refuse(ReasonSenderNotMember)
 		return rejectionErrorFor(ReasonSenderNotMember)
 	}
+
 	c.cfg.Counters.Stepped.Add(1)
 	c.recordContact(m)
 	c.handlePiggybackedCommit(m, st.RaftState)
@@ -264,11 +278,13 @@ func (c *Core) StepLocal(m *raftpb.Message) error {
 	if c.quarantinedForLogLoss {
 		return ErrReplicaQuarantined
 	}
+
 	from := ReplicaID(m.GetFrom())
 	if m.GetTo() != uint64(c.cfg.SelfID) ||
 		from != c.cfg.SelfID && from != localAppendThreadID && from != localApplyThreadID {
 		return ErrNotLocalStorageMessage
 	}
+
 	err := c.rawNode.Step(m)
 	if errors.Is(err, raft.ErrStepPeerNotFound) {
 		// m is this replica's acknowledgement of its own log write. The replica has since been
@@ -354,6 +370,7 @@ func (c *Core) Effects() (Effects, bool) {
 		clear(c.commitPositionByCandidate)
 		return Effects{}, false
 	}
+
 	rd := c.rawNode.Ready()
 	var e Effects
 	now := c.currentLeadership()
@@ -361,12 +378,14 @@ func (c *Core) Effects() (Effects, bool) {
 	if now.term != c.lastReportedLeadership.term {
 		c.lastReadIndexSeq = 0
 	}
+
 	c.lastReportedLeadership = now
 	e.Messages = c.deferVoteRequestsUntilFsync(c.splitStorageMessages(rd.Messages, &e), &e)
 	e.MustSync = c.mustSync(e.StorageAppend)
 	refused := c.piggybackCommitOnVotes(&e)
 	c.updateCachedLogPositions(&e)
 	c.countBytesForLagCheck(e.StorageApply.GetEntries())
+
 	// Raise each read index to at least termStartIndex, which covers the entries of all earlier
 	// terms. This matters for a Raft group with a single voter. There, etcd/raft confirms a read
 	// before the leader has committed an entry of its own term. After a crash, the commit index can
@@ -377,6 +396,7 @@ func (c *Core) Effects() (Effects, bool) {
 			max(Index(r.Index), c.termStartIndex),
 		})
 	}
+
 	for _, at := range refused {
 		c.advanceCommitFromPeer(at)
 	}
@@ -398,6 +418,7 @@ func (c *Core) mustSync(m *raftpb.Message) bool {
 		len(m.GetEntries()) == 0 && m.GetSnapshot() == nil && c.emittedTermAndVote == c.syncedTermAndVote {
 		return false
 	}
+
 	c.syncedTermAndVote = c.emittedTermAndVote
 	return true
 }
@@ -442,9 +463,11 @@ func (c *Core) deferVoteRequestsUntilFsync(all []*raftpb.Message, e *Effects) []
 			peers = append(peers, m)
 		}
 	}
+
 	if len(requests) == 0 {
 		return peers
 	}
+
 	// If e has no log write, create an empty one to carry the vote requests. Log writes complete in
 	// order, so the requests are still sent after the earlier write that stored the term.
 	if e.StorageAppend == nil {
@@ -454,6 +477,7 @@ func (c *Core) deferVoteRequestsUntilFsync(all []*raftpb.Message, e *Effects) []
 			From: new(uint64(c.cfg.SelfID)),
 		}
 	}
+
 	e.StorageAppend.Responses = append(requests, e.StorageAppend.Responses...)
 	return peers
 }
@@ -469,6 +493,7 @@ func (c *Core) updateCachedLogPositions(e *Effects) {
 		c.lastApplied = at
 		c.confState = s.GetMetadata().GetConfState()
 	}
+
 	if n := len(e.StorageAppend.GetEntries()); n > 0 {
 		c.cachedLastIndex = Index(e.StorageAppend.GetEntries()[n-1].GetIndex())
 		c.noConfChangeUpToIndex = min(c.noConfChangeUpToIndex, Index(e.StorageAppend.GetEntries()[0].GetIndex())-1)
@@ -480,10 +505,12 @@ func (c *Core) updateCachedLogPositions(e *Effects) {
 		last := e.StorageApply.GetEntries()[n-1]
 		c.lastApplied = Position{Index(last.GetIndex()), last.GetTerm()}
 	}
+
 	c.lastIndexLowerBound = c.cachedLastIndex
 	if e.LeaderChanged && c.lastReportedLeadership.role == raft.StateLeader {
 		c.termStartIndex = c.cachedLastIndex
 	}
+
 	c.updateConfChangeState(e.LeaderChanged)
 	c.cachedCommitIndex = Index(c.rawNode.BasicStatus().GetCommit())
 }
@@ -495,6 +522,7 @@ func (c *Core) lowerLastIndexBound(m *raftpb.Message, st raft.BasicStatus) {
 	if m.GetTerm() < st.GetTerm() {
 		return
 	}
+
 	switch m.GetType() {
 	case raftpb.MsgApp:
 		if n := uint64(len(m.GetEntries())); n > 0 && m.GetIndex() >= st.GetCommit() {

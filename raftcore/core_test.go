@@ -15,6 +15,7 @@ func TestNewReportsAllConfigErrors(t *testing.T) {
 	if !errors.Is(err, ErrInvalidConfig) {
 		t.Fatalf("New(invalid config) = %v, want ErrInvalidConfig", err)
 	}
+
 	for _, fault := range []string{"group", "replica id", "storage", "heartbeat", "members", "entry size"} {
 		if !strings.Contains(err.Error(), fault) {
 			t.Errorf("New(invalid config) = %v, want the error to mention %q", err, fault)
@@ -38,6 +39,7 @@ func TestNewRejectsInconsistentStorage(t *testing.T) {
 			ElectionTicks: 10,
 			Members:       map[ReplicaID]NodeID{1: 1},
 		}
+
 		spoil(&cfg, log)
 		if _, err := New(cfg); !errors.Is(err, ErrInconsistentState) {
 			t.Errorf("%s: New() = %v, want ErrInconsistentState", name, err)
@@ -71,23 +73,28 @@ func TestProposeAppendsNothingOnError(t *testing.T) {
 		c.UncommittedBytesMax = 400
 	}
 	n.startAndElectLeader(1)
+
 	c := n.core(1)
 	part := make([]byte, 100)
 	if err := c.Propose([][]byte{{1}, make([]byte, 101)}); !errors.Is(err, ErrEntryTooLarge) {
 		t.Fatalf("Propose(101 bytes) with a limit of 100 = %v, want ErrEntryTooLarge", err)
 	}
+
 	for range 4 {
 		if err := c.Propose([][]byte{part}); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if err := c.Propose([][]byte{part}); !errors.Is(err, ErrProposalDropped) {
 		t.Fatalf("Propose() above UncommittedBytesMax = %v, want ErrProposalDropped", err)
 	}
+
 	n.processCoreEffects(1)
 	if st := c.Status(); st.LastIndex != 6 {
 		t.Fatalf("last index after 4 accepted and 2 rejected proposals = %d, want 6", st.LastIndex)
 	}
+
 	n.runUntilIdle()
 	if err := c.Propose([][]byte{part}); err != nil {
 		t.Errorf("Propose() after the backlog committed = %v, want nil", err)
@@ -109,6 +116,7 @@ func TestReadIndexOnSingleVoterAfterCrash(t *testing.T) {
 	if err := n.core(1).Propose([][]byte{[]byte("a")}); err != nil {
 		t.Fatal(err)
 	}
+
 	n.runUntilIdle()
 	acknowledged := n.core(1).Status().Applied
 	n.crashReplica(1)
@@ -116,13 +124,16 @@ func TestReadIndexOnSingleVoterAfterCrash(t *testing.T) {
 	if err := n.core(1).Campaign(); err != nil {
 		t.Fatal(err)
 	}
+
 	for n.core(1).Status().Role != Leader {
 		n.processCoreEffects(1)
 		n.completeLogWrites(1)
 	}
+
 	if err := n.core(1).ReadIndex(7); err != nil {
 		t.Fatal(err)
 	}
+
 	e, _ := n.core(1).Effects() // the leader's first entry of its new term is not on disk yet
 	if len(e.ReadStates) != 1 || e.ReadStates[0].Index < acknowledged {
 		t.Errorf("read states after a restart = %+v, want one at or after acknowledged index %d",
@@ -136,15 +147,18 @@ func TestEffectsSplitsPeerMessagesAndLogWrites(t *testing.T) {
 	if err := c.Propose([][]byte{[]byte("a"), []byte("b")}); err != nil {
 		t.Fatal(err)
 	}
+
 	e, ok := c.Effects()
 	if !ok || len(e.Messages) != 2 || len(e.StorageAppend.GetEntries()) != 2 || e.StorageApply != nil ||
 		e.LeaderChanged {
 		t.Fatalf("Effects() after proposing 2 entries = %v, want only 2 messages and 2 entries to append", e)
 	}
+
 	var order []string
 	for _, r := range e.StorageAppend.GetResponses() {
 		order = append(order, fmt.Sprintf("%s->%d", r.GetType(), r.GetTo()))
 	}
+
 	// The leader's acknowledgement to itself (MsgAppResp) must come first, while the entries are
 	// still in memory. MsgStorageAppendResp follows and lets etcd/raft free them.
 	if got := strings.Join(order, " "); got != "MsgAppResp->1 MsgStorageAppendResp->1" {
@@ -166,10 +180,12 @@ func TestFsyncRequestedOnlyWhenRequired(t *testing.T) {
 		if err := n.core(2).Step(1, msg); err != nil {
 			t.Fatal(err)
 		}
+
 		e, _ = n.core(2).Effects()
 		if e.StorageAppend != nil {
 			n.nodes[2].log.append(e.StorageAppend)
 		}
+
 		for _, r := range e.StorageAppend.GetResponses() {
 			if ReplicaID(r.GetTo()) == 2 {
 				n.stepLocal(n.nodes[2], r)
@@ -177,6 +193,7 @@ func TestFsyncRequestedOnlyWhenRequired(t *testing.T) {
 		}
 		return e
 	}
+
 	entry := &raftpb.Entry{Term: new(uint64(2)), Index: new(uint64(3)), Data: []byte("x")}
 	app := raftMessageFields{kind: raftpb.MsgApp, term: 2, index: 2, logTerm: 2, commit: 2}
 	for _, step := range []struct {
@@ -234,6 +251,7 @@ func TestCountFsyncedVoters(t *testing.T) {
 	if err := c.Propose([][]byte{[]byte("a")}); err != nil {
 		t.Fatal(err)
 	}
+
 	n.processCoreEffects(1)
 	everything := func(*raftpb.Message) bool { return true }
 	for _, step := range []struct {
@@ -255,6 +273,7 @@ func TestCountFsyncedVoters(t *testing.T) {
 			t.Errorf("CountFsyncedVoters(3) = %d, want %d", got, step.want)
 		}
 	}
+
 	if n.core(2).CountFsyncedVoters(3) != 0 || n.core(2).Progress() != nil || n.core(2).BestTransferTarget(nil) != 0 {
 		t.Error("CountFsyncedVoters, Progress or BestTransferTarget is nonzero on a follower, want zero values")
 	}
@@ -267,6 +286,7 @@ func TestTransferTargetIsMostUpToDateVoter(t *testing.T) {
 	if err := c.Propose([][]byte{[]byte("a")}); err != nil {
 		t.Fatal(err)
 	}
+
 	n.runUntilIdle()
 	if got := c.BestTransferTarget(nil); got != 3 {
 		t.Errorf("BestTransferTarget() while replica 2 lags = %d, want 3", got)
@@ -278,15 +298,18 @@ func TestTransferTargetIsMostUpToDateVoter(t *testing.T) {
 	if got := c.BestTransferTarget(func(n NodeID) bool { return n != 1 }); got != 0 {
 		t.Errorf("BestTransferTarget() while both followers are stopping = %d, want 0", got)
 	}
+
 	for range 20 {
 		c.Tick()
 		n.runUntilIdle()
 	}
+
 	for _, to := range []ReplicaID{1, 2, 9} {
 		if err := c.TransferLeader(to); !errors.Is(err, ErrInvalidTransferTarget) {
 			t.Errorf("TransferLeader(%d) = %v, want ErrInvalidTransferTarget", to, err)
 		}
 	}
+
 	p := c.Progress()
 	if len(p) != 3 || p[1] != (Progress{2, 2, 2, true, false, false}) || p[2] != (Progress{3, 3, 3, true, true, true}) {
 		t.Errorf("Progress() = %+v, want 3 members, with voter 2 inactive at index 2 and voter 3 active at index 3", p)
@@ -307,11 +330,13 @@ func TestMemberStaysActiveAcrossCheckQuorum(t *testing.T) {
 		}
 		n.runUntilIdle()
 	}
+
 	n.isolatedReplicas[3] = true
 	for range 10 { // one election timeout
 		c.Tick()
 		n.runUntilIdle()
 	}
+
 	if p := c.Progress(); !p[1].Active || p[2].Active {
 		t.Errorf("Progress() after isolating replica 3 = %+v, want 2 active and 3 inactive", p)
 	}
@@ -343,6 +368,7 @@ func TestReplicationResumesAfterSnapshotReport(t *testing.T) {
 	if err := n.core(1).Propose([][]byte{[]byte("a")}); err != nil {
 		t.Fatal(err)
 	}
+
 	n.runUntilIdle()
 	n.core(1).Tick()
 	n.runUntilIdle()
@@ -358,6 +384,7 @@ func TestDiscardLoggerPanicsOnFatal(t *testing.T) {
 			t.Error("etcd/raft continued after an invariant violation, want a panic")
 		}
 	}()
+
 	// Step the etcd/raft node directly, because Core.Step would reject this message.
 	t.Errorf("RawNode.Step(commit index beyond the log) = %v, want a panic",
 		c.rawNode.Step(newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) {
@@ -381,9 +408,11 @@ func TestForgetLeaderAllowsImmediateElection(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if err := n.core(2).Campaign(); err != nil {
 		t.Fatal(err)
 	}
+
 	n.runUntilIdle()
 	if st := n.core(2).Status(); st.Role != Leader {
 		t.Errorf("role after ForgetLeader and Campaign = %s, want leader", st.Role)

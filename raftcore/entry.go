@@ -59,6 +59,7 @@ func (e *Entry) AppendTo(dst []byte) []byte {
 	} else {
 		dst = binary.AppendUvarint(append(dst, entryEncodingVersioned), uint64(e.Version))
 	}
+
 	dst = binary.AppendUvarint(dst, uint64(e.Origin.Replica))
 	dst = binary.AppendUvarint(dst, e.Origin.Start)
 	dst = binary.AppendUvarint(dst, e.FirstSeq)
@@ -103,6 +104,7 @@ func cutVersionPrefix(data []byte) (v Version, rest []byte, err error) {
 		return 0, nil, fmt.Errorf("%w: the entry is empty, or its first byte does not identify a known entry format",
 			ErrUndecodableEntry)
 	}
+
 	number, n := decodeCanonicalUvarint(data[1:])
 	if n <= 0 || number < uint64(FeatureStoredClusterVersion.Version()) || number > math.MaxUint32 {
 		return 0, nil, fmt.Errorf("%w: the format version in the entry header is invalid", ErrUndecodableEntry)
@@ -120,6 +122,7 @@ func DecodeEntry(data []byte) (Entry, error) {
 	if err != nil {
 		return Entry{}, err
 	}
+
 	var head [5]uint64
 	for i := range head {
 		v, n := decodeCanonicalUvarint(rest)
@@ -130,10 +133,12 @@ func DecodeEntry(data []byte) (Entry, error) {
 		head[i] = v
 		rest = rest[n:]
 	}
+
 	if head[4] > uint64(len(rest)) {
 		return Entry{}, fmt.Errorf("%w: the entry header declares %d payloads, but only %d bytes follow",
 			ErrUndecodableEntry, head[4], len(rest))
 	}
+
 	e := Entry{
 		Origin:   Origin{ReplicaID(head[0]), head[1]},
 		FirstSeq: head[2],
@@ -150,6 +155,7 @@ func DecodeEntry(data []byte) (Entry, error) {
 		e.Payloads[i] = rest[n : n+int(size) : n+int(size)]
 		rest = rest[n+int(size):]
 	}
+
 	if len(rest) != 0 {
 		return Entry{}, fmt.Errorf("%w: the entry has %d unexpected bytes after its last payload",
 			ErrUndecodableEntry, len(rest))

@@ -29,10 +29,12 @@ func TestEntryRoundTrip(t *testing.T) {
 		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("DecodeEntry(encoded entry) = %+v, %v, want %+v", got, err, want)
 		}
+
 		size := 0
 		for _, p := range want.Payloads {
 			size += len(p)
 		}
+
 		if over := len(data) - size; over > EntryOverheadBytesMax(len(want.Payloads)) {
 			t.Errorf("entry encoding overhead = %d bytes, want at most %d",
 				over, EntryOverheadBytesMax(len(want.Payloads)))
@@ -46,6 +48,7 @@ func TestDecodeEntryLimitsPayloadCapacity(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_ = append(got.Payloads[0], "overwritten"...) // must not overwrite the following payloads
 	if string(got.Payloads[2]) != "three" {
 		t.Errorf("payload 2 after appending to payload 0 = %q, want \"three\"", got.Payloads[2])
@@ -60,6 +63,7 @@ func TestDecodeEntryRejectsCorruptData(t *testing.T) {
 			t.Errorf("DecodeEntry(first %d bytes) = %v, want ErrUndecodableEntry", n, err)
 		}
 	}
+
 	for name, data := range map[string][]byte{
 		"encoding 0":            append([]byte{0}, whole[1:]...),
 		"encoding 3":            append([]byte{3}, whole[1:]...),
@@ -83,12 +87,14 @@ func TestDecodeEntryReportsNewerVersion(t *testing.T) {
 	later := bytes.Clone(whole)
 	later[1] = byte(LatestSupportedVersion) + 1
 	var newer *NewerVersionError
+
 	_, err := DecodeEntry(later)
 	if !errors.As(err, &newer) || newer.RequiredVersion != LatestSupportedVersion+1 ||
 		errors.Is(err, ErrUndecodableEntry) {
 		t.Errorf("DecodeEntry(version %d) = %v, want only a NewerVersionError for that version",
 			LatestSupportedVersion+1, err)
 	}
+
 	if v := EntryClusterVersion(later); v != Version2 {
 		t.Errorf("EntryClusterVersion(entry of an unsupported version) = %d, want %d", v, Version2)
 	}
@@ -114,6 +120,7 @@ func TestLogHashDependsOnAllInputs(t *testing.T) {
 		}
 		seen[hash] = name
 	}
+
 	// The hash is persisted, so changing this value changes the storage format.
 	if got := AddEntryToLogHash(1, at, 0, []byte("x")); got != 0x202142337fd45c9e {
 		t.Errorf("AddEntryToLogHash() = %#x, want 0x202142337fd45c9e (part of the storage format)", got)

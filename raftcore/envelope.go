@@ -55,12 +55,14 @@ func ToEnvelope(g GroupID, m *raftpb.Message) *raftv1.Envelope {
 		Term: m.GetTerm(), LogTerm: m.GetLogTerm(), Index: m.GetIndex(), Commit: m.GetCommit(),
 		Reject: m.GetReject(), RejectHint: m.GetRejectHint(), Context: m.GetContext(),
 	}
+
 	if isVoteMessage(m.GetType()) {
 		// A vote message carries the term of an entry that its sender knows to be committed (see
 		// votes.go). raftpb has no field for that term and uses RejectHint. The envelope has
 		// CommitTerm.
 		e.RejectHint, e.CommitTerm = 0, m.GetRejectHint()
 	}
+
 	if n := len(m.GetEntries()); n > 0 {
 		block := make([]raftv1.LogEntry, n)
 		e.Entries = make([]*raftv1.LogEntry, n)
@@ -73,6 +75,7 @@ func ToEnvelope(g GroupID, m *raftpb.Message) *raftv1.Envelope {
 			e.Entries[i] = to
 		}
 	}
+
 	if meta := m.GetSnapshot().GetMetadata(); meta != nil {
 		e.Snapshot = &raftv1.SnapshotMetadata{
 			Index:     meta.GetIndex(),
@@ -80,6 +83,7 @@ func ToEnvelope(g GroupID, m *raftpb.Message) *raftv1.Envelope {
 			ConfState: ToConfState(meta.GetConfState()),
 		}
 	}
+
 	return e
 }
 
@@ -91,6 +95,7 @@ func FromEnvelope(e *raftv1.Envelope) (*raftpb.Message, error) {
 	if !known {
 		return nil, rejectionErrorFor(ReasonInvalidMessageType)
 	}
+
 	hint := e.GetRejectHint()
 	none := e.GetCommitTerm()
 	if isVoteMessage(kind) {
@@ -98,22 +103,27 @@ func FromEnvelope(e *raftv1.Envelope) (*raftpb.Message, error) {
 		// RejectHint field carries the envelope's CommitTerm instead (see votes.go).
 		hint, none = none, hint
 	}
+
 	if none != 0 {
 		return nil, rejectionErrorFor(ReasonUnexpectedField)
 	}
+
 	m := newMessage(raftMessageFields{
 		kind: kind, from: e.GetFromReplica(), to: e.GetToReplica(), term: e.GetTerm(), logTerm: e.GetLogTerm(),
 		index: e.GetIndex(), commit: e.GetCommit(), reject: e.GetReject(), rejectHint: hint,
 	})
 	m.Context = e.GetContext()
+
 	if meta := e.GetSnapshot(); meta != nil {
 		m.Snapshot = &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
 			Index: new(meta.GetIndex()), Term: new(meta.GetTerm()), ConfState: fromConfState(meta.GetConfState()),
 		}}
 	}
+
 	if len(e.GetEntries()) == 0 {
 		return m, nil
 	}
+
 	m.Entries = make([]*raftpb.Entry, len(e.GetEntries()))
 	for i, from := range e.GetEntries() {
 		if from == nil {
@@ -121,6 +131,7 @@ func FromEnvelope(e *raftv1.Envelope) (*raftpb.Message, error) {
 		}
 		m.Entries[i] = newEntry(from.GetIndex(), from)
 	}
+
 	return m, nil
 }
 
@@ -130,6 +141,7 @@ func FromGroupHeartbeat(h *raftv1.GroupHeartbeat) *raftpb.Message {
 	if h.GetResponse() {
 		kind = raftpb.MsgHeartbeatResp
 	}
+
 	m := newMessage(raftMessageFields{
 		kind:   kind,
 		from:   h.GetFromReplica(),
@@ -137,6 +149,7 @@ func FromGroupHeartbeat(h *raftv1.GroupHeartbeat) *raftpb.Message {
 		term:   h.GetTerm(),
 		commit: h.GetCommit(),
 	})
+
 	m.Context = h.GetContext()
 	return m
 }
@@ -188,6 +201,7 @@ func newEntry(index uint64, from *raftv1.LogEntry) *raftpb.Entry {
 		term, index uint64
 		kind        raftpb.EntryType
 	}{term: from.GetTerm(), index: index, kind: raftpb.EntryType(from.GetType())}
+
 	b.e.Term = &b.term
 	b.e.Index = &b.index
 	b.e.Type = &b.kind

@@ -22,6 +22,7 @@ func sampleMessages() []*raftpb.Message {
 		m.Context = []byte("12345678")
 		ms = append(ms, m)
 	}
+
 	ms[0].Entries = []*raftpb.Entry{
 		{Type: raftpb.EntryNormal.Enum(), Term: new(uint64(2)), Index: new(uint64(10)), Data: []byte("a")},
 		{Type: raftpb.EntryConfChangeV2.Enum(), Term: new(uint64(3)), Index: new(uint64(11)), Data: []byte("b")},
@@ -45,6 +46,7 @@ func TestEnvelopeRoundTrip(t *testing.T) {
 	if len(ms) != len(raftv1.MessageType_name)-4 {
 		t.Errorf("sampleMessages() covers %d message types, want %d", len(ms), len(raftv1.MessageType_name)-4)
 	}
+
 	for _, m := range ms {
 		e := ToEnvelope(7, m)
 		got, err := FromEnvelope(e)
@@ -61,6 +63,7 @@ func TestEnvelopeSharesEntryData(t *testing.T) {
 	if &e.Entries[0].Data[0] != &m.Entries[0].Data[0] {
 		t.Error("ToEnvelope() copied the entry data, want it shared")
 	}
+
 	back, err := FromEnvelope(e)
 	if err != nil || &back.Entries[0].Data[0] != &m.Entries[0].Data[0] {
 		t.Errorf("FromEnvelope() failed or copied the entry data (error %v), want it shared", err)
@@ -77,6 +80,7 @@ func TestCoalescedHeartbeatRoundTrip(t *testing.T) {
 				kind, h, ok, m)
 		}
 	}
+
 	if _, ok := ToGroupHeartbeat(7, newMessage(raftMessageFields{kind: raftpb.MsgApp})); ok {
 		t.Error("ToGroupHeartbeat(MsgApp) = true, want false")
 	}
@@ -91,12 +95,14 @@ func TestFromEnvelopeRejectsInvalidInput(t *testing.T) {
 			t.Errorf("FromEnvelope(invalid envelope) = %v, want rejection reason %s", err, want)
 		}
 	}
+
 	for _, kind := range []raftv1.MessageType{-1, 11, 1 << 30} {
 		_, err := FromEnvelope(&raftv1.Envelope{Type: kind})
 		if !errors.Is(err, rejectionErrorFor(ReasonInvalidMessageType)) {
 			t.Errorf("FromEnvelope(type %d) = %v, want ReasonInvalidMessageType", kind, err)
 		}
 	}
+
 	e := ToEnvelope(7, newMessage(raftMessageFields{kind: raftpb.MsgProp}))
 	if e.GetType() != raftv1.MessageType_MESSAGE_TYPE_UNSPECIFIED {
 		t.Errorf("ToEnvelope(MsgProp) has type %v, want UNSPECIFIED", e.GetType())

@@ -32,6 +32,7 @@ func FuzzFromEnvelope(f *testing.F) {
 	for _, m := range sampleMessages() {
 		f.Add(mustMarshal(f, ToEnvelope(7, m)))
 	}
+
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, data []byte) {
 		decodetest.Bounded(t, len(data), decodetest.PerByte, func() {
@@ -39,6 +40,7 @@ func FuzzFromEnvelope(f *testing.F) {
 			if !unmarshalKnownFields(data, &e) {
 				return
 			}
+
 			m, err := FromEnvelope(&e)
 			if err != nil {
 				if !errors.Is(err, rejectionErrorFor(ReasonInvalidMessageType)) &&
@@ -47,11 +49,13 @@ func FuzzFromEnvelope(f *testing.F) {
 				}
 				return
 			}
+
 			if s := e.GetSnapshot(); s != nil && s.ConfState == nil {
 				// Converting to etcd/raft's form and back turns a nil ConfState into an empty one,
 				// so expect an empty one.
 				s.ConfState = &raftv1.ConfState{}
 			}
+
 			if again := ToEnvelope(GroupID(e.GetGroupId()), m); !proto.Equal(again, &e) {
 				t.Errorf("ToEnvelope(FromEnvelope(%v)) = %v, want the input", &e, again)
 			}
@@ -65,12 +69,14 @@ func FuzzToEnvelope(f *testing.F) {
 	for _, m := range sampleMessages() {
 		f.Add(mustMarshal(f, m))
 	}
+
 	f.Add(mustMarshal(f, &raftpb.Message{Type: raftpb.MsgProp.Enum()}))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var m raftpb.Message
 		if !unmarshalKnownFields(data, &m) {
 			return
 		}
+
 		e := ToEnvelope(7, &m)
 		again, err := FromEnvelope(e)
 		if sent := toProtoMessageType(m.GetType()) != raftv1.MessageType_MESSAGE_TYPE_UNSPECIFIED; !sent {
@@ -81,13 +87,16 @@ func FuzzToEnvelope(f *testing.F) {
 			}
 			return
 		}
+
 		if err != nil || !proto.Equal(ToEnvelope(7, again), e) {
 			t.Fatalf("FromEnvelope(%v) = %v, %v, want a message that converts back to the input", e, again, err)
 		}
+
 		h, folds := ToGroupHeartbeat(7, &m)
 		if !folds {
 			return
 		}
+
 		unfolded := FromGroupHeartbeat(h)
 		back, ok := ToGroupHeartbeat(7, unfolded)
 		if !ok || !proto.Equal(back, h) || unfolded.GetType() != m.GetType() {
@@ -102,6 +111,7 @@ func FuzzDecodeEntry(f *testing.F) {
 	for _, e := range sampleEntries() {
 		f.Add(e.AppendTo(nil))
 	}
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		decodetest.Bounded(t, len(data), decodetest.PerByte, func() {
 			e, err := DecodeEntry(data)
@@ -112,13 +122,16 @@ func FuzzDecodeEntry(f *testing.F) {
 				}
 				return
 			}
+
 			if again := e.AppendTo(nil); !bytes.Equal(again, data) {
 				t.Errorf("entry %x re-encodes as %x, want the same bytes", data, again)
 			}
+
 			size := 0
 			for _, p := range e.Payloads {
 				size += len(p)
 			}
+
 			if over := len(data) - size; over > EntryOverheadBytesMax(len(e.Payloads)) {
 				t.Errorf("entry encoding overhead = %d bytes, want at most %d",
 					over, EntryOverheadBytesMax(len(e.Payloads)))
@@ -140,6 +153,7 @@ func FuzzCanonicalRequest(f *testing.F) {
 		LeaderCommit: 3,
 		Entries:      []*raftv1.LogEntry{{Term: 5, Data: []byte("x")}, {Term: 5, Index: 6}},
 	}))
+
 	f.Add(false, mustMarshal(f, &raftv1.AppendEntriesRequest{
 		Header:       newRPCHeader(2),
 		Term:         6,
@@ -148,6 +162,7 @@ func FuzzCanonicalRequest(f *testing.F) {
 		PrevLogTerm:  1,
 		Entries:      []*raftv1.LogEntry{{Term: 2}, {Term: 2}, {Term: 5}},
 	}))
+
 	f.Add(true, mustMarshal(f, &raftv1.RequestVoteRequest{
 		Header:       newRPCHeader(2),
 		CandidateId:  2,
@@ -155,6 +170,7 @@ func FuzzCanonicalRequest(f *testing.F) {
 		LastLogIndex: 4,
 		LastLogTerm:  3,
 	}))
+
 	f.Add(true, mustMarshal(f, &raftv1.RequestVoteRequest{
 		Header:       newRPCHeader(3),
 		CandidateId:  3,
@@ -163,6 +179,7 @@ func FuzzCanonicalRequest(f *testing.F) {
 		LastLogTerm:  3,
 		PreVote:      true,
 	}))
+
 	f.Fuzz(func(t *testing.T, vote bool, data []byte) {
 		h := &stepFuzzer{
 			t:                       t,
@@ -170,6 +187,7 @@ func FuzzCanonicalRequest(f *testing.F) {
 			votesByTerm:             map[uint64]uint64{},
 			appliedStateCheckpoints: []appliedCheckpoint{{1, nil}},
 		}
+
 		h.runUntilIdle()
 		before := h.captureState()
 		decodetest.Bounded(t, len(data), decodetest.PerByte, func() {
@@ -196,6 +214,7 @@ func decodeAppendOrVoteRequest(c *Core, vote bool, data []byte) (*raftpb.Message
 		}
 		return c.FromRequestVote(&req)
 	}
+
 	var req raftv1.AppendEntriesRequest
 	if !unmarshalKnownFields(data, &req) {
 		return nil, nil
@@ -214,6 +233,7 @@ func FuzzApplyConfChange(f *testing.F) {
 		change.Transition = raftpb.ConfChangeTransitionJointExplicit.Enum()
 		f.Add(int32(raftpb.EntryConfChangeV2), mustMarshal(f, change))
 	}
+
 	f.Add(int32(raftpb.EntryConfChangeV2), mustMarshal(f, &raftpb.ConfChangeV2{}))
 	f.Add(int32(raftpb.EntryConfChange), mustMarshal(f, &raftpb.ConfChange{
 		Type:   raftpb.ConfChangeRemoveNode.Enum(),
@@ -245,16 +265,19 @@ func checkApplyConfChange(t *testing.T, c *Core, e *raftpb.Entry) {
 		}
 		return
 	}
+
 	n := len(conf.GetVoters()) + len(conf.GetLearners()) + len(conf.GetVotersOutgoing())
 	if n <= replicasMax && !isConfStateValid(conf) {
 		t.Fatalf("ApplyConfChange() = %v, want a valid ConfState", conf)
 	}
+
 	for _, id := range slices.Concat(conf.GetVoters(), conf.GetLearners(), conf.GetVotersOutgoing(),
 		conf.GetLearnersNext()) {
 		if after[ReplicaID(id)] == 0 {
 			t.Fatalf("after ApplyConfChange(), replica %d of %v has no node in %v, want one", id, conf, after)
 		}
 	}
+
 	encoded, err := EncodeMembership(after)
 	if err != nil {
 		t.Fatal(err)

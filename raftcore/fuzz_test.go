@@ -40,11 +40,13 @@ func TestStepSurvivesRandomMessages(t *testing.T) {
 	programs := testkit.ShortOrFull(500, 2000)
 	random := rand.New(rand.NewPCG(5, 6))
 	var sum stepFuzzer
+
 	// At the end, the test requires a nonzero count for every rejection reason. Exempt
 	// ReasonReplicaQuarantined by starting its count at 1. The fuzzer stops when its replica is
 	// quarantined (permanently disabled), and the variable quarantined counts those cases instead.
 	refused := [reasonCount]int{ReasonReplicaQuarantined: 1}
 	quarantined := 0
+
 	for range programs {
 		h := newStepFuzzer(t, randomFuzzInput(random, 3000))
 		h.run()
@@ -57,14 +59,17 @@ func TestStepSurvivesRandomMessages(t *testing.T) {
 		for r := range reasonCount {
 			refused[r] += h.rejectionCounts[r]
 		}
+
 		if h.core().Status().QuarantinedForLogLoss {
 			quarantined++
 		}
 	}
+
 	t.Logf("%d messages admitted, %d terms led, %d memberships applied, %d snapshots restored, %d restarts, "+
 		"%d unary answers, %d replicas quarantined",
 		sum.messagesStepped, sum.electionsWon, sum.confChangesApplied, sum.snapshotsInstalled, sum.restartCount,
 		sum.rpcResponseCount, quarantined)
+
 	if sum.messagesStepped < programs*10 ||
 		min(sum.electionsWon, sum.confChangesApplied, sum.snapshotsInstalled, sum.restartCount, sum.rpcResponseCount,
 			quarantined) < programs/50 {
@@ -72,6 +77,7 @@ func TestStepSurvivesRandomMessages(t *testing.T) {
 			"fuzzer coverage (logged above) is too low, want at least %d stepped messages and %d "+
 				"of each other event", programs*10, programs/50)
 	}
+
 	for r := reasonNone + 1; r < reasonCount; r++ {
 		if refused[r] == 0 {
 			t.Errorf("no random message was rejected with reason %s, want at least one", r)

@@ -68,6 +68,7 @@ func (o *statusObserver) checkLag(committed Index) {
 			o.lag.requireIndex(ReplicaID(id), committed)
 		}
 	})
+
 	o.lag.ticksSinceCheck = 0
 	o.lag.bytesSinceCheck = 0
 	o.lag.committedAtLastCheck = committed

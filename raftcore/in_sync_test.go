@@ -104,6 +104,7 @@ func TestInSyncAfterAbsenceNeedsAllEntries(t *testing.T) {
 	for range electionTicksMin {
 		f.tick()
 	}
+
 	f.commit([]byte("a"))
 
 	f.isolatedReplicas[3] = false

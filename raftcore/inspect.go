@@ -48,6 +48,7 @@ func (o *statusObserver) InspectMembers() []Member {
 	if o.requireLeader() == nil {
 		progress = o.rawNode.Status().Progress
 	}
+
 	var all []Member
 	for _, ids := range [][]uint64{
 		o.confState.GetVoters(), o.confState.GetVotersOutgoing(), o.confState.GetLearners(),
@@ -58,6 +59,7 @@ func (o *statusObserver) InspectMembers() []Member {
 			}
 		}
 	}
+
 	slices.SortFunc(all, func(a, b Member) int { return cmp.Compare(a.Replica, b.Replica) })
 	return all
 }
@@ -67,12 +69,14 @@ func (o *statusObserver) describeMember(id uint64, progress map[uint64]tracker.P
 	m := Member{
 		Progress: Progress{Replica: r, Node: o.members[r], Voter: !slices.Contains(o.confState.GetLearners(), id)},
 	}
+
 	if p, ok := progress[id]; ok {
 		m.Match, m.Active, m.InSync = Index(p.Match), p.RecentActive, o.isInSync(r, &p)
 		m.State, m.NextIndex, m.SendingPaused = memberStateByTrackerState[p.State], Index(p.Next), p.IsPaused()
 		m.InflightAppends = p.Inflights.Count()
 		m.PendingSnapshotIndex = Index(p.PendingSnapshot)
 	}
+
 	return m
 }
 

@@ -30,6 +30,7 @@ func decodeConfChangeContext(data []byte) (_ map[ReplicaID]NodeID, targetID uint
 	if err := proto.Unmarshal(data, &m); err != nil {
 		return nil, 0, err
 	}
+
 	members := make(map[ReplicaID]NodeID, len(m.GetReplicas()))
 	for _, r := range m.GetReplicas() {
 		if r.GetReplicaId() == 0 || r.GetNodeId() == 0 {
@@ -38,6 +39,7 @@ func decodeConfChangeContext(data []byte) (_ map[ReplicaID]NodeID, targetID uint
 		}
 		members[ReplicaID(r.GetReplicaId())] = NodeID(r.GetNodeId())
 	}
+
 	return members, m.GetTargetId(), nil
 }
 
@@ -78,10 +80,12 @@ func (m *membershipChanger) ApplyConfChange(e *raftpb.Entry) (*raftpb.ConfState,
 	if err != nil {
 		return m.confState, maps.Clone(m.members), err
 	}
+
 	members, target, err := membersAfterConfChange(m.members, next, change.GetContext())
 	if err != nil {
 		return m.confState, maps.Clone(m.members), err
 	}
+
 	m.confChange.membershipTargetID = max(m.confChange.membershipTargetID, target)
 	m.confChange.changeJustApplied = true
 	m.confState = m.rawNode.ApplyConfChange(change)
@@ -154,15 +158,18 @@ func dryRunConfChange(conf *raftpb.ConfState, change *raftpb.ConfChangeV2) (*raf
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInvalidConfChange, err)
 	}
+
 	for _, one := range change.GetChanges() {
 		if isReservedID(ReplicaID(one.GetNodeId())) {
 			return nil, fmt.Errorf("%w: replica ID %d is reserved", ErrInvalidConfChange, one.GetNodeId())
 		}
 	}
+
 	if t := change.GetTransition(); t < raftpb.ConfChangeTransitionAuto ||
 		t > raftpb.ConfChangeTransitionJointExplicit {
 		return nil, fmt.Errorf("%w: unknown joint consensus transition type %d", ErrInvalidConfChange, t)
 	}
+
 	t := changer.Tracker
 	if change.LeaveJoint() {
 		t.Config, t.Progress, err = changer.LeaveJoint()
@@ -171,6 +178,7 @@ func dryRunConfChange(conf *raftpb.ConfState, change *raftpb.ConfChangeV2) (*raf
 	} else {
 		t.Config, t.Progress, err = changer.Simple(change.GetChanges()...)
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInvalidConfChange, err)
 	}
@@ -190,14 +198,17 @@ func newConfChanger(conf *raftpb.ConfState) (confchange.Changer, error) {
 		t.Config, t.Progress, err = confchange.Restore(changer, conf)
 		return changer, err
 	}
+
 	t.Config, t.Progress, err = confchange.Restore(changer, &raftpb.ConfState{Voters: conf.GetVoters()})
 	if err != nil || len(conf.GetLearners()) == 0 {
 		return changer, err
 	}
+
 	learners := make([]*raftpb.ConfChangeSingle, len(conf.GetLearners()))
 	for i, id := range conf.GetLearners() {
 		learners[i] = &raftpb.ConfChangeSingle{Type: raftpb.ConfChangeAddLearnerNode.Enum(), NodeId: new(id)}
 	}
+
 	t.Config, t.Progress, err = changer.Simple(learners...)
 	return changer, err
 }
@@ -213,10 +224,12 @@ func isConfStateValid(conf *raftpb.ConfState) bool {
 			return false
 		}
 	}
+
 	if n > replicasMax || len(conf.GetVoters()) == 0 ||
 		max(len(conf.GetVoters()), len(conf.GetVotersOutgoing())) > votersMax {
 		return false
 	}
+
 	changer, err := newConfChanger(conf)
 	return err == nil && conf.Equivalent(changer.Tracker.ConfState()) == nil
 }
@@ -233,6 +246,7 @@ func membersAfterConfChange(
 		return nil, 0, fmt.Errorf("%w: cannot decode the member list in the configuration change: %w",
 			ErrInvalidConfChange, err)
 	}
+
 	members := make(map[ReplicaID]NodeID)
 	for _, ids := range [][]uint64{
 		conf.GetVoters(), conf.GetLearners(), conf.GetVotersOutgoing(), conf.GetLearnersNext(),
@@ -250,5 +264,6 @@ func membersAfterConfChange(
 			members[r] = node
 		}
 	}
+
 	return members, targetID, nil
 }

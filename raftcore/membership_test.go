@@ -27,6 +27,7 @@ func parseConfChange(t testing.TB, text string, context map[ReplicaID]NodeID) *r
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	data, err := EncodeMembership(context)
 	if err != nil {
 		t.Fatal(err)
@@ -62,6 +63,7 @@ func TestApplyConfChangeMapsReplicasToNodes(t *testing.T) {
 			t.Errorf("ApplyConfChange() members = %s, want %s", got, step.members)
 		}
 	}
+
 	response := newTestMessage(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(3)) })
 	if err := c.Step(3, response); !errors.Is(err, rejectionErrorFor(ReasonSenderNotMember)) {
 		t.Errorf("Step(MsgAppResp from a removed replica) = %v, want ReasonSenderNotMember", err)
@@ -73,6 +75,7 @@ func TestApplyConfChangeRejectsInvalidChange(t *testing.T) {
 	joint.Transition = raftpb.ConfChangeTransitionJointExplicit.Enum()
 	spoilt := parseConfChange(t, "v4", nil)
 	spoilt.Context = []byte{0xff}
+
 	for name, e := range map[string]*raftpb.Entry{
 		"a new replica on no node":  newConfChangeEntry(t, parseConfChange(t, "v4", nil)),
 		"a replica on node 0":       newConfChangeEntry(t, parseConfChange(t, "v4", map[ReplicaID]NodeID{4: 0})),
@@ -97,10 +100,12 @@ func TestApplyConfChangeRejectsInvalidChange(t *testing.T) {
 			t.Errorf("%s: ApplyConfChange() = %v, %v, want the 3 members unchanged", name, conf, members)
 		}
 	}
+
 	c := newNetworkWithLeader(t, 3, 1).core(1)
 	if _, _, err := c.ApplyConfChange(newConfChangeEntry(t, joint)); err != nil {
 		t.Fatal(err)
 	}
+
 	_, _, err := c.ApplyConfChange(newConfChangeEntry(t, parseConfChange(t, "r3", nil)))
 	if !errors.Is(err, ErrInvalidConfChange) {
 		t.Errorf("ApplyConfChange(remove 3) in a joint configuration = %v, want ErrInvalidConfChange", err)
@@ -144,10 +149,12 @@ func TestConfStateValidationMatchesEtcdRaft(t *testing.T) {
 			LearnersNext:   sets[i/125%5],
 			AutoLeave:      new(i >= 625),
 		}
+
 		restored := tracker.MakeProgressTracker(1, 0)
 		var err error
 		restored.Config, restored.Progress, err = confchange.Restore(
 			confchange.Changer{Tracker: restored, LastIndex: 1}, conf)
+
 		want := err == nil && len(conf.Voters) > 0 && conf.Equivalent(restored.ConfState()) == nil
 		if got := isConfStateValid(conf); got != want {
 			t.Errorf("isConfStateValid(%v) = %v, want %v", conf, got, want)
@@ -156,6 +163,7 @@ func TestConfStateValidationMatchesEtcdRaft(t *testing.T) {
 			valid++
 		}
 	}
+
 	if valid == 0 {
 		t.Error("no generated ConfState is valid, want at least one")
 	}
@@ -175,6 +183,7 @@ func TestRemovedLeaderStepsDown(t *testing.T) {
 	if st := c.Status(); st.Role != Follower {
 		t.Errorf("role of the removed leader = %s, want follower", st.Role)
 	}
+
 	own := newTestMessage(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(1)) })
 	if err := c.StepLocal(own); err != nil {
 		t.Errorf("StepLocal(own MsgAppResp) on the removed leader = %v, want nil", err)
@@ -187,6 +196,7 @@ func TestMembershipRoundTrip(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	again, err := EncodeMembership(maps.Clone(want))
 	if err != nil || string(again) != string(data) {
 		t.Errorf("second EncodeMembership() = %x, %v, want the same bytes %x", again, err, data)

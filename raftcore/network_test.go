@@ -43,10 +43,13 @@ func (l *testLog) clone() *testLog {
 func (l *testLog) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 	return l.hardState, l.conf, nil
 }
+
 func (l *testLog) FirstIndex() (uint64, error) { return uint64(l.lastCompacted.Index) + 1, nil }
+
 func (l *testLog) LastIndex() (uint64, error) {
 	return uint64(l.lastCompacted.Index) + uint64(len(l.entries)), nil
 }
+
 func (l *testLog) Snapshot() (*raftpb.Snapshot, error) {
 	if l.snapshotFunc != nil {
 		return l.snapshotFunc()
@@ -75,6 +78,7 @@ func (l *testLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	if hi > first+uint64(len(l.entries)) {
 		return nil, raft.ErrUnavailable
 	}
+
 	part := l.entries[lo-first : hi-first]
 	size := uint64(0)
 	for i, e := range part {
@@ -83,6 +87,7 @@ func (l *testLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 			return part[:i], nil
 		}
 	}
+
 	return part, nil
 }
 
@@ -93,6 +98,7 @@ func (l *testLog) append(m *raftpb.Message) {
 		l.entries = nil
 		l.conf = meta.GetConfState()
 	}
+
 	if m.Term != nil {
 		l.hardState = &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
 	}
@@ -141,6 +147,7 @@ func newTestNetwork(t rapid.TB, size int) *testNetwork {
 		members[id] = NodeID(id)
 		n.nodes[id] = &testNode{id: id, durableLog: newTestLog(n.initialVoterIDs(size)...), appliedIndex: 1}
 	}
+
 	n.membershipHistory = []membershipAtIndex{{1, newTestLog(n.initialVoterIDs(size)...).conf, members, 0}}
 	return n
 }
@@ -180,6 +187,7 @@ func (n *testNetwork) snapshotFuncFor(node *testNode) func() (*raftpb.Snapshot, 
 		if err != nil {
 			return nil, err
 		}
+
 		return &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
 			Index:     new(uint64(node.appliedIndex)),
 			Term:      new(term),
@@ -212,6 +220,7 @@ func (n *testNetwork) startReplica(id ReplicaID) {
 	if at.index > 1 {
 		node.log.conf = at.conf
 	}
+
 	cfg := Config{
 		Group: testGroup, SelfID: id, Storage: node.log, AppliedIndex: node.appliedIndex,
 		ElectionTicks: 10, Members: at.members, MembershipTargetID: at.targetID,
@@ -219,6 +228,7 @@ func (n *testNetwork) startReplica(id ReplicaID) {
 	if n.adjustConfig != nil {
 		n.adjustConfig(&cfg)
 	}
+
 	core, err := New(cfg)
 	if err != nil {
 		n.t.Fatal(err)
@@ -244,6 +254,7 @@ func (n *testNetwork) processCoreEffects(id ReplicaID) bool {
 	if node.core == nil {
 		return false
 	}
+
 	e, ok := node.core.Effects()
 	if !ok {
 		return false
@@ -251,15 +262,18 @@ func (n *testNetwork) processCoreEffects(id ReplicaID) bool {
 	if st := node.core.Status(); e.LeaderChanged {
 		n.tracef("%d: %s, term %d, leader %d", id, st.Role, st.Term, st.Leader)
 	}
+
 	n.queuedMessages = append(n.queuedMessages, e.Messages...)
 	if e.StorageAppend != nil {
 		n.installSnapshot(node, e.StorageAppend.GetSnapshot())
 		node.log.append(e.StorageAppend)
 		node.queuedLogWrites = append(node.queuedLogWrites, queuedLogWrite{e.StorageAppend, e.MustSync})
 	}
+
 	for _, r := range e.ReadStates {
 		n.tracef("%d: read %d confirmed at %d", id, r.RequestContext, r.Index)
 	}
+
 	n.applyEntries(node, e.StorageApply)
 	return true
 }
@@ -283,6 +297,7 @@ func (n *testNetwork) applyConfChange(node *testNode, e *raftpb.Entry) {
 		n.tracef("%d: %v", node.id, err)
 		return
 	}
+
 	at := membershipAtIndex{Index(e.GetIndex()), conf, members, node.core.MembershipTargetID()}
 	if at.index > n.membershipHistory[len(n.membershipHistory)-1].index {
 		n.membershipHistory = append(n.membershipHistory, at)
@@ -301,6 +316,7 @@ func (n *testNetwork) applyEntries(node *testNode, m *raftpb.Message) {
 		node.appliedIndex = Index(e.GetIndex())
 		n.tracef("%d: applies %s", node.id, describeEntry(e))
 	}
+
 	for _, r := range m.GetResponses() {
 		n.stepLocal(node, r)
 	}
@@ -313,9 +329,11 @@ func (node *testNode) writeToDisk(writes []queuedLogWrite) (synced bool) {
 	if !slices.ContainsFunc(writes, func(w queuedLogWrite) bool { return w.mustSync }) {
 		return false
 	}
+
 	for _, w := range node.unsyncedWrites {
 		node.durableLog.append(w.Message)
 	}
+
 	node.unsyncedWrites = nil
 	return true
 }
@@ -328,9 +346,11 @@ func (n *testNetwork) completeLogWrites(id ReplicaID) bool {
 	if !node.writeToDisk(work) {
 		done = ", not synced"
 	}
+
 	for _, w := range work {
 		n.tracef("%d: disk %s%s", id, describeStorageAppend(w.Message), done)
 	}
+
 	for _, m := range work {
 		for _, r := range m.GetResponses() {
 			if ReplicaID(r.GetTo()) == id {
@@ -340,6 +360,7 @@ func (n *testNetwork) completeLogWrites(id ReplicaID) bool {
 			}
 		}
 	}
+
 	return len(work) > 0
 }
 
@@ -360,6 +381,7 @@ func (n *testNetwork) deliverMatchingMessages(want func(*raftpb.Message) bool) b
 			n.queuedMessages = append(n.queuedMessages, m)
 			continue
 		}
+
 		delivered = true
 		lost := n.isolatedReplicas[ReplicaID(m.GetFrom())] || n.isolatedReplicas[ReplicaID(m.GetTo())]
 		to := n.nodes[ReplicaID(m.GetTo())]
@@ -368,6 +390,7 @@ func (n *testNetwork) deliverMatchingMessages(want func(*raftpb.Message) bool) b
 			n.reportSnapshot(m, false)
 			continue
 		}
+
 		n.tracef("%s", describeMessage(m))
 		err := to.core.Step(NodeID(m.GetFrom()), n.roundTripEnvelope(m))
 		if err != nil {
@@ -391,10 +414,12 @@ func (n *testNetwork) roundTripEnvelope(m *raftpb.Message) *raftpb.Message {
 	if err != nil {
 		n.t.Fatal(err)
 	}
+
 	var e raftv1.Envelope
 	if err := proto.Unmarshal(data, &e); err != nil {
 		n.t.Fatal(err)
 	}
+
 	got, err := FromEnvelope(&e)
 	if err != nil {
 		n.t.Fatal(err)
@@ -411,9 +436,11 @@ func (n *testNetwork) runUntilIdle() {
 			n.t.Fatalf("Raft group is still busy after %d rounds, want it idle:\n%s",
 				roundsMax, n.trace.String()[:2000])
 		}
+
 		for _, id := range n.replicaIDs() {
 			busy = n.processCoreEffects(id) || busy
 		}
+
 		for _, id := range n.replicaIDs() {
 			busy = n.completeLogWrites(id) || busy
 		}
@@ -428,9 +455,11 @@ func (n *testNetwork) startAndElectLeader(leader ReplicaID) {
 	for _, id := range n.replicaIDs() {
 		n.startReplica(id)
 	}
+
 	if err := n.core(leader).Campaign(); err != nil {
 		n.t.Fatal(err)
 	}
+
 	n.runUntilIdle()
 	if n.core(leader).Status().Role != Leader {
 		n.t.Fatalf("replica %d did not become leader after Campaign():\n%s", leader, n.trace.String())

@@ -37,10 +37,12 @@ func (c *raftPaperRPCAdapter) FromAppendEntries(req *raftv1.AppendEntriesRequest
 	if req.GetLeaderId() != from {
 		return nil, rejectionErrorFor(ReasonSenderIDMismatch)
 	}
+
 	m := newMessage(raftMessageFields{
 		kind: raftpb.MsgApp, from: from, to: to, term: req.GetTerm(),
 		logTerm: req.GetPrevLogTerm(), index: req.GetPrevLogIndex(), commit: req.GetLeaderCommit(),
 	})
+
 	for i, e := range req.GetEntries() {
 		index := req.GetPrevLogIndex() + 1 + uint64(i)
 		if e == nil {
@@ -51,6 +53,7 @@ func (c *raftPaperRPCAdapter) FromAppendEntries(req *raftv1.AppendEntriesRequest
 		}
 		m.Entries = append(m.Entries, newEntry(index, e))
 	}
+
 	// Validate the whole request now, because trimCommittedEntries may remove its first entries.
 	st := c.rawNode.BasicStatus()
 	if r := validateFields(m, st.GetTerm()); r != reasonNone {
@@ -75,6 +78,7 @@ func (c *raftPaperRPCAdapter) trimCommittedEntries(m *raftpb.Message, st raft.Ba
 	if err != nil {
 		return nil, rejectionErrorFor(ReasonLogWritePending)
 	}
+
 	differs := m.GetIndex() >= commit && m.GetLogTerm() < commitTerm ||
 		!c.matchesCommittedEntry(m.GetIndex(), m.GetLogTerm(), commit)
 	for len(m.Entries) > 0 && m.GetIndex() < commit && !differs {
@@ -84,9 +88,11 @@ func (c *raftPaperRPCAdapter) trimCommittedEntries(m *raftpb.Message, st raft.Ba
 		m.LogTerm = first.Term
 		m.Entries = m.Entries[1:]
 	}
+
 	if differs {
 		return newAlwaysRejectedAppend(m, commit, commitTerm)
 	}
+
 	if m.GetIndex() < st.GetCommit() && (len(m.Entries) > 0 || m.GetIndex() > commit) {
 		// m overlaps entries that were committed after the last call to Effects. Storage does not
 		// hold those entries yet, so they cannot be compared with the entries in m.
@@ -117,6 +123,7 @@ func newAlwaysRejectedAppend(m *raftpb.Message, commit, commitTerm uint64) (*raf
 	if m.GetTerm() <= commitTerm {
 		return nil, rejectionErrorFor(ReasonConflictsWithCommitted)
 	}
+
 	return newMessage(raftMessageFields{
 		kind:    raftpb.MsgApp,
 		from:    m.GetFrom(),
@@ -134,10 +141,12 @@ func (c *raftPaperRPCAdapter) FromRequestVote(req *raftv1.RequestVoteRequest) (*
 	if req.GetCandidateId() != from {
 		return nil, rejectionErrorFor(ReasonSenderIDMismatch)
 	}
+
 	kind := raftpb.MsgVote
 	if req.GetPreVote() {
 		kind = raftpb.MsgPreVote
 	}
+
 	m := newMessage(raftMessageFields{
 		kind:       kind,
 		from:       from,
@@ -148,6 +157,7 @@ func (c *raftPaperRPCAdapter) FromRequestVote(req *raftv1.RequestVoteRequest) (*
 		commit:     req.GetCommitIndex(),
 		rejectHint: req.GetCommitTerm(),
 	})
+
 	if req.GetLeadershipTransfer() {
 		m.Context = []byte(campaignTransferContext)
 	}
@@ -162,6 +172,7 @@ func IsResponseToRequest(m, resp *raftpb.Message) bool {
 	if resp.GetTo() != m.GetFrom() {
 		return false
 	}
+
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgSnap:
 		return resp.GetType() == raftpb.MsgAppResp
@@ -183,12 +194,14 @@ func (c *raftPaperRPCAdapter) ToAppendEntriesResponse(
 	if resp == nil {
 		return &raftv1.AppendEntriesResponse{Term: c.rawNode.BasicStatus().GetTerm()}
 	}
+
 	a := &raftv1.AppendEntriesResponse{Term: resp.GetTerm()}
 	if resp.GetTerm() != m.GetTerm() {
 		// The request came from a stale leader. etcd/raft does not set Reject in that case. It only
 		// responds with the current term and index 0.
 		return a
 	}
+
 	prev := req.GetPrevLogIndex()
 	if !resp.GetReject() {
 		a.Success = resp.GetIndex() >= prev+uint64(len(req.GetEntries()))
@@ -197,6 +210,7 @@ func (c *raftPaperRPCAdapter) ToAppendEntriesResponse(
 		}
 		return a
 	}
+
 	a.ConflictIndex, a.ConflictTerm = c.conflictHint(prev, req.GetPrevLogTerm())
 	return a
 }
@@ -216,6 +230,7 @@ func (c *raftPaperRPCAdapter) conflictHint(prev, prevTerm uint64) (index, term u
 	if prev > last {
 		return last + 1, 0
 	}
+
 	own, errOwn := c.cfg.Storage.Term(prev)
 	first, errFirst := c.cfg.Storage.FirstIndex()
 	if errOwn != nil || errFirst != nil || own == prevTerm {
@@ -224,6 +239,7 @@ func (c *raftPaperRPCAdapter) conflictHint(prev, prevTerm uint64) (index, term u
 		// matches the request, and a later, committed entry conflicts.
 		return max(1, prev), 0
 	}
+
 	// Binary search for the first entry that has the same term as the entry at prev. Terms never
 	// decrease along the log.
 	lo := max(1, first-1)
@@ -234,12 +250,14 @@ func (c *raftPaperRPCAdapter) conflictHint(prev, prevTerm uint64) (index, term u
 		if err != nil {
 			return prev, 0
 		}
+
 		if t < own {
 			lo = mid + 1
 		} else {
 			hi = mid
 		}
 	}
+
 	return hi, own
 }
 
@@ -253,10 +271,12 @@ func ToRequestVoteResponse(m, resp *raftpb.Message, term uint64) *raftv1.Request
 	if resp == nil {
 		return &raftv1.RequestVoteResponse{Term: term}
 	}
+
 	granted := !resp.GetReject() && resp.GetTerm() == m.GetTerm()
 	if granted && m.GetType() == raftpb.MsgPreVote {
 		return &raftv1.RequestVoteResponse{Term: term, VoteGranted: true}
 	}
+
 	at := piggybackedCommitPosition(resp)
 	return &raftv1.RequestVoteResponse{
 		Term:        resp.GetTerm(),

@@ -19,6 +19,7 @@ func startFollower(t testing.TB, term, commit uint64, entryTerms ...uint64) *tes
 	for i, et := range entryTerms {
 		disk.entries = append(disk.entries, entryAt(uint64(i)+2, et))
 	}
+
 	n.startReplica(1)
 	n.processCoreEffects(1)
 	n.completeLogWrites(1)
@@ -34,9 +35,11 @@ func stepAndGetResponse(n *testNetwork, m *raftpb.Message) *raftpb.Message {
 	if err := n.core(1).Step(NodeID(m.GetFrom()), m); err != nil {
 		n.t.Fatal(err)
 	}
+
 	n.queuedMessages = nil
 	for n.processCoreEffects(1) || n.completeLogWrites(1) {
 	}
+
 	var answer *raftpb.Message
 	for _, resp := range n.queuedMessages {
 		if IsResponseToRequest(m, resp) {
@@ -46,6 +49,7 @@ func stepAndGetResponse(n *testNetwork, m *raftpb.Message) *raftpb.Message {
 			answer = resp
 		}
 	}
+
 	return answer
 }
 
@@ -97,9 +101,11 @@ func TestAppendEntriesFollowsPaperFigure2(t *testing.T) {
 				PrevLogTerm:  row.prevTerm,
 				LeaderCommit: 3,
 			}
+
 			for _, et := range row.entries {
 				req.Entries = append(req.Entries, &raftv1.LogEntry{Term: et, Data: []byte("x")})
 			}
+
 			got, err := sendAppendEntries(n, req)
 			if err != nil || got.String() != row.want.String() {
 				t.Errorf("AppendEntries() = %v, %v, want %v", got, err, row.want)
@@ -134,6 +140,7 @@ func TestAppendEntriesReturnsConflictHint(t *testing.T) {
 			PrevLogIndex: row.prev,
 			PrevLogTerm:  row.prevTerm,
 		})
+
 		want := &raftv1.AppendEntriesResponse{Term: 8, ConflictIndex: row.index, ConflictTerm: row.term}
 		if err != nil || got.String() != want.String() {
 			t.Errorf("AppendEntries(prev index %d, prev term %d) = %v, %v, want %v",
@@ -177,6 +184,7 @@ func TestAppendEntriesRejectsInvalidRequests(t *testing.T) {
 			PrevLogIndex: 4,
 			PrevLogTerm:  4,
 		}
+
 		row.change(req)
 		before := n.core(1).Status()
 		if _, err := n.core(1).FromAppendEntries(req); !errors.Is(err, rejectionErrorFor(row.want)) {
@@ -200,6 +208,7 @@ func TestAppendRejectedWhileCommittedEntryUnstored(t *testing.T) {
 	if err := n.core(1).Step(2, app); err != nil {
 		t.Fatal(err)
 	}
+
 	req := &raftv1.AppendEntriesRequest{
 		Header:       newRPCHeader(2),
 		Term:         5,
@@ -208,6 +217,7 @@ func TestAppendRejectedWhileCommittedEntryUnstored(t *testing.T) {
 		PrevLogTerm:  3,
 		Entries:      []*raftv1.LogEntry{{Term: 4}},
 	}
+
 	if _, err := n.core(1).FromAppendEntries(req); !errors.Is(err, rejectionErrorFor(ReasonLogWritePending)) {
 		t.Errorf("FromAppendEntries(overlapping an unstored committed entry) = %v, want ReasonLogWritePending", err)
 	}
@@ -245,6 +255,7 @@ func TestRequestVoteFollowsPaperFigure2(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			resp := stepAndGetResponse(n, m)
 			if got := ToRequestVoteResponse(m, resp, n.core(1).Status().Term); got.String() != row.want.String() {
 				t.Errorf("RequestVote() = %v, want %v", got, row.want)
@@ -267,6 +278,7 @@ func TestRequestVoteDeniedDuringLeaderLease(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
+
 	m, err := n.core(1).FromRequestVote(&raftv1.RequestVoteRequest{
 		Header:       newRPCHeader(3),
 		CandidateId:  3,
@@ -277,6 +289,7 @@ func TestRequestVoteDeniedDuringLeaderLease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	resp := stepAndGetResponse(n, m)
 	got := ToRequestVoteResponse(m, resp, n.core(1).Status().Term)
 	if resp != nil || got.GetVoteGranted() || got.GetTerm() != 5 {
@@ -332,12 +345,14 @@ func randomLogPair(random *rand.Rand) (leader, log []uint64, commit, term uint64
 		}
 		return log, t
 	}
+
 	// After the logs diverge, the leader's entries get even terms and the follower's entries odd
 	// terms. A term has only one leader, so the two logs must not hold different entries of the
 	// same term.
 	shared, t := grow(nil, 1, random.IntN(10), 1)
 	even, odd := t+2-t%2, t+1+t%2
 	commit = 1 + uint64(random.IntN(len(shared)+1))
+
 	leader, last := grow(append([]uint64{}, shared...), even, random.IntN(10), 2)
 	log, other := grow(append([]uint64{}, shared...), odd, random.IntN(10), 2)
 	return leader, log, commit, max(last, other) + 2 - max(last, other)%2
@@ -356,6 +371,7 @@ func replicateUntilLogsMatch(
 			t.Fatalf("logs did not converge within 100 AppendEntries rounds: leader %v, follower %s",
 				leader, describeEntries(n.nodes[1].log.entries))
 		}
+
 		req := &raftv1.AppendEntriesRequest{
 			Header:       newRPCHeader(2),
 			Term:         term,
@@ -364,9 +380,11 @@ func replicateUntilLogsMatch(
 			PrevLogTerm:  termAt(next - 1),
 			LeaderCommit: commit,
 		}
+
 		for i := next; i <= min(last, next+uint64(random.IntN(6))); i++ {
 			req.Entries = append(req.Entries, &raftv1.LogEntry{Term: termAt(i), Data: []byte("x")})
 		}
+
 		got, err := sendAppendEntries(n, req)
 		if err != nil {
 			t.Fatal(err)
@@ -375,12 +393,14 @@ func replicateUntilLogsMatch(
 			next = nextIndexAfterReject(t, leader, next, got)
 			continue
 		}
+
 		match := req.PrevLogIndex + uint64(len(req.Entries))
 		for i := uint64(1); i <= match; i++ {
 			if own, err := n.nodes[1].durableLog.Term(i); err != nil || own != termAt(i) {
 				t.Fatalf("on-disk term of acknowledged entry %d = %d, %v, want the leader's term", i, own, err)
 			}
 		}
+
 		next = match + 1
 		if match == last {
 			return rounds + 1
@@ -398,6 +418,7 @@ func nextIndexAfterReject(t *testing.T, leader []uint64, next uint64, got *raftv
 			break
 		}
 	}
+
 	if to >= next || to == 0 {
 		t.Fatalf("next index after rejection %v = %d, want above 0 and below %d", got, to, next)
 	}

@@ -27,6 +27,7 @@ func (o *statusObserver) CanQuiesceLeader(sinceTick int, isNodeDown func(NodeID)
 		o.rawNode.HasReady() {
 		return false
 	}
+
 	st := o.Status()
 	settled := st.Commit == st.LastIndex && st.Applied == st.LastIndex
 	votersUp := 0
@@ -36,6 +37,7 @@ func (o *statusObserver) CanQuiesceLeader(sinceTick int, isNodeDown func(NodeID)
 		if !active && isNodeDown != nil && isNodeDown(o.members[r]) {
 			return
 		}
+
 		answered := r == o.cfg.SelfID || active && o.lastContactTick[r] >= sinceTick
 		settled = settled && answered && Index(p.Match) == st.LastIndex
 		if o.commitPiggybacker.isVoter(r) {

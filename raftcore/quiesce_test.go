@@ -12,6 +12,7 @@ func TestQuiesceRequiresResponsiveFollowers(t *testing.T) {
 	if !c.CanQuiesceLeader(since, nil) {
 		t.Fatalf("CanQuiesceLeader() = false after all members responded, want true; progress %+v", c.Progress())
 	}
+
 	n.isolatedReplicas[3] = true
 	n.tickAndRunUntilIdle(1, 10) // one election timeout
 	if p := c.Progress(); p[2].Active || c.CanQuiesceLeader(since, nil) {
@@ -21,6 +22,7 @@ func TestQuiesceRequiresResponsiveFollowers(t *testing.T) {
 	if !c.CanQuiesceLeader(since, func(n NodeID) bool { return n == 3 }) {
 		t.Error("CanQuiesceLeader() = false when the unresponsive member's node is down, want true")
 	}
+
 	delete(n.isolatedReplicas, 3)
 	n.tickAndRunUntilIdle(1, 1)
 	if !c.CanQuiesceLeader(since, nil) {

@@ -69,6 +69,7 @@ func (s *scenarioRunner) runScriptDirective(d *datadriven.TestData) string {
 		s.createRaftGroup(d)
 		return "ok"
 	}
+
 	s.net.trace.Reset()
 	if err := s.runCommand(d); err != nil {
 		s.net.tracef("error: %v", err)
@@ -88,9 +89,11 @@ func (s *scenarioRunner) createRaftGroup(d *datadriven.TestData) {
 			s.seedReplicaLog(strings.Fields(line))
 		}
 	}
+
 	for _, id := range s.net.replicaIDs() {
 		s.net.startReplica(id)
 	}
+
 	if d.HasArg("leader") {
 		if err := s.net.core(s.replicaArg(d, "leader")).Campaign(); err != nil {
 			s.t.Fatal(err)
@@ -228,6 +231,7 @@ func (s *scenarioRunner) injectMessage(d *datadriven.TestData) {
 	var m raftMessageFields
 	m.kind = kind
 	m.reject = d.HasArg("reject")
+
 	for key, field := range map[string]*uint64{
 		"from":        &m.from,
 		"to":          &m.to,
@@ -239,6 +243,7 @@ func (s *scenarioRunner) injectMessage(d *datadriven.TestData) {
 	} {
 		d.MaybeScanArgs(s.t, key, field)
 	}
+
 	s.net.queuedMessages = append(s.net.queuedMessages, newMessage(m))
 }
 

@@ -20,6 +20,7 @@ func (c *raftPaperRPCAdapter) FromInstallSnapshot(
 		c.cfg.Counters.Refuse(ReasonReplicaQuarantined)
 		return nil, ErrReplicaQuarantined
 	}
+
 	h := req.GetHeader()
 	m := newMessage(raftMessageFields{
 		kind: raftpb.MsgSnap,
@@ -27,11 +28,13 @@ func (c *raftPaperRPCAdapter) FromInstallSnapshot(
 		to:   h.GetToReplica(),
 		term: req.GetTerm(),
 	})
+
 	m.Snapshot = &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
 		Index:     new(req.GetLastIncludedIndex()),
 		Term:      new(req.GetLastIncludedTerm()),
 		ConfState: fromConfState(req.GetConfState()),
 	}}
+
 	if r := c.validateInstallSnapshot(from, req.GetLeaderId(), m); r != reasonNone {
 		c.cfg.Counters.Refuse(r)
 		return nil, rejectionErrorFor(r)
@@ -43,6 +46,7 @@ func (c *raftPaperRPCAdapter) validateInstallSnapshot(from NodeID, leader uint64
 	if leader != m.GetFrom() {
 		return ReasonSenderIDMismatch
 	}
+
 	st := c.rawNode.BasicStatus()
 	if r := c.validator.validateSender(from, m); r != reasonNone {
 		return r

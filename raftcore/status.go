@@ -81,6 +81,7 @@ func (o *statusObserver) AppendProgress(all []Progress) []Progress {
 	if o.requireLeader() != nil {
 		return all
 	}
+
 	o.rawNode.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
 		r := ReplicaID(id)
 		all = append(all, Progress{
@@ -136,6 +137,7 @@ func (o *statusObserver) CountFsyncedVoters(i Index) int {
 	if o.requireLeader() != nil {
 		return 0
 	}
+
 	n := 0
 	o.rawNode.WithProgress(func(_ uint64, kind raft.ProgressType, p tracker.Progress) {
 		if kind == raft.ProgressTypePeer && Index(p.Match) >= i {
@@ -152,12 +154,14 @@ func (o *statusObserver) BestTransferTarget(leaving func(NodeID) bool) ReplicaID
 	if o.requireLeader() != nil {
 		return noReplica
 	}
+
 	voters := o.confState.GetVoters()
 	if leaving != nil {
 		voters = slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool {
 			return leaving(o.members[ReplicaID(id)])
 		})
 	}
+
 	now := o.membership.leaderView()
 	return now.bestLeaderTransferTarget(voters)
 }

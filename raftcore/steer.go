@@ -48,18 +48,21 @@ func (m *membershipChanger) StepTowardTargetMembership(
 		m.observer.Status().Applied < m.confChange.pendingConfChangeIndex {
 		return MembershipStep{WaitReason: WaitForApply}, nil
 	}
+
 	now := m.leaderView()
 	now.Stalled = stalled
 	step := now.NextMembershipStep(t)
 	if step.TransferLeaderTo != noReplica {
 		m.confChange.leaderTransferAttempts++
 	}
+
 	if step.Change == nil {
 		if step == (MembershipStep{}) && len(t.Voters) > 0 && !m.MajorityKnowsConfChangeCommitted() {
 			return MembershipStep{WaitReason: WaitForCommitPropagation}, m.proposeEmptyEntryAfterChange()
 		}
 		return step, nil
 	}
+
 	return step, m.proposeConfChange(step.Change)
 }
 
@@ -106,10 +109,12 @@ func (m *membershipChanger) proposeConfChange(change *raftpb.ConfChangeV2) error
 	if _, _, err := membersAfterConfChange(m.members, next, change.GetContext()); err != nil {
 		return err
 	}
+
 	err = m.rawNode.ProposeConfChange(change)
 	if errors.Is(err, raft.ErrProposalDropped) {
 		return ErrProposalDropped
 	}
+
 	m.confChange.changeJustProposed = err == nil
 	return err
 }
@@ -130,6 +135,7 @@ func (m *membershipChanger) updateConfChangeState(leaderChanged bool) {
 	if leaderChanged && m.lastReportedLeadership.role == raft.StateLeader || m.confChange.changeJustApplied {
 		m.confChange.lastIndexAtConfChange = m.cachedLastIndex
 	}
+
 	m.confChange.changeJustProposed = false
 	m.confChange.changeJustApplied = false
 }

@@ -44,12 +44,14 @@ func newReconfigSim(t rapid.TB) *reconfigSim {
 		nodesWithStaleMetadata:   map[ReplicaID]bool{},
 		lastVerifiedAppliedIndex: map[ReplicaID]Index{},
 	}
+
 	m.adjustConfig = func(c *Config) {
 		c.IsSnapshotReceived = func(Position) bool { return true }
 		c.IsReplicaInMetadata = func(r ReplicaID, n NodeID) bool {
 			return !m.deletedReplicas[r] && NodeID(r) == n && r <= m.lastReplicaID
 		}
 	}
+
 	m.startAndElectLeader(1)
 	m.targetMembership = TargetMembership{ID: 1, Voters: membersWithIDs([]uint64{1, 2, 3})}
 	return m
@@ -61,21 +63,25 @@ func (m *reconfigSim) pickRandomTargetMembership(t *rapid.T) {
 	if m.lastReplicaID > 40 {
 		return
 	}
+
 	pool := slices.Clone(m.membersAfterLastReconfig)
 	for _, r := range m.targetMembership.replicaIDs() {
 		if !slices.Contains(pool, r) {
 			pool = append(pool, r)
 		}
 	}
+
 	want := TargetMembership{
 		ID:       m.targetMembership.ID + 1,
 		Voters:   map[ReplicaID]NodeID{},
 		Learners: map[ReplicaID]NodeID{},
 	}
+
 	for range rapid.IntRange(0, 2).Draw(t, "new") {
 		m.lastReplicaID++
 		pool = append(pool, m.lastReplicaID)
 	}
+
 	for _, r := range pool {
 		switch rapid.IntRange(0, 4).Draw(t, "as") {
 		case 0:
@@ -84,16 +90,19 @@ func (m *reconfigSim) pickRandomTargetMembership(t *rapid.T) {
 			want.Voters[r] = NodeID(r)
 		}
 	}
+
 	if len(want.Voters) == 0 {
 		want.Voters[pool[0]] = NodeID(pool[0])
 		delete(want.Learners, pool[0])
 	}
+
 	m.targetMembership = want
 	for _, r := range want.replicaIDs() {
 		if m.nodes[r] == nil {
 			m.startEmptyReplica(r)
 		}
 	}
+
 	m.tracef("target %d: %v and %v",
 		want.ID, slices.Sorted(maps.Keys(want.Voters)), slices.Sorted(maps.Keys(want.Learners)))
 }
@@ -106,6 +115,7 @@ func (m *reconfigSim) proposeNextMembershipChanges() {
 		if c == nil || c.Status().Role != Leader {
 			continue
 		}
+
 		before := c.Progress()
 		step, err := c.StepTowardTargetMembership(m.targetMembershipByNode[id])
 		if err != nil && err != ErrProposalDropped {
@@ -146,6 +156,7 @@ func (m *reconfigSim) finishReconfigIfDone() {
 			!m.targetMembership.MatchesConfState(c.ConfState()) || !c.MajorityKnowsConfChangeCommitted() {
 			continue
 		}
+
 		m.membersAfterLastReconfig = m.targetMembership.replicaIDs()
 		for _, r := range m.replicaIDs() {
 			if !m.targetMembership.hasReplica(r) {
@@ -154,6 +165,7 @@ func (m *reconfigSim) finishReconfigIfDone() {
 				m.tracef("%d is deleted", r)
 			}
 		}
+
 		m.reconfigsCompleted++
 		return
 	}
@@ -167,12 +179,14 @@ func (m *reconfigSim) runOneTick(draw func() int) {
 			c.Tick()
 		}
 	}
+
 	m.proposeNextMembershipChanges()
 	for range 4 {
 		for _, id := range m.replicaIDs() {
 			m.processCoreEffects(id)
 			m.completeLogWrites(id)
 		}
+
 		m.queuedMessages = slices.DeleteFunc(m.queuedMessages, func(msg *raftpb.Message) bool {
 			switch draw() {
 			case 0:
@@ -186,6 +200,7 @@ func (m *reconfigSim) runOneTick(draw func() int) {
 			}
 			return false
 		})
+
 		m.deliverMatchingMessages(func(*raftpb.Message) bool { return true })
 		m.checkInvariants()
 	}
@@ -199,6 +214,7 @@ func (m *reconfigSim) checkInvariants() {
 		if node.core == nil {
 			continue
 		}
+
 		if st := node.core.Status(); st.Role == Leader {
 			if other, ok := m.leaderByTerm[st.Term]; ok && other != id {
 				m.t.Fatalf("replicas %d and %d are both leader in term %d, want at most one\n%s",
@@ -206,6 +222,7 @@ func (m *reconfigSim) checkInvariants() {
 			}
 			m.leaderByTerm[st.Term] = id
 		}
+
 		for i := max(m.lastVerifiedAppliedIndex[id], node.log.lastCompacted.Index) + 1; i <= node.appliedIndex; i++ {
 			e := node.log.entries[i-node.log.lastCompacted.Index-1]
 			content := fmt.Sprintf("%d %v %x", e.GetTerm(), e.GetType(), e.GetData())
@@ -215,6 +232,7 @@ func (m *reconfigSim) checkInvariants() {
 			}
 			m.appliedEntries[i] = content
 		}
+
 		m.lastVerifiedAppliedIndex[id] = node.appliedIndex
 	}
 	m.checkMembershipHistory()
@@ -232,12 +250,14 @@ func (m *reconfigSim) checkMembershipHistory() {
 		if isJoint(before) && isJoint(now) {
 			m.t.Fatalf("joint configuration %v was followed by %v, want a non-joint one", before, now)
 		}
+
 		if !isJoint(before) && !isJoint(now) &&
 			!slices.Equal(slices.Sorted(slices.Values(before.GetVoters())),
 				slices.Sorted(slices.Values(now.GetVoters()))) {
 			m.t.Fatalf("voters changed without a joint configuration: %v, then %v", before, now)
 		}
 	}
+
 	now := m.membershipHistory[len(m.membershipHistory)-1]
 	for r := range now.members {
 		if m.deletedReplicas[r] {
@@ -293,6 +313,7 @@ func (m *reconfigSim) propertyTestActions() map[string]func(*rapid.T) {
 			for i := range entries {
 				entries[i] = []byte("x")
 			}
+
 			for _, id := range m.replicaIDs() {
 				if c := m.core(id); c != nil && c.Propose(entries) == nil {
 					return
@@ -320,11 +341,13 @@ func (m *reconfigSim) endFaultsAndAwaitMembership() {
 	clear(m.nodesWithStaleMetadata)
 	m.queuedMessages = append(m.queuedMessages, m.delayedMessages...)
 	m.delayedMessages = nil
+
 	for _, id := range m.replicaIDs() {
 		if m.core(id) == nil {
 			m.startReplica(id)
 		}
 	}
+
 	for range ticksMax {
 		m.propagateTargetMembership(func() int { return 0 })
 		m.runOneTick(func() int { return -1 })
@@ -334,6 +357,7 @@ func (m *reconfigSim) endFaultsAndAwaitMembership() {
 			return
 		}
 	}
+
 	m.t.Fatalf("membership after %d fault-free ticks = %v, want %+v\n%s",
 		ticksMax, m.membershipHistory[len(m.membershipHistory)-1].conf, m.targetMembership, m.trace.String())
 }
@@ -353,6 +377,7 @@ func TestMembershipConvergesDespiteFaults(t *testing.T) {
 		moves = moves + m.reconfigsCompleted
 		changes = changes + len(m.membershipHistory) - 1
 	})
+
 	t.Logf("%d targets settled, %d membership changes applied", moves, changes)
 	if moves < 10 || changes < 10 {
 		t.Errorf("simulation completed %d reconfigurations and %d membership changes, want at least 10 of each",
@@ -369,6 +394,7 @@ func (m *reconfigSim) changeMembershipTo(t *testing.T, want TargetMembership) {
 			m.startEmptyReplica(r)
 		}
 	}
+
 	m.targetMembership = want
 	m.endFaultsAndAwaitMembership()
 }
@@ -378,6 +404,7 @@ func TestLeaderIgnoresStaleTargetMembership(t *testing.T) {
 	m := newReconfigSim(t)
 	first := TargetMembership{ID: 2, Voters: membersWithIDs([]uint64{1, 2, 4})}
 	m.changeMembershipTo(t, TargetMembership{ID: 3, Voters: membersWithIDs([]uint64{2, 3, 5})})
+
 	asked := 0
 	// Every replica must still know the ID of the newest desired membership after a restart. That
 	// includes replica 5, which received the ID in a snapshot.
@@ -387,10 +414,12 @@ func TestLeaderIgnoresStaleTargetMembership(t *testing.T) {
 		if err := m.core(r).Campaign(); err != nil {
 			t.Fatal(err)
 		}
+
 		m.runUntilIdle()
 		for range 15 { // wait out an election timeout, so that any deposed leader steps down
 			m.runOneTick(func() int { return -1 })
 		}
+
 		for _, id := range m.replicaIDs() {
 			c := m.core(id)
 			if c.MembershipTargetID() != 3 {
@@ -399,6 +428,7 @@ func TestLeaderIgnoresStaleTargetMembership(t *testing.T) {
 			if c.Status().Role != Leader {
 				continue
 			}
+
 			asked++
 			step, err := c.StepTowardTargetMembership(first)
 			if err != nil || step.WaitReason != WaitForNewerMetadata || step.Change != nil {
@@ -407,6 +437,7 @@ func TestLeaderIgnoresStaleTargetMembership(t *testing.T) {
 			}
 		}
 	}
+
 	if asked == 0 {
 		t.Error("no leader was elected after any restart, want at least one")
 	}

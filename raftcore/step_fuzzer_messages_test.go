@@ -26,6 +26,7 @@ func (h *stepFuzzer) randomMessage() *raftpb.Message {
 		to:   1,
 		term: st.Term + uint64(h.nextByte()%8)/6,
 	}
+
 	if h.shouldInjectRareFault() {
 		s.kind = raftpb.MessageType(h.nextByte() % 25)
 	}
@@ -35,6 +36,7 @@ func (h *stepFuzzer) randomMessage() *raftpb.Message {
 	if h.shouldInjectRareFault() {
 		s.term = h.randomIndexOrTerm(st)
 	}
+
 	s.index, s.commit, s.rejectHint = h.randomIndexOrTerm(st), h.randomIndexOrTerm(st), h.randomIndexOrTerm(st)
 	s.reject = h.nextByte()%3 == 1
 	s.logTerm = h.randomIndexOrTerm(st)
@@ -43,14 +45,17 @@ func (h *stepFuzzer) randomMessage() *raftpb.Message {
 			s.logTerm = own
 		}
 	}
+
 	if s.kind == raftpb.MsgHeartbeat && h.nextByte()%32 != 1 {
 		// A commit index beyond the log would permanently disable (quarantine) the replica, and end
 		// the fuzzer's run.
 		s.commit = min(s.commit, uint64(st.LastIndex))
 	}
+
 	if isVoteMessage(s.kind) && h.nextByte()%4 != 1 {
 		h.setRandomPiggybackedCommit(&s, st)
 	}
+
 	m := newMessage(s)
 	h.fillRandomPayload(m, st)
 	return m
@@ -79,6 +84,7 @@ func (h *stepFuzzer) fillRandomPayload(m *raftpb.Message, st Status) {
 	if m.GetType() == raftpb.MsgSnap || odd == 2 {
 		m.Snapshot = h.randomSnapshot(st)
 	}
+
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp:
 		switch n := h.nextByte(); n % 4 {
@@ -92,6 +98,7 @@ func (h *stepFuzzer) fillRandomPayload(m *raftpb.Message, st Status) {
 			m.Context = []byte(campaignTransferContext)
 		}
 	}
+
 	switch odd {
 	case 3:
 		m.Context = []byte(campaignTransferContext)
@@ -119,6 +126,7 @@ func (h *stepFuzzer) randomIndexOrTerm(st Status) uint64 {
 		maxUint64, maxUint64 - 1, 1 << 63, indexMax, indexMax + 1, termMax, termMax + 1, st.Term + termIncreaseMax,
 		st.Term + termIncreaseMax + 1,
 	}
+
 	switch pick := int(h.nextByte()); {
 	case pick < 160:
 		return near[pick%len(near)]
@@ -135,6 +143,7 @@ func (h *stepFuzzer) addRandomEntries(m *raftpb.Message) {
 		if h.nextByte()%3 == 1 && term < m.GetTerm() {
 			term++
 		}
+
 		e := &raftpb.Entry{Index: new(m.GetIndex() + 1 + i), Term: new(term), Data: []byte("x")}
 		switch h.nextByte() % 32 {
 		case 1:
@@ -156,6 +165,7 @@ func (h *stepFuzzer) addRandomEntries(m *raftpb.Message) {
 		case 9:
 			e.Data = oversizedEntryData[:min(len(oversizedEntryData), int(h.nextByte())<<13)]
 		}
+
 		m.Entries = append(m.Entries, e)
 	}
 }
@@ -172,6 +182,7 @@ func (h *stepFuzzer) randomConfChangeData() []byte {
 		change.Changes = append(change.Changes, &raftpb.ConfChangeSingle{
 			Type: raftpb.ConfChangeType(h.nextByte() % 5).Enum(), NodeId: new(h.randomReplicaID())})
 	}
+
 	context, err := EncodeMembership(map[ReplicaID]NodeID{4: 4, 5: 5, 6: 6})
 	h.must(err)
 	change.Context = context
@@ -187,6 +198,7 @@ func (h *stepFuzzer) randomSnapshot(st Status) *raftpb.Snapshot {
 		}
 		return ids
 	}
+
 	conf := &raftpb.ConfState{Voters: []uint64{1, 2, 3}, AutoLeave: new(h.shouldInjectRareFault())}
 	switch h.nextByte() % 4 {
 	case 1:
@@ -196,6 +208,7 @@ func (h *stepFuzzer) randomSnapshot(st Status) *raftpb.Snapshot {
 	case 3:
 		conf.VotersOutgoing, conf.LearnersNext = ids(), ids()
 	}
+
 	s := &raftpb.Snapshot{
 		Metadata: &raftpb.SnapshotMetadata{
 			Index:     new(h.randomIndexOrTerm(st)),
@@ -203,6 +216,7 @@ func (h *stepFuzzer) randomSnapshot(st Status) *raftpb.Snapshot {
 			ConfState: conf,
 		},
 	}
+
 	switch h.nextByte() {
 	case 1:
 		s.Data = []byte("x")
@@ -211,6 +225,7 @@ func (h *stepFuzzer) randomSnapshot(st Status) *raftpb.Snapshot {
 	case 3:
 		s.Metadata.ConfState = nil
 	}
+
 	return s
 }
 
@@ -219,6 +234,7 @@ func (h *stepFuzzer) randomHeader(m *raftpb.Message) *raftv1.Header {
 	if h.shouldInjectRareFault() {
 		return nil
 	}
+
 	return &raftv1.Header{
 		GroupId:     uint64(testGroup),
 		FromReplica: m.GetFrom(),
@@ -240,25 +256,30 @@ func (h *stepFuzzer) randomAppendEntries() *raftv1.AppendEntriesRequest {
 		PrevLogTerm:  m.GetLogTerm(),
 		LeaderCommit: m.GetCommit(),
 	}
+
 	if h.shouldInjectRareFault() {
 		req.LeaderId = h.randomReplicaID()
 	}
+
 	for _, e := range m.GetEntries() {
 		if e == nil {
 			req.Entries = append(req.Entries, nil)
 			continue
 		}
+
 		own := &raftv1.LogEntry{
 			Term:  e.GetTerm(),
 			Index: e.GetIndex(),
 			Data:  e.GetData(),
 			Type:  raftv1.EntryType(e.GetType()),
 		}
+
 		if h.nextByte()%2 == 0 {
 			own.Index = 0
 		}
 		req.Entries = append(req.Entries, own)
 	}
+
 	return req
 }
 
@@ -274,11 +295,13 @@ func (h *stepFuzzer) randomRequestVote() *raftv1.RequestVoteRequest {
 		PreVote:            h.nextByte()%3 == 1,
 		LeadershipTransfer: h.nextByte()%3 == 1,
 	}
+
 	if s := (raftMessageFields{}); h.nextByte()%2 == 0 {
 		h.setRandomPiggybackedCommit(&s, h.core().Status())
 		req.CommitIndex = s.commit
 		req.CommitTerm = s.rejectHint
 	}
+
 	if h.shouldInjectRareFault() {
 		req.CandidateId = h.randomReplicaID()
 	}

@@ -82,6 +82,7 @@ func newStepFuzzer(t testing.TB, input []byte) *stepFuzzer {
 		Vote:   new(uint64(0)),
 		Commit: new(uint64(birth.cut.Index)),
 	}
+
 	node.durableLog.conf = raftpb.EnsureConfState(conf)
 	h.appliedStateCheckpoints = []appliedCheckpoint{{birth.cut.Index, node.durableLog.conf}}
 	h.net.adjustConfig = func(c *Config) {
@@ -90,6 +91,7 @@ func newStepFuzzer(t testing.TB, input []byte) *stepFuzzer {
 		c.IsSnapshotReceived = func(p Position) bool { return p.Index%8 != 5 }
 		c.IsReplicaInMetadata = func(r ReplicaID, n NodeID) bool { return r == 4 && n == 4 }
 	}
+
 	h.net.startReplica(1)
 	switch h.nextByte() % 4 {
 	case 1:
@@ -97,6 +99,7 @@ func newStepFuzzer(t testing.TB, input []byte) *stepFuzzer {
 	case 2, 3:
 		h.winElection()
 	}
+
 	return h
 }
 
@@ -131,6 +134,7 @@ func (h *stepFuzzer) run() {
 		if h.core().ConfState() != conf {
 			h.confChangesApplied++
 		}
+
 		after := h.core().Status()
 		if h.restartCount == restarted &&
 			(after.Term < before.Term || after.Commit < before.Commit || after.Applied < before.Applied) {
@@ -199,6 +203,7 @@ func (h *stepFuzzer) restart() {
 	if last > 0 {
 		h.appliedStateCheckpoints = h.appliedStateCheckpoints[:last]
 	}
+
 	at := h.appliedStateCheckpoints[len(h.appliedStateCheckpoints)-1]
 	node.appliedIndex = at.appliedIndex
 	node.durableLog.conf = at.conf
@@ -224,6 +229,7 @@ func (h *stepFuzzer) winElection() {
 			}
 		}
 	}
+
 	if h.core().Status().Role == Leader {
 		h.electionsWon++
 	}
@@ -240,19 +246,23 @@ func (h *stepFuzzer) processCoreEffects() bool {
 		h.core().SetMembers(membersOf(node.log.conf))
 		h.snapshotsInstalled++
 	}
+
 	if node.appliedIndex > h.appliedStateCheckpoints[len(h.appliedStateCheckpoints)-1].appliedIndex {
 		h.appliedStateCheckpoints = append(h.appliedStateCheckpoints, appliedCheckpoint{
 			node.appliedIndex, h.core().ConfState(),
 		})
 	}
+
 	last, err := node.log.LastIndex()
 	if err != nil || Index(last) != h.core().Status().LastIndex || h.core().lastIndexLowerBound != Index(last) {
 		h.t.Fatalf("Core has last index %d and lower bound %d, want both at the log's last index %d (error %v)",
 			h.core().Status().LastIndex, h.core().lastIndexLowerBound, last, err)
 	}
+
 	for _, m := range h.net.queuedMessages {
 		h.recordSentMessage(m)
 	}
+
 	h.net.queuedMessages = nil
 	h.net.trace.Reset()
 	return some
@@ -264,6 +274,7 @@ func (h *stepFuzzer) completeOldestWrite() {
 	if len(node.queuedLogWrites) == 0 {
 		return
 	}
+
 	w := node.queuedLogWrites[0]
 	node.queuedLogWrites = node.queuedLogWrites[1:]
 	node.writeToDisk([]queuedLogWrite{w})
@@ -315,6 +326,7 @@ func (h *stepFuzzer) captureState() capturedReplicaState {
 		checkpointCount:     len(h.appliedStateCheckpoints),
 		pendingWriteCount:   len(h.net.nodes[1].queuedLogWrites),
 	}
+
 	c.rawNode.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		if id < uint64(len(s.progress)) {
 			s.progress[id] = p
@@ -357,6 +369,7 @@ func (h *stepFuzzer) sendRandomRaftRPC() {
 	kind := h.nextByte() % 2
 	var m *raftpb.Message
 	var err error
+
 	app := h.randomAppendEntries()
 	vote := h.randomRequestVote()
 	if kind == 0 {
@@ -364,6 +377,7 @@ func (h *stepFuzzer) sendRandomRaftRPC() {
 	} else {
 		m, err = h.core().FromRequestVote(vote)
 	}
+
 	if err != nil {
 		h.checkRejection(err, before)
 		return
@@ -371,6 +385,7 @@ func (h *stepFuzzer) sendRandomRaftRPC() {
 	if !h.stepMessage(m) {
 		return
 	}
+
 	h.sentMessages = nil
 	h.runUntilIdle()
 	var resp *raftpb.Message
@@ -379,6 +394,7 @@ func (h *stepFuzzer) sendRandomRaftRPC() {
 		resp = h.sentMessages[i]
 		h.rpcResponseCount++
 	}
+
 	if kind == 0 {
 		h.checkAppendResponse(app, h.core().ToAppendEntriesResponse(app, m, resp))
 	} else {
@@ -398,6 +414,7 @@ func (h *stepFuzzer) checkAppendResponse(req *raftv1.AppendEntriesRequest, a *ra
 		}
 		return
 	}
+
 	for i, e := range req.GetEntries() {
 		term, err := h.net.nodes[1].durableLog.Term(req.GetPrevLogIndex() + 1 + uint64(i))
 		if !errors.Is(err, raft.ErrCompacted) && (err != nil || term != e.GetTerm()) {

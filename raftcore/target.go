@@ -118,17 +118,20 @@ func (s *LeaderView) NextMembershipStep(t TargetMembership) MembershipStep {
 	if t.ID < s.MembershipTargetID {
 		return MembershipStep{WaitReason: WaitForNewerMetadata}
 	}
+
 	for _, id := range s.ConfState.GetLearners() {
 		if !t.hasReplica(ReplicaID(id)) {
 			return s.singleReplicaChangeStep(t, raftpb.ConfChangeRemoveNode, ReplicaID(id))
 		}
 	}
+
 	for _, r := range t.replicaIDs() {
 		if !slices.Contains(s.ConfState.GetVoters(), uint64(r)) &&
 			!slices.Contains(s.ConfState.GetLearners(), uint64(r)) {
 			return s.singleReplicaChangeStep(t, raftpb.ConfChangeAddLearnerNode, r)
 		}
 	}
+
 	return s.voterChangeStep(t)
 }
 
@@ -190,6 +193,7 @@ func (s *LeaderView) singleReplicaChangeStep(
 	if kind == raftpb.ConfChangeAddLearnerNode {
 		added = map[ReplicaID]NodeID{r: t.nodeOf(r)}
 	}
+
 	return MembershipStep{
 		Change: &raftpb.ConfChangeV2{
 			Changes: []*raftpb.ConfChangeSingle{newSingleChange(kind, r)},
@@ -209,6 +213,7 @@ func (s *LeaderView) voterChangeStep(t TargetMembership) MembershipStep {
 			return MembershipStep{WaitReason: WaitForLearnerCatchUp, LaggingLearner: r}
 		}
 	}
+
 	next = s.keepVotersUntilReplaced(t, next, len(waiting))
 	changes := s.voterChanges(t, next)
 	if len(changes) == 0 {
@@ -217,15 +222,18 @@ func (s *LeaderView) voterChangeStep(t TargetMembership) MembershipStep {
 		}
 		return s.noopConfChangeStep(t)
 	}
+
 	fit := 0
 	for _, id := range next {
 		if s.isCaughtUp(ReplicaID(id)) {
 			fit++
 		}
 	}
+
 	if 2*fit <= len(next) {
 		return MembershipStep{WaitReason: WaitForQuorumOfNewVoters}
 	}
+
 	if !slices.Contains(next, uint64(s.SelfID)) && s.LeaderTransferAttempts < leaderTransferAttemptsMax {
 		staying := slices.DeleteFunc(slices.Clone(next), func(id uint64) bool {
 			return !slices.Contains(s.ConfState.GetVoters(), id)
@@ -234,6 +242,7 @@ func (s *LeaderView) voterChangeStep(t TargetMembership) MembershipStep {
 			return MembershipStep{TransferLeaderTo: to}
 		}
 	}
+
 	return MembershipStep{Change: &raftpb.ConfChangeV2{
 		Transition: raftpb.ConfChangeTransitionJointExplicit.Enum(),
 		Changes:    changes,
@@ -277,6 +286,7 @@ func (s *LeaderView) keepVotersUntilReplaced(t TargetMembership, next []uint64, 
 	if missing <= 0 {
 		return next
 	}
+
 	unwanted := slices.DeleteFunc(slices.Clone(s.ConfState.GetVoters()), func(id uint64) bool {
 		return slices.Contains(next, id)
 	})
@@ -290,6 +300,7 @@ func (s *LeaderView) keepVotersUntilReplaced(t TargetMembership, next []uint64, 
 			return 2
 		}
 	}
+
 	slices.SortStableFunc(unwanted, func(a, b uint64) int {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a, b))
 	})
@@ -305,6 +316,7 @@ func (s *LeaderView) voterChanges(t TargetMembership, next []uint64) (all []*raf
 			all = append(all, newSingleChange(raftpb.ConfChangeAddNode, ReplicaID(id)))
 		}
 	}
+
 	for _, id := range s.ConfState.GetVoters() {
 		if slices.Contains(next, id) {
 			continue
@@ -315,6 +327,7 @@ func (s *LeaderView) voterChanges(t TargetMembership, next []uint64) (all []*raf
 			all = append(all, newSingleChange(raftpb.ConfChangeRemoveNode, ReplicaID(id)))
 		}
 	}
+
 	return all
 }
 

@@ -45,6 +45,7 @@ func parseLeaderView(t *testing.T, d *datadriven.TestData) (*LeaderView, TargetM
 	s.ConfState.Voters = idListArg(t, d, "voters")
 	s.ConfState.Learners = idListArg(t, d, "learners")
 	s.ConfState.VotersOutgoing = idListArg(t, d, "outgoing")
+
 	behind := map[uint64]uint64{}
 	for _, pair := range argValues(d, "behind") {
 		var id, match uint64
@@ -53,6 +54,7 @@ func parseLeaderView(t *testing.T, d *datadriven.TestData) (*LeaderView, TargetM
 		}
 		behind[id] = match
 	}
+
 	silent := idListArg(t, d, "silent")
 	all := slices.Concat(s.ConfState.Voters, s.ConfState.Learners, s.ConfState.VotersOutgoing)
 	slices.Sort(all)
@@ -66,6 +68,7 @@ func parseLeaderView(t *testing.T, d *datadriven.TestData) (*LeaderView, TargetM
 			Voter: !slices.Contains(s.ConfState.Learners, id), InSync: match > 0 && !slices.Contains(silent, id),
 		})
 	}
+
 	return s, TargetMembership{
 		ID:       targetID,
 		Voters:   membersWithIDs(idListArg(t, d, "want")),
@@ -120,14 +123,17 @@ func describeChange(t rapid.TB, c *raftpb.ConfChangeV2) string {
 	if c.LeaveJoint() {
 		return "leave the joint configuration"
 	}
+
 	added, target, err := decodeConfChangeContext(c.GetContext())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	words := []string{"change"}
 	if _, joint := c.EnterJoint(); joint {
 		words[0] = "joint change"
 	}
+
 	for _, one := range c.GetChanges() {
 		what := map[raftpb.ConfChangeType]string{
 			raftpb.ConfChangeAddNode: "voter", raftpb.ConfChangeAddLearnerNode: "learner",
@@ -135,6 +141,7 @@ func describeChange(t rapid.TB, c *raftpb.ConfChangeV2) string {
 		}[one.GetType()]
 		words = append(words, fmt.Sprintf("%s %d", what, one.GetNodeId()))
 	}
+
 	for _, r := range slices.Sorted(maps.Keys(added)) {
 		words = append(words, fmt.Sprintf("(%d is on node %d)", r, added[r]))
 	}

@@ -50,6 +50,7 @@ func (a *messageValidator) validateSender(from NodeID, m *raftpb.Message) Reason
 	default:
 		return ReasonInvalidMessageType
 	}
+
 	sender := ReplicaID(m.GetFrom())
 	if m.GetTo() != uint64(a.cfg.SelfID) {
 		return ReasonWrongRecipient
@@ -57,6 +58,7 @@ func (a *messageValidator) validateSender(from NodeID, m *raftpb.Message) Reason
 	if isReservedID(sender) || sender == a.cfg.SelfID {
 		return ReasonInvalidSenderID
 	}
+
 	switch node, member := a.members[sender]; {
 	case member && node == from:
 		return reasonNone
@@ -88,6 +90,7 @@ func validateFields(m *raftpb.Message, term uint64) Reason {
 	if m.GetIndex() > indexMax {
 		return ReasonInvalidIndex
 	}
+
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgVote, raftpb.MsgPreVote:
 		if (m.GetIndex() == 0) != (m.GetLogTerm() == 0) {
@@ -97,6 +100,7 @@ func validateFields(m *raftpb.Message, term uint64) Reason {
 			return ReasonInvalidLogTerm
 		}
 	}
+
 	if isVoteMessage(m.GetType()) {
 		return validatePiggybackedCommit(m)
 	}
@@ -134,6 +138,7 @@ func validateEntries(m *raftpb.Message, bytesMax int) Reason {
 	if len(m.Entries) > entriesPerMessageMax {
 		return ReasonEntriesTooLarge
 	}
+
 	index := m.GetIndex()
 	term := max(m.GetLogTerm(), 1)
 	bytes := 0
@@ -141,6 +146,7 @@ func validateEntries(m *raftpb.Message, bytesMax int) Reason {
 		if e == nil {
 			return ReasonNilMessageOrEntry
 		}
+
 		index++
 		if e.GetIndex() != index {
 			return ReasonInvalidEntryIndex
@@ -148,15 +154,18 @@ func validateEntries(m *raftpb.Message, bytesMax int) Reason {
 		if e.GetTerm() < term || e.GetTerm() > m.GetTerm() {
 			return ReasonInvalidEntryTerm
 		}
+
 		term = e.GetTerm()
 		if !isEntryWellFormed(e) {
 			return ReasonInvalidEntryType
 		}
+
 		bytes += len(e.GetData())
 		if bytes > bytesMax {
 			return ReasonEntriesTooLarge
 		}
 	}
+
 	return reasonNone
 }
 
@@ -215,6 +224,7 @@ func (a *messageValidator) validateAgainstState(m *raftpb.Message, st raft.Basic
 	if m.GetTerm() < st.GetTerm() {
 		return reasonNone
 	}
+
 	current := m.GetTerm() == st.GetTerm()
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
@@ -231,6 +241,7 @@ func (a *messageValidator) validateAgainstState(m *raftpb.Message, st raft.Basic
 			return a.validateResponseToLeader(m)
 		}
 	}
+
 	return reasonNone
 }
 
@@ -275,6 +286,7 @@ func (a *messageValidator) validateResponseToLeader(m *raftpb.Message) Reason {
 		}
 		return reasonNone
 	}
+
 	if Index(m.GetIndex()) > a.lastIndexLowerBound || m.GetReject() && m.GetRejectHint() > m.GetIndex() {
 		return ReasonAckBeyondLog
 	}

@@ -42,6 +42,7 @@ func networkWithRole(t testing.TB, role Role) *testNetwork {
 	if role == Leader {
 		leader = 1
 	}
+
 	n := newNetworkWithLeader(t, 3, leader)
 	if role == Candidate || role == PreCandidate {
 		n.crashReplica(1) // after the restart, replica 1 keeps its term but knows no leader
@@ -481,6 +482,7 @@ func TestStepRejectsInvalidMessages(t *testing.T) {
 			if from == 0 {
 				from = NodeID(row.m.GetFrom())
 			}
+
 			err := c.Step(from, row.m)
 			var refusal *RejectionError
 			if !errors.As(err, &refusal) || refusal.Reason != row.want {
@@ -506,6 +508,7 @@ func TestEtcdRaftPanicsWithoutValidation(t *testing.T) {
 		if !row.panicsWithoutValidation {
 			continue
 		}
+
 		t.Run(row.name, func(t *testing.T) {
 			c := networkWithRole(t, row.role).core(1)
 			if err := stepWithoutValidation(c, row.m); !errors.Is(err, errPanicked) {
@@ -525,6 +528,7 @@ func stepWithoutValidation(c *Core, m *raftpb.Message) (err error) {
 			err = fmt.Errorf("%w: %v", errPanicked, p)
 		}
 	}()
+
 	err = c.rawNode.Step(proto.CloneOf(m))
 	for c.rawNode.HasReady() {
 		rd := c.rawNode.Ready()
@@ -536,6 +540,7 @@ func stepWithoutValidation(c *Core, m *raftpb.Message) (err error) {
 			}
 		}
 	}
+
 	return err
 }
 
@@ -545,9 +550,11 @@ func TestEveryRejectionReasonIsTested(t *testing.T) {
 		ReasonSenderIDMismatch:   true,
 		ReasonReplicaQuarantined: true,
 	}
+
 	for _, row := range invalidMessageCases() {
 		elsewhere[row.want] = true
 	}
+
 	for r := reasonNone + 1; r < reasonCount; r++ {
 		if !elsewhere[r] || r.String() == "" {
 			t.Errorf("rejection reason %d (%s) lacks a name or a case in invalidMessageCases, want both", r, r)
@@ -568,14 +575,17 @@ func TestStepRejectsTermAboveMax(t *testing.T) {
 			m.Term = new(term)
 		}))
 	}
+
 	if err := vote(termMax + 1); !errors.Is(err, rejectionErrorFor(ReasonInvalidTerm)) {
 		t.Errorf("Step(MsgVote with termMax+1) = %v, want ReasonInvalidTerm", err)
 	}
 	if err := vote(termMax); err != nil {
 		t.Errorf("Step(MsgVote with termMax) = %v, want nil", err)
 	}
+
 	for n.processCoreEffects(1) || n.completeLogWrites(1) {
 	}
+
 	if err := c.Campaign(); err != nil || c.Status().Term != termMax {
 		t.Errorf("Campaign() at termMax = %v with status %+v, want nil and an unchanged term", err, c.Status())
 	}
@@ -588,11 +598,13 @@ func TestCommitBeyondLogQuarantinesReplica(t *testing.T) {
 	if err := c.Step(2, ahead); !errors.Is(err, ErrReplicaQuarantined) {
 		t.Fatalf("Step(heartbeat with a commit index beyond the log) = %v, want ErrReplicaQuarantined", err)
 	}
+
 	after := c.Status()
 	before.QuarantinedForLogLoss = true
 	if after != before {
 		t.Errorf("Status() after the quarantine = %+v, want %+v", after, before)
 	}
+
 	c.Tick()
 	for what, err := range map[string]error{
 		"step":      c.Step(2, newTestMessage(raftpb.MsgHeartbeat, nil)),
@@ -606,6 +618,7 @@ func TestCommitBeyondLogQuarantinesReplica(t *testing.T) {
 			t.Errorf("%s: quarantined replica returned %v, want ErrReplicaQuarantined", what, err)
 		}
 	}
+
 	if _, some := c.Effects(); some {
 		t.Error("Effects() on a quarantined replica returned work, want none")
 	}
@@ -658,6 +671,7 @@ func TestHeartbeatRejectedUntilAppendStored(t *testing.T) {
 	if err := step(tail); err != nil {
 		t.Fatal(err)
 	}
+
 	n.runUntilIdle()
 	later := func(m *raftpb.Message) {
 		m.Term = new(uint64(3))
@@ -668,6 +682,7 @@ func TestHeartbeatRejectedUntilAppendStored(t *testing.T) {
 		withPosition(2, 2)(m)
 		m.Entries = []*raftpb.Entry{entryAt(3, 3)}
 	})
+
 	if err := step(cut); err != nil {
 		t.Fatal(err)
 	}
@@ -675,6 +690,7 @@ func TestHeartbeatRejectedUntilAppendStored(t *testing.T) {
 		rejectionErrorFor(ReasonLogWritePending)) {
 		t.Fatalf("Step(heartbeat) before the truncating append is stored = %v, want ReasonLogWritePending", err)
 	}
+
 	n.runUntilIdle()
 	if err := step(newTestMessage(raftpb.MsgHeartbeat, later)); !errors.Is(err, ErrReplicaQuarantined) {
 		t.Fatalf("Step(heartbeat with commit index 5) at last index 3 = %v, want ErrReplicaQuarantined", err)
@@ -692,6 +708,7 @@ func TestHeartbeatRejectedUntilSnapshotStored(t *testing.T) {
 	if err := c.Step(2, tail); err != nil {
 		t.Fatal(err)
 	}
+
 	n.runUntilIdle()
 	later := func(m *raftpb.Message) {
 		m.Term = new(uint64(3))
@@ -705,9 +722,11 @@ func TestHeartbeatRejectedUntilSnapshotStored(t *testing.T) {
 			ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}, AutoLeave: new(false)},
 		}}
 	})
+
 	if err := c.Step(2, snap); err != nil {
 		t.Fatal(err)
 	}
+
 	err := c.Step(2, newTestMessage(raftpb.MsgHeartbeat, later))
 	if !errors.Is(err, rejectionErrorFor(ReasonLogWritePending)) {
 		t.Fatalf("Step(heartbeat) before the snapshot is stored = %v, want ReasonLogWritePending", err)
@@ -721,6 +740,7 @@ func TestStepRejectsStaleReadIndexResponse(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	n.runUntilIdle()
 	for _, to := range []ReplicaID{2, 1} {
 		if err := n.core(3 - to).TransferLeader(to); err != nil {
@@ -728,6 +748,7 @@ func TestStepRejectsStaleReadIndexResponse(t *testing.T) {
 		}
 		n.runUntilIdle()
 	}
+
 	answer := newTestMessage(raftpb.MsgHeartbeatResp, func(m *raftpb.Message) {
 		m.Term = new(n.core(1).Status().Term)
 		m.Context = []byte{3, 0, 0, 0, 0, 0, 0, 0}
@@ -777,13 +798,16 @@ func TestStepInstallsReceivedSnapshot(t *testing.T) {
 			ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}, Learners: []uint64{4}, AutoLeave: new(false)},
 		}}
 	})
+
 	if err := c.Step(2, m); err != nil {
 		t.Fatal(err)
 	}
+
 	e, _ := c.Effects()
 	if e.StorageAppend.GetSnapshot().GetMetadata().GetIndex() != 50 {
 		t.Fatalf("Effects() after MsgSnap = %v, want a snapshot at index 50 to store", e)
 	}
+
 	c.SetMembers(map[ReplicaID]NodeID{1: 1, 2: 2, 4: 4})
 	st := c.Status()
 	if st.LastIndex != 50 || st.Commit != 50 || fmt.Sprint(c.Members()) != "map[1:1 2:2 4:4]" ||
@@ -805,6 +829,7 @@ func TestCountersListEachRejectionReasonOnce(t *testing.T) {
 		}
 		seen[name+"/"+value] += v
 	})
+
 	if len(seen) != 3+int(reasonCount)-1 || seen["raft_messages_refused_total/term"] != 1 ||
 		seen["raft_messages_stepped_total/"] != 3 {
 		t.Errorf("Counters.Each() reported %v, want %d series, 1 term rejection and 3 stepped messages",

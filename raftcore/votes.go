@@ -113,6 +113,7 @@ func (b *commitIndexPiggybacker) piggybackCommitOnVotes(e *Effects) (candidateCo
 			if !refuses && !isVoteRequest(m.GetType()) {
 				continue
 			}
+
 			m.Commit = new(uint64(b.lastApplied.Index))
 			m.RejectHint = new(b.lastApplied.Term)
 			if _, member := b.members[ReplicaID(m.GetTo())]; refuses && member {
@@ -120,6 +121,7 @@ func (b *commitIndexPiggybacker) piggybackCommitOnVotes(e *Effects) (candidateCo
 			}
 		}
 	}
+
 	clear(b.commitPositionByCandidate)
 	return candidateCommits
 }
@@ -141,10 +143,12 @@ func (b *commitIndexPiggybacker) advanceCommitFromPeer(at Position) {
 	if st.RaftState == raft.StateLeader || uint64(at.Index) <= st.GetCommit() || at.Index > b.lastIndexLowerBound {
 		return
 	}
+
 	own, err := b.cfg.Storage.Term(uint64(at.Index))
 	if err != nil || own != at.Term || !b.hasConfChangeBetween(Index(st.GetCommit()), at.Index) {
 		return
 	}
+
 	self := uint64(b.cfg.SelfID)
 	err = b.rawNode.Step(newMessage(raftMessageFields{
 		kind:    raftpb.MsgApp,
@@ -174,6 +178,7 @@ func (b *commitIndexPiggybacker) hasConfChangeBetween(after, last Index) bool {
 		if err != nil || len(entries) == 0 {
 			return false // the entries cannot be read now; a later vote message repeats the scan
 		}
+
 		for _, e := range entries {
 			if e.GetType() != raftpb.EntryNormal {
 				return true

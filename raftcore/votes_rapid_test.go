@@ -34,10 +34,12 @@ func (b *failoverSim) hasQuorumWithout(crashed ReplicaID) bool {
 		}
 		return len(voters) == 0 || up > len(voters)/2
 	}
+
 	last := b.membershipHistory[len(b.membershipHistory)-1].conf
 	if !enough(last.GetVoters()) || !enough(last.GetVotersOutgoing()) {
 		return false
 	}
+
 	for _, id := range b.replicaIDs() {
 		c := b.core(id)
 		if c != nil && id != crashed &&
@@ -45,6 +47,7 @@ func (b *failoverSim) hasQuorumWithout(crashed ReplicaID) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -55,6 +58,7 @@ func (b *failoverSim) crashLeader() {
 	if id == noReplica || !b.hasQuorumWithout(id) {
 		return
 	}
+
 	b.leaderCrashes++
 	b.tracef("%d dies", id)
 	b.crashReplica(id)
@@ -63,6 +67,7 @@ func (b *failoverSim) crashLeader() {
 		return m.GetFrom() == uint64(id)
 	})
 	clear(b.isolatedReplicas)
+
 	for ticks := 0; b.leader() == noReplica; ticks++ {
 		if ticks > ticksMax {
 			b.t.Fatalf("no leader was elected within %d ticks after leader %d crashed\n%s",
@@ -70,6 +75,7 @@ func (b *failoverSim) crashLeader() {
 		}
 		b.runOneTick(func() int { return -1 })
 	}
+
 	b.startReplica(id)
 }
 
@@ -104,11 +110,13 @@ func (b *failoverSim) changeTargetMembership(source *mathrand.Rand) {
 	if len(voters) > 3 || source.IntN(2) == 0 {
 		delete(want.Voters, voters[source.IntN(len(voters))])
 	}
+
 	if len(want.Voters) < 3 || source.IntN(2) == 0 {
 		b.lastReplicaID++
 		want.Voters[b.lastReplicaID] = NodeID(b.lastReplicaID)
 		b.startEmptyReplica(b.lastReplicaID)
 	}
+
 	b.targetMembership = want
 	b.tracef("target %d: %v", want.ID, want.replicaIDs())
 }
@@ -176,6 +184,7 @@ func TestElectionSucceedsDuringConfChange(t *testing.T) {
 			b.crashReplica(id)
 			b.startReplica(id)
 		}
+
 		source := mathrand.New(mathrand.NewPCG(rapid.Uint64().Draw(t, "luck"), 0))
 		for range 20 {
 			b.changeTargetMembership(source)
@@ -188,10 +197,12 @@ func TestElectionSucceedsDuringConfChange(t *testing.T) {
 			}
 			b.crashLeader()
 		}
+
 		deaths = deaths + b.leaderCrashes
 		changes = changes + len(b.membershipHistory) - 1
 		learned = learned + b.counters.CommitsLearned.Load()
 	})
+
 	t.Logf("%d leaders died, %d memberships, %d commits were learned from votes", deaths, changes, learned)
 	if deaths < 100 {
 		t.Errorf("simulation crashed %d leaders, want at least 100", deaths)

@@ -19,6 +19,7 @@ func newNetworkWithUncommittedChange(t *testing.T, role Role) *testNetwork {
 		Learners:  []uint64{4},
 		AutoLeave: new(false),
 	}
+
 	node.durableLog.conf = n.membershipHistory[0].conf
 	change := newConfChangeEntry(t, parseConfChange(t, "v4", nil))
 	node.durableLog.entries = []*raftpb.Entry{entryAt(2, 2), change, entryAt(4, 3)}
@@ -28,12 +29,14 @@ func newNetworkWithUncommittedChange(t *testing.T, role Role) *testNetwork {
 	}
 	n.startReplica(1)
 	n.runUntilIdle() // applies entry 2
+
 	if role != Follower {
 		if err := n.core(1).Campaign(); err != nil {
 			t.Fatal(err)
 		}
 		n.runUntilIdle()
 	}
+
 	if role == Candidate || role == Leader {
 		grantVote(t, n, raftpb.MsgPreVoteResp)
 	}
@@ -77,6 +80,7 @@ func TestPiggybackedCommitRequiresMatchingEntry(t *testing.T) {
 		f(&s)
 		return s
 	}
+
 	for _, row := range []struct {
 		name string
 		role Role
@@ -161,6 +165,7 @@ func TestPiggybackedCommitRequiresMatchingEntry(t *testing.T) {
 				row.why != reasonNone && !errors.Is(err, rejectionErrorFor(row.why)) {
 				t.Errorf("Step() = %v, want rejection reason %q (accepted: %v)", err, row.why, row.why == reasonNone)
 			}
+
 			n.runUntilIdle()
 			st := c.Status()
 			learned := didLearnCommitFromVote(c)
@@ -201,10 +206,12 @@ func TestPiggybackedCommitRequiresConfChange(t *testing.T) {
 	n.nodes[1].durableLog.entries[1] = entryAt(3, 2)
 	n.startReplica(1)
 	n.runUntilIdle()
+
 	c := n.core(1)
 	if err := c.Campaign(); err != nil {
 		t.Fatal(err)
 	}
+
 	n.runUntilIdle()
 	for _, index := range []uint64{3, 4, 4} {
 		err := c.Step(2, newMessage(voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, index, index-1)))
@@ -213,6 +220,7 @@ func TestPiggybackedCommitRequiresConfChange(t *testing.T) {
 		}
 		n.runUntilIdle()
 	}
+
 	if st := c.Status(); st.Role != PreCandidate || st.Commit != 2 {
 		t.Errorf("Status() after vote rejections that commit no membership change = %+v, "+
 			"want a pre-candidate with commit index 2", st)
@@ -232,6 +240,7 @@ func TestTruncationRestartsConfChangeSearch(t *testing.T) {
 	if err := c.Step(2, app); err != nil {
 		t.Fatal(err)
 	}
+
 	n.runUntilIdle()
 	if c.noConfChangeUpToIndex > 2 {
 		t.Errorf("noConfChangeUpToIndex after a MsgApp at index 3 = %d, want at most 2", c.noConfChangeUpToIndex)

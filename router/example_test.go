@@ -37,9 +37,11 @@ func startSingleNode(counters *router.Counters) (*router.Core, error) {
 		Replica: 1,
 		Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1},
 	})
+
 	if err := kv.Commit(b, true); err != nil {
 		return nil, err
 	}
+
 	return router.StartCore(router.Config{
 		Replica: actors.ReplicaConfig{
 			Node:     1,
@@ -64,6 +66,7 @@ func ExampleServe() {
 		fmt.Println(err)
 		return
 	}
+
 	services := router.NewServices(router.ServicesConfig{Core: core, Cluster: "example", Start: 1, Counters: &counters,
 		RecordBytesMax: 1 << 20, BatchBytesMax: 4 << 20, ElectionTimeout: time.Second})
 	port, release, err := ports.Reserve(0)
@@ -71,9 +74,11 @@ func ExampleServe() {
 		fmt.Println(err)
 		return
 	}
+
 	addr := fmt.Sprint("127.0.0.1:", port)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+
 	ended := make(chan error, 1)
 	go func() { ended <- router.Serve(ctx, addr, services) }()
 
@@ -82,6 +87,7 @@ func ExampleServe() {
 		fmt.Println(err)
 		return
 	}
+
 	status, err := multiraftv1.NewAdminServiceClient(conn).NodeStatus(ctx, &multiraftv1.NodeStatusRequest{},
 		grpc.WaitForReady(true))
 	fmt.Println("node", status.GetNodeId(), err)

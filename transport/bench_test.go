@@ -26,20 +26,24 @@ func newConnectedTransports(b *testing.B, receivers [2]Receiver) (pair [2]*Trans
 		if err != nil {
 			b.Fatal(err)
 		}
+
 		t, err := Listen(Config{Listener: l, Probe: emptyDataDirProbeResponse})
 		if err != nil {
 			b.Fatal(err)
 		}
+
 		b.Cleanup(func() {
 			if err := t.Close(); err != nil {
 				b.Error(err)
 			}
 		})
+
 		if err := t.Start(testIdentity(uint64(i+1), 1, "x"), receivers[i], &fakeRPC{}); err != nil {
 			b.Fatal(err)
 		}
 		pair[i] = t
 	}
+
 	pair[0].SetPeers(map[uint64]string{2: pair[1].Addr().String()})
 	pair[1].SetPeers(map[uint64]string{1: pair[0].Addr().String()})
 	testkit.Eventually(b, "both nodes are connected", func() bool {
@@ -75,11 +79,13 @@ func benchmarkStream(b *testing.B, window, size int) {
 	b.SetBytes(int64(len(data)))
 	b.ReportAllocs()
 	b.ResetTimer()
+
 	inFlight := 0
 	for i := range b.N {
 		for inFlight >= window {
 			inFlight -= <-sink
 		}
+
 		inFlight++
 		nodes[0].Send(2, &raftv1.Envelope{
 			GroupId:     uint64(i % 48),
@@ -91,6 +97,7 @@ func benchmarkStream(b *testing.B, window, size int) {
 			Entries:     []*raftv1.LogEntry{{Term: 3, Index: uint64(i), Data: data}},
 		})
 	}
+
 	for inFlight > 0 {
 		inFlight -= <-sink
 	}
@@ -115,6 +122,7 @@ func BenchmarkRoundTrip(b *testing.B) {
 	mirror := &echoReceiver{reply: newEnvelope(typeAppendResponse, 1, 1, 0)}
 	nodes := newConnectedTransports(b, [2]Receiver{sink, mirror})
 	mirror.transport = nodes[1]
+
 	e := newEnvelope(typeAppend, 1, 1, 128)
 	b.ReportAllocs()
 	b.ResetTimer()

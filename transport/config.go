@@ -159,16 +159,19 @@ func (c *Config) Validate() error {
 		errs = append(errs, fmt.Errorf("field QueueBytesMax is %d, but must be at least EnvelopeBytesMax (%d)",
 			c.QueueBytesMax, c.EnvelopeBytesMax))
 	}
+
 	if c.PartialMessageBytesMax < c.FrameBytesMax() {
 		errs = append(errs, fmt.Errorf(
 			"field PartialMessageBytesMax is %d, but must be at least the maximum frame size (%d bytes)",
 			c.PartialMessageBytesMax, c.FrameBytesMax()))
 	}
+
 	if c.ConcurrentSnapshotsMax <= 0 || c.SnapshotBytesPerSecond <= 0 || c.SnapshotStallTimeout <= 0 {
 		errs = append(errs, fmt.Errorf("fields ConcurrentSnapshotsMax (%d), SnapshotBytesPerSecond (%d) and "+
 			"SnapshotStallTimeout (%v) must all be positive",
 			c.ConcurrentSnapshotsMax, c.SnapshotBytesPerSecond, c.SnapshotStallTimeout))
 	}
+
 	if c.HandshakeTimeout <= 0 {
 		errs = append(errs, fmt.Errorf("field HandshakeTimeout is %v, but must be positive", c.HandshakeTimeout))
 	}

@@ -145,20 +145,24 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	for _, n := range c.unlabeledCounters() {
 		f(n.name, "", "", n.help, n.value.Load())
 	}
+
 	for outcome := NotConnected; outcome < queueOutcomeCount; outcome++ {
 		f("transport_envelopes_dropped_total", "reason", outcome.String(),
 			"Raft messages and heartbeats dropped before they were sent.", c.envelopesDropped[outcome].Load())
 	}
+
 	for outcome := NotConnected; outcome < queueOutcomeCount; outcome++ {
 		f("transport_controls_dropped_total", "reason", outcome.String(),
 			"Control messages (non-Raft messages between nodes) that this node dropped instead of sending.",
 			c.controlMessagesDropped[outcome].Load())
 	}
+
 	for outcome := NotConnected; outcome < queueOutcomeCount; outcome++ {
 		f("transport_reports_dropped_total", "reason", outcome.String(),
 			"Periodic node status reports to the metadata leader that this node dropped instead of sending.",
 			c.nodeReportsDropped[outcome].Load())
 	}
+
 	for i := range errorStatusMappings {
 		f("transport_refused_total", "reason", errorStatusMappings[i].reason,
 			"Handshakes, message batches and RPCs from other nodes that this node rejected.",
@@ -229,6 +233,7 @@ func (c *Counters) countSentFrame(f *raftv1.Frame) {
 	if n := len(f.GetEnvelopes()); n > 0 {
 		c.EnvelopesPerFrame.Observe(n)
 	}
+
 	c.HeartbeatsSent.Add(uint64(len(f.GetHeartbeats())))
 	c.ControlMessagesSent.Add(uint64(len(f.GetControls())))
 	if f.GetReport() != nil {

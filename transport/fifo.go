@@ -77,9 +77,11 @@ func (q *coalescingQueue[K, V]) put(key K, v V) (old V, replaced bool) {
 		item.value = v
 		return old, true
 	}
+
 	if q.seqByKey == nil {
 		q.seqByKey = make(map[K]uint64)
 	}
+
 	q.seqByKey[key] = q.queue.push(keyValue[K, V]{key, v})
 	return old, false
 }

@@ -36,6 +36,7 @@ func sampleFrame() *raftv1.Frame {
 		Term:      2,
 		ConfState: &raftv1.ConfState{Voters: []uint64{1, 2, 1 << 60}},
 	}
+
 	return &raftv1.Frame{
 		Header: from.header(),
 		Heartbeats: []*raftv1.GroupHeartbeat{{
@@ -70,27 +71,32 @@ func FuzzExchange(f *testing.F) {
 	for _, c := range refusedHandshakes {
 		f.Add(mustMarshal(f, handshakeRequest(c.h)), []byte{})
 	}
+
 	f.Fuzz(func(t *testing.T, first, next []byte) {
 		s := newPeerIdentityTracker(testIdentity(1, 1, "a"), lookupOnlyNode3, onlyNode2HasAddress)
 		if err := s.admitHandshake(good); err != nil {
 			t.Fatal(err)
 		}
+
 		decodetest.Bounded(t, len(first)+len(next), decodetest.PerByte, func() {
 			var opened, followed raftv1.ExchangeRequest
 			if proto.Unmarshal(first, &opened) != nil || proto.Unmarshal(next, &followed) != nil {
 				return
 			}
+
 			h := opened.GetHandshake()
 			frame := followed.GetFrame()
 			x := &inboundStream{header: h.GetHeader()}
 			checkRejectionError(t, x.checkFrame(frame))
 			new(Counters).countReceivedFrame(frame)
 			checkRejectionError(t, s.checkUnaryCallHeader(frame.GetHeader()))
+
 			err := s.admitHandshake(h)
 			checkRejectionError(t, err)
 			if err != nil {
 				return
 			}
+
 			seen := s.lastIdentityByNode[h.GetHeader().GetFromNode()]
 			if !seen.matchesHeader(h.GetHeader()) || seen.dataDirID != h.GetStoreId() {
 				t.Errorf("admitHandshake(%v) recorded %+v, want the identity in the handshake", h, seen)
@@ -127,6 +133,7 @@ func FuzzOutbox(f *testing.F) {
 		if (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(data, &sent) != nil {
 			return
 		}
+
 		o := connectedOutbox(OutboxLimits{EnvelopeBytesMax: 8 << 10, QueueBytesMax: 16 << 10})
 		byGroup := map[uint64][]*raftv1.Envelope{}
 		for _, e := range sent.GetEnvelopes() {
@@ -138,12 +145,14 @@ func FuzzOutbox(f *testing.F) {
 				byGroup[e.GetGroupId()] = append(byGroup[e.GetGroupId()], e)
 			}
 		}
+
 		for _, c := range sent.GetControls() {
 			outcome := o.AddControlMessage(c)
 			if outcome.Dropped() && len(sent.GetControls()) <= queuedControlMessagesMax {
 				t.Errorf("AddControlMessage below the queue limit = %v, want it not dropped", outcome)
 			}
 		}
+
 		for o.HasFrameToSend() {
 			before := o.queuedBytes
 			frame := o.TakeFrame(int(fill))
@@ -151,6 +160,7 @@ func FuzzOutbox(f *testing.F) {
 				t.Fatalf("TakeFrame returned %d bytes, want at most the %d released from the queue",
 					got, before-o.queuedBytes)
 			}
+
 			for _, e := range frame.GetEnvelopes() {
 				waiting := byGroup[e.GetGroupId()]
 				if len(waiting) == 0 || !proto.Equal(waiting[0], e) {
@@ -159,11 +169,13 @@ func FuzzOutbox(f *testing.F) {
 				byGroup[e.GetGroupId()] = waiting[1:]
 			}
 		}
+
 		for group, left := range byGroup {
 			if len(left) > 0 {
 				t.Errorf("Raft group %d: TakeFrame never returned the queued envelopes %v", group, left)
 			}
 		}
+
 		if o.queuedBytes != 0 || len(o.bulkEnvelopesPerGroup) != 0 {
 			t.Errorf("drained outbox has %d queued bytes and bulk envelope counts %v, want none",
 				o.queuedBytes, o.bulkEnvelopesPerGroup)

@@ -71,6 +71,7 @@ func (s *peerIdentityTracker) admitHandshake(h *raftv1.Handshake) error {
 	if err := s.checkHandshake(h); err != nil {
 		return err
 	}
+
 	node := h.GetHeader().GetFromNode()
 	claim := identityFromHeader(h.GetHeader(), h.GetStoreId())
 	claim.bootHistory.Earlier = h.GetEarlierBootIds()
@@ -78,12 +79,15 @@ func (s *peerIdentityTracker) admitHandshake(h *raftv1.Handshake) error {
 	if err != nil {
 		return err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	seen, ok := s.lastIdentityByNode[node]
 	if !ok && len(s.lastIdentityByNode) >= trackedNodesMax && s.isUnknownPeer(node) {
 		return fmt.Errorf("%w: the limit is %d nodes", ErrTooManyNodes, trackedNodesMax)
 	}
+
 	// Check that the handshake is consistent with the node's previous one. Skip the check if the
 	// cluster metadata confirms the new handshake, because the previous one may have come from an
 	// impostor.
@@ -93,6 +97,7 @@ func (s *peerIdentityTracker) admitHandshake(h *raftv1.Handshake) error {
 			return err
 		}
 	}
+
 	// Do not store the IDs of the peer's earlier process starts. Only the checks above need them.
 	claim.bootHistory.Earlier = nil
 	s.lastIdentityByNode[node] = claim
@@ -104,15 +109,18 @@ func (s *peerIdentityTracker) checkUnaryCallHeader(h *raftv1.Header) error {
 	if err := s.checkSenderIDs(h); err != nil {
 		return err
 	}
+
 	node := h.GetFromNode()
 	claim := identityFromHeader(h, "")
 	registered, err := s.checkAgainstMetadata(node, claim)
 	if err != nil {
 		return err
 	}
+
 	s.mu.Lock()
 	seen, ok := s.lastIdentityByNode[node]
 	s.mu.Unlock()
+
 	if !ok || registered == matchesDataDirAndBootID {
 		return nil
 	}
@@ -130,11 +138,13 @@ func (s *peerIdentityTracker) checkHandshake(h *raftv1.Handshake) error {
 		return fmt.Errorf("%w: the handshake has %d bytes, but the limit is %d",
 			ErrMalformedPeerMessage, n, handshakeBytesMax)
 	}
+
 	if !(lineage.Start{Earlier: h.GetEarlierBootIds()}).Valid() {
 		return fmt.Errorf(
 			"%w: the peer's restart history (earlier_boot_ids) is invalid: "+
 				"expected at most %d IDs of %d bytes each", ErrMalformedPeerMessage, lineage.EarlierMax, bootIDBytes)
 	}
+
 	if h.GetToNode() != s.self.NodeID {
 		return fmt.Errorf("%w: the handshake is addressed to node %d (to_node), but this is node %d",
 			ErrWrongNode, h.GetToNode(), s.self.NodeID)

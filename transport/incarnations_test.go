@@ -101,6 +101,7 @@ func TestHandshakeValidation(t *testing.T) {
 	if err := s.admitHandshake(handshakeFrom(testIdentity(2, 5, "b"), nil)); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range refusedHandshakes {
 		t.Run(c.name, func(t *testing.T) {
 			if err := s.admitHandshake(c.h); !errors.Is(err, c.want) {
@@ -108,6 +109,7 @@ func TestHandshakeValidation(t *testing.T) {
 			}
 		})
 	}
+
 	for _, h := range []*raftv1.Handshake{
 		handshakeFrom(testIdentity(2, 5, "b"), nil),
 		withEarlierBootIDs(handshakeFrom(testIdentity(2, 6, "c"), nil), "b", "a"),
@@ -121,6 +123,7 @@ func TestHandshakeValidation(t *testing.T) {
 			t.Errorf("admitHandshake(%v) = %v, want nil", h, err)
 		}
 	}
+
 	if err := s.admitHandshake(handshakeFrom(testIdentity(2, 5, "b"), nil)); !errors.Is(err, ErrOutdatedDataDir) {
 		t.Errorf("admitHandshake(start number 5 after 7) = %v, want ErrOutdatedDataDir", err)
 	}
@@ -131,6 +134,7 @@ func TestHandshakePrefersRegisteredBootID(t *testing.T) {
 	known := RegisteredNode{testIdentity(2, 5, "b").BootHistory, "store-2"}
 	s := newPeerIdentityTracker(testIdentity(1, 1, "a"), func(uint64) (RegisteredNode, bool) { return known, true },
 		onlyNode2HasAddress)
+
 	// An impostor of node 2 connects before the real node. The tracker accepts it, because its
 	// handshake correctly lists the random boot IDs ("c", "b") of the real node's earlier process
 	// starts.
@@ -143,6 +147,7 @@ func TestHandshakePrefersRegisteredBootID(t *testing.T) {
 	if err := s.checkUnaryCallHeader(identityHeader(2, 6, "c")); !errors.Is(err, ErrOutdatedDataDir) {
 		t.Fatalf("checkUnaryCallHeader(start number 6 after 7) = %v, want ErrOutdatedDataDir", err)
 	}
+
 	known = RegisteredNode{testIdentity(2, 8, "e").BootHistory, "store-2"}
 	if err := errors.Join(s.checkUnaryCallHeader(identityHeader(2, 8, "e")), s.admitHandshake(real)); err != nil {
 		t.Errorf("unary call or handshake with the registered boot ID failed: %v", err)
@@ -166,10 +171,12 @@ func TestHandshakePrefersRegisteredDataDir(t *testing.T) {
 	if err := s.admitHandshake(impostor); err != nil {
 		t.Fatal(err)
 	}
+
 	real := handshakeFrom(testIdentity(2, 3, "b"), nil)
 	if err := s.admitHandshake(real); !errors.Is(err, ErrWrongDataDir) {
 		t.Fatalf("admitHandshake(real node, before registration) = %v, want ErrWrongDataDir", err)
 	}
+
 	registered = true
 	if err := s.admitHandshake(real); err != nil {
 		t.Fatal(err)
@@ -188,6 +195,7 @@ func TestUnaryCallChecksSenderWithoutRecordingIt(t *testing.T) {
 	if err := s.admitHandshake(handshakeFrom(testIdentity(2, 5, "b"), nil)); err != nil {
 		t.Fatalf("admitHandshake after a unary call with a higher start number = %v, want nil", err)
 	}
+
 	for _, c := range []struct {
 		h    *raftv1.Header
 		want error
@@ -212,9 +220,11 @@ func TestHandshakeLimitsTrackedUnknownPeers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if err := s.admitHandshake(handshakeFrom(testIdentity(99, 1, "b"), nil)); !errors.Is(err, ErrTooManyNodes) {
 		t.Fatalf("admitHandshake(unknown peer above trackedNodesMax) = %v, want ErrTooManyNodes", err)
 	}
+
 	for _, h := range []*raftv1.Handshake{
 		handshakeFrom(testIdentity(100, 2, "c"), nil),
 		handshakeFrom(testIdentity(2, 1, "b"), nil),
@@ -225,9 +235,11 @@ func TestHandshakeLimitsTrackedUnknownPeers(t *testing.T) {
 				h.GetHeader().GetFromNode(), err)
 		}
 	}
+
 	for node := uint64(100); node < 110; node++ {
 		s.untrackIfUnknownPeer(node)
 	}
+
 	s.untrackIfUnknownPeer(2)
 	s.untrackIfUnknownPeer(3)
 	for h, want := range map[*raftv1.Handshake]error{

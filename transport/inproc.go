@@ -162,6 +162,7 @@ func (n *InprocNetwork) Attach(id Identity, r Receiver) *InprocEndpoint {
 	})
 	streams := n.disconnectSnapshotStreams()
 	n.mu.Unlock()
+
 	n.scheduleFlushes(broken)
 	n.scheduleSnapshotStreamErrors(streams)
 	return l
@@ -222,6 +223,7 @@ func (l *InprocEndpoint) Detach() {
 	if n.endpointsByNode[l.identity.NodeID] == l {
 		delete(n.endpointsByNode, l.identity.NodeID)
 	}
+
 	broken := n.disconnectQueues(func(p *inprocOutboundQueue) bool { return p.conn != nil && p.conn.to == l })
 	// The iteration order does not matter: the loop only drops queued messages and counts them.
 	for _, p := range n.outboundQueues {
@@ -229,8 +231,10 @@ func (l *InprocEndpoint) Detach() {
 			n.counters.countDroppedOnDisconnect(p.outbox.MarkDisconnected())
 		}
 	}
+
 	streams := n.disconnectSnapshotStreams()
 	n.mu.Unlock()
+
 	n.scheduleFlushes(broken)
 	n.scheduleSnapshotStreamErrors(streams)
 }
@@ -241,12 +245,14 @@ func (n *InprocNetwork) enqueueMessage(l *InprocEndpoint, to uint64, add func(*O
 		n.mu.Unlock()
 		return NotConnected
 	}
+
 	p := n.outboundQueueTo(l, to)
 	outcome := add(p.outbox)
 	flush := !p.flushScheduled && (p.outbox.HasFrameToSend() || p.outbox.HasLostAppends())
 	pause := n.faults.FlushDelay
 	p.flushScheduled = p.flushScheduled || flush
 	n.mu.Unlock()
+
 	if flush {
 		n.schedule(pause, func() { n.flushOutboundQueue(p) })
 	}
@@ -262,12 +268,14 @@ func (n *InprocNetwork) outboundQueueTo(l *InprocEndpoint, to uint64) *inprocOut
 		p = &inprocOutboundQueue{nodes: at, from: l, outbox: NewOutbox(n.outboxLimits)}
 		n.outboundQueues[at] = p
 	}
+
 	if p.conn == nil && n.reachable(l, to) {
 		p.conn = &inprocConn{to: n.endpointsByNode[to]}
 		p.outbox.MarkDialing()
 		p.outbox.MarkConnected()
 		n.counters.ConnectionsOpened.Add(1)
 	}
+
 	return p
 }
 
@@ -287,6 +295,7 @@ func (n *InprocNetwork) disconnectQueues(match func(*inprocOutboundQueue) bool) 
 		if p.conn == nil || !match(p) {
 			continue
 		}
+
 		p.conn.closed = true
 		n.counters.FramesLostOnDisconnect.Add(uint64(p.conn.inFlightFrameCount))
 		n.counters.ConnectionsLost.Add(1)
@@ -297,6 +306,7 @@ func (n *InprocNetwork) disconnectQueues(match func(*inprocOutboundQueue) bool) 
 			broken = append(broken, p)
 		}
 	}
+
 	slices.SortFunc(broken, func(a, b *inprocOutboundQueue) int {
 		return cmp.Or(cmp.Compare(a.nodes.from, b.nodes.from), cmp.Compare(a.nodes.to, b.nodes.to))
 	})
@@ -318,6 +328,7 @@ func (n *InprocNetwork) flushOutboundQueue(p *inprocOutboundQueue) {
 	if n.endpointsByNode[p.nodes.from] != p.from {
 		lost = nil // the sender was detached and must not be notified
 	}
+
 	var arrivals []frameDelivery
 	for f := p.outbox.TakeFrame(
 		n.outboxLimits.FrameTargetBytes); f != nil; f = p.outbox.TakeFrame(n.outboxLimits.FrameTargetBytes) {
@@ -326,9 +337,11 @@ func (n *InprocNetwork) flushOutboundQueue(p *inprocOutboundQueue) {
 		arrivals = n.applyFrameFaults(arrivals, p.conn, f)
 	}
 	n.mu.Unlock()
+
 	for _, a := range arrivals {
 		n.schedule(a.delay, func() { n.handleFrameArrival(a) })
 	}
+
 	if len(lost) > 0 {
 		n.counters.LostAppendReports.Add(uint64(len(lost)))
 		p.from.receiver.Lost(p.nodes.to, lost)
@@ -352,11 +365,13 @@ func (n *InprocNetwork) applyFrameFaults(to []frameDelivery, c *inprocConn, f *r
 		n.counters.FramesLost.Add(1)
 		return to
 	}
+
 	copies := 1
 	if n.shouldInjectFault(n.faults.DuplicatePerMille) {
 		n.counters.FramesDuplicated.Add(1)
 		copies = 2
 	}
+
 	bytes := mustMarshalFrame(f)
 	n.counters.BytesSent.Add(uint64(len(bytes) * copies))
 	c.lastSentSeq++
@@ -365,18 +380,22 @@ func (n *InprocNetwork) applyFrameFaults(to []frameDelivery, c *inprocConn, f *r
 		if i > 0 {
 			late = max(late, n.faults.DelayedDuplicatePerMille)
 		}
+
 		a := frameDelivery{from: f.GetHeader().GetFromNode(), conn: c, seq: c.lastSentSeq, delay: n.randomDelay(late)}
 		if delayMax := n.extraDelay[nodePair{a.from, c.to.identity.NodeID}]; delayMax > 0 {
 			a.delay += time.Duration(n.rand(uint64(delayMax)))
 		}
+
 		if n.faults.AllowReordering {
 			a.frame = bytes
 		} else {
 			c.inFlightFrameQueue.push(bytes)
 		}
+
 		c.inFlightFrameCount++
 		to = append(to, a)
 	}
+
 	return to
 }
 
@@ -386,21 +405,25 @@ func (n *InprocNetwork) applyFrameFaults(to []frameDelivery, c *inprocConn, f *r
 func (n *InprocNetwork) handleFrameArrival(a frameDelivery) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	c := a.conn
 	if c.closed {
 		return
 	}
+
 	if a.frame == nil {
 		a.frame = c.inFlightFrameQueue.pop()
 	} else if a.seq < c.highestArrivedSeq {
 		n.counters.FramesReordered.Add(1)
 	}
+
 	c.highestArrivedSeq = max(c.highestArrivedSeq, a.seq)
 	c.inFlightFrameCount--
 	c.framesAwaitingReceiver.push(a.frame)
 	if c.deliveryInProgress {
 		return
 	}
+
 	c.deliveryInProgress = true
 	for c.framesAwaitingReceiver.len() > 0 && !c.closed {
 		b := c.framesAwaitingReceiver.pop()
@@ -408,6 +431,7 @@ func (n *InprocNetwork) handleFrameArrival(a frameDelivery) {
 		n.deliverFrameToReceiver(a.from, c.to, b)
 		n.mu.Lock()
 	}
+
 	c.deliveryInProgress = false
 }
 

@@ -55,29 +55,35 @@ func (l *InprocEndpoint) SendSnapshot(to uint64, s SnapshotSource) {
 	o := &inprocSnapshotTransfer{net: n, from: l, to: to, transfer: newSnapshotTransfer(s, l.identity.header())}
 	n.mu.Lock()
 	busy := 0
+
 	for _, other := range n.snapshotTransfers {
 		if other.from == l {
 			busy++
 		}
 	}
+
 	var evicted *inprocSnapshotTransfer
 	if busy >= n.concurrentSnapshotsMax {
 		evicted = n.pickSnapshotToEvict(l, to)
 	}
+
 	refused := busy >= n.concurrentSnapshotsMax && evicted == nil || n.endpointsByNode[l.identity.NodeID] != l
 	if !refused {
 		n.snapshotTransfers = append(n.snapshotTransfers, o)
 	}
 	n.mu.Unlock()
+
 	n.schedule(0, func() {
 		if refused {
 			n.counters.SnapshotsRefused.Add(1)
 			s.Ended(nil, fmt.Errorf("%w: %d snapshots are already being sent", ErrTooManySnapshots, busy))
 			return
 		}
+
 		if evicted != nil {
 			evicted.endTransfer(nil, ErrSnapshotStalled)
 		}
+
 		n.counters.SnapshotsSent.Add(1)
 		o.scheduleIdleCheck(0)
 		if err := o.transfer.openSource(); err != nil {
@@ -121,27 +127,34 @@ func (o *inprocSnapshotTransfer) sendNextRequest() {
 		n.mu.Unlock()
 		return
 	}
+
 	if n.endpointsByNode[o.from.identity.NodeID] != o.from {
 		n.mu.Unlock()
 		o.endTransfer(nil, ErrClosed)
 		return
 	}
+
 	if o.streamDestination == nil && n.reachable(o.from, o.to) {
 		o.streamDestination = n.endpointsByNode[o.to]
 	}
+
 	reached := o.streamDestination != nil
 	n.mu.Unlock()
+
 	if !reached {
 		o.handleStreamError(ErrPeerClosedStream)
 		return
 	}
+
 	o.mu.Lock()
 	req, _, err := o.transfer.nextRequest()
 	o.mu.Unlock()
+
 	if err != nil {
 		o.handleStreamError(err)
 		return
 	}
+
 	n.counters.SnapshotChunksSent.Add(1)
 	n.mu.Lock()
 	b := n.marshalChunkWithFaults(req)
@@ -160,6 +173,7 @@ func (n *InprocNetwork) marshalChunkWithFaults(req *raftv1.InstallSnapshotReques
 		req.Data = slices.Clone(req.GetData())
 		req.Data[n.rand(uint64(len(req.GetData())))] ^= 1 << n.rand(8)
 	}
+
 	b, err := proto.Marshal(req)
 	if err != nil {
 		panic(fmt.Sprintf("transport: cannot marshal a snapshot chunk: %v", err))
@@ -181,10 +195,12 @@ func (o *inprocSnapshotTransfer) deliverRequest(b []byte, lost bool, attempt int
 		o.handleStreamError(toGRPCStatus(ErrNotStarted))
 		return
 	}
+
 	req := &raftv1.InstallSnapshotRequest{}
 	if err := proto.Unmarshal(b, req); err != nil {
 		panic(fmt.Sprintf("transport: cannot unmarshal a snapshot chunk that was just marshaled: %v", err))
 	}
+
 	o.net.counters.SnapshotChunksReceived.Add(1)
 	o.watchForStall(attempt)
 	to.chunkReceiver.OnSnapshotChunk(o.from.identity.NodeID, req,
@@ -204,6 +220,7 @@ func (o *inprocSnapshotTransfer) watchForStall(attempt int) {
 	o.idle = false
 	delivered := o.deliveredRequestCount
 	o.net.mu.Unlock()
+
 	o.scheduleIdleCheck(delivered)
 	o.net.schedule(snapshotStallTimeout, func() {
 		o.net.mu.Lock()
@@ -258,6 +275,7 @@ func (o *inprocSnapshotTransfer) finishOrResume(finished bool, resp *raftv1.Inst
 		o.endTransfer(resp, err)
 		return
 	}
+
 	o.net.counters.SnapshotStreamsResumed.Add(1)
 	o.net.mu.Lock()
 	o.streamDestination = nil
@@ -275,6 +293,7 @@ func (o *inprocSnapshotTransfer) endTransfer(resp *raftv1.InstallSnapshotRespons
 		return other == o
 	})
 	n.mu.Unlock()
+
 	if !first {
 		return
 	}

@@ -17,6 +17,7 @@ func TestInprocSnapshotIsDeterministic(t *testing.T) {
 			ChunkLossPerMille:    40,
 			ChunkCorruptPerMille: 40,
 		})
+
 		a := &snapshotAssembler{}
 		c := newFakeSource(13, 300, 100)
 		w.node2.SetSnapshotReceiver(a)
@@ -27,6 +28,7 @@ func TestInprocSnapshotIsDeterministic(t *testing.T) {
 		if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() {
 			t.Fatalf("SendSnapshot over a faulty network = %v, %v, want success", resp, c.err)
 		}
+
 		a.wantComplete(t, c)
 		n := w.net.Counters()
 		if n.SnapshotChunksLost.Load() < 10 || n.SnapshotChunksCorrupted.Load() < 5 ||
@@ -34,6 +36,7 @@ func TestInprocSnapshotIsDeterministic(t *testing.T) {
 			t.Fatalf("%d chunks lost, %d corrupted, %d transfers still open, want at least 10, at least 5, and 0",
 				n.SnapshotChunksLost.Load(), n.SnapshotChunksCorrupted.Load(), len(w.net.snapshotTransfers))
 		}
+
 		run := fmt.Sprint(w.now, n.SnapshotChunksSent.Load(), n.SnapshotChunksLost.Load(),
 			n.SnapshotChunksCorrupted.Load(), a.transferStartCount)
 		if before != "" && run != before {
@@ -66,6 +69,7 @@ func TestInprocSnapshotEndsOnFailure(t *testing.T) {
 		does(w, a)
 		w.node1.SendSnapshot(2, c)
 		w.run()
+
 		select {
 		case <-c.finalResponse:
 			if c.err == nil {

@@ -76,12 +76,14 @@ func TestInprocCoalescesAndCopiesMessages(t *testing.T) {
 	w.node1.SendControl(2, &raftv1.Control{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: 5})
 	w.run()
 	e.Entries[0].Data[0] = 99
+
 	got := w.recorders[2].envelopes()
 	if len(w.recorders[2].frames) != 1 || len(got) != 2 || got[0].Entries[0].Data[0] != 0 ||
 		w.recorders[2].controlMessageCount() != 1 {
 		t.Fatalf("node 2 received %v, want 1 frame with 2 unmodified envelopes and 1 control message",
 			w.recorders[2].frames)
 	}
+
 	h := w.recorders[2].frames[0].frame.GetHeader()
 	if h.GetFromNode() != 1 || h.GetStartNumber() != 1 || h.GetClusterId() != "cluster-a" {
 		t.Errorf("frame header = %v, want node 1, start number 1, cluster-a", h)
@@ -102,10 +104,12 @@ func TestInprocReordersOnlyIfEnabled(t *testing.T) {
 		w.run()
 		return w.receivedLogIndexes(2)
 	}
+
 	delays := NetworkFaults{DelayMin: time.Millisecond, DelayMax: 20 * time.Millisecond}
 	if got := send(delays); !slices.IsSorted(got) || len(got) != 100 {
 		t.Errorf("without AllowReordering: received indexes %v, want 100 in order", got)
 	}
+
 	delays.AllowReordering = true
 	if got := send(delays); slices.IsSorted(got) || len(got) != 100 {
 		t.Errorf("with AllowReordering: received indexes %v, want 100 out of order", got)
@@ -118,6 +122,7 @@ func TestInprocInjectsAndCountsFaults(t *testing.T) {
 	for i := range uint64(frames) {
 		w.schedule(time.Duration(i)*time.Millisecond, func() { w.node1.Send(2, newEnvelope(typeAppend, 1, i, 0)) })
 	}
+
 	w.run()
 	c := w.net.Counters()
 	lost := c.FramesLost.Load()
@@ -129,6 +134,7 @@ func TestInprocInjectsAndCountsFaults(t *testing.T) {
 		t.Errorf("%d frames arrived and FramesReceived = %d, want %d for both",
 			got, c.FramesReceived.Load(), frames-lost+doubled)
 	}
+
 	// The simulated network loses frames silently, so the sender must get no Receiver.Lost report.
 	wantLostGroups(t, w.recorders[1].lostGroupsFor(2))
 }
@@ -144,11 +150,13 @@ func TestInprocExtraDelayIsOneWay(t *testing.T) {
 		}
 		return longest
 	}
+
 	w.net.SetExtraDelay(1, 2, time.Second)
 	if there, back := took(w.node1, 2), took(w.node2, 1); there < time.Second/2 || there > time.Second || back != 0 {
 		t.Errorf("after SetExtraDelay(1, 2, 1s): maximum latency = %v to node 2 and %v back, want 500ms to 1s and 0",
 			there, back)
 	}
+
 	w.net.SetExtraDelay(1, 2, 0)
 	if there := took(w.node1, 2); there != 0 {
 		t.Errorf("after SetExtraDelay(1, 2, 0): maximum latency = %v, want 0", there)
@@ -165,6 +173,7 @@ func TestInprocCutLinkIsOneWay(t *testing.T) {
 		w.node1.Send(2, newEnvelope(typeAppend, 4, 4, 0))
 		w.node1.Send(2, newEnvelope(typeAppend, 6, 5, 0))
 	})
+
 	w.run()
 	wantLostGroups(t, w.recorders[1].lostGroupsFor(2), 3, 4, 6)
 	if got := w.receivedLogIndexes(1); len(w.receivedLogIndexes(2)) != 0 || !slices.Equal(got, []uint64{2}) ||
@@ -172,6 +181,7 @@ func TestInprocCutLinkIsOneWay(t *testing.T) {
 		t.Errorf("after CutLink(1, 2): node 1 received indexes %v and node 2 %v, want [2] and [], "+
 			"with only the link from 2 to 1 connected", got, w.receivedLogIndexes(2))
 	}
+
 	c := w.net.Counters()
 	if c.FramesLostOnDisconnect.Load() != 1 || c.EnvelopesDropped(ConnectionLost) != 1 ||
 		c.EnvelopesDropped(NotConnected) != 2 || c.LostAppendReports.Load() != 3 {
@@ -179,6 +189,7 @@ func TestInprocCutLinkIsOneWay(t *testing.T) {
 			"%d lost append reports, want 1, 1, 2, 3", c.FramesLostOnDisconnect.Load(),
 			c.EnvelopesDropped(ConnectionLost), c.EnvelopesDropped(NotConnected), c.LostAppendReports.Load())
 	}
+
 	w.net.RestoreLink(1, 2)
 	w.node1.Send(2, newEnvelope(typeAppend, 4, 6, 0))
 	w.run()
@@ -199,6 +210,7 @@ func TestInprocDetachDropsInboundFrames(t *testing.T) {
 		w.node2.Send(1, newEnvelope(typeVote, 4, 4, 0))
 		w.node1.Send(2, newEnvelope(typeAppend, 5, 5, 0))
 	})
+
 	w.schedule(2*time.Second, func() {
 		w.net.Attach(testIdentity(2, 2, "c"), &successor)
 		w.node1.Send(2, newEnvelope(typeAppend, 4, 6, 0))
@@ -207,6 +219,7 @@ func TestInprocDetachDropsInboundFrames(t *testing.T) {
 	if got := w.receivedLogIndexes(1); !slices.Equal(got, []uint64{2}) {
 		t.Errorf("after node 2 detached: node 1 received indexes %v, want only the in-flight [2]", got)
 	}
+
 	wantLostGroups(t, w.recorders[1].lostGroupsFor(2), 4, 5)
 	if got := successor.envelopes(); len(w.receivedLogIndexes(2)) != 0 || len(got) != 1 || got[0].Index != 6 {
 		t.Errorf("node 2 received %v before its restart and %v after, want nothing and only index 6",
@@ -232,6 +245,7 @@ func TestInprocKeepsOrderUnderConcurrency(t *testing.T) {
 	net := NewInprocNetwork(func(_ time.Duration, f func()) { running.Go(f) }, func(n uint64) uint64 { return n / 2 })
 	var got recordingReceiver
 	net.Attach(testIdentity(2, 1, "b"), &got)
+
 	a := net.Attach(testIdentity(1, 1, "a"), &recordingReceiver{})
 	const each = 2000
 	for g := range uint64(4) {
@@ -241,6 +255,7 @@ func TestInprocKeepsOrderUnderConcurrency(t *testing.T) {
 			}
 		})
 	}
+
 	testkit.Eventually(t, "all envelopes arrive", func() bool { return len(got.envelopes()) == 4*each })
 	running.Wait()
 	next := map[uint64]uint64{}
@@ -260,16 +275,19 @@ func TestInprocIsDeterministic(t *testing.T) {
 			DelayMax:          10 * time.Millisecond,
 			AllowReordering:   true,
 		})
+
 		for i := range uint64(500) {
 			w.schedule(time.Duration(w.random.Uint64N(100))*time.Millisecond, func() {
 				w.node1.Send(2, newEnvelope(typeAppend, i%9, i, 0))
 				w.node2.Send(1, newHeartbeat(i%9, i, ""))
 			})
 		}
+
 		w.schedule(50*time.Millisecond, func() { w.net.CutLink(1, 2) })
 		w.schedule(60*time.Millisecond, func() { w.net.RestoreLink(1, 2) })
 		w.run()
 		h := fnv.New64a()
+
 		for node := 1; node <= 2; node++ {
 			for _, f := range w.recorders[node].frames {
 				b, err := proto.MarshalOptions{Deterministic: true}.Marshal(f.frame)
@@ -280,8 +298,10 @@ func TestInprocIsDeterministic(t *testing.T) {
 			}
 			fmt.Fprint(h, w.recorders[node].lostGroupsByNode)
 		}
+
 		return h.Sum64()
 	}
+
 	first := trace(1)
 	again := trace(1)
 	if first != again {
@@ -305,6 +325,7 @@ func TestCounterNamesAndLabelsAreUnique(t *testing.T) {
 		}
 		rows[row] = v
 	})
+
 	if rows["transport_refused_total{reason=wrong_cluster}"] != 1 ||
 		rows["transport_envelopes_dropped_total{reason=connection_lost}"] != 3 {
 		t.Errorf("counters = %v, want 1 wrong_cluster rejection and 3 connection_lost envelope drops", rows)

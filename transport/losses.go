@@ -94,6 +94,7 @@ func (s *raftGroupSet) add(group uint64) {
 	if s.members == nil {
 		s.members = make(map[uint64]struct{})
 	}
+
 	s.members[group] = struct{}{}
 	s.list = append(s.list, group)
 }

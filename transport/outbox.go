@@ -173,6 +173,7 @@ func (o *Outbox) MarkDisconnected() (envelopes, controls int) {
 	envelopes = o.heartbeats.len() + o.smallEnvelopes.len() + o.bulkEnvelopes.len()
 	controls = o.controlMessages.len()
 	o.lostAppends.recordConnectionLost()
+
 	for _, queue := range [...]*fifo[queuedEnvelope]{&o.smallEnvelopes, &o.bulkEnvelopes} {
 		for queue.len() > 0 {
 			w := queue.pop()
@@ -182,9 +183,11 @@ func (o *Outbox) MarkDisconnected() (envelopes, controls int) {
 			failTraceSpans(w.traces, ConnectionLost)
 		}
 	}
+
 	o.heartbeats, o.controlMessages =
 		coalescingQueue[heartbeatKey, *raftv1.GroupHeartbeat]{}, coalescingQueue[controlMessageKey, *raftv1.Control]{}
 	clear(o.bulkEnvelopesPerGroup)
+
 	// Dropping the queued node status report is harmless, because the next report replaces it.
 	o.queuedBytes = 0
 	o.nodeReport = nil
@@ -212,10 +215,12 @@ func (o *Outbox) add(e *raftv1.Envelope, traces []trace.Carried) QueueOutcome {
 	if o.state == linkDown {
 		return o.drop(e, NotConnected)
 	}
+
 	t := e.GetType()
 	if t == raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT || t == raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE {
 		return o.addHeartbeat(e)
 	}
+
 	size := estimateEnvelopeBytes(e)
 	switch {
 	case size > o.limits.EnvelopeBytesMax:
@@ -229,6 +234,7 @@ func (o *Outbox) add(e *raftv1.Envelope, traces []trace.Carried) QueueOutcome {
 	case o.queuedBytes+size > o.limits.QueueBytesMax+o.limits.ExtraBytesForNonAppends:
 		return o.drop(e, QueueFull)
 	}
+
 	o.enqueue(e, size, traces)
 	return Queued
 }
@@ -242,6 +248,7 @@ func (o *Outbox) AddControlMessage(c *raftv1.Control) QueueOutcome {
 	if o.state == linkDown {
 		return NotConnected
 	}
+
 	key := controlMessageKey{c.GetKind(), c.GetGroupId(), c.GetReplicaId()}
 	if o.controlMessages.len() >= o.limits.ControlMessagesMax && !o.controlMessages.has(key) {
 		return QueueFull
@@ -249,6 +256,7 @@ func (o *Outbox) AddControlMessage(c *raftv1.Control) QueueOutcome {
 	if _, replaced := o.controlMessages.put(key, c); replaced {
 		return Coalesced
 	}
+
 	o.queuedBytes += controlMessageBytes
 	return Queued
 }
@@ -292,6 +300,7 @@ func (o *Outbox) TakeFrame(maxBytes int) *raftv1.Frame {
 	if !o.HasFrameToSend() {
 		return nil
 	}
+
 	f := &raftv1.Frame{}
 	left := maxBytes
 	for o.heartbeats.len() > 0 && (left > 0 || f.Heartbeats == nil) {
@@ -299,18 +308,22 @@ func (o *Outbox) TakeFrame(maxBytes int) *raftv1.Frame {
 		f.Heartbeats = append(f.Heartbeats, h)
 		left -= o.subtractQueuedBytes(estimateHeartbeatBytes(h))
 	}
+
 	for o.controlMessages.len() > 0 && (left > 0 || f.Controls == nil) {
 		f.Controls = append(f.Controls, o.controlMessages.pop())
 		left -= o.subtractQueuedBytes(controlMessageBytes)
 	}
+
 	if o.nodeReport != nil {
 		f.Report = o.nodeReport
 		left -= o.subtractQueuedBytes(proto.Size(o.nodeReport))
 		o.nodeReport = nil
 	}
+
 	for first := true; o.smallEnvelopes.len() > 0 && (first || o.smallEnvelopes.front().size <= left); first = false {
 		left -= o.moveEnvelopeToFrame(&o.smallEnvelopes, f)
 	}
+
 	for first := true; o.canSendBulkEnvelope() && (first || o.bulkEnvelopes.front().size <= left); first = false {
 		left -= o.moveEnvelopeToFrame(&o.bulkEnvelopes, f)
 	}
@@ -361,6 +374,7 @@ func (o *Outbox) enqueue(e *raftv1.Envelope, size int, traces []trace.Carried) {
 		o.smallEnvelopes.push(w)
 		return
 	}
+
 	o.bulkEnvelopesPerGroup[group]++
 	o.bulkEnvelopes.push(w)
 }
@@ -387,11 +401,13 @@ func (o *Outbox) addHeartbeat(e *raftv1.Envelope) QueueOutcome {
 	if o.queuedBytes+size > o.limits.QueueBytesMax+o.limits.ExtraBytesForNonAppends && !o.heartbeats.has(key) {
 		return QueueFull
 	}
+
 	old, replaced := o.heartbeats.put(key, h)
 	o.queuedBytes += size
 	if !replaced {
 		return Queued
 	}
+
 	o.queuedBytes -= estimateHeartbeatBytes(old)
 	return Coalesced
 }

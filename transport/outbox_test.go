@@ -38,22 +38,26 @@ func TestOutboxCoalescesHeartbeats(t *testing.T) {
 	wantOutcome(t, o.Add(newHeartbeat(7, 3, "read0002")), Coalesced)
 	wantOutcome(t, o.Add(newHeartbeat(7, 4, "")), Coalesced)
 	wantOutcome(t, o.Add(newHeartbeat(8, 5, "")), Queued)
+
 	answer := newEnvelope(typeHeartbeatResp, 7, 0, 0)
 	wantOutcome(t, o.Add(answer), Queued)
 	f := o.TakeFrame(frameTargetBytes)
 	if len(f.Heartbeats) != 4 || len(f.Envelopes) != 0 {
 		t.Fatalf("frame has %d heartbeats and %d envelopes, want 4 and 0", len(f.Heartbeats), len(f.Envelopes))
 	}
+
 	want := []struct {
 		commit  uint64
 		context string
 		answer  bool
 	}{{4, "", false}, {3, "read0002", false}, {5, "", false}, {0, "", true}}
+
 	for i, h := range f.Heartbeats {
 		if h.Commit != want[i].commit || string(h.Context) != want[i].context || h.Response != want[i].answer {
 			t.Errorf("heartbeat %d is %v, want %v", i, h, want[i])
 		}
 	}
+
 	if o.HasFrameToSend() || o.queuedBytes != 0 {
 		t.Errorf("after taking the only frame: HasFrameToSend() = %v with %d queued bytes, want false with 0",
 			o.HasFrameToSend(), o.queuedBytes)
@@ -78,6 +82,7 @@ func TestOutboxCoalescesAndCapsControlMessages(t *testing.T) {
 	for g := range uint64(queuedControlMessagesMax) {
 		wantOutcome(t, o.AddControlMessage(unknown(g)), Queued)
 	}
+
 	wantOutcome(t, o.AddControlMessage(unknown(0)), Coalesced)
 	wantOutcome(t, o.AddControlMessage(unknown(queuedControlMessagesMax)), QueueFull)
 	wantOutcome(t, o.AddControlMessage(nil), NilMessage)
@@ -101,6 +106,7 @@ func TestOutboxKeepsOnlyNewestNodeReport(t *testing.T) {
 	if f := o.SetNodeReport(report(1)); f != NotConnected || o.HasFrameToSend() {
 		t.Fatalf("SetNodeReport while disconnected = %v, want NotConnected and no frame to send", f)
 	}
+
 	o.MarkDialing()
 	o.MarkConnected()
 	if a, b := o.SetNodeReport(report(2)), o.SetNodeReport(report(3)); a != Queued || b != Coalesced {
@@ -110,10 +116,12 @@ func TestOutboxKeepsOnlyNewestNodeReport(t *testing.T) {
 		t.Fatalf("TakeFrame = %v with %d bytes still queued, want the newest report (LedCount 3) and an empty outbox",
 			f, o.queuedBytes)
 	}
+
 	huge := &raftv1.NodeReport{Failed: []*raftv1.FailedReplica{{Reason: string(make([]byte, nodeReportBytesMax))}}}
 	if a, b := o.SetNodeReport(nil), o.SetNodeReport(huge); a != NilMessage || b != EnvelopeTooBig {
 		t.Fatalf("SetNodeReport(nil), SetNodeReport(oversized) = %v, %v, want NilMessage, EnvelopeTooBig", a, b)
 	}
+
 	o.SetNodeReport(report(4))
 	o.MarkDisconnected()
 	o.MarkDialing()
@@ -127,26 +135,32 @@ func TestOutboxSmallMessagesOvertakeLarge(t *testing.T) {
 	o := connectedOutbox(OutboxLimits{})
 	o.Add(newEnvelope(typeAppend, 1, 1, 900<<10))
 	o.Add(newEnvelope(typeAppend, 1, 2, 900<<10))
+
 	// This small message must not overtake the two large ones, because it belongs to the same Raft
 	// group.
 	o.Add(newEnvelope(typeAppendResponse, 1, 3, 0))
 	o.Add(newEnvelope(typeAppendResponse, 2, 4, 0))
 	o.Add(newHeartbeat(1, 5, ""))
 	var order []uint64
+
 	for f := o.TakeFrame(frameTargetBytes); f != nil; f = o.TakeFrame(frameTargetBytes) {
 		for _, h := range f.Heartbeats {
 			order = append(order, h.Commit)
 		}
+
 		for _, e := range f.Envelopes {
 			order = append(order, e.Index)
 		}
+
 		if size := proto.Size(f); size > frameTargetBytes {
 			t.Errorf("frame has %d bytes, want at most %d", size, frameTargetBytes)
 		}
 	}
+
 	if want := []uint64{5, 4, 1, 2, 3}; !slices.Equal(order, want) {
 		t.Fatalf("send order = %v, want %v", order, want)
 	}
+
 	wantOutcome(t, o.Add(newEnvelope(typeAppendResponse, 1, 6, 0)), Queued)
 	if len(o.bulkEnvelopesPerGroup) != 0 || o.smallEnvelopes.len() != 1 {
 		t.Fatalf("Add(small envelope) after draining: bulk envelope counts %v and %d small envelopes, want none and 1",
@@ -174,12 +188,14 @@ func TestOutboxDropsAppendsFirstWhenFull(t *testing.T) {
 	wantOutcome(t, o.Add(newEnvelope(typeAppend, 3, 1, 0)), Queued)
 	wantOutcome(t, o.Add(newEnvelope(typeVote, 4, 1, 0)), Queued)
 	wantLostGroups(t, o.TakeGroupsWithLostAppends(), 1, 2)
+
 	// Fill the queue with votes, which may exceed QueueBytesMax by a fixed amount. Real votes are
 	// small; these are padded to almost 1 MiB each.
 	outcomes := [queueOutcomeCount]int{}
 	for i := range uint64(20) {
 		outcomes[o.Add(newEnvelope(typeVote, 5, i, 1<<20-1024))]++
 	}
+
 	if outcomes[Queued] != 16 || outcomes[QueueFull] != 4 {
 		t.Fatalf("outcome counts of adding 20 large votes = %v, want 16 Queued and 4 QueueFull", outcomes)
 	}
@@ -200,11 +216,13 @@ func TestOutboxReportsLostAppendOncePerRaftGroup(t *testing.T) {
 	if envelopes, _ := o.MarkDisconnected(); envelopes != 4 {
 		t.Errorf("MarkDisconnected dropped %d envelopes, want 4", envelopes)
 	}
+
 	wantLostGroups(t, o.TakeGroupsWithLostAppends(), 3, 9)
 	wantOutcome(t, o.Add(newEnvelope(typeAppend, 3, 3, 0)), NotConnected)
 	wantOutcome(t, o.Add(newEnvelope(typeAppend, 6, 1, 0)), NotConnected)
 	wantLostGroups(t, o.TakeGroupsWithLostAppends(), 6)
 	o.MarkDialing()
+
 	// Raft group 3 was already reported during this outage, so it is not reported again.
 	o.Add(newEnvelope(typeAppend, 3, 4, 0))
 	o.MarkDisconnected()
@@ -227,6 +245,7 @@ func TestOutboxAssumesOnlyRecentAppendsWereLost(t *testing.T) {
 	for range 2*bytesAssumedLostOnDisconnect/(8<<20) + 1 {
 		send(2, 8<<20)
 	}
+
 	send(3, 0)
 	o.MarkDisconnected()
 	wantLostGroups(t, o.TakeGroupsWithLostAppends(), 2, 3)
@@ -242,6 +261,7 @@ func TestOutboxReturnsNoFrameUntilConnected(t *testing.T) {
 	if o.HasFrameToSend() || o.TakeFrame(frameTargetBytes) != nil {
 		t.Fatal("outbox has a frame to send while dialing, want none before MarkConnected")
 	}
+
 	o.MarkConnected()
 	if f := o.TakeFrame(frameTargetBytes); len(f.GetEnvelopes()) != 1 {
 		t.Fatalf("TakeFrame after MarkConnected returned %d envelopes, want the 1 queued while dialing",
@@ -259,6 +279,7 @@ func TestOutboxKeepsOrderPerRaftGroup(t *testing.T) {
 			if n := proto.Size(f); n > 256<<10+1<<20+bulkEnvelopeBytesMin {
 				t.Fatalf("TakeFrame returned %d bytes, want at most %d", n, 256<<10+1<<20+bulkEnvelopeBytesMin)
 			}
+
 			for _, e := range f.GetEnvelopes() {
 				if e.Index <= last[e.GroupId] {
 					t.Fatalf("Raft group %d: TakeFrame returned index %d after %d, want increasing indexes",
@@ -268,20 +289,24 @@ func TestOutboxKeepsOrderPerRaftGroup(t *testing.T) {
 				sent++
 			}
 		}
+
 		for range rapid.IntRange(1, 80).Draw(t, "steps") {
 			if rapid.IntRange(0, 3).Draw(t, "what") == 0 {
 				take()
 				continue
 			}
+
 			next++
 			bytes := rapid.SampledFrom([]int{0, 10, 60 << 10, 70 << 10, 500 << 10}).Draw(t, "bytes")
 			if o.Add(newEnvelope(typeAppend, rapid.Uint64Range(1, 4).Draw(t, "group"), next, bytes)) == Queued {
 				queued++
 			}
 		}
+
 		for o.HasFrameToSend() {
 			take()
 		}
+
 		if sent != queued || o.queuedBytes != 0 || len(o.bulkEnvelopesPerGroup) != 0 {
 			t.Fatalf("draining sent %d of %d envelopes and left %d bytes and bulk envelope counts %v, "+
 				"want all sent and nothing left", sent, queued, o.queuedBytes, o.bulkEnvelopesPerGroup)
@@ -306,6 +331,7 @@ func TestEstimatedSizesAreUpperBounds(t *testing.T) {
 			RejectHint:  u("hint"),
 			Context:     rapid.SliceOfN(rapid.Byte(), 0, 300).Draw(t, "context"),
 		}
+
 		for range rapid.IntRange(0, 4).Draw(t, "entries") {
 			e.Entries = append(e.Entries, &raftv1.LogEntry{
 				Term:  u("t"),
@@ -314,6 +340,7 @@ func TestEstimatedSizesAreUpperBounds(t *testing.T) {
 				Data:  make([]byte, rapid.IntRange(0, 70<<10).Draw(t, "data")),
 			})
 		}
+
 		if rapid.Bool().Draw(t, "snapshot") {
 			e.Snapshot = &raftv1.SnapshotMetadata{Index: u("si"), Term: u("st"), ConfState: &raftv1.ConfState{
 				Voters:         ids("v"),
@@ -323,16 +350,19 @@ func TestEstimatedSizesAreUpperBounds(t *testing.T) {
 				AutoLeave:      true,
 			}}
 		}
+
 		if got, want :=
 			estimateEnvelopeBytes(e), proto.Size(&raftv1.Frame{Envelopes: []*raftv1.Envelope{e}}); got < want {
 			t.Fatalf("estimateEnvelopeBytes = %d, want at least the encoded size %d", got, want)
 		}
+
 		h := toGroupHeartbeat(e)
 		h.Response = true
 		if got, want :=
 			estimateHeartbeatBytes(h), proto.Size(&raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{h}}); got < want {
 			t.Fatalf("estimateHeartbeatBytes = %d, want at least the encoded size %d", got, want)
 		}
+
 		c := &raftv1.Control{Kind: -1, GroupId: u("cg"), ReplicaId: u("cr"), Term: u("ct"), Commit: u("cc")}
 		if want := proto.Size(&raftv1.Frame{Controls: []*raftv1.Control{c}}); controlMessageBytes < want {
 			t.Fatalf("controlMessageBytes = %d, want at least the encoded size %d", controlMessageBytes, want)
@@ -350,6 +380,7 @@ func TestFifoCompactionKeepsOrder(t *testing.T) {
 			}
 			next++
 		}
+
 		for range 100 + round {
 			if got := *q.at(uint64(taken)); got != taken || *q.front() != taken || q.pop() != taken {
 				t.Fatalf("at(%d) = %d, want at, front and pop all to return %d", taken, got, taken)
@@ -357,6 +388,7 @@ func TestFifoCompactionKeepsOrder(t *testing.T) {
 			taken++
 		}
 	}
+
 	if cap(q.items) > 2*(next-taken)+4*fifoCompactionThreshold+fifoRetainedCapacityMax {
 		t.Errorf("queue of %d items has capacity %d, want at most %d",
 			q.len(), cap(q.items), 2*(next-taken)+4*fifoCompactionThreshold+fifoRetainedCapacityMax)

@@ -21,8 +21,10 @@ func (p *RateLimiter) Wait(ctx context.Context, n int) error {
 	if pause <= 0 {
 		return context.Cause(ctx)
 	}
+
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
+
 	select {
 	case <-timer.C:
 		return nil
@@ -36,10 +38,12 @@ func (p *RateLimiter) Wait(ctx context.Context, n int) error {
 func (p *RateLimiter) Reserve(n int) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	now := time.Now()
 	if p.nextAllowedAt.Before(now) {
 		p.nextAllowedAt = now
 	}
+
 	pause := p.nextAllowedAt.Sub(now)
 	p.nextAllowedAt = p.nextAllowedAt.Add(time.Duration(n) * time.Second / time.Duration(p.BytesPerSecond))
 	return pause

@@ -64,8 +64,10 @@ func (t *Transport) startPeer(s *localNodeState, node uint64, addr string) *peer
 		stop:              stop,
 		skipBackoffSignal: make(chan struct{}, 1),
 	}
+
 	timer := time.AfterFunc(commitIndexUpdateDelay, p.queue.flushCommitUpdates)
 	p.queue.scheduleCommitUpdateFlush = func() { timer.Reset(commitIndexUpdateDelay) }
+
 	// Make the queue accept messages before starting the goroutine. Messages sent right after
 	// SetPeers then wait for the first connection attempt instead of being dropped.
 	p.queue.markDialing()
@@ -81,6 +83,7 @@ func (p *peer) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+
 		p.recordConnectionFailure(wasConnected, err)
 		if wasConnected {
 			failures = 0
@@ -104,27 +107,33 @@ func (p *peer) runExchangeStream(ctx context.Context) (wasConnected bool, err er
 		return false, err
 	}
 	defer func() { _ = conn.Close() }() // Close fails only if conn is already closed
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	stream, err := p.handshake(ctx, cancel, conn)
 	if err != nil {
 		return false, err
 	}
+
 	p.markConnected()
 	if at, ok := grpcpeer.FromContext(stream.Context()); ok {
 		host := guard.HostOf(at.Addr)
 		p.dialedHost.Store(&host)
 	}
+
 	readerDone := make(chan struct{})
 	go func() {
 		defer close(readerDone)
 		cancel(p.readResponses(stream))
 	}()
+
 	// sendFrames returns io.EOF if the peer ended the stream. In that case, the goroutine above
 	// gets the actual error from readResponses.
 	if err := p.sendFrames(ctx, stream); !errors.Is(err, io.EOF) {
 		cancel(err)
 	}
+
 	<-readerDone
 	return true, context.Cause(ctx)
 }
@@ -134,16 +143,19 @@ func (p *peer) handshake(
 ) (exchangeClient, error) {
 	timer := time.AfterFunc(p.t.cfg.HandshakeTimeout, func() { cancel(ErrHandshakeTimeout) })
 	defer timer.Stop()
+
 	stream, err := raftv1.NewRaftServiceClient(conn).Exchange(ctx)
 	if err != nil {
 		return nil, cancelCauseOrErr(ctx, err)
 	}
+
 	hello := &raftv1.ExchangeRequest{
 		Message: &raftv1.ExchangeRequest_Handshake{Handshake: p.localNode.identity.handshake(p.nodeID)},
 	}
 	if err := stream.Send(hello); err != nil && !errors.Is(err, io.EOF) {
 		return nil, cancelCauseOrErr(ctx, err)
 	}
+
 	resp, err := stream.Recv()
 	if err != nil {
 		p.reportIfExcludedByRecovery(err)
@@ -203,6 +215,7 @@ func (p *peer) sendFrames(ctx context.Context, stream exchangeClient) error {
 		if err := p.t.checkPeerClusterVersion(p.nodeID, p.clusterVersion); err != nil {
 			return err
 		}
+
 		if f != nil {
 			f.Header = p.localNode.header
 			err := stream.Send(&raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Frame{Frame: f}})
@@ -212,9 +225,11 @@ func (p *peer) sendFrames(ctx context.Context, stream exchangeClient) error {
 			p.t.counters.countSentFrame(f)
 			continue
 		}
+
 		if lost != nil {
 			continue
 		}
+
 		select {
 		case <-p.queue.wakeSender:
 			// Go runs a newly woken goroutine ahead of other runnable goroutines. Yield, so that
@@ -236,6 +251,7 @@ func (p *peer) readResponses(stream exchangeClient) error {
 		if err != nil {
 			return err
 		}
+
 		f := m.GetFrame()
 		if f.GetHeader().GetFromNode() != p.nodeID || f.GetHeader().GetClusterId() != p.localNode.identity.ClusterID {
 			p.t.counters.countPeerRejection(ErrFrameSenderMismatch)
@@ -244,6 +260,7 @@ func (p *peer) readResponses(stream exchangeClient) error {
 		if len(f.GetControls()) == 0 {
 			continue
 		}
+
 		f = &raftv1.Frame{Header: f.GetHeader(), Controls: f.GetControls()}
 		p.t.counters.countReceivedFrame(f)
 		p.localNode.receiver.Frame(p.nodeID, f)
@@ -266,8 +283,10 @@ func (p *peer) recordConnectionFailure(wasConnected bool, err error) {
 		p.t.cfg.Logger.Warn("peer connection lost", "peer", p.nodeID, "addr", p.addr, "err", err)
 		return
 	}
+
 	p.t.counters.ConnectFailures.Add(1)
 	log := p.t.cfg.Logger.Debug
+
 	// Do not warn about a peer that has not bootstrapped yet. The bootstrap code logs which nodes
 	// it is waiting for.
 	if text := err.Error(); text != p.lastConnectWarning && !strings.Contains(text, ErrNotStarted.Error()) {
@@ -282,6 +301,7 @@ func (p *peer) recordConnectionFailure(wasConnected bool, err error) {
 func (p *peer) probeLiveness(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, livenessProbeTimeout)
 	defer cancel()
+
 	conn, err := p.t.cfg.Dial(ctx, p.addr)
 	if err == nil {
 		_ = conn.Close() // the dial only checked that the peer is listening
@@ -299,11 +319,13 @@ func (p *peer) probeLiveness(ctx context.Context) {
 func (p *peer) backOff(ctx context.Context, failures int) bool {
 	wait := time.NewTimer(backoffDelay(failures, p.reconnectDelayMax(), p.t.cfg.Rand))
 	defer wait.Stop()
+
 	for {
 		if lost, _ := p.queue.takePendingWork(); lost != nil {
 			p.reportLostAppends(lost)
 			continue
 		}
+
 		select {
 		case <-wait.C:
 			return true
@@ -325,6 +347,7 @@ func (p *peer) reconnectDelayMax() time.Duration {
 	if p.everConnected.Load() {
 		return retryBackoffMax
 	}
+
 	unreached := 0
 	for _, other := range *p.t.peers.Load() {
 		if !other.everConnected.Load() {
@@ -362,6 +385,7 @@ func (t *Transport) dialOptions(node uint64) []grpc.DialOption {
 		t.counters.countPeerRejection(err)
 		return err
 	}
+
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(t.cfg.TLS.Dial(isNode, nil)),
 		grpc.WithContextDialer(newByteCountingDialer(t.cfg.Dial, &t.counters)),

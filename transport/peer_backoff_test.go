@@ -20,12 +20,14 @@ func TestNeverConnectedPeersBackOffLonger(t *testing.T) {
 			}
 			return 0
 		}
+
 		n := newStartedNode(t, testIdentity(1, 1, "a"), Config{Rand: shortest})
 		other := newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 		peers := map[uint64]string{2: other.Addr().String()}
 		for node := range uint64(100) {
 			peers[node+3] = testkit.ReserveAddr(t)
 		}
+
 		n.SetPeers(peers)
 		testkit.Eventually(t, "node 2 is connected after a long backoff", func() bool {
 			return n.Connected(2) && 2*time.Duration(longest.Load()) > retryBackoffMax

@@ -30,6 +30,7 @@ func Probe(
 		return nil, fmt.Errorf("probe peer at %s: %w", addr, err)
 	}
 	defer func() { _ = conn.Close() }() // Close fails only if conn is already closed
+
 	var who grpcpeer.Peer
 	resp, err := raftv1.NewRaftServiceClient(conn).Probe(ctx, &raftv1.ProbeRequest{}, grpc.Peer(&who))
 	if err == nil && resp.GetNodeId() > 0 { // a joining node has no ID yet

@@ -43,9 +43,11 @@ func (q *sendQueue) add(e *raftv1.Envelope, traces []trace.Carried) QueueOutcome
 	if q.delayedCommitUpdates.len() > 0 && isAppend(e) && q.delayedCommitUpdates.has(replicaPairOf(e)) {
 		q.delayedCommitUpdates.put(replicaPairOf(e), nil)
 	}
+
 	outcome := q.outbox.AddWithTraces(e, traces)
 	wakeup := q.markSenderAwakeIfNeeded()
 	q.mu.Unlock()
+
 	q.wakeSenderIf(wakeup)
 	return outcome
 }
@@ -62,6 +64,7 @@ func (q *sendQueue) addDelayedCommitUpdate(e *raftv1.Envelope) QueueOutcome {
 		return q.add(e, nil)
 	}
 	defer q.mu.Unlock()
+
 	if q.delayedCommitUpdates.len() == 0 {
 		q.scheduleCommitUpdateFlush()
 	}

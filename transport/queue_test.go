@@ -45,6 +45,7 @@ func TestCommitUpdateIsDelayedOrReplacedByAppend(t *testing.T) {
 		wantOutcome(t, q.addDelayedCommitUpdate(newCommitIndexUpdate(7, 2)), Coalesced)
 		wantOutcome(t, q.addDelayedCommitUpdate(newCommitIndexUpdate(8, 3)), Queued)
 		wantOutcome(t, q.addDelayedCommitUpdate(newCommitIndexUpdate(9, 4)), Queued)
+
 		append := newCommitIndexUpdate(7, 5)
 		append.Entries = []*raftv1.LogEntry{{Index: 6}}
 		wantOutcome(t, q.add(append, nil), Queued)
@@ -52,6 +53,7 @@ func TestCommitUpdateIsDelayedOrReplacedByAppend(t *testing.T) {
 		if !slices.Equal(takeFrameLogIndexes(q), []uint64{5}) {
 			t.Error("first frame has the wrong messages, want only the append (index 5)")
 		}
+
 		began := time.Now()
 		// Nothing is ready to send yet, so this call only makes the queue signal q.wake for the
 		// next message.
@@ -63,6 +65,7 @@ func TestCommitUpdateIsDelayedOrReplacedByAppend(t *testing.T) {
 		if waited := time.Since(began); waited != commitIndexUpdateDelay {
 			t.Errorf("commit updates were delayed by %v, want %v", waited, commitIndexUpdateDelay)
 		}
+
 		wantOutcome(t, q.addDelayedCommitUpdate(newCommitIndexUpdate(7, 7)), Queued)
 		q.takePendingWork()
 		<-q.wakeSender
@@ -79,11 +82,13 @@ func TestDelayedMessageIsReportedLostOnDisconnect(t *testing.T) {
 		if envelopes, _ := q.markDisconnected(); envelopes != 1 {
 			t.Errorf("markDisconnected dropped %d envelopes, want 1", envelopes)
 		}
+
 		lost, f := q.takePendingWork()
 		wantLostGroups(t, lost, 7)
 		if f != nil {
 			t.Errorf("takePendingWork after a disconnect returned frame %v, want nil", f)
 		}
+
 		// Nothing is left to send, so this call only makes the queue signal q.wake for the next event.
 		q.takePendingWork()
 		wantOutcome(t, q.addDelayedCommitUpdate(newCommitIndexUpdate(8, 2)), NotConnected)
@@ -92,6 +97,7 @@ func TestDelayedMessageIsReportedLostOnDisconnect(t *testing.T) {
 		default:
 			t.Fatal("the sender was not woken to report the loss")
 		}
+
 		lost, _ = q.takePendingWork()
 		wantLostGroups(t, lost, 8)
 	})

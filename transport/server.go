@@ -62,6 +62,7 @@ func (s *raftService) Exchange(stream exchangeServer) error {
 		s.t.counters.countPeerRejection(ErrNotStarted)
 		return toGRPCStatus(ErrNotStarted)
 	}
+
 	x := &inboundStream{
 		t:                s.t,
 		localNode:        se,
@@ -70,6 +71,7 @@ func (s *raftService) Exchange(stream exchangeServer) error {
 		deliveryFinished: newOneTimeSignal(),
 		readErr:          make(chan error, 1),
 	}
+
 	err := x.handleExchange(stream)
 	s.t.counters.countPeerRejection(err)
 	return toGRPCStatus(err)
@@ -87,6 +89,7 @@ func (t *Transport) admitUnaryCall(ctx context.Context, h *raftv1.Header) (*loca
 		t.counters.countPeerRejection(err)
 		return nil, err
 	}
+
 	t.counters.UnaryRPCsAccepted.Add(1)
 	return se, nil
 }
@@ -98,9 +101,11 @@ func (t *Transport) checkCallerIdentity(ctx context.Context, se *localNodeState,
 	if err := checkNodeCert(tlsfiles.CertOf(ctx), h.GetFromNode()); err != nil {
 		return err
 	}
+
 	t.mu.Lock()
 	x := t.inboundStreams[h.GetFromNode()]
 	t.mu.Unlock()
+
 	if x != nil && !x.peerIdentity.matchesHeader(h) {
 		return fmt.Errorf("%w: a different process is already connected as node %d; "+
 			"that process reports that the node has been started %d times",
@@ -117,6 +122,7 @@ func (t *Transport) logRejectedHandshake(node uint64, err error) {
 	log := t.cfg.Logger.Debug
 	now := time.Now()
 	t.mu.Lock()
+
 	if text != t.lastRejectionWarning && now.Sub(t.lastRejectionWarningAt) >= handshakeWarningInterval {
 		t.lastRejectionWarning = text
 		t.lastRejectionWarningAt = now
@@ -153,10 +159,12 @@ func (x *inboundStream) handleExchange(stream exchangeServer) error {
 			x.deliveryFinished.close()
 		}
 	}()
+
 	h, err := x.awaitHandshake(stream)
 	if err != nil {
 		return err
 	}
+
 	// Check the certificate first, so that an impostor's handshake is never recorded.
 	if err = checkNodeCert(tlsfiles.CertOf(stream.Context()), h.GetHeader().GetFromNode()); err == nil {
 		err = x.t.admitHandshake(x.localNode, h)
@@ -165,6 +173,7 @@ func (x *inboundStream) handleExchange(stream exchangeServer) error {
 		x.t.logRejectedHandshake(h.GetHeader().GetFromNode(), err)
 		return err
 	}
+
 	x.clusterVersion = h.GetVersion()
 	x.header = h.GetHeader()
 	x.peerNodeID = h.GetHeader().GetFromNode()
@@ -173,12 +182,14 @@ func (x *inboundStream) handleExchange(stream exchangeServer) error {
 		return err
 	}
 	defer x.unregisterStream()
+
 	hello := &raftv1.ExchangeResponse{
 		Message: &raftv1.ExchangeResponse_Handshake{Handshake: x.localNode.identity.handshake(x.peerNodeID)},
 	}
 	if err := stream.Send(hello); err != nil {
 		return err
 	}
+
 	reading = true
 	x.t.goroutines.Go(func() { x.readFrames(stream) })
 	return x.sendControlMessages(stream)
@@ -192,13 +203,16 @@ func (x *inboundStream) awaitHandshake(stream exchangeServer) (*raftv1.Handshake
 		m   *raftv1.ExchangeRequest
 		err error
 	}
+
 	first := make(chan result, 1)
 	x.t.goroutines.Go(func() {
 		m, err := stream.Recv()
 		first <- result{m, err}
 	})
+
 	timeout := time.NewTimer(x.t.cfg.HandshakeTimeout)
 	defer timeout.Stop()
+
 	select {
 	case r := <-first:
 		if r.err == nil && r.m.GetHandshake() == nil {
@@ -227,16 +241,20 @@ func (x *inboundStream) registerStream(ctx context.Context) error {
 		return fmt.Errorf("%w: at most %d peers that are not in the cluster metadata may be connected",
 			ErrTooManyNodes, unknownPeersMax)
 	}
+
 	x.t.inboundStreams[x.peerNodeID] = x
 	x.t.mu.Unlock()
+
 	if p := (*x.t.peers.Load())[x.peerNodeID]; p != nil {
 		host := guard.ClientHost(ctx)
 		p.inboundHost.Store(&host)
 		p.skipBackoff()
 	}
+
 	if old == nil {
 		return nil
 	}
+
 	old.closeRequested.close()
 	select {
 	case <-old.deliveryFinished.done:
@@ -280,6 +298,7 @@ func (x *inboundStream) readFrames(stream exchangeServer) {
 			x.readErr <- err
 			return
 		}
+
 		x.t.counters.countReceivedFrame(m.GetFrame())
 		x.localNode.receiver.Frame(x.peerNodeID, m.GetFrame())
 	}
@@ -302,14 +321,17 @@ func (x *inboundStream) sendControlMessages(stream exchangeServer) error {
 			if err := x.t.checkPeerClusterVersion(x.peerNodeID, x.clusterVersion); err != nil {
 				return err
 			}
+
 			f.Header = x.localNode.header
 			err := stream.Send(&raftv1.ExchangeResponse{Message: &raftv1.ExchangeResponse_Frame{Frame: f}})
 			if err != nil {
 				return err
 			}
+
 			x.t.counters.countSentFrame(f)
 			continue
 		}
+
 		select {
 		case <-x.controlSendQueue.wakeSender:
 		case err := <-x.readErr:

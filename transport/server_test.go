@@ -30,6 +30,7 @@ func newRaftGRPCClient(t *testing.T, n *testNode) raftv1.RaftServiceClient {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := conn.Close(); err != nil {
 			t.Error(err)
@@ -54,11 +55,13 @@ func openExchange(
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, m := range ms {
 		if err := stream.Send(m); err != nil && !errors.Is(err, io.EOF) {
 			t.Fatalf("Send on the Exchange stream = %v, want nil or EOF", err)
 		}
 	}
+
 	response, err = stream.Recv()
 	return stream, response, err
 }
@@ -78,6 +81,7 @@ func TestServerServesOnlyProbeBeforeStart(t *testing.T) {
 		if err != nil || resp.GetState() != raftv1.StoreState_STORE_STATE_EMPTY {
 			t.Fatalf("Probe before Start = %v, %v, want STORE_STATE_EMPTY", resp, err)
 		}
+
 		c := newRaftGRPCClient(t, n)
 		_, err = c.AppendEntries(t.Context(), &raftv1.AppendEntriesRequest{})
 		wantCode(t, err, codes.Unavailable)
@@ -105,6 +109,7 @@ func TestExchangeEndsOnRejectedHandshake(t *testing.T) {
 			answer.GetHandshake().GetStoreId() != "store-1" {
 			t.Fatalf("Exchange with a valid handshake = %v, %v, want a handshake from store-1", answer, err)
 		}
+
 		for _, r := range refusedHandshakes {
 			testkit.Step(t, r.name, func(t *testing.T) {
 				before := n.Counters().RejectionCount(r.want)
@@ -119,6 +124,7 @@ func TestExchangeEndsOnRejectedHandshake(t *testing.T) {
 				}
 			})
 		}
+
 		if got := n.envelopes(); len(got) != 0 {
 			t.Errorf("envelopes delivered after rejected handshakes = %v, want none", got)
 		}
@@ -151,6 +157,7 @@ func TestExchangeEndsOnInvalidMessage(t *testing.T) {
 				wantCode(t, err, c.want)
 			})
 		}
+
 		n := newStartedNode(t, testIdentity(1, 1, "a"), Config{})
 		_, _, err := openExchange(t, newRaftGRPCClient(t, n), frameMessage(&raftv1.Frame{Header: id.header()}))
 		wantCode(t, err, codes.InvalidArgument)
@@ -194,10 +201,12 @@ func TestExchangeSupersedesOlderStream(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		again, _, err := openExchange(t, c, handshakeMessage(handshakeFrom(testIdentity(2, 6, "c"), nil)))
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		_, err = first.Recv()
 		wantCode(t, err, codes.Aborted)
 		id := testIdentity(2, 6, "c")
@@ -207,6 +216,7 @@ func TestExchangeSupersedesOlderStream(t *testing.T) {
 		})); err != nil {
 			t.Fatal(err)
 		}
+
 		testkit.Eventually(t, "the envelope arrives", func() bool { return len(n.envelopes()) == 1 })
 	})
 }
@@ -218,10 +228,12 @@ func TestUnaryCallRejectsSecondNodeProcess(t *testing.T) {
 		if _, _, err := openExchange(t, c, handshakeMessage(handshakeFrom(testIdentity(2, 5, "b"), nil))); err != nil {
 			t.Fatal(err)
 		}
+
 		header := func(node, start uint64, boot string) *raftv1.Header {
 			id := testIdentity(node, start, boot)
 			return id.header()
 		}
+
 		for _, call := range []struct {
 			name string
 			h    *raftv1.Header
@@ -242,6 +254,7 @@ func TestUnaryCallRejectsSecondNodeProcess(t *testing.T) {
 				wantCode(t, err, call.want)
 			})
 		}
+
 		if got := n.Counters().UnaryRPCsAccepted.Load(); got != 4 {
 			t.Errorf("UnaryRPCsAccepted = %d, want 4", got)
 		}
@@ -267,6 +280,7 @@ func TestServerLimitsConnectionsPerHost(t *testing.T) {
 		n := newStartedNode(t, testIdentity(1, 1, "a"), Config{})
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second) // only guards against a hang
 		defer cancel()
+
 		dial := func(from string) *guardtest.Client {
 			conn, err := testkit.NetworkOf(t).From(from).Dial(ctx, n.Addr().String())
 			testkit.Must(t, err)
@@ -276,16 +290,19 @@ func TestServerLimitsConnectionsPerHost(t *testing.T) {
 			t.Cleanup(func() { _ = c.Close() })
 			return c
 		}
+
 		answered := func(s *guardtest.ReceivedFrames) bool { return s.PingAckCount == 1 }
 		var open []*guardtest.Client
 		for range connectionsPerHostMax {
 			open = append(open, dial("127.0.0.2"))
 		}
+
 		for i, c := range append(open, dial("127.0.0.1")) {
 			if err := errors.Join(c.Ping(), c.Await(ctx, answered)); err != nil {
 				t.Fatalf("ping on connection %d, within the per-host limit, failed: %v", i, err)
 			}
 		}
+
 		if err := dial("127.0.0.2").Await(ctx, func(s *guardtest.ReceivedFrames) bool { return s.Closed }); err != nil {
 			t.Fatalf("connection above the per-host limit was not closed: %v", err)
 		}
@@ -318,6 +335,7 @@ func TestRejectionWarningsAreRateLimited(t *testing.T) {
 		for i := range 1000 {
 			n.logRejectedHandshake(2, fmt.Errorf("reason %d", i))
 		}
+
 		if most := 1 + int64(time.Since(began)/handshakeWarningInterval); w.n.Load() < 1 || w.n.Load() > most {
 			t.Errorf("1000 rejected handshakes logged %d warnings, want 1 to %d", w.n.Load(), most)
 		}
@@ -341,6 +359,7 @@ func TestExchangeLimitsUnknownPeers(t *testing.T) {
 			}
 			return cancel, err
 		}
+
 		var last func()
 		for node := range uint64(unknownPeersMax) {
 			end, err := shake(100 + node)
@@ -352,20 +371,24 @@ func TestExchangeLimitsUnknownPeers(t *testing.T) {
 				c = newRaftGRPCClient(t, n) // use a new connection to stay within streamsPerConnMax
 			}
 		}
+
 		c = newRaftGRPCClient(t, n)
 		_, err := shake(99)
 		wantCode(t, err, codes.ResourceExhausted)
 		if _, err := shake(3); err != nil {
 			t.Errorf("handshake of a registered node at unknownPeersMax failed: %v", err)
 		}
+
 		last()
 		testkit.Eventually(t, "a handshake is accepted", func() bool {
 			_, err := shake(99)
 			return err == nil
 		})
+
 		seen := n.localNode.Load().peerIdentities
 		seen.mu.Lock()
 		defer seen.mu.Unlock()
+
 		if len(seen.lastIdentityByNode) != unknownPeersMax+1 {
 			t.Errorf("%d peer identities are tracked, want only the %d connected peers",
 				len(seen.lastIdentityByNode), unknownPeersMax+1)
@@ -378,6 +401,7 @@ func TestPeerLimitsMatchDocs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	frame := withDefaults(Config{})
 	seconds := func(d time.Duration) string { return fmt.Sprintf("%.0f s", d.Seconds()) }
 	for what, want := range map[string]string{
@@ -408,6 +432,7 @@ func TestPeerLimitsMatchDocs(t *testing.T) {
 			t.Errorf("docs/limits.md does not list %q for %q", want, what)
 		}
 	}
+
 	// docs/limits.md lists the following limits in tables with a single value column, so they need
 	// a different row pattern.
 	for what, want := range map[string]int{

@@ -16,15 +16,18 @@ func TestSnapshotEvictsIdleTransfer(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		release := make(chan struct{})
 		defer close(release)
+
 		from, to := startSenderAndReceiver(t, &snapshotAssembler{},
 			Config{
 				ConcurrentSnapshotsMax: 1,
 				SnapshotStallTimeout:   snapshotIdleTimeoutDivisor * 500 * time.Millisecond,
 			}, "")
+
 		to.rpc.onChunk = func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 			<-release
 			return nil, errors.New("planted")
 		}
+
 		third := newUnstartedNode(t, Config{})
 		third.rpc = &fakeRPC{onChunk: (&snapshotAssembler{}).handleChunk}
 		third.start(t, testIdentity(3, 1, "c"))
@@ -39,6 +42,7 @@ func TestSnapshotEvictsIdleTransfer(t *testing.T) {
 		if !errors.Is(early.err, ErrTooManySnapshots) {
 			t.Errorf("SendSnapshot before the stalled transfer is idle = %v, want ErrTooManySnapshots", early.err)
 		}
+
 		// Check that the stalled transfer to node 2 is not evicted for another snapshot to node 2.
 		// Repeat until one attempt has started after the stalled transfer became idle (eligible for
 		// eviction).
@@ -52,11 +56,13 @@ func TestSnapshotEvictsIdleTransfer(t *testing.T) {
 				t.Fatalf("another SendSnapshot to the stalled node = %v, want ErrTooManySnapshots", same.err)
 			}
 		}
+
 		from.SendSnapshot(3, next)
 		if resp := <-next.finalResponse; !resp.GetSuccess() {
 			t.Errorf("SendSnapshot to another node once the stalled transfer is idle = %v, %v, want success",
 				resp, next.err)
 		}
+
 		<-stuck.finalResponse
 		if !errors.Is(stuck.err, ErrSnapshotStalled) {
 			t.Errorf("evicted transfer ended with %v, want ErrSnapshotStalled", stuck.err)
@@ -92,6 +98,7 @@ func TestInprocSnapshotEvictsIdleTransfer(t *testing.T) {
 	if !errors.Is(early.err, ErrTooManySnapshots) {
 		t.Errorf("SendSnapshot before the stalled transfer is idle = %v, want ErrTooManySnapshots", early.err)
 	}
+
 	<-same.finalResponse
 	if !errors.Is(same.err, ErrTooManySnapshots) {
 		t.Errorf("another SendSnapshot to the stalled node = %v, want ErrTooManySnapshots", same.err)
@@ -100,6 +107,7 @@ func TestInprocSnapshotEvictsIdleTransfer(t *testing.T) {
 		t.Errorf("SendSnapshot to another node once the stalled transfer is idle = %v, %v, want success",
 			resp, next.err)
 	}
+
 	<-stuck.finalResponse
 	if !errors.Is(stuck.err, ErrSnapshotStalled) {
 		t.Errorf("evicted transfer ended with %v, want ErrSnapshotStalled", stuck.err)

@@ -23,6 +23,7 @@ func TestSnapshotResumesAfterDisconnects(t *testing.T) {
 		proxy := listen(t, "127.0.0.1:0")
 		t.Cleanup(func() { _ = proxy.Close() })
 		var conns disconnectingProxy
+
 		cuts := 0
 		next := 1 + random.IntN(8)
 		a := &snapshotAssembler{}
@@ -35,12 +36,14 @@ func TestSnapshotResumesAfterDisconnects(t *testing.T) {
 			}
 			return nil
 		}
+
 		from, to := startSenderAndReceiver(t, a, Config{}, proxy.Addr().String())
 		go conns.forward(testkit.NetworkOf(t), proxy, to.Addr().String())
 		from.SendSnapshot(2, c)
 		if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() {
 			t.Fatalf("SendSnapshot with repeated disconnects = %v, %v, want success", resp, c.err)
 		}
+
 		a.wantComplete(t, c)
 		if a.transferStartCount != 1 || cuts != 20 || from.Counters().SnapshotStreamsResumed.Load() < 20 {
 			t.Fatalf("transfer had %d starts, %d disconnects and %d resumes, want 1, 20 and at least 20",
@@ -75,14 +78,17 @@ func (p *disconnectingProxy) forward(network testkit.Network, l net.Listener, to
 			p.closeConnections()
 			return
 		}
+
 		far, err := network.Dial(context.Background(), to)
 		if err != nil {
 			_ = near.Close()
 			continue
 		}
+
 		p.mu.Lock()
 		p.openConns = append(p.openConns, near, far)
 		p.mu.Unlock()
+
 		// Closing one side closes the other.
 		go func() {
 			_, _ = io.Copy(far, near)
@@ -106,11 +112,13 @@ func TestSnapshotRestartsIfReceiverLostData(t *testing.T) {
 			}
 			return nil
 		}
+
 		from, _ := startSenderAndReceiver(t, a, Config{}, "")
 		from.SendSnapshot(2, c)
 		if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() {
 			t.Fatalf("SendSnapshot to a receiver that lost its chunks = %v, %v, want success", resp, c.err)
 		}
+
 		a.wantComplete(t, c)
 		if a.transferStartCount != 2 {
 			t.Fatalf("transfer started %d times, want 2", a.transferStartCount)
@@ -130,11 +138,13 @@ func TestSnapshotSurvivesLostResponse(t *testing.T) {
 			}
 			return nil
 		}
+
 		from, _ := startSenderAndReceiver(t, a, Config{}, "")
 		from.SendSnapshot(2, c)
 		if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() {
 			t.Fatalf("SendSnapshot with a lost final response = %v, %v, want success", resp, c.err)
 		}
+
 		a.wantComplete(t, c)
 		if n := from.Counters().SnapshotChunksSent.Load(); n != 4 {
 			t.Fatalf("SnapshotChunksSent = %d, want 4 (3 chunks and 1 resume query)", n)

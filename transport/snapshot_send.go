@@ -29,6 +29,7 @@ func (t *Transport) SendSnapshot(to uint64, s SnapshotSource) {
 func (t *Transport) startSnapshotSend(to uint64, s SnapshotSource) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	p := (*t.peers.Load())[to]
 	se := t.localNode.Load()
 	switch {
@@ -39,6 +40,7 @@ func (t *Transport) startSnapshotSend(to uint64, s SnapshotSource) error {
 	case len(t.outgoingSnapshots) >= t.cfg.ConcurrentSnapshotsMax && !t.evictIdleSnapshot(to):
 		return fmt.Errorf("%w: %d snapshots are already being sent", ErrTooManySnapshots, len(t.outgoingSnapshots))
 	}
+
 	o := &outgoingSnapshot{t: t, toNodeID: to, addr: p.addr, source: s, transfer: newSnapshotTransfer(s, se.header)}
 	o.ctx, o.cancel = context.WithCancelCause(t.ctx)
 	t.outgoingSnapshots = append(t.outgoingSnapshots, o)
@@ -59,6 +61,7 @@ func (t *Transport) evictIdleSnapshot(to uint64) bool {
 	if i < 0 {
 		return false
 	}
+
 	t.outgoingSnapshots[i].cancel(ErrSnapshotStalled)
 	t.outgoingSnapshots = slices.Delete(t.outgoingSnapshots, i, i+1)
 	return true
@@ -90,6 +93,7 @@ func (o *outgoingSnapshot) run() {
 		return other == o
 	})
 	o.t.mu.Unlock()
+
 	if err != nil {
 		o.t.counters.SnapshotsInterrupted.Add(1)
 	}
@@ -111,11 +115,13 @@ func (o *outgoingSnapshot) send() (*raftv1.InstallSnapshotResponse, error) {
 	if err := o.transfer.openSource(); err != nil {
 		return nil, err
 	}
+
 	conn, err := dial.NewNodeConn(o.addr, o.t.dialOptions(o.toNodeID)...)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = conn.Close() }() // Close fails only if conn is already closed
+
 	for {
 		resp, err := o.runStream(raftv1.NewRaftServiceClient(conn))
 		var finished bool
@@ -127,9 +133,11 @@ func (o *outgoingSnapshot) send() (*raftv1.InstallSnapshotResponse, error) {
 				"group", o.transfer.requestTemplate.GetHeader().GetGroupId(), "at", o.transfer.nextOffset(), "err", err)
 			finished, err = o.transfer.handleStreamError(err)
 		}
+
 		if finished {
 			return resp, err
 		}
+
 		o.t.counters.SnapshotStreamsResumed.Add(1)
 		if !o.backOff() {
 			return nil, o.cancelCause()
@@ -143,12 +151,15 @@ func (o *outgoingSnapshot) send() (*raftv1.InstallSnapshotResponse, error) {
 func (o *outgoingSnapshot) runStream(client raftv1.RaftServiceClient) (*raftv1.InstallSnapshotResponse, error) {
 	ctx, cancel := context.WithCancelCause(o.ctx)
 	defer cancel(nil)
+
 	stalled := time.AfterFunc(o.t.cfg.SnapshotStallTimeout, func() { cancel(ErrSnapshotStalled) })
 	defer stalled.Stop()
+
 	stream, err := client.InstallSnapshot(o.withTraceparent(ctx))
 	if err != nil {
 		return nil, cancelCauseOrErr(ctx, err)
 	}
+
 	for last := false; !last; {
 		var req *raftv1.InstallSnapshotRequest
 		req, last, err = o.transfer.nextRequest()
@@ -158,6 +169,7 @@ func (o *outgoingSnapshot) runStream(client raftv1.RaftServiceClient) (*raftv1.I
 		if err := o.t.snapshotSendLimiter.Wait(ctx, len(req.GetData())); err != nil {
 			return nil, err
 		}
+
 		if err := stream.Send(req); errors.Is(err, io.EOF) {
 			// The receiver has responded or the stream has broken. CloseAndRecv below returns the
 			// response or the error.
@@ -165,9 +177,11 @@ func (o *outgoingSnapshot) runStream(client raftv1.RaftServiceClient) (*raftv1.I
 		} else if err != nil {
 			return nil, cancelCauseOrErr(ctx, err)
 		}
+
 		o.recordChunkSent()
 		stalled.Reset(o.t.cfg.SnapshotStallTimeout)
 	}
+
 	resp, err := stream.CloseAndRecv()
 	if err != nil {
 		return nil, cancelCauseOrErr(ctx, err)

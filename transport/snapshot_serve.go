@@ -46,8 +46,10 @@ func (t *Transport) receiveSnapshot(stream snapshotServer) (*raftv1.InstallSnaps
 	in := new(incomingSnapshot)
 	in.ctx, in.cancel = context.WithCancelCause(stream.Context())
 	defer in.cancel(nil)
+
 	stallTimer := time.NewTimer(t.cfg.SnapshotStallTimeout)
 	defer stallTimer.Stop()
+
 	for {
 		select {
 		case c := <-chunks:
@@ -57,6 +59,7 @@ func (t *Transport) receiveSnapshot(stream snapshotServer) (*raftv1.InstallSnaps
 			if c.err != nil {
 				return nil, c.err
 			}
+
 			if first == nil {
 				first = c.req.GetHeader()
 				key := snapshotKey{first.GetFromNode(), first.GetGroupId(), first.GetToReplica()}
@@ -65,9 +68,11 @@ func (t *Transport) receiveSnapshot(stream snapshotServer) (*raftv1.InstallSnaps
 				}
 				defer t.unregisterSnapshot(key, in)
 			}
+
 			if err := t.snapshotReceiveLimiter.Wait(in.ctx, 0); err != nil {
 				return nil, err
 			}
+
 			resp, err := t.handleSnapshotChunk(stream.Context(), first, c.req)
 			if resp != nil || err != nil {
 				return resp, err
@@ -97,6 +102,7 @@ func receiveChunks(stream snapshotServer, to chan<- chunkRecvResult) {
 		case <-stream.Context().Done():
 			return
 		}
+
 		if err != nil {
 			return
 		}
@@ -115,6 +121,7 @@ func (t *Transport) handleSnapshotChunk(
 	if !sameHeader(req.GetHeader(), first) {
 		return nil, ErrFrameSenderMismatch
 	}
+
 	t.counters.SnapshotChunksReceived.Add(1)
 	resp, err := se.rpc.InstallSnapshot(ctx, req)
 	if err == nil {
@@ -135,8 +142,10 @@ func (t *Transport) registerSnapshot(h *raftv1.Header, key snapshotKey, in *inco
 	if err := t.checkCallerIdentity(in.ctx, se, h); err != nil {
 		return err
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	old := t.incomingSnapshots[key]
 	if old == nil && len(t.incomingSnapshots) >= t.cfg.ConcurrentSnapshotsMax {
 		return fmt.Errorf("%w: %d snapshots are already being received", ErrTooManySnapshots, len(t.incomingSnapshots))
@@ -144,6 +153,7 @@ func (t *Transport) registerSnapshot(h *raftv1.Header, key snapshotKey, in *inco
 	if old != nil {
 		old.cancel(ErrStreamSuperseded)
 	}
+
 	t.incomingSnapshots[key] = in
 	return nil
 }

@@ -87,15 +87,18 @@ type snapshotAssembler struct {
 func (a *snapshotAssembler) handleChunk(req *raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	if crc32.Checksum(req.GetData(), crc32cTable) != req.GetChecksum() {
 		return nil, status.Error(codes.DataLoss, "checksum")
 	}
+
 	a.chunkCount++
 	if a.beforeChunk != nil {
 		if err := a.beforeChunk(a.chunkCount); err != nil {
 			return nil, err
 		}
 	}
+
 	if a.done {
 		return &raftv1.InstallSnapshotResponse{Term: 5, Success: true, MatchIndex: 100}, nil
 	}
@@ -106,6 +109,7 @@ func (a *snapshotAssembler) handleChunk(req *raftv1.InstallSnapshotRequest) (*ra
 	if req.GetOffset() != uint64(len(a.data)) {
 		return &raftv1.InstallSnapshotResponse{Term: 5, NextOffset: uint64(len(a.data))}, nil
 	}
+
 	a.data = append(a.data, req.GetData()...)
 	a.done = req.GetDone()
 	if a.done {
@@ -141,6 +145,7 @@ func startSenderAndReceiver(t *testing.T, a *snapshotAssembler, cfg Config, addr
 	if addr == "" {
 		addr = to.Addr().String()
 	}
+
 	from.setOnlyPeer(2, addr)
 	return from, to
 }
@@ -153,6 +158,7 @@ func TestSnapshotToIPv6AddressWithZone(t *testing.T) {
 		to := newUnstartedNode(t, Config{})
 		to.rpc = &fakeRPC{onChunk: a.handleChunk}
 		to.start(t, testIdentity(2, 1, "b"))
+
 		from := newStartedNode(t, testIdentity(1, 1, "a"), Config{
 			Dial: func(ctx context.Context, dialled string) (net.Conn, error) {
 				if dialled != addr {
@@ -161,6 +167,7 @@ func TestSnapshotToIPv6AddressWithZone(t *testing.T) {
 				return testkit.NetworkOf(t).Dial(ctx, to.Addr().String())
 			},
 		})
+
 		from.setOnlyPeer(2, addr)
 		from.SendSnapshot(2, c)
 		if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() {
@@ -178,6 +185,7 @@ func TestSnapshotArrivesComplete(t *testing.T) {
 		if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() || resp.GetMatchIndex() != 100 {
 			t.Fatalf("SendSnapshot = %v, %v, want success with match index 100", resp, c.err)
 		}
+
 		a.wantComplete(t, c)
 		if n := to.Counters().SnapshotChunksReceived.Load(); n != 5 {
 			t.Errorf("SnapshotChunksReceived = %d, want 5", n)
@@ -245,16 +253,19 @@ func TestSnapshotConcurrencyLimits(t *testing.T) {
 			<-release
 			return &raftv1.InstallSnapshotResponse{Term: 5, Success: true}, nil
 		}
+
 		from, to := startSenderAndReceiver(t, a, Config{ConcurrentSnapshotsMax: 6}, "")
 		to.rpc.onChunk = block
 		to.Transport.cfg.ConcurrentSnapshotsMax = 4
 		var all []*fakeSnapshotSource
+
 		for i := range 4 {
 			all = append(all, newFakeSource(uint64(i), 1, 10))
 			all[i].group = uint64(i)
 			from.SendSnapshot(2, all[i])
 			<-arrived
 		}
+
 		fifth := newFakeSource(9, 1, 10)
 		fifth.group = 5
 		from.SendSnapshot(2, fifth)
@@ -262,6 +273,7 @@ func TestSnapshotConcurrencyLimits(t *testing.T) {
 		if status.Code(fifth.err) != codes.ResourceExhausted {
 			t.Errorf("SendSnapshot above the receiver's limit of 4 = %v, want ResourceExhausted", fifth.err)
 		}
+
 		other := newStartedNode(t, testIdentity(3, 1, "c"), Config{ConcurrentSnapshotsMax: 1})
 		other.SetPeers(map[uint64]string{2: to.Addr().String()})
 		one := newFakeSource(10, 1, 10)
@@ -269,24 +281,29 @@ func TestSnapshotConcurrencyLimits(t *testing.T) {
 		other.Transport.mu.Lock()
 		other.Transport.outgoingSnapshots = []*outgoingSnapshot{{}}
 		other.Transport.mu.Unlock()
+
 		other.SendSnapshot(2, two)
 		<-two.finalResponse
 		if !errors.Is(two.err, ErrTooManySnapshots) {
 			t.Errorf("SendSnapshot above the sender's limit of 1 = %v, want ErrTooManySnapshots", two.err)
 		}
+
 		other.Transport.mu.Lock()
 		other.Transport.outgoingSnapshots = nil
 		other.Transport.mu.Unlock()
+
 		close(release)
 		for _, c := range all {
 			if resp := <-c.finalResponse; !resp.GetSuccess() {
 				t.Errorf("SendSnapshot within the concurrency limit = %v, %v, want success", resp, c.err)
 			}
 		}
+
 		other.SendSnapshot(2, one)
 		if resp := <-one.finalResponse; !resp.GetSuccess() {
 			t.Errorf("SendSnapshot after the other transfers finished = %v, %v, want success", resp, one.err)
 		}
+
 		unknown := newFakeSource(12, 1, 10)
 		other.SendSnapshot(99, unknown)
 		<-unknown.finalResponse
@@ -308,15 +325,18 @@ func TestCloseEndsSnapshotTransfers(t *testing.T) {
 			<-block
 			return nil, nil
 		}
+
 		from.SendSnapshot(2, c)
 		<-arrived
 		if err := from.Close(); err != nil {
 			t.Fatal(err)
 		}
+
 		<-c.finalResponse
 		if c.err == nil {
 			t.Fatal("SendSnapshot interrupted by Close ended with a nil error, want an error")
 		}
+
 		close(block)
 		late := newFakeSource(2, 1, 10)
 		from.SendSnapshot(2, late)
@@ -336,6 +356,7 @@ func TestSnapshotStallTimeoutOnBothSides(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		err = stream.RecvMsg(&raftv1.InstallSnapshotResponse{})
 		wantCode(t, err, codes.DeadlineExceeded)
 
@@ -384,16 +405,19 @@ func TestSnapshotValidatesRequestHeaders(t *testing.T) {
 			if err := stream.Send(&raftv1.InstallSnapshotRequest{Header: row.id.header()}); err != nil {
 				t.Fatal(err)
 			}
+
 			_, err = stream.CloseAndRecv()
 			if status.Code(err) != row.code {
 				t.Errorf("%s: InstallSnapshot = %v, want %v", name, err, row.code)
 			}
 		}
+
 		id := testIdentity(7, 1, "z")
 		stream, err := newRaftGRPCClient(t, to).InstallSnapshot(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, node := range []uint64{7, 8} {
 			id.NodeID = node
 			err := stream.Send(&raftv1.InstallSnapshotRequest{Header: id.header()})
@@ -401,9 +425,11 @@ func TestSnapshotValidatesRequestHeaders(t *testing.T) {
 				t.Fatalf("Send on the InstallSnapshot stream = %v, want nil or EOF", err)
 			}
 		}
+
 		if _, err := stream.CloseAndRecv(); status.Code(err) != codes.FailedPrecondition {
 			t.Errorf("InstallSnapshot with two node IDs in one stream = %v, want FailedPrecondition", err)
 		}
+
 		stream, err = newRaftGRPCClient(t, to).InstallSnapshot(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -419,12 +445,14 @@ func TestRateLimiterDelaysCallers(t *testing.T) {
 	began := time.Now()
 	var passed atomic.Int64
 	var all sync.WaitGroup
+
 	for range 4 {
 		all.Go(func() {
 			for range 8 {
 				if err := p.Wait(t.Context(), 4<<10); err != nil {
 					t.Error(err)
 				}
+
 				// Check that the n bytes so far did not pass faster than 1 MiB/s. Allow 4 KiB of
 				// slack for each of the 4 goroutines, because a call waits only for the bytes of
 				// earlier calls, not for its own.
@@ -434,6 +462,7 @@ func TestRateLimiterDelaysCallers(t *testing.T) {
 			}
 		})
 	}
+
 	all.Wait()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()

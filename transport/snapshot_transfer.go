@@ -64,6 +64,7 @@ func (c *snapshotTransfer) openSource() (err error) {
 	if err != nil {
 		return err
 	}
+
 	h := c.requestTemplate.GetHeader()
 	c.requestTemplate.Header = proto.CloneOf(c.header)
 	c.requestTemplate.Header.GroupId = h.GetGroupId()
@@ -91,17 +92,20 @@ func (c *snapshotTransfer) nextRequest() (req *raftv1.InstallSnapshotRequest, la
 		c.mustQueryResumeOffset = false
 		return c.newRequest(resumeQueryOffset, nil, false), true, nil
 	}
+
 	offset := c.nextOffset()
 	// If the receiver has all the data but the transfer has not ended, its final response was lost.
 	// Send an empty last chunk to get that response again.
 	if c.sizeKnown && c.nextChunkIndex == len(c.chunkOffsets) {
 		return c.newRequest(offset, nil, true), true, nil
 	}
+
 	data, last, err := c.source.Chunk(c.nextChunkIndex)
 	if err != nil {
 		c.sourceErr = err
 		return nil, false, err
 	}
+
 	c.nextChunkIndex++
 	switch end := offset + uint64(len(data)); {
 	case last:
@@ -110,6 +114,7 @@ func (c *snapshotTransfer) nextRequest() (req *raftv1.InstallSnapshotRequest, la
 	case c.nextChunkIndex == len(c.chunkOffsets):
 		c.chunkOffsets = append(c.chunkOffsets, end)
 	}
+
 	return c.newRequest(offset, data, last), last, nil
 }
 
@@ -139,6 +144,7 @@ func (c *snapshotTransfer) handleResponse(resp *raftv1.InstallSnapshotResponse) 
 	if resp.GetSuccess() || resp.GetRefusal() != nil || resp.GetTerm() > c.requestTemplate.GetTerm() {
 		return true, nil
 	}
+
 	to := resp.GetNextOffset()
 	i := 0
 	switch at, found := slices.BinarySearch(c.chunkOffsets, to); {
@@ -151,6 +157,7 @@ func (c *snapshotTransfer) handleResponse(resp *raftv1.InstallSnapshotResponse) 
 			"%w: the receiver asked to resume at byte %d, which is not the start of a snapshot chunk",
 			ErrSnapshotResumeFailed, to)
 	}
+
 	c.nextChunkIndex = i
 	if to > c.highestAckedOffset {
 		c.highestAckedOffset = to
@@ -169,6 +176,7 @@ func (c *snapshotTransfer) handleStreamError(cause error) (finished bool, err er
 	if c.sourceErr != nil {
 		return true, c.sourceErr
 	}
+
 	switch status.Code(cause) {
 	case codes.InvalidArgument, codes.FailedPrecondition, codes.NotFound, codes.Unimplemented, codes.PermissionDenied:
 		return true, cause
@@ -179,6 +187,7 @@ func (c *snapshotTransfer) handleStreamError(cause error) (finished bool, err er
 			return true, cause
 		}
 	}
+
 	c.mustQueryResumeOffset = c.nextChunkIndex > 0
 	if c.recordRetryAndCheckExhausted() {
 		return true, cause

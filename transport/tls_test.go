@@ -80,6 +80,7 @@ func (a *testCA) rawClientConfig(p issue.Pair, err error) *tls.Config {
 	if err := errors.Join(err, rerr, perr); err != nil || !roots.AppendCertsFromPEM(ca) {
 		a.t.Fatalf("loading the client key pair and CA certificate failed: error %v", err)
 	}
+
 	return &tls.Config{
 		RootCAs:              roots,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil },
@@ -97,6 +98,7 @@ func TestTLSNodesExchangeEnvelopes(t *testing.T) {
 			a.Send(2, newEnvelope(typeAppend, 1, i, 32))
 			b.Send(1, newEnvelope(typeAppend, 1, i, 32))
 		}
+
 		testkit.Eventually(t, "all envelopes arrive", func() bool {
 			return len(a.envelopes()) == 100 && len(b.envelopes()) == 100
 		})
@@ -114,6 +116,7 @@ func TestTLSServerChecksClientNodeID(t *testing.T) {
 		n := newStartedNode(t, testIdentity(1, 1, "a"), Config{TLS: ca.issueNodeCert(1)})
 		id := testIdentity(2, 1, "b")
 		h := id.header()
+
 		for name, tc := range map[string]struct {
 			bound uint64
 			want  codes.Code
@@ -125,22 +128,26 @@ func TestTLSServerChecksClientNodeID(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer conn.Close()
+
 				c := raftv1.NewRaftServiceClient(conn)
 				before := n.Counters().RejectionCount(ErrWrongCert)
 				_, err = c.AppendEntries(t.Context(), &raftv1.AppendEntriesRequest{Header: h})
 				wantCode(t, err, tc.want)
 				_, err = c.RequestVote(t.Context(), &raftv1.RequestVoteRequest{Header: h})
 				wantCode(t, err, tc.want)
+
 				snapshot, err := c.InstallSnapshot(t.Context())
 				if err == nil {
 					// If Send fails, CloseAndRecv returns the cause.
 					_ = snapshot.Send(&raftv1.InstallSnapshotRequest{Header: h, Done: true})
 					_, err = snapshot.CloseAndRecv()
 				}
+
 				wantCode(t, err, tc.want)
 				stream, answer, err := openExchange(t, c, handshakeMessage(handshakeFrom(id, nil)))
 				wantCode(t, err, tc.want)
 				refused := n.Counters().RejectionCount(ErrWrongCert) - before
+
 				if tc.want == codes.OK {
 					if refused != 0 || answer.GetHandshake() == nil {
 						t.Errorf("with a valid certificate: %d ErrWrongCert rejections and Exchange response %v, "+
@@ -149,6 +156,7 @@ func TestTLSServerChecksClientNodeID(t *testing.T) {
 					_ = stream.CloseSend() // cleanup only, so an error does not matter
 					return
 				}
+
 				if refused != 4 || n.Connected(2) {
 					t.Errorf(
 						"with another node's certificate: %d ErrWrongCert rejections, "+
@@ -171,6 +179,7 @@ func TestTLSClientChecksServerNodeID(t *testing.T) {
 		if a.Connected(2) {
 			t.Error("Connected(2) = true although the server has node 3's certificate, want false")
 		}
+
 		named := newUnstartedNode(t, Config{
 			TLS:   ca.issueNodeCert(3),
 			Probe: func() *raftv1.ProbeResponse { return &raftv1.ProbeResponse{NodeId: 2} },
@@ -195,6 +204,7 @@ func TestTLSRejectsInvalidCredentials(t *testing.T) {
 		right, err := ca.Node(2, []string{"127.0.0.1"}, ca.Until())
 		older := ca.rawClientConfig(right, err)
 		older.MaxVersion = tls.VersionTLS12
+
 		for name, tc := range map[string]struct {
 			creds grpc.DialOption
 			want  string
@@ -211,21 +221,25 @@ func TestTLSRejectsInvalidCredentials(t *testing.T) {
 				// The timeout only guards against a hang.
 				ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 				defer cancel()
+
 				before := n.Counters().ListenerRejections.Handshakes.Load()
 				conn, err := dial.NewNodeConn(n.Addr().String(), tc.creds, withTestDialer(t))
 				if err != nil {
 					t.Fatal(err)
 				}
 				defer conn.Close()
+
 				_, err = raftv1.NewRaftServiceClient(conn).Probe(ctx, &raftv1.ProbeRequest{})
 				if err == nil || !strings.Contains(err.Error(), tc.want) {
 					t.Errorf("Probe = %v, want an error containing %q", err, tc.want)
 				}
+
 				testkit.Eventually(t, "the failed handshake is counted", func() bool {
 					return n.Counters().ListenerRejections.Handshakes.Load() > before
 				})
 			})
 		}
+
 		plain := newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 
 		_, err = Probe(t.Context(), plain.Addr().String(), ca.issueNodeCert(1), withTestDialer(t))

@@ -46,16 +46,19 @@ func TestOutboxAddsTracesToFrame(t *testing.T) {
 		o := NewOutbox(OutboxLimits{})
 		o.MarkDialing()
 		o.MarkConnected()
+
 		plain := proto.Size(appendOfSize(size))
 		if outcome := o.AddWithTraces(appendOfSize(size), e.newTraces(2)); outcome != Queued || e.ended != 0 {
 			t.Fatalf("AddWithTraces = %v with %d spans ended, want Queued with 0", outcome, e.ended)
 		}
+
 		f := o.TakeFrame(frameTargetBytes)
 		if len(f.Traces) != 2 || f.Traces[1].GetGroupId() != 7 || f.Traces[1].GetIndex() != 2 ||
 			f.Traces[1].GetTraceparent() == "" || proto.Size(f.Envelopes[0]) != plain {
 			t.Errorf("%d-byte append: frame has traces %v and a %d-byte envelope, want 2 traces (the last for group "+
 				"7, index 2, with a traceparent) and %d bytes", size, f.Traces, proto.Size(f.Envelopes[0]), plain)
 		}
+
 		if e != (spanCounter{2, 0}) {
 			t.Errorf("%d-byte append: spans after TakeFrame = %+v, want 2 ended and 0 failed", size, e)
 		}
@@ -70,11 +73,13 @@ func TestOutboxLimitsTracesPerFrame(t *testing.T) {
 	for range 3 {
 		o.AddWithTraces(appendOfSize(10), e.newTraces(TracesPerFrameMax/2+1))
 	}
+
 	f := o.TakeFrame(frameTargetBytes)
 	if len(f.Traces) != TracesPerFrameMax || len(f.Envelopes) != 3 || e.ended != 3*(TracesPerFrameMax/2+1) {
 		t.Errorf("TakeFrame returned %d traces and %d envelopes and ended %d spans, want %d, 3 and %d",
 			len(f.Traces), len(f.Envelopes), e.ended, TracesPerFrameMax, 3*(TracesPerFrameMax/2+1))
 	}
+
 	traces := proto.Size(&raftv1.Frame{Traces: f.Traces})
 	if traces > frameOverheadBytes-1024 {
 		t.Errorf("traces of one frame take %d bytes, want at most %d", traces, frameOverheadBytes-1024)

@@ -73,15 +73,18 @@ func Listen(cfg Config) (*Transport, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+
 	t := &Transport{
 		cfg:               cfg,
 		inboundStreams:    make(map[uint64]*inboundStream),
 		incomingSnapshots: make(map[snapshotKey]*incomingSnapshot),
 	}
+
 	t.snapshotSendLimiter.BytesPerSecond, t.snapshotReceiveLimiter.BytesPerSecond =
 		cfg.SnapshotBytesPerSecond, cfg.SnapshotBytesPerSecond
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.peers.Store(&map[uint64]*peer{})
+
 	guarded := guard.Listen(cfg.Listener, t.listenerLimitsConfig())
 	t.server = newServer(t, guarded)
 	t.goroutines.Go(func() { t.serveGRPC(guarded) })
@@ -93,14 +96,17 @@ func (t *Transport) Start(id Identity, r Receiver, rpc RPCHandler) error {
 	if err := id.validate(); err != nil {
 		return err
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	switch {
 	case t.closed:
 		return ErrClosed
 	case t.localNode.Load() != nil:
 		return fmt.Errorf("%w: the transport was already started", ErrInvalidConfig)
 	}
+
 	t.localNode.Store(&localNodeState{
 		identity:       id,
 		header:         id.header(),
@@ -108,6 +114,7 @@ func (t *Transport) Start(id Identity, r Receiver, rpc RPCHandler) error {
 		rpc:            rpc,
 		peerIdentities: newPeerIdentityTracker(id, t.cfg.LookupNode, t.hasAddress),
 	})
+
 	t.reconcilePeers()
 	return nil
 }
@@ -139,6 +146,7 @@ func (t *Transport) SendWithTraces(to uint64, e *raftv1.Envelope, traces []trace
 		failTraceSpans(traces, UnknownPeer)
 		return
 	}
+
 	outcome := p.queue.add(e, traces)
 	t.counters.countEnvelopeOutcome(outcome)
 	if outcome == EnvelopeTooBig {
@@ -175,6 +183,7 @@ func (t *Transport) SendControl(to uint64, c *raftv1.Control) {
 			return
 		}
 	}
+
 	if p == nil {
 		t.counters.countControlMessageOutcome(UnknownPeer)
 		return
@@ -225,9 +234,11 @@ func (t *Transport) Close() error {
 	t.closed = true
 	t.peers.Store(&map[uint64]*peer{})
 	t.mu.Unlock()
+
 	if closed {
 		return nil
 	}
+
 	t.cancel()
 	t.server.Stop()
 	t.goroutines.Wait()
@@ -250,6 +261,7 @@ func (t *Transport) reconcilePeers() {
 		}
 		next[node] = t.startPeer(s, node, addr)
 	}
+
 	t.peers.Store(&next)
 	for node, p := range old {
 		if next[node] != p {
@@ -286,12 +298,14 @@ func newServer(t *Transport, l *guard.Listener) *grpc.Server {
 		}),
 		grpc.WaitForHandlers(true),
 	)
+
 	if certs := t.cfg.TLS; certs != nil {
 		opts = append(opts, grpc.Creds(l.Credentials(certs.Server, certs.Complain)))
 		if certs.Optional() {
 			l.AllowPlaintext()
 		}
 	}
+
 	server := grpc.NewServer(opts...)
 	raftv1.RegisterRaftServiceServer(guard.WrapServiceRegistrar(server), &raftService{t: t})
 	if a, ok := t.cfg.Listener.Addr().(*net.TCPAddr); ok && a.IP.IsLoopback() {
@@ -322,6 +336,7 @@ func withDefaults(cfg Config) Config {
 	if cfg.QueueBytesMax == 0 {
 		cfg.QueueBytesMax = max(queueBytesMax, cfg.EnvelopeBytesMax)
 	}
+
 	cfg.PartialMessageBytesMax = cmp.Or(cfg.PartialMessageBytesMax, partialMessageBytesMax)
 	cfg.ConcurrentSnapshotsMax = cmp.Or(cfg.ConcurrentSnapshotsMax, concurrentSnapshotsMax)
 	cfg.SnapshotBytesPerSecond = cmp.Or(cfg.SnapshotBytesPerSecond, snapshotBytesPerSecond)

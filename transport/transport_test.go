@@ -145,10 +145,12 @@ func newUnstartedNode(t *testing.T, cfg Config) *testNode {
 	if cfg.Probe == nil {
 		cfg.Probe = emptyDataDirProbeResponse
 	}
+
 	tr, err := Listen(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := tr.Close(); err != nil {
 			t.Error(err)
@@ -184,6 +186,7 @@ func TestSendKeepsOrderInBothDirections(t *testing.T) {
 			a.Send(2, newEnvelope(typeAppend, 1+i%7, i, 32))
 			b.Send(1, newEnvelope(typeAppendResponse, 1+i%5, i, 0))
 		}
+
 		for _, side := range []struct {
 			to     *testNode
 			groups uint64
@@ -197,6 +200,7 @@ func TestSendKeepsOrderInBothDirections(t *testing.T) {
 				}
 				last[e.GroupId] = e.Index
 			}
+
 			if len(last) != int(side.groups) {
 				t.Errorf("received envelopes for %d Raft groups, want %d", len(last), side.groups)
 			}
@@ -224,6 +228,7 @@ func TestSendBatchesMessagesWhileDialing(t *testing.T) {
 				return nil, ctx.Err()
 			}
 		}
+
 		a := newStartedNode(t, testIdentity(1, 1, "a"), Config{Dial: dial})
 		b := newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 		a.setOnlyPeer(2, b.Addr().String())
@@ -231,9 +236,11 @@ func TestSendBatchesMessagesWhileDialing(t *testing.T) {
 			a.Send(2, newEnvelope(typeAppend, i, i, 16))
 			a.Send(2, newHeartbeat(i%10, i, ""))
 		}
+
 		close(release)
 		testkit.Eventually(t, "all envelopes arrive", func() bool { return len(b.envelopes()) == 1000 })
 		c := a.Counters()
+
 		// The frame can arrive before the sender has counted it, so wait for the counter.
 		testkit.Eventually(t, "a frame is counted", func() bool { return c.FramesSent.Load() > 0 })
 		if c.FramesSent.Load() != 1 || c.HeartbeatsSent.Load() != 10 || c.HeartbeatsCoalesced.Load() != 990 {
@@ -253,12 +260,14 @@ func TestFailedDialReportsLostAppendsOnce(t *testing.T) {
 			}
 			return nil, errors.New("no route")
 		}
+
 		a := newStartedNode(t, testIdentity(1, 1, "a"), Config{Dial: dial})
 		a.setOnlyPeer(2, "192.0.2.1:1")
 		for range 3 {
 			a.Send(2, newEnvelope(typeAppend, 11, 1, 0))
 			a.Send(2, newEnvelope(typeVote, 12, 1, 0))
 		}
+
 		close(refuse)
 		testkit.Eventually(t, "a loss is reported", func() bool { return len(a.lostGroupsFor(2)) > 0 })
 		a.Send(2, newEnvelope(typeAppend, 11, 2, 0))
@@ -283,6 +292,7 @@ func TestPeerReconnectsAfterRestart(t *testing.T) {
 		if err := b.Close(); err != nil {
 			t.Fatal(err)
 		}
+
 		testkit.Eventually(t, "a loss is reported", func() bool { return len(a.lostGroupsFor(2)) > 0 })
 		wantLostGroups(t, a.lostGroupsFor(2), 5)
 		again := newStartedNode(t, testIdentity(2, 2, "c"), Config{Listener: listen(t, addr)})
@@ -307,6 +317,7 @@ func TestPeerExitIsReportedOnlyIfPortClosed(t *testing.T) {
 		if err := b.Close(); err != nil {
 			t.Fatal(err)
 		}
+
 		testkit.Eventually(t, "node 2 is reported as gone", func() bool {
 			return slices.Equal(a.exitedNodes(), []uint64{2})
 		})
@@ -316,6 +327,7 @@ func TestPeerExitIsReportedOnlyIfPortClosed(t *testing.T) {
 		c := newStartedNode(t, testIdentity(3, 1, "c"), Config{})
 		proxy := listen(t, testkit.ReserveAddr(t))
 		defer proxy.Close()
+
 		cut := make(chan struct{})
 		go runBreakableProxy(testkit.NetworkOf(t), proxy, c.Addr().String(), cut)
 		a.setOnlyPeer(3, proxy.Addr().String())
@@ -338,11 +350,13 @@ func runBreakableProxy(network testkit.Network, l net.Listener, to string, cut <
 		if err != nil {
 			return
 		}
+
 		far, err := network.Dial(context.Background(), to)
 		if err != nil {
 			near.Close()
 			continue
 		}
+
 		go func() {
 			_, _ = io.Copy(far, near)
 			far.Close()
@@ -351,6 +365,7 @@ func runBreakableProxy(network testkit.Network, l net.Listener, to string, cut <
 			_, _ = io.Copy(near, far)
 			near.Close()
 		}()
+
 		if cut != nil {
 			go func(cut <-chan struct{}) {
 				<-cut
@@ -370,6 +385,7 @@ func TestSendControlFallsBackToInboundStream(t *testing.T) {
 		if n := b.Counters().controlMessagesDropped[UnknownPeer].Load(); n != 1 {
 			t.Fatalf("SendControl to an unknown peer counted %d drops, want 1", n)
 		}
+
 		a.setOnlyPeer(2, b.Addr().String())
 		testkit.Eventually(t, "node 2 is connected", func() bool { return a.Connected(2) })
 		b.SendControl(1, &raftv1.Control{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: 9})
@@ -394,6 +410,7 @@ func TestSetPeersChangesAndRemovesPeers(t *testing.T) {
 		if n := a.Counters().EnvelopesDropped(UnknownPeer); n != 2 {
 			t.Errorf("EnvelopesDropped(UnknownPeer) = %d, want 2 (one sent before Start, one to the local node)", n)
 		}
+
 		a.setOnlyPeer(2, c.Addr().String())
 		a.Send(2, newEnvelope(typeVote, 1, 2, 0))
 		testkit.Eventually(t, "the envelope arrives", func() bool { return len(c.envelopes()) == 1 })
@@ -411,11 +428,13 @@ func TestIsPeerHostMatchesConfiguredPeers(t *testing.T) {
 		if a.IsPeerHost("127.0.0.1") {
 			t.Error("IsPeerHost(127.0.0.1) before SetPeers = true, want false")
 		}
+
 		a.setOnlyPeer(2, b.Addr().String())
 		testkit.Eventually(t, "the host is known as a node", func() bool { return a.IsPeerHost("127.0.0.1") })
 		if b.IsPeerHost("127.0.0.1") || a.IsPeerHost("127.0.0.2") {
 			t.Error("IsPeerHost(host without a configured peer) = true, want false")
 		}
+
 		a.SetPeers(nil)
 		if a.IsPeerHost("127.0.0.1") {
 			t.Error("IsPeerHost(127.0.0.1) after SetPeers(nil) = true, want false")
@@ -443,11 +462,13 @@ func TestConfigReportsAllInvalidFields(t *testing.T) {
 		if !errors.Is(err, ErrInvalidConfig) {
 			t.Fatalf("Listen(invalid config) = %v, want ErrInvalidConfig", err)
 		}
+
 		for _, want := range []string{"Listener", "Probe", "EnvelopeBytesMax", "QueueBytesMax", "HandshakeTimeout"} {
 			if !strings.Contains(err.Error(), want) {
 				t.Errorf("Listen(invalid config) = %v, want the error to mention %s", err, want)
 			}
 		}
+
 		if err := newUnstartedNode(t, Config{}).Start(Identity{}, nil, nil); !errors.Is(err, ErrInvalidConfig) {
 			t.Errorf("Start(zero Identity) = %v, want ErrInvalidConfig", err)
 		}
@@ -460,11 +481,13 @@ func TestCloseIsIdempotent(t *testing.T) {
 		if err := a.Start(testIdentity(1, 1, "a"), &a.recordingReceiver, a.rpc); !errors.Is(err, ErrInvalidConfig) {
 			t.Errorf("second Start = %v, want ErrInvalidConfig", err)
 		}
+
 		for range 2 {
 			if err := a.Close(); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		a.SetPeers(map[uint64]string{2: testkit.ReserveAddr(t)})
 		a.Send(2, newEnvelope(typeVote, 1, 1, 0))
 		a.SendControl(2, &raftv1.Control{})

@@ -13,12 +13,14 @@ import (
 func (t *Transport) RequireClusterVersion(v uint32) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	t.requiredClusterVersion.Store(max(t.requiredClusterVersion.Load(), v))
 	for _, x := range t.inboundStreams { // the streams are independent, so the order does not matter
 		if x.clusterVersion < v {
 			x.closeRequested.close()
 		}
 	}
+
 	for _, p := range *t.peers.Load() {
 		// Wake the sender goroutine so that it checks the peer's version again.
 		p.queue.wakeSenderIf(true)

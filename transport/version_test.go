@@ -34,6 +34,7 @@ func TestRequireVersionDisconnectsOldBuild(t *testing.T) {
 		if err := b.Close(); err != nil {
 			t.Fatal(err)
 		}
+
 		again := newStartedNode(t, withVersion(testIdentity(2, 2, "c"), 3), Config{Listener: listen(t, addr)})
 		again.setOnlyPeer(1, a.Addr().String())
 		testkit.Eventually(t, "both nodes are connected", func() bool { return a.Connected(2) && again.Connected(1) })

@@ -105,6 +105,7 @@ func (a *Access) WithoutKeys() *Access {
 	if a == nil {
 		return nil
 	}
+
 	shown := *a
 	shown.Users = slices.Clone(a.Users)
 	for i := range shown.Users {
@@ -121,6 +122,7 @@ func (a *Access) validate() error {
 		return corruptBackupError(manifestName, "the manifest lists %d users and %d ACLs, but the limit is %d of each",
 			len(a.Users), len(a.Rules), usersMax)
 	}
+
 	for i, u := range a.Users {
 		if u.Name == "" || len(u.Name) > userNameBytesMax || i > 0 && u.Name <= a.Users[i-1].Name ||
 			len(u.Keys) > scramMechanismsMax {
@@ -128,6 +130,7 @@ func (a *Access) validate() error {
 				"invalid entry for user %.80q: each user needs a name of 1 to %d bytes and at most %d SCRAM "+
 					"credentials, and users must be sorted by name", u.Name, userNameBytesMax, scramMechanismsMax)
 		}
+
 		for _, k := range u.Keys {
 			if len(k.Salt) > scramKeyBytesMax || len(k.StoredKey) > scramKeyBytesMax ||
 				len(k.ServerKey) > scramKeyBytesMax {
@@ -135,6 +138,7 @@ func (a *Access) validate() error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -143,16 +147,20 @@ func (b *backupRun) readUsersAndACLs(ctx context.Context, m *Manifest) error {
 	if b.options.NoUsers || b.clusterVersion < usersMinClusterVersion {
 		return nil
 	}
+
 	callCtx, cancel := withTimeout(ctx, b.options.Timeout)
 	defer cancel()
+
 	users, err := b.client.UsersWithKeys(callCtx)
 	if errors.Is(err, client.NotAllowed) {
 		users, err = b.client.ListUsers(callCtx)
 	}
+
 	var rules []*multiraftv1.AccessRule
 	if err == nil {
 		rules, err = b.client.ListRules(callCtx, "")
 	}
+
 	switch {
 	case errors.Is(err, client.NotAllowed):
 		b.addWarning("users and ACLs were not backed up: %v", err)
@@ -162,6 +170,7 @@ func (b *backupRun) readUsersAndACLs(ctx context.Context, m *Manifest) error {
 	case !users.GetAuthorization() && len(users.GetUsers())+len(rules) == 0 && users.Quota == nil:
 		return nil
 	}
+
 	m.Access = accessFromProto(users, rules)
 	if slices.ContainsFunc(users.GetUsers(), func(u *multiraftv1.UserSummary) bool {
 		return len(u.GetMechanisms()) > len(u.GetKeys())
@@ -169,6 +178,7 @@ func (b *backupRun) readUsersAndACLs(ctx context.Context, m *Manifest) error {
 		b.addWarning("users were backed up without their SCRAM credentials and will need new passwords after a " +
 			"restore. To include the credentials, enable authorization and run the backup as a super user (--admins)")
 	}
+
 	b.progress.progressEventCount.Add(1)
 	return nil
 }
@@ -181,6 +191,7 @@ func accessFromProto(users *multiraftv1.ListUsersResponse, rules []*multiraftv1.
 		Quota:                  quotaFromProto(users.GetQuota()),
 		AuthenticationRequired: users.GetAuthenticationRequired(),
 	}
+
 	for _, u := range users.GetUsers() {
 		one := User{Name: u.GetName(), Quota: quotaFromProto(u.GetQuota())}
 		for _, k := range u.GetKeys() {
@@ -190,12 +201,14 @@ func accessFromProto(users *multiraftv1.ListUsersResponse, rules []*multiraftv1.
 		}
 		a.Users = append(a.Users, one)
 	}
+
 	for _, r := range rules {
 		a.Rules = append(a.Rules, Rule{
 			r.GetPrincipal(), r.GetOperation(), r.GetKind(), r.GetName(), r.GetPrefixed(), r.GetDeny(), r.GetHost(),
 			r.GetHostIsRange(),
 		})
 	}
+
 	return a
 }
 
@@ -210,6 +223,7 @@ func (q *Quota) toProto() *multiraftv1.UserQuota {
 	if q == nil {
 		return nil
 	}
+
 	return &multiraftv1.UserQuota{
 		AppendBytes:  q.AppendBytes,
 		ReadBytes:    q.ReadBytes,
@@ -253,13 +267,16 @@ func (r *restoreRun) restoreUsersAndACLs(ctx context.Context) error {
 	if a == nil || r.options.Users == UsersLeft || r.options.Users == UsersIfNone && len(r.options.Topics) > 0 {
 		return nil
 	}
+
 	callCtx, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
+
 	existing, err := r.client.ListUsers(callCtx)
 	var rules []*multiraftv1.AccessRule
 	if err == nil {
 		rules, err = r.client.ListRules(callCtx, "")
 	}
+
 	switch {
 	case errors.Is(err, client.NotAllowed) && r.options.Users == UsersIfNone:
 		r.options.Note(fmt.Sprintf("users and ACLs were not restored: %v", err))
@@ -273,16 +290,19 @@ func (r *restoreRun) restoreUsersAndACLs(ctx context.Context) error {
 		}
 		return nil
 	}
+
 	if a.hasCIDRRangeACLs() && existing.GetVersion() < cidrACLMinClusterVersion {
 		return fmt.Errorf("cannot restore users and ACLs: %w: ACLs for CIDR ranges require cluster version %d; "+
 			"upgrade all nodes, run mrctl cluster finalize, and repeat the restore",
 			client.UpgradeIncomplete, cidrACLMinClusterVersion)
 	}
+
 	if a.hasTransactionalIDACLs() && existing.GetVersion() < txnACLMinClusterVersion {
 		return fmt.Errorf("cannot restore users and ACLs: %w: ACLs on transactional IDs require cluster version %d; "+
 			"upgrade all nodes, run mrctl cluster finalize, and repeat the restore",
 			client.UpgradeIncomplete, txnACLMinClusterVersion)
 	}
+
 	if err := r.restoreAuthenticationSetting(callCtx, a, existing, len(rules) > 0); err != nil {
 		return err
 	}
@@ -301,6 +321,7 @@ func (r *restoreRun) restoreAuthenticationSetting(
 	if !a.AuthenticationRequired || existing.GetAuthenticationRequired() {
 		return nil
 	}
+
 	const notRestored = "the backed-up cluster required authentication but this one does not, " +
 		"so ACLs for User:* also admit anonymous clients; to require it, enable authorization and run: " +
 		"mrctl cluster authentication required"
@@ -308,6 +329,7 @@ func (r *restoreRun) restoreAuthenticationSetting(
 		r.options.Note(notRestored)
 		return nil
 	}
+
 	switch err := r.client.SetAuthenticationRequired(ctx, true); {
 	case err == nil:
 		r.options.Note("the cluster now requires authentication, as the backed-up cluster did")
@@ -317,6 +339,7 @@ func (r *restoreRun) restoreAuthenticationSetting(
 	default:
 		return fmt.Errorf("cannot restore the authentication setting: %w", err)
 	}
+
 	return nil
 }
 
@@ -340,6 +363,7 @@ func (r *restoreRun) addMissingUsersAndACLs(
 		}) {
 			continue
 		}
+
 		req := &multiraftv1.CreateUserRequest{Name: u.Name, Quota: u.Quota.toProto()}
 		for _, k := range u.Keys {
 			req.Keys = append(req.Keys, &multiraftv1.PasswordKeys{
@@ -350,20 +374,24 @@ func (r *restoreRun) addMissingUsersAndACLs(
 				ServerKey:  k.ServerKey,
 			})
 		}
+
 		if err := r.client.CreateUserOf(ctx, req); err != nil && !errors.Is(err, client.UserExists) {
 			return fmt.Errorf("cannot restore user %s: %w", u.Name, err)
 		}
+
 		created++
 		if len(u.Keys) == 0 {
 			withoutKeys = append(withoutKeys, u.Name)
 		}
 		r.progress.progressEventCount.Add(1)
 	}
+
 	if len(a.Rules) > 0 {
 		var rules []*multiraftv1.AccessRule
 		for i := range a.Rules {
 			rules = append(rules, a.Rules[i].toProto())
 		}
+
 		if _, err := r.client.ChangeRules(ctx, rules, nil); err != nil {
 			return fmt.Errorf("cannot restore ACLs: %w", err)
 		}
@@ -371,11 +399,13 @@ func (r *restoreRun) addMissingUsersAndACLs(
 			return err
 		}
 	}
+
 	if a.Quota != nil && existing.Quota == nil {
 		if err := r.client.SetQuota(ctx, "", a.Quota.toProto()); err != nil {
 			return fmt.Errorf("cannot restore quotas: %w", err)
 		}
 	}
+
 	r.reportRestoredUsersAndACLs(a, existing, created, withoutKeys)
 	return nil
 }
@@ -388,6 +418,7 @@ func (r *restoreRun) reportInactiveACLs(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("cannot check the restored ACLs: %w", err)
 	}
+
 	inactive, denies := 0, 0
 	for _, rule := range rules {
 		if rule.GetNeverMatches() == "" {
@@ -398,6 +429,7 @@ func (r *restoreRun) reportInactiveACLs(ctx context.Context) error {
 			denies++
 		}
 	}
+
 	if inactive > 0 {
 		r.options.Note(fmt.Sprintf(
 			"ACLs that never match: %d, of which deny ACLs: %d; to see them with the reasons, run: mrctl acl list",

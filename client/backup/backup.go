@@ -83,13 +83,16 @@ func Backup(ctx context.Context, c *client.Client, o Options) (*Result, error) {
 	if o.Progress == nil {
 		o.Progress = &Progress{}
 	}
+
 	ctx, stop := o.Progress.startWatchdog(o.Progress.attachToContext(ctx), o.Timeout)
 	defer stop()
+
 	t, old, err := openBackupDestination(ctx, resolveBackupLocation(o.Dir, o.Place),
 		o.Incremental || o.Keep != 0, o.Progress)
 	if err != nil {
 		return nil, cancellationCause(ctx, err)
 	}
+
 	b := &backupRun{
 		client:           c,
 		options:          o,
@@ -98,6 +101,7 @@ func Backup(ctx context.Context, c *client.Client, o Options) (*Result, error) {
 		progress:         o.Progress,
 		hasRestorePoints: o.Keep != 0 || old != nil && len(old.Points) > 0,
 	}
+
 	res, installed, err := b.backUpAndCommitManifest(ctx)
 	switch {
 	case err == nil:
@@ -116,6 +120,7 @@ func Backup(ctx context.Context, c *client.Client, o Options) (*Result, error) {
 				err, t.displayName, discardErr)
 		}
 	}
+
 	if unlockErr := t.unlock(installed); err == nil && unlockErr != nil {
 		err = fmt.Errorf("backup: %w", unlockErr)
 	}
@@ -150,12 +155,14 @@ func (b *backupRun) backUpAndCommitManifest(ctx context.Context) (*Result, bool,
 	if err != nil {
 		return nil, false, cancellationCause(ctx, err)
 	}
+
 	m.Ended = nowInWholeSeconds()
 	if b.hasRestorePoints {
 		m.addRestorePoint(b.restorePointTopics, b.options.Keep)
 	} else {
 		m.dropReplacedPartitionCopies()
 	}
+
 	var gone []string
 	m.Unused, gone = splitExpiredFiles(m.Unused, m.Ended)
 	m.Version = m.requiredFormatVersion()
@@ -172,6 +179,7 @@ func (b *backupRun) backUpAndCommitManifest(ctx context.Context) (*Result, bool,
 	if err != nil {
 		return nil, installed, fmt.Errorf("backup: %w", cancellationCause(ctx, err))
 	}
+
 	b.removeUnusedFiles(ctx, m, gone)
 	b.result.Manifest = m
 	return &b.result, true, nil
@@ -183,6 +191,7 @@ func (b *backupRun) copyClusterData(ctx context.Context) (*Manifest, error) {
 	if err := b.destination.chooseSegmentSuffixes(b.hasRestorePoints || !b.destination.isLocked()); err != nil {
 		return nil, err
 	}
+
 	m, chosen, err := b.prepareManifestAndTopics(ctx)
 	if err != nil {
 		return nil, err
@@ -225,6 +234,7 @@ func (b *backupRun) removeUnusedFiles(ctx context.Context, m *Manifest, expired 
 	if b.hasRestorePoints || !b.destination.isLocked() || m.hasRecopiedPartition() {
 		expired = append(expired, b.destination.orphanedFiles(m)...)
 	}
+
 	expired = append(expired, b.obsoleteHistoryFiles(m)...)
 	err := b.destination.trackWriteIO(func() error {
 		var errs []error
@@ -255,10 +265,12 @@ func cancellationCause(ctx context.Context, err error) error {
 func (b *backupRun) prepareManifestAndTopics(ctx context.Context) (*Manifest, []*multiraftv1.TopicSummary, error) {
 	callCtx, cancel := withTimeout(ctx, b.options.Timeout)
 	defer cancel()
+
 	st, err := b.client.ClusterStatus(callCtx)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	b.clusterVersion = st.GetVersion()
 	m, err := b.newManifest(st.GetClusterId())
 	if err != nil {
@@ -285,11 +297,13 @@ func (b *backupRun) prepareManifestAndTopics(ctx context.Context) (*Manifest, []
 	if err != nil {
 		return nil, nil, err
 	}
+
 	for _, t := range chosen {
 		if err := m.addOrUpdateTopic(t, b.hasRestorePoints); err != nil {
 			return nil, nil, err
 		}
 	}
+
 	b.warnAboutDeletedTopics(topics)
 	return m, chosen, nil
 }
@@ -303,6 +317,7 @@ func (b *backupRun) listTopics(ctx context.Context) (topics []*multiraftv1.Topic
 	if b.options.Timeout > 0 {
 		timeout = min(timeout, b.options.Timeout)
 	}
+
 	leaderCtx, cancelLeader := context.WithTimeout(ctx, timeout)
 	defer cancelLeader()
 
@@ -329,11 +344,13 @@ func (b *backupRun) newManifest(cluster string) (*Manifest, error) {
 		m.ID = hex.EncodeToString(id)
 		return m, nil
 	}
+
 	if b.oldManifest.Cluster != cluster {
 		return nil, fmt.Errorf(
 			"backup: %s: %w: the backup's cluster ID is %s, but this cluster's ID is %s; choose another location",
 			b.destination.displayName, ErrOtherCluster, b.oldManifest.Cluster, cluster)
 	}
+
 	m.ID = b.oldManifest.ID
 	m.Topics = slices.Clone(b.oldManifest.Topics)
 	m.Points = b.oldManifest.Points
@@ -341,6 +358,7 @@ func (b *backupRun) newManifest(cluster string) (*Manifest, error) {
 	for i := range m.Topics { // deep copy, so that the old manifest stays unchanged
 		m.Topics[i].Partitions = slices.Clone(m.Topics[i].Partitions)
 	}
+
 	if b.hasRestorePoints && len(m.Points) == 0 {
 		m.convertToFirstRestorePoint(b.oldManifest)
 	}
@@ -351,6 +369,7 @@ func (b *backupRun) selectTopics(topics []*multiraftv1.TopicSummary) ([]*multira
 	if len(b.options.Topics) == 0 {
 		return topics, nil
 	}
+
 	var chosen []*multiraftv1.TopicSummary
 	for _, name := range dedupeNames(b.options.Topics) {
 		i := slices.IndexFunc(topics, func(t *multiraftv1.TopicSummary) bool { return t.GetName() == name })
@@ -380,12 +399,14 @@ func (m *Manifest) addOrUpdateTopic(t *multiraftv1.TopicSummary, hasRestorePoint
 		}
 		m.Topics = slices.Insert(m.Topics, at, Topic{ID: t.GetTopicId()})
 	}
+
 	entry := &m.Topics[at]
 	had := uint32(len(entry.Partitions))
 	if ok && had != t.GetPartitions() && !hasRestorePoints {
 		return fmt.Errorf("backup: topic %s has %d partitions in the cluster but %d in the backup; "+
 			"start a new backup in another location", t.GetName(), t.GetPartitions(), had)
 	}
+
 	for p := had; p < t.GetPartitions(); p++ {
 		entry.Partitions = append(entry.Partitions, Partition{
 			Partition: p,
@@ -393,6 +414,7 @@ func (m *Manifest) addOrUpdateTopic(t *multiraftv1.TopicSummary, hasRestorePoint
 			Segments:  []Segment{},
 		})
 	}
+
 	entry.Name = t.GetName()
 	entry.Replicas = t.GetReplicas()
 	entry.Compacting = t.GetCompacting()
@@ -411,12 +433,14 @@ func (b *backupRun) warnAboutDeletedTopics(topics []*multiraftv1.TopicSummary) {
 	if b.oldManifest == nil {
 		return
 	}
+
 	var gone []string
 	for _, t := range b.oldManifest.Latest().Topics {
 		if !slices.ContainsFunc(topics, func(now *multiraftv1.TopicSummary) bool { return now.GetTopicId() == t.ID }) {
 			gone = append(gone, t.Name)
 		}
 	}
+
 	if len(gone) > 0 {
 		keptIn := "the backup"
 		if b.hasRestorePoints {

@@ -29,9 +29,11 @@ func TestBackupCopiesBatchesUnchanged(t *testing.T) {
 		t.Fatalf("Backup() stored topics %+v and added %+v, want 2 topics with 353 and 15 records, "+
 			"and all of topic 1 reported as added", m.Topics, res.Added)
 	}
+
 	reader, err := r.client.NewReader(r.ctx(), "a", client.ReadConfig{LogTimes: true})
 	r.must(err)
 	defer reader.Close()
+
 	var want []byte
 	for {
 		b, err := reader.NextBatch(r.ctx())
@@ -41,12 +43,14 @@ func TestBackupCopiesBatchesUnchanged(t *testing.T) {
 		r.must(err)
 		want = append(want, b...)
 	}
+
 	got, err := os.ReadFile(filepath.Join(dir, "topic-1/00000-00000000000000000000.batches"))
 	r.must(err)
 	if !bytes.Equal(got, want) {
 		t.Errorf("segment file (%d bytes) differs from the partition's batches (%d bytes), want identical bytes",
 			len(got), len(want))
 	}
+
 	for name, mode := range map[string]os.FileMode{
 		"":           os.ModeDir | 0o700,
 		"topic-1":    os.ModeDir | 0o700,
@@ -65,6 +69,7 @@ func TestBackupCopiesSelectedTopics(t *testing.T) {
 	if m := mustVerify(t, dir); len(m.Topics) != 1 || m.Topics[0].Name != "b" || m.Topics[0].ID != 2 {
 		t.Errorf("Backup(topics b, b) stored %+v, want only topic b with ID 2", m.Topics)
 	}
+
 	_, err := Backup(r.ctx(), r.client, Options{Dir: dir + "2", Topics: []string{"b", "c"}})
 	if err == nil || !strings.Contains(err.Error(), "topic c does not exist in the cluster") {
 		t.Errorf("Backup(missing topic) = %v, want a \"topic c does not exist\" error", err)
@@ -84,11 +89,13 @@ func TestBackupSurvivesReadFaults(t *testing.T) {
 			}
 			return clienttest.None
 		})
+
 		dir := newBackupDir(t)
 		r.mustBackUp(dir)
 		if broken == 0 {
 			t.Fatal("no read fault was injected during Backup, want at least one")
 		}
+
 		mustVerify(t, dir)
 		to := newFixture(t)
 		to.mustRestore(dir)
@@ -117,6 +124,7 @@ func TestBackupRejectsNonEmptyDir(t *testing.T) {
 			t.Errorf("%s: the rejected Backup modified the directory, want it unchanged", name)
 		}
 	}
+
 	_, err := Backup(r.ctx(), r.client, Options{Dir: filepath.Join(t.TempDir(), "no", "backup")})
 	wantError(t, err, os.ErrNotExist)
 }
@@ -129,6 +137,7 @@ func TestBackupAcceptsAndKeepsEmptyDir(t *testing.T) {
 	for _, name := range fileSystemSpecialEntries {
 		r.must(os.Mkdir(filepath.Join(dir, name), 0o700))
 	}
+
 	r.mustBackUp(dir)
 	mustVerify(t, dir)
 	dir = t.TempDir()
@@ -170,6 +179,7 @@ func TestBackupCleansUpWhenInterrupted(t *testing.T) {
 			}
 			return clienttest.None
 		})
+
 		_, err := Backup(ctx, r.client, Options{Dir: dir, Timeout: 10 * time.Second})
 		wantError(t, err, why, dir+" is unchanged")
 		wantNotExist(t, dir)
@@ -190,6 +200,7 @@ func TestBackupFailsOnWrongCluster(t *testing.T) {
 			<-reading
 			r.cluster.SetID("another")
 		}()
+
 		_, err := Backup(r.ctx(), r.client, Options{Dir: dir})
 		wantError(t, err, client.WrongCluster, "another")
 		wantNotExist(t, dir)
@@ -214,6 +225,7 @@ func TestStallWatchdogIgnoresSlowDisk(t *testing.T) {
 		var p Progress
 		ctx, stop := p.startWatchdog(t.Context(), time.Millisecond)
 		defer stop()
+
 		<-ctx.Done()
 		wantError(t, context.Cause(ctx), ErrStalled)
 
@@ -226,6 +238,7 @@ func TestStallWatchdogIgnoresSlowDisk(t *testing.T) {
 			<-again.Done()
 			return slow.Err()
 		})
+
 		stopSlow()
 		if err != nil {
 			t.Errorf("trackDiskIO(slow I/O) = %v, want nil because the watchdog ignores disk time", err)
@@ -246,10 +259,12 @@ func deleteRecordsDuringRead(r *fixture, times int) {
 		_, err := p.Append(r.ctx(), 0, client.Record{Value: make([]byte, 1<<20)})
 		r.must(err)
 	}
+
 	r.must(p.Close(r.ctx()))
 	var gone sync.WaitGroup
 	var truncated atomic.Bool
 	r.Cleanup(gone.Wait)
+
 	chunks, pending := 0, false
 	r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
 		chunks++
@@ -281,6 +296,7 @@ func TestBackupRetriesIfRetentionDeletesRecords(t *testing.T) {
 		deleteRecordsDuringRead(r, 2)
 		dir := newBackupDir(t)
 		r.mustBackUp(dir)
+
 		m := mustVerify(t, dir)
 		if p := m.Topics[0].Partitions[0]; p.Start != 4 || p.End != 16 || len(p.Segments) != 1 {
 			t.Errorf("partition backed up during retention = %+v, want offsets [4, 16) in 1 segment", p)
@@ -307,11 +323,13 @@ func TestBackupOmitsDeletedRecords(t *testing.T) {
 	r.cluster.CreateTopic("a", 1)
 	r.appendBatches("a", 0, 5, 3)
 	r.cluster.DeleteRecords("a", 0, 2)
+
 	dir := newBackupDir(t)
 	r.mustBackUp(dir)
 	if p := mustVerify(t, dir).Topics[0].Partitions[0]; p.Start != 2 || p.End != 8 {
 		t.Errorf("partition backed up after DeleteRecords = %+v, want offsets [2, 8)", p)
 	}
+
 	r.appendBatches("a", 0, 1)
 	_, err := r.backupIncremental(dir)
 	r.must(err)

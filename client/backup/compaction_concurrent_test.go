@@ -29,12 +29,14 @@ func (r *fixture) runWithInterruption(
 		signalReached()
 		return fault
 	})
+
 	go func() { result <- operation() }()
 	select {
 	case err := <-result:
 		r.Fatalf("the operation ended before it was interrupted: %v", err)
 	case <-reached:
 	}
+
 	f()
 	r.cluster.SetFault(nil)
 	return <-result

@@ -39,6 +39,7 @@ func (r *fixture) encodeKeyedRecords(text string) []byte {
 		}
 		records = append(records, record)
 	}
+
 	b, err := recordbatch.Encode(nil, recordbatch.None, records)
 	r.must(err)
 	return b
@@ -90,6 +91,7 @@ func (r *fixture) mustBackUpIncrementally(p Place, keep int) *Result {
 		NoUsers:     true,
 		Timeout:     10 * time.Second,
 	})
+
 	r.must(err)
 	mustVerifyLocation(r.T, p)
 	return res
@@ -123,10 +125,12 @@ func TestRestoreKeepsOffsetGaps(t *testing.T) {
 	if m.Version != 6 || m.Topics[0].Records() != 5 || m.Topics[0].Partitions[0].Start != 0 {
 		t.Errorf("manifest = %+v, want version 6 with 5 records and start offset 0", m)
 	}
+
 	to := newClusterVersion8Fixture(t)
 	if restored, _ := to.restoreFrom(p, time.Time{}); restored[0].Records != 5 || restored[0].WereThere != 0 {
 		t.Errorf("first Restore() = %+v, want Records 5, WereThere 0", restored)
 	}
+
 	to.wantKeyedRecords("c", recordsWithGaps)
 	to.wantCompactionEnabled("c", true)
 	to.wantCommitted("first", "c/0=1")
@@ -135,6 +139,7 @@ func TestRestoreKeepsOffsetGaps(t *testing.T) {
 	if restored, _ := to.restoreFrom(p, time.Time{}); restored[0].Records != 0 || restored[0].WereThere != 5 {
 		t.Errorf("second Restore() = %+v, want Records 0, WereThere 5", restored)
 	}
+
 	_, err := to.restoreWith(RestoreOptions{Place: p, As: "renamed", NoCompaction: true})
 	to.must(err)
 	to.wantKeyedRecords("renamed", recordsWithGaps)
@@ -162,6 +167,7 @@ func TestRestoreWithGapsNeedsClusterVersion8(t *testing.T) {
 	_, p := backUpTopicWithGaps(t)
 	to := newFixture(t)
 	to.cluster.SetVersion(7)
+
 	_, err := to.restoreWith(RestoreOptions{Place: p, NoSettings: true})
 	wantError(t, err, ErrOffsets, "gaps between offsets (c)", "version 8")
 
@@ -174,6 +180,7 @@ func TestRestoreWithGapsNeedsClusterVersion8(t *testing.T) {
 	if topics := to.cluster.Topics(); len(topics) > 0 {
 		t.Fatalf("failed restores created topics %v, want none", topics)
 	}
+
 	_, err = to.restoreWith(RestoreOptions{Place: withoutGaps, NoCompaction: true})
 	to.must(err)
 	to.wantKeyedRecords("c", "0:a=0")
@@ -192,6 +199,7 @@ func TestRestoreRenumberingKeepsOffsetGaps(t *testing.T) {
 	from.cluster.DeleteRecords("c", 0, 2)
 	from.appendAtOffset("c", 1<<40, "e=0")
 	from.mustBackUpIncrementally(p, 0)
+
 	_, err := to.restoreWith(RestoreOptions{Place: p, Renumber: true})
 	to.must(err)
 	to.wantKeyedRecords("c", fmt.Sprintf("1:d=0 2:c=1 %d:e=0", int64(1<<40-2)))
@@ -223,8 +231,10 @@ func TestRestoreWithGapsResumes(t *testing.T) {
 			from.must(err)
 			from.must(from.cluster.Append("c", 0, b))
 		}
+
 		from.compact()
 		from.mustBackUpIncrementally(p, 0)
+
 		// Count the append requests. Start at -1 to exclude the request that creates the topic.
 		appends := -1
 		to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
@@ -234,13 +244,16 @@ func TestRestoreWithGapsResumes(t *testing.T) {
 			}
 			return clienttest.None
 		})
+
 		if _, err := to.restoreWith(RestoreOptions{Place: p}); err == nil {
 			t.Fatal("Restore() succeeded despite a rejected batch, want an error")
 		}
+
 		to.wantCompactionEnabled("c", false)
 		if restored, _ := to.restoreFrom(p, time.Time{}); restored[0].WereThere != 2 || restored[0].Records != 7 {
 			t.Errorf("resumed Restore() = %+v, want Records 7, WereThere 2", restored)
 		}
+
 		to.wantSameRecords("c", 0, from, "c")
 		to.wantCompactionEnabled("c", true)
 	})
@@ -253,6 +266,7 @@ func TestRestoreWithGapsRejectsOtherRecords(t *testing.T) {
 	from.appendKeyedRecords("a=0", "b=0", "a=1")
 	from.compact()
 	from.mustBackUpIncrementally(Folder(dir), 0)
+
 	for _, tt := range []struct {
 		offset       int64
 		record, want string
@@ -301,11 +315,13 @@ func TestIncrementalBackupKeepsKeyDeleted(t *testing.T) {
 		from.mustBackUpIncrementally(p, keep)
 		from.appendKeyedRecords("a b=1")
 		from.compact()
+
 		if res := from.mustBackUpIncrementally(p, keep); firstPartition(res).Generation != 0 ||
 			res.Added[1].Records != 2 {
 			t.Errorf("keep %d: backup of an unexpired tombstone added %+v, want 2 records and no full copy",
 				keep, res.Added)
 		}
+
 		from.appendKeyedRecords("c d e", "b=2")
 		from.compactAndExpireTombstones()
 		res := from.mustBackUpIncrementally(p, keep)
@@ -316,11 +332,13 @@ func TestIncrementalBackupKeepsKeyDeleted(t *testing.T) {
 			t.Errorf("keep %d: backup after tombstone expiry added %+v to %+v, want 2 records in generation 1, "+
 				"and generation 0 kept with KeepAll, else 2 unused files", keep, res.Added, res.Manifest)
 		}
+
 		from.appendKeyedRecords("g=0")
 		if res := from.mustBackUpIncrementally(p, keep); firstPartition(res).Generation != 1 {
 			t.Errorf("keep %d: generation after the next incremental backup = %d, want 1 (no second full copy)",
 				keep, firstPartition(res).Generation)
 		}
+
 		to.restoreFrom(p, time.Time{})
 		to.wantKeyedRecords("c", "5:f=0 11:b=2 12:g=0")
 	}
@@ -331,6 +349,7 @@ func TestIncrementalBackupSizeIsBounded(t *testing.T) {
 	from := newCompactedTopicFixture(t)
 	p := newInMemoryBackupLocation()
 	from.appendKeyedRecords("a=0", "b=0", "c=0", "d=0")
+
 	liveBytes := firstPartition(from.mustBackUpIncrementally(p, 0)).Bytes()
 	var latest *Partition
 	for range 12 {
@@ -341,6 +360,7 @@ func TestIncrementalBackupSizeIsBounded(t *testing.T) {
 			t.Fatalf("backup holds %d bytes, want at most 2.25 times the %d live bytes", latest.Bytes(), liveBytes)
 		}
 	}
+
 	if latest.Generation != 2 {
 		t.Errorf("12 incremental backups made %d full copies, want 2", latest.Generation)
 	}
@@ -353,6 +373,7 @@ func TestRestorePointsKeepOlderPartitionCopies(t *testing.T) {
 	from := newCompactedTopicFixture(t)
 	p := newInMemoryBackupLocation()
 	p.fileAge = func(string) time.Duration { return 2 * unusedFileGracePeriod }
+
 	// Turn compaction off in the topic's settings. Otherwise the backup would copy the partition
 	// again from its start once its copy had doubled in size.
 	from.must(from.client.SetCompaction(from.ctx(), "c", false))
@@ -361,16 +382,20 @@ func TestRestorePointsKeepOlderPartitionCopies(t *testing.T) {
 		from.compact()
 		from.mustBackUpIncrementally(p, 3)
 	}
+
 	from.appendKeyedRecords("a", "b=0")
 	from.compactAndExpireTombstones()
+
 	// A tombstone has expired, so the next backup copies the partition again from its start. The
 	// same run also merges the old copy's segments, so two new segment files start at the same
 	// offset.
 	from.mustBackUpIncrementally(p, 3)
+
 	earlier := firstPartition(from.mustBackUpIncrementally(p, 3)).EarlierGenerations
 	if len(earlier) != 1 || len(earlier[0].Segments) != 1 || earlier[0].Records() != minSegmentsToMerge {
 		t.Fatalf("EarlierGenerations = %+v, want one with %d records in 1 segment", earlier, minSegmentsToMerge)
 	}
+
 	p.files[earlier[0].Segments[0].File][0] ^= 1
 	if _, problems, err := VerifyIn(t.Context(), p, nil); err != nil || len(problems) != 1 {
 		t.Errorf("VerifyIn(corrupt earlier generation) = %v, %v, want 1 problem", problems, err)
@@ -455,6 +480,7 @@ func TestUncompactedTopicKeepsOldFormat(t *testing.T) {
 	if m := from.mustBackUpIncrementally(Folder(dir), 0).Manifest; m.Version != 2 {
 		t.Errorf("backup format version after the cluster upgrade = %d, want 2", m.Version)
 	}
+
 	to.mustRestore(dir)
 	to.wantSameRecords("c", 0, from, "c")
 	to.wantCompactionEnabled("c", false)
@@ -465,6 +491,7 @@ func TestManifestRejectsBadCompactionFields(t *testing.T) {
 	if err := manifestWithRecopiedPartition().validate(); err != nil {
 		t.Fatal(err)
 	}
+
 	for name, change := range map[string]func(p, inPoint *Partition){
 		"gaps differ from segments": func(p, _ *Partition) { p.Gaps++ },
 		"segment without records":   func(p, _ *Partition) { p.Gaps, p.Segments[0].Gaps = 40, 40 },

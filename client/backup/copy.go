@@ -45,6 +45,7 @@ func (b *backupRun) copyAllPartitions(ctx context.Context, m *Manifest, chosen [
 			todo = append(todo, partitionCopyJob{backupRun: b, topic: t, oldManifestEntry: &t.Partitions[i]})
 		}
 	}
+
 	b.progress.startPhase("copying", 0, len(todo))
 	err := forEachParallel(ctx, concurrentPartitionsMax, len(todo), func(ctx context.Context, i int) error {
 		c := &todo[i]
@@ -56,6 +57,7 @@ func (b *backupRun) copyAllPartitions(ctx context.Context, m *Manifest, chosen [
 				err = nil
 			}
 		}
+
 		if err == nil {
 			b.progress.markPartitionDone()
 		}
@@ -88,6 +90,7 @@ func (b *backupRun) addCopiesToManifest(ctx context.Context, m *Manifest, copies
 			}
 		}
 	}
+
 	b.holdBackOffsets(m, copies, deleted)
 	b.keepUnselectedTopics(copies)
 	for _, c := range copies {
@@ -98,6 +101,7 @@ func (b *backupRun) addCopiesToManifest(ctx context.Context, m *Manifest, copies
 			*c.oldManifestEntry = c.newManifestEntry
 		}
 	}
+
 	b.warnAboutClampedOffsets()
 	// A topic that was deleted during the backup may have partitions that were never copied. Drop
 	// their entries.
@@ -106,6 +110,7 @@ func (b *backupRun) addCopiesToManifest(ctx context.Context, m *Manifest, copies
 			return p.Start == startOffsetUnset
 		})
 	}
+
 	m.Topics = slices.DeleteFunc(m.Topics, func(t Topic) bool { return len(t.Partitions) == 0 })
 	if len(deleted) > 0 {
 		b.addWarning("these topics were deleted during the backup and were skipped: %s",
@@ -121,11 +126,13 @@ func (b *backupRun) keepUnselectedTopics(copies []partitionCopyJob) {
 	if !b.hasRestorePoints || b.oldManifest == nil || len(b.options.Topics) == 0 {
 		return
 	}
+
 	for _, t := range b.oldManifest.Latest().Topics {
 		isReplaced := func(c partitionCopyJob) bool { return c.topic.ID == t.ID || c.topic.Name == t.Name }
 		if slices.ContainsFunc(copies, isReplaced) {
 			continue
 		}
+
 		t.Partitions = slices.Clone(t.Partitions)
 		for i := range t.Partitions {
 			t.Partitions[i].Segments = nil
@@ -141,6 +148,7 @@ func (b *backupRun) addToRestorePoint(c *partitionCopyJob) {
 	if !b.hasRestorePoints {
 		return
 	}
+
 	at, ok := slices.BinarySearchFunc(b.restorePointTopics, c.topic.ID, func(t Topic, id uint64) int {
 		return cmp.Compare(t.ID, id)
 	})
@@ -149,6 +157,7 @@ func (b *backupRun) addToRestorePoint(c *partitionCopyJob) {
 		t.Partitions = nil
 		b.restorePointTopics = slices.Insert(b.restorePointTopics, at, t)
 	}
+
 	start := min(max(c.logStartOffset, c.newManifestEntry.startOfContiguousRange(c.newManifestEntry.End)),
 		c.newManifestEntry.End)
 	part := c.newManifestEntry.withOffsetRange(start, c.newManifestEntry.End)
@@ -162,6 +171,7 @@ func (b *backupRun) addToRestorePoint(c *partitionCopyJob) {
 		}
 		at.Offset = max(at.Offset, start)
 	}
+
 	b.restorePointTopics[at].Partitions = append(b.restorePointTopics[at].Partitions, part)
 	c.newManifestEntry.Positions = nil
 }
@@ -175,33 +185,40 @@ func (c *partitionCopyJob) copyNewRecords(ctx context.Context) (err error) {
 		if err == nil {
 			return nil
 		}
+
 		where := fmt.Sprintf("%s/%d", c.topic.Name, c.oldManifestEntry.Partition)
 		if errors.Is(err, errNeedsFullCopy) && try < copyTriesMax {
 			continue
 		}
+
 		if errors.Is(err, errNeedsFullCopy) {
 			return fmt.Errorf("backup of %s: %w: all %d attempts failed because tombstones or old records expire "+
 				"faster than the backup copies them; raise the topic's delete.retention.ms or its retention",
 				where, ErrRetired, try)
 		}
+
 		if errors.Is(err, client.ErrLogRewound) {
 			return fmt.Errorf("backup of %s: %w: a disaster recovery may have removed records that this backup "+
 				"contains; keep this backup and start a new backup in another location (cause: %w)",
 				where, ErrShorter, err)
 		}
+
 		if !errors.Is(err, client.OffsetOutOfRange) {
 			return fmt.Errorf("backup of %s: %w", where, err)
 		}
+
 		if c.backupRun.hasRestorePoints {
 			return fmt.Errorf("backup of %s: %w: the backup ends at offset %d, which is past the end of the "+
 				"partition; keep this backup and start a new backup in another location (cause: %w)",
 				where, ErrShorter, c.oldManifestEntry.End, err)
 		}
+
 		if c.oldManifestEntry.Start != startOffsetUnset {
 			return fmt.Errorf("backup of %s: %w: cannot continue the backup from offset %d, "+
 				"which is no longer in the partition; start a new backup in another location (cause: %w)",
 				where, ErrRetired, c.oldManifestEntry.End, err)
 		}
+
 		if try == copyTriesMax {
 			return fmt.Errorf("backup of %s: %w: all %d attempts failed because retention deletes records faster "+
 				"than the backup copies them: %w", where, ErrRetired, try, err)
@@ -218,6 +235,7 @@ func (c *partitionCopyJob) attemptCopy(ctx context.Context) (Partition, error) {
 	if !errors.Is(err, errNeedsFullCopy) || len(c.oldManifestEntry.Segments) == 0 {
 		return part, err
 	}
+
 	part, err = c.extendPartitionCopy(ctx, c.oldManifestEntry.newFullCopyEntry())
 	if errors.Is(err, client.OffsetOutOfRange) {
 		// Retention deleted records before the new full copy could read them, so start again.
@@ -235,22 +253,26 @@ func (c *partitionCopyJob) extendPartitionCopy(ctx context.Context, part Partiti
 		return part, err
 	}
 	defer r.Close()
+
 	destination := c.backupRun.destination
 	w := newPartitionWriter(destination, c.topic.ID, part.Partition, destination.segmentFileSuffix)
 	if part.Generation > 0 {
 		w.fileSuffix = destination.fullRecopyFileSuffix
 	}
+
 	if c.backupRun.hasRestorePoints {
 		// Retention may have deleted records since the previous restore point. Skip them instead of
 		// failing.
 		r.SkipTruncated(func(_, next int64) { w.nextOffset = next })
 	}
+
 	isResumed := part.Start != startOffsetUnset
 	if isResumed {
 		// Start the next segment file at the offset where the previous one ended, even if that
 		// offset has no record. The segments' offset ranges then stay contiguous.
 		w.nextOffset = part.End
 	}
+
 	watcher := newCompactionWatcher(c.topic, &part)
 	err = c.copyBatches(ctx, r, w, watcher, isResumed)
 	if part.Generation == c.oldManifestEntry.Generation {
@@ -260,6 +282,7 @@ func (c *partitionCopyJob) extendPartitionCopy(ctx context.Context, part Partiti
 		// cluster, so the cluster may have lost backed-up records. Start over to repeat that check.
 		err = errNeedsFullCopy
 	}
+
 	if err != nil {
 		removeErr := w.removeWrittenSegments(ctx)
 		if removeErr != nil && errors.Is(err, errNeedsFullCopy) {
@@ -267,6 +290,7 @@ func (c *partitionCopyJob) extendPartitionCopy(ctx context.Context, part Partiti
 		}
 		return part, errors.Join(err, removeErr)
 	}
+
 	c.logStartOffset, _ = r.Bounds()
 	part.Recovery = r.Recovery()
 	part.addSegments(w, watcher.restoreEndOffsetMin)
@@ -287,6 +311,7 @@ func (p *Partition) addSegments(w *partitionWriter, horizon int64) {
 			p.Start = w.finishedSegments[0].Start
 		}
 	}
+
 	p.End = w.nextOffset
 	p.Compressed = p.Compressed || w.hasCompressedBatch
 	p.LogAppendTime = p.LogAppendTime || w.hasLogAppendTime
@@ -308,12 +333,15 @@ func (c *partitionCopyJob) openReader(ctx context.Context, part *Partition) (*cl
 		Compressed:   true,
 		LogTimes:     true,
 	}
+
 	if part.Start != startOffsetUnset {
 		cfg.From = client.Offset(part.End + part.TrailingGap)
 		cfg.Recovery = new(part.Recovery)
 	}
+
 	callCtx, cancel := withTimeout(ctx, timeout)
 	defer cancel()
+
 	r, err := c.backupRun.client.NewReader(callCtx, c.topic.Name, cfg)
 	if err != nil {
 		return nil, err
@@ -339,6 +367,7 @@ func (c *partitionCopyJob) copyBatches(
 		if err != nil && !isAtEnd {
 			return err
 		}
+
 		copiedEnd := max(w.nextOffset, r.StartOffset())
 		if !isResumed {
 			w.nextOffset = copiedEnd
@@ -349,6 +378,7 @@ func (c *partitionCopyJob) copyBatches(
 		if isAtEnd {
 			return w.finish()
 		}
+
 		batch, info, err := trimBatch(batch, w.nextOffset, math.MaxInt64)
 		if err == nil && batch != nil {
 			err = w.appendBatch(ctx, batch, info)
@@ -366,6 +396,7 @@ func (b *backupRun) countAddedRecords(topic uint64, before, after *Partition) {
 	if after.Generation == before.Generation {
 		added = added[len(before.Segments):]
 	}
+
 	for _, s := range added {
 		a.Records += s.End - s.Start - s.Gaps
 		a.Bytes += s.Bytes

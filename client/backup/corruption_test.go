@@ -124,6 +124,7 @@ func segmentCorruptions(t *testing.T) map[string]func(v *backupCorruptor) {
 	if err := os.WriteFile(outside, []byte("secret"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	return map[string]func(v *backupCorruptor){
 		topicASegmentFile + ": the file is missing": func(v *backupCorruptor) {
 			v.must(os.Remove(v.pathInBackup(topicASegmentFile)))
@@ -329,6 +330,7 @@ func TestCorruptBackupIsNotRestored(t *testing.T) {
 	to := newFixture(t)
 	damages := segmentCorruptions(t)
 	maps.Copy(damages, manifestCorruptions())
+
 	for wantText, damage := range damages {
 		t.Run(wantText, func(t *testing.T) {
 			v := newBackupCorruptor(t, from)
@@ -340,11 +342,13 @@ func TestCorruptBackupIsNotRestored(t *testing.T) {
 				t.Fatalf("Verify() = %d problems %v, error %v, want either one problem or an error",
 					len(problems), problems, err)
 			}
+
 			wantError(t, err, ErrDamaged, strings.TrimSpace(wantText))
 			_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: v.dir})
 			wantError(t, err, ErrDamaged, strings.TrimSpace(wantText))
 		})
 	}
+
 	topics, err := to.client.ListTopics(to.ctx())
 	if err != nil || len(topics) > 0 {
 		t.Errorf("ListTopics() after the rejected restores = %d topics, %v, want 0", len(topics), err)
@@ -367,6 +371,7 @@ func TestVerifyDetectsBitFlips(t *testing.T) {
 	r := newFixture(t)
 	r.cluster.CreateTopic("a", 1)
 	r.appendBatches("a", 0, 3, 2)
+
 	v := newBackupCorruptor(t, r)
 	for _, name := range []string{topicASegmentFile, manifestName} {
 		whole, err := os.ReadFile(v.pathInBackup(name))
@@ -381,6 +386,7 @@ func TestVerifyDetectsBitFlips(t *testing.T) {
 		}
 		v.must(os.WriteFile(v.pathInBackup(name), whole, 0o600))
 	}
+
 	mustVerify(t, v.dir)
 }
 
@@ -389,6 +395,7 @@ func TestMissingManifestIsReported(t *testing.T) {
 	dir := newBackupDir(t)
 	r.mustBackUp(dir)
 	r.must(os.Rename(filepath.Join(dir, manifestName), filepath.Join(dir, partialManifestName)))
+
 	_, _, err := Verify(t.Context(), dir, nil)
 	wantError(t, err, ErrNoManifest)
 	_, err = Restore(r.ctx(), r.client, RestoreOptions{Dir: dir})
@@ -412,15 +419,18 @@ func TestSymlinksOutOfDirAreNotFollowed(t *testing.T) {
 	other := newBackupCorruptor(t, r)
 	v.must(os.RemoveAll(v.pathInBackup("topic-1")))
 	v.must(os.Symlink(other.pathInBackup("topic-1"), v.pathInBackup("topic-1")))
+
 	_, problems, err := Verify(t.Context(), v.dir, nil)
 	if err == nil && len(problems) == 0 || err != nil && !strings.Contains(err.Error(), "escapes") {
 		t.Errorf("Verify() with a symlink out of the backup = %v, %v, want a problem or an \"escapes\" error",
 			problems, err)
 	}
+
 	v.must(os.Remove(v.pathInBackup(manifestName)))
 	v.must(os.Symlink(other.pathInBackup(manifestName), v.pathInBackup(manifestName)))
 	_, err = Load(v.dir)
 	wantError(t, err, ErrDamaged, "not a regular file")
+
 	// A backup must not write through a symlink either.
 	v.must(os.Remove(v.pathInBackup(manifestName)))
 	v.must(os.WriteFile(v.pathInBackup(manifestName), []byte(readAllFiles(t, other.dir)["/"+manifestName]), 0o600))
@@ -441,11 +451,13 @@ func TestManifestSizeLimits(t *testing.T) {
 	_, err = decodeManifest(make([]byte, manifestBytesMax+1))
 	wantError(t, err, ErrDamaged, "larger than the limit")
 	var empty Manifest
+
 	if smallest, err := json.MarshalIndent(Topic{Partitions: []Partition{{Segments: []Segment{{}}}}}, "",
 		" "); err != nil || len(smallest) < 3*jsonObjectBytesMin {
 		t.Errorf("MarshalIndent(3 minimal objects) = %d bytes, %v, want at least %d",
 			len(smallest), err, 3*jsonObjectBytesMin)
 	}
+
 	if _, err := empty.encode(); err != nil {
 		t.Error(err)
 	}

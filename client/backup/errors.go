@@ -70,6 +70,7 @@ func (e *nonEmptyLocationError) Error() string {
 		return fmt.Sprintf("%s: found the unrelated file %.200q; choose a new or empty directory or S3 prefix",
 			start, e.files[i].Name)
 	}
+
 	return fmt.Sprintf("%s: found backup files without their %s; put that file back, or choose a new or empty location",
 		start, manifestName)
 }

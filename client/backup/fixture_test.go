@@ -36,6 +36,7 @@ func newFixture(t *testing.T) *fixture {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(cluster.Close)
 	r := &fixture{T: t, cluster: cluster}
 	r.openNewClient()
@@ -161,6 +162,7 @@ func (r *fixture) wantSameRecords(topic string, partition int, source *fixture, 
 	if len(want) == 0 && len(got) == 0 {
 		return
 	}
+
 	if !reflect.DeepEqual(got, want) {
 		for i := range min(len(got), len(want)) {
 			if !reflect.DeepEqual(got[i], want[i]) {
@@ -176,6 +178,7 @@ func wantError(t *testing.T, err, want error, wantText ...string) {
 	if !errors.Is(err, want) {
 		t.Fatalf("got error %v, want %v", err, want)
 	}
+
 	for _, s := range wantText {
 		if !strings.Contains(err.Error(), s) {
 			t.Errorf("error does not contain %q: %v", s, err)

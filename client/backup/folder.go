@@ -51,6 +51,7 @@ func (f directoryBackupLocation) lock() (unlock func(complete bool) error, err e
 	} else if !errors.Is(err, os.ErrExist) {
 		return nil, err
 	}
+
 	dir, err := os.Open(string(f))
 	if err != nil {
 		return nil, err
@@ -58,6 +59,7 @@ func (f directoryBackupLocation) lock() (unlock func(complete bool) error, err e
 	if err := lockDir(dir); err != nil {
 		return nil, errors.Join(err, dir.Close())
 	}
+
 	return func(complete bool) error {
 		switch {
 		case made && complete:
@@ -96,6 +98,7 @@ func (f directoryBackupLocation) Put(_ context.Context, name string, content io.
 		} else if !errors.Is(err, fs.ErrExist) {
 			return err
 		}
+
 		err := writeFile(root, name+partialFileSuffix, content)
 		if err == nil {
 			err = root.Rename(name+partialFileSuffix, name)
@@ -115,6 +118,7 @@ func writeFile(root *os.Root, name string, content io.Reader) error {
 	if err := root.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	file, err := root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, fileMode)
 	if err != nil {
 		return err
@@ -163,6 +167,7 @@ func (f directoryBackupLocation) Get(_ context.Context, name string) (content io
 		if !st.Mode().IsRegular() {
 			return corruptBackupError(name, "not a regular file")
 		}
+
 		size = st.Size()
 		content, err = root.Open(name)
 		return err
@@ -185,10 +190,12 @@ func (f directoryBackupLocation) List(context.Context) (all []File, err error) {
 			case e.IsDir() && (name == "." || strings.HasPrefix(name, topicDirPrefix)):
 				return nil
 			}
+
 			st, err := e.Info()
 			if err != nil {
 				return err
 			}
+
 			all = append(all, File{name, st.ModTime()})
 			if e.IsDir() {
 				return fs.SkipDir // e is not a topic directory, so list it without its contents

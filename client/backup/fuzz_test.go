@@ -51,6 +51,7 @@ func exampleManifest() *Manifest {
 			{Name: "b", ID: 9, Replicas: 1, RetentionBytes: 5, Partitions: []Partition{{Segments: []Segment{}}}},
 		},
 	}
+
 	m.Version = m.requiredFormatVersion()
 	return m
 }
@@ -61,6 +62,7 @@ func manifestWithRestorePoints() *Manifest {
 	p := &m.Topics[0].Partitions[0]
 	p.Segments[1] = Segment{segmentName(1, 0, 20, "0123abcd"), 20, 25, 80, p.Segments[0].SHA256, 0}
 	p.End = 30
+
 	was := m.Topics[0]
 	was.Partitions = []Partition{{Start: 21, End: 24, Positions: []Position{{Group: "g", Offset: 22}}}}
 	m.Points = []Point{{Began: m.Began, Ended: m.Ended, Topics: []Topic{was}, Access: &Access{Authorization: true,
@@ -70,6 +72,7 @@ func manifestWithRestorePoints() *Manifest {
 			Quota: &Quota{AppendBytes: 5},
 		}},
 		Rules: []Rule{{Principal: "User:u", Operation: "read", Kind: "topic", Name: "a", Prefixed: true}}}}}
+
 	m.Unused = []Unused{{File: segmentName(1, 0, 5, ""), Since: m.Began}}
 	m.Version = m.requiredFormatVersion()
 	return m
@@ -87,6 +90,7 @@ func manifestWithRecopiedPartition() *Manifest {
 		SHA256: p.Segments[0].SHA256,
 		Gaps:   37,
 	}
+
 	*p = Partition{
 		End:                40,
 		Segments:           []Segment{segment},
@@ -96,6 +100,7 @@ func manifestWithRecopiedPartition() *Manifest {
 		FullCopyBytes:      90,
 		EarlierGenerations: []Partition{*p},
 	}
+
 	m.Topics[0].Compacting = true
 	m.Version = m.requiredFormatVersion()
 	return m
@@ -112,18 +117,21 @@ func FuzzManifest(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	f.Add(b, false)
 	f.Add(b, true)
 	points, err := manifestWithRestorePoints().encode()
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	f.Add(points, false)
 	f.Add(points, true)
 	generations, err := manifestWithRecopiedPartition().encode()
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	f.Add(generations, true)
 	f.Add(bytes.Replace(b, []byte("topic-1/"), []byte("../../topic-1/"), 1), true)
 	f.Add([]byte(`{"format":"multiraftd-backup","version":1,"topics":[{},{}]}`), false)
@@ -135,6 +143,7 @@ func FuzzManifest(f *testing.F) {
 		if sealed {
 			b = fixManifestChecksum(b)
 		}
+
 		decodetest.Bounded(t, len(b), decodetest.PerByte, func() {
 			m, err := decodeManifest(b)
 			if err != nil {
@@ -143,10 +152,12 @@ func FuzzManifest(f *testing.F) {
 				}
 				return
 			}
+
 			again, err := m.encode()
 			if err != nil || !bytes.Equal(again, b) {
 				t.Errorf("encode(decoded manifest) = %s, %v, want the input bytes", again, err)
 			}
+
 			checkManifestNames(t, m)
 			for i := range m.Points {
 				checkManifestNames(t, m.At(&m.Points[i]))
@@ -174,11 +185,13 @@ func checkManifestNames(t *testing.T, m *Manifest) {
 		if !validTopicName(topic.Name) {
 			t.Errorf("accepted manifest has topic name %q, want a valid name", topic.Name)
 		}
+
 		for j := range topic.Partitions {
 			var segments []Segment
 			for _, g := range topic.Partitions[j].allCopies() {
 				segments = append(segments, g.Segments...)
 			}
+
 			for _, s := range segments {
 				begin := strings.TrimSuffix(segmentName(topic.ID, topic.Partitions[j].Partition, s.Start, ""),
 					segmentExtension)
@@ -205,6 +218,7 @@ func FuzzSegment(f *testing.F) {
 		recordbatch.SetBase(b, base, 1)
 		two = append(two, b...)
 	}
+
 	f.Add(two, int64(len(two)), int64(5), int64(11), false)
 	f.Add(two, int64(len(two)), int64(5), int64(12), false)
 	f.Add(two[:len(two)-1], int64(len(two)), int64(5), int64(11), true)
@@ -214,6 +228,7 @@ func FuzzSegment(f *testing.F) {
 		if seal {
 			file = fixBatchHeaders(file, start)
 		}
+
 		decodetest.Bounded(t, len(file), decodetest.PerByte, func() {
 			// Limit the segment size that the manifest claims to the real file size. Outside this
 			// test, openSegment rejects a file whose size differs from the manifest's.
@@ -224,6 +239,7 @@ func FuzzSegment(f *testing.F) {
 				nextOffset:     start,
 				endOffset:      end,
 			}
+
 			all, next := d.bytesRemaining, start
 			var whole []byte
 			for {
@@ -231,16 +247,19 @@ func FuzzSegment(f *testing.F) {
 				if errors.Is(err, io.EOF) {
 					break
 				}
+
 				if err != nil {
 					if !errors.Is(err, ErrDamaged) {
 						t.Errorf("nextBatch() = %v, want ErrDamaged or io.EOF", err)
 					}
 					return
 				}
+
 				if info.BaseOffset != next || info.Count < 1 {
 					t.Fatalf("nextBatch() = %d records at offset %d, want at least 1 at offset %d",
 						info.Count, info.BaseOffset, next)
 				}
+
 				next += int64(info.Count)
 				whole = append(whole, b...)
 				if info.Compression != 0 {
@@ -248,10 +267,12 @@ func FuzzSegment(f *testing.F) {
 					// decompression.
 					continue
 				}
+
 				if _, err := largestRecordSize(b); err != nil && !errors.Is(err, recordbatch.ErrMalformed) {
 					t.Errorf("largestRecordSize() = %v, want nil or ErrMalformed", err)
 				}
 			}
+
 			if !bytes.Equal(whole, file[:all]) || next != end {
 				t.Errorf("decoder returned %d bytes up to offset %d, want the file's %d bytes up to offset %d",
 					len(whole), next, all, end)
@@ -274,6 +295,7 @@ func FuzzSegmentWithGaps(f *testing.F) {
 			f.Fatal(err)
 		}
 	}
+
 	f.Add(two, int64(5), int64(22), int64(13), int64(8))
 	f.Add(two, int64(5), int64(22), int64(14), int64(0))
 	f.Add(two, int64(8), int64(math.MaxInt64), int64(math.MaxInt64), int64(21))
@@ -282,6 +304,7 @@ func FuzzSegmentWithGaps(f *testing.F) {
 			// Manifest validation rejects a negative start offset before any segment is read.
 			return
 		}
+
 		file = fixBatchChecksums(file)
 		d := segmentDecoder{
 			segmentInput:        bufio.NewReaderSize(bytes.NewReader(file), 4096),
@@ -291,6 +314,7 @@ func FuzzSegmentWithGaps(f *testing.F) {
 			endOffset:           end,
 			gapOffsetsRemaining: gaps,
 		}
+
 		for next, count := start, int64(0); ; {
 			b, info, err := d.nextBatch()
 			if errors.Is(err, io.EOF) && (next != end || count != end-start-gaps) {
@@ -303,6 +327,7 @@ func FuzzSegmentWithGaps(f *testing.F) {
 			if err != nil || info.BaseOffset < next || info.EndOffset() <= info.BaseOffset || info.EndOffset() > end {
 				t.Fatalf("nextBatch() = %+v, %v, want a non-empty offset range within [%d, %d)", info, err, next, end)
 			}
+
 			next = info.EndOffset()
 			count = count + int64(info.Count)
 			if info.Compression == 0 {
@@ -319,12 +344,14 @@ func checkTrimKeepsOffsets(t *testing.T, batch []byte, start int64) {
 	if err != nil {
 		return // Skip a malformed batch. Verification rejects it before it could be trimmed.
 	}
+
 	want := slices.DeleteFunc(records, func(r recordbatch.Record) bool { return r.Offset < start })
 	var got []recordbatch.Record
 	batch, _, err = trimBatch(batch, start, math.MaxInt64)
 	if batch != nil {
 		got, err = decodeBatch(batch)
 	}
+
 	if err != nil ||
 		!slices.EqualFunc(got, want, func(a, b recordbatch.Record) bool {
 			return a.Offset == b.Offset && sameRecord(&a, &b)
@@ -341,6 +368,7 @@ func fixBatchChecksums(file []byte) []byte {
 		if !ok {
 			return file
 		}
+
 		if info, err := recordbatch.ParseStoredHeader(rest[:size]); err == nil {
 			recordbatch.SetProducer(rest[:size], recordbatch.Producer{
 				ID:       info.ProducerID,
@@ -348,6 +376,7 @@ func fixBatchChecksums(file []byte) []byte {
 				Sequence: info.BaseSequence,
 			})
 		}
+
 		rest = rest[size:]
 	}
 }
@@ -362,12 +391,14 @@ func fixBatchHeaders(file []byte, next int64) []byte {
 		if size < recordbatch.HeaderBytes || size > len(rest) {
 			return file
 		}
+
 		b := rest[:size]
 		rest = rest[size:]
 		info, err := recordbatch.ParseHeader(b)
 		if err != nil {
 			return file
 		}
+
 		recordbatch.SetBase(b, next, 0)
 		recordbatch.SetProducer(b, recordbatch.Producer{
 			ID:       info.ProducerID,
@@ -386,6 +417,7 @@ func FuzzFolder(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	f.Add(segment, int64(len(segment)), int64(0), int64(2), true)
 	f.Add(segment, int64(len(segment)), int64(1), int64(3), true)
 	f.Add(segment[:20], int64(20), int64(0), int64(2), false)
@@ -394,20 +426,24 @@ func FuzzFolder(f *testing.F) {
 		m := exampleManifest()
 		m.Topics = m.Topics[1:]
 		m.Version = 1
+
 		sum := strings.Repeat("00", 32)
 		if rightSum {
 			sum = sha256Hex(segment)
 		}
+
 		name := segmentName(9, 0, start, "")
 		m.Topics[0].Partitions[0] = Partition{
 			Start:    start,
 			End:      end,
 			Segments: []Segment{{name, start, end, size, sum, 0}},
 		}
+
 		b, err := m.encode()
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for file, content := range map[string][]byte{
 			manifestName: b,
 			"topic-9/00000-00000000000000000000.batches": segment,
@@ -419,6 +455,7 @@ func FuzzFolder(f *testing.F) {
 				t.Fatal(err)
 			}
 		}
+
 		got, problems, err := Verify(t.Context(), dir, nil)
 		if err != nil && !errors.Is(err, ErrDamaged) {
 			t.Errorf("Verify() = %v, want nil or ErrDamaged", err)

@@ -57,6 +57,7 @@ func (w *compactionWatcher) checkCompactionProgress(progress *multiraftv1.Compac
 	if w.isFullCopy && !w.hasCheckedProgress {
 		w.compactedEndAtCopyStart = progress.GetCleanEnd()
 	}
+
 	w.hasCheckedProgress = true
 	w.restoreEndOffsetMin = max(w.restoreEndOffsetMin, progress.GetHorizon())
 	if progress.GetPurgedEnd() > max(offset, w.compactedEndAtCopyStart) || w.copyIsTooLarge && progress != nil {
@@ -95,6 +96,7 @@ func (p *Partition) partitionCopyByNumber(number int64) *Partition {
 	if number == p.Generation {
 		return p
 	}
+
 	i, ok := slices.BinarySearchFunc(p.EarlierGenerations, number, func(g Partition, number int64) int {
 		return cmp.Compare(g.Generation, number)
 	})
@@ -159,9 +161,11 @@ func (p *Partition) validateAllCopies(t *Topic, hasRestorePoints bool) error {
 			return corruptBackupError(manifestName,
 				"partition %s/%d: generation %d is out of order or not allowed here", t.Name, p.Partition, g.Generation)
 		}
+
 		if err := cmp.Or(g.validate(t, hasRestorePoints), g.checkCompactionFields(t)); err != nil {
 			return err
 		}
+
 		if inSegments := g.countMissingOffsets(g.Start, g.End); g.Gaps != inSegments {
 			return corruptBackupError(manifestName,
 				"partition %s/%d is listed with %d offsets without a record, but its segments have %d",
@@ -177,6 +181,7 @@ func (p *Partition) checkCompactionFields(t *Topic) error {
 		return corruptBackupError(manifestName, "partition %s/%d: trailing_gap (%d) is invalid for the end offset %d",
 			t.Name, p.Partition, p.TrailingGap, p.End)
 	}
+
 	if p.Gaps < 0 || p.Gaps > p.End-p.Start || p.Horizon < 0 || p.Horizon > p.End || p.FullCopyBytes < 0 {
 		return corruptBackupError(manifestName,
 			"partition %s/%d: gaps (%d), horizon (%d) or full_copy_bytes (%d) is invalid for the offsets %d to %d",

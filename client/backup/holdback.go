@@ -51,6 +51,7 @@ func (h *Holdback) Warnings() []string {
 		}
 		partitions = append(partitions, text)
 	}
+
 	warnings := []string{"open transactions kept these records out of the backup: " + formatTruncatedList(partitions)}
 
 	if len(h.Groups) > 0 && !h.CompleteAt.IsZero() {

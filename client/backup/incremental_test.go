@@ -18,6 +18,7 @@ func TestIncrementalAddsOnlyNewRecords(t *testing.T) {
 	dir := newBackupDir(t)
 	_, err := r.backupIncremental(dir) // creates the first backup, because none exists
 	r.must(err)
+
 	first := mustVerify(t, dir)
 	old := readAllFiles(t, dir)
 	r.appendBatches("a", 0, 4)
@@ -25,25 +26,30 @@ func TestIncrementalAddsOnlyNewRecords(t *testing.T) {
 	r.cluster.CreateTopic("c", 1)
 	r.appendBatches("c", 0, 9)
 	r.cluster.Truncate("a", 0) // simulate retention; the backup must keep the deleted records
+
 	res, err := r.backupIncremental(dir)
 	r.must(err)
 	if res.Added[1].Records != 6 || res.Added[2].Records != 0 || res.Added[3].Records != 9 || len(res.Notes) > 0 {
 		t.Errorf("incremental Backup() = %+v, want 6, 0 and 9 records added to topics 1 to 3 and no notes", res)
 	}
+
 	m := mustVerify(t, dir)
 	if m.ID != first.ID || len(m.Topics) != 3 || m.Topics[0].Partitions[0].Start != 0 ||
 		m.Topics[0].Partitions[0].End != 317 {
 		t.Errorf("manifest = %+v, want ID %v, 3 topics and offsets [0, 317) in a/0", m, first.ID)
 	}
+
 	now := readAllFiles(t, dir)
 	for name, content := range old {
 		if name != "/"+manifestName && now[name] != content {
 			t.Errorf("incremental backup modified %s, want it unchanged", name)
 		}
 	}
+
 	if len(now) != len(old)+3 {
 		t.Errorf("backup has %d files after an incremental run, want the previous %d plus 3", len(now), len(old))
 	}
+
 	to := newFixture(t)
 	to.mustRestore(dir)
 	to.wantSameRecords("a", 1, r, "a")
@@ -62,6 +68,7 @@ func TestIncrementalFailureKeepsOldBackup(t *testing.T) {
 		before := readAllFiles(t, dir)
 		r.appendBatches("a", 0, 4)
 		r.appendBatches("a", 1, 4)
+
 		reads := 0
 		r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
 			if c.Read && c.Partition == 2 {
@@ -73,12 +80,14 @@ func TestIncrementalFailureKeepsOldBackup(t *testing.T) {
 			}
 			return clienttest.None
 		})
+
 		_, err := Backup(r.ctx(), r.client, Options{
 			Dir:         dir,
 			Incremental: true,
 			Topics:      []string{"a", "b"},
 			Timeout:     10 * time.Second,
 		})
+
 		wantError(t, err, client.UnknownTopic)
 		if now := readAllFiles(t, dir); !reflect.DeepEqual(before, now) {
 			t.Errorf("failed backup modified the directory (%d files before, %d after), want it unchanged",
@@ -99,6 +108,7 @@ func TestBackupSkipsTopicsDeletedMidRun(t *testing.T) {
 		r.cluster.CreateTopic("c", 4)
 		r.appendBatches("c", 0, 1)
 		r.appendBatches("c", 1, 1)
+
 		deleting := false
 		r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
 			// Delete topics a and c when the backup reaches partition 3, after it has copied other
@@ -110,11 +120,13 @@ func TestBackupSkipsTopicsDeletedMidRun(t *testing.T) {
 					r.cluster.DeleteTopic("c")
 				}()
 			}
+
 			if c.Read && c.Partition >= 2 {
 				return clienttest.NoLeader
 			}
 			return clienttest.None
 		})
+
 		res, err := r.backupIncremental(dir)
 		r.must(err)
 		if len(res.Added) != 1 || len(res.Notes) != 1 ||
@@ -122,9 +134,11 @@ func TestBackupSkipsTopicsDeletedMidRun(t *testing.T) {
 			t.Errorf("Backup() = %+v, want 1 topic in Added and one note that the deleted topics a and c were skipped",
 				res)
 		}
+
 		if m := mustVerify(t, dir); len(m.Topics) != 2 || m.Topics[0].Records() != 353 {
 			t.Errorf("manifest topics = %+v, want 2, the first still with 353 records", m.Topics)
 		}
+
 		now := readAllFiles(t, dir)
 		want["/"+manifestName] = now["/"+manifestName]
 		if !reflect.DeepEqual(want, now) {
@@ -146,6 +160,7 @@ func TestBackupNeverSkipsExistingTopic(t *testing.T) {
 			}
 			return clienttest.None
 		})
+
 		_, err := Backup(r.ctx(), r.client, Options{Dir: dir})
 		wantError(t, err, client.UnknownTopic)
 		wantNotExist(t, dir)
@@ -160,6 +175,7 @@ func TestIncrementalOverwritesLeftoverFiles(t *testing.T) {
 	for _, name := range []string{segmentName(2, 0, 15, ""), partialManifestName} {
 		r.must(os.WriteFile(filepath.Join(dir, name), []byte(strings.Repeat("x", 10000)), 0o600))
 	}
+
 	mustVerify(t, dir) // leftover files are not part of the backup
 	_, err := r.backupIncremental(dir)
 	r.must(err)
@@ -200,6 +216,7 @@ func TestIncrementalRejectsIncompatibleBackup(t *testing.T) {
 			dir := newBackupDir(t)
 			r.mustBackUp(dir)
 			tt.change(r, dir)
+
 			before := readAllFiles(t, dir)
 			_, err := r.backupIncremental(dir)
 			if tt.want != nil {
@@ -207,6 +224,7 @@ func TestIncrementalRejectsIncompatibleBackup(t *testing.T) {
 			} else if err == nil || !strings.HasPrefix(err.Error(), tt.wantText) {
 				t.Errorf("incremental Backup() = %v, want an error that starts with %q", err, tt.wantText)
 			}
+
 			if err == nil || !reflect.DeepEqual(before, readAllFiles(t, dir)) {
 				t.Errorf("incremental Backup() = %v, want an error and an unchanged directory", err)
 			}
@@ -219,6 +237,7 @@ func TestIncrementalKeepsDeletedTopic(t *testing.T) {
 	dir := newBackupDir(t)
 	r.mustBackUp(dir)
 	r.cluster.DeleteTopic("a")
+
 	res, err := r.backupIncremental(dir)
 	r.must(err)
 	if len(res.Notes) != 1 ||

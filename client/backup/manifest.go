@@ -176,12 +176,14 @@ func (m *Manifest) requiredFormatVersion() int {
 	if m.Access != nil || len(m.Points)+len(m.Unused) > 0 {
 		return 4
 	}
+
 	version := 1
 	for i := range m.Topics {
 		t := &m.Topics[i]
 		if len(t.Settings) > 0 {
 			version = max(version, 2)
 		}
+
 		for j := range t.Partitions {
 			if t.Partitions[j].Compressed {
 				version = max(version, 2)
@@ -191,6 +193,7 @@ func (m *Manifest) requiredFormatVersion() int {
 			}
 		}
 	}
+
 	return version
 }
 
@@ -269,12 +272,14 @@ func (m *Manifest) encode() ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("backup: encode manifest: %w", err)
 	}
+
 	sum := sha256.Sum256(b)
 	m.Checksum = hex.EncodeToString(sum[:])
 	b, err = json.MarshalIndent(m, "", " ")
 	if err != nil {
 		return nil, fmt.Errorf("backup: encode manifest: %w", err)
 	}
+
 	b = append(b, '\n')
 	if len(b) > manifestBytesMax {
 		return nil, fmt.Errorf("backup: the manifest would be %d bytes, which exceeds the limit of %d bytes; "+
@@ -294,6 +299,7 @@ func decodeManifest(b []byte) (*Manifest, error) {
 		return nil, corruptBackupError(manifestName,
 			"too many JSON objects: found %d, which is impossible for a valid manifest of %d bytes", n, len(b))
 	}
+
 	var version struct {
 		Format  string `json:"format"`
 		Version int    `json:"version"`
@@ -301,11 +307,13 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	if err := json.Unmarshal(b, &version); err != nil {
 		return nil, corruptBackupError(manifestName, "%v", err)
 	}
+
 	if version.Format == formatName && version.Version > latestFormatVersion {
 		return nil, fmt.Errorf(
 			"%w: the backup has version %d, and the highest supported version is %d; use a newer mrctl",
 			ErrNewer, version.Version, latestFormatVersion)
 	}
+
 	var m Manifest
 	if err := json.Unmarshal(b, &m); err != nil {
 		return nil, corruptBackupError(manifestName, "%v", err)
@@ -313,6 +321,7 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	if err := m.validate(); err != nil {
 		return nil, err
 	}
+
 	claimed := m.Checksum
 	canonical, err := m.encode()
 	if err != nil {
@@ -353,12 +362,14 @@ func (m *Manifest) validate() error {
 	case !clusterIDPattern.MatchString(m.Cluster):
 		return corruptBackupError(manifestName, "cluster_id %.80q is not a valid cluster ID", m.Cluster)
 	}
+
 	points := len(m.Points) > 0
 	if err := checkTopics(m.Topics, points, func(p *Partition, t *Topic) error {
 		return p.validateAllCopies(t, points)
 	}); err != nil {
 		return err
 	}
+
 	if err := m.Access.validate(); err != nil {
 		return err
 	}
@@ -381,6 +392,7 @@ func checkTopics(topics []Topic, allowDuplicates bool, check func(*Partition, *T
 			return corruptBackupError(manifestName, "topics are not sorted by ID: topic ID %d follows topic ID %d",
 				t.ID, last)
 		}
+
 		names[t.Name] = true
 		last = t.ID
 		if err := t.validate(check); err != nil {
@@ -400,6 +412,7 @@ func (t *Topic) validate(check func(*Partition, *Topic) error) error {
 	case t.RetentionMillis < 0 || t.RetentionBytes < 0:
 		return corruptBackupError(manifestName, "topic %s has a negative retention time or size", t.Name)
 	}
+
 	for i := range t.Partitions {
 		if p := &t.Partitions[i]; int(p.Partition) != i {
 			return corruptBackupError(manifestName,
@@ -409,6 +422,7 @@ func (t *Topic) validate(check func(*Partition, *Topic) error) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -424,16 +438,19 @@ func (p *Partition) validate(t *Topic, hasRestorePoints bool) error {
 				"partition %s/%d: a segment has the invalid offset range %d to %d; "+
 					"expected a non-empty range that starts at offset %d", t.Name, p.Partition, s.Start, s.End, next)
 		}
+
 		if !s.hasValidName(t.ID, p.Partition) {
 			return corruptBackupError(manifestName,
 				"partition %s/%d: %.100q is not a valid file name for the segment at offset %d",
 				t.Name, p.Partition, s.File, s.Start)
 		}
+
 		if s.Bytes < 1 || !sha256Pattern.MatchString(s.SHA256) {
 			return corruptBackupError(manifestName,
 				"partition %s/%d: the segment at offset %d has an invalid size (%d bytes) or sha256 (%.80q)",
 				t.Name, p.Partition, s.Start, s.Bytes, s.SHA256)
 		}
+
 		if s.Gaps < 0 || s.Gaps >= s.End-s.Start {
 			return corruptBackupError(manifestName,
 				"partition %s/%d: the segment with the offsets %d to %d cannot have %d offsets without a record",
@@ -441,6 +458,7 @@ func (p *Partition) validate(t *Topic, hasRestorePoints bool) error {
 		}
 		next = s.End
 	}
+
 	if p.Start < 0 || p.End < next || p.End > next && !hasRestorePoints {
 		return corruptBackupError(manifestName,
 			"the manifest lists partition %s/%d with offsets %d to %d, but its segment files end at offset %d",
@@ -482,6 +500,7 @@ func (m *Manifest) selectTopics(names []string) ([]*Topic, error) {
 		}
 		return chosen, nil
 	}
+
 	for _, name := range dedupeNames(names) {
 		t, ok := m.topicByName(name)
 		if !ok {
@@ -490,6 +509,7 @@ func (m *Manifest) selectTopics(names []string) ([]*Topic, error) {
 		}
 		chosen = append(chosen, t)
 	}
+
 	return chosen, nil
 }
 

@@ -39,11 +39,14 @@ func (m *inMemoryBackupLocation) Put(ctx context.Context, name string, content i
 	if err != nil {
 		return err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.shouldFail("put", name) {
 		return errObjectStoreDown
 	}
+
 	m.files[name] = b
 	if m.failPutAfterStoring {
 		return errObjectStoreDown
@@ -54,9 +57,11 @@ func (m *inMemoryBackupLocation) Put(ctx context.Context, name string, content i
 func (m *inMemoryBackupLocation) Get(_ context.Context, name string) (io.ReadCloser, int64, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.shouldFail("get", name) {
 		return nil, 0, errObjectStoreDown
 	}
+
 	b, ok := m.files[name]
 	if !ok {
 		return nil, 0, fs.ErrNotExist
@@ -77,9 +82,11 @@ func (m *inMemoryBackupLocation) Remove(_ context.Context, name string) error {
 func (m *inMemoryBackupLocation) List(context.Context) (all []File, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.shouldFail("list", "") {
 		return nil, errObjectStoreDown
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(m.files)) {
 		modified := time.Now()
 		if m.fileAge != nil {
@@ -87,6 +94,7 @@ func (m *inMemoryBackupLocation) List(context.Context) (all []File, err error) {
 		}
 		all = append(all, File{name, modified})
 	}
+
 	return all, nil
 }
 

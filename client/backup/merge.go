@@ -26,6 +26,7 @@ func countSegmentsToMerge(segments []Segment) int {
 		}
 		bytes, n = bytes+s.Bytes, n+1
 	}
+
 	if n < minSegmentsToMerge {
 		return 0
 	}
@@ -38,11 +39,13 @@ func (b *backupRun) mergeSegments(ctx context.Context, m *Manifest) error {
 	if !b.hasRestorePoints {
 		return nil
 	}
+
 	type job struct {
 		topic *Topic
 		part  *Partition
 	}
 	var todo []job
+
 	for i := range m.Topics {
 		t := &m.Topics[i]
 		for j := range t.Partitions {
@@ -51,6 +54,7 @@ func (b *backupRun) mergeSegments(ctx context.Context, m *Manifest) error {
 			}
 		}
 	}
+
 	b.progress.startPhase("merging small segments", 0, len(todo))
 	errs := make([]error, len(todo))
 	joined := make([][]Segment, len(todo))
@@ -65,18 +69,21 @@ func (b *backupRun) mergeSegments(ctx context.Context, m *Manifest) error {
 	if err != nil {
 		return fmt.Errorf("backup: %w", err)
 	}
+
 	for i, job := range todo {
 		if errs[i] != nil {
 			b.addWarning("cannot merge the backup segment files of partition %s/%d: %v",
 				job.topic.Name, job.part.Partition, errs[i])
 			continue
 		}
+
 		kept := len(job.part.Segments) - countSegmentsToMerge(job.part.Segments)
 		for _, s := range job.part.Segments[kept:] {
 			m.Unused = append(m.Unused, Unused{File: s.File, Since: m.Began})
 		}
 		job.part.Segments = append(slices.Clone(job.part.Segments[:kept]), joined[i]...)
 	}
+
 	return nil
 }
 
@@ -88,6 +95,7 @@ func (b *backupRun) mergeNewestSegments(ctx context.Context, t *Topic, p *Partit
 	last.Segments = p.Segments[len(p.Segments)-countSegmentsToMerge(p.Segments):]
 	last.Start = last.Segments[0].Start
 	last.End = last.Segments[len(last.Segments)-1].End
+
 	src := &partitionReader{
 		backupLocation: b.destination.Place,
 		topic:          t,
@@ -95,6 +103,7 @@ func (b *backupRun) mergeNewestSegments(ctx context.Context, t *Topic, p *Partit
 		progress:       &Progress{},
 		nextOffset:     last.Start,
 	}
+
 	w := newPartitionWriter(b.destination, t.ID, p.Partition, b.destination.segmentFileSuffix)
 	w.nextOffset = last.Start
 	for {

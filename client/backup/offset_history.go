@@ -84,6 +84,7 @@ func (h *offsetHistory) advance(current offsetCheckpoint) (usable offsetCheckpoi
 		blockedAt[p.key()] = p.End
 		blockedTopics[p.TopicID] = true
 	}
+
 	isMissing := func(p BlockedPartition) bool {
 		end, ok := blockedAt[p.key()]
 		return ok && end < p.HighWatermark
@@ -114,6 +115,7 @@ func (h *offsetHistory) advance(current offsetCheckpoint) (usable offsetCheckpoi
 			kept = []offsetCheckpoint{c}
 		}
 	}
+
 	h.Checkpoints = kept
 
 	return usable
@@ -225,6 +227,7 @@ func (b *backupRun) storeHistory(ctx context.Context, m *Manifest) error {
 	if err != nil {
 		return err
 	}
+
 	content, err := b.history.encode()
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", historyName(m), err)

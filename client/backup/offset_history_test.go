@@ -74,12 +74,14 @@ func FuzzHistory(f *testing.F) {
 		if err != nil {
 			return
 		}
+
 		h.Holdback.Warnings()
 
 		first, err := h.encode()
 		if err != nil {
 			return // package time parses some time zones that it cannot format
 		}
+
 		decoded, decodeErr := decodeHistory(first)
 		second, err := decoded.encode()
 		if decodeErr != nil || err != nil || !bytes.Equal(first, second) {

@@ -53,6 +53,7 @@ func (m *Manifest) ConsumerGroups() (names []string) {
 			}
 		}
 	}
+
 	slices.Sort(names)
 	return slices.Compact(names)
 }
@@ -78,18 +79,22 @@ func (b *backupRun) readCommittedOffsets(ctx context.Context) error {
 	if b.options.NoConsumers {
 		return nil
 	}
+
 	if b.clusterVersion < consumerGroupsMinClusterVersion {
 		b.addWarning("committed offsets were not backed up: consumer groups require cluster version %d or later",
 			consumerGroupsMinClusterVersion)
 		return nil
 	}
+
 	b.progress.startPhase("reading consumer groups", 0, 0)
 	callCtx, cancel := withTimeout(ctx, b.options.Timeout)
 	defer cancel()
+
 	groups, err := b.client.ListConsumerGroups(callCtx)
 	if err != nil {
 		return fmt.Errorf("backup: %w; use --no-consumers to back up without committed offsets", err)
 	}
+
 	b.progress.progressEventCount.Add(1)
 	responses := make([]*multiraftv1.DescribeConsumerGroupResponse, len(groups))
 	err = forEachParallel(ctx, concurrentPartitionsMax, len(groups), func(ctx context.Context, i int) (err error) {
@@ -105,6 +110,7 @@ func (b *backupRun) readCommittedOffsets(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("backup: %w", err)
 	}
+
 	b.committedOffsets.offsetsByPartition = map[topicPartition][]Position{}
 	for _, a := range responses {
 		b.committedOffsets.add(a)
@@ -135,6 +141,7 @@ func (p *committedOffsetSnapshot) clampedOffsets(t *Topic, copied *Partition) []
 		was := at.Offset
 		at.Offset = min(max(was, copied.Start), copied.End)
 		text := describeMovedOffset(at.Group, t, copied.Partition, was, at.Offset)
+
 		switch {
 		case was > copied.End+copied.TrailingGap:
 			p.offsetPastEndWarnings = append(p.offsetPastEndWarnings, text)

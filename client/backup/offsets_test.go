@@ -62,6 +62,7 @@ func backUpWithCommittedOffsets(t *testing.T) (from *fixture, dir string) {
 		Positions: []*multiraftv1.ConsumerPosition{
 			{Topic: "b", TopicId: 2, Committed: new(int64(15)), CommittedTimeMs: 5, Metadata: "by h"}},
 	})
+
 	dir = newBackupDir(t)
 	from.mustBackUp(dir)
 	return from, dir
@@ -74,6 +75,7 @@ func TestCommittedOffsetsAreRestored(t *testing.T) {
 		m.Topics[1].Partitions[0].Positions[1].CommittedMillis != 5 {
 		t.Errorf("manifest = %+v, want version 3, consumer groups g and h, and CommittedMillis 5 for h", m)
 	}
+
 	to := newFixture(t)
 	for range 2 { // the second restore must change nothing
 		for _, r := range to.mustRestore(dir) {
@@ -82,12 +84,15 @@ func TestCommittedOffsetsAreRestored(t *testing.T) {
 				t.Errorf("Restore() = %+v, want consumer groups restored, none skipped and no renumbering", r)
 			}
 		}
+
 		for p := range 3 {
 			to.wantSameRecords("a", p, from, "a")
 		}
+
 		to.wantCommitted("g", "a/0=100", "a/2=40", "b/0=3")
 		to.wantCommitted("h", "b/0=15")
 	}
+
 	desc, err := to.client.Describe(to.ctx(), "a", true)
 	to.must(err)
 	if p := desc.GetPartitions()[2]; p.GetLogStart() != 40 || p.GetHighWatermark() != 40 {
@@ -115,12 +120,14 @@ func TestRestoreSkipsConsumerGroupsInUse(t *testing.T) {
 		Group:   "h",
 		Members: []*multiraftv1.ConsumerGroupMember{{MemberId: "m"}},
 	})
+
 	left := map[string]string{}
 	for _, r := range to.mustRestore(dir) {
 		for _, g := range r.Groups {
 			left[g.Name] = g.Left
 		}
 	}
+
 	want := map[string]string{
 		"g": "the consumer group already has committed offsets that differ from the backup",
 		"h": "the consumer group has active members",
@@ -128,6 +135,7 @@ func TestRestoreSkipsConsumerGroupsInUse(t *testing.T) {
 	if !reflect.DeepEqual(left, want) {
 		t.Errorf("Restore() skipped consumer groups %v, want %v", left, want)
 	}
+
 	to.wantCommitted("g", "other/0=0")
 	to.wantCommitted("h")
 }
@@ -147,11 +155,13 @@ func TestRestoreCanSkipCommittedOffsets(t *testing.T) {
 		Renumber: true,
 		Timeout:  10 * time.Second,
 	})
+
 	earlier.must(err)
 	if !strings.Contains(restored[0].Groups[0].Left, "upgraded to cluster version 4") {
 		t.Errorf("Restore() to an old cluster = %+v, want the consumer group skipped for lack of cluster version 4",
 			restored[0])
 	}
+
 	from.cluster.SetPlainOnly(true)
 	res, err := Backup(from.ctx(), from.client, Options{Dir: newBackupDir(t)})
 	from.must(err)
@@ -160,6 +170,7 @@ func TestRestoreCanSkipCommittedOffsets(t *testing.T) {
 		t.Errorf("Backup() of an old cluster = format version %d, notes %q, want version 1 and one note about "+
 			"cluster version 4", res.Manifest.Version, res.Notes)
 	}
+
 	from.cluster.SetPlainOnly(false)
 	res, err = Backup(from.ctx(), from.client, Options{Dir: newBackupDir(t), NoConsumers: true})
 	from.must(err)
@@ -177,6 +188,7 @@ func TestRenumberingShiftsCommittedOffsets(t *testing.T) {
 		to.must(err)
 		to.wantCommitted("g", "a/0=98", "a/2=0", "b/0=3")
 	}
+
 	// After a restore with Renumber, restoring again without it must fail.
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
 	wantError(t, err, ErrOffsets, "--renumber", "partition 0 starts at offset 0, but offset 2 was requested")
@@ -187,12 +199,14 @@ func TestOffsetsClampedToBackupRange(t *testing.T) {
 	r.cluster.Truncate("a", 0)
 	r.commitOffset("ahead", "a", 0, 1000)
 	r.commitOffset("behind", "a", 0, 0)
+
 	dir := newBackupDir(t)
 	res := r.mustBackUp(dir)
 	if len(res.Notes) != 2 || !strings.Contains(res.Notes[0], "ahead in partition a/0 (offset 1000 stored as 313)") ||
 		!strings.Contains(res.Notes[1], "behind in partition a/0 (offset 0 stored as 1)") {
 		t.Errorf("Backup() notes = %q, want two: committed offset 1000 stored as 313, and 0 stored as 1", res.Notes)
 	}
+
 	to := newFixture(t)
 	to.mustRestore(dir)
 	to.wantCommitted("ahead", "a/0=313")
@@ -209,12 +223,14 @@ func TestIncrementalBackupUpdatesOffsets(t *testing.T) {
 	r.appendBatches("b", 0, 10)
 	r.commitOffset("g", "a", 0, 320)
 	r.commitOffset("g", "b", 0, 25)
+
 	res, err := Backup(r.ctx(), r.client, Options{Dir: dir, Topics: []string{"a"}, Incremental: true})
 	r.must(err)
 	r.cluster.DeleteTopic("a")
 	if len(res.Notes) != 0 {
 		t.Errorf("incremental Backup() notes = %q, want none", res.Notes)
 	}
+
 	// Check the backed-up committed offsets of topics "a" and "b" twice:
 	//
 	//  1. After the backup above. It selected only "a", so only the offset in "a" has changed.

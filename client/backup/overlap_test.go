@@ -51,10 +51,12 @@ func TestOneOfTwoConcurrentBackupsFails(t *testing.T) {
 				})
 				return err
 			}
+
 			if c.existing {
 				r.must(run(store))
 				r.appendBatches("a", 0, 2)
 			}
+
 			wantError(t, run(&concurrentBackupLocation{store, sync.OnceFunc(func() { r.must(run(store)) })}),
 				ErrChanged)
 			mustVerifyLocation(t, store)
@@ -82,6 +84,7 @@ func TestFailedBackupKeepsOtherBackupsFiles(t *testing.T) {
 			t.Errorf("concurrent Backup(missing topic) = %v, want an error other than ErrNotEmpty", err)
 		}
 	}
+
 	r.backupWithRestorePoints(&concurrentBackupLocation{store, sync.OnceFunc(other)}, 3)
 	mustVerifyLocation(t, store)
 }

@@ -10,6 +10,7 @@ import (
 func forEachParallel(ctx context.Context, concurrency, n int, f func(ctx context.Context, i int) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	next := make(chan int)
 	var wg sync.WaitGroup
 	for range min(concurrency, n) {
@@ -21,6 +22,7 @@ func forEachParallel(ctx context.Context, concurrency, n int, f func(ctx context
 			}
 		})
 	}
+
 feed:
 	for i := range n {
 		select {
@@ -29,6 +31,7 @@ feed:
 			break feed
 		}
 	}
+
 	close(next)
 	wg.Wait()
 	if ctx.Err() != nil {

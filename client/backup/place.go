@@ -78,6 +78,7 @@ func readManifestBytes(ctx context.Context, p Place) ([]byte, error) {
 	case err != nil:
 		return nil, err
 	}
+
 	b, err := io.ReadAll(io.LimitReader(f, manifestBytesMax+1))
 	return b, errors.Join(err, f.Close())
 }

@@ -50,6 +50,7 @@ func (m *Manifest) checkRestorePoints() error {
 			return err
 		}
 	}
+
 	for _, u := range m.Unused {
 		if !segmentPathPattern.MatchString(u.File) {
 			return corruptBackupError(manifestName, "%.100q is not a valid segment file name", u.File)
@@ -66,17 +67,20 @@ func (m *Manifest) checkRestorePointPartition(p *Partition, t *Topic) error {
 		return corruptBackupError(manifestName, "a restore point refers to partition %s/%d, which is not in the backup",
 			t.Name, p.Partition)
 	}
+
 	all := of.Partitions[p.Partition].partitionCopyByNumber(p.Generation)
 	if all == nil || len(p.EarlierGenerations) > 0 {
 		return corruptBackupError(manifestName, "partition %s/%d: a restore point must refer to one generation that "+
 			"is in the backup, but refers to generation %d", t.Name, p.Partition, p.Generation)
 	}
+
 	if p.Start < 0 || p.End < p.Start ||
 		p.Start < p.End && (p.End > all.End || all.startOfContiguousRange(p.End) > p.Start) || len(p.Segments) > 0 {
 		return corruptBackupError(manifestName,
 			"partition %s/%d: a restore point needs offsets %d to %d, but some of those records are "+
 				"not in the backup", t.Name, p.Partition, p.Start, p.End)
 	}
+
 	return cmp.Or(p.checkCompactionFields(t), p.checkCommittedOffsets(t))
 }
 
@@ -110,6 +114,7 @@ func (p *Partition) withOffsetRange(start, end int64) Partition {
 		Horizon:       min(p.Horizon, end),
 		Generation:    p.Generation,
 	}
+
 	for _, s := range p.Segments {
 		if max(s.Start, start) < min(s.End, end) {
 			part.Segments = append(part.Segments, s)
@@ -195,6 +200,7 @@ func (m *Manifest) pruneSegments() {
 	// neededFrom holds the lowest start offset that any restore point needs, for each copy of a
 	// partition. A backup can hold several copies of a compacted partition.
 	neededFrom := map[partitionCopyID]int64{}
+
 	for _, p := range m.Points {
 		for i := range p.Topics {
 			neededTopics[p.Topics[i].ID] = true
@@ -206,6 +212,7 @@ func (m *Manifest) pruneSegments() {
 			}
 		}
 	}
+
 	for i := range m.Topics {
 		t := &m.Topics[i]
 		for j := range t.Partitions {
@@ -213,20 +220,24 @@ func (m *Manifest) pruneSegments() {
 			// Clone the slice before modifying it, because the previous manifest shares it.
 			p.EarlierGenerations = slices.Clone(p.EarlierGenerations)
 			var kept []Partition
+
 			for _, g := range p.allCopies() {
 				first, ok := neededFrom[partitionCopyID{topicPartition{t.ID, p.Partition}, g.Generation}]
 				if !ok && (g != p || !neededTopics[t.ID]) {
 					m.markSegmentsUnused(g.Segments)
 					continue
 				}
+
 				m.pruneSegmentsBefore(g, first)
 				if g != p {
 					kept = append(kept, *g)
 				}
 			}
+
 			p.EarlierGenerations = kept
 		}
 	}
+
 	m.Topics = slices.DeleteFunc(m.Topics, func(t Topic) bool { return !neededTopics[t.ID] })
 }
 
@@ -237,6 +248,7 @@ func (m *Manifest) pruneSegmentsBefore(p *Partition, offset int64) {
 	if keep < 0 {
 		keep = len(p.Segments)
 	}
+
 	m.markSegmentsUnused(p.Segments[:keep])
 	p.Segments = p.Segments[keep:]
 	if len(p.Segments) > 0 {

@@ -33,6 +33,7 @@ func (r *fixture) restoreFrom(p Place, until time.Time) (restored []Restored, no
 		Timeout: 10 * time.Second,
 		Note:    func(n string) { notes = append(notes, n) },
 	})
+
 	r.must(err)
 	return restored, notes
 }
@@ -58,14 +59,17 @@ func TestRestorePointsShareSegments(t *testing.T) {
 				i, res.Added, before, len(p.cloneFiles()))
 		}
 	}
+
 	m := mustVerifyLocation(t, p)
 	var ends []int64
 	for _, point := range m.Points {
 		ends = append(ends, point.Topics[0].Partitions[0].End)
 	}
+
 	if fmt.Sprint(ends) != "[343 353 363]" {
 		t.Errorf("end offsets of the restore points = %v, want [343 353 363]", ends)
 	}
+
 	for i, end := range ends {
 		if got := m.At(&m.Points[i]).Topics[0].Partitions[0]; got.End != end || got.Start != 0 {
 			t.Errorf("a/0 at restore point %d = %+v, want offsets [0, %d)", i, got, end)
@@ -81,31 +85,37 @@ func TestUnusedSegmentsDeletedAfterADay(t *testing.T) {
 	r.appendBatches("a", 0, 5)
 	r.appendBatches("b", 0, 5)
 	r.backupWithRestorePoints(p, 2)
+
 	first := slices.Collect(maps.Keys(p.cloneFiles()))
 	r.appendBatches("a", 0, 5)
 	r.cluster.Truncate("a", 0)
 	r.cluster.DeleteTopic("b")
 	r.backupWithRestorePoints(p, 2)
 	r.backupWithRestorePoints(p, 2) // drops the first restore point and marks its segments unused
+
 	m := mustVerifyLocation(t, p)
 	if len(m.Topics) != 1 || len(m.Unused) != 2 || m.Topics[0].Partitions[0].Start != 5 {
 		t.Fatalf("manifest has topics %+v and unused files %+v, want 1 topic from offset 5 and 2 unused files",
 			m.Topics, m.Unused)
 	}
+
 	for _, name := range first {
 		if p.cloneFiles()[name] == nil {
 			t.Errorf("backup deleted %s, want it kept for the grace period", name)
 		}
 	}
+
 	stay, gone := splitExpiredFiles(m.Unused, m.Ended.Add(unusedFileGracePeriod-time.Second))
 	if len(stay) != 2 || len(gone) != 0 {
 		t.Errorf("splitExpiredFiles() within the grace period = kept %v, expired %v, want both files kept", stay, gone)
 	}
+
 	stay, gone = splitExpiredFiles(m.Unused, m.Ended.Add(unusedFileGracePeriod))
 	if len(stay) != 0 || len(gone) != 2 {
 		t.Errorf("splitExpiredFiles() after the grace period = kept %v, expired %v, want both files expired",
 			stay, gone)
 	}
+
 	m.Unused[0].Since = m.Unused[0].Since.Add(-unusedFileGracePeriod)
 	b, err := m.encode()
 	r.must(err)
@@ -128,6 +138,7 @@ func TestRestorePointsAfterDataIsDeleted(t *testing.T) {
 	r.appendBatches("b", 0, 3)
 	r.backupWithRestorePoints(p, KeepAll)
 	r.appendBatches("a", 0, 5, 5, 5)
+
 	// Delete the two oldest batches of topic "a". The first is in the backup above, and the second
 	// was never backed up.
 	r.cluster.Truncate("a", 0)
@@ -136,16 +147,19 @@ func TestRestorePointsAfterDataIsDeleted(t *testing.T) {
 	r.cluster.CreateTopic("b", 2)
 	r.appendBatches("b", 1, 4)
 	r.backupWithRestorePoints(p, KeepAll)
+
 	m := mustVerifyLocation(t, p)
 	last := m.Latest()
 	if len(last.Topics) != 2 || last.Topics[0].Partitions[0].Start != 10 || last.Topics[1].Records() != 4 {
 		t.Errorf("topics at the latest restore point = %+v, want a from offset 10 and b with 4 records", last.Topics)
 	}
+
 	first := m.At(&m.Points[0])
 	if first.Topics[0].Records() != 5 || first.Topics[1].Records() != 3 || len(first.Topics[1].Partitions) != 1 {
 		t.Errorf("topics at the first restore point = %+v, want a with 5 records and b with 3 in 1 partition",
 			first.Topics)
 	}
+
 	to := newFixture(t)
 	to.restoreFrom(p, time.Time{})
 	to.wantSameRecords("a", 0, r, "a")
@@ -158,10 +172,12 @@ func TestRestorePointIncludesNewPartitions(t *testing.T) {
 	r.cluster.CreateTopic("a", 1)
 	r.appendBatches("a", 0, 5)
 	r.backupWithRestorePoints(p, 5)
+
 	_, _, err := r.client.AddPartitions(r.ctx(), "a", 3)
 	r.must(err)
 	r.appendBatches("a", 2, 7)
 	r.backupWithRestorePoints(p, 5)
+
 	m := mustVerifyLocation(t, p)
 	if len(m.At(&m.Points[0]).Topics[0].Partitions) != 1 || m.Latest().Topics[0].Records() != 12 ||
 		len(m.Latest().Topics[0].Partitions) != 3 {
@@ -174,10 +190,12 @@ func TestRestorePointsAddedToExistingBackup(t *testing.T) {
 	dir := newBackupDir(t)
 	r.mustBackUp(dir)
 	r.must(r.client.CommitOffsets(r.ctx(), "g", &multiraftv1.OffsetToCommit{TopicId: 2, Offset: 4}))
+
 	_, err := r.backupIncremental(dir)
 	r.must(err)
 	r.appendBatches("b", 0, 5)
 	r.backupWithRestorePoints(Folder(dir), 4)
+
 	m := mustVerify(t, dir)
 	first := m.At(&m.Points[0])
 	if len(m.Points) != 2 || first.Topics[1].Records() != 15 || m.Latest().Topics[1].Records() != 20 ||
@@ -185,6 +203,7 @@ func TestRestorePointsAddedToExistingBackup(t *testing.T) {
 		t.Errorf("restore points = %+v, want 2 with 15 and 20 records of topic b, and consumer group g in the first",
 			m.Points)
 	}
+
 	if _, err := r.backupIncremental(dir); err != nil {
 		// An incremental backup adds another restore point.
 		t.Error(err)
@@ -192,6 +211,7 @@ func TestRestorePointsAddedToExistingBackup(t *testing.T) {
 	if m := mustVerify(t, dir); len(m.Points) != 3 {
 		t.Errorf("backup has %d restore points after an incremental run, want 3", len(m.Points))
 	}
+
 	to := newFixture(t)
 	to.mustRestore(dir)
 	to.wantSameRecords("a", 0, r, "a")
@@ -218,17 +238,20 @@ func TestFailedBackupLeavesLocationIntact(t *testing.T) {
 			r.backupWithRestorePoints(p, 3)
 			r.appendBatches("a", 0, 1)
 			r.appendBatches("b", 0, 1)
+
 			before := p.cloneFiles()
 			p.failWhen = away
 			_, err := r.tryBackupWithRestorePoints(p, 3)
 			if !errors.Is(err, errObjectStoreDown) || !strings.Contains(err.Error(), "s3://memory is unchanged") {
 				t.Errorf("Backup() = %v, want errObjectStoreDown containing \"s3://memory is unchanged\"", err)
 			}
+
 			p.failWhen = nil
 			if !reflect.DeepEqual(before, p.cloneFiles()) {
 				t.Errorf("failed backup modified the files (before %v, after %v), want them unchanged",
 					slices.Sorted(maps.Keys(before)), slices.Sorted(maps.Keys(p.cloneFiles())))
 			}
+
 			r.backupWithRestorePoints(p, 3)
 			mustVerifyLocation(t, p)
 		})
@@ -244,6 +267,7 @@ func TestAmbiguousManifestWriteKeepsSegments(t *testing.T) {
 		p.failPutAfterStoring = op == "put" && name == manifestName
 		return false
 	}
+
 	_, err := r.tryBackupWithRestorePoints(p, 3)
 	wantError(t, err, errObjectStoreDown, "the new manifest may not have been stored durably")
 	p.failWhen = nil
@@ -262,12 +286,14 @@ func TestBackupRemovesOldUnfinishedBackup(t *testing.T) {
 	p.files[segmentName(1, 0, 0, "0123abcd")] = []byte("half a segment")
 	p.fileAge = func(string) time.Duration { return unusedFileGracePeriod + time.Minute }
 	r.backupWithRestorePoints(p, 3)
+
 	// Expect four files: the manifest and one segment each for partitions a/0, a/2 and b/0.
 	if m := mustVerifyLocation(t, p); len(m.Points) != 1 || len(p.cloneFiles()) != 1+3 {
 		t.Errorf(
 			"backup over an old unfinished one has files %v and %d restore points, "+
 				"want 4 files and 1 restore point", slices.Sorted(maps.Keys(p.cloneFiles())), len(m.Points))
 	}
+
 	p = newInMemoryBackupLocation()
 	p.files[unfinishedBackupFileName], p.files["letter"] = nil, []byte("dear")
 	_, err := r.tryBackupWithRestorePoints(p, 3)
@@ -282,6 +308,7 @@ func TestBackupDetectsConcurrentChange(t *testing.T) {
 	p := newInMemoryBackupLocation()
 	r.backupWithRestorePoints(p, 3)
 	r.appendBatches("a", 0, 1)
+
 	other := false
 	p.failWhen = func(op, name string) bool {
 		if op == "put" && strings.HasPrefix(name, "topic-1/") && !other {
@@ -295,6 +322,7 @@ func TestBackupDetectsConcurrentChange(t *testing.T) {
 		}
 		return false
 	}
+
 	_, err := r.tryBackupWithRestorePoints(p, 3)
 	wantError(t, err, ErrChanged)
 	mustVerifyLocation(t, p)
@@ -309,11 +337,13 @@ func TestMergeCombinesSmallSegments(t *testing.T) {
 		r.appendBatches("a", 0, 3)
 		r.backupWithRestorePoints(p, 2)
 	}
+
 	m := mustVerifyLocation(t, p)
 	if n := len(m.Topics[0].Partitions[0].Segments); n >= 2*minSegmentsToMerge || len(m.Unused) < minSegmentsToMerge {
 		t.Errorf("%d backups left %d segments and %d unused files, want fewer than %d and at least %d",
 			runs, n, len(m.Unused), 2*minSegmentsToMerge, minSegmentsToMerge)
 	}
+
 	to := newFixture(t)
 	to.restoreFrom(p, time.Time{})
 	to.wantSameRecords("a", 0, r, "a")
@@ -340,6 +370,7 @@ func TestCountSegmentsToMerge(t *testing.T) {
 			}
 			segments = append(segments, Segment{Start: int64(i), End: int64(i + 1), Bytes: n})
 		}
+
 		if got := countSegmentsToMerge(segments); got != want {
 			t.Errorf("countSegmentsToMerge(sizes %q) = %d, want %d", sizes, got, want)
 		}
@@ -354,12 +385,14 @@ func TestMergeSkipsCorruptSegment(t *testing.T) {
 		r.appendBatches("a", 0, 3)
 		r.backupWithRestorePoints(p, 2)
 	}
+
 	for name, b := range p.files { // corrupt any one segment; the order does not matter
 		if strings.HasPrefix(name, "topic-1/") {
 			b[len(b)-1] ^= 1
 			break
 		}
 	}
+
 	res := r.backupWithRestorePoints(p, 2)
 	if len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "files of partition a/0: the backup is corrupt") {
 		t.Errorf("Backup() notes = %q, want one about the corrupt files of partition a/0", res.Notes)
@@ -375,12 +408,14 @@ func TestRestorePointsKeepCommittedOffsets(t *testing.T) {
 		r.must(r.client.CommitOffsets(r.ctx(), "g", &multiraftv1.OffsetToCommit{TopicId: 1, Offset: at}))
 		r.backupWithRestorePoints(p, 5)
 	}
+
 	m := mustVerifyLocation(t, p)
 	for i, want := range []int64{3, 8} {
 		if got := m.At(&m.Points[i]).Topics[0].Partitions[0].Positions; len(got) != 1 || got[0].Offset != want {
 			t.Errorf("committed offsets at restore point %d = %+v, want only offset %d", i, got, want)
 		}
 	}
+
 	to := newFixture(t)
 	to.restoreFrom(p, time.Time{})
 	g, err := to.client.DescribeConsumerGroup(to.ctx(), "g")
@@ -413,6 +448,7 @@ func TestBackupRemovesOnlyOldOrphanedFiles(t *testing.T) {
 		}
 		return 2 * unusedFileGracePeriod
 	}
+
 	r.appendBatches("a", 0, 1)
 	r.backupWithRestorePoints(p, 3)
 	mustVerifyLocation(t, p)
@@ -428,6 +464,7 @@ func TestBackupFailsIfPartitionLostRecords(t *testing.T) {
 	r.cluster.CreateTopic("a", 1)
 	r.appendBatches("a", 0, 5)
 	r.backupWithRestorePoints(p, 3)
+
 	before := p.cloneFiles()
 	m, err := decodeManifest(p.files[manifestName])
 	r.must(err)

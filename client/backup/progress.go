@@ -107,28 +107,33 @@ func (p *Progress) startWatchdog(ctx context.Context, timeout time.Duration) (co
 	if timeout <= 0 {
 		return ctx, func() { cancel(nil) }
 	}
+
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		tick := time.NewTicker(max(timeout/watchdogChecksPerTimeout, time.Millisecond))
 		defer tick.Stop()
+
 		for last, still := p.progressEventCount.Load(), 0; still < 2*watchdogChecksPerTimeout; {
 			select {
 			case <-ctx.Done():
 				return
 			case <-tick.C:
 			}
+
 			still++
 			if now := p.progressEventCount.Load(); now != last || p.diskWaiters.Load() > 0 {
 				last, still = now, 0
 			}
 		}
+
 		err := fmt.Errorf("%w for %v", ErrStalled, 2*timeout)
 		if p.objectStoreWaiters.Load() > 0 {
 			err = fmt.Errorf("%w: the object store is not accepting data", err)
 		}
 		cancel(err)
 	}()
+
 	return ctx, func() {
 		cancel(nil)
 		<-ended

@@ -101,10 +101,12 @@ func Restore(ctx context.Context, c *client.Client, o RestoreOptions) ([]Restore
 	if err != nil {
 		return nil, err
 	}
+
 	r := &restoreRun{openedBackup: a, client: c, options: o}
 	if r.options.Note == nil {
 		r.options.Note = func(string) {}
 	}
+
 	r.warnAboutHoldback(ctx)
 	if err := r.selectStateToRestore(ctx); err != nil {
 		return nil, fmt.Errorf("restore: %w", err)
@@ -135,17 +137,21 @@ func (r *restoreRun) selectStateToRestore(ctx context.Context) error {
 		r.manifest = r.manifest.Latest()
 		return nil
 	}
+
 	view, notes, err := r.manifestAt(ctx, &r.options)
 	if err != nil {
 		return err
 	}
+
 	warnings, err := r.checkBackupCoversTime(ctx, view, r.options.Until, r.options.Topics)
 	if err != nil {
 		return err
 	}
+
 	for _, n := range append(notes, warnings...) {
 		r.options.Note(n)
 	}
+
 	r.manifest = view
 	return nil
 }
@@ -168,6 +174,7 @@ func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
 	if err := r.checkStartOffsetsSupported(ctx, topics); err != nil {
 		return nil, err
 	}
+
 	found, err := r.verifyTopics(ctx, topics)
 	if err != nil {
 		return nil, err
@@ -175,12 +182,15 @@ func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
 	if len(found.problems) > 0 {
 		return nil, fmt.Errorf("restore: nothing was restored: %w", errors.Join(found.problems...))
 	}
+
 	fitOffsetRangesToRecords(topics, found.recordSummaryByPartition)
 	if err := r.checkCompactionSupported(ctx, topics); err != nil {
 		return nil, err
 	}
+
 	ctx, stop := r.progress.startWatchdog(ctx, r.options.Timeout)
 	defer stop()
+
 	restored, err := r.createTopics(ctx, topics)
 	if err != nil {
 		return restored, cancellationCause(ctx, err)
@@ -239,6 +249,7 @@ func (r *restoreRun) unsupportedStartOffsetsError(topics []*Topic) error {
 			}
 		}
 	}
+
 	return fmt.Errorf("restore: %w: some partitions in the backup start above offset 0 (%s), "+
 		"which requires cluster version %d or later. Finish the upgrade with mrctl cluster finalize, "+
 		"or use --renumber to renumber the records from offset 0",
@@ -295,14 +306,17 @@ func (r *restoreRun) topicCreationRequestID(t *Topic) (id [client.RequestIDBytes
 func (r *restoreRun) createTopics(ctx context.Context, topics []*Topic) ([]Restored, error) {
 	callCtx, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
+
 	existing, err := r.client.ListTopics(callCtx)
 	if err != nil {
 		return nil, err
 	}
+
 	taken := map[string]bool{}
 	for _, t := range existing {
 		taken[t.GetName()] = true
 	}
+
 	order := slices.Clone(topics)
 	rank := func(t *Topic) int {
 		return 2*boolToInt(taken[r.restoredTopicName(t)]) + boolToInt(r.partitionStartOffsets(t) != nil)
@@ -311,10 +325,12 @@ func (r *restoreRun) createTopics(ctx context.Context, topics []*Topic) ([]Resto
 	r.progress.startPhase("creating topics", 0, 0)
 	var restored []Restored
 	var refused []error
+
 	for _, t := range order {
 		if len(refused) > 0 && !taken[r.restoredTopicName(t)] {
 			break
 		}
+
 		id, err := r.createTopic(ctx, t)
 		if err != nil {
 			refused = append(refused, err)
@@ -324,14 +340,17 @@ func (r *restoreRun) createTopics(ctx context.Context, topics []*Topic) ([]Resto
 				continue
 			}
 		}
+
 		restored = append(restored, Restored{Topic: t, As: r.restoredTopicName(t), ID: id})
 	}
+
 	return restored, errors.Join(refused...)
 }
 
 func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) {
 	callCtx, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
+
 	replicas := t.Replicas
 	if r.options.Replicas > 0 {
 		replicas = r.options.Replicas
@@ -340,6 +359,7 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 		return 0, fmt.Errorf("restore: topic %s: a retention of %d ms exceeds the maximum that the client supports",
 			t.Name, t.RetentionMillis)
 	}
+
 	topic := client.NewTopic{
 		Name:         r.restoredTopicName(t),
 		Partitions:   uint32(len(t.Partitions)),
@@ -349,12 +369,14 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 		FirstOffsets: r.partitionStartOffsets(t),
 		Compacting:   new(false),
 	}
+
 	// Ignore the second result, which reports whether the new partitions have leaders yet. The
 	// Producer that appends the records waits for the leaders itself.
 	id, _, err := r.client.CreateTopicOf(callCtx, r.topicCreationRequestID(t), topic)
 	if err == nil && len(topic.Settings) > 0 {
 		err = r.checkTopicConfigsApplied(callCtx, topic.Name)
 	}
+
 	r.progress.progressEventCount.Add(1)
 	switch {
 	case errors.Is(err, client.ErrFirstOffsets):
@@ -375,6 +397,7 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 	case err != nil:
 		return 0, fmt.Errorf("restore: %w", err)
 	}
+
 	return id, nil
 }
 
@@ -387,6 +410,7 @@ func (r *restoreRun) topicConfigs(t *Topic, replicas uint32) map[string]string {
 	if r.options.NoSettings {
 		return nil
 	}
+
 	set := maps.Clone(t.Settings)
 	n, err := strconv.ParseUint(set[minInsyncReplicasConfig], 10, 32)
 	if err == nil && replicas < t.Replicas && n > uint64(replicas/2+1) {

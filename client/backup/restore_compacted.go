@@ -71,9 +71,11 @@ func (r *restoreRun) checkCompactionSupported(ctx context.Context, topics []*Top
 			compacted = append(compacted, t.Name)
 		}
 	}
+
 	if len(withGaps)+len(compacted) == 0 {
 		return nil
 	}
+
 	switch version, err := r.awaitSettledClusterVersion(ctx); {
 	case err != nil || version >= compactionMinClusterVersion:
 		return err
@@ -82,6 +84,7 @@ func (r *restoreRun) checkCompactionSupported(ctx context.Context, topics []*Top
 			"%d or later. Upgrade all nodes and run mrctl cluster finalize, or select other topics with --topic",
 			ErrOffsets, formatTruncatedList(withGaps), compactionMinClusterVersion)
 	}
+
 	return fmt.Errorf("restore: %w: some topics are compacted (%s), which requires cluster version %d or later. "+
 		"Upgrade all nodes and run mrctl cluster finalize, or use --no-compaction",
 		client.UpgradeIncomplete, formatTruncatedList(compacted), compactionMinClusterVersion)
@@ -96,6 +99,7 @@ func (r *restoreRun) awaitSettledClusterVersion(ctx context.Context) (uint32, er
 		if err != nil || version != provisionalClusterVersion || time.Now().After(deadline) {
 			return version, err
 		}
+
 		select {
 		case <-time.After(clusterVersionPollInterval):
 		case <-ctx.Done():
@@ -126,11 +130,14 @@ func (r *restoreRun) turnOnCompaction(ctx context.Context, restored []Restored) 
 		if !r.willEnableCompaction(restored[i].Topic) {
 			return nil
 		}
+
 		callCtx, cancel := withTimeout(ctx, r.options.Timeout)
 		defer cancel()
+
 		if err := r.client.SetCompaction(callCtx, restored[i].As, true); err != nil {
 			return fmt.Errorf("restore: cannot turn on compaction: %w", err)
 		}
+
 		r.progress.progressEventCount.Add(1)
 		return nil
 	})

@@ -49,6 +49,7 @@ func (e *existingRecordChecker) compareWithBackup(ctx context.Context) (rest []r
 	timeout := e.restoreRun.options.Timeout
 	open, cancel := withTimeout(ctx, timeout)
 	defer cancel()
+
 	r, err := e.restoreRun.client.NewReader(open, e.restoredTopic.As, client.ReadConfig{
 		Partition:    e.partition.Partition,
 		To:           client.End(),
@@ -58,9 +59,11 @@ func (e *existingRecordChecker) compareWithBackup(ctx context.Context) (rest []r
 		return nil, err
 	}
 	defer r.Close()
+
 	if r.TopicID() != e.restoredTopic.ID {
 		return nil, errors.New("the topic was deleted and re-created during the restore")
 	}
+
 	for {
 		rec, err := r.Next(ctx)
 		if errors.Is(err, io.EOF) {
@@ -73,10 +76,12 @@ func (e *existingRecordChecker) compareWithBackup(ctx context.Context) (rest []r
 			return nil, err
 		}
 	}
+
 	e.clusterEndOffset = r.Offset()
 	if e.clusterEndOffset+e.offsetAmountToSubtract > e.partition.End {
 		return nil, e.mismatchError("the record at offset %d is past the end of the backup", e.clusterEndOffset-1)
 	}
+
 	err = e.skipBackupRecords(ctx, r, e.clusterEndOffset+e.offsetAmountToSubtract,
 		e.clusterEndOffset+e.offsetAmountToSubtract)
 	return e.backupRecordsToCompare, err
@@ -93,6 +98,7 @@ func (e *existingRecordChecker) compareRecord(ctx context.Context, r *client.Rea
 	if want := &e.backupRecordsToCompare[0]; want.Offset != at || !sameRecord(want, rec) {
 		return e.mismatchError("the record at offset %d differs from the backup", rec.Offset)
 	}
+
 	e.backupRecordsToCompare = e.backupRecordsToCompare[1:]
 	e.alreadyRestoredRecordCount = e.alreadyRestoredRecordCount + 1
 	e.restoreRun.progress.progressEventCount.Add(1)
@@ -116,9 +122,11 @@ func (e *existingRecordChecker) skipBackupRecords(ctx context.Context, r *client
 			e.backupRecordsToCompare = e.backupRecordsToCompare[1:]
 			e.alreadyRestoredRecordCount = e.alreadyRestoredRecordCount + 1
 		}
+
 		if e.backupReader.nextOffset >= readUpTo {
 			return nil
 		}
+
 		b, info, err := e.backupReader.nextBatch(ctx)
 		if errors.Is(err, io.EOF) {
 			return nil
@@ -126,6 +134,7 @@ func (e *existingRecordChecker) skipBackupRecords(ctx context.Context, r *client
 		if err != nil {
 			return err
 		}
+
 		e.isLogAppendTime = info.LogAppendTime
 		e.backupRecordsToCompare, err = decodeBatch(b)
 		if err != nil {
@@ -145,6 +154,7 @@ func sameRecord(a, b *recordbatch.Record) bool {
 		len(a.Headers) != len(b.Headers) {
 		return false
 	}
+
 	for i := range a.Headers {
 		if a.Headers[i].Key != b.Headers[i].Key || !sameBytes(a.Headers[i].Value, b.Headers[i].Value) {
 			return false

@@ -36,22 +36,27 @@ func (r *restoreRun) restoreCommittedOffsets(ctx context.Context, restored []Res
 	if r.options.NoConsumers {
 		return nil
 	}
+
 	s := &offsetRestorer{
 		restoreRun:     r,
 		restoredTopics: restored,
 		offsetsByGroup: map[string][]*multiraftv1.OffsetToCommit{},
 	}
+
 	for i := range restored {
 		s.collectOffsets(&restored[i])
 	}
+
 	groups := slices.Sorted(maps.Keys(s.offsetsByGroup))
 	if len(groups) == 0 {
 		return nil
 	}
+
 	version, err := r.clusterVersion(ctx)
 	if err != nil {
 		return err
 	}
+
 	left := make([]string, len(groups))
 	err = forEachParallel(ctx, concurrentPartitionsMax, len(groups), func(ctx context.Context, i int) (err error) {
 		if version < consumerGroupsMinClusterVersion {
@@ -60,6 +65,7 @@ func (r *restoreRun) restoreCommittedOffsets(ctx context.Context, restored []Res
 				consumerGroupsMinClusterVersion)
 			return nil
 		}
+
 		left[i], err = s.commitGroupOffsets(ctx, groups[i])
 		r.progress.progressEventCount.Add(1)
 		return err
@@ -67,6 +73,7 @@ func (r *restoreRun) restoreCommittedOffsets(ctx context.Context, restored []Res
 	if err != nil {
 		return fmt.Errorf("restore: %w", err)
 	}
+
 	for i := range restored {
 		for j := range restored[i].Groups {
 			g := &restored[i].Groups[j]
@@ -74,6 +81,7 @@ func (r *restoreRun) restoreCommittedOffsets(ctx context.Context, restored []Res
 			g.Left = left[at]
 		}
 	}
+
 	return nil
 }
 
@@ -100,6 +108,7 @@ func (s *offsetRestorer) collectOffsets(topic *Restored) {
 			})
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		topic.Groups = append(topic.Groups, RestoredGroup{Name: name})
 	}
@@ -110,6 +119,7 @@ func (s *offsetRestorer) collectOffsets(topic *Restored) {
 func (s *offsetRestorer) commitGroupOffsets(ctx context.Context, group string) (skipReason string, err error) {
 	callCtx, cancel := withTimeout(ctx, s.options.Timeout)
 	defer cancel()
+
 	existing, err := s.client.DescribeConsumerGroup(callCtx, group)
 	switch {
 	case errors.Is(err, client.UnknownConsumerGroup):
@@ -120,6 +130,7 @@ func (s *offsetRestorer) commitGroupOffsets(ctx context.Context, group string) (
 	case !s.groupOffsetsMatchBackup(existing):
 		return "the consumer group already has committed offsets that differ from the backup", nil
 	}
+
 	for chunk := range slices.Chunk(s.offsetsByGroup[group], offsetsPerCommitMax) {
 		err := s.client.CommitOffsets(callCtx, group, chunk...)
 		if errors.Is(err, client.ConsumerGroupInUse) {
@@ -129,6 +140,7 @@ func (s *offsetRestorer) commitGroupOffsets(ctx context.Context, group string) (
 			return "", err
 		}
 	}
+
 	return "", nil
 }
 
@@ -150,6 +162,7 @@ func (s *offsetRestorer) backupHasOffset(group string, p *multiraftv1.ConsumerPo
 	if !ok || int(p.GetPartition()) >= len(t.Partitions) {
 		return false
 	}
+
 	part := &t.Partitions[p.GetPartition()]
 	return slices.ContainsFunc(part.Positions, func(at Position) bool {
 		return at.Group == group && at.Offset-s.offsetAmountToSubtract(part) == p.GetCommitted() &&

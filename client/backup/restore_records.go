@@ -25,6 +25,7 @@ func (r *restoreRun) appendMissingRecords(
 		total += restored[i].Topic.Bytes()
 		partitions += len(restored[i].Topic.Partitions)
 	}
+
 	r.progress.startPhase("appending", total, partitions)
 	for i := range restored {
 		if err := r.restoreTopicRecords(ctx, &restored[i], largestRecordBytes[restored[i].Topic.ID]); err != nil {
@@ -38,6 +39,7 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 	tracker := newAckTracker(topic, r.progress)
 	open, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
+
 	p, err := r.client.NewProducer(open, topic.As, client.ProducerConfig{
 		DeliveryTimeout: r.options.Timeout,
 		KeepTimestamps:  true,
@@ -47,10 +49,12 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 	if err != nil {
 		return err
 	}
+
 	err = func() error {
 		if p.TopicID() != topic.ID {
 			return errors.New("the topic was deleted and re-created during the restore")
 		}
+
 		// Fail early if the largest record exceeds the cluster's size limit. Skip this check if the
 		// topic is restored with max.message.bytes, and let the node check the size. In that case
 		// RecordBytesMax is a limit on compressed batches, so a larger record may still fit.
@@ -60,26 +64,32 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 				"restart the nodes with --record-bytes-max %d or more, then restore again",
 				largestRecordBytes, n, largestRecordBytes)
 		}
+
 		ctx, fail := context.WithCancelCause(ctx)
 		defer fail(nil)
+
 		tracker.cancelRestore = fail
 		return forEachParallel(ctx, concurrentPartitionsMax, len(topic.Topic.Partitions),
 			func(ctx context.Context, i int) error {
 				return r.restorePartitionRecords(ctx, p, tracker, topic, &topic.Topic.Partitions[i])
 			})
 	}()
+
 	// After a failure, close the producer without waiting for unacknowledged batches. Their outcome
 	// does not matter, because a repeated restore checks which records are already stored.
 	closing, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	if err != nil {
 		cancel()
 	}
+
 	closed := p.Close(closing)
 	if ctx.Err() != nil {
 		// The restore was canceled, so report that instead of the errors that it caused.
 		return context.Cause(ctx)
 	}
+
 	// Return only the first non-nil error in this list. A failed batch also makes the appends and
 	// Close fail, so the later errors add nothing.
 	for _, err := range []error{tracker.firstError(), err, closed} {
@@ -87,6 +97,7 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 			return err
 		}
 	}
+
 	err = errors.Join(tracker.checkAllRecordsAcked(), r.checkEndOffsets(ctx, tracker))
 	if err == nil && tracker.producerChoosesOffsets && topic.Records > 0 {
 		err = r.checkOffsetGapsAreEmpty(ctx, topic)
@@ -100,10 +111,12 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 func (r *restoreRun) checkEndOffsets(ctx context.Context, tracker *ackTracker) error {
 	callCtx, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
+
 	desc, err := r.client.Describe(callCtx, tracker.restoredTopic.As, true)
 	if err != nil {
 		return err
 	}
+
 	for _, p := range desc.GetPartitions() {
 		// A partition without a leader reports a high watermark of -1, so extra records in it go
 		// unnoticed. That is acceptable: the restored records themselves are known to be correct,
@@ -114,6 +127,7 @@ func (r *restoreRun) checkEndOffsets(ctx context.Context, tracker *ackTracker) e
 				p.GetPartition(), ErrForeign, p.GetHighWatermark(), end)
 		}
 	}
+
 	return nil
 }
 
@@ -128,6 +142,7 @@ func (r *restoreRun) restorePartitionRecords(
 		if err != nil {
 			return err
 		}
+
 		tracker.startPartition(e)
 		// Merge small batches only up to half of the size limit, RecordBytesMax, which reflects the
 		// topic's max.message.bytes. A merged batch can be larger than its parts together, because
@@ -146,6 +161,7 @@ func (r *restoreRun) restorePartitionRecords(
 				return err
 			},
 		}
+
 		if len(rest) > 0 {
 			b, err := encodeRecords(rest, e.isLogAppendTime)
 			if err != nil {
@@ -155,6 +171,7 @@ func (r *restoreRun) restorePartitionRecords(
 				return err
 			}
 		}
+
 		return merger.mergeAll(ctx, src)
 	}()
 	return closePartitionReader(src, err)
@@ -183,6 +200,7 @@ func (merger *batchMerger) mergeAll(ctx context.Context, src *partitionReader) e
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
+
 		b, info, err := src.nextBatch(ctx)
 		if errors.Is(err, io.EOF) {
 			return merger.flush()
@@ -190,6 +208,7 @@ func (merger *batchMerger) mergeAll(ctx context.Context, src *partitionReader) e
 		if err != nil {
 			return err
 		}
+
 		staysUnchanged := info.Compression != 0 || info.LogAppendTime
 		if staysUnchanged || merger.pendingBytes+len(b) > merger.bytesMax ||
 			info.EndOffset()-merger.pendingBaseOffset > math.MaxInt32 {
@@ -197,9 +216,11 @@ func (merger *batchMerger) mergeAll(ctx context.Context, src *partitionReader) e
 				return err
 			}
 		}
+
 		if len(merger.pendingBatches) == 0 {
 			merger.pendingBaseOffset = info.BaseOffset
 		}
+
 		merger.pendingBatches = append(merger.pendingBatches, b)
 		merger.pendingBytes = merger.pendingBytes + len(b)
 		if staysUnchanged {
@@ -220,6 +241,7 @@ func (merger *batchMerger) flush() error {
 	case 1:
 		return merger.emitMergedBatch(waiting[0])
 	}
+
 	var records []recordbatch.Record
 	for _, b := range waiting {
 		rs, err := recordbatch.Decode(b)
@@ -228,6 +250,7 @@ func (merger *batchMerger) flush() error {
 		}
 		records = append(records, rs...)
 	}
+
 	joined, err := recordbatch.EncodeWithOffsets(nil, recordbatch.None, records)
 	if err != nil {
 		return err
@@ -272,6 +295,7 @@ func newAckTracker(topic *Restored, progress *Progress) *ackTracker {
 func (tracker *ackTracker) startPartition(e *existingRecordChecker) {
 	tracker.mu.Lock()
 	defer tracker.mu.Unlock()
+
 	partition := e.partition.Partition
 	offsetShift := e.offsetAmountToSubtract
 	tracker.expectedNextOffsets[partition] = e.clusterEndOffset
@@ -290,6 +314,7 @@ func (tracker *ackTracker) startPartition(e *existingRecordChecker) {
 func (tracker *ackTracker) onAck(a client.Ack) {
 	tracker.mu.Lock()
 	defer tracker.mu.Unlock()
+
 	want := tracker.expectedNextOffsets[a.Partition]
 	switch {
 	case tracker.err != nil:
@@ -307,10 +332,12 @@ func (tracker *ackTracker) onAck(a client.Ack) {
 			"%d; stop other producers, delete the topic and restore again",
 			a.Partition, ErrForeign, want, a.Receipt.Offset)
 	}
+
 	if tracker.err != nil {
 		tracker.cancelRestore(tracker.err)
 		return
 	}
+
 	tracker.expectedNextOffsets[a.Partition] = a.Receipt.Offset + int64(a.Records)
 	tracker.unackedCountByPartition[a.Partition] -= int64(a.Records)
 	tracker.restoredTopic.Records += int64(a.Records)
@@ -330,12 +357,14 @@ func (tracker *ackTracker) firstError() error {
 func (tracker *ackTracker) checkAllRecordsAcked() error {
 	tracker.mu.Lock()
 	defer tracker.mu.Unlock()
+
 	for p, n := range tracker.unackedCountByPartition {
 		if n != 0 {
 			return fmt.Errorf("the restored partition %d should end at offset %d, but %d records were not acknowledged",
 				p, tracker.expectedEndOffsets[p], n)
 		}
 	}
+
 	return nil
 }
 
@@ -350,6 +379,7 @@ func toStandardSnappy(b []byte) ([]byte, error) {
 	if _, err := recordbatch.InflateStrict(b); err == nil {
 		return b, nil
 	}
+
 	b, err = recordbatch.Inflate(b)
 	if err != nil {
 		return nil, err

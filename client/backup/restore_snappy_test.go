@@ -22,6 +22,7 @@ func TestRestoreConvertsS2Batches(t *testing.T) {
 		TimestampMillis: 1,
 	}})
 	source.must(err)
+
 	batch := slices.Concat(plain[:recordbatch.HeaderBytes], s2.Encode(nil, plain[recordbatch.HeaderBytes:]))
 	batch[22] = byte(recordbatch.Snappy) // the low byte of the attributes
 	binary.BigEndian.PutUint32(batch[8:], uint32(len(batch)-batchPrefixBytes))
@@ -30,6 +31,7 @@ func TestRestoreConvertsS2Batches(t *testing.T) {
 	_, err = p.AppendBatch(source.ctx(), 0, fixFirstBatchChecksum(batch))
 	source.must(err)
 	source.must(p.Close(source.ctx()))
+
 	dir := newBackupDir(t)
 	source.mustBackUp(dir)
 
@@ -39,6 +41,7 @@ func TestRestoreConvertsS2Batches(t *testing.T) {
 	reader, err := target.client.NewReader(target.ctx(), "a", client.ReadConfig{})
 	target.must(err)
 	defer reader.Close()
+
 	restored, err := reader.NextBatch(target.ctx())
 	target.must(err)
 	if _, err := recordbatch.InflateStrict(restored); err != nil {

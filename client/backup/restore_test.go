@@ -24,13 +24,16 @@ func TestRestorePreservesRecordsAndOffsets(t *testing.T) {
 	_, _, err := from.client.AlterTopic(from.ctx(), "a", client.RetentionChange{Age: &age, Bytes: &size})
 	from.must(err)
 	from.mustBackUp(dir)
+
 	restored := to.mustRestore(dir)
 	if len(restored) != 2 || restored[0].Records != 353 || restored[0].WereThere != 0 || restored[1].Records != 15 {
 		t.Errorf("Restore() = %+v, want 2 topics with 353 and 15 new records", restored)
 	}
+
 	for p := range 3 {
 		to.wantSameRecords("a", p, from, "a")
 	}
+
 	to.wantSameRecords("b", 0, from, "b")
 	topics, err := to.client.ListTopics(to.ctx())
 	to.must(err)
@@ -50,11 +53,13 @@ func TestRestoreExactlyOnceUnderFaults(t *testing.T) {
 		from := newFixture(t)
 		to := newFixture(t)
 		from.cluster.CreateTopic("a", 2)
+
 		// Write 20 batches that are too large for the restore to merge, so that it sends at least 20
 		// append requests. SetFault below makes every second request fail.
 		for p := range 2 {
 			from.appendBatches("a", p, 1000, 1, 1000, 2, 1000, 3, 1000, 4, 1000, 5)
 		}
+
 		dir := newBackupDir(t)
 		from.mustBackUp(dir)
 		calls, failed := 0, 0
@@ -70,10 +75,12 @@ func TestRestoreExactlyOnceUnderFaults(t *testing.T) {
 			}
 			return clienttest.None
 		})
+
 		to.mustRestore(dir)
 		if failed < 10 {
 			t.Fatalf("%d faults were injected during Restore, want at least 10", failed)
 		}
+
 		to.wantSameRecords("a", 0, from, "a")
 		to.wantSameRecords("a", 1, from, "a")
 	})
@@ -91,6 +98,7 @@ func TestRestoreResumesAfterFailure(t *testing.T) {
 		from.commitOffset("g", "a", 1, 4000)
 		from.cluster.CreateTopic("b", 1)
 		from.appendBatches("b", 0, 10)
+
 		dir := newBackupDir(t)
 		from.mustBackUp(dir)
 		stored := 0
@@ -104,6 +112,7 @@ func TestRestoreResumesAfterFailure(t *testing.T) {
 			}
 			return clienttest.None
 		})
+
 		restored, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Timeout: 10 * time.Second})
 		if err == nil || len(restored) != 2 ||
 			!strings.Contains(err.Error(), "cannot restore topic a: cannot append to partition ") ||
@@ -111,21 +120,25 @@ func TestRestoreResumesAfterFailure(t *testing.T) {
 			t.Fatalf("Restore() with rejected appends = %+v, %v, want 2 topics and an append error naming topic a, "+
 				"the partition and the offset", restored, err)
 		}
+
 		if n := len(to.storedRecords("a", 0)) + len(to.storedRecords("a", 1)); n == 0 || n >= 15506 {
 			t.Fatalf("failed restore stored %d records, want some but not all of 15506", n)
 		}
 		if _, err := to.client.DescribeConsumerGroup(to.ctx(), "g"); !errors.Is(err, client.UnknownConsumerGroup) {
 			t.Errorf("DescribeConsumerGroup() after a partial restore = %v, want UnknownConsumerGroup", err)
 		}
+
 		to.cluster.SetFault(nil)
 		again := to.mustRestore(dir)
 		to.wantCommitted("g", "a/1=4000")
 		if again[0].WereThere == 0 || again[0].Records == 0 || again[0].WereThere+again[0].Records != 15506 {
 			t.Errorf("resumed Restore() = %+v, want nonzero Records and WereThere totaling 15506 for topic a", again)
 		}
+
 		for p := range 2 {
 			to.wantSameRecords("a", p, from, "a")
 		}
+
 		to.wantSameRecords("b", 0, from, "b")
 		if once := to.mustRestore(dir); once[0].Records != 0 || once[0].WereThere != 15506 || once[1].WereThere != 10 {
 			t.Errorf("Restore() after a complete restore = %+v, want no new records, and WereThere 15506 and 10", once)
@@ -139,6 +152,7 @@ func TestRestoreReportsCancelCause(t *testing.T) {
 		to := newFixture(t)
 		dir := newBackupDir(t)
 		from.mustBackUp(dir, "b")
+
 		r, restored := to.createRestoredTopic(dir, "b")
 		ctx, cancel := context.WithCancelCause(to.ctx())
 		why := errors.New("interrupt signal received")
@@ -159,11 +173,13 @@ func TestRestoreListsTopicItMayHaveCreated(t *testing.T) {
 		to := newFixture(t)
 		dir := newBackupDir(t)
 		from.mustBackUp(dir)
+
 		ctx, cancel := context.WithCancel(to.ctx())
 		to.cluster.SetFault(func(clienttest.Call) clienttest.Fault {
 			cancel()
 			return clienttest.BreakAfter
 		})
+
 		restored, err := Restore(ctx, to.client, RestoreOptions{Dir: dir})
 		wantError(t, err, context.Canceled)
 		topics, err := to.client.ListTopics(to.ctx())
@@ -181,6 +197,7 @@ func TestRestoreResumesMidBatch(t *testing.T) {
 	from.appendBatches("a", 0, 5, 5, 5, 5)
 	dir := newBackupDir(t)
 	from.mustBackUp(dir)
+
 	want := from.storedRecords("a", 0)
 	for name, tt := range map[string]struct {
 		batches []int // record counts of the batches that an earlier restore appended
@@ -199,19 +216,23 @@ func TestRestoreResumesMidBatch(t *testing.T) {
 			to.appendRecords(name, want[n:n+size])
 			n += size
 		}
+
 		for range tt.retired {
 			to.cluster.Truncate(name, 0)
 		}
+
 		to.must(r.appendMissingRecords(to.ctx(), restored, nil))
 		if restored[0].Records != int64(20-n) || restored[0].WereThere != int64(n) {
 			t.Errorf("%s: appendMissingRecords() reported %+v, want Records %d, WereThere %d",
 				name, restored[0], 20-n, n)
 		}
+
 		for _, got := range to.storedRecords(name, 0) {
 			if !sameRecord(&got, &want[got.Offset]) {
 				t.Errorf("%s: restored record = %+v, want %+v", name, got, want[got.Offset])
 			}
 		}
+
 		desc, err := to.client.Describe(to.ctx(), name, true)
 		if err != nil || desc.GetPartitions()[0].GetHighWatermark() != 20 {
 			t.Errorf("Describe(%q) = %v, %v, want high watermark 20", name, desc, err)
@@ -237,6 +258,7 @@ func TestRestoreRefusesUnrelatedExistingTopic(t *testing.T) {
 	dir := newBackupDir(t)
 	from.mustBackUp(dir)
 	to.cluster.CreateTopic("b", 1)
+
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
 	wantError(t, err, client.TopicExists, "topic b exists", "--as")
 	topics, err := to.client.ListTopics(to.ctx())
@@ -244,11 +266,13 @@ func TestRestoreRefusesUnrelatedExistingTopic(t *testing.T) {
 	if len(topics) != 1 {
 		t.Errorf("cluster has %d topics after Restore failed with TopicExists, want only the existing one", len(topics))
 	}
+
 	restored, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Topics: []string{"b"}, As: "b.old"})
 	to.must(err)
 	if len(restored) != 1 || restored[0].As != "b.old" {
 		t.Errorf("Restore(As b.old) = %+v, want only topic b.old", restored)
 	}
+
 	to.wantSameRecords("b.old", 0, from, "b")
 	if len(to.storedRecords("b", 0)) != 0 {
 		t.Error("Restore appended to the unrelated topic b, want it left empty")
@@ -260,6 +284,7 @@ func TestRestoreRejectsRecordsNotFromBackup(t *testing.T) {
 	dir := newBackupDir(t)
 	from.mustBackUp(dir, "b")
 	want := from.storedRecords("b", 0)
+
 	for wantText, held := range map[string][]client.Record{
 		"offset 15 is past the end of the backup": append(want[:len(want):len(want)], client.Record{}),
 		"offset 0 differs from the backup":        {{Value: []byte("mine")}},
@@ -285,6 +310,7 @@ func (r *fixture) createRestoredTopic(dir, name string) (*restoreRun, []Restored
 	begun := &restoreRun{openedBackup: a, client: r.client, options: RestoreOptions{As: name}}
 	topics, err := a.manifest.selectTopics(nil)
 	r.must(err)
+
 	restored, err := begun.createTopics(r.ctx(), topics)
 	r.must(err)
 	return begun, restored
@@ -296,17 +322,20 @@ func TestRestoreDetectsConcurrentProducer(t *testing.T) {
 		to := newFixture(t)
 		from.cluster.CreateTopic("a", 1)
 		from.appendBatches("a", 0, 3000, 3000, 3000, 3000, 3000, 3000)
+
 		dir := newBackupDir(t)
 		from.mustBackUp(dir)
 		intruder, err := recordbatch.Encode(nil, recordbatch.None, []client.Record{{Value: []byte("intruder")}})
 		to.must(err)
 		var intrusion sync.WaitGroup
 		var there atomic.Bool
+
 		appends := 0
 		to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
 			if c.Read {
 				return clienttest.None
 			}
+
 			appends++
 			if appends == 2 {
 				intrusion.Go(func() {
@@ -316,11 +345,13 @@ func TestRestoreDetectsConcurrentProducer(t *testing.T) {
 					there.Store(true)
 				})
 			}
+
 			if appends >= 2 && !there.Load() {
 				return clienttest.NoLeader
 			}
 			return clienttest.None
 		})
+
 		_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
 		intrusion.Wait()
 		wantError(t, err, ErrForeign, "stop other producers")
@@ -332,10 +363,12 @@ func TestRestoreDetectsExtraRecordsAtEnd(t *testing.T) {
 	to := newFixture(t)
 	from.cluster.CreateTopic("a", 1)
 	from.appendBatches("a", 0, 10)
+
 	dir := newBackupDir(t)
 	from.mustBackUp(dir)
 	r, restored := to.createRestoredTopic(dir, "a")
 	to.must(r.appendMissingRecords(to.ctx(), restored, nil))
+
 	late := newAckTracker(&restored[0], &Progress{})
 	late.startPartition(&existingRecordChecker{partition: &restored[0].Topic.Partitions[0], clusterEndOffset: 10})
 	to.must(r.checkEndOffsets(to.ctx(), late))
@@ -350,17 +383,21 @@ func TestRestoreToOldClusterNeedsRenumbering(t *testing.T) {
 	from.cluster.Truncate("a", 0)
 	from.cluster.Truncate("a", 0)
 	from.cluster.Truncate("a", 2) // leaves partition 2 empty
+
 	dir := newBackupDir(t)
 	from.mustBackUp(dir)
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
 	wantError(t, err, ErrOffsets, "a/0 begins at offset 2, a/2 begins at offset 40", "--renumber")
+
 	topics, err := to.client.ListTopics(to.ctx())
 	to.must(err)
 	if len(topics) > 0 {
 		t.Errorf("rejected restore created %d topics, want 0", len(topics))
 	}
+
 	_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Topics: []string{"b"}})
 	to.must(err) // Restoring only topic b succeeds, because its offsets start at 0.
+
 	// Restore twice; the second restore must accept the records that the first one appended.
 	for range 2 {
 		restored, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Renumber: true})
@@ -368,17 +405,20 @@ func TestRestoreToOldClusterNeedsRenumbering(t *testing.T) {
 		if r := restored[len(restored)-1]; r.As != "a" && restored[0].As != "a" {
 			t.Fatalf("Restore(Renumber) = %+v, want topic a included", restored)
 		}
+
 		for _, r := range restored {
 			if r.As == "a" && (len(r.Renumbered) != 2 || r.Records+r.WereThere != 311) {
 				t.Errorf("Restore(Renumber) = %+v, want 2 renumbered partitions and 311 records in total", r)
 			}
 		}
 	}
+
 	want := from.storedRecords("a", 0)
 	got := to.storedRecords("a", 0)
 	if len(got) != len(want) {
 		t.Fatalf("restored a/0 has %d records, want %d", len(got), len(want))
 	}
+
 	for i := range got {
 		if got[i].Offset != int64(i) || want[i].Offset != int64(i)+2 || !sameRecord(&got[i], &want[i]) {
 			t.Errorf("record %+v was restored as %+v, want the same record moved from offset %d to %d",
@@ -393,10 +433,12 @@ func TestRestoreChecksClusterLimitsFirst(t *testing.T) {
 	dir := newBackupDir(t)
 	from.mustBackUp(dir, "b")
 	to.cluster.SetRecordBytesMax(4)
+
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
 	if err == nil || !strings.Contains(err.Error(), "--record-bytes-max") || len(to.storedRecords("b", 0)) != 0 {
 		t.Errorf("Restore(oversized records) = %v, want an error naming --record-bytes-max and no records stored", err)
 	}
+
 	to.cluster.SetRecordBytesMax(4 << 20)
 	to.mustRestore(dir) // reuses the empty topic that the failed restore created
 	to.wantSameRecords("b", 0, from, "b")
@@ -409,6 +451,7 @@ func TestRestoreValidatesTopicNames(t *testing.T) {
 	to := newFixture(t)
 	dir := newBackupDir(t)
 	from.mustBackUp(dir)
+
 	for wantText, o := range map[string]RestoreOptions{
 		"topic c is not in the backup; the backup contains these topics: a, b": {Dir: dir, Topics: []string{"c"}},
 		"new name requires exactly one topic":                                  {Dir: dir, As: "x"},

@@ -58,6 +58,7 @@ func (s *partitionReader) nextBatch(ctx context.Context) ([]byte, recordbatch.In
 			if s.nextSegmentIndex == len(s.partition.Segments) {
 				return nil, recordbatch.Info{}, io.EOF
 			}
+
 			s.nextSegmentIndex++ // advance first, so that a failed segment is not reopened
 			open, err := openSegment(ctx, s.backupLocation, &s.partition.Segments[s.nextSegmentIndex-1])
 			if err != nil {
@@ -65,6 +66,7 @@ func (s *partitionReader) nextBatch(ctx context.Context) ([]byte, recordbatch.In
 			}
 			s.currentSegment = open
 		}
+
 		b, info, err := s.currentSegment.nextBatch()
 		if errors.Is(err, io.EOF) {
 			if err := s.close(); err != nil {
@@ -72,13 +74,16 @@ func (s *partitionReader) nextBatch(ctx context.Context) ([]byte, recordbatch.In
 			}
 			continue
 		}
+
 		if err != nil {
 			return nil, info, err
 		}
+
 		s.progress.addRecordsAndBytes(0, int64(len(b)))
 		if info.EndOffset() <= s.partition.Start || info.BaseOffset >= s.partition.End {
 			continue
 		}
+
 		b, info, err = trimBatch(b, s.partition.Start, s.partition.End)
 		if err != nil {
 			return nil, info, corruptBackupError(s.currentSegment.fileName, "invalid batch: %v", err)
@@ -97,18 +102,22 @@ func trimBatch(batch []byte, start, end int64) ([]byte, recordbatch.Info, error)
 	if err != nil || info.BaseOffset >= start && info.EndOffset() <= end {
 		return batch, info, err
 	}
+
 	records, err := decodeBatch(batch)
 	if err != nil {
 		return nil, recordbatch.Info{}, err
 	}
+
 	left := slices.DeleteFunc(records, func(r recordbatch.Record) bool { return r.Offset < start || r.Offset >= end })
 	if len(left) == 0 {
 		return nil, recordbatch.Info{}, nil
 	}
+
 	batch, err = encodeRecords(left, info.LogAppendTime)
 	if err != nil {
 		return nil, recordbatch.Info{}, err
 	}
+
 	recordbatch.SetBase(batch, left[0].Offset, info.LeaderEpoch)
 	info, err = recordbatch.ParseStoredHeader(batch)
 	return batch, info, err
@@ -155,6 +164,7 @@ func openSegment(ctx context.Context, p Place, seg *Segment) (*segmentReader, er
 		return nil, errors.Join(corruptBackupError(seg.File, "the file has %d bytes, but the manifest specifies %d",
 			size, seg.Bytes), f.Close())
 	}
+
 	sum := sha256.New()
 	r := &segmentReader{file: f, hasher: sum, wantSHA256: seg.SHA256}
 	r.segmentDecoder = segmentDecoder{
@@ -214,41 +224,49 @@ func (d *segmentDecoder) nextBatch() ([]byte, recordbatch.Info, error) {
 				"the records in the file end at offset %d, but the manifest specifies end offset %d",
 				d.nextOffset, d.endOffset)
 		}
+
 		if d.gapOffsetsRemaining != 0 {
 			return nil, recordbatch.Info{}, corruptBackupError(d.fileName,
 				"the file has %d more records than the manifest specifies", d.gapOffsetsRemaining)
 		}
 		return nil, recordbatch.Info{}, io.EOF
 	}
+
 	frame, err := d.segmentInput.Peek(int(min(batchPrefixBytes, d.bytesRemaining)))
 	if err != nil {
 		return nil, recordbatch.Info{}, d.wrapReadError(err)
 	}
+
 	if len(frame) < batchPrefixBytes {
 		return nil, recordbatch.Info{}, corruptBackupError(d.fileName,
 			"incomplete record batch at byte %d: the remaining %d bytes of the file are fewer than a batch header",
 			d.bytesRead, d.bytesRemaining)
 	}
+
 	size := batchPrefixBytes + int64(int32(binary.BigEndian.Uint32(frame[8:])))
 	if size < recordbatch.HeaderBytes || size > min(d.bytesRemaining, batchBytesMax) {
 		return nil, recordbatch.Info{}, corruptBackupError(d.fileName,
 			"corrupt record batch at byte %d: invalid batch length of %d bytes (the file has %d bytes left)",
 			d.bytesRead, size, d.bytesRemaining)
 	}
+
 	b := make([]byte, size)
 	if _, err := io.ReadFull(d.segmentInput, b); err != nil {
 		return nil, recordbatch.Info{}, d.wrapReadError(err)
 	}
+
 	info, err := recordbatch.CheckStored(b)
 	if err != nil {
 		return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "invalid batch at byte %d, record offset %d: %v",
 			d.bytesRead, d.nextOffset, err)
 	}
+
 	if info.Transactional {
 		return nil, recordbatch.Info{}, corruptBackupError(d.fileName,
 			"invalid batch at byte %d, record offset %d: the batch has the transactional flag",
 			d.bytesRead, d.nextOffset)
 	}
+
 	isInRange := info.BaseOffset >= d.nextOffset && info.BaseOffset < d.endOffset &&
 		int64(info.LastOffsetDelta) < d.endOffset-info.BaseOffset
 	gaps := info.EndOffset() - d.nextOffset - int64(info.Count)
@@ -258,6 +276,7 @@ func (d *segmentDecoder) nextBatch() ([]byte, recordbatch.Info, error) {
 				"the rest of the file should hold offsets %d to %d",
 			d.bytesRead, info.Count, info.BaseOffset, d.nextOffset, d.endOffset-1)
 	}
+
 	d.bytesRead, d.bytesRemaining, d.nextOffset, d.gapOffsetsRemaining =
 		d.bytesRead+size, d.bytesRemaining-size, info.EndOffset(), d.gapOffsetsRemaining-gaps
 	return b, info, nil

@@ -43,14 +43,17 @@ func TestRestoreKeepsTopicConfigs(t *testing.T) {
 	want := map[string]string{"min.insync.replicas": "2", "segment.ms": "1000", "cleanup.policy": "delete"}
 	from.createTopicWithConfigs("a", want)
 	from.appendBatches("a", 0, 5)
+
 	dir := newBackupDir(t)
 	if m := from.mustBackUp(dir).Manifest; m.Version != 2 {
 		t.Errorf("format version of a backup with topic configs = %d, want 2", m.Version)
 	}
+
 	to.mustRestore(dir)
 	if got := to.topicConfigsOf("a"); !maps.Equal(got, want) {
 		t.Errorf("restored topic configs = %v, want %v", got, want)
 	}
+
 	// With one replica the cluster would reject min.insync.replicas=2, so Restore drops it.
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, As: "b", Replicas: 1, Timeout: 10 * time.Second})
 	to.must(err)
@@ -65,6 +68,7 @@ func TestRestoreWithConfigsFailsOnOldCluster(t *testing.T) {
 	to := newFixture(t)
 	from.createTopicWithConfigs("a", map[string]string{"segment.ms": "1000"})
 	from.appendBatches("a", 0, 5)
+
 	dir := newBackupDir(t)
 	from.mustBackUp(dir)
 	to.cluster.SetPlainOnly(true)
@@ -82,11 +86,13 @@ func TestSimpleBackupUsesFormatVersion1(t *testing.T) {
 	to := newFixture(t)
 	dir := newBackupDir(t)
 	from.mustBackUp(dir)
+
 	manifest := readAllFiles(t, dir)["/"+manifestName]
 	if !strings.Contains(manifest, `"version": 1,`) || strings.Contains(manifest, "settings") ||
 		strings.Contains(manifest, "compressed") {
 		t.Errorf("manifest = %s, want version 1 without \"settings\" or \"compressed\"", manifest)
 	}
+
 	to.mustRestore(dir)
 	if got := to.topicConfigsOf("a"); len(got) != 0 {
 		t.Errorf("restored topic configs = %v, want none", got)
@@ -106,35 +112,42 @@ func TestCompressedBatchesRoundTrip(t *testing.T) {
 		_, err := p.Append(from.ctx(), 0, r)
 		from.must(err)
 	}
+
 	from.must(p.Close(from.ctx()))
 	packed := from.cluster.Compressed("a", 0)
 	from.cluster.DeleteRecords("a", 0, 1) // moves the log start offset into the first batch
 	dir := newBackupDir(t)
 	from.mustBackUp(dir)
+
 	if m := mustVerify(t, dir); m.Version != 2 || !m.Topics[0].Partitions[0].Compressed || packed == 0 {
 		t.Errorf(
 			"backup of %d compressed batches has manifest %+v, want at least 1 batch, version 2 and Compressed set",
 			packed, m)
 	}
+
 	for _, plainOnly := range []bool{false, true} {
 		to := newFixture(t)
 		to.cluster.SetPlainOnly(plainOnly)
+
 		// Restore twice; the second restore appends nothing and compares the existing records with
 		// the backup.
 		for range 2 {
 			_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Renumber: true, Timeout: 10 * time.Second})
 			to.must(err)
 		}
+
 		got := to.storedRecords("a", 0)
 		want := from.storedRecords("a", 0)[1:]
 		if len(got) != len(want) {
 			t.Fatalf("restored a/0 has %d records, want %d", len(got), len(want))
 		}
+
 		for i := range got {
 			if !sameRecord(&got[i], &want[i]) {
 				t.Fatalf("restored record = %+v, want %+v", got[i], want[i])
 			}
 		}
+
 		if n := to.cluster.Compressed("a", 0); plainOnly != (n == 0) {
 			t.Errorf("Restore() stored %d compressed batches (cluster supports compression: "+
 				"%v), want some if supported, else 0", n, !plainOnly)

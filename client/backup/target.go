@@ -57,12 +57,14 @@ func openBackupDestination(
 		progress:    progress,
 		unlock:      func(bool) error { return nil },
 	}
+
 	if g, ok := p.(lockableBackupLocation); ok {
 		t.unlock, err = g.lock()
 		if err != nil {
 			return nil, nil, fmt.Errorf("backup: %s: %w", t.displayName, err)
 		}
 	}
+
 	err = t.trackWriteIO(func() (err error) {
 		old, err = t.loadExistingManifest(ctx, incremental)
 		if err == nil && old == nil {
@@ -72,6 +74,7 @@ func openBackupDestination(
 			if t.isLocked() || len(t.existingFiles) == 0 {
 				t.trackCreatedFile(unfinishedBackupFileName)
 			}
+
 			err = t.Put(ctx, unfinishedBackupFileName,
 				strings.NewReader("This file marks an unfinished first backup. "+
 					"If no backup is running, you can delete this file and the partial backup.\n"))
@@ -91,11 +94,13 @@ func (t *backupDestination) loadExistingManifest(ctx context.Context, incrementa
 	if err != nil || len(files) == 0 {
 		return nil, err
 	}
+
 	t.existingFiles = files
 	t.oldManifestBytes, err = readManifestBytes(ctx, t.Place)
 	if err == nil {
 		old, err = decodeManifest(t.oldManifestBytes)
 	}
+
 	switch {
 	case errors.Is(err, ErrNoManifest) &&
 		slices.ContainsFunc(files, func(f File) bool { return f.Name == unfinishedBackupFileName }):
@@ -108,6 +113,7 @@ func (t *backupDestination) loadExistingManifest(ctx context.Context, incrementa
 		return nil, fmt.Errorf("%w: found a backup made at %s; use --incremental to add to that backup",
 			ErrNotEmpty, old.Ended.Format("2006-01-02 15:04:05Z07:00"))
 	}
+
 	return nil, errors.Join(ErrNotEmpty, err)
 }
 
@@ -131,6 +137,7 @@ func (t *backupDestination) clearUnfinishedBackup(ctx context.Context, files []F
 				ErrNotEmpty, f.Name)
 		}
 	}
+
 	for _, f := range files {
 		if t.isLocked() && f.Name != unfinishedBackupFileName {
 			// Remove every file except the "unfinished" marker file, which must exist until the
@@ -140,6 +147,7 @@ func (t *backupDestination) clearUnfinishedBackup(ctx context.Context, files []F
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -164,15 +172,18 @@ func (t *backupDestination) orphanedFiles(m *Manifest) (all []string) {
 			}
 		}
 	}
+
 	for _, u := range m.Unused {
 		known[u.File] = true
 	}
+
 	for _, f := range t.existingFiles {
 		if isBackupFile(f.Name) && !known[f.Name] &&
 			(f.Name == unfinishedBackupFileName || m.Ended.Sub(f.Modified) >= unusedFileGracePeriod) {
 			all = append(all, f.Name)
 		}
 	}
+
 	return all
 }
 
@@ -187,6 +198,7 @@ func (t *backupDestination) chooseSegmentSuffixes(always bool) error {
 	if _, err := rand.Read(id); err != nil {
 		return fmt.Errorf("backup: cannot generate a random suffix for segment file names: %w", err)
 	}
+
 	t.fullRecopyFileSuffix = hex.EncodeToString(id[:segmentSuffixBytes])
 	if always {
 		t.segmentFileSuffix = hex.EncodeToString(id[segmentSuffixBytes:])
@@ -226,6 +238,7 @@ func (t *backupDestination) removeUnlistedNewSegments(ctx context.Context, topic
 			has[s.File] = true
 		}
 	}
+
 	return t.removeCreatedFiles(ctx, func(name string) bool {
 		return strings.HasPrefix(name, topicDir(topic.ID)+"/") && !has[name]
 	})
@@ -236,14 +249,17 @@ func (t *backupDestination) removeUnlistedNewSegments(ctx context.Context, topic
 func (t *backupDestination) removeCreatedFiles(ctx context.Context, match func(name string) bool) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	var errs []error
 	for _, name := range slices.Backward(t.createdFiles) {
 		if match(name) && ctx.Err() == nil {
 			errs = append(errs, t.Remove(ctx, name))
 		}
 	}
+
 	t.createdFiles = slices.DeleteFunc(t.createdFiles, match)
 	return errors.Join(append(errs, ctx.Err())...)
 }
@@ -254,6 +270,7 @@ func (t *backupDestination) commitManifest(ctx context.Context, m *Manifest) (ma
 	if err := m.validate(); err != nil {
 		return false, fmt.Errorf("the new manifest failed validation: %w", err)
 	}
+
 	b, err := m.encode()
 	if err != nil {
 		return false, err
@@ -261,11 +278,13 @@ func (t *backupDestination) commitManifest(ctx context.Context, m *Manifest) (ma
 	if err := t.checkManifestUnchanged(ctx); err != nil {
 		return false, err
 	}
+
 	if s, ok := t.Place.(Swapper); ok {
 		err = s.Swap(ctx, manifestName, t.oldManifestBytes, b)
 	} else {
 		err = t.Put(ctx, manifestName, bytes.NewReader(b))
 	}
+
 	if err != nil {
 		return t.mayHaveStoredManifest(ctx, b), err
 	}
@@ -293,10 +312,12 @@ func (t *backupDestination) checkManifestUnchanged(ctx context.Context) error {
 func (t *backupDestination) mayHaveStoredManifest(ctx context.Context, b []byte) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
+
 	now, err := readManifestBytes(ctx, t.Place)
 	if errors.Is(err, ErrNoManifest) {
 		return false
 	}
+
 	listsSuffix := func(suffix string) bool {
 		return suffix != "" && bytes.Contains(now, []byte("-"+suffix+segmentExtension))
 	}

@@ -112,6 +112,7 @@ func (b *backupRun) awaitStableTopic(
 				waiting = append(waiting, p.GetPartition())
 			}
 		}
+
 		if len(waiting) == 0 {
 			break
 		}
@@ -172,6 +173,7 @@ func (b *backupRun) describePartitions(
 ) ([]*multiraftv1.PartitionInfo, error) {
 	callCtx, cancel := withTimeout(ctx, b.options.Timeout)
 	defer cancel()
+
 	desc, err := b.client.Describe(callCtx, t.GetName(), true, partitions...)
 	b.progress.progressEventCount.Add(1)
 	switch {
@@ -180,5 +182,6 @@ func (b *backupRun) describePartitions(
 	case err != nil || desc.GetTopicId() != t.GetTopicId():
 		return nil, err
 	}
+
 	return desc.GetPartitions(), nil
 }

@@ -18,6 +18,7 @@ func TestSegmentRejectsTransactionMarker(t *testing.T) {
 		bytesRemaining: int64(len(marker)),
 		endOffset:      1,
 	}
+
 	if _, _, err := d.nextBatch(); !errors.Is(err, ErrDamaged) {
 		t.Errorf("nextBatch() on a transaction marker = %v, want ErrDamaged", err)
 	}

@@ -41,6 +41,7 @@ func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view 
 	m := a.manifest
 	before := (*Manifest)(nil)
 	after := m
+
 	if len(m.Points) > 0 {
 		next := slices.IndexFunc(m.Points, func(p Point) bool { return !p.Ended.Before(t) })
 		switch {
@@ -56,12 +57,14 @@ func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view 
 	} else if m.Ended.Before(t) {
 		before, after = m, nil
 	}
+
 	if after == nil { // the whole backup is older than t
 		return before, []string{
 			fmt.Sprintf("the last backup (%s) is older than the requested time (%s), so records written after that "+
 				"backup cannot be restored", before.Ended.Format(time.RFC3339), t.UTC().Format(time.RFC3339)),
 		}, nil
 	}
+
 	u := &pointInTimeResolver{
 		openedBackup:                a,
 		restoreTime:                 t,
@@ -69,10 +72,12 @@ func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view 
 		isTopicSelected:             topicSelector(names),
 		topicsTooCompactedToRestore: map[string]bool{},
 	}
+
 	view, err = u.combineRestorePoints(ctx, before, after)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	if compacted := formatTruncatedList(sortedKeys(u.topicsTooCompactedToRestore)); compacted != "" && before == nil {
 		return nil, nil, a.restoreTimeCompactedError(ctx, t, compacted, u.isTopicSelected)
 	} else if compacted != "" {
@@ -80,6 +85,7 @@ func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view 
 			"so some partitions of these topics are restored as they were at the last backup before it (%s): %s",
 			before.Ended.Format(time.RFC3339), compacted))
 	}
+
 	if o.RewindConsumers {
 		groups := u.useEarlierOffsets(view, before)
 		if len(groups) > 0 {
@@ -91,10 +97,12 @@ func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view 
 			"application can skip input; reset its consumer group before you start it, or restore with "+
 			"--rewind-consumers")
 	}
+
 	if u.lateRecordsErr != nil {
 		notes = append(notes, fmt.Sprintf("cannot check whether a later backup has more records from before the "+
 			"requested time: %v", u.lateRecordsErr))
 	}
+
 	if len(u.topicsWithoutAppendTimes) > 0 {
 		notes = append(notes, fmt.Sprintf("the backup has no append times for these topics, "+
 			"so the restore compared the requested time with the record timestamps instead: %s",
@@ -136,6 +144,7 @@ func (u *pointInTimeResolver) combineRestorePoints(ctx context.Context, before, 
 		Access:  base.Access,
 		Topics:  slices.Clone(after.Topics),
 	}
+
 	known := map[uint64]bool{}
 	if before != nil {
 		for _, t := range before.Topics {
@@ -149,9 +158,11 @@ func (u *pointInTimeResolver) combineRestorePoints(ctx context.Context, before, 
 			view.Topics[i] = t // keep the topic configs of the earlier restore point
 		}
 	}
+
 	if err := u.dropRecordsAfterRestoreTime(ctx, view, before); err != nil {
 		return nil, err
 	}
+
 	// Drop a topic if it is missing from the earlier restore point and has no records before the
 	// time being restored (u.cutoff). Such a topic was presumably created after that time.
 	view.Topics = slices.DeleteFunc(view.Topics, func(t Topic) bool {
@@ -174,6 +185,7 @@ func (u *pointInTimeResolver) combinePartitions(before, after *Topic) []Partitio
 		if !ok || was.Start >= is.Start {
 			continue
 		}
+
 		if g := of.Partitions[i].partitionCopyByNumber(is.Generation); g.startOfContiguousRange(is.End) <= was.Start {
 			positions := is.Positions
 			horizon := is.Horizon
@@ -203,6 +215,7 @@ func (u *pointInTimeResolver) dropRecordsAfterRestoreTime(ctx context.Context, v
 		part  *Partition
 	}
 	var todo []job
+
 	for i := range view.Topics {
 		t := &view.Topics[i]
 		t.Partitions = slices.Clone(t.Partitions)
@@ -210,6 +223,7 @@ func (u *pointInTimeResolver) dropRecordsAfterRestoreTime(ctx context.Context, v
 			todo = append(todo, job{t, &t.Partitions[j]})
 		}
 	}
+
 	u.progress.startPhase("finding the offset to restore each partition up to", 0, len(todo))
 	return forEachParallel(ctx, concurrentPartitionsMax, len(todo), func(ctx context.Context, i int) error {
 		defer u.progress.markPartitionDone()
@@ -218,6 +232,7 @@ func (u *pointInTimeResolver) dropRecordsAfterRestoreTime(ctx context.Context, v
 		if err != nil {
 			return err
 		}
+
 		positions := p.Positions
 		switch {
 		case end < p.Horizon:
@@ -228,6 +243,7 @@ func (u *pointInTimeResolver) dropRecordsAfterRestoreTime(ctx context.Context, v
 		default:
 			*p = p.withOffsetRange(p.Start, end)
 		}
+
 		p.Positions = capCommittedOffsets(positions, p.End)
 		return err
 	})
@@ -243,6 +259,7 @@ func (u *pointInTimeResolver) partitionAtEarlierPoint(t *Topic, p *Partition, be
 		u.topicsTooCompactedToRestore[t.Name] = true
 		u.mu.Unlock()
 	}
+
 	if before != nil {
 		if was, ok := before.topicByID(t.ID); ok && int(p.Partition) < len(was.Partitions) {
 			return was.Partitions[p.Partition]
@@ -264,6 +281,7 @@ func (u *pointInTimeResolver) findOffsetAtRestoreTime(ctx context.Context, t *To
 		failed = errors.Join(failed, err, src.close())
 		return leaderAppendTime(info)
 	}
+
 	n := len(p.Segments)
 	timed := sort.Search(n, func(i int) bool {
 		_, ok := first(i)
@@ -276,6 +294,7 @@ func (u *pointInTimeResolver) findOffsetAtRestoreTime(ctx context.Context, t *To
 	if failed != nil {
 		return 0, failed
 	}
+
 	// Scan only the segments that may hold the first record stored at or after u.cutoff. look is a
 	// copy of p with just those segments.
 	look := *p
@@ -284,6 +303,7 @@ func (u *pointInTimeResolver) findOffsetAtRestoreTime(ctx context.Context, t *To
 	} else {
 		look.Segments = p.Segments[:late]
 	}
+
 	end, found, err := u.scanToRestoreTime(ctx, t, &look)
 	switch {
 	case err != nil || found:
@@ -291,6 +311,7 @@ func (u *pointInTimeResolver) findOffsetAtRestoreTime(ctx context.Context, t *To
 	case late < n:
 		return max(p.Segments[late].Start, p.Start), nil
 	}
+
 	return p.End, nil
 }
 
@@ -310,12 +331,14 @@ func (u *pointInTimeResolver) scanToRestoreTime(
 		if err != nil {
 			return 0, false, errors.Join(err, src.close())
 		}
+
 		if at, ok := leaderAppendTime(info); ok {
 			found = !at.Before(u.restoreTime)
 			end = previousEnd
 		} else if end, found, err = u.findOffsetByRecordTimestamp(t, b); err != nil {
 			return 0, false, errors.Join(err, src.close())
 		}
+
 		if found {
 			return end, true, src.close()
 		}
@@ -329,10 +352,12 @@ func (u *pointInTimeResolver) findOffsetByRecordTimestamp(t *Topic, batch []byte
 	u.mu.Lock()
 	u.topicsWithoutAppendTimes[t.Name] = true
 	u.mu.Unlock()
+
 	records, err := decodeBatch(batch)
 	if err != nil {
 		return 0, false, corruptBackupError(t.Name, "%v", err)
 	}
+
 	i := slices.IndexFunc(records, func(r recordbatch.Record) bool {
 		return r.TimestampMillis >= u.restoreTime.UnixMilli()
 	})

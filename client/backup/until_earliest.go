@@ -23,11 +23,13 @@ func (a *openedBackup) checkBackupCoversTime(
 ) (warnings []string, err error) {
 	points := a.restorePoints()
 	isSelected := topicSelector(names)
+
 	// If a restore point precedes the time being restored, the state of every topic in view is
 	// known. manifestAt has then already dropped the topics that may not have existed yet.
 	hasEarlierPoint := points[0].Ended.Before(cutoff)
 	hasKnownTopic := hasEarlierPoint && len(names) == 0
 	emptyTopics := []string(nil)
+
 	for i := range view.Topics {
 		switch t := &view.Topics[i]; {
 		case !isSelected(t):
@@ -39,6 +41,7 @@ func (a *openedBackup) checkBackupCoversTime(
 			}
 		}
 	}
+
 	if !hasKnownTopic {
 		earliest, ok, err := a.earliestRestorableTime(ctx, points, isSelected)
 		if err != nil {
@@ -48,6 +51,7 @@ func (a *openedBackup) checkBackupCoversTime(
 			return nil, restoreTimeTooEarlyError(cutoff, earliest, names)
 		}
 	}
+
 	if len(emptyTopics) > 0 {
 		warnings = append(warnings, "these topics are restored empty, because all their records in the backup are "+
 			"newer than the requested time: "+formatTruncatedList(emptyTopics))
@@ -116,10 +120,12 @@ func (a *openedBackup) earliestRestorableTime(
 	if first < 0 {
 		return time.Time{}, false, nil
 	}
+
 	view := a.manifest
 	if len(view.Points) > 0 {
 		view = view.At(&points[first])
 	}
+
 	var readers, horizonReaders []*partitionReader
 	for i := range view.Topics {
 		t := &view.Topics[i]
@@ -128,6 +134,7 @@ func (a *openedBackup) earliestRestorableTime(
 			if !isSelected(t) || p.Records() == 0 {
 				continue
 			}
+
 			readers = append(readers, a.newPartitionReader(t, p))
 			if p.Horizon > p.Start {
 				horizonReaders = append(horizonReaders,
@@ -135,6 +142,7 @@ func (a *openedBackup) earliestRestorableTime(
 			}
 		}
 	}
+
 	partitions := len(readers)
 	readers = append(readers, horizonReaders...)
 	times := make([]time.Time, len(readers))
@@ -142,6 +150,7 @@ func (a *openedBackup) earliestRestorableTime(
 		times[i], err = firstRecordTime(ctx, readers[i])
 		return errors.Join(err, readers[i].close())
 	})
+
 	oldest := slices.MinFunc(times[:partitions], time.Time.Compare)
 	earliest = slices.MaxFunc(append(times[partitions:], oldest), time.Time.Compare)
 	// The times above may be producer timestamps, which can lie in the future. No record was stored
@@ -162,6 +171,7 @@ func firstRecordTime(ctx context.Context, src *partitionReader) (time.Time, erro
 	if at, ok := leaderAppendTime(info); ok {
 		return at, nil
 	}
+
 	records, err := decodeBatch(batch)
 	if err != nil || len(records) == 0 {
 		return time.Time{}, corruptBackupError(src.topic.Name, "cannot decode the first record: %v", err)

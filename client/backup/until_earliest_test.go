@@ -14,6 +14,7 @@ func TestRestoreRejectsTimeBeforeOldestRecord(t *testing.T) {
 	for _, name := range []string{"old", "young", "empty", "filled"} {
 		from.cluster.CreateTopic(name, 2)
 	}
+
 	appendAt := func(minute float64, topic string, partition int) {
 		from.setLeaderClock(minute)
 		from.appendBatches(topic, partition, 2)
@@ -24,6 +25,7 @@ func TestRestoreRejectsTimeBeforeOldestRecord(t *testing.T) {
 	appendAt(15, "old", 0)
 	appendAt(20, "young", 0)
 	from.backupWithRestorePoints(points, 10)
+
 	_, err := Backup(from.ctx(), from.client, Options{Place: plain})
 	from.must(err)
 	from.cluster.CreateTopic("late", 1)
@@ -61,6 +63,7 @@ func TestRestoreRejectsTimeBeforeOldestRecord(t *testing.T) {
 				Topics: strings.Fields(tt.topics),
 				Note:   func(n string) { notes += n },
 			})
+
 			if tt.earliest != "" {
 				wantError(t, err, ErrTooEarly, tt.earliest)
 				if created := to.cluster.Topics(); len(created) > 0 {
@@ -68,11 +71,13 @@ func TestRestoreRejectsTimeBeforeOldestRecord(t *testing.T) {
 				}
 				return
 			}
+
 			to.must(err)
 			records := map[string]int64{}
 			for _, r := range restored {
 				records[r.As] = r.Records
 			}
+
 			if fmt.Sprint(records) != tt.wantRecords || !strings.HasSuffix(notes, tt.warning) ||
 				(notes == "") != (tt.warning == "") {
 				t.Errorf("Restore() = record counts %v, notes %q, want %s and notes ending in %q (none if empty)",

@@ -27,6 +27,7 @@ func TestRestoreToTimeOmitsLaterRecords(t *testing.T) {
 		from.appendBatches("a", 0, 3)
 		from.appendBatches("a", 1, minute%3+1)
 	}
+
 	p := newInMemoryBackupLocation()
 	_, err := Backup(from.ctx(), from.client, Options{Place: p})
 	from.must(err)
@@ -69,6 +70,7 @@ func TestRestoreToTimeRecoversDeletedTopic(t *testing.T) {
 	from.cluster.CreateTopic("c", 1)
 	from.backupWithRestorePoints(p, 10)
 	setRestorePointTimes(t, p, 0, 60)
+
 	to := newFixture(t)
 	to.restoreFrom(p, baseTime.Add(20*time.Minute))
 	if a, b := len(to.storedRecords("a", 0)), len(to.storedRecords("b", 0)); a != 5 || b != 5 ||
@@ -76,6 +78,7 @@ func TestRestoreToTimeRecoversDeletedTopic(t *testing.T) {
 		t.Errorf("Restore(until minute 20) stored %d records in a and %d in b, topics %v, want 5, 5, [a b]",
 			a, b, to.cluster.Topics())
 	}
+
 	to = newFixture(t)
 	to.restoreFrom(p, baseTime.Add(45*time.Minute))
 	if a, b := len(to.storedRecords("a", 0)), len(to.storedRecords("b", 0)); a != 6 || b != 2 {
@@ -91,11 +94,13 @@ func setRestorePointTimes(t *testing.T, p *inMemoryBackupLocation, minutesAfter 
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i, minutes := range minutesAfter {
 		at := baseTime.Add(time.Duration(minutes) * time.Minute)
 		m.Points[i].Began = at
 		m.Points[i].Ended = at
 	}
+
 	p.files[manifestName], err = m.encode()
 	if err != nil {
 		t.Fatal(err)
@@ -110,6 +115,7 @@ func TestRestoreToTimeFallsBackToTimestamps(t *testing.T) {
 	from.cluster.CreateTopic("a", 1)
 	producer, err := from.client.NewProducer(from.ctx(), "a", client.ProducerConfig{})
 	from.must(err)
+
 	for minute := range 10 {
 		_, err := producer.Append(from.ctx(), 0, client.Record{
 			Value:           []byte("x"),
@@ -117,6 +123,7 @@ func TestRestoreToTimeFallsBackToTimestamps(t *testing.T) {
 		})
 		from.must(err)
 	}
+
 	from.must(producer.Close(from.ctx()))
 	_, err = Backup(from.ctx(), from.client, Options{Place: p})
 	from.must(err)
@@ -127,6 +134,7 @@ func TestRestoreToTimeFallsBackToTimestamps(t *testing.T) {
 		t.Errorf("Restore(until minute 4) stored %d records with notes %q, want 4 and one note about using "+
 			"record timestamps", n, notes)
 	}
+
 	_, err = Restore(to.ctx(), to.client, RestoreOptions{Place: p, Until: baseTime.Add(-time.Hour)})
 	wantError(t, err, ErrTooEarly, "2024-12-24T09:00:01Z")
 }
@@ -141,10 +149,12 @@ func TestRestoreToTimeClampsCommittedOffsets(t *testing.T) {
 	from.appendBatches("a", 0, 5)
 	from.must(from.client.CommitOffsets(from.ctx(), "far", &multiraftv1.OffsetToCommit{TopicId: 1, Offset: 9}))
 	from.must(from.client.CommitOffsets(from.ctx(), "near", &multiraftv1.OffsetToCommit{TopicId: 1, Offset: 2}))
+
 	_, err := Backup(from.ctx(), from.client, Options{Place: p})
 	from.must(err)
 	to := newFixture(t)
 	to.restoreFrom(p, baseTime.Add(5*time.Minute))
+
 	for group, want := range map[string]int64{"far": 5, "near": 2} {
 		g, err := to.client.DescribeConsumerGroup(to.ctx(), group)
 		to.must(err)
@@ -179,6 +189,7 @@ func TestRestoreToTimeIgnoresLaterRuns(t *testing.T) {
 		from.must(err)
 		from.backupWithRestorePoints(p, 10)
 	}
+
 	setRestorePointTimes(t, p, 30, 60)
 
 	to := newFixture(t)

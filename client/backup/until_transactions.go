@@ -35,6 +35,7 @@ func (u *pointInTimeResolver) addLateRecords(ctx context.Context, t *Topic, p *P
 
 			return nil
 		}
+
 		if err != nil || end <= p.End || end < later.Horizon {
 			return err
 		}
@@ -56,6 +57,7 @@ func (u *pointInTimeResolver) findEndOfLateRecords(ctx context.Context, t *Topic
 	if errors.Is(err, io.EOF) {
 		return added.Start, nil
 	}
+
 	err = errors.Join(err, src.close())
 	if err != nil {
 		return 0, err

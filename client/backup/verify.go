@@ -24,11 +24,13 @@ func openBackup(ctx context.Context, p Place, progress *Progress) (*openedBackup
 	if progress == nil {
 		progress = &Progress{}
 	}
+
 	if g, ok := p.(lockableBackupLocation); ok {
 		if err := g.checkExists(); err != nil {
 			return nil, fmt.Errorf("backup: %w", err)
 		}
 	}
+
 	m, err := readManifest(ctx, p)
 	if err != nil {
 		return nil, fmt.Errorf("backup: %s: %w", p, err)
@@ -64,10 +66,12 @@ func VerifyIn(ctx context.Context, p Place, progress *Progress) (m *Manifest, pr
 	if err != nil {
 		return nil, nil, err
 	}
+
 	topics, err := a.manifest.selectTopics(nil)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	s, err := a.verifyTopics(ctx, topics)
 	if err != nil {
 		return a.manifest, nil, err
@@ -106,6 +110,7 @@ func (a *openedBackup) verifyTopics(ctx context.Context, topics []*Topic) (verif
 	}
 	var todo []*partitionReader
 	var total int64
+
 	for _, t := range topics {
 		for i := range t.Partitions {
 			for _, p := range t.Partitions[i].allCopies() {
@@ -114,6 +119,7 @@ func (a *openedBackup) verifyTopics(ctx context.Context, topics []*Topic) (verif
 			}
 		}
 	}
+
 	a.progress.startPhase("checking", total, len(todo))
 	var mu sync.Mutex
 	err := forEachParallel(ctx, concurrentPartitionsMax, len(todo), func(ctx context.Context, i int) error {
@@ -121,6 +127,7 @@ func (a *openedBackup) verifyTopics(ctx context.Context, topics []*Topic) (verif
 		found, problems, err := a.verifyPartition(ctx, src)
 		mu.Lock()
 		defer mu.Unlock()
+
 		s.largestRecordBytesByTopic[src.topic.ID] = max(s.largestRecordBytesByTopic[src.topic.ID],
 			found.largestRecordBytes)
 		s.recordSummaryByPartition[src.partition] = found
@@ -140,6 +147,7 @@ func (a *openedBackup) verifyPartition(
 		if ctx.Err() != nil {
 			return found, problems, errors.Join(context.Cause(ctx), src.close())
 		}
+
 		b, info, err := src.nextBatch(ctx)
 		switch {
 		case errors.Is(err, io.EOF):
@@ -154,11 +162,13 @@ func (a *openedBackup) verifyPartition(
 		case err != nil:
 			return found, problems, errors.Join(err, src.close())
 		}
+
 		size, err := largestRecordSize(b)
 		if err != nil {
 			problems = append(problems,
 				corruptBackupError(src.currentSegment.fileName, "invalid batch at offset %d: %v", info.BaseOffset, err))
 		}
+
 		found.recordCount = found.recordCount + int64(info.Count)
 		found.largestRecordBytes = max(found.largestRecordBytes, size)
 		a.progress.addRecordsAndBytes(int64(info.Count), 0)
@@ -172,10 +182,12 @@ func largestRecordSize(b []byte) (largest int, err error) {
 	if err != nil {
 		return 0, err
 	}
+
 	records, err := decodeBatch(b)
 	if err == nil && records[len(records)-1].Offset != info.EndOffset()-1 {
 		return 0, fmt.Errorf("%w: the batch's last offset has no record", recordbatch.ErrMalformed)
 	}
+
 	for i := range records {
 		largest = max(largest, records[i].Bytes())
 	}

@@ -60,12 +60,14 @@ func (w *partitionWriter) appendBatch(ctx context.Context, batch []byte, info re
 				return err
 			}
 		}
+
 		if w.upload == nil {
 			w.startSegment(ctx, w.nextOffset)
 		}
 		if _, err := w.segmentWriter.Write(batch); err != nil {
 			return err
 		}
+
 		w.hasCompressedBatch = w.hasCompressedBatch || info.Compression != 0
 		w.hasLogAppendTime = w.hasLogAppendTime || info.LogAppendTime
 		w.currentSegment.Bytes += int64(len(batch))
@@ -98,10 +100,12 @@ func (w *partitionWriter) finishSegment() error {
 	if ended := w.upload.finish(err); ended != nil {
 		err = ended
 	}
+
 	w.upload = nil
 	if err != nil {
 		return err
 	}
+
 	w.currentSegment.SHA256 = hex.EncodeToString(w.hasher.Sum(nil))
 	w.finishedSegments = append(w.finishedSegments, w.currentSegment)
 	return nil
@@ -122,6 +126,7 @@ func (w *partitionWriter) removeWrittenSegments(ctx context.Context) error {
 	for _, s := range w.finishedSegments {
 		errs = append(errs, w.destination.Remove(context.WithoutCancel(ctx), s.File))
 	}
+
 	w.finishedSegments = nil
 	w.currentSegment = Segment{}
 	w.hasCompressedBatch = false

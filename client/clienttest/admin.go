@@ -22,10 +22,12 @@ func (s *adminService) CreateTopic(
 ) (*multiraftv1.CreateTopicResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
+
 	if len(req.GetRequestId()) != 16 || req.GetName() == "" || req.GetPartitions() == 0 {
 		return nil, toStatusError(newAppendError(codes.InvalidArgument, "INVALID_ARGUMENT",
 			"invalid request ID, topic name or partition count", 0))
 	}
+
 	if id, ok := s.cluster.topicIDByCreateRequestID[string(req.GetRequestId())]; ok {
 		return &multiraftv1.CreateTopicResponse{
 			TopicId:      id,
@@ -33,6 +35,7 @@ func (s *adminService) CreateTopic(
 			FirstOffsets: s.cluster.topicByID(id).initialLogStartOffsets,
 		}, nil
 	}
+
 	if int(req.GetReplicas()) > len(s.cluster.nodes) {
 		return nil, toStatusError(newAppendError(codes.FailedPrecondition, "NOT_ENOUGH_NODES",
 			"the replication factor exceeds the number of nodes", 0))
@@ -44,6 +47,7 @@ func (s *adminService) CreateTopic(
 	if why := invalidTopicConfigReason(req); why != "" && !s.cluster.emulateOlderRelease {
 		return nil, toStatusError(newAppendError(codes.InvalidArgument, "INVALID_ARGUMENT", why, 0))
 	}
+
 	t := s.cluster.createTopicLocked(req.GetName(), int(req.GetPartitions()))
 	t.retention = req.GetRetention()
 	if !s.cluster.emulateOlderRelease {
@@ -51,6 +55,7 @@ func (s *adminService) CreateTopic(
 			req.GetSettings(), s.cluster.supportsCompaction() && isCompactionRequested(req)
 		t.initLogStartOffsets(req.GetFirstOffsets())
 	}
+
 	s.cluster.topicIDByCreateRequestID[string(req.GetRequestId())] = t.id
 	if s.cluster.faultToInject(Call{Node: s.nodeID}) == BreakAfter {
 		return nil, errConnectionBroken
@@ -84,6 +89,7 @@ func (s *adminService) AlterTopic(
 ) (*multiraftv1.AlterTopicResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
+
 	t := s.cluster.topicByID(req.GetTopicId())
 	if t == nil {
 		return nil, toStatusError(newAppendError(codes.NotFound, "UNKNOWN_TOPIC", "no such topic", 0))
@@ -92,6 +98,7 @@ func (s *adminService) AlterTopic(
 		return nil, toStatusError(newAppendError(codes.InvalidArgument, "INVALID_ARGUMENT",
 			"retention_ms: nothing is to change", 0))
 	}
+
 	r := &multiraftv1.Retention{
 		RetentionMs:    t.retention.GetRetentionMs(),
 		RetentionBytes: t.retention.GetRetentionBytes(),
@@ -102,6 +109,7 @@ func (s *adminService) AlterTopic(
 	if req.RetentionBytes != nil {
 		r.RetentionBytes = req.GetRetentionBytes()
 	}
+
 	t.retention = r
 	if req.Compacting != nil {
 		t.compactionEnabled = req.GetCompacting() && s.cluster.supportsCompaction()
@@ -109,6 +117,7 @@ func (s *adminService) AlterTopic(
 	if req.Replicas != nil {
 		s.cluster.nodes.setReplicationFactor(t, int(req.GetReplicas()))
 	}
+
 	return &multiraftv1.AlterTopicResponse{
 		TopicId:    t.id,
 		Retention:  r,
@@ -122,6 +131,7 @@ func (s *adminService) AddPartitions(
 ) (*multiraftv1.AddPartitionsResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
+
 	t := s.cluster.topicByID(req.GetTopicId())
 	switch {
 	case t == nil:
@@ -130,6 +140,7 @@ func (s *adminService) AddPartitions(
 		return nil, toStatusError(newAppendError(codes.InvalidArgument, "INVALID_ARGUMENT",
 			"partitions: the partition count cannot be reduced", 0))
 	}
+
 	s.cluster.addPartitions(t, int(req.GetPartitions()))
 	return &multiraftv1.AddPartitionsResponse{TopicId: t.id, Partitions: uint32(len(t.partitions)), Ready: true}, nil
 }
@@ -139,6 +150,7 @@ func (s *adminService) DeleteTopic(
 ) (*multiraftv1.DeleteTopicResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
+
 	resp := &multiraftv1.DeleteTopicResponse{TopicId: req.GetTopicId(), WasDeleted: true}
 	switch t := s.cluster.topicByID(req.GetTopicId()); {
 	case t != nil:
@@ -153,6 +165,7 @@ func (s *adminService) DeleteTopic(
 	case req.GetTopicId() == 0 || req.GetTopicId() > s.cluster.lastTopicID:
 		return nil, toStatusError(newAppendError(codes.NotFound, "UNKNOWN_TOPIC", "no such topic", 0))
 	}
+
 	if s.cluster.faultToInject(Call{Node: s.nodeID}) == BreakAfter {
 		return nil, errConnectionBroken
 	}
@@ -164,6 +177,7 @@ func (s *adminService) ListTopics(
 ) (*multiraftv1.ListTopicsResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
+
 	resp := &multiraftv1.ListTopicsResponse{}
 	for _, t := range s.cluster.topics {
 		resp.Topics = append(resp.Topics, &multiraftv1.TopicSummary{
@@ -176,6 +190,7 @@ func (s *adminService) ListTopics(
 			Compacting: t.compactionEnabled,
 		})
 	}
+
 	slices.SortFunc(resp.Topics, func(a, b *multiraftv1.TopicSummary) int {
 		return cmp.Compare(a.GetName(), b.GetName())
 	})
@@ -187,15 +202,18 @@ func (s *adminService) ClusterStatus(
 ) (*multiraftv1.ClusterStatusResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
+
 	resp := &multiraftv1.ClusterStatusResponse{
 		ClusterId:      s.cluster.clusterID,
 		MetadataLeader: 1,
 		Groups:         1,
 		Version:        s.cluster.clusterVersion,
 	}
+
 	if s.cluster.emulateOlderRelease {
 		resp.Version = 0
 	}
+
 	for _, n := range s.cluster.nodes {
 		resp.Nodes = append(resp.Nodes, &multiraftv1.NodeInfo{
 			NodeId:     n.id,
@@ -205,6 +223,7 @@ func (s *adminService) ClusterStatus(
 			Replicas:   1,
 		})
 	}
+
 	return resp, nil
 }
 
@@ -213,6 +232,7 @@ func (s *adminService) ClusterHealth(
 ) (*multiraftv1.ClusterHealthResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
+
 	resp := &multiraftv1.ClusterHealthResponse{Healthy: true}
 	for _, n := range s.cluster.nodes {
 		if n.server == nil {
@@ -224,6 +244,7 @@ func (s *adminService) ClusterHealth(
 			})
 		}
 	}
+
 	return resp, nil
 }
 
@@ -232,9 +253,11 @@ func (s *adminService) DescribeGroup(
 ) (*multiraftv1.DescribeGroupResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
+
 	if req.GetGroupId() != 1 {
 		return nil, toStatusError(newAppendError(codes.NotFound, "UNKNOWN_GROUP", "no such Raft group", 0))
 	}
+
 	resp := &multiraftv1.DescribeGroupResponse{GroupId: 1}
 	for _, n := range s.cluster.nodes {
 		resp.Replicas = append(resp.Replicas, &multiraftv1.ReplicaStatus{
@@ -252,10 +275,12 @@ func (s *adminService) DescribeGroup(
 			Quiet:     true,
 			Detail:    s.fakeReplicaDetail(n.id),
 		})
+
 		if n.id == 1 {
 			resp.Replicas[len(resp.Replicas)-1].Role = multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER
 		}
 	}
+
 	return resp, nil
 }
 
@@ -273,6 +298,7 @@ func (s *adminService) fakeReplicaDetail(node uint64) *multiraftv1.ReplicaDetail
 			TimeMs:  1_700_000_000_000,
 		}},
 	}
+
 	for _, id := range s.cluster.nodes.ids() {
 		m := &multiraftv1.MemberProgress{ReplicaId: id, NodeId: id, Voter: true}
 		if node == 1 {
@@ -283,5 +309,6 @@ func (s *adminService) fakeReplicaDetail(node uint64) *multiraftv1.ReplicaDetail
 		}
 		d.Members = append(d.Members, m)
 	}
+
 	return d
 }

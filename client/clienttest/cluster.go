@@ -120,12 +120,14 @@ func StartOn(listen ListenFunc, id string, addrs ...string) (*Cluster, error) {
 		clusterID:                id,
 		clusterVersion:           defaultClusterVersion,
 	}
+
 	c.listen = listen
 	c.coordinator = groupCoordinator{
 		cluster: c,
 		groups:  make(map[string]*multiraftv1.DescribeConsumerGroupResponse),
 		members: make(map[string]*groupMember),
 	}
+
 	for i, addr := range addrs {
 		c.nodes = append(c.nodes, &node{id: uint64(i + 1), addr: addr})
 		if err := c.StartNode(uint64(i + 1)); err != nil {
@@ -133,6 +135,7 @@ func StartOn(listen ListenFunc, id string, addrs ...string) (*Cluster, error) {
 			return nil, err
 		}
 	}
+
 	return c, nil
 }
 
@@ -140,14 +143,17 @@ func StartOn(listen ListenFunc, id string, addrs ...string) (*Cluster, error) {
 func (c *Cluster) StartNode(id uint64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	n := c.nodes[id-1]
 	if n.server != nil {
 		return fmt.Errorf("clienttest: node %d is already running", id)
 	}
+
 	lis, err := n.openListener(c.listen)
 	if err != nil {
 		return fmt.Errorf("clienttest: %w", err)
 	}
+
 	n.addr = lis.Addr().String()
 	n.server = grpc.NewServer(grpc.MaxRecvMsgSize(messageBytesMax), grpc.MaxSendMsgSize(messageBytesMax),
 		grpc.UnaryInterceptor(authInterceptor{c}.interceptUnary),
@@ -175,6 +181,7 @@ func (c *Cluster) StopNode(id uint64) {
 	server := c.nodes[id-1].server
 	served := c.nodes[id-1].serverStopped
 	c.nodes[id-1].server = nil
+
 	for _, t := range c.topics {
 		for _, p := range t.partitions {
 			if p.leaderNodeID == id {
@@ -183,9 +190,11 @@ func (c *Cluster) StopNode(id uint64) {
 		}
 	}
 	c.mu.Unlock()
+
 	if server == nil {
 		return
 	}
+
 	server.Stop()
 	// Wait for Serve to return and close the listener. Stop alone leaves the listener open if Serve
 	// has not started yet.
@@ -331,6 +340,7 @@ func (c *Cluster) deleteTopicLocked(name string) {
 		close(p.batchAdded)
 		p.batchAdded = make(chan struct{})
 	}
+
 	for request, id := range c.topicIDByCreateRequestID {
 		if id == c.topics[name].id {
 			delete(c.topicIDByCreateRequestID, request)
@@ -364,18 +374,21 @@ func (c *Cluster) Topics() []string {
 func (c *Cluster) Records(name string, partition int) ([]recordbatch.Record, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	var all []recordbatch.Record
 	for _, b := range c.topics[name].partitions[partition].batches {
 		plain, err := decompress(b)
 		if err != nil {
 			return nil, err
 		}
+
 		rs, err := recordbatch.Decode(plain)
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, rs...)
 	}
+
 	return all, nil
 }
 

@@ -43,15 +43,18 @@ func isCompactionRequested(req *multiraftv1.CreateTopicRequest) bool {
 func (c *Cluster) Compact(name string, partition int, purgeTombstones bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if !c.supportsCompaction() {
 		return fmt.Errorf("clienttest: compaction requires SetVersion(%d)", compactionMinClusterVersion)
 	}
+
 	p := c.topics[name].partitions[partition]
 	progress := &multiraftv1.CompactionProgress{
 		CleanEnd:  p.nextOffset,
 		Horizon:   p.nextOffset,
 		PurgedEnd: p.compaction.GetPurgedEnd(),
 	}
+
 	latestOffsets := map[string]int64{}
 	_, err := filterBatches(p.batches, func(r recordbatch.KeyedRecord) bool {
 		if r.Key != nil {
@@ -62,6 +65,7 @@ func (c *Cluster) Compact(name string, partition int, purgeTombstones bool) erro
 	if err != nil {
 		return err
 	}
+
 	kept, err := filterBatches(p.batches, func(r recordbatch.KeyedRecord) bool {
 		if r.IsTombstone && purgeTombstones && r.Offset < p.nextOffset-1 {
 			progress.PurgedEnd = max(progress.PurgedEnd, r.Offset+1)

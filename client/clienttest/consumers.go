@@ -30,6 +30,7 @@ func (s *consumerService) ListConsumerGroups(
 ) (*multiraftv1.ListConsumerGroupsResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
+
 	resp := &multiraftv1.ListConsumerGroupsResponse{}
 	for _, name := range slices.Sorted(maps.Keys(s.cluster.coordinator.groups)) {
 		g := s.cluster.coordinator.groups[name]
@@ -39,6 +40,7 @@ func (s *consumerService) ListConsumerGroups(
 			Members:     uint32(len(g.GetMembers())),
 			Coordinator: g.GetCoordinator(),
 		}
+
 		for _, p := range g.GetPositions() {
 			if p.LagMs != nil && p.GetLagMs() >= summary.GetLagMs() {
 				summary.LagMs = p.LagMs
@@ -46,6 +48,7 @@ func (s *consumerService) ListConsumerGroups(
 		}
 		resp.Groups = append(resp.Groups, summary)
 	}
+
 	return resp, nil
 }
 
@@ -71,15 +74,18 @@ func (s *consumerService) CommitOffsets(
 ) (*multiraftv1.CommitOffsetsResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
+
 	g := s.cluster.coordinator.groups[req.GetGroup()]
 	if err := s.cluster.coordinator.checkOffsetCommit(g, req); err != nil {
 		return nil, err
 	}
+
 	for _, o := range req.GetOffsets() {
 		if t := s.cluster.topicByID(o.GetTopicId()); t == nil || int(o.GetPartition()) >= len(t.partitions) {
 			return nil, toStatusError(newAppendError(codes.NotFound, "UNKNOWN_TOPIC", "no such partition", 0))
 		}
 	}
+
 	if g == nil {
 		g = &multiraftv1.DescribeConsumerGroupResponse{
 			Group:       req.GetGroup(),
@@ -88,6 +94,7 @@ func (s *consumerService) CommitOffsets(
 		}
 		s.cluster.coordinator.groups[req.GetGroup()] = g
 	}
+
 	for _, o := range req.GetOffsets() {
 		position := s.cluster.coordinator.findOrAddCommittedOffset(g, o)
 		position.Committed = &o.Offset
@@ -111,11 +118,13 @@ func (c *groupCoordinator) findOrAddCommittedOffset(
 			return p
 		}
 	}
+
 	added := &multiraftv1.ConsumerPosition{
 		Topic:     c.cluster.topicByID(o.GetTopicId()).name,
 		TopicId:   o.GetTopicId(),
 		Partition: o.GetPartition(),
 	}
+
 	g.Positions = append(g.Positions, added)
 	slices.SortFunc(g.Positions, func(a, b *multiraftv1.ConsumerPosition) int {
 		return cmp.Or(cmp.Compare(a.GetTopic(), b.GetTopic()), cmp.Compare(a.GetPartition(), b.GetPartition()))
@@ -128,12 +137,14 @@ func (s *consumerService) DeleteConsumerGroup(
 ) (*multiraftv1.DeleteConsumerGroupResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
+
 	switch g := s.cluster.coordinator.groups[req.GetGroup()]; {
 	case g == nil:
 		return nil, unknownConsumerGroupError()
 	case len(g.GetMembers()) > 0:
 		return nil, consumerGroupInUseError()
 	}
+
 	delete(s.cluster.coordinator.groups, req.GetGroup())
 	return &multiraftv1.DeleteConsumerGroupResponse{}, nil
 }

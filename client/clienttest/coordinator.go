@@ -47,11 +47,13 @@ func (s *consumerService) ConsumerHeartbeat(
 ) (*multiraftv1.ConsumerHeartbeatResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
+
 	g := s.cluster.coordinator.groups[req.GetGroup()]
 	if g == nil {
 		g = &multiraftv1.DescribeConsumerGroupResponse{Group: req.GetGroup(), Coordinator: s.nodeID}
 		s.cluster.coordinator.groups[req.GetGroup()] = g
 	}
+
 	id := req.GetMemberId()
 	m := s.cluster.coordinator.members[id]
 	switch {
@@ -66,11 +68,13 @@ func (s *consumerService) ConsumerHeartbeat(
 		s.cluster.coordinator.removeMember(g, id)
 		return &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: req.GetMemberEpoch()}, nil
 	}
+
 	owned := flattenPartitions(req.GetReads())
 	m.revokingPartitions = slices.DeleteFunc(m.revokingPartitions, func(p *multiraftv1.TopicPartition) bool {
 		return !partitionInList(p, owned)
 	})
 	s.cluster.coordinator.reconcileAssignment(g, id)
+
 	resp := &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: m.epoch, HeartbeatIntervalMs: heartbeatIntervalMillis}
 	for _, p := range m.assignedPartitions {
 		resp.Reads = append(resp.Reads, &multiraftv1.PartitionsOfTopic{
@@ -78,6 +82,7 @@ func (s *consumerService) ConsumerHeartbeat(
 			TopicId:    p.GetTopicId(),
 			Partitions: []uint32{p.GetPartition()},
 		})
+
 		at := s.cluster.coordinator.findOrAddCommittedOffset(g, &multiraftv1.OffsetToCommit{
 			TopicId:   p.GetTopicId(),
 			Partition: p.GetPartition(),
@@ -86,6 +91,7 @@ func (s *consumerService) ConsumerHeartbeat(
 			resp.Committed = append(resp.Committed, proto.CloneOf(at))
 		}
 	}
+
 	return resp, nil
 }
 
@@ -119,14 +125,17 @@ func (c *groupCoordinator) reconcileAssignment(g *multiraftv1.DescribeConsumerGr
 	assignable := slices.DeleteFunc(slices.Clone(target), func(p *multiraftv1.TopicPartition) bool {
 		return c.ownedByOtherMember(g, p, memberID) || partitionInList(p, m.revokingPartitions)
 	})
+
 	for _, p := range m.assignedPartitions {
 		if !partitionInList(p, target) {
 			m.revokingPartitions = append(m.revokingPartitions, p)
 		}
 	}
+
 	if m.epoch == 0 || !slices.EqualFunc(assignable, m.assignedPartitions, samePartition) {
 		m.epoch++
 	}
+
 	m.assignedPartitions = assignable
 	c.refreshGroupDescription(g)
 }
@@ -177,10 +186,12 @@ func (c *groupCoordinator) refreshGroupDescription(g *multiraftv1.DescribeConsum
 	for _, p := range g.GetPositions() {
 		p.MemberId = ""
 	}
+
 	g.State = multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY
 	if len(g.GetMembers()) > 0 {
 		g.State = multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE
 	}
+
 	for _, member := range g.GetMembers() {
 		m := c.members[member.GetMemberId()]
 		if m == nil {
@@ -190,6 +201,7 @@ func (c *groupCoordinator) refreshGroupDescription(g *multiraftv1.DescribeConsum
 			!slices.EqualFunc(m.assignedPartitions, c.targetAssignment(g, member.GetMemberId()), samePartition) {
 			g.State = multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_RECONCILING
 		}
+
 		member.Partitions = m.assignedPartitions
 		for _, p := range m.assignedPartitions {
 			if c.cluster.topicByID(p.GetTopicId()) != nil {

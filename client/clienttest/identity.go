@@ -81,12 +81,14 @@ func (i authInterceptor) checkAuthAndClusterID(ctx context.Context) error {
 	login := i.cluster.requiredAuthHeader
 	recovery := i.cluster.lastDisasterRecoveryID
 	i.cluster.mu.Unlock()
+
 	if login != "" && !slices.Contains(metadata.ValueFromIncomingContext(ctx, "authorization"), login) {
 		return toStatusError(newAppendError(codes.Unauthenticated, "LOGIN_FAILED", "user or password is wrong", 0))
 	}
 	if id == "" {
 		return nil
 	}
+
 	header := metadata.Pairs(clusterIDHeader, id)
 	if recovery != "" {
 		header.Set(disasterRecoveryIDHeaderName, recovery)
@@ -94,6 +96,7 @@ func (i authInterceptor) checkAuthAndClusterID(ctx context.Context) error {
 	if err := grpc.SetHeader(ctx, header); err != nil {
 		return err
 	}
+
 	for _, wanted := range metadata.ValueFromIncomingContext(ctx, clusterIDHeader) {
 		if wanted != id {
 			return toStatusError(&multiraftv1.AppendError{
@@ -104,5 +107,6 @@ func (i authInterceptor) checkAuthAndClusterID(ctx context.Context) error {
 			})
 		}
 	}
+
 	return nil
 }

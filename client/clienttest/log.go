@@ -48,6 +48,7 @@ func (s *logService) Append(rpc grpc.BidiStreamingServer[multiraftv1.AppendReque
 		if err != nil {
 			return err
 		}
+
 		resp := &multiraftv1.AppendResponse{}
 		var broken error
 		for _, item := range req.GetItems() {
@@ -60,11 +61,13 @@ func (s *logService) Append(rpc grpc.BidiStreamingServer[multiraftv1.AppendReque
 				resp.Results = append(resp.Results, res)
 			}
 		}
+
 		if len(resp.Results) > 0 {
 			if err := rpc.Send(resp); err != nil {
 				return err
 			}
 		}
+
 		if broken != nil {
 			return broken
 		}
@@ -93,6 +96,7 @@ func (s *logService) AppendOnce(
 func (s *logService) handleAppendItem(item *multiraftv1.AppendItem) (*multiraftv1.AppendResult, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
+
 	p, refused := s.findPartition(item)
 	fault := None
 	if refused == nil {
@@ -106,11 +110,13 @@ func (s *logService) handleAppendItem(item *multiraftv1.AppendItem) (*multiraftv
 	if fault == BreakBefore {
 		return nil, errConnectionBroken
 	}
+
 	var receipt *multiraftv1.Receipt
 	if refused == nil {
 		receipt, refused = p.validateAndAppend(item.GetPartition(), batchFromAppendItem(item),
 			item.GetKeepOffsets() && s.cluster.supportsCompaction())
 	}
+
 	switch fault {
 	case BreakAfter:
 		return nil, errConnectionBroken
@@ -121,6 +127,7 @@ func (s *logService) handleAppendItem(item *multiraftv1.AppendItem) (*multiraftv
 		refused = newAppendError(codes.Aborted, "OUTCOME_UNKNOWN",
 			"the node lost partition leadership during the append", defaultRetryAfterMillis)
 	}
+
 	if refused != nil {
 		if refused.GetRetryAfterMs() > 0 && s.cluster.retryAfterMillis > 0 {
 			refused.RetryAfterMs = s.cluster.retryAfterMillis
@@ -130,6 +137,7 @@ func (s *logService) handleAppendItem(item *multiraftv1.AppendItem) (*multiraftv
 			Outcome:   &multiraftv1.AppendResult_Error{Error: refused},
 		}, nil
 	}
+
 	return &multiraftv1.AppendResult{
 		RequestId: item.GetRequestId(),
 		Outcome:   &multiraftv1.AppendResult_Receipt{Receipt: receipt},
@@ -140,10 +148,12 @@ func batchFromAppendItem(item *multiraftv1.AppendItem) []byte {
 	if item.GetRecords() == nil {
 		return item.GetBatch()
 	}
+
 	var rs []recordbatch.Record
 	for _, r := range item.GetRecords().GetRecords() {
 		rs = append(rs, recordbatch.Record{Key: r.Key, Value: r.Value, TimestampMillis: r.GetTimestampMs()})
 	}
+
 	b, err := recordbatch.Encode(nil, recordbatch.None, rs)
 	if err != nil {
 		return nil // validateAndAppend rejects nil as an invalid batch
@@ -206,6 +216,7 @@ func toStatusError(e *multiraftv1.AppendError) error {
 			RetryDelay: durationpb.New(time.Duration(ms) * time.Millisecond),
 		})
 	}
+
 	st, err := status.New(codes.Code(e.GetCode()), e.GetMessage()).WithDetails(details...)
 	if err != nil {
 		return err
@@ -218,6 +229,7 @@ func (s *logService) Describe(
 ) (*multiraftv1.DescribeResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
+
 	s.cluster.describeRequestCount++
 	t := s.cluster.topics[req.GetName()]
 	if req.GetTopicId() != 0 {
@@ -227,6 +239,7 @@ func (s *logService) Describe(
 		return nil, toStatusError(newAppendError(codes.NotFound, "UNKNOWN_TOPIC",
 			"topic "+req.GetName()+" does not exist", 0))
 	}
+
 	resp := &multiraftv1.DescribeResponse{
 		Name:            t.name,
 		TopicId:         t.id,
@@ -237,10 +250,12 @@ func (s *logService) Describe(
 		Settings:        t.topicConfigs,
 		Compacting:      t.compactionEnabled,
 	}
+
 	for i, p := range t.partitions {
 		if named := req.GetPartitions(); len(named) > 0 && !slices.Contains(named, uint32(i)) {
 			continue
 		}
+
 		resp.Partitions = append(resp.Partitions, &multiraftv1.PartitionInfo{
 			Partition:     uint32(i),
 			GroupId:       uint64(i + 2),
@@ -251,6 +266,7 @@ func (s *logService) Describe(
 			LogStart:      p.logStartOffset,
 		})
 	}
+
 	for _, n := range s.cluster.nodes {
 		resp.Nodes = append(resp.Nodes, s.cluster.nodeAddress(n))
 	}

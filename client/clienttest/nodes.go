@@ -30,6 +30,7 @@ func (n *node) openListener(listen ListenFunc) (net.Listener, error) {
 			n.releasePort = free
 		}
 	}
+
 	return net.Listen("tcp", n.addr)
 }
 

@@ -68,6 +68,7 @@ func (p *partition) validateAndAppend(
 	if !keepOffsets {
 		info.BaseOffset = p.nextOffset
 	}
+
 	receipt := &multiraftv1.Receipt{
 		Partition:       partitionID,
 		Count:           uint32(info.Count),
@@ -75,21 +76,25 @@ func (p *partition) validateAndAppend(
 		Index:           uint64(len(p.batches) + 2),
 		FsyncedReplicas: 2,
 	}
+
 	if info.ProducerID >= 0 {
 		offset, duplicate, refused := p.checkSequence(info)
 		if refused != nil {
 			return nil, refused
 		}
+
 		if duplicate {
 			receipt.FirstOffset = offset
 			receipt.Duplicate = true
 			return receipt, nil
 		}
 	}
+
 	if info.BaseOffset < p.nextOffset {
 		return nil, newAppendError(codes.FailedPrecondition, "OFFSET_IN_USE",
 			"the batch starts below the high watermark", 0)
 	}
+
 	receipt.FirstOffset = info.BaseOffset
 	p.storeBatch(batch, info)
 	return receipt, nil
@@ -100,6 +105,7 @@ func validateBatch(b []byte, allowGaps bool) (recordbatch.Info, error) {
 	if err != nil {
 		return recordbatch.Info{}, err
 	}
+
 	limits := recordbatch.Limits{RecordBytesMax: messageBytesMax, BatchBytesMax: messageBytesMax}
 	if allowGaps {
 		return recordbatch.ValidateStored(plain, limits)
@@ -129,6 +135,7 @@ func (p *partition) storeBatch(b []byte, info recordbatch.Info) {
 		s.recentBatches = append(s.recentBatches, recentBatchInfo{info.BaseSequence, info.Count, info.BaseOffset})
 		s.recentBatches = s.recentBatches[max(0, len(s.recentBatches)-dedupWindowBatches):]
 	}
+
 	p.nextOffset = info.EndOffset()
 	close(p.batchAdded)
 	p.batchAdded = make(chan struct{})
@@ -149,11 +156,13 @@ func (p *partition) checkSequence(
 		return 0, false, newAppendError(codes.FailedPrecondition, "PRODUCER_FENCED",
 			"the producer was fenced by a newer epoch", 0)
 	}
+
 	for _, l := range s.recentBatches {
 		if l.baseSequence == info.BaseSequence && l.recordCount == info.Count {
 			return l.baseOffset, true, nil
 		}
 	}
+
 	if info.BaseSequence != s.nextSequence {
 		return 0, false, newAppendError(codes.FailedPrecondition, "SEQUENCE_GAP",
 			fmt.Sprintf("the batch has sequence number %d, expected %d", info.BaseSequence, s.nextSequence), 0)

@@ -41,11 +41,13 @@ func (s *logService) Read(
 	if err := rpc.Send(first); err != nil {
 		return err
 	}
+
 	for r.endOffset < 0 || r.nextOffset < r.endOffset {
 		resp, wait, err := r.nextResponse()
 		if err != nil {
 			return err
 		}
+
 		if resp == nil {
 			select {
 			case <-wait:
@@ -54,20 +56,24 @@ func (s *logService) Read(
 				return rpc.Context().Err()
 			}
 		}
+
 		if err := rpc.Send(resp); err != nil || resp.Redirect != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
 func (s *logService) startRead(req *multiraftv1.ReadRequest) (*readStream, *multiraftv1.ReadResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
+
 	p, refused := s.findPartition(&multiraftv1.AppendItem{TopicId: req.GetTopicId(), Partition: req.GetPartition()})
 	if refused != nil {
 		return nil, nil, toStatusError(refused)
 	}
+
 	switch s.cluster.faultToInject(Call{Node: s.nodeID, Read: true, Partition: req.GetPartition()}) {
 	case NoLeader:
 		return nil, nil, toStatusError(newAppendError(codes.Unavailable, "NO_LEADER",
@@ -77,6 +83,7 @@ func (s *logService) startRead(req *multiraftv1.ReadRequest) (*readStream, *mult
 	case Denied:
 		return nil, nil, toStatusError(accessDeniedError("read"))
 	}
+
 	r := &readStream{
 		service:          s,
 		partition:        p,
@@ -86,6 +93,7 @@ func (s *logService) startRead(req *multiraftv1.ReadRequest) (*readStream, *mult
 		sendCompressed:   req.GetTakesCompressed() && !s.cluster.emulateOlderRelease,
 		sendAppendTimes:  req.GetLogTimes(),
 	}
+
 	r.extendsEndOffsetIfCompacted = !req.GetFollow() && (req.ToOffset == nil || req.GetEndMayMove())
 	r.clientRack, r.earliestRedirectTime =
 		req.GetRack(), time.Now().Add(time.Duration(req.GetRedirectAfterMs())*time.Millisecond)
@@ -101,6 +109,7 @@ func (s *logService) startRead(req *multiraftv1.ReadRequest) (*readStream, *mult
 	if refused := r.seekToRequestedStart(req); refused != nil {
 		return nil, nil, toStatusError(refused)
 	}
+
 	return r, &multiraftv1.ReadResponse{
 		NextOffset:    r.nextOffset,
 		HighWatermark: p.nextOffset,
@@ -123,6 +132,7 @@ func (r *readStream) seekToRequestedStart(req *multiraftv1.ReadRequest) *multira
 	default:
 		return newAppendError(codes.InvalidArgument, "INVALID_ARGUMENT", "the read request must set the from field", 0)
 	}
+
 	if r.nextOffset < r.partition.logStartOffset || r.nextOffset > r.partition.nextOffset {
 		return r.outOfRangeError()
 	}
@@ -154,6 +164,7 @@ func (p *partition) offsetForTimestamp(millis int64) int64 {
 func (r *readStream) nextResponse() (*multiraftv1.ReadResponse, chan struct{}, error) {
 	r.service.cluster.mu.Lock()
 	defer r.service.cluster.mu.Unlock()
+
 	switch r.service.cluster.faultToInject(Call{Node: r.service.nodeID, Read: true, Partition: r.partitionID}) {
 	case BreakBefore, BreakAfter:
 		return nil, nil, errConnectionBroken
@@ -162,12 +173,14 @@ func (r *readStream) nextResponse() (*multiraftv1.ReadResponse, chan struct{}, e
 	case Truncated:
 		r.partition.dropFirstBatch()
 	}
+
 	if r.partition.topicDeleted {
 		return nil, nil, errConnectionBroken
 	}
 	if r.nextOffset < r.partition.logStartOffset {
 		return nil, nil, toStatusError(r.outOfRangeError())
 	}
+
 	target := r.service.cluster.redirectTarget(r.partition, r.service.nodeID, r.clientRack)
 	if target != nil && !time.Now().Before(r.earliestRedirectTime) {
 		return &multiraftv1.ReadResponse{NextOffset: r.nextOffset, EndOffset: r.endOffset, Redirect: target}, nil, nil
@@ -175,15 +188,18 @@ func (r *readStream) nextResponse() (*multiraftv1.ReadResponse, chan struct{}, e
 	if r.extendsEndOffsetIfCompacted {
 		r.endOffset = max(r.endOffset, r.partition.compaction.GetHorizon())
 	}
+
 	resp := &multiraftv1.ReadResponse{
 		HighWatermark: r.partition.nextOffset,
 		LogStart:      r.partition.logStartOffset,
 		EndOffset:     r.endOffset,
 		Compaction:    r.partition.compaction,
 	}
+
 	if r.service.cluster.supportsCompaction() {
 		resp.FromOffset = new(r.nextOffset)
 	}
+
 	bytes := 0
 	for _, b := range r.partition.batches {
 		info, err := recordbatch.ParseStoredHeader(b)
@@ -197,23 +213,28 @@ func (r *readStream) nextResponse() (*multiraftv1.ReadResponse, chan struct{}, e
 			(bytes+len(b) > r.responseBytesMax || r.endOffset >= 0 && r.nextOffset >= r.endOffset) {
 			break
 		}
+
 		if !r.sendCompressed {
 			b, err = decompress(b)
 			if err != nil {
 				return nil, nil, err
 			}
 		}
+
 		if !r.sendAppendTimes && info.LeaderEpoch != leaderEpoch {
 			b = slices.Clone(b)
 			recordbatch.SetBase(b, info.BaseOffset, leaderEpoch)
 		}
+
 		resp.Batches = append(resp.Batches, b)
 		bytes += len(b)
 		r.nextOffset = info.EndOffset()
 	}
+
 	if len(resp.Batches) == 0 {
 		return nil, r.partition.batchAdded, nil
 	}
+
 	resp.NextOffset = r.nextOffset
 	return resp, nil, nil
 }

@@ -31,6 +31,7 @@ func (c *Cluster) redirectTarget(p *partition, self uint64, rack string) *multir
 	if rack == "" || c.nodes[self-1].rack == rack || c.emulateOlderRelease {
 		return nil
 	}
+
 	for _, n := range c.nodes {
 		if n.rack == rack && n.server != nil && slices.Contains(c.nodes.replicaNodeIDs(p), n.id) {
 			return c.nodeAddress(n)
@@ -46,15 +47,18 @@ func (s *adminService) MovePartition(
 ) (*multiraftv1.MovePartitionResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
+
 	t := s.cluster.topics[req.GetTopic()]
 	if t == nil || int(req.GetPartition()) >= len(t.partitions) {
 		return nil, toStatusError(newAppendError(codes.NotFound, "UNKNOWN_TOPIC", "no such partition", 0))
 	}
+
 	p := t.partitions[req.GetPartition()]
 	if len(req.GetNodes()) > 0 {
 		p.replicaNodeIDs = req.GetNodes()
 		p.reassignmentCount++
 	}
+
 	return &multiraftv1.MovePartitionResponse{
 		TargetId: p.reassignmentCount,
 		Done:     true,

@@ -13,12 +13,14 @@ func reservePort(addr string) (boundAddr string, release func(), err error) {
 	if err != nil {
 		return "", nil, err
 	}
+
 	family := syscall.AF_INET6
 	to := syscall.Sockaddr(&syscall.SockaddrInet6{Port: int(at.Port()), Addr: at.Addr().As16()})
 	if ip := at.Addr().Unmap(); ip.Is4() {
 		family = syscall.AF_INET
 		to = &syscall.SockaddrInet4{Port: int(at.Port()), Addr: ip.As4()}
 	}
+
 	fd, err := syscall.Socket(family, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return "", nil, err
@@ -33,6 +35,7 @@ func reservePort(addr string) (boundAddr string, release func(), err error) {
 		_ = syscall.Close(fd) // the setup error matters more than a close error
 		return "", nil, err
 	}
+
 	var port int
 	switch to := to.(type) {
 	case *syscall.SockaddrInet4:
@@ -40,6 +43,7 @@ func reservePort(addr string) (boundAddr string, release func(), err error) {
 	case *syscall.SockaddrInet6:
 		port = to.Port
 	}
+
 	// Close errors do not matter, because nothing was written to the socket.
 	return netip.AddrPortFrom(at.Addr(), uint16(port)).String(), func() { _ = syscall.Close(fd) }, nil
 }

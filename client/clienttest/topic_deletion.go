@@ -22,21 +22,25 @@ func (s *adminService) UndeleteTopic(
 ) (*multiraftv1.UndeleteTopicResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
+
 	i := slices.IndexFunc(s.cluster.deletedTopics, func(t *topic) bool { return t.id == req.GetTopicId() })
 	if i < 0 {
 		return nil, toStatusError(newAppendError(codes.NotFound, "UNKNOWN_TOPIC",
 			"no deleted topic named "+req.GetName()+" can be undeleted", 0))
 	}
+
 	t := s.cluster.deletedTopics[i]
 	name := cmp.Or(req.GetNewName(), t.name)
 	if s.cluster.topics[name] != nil {
 		return nil, toStatusError(newAppendError(codes.AlreadyExists, "TOPIC_EXISTS",
 			"a topic named "+name+" already exists", 0))
 	}
+
 	s.cluster.purgeDeletedTopic(t.id)
 	for _, p := range t.partitions {
 		p.topicDeleted = false
 	}
+
 	t.name, s.cluster.topics[name] = name, t
 	return &multiraftv1.UndeleteTopicResponse{TopicId: t.id, Name: name, Ready: true}, nil
 }
@@ -46,6 +50,7 @@ func (s *adminService) ListDeletedTopics(
 ) (*multiraftv1.ListDeletedTopicsResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
+
 	resp := &multiraftv1.ListDeletedTopicsResponse{KeepMs: s.cluster.undeletePeriodMillis}
 	for i, t := range slices.Backward(s.cluster.deletedTopics) {
 		at := int64(i+1) * 1000
@@ -59,6 +64,7 @@ func (s *adminService) ListDeletedTopics(
 			RecordBytes: 5,
 		})
 	}
+
 	slices.SortStableFunc(resp.Topics, func(a, b *multiraftv1.DeletedTopicSummary) int {
 		return cmp.Compare(a.GetName(), b.GetName())
 	})

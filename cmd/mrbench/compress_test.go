@@ -14,6 +14,7 @@ func TestVerifyWorksWithCompression(t *testing.T) {
 		t.Errorf("append --compress zstd: verification %+v, workload %+v, want 5000 verified records with a "+
 			"zstd text payload", r.Verification, r.Workload)
 	}
+
 	if n := cluster.Compressed("t", 0); n == 0 {
 		t.Error("append --compress zstd stored no compressed batch, want at least one")
 	}

@@ -12,6 +12,7 @@ func cpuTime() (time.Duration, error) {
 	if err != nil {
 		return 0, fmt.Errorf("GetCurrentProcess: %w", err)
 	}
+
 	var created, ended, kernel, user syscall.Filetime
 	if err := syscall.GetProcessTimes(self, &created, &ended, &kernel, &user); err != nil {
 		return 0, fmt.Errorf("GetProcessTimes: %w", err)

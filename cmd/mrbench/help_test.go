@@ -18,6 +18,7 @@ func TestHelpExamples(t *testing.T) {
 		if !strings.Contains(cmd.Example, "  "+cmd.CommandPath()) {
 			t.Errorf("%s has no example", cmd.CommandPath())
 		}
+
 		for line := range strings.Lines(strings.ReplaceAll(cmd.Example, "\\\n", "")) {
 			words := strings.Fields(line)
 			if len(words) == 0 || words[0] == "#" {
@@ -49,6 +50,7 @@ func validateExampleCommandLine(words []string) error {
 	if cmd.Name() == "version" {
 		return nil
 	}
+
 	o := new(options)
 	flags := pflag.NewFlagSet(cmd.Name(), pflag.ContinueOnError)
 	o.bindFlags(flags)

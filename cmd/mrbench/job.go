@@ -30,6 +30,7 @@ func runJob(ctx context.Context, j *benchJob, runCommand func(context.Context, *
 		return err
 	}
 	defer func() { err = errors.Join(err, j.client.Close()) }()
+
 	if err := j.withTimeout(ctx, func(ctx context.Context) (err error) {
 		j.topic, err = createAndDescribeTopic(ctx, j.client, j.options, j.commandName != "append" || j.verifyAfterRun,
 			j.stderr)
@@ -37,6 +38,7 @@ func runJob(ctx context.Context, j *benchJob, runCommand func(context.Context, *
 	}); err != nil {
 		return err
 	}
+
 	j.report = newReport(j)
 	err = runCommand(ctx, j)
 	if j.report.isEmpty() {
@@ -61,6 +63,7 @@ func runAppendCommand(ctx context.Context, j *benchJob) error {
 	if !j.verifyAfterRun || ctx.Err() != nil {
 		return err
 	}
+
 	check := newRecordChecker(p, j.clientCount, j.topic.partitionCount)
 	back := &countingSink{nextSink: check.consume}
 	begun := time.Now()
@@ -71,6 +74,7 @@ func runAppendCommand(ctx context.Context, j *benchJob) error {
 	if rerr != nil {
 		return errors.Join(err, fmt.Errorf("cannot read the records back for verification: %w", rerr))
 	}
+
 	j.report.setReadStats(back, time.Since(begun))
 	return errors.Join(err, j.verifyAppendedRecords(check, l.ClientOutcomes()))
 }
@@ -86,6 +90,7 @@ func (j *benchJob) runWorkload(ctx context.Context, p *load.Payload) (*producerW
 	}); err != nil {
 		return nil, err
 	}
+
 	res, cpu, err := l.run(ctx, j)
 	err = errors.Join(err, l.close())
 	j.report.setWorkloadResult(j, res, cpu)
@@ -100,6 +105,7 @@ func (j *benchJob) runWorkload(ctx context.Context, p *load.Payload) (*producerW
 	case res.Err != nil || res.FailedRecords > 0:
 		return l, fmt.Errorf("%w: %d records not acknowledged: %v", errProduceFailed, res.FailedRecords, res.Err)
 	}
+
 	return l, nil
 }
 
@@ -122,11 +128,13 @@ func (j *benchJob) appendedOffsetRanges(ctx context.Context) ([]offsetRange, err
 	}); err != nil {
 		return nil, err
 	}
+
 	if now.partitionCount != j.topic.partitionCount {
 		return nil, fmt.Errorf(
 			"the topic's partition count changed from %d to %d during the benchmark, "+
 				"which mrbench does not support", j.topic.partitionCount, now.partitionCount)
 	}
+
 	ranges := make([]offsetRange, now.partitionCount)
 	for p := range ranges {
 		ranges[p] = offsetRange{j.topic.offsetRangeByPartition[p].to, now.offsetRangeByPartition[p].to}
@@ -149,10 +157,12 @@ func runProduceAndConsume(ctx context.Context, j *benchJob) error {
 	if j.verifyAfterRun {
 		followed.nextSink = check.consume
 	}
+
 	begun := time.Now()
 	f := startTailingConsumers(ctx, j.client, j.options, j.topic.offsetRangeByPartition, followed.consume)
 	l, err := j.runWorkload(f.ctx, p) // a failing consumer cancels f.ctx, which stops the producers
 	loadEnd := time.Now()
+
 	switch {
 	case l == nil || ctx.Err() != nil:
 		f.abort(errReadLimitReached)
@@ -163,15 +173,18 @@ func runProduceAndConsume(ctx context.Context, j *benchJob) error {
 		f.abort(errReadLimitReached)
 		return fmt.Errorf("consuming failed while the producers were running: %w", context.Cause(f.ctx))
 	}
+
 	ranges, rerr := j.appendedOffsetRanges(ctx)
 	if rerr != nil {
 		f.abort(rerr)
 		return errors.Join(err, rerr)
 	}
+
 	late, ferr := f.waitUntilCaughtUp(ranges, loadEnd)
 	if ferr != nil {
 		return errors.Join(err, fmt.Errorf("consuming failed while the producers were running: %w", ferr))
 	}
+
 	j.report.setReadStats(followed, time.Since(begun))
 	j.report.ReadStats.ConsumerCatchUpMillis = toMillis(late)
 	if !j.verifyAfterRun {
@@ -188,10 +201,12 @@ func runReadCommand(ctx context.Context, j *benchJob) error {
 		limited, cancel = context.WithTimeoutCause(ctx, j.runDuration, errReadLimitReached)
 		defer cancel()
 	}
+
 	before, err := cpuTime()
 	if err != nil {
 		return err
 	}
+
 	begun := time.Now()
 	err = readOffsetRanges(limited, j.client, j.options, j.topic.offsetRangeByPartition, t.consume)
 	elapsed := time.Since(begun)
@@ -199,6 +214,7 @@ func runReadCommand(ctx context.Context, j *benchJob) error {
 	if ended {
 		err = nil
 	}
+
 	after, cerr := cpuTime()
 	j.report.setReadStats(t, elapsed)
 	j.report.setCPUUsage(after-before, t.records.Load(), elapsed)
@@ -220,9 +236,11 @@ func (j *benchJob) verifyConsumedRecordCount(counter *countingSink, stoppedEarly
 	for _, b := range j.topic.offsetRangeByPartition {
 		v.AckedRecords += uint64(b.to - b.from)
 	}
+
 	if stoppedEarly || j.topic.isCompacted {
 		v.AckedRecords = read
 	}
+
 	v.MissingRecords = max(v.AckedRecords, read) - read
 	v.DuplicatedRecords = max(v.AckedRecords, read) - v.AckedRecords
 	j.report.Verification = v

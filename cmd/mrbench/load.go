@@ -57,11 +57,13 @@ func newProducerWorkload(ctx context.Context, o *options, partitions int, p *loa
 			}
 			l.clients = append(l.clients, c)
 		}
+
 		onAck := func(a client.Ack) { g.CompleteOldestRecords(int(a.Partition), a.Records, a.Err) }
 		one, err := l.clients[len(l.clients)-1].NewProducer(ctx, o.topic, o.producerConfig(onAck))
 		if err != nil {
 			return nil, errors.Join(err, l.close())
 		}
+
 		l.producers = append(l.producers, producerAdapter{one})
 		if o.compression != client.NoCompression && !one.Compresses() {
 			return nil, errors.Join(errors.New("cannot use --compress: the cluster rejects compressed batches until "+
@@ -86,6 +88,7 @@ func (l *producerWorkload) close() error {
 		// error, which is expected.
 		_ = p.Close(ended)
 	}
+
 	for _, c := range l.clients {
 		errs = append(errs, c.Close())
 	}

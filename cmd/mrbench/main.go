@@ -45,6 +45,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer, dial ...g
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
+
 	// Create the completion command after SetOut, because cobra captures the output writer at
 	// creation.
 	root.InitDefaultCompletionCmd()
@@ -54,10 +55,12 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer, dial ...g
 			cmd.RunE = root.RunE
 		}
 	}
+
 	err := root.ExecuteContext(ctx)
 	if err == nil {
 		return exitOK
 	}
+
 	fmt.Fprintf(stderr, "mrbench: %v\n", err)
 	code := exitCode(err)
 	if code == exitUsage {
@@ -86,6 +89,7 @@ func newRootCommand(dial ...grpc.DialOption) *cobra.Command {
 		Version: releaseVersion,
 		Example: "  mrbench append --topic bench --create --partitions 12 --verify\n  mrbench read --topic bench",
 	}
+
 	root.SetVersionTemplate("mrbench {{.Version}} (" + runtime.Version() + ")\n")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return asUsageError(cliutil.ExplainFlagError(cmd, err))
@@ -123,6 +127,7 @@ func newBenchCommand(name, short, exampleFlags string, producesRecords bool,
 			if err := o.validate(producesRecords); err != nil {
 				return err
 			}
+
 			return runJob(cmd.Context(),
 				&benchJob{
 					options:     o,
@@ -133,6 +138,7 @@ func newBenchCommand(name, short, exampleFlags string, producesRecords bool,
 				}, runCommand)
 		},
 	}
+
 	o.bindFlags(cmd.Flags())
 	return cmd
 }

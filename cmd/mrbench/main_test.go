@@ -48,6 +48,7 @@ func runBenchJSON(t *testing.T, cluster *clienttest.Cluster, commandLine string,
 	if code != wantExitCode {
 		t.Fatalf("mrbench %s exited with %d, want %d\n%s%s", commandLine, code, wantExitCode, out, errs)
 	}
+
 	r := &benchReport{}
 	if err := json.Unmarshal([]byte(out), r); err != nil {
 		t.Fatalf("parsing the JSON output of mrbench %s failed: %v\n%s", commandLine, err, out)
@@ -83,14 +84,17 @@ func TestAppendReportMatchesStoredRecords(t *testing.T) {
 					"append stats = %+v, want 10007 records, no failures, and a positive rate, "+
 						"batch count and latency", a)
 			}
+
 			if n, used := countStoredRecords(t, cluster, "t", 6); n != 10007 || used != 6 {
 				t.Errorf("append stored %d records in %d partitions, want 10007 in 6", n, used)
 			}
+
 			if r.Verification == nil || r.Verification.AckedRecords != 10007 || r.Verification.failed() ||
 				r.ReadStats.Records != 10007 || r.CPU == nil {
 				t.Errorf("append --verify: verification %+v, read %+v, CPU %+v, want 10007 records read and "+
 					"verified, and CPU stats", r.Verification, r.ReadStats, r.CPU)
 			}
+
 			d := r.Workload
 			if d.DurabilityMode != "majority-fsync" || d.Partitions != 6 || d.ReplicationFactor != 3 ||
 				d.Clients != 3 || d.InFlightRecordsMax != 300 || d.AppendRPCMode != mode {
@@ -116,6 +120,7 @@ func TestAppendVerifiesDespiteFaults(t *testing.T) {
 			}
 			return kinds[calls/5%len(kinds)]
 		})
+
 		r := runBenchJSON(t, cluster,
 			"append --topic t --create --partitions 2 --records 3000 --size 64 --clients 2 --window 128 --verify",
 			exitOK)
@@ -138,6 +143,7 @@ func TestAppendFailurePrintsPartialReport(t *testing.T) {
 		}
 		return clienttest.None
 	})
+
 	r := runBenchJSON(t, cluster, "append --topic t --records 100000 --clients 1 --window 64 --verify", exitFailed)
 	if r.AppendStats.FailedRecords == 0 || r.AppendStats.Records == 0 || r.AppendStats.Records >= 100000 ||
 		r.Verification.failed() || r.Verification.AckedRecords != r.AppendStats.Records {
@@ -167,6 +173,7 @@ func TestReadHonorsRecordLimit(t *testing.T) {
 		t.Errorf("read --verify: stats %+v, verification %+v, want 4000 verified records, a positive rate, "+
 			"CPU stats and no append stats", r.ReadStats, r.Verification)
 	}
+
 	for _, clients := range []string{"1", "5"} {
 		r := runBenchJSON(t, cluster, "read --topic t --records 10 --verify --clients "+clients, exitOK)
 		if r.ReadStats.Records != 10 || r.Verification == nil || r.Verification.AckedRecords != 10 {
@@ -174,11 +181,13 @@ func TestReadHonorsRecordLimit(t *testing.T) {
 				clients, r.ReadStats, r.Verification)
 		}
 	}
+
 	if r := runBenchJSON(t, cluster, "read --topic t --records 4001 --verify", exitOK); r.ReadStats.Records != 4000 ||
 		r.Verification.AckedRecords != 4000 {
 		t.Errorf("read --records 4001: stats %+v, verification %+v, want all 4000 records read and verified",
 			r.ReadStats, r.Verification)
 	}
+
 	if r := runBenchJSON(t, cluster, "read --topic t --duration 1ns", exitOK); r.ReadStats == nil {
 		t.Error("read --duration 1ns reported nil ReadStats, want statistics")
 	}
@@ -192,6 +201,7 @@ func TestMixedModeReadsProducedRecords(t *testing.T) {
 		t.Errorf("mixed --verify: append %+v, read %+v, verification %+v, want 5000 records in each",
 			r.AppendStats, r.ReadStats, r.Verification)
 	}
+
 	if r := runBenchJSON(t, cluster, "mixed --topic t --records 1 --clients 1", exitOK); r.ReadStats.Records != 1 ||
 		r.Verification != nil {
 		t.Errorf("mixed --records 1: read %+v, verification %+v, want 1 record and no verification",
@@ -226,6 +236,7 @@ func TestSignalPrintsPartialReport(t *testing.T) {
 			}
 			return clienttest.None
 		})
+
 		var out, errs bytes.Buffer
 		code := run(ctx,
 			[]string{command, "--topic", "t", "--duration", "1h", "--addr", strings.Join(cluster.Addrs(), ",")}, &out,
@@ -247,6 +258,7 @@ func TestTextReportHasAllSections(t *testing.T) {
 		if code != exitOK {
 			t.Fatalf("mrbench mixed exited with %d, want exitOK: %s%s", code, out, errs)
 		}
+
 		for _, want := range []string{
 			"durable=majority-fsync", "clients=2", "window=8", "record=16B", "batch=262144B", "rate=100000/s",
 			"records/s", "MB/s",
@@ -273,11 +285,13 @@ func TestBadCommandLinesAreUsageErrors(t *testing.T) {
 			t.Errorf("mrbench %s exited with %d, want exitUsage:\n%s%s", line, code, out, errs)
 		}
 	}
+
 	// runBench adds a valid --addr flag, which overrides "--addr nowhere". The command therefore
 	// fails only because the topic does not exist.
 	if code, _, errs := runBench(t, cluster, "append --topic t --addr nowhere"); code != exitFailed {
 		t.Errorf("append to an unknown topic exited with %d, want exitFailed: %s", code, errs)
 	}
+
 	var out, errs bytes.Buffer
 	code := run(t.Context(), []string{"append", "--topic", "t", "--addr", "nowhere"}, &out, &errs)
 	if code != exitUsage {

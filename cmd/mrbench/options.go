@@ -111,6 +111,7 @@ func (o *options) validate(producesRecords bool) error {
 			errs = append(errs, fmt.Errorf(format, args...))
 		}
 	}
+
 	refuse(o.topic == "", "--topic is required")
 	refuse(o.outputFormat != "text" && o.outputFormat != "json", "-o must be text or json, not %q", o.outputFormat)
 	refuse(o.appendRPCMode != "stream" && o.appendRPCMode != "unary", "--mode must be stream or unary, not %q",
@@ -124,6 +125,7 @@ func (o *options) validate(producesRecords bool) error {
 	o.compression, err = recordbatch.ParseCodec(o.compressionName)
 	refuse(err != nil, "--compress must be gzip, snappy, lz4, zstd or none, not %q", o.compressionName)
 	o.useTextPayload = o.useTextPayload || o.compression != client.NoCompression
+
 	if producesRecords {
 		refuse(o.createTopic && (o.partitionCount == 0 || o.replicationFactor == 0),
 			"--create needs --partitions and --replicas to be at least 1")
@@ -141,6 +143,7 @@ func (o *options) validate(producesRecords bool) error {
 	} else {
 		refuse(o.createTopic, "--create cannot be used with the read command: a new topic has no records")
 	}
+
 	return asUsageError(errors.Join(errs...))
 }
 
@@ -158,13 +161,16 @@ func (o *options) openClient() (*client.Client, error) {
 	for a := range strings.SplitSeq(o.nodeAddrs, ",") {
 		addrs = append(addrs, strings.TrimSpace(a))
 	}
+
 	if err := cliutil.ExpandHomeInPaths(&o.tls.CA, &o.tls.Cert, &o.tls.Key); err != nil {
 		return nil, asUsageError(err)
 	}
+
 	secure, faults := tlsfiles.ForClient(o.tls, o.tlsServerName)
 	if len(faults) > 0 {
 		return nil, asUsageError(errors.New(strings.Join(faults, "; ")))
 	}
+
 	password, err := o.login.Password()
 	if err == nil && password == "" && o.login.User != "" {
 		err = errors.New("--user needs a password: use --password-file or set MULTIRAFT_PASSWORD")
@@ -172,6 +178,7 @@ func (o *options) openClient() (*client.Client, error) {
 	if err != nil {
 		return nil, asUsageError(err)
 	}
+
 	c, err := client.Open(client.Config{Addrs: addrs, TLS: secure, User: o.login.User, Password: password,
 		UnreachableTimeout: o.unreachableTimeout(), DialOptions: o.dialOptions})
 	return c, asUsageError(err)
@@ -192,6 +199,7 @@ func (o *options) producerConfig(onAck func(client.Ack)) client.ProducerConfig {
 		// value.
 		linger = -1
 	}
+
 	return client.ProducerConfig{
 		BatchBytes:      o.batchBytes,
 		Linger:          linger,

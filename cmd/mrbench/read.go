@@ -35,16 +35,19 @@ func (t *countingSink) consume(partition int, records []client.Record) error {
 		records = records[:uint64(len(records))-past]
 		t.records.Add(-past)
 	}
+
 	bytes := 0
 	for i := range records {
 		bytes += len(records[i].Value)
 	}
+
 	t.bytes.Add(uint64(bytes))
 	if t.nextSink != nil {
 		if err := t.nextSink(partition, records); err != nil {
 			return err
 		}
 	}
+
 	if t.recordLimit > 0 && n >= t.recordLimit {
 		return errReadLimitReached
 	}
@@ -55,6 +58,7 @@ func (t *countingSink) consume(partition int, records []client.Record) error {
 func readOffsetRanges(ctx context.Context, c *client.Client, o *options, ranges []offsetRange, sink recordSink) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
+
 	var wg sync.WaitGroup
 	var nextPartition atomic.Int64
 	for range min(o.clientCount, len(ranges)) {
@@ -67,6 +71,7 @@ func readOffsetRanges(ctx context.Context, c *client.Client, o *options, ranges 
 			}
 		})
 	}
+
 	wg.Wait()
 	return context.Cause(ctx)
 }
@@ -77,6 +82,7 @@ func readOffsetRange(
 	if offsets.from >= offsets.to {
 		return nil
 	}
+
 	r, err := c.NewReader(ctx, o.topic, client.ReadConfig{
 		Partition:     uint32(partition),
 		From:          client.Offset(offsets.from),
@@ -88,6 +94,7 @@ func readOffsetRange(
 	if err != nil {
 		return err
 	}
+
 	var buf []client.Record
 	for {
 		buf, err = readAvailableRecords(ctx, r, buf[:0])
@@ -98,6 +105,7 @@ func readOffsetRange(
 			break
 		}
 	}
+
 	if errors.Is(err, io.EOF) {
 		err = nil
 	}
@@ -111,6 +119,7 @@ func readAvailableRecords(ctx context.Context, r *client.Reader, buf []client.Re
 	if err != nil {
 		return buf, err
 	}
+
 	buf = append(buf, rec)
 	for r.Buffered() > 0 {
 		rec, err = r.Next(ctx)
@@ -119,6 +128,7 @@ func readAvailableRecords(ctx context.Context, r *client.Reader, buf []client.Re
 		}
 		buf = append(buf, rec)
 	}
+
 	return buf, nil
 }
 
@@ -166,6 +176,7 @@ func (f *tailingConsumers) readPartition(
 	if err != nil {
 		return err
 	}
+
 	var buf []client.Record
 	for ctx := f.endOffsetsKnownCtx; err == nil && nextOffset < f.endOffsets[partition].Load(); {
 		buf, err = readAvailableRecords(ctx, r, buf[:0])
@@ -174,12 +185,14 @@ func (f *tailingConsumers) readPartition(
 			// f.endOffsets is final. This is not a failure, so keep reading up to the end offset.
 			ctx, err = f.ctx, nil
 		}
+
 		if err == nil && len(buf) > 0 {
 			nextOffset = buf[len(buf)-1].Offset + 1
 			f.lastRecordArrivalNanos.Store(int64(time.Since(f.startedAt)))
 			err = sink(partition, buf)
 		}
 	}
+
 	return errors.Join(err, r.Close())
 }
 

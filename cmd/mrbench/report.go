@@ -72,6 +72,7 @@ func newReport(j *benchJob) benchReport {
 		ReplicationFactor: j.topic.replicationFactor,
 		Clients:           j.clientCount,
 	}
+
 	if j.commandName != "read" {
 		d.RecordBytes = j.valueBytes
 		d.BatchBytes = j.batchBytes
@@ -81,6 +82,7 @@ func newReport(j *benchJob) benchReport {
 		d.AppendRPCMode = j.appendRPCMode
 		d.TargetRecordsPerS = j.recordsPerSecond
 	}
+
 	return benchReport{Command: j.commandName, Topic: j.options.topic, Workload: d}
 }
 
@@ -91,11 +93,13 @@ func (r *benchReport) setWorkloadResult(j *benchJob, res *load.Result, cpu time.
 	if res == nil {
 		return
 	}
+
 	r.AppendStats = res.Stats(j.valueBytes)
 	if j.recordsPerSecond > 0 {
 		behind := toMillis(res.MaxScheduleLag)
 		r.AppendStats.ScheduleLagMillis = &behind
 	}
+
 	r.Stalls = res.Stalls
 	r.setCPUUsage(cpu, res.AckedRecords, res.Elapsed)
 }
@@ -143,6 +147,7 @@ func (r *benchReport) writeText(w io.Writer) {
 			d.InFlightRecordsMax, d.RecordBytes, d.BatchBytes, d.LingerMillis, d.AppendRPCMode, rate,
 			d.TextPayload, d.Compression)
 	}
+
 	fmt.Fprintln(w)
 	if a := r.AppendStats; a != nil {
 		writeAppendStats(w, a)
@@ -154,6 +159,7 @@ func (r *benchReport) writeText(w io.Writer) {
 		fmt.Fprintf(w, "client CPU\t%.2f s, %.3f us/record, %.2f cores\n",
 			c.CPUSeconds, c.MicrosPerRecord, c.AverageCoresUsed)
 	}
+
 	if rd := r.ReadStats; rd != nil {
 		fmt.Fprintf(w, "read\t%d records in %.2f s: %.0f records/s, %.2f MB/s\n",
 			rd.Records, rd.ElapsedSeconds, rd.RecordsPerS, rd.MBPerS)
@@ -162,6 +168,7 @@ func (r *benchReport) writeText(w io.Writer) {
 				rd.ConsumerCatchUpMillis)
 		}
 	}
+
 	if v := r.Verification; v != nil {
 		v.writeText(w)
 	}

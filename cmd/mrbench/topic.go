@@ -36,10 +36,12 @@ func createAndDescribeTopic(
 			return nil, err
 		}
 	}
+
 	describe := describeTopic
 	if needOffsets {
 		describe = describeOffsets
 	}
+
 	t, err := describe(ctx, c, o.topic)
 	if err == nil && o.partitionCount > 0 && t.partitionCount != int(o.partitionCount) {
 		err = fmt.Errorf("topic %s has %d partitions, but --partitions is %d",
@@ -58,6 +60,7 @@ func describeTopic(ctx context.Context, c *client.Client, topic string) (*topicI
 	if err != nil && !errors.Is(err, client.UnknownTopic) {
 		return nil, err
 	}
+
 	all := desc.GetPartitions()
 	if len(all) == 0 ||
 		slices.ContainsFunc(all, func(p *multiraftv1.PartitionInfo) bool { return p.GetLeader() == 0 }) {
@@ -73,18 +76,21 @@ func describeOffsets(ctx context.Context, c *client.Client, topic string) (*topi
 	if err != nil {
 		return nil, err
 	}
+
 	t := &topicInfo{partitionCount: len(desc.GetPartitions())}
 	for _, p := range desc.GetPartitions() {
 		if p.GetHighWatermark() < 0 {
 			return nil, fmt.Errorf("topic %s: the cluster returned no end offset for partition %d",
 				topic, p.GetPartition())
 		}
+
 		t.replicationFactor = len(p.GetReplicas())
 		t.isCompacted = t.isCompacted || desc.GetCompacting() || p.GetCleanEnd() > 0
 		t.offsetRangeByPartition = append(t.offsetRangeByPartition, offsetRange{
 			max(p.GetLogStart(), 0), p.GetHighWatermark(),
 		})
 	}
+
 	if t.partitionCount == 0 {
 		return nil, fmt.Errorf("topic %s has no partitions", topic)
 	}

@@ -82,6 +82,7 @@ func (c *recordChecker) checkRecord(partition int, r *client.Record) {
 			r.Offset, partition)
 		return
 	}
+
 	if last := &c.nextExpectedSequence[partition][id]; seq+1 < *last {
 		c.result.ReorderedRecords++
 		c.result.setFirstProblem("records of client %d are out of order: record %d is stored after the later record "+
@@ -89,11 +90,13 @@ func (c *recordChecker) checkRecord(partition int, r *client.Record) {
 	} else {
 		*last = seq + 1
 	}
+
 	word := seq / 64
 	bit := uint64(1) << (seq % 64)
 	if n := uint64(len(c.seenSequencesByClient[id])); word >= n {
 		c.seenSequencesByClient[id] = append(c.seenSequencesByClient[id], make([]uint64, word+1-n)...)
 	}
+
 	if c.seenSequencesByClient[id][word]&bit != 0 {
 		c.result.DuplicatedRecords++
 		c.result.setFirstProblem("record %d of client %d is duplicated at offset %d of partition %d",
@@ -115,6 +118,7 @@ func (c *recordChecker) wasReadBack(clientID int, seq uint64) bool {
 func (c *recordChecker) finishVerification(outcomes []load.ClientOutcome) *verifyResult {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, o := range outcomes {
 		refused := make(map[uint64]bool)
 		for _, span := range o.FailedSequences {
@@ -124,6 +128,7 @@ func (c *recordChecker) finishVerification(outcomes []load.ClientOutcome) *verif
 		}
 		c.compareWithClientOutcome(o, refused)
 	}
+
 	return &c.result
 }
 
@@ -142,6 +147,7 @@ func (c *recordChecker) compareWithClientOutcome(o load.ClientOutcome, failedSeq
 				seq, o.ClientID)
 		}
 	}
+
 	for seq := o.AppendedRecords; seq < 64*uint64(len(c.seenSequencesByClient[o.ClientID])); seq++ {
 		if c.wasReadBack(o.ClientID, seq) {
 			c.result.ModifiedRecords++

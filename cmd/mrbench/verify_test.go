@@ -46,6 +46,7 @@ func TestVerifyCountsEachKindOfError(t *testing.T) {
 			return rs
 		}
 	}
+
 	other := func(run uint32, id int, seq uint64, size int) func([]client.Record) []client.Record {
 		return func(rs []client.Record) []client.Record {
 			v := make([]byte, size)
@@ -54,6 +55,7 @@ func TestVerifyCountsEachKindOfError(t *testing.T) {
 			return append(rs, client.Record{Value: v})
 		}
 	}
+
 	for name, c := range map[string]struct {
 		damage func([]client.Record) []client.Record
 		want   verifyResult
@@ -106,6 +108,7 @@ func TestVerifyCountsEachKindOfError(t *testing.T) {
 func TestCheckerAllowsUnacknowledgedRecords(t *testing.T) {
 	p := load.NewPayload(1, 16)
 	refused := load.SequenceRanges{{From: 98, To: 100}}
+
 	// Each of the two clients appends 100 records. Client 1 saw its records 98 and 99 fail. Record
 	// 98 was stored anyway, and the slice leaves out record 99.
 	v := verifyRecords(p, makeStoredRecords(p, 100)[:199], refused)

@@ -29,6 +29,7 @@ func startAuthFixture(t *testing.T) *authFixture {
 		cfg.User = "root"
 		cfg.Password = "first"
 	}).Nodes[1]
+
 	g := &authFixture{T: t, addr: n.ClientAddr()}
 	g.rootPasswordFile = g.writeFile("root.password", "first\n")
 	return g
@@ -74,6 +75,7 @@ func TestUserCreateGrantsRequestedACLsOnly(t *testing.T) {
 		billing := g.writeFile("billing",
 			g.runAsRoot("user", "create", "billing", "--read", "orders.*", "--group", "billing.*", "--generate"))
 		shipping := g.writeFile("shipping", "second")
+
 		// This command line has --password-file twice. runAsRoot adds the first, for root's login. The
 		// second, given here, holds the new user's password.
 		g.runAsRoot("user", "create", "shipping", "--write", "orders.eu", "--password-file", shipping)
@@ -104,15 +106,18 @@ func TestUserCreateGrantsRequestedACLsOnly(t *testing.T) {
 					tt.args, tt.user, r, tt.code, tt.want)
 			}
 		}
+
 		second := g.writeFile("again",
 			g.runAs("shipping", shipping, "", "user", "password", "shipping", "--generate").stdout)
 		if r := g.runAs("shipping", shipping, "", "topic", "list"); r.exitCode != cli.ExitAccessDenied {
 			t.Errorf("topic list with the old password = %+v, want ExitAccessDenied", r)
 		}
+
 		r := g.runAs("shipping", second, "", "topic", "list")
 		if r.exitCode != cli.ExitOK || !strings.Contains(r.stdout, "orders.eu") {
 			t.Errorf("topic list with the new password = %+v, want ExitOK and orders.eu in stdout", r)
 		}
+
 		g.runAsRoot("user", "delete", "shipping")
 		list := g.runAsRoot("user", "list")
 		if strings.Contains(list, "shipping") || !strings.Contains(list, "billing") {
@@ -136,27 +141,33 @@ func TestACLListRoundTrip(t *testing.T) {
 		} {
 			g.runAsRoot(append([]string{"acl"}, rule...)...)
 		}
+
 		list := g.runAsRoot("acl", "list")
 		if !strings.Contains(list, "'User:eve o'\\''hara'") || !strings.Contains(list, "'topic:orders.*'") ||
 			strings.Count(list, "\n") != 5 {
 			t.Fatalf("acl list printed:\n%s\nwant 5 ACLs, with special characters shell-quoted", list)
 		}
+
 		for line := range strings.Lines(list) {
 			out := g.runAsRoot(splitShellWords(strings.TrimPrefix(line, "mrctl "))...)
 			if !strings.Contains(out, "there already") {
 				t.Errorf("running the listed command %q printed %q, want it to report an existing ACL", line, out)
 			}
 		}
+
 		if own := g.runAsRoot("acl", "list", "billing"); strings.Count(own, "\n") != 3 || strings.Contains(own, "eve") {
 			t.Errorf("acl list billing printed:\n%s\nwant 3 ACLs, none for eve", own)
 		}
+
 		for line := range strings.Lines(list) {
 			g.runAsRoot(append([]string{"acl", "remove"},
 				splitShellWords(strings.TrimPrefix(line, "mrctl acl "))...)...)
 		}
+
 		if left := g.runAsRoot("acl", "list"); left != "" {
 			t.Errorf("acl list after removing every ACL printed %q, want no output", left)
 		}
+
 		r := g.runAs("root", g.rootPasswordFile, "", "acl", "remove", "billing", "read", "topic:x")
 		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "no matching ACL") {
 			t.Errorf("acl remove of a missing ACL = %+v, want ExitFailed with 'no matching ACL'", r)
@@ -212,6 +223,7 @@ func TestACLExplainShowsMatchingACL(t *testing.T) {
 				t.Errorf("acl explain %s = %+v, want exit code %d and %q in stdout", tt.args, r, tt.code, tt.want)
 			}
 		}
+
 		var e security.ACLExplanation
 		err := json.Unmarshal([]byte(g.runAsRoot("acl", "explain", "billing", "read", "topic:orders.eu", "-o", "json")),
 			&e)
@@ -231,10 +243,12 @@ func TestAuthorizationOnOffMessages(t *testing.T) {
 			t.Errorf("cluster authorization off printed %q, want a warning that nodes started with authorization "+
 				"still enforce ACLs", out)
 		}
+
 		out := g.runAsRoot("cluster", "authorization", "on")
 		if !strings.Contains(out, "Authorization is enabled. The cluster verified") {
 			t.Errorf("cluster authorization on printed %q, want 'Authorization is enabled. The cluster verified'", out)
 		}
+
 		r := g.runAs("root", g.rootPasswordFile, "", "cluster", "authorization", "maybe")
 		if r.exitCode != cli.ExitUsage {
 			t.Errorf("cluster authorization maybe = %+v, want ExitUsage", r)

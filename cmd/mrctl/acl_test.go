@@ -47,11 +47,13 @@ func startACLFixture(t *testing.T) (*authFixture, *client.Client) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := c.Close(); err != nil {
 			t.Error(err)
 		}
 	})
+
 	if err := c.CreateUser(t.Context(), "bob", "first"); err != nil {
 		t.Fatal(err)
 	}
@@ -113,6 +115,7 @@ func addUnmatchableACLs(t *testing.T, c *client.Client) (rules []*multiraftv1.Ac
 		r.Kind = "topic"
 		r.Verbatim = true
 	}
+
 	if _, err := c.ChangeRules(t.Context(), rules, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -137,6 +140,7 @@ func TestRestoredACLsMatchSameRequests(t *testing.T) {
 			{"root", "acl allow bob read topic:t --from 127.0.0.0/8", 0, "added"},
 			{"bob", "read t", 0, "record"},
 		}...)
+
 		if list := from.runAsRoot("acl", "list"); strings.Count(list, "never matches") != len(unmatchable)-1 {
 			t.Errorf("acl list after replacing one unmatchable ACL printed:\n%s\nwant %d marked 'never matches'",
 				list, len(unmatchable)-1)
@@ -151,16 +155,19 @@ func TestRestoredACLsMatchSameRequests(t *testing.T) {
 			{"bob", "read t", cli.ExitAccessDenied, "no ACL allows it"},
 			{"root", "acl list", 0, "# mrctl acl allow User:bob read topic:t --from 127.0.0.0/8 # never matches"},
 		}...)
+
 		var health struct{ Notes []struct{ Try string } }
 		err := json.Unmarshal([]byte(to.runAsRoot("cluster", "health", "-o", "json")), &health)
 		if err != nil || len(health.Notes) != len(unmatchable) {
 			t.Fatalf("cluster health -o json = %+v, %v, want %d notes, one per unmatchable ACL",
 				health, err, len(unmatchable))
 		}
+
 		for _, note := range health.Notes {
 			_, command, _ := strings.Cut(note.Try, "run: mrctl ")
 			to.runSteps(aclStep{"root", command, 0, "removed"})
 		}
+
 		if list := to.runAsRoot("acl", "list"); strings.Contains(list, "#") || strings.Count(list, "\n") != 2 {
 			t.Errorf("acl list after the suggested removals printed:\n%s\nwant only the 2 working ACLs", list)
 		}
@@ -180,9 +187,11 @@ func TestRequiredAuthenticationBlocksAnonymous(t *testing.T) {
 			{"root", "cluster status", 0, "Authentication: optional"},
 			{"root", "acl deny ANONYMOUS all topic:*", 0, "added"},
 		}...)
+
 		if health := g.runAsRoot("cluster", "health"); strings.Contains(health, note) {
 			t.Errorf("cluster health with anonymous clients denied printed:\n%s\nwant no %q", health, note)
 		}
+
 		g.runSteps([]aclStep{
 			{"root", "acl remove ANONYMOUS all topic:*", 0, "removed"},
 			{"root", "acl allow ANONYMOUS alter cluster", 0, "added"},
@@ -199,6 +208,7 @@ func TestRequiredAuthenticationBlocksAnonymous(t *testing.T) {
 			{"", "read t", cli.ExitAccessDenied, "set --user and --password-file"},
 			{"bob", "read t", 0, "record"},
 		}...)
+
 		added := g.runAs("root", g.rootPasswordFile, "", "acl", "allow", "User:*", "write", "topic:t")
 		if health := g.runAsRoot("cluster", "health"); added.stderr != "" || strings.Contains(health, note) {
 			t.Errorf("with authentication required, acl allow warned %q and cluster health printed %q, "+

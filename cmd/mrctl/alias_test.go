@@ -13,6 +13,7 @@ func TestAliasProduceAndConsume(t *testing.T) {
 	c.cluster.CreateTopic("t", 1)
 	c.mustRun("a\n", "produce", "t")
 	c.mustRun("b\n", "append", "t")
+
 	for _, command := range []string{"consume", "read"} {
 		if got := c.mustRun("", command, "t"); got != "a\nb\n" {
 			t.Errorf("mrctl %s printed %q, want records a and b", command, got)
@@ -28,14 +29,17 @@ func TestReplicationFactorFlagIsAlias(t *testing.T) {
 		"--replication-factor", "2"); r.exitCode != cli.ExitOK || r.stderr != "" {
 		t.Errorf("topic create --replication-factor 2 = %+v, want ExitOK and empty stderr", r)
 	}
+
 	got := c.mustRun("", "topic", "alter", "t", "--replication-factor=1", "-o", "json")
 	if !strings.Contains(got, `"replicas":1`) {
 		t.Errorf("topic alter --replication-factor=1 printed %s, want replicas 1", got)
 	}
+
 	// The backed-up topics have a replication factor of 3. Restoring them into a one-node cluster
 	// succeeds only if --replication-factor takes effect.
 	small := startCluster(t, 1)
 	small.mustRun("", "restore", dir, "--replication-factor", "1")
+
 	r := small.run(nil, "topic", "create", "t", "--replication-factor", "2")
 	if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "NOT_ENOUGH_NODES") {
 		t.Errorf("topic create --replication-factor 2 on one node = %+v, want ExitFailed with NOT_ENOUGH_NODES", r)
@@ -60,6 +64,7 @@ func TestAliasEarliestAndLatest(t *testing.T) {
 				t.Errorf("mrctl %s printed %q, want %q", step.args, got, step.want)
 			}
 		}
+
 		if r := c.run(nil, "read", "t", "--to", "earliest"); r.exitCode != cli.ExitUsage {
 			t.Errorf("read --to earliest = %+v, want ExitUsage", r)
 		}

@@ -39,6 +39,7 @@ func TestAppendReportsDeletedTopic(t *testing.T) {
 			}
 			return clienttest.None
 		})
+
 		stdin := &endlessReader{t: t, onHundredthRead: func() { c.cluster.DeleteTopic("t") }}
 		r := c.run(stdin, "append", "t", "--batch-bytes", "20")
 		if r.exitCode != cli.ExitOutcomeUnknown || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") {

@@ -12,6 +12,7 @@ func TestAppendCompressedRoundTrip(t *testing.T) {
 	c.cluster.CreateTopic("t", 1)
 	in := numberedLines(2000)
 	stored := 0
+
 	for _, codec := range []string{"gzip", "snappy", "lz4", "zstd"} {
 		c.mustRun(in, "append", "t", "--compress", codec)
 		n := c.cluster.Compressed("t", 0)
@@ -20,6 +21,7 @@ func TestAppendCompressedRoundTrip(t *testing.T) {
 		}
 		stored = n
 	}
+
 	if got := c.mustRun("", "read", "t"); got != strings.Repeat(in, 4) {
 		t.Errorf("read printed %d bytes that differ from the input, want the %d appended bytes", len(got), 4*len(in))
 	}
@@ -35,6 +37,7 @@ func TestAppendUncompressedOnOldCluster(t *testing.T) {
 		t.Errorf("append --compress on an old cluster = %+v, want ExitOK, a 'cluster finalize' hint and "+
 			"all records readable", r)
 	}
+
 	if r := c.run(strings.NewReader("x"), "append", "t", "--compress", "brotli"); r.exitCode != cli.ExitUsage ||
 		!strings.Contains(r.stderr, "gzip, snappy, lz4, zstd") {
 		t.Errorf("append --compress brotli = %+v, want ExitUsage with the list of codecs", r)

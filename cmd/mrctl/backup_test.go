@@ -49,6 +49,7 @@ func TestBackupShowVerifyAndRestore(t *testing.T) {
 			t.Errorf("mrctl %v printed %q, want it to contain %q", args, out, columns)
 		}
 	}
+
 	for _, p := range []string{"0", "1"} {
 		args := []string{"read", "a", "--partition", p, "--print", "json"}
 		if want, got := c.mustRun("", args...), to.mustRun("", args...); want != got || want == "" {
@@ -56,6 +57,7 @@ func TestBackupShowVerifyAndRestore(t *testing.T) {
 				p, len(got), len(want))
 		}
 	}
+
 	out := to.mustRun("", "restore", dir, "--topic", "a", "--as", "c", "--replicas", "1", "-o", "json")
 	if out !=
 		`[{"topic":"a","as":"c","id":3,"partitions":2,"records":500,"were_there":0,"renumbered":[],"consumer_groups":[]}]`+"\n" {
@@ -73,6 +75,7 @@ func TestRestoreCanLeaveCompactionOff(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, _, err = c.CreateTopicOf(t.Context(), [client.RequestIDBytes]byte{1}, client.NewTopic{
 		Name:       "c",
 		Partitions: 1,
@@ -82,6 +85,7 @@ func TestRestoreCanLeaveCompactionOff(t *testing.T) {
 	if err = errors.Join(err, c.Close()); err != nil {
 		t.Fatal(err)
 	}
+
 	dir := filepath.Join(t.TempDir(), "backup")
 	from.mustRun("", "backup", dir, "--no-users")
 	if r := to.run(nil, "restore", dir); r.exitCode == 0 || !strings.Contains(r.stderr, "--no-compaction") {
@@ -103,6 +107,7 @@ func TestBackupJSONOutput(t *testing.T) {
 		}
 		Notes []string
 	}
+
 	if err := json.Unmarshal([]byte(c.mustRun("", "backup", dir, "--incremental", "-o", "json")), &made); err != nil ||
 		made.Cluster == "" || made.Notes == nil ||
 		len(made.Topics) != 2 || made.Topics[0].Records != 500 || made.Topics[0].NewRecords != 0 ||
@@ -110,15 +115,18 @@ func TestBackupJSONOutput(t *testing.T) {
 		t.Errorf("backup --incremental = %+v, %v, want a cluster ID, non-null notes, "+
 			"500 old records in a and 1 new record in b", made, err)
 	}
+
 	out := c.mustRun("", "backup", "verify", dir, "-o", "json")
 	if !strings.HasPrefix(out, `{"ok":true,"problems":[],"dir":`) {
 		t.Errorf("backup verify printed %s, want ok true and no problems", out)
 	}
+
 	var shown backup.Manifest
 	if err := json.Unmarshal([]byte(c.mustRun("", "backup", "show", dir, "-o", "json")), &shown); err != nil ||
 		len(shown.Topics) != 2 || len(shown.Topics[0].Partitions) != 2 {
 		t.Errorf("backup show = %+v, %v, want 2 topics, the first with 2 partitions", shown, err)
 	}
+
 	segments, err := filepath.Glob(filepath.Join(dir, "topic-*", "*"))
 	if err != nil || len(segments) == 0 {
 		t.Fatalf("Glob(backup segments) = %v, %v, want at least one file", segments, err)
@@ -126,6 +134,7 @@ func TestBackupJSONOutput(t *testing.T) {
 	if err := os.Truncate(segments[0], 10); err != nil {
 		t.Fatal(err)
 	}
+
 	r := c.run(nil, "backup", "verify", dir, "-o", "json")
 	if r.exitCode != cli.ExitFailed ||
 		!strings.HasPrefix(r.stdout, `{"ok":false,"problems":["the backup is corrupt: topic-`) ||
@@ -163,6 +172,7 @@ func TestBackupErrorsAndExitCodes(t *testing.T) {
 					tt.args, r, tt.want, tt.wantStderr)
 			}
 		}
+
 		if _, err := os.Stat(dir + "2"); err == nil {
 			t.Error("a failed backup left its directory, want it removed")
 		}
@@ -200,6 +210,7 @@ func TestBackupAndRestoreStopOnInterrupt(t *testing.T) {
 				}
 				return clienttest.None
 			})
+
 			var out, stderr bytes.Buffer
 			args := append([]string{"--addr", strings.Join(tt.c.cluster.Addrs(), ",")}, tt.args...)
 			code := run(ctx, args, nil, &out, &stderr, nodes.DialOption(t))
@@ -209,9 +220,11 @@ func TestBackupAndRestoreStopOnInterrupt(t *testing.T) {
 			}
 			tt.c.cluster.SetFault(nil)
 		}
+
 		if _, err := os.Stat(dir + "2"); err == nil {
 			t.Error("the interrupted backup left its directory, want it removed")
 		}
+
 		to.mustRun("", "restore", dir)
 		want := c.mustRun("", "read", "a", "--print", "json")
 		got := to.mustRun("", "read", "a", "--print", "json")
@@ -231,6 +244,7 @@ func TestInterruptedRestoreListsCreatedTopics(t *testing.T) {
 			return clienttest.BreakAfter
 		})
 		var out, stderr bytes.Buffer
+
 		code := run(ctx,
 			[]string{"--addr", strings.Join(c.cluster.Addrs(), ","), "restore", dir, "--topic", "a", "--as", "c"},
 			nil, &out, &stderr, nodes.DialOption(t))
@@ -250,6 +264,7 @@ func TestBackupRejectsInvalidFlags(t *testing.T) {
 	} {
 		t.Setenv(name, "")
 	}
+
 	t.Setenv("HOME", t.TempDir())
 	for _, tt := range []struct {
 		wantStderr string
@@ -271,12 +286,14 @@ func TestBackupRejectsInvalidFlags(t *testing.T) {
 			t.Errorf("mrctl %v = %+v, want ExitUsage, %q in stderr and empty stdout", tt.args, r, tt.wantStderr)
 		}
 	}
+
 	t.Setenv("AWS_ACCESS_KEY_ID", "id")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
 	if r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", "localhost:8333"); r.exitCode != cli.ExitUsage ||
 		!strings.Contains(r.stderr, "use https://HOST or http://HOST:PORT") {
 		t.Errorf("backup with no scheme in --s3-endpoint = %+v, want ExitUsage with the valid URL forms", r)
 	}
+
 	closedEndpoint := "http://" + testkit.ReserveAddr(t)
 	r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", closedEndpoint)
 	if r.exitCode != cli.ExitFailed ||
@@ -296,6 +313,7 @@ func TestBackupKeepsRestorePoints(t *testing.T) {
 		c.mustRun(numberedLines(5), "append", "a")
 		c.mustRun("", "backup", dir, "--keep", "2")
 	}
+
 	if out := strings.Join(strings.Fields(c.mustRun("", "backup", "show", dir)), " "); !strings.Contains(out,
 		"POINT TOPICS RECORDS") || !strings.Contains(out, " 1 10 ") || !strings.Contains(out, " 1 15 ") {
 		t.Errorf("backup show printed %q, want restore points with 10 and 15 records", out)
@@ -304,6 +322,7 @@ func TestBackupKeepsRestorePoints(t *testing.T) {
 		!strings.Contains(out, `"ok":true`) {
 		t.Errorf("backup verify printed %s, want ok true and 2 restore points", out)
 	}
+
 	to := startCluster(t, 1)
 	if out := to.mustRun("", "restore", dir, "--replicas", "1", "-o", "json"); !strings.Contains(out, `"records":15`) {
 		t.Errorf("restore printed %s, want 15 records", out)

@@ -16,19 +16,23 @@ func TestRestoreUsersACLsAndPasswords(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		from := startAuthFixture(t)
 		dir := filepath.Join(t.TempDir(), "backup")
+
 		// Raise the cluster version now. A new cluster would raise it by itself only later, after every
 		// node has reported the versions that it supports.
 		from.runAsRoot("cluster", "finalize")
 		from.runAsRoot("topic", "create", "orders", "--partitions", "1", "--replicas", "1")
+
 		ada := from.writeFile("ada", "second")
 		from.runAsRoot("user", "create", "ada", "--write", "orders", "--password-file", ada)
 		from.runAsRoot("user", "quota", "ada", "--append", "5MB")
 		from.runAsRoot("acl", "allow", "User:eve", "read", "topic:orders")
 		from.runAsRoot("backup", dir, "--keep", "3")
+
 		shown := from.runAsRoot("backup", "show", dir, "-o", "json")
 		if !strings.Contains(shown, `"name":"ada"`) || strings.Contains(shown, "stored_key") {
 			t.Errorf("backup show printed %s, want user ada and no stored_key", shown)
 		}
+
 		manifest, err := os.ReadFile(filepath.Join(dir, "manifest.json"))
 		if err != nil || strings.Contains(string(manifest), "second") ||
 			!strings.Contains(string(manifest), "stored_key") {
@@ -79,14 +83,17 @@ func TestBackupByNonAdminOmitsCredentials(t *testing.T) {
 		for _, on := range []string{"topic:*", "group:*", "cluster"} {
 			g.runAsRoot("acl", "allow", "User:keeper", "describe", on)
 		}
+
 		r := g.runAs("keeper", keeper, "", "backup", dir)
 		if r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "without their SCRAM credentials") {
 			t.Fatalf("backup as a non-admin = %+v, want ExitOK with 'without their SCRAM credentials'", r)
 		}
+
 		b, err := os.ReadFile(filepath.Join(dir, "manifest.json"))
 		if err != nil || strings.Contains(string(b), "stored_key") || !strings.Contains(string(b), `"name": "keeper"`) {
 			t.Errorf("ReadFile(manifest.json) = %s, %v, want user keeper and no stored_key", b, err)
 		}
+
 		to := startAuthFixture(t)
 		if r := to.runAs("root", to.rootPasswordFile, "", "restore", dir); r.exitCode != cli.ExitOK ||
 			!strings.Contains(r.stderr, "restored without a password") {

@@ -28,6 +28,7 @@ func readCert(t *testing.T, name string) *x509.Certificate {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	block, _ := pem.Decode(b)
 	c, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {
@@ -61,31 +62,38 @@ func TestCertCreatesAndNeverOverwrites(t *testing.T) {
 		if err := json.Unmarshal([]byte(c.mustRun("", args...)), &m); err != nil {
 			t.Fatal(err)
 		}
+
 		cert := readCert(t, m.Cert)
 		if tc.name == "ca" {
 			roots.AddCert(cert)
 		}
+
 		_, err := cert.Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
 		if err != nil || m.Cert != filepath.Join(dir, tc.name+".crt") || m.Key != filepath.Join(dir, tc.name+".key") ||
 			!m.Until.Equal(cert.NotAfter) {
 			t.Errorf("certificate %s: Verify() = %v, output %+v, want a valid certificate and its paths and "+
 				"expiry in the output", tc.name, err, m)
 		}
+
 		if days := int(time.Until(cert.NotAfter).Hours()+12) / 24; days != 365*tc.years {
 			t.Errorf("certificate %s is valid for %d days, want %d", tc.name, days, 365*tc.years)
 		}
+
 		var uris []string
 		for _, u := range cert.URIs {
 			uris = append(uris, u.String())
 		}
+
 		if strings.Join(uris, " ") != tc.uris || !slices.Equal(cert.ExtKeyUsage, tc.usage) ||
 			len(cert.DNSNames)+len(cert.IPAddresses) != tc.hosts {
 			t.Errorf("certificate %s has URIs %v, usage %v, hosts %v %v, want %q, %v and %d hosts",
 				tc.name, uris, cert.ExtKeyUsage, cert.DNSNames, cert.IPAddresses, tc.uris, tc.usage, tc.hosts)
 		}
+
 		if info, err := os.Stat(m.Key); err != nil || info.Mode().Perm() != 0o600 {
 			t.Errorf("Stat(%s.key) = mode %v, %v, want 0600", tc.name, info.Mode(), err)
 		}
+
 		r := c.run(nil, args...)
 		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "already exists and will not be overwritten") {
 			t.Errorf("creating certificate %s again = %+v, want ExitFailed with 'already exists'", tc.name, r)
@@ -100,6 +108,7 @@ func TestCertErrorMessages(t *testing.T) {
 		!strings.Contains(r.stderr, "create the CA first with mrctl cert ca "+dir) {
 		t.Errorf("cert node without a CA = %+v, want ExitFailed with 'create the CA first'", r)
 	}
+
 	c.mustRun("", "cert", "ca", dir, "--days", "400")
 	for want, args := range map[string][]string{
 		`invalid node ID "0"`:          {"node", dir, "0", "host"},
@@ -132,6 +141,7 @@ func TestTLSMisconfigurationErrors(t *testing.T) {
 			!strings.Contains(r.stderr, "--tls-key is missing") {
 			t.Errorf("cluster status with only --tls-cert = %+v, want ExitUsage with '--tls-key is missing'", r)
 		}
+
 		t.Setenv("MULTIRAFT_TLS_CA", filepath.Join(dir, "ca.crt"))
 		r := c.run(nil, "cluster", "status", "--timeout", "2s")
 		if r.exitCode != cli.ExitUnreachable || !strings.Contains(r.stderr, "the node does not use TLS") {

@@ -21,10 +21,12 @@ func TestCompletionScriptsAreValid(t *testing.T) {
 			t.Errorf("completion %s: exit code %d, %d bytes of script, stderr %q, want ExitOK, "+
 				"%q in the script and empty stderr", shell, code, out.Len(), errs.String(), want)
 		}
+
 		path, err := exec.LookPath(shell)
 		if err != nil {
 			continue // the shell is not installed, so skip the syntax check
 		}
+
 		check := exec.CommandContext(t.Context(), path, "-n")
 		check.Stdin = &out
 		if text, err := check.CombinedOutput(); err != nil {

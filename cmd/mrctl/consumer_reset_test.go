@@ -18,6 +18,7 @@ func TestConsumerResetMovesOffsets(t *testing.T) {
 		c.mustRun("a\nb\nc\n", "append", "t", "--partition", "1")
 		c.cluster.Truncate("t", 1)
 		c.mustRun("d\ne\n", "append", "t", "--partition", "1")
+
 		now := time.Now().UTC()
 		for _, step := range []struct{ args, out, stderr string }{
 			{"--to start --dry-run", "t 0 - 0 t 1 - 3", ""},
@@ -49,15 +50,18 @@ func TestConsumerResetMovesOffsets(t *testing.T) {
 					step.args, r, step.out, step.stderr)
 			}
 		}
+
 		if out := collapseSpaces(c.mustRun("", "consumer", "describe", "g")); !strings.Contains(out, "t 0 0") ||
 			!strings.Contains(out, "t 1 5") {
 			t.Errorf("consumer describe printed %q, want committed offsets 0 for t/0 and 5 for t/1", out)
 		}
+
 		if r := c.run(nil, "consumer", "reset", "mistyped", "--topic", "t", "--to", "+1"); r.exitCode !=
 			cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_CONSUMER_GROUP") {
 			t.Errorf("relative reset of an unknown consumer group = %+v, want ExitFailed with UNKNOWN_CONSUMER_GROUP",
 				r)
 		}
+
 		// Unlike "consumer reset --to +4", "read --from +4" means offset 4, because a read has no
 		// committed offset to be relative to.
 		if out := c.mustRun("", "read", "t", "--partition", "1", "--from", "+4"); out != "e\n" {
@@ -84,10 +88,12 @@ func TestConsumerResetAndDeleteNeedEmptyGroup(t *testing.T) {
 			t.Errorf("consumer %s = %+v, want ExitFailed with 'while it has members' and empty stdout", args, r)
 		}
 	}
+
 	c.mustRun("", "consumer", "reset", "g", "--topic", "orders", "--to", "end")
 	if out := collapseSpaces(c.mustRun("", "consumer", "delete", "g")); out != "GROUP STATUS g DELETED" {
 		t.Errorf("consumer delete printed %q, want 'GROUP STATUS g DELETED'", out)
 	}
+
 	r := c.run(nil, "consumer", "delete", "g")
 	if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_CONSUMER_GROUP") {
 		t.Errorf("second consumer delete = %+v, want ExitFailed with UNKNOWN_CONSUMER_GROUP", r)

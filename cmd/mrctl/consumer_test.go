@@ -49,6 +49,7 @@ func TestConsumerListAndDescribe(t *testing.T) {
 	if out := c.mustRun("", "consumer", "list", "-o", "json"); out != "[]\n" {
 		t.Errorf("consumer list -o json without groups printed %q, want []", out)
 	}
+
 	c.cluster.SetConsumerGroup(sampleConsumerGroup())
 	for args, want := range map[string]string{
 		"consumer list": "GROUP STATE MEMBERS COORDINATOR LAG-SECONDS CAUSE " +
@@ -67,15 +68,18 @@ func TestConsumerListAndDescribe(t *testing.T) {
 			t.Errorf("mrctl %s printed %q, want it to contain %q", args, out, want)
 		}
 	}
+
 	var all map[string]any
 	if err := json.Unmarshal([]byte(c.mustRun("", "consumer", "describe", "billing", "-o", "json")), &all); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, field := range []string{"group", "state", "coordinator", "members", "partitions"} {
 		if _, ok := all[field]; !ok {
 			t.Errorf("consumer describe -o json lacks the field %q", field)
 		}
 	}
+
 	for _, field := range []string{"topic", "partition", "committed", "end", "lag", "lag_seconds", "cause", "member"} {
 		if _, ok := all["partitions"].([]any)[0].(map[string]any)[field]; !ok {
 			t.Errorf("consumer describe -o json lacks the field %q in partitions[0]", field)

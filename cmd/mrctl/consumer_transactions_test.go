@@ -144,6 +144,7 @@ func TestRelativeResetCountsRecords(t *testing.T) {
 			f.get("/reset?group=g&topic=t&to="+strings.Replace(c.shift, "+", "%2B", 1), `value="0:`+c.want+`"`)
 			f.mrctl("consumer reset g --topic t --to "+c.shift, "t 0 "+c.from+" "+c.want+"$")
 		}
+
 		f.get("/reset?group=g&topic=t&to=%2B3", "skip <b>3</b> records")
 	})
 }

@@ -57,6 +57,7 @@ func TestDropCorruptPackCommand(t *testing.T) {
 	const records, drop = 35, "partition drop-corrupt-pack t 0"
 	c := cluster.Client(client.Config{})
 	testkit.Must(t, mrctl("topic create t --partitions 1 --config cleanup.policy=compact", cli.ExitOK, ""))
+
 	for i := range records {
 		_, err := c.AppendOnce(ctx, "t", 0, client.Record{
 			Key:   fmt.Append(nil, "key-", i),
@@ -64,6 +65,7 @@ func TestDropCorruptPackCommand(t *testing.T) {
 		})
 		testkit.Must(t, err)
 	}
+
 	testkit.Must(t, mrctl("topic alter t --config max.compaction.lag.ms=1", cli.ExitOK, ""))
 	testkit.Eventually(t, "the partition is compacted", func() bool {
 		desc, err := c.Describe(ctx, "t", true)

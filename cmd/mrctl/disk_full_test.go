@@ -50,6 +50,7 @@ func runSuggestedDiskCommands(t *testing.T, settings string, wantCommands int) {
 		}
 		return collapseSpaces(stdout.String())
 	}
+
 	recordCount := func() int { return len(strings.Fields(mrctl("", "read big --print offset"))) }
 
 	mrctl("", "topic create big --partitions 1")
@@ -64,6 +65,7 @@ func runSuggestedDiskCommands(t *testing.T, settings string, wantCommands int) {
 		health = mrctl("", "cluster health")
 		return strings.Contains(health, "is nearly full")
 	})
+
 	finding, _, _ := strings.Cut(health, "is not being compacted")
 	commands := regexp.MustCompile(`topic alter big( --\S+ \S*[^\s.])+`).FindAllString(finding, -1)
 	if !strings.Contains(finding, "topic big (4 MiB of records, 0 MiB dead)") || len(commands) != wantCommands {

@@ -17,6 +17,7 @@ func TestThePageOnMrctlListsAllCommands(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	rows := map[string]bool{}
 	for _, row := range regexp.MustCompile("(?m)^\\| `(mrctl [^`]+)` \\| .{10,} \\|$").
 		FindAllStringSubmatch(string(page), -1) {
@@ -29,6 +30,7 @@ func TestThePageOnMrctlListsAllCommands(t *testing.T) {
 		}
 		rows[strings.Join(words, " ")] = true
 	}
+
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {
 		if c.Runnable() && c.Name() != "help" && (!c.HasSubCommands() || c.HasLocalFlags() && c.Name() == "backup") {
@@ -37,10 +39,12 @@ func TestThePageOnMrctlListsAllCommands(t *testing.T) {
 			}
 			delete(rows, c.CommandPath())
 		}
+
 		for _, sub := range c.Commands() {
 			walk(sub)
 		}
 	}
+
 	walk(newRootCommand(cli.NewOptions(version, io.Discard, io.Discard)))
 	for name := range rows { // map order does not matter: every leftover row is an error
 		t.Errorf("docs/mrctl.md has a row for %s, which is not a command", name)

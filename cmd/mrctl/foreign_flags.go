@@ -32,6 +32,7 @@ func addKafkaToolFlagHint(cmd *cobra.Command, err error) error {
 	if !ok {
 		return err
 	}
+
 	equivalent, known := kafkaToolFlagHints[unknown.GetSpecifiedName()]
 	if !known || equivalent.flag != "" && cmd.Flags().Lookup(equivalent.flag) == nil {
 		return err

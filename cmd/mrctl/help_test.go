@@ -31,11 +31,13 @@ func validateExampleCommandLine(t *testing.T, line string) string {
 	if end >= 0 {
 		args = args[:end]
 	}
+
 	root := newTestCommandTree()
 	find := root.Find
 	if shadowsGlobalPasswordFlag(root, args) {
 		find = root.Traverse
 	}
+
 	cmd, rest, err := find(args)
 	if err == nil {
 		err = cmd.ParseFlags(rest)
@@ -73,10 +75,12 @@ func TestDocsHaveValidExamples(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	blocks := strings.Split(string(page), "```sh\n")[1:]
 	if len(blocks) == 0 {
 		t.Fatal("docs/mrctl.md has no sh blocks")
 	}
+
 	for _, block := range blocks {
 		block, _, _ = strings.Cut(block, "```")
 		for line := range strings.Lines(block) {

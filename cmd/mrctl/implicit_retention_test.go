@@ -108,6 +108,7 @@ func (f *nodeFixture) checkRetentionWarnings(history, change string) {
 	for _, match := range warnedLimitPattern.FindAllStringSubmatch(result.stderr, -1) {
 		got = append(got, match[1]+match[2])
 	}
+
 	if millis > 0 && (oldMillis == 0 || millis < oldMillis) {
 		want = append(want, flagvalue.FormatRetentionTime(millis))
 	}
@@ -142,6 +143,7 @@ func TestAlterConfirmsImplicitRetention(t *testing.T) {
 		for _, topic := range []string{"declined", "script", "json", "flag", "setting", "raced"} {
 			f.mustRun("", "topic create --partitions 1 --config cleanup.policy=compact "+topic)
 		}
+
 		const alter = "topic alter --config cleanup.policy=delete "
 
 		for _, reply := range []string{"n\n", "\n", ""} {

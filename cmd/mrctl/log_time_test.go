@@ -40,6 +40,7 @@ func TestHealthAdviceForFutureLogTime(t *testing.T) {
 			f.mustRun(strings.Repeat("v", 400_000), "append events")
 			f.mustRun(strings.Repeat("v", 400_000), "append keys --key k")
 		}
+
 		count := func(topic string) int {
 			return strings.Count(f.mustRun("", "read --print offset "+topic).stdout, "\n")
 		}
@@ -59,6 +60,7 @@ func TestHealthAdviceForFutureLogTime(t *testing.T) {
 				}
 			}
 		}
+
 		if strings.Count(health, "until 2026-01-01T00:25:") != 2 {
 			t.Fatalf("cluster health printed %s, want two notes with the log time", health)
 		}
@@ -70,6 +72,7 @@ func TestHealthAdviceForFutureLogTime(t *testing.T) {
 			follow("(backup|delete|restore)", topic)
 			testkit.Eventually(t, topic+" shrinks by age", func() bool { return count(topic) == recordsAfterReset })
 		}
+
 		if health := f.mustRun("", "cluster health").stdout; strings.Contains(health, "log time") {
 			t.Errorf("cluster health after the restores printed %s, want no note about log time", health)
 		}

@@ -46,14 +46,17 @@ func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Wri
 	root.SetIn(stdin)
 	root.SetOut(o.Stdout)
 	root.SetErr(o.Stderr)
+
 	// Add the built-in commands after SetOut, because cobra's completion command captures the
 	// output writer at creation.
 	addHelpAndCompletionCommands(root)
 	configureUsageErrors(root)
+
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return cli.ExitOK
 	}
+
 	code := cli.ExitCode(err)
 	if !errors.Is(err, cli.ErrCheckFailed) {
 		fmt.Fprintf(o.Stderr, "mrctl: %v\n", err)
@@ -107,6 +110,7 @@ stderr.`,
 		RunE:          cli.RequireSubcommand,
 		Version:       versionString(),
 	}
+
 	root.SetVersionTemplate(formatVersionLine("{{.Version}}"))
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return cli.UsageError(cliutil.ExplainFlagError(cmd, addKafkaToolFlagHint(cmd, err)))
@@ -148,6 +152,7 @@ func configureUsageErrors(cmd *cobra.Command) {
 		check := cliutil.WithDetailedArgErrors(rule)
 		cmd.Args = func(cmd *cobra.Command, args []string) error { return cli.UsageError(check(cmd, args)) }
 	}
+
 	cmd.SuggestFor = commandSynonyms[cmd.CommandPath()]
 	for _, sub := range cmd.Commands() {
 		configureUsageErrors(sub)

@@ -46,6 +46,7 @@ func startCluster(t *testing.T, size int) *cliFixture {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(cluster.Close)
 	return &cliFixture{t, cluster}
 }
@@ -78,6 +79,7 @@ func TestAppendAndReadPreserveBytes(t *testing.T) {
 			t.Fatalf("append = %+v, want ExitOK, empty stdout and stderr ending in %q", r, want)
 		}
 	}
+
 	want := "a\n\nb\r\n\x00\xff\n" + long + "\n\nlast line without an end\n"
 	if got := c.mustRun("", "read", "t", "--partition", "0", "--from", "start", "--to", "end"); got != want {
 		t.Fatalf("read printed %d bytes that differ from the input, want the %d appended bytes", len(got), len(want))
@@ -110,6 +112,7 @@ func TestAppendKeepsOrderWithLostResponses(t *testing.T) {
 				clienttest.None, clienttest.UnknownStored, clienttest.None, clienttest.BreakAfter,
 			}[calls%4]
 		})
+
 		in := numberedLines(5000)
 		c.mustRun(in, "append", "t", "--partition", "1", "--batch-bytes", "10000", "--rate", "1000000")
 		c.cluster.SetFault(nil)
@@ -127,6 +130,7 @@ func TestAppendPrintsAckForEveryOffset(t *testing.T) {
 	c.cluster.CreateTopic("t", 1)
 	out := c.mustRun(numberedLines(3000), "append", "t", "--receipt", "--batch-bytes", "5000")
 	next := 0
+
 	for line := range strings.Lines(out) {
 		var partition, offset, count, term, index, fsynced int
 		n, err := fmt.Sscanf(line, "%d\t%d\t%d\t%d\t%d\t%d\n", &partition, &offset, &count, &term, &index, &fsynced)
@@ -137,9 +141,11 @@ func TestAppendPrintsAckForEveryOffset(t *testing.T) {
 		}
 		next += count
 	}
+
 	if next != 3000 {
 		t.Fatalf("append --receipt acknowledged %d records, want 3000", next)
 	}
+
 	var j records.AppendReceipt
 	err := json.Unmarshal([]byte(c.mustRun("x", "append", "t", "--receipt", "-o", "json")), &j)
 	if err != nil || j.Offset != 3000 || j.RecordCount != 1 {
@@ -152,10 +158,12 @@ func TestAppendKeyFromSeparatorOrFlag(t *testing.T) {
 	c.cluster.CreateTopic("t", 1)
 	c.mustRun("k:v:w\nplain\n", "append", "t", "--key-separator", ":")
 	c.mustRun("x\n", "append", "t", "--key", "")
+
 	want := "0\tk\tv:w\n1\t\tplain\n2\t\tx\n"
 	if got := c.mustRun("", "read", "t", "--print", "offset,key,value"); got != want {
 		t.Errorf("read --print offset,key,value printed %q, want %q", got, want)
 	}
+
 	var got []map[string]any
 	for line := range strings.Lines(c.mustRun("", "read", "t", "-o", "json")) {
 		var m map[string]any
@@ -164,6 +172,7 @@ func TestAppendKeyFromSeparatorOrFlag(t *testing.T) {
 		}
 		got = append(got, m)
 	}
+
 	if len(got) != 3 || got[0]["key"] != "k" || got[1]["key"] != nil || got[2]["key"] != "" {
 		t.Errorf("read -o json = %v, want 3 records with key k, a null key and an empty key", got)
 	}
@@ -202,6 +211,7 @@ func TestReadSkipsPartitionsEndingBeforeStart(t *testing.T) {
 	c.cluster.CreateTopic("t", 3)
 	c.mustRun(numberedLines(3), "append", "t", "--partition", "0")
 	c.mustRun(numberedLines(10), "append", "t", "--partition", "1")
+
 	for want, args := range map[string][]string{
 		"1\t8\n1\t9\n": {"--from", "8"},
 		"1\t8\n":       {"--from", "8", "--to", "9"},
@@ -211,6 +221,7 @@ func TestReadSkipsPartitionsEndingBeforeStart(t *testing.T) {
 			t.Errorf("read %v printed %q, want %q", args, got, want)
 		}
 	}
+
 	for _, args := range [][]string{{"--from", "11"}, {"--from", "8", "--partition", "0"}} {
 		r := c.run(nil, append([]string{"read", "t"}, args...)...)
 		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "OFFSET_OUT_OF_RANGE") {
@@ -225,6 +236,7 @@ func TestReadFollowWaitsInEachPartition(t *testing.T) {
 		c.cluster.CreateTopic("t", 2)
 		c.mustRun(numberedLines(3), "append", "t", "--partition", "0")
 		c.mustRun(numberedLines(10), "append", "t", "--partition", "1")
+
 		out, in := io.Pipe()
 		var stderr bytes.Buffer
 		ended := make(chan int, 1)
@@ -237,6 +249,7 @@ func TestReadFollowWaitsInEachPartition(t *testing.T) {
 				nil, in, &stderr, nodes.DialOption(t))
 			in.Close()
 		}()
+
 		lines := bufio.NewScanner(out)
 		for i, want := range []string{"1\t8", "1\t9", "0\t8", "0\t9"} {
 			if i == 2 {
@@ -246,6 +259,7 @@ func TestReadFollowWaitsInEachPartition(t *testing.T) {
 				t.Errorf("read --follow line %d = %q, want %q", i, lines.Text(), want)
 			}
 		}
+
 		if code := <-ended; code != cli.ExitOK {
 			t.Errorf("read --follow --max 4 exited with %d, want ExitOK; stderr: %s", code, stderr.String())
 		}
@@ -294,6 +308,7 @@ func TestExitCodes(t *testing.T) {
 					tt.args, r, tt.want)
 			}
 		}
+
 		c.cluster.StopNode(2)
 		r := c.run(nil, "cluster", "health", "-o", "json")
 		if r.exitCode != cli.ExitCheckFailed || !strings.HasPrefix(r.stdout, `{"healthy":false,"reasons":[{"what":`) {
@@ -317,6 +332,7 @@ func TestAppendUnknownOutcomeExitCode(t *testing.T) {
 			cli.ExitOutcomeUnknown || !strings.Contains(r.stderr, "appended 0 records") {
 			t.Errorf("append with an unknown outcome = %+v, want ExitOutcomeUnknown with 'appended 0 records'", r)
 		}
+
 		c.cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.NoLeader })
 		// Set a retry delay longer than --timeout. No retry is then in flight at the timeout, so the
 		// append is known to have failed.
@@ -397,13 +413,16 @@ func TestAppendExitCodeWhenStdoutIsClosed(t *testing.T) {
 		testkit.Eventually(t, "stdin is read to its end", all.AtEOF.Load)
 		return clienttest.None
 	})
+
 	if r := c.runWithClosedStdout(all, "append", "t", "--receipt", "--batch-bytes", "5000"); r.exitCode != cli.ExitOK ||
 		!strings.Contains(r.stderr, "appended 3000 records") {
 		t.Errorf(
 			"append --receipt with stdout closed and stdin fully read = %+v, want ExitOK and 3000 records appended", r)
 	}
+
 	in, feed := io.Pipe()
 	defer feed.Close()
+
 	go fmt.Fprintln(feed, "one") // stdin stays open after this line
 	r := c.runWithClosedStdout(in, "append", "t", "--receipt")
 	if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "appended 1 records") ||
@@ -419,11 +438,13 @@ func TestAppendInterruptWhileReadingStdin(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	in, feed := io.Pipe()
 	defer feed.Close()
+
 	go func() {
 		fmt.Fprintln(feed, "one")
 		cancel()
 	}()
 	var out, stderr bytes.Buffer
+
 	code := run(ctx, []string{"--addr", c.cluster.Addrs()[0], "append", "t"}, in, &out, &stderr)
 	if code != cli.ExitFailed && code != cli.ExitOutcomeUnknown {
 		t.Errorf("interrupted append exited with %d, want ExitFailed or ExitOutcomeUnknown; stderr: %s",
@@ -449,11 +470,13 @@ func TestOutputColumnsAndJSONFields(t *testing.T) {
 			t.Errorf("mrctl %s printed %q, want it to contain %q", args, out, columns)
 		}
 	}
+
 	var desc topic.Description
 	err := json.Unmarshal([]byte(c.mustRun("", "topic", "describe", "orders", "-o", "json")), &desc)
 	if err != nil || len(desc.Partitions) != 2 || len(desc.Partitions[1].Replicas) != 3 {
 		t.Errorf("topic describe = %+v, %v, want 2 partitions with 3 replicas", desc, err)
 	}
+
 	for args, want := range map[string]string{
 		"cluster status":  `"leaderless":[],"under_replicated":[]`,
 		"node list":       `[{"id":1,"client_addr":"127.0.0.1:`,

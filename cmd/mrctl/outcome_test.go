@@ -72,6 +72,7 @@ func TestLostResponsesOfChanges(t *testing.T) {
 		if r.exitCode != cli.ExitOutcomeUnknown || r.stdout == "" {
 			t.Fatalf("user password --generate = %+v, want ExitOutcomeUnknown and the password", r)
 		}
+
 		g.rootPasswordFile = g.writeFile("new.password", r.stdout)
 		g.runAsRoot("user", "list")
 	})
@@ -89,11 +90,13 @@ func TestPlaintextChangeIsUnreachable(t *testing.T) {
 				t.Fatalf("mrctl %v = %+v, want ExitOK", args, r)
 			}
 		}
+
 		cluster := nodes.Start(t, 1, func(cfg *node.Config) {
 			cfg.ClientTLS.CA = path.Join(dir, "ca.crt")
 			cfg.ClientTLS.Cert = path.Join(dir, "node-1.crt")
 			cfg.ClientTLS.Key = path.Join(dir, "node-1.key")
 		})
+
 		g.addr = cluster.Nodes[1].ClientAddr()
 
 		for _, args := range [][]string{{"txn", "abort", "t"}, {"cluster", "finalize"}, {"user", "delete", "u"}} {

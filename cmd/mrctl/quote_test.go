@@ -37,6 +37,7 @@ func TestSuggestedCommandsRunInShell(t *testing.T) {
 		deleted := g.runAs("root", g.rootPasswordFile, "", "topic", "delete", "--", "-t")
 		g.runAsRoot(suggestedArgs(t, deleted.stderr, "mrctl topic undelete", "\n")...)
 		const user = "eve o'hara;"
+
 		password := g.writeFile("eve", g.runAsRoot("user", "create", user, "--read=-t", "--generate"))
 		for _, group := range []string{"team a;b", "it's $(id) `id`", "--help", "a\nb\t\x1b[2J"} {
 			reset := []string{"consumer", "reset", "--topic=-t", "--to", "start", "--", group}
@@ -48,11 +49,13 @@ func TestSuggestedCommandsRunInShell(t *testing.T) {
 				t.Fatalf("suggested command %q = %+v, want ExitAccessDenied and last argument %q",
 					describe, denied, group)
 			}
+
 			g.runAsRoot(suggestedArgs(t, denied.stderr, "mrctl acl allow", " (NOT_ALLOWED)")...)
 			if r := g.runAs(user, password, "", describe...); r.exitCode != cli.ExitOK {
 				t.Errorf("mrctl %q after adding the suggested ACL = %+v, want ExitOK", describe, r)
 			}
 		}
+
 		for line := range strings.Lines(g.runAsRoot("acl", "list")) {
 			out := g.runAsRoot(suggestedArgs(t, line, "mrctl acl", "\n")...)
 			if !strings.Contains(out, "there already") {
@@ -72,6 +75,7 @@ func TestConsumerOutputEscapesControlCharacters(t *testing.T) {
 	group.Members = []*multiraftv1.ConsumerGroupMember{{MemberId: name, Instance: name, ClientId: name}}
 	group.Notes = []*multiraftv1.HealthReason{{What: name, Why: name, Try: name}}
 	c.cluster.SetConsumerGroup(group)
+
 	for _, tt := range []struct {
 		args      []string
 		wantCount int
@@ -87,6 +91,7 @@ func TestConsumerOutputEscapesControlCharacters(t *testing.T) {
 				tt.args, out, tt.wantCount)
 		}
 	}
+
 	if r := c.run(nil, "topic", "list", "--\x1b[2J"); !strings.Contains(r.stderr, `--\x1b[2J`) {
 		t.Errorf("topic list with ESC in a flag name printed %q, want the ESC escaped", r.stderr)
 	}

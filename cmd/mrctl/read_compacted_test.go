@@ -40,6 +40,7 @@ func TestReadSeesKeyCompactedDuringRead(t *testing.T) {
 			Settings:   map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1"},
 		})
 		testkit.Must(t, err)
+
 		put := func(partition int, value string) {
 			_, err := c.AppendOnce(ctx, "t", partition, client.Record{Key: []byte("k"), Value: []byte(value)})
 			testkit.Must(t, err)
@@ -47,6 +48,7 @@ func TestReadSeesKeyCompactedDuringRead(t *testing.T) {
 		large := strings.Repeat("x", 2*records.ReadBufferBytes)
 		put(0, large)
 		put(1, "old")
+
 		out := &writerWithHook{beforeWrite: sync.OnceFunc(func() {
 			put(1, "new")
 			testkit.Eventually(t, "partition 1 is compacted", func() bool {
@@ -55,6 +57,7 @@ func TestReadSeesKeyCompactedDuringRead(t *testing.T) {
 				return desc.GetPartitions()[1].GetCleanEnd() == 2
 			})
 		})}
+
 		var stderr bytes.Buffer
 		code := run(ctx, []string{"--addr", cluster.Configs[1].ClientAddr, "read", "t"},
 			nil, out, &stderr, nodes.DialOption(t))

@@ -43,6 +43,7 @@ func TestReadWithGroupResumesAtCommit(t *testing.T) {
 				t.Errorf("read --group g %s printed %q, want %q", step.args, out, step.out)
 			}
 		}
+
 		if at := c.committedOffset(); at != "11" {
 			t.Errorf("committed offset after all reads = %s, want 11", at)
 		}
@@ -60,6 +61,7 @@ func (c *cliFixture) runPipedToHead(n int, args ...string) string {
 	if err != nil {
 		c.Fatal(err)
 	}
+
 	got := make(chan string)
 	go func() {
 		var all strings.Builder
@@ -70,9 +72,11 @@ func (c *cliFixture) runPipedToHead(n int, args ...string) string {
 			}
 			all.Write(buffer[:k])
 		}
+
 		_ = r.Close()
 		got <- all.String()
 	}()
+
 	var stderr bytes.Buffer
 	code := run(context.WithoutCancel(c.Context()),
 		append([]string{"--addr", strings.Join(c.cluster.Addrs(), ",")}, args...), nil, w, &stderr)
@@ -97,6 +101,7 @@ func TestReadCommitsOnlyWhatPipeConsumed(t *testing.T) {
 		if step.follow {
 			args = append(args, "--follow")
 		}
+
 		got := c.runPipedToHead(step.lines, args...)
 		if !strings.HasPrefix(got, step.first) || !strings.HasSuffix(got, step.last) ||
 			c.committedOffset() != step.after {

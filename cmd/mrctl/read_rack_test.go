@@ -16,6 +16,7 @@ func TestReadPrefersReplicaInRack(t *testing.T) {
 		c.cluster.CreateTopic("t", 2) // nodes 1 and 2 are the leaders
 		c.cluster.SetRack(1, "a")
 		c.cluster.SetRack(3, "c")
+
 		in := numberedLines(10)
 		c.mustRun(in, "append", "t", "--partition", "0")
 		var readInRack atomic.Bool
@@ -27,6 +28,7 @@ func TestReadPrefersReplicaInRack(t *testing.T) {
 			}
 			return clienttest.None
 		})
+
 		const warning = "mrctl: no node is in this rack; reading from the partition leaders: rack x, known a c\n"
 		for _, tt := range []struct {
 			env, flags string

@@ -24,6 +24,7 @@ func TestReadFollowWaitsForFutureOffset(t *testing.T) {
 			c.mustRun(numberedLines(3), "append", "t")
 			out, in := io.Pipe()
 			var stderr bytes.Buffer
+
 			ended := make(chan int, 1)
 			go func() {
 				ended <- run(c.Context(),
@@ -33,6 +34,7 @@ func TestReadFollowWaitsForFutureOffset(t *testing.T) {
 					nil, in, &stderr, nodes.DialOption(t))
 				in.Close()
 			}()
+
 			c.mustRun(numberedLines(10), "append", "t")
 			lines := bufio.NewScanner(out)
 			for _, want := range []string{"2", "3"} {
@@ -40,6 +42,7 @@ func TestReadFollowWaitsForFutureOffset(t *testing.T) {
 					t.Errorf("read --from 5 --follow %v printed %q, want %q", args, lines.Text(), want)
 				}
 			}
+
 			if code := <-ended; code != cli.ExitOK || stderr.Len() > 0 {
 				t.Errorf("read --follow %v: exit code %d, stderr %q, want ExitOK and empty stderr",
 					args, code, stderr.String())
@@ -65,12 +68,14 @@ func TestReadSkipsRecordsDeletedByRetention(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := startCluster(t, 1)
 		c.cluster.CreateTopic("t", 1)
+
 		// Use records larger than mrctl's output buffer, so that mrctl writes each record to stdout
 		// before it fetches the next.
 		record := strings.Repeat("x", 2*records.ReadBufferBytes)
 		for range 5 {
 			c.mustRun(record+"\n", "append", "t", "--batch-bytes", "1")
 		}
+
 		calls := 0
 		c.cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
 			calls++
@@ -79,12 +84,14 @@ func TestReadSkipsRecordsDeletedByRetention(t *testing.T) {
 			}
 			return clienttest.None
 		})
+
 		var stderr bytes.Buffer
 		stdout := bufferWithWriteHook{beforeFirstWrite: func() {
 			for range 4 {
 				c.cluster.Truncate("t", 0)
 			}
 		}}
+
 		code := run(c.Context(), []string{"--addr", c.cluster.Addrs()[0], "read", "t"},
 			nil, &stdout, &stderr, nodes.DialOption(t))
 		want := "t/0: retention deleted offsets 1 to 3 before they were read; continuing at offset 4\n"
@@ -105,8 +112,10 @@ func TestReadFollowExitsWhenStdoutCloses(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer out.Close()
+
 	ctx, cancel := context.WithCancel(c.Context())
 	defer cancel()
+
 	ended := make(chan int, 1)
 	go func() {
 		ended <- run(ctx, []string{"--addr", c.cluster.Addrs()[0], "read", "t", "--follow"}, nil, out, io.Discard)

@@ -21,11 +21,13 @@ func TestReadOmitsUncommittedRecords(t *testing.T) {
 		cluster := nodes.Start(t, 1)
 		_, _, err := cluster.Client(client.Config{}).CreateTopic(ctx, "t", 1, 1)
 		testkit.Must(t, err)
+
 		producer, err := kgo.NewClient(kgo.SeedBrokers(cluster.Configs[1].KafkaAddrs...),
 			kgo.Dialer(testkit.NetworkOf(t).DialContext),
 			kgo.TransactionalID("id"), kgo.DefaultProduceTopic("t"))
 		testkit.Must(t, err)
 		defer producer.Close()
+
 		for _, value := range []string{"committed", "aborted", "open"} {
 			testkit.Must(t, producer.BeginTransaction())
 			testkit.Must(t, producer.ProduceSync(ctx, kgo.StringRecord(value)).FirstErr())
@@ -33,6 +35,7 @@ func TestReadOmitsUncommittedRecords(t *testing.T) {
 				testkit.Must(t, producer.EndTransaction(ctx, value == "committed"))
 			}
 		}
+
 		for _, tt := range []struct{ command, want string }{
 			{"read t", "committed"},
 			{"read t --uncommitted", "committed aborted open"},
@@ -48,6 +51,7 @@ func TestReadOmitsUncommittedRecords(t *testing.T) {
 					tt.command, code, got, tt.want, &stderr)
 			}
 		}
+
 		var out bytes.Buffer
 		code := run(ctx,
 			[]string{"--addr", cluster.Configs[1].ClientAddr, "read", "t", "--group", "b", "--uncommitted"},

@@ -23,6 +23,7 @@ func TestMoveToFewerReplicasRequiresFlag(t *testing.T) {
 				t.Fatalf("topic describe = %+v, %v, want partition 0 on nodes %s", desc, err, want)
 			}
 		}
+
 		r := c.run(nil, "partition", "move", "t", "0", "--to", "1")
 		if r.exitCode != cli.ExitUsage || r.stdout != "" ||
 			!strings.Contains(r.stderr,
@@ -31,10 +32,12 @@ func TestMoveToFewerReplicasRequiresFlag(t *testing.T) {
 			t.Fatalf("partition move from 3 replicas to 1 = %+v, want ExitUsage with both replica counts and a "+
 				"--fewer-copies hint", r)
 		}
+
 		c.mustRun("", "partition", "move", "t", "0", "--to", "3,2,1")
 		on("[3 2 1]")
 		c.mustRun("", "partition", "move", "t", "0", "--to", "2", "--fewer-copies")
 		on("[2]")
+
 		// The partition has 1 replica before and after this move, so --fewer-copies is not needed.
 		c.mustRun("", "partition", "move", "t", "0", "--to", "1")
 		on("[1]")
@@ -54,11 +57,14 @@ func TestTopicAlterReplicationFactor(t *testing.T) {
 			t.Fatalf("topic alter --replicas 2 = %+v, want ExitOK, '2 of 2 partitions have 2 replicas' and stdout %s",
 				r, want)
 		}
+
 		if r := c.run(nil, "topic", "alter", "t", "--replicas", "0"); r.exitCode != cli.ExitUsage {
 			t.Fatalf("topic alter --replicas 0 = %+v, want ExitUsage", r)
 		}
+
 		// Move the partition to 3 replicas, one more than the topic's replication factor.
 		c.mustRun("", "partition", "move", "t", "1", "--to", "3,2,1")
+
 		// Moving back to 2 replicas needs no --fewer-copies, because 2 is the replication factor.
 		c.mustRun("", "partition", "move", "t", "1", "--to", "3,2")
 	})
@@ -71,6 +77,7 @@ func TestTopicAlterCannotReducePartitions(t *testing.T) {
 	if out != `{"name":"t","id":1,"retention_ms":3600000,"retention_bytes":0,"partitions":5}`+"\n" {
 		t.Errorf("topic alter --partitions 5 printed %s, want 5 partitions and the 1h retention unchanged", out)
 	}
+
 	c.mustRun("x\n", "append", "t", "--partition", "4")
 	for n, want := range map[string]int{"5": cli.ExitOK, "4": cli.ExitFailed, "0": cli.ExitUsage} {
 		if r := c.run(nil, "topic", "alter", "t", "--partitions", n); r.exitCode != want {
@@ -88,10 +95,12 @@ func TestMoveCancelRejectsOtherFlags(t *testing.T) {
 			t.Errorf("partition move --cancel %v = %+v, want ExitUsage naming --cancel", more, r)
 		}
 	}
+
 	r := c.run(nil, "partition", "move", "t", "0")
 	if r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, "needs --to or --cancel") {
 		t.Errorf("partition move without flags = %+v, want ExitUsage with 'needs --to or --cancel'", r)
 	}
+
 	out := c.mustRun("", "partition", "move", "t", "0", "--cancel")
 	if !strings.Contains(out, "NOT MOVING") || !strings.Contains(out, "[1 2 3]") {
 		t.Errorf("partition move --cancel with no move in progress printed %q, want NOT MOVING and replicas [1 2 3]",

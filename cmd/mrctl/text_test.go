@@ -90,6 +90,7 @@ func TestAppendWarnsButStoresBytesUnchanged(t *testing.T) {
 					args, tt.stdin, r, tt.warning)
 			}
 		}
+
 		stored := tt.stdin
 		if !strings.HasSuffix(stored, "\n") {
 			stored += "\n"
@@ -117,6 +118,7 @@ func TestAppendTextWarnsAboutCROnlyLineEndings(t *testing.T) {
 				tt.stdin, r, tt.exitCode)
 		}
 	}
+
 	if got := c.mustRun("", "read", "t"); got != "a\rb\na\rb\n" {
 		t.Errorf("read printed %q, want %q", got, "a\rb\na\rb\n")
 	}
@@ -132,6 +134,7 @@ func TestAppendKeySeparatorRejectsUTF16(t *testing.T) {
 		t.Errorf("append --key-separator with UTF-16 input = %+v, want ExitFailed with 'cannot split UTF-16' and "+
 			"0 records appended", r)
 	}
+
 	r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":", "--input", "bytes")
 	if r.exitCode != cli.ExitOK {
 		t.Errorf("append --key-separator --input bytes with UTF-16 input = %+v, want ExitOK", r)
@@ -144,9 +147,11 @@ func TestAppendKeySeparatorAcceptsTab(t *testing.T) {
 	for _, separator := range []string{`\t`, "\t", `\x09`} {
 		c.mustRun("k\tv\n", "append", "t", "--key-separator", separator)
 	}
+
 	if got := c.mustRun("", "read", "t", "--print", "key,value"); got != strings.Repeat("k\tv\n", 3) {
 		t.Errorf("read --print key,value printed %q, want 3 records with key k and value v", got)
 	}
+
 	r := c.run(strings.NewReader("k,v\n"), "append", "t", "--key-separator", ";")
 	if r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, `no input line contains the key separator ";"`) {
 		t.Errorf("append with a key separator absent from the input = %+v, want ExitOK and a warning about it", r)

@@ -21,6 +21,7 @@ func TestTopicCompactionCommands(t *testing.T) {
 				strings.NewReader(stdin), &stdout, &stderr, nodes.DialOption(t))
 			return exitCode, collapseSpaces(stdout.String() + " " + stderr.String())
 		}
+
 		for _, step := range []struct {
 			stdin, args string
 			exitCode    int
@@ -60,6 +61,7 @@ func TestTopicCompactionCommands(t *testing.T) {
 					step.args, code, output, step.exitCode, step.output)
 			}
 		}
+
 		// Only --tombstone makes an empty value null.
 		_, output := mrctl("", "read t --print json")
 		if !strings.Contains(output, `"key":"b","value":""`) || !strings.Contains(output, `"key":"c","value":null`) {

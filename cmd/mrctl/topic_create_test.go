@@ -23,6 +23,7 @@ func parsePartitionsAndReplicas(t *testing.T, listJSON string) map[string]string
 	if err := json.Unmarshal([]byte(listJSON), &topics); err != nil {
 		t.Fatal(err)
 	}
+
 	byName := map[string]string{}
 	for _, topic := range topics {
 		byName[topic.Name] = fmt.Sprintf("%dx%d", topic.PartitionCount, topic.ReplicationFactor)
@@ -47,6 +48,7 @@ func TestTopicCreateDefaults(t *testing.T) {
 			t.Errorf("topic create %s on %d nodes = %+v, want ExitOK, status OK and the notice %q",
 				tt.flags, tt.nodes, r, notice)
 		}
+
 		got := c.mustRun("", "topic", "describe", "t", "-o", "json")
 		if strings.Count(got, `"partition":`) != tt.partitions {
 			t.Errorf("case %+v: topic describe printed %s, want %d partitions", tt, got, tt.partitions)
@@ -68,6 +70,7 @@ func TestTopicCreateMatchesAutoCreation(t *testing.T) {
 						kafkaAddrs = cfg.KafkaAddrs
 					}
 				})
+
 				producer, err := kgo.NewClient(kgo.SeedBrokers(kafkaAddrs...),
 					kgo.Dialer(testkit.NetworkOf(t).DialContext),
 					kgo.AllowAutoTopicCreation())
@@ -75,13 +78,16 @@ func TestTopicCreateMatchesAutoCreation(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer producer.Close()
+
 				if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: "auto"}).FirstErr(); err != nil {
 					t.Fatal(err)
 				}
+
 				g := &authFixture{T: t, addr: cluster.Nodes[1].ClientAddr()}
 				if r := g.runAs("", "", "", "topic", "create", "manual"); r.exitCode != cli.ExitOK {
 					t.Fatalf("topic create without flags = %+v, want ExitOK", r)
 				}
+
 				got := parsePartitionsAndReplicas(t, g.runAs("", "", "", "topic", "list", "-o", "json").stdout)
 				if got["auto"] == "" || got["manual"] != got["auto"] {
 					t.Errorf("topic list shows partitions x replicas %v, want the same for topics auto and manual", got)
@@ -106,6 +112,7 @@ func TestTopicCreateWithoutStatusPermission(t *testing.T) {
 			t.Errorf(
 				"topic create without permission to count nodes = %+v, want ExitAccessDenied with a --replicas hint", r)
 		}
+
 		if r := g.runAs("app", password, "", "topic", "create", "t", "--replicas", "1"); r.exitCode != cli.ExitOK {
 			t.Errorf("topic create --replicas 1 = %+v, want ExitOK", r)
 		}
@@ -129,10 +136,12 @@ func TestCreateIfNotExists(t *testing.T) {
 			"--if-not-exists")); got != "USER STATUS app exists" {
 			t.Errorf("second user create --if-not-exists printed %q, want 'USER STATUS app exists'", got)
 		}
+
 		got := parsePartitionsAndReplicas(t, g.runAs("app", first, "", "topic", "list", "-o", "json").stdout)
 		if !strings.HasPrefix(got["t"], "1") {
 			t.Errorf("topic list shows partitions x replicas %v, want t to keep 1 partition", got)
 		}
+
 		r := g.runAs("app", first, "", "topic", "create", "other", "--if-not-exists")
 		if r.exitCode != cli.ExitAccessDenied {
 			t.Errorf("topic create --if-not-exists without an ACL = %+v, want ExitAccessDenied", r)

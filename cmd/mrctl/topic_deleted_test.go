@@ -14,20 +14,24 @@ func TestTopicUndeleteRestoresRecords(t *testing.T) {
 	c.mustRun("", "cluster", "keep-deleted", "24h")
 	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
 	c.mustRun("a\nb\n", "append", "t")
+
 	if r := c.run(nil, "topic", "delete", "t"); r.exitCode != cli.ExitOK ||
 		!strings.Contains(r.stderr, "within 24h, run: mrctl topic undelete t") ||
 		!strings.Contains(r.stdout, "DELETED") {
 		t.Fatalf("topic delete = %+v, want ExitOK, status DELETED and a hint to undelete within 24h", r)
 	}
+
 	var list []topic.DeletedTopicSummary
 	err := json.Unmarshal([]byte(c.mustRun("", "topic", "list", "--deleted", "-o", "json")), &list)
 	if err != nil || len(list) != 1 || list[0].Name != "t" || list[0].UndeleteDeadline == "" {
 		t.Fatalf("topic list --deleted = %+v, %v, want only t, with an undelete deadline", list, err)
 	}
+
 	c.mustRun("", "topic", "undelete", "t")
 	if got := c.mustRun("", "read", "t"); got != "a\nb\n" {
 		t.Errorf("read after undelete printed %q, want records a and b", got)
 	}
+
 	r := c.run(nil, "topic", "undelete", "t")
 	if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "no deleted topic named t") {
 		t.Errorf("second topic undelete = %+v, want ExitFailed with 'no deleted topic named t'", r)
@@ -40,6 +44,7 @@ func TestTopicUndeleteUnderNewName(t *testing.T) {
 		c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
 		c.mustRun("", "topic", "delete", "t")
 	}
+
 	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
 	r := c.run(nil, "topic", "undelete", "t")
 	if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "TOPIC_EXISTS") {
@@ -48,6 +53,7 @@ func TestTopicUndeleteUnderNewName(t *testing.T) {
 	if out := c.mustRun("", "topic", "undelete", "t", "--as", "u"); !strings.Contains(out, "\nu ") {
 		t.Errorf("topic undelete --as u printed %q, want the name u", out)
 	}
+
 	c.mustRun("", "topic", "undelete", "--id", "1", "--as", "first")
 	if out := c.mustRun("", "topic", "list"); !strings.Contains(out, "\nfirst ") || !strings.Contains(out, "\nu ") {
 		t.Errorf("topic list printed %q, want the undeleted topics first and u", out)
@@ -60,11 +66,13 @@ func TestTopicDeleteWithNowFlagIsPermanent(t *testing.T) {
 		c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
 		c.mustRun("", "topic", "delete", "t")
 	}
+
 	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
 	c.mustRun("", "topic", "delete", "t", "--now")
 	if out := c.mustRun("", "topic", "list", "--deleted"); strings.Count(out, "\nt ") != 2 {
 		t.Fatalf("topic list --deleted after delete --now printed:\n%s\nwant only the 2 topics deleted earlier", out)
 	}
+
 	c.mustRun("", "topic", "delete", "--now", "--id", "1")
 	// Permanently removes the remaining deleted topic.
 	c.mustRun("", "topic", "delete", "t", "--now")
@@ -75,6 +83,7 @@ func TestTopicDeleteWithNowFlagIsPermanent(t *testing.T) {
 		!strings.Contains(r.stderr, "UNKNOWN_TOPIC") {
 		t.Errorf("topic delete --now of a missing topic = %+v, want ExitFailed with UNKNOWN_TOPIC", r)
 	}
+
 	for _, args := range [][]string{
 		{"topic", "delete"},
 		{"topic", "delete", "--id", "1"},

@@ -26,6 +26,7 @@ func TestTopicUnblockAllowsAutoCreationAgain(t *testing.T) {
 			&multiraftv1.BlockAutoCreateRequest{
 				Blocks: []*multiraftv1.AutoCreateBlock{{Name: "a", Reason: "first"}, {Name: "b", Reason: "second"}}})
 		testkit.Must(t, err)
+
 		for _, step := range []struct {
 			args     string
 			exitCode int

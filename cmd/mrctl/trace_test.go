@@ -28,17 +28,20 @@ func TestTraceFetchesAppendSpansFromNodes(t *testing.T) {
 				strings.NewReader(stdin), &out, &errs, nodes.DialOption(t))
 			return runResult{code, out.String(), errs.String()}
 		}
+
 		if r := ctl("", "topic", "create", "t", "--partitions", "1", "--replicas", "1"); r.exitCode != cli.ExitOK {
 			t.Fatalf("topic create = %+v, want ExitOK", r)
 		}
 		if r := ctl("v\n", "append", "t"); strings.Contains(r.stderr, "trace") {
 			t.Errorf("append without --trace = %+v, want no trace ID", r)
 		}
+
 		r := ctl("v\n", "append", "t", "--trace")
 		id := regexp.MustCompile(`(?m)^trace ([0-9a-f]{32})$`).FindStringSubmatch(r.stderr)
 		if r.exitCode != cli.ExitOK || id == nil || r.stdout != "" {
 			t.Fatalf("append --trace = %+v, want ExitOK, a trace ID in stderr and empty stdout", r)
 		}
+
 		r = ctl("", "trace", strings.ToUpper(id[1]))
 		for _, name := range []string{
 			"append receive", "mailbox wait", "log write", "fsync", "commit", "quorum=1", "node 1",
@@ -47,11 +50,13 @@ func TestTraceFetchesAppendSpansFromNodes(t *testing.T) {
 				t.Errorf("mrctl trace output lacks %q:\n%s", name, r.stdout)
 			}
 		}
+
 		var tree trace.SpanTree
 		r = ctl("", "trace", id[1], "-o", "json")
 		if json.Unmarshal([]byte(r.stdout), &tree) != nil || tree.ID != id[1] || len(tree.Spans) < 9 {
 			t.Errorf("trace -o json = %+v, want the requested trace with at least 9 spans", r)
 		}
+
 		for _, c := range []struct {
 			id   string
 			code int
@@ -98,6 +103,7 @@ func TestTraceFromJaegerHasClientSpans(t *testing.T) {
 	}))
 	defer jaeger.Close()
 	defer http.DefaultClient.CloseIdleConnections()
+
 	c := &cliFixture{t, &clienttest.Cluster{}}
 	ask := func(id string) runResult {
 		var out, errs bytes.Buffer
@@ -106,6 +112,7 @@ func TestTraceFromJaegerHasClientSpans(t *testing.T) {
 			strings.NewReader(""), &out, &errs)
 		return runResult{code, out.String(), errs.String()}
 	}
+
 	r := ask(id)
 	for _, want := range []string{
 		"2 spans, mrctl, node 3", "append            mrctl", "└ append receive  node 3",
@@ -115,6 +122,7 @@ func TestTraceFromJaegerHasClientSpans(t *testing.T) {
 			t.Errorf("trace --jaeger output lacks %q:\n%s%s", want, r.stdout, r.stderr)
 		}
 	}
+
 	for _, id := range []string{strings.Repeat("1", 32), strings.Repeat("2", 32)} {
 		if r := ask(id); r.exitCode != cli.ExitFailed || r.stdout != "" {
 			t.Errorf("trace %s with an HTTP error from Jaeger = %+v, want ExitFailed and empty stdout", id, r)

@@ -20,6 +20,7 @@ func TestTxnCommandsAndACLBackup(t *testing.T) {
 		if out := g.runAsRoot("txn", "list", "--all", "-o", "json"); out != "[]\n" {
 			t.Errorf("txn list -o json without transactions printed %q, want []", out)
 		}
+
 		for _, command := range []string{"describe", "abort"} {
 			r := g.runAs("root", g.rootPasswordFile, "", "txn", command, "none")
 			if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "unknown transactional ID") {
@@ -30,12 +31,14 @@ func TestTxnCommandsAndACLBackup(t *testing.T) {
 		g.runAsRoot("topic", "create", "t", "--partitions", "1")
 		g.runAsRoot("acl", "allow", "User:ada", "write", "transactional-id:app-*")
 		g.runAsRoot("backup", dir)
+
 		// Check that the backup uses format version 4, the lowest that can hold a transactional-ID ACL.
 		// Older mrctl releases also write such an ACL with version 4.
 		manifest, err := os.ReadFile(filepath.Join(dir, "manifest.json"))
 		if err != nil || !strings.Contains(collapseSpaces(string(manifest)), `"version": 4`) {
 			t.Errorf("ReadFile(manifest.json) = %s, %v, want format version 4", manifest, err)
 		}
+
 		g.runAsRoot("acl", "remove", "User:ada", "write", "transactional-id:app-*")
 		g.runAsRoot("topic", "delete", "t")
 		g.runAsRoot("restore", dir)

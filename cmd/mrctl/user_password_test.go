@@ -62,6 +62,7 @@ func TestLoginPasswordIsNotUsedAsNewPassword(t *testing.T) {
 				t.Setenv("MULTIRAFT_USER", "root")
 				t.Setenv("MULTIRAFT_PASSWORD_FILE", g.rootPasswordFile)
 			}
+
 			name := fmt.Sprint("user", i)
 			placeholders := strings.NewReplacer("NAME", name, "ROOT", g.rootPasswordFile, "NEW", newFile, "COPY",
 				g.writeFile("copy", "first\r\n"))
@@ -93,6 +94,7 @@ func TestOnlyPasswordFileShadowsGlobalFlag(t *testing.T) {
 			}
 		})
 	})
+
 	got := strings.Join(shadows, ", ")
 	if got != "mrctl user create --password-file, mrctl user password --password-file" {
 		t.Errorf("flags that shadow a global flag = %q, want only --password-file of user create and user password",
@@ -113,12 +115,14 @@ func TestLostAdminPasswordCanBeReset(t *testing.T) {
 			cfg.User = "root"
 			cfg.Password = "lost"
 		})
+
 		g := &authFixture{T: t, addr: c.Nodes[1].ClientAddr()}
 		lost := g.writeFile("lost", "lost")
 		if r := g.runAs("root", lost, "", "user", "delete", "root"); r.exitCode != cli.ExitAccessDenied ||
 			!strings.Contains(r.stderr, "last administrator") {
 			t.Fatalf("user delete of the only administrator = %+v, want ExitAccessDenied with 'last administrator'", r)
 		}
+
 		mustRun := func(args ...string) string {
 			t.Helper()
 			r := g.runAs("", "", "", args...)
@@ -127,6 +131,7 @@ func TestLostAdminPasswordCanBeReset(t *testing.T) {
 			}
 			return r.stdout
 		}
+
 		restart := func(tls tlsfiles.Paths) {
 			c.Stop(1)
 			cfg := c.Configs[1]
@@ -134,19 +139,23 @@ func TestLostAdminPasswordCanBeReset(t *testing.T) {
 			c.Configs[1] = cfg
 			c.Start(1)
 		}
+
 		dir := filepath.Join(t.TempDir(), "rescue")
 		host, _, _ := strings.Cut(g.addr, ":")
 		mustRun("cert", "ca", dir)
 		mustRun("cert", "node", dir, "1", host)
+
 		tls := tlsfiles.Paths{
 			CA:   filepath.Join(dir, "ca.crt"),
 			Cert: filepath.Join(dir, "node-1.crt"),
 			Key:  filepath.Join(dir, "node-1.key"),
 		}
+
 		restart(tls)
 		if r := g.runAs("", "", "", "user", "password", "root", "--generate"); r.exitCode != cli.ExitAccessDenied {
 			t.Errorf("password reset without the node certificate = %+v, want ExitAccessDenied", r)
 		}
+
 		g.rootPasswordFile = g.writeFile("new", mustRun("--tls-ca", tls.CA, "--tls-cert", tls.Cert,
 			"--tls-key", tls.Key, "user", "password", "root", "--generate"))
 		restart(tlsfiles.Paths{})

@@ -29,11 +29,13 @@ func TestUserQuotaSetsAppendAndReadSeparately(t *testing.T) {
 				t.Errorf("mrctl user quota %s printed %q, want %q", c.args, got, c.want)
 			}
 		}
+
 		list := strings.Join(strings.Fields(g.runAsRoot("user", "list")), " ")
 		if want := "billing password 0 10MB/s 1MB/s (default) root password 0 " +
 			"unlimited 1MB/s (default)"; !strings.HasSuffix(list, want) {
 			t.Errorf("user list printed %q, want suffix %q", list, want)
 		}
+
 		// The cases are independent, so their order does not matter.
 		for args, want := range map[string]int{
 			"":                            cli.ExitUsage,

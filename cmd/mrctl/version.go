@@ -30,6 +30,7 @@ func newVersionCommand(o *cli.Options) *cobra.Command {
 			if err := o.Validate(); err != nil {
 				return err
 			}
+
 			v := struct {
 				Version string `json:"version"`
 				Go      string `json:"go"`

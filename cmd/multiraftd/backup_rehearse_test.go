@@ -23,6 +23,7 @@ func TestTrialRestoreVerifiesBackupAndCleansUp(t *testing.T) {
 	appendVariedRecords(ctx, t, cl, "kinds", 2, 300)
 	appendBulkRecords(ctx, t, c, "bulk", 20_000)
 	mrctlStdout(ctx, t, c, "read", "kinds", "--group", "readers", "--max", "500")
+
 	dir := filepath.Join(t.TempDir(), "backup")
 	work := t.TempDir()
 	mrctlStdout(ctx, t, c, "backup", dir, "--keep", "3")
@@ -32,15 +33,18 @@ func TestTrialRestoreVerifiesBackupAndCleansUp(t *testing.T) {
 		ConsumerGroups int     `json:"consumer_groups"`
 		RestoreSeconds float64 `json:"restore_seconds"`
 	}
+
 	out := mrctlStdout(ctx, t, c, "backup", "rehearse", dir, "--work-dir", work, "-o", "json")
 	if err := json.Unmarshal([]byte(out), &res); err != nil || !res.Same || len(res.Topics) != 2 ||
 		res.Topics[0].Records+res.Topics[1].Records != 20_900 || res.ConsumerGroups != 1 || res.RestoreSeconds <= 0 {
 		t.Errorf("backup rehearse printed %s (parse error %v), want a match with 2 topics, 20900 records, "+
 			"1 consumer group and a restore time", out, err)
 	}
+
 	if left, err := os.ReadDir(work); err != nil || len(left) > 0 {
 		t.Errorf("ReadDir(work dir) after backup rehearse = %v, %v, want no files", left, err)
 	}
+
 	segments, err := filepath.Glob(filepath.Join(dir, "topic-*", "*"))
 	must(t, err)
 	must(t, os.Truncate(segments[0], 100))
@@ -57,6 +61,7 @@ func TestPointInTimeRestoreUsesAppendTime(t *testing.T) {
 	c, ctx := startCluster(t)
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "kinds", 2)
+
 	// These records carry timestamps that are unrelated to their append time. --until must use the
 	// append time.
 	appendVariedRecords(ctx, t, cl, "kinds", 2, 300)
@@ -65,12 +70,14 @@ func TestPointInTimeRestoreUsesAppendTime(t *testing.T) {
 		testkit.Eventually(t, "another second has begun", func() bool { return time.Now().After(second) })
 		return second
 	}
+
 	moment := next()
 	next()
 	appendVariedRecords(ctx, t, cl, "kinds", 2, 300)
 	dir := filepath.Join(t.TempDir(), "backup")
 	mrctlStdout(ctx, t, c, "backup", dir)
 	mrctlStdout(ctx, t, c, "restore", dir, "--topic", "kinds", "--as", "before", "--until", moment.Format(time.RFC3339))
+
 	for p := range 2 {
 		got := digestRecords(ctx, t, c, "before", p, "end")
 		if got != digestRecords(ctx, t, c, "kinds", p, "450") || got.lineCount != 450 {

@@ -60,10 +60,12 @@ func digestRecords(
 		"--print", "json")
 	var errOut strings.Builder
 	cmd.Stderr = &errOut
+
 	out, err := cmd.StdoutPipe()
 	must(t, err)
 	must(t, cmd.Start())
 	var p outputDigest
+
 	hash := sha256.New()
 	buf := make([]byte, 1<<20)
 	for err == nil {
@@ -73,10 +75,12 @@ func digestRecords(
 		p.lineCount += bytes.Count(buf[:n], []byte("\n"))
 		hash.Write(buf[:n])
 	}
+
 	if end := cmd.Wait(); !errors.Is(err, io.EOF) || end != nil {
 		t.Fatalf("mrctl read %s: stdout ended with %v, Wait() = %v, want io.EOF and nil\n%s",
 			topic, err, end, errOut.String())
 	}
+
 	hash.Sum(p.sum[:0])
 	return p
 }
@@ -133,6 +137,7 @@ func killLeaders(
 		default:
 			kills++
 		}
+
 		must(t, c.Start(leader))
 		must(t, c.WaitHealthy(ctx))
 		select {
@@ -156,10 +161,12 @@ func runWhileKillingLeaders(
 		defer close(done)
 		_, errOut, err = runMrctlAllowingFailure(ctx, c, args...)
 	}()
+
 	kills := killLeaders(ctx, t, c, topic, done)
 	if err != nil {
 		t.Fatalf("mrctl %v failed while leaders were being killed: %v\n%s", args, err, errOut)
 	}
+
 	t.Logf("mrctl %s: %d leaders were killed; %s",
 		args[0], kills, errOut[strings.LastIndex(strings.TrimSpace(errOut), "\n")+1:])
 	return kills
@@ -177,6 +184,7 @@ func TestBackupRestoreSurvivesLeaderKills(t *testing.T) {
 	mustCreateTopic(t, ctx, cl, "bulk", 2)
 	appendVariedRecords(ctx, t, cl, "kinds", partitions, 600)
 	appendBulkRecords(ctx, t, from, "bulk", 100_000)
+
 	l := startBackgroundProducer(ctx, t, cl, "load")
 	l.waitForMoreAcks(t, 500)
 
@@ -184,6 +192,7 @@ func TestBackupRestoreSurvivesLeaderKills(t *testing.T) {
 	if runWhileKillingLeaders(ctx, t, from, "load", "backup", dir) == 0 {
 		t.Error("the backup finished before any leader was killed, want at least one kill")
 	}
+
 	l.waitForMoreAcks(t, 500)
 	runWhileKillingLeaders(ctx, t, from, "load", "backup", dir, "--incremental")
 	mrctlStdout(ctx, t, from, "backup", "verify", dir)
@@ -193,6 +202,7 @@ func TestBackupRestoreSurvivesLeaderKills(t *testing.T) {
 	if runWhileKillingLeaders(ctx, t, to, "kinds2", "restore", dir) == 0 {
 		t.Error("the restore finished before any leader was killed, want at least one kill")
 	}
+
 	for topic, n := range map[string]int{"kinds": partitions, "bulk": 2, "load": 1} {
 		for p := range n {
 			got := digestRecords(ctx, t, to, topic, p, "end")
@@ -208,6 +218,7 @@ func TestBackupRestoreSurvivesLeaderKills(t *testing.T) {
 			}
 		}
 	}
+
 	if out := mrctlStdout(ctx, t, to, "restore", dir, "-o", "json"); strings.Count(out, `"records":0,`) != 3 {
 		t.Errorf("second restore printed %s, want 0 records restored in each of 3 topics", out)
 	}
@@ -221,6 +232,7 @@ func TestRestoreResumesAfterKill(t *testing.T) {
 	mustCreateTopic(t, ctx, cl, "t", 2)
 	appendVariedRecords(ctx, t, cl, "t", 2, 1000)
 	appendBulkRecords(ctx, t, c, "t", 80_000)
+
 	dir := filepath.Join(t.TempDir(), "backup")
 	mrctlStdout(ctx, t, c, "backup", dir)
 	args := []string{"restore", dir, "--topic", "t", "--as", "again"}
@@ -232,12 +244,14 @@ func TestRestoreResumesAfterKill(t *testing.T) {
 			return countRecords(ctx, cl, "again") > before
 		})
 		must(t, cmd.Process.Signal(signal))
+
 		err := cmd.Wait()
 		t.Logf("%v after %d of 83000 records: %v", signal, countRecords(ctx, cl, "again"), err)
 		if err == nil {
 			t.Errorf("restore succeeded despite signal %q, want it interrupted", signal)
 		}
 	}
+
 	mrctlStdout(ctx, t, c, args...)
 	for p := range 2 {
 		want := digestRecords(ctx, t, c, "t", p, "end")
@@ -253,10 +267,12 @@ func TestRestoreResumesAfterKill(t *testing.T) {
 func countRecords(ctx context.Context, cl *client.Client, topic string) (n int64) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
+
 	desc, err := cl.Describe(ctx, topic, true)
 	if err != nil {
 		return 0
 	}
+
 	for _, p := range desc.GetPartitions() {
 		n += max(0, p.GetHighWatermark())
 	}
@@ -271,10 +287,12 @@ func TestBackupToFullDiskLeavesNoPartialData(t *testing.T) {
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "small", 1)
 	appendVariedRecords(ctx, t, cl, "small", 1, 100)
+
 	dir := filepath.Join(disk, "backup")
 	mrctlStdout(ctx, t, c, "backup", dir)
 	mustCreateTopic(t, ctx, cl, "large", 1)
 	fillDisk(ctx, t, cl, "large", 30)
+
 	for _, args := range [][]string{{"backup", dir + "2"}, {"backup", dir, "--incremental"}} {
 		_, errOut, err := runMrctlAllowingFailure(ctx, c, args...)
 		if err == nil || !strings.Contains(errOut, "no space left on device") ||
@@ -284,9 +302,11 @@ func TestBackupToFullDiskLeavesNoPartialData(t *testing.T) {
 					"'is unchanged': %s", args, err, errOut)
 		}
 	}
+
 	if _, err := os.Stat(dir + "2"); err == nil {
 		t.Error("the failed backup left its directory, want it removed")
 	}
+
 	out := mrctlStdout(ctx, t, c, "backup", "verify", dir)
 	if !strings.Contains(out, "small") || strings.Contains(out, "large") {
 		t.Errorf("backup verify after a failed incremental backup printed:\n%s\nwant topic small but not large", out)

@@ -112,6 +112,7 @@ func TestBadInputIsRejectedWithoutEffect(t *testing.T) {
 	c, ctx := startCluster(t)
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "t", 1)
+
 	desc, err := cl.Describe(ctx, "t", true)
 	must(t, err)
 	id := desc.GetTopicId()
@@ -124,11 +125,13 @@ func TestBadInputIsRejectedWithoutEffect(t *testing.T) {
 	if rec := stored.GetReceipt(); rec.GetFirstOffset() != 0 || rec.GetFsyncedReplicas() < 2 {
 		t.Fatalf("AppendOnce() receipt = %v, want offset 0 and at least 2 fsynced replicas", rec)
 	}
+
 	in := invalidRPCBuilder{ctx, t, r}
 	flipped := encodeBatch(t, recordbatch.None, "flipped")
 	flipped[len(flipped)-1] ^= 1
 	request := bytes.Repeat([]byte{9}, 16)
 	before := awaitAllEntriesApplied(ctx, t, r)
+
 	for _, tc := range []struct {
 		name   string
 		call   func() error
@@ -188,6 +191,7 @@ func TestBadInputIsRejectedWithoutEffect(t *testing.T) {
 			}
 		})
 	}
+
 	wantNothingStored(ctx, t, r, before, id)
 }
 
@@ -219,10 +223,12 @@ func wantNothingStored(
 		Linearizable: true,
 	})
 	must(t, err)
+
 	p := desc.GetPartitions()[0]
 	if p.GetHighWatermark() != 1 {
 		t.Fatalf("high watermark after the invalid requests = %d, want 1", p.GetHighWatermark())
 	}
+
 	for g, h := range appliedHashByRaftGroup(ctx, t, r) {
 		if g != p.GetGroupId() && hashesBefore[g] != h {
 			t.Errorf("applied hash of Raft group %d after the invalid requests = %x, want unchanged %x",

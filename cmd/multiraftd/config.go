@@ -46,11 +46,13 @@ func loadConfig(flags *pflag.FlagSet, stderr io.Writer) (node.Config, *slog.Logg
 	if fileErr != "" {
 		return node.Config{}, nil, &node.UsageError{Faults: []string{fileErr}}
 	}
+
 	cfg, logger, more := buildConfig(e, stderr)
 	problems = append(problems, more...)
 	if len(problems) > 0 {
 		return node.Config{}, nil, &node.UsageError{Faults: problems}
 	}
+
 	var err error
 	cfg.StartSettings, err = e.encodeStartSettings()
 	return cfg, logger, err
@@ -64,6 +66,7 @@ func collectSettings(flags *pflag.FlagSet) (settings mergedSettings, problems []
 	if f := flags.Lookup("config"); f.Changed {
 		file = f.Value.String()
 	}
+
 	// Ignore an error from ExpandHome here: expandPaths reports it below.
 	if path, err := cliutil.ExpandHome(file); err == nil {
 		file = path
@@ -71,6 +74,7 @@ func collectSettings(flags *pflag.FlagSet) (settings mergedSettings, problems []
 	if file != "" {
 		problems, fileErr = settings.applyConfigFile(file)
 	}
+
 	problems = append(problems, settings.applyEnvVars()...)
 	flags.Visit(func(f *pflag.Flag) {
 		if isSetting(f.Name) {
@@ -94,6 +98,7 @@ func (e mergedSettings) applyEnvVars() (problems []string) {
 		if !strings.HasPrefix(name, envPrefix) || slices.Contains(clientEnvVars, name) {
 			continue
 		}
+
 		key := strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(name, envPrefix)), "_", "-")
 		if !isSetting(key) {
 			problems = append(problems,
@@ -140,11 +145,13 @@ func buildConfig(settings mergedSettings, stderr io.Writer) (cfg node.Config, lo
 		ClientTLS:       settings.tlsPaths("client-tls"),
 		PeerTLS:         settings.tlsPaths("peer-tls"),
 	}
+
 	if id, err := strconv.ParseUint(settings.Text("node-id"), 10, 32); err != nil {
 		bad("%s %q: want a number", settings.flagNameWithSource("node-id"), settings.Text("node-id"))
 	} else {
 		cfg.ID = raftcore.NodeID(id)
 	}
+
 	var err error
 	if s := settings.Text("bootstrap"); s != "" {
 		cfg.Bootstrap, err = node.ParseBootstrap(s)
@@ -152,6 +159,7 @@ func buildConfig(settings mergedSettings, stderr io.Writer) (cfg node.Config, lo
 			bad("%s: %v", settings.flagNameWithSource("bootstrap"), err)
 		}
 	}
+
 	cfg.Join, cfg.KafkaAddrs, cfg.AdvertiseKafka =
 		settings.commaSeparatedValues("join"), settings.commaSeparatedValues("kafka-addr"),
 		settings.commaSeparatedValues("advertise-kafka")
@@ -162,6 +170,7 @@ func buildConfig(settings mergedSettings, stderr io.Writer) (cfg node.Config, lo
 		bad("%s %q: want a number",
 			settings.flagNameWithSource("client-connections-max"), settings.Text("client-connections-max"))
 	}
+
 	cfg.MemoryBytes, err = settings.memoryLimitBytes()
 	if err != nil {
 		bad("%v", err)
@@ -172,6 +181,7 @@ func buildConfig(settings mergedSettings, stderr io.Writer) (cfg node.Config, lo
 	if _, err = settings.shutdownWait(); err != nil {
 		bad("%v", err)
 	}
+
 	create := false
 	for _, b := range []struct {
 		key string
@@ -189,6 +199,7 @@ func buildConfig(settings mergedSettings, stderr io.Writer) (cfg node.Config, lo
 			bad("%s %q: want true or false", settings.flagNameWithSource(b.key), settings.Text(b.key))
 		}
 	}
+
 	cfg.KafkaNoAutoCreate = !create
 	problems = append(problems, settings.applyAuthSettings(&cfg)...)
 	cfg.Tracing.Endpoint = settings.Text("otlp-endpoint")
@@ -196,10 +207,12 @@ func buildConfig(settings mergedSettings, stderr io.Writer) (cfg node.Config, lo
 	if err != nil {
 		bad("%s", settings.addSettingSourceToError(err.Error()))
 	}
+
 	logger, more := newLogger(stderr, settings.Text("log-level"), settings.Text("log-format"))
 	for _, f := range more {
 		problems = append(problems, settings.addSettingSourceToError(f))
 	}
+
 	cfg.Logger = logger
 	var usage *node.UsageError
 	if err := cfg.Validate(); errors.As(err, &usage) {
@@ -220,11 +233,13 @@ func (e mergedSettings) applyDurationSettings(cfg *node.Config, bad func(string,
 	} else if cfg.ReplaceAfter == 0 {
 		cfg.ReplaceAfter = -1
 	}
+
 	cfg.RebalanceAfter, err = cliutil.ParseDuration(e.Text("rebalance-after"))
 	if err != nil || cfg.RebalanceAfter <= 0 {
 		bad("%s %q: want a positive duration such as 5m. To turn rebalancing off, run mrctl cluster rebalance --pause",
 			e.flagNameWithSource("rebalance-after"), e.Text("rebalance-after"))
 	}
+
 	cfg.ElectionTimeout, err = cliutil.ParseDuration(e.Text("election-timeout"))
 	if err != nil {
 		bad("%s %q: want a duration such as 1s", e.flagNameWithSource("election-timeout"), e.Text("election-timeout"))

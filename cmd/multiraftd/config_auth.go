@@ -22,10 +22,12 @@ func (e mergedSettings) applyAuthSettings(cfg *node.Config) (problems []string) 
 		problems = append(problems,
 			fmt.Sprintf("%s %q: want on or off", e.flagNameWithSource("authorization"), e.Text("authorization")))
 	}
+
 	cfg.AuditLog = e.Text("audit-log")
 	cfg.OAuth.Keys, cfg.OAuth.Issuer = e.Text("oauth-keys"), e.Text("oauth-issuer")
 	cfg.OAuth.Audience, cfg.OAuth.UserClaim = e.Text("oauth-audience"), e.Text("oauth-user-claim")
 	cfg.Admins, cfg.User = e.commaSeparatedValues("admins"), e.Text("user")
+
 	file := e.Text("password-file")
 	if file == "" {
 		cfg.Password = os.Getenv(passwordEnv)
@@ -36,10 +38,12 @@ func (e mergedSettings) applyAuthSettings(cfg *node.Config) (problems []string) 
 		}
 		return problems
 	}
+
 	password, err := cliutil.ReadPasswordFile(file)
 	if err != nil {
 		problems = append(problems, fmt.Sprintf("%s: %v", e.flagNameWithSource("password-file"), err))
 	}
+
 	cfg.Password = password
 	return problems
 }

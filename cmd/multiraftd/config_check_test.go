@@ -38,6 +38,7 @@ func TestConfigCheckPredictsStartFailures(t *testing.T) {
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	defer func() { must(t, busy.Close()) }()
+
 	stopped, err := node.Start(t.Context(), node.Config{
 		ID:         1,
 		DataDir:    "used",
@@ -47,11 +48,13 @@ func TestConfigCheckPredictsStartFailures(t *testing.T) {
 	})
 	must(t, err)
 	must(t, stopped.Close())
+
 	for _, file := range []string{
 		"foreign/letter", "excluded/EXCLUDED-BY-RECOVERY", "newer/A-NEWER-MULTIRAFTD-WROTE-THIS",
 	} {
 		must(t, errors.Join(os.Mkdir(filepath.Dir(file), 0o700), os.WriteFile(file, []byte("9999\n"), 0o600)))
 	}
+
 	must(t, errors.Join(os.MkdirAll("unused/store", 0o700), os.WriteFile("node.yaml", fmt.Appendf(nil,
 		"data-dir: new/data\nnode-id: 1\nclient-addr: 127.0.0.1:0\npeer-addr: %s\nbootstrap: 1=%[1]s\n", peer), 0o600)))
 	before := fileSizesAndModTimes(t, ".")
@@ -95,6 +98,7 @@ func TestConfigCheckPredictsStartFailures(t *testing.T) {
 				args, code, stderr, want)
 		}
 	}
+
 	if after := fileSizesAndModTimes(t, "."); !maps.Equal(before, after) {
 		t.Errorf("files after config check = %v, want unchanged %v", after, before)
 	}

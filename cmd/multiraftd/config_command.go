@@ -45,10 +45,12 @@ func configCheckCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), "ok")
 			return err
 		},
 	}
+
 	defineStartFlags(cmd.Flags())
 	cmd.Flags().BoolVar(&settingsOnly, "settings-only", false,
 		"skip the checks of the data directory, audit log, ports and limits; "+
@@ -86,14 +88,17 @@ func configShowCommand() *cobra.Command {
 			if output != "text" && output != "json" {
 				return &node.UsageError{Faults: []string{fmt.Sprintf("-o must be text or json, not %q", output)}}
 			}
+
 			e, _, _ := collectSettings(cmd.Flags())
 			if err := e.print(cmd.OutOrStdout(), output == "json"); err != nil {
 				return err
 			}
+
 			_, _, err := loadConfig(cmd.Flags(), io.Discard)
 			return err
 		},
 	}
+
 	defineStartFlags(cmd.Flags())
 	cmd.Flags().StringVarP(&output, "output", "o", "text", "output format: text or json")
 	return cmd
@@ -111,11 +116,13 @@ func (e mergedSettings) print(w io.Writer, asJSON bool) error {
 	for _, s := range allSettings {
 		all = append(all, settingRow{s.name, e[s.name].text, e[s.name].source})
 	}
+
 	if asJSON {
 		enc := json.NewEncoder(w)
 		enc.SetEscapeHTML(false)
 		return enc.Encode(all)
 	}
+
 	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
 	fmt.Fprintln(t, "KEY\tVALUE\tFROM")
 	for _, s := range all {
@@ -125,5 +132,6 @@ func (e mergedSettings) print(w io.Writer, asJSON bool) error {
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\n", s.Key, text, s.Source)
 	}
+
 	return t.Flush()
 }

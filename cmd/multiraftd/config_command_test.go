@@ -50,6 +50,7 @@ rack: c
 rack: d
 log-level: loud
 `)
+
 	t.Setenv("MULTIRAFT_SNAPSHOT_RATE", "none")
 	t.Setenv("MULTIRAFT_RAKC", "x")
 	code, stdout, stderr := runCommand(t, "config", "check", "--config", file, "--log-format", "xml")
@@ -57,6 +58,7 @@ log-level: loud
 		t.Errorf("config check of invalid settings: exit code %d, stdout %q, want exitUsage and empty stdout",
 			code, stdout)
 	}
+
 	for _, want := range []string{
 		`%s:6: unknown key "bootsrap"`,
 		`%s:9: rack: want one value`,
@@ -77,6 +79,7 @@ log-level: loud
 			t.Errorf("config check printed:\n%s\nwant exactly one line that starts with %q", stderr, want)
 		}
 	}
+
 	if n := strings.Count(stderr, "\n"); n != 14 {
 		t.Errorf("config check printed %d lines, want 13 errors and a hint:\n%s", n, stderr)
 	}
@@ -93,6 +96,7 @@ func TestConfigCheckRejectsMalformedFile(t *testing.T) {
 			t.Errorf("config check of %q: exit code %d, stderr %q, want exitUsage with %q", text, code, stderr, want)
 		}
 	}
+
 	code, _, stderr := runCommand(t, "config", "check", "--config", "no such file")
 	if code != exitUsage || !strings.Contains(stderr, "--config no such file") {
 		t.Errorf("config check of a missing file: exit code %d, stderr %q, want exitUsage with the flag and file name",
@@ -107,6 +111,7 @@ func TestConfigRejectsSecondYAMLDocument(t *testing.T) {
 			t.Errorf("config check of %q: exit code %d, stderr %q, want exitOK", text, code, stderr)
 		}
 	}
+
 	file := writeConfigFile(t, "node-id: one\n---\nrack: r2\nnosuchkey: 1\n")
 	code, _, stderr := runCommand(t, "config", "check", "--config", file)
 	if code != exitUsage || !strings.Contains(stderr, file+":2: a second YAML document begins here") ||
@@ -122,6 +127,7 @@ func TestConfigShowPrintsSources(t *testing.T) {
 	t.Setenv("MULTIRAFT_LOG_LEVEL", "error")
 	args := []string{"config", "show", "--config", file, "--rack", "r3"}
 	code, stdout, stderr := runCommand(t, args...)
+
 	for _, want := range []string{
 		"KEY VALUE FROM", "rack r3 flag --rack", "log-level error environment MULTIRAFT_LOG_LEVEL",
 		"log-format json " + file + ":8",
@@ -132,6 +138,7 @@ func TestConfigShowPrintsSources(t *testing.T) {
 			t.Errorf("config show exited with %d, want exitOK and %q in:\n%s%s", code, want, stdout, stderr)
 		}
 	}
+
 	_, stdout, _ = runCommand(t, append(args, "-o", "json")...)
 	var all []settingRow
 	if err := json.Unmarshal([]byte(stdout), &all); err != nil || len(all) != len(allSettings) {
@@ -156,6 +163,7 @@ func TestCompletionRequiresKnownShell(t *testing.T) {
 				args, code, stdout, stderr)
 		}
 	}
+
 	code, stdout, _ := runCommand(t, "completion", "bash")
 	if code != exitOK || !strings.Contains(stdout, "__start_multiraftd") {
 		t.Errorf("completion bash: exit code %d, stdout %q, want exitOK and a script with __start_multiraftd",
@@ -169,6 +177,7 @@ func TestConfigRequiresSubcommand(t *testing.T) {
 		t.Errorf("config without a subcommand: exit code %d, stdout %q, stderr %q, want exitUsage, "+
 			"empty stdout and 'check or show'", code, stdout, stderr)
 	}
+
 	code, _, stderr := runCommand(t, "config", "show", "-o", "xml")
 	if code != exitUsage || !strings.Contains(stderr, "-o must be text or json") {
 		t.Errorf("config show -o xml: exit code %d, stderr %q, want exitUsage with '-o must be text or json'",

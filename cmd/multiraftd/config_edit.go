@@ -53,12 +53,14 @@ func (f *configFileLines) setKey(key, value string) error {
 	if err != nil {
 		return err
 	}
+
 	f.commentOut(key)
 	line := strings.TrimSuffix(string(written), "\n")
 	if i := f.findSettingLine(key); i >= 0 {
 		(*f)[i] = line
 		return nil
 	}
+
 	*f = append(*f, line)
 	return nil
 }
@@ -70,6 +72,7 @@ func (f configFileLines) save(name string) error {
 	if err != nil {
 		return err
 	}
+
 	draft := name + ".new"
 	if err := os.WriteFile(draft, []byte(strings.Join(f, "\n")+"\n"), before.Mode()); err != nil {
 		return err
@@ -103,6 +106,7 @@ func loadFileSettings(name string) (mergedSettings, error) {
 	if fileErr != "" {
 		problems = append(problems, fileErr)
 	}
+
 	problems = append(problems, e.expandPaths()...)
 	if len(problems) > 0 {
 		return nil, &node.UsageError{Faults: problems}

@@ -19,6 +19,7 @@ func (e mergedSettings) applyConfigFile(name string) (problems []string, fileErr
 	if err != nil {
 		return nil, fmt.Sprintf("--config %s: %v", name, err)
 	}
+
 	bad := func(line int, format string, args ...any) {
 		problems = append(problems, fmt.Sprintf("%s:%d: ", name, line)+fmt.Sprintf(format, args...))
 	}
@@ -26,6 +27,7 @@ func (e mergedSettings) applyConfigFile(name string) (problems []string, fileErr
 		bad(second.Line,
 			"a second YAML document begins here, and its settings would be ignored: remove this document separator")
 	}
+
 	switch {
 	case root == nil:
 		return problems, ""
@@ -33,6 +35,7 @@ func (e mergedSettings) applyConfigFile(name string) (problems []string, fileErr
 		bad(root.Line, "the configuration file must have one setting per line, such as rack: r1")
 		return problems, ""
 	}
+
 	lines := map[string]int{}
 	for i := 0; i+1 < len(root.Content); i += 2 {
 		key := root.Content[i]
@@ -45,6 +48,7 @@ func (e mergedSettings) applyConfigFile(name string) (problems []string, fileErr
 			bad(key.Line, "%s is already set on line %d", key.Value, before)
 			continue
 		}
+
 		lines[key.Value] = key.Line
 		text, problem := yamlValueToFlagText(n, findSetting(key.Value).isList)
 		if problem != "" {
@@ -53,6 +57,7 @@ func (e mergedSettings) applyConfigFile(name string) (problems []string, fileErr
 		}
 		e[key.Value] = settingValue{text, fmt.Sprintf("%s:%d", name, key.Line)}
 	}
+
 	return problems, ""
 }
 
@@ -63,17 +68,20 @@ func readYAML(name string) (root, secondDoc *yaml.Node, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
+
 	var documents [2]yaml.Node
 	decoder := yaml.NewDecoder(bytes.NewReader(data))
 	for i := 0; i < len(documents) && err == nil; i++ {
 		err = decoder.Decode(&documents[i])
 	}
+
 	switch {
 	case err == nil:
 		secondDoc = &documents[1]
 	case !errors.Is(err, io.EOF):
 		return nil, nil, fmt.Errorf("%w%s", err, yamlErrorHint(data))
 	}
+
 	if len(documents[0].Content) > 0 {
 		root = documents[0].Content[0]
 	}
@@ -98,6 +106,7 @@ func yamlErrorHint(data []byte) string {
 	if !utf8.Valid(data) {
 		return ": the file is not UTF-8; save it with UTF-8 encoding"
 	}
+
 	for _, c := range yamlMistakeHints {
 		if found := c.at.FindIndex(data); found != nil {
 			return fmt.Sprintf(": line %d: %s", 1+bytes.Count(data[:found[0]], []byte("\n")), c.what)

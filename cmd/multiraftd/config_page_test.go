@@ -104,9 +104,11 @@ func TestConfigSectionsListEverySettingOnce(t *testing.T) {
 	for _, section := range configDocSections {
 		got = append(got, strings.Fields(section.settings)...)
 	}
+
 	for _, s := range allSettings {
 		want = append(want, s.name)
 	}
+
 	slices.Sort(got)
 	slices.Sort(want)
 	if !slices.Equal(got, want) {
@@ -120,6 +122,7 @@ func TestThePageOnConfigurationIsCurrent(t *testing.T) {
 	if *updateDocs {
 		must(t, os.WriteFile(page, want, 0o644))
 	}
+
 	have, err := os.ReadFile(page)
 	must(t, err)
 	if !bytes.Equal(have, want) {

@@ -66,6 +66,7 @@ func TestConfigParsesCompactionRate(t *testing.T) {
 			t.Errorf("load(%q) = compaction rate %d, %v, want %d", line, cfg.CompactionBytesPerSecond, err, want)
 		}
 	}
+
 	_, err := configSources{file: []byte(minimalConfig), args: []string{"--compaction-rate", "fast"}}.load(t)
 	if err == nil || !strings.Contains(err.Error(), `--compaction-rate "fast"`) {
 		t.Errorf("load(--compaction-rate fast) = %v, want an error that names the flag and value", err)

@@ -46,6 +46,7 @@ func yamlValueToFlagText(n *yaml.Node, allowList bool) (text, problem string) {
 	case n.Kind == yaml.MappingNode:
 		return yamlMappingToFlagText(n)
 	}
+
 	var parts []string
 	for _, part := range n.Content {
 		part = resolveYAMLAlias(part)
@@ -54,11 +55,13 @@ func yamlValueToFlagText(n *yaml.Node, allowList bool) (text, problem string) {
 		} else {
 			text, problem = yamlValueToFlagText(part, false)
 		}
+
 		if problem != "" {
 			return "", "invalid list element: " + problem
 		}
 		parts = append(parts, text)
 	}
+
 	return strings.Join(parts, ","), ""
 }
 
@@ -71,6 +74,7 @@ func yamlMappingToFlagText(n *yaml.Node) (text, problem string) {
 		if problem != "" {
 			return "", problem
 		}
+
 		value, problem := yamlValueToFlagText(n.Content[i+1], false)
 		if problem != "" {
 			return "", problem

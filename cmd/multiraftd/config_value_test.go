@@ -25,6 +25,7 @@ func TestConfigFileAcceptsYAMLLists(t *testing.T) {
 			t.Errorf("load(bootstrap: %s) = %v, %v, want %v", written, cfg.Bootstrap, err, want)
 		}
 	}
+
 	for written, want := range map[string]string{
 		"\n  - a:1\n  - b:2": "",
 		"[a:1, [b:2]]":       "join: invalid list element: want one value, not a YAML list",
@@ -47,6 +48,7 @@ func TestConfigExpandsTildeInPaths(t *testing.T) {
 	t.Setenv("HOME", home)
 	t.Setenv("USERPROFILE", home)
 	file := strings.Replace(minimalConfig, "data-dir: ", "data-dir: ~/x # ", 1)
+
 	for name, s := range map[string]configSources{
 		"file":        {file: []byte(file)},
 		"flag":        {file: []byte(minimalConfig), args: []string{"--data-dir=~/x"}},
@@ -57,6 +59,7 @@ func TestConfigExpandsTildeInPaths(t *testing.T) {
 				name, cfg.DataDir, err, filepath.Join(home, "x"))
 		}
 	}
+
 	must(t, os.WriteFile(filepath.Join(home, "node.yaml"), []byte(minimalConfig), 0o600))
 	if code, _, stderr := runCommand(t, "config", "check", "--settings-only", "--config=~/node.yaml"); code != exitOK {
 		t.Errorf("config check --config=~/node.yaml: exit code %d, stderr %q, want exitOK", code, stderr)

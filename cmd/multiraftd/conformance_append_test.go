@@ -34,6 +34,7 @@ func TestPaperHeartbeatOnlySetsLeader(t *testing.T) {
 		n.peer2.wantAppendReply(appendEntriesArgs{term: 4, prevLog: logPos{4, 3}, leaderCommit: 1}, successReply(4))
 		n.wantRaftState(raftState{role: follower, term: 4, leader: 2, lastIndex: 4, commitIndex: 1})
 	}
+
 	n.peer3.wantVoteReply(requestVoteArgs{term: 4, lastLog: logPos{4, 3}}, requestVoteReply{term: 4})
 	n.peer2.wantVoteReply(requestVoteArgs{term: 4, lastLog: logPos{4, 3}}, requestVoteReply{4, true})
 	n.wantLogTerms(2, 2, 3)
@@ -98,6 +99,7 @@ func TestPaperFigure7LogRepair(t *testing.T) {
 	// The term of each entry in the leader's log in figure 7 of the Raft paper, plus the first
 	// entry of term 8.
 	top := []uint64{1, 1, 1, 4, 4, 5, 5, 6, 6, 6, 8}
+
 	for _, row := range []struct {
 		name       string
 		log        []uint64
@@ -140,6 +142,7 @@ func (p *fakePeer) repairFollowerLog(leaderTerms []uint64, term uint64) (rejecti
 		if reply.success {
 			return rejections
 		}
+
 		back := reply.conflictHint.index
 		for i := uint64(len(leaderTerms)); i > 0 && reply.conflictHint.term > 0; i-- {
 			if leaderTerms[i-1] == reply.conflictHint.term {
@@ -147,6 +150,7 @@ func (p *fakePeer) repairFollowerLog(leaderTerms []uint64, term uint64) (rejecti
 				break
 			}
 		}
+
 		if back >= next || back < 2 {
 			p.t.Fatalf("rejection %+v moves nextIndex from %d to %d, want a lower index of at least 2",
 				reply, next, back)
@@ -206,6 +210,7 @@ func TestPaperAppendEntriesIsIdempotent(t *testing.T) {
 			commitIndex: []uint64{1, 3, 4}[i],
 		})
 	}
+
 	for _, a := range []appendEntriesArgs{third, first, second, first, third, second} {
 		n.peer2.wantAppendReply(a, successReply(2))
 		n.wantRaftState(raftState{role: follower, term: 2, leader: 2, lastIndex: 5, commitIndex: 4})
@@ -249,10 +254,12 @@ func TestPaperCommittedEntryIsApplied(t *testing.T) {
 		appendEntriesArgs{term: 2, prevLog: firstEntryPos, entryTerms: []uint64{2, 2}, leaderCommit: 1},
 		successReply(2))
 	n.awaitMessagesProcessed()
+
 	before := n.fetchReplicaStatus()
 	if before.GetApplied() != 1 {
 		t.Fatalf("replica status before the commit = %v, want applied index 1", before)
 	}
+
 	n.peer2.wantAppendReply(appendEntriesArgs{term: 2, prevLog: logPos{3, 2}, leaderCommit: 2}, successReply(2))
 	testkit.Eventually(n.t, "the committed entry is applied", func() bool {
 		return n.fetchReplicaStatus().GetApplied() == 2

@@ -22,6 +22,7 @@ func TestPaperElectionTimeoutStartsCampaign(t *testing.T) {
 	n.seedLog(2, 3)
 	n.setElectionTimeout(shortElectionTimeout)
 	n.killAndRestart()
+
 	last := logPos{3, 3}
 	preVote := func(e *raftv1.Envelope) bool { return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE }
 	var asked *raftv1.Envelope
@@ -33,9 +34,11 @@ func TestPaperElectionTimeoutStartsCampaign(t *testing.T) {
 			}
 		}
 	}
+
 	if s := n.raftStateOnceIdle(); s.term != 3 || s.leader != 0 {
 		t.Fatalf("state before any response: got %+v, want term 3 and no leader", s)
 	}
+
 	n.peer2.grantVote(asked)
 	for _, p := range []*fakePeer{n.peer2, n.peer3} {
 		v := p.awaitVoteRequest(4)
@@ -43,6 +46,7 @@ func TestPaperElectionTimeoutStartsCampaign(t *testing.T) {
 			t.Fatalf("vote request = %v, want last entry %+v", v, last)
 		}
 	}
+
 	// The node under test has voted for itself, so it denies node 3's vote request.
 	n.peer3.wantVoteReply(requestVoteArgs{term: 4, lastLog: logPos{9, 3}}, requestVoteReply{term: 4})
 }
@@ -60,8 +64,10 @@ func TestPaperCandidateWinsWithMajority(t *testing.T) {
 			t.Fatalf("vote request = %v, want last index 3 and log term 2", v)
 		}
 	}
+
 	campaigning := raftState{role: candidate, term: term, lastIndex: 3, commitIndex: 1}
 	n.wantRaftState(campaigning)
+
 	// A vote from an earlier term does not count.
 	n.peer2.send(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE, Term: term - 1})
 	n.wantRaftState(campaigning)
@@ -130,6 +136,7 @@ func TestPaperHigherTermForcesStepDown(t *testing.T) {
 		Index:  a.GetIndex(),
 		Reject: true,
 	})
+
 	if s := n.raftStateOnceIdle(); s.role != follower || s.term != term+5 || s.leader != 0 || s.commitIndex != 1 {
 		t.Fatalf("Raft state after a response in term %d = %+v, want a follower in that term with no leader "+
 			"and commit index 1", term+5, s)
@@ -160,6 +167,7 @@ func TestPaperLeaderAppendOnly(t *testing.T) {
 	if status.Code(err) != codes.InvalidArgument {
 		t.Fatalf("AppendEntries from a second leader of term %d = %v, want InvalidArgument", term, err)
 	}
+
 	if s := n.raftStateOnceIdle(); s.role != leader || s.term != term || s.commitIndex != 1 {
 		t.Fatalf(
 			"Raft state after AppendEntries from a second leader = %+v, want leader of term %d with commit index 1",
@@ -183,6 +191,7 @@ func TestPaperClientResponseNeedsMajority(t *testing.T) {
 			t.Fatalf("AppendEntries to node %d = %v, want 1 entry and commit index %d", p.id, a, before.commitIndex)
 		}
 	}
+
 	after := before
 	after.lastIndex++
 	n.wantRaftState(after)
@@ -191,6 +200,7 @@ func TestPaperClientResponseNeedsMajority(t *testing.T) {
 		t.Fatalf("the proposal returned %v while only the leader had the entry, want it to wait for a majority", err)
 	default:
 	}
+
 	n.peer3.ackEntries(term, after.lastIndex)
 	must(t, <-answer)
 	after.commitIndex++
@@ -240,6 +250,7 @@ func TestPaperLeaderSendsCommitIndex(t *testing.T) {
 				a.GetCommit(), s.commitIndex)
 		}
 	}
+
 	n.peer3.ackEntries(term, s.lastIndex+1)
 	n.peer2.awaitCommitIndex(term, s.lastIndex+1)
 	n.peer3.awaitCommitIndex(term, s.lastIndex+1)
@@ -253,6 +264,7 @@ func TestPaperLeaderDecrementsNextIndex(t *testing.T) {
 	n.seedLog(2, 2, 3, 3)
 	term := n.becomeLeader()
 	terms := []uint64{0, 1, 2, 2, 3, 3, term}
+
 	// Node 3 pretends to have only the first two entries. Each of its rejections moves the leader's
 	// nextIndex back by one.
 	const match = 2
@@ -263,6 +275,7 @@ func TestPaperLeaderDecrementsNextIndex(t *testing.T) {
 		}
 		n.peer3.rejectAppend(a, prev-1)
 	}
+
 	a := n.peer3.awaitAppendEntries(term, match)
 	for i, e := range a.GetEntries()[:4] {
 		index := match + 1 + uint64(i)
@@ -271,6 +284,7 @@ func TestPaperLeaderDecrementsNextIndex(t *testing.T) {
 			t.Fatalf("AppendEntries to node 3 has entry %v, want the leader's entry at index %d", e, index)
 		}
 	}
+
 	n.peer3.ackEntries(term, 6)
 	n.peer3.awaitCommitIndex(term, 6)
 }
@@ -283,12 +297,14 @@ func TestPaperCommitNeedsCurrentTermEntry(t *testing.T) {
 	n.seedLog(2, 2)
 	term := n.becomeLeader()
 	n.peer3.awaitAppendEntries(term, 3)
+
 	for _, index := range []uint64{2, 3} { // node 3's acks put the term-2 entries on a majority
 		n.peer3.ackEntries(term, index)
 		if s := n.raftStateOnceIdle(); s.role != leader || s.commitIndex != 1 {
 			t.Fatalf("Raft state with old-term entry %d on a majority = %+v, want leader with commit index 1", index, s)
 		}
 	}
+
 	n.peer3.ackEntries(term, 4) // the leader's first entry of its own term
 	if s := n.raftStateOnceIdle(); s.role != leader || s.commitIndex != 4 {
 		t.Fatalf("Raft state with a current-term entry on a majority = %+v, want leader with commit index 4", s)

@@ -64,6 +64,7 @@ func startNodeUnderTest(t *testing.T) *nodeUnderTest {
 	config := filepath.Join(t.TempDir(), "config.yaml")
 	c, err := localcluster.New(localcluster.Config{Bin: binDir, Dir: t.TempDir(), Flags: []string{"--config", config}})
 	must(t, err)
+
 	set := fmt.Sprintf("1=%s,2=%s,3=%s", c.PeerAddr(1), c.PeerAddr(2), c.PeerAddr(3))
 	n := &nodeUnderTest{t: t, ctx: ctx, cluster: c, configPath: config}
 	n.setElectionTimeout(longElectionTimeout)
@@ -103,6 +104,7 @@ func (n *nodeUnderTest) start() {
 	for _, p := range []*fakePeer{n.peer2, n.peer3} {
 		p.reconnect(n.dial(n.cluster.PeerAddr(1)))
 	}
+
 	must(n.t, n.cluster.Start(1))
 	conn := n.dial(n.cluster.ClientAddr(1))
 	n.client = rpcClients{multiraftv1.NewLogServiceClient(conn), multiraftv1.NewAdminServiceClient(conn)}
@@ -126,6 +128,7 @@ func (n *nodeUnderTest) dial(addr string) *grpc.ClientConn {
 		},
 		MinConnectTimeout: time.Second,
 	}
+
 	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithConnectParams(quick), grpc.WithDefaultCallOptions(grpc.WaitForReady(true)))
 	must(n.t, err)
@@ -159,11 +162,13 @@ func (n *nodeUnderTest) awaitMessagesProcessed() {
 				Index:   firstEntryPos.index,
 				LogTerm: firstEntryPos.term,
 			})
+
 			p.awaitMessage("the answer to its pre-vote", func(e *raftv1.Envelope) bool {
 				return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE
 			})
 		}
 	}
+
 	_, err := n.peer3.callRequestVote(requestVoteArgs{term: 1, lastLog: firstEntryPos, preVote: true})
 	must(n.t, err)
 }
@@ -214,10 +219,12 @@ func (n *nodeUnderTest) becomeCandidate() uint64 {
 	if s.leader != 2 {
 		term++
 	}
+
 	reply, err := n.peer2.callAppendEntries(appendEntriesArgs{term: term, prevLog: firstEntryPos, leaderCommit: 1})
 	if err != nil || reply != successReply(term) {
 		n.t.Fatalf("AppendEntries from node 2 in term %d = %+v, %v, want success", term, reply, err)
 	}
+
 	n.peer2.send(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, Term: term})
 	return term + 1
 }
@@ -252,12 +259,14 @@ func (n *nodeUnderTest) wantLogTerms(terms ...uint64) {
 		n.t.Fatalf("the log has %d entries %v, want %d with terms %v and then a no-op",
 			len(log), log, len(terms), terms)
 	}
+
 	for i, e := range log[:len(terms)] {
 		want := entryData(uint64(i)+2, terms[i])
 		if e.GetIndex() != uint64(i)+2 || e.GetTerm() != terms[i] || string(e.GetData()) != string(want) {
 			n.t.Fatalf("log entry = %v, want index %d, term %d and data %q", e, i+2, terms[i], want)
 		}
 	}
+
 	if own := log[len(terms)]; own.GetTerm() <= terms[len(terms)-1] || len(own.GetData()) > 0 {
 		n.t.Fatalf("entry after the expected log = %v, want the no-op of a new term", own)
 	}
@@ -275,14 +284,17 @@ func (n *nodeUnderTest) checkSentMessageInvariants() {
 			if n.t.Failed() {
 				n.t.Logf("to node %d: %v", p.id, e)
 			}
+
 			switch e.GetType() {
 			case raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE:
 				continue // a pre-vote carries a future term, which may never start
 			}
+
 			if e.GetTerm() < term {
 				n.t.Errorf("the node sent term %d after term %d, want terms that never decrease: %v",
 					e.GetTerm(), term, e)
 			}
+
 			term = e.GetTerm()
 			for _, entry := range e.GetEntries() {
 				where := logPos{entry.GetIndex(), entry.GetTerm()}
@@ -294,6 +306,7 @@ func (n *nodeUnderTest) checkSentMessageInvariants() {
 			}
 		}
 	}
+
 	if n.t.Failed() {
 		n.t.Logf("the end of node 1's log:\n%s", n.cluster.LogTail(1))
 	}

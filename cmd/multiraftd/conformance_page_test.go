@@ -28,6 +28,7 @@ func parseCitations(t *testing.T) map[string]paperCitation {
 	files, err := filepath.Glob("conformance_*_test.go")
 	must(t, err)
 	all := map[string]paperCitation{}
+
 	for _, name := range files {
 		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments)
 		must(t, err)
@@ -36,6 +37,7 @@ func parseCitations(t *testing.T) map[string]paperCitation {
 			if !ok || !strings.HasPrefix(f.Name.Name, "TestPaper") {
 				continue
 			}
+
 			comment := strings.Join(strings.Fields(f.Doc.Text()), " ")
 			q := citationPattern.FindStringSubmatch(comment)
 			if q == nil {
@@ -44,9 +46,11 @@ func parseCitations(t *testing.T) map[string]paperCitation {
 						"section and quotation", name, f.Name.Name)
 				continue
 			}
+
 			all[f.Name.Name] = paperCitation{q[1], strings.TrimRight(q[2], ".")}
 		}
 	}
+
 	return all
 }
 
@@ -58,14 +62,17 @@ func TestConformanceDocListsEveryTest(t *testing.T) {
 	if len(want) < 20 {
 		t.Fatalf("found %d conformance tests, want at least 20", len(want))
 	}
+
 	for line := range strings.Lines(string(page)) {
 		cells := strings.Split(strings.Trim(strings.TrimSpace(line), "|"), "|")
 		if !strings.HasPrefix(line, "|") || len(cells) != 4 || !strings.Contains(line, "`TestPaper") {
 			continue
 		}
+
 		for i, c := range cells {
 			cells[i] = strings.TrimSpace(c)
 		}
+
 		test := strings.Trim(cells[3], "`")
 		c, ok := want[test]
 		if !ok {
@@ -73,16 +80,19 @@ func TestConformanceDocListsEveryTest(t *testing.T) {
 				conformanceDocPath, test)
 			continue
 		}
+
 		delete(want, test)
 		if cells[0] == "" || cases[cells[0]] {
 			t.Errorf("%s: the row for %s has case name %q, want a unique, nonempty name",
 				conformanceDocPath, test, cells[0])
 		}
+
 		cases[cells[0]] = true
 		if got := (paperCitation{cells[2], cells[1]}); got != c {
 			t.Errorf("%s: the row for %s cites\n%+v, want the test's citation\n%+v", conformanceDocPath, test, got, c)
 		}
 	}
+
 	for test, c := range want {
 		t.Errorf("%s lacks the row\n| CASE | %s | %s | `%s` |", conformanceDocPath, c.sentence, c.section, test)
 	}

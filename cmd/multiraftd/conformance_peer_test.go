@@ -96,10 +96,12 @@ func startFakePeer(ctx context.Context, t *testing.T, id uint64, addr, bootstrap
 		bootstrapFlagValue: bootstrapList,
 		messageArrived:     make(chan struct{}, 1),
 	}
+
 	l, err := net.Listen("tcp", addr)
 	must(t, err)
 	server := grpc.NewServer(grpc.WaitForHandlers(true))
 	raftv1.RegisterRaftServiceServer(server, p)
+
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
 	t.Cleanup(func() {
@@ -116,8 +118,10 @@ func (p *fakePeer) Probe(ctx context.Context, _ *raftv1.ProbeRequest) (*raftv1.P
 	if err != nil {
 		return nil, err
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.knownClusterID = founder.GetClusterId()
 	hash := sha256.Sum256([]byte(p.bootstrapFlagValue))
 	return &raftv1.ProbeResponse{
@@ -135,11 +139,13 @@ func (p *fakePeer) Exchange(stream grpc.BidiStreamingServer[raftv1.ExchangeReque
 	if to := first.GetHandshake().GetToNode(); to != p.id {
 		return status.Errorf(codes.FailedPrecondition, "to_node is %d, this is node %d", to, p.id)
 	}
+
 	if err := stream.Send(&raftv1.ExchangeResponse{
 		Message: &raftv1.ExchangeResponse_Handshake{Handshake: p.handshake()},
 	}); err != nil {
 		return err
 	}
+
 	for {
 		m, err := stream.Recv()
 		if err == io.EOF {
@@ -224,12 +230,14 @@ func (p *fakePeer) callAppendEntries(a appendEntriesArgs) (appendEntriesReply, e
 		PrevLogTerm:  a.prevLog.term,
 		LeaderCommit: a.leaderCommit,
 	}
+
 	for i, term := range a.entryTerms {
 		req.Entries = append(req.Entries, &raftv1.LogEntry{
 			Term: term,
 			Data: entryData(a.prevLog.index+1+uint64(i), term),
 		})
 	}
+
 	r, err := p.raftClient().AppendEntries(p.ctx, req)
 	return appendEntriesReply{r.GetTerm(), r.GetSuccess(), logPos{r.GetConflictIndex(), r.GetConflictTerm()}}, err
 }
@@ -274,6 +282,7 @@ func (p *fakePeer) send(e *raftv1.Envelope) {
 		must(p.t, stream.Send(&raftv1.ExchangeRequest{
 			Message: &raftv1.ExchangeRequest_Handshake{Handshake: p.handshake()},
 		}))
+
 		answer, err := stream.Recv()
 		must(p.t, err)
 		if h := answer.GetHandshake(); h.GetHeader().GetFromNode() != 1 || h.GetToNode() != p.id {
@@ -281,6 +290,7 @@ func (p *fakePeer) send(e *raftv1.Envelope) {
 		}
 		p.stream = stream
 	}
+
 	e.GroupId = 1
 	e.FromReplica = p.id
 	e.ToReplica = 1
@@ -339,12 +349,14 @@ func (p *fakePeer) awaitMessage(description string, match func(*raftv1.Envelope)
 func (p *fakePeer) dequeueMatchingMessage(match func(*raftv1.Envelope) bool) *raftv1.Envelope {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for i, e := range p.unconsumedMessages {
 		if match(e) {
 			p.unconsumedMessages = append(p.unconsumedMessages[:i:i], p.unconsumedMessages[i+1:]...)
 			return e
 		}
 	}
+
 	return nil
 }
 

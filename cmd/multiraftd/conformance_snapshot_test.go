@@ -48,6 +48,7 @@ func newSnapshot(term, lastIndex uint64, retainedTerms ...uint64) testSnapshot {
 func (s testSnapshot) encode() []byte {
 	truncated := s.lastIncluded.index - uint64(len(s.retainedEntryTerms))
 	state := appendUvarints([]byte{1}, s.lastIncluded.index, s.lastIncluded.term)
+
 	// Write 0 as the hash of the applied entries, because these tests do not compare it.
 	state = binary.BigEndian.AppendUint64(state, 0)
 	state = appendUvarints(state, truncated, 1)
@@ -59,6 +60,7 @@ func (s testSnapshot) encode() []byte {
 		// Replica ID and node ID, equal in the metadata Raft group.
 		state = appendUvarints(state, id, id)
 	}
+
 	data := appendSnapshotKeyValue(nil, "A", state)
 	for i, term := range s.retainedEntryTerms {
 		index := truncated + 1 + uint64(i)
@@ -66,6 +68,7 @@ func (s testSnapshot) encode() []byte {
 		data = appendSnapshotKeyValue(data, string(key),
 			append(appendUvarints([]byte{1}, 0, term), entryData(index, term)...))
 	}
+
 	return data
 }
 
@@ -124,6 +127,7 @@ func (p *fakePeer) sendChunks(requests ...*raftv1.InstallSnapshotRequest) (insta
 			p.t.Fatalf("Send(snapshot chunk) = %v, want nil or io.EOF", err)
 		}
 	}
+
 	r, err := stream.CloseAndRecv()
 	return installSnapshotReply{r.GetTerm(), r.GetSuccess(), r.GetNextOffset()}, err
 }
@@ -153,6 +157,7 @@ func TestPaperSnapshotReplacesLogDurably(t *testing.T) {
 	n.seedLog(2, 2, 3)
 	s := newSnapshot(6, 20, 5, 5, 5)
 	n.peer2.wantSnapshotInstalled(s, 25)
+
 	installed := raftState{role: follower, term: 6, leader: 2, lastIndex: 20, commitIndex: 20}
 	n.wantRaftState(installed)
 	n.killAndRestart()
@@ -173,11 +178,13 @@ func TestPaperSnapshotStaleTermIsRejected(t *testing.T) {
 	n.seedLog(2, 2, 7)
 	before := n.raftStateOnceIdle()
 	s := newSnapshot(6, 20, 5, 5)
+
 	// Send only the first chunk. The node must reject it without waiting for the rest.
 	reply, err := n.peer2.sendChunks(n.peer2.snapshotChunk(s, 0, 10))
 	if err != nil || reply != (installSnapshotReply{term: 7}) {
 		t.Fatalf("InstallSnapshot in stale term 6 = %+v, %v, want a rejection in term 7", reply, err)
 	}
+
 	n.wantRaftState(before)
 	n.wantLogTerms(2, 2, 7)
 }
@@ -192,21 +199,25 @@ func TestPaperSnapshotResumesOnNewStream(t *testing.T) {
 	s := newSnapshot(6, 20, 5, 5, 5)
 	n.peer2.sendPartialSnapshot(n.peer2.snapshotChunk(s, 0, 10), n.peer2.snapshotChunk(s, 10, 20),
 		n.peer2.snapshotChunk(s, 20, 30))
+
 	if reply, err := n.peer2.installSnapshot(s, 10, 10); err != nil ||
 		reply != (installSnapshotReply{term: 3, nextOffset: 30}) {
 		t.Fatalf("InstallSnapshot at duplicate offset 10 = %+v, %v, want a rejection in term 3 with nextOffset 30",
 			reply, err)
 	}
+
 	if reply, err := n.peer2.installSnapshot(s, 40, 10); err != nil ||
 		reply != (installSnapshotReply{term: 3, nextOffset: 30}) {
 		t.Fatalf("InstallSnapshot at offset 40, after a gap = %+v, %v, want a rejection in term 3 with nextOffset 30",
 			reply, err)
 	}
+
 	n.wantRaftState(raftState{role: follower, term: 3, lastIndex: 4, commitIndex: 1})
 	if reply, err := n.peer2.installSnapshot(s, 30, 10); err != nil ||
 		reply != (installSnapshotReply{term: 6, success: true}) {
 		t.Fatalf("InstallSnapshot resumed at offset 30 = %+v, %v, want success in term 6", reply, err)
 	}
+
 	n.wantRaftState(raftState{role: follower, term: 6, leader: 2, lastIndex: 20, commitIndex: 20})
 	reply, err := n.peer2.installSnapshot(s, 0, 1000)
 	if err != nil || reply != (installSnapshotReply{term: 6, success: true}) {
@@ -231,6 +242,7 @@ func TestPaperSnapshotDiscardsOlderPartial(t *testing.T) {
 		reply != (installSnapshotReply{term: 6, success: true}) {
 		t.Fatalf("resuming the newer snapshot = %+v, %v, want success in term 6", reply, err)
 	}
+
 	n.wantRaftState(raftState{role: follower, term: 6, leader: 2, lastIndex: 30, commitIndex: 30})
 	reply, err := n.peer2.installSnapshot(smaller, 0, 1000)
 	if err != nil || reply != (installSnapshotReply{term: 6, success: true}) {
@@ -257,12 +269,14 @@ func TestPaperSnapshotSetsConfiguration(t *testing.T) {
 	s := newSnapshot(6, 20, 5, 5, 5)
 	s.voters = []uint64{1, 2}
 	n.peer2.wantSnapshotInstalled(s, 1000)
+
 	term := n.becomeCandidate()
 	n.peer2.grantVote(n.peer2.awaitVoteRequest(term))
 	testkit.Eventually(n.t, "the real node leads by one other's vote", func() bool {
 		return n.fetchReplicaStatus().GetRole() == leader
 	})
 	n.peer2.awaitAppendEntries(term, 20)
+
 	for _, e := range n.peer3.allReceivedMessages() {
 		if e.GetTerm() >= 6 {
 			t.Fatalf("node 3 received %v after the snapshot removed it, want no messages from term 6 on", e)
@@ -279,11 +293,13 @@ func TestPaperSnapshotSentAfterCompaction(t *testing.T) {
 	const last = 6001
 	received := n.peer3.acceptNextSnapshot()
 	terms := slices.Repeat([]uint64{2}, 1000)
+
 	for prev := firstEntryPos; prev.index < last; prev = (logPos{prev.index + 1000, 2}) {
 		n.peer2.wantAppendReply(
 			appendEntriesArgs{term: 2, prevLog: prev, entryTerms: terms, leaderCommit: prev.index + 1000},
 			successReply(2))
 	}
+
 	testkit.Eventually(n.t, "it has applied all", func() bool { return n.fetchReplicaStatus().GetApplied() == last })
 	term := n.becomeLeader()
 	n.peer3.rejectAppend(n.peer3.awaitAppendEntries(term, last), firstEntryPos.index)
@@ -294,6 +310,7 @@ func TestPaperSnapshotSentAfterCompaction(t *testing.T) {
 		t.Fatalf("first snapshot chunk = %v, want term %d, leader 1, a last index of at least %d and a ConfState",
 			first, term, last)
 	}
+
 	var data []byte
 	for i, req := range got {
 		if req.GetOffset() != uint64(len(data)) || req.GetChecksum() != crc32.Checksum(req.GetData(), castagnoli) ||
@@ -304,6 +321,7 @@ func TestPaperSnapshotSentAfterCompaction(t *testing.T) {
 		}
 		data = append(data, req.GetData()...)
 	}
+
 	entries := uint64(0)
 	for len(data) > 0 {
 		var key, value []byte
@@ -323,9 +341,11 @@ func TestPaperSnapshotSentAfterCompaction(t *testing.T) {
 			t.Fatalf("the snapshot contains key %x, want prefix L, A or M", key)
 		}
 	}
+
 	if entries < 4096 {
 		t.Fatalf("the snapshot contains %d log entries, want at least 4096", entries)
 	}
+
 	// The InstallSnapshot reply counts as an acknowledgment, so the leader resumes AppendEntries
 	// after the snapshot's last index.
 	n.peer3.awaitAppendEntriesAfterIndex(term, first.GetLastIncludedIndex())
@@ -361,15 +381,18 @@ func (p *fakePeer) InstallSnapshot(
 	to := p.snapshotChunks
 	p.snapshotChunks = nil
 	p.mu.Unlock()
+
 	if to == nil {
 		return status.Error(codes.ResourceExhausted, "no snapshot is expected")
 	}
+
 	var all []*raftv1.InstallSnapshotRequest
 	for {
 		req, err := stream.Recv()
 		if err != nil {
 			return err
 		}
+
 		all = append(all, req)
 		if req.GetDone() {
 			to <- all
@@ -397,12 +420,14 @@ func TestSnapshotCorruptChunkCanBeResent(t *testing.T) {
 	n.seedLog(2, 2, 3)
 	s := newSnapshot(6, 20, 5, 5, 5)
 	n.peer2.sendPartialSnapshot(n.peer2.snapshotChunk(s, 0, 20))
+
 	corrupt := n.peer2.snapshotChunk(s, 20, 60)
 	corrupt.Data = slices.Clone(corrupt.GetData())
 	corrupt.Data[7] ^= 1
 	if _, err := n.peer2.sendChunks(corrupt); status.Code(err) != codes.DataLoss {
 		t.Fatalf("InstallSnapshot with a corrupt chunk = %v, want DataLoss", err)
 	}
+
 	n.wantRaftState(raftState{role: follower, term: 3, lastIndex: 4, commitIndex: 1})
 	reply, err := n.peer2.installSnapshot(s, 20, 40)
 	if err != nil || reply != (installSnapshotReply{term: 6, success: true}) {
@@ -416,6 +441,7 @@ func TestSnapshotInvalidDataIsRejected(t *testing.T) {
 	before := n.raftStateOnceIdle()
 	whole := newSnapshot(6, 20, 5, 5, 5)
 	size := uint64(len(whole.encode()))
+
 	for name, mutate := range map[string]func(*raftv1.InstallSnapshotRequest){
 		"cut off":       func(r *raftv1.InstallSnapshotRequest) { r.Data = r.Data[:size-1] },
 		"another index": func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedIndex = 21 },
@@ -443,11 +469,13 @@ func TestSnapshotInvalidDataIsRejected(t *testing.T) {
 			t.Errorf("invalid InstallSnapshot (%s) = %v, want InvalidArgument", name, err)
 		}
 	}
+
 	unknownGroup := n.peer2.snapshotChunk(whole, 0, size)
 	unknownGroup.Header.GroupId = 99
 	if _, err := n.peer2.sendChunks(unknownGroup); status.Code(err) != codes.NotFound {
 		t.Errorf("InstallSnapshot for an unknown Raft group = %v, want NotFound", err)
 	}
+
 	n.wantRaftState(before)
 	n.wantLogTerms(2, 2, 3)
 }

@@ -56,9 +56,11 @@ func TestPaperVoteRequiresUpToDateLog(t *testing.T) {
 func TestPaperHigherTermIsAdopted(t *testing.T) {
 	n := startNodeUnderTest(t)
 	n.seedLog(2, 3)
+
 	// Even a denied vote request updates the term.
 	n.peer2.wantVoteReply(requestVoteArgs{term: 5, lastLog: firstEntryPos}, requestVoteReply{term: 5})
 	n.wantRaftState(raftState{role: follower, term: 5, lastIndex: 3, commitIndex: 1})
+
 	// A rejected AppendEntries updates the term too.
 	n.peer2.wantAppendReply(appendEntriesArgs{term: 7, prevLog: logPos{9, 7}, leaderCommit: 1}, appendEntriesReply{
 		term:         7,
@@ -86,6 +88,7 @@ func TestPaperPreVoteChangesNoState(t *testing.T) {
 	n.peer3.wantVoteReply(requestVoteArgs{term: 9, lastLog: logPos{3, 3}, preVote: true}, requestVoteReply{4, true})
 	n.peer3.wantVoteReply(requestVoteArgs{term: 5, lastLog: logPos{3, 3}, preVote: true}, requestVoteReply{4, true})
 	n.peer3.wantVoteReply(requestVoteArgs{term: 5, lastLog: firstEntryPos, preVote: true}, requestVoteReply{term: 4})
+
 	// The pre-vote for term 4 is denied, because the node has already voted for node 2 in that
 	// term.
 	n.peer3.wantVoteReply(requestVoteArgs{term: 4, lastLog: logPos{3, 3}, preVote: true}, requestVoteReply{term: 4})
@@ -93,6 +96,7 @@ func TestPaperPreVoteChangesNoState(t *testing.T) {
 	n.wantRaftState(before)
 	n.peer3.wantVoteReply(requestVoteArgs{term: 4, lastLog: logPos{3, 3}}, requestVoteReply{term: 4})
 	n.peer2.wantVoteReply(requestVoteArgs{term: 4, lastLog: logPos{3, 3}}, requestVoteReply{4, true})
+
 	// Granting node 3 a pre-vote for term 5 does not use up the vote for that term.
 	n.peer2.wantVoteReply(requestVoteArgs{term: 5, lastLog: logPos{3, 3}}, requestVoteReply{5, true})
 }
@@ -110,6 +114,7 @@ func TestPaperVoteIgnoredWhileLeaderIsActive(t *testing.T) {
 	n.killAndRestart() // after a restart, the node has no current leader
 	n.peer3.wantVoteReply(requestVoteArgs{term: 9, lastLog: logPos{9, 8}}, requestVoteReply{9, true})
 	n.wantRaftState(raftState{role: follower, term: 9, lastIndex: 1, commitIndex: 1})
+
 	term := n.becomeLeader()
 	n.peer3.wantVoteReply(requestVoteArgs{term: term + 9, lastLog: logPos{9, term + 8}}, requestVoteReply{term: term})
 	if s := n.raftStateOnceIdle(); s.role != leader || s.term != term {
@@ -125,6 +130,7 @@ func TestPaperTransferVoteBypassesLease(t *testing.T) {
 	n.peer2.wantAppendReply(
 		appendEntriesArgs{term: 2, prevLog: firstEntryPos, entryTerms: []uint64{2}, leaderCommit: 1}, successReply(2))
 	n.peer3.wantVoteReply(requestVoteArgs{term: 3, lastLog: logPos{2, 2}}, requestVoteReply{term: 2})
+
 	// With the leadership transfer flag, the node processes the request and adopts term 3. It still
 	// denies the vote, because the candidate's log is too short.
 	n.peer3.wantVoteReply(requestVoteArgs{term: 3, lastLog: firstEntryPos, leaderTransfer: true},
@@ -145,6 +151,7 @@ func TestPaperVoteSurvivesKill(t *testing.T) {
 		if term%2 == 1 {
 			first, other = other, first
 		}
+
 		ask := requestVoteArgs{term: term, lastLog: firstEntryPos}
 		first.wantVoteReply(ask, requestVoteReply{term, true})
 		n.killAndRestart()

@@ -67,12 +67,14 @@ func devCommand() *cobra.Command {
   # Run one node and keep its data between runs.
   multiraftd dev --nodes 1 --data-dir dev-data`,
 	}
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !cmd.Flags().Changed("kafka-port") {
 			o.kafkaPort = o.defaultKafkaPort(cmd.ErrOrStderr())
 		}
 		return o.run(cmd.Context(), cmd.ErrOrStderr())
 	}
+
 	cmd.Flags().IntVar(&o.nodeCount, "nodes", 3, "number of nodes, 1 to 5")
 	cmd.Flags().StringVar(&o.dataDir, "data-dir", "",
 		"directory that keeps the data between runs (default: a temporary directory)")
@@ -95,6 +97,7 @@ func (o *devClusterOptions) run(ctx context.Context, stderr io.Writer) (err erro
 	if err != nil {
 		return err
 	}
+
 	o.dataDirIsTemp = o.dataDir == ""
 	if o.dataDirIsTemp {
 		var dir string
@@ -105,9 +108,11 @@ func (o *devClusterOptions) run(ctx context.Context, stderr io.Writer) (err erro
 		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 		o.dataDir = dir
 	}
+
 	logger = slog.New(&shutdownWarningFilter{logger.Handler(), ctx})
 	o.memoryBytesPerNode = applyMemoryLimit(0, memlimit.FromCgroup, logger) / int64(o.nodeCount)
 	tracing.LogErrors(logger)
+
 	// In a development cluster, let a record's headers carry a trace context, so that the node adds
 	// its spans to the producer's trace.
 	o.tracing.Headers = true
@@ -118,12 +123,14 @@ func (o *devClusterOptions) run(ctx context.Context, stderr io.Writer) (err erro
 			"%w; is another cluster running? Use other ports with --base-port %d (or make run BASE_PORT=%[2]d)",
 			err, o.basePort+100)
 	}
+
 	if err != nil {
 		return ignoreCanceled(ctx, errors.Join(err, closeNodes(nodes)))
 	}
 	if err := o.waitReady(ctx, nodes); err != nil {
 		return ignoreCanceled(ctx, errors.Join(err, closeNodes(nodes)))
 	}
+
 	o.printWelcome(stderr, nodes, time.Since(begin))
 	failed := waitForNodeFailure(ctx, nodes)
 	return errors.Join(failed, o.stopNodes(nodes, logger))
@@ -170,6 +177,7 @@ func (o *devClusterOptions) validate(stderr io.Writer) (*slog.Logger, error) {
 		problems = append(problems, fmt.Sprintf("--kafka-port %d is out of range: 1 to %d, or 0 to disable Kafka",
 			o.kafkaPort, 65535-devNodesMax))
 	}
+
 	logger, more := newLogger(stderr, o.logLevel, "text")
 	problems = append(problems, more...)
 	var err error
@@ -191,10 +199,12 @@ func (o *devClusterOptions) listenAddr(portOffset, nodeID int) string {
 func (o *devClusterOptions) startNodes(ctx context.Context, logger *slog.Logger) ([]*node.Node, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	set := map[raftcore.NodeID]string{}
 	for i := 1; i <= o.nodeCount; i++ {
 		set[raftcore.NodeID(i)] = o.listenAddr(devPeerPortOffset, i)
 	}
+
 	nodes := make([]*node.Node, o.nodeCount)
 	errs := make([]error, o.nodeCount)
 	var wg sync.WaitGroup
@@ -214,11 +224,13 @@ func (o *devClusterOptions) startNodes(ctx context.Context, logger *slog.Logger)
 				MemoryBytes:  o.memoryBytesPerNode,
 				Tracing:      o.tracing,
 			})
+
 			if errs[i-1] != nil {
 				cancel() // abort the other nodes, which may be waiting for this one
 			}
 		})
 	}
+
 	wg.Wait()
 	return nodes, firstNonCancelError(errs)
 }
@@ -256,17 +268,20 @@ func (o *devClusterOptions) printWelcome(w io.Writer, nodes []*node.Node, startu
 		fmt.Fprintf(w, "  node %d   clients %s   web console http://%s/\n", n.ID(), n.ClientAddr(), n.HTTPAddr())
 		addrs = append(addrs, n.ClientAddr())
 	}
+
 	fmt.Fprintf(w, "ready in %v. Try these commands in another terminal, from this directory:\n\n",
 		startupTime.Round(time.Millisecond))
 	if o.basePort != devBasePort || o.nodeCount != 3 {
 		fmt.Fprintf(w, "  export MULTIRAFT_ADDR=%s\n", strings.Join(addrs, ","))
 	}
+
 	fmt.Fprint(w, "  bin/mrctl topic create hello\n")
 	fmt.Fprint(w,
 		"  seq 1 10 | bin/mrctl produce hello\n  bin/mrctl consume hello --from earliest\n  bin/mrctl cluster status\n")
 	if o.kafkaPort > 0 {
 		fmt.Fprintf(w, "  kcat -b %s -t hello -C -e    # consume with a Kafka client\n", nodes[0].KafkaAddrs()[0])
 	}
+
 	fmt.Fprintf(w, "  curl -d 'hello' %s/v1/topics/hello/records    # produce over HTTP\n\n", nodes[0].HTTPAddr())
 	if o.dataDirIsTemp {
 		fmt.Fprintln(w, "Ctrl-C stops the cluster and deletes its data. "+
@@ -289,6 +304,7 @@ func waitForNodeFailure(ctx context.Context, nodes []*node.Node) error {
 			}
 		}()
 	}
+
 	select {
 	case err := <-failed:
 		return err
@@ -305,6 +321,7 @@ func closeNodes(nodes []*node.Node) error {
 			wg.Go(func() { errs[i] = n.Close() })
 		}
 	}
+
 	wg.Wait()
 	return errors.Join(errs...)
 }

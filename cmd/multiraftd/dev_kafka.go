@@ -22,16 +22,19 @@ func (o *devClusterOptions) defaultKafkaPort(stderr io.Writer) int {
 	if o.basePort != devBasePort {
 		port = o.basePort + devKafkaPortOffset
 	}
+
 	for i := range min(max(o.nodeCount, 0), devNodesMax) {
 		lis, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port+i))
 		if err == nil {
 			err = lis.Close()
 		}
+
 		if err != nil {
 			fmt.Fprintf(stderr, "starting without Kafka listeners: %v. "+
 				"Choose other ports with --kafka-port (make run ARGS='--kafka-port %d')\n", err, port+100)
 			return 0
 		}
 	}
+
 	return port
 }

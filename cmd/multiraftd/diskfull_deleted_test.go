@@ -20,6 +20,7 @@ func TestDiskFullPurgesDeletedTopic(t *testing.T) {
 	dir := mountSmallDisk(t, disk)
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	defer cancel()
+
 	c, err := localcluster.New(localcluster.Config{
 		Bin:   binDir,
 		Dir:   dir,
@@ -30,12 +31,14 @@ func TestDiskFullPurgesDeletedTopic(t *testing.T) {
 	t.Cleanup(func() { must(t, c.Close()) })
 	must(t, c.StartAll())
 	must(t, c.WaitHealthy(ctx))
+
 	cl := openClusterClient(t, c)
 	for _, topic := range []string{"a", "b"} {
 		if _, _, err := cl.CreateTopic(ctx, topic, 1, 1); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	appendOneMiBRecords(ctx, t, c, "a", disk/4)
 	ctl := func(args ...string) string {
 		t.Helper()
@@ -45,9 +48,11 @@ func TestDiskFullPurgesDeletedTopic(t *testing.T) {
 		}
 		return string(out)
 	}
+
 	if output := ctl("topic", "delete", "a"); !strings.Contains(output, "to undo the deletion") {
 		t.Fatalf("topic delete printed %q, want a hint on undoing the deletion", output)
 	}
+
 	appendOneMiBRecords(ctx, t, c, "b", disk/8)
 	if output := ctl("topic", "list", "--deleted"); !strings.Contains(output, "\na ") {
 		t.Fatalf("topic list --deleted before the disk was full printed:\n%s\nwant topic a", output)
@@ -57,6 +62,7 @@ func TestDiskFullPurgesDeletedTopic(t *testing.T) {
 	const n = disk * 7 / 16
 	value := make([]byte, 1<<20)
 	rand.Read(value) // random data is incompressible; Read never fails
+
 	for i := range n {
 		if _, err := cl.AppendOnce(ctx, "b", 0, client.Record{Value: value}); err != nil {
 			t.Fatalf("AppendOnce(record %d of %d) = %v, want the purge to make space for it", i, n, err)

@@ -24,10 +24,12 @@ func mountSmallDisk(t *testing.T, sizeMiB int) (dir string) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: it mounts a small tmpfs")
 	}
+
 	dir = t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%dm", sizeMiB)); err != nil {
 		t.Fatalf("mounting a tmpfs: %v", err)
 	}
+
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, 0); err != nil {
 			t.Errorf("unmounting %s: %v", dir, err)
@@ -94,6 +96,7 @@ func wantRecordsReadable(ctx context.Context, t *testing.T, cl *client.Client, t
 	r, err := cl.NewReader(ctx, topic, client.ReadConfig{})
 	must(t, err)
 	defer r.Close()
+
 	n := 0
 	for rec, err := range r.All(ctx) {
 		must(t, err)
@@ -102,6 +105,7 @@ func wantRecordsReadable(ctx context.Context, t *testing.T, cl *client.Client, t
 		}
 		n++
 	}
+
 	if n < recordsMin {
 		t.Fatalf("read %d records from %s, want at least %d", n, topic, recordsMin)
 	}
@@ -115,6 +119,7 @@ func TestDiskFullRejectsAppendsAndRecovers(t *testing.T) {
 	dir := mountSmallDisk(t, disk)
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	defer cancel()
+
 	// Keep the election timeout short, because retention runs once every ten election timeouts.
 	c, err := localcluster.New(localcluster.Config{
 		Bin:   binDir,
@@ -126,23 +131,27 @@ func TestDiskFullRejectsAppendsAndRecovers(t *testing.T) {
 	t.Cleanup(func() { must(t, c.Close()) })
 	must(t, c.StartAll())
 	must(t, c.WaitHealthy(ctx))
+
 	cl := openClusterClient(t, c)
 	for _, topic := range []string{"a", "b"} {
 		if _, _, err := cl.CreateTopic(ctx, topic, 1, 1); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	inA, full := fillDisk(ctx, t, cl, "a", disk)
 	if !full || inA < disk/4 {
 		t.Fatalf("appended %d MiB to a %d MiB disk (DiskFull: %v), want DiskFull after at least %d MiB",
 			inA, disk, full, disk/4)
 	}
+
 	t.Logf("full after %d MiB, %d MiB are free", inA, freeBytes(t, dir)>>20)
 	for range 3 {
 		if n, full := fillDisk(ctx, t, cl, "b", 1); n != 0 || !full {
 			t.Fatal("an append to a full disk succeeded, want DiskFull")
 		}
 	}
+
 	wantRecordsReadable(ctx, t, cl, "a", inA)
 	out, err := c.MrctlCommand(ctx, "cluster", "health").CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "the disk of node 1 is nearly full") ||
@@ -155,6 +164,7 @@ func TestDiskFullRejectsAppendsAndRecovers(t *testing.T) {
 	if err != nil {
 		t.Fatalf("topic alter --retention-bytes on a full disk failed: %v: %s", err, out)
 	}
+
 	awaitDiskSpace(ctx, t, cl, dir, "b")
 	wantRecordsReadable(ctx, t, cl, "a", 64)
 
@@ -163,6 +173,7 @@ func TestDiskFullRejectsAppendsAndRecovers(t *testing.T) {
 	if !full {
 		t.Fatalf("appending %d more MiB succeeded, want DiskFull", inB)
 	}
+
 	inB += disk / 8
 	t.Logf("full again after %d MiB", inB)
 
@@ -174,16 +185,19 @@ func TestDiskFullRejectsAppendsAndRecovers(t *testing.T) {
 		return err == nil
 	})
 	wantRecordsReadable(ctx, t, cl, "b", inB)
+
 	// The restart freed the disk space of the storage engine's write-ahead log, so fill the disk
 	// again.
 	more, full := fillDisk(ctx, t, cl, "b", disk)
 	if !full {
 		t.Fatalf("appending %d more MiB after the restart succeeded, want DiskFull", more)
 	}
+
 	out, err = c.MrctlCommand(ctx, "topic", "delete", "b").CombinedOutput()
 	if err != nil {
 		t.Fatalf("topic delete on a full disk failed: %v: %s", err, out)
 	}
+
 	awaitDiskSpace(ctx, t, cl, dir, "a")
 	must(t, c.WaitHealthy(ctx))
 }

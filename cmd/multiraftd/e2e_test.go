@@ -90,6 +90,7 @@ func startServers(t *testing.T, flags ...string) (*localcluster.Cluster, context
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := c.Close(); err != nil {
 			t.Error(err)
@@ -175,16 +176,19 @@ func startBackgroundProducer(ctx context.Context, t *testing.T, cl *client.Clien
 	l.wg.Go(func() {
 		pace := time.NewTicker(5 * time.Millisecond)
 		defer pace.Stop()
+
 		for i := 0; ; i++ {
 			if i%25 == 0 {
 				<-pace.C
 			}
+
 			select {
 			case <-l.stop:
 				l.err = p.Close(ctx)
 				return
 			default:
 			}
+
 			if _, err := p.Append(ctx, 0, client.Record{Value: fmt.Appendf(nil, "record %d", i)}); err != nil {
 				l.err = errors.Join(err, p.Close(ctx))
 				return
@@ -224,6 +228,7 @@ func wantRecordsInPartitionZero(ctx context.Context, t *testing.T, cl *client.Cl
 	r, err := cl.NewReader(ctx, topic, client.ReadConfig{})
 	must(t, err)
 	defer r.Close()
+
 	for i := 0; ; i++ {
 		rec, err := r.Next(ctx)
 		if errors.Is(err, io.EOF) {
@@ -232,6 +237,7 @@ func wantRecordsInPartitionZero(ctx context.Context, t *testing.T, cl *client.Cl
 			}
 			return
 		}
+
 		must(t, err)
 		if want := fmt.Sprintf("record %d", i); string(rec.Value) != want || rec.Offset != int64(i) {
 			t.Fatalf("Next() = %q at offset %d, want %q at offset %d", rec.Value, rec.Offset, want, i)
@@ -244,6 +250,7 @@ func TestKillAllNodesKeepsAckedRecords(t *testing.T) {
 	c, ctx := startCluster(t)
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "t", 1)
+
 	l := startBackgroundProducer(ctx, t, cl, "t")
 	const rounds = 10
 	for range rounds {
@@ -254,6 +261,7 @@ func TestKillAllNodesKeepsAckedRecords(t *testing.T) {
 		}
 		must(t, c.StartAll())
 	}
+
 	l.waitForMoreAcks(t, 500)
 	wantRecordsInPartitionZero(ctx, t, cl, "t", l.stopAndCountAcked(t))
 }
@@ -283,6 +291,7 @@ func TestKillLeaderNoLossOrDuplicates(t *testing.T) {
 		l.waitForMoreAcks(t, 500)
 		must(t, c.Start(leader))
 	}
+
 	wantRecordsInPartitionZero(ctx, t, cl, "t", l.stopAndCountAcked(t))
 }
 
@@ -305,6 +314,7 @@ func TestCreateTopicSurvivesLeaderKill(t *testing.T) {
 	c, ctx := startCluster(t)
 	cl := openClusterClient(t, c)
 	var mu sync.Mutex
+
 	created := map[string]uint64{}
 	var wg sync.WaitGroup
 	for i := range 12 {
@@ -315,10 +325,12 @@ func TestCreateTopicSurvivesLeaderKill(t *testing.T) {
 				t.Errorf("CreateTopic(%s) during a leader kill = %v, want nil", name, err)
 				return
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
 			created[name] = id
 		})
+
 		if i == 4 {
 			st, err := cl.ClusterStatus(ctx)
 			must(t, err)
@@ -328,12 +340,14 @@ func TestCreateTopicSurvivesLeaderKill(t *testing.T) {
 			defer func() { must(t, c.Start(leader)) }()
 		}
 	}
+
 	wg.Wait()
 	topics, err := cl.ListTopics(ctx)
 	must(t, err)
 	if len(topics) != len(created) {
 		t.Fatalf("ListTopics() returned %d topics, want the %d created", len(topics), len(created))
 	}
+
 	for _, topic := range topics {
 		if created[topic.GetName()] != topic.GetTopicId() {
 			t.Errorf("%s has ID %d, but the create response had %d",
@@ -348,6 +362,7 @@ func TestWipedNodesDoNotBootstrapAgain(t *testing.T) {
 	c, ctx := startCluster(t)
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "t", 1)
+
 	l := startBackgroundProducer(ctx, t, cl, "t")
 	l.waitForMoreAcks(t, 500)
 	n := l.stopAndCountAcked(t)
@@ -359,6 +374,7 @@ func TestWipedNodesDoNotBootstrapAgain(t *testing.T) {
 		!strings.Contains(out, "wiped") && !strings.Contains(out, "cannot rejoin without its data") {
 		t.Fatalf("wiped node 3 logged:\n%s\nwant the cluster ID and an error about its missing data", out)
 	}
+
 	wantRecordsInPartitionZero(ctx, t, cl, "t", n)
 
 	// Wipe a second node. No majority has the data now, so the wiped nodes must neither serve
@@ -398,10 +414,12 @@ func TestStartFailuresReportCause(t *testing.T) {
 	foreign := dir("foreign")
 	must(t, os.MkdirAll(foreign, 0o755))
 	must(t, os.WriteFile(filepath.Join(foreign, "letter.txt"), []byte("dear all"), 0o644))
+
 	config := filepath.Join(t.TempDir(), "config.yaml")
 	must(t, os.WriteFile(config, []byte("data-dri: /tmp/x\n"), 0o644))
 	addrs := []string{"--client-addr", "127.0.0.1:0", "--peer-addr", "127.0.0.1:0", "--http-addr", "127.0.0.1:0"}
 	must(t, killNode(c, 2))
+
 	for _, tc := range []struct {
 		name string
 		args []string
@@ -458,6 +476,7 @@ func TestStartFailuresReportCause(t *testing.T) {
 			}
 		})
 	}
+
 	must(t, c.Start(2)) // node 2 still starts: the failed starts left its data directory intact
 	must(t, c.WaitHealthy(ctx))
 }

@@ -46,10 +46,12 @@ func (s configSources) load(t *testing.T) (node.Config, error) {
 			must(t, os.Unsetenv(key))
 		}
 	}()
+
 	flags := pflag.NewFlagSet("start", pflag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	flags.Usage = func() {}
 	defineStartFlags(flags)
+
 	if err := flags.Parse(append([]string{"--config", name}, s.args...)); err != nil {
 		if errors.Is(err, pflag.ErrHelp) {
 			return node.Config{}, err
@@ -58,6 +60,7 @@ func (s configSources) load(t *testing.T) (node.Config, error) {
 		// Turn a flag parsing error into a usage error, as the multiraftd command does.
 		return node.Config{}, &node.UsageError{Faults: []string{err.Error()}}
 	}
+
 	cfg, logger, err := loadConfig(flags, io.Discard)
 	var usage *node.UsageError
 	switch {
@@ -70,6 +73,7 @@ func (s configSources) load(t *testing.T) (node.Config, error) {
 	case !errors.As(err, &usage) || len(usage.Faults) == 0 || strings.TrimSpace(err.Error()) == "":
 		t.Errorf("loadConfig() = %v, want nil or a nonempty UsageError", err)
 	}
+
 	// Clear the fields that differ even for equal settings, so that callers can compare the
 	// results.
 	cfg.Logger = nil
@@ -101,6 +105,7 @@ func FuzzConfig(f *testing.F) {
 		if args != "" {
 			s.args = strings.Split(args, "\n")
 		}
+
 		for _, a := range s.args {
 			if strings.HasPrefix(a, "--config") { // do not read files that the test did not create
 				return
@@ -137,6 +142,7 @@ func FuzzSettingSources(f *testing.F) {
 			keys = append(keys, f.Name)
 		}
 	})
+
 	for i, value := range []string{
 		"", "1", "010", "0x1", "1.10", "1e3", "1_000", "true", "T", "yes", "2s", "1h1ns", "1MiB", "debug", "json",
 		"127.0.0.1:1", "[::1]:0", "2024-01-01",
@@ -146,6 +152,7 @@ func FuzzSettingSources(f *testing.F) {
 		f.Add(uint8(slices.Index(keys, "rack")), value)
 		f.Add(uint8(slices.Index(keys, "node-id")), value)
 	}
+
 	f.Fuzz(func(t *testing.T, pick uint8, value string) {
 		if key := keys[int(pick)%len(keys)]; isValidEnvText(value) && utf8.ValidString(value) {
 			checkConfigSourcesAgree(t, key, value)
@@ -158,6 +165,7 @@ func checkConfigSourcesAgree(t *testing.T, key, value string) {
 	if at := strings.Index(minimalConfig, key+":"); at >= 0 {
 		rest = minimalConfig[:at] + minimalConfig[at+strings.Index(minimalConfig[at:], "\n")+1:]
 	}
+
 	variable := envPrefix + strings.ToUpper(strings.ReplaceAll(key, "-", "_"))
 	want, wantErr := configSources{file: []byte(minimalConfig), env: map[string]string{variable: value}}.load(t)
 	for source, s := range map[string]configSources{
@@ -174,6 +182,7 @@ func checkConfigSourcesAgree(t *testing.T, key, value string) {
 			(!yamlUnquotedPattern.MatchString(value) || yamlNullPattern.MatchString(value)) {
 			continue
 		}
+
 		got, err := s.load(t)
 		if (err == nil) != (wantErr == nil) || !reflect.DeepEqual(got, want) {
 			t.Errorf("load(%s %q %s) = %+v, %v, want the same as from the environment: %+v, %v",
@@ -191,6 +200,7 @@ func FuzzParseBytes(f *testing.F) {
 	} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, s string) {
 		n, err := parseByteSize(s)
 		if err != nil {
@@ -199,6 +209,7 @@ func FuzzParseBytes(f *testing.F) {
 		if n < 1 || n > 1<<40 {
 			t.Errorf("parseByteSize(%q) = %d, want 1 byte to 1 TiB", s, n)
 		}
+
 		for unit, bytes := range map[string]int{"": 1, "B": 1, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30} {
 			if again, err := parseByteSize(strconv.Itoa(n/bytes) + unit); n%bytes == 0 && (err != nil || again != n) {
 				t.Errorf("parseByteSize(%q rewritten in unit %q) = %d, %v, want %d", s, unit, again, err, n)

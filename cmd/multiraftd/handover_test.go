@@ -58,19 +58,23 @@ func rollingRestart(t *testing.T, restart func(c *localcluster.Cluster, id int))
 	c, ctx := startCluster(t)
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "t", partitions)
+
 	s := &ackGapTracker{
 		lastAckAt:             map[uint32]time.Time{},
 		longestGapByPartition: map[uint32]time.Duration{},
 		ackedRecords:          map[uint32]int{},
 	}
+
 	ends := make([]func() int, partitions)
 	for p := range uint32(partitions) {
 		ends[p] = startSteadyLoad(ctx, t, cl, p, s)
 	}
+
 	for id := 1; id <= 3; id++ {
 		restart(c, id)
 		must(t, c.WaitHealthy(ctx))
 	}
+
 	for i, end := range ends {
 		p := uint32(i)
 		n := end()
@@ -79,6 +83,7 @@ func rollingRestart(t *testing.T, restart func(c *localcluster.Cluster, id int))
 		}
 		wantNumberedRecords(ctx, t, cl, p, n)
 	}
+
 	var output strings.Builder
 	for id := 1; id <= 3; id++ {
 		output.WriteString(c.LogTail(id))
@@ -95,12 +100,14 @@ func startSteadyLoad(
 	const pause = 5 * time.Millisecond
 	p, err := cl.NewProducer(ctx, "t", client.ProducerConfig{OnAck: s.recordAck})
 	must(t, err)
+
 	stop := make(chan struct{})
 	done := make(chan error, 1)
 	n := 0
 	go func() {
 		tick := time.NewTicker(pause)
 		defer tick.Stop()
+
 		for {
 			select {
 			case <-stop:
@@ -108,6 +115,7 @@ func startSteadyLoad(
 				return
 			case <-tick.C:
 			}
+
 			_, err := p.Append(ctx, int(partition), client.Record{Value: fmt.Appendf(nil, "record %d", n)})
 			if err != nil {
 				done <- err
@@ -116,6 +124,7 @@ func startSteadyLoad(
 			n++
 		}
 	}()
+
 	return func() int {
 		close(stop)
 		must(t, <-done)
@@ -128,6 +137,7 @@ func wantNumberedRecords(ctx context.Context, t *testing.T, cl *client.Client, p
 	r, err := cl.NewReader(ctx, "t", client.ReadConfig{Partition: partition})
 	must(t, err)
 	defer r.Close()
+
 	for i := range n {
 		rec, err := r.Next(ctx)
 		must(t, err)
@@ -136,6 +146,7 @@ func wantNumberedRecords(ctx context.Context, t *testing.T, cl *client.Client, p
 				partition, rec.Value, rec.Offset, want, i)
 		}
 	}
+
 	if rec, err := r.Next(ctx); !errors.Is(err, io.EOF) {
 		t.Fatalf("Next() on partition %d after all %d records = %q, %v, want io.EOF", partition, n, rec.Value, err)
 	}
@@ -167,14 +178,17 @@ func TestLeaderTransferSkipsStoppingNodes(t *testing.T) {
 	const groups = 12 + 1 // 12 partitions and the metadata Raft group
 	c, ctx := startCluster(t)
 	mustCreateTopic(t, ctx, openClusterClient(t, c), "t", groups-1)
+
 	together := func(ids ...int) (moved int) {
 		for _, id := range ids {
 			must(t, syscall.Kill(c.PID(id), syscall.SIGTERM))
 		}
+
 		for _, id := range ids {
 			if code, err := c.Wait(ctx, id); err != nil || code != exitOK {
 				t.Errorf("Wait(node %d) after SIGTERM = %d, %v, want exitOK:\n%s", id, code, err, c.LogTail(id))
 			}
+
 			output := c.LogTail(id)
 			n := 0
 			last := output[max(0, strings.LastIndex(output, "leadership handed over")):]
@@ -184,14 +198,17 @@ func TestLeaderTransferSkipsStoppingNodes(t *testing.T) {
 			}
 			moved += n
 		}
+
 		return moved
 	}
+
 	// Allow two transfers per Raft group: a node may transfer leadership to another node before it
 	// learns that the other node is stopping too.
 	if moved := together(1, 2); moved > 2*groups {
 		t.Errorf("stopping nodes 1 and 2 caused %d leadership transfers in %d Raft groups, want at most %d",
 			moved, groups, 2*groups)
 	}
+
 	must(t, c.StartAll())
 	must(t, c.WaitHealthy(ctx))
 	if moved := together(1, 2, 3); moved > 3*groups {

@@ -18,6 +18,7 @@ func TestHelpExamples(t *testing.T) {
 		if !strings.Contains(cmd.Example, "  "+cmd.CommandPath()) {
 			t.Errorf("%s has no example", cmd.CommandPath())
 		}
+
 		for line := range strings.Lines(strings.ReplaceAll(cmd.Example, "\\\n", "")) {
 			line, _, _ = strings.Cut(line, " < ")
 			words := strings.Fields(line)

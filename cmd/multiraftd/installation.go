@@ -84,15 +84,18 @@ func (m *installedNode) enableRemoteAccess(host string, editMore func(*configFil
 	if err != nil {
 		return err
 	}
+
 	for _, name := range []string{"client", "peer"} {
 		address, err := m.addrWithConfiguredPort(host, name+"-addr")
 		if err != nil {
 			return err
 		}
+
 		everywhere, err := m.addrWithConfiguredPort("", name+"-addr")
 		if err != nil {
 			return err
 		}
+
 		err = errors.Join(text.setKey(name+"-addr", everywhere), text.setKey("advertise-"+name, address),
 			text.setKey(name+"-tls-cert", m.pathInConfigDir("tls", "node.crt")),
 			text.setKey(name+"-tls-key", m.pathInConfigDir("tls", "node.key")),
@@ -101,6 +104,7 @@ func (m *installedNode) enableRemoteAccess(host string, editMore func(*configFil
 			return err
 		}
 	}
+
 	text.commentOut("bootstrap")
 	if err := editMore(&text); err != nil {
 		return err
@@ -154,6 +158,7 @@ func (m *installedNode) stop(ctx context.Context) error {
 	if m.managedBySystemd() {
 		return m.runSystemctl(ctx, "stop")
 	}
+
 	listener, err := net.Listen("tcp", m.settings.Text("client-addr"))
 	if err != nil {
 		return fmt.Errorf("stop the node on this machine first: the node appears to be running, "+

@@ -34,12 +34,14 @@ func joinCommand() *cobra.Command {
 		Example: `  # On machine-2.example, with the join file copied from machine-1.example:
   multiraftd join < machine-2.example`,
 	}
+
 	file := bindConfigFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		m, err := loadInstalledNode(*file, cmd.OutOrStdout())
 		if err != nil {
 			return err
 		}
+
 		to, err := readJoinFile(cmd.InOrStdin())
 		if err != nil {
 			return err
@@ -65,6 +67,7 @@ func (m *installedNode) joinCluster(ctx context.Context, join joinFile) error {
 			"machines. multiraftd join works only on a node that is not yet configured for remote connections",
 			m.settings.Text("advertise-peer"))
 	}
+
 	if err := checkTCPReachable(ctx, join.ClusterAddr); err != nil {
 		return err
 	}
@@ -77,6 +80,7 @@ func (m *installedNode) joinCluster(ctx context.Context, join joinFile) error {
 	if err := m.renameOldDataDir(); err != nil {
 		return err
 	}
+
 	err := m.enableRemoteAccess(join.Host, func(text *configFileLines) error {
 		text.commentOut("node-id")
 		return text.setKey("join", join.ClusterAddr)
@@ -110,6 +114,7 @@ func (m *installedNode) installCert(join joinFile) error {
 	if err := os.MkdirAll(m.pathInConfigDir("tls"), dirMode); err != nil {
 		return err
 	}
+
 	return errors.Join(os.WriteFile(m.pathInConfigDir("tls", "ca.crt"), join.CACertPEM, 0o644),
 		issue.Pair{Cert: join.NodeCertPEM, Key: join.NodeKeyPEM}.Write(cert, key),
 		copyFileOwner(m.dataDirParent(), key))
@@ -122,6 +127,7 @@ func (m *installedNode) renameOldDataDir() error {
 	if !pathExists(data) {
 		return nil
 	}
+
 	aside := data + "-before-join"
 	if pathExists(aside) {
 		return fmt.Errorf("cannot rename the old data directory: %s already exists; delete or rename it", aside)
@@ -129,6 +135,7 @@ func (m *installedNode) renameOldDataDir() error {
 	if err := os.Rename(data, aside); err != nil {
 		return err
 	}
+
 	_, err := fmt.Fprintf(m.out,
 		"This node's previous data was moved to %s. Delete that directory when you no longer need it.\n", aside)
 	return err

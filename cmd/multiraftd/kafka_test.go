@@ -23,6 +23,7 @@ func TestKafkaClientSurvivesLeaderKill(t *testing.T) {
 	for i, addr := range brokers {
 		flags[i+1] = []string{"--kafka-addr", addr}
 	}
+
 	c, err := localcluster.New(localcluster.Config{Bin: binDir, Dir: t.TempDir(), NodeFlags: flags})
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
@@ -35,6 +36,7 @@ func TestKafkaClientSurvivesLeaderKill(t *testing.T) {
 		kgo.MetadataMinAge(100*time.Millisecond))
 	must(t, err)
 	defer producer.Close()
+
 	leader := awaitPartitionZeroLeader(ctx, t, c, "t")
 	acks := kgo.AbortingFirstErrPromise(producer)
 	for i := range records {
@@ -46,12 +48,14 @@ func TestKafkaClientSurvivesLeaderKill(t *testing.T) {
 			must(t, err)
 		}
 	}
+
 	must(t, acks.Err())
 
 	consumer, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.ConsumeTopics("t"),
 		kgo.MetadataMinAge(100*time.Millisecond))
 	must(t, err)
 	defer consumer.Close()
+
 	for next := int64(0); next < records; {
 		fetches := consumer.PollFetches(ctx)
 		must(t, fetches.Err())
@@ -60,6 +64,7 @@ func TestKafkaClientSurvivesLeaderKill(t *testing.T) {
 				t.Fatalf("Fetch returned high watermark %d, want at most %d", p.HighWatermark, records)
 			}
 		})
+
 		for r := range fetches.RecordsAll() {
 			if want := fmt.Sprint("record ", next); r.Offset != next || string(r.Value) != want {
 				t.Fatalf("consumed %q at offset %d, want %q at offset %d", r.Value, r.Offset, want, next)

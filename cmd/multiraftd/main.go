@@ -69,6 +69,7 @@ func shutdownSignalContext(stderr io.Writer) (context.Context, context.CancelFun
 		first := time.Now()
 		fmt.Fprintln(stderr, "stopping; press Ctrl-C or send the signal again to exit immediately")
 		cancel()
+
 		for range signals {
 			if time.Since(first) > duplicateSignalWindow {
 				os.Exit(exitFailed)
@@ -83,6 +84,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
+
 	// Create the completion command after SetOut, because cobra captures the output writer at
 	// creation.
 	root.InitDefaultCompletionCmd()
@@ -91,10 +93,12 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	for _, c := range root.Commands() {
 		installUsageErrorHooks(c, &started)
 	}
+
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return exitOK
 	}
+
 	printError(stderr, err)
 	code := exitCode(err)
 	if !started {
@@ -121,6 +125,7 @@ func newRootCommand() *cobra.Command {
   # Run one node of a cluster.
   multiraftd start --config /etc/multiraftd/multiraftd.yaml`,
 	}
+
 	root.SetVersionTemplate("multiraftd {{.Version}} " + runtime.Version() + "\n")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return &node.UsageError{Faults: []string{cliutil.ExplainFlagError(cmd, err).Error()}}
@@ -152,12 +157,14 @@ func installUsageErrorHooks(c *cobra.Command, started *bool) {
 	if c.Args != nil {
 		c.Args = cliutil.WithDetailedArgErrors(c.Args)
 	}
+
 	if wrapped := c.RunE; wrapped != nil {
 		c.RunE = func(cmd *cobra.Command, args []string) error {
 			*started = true
 			return wrapped(cmd, args)
 		}
 	}
+
 	for _, sub := range c.Commands() {
 		installUsageErrorHooks(sub, started)
 	}

@@ -30,6 +30,7 @@ func startClusterAndJoinNodes(
 	requireBinaries(t)
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	t.Cleanup(cancel)
+
 	c, err := localcluster.New(localcluster.Config{
 		Bin:          binDir,
 		Dir:          t.TempDir(),
@@ -119,42 +120,50 @@ func TestNodeJoinMoveDrainAndRemove(t *testing.T) {
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "t", 4)
 	movePartitionToFirstThreeNodes(ctx, t, c)
+
 	l := startBackgroundProducer(ctx, t, cl, "t")
 	l.waitForMoreAcks(t, 500)
 	output := mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", "2,3,4")
 	if !strings.Contains(output, "MOVED") || !strings.Contains(output, "t/0: replicas on nodes [2 3 4]") {
 		t.Fatalf("partition move printed:\n%s\nwant MOVED and replicas on nodes [2 3 4]", output)
 	}
+
 	output = mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", "3,4,2")
 	if leader := awaitPartitionZeroLeader(ctx, t, c, "t"); leader != 3 || !strings.Contains(output, "[3 4 2]") ||
 		!strings.Contains(output, "t/0: the leader is node 3") {
 		t.Fatalf("leader after partition move --to 3,4,2 = node %d, want node 3, and that leader and replica order "+
 			"in the output:\n%s", leader, output)
 	}
+
 	for _, stage := range []string{"msg=learner ", "learner -> caught up", "learner -> caught up -> voter"} {
 		waitForLogText(t, c, 4, stage)
 	}
+
 	runMrctlExpectingExit(ctx, t, c, 1, "partition", "move", "t", "0", "--to", "2,3,77")
 	runMrctlExpectingExit(ctx, t, c, 1, "node", "remove", "1")
 	mrctlCombinedOutput(ctx, t, c, "partition", "transfer-leader", "t", "0", "--to", "4")
 	if leader := awaitPartitionZeroLeader(ctx, t, c, "t"); leader != 4 {
 		t.Fatalf("leader after transfer-leader = node %d, want node 4", leader)
 	}
+
 	output = mrctlCombinedOutput(ctx, t, c, "node", "drain", "1")
 	if !strings.Contains(output, "no replicas or leaders remain") || !strings.Contains(output, "DRAINED") {
 		t.Fatalf("node drain printed:\n%s\nwant DRAINED and 'no replicas or leaders remain'", output)
 	}
+
 	for p, nodes := range replicaNodes(ctx, t, c, "t") {
 		if slices.Contains(nodes, 1) {
 			t.Errorf("replicas of partition %d after the drain = %v, want none on node 1", p, nodes)
 		}
 	}
+
 	mrctlCombinedOutput(ctx, t, c, "node", "can-stop", "1")
 	must(t, killNode(c, 1))
 	l.waitForMoreAcks(t, 500)
 	wantRecordsInPartitionZero(ctx, t, cl, "t", l.stopAndCountAcked(t))
 	mrctlCombinedOutput(ctx, t, c, "node", "remove", "1")
 	must(t, c.WaitHealthy(ctx))
+
 	// Node 1 has been removed from the cluster, so it must refuse to start on its old data
 	// directory and print what to do instead.
 	must(t, c.Start(1))
@@ -174,6 +183,7 @@ func TestControllerFailoverDuringMoveAndDrain(t *testing.T) {
 		out, err := c.MrctlCommand(ctx, "group", "describe", "1", "-o", "json").Output()
 		return err == nil && bytes.Contains(out, []byte(`"voters":[1,2,3,4,5]`))
 	})
+
 	l := startBackgroundProducer(ctx, t, cl, "t")
 	l.waitForMoreAcks(t, 2000)
 	for round, what := range []string{"move", "move", "drain"} {
@@ -184,6 +194,7 @@ func TestControllerFailoverDuringMoveAndDrain(t *testing.T) {
 				"partition", "move", "t", "0", "--to", pickNewReplicaNodes(replicaNodes(ctx, t, c, "t")[0], controller),
 			}
 		}
+
 		cmd := c.MrctlCommand(ctx, append(args, "--timeout", "60s")...)
 		var output bytes.Buffer
 		cmd.Stdout = &output
@@ -195,10 +206,12 @@ func TestControllerFailoverDuringMoveAndDrain(t *testing.T) {
 			t.Fatalf("round %d: after controller %d was killed, mrctl %v failed: %v\n%s",
 				round, controller, args, err, output.String())
 		}
+
 		l.waitForMoreAcks(t, 200)
 		must(t, c.Start(controller))
 		must(t, c.WaitHealthy(ctx))
 	}
+
 	wantRecordsInPartitionZero(ctx, t, cl, "t", l.stopAndCountAcked(t))
 }
 
@@ -225,11 +238,13 @@ func TestMoveWaitsForDownNode(t *testing.T) {
 	mustCreateTopic(t, ctx, cl, "t", 1)
 	movePartitionToFirstThreeNodes(ctx, t, c)
 	must(t, killNode(c, 4))
+
 	to := pickNewReplicaNodes(replicaNodes(ctx, t, c, "t")[0], 5)
 	cmd := c.MrctlCommand(ctx, "partition", "move", "t", "0", "--to", to, "--timeout", "60s")
 	output, err := cmd.StderrPipe()
 	must(t, err)
 	must(t, cmd.Start())
+
 	lines := bufio.NewScanner(output)
 	why := false
 	for lines.Scan() {
@@ -239,6 +254,7 @@ func TestMoveWaitsForDownNode(t *testing.T) {
 			must(t, c.Start(4))
 		}
 	}
+
 	must(t, lines.Err())
 	if !why {
 		t.Error("partition move to a stopped node never printed 'waiting for node 4, which is not alive'")
@@ -255,6 +271,7 @@ func TestMoveToDownNodeCanBeCanceled(t *testing.T) {
 	mustCreateTopic(t, ctx, openClusterClient(t, c), "t", 1)
 	movePartitionToFirstThreeNodes(ctx, t, c)
 	must(t, killNode(c, 4))
+
 	before := replicaNodes(ctx, t, c, "t")[0]
 	output := mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", pickNewReplicaNodes(before, 5),
 		"--no-wait")
@@ -265,6 +282,7 @@ func TestMoveToDownNodeCanBeCanceled(t *testing.T) {
 		"--cancel"); !strings.Contains(output, "TAKEN BACK") {
 		t.Fatalf("partition move --cancel printed %q, want TAKEN BACK", output)
 	}
+
 	after := replicaNodes(ctx, t, c, "t")[0]
 	slices.Sort(before)
 	slices.Sort(after)
@@ -279,6 +297,7 @@ func TestDeadNodeIsReplacedAutomatically(t *testing.T) {
 	c, ctx := startClusterAndJoinNodes(t, 1, "--replace-after", "2s")
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "t", 6)
+
 	l := startBackgroundProducer(ctx, t, cl, "t")
 	l.waitForMoreAcks(t, 500)
 	begin := time.Now()
@@ -293,9 +312,11 @@ func TestDeadNodeIsReplacedAutomatically(t *testing.T) {
 			return slices.Contains(nodes, 3) || len(nodes) != 3
 		})
 	})
+
 	t.Logf("replaced after %v", time.Since(begin))
 	must(t, c.Start(3)) // node 3 deletes its replaced replicas and becomes usable again
 	must(t, c.WaitHealthy(ctx))
+
 	// Move the partition back to node 3, with retries. The cluster rejects a new move until the
 	// controller has marked the automatic replacement of node 3 as complete. That happens shortly
 	// after the Raft membership changes.
@@ -315,6 +336,7 @@ func TestWipedNodeRejoinsWithNewID(t *testing.T) {
 	c, ctx := startCluster(t)
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "t", 2)
+
 	l := startBackgroundProducer(ctx, t, cl, "t")
 	l.waitForMoreAcks(t, 500)
 	wipeAndRestart(t, c, 3)
@@ -324,6 +346,7 @@ func TestWipedNodeRejoinsWithNewID(t *testing.T) {
 		t.Fatalf("wiped node 3 logged:\n%s\nwant hints for 'node remove 3 --force' and --join with node 1's address",
 			logTail)
 	}
+
 	var health string
 	// Node 3 sent messages to the other nodes during its failed start, and "mrctl cluster health"
 	// reports those messages for a while. Wait until it no longer does.
@@ -331,18 +354,21 @@ func TestWipedNodeRejoinsWithNewID(t *testing.T) {
 		health = runMrctlExpectingExit(ctx, t, c, 10, "cluster", "health")
 		return !strings.Contains(health, "still sends peer traffic to node")
 	})
+
 	if !strings.Contains(health, "node 3 is not alive") || !strings.Contains(health, "mrctl node remove 3 --force") ||
 		!strings.Contains(health, "--join") {
 		t.Fatalf(
 			"cluster health printed:\n%s\n"+
 				"want 'node 3 is not alive' and hints for 'node remove 3 --force' and --join", health)
 	}
+
 	runMrctlExpectingExit(ctx, t, c, 1, "node", "remove", "3") // fails because node 3 still has replicas
 	mrctlCombinedOutput(ctx, t, c, "node", "remove", "3", "--force")
 	must(t, os.RemoveAll(c.DataDir(3)))
 	must(t, c.Join(3, c.ClientAddr(1)))
 	waitForLogText(t, c, 3, "as node 4")
 	must(t, c.WaitHealthy(ctx))
+
 	for p, nodes := range replicaNodes(ctx, t, c, "t") {
 		if !slices.Equal(nodes, []int{1, 2, 4}) {
 			t.Errorf("replicas of partition %d after the rejoin = %v, want [1 2 4]", p, nodes)
@@ -361,6 +387,7 @@ func TestStaleDataDirIsAlwaysRejected(t *testing.T) {
 	c, ctx := startCluster(t)
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "t", 2)
+
 	l := startBackgroundProducer(ctx, t, cl, "t")
 	l.waitForMoreAcks(t, 200)
 	code, err := c.Stop(3)
@@ -368,6 +395,7 @@ func TestStaleDataDirIsAlwaysRejected(t *testing.T) {
 	if code != 0 {
 		t.Fatalf("Stop(node 3) = exit code %d, want 0", code)
 	}
+
 	copied := filepath.Join(t.TempDir(), "copy")
 	must(t, os.CopyFS(copied, os.DirFS(c.DataDir(3))))
 	must(t, c.Start(3))
@@ -376,6 +404,7 @@ func TestStaleDataDirIsAlwaysRejected(t *testing.T) {
 	must(t, killNode(c, 3))
 	must(t, os.RemoveAll(c.DataDir(3)))
 	must(t, os.Rename(copied, c.DataDir(3)))
+
 	for try := range 4 {
 		// Restart nodes 1 and 2 to clear their in-memory state. They must then detect the stale
 		// copy from the cluster metadata alone.
@@ -385,6 +414,7 @@ func TestStaleDataDirIsAlwaysRejected(t *testing.T) {
 				must(t, c.Start(id))
 			}
 		}
+
 		must(t, c.Start(3))
 		logTail := wantExitWithDataDirError(ctx, t, c, 3)
 		if !strings.Contains(logTail, "node was started from a copy of its data directory") ||
@@ -393,6 +423,7 @@ func TestStaleDataDirIsAlwaysRejected(t *testing.T) {
 				"want 'started from a copy' and a 'node remove 3 --force' hint", try+1, logTail)
 		}
 	}
+
 	mrctlCombinedOutput(ctx, t, c, "node", "remove", "3", "--force")
 	must(t, os.RemoveAll(c.DataDir(3)))
 	must(t, c.Join(3, c.ClientAddr(1)))
@@ -408,6 +439,7 @@ func TestNodeRestartsWithNewAddress(t *testing.T) {
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "t", 4)
 	mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", "2,3,4")
+
 	for _, how := range [][]string{nil, {"--join", c.PeerAddr(2)}} {
 		must(t, killNode(c, 4))
 		args := append(

@@ -39,6 +39,7 @@ func (e mergedSettings) memoryLimitBytes() (int64, error) {
 	if text == "auto" {
 		return 0, nil
 	}
+
 	n, err := parseByteSize(text)
 	if err != nil {
 		return 0, fmt.Errorf("%s %q: %w; the setting must be auto, or a size of at least 256MiB",
@@ -72,6 +73,7 @@ func applyMemoryLimit(configuredBytes int64, readCgroupLimit func() (uint64, err
 		heap = limit / 100 * heapLimitPercent
 		debug.SetMemoryLimit(heap)
 	}
+
 	logger.Info("memory limit applied", "bytes", limit, "go_heap_bytes_max", heap)
 	return limit
 }

@@ -47,6 +47,7 @@ func TestMemoryLimitIsReadFromCgroup(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root may change the root directory")
 	}
+
 	requireBinaries(t)
 	daemon, err := os.ReadFile(filepath.Join(binDir, "multiraftd"))
 	must(t, err)
@@ -58,16 +59,19 @@ func TestMemoryLimitIsReadFromCgroup(t *testing.T) {
 				must(t, os.MkdirAll(filepath.Join(root, filepath.Dir(file)), 0o755))
 				must(t, os.WriteFile(filepath.Join(root, file), []byte(text), 0o644))
 			}
+
 			cmd := exec.CommandContext(t.Context(), "/multiraftd", "start", "--data-dir", "/",
 				"--client-addr", "127.0.0.1:0", "--peer-addr", "127.0.0.1:0", "--join", "127.0.0.1:1")
 			cmd.Dir = "/"
 			cmd.Env = []string{}
 			cmd.SysProcAttr = &syscall.SysProcAttr{Chroot: root}
+
 			out, err := cmd.CombinedOutput()
 			var exit *exec.ExitError
 			if !errors.As(err, &exit) || exit.ExitCode() != exitDataDirError {
 				t.Errorf("multiraftd start --data-dir / = %v, want exit code %d", err, exitDataDirError)
 			}
+
 			want := fmt.Sprintf(`msg="memory limit applied" bytes=%d `, 512<<20)
 			if !strings.Contains(string(out), want) {
 				t.Errorf("multiraftd start output lacks %q:\n%s", want, out)

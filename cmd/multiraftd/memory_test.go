@@ -13,11 +13,13 @@ import (
 func TestSetGCPercentRespectsGOGC(t *testing.T) {
 	before := debug.SetGCPercent(100)
 	defer debug.SetGCPercent(before)
+
 	t.Setenv("GOGC", "100")
 	setGCPercent()
 	if debug.SetGCPercent(100) != 100 {
 		t.Error("setGCPercent() with GOGC=100 changed the GC percent, want it left at 100")
 	}
+
 	t.Setenv("GOGC", "")
 	setGCPercent()
 	if debug.SetGCPercent(100) != gcPercent {
@@ -29,6 +31,7 @@ func TestMemoryLimitPrecedence(t *testing.T) {
 	const mib = 1 << 20
 	before := debug.SetMemoryLimit(-1)
 	defer debug.SetMemoryLimit(before)
+
 	for name, test := range map[string]struct {
 		set    int64
 		found  uint64

@@ -65,6 +65,7 @@ func (s *systemdNotifier) runWatchdog(ctx context.Context, n *node.Node) {
 	if err != nil || timeout == 0 {
 		return
 	}
+
 	t := time.NewTicker(timeout / pingsPerWatchdogTimeout)
 	defer t.Stop()
 	s.pingWatchdog(ctx, t.C, n.Done(), n.Ticks)
@@ -86,6 +87,7 @@ func (s *systemdNotifier) pingWatchdog(
 			return
 		case <-pingTimer:
 		}
+
 		if now := raftTickCount(); now != last {
 			last = now
 			s.notify(daemon.SdNotifyWatchdog)

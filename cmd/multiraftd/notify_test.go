@@ -21,6 +21,7 @@ func listenForNotifications(t *testing.T) (socket string, notifications <-chan s
 	socket = filepath.Join(t.TempDir(), "notify")
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
 	must(t, err)
+
 	all := make(chan string, 1000)
 	ended := make(chan struct{})
 	t.Cleanup(func() {
@@ -64,21 +65,25 @@ func TestSystemdNotificationSequence(t *testing.T) {
 		_, err := c.Stop(id)
 		must(t, err)
 	}
+
 	socket, notifications := listenForNotifications(t)
 	t.Setenv("NOTIFY_SOCKET", socket)
 	t.Setenv("WATCHDOG_USEC", "600000")
 	must(t, c.Start(1))
 	awaitNotification(ctx, t, notifications, "STATUS=starting")
+
 	for _, s := range awaitNotification(ctx, t, notifications, "STATUS=not ready yet: ") {
 		if strings.HasPrefix(s, "READY=1") {
 			t.Fatal("the node sent READY=1 without a leader, want it to wait for one")
 		}
 	}
+
 	must(t, os.Unsetenv("NOTIFY_SOCKET")) // only node 1 may send notifications, not node 2
 	must(t, c.Start(2))
 	awaitNotification(ctx, t, notifications, "READY=1")
 	awaitNotification(ctx, t, notifications, "WATCHDOG=1")
 	awaitNotification(ctx, t, notifications, "WATCHDOG=1")
+
 	code, err := c.Stop(1)
 	must(t, err)
 	if code != exitOK {
@@ -105,6 +110,7 @@ func TestWatchdogPingsOnlyOnProgress(t *testing.T) {
 		tick <- time.Time{}
 		ticks <- n
 	}
+
 	close(failed)
 	<-ended
 	if pings != 3 {

@@ -39,6 +39,7 @@ func remoteAccessCommand() *cobra.Command {
   # Later, add a fourth machine.
   multiraftd open machine-1.example machine-4.example`,
 	}
+
 	file := bindConfigFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		for _, host := range args {
@@ -46,6 +47,7 @@ func remoteAccessCommand() *cobra.Command {
 				return usageErrorf("%q is not a valid host: want a host name or IP address, without a port", host)
 			}
 		}
+
 		m, err := loadInstalledNode(*file, cmd.OutOrStdout())
 		if err != nil {
 			return err
@@ -60,15 +62,18 @@ func (m *installedNode) allowRemoteHostsToJoin(ctx context.Context, host string,
 	if err != nil {
 		return err
 	}
+
 	if m.acceptsRemotePeers() && m.settings.Text("advertise-peer") != address {
 		return usageErrorf(
 			"this node already advertises the peer address %s: multiraftd open cannot change that address to %s",
 			m.settings.Text("advertise-peer"), address)
 	}
+
 	ca, err := m.loadOrCreateCA()
 	if err != nil {
 		return err
 	}
+
 	if !m.acceptsRemotePeers() {
 		if err := m.ensureNodeCert(ca, host); err != nil {
 			return err
@@ -80,6 +85,7 @@ func (m *installedNode) allowRemoteHostsToJoin(ctx context.Context, host string,
 			return err
 		}
 	}
+
 	for _, newHost := range newHosts {
 		if err := m.writeJoinFile(ca, newHost, address); err != nil {
 			return err
@@ -99,6 +105,7 @@ func (m *installedNode) loadOrCreateCA() (*issue.Authority, error) {
 	if pathExists(m.pathInConfigDir("tls", "ca.crt")) {
 		return nil, nil
 	}
+
 	ca, pair, err := issue.NewAuthority(daysFromNow(caValidityDays))
 	if err != nil {
 		return nil, err
@@ -118,10 +125,12 @@ func (m *installedNode) ensureNodeCert(ca *issue.Authority, host string) error {
 	if ca == nil || pathExists(cert) {
 		return m.verifyCertMatchesHost(host)
 	}
+
 	id, err := strconv.ParseUint(m.settings.Text("node-id"), 10, 32)
 	if err != nil {
 		return usageErrorf("cannot create the node certificate: node-id in %s must be a number", m.configFile)
 	}
+
 	pair, err := ca.Node(id, certHostNames(host), daysFromNow(certValidityDays))
 	if err != nil {
 		return err
@@ -154,6 +163,7 @@ func (m *installedNode) writeJoinFile(ca *issue.Authority, newHost, clusterAddr 
 		if err != nil {
 			return err
 		}
+
 		join.NodeCertPEM = pair.Cert
 		join.NodeKeyPEM = pair.Key
 		join.CACertPEM, err = os.ReadFile(m.pathInConfigDir("ca", "ca.crt"))
@@ -161,6 +171,7 @@ func (m *installedNode) writeJoinFile(ca *issue.Authority, newHost, clusterAddr 
 			return err
 		}
 	}
+
 	text, err := json.Marshal(join)
 	if err != nil {
 		return err
@@ -178,11 +189,13 @@ func (m *installedNode) printNextSteps(host string, newHosts []string) error {
 			"To add the machine NAME to the cluster, run: %s\n", host, quote.Command("multiraftd open %s NAME", host))
 		return err
 	}
+
 	fmt.Fprintf(m.out, "The node on %s is configured to accept connections from other machines. Install the "+
 		"multiraftd package on each machine that will join. Then run these commands on this machine:\n\n", host)
 	for _, newHost := range newHosts {
 		fmt.Fprintf(m.out, "    %s\n", m.joinCommandLine(newHost))
 	}
+
 	_, err := fmt.Fprint(m.out, "\nAfter the new nodes have joined, raise the replication factor of each existing "+
 		"topic:\n\n    mrctl topic alter NAME --replicas 3\n")
 	return err

@@ -18,6 +18,7 @@ func TestConfigEditPreservesComments(t *testing.T) {
 	must(t, text.setKey("rack", "r2"))
 	must(t, text.setKey("http-addr", ""))
 	must(t, text.setKey("node-id", "3"))
+
 	want := "# mine\n# bootstrap:\n#   - 1=a:1\n# - 2=b:1\n# where\nrack: r2\nhttp-addr: \"\"\nnode-id: \"3\""
 	if got := strings.Join(text, "\n"); got != want {
 		t.Errorf("config file after the edits:\n%s\nwant:\n%s", got, want)
@@ -32,6 +33,7 @@ func createFakePackageInstall(t *testing.T) (file string) {
 	text, err := os.ReadFile(packagedConfigPath)
 	must(t, err)
 	must(t, os.MkdirAll(filepath.Join(dir, "lib", "data"), 0o700))
+
 	free := strings.NewReplacer("/var/lib/multiraftd", filepath.Join(dir, "lib"), "client-addr: 127.0.0.1:7071",
 		"client-addr: 127.0.0.1:0")
 	file = filepath.Join(dir, "multiraftd.yaml")
@@ -65,6 +67,7 @@ func TestRemoteAccessRejectsBadHost(t *testing.T) {
 		_, err := runWithStdin(t, "", "open", "--config", file, "--", host)
 		wantErrorContaining(t, err, "is not a valid host")
 	}
+
 	_, err := runWithStdin(t, "", "open", "--config", file, "machine-1.example")
 	must(t, err)
 	_, err = runWithStdin(t, "", "open", "--config", file, "machine-2.example")
@@ -77,6 +80,7 @@ func TestJoinCommandUsesGeneratedJoinFile(t *testing.T) {
 	cluster, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	defer cluster.Close()
+
 	_, port, _ := net.SplitHostPort(cluster.Addr().String())
 	text, err := os.ReadFile(first)
 	must(t, err)
@@ -89,6 +93,7 @@ func TestJoinCommandUsesGeneratedJoinFile(t *testing.T) {
 		os.Getenv("SUDO_USER") == "" {
 		t.Errorf("multiraftd open printed:\n%s\nwant an ssh command that runs multiraftd join < %s", output, secret)
 	}
+
 	invitation, err := os.ReadFile(secret)
 	must(t, err)
 
@@ -96,6 +101,7 @@ func TestJoinCommandUsesGeneratedJoinFile(t *testing.T) {
 	wantErrorContaining(t, err, "not a join file created by multiraftd open")
 	_, err = runWithStdin(t, string(invitation), "join", "--config", second)
 	must(t, err)
+
 	e, err := loadFileSettings(second)
 	must(t, err)
 	for key, want := range map[string]string{
@@ -109,9 +115,11 @@ func TestJoinCommandUsesGeneratedJoinFile(t *testing.T) {
 			t.Errorf("setting %s after multiraftd join = %q, want %q", key, got, want)
 		}
 	}
+
 	if data := e.Text("data-dir"); pathExists(data) || !pathExists(data+"-before-join") {
 		t.Errorf("multiraftd join did not rename the data directory %s to %[1]s-before-join", data)
 	}
+
 	_, err = runWithStdin(t, string(invitation), "join", "--config", second)
 	wantErrorContaining(t, err, "already advertises the peer address")
 }
@@ -123,6 +131,7 @@ func TestRemoteAccessUsesExternalCA(t *testing.T) {
 	ca, pair, err := issue.NewAuthority(daysFromNow(2))
 	must(t, err)
 	must(t, os.WriteFile(filepath.Join(tls, "ca.crt"), pair.Cert, 0o644))
+
 	own, err := ca.Node(1, []string{"machine-1.example"}, daysFromNow(1))
 	must(t, err)
 	must(t, own.Write(filepath.Join(tls, "node.crt"), filepath.Join(tls, "node.key")))
@@ -131,6 +140,7 @@ func TestRemoteAccessUsesExternalCA(t *testing.T) {
 	wantErrorContaining(t, err, "not machine-9.example")
 	_, err = runWithStdin(t, "", "open", "--config", file, "machine-1.example", "machine-2.example")
 	must(t, err)
+
 	text, err := os.ReadFile(filepath.Join(filepath.Dir(file), "join", "machine-2.example"))
 	must(t, err)
 	if want := `{"host":"machine-2.example","join":"machine-1.example:7081"}` + "\n"; string(text) != want {

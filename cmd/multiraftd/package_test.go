@@ -52,6 +52,7 @@ func TestThePageOnPackagedConfigIsCurrent(t *testing.T) {
 	if *updateDocs {
 		must(t, os.WriteFile(packagedConfigPath, want, 0o644))
 	}
+
 	have, err := os.ReadFile(packagedConfigPath)
 	must(t, err)
 	if !bytes.Equal(have, want) {

@@ -53,6 +53,7 @@ func recoverCommand() *cobra.Command {
   # Recover from this node alone, after the disks of nodes 2 and 3 were lost.
   multiraftd recover --data-dir /var/lib/multiraftd/data --lost 2,3 --apply`,
 	}
+
 	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "the node's data `directory`")
 	cmd.Flags().StringVar(&o.reportOutputPath, "report", "",
 		"write a report of this node's replicas to `file`; pass that file to --reports on the other surviving nodes")
@@ -83,6 +84,7 @@ func (o *recoverOptions) run(ctx context.Context, out, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	r := &disasterRecovery{recoverOptions: o, out: out, reportPathByNode: map[raftcore.NodeID]string{}}
 	if o.outputFormat == "json" {
 		r.out = stderr
@@ -126,14 +128,17 @@ func (r *disasterRecovery) prepareRecoveryPlan(ctx context.Context, lostNodes []
 		return err
 	}
 	defer func() { err = errors.Join(err, kv.Close()) }()
+
 	r.localRecoveryReport, err = recovery.BuildReport(kv, partition.Limits{})
 	if err != nil {
 		return &node.DataError{Reason: fmt.Sprintf("cannot read the replicas in data directory %s: %v", r.dataDir, err)}
 	}
+
 	all, err := r.collectRecoveryReports()
 	if err != nil {
 		return err
 	}
+
 	r.recoveryPlan, err = recovery.BuildPlan(all, lostNodes)
 	if err != nil {
 		return &node.DataError{Reason: err.Error()}
@@ -145,6 +150,7 @@ func (r *disasterRecovery) prepareRecoveryPlan(ctx context.Context, lostNodes []
 	if err := r.checkRecoveryPreconditions(ctx); err != nil {
 		return err
 	}
+
 	r.dataDirBackupPath, err = node.CopyOffline(r.dataDir, r.recoveryPlan.RecoveryNumber.String())
 	return err
 }
@@ -170,17 +176,20 @@ func (r *disasterRecovery) collectRecoveryReports() (reports []*recovery.Report,
 	if err != nil {
 		return nil, err
 	}
+
 	if r.reportOutputPath != "" {
 		if err := os.WriteFile(r.reportOutputPath, append(ownJSON, '\n'), 0o600); err != nil {
 			return nil, err
 		}
 	}
+
 	reports = append(reports, r.localRecoveryReport)
 	for _, file := range r.peerReportPaths {
 		other, err := readRecoveryReport(file)
 		if err != nil {
 			return nil, err
 		}
+
 		if other.Node != r.localRecoveryReport.Node {
 			reports = append(reports, other)
 			r.reportPathByNode[other.Node] = file
@@ -196,6 +205,7 @@ func (r *disasterRecovery) collectRecoveryReports() (reports []*recovery.Report,
 		if err != nil {
 			return nil, err
 		}
+
 		if string(otherJSON) != string(ownJSON) {
 			return nil, &node.DataError{
 				Reason: fmt.Sprintf("the recovery report %s no longer matches the data of this node (node %d): "+
@@ -204,6 +214,7 @@ func (r *disasterRecovery) collectRecoveryReports() (reports []*recovery.Report,
 			}
 		}
 	}
+
 	return reports, nil
 }
 
@@ -211,10 +222,12 @@ func readRecoveryReport(file string) (*recovery.Report, error) {
 	if err := cliutil.ExpandHomeInPaths(&file); err != nil {
 		return nil, err
 	}
+
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err
 	}
+
 	r := new(recovery.Report)
 	if err := json.Unmarshal(text, r); err != nil || r.ClusterID == "" || r.Node == 0 {
 		return nil, usageErrorf("%s is not a report written by multiraftd recover --report", file)
@@ -228,25 +241,30 @@ func (r *disasterRecovery) applyRecoveryPlan() (err error) {
 	if err := node.RaiseOffline(r.dataDir, raftcore.FeatureMinorityRecovery.Version()); err != nil {
 		return err
 	}
+
 	kv, err := node.OpenOffline(r.dataDir, true)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, kv.Close()) }()
+
 	v, err := kv.View()
 	if err != nil {
 		return err
 	}
+
 	self, _, err := store.LoadNodeRecord(v)
 	if err := errors.Join(err, v.Close()); err != nil {
 		return err
 	}
+
 	if self.Start != r.localRecoveryReport.NodeStartCount {
 		return &node.DataError{
 			Reason: fmt.Sprintf("node %d was started while the recovery was being prepared: run the same command again",
 				self.NodeID),
 		}
 	}
+
 	b := new(store.Batch)
 	if err := r.recoveryPlan.AddWritesToBatch(kv, self, r.survivingPeerAddrs(), nowMillis(), b); err != nil {
 		return err

@@ -22,6 +22,7 @@ func TestClientsHandleOffsetsReusedByRecovery(t *testing.T) {
 	t.Parallel()
 	c, ctx := startCluster(t)
 	awaitCoordinatorRaftGroups(ctx, t, c)
+
 	cl := openClusterClient(t, c)
 	options := backup.Options{Dir: filepath.Join(t.TempDir(), "backup"), Incremental: true, NoConsumers: true}
 	mustCreateTopic(t, ctx, cl, "t", 1)
@@ -34,6 +35,7 @@ func TestClientsHandleOffsetsReusedByRecovery(t *testing.T) {
 		}
 		must(t, p.Close(ctx))
 	}
+
 	appendRange("kept", 0, 3)
 	topic, err := cl.Describe(ctx, "t", false)
 	must(t, err)
@@ -44,12 +46,14 @@ func TestClientsHandleOffsetsReusedByRecovery(t *testing.T) {
 				return r.GetNodeId() == 1 && r.GetHighWatermark() == 3
 			})
 	})
+
 	_, err = c.Stop(1)
 	must(t, err)
 	appendRange("lost", 3, 8)
 	reader, err := cl.NewReader(ctx, "t", client.ReadConfig{Follow: true})
 	must(t, err)
 	defer reader.Close()
+
 	wantRange := func(value string, from, to int) {
 		for i := from; i < to; i++ {
 			if r, err := reader.Next(ctx); err != nil || string(r.Value) != fmt.Sprint(value, i) {
@@ -57,6 +61,7 @@ func TestClientsHandleOffsetsReusedByRecovery(t *testing.T) {
 			}
 		}
 	}
+
 	wantRange("kept", 0, 3)
 	wantRange("lost", 3, 8)
 	_, err = backup.Backup(ctx, cl, options)
@@ -68,6 +73,7 @@ func TestClientsHandleOffsetsReusedByRecovery(t *testing.T) {
 	if _, err := backup.Backup(ctx, cl, options); !errors.Is(err, backup.ErrShorter) {
 		t.Errorf("incremental Backup() after a recovery lost records = %v, want ErrShorter", err)
 	}
+
 	options.Dir += "-new"
 	for range 2 {
 		_, err = backup.Backup(ctx, cl, options)

@@ -35,6 +35,7 @@ func TestCompactedBackupFailsAfterDataLoss(t *testing.T) {
 	})
 	must(t, err)
 	deleteKeyAndAwaitCompaction(ctx, t, cl)
+
 	topic, err := cl.Describe(ctx, "t", false)
 	must(t, err)
 	testkit.Eventually(t, "node 1 has the first records", func() bool {
@@ -44,6 +45,7 @@ func TestCompactedBackupFailsAfterDataLoss(t *testing.T) {
 				return r.GetNodeId() == 1 && r.GetHighWatermark() == 3
 			})
 	})
+
 	_, err = c.Stop(1)
 	must(t, err)
 	deleteKeyAndAwaitCompaction(ctx, t, cl)
@@ -56,12 +58,14 @@ func TestCompactedBackupFailsAfterDataLoss(t *testing.T) {
 	if _, err := backup.Backup(ctx, cl, options); !errors.Is(err, backup.ErrShorter) {
 		t.Errorf("incremental Backup() after a recovery lost records = %v, want ErrShorter", err)
 	}
+
 	options.Dir += "-new"
 	for range 2 {
 		_, err = backup.Backup(ctx, cl, options)
 		must(t, err)
 		deleteKeyAndAwaitCompaction(ctx, t, cl)
 	}
+
 	out := mrctlStdout(ctx, t, c, "backup", "rehearse", options.Dir, "--work-dir", t.TempDir(), "-o", "json")
 	if !strings.Contains(out, `"records":1,`) {
 		t.Errorf("backup rehearse of the new backup printed %s, want 1 record", out)
@@ -75,6 +79,7 @@ func deleteKeyAndAwaitCompaction(ctx context.Context, t *testing.T, cl *client.C
 	p, err := cl.NewProducer(ctx, "t", client.ProducerConfig{})
 	must(t, err)
 	var last client.Ticket
+
 	for _, r := range []client.Record{
 		{Key: []byte("a"), Value: []byte("v")},
 		{Key: []byte("a")},
@@ -83,6 +88,7 @@ func deleteKeyAndAwaitCompaction(ctx context.Context, t *testing.T, cl *client.C
 		last, err = p.Append(ctx, 0, r)
 		must(t, err)
 	}
+
 	lastOffset, err := last.Wait(ctx)
 	must(t, errors.Join(err, p.Close(ctx)))
 	testkit.Eventually(t, "the tombstone has expired", func() bool {

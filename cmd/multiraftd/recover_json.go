@@ -89,6 +89,7 @@ func (r *disasterRecovery) printJSON(w io.Writer) error {
 		OffsetResets:        toJSONList(plan.ConsumerOffsetResets, newOffsetResetJSON),
 		AbortedTransactions: toJSONList(plan.AbortedTransactions, newAbortedTransactionJSON),
 	}
+
 	if r.applyChanges {
 		result.Recovery = plan.RecoveryNumber.String()
 	}
@@ -123,6 +124,7 @@ func newRecoveredGroupJSON(g recovery.GroupRecovery) recoveredGroupJSON {
 			KnownEnd:      max(g.EndOffsetBeforeLoss, g.EndOffsetAfterRecovery),
 		}
 	}
+
 	return result
 }
 

@@ -46,11 +46,13 @@ func (r *disasterRecovery) checkRecoveryPreconditions(ctx context.Context) error
 				r.localRecoveryReport.Node, recovery.ErrNotMember),
 		}
 	}
+
 	if len(r.recoveryPlan.NodesWithoutReport) > 0 {
 		return usageErrorf("cannot apply the recovery without a report from %s: "+
 			"pass each node's report in --reports, or list the node in --lost if its disk is permanently lost",
 			formatNodes(r.recoveryPlan.NodesWithoutReport))
 	}
+
 	if len(r.recoveryPlan.GroupRecoveries) == 0 {
 		return &node.DataError{Reason: recovery.ErrRecoveryNotNeeded.Error()}
 	}
@@ -69,6 +71,7 @@ func (r *disasterRecovery) checkPeersDown(ctx context.Context) error {
 			wait.Go(func() { found[i] = r.checkPeerDown(ctx, n) })
 		}
 	}
+
 	wait.Wait()
 	return errors.Join(found...)
 }
@@ -76,16 +79,19 @@ func (r *disasterRecovery) checkPeersDown(ctx context.Context) error {
 func (r *disasterRecovery) checkPeerDown(ctx context.Context, n recovery.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, peerDownCheckTimeout)
 	defer cancel()
+
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", n.PeerAddr)
 	if err != nil {
 		return nil // unreachable, so the node is down as required
 	}
+
 	_ = conn.Close() // the connection was only a reachability check
 	if answer, err := transport.Probe(ctx, n.PeerAddr, nil); err == nil &&
 		(answer.GetRecovery() == uint64(r.recoveryPlan.RecoveryNumber) ||
 			answer.GetClusterId() != r.recoveryPlan.ClusterID) {
 		return nil
 	}
+
 	return &node.DataError{
 		Reason: fmt.Sprintf("cannot apply the recovery: node %d is still running at %s. "+
 			"If that node's disk is intact, you may not need a recovery: just start this node normally. "+
@@ -132,6 +138,7 @@ func (r *disasterRecovery) printAffectedRaftGroups() {
 	if len(r.recoveryPlan.GroupRecoveries) == 0 {
 		return
 	}
+
 	w := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "GROUP\tWHAT\tNEWEST COPY\tALL IS THERE BELOW\tNEXT OFFSET\tSURELY LOST")
 	for i := range r.recoveryPlan.GroupRecoveries {
@@ -151,6 +158,7 @@ func (r *disasterRecovery) printAffectedRaftGroups() {
 			sure = fmt.Sprint(g.IntactEndOffset())
 			end = fmt.Sprint(g.EndOffsetAfterRecovery)
 		}
+
 		if g.EndOffsetBeforeLoss > g.EndOffsetAfterRecovery {
 			lost = fmt.Sprintf("%d to %d", g.EndOffsetAfterRecovery, g.EndOffsetBeforeLoss-1)
 		} else if g.RecreateEmpty {
@@ -158,6 +166,7 @@ func (r *disasterRecovery) printAffectedRaftGroups() {
 		}
 		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\n", g.Group, &g.Partition, where, sure, end, lost)
 	}
+
 	_ = w.Flush() // fails only if stdout was closed
 	gone := append(
 		r.recoveryPlan.DeclaredLostNodes[:len(r.recoveryPlan.DeclaredLostNodes):len(r.recoveryPlan.DeclaredLostNodes)],
@@ -166,6 +175,7 @@ func (r *disasterRecovery) printAffectedRaftGroups() {
 	if len(gone) > 0 {
 		without = " without " + formatNodes(gone)
 	}
+
 	fmt.Fprintf(r.out, "\nThe table lists the %d Raft groups that --apply recovers%s. %s\n",
 		len(r.recoveryPlan.GroupRecoveries), without, describeIntactRaftGroups(r.recoveryPlan.HealthyGroupCount))
 	fmt.Fprint(r.out, "The NEWEST COPY column shows the most recent surviving replica, "+
@@ -193,6 +203,7 @@ func (r *disasterRecovery) printConsumerOffsetResets() {
 		fmt.Fprintf(r.out, "Consumer group %s: the %s will be reset from %d to %d in %s.\n",
 			quote.Printable(b.ConsumerGroup), kind, b.Offset, b.NewOffset, &b.Partition)
 	}
+
 	if len(r.recoveryPlan.ConsumerOffsetResets) > 0 {
 		fmt.Fprintln(r.out)
 	}
@@ -212,6 +223,7 @@ func (r *disasterRecovery) printHelpForMissingReports() {
 		files = append(files, recoveryReportFileName(n.ID))
 		fmt.Fprintf(r.out, "    multiraftd recover --data-dir DIR --report %s\n", recoveryReportFileName(n.ID))
 	}
+
 	fmt.Fprintf(r.out, "\nThen run the following command on this machine. In --reports, list only the report files "+
 		"that you copied here:\n\n    multiraftd recover --data-dir %s --report %s --reports %s\n",
 		quote.Word(r.dataDir), recoveryReportFileName(r.localRecoveryReport.Node),
@@ -250,23 +262,27 @@ func (r *disasterRecovery) printStartCommands() {
 			join = n.PeerAddr
 		}
 	}
+
 	settings := decodeStartSettings(node.StartSettingsOffline(r.dataDir))
 	if settings == nil {
 		settings = &startSettings{Values: map[string]string{"client-addr": self.ClientAddr, "peer-addr": self.PeerAddr}}
 		fmt.Fprint(r.out, "The data directory has no record of the node's settings, so the start commands below are "+
 			"incomplete. Add the node's usual Kafka, TLS, HTTP and other flags, or its --config file.\n\n")
 	}
+
 	dataDir := r.dataDir
 	if abs, err := filepath.Abs(dataDir); err == nil {
 		// If Abs fails, dataDir stays relative, which still works in the current directory.
 		dataDir = abs
 	}
+
 	fmt.Fprint(r.out, "Start this node as usual, with systemctl or with this command:\n\n")
 	r.printStartCommand(settings.restartCommand(dataDir))
 	if len(r.recoveryPlan.DeclaredLostNodes) == 0 {
 		// No replacements are needed: the lost nodes had already been removed from the cluster.
 		return
 	}
+
 	fmt.Fprint(r.out, "Once the surviving nodes are running, the cluster accepts writes again. "+
 		"The cluster copies replicas to replacement nodes automatically. "+
 		"For each lost node, start a replacement on an empty data directory. Fill in the uppercase placeholders:\n\n")
@@ -275,6 +291,7 @@ func (r *disasterRecovery) printStartCommands() {
 		fmt.Fprint(r.out, "A replacement gets a new node ID, so it cannot use the certificate of a lost node. "+
 			"To issue a certificate without a node ID, run: mrctl cert node DIR any HOST\n\n")
 	}
+
 	fmt.Fprintf(r.out, "Never start %s again on the old disks: those disks are no longer part of the cluster.\n",
 		formatNodes(r.recoveryPlan.DeclaredLostNodes))
 }
@@ -295,6 +312,7 @@ func (r *disasterRecovery) formatApplyCommand(
 	if files := r.peerReportFilesFor(runOnNode); len(files) > 0 {
 		words = append(words, "--reports", strings.Join(files, ","))
 	}
+
 	if len(lostNodes) > 0 {
 		ids := make([]string, len(lostNodes))
 		for i, n := range lostNodes {
@@ -302,6 +320,7 @@ func (r *disasterRecovery) formatApplyCommand(
 		}
 		words = append(words, "--lost", strings.Join(ids, ","))
 	}
+
 	return strings.Join(append(words, "--apply"), " ")
 }
 

@@ -13,6 +13,7 @@ func TestRecoverAsRootKeepsFileOwner(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root can give files away")
 	}
+
 	const nodeUID = 4711
 	dir := t.TempDir()
 	file := filepath.Join(dir, "store", "000001.sst")
@@ -20,6 +21,7 @@ func TestRecoverAsRootKeepsFileOwner(t *testing.T) {
 	must(t, os.WriteFile(file, nil, 0o600))
 	must(t, os.Chown(dir, nodeUID, nodeUID))
 	must(t, chownContentsToDirOwner(dir))
+
 	for _, name := range []string{file, filepath.Dir(file)} {
 		info, err := os.Stat(name)
 		must(t, err)

@@ -46,6 +46,7 @@ func lastSuggestedCommandArgs(t *testing.T, output, subcommand string) []string 
 			last = words[1:]
 		}
 	}
+
 	if last == nil {
 		t.Fatalf("multiraftd recover printed:\n%s\nwant a suggested 'multiraftd %s' command", output, subcommand)
 	}
@@ -100,11 +101,13 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 	requireBinaries(t)
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	defer cancel()
+
 	c, err := localcluster.New(localcluster.Config{Bin: binDir, Dir: t.TempDir(), JoiningNodes: 2})
 	must(t, err)
 	defer func() { must(t, c.Close()) }()
 	must(t, c.StartAll())
 	must(t, c.WaitHealthy(ctx))
+
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "orders", 2)
 	appendRoundRobin(ctx, t, cl, "orders", "before", 20)
@@ -121,11 +124,13 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 	if after := hashFiles(t, c.DataDir(1)); !maps.Equal(before, after) {
 		t.Error("multiraftd recover without --apply modified the data directory, want it unchanged")
 	}
+
 	applied := runRecover(ctx, t, c, 0, lastSuggestedCommandArgs(t, report, "recover")...)
 	t.Logf("%s%s", report, applied)
 	if !strings.Contains(applied, "topic orders partition 1") {
 		t.Error("multiraftd recover --apply does not list the recovered partitions, want the preview's table")
 	}
+
 	must(t, c.Start(1))
 	number := regexp.MustCompile(`Recovery (\S+)`).FindStringSubmatch(applied)[1]
 	appendRoundRobin(ctx, t, cl, "orders", "after", 20)
@@ -148,6 +153,7 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 		must(t, os.Rename(c.DataDir(id)+".lost", c.DataDir(id)))
 		must(t, c.Start(id))
 	}
+
 	for _, id := range []int{2, 3} {
 		code, err := c.Wait(ctx, id)
 		if code != exitDataDirError || err != nil || !strings.Contains(c.LogTail(id), "must not be started again") {
@@ -155,11 +161,13 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 				"not be started again':\n%s", id, code, err, c.LogTail(id))
 		}
 	}
+
 	wantExcludedNodeFailsToStart(ctx, t, c)
 
 	for _, id := range []int{4, 5} {
 		must(t, c.Start(id))
 	}
+
 	testkit.Eventually(t, "both partitions have three copies again", func() bool {
 		for _, nodes := range replicaNodes(ctx, t, c, "orders") {
 			if len(nodes) != 3 {
@@ -204,17 +212,20 @@ func TestRecoverRefusesIfUnsafeOrUnneeded(t *testing.T) {
 	t.Parallel()
 	c, ctx := startCluster(t)
 	awaitCoordinatorRaftGroups(ctx, t, c)
+
 	refused := func(code int, words string, args ...string) {
 		t.Helper()
 		if output := runRecover(ctx, t, c, code, args...); !strings.Contains(output, words) {
 			t.Errorf("output of multiraftd recover %v does not contain %q:\n%s", args, words, output)
 		}
 	}
+
 	one := c.DataDir(1)
 	all := []string{"--data-dir", c.DataDir(1), "--lost", "2,3", "--apply"}
 	refused(exitDataDirError, "in use by another process", "--data-dir", one)
 	_, err := c.Kill(1)
 	must(t, err)
+
 	before := hashFiles(t, one)
 	refused(exitDataDirError, "node 2 is still running at "+c.PeerAddr(2), all...)
 	refused(exitUsage, "without a report from nodes 2 and 3", "--data-dir", one, "--apply")
@@ -234,6 +245,7 @@ func TestRecoverRefusesIfUnsafeOrUnneeded(t *testing.T) {
 	if after := hashFiles(t, one); !maps.Equal(before, after) {
 		t.Error("a refused multiraftd recover modified the data directory, want it unchanged")
 	}
+
 	must(t, c.Start(1))
 	must(t, c.Start(2))
 	must(t, c.WaitHealthy(ctx))

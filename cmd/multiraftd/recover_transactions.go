@@ -36,6 +36,7 @@ func (r *disasterRecovery) printAbortedTransaction(t recovery.AbortedTransaction
 	if t.MayHaveCommitted {
 		history = "It may have been committed and read before the loss."
 	}
+
 	fmt.Fprintf(r.out, "Transaction %d of %q will be aborted. %s\n", t.Sequence, t.TransactionalID, history)
 
 	for _, p := range t.Partitions {

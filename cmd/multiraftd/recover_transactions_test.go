@@ -51,6 +51,7 @@ func TestRecoverPreviewMatchesAborts(t *testing.T) {
 		if n := f.commit(commits[:len(commits)/2]); n != len(commits)/2 {
 			t.Fatalf("%d transactions committed before the loss, want %d", n, len(commits)/2)
 		}
+
 		f.Stop(2, 3, 4, 5)
 
 		text, preview := f.recoverNodes(1, 2)
@@ -185,6 +186,7 @@ func (f *previewFixture) firstOffsets(cfg client.ReadConfig) map[string]int64 {
 			first[string(record.Value)] = record.Offset
 		}
 	}
+
 	return first
 }
 
@@ -195,6 +197,7 @@ func (f *previewFixture) checkRecords(text string, preview decodedPreview) {
 		for id := range f.firstOffsets(client.ReadConfig{Partition: p}) {
 			delete(aborted, id)
 		}
+
 		if len(aborted) > 0 {
 			abortedByPartition[p] = aborted
 		}
@@ -209,6 +212,7 @@ func (f *previewFixture) checkRecords(text string, preview decodedPreview) {
 				}
 			}
 		}
+
 		if !maps.Equal(predicted, aborted) {
 			f.t.Errorf("partition %d: the preview lists the aborts %v, want %v", p, predicted, aborted)
 		}
@@ -219,6 +223,7 @@ func (f *previewFixture) checkRecords(text string, preview decodedPreview) {
 		if g.Partition == nil || abortedByPartition[*g.Partition] == nil {
 			continue
 		}
+
 		recovered++
 
 		described, err := f.client.DescribeGroup(f.ctx, g.Group)
@@ -230,6 +235,7 @@ func (f *previewFixture) checkRecords(text string, preview decodedPreview) {
 				g.Description, g.IntactBelow, stored, first)
 		}
 	}
+
 	if recovered == 0 || recovered == len(abortedByPartition) {
 		f.t.Errorf("%d of %d partitions with aborts lost their quorum, want some", recovered, len(abortedByPartition))
 	}

@@ -361,6 +361,7 @@ func (e mergedSettings) expandPaths() (problems []string) {
 		if !s.isPath {
 			continue
 		}
+
 		v := e[s.name]
 		path, err := cliutil.ExpandHome(v.text)
 		if err != nil {

@@ -41,6 +41,7 @@ func startCommand() *cobra.Command {
   # Read the settings from a file.
   multiraftd start --config /etc/multiraftd/multiraftd.yaml`,
 	}
+
 	defineStartFlags(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		configureSIGPIPEAndPanics()
@@ -48,14 +49,17 @@ func startCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		cfg.LogLinesLost = droppedLinesCounter(cmd.ErrOrStderr())
 		cfg.MemoryBytes = applyMemoryLimit(cfg.MemoryBytes, memlimit.FromCgroup, logger)
 		tracing.LogErrors(logger)
+
 		// Errors in the settings can be ignored, because loadConfig has validated them.
 		settings, _, _ := collectSettings(cmd.Flags())
 		shutdownWait, _ := settings.shutdownWait()
 		err = runNode(cmd.Context(), cfg, shutdownWait, logger)
 		var failure *node.StorageError
+
 		if errors.As(err, &failure) {
 			if stays, _ := settings.keepRunningOnStorageFailure(); stays {
 				idleAfterStorageFailure(cmd.Context(), cfg.HTTPAddr, failure, logger)
@@ -75,12 +79,14 @@ func runNode(ctx context.Context, cfg node.Config, shutdownWait time.Duration, l
 	if err != nil {
 		return ignoreCanceled(ctx, err)
 	}
+
 	go reportReadiness(ctx, n, begin, logger, notifier)
 	go notifier.runWatchdog(ctx, n)
 	select {
 	case <-ctx.Done():
 	case <-n.Done():
 	}
+
 	notifier.notifyStopping()
 	if n.Err() == nil {
 		transferLeaderships(n, logger)
@@ -89,6 +95,7 @@ func runNode(ctx context.Context, cfg node.Config, shutdownWait time.Duration, l
 		waitUntilSafeToStop(n, shutdownWait, logger)
 		transferLeaderships(n, logger)
 	}
+
 	logger.Info("stopping", "node", n.ID())
 	return errors.Join(n.Err(), n.Close())
 }
@@ -145,6 +152,7 @@ func reportReadiness(
 		case ctx.Err() != nil || n.Err() != nil:
 			return
 		}
+
 		logger.Info("not ready yet", "node", n.ID(), "waiting", err)
 		notifier.notifyNotReadyReason(err)
 	}
@@ -167,6 +175,7 @@ func newLogger(w io.Writer, level, format string) (*slog.Logger, []string) {
 	if err := l.UnmarshalText([]byte(level)); err != nil {
 		problems = append(problems, fmt.Sprintf("--log-level %q: want debug, info, warn or error", level))
 	}
+
 	handler := newLogHandler(w, format, &slog.HandlerOptions{Level: l})
 	if handler == nil {
 		return nil, append(problems, fmt.Sprintf("--log-format %q: want text or json", format))

@@ -38,6 +38,7 @@ func (e mergedSettings) encodeStartSettings() (string, error) {
 		if v.source == sourceDefault {
 			continue
 		}
+
 		text := v.text
 		isURL := strings.Contains(v.text, "://")
 		if def.isPath && text != "" && !isURL && !filepath.IsAbs(text) {
@@ -47,18 +48,22 @@ func (e mergedSettings) encodeStartSettings() (string, error) {
 				return "", err
 			}
 		}
+
 		if text == v.text && v.source != flagSourceLabel(def.name) && !strings.HasPrefix(v.source, envVarOriginPrefix) {
 			s.SettingsFromConfigFile = append(s.SettingsFromConfigFile, def.name)
 		}
+
 		if (def.name == "otlp-endpoint" || isURL) && urlMayContainSecret(text) {
 			s.OmittedSecretSettings = append(s.OmittedSecretSettings, def.name)
 		} else {
 			s.Values[def.name] = text
 		}
 	}
+
 	if e.Text("user") != "" && e.Text("password-file") == "" {
 		s.OmittedSecretSettings = append(s.OmittedSecretSettings, passwordSetting)
 	}
+
 	text, err := json.Marshal(s)
 	return string(text), err
 }
@@ -134,16 +139,19 @@ func (s *startSettings) buildCommandLine(
 		if slices.Contains(s.OmittedSecretSettings, def.name) {
 			envVars = append(envVars, envVarName(def.name))
 		}
+
 		text, ok := s.Values[def.name]
 		if !ok {
 			continue
 		}
+
 		if placeholder := placeholders[def.name]; placeholder != "" && text != "" {
 			if def.isList {
 				placeholder += strings.Repeat(","+placeholder, strings.Count(text, ","))
 			}
 			text = placeholder
 		}
+
 		switch {
 		case def.isBool && text == "true":
 			words = append(words, "--"+def.name)
@@ -153,6 +161,7 @@ func (s *startSettings) buildCommandLine(
 			words = append(words, "--"+def.name, quote.Word(text))
 		}
 	}
+
 	if slices.Contains(s.OmittedSecretSettings, passwordSetting) {
 		envVars = append(envVars, passwordEnv)
 	}

@@ -34,15 +34,18 @@ func TestStartCommandsOmitSecrets(t *testing.T) {
 	} {
 		e[name] = settingValue{text, flagSourceLabel(name)}
 	}
+
 	// Name a configuration file that does not exist. The printed start command must then pass that
 	// file's setting, log-level, as a flag.
 	e["config"], e["log-level"] =
 		settingValue{filepath.Join(t.TempDir(), "node.yaml"), flagSourceLabel("config")},
 		settingValue{"warn", "node.yaml:1"}
+
 	text, err := e.encodeStartSettings()
 	if err != nil || strings.Contains(text, "hunter2") {
 		t.Fatalf("encodeStartSettings() = %s, %v, want settings without the secret hunter2", text, err)
 	}
+
 	const envVars = "[MULTIRAFT_OTLP_ENDPOINT MULTIRAFT_OAUTH_KEYS MULTIRAFT_PASSWORD]"
 	s := decodeStartSettings(text)
 	if got := fmt.Sprint(s.restartCommand("/my data")); got !=
@@ -52,6 +55,7 @@ func TestStartCommandsOmitSecrets(t *testing.T) {
 		t.Errorf("restartCommand() = %s, want the settings as shell-quoted flags and the secrets as variables %s",
 			got, envVars)
 	}
+
 	got := fmt.Sprint(s.replacementNodeCommand("[::1]:1"))
 	if got !=
 		"multiraftd start --data-dir NEW_DIR --http-addr '' --kafka-addr 'HOST:PORT,HOST:PORT' "+
@@ -82,6 +86,7 @@ func startInShell(
 	log := filepath.Join(t.TempDir(), "log")
 	cmd.Dir = dir
 	cmd.Env = append(append(os.Environ(), env...), "PATH="+binDir)
+
 	process, err := localcluster.StartProcess(cmd, log)
 	must(t, err)
 	t.Cleanup(func() {
@@ -89,6 +94,7 @@ func startInShell(
 			must(t, localcluster.KillAll(process))
 		}
 	})
+
 	return process, func() {
 		t.Helper()
 		testkit.Eventually(t, "the node is ready: "+line, func() error {
@@ -111,6 +117,7 @@ func TestRecoverStartCommandsWorkInShell(t *testing.T) {
 	addr := func() string { return testkit.ReserveAddr(t) }
 	ca, caPair, err := issue.NewAuthority(daysFromNow(1))
 	must(t, err)
+
 	pair, err := ca.Node(0, []string{"127.0.0.1"}, daysFromNow(1))
 	must(t, err)
 	cert := filepath.Join(dir, "node.crt")
@@ -128,6 +135,7 @@ func TestRecoverStartCommandsWorkInShell(t *testing.T) {
 		os.WriteFile(filepath.Join(dir, "node.yaml"), []byte(config), 0o600)))
 	const common = "multiraftd start --config node.yaml --data-dir %d --node-id %[1]d --client-addr %s --peer-addr " +
 		"%s --kafka-addr %s"
+
 	one, awaitOne := startInShell(t, dir, fmt.Sprintf(common, 1, addr(), peer1, kafka), http1,
 		"MULTIRAFT_HTTP_ADDR="+http1)
 	two, awaitTwo := startInShell(t, dir, fmt.Sprintf(common, 2, addr(), peer2, addr()), http2,
@@ -144,11 +152,13 @@ func TestRecoverStartCommandsWorkInShell(t *testing.T) {
 		t.Fatalf("recover --apply exited with %d, want exitOK, 2 suggested commands (the first with --config) and a "+
 			"'mrctl cert node' hint:\n%s%s", code, stdout, stderr)
 	}
+
 	t.Log(stdout)
 	_, awaitOne = startInShell(t, t.TempDir(), lines[0], http1)
 	awaitOne()
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(caPair.Cert)
+
 	conn, err := tls.Dial("tcp", kafka, &tls.Config{RootCAs: roots})
 	must(t, err)
 	must(t, conn.NetConn().Close())
@@ -160,6 +170,7 @@ func TestRecoverStartCommandsWorkInShell(t *testing.T) {
 	for range 3 { // replace the placeholders for the client, peer and Kafka addresses
 		line = strings.Replace(line, "HOST:PORT", addr(), 1)
 	}
+
 	_, awaitThree := startInShell(t, t.TempDir(), line, http3)
 	awaitThree()
 	testkit.Eventually(t, "the joined node has recorded its settings", func() bool {

@@ -78,6 +78,7 @@ func droppedLinesCounter(stderr io.Writer) func() uint64 {
 func (q *stderrQueue) Write(p []byte) (int, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	cost := len(p) + stderrEntryOverheadBytes
 	switch n := len(q.queue); {
 	case !q.closed && (q.queuedBytes == 0 || q.queuedBytes+cost <= stderrQueueBytesMax):
@@ -91,6 +92,7 @@ func (q *stderrQueue) Write(p []byte) (int, error) {
 		q.queue = append(q.queue, stderrEntry{droppedLines: countLines(p)})
 		q.droppedLines.Add(countLines(p))
 	}
+
 	return len(p), nil
 }
 
@@ -106,12 +108,14 @@ func (q *stderrQueue) writeLoop() {
 		if !ok {
 			return
 		}
+
 		unreported += s.droppedLines
 		if unreported > 0 {
 			if _, err := q.dest.Write(notice(unreported)); err == nil {
 				unreported = 0
 			}
 		}
+
 		if s.text == nil {
 			continue
 		}
@@ -128,12 +132,15 @@ func (q *stderrQueue) writeLoop() {
 func (q *stderrQueue) dequeue() (entry stderrEntry, formatNotice func(uint64) []byte, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	for len(q.queue) == 0 && !q.closed {
 		q.nonEmpty.Wait()
 	}
+
 	if len(q.queue) == 0 {
 		return stderrEntry{}, nil, false
 	}
+
 	entry = q.queue[0]
 	q.queue[0] = stderrEntry{}
 	q.queue = q.queue[1:]

@@ -24,6 +24,7 @@ func newGRPCLogger(w io.Writer) grpclog.LoggerV2 {
 	if strings.EqualFold(os.Getenv("GRPC_GO_LOG_FORMATTER"), "json") {
 		w = grpcJSONLogWriter{w}
 	}
+
 	infos := io.Discard
 	warnings := io.Discard
 	errs := io.Discard
@@ -35,6 +36,7 @@ func newGRPCLogger(w io.Writer) grpclog.LoggerV2 {
 	case "info":
 		infos = w
 	}
+
 	// Like gRPC, use 0 if the value is not a number.
 	verbosity, _ := strconv.Atoi(os.Getenv("GRPC_GO_LOG_VERBOSITY_LEVEL"))
 	return grpclog.NewLoggerV2WithVerbosity(infos, warnings, errs, verbosity)

@@ -25,11 +25,13 @@ func nonblockingStderr() *os.File {
 	if err != nil || info.Mode()&fs.ModeNamedPipe == 0 {
 		return os.Stderr
 	}
+
 	own, err := unix.Open("/proc/self/fd/2", unix.O_WRONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return os.Stderr
 	}
 	defer unix.Close(own)
+
 	// Best effort: an unprivileged process may not be allowed to enlarge the pipe.
 	_, _ = unix.FcntlInt(uintptr(own), unix.F_SETPIPE_SZ, stderrPipeBytes)
 	if err := unix.Dup3(own, 2, 0); err != nil {

@@ -24,6 +24,7 @@ func newFullPipe(t *testing.T) (r, w *os.File) {
 	t.Helper()
 	r, w, err := os.Pipe()
 	must(t, err)
+
 	// Ignore close errors, because the test may have closed either end of the pipe already.
 	t.Cleanup(func() { _ = errors.Join(r.Close(), w.Close()) })
 	raw, err := w.SyscallConn()
@@ -69,6 +70,7 @@ func TestUnreadStderrDoesNotBlockNode(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 			defer cancel()
+
 			r, w := newFullPipe(t)
 			cmd, cl, http := startSingleNode(ctx, t, w)
 			testkit.Eventually(t, "a topic", func() bool {
@@ -78,15 +80,18 @@ func TestUnreadStderrDoesNotBlockNode(t *testing.T) {
 			if gone {
 				must(t, r.Close())
 			}
+
 			testkit.Eventually(t, "another topic", func() bool {
 				_, ready, err := cl.CreateTopic(ctx, "after", 1, 1)
 				return err == nil && ready
 			})
+
 			if gone {
 				testkit.Eventually(t, "lost lines are counted", func() bool {
 					return droppedLinesMetricPattern.MatchString(scrapeMetrics(ctx, t, http))
 				})
 			}
+
 			must(t, cmd.Process.Signal(syscall.SIGTERM))
 			if err := cmd.Wait(); err != nil {
 				t.Errorf("Wait() after SIGTERM = %v, want exit code 0", err)
@@ -107,6 +112,7 @@ func TestCrashExitsDespiteFullStderr(t *testing.T) {
 		t.Run(signal.String(), func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 			defer cancel()
+
 			_, w := newFullPipe(t)
 			cmd, cl, _ := startSingleNode(ctx, t, w)
 			testkit.Eventually(t, "a topic", func() bool {
@@ -115,6 +121,7 @@ func TestCrashExitsDespiteFullStderr(t *testing.T) {
 			})
 			must(t, cmd.Process.Signal(signal))
 			var exit *exec.ExitError
+
 			err := cmd.Wait()
 			if !errors.As(err, &exit) || exit.Sys().(syscall.WaitStatus).Signal() != syscall.SIGABRT {
 				t.Errorf("Wait() after signal %q = %v, want termination by SIGABRT", signal, err)
@@ -131,9 +138,11 @@ func TestStderrIsFlushedOnShutdown(t *testing.T) {
 	requireBinaries(t)
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	defer cancel()
+
 	log, err := os.Create(t.TempDir() + "/log")
 	must(t, err)
 	defer log.Close()
+
 	cmd, cl, _ := startSingleNode(ctx, t, log)
 	testkit.Eventually(t, "a topic", func() bool {
 		_, ready, err := cl.CreateTopic(ctx, "t", 1, 1)
@@ -141,6 +150,7 @@ func TestStderrIsFlushedOnShutdown(t *testing.T) {
 	})
 	must(t, cmd.Process.Signal(syscall.SIGTERM))
 	must(t, cmd.Wait())
+
 	text, err := os.ReadFile(log.Name())
 	must(t, err)
 	for _, want := range []string{"msg=starting", "stopping; press Ctrl-C", "msg=stopping"} {

@@ -33,6 +33,7 @@ func (v *fakeStderr) Write(p []byte) (int, error) {
 		v.failuresLeft--
 		return 0, errors.New("broken pipe")
 	}
+
 	v.text.Write(p)
 	if bytes.Contains(p, []byte(droppedLinesMessage)) {
 		close(v.dropNoticeWritten)
@@ -49,18 +50,22 @@ func TestStderrQueueReportsDroppedLines(t *testing.T) {
 	if len(problems) > 0 {
 		t.Fatalf("newLogger() reported %v, want no problems", problems)
 	}
+
 	padding := strings.Repeat("x", 1000)
 	lines := 0
 	for ; droppedLinesCounter(q)() < 3; lines++ {
 		logger.Error("line", "n", lines, "padding", padding)
 	}
+
 	if most := stderrQueueBytesMax / len(padding); lines < most/2 || lines > most {
 		t.Errorf("logged %d lines before the queue had dropped 3, want %d to %d", lines, most/2, most)
 	}
+
 	close(v.unblock)
 	<-v.dropNoticeWritten
 	logger.Error("line", "n", lines)
 	q.close(e2eTimeout)
+
 	all := v.lines()
 	if len(all) != lines-3+2 {
 		t.Fatalf("the queue wrote %d lines, want %d plus the drop notice and the final line", len(all), lines-3)
@@ -81,6 +86,7 @@ func TestStderrQueueResumesAfterWriteError(t *testing.T) {
 	for i := range 3 {
 		fmt.Fprintln(q, "line", i)
 	}
+
 	q.close(e2eTimeout)
 	all := v.lines()
 	if len(all) != 2 || all[0] != "multiraftd: 2 "+droppedLinesMessage || all[1] != "line 2" ||
@@ -99,6 +105,7 @@ func TestStderrQueueCloseTimesOut(t *testing.T) {
 	if droppedLinesCounter(q)() != 1 {
 		t.Errorf("dropped lines after a write to the closed queue = %d, want 1", droppedLinesCounter(q)())
 	}
+
 	close(v.unblock)
 	<-q.writerDone
 }

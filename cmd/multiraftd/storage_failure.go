@@ -50,15 +50,18 @@ func serveHealthAfterFailure(ctx context.Context, lis net.Listener, failure *nod
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, failure.Error(), http.StatusServiceUnavailable)
 	})
+
 	s := &http.Server{
 		Handler:      mux,
 		ReadTimeout:  healthRequestTimeout,
 		WriteTimeout: healthRequestTimeout,
 		BaseContext:  func(net.Listener) context.Context { return ctx },
 	}
+
 	// Close the server abruptly when ctx ends: health probes in flight need no graceful shutdown.
 	end := context.AfterFunc(ctx, func() { _ = s.Close() })
 	defer end()
+
 	if err := s.Serve(lis); !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}

@@ -18,6 +18,7 @@ func TestStorageFailureIsLiveButNotReady(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- serveHealthAfterFailure(ctx, lis, &node.StorageError{Err: errors.New("planted")}) }()
+
 	for path, want := range map[string]struct {
 		status int
 		text   string
@@ -35,6 +36,7 @@ func TestStorageFailureIsLiveButNotReady(t *testing.T) {
 				path, resp.StatusCode, text, want.status, want.text)
 		}
 	}
+
 	cancel()
 	must(t, <-ended)
 }

@@ -99,16 +99,19 @@ func startTLSCluster(t *testing.T) (*localcluster.Cluster, *testCA, context.Cont
 	requireBinaries(t)
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	t.Cleanup(cancel)
+
 	o := newTestCA(ctx, t)
 	flags := map[int][]string{}
 	for id := 1; id <= 3; id++ {
 		o.issueNodeCert(fmt.Sprint(id))
 		flags[id] = o.allTLSFlags(fmt.Sprintf("node-%d", id))
 	}
+
 	o.issueNodeCert("any")
 	flags[4] = o.allTLSFlags("node-any")
 	o.runCertCommand("client", o.dir, "test")
 	o.useClientCert("client-test")
+
 	c, err := localcluster.New(localcluster.Config{Bin: binDir, Dir: t.TempDir(), JoiningNodes: 1, NodeFlags: flags})
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
@@ -127,6 +130,7 @@ func (o *testCA) openTLSClient(c *localcluster.Cluster, addr string) *client.Cli
 	if len(problems) > 0 {
 		o.t.Fatalf("tlsfiles.ForClient() reported %v, want no problems", problems)
 	}
+
 	cl, err := client.Open(client.Config{Addrs: strings.Split(addr, ","), TLS: cfg})
 	must(o.t, err)
 	o.t.Cleanup(func() { must(o.t, cl.Close()) })
@@ -149,6 +153,7 @@ func TestTLSClusterJoinsAndForwardsRequests(t *testing.T) {
 	c, o, ctx := startTLSCluster(t)
 	cl := o.openTLSClient(c, c.ClientAddrsFlagValue())
 	mustCreateTopic(t, ctx, cl, "t", 1)
+
 	leader := awaitPartitionZeroLeader(ctx, t, c, "t")
 	follower := leader%3 + 1
 	l := startBackgroundProducer(ctx, t, o.openTLSClient(c, c.ClientAddr(follower)), "t")
@@ -156,6 +161,7 @@ func TestTLSClusterJoinsAndForwardsRequests(t *testing.T) {
 	must(t, c.Start(4))
 	waitForLogText(t, c, 4, "as node 4")
 	waitForLogText(t, c, 4, "msg=ready")
+
 	n := l.stopAndCountAcked(t)
 	for id := 1; id <= 4; id++ {
 		// Read through each node to test forwarding over TLS. Every node forwards Describe to the
@@ -165,6 +171,7 @@ func TestTLSClusterJoinsAndForwardsRequests(t *testing.T) {
 			t.Errorf("read through node %d returned %d records, want %d", id, strings.Count(out, "record "), n)
 		}
 	}
+
 	must(t, killNode(c, leader))
 	must(t, c.Start(leader))
 	must(t, c.WaitHealthy(ctx))
@@ -176,10 +183,12 @@ func TestTLSRejectsBadCertificates(t *testing.T) {
 	c, o, ctx := startTLSCluster(t)
 	cl := o.openTLSClient(c, c.ClientAddrsFlagValue())
 	mustCreateTopic(t, ctx, cl, "t", 1)
+
 	l := startBackgroundProducer(ctx, t, cl, "t")
 	foreign := newTestCA(ctx, t)
 	foreign.issueNodeCert("3")
 	foreign.runCertCommand("client", foreign.dir, "test")
+
 	ca, err := issue.OpenAuthority(o.filePath("ca.crt"), o.filePath("ca.key"))
 	must(t, err)
 	old, err := ca.Node(3, []string{"127.0.0.1"}, time.Now().Add(-time.Hour))
@@ -232,15 +241,18 @@ func TestTLSRejectsBadCertificates(t *testing.T) {
 			} else {
 				waitForLogText(t, c, 3, tc.words)
 			}
+
 			l.waitForMoreAcks(t, 200) // the other two nodes keep accepting writes
 			c.SetNodeFlags(3, o.allTLSFlags("node-3"))
 			if tc.code == 0 {
 				must(t, killNode(c, 3))
 			}
+
 			must(t, c.Start(3))
 			must(t, c.WaitHealthy(ctx))
 		})
 	}
+
 	wantRecordsInPartitionZero(ctx, t, cl, "t", l.stopAndCountAcked(t))
 }
 
@@ -249,10 +261,12 @@ func TestTLSRotationWithoutRestart(t *testing.T) {
 	c, o, ctx := startTLSCluster(t)
 	cl := o.openTLSClient(c, c.ClientAddrsFlagValue())
 	mustCreateTopic(t, ctx, cl, "t", 1)
+
 	l := startBackgroundProducer(ctx, t, cl, "t")
 	l.waitForMoreAcks(t, 200)
 	next := newTestCA(ctx, t)
 	next.runCertCommand("client", next.dir, "test")
+
 	before := o.readFile("ca.crt")
 	o.replaceFile("ca.crt", before, next.readFile("ca.crt")) // trust both the old and the new CA
 	for id := 1; id <= 3; id++ {
@@ -262,6 +276,7 @@ func TestTLSRotationWithoutRestart(t *testing.T) {
 		o.replaceFile(name+".crt", next.readFile(name+".crt"))
 		o.replaceFile(name+".key", next.readFile(name+".key"))
 	}
+
 	// This CA signs nothing. Its directory will hold a copy of the original CA certificate.
 	old := newTestCA(ctx, t)
 	old.replaceFile("ca.crt", before)
@@ -276,11 +291,13 @@ func TestTLSRotationWithoutRestart(t *testing.T) {
 		append(status, "--tls-ca", next.filePath("ca.crt"))...)
 	next.t = t
 	next.useClientCert("client-test")
+
 	// Restart node 2 to force new TLS handshakes on its incoming and outgoing connections.
 	must(t, killNode(c, 2))
 	must(t, c.Start(2))
 	must(t, c.WaitHealthy(ctx))
 	l.waitForMoreAcks(t, 200) // existing connections keep working
+
 	for _, id := range []int{1, 3} {
 		out := scrapeMetrics(ctx, t, c.HTTPAddr(id))
 		if !strings.Contains(out, `multiraft_tls_reloads_total{address="peer"}`) ||
@@ -289,11 +306,13 @@ func TestTLSRotationWithoutRestart(t *testing.T) {
 				"want at least 1:\n%s", id, c.LogTail(id))
 		}
 	}
+
 	// An invalid certificate file is ignored, and the error is logged only once.
 	o.replaceFile("node-1.crt", []byte("rubbish"))
 	for range 3 {
 		mrctlCombinedOutput(ctx, t, c, "cluster", "status", "--addr", c.ClientAddr(1))
 	}
+
 	// The client and peer listeners use the same certificate file, and each may log the error once.
 	if n := strings.Count(c.LogTail(1), "node-1.crt: the file contains no certificate"); n < 1 || n > 2 {
 		t.Errorf("node 1 logged the invalid certificate file %d times, want 1 or 2:\n%s", n, c.LogTail(1))

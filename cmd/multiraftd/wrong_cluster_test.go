@@ -30,6 +30,7 @@ func startMrctl(
 	r := &mrctlProcess{cmd: c.MrctlCommand(ctx, args...)}
 	r.cmd.Stdin = stdin
 	r.cmd.Stderr = &r.stderr
+
 	out, err := r.cmd.StdoutPipe()
 	must(t, err)
 	r.lines = bufio.NewScanner(out)
@@ -52,10 +53,12 @@ func (r *mrctlProcess) wantFailure(t *testing.T, wantTexts ...string) {
 	for r.lines.Scan() {
 		t.Errorf("%v printed %q, want no more output", r.cmd.Args, r.lines.Text())
 	}
+
 	var exit *exec.ExitError
 	if err := r.cmd.Wait(); !errors.As(err, &exit) || exit.ExitCode() != 1 {
 		t.Errorf("%v exited with %v, want exit code 1\n%s", r.cmd.Args, err, r.stderr.String())
 	}
+
 	for _, w := range wantTexts {
 		if !strings.Contains(r.stderr.String(), w) {
 			t.Errorf("stderr of %v does not contain %q:\n%s", r.cmd.Args, w, r.stderr.String())
@@ -73,6 +76,7 @@ func restartAsDifferentCluster(
 	for id := 1; id <= 3; id++ {
 		must(t, killNode(c, id))
 	}
+
 	for id := 1; id <= 3; id++ {
 		must(t, os.Rename(c.DataDir(id), c.DataDir(id)+saveSuffix))
 		// If there is no saved directory to restore, the nodes start empty and bootstrap a new
@@ -81,6 +85,7 @@ func restartAsDifferentCluster(
 			t.Fatalf("Rename(saved data directory of node %d) = %v, want nil or ErrNotExist", id, err)
 		}
 	}
+
 	must(t, c.StartAll())
 	must(t, c.WaitHealthy(ctx))
 	st, err := openClusterClient(t, c).ClusterStatus(ctx)
@@ -94,6 +99,7 @@ func TestClientsFailWhenClusterIsReplaced(t *testing.T) {
 	c, ctx := startCluster(t)
 	standIn := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, standIn, "users", 1)
+
 	l := startBackgroundProducer(ctx, t, standIn, "users")
 	l.waitForMoreAcks(t, 100)
 	users := l.stopAndCountAcked(t)
@@ -104,6 +110,7 @@ func TestClientsFailWhenClusterIsReplaced(t *testing.T) {
 	must(t, err)
 	defer stdin.Close()
 	defer orders.Close()
+
 	producer := startMrctl(ctx, t, c, stdin, "append", "orders", "--receipt", "--timeout", "2m")
 	follower := startMrctl(ctx, t, c, nil, "read", "orders", "--follow", "--timeout", "2m")
 	for i := range 10 {

@@ -119,6 +119,7 @@ func (c *cleaner) Receive(ctx actor.Context) {
 	default:
 		return
 	}
+
 	if c.currentCompaction != nil && c.currentCompaction.Canceled() {
 		c.currentCompaction = nil
 	}
@@ -144,6 +145,7 @@ func (c *cleaner) tick() {
 	} else if c.currentCompaction == nil || c.rateLimitBytesAvailable < 0 {
 		c.extraCommandsPerProposal = max(c.extraCommandsPerProposal-1, 0)
 	}
+
 	c.rateLimitBytesAvailable = min(c.rateLimitBytesAvailable+perTick, perTick)
 	c.queuedJobs = slices.DeleteFunc(c.queuedJobs, func(j queuedJob) bool { return j.Canceled() })
 	due := len(c.queuedJobs)
@@ -155,6 +157,7 @@ func (c *cleaner) tick() {
 		due = due + 1
 		oldestTick = min(oldestTick, c.currentCompaction.queuedAtTick)
 	}
+
 	c.cfg.Counters.PartitionsDue.Store(int64(due))
 	c.cfg.Counters.DelaySeconds.Store(int64((c.nowTicks - oldestTick) * 60 / c.cfg.TicksPerMinute))
 }
@@ -167,6 +170,7 @@ func (c *cleaner) abandonCompactionIfStalled(ctx actor.Context) {
 	if r == nil || r.ticksWaitingForCommit < 0 {
 		return
 	}
+
 	r.ticksWaitingForCommit++
 	if r.ticksWaitingForCommit > c.cfg.TicksPerMinute && len(c.queuedJobs) > 0 {
 		c.currentCompaction = nil
@@ -204,6 +208,7 @@ func (c *cleaner) takeMostUrgentJob() queuedJob {
 			best = i
 		}
 	}
+
 	j := c.queuedJobs[best]
 	c.queuedJobs = slices.Delete(c.queuedJobs, best, best+1)
 	return j
@@ -236,22 +241,26 @@ func (c *cleaner) runCompactionStep(ctx actor.Context) {
 	if !c.canRunCompactionStep() {
 		return
 	}
+
 	r := c.currentCompaction
 	if r == nil {
 		c.startNextCompaction(ctx)
 		return
 	}
+
 	var step compaction.StepResult
 	err := c.withPartitionView(r.CompactionJob, func(s *compaction.Source) (err error) {
 		step, err = r.pass.Step(s, 1+c.extraCommandsPerProposal)
 		return err
 	})
 	c.cfg.Counters.BytesRead.Add(uint64(step.BytesRead))
+
 	if err != nil {
 		c.currentCompaction = nil
 		c.failJob(ctx, r.queuedJob, err)
 		return
 	}
+
 	if len(step.Commands) == 0 {
 		return
 	}
@@ -275,6 +284,7 @@ func (c *cleaner) proposeCompactionCommands(ctx actor.Context, step *compaction.
 		m.Payloads = append(m.Payloads, command.Payload)
 		c.lastProposalBytes += int64(len(command.Payload))
 	}
+
 	c.rateLimitBytesAvailable = min(c.rateLimitBytesAvailable, c.bytesPerTick()) - c.lastProposalBytes
 
 	c.currentCompaction.stepAwaitingCommit = step
@@ -287,14 +297,17 @@ func (c *cleaner) onCompactionResult(m *actors.CompactionStored) {
 	if r == nil || r.CompactionJob != m.Job {
 		return
 	}
+
 	for _, command := range r.stepAwaitingCommit.Commands[:m.AcceptedCommands] {
 		c.cfg.Counters.BytesWritten.Add(uint64(len(command.Payload)))
 		c.cfg.Counters.RecordsRemoved.Add(uint64(command.RecordsRemoved))
 	}
+
 	r.pass.Advance(m.AcceptedCommands)
 	if m.AcceptedCommands > 0 {
 		r.ticksWaitingForCommit = -1
 	}
+
 	r.stepAwaitingCommit = nil
 	if r.pass.Finished() {
 		c.cfg.Counters.Passes.Add(1)
@@ -313,6 +326,7 @@ func (c *cleaner) failJob(ctx actor.Context, job queuedJob, err error) {
 	if corruption := store.AsCorruptionError(job.Group, err); corruption != nil {
 		ctx.Send(job.Replica, &actors.CorruptionDetected{Err: corruption})
 	}
+
 	c.cfg.Counters.Failures.Add(1)
 	c.cfg.Logger.Warn("cannot compact the partition; retrying in a minute", "group", job.Group, "err", err)
 	elapsedMillis := int64(c.nowTicks-job.queuedAtTick) * 60_000 / int64(c.cfg.TicksPerMinute)
@@ -327,6 +341,7 @@ func (c *cleaner) withPartitionView(job *actors.CompactionJob, f func(*compactio
 	if err != nil {
 		return err
 	}
+
 	s, err := compaction.OpenPartitionReader(v, job.Group)
 	if err == nil {
 		err = f(s)

@@ -21,6 +21,7 @@ func TestCleanerCompactsOnlyWhenDue(t *testing.T) {
 	if got := f.runAllCompactions(); !slices.Equal(got, []raftcore.GroupID{2}) {
 		t.Errorf("compacted the groups %v, want only group 2", got)
 	}
+
 	f.wantJobFinished(due, 0)
 	f.wantJobFinished(tooYoung, nowMillis+2000)
 	f.wantCompactionCounts(1, 0)
@@ -46,6 +47,7 @@ func TestCleanerOrdersJobsByUrgency(t *testing.T) {
 			f.deliver(f.newJob(2, "abc"), f.newJob(3, "a"), f.newJob(4, "abcdefg"))
 			f.runAllCompactions()
 			f.deliver(f.newJob(9, "a")) // keeps the cleaner busy while the other jobs wait
+
 			quarterDirty := f.newJob(2, "a")
 			halfDirty := f.newJob(3, "a")
 			overdue := f.newJob(4, "a")
@@ -67,6 +69,7 @@ func TestCleanerLimitsWriteRate(t *testing.T) {
 	f := newFixture(t, bytesPerSecond)
 	f.advanceSeconds(60)
 	f.deliver(f.newJob(2, "abcdefghij"))
+
 	for seconds := uint64(1); seconds <= 10*commandBytesMax/bytesPerSecond+1; seconds++ {
 		f.applyProposals()
 		if written := f.counters.BytesWritten.Load(); written > seconds*bytesPerSecond+commandBytesMax {
@@ -75,6 +78,7 @@ func TestCleanerLimitsWriteRate(t *testing.T) {
 		}
 		f.advanceSeconds(1)
 	}
+
 	f.wantCompactionCounts(1, 0)
 }
 
@@ -98,11 +102,13 @@ func TestCleanerDropsCanceledJobs(t *testing.T) {
 	waiting := f.newJob(3, "ab")
 	next := f.newJob(4, "ab")
 	f.deliver(running, waiting, next)
+
 	lateResponse := f.applyProposal(f.takeProposal())
 	running.Cancel()
 	waiting.Cancel()
 	f.advanceSeconds(2)
 	f.wantBacklogGauges(1, 2)
+
 	// A late response for the canceled job must not affect the job that is running now.
 	f.deliver(lateResponse)
 	if got := f.runAllCompactions(); !slices.Equal(got, []raftcore.GroupID{4}) {

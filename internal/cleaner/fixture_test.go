@@ -107,6 +107,7 @@ func (f *fixture) appendAndApplyEntry(g raftcore.GroupID, payload []byte) raftco
 	r.log.Append(&b, &raftpb.Message{
 		Entries: []*raftpb.Entry{{Index: new(uint64(at.Index)), Term: new(at.Term), Data: e.AppendTo(nil)}},
 	})
+
 	outcomes := r.stateMachine.Apply(at, &e, &b)
 	state.AppliedIndex = at.Index
 	state.AppliedTerm = at.Term
@@ -122,6 +123,7 @@ func (f *fixture) createPartition(g raftcore.GroupID) {
 	testkit.Must(f.t, f.Commit(&b, true))
 	log, err := store.OpenLog(f.KV, g, 0)
 	testkit.Must(f.t, err)
+
 	v, err := f.View()
 	testkit.Must(f.t, err)
 	machine, err := partition.Open(v, store.StateMachineKeyPrefix(g, 1), partition.Limits{})
@@ -137,6 +139,7 @@ func (f *fixture) newJob(g raftcore.GroupID, keys string) *actors.CompactionJob 
 	if f.replicas[g] == nil {
 		f.createPartition(g)
 	}
+
 	for _, key := range []byte(keys) {
 		batch, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{
 			Key:   []byte{key},
@@ -147,6 +150,7 @@ func (f *fixture) newJob(g raftcore.GroupID, keys string) *actors.CompactionJob 
 			f.t.Fatalf("append to group %d = %v, want Accepted", g, v)
 		}
 	}
+
 	return &actors.CompactionJob{
 		Group:     g,
 		NowMillis: nowMillis,

@@ -54,12 +54,14 @@ func (l *leaderPlanner) balanceLeaders() {
 		len(l.leaderTransfers) > 0 || c.nowTicks-c.termStartTick < c.cfg.MinuteTicks {
 		return
 	}
+
 	leaders := map[raftcore.NodeID]int{}
 	for _, n := range l.clusterMetadata.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
 		if !c.isAlive(id) {
 			continue
 		}
+
 		rep := c.recentNodeReport(id)
 		if rep == nil {
 			return
@@ -72,6 +74,7 @@ func (l *leaderPlanner) balanceLeaders() {
 			leaders[id] = 0
 		}
 	}
+
 	excluded := l.excludeNodesWithoutKafka(leaders)
 	l.raftGroupsByLeaderNode = map[raftcore.NodeID][]raftcore.GroupID{}
 	l.leadersPerNodeMax = math.MaxInt
@@ -87,9 +90,11 @@ func (l *leaderPlanner) balanceLeaders() {
 			}
 		}
 	}
+
 	if automaticMoves > 0 {
 		l.limitTransfersWhileRebalancing(len(leaders))
 	}
+
 	restored := l.restorePinnedLeaders(leaders)
 	for range c.cfg.Plan.Balance - restored {
 		if !l.moveLeaderToNodeWithKafka(excluded, leaders) && !l.rebalanceOneLeader(leaders) {
@@ -110,6 +115,7 @@ func (l *leaderPlanner) limitTransfersWhileRebalancing(eligibleNodes int) {
 	for _, m := range c.rebalancing.plannedMoves {
 		l.replicasBeingMovedAway[raftGroupNodeKey{m.Group, m.From}] = true
 	}
+
 	for _, m := range c.rebalancing.runningMoves { // The order does not matter for a set.
 		l.replicasBeingMovedAway[raftGroupNodeKey{m.Group, m.From}] = true
 	}
@@ -124,9 +130,11 @@ func (l *leaderPlanner) excludeNodesWithoutKafka(leaders map[raftcore.NodeID]int
 			excluded = append(excluded, id)
 		}
 	}
+
 	if len(excluded) == len(leaders) {
 		return nil
 	}
+
 	for _, id := range excluded {
 		delete(leaders, id)
 	}
@@ -262,11 +270,13 @@ func (l *leaderPlanner) collectHealthFindings() {
 			Try: "add a node: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT " +
 				"--http-addr HOST:PORT --join " + quote.Word(l.otherLiveNodeAddr(n)),
 		}
+
 		if l.isDraining(n) {
 			f.Try = fmt.Sprintf("%s. To cancel the drain instead: mrctl node drain %d --cancel", f.Try, n)
 		}
 		l.addHealthFinding(f)
 	}
+
 	for _, g := range slices.Sorted(maps.Keys(l.controller.leaderReports)) {
 		l.reportLaggingFollowers(l.controller.leaderReport(g))
 	}
@@ -296,6 +306,7 @@ func (l *leaderPlanner) reportLaggingFollowers(report *groupLeaderReport) {
 	if report == nil {
 		return
 	}
+
 	l.reportRefusedSnapshots(report)
 
 	id := raftcore.GroupID(report.GetGroupId())
@@ -303,10 +314,12 @@ func (l *leaderPlanner) reportLaggingFollowers(report *groupLeaderReport) {
 		if report.snapshotRefusal(raftcore.ReplicaID(r)) != nil {
 			continue
 		}
+
 		g, _ := l.clusterMetadata.Group(id)
 		if g.Open.Automatic() && slices.Contains(report.GetConfState().GetLearners(), r) {
 			continue
 		}
+
 		n := l.controller.nodeOfReplica(replicaKey{id, raftcore.ReplicaID(r)})
 		if id == raftcore.MetadataGroup {
 			n = raftcore.NodeID(r)
@@ -314,12 +327,14 @@ func (l *leaderPlanner) reportLaggingFollowers(report *groupLeaderReport) {
 		if _, failed := l.controller.failedReplicas[replicaKey{id, raftcore.ReplicaID(r)}]; failed {
 			continue
 		}
+
 		_, member := l.clusterMetadata.Node(n)
 		if !member || !l.controller.isAlive(n) ||
 			l.controller.nowTicks-report.laggingSinceTick[r] <
 				lagWarningElectionTimeouts*l.controller.cfg.ElectionTicks {
 			continue
 		}
+
 		why := "the replica has lagged behind its leader (node %d) for more than %d election timeouts"
 		l.addHealthFinding(actors.Finding{
 			What: fmt.Sprintf("the replica of Raft group %d on node %d lags behind the leader", id, n),

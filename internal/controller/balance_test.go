@@ -26,11 +26,13 @@ func TestLeadersBalancedDuringAutomaticMoves(t *testing.T) {
 			ClientAddr:  "node4:1",
 		}}},
 	})
+
 	r.blockReplicaMoves = true
 	r.tick(600)
 	if r.countLoggedActions("target") < 2 {
 		t.Fatalf("controller actions after adding node 4 = %v, want an automatic replica move", r.controllerActionLog)
 	}
+
 	takeLeadersFromNode3 := func() {
 		for i, id := range groups {
 			r.groups[id].leader = raftcore.NodeID(1 + i%2)
@@ -47,6 +49,7 @@ func TestLeadersBalancedDuringAutomaticMoves(t *testing.T) {
 		t.Errorf("leader transfers during automatic moves = %d, want %d; actions: %v",
 			got, len(groups)/4, r.controllerActionLog)
 	}
+
 	for _, m := range r.healthFindings.Rebalancing.Load().Planned {
 		if m.From == 3 && r.countLoggedActions(fmt.Sprintf("transfer %d ", m.Group)) > 0 {
 			t.Errorf("leadership of group %d, which is planned to leave node 3, was transferred, want no transfer",

@@ -175,11 +175,13 @@ func (c *controller) onTick(ctx actor.Context, w *ClusterTick) {
 		c.nowTicks-c.firstPendingProposalTick > proposalExpiryElectionTimeouts*c.cfg.ElectionTicks {
 		c.pendingProposalCount = 0
 	}
+
 	if c.metadataLeaderTerm == 0 || c.pendingProposalCount > 0 ||
 		c.nowTicks-c.termStartTick < warmupElectionTimeouts*c.cfg.ElectionTicks ||
 		c.nowTicks%max(1, c.cfg.ElectionTicks/plansPerElectionTimeout) != 0 {
 		return
 	}
+
 	p := newPlanningRound(c)
 	p.runPlanners()
 	c.executePlan(ctx, p)
@@ -251,6 +253,7 @@ func (c *controller) onNodeReport(from raftcore.NodeID, rep *raftv1.NodeReport) 
 	} else if previous := c.nodeReports[from]; previous != nil {
 		latest.stallExpiryTick = previous.stallExpiryTick
 	}
+
 	c.nodeReports[from] = latest
 
 	for _, g := range rep.GetLed() {
@@ -259,20 +262,24 @@ func (c *controller) onNodeReport(from raftcore.NodeID, rep *raftv1.NodeReport) 
 		if before != nil && before.GetTerm() > g.GetTerm() {
 			continue
 		}
+
 		report := &groupLeaderReport{
 			receivedTick:     c.nowTicks,
 			leaderNode:       from,
 			LedGroup:         g,
 			laggingSinceTick: before.lagStartTickByReplica(g, c.nowTicks),
 		}
+
 		if before != nil && before.leaderNode == from {
 			report.leaderTransferTarget = before.leaderTransferTarget
 			report.transfersDueToCorruption = before.transfersDueToCorruption
 		} else if before != nil {
 			c.lastLeaderChangeTick[id] = c.nowTicks
 		}
+
 		c.leaderReports[id] = report
 	}
+
 	c.recordFailedReplicas(from, rep)
 	c.recordCorruptReplicas(from, rep)
 	c.publishNodesLowOnSpace(c.nodesLowOnSpace())
@@ -285,6 +292,7 @@ func (n *groupLeaderReport) lagStartTickByReplica(g *raftv1.LedGroup, now int) m
 	if len(g.GetLagging()) == 0 {
 		return nil
 	}
+
 	since := map[uint64]int{}
 	for _, r := range g.GetLagging() {
 		since[r] = now
@@ -294,6 +302,7 @@ func (n *groupLeaderReport) lagStartTickByReplica(g *raftv1.LedGroup, now int) m
 			}
 		}
 	}
+
 	return since
 }
 
@@ -320,6 +329,7 @@ func (c *controller) executePlan(ctx actor.Context, p *planningRound) {
 		if c.pendingProposalCount == 0 {
 			c.firstPendingProposalTick = c.nowTicks
 		}
+
 		c.pendingProposalCount++
 		c.cfg.Counters.ControllerCommands.Add(1)
 		c.cfg.Logger.Info("controller is proposing a metadata command", "command", command.String())
@@ -328,9 +338,11 @@ func (c *controller) executePlan(ctx actor.Context, p *planningRound) {
 			Reply:   &proposalReplyForwarder{ctx.ActorSystem().Root, ctx.Self(), c.metadataLeaderTerm, command},
 		})
 	}
+
 	if p.clusterVersionToFinalize > 0 {
 		ctx.Send(ctx.Parent(), &UpgradeClusterVersionRequest{Version: p.clusterVersionToFinalize})
 	}
+
 	for _, ask := range p.leaderTransfers {
 		c.lastLeaderChangeTick[ask.Group] = c.nowTicks
 		c.cfg.Counters.ControllerTransfers.Add(1)
@@ -344,6 +356,7 @@ func (c *controller) onProposalResult(m *proposalResult) {
 	if m.term != c.metadataLeaderTerm {
 		return
 	}
+
 	c.pendingProposalCount = max(0, c.pendingProposalCount-1)
 	switch err, _ := m.result.Outcome.Value.(error); {
 	case m.result.Err != nil:
@@ -376,6 +389,7 @@ func (c *controller) leaderReport(g raftcore.GroupID) *groupLeaderReport {
 	if report == nil {
 		return nil
 	}
+
 	rep := c.recentNodeReport(report.leaderNode)
 	if rep == nil ||
 		c.nowTicks-report.receivedTick >

@@ -21,16 +21,19 @@ func TestControllerWaitsForLeadershipAndWarmup(t *testing.T) {
 	if len(r.controllerActionLog) != 0 {
 		t.Fatalf("controller actions on a metadata follower = %v, want none", r.controllerActionLog)
 	}
+
 	r.isMetadataLeader = true
 	r.tick(warmupElectionTimeouts*testElectionTicks - 1)
 	if len(r.controllerActionLog) != 0 {
 		t.Fatalf("controller actions during warmup = %v, want none", r.controllerActionLog)
 	}
+
 	r.tick(20)
 	if r.countLoggedActions("target 1 [1 2 3]") != 1 {
 		t.Fatalf("controller actions after warmup = %v, want metadata voters [1 2 3] recorded once",
 			r.controllerActionLog)
 	}
+
 	r.tick(200)
 	r.wantReplicasOn(2, 2, 3, 4)
 	r.isMetadataLeader = false
@@ -50,6 +53,7 @@ func TestDrainMovesLeadersReplicasAndVoters(t *testing.T) {
 	r.tick(40)
 	r.drainNode(1)
 	r.tick(400)
+
 	for _, g := range groups {
 		if on, atRest := r.replicaNodesOf(g); slices.Contains(on, 1) || !atRest || r.groups[g].leader == 1 {
 			t.Errorf(
@@ -57,9 +61,11 @@ func TestDrainMovesLeadersReplicasAndVoters(t *testing.T) {
 					"%v) with leader %d, want it stable and off node 1", g, on, atRest, r.groups[g].leader)
 		}
 	}
+
 	if !slices.Equal(r.metadataVoters, []raftcore.NodeID{2, 3, 4}) {
 		t.Errorf("metadata voters after draining node 1 = %v, want [2 3 4]", r.metadataVoters)
 	}
+
 	first := func(what string) int {
 		return slices.IndexFunc(r.controllerActionLog, func(l string) bool { return strings.HasPrefix(l, what) })
 	}
@@ -71,6 +77,7 @@ func TestDrainMovesLeadersReplicasAndVoters(t *testing.T) {
 				"actions: %v", g, r.controllerActionLog)
 		}
 	}
+
 	if f := r.healthFindings.Load(); len(f) != 0 {
 		t.Errorf("health findings after the drain = %v, want none", f)
 	}
@@ -83,6 +90,7 @@ func TestPlanLimitsConcurrentMoves(t *testing.T) {
 	r.blockReplicaMoves = true
 	r.drainNode(1)
 	r.tick(400)
+
 	open := 0
 	r.metadataStateMachine.State().Groups(func(g metadata.Group) bool {
 		if g.Moving {
@@ -90,6 +98,7 @@ func TestPlanLimitsConcurrentMoves(t *testing.T) {
 		}
 		return true
 	})
+
 	if open != concurrentMovesMax {
 		t.Fatalf("drain started %d concurrent replica moves, want %d", open, concurrentMovesMax)
 	}
@@ -101,15 +110,18 @@ func TestDrainWithoutSpareNodeIsReported(t *testing.T) {
 	r.tick(40)
 	r.drainNode(3)
 	r.tick(100)
+
 	f := r.healthFindings.Load()
 	if len(f) != 1 || !strings.Contains(f[0].What, "2 replicas cannot be moved off node 3") ||
 		!strings.Contains(f[0].Try, "--join node1:1") || !strings.Contains(f[0].Try, "mrctl node drain 3 --cancel") {
 		t.Fatalf("health findings for a drain without a spare node = %+v, want one for 2 replicas on node 3, "+
 			"advising --join or --cancel", f)
 	}
+
 	if !slices.Equal(r.metadataVoters, []raftcore.NodeID{1, 2, 3}) {
 		t.Fatalf("metadata voters after a drain without a spare node = %v, want [1 2 3]", r.metadataVoters)
 	}
+
 	r.drainNode(2)
 	r.tick(100)
 	if !slices.Equal(r.metadataVoters, []raftcore.NodeID{1, 2, 3}) {
@@ -136,12 +148,14 @@ func TestReplaceDeadNodeAfterTimeout(t *testing.T) {
 	r.createTopic("t", 2, 3)
 	r.tick(40)
 	r.ticksSinceLastMessage[2] = 1
+
 	for _, g := range r.groups {
 		if g.leader == 2 {
 			g.leader = g.members[1].Node
 			g.term = g.term + 1
 		}
 	}
+
 	r.tick(75)
 	r.wantReplicasOn(2, 1, 2, 3)
 	r.tick(100)
@@ -152,10 +166,12 @@ func TestReplaceDeadNodeAfterTimeout(t *testing.T) {
 				g, on, atRest)
 		}
 	}
+
 	if slices.Contains(r.metadataVoters, 2) || len(r.metadataVoters) != 3 {
 		t.Errorf("metadata voters after the replacement timeout = %v, want 3 voters without dead node 2",
 			r.metadataVoters)
 	}
+
 	// The cluster metadata must still list the dead node's two old replicas, so that the node
 	// deletes them if it ever returns.
 	if got := len(r.metadataStateMachine.State().Removals(2)); got != 2 {
@@ -184,6 +200,7 @@ func TestMoveRetargetedWhenDestinationDies(t *testing.T) {
 	r.tick(120)
 	r.blockReplicaMoves = false
 	r.tick(40)
+
 	// The destination, node 4, has died. The controller must choose node 1 instead, because node 1
 	// has the lowest load and still has its replica.
 	r.wantReplicasOn(2, 1, 2, 3)
@@ -223,6 +240,7 @@ func TestReplaceSpreadsRacksAndSkipsFullDisk(t *testing.T) {
 	r.wantReplicasOn(2, 1, 2, 3)
 	r.drainNode(3)
 	r.tick(100)
+
 	// The controller must replace node 3 with node 6. Node 4 is in the same rack as node 1, and
 	// node 5's disk is full.
 	r.wantReplicasOn(2, 1, 2, 6)
@@ -233,6 +251,7 @@ func TestMoveCompletesOnlyOnExactMembership(t *testing.T) {
 	r.createTopic("t", 1, 3)
 	r.blockReplicaMoves = true
 	r.tick(40)
+
 	out := r.applyMetadataCommand(&metav1.Command{
 		Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{1, 2, 4}}},
 	})
@@ -245,6 +264,7 @@ func TestMoveCompletesOnlyOnExactMembership(t *testing.T) {
 			t.Fatalf("move was completed %s, want it still in progress", why)
 		}
 	}
+
 	wantOpen("where it was")
 	g.members = target.Voters
 	wantOpen("by a leader that has not received the target")
@@ -265,12 +285,14 @@ func TestMoveIgnoresStaleLeaderReport(t *testing.T) {
 	r.createTopic("t", 1, 3)
 	r.blockReplicaMoves = true
 	r.tick(40)
+
 	out := r.applyMetadataCommand(&metav1.Command{
 		Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{1, 2, 4}}},
 	})
 	target := out.Value.(*metadata.Target)
 	r.groups[2].leader = 2
 	r.groups[2].term = 9
+
 	// Node 3 is a deposed leader that still reports leading the Raft group.
 	r.nodeReportMutators[3] = func(rep *raftv1.NodeReport) {
 		rep.Led = append(rep.Led, &raftv1.LedGroup{
@@ -280,6 +302,7 @@ func TestMoveIgnoresStaleLeaderReport(t *testing.T) {
 			ConfState: &raftv1.ConfState{Voters: []uint64{1, 2, 4}},
 		})
 	}
+
 	r.tick(60)
 	if r.countLoggedActions("settled") != 0 {
 		t.Fatal("a deposed leader's report completed the move, want the report ignored")
@@ -292,23 +315,28 @@ func TestLeaderBalancingAvoidsUnhealthyNodes(t *testing.T) {
 	for _, g := range groups {
 		r.groups[g].leader = 3
 	}
+
 	r.tick(95)
 	if r.countLoggedActions("transfer") != 0 {
 		t.Fatalf("controller actions in its first minute = %v, want no leader transfers", r.controllerActionLog)
 	}
+
 	r.tick(60)
 	count := map[raftcore.NodeID]int{}
 	for _, g := range groups {
 		count[r.groups[g].leader]++
 	}
+
 	if count[1] != 4 || count[2] != 4 || count[3] != 4 {
 		t.Fatalf("leaders per node after balancing = %v, want 4 each; actions: %v", count, r.controllerActionLog)
 	}
+
 	moves := len(r.controllerActionLog)
 	r.tick(300)
 	if len(r.controllerActionLog) != moves {
 		t.Fatalf("controller actions on a balanced cluster = %v, want none", r.controllerActionLog[moves:])
 	}
+
 	// Node 2 is shutting down and has transferred its leaderships. The balancer must not move any
 	// back.
 	r.stoppingNodes = []raftcore.NodeID{2}
@@ -318,16 +346,19 @@ func TestLeaderBalancingAvoidsUnhealthyNodes(t *testing.T) {
 			r.groups[g].term = r.groups[g].term + 1
 		}
 	}
+
 	r.tick(150)
 	if len(r.controllerActionLog) != moves {
 		t.Fatalf("controller actions while node 2 is stopping = %v, want none", r.controllerActionLog[moves:])
 	}
+
 	r.stoppingNodes = nil
 	r.possiblyDownNodes = []raftcore.NodeID{2}
 	r.tick(150)
 	if len(r.controllerActionLog) != moves {
 		t.Fatalf("controller actions while node 2 may be down = %v, want none", r.controllerActionLog[moves:])
 	}
+
 	r.possiblyDownNodes = nil
 	r.nodeReportMutators[2] = func(rep *raftv1.NodeReport) { rep.DiskFull = true }
 	r.tick(150)
@@ -346,15 +377,18 @@ func TestLeaderBalancingRespectsCooldown(t *testing.T) {
 			r.groups[g].term = r.groups[g].term + 1
 		}
 	}
+
 	moveAllLeadersToNode3()
 	r.tick(100)
 	for range 9 {
 		r.tick(10)
 		moveAllLeadersToNode3()
 	}
+
 	if r.countLoggedActions("transfer") == 0 {
 		t.Fatal("balancer made no transfer with all leaders on node 3, want at least one")
 	}
+
 	for _, g := range groups {
 		if n := r.countLoggedActions(fmt.Sprintf("transfer %d ", g)); n > 1 {
 			t.Errorf("leader of Raft group %d moved %d times within a minute, want at most once", g, n)
@@ -367,6 +401,7 @@ func TestLeaderBalancingCountsPendingTransfers(t *testing.T) {
 	for _, g := range r.createTopic("t", 24, 3) {
 		r.groups[g].leader = 1
 	}
+
 	r.delayLeaderTransfers = true
 	for range 100 {
 		before := r.delayedLeaderTransfers
@@ -376,10 +411,12 @@ func TestLeaderBalancingCountsPendingTransfers(t *testing.T) {
 			r.applyLeaderTransfer(m)
 		}
 	}
+
 	count := map[raftcore.NodeID]int{}
 	for _, g := range r.groups {
 		count[g.leader]++
 	}
+
 	if count[1] != 8 || count[2] != 8 || count[3] != 8 || r.countLoggedActions("transfer") != 16 {
 		t.Errorf("leaders per node = %v after %d delayed transfers, want 8 each after 16",
 			count, r.countLoggedActions("transfer"))
@@ -394,12 +431,14 @@ func TestHealthCheckWarnsOfPersistentLag(t *testing.T) {
 	if f := r.healthFindings.Load(); len(f) != 0 {
 		t.Fatalf("health findings after brief replica lag = %v, want none", f)
 	}
+
 	r.tick(55)
 	r.groups[2].laggingReplicas = []uint64{2, 3} // replica 3 lags only briefly
 	r.tick(5)
 	if f := r.healthFindings.Load(); len(f) != 1 || !strings.Contains(f[0].What, "group 2 on node 2 lags behind") {
 		t.Fatalf("health findings after persistent replica lag = %v, want only one, for group 2 on node 2", f)
 	}
+
 	// The lag of a failed replica is not reported, because its failure is reported separately.
 	r.nodeReportMutators[2] = func(rep *raftv1.NodeReport) {
 		rep.Failed = []*raftv1.FailedReplica{{GroupId: 2, ReplicaId: 2, Reason: "planted"}}
@@ -408,6 +447,7 @@ func TestHealthCheckWarnsOfPersistentLag(t *testing.T) {
 	if f := r.healthFindings.Load(); len(f) != 0 {
 		t.Fatalf("health findings for a lagging replica that has failed = %v, want none", f)
 	}
+
 	delete(r.nodeReportMutators, 2)
 	r.ticksSinceLastMessage[2] = 20 // the lag of a dead node is not reported
 	r.tick(10)
@@ -448,6 +488,7 @@ func TestVoterRemovalWaitsForRestartingNode(t *testing.T) {
 			if c.comes {
 				delete(r.ticksSinceLastMessage, 4)
 			}
+
 			r.tick(100)
 			if got := slices.Sorted(slices.Values(r.metadataVoters)); !slices.Equal(got, c.want) {
 				t.Errorf("metadata voters after draining node 2 = %v, want %v; actions: %v",
@@ -494,9 +535,11 @@ func TestMetadataVoterSelection(t *testing.T) {
 			for _, n := range c.dead {
 				r.ticksSinceLastMessage[n] = 100
 			}
+
 			for _, n := range c.draining {
 				r.drainNode(uint64(n))
 			}
+
 			r.isMetadataLeader = true
 			r.blockReplicaMoves = false
 			r.tick(100)
@@ -521,18 +564,22 @@ func TestLeaderBalancingPrefersNodesWithKafka(t *testing.T) {
 			}}},
 		})
 	}
+
 	for i, g := range groups {
 		r.groups[g].leader = raftcore.NodeID(i%3 + 1)
 	}
+
 	r.tick(300)
 	count := map[raftcore.NodeID]int{}
 	for _, g := range groups {
 		count[r.groups[g].leader]++
 	}
+
 	if count[1] != 6 || count[2] != 6 {
 		t.Fatalf("leaders per node after balancing = %v, want 6 each on nodes 1 and 2, which have Kafka listeners; "+
 			"actions: %v", count, r.controllerActionLog)
 	}
+
 	moves := len(r.controllerActionLog)
 	r.tick(300)
 	if len(r.controllerActionLog) != moves {

@@ -20,16 +20,19 @@ func (p *planningRound) planCoordinatorCreation() {
 		p.clusterMetadata.Coordinators() != nil || len(p.metadataCommands) > 0 {
 		return
 	}
+
 	voters, recorded := p.clusterMetadata.Target(raftcore.MetadataGroup)
 	if !recorded || len(p.clusterMetadata.Nodes()) < len(voters.Voters) {
 		return
 	}
+
 	var away []uint64
 	for _, n := range p.clusterMetadata.Nodes() {
 		if !p.acceptsReplicas(n) {
 			away = append(away, n.GetNodeId())
 		}
 	}
+
 	away = metadata.NodesToAvoid(p.clusterMetadata, metadata.CoordinatorReplicasMax, away,
 		p.controller.nodesLowOnSpace())
 	p.metadataCommands = append(p.metadataCommands, &metav1.Command{Command: &metav1.Command_CreateCoordinators{

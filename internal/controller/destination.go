@@ -27,6 +27,7 @@ func (s *sharedPlannerState) pickNodeForReplica(
 	if len(candidates) == 0 {
 		return 0, false
 	}
+
 	slices.SortStableFunc(candidates, func(a, b raftcore.NodeID) int {
 		return cmp.Or(cmp.Compare(inRack(a), inRack(b)), cmp.Compare(s.replicasPerNode[a], s.replicasPerNode[b]))
 	})

@@ -27,11 +27,13 @@ func (c *controller) recordFailedReplicas(from raftcore.NodeID, rep *raftv1.Node
 		if !ok {
 			known.firstReportedTick = c.nowTicks
 		}
+
 		c.failedReplicas[k] = replicaFailure{
 			known.firstReportedTick, c.nowTicks, cmp.Or(f.GetDamage(), known.corruptFile),
 		}
 		named[k] = true
 	}
+
 	round := c.ticksToListAllFailedReplicas(len(rep.GetFailed()), int(rep.GetFailedCount()))
 	for k, f := range c.failedReplicas { // entries are independent: the order does not matter
 		if c.nodeOfReplica(k) == from && !named[k] && c.nowTicks-f.lastReportedTick >= round {

@@ -81,14 +81,17 @@ func newTestCluster(t *testing.T, replaceAfterTicks int, racks ...string) *testC
 		groups:                map[raftcore.GroupID]*testRaftGroup{},
 		nodeReportMutators:    map[raftcore.NodeID]func(*raftv1.NodeReport){},
 	}
+
 	v, err := store.NewMem().View()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r.metadataStateMachine, err = metadata.Open(v, store.StateMachineKeyPrefix(raftcore.MetadataGroup, 1))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i, rack := range racks {
 		r.applyMetadataCommand(&metav1.Command{
 			Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{
@@ -100,6 +103,7 @@ func newTestCluster(t *testing.T, replaceAfterTicks int, racks ...string) *testC
 			}}},
 		})
 	}
+
 	silent := slog.New(slog.NewTextHandler(io.Discard, nil))
 	r.system = actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return silent }))
 	opts := []actor.PropsOption{actor.WithDispatcher(r.dispatcher)}
@@ -108,6 +112,7 @@ func newTestCluster(t *testing.T, replaceAfterTicks int, racks ...string) *testC
 			r.handleProposal(m)
 		}
 	}, opts...))
+
 	stopped := false
 	r.routerPID = r.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		switch m := ctx.Message().(type) {
@@ -128,6 +133,7 @@ func newTestCluster(t *testing.T, replaceAfterTicks int, racks ...string) *testC
 			r.handleTransferRequest(m)
 		}
 	}, opts...))
+
 	r.dispatcher.runQueued()
 	t.Cleanup(func() {
 		r.system.Root.Stop(r.routerPID)
@@ -154,6 +160,7 @@ func (r *testCluster) handleProposal(m *actors.Propose) {
 	if err := proto.Unmarshal(m.Payload, &c); err != nil {
 		r.t.Fatal(err)
 	}
+
 	out := r.applyMetadataCommand(&c)
 	switch c := c.GetCommand().(type) {
 	case *metav1.Command_SetTarget:
@@ -163,6 +170,7 @@ func (r *testCluster) handleProposal(m *actors.Propose) {
 		r.controllerActionLog = append(r.controllerActionLog,
 			fmt.Sprintf("settled %d %v", c.GroupSettled.GetGroupId(), out.Verdict))
 	}
+
 	m.Reply.OnProposalResult(actors.ProposeResult{Outcome: out})
 }
 
@@ -180,6 +188,7 @@ func (r *testCluster) applyLeaderTransfer(m *LeaderTransferRequest) {
 	if r.ignoreLeaderTransfers || g.leader != m.LeaderNode || g.term != m.Term {
 		return
 	}
+
 	for _, member := range g.members {
 		if member.Node != g.leader && r.ticksSinceLastMessage[member.Node] < 15 &&
 			(m.TargetReplica == 0 || m.TargetReplica == member.ID) {
@@ -200,6 +209,7 @@ func (r *testCluster) createTopic(name string, partitions, replicas uint32) []ra
 	if !ok {
 		r.t.Fatalf("CreateTopic(%q) = %v, want a topic", name, out.Value)
 	}
+
 	var ids []raftcore.GroupID
 	for _, p := range topic.GetPartitions() {
 		g := metadata.RaftGroupOfPartition(p)
@@ -217,11 +227,13 @@ func (r *testCluster) tick(n int) {
 		for node := range r.ticksSinceLastMessage {
 			r.ticksSinceLastMessage[node]++
 		}
+
 		r.completeReplicaMoves()
 		st := &actors.Status{Group: 1, Node: 1, Role: raftcore.Follower, Term: r.metadataTerm, Voters: r.metadataVoters}
 		if r.isMetadataLeader {
 			st.Role = raftcore.Leader
 		}
+
 		r.system.Root.Send(r.controllerPID, &ClusterTick{
 			ClusterMetadata:       r.metadataStateMachine.State(),
 			MetadataReplicaStatus: st,
@@ -232,6 +244,7 @@ func (r *testCluster) tick(n int) {
 			PossiblyDownNodes:     r.possiblyDownNodes,
 			MajorityClockTime:     r.clusterTime,
 		})
+
 		for _, node := range r.metadataStateMachine.State().Nodes() {
 			if id := raftcore.NodeID(node.GetNodeId()); r.ticksSinceLastMessage[id] == 0 {
 				r.system.Root.Send(r.controllerPID, &NodeReportReceived{From: id, Report: r.buildNodeReport(id)})
@@ -248,6 +261,7 @@ func (r *testCluster) completeReplicaMoves() {
 	if t, ok := r.metadataStateMachine.State().Target(raftcore.MetadataGroup); ok {
 		r.metadataVoters = t.Nodes()
 	}
+
 	for id, g := range r.groups {
 		if t, ok := r.metadataStateMachine.State().Target(id); ok {
 			g.members = t.Voters
@@ -266,6 +280,7 @@ func (r *testCluster) buildNodeReport(n raftcore.NodeID) *raftv1.NodeReport {
 		if g.leader != n {
 			continue
 		}
+
 		led := &raftv1.LedGroup{
 			GroupId:   uint64(id),
 			Term:      g.term,
@@ -273,14 +288,17 @@ func (r *testCluster) buildNodeReport(n raftcore.NodeID) *raftv1.NodeReport {
 			ConfState: &raftv1.ConfState{},
 			Lagging:   g.laggingReplicas,
 		}
+
 		for _, m := range g.members {
 			led.ConfState.Voters = append(led.ConfState.Voters, uint64(m.ID))
 			if m.Node == n {
 				led.LeaderId = uint64(m.ID)
 			}
 		}
+
 		rep.Led = append(rep.Led, led)
 	}
+
 	rep.LedCount = uint32(len(rep.GetLed()))
 	if change := r.nodeReportMutators[n]; change != nil {
 		change(rep)
@@ -340,9 +358,11 @@ func (r *testCluster) replicaNodesOf(g raftcore.GroupID) (nodes []raftcore.NodeI
 	if !ok {
 		r.t.Fatalf("group %d is missing from the cluster metadata, want it present", g)
 	}
+
 	for _, m := range group.Current {
 		nodes = append(nodes, m.Node)
 	}
+
 	slices.Sort(nodes)
 	return nodes, !group.Moving
 }

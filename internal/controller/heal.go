@@ -34,11 +34,13 @@ func (c *controller) recordCorruptReplicas(from raftcore.NodeID, rep *raftv1.Nod
 		if !ok {
 			known.firstReportedTick = c.nowTicks
 		}
+
 		c.corruptReplicas[k] = replicaCorruption{
 			from, known.firstReportedTick, c.nowTicks, r.GetDamage(), r.GetRepairing(),
 		}
 		named[k] = true
 	}
+
 	round := c.ticksToListAllFailedReplicas(len(rep.GetCorrupt()), int(rep.GetCorruptCount()))
 	for k, r := range c.corruptReplicas { // entries are independent: the order does not matter
 		if r.node == from && !named[k] && c.nowTicks-r.lastReportedTick >= round {
@@ -69,12 +71,14 @@ func (h *corruptReplicaPlanner) replaceCorruptReplica(g metadata.Group, members 
 	if !h.clusterMetadata.Version().Has(raftcore.FeatureReplaceCorruptReplica) || report == nil {
 		return false
 	}
+
 	if _, needed := h.needsReplacement(g.ID, raftcore.ReplicaID(report.GetLeaderId()), report); needed {
 		// The leader itself is corrupt and cannot send a snapshot to a new replica, so move the
 		// leadership first.
 		h.moveLeadershipToHealthyVoter(report, h.healthyVoters(g, members, report))
 		return false
 	}
+
 	for _, m := range members {
 		damage, needed := h.needsReplacement(g.ID, m.ID, report)
 		if !needed && h.needsRoomForSnapshot(m.ID, report) && (isRebuild(g, m) || !h.isRebuilding(m.Node)) {
@@ -83,9 +87,11 @@ func (h *corruptReplicaPlanner) replaceCorruptReplica(g metadata.Group, members 
 				damage.corruptFile = g.Open.Damage
 			}
 		}
+
 		if !needed || !h.canHostReplacement(m.Node, g.ID) {
 			continue
 		}
+
 		// Keep the replica while the Raft group may still need its vote:
 		//
 		//   - The healthy voters alone are not a majority.
@@ -94,15 +100,18 @@ func (h *corruptReplicaPlanner) replaceCorruptReplica(g metadata.Group, members 
 			g.Moving && hasTargetMembership(report, g.Open) {
 			continue
 		}
+
 		h.metadataCommands = append(h.metadataCommands, &metav1.Command{Command: &metav1.Command_ReplaceReplica{
 			ReplaceReplica: &metav1.ReplaceReplica{
 				GroupId:   uint64(g.ID),
 				ReplicaId: uint64(m.ID),
 				Damage:    damage.corruptFile,
 			}}})
+
 		h.controller.space.lastRebuildTick[m.Node] = h.controller.nowTicks
 		return true
 	}
+
 	return false
 }
 

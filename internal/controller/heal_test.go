@@ -19,6 +19,7 @@ func newClusterWithCorruptReplica(t *testing.T, v raftcore.Version) *testCluster
 	if v >= raftcore.Version4 {
 		r.applyMetadataCommand(metadata.NewRaiseVersionCommand(v, "c"))
 	}
+
 	r.groups[2].leader = 1
 	r.groups[2].laggingReplicas = []uint64{3}
 	r.nodeReportMutators[3] = func(rep *raftv1.NodeReport) {
@@ -45,11 +46,13 @@ func TestCorruptReplicaReplacedOnSameNode(t *testing.T) {
 	if !slices.Equal(g.Open.Voters, want) || g.Open.ID != 1 {
 		t.Fatalf("move target for a corrupt replica = %+v, want target ID 1 with voters %v", g.Open, want)
 	}
+
 	r.blockReplicaMoves = false
 	r.groups[2].laggingReplicas = nil
 	r.tick(20)
 	r.wantReplicasOn(2, 1, 2, 3)
 	r.confirmReplicaDeletions()
+
 	// Node 3 keeps reporting the replaced replica as corrupt, which must not cause a second
 	// replacement.
 	r.tick(200)
@@ -70,6 +73,7 @@ func TestCorruptReplicaKeptIfUnsafeToReplace(t *testing.T) {
 		if what == "drained" {
 			r.drainNode(3)
 		}
+
 		r.tick(200)
 		if g := r.mustGetGroup(2); g.Moving || g.Current[2].ID != 3 {
 			t.Errorf("%s: group = %+v, want corrupt replica 3 kept and no move", what, g)
@@ -83,6 +87,7 @@ func TestPartialNodeReportKeepsKnownFailures(t *testing.T) {
 	c.latestClusterTick = &ClusterTick{
 		ClusterMetadata: newClusterWithCorruptReplica(t, raftcore.Version4).metadataStateMachine.State(),
 	}
+
 	report := func(count uint32, replicas ...uint64) {
 		rep := &raftv1.NodeReport{FailedCount: count}
 		for _, r := range replicas {
@@ -90,6 +95,7 @@ func TestPartialNodeReportKeepsKnownFailures(t *testing.T) {
 		}
 		c.recordFailedReplicas(3, rep)
 	}
+
 	report(2, 3)
 	round := reportExpiryElectionTimeouts * testElectionTicks * 3
 	for c.nowTicks = 1; c.nowTicks < round; c.nowTicks++ {
@@ -97,14 +103,17 @@ func TestPartialNodeReportKeepsKnownFailures(t *testing.T) {
 		// 3.
 		report(2, 9)
 	}
+
 	if f := c.failedReplicas[replicaKey{2, 3}]; f.corruptFile != "x" || f.firstReportedTick != 0 {
 		t.Fatalf("failed replicas after partial reports omitting replica 3 = %+v, want its failure kept unchanged",
 			c.failedReplicas)
 	}
+
 	report(2, 9)
 	if c.failedReplicas[replicaKey{2, 3}] != (replicaFailure{}) {
 		t.Errorf("got %+v after a full round of reports, want the failure expired", c.failedReplicas)
 	}
+
 	report(2, 3)
 	report(1, 9)
 	if c.failedReplicas[replicaKey{2, 3}] != (replicaFailure{}) {
@@ -160,6 +169,7 @@ func TestCorruptLeaderTransfersLeadership(t *testing.T) {
 	r.tick(30)
 	r.reportCorruptReplica(1, false)
 	r.tick(30)
+
 	if g := r.mustGetGroup(2); r.groups[2].leader != 2 || g.Open.ID != 1 {
 		t.Errorf(
 			"after the leader reported corruption, leader = node %d and move target = %+v, "+

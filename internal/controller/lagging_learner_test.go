@@ -30,6 +30,7 @@ func TestNoLagWarningForLearnerOfAutomaticMove(t *testing.T) {
 				SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{1, 2, 4}, Reason: reason},
 			},
 		})
+
 		r.groups[2].leader = 1
 		r.groups[2].laggingReplicas = []uint64{4}
 		r.nodeReportMutators[1] = func(rep *raftv1.NodeReport) { rep.Led[0].ConfState.Learners = []uint64{4} }

@@ -16,10 +16,12 @@ func TestLeaderlessPartitionsDoNotBlockMoves(t *testing.T) {
 	groups := r.createTopic("three", 4, 3)
 	r.tick(40)
 	r.ticksSinceLastMessage[4] = 1
+
 	for id, g := range r.groups {
 		if g.leader != 4 {
 			continue
 		}
+
 		if len(g.members) == 1 {
 			delete(r.groups, id)
 		} else {
@@ -27,6 +29,7 @@ func TestLeaderlessPartitionsDoNotBlockMoves(t *testing.T) {
 			g.term = g.term + 1
 		}
 	}
+
 	r.tick(300)
 	for _, id := range groups {
 		g, _ := r.metadataStateMachine.State().Group(id)

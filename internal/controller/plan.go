@@ -83,6 +83,7 @@ func newPlanningRound(c *controller) *planningRound {
 				p.runningMoves = append(p.runningMoves, c.runningRebalanceMove(g))
 			}
 		}
+
 		for _, m := range voters {
 			p.replicasPerNode[m.Node]++
 		}
@@ -105,6 +106,7 @@ func (p *planningRound) runPlanners() {
 		}
 		return len(p.metadataCommands) < p.controller.cfg.Plan.Commands
 	})
+
 	p.planAutomaticMoves()
 	p.balanceLeaders()
 	p.collectHealthFindings()
@@ -149,6 +151,7 @@ func (s *sharedPlannerState) setTargetReplicas(
 	for _, n := range nodes {
 		t.Voters = append(t.Voters, uint64(n))
 	}
+
 	s.metadataCommands = append(s.metadataCommands, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}})
 	return t
 }
@@ -164,6 +167,7 @@ func (p *planningRound) planOngoingReplicaMove(g metadata.Group) {
 			GroupSettled: &metav1.GroupSettled{GroupId: uint64(g.ID), TargetId: g.Open.ID}}})
 		return
 	}
+
 	if p.replaceCorruptReplica(g, g.Open.Voters) || p.cancelStalledAutomaticMove(g) || p.abandonFullDestination(g) {
 		return
 	}
@@ -197,6 +201,7 @@ func (p *planningRound) planNewReplicaMove(g metadata.Group) {
 		p.movesInProgressCount++
 		return
 	}
+
 	unwanted := slices.ContainsFunc(g.Current, func(m metadata.Member) bool {
 		return p.controller.evictionReason(g.ID, m) != ""
 	})
@@ -204,11 +209,13 @@ func (p *planningRound) planNewReplicaMove(g metadata.Group) {
 		p.recordZoneRepairShortage(g)
 		return
 	}
+
 	next, changed := p.replaceEvictedReplicas(g, g.Current)
 	next, resized := p.resizeReplicaSet(g, next)
 	if p.moveLeaderOffDrainingNode(g) || !changed && !resized || p.controller.leaderReport(g.ID) == nil {
 		return
 	}
+
 	p.movesInProgressCount++
 	p.setTargetReplicas(g.ID, next, false)
 }
@@ -222,11 +229,13 @@ func (p *planningRound) moveLeaderOffDrainingNode(g metadata.Group) bool {
 		delete(c.leaderDrainStartTick, g.ID)
 		return false
 	}
+
 	if !slices.ContainsFunc(g.Current, func(m metadata.Member) bool {
 		return m.Node != report.leaderNode && c.isAlive(m.Node)
 	}) {
 		return false
 	}
+
 	first, ok := c.leaderDrainStartTick[g.ID]
 	if !ok {
 		first = c.nowTicks
@@ -275,6 +284,7 @@ func (p *planningRound) replaceEvictedReplicas(
 			racks[p.rackOf(m.Node)]++
 		}
 	}
+
 	impossible := false
 	for _, m := range members {
 		reason := p.controller.evictionReason(g.ID, m)
@@ -282,18 +292,22 @@ func (p *planningRound) replaceEvictedReplicas(
 			next = append(next, m.Node)
 			continue
 		}
+
 		n, waitsForSpace := p.pickNodeForReplica(g, m.Node, taken, racks)
 		if n == 0 {
 			_, member := p.clusterMetadata.Node(m.Node)
 			impossible = impossible || !member
+
 			// No node can take the replica. That is a problem only if the Raft group needs the
 			// replica to reach its replication factor.
 			if len(members) <= g.Copies() && !waitsForSpace {
 				p.recordUnmovableReplica(g, m.Node, reason)
 			}
+
 			next = append(next, m.Node)
 			continue
 		}
+
 		taken[n] = true
 		changed = true
 		racks[p.rackOf(n)]++
@@ -301,6 +315,7 @@ func (p *planningRound) replaceEvictedReplicas(
 		p.replicasPerNode[m.Node]--
 		next = append(next, n)
 	}
+
 	return next, changed && !impossible
 }
 

@@ -59,6 +59,7 @@ func checkPinnedLeadersReturnAfter(t *testing.T, fault func(*testCluster, *raftv
 	if got := r.countLoggedActions("transfer"); got != len(groups) {
 		t.Errorf("leader transfers = %d, want %d", got, len(groups))
 	}
+
 	for _, id := range groups {
 		if got := r.groups[id].leader; got != 3 {
 			t.Errorf("leader of Raft group %d = node %d, want node 3", id, got)

@@ -38,6 +38,7 @@ func (p *topicPurgePlanner) purgeExpiredTopics(oldestFirst []*metav1.DeletedTopi
 	if !now.Agreed {
 		return
 	}
+
 	most := len(p.metadataCommands) + purgesPerPlanMax
 	for _, d := range oldestFirst {
 		id := d.GetTopic().GetTopicId()
@@ -69,16 +70,19 @@ func (p *topicPurgePlanner) purgeToFreeDiskSpace(oldestFirst []*metav1.DeletedTo
 		return p.controller.recentNodeReport(raftcore.NodeID(r.GetNodeId())).GetDiskFull()
 	}
 	var bytes uint64
+
 	for _, d := range oldestFirst {
 		if bytes >= emergencyPurgeBytes {
 			return
 		}
+
 		there := slices.ContainsFunc(d.GetTopic().GetPartitions(), func(g *metav1.Partition) bool {
 			return slices.ContainsFunc(metadata.PlacedReplicas(g), full)
 		})
 		if !there {
 			continue
 		}
+
 		p.proposeTopicPurge(d)
 		bytes += d.GetRecordBytes()
 		p.controller.lastEmergencyPurgeTick = p.controller.nowTicks

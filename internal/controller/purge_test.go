@@ -19,6 +19,7 @@ func (r *testCluster) softDeleteTopic(name string, at int64, bytes uint64) uint6
 	for _, p := range t.GetPartitions() {
 		delete(r.groups, raftcore.GroupID(p.GetGroupId()))
 	}
+
 	r.applyMetadataCommand(&metav1.Command{
 		Command: &metav1.Command_DeleteTopic{
 			DeleteTopic: &metav1.DeleteTopic{TopicId: t.GetTopicId(), Waits: true, TimeMs: at, RecordBytes: bytes},
@@ -40,6 +41,7 @@ func TestPurgeAfterUndeletePeriod(t *testing.T) {
 	for _, name := range []string{"old", "young", "undated"} {
 		r.createTopic(name, 1, 3)
 	}
+
 	r.softDeleteTopic("old", 1000, 0)
 	r.softDeleteTopic("young", 2000, 0)
 	r.softDeleteTopic("undated", 0, 0)
@@ -48,11 +50,13 @@ func TestPurgeAfterUndeletePeriod(t *testing.T) {
 	if got := r.softDeletedTopics(); len(got) != 3 {
 		t.Fatalf("soft-deleted topics without a majority-agreed time = %v, want all 3 kept", got)
 	}
+
 	r.clusterTime = actors.Time{Millis: 1000 + day, Known: true, Agreed: true}
 	r.tick(50)
 	if got := r.softDeletedTopics(); !slices.Equal(got, []string{"young", "undated"}) {
 		t.Fatalf("soft-deleted topics after the oldest expired = %v, want [young undated]", got)
 	}
+
 	// Topic "undated" was deleted without a deletion time. Its undelete period therefore began
 	// later, when a majority of the nodes first agreed on the time.
 	r.clusterTime.Millis = 2*day + 999
@@ -60,6 +64,7 @@ func TestPurgeAfterUndeletePeriod(t *testing.T) {
 	if got := r.softDeletedTopics(); !slices.Equal(got, []string{"undated"}) {
 		t.Fatalf("soft-deleted topics 1 ms before the last expires = %v, want [undated]", got)
 	}
+
 	r.clusterTime.Millis++
 	r.tick(50)
 	if got := r.softDeletedTopics(); len(got) > 0 {
@@ -72,6 +77,7 @@ func TestPurgeOldestWhenDiskIsNearlyFull(t *testing.T) {
 	for i := range 8 {
 		r.createTopic(fmt.Sprint("t", i), 1, 2)
 	}
+
 	full := raftcore.NodeID(3)
 	var there, elsewhere []string
 	for i := range 8 {
@@ -86,19 +92,23 @@ func TestPurgeOldestWhenDiskIsNearlyFull(t *testing.T) {
 		}
 		r.softDeleteTopic(name, int64(i+1), emergencyPurgeBytes)
 	}
+
 	if len(there) < 3 || len(elsewhere) == 0 {
 		t.Fatalf("setup: topics on node 3 = %v and elsewhere = %v, want at least 3 and 1", there, elsewhere)
 	}
+
 	r.tick(50)
 	if got := r.softDeletedTopics(); len(got) != 8 {
 		t.Fatalf("soft-deleted topics with no full disk = %v, want all 8 kept", got)
 	}
+
 	r.nodeReportMutators[full] = func(rep *raftv1.NodeReport) { rep.DiskFull = true }
 	r.tick(50)
 	if got := r.softDeletedTopics(); len(got) != 7 || slices.Contains(got, there[0]) {
 		t.Fatalf("soft-deleted topics after a disk filled = %v, want only %s, the oldest on that disk, purged",
 			got, there[0])
 	}
+
 	r.tick(len(there) * actors.TicksPerMinuteDefault)
 	if got := r.softDeletedTopics(); !slices.Equal(got, elsewhere) {
 		t.Fatalf("soft-deleted topics after the disk stayed full = %v, want %v", got, elsewhere)

@@ -44,6 +44,7 @@ func (r *rebalancePlanner) planAutomaticMoves() {
 	if !r.clusterMetadata.Version().Has(raftcore.FeatureRebalancing) {
 		return
 	}
+
 	c.recordFinishedMoves(r.runningMoves)
 	// Skip rebalancing if this planning round has already proposed a replica move for another
 	// reason, because the moves could overlap.
@@ -57,6 +58,7 @@ func (r *rebalancePlanner) planAutomaticMoves() {
 			r.startPlannedMoves()
 		}
 	}
+
 	r.rebalanceStatus = &rebalance.Status{
 		WaitTicks:      c.ticksUntilRebalanceAllowed(),
 		WaitingFor:     c.brieflyUnreachableNodes(),
@@ -81,13 +83,16 @@ func (r *rebalancePlanner) nodesForRebalancing() (nodes []rebalance.Node) {
 		arriving[m.To] += m.Bytes
 		leaving[m.From] += m.Bytes
 	}
+
 	for _, m := range c.rebalancing.recentlyCompletedMoves {
 		leaving[m.From] += m.Bytes
 	}
+
 	for _, n := range c.rebalancing.nodeStates {
 		if n.down || n.draining {
 			continue
 		}
+
 		node := rebalance.Node{ID: n.id, BytesToBeFreed: leaving[n.id], RefusesReplicas: true}
 		if latest := c.nodeReports[n.id]; latest != nil {
 			rep := latest.report
@@ -96,8 +101,10 @@ func (r *rebalancePlanner) nodesForRebalancing() (nodes []rebalance.Node) {
 			node.UsedBytes = rep.GetDiskBytes() - min(rep.GetDiskBytes(), rep.GetDiskFreeBytes()) + arriving[n.id]
 			node.Space = c.diskFor(0, n.id)
 		}
+
 		nodes = append(nodes, node)
 	}
+
 	return nodes
 }
 
@@ -121,6 +128,7 @@ func (r *rebalancePlanner) isReadyToMove(g metadata.Group) bool {
 	if report == nil || len(report.GetLagging()) > 0 || g.Copies() != len(g.Current) {
 		return false
 	}
+
 	return !slices.ContainsFunc(g.Current, func(m metadata.Member) bool {
 		_, failed := c.failedReplicas[replicaKey{g.ID, m.ID}]
 		_, corrupt := c.corruptReplicas[replicaKey{g.ID, m.ID}]
@@ -135,17 +143,20 @@ func (r *rebalancePlanner) startPlannedMoves() {
 	state := &r.controller.rebalancing
 	var waiting []rebalance.Move
 	visited := map[raftcore.GroupID]bool{}
+
 	for i, m := range state.plannedMoves {
 		if r.movesInProgressCount >= max(1, limits.TargetsOpen-movesReservedForFailedNodes) ||
 			len(r.metadataCommands) >= limits.Commands {
 			waiting = append(waiting, state.plannedMoves[i:]...)
 			break
 		}
+
 		if visited[m.Group] || !r.startMove(m) {
 			waiting = append(waiting, m)
 		}
 		visited[m.Group] = true
 	}
+
 	state.plannedMoves = waiting
 }
 
@@ -157,10 +168,12 @@ func (r *rebalancePlanner) startMove(m rebalance.Move) bool {
 	if !exists || g.Moving || g.Pinned || !r.isReadyToMove(g) {
 		return false
 	}
+
 	nodes := g.DesiredNodes()
 	to, _ := r.clusterMetadata.Node(m.To)
 	at := slices.Index(nodes, m.From)
 	gain := r.racks.RackSpreadGain(nodes, m.From, m.To)
+
 	switch {
 	case at < 0, slices.Contains(nodes, m.To), !r.acceptsReplicas(to), r.hasPendingReplicaDeletion(m.To, g.ID),
 		gain < 0,
@@ -170,6 +183,7 @@ func (r *rebalancePlanner) startMove(m rebalance.Move) bool {
 			r.replicasPerNode[m.From]-r.replicasPerNode[m.To] < 2:
 		return false
 	}
+
 	nodes[at] = m.To
 	r.setTargetReplicas(g.ID, nodes, false).Reason = m.Reason
 	r.movesInProgressCount++
@@ -187,6 +201,7 @@ func (r *rebalancePlanner) cancelStalledAutomaticMove(g metadata.Group) bool {
 	if !g.Open.Automatic() || !c.isMoveStalled(g) {
 		return false
 	}
+
 	var original []raftcore.NodeID
 	for _, m := range g.Current {
 		if c.evictionReason(g.ID, m) != "" {
@@ -194,6 +209,7 @@ func (r *rebalancePlanner) cancelStalledAutomaticMove(g metadata.Group) bool {
 		}
 		original = append(original, m.Node)
 	}
+
 	// Cancel the move by restoring the original replica set. ExpectedTargetId makes the command
 	// fail if an operator has started a different move in the meantime.
 	r.setTargetReplicas(g.ID, original, true).ExpectedTargetId = g.Open.ID
@@ -238,17 +254,20 @@ func (c *controller) recordFinishedMoves(running []rebalance.Move) {
 	for _, m := range running {
 		stillRunning[m.Group] = m
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(state.runningMoves)) {
 		m := state.runningMoves[id]
 		if _, ok := stillRunning[id]; ok {
 			continue
 		}
+
 		if g, _ := c.latestClusterTick.ClusterMetadata.Group(id); slices.Contains(g.DesiredNodes(), m.To) {
 			state.completedMoveCount = state.completedMoveCount + 1
 			state.movedBytes = state.movedBytes + m.Bytes
 			state.recentlyCompletedMoves = append(state.recentlyCompletedMoves, completedMove{m, c.nowTicks})
 		}
 	}
+
 	state.runningMoves = stillRunning
 	state.recentlyCompletedMoves = slices.DeleteFunc(state.recentlyCompletedMoves, func(m completedMove) bool {
 		return c.nowTicks-m.completedTick >= c.cfg.RebalanceAfterTicks

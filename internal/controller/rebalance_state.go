@@ -78,6 +78,7 @@ func (c *controller) trackNodeChanges() {
 			id, n.GetRack(), n.GetStartNumber(), n.GetState() == metav1.NodeState_NODE_STATE_DRAINING, c.isDown(id),
 		})
 	}
+
 	if s := &c.rebalancing; !slices.Equal(nodes, s.nodeStates) {
 		s.nodeStates = nodes
 		s.lastNodeChangeTick = c.nowTicks

@@ -30,6 +30,7 @@ func newRebalancingCluster(t *testing.T, replaceAfterTicks int, racks ...string)
 			LeaderId: 1,
 		})
 	}
+
 	r.tick(3 * testElectionTicks)
 	return r
 }
@@ -42,6 +43,7 @@ func (r *testCluster) joinNodes(racks ...string) {
 			Rack:    rack,
 			Rules:   uint32(raftcore.Version8),
 		}
+
 		out := r.applyMetadataCommand(&metav1.Command{
 			Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: node}},
 		})
@@ -96,6 +98,7 @@ func TestNewNodesGetReplicasAfterRebalanceDelay(t *testing.T) {
 	if s := r.healthFindings.Rebalancing.Load(); len(s.Planned) != 36 || s.WaitTicks == 0 {
 		t.Errorf("rebalancing status during the delay = %+v, want 36 planned moves and nonzero WaitTicks", s)
 	}
+
 	r.tick(300)
 	r.wantReplicaCounts(12, 12, 12, 12, 12, 12)
 	s := r.healthFindings.Rebalancing.Load()
@@ -154,11 +157,13 @@ func TestPausedRebalancingPlansButDoesNotMove(t *testing.T) {
 	r.setRebalancing(false)
 	r.tick(testRebalanceAfterTicks + 50)
 	r.wantReplicaCounts(24, 24, 24, 0, 0, 0)
+
 	refused := r.countLoggedActions(raftcore.Refused.String())
 	if s := r.healthFindings.Rebalancing.Load(); len(s.Planned) != 36 || refused > 0 {
 		t.Errorf("paused rebalancing has status %+v after actions %v, want 36 planned moves and no refused command",
 			s, r.controllerActionLog)
 	}
+
 	r.setRebalancing(true)
 	r.tick(300)
 	r.wantReplicaCounts(12, 12, 12, 12, 12, 12)
@@ -170,9 +175,11 @@ func TestRebalancingSkipsPinnedAndLaggingGroups(t *testing.T) {
 		nodes := r.mustGetGroup(g).Current
 		r.moveReplicas(g, uint64(nodes[2].Node), uint64(nodes[1].Node), uint64(nodes[0].Node))
 	}
+
 	for _, g := range groups[5:10] {
 		r.groups[g].laggingReplicas = []uint64{2}
 	}
+
 	r.tick(testRebalanceAfterTicks + 300)
 	r.wantReplicaCounts(12, 12, 12, 12, 12, 12)
 	for _, g := range groups[:10] {
@@ -185,11 +192,13 @@ func TestRebalancingLimitsMovesAndCancelsStalled(t *testing.T) {
 	r.tick(testRebalanceAfterTicks - 10)
 	r.blockReplicaMoves = true
 	r.tick(50)
+
 	running := r.healthFindings.Rebalancing.Load().Running
 	if len(running) != concurrentMovesMax-movesReservedForFailedNodes {
 		t.Fatalf("running rebalancing moves = %+v, want %d moves",
 			running, concurrentMovesMax-movesReservedForFailedNodes)
 	}
+
 	r.wantReplicaCounts(22, 22, 22, 2, 2, 2)
 	r.ticksSinceLastMessage[6] = nodeDownAfterElectionTimeouts * testElectionTicks
 	r.tick(20)
@@ -211,14 +220,17 @@ func TestRackDiversityIsRestoredAfterOutage(t *testing.T) {
 		}
 		return count
 	}
+
 	r.ticksSinceLastMessage[3], r.ticksSinceLastMessage[6] = 1, 1
 	for _, g := range r.groups { // the order does not matter
 		g.leader = g.members[slices.IndexFunc(g.members, func(m metadata.Member) bool { return m.Node%3 != 0 })].Node
 	}
+
 	r.tick(400)
 	if exposed := countExposed(); exposed != 24 {
 		t.Fatalf("%d partitions depend on one rack during the outage, want 24", exposed)
 	}
+
 	clear(r.ticksSinceLastMessage)
 	r.confirmReplicaDeletions()
 	r.tick(testRebalanceAfterTicks + 300)
@@ -274,6 +286,7 @@ func TestStaleDiskUsageCausesNoExtraReplicaMoves(t *testing.T) {
 			}
 		}
 	}
+
 	r.tick(testRebalanceAfterTicks + 300)
 	if got := r.replicaCounts(); got[1] != 4 || r.countLoggedActions("settled") != 1 {
 		t.Errorf(

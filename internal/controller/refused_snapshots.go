@@ -35,6 +35,7 @@ func (l *leaderPlanner) reportRefusedSnapshots(report *groupLeaderReport) {
 			known = true
 			name = "the metadata Raft group"
 		}
+
 		if !known {
 			continue
 		}

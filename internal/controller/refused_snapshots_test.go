@@ -43,6 +43,7 @@ func TestRefusedSnapshotIsResolvedOrReported(t *testing.T) {
 				}
 			}
 		}
+
 		r.tick(200)
 
 		if g := r.mustGetGroup(2); g.RebuildsInPlace() != (c.advice == "") || g.Open.ID > 1 {

@@ -18,10 +18,12 @@ func TestReplicaDeletionAwaitsNodeConfirmation(t *testing.T) {
 	r.tick(40)
 	r.drainNode(3)
 	r.tick(200)
+
 	orders := r.metadataStateMachine.State().Removals(3)
 	if len(orders) != 3 {
 		t.Fatalf("pending replica removals after draining node 3 = %d, want 3", len(orders))
 	}
+
 	r.nodeReportMutators[3] = func(rep *raftv1.NodeReport) {
 		rep.Deleted = []*raftv1.DeletedReplica{
 			{GroupId: uint64(orders[0].Group), ReplicaId: uint64(orders[0].Replica)},
@@ -29,6 +31,7 @@ func TestReplicaDeletionAwaitsNodeConfirmation(t *testing.T) {
 			{GroupId: uint64(orders[1].Group), ReplicaId: uint64(orders[1].Replica) + 7},
 		}
 	}
+
 	r.tick(30)
 	if left := r.metadataStateMachine.State().Removals(3); !slices.Equal(left, orders[1:]) {
 		t.Fatalf("pending removals after one valid confirmation = %v, want all but the first of %v", left, orders)
@@ -47,6 +50,7 @@ func TestReplicaDeletionBacklogDoesNotBlockMoves(t *testing.T) {
 	for _, g := range old {
 		delete(r.groups, g)
 	}
+
 	for n := range raftcore.NodeID(4) {
 		r.nodeReportMutators[n+1] = func(rep *raftv1.NodeReport) {
 			for _, o := range r.metadataStateMachine.State().Removals(n + 1) {
@@ -57,6 +61,7 @@ func TestReplicaDeletionBacklogDoesNotBlockMoves(t *testing.T) {
 			}
 		}
 	}
+
 	r.drainNode(3)
 	r.tick(50)
 	for _, g := range groups {
@@ -65,9 +70,11 @@ func TestReplicaDeletionBacklogDoesNotBlockMoves(t *testing.T) {
 				g, on, atRest)
 		}
 	}
+
 	if left := len(r.metadataStateMachine.State().Removals(4)); left == 0 {
 		t.Error("setup: node 4 has no pending removals after the drain, want a backlog")
 	}
+
 	r.tick(50)
 	for n := range raftcore.NodeID(4) {
 		if left := r.metadataStateMachine.State().Removals(n + 1); len(left) > 0 {
@@ -86,10 +93,12 @@ func TestControllerPrunesDeletedGroups(t *testing.T) {
 			Logger:          slog.New(slog.DiscardHandler),
 		},
 	}
+
 	c.onTick(nil, &ClusterTick{
 		ClusterMetadata:       metadata.EmptyState(),
 		MetadataReplicaStatus: &actors.Status{Role: raftcore.Leader, Term: 5, Voters: []raftcore.NodeID{1}},
 	})
+
 	// Fill the controller's maps. Node 1 and then node 2 report that they lead Raft groups 1 and 7,
 	// so the controller also records a leader change.
 	for n := range raftcore.NodeID(2) {
@@ -98,10 +107,12 @@ func TestControllerPrunesDeletedGroups(t *testing.T) {
 			Failed: []*raftv1.FailedReplica{{GroupId: 7, ReplicaId: 3, Reason: "planted"}},
 		})
 	}
+
 	if len(c.leaderReports) != 2 || len(c.lastLeaderChangeTick) != 2 || len(c.failedReplicas) != 1 {
 		t.Fatalf("setup: leader reports = %v, leader changes = %v, failed replicas = %v, want 2, 2 and 1 entries",
 			c.leaderReports, c.lastLeaderChangeTick, c.failedReplicas)
 	}
+
 	newPlanningRound(c).runPlanners()
 	// Raft group 7 is not in the cluster metadata, so its state must be gone. Only the state of the
 	// metadata Raft group remains.

@@ -24,15 +24,18 @@ func (c *replicaCountPlanner) resizeReplicaSet(
 	if len(nodes) > want {
 		return c.shrinkReplicaSet(g, nodes, want)
 	}
+
 	taken := map[raftcore.NodeID]bool{}
 	racks := map[string]int{}
 	for _, m := range g.Current {
 		taken[m.Node] = true
 	}
+
 	for _, n := range nodes {
 		taken[n] = true
 		racks[c.rackOf(n)]++
 	}
+
 	next = nodes
 	for len(next) < want {
 		n, _ := c.pickNodeForReplica(g, 0, taken, racks)
@@ -44,6 +47,7 @@ func (c *replicaCountPlanner) resizeReplicaSet(
 		c.replicasPerNode[n]++
 		next = append(next, n)
 	}
+
 	return next, len(next) > len(nodes)
 }
 
@@ -58,6 +62,7 @@ func (c *replicaCountPlanner) shrinkReplicaSet(
 	if report == nil {
 		return nodes, false
 	}
+
 	next = slices.Clone(nodes)
 	for len(next) > want {
 		worst := slices.MaxFunc(next, func(a, b raftcore.NodeID) int {
@@ -68,11 +73,13 @@ func (c *replicaCountPlanner) shrinkReplicaSet(
 		})
 		next = slices.DeleteFunc(next, func(n raftcore.NodeID) bool { return n == worst })
 	}
+
 	if slices.ContainsFunc(next, func(n raftcore.NodeID) bool {
 		return c.removalPriority(g, report, n) > removalPriorityHealthy
 	}) {
 		return nodes, false
 	}
+
 	for _, n := range nodes {
 		if !slices.Contains(next, n) {
 			c.replicasPerNode[n]--
@@ -95,6 +102,7 @@ func (c *replicaCountPlanner) removalPriority(g metadata.Group, report *groupLea
 	if i < 0 || !c.controller.isAlive(n) || c.controller.evictionReason(g.ID, g.Current[i]) != "" {
 		return removalPriorityUnavailable
 	}
+
 	_, failed := c.controller.failedReplicas[replicaKey{g.ID, g.Current[i].ID}]
 	switch {
 	case failed || slices.Contains(report.GetLagging(), uint64(g.Current[i].ID)):
@@ -102,6 +110,7 @@ func (c *replicaCountPlanner) removalPriority(g metadata.Group, report *groupLea
 	case n == report.leaderNode:
 		return removalPriorityLeader
 	}
+
 	return removalPriorityHealthy
 }
 

@@ -13,6 +13,7 @@ func TestReplicaSetFollowsReplicationFactor(t *testing.T) {
 	r.tick(40)
 	r.setReplicationFactor(1, 3)
 	r.tick(400)
+
 	for _, g := range groups {
 		on, atRest := r.replicaNodesOf(g)
 		racks := map[string]int{}
@@ -20,16 +21,19 @@ func TestReplicaSetFollowsReplicationFactor(t *testing.T) {
 			node, _ := r.metadataStateMachine.State().Node(n)
 			racks[node.GetRack()]++
 		}
+
 		if len(on) != 3 || !atRest || len(racks) != 3 {
 			t.Errorf("at replication factor 3, group %d is on %v (stable: %v), want it stable on 3 nodes in 3 racks",
 				g, on, atRest)
 		}
 	}
+
 	r.setReplicationFactor(1, 1)
 	leaders := map[raftcore.GroupID]raftcore.NodeID{}
 	for _, g := range groups {
 		leaders[g] = r.groups[g].leader
 	}
+
 	r.tick(400)
 	for _, g := range groups {
 		if on, atRest := r.replicaNodesOf(g); !slices.Equal(on, []raftcore.NodeID{leaders[g]}) || !atRest {
@@ -38,6 +42,7 @@ func TestReplicaSetFollowsReplicationFactor(t *testing.T) {
 					"%v), want it stable on only its leader, node %d", g, on, atRest, leaders[g])
 		}
 	}
+
 	done := len(r.controllerActionLog)
 	r.tick(200)
 	if len(r.controllerActionLog) != done {

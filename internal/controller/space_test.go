@@ -31,6 +31,7 @@ func newDiskCluster(t *testing.T, partitions uint32, spareRacks ...string) *disk
 		capacity:    map[raftcore.NodeID]uint64{1: 100 * gib, 2: 100 * gib, 3: 100 * gib, 4: 19 * gib, 5: 19 * gib},
 		sizes:       map[raftcore.GroupID]uint64{},
 	}
+
 	d.setRebalancing(false)
 
 	d.partitions = d.createTopic("t", partitions, 3)
@@ -83,6 +84,7 @@ func (d *diskCluster) wantAssigned(n raftcore.NodeID, want int) {
 			got++
 		}
 	}
+
 	if got != want {
 		d.t.Fatalf("node %d is assigned %d partitions, want %d; actions: %v", n, got, want, d.controllerActionLog)
 	}
@@ -95,6 +97,7 @@ func (d *diskCluster) wantFinding(parts ...string) {
 	for _, f := range d.healthFindings.Load() {
 		text += f.What + " " + f.Why + " " + f.Try + "\n"
 	}
+
 	for _, part := range parts {
 		if !strings.Contains(text, part) {
 			d.t.Fatalf("findings = %q, want them to contain %q", text, part)

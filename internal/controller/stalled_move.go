@@ -109,6 +109,7 @@ func (p *planningRound) redirectMove(g metadata.Group, full, source raftcore.Nod
 	for _, m := range g.Current {
 		taken[m.Node] = true
 	}
+
 	for _, n := range withoutNode(next, full) {
 		taken[n] = true
 		racks[p.rackOf(n)]++

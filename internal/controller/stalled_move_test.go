@@ -51,6 +51,7 @@ func (d *diskCluster) wantRebuilding(want ...int) {
 			got = append(got, i)
 		}
 	}
+
 	if !slices.Equal(got, want) {
 		d.t.Fatalf("partitions %v are being rebuilt in place, want %v", got, want)
 	}

@@ -18,6 +18,7 @@ func (p *planningRound) planClusterVersionUpgrade() {
 		p.metadataCommands = append(p.metadataCommands, metadata.NewRaiseVersionCommand(own, p.controller.cfg.Cluster))
 		return
 	}
+
 	known, _ := p.clusterMetadata.KnownByAll()
 	if known > p.clusterMetadata.Version() && p.controller.cfg.RaiseAfter > 0 &&
 		p.timeSinceLastNodeUpgrade() >= p.controller.cfg.RaiseAfter {

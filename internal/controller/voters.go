@@ -26,6 +26,7 @@ func (v *metadataVoterPlanner) planMetadataVoters() {
 		}
 		return
 	}
+
 	current := t.Nodes()
 	next := v.desiredVoters(current)
 	if sameSet(current, next) {
@@ -34,6 +35,7 @@ func (v *metadataVoterPlanner) planMetadataVoters() {
 	if sameSet(current, next) || len(next) < len(current) && len(next) < 3 && v.spareNodeMayBeRestarting(current) {
 		return
 	}
+
 	// Normally, start a voter change only after the previous one has finished. Do not wait if the
 	// previous change chose a voter that is now draining or has been dead for too long.
 	settled := sameSet(current, st.Voters) && !st.Joint
@@ -60,6 +62,7 @@ func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftco
 	if all < 3 {
 		want = min(all, len(current))
 	}
+
 	for len(keep) < want && len(spare) > 0 {
 		best := slices.MinFunc(spare, func(a, b raftcore.NodeID) int {
 			return cmp.Compare(v.countNodesInSameRack(keep, a), v.countNodesInSameRack(keep, b))
@@ -67,15 +70,18 @@ func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftco
 		keep = append(keep, best)
 		spare = withoutNode(spare, best)
 	}
+
 	least := len(current)
 	if slices.ContainsFunc(current, v.isDraining) {
 		least = min(least, 2)
 	}
+
 	for _, n := range current { // keep dead voters for which there is no replacement node
 		if len(keep) < least && !slices.Contains(keep, n) && !v.isDraining(n) {
 			keep = append(keep, n)
 		}
 	}
+
 	// While fewer than three voters would remain, keep a draining or dead voter whose node still
 	// hosts partition replicas that are not being moved.
 	for _, n := range current {
@@ -83,6 +89,7 @@ func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftco
 			keep = append(keep, n)
 		}
 	}
+
 	if len(keep) > 3 {
 		keep = v.removeExcessVoters(keep, largestOddUpTo(len(keep), v.votersMax(current)))
 	}
@@ -129,10 +136,12 @@ func (v *metadataVoterPlanner) spreadVotersOverRacks(current []raftcore.NodeID) 
 	if !exposed || !v.racks.AllNodesHaveRacks() || !v.canMoveVoters(current) {
 		return current
 	}
+
 	for _, from := range slices.Backward(current) {
 		if v.rackOf(from) != rack || from == v.controller.cfg.Node {
 			continue
 		}
+
 		spare := slices.DeleteFunc(v.nodesEligibleAsNewVoters(current), func(to raftcore.NodeID) bool {
 			return v.racks.RackSpreadGain(current, from, to) <= 0 || !v.isMetadataReplicaCaughtUp(to)
 		})
@@ -142,6 +151,7 @@ func (v *metadataVoterPlanner) spreadVotersOverRacks(current []raftcore.NodeID) 
 			}))
 		}
 	}
+
 	return current
 }
 
@@ -200,12 +210,14 @@ func (v *metadataVoterPlanner) removeExcessVoters(voters []raftcore.NodeID, want
 		}
 		return 2
 	}
+
 	for len(voters) > want {
 		voters = withoutNode(voters, slices.MaxFunc(voters, func(a, b raftcore.NodeID) int {
 			return cmp.Or(cmp.Compare(rank(a), rank(b)),
 				cmp.Compare(v.countNodesInSameRack(voters, a), v.countNodesInSameRack(voters, b)), cmp.Compare(a, b))
 		}))
 	}
+
 	slices.Sort(voters)
 	return voters
 }

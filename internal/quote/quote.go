@@ -21,6 +21,7 @@ func Command(format string, values ...any) string {
 	if firstFlag < 0 {
 		firstFlag = len(words)
 	}
+
 	firstArg := slices.Index(words, "%s")
 	needsSeparator := false
 	for i, w := range words {
@@ -32,6 +33,7 @@ func Command(format string, values ...any) string {
 		words[i] = Word(value)
 		values = values[1:]
 	}
+
 	if needsSeparator {
 		words = slices.Concat(words[:firstArg], words[firstFlag:], []string{"--"}, words[firstArg:firstFlag])
 	}
@@ -52,6 +54,7 @@ func Word(s string) string {
 	if body := strings.TrimRight(s, "\n"); body != s {
 		return Word(body) + "$'" + strings.Repeat(`\n`, len(s)-len(body)) + "'"
 	}
+
 	switch {
 	case Printable(s) != s:
 		return `"$(printf '` + escapeForShellPrintf(s) + `')"`
@@ -59,6 +62,7 @@ func Word(s string) string {
 	case s == "" || s[0] == '=' || strings.ContainsFunc(s, needsQuotes):
 		return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 	}
+
 	return s
 }
 

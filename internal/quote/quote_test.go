@@ -31,6 +31,7 @@ func TestQuotedWordRoundTripsThroughShell(t *testing.T) {
 	for _, name := range hardToQuoteNames {
 		words = append(words, Word(name))
 	}
+
 	for _, shell := range []string{"sh", "bash"} {
 		if got := parseInShell(t, shell, strings.Join(words, " ")); !slices.Equal(got, hardToQuoteNames) {
 			t.Errorf("%s parsed the output of Word() as\n%q, want\n%q", shell, got, hardToQuoteNames)
@@ -47,6 +48,7 @@ func TestQuotingKeepsSimilarNamesDistinct(t *testing.T) {
 			t.Errorf("sh parsed Word(%q) as %q, want one word other than \"billing\"", name, got)
 		}
 	}
+
 	for _, name := range []string{"billing\n", "\n", "a\nb\n\n"} {
 		if got := parseInShell(t, "bash", Word(name)); !slices.Equal(got, []string{name}) {
 			t.Errorf("bash parsed Word(%q) as %q, want the original name", name, got)

@@ -29,6 +29,7 @@ func TestShiftCountsRecords(t *testing.T) {
 						left--
 					}
 				}
+
 				for left := records; left < 0; want-- {
 					if isRecord(want - 1) {
 						left++

@@ -116,6 +116,7 @@ func (r *repairer) Receive(ctx actor.Context) {
 		if m.OnProcessed != nil {
 			defer m.OnProcessed()
 		}
+
 		for _, e := range m.Envelopes {
 			if e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_REQUEST {
 				r.sendEntryCopiesToPeer(m.From, e)
@@ -128,6 +129,7 @@ func (r *repairer) Receive(ctx actor.Context) {
 	default:
 		return
 	}
+
 	for len(r.entriesToRequest) > 0 && len(r.inFlightRequests) < repairsInFlightMax {
 		next := r.entriesToRequest[0]
 		r.entriesToRequest = r.entriesToRequest[1:]
@@ -146,6 +148,7 @@ func (r *repairer) enqueueCorruptEntries(m *RepairRequest) {
 		if g != nil && len(r.corruptEntries) >= corruptEntriesMax {
 			return
 		}
+
 		corrupt, err := r.isCorrupt(ref)
 		if !corrupt && (err == nil || ref != m.CorruptEntry) {
 			return
@@ -154,6 +157,7 @@ func (r *repairer) enqueueCorruptEntries(m *RepairRequest) {
 			g = &groupRepairProgress{}
 			r.progressByGroup[ref.Group] = g
 		}
+
 		if g.unrepairedEntryCount == 0 || g.storageKeyVersion != ref.KeyGeneration {
 			g.corruptFile = m.Corruption.File
 			g.storageKeyVersion = ref.KeyGeneration
@@ -161,6 +165,7 @@ func (r *repairer) enqueueCorruptEntries(m *RepairRequest) {
 			r.cfg.Logger.Error("replica is corrupt; repairing its log entries from other nodes",
 				"group", ref.Group, "index", ref.Index, "file", m.Corruption.File, "err", m.Corruption)
 		}
+
 		g.unrepairedEntryCount++
 		r.corruptEntries[ref] = true
 		r.entriesToRequest = append(r.entriesToRequest, ref)
@@ -195,6 +200,7 @@ func (r *repairer) requestEntryFromPeers(ctx actor.Context, ref store.EntryRef) 
 		r.finishEntryRepair(ctx, ref)
 		return
 	}
+
 	sources, allUp := r.cfg.NodesWithRaftLog(ref.Group)
 	if !allUp {
 		r.progressByGroup[ref.Group].stallTimerStartTick = r.nowTicks
@@ -203,6 +209,7 @@ func (r *repairer) requestEntryFromPeers(ctx actor.Context, ref store.EntryRef) 
 		r.retryLater(ref)
 		return
 	}
+
 	r.inFlightRequests = append(r.inFlightRequests, entryRequest{ref, sources, r.nowTicks + r.cfg.ElectionTimeoutTicks})
 	for _, n := range sources {
 		r.cfg.Sender.Send(n, &raftv1.Envelope{
@@ -233,6 +240,7 @@ func (r *repairer) sendEntryCopiesToPeer(to raftcore.NodeID, req *raftv1.Envelop
 			Entries: entries,
 		})
 	}
+
 	g := raftcore.GroupID(req.GetGroupId())
 	// Ignore the error: withStoreView logs it, and the peer retries.
 	_ = r.withStoreView(g, func(v store.View) error {
@@ -259,6 +267,7 @@ func (r *repairer) handleEntryResponse(ctx actor.Context, from raftcore.NodeID, 
 	if i < 0 {
 		return
 	}
+
 	q := r.inFlightRequests[i]
 	if len(resp.GetEntries()) == 0 {
 		r.inFlightRequests[i].peersYetToRespond = slices.DeleteFunc(q.peersYetToRespond, func(n raftcore.NodeID) bool {
@@ -270,6 +279,7 @@ func (r *repairer) handleEntryResponse(ctx actor.Context, from raftcore.NodeID, 
 		}
 		return
 	}
+
 	e := resp.GetEntries()[0]
 	restored, err := store.RestoreEntry(r.cfg.Log, q.EntryRef, &raftpb.Entry{
 		Term: new(e.GetTerm()),
@@ -283,6 +293,7 @@ func (r *repairer) handleEntryResponse(ctx actor.Context, from raftcore.NodeID, 
 	if !restored {
 		return
 	}
+
 	r.cfg.Counters.EntriesRepaired.Add(1)
 	r.progressByGroup[q.Group].repairedEntryCount++
 	r.inFlightRequests = slices.Delete(r.inFlightRequests, i, i+1)
@@ -298,6 +309,7 @@ func (r *repairer) finishEntryRepair(ctx actor.Context, ref store.EntryRef) {
 	if g.unrepairedEntryCount > 0 {
 		return
 	}
+
 	delete(r.progressByGroup, ref.Group)
 	r.cfg.Logger.Info("finished repairing the replica's corrupt log entries",
 		"group", ref.Group, "repaired_entries", g.repairedEntryCount)
@@ -311,11 +323,13 @@ func (r *repairer) tick(ctx actor.Context) {
 		r.retryLater(r.inFlightRequests[0].EntryRef)
 		r.inFlightRequests = r.inFlightRequests[1:]
 	}
+
 	for n := 0; n < retriesPerTickMax && len(r.entriesToRequest) < retriesPerTickMax && len(r.pendingRetries) > 0 &&
 		r.pendingRetries[0].deadlineTick <= r.nowTicks; n++ {
 		r.entriesToRequest = append(r.entriesToRequest, r.pendingRetries[0].EntryRef)
 		r.pendingRetries = r.pendingRetries[1:]
 	}
+
 	if r.nowTicks%r.cfg.ElectionTimeoutTicks == 0 {
 		for _, g := range slices.Sorted(maps.Keys(r.progressByGroup)) {
 			r.sendRepairStatus(ctx, g)

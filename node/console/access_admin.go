@@ -33,10 +33,12 @@ func (a userAndACLPages) serveUsers(_ http.ResponseWriter, r *http.Request, v *v
 	if err != nil {
 		return nil, err
 	}
+
 	rows := make([]userRow, len(resp.GetUsers()))
 	for i, user := range resp.GetUsers() {
 		rows[i] = userRow{user, a.console.cfg.Gate.IsAdmin(access.Caller{User: user.GetName()})}
 	}
+
 	return &pageToRender{
 		templateName: "users",
 		title:        "Users",
@@ -62,11 +64,13 @@ func scramKeysFromForm(r *http.Request) (all []*multiraftv1.PasswordKeys, err er
 	case password == "":
 		return nil, nil
 	}
+
 	for _, m := range []scram.Mechanism{scram.SHA256, scram.SHA512} {
 		k, err := m.New(password)
 		if err != nil {
 			return nil, err
 		}
+
 		all = append(all, &multiraftv1.PasswordKeys{
 			Mechanism:  string(m),
 			Salt:       k.Salt,
@@ -75,6 +79,7 @@ func scramKeysFromForm(r *http.Request) (all []*multiraftv1.PasswordKeys, err er
 			ServerKey:  k.Server,
 		})
 	}
+
 	return all, nil
 }
 
@@ -93,6 +98,7 @@ func (a userAndACLPages) createUser(r *http.Request, v *visitor) (string, error)
 	if err != nil {
 		return "", err
 	}
+
 	_, err = a.console.accessClient.CreateUser(v.ctx, &multiraftv1.CreateUserRequest{
 		Name: strings.TrimSpace(r.FormValue("name")),
 		Keys: keys,
@@ -126,11 +132,13 @@ func (a userAndACLPages) setPassword(r *http.Request, v *visitor) (string, error
 	if keys == nil {
 		return "", usageError("cannot change the password: the new password is empty")
 	}
+
 	name := r.FormValue("name")
 	next := "/users"
 	if name == v.caller.User {
 		next = "/"
 	}
+
 	_, err = a.console.accessClient.AlterUser(v.ctx, &multiraftv1.AlterUserRequest{Name: name, Keys: keys})
 	return pageURL(next, "done", "password-changed"), err
 }
@@ -170,6 +178,7 @@ func (a aclRow) Resource() string {
 	if kind == acl.TransactionalID.String() {
 		kind = "transactional ID"
 	}
+
 	switch {
 	case a.GetKind() == acl.Cluster.String():
 		return "the cluster"
@@ -178,6 +187,7 @@ func (a aclRow) Resource() string {
 	case a.GetName() == acl.AnyName:
 		return "all " + kind + "s"
 	}
+
 	return fmt.Sprintf("%s “%s”", kind, a.GetName())
 }
 
@@ -217,10 +227,12 @@ func (a userAndACLPages) serveACLs(_ http.ResponseWriter, r *http.Request, v *vi
 	if err != nil {
 		return nil, err
 	}
+
 	rows := make([]aclRow, len(resp.GetRules()))
 	for i, rule := range resp.GetRules() {
 		rows[i] = aclRow{rule}
 	}
+
 	return &pageToRender{templateName: "acls", title: "ACLs", templateData: struct {
 		List     pagedList[aclRow]
 		Enforced bool
@@ -242,6 +254,7 @@ func addACLForm(*http.Request, *visitor) (*formPage, error) {
 			}
 		}
 	}
+
 	return &formPage{
 		Title:     "Add ACL",
 		CancelURL: "/acls",
@@ -274,6 +287,7 @@ func (a userAndACLPages) addACL(r *http.Request, v *visitor) (string, error) {
 		return "",
 			usageError(`cannot add the ACL: the field "permission" must be allow or deny, and the field "pattern" must be literal or prefix`)
 	}
+
 	rule := &multiraftv1.AccessRule{
 		Principal:   field("principal"),
 		Deny:        field("permission") == "deny",
@@ -289,6 +303,7 @@ func (a userAndACLPages) addACL(r *http.Request, v *visitor) (string, error) {
 		// space.
 		rule.Name = r.FormValue("resource")
 	}
+
 	// Reject a resource name if the resource type is the cluster. The server would ignore the name,
 	// so the ACL would apply more widely than the user intended.
 	if rule.GetKind() == acl.Cluster.String() &&
@@ -296,6 +311,7 @@ func (a userAndACLPages) addACL(r *http.Request, v *visitor) (string, error) {
 		return "", usageError("cannot add the ACL: the cluster has no resource name; " +
 			"leave the name empty, or select another resource type")
 	}
+
 	resp, err := a.console.accessClient.ChangeRules(v.ctx, &multiraftv1.ChangeRulesRequest{
 		Add: []*multiraftv1.AccessRule{rule},
 	})
@@ -310,10 +326,12 @@ func removeACLForm(r *http.Request, _ *visitor) (*formPage, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	effect := "Clients that depend on this ACL lose the permission."
 	if rule.GetDeny() {
 		effect = "Removing a deny ACL grants the permission to clients that an allow ACL matches."
 	}
+
 	return &formPage{
 		Title:       "Remove ACL",
 		ConfirmName: rule.GetPrincipal(),
@@ -330,6 +348,7 @@ func (a userAndACLPages) removeACL(r *http.Request, v *visitor) (string, error) 
 	if err := checkConfirmation(r, rule.GetPrincipal()); err != nil {
 		return "", err
 	}
+
 	resp, err := a.console.accessClient.ChangeRules(v.ctx, &multiraftv1.ChangeRulesRequest{
 		Remove: []*multiraftv1.AccessRule{rule.AccessRule},
 	})

@@ -92,9 +92,11 @@ func checkUntrustedFormsRejected(r *consoleFixture) {
 		r.assertPageContains(403, "own host", path, formValues(), remote)
 		r.assertPageContains(403, "cross-origin", path, formValues(), "Sec-Fetch-Site: cross-site")
 	}
+
 	for _, path := range []string{"/tail", "/users", "/acls", "/deleted"} {
 		r.assertPageContains(403, "own host", path, nil, remote)
 	}
+
 	r.assertPageContains(403, "7091:ADDRESS:PORT HOST", "/users", nil, "Host: a;b")
 	r.assertPageContains(400, "larger than the limit", "/append", formValues("value", strings.Repeat("x", 1<<20)))
 }
@@ -142,10 +144,12 @@ func checkDeleteAndUndelete(r *consoleFixture) {
 	r.assertPageContains(400, "topic_id", "/delete-topic?name=doomed", confirm)
 	r.assertPageContains(400, "type the name", "/delete-topic"+topic, formValues("confirm", "Doomed"))
 	r.assertPageContains(200, "Undelete", "/delete-topic"+topic, confirm)
+
 	recreated := r.createTopic("doomed")
 	for _, path := range []string{"/delete-topic", "/add-partitions", "/edit-setting", "/append", "/lead"} {
 		r.assertPageContains(400, "re-created", path+topic, confirm)
 	}
+
 	r.assertPageContains(400, "re-created", "/tail"+topic, nil)
 	r.assertPageContains(409, "already exists", "/undelete-topic"+topic, formValues())
 	r.assertPageContains(200, "kept", "/undelete-topic"+topic, formValues("new_name", "saved"))
@@ -162,11 +166,13 @@ func checkConsumerGroup(r *consoleFixture) {
 	const group = "team\na;b"
 	must(r, r.client.CommitOffsets(r.ctx, group, &multiraftv1.OffsetToCommit{TopicId: id, Partition: 1}))
 	r.awaitPageContains("/groups", "7 records")
+
 	name := url.QueryEscape(group)
 	page := r.assertPageContains(200, "partition 1 of", "/reset?topic=consumed&to=latest&partition=1&group="+name, nil)
 	if got := findAll(`name="to" value="(.*?)"`, page); !slices.Equal(got, []string{"1:7"}) {
 		r.Errorf("the preview resets %v, want only 1:7", got)
 	}
+
 	r.assertPageContains(400, "type the name", "/delete-group?name="+name, formValues("confirm", "team"))
 	r.assertPageContains(200, "was deleted", "/delete-group?name="+name, formValues("confirm", "team a;b"))
 	r.assertPageContains(404, "", "/group?name="+name, nil)
@@ -178,17 +184,20 @@ func checkUsersAndACLs(r *consoleFixture) {
 	if strings.Contains(page, "s3cret") {
 		r.Error("the page repeats the password")
 	}
+
 	r.assertPageContains(200, ">eve<", "/create-user",
 		formValues("name", "eve ", "password", "a", "password_again", "a"))
 	r.assertPageContains(400, "is empty", "/set-password?name=eve", formValues())
 	r.assertPageContains(200, "was changed",
 		"/set-password?name=eve", formValues("password", "b", "password_again", "b"))
+
 	rule := formValues("principal", "User:eve", "permission", "Deny", "operation", "read", "kind", "topic", "resource",
 		"a", "pattern", "prefix")
 	r.assertPageContains(400, "allow or deny", "/add-acl", rule)
 	r.assertPageContains(400, "no resource name", "/add-acl", formValues("principal", "User:eve", "permission", "allow",
 		"operation", "all", "kind", "cluster", "resource", "a", "pattern", "literal"))
 	rule.Set("permission", "deny")
+
 	remove := findAll(`href="(/remove-acl.*?)"`, r.assertPageContains(200, "was added", "/add-acl", rule))[0]
 	r.assertPageContains(200, "exists already", "/add-acl", rule)
 	rule.Set("permission", "allow")
@@ -196,11 +205,13 @@ func checkUsersAndACLs(r *consoleFixture) {
 	r.assertPageContains(400, "type the name", remove, formValues())
 	r.assertPageContains(200, "was removed", remove, formValues("confirm", "User:eve"))
 	r.assertPageContains(400, "does not exist", remove, formValues("confirm", "User:eve"))
+
 	left, err := r.client.ListRules(r.ctx, "")
 	must(r, err)
 	if len(left) != 1 || left[0].GetDeny() || !left[0].GetPrefixed() {
 		r.Errorf("got ACLs %v, want only the allow ACL", left)
 	}
+
 	r.assertPageContains(400, "type the name", "/delete-user?name=eve", formValues("confirm", "ev"))
 	r.assertPageContains(200, "no users yet", "/delete-user?name=eve", formValues("confirm", "eve"))
 }
@@ -212,6 +223,7 @@ func checkAppend(r *consoleFixture) {
 	for partitioner.Of([]byte(key), 3) != 2 {
 		key += "a"
 	}
+
 	r.assertPageContains(200, "in partition 2",
 		"/append", formValues("name", "keyed", "partition", "", "key", key, "value", "one\r\ntwo"))
 	r.assertPageContains(200, "one\ntwo", "/record?topic=keyed&partition=2&offset=0", nil)
@@ -236,6 +248,7 @@ func checkPaging(r *consoleFixture) {
 		_, err := r.client.AppendOnce(r.ctx, "paged", p, records...)
 		must(r, err)
 	}
+
 	r.awaitPageContains("/topic?name=paged", "<dd>60</dd>")
 	walk := func(path, rel string) (ids []string) {
 		for next := []string{path}; len(next) > 0; {
@@ -248,9 +261,11 @@ func checkPaging(r *consoleFixture) {
 		}
 		return ids
 	}
+
 	if got := walk("/topic?name=paged&from=1h", "next"); !slices.Equal(got, want) {
 		r.Errorf("records listed oldest first = %v, want %v", got, want)
 	}
+
 	slices.Reverse(want)
 	if got := walk("/topic?name=paged", "prev"); !slices.Equal(got, want) {
 		r.Errorf("records listed newest first = %v, want %v", got, want)
@@ -271,12 +286,14 @@ func checkCompactedTopic(r *consoleFixture) {
 	for _, key := range "abbaca" {
 		records = append(records, client.Record{Key: []byte{byte(key)}, Value: []byte("v")})
 	}
+
 	_, err := r.client.AppendOnce(r.ctx, "keys", 0, records...)
 	must(r, err)
 	r.assertPageContains(200, "<b>1</b>",
 		fmt.Sprint("/edit-setting?name=keys&setting=max.compaction.lag.ms&topic_id=",
 			r.describeTopic("keys").GetTopicId()), formValues("value", "1"))
 	r.awaitPageContains("/topic?name=keys", "at most 6", "3 records, newest first")
+
 	got := findAll(recordIDPattern, r.assertPageContains(200, "", "/topic?name=keys&partition=0&from=1", nil))
 	want := []string{"0-2", "0-4", "0-5"}
 	if !slices.Equal(got, want) {
@@ -293,11 +310,13 @@ func checkLiveTail(r *consoleFixture) {
 		next = findAll(`data-next="(.*?)"`, page)[0]
 		return page
 	}
+
 	r.awaitPageContains(next, "first")
 	poll()
 	if ids := findAll(recordIDPattern, poll()); len(ids) != 0 {
 		r.Errorf("a poll repeated the records %v, want none", ids)
 	}
+
 	_, _, err := r.client.AddPartitions(r.ctx, "tailed", 2)
 	must(r, err)
 	_, err = r.client.AppendOnce(r.ctx, "tailed", 1, make([]client.Record, 101)...)

@@ -42,6 +42,7 @@ func (c *Console) authenticate(r *http.Request) (*visitor, error) {
 	who, err := c.cfg.Who(r)
 	v := &visitor{caller: who, authorizer: c.cfg.Gate}
 	v.ctx = access.ContextWithCaller(r.Context(), who)
+
 	// While authorization is disabled, ignore authentication errors: the browser may send a
 	// password for a user that has not been created yet.
 	if !c.cfg.Gate.On() {
@@ -51,6 +52,7 @@ func (c *Console) authenticate(r *http.Request) (*visitor, error) {
 	if err == nil && who.User == "" && who.Node == 0 {
 		err = errLoginRequired
 	}
+
 	v.canListAllResources = err == nil && c.cfg.Services.MayOverview(v.ctx) == nil
 	v.hasDataAndAdminAccess = true
 	return v, err

@@ -35,23 +35,28 @@ func (t topicReader) refreshRemoteOffsets(ctx context.Context, partitions []part
 		Linearizable: true,
 	}
 	remote := map[uint32]*partitionStatus{}
+
 	for i := range partitions {
 		if p := &partitions[i]; !p.hasLocalReplica && p.InSyncCount > len(p.Replicas)/2 {
 			req.Partitions = append(req.Partitions, p.PartitionNumber)
 			remote[p.PartitionNumber] = p
 		}
 	}
+
 	if len(remote) == 0 {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, remoteOffsetQueryTimeout)
 	defer cancel()
+
 	resp, err := t.console.logClient.Describe(ctx, req)
 	if err != nil {
 		// Keep the cached offsets. If the partition is unavailable, the following read reports the
 		// error.
 		return
 	}
+
 	for _, info := range resp.GetPartitions() {
 		if p := remote[info.GetPartition()]; p != nil {
 			p.Start = info.GetLogStart()
@@ -86,15 +91,18 @@ func (t topicReader) newRecordSource(p *partitionStatus, low, high int64, backwa
 		boundaryOffset:    low,
 		recordsPerReadMax: int(max(1, pageBytesMax/averageBytes)),
 	}
+
 	if backward {
 		s.boundaryOffset = high
 	}
 	if !p.HasStatus {
 		s.err = errNoReplicaStatus
 	}
+
 	s.read = func(ctx context.Context, from, to int64, limit int) (records []displayRecord, err error) {
 		ctx, cancel := context.WithTimeout(ctx, readTimeout)
 		defer cancel()
+
 		req := p.newReadRequest(t.topic, offsetSpec{atOffset, from})
 		req.ToOffset = &to
 		req.MaxBytes = uint32(min(2*int64(limit)*averageBytes, readResponseBytesMax))
@@ -102,12 +110,14 @@ func (t topicReader) newRecordSource(p *partitionStatus, low, high int64, backwa
 			records = append(records, formatRecord(p.PartitionNumber, r))
 			return len(records) < limit
 		})
+
 		if req.GetToOffset() < to {
 			// The server reported a lower end offset than was requested, so lower p.End to match.
 			// If the partition is on another node, p.End is a cached value. It may include records
 			// of open transactions, which cannot be read yet.
 			p.End = min(p.End, req.GetToOffset())
 		}
+
 		return records, err
 	}
 	return s
@@ -124,6 +134,7 @@ func (t topicReader) resolveCursor(
 	if at.kind == atNewest {
 		at.kind = atEnd
 	}
+
 	forEachConcurrently(len(partitions), func(i int) {
 		ctx, cancel := context.WithTimeout(ctx, readTimeout)
 		defer cancel()
@@ -148,6 +159,7 @@ func (t topicReader) readRecordPage(
 ) (err error) {
 	ctx, cancel := context.WithTimeout(r.Context(), pageReadTimeout)
 	defer cancel()
+
 	newestFirst := at.kind == atNewest
 	link := cmp.Or(r.FormValue("before"), r.FormValue("after"))
 	backward := newestFirst
@@ -162,6 +174,7 @@ func (t topicReader) readRecordPage(
 		backward = r.FormValue("before") != ""
 		at = offsetSpec{}
 	}
+
 	sources := make([]*recordSource, len(partitions))
 	for i := range partitions {
 		if p := &partitions[i]; backward {
@@ -171,10 +184,12 @@ func (t topicReader) readRecordPage(
 		}
 		sources[i].err = cmp.Or(sources[i].err, errs[i])
 	}
+
 	f.Records = mergeRecords(ctx, sources, recordsPerPageMax)
 	if backward != newestFirst {
 		slices.Reverse(f.Records)
 	}
+
 	t.linkAdjacentPages(partitions, begin, sources, f)
 	f.Caption = pluralize(len(f.Records), "record") + at.String()
 	switch {
@@ -185,6 +200,7 @@ func (t topicReader) readRecordPage(
 	default:
 		f.Caption += ", oldest first"
 	}
+
 	return nil
 }
 
@@ -204,6 +220,7 @@ func (t topicReader) linkAdjacentPages(
 		if s.err != nil {
 			f.addReadProblem(p.PartitionNumber, s.err)
 		}
+
 		older[i] = min(begin[i], s.boundaryOffset)
 		newer[i] = max(begin[i], s.boundaryOffset)
 		if s.backward {
@@ -214,6 +231,7 @@ func (t topicReader) linkAdjacentPages(
 			hasNewer = hasNewer || s.hasMore()
 		}
 	}
+
 	if hasOlder {
 		f.OlderURL = t.pageURL("/topic", f, "before", older) + "#records"
 	}
@@ -248,26 +266,31 @@ func (c *Console) serveTail(_ http.ResponseWriter, r *http.Request, v *visitor) 
 	if err != nil {
 		return nil, err
 	}
+
 	// Check the Read permission explicitly. If the topic has no new records, no Read call is made,
 	// so nothing else would deny access.
 	if err := c.cfg.Gate.May(v.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: t.GetName()}); err != nil {
 		return nil, err
 	}
+
 	awaitRefreshes(r.Context(), c.statsCache.refreshIfStale(c))
 	p := tailPage{recordQueryResults: &recordQueryResults{Topic: t.GetName(), Partition: r.FormValue("partition")}}
 	partitions, err := selectPartitions(c.partitionStatuses(t), p.Partition)
 	if err != nil {
 		return nil, err
 	}
+
 	after, err := parseOffsetCursor(cmp.Or(r.FormValue("after"), "0"), len(partitions))
 	if err != nil {
 		return nil, err
 	}
+
 	done, err := c.acquireReadSlot(v.ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
+
 	topicReader{c, t}.fillLiveTailPage(v.ctx, partitions, after, r.FormValue("after") != "", &p)
 	return &pageToRender{templateName: "tail", title: "Live tail of " + t.GetName(), templateData: p}, nil
 }
@@ -280,19 +303,23 @@ func (t topicReader) fillLiveTailPage(
 ) {
 	ctx, cancel := context.WithTimeout(ctx, pageReadTimeout)
 	defer cancel()
+
 	partitions = t.clampToLastStableOffset(ctx, partitions)
 	sources := make([]*recordSource, len(partitions))
 	for i := range partitions {
 		sources[i] = t.newRecordSource(&partitions[i], after[i], partitions[i].End, true)
 	}
+
 	limit := recordsPerPageMax
 	if isPoll {
 		limit = recordsPerTailPollMax
 	}
+
 	page.Records = mergeRecords(ctx, sources, limit)
 	// next is the cursor for the next poll. A partition that could not be read keeps its old
 	// offset, so the next poll retries it.
 	next := slices.Clone(after)
+
 	for i, s := range sources {
 		if s.err != nil {
 			page.addReadProblem(partitions[i].PartitionNumber, s.err)
@@ -303,5 +330,6 @@ func (t topicReader) fillLiveTailPage(
 			page.SkippedURL = t.pageURL("/topic", page.recordQueryResults, "after", after) + "#records"
 		}
 	}
+
 	page.NextURL = t.pageURL("/tail", page.recordQueryResults, "after", next)
 }

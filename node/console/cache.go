@@ -70,6 +70,7 @@ func (k *resultCache[T]) fetchAndStore(ctx context.Context) {
 	v, err := k.fetch(ctx)
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	k.lastFetchAt = time.Now()
 	k.fetchDuration = k.lastFetchAt.Sub(began)
 	k.result.Err = err
@@ -77,6 +78,7 @@ func (k *resultCache[T]) fetchAndStore(ctx context.Context) {
 		k.result.Value = v
 		k.result.FetchedAt = k.lastFetchAt
 	}
+
 	close(k.fetchDone)
 	k.fetchDone = nil
 }
@@ -118,8 +120,10 @@ type pendingRefresh struct {
 func awaitRefreshes(ctx context.Context, all ...pendingRefresh) {
 	first, cancel := context.WithTimeout(ctx, waitForFirstResultTimeout)
 	defer cancel()
+
 	newer, cancel := context.WithTimeout(ctx, waitForRefreshTimeout)
 	defer cancel()
+
 	for _, a := range all {
 		enough := first
 		if a.hasCachedResult {
@@ -128,6 +132,7 @@ func awaitRefreshes(ctx context.Context, all ...pendingRefresh) {
 		if a.done == nil {
 			continue
 		}
+
 		select {
 		case <-a.done:
 		case <-enough.Done():

@@ -31,6 +31,7 @@ func newRateChart(values []float64) rateChart {
 	if len(values) < 2 {
 		return rateChart{}
 	}
+
 	c := rateChart{
 		CurrentRate: values[len(values)-1],
 		TimeSpan:    formatDuration(time.Duration(len(values)) * sampleInterval),
@@ -38,15 +39,18 @@ func newRateChart(values []float64) rateChart {
 	for _, v := range values {
 		c.PeakRate = max(c.PeakRate, v)
 	}
+
 	if c.PeakRate == 0 {
 		return rateChart{}
 	}
+
 	var points []string
 	for i, v := range values {
 		x := float64(i) * chartWidth / float64(len(values)-1)
 		y := chartHeight - 2 - (chartHeight-6)*v/max(c.PeakRate, 1)
 		points = append(points, fmt.Sprintf("%.1f,%.1f", x, y))
 	}
+
 	c.LinePoints = strings.Join(points, " ")
 	c.AreaPoints = fmt.Sprintf("0,%d %s %d,%d", chartHeight, c.LinePoints, chartWidth, chartHeight)
 	return c

@@ -64,6 +64,7 @@ func New(cfg Config) *Console {
 		accessClient:        multiraftv1.NewAccessServiceClient(conn),
 		recordReadSemaphore: make(chan struct{}, concurrentReadsMax),
 	}
+
 	c.ctx, c.stop = context.WithCancel(access.ContextWithoutCaller(context.Background()))
 	c.healthCache.fetch, c.statsCache.fetch, c.consumerLagCache.fetch =
 		c.fetchHealth, c.fetchClusterStats, c.fetchConsumerLags
@@ -100,6 +101,7 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) { c.handler.
 func (c *Console) housekeepingLoop() {
 	t := time.NewTicker(sampleInterval)
 	defer t.Stop()
+
 	for {
 		c.updateActivityHistory(time.Now())
 		select {
@@ -107,6 +109,7 @@ func (c *Console) housekeepingLoop() {
 			return
 		case <-t.C:
 		}
+
 		c.healthCache.expireIfUnused()
 		c.statsCache.expireIfUnused()
 		c.consumerLagCache.expireIfUnused()

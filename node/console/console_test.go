@@ -58,11 +58,13 @@ func (r *consoleFixture) requestPage(path string, form url.Values, headers ...st
 		method = http.MethodPost
 		body = strings.NewReader(form.Encode())
 	}
+
 	req, err := http.NewRequestWithContext(r.ctx, method, "http://"+r.node.HTTPAddr()+path, body)
 	must(r, err)
 	if form != nil {
 		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	}
+
 	for _, h := range headers {
 		name, value, _ := strings.Cut(h, ": ")
 		req.Header.Set(name, value)
@@ -70,12 +72,15 @@ func (r *consoleFixture) requestPage(path string, form url.Values, headers ...st
 			req.Host = value
 		}
 	}
+
 	if name, password, ok := strings.Cut(r.userAndPassword, ":"); ok {
 		req.SetBasicAuth(name, password)
 	}
+
 	resp, err := r.httpClient.Do(req)
 	must(r, err)
 	defer resp.Body.Close()
+
 	data, err := io.ReadAll(resp.Body)
 	must(r, err)
 	return resp.StatusCode, string(data)
@@ -129,6 +134,7 @@ func TestRemoteDataAccessDeniedWithoutAuth(t *testing.T) {
 		for _, r := range []*consoleFixture{here, open} {
 			r.createTopic("orders", "secret")
 		}
+
 		for _, tc := range []struct {
 			r       *consoleFixture
 			headers []string
@@ -166,6 +172,7 @@ func TestPagesEnforceACLs(t *testing.T) {
 			c.User = "root"
 			c.Password = "secret"
 		})
+
 		r.createTopic("orders", "one")
 		r.createTopic("salaries", "two")
 		must(t, r.client.CreateUser(r.ctx, "ada", "pw"))
@@ -175,15 +182,18 @@ func TestPagesEnforceACLs(t *testing.T) {
 		if code, page := r.requestPage("/", nil); code != 401 || strings.Contains(page, "orders") {
 			t.Errorf("unauthenticated request: got status %d, want 401 without topic names: %s", code, page)
 		}
+
 		r.userAndPassword = "ada:wrong"
 		if statusCodeOnly(r.requestPage("/", nil)) != 401 {
 			t.Error("GET / with a wrong password did not return status 401")
 		}
+
 		r.userAndPassword = "ada:pw"
 		r.awaitPageContains("/", ">orders</a>", "Limited view.")
 		if _, page := r.requestPage("/", nil); strings.Contains(page, "salaries") {
 			t.Error("GET / lists a topic that the user may not describe, want it hidden")
 		}
+
 		// Map order does not matter.
 		for path, want := range map[string]int{
 			"/topic?name=orders":                         200,
@@ -196,10 +206,12 @@ func TestPagesEnforceACLs(t *testing.T) {
 				t.Errorf("GET %s by a user who may only read orders = status %d, want %d: %s", path, code, want, page)
 			}
 		}
+
 		create := url.Values{"name": {"mine"}, "partitions": {"1"}, "replicas": {"1"}}
 		if code, _ := r.requestPage("/create", create); code != 403 {
 			t.Errorf("POST /create without permission = status %d, want 403", code)
 		}
+
 		r.userAndPassword = "root:secret"
 		code, page := r.requestPage("/create", url.Values{
 			"name":       {"no <i>such"},
@@ -212,6 +224,7 @@ func TestPagesEnforceACLs(t *testing.T) {
 				"POST /create with an invalid name = status %d, want 400 with the form open and its input kept: %s",
 				code, page)
 		}
+
 		if statusCodeOnly(r.requestPage("/create", create)) != 200 {
 			t.Error("POST /create by an administrator did not return status 200")
 		}
@@ -228,6 +241,7 @@ func TestResetOffsetsPreviewAndCommit(t *testing.T) {
 		r := newFixture(t, func(*node.Config) {})
 		id := r.createTopic("orders", "a", "b", "c", "d")
 		must(t, r.client.CommitOffsets(r.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: id, Offset: 3}))
+
 		// Map order does not matter.
 		for to, want := range map[string]string{
 			"start":                "0:0",
@@ -247,6 +261,7 @@ func TestResetOffsetsPreviewAndCommit(t *testing.T) {
 				t.Errorf("GET /reset?to=%s = status %d, want 200 with the target %s:\n%s", to, code, want, page)
 			}
 		}
+
 		code, page := r.requestPage("/reset", url.Values{
 			"group":    {"billing"},
 			"topic_id": {fmt.Sprint(id)},
@@ -255,6 +270,7 @@ func TestResetOffsetsPreviewAndCommit(t *testing.T) {
 		if code != 200 || !strings.Contains(page, "The consumer group will resume from the new offsets.") {
 			t.Errorf("POST /reset = status %d, want 200 with a confirmation: %s", code, page)
 		}
+
 		g, err := r.client.DescribeConsumerGroup(r.ctx, "billing")
 		must(t, err)
 		if at := g.GetPositions()[0].GetCommitted(); at != 1 {
@@ -272,15 +288,18 @@ func TestSearchResumesFromCursor(t *testing.T) {
 		for i := range 40 {
 			values = append(values, strings.Repeat("x", i%3)+"Needle")
 		}
+
 		r.createTopic("hay", values...)
 		// Wait until the page shows all records. The page takes the end offset from the replica's
 		// status, which is updated only after the append has been acknowledged.
 		r.awaitPageContains("/topic?name=hay", "Records</dt><dd>40</dd>")
+
 		_, page := r.requestPage("/topic?name=hay&find=needle", nil)
 		if !strings.Contains(page,
 			"25 records searched, 25 found. The search paused at offset 25 in partition 0, whose end offset is 40.") {
 			t.Fatalf("search did not report 25 matches and a pause at offset 25 of 40:\n%s", page)
 		}
+
 		_, page = r.requestPage("/topic?name=hay&find=needle&on=0.25", nil)
 		if !strings.Contains(page, "15 records searched, 15 found. The search is complete") {
 			t.Fatalf("search resumed at offset 25 did not report 15 matches and completion:\n%s", page)

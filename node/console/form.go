@@ -62,18 +62,21 @@ func (a formAction) serveSubmission(w http.ResponseWriter, r *http.Request, v *v
 		http.Redirect(w, r, nextURL, http.StatusSeeOther)
 		return nil, nil
 	}
+
 	f, formErr := a.form(r, v)
 	if formErr != nil {
 		// The form cannot be shown again. Report the action's error, which matters more to the user
 		// than formErr.
 		return nil, err
 	}
+
 	f.SubmitError = errorMessage(err)
 	for i := range f.Fields {
 		if field := &f.Fields[i]; field.Type != "password" {
 			field.Value = r.FormValue(field.Name)
 		}
 	}
+
 	page := f.toPage(r)
 	page.httpStatus = httpStatusOf(err)
 	return page, nil

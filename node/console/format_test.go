@@ -28,6 +28,7 @@ func TestParseOffsetSpec(t *testing.T) {
 			t.Errorf("parseOffsetSpec(%q) = %+v, %v, want %+v", typed, got, err, want)
 		}
 	}
+
 	if _, err := parseOffsetSpec("tomorrow", now); err == nil {
 		t.Error(`parseOffsetSpec("tomorrow") succeeded, want an error`)
 	}
@@ -74,6 +75,7 @@ func TestFormatValueDetectsKind(t *testing.T) {
 				tc.bytes, v, tc.kind, tc.line, tc.whole, len(tc.bytes))
 		}
 	}
+
 	long := formatValue([]byte(strings.Repeat("ä", expandedValueBytesMax)))
 	if !long.Truncated || len(long.Expanded) != expandedValueBytesMax ||
 		strings.ToValidUTF8(long.Preview, "?") != long.Preview {
@@ -91,6 +93,7 @@ func TestSplitCommandsMarksShellCommands(t *testing.T) {
 			marked.WriteString("[" + p.Code + "]")
 		}
 	}
+
 	got := marked.String()
 	want := "start it again. If that is lost: [mrctl node remove 3 --force], then [multiraftd start --join " +
 		"127.0.0.1:7071]. Or wait"

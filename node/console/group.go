@@ -35,12 +35,14 @@ func (c *Console) serveConsumerGroup(_ http.ResponseWriter, r *http.Request, v *
 	if err != nil {
 		return nil, err
 	}
+
 	g := consumerGroupPage{
 		DescribeConsumerGroupResponse: resp,
 		StateName:                     consumerGroupStateNames[resp.GetState()],
 		CanModify:                     v.hasDataAndAdminAccess,
 		OffsetsWereReset:              r.FormValue("done") != "",
 	}
+
 	var all []consumerPosition
 	for _, p := range resp.GetPositions() {
 		// Show the total lag, which includes open transactions. An older coordinator omits it.
@@ -56,6 +58,7 @@ func (c *Console) serveConsumerGroup(_ http.ResponseWriter, r *http.Request, v *
 			g.Topics = append(g.Topics, p.GetTopic())
 		}
 	}
+
 	slices.SortStableFunc(all, func(a, b consumerPosition) int { return int(b.GetLagMs() - a.GetLagMs()) })
 	g.Positions = paginate(all, r, len(all))
 	return &pageToRender{
@@ -85,10 +88,12 @@ func (c *Console) deleteConsumerGroup(r *http.Request, v *visitor) (string, erro
 	if err := checkConfirmation(r, name); err != nil {
 		return "", err
 	}
+
 	_, err := c.consumerClient.DeleteConsumerGroup(v.ctx, &multiraftv1.DeleteConsumerGroupRequest{Group: name})
 	if err != nil {
 		return "", err
 	}
+
 	c.consumerLagCache.invalidate()
 	return pageURL("/groups", "done", "group-deleted"), nil
 }

@@ -35,10 +35,12 @@ func describeLagCause(t *multiraftv1.TopicLag) string {
 func (c *Console) fetchConsumerLags(ctx context.Context) (*consumerLags, error) {
 	ctx, cancel := context.WithTimeout(ctx, listConsumerGroupsTimeout)
 	defer cancel()
+
 	resp, err := c.cfg.Services.ListConsumerGroups(ctx, &multiraftv1.ListConsumerGroupsRequest{ByTopic: true})
 	if err != nil {
 		return nil, err
 	}
+
 	s := &consumerLags{Groups: resp.GetGroups(), byTopic: map[string][]consumerGroupLag{}}
 	for _, g := range s.Groups {
 		// Show the total lag, which includes open transactions. An older coordinator omits it.
@@ -48,13 +50,16 @@ func (c *Console) fetchConsumerLags(ctx context.Context) (*consumerLags, error) 
 			t.LagMs = max(t.GetLagMs(), t.GetTotalLagMs())
 			s.byTopic[t.GetTopic()] = append(s.byTopic[t.GetTopic()], consumerGroupLag{g.GetGroup(), t})
 		}
+
 		slices.SortFunc(g.GetBehind(), func(a, b *multiraftv1.TopicLag) int {
 			return cmp.Compare(b.GetLagMs(), a.GetLagMs())
 		})
 	}
+
 	for _, all := range s.byTopic { // map order does not matter
 		slices.SortFunc(all, func(a, b consumerGroupLag) int { return cmp.Compare(b.GetLagMs(), a.GetLagMs()) })
 	}
+
 	slices.SortStableFunc(s.Groups, func(a, b *multiraftv1.ConsumerGroupSummary) int {
 		return cmp.Compare(b.GetLagMs(), a.GetLagMs())
 	})
@@ -67,6 +72,7 @@ func (s *consumerLags) mostLaggingConsumerGroupIn(v *visitor, topic string) *con
 	if s == nil {
 		return nil
 	}
+
 	for i, l := range s.byTopic[topic] {
 		if v.canSeeConsumerGroup(l.Group) {
 			return &s.byTopic[topic][i]

@@ -59,6 +59,7 @@ func (c *Console) updateActivityHistory(now time.Time) {
 	l := &c.history
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.recordNodeChanges(c, now)
 	// Compute the append rate and leader changes since the previous sample. Skip this if the
 	// previous sample has at most half as many Raft groups as the new one. That happens after a
@@ -84,11 +85,13 @@ func (l *activityHistory) recordNodeChanges(c *Console, now time.Time) {
 	if len(nodes) == 0 {
 		return // the node has just started and has no metadata yet
 	}
+
 	for _, n := range nodes {
 		id := raftcore.NodeID(n.GetNodeId())
 		alive[id] = id == c.cfg.Node || c.cfg.Alive(id)
 		starts[id] = n.GetStartNumber()
 		was, known := l.nodeAlive[id]
+
 		switch {
 		case l.nodeAlive == nil:
 		case !known:
@@ -101,11 +104,13 @@ func (l *activityHistory) recordNodeChanges(c *Console, now time.Time) {
 			l.addEvent(now, false, "node %d is reachable again", id)
 		}
 	}
+
 	for id := range l.nodeAlive {
 		if _, ok := alive[id]; !ok {
 			l.addEvent(now, false, "node %d was removed", id)
 		}
 	}
+
 	l.nodeAlive = alive
 	l.nodeRestartCounters = starts
 }
@@ -121,10 +126,12 @@ func (l *activityHistory) recordLeaderChanges(before, now []api.Standing, at tim
 			moves[move{was.Leader, g.Leader}]++
 		}
 	}
+
 	var all []move
 	for m := range moves {
 		all = append(all, m)
 	}
+
 	slices.SortFunc(all, func(a, b move) int { return cmp.Or(cmp.Compare(a.from, b.from), cmp.Compare(a.to, b.to)) })
 	for _, m := range all {
 		switch n := moves[m]; {
@@ -143,15 +150,18 @@ func (l *activityHistory) recordLeaderChanges(before, now []api.Standing, at tim
 func (l *activityHistory) recordDiskChanges(nodes []nodeStats, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.diskSpaceLevels == nil {
 		l.diskSpaceLevels = map[raftcore.NodeID]multiraftv1.DiskSpace{}
 	}
+
 	for _, n := range nodes {
 		id := raftcore.NodeID(n.GetNodeId())
 		space := n.StatusResponse.GetDiskSpace()
 		if space == multiraftv1.DiskSpace_DISK_SPACE_UNSPECIFIED {
 			continue
 		}
+
 		if was := max(l.diskSpaceLevels[id], multiraftv1.DiskSpace_DISK_SPACE_ENOUGH); space > was {
 			l.addEvent(now, true, "the disk of node %d is nearly full", id)
 		} else if space < was {
@@ -166,15 +176,18 @@ func (l *activityHistory) recordDiskChanges(nodes []nodeStats, now time.Time) {
 func (l *activityHistory) addClusterOffsetSample(now endOffsetsSample) (before endOffsetsSample) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for _, s := range slices.Concat(l.clusterOffsetSamples[:], l.localOffsetSamples[:]) {
 		if apart := now.at.Sub(s.at); apart >= timeBetweenSamplesMin && apart <= timeBetweenSamplesMax {
 			before = s
 			break
 		}
 	}
+
 	if now.at.Sub(l.clusterOffsetSamples[0].at) >= timeBetweenSamplesMin {
 		l.clusterOffsetSamples[1] = l.clusterOffsetSamples[0]
 	}
+
 	l.clusterOffsetSamples[0] = now
 	return before
 }

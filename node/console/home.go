@@ -53,12 +53,14 @@ func (c *Console) serveHome(_ http.ResponseWriter, r *http.Request, v *visitor) 
 		Groups:          c.consumerLagCache.lastResult(),
 		CreateTopicForm: c.defaultTopicForm(),
 	}
+
 	if v.canListAllResources {
 		var rates []float64
 		h.Events, rates = c.history.copyEventsAndRates()
 		h.Events = h.Events[:min(len(h.Events), eventsShownMax)]
 		h.AppendRateChart = newRateChart(rates)
 	}
+
 	h.LaggingGroups, h.CaughtUpGroupCount = h.Groups.Value.mostLaggingConsumerGroups(v)
 	h.Topics = c.listTopics(r, v, h.Stats.Value, h.Groups.Value)
 	return &pageToRender{templateName: "home", title: "Overview", autoRefresh: true, templateData: h}, nil
@@ -71,6 +73,7 @@ func (s *consumerLags) mostLaggingConsumerGroups(v *visitor) (all []laggingConsu
 	if s == nil {
 		return nil, 0
 	}
+
 	for _, g := range s.Groups {
 		switch {
 		case !v.canSeeConsumerGroup(g.GetGroup()):
@@ -80,6 +83,7 @@ func (s *consumerLags) mostLaggingConsumerGroups(v *visitor) (all []laggingConsu
 			all = append(all, summarizeLag(g, v))
 		}
 	}
+
 	return all, caughtUp
 }
 
@@ -146,6 +150,7 @@ func paginate[T any](rows []T, r *http.Request, totalRows int) pagedList[T] {
 		params:       r.URL.Query(),
 		PageCount:    max(1, (len(rows)+rowsPerPageMax-1)/rowsPerPageMax),
 	}
+
 	page, _ := strconv.Atoi(r.FormValue("page")) // an invalid number selects the first page
 	l.Page = min(max(page, 1), l.PageCount)
 	l.Rows = rows[min((l.Page-1)*rowsPerPageMax, len(rows)):min(l.Page*rowsPerPageMax, len(rows))]
@@ -171,12 +176,15 @@ func (c *Console) listTopics(r *http.Request, v *visitor, f *clusterStats, s *co
 	if f == nil {
 		return paginate[topicStats](nil, r, 0)
 	}
+
 	query := strings.ToLower(r.FormValue("q"))
 	all := 0
+
 	// List the topics from the metadata instead of the cached statistics. The list then reflects a
 	// created or deleted topic before the statistics are refreshed.
 	topics := c.cfg.Meta().TopicsByName()
 	found := make([]topicStats, 0, len(topics))
+
 	for _, t := range topics {
 		if !v.canSeeTopic(t.GetName()) {
 			continue
@@ -186,14 +194,17 @@ func (c *Console) listTopics(r *http.Request, v *visitor, f *clusterStats, s *co
 			found = append(found, f.statsOf(t))
 		}
 	}
+
 	if r.FormValue("sort") == "lag" {
 		for i := range found {
 			found[i].Lag = s.mostLaggingConsumerGroupIn(v, found[i].Name)
 		}
 	}
+
 	if order := topicSortOrders[r.FormValue("sort")]; order != nil {
 		slices.SortStableFunc(found, order)
 	}
+
 	l := paginate(found, r, all)
 	for i := range l.Rows {
 		l.Rows[i].Lag = s.mostLaggingConsumerGroupIn(v, l.Rows[i].Name)
@@ -228,6 +239,7 @@ func (c *Console) serveConsumerGroups(_ http.ResponseWriter, r *http.Request, v 
 	query := strings.ToLower(r.FormValue("q"))
 	all := 0
 	var found []laggingConsumerGroup
+
 	if last.Value != nil {
 		for _, g := range last.Value.Groups {
 			if !v.canSeeConsumerGroup(g.GetGroup()) {
@@ -239,10 +251,12 @@ func (c *Console) serveConsumerGroups(_ http.ResponseWriter, r *http.Request, v 
 			}
 		}
 	}
+
 	l := paginate(found, r, all)
 	for i := range l.Rows {
 		l.Rows[i] = summarizeLag(l.Rows[i].ConsumerGroupSummary, v)
 	}
+
 	return &pageToRender{templateName: "groups", title: "Consumer groups", autoRefresh: true, templateData: struct {
 		Groups cachedResult[*consumerLags]
 		List   pagedList[laggingConsumerGroup]

@@ -37,6 +37,7 @@ func parseOffsetSpec(s string, now time.Time) (offsetSpec, error) {
 	case "end", "latest":
 		return offsetSpec{kind: atEnd}, nil
 	}
+
 	s = strings.TrimSpace(strings.TrimPrefix(s, "@"))
 	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
 		if s[0] == '+' || s[0] == '-' {
@@ -44,9 +45,11 @@ func parseOffsetSpec(s string, now time.Time) (offsetSpec, error) {
 		}
 		return offsetSpec{atOffset, n}, nil
 	}
+
 	if d, err := time.ParseDuration(s); err == nil {
 		return offsetSpec{atTime, now.Add(-d.Abs()).UnixMilli()}, nil
 	}
+
 	for _, layout := range []string{
 		time.RFC3339, "2006-01-02 15:04:05", "2006-01-02T15:04:05", "2006-01-02 15:04",
 		"2006-01-02T15:04", "2006-01-02",
@@ -55,6 +58,7 @@ func parseOffsetSpec(s string, now time.Time) (offsetSpec, error) {
 			return offsetSpec{atTime, t.UnixMilli()}, nil
 		}
 	}
+
 	return offsetSpec{}, usageError(fmt.Sprintf("invalid offset or time %.40q: %s", s, offsetSpecHelp))
 }
 

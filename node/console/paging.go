@@ -73,6 +73,7 @@ func (s *recordSource) fillBuffer(ctx context.Context, count int) {
 	if len(s.buffered) > 0 || s.unreadStartOffset >= s.unreadEndOffset || s.err != nil {
 		return
 	}
+
 	count = min(count, s.recordsPerReadMax)
 	if s.backward {
 		s.err = s.fillBackward(ctx, count)
@@ -86,6 +87,7 @@ func (s *recordSource) fillForward(ctx context.Context, count int) error {
 	if err != nil {
 		return err
 	}
+
 	s.buffered = records
 	s.unreadStartOffset = s.unreadEndOffset
 	if len(records) == count {
@@ -156,9 +158,11 @@ func mergeRecords(ctx context.Context, sources []*recordSource, limit int) (page
 				next = s
 			}
 		}
+
 		if next == nil {
 			break
 		}
+
 		page = append(page, next.takeNextRecord())
 		bytes += page[len(page)-1].sizeBytes
 	}

@@ -22,9 +22,11 @@ func newSliceRecordSource(log []displayRecord, low, high int64, backward bool) *
 		boundaryOffset:    low,
 		recordsPerReadMax: math.MaxInt,
 	}
+
 	if backward {
 		s.boundaryOffset = high
 	}
+
 	s.read = func(_ context.Context, from, to int64, limit int) (found []displayRecord, _ error) {
 		for _, r := range log {
 			if r.Offset >= from && r.Offset < to && len(found) < limit {
@@ -45,6 +47,7 @@ func TestMergeRecordsWithOffsetGaps(t *testing.T) {
 		logs := make([][]displayRecord, n)
 		ends := make(offsetCursor, n)
 		want := []int64(nil)
+
 		for i := range int64(random.IntN(200)) {
 			p := min(random.IntN(n), random.IntN(n))
 			ends[p] += []int64{0, 0, 0, 1, 30, 1 << 40}[random.IntN(6)]
@@ -52,6 +55,7 @@ func TestMergeRecordsWithOffsetGaps(t *testing.T) {
 			want = append(want, i)
 			ends[p] += 1 + []int64{0, 0, 0, 1 << 20}[random.IntN(4)]
 		}
+
 		for _, backward := range []bool{false, true} {
 			cursor := make(offsetCursor, n)
 			got := []int64(nil)
@@ -59,6 +63,7 @@ func TestMergeRecordsWithOffsetGaps(t *testing.T) {
 				cursor = slices.Clone(ends)
 				slices.Reverse(want)
 			}
+
 			for len(got) < len(want) {
 				sources := make([]*recordSource, n)
 				for p := range sources {
@@ -67,17 +72,21 @@ func TestMergeRecordsWithOffsetGaps(t *testing.T) {
 						sources[p] = newSliceRecordSource(logs[p], 0, cursor[p], true)
 					}
 				}
+
 				page := mergeRecords(t.Context(), sources, recordsPerPageMax)
 				if full := min(recordsPerPageMax, len(want)-len(got)); len(page) != full {
 					t.Fatalf("mergeRecords(backward %v) = %d records, want %d", backward, len(page), full)
 				}
+
 				for _, r := range page {
 					got = append(got, r.StoredMs)
 				}
+
 				for p, s := range sources {
 					cursor[p] = s.boundaryOffset
 				}
 			}
+
 			if !slices.Equal(got, want) {
 				t.Fatalf("paging (backward %v) returned records %v, want %v", backward, got, want)
 			}
@@ -101,11 +110,13 @@ func FuzzParseOffsetCursor(f *testing.F) {
 	for _, s := range []string{"", "0", "1.2.3", "1.2.3.4", "-1", "+1", "1..2", "9223372036854775808"} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, s string) {
 		cursor, err := parseOffsetCursor(s, 3)
 		if err != nil {
 			return
 		}
+
 		if again, err := parseOffsetCursor(cursor.String(), 3); err != nil || !slices.Equal(again, cursor) ||
 			slices.Min(cursor) < 0 {
 			t.Errorf("parseOffsetCursor(%q) = %v, after a round trip %v, %v, want the same non-negative offsets",
@@ -119,12 +130,14 @@ func FuzzParseACLToken(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	f.Add(token)
 	f.Fuzz(func(t *testing.T, s string) {
 		rule, err := parseACLToken(s)
 		if err != nil || proto.Size(rule.AccessRule) == 0 {
 			return
 		}
+
 		token, err := rule.Token()
 		again, parseErr := parseACLToken(token)
 		if err != nil || parseErr != nil || !proto.Equal(again.AccessRule, rule.AccessRule) {

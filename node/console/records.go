@@ -71,12 +71,14 @@ func (c *Console) browseOrSearchRecords(
 	if err := c.cfg.Gate.May(v.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: t.GetName()}); err != nil {
 		return nil, errorMessage(err)
 	}
+
 	f := &recordQueryResults{
 		Topic:     t.GetName(),
 		Query:     r.FormValue("find"),
 		From:      strings.TrimSpace(r.FormValue("from")),
 		Partition: r.FormValue("partition"),
 	}
+
 	place, err := parseOffsetSpec(f.From, time.Now())
 	switch place.kind {
 	case atEnd:
@@ -87,6 +89,7 @@ func (c *Console) browseOrSearchRecords(
 	case atRelativeOffset:
 		err = usageError("relative offsets such as +100 are not supported when browsing records: " + offsetSpecHelp)
 	}
+
 	if err == nil {
 		partitions, err = selectPartitions(partitions, f.Partition)
 	}
@@ -97,12 +100,14 @@ func (c *Console) browseOrSearchRecords(
 		f.Problems = append(f.Problems, err.Error())
 		return f, ""
 	}
+
 	done, err := c.acquireReadSlot(v.ctx)
 	if err != nil {
 		f.Problems = append(f.Problems, err.Error())
 		return f, ""
 	}
 	defer done()
+
 	reader := topicReader{c, t}
 	partitions = reader.clampToLastStableOffset(v.ctx, partitions)
 	if f.Query != "" {
@@ -117,6 +122,7 @@ func selectPartitions(partitions []partitionStatus, number string) ([]partitionS
 	if number == "" {
 		return partitions, nil
 	}
+
 	n, err := strconv.Atoi(number)
 	if err != nil || n < 0 || n >= len(partitions) {
 		return nil, usageError(fmt.Sprintf("partition %.20q does not exist: the topic has partitions 0 to %d",
@@ -135,6 +141,7 @@ func (p *partitionStatus) newReadRequest(t *metav1.Topic, at offsetSpec) *multir
 		MaxBytes:  readResponseBytesMax,
 		LogTimes:  true,
 	}
+
 	switch at.kind {
 	case atTime:
 		req.From = &multiraftv1.ReadRequest_TimestampMs{TimestampMs: at.value}
@@ -143,6 +150,7 @@ func (p *partitionStatus) newReadRequest(t *metav1.Topic, at offsetSpec) *multir
 	default:
 		req.From = &multiraftv1.ReadRequest_Offset{Offset: p.Start}
 	}
+
 	return req
 }
 
@@ -160,12 +168,14 @@ func (c *Console) scanRecords(
 ) (next int64, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	req.TakesGaps = true
 	requestedEnd := req.GetToOffset()
 	rpc, err := c.logClient.Read(ctx, req)
 	if err != nil {
 		return 0, err
 	}
+
 	for begun := false; ; begun = true {
 		resp, err := rpc.Recv()
 		if errors.Is(err, io.EOF) {
@@ -178,23 +188,28 @@ func (c *Console) scanRecords(
 			next = resp.GetNextOffset()
 			req.ToOffset = new(resp.GetEndOffset())
 		}
+
 		for _, b := range resp.GetBatches() {
 			header, err := recordbatch.ParseStoredHeader(b)
 			if err != nil {
 				return next, err
 			}
+
 			records, err := recordbatch.Decode(b)
 			if err != nil {
 				return next, err
 			}
+
 			for i := range records {
 				if records[i].Offset < next || records[i].Offset >= req.GetToOffset() {
 					continue
 				}
+
 				r := &storedRecord{records[i], records[i].TimestampMillis}
 				if seconds := uint32(header.LeaderEpoch); seconds > leaderEpochMax {
 					r.storedAtMs = int64(seconds) * 1000
 				}
+
 				next = r.Offset + 1
 				if !f(r) {
 					return next, nil
@@ -218,6 +233,7 @@ func (c *Console) searchRecords(
 			return
 		}
 	}
+
 	s := &recordSearch{
 		console:        c,
 		visitor:        v,
@@ -226,15 +242,18 @@ func (c *Console) searchRecords(
 		lowercaseQuery: []byte(strings.ToLower(f.Query)),
 		deadline:       time.Now().Add(searchTimeMax),
 	}
+
 	for i := range partitions {
 		p := &partitions[i]
 		if int64(p.PartitionNumber) < from {
 			continue
 		}
+
 		here := at
 		if int64(p.PartitionNumber) == from && offset >= 0 {
 			here = offsetSpec{atOffset, offset}
 		}
+
 		if next, reachedEnd := s.searchPartition(p, here); !reachedEnd {
 			f.ResumeSearchAt = fmt.Sprintf("%d.%d", p.PartitionNumber, next)
 			f.Caption = fmt.Sprintf(
@@ -244,6 +263,7 @@ func (c *Console) searchRecords(
 			return
 		}
 	}
+
 	f.Caption = fmt.Sprintf("%s searched, %d found. The search is complete",
 		pluralize(int(s.recordsScanned), "record"), len(f.Records))
 }
@@ -268,8 +288,10 @@ func (s *recordSearch) searchPartition(p *partitionStatus, at offsetSpec) (next 
 	if !time.Now().Before(s.deadline) {
 		return -1, false
 	}
+
 	ctx, cancel := context.WithTimeout(s.visitor.ctx, readTimeout)
 	defer cancel()
+
 	next, err := s.console.scanRecords(ctx, p.newReadRequest(s.topic, at), func(r *storedRecord) bool {
 		s.recordsScanned++
 		if recordContains(&r.Record, s.lowercaseQuery) {
@@ -292,16 +314,20 @@ func (c *Console) serveRecordDownload(w http.ResponseWriter, r *http.Request, v 
 	if err != nil {
 		return nil, err
 	}
+
 	offset, err := parseFormInt(r, "offset", 0, 1<<62)
 	if err != nil {
 		return nil, err
 	}
+
 	partitions, err := selectPartitions(c.partitionStatuses(t), cmp.Or(r.FormValue("partition"), "0"))
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(v.ctx, readTimeout)
 	defer cancel()
+
 	to := offset + 1
 	var found *storedRecord
 	if _, err := c.scanRecords(ctx,
@@ -317,9 +343,11 @@ func (c *Console) serveRecordDownload(w http.ResponseWriter, r *http.Request, v 
 		}); err != nil {
 		return nil, err
 	}
+
 	if found == nil {
 		return nil, usageError(fmt.Sprintf("there is no record at offset %d", offset))
 	}
+
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Content-Disposition",
 		fmt.Sprintf("attachment; filename=%s-%d-%d", t.GetName(), partitions[0].PartitionNumber, offset))

@@ -50,6 +50,7 @@ func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request
 		Target:    r.FormValue("to"),
 		Partition: strings.TrimSpace(r.FormValue("partition")),
 	}
+
 	to, err := parseOffsetSpec(p.Target, time.Now())
 	if err != nil {
 		return nil, err
@@ -58,12 +59,15 @@ func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request
 		return nil, usageError("cannot reset the consumer group's offsets without a target: " + offsetSpecHelp +
 			", or shift the offsets by a number of records (+100, -100)")
 	}
+
 	ctx, cancel := context.WithTimeout(v.ctx, offsetResetPreviewTimeout)
 	defer cancel()
+
 	group, err := c.consumerClient.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: p.Group})
 	if err != nil {
 		return nil, err
 	}
+
 	p.MemberCount = len(group.GetMembers())
 	req := &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: p.Topic}, Linearizable: true}
 	if p.Partition != "" {
@@ -73,10 +77,12 @@ func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request
 		}
 		req.Partitions = []uint32{uint32(number)}
 	}
+
 	topic, err := c.logClient.Describe(ctx, req)
 	if err != nil {
 		return nil, err
 	}
+
 	p.TopicID = topic.GetTopicId()
 	was := map[uint32]*int64{}
 	for _, at := range group.GetPositions() {
@@ -84,6 +90,7 @@ func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request
 			was[at.GetPartition()] = at.Committed
 		}
 	}
+
 	for _, info := range topic.GetPartitions() {
 		m := offsetReset{
 			Partition:       info.GetPartition(),
@@ -91,6 +98,7 @@ func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request
 			StartOffset:     info.GetLogStart(),
 			EndOffset:       info.CommittedEnd(),
 		}
+
 		m.NewOffset, err = c.resolveOffset(ctx, p.TopicID, m, to)
 		if err != nil {
 			return nil, err
@@ -100,10 +108,12 @@ func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request
 		if to.kind == atRelativeOffset && (0 < to.value && to.value < change || change < to.value && to.value < 0) {
 			change = to.value // the other offsets hold no records
 		}
+
 		p.RecordsSkipped += max(change, 0)
 		p.RecordsRedelivered += max(-change, 0)
 		p.PartitionResets = append(p.PartitionResets, m)
 	}
+
 	return &pageToRender{templateName: "reset", title: "Reset offsets of " + p.Group, templateData: p}, nil
 }
 
@@ -124,10 +134,12 @@ func (c *Console) resolveOffset(ctx context.Context, topic uint64, m offsetReset
 		}
 		return c.shiftOffset(ctx, topic, m, to.value)
 	}
+
 	found := m.EndOffset
 	if m.StartOffset == m.EndOffset {
 		return found, nil
 	}
+
 	_, err := c.scanRecords(ctx,
 		&multiraftv1.ReadRequest{
 			TopicId:   topic,
@@ -164,6 +176,7 @@ func (c *Console) serveOffsetResetCommit(w http.ResponseWriter, r *http.Request,
 	if err != nil {
 		return nil, err
 	}
+
 	req := &multiraftv1.CommitOffsetsRequest{Group: r.FormValue("group")}
 	for _, to := range r.PostForm["to"] {
 		o := &multiraftv1.OffsetToCommit{TopicId: uint64(id)}
@@ -173,9 +186,11 @@ func (c *Console) serveOffsetResetCommit(w http.ResponseWriter, r *http.Request,
 		}
 		req.Offsets = append(req.Offsets, o)
 	}
+
 	if _, err := c.consumerClient.CommitOffsets(v.ctx, req); err != nil {
 		return nil, err
 	}
+
 	c.consumerLagCache.invalidate()
 	http.Redirect(w, r, pageURL("/group", "name", req.GetGroup(), "done", "1"), http.StatusSeeOther)
 	return nil, nil

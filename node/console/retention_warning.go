@@ -20,6 +20,7 @@ func implicitRetentionWarnings(t *metav1.Topic, setting string, version raftcore
 		ReplicationFactor: int(t.GetReplicas()),
 		ClusterVersion:    version,
 	}
+
 	check := func(action string, value *string) {
 		after, _, err := settings.ApplyChanges(topic, []*metav1.TopicSetting{{Name: setting, Value: value}})
 		if err != nil {
@@ -40,6 +41,7 @@ func implicitRetentionWarnings(t *metav1.Topic, setting string, version raftcore
 			warnings = append(warnings, "To avoid a limit, first set retention.ms and retention.bytes to -1.")
 		}
 	}
+
 	return warnings
 }
 
@@ -49,6 +51,7 @@ func describeLoweredLimits(before, after *metav1.TopicConfig) string {
 	if !metadata.CleanupPolicyOf(after).Delete {
 		return ""
 	}
+
 	isLowered := func(from, to int64) bool {
 		return to > 0 && (!metadata.CleanupPolicyOf(before).Delete || from == 0 || to < from)
 	}

@@ -66,6 +66,7 @@ func (c *Console) routes() http.Handler {
 	mux := http.NewServeMux()
 	topics := topicAdminPages{c}
 	users := userAndACLPages{c}
+
 	// Map order does not matter.
 	for name, kind := range map[string]string{
 		"page.css": "text/css; charset=utf-8",
@@ -77,6 +78,7 @@ func (c *Console) routes() http.Handler {
 			http.ServeFileFS(w, r, staticFiles, "static/"+name)
 		})
 	}
+
 	// Map order does not matter.
 	for pattern, look := range map[string]pageFunc{
 		"GET /{$}":      c.serveHome,
@@ -87,6 +89,7 @@ func (c *Console) routes() http.Handler {
 	} {
 		mux.HandleFunc(pattern, c.pageHandler(look))
 	}
+
 	// Map order does not matter.
 	for pattern, act := range map[string]pageFunc{
 		"GET /record":  c.serveRecordDownload,
@@ -103,6 +106,7 @@ func (c *Console) routes() http.Handler {
 	} {
 		mux.HandleFunc(pattern, c.pageHandler(requireDataAndAdminAccess(act)))
 	}
+
 	// Map order does not matter.
 	for pattern, a := range map[string]formAction{
 		"POST /edit-setting":   {topics.editSettingForm, topics.editSetting},
@@ -120,6 +124,7 @@ func (c *Console) routes() http.Handler {
 			c.pageHandler(requireDataAndAdminAccess(a.serveForm)))
 		mux.HandleFunc(pattern, c.pageHandler(requireDataAndAdminAccess(a.serveSubmission)))
 	}
+
 	return withCrossOriginProtection(mux)
 }
 
@@ -150,10 +155,12 @@ func (c *Console) pageHandler(page pageFunc) http.HandlerFunc {
 			})
 			return
 		}
+
 		var s *pageToRender
 		if err = parseSubmittedForm(w, r); err == nil {
 			s, err = page(w, r.WithContext(v.ctx), v)
 		}
+
 		if err != nil {
 			s = &pageToRender{
 				templateName: "error",
@@ -166,6 +173,7 @@ func (c *Console) pageHandler(page pageFunc) http.HandlerFunc {
 				httpStatus: httpStatusOf(err),
 			}
 		}
+
 		if s != nil {
 			c.render(w, r, v, s)
 		}
@@ -182,6 +190,7 @@ func parseSubmittedForm(w http.ResponseWriter, r *http.Request) error {
 	if r.Method != http.MethodPost {
 		return nil
 	}
+
 	r.Body = http.MaxBytesReader(w, r.Body, formBytesMax)
 	err := r.ParseForm()
 	if err == nil {
@@ -218,17 +227,20 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, v *visitor, s *
 		AutoRefresh: s.autoRefresh,
 		Page:        s.templateData,
 	}
+
 	if !c.cfg.Gate.On() {
 		f.User = ""
 	}
 	if s.httpStatus == 0 {
 		f.Notice = successMessages[r.URL.Query().Get("done")]
 	}
+
 	var b bytes.Buffer
 	if err := templates[s.templateName].Execute(&b, f); err != nil {
 		http.Error(w, "cannot render the page: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
+
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Content-Length", strconv.Itoa(b.Len()))
 	if s.httpStatus == http.StatusTooManyRequests {

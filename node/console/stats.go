@@ -61,6 +61,7 @@ func (c *Console) fetchClusterStats(ctx context.Context) (*clusterStats, error) 
 	meta := c.cfg.Meta()
 	found := c.cfg.Services.Survey(ctx)
 	now.raftGroupStatuses = found.Groups
+
 	before := c.history.addClusterOffsetSample(now)
 	f := &clusterStats{
 		raftGroupStatuses:  found.Groups,
@@ -68,10 +69,12 @@ func (c *Console) fetchClusterStats(ctx context.Context) (*clusterStats, error) 
 		oldestTransactions: found.OldestTransactions,
 		topicsByID:         make(map[uint64]topicStats, len(meta.Topics())),
 	}
+
 	leads := map[raftcore.NodeID]int{}
 	for _, g := range found.Groups {
 		leads[g.Leader]++
 	}
+
 	for _, t := range meta.TopicsByName() {
 		sum := f.summarizeTopic(t, before, now)
 		f.topicsByID[t.GetTopicId()] = sum
@@ -79,6 +82,7 @@ func (c *Console) fetchClusterStats(ctx context.Context) (*clusterStats, error) 
 		f.Bytes += sum.Bytes
 		f.RecordsPerSecond += max(sum.RecordsPerSecond, 0)
 	}
+
 	for _, n := range meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
 		f.Nodes = append(f.Nodes, nodeStats{
@@ -89,6 +93,7 @@ func (c *Console) fetchClusterStats(ctx context.Context) (*clusterStats, error) 
 			StatusResponse: found.Nodes[id],
 		})
 	}
+
 	c.history.recordDiskChanges(f.Nodes, time.Now())
 	return f, nil
 }
@@ -102,6 +107,7 @@ func (f *clusterStats) summarizeTopic(t *metav1.Topic, before, now endOffsetsSam
 		RecordsPerSecond: -1,
 		ReplicationKnown: true,
 	}
+
 	seconds := now.at.Sub(before.at).Seconds()
 	for _, p := range t.GetPartitions() {
 		id := raftcore.GroupID(p.GetGroupId())
@@ -111,12 +117,14 @@ func (f *clusterStats) summarizeTopic(t *metav1.Topic, before, now endOffsetsSam
 		} else if len(metadata.RaftGroupOfPartition(p).Current)-len(f.outOfSyncNodes[id]) < int(t.GetReplicas()) {
 			all.UnderReplicatedPartitions++
 		}
+
 		all.Records += st.End - st.Start
 		all.Bytes += st.Bytes
 		if was, known := findRaftGroupStatus(before.raftGroupStatuses, id); known && ok {
 			all.RecordsPerSecond = max(all.RecordsPerSecond, 0) + float64(max(st.End-was.End, 0))/seconds
 		}
 	}
+
 	return all
 }
 

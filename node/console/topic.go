@@ -106,6 +106,7 @@ func (c *Console) requestedTopic(r *http.Request, v *visitor) (*metav1.Topic, er
 	if err := c.cfg.Gate.May(v.ctx, acl.Describe, acl.Resource{Kind: acl.Topic, Name: name}); err != nil {
 		return nil, err
 	}
+
 	t, ok := c.cfg.Meta().TopicByName(name)
 	if !ok {
 		return nil, usageError(fmt.Sprintf("topic %.80q does not exist, or this node has not received its metadata yet",
@@ -123,6 +124,7 @@ func (c *Console) serveTopic(_ http.ResponseWriter, r *http.Request, v *visitor)
 	if err != nil {
 		return nil, err
 	}
+
 	awaitRefreshes(r.Context(), c.statsCache.refreshIfStale(c), c.consumerLagCache.refreshIfStale(c))
 	p := topicPage{
 		ID:                t.GetTopicId(),
@@ -131,10 +133,12 @@ func (c *Console) serveTopic(_ http.ResponseWriter, r *http.Request, v *visitor)
 		IsCompacted:       t.GetConfig().GetCompacting(),
 		Settings:          t.GetConfig().GetSettings(),
 	}
+
 	partitions := c.partitionStatuses(t)
 	p.RecordResults, p.ReadDeniedReason = c.browseOrSearchRecords(r, v, t, partitions)
 	p.topicStats = sumPartitionStats(t, partitions)
 	p.RecordsPerSecond = c.statsCache.lastResult().Value.statsOf(t).RecordsPerSecond
+
 	if s := c.consumerLagCache.lastResult().Value; s != nil {
 		for _, l := range s.byTopic[t.GetName()] {
 			if v.canSeeConsumerGroup(l.Group) && len(p.LaggingGroups) < laggingConsumerGroupsShownMax {
@@ -142,6 +146,7 @@ func (c *Console) serveTopic(_ http.ResponseWriter, r *http.Request, v *visitor)
 			}
 		}
 	}
+
 	for i := range partitions {
 		open := partitions[i].OldestTransaction
 		if open != nil &&
@@ -149,6 +154,7 @@ func (c *Console) serveTopic(_ http.ResponseWriter, r *http.Request, v *visitor)
 			partitions[i].BlockingID = open.GetTransactionalId()
 		}
 	}
+
 	p.PartitionRows = paginate(partitions, r, len(partitions))
 	return &pageToRender{
 		templateName: "topic",
@@ -182,6 +188,7 @@ func (c *Console) partitionStatuses(t *metav1.Topic) []partitionStatus {
 	cached := cmp.Or(c.statsCache.lastResult().Value, &clusterStats{})
 	live := c.liveNodes()
 	queried := cached.statsOf(t)
+
 	for i, placed := range t.GetPartitions() {
 		id := raftcore.GroupID(placed.GetGroupId())
 		p := &all[i]
@@ -194,6 +201,7 @@ func (c *Console) partitionStatuses(t *metav1.Topic) []partitionStatus {
 		} else if p.OldestTransaction = c.cfg.Services.OldestTransaction(id); p.OldestTransaction != nil {
 			p.lastStableOffsetLag = max(p.End-p.OldestTransaction.GetLastStableOffset(), 0)
 		}
+
 		for _, m := range metadata.RaftGroupOfPartition(placed).Current {
 			replica := replicaStatus{Node: m.Node}
 			switch {
@@ -206,6 +214,7 @@ func (c *Console) partitionStatuses(t *metav1.Topic) []partitionStatus {
 			}
 			p.Replicas = append(p.Replicas, replica)
 		}
+
 		slices.SortFunc(p.Replicas, func(a, b replicaStatus) int { return cmp.Compare(a.Node, b.Node) })
 		wasQueried := queried.ReplicationKnown && i < queried.Partitions
 		switch {
@@ -217,6 +226,7 @@ func (c *Console) partitionStatuses(t *metav1.Topic) []partitionStatus {
 			p.Replication = "in sync"
 		}
 	}
+
 	return all
 }
 
@@ -281,10 +291,12 @@ func (c *Console) serveCreateTopic(w http.ResponseWriter, r *http.Request, v *vi
 		http.Redirect(w, r, "/topic?"+url.Values{"name": {r.FormValue("name")}}.Encode(), http.StatusSeeOther)
 		return nil, nil
 	}
+
 	s, failed := c.serveHome(w, r, v)
 	if failed != nil {
 		return nil, failed
 	}
+
 	again := s.templateData.(homePage)
 	again.CreateTopicForm = topicForm{
 		rand.Text(), r.FormValue("name"), r.FormValue("partitions"), r.FormValue("replicas"), r.FormValue("days"),
@@ -304,14 +316,17 @@ func (c *Console) createTopicFromForm(r *http.Request, v *visitor) error {
 	if err != nil {
 		return err
 	}
+
 	replicas, err := parseFormInt(r, "replicas", 1, 7)
 	if err != nil {
 		return err
 	}
+
 	days, err := parseFormInt(r, "days", 0, 36500)
 	if err != nil {
 		return err
 	}
+
 	var settings []*multiraftv1.TopicSetting
 	if policy := r.FormValue("cleanup"); policy == metadata.CompactPolicy && days > 0 {
 		return usageError(
@@ -319,6 +334,7 @@ func (c *Console) createTopicFromForm(r *http.Request, v *visitor) error {
 	} else if policy != "" && policy != metadata.DeletePolicy {
 		settings = []*multiraftv1.TopicSetting{{Name: metadata.SettingCleanupPolicy, Value: &policy}}
 	}
+
 	id := [16]byte([]byte(fmt.Sprintf("%-16.16s", r.FormValue("request"))))
 	resp, err := c.adminClient.CreateTopic(v.ctx, &multiraftv1.CreateTopicRequest{
 		Name:       r.FormValue("name"),
@@ -349,15 +365,18 @@ func (c *Console) serveTransferLeader(w http.ResponseWriter, r *http.Request, v 
 	if err != nil {
 		return nil, err
 	}
+
 	to, err := parseFormInt(r, "node", 0, 1<<62)
 	if err != nil {
 		return nil, err
 	}
+
 	if r.FormValue("topic_id") != "" {
 		if _, err := c.requestedTopic(r, v); err != nil {
 			return nil, err
 		}
 	}
+
 	name := r.FormValue("topic")
 	if _, err := c.adminClient.TransferLeader(v.ctx, &multiraftv1.TransferLeaderRequest{
 		Topic:     name,
@@ -366,6 +385,7 @@ func (c *Console) serveTransferLeader(w http.ResponseWriter, r *http.Request, v 
 	}); err != nil {
 		return nil, err
 	}
+
 	c.statsCache.invalidate()
 	http.Redirect(w, r, "/topic?"+url.Values{"name": {name}}.Encode()+"#partitions", http.StatusSeeOther)
 	return nil, nil
@@ -379,10 +399,12 @@ func (c *Console) serveAppend(w http.ResponseWriter, r *http.Request, v *visitor
 	if err != nil {
 		return nil, err
 	}
+
 	number, err := parseFormInt(r, "partition", 0, int64(len(t.GetPartitions()))-1)
 	if err != nil {
 		return nil, err
 	}
+
 	// A browser submits every line break of a text area as CR LF.
 	rec := &multiraftv1.Record{Value: []byte(strings.ReplaceAll(r.FormValue("value"), "\r\n", "\n"))}
 	if key := r.FormValue("key"); key != "" {
@@ -391,6 +413,7 @@ func (c *Console) serveAppend(w http.ResponseWriter, r *http.Request, v *visitor
 			number = int64(partitioner.Of(rec.Key, len(t.GetPartitions())))
 		}
 	}
+
 	at := newTraceContext()
 	resp, err := c.logClient.AppendOnce(v.ctx, &multiraftv1.AppendOnceRequest{
 		Item: &multiraftv1.AppendItem{TopicId: t.GetTopicId(), Partition: uint32(number), Traceparent: at.Traceparent(),
@@ -401,12 +424,14 @@ func (c *Console) serveAppend(w http.ResponseWriter, r *http.Request, v *visitor
 	if err != nil {
 		return nil, err
 	}
+
 	if !v.canListAllResources {
 		// This visitor may not view the trace of the append, because that requires permission to
 		// see all resources. Return to the topic's page instead.
 		http.Redirect(w, r, pageURL("/topic", "name", t.GetName(), "done", "appended"), http.StatusSeeOther)
 		return nil, nil
 	}
+
 	http.Redirect(w, r, "/trace?"+url.Values{"id": {at.ID()}, "topic": {t.GetName()}, "partition": {fmt.Sprint(number)},
 		"offset": {fmt.Sprint(resp.GetReceipt().GetFirstOffset())}}.Encode(), http.StatusSeeOther)
 	return nil, nil

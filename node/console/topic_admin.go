@@ -36,8 +36,10 @@ func (c *Console) awaitTopicChange(ctx context.Context, id uint64, isApplied fun
 	defer c.statsCache.invalidate()
 	ctx, cancel := context.WithTimeout(ctx, metadataUpdateTimeout)
 	defer cancel()
+
 	poll := time.NewTicker(metadataPollInterval)
 	defer poll.Stop()
+
 	for {
 		if t, _ := c.cfg.Meta().Topic(id); isApplied(t) {
 			return
@@ -56,6 +58,7 @@ func (a topicAdminPages) topicFromForm(r *http.Request, v *visitor) (*metav1.Top
 	if _, err := parseFormInt(r, "topic_id", 1, math.MaxInt64); err != nil {
 		return nil, err
 	}
+
 	t, err := a.console.requestedTopic(r, v)
 	if access.IsDeniedByACL(err) {
 		// Record the denial in the audit log here. The gRPC services normally do that, but this
@@ -69,6 +72,7 @@ func (a topicAdminPages) topicFromForm(r *http.Request, v *visitor) (*metav1.Top
 			Target:    r.URL.Path,
 		})
 	}
+
 	return t, err
 }
 
@@ -98,12 +102,14 @@ func (a topicAdminPages) settingRows(v *visitor, t *metav1.Topic) (rows []settin
 	if err != nil {
 		return nil, err
 	}
+
 	properties := settings.TopicProperties{
 		Config:            t.GetConfig(),
 		ReplicationFactor: int(t.GetReplicas()),
 		RecordBytesMax:    int(described.GetRecordBytesMax()),
 		ClusterVersion:    a.console.cfg.Meta().Version(),
 	}
+
 	for i := range settings.KafkaTopicSettings {
 		s := &settings.KafkaTopicSettings[i]
 		row := settingRow{Setting: s, DefaultValue: s.Default(properties)}
@@ -115,6 +121,7 @@ func (a topicAdminPages) settingRows(v *visitor, t *metav1.Topic) (rows []settin
 			rows = append(rows, row)
 		}
 	}
+
 	return rows, nil
 }
 
@@ -123,14 +130,17 @@ func (a topicAdminPages) serveSettings(_ http.ResponseWriter, r *http.Request, v
 	if err != nil {
 		return nil, err
 	}
+
 	rows, err := a.settingRows(v, t)
 	if err != nil {
 		return nil, err
 	}
+
 	p := struct {
 		Name          string
 		Main, Ignored []settingRow
 	}{Name: t.GetName()}
+
 	for _, row := range rows {
 		if row.Support == settings.TakesEffect || row.IsSet {
 			p.Main = append(p.Main, row)
@@ -138,6 +148,7 @@ func (a topicAdminPages) serveSettings(_ http.ResponseWriter, r *http.Request, v
 			p.Ignored = append(p.Ignored, row)
 		}
 	}
+
 	return &pageToRender{templateName: "settings", title: "Settings of " + t.GetName(), templateData: p}, nil
 }
 
@@ -158,14 +169,17 @@ func (a topicAdminPages) editSettingForm(r *http.Request, v *visitor) (*formPage
 	if err != nil {
 		return nil, err
 	}
+
 	rows, err := a.settingRows(v, t)
 	if err != nil {
 		return nil, err
 	}
+
 	i := slices.IndexFunc(rows, func(row settingRow) bool { return row.Name == r.FormValue("setting") })
 	if i < 0 {
 		return nil, errUnknownSetting(r.FormValue("setting"))
 	}
+
 	s := rows[i]
 	f := &formPage{
 		Title:      "Change setting",
@@ -181,6 +195,7 @@ func (a topicAdminPages) editSettingForm(r *http.Request, v *visitor) (*formPage
 		SubmitURL: topicURL(r.URL.Path, t, "setting", s.Name),
 		CancelURL: pageURL("/settings", "name", t.GetName()),
 	}
+
 	if settingCanDeleteRecords(s.Name) {
 		f.ConfirmName = t.GetName()
 		f.Text = append(f.Text, "Changing or resetting this setting can delete records permanently.")
@@ -194,20 +209,24 @@ func (a topicAdminPages) editSetting(r *http.Request, v *visitor) (string, error
 	if err != nil {
 		return "", err
 	}
+
 	change := &multiraftv1.TopicSetting{Name: r.FormValue("setting")}
 	if _, ok := settings.FindByName(change.GetName()); !ok {
 		// Reject the name here, because the server silently ignores a request to reset an unknown
 		// setting.
 		return "", errUnknownSetting(change.GetName())
 	}
+
 	if r.FormValue("reset") == "" {
 		change.Value = new(r.FormValue("value"))
 	}
+
 	if settingCanDeleteRecords(change.GetName()) {
 		if err := checkConfirmation(r, t.GetName()); err != nil {
 			return "", err
 		}
 	}
+
 	resp, err := a.console.adminClient.AlterTopic(v.ctx, &multiraftv1.AlterTopicRequest{
 		Topic:    &multiraftv1.AlterTopicRequest_TopicId{TopicId: t.GetTopicId()},
 		Settings: []*multiraftv1.TopicSetting{change},
@@ -215,6 +234,7 @@ func (a topicAdminPages) editSetting(r *http.Request, v *visitor) (string, error
 	if err != nil {
 		return "", err
 	}
+
 	a.console.awaitTopicChange(v.ctx, t.GetTopicId(), func(t *metav1.Topic) bool {
 		cfg := t.GetConfig()
 		return cfg.GetRetentionMs() == resp.GetRetention().GetRetentionMs() &&
@@ -232,6 +252,7 @@ func (a topicAdminPages) addPartitionsForm(r *http.Request, v *visitor) (*formPa
 	if err != nil {
 		return nil, err
 	}
+
 	n := len(t.GetPartitions())
 	return &formPage{
 		Title:       "Add partitions",
@@ -259,10 +280,12 @@ func (a topicAdminPages) addPartitions(r *http.Request, v *visitor) (string, err
 	if err != nil {
 		return "", err
 	}
+
 	n, err := parseFormInt(r, "partitions", 1, partitionsMax)
 	if err = cmp.Or(err, checkConfirmation(r, t.GetName())); err != nil {
 		return "", err
 	}
+
 	resp, err := a.console.adminClient.AddPartitions(v.ctx, &multiraftv1.AddPartitionsRequest{
 		Topic:      &multiraftv1.AddPartitionsRequest_TopicId{TopicId: t.GetTopicId()},
 		Partitions: uint32(n),
@@ -274,6 +297,7 @@ func (a topicAdminPages) addPartitions(r *http.Request, v *visitor) (string, err
 		return "", usageError(fmt.Sprintf("no partitions were added: the topic already has %s",
 			pluralize(n, "partition")))
 	}
+
 	a.console.awaitTopicChange(v.ctx, t.GetTopicId(), func(t *metav1.Topic) bool {
 		return len(t.GetPartitions()) >= int(n)
 	})
@@ -285,15 +309,18 @@ func (a topicAdminPages) deleteTopicForm(r *http.Request, v *visitor) (*formPage
 	if err != nil {
 		return nil, err
 	}
+
 	deleted, err := a.console.adminClient.ListDeletedTopics(v.ctx, &multiraftv1.ListDeletedTopicsRequest{})
 	if err != nil {
 		return nil, err
 	}
+
 	undo := "The deletion is permanent, because this cluster does not keep deleted topics."
 	if deleted.GetKeepMs() > 0 {
 		undo = "You can undelete the topic for " + formatDuration(time.Duration(deleted.GetKeepMs())*time.Millisecond) +
 			"."
 	}
+
 	return &formPage{
 		Title:       "Delete topic",
 		Subject:     t.GetName(),
@@ -314,12 +341,14 @@ func (a topicAdminPages) deleteTopic(r *http.Request, v *visitor) (string, error
 	if err := checkConfirmation(r, t.GetName()); err != nil {
 		return "", err
 	}
+
 	resp, err := a.console.adminClient.DeleteTopic(v.ctx, &multiraftv1.DeleteTopicRequest{
 		Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: t.GetTopicId()},
 	})
 	if err != nil {
 		return "", err
 	}
+
 	a.console.awaitTopicChange(v.ctx, t.GetTopicId(), func(t *metav1.Topic) bool { return t == nil })
 	if _, kept := a.console.cfg.Meta().DeletedTopic(t.GetTopicId()); kept || resp.GetKeptMs() > 0 {
 		return pageURL("/deleted", "q", t.GetName(), "done", "topic-deleted"), nil
@@ -332,6 +361,7 @@ func (a topicAdminPages) serveDeletedTopics(_ http.ResponseWriter, r *http.Reque
 	if err != nil {
 		return nil, err
 	}
+
 	return &pageToRender{
 		templateName: "deleted",
 		title:        "Deleted topics",
@@ -344,6 +374,7 @@ func (a topicAdminPages) undeleteTopicForm(r *http.Request, v *visitor) (*formPa
 	if err != nil {
 		return nil, err
 	}
+
 	for _, t := range resp.GetTopics() {
 		if strconv.FormatUint(t.GetTopicId(), 10) == r.FormValue("topic_id") {
 			return &formPage{Title: "Undelete topic", Subject: t.GetName(), CancelURL: "/deleted",
@@ -355,6 +386,7 @@ func (a topicAdminPages) undeleteTopicForm(r *http.Request, v *visitor) (*formPa
 				}}}, nil
 		}
 	}
+
 	return nil, usageError("cannot undelete the topic: the topic is not in the list of deleted topics")
 }
 
@@ -363,6 +395,7 @@ func (a topicAdminPages) undeleteTopic(r *http.Request, v *visitor) (string, err
 	if err != nil {
 		return "", err
 	}
+
 	resp, err := a.console.adminClient.UndeleteTopic(v.ctx, &multiraftv1.UndeleteTopicRequest{
 		Topic:   &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: uint64(id)},
 		NewName: strings.TrimSpace(r.FormValue("new_name")),
@@ -370,6 +403,7 @@ func (a topicAdminPages) undeleteTopic(r *http.Request, v *visitor) (string, err
 	if err != nil {
 		return "", err
 	}
+
 	a.console.awaitTopicChange(v.ctx, resp.GetTopicId(), func(t *metav1.Topic) bool { return t != nil })
 	if resp.GetRulesLeft() > 0 {
 		// The topic was restored under a new name, but some of its ACLs were not copied to that
@@ -377,5 +411,6 @@ func (a topicAdminPages) undeleteTopic(r *http.Request, v *visitor) (string, err
 		// instead.
 		return pageURL("/", "done", "undeleted-no-acls"), nil
 	}
+
 	return pageURL("/topic", "name", resp.GetName(), "done", "topic-undeleted"), nil
 }

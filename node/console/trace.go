@@ -69,16 +69,19 @@ func (c *Console) serveTrace(_ http.ResponseWriter, r *http.Request, v *visitor)
 		Partition: r.FormValue("partition"),
 		Offset:    r.FormValue("offset"),
 	}
+
 	// Call GetTrace only for its permission check. The spans are collected from all nodes below.
 	if _, err := c.adminClient.GetTrace(v.ctx, &multiraftv1.GetTraceRequest{TraceId: d.ID}); err != nil {
 		return nil, err
 	}
+
 	var spans []spanWithNodeID
 	for _, answer := range c.cfg.Services.Spans(r.Context(), d.ID) {
 		for _, s := range answer.GetSpans() {
 			spans = append(spans, spanWithNodeID{s, answer.GetNodeId()})
 		}
 	}
+
 	d.layOutBars(spans[:min(len(spans), spansMax)])
 	return &pageToRender{templateName: "trace", title: "Append trace", autoRefresh: true, templateData: d}, nil
 }
@@ -88,6 +91,7 @@ func (d *traceDiagram) layOutBars(spans []spanWithNodeID) {
 	if len(spans) == 0 {
 		return
 	}
+
 	slices.SortStableFunc(spans, func(a, b spanWithNodeID) int {
 		return cmp.Compare(a.GetStartUnixNano(), b.GetStartUnixNano())
 	})
@@ -99,6 +103,7 @@ func (d *traceDiagram) layOutBars(spans []spanWithNodeID) {
 		known[string(s.GetSpanId())] = true
 		end = max(end, s.GetEndUnixNano())
 	}
+
 	for _, s := range spans {
 		parent := string(s.GetParentSpanId())
 		if !known[parent] {
@@ -106,6 +111,7 @@ func (d *traceDiagram) layOutBars(spans []spanWithNodeID) {
 		}
 		below[parent] = append(below[parent], s)
 	}
+
 	scale := timeAxisWidth / float64(max(end-begin, 1))
 	var add func(parent string, depth int)
 	add = func(parent string, depth int) {
@@ -118,6 +124,7 @@ func (d *traceDiagram) layOutBars(spans []spanWithNodeID) {
 			add(string(s.GetSpanId()), depth+1)
 		}
 	}
+
 	add("", 0)
 	d.Duration = formatNanos(end - begin)
 	d.Height = len(d.Bars)*rowHeight + 24
@@ -139,6 +146,7 @@ func (d *traceDiagram) addBar(s spanWithNodeID, depth int, begin int64, scale fl
 		Y:              svgLength(len(d.Bars)*rowHeight + 22),
 		FailureMessage: s.GetFailure(),
 	}
+
 	b.X = svgLength(timeAxisStartX + float64(s.GetStartUnixNano()-begin)*scale)
 	b.Width = svgLength(max(float64(s.GetEndUnixNano()-s.GetStartUnixNano())*scale, 1.5))
 	b.LabelPosition = "after"
@@ -148,6 +156,7 @@ func (d *traceDiagram) addBar(s spanWithNodeID, depth int, begin int64, scale fl
 	case b.LabelAfterX() > timeAxisStartX+timeAxisWidth-40:
 		b.LabelPosition = "before"
 	}
+
 	for _, a := range s.GetAttributes() {
 		if a.GetKey() == trace.AttrQuorum {
 			d.QuorumNodes = strings.ReplaceAll(a.GetText(), ",", ", ")

@@ -44,6 +44,7 @@ func formatValue(b []byte) displayValue {
 		v.Preview = string(bytes.Join(bytes.Fields(truncateUTF8(b, previewBytesMax)), []byte(" ")))
 		v.Expanded = string(truncateUTF8(b, expandedValueBytesMax))
 		v.Truncated = len(b) > expandedValueBytesMax
+
 		if indented := indentJSON(b); indented != "" {
 			v.Kind = "JSON"
 			v.Expanded = indented
@@ -81,6 +82,7 @@ func indentJSON(b []byte) string {
 	if len(b) == 0 || len(b) > expandedValueBytesMax || b[0] != '{' && b[0] != '[' {
 		return ""
 	}
+
 	var out bytes.Buffer
 	if json.Indent(&out, b, "", "  ") != nil || out.Len() > 4*expandedValueBytesMax {
 		return ""
@@ -137,6 +139,7 @@ func recordContains(r *recordbatch.Record, lowercaseText []byte) bool {
 	if containsFold(r.Value, lowercaseText) || containsFold(r.Key, lowercaseText) {
 		return true
 	}
+
 	for _, h := range r.Headers {
 		if containsFold([]byte(h.Key), lowercaseText) || containsFold(h.Value, lowercaseText) {
 			return true

@@ -30,21 +30,25 @@ func (h *Handler) serveAppend(w http.ResponseWriter, r *http.Request, q url.Valu
 	if !ok {
 		return
 	}
+
 	headers, err := parseRecordHeaders(q[recordHeaderParameter])
 	if err != nil {
 		writeBadRequest(w, "%v", err)
 		return
 	}
+
 	var key []byte
 	if q.Has("key") {
 		key = []byte(q.Get("key"))
 	}
+
 	batch, err := encodeBatch(recordbatch.Record{Key: key, Headers: headers, TimestampMillis: time.Now().UnixMilli()},
 		body, q.Get("split"))
 	if err != nil {
 		writeBadRequest(w, "%v", err)
 		return
 	}
+
 	t, partition, err := h.resolveTopic(r, q)
 	if err != nil {
 		writeError(w, r, err)
@@ -53,22 +57,26 @@ func (h *Handler) serveAppend(w http.ResponseWriter, r *http.Request, q url.Valu
 	if partition < 0 {
 		partition = choosePartition(key, len(t.GetPartitions()))
 	}
+
 	item := &multiraftv1.AppendItem{
 		TopicId:     t.GetTopicId(),
 		Partition:   uint32(partition),
 		Traceparent: r.Header.Get("Traceparent"),
 		Content:     &multiraftv1.AppendItem_Batch{Batch: batch},
 	}
+
 	resp, err := h.logClient.AppendOnce(r.Context(), &multiraftv1.AppendOnceRequest{Item: item})
 	if status.Code(err) == codes.Aborted {
 		// Aborted means that the outcome of the append is unknown. Report it as a timeout, which an
 		// HTTP client also understands as an unknown outcome.
 		err = status.Error(codes.DeadlineExceeded, status.Convert(err).Message())
 	}
+
 	if err != nil {
 		writeError(w, r, err)
 		return
 	}
+
 	got := resp.GetReceipt()
 	writeJSON(w, appendResponse{got.GetPartition(), got.GetFirstOffset(), got.GetCount()})
 }
@@ -87,6 +95,7 @@ func encodeBatch(template recordbatch.Record, body []byte, split string) ([]byte
 		if len(body) == 0 {
 			return nil, errors.New("the request body is empty, but split=lines requires at least one line")
 		}
+
 		for line := range bytes.SplitSeq(body, []byte("\n")) {
 			template.Value = bytes.TrimSuffix(line, []byte("\r"))
 			batch.Add(&template)
@@ -98,6 +107,7 @@ func encodeBatch(template recordbatch.Record, body []byte, split string) ([]byte
 		return nil, fmt.Errorf(
 			"invalid parameter split=%.100q: use split=lines, or omit split to store the body as one record", split)
 	}
+
 	if batch.Len() > batchBytesMax {
 		return nil, errors.New("the records exceed the batch size limit of 8 MiB, counting each record's key, " +
 			"headers and about 10 bytes of overhead; send fewer or smaller records per request")

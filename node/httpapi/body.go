@@ -21,10 +21,12 @@ func readDecodedBody(w http.ResponseWriter, r *http.Request) (body []byte, ok bo
 		http.Error(w, err.Error(), http.StatusUnsupportedMediaType)
 		return nil, false
 	}
+
 	body, err = readBody(w, r, uploadTimeout)
 	if err == nil && isGzip {
 		body, err = gunzip(body, bodyBytesMax)
 	}
+
 	var tooLong *http.MaxBytesError
 	switch {
 	case errors.As(err, &tooLong):
@@ -35,6 +37,7 @@ func readDecodedBody(w http.ResponseWriter, r *http.Request) (body []byte, ok bo
 	case err != nil:
 		writeBadRequest(w, "cannot read the request body: %v; nothing was stored", err)
 	}
+
 	return body, err == nil
 }
 
@@ -51,6 +54,7 @@ func parseContentEncoding(header string) (isGzip bool, err error) {
 				continue
 			}
 		}
+
 		return false, fmt.Errorf("unsupported Content-Encoding %.100q: send the body uncompressed, "+
 			"or compressed once with gzip; nothing was stored", header)
 	}
@@ -81,12 +85,14 @@ const (
 func readBody(w http.ResponseWriter, r *http.Request, timeout time.Duration) ([]byte, error) {
 	conn := http.NewResponseController(w)
 	from := http.MaxBytesReader(w, r.Body, bodyBytesMax)
+
 	// Start with a non-nil slice, because a nil slice would store an empty body as a null value.
 	body := bytes.NewBuffer([]byte{})
 	for deadline := time.Now().Add(timeout); ; deadline = deadline.Add(time.Second) {
 		if err := conn.SetReadDeadline(deadline); err != nil && !errors.Is(err, http.ErrNotSupported) {
 			return nil, err
 		}
+
 		if _, err := io.CopyN(body, from, uploadBytesPerSecondMin); err == io.EOF {
 			// The body is complete, so clear the read deadline. If it expired later, net/http would
 			// cancel the request's context while the append is running. Clearing fails only on a

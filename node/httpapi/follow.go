@@ -52,19 +52,23 @@ func (h *Handler) serveEventStream(w http.ResponseWriter, r *http.Request, param
 		writeError(w, r, err)
 		return
 	}
+
 	from, err := parseLastEventID(r.Header.Get("Last-Event-ID"), params)
 	if err != nil {
 		writeBadRequest(w, "%v", err)
 		return
 	}
+
 	s := &sseStream{Handler: h, params: params, events: make(chan partitionReadEvent)}
 	ctx, cancel := context.WithCancel(r.Context())
 	defer s.partitionReaders.Wait()
 	defer cancel()
+
 	if err := s.startPartitionReaders(ctx, params.partitions, from); err != nil {
 		writeError(w, r, err)
 		return
 	}
+
 	setEventStreamHeaders(w)
 	s.writeEvents(ctx, w, allPartitions)
 }
@@ -90,6 +94,7 @@ func (s *sseStream) startPartitionReaders(ctx context.Context, partitions []int,
 		s.nextOffsets = append(s.nextOffsets, 0)
 		s.partitionReaders.Go(func() { s.tailPartition(ctx, params, index, p, opened) })
 	}
+
 	for range partitions {
 		e := <-opened
 		if e.err != nil {
@@ -97,6 +102,7 @@ func (s *sseStream) startPartitionReaders(ctx context.Context, partitions []int,
 		}
 		s.nextOffsets[e.partitionIndex] = e.nextOffset
 	}
+
 	return nil
 }
 
@@ -113,6 +119,7 @@ func (s *sseStream) tailPartition(
 			return ctx.Err()
 		}
 	}
+
 	started := false
 	err := s.readPartition(ctx, params, partition, true, func(next int64) error {
 		started = true
@@ -125,6 +132,7 @@ func (s *sseStream) tailPartition(
 		err = status.Errorf(codes.Unavailable, "the stream of partition %d ended unexpectedly; reconnect to resume",
 			partition)
 	}
+
 	if !started {
 		opened <- partitionReadEvent{err: err}
 	} else if ctx.Err() == nil {
@@ -140,9 +148,11 @@ func (s *sseStream) writeEvents(ctx context.Context, w http.ResponseWriter, allP
 	grow := time.NewTicker(partitionCheckInterval)
 	defer alive.Stop()
 	defer grow.Stop()
+
 	if !allPartitions {
 		grow.Stop()
 	}
+
 	text := append(s.appendEventID(nil), '\n')
 	var failure error
 	for sent := 0; ; {
@@ -153,6 +163,7 @@ func (s *sseStream) writeEvents(ctx context.Context, w http.ResponseWriter, allP
 			s.params.recordLimit > 0 && sent == s.params.recordLimit {
 			return
 		}
+
 		text = text[:0]
 		select {
 		case <-ctx.Done():
@@ -187,12 +198,14 @@ func (s *sseStream) startReadingNewPartitions(ctx context.Context) error {
 	if err := checkStreamPartitionLimit(t, len(t.GetPartitions())); err != nil {
 		return err
 	}
+
 	var added []int
 	var from []startPositionSetter
 	for p := len(s.nextOffsets); p < len(t.GetPartitions()); p++ {
 		added = append(added, p)
 		from = append(from, startAtPosition(multiraftv1.Position_POSITION_START))
 	}
+
 	s.params.topic = t
 	s.params.partitions = append(s.params.partitions, added...)
 	return s.startPartitionReaders(ctx, added, from)
@@ -241,6 +254,7 @@ func parseLastEventID(id string, params readParams) ([]startPositionSetter, erro
 		return nil, fmt.Errorf("cannot resume the stream: the Last-Event-ID header has offsets for %d partitions, "+
 			"but the URL selects only %d; reconnect with the original URL, or omit the header", len(parts), len(places))
 	}
+
 	for i := range places {
 		switch {
 		case id == "" || i < len(parts) && parts[i] == "":
@@ -257,5 +271,6 @@ func parseLastEventID(id string, params readParams) ([]startPositionSetter, erro
 			}
 		}
 	}
+
 	return places, nil
 }

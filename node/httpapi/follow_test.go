@@ -23,6 +23,7 @@ func TestEventIDHoldsAllPartitionOffsets(t *testing.T) {
 		nextOffsets: []int64{7, 1},
 		events:      make(chan partitionReadEvent, 1),
 	}
+
 	s.events <- partitionReadEvent{partitionIndex: 1, record: &recordbatch.Record{Offset: 1}, nextOffset: 2}
 	w := httptest.NewRecorder()
 	s.writeEvents(t.Context(), w, false)
@@ -47,6 +48,7 @@ func TestRejectLetsEventSourceReconnect(t *testing.T) {
 		r := httptest.NewRequest(http.MethodGet, "/", nil)
 		r.Header.Set("Accept", c.accept)
 		Reject(w, r, "the reason", c.code)
+
 		text := w.Body.String()
 		if w.Code != c.want || !strings.Contains(text, "the reason") ||
 			strings.HasPrefix(text, "retry: ") != (c.want == 200) {
@@ -64,9 +66,11 @@ func TestReadBodyEndsStalledUpload(t *testing.T) {
 		ended <- err
 	}))
 	defer server.Close()
+
 	conn, err := net.Dial("tcp", server.Listener.Addr().String())
 	testkit.Must(t, err)
 	defer conn.Close()
+
 	_, err = io.WriteString(conn, "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\nhalf")
 	testkit.Must(t, err)
 	if err := <-ended; !errors.Is(err, os.ErrDeadlineExceeded) {

@@ -24,15 +24,18 @@ func FuzzStartPosition(f *testing.F) {
 	} {
 		f.Add(s[0], s[1])
 	}
+
 	f.Fuzz(func(t *testing.T, from, id string) {
 		first, err := parseStartPosition(from)
 		if err != nil {
 			return
 		}
+
 		places, err := parseLastEventID(id, readParams{partitions: []int{0, 1}, setStartPosition: first})
 		if err != nil {
 			return
 		}
+
 		for _, p := range places {
 			req := new(multiraftv1.ReadRequest)
 			p(req, &multiraftv1.PartitionInfo{HighWatermark: 7, LogStart: 3})
@@ -55,6 +58,7 @@ func FuzzAppendRequest(f *testing.F) {
 		if names := formatUnknownParameters(unknown); !safe.MatchString(names) || len(names) > 2<<10 {
 			t.Errorf("formatUnknownParameters() = %q, want at most 2 KiB of header-safe characters", names)
 		}
+
 		_, followErr := parseBool(q, "follow")
 		headers, headerErr := parseRecordHeaders(q[recordHeaderParameter])
 		batch, batchErr := encodeBatch(recordbatch.Record{Key: []byte(q.Get("key")), Headers: headers},
@@ -79,6 +83,7 @@ func FuzzContentEncoding(f *testing.F) {
 		testkit.Must(f, errors.Join(err, w.Close()))
 		f.Add("identity, GZIP", b.Bytes())
 	}
+
 	f.Fuzz(func(t *testing.T, encoding string, compressed []byte) {
 		if isGzip, err := parseContentEncoding(encoding); err != nil || !isGzip {
 			return

@@ -34,6 +34,7 @@ func TestReadCompactedTopic(t *testing.T) {
 			must(t, err)
 			return desc.GetPartitions()[0].GetCleanEnd() == 4
 		})
+
 		const empty, tombstone = `"key":"empty","value":""`, `"key":"deleted","value":null`
 		for _, x := range []struct {
 			query, lastEventID string

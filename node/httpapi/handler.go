@@ -131,6 +131,7 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if !ok {
 		code = http.StatusInternalServerError
 	}
+
 	st := status.Convert(err)
 	for _, detail := range st.Details() {
 		if info, ok := detail.(*errdetails.RetryInfo); ok {
@@ -138,6 +139,7 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 			w.Header().Set("Retry-After", strconv.FormatInt(int64(seconds), 10))
 		}
 	}
+
 	Reject(w, r, st.Message(), code)
 }
 
@@ -152,12 +154,14 @@ func Reject(w http.ResponseWriter, r *http.Request, message string, code int) {
 		w.Header().Get("Retry-After") == "" {
 		w.Header().Set("Retry-After", "1")
 	}
+
 	transient := code == http.StatusTooManyRequests || code == http.StatusConflict ||
 		code >= http.StatusInternalServerError
 	if !transient || r.Method != http.MethodGet || !acceptsEventStream(r) {
 		http.Error(w, message, code)
 		return
 	}
+
 	setEventStreamHeaders(w)
 	// The write fails only if the client has disconnected.
 	_, _ = w.Write(appendErrorEvent([]byte("retry: 1000\n"), message))
@@ -185,6 +189,7 @@ func (h *Handler) serveTopicList(w http.ResponseWriter, r *http.Request, _ url.V
 		writeError(w, r, err)
 		return
 	}
+
 	lines := []topicSummary{}
 	for _, t := range all.GetTopics() {
 		lines = append(lines, topicSummary{t.GetName(), t.GetPartitions(), t.GetReplicas()})
@@ -201,10 +206,12 @@ func (h *Handler) resolveTopic(
 		Topic:        &multiraftv1.DescribeRequest_Name{Name: r.PathValue("topic")},
 		Linearizable: r.Method == http.MethodGet,
 	})
+
 	text := q.Get("partition")
 	if err != nil || text == "" {
 		return t, -1, err
 	}
+
 	partition, err = strconv.Atoi(text)
 	if err != nil || partition < 0 || partition >= len(t.GetPartitions()) {
 		return nil, 0, status.Errorf(codes.InvalidArgument,

@@ -24,6 +24,7 @@ func TestErrorsSetRetryAfter(t *testing.T) {
 		testkit.Must(t, err)
 		return st.Err()
 	}
+
 	for _, c := range []struct {
 		err  error
 		want string

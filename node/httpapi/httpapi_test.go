@@ -66,9 +66,11 @@ func (s *httpAPIFixture) sendHTTPRequest(method, path, body string, header ...st
 			req.Host = header[i+1]
 		}
 	}
+
 	resp, err := s.httpClient.Do(req)
 	must(s.t, err)
 	defer resp.Body.Close()
+
 	text, err := io.ReadAll(resp.Body)
 	must(s.t, err)
 	return resp.StatusCode, strings.TrimSuffix(string(text), "\n")
@@ -90,6 +92,7 @@ func TestCurlAppendsAndReads(t *testing.T) {
 		s.assertResponse("POST", "/v1/topics/t/records?partition=0&split=lines&key=k", "a\r\nb\n", 200,
 			`{"partition":0,"offset":2,"count":2}`)
 		s.assertResponse("GET", "/v1/topics", "", 200, `{"name":"t","partitions":2,"replicas":1}`)
+
 		for query, want := range map[string]string{
 			"partition=0":                 "first of 0,hello,a,b",
 			"":                            "first of 0,hello,a,b,first of 1",
@@ -112,6 +115,7 @@ func TestCurlAppendsAndReads(t *testing.T) {
 				must(t, json.Unmarshal([]byte(line), &rec))
 				got = append(got, rec.Value)
 			}
+
 			if code != 200 || strings.Join(got, ",") != want {
 				t.Errorf("GET records?%s = %d %v, want 200 with values %q", query, code, got, want)
 			}
@@ -134,6 +138,7 @@ func TestInvalidRequestsGetHelpfulErrors(t *testing.T) {
 		s.assertResponse("GET", "/v1/topics/t/records?follow=true", "", 400, "Last-Event-ID", "Last-Event-ID", "1,2,3")
 		s.assertResponse("POST", "/v1/topics/t/records", strings.Repeat("x", 8<<20+1), 413, "8 MiB")
 		s.assertResponse("POST", "/v1/topics/t/records", strings.Repeat("x", 5<<20), 400, "record")
+
 		for _, query := range []string{
 			"key=%zz", "key=a;b", "x=%", "key=a&key=b", "partition=0&partition=1", "split=lines&split=",
 			"partition=%0A", "header=a", "header=:b", "header=%FF:b", strings.Repeat("header=a:b&", 101),
@@ -143,15 +148,18 @@ func TestInvalidRequestsGetHelpfulErrors(t *testing.T) {
 				t.Errorf("POST records?%s = %d %q, want 400 with a one-line error", query, code, text)
 			}
 		}
+
 		for _, path := range []string{
 			"?%", "/t/records?from=%zz", "/t/records?limit=1&limit=2", "/t/records?follow=maybe",
 		} {
 			s.assertResponse("GET", "/v1/topics"+path, "", 400, "")
 		}
+
 		// The request must be rejected for exceeding the batch size limit. Each of its million lines
 		// would become a record with the 100 kB key, 100 GB in total.
 		s.assertResponse("POST", "/v1/topics/t/records?split=lines&key="+strings.Repeat("k", 100_000),
 			strings.Repeat("\n", 1<<20), 400, "batch size limit")
+
 		valid := gzipped(t, "x")
 		for _, body := range []string{
 			"", "plain text, not gzip",
@@ -159,12 +167,14 @@ func TestInvalidRequestsGetHelpfulErrors(t *testing.T) {
 		} {
 			s.assertResponse("POST", "/v1/topics/t/records", body, 400, "invalid gzip data", "Content-Encoding", "gzip")
 		}
+
 		s.assertResponse("POST", "/v1/topics/t/records", strings.Repeat(gzipped(t, strings.Repeat("x", 1<<20)), 1000),
 			413, "8 MiB", "Content-Encoding", "gzip")
 		for _, encoding := range []string{"br", "deflate", "gzip, gzip", "gzip, zstd"} {
 			s.assertResponse("POST", "/v1/topics/t/records", valid, 415, "unsupported Content-Encoding",
 				"Content-Encoding", encoding)
 		}
+
 		if _, text := s.sendHTTPRequest("GET", "/v1/topics/t/records?from=1", ""); text != "" {
 			t.Errorf("a rejected request stored %.100s", text)
 		}
@@ -194,13 +204,16 @@ func (s *httpAPIFixture) readServerSentEvents(
 	s.t.Helper()
 	ctx, cancel := context.WithCancel(s.t.Context())
 	defer cancel()
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.baseURL+"/v1/topics/t/records", nil)
 	must(s.t, err)
 	req.Header.Set("Accept", "text/event-stream")
 	req.Header.Set("Last-Event-ID", lastEventID)
+
 	resp, err := s.httpClient.Do(req)
 	must(s.t, err)
 	defer resp.Body.Close()
+
 	afterOpen()
 	for lines := bufio.NewScanner(resp.Body); len(ids) < count && lines.Scan(); {
 		if text, ok := strings.CutPrefix(lines.Text(), "id: "); ok {
@@ -210,6 +223,7 @@ func (s *httpAPIFixture) readServerSentEvents(
 			data = data + lines.Text()
 		}
 	}
+
 	return ids, data
 }
 
@@ -225,6 +239,7 @@ func TestEventStreamResumesFromLastEventID(t *testing.T) {
 				}
 			}
 		}
+
 		ids, _ := s.readServerSentEvents(1, "1,1", add("seen"))
 		add("missed")()
 		next, data := s.readServerSentEvents(2, ids[0], add("new"))
@@ -249,6 +264,7 @@ func TestEventStreamIncludesNewPartitions(t *testing.T) {
 			_, err = s.client.AppendOnce(t.Context(), "t", 2, client.Record{Value: []byte("added")})
 			must(t, err)
 		})
+
 		again, resumed := s.readServerSentEvents(1, "1,1", func() {})
 		if !slices.Equal(ids, []string{"1,1,1"}) || !slices.Equal(again, ids) || !strings.Contains(data, "added") ||
 			resumed != data {
@@ -272,6 +288,7 @@ func TestAppendRejectsIncompleteBody(t *testing.T) {
 			must(t, err)
 			_, err = io.WriteString(conn, "POST /v1/topics/t/records HTTP/1.1\r\nHost: localhost\r\n"+rest)
 			must(t, errors.Join(err, conn.(interface{ CloseWrite() error }).CloseWrite()))
+
 			status, err := bufio.NewReader(conn).ReadString('\n')
 			must(t, errors.Join(err, conn.Close()))
 			if !strings.Contains(status, " 400 ") {
@@ -322,6 +339,7 @@ func TestAppendManyLinesOnEveryNode(t *testing.T) {
 		c := cluster.Client(client.Config{})
 		_, _, err := c.CreateTopic(ctx, "t", 1, 2)
 		must(t, err)
+
 		for _, id := range cluster.IDs() {
 			s := &httpAPIFixture{t, "http://" + cluster.Nodes[id].HTTPAddr(), c, newHTTPClient(t)}
 			testkit.Eventually(t, "the node accepts appends", func() bool {

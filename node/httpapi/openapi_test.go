@@ -63,10 +63,12 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 			documented[strings.ToUpper(method)+" "+urlPath] = slices.Sorted(slices.Values(names))
 		}
 	}
+
 	for _, r := range New(nil).routes() {
 		names := append(regexp.MustCompile(`\{\w+\}`).FindAllString(r.pattern, -1), r.parameters...)
 		served[r.pattern] = slices.Sorted(slices.Values(names))
 	}
+
 	if !reflect.DeepEqual(documented, served) {
 		t.Errorf("openapi.json has %v\nthe handler has  %v", documented, served)
 	}
@@ -81,12 +83,14 @@ func TestOpenAPIMatchesResponseFields(t *testing.T) {
 			Headers: []recordbatch.Header{{Key: string(b), Value: b}},
 		}))
 	}
+
 	record := map[string]any{}
 	header := map[string]any{}
 	for line := range bytes.Lines(records.Bytes()) {
 		testkit.Must(t, json.Unmarshal(line, &record))
 		maps.Copy(header, record["headers"].([]any)[0].(map[string]any))
 	}
+
 	schemas := fetchOpenAPI(t).Components.Schemas
 	// Map order does not matter.
 	for name, value := range map[string]any{
@@ -99,6 +103,7 @@ func TestOpenAPIMatchesResponseFields(t *testing.T) {
 		testkit.Must(t, err)
 		var fields map[string]any
 		testkit.Must(t, json.Unmarshal(text, &fields))
+
 		got := slices.Sorted(maps.Keys(schemas[name].Properties))
 		want := slices.Sorted(maps.Keys(fields))
 		if !slices.Equal(got, want) {

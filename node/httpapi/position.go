@@ -21,6 +21,7 @@ func parseStartPosition(text string) (startPositionSetter, error) {
 	case "end", "latest":
 		return startAtPosition(multiraftv1.Position_POSITION_END), nil
 	}
+
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
 		return func(r *multiraftv1.ReadRequest, p *multiraftv1.PartitionInfo) {
 			offset := n
@@ -34,10 +35,12 @@ func parseStartPosition(text string) (startPositionSetter, error) {
 			r.From = &multiraftv1.ReadRequest_Offset{Offset: offset}
 		}, nil
 	}
+
 	t, err := time.Parse(time.RFC3339, text)
 	if err != nil {
 		return nil, errInvalidStartPosition
 	}
+
 	return func(r *multiraftv1.ReadRequest, _ *multiraftv1.PartitionInfo) {
 		r.From = &multiraftv1.ReadRequest_TimestampMs{TimestampMs: t.UnixMilli()}
 	}, nil

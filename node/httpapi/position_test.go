@@ -14,6 +14,7 @@ func TestStartPositionAcceptsKafkaKeywords(t *testing.T) {
 		if err != nil {
 			t.Fatalf("parseStartPosition(%q) failed: %v", text, err)
 		}
+
 		req := new(multiraftv1.ReadRequest)
 		setStart(req, nil)
 		if req.GetPosition() != want {

@@ -31,12 +31,14 @@ func parseQuery(rawQuery string, known []string) (q url.Values, unknown []string
 	if err != nil {
 		return nil, nil, fmt.Errorf("invalid query string: %w; write %% as %%25 and ; as %%3B", err)
 	}
+
 	for name := range q { // the names are sorted below, so map order does not matter
 		if !slices.Contains(known, name) {
 			unknown = append(unknown, name)
 			delete(q, name)
 		}
 	}
+
 	slices.Sort(unknown)
 	for _, name := range known {
 		for _, value := range q[name] {
@@ -47,6 +49,7 @@ func parseQuery(rawQuery string, known []string) (q url.Values, unknown []string
 			}
 		}
 	}
+
 	return q, unknown, nil
 }
 
@@ -88,11 +91,13 @@ func parseRecordHeaders(values []string) (headers []recordbatch.Header, err erro
 	if len(values) > recordHeadersMax {
 		return nil, fmt.Errorf("the request sets %d record headers, but the limit is %d", len(values), recordHeadersMax)
 	}
+
 	for _, text := range values {
 		if text == "" {
 			// An empty value counts as an omitted parameter, as it does for all other parameters.
 			continue
 		}
+
 		name, value, ok := strings.Cut(text, ":")
 		if !ok || name == "" || !utf8.ValidString(name) {
 			return nil, fmt.Errorf(
@@ -100,5 +105,6 @@ func parseRecordHeaders(values []string) (headers []recordbatch.Header, err erro
 		}
 		headers = append(headers, recordbatch.Header{Key: name, Value: []byte(value)})
 	}
+
 	return headers, nil
 }

@@ -34,6 +34,7 @@ func (h *Handler) serveRead(w http.ResponseWriter, r *http.Request, q url.Values
 		writeError(w, r, err)
 		return
 	}
+
 	params := readParams{topic: t, partitions: []int{partition}}
 	if partition < 0 {
 		params.partitions = params.partitions[:0]
@@ -41,11 +42,13 @@ func (h *Handler) serveRead(w http.ResponseWriter, r *http.Request, q url.Values
 			params.partitions = append(params.partitions, i)
 		}
 	}
+
 	params.recordLimit, err = strconv.Atoi(orDefault(q.Get("limit"), "0"))
 	if err != nil || params.recordLimit < 0 {
 		writeBadRequest(w, "invalid parameter limit=%.100q: use a non-negative number of records", q.Get("limit"))
 		return
 	}
+
 	follows, err := parseBool(q, "follow")
 	if err == nil {
 		params.includeUncommitted, err = parseBool(q, "uncommitted")
@@ -54,11 +57,13 @@ func (h *Handler) serveRead(w http.ResponseWriter, r *http.Request, q url.Values
 		writeBadRequest(w, "%v", err)
 		return
 	}
+
 	follows = follows || acceptsEventStream(r)
 	start := "start"
 	if follows {
 		start = "end"
 	}
+
 	params.setStartPosition, err = parseStartPosition(orDefault(q.Get("from"), start))
 	if err != nil {
 		writeBadRequest(w, "invalid parameter from=%.100q: %v", q.Get("from"), err)
@@ -92,6 +97,7 @@ func (h *Handler) writeJSONLines(w http.ResponseWriter, r *http.Request, params 
 				if err := recordjson.Write(w, uint32(p), rec); err != nil {
 					return err
 				}
+
 				left--
 				if left == 0 {
 					return errRecordLimitReached
@@ -126,6 +132,7 @@ func (h *Handler) readPartition(
 ) error {
 	ctx, cancel := context.WithCancel(ctx) // ends the RPC if f stops early
 	defer cancel()
+
 	req := &multiraftv1.ReadRequest{
 		TopicId:     params.topic.GetTopicId(),
 		Partition:   uint32(partition),
@@ -133,11 +140,13 @@ func (h *Handler) readPartition(
 		TakesGaps:   true,
 		Uncommitted: params.includeUncommitted,
 	}
+
 	params.setStartPosition(req, params.topic.GetPartitions()[partition])
 	rpc, err := h.logClient.Read(ctx, req)
 	if err != nil {
 		return err
 	}
+
 	for next := int64(-1); ; {
 		resp, err := rpc.Recv()
 		if errors.Is(err, io.EOF) {
@@ -146,12 +155,14 @@ func (h *Handler) readPartition(
 		if err != nil {
 			return err
 		}
+
 		if next < 0 { // the first response has no records, only the start offset
 			next = resp.GetNextOffset()
 			if onStart(next) != nil {
 				return ctx.Err()
 			}
 		}
+
 		for _, b := range resp.GetBatches() {
 			next, err = forEachRecord(b, next, f)
 			if err != nil {
@@ -169,6 +180,7 @@ func forEachRecord(batch []byte, from int64, f func(*recordbatch.Record) error) 
 	if err != nil {
 		return from, err
 	}
+
 	for i := range records {
 		if records[i].Offset < from {
 			continue
@@ -178,5 +190,6 @@ func forEachRecord(batch []byte, from int64, f func(*recordbatch.Record) error) 
 		}
 		from = records[i].Offset + 1
 	}
+
 	return from, nil
 }

@@ -32,6 +32,7 @@ func (e *otelEnvReader) resolveCollectorConfig(configuredEndpoint string) (c col
 	if e.readBool("OTEL_SDK_DISABLED") {
 		return c, false
 	}
+
 	if configuredEndpoint != "" {
 		return collectorConfig{
 			endpoint:        configuredEndpoint,
@@ -39,9 +40,11 @@ func (e *otelEnvReader) resolveCollectorConfig(configuredEndpoint string) (c col
 			urlIncludesPath: strings.HasSuffix(configuredEndpoint, tracesPath),
 		}, true
 	}
+
 	if e.readChoice([]string{"otlp", "none"}, "OTEL_TRACES_EXPORTER") == "none" {
 		return c, false
 	}
+
 	names := otlpEnvVarNames("ENDPOINT")
 	for i, name := range names {
 		if endpoint, ok := readEnv(e, parseEndpoint, name); ok {
@@ -86,10 +89,12 @@ func (e *otelEnvReader) newOTLPExporter(ctx context.Context, c collectorConfig) 
 		return otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(c.url()), otlptracehttp.WithTimeout(timeout),
 			otlptracehttp.WithCompression(compression))
 	}
+
 	opts := []otlptracegrpc.Option{otlptracegrpc.WithTimeout(timeout)}
 	if gzip {
 		opts = append(opts, otlptracegrpc.WithCompressor("gzip"))
 	}
+
 	switch {
 	case isURL(c.endpoint):
 		opts = append(opts, otlptracegrpc.WithEndpointURL(c.endpoint))
@@ -98,6 +103,7 @@ func (e *otelEnvReader) newOTLPExporter(ctx context.Context, c collectorConfig) 
 	default:
 		opts = append(opts, otlptracegrpc.WithEndpoint(c.endpoint))
 	}
+
 	return otlptracegrpc.New(ctx, opts...)
 }
 
@@ -134,6 +140,7 @@ func CheckEndpoint(endpoint string) error {
 	if !strings.Contains(endpoint, "://") {
 		endpoint = "http://" + endpoint
 	}
+
 	u, err := url.Parse(endpoint)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.Port() == "" {
 		return errors.New("the endpoint must have the form http://host:port, https://host:port or host:port")

@@ -62,6 +62,7 @@ func startCollectors(t *testing.T) *fakeCollectors {
 	c := new(fakeCollectors)
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
+
 	s := grpc.NewServer(grpc.StatsHandler(compressionRecorder{c}))
 	coltrace.RegisterTraceServiceServer(s, c)
 	var serving sync.WaitGroup
@@ -70,6 +71,7 @@ func startCollectors(t *testing.T) *fakeCollectors {
 		s.Stop()
 		serving.Wait()
 	})
+
 	web := httptest.NewServer(c)
 	secure := httptest.NewUnstartedServer(c)
 	secure.TLS = &tls.Config{ClientAuth: tls.RequestClientCert}
@@ -79,6 +81,7 @@ func startCollectors(t *testing.T) *fakeCollectors {
 		secure.Close()
 	})
 	c.grpcAddr, c.httpAddr, c.httpsURL = lis.Addr().String(), web.Listener.Addr().String(), secure.URL
+
 	key, err := x509.MarshalPKCS8PrivateKey(secure.TLS.Certificates[0].PrivateKey)
 	must(t, err)
 	c.certFile, c.keyFile = filepath.Join(t.TempDir(), "ca.pem"), filepath.Join(t.TempDir(), "key.pem")
@@ -103,10 +106,12 @@ func (c *fakeCollectors) Export(
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
+
 	md, _ := metadata.FromIncomingContext(ctx)
 	c.mu.Lock()
 	compressed := c.lastGRPCCompression == "gzip"
 	c.mu.Unlock()
+
 	c.recordRequest(exportRequest{
 		receivedVia: "grpc",
 		headers:     md,
@@ -122,10 +127,13 @@ type compressionRecorder struct{ *fakeCollectors }
 func (compressionRecorder) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context {
 	return ctx
 }
+
 func (compressionRecorder) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context {
 	return ctx
 }
+
 func (compressionRecorder) HandleConn(context.Context, stats.ConnStats) {}
+
 func (p compressionRecorder) HandleRPC(_ context.Context, s stats.RPCStats) {
 	if h, ok := s.(*stats.InHeader); ok {
 		p.mu.Lock()
@@ -146,12 +154,14 @@ func (c *fakeCollectors) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
+
 	b, err := io.ReadAll(body)
 	req := new(coltrace.ExportTraceServiceRequest)
 	if err = errors.Join(err, proto.Unmarshal(b, req)); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
+
 	c.recordRequest(exportRequest{
 		receivedVia:   r.URL.Path,
 		headers:       r.Header,
@@ -195,14 +205,17 @@ func exportWithEnv(t *testing.T, c *fakeCollectors, env map[string]string) (got 
 			t.Setenv(name, "")
 		}
 	}
+
 	t.Setenv("OTEL_BSP_SCHEDULE_DELAY", "3600000") // keeps the batch timer from splitting the spans
 	for name, v := range env {
 		t.Setenv(name, c.expandPlaceholders(v))
 	}
+
 	var out bytes.Buffer
 	LogErrors(slog.New(slog.NewTextHandler(&out, nil)))
 	ratio, err := Ratio("", "")
 	must(t, err)
+
 	tr, err := New(t.Context(), Config{Service: "multiraftd", Version: "v", Instance: "i", Ratio: ratio})
 	must(t, err)
 	for range 3 {
@@ -211,11 +224,14 @@ func exportWithEnv(t *testing.T, c *fakeCollectors, env map[string]string) (got 
 		s.Link(trace.Context{TraceID: [16]byte{8}, SpanID: [8]byte{10}})
 		s.End()
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
+
 	if err := tr.Close(ctx); err != nil {
 		out.WriteString(err.Error())
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.requests, out.String()
@@ -343,6 +359,7 @@ func TestEnvVariablesFollowSpecification(t *testing.T) {
 					env[k] = v
 				}
 			}
+
 			got, log := exportWithEnv(t, startCollectors(t), env)
 			if log != "" {
 				t.Errorf("got log %s, want none", log)
@@ -386,6 +403,7 @@ func TestEnvInvalidValueIgnoredWithWarning(t *testing.T) {
 					"with %s=%q, collector received %+v, want 1 gRPC export of a span with 2 "+
 						"links and 2 attributes", name, v, got)
 			}
+
 			if !strings.Contains(log, "level=WARN") && !strings.Contains(log, "level=ERROR") {
 				t.Errorf("got log %q, want a warning or an error", log)
 			}
@@ -430,6 +448,7 @@ func TestPort4318DefaultsToHTTP(t *testing.T) {
 			t.Errorf("usesHTTP(%q) = %v, want %v", endpoint, got, want)
 		}
 	}
+
 	t.Setenv("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc")
 	if new(otelEnvReader).usesHTTP(collectorConfig{endpoint: "http://h:4318"}) {
 		t.Error("HTTP is used although the environment selects gRPC")
@@ -460,6 +479,7 @@ func TestEnvSetsAllSpanLimits(t *testing.T) {
 	} {
 		t.Setenv(name, strconv.Itoa(i+1))
 	}
+
 	want := sdktrace.SpanLimits{
 		AttributeValueLengthLimit:   1,
 		AttributeCountLimit:         2,

@@ -25,10 +25,12 @@ func readEnv[T any](e *otelEnvReader, parse func(string) (T, error), names ...st
 		if text == "" {
 			continue
 		}
+
 		got, err := parse(text)
 		if err == nil {
 			return got, true
 		}
+
 		e.invalidVars = append(e.invalidVars,
 			fmt.Errorf("ignoring invalid environment variable %s=%q: %w", name, text, err))
 	}

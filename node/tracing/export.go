@@ -44,23 +44,27 @@ func newExporter(ctx context.Context, c Config) (*exporter, error) {
 	// function Ratio is what uses their values, but it has no way to report warnings.
 	_ = e.samplingRatio(c.Endpoint)
 	defer e.reportInvalidVars()
+
 	to := c.Exporter
 	if to == nil {
 		at, ok := e.resolveCollectorConfig(c.Endpoint)
 		if !ok {
 			return nil, nil
 		}
+
 		var err error
 		to, err = e.newOTLPExporter(ctx, at)
 		if err != nil {
 			return nil, fmt.Errorf("cannot create the OTLP trace exporter: %w", err)
 		}
 	}
+
 	res, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithAttributes(resourceAttributes(c)...),
 		resource.WithFromEnv())
 	if err != nil { // res still holds the attributes that could be parsed
 		e.invalidVars = append(e.invalidVars, fmt.Errorf("OTEL_RESOURCE_ATTRIBUTES: %w", err))
 	}
+
 	p := sdktrace.NewTracerProvider(sdktrace.WithResource(res), sdktrace.WithSampler(sdktrace.AlwaysSample()),
 		sdktrace.WithIDGenerator(presetIDGenerator{}), sdktrace.WithRawSpanLimits(e.spanLimits()),
 		sdktrace.WithBatcher(to, e.batchProcessorOptions()...))
@@ -137,6 +141,7 @@ func (h sdkLogFilter) Handle(ctx context.Context, r slog.Record) error {
 	if r.Message == "parse url" || r.Message == "parse duration" {
 		return nil
 	}
+
 	said := slog.NewRecord(r.Time, r.Level, r.Message, r.PC)
 	r.Attrs(func(a slog.Attr) bool {
 		if a.Key != "input" && a.Key != "value" {
@@ -165,6 +170,7 @@ func resourceAttributes(c Config) []attribute.KeyValue {
 		attribute.String("service.instance.id", c.Instance),
 		attribute.String("service.version", c.Version),
 	}
+
 	if c.Node != 0 {
 		all = append(all, attribute.Int64(trace.AttrNode, int64(c.Node)))
 	}
@@ -194,10 +200,12 @@ func (e *exporter) exportSpan(s *trace.Span) {
 	if s.Parent != [8]byte{} {
 		ctx = oteltrace.ContextWithRemoteSpanContext(ctx, toOTelSpanContext(s.Above()))
 	}
+
 	links := make([]oteltrace.Link, len(s.Links))
 	for i, l := range s.Links {
 		links[i].SpanContext = toOTelSpanContext(l)
 	}
+
 	_, span := e.tracer.Start(ctx, s.Name, oteltrace.WithTimestamp(s.Began),
 		oteltrace.WithSpanKind(toOTelSpanKind(s.Kind)),
 		oteltrace.WithLinks(links...), oteltrace.WithAttributes(toOTelAttributes(s.Attrs)...))

@@ -35,6 +35,7 @@ func NewRing(spansMax int) *Ring {
 func (r *Ring) add(s *trace.Span) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	id := s.Context.TraceID
 	known, ok := r.traces[id]
 	if len(known) >= traceSpansMax {
@@ -43,6 +44,7 @@ func (r *Ring) add(s *trace.Span) {
 	if !ok {
 		r.traceIDsOldestFirst = append(r.traceIDsOldestFirst, id)
 	}
+
 	r.traces[id] = append(known, s)
 	for r.spanCount++; r.spanCount > r.spansMax; {
 		r.evictOldest()

@@ -46,6 +46,7 @@ func (e *otelEnvReader) samplingRatio(endpoint string) float64 {
 		}
 		return 1
 	}
+
 	if e.hasCollector(endpoint) {
 		return RatioDefault
 	}

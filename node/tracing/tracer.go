@@ -74,6 +74,7 @@ func New(ctx context.Context, c Config) (*Tracer, error) {
 	if err := CheckEndpoint(c.Endpoint); err != nil {
 		return nil, fmt.Errorf("invalid OTLP endpoint %q: %w", c.Endpoint, err)
 	}
+
 	t := &Tracer{sampleAll: c.Ratio == 1, readsRecordHeaders: c.Headers}
 	if !t.sampleAll {
 		t.sampleThreshold = uint64(math.Ldexp(c.Ratio, 64))
@@ -81,6 +82,7 @@ func New(ctx context.Context, c Config) (*Tracer, error) {
 	if c.RingSpansMax >= 0 {
 		t.recentTraces = NewRing(cmp.Or(c.RingSpansMax, ringSpansMax))
 	}
+
 	var err error
 	t.exporter, err = newExporter(ctx, c)
 	return t, err
@@ -97,6 +99,7 @@ func (t *Tracer) Start(name string, parent trace.Context) *trace.Span {
 		putLittleEndian(at.TraceID[:8], rand.Uint64())
 		putLittleEndian(at.TraceID[8:], rand.Uint64()|1) // an all-zero trace ID is invalid
 	}
+
 	putLittleEndian(at.SpanID[:], rand.Uint64()|1)
 	return trace.New(name, at, parent.SpanID, time.Now(), t)
 }

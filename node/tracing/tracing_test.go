@@ -24,6 +24,7 @@ func newTracer(t *testing.T, c Config) *Tracer {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := tr.Close(context.Background()); err != nil {
 			t.Error(err)
@@ -49,6 +50,7 @@ func TestRatioSamplesOnlyAppendsWithoutParent(t *testing.T) {
 				n++
 			}
 		}
+
 		if n < bounds[0] || n > bounds[1] {
 			t.Errorf("ratio %v sampled %d of %d appends, want %d to %d", ratio, n, tries, bounds[0], bounds[1])
 		}
@@ -60,6 +62,7 @@ func TestRatioSamplesOnlyAppendsWithoutParent(t *testing.T) {
 			t.Errorf("ratio %v: Samples() = %v, want %v", ratio, tr.Samples(), ratio > 0)
 		}
 	}
+
 	for _, ratio := range []float64{-0.1, 1.1} {
 		if _, err := New(t.Context(), Config{Ratio: ratio}); err == nil {
 			t.Errorf("New(ratio %v) succeeded, want an error", ratio)
@@ -84,6 +87,7 @@ func TestRareOperationsAreRateLimited(t *testing.T) {
 			n++
 		}
 	}
+
 	if n != rareOpsTracedPerSecondMax || !tr.sampleRareOperation(8) {
 		t.Errorf("sampled %d rare operations in one second, want %d and sampling to resume in the next second",
 			n, rareOpsTracedPerSecondMax)
@@ -100,20 +104,24 @@ func TestRingEvictsOldestWholeTrace(t *testing.T) {
 		tr.Start(trace.SpanVote, root.At()).End()
 		root.End()
 	}
+
 	for i, at := range ids {
 		spans := tr.Trace(at.TraceID)
 		if want := map[bool]int{true: 3}[i >= 3]; len(spans) != want {
 			t.Errorf("trace %d of 6 has %d spans, want %d", i+1, len(spans), want)
 		}
 	}
+
 	if tr.recentTraces.spanCount != 9 || len(tr.recentTraces.traces) != 3 {
 		t.Errorf("ring holds %d spans in %d traces, want 9 in 3",
 			tr.recentTraces.spanCount, len(tr.recentTraces.traces))
 	}
+
 	// The ring must stay within its capacity even if a single trace exceeds it.
 	for range 2 * traceSpansMax {
 		tr.Start(trace.SpanVote, testParentSpanContext).End()
 	}
+
 	if tr.recentTraces.spanCount > 10 {
 		t.Errorf("ring holds %d spans after an oversized trace, want at most 10", tr.recentTraces.spanCount)
 	}
@@ -130,6 +138,7 @@ func TestExportPreservesSpanFields(t *testing.T) {
 	if err := tr.exporter.provider.ForceFlush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	got := to.GetSpans()[0]
 	node, _ := got.Resource.Set().Value(trace.AttrNode)
 	switch {
@@ -179,6 +188,7 @@ func TestSamplingRatioSourcePrecedence(t *testing.T) {
 			} {
 				t.Setenv(name, c.env[name])
 			}
+
 			got, err := Ratio(c.setting, c.endpoint)
 			if (err != nil) != c.bad || got != c.want {
 				t.Errorf("Ratio(%q, %q) = %v, %v, want %v (error: %t)", c.setting, c.endpoint, got, err, c.want, c.bad)
@@ -204,6 +214,7 @@ func TestCheckEndpointRequiresHostAndPort(t *testing.T) {
 			t.Errorf("CheckEndpoint(%q) = %v, want valid = %t", e, err, ok)
 		}
 	}
+
 	if _, err := New(t.Context(), Config{Endpoint: "nowhere"}); err == nil {
 		t.Error("New(endpoint without a port) succeeded, want an error")
 	}
@@ -215,19 +226,24 @@ func TestHungCollectorDoesNotBlockTracer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	tr, err := New(t.Context(), Config{Ratio: 1, Endpoint: l.Addr().String()})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	begun := time.Now()
 	for range 10_000 { // far more spans than the exporter's queue can hold
 		tr.Start(trace.SpanAppend, trace.Context{}).End()
 	}
+
 	if took := time.Since(begun); took > 5*time.Second {
 		t.Errorf("10000 spans took %v with a hung collector, want at most 5s", took)
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
+
 	if err := tr.Close(ctx); err == nil {
 		t.Error("Close() succeeded with a hung collector, want an error")
 	}

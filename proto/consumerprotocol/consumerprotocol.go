@@ -31,6 +31,7 @@ func ParseSubscription(metadata []byte) (Subscription, error) {
 	if err := m.ReadFrom(metadata); err != nil {
 		return Subscription{}, fmt.Errorf("decode consumer group subscription: %w", err)
 	}
+
 	s := Subscription{Topics: m.Topics}
 	for _, o := range m.OwnedPartitions {
 		partitions, err := toUnsigned(o.Partitions)
@@ -39,6 +40,7 @@ func ParseSubscription(metadata []byte) (Subscription, error) {
 		}
 		s.Owned = append(s.Owned, Partitions{o.Topic, partitions})
 	}
+
 	return s, nil
 }
 
@@ -48,6 +50,7 @@ func AppendSubscription(dst []byte, s Subscription) []byte {
 	// version 1 is the first with owned partitions
 	m.Version = 1
 	m.Topics = s.Topics
+
 	for _, o := range s.Owned {
 		owned := kmsg.NewConsumerMemberMetadataOwnedPartition()
 		owned.Topic = o.Topic
@@ -56,6 +59,7 @@ func AppendSubscription(dst []byte, s Subscription) []byte {
 		}
 		m.OwnedPartitions = append(m.OwnedPartitions, owned)
 	}
+
 	return m.AppendTo(dst)
 }
 
@@ -64,10 +68,12 @@ func ParseAssignment(assignment []byte) (all []Partitions, err error) {
 	if len(assignment) == 0 {
 		return nil, nil
 	}
+
 	a := kmsg.NewConsumerMemberAssignment()
 	if err := a.ReadFrom(assignment); err != nil {
 		return nil, fmt.Errorf("decode consumer group assignment: %w", err)
 	}
+
 	for _, t := range a.Topics {
 		partitions, err := toUnsigned(t.Partitions)
 		if err != nil {
@@ -75,6 +81,7 @@ func ParseAssignment(assignment []byte) (all []Partitions, err error) {
 		}
 		all = append(all, Partitions{t.Topic, partitions})
 	}
+
 	return all, nil
 }
 

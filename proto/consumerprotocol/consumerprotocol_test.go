@@ -24,6 +24,7 @@ func TestParseSubscriptionAllVersions(t *testing.T) {
 		m.Version = version
 		m.Topics = []string{"a", "b"}
 		m.OwnedPartitions = []kmsg.ConsumerMemberMetadataOwnedPartition{{Topic: "a", Partitions: []int32{3}}}
+
 		want := Subscription{Topics: m.Topics}
 		if version >= 1 {
 			want.Owned = []Partitions{{"a", []uint32{3}}}
@@ -56,10 +57,12 @@ func FuzzParse(f *testing.F) {
 		if _, err := ParseSubscription(b); err != nil && len(b) == 0 {
 			return
 		}
+
 		all, err := ParseAssignment(b)
 		if err != nil {
 			return
 		}
+
 		again, err := ParseAssignment(AppendAssignment(nil, all))
 		if err != nil || len(again) != len(all) {
 			t.Errorf("ParseAssignment(AppendAssignment(%v)) = %v, %v, want %d topics", all, again, err, len(all))

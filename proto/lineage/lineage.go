@@ -37,6 +37,7 @@ func (s Start) ForkedFrom(known Start) bool {
 	if len(known.ID) == 0 || s.Number < known.Number {
 		return false
 	}
+
 	id := s.ID
 	if back := s.Number - known.Number; back > uint64(len(s.Earlier)) {
 		return false
@@ -66,6 +67,7 @@ func (s Start) Valid() bool {
 	if len(s.Earlier) > EarlierMax || len(s.ID) != 0 && len(s.ID) != IDBytes {
 		return false
 	}
+
 	for _, id := range s.Earlier {
 		if len(id) != IDBytes {
 			return false

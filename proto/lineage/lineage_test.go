@@ -57,10 +57,12 @@ func TestEarlierStartupIDsAreBounded(t *testing.T) {
 				s.Number, len(s.Earlier), min(int(b), EarlierMax))
 		}
 	}
+
 	if s.Number != 7+2*EarlierMax+1 || s.Earlier[0][0] != 2*EarlierMax-1 || s.Earlier[EarlierMax-1][0] != EarlierMax {
 		t.Errorf("last start = number %d with earlier IDs %v to %v, want number %d with IDs %d to %d",
 			s.Number, s.Earlier[0], s.Earlier[EarlierMax-1], 7+2*EarlierMax+1, 2*EarlierMax-1, EarlierMax)
 	}
+
 	for what, bad := range map[string]Start{
 		"a short id":         {ID: testStartupID(1)[1:]},
 		"a short earlier id": {Earlier: [][]byte{testStartupID(1), nil}},
@@ -83,17 +85,20 @@ func TestStartupIDsDetectRandomDataDirCopies(t *testing.T) {
 			}
 			return s
 		}
+
 		original := grow(common, "original", 100, 149)
 		copied := grow(common, "copied", 150, 199)
 		if original.ForkedFrom(common) || original.Number > common.Number && common.ForkedFrom(original) {
 			t.Fatal("ForkedFrom() between two starts of one data directory = true, want false")
 		}
+
 		apart := original.Number > common.Number && copied.Number >= original.Number &&
 			copied.Number-original.Number <= EarlierMax
 		if copied.ForkedFrom(original) != apart {
 			t.Fatalf("copied at start %d, original now at %d, copy at %d: ForkedFrom() = %v, want %v",
 				common.Number, original.Number, copied.Number, !apart, apart)
 		}
+
 		if !original.Follows(common) ||
 			copied.Number <= original.Number+EarlierMax &&
 				copied.Follows(original) != (original.Number == common.Number) {

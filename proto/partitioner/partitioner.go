@@ -10,6 +10,7 @@ func murmur2(data []byte) uint32 {
 		m    = 0x5bd1e995
 		r    = 24
 	)
+
 	h := uint32(seed) ^ uint32(len(data))
 	for ; len(data) >= 4; data = data[4:] {
 		k := uint32(data[0]) | uint32(data[1])<<8 | uint32(data[2])<<16 | uint32(data[3])<<24
@@ -17,6 +18,7 @@ func murmur2(data []byte) uint32 {
 		k ^= k >> r
 		h = h*m ^ k*m
 	}
+
 	switch len(data) {
 	case 3:
 		h ^= uint32(data[2]) << 16
@@ -27,6 +29,7 @@ func murmur2(data []byte) uint32 {
 	case 1:
 		h = (h ^ uint32(data[0])) * m
 	}
+
 	h ^= h >> 13
 	h *= m
 	return h ^ h>>15

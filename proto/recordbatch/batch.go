@@ -124,6 +124,7 @@ func parseHeader(b []byte, isStored bool) (Info, error) {
 	if err := checkBatchFraming(b, isStored); err != nil {
 		return Info{}, err
 	}
+
 	i := Info{
 		BaseOffset:      int64(binary.BigEndian.Uint64(b[baseOffsetAt:])),
 		LeaderEpoch:     int32(binary.BigEndian.Uint32(b[leaderEpochAt:])),
@@ -139,6 +140,7 @@ func parseHeader(b []byte, isStored bool) (Info, error) {
 		Transactional:   b[attributesAt+1]&transactionalFlag != 0,
 		Control:         b[attributesAt+1]&controlFlag != 0,
 	}
+
 	if err := i.checkCountAndProducer(len(b), isStored); err != nil {
 		return Info{}, err
 	}
@@ -157,6 +159,7 @@ func checkBatchFraming(b []byte, isStored bool) error {
 	if n := int64(int32(binary.BigEndian.Uint32(b[batchLengthAt:]))) + leaderEpochAt; n != int64(len(b)) {
 		return malformedError("length", "header declares %d bytes, but the batch has %d", n, len(b))
 	}
+
 	allowed := uint16(logAppendTimeFlag)
 	if isStored && b[attributesAt+1]&transactionalFlag != 0 {
 		allowed |= transactionalFlag | controlFlag
@@ -183,6 +186,7 @@ func (i *Info) checkCountAndProducer(size int, allowGaps bool) error {
 	if i.Transactional && i.ProducerID < 0 {
 		return malformedError("producer id", "the batch is transactional, but has no producer ID")
 	}
+
 	if i.ProducerID >= 0 && (i.Epoch < 0 || i.BaseSequence < 0 && !i.Control) {
 		return malformedError("producer",
 			"the batch has producer ID %d with a negative epoch (%d) or base sequence (%d)",

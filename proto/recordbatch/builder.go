@@ -27,9 +27,11 @@ func (b *Builder) Add(r *Record) {
 		b.firstTimestampMillis = r.TimestampMillis
 		b.maxTimestampMillis = r.TimestampMillis
 	}
+
 	if need := len(b.encodedBatch) + r.EncodedBytesMax(); need > cap(b.encodedBatch) {
 		b.Grow(max(need, 2*cap(b.encodedBatch), builderCapacityBytesMin))
 	}
+
 	b.encodedBatch = appendRecord(b.encodedBatch, r, b.recordCount, b.firstTimestampMillis)
 	b.maxTimestampMillis = max(b.maxTimestampMillis, r.TimestampMillis)
 	b.recordCount++

@@ -57,12 +57,14 @@ func Compress(b []byte, c Codec) ([]byte, error) {
 	if c == Plain || len(b) > InflatedBytesMax {
 		return b, nil
 	}
+
 	level := 0
 	if c == Zstd {
 		// Use the fastest level. On small batches of text, the next level takes a third longer and
 		// compresses no better.
 		level = 1
 	}
+
 	compressed, err := CompressAtLevel(b, c, level)
 	if err == nil && len(compressed) >= len(b) {
 		return b, nil
@@ -81,6 +83,7 @@ func CompressAtLevel(b []byte, c Codec, level int) ([]byte, error) {
 	if len(b) > InflatedBytesMax {
 		return nil, decompressedTooLargeError()
 	}
+
 	out := bytes.NewBuffer(make([]byte, 0, len(b)/2+HeaderBytes))
 	out.Write(b[:HeaderBytes])
 	if err := compressRecords(out, c, level, b[HeaderBytes:]); err != nil {
@@ -156,6 +159,7 @@ func compressLZ4(out *bytes.Buffer, level int, records []byte) error {
 		writers = &lz4HighCompressionWriters
 		mode = lz4.Level1
 	}
+
 	return compressStream(out, writers, records, func() (reusableCompressor, error) {
 		w := lz4.NewWriter(nil)
 		return w, w.Apply(lz4.BlockSizeOption(lz4BlockBytes), lz4.CompressionLevelOption(mode))
@@ -175,6 +179,7 @@ func compressStream(
 		}
 	}
 	defer writers.Put(w)
+
 	w.Reset(out)
 	if _, err := w.Write(records); err != nil {
 		return err

@@ -38,6 +38,7 @@ func TestCompressRoundTrip(t *testing.T) {
 					t.Errorf("Compress(%v) = %d bytes, %v, want at most half of %d", codec, len(packed), err, len(b))
 					return
 				}
+
 				info, err := Check(packed)
 				if err != nil || Codec(info.Compression) != codec || info.Count != 2000 {
 					t.Errorf("Check(%v batch) = %+v, %v, want that codec and 2000 records", codec, info, err)
@@ -75,11 +76,13 @@ func TestCompressIsReadableByFranzGo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, codec := range compressionCodecs {
 		packed, err := Compress(b, codec)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		p := kmsg.NewFetchResponseTopicPartition()
 		p.RecordBatches = packed
 		p.HighWatermark = 100
@@ -108,6 +111,7 @@ func TestZstdCompressesShortRecords(t *testing.T) {
 	for i := range 100 {
 		records = append(records, Record{Value: fmt.Append(nil, i)})
 	}
+
 	b, err := Encode(nil, None, records)
 	if err != nil {
 		t.Fatal(err)

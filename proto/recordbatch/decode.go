@@ -30,10 +30,12 @@ func validate(b []byte, lim Limits, isStored bool) (Info, error) {
 		return Info{}, fmt.Errorf("%w: the batch has %d bytes, the limit is %d",
 			ErrBatchTooLarge, len(b), lim.BatchBytesMax)
 	}
+
 	info, err := checkUncompressedBatch(b, isStored)
 	if err != nil {
 		return Info{}, err
 	}
+
 	r := newRecordReader(b, &info)
 	latest := int64(math.MinInt64)
 	for i := range info.Count {
@@ -49,11 +51,13 @@ func validate(b []byte, lim Limits, isStored bool) (Info, error) {
 				ErrRecordTooLarge, i, size, lim.RecordBytesMax)
 		}
 	}
+
 	if r.previousOffsetDelta != int64(info.LastOffsetDelta) {
 		return Info{}, malformedError("records",
 			"the last record has offset delta %d, but the batch header declares %d",
 			r.previousOffsetDelta, info.LastOffsetDelta)
 	}
+
 	if !info.LogAppendTime {
 		info.MaxTimestamp = latest
 	}
@@ -68,6 +72,7 @@ func Decode(b []byte) ([]Record, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	records := make([]Record, info.Count)
 	r := newRecordReader(b, &info)
 	for i := range records {
@@ -79,6 +84,7 @@ func Decode(b []byte) ([]Record, error) {
 			return nil, err
 		}
 	}
+
 	return records, r.checkNoTrailingBytes()
 }
 
@@ -89,6 +95,7 @@ func Times(b []byte, f func(offset, millis int64) bool) error {
 	if err != nil {
 		return err
 	}
+
 	r := newRecordReader(b, &info)
 	for i := range info.Count {
 		var rec partlyDecodedRecord
@@ -101,6 +108,7 @@ func Times(b []byte, f func(offset, millis int64) bool) error {
 			return nil
 		}
 	}
+
 	return r.checkNoTrailingBytes()
 }
 
@@ -134,11 +142,13 @@ func (r *fieldReader) readVarint() int64 {
 		r.remainingBytes = r.remainingBytes[1:]
 		return u>>1 ^ -(u & 1)
 	}
+
 	v, n := binary.Varint(r.remainingBytes)
 	if n <= 0 {
 		r.markFailed()
 		return 0
 	}
+
 	r.remainingBytes = r.remainingBytes[n:]
 	return v
 }
@@ -177,6 +187,7 @@ func (r *fieldReader) readRecord(rec *partlyDecodedRecord) {
 	if len(rec.bodyReader.readBytes(1)) == 0 { // skip the attributes byte
 		return
 	}
+
 	rec.timestampDelta = rec.bodyReader.readVarint()
 	rec.offsetDelta = rec.bodyReader.readVarint()
 	rec.key = rec.bodyReader.readNullableBytes()
@@ -201,6 +212,7 @@ func (rec *partlyDecodedRecord) readHeaders() []Header {
 	if rec.headerCount == 0 {
 		return nil
 	}
+
 	headers := make([]Header, rec.headerCount)
 	for i := range headers {
 		headers[i].Key = string(rec.bodyReader.readBytes(rec.bodyReader.readVarint()))

@@ -39,18 +39,22 @@ func encode(dst []byte, p Producer, rs []Record, keepOffsets bool) ([]byte, erro
 	if err := checkProducerAndCount(p, len(rs)); err != nil {
 		return dst, err
 	}
+
 	bytesMax := HeaderBytes
 	for i := range rs {
 		bytesMax += rs[i].EncodedBytesMax()
 	}
+
 	if err := checkBatchSize(bytesMax); err != nil {
 		return dst, err
 	}
+
 	dst = slices.Grow(dst, bytesMax)
 	start := len(dst)
 	dst = dst[:start+HeaderBytes]
 	first := rs[0].TimestampMillis
 	latest := rs[0].TimestampMillis
+
 	for i := range rs {
 		latest = max(latest, rs[i].TimestampMillis)
 		delta := i
@@ -59,6 +63,7 @@ func encode(dst []byte, p Producer, rs []Record, keepOffsets bool) ([]byte, erro
 		}
 		dst = appendRecord(dst, &rs[i], delta, first)
 	}
+
 	batch := dst[start:]
 	putHeader(batch, p, len(rs), first, latest)
 	if keepOffsets {
@@ -112,6 +117,7 @@ func appendRecord(dst []byte, r *Record, delta int, firstMillis int64) []byte {
 		h := &r.Headers[i]
 		size += varintSize(int64(len(h.Key))) + len(h.Key) + nullableBytesSize(h.Value)
 	}
+
 	dst = appendVarint(dst, int64(size))
 	dst = append(dst, 0) // attributes, unused in the format
 	dst = appendVarint(dst, timestampDelta)
@@ -119,12 +125,14 @@ func appendRecord(dst []byte, r *Record, delta int, firstMillis int64) []byte {
 	dst = appendNullableBytes(dst, r.Key)
 	dst = appendNullableBytes(dst, r.Value)
 	dst = appendVarint(dst, int64(len(r.Headers)))
+
 	for i := range r.Headers {
 		h := &r.Headers[i]
 		dst = appendVarint(dst, int64(len(h.Key)))
 		dst = append(dst, h.Key...)
 		dst = appendNullableBytes(dst, h.Value)
 	}
+
 	return dst
 }
 

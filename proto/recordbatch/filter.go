@@ -28,6 +28,7 @@ func Keys(b []byte, f func(KeyedRecord) bool) error {
 	if err != nil {
 		return err
 	}
+
 	r := newRecordReader(b, &info)
 	for i := range info.Count {
 		var rec partlyDecodedRecord
@@ -37,6 +38,7 @@ func Keys(b []byte, f func(KeyedRecord) bool) error {
 			return err
 		}
 	}
+
 	return r.checkNoTrailingBytes()
 }
 
@@ -50,6 +52,7 @@ func Filter(b []byte, keep func(KeyedRecord) bool) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// Allocated only when a kept record follows a removed one; until then, the kept records are a
 	// prefix of b.
 	var out []byte
@@ -58,6 +61,7 @@ func Filter(b []byte, keep func(KeyedRecord) bool) ([]byte, error) {
 	lastDelta := int64(0)
 	latest := int64(math.MinInt64)
 	r := newRecordReader(b, &info)
+
 	for i := range info.Count {
 		var rec partlyDecodedRecord
 		begin := len(b) - len(r.remainingBytes)
@@ -69,6 +73,7 @@ func Filter(b []byte, keep func(KeyedRecord) bool) ([]byte, error) {
 		if !keep(rec.toKeyedRecord(&info)) {
 			continue
 		}
+
 		switch end := len(b) - len(r.remainingBytes); {
 		case count == i:
 			prefixBytes = end
@@ -77,10 +82,12 @@ func Filter(b []byte, keep func(KeyedRecord) bool) ([]byte, error) {
 		default:
 			out = append(out, b[begin:end]...)
 		}
+
 		count = count + 1
 		lastDelta = rec.offsetDelta
 		latest = max(latest, info.recordTimestamp(rec.timestampDelta))
 	}
+
 	switch err := r.checkNoTrailingBytes(); {
 	case err != nil || count == 0:
 		return nil, err
@@ -89,6 +96,7 @@ func Filter(b []byte, keep func(KeyedRecord) bool) ([]byte, error) {
 	case out == nil:
 		out = append(out, b[:prefixBytes]...)
 	}
+
 	binary.BigEndian.PutUint32(out[lastOffsetDeltaAt:], uint32(lastDelta))
 	binary.BigEndian.PutUint64(out[maxTimestampAt:], uint64(latest))
 	binary.BigEndian.PutUint32(out[recordCountAt:], uint32(count))

@@ -25,6 +25,7 @@ func batchWithNullAndEmptyFields(t testing.TB) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	SetBase(b, 100, 4)
 	return b
 }
@@ -74,6 +75,7 @@ func checkFilter(t *testing.T, b []byte, mask uint8) {
 	if out == nil || len(want) == len(all) && bytes.Equal(out, b) {
 		return
 	}
+
 	got, err := Decode(out)
 	header, headerErr := ParseStoredHeader(out)
 	computed, invalid := ValidateStored(out, noSizeLimits)
@@ -90,6 +92,7 @@ func TestOffsetGapsAllowedOnlyInStoredBatches(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, parseErr := ParseHeader(b)
 	_, checkErr := Check(b)
 	_, validateErr := Validate(b, noSizeLimits)
@@ -99,6 +102,7 @@ func TestOffsetGapsAllowedOnlyInStoredBatches(t *testing.T) {
 			"ParseHeader, Check and Validate of a batch with offset gaps = %v, %v, %v, want ErrMalformed from each",
 			parseErr, checkErr, validateErr)
 	}
+
 	for _, codec := range []Codec{Gzip, Snappy, LZ4, Zstd} {
 		compressed, err := Compress(b, codec)
 		info, checkErr := CheckStored(compressed)
@@ -109,6 +113,7 @@ func TestOffsetGapsAllowedOnlyInStoredBatches(t *testing.T) {
 				codec, info, err)
 		}
 	}
+
 	// ValidateStored must reject a header whose last offset delta is not that of the last record,
 	// which is 3.
 	for _, lastDelta := range []int32{-1, 0, 2, 4, math.MaxInt32} {
@@ -127,6 +132,7 @@ func FuzzFilter(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	f.Add(batchWithNullAndEmptyFields(f), uint8(0b01010000))
 	f.Add(sparse, uint8(0b10000000))
 	f.Fuzz(func(t *testing.T, b []byte, mask uint8) {
@@ -135,11 +141,13 @@ func FuzzFilter(f *testing.F) {
 			binary.BigEndian.PutUint32(b[batchLengthAt:], uint32(len(b)-leaderEpochAt))
 			updateChecksum(b)
 		}
+
 		var keysErr, filterErr error
 		decodetest.Bounded(t, len(b), allocBytesPerInputByte, func() {
 			keysErr = Keys(b, func(KeyedRecord) bool { return true })
 			_, filterErr = Filter(b, offsetMaskFilter(mask))
 		})
+
 		_, err := Decode(b)
 		if (keysErr == nil) != (err == nil) || (filterErr == nil) != (err == nil) {
 			t.Fatalf("Decode() = %v, Keys() = %v, Filter() = %v, want all or none to fail", err, keysErr, filterErr)

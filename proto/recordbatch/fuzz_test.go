@@ -37,6 +37,7 @@ func FuzzDecode(f *testing.F) {
 			binary.BigEndian.PutUint32(b[batchLengthAt:], uint32(len(b)-leaderEpochAt))
 			updateChecksum(b)
 		}
+
 		decodetest.Bounded(t, len(b), allocBytesPerInputByte, func() {
 			_, invalid := Validate(b, noSizeLimits)
 			records, decodeErr := Decode(b)
@@ -46,6 +47,7 @@ func FuzzDecode(f *testing.F) {
 				t.Fatalf("Validate() = %v; Decode() = %d records, %v; ParseHeader() = %+v, %v; "+
 					"want them to agree on validity and count", invalid, len(records), decodeErr, info, headerErr)
 			}
+
 			checkTimestampsMatchDecode(t, b, records, decodeErr)
 			if invalid != nil {
 				checkWrapsOneSentinelError(t, invalid)
@@ -81,6 +83,7 @@ func checkWrapsOneSentinelError(t *testing.T, err error) {
 			n++
 		}
 	}
+
 	if n != 1 {
 		t.Errorf("error %q wraps %d sentinel errors, want 1", err, n)
 	}
@@ -95,13 +98,16 @@ func checkReencodeRoundTrip(t *testing.T, info Info, records []Record) {
 	if err != nil {
 		t.Fatalf("Encode(%d decoded records) = %v, want success", len(records), err)
 	}
+
 	bytesMax := HeaderBytes
 	for i := range records {
 		bytesMax += records[i].EncodedBytesMax()
 	}
+
 	if len(b) > bytesMax {
 		t.Errorf("Encode() = %d bytes, want at most %d as EncodedBytesMax predicts", len(b), bytesMax)
 	}
+
 	SetBase(b, info.BaseOffset, info.LeaderEpoch)
 	again, err := Decode(b)
 	if err != nil || !reflect.DeepEqual(again, records) {
@@ -114,6 +120,7 @@ func checkReencodeRoundTrip(t *testing.T, info Info, records []Record) {
 	if twice, err := Encode(nil, p, again); err != nil || bytesCoveredByChecksum(twice) != bytesCoveredByChecksum(b) {
 		t.Errorf("second re-encoding = %x, %v, want the checksummed bytes of %x", twice, err, b)
 	}
+
 	SetProducer(b, None)
 	anonymous, err := Encode(nil, None, again)
 	if _, bad := Check(b); err != nil || bad != nil || bytesCoveredByChecksum(anonymous) != bytesCoveredByChecksum(b) {
@@ -142,19 +149,23 @@ func FuzzEncode(f *testing.F) {
 				TimestampMillis: timeMillis - int64(i),
 				Headers:         []Header{{string(header), header}}[:i%2],
 			}
+
 			if i%2 == 0 {
 				records[i].Headers = nil
 			}
 		}
+
 		p := Producer{id, epoch, sequence}
 		b, err := Encode(nil, p, records)
 		if good := len(records) > 0 && (id == -1 || id >= 0 && epoch >= 0 && sequence >= 0); (err == nil) != good {
 			t.Fatalf("Encode(%d records, producer %+v) = %v, want success = %v", len(records), p, err, good)
 		}
+
 		var built Builder
 		for i := range records {
 			built.Add(&records[i])
 		}
+
 		if other, bad := built.Batch(p); !bytes.Equal(other, b) || (bad == nil) != (err == nil) {
 			t.Fatalf("Builder.Batch() = %x, %v, want Encode's %x, %v", other, bad, b, err)
 		}
@@ -162,13 +173,16 @@ func FuzzEncode(f *testing.F) {
 			checkWrapsOneSentinelError(t, err)
 			return
 		}
+
 		got, err := Decode(b)
 		for i := range records {
 			records[i].Offset = int64(i)
 		}
+
 		if err != nil || !reflect.DeepEqual(got, records) {
 			t.Fatalf("Decode(Encode()) = %v, %v, want %v", got, err, records)
 		}
+
 		var k kmsg.RecordBatch
 		if err := k.ReadFrom(b); err != nil || int(k.NumRecords) != len(records) || k.ProducerID != id ||
 			!bytes.HasSuffix(b, k.Records) {

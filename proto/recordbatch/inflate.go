@@ -39,6 +39,7 @@ func inflate(b []byte, decodeSnappy snappyDecodeFunc) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	out := bytes.NewBuffer(make([]byte, 0, min(InflatedBytesMax, 4*len(b))))
 	out.Write(b[:HeaderBytes])
 	if err := decompressRecords(out, Codec(info.Compression), b[HeaderBytes:],
@@ -47,6 +48,7 @@ func inflate(b []byte, decodeSnappy snappyDecodeFunc) ([]byte, error) {
 	} else if err != nil {
 		return nil, malformedError("records", "cannot decompress the batch with codec %d: %v", info.Compression, err)
 	}
+
 	return setCodecAndChecksum(out.Bytes(), Plain), nil
 }
 
@@ -107,13 +109,16 @@ func decompressZstd(out *bytes.Buffer, b []byte) error {
 	if err != nil {
 		return err
 	}
+
 	buf := zstdBuffers.Get().(*[InflatedBytesMax + zstdBlockBytesMax]byte)
 	defer zstdBuffers.Put(buf)
+
 	limit := InflatedBytesMax - out.Len()
 	plain, err := d.DecodeAll(b, buf[:0:limit+zstdBlockBytesMax])
 	if len(plain) > limit || errors.Is(err, zstd.ErrDecoderSizeExceeded) {
 		return decompressedTooLargeError()
 	}
+
 	out.Write(plain)
 	return err
 }
@@ -133,10 +138,12 @@ func decompressSnappy(out *bytes.Buffer, b []byte, decode snappyDecodeFunc) erro
 	if len(b) < xerialHeaderBytes {
 		return io.ErrUnexpectedEOF
 	}
+
 	for b = b[xerialHeaderBytes:]; len(b) > 0; {
 		if len(b) < 4 {
 			return io.ErrUnexpectedEOF
 		}
+
 		n := binary.BigEndian.Uint32(b)
 		b = b[4:]
 		if int64(n) > int64(len(b)) {
@@ -147,6 +154,7 @@ func decompressSnappy(out *bytes.Buffer, b []byte, decode snappyDecodeFunc) erro
 		}
 		b = b[n:]
 	}
+
 	return nil
 }
 
@@ -158,6 +166,7 @@ func decompressSnappyBlock(out *bytes.Buffer, b []byte, decode snappyDecodeFunc)
 	if n > InflatedBytesMax-out.Len() {
 		return decompressedTooLargeError()
 	}
+
 	plain, err := decode(nil, b)
 	out.Write(plain)
 	return err

@@ -25,6 +25,7 @@ func compressLikeKafkaClient(t testing.TB, b []byte, codec Codec) []byte {
 	out := bytes.NewBuffer(slices.Clone(b[:HeaderBytes]))
 	var w io.WriteCloser
 	var err error
+
 	switch codec {
 	case Gzip:
 		w = gzip.NewWriter(out)
@@ -36,9 +37,11 @@ func compressLikeKafkaClient(t testing.TB, b []byte, codec Codec) []byte {
 	case Snappy:
 		out.Write(snappy.Encode(nil, records))
 	}
+
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if w != nil {
 		if _, err := w.Write(records); err != nil {
 			t.Fatal(err)
@@ -47,6 +50,7 @@ func compressLikeKafkaClient(t testing.TB, b []byte, codec Codec) []byte {
 			t.Fatal(err)
 		}
 	}
+
 	return setCodecInHeader(out.Bytes(), codec)
 }
 
@@ -65,6 +69,7 @@ func TestInflateRestoresOriginalBatch(t *testing.T) {
 		Headers: []Header{{"h", nil}},
 	})
 	SetBase(b, 1234, 5)
+
 	for _, codec := range compressionCodecs {
 		for _, decompress := range []func([]byte) ([]byte, error){Inflate, InflateStrict} {
 			got, err := decompress(compressLikeKafkaClient(t, slices.Clone(b), codec))
@@ -101,6 +106,7 @@ func TestInflateReadsXerialSnappy(t *testing.T) {
 		block := snappy.Encode(nil, piece)
 		stream = append(binary.BigEndian.AppendUint32(stream, uint32(len(block))), block...)
 	}
+
 	got, err := Inflate(setCodecInHeader(slices.Clone(stream), Snappy))
 	if err != nil || !bytes.Equal(got, b) {
 		t.Errorf("Inflate(xerial stream) = %d bytes, %v, want the original %d bytes", len(got), err, len(b))
@@ -135,6 +141,7 @@ func FuzzInflate(f *testing.F) {
 	for _, codec := range compressionCodecs {
 		f.Add(compressLikeKafkaClient(f, slices.Clone(b), codec)[HeaderBytes:], uint8(codec))
 	}
+
 	f.Add(append(slices.Clone(xerialMagic), 0, 0, 0, 1, 0, 0, 0, 1, 255, 255, 255, 255), uint8(Snappy))
 	f.Fuzz(func(t *testing.T, records []byte, codec uint8) {
 		whole := setCodecInHeader(append(slices.Clone(b[:HeaderBytes]), records...),
@@ -144,6 +151,7 @@ func FuzzInflate(f *testing.F) {
 				t.Errorf("Inflate() = %d bytes, want at most %d", len(got), InflatedBytesMax)
 			}
 		})
+
 		if strict, err := InflateStrict(whole); err == nil {
 			if got, err := Inflate(whole); err != nil || !bytes.Equal(got, strict) {
 				t.Errorf("Inflate() = %d bytes, %v, want the same %d bytes as InflateStrict()",

@@ -27,12 +27,14 @@ func recordsGenerator() *rapid.Generator[[]Record] {
 			Value: nullableBytesGenerator().Draw(t, "header value"),
 		}
 	})
+
 	record := rapid.Custom(func(t *rapid.T) Record {
 		r := Record{
 			Key:             nullableBytesGenerator().Draw(t, "key"),
 			Value:           nullableBytesGenerator().Draw(t, "value"),
 			TimestampMillis: rapid.Int64().Draw(t, "time"),
 		}
+
 		if rapid.Bool().Draw(t, "has headers") {
 			r.Headers = rapid.SliceOfN(header, 1, 3).Draw(t, "headers")
 		}
@@ -72,26 +74,32 @@ func TestEncodeDecodeRoundTrip(t *testing.T) {
 		if !bytes.Equal(prefix, dst[:len(prefix)]) {
 			t.Fatalf("Encode() = %v, want it to keep the buffer's prefix %v", dst, prefix)
 		}
+
 		b := dst[len(prefix):]
 		base := rapid.Int64Min(0).Draw(t, "base")
 		epoch := rapid.Int32().Draw(t, "leader epoch")
 		SetBase(b, base, epoch)
+
 		info, err := Validate(b, noSizeLimits)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		if (Producer{info.ProducerID, info.Epoch, info.BaseSequence}) != p || info.BaseOffset != base ||
 			info.LeaderEpoch != epoch || info.Count != len(rs) {
 			t.Fatalf("Validate() = %+v, want producer %+v, base offset %d, leader epoch %d and %d records",
 				info, p, base, epoch, len(rs))
 		}
+
 		got, err := Decode(b)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for i := range rs {
 			rs[i].Offset = base + int64(i)
 		}
+
 		if !reflect.DeepEqual(rs, got) {
 			t.Fatalf("Decode(Encode()) = %v, want %v", got, rs)
 		}
@@ -106,16 +114,19 @@ func TestEncodeIsReadableByKmsg(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var k kmsg.RecordBatch
 		if err := k.ReadFrom(b); err != nil {
 			t.Fatal(err)
 		}
+
 		if k.ProducerID != p.ID || k.ProducerEpoch != p.Epoch || k.FirstSequence != p.Sequence ||
 			int(k.NumRecords) != len(rs) ||
 			k.Magic != 2 || int(k.Length) != len(b)-12 || k.Attributes != 0 || int(k.LastOffsetDelta) != len(rs)-1 {
 			t.Fatalf("kmsg decoded the header as %+v, want producer %+v, %d consecutive records, magic 2, "+
 				"length %d and no attributes", k, p, len(rs), len(b)-12)
 		}
+
 		rest := k.Records
 		for i, want := range rs {
 			length, n := binary.Varint(rest)
@@ -123,15 +134,18 @@ func TestEncodeIsReadableByKmsg(t *testing.T) {
 			if err := r.ReadFrom(rest[:n+int(length)]); err != nil {
 				t.Fatalf("decoding record %d with kmsg = %v, want success", i, err)
 			}
+
 			rest = rest[n+int(length):]
 			got := Record{Key: r.Key, Value: r.Value, TimestampMillis: k.FirstTimestamp + r.TimestampDelta64}
 			for _, h := range r.Headers {
 				got.Headers = append(got.Headers, Header{h.Key, h.Value})
 			}
+
 			if !reflect.DeepEqual(want, got) || int(r.OffsetDelta) != i {
 				t.Fatalf("kmsg decoded %v at offset delta %d, want %v at %d", got, r.OffsetDelta, want, i)
 			}
 		}
+
 		if len(rest) != 0 {
 			t.Fatalf("%d bytes follow the last encoded record, want 0", len(rest))
 		}
@@ -145,6 +159,7 @@ func TestDecodeReadsKmsgBatch(t *testing.T) {
 		Value:            []byte("v"),
 		Headers:          []kmsg.Header{{Key: "h", Value: nil}},
 	}
+
 	r.Length = int32(len(r.AppendTo(nil))) - 1
 	k := kmsg.RecordBatch{
 		FirstOffset:    7,
@@ -157,6 +172,7 @@ func TestDecodeReadsKmsgBatch(t *testing.T) {
 		NumRecords:     1,
 		Records:        r.AppendTo(nil),
 	}
+
 	k.Length = int32(len(k.Records)) + 49
 	b := k.AppendTo(nil)
 	binary.BigEndian.PutUint32(b[17:], crc32.Checksum(b[21:], crc32.MakeTable(crc32.Castagnoli)))
@@ -164,6 +180,7 @@ func TestDecodeReadsKmsgBatch(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := []Record{{
 		Key:             []byte("k"),
 		Value:           []byte("v"),
@@ -188,12 +205,14 @@ func TestParseHeaderErrorNamesInvalidField(t *testing.T) {
 			return b
 		}
 	}
+
 	put32 := func(at int, v uint32) func([]byte) []byte {
 		return func(b []byte) []byte {
 			binary.BigEndian.PutUint32(b[at:], v)
 			return b
 		}
 	}
+
 	for _, c := range []struct {
 		name, field string
 		change      func([]byte) []byte
@@ -234,6 +253,7 @@ func TestParseHeaderErrorNamesInvalidField(t *testing.T) {
 			if !errors.Is(err, ErrMalformed) || !strings.Contains(err.Error(), c.field) {
 				t.Fatalf("ParseHeader() = %v, want ErrMalformed naming %q", err, c.field)
 			}
+
 			// Decode must reject the same batches, except the transactional one. It accepts that
 			// because it also reads batches stored in a partition.
 			if _, err := Decode(b); c.name != "transactional" && !errors.Is(err, ErrMalformed) {
@@ -285,6 +305,7 @@ func TestValidateDetectsEveryBitFlip(t *testing.T) {
 			b[i] ^= 1 << bit
 		}
 	}
+
 	b[len(b)-1] ^= 1
 	if _, err := Validate(b, noSizeLimits); !errors.Is(err, ErrCorrupt) {
 		t.Fatalf("Validate() with a bit flip in the last byte = %v, want ErrCorrupt", err)
@@ -365,6 +386,7 @@ func TestSetProducerChangesOnlyProducer(t *testing.T) {
 		SetBase(b, 40, 3)
 		b[attributesAt+1] = codec
 		updateChecksum(b)
+
 		before := bytes.Clone(b)
 		SetProducer(b, Producer{math.MaxInt64, math.MaxInt16, math.MaxInt32})
 		info, err := Check(b)
@@ -374,10 +396,12 @@ func TestSetProducerChangesOnlyProducer(t *testing.T) {
 				"codec %d: Check() after SetProducer() = %+v, %v, want the maximum producer ID, epoch and sequence",
 				codec, info, err)
 		}
+
 		SetProducer(b, Producer{5, 1, 70})
 		if !bytes.Equal(b, before) {
 			t.Errorf("codec %d: batch after restoring the producer = %x, want %x", codec, b, before)
 		}
+
 		b[len(b)-1]++
 		if _, err := Check(b); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("codec %d: Check() with a changed byte = %v, want ErrCorrupt", codec, err)
@@ -393,6 +417,7 @@ func TestSetMaxTimestampRepairsHeader(t *testing.T) {
 	if err != nil || info.MaxTimestamp != 9 {
 		t.Fatalf("Validate(batch with a wrong max timestamp) = %+v, %v, want MaxTimestamp 9", info, err)
 	}
+
 	SetMaxTimestamp(b, info.MaxTimestamp)
 	if !bytes.Equal(b, right) {
 		t.Errorf("batch after SetMaxTimestamp(9) = %x, want the original %x", b, right)

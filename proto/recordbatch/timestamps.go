@@ -41,9 +41,11 @@ func ToCreateTime(b []byte) ([]byte, error) {
 	case !checksumMatches(b):
 		err = ErrCorrupt
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	out := append(make([]byte, 0, len(b)), b[:HeaderBytes]...)
 	r := fieldReader{remainingBytes: b[HeaderBytes:]}
 	for i := range info.Count {
@@ -53,13 +55,16 @@ func ToCreateTime(b []byte) ([]byte, error) {
 		if record.failed { // skip the timestamp delta
 			return nil, malformedError("records", "record %d is truncated", i)
 		}
+
 		out = appendVarint(out, int64(2+len(record.remainingBytes)))
 		out = append(out, attributes[0], 0) // each record gets timestamp delta 0
 		out = append(out, record.remainingBytes...)
 	}
+
 	if err := r.checkNoTrailingBytes(); err != nil {
 		return nil, err
 	}
+
 	out[attributesAt+1] &^= logAppendTimeFlag
 	binary.BigEndian.PutUint64(out[firstTimestampAt:], uint64(info.MaxTimestamp))
 	return setCodecAndChecksum(out, Plain), nil

@@ -22,10 +22,12 @@ func TestToCreateTimeKeepsTimestamps(t *testing.T) {
 	for i := range want {
 		want[i].TimestampMillis, want[i].Offset = 777, 100+int64(i)
 	}
+
 	compressed, err := CompressAtLevel(plain, Zstd, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, b := range [][]byte{plain, compressed} {
 		SetLogAppendTime(b, 777)
 		converted, err := ToCreateTime(b)
@@ -35,6 +37,7 @@ func TestToCreateTimeKeepsTimestamps(t *testing.T) {
 		if got, err := Decode(converted); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("Decode(ToCreateTime()) = %+v, %v, want %+v", got, err, want)
 		}
+
 		wantInfo := Info{
 			BaseOffset:      100,
 			LeaderEpoch:     3,
@@ -50,9 +53,11 @@ func TestToCreateTimeKeepsTimestamps(t *testing.T) {
 			t.Errorf("Validate(ToCreateTime()) = %+v, %v, want %+v", info, err, wantInfo)
 		}
 	}
+
 	if got, err := Decode(plain); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("Decode(LogAppendTime batch) = %+v, %v, want %+v", got, err, want)
 	}
+
 	plain[len(plain)-2]++
 	if _, err := ToCreateTime(plain); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("ToCreateTime(corrupt batch) = %v, want ErrCorrupt", err)
@@ -72,12 +77,14 @@ func FuzzToCreateTime(f *testing.F) {
 			b[attributesAt+1] &^= compressionMask
 			SetLogAppendTime(b, 777)
 		}
+
 		decodetest.Bounded(t, len(b), 2*allocBytesPerInputByte, func() {
 			converted, err := ToCreateTime(b)
 			want, invalid := Decode(b)
 			if invalid != nil {
 				return
 			}
+
 			got, decodeErr := Decode(converted)
 			if err != nil || decodeErr != nil || len(converted) > len(b) || !reflect.DeepEqual(got, want) {
 				t.Fatalf("ToCreateTime() = %d bytes, %v, decoding to %v, %v, want at most %d bytes decoding to %v",
@@ -92,6 +99,7 @@ func TestCompressAtLevelUsesLevel(t *testing.T) {
 	for i := range records {
 		records[i].Value = fmt.Appendf(nil, `{"user":%d,"item":%d}`, i*i%97, i*i*i%1009)
 	}
+
 	plain := mustEncode(t, None, records...)
 	for _, x := range []struct {
 		codec  Codec

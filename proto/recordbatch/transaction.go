@@ -22,6 +22,7 @@ func NewMarker(producerID int64, epoch int16, commit bool, millis int64) []byte 
 	if commit {
 		r.Key[3] = 1
 	}
+
 	b := appendRecord(make([]byte, HeaderBytes, HeaderBytes+r.EncodedBytesMax()), &r, 0, millis)
 	putHeader(b, Producer{ID: producerID, Epoch: epoch, Sequence: -1}, 1, millis, millis)
 	binary.BigEndian.PutUint16(b[attributesAt:], transactionalFlag|controlFlag)

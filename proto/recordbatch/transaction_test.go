@@ -16,10 +16,12 @@ func TestSetTransactionalKeepsBatchValid(t *testing.T) {
 	if _, err := Check(b); !errors.Is(err, ErrMalformed) {
 		t.Errorf("Check(transactional batch) = %v, want ErrMalformed", err)
 	}
+
 	SetTransactional(b, false)
 	if !bytes.Equal(b, original) {
 		t.Errorf("batch after SetTransactional(false) = %x, want %x", b, original)
 	}
+
 	b = mustEncode(t, None, Record{})
 	SetTransactional(b, true)
 	if _, err := CheckStored(b); !errors.Is(err, ErrMalformed) {
@@ -36,6 +38,7 @@ func TestNewMarkerIsControlBatch(t *testing.T) {
 			t.Fatalf("CheckStored(NewMarker()) = %+v, %v, want a transactional control batch with producer 7, "+
 				"epoch 3, timestamp 1000", info, err)
 		}
+
 		if records, err := Decode(b); err != nil || len(records) != 1 ||
 			!bytes.Equal(records[0].Key, []byte{0, 0, 0, byte(markerType)}) {
 			t.Errorf("Decode(NewMarker()) = %+v, %v, want one control record of type %d", records, err, markerType)

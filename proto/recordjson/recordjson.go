@@ -58,6 +58,7 @@ func Write(w io.Writer, partition uint32, r *recordbatch.Record) error {
 		jh.Value, jh.ValueBase64 = encodeAsTextOrBase64(h.Value)
 		j.Headers = append(j.Headers, jh)
 	}
+
 	enc := json.NewEncoder(w)
 	enc.SetEscapeHTML(false) // the output is not embedded in HTML
 	return enc.Encode(&j)

@@ -36,6 +36,7 @@ func Begin(m Mechanism, first []byte) (*Exchange, error) {
 	if len(parts) < 3 {
 		return nil, malformedErrorf("missing GS2 header at the start of the client's first SCRAM message")
 	}
+
 	x := &Exchange{mechanism: m, gs2Header: parts[0] + "," + parts[1] + ",", clientFirstBare: parts[2]}
 	if err := x.parseClientFirstBare(); err != nil {
 		return nil, err
@@ -51,15 +52,18 @@ func (x *Exchange) parseClientFirstBare() (err error) {
 	if len(fields) < 2 || !strings.HasPrefix(fields[0], "n=") || !strings.HasPrefix(fields[1], "r=") {
 		return malformedErrorf("missing user name or nonce")
 	}
+
 	for _, more := range fields[2:] {
 		if strings.HasPrefix(more, "tokenauth=") {
 			return malformedErrorf("delegation tokens are not supported")
 		}
 	}
+
 	x.nonce = fields[1][2:]
 	if x.nonce == "" {
 		return malformedErrorf("empty nonce")
 	}
+
 	x.user, err = unescapeUserName(fields[0][2:])
 	return err
 }
@@ -73,6 +77,7 @@ func (x *Exchange) checkGS2Header(binding, authzID string) error {
 	if authzID == "" {
 		return nil
 	}
+
 	name, ok := strings.CutPrefix(authzID, "a=")
 	if other, err := unescapeUserName(name); !ok || err != nil || other != x.user {
 		return malformedErrorf("the authorization identity must match the user name")
@@ -111,20 +116,24 @@ func (x *Exchange) Finish(last []byte) ([]byte, error) {
 	if !ok || len(fields) < 2 || !strings.HasPrefix(fields[0], "c=") || !strings.HasPrefix(fields[1], "r=") {
 		return nil, malformedErrorf("missing proof, nonce or channel binding field in the client's final SCRAM message")
 	}
+
 	header, err := base64.StdEncoding.DecodeString(fields[0][2:])
 	if err != nil || string(header) != x.gs2Header {
 		return nil, malformedErrorf(
 			"the GS2 header in the client's final message differs from the header in its first message")
 	}
+
 	// Compare only the end of the nonce, because librdkafka before 2.6.1 sends the client's part of
 	// the nonce twice.
 	if !strings.HasSuffix(fields[1][2:], x.nonce) {
 		return nil, malformedErrorf("the nonce does not match the server's nonce")
 	}
+
 	clientKey, err := base64.StdEncoding.DecodeString(proof)
 	if err != nil || len(clientKey) != len(x.keys.Stored) {
 		return nil, malformedErrorf("the client proof has an invalid encoding or length")
 	}
+
 	text := x.clientFirstBare + "," + x.serverFirstMessage + "," + withoutProof
 	subtle.XORBytes(clientKey, clientKey, x.mechanism.computeHMAC(x.keys.Stored, text))
 	if subtle.ConstantTimeCompare(x.mechanism.digest(clientKey), x.keys.Stored) != 1 {

@@ -16,23 +16,28 @@ func runSCRAMLogin(t *testing.T, m Mechanism, keys Keys, user, password string) 
 	if m == SHA512 {
 		hash = scram.SHA512
 	}
+
 	c, err := hash.NewClient(user, password, "")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	conv := c.NewConversation()
 	first, err := conv.Step("")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	x, err := Begin(m, []byte(first))
 	if err != nil {
 		return "", err
 	}
+
 	last, err := conv.Step(string(x.Challenge(keys, "servers-part")))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	answer, err := x.Finish([]byte(last))
 	if err != nil {
 		return x.User(), err
@@ -49,11 +54,13 @@ func TestExchangeWithThirdPartyClient(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, user := range []string{"billing", "a,b=c", "=2C", "ü"} {
 			if who, err := runSCRAMLogin(t, m, keys, user, "pencil"); err != nil || who != user {
 				t.Errorf("%s login = user %q, %v, want %q", m, who, err, user)
 			}
 		}
+
 		if _, err := runSCRAMLogin(t, m, keys, "billing", "Pencil"); !errors.Is(err, ErrRefused) {
 			t.Errorf("%s login with a wrong password = %v, want ErrRefused", m, err)
 		}
@@ -81,6 +88,7 @@ func TestExchangeMatchesRFCExample(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	x, err := Begin(SHA256, []byte(exampleClientFirst))
 	if err != nil {
 		t.Fatal(err)
@@ -103,6 +111,7 @@ func TestExchangeRejectsMalformedMessages(t *testing.T) {
 			t.Errorf("Begin(%q) = %v, want ErrMalformed", first, err)
 		}
 	}
+
 	for _, last := range []string{
 		"", "c=biws", "c=biws,r=else,p=AAAA", strings.Replace(exampleClientFinal, "biws", "eSws", 1),
 		strings.TrimSuffix(exampleClientFinal, "ndVQ="), "c=biws,p=x",
@@ -111,12 +120,14 @@ func TestExchangeRejectsMalformedMessages(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		x.Challenge(Keys{
 			Salt:       exampleSalt(),
 			Iterations: 4096,
 			Stored:     bytes.Repeat([]byte{1}, 32),
 			Server:     bytes.Repeat([]byte{1}, 32),
 		}, "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0")
+
 		if _, err := x.Finish([]byte(last)); !errors.Is(err, ErrMalformed) {
 			t.Errorf("Finish(%q) = %v, want ErrMalformed", last, err)
 		}
@@ -132,6 +143,7 @@ func FuzzExchange(f *testing.F) {
 		if err != nil {
 			return
 		}
+
 		stored := bytes.Repeat([]byte{7}, 32) // a stored key for which no password is known
 		x.Challenge(Keys{Salt: []byte("s"), Iterations: 4096, Stored: stored, Server: stored}, "servers")
 		if _, err := x.Finish(last); err == nil {

@@ -32,6 +32,7 @@ func (c Context) Traceparent() string {
 	if !c.Valid() {
 		return ""
 	}
+
 	var b [traceparentBytes]byte
 	copy(b[:], "00-")
 	hex.Encode(b[3:35], c.TraceID[:])
@@ -61,6 +62,7 @@ func Parse(s string) (Context, Decision) {
 	if len(s) < traceparentBytes || s[2] != '-' || s[35] != '-' || s[52] != '-' {
 		return Context{}, Undecided
 	}
+
 	var version, flags [1]byte
 	var c Context
 	ok := decodeLowerHex(version[:], s[:2]) && decodeLowerHex(c.TraceID[:], s[3:35]) &&
@@ -73,6 +75,7 @@ func Parse(s string) (Context, Decision) {
 	case flags[0]&1 == 0:
 		return Context{}, Dropped
 	}
+
 	return c, Sampled
 }
 

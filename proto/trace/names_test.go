@@ -16,17 +16,20 @@ func TestNamesMatchDocumentation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// Skip to the table of spans. docs/traces.md has an unrelated table of variables before it.
 	_, tables, found := strings.Cut(string(doc), "\n| Span |")
 	if !found {
 		t.Fatal("docs/traces.md has no table of spans")
 	}
+
 	rows := map[string]bool{}
 	for line := range strings.Lines(tables) {
 		if strings.HasPrefix(line, "| `") {
 			rows[strings.TrimSpace(line)] = true
 		}
 	}
+
 	named := map[string]bool{}
 	for _, n := range append(append([]Name{}, Spans...), Attributes...) {
 		named[n.Name] = true
@@ -36,9 +39,11 @@ func TestNamesMatchDocumentation(t *testing.T) {
 		}
 		delete(rows, row)
 	}
+
 	for row := range rows {
 		t.Errorf("docs/traces.md has the row %s, want only rows that match Spans or Attributes", row)
 	}
+
 	for _, name := range declaredNameConstants(t) {
 		if !named[name] {
 			t.Errorf("names.go declares %q, want it listed in Spans or Attributes", name)
@@ -52,6 +57,7 @@ func declaredNameConstants(t *testing.T) (values []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ast.Inspect(f, func(n ast.Node) bool {
 		if d, ok := n.(*ast.GenDecl); ok && d.Tok == token.CONST {
 			for _, spec := range d.Specs {
@@ -64,6 +70,7 @@ func declaredNameConstants(t *testing.T) (values []string) {
 		}
 		return true
 	})
+
 	if len(values) == 0 {
 		t.Fatal("parsing names.go found no constants, want at least one")
 	}

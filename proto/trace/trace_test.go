@@ -33,6 +33,7 @@ func TestParseTraceparent(t *testing.T) {
 			t.Errorf("Parse(%q) = %v, %v, want decision %v, with a valid context exactly if sampled", in, c, got, want)
 		}
 	}
+
 	c, _ := Parse(exampleTraceparent)
 	if c.Traceparent() != exampleTraceparent || c.ID() != "0af7651916cd43dd8448eb211c80319c" {
 		t.Errorf("Parse(%q) has Traceparent() %q and ID() %q, want the input and its trace ID",
@@ -65,12 +66,14 @@ func TestSpanEndsOnceAndLimitsAttributes(t *testing.T) {
 		s.Set(Number("n", 1), Text("t", "x"))
 		s.Link(s.At(), Context{})
 	}
+
 	s.Fail(nil)
 	s.Fail(errors.New("broken"))
 	s.End()
 	s.Set(Number("late", 1)).Link(Context{TraceID: [16]byte{9}, SpanID: [8]byte{9}})
 	s.Fail(errors.New("late"))
 	s.End()
+
 	if len(k.spans) != 1 || len(s.Attrs) != attrsMax || len(s.Links) != linksMax || s.Failure != "broken" {
 		t.Errorf(
 			"the span ended %d times with %d attributes, %d links and failure %q, want once with %d, "+

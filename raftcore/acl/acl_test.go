@@ -49,6 +49,7 @@ func decideByLinearScan(rules map[Rule]bool, caller Caller, op Operation, resour
 		if r.Deny && (r.Operation == op || r.Operation == All) {
 			return false
 		}
+
 		includes := r.Operation == op || r.Operation == All
 		for _, more := range impliedByOperations[op] {
 			includes = includes || r.Operation == more
@@ -73,15 +74,18 @@ func TestDecideMatchesLinearScan(t *testing.T) {
 				rules = rules.With(r)
 				model[r] = true
 			}
+
 			if got := before.List(); !equalRules(got, was) {
 				t.Fatalf("With or Without changed its receiver to %v, want it unchanged: %v", got, was)
 			}
 		}
+
 		checkRuleListMatchesModel(t, rules, model)
 		who := Caller{
 			rapid.SampledFrom(testPrincipals[:2]).Draw(t, "who"),
 			rapid.SampledFrom(testHosts[1:]).Draw(t, "from"),
 		}
+
 		for _, kind := range testResourceKinds {
 			for _, op := range operationsByResourceType[Topic] {
 				checkDecisions(t, rules, model, who, op, kind)
@@ -98,6 +102,7 @@ func checkRuleListMatchesModel(t *rapid.T, rules *Rules, model map[Rule]bool) {
 	if len(all) != len(model) || rules.Len() != len(model) {
 		t.Fatalf("Len() = %d and List() has %d ACLs, want %d for both", rules.Len(), len(all), len(model))
 	}
+
 	for _, r := range all {
 		if !model[r] || !rules.Has(r) {
 			t.Fatalf("List() contains %v (in the model: %v, Has: %v), want both true", r, model[r], rules.Has(r))
@@ -116,11 +121,13 @@ func checkDecisions(t *rapid.T, rules *Rules, model map[Rule]bool, caller Caller
 			t.Fatalf("Decide(%v, %v, %v) = %v by ACL %v, want %v by a matching ACL of %v",
 				caller, op, on, d.Allowed, d.By, want, rules.List())
 		}
+
 		somewhere = somewhere || want
 		if e := rules.Everywhere(caller, op, kind); e.Allowed && !want {
 			t.Fatalf("Everywhere(%v, %v) is allowed by ACL %v, want denied because %v is denied", caller, op, e.By, on)
 		}
 	}
+
 	if s := rules.Somewhere(caller, op, kind); somewhere && !s.Allowed {
 		t.Fatalf("Somewhere(%v, %v) is denied, want allowed because one resource is; ACLs: %v",
 			caller, op, rules.List())
@@ -131,6 +138,7 @@ func equalRules(a, b []Rule) bool {
 	if len(a) != len(b) {
 		return false
 	}
+
 	for i := range a {
 		if a[i] != b[i] {
 			return false
@@ -185,6 +193,7 @@ func TestParseOperationAcceptsKafkaNames(t *testing.T) {
 			t.Errorf("ParseOperation(%q) = %v, %v, want DescribeConfigs", name, op, ok)
 		}
 	}
+
 	if op, ok := ParseOperation("fly"); ok {
 		t.Errorf("ParseOperation(fly) = %v, true, want false", op)
 	}

@@ -26,6 +26,7 @@ func (r *Rules) Decide(caller Caller, op Operation, resource Resource) (d Decisi
 			}
 			return true
 		})
+
 		if d.By != nil && d.By.Deny {
 			return d
 		}
@@ -53,10 +54,12 @@ func (r *Rules) Somewhere(caller Caller, op Operation, kind Kind) Decision {
 		if rule.Kind != kind || !rule.allows(caller, op) {
 			continue
 		}
+
 		denied := false
 		for _, deny := range all {
 			denied = denied || deny.Deny && deny.appliesTo(caller, op) && deny.isSupersetOf(rule.Pattern)
 		}
+
 		if !denied {
 			return Decision{Allowed: true, By: &rule}
 		}

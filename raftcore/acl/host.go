@@ -42,11 +42,13 @@ func ParseHost(host string) (canonical string, r HostRange, err error) {
 	case strings.Contains(host, "/"):
 		return parseRange(host)
 	}
+
 	addr, err := netip.ParseAddr(host)
 	if err != nil {
 		return "", r, fmt.Errorf("the host %.80q is not an IP address or a CIDR range such as 10.0.0.0/8; "+
 			"host names, ports, lists and partial wildcards are not supported", host)
 	}
+
 	addr = addr.Unmap()
 	switch {
 	case !isPossibleClientAddr(addr):
@@ -60,6 +62,7 @@ func ParseHost(host string) (canonical string, r HostRange, err error) {
 		return "", r, fmt.Errorf("the host %.80q has an invalid zone: only a link-local address has one, "+
 			"and it must be the name of a network interface", host)
 	}
+
 	return addr.String(), r, nil
 }
 
@@ -74,6 +77,7 @@ func parseRange(host string) (canonical string, r HostRange, err error) {
 	if prefix.Addr().Is4In6() && prefix.Bits() >= ipv4MappedPrefixBits {
 		prefix = netip.PrefixFrom(prefix.Addr().Unmap(), prefix.Bits()-ipv4MappedPrefixBits)
 	}
+
 	switch {
 	case prefix != prefix.Masked():
 		return "", r, fmt.Errorf("the CIDR range %s has address bits set after its prefix; "+
@@ -83,6 +87,7 @@ func parseRange(host string) (canonical string, r HostRange, err error) {
 			"no client connects from an address in the range %s; to match all clients, omit the host or use %s",
 			host, AnyHost)
 	}
+
 	return prefix.String(), HostRange{prefix}, nil
 }
 

@@ -59,19 +59,23 @@ func FuzzParseHost(f *testing.F) {
 	for _, tt := range canonicalHosts {
 		f.Add(tt[0])
 	}
+
 	for _, host := range unmatchableHosts {
 		f.Add(host)
 	}
+
 	f.Fuzz(func(t *testing.T, host string) {
 		canonical, r, err := ParseHost(host)
 		if err != nil {
 			return
 		}
+
 		if again, rangeAgain, err := ParseHost(canonical); err != nil || again != canonical || rangeAgain != r ||
 			ParseStoredHostRange(canonical) != r {
 			t.Errorf("ParseHost(%q) = %q, which parses as %q, %v, want the same host and range",
 				host, canonical, again, err)
 		}
+
 		if client, err := ParseClientAddress(host); !r.IsSet() && host != AnyHost &&
 			(err != nil || client != canonical) {
 			t.Errorf("ParseClientAddress(%q) = %q, %v, want the canonical ACL host %q", host, client, err, canonical)
@@ -100,11 +104,13 @@ func TestLegacyTextCIDRMatchesNoClient(t *testing.T) {
 		active := inactive
 		caller := Caller{"User:ada", tt.client}
 		active.HostRange = ParseStoredHostRange(tt.host)
+
 		rules := New([]Rule{inactive})
 		if rules.Has(active) || rules.Decide(caller, Read, orders).Allowed {
 			t.Errorf("legacy ACL with host text %s equals the CIDR ACL or matches client %q, want neither",
 				tt.host, tt.client)
 		}
+
 		rules = rules.With(active)
 		got := rules.Decide(caller, Read, orders).Allowed
 		if got != tt.want || rules.Somewhere(caller, Read, Topic).Allowed != tt.want {

@@ -92,6 +92,7 @@ func (r Rule) String() string {
 	if r.Deny {
 		verb = "deny "
 	}
+
 	text := verb + r.Principal + " " + r.Operation.String() + " " + r.Pattern.String()
 	if r.Host != AnyHost {
 		text += " from " + r.Host
@@ -118,6 +119,7 @@ func (r Rule) allows(caller Caller, op Operation) bool {
 	if r.Deny {
 		return false
 	}
+
 	for _, more := range impliedByOperations[op] {
 		if r.appliesTo(caller, more) {
 			return true

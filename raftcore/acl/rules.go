@@ -25,6 +25,7 @@ func New(all []Rule) *Rules {
 	for _, rule := range all {
 		byPrincipal[rule.Principal] = append(byPrincipal[rule.Principal], rule)
 	}
+
 	r := &Rules{byPrincipal: make(map[string]*principalRules, len(byPrincipal)), count: len(all)}
 	// The order does not matter: each principal has its own entry.
 	for principal, rules := range byPrincipal {
@@ -91,6 +92,7 @@ func (r *Rules) withPrincipalRules(principal string, rules []Rule) *Rules {
 	if next.byPrincipal == nil {
 		next.byPrincipal = map[string]*principalRules{}
 	}
+
 	next.byPrincipal[principal] = newPrincipalRules(rules)
 	if len(rules) == 0 {
 		delete(next.byPrincipal, principal)
@@ -115,6 +117,7 @@ func (o *principalRules) forEachRuleMatching(resource Resource, f func(Rule) boo
 		resource.Name != AnyName && !o.forEachRuleWithPattern(Pattern{Resource: Resource{resource.Kind, AnyName}}, f) {
 		return
 	}
+
 	for n := 1; n <= min(len(resource.Name), NameBytesMax); n++ {
 		if o.prefixLengthBitset[n/64]&(1<<(n%64)) != 0 &&
 			!o.forEachRuleWithPattern(Pattern{Resource{resource.Kind, resource.Name[:n]}, true}, f) {

@@ -36,6 +36,7 @@ func (f *recordFilter) apply(b *partition.StoredBatch) (filteredBatch, error) {
 	if !hasUserRecords(b) {
 		return filteredBatch{}, nil
 	}
+
 	if b.Info.Transactional {
 		if _, err := recordbatch.CheckStored(b.Data); err != nil {
 			return filteredBatch{}, wrapBatchError(b, err)
@@ -43,6 +44,7 @@ func (f *recordFilter) apply(b *partition.StoredBatch) (filteredBatch, error) {
 		recordbatch.SetTransactional(b.Data, false)
 		b.Info.Transactional = false
 	}
+
 	out := filteredBatch{StoredBatch: *b, firstTombstoneOffset: partition.NoTombstone}
 	plain, err := decompressBatch(b)
 	if err == nil {
@@ -50,6 +52,7 @@ func (f *recordFilter) apply(b *partition.StoredBatch) (filteredBatch, error) {
 			return f.shouldKeepRecord(r, &out)
 		})
 	}
+
 	out.uncompressedBytes = len(plain)
 	switch {
 	case err != nil || out.removedRecordCount == 0:
@@ -61,6 +64,7 @@ func (f *recordFilter) apply(b *partition.StoredBatch) (filteredBatch, error) {
 			out.Info, err = recordbatch.ParseStoredHeader(out.Data)
 		}
 	}
+
 	return out, wrapBatchError(b, err)
 }
 
@@ -77,6 +81,7 @@ func (f *recordFilter) shouldKeepRecord(r recordbatch.KeyedRecord, out *filtered
 	default:
 		return true
 	}
+
 	out.removedRecordCount++
 	return false
 }

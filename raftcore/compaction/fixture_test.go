@@ -83,6 +83,7 @@ func (f *fixture) appendAndApplyEntry(payloads ...[]byte) []raftcore.Outcome {
 	f.log.Append(&b, &raftpb.Message{
 		Entries: []*raftpb.Entry{{Index: new(uint64(at.Index)), Term: new(at.Term), Data: e.AppendTo(nil)}},
 	})
+
 	outcomes := f.machine.Apply(at, &e, &b)
 	state.AppliedIndex = at.Index
 	state.AppliedTerm = at.Term
@@ -90,6 +91,7 @@ func (f *fixture) appendAndApplyEntry(payloads ...[]byte) []raftcore.Outcome {
 	if i := f.machine.Discarded(); i > state.LastTruncated.Index {
 		state.LastTruncated = raftcore.Position{Index: i, Term: must(f.log.Term(uint64(i)))}
 	}
+
 	f.log.PutAppliedStateKeepingEntries(&b, state, f.machine.TakeEntriesToRetain())
 	f.commit(&b)
 	return outcomes
@@ -120,6 +122,7 @@ func (f *fixture) appendKeyValues(keysAndValues ...string) {
 		}
 		return []byte(s)
 	}
+
 	var records []recordbatch.Record
 	for i := 0; i < len(keysAndValues); i += 2 {
 		records = append(records, recordbatch.Record{
@@ -127,6 +130,7 @@ func (f *fixture) appendKeyValues(keysAndValues ...string) {
 			Value: nullable(keysAndValues[i+1]),
 		})
 	}
+
 	f.appendBatches(must(recordbatch.Encode(nil, recordbatch.None, records)))
 }
 
@@ -150,6 +154,7 @@ func (f *fixture) runCompactionStep(pass *Pass, meanwhile func()) {
 	var step StepResult
 	f.withSource(func(s *Source) { step = must(pass.Step(s, 1+len(f.appendedRecords)%4)) })
 	accepted := 0
+
 	for i, c := range step.Commands {
 		meanwhile()
 		switch o := f.appendAndApplyEntry(c.Payload)[0]; {
@@ -160,6 +165,7 @@ func (f *fixture) runCompactionStep(pass *Pass, meanwhile func()) {
 				"or Accepted if all earlier ones were", i, o, accepted)
 		}
 	}
+
 	pass.Advance(accepted)
 }
 
@@ -186,6 +192,7 @@ func (f *fixture) readAll(chunkBytes int) (all []storedRecord) {
 			if len(c.Batches) == 0 || c.Next <= next {
 				f.t.Fatalf("Read(offset %d) = %+v, want at least one batch and a higher next offset", next, c)
 			}
+
 			for _, b := range c.Batches {
 				term := uint64(must(recordbatch.CheckStored(b)).LeaderEpoch)
 				for _, r := range must(recordbatch.Decode(must(recordbatch.Inflate(b)))) {
@@ -196,6 +203,7 @@ func (f *fixture) readAll(chunkBytes int) (all []storedRecord) {
 					}
 				}
 			}
+
 			next = c.Next
 		}
 	})

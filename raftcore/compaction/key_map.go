@@ -105,6 +105,7 @@ func (m *keyMap) putAll(keys []hashedKey) int {
 	for _, k := range keys {
 		sum += m.slots[m.firstProbeIndex(k)].relativeOffset
 	}
+
 	m.prefetchSink = sum
 	for i, k := range keys {
 		if !m.put(k) {
@@ -118,6 +119,7 @@ func (m *keyMap) put(k hashedKey) bool {
 	if m.keyCount == 0 {
 		m.relativeOffsetBase = k.offset - 1
 	}
+
 	slot := m.find(k)
 	switch {
 	case k.offset-m.relativeOffsetBase > math.MaxUint32, slot.relativeOffset == 0 && m.keyCount == m.keysMax:
@@ -127,6 +129,7 @@ func (m *keyMap) put(k hashedKey) bool {
 	case int(slot.relativeOffset/8) < len(m.supersededBitset):
 		m.supersededBitset[slot.relativeOffset/8] |= 1 << (slot.relativeOffset % 8)
 	}
+
 	*slot = keyMapSlot{k.hashHigh, k.hashLow, uint32(k.offset - m.relativeOffsetBase)}
 	return true
 }
@@ -137,10 +140,12 @@ func (m *keyMap) hasLaterOffset(key []byte, offset raftcore.Offset) bool {
 	if m.keyCount == 0 {
 		return false
 	}
+
 	distance := offset - m.relativeOffsetBase
 	if offset > m.relativeOffsetBase && int64(distance/8) < int64(len(m.supersededBitset)) {
 		return m.supersededBitset[distance/8]&(1<<(distance%8)) != 0
 	}
+
 	slot := m.find(m.hash(key, offset))
 	return slot.relativeOffset != 0 && m.relativeOffsetBase+raftcore.Offset(slot.relativeOffset) > offset
 }

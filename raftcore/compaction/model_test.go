@@ -27,6 +27,7 @@ func TestCompactionMatchesModel(t *testing.T) {
 			rng:     rng,
 			policy:  compactImmediatelyPolicy,
 		}
+
 		m.policy.MinLagMillis, m.policy.HeadBytes, m.policy.HeadMillis =
 			rng.Int64N(2)*300, rng.Int64N(400), rng.Int64N(500)
 		var pass *Pass
@@ -34,6 +35,7 @@ func TestCompactionMatchesModel(t *testing.T) {
 			if pass == nil || pass.Finished() || rng.IntN(30) == 0 {
 				pass = m.startPass(m.policy)
 			}
+
 			if pass == nil {
 				m.applyRandomChange()
 			} else {
@@ -41,10 +43,12 @@ func TestCompactionMatchesModel(t *testing.T) {
 			}
 			m.checkInvariants()
 		}
+
 		for range 3 {
 			m.nowMillis += 2000
 			m.compact(m.policy)
 		}
+
 		m.checkInvariants()
 		m.checkFullyCompacted()
 	}
@@ -79,12 +83,14 @@ func (m *model) randomBatch() []byte {
 			Value:           bytes.Repeat([]byte{byte(len(m.appendedRecords))}, m.rng.IntN(60)),
 			TimestampMillis: m.rng.Int64N(100),
 		}
+
 		if n := m.rng.IntN(20); n == 0 {
 			records[i].Key = nil
 		} else if n < 5 {
 			records[i].Value = nil
 		}
 	}
+
 	return must(recordbatch.Compress(must(recordbatch.Encode(nil, recordbatch.None, records)),
 		recordbatch.Codec(m.rng.IntN(5)*m.rng.IntN(2))))
 }
@@ -112,6 +118,7 @@ func (m *model) truncate() {
 			t, ok, err = retention.Truncation(s.view, testPrefix, s.entries, m.nowMillis)
 		}
 	})
+
 	if !must(ok, err) {
 		return
 	}
@@ -121,6 +128,7 @@ func (m *model) truncate() {
 	if retention.Bytes > 0 && retention.Millis == 0 && m.machine.Bytes() < retention.Bytes {
 		m.t.Fatalf("size retention left %d bytes, want at least %d", m.machine.Bytes(), retention.Bytes)
 	}
+
 	for _, r := range m.readAll(1 << 20) {
 		if retention.Millis > 0 && r.appendMillis < m.nowMillis-retention.Millis {
 			m.t.Fatalf("retention kept the expired record %+v", r)
@@ -133,6 +141,7 @@ func (m *model) checkInvariants() {
 	served := m.readAll(m.rng.IntN(500))
 	rest := served
 	hasOlderRecord := map[string]bool{}
+
 	for i, r := range m.appendedRecords {
 		if len(rest) > 0 && rest[0].Offset == r.Offset {
 			if !reflect.DeepEqual(rest[0], r) {
@@ -141,10 +150,12 @@ func (m *model) checkInvariants() {
 			if r.Key != nil && hasOlderRecord[string(r.Key)] && raftcore.Offset(r.Offset) < s.CleanEnd {
 				m.t.Fatalf("key %x occurs twice before CleanEnd %d, want at most once", r.Key, s.CleanEnd)
 			}
+
 			rest = rest[1:]
 			hasOlderRecord[string(r.Key)] = r.Key != nil || hasOlderRecord[""]
 			continue
 		}
+
 		superseded := r.Key != nil && slices.ContainsFunc(m.appendedRecords[i+1:], func(later storedRecord) bool {
 			return later.Key != nil && bytes.Equal(later.Key, r.Key) && raftcore.Offset(later.Offset) < s.Horizon &&
 				later.appendMillis <= m.nowMillis-m.policy.MinLagMillis
@@ -155,9 +166,11 @@ func (m *model) checkInvariants() {
 			m.t.Fatalf("Read() omits record %+v, which is not truncated, superseded or expired; summary %+v", r, s)
 		}
 	}
+
 	if len(rest) > 0 {
 		m.t.Fatalf("read %+v, which was never appended", rest[0])
 	}
+
 	m.withSource(func(s *Source) {
 		m.checkTimestampSearch(s, served)
 		m.checkLeaderEpochEndOffset(s, served)
@@ -171,12 +184,14 @@ func (m *model) checkTimestampSearch(s *Source, served []storedRecord) {
 	for _, r := range served {
 		latest = max(latest, r.TimestampMillis)
 	}
+
 	compare := func(millis int64, got partition.Timed, ok bool, err error) {
 		i := slices.IndexFunc(served, func(r storedRecord) bool { return r.TimestampMillis >= millis })
 		if must(ok, err) != (i >= 0) || ok && int64(got.Offset) != served[i].Offset {
 			m.t.Fatalf("the search for timestamp %d found %+v (%v), want record %d of %+v", millis, got, ok, i, served)
 		}
 	}
+
 	got, ok, err := partition.FindByTimestamp(s.view, testPrefix, s.entries, millis)
 	compare(millis, got, ok, err)
 	got, ok, err = partition.FindMaxTimestamp(s.view, testPrefix, s.entries)
@@ -213,6 +228,7 @@ func (m *model) checkEntriesKeptAfterTruncation(s *Source) {
 		return false
 	})
 	must(found, err)
+
 	for i := range m.log.AppliedState().LastTruncated.Index + 1 {
 		if _, _, err := s.entries(i); isPack[i] && err != nil || !isPack[i] && !errors.Is(err, store.ErrNotFound) {
 			m.t.Fatalf(
@@ -228,6 +244,7 @@ func (m *model) checkFullyCompacted() {
 	if s.DirtyStart() != s.HighWatermark || s.RowBytes != 0 {
 		m.t.Fatalf("summary after full compaction = %+v, want no dirty range and RowBytes 0", s)
 	}
+
 	for i, r := range served {
 		if r.Key != nil && r.Value == nil && i < len(served)-1 {
 			m.t.Fatalf("full compaction kept expired tombstone %+v, want it removed", r)

@@ -135,6 +135,7 @@ func (p *Pass) Step(current *Source, commandsMax int) (step StepResult, err erro
 	if current.Revision != p.expectedRevision {
 		return StepResult{}, ErrConcurrentCompaction
 	}
+
 	// Return one command at a time until the partition has accepted a command of this pass.
 	//
 	// Each command names the partition revision (the count of applied compaction commands) that it
@@ -144,6 +145,7 @@ func (p *Pass) Step(current *Source, commandsMax int) (step StepResult, err erro
 	if !p.hasAcceptedCommand {
 		commandsMax = 1
 	}
+
 	// A working copy; the loop below updates it as if each new command were already accepted.
 	s := *current
 	for p.phase != phaseFinished && len(step.Commands) < commandsMax && step.BytesRead < p.readBytesMax() {
@@ -153,6 +155,7 @@ func (p *Pass) Step(current *Source, commandsMax int) (step StepResult, err erro
 		if err != nil || !c.mustPropose && len(step.Commands) == 0 {
 			return step, err
 		}
+
 		if c.mustPropose {
 			step.Commands = append(step.Commands, c.command)
 			p.assumeCommandAccepted()
@@ -160,6 +163,7 @@ func (p *Pass) Step(current *Source, commandsMax int) (step StepResult, err erro
 			s.PackedEnd = max(s.PackedEnd, p.proposedEndOffset)
 		}
 	}
+
 	return step, nil
 }
 
@@ -187,6 +191,7 @@ func (p *Pass) buildCommand(s *Source, c *commandBuilder) (err error) {
 		p.phase = phaseRecompactOldEntries
 		p.leftoverBatches = nil
 	}
+
 	switch p.phase {
 	case phaseBuildKeyMap:
 		err = p.addNextBatchesToKeyMap(s, c)
@@ -198,9 +203,11 @@ func (p *Pass) buildCommand(s *Source, c *commandBuilder) (err error) {
 		c.mustPropose = true
 		c.replacement.CleanEnd = p.dirtyRangeEnd
 	}
+
 	if err != nil || !c.mustPropose {
 		return err
 	}
+
 	c.replacement.Horizon = p.dirtyRangeEnd
 	p.proposedEndOffset = c.replacement.To
 	c.command.HasRecords = !c.replacement.Batches.IsEmpty()
@@ -219,12 +226,14 @@ func (p *Pass) addNextBatchesToKeyMap(s *Source, c *commandBuilder) error {
 		// removed.
 		p.resumeOffset = p.dirtyRangeEnd
 	}
+
 	for i := 0; i < len(batches) && p.resumeOffset < p.dirtyRangeEnd && err == nil; i++ {
 		b := &batches[i]
 		c.bytesRead += int64(len(b.Data))
 		err = wrapBatchError(b, p.addBatchToKeyMap(b))
 		p.resumeOffset = b.EndOffset()
 	}
+
 	return err
 }
 
@@ -232,10 +241,12 @@ func (p *Pass) addBatchToKeyMap(b *partition.StoredBatch) error {
 	if !hasUserRecords(b) {
 		return nil
 	}
+
 	plain, err := decompressBatch(b)
 	if err != nil {
 		return err
 	}
+
 	keys := make([]hashedKey, 0, keyInsertBatchSize)
 	put := func() {
 		if added := p.filter.keys.putAll(keys); added < len(keys) {
@@ -243,6 +254,7 @@ func (p *Pass) addBatchToKeyMap(b *partition.StoredBatch) error {
 		}
 		keys = keys[:0]
 	}
+
 	err = recordbatch.Keys(plain, func(r recordbatch.KeyedRecord) bool {
 		offset := raftcore.Offset(r.Offset)
 		if offset >= p.resumeOffset && offset < p.dirtyRangeEnd && r.Key != nil {
@@ -253,6 +265,7 @@ func (p *Pass) addBatchToKeyMap(b *partition.StoredBatch) error {
 		}
 		return offset < p.dirtyRangeEnd
 	})
+
 	put()
 	return err
 }
@@ -266,6 +279,7 @@ func (p *Pass) compactOldestNewBatches(s *Source, c *commandBuilder) (err error)
 	if r.From != p.proposedEndOffset {
 		p.leftoverBatches = nil
 	}
+
 	for r.To < p.dirtyRangeEnd && c.bytesRead < p.readBytesMax() {
 		if len(p.leftoverBatches) == 0 {
 			p.leftoverBatches, err = partition.ReadStoredBatches(s.view, s.keyPrefix, s.entries, r.To,
@@ -274,6 +288,7 @@ func (p *Pass) compactOldestNewBatches(s *Source, c *commandBuilder) (err error)
 				return err
 			}
 		}
+
 		b := &p.leftoverBatches[0]
 		kept, err := p.filter.apply(b)
 		if err != nil ||
@@ -281,10 +296,12 @@ func (p *Pass) compactOldestNewBatches(s *Source, c *commandBuilder) (err error)
 				!r.Batches.HasRoomFor(int64(max(kept.uncompressedBytes, len(kept.Data))), int64(p.limits.PackBytes)) {
 			return err
 		}
+
 		c.add(b, &kept)
 		r.To = b.EndOffset()
 		p.leftoverBatches = p.leftoverBatches[1:]
 	}
+
 	return nil
 }
 
@@ -299,16 +316,19 @@ func (p *Pass) recompactOldEntries(s *Source, c *commandBuilder) error {
 		p.phase = phaseFinishing
 		return err
 	}
+
 	r.From = pack.BaseOffset
 	for {
 		if err := c.addCompactedEntry(s, &pack, &p.filter); err != nil {
 			return err
 		}
+
 		r.To = pack.EndOffset
 		c.mustPropose = c.mustPropose || c.command.RecordsRemoved > 0
 		if !c.mustPropose && pack.UncompressedBytes >= packBytes/2 {
 			break
 		}
+
 		pack, found, err = p.nextOldCompactedEntry(s, r.To, nil)
 		if err != nil {
 			return err
@@ -318,6 +338,7 @@ func (p *Pass) recompactOldEntries(s *Source, c *commandBuilder) error {
 		}
 		c.mustPropose = true
 	}
+
 	if !c.mustPropose {
 		p.resumeOffset = r.To
 	}

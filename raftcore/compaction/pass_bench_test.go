@@ -24,6 +24,7 @@ func BenchmarkPass(b *testing.B) {
 			f.appendAndApplyEntry(must(recordbatch.Encode(nil, recordbatch.None, records)))
 		}
 	}
+
 	update()
 	for b.Loop() {
 		b.StopTimer()

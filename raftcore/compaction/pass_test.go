@@ -50,6 +50,7 @@ func TestLastRecordStaysEvenIfExpiredTombstone(t *testing.T) {
 	if n := f.compact(compactImmediatelyPolicy); n != 0 {
 		t.Fatalf("compaction ran %d passes for an expired tombstone at the log end, want 0", n)
 	}
+
 	f.expectRecords("1:a=")
 	f.appendKeyValues("b", "1")
 	f.compact(compactImmediatelyPolicy)
@@ -102,6 +103,7 @@ func TestOldLeaderCompactionInvalidatesNewCommands(t *testing.T) {
 	for _, key := range []string{"a", "b", "c"} {
 		f.appendKeyValues(key, "1")
 	}
+
 	firstCommands := func(l Limits) (commands []Command) {
 		f.limits = l
 		for pass := f.startPass(compactImmediatelyPolicy); len(commands) == 0; {
@@ -109,6 +111,7 @@ func TestOldLeaderCompactionInvalidatesNewCommands(t *testing.T) {
 		}
 		return commands
 	}
+
 	earlier := firstCommands(Limits{PackBytes: 200})
 	later := firstCommands(Limits{PackBytes: 100})
 	for _, c := range append(earlier[:1], later...) {
@@ -144,10 +147,12 @@ func TestCompactionDueByAgeOrDirtyRatio(t *testing.T) {
 				f.nowMillis, plan, want)
 		}
 	}
+
 	f.appendKeyValues("a", "1", "b", "1", "c", "1", "d", "1")
 	expectDue(1499, false)
 	expectDue(1, true)
 	f.compact(p)
+
 	// The uncompacted bytes stay below DirtyRatioMin, so only MaxLagMillis makes a pass due.
 	f.appendKeyValues("a", "2")
 	expectDue(9999, false)
@@ -162,6 +167,7 @@ func TestCompactionFinishesWithNoBatchAtLogEnd(t *testing.T) {
 	f := newFixture(t, Limits{})
 	p := &modelProducer{transactionCount: 1}
 	f.appendKeyValues("a", "1")
+
 	aborted := must(recordbatch.Encode(nil, p.Producer, []recordbatch.Record{{Key: []byte("a")}}))
 	recordbatch.SetTransactional(aborted, true)
 	f.appendAndApplyEntry(p.transactionCommand(transaction.NotEnded), aborted,
@@ -169,10 +175,12 @@ func TestCompactionFinishesWithNoBatchAtLogEnd(t *testing.T) {
 	for abandoned := f.startPass(compactImmediatelyPolicy); f.machine.Summary().PackedEnd == 0; {
 		f.runCompactionStep(abandoned, func() {})
 	}
+
 	pass := f.startPass(compactImmediatelyPolicy)
 	for steps := 0; !pass.Finished() && steps < 10; steps++ {
 		f.runCompactionStep(pass, func() {})
 	}
+
 	if s := f.machine.Summary(); s.CleanEnd != 3 {
 		t.Errorf("summary after compaction with no batch at the log end = %+v, want CleanEnd 3", s)
 	}

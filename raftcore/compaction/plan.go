@@ -47,6 +47,7 @@ func (p *Policy) planDirtyRange(plan *Plan, s *Source, nowMillis int64) error {
 	if err != nil || !isDirty {
 		return err
 	}
+
 	// Delay compaction until enough records have accumulated. The newest records (the head) are
 	// exempt from compaction, and under steady appends a few of them lose that exemption all the
 	// time. Without a delay, a partition with few keys would always be due for compaction. So wait
@@ -58,8 +59,10 @@ func (p *Policy) planDirtyRange(plan *Plan, s *Source, nowMillis int64) error {
 	if err != nil || plan.Limit <= s.DirtyStart() {
 		return err
 	}
+
 	bytes, err := partition.UncompactedBytesBefore(s.view, s.keyPrefix, plan.Limit)
 	plan.DirtyRatio = float64(bytes) / float64(max(1, bytes+s.PackBytes))
+
 	// unfinished is true if an earlier compaction pass stopped before it had fully compacted the
 	// records that it moved into packs (Raft entries of compacted records). That happens when a
 	// pass is abandoned or its key map fills up.
@@ -79,10 +82,12 @@ func (p *Policy) cleanableEnd(s *Source, nowMillis int64) (raftcore.Offset, erro
 	if err != nil {
 		return 0, err
 	}
+
 	byAge, err := s.endOfRecordsOlderThan(p.HeadMillis, nowMillis)
 	if err != nil {
 		return 0, err
 	}
+
 	bySize, err := partition.UncompactedTailStart(s.view, s.keyPrefix, p.HeadBytes)
 	return min(byLag, max(byAge, bySize), s.LastStable), err
 }
@@ -95,12 +100,14 @@ func (p *Policy) planTombstones(plan *Plan, s *Source, nowMillis int64) error {
 			plan.ExpiredEnd = pass.CleanedEndOffset
 		}
 	}
+
 	// Never remove the partition's last record, even if it is an expired tombstone. Some
 	// applications keep reading until they have received the record just before the end offset.
 	plan.ExpiredEnd = min(plan.ExpiredEnd, s.HighWatermark-1)
 	if err != nil || plan.ExpiredEnd <= s.LogStart {
 		return err
 	}
+
 	_, found, err := partition.FindPack(s.view, s.keyPrefix, s.LogStart, func(p *partition.Pack) bool {
 		return p.FirstTombstoneOffset < plan.ExpiredEnd
 	})

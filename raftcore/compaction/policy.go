@@ -59,6 +59,7 @@ func PolicyOf(c *metav1.TopicConfig) Policy {
 	if !c.GetCompacting() {
 		return Policy{}
 	}
+
 	p := Policy{
 		Enabled:               true,
 		DeleteRetentionMillis: intSetting(c, SettingDeleteRetentionMs, deleteRetentionMillisDefault),
@@ -68,11 +69,13 @@ func PolicyOf(c *metav1.TopicConfig) Policy {
 		HeadBytes: min(intSetting(c, SettingSegmentBytes, uncompactedHeadBytesMax),
 			uncompactedHeadBytesMax),
 	}
+
 	// Keep HeadMillis at most half of MaxLagMillis. A compaction pass may skip records younger than
 	// HeadMillis, and a record older than MaxLagMillis forces a new pass. If the two were equal,
 	// each pass would force the next, and a busy partition would be compacted continuously.
 	p.HeadMillis = min(intSetting(c, SettingSegmentMs, uncompactedHeadMillisMax), p.MaxLagMillis/2,
 		uncompactedHeadMillisMax)
+
 	value, _ := metadata.LookupSetting(c, SettingMinDirtyRatio)
 	if ratio, err := strconv.ParseFloat(value, 64); err == nil && ratio >= 0 {
 		p.DirtyRatioMin = ratio

@@ -23,16 +23,19 @@ func OpenPartitionReader(v store.View, g raftcore.GroupID) (*Source, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	applied, err := store.LoadAppliedState(v, g, generation)
 	if err != nil {
 		return nil, err
 	}
+
 	s := &Source{
 		view:         v,
 		keyPrefix:    store.StateMachineKeyPrefix(g, generation),
 		entries:      partition.NewRaftEntrySource(v, g, generation),
 		appliedIndex: applied.AppliedIndex,
 	}
+
 	s.Summary, err = partition.LoadSummary(v, s.keyPrefix)
 	return s, err
 }

@@ -25,14 +25,17 @@ func TestTransactionalReadsMatchReferenceModel(t *testing.T) {
 			fixture: newFixture(t, Limits{KeyMapBytes: 16 << rng.IntN(7), PackBytes: 100 << rng.IntN(5)}),
 			rng:     rng,
 		}
+
 		// Half of the test runs neither compact nor truncate. Aborted transactions then pile up,
 		// which tests reads that must load the index of aborted transactions in several pieces.
 		m.compactsAndTruncates = run%2 == 0
 		var pass *Pass
+
 		for step := range 120 {
 			if m.compactsAndTruncates && (pass == nil || pass.Finished()) && rng.IntN(8) == 0 {
 				pass = m.startPass(compactImmediatelyPolicy)
 			}
+
 			m.applyRandomChange()
 			if pass != nil && !pass.Finished() {
 				m.runCompactionStep(pass, m.applyRandomChange)
@@ -41,6 +44,7 @@ func TestTransactionalReadsMatchReferenceModel(t *testing.T) {
 				m.withSource(m.checkAllReads)
 			}
 		}
+
 		m.finishAndCheckCompaction()
 	}
 }
@@ -171,12 +175,14 @@ func (m *transactionModel) truncate() {
 				raftcore.Offset(m.rng.IntN(len(m.records)+1)))
 			return
 		}
+
 		retention := partition.Retention{Millis: m.rng.Int64N(2) * 2000, Bytes: m.rng.Int64N(2) * 700}
 		t, ok, err = retention.Truncation(s.view, testPrefix, s.entries, m.nowMillis)
 		if t.To > s.LastStable {
 			m.t.Fatalf("retention truncates to %d, beyond the last stable offset %d", t.To, s.LastStable)
 		}
 	})
+
 	if must(ok, err) {
 		m.applyPayloads(t.AppendTo(nil))
 	}
@@ -191,6 +197,7 @@ func (m *transactionModel) checkAllReads(s *Source) {
 		m.t.Fatalf("stored summary = %+v, want the in-memory summary, with last stable offset %d and high watermark %d",
 			s.Summary, stable, len(m.records))
 	}
+
 	randomOptions := func(committedOnly bool) partition.ReadOptions {
 		return partition.ReadOptions{
 			MaxBytes:               1 << m.rng.IntN(16),
@@ -199,10 +206,12 @@ func (m *transactionModel) checkAllReads(s *Source) {
 			WithTransactionMarkers: m.rng.IntN(2) == 0,
 		}
 	}
+
 	from := s.LogStart + raftcore.Offset(m.rng.Int64N(int64(s.HighWatermark-s.LogStart)+1)*m.rng.Int64N(2))
 	m.checkRead(s, from, stable, randomOptions(true))
 	m.checkTimestampSearch(s, m.checkRead(s, s.LogStart, s.HighWatermark, randomOptions(false)))
 	must(partition.LoadOldestRecord(s.view, testPrefix, s.entries))
+
 	_, end, err := partition.LeaderEpochEndOffset(s.view, testPrefix, s.entries, m.term)
 	if must(end, err) != s.HighWatermark {
 		m.t.Fatalf("LeaderEpochEndOffset(current epoch) = %d, want high watermark %d", end, s.HighWatermark)
@@ -220,11 +229,13 @@ func (m *transactionModel) checkRead(
 				"Read(offset %d, %+v) = %+v, want Next to advance to at most %d, "+
 					"and a batch if markers are requested", next, opts, c, end)
 		}
+
 		for _, b := range c.Batches {
 			offsets = append(offsets, m.checkBatch(b, next, opts)...)
 		}
 		next = c.Next
 	}
+
 	rest := offsets
 	for o := from; o < end; o++ {
 		r := &m.records[o]
@@ -235,6 +246,7 @@ func (m *transactionModel) checkRead(
 			m.t.Fatalf("Read(offset %d, %+v) omits offset %d, want it returned; summary %+v", from, opts, o, s.Summary)
 		}
 	}
+
 	if len(rest) > 0 {
 		m.t.Fatalf("Read(offset %d, %+v) returned offset %d of transaction %+v, want it omitted",
 			from, opts, rest[0], m.records[rest[0]].modelTransaction)
@@ -287,11 +299,13 @@ func (m *transactionModel) checkTimestampSearch(s *Source, offsets []raftcore.Of
 			m.t.Fatalf("the search for timestamp %d found %+v (%v), want element %d of %v", millis, got, ok, i, offsets)
 		}
 	}
+
 	millis := m.rng.Int64N(110)
 	latest := int64(0)
 	for _, o := range offsets {
 		latest = max(latest, m.records[o].TimestampMillis)
 	}
+
 	got, ok, err := partition.FindByTimestamp(s.view, testPrefix, s.entries, millis)
 	compare(millis, got, ok, err)
 	got, ok, err = partition.FindMaxTimestamp(s.view, testPrefix, s.entries)
@@ -306,12 +320,14 @@ func (m *transactionModel) finishAndCheckCompaction() {
 			m.applyPayloads(m.endTransaction(p, transaction.Aborted))
 		}
 	}
+
 	m.withSource(m.checkAllReads)
 	for m.nowMillis++; m.plan(compactImmediatelyPolicy).Due; {
 		for pass := m.startPass(compactImmediatelyPolicy); !pass.Finished(); {
 			m.runCompactionStep(pass, func() {})
 		}
 	}
+
 	m.withSource(m.checkAllReads)
 	m.withSource(func(s *Source) {
 		for _, o := range m.checkRead(s, s.LogStart, s.HighWatermark, partition.ReadOptions{}) {

@@ -52,10 +52,12 @@ func newPartitionAssignment(subscriptions [][]Topic, current []partitionSet) *pa
 					partitionOwners: slices.Repeat([]int{noOwner}, t.Partitions),
 				})
 			}
+
 			of := &p.topics[at[t.ID]]
 			of.subscriberIndexes = append(of.subscriberIndexes, m)
 		}
 	}
+
 	for m, partitions := range current {
 		for _, one := range partitions {
 			i, ok := at[one.TopicID]
@@ -64,6 +66,7 @@ func newPartitionAssignment(subscriptions [][]Topic, current []partitionSet) *pa
 			}
 		}
 	}
+
 	slices.SortFunc(p.topics, func(a, b topicAssignment) int { return cmp.Compare(a.ID, b.ID) })
 	return p
 }
@@ -108,6 +111,7 @@ func (p *partitionAssignment) assignUniform() {
 			}
 		}
 	}
+
 	for moved := true; moved; {
 		moved = false
 		for i := range p.topics {
@@ -129,10 +133,12 @@ func (p *partitionAssignment) movePartitionToLeastLoaded(topic int) bool {
 			heaviest = n
 		}
 	}
+
 	to := p.leastLoadedMember(t.subscriberIndexes)
 	if len(t.partitionOwners) == 0 || p.partitionsPerMember[t.partitionOwners[heaviest]]-p.partitionsPerMember[to] < 2 {
 		return false
 	}
+
 	p.assign(topic, heaviest, to)
 	return true
 }

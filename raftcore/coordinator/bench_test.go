@@ -15,6 +15,7 @@ func newLargeGroup(b *testing.B, members int) (*fixture, []ConsumerHeartbeatResp
 		topics.all = append(topics.all, Topic{uint64(i + 1), fmt.Sprintf("topic-%d", i), members})
 		names = append(names, topics.all[i].Name)
 	}
+
 	r.topics = func() Topics { return topics }
 	r.startNewTerm()
 	assigned := make([]ConsumerHeartbeatResponse, members)
@@ -28,6 +29,7 @@ func newLargeGroup(b *testing.B, members int) (*fixture, []ConsumerHeartbeatResp
 			Reply:                  func(a ConsumerHeartbeatResponse, _ error) { assigned[i] = a },
 		})
 	}
+
 	r.completeProposals(nil)
 	for range 3 { // repeat until all revoked partitions have reached their new owners
 		for i, a := range assigned {
@@ -43,6 +45,7 @@ func newLargeGroup(b *testing.B, members int) (*fixture, []ConsumerHeartbeatResp
 			r.completeProposals(nil)
 		}
 	}
+
 	return r, assigned
 }
 
@@ -77,6 +80,7 @@ func BenchmarkJoinAndLeaveLargeGroup(b *testing.B) {
 			OwnedPartitions:        []Partition{},
 			Reply:                  func(ConsumerHeartbeatResponse, error) {},
 		})
+
 		r.completeProposals(nil)
 		r.coordinator.Serve(&ConsumerHeartbeatRequest{
 			Group:       "g",

@@ -60,6 +60,7 @@ func (g *classicGroup) restoreFromGeneration(stored *coordinatorv1.Generation) {
 	if len(stored.GetMembers()) == 0 {
 		return
 	}
+
 	g.state = Stable
 	g.protocol = stored.GetProtocol()
 	g.leaderID = stored.GetLeader()
@@ -67,6 +68,7 @@ func (g *classicGroup) restoreFromGeneration(stored *coordinatorv1.Generation) {
 		m := &classicMember{Member: s}
 		g.addMember(m)
 	}
+
 	if stored.GetProvisional() {
 		g.rebalance()
 	}
@@ -115,6 +117,7 @@ func (g *classicGroup) rebalance() {
 		first := g.state == Empty
 		g.transitionTo(PreparingRebalance)
 		g.failPendingSyncGroups(ErrRebalancing)
+
 		if first {
 			g.delayInitialRebalance(g.coordinator.nowMillis + g.coordinator.limits.GatherMillisMax)
 		} else {
@@ -191,6 +194,7 @@ func (g *classicGroup) completeJoin() {
 			g.removeMember(m)
 		}
 	}
+
 	joined := slices.IndexFunc(g.members, func(m *classicMember) bool { return m.joinGroupCallback != nil })
 	switch {
 	case len(g.members) == 0:
@@ -201,9 +205,11 @@ func (g *classicGroup) completeJoin() {
 		g.startJoinTimeout()
 		return
 	}
+
 	if leader := g.memberByID(g.leaderID); leader == nil || leader.joinGroupCallback == nil {
 		g.leaderID = g.members[joined].GetId()
 	}
+
 	g.generation, g.protocol = g.nextGeneration(), g.selectProtocol()
 	g.transitionTo(CompletingRebalance)
 	for _, m := range g.members {
@@ -220,6 +226,7 @@ func (g *classicGroup) evictUnsyncedMembers() {
 	if g.state != CompletingRebalance {
 		return
 	}
+
 	for _, m := range slices.Clone(g.members) {
 		if m.awaitingSyncGroup {
 			g.removeMember(m)
@@ -272,6 +279,7 @@ func (g *classicGroup) toGenerationProto() *coordinatorv1.Generation {
 		Protocol:     g.protocol,
 		Leader:       g.leaderID,
 	}
+
 	for _, m := range g.members {
 		r.Members = append(r.Members, m.Member)
 	}

@@ -81,6 +81,7 @@ func (g *classicGroup) findMember(id, instance string) (*classicMember, error) {
 		}
 		return m, nil
 	}
+
 	if m := g.memberByID(id); m != nil {
 		return m, nil
 	}
@@ -96,6 +97,7 @@ func (c *Coordinator) findMemberInGeneration(
 	if g == nil {
 		return nil, nil, ErrUnknownMember
 	}
+
 	m, err := g.findMember(id, instance)
 	if err == nil && generation != cmp.Or(m.GetGeneration(), g.generation) {
 		err = ErrOldGeneration
@@ -122,6 +124,7 @@ func (g *classicGroup) scheduleSessionExpiry(m *classicMember) {
 			g.scheduleSessionExpiry(m)
 			return
 		}
+
 		g.removeMember(m)
 		g.rebalance()
 	})
@@ -132,6 +135,7 @@ func (r *HeartbeatRequest) serveOnCoordinator(c *Coordinator) {
 		b.enqueue(r)
 		return
 	}
+
 	g, m, err := c.findMemberInGeneration(r.Group, r.Generation, r.MemberID, r.InstanceID)
 	if err == nil {
 		g.renewSession(m)
@@ -139,6 +143,7 @@ func (r *HeartbeatRequest) serveOnCoordinator(c *Coordinator) {
 			err = ErrRebalancing
 		}
 	}
+
 	r.Reply(err)
 }
 
@@ -147,11 +152,13 @@ func (r *LeaveRequest) serveOnCoordinator(c *Coordinator) {
 		b.enqueue(r)
 		return
 	}
+
 	g := c.classicGroups[r.Group]
 	if g == nil {
 		r.Reply(slices.Repeat([]error{ErrUnknownMember}, len(r.Members)), nil)
 		return
 	}
+
 	errs := make([]error, len(r.Members))
 	for i, identity := range r.Members {
 		errs[i] = g.handleLeaveGroup(identity)
@@ -166,6 +173,7 @@ func (g *classicGroup) handleLeaveGroup(identity MemberIdentity) error {
 		g.dropFromMemoryIfEmpty()
 		return nil
 	}
+
 	m := g.memberByInstanceID(identity.InstanceID)
 	if m == nil || identity.MemberID != "" {
 		var err error
@@ -174,6 +182,7 @@ func (g *classicGroup) handleLeaveGroup(identity MemberIdentity) error {
 			return err
 		}
 	}
+
 	g.removeMember(m)
 	g.rebalance()
 	return nil

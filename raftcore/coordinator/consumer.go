@@ -44,6 +44,7 @@ func newServerAssignedMember(stored *coordinatorv1.Consumer) *serverAssignedMemb
 		targetAssignment:            partitionSetFromProto(stored.GetTarget()),
 		assignmentEpochByPartition:  assignmentEpochs{},
 	}
+
 	m.assignmentEpochByPartition.loadFromProto(stored.GetReads())
 	m.assignmentEpochByPartition.loadFromProto(stored.GetRevoked())
 	return m
@@ -69,6 +70,7 @@ func (g *serverAssignedGroup) addMember(m *serverAssignedMember) {
 	for _, p := range m.assignedAndRevokingPartitions() {
 		g.partitionOwners[p] = m
 	}
+
 	m.metadataBytes = proto.Size(m.Consumer)
 	g.memberMetadataBytes += m.metadataBytes
 	g.coordinator.memberCount++
@@ -162,6 +164,7 @@ func (g *serverAssignedGroup) findMember(id, instance string) (*serverAssignedMe
 			return nil, ErrFencedInstance
 		}
 	}
+
 	if m == nil {
 		return nil, ErrUnknownMember
 	}
@@ -177,10 +180,12 @@ func (g *serverAssignedGroup) reconcileAssignment(m *serverAssignedMember, relea
 		m.revocationDeadlineMillis = 0
 		return
 	}
+
 	for _, p := range released {
 		delete(g.partitionOwners, p)
 		delete(m.assignmentEpochByPartition, p)
 	}
+
 	left := m.partitionsPendingRevocation.without(released)
 	kept := m.assignedPartitions.without(released)
 	reads := m.targetAssignment.filter(func(p Partition) bool { return g.partitionOwners[p] == nil || kept.has(p) })
@@ -199,6 +204,7 @@ func (g *serverAssignedGroup) reconcileAssignment(m *serverAssignedMember, relea
 	if len(revoked) == 0 {
 		m.revocationDeadlineMillis = 0
 	}
+
 	m.assignedPartitions = reads
 	m.partitionsPendingRevocation = revoked
 	for _, p := range m.assignedAndRevokingPartitions() {

@@ -42,6 +42,7 @@ func (r *ConsumerHeartbeatRequest) updateMembers(g *serverAssignedGroup) (*serve
 	if r.MemberEpoch == MemberEpochJoin {
 		return g.handleJoin(r)
 	}
+
 	m, err := g.findMember(r.MemberID, r.InstanceID)
 	switch {
 	case err != nil:
@@ -56,6 +57,7 @@ func (r *ConsumerHeartbeatRequest) updateMembers(g *serverAssignedGroup) (*serve
 		len(newPartitionSet(r.OwnedPartitions).without(m.assignedAndRevokingPartitions())) > 0:
 		return nil, ErrFencedEpoch
 	}
+
 	g.renewSession(m)
 	return m, g.updateFromHeartbeat(m, r)
 }
@@ -91,17 +93,21 @@ func (g *serverAssignedGroup) handleJoin(r *ConsumerHeartbeatRequest) (*serverAs
 	case m != nil:
 		before = m
 	}
+
 	if err := g.checkMemberLimits(r.MemberID); err != nil {
 		return nil, err
 	}
+
 	next := newServerAssignedMember(&coordinatorv1.Consumer{
 		Id:          r.MemberID,
 		Instance:    r.InstanceID,
 		RebalanceMs: rebalanceTimeoutMillisDefault,
 	})
+
 	if err := g.updateFromHeartbeat(next, r); err != nil {
 		return nil, err
 	}
+
 	// The new member replaces a static member with the same group.instance.id, and inherits its
 	// partitions.
 	if before != nil {
@@ -110,6 +116,7 @@ func (g *serverAssignedGroup) handleJoin(r *ConsumerHeartbeatRequest) (*serverAs
 		g.epoch = max(g.epoch, before.epoch+1)
 		g.removeMember(before)
 	}
+
 	g.addMember(next)
 	g.assignmentsStale = true
 	g.dirtyMemberIDs[r.MemberID] = true
@@ -143,16 +150,19 @@ func (g *serverAssignedGroup) updateFromHeartbeat(m *serverAssignedMember, r *Co
 	if r.SubscribedTopics != nil {
 		next.Topics = r.SubscribedTopics
 	}
+
 	if r.TopicPattern != nil && *r.TopicPattern != next.Pattern {
 		if _, err := CompilePattern(*r.TopicPattern); err != nil {
 			return err
 		}
 		next.Pattern = *r.TopicPattern
 	}
+
 	if filter := cmp.Or(r.TopicFilter, TopicFilter(allowAllTopics{})); filter != m.topicFilter {
 		g.assignmentsStale = g.assignmentsStale || g.filterChangesSubscription(m, filter)
 		m.topicFilter = filter
 	}
+
 	next.Classic = nil
 	return g.setMemberMetadata(m, next)
 }
@@ -164,6 +174,7 @@ func (g *serverAssignedGroup) setMemberMetadata(m *serverAssignedMember, next *c
 	if proto.Equal(next, m.Consumer) {
 		return nil
 	}
+
 	size := proto.Size(next)
 	if g.memberMetadataBytes-m.metadataBytes+size > g.coordinator.limits.GenerationBytes/2 {
 		return ErrLimitReached
@@ -172,6 +183,7 @@ func (g *serverAssignedGroup) setMemberMetadata(m *serverAssignedMember, next *c
 		g.memberMetadataBytes += size - m.metadataBytes
 		m.metadataBytes = size
 	}
+
 	g.assignmentsStale = g.assignmentsStale || !slices.Equal(next.Topics, m.GetTopics()) ||
 		next.Pattern != m.GetPattern() || next.Assignor != m.GetAssignor()
 	m.Consumer, g.dirtyMemberIDs[m.GetId()] = next, true
@@ -182,17 +194,20 @@ func (r *ConsumerHeartbeatRequest) prepareReply(g *serverAssignedGroup, m *serve
 	if r.MemberEpoch < 0 {
 		return func() { r.Reply(ConsumerHeartbeatResponse{MemberID: r.MemberID, MemberEpoch: r.MemberEpoch}, nil) }
 	}
+
 	before := m.epoch
 	// Reconcile only if the heartbeat has the current epoch. A member with an older epoch missed
 	// the last response, and just gets its assignment again.
 	if r.MemberEpoch == m.epoch {
 		g.reconcileAssignment(m, r.releasedPartitions(m))
 	}
+
 	a := ConsumerHeartbeatResponse{
 		MemberID:                m.GetId(),
 		MemberEpoch:             m.epoch,
 		HeartbeatIntervalMillis: g.heartbeatIntervalMillis(m),
 	}
+
 	fullRequest := r.RebalanceTimeoutMillis > 0 && r.OwnedPartitions != nil &&
 		(r.SubscribedTopics != nil || r.TopicPattern != nil)
 	if fullRequest || r.MemberEpoch != m.epoch || before != m.epoch {

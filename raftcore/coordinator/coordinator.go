@@ -41,6 +41,7 @@ func NewCoordinator(m *StateMachine, term uint64, l Limits, topics func() Topics
 	if topics == nil {
 		topics = func() Topics { return noTopics{} }
 	}
+
 	c := &Coordinator{
 		stateMachine:         m,
 		term:                 term,
@@ -50,6 +51,7 @@ func NewCoordinator(m *StateMachine, term uint64, l Limits, topics func() Topics
 		classicGroups:        map[string]*classicGroup{},
 		serverAssignedGroups: map[string]*serverAssignedGroup{},
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(m.groups)) {
 		if s := m.groups[id]; len(s.consumers) > 0 {
 			c.loadServerAssignedGroup(id)
@@ -57,6 +59,7 @@ func NewCoordinator(m *StateMachine, term uint64, l Limits, topics func() Topics
 			c.loadClassicGroup(id)
 		}
 	}
+
 	return c
 }
 
@@ -109,6 +112,7 @@ func (c *Coordinator) Shutdown(err error) {
 			m.failPendingRequests(err)
 		}
 	}
+
 	clear(c.classicGroups)
 	for _, id := range slices.Sorted(maps.Keys(c.serverAssignedGroups)) {
 		g := c.serverAssignedGroups[id]

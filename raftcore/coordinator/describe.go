@@ -28,6 +28,7 @@ func (c *Coordinator) describeGroup(id string) GroupDescription {
 			GroupEpoch:               s.generation.GetNumber(),
 		}
 	}
+
 	d := GroupDescription{Group: id, State: g.state, ProtocolType: g.protocolType, Protocol: g.protocol}
 	for _, m := range g.members {
 		d.Members = append(d.Members, m.describe(g.protocol))
@@ -41,6 +42,7 @@ func (g *serverAssignedGroup) describe() GroupDescription {
 	if s == nil {
 		return GroupDescription{Group: g.id, State: Dead}
 	}
+
 	d := GroupDescription{
 		Group:                    g.id,
 		State:                    Empty,
@@ -49,6 +51,7 @@ func (g *serverAssignedGroup) describe() GroupDescription {
 		UsesServerSideAssignment: true,
 		GroupEpoch:               s.generation.GetNumber(),
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(s.consumers)) {
 		m := s.consumers[id]
 		d.ServerAssignedMembers = append(d.ServerAssignedMembers, m)
@@ -59,6 +62,7 @@ func (g *serverAssignedGroup) describe() GroupDescription {
 			!slices.Equal(partitionSetFromProto(m.GetReads()), partitionSetFromProto(m.GetTarget())) {
 			d.State = Reconciling
 		}
+
 		// Do not report Stable while the member has not been sent some of its partitions, because
 		// an open transaction may still change their offsets. Some clients exit once they have read
 		// all their partitions, and they take Stable to mean that their assignment is complete.
@@ -67,6 +71,7 @@ func (g *serverAssignedGroup) describe() GroupDescription {
 			d.State = Reconciling
 		}
 	}
+
 	return d
 }
 
@@ -81,6 +86,7 @@ func (m *classicMember) describe(protocol string) *coordinatorv1.Member {
 		Host:       m.GetHost(),
 		Assignment: m.GetAssignment(),
 	}
+
 	for _, p := range m.GetProtocols() {
 		if p.GetName() == protocol {
 			d.Protocols = []*coordinatorv1.Protocol{p}
@@ -94,9 +100,11 @@ func (r *ListGroupsRequest) serveOnCoordinator(c *Coordinator) {
 	for id := range c.classicGroups { // builds a set, so order does not matter
 		ids[id] = nil
 	}
+
 	for id := range c.serverAssignedGroups { // builds a set, so order does not matter
 		ids[id] = nil
 	}
+
 	all := make([]GroupDescription, 0, len(ids))
 	for _, id := range slices.Sorted(maps.Keys(ids)) {
 		all = append(all, c.describeGroup(id))

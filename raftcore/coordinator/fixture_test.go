@@ -61,6 +61,7 @@ func (r *fixture) openStateMachine() (*StateMachine, error) {
 			r.t.Error(err)
 		}
 	}()
+
 	if is, err := IsCoordinator(v, testKeyPrefix); !is || err != nil {
 		r.t.Fatalf("IsCoordinator() = %v, %v, want true", is, err)
 	}

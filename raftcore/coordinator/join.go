@@ -12,6 +12,7 @@ func (r *JoinRequest) serveOnCoordinator(c *Coordinator) {
 		r.Refuse(err)
 		return
 	}
+
 	if b := c.serverAssignedGroups[r.Group]; b != nil {
 		// Return a new member ID, with which the client must join again. There is no need to
 		// remember the ID, because a KIP-848 consumer group accepts any member ID.
@@ -22,10 +23,12 @@ func (r *JoinRequest) serveOnCoordinator(c *Coordinator) {
 		b.enqueue(r)
 		return
 	}
+
 	g := c.classicGroups[r.Group]
 	if g == nil {
 		g = c.loadClassicGroup(r.Group)
 	}
+
 	g.handleJoinGroup(r)
 	g.dropFromMemoryIfEmpty() // a refused join must not leave an empty group in memory
 }
@@ -151,6 +154,7 @@ func (g *classicGroup) rejoin(m *classicMember, r *JoinRequest) {
 		r.Reply(g.joinResponse(m), nil)
 		return
 	}
+
 	m.failPendingRequests(ErrRebalancing)
 	next := r.toMember(m.GetId(), m.GetAssignment())
 	next.Instance = m.GetInstance() // a static member stays static even if the request omits its instance ID
@@ -167,6 +171,7 @@ func (g *classicGroup) replaceStaticMember(m *classicMember, r *JoinRequest) {
 	if g.leaderID == m.GetId() {
 		g.leaderID = r.GeneratedMemberID
 	}
+
 	m.Member = r.toMember(r.GeneratedMemberID, m.GetAssignment())
 	g.renewSession(m)
 	if g.state != Stable || g.selectProtocol() != g.protocol {
@@ -174,6 +179,7 @@ func (g *classicGroup) replaceStaticMember(m *classicMember, r *JoinRequest) {
 		g.rebalance()
 		return
 	}
+
 	m.joinGroupCallback = r.Reply
 	seq := g.stateTransitionCount
 	g.coordinator.proposeCommand(newStoreGenerationCommand(g.toGenerationProto()), func(err error) {
@@ -200,6 +206,7 @@ func (g *classicGroup) staticJoinResponse(m *classicMember, r *JoinRequest) Join
 	if j.LeaderID != j.MemberID {
 		return j
 	}
+
 	j.SkipAssignment = r.SupportsSkipAssignment
 	if !j.SkipAssignment {
 		j.LeaderID = ""
@@ -220,6 +227,7 @@ func (g *classicGroup) joinResponse(m *classicMember) JoinResponse {
 	if j.LeaderID != j.MemberID {
 		return j
 	}
+
 	for _, other := range g.members {
 		j.Members = append(j.Members, other.toJoinResponseMember(g.protocol))
 	}
@@ -244,6 +252,7 @@ func (g *classicGroup) selectProtocol() string {
 			votes[m.GetProtocols()[i].GetName()]++
 		}
 	}
+
 	best := ""
 	for _, p := range g.members[0].GetProtocols() {
 		if votes[p.GetName()] > votes[best] {

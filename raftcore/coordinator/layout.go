@@ -56,10 +56,12 @@ func Open(v store.View, prefix []byte) (*StateMachine, error) {
 	m.transactions, errIDs = transaction.LoadCoordinatorState(v, append(slices.Clone(prefix), transactionKeySpace))
 	m.offsetCommitTransactions, errOffsets = transaction.LoadParticipantState(v,
 		append(slices.Clone(prefix), offsetCommitTransactionKeySpace))
+
 	err := errors.Join(errIDs, errOffsets)
 	if errors.Is(err, transaction.ErrCorrupt) {
 		err = fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
+
 	return m, errors.Join(err, m.loadKeySpace(v, groupKeySpace, m.loadGroup),
 		m.loadKeySpace(v, memberKeySpace, m.loadServerAssignedMember),
 		m.loadKeySpace(v, offsetKeySpace, m.loadCommittedOffset),
@@ -87,11 +89,13 @@ func (m *StateMachine) loadGroup(key, value []byte) error {
 	if err := decodeStoredMessage(value, g); err != nil {
 		return err
 	}
+
 	if g.GetGroup() != string(key) || !isValidGroupID(g.GetGroup()) {
 		return fmt.Errorf(
 			"%w: the stored record of consumer group %q has an invalid group ID or is stored under the wrong key",
 			ErrCorrupt, g.GetGroup())
 	}
+
 	m.getOrCreateGroup(g.GetGroup()).generation = g
 	return nil
 }
@@ -105,10 +109,12 @@ func (m *StateMachine) loadCommittedOffset(key, value []byte) error {
 		return fmt.Errorf("%w: the database key of a committed offset is too short to contain a consumer group ID",
 			ErrCorrupt)
 	}
+
 	group := string(key[2 : len(key)-partitionKeyBytes])
 	if !isValidGroupID(group) || !slices.Equal(offsetKey(nil, group, partitionOf(o))[1:], key) {
 		return fmt.Errorf("%w: committed offset %v is stored under an invalid key", ErrCorrupt, o)
 	}
+
 	m.setOffsetInMemory(group, o)
 	return nil
 }
@@ -122,6 +128,7 @@ func (m *StateMachine) loadServerAssignedMember(key, value []byte) error {
 		return fmt.Errorf("%w: the database key of a consumer group member is too short to contain a consumer group ID",
 			ErrCorrupt)
 	}
+
 	group := string(key[2 : len(key)-len(c.GetId())])
 	g := m.groups[group]
 	if g == nil || !g.generation.GetBalanced() || c.GetId() == "" ||
@@ -129,6 +136,7 @@ func (m *StateMachine) loadServerAssignedMember(key, value []byte) error {
 		return fmt.Errorf("%w: cannot load consumer %q: its database key is invalid, "+
 			"or its consumer group is missing or does not use the KIP-848 protocol", ErrCorrupt, c.GetId())
 	}
+
 	m.groups[group].consumers[c.GetId()] = c
 	return nil
 }

@@ -12,6 +12,7 @@ func TestThePageOnLimitsMatchesCoordinator(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	l := Limits{}.withDefaults()
 	for what, most := range map[string]string{
 		"Members per coordinator":                            fmt.Sprint(l.Members),
@@ -46,6 +47,7 @@ func TestLimitsRejectOffsetCommitsAndJoins(t *testing.T) {
 		r.completeProposals(nil)
 		return got
 	}
+
 	join := func(group string, metadata int) (got error) {
 		r.coordinator.Serve(&JoinRequest{
 			Group:                group,
@@ -57,6 +59,7 @@ func TestLimitsRejectOffsetCommitsAndJoins(t *testing.T) {
 		})
 		return got
 	}
+
 	for i, got := range []struct{ err, want error }{
 		{commit("a", 0, 1), nil},
 		{commit("a", 2, 3), ErrLimitReached},
@@ -82,6 +85,7 @@ func TestLimitsApplyToServerAssignedGroups(t *testing.T) {
 	r.limits = Limits{Members: 3, Groups: 2, GenerationBytes: 1000}
 	r.topics = func() Topics { return singleTestTopic }
 	r.startNewTerm()
+
 	join := func(group, member string, topics ...string) (got error) {
 		r.coordinator.Serve(&ConsumerHeartbeatRequest{
 			Group:            group,
@@ -92,6 +96,7 @@ func TestLimitsApplyToServerAssignedGroups(t *testing.T) {
 		r.completeProposals(nil)
 		return got
 	}
+
 	classic := func(member string) (got error) {
 		r.coordinator.Serve(&JoinRequest{
 			Group:                "a",
@@ -101,9 +106,11 @@ func TestLimitsApplyToServerAssignedGroups(t *testing.T) {
 			Protocols:            protocolsWithMetadataSize(0),
 			Reply:                func(_ JoinResponse, err error) { got = err },
 		})
+
 		r.completeProposals(nil)
 		return got
 	}
+
 	for i, got := range []struct{ err, want error }{
 		{join("a", "1"), nil},
 		{join("a", "2", strings.Repeat("x", 500)), ErrLimitReached},

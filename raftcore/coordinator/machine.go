@@ -61,6 +61,7 @@ func (m *StateMachine) applyCommand(payload []byte, term uint64, e *raftcore.Ent
 	if err := proto.Unmarshal(payload, &c); err != nil {
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
 	}
+
 	accepted := false
 	switch op := c.GetCommand().(type) {
 	case *coordinatorv1.Command_Commit:
@@ -76,6 +77,7 @@ func (m *StateMachine) applyCommand(payload []byte, term uint64, e *raftcore.Ent
 			return m.applyTransactionCommand(&c, term, e.Time, b)
 		}
 	}
+
 	if !accepted {
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
 	}
@@ -157,18 +159,22 @@ func (m *StateMachine) applyMemberChanges(c *coordinatorv1.Consumers, term uint6
 		slices.ContainsFunc(c.GetChanged(), nameless) {
 		return false
 	}
+
 	g := m.getOrCreateGroup(id)
 	if len(next.GetMembers()) > 0 && !removesAllConsumers(c, g.consumers) {
 		return false
 	}
+
 	for _, gone := range c.GetGone() {
 		delete(g.consumers, gone)
 		b.Delete(m.consumerKey(id, gone))
 	}
+
 	for _, one := range c.GetChanged() {
 		g.consumers[one.GetId()] = one
 		putProtoMessage(b, m.consumerKey(id, one.GetId()), one)
 	}
+
 	next.TimeMs, next.Term, next.Revision, next.Balanced = now, term, c.GetFollows()+1, len(next.GetMembers()) == 0
 	g.generation = next
 	putProtoMessage(b, m.groupKey(id), next)
@@ -196,6 +202,7 @@ func (m *StateMachine) applyGroupOrOffsetDeletion(c *coordinatorv1.Forget, b *st
 			len(g.generation.GetMembers())+len(g.consumers)+len(m.pendingOffsets.byGroup[c.GetGroup()]) > 0 {
 		return false
 	}
+
 	if c.GetWhole() {
 		m.committedOffsetCount -= len(g.offsets)
 		delete(m.groups, c.GetGroup())
@@ -203,6 +210,7 @@ func (m *StateMachine) applyGroupOrOffsetDeletion(c *coordinatorv1.Forget, b *st
 		b.DeleteRange(m.offsetKeyRange(c.GetGroup()))
 		return true
 	}
+
 	for _, o := range c.GetOffsets() {
 		m.storePendingOffsets(groupPartition{c.GetGroup(), partitionOf(o)}, nil, b)
 		if p := partitionOf(o); g.offsets[p] != nil {
@@ -211,6 +219,7 @@ func (m *StateMachine) applyGroupOrOffsetDeletion(c *coordinatorv1.Forget, b *st
 			b.Delete(m.offsetKey(c.GetGroup(), p))
 		}
 	}
+
 	if len(g.offsets) == 0 && g.generation == nil {
 		delete(m.groups, c.GetGroup())
 	}

@@ -38,6 +38,7 @@ func TestMachineRefusesDeletingActiveGroup(t *testing.T) {
 		Number:  1,
 		Members: []*coordinatorv1.Member{{Id: "a"}},
 	}))
+
 	forget := encodeCommand(t, &coordinatorv1.Command{
 		Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: "g", Whole: true}},
 	})
@@ -46,6 +47,7 @@ func TestMachineRefusesDeletingActiveGroup(t *testing.T) {
 		o[3].Verdict != raftcore.Invalid {
 		t.Errorf("Apply(generation, delete active group, garbage, empty) = %v, want Accepted and 3 Invalid", o)
 	}
+
 	r.reopenStateMachine()
 	if r.machine.groups["g"] == nil {
 		t.Error("group g is missing after a rejected deletion and a restart, want it kept")
@@ -65,6 +67,7 @@ func FuzzApply(f *testing.F) {
 				Forget: &coordinatorv1.Forget{Group: "g", Offsets: []*coordinatorv1.Committed{committedOffset(1)}},
 			},
 		}))
+
 	f.Add(encodeCommand(f, newStoreGenerationCommand(&coordinatorv1.Generation{Group: "g", Number: 1})),
 		encodeCommand(f, newStoreGenerationCommand(&coordinatorv1.Generation{Group: "h", Number: 1})))
 	join := &coordinatorv1.Consumers{
@@ -76,6 +79,7 @@ func FuzzApply(f *testing.F) {
 		Follows:    1,
 		Gone:       []string{"a"},
 	}
+
 	f.Add(encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Consumers{Consumers: join}}),
 		encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Consumers{Consumers: leave}}))
 	f.Fuzz(func(t *testing.T, first, second []byte) {
@@ -86,11 +90,13 @@ func FuzzApply(f *testing.F) {
 			restarting.applyCommands(command)
 			restarting.reopenStateMachine()
 		}
+
 		if a, b := steady.machine, restarting.machine; len(a.groups) != len(b.groups) ||
 			a.committedOffsetCount != b.committedOffsetCount {
 			t.Fatalf("restarted replica has %d groups and %d offsets, want %d and %d as without restarts",
 				len(b.groups), b.committedOffsetCount, len(a.groups), a.committedOffsetCount)
 		}
+
 		// Groups are independent, so order does not matter.
 		for id, g := range steady.machine.groups {
 			other := restarting.machine.groups[id]
@@ -151,6 +157,7 @@ func FuzzClassicGroupConversion(f *testing.F) {
 				Assignment:  assignment,
 			}},
 		})))
+
 		r.startNewTerm()
 		answers := 0
 		r.coordinator.Serve(&ConsumerHeartbeatRequest{
@@ -160,6 +167,7 @@ func FuzzClassicGroupConversion(f *testing.F) {
 			OwnedPartitions:  []Partition{},
 			Reply:            func(ConsumerHeartbeatResponse, error) { answers++ },
 		})
+
 		r.completeProposals(nil)
 		r.coordinator.Serve(&JoinRequest{
 			Group:                "g",
@@ -169,6 +177,7 @@ func FuzzClassicGroupConversion(f *testing.F) {
 			Protocols:            protocols,
 			Reply:                func(JoinResponse, error) { answers++ },
 		})
+
 		r.completeProposals(nil)
 		r.coordinator.Shutdown(ErrWriteNotConfirmed)
 		if answers != 2 {
@@ -188,6 +197,7 @@ func FuzzSubscriptionPattern(f *testing.F) {
 	} {
 		f.Add(pattern)
 	}
+
 	f.Fuzz(func(t *testing.T, pattern string) {
 		decodetest.Bounded(t, patternInstructionsMax, bytesPerRegexpInstruction, func() {
 			if re, err := CompilePattern(pattern); err == nil {

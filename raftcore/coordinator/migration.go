@@ -26,12 +26,14 @@ func (c *Coordinator) convertToServerAssigned(g *classicGroup) (*serverAssignedG
 	b.restoreFromStoredState(nil)
 	b.epoch = max(b.epoch, g.generation)
 	var all []*serverAssignedMember
+
 	for _, m := range g.members {
 		subscription, err := parseSubscription(m.GetProtocols())
 		reads, readable := c.parseAssignment(m.Member)
 		if err != nil || !readable || g.protocolType != consumerProtocolType {
 			return nil, ErrCannotConvertGroup
 		}
+
 		next := newServerAssignedMember(&coordinatorv1.Consumer{
 			Id:          m.GetId(),
 			Instance:    m.GetInstance(),
@@ -41,12 +43,14 @@ func (c *Coordinator) convertToServerAssigned(g *classicGroup) (*serverAssignedG
 			Topics:      subscription.Topics,
 			Classic:     &coordinatorv1.Classic{SessionMs: m.GetSessionMs(), Protocols: m.GetProtocols()},
 		})
+
 		next.epoch = cmp.Or(m.GetGeneration(), g.generation)
 		next.assignedPartitions = reads
 		next.targetAssignment = reads
 		next.assignmentEpochByPartition.set(reads, next.epoch)
 		all = append(all, next)
 	}
+
 	held := map[Partition]bool{}
 	for _, m := range all {
 		for _, p := range m.assignedPartitions {
@@ -58,11 +62,13 @@ func (c *Coordinator) convertToServerAssigned(g *classicGroup) (*serverAssignedG
 			held[p] = true
 		}
 	}
+
 	g.transitionTo(Dead)
 	for _, m := range slices.Clone(g.members) {
 		m.failPendingRequests(ErrRebalancing)
 		m.removedFromGroup = true
 	}
+
 	c.memberCount -= len(g.members)
 	delete(c.classicGroups, g.id)
 	c.serverAssignedGroups[g.id] = b
@@ -142,12 +148,14 @@ func (g *serverAssignedGroup) maybeConvertToClassicGroup() {
 			return
 		}
 	}
+
 	next := &coordinatorv1.Generation{
 		Group:        g.id,
 		Number:       g.epoch,
 		ProtocolType: consumerProtocolType,
 		Provisional:  true,
 	}
+
 	ids := slices.Sorted(maps.Keys(g.members))
 	for _, id := range ids {
 		m := g.members[id]
@@ -163,6 +171,7 @@ func (g *serverAssignedGroup) maybeConvertToClassicGroup() {
 			Generation:  m.epoch,
 		})
 	}
+
 	next.Leader = ids[0]
 	g.propose(&coordinatorv1.Consumers{
 		Generation: next,
@@ -185,6 +194,7 @@ func (g *serverAssignedGroup) reloadAsClassicGroup() {
 	g.queuedRequests = nil
 	delete(g.coordinator.serverAssignedGroups, g.id)
 	g.coordinator.loadClassicGroup(g.id)
+
 	for _, r := range waiting {
 		if r, ok := r.(Request); ok {
 			g.coordinator.Serve(r)
@@ -197,12 +207,14 @@ func (r *JoinRequest) updateMembers(g *serverAssignedGroup) (*serverAssignedMemb
 	if err != nil || r.ProtocolType != consumerProtocolType || !g.hasCommonProtocol(r) {
 		return nil, ErrInconsistentProtocol
 	}
+
 	id := cmp.Or(r.MemberID, r.GeneratedMemberID)
 	before := g.memberByInstanceID(r.InstanceID)
 	m := g.members[id]
 	if before != nil && before != m && r.MemberID != "" {
 		return nil, ErrFencedInstance
 	}
+
 	isNew := m == nil
 	if isNew {
 		if err := g.checkMemberLimits(id); err != nil {
@@ -210,6 +222,7 @@ func (r *JoinRequest) updateMembers(g *serverAssignedGroup) (*serverAssignedMemb
 		}
 		m = newServerAssignedMember(&coordinatorv1.Consumer{Id: id})
 	}
+
 	next := proto.CloneOf(m.Consumer)
 	next.Instance, next.ClientId, next.Host, next.RebalanceMs =
 		r.InstanceID, r.ClientID, r.ClientHost, r.toMember("", nil).GetRebalanceMs()
@@ -219,6 +232,7 @@ func (r *JoinRequest) updateMembers(g *serverAssignedGroup) (*serverAssignedMemb
 	if err := g.setMemberMetadata(m, next); err != nil {
 		return nil, err
 	}
+
 	if isNew {
 		if before != nil { // a static member has restarted
 			m.assignedPartitions = before.assignedAndRevokingPartitions()
@@ -228,6 +242,7 @@ func (r *JoinRequest) updateMembers(g *serverAssignedGroup) (*serverAssignedMemb
 		g.addMember(m)
 		g.assignmentsStale = true
 	}
+
 	g.renewSession(m)
 	return m, nil
 }
@@ -275,6 +290,7 @@ func (g *serverAssignedGroup) findMemberInGeneration(
 	case generation != m.epoch:
 		return nil, ErrOldGeneration
 	}
+
 	g.renewSession(m)
 	return m, nil
 }
@@ -303,6 +319,7 @@ func (r *HeartbeatRequest) prepareReply(g *serverAssignedGroup, m *serverAssigne
 	if mustRelease && m.revocationDeadlineMillis == 0 {
 		g.startRevocationTimer(m)
 	}
+
 	var err error
 	if mustRelease || len(m.partitionsPendingRevocation) > 0 || len(m.targetAssignment.filter(free)) > 0 {
 		err = ErrRebalancing

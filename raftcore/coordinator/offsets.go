@@ -15,6 +15,7 @@ func (r *OffsetCommitRequest) serveOnCoordinator(c *Coordinator) {
 		r.Reply(err)
 		return
 	}
+
 	commit := &coordinatorv1.Commit{Group: r.Group, Offsets: offsets}
 	command := &coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: commit}}
 	if r.Producer != nil {
@@ -35,16 +36,19 @@ func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordina
 		c.wouldExceedGroupLimit(r.Group):
 		return nil, ErrLimitReached
 	}
+
 	// Check that the sender is a current member. Skip the check for a transactional commit without
 	// a member ID, which producers before Kafka 2.5 send. Such producers are fenced by their
 	// transactional ID alone.
 	var g *serverAssignedGroup
+
 	if r.Producer == nil || !r.isFromNonMember() {
 		if err := c.validateOffsetCommitSender(r); err != nil {
 			return nil, err
 		}
 		g = c.serverAssignedGroups[r.Group]
 	}
+
 	accepted := make([]*coordinatorv1.Committed, 0, len(r.Offsets))
 	for i, o := range r.Offsets {
 		var err error
@@ -53,6 +57,7 @@ func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordina
 		} else if g != nil && len(g.members) > 0 {
 			err = g.validatePartitionCommit(g.members[r.MemberID], r.Generation, partitionOf(o))
 		}
+
 		switch {
 		case err == nil:
 			accepted = append(accepted, o)
@@ -62,6 +67,7 @@ func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordina
 			r.OnOffsetRejected(i, err)
 		}
 	}
+
 	return accepted, nil
 }
 
@@ -84,6 +90,7 @@ func (c *Coordinator) validateOffsetCommitSender(r *OffsetCommitRequest) error {
 	if b := c.serverAssignedGroups[r.Group]; b != nil {
 		return b.validateOffsetCommitSender(r)
 	}
+
 	g := c.classicGroups[r.Group]
 	switch {
 	case r.Generation < 0 && (g == nil || g.state == Empty):
@@ -95,10 +102,12 @@ func (c *Coordinator) validateOffsetCommitSender(r *OffsetCommitRequest) error {
 	case r.isFromNonMember():
 		return ErrUnknownMember
 	}
+
 	_, m, err := c.findMemberInGeneration(r.Group, r.Generation, r.MemberID, r.InstanceID)
 	if err != nil {
 		return err
 	}
+
 	// During a rebalance, a member must not commit until it has its new assignment. A transactional
 	// commit is allowed anyway: it is sent by a producer, and producers cannot handle
 	// ErrRebalancing.
@@ -116,6 +125,7 @@ func (g *serverAssignedGroup) validateOffsetCommitSender(r *OffsetCommitRequest)
 	if len(g.members) == 0 && r.Generation < 0 {
 		return nil
 	}
+
 	// Pass no instance ID, so that the lookup cannot fail with FENCED_INSTANCE_ID. KIP-848 clients
 	// do not expect that error for an offset commit.
 	m, err := g.findMember(r.MemberID, "")
@@ -125,6 +135,7 @@ func (g *serverAssignedGroup) validateOffsetCommitSender(r *OffsetCommitRequest)
 	if m.GetClassic() != nil {
 		g.renewSession(m)
 	}
+
 	invalid := func(o *coordinatorv1.Committed) bool {
 		return g.validatePartitionCommit(m, r.Generation, partitionOf(o)) != nil
 	}
@@ -181,10 +192,12 @@ func (r *OffsetFetchRequest) serveOnCoordinator(c *Coordinator) {
 			return
 		}
 	}
+
 	if g := c.serverAssignedGroups[r.Group]; g != nil && g.members[r.MemberAwaitingStableOffsets] != nil {
 		g.members[r.MemberAwaitingStableOffsets].withheldPartitions = c.stateMachine.pendingOffsets.partitionsOf(
 			r.Group, r.Partitions)
 	}
+
 	offsets := c.stateMachine.committedOffsets(r.Group, r.Partitions)
 	if r.RequireStable {
 		for _, p := range c.stateMachine.pendingOffsets.partitionsOf(r.Group, r.Partitions) {
@@ -194,11 +207,13 @@ func (r *OffsetFetchRequest) serveOnCoordinator(c *Coordinator) {
 			}
 			r.OnUnstableOffset(p)
 		}
+
 		pending := c.stateMachine.pendingOffsets.byGroup[r.Group]
 		offsets = slices.DeleteFunc(offsets, func(o *coordinatorv1.Committed) bool {
 			return pending[partitionOf(o)] != nil
 		})
 	}
+
 	r.Reply(offsets, nil)
 }
 
@@ -223,6 +238,7 @@ func (m *StateMachine) committedOffsets(group string, wanted []Partition) (found
 	if wanted == nil {
 		wanted = slices.SortedFunc(maps.Keys(g.offsets), comparePartitions)
 	}
+
 	for _, p := range wanted {
 		if o := g.offsets[p]; o != nil {
 			found = append(found, o)
@@ -290,6 +306,7 @@ func (c *Coordinator) ExpireOffsets(
 		if proposed == expiryBatchGroupsMax {
 			return
 		}
+
 		if c.classicGroups[id] == nil && c.serverAssignedGroups[id] == nil &&
 			len(c.stateMachine.pendingOffsets.byGroup[id]) == 0 &&
 			s.lastUsedMillis(undeletedAt) < nowMillis-OffsetRetentionMillis {

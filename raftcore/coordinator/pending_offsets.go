@@ -40,11 +40,13 @@ func (p *pendingOffsets) set(at groupPartition, entries []*coordinatorv1.Pending
 	for _, e := range p.entries(at) {
 		deleteNested(p.byProducerID, e.GetProducerId(), at)
 	}
+
 	p.count += len(entries) - len(p.entries(at))
 	if len(entries) == 0 {
 		deleteNested(p.byGroup, at.group, at.Partition)
 		return
 	}
+
 	setNested(&p.byGroup, at.group, at.Partition, &coordinatorv1.PendingOffsets{Group: at.group, Entries: entries})
 	for _, e := range entries {
 		setNested(&p.byProducerID, e.GetProducerId(), at, true)
@@ -137,21 +139,25 @@ func (m *StateMachine) applyTransactionalCommit(c *coordinatorv1.TransactionalCo
 	case !m.offsetCommitTransactions.Accepts(producer):
 		return raftcore.Outcome{Verdict: raftcore.Refused, Value: transaction.ErrTransactionNotOpen}
 	}
+
 	// If the command lists a partition several times, only its last offset counts. Iterate backward
 	// and skip the earlier ones. Writing them would be costly, because one database value holds the
 	// pending offsets of all producers for the partition.
 	stored := map[groupPartition]bool{}
+
 	for _, o := range slices.Backward(c.GetCommit().GetOffsets()) {
 		at := groupPartition{group, partitionOf(o)}
 		if stored[at] {
 			continue
 		}
+
 		stored[at] = true
 		others := slices.DeleteFunc(slices.Clone(m.pendingOffsets.entries(at)),
 			func(e *coordinatorv1.PendingOffsets_Entry) bool { return e.GetProducerId() == producer.ID })
 		m.storePendingOffsets(at,
 			append(others, &coordinatorv1.PendingOffsets_Entry{ProducerId: producer.ID, Offset: o}), b)
 	}
+
 	return raftcore.Outcome{}
 }
 
@@ -169,6 +175,7 @@ func (m *StateMachine) commitOrAbortPendingOffsets(producerID int64, commit bool
 			m.storePendingOffsets(at, slices.Concat(entries[:i], entries[i+1:]), b)
 			continue
 		}
+
 		m.storeOffset(at.group, entries[i].GetOffset(), now, b)
 		m.storePendingOffsets(at, entries[i+1:], b)
 	}
@@ -182,6 +189,7 @@ func (m *StateMachine) storePendingOffsets(
 	if len(entries)+len(m.pendingOffsets.entries(at)) == 0 {
 		return
 	}
+
 	m.pendingOffsets.set(at, entries)
 	if len(entries) == 0 {
 		b.Delete(pendingOffsetKey(m.keyPrefix, at))
@@ -201,6 +209,7 @@ func (m *StateMachine) loadPendingOffsets(key, value []byte) error {
 	if err := decodeStoredMessage(value, p); err != nil {
 		return err
 	}
+
 	var at groupPartition
 	for _, e := range p.GetEntries() {
 		at = groupPartition{p.GetGroup(), partitionOf(e.GetOffset())}
@@ -209,6 +218,7 @@ func (m *StateMachine) loadPendingOffsets(key, value []byte) error {
 			return fmt.Errorf("%w: pending offset %v has an invalid key or no open transaction", ErrCorrupt, e)
 		}
 	}
+
 	m.pendingOffsets.set(at, p.GetEntries())
 	return nil
 }

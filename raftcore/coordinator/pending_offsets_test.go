@@ -43,9 +43,11 @@ func (r *fixture) commitOffsetAsProducer(producerID, offset int64) (err error) {
 		Offsets:    []*coordinatorv1.Committed{{TopicId: 1, Offset: offset}},
 		Reply:      func(e error) { err = e },
 	}
+
 	if producerID != 0 {
 		request.Producer = &transaction.Producer{ID: producerID}
 	}
+
 	r.coordinator.Serve(request)
 	r.completeProposals(nil)
 	return err
@@ -72,6 +74,7 @@ func (r *fixture) checkOffsetsAfterRestart(want string, isStable bool) {
 				}
 			},
 		})
+
 		if requireStable && !isStable {
 			want = ErrUnstableOffsets.Error()
 		}
@@ -107,6 +110,7 @@ func TestTxnOffsetCommitsApplyInLogOrder(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			r.checkOffsetsAfterRestart(c.before, c.isStableBeforeEnds)
 			r.applyCommands(beginOrEndTransactionCmd(t, 2, c.result2), beginOrEndTransactionCmd(t, 1, c.result1))
 			if r.machine.pendingOffsets.count != 0 {
@@ -122,6 +126,7 @@ func TestTxnOffsetCommitNeedsOpenTransaction(t *testing.T) {
 	if err := r.commitOffsetAsProducer(3, 5); !errors.Is(err, ErrWriteNotConfirmed) {
 		t.Errorf("TxnOffsetCommit without an open transaction = %v, want ErrWriteNotConfirmed", err)
 	}
+
 	r.checkOffsetsAfterRestart("", true)
 	r = newFixture(t)
 	r.clusterVersion = raftcore.Version7
@@ -136,6 +141,7 @@ func TestOpenTransactionBlocksGroupDeletion(t *testing.T) {
 	if err := errors.Join(r.commitOffsetAsProducer(0, 1), r.commitOffsetAsProducer(1, 5)); err != nil {
 		t.Fatal(err)
 	}
+
 	r.coordinator.Serve(&DeleteGroupRequest{Group: "g", Reply: func(err error) { deleteErr = err }})
 	forget := encodeCommand(t, &coordinatorv1.Command{
 		Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: "g", Whole: true}},
@@ -155,6 +161,7 @@ func TestTxnOffsetCommitWritesPartitionOnce(t *testing.T) {
 		Producer: &coordinatorv1.ProducerIdentity{Id: 1},
 		Commit:   &coordinatorv1.Commit{Group: "g", Offsets: offsets},
 	}, b)
+
 	got := r.machine.pendingOffsets.entries(groupPartition{"g", Partition{TopicID: 1}})
 	if len(b.Ops()) != 1 || len(got) != 1 || got[0].GetOffset().GetOffset() != 5 {
 		t.Errorf("TxnOffsetCommit listing a partition twice made %d writes and pending offsets %v, "+
@@ -168,6 +175,7 @@ func TestTxnOffsetCommitCountsTowardGroupLimit(t *testing.T) {
 	if err := errors.Join(r.commitOffsetAsProducer(1, 5), r.commitOffsetAsProducer(2, 6)); err != nil {
 		t.Fatal(err)
 	}
+
 	var err error
 	r.coordinator.Serve(&OffsetCommitRequest{
 		Group:      "other",
@@ -176,6 +184,7 @@ func TestTxnOffsetCommitCountsTowardGroupLimit(t *testing.T) {
 		Offsets:    []*coordinatorv1.Committed{{TopicId: 1}},
 		Reply:      func(e error) { err = e },
 	})
+
 	if !errors.Is(err, ErrLimitReached) {
 		t.Errorf("TxnOffsetCommit for a second group with a limit of 1 = %v, want ErrLimitReached", err)
 	}
@@ -193,6 +202,7 @@ func FuzzTransactionCommand(f *testing.F) {
 			},
 		}},
 	})
+
 	f.Add(pending, beginOrEndTransactionCmd(f, 2, transaction.Committed))
 	f.Add(encodeCommand(f, &coordinatorv1.Command{
 		Command: &coordinatorv1.Command_Transaction{Transaction: &coordinatorv1.TransactionCommand{
@@ -206,6 +216,7 @@ func FuzzTransactionCommand(f *testing.F) {
 				RecoverTransactions: &coordinatorv1.RecoverTransactions{CoordinatorTruncated: true},
 			},
 		}))
+
 	summarize := func(m *StateMachine) string {
 		s := fmt.Sprint(m.pendingOffsets.count, m.committedOffsetCount, m.transactions.All(),
 			m.offsetCommitTransactions.AllOpen())
@@ -214,6 +225,7 @@ func FuzzTransactionCommand(f *testing.F) {
 		})
 		return s
 	}
+
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		r := newTransactionFixture(t)
 		for _, command := range [][]byte{pending, first, second, first} {

@@ -73,6 +73,7 @@ func (c *scriptRunner) runScriptCommand(t *testing.T, d *datadriven.TestData) {
 	if len(d.CmdArgs) > 0 {
 		who = d.CmdArgs[0].Key
 	}
+
 	switch d.Cmd {
 	case "topics":
 		c.setTopics(d)
@@ -117,6 +118,7 @@ func (c *scriptRunner) runScriptCommand(t *testing.T, d *datadriven.TestData) {
 	default:
 		c.runAdminCommand(t, d)
 	}
+
 	if !c.keepProposalsPending {
 		c.completeProposals(nil)
 	}
@@ -165,6 +167,7 @@ func (c *scriptRunner) printGroup(g GroupDescription) {
 			c.formatPartitions(partitionSetFromProto(m.GetRevoked())),
 			c.formatPartitions(partitionSetFromProto(m.GetTarget())))
 	}
+
 	for _, m := range g.Members {
 		c.printf("  %s instance %q reads %q", m.GetId(), m.GetInstance(), m.GetAssignment())
 	}
@@ -189,6 +192,7 @@ func (c *scriptRunner) clientStateWithOverrides(t *testing.T, clientName string,
 		x = &scriptClient{generation: -1}
 		c.clients[clientName] = x
 	}
+
 	now := *x
 	d.MaybeScanArgs(t, "id", &now.memberID)
 	generation := int(now.generation)
@@ -211,6 +215,7 @@ func (c *scriptRunner) sendJoinGroup(t *testing.T, clientName string, d *datadri
 		RebalanceTimeoutMillis: 60_000,
 		ProtocolType:           "consumer",
 	}
+
 	names, says := "range", ""
 	d.MaybeScanArgs(t, "instance", &r.InstanceID)
 	d.MaybeScanArgs(t, "session", &r.SessionTimeoutMillis)
@@ -219,11 +224,13 @@ func (c *scriptRunner) sendJoinGroup(t *testing.T, clientName string, d *datadri
 	if d.HasArg("protocols") {
 		d.ScanArgs(t, "protocols", &names)
 	}
+
 	metadata := []byte(says)
 	d.MaybeScanArgs(t, "wants", &c.clients[clientName].subscribedTopic)
 	if c.clients[clientName].subscribedTopic != "" {
 		metadata = c.encodeSubscription(c.clients[clientName], d.HasArg("keeps"))
 	}
+
 	for _, name := range strings.Split(names, "+") {
 		p := &coordinatorv1.Protocol{Name: name, Metadata: metadata}
 		if name == stringArg(t, d, "keeps-in") { // only this protocol lists the owned partitions
@@ -231,6 +238,7 @@ func (c *scriptRunner) sendJoinGroup(t *testing.T, clientName string, d *datadri
 		}
 		r.Protocols = append(r.Protocols, p)
 	}
+
 	c.memberIDsIssued++
 	r.GeneratedMemberID = fmt.Sprintf("%s%d", clientName, c.memberIDsIssued)
 	r.Reply = func(j JoinResponse, err error) { c.handleJoinResponse(clientName, r.InstanceID, j, err) }
@@ -246,6 +254,7 @@ func (c *scriptRunner) handleJoinResponse(clientName, instance string, j JoinRes
 		}
 		return
 	}
+
 	x.memberID = j.MemberID
 	x.groupInstanceID = instance
 	x.generation = j.Generation
@@ -253,6 +262,7 @@ func (c *scriptRunner) handleJoinResponse(clientName, instance string, j JoinRes
 	for _, m := range j.Members {
 		members = append(members, m.GetId())
 	}
+
 	c.printf("%s: is %s in generation %d by %s, led by %s %v%s", clientName, j.MemberID, j.Generation, j.Protocol,
 		j.LeaderID, members, map[bool]string{true: ", as before"}[j.SkipAssignment])
 }
@@ -266,6 +276,7 @@ func (c *scriptRunner) sendSyncGroup(t *testing.T, clientName string, d *datadri
 		InstanceID:  x.groupInstanceID,
 		Assignments: map[string][]byte{},
 	}
+
 	assigns := ""
 	d.MaybeScanArgs(t, "assigns", &assigns)
 	for _, one := range strings.Split(assigns, "+") {
@@ -273,11 +284,13 @@ func (c *scriptRunner) sendSyncGroup(t *testing.T, clientName string, d *datadri
 			r.Assignments[c.clients[other].memberID] = c.encodeAssignment(c.clients[other], what)
 		}
 	}
+
 	r.Reply = func(s SyncResponse, err error) {
 		if err != nil {
 			c.printf("%s: %v", clientName, err)
 			return
 		}
+
 		if x := c.clients[clientName]; x.subscribedTopic != "" {
 			all, err := consumerprotocol.ParseAssignment(s.Assignment)
 			if err != nil {
@@ -287,6 +300,7 @@ func (c *scriptRunner) sendSyncGroup(t *testing.T, clientName string, d *datadri
 			c.printf("%s: reads%s", clientName, c.formatPartitions(x.assignedPartitions))
 			return
 		}
+
 		c.printf("%s: reads %q", clientName, s.Assignment)
 	}
 	c.coordinator.Serve(r)
@@ -299,6 +313,7 @@ func (c *scriptRunner) sendLeaveGroup(t *testing.T, clientName string, d *datadr
 		identity.MemberID = ""
 		d.ScanArgs(t, "instance", &identity.InstanceID)
 	}
+
 	c.coordinator.Serve(&LeaveRequest{
 		Group:   "g",
 		Members: []MemberIdentity{identity},
@@ -317,11 +332,13 @@ func (c *scriptRunner) sendOffsetCommit(t *testing.T, clientName string, d *data
 		InstanceID: x.groupInstanceID,
 		Reply:      c.resultPrinterFor(clientName),
 	}
+
 	for _, a := range d.CmdArgs[1:] {
 		o := &coordinatorv1.Committed{LeaderEpoch: 7, Metadata: clientName}
 		if _, err := fmt.Sscanf(a.String(), "%d/%d=%d", &o.TopicId, &o.Partition, &o.Offset); err == nil {
 			r.Offsets = append(r.Offsets, o)
 		}
 	}
+
 	c.coordinator.Serve(r)
 }

@@ -69,14 +69,17 @@ func (g *serverAssignedGroup) restoreFromStoredState(previousMembers map[string]
 	g.assignmentsStale = true
 	g.topicsAtLastAssignment = nil
 	g.memberMetadataBytes = 0
+
 	s := g.coordinator.stateMachine.groups[g.id]
 	if s == nil {
 		return
 	}
+
 	g.epoch = s.generation.GetNumber()
 	for _, id := range slices.Sorted(maps.Keys(s.consumers)) {
 		m := newServerAssignedMember(s.consumers[id])
 		g.addMember(m)
+
 		// Keep the member's session deadline, but leave it at least writeRetryBackoffMillis. The
 		// reset may follow a failed write that evicted this member. Without the minimum, the
 		// eviction would be retried immediately.
@@ -98,6 +101,7 @@ func (g *serverAssignedGroup) serveQueuedRequests() {
 	if g.writeInFlight {
 		return
 	}
+
 	requests := g.queuedRequests
 	g.queuedRequests = nil
 	members := make([]*serverAssignedMember, len(requests))
@@ -105,6 +109,7 @@ func (g *serverAssignedGroup) serveQueuedRequests() {
 	for i, r := range requests {
 		members[i], errs[i] = r.updateMembers(g)
 	}
+
 	g.recomputeTargetAssignments()
 	replies := make([]func(), len(requests))
 	for i, r := range requests {
@@ -117,6 +122,7 @@ func (g *serverAssignedGroup) serveQueuedRequests() {
 			replies[i] = r.prepareReply(g, members[i])
 		}
 	}
+
 	g.storeMemberChanges(func(err error) {
 		for i, r := range requests {
 			if err != nil {
@@ -135,17 +141,20 @@ func (g *serverAssignedGroup) recomputeTargetAssignments() {
 	if !g.assignmentsStale && now == g.topicsAtLastAssignment {
 		return
 	}
+
 	g.assignmentsStale = false
 	g.topicsAtLastAssignment = now
 	ids := slices.Sorted(maps.Keys(g.members))
 	w := newSubscriptionResolver(now, g.members)
 	subscriptions := make([][]Topic, len(ids))
 	current := make([]partitionSet, len(ids))
+
 	for i, id := range ids {
 		m := g.members[id]
 		subscriptions[i] = w.resolve(m)
 		current[i] = m.targetAssignment
 	}
+
 	p := newPartitionAssignment(subscriptions, current)
 	assignors[g.selectAssignor()].assign(p)
 	changed := false
@@ -156,6 +165,7 @@ func (g *serverAssignedGroup) recomputeTargetAssignments() {
 			g.dirtyMemberIDs[m.GetId()] = true
 		}
 	}
+
 	if changed {
 		g.epoch++
 		g.coordinator.rebalanceCount++
@@ -181,6 +191,7 @@ func (g *serverAssignedGroup) storeMemberChanges(onDone func(error)) {
 		g.handleWriteResult(nil)
 		return
 	}
+
 	command := g.buildMemberChangesCommand()
 	if proto.Size(command) > g.coordinator.limits.GenerationBytes {
 		g.rollBackUncommittedChanges()
@@ -188,6 +199,7 @@ func (g *serverAssignedGroup) storeMemberChanges(onDone func(error)) {
 		g.handleWriteResult(ErrLimitReached)
 		return
 	}
+
 	clear(g.dirtyMemberIDs)
 	g.propose(command, onDone)
 }
@@ -243,6 +255,7 @@ func (g *serverAssignedGroup) buildMemberChangesCommand() *coordinatorv1.Consume
 		},
 		Follows: g.coordinator.stateMachine.membershipRevision(g.id),
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(g.dirtyMemberIDs)) {
 		if m := g.members[id]; m != nil {
 			m.Consumer = m.toProto()
@@ -251,6 +264,7 @@ func (g *serverAssignedGroup) buildMemberChangesCommand() *coordinatorv1.Consume
 			c.Gone = append(c.Gone, id)
 		}
 	}
+
 	return c
 }
 

@@ -68,6 +68,7 @@ func newConsumerGroupSim(t *testing.T, seed uint64) *consumerGroupSim {
 		ownerChangeCounts:        map[Partition]int64{},
 		lastCommitterByPartition: map[Partition]int64{},
 	}
+
 	c.fixture.topics = func() Topics { return c.topics }
 	c.fixture.startNewTerm()
 	return c
@@ -85,6 +86,7 @@ func (c *consumerGroupSim) addMember() {
 		lastSuccessfulRequestMillis: c.simTimeMillis,
 		ownershipSeqByPartition:     map[Partition]int64{},
 	}
+
 	s.takeNewMemberID()
 	c.members = append(c.members, s)
 }
@@ -117,14 +119,17 @@ func (c *consumerGroupSim) tick() {
 	case c.shouldInjectFault(200):
 		c.failOverCoordinator()
 	}
+
 	if len(c.delayedRequests) > 0 && c.shouldInjectFault(50) {
 		again := c.delayedRequests[0]
 		c.delayedRequests = c.delayedRequests[1:]
 		again()
 	}
+
 	for _, s := range c.members {
 		s.runClientTick()
 	}
+
 	if !c.shouldInjectFault(3) {
 		c.completeProposals(nil)
 	}
@@ -137,11 +142,13 @@ func (c *consumerGroupSim) failOverCoordinator() {
 	for _, p := range c.pendingProposals[:c.rnd.IntN(len(c.pendingProposals)+1)] {
 		c.applyCommands(p.command)
 	}
+
 	ended := c.pendingProposals
 	c.coordinator.Shutdown(ErrWriteNotConfirmed)
 	for _, p := range ended {
 		p.onDone(ErrWriteNotConfirmed)
 	}
+
 	if c.rnd.IntN(2) == 0 {
 		c.reopenStateMachine()
 	}
@@ -186,6 +193,7 @@ func (s *simMember) runClientTick() {
 	if len(s.ownedPartitions.without(s.assignedPartitions)) > 0 && s.sim.simTimeMillis >= s.partitionReleaseTimeMillis {
 		s.ownedPartitions = s.ownedPartitions.intersect(s.assignedPartitions)
 	}
+
 	// The coordinator may have evicted the member.
 	if s.sim.simTimeMillis-s.lastSuccessfulRequestMillis > s.requestTimeoutMillis() {
 		s.ownedPartitions = nil
@@ -195,6 +203,7 @@ func (s *simMember) runClientTick() {
 		s.lastSuccessfulRequestMillis = s.sim.simTimeMillis
 		s.takeNewMemberID()
 	}
+
 	if s.memberEpoch > 0 && len(s.ownedPartitions) > 0 && s.sim.shouldInjectFault(20) {
 		s.commitOffsets()
 	}
@@ -227,6 +236,7 @@ func (s *simMember) commitOffsets() {
 			Offset:    s.ownershipSeqByPartition[p],
 		})
 	}
+
 	r.Reply = func(err error) {
 		if err != nil {
 			return
@@ -236,6 +246,7 @@ func (s *simMember) commitOffsets() {
 		}
 		c.checkCommittedOffsets()
 	}
+
 	if !c.shouldInjectFault(4) {
 		c.coordinator.Serve(r)
 	}
@@ -256,12 +267,14 @@ func (s *simMember) sendWithFaults(serve func(answer func(err error, then func()
 		gone()
 		return
 	}
+
 	lost := s.sim.shouldInjectFault(12)
 	serve(func(err error, then func()) {
 		if answered || s.id != name || lost {
 			gone()
 			return
 		}
+
 		answered = true
 		s.awaitingResponse = false
 		if err == nil {
@@ -276,21 +289,25 @@ func (s *simMember) sendNextGroupRequest() {
 		s.sendClassicRequest()
 		return
 	}
+
 	r := ConsumerHeartbeatRequest{
 		Group:                  "g",
 		MemberID:               s.id,
 		MemberEpoch:            s.memberEpoch,
 		RebalanceTimeoutMillis: simRebalanceMillis,
 	}
+
 	if s.memberEpoch == 0 || s.sim.rnd.IntN(2) == 0 {
 		r.SubscribedTopics = []string{"t", "u"}
 		r.OwnedPartitions = append([]Partition{}, s.ownedPartitions...)
 	}
+
 	if s.sim.shouldInjectFault(10) { // redeliver the request later and ignore its response
 		again := r
 		again.Reply = func(ConsumerHeartbeatResponse, error) {}
 		s.sim.delayedRequests = append(s.sim.delayedRequests, func() { s.sim.coordinator.Serve(&again) })
 	}
+
 	s.sendWithFaults(func(answer func(error, func())) {
 		r.Reply = func(a ConsumerHeartbeatResponse, err error) { answer(err, func() { s.handleAssignment(a, err) }) }
 		s.sim.coordinator.Serve(&r)
@@ -377,6 +394,7 @@ func (s *simMember) sendJoinGroup() {
 			ProtocolType:           "consumer",
 			Protocols:              []*coordinatorv1.Protocol{{Name: "range", Metadata: wants}},
 		}
+
 		r.Reply = func(j JoinResponse, err error) {
 			answer(err, func() {
 				if err != nil {
@@ -389,6 +407,7 @@ func (s *simMember) sendJoinGroup() {
 				}
 			})
 		}
+
 		if s.sim.coordinator.hasMember(s.id) {
 			r.MemberID = s.id
 		}
@@ -416,6 +435,7 @@ func (s *simMember) sendSyncGroup(others []*coordinatorv1.Member) {
 		}
 		r.Assignments[m.GetId()] = consumerprotocol.AppendAssignment(nil, all)
 	}
+
 	s.sendWithFaults(func(answer func(error, func())) {
 		r.Reply = func(got SyncResponse, err error) {
 			answer(err, func() {
@@ -423,10 +443,12 @@ func (s *simMember) sendSyncGroup(others []*coordinatorv1.Member) {
 					s.prepareRejoin(err)
 					return
 				}
+
 				all, err := consumerprotocol.ParseAssignment(got.Assignment)
 				if err != nil {
 					s.sim.t.Fatal(err)
 				}
+
 				s.assignedPartitions = s.sim.coordinator.resolveTopicNamesToIDs(all)
 				s.awaitingSyncGroup = false
 				s.startConsumingAssignment()
@@ -445,6 +467,7 @@ func (s *simMember) leaveGroup() {
 		})
 		return
 	}
+
 	s.sim.coordinator.Serve(&ConsumerHeartbeatRequest{
 		Group:       "g",
 		MemberID:    s.id,
@@ -461,6 +484,7 @@ func TestAssignmentIsExclusiveAndConverges(t *testing.T) {
 			for range 5000 {
 				c.tick()
 			}
+
 			c.faultsDisabled = true
 			all := func() (n int) {
 				for _, topic := range c.topics.all {
@@ -468,12 +492,14 @@ func TestAssignmentIsExclusiveAndConverges(t *testing.T) {
 				}
 				return n
 			}
+
 			for range 10_000 {
 				c.tick()
 				if c.countOwnedPartitions() == all() {
 					return
 				}
 			}
+
 			t.Errorf("%d partitions have an owner after 10000 fault-free ticks, want all %d",
 				c.countOwnedPartitions(), all())
 		})

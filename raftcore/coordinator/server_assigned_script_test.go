@@ -20,9 +20,11 @@ type testTopics struct{ all []Topic }
 func (t *testTopics) ByName(name string) (Topic, bool) {
 	return t.find(func(o Topic) bool { return o.Name == name })
 }
+
 func (t *testTopics) ByID(id uint64) (Topic, bool) {
 	return t.find(func(o Topic) bool { return o.ID == id })
 }
+
 func (t *testTopics) All() iter.Seq[Topic] { return slices.Values(t.all) }
 
 func (t *testTopics) find(match func(Topic) bool) (Topic, bool) {
@@ -45,6 +47,7 @@ func (c *scriptRunner) setTopics(d *datadriven.TestData) {
 		t.ID = c.topicIDs[a.Key]
 		next.all = append(next.all, t)
 	}
+
 	c.fixture.topics = func() Topics { return next }
 	c.coordinator.currentTopics = c.fixture.topics
 }
@@ -59,6 +62,7 @@ func (c *scriptRunner) sendConsumerGroupHeartbeat(t *testing.T, clientName strin
 		MemberEpoch:      max(0, x.generation),
 		SubscribedTopics: strings.Split(stringArg(t, d, "topics"), "+"),
 	}
+
 	if !d.HasArg("topics") {
 		r.SubscribedTopics = nil
 	}
@@ -66,6 +70,7 @@ func (c *scriptRunner) sendConsumerGroupHeartbeat(t *testing.T, clientName strin
 		pattern := stringArg(t, d, "pattern")
 		r.TopicPattern = &pattern
 	}
+
 	r.Assignor = stringArg(t, d, "assignor")
 	r.InstanceID = cmp.Or(stringArg(t, d, "instance"), x.groupInstanceID)
 	d.MaybeScanArgs(t, "rebalance", &r.RebalanceTimeoutMillis)
@@ -74,9 +79,11 @@ func (c *scriptRunner) sendConsumerGroupHeartbeat(t *testing.T, clientName strin
 		d.ScanArgs(t, "epoch", &epoch)
 		r.MemberEpoch = int32(epoch)
 	}
+
 	if d.HasArg("owns") {
 		r.OwnedPartitions = append([]Partition{}, x.assignedPartitions...)
 	}
+
 	// A command has at most one of these words, so map order does not matter.
 	for word, epoch := range map[string]int32{
 		"joins":  MemberEpochJoin,
@@ -87,11 +94,13 @@ func (c *scriptRunner) sendConsumerGroupHeartbeat(t *testing.T, clientName strin
 			r.MemberEpoch = epoch
 		}
 	}
+
 	r.Reply = func(a ConsumerHeartbeatResponse, err error) {
 		if err != nil {
 			c.printf("%s: %v", clientName, err)
 			return
 		}
+
 		x := c.clients[clientName]
 		x.memberID = a.MemberID
 		x.groupInstanceID = r.InstanceID
@@ -100,6 +109,7 @@ func (c *scriptRunner) sendConsumerGroupHeartbeat(t *testing.T, clientName strin
 			c.printf("%s: epoch %d, again in %d ms", clientName, a.MemberEpoch, a.HeartbeatIntervalMillis)
 			return
 		}
+
 		x.assignedPartitions = a.Assignment
 		c.printf("%s: epoch %d, again in %d ms, reads%s",
 			clientName, a.MemberEpoch, a.HeartbeatIntervalMillis, c.formatPartitions(a.Assignment))
@@ -139,6 +149,7 @@ func (c *scriptRunner) encodeAssignment(x *scriptClient, partitionList string) [
 	if x.subscribedTopic == "" {
 		return []byte(partitionList)
 	}
+
 	p := consumerprotocol.Partitions{Topic: x.subscribedTopic}
 	for _, n := range strings.Split(partitionList, ".") {
 		number, err := strconv.ParseUint(n, 10, 32)
@@ -147,5 +158,6 @@ func (c *scriptRunner) encodeAssignment(x *scriptClient, partitionList string) [
 		}
 		p.Partitions = append(p.Partitions, uint32(number))
 	}
+
 	return consumerprotocol.AppendAssignment(nil, []consumerprotocol.Partitions{p})
 }

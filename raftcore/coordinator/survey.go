@@ -41,12 +41,14 @@ func (r *GroupOffsetsRequest) serveOnCoordinator(c *Coordinator) {
 			ids = append(ids, id)
 		}
 	}
+
 	rest := func(id string) int {
 		if c.classicGroups[id] != nil || c.serverAssignedGroups[id] != nil {
 			return 0
 		}
 		return 1
 	}
+
 	slices.SortFunc(ids, func(a, b string) int { return cmp.Or(rest(a)-rest(b), cmp.Compare(a, b)) })
 	s := GroupOffsetsResponse{Groups: make([]GroupOffsets, 0, len(ids))}
 	remaining := r.MaxOffsets
@@ -60,5 +62,6 @@ func (r *GroupOffsetsRequest) serveOnCoordinator(c *Coordinator) {
 		}
 		s.Groups = append(s.Groups, GroupOffsets{c.describeGroup(id), c.stateMachine.committedOffsets(id, nil)})
 	}
+
 	r.Reply(s, nil)
 }

@@ -21,6 +21,7 @@ func TestGroupOffsetsAreSortedAndLimited(t *testing.T) {
 			},
 		})
 	}
+
 	r.completeProposals(nil)
 	r.coordinator.Serve(&JoinRequest{
 		Group:                "c",
@@ -30,6 +31,7 @@ func TestGroupOffsetsAreSortedAndLimited(t *testing.T) {
 		Protocols:            []*coordinatorv1.Protocol{{Name: "range"}},
 		Reply:                func(JoinResponse, error) {},
 	})
+
 	for most, want := range map[int]string{6: "[c 2 a 2 b 2] 0", 5: "[c 2 a 2] 1", 1: "[] 3"} {
 		replied := false
 		r.coordinator.Serve(&GroupOffsetsRequest{MaxOffsets: most, Reply: func(s GroupOffsetsResponse, err error) {
@@ -39,11 +41,13 @@ func TestGroupOffsetsAreSortedAndLimited(t *testing.T) {
 			for _, g := range s.Groups {
 				all = append(all, g.Group, len(g.CommittedOffsets))
 			}
+
 			if got := fmt.Sprint(all, " ", s.OmittedGroupCount); err != nil || got != want {
 				t.Errorf("GroupOffsets(MaxOffsets %d) = %s, %v, want %s (offsets per group, omitted groups)",
 					most, got, err, want)
 			}
 		}})
+
 		if !replied {
 			t.Errorf("GroupOffsets(MaxOffsets %d) sent no reply, want %s", most, want)
 		}

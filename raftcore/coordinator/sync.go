@@ -11,6 +11,7 @@ func (r *SyncRequest) serveOnCoordinator(c *Coordinator) {
 		b.enqueue(r)
 		return
 	}
+
 	g, m, err := c.findMemberInGeneration(r.Group, r.Generation, r.MemberID, r.InstanceID)
 	switch {
 	case err != nil:
@@ -23,10 +24,12 @@ func (r *SyncRequest) serveOnCoordinator(c *Coordinator) {
 		r.Reply(g.syncGroupResponse(m), nil)
 		return
 	}
+
 	if err != nil {
 		r.Refuse(err)
 		return
 	}
+
 	m.replyToSyncGroup(SyncResponse{}, ErrRebalancing) // a retry supersedes the member's earlier SyncGroup
 	m.syncGroupCallback = r.Reply
 	m.awaitingSyncGroup = false
@@ -47,10 +50,12 @@ func (g *classicGroup) storeAssignment(assignmentByMember map[string][]byte) {
 		next.Members[i] = proto.CloneOf(m.Member)
 		next.Members[i].Assignment = assignmentByMember[m.GetId()]
 	}
+
 	if proto.Size(next) > g.coordinator.limits.GenerationBytes {
 		g.failPendingSyncGroups(ErrLimitReached)
 		return
 	}
+
 	g.assignmentWriteInFlight = true
 	seq := g.stateTransitionCount
 	g.coordinator.proposeCommand(newStoreGenerationCommand(next), func(err error) {

@@ -37,12 +37,15 @@ func (a *timerQueue) advanceAndFireTimers(millis int64) {
 type timerHeap []timer
 
 func (h timerHeap) Len() int { return len(h) }
+
 func (h timerHeap) Less(i, j int) bool {
 	return cmp.Or(cmp.Compare(h[i].deadlineMillis, h[j].deadlineMillis),
 		cmp.Compare(h[i].scheduleOrder, h[j].scheduleOrder)) < 0
 }
+
 func (h timerHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
 func (h *timerHeap) Push(x any)   { *h = append(*h, x.(timer)) }
+
 func (h *timerHeap) Pop() any {
 	old := *h
 	last := old[len(old)-1]

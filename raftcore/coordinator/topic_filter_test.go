@@ -18,6 +18,7 @@ func TestTopicFilterHoldsAcrossLeaderChange(t *testing.T) {
 	topics := &testTopics{[]Topic{{1, "open", 2}, {2, "secret", 5}}}
 	r.topics = func() Topics { return topics }
 	r.startNewTerm()
+
 	pattern := ".*"
 	last := map[string]ConsumerHeartbeatResponse{}
 	heartbeat := func(member string, filter TopicFilter) []Partition {
@@ -36,13 +37,16 @@ func TestTopicFilterHoldsAcrossLeaderChange(t *testing.T) {
 				last[member] = resp
 			},
 		})
+
 		r.completeProposals(nil)
 		return last[member].Assignment
 	}
+
 	for range 3 {
 		heartbeat("a", excludeTopicFilter("secret"))
 		heartbeat("b", excludeTopicFilter("secret"))
 	}
+
 	r.startNewTerm()
 	r.coordinator.AdvanceClock(1)
 	r.completeProposals(nil)
@@ -56,6 +60,7 @@ func TestTopicFilterHoldsAcrossLeaderChange(t *testing.T) {
 	if b := heartbeat("b", nil); !slices.Contains(b, Partition{2, 4}) {
 		t.Errorf("assignment of member b without a topic filter = %v, want it to include {2 4}", b)
 	}
+
 	r.startNewTerm()
 	r.coordinator.AdvanceClock(1)
 	r.completeProposals(nil)

@@ -55,10 +55,12 @@ func CompilePattern(pattern string) (*regexp.Regexp, error) {
 	if len(pattern) > patternBytesMax {
 		return nil, ErrInvalidPattern
 	}
+
 	parsed, err := syntax.Parse(pattern, syntax.Perl)
 	if err != nil || estimateRegexpInstructions(parsed) > patternInstructionsMax {
 		return nil, ErrInvalidPattern
 	}
+
 	re, err := regexp.Compile(`\A(?:` + pattern + `)\z`)
 	if err != nil {
 		return nil, ErrInvalidPattern
@@ -87,6 +89,7 @@ func matchingTopics(pattern string, topics Topics) (all []Topic) {
 	if err != nil {
 		return nil
 	}
+
 	for t := range topics.All() {
 		if re.MatchString(t.Name) {
 			all = append(all, t)
@@ -125,9 +128,11 @@ func (w *subscriptionResolver) resolve(m *serverAssignedMember) (all []Topic) {
 			all = append(all, t)
 		}
 	}
+
 	if m.GetPattern() != "" {
 		all = append(all, w.resolvePattern(patternAndFilter{m.GetPattern(), m.topicFilter})...)
 	}
+
 	slices.SortFunc(all, func(a, b Topic) int {
 		return comparePartitions(Partition{TopicID: a.ID}, Partition{TopicID: b.ID})
 	})
@@ -148,12 +153,14 @@ func (w *subscriptionResolver) resolvePattern(p patternAndFilter) []Topic {
 	if _, ok := w.matchingTopicsByPattern[p.pattern]; !ok {
 		w.matchingTopicsByPattern[p.pattern] = matchingTopics(p.pattern, w.topics)
 	}
+
 	var allowed []Topic
 	for _, t := range w.matchingTopicsByPattern[p.pattern] {
 		if p.filter == nil && w.targetAssignmentTopicIDs[t.ID] || p.filter != nil && p.filter.Allows(t.Name) {
 			allowed = append(allowed, t)
 		}
 	}
+
 	w.allowedTopicsByPattern[p] = allowed
 	return allowed
 }

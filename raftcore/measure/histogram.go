@@ -37,6 +37,7 @@ func (c *histogramBuckets) record(bounds *[bucketCount]uint64, v, times uint64) 
 			hi = mid
 		}
 	}
+
 	c.countPerBucket[lo].Add(times)
 	c.observationSum.Add(v * times)
 }
@@ -65,9 +66,11 @@ func (c *histogramBuckets) snapshot(unit string, bounds *[bucketCount]uint64, di
 		Counts: make([]uint64, bucketCount+1),
 		Sum:    float64(c.observationSum.Load()) / divisor,
 	}
+
 	for i, b := range bounds {
 		r.Bounds[i] = float64(b) / divisor
 	}
+
 	for i := range c.countPerBucket {
 		r.Counts[i] = c.countPerBucket[i].Load()
 	}

@@ -39,11 +39,13 @@ func TestReadReportsSecondsAndBytes(t *testing.T) {
 		t.Errorf("Durations.Read() after 3 samples of 2 ms = %+v, want unit s, sum 0.006, count 3 and Bounds[6] 0.001",
 			r)
 	}
+
 	var n Counts
 	n.Observe(7)
 	if r := n.Read(); r.Unit != "" || r.Sum != 7 || r.Count() != 1 || r.Counts[5] != 1 {
 		t.Errorf("Counts.Read() after Observe(7) = %+v, want no unit, sum 7 and one sample in bucket 5", r)
 	}
+
 	var b Bytes
 	b.Observe(1 << 20)
 	if r := b.Read(); r.Unit != "By" || r.Sum != 1<<20 || r.Counts[14] != 1 {

@@ -85,6 +85,7 @@ func (a *Access) QuotaOf(name string) *metav1.Quota {
 	if !own.GetAppendsAsAll() && !own.GetReadsAsAll() {
 		return own
 	}
+
 	q := &metav1.Quota{AppendBytes: own.GetAppendBytes(), ReadBytes: own.GetReadBytes()}
 	if own.GetAppendsAsAll() {
 		q.AppendBytes = all.GetAppendBytes()
@@ -109,6 +110,7 @@ func RuleFromProto(r *metav1.Rule) acl.Rule {
 			Prefixed: r.GetPrefixed(),
 		},
 	}
+
 	if r.GetHostIsRange() {
 		rule.HostRange = acl.ParseStoredHostRange(rule.Host)
 	}
@@ -141,19 +143,24 @@ func (m *accessCommandHandler) applyUserAndACLChanges(
 	if err := before.validateChange(c, entryVersion); err != nil {
 		return refusedOutcome(err)
 	}
+
 	next := before.copyWithNextRevision()
 	for _, name := range c.GetGone() {
 		m.deleteUser(next, name, b)
 	}
+
 	for _, u := range c.GetUsers() {
 		m.putUser(next, u, b)
 	}
+
 	for _, r := range c.GetLifted() {
 		m.deleteACL(next, RuleFromProto(r), b)
 	}
+
 	for _, r := range c.GetRules() {
 		m.putACL(next, r, b)
 	}
+
 	if c.Authorization != nil {
 		next.settings.Authorization = c.GetAuthorization()
 	}
@@ -163,6 +170,7 @@ func (m *accessCommandHandler) applyUserAndACLChanges(
 	if c.Quota != nil {
 		next.settings.Quota = c.GetQuota()
 	}
+
 	m.putAccessSettings(next, b)
 	return raftcore.Outcome{Value: next}
 }
@@ -192,6 +200,7 @@ func (m *accessCommandHandler) deleteUser(a *Access, name string, b *store.Batch
 	if !ok {
 		return // The user is already deleted, because the command lists the name twice.
 	}
+
 	b.Delete(m.storeKeyForIDs(userKeySpace, a.users[i].GetUserId()))
 	a.users = slices.Delete(a.users, i, i+1)
 	for _, r := range a.rules.Of(PrincipalOf(name)) {
@@ -240,19 +249,23 @@ func (a *Access) validateChange(c *metav1.ChangeAccess, entryVersion raftcore.Ve
 			"cluster version %d does not support users and ACLs; "+
 				"upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
+
 	if c.AuthenticationRequired != nil && !entryVersion.Has(raftcore.FeatureRequiredAuthentication) {
 		return invalidFieldErrorf("authentication_required",
 			"cluster version %d cannot require authentication; upgrade all nodes, then run mrctl cluster finalize",
 			entryVersion)
 	}
+
 	if c.Revision != nil && c.GetRevision() != a.Revision() {
 		return ErrUsersOrACLsChanged
 	}
+
 	for _, name := range c.GetGone() {
 		if _, ok := a.User(name); !ok {
 			return fmt.Errorf("%w: %.80q", ErrUnknownUser, name)
 		}
 	}
+
 	users := len(a.users)
 	for _, u := range c.GetUsers() {
 		if err := cmp.Or(ValidateUser(u), CheckPrincipalSupported(PrincipalOf(u.GetName()), entryVersion)); err != nil {
@@ -262,16 +275,19 @@ func (a *Access) validateChange(c *metav1.ChangeAccess, entryVersion raftcore.Ve
 			users++
 		}
 	}
+
 	for _, r := range c.GetRules() {
 		if err := cmp.Or(ValidateRule(r), checkRuleSupported(RuleFromProto(r), entryVersion)); err != nil {
 			return err
 		}
 	}
+
 	switch {
 	case users > UsersMax:
 		return &LimitError{"users", UsersMax}
 	case a.rules.Len()+len(c.GetRules()) > RulesMax:
 		return &LimitError{"rules", RulesMax}
 	}
+
 	return nil
 }

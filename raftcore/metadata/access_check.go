@@ -29,6 +29,7 @@ func ValidateUser(u *metav1.User) error {
 	if err := validateName(u.GetName()); err != nil {
 		return err
 	}
+
 	for i, c := range u.GetCredentials() {
 		size, known := scramKeyBytes[c.GetMechanism()]
 		switch {
@@ -50,6 +51,7 @@ func ValidateUser(u *metav1.User) error {
 				c.GetIterations(), scramIterationsMin, scramIterationsMax)
 		}
 	}
+
 	return nil
 }
 
@@ -98,11 +100,13 @@ func ValidateRule(r *metav1.Rule) error {
 			"the ACL principal %.80q must be User:NAME (case-sensitive), or %s for all users",
 			rule.Principal, acl.AnyPrincipal)
 	}
+
 	if rule.Principal != acl.AnyPrincipal {
 		if err := ValidatePrincipalName(name); err != nil {
 			return err
 		}
 	}
+
 	switch operations := rule.Kind.Operations(); {
 	case r.GetKind() > 0xff || r.GetOperation() > 0xff || len(operations) == 0:
 		return invalidFieldErrorf("kind", "ACL resource type %d is not topic, group, transactional-id or cluster",
@@ -123,6 +127,7 @@ func ValidateRule(r *metav1.Rule) error {
 		return invalidFieldErrorf("host",
 			"the ACL host %.80q is not a valid CIDR range such as 10.0.0.0/8 or 2001:db8::/32", rule.Host)
 	}
+
 	return nil
 }
 
@@ -137,6 +142,7 @@ func (m *stateLoader) loadAccessSettings(ids []uint64, value []byte) error {
 		return corruptErrorf("the stored counters for users and ACLs are invalid: revision %d (must not be 0), "+
 			"next ID %d (must not be 0), key suffix %d (must be empty)", a.GetRevision(), a.GetNextId(), ids)
 	}
+
 	m.state.accessControl = &Access{settings: a, rules: new(acl.Rules)}
 	return nil
 }
@@ -146,12 +152,14 @@ func (m *stateLoader) loadUser(ids []uint64, value []byte) error {
 	if err := decodeStoredMessage(value, u); err != nil {
 		return err
 	}
+
 	a := m.state.accessControl
 	i, twice := slices.BinarySearchFunc(a.users, u.GetName(), compareUser)
 	err := ValidateUser(u)
 	if err != nil || twice || !slices.Equal(ids, []uint64{u.GetUserId()}) || u.GetUserId() >= a.settings.GetNextId() {
 		return corruptRecordError("user", u.GetUserId(), ids, err)
 	}
+
 	a.users = slices.Insert(a.users, i, u)
 	return nil
 }
@@ -161,12 +169,14 @@ func (m *stateLoader) loadACL(ids []uint64, value []byte) error {
 	if err := decodeStoredMessage(value, r); err != nil {
 		return err
 	}
+
 	_, twice := m.idByACL[RuleFromProto(r)]
 	err := ValidateRule(r)
 	if err != nil || twice || !slices.Equal(ids, []uint64{r.GetRuleId()}) ||
 		r.GetRuleId() >= m.state.accessControl.settings.GetNextId() {
 		return corruptRecordError("ACL", r.GetRuleId(), ids, err)
 	}
+
 	m.idByACL[RuleFromProto(r)] = r.GetRuleId()
 	return nil
 }

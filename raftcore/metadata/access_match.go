@@ -108,10 +108,12 @@ func (a *Access) RulesToRemove(r acl.Rule, exact bool) (stored []acl.Rule) {
 	if a.rules.Has(r) {
 		stored = append(stored, r)
 	}
+
 	host, hostRange, err := acl.ParseHost(r.Host)
 	if exact || err != nil || host != r.Host && len(stored) > 0 {
 		return stored
 	}
+
 	canonical := r
 	canonical.Host = host
 	canonical.HostRange = hostRange

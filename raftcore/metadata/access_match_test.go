@@ -48,9 +48,11 @@ func TestUnmatchableACLsStillLoad(t *testing.T) {
 			Operation: acl.Read,
 			Pattern:   acl.Pattern{Resource: acl.Resource{Kind: tt.kind, Name: tt.name}, Prefixed: tt.prefixed},
 		}
+
 		if why := ReasonACLNeverMatches(r); (why == "") != (tt.why == "") || !strings.Contains(why, tt.why) {
 			t.Errorf("ReasonACLNeverMatches(%q) = %q, want a reason containing %q (empty: no reason)", r, why, tt.why)
 		}
+
 		w.mustApplyCommand(changeUsersAndACLsCmd(&metav1.ChangeAccess{Rules: []*metav1.Rule{RuleToProto(r)}}))
 		w.reopenStateMachine()
 		if found := w.machine.State().Access().RulesToRemove(r, false); len(found) != 1 || found[0] != r {
@@ -67,6 +69,7 @@ func TestCIDRACLAndRequiredAuthNeedVersion8(t *testing.T) {
 	rule := allowReadRule("ada", "orders.")
 	rule.Host = "10.0.0.0/8"
 	rule.HostIsRange = true
+
 	for _, c := range []*metav1.ChangeAccess{{Rules: []*metav1.Rule{rule}}, {AuthenticationRequired: new(true)}} {
 		w.entryClusterVersion = raftcore.Version7
 		if err := mustBeRejected(t, w.applyCommand(changeUsersAndACLsCmd(c))); !errors.Is(err, ErrInvalid) {
@@ -75,6 +78,7 @@ func TestCIDRACLAndRequiredAuthNeedVersion8(t *testing.T) {
 		w.entryClusterVersion = raftcore.Version8
 		w.mustApplyCommand(changeUsersAndACLsCmd(c))
 	}
+
 	w.mustApplyCommand(moveReplicasCmd(1, 1, 2, 3))
 	w.mustApplyCommand(disasterRecoveryCmd(2, 3))
 	w.reopenStateMachine()
@@ -94,11 +98,13 @@ func TestTransactionalIDRuleNeedsVersion8(t *testing.T) {
 	rule := allowReadRule("ada", "app-")
 	rule.Kind = uint32(acl.TransactionalID)
 	rule.Operation = uint32(acl.Write)
+
 	command := changeUsersAndACLsCmd(&metav1.ChangeAccess{Rules: []*metav1.Rule{rule}})
 	w.entryClusterVersion = raftcore.Version7
 	if err := mustBeRejected(t, w.applyCommand(command)); !errors.Is(err, ErrInvalid) {
 		t.Errorf("ChangeAccess(transactional ID ACL) at cluster version 7 = %v, want ErrInvalid", err)
 	}
+
 	w.entryClusterVersion = raftcore.Version8
 	w.mustApplyCommand(command)
 	w.reopenStateMachine()

@@ -91,6 +91,7 @@ func TestDeleteUserDeletesItsACLs(t *testing.T) {
 		}
 		w.reopenStateMachine()
 	}
+
 	w.mustApplyCommand(changeUsersAndACLsCmd(&metav1.ChangeAccess{Gone: []string{"ada"}}))
 	for range 2 {
 		a := w.machine.State().Access()
@@ -109,6 +110,7 @@ func TestUpdateUserKeepsIDAndACLs(t *testing.T) {
 	changed.Quota = &metav1.Quota{AppendBytes: 5}
 	w.mustApplyCommand(changeUsersAndACLsCmd(&metav1.ChangeAccess{Users: []*metav1.User{changed}}))
 	w.reopenStateMachine()
+
 	a := w.machine.State().Access()
 	after, _ := a.User("ada")
 	if after.GetUserId() != before.GetUserId() || after.GetQuota().GetAppendBytes() != 5 ||
@@ -150,6 +152,7 @@ func TestUserAndACLChangeIsAtomic(t *testing.T) {
 			t.Errorf("%s: a rejected ChangeAccess changed the state, want it unchanged", name)
 		}
 	}
+
 	w.entryClusterVersion = raftcore.Version4
 	checkCommandRejected(t, w, changeUsersAndACLsCmd(&metav1.ChangeAccess{Authorization: proto.Bool(true)}), ErrInvalid)
 }
@@ -167,6 +170,7 @@ func TestColonInPrincipalNeedsVersion8(t *testing.T) {
 		w.mustApplyCommand(changeUsersAndACLsCmd(change))
 		w.reopenStateMachine()
 	}
+
 	checkCommandRejected(t, w, changeUsersAndACLsCmd(&metav1.ChangeAccess{Users: []*metav1.User{testUser("a:b")}}),
 		ErrInvalid)
 }
@@ -177,15 +181,18 @@ func TestQuotaFallsBackToClusterDefault(t *testing.T) {
 		Quota:         &metav1.Quota{ReadBytes: 9},
 		Authorization: proto.Bool(true),
 	}))
+
 	own := testUser("ada")
 	partly := testUser("eve")
 	own.Quota, partly.Quota = &metav1.Quota{ReadBytes: 3}, &metav1.Quota{AppendBytes: 5, ReadBytes: 3, ReadsAsAll: true}
 	w.mustApplyCommand(changeUsersAndACLsCmd(&metav1.ChangeAccess{Users: []*metav1.User{own, partly}}))
 	w.reopenStateMachine()
+
 	a := w.machine.State().Access()
 	if got := a.QuotaOf("eve"); got.GetAppendBytes() != 5 || got.GetReadBytes() != 9 {
 		t.Errorf("QuotaOf(eve) = %v, want the user's append quota 5 and the default read quota 9", got)
 	}
+
 	got := []uint64{
 		a.QuotaOf("ada").GetReadBytes(), a.QuotaOf("bob").GetReadBytes(), a.QuotaOf("nobody").GetReadBytes(),
 	}

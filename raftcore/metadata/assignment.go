@@ -112,6 +112,7 @@ func (m *topicCommandHandler) createPartitions(
 		for i, node := range a.GetNodes() {
 			p.Replicas = append(p.Replicas, &metav1.Replica{ReplicaId: uint64(i + 1), NodeId: node})
 		}
+
 		p.NextReplicaId = nextReplicaID(p)
 
 		m.nodeLoads.adjustLoadForPartition(p, 1)

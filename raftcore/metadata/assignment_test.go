@@ -77,6 +77,7 @@ func TestAssignmentIsRejectedAsAWhole(t *testing.T) {
 			t.Errorf("Apply = %v, want an invalid assignment and an unchanged state", err)
 		}
 	}
+
 	valid := []uint64{1, 2}
 	invalid := [][]uint64{{}, {1}, {1, 2, 3}, {1, 1}, {1, 0}, {1, 9}, {1, 4}}
 

@@ -64,6 +64,7 @@ func ValidateAutoCreateBlocks(blocks []*metav1.AutoCreateBlock) error {
 		return invalidFieldErrorf("blocks", "one request can block at most %d topic names",
 			AutoCreateBlocksPerCommandMax)
 	}
+
 	for _, block := range blocks {
 		if err := ValidateTopicName(block.GetName()); err != nil {
 			return err
@@ -74,6 +75,7 @@ func ValidateAutoCreateBlocks(blocks []*metav1.AutoCreateBlock) error {
 				block.GetName(), n, AutoCreateBlockReasonBytesMax)
 		}
 	}
+
 	return nil
 }
 
@@ -83,6 +85,7 @@ func (m *topicCommandHandler) blockAutoCreate(c *metav1.BlockAutoCreate, b *stor
 	if err := ValidateAutoCreateBlocks(c.GetBlocks()); err != nil {
 		return refusedOutcome(err)
 	}
+
 	next := m.state.autoCreateBlocks
 	changed := false
 	next.Listed = slices.Clone(next.Listed)
@@ -101,12 +104,15 @@ func (m *topicCommandHandler) blockAutoCreate(c *metav1.BlockAutoCreate, b *stor
 			next.Overflowed = true
 			block = &metav1.AutoCreateBlock{Name: blocklistOverflowKeyName}
 		}
+
 		putProtoMessage(b, m.autoCreateBlockKey(block.GetName()), block)
 		changed = true
 	}
+
 	if !changed {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
+
 	m.state = withAutoCreateBlocks(m.state, next)
 	return raftcore.Outcome{}
 }
@@ -161,6 +167,7 @@ func (m *stateLoader) loadAutoCreateBlock(name string, value []byte) error {
 	if err := decodeStoredMessage(value, block); err != nil {
 		return fmt.Errorf("decode the auto-creation block of topic %.80q: %w", name, err)
 	}
+
 	blocks := &m.state.autoCreateBlocks // safe to modify: the state is not shared yet
 	switch {
 	case block.GetName() != name:
@@ -171,5 +178,6 @@ func (m *stateLoader) loadAutoCreateBlock(name string, value []byte) error {
 	default:
 		blocks.Listed = append(blocks.Listed, block)
 	}
+
 	return nil
 }

@@ -59,6 +59,7 @@ func TestAutoCreateBlockLifecycle(t *testing.T) {
 	w.mustApplyCommand(blockAutoCreateCmd("why", "unblocked", "exists", "created", "undeleted"))
 	w.checkAutoCreateBlocklist("created", "unblocked", "undeleted")
 	mustBeRejected(t, w.applyCommand(autoCreateTopicCmd("created")))
+
 	// A failed creation leaves the name blocked.
 	mustBeRejected(t, w.applyCommand(createTopicCmd(3, "created", 1, 2)))
 	w.mustApplyCommand(autoCreateTopicCmd("other"))
@@ -70,6 +71,7 @@ func TestAutoCreateBlockLifecycle(t *testing.T) {
 	if removed := w.mustApplyCommand(unblockAutoCreateCmd("unblocked")); removed != 1 {
 		t.Errorf("unblocking auto-creation removed %v names, want 1", removed)
 	}
+
 	w.checkAutoCreateBlocklist()
 	w.mustApplyCommand(autoCreateTopicCmd("unblocked"))
 }
@@ -83,9 +85,11 @@ func TestFullAutoCreateBlocklistBlocksAllNames(t *testing.T) {
 	for i := range AutoCreateBlocksMax {
 		names = append(names, fmt.Sprintf("t%05d", i))
 	}
+
 	for chunk := range slices.Chunk(names, AutoCreateBlocksPerCommandMax) {
 		w.mustApplyCommand(blockAutoCreateCmd("why", chunk...))
 	}
+
 	w.mustApplyCommand(blockAutoCreateCmd("a newer reason", names[0]))
 	w.mustApplyCommand(autoCreateTopicCmd("before"))
 	w.mustApplyCommand(blockAutoCreateCmd("why", "unlisted"))
@@ -106,6 +110,7 @@ func TestAutoCreateBlockRejectsBadCommands(t *testing.T) {
 			t.Errorf("blocking or unblocking auto-creation at cluster version 7 = %v, want Invalid", o.Verdict)
 		}
 	}
+
 	w.entryClusterVersion = raftcore.Version8
 	mustBeRejected(t, w.applyCommand(blockAutoCreateCmd("why", "t", "")))
 	mustBeRejected(t, w.applyCommand(blockAutoCreateCmd(strings.Repeat("x", AutoCreateBlockReasonBytesMax+1), "t")))
@@ -131,6 +136,7 @@ func FuzzOpenAutoCreateBlock(f *testing.F) {
 		f.Add(key, []byte{formatVersion})
 		f.Add(key, []byte{0xff})
 	}
+
 	f.Fuzz(func(t *testing.T, name string, value []byte) {
 		w := newFixture(t)
 		var b store.Batch

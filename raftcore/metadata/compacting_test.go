@@ -55,6 +55,7 @@ func TestAlterTopicTurnsCompactionOnAndOff(t *testing.T) {
 			Compacting:  x.compacting,
 			RetentionMs: x.retentionMs,
 		}))
+
 		w.reopenStateMachine()
 		topic, _ := w.machine.State().Topic(1)
 		if (o.Verdict == raftcore.Refused) != x.refused || topic.GetConfig().GetCompacting() != x.wantActive {

@@ -55,6 +55,7 @@ func (m *topicCommandHandler) createCoordinatorTopic(
 			"cluster version %d does not support consumer group coordinators; "+
 				"upgrade all nodes, then run mrctl cluster finalize", entryVersion))
 	}
+
 	if m.state.coordinatorTopic != nil {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: m.state.coordinatorTopic}
 	}
@@ -65,6 +66,7 @@ func (m *topicCommandHandler) createCoordinatorTopic(
 	if m.nodeLoads.countNonDrainingNodes() == 0 {
 		return refusedOutcome(&NotEnoughNodesError{0, 1})
 	}
+
 	t := &metav1.Topic{
 		Name:     CoordinatorTopicName,
 		Replicas: uint32(min(m.state.coordinatorReplicationFactor(), m.nodeLoads.countNonDrainingNodes())),
@@ -86,6 +88,7 @@ func (m *topicCommandHandler) placePartitions(
 	for _, p := range more {
 		p.ReplicasWish = t.GetReplicasWish()
 	}
+
 	a.Group += raftcore.GroupID(partitions)
 	m.state = withIDAllocators(m.state, a)
 	t.Partitions = append(t.GetPartitions()[:len(t.GetPartitions()):len(t.GetPartitions())], more...)
@@ -101,11 +104,13 @@ func (m *stateLoader) loadCoordinatorTopic(ids []uint64, value []byte) error {
 		return corruptErrorf("the stored list of consumer group coordinators is invalid: "+
 			"%d coordinators, key suffix %d (must be empty), topic ID %d (must be 0)", n, ids, t.GetTopicId())
 	}
+
 	for _, p := range t.GetPartitions() {
 		if err := checkReplicas(p); err != nil {
 			return err
 		}
 	}
+
 	m.state.coordinatorTopic = t
 	return nil
 }

@@ -18,6 +18,7 @@ func TestCoordinatorTopicIsUniqueAndInternal(t *testing.T) {
 	if _, ok := w.machine.State().CoordinatorOf("billing"); ok {
 		t.Error("CoordinatorOf() = true before the coordinator topic exists, want false")
 	}
+
 	w.mustApplyCommand(createTopicCmd(1, CoordinatorTopicName, 1, 2))
 	made := w.mustApplyCommand(createCoordinatorTopicCmd(4)).(*metav1.Topic)
 	if len(made.GetPartitions()) != 4 || len(made.GetPartitions()[3].GetReplicas()) != 2 {
@@ -26,6 +27,7 @@ func TestCoordinatorTopicIsUniqueAndInternal(t *testing.T) {
 	if o := w.applyCommand(createCoordinatorTopicCmd(9)); o.Verdict != raftcore.Duplicate || o.Value != made {
 		t.Errorf("creating the coordinator topic again = %v, want Duplicate with the existing topic", o)
 	}
+
 	w.mustApplyCommand(createTopicCmd(2, "later", 3, 1))
 	w.reopenStateMachine()
 	s := w.machine.State()
@@ -33,6 +35,7 @@ func TestCoordinatorTopicIsUniqueAndInternal(t *testing.T) {
 		t.Errorf("TopicByName(%q) = %v among %d topics, want user topic 1 among 2",
 			CoordinatorTopicName, topic, len(s.Topics()))
 	}
+
 	p, ok := s.CoordinatorOf("billing")
 	g, known := s.Group(raftcore.GroupID(s.Coordinators().GetPartitions()[p].GetGroupId()))
 	if !ok || !known || g.Topic != s.Coordinators() || g.Partition != p {
@@ -52,10 +55,12 @@ func TestCoordinatorReplicasFollowNodeCount(t *testing.T) {
 			t.Errorf("coordinator replication factor = %d, want %d", g.Copies(), want)
 		}
 	}
+
 	copies(1)
 	for n := uint64(2); n <= 4; n++ {
 		w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: n, StoreId: "s", StartNumber: 1}))
 	}
+
 	copies(3)
 	w.mustApplyCommand(drainNodeCmd(1, true))
 	copies(3)
@@ -66,19 +71,23 @@ func TestCoordinatorReplicasFollowNodeCount(t *testing.T) {
 func TestAddPartitionsAllocatesRaftGroups(t *testing.T) {
 	w := newFixtureWithNodes(t, "", "", "")
 	w.mustApplyCommand(createTopicCmd(1, "a", 2, 3))
+
 	// Adding partitions requires cluster version 4.
 	checkCommandRejected(t, w, addPartitionsCmd(1, 4), ErrInvalid)
 	w.entryClusterVersion = raftcore.Version4
 	w.mustApplyCommand(createTopicCmd(2, "b", 2, 1))
+
 	wide := w.mustApplyCommand(addPartitionsCmd(1, 5)).(*metav1.Topic)
 	if o := w.applyCommand(addPartitionsCmd(1, 5)); o.Verdict != raftcore.Duplicate {
 		t.Errorf("repeated AddPartitions = %v, want Duplicate", o)
 	}
+
 	checkCommandRejected(t, w, addPartitionsCmd(1, 4), ErrInvalid)
 	checkCommandRejected(t, w, addPartitionsCmd(1, PartitionsMax+1), ErrInvalid)
 	checkCommandRejected(t, w, addPartitionsCmd(9, 5), ErrUnknownTopic)
 	w.mustApplyCommand(createTopicCmd(3, "c", 1, 1))
 	w.reopenStateMachine()
+
 	s := w.machine.State()
 	for i, want := range []raftcore.GroupID{2, 3, 6, 7, 8} {
 		if g := wide.GetPartitions()[i]; raftcore.GroupID(g.GetGroupId()) != want || len(g.GetReplicas()) != 3 {
@@ -89,6 +98,7 @@ func TestAddPartitionsAllocatesRaftGroups(t *testing.T) {
 				want, topic.GetName(), p, i)
 		}
 	}
+
 	checkStateLookups(t, s)
 	w.mustApplyCommand(deleteTopicCmd(1))
 	if _, _, ok := w.machine.State().Partition(7); ok {

@@ -104,6 +104,7 @@ func (m *topicCommandHandler) retainForUndelete(t *metav1.Topic, c *metav1.Delet
 		RecordBytes: c.GetRecordBytes(),
 		NextRuleId:  m.state.accessControl.settings.GetNextId(),
 	}
+
 	m.state = withDeletedTopic(m.state, d)
 	putProtoMessage(b, m.storeKeyForIDs(deletedTopicKeySpace, t.GetTopicId()), d)
 	for m.state.deletedPartitionCount() > DeletedPartitionsMax || len(m.state.deletedTopics) > DeletedTopicsMax {
@@ -142,12 +143,14 @@ func (m *topicCommandHandler) setDeletionTime(c *metav1.DateDeletion, b *store.B
 	if !ok || d.GetTimeMs() != 0 {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
+
 	dated := &metav1.DeletedTopic{
 		Topic:       d.GetTopic(),
 		TimeMs:      c.GetTimeMs(),
 		RecordBytes: d.GetRecordBytes(),
 		NextRuleId:  d.GetNextRuleId(),
 	}
+
 	m.state = withoutDeletedTopic(m.state, d)
 	m.state = withDeletedTopic(m.state, dated)
 	putProtoMessage(b, m.storeKeyForIDs(deletedTopicKeySpace, c.GetTopicId()), dated)
@@ -160,6 +163,7 @@ func (m *topicCommandHandler) undeleteTopic(c *metav1.UndeleteTopic, b *store.Ba
 	if !ok {
 		return m.undeleteMissingTopicOutcome(c)
 	}
+
 	t := shallowCopyTopic(d.GetTopic())
 	t.Name = cmp.Or(c.GetName(), t.GetName())
 	t.UndeletedMs = c.GetTimeMs()
@@ -167,23 +171,27 @@ func (m *topicCommandHandler) undeleteTopic(c *metav1.UndeleteTopic, b *store.Ba
 	if err := m.validateUndelete(t); err != nil {
 		return refusedOutcome(err)
 	}
+
 	if c.GetRules() && t.GetName() != d.GetTopic().GetName() {
 		if err := m.accessHandler.copyTopicACLs(d, t.GetName(), b); err != nil {
 			return refusedOutcome(err)
 		}
 	}
+
 	m.state = withoutDeletedTopic(m.state, d)
 	m.state = withUndeletedTopic(m.state, t)
 	m.topicIDByCreateRequest[string(t.GetRequestId())] = t.GetTopicId()
 	m.removeAutoCreateBlock(t.GetName(), b)
 	b.Delete(m.storeKeyForIDs(deletedTopicKeySpace, t.GetTopicId()))
 	putProtoMessage(b, m.storeKeyForIDs(topicKeySpace, t.GetTopicId()), t)
+
 	for _, p := range t.GetPartitions() {
 		m.nodeLoads.adjustLoadForPartition(p, 1)
 		if p.GetTargetId() > 0 {
 			putProtoMessage(b, m.storeKeyForIDs(partitionKeySpace, p.GetGroupId()), p)
 		}
 	}
+
 	return raftcore.Outcome{Value: t}
 }
 
@@ -242,17 +250,20 @@ func (m *accessCommandHandler) copyTopicACLs(d *metav1.DeletedTopic, name string
 			all = append(all, r)
 		}
 	}
+
 	if len(all) == 0 {
 		return nil
 	}
 	if before.rules.Len()+len(all) > RulesMax {
 		return &LimitError{"rules", RulesMax}
 	}
+
 	next := before.copyWithNextRevision()
 	for _, r := range all {
 		r.Pattern.Resource.Name = name
 		m.putACL(next, RuleToProto(r), b)
 	}
+
 	m.putAccessSettings(next, b)
 	return nil
 }
@@ -270,9 +281,11 @@ func (m *topicCommandHandler) alterClusterSettings(c *metav1.AlterCluster, b *st
 			"the undelete period for deleted topics is %d ms, but must be 0 to %d ms",
 			keep, int64(UndeletePeriodMillisMax)))
 	}
+
 	if c.KeepDeletedMs == nil {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
+
 	unchanged := m.state.KeepDeletedMillis() == c.GetKeepDeletedMs()
 	m.updateClusterSettings(b, func(s *metav1.ClusterSettings) { s.KeepDeletedMs = c.KeepDeletedMs })
 	return raftcore.Outcome{Unchanged: unchanged}
@@ -307,12 +320,14 @@ func (m *stateLoader) loadDeletedTopic(ids []uint64, value []byte) error {
 	if err := decodeStoredMessage(value, d); err != nil {
 		return err
 	}
+
 	t := d.GetTopic()
 	if _, there := m.state.Topic(t.GetTopicId()); there || !slices.Equal(ids, []uint64{t.GetTopicId()}) ||
 		t.GetTopicId() >= m.state.idAllocators.Topic {
 		return corruptErrorf("the record of deleted topic %d, stored under database key %d, is invalid",
 			t.GetTopicId(), ids)
 	}
+
 	for _, p := range t.GetPartitions() {
 		if err := checkReplicas(p); err != nil {
 			return err
@@ -321,6 +336,7 @@ func (m *stateLoader) loadDeletedTopic(ids []uint64, value []byte) error {
 			return corruptErrorf("Raft group %d belongs to both a deleted topic and another topic", p.GetGroupId())
 		}
 	}
+
 	m.state.deletedTopics = append(m.state.deletedTopics, d)
 	return nil
 }

@@ -69,18 +69,21 @@ func TestUndeleteRestoresTopic(t *testing.T) {
 	hosts := slices.Clone(w.machine.nodeLoads)
 	w.mustApplyCommand(softDeleteCmd(1, 5))
 	w.reopenStateMachine()
+
 	s := w.machine.State()
 	if len(s.Topics()) != 0 || s.Waits(2) != true || s.Waits(3) || s.partitionCount != 0 ||
 		w.countReplicaRemovals() != 0 {
 		t.Fatalf("after a soft delete: %d replica removals, want no removals, topics or partitions, "+
 			"and only group 2 soft-deleted; state:\n%s", w.countReplicaRemovals(), dumpState(s))
 	}
+
 	// Create a newer topic, which gets higher Raft group IDs. The undelete must then insert the
 	// older topic's IDs in front of them, to keep State.raftGroupIDRanges sorted.
 	other := w.mustApplyCommand(createTopicCmd(2, "other", 2, 3)).(*metav1.Topic)
 	w.mustApplyCommand(undeleteCmd(1, ""))
 	w.mustApplyCommand(deleteTopicCmd(other.GetTopicId()))
 	w.reopenStateMachine()
+
 	after, _ := w.machine.State().Topic(1)
 	want := shallowCopyTopic(before)
 	want.UndeletedMs = 77
@@ -104,6 +107,7 @@ func TestUndeleteRestoresTopic(t *testing.T) {
 func TestUndeleteUnderNewName(t *testing.T) {
 	w := newLatestVersionFixture(t)
 	w.mustApplyCommand(softDeleteCmd(1, 5))
+
 	// Reuse the request ID that created the deleted topic. The command must not count as a
 	// duplicate: it creates a new topic with the same name.
 	again := w.mustApplyCommand(createTopicCmd(1, "t", 1, 3)).(*metav1.Topic)
@@ -113,6 +117,7 @@ func TestUndeleteUnderNewName(t *testing.T) {
 	if err := mustBeRejected(t, w.applyCommand(undeleteCmd(1, "a/b"))); !errors.Is(err, ErrInvalid) {
 		t.Fatalf("undelete under the name a/b = %v, want ErrInvalid", err)
 	}
+
 	back := w.mustApplyCommand(undeleteCmd(1, "old")).(*metav1.Topic)
 	w.reopenStateMachine()
 	o := w.applyCommand(createTopicCmd(1, "t", 1, 3))
@@ -141,6 +146,7 @@ func TestUndeleteCopiesACLsToNewName(t *testing.T) {
 	rules([]*metav1.Rule{on("new", "t", false, false), on("eve", "t", false, true)}, []*metav1.Rule{
 		on("gone", "t", false, false),
 	})
+
 	revision := w.machine.State().Access().Revision()
 	w.mustApplyCommand(undeleteCmd(1, "old"))
 	w.reopenStateMachine()
@@ -148,9 +154,11 @@ func TestUndeleteCopiesACLsToNewName(t *testing.T) {
 	for _, r := range w.machine.State().Access().RulesOn("old") {
 		got = append(got, fmt.Sprint(r.Principal, " ", r.Deny))
 	}
+
 	if want := []string{"User:ada false", "User:eve true"}; !slices.Equal(got, want) {
 		t.Errorf("ACLs on the undeleted topic's new name = %v, want %v", got, want)
 	}
+
 	now := w.machine.State().Access().Revision()
 	if now != revision+1 || len(w.machine.State().Access().RulesOn("t")) != 3 {
 		t.Errorf("after the undelete: ACL revision %d, ACLs on the old name %v, want revision %d and 3 ACLs",
@@ -168,16 +176,19 @@ func TestPurgeRequiresMatchingDeletionTime(t *testing.T) {
 				o.Verdict, o.Value)
 		}
 	}
+
 	w.mustApplyCommand(undeleteCmd(1, ""))
 	o := w.applyCommand(purgeDeletedTopicCmd(1, 5))
 	if o.Verdict != raftcore.Duplicate || len(w.machine.State().Topics()) != 1 {
 		t.Fatalf("purge of an undeleted topic = %v, want Duplicate and the topic kept", o.Verdict)
 	}
+
 	w.mustApplyCommand(softDeleteCmd(1, 8))
 	w.applyCommand(purgeDeletedTopicCmd(1, 5))
 	if _, ok := w.machine.State().DeletedTopic(1); !ok {
 		t.Fatal("purge with a stale deletion time removed the soft-deleted topic, want it kept")
 	}
+
 	w.mustApplyCommand(purgeDeletedTopicCmd(1, 8))
 	w.reopenStateMachine()
 	if len(w.machine.State().Deleted()) != 0 || w.countReplicaRemovals() != 3 {
@@ -201,10 +212,12 @@ func TestDeleteIsPermanentIfUndeleteDisabled(t *testing.T) {
 	if o := w.applyCommand(undeleteCmd(1, "")); o.Verdict != raftcore.Invalid {
 		t.Fatalf("undelete at version 5: got %v, want Invalid", o.Verdict)
 	}
+
 	w = newLatestVersionFixture(t)
 	if err := mustBeRejected(t, w.applyCommand(setUndeletePeriodCmd(-1))); !errors.Is(err, ErrInvalid) {
 		t.Fatalf("setting the undelete period to -1 = %v, want ErrInvalid", err)
 	}
+
 	w.mustApplyCommand(setUndeletePeriodCmd(0))
 	w.reopenStateMachine()
 	w.mustApplyCommand(softDeleteCmd(1, 5))
@@ -223,12 +236,14 @@ func TestDeletedTopicLimitPurgesOldest(t *testing.T) {
 		// deletion time differs from purging by topic ID.
 		w.mustApplyCommand(softDeleteCmd(uint64(i+1), int64(100-i)))
 	}
+
 	left := w.machine.State().Deleted()
 	if len(left) != DeletedPartitionsMax/PartitionsMax ||
 		w.machine.State().deletedPartitionCount() != DeletedPartitionsMax || left[0].GetTopic().GetTopicId() != 1 {
 		t.Fatalf("Deleted() has %d topics starting at ID %d, want %d starting at ID 1, with %d partitions in total",
 			len(left), left[0].GetTopic().GetTopicId(), DeletedPartitionsMax/PartitionsMax, DeletedPartitionsMax)
 	}
+
 	if len(w.machine.State().Removals(1)) != 2*PartitionsMax {
 		t.Fatalf("Removals(node 1) has %d replicas, want %d from 2 purged topics",
 			len(w.machine.State().Removals(1)), 2*PartitionsMax)
@@ -243,10 +258,12 @@ func TestRemoveNodeBlockedByDeletedTopic(t *testing.T) {
 	w.mustApplyCommand(softDeleteCmd(1, 5))
 	w.mustApplyCommand(removeNodeCmd(uint64(nodes[0]), false)) // two of the three replicas remain
 	var use *NodeInUseError
+
 	err := mustBeRejected(t, w.applyCommand(removeNodeCmd(uint64(nodes[1]), false)))
 	if !errors.As(err, &use) || use.DeletedTopic != "t" {
 		t.Fatalf("RemoveNode that breaks a soft-deleted topic's quorum = %v, want a NodeInUseError for topic t", err)
 	}
+
 	w.mustApplyCommand(purgeDeletedTopicCmd(1, 5))
 	w.mustApplyCommand(removeNodeCmd(uint64(nodes[1]), false))
 }

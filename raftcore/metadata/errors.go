@@ -114,6 +114,7 @@ func (e *NodeInUseError) Error() string {
 	if e.IsMetadataVoter {
 		what += " and is a voter in the metadata Raft group"
 	}
+
 	if e.DeletedTopic != "" {
 		what += fmt.Sprintf(
 			"; the node is needed to undelete topic %s. To remove the node, first delete that "+

@@ -27,6 +27,7 @@ func TestInitialOffsetsSurviveTopicChanges(t *testing.T) {
 	// Custom starting offsets are rejected before cluster version 4.
 	checkCommandRejected(t, w, createTopicAtOffsetsCmd(1, "t", 2, 5, 0), ErrInvalid)
 	w.entryClusterVersion = raftcore.Version4
+
 	id := w.mustApplyCommand(createTopicAtOffsetsCmd(1, "t", 2, 5, 0)).(*metav1.Topic).GetTopicId()
 	want := func(after string, offsets ...raftcore.Offset) {
 		t.Helper()
@@ -40,6 +41,7 @@ func TestInitialOffsetsSurviveTopicChanges(t *testing.T) {
 			w.reopenStateMachine()
 		}
 	}
+
 	want("its creation", 5, 0)
 	w.mustApplyCommand(alterTopicCmd(&metav1.AlterTopic{TopicId: id, RetentionMs: proto.Int64(5)}))
 	want("another retention", 5, 0)
@@ -60,6 +62,7 @@ func TestInitialOffsetsRejectInvalidValues(t *testing.T) {
 	for _, offsets := range [][]int64{{1}, {1, 2, 3}, {-1, 0}, {0, FirstOffsetMax + 1}} {
 		checkCommandRejected(t, w, createTopicAtOffsetsCmd(1, "t", 2, offsets...), ErrInvalid)
 	}
+
 	w.mustApplyCommand(createTopicAtOffsetsCmd(1, "t", 2, FirstOffsetMax, 0))
 	topic, _ := w.machine.State().Topic(1)
 	for _, offsets := range [][]int64{{1, 2, 3}, {-1, 0}} {

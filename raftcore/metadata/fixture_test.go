@@ -48,6 +48,7 @@ func (w *fixture) openStateMachine() (*StateMachine, error) {
 	if err != nil {
 		w.t.Fatalf("View: %v", err)
 	}
+
 	m, err := Open(v, testKeyPrefix)
 	if err := v.Close(); err != nil {
 		w.t.Fatalf("Close: %v", err)

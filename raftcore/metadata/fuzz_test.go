@@ -128,17 +128,20 @@ func (x *fuzzRunner) applyEntry(commands [][]byte) {
 	if !slices.EqualFunc(outcomes, others, sameOutcome) {
 		x.t.Fatalf("Apply() on the restarted replica = %v, want %v as without restarts", others, outcomes)
 	}
+
 	a := dumpState(x.neverRestartedReplica.machine.State())
 	b := dumpState(x.restartingReplica.machine.State())
 	if a != b || !slices.Equal(x.neverRestartedReplica.machine.nodeLoads, x.restartingReplica.machine.nodeLoads) {
 		x.t.Fatalf("state and node loads of the restarted replica:\n%s%v\nwant, as without restarts:\n%s%v",
 			b, x.restartingReplica.machine.nodeLoads, a, x.neverRestartedReplica.machine.nodeLoads)
 	}
+
 	accepted := false
 	for _, o := range outcomes {
 		accepted = accepted || o.Verdict == raftcore.Accepted
 		checkOutcome(x.t, o)
 	}
+
 	if !accepted && x.neverRestartedReplica.machine.State() != before {
 		x.t.Fatalf("Apply() = %v and changed the state, want no change without an accepted command", outcomes)
 	}
@@ -162,6 +165,7 @@ func checkOutcome(t *testing.T, o raftcore.Outcome) {
 			wrapped++
 		}
 	}
+
 	switch {
 	case o.Verdict == raftcore.Refused && wrapped == 1:
 	case o.Verdict == raftcore.Invalid && o.Value == nil:
@@ -188,6 +192,7 @@ func FuzzApply(f *testing.F) {
 		ClientAddr:  "a:1",
 		PeerAddr:    "b:1",
 	}))
+
 	f.Add([]byte{
 		5, 0, 1, 1, 1, 5, 0, 2, 1, 1, 7, 0, 1, 2, 3, 10, 0, 0, 7, 3, 0, 10, 0, 0, 8, 131, 2, 10, 0, 2, 3, 0, 2, 1, 2,
 		3, 10, 0, 2, 5, 1,
@@ -218,10 +223,12 @@ func FuzzOpen(f *testing.F) {
 			if err != nil {
 				f.Fatal(err)
 			}
+
 			key := w.machine.storeKey(space, nil)
 			if id > 0 {
 				key = w.machine.storeKeyForIDs(space, id)
 			}
+
 			value, err := v.Get(key)
 			if err := errors.Join(err, v.Close()); err != nil {
 				f.Fatal(err)
@@ -230,6 +237,7 @@ func FuzzOpen(f *testing.F) {
 		}
 		return all
 	}
+
 	nodes := values(nodeKeySpace, 1, 2)
 	topics := values(topicKeySpace, 1, 2)
 	allocators := values(allocatorKeySpace, 0)[0]
@@ -263,6 +271,7 @@ func FuzzOpen(f *testing.F) {
 				b.Set(kv.key, kv.value)
 			}
 		}
+
 		w.commitBatch(&b)
 		decodetest.Bounded(t, len(allocators)+len(node1)+len(node2)+len(topic1)+len(topic2), decodetest.PerByte,
 			func() { checkOpenAndReopen(t, w) })
@@ -277,12 +286,14 @@ func checkOpenAndReopen(t *testing.T, w *fixture) {
 		}
 		return
 	}
+
 	w.machine = m
 	checkStateInvariants(t, m)
 	for _, o := range w.applyCommands(registerNodeCmd(&metav1.Node{NodeId: 3, StoreId: "s", StartNumber: 1}),
 		createTopicCmd(77, "three", 3, 1), createTopicCmd(78, "four", 1, 3), allocateProducerIDsCmd(3)) {
 		checkOutcome(t, o)
 	}
+
 	want := dumpState(w.machine.State()) + fmt.Sprint(w.machine.nodeLoads)
 	w.reopenStateMachine()
 	if got := dumpState(w.machine.State()) + fmt.Sprint(w.machine.nodeLoads); got != want {
@@ -299,6 +310,7 @@ func checkStateInvariants(t *testing.T, m *StateMachine) {
 			t.Errorf("Nodes() contains %v (validation error %v), want valid nodes in ascending ID order", n, err)
 		}
 	}
+
 	names := map[string]bool{}
 	requests := map[string]bool{}
 	last := raftcore.MetadataGroup
@@ -309,6 +321,7 @@ func checkStateInvariants(t *testing.T, m *StateMachine) {
 		if names[topic.GetName()] || requests[string(topic.GetRequestId())] {
 			t.Errorf("loaded topic %v repeats a name or request ID, want both unique", topic)
 		}
+
 		names[topic.GetName()] = true
 		requests[string(topic.GetRequestId())] = true
 		for _, p := range topic.GetPartitions() {
@@ -318,11 +331,13 @@ func checkStateInvariants(t *testing.T, m *StateMachine) {
 			} else {
 				last = g
 			}
+
 			if g, ok := s.Group(last); !ok || g.Topic != topic {
 				t.Errorf("Group(%d) = %+v, %v, want a group of topic %q", last, g, ok, topic.GetName())
 			}
 		}
 	}
+
 	if a := s.Allocators(); a.Group <= last || a.Topic == 0 || a.Producer < initialIDAllocators.Producer {
 		t.Errorf("Allocators() = %+v, want Group above %d, Topic above 0 and Producer at least %d",
 			a, last, initialIDAllocators.Producer)
@@ -340,6 +355,7 @@ func FuzzValidateTopic(f *testing.F) {
 	} {
 		f.Add(name, uint32(1), uint32(3))
 	}
+
 	f.Add("a", uint32(0), uint32(1))
 	f.Add("a", uint32(PartitionsMax+1), uint32(math.MaxUint32))
 	f.Fuzz(func(t *testing.T, name string, partitions, replicas uint32) {

@@ -48,6 +48,7 @@ func (m *stateLoader) loadRaftGroupRanges() error {
 	for _, t := range m.state.topics {
 		ranges = append(ranges, raftGroupRangesOf(t)...)
 	}
+
 	slices.SortFunc(ranges, func(a, b raftGroupRange) int { return cmp.Compare(a.firstGroup, b.firstGroup) })
 	for i, r := range ranges {
 		if i > 0 && r.firstGroup < ranges[i-1].end() {
@@ -58,6 +59,7 @@ func (m *stateLoader) loadRaftGroupRanges() error {
 			return corruptErrorf("topic %d uses Raft group ID %d, which was never allocated", r.topicID, r.end()-1)
 		}
 	}
+
 	m.state.raftGroupIDRanges = ranges
 	return nil
 }

@@ -64,6 +64,7 @@ func ValidateTopicName(name string) error {
 	if name == "." || name == ".." {
 		return invalidFieldErrorf("name", "%q is not allowed as a topic name", name)
 	}
+
 	for _, c := range []byte(name) {
 		letter := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
 		if !letter && c != '.' && c != '_' && c != '-' {
@@ -71,6 +72,7 @@ func ValidateTopicName(name string) error {
 				name)
 		}
 	}
+
 	return nil
 }
 
@@ -107,6 +109,7 @@ func ValidateBootIDs(n *metav1.Node, earlierBootIDs [][]byte) error {
 			"the random ID that the node generated at startup is %d bytes long, but must be %d bytes",
 			len(n.GetBootId()), lineage.IDBytes)
 	}
+
 	if !nodeBootHistory(n, earlierBootIDs).Valid() {
 		return invalidFieldErrorf("earlier_boot_ids",
 			"cannot register the node: its restart history is invalid (expected at most %d IDs of %d bytes each)",
@@ -121,6 +124,7 @@ func ValidateNodeFields(n *metav1.Node) error {
 	if n.GetStoreId() == "" {
 		return invalidFieldErrorf("store_id", "a node cannot register with an empty data directory ID")
 	}
+
 	for _, f := range []struct{ name, value string }{
 		{"store_id", n.GetStoreId()},
 		{"client_addr", n.GetClientAddr()},
@@ -133,5 +137,6 @@ func ValidateNodeFields(n *metav1.Node) error {
 				len(f.value), NodeFieldBytesMax)
 		}
 	}
+
 	return nil
 }

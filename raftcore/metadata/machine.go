@@ -79,6 +79,7 @@ func newMachine(prefix []byte) *StateMachine {
 			idByACL:                map[acl.Rule]uint64{},
 		},
 	}
+
 	b := &m.machineState
 	m.nodeCommandHandler.machineState = b
 	m.placementCommandHandler.machineState = b
@@ -110,6 +111,7 @@ func (m *StateMachine) Apply(_ raftcore.Position, e *raftcore.Entry, b *store.Ba
 	for i, payload := range e.Payloads {
 		outcomes[i] = m.applyCommand(payload, e.Version, b)
 	}
+
 	if a := m.state.idAllocators; a != before {
 		putProtoMessage(b, m.storeKey(allocatorKeySpace, nil), &metav1.Allocators{
 			TopicId:    a.Topic,
@@ -119,6 +121,7 @@ func (m *StateMachine) Apply(_ raftcore.Position, e *raftcore.Entry, b *store.Ba
 			TargetId:   a.Target,
 		})
 	}
+
 	return outcomes
 }
 
@@ -129,6 +132,7 @@ func (m *StateMachine) applyCommand(payload []byte, entryVersion raftcore.Versio
 		// must produce the same outcome.
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
 	}
+
 	switch c := c.GetCommand().(type) {
 	case *metav1.Command_RegisterNode:
 		return m.registerNode(c.RegisterNode, b)
@@ -178,6 +182,7 @@ func (m *StateMachine) applyCommandSinceVersion6(
 	if !entryVersion.Has(raftcore.FeatureUndeleteTopic) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
 	}
+
 	switch c := command.(type) {
 	case *metav1.Command_UndeleteTopic:
 		return m.undeleteTopic(c.UndeleteTopic, b)
@@ -200,6 +205,7 @@ func (m *StateMachine) applyCommandSinceVersion8(
 	if !entryVersion.Has(raftcore.FeatureAutoCreateBlocklist) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
 	}
+
 	switch c := command.(type) {
 	case *metav1.Command_BlockAutoCreate:
 		return m.blockAutoCreate(c.BlockAutoCreate, b)

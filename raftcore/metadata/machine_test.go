@@ -26,6 +26,7 @@ func TestCreateTopicIsIdempotent(t *testing.T) {
 		first.GetPartitions()[2].GetGroupId() != 4 {
 		t.Fatalf("first CreateTopic = %v, want topic 1 with 3 replicas and Raft groups 2 to 4", first)
 	}
+
 	w.reopenStateMachine()
 	again := w.applyCommand(createTopicCmd(1, "orders", 3, 3))
 	topic, ok := again.Value.(*metav1.Topic)
@@ -35,6 +36,7 @@ func TestCreateTopicIsIdempotent(t *testing.T) {
 	if err := mustBeRejected(t, w.applyCommand(createTopicCmd(2, "orders", 3, 3))); !errors.Is(err, ErrTopicExists) {
 		t.Fatalf("CreateTopic(same name, new request ID) = %v, want ErrTopicExists", err)
 	}
+
 	second := w.mustApplyCommand(createTopicCmd(3, "invoices", 1, 1)).(*metav1.Topic)
 	if second.GetTopicId() != 2 || second.GetPartitions()[0].GetGroupId() != 5 {
 		t.Fatalf("CreateTopic(invoices) = %v, want topic 2 with Raft group 5", second)
@@ -52,6 +54,7 @@ func TestRefusedCreateLeavesStateUnchanged(t *testing.T) {
 	if w.machine.State() != before {
 		t.Fatal("a rejected CreateTopic changed the state, want it unchanged")
 	}
+
 	// A refused request must not count as seen, so the same request ID can be used again.
 	w.mustApplyCommand(createTopicCmd(1, "orders", 1, 2))
 }
@@ -73,6 +76,7 @@ func TestInvalidErrorNamesField(t *testing.T) {
 		change(n)
 		return registerNodeCmd(n)
 	}
+
 	long := strings.Repeat("x", NodeFieldBytesMax+1)
 	for _, c := range []struct {
 		field   string
@@ -111,6 +115,7 @@ func TestInvalidErrorNamesField(t *testing.T) {
 			t.Errorf("Apply(invalid command) = %v, want an InvalidError for field %s", err, c.field)
 		}
 	}
+
 	if err := ValidateTopic(strings.Repeat("a", TopicNameBytesMax), PartitionsMax, ReplicasMax); err != nil {
 		t.Error(err)
 	}
@@ -132,10 +137,12 @@ func TestRegisterRejectsClonedDataDirectory(t *testing.T) {
 		}
 		return encodeCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: c}})
 	}
+
 	w.mustApplyCommand(start(3, 0)) // registration by an old build, which sends no boot ID
 	w.mustApplyCommand(start(4, 4, 3))
 	w.mustApplyCommand(start(4, 4, 3)) // repeated registration
 	w.mustApplyCommand(start(6, 6, 5, 4, 3))
+
 	for what, c := range map[string][]byte{
 		"the same number":     start(6, 9, 8, 4),
 		"a later one":         start(8, 9, 9, 9, 5, 4),
@@ -146,6 +153,7 @@ func TestRegisterRejectsClonedDataDirectory(t *testing.T) {
 			t.Errorf("%s: RegisterNode from a cloned data directory = %v, want ErrDataDirCopied", what, err)
 		}
 	}
+
 	var invalid *InvalidError
 	short := &metav1.RegisterNode{
 		Node:           &metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 7, BootId: id(7)},
@@ -157,6 +165,7 @@ func TestRegisterRejectsClonedDataDirectory(t *testing.T) {
 	if !errors.As(err, &invalid) || invalid.Field != "earlier_boot_ids" {
 		t.Errorf("RegisterNode(1-byte earlier boot ID) = %v, want an InvalidError for earlier_boot_ids", err)
 	}
+
 	w.mustApplyCommand(start(7, 7, 6))
 	w.reopenStateMachine()
 	if n, _ := w.machine.State().Node(2); n.GetStartNumber() != 7 || !bytes.Equal(n.GetBootId(), id(7)) {
@@ -174,10 +183,12 @@ func TestRegisterRejectsWipedOrStaleDisk(t *testing.T) {
 	}))); !errors.Is(err, ErrDataDirChanged) {
 		t.Fatalf("RegisterNode(different store ID) = %v, want ErrDataDirChanged", err)
 	}
+
 	err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 2})))
 	if !errors.Is(err, ErrDataDirOutdated) {
 		t.Fatalf("RegisterNode(lower start number) = %v, want ErrDataDirOutdated", err)
 	}
+
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 4, PeerAddr: "new:1"}))
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 1, StoreId: "c", StartNumber: 1}))
 	w.reopenStateMachine()
@@ -186,6 +197,7 @@ func TestRegisterRejectsWipedOrStaleDisk(t *testing.T) {
 		nodes[1].GetStartNumber() != 4 {
 		t.Fatalf("Nodes() = %v, want node 1, then a node with peer address new:1 and start number 4", nodes)
 	}
+
 	before := w.machine.State()
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 1, StoreId: "c", StartNumber: 1}))
 	if w.machine.State() != before {
@@ -211,11 +223,13 @@ func TestProducerIDsAreNeverReused(t *testing.T) {
 	if got := *w.mustApplyCommand(allocateProducerIDsCmd(10)).(*ProducerIDRange); got != (ProducerIDRange{1, 10}) {
 		t.Fatalf("first producer ID allocation = %+v, want 10 IDs from 1", got)
 	}
+
 	w.reopenStateMachine()
 	got := *w.mustApplyCommand(allocateProducerIDsCmd(ProducerIDsPerCommandMax)).(*ProducerIDRange)
 	if got != (ProducerIDRange{11, ProducerIDsPerCommandMax}) {
 		t.Fatalf("producer ID allocation after a restart = %+v, want %d IDs from 11", got, ProducerIDsPerCommandMax)
 	}
+
 	w.machine.state = withIDAllocators(w.machine.state, Allocators{1, 2, math.MaxInt64 - 1, 1, 0})
 	if err := mustBeRejected(t, w.applyCommand(allocateProducerIDsCmd(2))); !errors.Is(err, ErrClusterLimitReached) {
 		t.Fatalf("producer ID allocation that overflows int64 = %v, want ErrClusterLimitReached", err)
@@ -332,6 +346,7 @@ func corruptTopicCases() corruptionCases {
 		change(changed)
 		return func(b *store.Batch) { putProtoMessage(b, w.machine.storeKeyForIDs(topicKeySpace, 2), changed) }
 	}
+
 	return corruptionCases{
 		"a topic id used twice": func(w *fixture) func(*store.Batch) {
 			return topic(w, func(t *metav1.Topic) { t.TopicId = 1 })
@@ -418,6 +433,7 @@ func drawRandomUpdateCmd(t *rapid.T) []byte {
 	group := rapid.Uint64Range(1, 9)
 	nodes := rapid.SliceOfN(node, 0, 4)
 	some := rapid.Byte()
+
 	switch rapid.IntRange(0, 23).Draw(t, "change") {
 	case 20:
 		return setRebalancingCmd(rapid.Bool().Draw(t, "enabled"))
@@ -500,11 +516,13 @@ func TestApplyIsDeterministicAcrossRestarts(t *testing.T) {
 		steady.entryClusterVersion = rapid.SampledFrom([]raftcore.Version{0, raftcore.LatestSupportedVersion}).
 			Draw(t, "by")
 		restarting.entryClusterVersion = steady.entryClusterVersion
+
 		for range rapid.IntRange(1, 20).Draw(t, "entries") {
 			commands := drawCommands(t)
 			if rapid.Bool().Draw(t, "restart") {
 				restarting.reopenStateMachine()
 			}
+
 			a := steady.applyCommands(commands...)
 			b := restarting.applyCommands(commands...)
 			if !slices.EqualFunc(a, b, sameOutcome) {
@@ -526,6 +544,7 @@ func sameOutcome(a, b raftcore.Outcome) bool {
 		y, ok := b.Value.(error)
 		return ok && a.Verdict == b.Verdict && x.Error() == y.Error()
 	}
+
 	x, isMessage := a.Value.(proto.Message)
 	y, alsoMessage := b.Value.(proto.Message)
 	if isMessage && alsoMessage {

@@ -130,6 +130,7 @@ func RaftGroupOfPartition(p *metav1.Partition) Group {
 		g.Moving = true
 		g.Open = targetMembershipOf(p)
 	}
+
 	g.Leaving = membersOf(p.GetLeaving())
 	return g
 }
@@ -166,10 +167,12 @@ func (s *State) metadataGroupTargetMembership() (Target, bool) {
 	if s.metadataVoters == nil {
 		return Target{}, false
 	}
+
 	t := Target{ID: s.metadataVoters.GetTargetId()}
 	for _, n := range s.metadataVoters.GetNodeIds() {
 		t.Voters = append(t.Voters, Member{raftcore.ReplicaID(n), raftcore.NodeID(n)})
 	}
+
 	for _, n := range s.nodes {
 		if id := n.GetNodeId(); !slices.Contains(s.metadataVoters.GetNodeIds(), id) {
 			t.Learners = append(t.Learners, Member{raftcore.ReplicaID(id), raftcore.NodeID(id)})
@@ -214,6 +217,7 @@ func (s *State) Removed(n raftcore.NodeID) (storeID string, ok bool) {
 	if i > 0 || len(s.removedNodes) == 0 || !s.removedNodes[0].GetLower() {
 		return "", false
 	}
+
 	_, member := s.Node(n)
 	// The list of removed nodes has overflowed and dropped its lowest IDs, so a record for node n
 	// may have been dropped. Treat n as removed unless it is known to be in use: as a current node,
@@ -230,10 +234,12 @@ func (s *State) Vouches(g raftcore.GroupID, r raftcore.ReplicaID, n raftcore.Nod
 	if g == raftcore.MetadataGroup {
 		return uint64(r) == uint64(n)
 	}
+
 	p := s.partition(g)
 	if p == nil {
 		return false
 	}
+
 	group := RaftGroupOfPartition(p)
 	node, ok := group.Node(r)
 	return ok && node == n

@@ -38,6 +38,7 @@ func TestMoveAddsAndRemovesReplicas(t *testing.T) {
 	if want := []Member{{4, 4}, {2, 2}, {3, 3}}; got.ID != 1 || !slices.Equal(got.Voters, want) {
 		t.Fatalf("move to nodes [4 2 3] = %+v, want target 1 with voters %v", got, want)
 	}
+
 	w.reopenStateMachine()
 	s := w.machine.State()
 	if open, ok := s.Target(2); !ok || open.ID != 1 || !slices.Equal(open.Nodes(), []raftcore.NodeID{4, 2, 3}) {
@@ -50,6 +51,7 @@ func TestMoveAddsAndRemovesReplicas(t *testing.T) {
 	if s.Removals(1) != nil {
 		t.Fatalf("Removals(node 1) during the move = %v, want none", s.Removals(1))
 	}
+
 	w.mustApplyCommand(replicaMoveCompletedCmd(2, 1))
 	w.reopenStateMachine()
 	s = w.machine.State()
@@ -57,6 +59,7 @@ func TestMoveAddsAndRemovesReplicas(t *testing.T) {
 		t.Fatalf("after the move: in progress %v, removals %v on node 1 and %v on node 2, want false, [{2 1}] and none",
 			open, s.Removals(1), s.Removals(2))
 	}
+
 	g := w.partitionRaftGroup()
 	if !slices.Equal(nodesOf(g.Current), []raftcore.NodeID{4, 2, 3}) ||
 		!slices.Equal(nodesOf(g.Replicas), []raftcore.NodeID{1, 2, 3}) {
@@ -66,16 +69,19 @@ func TestMoveAddsAndRemovesReplicas(t *testing.T) {
 		t.Fatalf("Vouches() for replica/node 4/4, 1/1 and 4/1 after the move = %v, %v, %v, want true, false, false",
 			s.Vouches(2, 4, 4), s.Vouches(2, 1, 1), s.Vouches(2, 4, 1))
 	}
+
 	// A move back to node 1 is refused until that node confirms that it has deleted its old
 	// replica. It then gets a replica with a new ID.
 	err := mustBeRejected(t, w.applyCommand(moveReplicasCmd(2, 1, 2, 3)))
 	if !errors.Is(err, ErrReplicaRemovalPending) {
 		t.Fatalf("move back to node 1 before its old replica is deleted = %v, want ErrReplicaRemovalPending", err)
 	}
+
 	w.mustApplyCommand(replicaDeletedCmd(1, 2, 1))
 	if o := w.applyCommand(replicaDeletedCmd(1, 2, 1)); o.Verdict != raftcore.Duplicate {
 		t.Fatalf("repeated confirmation of a replica deletion = %v, want Duplicate", o.Verdict)
 	}
+
 	w.reopenStateMachine()
 	if got := w.mustApplyCommand(moveReplicasCmd(2, 1, 2, 3)).(*Target); got.ID != 2 ||
 		got.Voters[0] != (Member{5, 1}) {
@@ -94,6 +100,7 @@ func TestConcurrentMoveRequiresSupersedeFlag(t *testing.T) {
 	if o := w.applyCommand(moveReplicasCmd(2, 4, 3, 2)); o.Verdict != raftcore.Duplicate || o.Value.(*Target).ID != 1 {
 		t.Fatalf("repeated move to the same nodes = %v, %v, want Duplicate with target 1", o.Verdict, o.Value)
 	}
+
 	// Cancel the move by moving back to the original nodes. The metadata must keep the replica on
 	// node 4 (in Leaving), because it may already have joined as a Raft learner.
 	if got := w.mustApplyCommand(startReplicaMoveCmd(2, true, 1, 2, 3)).(*Target); got.ID != 2 {
@@ -106,11 +113,13 @@ func TestConcurrentMoveRequiresSupersedeFlag(t *testing.T) {
 	if o := w.applyCommand(replicaMoveCompletedCmd(2, 1)); o.Verdict != raftcore.Duplicate {
 		t.Fatalf("completing a superseded move = %v, want Duplicate", o.Verdict)
 	}
+
 	w.reopenStateMachine()
 	w.mustApplyCommand(replicaMoveCompletedCmd(2, 2))
 	if o := w.applyCommand(replicaMoveCompletedCmd(2, 2)); o.Verdict != raftcore.Duplicate {
 		t.Fatalf("completing a move twice = %v, want Duplicate", o.Verdict)
 	}
+
 	got := w.machine.State().Removals(4)
 	if !slices.Equal(got, []Removal{{2, 4}}) || w.machine.State().Removals(1) != nil {
 		t.Fatalf("removals after the canceled move = %v on node 4 and %v on node 1, want [{2 4}] and none",
@@ -127,6 +136,7 @@ func TestOperatorMoveReordersVoters(t *testing.T) {
 		!slices.Equal(got.Voters, []Member{{3, 3}, {1, 1}, {2, 2}}) {
 		t.Fatalf("operator move to nodes [3 1 2] = %+v, want target 1 with the existing replicas in that order", got)
 	}
+
 	// Reordering the voters moves no replica, so it is accepted while another move is in progress.
 	w.mustApplyCommand(operatorMoveCmd(2, 2, 3, 1))
 	if o := w.applyCommand(operatorMoveCmd(2, 2, 3, 1)); o.Verdict != raftcore.Duplicate {
@@ -135,12 +145,14 @@ func TestOperatorMoveReordersVoters(t *testing.T) {
 	if o := w.applyCommand(moveReplicasCmd(2, 3, 1, 2)); o.Verdict != raftcore.Duplicate {
 		t.Fatalf("controller move that only reorders voters = %v, want Duplicate", o.Verdict)
 	}
+
 	w.mustApplyCommand(replicaMoveCompletedCmd(2, 2))
 	w.reopenStateMachine()
 	g := w.partitionRaftGroup()
 	if g.Moving || !slices.Equal(nodesOf(g.Current), []raftcore.NodeID{2, 3, 1}) || len(g.Leaving) > 0 {
 		t.Fatalf("Group(2) after reordering = %+v, want nodes [2 3 1], no move in progress and no leaving replicas", g)
 	}
+
 	for n := range raftcore.NodeID(5) {
 		if got := w.machine.State().Removals(n + 1); got != nil {
 			t.Errorf("Removals(node %d) after reordering = %v, want none", n+1, got)
@@ -166,6 +178,7 @@ func TestMoveRejectsIneligibleNodes(t *testing.T) {
 	w.mustApplyCommand(removeNodeCmd(5, false))
 	w.mustApplyCommand(drainNodeCmd(4, true))
 	w.mustApplyCommand(drainNodeCmd(1, true))
+
 	for _, c := range []struct {
 		what   string
 		voters []uint64
@@ -183,9 +196,11 @@ func TestMoveRejectsIneligibleNodes(t *testing.T) {
 			t.Errorf("%s: move to nodes %v = %v, want %v", c.what, c.voters, err, c.want)
 		}
 	}
+
 	if err := mustBeRejected(t, w.applyCommand(moveReplicasCmd(99, 1))); !errors.Is(err, ErrUnknownRaftGroup) {
 		t.Errorf("move of Raft group 99 = %v, want ErrUnknownRaftGroup", err)
 	}
+
 	for _, id := range []uint64{0, 1} {
 		if err := mustBeRejected(t, w.applyCommand(replicaMoveCompletedCmd(2, id))); !errors.Is(err, ErrInvalid) {
 			t.Errorf("completing nonexistent move %d = %v, want ErrInvalid", id, err)
@@ -199,6 +214,7 @@ func TestJoinNeverReusesNodeIDs(t *testing.T) {
 	if err := mustBeRejected(t, w.applyCommand(joinNodeCmd("x"))); !errors.Is(err, ErrMetadataVotersUnknown) {
 		t.Fatalf("join before the metadata voters are recorded = %v, want ErrMetadataVotersUnknown", err)
 	}
+
 	// Record nodes 1 to 3 as the voters of the metadata Raft group. Node 3 has not registered yet,
 	// but its ID must not be given to a joining node.
 	w.mustApplyCommand(moveReplicasCmd(1, 1, 2, 3))
@@ -208,12 +224,14 @@ func TestJoinNeverReusesNodeIDs(t *testing.T) {
 		t.Fatalf("join = %v and its retry = %v, %v, want node 4, then Duplicate with node 4",
 			node, again.Verdict, again.Value)
 	}
+
 	w.reopenStateMachine()
 	meta, ok := w.machine.State().Target(1)
 	if !ok || !slices.Equal(meta.Nodes(), []raftcore.NodeID{1, 2, 3}) ||
 		!slices.Equal(meta.Learners, []Member{{4, 4}}) {
 		t.Fatalf("metadata group target after the join = %+v, want voters [1 2 3] and learner 4", meta)
 	}
+
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 3, StoreId: "late", StartNumber: 1}))
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 4, StoreId: "x", StartNumber: 1}))
 	if err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{
@@ -223,6 +241,7 @@ func TestJoinNeverReusesNodeIDs(t *testing.T) {
 	}))); !errors.Is(err, ErrUnknownNode) {
 		t.Fatalf("RegisterNode(node 7, which never joined) = %v, want ErrUnknownNode", err)
 	}
+
 	w.mustApplyCommand(removeNodeCmd(4, false))
 	w.reopenStateMachine()
 	for what, c := range map[string][]byte{
@@ -234,6 +253,7 @@ func TestJoinNeverReusesNodeIDs(t *testing.T) {
 			t.Errorf("removed node %s: Apply() = %v, want ErrNodeRemoved", what, err)
 		}
 	}
+
 	if o := w.applyCommand(removeNodeCmd(4, false)); o.Verdict != raftcore.Duplicate {
 		t.Fatalf("repeated RemoveNode = %v, want Duplicate", o.Verdict)
 	}
@@ -265,9 +285,11 @@ func TestMetadataGroupFollowsNodeChanges(t *testing.T) {
 		}
 		last = got.ID
 	}
+
 	if o := w.applyCommand(moveReplicasCmd(1, 4, 3)); o.Verdict != raftcore.Duplicate {
 		t.Fatalf("moving the metadata group to its current voters = %v, want Duplicate", o.Verdict)
 	}
+
 	w.mustApplyCommand(drainNodeCmd(1, true))
 	for _, c := range []struct {
 		voters []uint64
@@ -282,6 +304,7 @@ func TestMetadataGroupFollowsNodeChanges(t *testing.T) {
 			t.Errorf("moving the metadata group to nodes %v = %v, want %v", c.voters, err, c.want)
 		}
 	}
+
 	w.mustApplyCommand(removeNodeCmd(3, true))
 	if err := mustBeRejected(t, w.applyCommand(removeNodeCmd(4, true))); !errors.Is(err, ErrNodeInUse) {
 		t.Fatalf("RemoveNode(last metadata voter, force) = %v, want ErrNodeInUse", err)
@@ -293,6 +316,7 @@ func TestRemoveNodeInUseRequiresForce(t *testing.T) {
 	if err := mustBeRejected(t, w.applyCommand(removeNodeCmd(4, false))); !errors.Is(err, ErrMetadataVotersUnknown) {
 		t.Fatalf("RemoveNode before the metadata voters are recorded = %v, want ErrMetadataVotersUnknown", err)
 	}
+
 	w.mustApplyCommand(moveReplicasCmd(1, 2, 4, 5))
 	var use *NodeInUseError
 	if err := mustBeRejected(t, w.applyCommand(removeNodeCmd(1, false))); !errors.As(err, &use) ||
@@ -306,9 +330,11 @@ func TestRemoveNodeInUseRequiresForce(t *testing.T) {
 	if err := mustBeRejected(t, w.applyCommand(removeNodeCmd(77, true))); !errors.Is(err, ErrUnknownNode) {
 		t.Fatalf("RemoveNode(77) = %v, want ErrUnknownNode", err)
 	}
+
 	w.mustApplyCommand(moveReplicasCmd(2, 2, 3, 4))
 	w.mustApplyCommand(removeNodeCmd(1, true))
 	w.reopenStateMachine()
+
 	// Completing the move must not ask node 1 to delete its replica. Node 1 has left the cluster,
 	// so it could never confirm the deletion.
 	w.mustApplyCommand(replicaMoveCompletedCmd(2, 1))
@@ -327,6 +353,7 @@ func TestDrainingNodeGetsNoNewPartitions(t *testing.T) {
 	if o := w.applyCommand(drainNodeCmd(1, true)); o.Verdict != raftcore.Duplicate {
 		t.Fatalf("repeated drain = %v, want Duplicate", o.Verdict)
 	}
+
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 2}))
 	w.reopenStateMachine()
 	got := formatPlacement(w.mustApplyCommand(createTopicCmd(1, "a", 1, 3)).(*metav1.Topic))
@@ -336,6 +363,7 @@ func TestDrainingNodeGetsNoNewPartitions(t *testing.T) {
 	if err := mustBeRejected(t, w.applyCommand(createTopicCmd(2, "b", 1, 4))); !errors.Is(err, ErrNotEnoughNodes) {
 		t.Fatalf("CreateTopic(4 replicas) while 1 of 4 nodes drains = %v, want ErrNotEnoughNodes", err)
 	}
+
 	w.mustApplyCommand(drainNodeCmd(1, false))
 	w.mustApplyCommand(createTopicCmd(2, "b", 1, 4))
 }
@@ -347,6 +375,7 @@ func TestDeleteTopicFreesNameAndReplicas(t *testing.T) {
 	w.mustApplyCommand(moveReplicasCmd(2, 2, 3, 5))
 	w.mustApplyCommand(deleteTopicCmd(1))
 	w.reopenStateMachine()
+
 	s := w.machine.State()
 	for n, want := range map[raftcore.NodeID]raftcore.ReplicaID{1: 1, 2: 2, 3: 3, 4: 4, 5: 5} {
 		if got := s.Removals(n); !slices.Equal(got, []Removal{{2, want}}) {
@@ -356,24 +385,29 @@ func TestDeleteTopicFreesNameAndReplicas(t *testing.T) {
 			t.Errorf("replicas to create on node %d after DeleteTopic = %v, want none", n, got)
 		}
 	}
+
 	if _, ok := s.TopicByName("t"); ok || len(s.Topics()) != 0 {
 		t.Fatalf("after DeleteTopic: TopicByName(t) = %v with %d topics, want false and 0", ok, len(s.Topics()))
 	}
 	if o := w.applyCommand(deleteTopicCmd(1)); o.Verdict != raftcore.Duplicate {
 		t.Fatalf("repeated DeleteTopic = %v, want Duplicate", o.Verdict)
 	}
+
 	for _, unknown := range []uint64{0, 2} {
 		if err := mustBeRejected(t, w.applyCommand(deleteTopicCmd(unknown))); !errors.Is(err, ErrUnknownTopic) {
 			t.Fatalf("DeleteTopic(%d) = %v, want ErrUnknownTopic", unknown, err)
 		}
 	}
+
 	if err := mustBeRejected(t, w.applyCommand(moveReplicasCmd(2, 1))); !errors.Is(err, ErrUnknownRaftGroup) {
 		t.Fatalf("move of a deleted topic's partition = %v, want ErrUnknownRaftGroup", err)
 	}
+
 	again := w.mustApplyCommand(createTopicCmd(1, "t", 1, 3)).(*metav1.Topic)
 	if again.GetTopicId() != 2 || again.GetPartitions()[0].GetGroupId() != 3 {
 		t.Fatalf("recreated topic = %v, want topic 2 with Raft group 3", again)
 	}
+
 	w.mustApplyCommand(replicaDeletedCmd(5, 2, 5))
 	w.reopenStateMachine()
 	if w.machine.State().Removals(5) != nil {
@@ -392,14 +426,17 @@ func TestAlterTopicPersistsConfig(t *testing.T) {
 			Config:     &metav1.TopicConfig{RetentionMs: ms, RetentionBytes: 7},
 		}}})
 	}
+
 	alter := func(id uint64, ms int64) []byte {
 		return encodeCommand(&metav1.Command{
 			Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: id, RetentionMs: &ms}},
 		})
 	}
+
 	if err := mustBeRejected(t, w.applyCommand(create(-1))); !errors.Is(err, ErrInvalid) {
 		t.Fatalf("CreateTopic(retention -1 ms) = %v, want ErrInvalid", err)
 	}
+
 	w.mustApplyCommand(create(5))
 	w.mustApplyCommand(alter(1, 9))
 	w.reopenStateMachine()

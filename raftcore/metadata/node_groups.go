@@ -95,6 +95,7 @@ func (s *State) useOfNodeAt(n raftcore.NodeID, v raftcore.Version) (use NodeUse)
 			}
 		}
 	}
+
 	return use
 }
 
@@ -115,6 +116,7 @@ func (u NodeUse) RemovalError(n raftcore.NodeID) error {
 	if u == (NodeUse{}) {
 		return nil
 	}
+
 	return &NodeInUseError{
 		Node:             n,
 		ReplicaCount:     u.Partitions,
@@ -137,5 +139,6 @@ func (m *nodeCommandHandler) validateRemoveNode(c *metav1.RemoveNode, entryVersi
 	case c.GetForce():
 		return nil
 	}
+
 	return m.state.useOfNodeAt(id, entryVersion).RemovalError(id)
 }

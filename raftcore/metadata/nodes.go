@@ -28,6 +28,7 @@ func (m *nodeCommandHandler) registerNode(c *metav1.RegisterNode, b *store.Batch
 	if err := ValidateBootIDs(n, c.GetEarlierBootIds()); err != nil {
 		return refusedOutcome(err)
 	}
+
 	known, ok := m.state.Node(raftcore.NodeID(n.GetNodeId()))
 	if err := m.validateRegistration(known, n, c.GetEarlierBootIds()); err != nil {
 		return refusedOutcome(err)
@@ -35,10 +36,12 @@ func (m *nodeCommandHandler) registerNode(c *metav1.RegisterNode, b *store.Batch
 	if err := m.checkNodeVersion(n); err != nil {
 		return refusedOutcome(err)
 	}
+
 	n.State = known.GetState()
 	if ok && proto.Equal(known, n) {
 		return raftcore.Outcome{Value: known}
 	}
+
 	m.putNode(n, b)
 	return raftcore.Outcome{Value: n}
 }
@@ -119,26 +122,31 @@ func (m *nodeCommandHandler) joinNode(n *metav1.Node, b *store.Batch) raftcore.O
 	if err := ValidateNodeFields(n); err != nil {
 		return refusedOutcome(err)
 	}
+
 	for _, known := range m.state.nodes {
 		if known.GetStoreId() == n.GetStoreId() {
 			return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: known}
 		}
 	}
+
 	for _, gone := range m.state.removedNodes {
 		if gone.GetStoreId() == n.GetStoreId() {
 			return refusedOutcome(fmt.Errorf("%w: the data directory belongs to removed node %d and cannot join again",
 				ErrNodeRemoved, gone.GetNodeId()))
 		}
 	}
+
 	switch {
 	case m.state.metadataVoters == nil:
 		return refusedOutcome(ErrMetadataVotersUnknown)
 	case len(m.state.nodes) == NodesMax:
 		return refusedOutcome(&LimitError{"nodes", NodesMax})
 	}
+
 	if err := m.checkNodeVersion(n); err != nil {
 		return refusedOutcome(err)
 	}
+
 	n.NodeId = uint64(m.state.idAllocators.Node)
 	n.StartNumber = 0
 	n.State = metav1.NodeState_NODE_STATE_UNSPECIFIED
@@ -157,6 +165,7 @@ func (m *nodeCommandHandler) setNodeState(c *metav1.SetNodeState, b *store.Batch
 	if known.GetState() == c.GetState() {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: known}
 	}
+
 	n := proto.CloneOf(known)
 	n.State = c.GetState()
 	m.putNode(n, b)
@@ -182,6 +191,7 @@ func (m *nodeCommandHandler) removeNode(
 	if _, removed := m.state.Removed(raftcore.NodeID(id)); removed {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
+
 	_, err := m.lookupCurrentNode(id)
 	if err == nil {
 		err = m.validateRemoveNode(c, entryVersion)
@@ -189,6 +199,7 @@ func (m *nodeCommandHandler) removeNode(
 	if err != nil {
 		return refusedOutcome(err)
 	}
+
 	m.markNodeRemoved(id, b)
 	return raftcore.Outcome{}
 }
@@ -200,6 +211,7 @@ func (m *nodeCommandHandler) markNodeRemoved(id uint64, b *store.Batch) {
 	for _, r := range m.state.Removals(raftcore.NodeID(id)) {
 		b.Delete(m.storeKeyForIDs(replicaRemovalKeySpace, id, uint64(r.Group), uint64(r.Replica)))
 	}
+
 	gone := &metav1.RemovedNode{NodeId: id, StoreId: known.GetStoreId()}
 	m.state = withoutNode(m.state, gone)
 	m.nodeLoads.removeNode(id)

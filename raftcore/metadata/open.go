@@ -19,6 +19,7 @@ func Open(v store.View, prefix []byte) (*StateMachine, error) {
 	if err := errors.Join(m.loadClusterVersion(v), m.loadIDAllocators(v), m.loadAutoCreateBlocks(v)); err != nil {
 		return nil, err
 	}
+
 	for _, part := range []struct {
 		space byte
 		add   func(ids []uint64, value []byte) error
@@ -43,10 +44,12 @@ func Open(v store.View, prefix []byte) (*StateMachine, error) {
 				return nil, err
 			}
 		}
+
 		if err := m.loadKeySpace(v, part.space, part.add); err != nil {
 			return nil, err
 		}
 	}
+
 	m.buildACLSet()
 	m.state.topicsByName = slices.SortedFunc(slices.Values(m.state.topics), func(a, b *metav1.Topic) int {
 		return compareTopicName(a, b.GetName())
@@ -74,10 +77,12 @@ func (m *stateLoader) loadIDAllocators(v store.View) error {
 		return fmt.Errorf("metadata: read the stored counters for new topic, Raft group, producer and node IDs: %w",
 			err)
 	}
+
 	var a metav1.Allocators
 	if err := decodeStoredMessage(value, &a); err != nil {
 		return fmt.Errorf("decode the stored counters for new topic, Raft group, producer and node IDs: %w", err)
 	}
+
 	next := Allocators{
 		a.GetTopicId(), raftcore.GroupID(a.GetGroupId()), a.GetProducerId(), raftcore.NodeID(a.GetNodeId()),
 		a.GetTargetId(),
@@ -88,6 +93,7 @@ func (m *stateLoader) loadIDAllocators(v store.View) error {
 		return corruptErrorf(
 			"the counters that allocate new IDs (topic, Raft group, producer, node) are out of range: %+v", next)
 	}
+
 	m.state.idAllocators = next
 	return nil
 }
@@ -102,6 +108,7 @@ func (m *stateLoader) loadKeySpace(v store.View, space byte, add func(ids []uint
 		for ; len(rest) >= 8; rest = rest[8:] {
 			ids = append(ids, binary.BigEndian.Uint64(rest))
 		}
+
 		bad = add(ids, value)
 		if len(rest) > 0 {
 			bad = corruptErrorf("a stored metadata key has an unexpected length of %d bytes", len(key))
@@ -135,6 +142,7 @@ func (m *stateLoader) loadNode(ids []uint64, value []byte) error {
 	if err := ValidateNodeFields(n); err != nil || n.GetNodeId() == 0 || !slices.Equal(ids, []uint64{n.GetNodeId()}) {
 		return corruptRecordError("node", n.GetNodeId(), ids, err)
 	} // A StartNumber of 0 is valid: it means that the node has joined but has not registered yet.
+
 	m.state.nodes = append(m.state.nodes, n)
 	m.nodeLoads.upsertNode(n)
 	m.nodeHandler.reserveNodeID(n.GetNodeId())
@@ -153,6 +161,7 @@ func (m *stateLoader) loadRemovedNode(ids []uint64, value []byte) error {
 	if _, member := m.state.Node(raftcore.NodeID(n.GetNodeId())); member {
 		return corruptErrorf("node %d is recorded both as a cluster member and as a removed node", n.GetNodeId())
 	}
+
 	m.state.removedNodes = append(m.state.removedNodes, n)
 	m.nodeHandler.reserveNodeID(n.GetNodeId())
 	return nil
@@ -170,6 +179,7 @@ func (m *stateLoader) loadMetadataVoters(ids []uint64, value []byte) error {
 	if len(m.state.metadataVoters.GetNodeIds()) == 0 {
 		return corruptErrorf("the metadata Raft group has no voters")
 	}
+
 	for _, n := range m.state.metadataVoters.GetNodeIds() {
 		m.nodeHandler.reserveNodeID(n)
 	}
@@ -187,16 +197,19 @@ func (m *stateLoader) loadPartition(ids []uint64, value []byte) error {
 		return corruptErrorf("the replica assignment of Raft group %d is stored under the wrong database key, %d",
 			p.GetGroupId(), ids)
 	}
+
 	created := m.state.partition(raftcore.GroupID(p.GetGroupId()))
 	if created == nil || p.GetTargetId() == 0 {
 		return corruptErrorf("a replica assignment is stored for Raft group %d, which does not exist", p.GetGroupId())
 	}
+
 	for _, r := range replicasNotPendingRemoval(p) {
 		if r.GetReplicaId() == 0 || r.GetReplicaId() >= p.GetNextReplicaId() {
 			return corruptErrorf("Raft group %d lists replica ID %d, which was never allocated",
 				p.GetGroupId(), r.GetReplicaId())
 		}
 	}
+
 	t, n, _ := m.state.Partition(raftcore.GroupID(p.GetGroupId()))
 	t.Partitions[n] = p // safe to modify: the topic is not shared yet
 	m.state.movedRaftGroups = append(m.state.movedRaftGroups, raftcore.GroupID(p.GetGroupId()))
@@ -208,11 +221,13 @@ func (m *stateLoader) loadReplicaRemoval(ids []uint64, value []byte) error {
 	if err := decodeStoredMessage(value, &r); err != nil {
 		return err
 	}
+
 	if !slices.Equal(ids, []uint64{r.GetNodeId(), r.GetGroupId(), r.GetReplicaId()}) {
 		return corruptErrorf(
 			"the request to delete replica %d (Raft group %d, node %d) is stored under the wrong database key, %d",
 			r.GetReplicaId(), r.GetGroupId(), r.GetNodeId(), ids)
 	}
+
 	node := raftcore.NodeID(r.GetNodeId())
 	if _, ok := m.state.Node(node); !ok {
 		return corruptErrorf("node %d has a pending replica removal but is not a cluster member", node)
@@ -220,6 +235,7 @@ func (m *stateLoader) loadReplicaRemoval(ids []uint64, value []byte) error {
 	if m.state.pendingReplicaRemovals == nil {
 		m.state.pendingReplicaRemovals = map[raftcore.NodeID][]Removal{}
 	}
+
 	m.state.pendingReplicaRemovals[node] = append(m.state.pendingReplicaRemovals[node], Removal{
 		raftcore.GroupID(r.GetGroupId()),
 		raftcore.ReplicaID(r.GetReplicaId()),
@@ -254,19 +270,23 @@ func (m *stateLoader) loadTopic(ids []uint64, value []byte) error {
 		!slices.Equal(ids, []uint64{t.GetTopicId()}) {
 		return corruptRecordError("topic", t.GetTopicId(), ids, err)
 	}
+
 	_, twice := m.topicIDByCreateRequest[string(t.GetRequestId())]
 	if twice || len(t.GetRequestId()) != RequestIDBytes {
 		return corruptErrorf("the stored record of topic %d has an invalid CreateTopic request ID, %x",
 			t.GetTopicId(), t.GetRequestId())
 	}
+
 	if err := validateOffsetRange(t.GetFirstOffsets()); err != nil ||
 		len(t.GetFirstOffsets()) > len(t.GetPartitions()) {
 		return corruptErrorf("the stored starting offsets of topic %d are invalid (%d partitions, offsets %d): %v",
 			t.GetTopicId(), len(t.GetPartitions()), t.GetFirstOffsets(), err)
 	}
+
 	if err := m.checkTopic(t); err != nil {
 		return err
 	}
+
 	m.state.topics = append(m.state.topics, t)
 	m.state.partitionCount += len(t.GetPartitions())
 	m.topicIDByCreateRequest[string(t.GetRequestId())] = t.GetTopicId()
@@ -284,15 +304,18 @@ func (m *stateLoader) checkTopic(t *metav1.Topic) error {
 			Group: raftcore.GroupID(last.GetPartitions()[0].GetGroupId()) + 1,
 		}
 	}
+
 	if t.GetTopicId() < lowest.Topic || t.GetTopicId() >= m.state.idAllocators.Topic {
 		return corruptErrorf("stored topic ID %d is outside the expected range %d to %d",
 			t.GetTopicId(), lowest.Topic, m.state.idAllocators.Topic-1)
 	}
+
 	if raftcore.GroupID(t.GetPartitions()[0].GetGroupId()) < lowest.Group {
 		return corruptErrorf(
 			"stored Raft group IDs are out of order: "+
 				"partition 0 of topic %d must have a Raft group ID of at least %d", t.GetTopicId(), lowest.Group)
 	}
+
 	for i, p := range t.GetPartitions() {
 		if i > 0 && p.GetGroupId() <= t.GetPartitions()[i-1].GetGroupId() {
 			return corruptErrorf("stored Raft group IDs are out of order: topic %d partition %d has ID %d, "+
@@ -302,6 +325,7 @@ func (m *stateLoader) checkTopic(t *metav1.Topic) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -311,6 +335,7 @@ func checkReplicas(p *metav1.Partition) error {
 	if n := len(p.GetReplicas()); n == 0 || n > ReplicasMax {
 		return corruptErrorf("Raft group %d has an invalid replica count of %d", p.GetGroupId(), n)
 	}
+
 	for i, r := range p.GetReplicas() {
 		clashes := func(other *metav1.Replica) bool {
 			return other.GetNodeId() == r.GetNodeId() || other.GetReplicaId() == r.GetReplicaId()
@@ -320,5 +345,6 @@ func checkReplicas(p *metav1.Partition) error {
 				p.GetGroupId(), r.GetReplicaId(), r.GetNodeId())
 		}
 	}
+
 	return nil
 }

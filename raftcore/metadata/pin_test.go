@@ -14,6 +14,7 @@ func TestMoveToCurrentNodesPinsPartition(t *testing.T) {
 		w.partitionRaftGroup().Pinned {
 		t.Fatalf("operator move to the current nodes at an old cluster version = %+v, want Duplicate and no pin", o)
 	}
+
 	w.entryClusterVersion = raftcore.LatestSupportedVersion
 	w.mustApplyCommand(operatorMoveCmd(2, 1, 2, 3))
 	w.reopenStateMachine()
@@ -23,6 +24,7 @@ func TestMoveToCurrentNodesPinsPartition(t *testing.T) {
 	if o := w.applyCommand(operatorMoveCmd(2, 1, 2, 3)); o.Verdict != raftcore.Duplicate {
 		t.Errorf("repeated operator move = %+v, want Duplicate", o)
 	}
+
 	got := w.mustApplyCommand(operatorMoveCmd(2, 1, 2, 4)).(*Target)
 	if got.ID != 2 || got.Voters[2] != (Member{4, 4}) {
 		t.Errorf("move after pinning = %+v, want target 2 with replica 4 on node 4", got)

@@ -92,6 +92,7 @@ func (h nodeLoads) chooseNodes(replicas int, unreachableNodes []uint64) []int {
 		h[best].replicaCount++
 		chosen = append(chosen, best)
 	}
+
 	leader := slices.MinFunc(chosen, func(a, b int) int {
 		return cmp.Or(h.compareReachability(a, b, unreachableNodes),
 			cmp.Compare(h[a].preferredLeaderCount, h[b].preferredLeaderCount), cmp.Compare(a, b))
@@ -122,6 +123,7 @@ func (h nodeLoads) bestNodeForReplica(chosen []int, replicasPerRack map[string]i
 		if h[i].draining || slices.Contains(chosen, i) {
 			continue
 		}
+
 		if best < 0 ||
 			cmp.Or(h.compareReachability(i, best, unreachableNodes),
 				cmp.Compare(replicasPerRack[h[i].rack], replicasPerRack[h[best].rack]),

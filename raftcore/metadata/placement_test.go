@@ -77,6 +77,7 @@ func TestPlacementIsSpreadEvenly(t *testing.T) {
 		for i := range perRack * racks {
 			names = append(names, string(rune('a'+i%racks)))
 		}
+
 		w := newFixtureWithNodes(t, names...)
 		replicas := rapid.IntRange(1, min(len(names), ReplicasMax)).Draw(t, "replicas")
 		for i := range rapid.IntRange(1, 4).Draw(t, "topics") {
@@ -86,6 +87,7 @@ func TestPlacementIsSpreadEvenly(t *testing.T) {
 				checkRackSpread(t, p, names, racks, replicas)
 			}
 		}
+
 		least := w.machine.nodeLoads[0]
 		most := w.machine.nodeLoads[0]
 		for _, h := range w.machine.nodeLoads {
@@ -95,6 +97,7 @@ func TestPlacementIsSpreadEvenly(t *testing.T) {
 				min(least.preferredLeaderCount, h.preferredLeaderCount),
 				max(most.preferredLeaderCount, h.preferredLeaderCount)
 		}
+
 		if most.replicaCount-least.replicaCount > 1 || most.preferredLeaderCount-least.preferredLeaderCount > 2 {
 			t.Fatalf("node loads = %+v, want them to differ by at most 1 replica and 2 preferred leaders",
 				w.machine.nodeLoads)
@@ -111,9 +114,11 @@ func checkRackSpread(t *rapid.T, p *metav1.Partition, rackOf []string, racks, re
 		nodes[r.GetNodeId()] = true
 		inRack[rackOf[r.GetNodeId()-1]]++
 	}
+
 	if len(nodes) != replicas {
 		t.Fatalf("partition %v is on %d distinct nodes, want %d", p, len(nodes), replicas)
 	}
+
 	for rack, n := range inRack {
 		if n > (replicas+racks-1)/racks {
 			t.Fatalf("partition %v has %d replicas in rack %s, want at most %d", p, n, rack, (replicas+racks-1)/racks)

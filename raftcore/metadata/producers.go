@@ -36,6 +36,7 @@ func (m *StateMachine) allocateProducerIDs(
 		return refusedOutcome(invalidFieldErrorf("count",
 			"cannot allocate %d producer IDs: a request must ask for 1 to %d", count, ProducerIDsPerCommandMax))
 	}
+
 	if entryVersion.Has(raftcore.FeaturePerClusterProducerIDs) {
 		// FirstId is used only inside this version check. Older builds ignore the field, and all
 		// builds must apply an entry in the same way.
@@ -46,9 +47,11 @@ func (m *StateMachine) allocateProducerIDs(
 		}
 		a.Producer = max(a.Producer, c.GetFirstId())
 	}
+
 	if a.Producer > math.MaxInt64-count {
 		return refusedOutcome(&LimitError{"producer ids", math.MaxInt64})
 	}
+
 	granted := &ProducerIDRange{a.Producer, count}
 	a.Producer += count
 	m.state = withIDAllocators(m.state, a)

@@ -17,6 +17,7 @@ func TestProducerIDsDifferByCluster(t *testing.T) {
 		}
 		return w.mustApplyCommand(payload).(*ProducerIDRange).First
 	}
+
 	a := newFixture(t)
 	b := newFixture(t)
 	a.entryClusterVersion = raftcore.Version7
@@ -24,6 +25,7 @@ func TestProducerIDsDifferByCluster(t *testing.T) {
 	if id := first(a, "a"); id != 1 {
 		t.Errorf("first producer ID at cluster version 7 = %d, want 1 as in earlier builds", id)
 	}
+
 	a.entryClusterVersion = raftcore.Version8
 	inA := first(a, "a")
 	inB := first(b, "b")

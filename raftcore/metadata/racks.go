@@ -27,11 +27,13 @@ func NewRackLayout(nodes []*metav1.Node) RackLayout {
 			l.drainingNodes = append(l.drainingNodes, id)
 			continue
 		}
+
 		l.nodeCountByRack[n.GetRack()]++
 		if l.nodeCountByRack[n.GetRack()] == 1 {
 			l.racks = append(l.racks, n.GetRack())
 		}
 	}
+
 	slices.Sort(l.racks)
 	return l
 }
@@ -89,6 +91,7 @@ func (l RackLayout) CanImproveRackTolerance(voters []raftcore.NodeID) bool {
 	if !critical || !l.AllNodesHaveRacks() {
 		return false
 	}
+
 	most := l.CountInRack(voters, rack)
 	staying := slices.DeleteFunc(slices.Clone(voters), func(n raftcore.NodeID) bool {
 		return slices.Contains(l.drainingNodes, n)
@@ -108,6 +111,7 @@ func (l RackLayout) MetadataVotersMax() int {
 	for _, rack := range l.racks {
 		usable += min(l.nodeCountByRack[rack], MetadataVotersMax/2)
 	}
+
 	if l.AllNodesHaveRacks() && len(l.racks) >= 3 && usable < MetadataVotersMax {
 		return 3
 	}

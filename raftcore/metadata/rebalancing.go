@@ -55,6 +55,7 @@ func (m *placementCommandHandler) unpinPartitions(c *metav1.UnpinPartitions, b *
 		return refusedOutcome(invalidFieldErrorf("partition",
 			"partition %d does not exist: the topic has %d partitions", c.GetPartition(), count))
 	}
+
 	changed := shallowCopyTopic(t)
 	unpinned := 0
 	changed.Partitions = slices.Clone(t.GetPartitions())
@@ -67,9 +68,11 @@ func (m *placementCommandHandler) unpinPartitions(c *metav1.UnpinPartitions, b *
 		putProtoMessage(b, m.storeKeyForIDs(partitionKeySpace, p.GetGroupId()), p)
 		unpinned++
 	}
+
 	if unpinned == 0 {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: 0}
 	}
+
 	m.state = withTopicReplaced(m.state, changed)
 	return raftcore.Outcome{Value: unpinned}
 }

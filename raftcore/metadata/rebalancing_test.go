@@ -66,6 +66,7 @@ func TestRebalancingIsOnOnlyInNewClusters(t *testing.T) {
 		if got := RebalancingEnabled(w.machine.State()); got != c.want {
 			t.Errorf("%s: RebalancingEnabled() = %v, want %v", c.name, got, c.want)
 		}
+
 		w.applyCommand(setRebalancingCmd(false))
 		if got := RebalancingWasConfigured(w.machine.State()); got != c.want {
 			t.Errorf("%s: after a pause, RebalancingWasConfigured is %v, want %v", c.name, got, c.want)
@@ -79,10 +80,12 @@ func TestClusterSettingsAreIndependent(t *testing.T) {
 	if !RebalancingEnabled(w.machine.State()) {
 		t.Error("RebalancingEnabled() = false after changing the undelete period, want true")
 	}
+
 	w.mustApplyCommand(setRebalancingCmd(false))
 	if got := w.machine.State().KeepDeletedMillis(); got != 5 {
 		t.Errorf("undelete period after disabling rebalancing = %d ms, want 5", got)
 	}
+
 	err := mustBeRejected(t, w.applyCommand(automaticMoveCmd(2, 1, 2, 4)))
 	if !errors.Is(err, ErrAutomaticMoveDisabled) {
 		t.Errorf("automatic move while rebalancing is off = %v, want ErrAutomaticMoveDisabled", err)
@@ -96,6 +99,7 @@ func TestOperatorMoveOverridesAutomaticMove(t *testing.T) {
 		w.checkPartitionPinned(false)
 		w.mustApplyCommand(operatorMoveCmd(2, nodes...))
 		w.checkPartitionPinned(true)
+
 		open := w.partitionRaftGroup().Open
 		if open.Automatic() || !slices.Contains(open.Nodes(), raftcore.NodeID(nodes[2])) {
 			t.Errorf("target after an operator move to %v = %+v, want a non-automatic move to those nodes", nodes, open)
@@ -126,6 +130,7 @@ func TestPartitionPinningAndUnpinning(t *testing.T) {
 	w.mustApplyCommand(softDeleteCmd(1, 1))
 	w.mustApplyCommand(undeleteCmd(1, ""))
 	w.checkPartitionPinned(true)
+
 	err := mustBeRejected(t, w.applyCommand(automaticMoveCmd(2, 1, 2, 5)))
 	if !errors.Is(err, ErrAutomaticMoveDisabled) {
 		t.Errorf("automatic move of a pinned partition = %v, want ErrAutomaticMoveDisabled", err)
@@ -136,10 +141,12 @@ func TestPartitionPinningAndUnpinning(t *testing.T) {
 	if count := w.mustApplyCommand(unpinCmd(1, nil)); count != 1 {
 		t.Errorf("unpinned %v partitions, want 1", count)
 	}
+
 	w.checkPartitionPinned(false)
 
 	w.mustApplyCommand(operatorMoveCmd(2, 1, 2, 5))
 	settle()
+
 	// A move by the controller, not by an operator, unpins the partition.
 	w.mustApplyCommand(moveReplicasCmd(2, 1, 2))
 	w.checkPartitionPinned(false)
@@ -150,6 +157,7 @@ func TestPartitionPinningRequiresVersion8(t *testing.T) {
 	w.entryClusterVersion = raftcore.Version7
 	w.mustApplyCommand(operatorMoveCmd(2, 1, 2, 4))
 	w.checkPartitionPinned(false)
+
 	for _, o := range w.applyCommands(setRebalancingCmd(true), unpinCmd(1, nil)) {
 		if o.Verdict != raftcore.Invalid {
 			t.Errorf("enabling rebalancing or unpinning at cluster version 7 = %v, want Invalid", o.Verdict)

@@ -35,6 +35,7 @@ func (m *StateMachine) applyDisasterRecovery(
 	if err := m.validateDisasterRecovery(c); err != nil {
 		return refusedOutcome(err)
 	}
+
 	m.skipIDsAfterRecovery()
 	m.nodeCommandHandler.putMetadataVoters([]uint64{c.GetVoter()}, b)
 	for _, id := range c.GetLost() {
@@ -43,6 +44,7 @@ func (m *StateMachine) applyDisasterRecovery(
 			m.nodeCommandHandler.markNodeRemoved(id, b)
 		}
 	}
+
 	for _, g := range c.GetGroups() {
 		m.placementCommandHandler.resetToSurvivingReplica(g, b)
 	}
@@ -56,10 +58,12 @@ func (m *StateMachine) validateDisasterRecovery(c *metav1.Recover) error {
 			"node %d is listed as lost, so disaster recovery cannot make it the only voter of the "+
 				"metadata Raft group", c.GetVoter())
 	}
+
 	if _, err := m.nodeCommandHandler.lookupCurrentNode(c.GetVoter()); err != nil &&
 		!m.nodeCommandHandler.isMetadataVoter(c.GetVoter()) {
 		return err
 	}
+
 	for _, g := range c.GetGroups() {
 		if m.state.partition(raftcore.GroupID(g.GetGroupId())) == nil {
 			return fmt.Errorf("%w: %d", ErrUnknownRaftGroup, g.GetGroupId())
@@ -68,6 +72,7 @@ func (m *StateMachine) validateDisasterRecovery(c *metav1.Recover) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -127,9 +132,11 @@ func (m *placementCommandHandler) resetToSurvivingReplica(g *metav1.Recovered, b
 		ReplicasWish:  replicationFactorChangePending,
 		Cuts:          slices.Clone(p.GetCuts()),
 	}
+
 	if g.GetCut() != nil {
 		next.Cuts = append(next.Cuts, g.GetCut())
 	}
+
 	order := replicaRemovalOnNode{
 		raftcore.NodeID(only.GetNodeId()),
 		Removal{raftcore.GroupID(p.GetGroupId()), raftcore.ReplicaID(only.GetReplicaId())},
@@ -140,6 +147,7 @@ func (m *placementCommandHandler) resetToSurvivingReplica(g *metav1.Recovered, b
 		m.state = withoutReplicaRemoval(m.state, order)
 		b.Delete(m.storeKeyForIDs(replicaRemovalKeySpace, only.GetNodeId(), p.GetGroupId(), only.GetReplicaId()))
 	}
+
 	m.scheduleReplicaRemovals(p, next.GetMembers(), b)
 	m.putPartition(p, next, b)
 }

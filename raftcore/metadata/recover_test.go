@@ -29,6 +29,7 @@ func TestDisasterRecoveryKeepsOneReplica(t *testing.T) {
 	w.mustApplyCommand(moveReplicasCmd(2, 1, 2, 4)) // this move is in progress when the disks are lost
 	w.entryClusterVersion = raftcore.Version6
 	w.mustApplyCommand(disasterRecoveryCmd(2, 3))
+
 	for range 2 {
 		s := w.machine.State()
 		g := w.partitionRaftGroup()
@@ -39,11 +40,13 @@ func TestDisasterRecoveryKeepsOneReplica(t *testing.T) {
 		if got := s.Removals(4); !slices.Equal(got, []Removal{{2, 4}}) {
 			t.Errorf("Removals(surviving node 4) after recovery = %v, want [{2 4}]", got)
 		}
+
 		for _, n := range []raftcore.NodeID{2, 3} {
 			if _, removed := s.Removed(n); !removed {
 				t.Errorf("Removed(lost node %d) = false after recovery, want true", n)
 			}
 		}
+
 		if v, _ := s.Target(raftcore.MetadataGroup); !slices.Equal(v.Nodes(), []raftcore.NodeID{1}) {
 			t.Errorf("metadata voters after recovery = %v, want [1]", v.Nodes())
 		}
@@ -52,6 +55,7 @@ func TestDisasterRecoveryKeepsOneReplica(t *testing.T) {
 		}
 		w.reopenStateMachine()
 	}
+
 	w.mustApplyCommand(moveReplicasCmd(2, 1, 5))
 	w.mustApplyCommand(replicaMoveCompletedCmd(2, w.partitionRaftGroup().Open.ID))
 	if len(w.machine.State().Cuts(2)) != 1 {
@@ -64,6 +68,7 @@ func TestDisasterRecoveryIsAtomic(t *testing.T) {
 	w.mustApplyCommand(moveReplicasCmd(1, 1, 2, 3))
 	mustBeRejected(t, w.applyCommand(disasterRecoveryCmd(2, 3))) // recovery requires cluster version 6
 	w.entryClusterVersion = raftcore.Version6
+
 	before := w.machine.State()
 	mustBeRejected(t, w.applyCommand(disasterRecoveryCmd(1, 2)))
 	unknown := &metav1.Recover{
@@ -72,6 +77,7 @@ func TestDisasterRecoveryIsAtomic(t *testing.T) {
 		Voter:    1,
 		Groups:   []*metav1.Recovered{{GroupId: 99, Replica: &metav1.Replica{ReplicaId: 1, NodeId: 1}}},
 	}
+
 	mustBeRejected(t, w.applyCommand(encodeCommand(&metav1.Command{
 		Command: &metav1.Command_Recover{Recover: unknown},
 	})))

@@ -24,19 +24,23 @@ func (m *placementCommandHandler) replaceReplica(
 			"cluster version %d does not support replacing a replica on the same node; "+
 				"upgrade all nodes, then run mrctl cluster finalize", entryVersion))
 	}
+
 	p := m.state.partition(raftcore.GroupID(c.GetGroupId()))
 	if p == nil {
 		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownRaftGroup, c.GetGroupId()))
 	}
+
 	voters := slices.Clone(desiredReplicas(p))
 	i := slices.IndexFunc(voters, func(r *metav1.Replica) bool { return r.GetReplicaId() == c.GetReplicaId() })
 	if i < 0 {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
+
 	voters[i] = &metav1.Replica{NodeId: voters[i].GetNodeId()}
 	if err := m.validateNewReplica(p, voters[i].GetNodeId()); err != nil {
 		return refusedOutcome(err)
 	}
+
 	next := withTargetReplicas(m.withIDsSkippedAfterRecovery(p), voters)
 	next.Target.Damage = c.GetDamage()
 	next.ReplicasWish = p.GetReplicasWish()
@@ -51,6 +55,7 @@ func (g *Group) Replaces() (n raftcore.NodeID, ok bool) {
 	if !g.Moving || g.Open.Damage == "" {
 		return 0, false
 	}
+
 	for _, m := range g.Open.Voters {
 		if slices.ContainsFunc(g.Current, func(old Member) bool { return old.Node == m.Node && old.ID != m.ID }) {
 			return m.Node, true

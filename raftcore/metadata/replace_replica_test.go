@@ -21,11 +21,13 @@ func TestReplaceReplicaAssignsNewID(t *testing.T) {
 	if want := []Member{{1, 1}, {2, 2}, {4, 3}}; !slices.Equal(got.Voters, want) {
 		t.Fatalf("ReplaceReplica(3) = %+v, want voters %v", got, want)
 	}
+
 	w.reopenStateMachine()
 	g := w.partitionRaftGroup()
 	if n, ok := g.Replaces(); !ok || n != 3 || g.Open.Damage != "000001.seg" {
 		t.Errorf("Group(2) = %+v, want a replacement on node 3 for corrupt file 000001.seg", g)
 	}
+
 	s := w.machine.State()
 	if s.Removals(3) != nil || !s.Vouches(2, 3, 3) || !s.Vouches(2, 4, 3) {
 		t.Errorf("during the replacement: removals on node 3 = %v, Vouches(old, new) = %v, %v, want none, true, true",
@@ -40,6 +42,7 @@ func TestReplaceReplicaAssignsNewID(t *testing.T) {
 	if got := w.mustApplyCommand(replaceReplicaCmd(2, 4)).(*Target); got.ID != 2 || got.Voters[2] != (Member{5, 3}) {
 		t.Fatalf("ReplaceReplica(replacement 4) = %+v, want target 2 with replica 5 on node 3", got)
 	}
+
 	w.mustApplyCommand(replicaMoveCompletedCmd(2, 2))
 	w.reopenStateMachine()
 	if got, want := w.machine.State().Removals(3), []Removal{{2, 3}, {2, 4}}; !slices.Equal(got, want) {
@@ -69,10 +72,12 @@ func TestReplaceReplicaRejectsInvalidRequests(t *testing.T) {
 	if err := mustBeRejected(t, w.applyCommand(replaceReplicaCmd(2, 3))); !errors.Is(err, ErrInvalid) {
 		t.Errorf("ReplaceReplica before cluster version 4 = %v, want ErrInvalid", err)
 	}
+
 	w.entryClusterVersion = raftcore.Version4
 	if err := mustBeRejected(t, w.applyCommand(replaceReplicaCmd(1, 3))); !errors.Is(err, ErrUnknownRaftGroup) {
 		t.Errorf("ReplaceReplica in the metadata group = %v, want ErrUnknownRaftGroup", err)
 	}
+
 	w.mustApplyCommand(drainNodeCmd(3, true))
 	if err := mustBeRejected(t, w.applyCommand(replaceReplicaCmd(2, 3))); !errors.Is(err, ErrNodeDraining) {
 		t.Errorf("ReplaceReplica on a draining node = %v, want ErrNodeDraining", err)

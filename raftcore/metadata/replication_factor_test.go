@@ -30,6 +30,7 @@ func TestReplicaCountFollowsLatestRequest(t *testing.T) {
 	w.mustApplyCommand(setReplicationFactorCmd(1, 3))
 	w.checkReplicaCount("the topic's number is asked for again", 2, 3)
 	w.checkReplicaCount("and is that of this one already", 3, 3)
+
 	// These nodes can get new replicas of the partition only after they have deleted their old
 	// ones.
 	for _, node := range []uint64{2, 3} {
@@ -37,6 +38,7 @@ func TestReplicaCountFollowsLatestRequest(t *testing.T) {
 			w.mustApplyCommand(replicaDeletedCmd(node, 2, uint64(old.Replica)))
 		}
 	}
+
 	w.mustApplyCommand(moveReplicasCmd(2, 2))
 	w.mustApplyCommand(replicaMoveCompletedCmd(2, 2))
 	w.checkReplicaCount("its only node was replaced meanwhile", 2, 3)
@@ -46,10 +48,12 @@ func TestReplicaCountFollowsLatestRequest(t *testing.T) {
 	w.mustApplyCommand(operatorMoveCmd(2, 2, 3))
 	w.mustApplyCommand(replicaMoveCompletedCmd(2, 4))
 	w.checkReplicaCount("after a later manual move", 2, 2)
+
 	topic := w.mustApplyCommand(setReplicationFactorCmd(1, 4)).(*metav1.Topic)
 	if topic.GetReplicas() != 4 {
 		t.Errorf("replication factor = %d, want 4", topic.GetReplicas())
 	}
+
 	w.checkReplicaCount("another number", 2, 4)
 	w.checkReplicaCount("for all", 3, 4)
 }
@@ -62,11 +66,13 @@ func TestAlterReplicationFactorRequiresVersion3(t *testing.T) {
 			AlterTopic: &metav1.AlterTopic{TopicId: 1, Replicas: proto.Uint32(1), RetentionMs: proto.Int64(7)},
 		},
 	})
+
 	checkCommandRejected(t, w, both, ErrInvalid)
 	if topic, _ := w.machine.State().Topic(1); topic.GetConfig().GetRetentionMs() != 0 {
 		t.Errorf("retention after a rejected AlterTopic = %d ms, want 0 (unchanged)",
 			topic.GetConfig().GetRetentionMs())
 	}
+
 	w.entryClusterVersion = raftcore.Version3
 	topic := w.mustApplyCommand(both).(*metav1.Topic)
 	if topic.GetReplicas() != 1 || topic.GetConfig().GetRetentionMs() != 7 {

@@ -136,11 +136,13 @@ func copyRetentionToKafkaSettings(c *metav1.TopicConfig, entryVersion raftcore.V
 		default:
 			continue
 		}
+
 		if entryVersion.Has(raftcore.FeatureExtendedTopicSettings) && ParseRetentionLimit(s.GetValue()) == n {
 			// The setting already parses to n, so keep the user's text. The text can differ from n:
 			// "0" parses to 1, because an n of 0 means unlimited.
 			continue
 		}
+
 		value := "-1" // Kafka's value for no limit
 		if n > 0 {
 			value = strconv.FormatInt(n, 10)
@@ -159,6 +161,7 @@ func preserveInactiveRetention(c *metav1.TopicConfig, entryVersion raftcore.Vers
 	if !entryVersion.Has(raftcore.FeatureCompaction) || CleanupPolicyOf(c).Delete {
 		return
 	}
+
 	mark := func(name string, limit int64) {
 		if _, set := LookupSetting(c, name); !set && limit > 0 {
 			c.Settings = MergeSettings(c.GetSettings(), []*metav1.TopicSetting{{
@@ -167,6 +170,7 @@ func preserveInactiveRetention(c *metav1.TopicConfig, entryVersion raftcore.Vers
 			}})
 		}
 	}
+
 	mark(SettingRetentionMs, c.GetRetentionMs())
 	mark(SettingRetentionBytes, c.GetRetentionBytes())
 }
@@ -186,6 +190,7 @@ func validateSettings(c *metav1.TopicConfig) error {
 	if n := len(c.GetSettings()); n > SettingsMax {
 		return invalidFieldErrorf("settings", "the topic has %d settings, but at most %d are allowed", n, SettingsMax)
 	}
+
 	for i, s := range c.GetSettings() {
 		switch {
 		case s.GetName() == "" || s.Value == nil || len(s.GetName())+len(s.GetValue()) > SettingBytesMax:
@@ -197,5 +202,6 @@ func validateSettings(c *metav1.TopicConfig) error {
 				s.GetName())
 		}
 	}
+
 	return nil
 }

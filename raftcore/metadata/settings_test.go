@@ -41,6 +41,7 @@ func TestSettingsPersistUntilDeleted(t *testing.T) {
 			TopicId:  1,
 			Settings: parseSettings(strings.Fields(x.change)...),
 		}))
+
 		// Changing only the retention must not affect the settings.
 		w.mustApplyCommand(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, RetentionMs: proto.Int64(5)}))
 		w.reopenStateMachine()
@@ -61,11 +62,13 @@ func TestRetentionChangeUpdatesKafkaSettings(t *testing.T) {
 		RetentionMs: proto.Int64(5),
 		Settings:    parseSettings("retention.ms=5"),
 	}))
+
 	w.mustApplyCommand(alterTopicCmd(&metav1.AlterTopic{
 		TopicId:        1,
 		RetentionMs:    proto.Int64(7),
 		RetentionBytes: proto.Int64(9),
 	}))
+
 	topic, _ := w.machine.State().Topic(1)
 	if !proto.Equal(topic.GetConfig(), &metav1.TopicConfig{
 		RetentionMs:    7,
@@ -101,6 +104,7 @@ func TestAlterTopicRejectsInvalidSettings(t *testing.T) {
 			TopicId:  1,
 			Settings: parseSettings(strings.Fields(x.before)...),
 		}))
+
 		before, _ := w.machine.State().Topic(1)
 		w.entryClusterVersion = x.entryVersion
 		x.change.TopicId = 1
@@ -124,6 +128,7 @@ func TestCreateTopicWithSettings(t *testing.T) {
 	if o := w.applyCommand(with(&metav1.TopicConfig{Settings: parseSettings("a=1")})); o.Verdict != raftcore.Refused {
 		t.Errorf("CreateTopic with settings at cluster version 3 = %v, want Refused", o.Verdict)
 	}
+
 	w.entryClusterVersion = raftcore.Version4
 	for _, list := range [][]*metav1.TopicSetting{
 		parseSettings("b=1", "a=1"), parseSettings("a=1", "a=2"), parseSettings("a"),
@@ -132,5 +137,6 @@ func TestCreateTopicWithSettings(t *testing.T) {
 			t.Errorf("CreateTopic(settings %v) = %v, want Refused", list, o.Verdict)
 		}
 	}
+
 	w.mustApplyCommand(with(&metav1.TopicConfig{Settings: parseSettings("a=1", "b=1")}))
 }

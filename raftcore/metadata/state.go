@@ -134,6 +134,7 @@ func (s *State) Partition(id raftcore.GroupID) (*metav1.Topic, uint32, bool) {
 	if i < 0 || id >= s.raftGroupIDRanges[i].end() {
 		return nil, 0, false
 	}
+
 	return s.topicOf(s.raftGroupIDRanges[i]), s.raftGroupIDRanges[i].firstPartition +
 		uint32(id-s.raftGroupIDRanges[i].firstGroup), true
 }

@@ -25,31 +25,39 @@ func dumpState(s *State) string {
 		}
 		fmt.Fprintf(&b, "%x\n", data)
 	}
+
 	for _, n := range s.Nodes() {
 		add(n)
 	}
+
 	for _, t := range s.Topics() {
 		add(t)
 	}
+
 	for _, t := range s.TopicsByName() {
 		fmt.Fprintln(&b, t.GetName())
 	}
+
 	for _, n := range s.removedNodes {
 		add(n)
 	}
+
 	for _, d := range s.Deleted() {
 		add(d)
 	}
+
 	add(s.clusterSettings)
 	for _, block := range s.AutoCreateBlocks().Listed {
 		add(block)
 	}
+
 	fmt.Fprintln(&b, s.AutoCreateBlocks().Overflowed)
 	add(s.Coordinators())
 	add(s.Access().settings)
 	for _, u := range s.Access().Users() {
 		add(u)
 	}
+
 	fmt.Fprintln(&b, s.Access().Rules().List())
 	fmt.Fprintln(&b, s.raftGroupIDRanges)
 	t, ok := s.Target(raftcore.MetadataGroup)
@@ -66,11 +74,13 @@ func TestStateIsImmutableAndConsistent(t *testing.T) {
 		w.entryClusterVersion = raftcore.LatestSupportedVersion
 		var states []*State
 		var dumps []string
+
 		for range rapid.IntRange(1, 20).Draw(t, "entries") {
 			states = append(states, w.machine.State())
 			dumps = append(dumps, dumpState(w.machine.State()))
 			w.applyCommands(drawCommands(t)...)
 		}
+
 		for i, s := range states {
 			if got := dumpState(s); got != dumps[i] {
 				t.Fatalf("State %d after later commands:\n%s\nwant it unchanged:\n%s", i, got, dumps[i])
@@ -92,6 +102,7 @@ func checkStateLookups(t testingT, s *State) {
 			t.Fatalf("TopicsAfter(%d) returned %d topics, want %d", topic.GetTopicId(), len(after), len(s.Topics())-i-1)
 		}
 	}
+
 	groups := 0
 	last := raftcore.MetadataGroup
 	s.Groups(func(g Group) bool {
@@ -104,17 +115,20 @@ func checkStateLookups(t testingT, s *State) {
 		groups, last = groups+1, g.ID
 		return true
 	})
+
 	next := s.Allocators().Group
 	if groups != s.partitionCount+len(s.Coordinators().GetPartitions()) || last >= next ||
 		len(s.TopicsByName()) != len(s.Topics()) || len(s.TopicsAfter(0)) != len(s.Topics()) {
 		t.Fatalf("Groups() listed %d groups up to ID %d, want one per partition, IDs below allocators %+v, "+
 			"and %d topics in every topic list", groups, last, s.Allocators(), len(s.Topics()))
 	}
+
 	for _, unknown := range []raftcore.GroupID{0, raftcore.MetadataGroup, next, next + 1<<40} {
 		if _, ok := s.Group(unknown); ok {
 			t.Fatalf("Group(%d) = true for an ID without a partition, want false", unknown)
 		}
 	}
+
 	for _, n := range s.Nodes() {
 		if got, ok := s.Node(raftcore.NodeID(n.GetNodeId())); !ok || got != n {
 			t.Fatalf("Node(%d) = %v, %v, want %v", n.GetNodeId(), got, ok, n)
@@ -135,6 +149,7 @@ func checkGroupPlacement(t testingT, s *State, g Group) {
 		if nodes[m.Node] || ids[m.ID] {
 			t.Fatalf("group %d: Placed() = %v, want distinct nodes and replica IDs", g.ID, g.Placed())
 		}
+
 		nodes[m.Node] = true
 		ids[m.ID] = true
 		for _, r := range s.Removals(m.Node) {
@@ -142,11 +157,13 @@ func checkGroupPlacement(t testingT, s *State, g Group) {
 				t.Fatalf("group %d: replica %d is in both Placed() and Removals(), want at most one", g.ID, m.ID)
 			}
 		}
+
 		_, removed := s.Removed(m.Node)
 		if s.Vouches(g.ID, m.ID, m.Node) == removed || s.Vouches(g.ID, m.ID, m.Node+100) {
 			t.Fatalf("Vouches(group %d, replica %d) = %v on its node %d and %v on another, want %v and false",
 				g.ID, m.ID, s.Vouches(g.ID, m.ID, m.Node), m.Node, s.Vouches(g.ID, m.ID, m.Node+100), !removed)
 		}
+
 		born := false
 		s.Births(m.Node, func(id raftcore.GroupID, r raftcore.ReplicaID) { born = born || id == g.ID && r == m.ID })
 		if want := !slices.Contains(g.Replicas, m) && !slices.Contains(g.Leaving, m); born != want {
@@ -154,6 +171,7 @@ func checkGroupPlacement(t testingT, s *State, g Group) {
 				g.ID, m.ID, m.Node, born, want)
 		}
 	}
+
 	if open, ok := s.Target(g.ID); ok != g.Moving || ok && !slices.Equal(open.Voters, g.Open.Voters) {
 		t.Fatalf("Target(%d) = %v, %v, want %v, %v", g.ID, open, ok, g.Open, g.Moving)
 	}

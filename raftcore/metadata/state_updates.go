@@ -51,6 +51,7 @@ func withoutNode(s *State, n *metav1.RemovedNode) *State {
 	next.nodes = slices.DeleteFunc(slices.Clone(s.nodes), func(m *metav1.Node) bool {
 		return m.GetNodeId() == n.GetNodeId()
 	})
+
 	i, _ := slices.BinarySearchFunc(s.removedNodes, n.GetNodeId(), compareRemovedNode)
 	next.removedNodes = slices.Insert(slices.Clone(s.removedNodes), i, n)
 	next.pendingReplicaRemovals = maps.Clone(s.pendingReplicaRemovals)
@@ -126,6 +127,7 @@ func withTopicReplaced(s *State, t *metav1.Topic) *State {
 	if t.GetTopicId() == 0 {
 		return withCoordinatorTopic(s, t)
 	}
+
 	next := *s
 	next.topics = slices.Clone(s.topics)
 	next.topicsByName = slices.Clone(s.topicsByName)
@@ -142,6 +144,7 @@ func withoutTopic(s *State, t *metav1.Topic) *State {
 	next.topics = slices.DeleteFunc(slices.Clone(s.topics), sameID)
 	next.topicsByName = slices.DeleteFunc(slices.Clone(s.topicsByName), sameID)
 	next.partitionCount -= len(t.GetPartitions())
+
 	gone := raftGroupRangesOf(t)
 	next.raftGroupIDRanges = slices.DeleteFunc(slices.Clone(s.raftGroupIDRanges), func(r raftGroupRange) bool {
 		return r.topicID == t.GetTopicId()
@@ -166,11 +169,13 @@ func withUndeletedTopic(s *State, t *metav1.Topic) *State {
 	slices.SortFunc(next.raftGroupIDRanges, func(a, b raftGroupRange) int {
 		return cmp.Compare(a.firstGroup, b.firstGroup)
 	})
+
 	for _, p := range t.GetPartitions() {
 		if p.GetTargetId() > 0 {
 			next.movedRaftGroups = append(next.movedRaftGroups, raftcore.GroupID(p.GetGroupId()))
 		}
 	}
+
 	slices.Sort(next.movedRaftGroups)
 	return &next
 }
@@ -209,6 +214,7 @@ func withPartition(s *State, p *metav1.Partition) *State {
 	changed := shallowCopyTopic(t)
 	changed.Partitions = slices.Clone(t.GetPartitions())
 	changed.Partitions[n] = p
+
 	next := withTopicReplaced(s, changed)
 	if i, ok := slices.BinarySearch(s.movedRaftGroups, raftcore.GroupID(p.GetGroupId())); !ok {
 		next.movedRaftGroups = slices.Insert(slices.Clone(s.movedRaftGroups), i, raftcore.GroupID(p.GetGroupId()))
@@ -223,6 +229,7 @@ func withReplicaRemovals(s *State, replicas []replicaRemovalOnNode) *State {
 	if next.pendingReplicaRemovals == nil {
 		next.pendingReplicaRemovals = map[raftcore.NodeID][]Removal{}
 	}
+
 	cloned := map[raftcore.NodeID]bool{}
 	for _, o := range replicas {
 		if !cloned[o.node] {
@@ -234,6 +241,7 @@ func withReplicaRemovals(s *State, replicas []replicaRemovalOnNode) *State {
 			next.pendingReplicaRemovals[o.node] = slices.Insert(next.pendingReplicaRemovals[o.node], i, o.Removal)
 		}
 	}
+
 	return &next
 }
 
@@ -249,6 +257,7 @@ func withoutReplicaRemoval(s *State, o replicaRemovalOnNode) *State {
 	} else {
 		left = slices.DeleteFunc(slices.Clone(left), func(r Removal) bool { return r == o.Removal })
 	}
+
 	next.pendingReplicaRemovals[o.node] = left
 	if len(left) == 0 {
 		delete(next.pendingReplicaRemovals, o.node)

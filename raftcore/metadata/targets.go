@@ -34,6 +34,7 @@ func (m *placementCommandHandler) startReplicaMove(
 	if raftcore.GroupID(c.GetGroupId()) == raftcore.MetadataGroup {
 		return m.setMetadataVoters(c.GetVoters(), b)
 	}
+
 	p := m.state.partition(raftcore.GroupID(c.GetGroupId()))
 	if p == nil {
 		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownRaftGroup, c.GetGroupId()))
@@ -41,6 +42,7 @@ func (m *placementCommandHandler) startReplicaMove(
 	if err := validateVoters(c.GetVoters(), ReplicasMax); err != nil {
 		return refusedOutcome(err)
 	}
+
 	supportsRebalancing := entryVersion.Has(raftcore.FeatureRebalancing)
 	if supportsRebalancing && c.GetReason() != metav1.MoveReason_MOVE_REASON_UNSPECIFIED &&
 		(p.GetPinned() || !RebalancingEnabled(m.state)) {
@@ -50,6 +52,7 @@ func (m *placementCommandHandler) startReplicaMove(
 		return refusedOutcome(invalidFieldErrorf("expected_target_id", "the Raft group's latest move has ID %d, not %d",
 			p.GetTargetId(), expected))
 	}
+
 	overridesAutomatic := c.GetOrdered() && p.GetTarget().GetReason() != metav1.MoveReason_MOVE_REASON_UNSPECIFIED
 	same := sameNodes(desiredReplicas(p), c.GetVoters())
 	if same && !overridesAutomatic &&
@@ -65,15 +68,18 @@ func (m *placementCommandHandler) startReplicaMove(
 			Value:   &Target{ID: p.GetTargetId(), Voters: membersOf(desiredReplicas(p))},
 		}
 	}
+
 	if p.GetTarget() != nil && !c.GetSupersede() && !overridesAutomatic && !same {
 		open := Target{ID: p.GetTargetId(), Voters: membersOf(desiredReplicas(p))}
 		return refusedOutcome(&MoveInProgressError{raftcore.GroupID(p.GetGroupId()), open})
 	}
+
 	for _, n := range c.GetVoters() {
 		if err := m.validateNodeForReplica(p, n); err != nil {
 			return refusedOutcome(err)
 		}
 	}
+
 	next := withTargetNodes(m.withIDsSkippedAfterRecovery(p), c.GetVoters())
 	t, _, _ := m.state.Partition(raftcore.GroupID(p.GetGroupId()))
 	next.ReplicasWish = nextReplicationFactorRevision(t, p, c)
@@ -81,6 +87,7 @@ func (m *placementCommandHandler) startReplicaMove(
 		next.Pinned = c.GetOrdered()
 		next.Target.Reason = c.GetReason()
 	}
+
 	m.putPartition(p, next, b)
 	return raftcore.Outcome{Value: &Target{ID: next.GetTargetId(), Voters: membersOf(next.GetTarget().GetVoters())}}
 }
@@ -90,6 +97,7 @@ func (m *placementCommandHandler) setMetadataVoters(nodes []uint64, b *store.Bat
 	if err := validateVoters(nodes, MetadataVotersMax); err != nil {
 		return refusedOutcome(err)
 	}
+
 	before := m.state.metadataVoters
 	if before != nil {
 		for _, n := range nodes {
@@ -104,12 +112,14 @@ func (m *placementCommandHandler) setMetadataVoters(nodes []uint64, b *store.Bat
 			}
 		}
 	}
+
 	verdict := raftcore.Duplicate
 	if before == nil ||
 		!slices.Equal(slices.Sorted(slices.Values(before.GetNodeIds())), slices.Sorted(slices.Values(nodes))) {
 		m.nodeHandler.putMetadataVoters(slices.Clone(nodes), b)
 		verdict = raftcore.Accepted
 	}
+
 	t, _ := m.state.Target(raftcore.MetadataGroup)
 	return raftcore.Outcome{Verdict: verdict, Value: &t}
 }
@@ -119,6 +129,7 @@ func validateVoters(nodes []uint64, votersMax int) error {
 		return invalidFieldErrorf("voters", "%d nodes are listed as voters, but the Raft group must have 1 to %d",
 			len(nodes), votersMax)
 	}
+
 	for i, n := range nodes {
 		if n == 0 {
 			return invalidFieldErrorf("voters", "0 is not a valid node ID")
@@ -127,6 +138,7 @@ func validateVoters(nodes []uint64, votersMax int) error {
 			return invalidFieldErrorf("voters", "node %d is listed twice as a voter", n)
 		}
 	}
+
 	return nil
 }
 
@@ -151,6 +163,7 @@ func (m *placementCommandHandler) validateNewReplica(p *metav1.Partition, node u
 	if n.GetState() == metav1.NodeState_NODE_STATE_DRAINING {
 		return fmt.Errorf("%w: node %d", ErrNodeDraining, node)
 	}
+
 	for _, r := range m.state.Removals(raftcore.NodeID(node)) {
 		if r.Group == raftcore.GroupID(p.GetGroupId()) {
 			return fmt.Errorf("%w: node %d, Raft group %d", ErrReplicaRemovalPending, node, r.Group)
@@ -193,6 +206,7 @@ func withTargetReplicas(p *metav1.Partition, voters []*metav1.Replica) *metav1.P
 		TargetId: p.GetTargetId() + 1, NextReplicaId: nextReplicaID(p), Cuts: p.GetCuts(),
 	}
 	next.Target = &metav1.Target{TargetId: next.GetTargetId()}
+
 	for _, r := range voters {
 		if r.GetReplicaId() == 0 {
 			r = &metav1.Replica{ReplicaId: next.GetNextReplicaId(), NodeId: r.GetNodeId()}
@@ -200,6 +214,7 @@ func withTargetReplicas(p *metav1.Partition, voters []*metav1.Replica) *metav1.P
 		}
 		next.Target.Voters = append(next.Target.Voters, r)
 	}
+
 	for _, r := range replicasNotPendingRemoval(p) {
 		if !containsReplica(next.Target.Voters, r) && !containsReplica(currentReplicas(p), r) {
 			next.Leaving = append(next.Leaving, r)
@@ -240,6 +255,7 @@ func (m *placementCommandHandler) completeReplicaMove(c *metav1.GroupSettled, b 
 	case p.GetTarget() == nil || c.GetTargetId() != p.GetTargetId():
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
+
 	after := &metav1.Partition{
 		GroupId:       p.GetGroupId(),
 		Replicas:      p.GetReplicas(),
@@ -250,6 +266,7 @@ func (m *placementCommandHandler) completeReplicaMove(c *metav1.GroupSettled, b 
 		Cuts:          p.GetCuts(),
 		Pinned:        p.GetPinned(),
 	}
+
 	m.scheduleReplicaRemovals(p, after.GetMembers(), b)
 	m.putPartition(p, after, b)
 	return raftcore.Outcome{}
@@ -263,6 +280,7 @@ func (m *placementCommandHandler) scheduleReplicaRemovals(p *metav1.Partition, k
 		if _, ok := m.state.Node(raftcore.NodeID(r.GetNodeId())); !ok || containsReplica(keep, r) {
 			continue
 		}
+
 		removals = append(removals, replicaRemovalOnNode{
 			raftcore.NodeID(r.GetNodeId()),
 			Removal{raftcore.GroupID(p.GetGroupId()), raftcore.ReplicaID(r.GetReplicaId())},
@@ -283,6 +301,7 @@ func (m *placementCommandHandler) confirmReplicaDeleted(c *metav1.ReplicaGone, b
 	if !m.state.Removes(o.node, o.Removal) {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
+
 	m.state = withoutReplicaRemoval(m.state, o)
 	b.Delete(m.storeKeyForIDs(replicaRemovalKeySpace, c.GetNodeId(), c.GetGroupId(), c.GetReplicaId()))
 	return raftcore.Outcome{}

@@ -21,11 +21,13 @@ func (m *topicCommandHandler) createTopic(
 		t, _ := m.state.Topic(t)
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: t}
 	}
+
 	err := cmp.Or(checkSettingsSupported(c.GetConfig().GetSettings(), entryVersion),
 		m.validateCreateTopic(c, entryVersion), validateCreateFirstOffsets(c, entryVersion))
 	if err != nil {
 		return refusedOutcome(err)
 	}
+
 	t := &metav1.Topic{
 		TopicId:      m.state.idAllocators.Topic,
 		Name:         c.GetName(),
@@ -34,6 +36,7 @@ func (m *topicCommandHandler) createTopic(
 		Config:       c.GetConfig(),
 		FirstOffsets: c.GetFirstOffsets(),
 	}
+
 	m.createPartitions(t, c, b)
 	a := m.state.idAllocators
 	a.Topic++
@@ -55,6 +58,7 @@ func (m *topicCommandHandler) validateCreateTopic(c *metav1.CreateTopic, entryVe
 	if _, ok := m.state.TopicByName(c.GetName()); ok {
 		return fmt.Errorf("%w: %s", ErrTopicExists, c.GetName())
 	}
+
 	// Older builds do not make this check, but they cannot diverge: names can be blocked only from
 	// cluster version 8 on.
 	if c.GetAutoCreate() && m.state.autoCreateBlocks.Blocks(c.GetName()) {
@@ -80,24 +84,28 @@ func (m *topicCommandHandler) alterTopic(
 	if err := checkSettingsSupported(c.GetSettings(), entryVersion); err != nil {
 		return refusedOutcome(err)
 	}
+
 	next := shallowCopyTopic(t)
 	next.Config = &metav1.TopicConfig{
 		RetentionMs:    t.GetConfig().GetRetentionMs(),
 		RetentionBytes: t.GetConfig().GetRetentionBytes(),
 		Settings:       MergeSettings(t.GetConfig().GetSettings(), c.GetSettings()),
 	}
+
 	if c.RetentionMs != nil {
 		next.Config.RetentionMs = c.GetRetentionMs()
 	}
 	if c.RetentionBytes != nil {
 		next.Config.RetentionBytes = c.GetRetentionBytes()
 	}
+
 	copyRetentionToKafkaSettings(next.Config, entryVersion)
 	preserveInactiveRetention(next.Config, entryVersion)
 	next.Config.Compacting = isCompactedAfterAlter(t.GetConfig(), next.Config, c, entryVersion)
 	if err := validateTopicConfig(next.Config, entryVersion); err != nil {
 		return refusedOutcome(err)
 	}
+
 	if c.Replicas != nil {
 		if err := m.validateReplicationFactorChange(t, c.GetReplicas(), entryVersion); err != nil {
 			return refusedOutcome(err)
@@ -105,6 +113,7 @@ func (m *topicCommandHandler) alterTopic(
 		next.Replicas = c.GetReplicas()
 		next.ReplicasWish = t.GetReplicasWish() + 1
 	}
+
 	m.state = withTopicReplaced(m.state, next)
 	putProtoMessage(b, m.storeKeyForIDs(topicKeySpace, t.GetTopicId()), next)
 	return raftcore.Outcome{
@@ -146,6 +155,7 @@ func (m *topicCommandHandler) addPartitions(
 	if err := m.validateAddPartitions(t, c, entryVersion); err != nil {
 		return refusedOutcome(err)
 	}
+
 	next := shallowCopyTopic(t)
 	more := m.createPartitions(next, c, b)
 	m.state = withTopicReplaced(m.state, next)
@@ -165,6 +175,7 @@ func (m *topicCommandHandler) validateAddPartitions(
 			"cluster version %d does not support adding partitions; "+
 				"upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
+
 	have := len(t.GetPartitions())
 	partitions := c.GetPartitions()
 	if int(partitions) < have {
@@ -197,6 +208,7 @@ func (m *topicCommandHandler) deleteTopic(
 	case !ok:
 		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownTopic, id))
 	}
+
 	retain := c.GetWaits() && entryVersion.Has(raftcore.FeatureUndeleteTopic) && m.state.KeepDeletedMillis() > 0
 	for _, p := range t.GetPartitions() {
 		m.nodeLoads.adjustLoadForPartition(p, -1)
@@ -207,6 +219,7 @@ func (m *topicCommandHandler) deleteTopic(
 			b.Delete(m.storeKeyForIDs(partitionKeySpace, p.GetGroupId()))
 		}
 	}
+
 	m.state = withoutTopic(m.state, t)
 	delete(m.topicIDByCreateRequest, string(t.GetRequestId()))
 	b.Delete(m.storeKeyForIDs(topicKeySpace, id))

@@ -29,6 +29,7 @@ func (s *State) KnownByAll() (v raftcore.Version, outdatedNodes []raftcore.NodeI
 		lowest = min(lowest, maxSupportedClusterVersion(n))
 		highest = max(highest, maxSupportedClusterVersion(n))
 	}
+
 	for _, n := range s.nodes {
 		if maxSupportedClusterVersion(n) < highest {
 			outdatedNodes = append(outdatedNodes, raftcore.NodeID(n.GetNodeId()))
@@ -67,11 +68,13 @@ func (m *StateMachine) raiseClusterVersion(
 	case v <= m.state.Version():
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
+
 	a := m.state.idAllocators
 	isNewCluster := m.state.clusterVersion == 0 && a.Group == initialIDAllocators.Group
 	if isNewCluster && v.Has(raftcore.FeatureRebalancing) {
 		m.setRebalancing(true, b)
 	}
+
 	a.Topic = max(a.Topic, c.GetFirstTopicId())
 	m.state = withIDAllocators(m.state, a)
 	m.state = withClusterVersion(m.state, v)
@@ -96,10 +99,12 @@ func (m *StateMachine) loadClusterVersion(v store.View) error {
 	if err != nil {
 		return fmt.Errorf("metadata: read the cluster version: %w", err)
 	}
+
 	var c metav1.ClusterVersion
 	if err := decodeStoredMessage(value, &c); err != nil {
 		return fmt.Errorf("decode the cluster version: %w", err)
 	}
+
 	m.state.clusterVersion = raftcore.Version(c.GetVersion())
 	if m.state.clusterVersion > raftcore.LatestSupportedVersion {
 		return &raftcore.NewerVersionError{
@@ -107,6 +112,7 @@ func (m *StateMachine) loadClusterVersion(v store.View) error {
 			RequiredVersion: m.state.clusterVersion,
 		}
 	}
+
 	return nil
 }
 

@@ -33,17 +33,20 @@ func TestClusterVersionNeverDecreases(t *testing.T) {
 	if v := w.machine.State().Version(); v != raftcore.Version2 {
 		t.Fatalf("Version() of an empty state = %d, want 2", v)
 	}
+
 	w.mustApplyCommand(registerNodeWithVersionCmd(1, raftcore.Version3))
 	// The Raft entry that raises the cluster version must itself have the new version. Otherwise
 	// older builds would skip the command and diverge.
 	checkCommandRejected(t, w, raiseVersionCmd(raftcore.Version3, 1000), ErrInvalid)
 	w.entryClusterVersion = raftcore.Version3
 	w.mustApplyCommand(raiseVersionCmd(raftcore.Version3, 1000))
+
 	for range 2 {
 		w.reopenStateMachine()
 		if v := w.machine.State().Version(); v != raftcore.Version3 {
 			t.Fatalf("Version() after an upgrade and a restart = %d, want 3", v)
 		}
+
 		for _, v := range []raftcore.Version{0, raftcore.Version2, raftcore.Version3} {
 			if o := w.applyCommand(raiseVersionCmd(v, 1<<40)); o.Verdict != raftcore.Duplicate {
 				t.Errorf("raising cluster version 3 to %d = %v, want Duplicate", v, o)
@@ -60,12 +63,14 @@ func TestRaiseVersionSetsFirstTopicID(t *testing.T) {
 	checkCommandRejected(t, w, raiseVersionCmd(raftcore.Version3, InitialTopicIDMax+1), ErrInvalid)
 	w.mustApplyCommand(raiseVersionCmd(raftcore.Version3, InitialTopicIDMax))
 	w.reopenStateMachine()
+
 	after := w.mustApplyCommand(createTopicCmd(2, "after", 1, 1)).(*metav1.Topic)
 	w.reopenStateMachine()
 	if before.GetTopicId() != 1 || after.GetTopicId() != InitialTopicIDMax {
 		t.Errorf("topic IDs before and after the upgrade = %d and %d, want 1 and InitialTopicIDMax",
 			before.GetTopicId(), after.GetTopicId())
 	}
+
 	got, _, _ := w.machine.State().Partition(raftcore.GroupID(after.GetPartitions()[0].GetGroupId()))
 	if got.GetName() != "after" {
 		t.Errorf("Partition(Raft group of the new topic) = %v, want topic \"after\"", got)
@@ -77,14 +82,17 @@ func TestOldBuildRejectedAfterRaiseVersion(t *testing.T) {
 	for node, v := range []raftcore.Version{raftcore.Version3, raftcore.Version2, raftcore.Version3} {
 		w.mustApplyCommand(registerNodeWithVersionCmd(uint64(node+1), v))
 	}
+
 	if v, behind := w.machine.State().KnownByAll(); v != raftcore.Version2 ||
 		!slices.Equal(behind, []raftcore.NodeID{2}) {
 		t.Fatalf("KnownByAll() = version %d, outdated nodes %v, want 2 and [2]", v, behind)
 	}
+
 	w.mustApplyCommand(registerNodeWithVersionCmd(2, raftcore.Version3))
 	if v, behind := w.machine.State().KnownByAll(); v != raftcore.Version3 || behind != nil {
 		t.Fatalf("KnownByAll() after upgrading node 2 = version %d, outdated nodes %v, want 3 and none", v, behind)
 	}
+
 	w.mustApplyCommand(moveReplicasCmd(1, 1, 2, 3))
 	w.entryClusterVersion = raftcore.Version3
 	w.mustApplyCommand(raiseVersionCmd(raftcore.Version3, 0))

@@ -72,11 +72,13 @@ func (f *abortedBatchFilter) isAborted(producerID int64, offset raftcore.Offset)
 	if offset >= f.lastAbortEndOffset {
 		return false, nil
 	}
+
 	if offset >= f.fullyLoadedEndOffset {
 		if err := f.loadAbortsThroughOffset(offset); err != nil {
 			return false, err
 		}
 	}
+
 	all := f.byProducerID[producerID]
 	i, _ := slices.BinarySearchFunc(all, offset+1, func(t abortedTransaction, end raftcore.Offset) int {
 		return cmp.Compare(t.endOffset, end)
@@ -94,6 +96,7 @@ func (f *abortedBatchFilter) loadAbortsThroughOffset(offset raftcore.Offset) err
 	if f.byProducerID == nil {
 		f.byProducerID = map[int64][]abortedTransaction{}
 	}
+
 	var undecodable error
 	count := 0
 	stable := raftcore.Offset(0)
@@ -105,6 +108,7 @@ func (f *abortedBatchFilter) loadAbortsThroughOffset(offset raftcore.Offset) err
 			if undecodable != nil {
 				return false
 			}
+
 			// Never stop between two transactions that have the same end offset. The index orders them
 			// by producer ID, not by when they were aborted, and the next scan resumes after that
 			// offset.
@@ -115,8 +119,10 @@ func (f *abortedBatchFilter) loadAbortsThroughOffset(offset raftcore.Offset) err
 				stable = max(stable, t.lastStableOffset)
 				f.nextScanOffset = t.endOffset + 1
 			}
+
 			return !stopped
 		})
+
 	f.fullyLoadedEndOffset = math.MaxInt64
 	if stopped {
 		f.fullyLoadedEndOffset = stable

@@ -30,10 +30,12 @@ func (b *partitionState) endOfBatchesBefore(
 	if err != nil || end > b.firstIndexedOffset() {
 		return end, err
 	}
+
 	end = b.logStart
 	if !b.hasCompactedRange() {
 		return end, nil
 	}
+
 	p, found, err := FindPack(v, prefix, b.logStart, func(p *Pack) bool {
 		if p.LastAppendMillis < millis {
 			end = p.EndOffset
@@ -43,6 +45,7 @@ func (b *partitionState) endOfBatchesBefore(
 	if err != nil || !found || p.FirstAppendMillis >= millis {
 		return end, err
 	}
+
 	batches, err := ReadPack(src, &p)
 	for i := 0; i < len(batches) && batches[i].AppendTimeMillis < millis; i++ {
 		end = max(end, batches[i].EndOffset())
@@ -84,9 +87,11 @@ func (b *partitionState) appendTimeAtOffset(
 		}
 		from = b.compaction.PackedEnd
 	}
+
 	if from >= b.highWatermark {
 		return 0, false, nil
 	}
+
 	r, err := indexRowAt(v, prefix, from, b.highWatermark)
 	return r.logAppendTimeMillis, err == nil, err
 }
@@ -98,6 +103,7 @@ func appendTimeInCompactedRange(
 	if err != nil || !found || from <= p.BaseOffset || p.FirstAppendMillis == p.LastAppendMillis {
 		return p.FirstAppendMillis, found && err == nil, err
 	}
+
 	batches, err := ReadPack(src, &p)
 	for i := range batches {
 		if batches[i].EndOffset() > from {

@@ -52,6 +52,7 @@ func (f *varintFieldDecoder) readCompactionState(highWatermark raftcore.Offset) 
 		Horizon:   f.offset(),
 		PurgedEnd: f.offset(),
 	}
+
 	isAbsent := c == CompactionState{} && f.formatVersion >= stateFormat6
 	f.malformed = f.malformed || c.Revision == 0 && !isAbsent ||
 		max(c.PackedEnd, c.CleanEnd, c.Horizon, c.PurgedEnd) > highWatermark
@@ -123,6 +124,7 @@ func (h CompactionHistory) withCompaction(p CompletedCompaction) CompactionHisto
 	if len(h) <= compactionHistoryLenMax {
 		return h
 	}
+
 	drop := 1
 	for i := 2; i < len(h)-1; i++ {
 		if h[i+1].CompletedAtMillis-h[i-1].CompletedAtMillis < h[drop+1].CompletedAtMillis-h[drop-1].CompletedAtMillis {
@@ -143,6 +145,7 @@ func (m *StateMachine) recordCompletedCompaction(cleanEnd raftcore.Offset, write
 	if cleanEnd > m.state.compaction.CleanEnd && cleanEnd > firstTombstone {
 		h = h.withCompaction(CompletedCompaction{cleanEnd, m.state.logAppendTimeMillis})
 	}
+
 	m.compactionHistory = h
 	m.state.compaction.CleanEnd = max(m.state.compaction.CleanEnd, cleanEnd)
 	writes.Set(compactionHistoryKey(m.keyPrefix), encodeCompactionHistory(h))
@@ -169,10 +172,12 @@ func LoadCompactionHistory(v store.View, prefix []byte) (h CompactionHistory, er
 	if err != nil {
 		return nil, fmt.Errorf("partition: read the history of compaction passes: %w", err)
 	}
+
 	f := newVarintFieldDecoder(value, compactionHistoryFormat, compactionHistoryFormat)
 	for len(f.unreadBytes) > 0 && len(h) < compactionHistoryLenMax {
 		h = append(h, CompletedCompaction{f.offset(), f.varint()})
 	}
+
 	if !f.fullyDecoded() {
 		return nil, corruptErrorf("cannot decode the history of compaction passes %x", value)
 	}

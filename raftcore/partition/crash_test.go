@@ -23,6 +23,7 @@ func TestReplayAfterCrashIsDeterministic(t *testing.T) {
 			now := rapid.SampledFrom([]int64{1, 2, sessionIdleMillisMax, 2 * sessionIdleMillisMax}).Draw(t, "time")
 			given = append(given, formatOutcomes(w.applyRaftEntry(now, payloads...)))
 		}
+
 		before := dumpState(w.machine)
 		kept := 0
 		w.kv = w.kv.Crash(func(n int) int {
@@ -30,11 +31,13 @@ func TestReplayAfterCrashIsDeterministic(t *testing.T) {
 			return kept
 		})
 		w.reopenStateMachine()
+
 		for i, want := range given[kept:] {
 			if got := w.replayRaftEntry(raftcore.Index(1 + 2*(kept+i+1))); !slices.Equal(got, want) {
 				t.Fatalf("replay of entry %d = %v, want %v as before the crash", kept+i, got, want)
 			}
 		}
+
 		if after := dumpState(w.machine); !slices.Equal(before, after) {
 			t.Fatalf("state after the replay = %v, want %v as before the crash", after, before)
 		}
@@ -48,6 +51,7 @@ func (w *fixture) replayRaftEntry(i raftcore.Index) []string {
 	if err != nil {
 		w.t.Fatalf("DecodeEntry(index %d): %v", i, err)
 	}
+
 	var b store.Batch
 	outcomes := w.machine.Apply(raftcore.Position{Index: i, Term: w.raftTerm}, &e, &b)
 	if err := w.kv.Commit(&b, false); err != nil {

@@ -23,6 +23,7 @@ func (m *StateMachine) RangesWithoutUncompactedRecords(v store.View, r store.Ind
 	nextOffset := m.state.highWatermark
 	reachedStart := false
 	var rowErr error
+
 	err := v.Scan(indexRowKey(m.keyPrefix, 0), indexRowKey(m.keyPrefix, -1), true, func(key, value []byte) bool {
 		var row offsetIndexRow
 		row, rowErr = decodeIndexRow(m.keyPrefix, key, value)

@@ -25,17 +25,20 @@ func LeaderEpochEndOffset(
 	if err != nil || b.logStart == b.highWatermark {
 		return 0, b.highWatermark, err
 	}
+
 	termAt := func(o raftcore.Offset) (r offsetIndexRow, term uint64, err error) {
 		r, err = indexRowAt(v, prefix, o, b.highWatermark)
 		if err != nil {
 			return r, 0, err
 		}
+
 		at, _, err := src(r.raftIndex)
 		if err != nil {
 			err = fmt.Errorf("partition: read Raft entry %d: %w", r.raftIndex, err)
 		}
 		return r, at.Term, err
 	}
+
 	// Binary search invariant: the records before offset lo are from the requested term or an
 	// earlier one. The records from offset hi on are from a later term.
 	lo := b.firstIndexedOffset()
@@ -52,9 +55,11 @@ func LeaderEpochEndOffset(
 			last = t
 		}
 	}
+
 	if lo > b.firstIndexedOffset() || !b.hasCompactedRange() {
 		return last, lo, nil
 	}
+
 	end, err = b.epochEndInCompactedRange(v, prefix, src, leaderEpochOfTerm(term))
 	return term, end, err
 }
@@ -72,6 +77,7 @@ func (b *partitionState) epochEndInCompactedRange(
 	if p.FirstEpoch > epoch {
 		return max(p.BaseOffset, b.logStart), nil
 	}
+
 	batches, err := ReadPack(src, &p)
 	for i := range batches {
 		if batches[i].Info.LeaderEpoch > epoch {

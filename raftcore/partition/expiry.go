@@ -47,6 +47,7 @@ func decodeProducerExpiry(payload []byte) (ProducerExpiry, bool) {
 		string(payload[:len(producerExpiryMagic)]) != producerExpiryMagic {
 		return ProducerExpiry{}, false
 	}
+
 	f := varintFieldDecoder{unreadBytes: payload[len(producerExpiryMagic):]}
 	cmd := ProducerExpiry{
 		ExpireSessionsBefore:   raftcore.Offset(f.uvarintAtMost(offsetMax)),
@@ -81,10 +82,12 @@ func (m *StateMachine) BuildProducerExpiry(idleBefore raftcore.Offset) (Producer
 		//   - The sessions that an earlier command expired are still being deleted.
 		return f, false
 	}
+
 	overdueMillis := m.limits.ExpiryMillis + m.limits.ExpiryMillis/limitOvershootDivisor
 	if m.producerSessions.len() > m.limits.Sessions || m.sessionAgeMillis(oldest) > overdueMillis {
 		f.ExpireSessionsBefore = m.sessionExpiryCutoffOffset(idleBefore)
 	}
+
 	f.TrimDedupWindowsBefore = max(f.TrimDedupWindowsBefore, f.ExpireSessionsBefore)
 	if m.producerSessions.dedupWindowSlab.allocatedCount() > m.limits.Windows &&
 		m.producerSessions.dedupTrimNextSlot == 0 {
@@ -128,6 +131,7 @@ func (m *StateMachine) applyProducerExpiry(f ProducerExpiry, entryStart raftcore
 	case f.ExpireSessionsBefore <= b.sessionExpiryCutoff && f.TrimDedupWindowsBefore <= b.dedupWindowTrimCutoff:
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: b.sessionExpiryCutoff}
 	}
+
 	b.sessionExpiryCutoff = max(b.sessionExpiryCutoff, f.ExpireSessionsBefore)
 	if f.TrimDedupWindowsBefore > b.dedupWindowTrimCutoff {
 		b.dedupWindowTrimCutoff = f.TrimDedupWindowsBefore

@@ -50,6 +50,7 @@ func (w *fixture) appendFromNewProducers(first int64, count int) {
 	for i := range payloads {
 		payloads[i] = producerBatch(first+int64(i), 0, 1)
 	}
+
 	for _, o := range w.applyRaftEntry(1, payloads...) {
 		if o.Verdict != raftcore.Accepted {
 			w.t.Fatalf("Apply(batch from one of %d new producers) = %v, want Accepted", count, o.Verdict)
@@ -64,6 +65,7 @@ func TestRetryDeduplicatedWithManyProducers(t *testing.T) {
 		w.appendFromNewProducers(first, 1<<12)
 		w.applyProducerExpiryIfDue(0) // no producer has been idle long enough
 	}
+
 	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 0, 3)), "duplicate 0")
 	w.reopenStateMachine()
 	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 0, 3)), "duplicate 0")
@@ -75,11 +77,13 @@ func TestExpiryEvictsOnlyIdleSessions(t *testing.T) {
 	if w.applyProducerExpiryIfDue(4) {
 		t.Fatal("BuildProducerExpiry() = true within the session limit, want false")
 	}
+
 	w.appendFromNewProducers(5, 2)
 	w.applyRaftEntry(1, producerBatch(1, 1, 1)) // producer 1 is now recent, so 2, 3 and 4 expire first
 	if !w.applyProducerExpiryIfDue(3) {
 		t.Fatal("BuildProducerExpiry() = false above the session limit, want true")
 	}
+
 	w.applyRaftEntry(1)
 	w.reopenStateMachine()
 	expectOutcomes(t,
@@ -104,6 +108,7 @@ func TestExpiryByAgeRequiresIdleProducer(t *testing.T) {
 	if w.applyProducerExpiryIfDue(3) {
 		t.Fatal("BuildProducerExpiry() = true just after the idle timeout, want false so that expiries are batched")
 	}
+
 	// Advance the log's clock far enough for the two producer sessions to expire by age. Age alone
 	// must not expire them, because the leader's clock may have jumped.
 	w.applyRaftEntry(1001+sessionIdleMillisMax+sessionIdleMillisMax/limitOvershootDivisor, nonIdempotentBatch(1))
@@ -113,6 +118,7 @@ func TestExpiryByAgeRequiresIdleProducer(t *testing.T) {
 	if !w.applyProducerExpiryIfDue(1) {
 		t.Fatal("BuildProducerExpiry(1) = false for an old, idle producer, want true")
 	}
+
 	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 1, 1), producerBatch(2, 1, 1)), "unknown producer -1",
 		"accepted 4")
 }
@@ -136,15 +142,18 @@ func TestDuplicateDetectedAfterDedupWindowTrim(t *testing.T) {
 	for id := range int64(3) {
 		w.applyRaftEntry(1, producerBatch(id, 0, 1), producerBatch(id, 1, 2), producerBatch(id, 3, 1))
 	}
+
 	f, ok := w.machine.BuildProducerExpiry(8)
 	if want := (ProducerExpiry{0, 8}); !ok || f != want {
 		t.Fatalf("BuildProducerExpiry(8) = %+v, %v, want %+v", f, ok, want)
 	}
+
 	expectOutcomes(t,
 		w.applyRaftEntry(1, f.AppendTo(nil), producerBatch(0, 0, 1), producerBatch(0, 1, 2), producerBatch(0, 3, 1),
 			producerBatch(0, 4, 1), producerBatch(0, 3, 1), producerBatch(0, 1, 2), producerBatch(2, 1, 2)),
 		"accepted 0", "duplicate -1", "duplicate -1", "duplicate 3", "accepted 12", "duplicate 3",
 		"duplicate -1", "duplicate 9")
+
 	w.applyRaftEntry(1)
 	// Only two producer sessions still keep more than their last batch. Producer 0 was trimmed but
 	// has written again. Producer 2 was too recent to be trimmed.
@@ -166,6 +175,7 @@ func TestDedupWindowTrimSurvivesRestart(t *testing.T) {
 		}
 		w.applyProducerExpiryIfDue(w.machine.state.highWatermark)
 	}
+
 	for id := range int64(3 * sessionsSweptPerApplyMax) {
 		restarting.reopenStateMachine()
 		for _, w := range []*fixture{steady, restarting} {
@@ -175,6 +185,7 @@ func TestDedupWindowTrimSurvivesRestart(t *testing.T) {
 					{Verdict: raftcore.Duplicate, Offset: -1},
 				})...)
 		}
+
 		if got, want := dumpState(restarting.machine), dumpState(steady.machine); !slices.Equal(got, want) {
 			t.Fatalf("after producer %d's batches, the restarted replica's state differs from the other replica's, "+
 				"want them equal", id)
@@ -191,6 +202,7 @@ func TestRetryRejectedIfSessionMayHaveExpired(t *testing.T) {
 		w.applyRaftEntry(1, MarkAsRetry(producerBatch(1, 0, 1), 0), MarkAsRetry(producerBatch(70, 0, 1), 1),
 			MarkAsRetry(producerBatch(71, 0, 1), 2), producerBatch(1, 0, 1)),
 		"unknown producer -1", "unknown producer -1", "accepted 6", "accepted 7")
+
 	higher := newRecordBatch(recordbatch.Producer{ID: 71, Epoch: 1}, 1)
 	expectOutcomes(t,
 		w.applyRaftEntry(1, MarkAsRetry(higher, 0), MarkAsRetry(higher, 0), MarkAsRetry(producerBatch(71, 1, 1), 0)),
@@ -209,6 +221,7 @@ func TestSessionLimitRejectsNewProducers(t *testing.T) {
 	if err, _ := o[0].Value.(error); !errors.Is(err, ErrTooManyProducers) {
 		t.Fatalf("Apply(new producer above the session limit) = %v, want ErrTooManyProducers", err)
 	}
+
 	w.applyProducerExpiryIfDue(8)
 	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(70, 0, 1)), "accepted 11")
 }
@@ -227,6 +240,7 @@ func TestUpgradeToVersion3KeepsSessions(t *testing.T) {
 	w := newFixture(t)
 	w.applyRaftEntry(1, producerBatch(1, 0, 1), producerBatch(1, 1, 1), producerBatch(2, 0, 1))
 	order := ProducerExpiry{2, 2}.AppendTo(nil)
+
 	// Before cluster version 3, a ProducerExpiry command must be rejected as invalid, because older
 	// builds reject it.
 	expectOutcomes(t, w.applyRaftEntry(1, order), "invalid -1")
@@ -234,6 +248,7 @@ func TestUpgradeToVersion3KeepsSessions(t *testing.T) {
 	expectOutcomes(t,
 		w.applyRaftEntry(1+2*sessionIdleMillisMax, producerBatch(1, 0, 1), producerBatch(1, 2, 1),
 			producerBatch(2, 1, 1)), "duplicate 0", "accepted 3", "accepted 4")
+
 	// A later entry of an older version must not downgrade the state machine.
 	w.clusterVersion = raftcore.Version2
 	expectOutcomes(t, w.applyRaftEntry(1+4*sessionIdleMillisMax, producerBatch(1, 3, 1), order), "accepted 5",
@@ -283,9 +298,11 @@ func TestProducerExpiryNeverCausesDuplicates(t *testing.T) {
 						// attempt, but never a higher one.
 					}).Draw(t, "since"))
 				}
+
 				payloads = append(payloads, payload)
 				ids = append(ids, id)
 			}
+
 			f, ok := steady.machine.BuildProducerExpiry(raftcore.Offset(
 				rapid.Int64Range(0, int64(high)).Draw(t, "idle")))
 			if ok {
@@ -294,12 +311,14 @@ func TestProducerExpiryNeverCausesDuplicates(t *testing.T) {
 			if rapid.Bool().Draw(t, "restart") {
 				restarting.reopenStateMachine()
 			}
+
 			outcomes := steady.applyRaftEntry(1, payloads...)
 			got := formatOutcomes(restarting.applyRaftEntry(1, payloads...))
 			want := formatOutcomes(outcomes)
 			if !slices.Equal(got, want) {
 				t.Fatalf("Apply() on the restarted replica = %v, want %v as without restarts", got, want)
 			}
+
 			for i, id := range ids {
 				if outcomes[i].Verdict == raftcore.Accepted {
 					senders[id].timesAccepted++
@@ -310,6 +329,7 @@ func TestProducerExpiryNeverCausesDuplicates(t *testing.T) {
 				}
 			}
 		}
+
 		if got, want := dumpState(restarting.machine), dumpState(steady.machine); !slices.Equal(got, want) {
 			t.Fatalf("state of the restarted replica = %v, want %v as without restarts", got, want)
 		}

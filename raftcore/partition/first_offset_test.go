@@ -28,6 +28,7 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 		t.Helper()
 		v := w.newStoreView()
 		defer v.Close()
+
 		start, high := w.machine.Bounds()
 		if start != first || high != first || w.machine.Bytes() != 0 || w.machine.Discarded() != 0 {
 			t.Errorf("empty partition has bounds [%d, %d) and %d bytes, want both bounds %d, "+
@@ -54,32 +55,39 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 			t.Errorf("NewTruncationToOffset(log start) = %v, %v, want false, nil", ok, err)
 		}
 	}
+
 	empty()
 	if c, err := w.readBatches(first, 100); err != nil || len(c.Batches) != 0 || c.Next != first ||
 		c.LogStart != first {
 		t.Errorf("Read(log end) = %+v, %v, want no batches, and Next and LogStart %d", c, err, first)
 	}
+
 	var outside *OutOfRangeError
 	if _, err := w.readBatches(0, 100); !errors.As(err, &outside) || outside.LogStart != first {
 		t.Errorf("Read(offset 0) = %v, want an OutOfRangeError with log start %d", err, first)
 	}
+
 	w.reopenStateMachine()
 	empty()
 	got := formatOutcomes(w.applyRaftEntry(5, nonIdempotentBatch(2), producerBatch(7, 0, 3)))
 	if !slices.Equal(got, []string{"accepted 1000", "accepted 1002"}) {
 		t.Errorf("Apply(first two batches) = %q, want them accepted at 1000 and 1002", got)
 	}
+
 	w.reopenStateMachine()
 	if c, err := w.readBatches(first, 1000); err != nil || len(c.Batches) != 2 || c.Next != first+5 {
 		t.Errorf("Read(offset %d) = %+v, %v, want 2 batches and Next %d", first, c, err, first+5)
 	}
+
 	v := w.newStoreView()
 	defer v.Close()
+
 	to, ok, err := NewTruncationToOffset(v, testKeyPrefix, first+3)
 	if err != nil || !ok || w.applyRaftEntry(6, to.AppendTo(nil))[0].Offset != first+3 {
 		t.Errorf("NewTruncationToOffset(%d) = %+v, %v, %v, want a command that moves the log start there",
 			first+3, to, ok, err)
 	}
+
 	w.reopenStateMachine()
 	if start, high := w.machine.Bounds(); start != first+3 || high != first+5 {
 		t.Errorf("Bounds() after the truncation = [%d, %d), want [%d, %d)", start, high, first+3, first+5)

@@ -47,6 +47,7 @@ func newFixtureWithConfig(t testingT, l Limits, v raftcore.Version) *fixture {
 		limits:          l,
 		clusterVersion:  v,
 	}
+
 	w.reopenStateMachine()
 	return w
 }
@@ -82,6 +83,7 @@ func (w *fixture) applyRaftEntry(timeMillis int64, payloads ...[]byte) []raftcor
 	if w.raftTermByIndex != nil {
 		w.raftTermByIndex[w.lastRaftIndex] = w.raftTerm
 	}
+
 	var b store.Batch
 	outcomes := w.machine.Apply(raftcore.Position{Index: w.lastRaftIndex, Term: w.raftTerm}, &e, &b)
 	if err := w.kv.Commit(&b, false); err != nil {

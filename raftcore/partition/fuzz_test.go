@@ -32,6 +32,7 @@ func FuzzStoredValue(f *testing.F) {
 		logStart:            2,
 		logAppendTimeMillis: 1 << 40,
 	}))
+
 	f.Add(uint8(stateKeySpace), []byte{}, appendPartitionState(nil, partitionState{
 		highWatermark:       -1,
 		logAppendTimeMillis: -1,
@@ -42,18 +43,21 @@ func FuzzStoredValue(f *testing.F) {
 		sessionExpiryCutoff:   7,
 		dedupWindowTrimCutoff: 200,
 	}))
+
 	f.Add(uint8(stateKeySpace), []byte{}, appendPartitionState(nil, partitionState{
 		highWatermark:         300,
 		clusterVersion:        raftcore.Version3,
 		sessionExpiryCutoff:   200,
 		dedupWindowTrimCutoff: 301,
 	}))
+
 	f.Add(uint8(offsetIndexKeySpace), id(300), appendIndexRow(nil, &offsetIndexRow{
 		raftIndex:             9,
 		logAppendTimeMillis:   5,
 		offsetCount:           300,
 		skippedPayloadIndexes: []uint64{1, 200},
 	}))
+
 	f.Add(uint8(offsetIndexKeySpace), id(math.MaxInt64), appendIndexRow(nil, &offsetIndexRow{
 		raftIndex:   9,
 		offsetCount: math.MaxInt64,
@@ -63,12 +67,14 @@ func FuzzStoredValue(f *testing.F) {
 		offsetCount:           1,
 		skippedPayloadIndexes: []uint64{2, 1},
 	}))
+
 	f.Add(uint8(stateKeySpace), []byte{}, appendPartitionState(nil, partitionState{
 		highWatermark:       300,
 		logAppendTimeMillis: 5,
 		clusterVersion:      raftcore.Version4,
 		openTimeIndexBlock:  timeIndexBlock{7, -9},
 	}))
+
 	f.Add(uint8(offsetIndexKeySpace), id(300), appendIndexRow(nil, &offsetIndexRow{
 		raftIndex:           9,
 		logAppendTimeMillis: math.MaxInt64,
@@ -76,6 +82,7 @@ func FuzzStoredValue(f *testing.F) {
 		hasTimestamp:        true,
 		maxTimestamp:        math.MinInt64,
 	}))
+
 	f.Add(uint8(timeIndexKeySpace), id(300), appendTimeIndexBlock(nil, 1<<40))
 	f.Add(uint8(producerSessionKeySpace), id(7), encodeProducerSession(3, 1<<33, 5, batchMeta{0, 1, 2}, batchMeta{
 		math.MaxInt32, 300, 1 << 40,
@@ -86,12 +93,14 @@ func FuzzStoredValue(f *testing.F) {
 		clusterVersion: raftcore.Version8,
 		compaction:     CompactionState{1, 200, 70, 100, 200, 50},
 	}))
+
 	f.Add(uint8(offsetIndexKeySpace), id(300), appendIndexRow(nil, &offsetIndexRow{
 		raftIndex:            9,
 		offsetCount:          1 << 40,
 		hasTimestamp:         true,
 		keepsOriginalOffsets: true,
 	}))
+
 	f.Add(uint8(packKeySpace), id(300), encodePackValue(&Pack{
 		BaseOffset:           7,
 		EndOffset:            300,
@@ -100,11 +109,13 @@ func FuzzStoredValue(f *testing.F) {
 		MaxTimestamp:         -1,
 		FirstTombstoneOffset: NoTombstone,
 	}))
+
 	f.Add(uint8(stateKeySpace), []byte{}, appendPartitionState(nil, partitionState{
 		highWatermark:  300,
 		clusterVersion: raftcore.Version8,
 		transactions:   transactionOffsets{true, 299, 200},
 	}))
+
 	f.Add(uint8(compactionHistoryKeySpace), []byte{},
 		encodeCompactionHistory(CompactionHistory{{7, -1}, {300, 1 << 40}}))
 	f.Fuzz(func(t *testing.T, space uint8, suffix, value []byte) {
@@ -143,6 +154,7 @@ func decodeAndReencode(t *testing.T, space byte, key, value []byte) (againKey, a
 		if err := kv.Commit(b, false); err != nil {
 			t.Fatal(err)
 		}
+
 		v, err := kv.View()
 		if err != nil {
 			t.Fatal(err)
@@ -151,6 +163,7 @@ func decodeAndReencode(t *testing.T, space byte, key, value []byte) (againKey, a
 			h, err := LoadCompactionHistory(v, testKeyPrefix)
 			return key, encodeCompactionHistory(h), errors.Join(err, v.Close())
 		}
+
 		loaded, err := loadPartitionState(v, testKeyPrefix)
 		return key, appendPartitionState(nil, loaded), errors.Join(err, v.Close())
 	case offsetIndexKeySpace:
@@ -183,6 +196,7 @@ func FuzzOpen(f *testing.F) {
 			offsetCount:           1,
 			skippedPayloadIndexes: []uint64{1},
 		}), encodeProducerSession(2, math.MaxUint64, 5, batchMeta{math.MaxInt32, 3, 0}))
+
 	f.Add(appendPartitionState(nil, partitionState{
 		highWatermark:         3,
 		logAppendTimeMillis:   5,
@@ -192,6 +206,7 @@ func FuzzOpen(f *testing.F) {
 	}), uint64(0), one, uint64(0), []byte(nil),
 		uint64(7), encodeProducerSession(0, 2, 5, batchMeta{0, 1, 0}, batchMeta{1, 1, 1}), uint64(8),
 		encodeProducerSession(0, 1, 5, batchMeta{0, 1, 2}))
+
 	seed(math.MaxInt64, 0, math.MaxInt64-1, appendIndexRow(nil, &offsetIndexRow{raftIndex: 5, offsetCount: 1}), nil)
 	f.Fuzz(func(
 		t *testing.T,
@@ -212,6 +227,7 @@ func FuzzOpen(f *testing.F) {
 			lastRaftIndex: 11,
 			raftTerm:      3,
 		}
+
 		for i, payloads := range map[raftcore.Index][][]byte{
 			3: {nonIdempotentBatch(3)},
 			5: {nonIdempotentBatch(1), nonIdempotentBatch(2), nonIdempotentBatch(1)},
@@ -220,6 +236,7 @@ func FuzzOpen(f *testing.F) {
 			e := raftcore.Entry{Payloads: payloads}
 			w.raftEntryData[i] = e.AppendTo(nil)
 		}
+
 		var b store.Batch
 		for _, kv := range []struct{ key, value []byte }{
 			{partitionStateKey(testKeyPrefix), record},
@@ -232,9 +249,11 @@ func FuzzOpen(f *testing.F) {
 				b.Set(kv.key, kv.value)
 			}
 		}
+
 		if err := w.kv.Commit(&b, false); err != nil {
 			t.Fatal(err)
 		}
+
 		decodetest.Bounded(t, len(record)+len(row1)+len(row2)+len(session1)+len(session2), decodetest.PerByte, func() {
 			m, err := Open(w.newStoreView(), testKeyPrefix, Limits{})
 			if err != nil {
@@ -243,14 +262,17 @@ func FuzzOpen(f *testing.F) {
 				}
 				return
 			}
+
 			w.machine = m
 			checkReads(t, w)
+
 			// Skip an impossible state, in which Raft entries were deleted before they were
 			// applied. Open cannot reject it, because Open does not know the applied index. In
 			// production, the caller of Open makes this check.
 			if m.Discarded() > w.lastRaftIndex {
 				return
 			}
+
 			w.applyRaftEntry(6, nonIdempotentBatch(1), producerBatch(int64(id1&math.MaxInt64), 0, 2),
 				producerBatch(7, 3, 1), producerBatch(8, 0, 1))
 			w.applyRaftEntry(6+sessionIdleMillisMax, nonIdempotentBatch(2))
@@ -279,10 +301,12 @@ func checkReads(t *testing.T, w *fixture) {
 			t.Errorf("Read(offset %d) = %v, want nil, ErrCorrupt or errNoEntry", from, err)
 		}
 	}
+
 	var out *OutOfRangeError
 	if _, err := w.readBatches(high+1, 1); high < math.MaxInt64 && !errors.As(err, &out) {
 		t.Errorf("Read(beyond high watermark %d) = %v, want an OutOfRangeError", high, err)
 	}
+
 	for _, at := range []int64{math.MinInt64, 0, 6, math.MaxInt64} {
 		v := w.newStoreView()
 		if o, err := OffsetAtAppendTime(v, testKeyPrefix, w.readRaftEntry, at); err == nil && (o < start || o > high) ||
@@ -290,6 +314,7 @@ func checkReads(t *testing.T, w *fixture) {
 			t.Errorf("OffsetAtAppendTime(%d) = %d, %v, want an offset in [%d, %d] or ErrCorrupt",
 				at, o, err, start, high)
 		}
+
 		if err := v.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -326,6 +351,7 @@ func (a *applyFuzzer) run() {
 			a.fuzzProducerExpiry(op)
 			continue
 		}
+
 		switch op % 9 {
 		case 0:
 			a.restartingReplica.reopenStateMachine()
@@ -397,6 +423,7 @@ func (a *applyFuzzer) fuzzTimeIndex(op byte) {
 	if err := errors.Join(err, err2, v.Close()); err != nil {
 		a.t.Fatal(err)
 	}
+
 	switch {
 	case op%2 == 0 && sums:
 		a.payloads = append(a.payloads, sum.AppendTo(nil))
@@ -421,16 +448,19 @@ func (a *applyFuzzer) applyEntry() {
 	a.timeMillis += steps[int(a.nextByte())%len(steps)]
 	_, before := a.neverRestartedReplica.machine.Bounds()
 	outcomes := a.neverRestartedReplica.applyRaftEntry(a.timeMillis, a.payloads...)
+
 	if got, want :=
 		formatOutcomes(a.restartingReplica.applyRaftEntry(a.timeMillis, a.payloads...)),
 		formatOutcomes(outcomes); !slices.Equal(got, want) {
 		a.t.Fatalf("Apply() on the restarted replica = %v, want %v as without restarts", got, want)
 	}
+
 	got := dumpState(a.restartingReplica.machine)
 	want := dumpState(a.neverRestartedReplica.machine)
 	if !slices.Equal(got, want) {
 		a.t.Fatalf("state of the restarted replica = %q, want %q as without restarts", got, want)
 	}
+
 	next := before
 	for i, o := range outcomes {
 		switch {
@@ -445,6 +475,7 @@ func (a *applyFuzzer) applyEntry() {
 			a.t.Fatalf("Apply(payload %d) = %+v, want offset -1 for a rejection", i, o)
 		}
 	}
+
 	if _, high := a.neverRestartedReplica.machine.Bounds(); high != next {
 		a.t.Fatalf("Apply() moved the high watermark from %d to %d, want %d", before, high, next)
 	}
@@ -463,6 +494,7 @@ func FuzzApply(f *testing.F) {
 	f.Add([]byte{5, 1, 1, 0, 0, 5, 2, 1, 0, 0, 3, 2, 0, 5, 1, 2, 0, 0, 5, 1, 1, 1, 0, 3, 2},
 		newRecordBatch(recordbatch.Producer{ID: 1, Epoch: 9, Sequence: 4}, 1))
 	f.Add([]byte{1, 1, 1}, []byte{})
+
 	e := raftcore.Entry{Payloads: [][]byte{nonIdempotentBatch(2), producerBatch(1, 0, 1), {}, producerBatch(1, 1, 2)}}
 	f.Add([]byte{8, 3, 1, 8, 0, 3, 2}, e.AppendTo(nil))
 	f.Add([]byte{
@@ -479,6 +511,7 @@ func FuzzApply(f *testing.F) {
 			neverRestartedReplica: newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version2),
 			restartingReplica:     newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version2),
 		}
+
 		a.run()
 		checkReads(t, a.neverRestartedReplica)
 	})

@@ -166,6 +166,7 @@ func appendPartitionState(dst []byte, b partitionState) []byte {
 	} else if b.compaction != (CompactionState{}) {
 		version = stateFormat5
 	}
+
 	dst = append(dst, version)
 	dst = binary.AppendUvarint(dst, uint64(b.highWatermark))
 	dst = binary.AppendUvarint(dst, uint64(b.logStart))
@@ -173,16 +174,19 @@ func appendPartitionState(dst []byte, b partitionState) []byte {
 	dst = binary.AppendUvarint(dst, b.totalBytesWritten)
 	dst = binary.AppendUvarint(dst, b.bytesBeforeLogStart)
 	dst = binary.AppendUvarint(dst, uint64(b.lastDeletableRaftIndex))
+
 	if version >= stateFormat3 {
 		dst = binary.AppendUvarint(dst, uint64(b.clusterVersion))
 		dst = binary.AppendUvarint(dst, uint64(b.sessionExpiryCutoff))
 		dst = binary.AppendUvarint(dst, uint64(b.dedupWindowTrimCutoff))
 	}
+
 	if version >= stateFormat4 {
 		dst = binary.AppendUvarint(dst, b.openTimeIndexBlock.offsetIndexRowCount)
 		// The timestamp is stored relative to logAppendTimeMillis, which makes the varint short.
 		dst = binary.AppendVarint(dst, b.openTimeIndexBlock.maxTimestamp-b.logAppendTimeMillis)
 	}
+
 	if version >= stateFormat5 {
 		dst = b.compaction.appendTo(dst)
 	}
@@ -199,6 +203,7 @@ func appendIndexRow(dst []byte, r *offsetIndexRow) []byte {
 	} else if r.hasTimestamp {
 		version = indexRowFormat3
 	}
+
 	dst = append(dst, version)
 	dst = binary.AppendUvarint(dst, uint64(r.raftIndex))
 	dst = binary.AppendVarint(dst, r.logAppendTimeMillis)
@@ -207,6 +212,7 @@ func appendIndexRow(dst []byte, r *offsetIndexRow) []byte {
 	if r.hasTimestamp {
 		dst = binary.AppendVarint(dst, r.maxTimestamp-r.logAppendTimeMillis)
 	}
+
 	dst = binary.AppendUvarint(dst, uint64(len(r.skippedPayloadIndexes)))
 	for _, ordinal := range r.skippedPayloadIndexes {
 		dst = binary.AppendUvarint(dst, ordinal)
@@ -313,12 +319,14 @@ func loadPartitionState(v store.View, prefix []byte) (partitionState, error) {
 	if err != nil {
 		return partitionState{}, fmt.Errorf("partition: read the stored partition state: %w", err)
 	}
+
 	f := newVarintFieldDecoder(value, stateFormat2, stateFormat6)
 	b := partitionState{
 		highWatermark:       raftcore.Offset(f.uvarintAtMost(offsetMax)),
 		logStart:            raftcore.Offset(f.uvarintAtMost(offsetMax)),
 		logAppendTimeMillis: f.varint(),
 	}
+
 	b.totalBytesWritten, b.bytesBeforeLogStart, b.lastDeletableRaftIndex =
 		f.uvarintAtMost(math.MaxInt64), f.uvarint(), raftcore.Index(f.uvarint())
 	if f.formatVersion >= stateFormat3 {
@@ -329,6 +337,7 @@ func loadPartitionState(v store.View, prefix []byte) (partitionState, error) {
 		f.malformed = f.malformed || !b.clusterVersion.Has(raftcore.FeatureProducerExpiry) ||
 			b.sessionExpiryCutoff > b.dedupWindowTrimCutoff
 	}
+
 	if f.formatVersion >= stateFormat4 {
 		b.openTimeIndexBlock = timeIndexBlock{
 			offsetIndexRowCount: f.uvarintAtMost(math.MaxInt32),
@@ -336,11 +345,13 @@ func loadPartitionState(v store.View, prefix []byte) (partitionState, error) {
 		}
 		f.malformed = f.malformed || !b.clusterVersion.Has(raftcore.FeatureTimeIndex)
 	}
+
 	if f.formatVersion >= stateFormat5 {
 		b.compaction = f.readCompactionState(b.highWatermark)
 		f.malformed = f.malformed || !b.clusterVersion.Has(raftcore.FeatureCompaction) ||
 			!b.hasCompactedRange() && b.compaction.PackBytes != 0
 	}
+
 	if f.formatVersion >= stateFormat6 {
 		b.transactions = f.readTransactionOffsets(b.highWatermark)
 	}
@@ -370,10 +381,12 @@ func decodeIndexRow(prefix, key, value []byte) (offsetIndexRow, error) {
 		cumulativeBytesBefore: f.uvarint(),
 		keepsOriginalOffsets:  f.formatVersion >= indexRowFormat4,
 	}
+
 	r.hasTimestamp = f.formatVersion >= indexRowFormat3
 	if r.hasTimestamp {
 		r.maxTimestamp = r.logAppendTimeMillis + f.varint()
 	}
+
 	// Each payload index takes at least one byte. Checking n against the remaining bytes keeps a
 	// corrupt value from causing a huge allocation.
 	if n := f.uvarint(); n > 0 && n <= uint64(len(f.unreadBytes)) {
@@ -381,10 +394,12 @@ func decodeIndexRow(prefix, key, value []byte) (offsetIndexRow, error) {
 	} else if n > 0 {
 		f.malformed = true
 	}
+
 	for i := range r.skippedPayloadIndexes {
 		r.skippedPayloadIndexes[i] = f.uvarint()
 		f.malformed = f.malformed || i > 0 && r.skippedPayloadIndexes[i] <= r.skippedPayloadIndexes[i-1]
 	}
+
 	if !f.fullyDecoded() || r.firstOffset < 0 || r.firstOffset > offsetMax || r.offsetCount == 0 ||
 		r.endOffset() > offsetMax {
 		return offsetIndexRow{}, corruptErrorf("cannot decode the offset index entry with key %x and value %x",
@@ -414,14 +429,17 @@ func decodeProducerSession(prefix, key, value []byte) (s producerSession, window
 		recordsWritten: f.uvarint(),
 		lastUsedMillis: f.varint(),
 	}
+
 	n := f.uvarint()
 	if f.malformed || s.producerID < 0 || n == 0 || n > dedupWindowBatches {
 		return s, window, corruptErrorf("cannot decode the producer state with key %x and value %x", key, value)
 	}
+
 	s.dedupWindowLen = int8(n - 1)
 	for i := range s.dedupWindowLen {
 		window[i] = f.readBatchMeta()
 	}
+
 	s.lastBatch = f.readBatchMeta()
 	if !f.fullyDecoded() {
 		return s, window, corruptErrorf("cannot decode the producer state with key %x and value %x", key, value)

@@ -20,6 +20,7 @@ func TestLogAppendTimeComesFromEntry(t *testing.T) {
 	outcomes := slices.Concat(w.applyRaftEntry(1000, restored, first),
 		w.applyRaftEntry(900, MarkForLogAppendTime(nonIdempotentBatch(1))),
 		w.applyRaftEntry(2000, first, MarkForLogAppendTime(producerBatch(1, 2, 1))))
+
 	for i, want := range []raftcore.Outcome{
 		{Offset: 0, Count: 1},
 		{Offset: 1, Count: 2, Value: LogAppendTime(1000)},
@@ -31,6 +32,7 @@ func TestLogAppendTimeComesFromEntry(t *testing.T) {
 			t.Errorf("Apply(batch %d) = %+v, want %+v", i, outcomes[i], want)
 		}
 	}
+
 	w.reopenStateMachine()
 	chunk, err := w.readBatches(0, 1<<20)
 	var times []int64
@@ -40,9 +42,11 @@ func TestLogAppendTimeComesFromEntry(t *testing.T) {
 			return true
 		}))
 	}
+
 	if want := []int64{42, 1000, 1000, 1000, 2000}; err != nil || !slices.Equal(times, want) {
 		t.Errorf("Read() returned timestamps %v, %v, want %v", times, err, want)
 	}
+
 	v := w.newStoreView()
 	found, ok, err := FindByTimestamp(v, testKeyPrefix, w.readRaftEntry, 1001)
 	if err = errors.Join(err, v.Close()); err != nil || !ok || found.Offset != 4 || found.TimeMillis != 2000 {

@@ -68,6 +68,7 @@ func (m *StateMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.B
 	m.skippedPayloadIndexes = m.skippedPayloadIndexes[:0]
 	m.entryMaxTimestamp = math.MinInt64
 	m.entryKeepsOriginalOffsets = false
+
 	outcomes := make([]raftcore.Outcome, len(e.Payloads))
 	for i, payload := range e.Payloads {
 		var isCommand bool
@@ -75,6 +76,7 @@ func (m *StateMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.B
 		if !isCommand {
 			outcomes[i] = m.applyRecordBatch(payload, b)
 		}
+
 		if outcomes[i].Count == 0 || outcomes[i].Verdict != raftcore.Accepted {
 			// The payload stored no records.
 			m.skippedPayloadIndexes = append(m.skippedPayloadIndexes, uint64(i))
@@ -82,6 +84,7 @@ func (m *StateMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.B
 		}
 		m.state.totalBytesWritten += uint64(len(payload))
 	}
+
 	if m.state != before {
 		m.writeEntryStateChanges(at, before, b)
 	}
@@ -98,6 +101,7 @@ func (m *StateMachine) raiseClusterVersion(v raftcore.Version) {
 	if v <= m.state.clusterVersion {
 		return
 	}
+
 	if !m.state.clusterVersion.Has(raftcore.FeatureProducerExpiry) {
 		m.state.sessionExpiryCutoff = m.state.highWatermark
 		if s := m.producerSessions.leastRecentlyUsed(); s != nil {
@@ -105,6 +109,7 @@ func (m *StateMachine) raiseClusterVersion(v raftcore.Version) {
 		}
 		m.state.dedupWindowTrimCutoff = m.state.sessionExpiryCutoff
 	}
+
 	m.state.clusterVersion = v
 }
 
@@ -137,6 +142,7 @@ func (m *StateMachine) applyRecordBatch(payload []byte, b *store.Batch) raftcore
 	if len(payload) > BatchBytesMax {
 		return raftcore.Outcome{Verdict: raftcore.TooLarge, Offset: -1}
 	}
+
 	rules := m.state.batchRules()
 	info, err := recordbatch.ParseStoredHeader(payload)
 	// The outcome does not include the reason why a batch is invalid. Reporting that is left to the
@@ -144,11 +150,13 @@ func (m *StateMachine) applyRecordBatch(payload []byte, b *store.Batch) raftcore
 	if err != nil || !rules.hasValidOffsets(&info) || !rules.hasValidAttributes(&info) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
 	}
+
 	o := raftcore.Outcome{Offset: -1, Count: uint32(info.Count)}
 	if info.Count > BatchRecordsMax {
 		o.Verdict = raftcore.TooLarge
 		return o
 	}
+
 	var session slabRef
 	if info.ProducerID >= 0 {
 		if err := m.checkBatchTransactionState(&info); err != nil {
@@ -158,11 +166,13 @@ func (m *StateMachine) applyRecordBatch(payload []byte, b *store.Batch) raftcore
 		}
 		o, session = m.checkProducerSequence(&info)
 	}
+
 	if o.Verdict == raftcore.Accepted && rules.keepsOriginalOffsets(&info) &&
 		raftcore.Offset(info.BaseOffset) < m.state.highWatermark {
 		o.Verdict = raftcore.Refused
 		o.Value = ErrOffsetInUse
 	}
+
 	if isMarkedForLogAppendTime(&info) && (o.Verdict == raftcore.Accepted || o.Verdict == raftcore.Duplicate) {
 		info.MaxTimestamp = m.state.logAppendTimeMillis
 		o.Value = LogAppendTime(m.state.logAppendTimeMillis)
@@ -194,6 +204,7 @@ func (m *StateMachine) acceptBatch(info *recordbatch.Info, session slabRef) raft
 		offset = raftcore.Offset(info.BaseOffset)
 		m.entryKeepsOriginalOffsets = true
 	}
+
 	m.state.highWatermark = offset + raftcore.Offset(info.LastOffsetDelta) + 1
 	m.entryMaxTimestamp = max(m.entryMaxTimestamp, info.MaxTimestamp)
 	if info.ProducerID >= 0 {
@@ -249,12 +260,14 @@ func (m *StateMachine) writeEntryStateChanges(at raftcore.Position, before parti
 	if m.state.compaction.Revision > 0 && m.state.lastDeletableRaftIndex > before.lastDeletableRaftIndex {
 		m.packs.retainedRaftEntries.PassedBytes += int64(m.state.bytesBeforeLogStart - before.bytesBeforeLogStart)
 	}
+
 	first := before.highWatermark
 	changed := m.producerSessions.dirtySessions
 	key := len(m.keyPrefix) + keySuffixBytes
 	buf := make([]byte, 0,
 		stateBytesMax+2*key+indexRowBytesMax+timeIndexBlockBytesMax+len(m.skippedPayloadIndexes)*binary.MaxVarintLen32+
 			len(changed)*(key+producerSessionBytesMax))
+
 	if first != m.state.highWatermark {
 		r := offsetIndexRow{
 			firstOffset:           first,
@@ -265,10 +278,12 @@ func (m *StateMachine) writeEntryStateChanges(at raftcore.Position, before parti
 			skippedPayloadIndexes: m.skippedPayloadIndexes,
 			keepsOriginalOffsets:  m.entryKeepsOriginalOffsets,
 		}
+
 		if m.state.clusterVersion.Has(raftcore.FeatureTimeIndex) {
 			r.hasTimestamp = true
 			r.maxTimestamp = m.entryMaxTimestamp
 		}
+
 		buf = appendKey(buf, m.keyPrefix, offsetIndexKeySpace, uint64(first))
 		buf = appendIndexRow(buf, &r)
 		buf = addWriteFromBuffer(b, buf, key)
@@ -278,6 +293,7 @@ func (m *StateMachine) writeEntryStateChanges(at raftcore.Position, before parti
 			buf = addWriteFromBuffer(b, buf, key)
 		}
 	}
+
 	for i, s := range changed {
 		buf = appendKey(buf, m.keyPrefix, producerSessionKeySpace, uint64(s.producerID))
 		buf = appendProducerSession(buf, s, m.producerSessions.dedupWindowOf(s))
@@ -285,6 +301,7 @@ func (m *StateMachine) writeEntryStateChanges(at raftcore.Position, before parti
 		s.dirty = false
 		changed[i] = nil
 	}
+
 	m.producerSessions.dirtySessions = changed[:0]
 	b.Set(m.partitionStateKey, appendPartitionState(buf, m.state))
 }

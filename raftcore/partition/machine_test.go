@@ -17,6 +17,7 @@ func TestApplyChecksEachBatchInOrder(t *testing.T) {
 			producerBatch(7, 5, 1), producerBatch(7, 2, 1), producerBatch(8, 1, 1), nonIdempotentBatch(1)),
 		"accepted 0", "accepted 3", "duplicate 3", "invalid -1", "sequence gap -1", "accepted 5",
 		"unknown producer -1", "accepted 6")
+
 	if start, high := w.machine.Bounds(); start != 0 || high != 7 {
 		t.Fatalf("Bounds() = [%d, %d), want [0, 7)", start, high)
 	}
@@ -27,6 +28,7 @@ func TestRejectedBatchesAreNotIndexed(t *testing.T) {
 	w.applyRaftEntry(100, nonIdempotentBatch(1))
 	expectOutcomes(t, w.applyRaftEntry(100, nil, producerBatch(1, 9, 1)), "invalid -1", "unknown producer -1")
 	w.applyRaftEntry(100)
+
 	rows := 0
 	err := w.newStoreView().Scan(indexRowKey(testKeyPrefix, 0), indexRowKey(testKeyPrefix, -1), false,
 		func(_, _ []byte) bool {
@@ -48,6 +50,7 @@ func TestApplyWritesIndexAndProducerState(t *testing.T) {
 			nonIdempotentBatch(9),
 		},
 	}
+
 	w.machine.Apply(raftcore.Position{Index: 5, Term: 1}, &e, &b)
 	if len(b.Ops()) != 4 {
 		t.Fatalf("Apply() made %d store writes, want 4: an index row, 2 producer sessions and the partition state",
@@ -66,6 +69,7 @@ func TestApplyEnforcesHardLimits(t *testing.T) {
 	w := newFixture(t)
 	huge := make([]byte, BatchBytesMax+1)
 	many := nonIdempotentBatch(1)
+
 	// Byte 22 holds the compression codec. Flag the batch as compressed, so that its size is not
 	// checked against its record count.
 	many[22] = 1
@@ -191,6 +195,7 @@ func TestApplyAllocatesAtMostTwice(t *testing.T) {
 	for i := range payloads {
 		payloads[i] = producerBatch(int64(i+1), 0, 10)
 	}
+
 	e := raftcore.Entry{Time: 5, Payloads: payloads}
 	w.applyRaftEntry(5, payloads...)
 	b := new(store.Batch)
@@ -214,6 +219,7 @@ func BenchmarkApplyEightBatches(b *testing.B) {
 	for i := range payloads {
 		payloads[i] = producerBatch(int64(i+1), 0, 10)
 	}
+
 	e := raftcore.Entry{Time: 5, Payloads: payloads}
 	batch := new(store.Batch)
 	next := uint32(0)

@@ -14,6 +14,7 @@ func Open(v store.View, prefix []byte, l Limits) (*StateMachine, error) {
 		limits:            l.withDefaults(),
 		partitionStateKey: partitionStateKey(prefix),
 	}
+
 	var err error
 	m.state, err = loadPartitionState(v, prefix)
 	if err != nil {
@@ -39,10 +40,12 @@ func (s *partitionState) checkFirstIndexRow(v store.View, prefix []byte) error {
 	if s.firstIndexedOffset() == s.highWatermark {
 		return nil
 	}
+
 	first, err := indexRowAt(v, prefix, s.firstIndexedOffset(), s.highWatermark)
 	if err != nil {
 		return err
 	}
+
 	if first.cumulativeBytesBefore != s.bytesBeforeLogStart || first.raftIndex <= s.lastDeletableRaftIndex {
 		return corruptErrorf("the offset index does not match the start of the log: "+
 			"the index starts at Raft entry %d (byte %d), but retention has deleted through entry %d (byte %d)",
@@ -96,6 +99,7 @@ func (t *producerSessionTable) load(v store.View, prefix []byte, state *partitio
 	if undecodable != nil {
 		return undecodable
 	}
+
 	end, err := l.buildLRUList()
 	if err == nil && end > state.highWatermark {
 		err = corruptErrorf(

@@ -82,6 +82,7 @@ func (w *PackBuilder) Add(b *StoredBatch, plainBytes int, firstTombstone raftcor
 			FirstTombstoneOffset: NoTombstone,
 		}
 	}
+
 	w.body = append(binary.AppendVarint(w.body, b.AppendTimeMillis-p.LastAppendMillis), b.Data...)
 	p.EndOffset = b.EndOffset()
 	p.LastAppendMillis = b.AppendTimeMillis
@@ -109,6 +110,7 @@ func (p *Pack) appendTo(dst []byte) []byte {
 	} {
 		dst = binary.AppendUvarint(dst, uint64(n))
 	}
+
 	for _, n := range [...]int64{p.FirstAppendMillis, p.LastAppendMillis, p.MaxTimestamp} {
 		dst = binary.AppendVarint(dst, n)
 	}
@@ -131,6 +133,7 @@ func (f *varintFieldDecoder) readPack() Pack {
 		LastAppendMillis:     f.varint(),
 		MaxTimestamp:         f.varint(),
 	}
+
 	f.malformed = f.malformed || p.BaseOffset >= p.EndOffset || p.Bytes == 0
 	return p
 }
@@ -185,15 +188,18 @@ func readPackBody(src RaftEntrySource, p *Pack) (body []byte, batches []StoredBa
 	if err != nil {
 		return nil, nil, fmt.Errorf("partition: read Raft entry %d: %w", p.RaftIndex, err)
 	}
+
 	e, err := raftcore.DecodeEntry(data)
 	if err != nil || len(e.Payloads) != 1 {
 		return nil, nil, corruptErrorf("Raft entry %d does not hold compacted records: it has %d payloads (%v)",
 			p.RaftIndex, len(e.Payloads), err)
 	}
+
 	r, ok := decodeReplacement(e.Payloads[0])
 	if !ok {
 		return nil, nil, corruptErrorf("Raft entry %d does not hold compacted records", p.RaftIndex)
 	}
+
 	batches, ok = decodePackBody(r.Batches.body)
 	if !ok || len(batches) == 0 || batches[0].BaseOffset() != p.BaseOffset ||
 		batches[len(batches)-1].EndOffset() != p.EndOffset {
@@ -214,11 +220,13 @@ func decodePackBody(body []byte) (batches []StoredBatch, ok bool) {
 		if !ok {
 			return nil, false
 		}
+
 		data := f.unreadBytes[:n:n]
 		info, err := recordbatch.ParseStoredHeader(data)
 		if err != nil || info.BaseOffset < end || info.BaseOffset > offsetMax {
 			return nil, false
 		}
+
 		batches = append(batches, StoredBatch{Data: data, Info: info, AppendTimeMillis: millis})
 		end = info.EndOffset()
 		f.unreadBytes = f.unreadBytes[n:]

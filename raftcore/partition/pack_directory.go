@@ -46,6 +46,7 @@ func (m *StateMachine) loadPacks(v store.View) (err error) {
 	if m.state.compaction == (CompactionState{}) {
 		return nil
 	}
+
 	d := &m.packs
 	bytes := int64(0)
 	end := raftcore.Offset(0)
@@ -67,6 +68,7 @@ func (m *StateMachine) loadPacks(v store.View) (err error) {
 		return corruptErrorf("the index of compacted records lists %d bytes, but the partition state has %d",
 			bytes, m.state.compaction.PackBytes)
 	}
+
 	slices.Sort(d.retainedRaftEntries.StillNeeded)
 	m.compactionHistory, err = LoadCompactionHistory(v, m.keyPrefix)
 	return err
@@ -105,6 +107,7 @@ func (m *StateMachine) removePacks(from, to raftcore.Offset, writes *store.Batch
 	if lo == hi {
 		return
 	}
+
 	var released []raftcore.Index
 	for _, p := range d.byOffset[lo:hi] {
 		released = append(released, p.raftIndex)
@@ -112,6 +115,7 @@ func (m *StateMachine) removePacks(from, to raftcore.Offset, writes *store.Batch
 		m.state.compaction.PackBytes -= p.bytes
 		writes.Delete(packKey(m.keyPrefix, p.endOffset))
 	}
+
 	slices.Sort(released)
 	d.byOffset = slices.Delete(d.byOffset, lo, hi)
 	d.retainedRaftEntries.StillNeeded = removeSortedSubset(d.retainedRaftEntries.StillNeeded, released)

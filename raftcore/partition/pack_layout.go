@@ -54,6 +54,7 @@ func newPackLayout(body []byte, batches []StoredBatch) PackLayout {
 			start = end
 		}
 	}
+
 	return layout
 }
 
@@ -68,6 +69,7 @@ func (l PackLayout) sectionsFor(offset raftcore.Offset, bytesMax int) (from, to 
 	if offset > from.endOffset {
 		counted = l[last]
 	}
+
 	for last < len(l)-1 && counted.cursor.BytesUntil(l[last].cursor) < bytesMax {
 		last++
 	}
@@ -87,6 +89,7 @@ func (f *readResultBuilder) loadPackBatches(p *Pack, opts *ReadOptions) ([]Store
 	if opts.BeforeRead != nil {
 		opts.BeforeRead(int(p.Bytes))
 	}
+
 	body, batches, err := readPackBody(f.entrySource, p)
 	if isPartial && len(batches) > 1 {
 		opts.PackSections.KeepLayout(p.RaftIndex, newPackLayout(body, batches))
@@ -105,6 +108,7 @@ func readPackSections(src PackSectionSource, p *Pack, from, to packBoundary) ([]
 		return nil, corruptErrorf("Raft entry %d does not hold valid batches for the offsets [%d, %d)",
 			p.RaftIndex, from.endOffset, to.endOffset)
 	}
+
 	for i := range batches {
 		batches[i].AppendTimeMillis += from.appendMillis
 	}

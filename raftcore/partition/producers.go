@@ -31,11 +31,13 @@ func LoadProducers(v store.View, prefix []byte, othersMax int) ([]ProducerState,
 	if err != nil {
 		return nil, err
 	}
+
 	byID := map[int64]ProducerState{}
 	for _, t := range transactions.AllOpen() {
 		if t.FirstOffset == nil {
 			continue
 		}
+
 		p := transaction.ProducerOf(t.GetCommand().GetProducer())
 		byID[p.ID] = ProducerState{
 			Producer:         p,
@@ -43,12 +45,14 @@ func LoadProducers(v store.View, prefix []byte, othersMax int) ([]ProducerState,
 			LastAppendMillis: -1,
 			TransactionStart: raftcore.Offset(t.GetFirstOffset()),
 		}
+
 		key := appendKey(nil, prefix, producerSessionKeySpace, uint64(p.ID))
 		err := loadProducerSessionsInto(v, prefix, key, append(slices.Clone(key), 0), byID, len(byID)+1)
 		if err != nil {
 			return nil, err
 		}
 	}
+
 	from := append(slices.Clone(prefix), producerSessionKeySpace)
 	to := append(slices.Clone(prefix), producerSessionKeySpace+1)
 	if err := loadProducerSessionsInto(v, prefix, from, to, byID, len(byID)+othersMax); err != nil {
@@ -67,10 +71,12 @@ func loadProducerSessionsInto(v store.View, prefix, from, to []byte, byID map[in
 		if corrupt != nil || len(byID) >= sizeMax {
 			return false
 		}
+
 		p, hasTransaction := byID[s.producerID]
 		if !hasTransaction {
 			p = ProducerState{Producer: transaction.Producer{ID: s.producerID, Epoch: s.epoch}, TransactionStart: -1}
 		}
+
 		p.LastSequence = recordbatch.NextSequence(s.lastBatch.baseSequence, int(s.lastBatch.recordCount)-1)
 		p.LastAppendMillis = s.lastUsedMillis
 		byID[s.producerID] = p

@@ -79,9 +79,11 @@ func Read(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset
 		withTransactionMarkers: opts.WithTransactionMarkers,
 		lastSkippedLeaderEpoch: -1,
 	}
+
 	if err := f.read(v, prefix, from, &opts); err != nil {
 		return Chunk{}, err
 	}
+
 	if opts.WithTransactionMarkers && len(f.result.Batches) == 0 && f.result.Next > from {
 		marker := recordbatch.NewMarker(0, 0, true, recordbatch.NoTimestamp)
 		recordbatch.SetBase(marker, int64(f.result.Next-1), f.lastSkippedLeaderEpoch)
@@ -111,6 +113,7 @@ func (f *readResultBuilder) read(v store.View, prefix []byte, from raftcore.Offs
 	if from < b.logStart || from > b.highWatermark {
 		return &OutOfRangeError{from, b.logStart, b.highWatermark}
 	}
+
 	f.result = Chunk{
 		Next:          from,
 		LastStable:    b.lastStableOffset(),
@@ -118,6 +121,7 @@ func (f *readResultBuilder) read(v store.View, prefix []byte, from raftcore.Offs
 		LogStart:      b.logStart,
 		Compaction:    b.compaction,
 	}
+
 	f.endOffset = b.highWatermark
 	if opts.ReadCommitted {
 		f.endOffset = f.result.LastStable
@@ -127,29 +131,34 @@ func (f *readResultBuilder) read(v store.View, prefix []byte, from raftcore.Offs
 			lastAbortEndOffset: b.transactions.abortedEndOffset,
 		}
 	}
+
 	for f.result.Next < b.compaction.PackedEnd && !f.isFull() {
 		if err := f.addNextCompactedEntry(v, prefix, opts); err != nil {
 			return err
 		}
 	}
+
 	scan := cmp.Or(opts.IndexRowsPerScan, indexRowsPerScan)
 	for f.result.Next < f.endOffset && !f.isFull() {
 		rows, err := indexRowsFrom(v, prefix, f.result.Next, b.highWatermark, scan)
 		if err != nil {
 			return err
 		}
+
 		rows = f.indexRowsWithinByteLimit(rows, &b, opts.BeforeRead)
 		if last := len(rows) - 1; opts.Prefetch != nil && last > 0 && rows[last].endOffset() < f.endOffset {
 			if err := opts.Prefetch(rows[0].raftIndex, rows[last].raftIndex); err != nil {
 				return fmt.Errorf("partition: prefetch Raft entries: %w", err)
 			}
 		}
+
 		for i := 0; i < len(rows) && !f.noMoreBatches; i++ {
 			if err := f.addBatchesOfIndexRow(&rows[i]); err != nil {
 				return err
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -182,10 +191,12 @@ func indexRowsFrom(v store.View, prefix []byte, o, end raftcore.Offset, limit in
 	if err != nil {
 		return nil, err
 	}
+
 	rows := []offsetIndexRow{r}
 	if r.endOffset() >= end { // common case: a reader at the end of the log needs only one seek
 		return rows, nil
 	}
+
 	var undecodable error
 	err = v.Scan(indexRowKey(prefix, r.endOffset()), indexRowKey(prefix, end), false, func(key, value []byte) bool {
 		r, undecodable = decodeIndexRow(prefix, key, value)
@@ -233,10 +244,12 @@ func (f *readResultBuilder) addNextCompactedEntry(v store.View, prefix []byte, o
 		f.result.Next = f.result.Compaction.PackedEnd
 		return err
 	}
+
 	f.noMoreRaftEntries = len(f.result.Batches) > 0 && p.Bytes > int64(f.bytesLeft)
 	if f.noMoreRaftEntries {
 		return nil
 	}
+
 	batches, err := f.loadPackBatches(&p, opts)
 	for i := 0; i < len(batches) && !f.noMoreBatches; i++ {
 		f.addBatch(&batches[i])
@@ -261,6 +274,7 @@ func (f *readResultBuilder) indexRowsWithinByteLimit(
 		}
 		bytes += size
 	}
+
 	if beforeRead != nil {
 		beforeRead(bytes)
 	}
@@ -287,14 +301,17 @@ func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 		return corruptErrorf("the offset index returned the wrong offset range, [%d, %d), for a read at offset %d",
 			r.firstOffset, r.endOffset(), f.result.Next)
 	}
+
 	at, data, err := f.entrySource(r.raftIndex)
 	if err != nil {
 		return fmt.Errorf("partition: read Raft entry %d: %w", r.raftIndex, err)
 	}
+
 	e, err := raftcore.DecodeEntry(data)
 	if err != nil {
 		return corruptErrorf("cannot read records from Raft entry %d: %v", r.raftIndex, err)
 	}
+
 	offset := r.firstOffset
 	refused := r.skippedPayloadIndexes
 	for i, payload := range e.Payloads {
@@ -302,20 +319,24 @@ func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 			refused = refused[1:]
 			continue
 		}
+
 		payload = convertCommandToMarker(payload, r.logAppendTimeMillis)
 		info, err := recordbatch.ParseStoredHeader(payload)
 		if err != nil {
 			return corruptErrorf("Raft entry %d has an invalid header in record batch %d: %v", r.raftIndex, i, err)
 		}
+
 		if isMarkedForLogAppendTime(&info) {
 			if err := fillLogAppendTime(payload, r.logAppendTimeMillis); err != nil {
 				return corruptErrorf("cannot read record batch %d of Raft entry %d: %v", i, r.raftIndex, err)
 			}
 			info.MaxTimestamp = r.logAppendTimeMillis
 		}
+
 		if !r.keepsOriginalOffsets || info.LeaderEpoch != keepOriginalOffsetsFlag {
 			info.BaseOffset = int64(offset)
 		}
+
 		info.LeaderEpoch = leaderEpochOfTerm(at.Term)
 		if err := f.addOrOmitBatch(&StoredBatch{
 			Data:             payload,
@@ -324,8 +345,10 @@ func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 		}); err != nil || f.noMoreBatches {
 			return err
 		}
+
 		offset = raftcore.Offset(info.EndOffset())
 	}
+
 	if offset != r.endOffset() {
 		return corruptErrorf(
 			"the records in Raft entry %d end at offset %d, but the offset index expects them to end at offset %d",
@@ -342,16 +365,19 @@ func (f *readResultBuilder) addOrOmitBatch(b *StoredBatch) (err error) {
 	if f.noMoreBatches || b.EndOffset() <= f.result.Next {
 		return nil
 	}
+
 	if b.Info.Transactional && !b.Info.Control {
 		b.IsAborted, err = f.abortedFilter.isAborted(b.Info.ProducerID, b.BaseOffset())
 		if err != nil {
 			return err
 		}
 	}
+
 	if f.collectsStoredBatches || !b.IsAborted && (f.withTransactionMarkers || !b.Info.Control) {
 		f.addBatch(b)
 		return nil
 	}
+
 	f.result.Next = b.EndOffset()
 	f.hasAddedOrSkippedBatch = true
 	f.lastSkippedLeaderEpoch = b.Info.LeaderEpoch
@@ -371,16 +397,19 @@ func (f *readResultBuilder) addBatch(b *StoredBatch) {
 	if b.EndOffset() <= f.result.Next {
 		return
 	}
+
 	if f.collectsStoredBatches {
 		f.storedBatches = append(f.storedBatches, *b)
 	} else if len(f.result.Batches) > 0 && len(b.Data) > f.bytesLeft {
 		f.noMoreBatches = true
 		return
 	}
+
 	epoch := b.Info.LeaderEpoch
 	if f.withAppendTimes {
 		epoch = int32(uint32(b.AppendTimeMillis / 1000)) // overflows in the year 2106
 	}
+
 	recordbatch.SetBase(b.Data, b.Info.BaseOffset, epoch)
 	f.result.Batches = append(f.result.Batches, b.Data)
 	f.result.Next = b.EndOffset()

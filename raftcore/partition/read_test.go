@@ -33,6 +33,7 @@ func TestReadSkipsRejectedBatchesAndSetsOffsets(t *testing.T) {
 	if err != nil || c.Next != 6 || c.HighWatermark != 6 || c.LogStart != 0 || len(c.Batches) != 3 {
 		t.Fatalf("Read(offset 0) = %+v, %v, want 3 batches, Next 6 and bounds [0, 6)", c, err)
 	}
+
 	for i, want := range []int64{0, 2, 5} {
 		info, err := recordbatch.Validate(c.Batches[i], recordbatch.Limits{RecordBytesMax: 10, BatchBytesMax: 1000})
 		if err != nil || info.BaseOffset != want || info.LeaderEpoch != 3 {
@@ -51,6 +52,7 @@ func TestReadStartsAtContainingBatch(t *testing.T) {
 			t.Fatalf("Read(offset %d) = batches at %v, %v, want one batch at %d", from, baseOffsets(c), err, want)
 		}
 	}
+
 	if c, err := w.readBatches(9, 1); err != nil || len(c.Batches) != 0 || c.Next != 9 {
 		t.Fatalf("Read(log end) = %+v, %v, want no batches and Next 9", c, err)
 	}
@@ -67,10 +69,12 @@ func TestReadOutOfRangeReportsBounds(t *testing.T) {
 		totalBytesWritten:   200,
 		bytesBeforeLogStart: uint64(len(nonIdempotentBatch(5))),
 	}))
+
 	b.Delete(indexRowKey(testKeyPrefix, 0))
 	if err := w.kv.Commit(&b, false); err != nil {
 		t.Fatal(err)
 	}
+
 	w.reopenStateMachine() // Open must accept a log start in the middle of a batch
 	for _, from := range []raftcore.Offset{-1, 0, 6, 11, math.MaxInt64} {
 		_, err := w.readBatches(from, 1)
@@ -80,12 +84,14 @@ func TestReadOutOfRangeReportsBounds(t *testing.T) {
 			t.Fatalf("Read(offset %d) = %v, want an OutOfRangeError with that offset and bounds [7, 10)", from, err)
 		}
 	}
+
 	if c, err := w.readBatches(7, 1); err != nil || baseOffsets(c)[0] != 5 || c.LogStart != 7 {
 		t.Fatalf("Read(offset 7) = %+v, %v, want the batch at 5 and LogStart 7", c, err)
 	}
 	if o, err := OffsetAtAppendTime(w.newStoreView(), testKeyPrefix, w.readRaftEntry, 0); err != nil || o != 7 {
 		t.Fatalf("OffsetAtAppendTime(0) = %d, %v, want log start 7", o, err)
 	}
+
 	// Offset 3 is before the log start, so the result is for the first retained record.
 	at, ok, err := AppendTimeAtOffset(w.newStoreView(), testKeyPrefix, w.readRaftEntry, 3)
 	if at != 1 || !ok || err != nil {
@@ -135,6 +141,7 @@ func TestReadsOfAnySizeReturnAllBatches(t *testing.T) {
 			}
 			w.applyRaftEntry(1, payloads...)
 		}
+
 		var got []int64
 		at := raftcore.Offset(0)
 		maxBytes := rapid.IntRange(0, 2000).Draw(t, "max bytes")
@@ -146,9 +153,11 @@ func TestReadsOfAnySizeReturnAllBatches(t *testing.T) {
 			got = append(got, baseOffsets(c)...)
 			at = c.Next
 		}
+
 		if len(got) != len(want) {
 			t.Fatalf("reads of %d bytes returned batches at %v, want %v", maxBytes, got, want)
 		}
+
 		for i := range got {
 			if got[i] != want[i] {
 				t.Fatalf("reads of %d bytes returned batches at %v, want %v", maxBytes, got, want)
@@ -171,15 +180,18 @@ func TestOffsetAtAppendTimeMatchesScan(t *testing.T) {
 				times = append(times, clock)
 			}
 		}
+
 		at := rapid.Int64Range(0, 21).Draw(t, "asked for")
 		want := 0
 		for want < len(times) && times[want] < at {
 			want++
 		}
+
 		if got, err := OffsetAtAppendTime(w.newStoreView(), testKeyPrefix, w.readRaftEntry, at); err != nil ||
 			got != raftcore.Offset(want) {
 			t.Fatalf("OffsetAtAppendTime(%d) = %d, %v, want %d", at, got, err, want)
 		}
+
 		for o := range len(times) + 1 {
 			millis, ok, err := AppendTimeAtOffset(w.newStoreView(), testKeyPrefix, w.readRaftEntry, raftcore.Offset(o))
 			if err != nil || ok != (o < len(times)) || ok && millis != times[o] {
@@ -209,6 +221,7 @@ func TestReadDetectsIndexAndLogMismatch(t *testing.T) {
 			}
 		})
 	}
+
 	w := newFixture(t)
 	w.applyRaftEntry(1, nonIdempotentBatch(3))
 	delete(w.raftEntryData, w.lastRaftIndex)
@@ -223,11 +236,13 @@ func TestReadFetchesOnlyEntriesThatFit(t *testing.T) {
 	for range 2 * indexRowsPerScan {
 		w.applyRaftEntry(1, nonIdempotentBatch(5), nonIdempotentBatch(5))
 	}
+
 	taken, expected := 0, 0
 	source := func(i raftcore.Index) (raftcore.Position, []byte, error) {
 		taken++
 		return w.readRaftEntry(i)
 	}
+
 	for next, reads := raftcore.Offset(0), 0; ; reads++ {
 		c, err := Read(w.newStoreView(), testKeyPrefix, source, next, ReadOptions{
 			MaxBytes:   9 * size,
@@ -236,6 +251,7 @@ func TestReadFetchesOnlyEntriesThatFit(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		next = c.Next
 		if next < c.HighWatermark {
 			if len(c.Batches) != 8 {
@@ -243,6 +259,7 @@ func TestReadFetchesOnlyEntriesThatFit(t *testing.T) {
 			}
 			continue
 		}
+
 		if taken != 2*indexRowsPerScan || expected != 4*indexRowsPerScan*size || reads != indexRowsPerScan/2-1 {
 			t.Fatalf("%d reads fetched %d entries and passed %d bytes to BeforeRead, want %d, %d and %d",
 				reads+1, taken, expected, indexRowsPerScan/2, 2*indexRowsPerScan, 4*indexRowsPerScan*size)
@@ -256,6 +273,7 @@ func TestReadPrefetchesEntriesExceptAtLogEnd(t *testing.T) {
 	for range 8 {
 		w.applyRaftEntry(1, nonIdempotentBatch(5))
 	}
+
 	size := len(nonIdempotentBatch(5))
 	for _, c := range []struct {
 		name         string
@@ -279,6 +297,7 @@ func TestReadPrefetchesEntriesExceptAtLogEnd(t *testing.T) {
 			prefetched = append(prefetched, first, last)
 			return nil
 		}
+
 		_, err := Read(w.newStoreView(), testKeyPrefix, source, c.from, ReadOptions{
 			MaxBytes: c.batches * size,
 			Prefetch: prefetch,
@@ -304,6 +323,7 @@ func TestReadReturnsAppendTimesOnRequest(t *testing.T) {
 	if err = errors.Join(err, v.Close()); err != nil || len(c.Batches) != 3 {
 		t.Fatalf("Read(WithAppendTimes) = %+v, %v, want 3 batches", c, err)
 	}
+
 	for i, want := range []uint32{1_700_000_000, 1_700_000_000, 4_200_000_001} {
 		if info, err := recordbatch.Check(c.Batches[i]); err != nil || uint32(info.LeaderEpoch) != want {
 			t.Errorf("Check(batch %d) = %+v, %v, want append time %d s in LeaderEpoch", i, info, err, want)

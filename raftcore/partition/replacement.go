@@ -61,6 +61,7 @@ func (r *Replacement) Encode(v store.View, prefix []byte, appliedIndex raftcore.
 	if err != nil {
 		return nil, err
 	}
+
 	r.CompactionRevision = s.Revision
 	r.LogStart = s.LogStart
 	r.offsetIndexTruncation = Truncation{
@@ -87,6 +88,7 @@ func (r *Replacement) appendTo(dst []byte) []byte {
 	} {
 		dst = binary.AppendUvarint(dst, n)
 	}
+
 	if r.Batches.IsEmpty() {
 		return dst
 	}
@@ -104,6 +106,7 @@ func decodeReplacement(payload []byte) (Replacement, bool) {
 	if !IsReplacement(payload) {
 		return Replacement{}, false
 	}
+
 	f := newVarintFieldDecoder(payload[len(replacementMagic):], replacementVersion, replacementVersion)
 	r := Replacement{
 		CompactionRevision: f.uvarint(),
@@ -120,6 +123,7 @@ func decodeReplacement(payload []byte) (Replacement, bool) {
 			Into:    int64(f.offset()),
 		},
 	}
+
 	if len(f.unreadBytes) > 0 {
 		r.Batches.pack = f.readPack()
 		r.Batches.body = f.unreadBytes
@@ -140,14 +144,17 @@ func (m *StateMachine) applyReplacement(payload []byte, at raftcore.Index, write
 		}
 		return raftcore.Outcome{Verdict: raftcore.Refused, Offset: -1, Value: ErrStaleCompactionStep}
 	}
+
 	if !ok || !r.hasValidOffsetIndexStart(b, at) || !m.isValidReplacementRange(&r) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
 	}
+
 	m.removePacks(r.From, r.To, writes)
 	if p := r.Batches.pack; !r.Batches.IsEmpty() {
 		p.RaftIndex = at
 		m.addPack(&p, writes)
 	}
+
 	m.offsetIndexStart = r.offsetIndexTruncation.To - raftcore.Offset(r.offsetIndexTruncation.Into)
 	b.bytesBeforeLogStart = r.offsetIndexTruncation.Bytes
 	b.lastDeletableRaftIndex = max(b.lastDeletableRaftIndex, r.offsetIndexTruncation.Discard)
@@ -187,6 +194,7 @@ func (m *StateMachine) isValidReplacementRange(r *Replacement) bool {
 	if r.Batches.IsEmpty() {
 		return true
 	}
+
 	p := &r.Batches.pack
 	packs := m.packs.byOffset
 	lo := m.packs.firstPackEndingAfter(r.From)

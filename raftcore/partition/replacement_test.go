@@ -49,6 +49,7 @@ func (w *fixture) encodeReplacement(r Replacement, keep ...int64) (payload []byt
 				err = errors.Join(err, filterErr)
 			}
 		}
+
 		if err == nil {
 			payload, err = r.Encode(v, testKeyPrefix, w.lastRaftIndex, new(w.machine.Summary()))
 		}
@@ -68,6 +69,7 @@ func (w *fixture) wantOffsets(from raftcore.Offset, want ...int64) {
 			return true
 		}))
 	}
+
 	if err != nil || !slices.Equal(got, want) || c.Next != c.HighWatermark {
 		w.t.Fatalf("Read(offset %d) = offsets %v, Next %d, %v, want %v, Next %d",
 			from, got, c.Next, err, want, c.HighWatermark)
@@ -89,12 +91,14 @@ func TestReplacementStoresCompactedRecords(t *testing.T) {
 			t.Errorf("after compaction: summary %+v, entries to retain %+v, want LogStart and CleanEnd 0, "+
 				"PackedEnd and Horizon 9, and only entry %d retained", s, held, w.lastRaftIndex)
 		}
+
 		if d := w.machine.Discarded(); d < lastPackedEntry || d >= lastPackedEntry+2 {
 			t.Errorf("Discarded() after compaction = %d, want at least %d and below the first uncompacted entry %d",
 				d, lastPackedEntry, lastPackedEntry+2)
 		}
 		w.reopenStateMachine()
 	}
+
 	// A retried batch is still detected as a duplicate after compaction has removed the original.
 	expectOutcomes(t, w.applyRaftEntry(900, producerBatch(1, 3, 3)), "duplicate 3")
 }
@@ -109,12 +113,14 @@ func TestCompactionKeepsAppendTimesAndTerms(t *testing.T) {
 				t.Errorf("AppendTimeAtOffset(%d) = %d, %v, want %d", from, got, err, want)
 			}
 		}
+
 		// The order does not matter.
 		for millis, want := range map[int64]raftcore.Offset{100: 0, 101: 2, 300: 2, 301: 8, 401: 12} {
 			if got, err := OffsetAtAppendTime(v, testKeyPrefix, w.readRaftEntry, millis); got != want || err != nil {
 				t.Errorf("OffsetAtAppendTime(%d) = %d, %v, want %d", millis, got, err, want)
 			}
 		}
+
 		batches, err := ReadStoredBatches(v, testKeyPrefix, w.readRaftEntry, 0, math.MaxInt)
 		if len(batches) != 3 || batches[0].Info.LeaderEpoch != 3 || batches[1].Info.LeaderEpoch != 5 {
 			t.Errorf("ReadStoredBatches() = %+v, want 3 batches, starting with leader epochs 3 and 5", batches)
@@ -128,14 +134,17 @@ func TestReplacementReleasesOldCompactedEntry(t *testing.T) {
 	w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 9}, 1, 7))
 	old := w.lastRaftIndex
 	expectOutcomes(t, w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 8}, 7)), "accepted 8")
+
 	if held := w.machine.TakeEntriesToRetain(); !slices.Equal(held.StillNeeded, []raftcore.Index{w.lastRaftIndex}) ||
 		len(held.NoLongerNeeded) != 1 || held.NoLongerNeeded[0].Index != old {
 		t.Errorf("TakeEntriesToRetain() = %+v, want entry %d still needed and %d no longer needed",
 			held, w.lastRaftIndex, old)
 	}
+
 	if held := w.machine.TakeEntriesToRetain(); held.NoLongerNeeded != nil {
 		t.Errorf("second TakeEntriesToRetain() = %+v, want NoLongerNeeded empty", held)
 	}
+
 	delete(w.raftEntryData, old)
 	w.reopenStateMachine()
 	w.wantOffsets(0, 7, 9, 10, 11)
@@ -146,10 +155,12 @@ func TestRejectedReplacementChangesNothing(t *testing.T) {
 	first := w.encodeReplacement(Replacement{To: 3}, 1)
 	expectOutcomes(t, w.applyRaftEntry(900, first, nil), "invalid -1", "invalid -1")
 	expectOutcomes(t, w.applyRaftEntry(900, first), "accepted 3")
+
 	before := w.machine.Summary()
 	if o := w.applyRaftEntry(900, first)[0]; o.Value != ErrStaleCompactionStep {
 		t.Errorf("Apply(repeated Replacement) = %+v, want ErrStaleCompactionStep", o)
 	}
+
 	for name, payload := range map[string][]byte{ // the order does not matter
 		"skips rows":            w.encodeReplacement(Replacement{From: 6, To: 9}, 7),
 		"record after range":    w.encodeReplacement(Replacement{From: 3, To: 6}, 7),
@@ -162,6 +173,7 @@ func TestRejectedReplacementChangesNothing(t *testing.T) {
 				name, o, w.machine.Summary(), before)
 		}
 	}
+
 	v7 := newFixtureWithConfig(t, Limits{}, raftcore.Version7)
 	v7.applyRaftEntry(100, nonIdempotentBatch(3))
 	expectOutcomes(t, v7.applyRaftEntry(900, v7.encodeReplacement(Replacement{To: 3}, 2)), "invalid -1")
@@ -179,6 +191,7 @@ func TestStateEncodingChangesAfterCompaction(t *testing.T) {
 		t.Errorf("state format before compaction = %d, state after a restart = %+v, want stateFormat4, "+
 			"then %+v in stateFormat5", before, w.machine.state, want)
 	}
+
 	var b store.Batch
 	b.Delete(packKey(testKeyPrefix, 8))
 	w.withView(func(store.View) error { return w.kv.Commit(&b, false) })
@@ -241,6 +254,7 @@ func TestBatchKeepingItsOffsetsLeavesGaps(t *testing.T) {
 		MarkToKeepOriginalOffsets(b, base)
 		return b
 	}
+
 	expectOutcomes(t, newFixtureWithConfig(t, Limits{}, raftcore.Version7).applyRaftEntry(1, sparse(5, 0)),
 		"invalid -1")
 	w := newFixtureWithConfig(t, Limits{}, raftcore.Version8)
@@ -266,6 +280,7 @@ func FuzzReplacement(f *testing.F) {
 		w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 6, Horizon: 6, CleanEnd: 6}, 1, 4))
 		return w
 	}
+
 	w := withPack(f)
 	for _, seed := range [][]byte{
 		w.encodeReplacement(Replacement{From: 6, To: 12, Horizon: 12, CleanEnd: 12}, 7, 11),
@@ -274,6 +289,7 @@ func FuzzReplacement(f *testing.F) {
 	} {
 		f.Add(seed[len(replacementMagic):])
 	}
+
 	f.Fuzz(func(t *testing.T, fields []byte) {
 		w := withPack(t)
 		payload := append([]byte(replacementMagic), fields...)
@@ -281,12 +297,14 @@ func FuzzReplacement(f *testing.F) {
 			r, _ := decodeReplacement(payload)
 			decodePackBody(r.Batches.body)
 		})
+
 		r, _ := decodeReplacement(payload)
 		correct := Replacement{To: r.To}
 		w.withView(func(v store.View) error {
 			_, err := correct.Encode(v, testKeyPrefix, w.lastRaftIndex, new(w.machine.Summary()))
 			return err
 		})
+
 		// The state machine trusts the leader to compute offsetIndexTruncation, because Apply
 		// cannot read the offset index. If it accepted a fuzzed command with a wrong value, the
 		// checks below do not hold.
@@ -294,6 +312,7 @@ func FuzzReplacement(f *testing.F) {
 			r.offsetIndexTruncation != correct.offsetIndexTruncation {
 			return
 		}
+
 		describe := func() string {
 			return fmt.Sprint(w.machine.state, w.machine.packs.byOffset, w.machine.compactionHistory)
 		}

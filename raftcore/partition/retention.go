@@ -50,6 +50,7 @@ func LoadOldestRecord(v store.View, prefix []byte, src RaftEntrySource) (Oldest,
 	if err != nil || b.logStart == b.highWatermark {
 		return Oldest{Offset: b.logStart, TimeMillis: math.MaxInt64}, err
 	}
+
 	if b.hasCompactedRange() {
 		millis, found, err := b.appendTimeAtOffset(v, prefix, src, b.logStart)
 		if !found {
@@ -59,6 +60,7 @@ func LoadOldestRecord(v store.View, prefix []byte, src RaftEntrySource) (Oldest,
 		}
 		return Oldest{Offset: b.logStart, TimeMillis: millis}, err
 	}
+
 	r, err := indexRowAt(v, prefix, b.logStart, b.highWatermark)
 	return Oldest{b.logStart, r.raftIndex, r.logAppendTimeMillis}, err
 }
@@ -90,6 +92,7 @@ func (r Retention) Truncation(
 	if err != nil || b.logStart == b.highWatermark {
 		return Truncation{}, false, err
 	}
+
 	to := b.logStart
 	if r.Millis > 0 {
 		to, err = b.endOfBatchesBefore(v, prefix, src, nowMillis-r.Millis)
@@ -97,6 +100,7 @@ func (r Retention) Truncation(
 			return Truncation{}, false, err
 		}
 	}
+
 	if r.Bytes > 0 && b.retainedBytes() > r.Bytes {
 		bySize, err := b.logStartForSizeRetention(v, prefix, r.Bytes)
 		if err != nil {
@@ -104,10 +108,12 @@ func (r Retention) Truncation(
 		}
 		to = max(to, bySize)
 	}
+
 	to = min(to, b.lastStableOffset())
 	if to <= b.logStart {
 		return Truncation{}, false, nil
 	}
+
 	t, err := b.newTruncationToOffset(v, prefix, to)
 	return t, err == nil, err
 }
@@ -128,6 +134,7 @@ func (b *partitionState) logStartForSizeRetention(v store.View, prefix []byte, b
 		})
 		return start, err
 	}
+
 	// Find the first Raft entry that would leave too few bytes if the log started there. The log
 	// must then start at the entry before it.
 	keep := int64(b.totalBytesWritten) - bytes
@@ -136,6 +143,7 @@ func (b *partitionState) logStartForSizeRetention(v store.View, prefix []byte, b
 	if err != nil {
 		return 0, err
 	}
+
 	last, err := indexRowAt(v, prefix, after-1, b.highWatermark)
 	return max(last.firstOffset, b.firstIndexedOffset()), err
 }
@@ -179,6 +187,7 @@ func NewTruncationToOffset(v store.View, prefix []byte, to raftcore.Offset) (Tru
 	if err != nil || to <= b.logStart {
 		return Truncation{}, false, err
 	}
+
 	t, err := b.newTruncationToOffset(v, prefix, to)
 	return t, err == nil, err
 }
@@ -226,6 +235,7 @@ func (b *partitionState) searchIndexRows(
 		if err != nil {
 			return 0, err
 		}
+
 		if matches(&r, limit) {
 			hi = r.firstOffset
 		} else {

@@ -91,14 +91,17 @@ func (s *producerSession) checkDuplicate(
 	if len(window) > 0 {
 		first = window[0]
 	}
+
 	for _, b := range window {
 		if b.baseSequence == base && int(b.recordCount) == count {
 			return raftcore.Duplicate, b.offset
 		}
 	}
+
 	if s.lastBatch.baseSequence == base && int(s.lastBatch.recordCount) == count {
 		return raftcore.Duplicate, s.lastBatch.offset
 	}
+
 	behind := s.distanceBehindNextSequence(base)
 	if behind <= sequenceWraparoundThreshold && uint64(behind) <= s.recordsWritten &&
 		behind-int64(count) >= s.distanceBehindNextSequence(first.baseSequence) {

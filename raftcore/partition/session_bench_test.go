@@ -16,6 +16,7 @@ func BenchmarkApplyNewProducers(b *testing.B) {
 	for i := range payloads {
 		payloads[i] = producerBatch(int64(i+1), 0, 1)
 	}
+
 	e := raftcore.Entry{Time: 5, Payloads: payloads}
 	batch := new(store.Batch)
 	next := uint64(0)
@@ -44,6 +45,7 @@ func BenchmarkOpenAMillionSessions(b *testing.B) {
 		logAppendTimeMillis: 5,
 		offsetCount:         sessions,
 	}))
+
 	for i := range uint64(sessions) {
 		// Shuffle the offsets, so that producer ID order differs from offset order, as in a real
 		// cluster.
@@ -51,9 +53,11 @@ func BenchmarkOpenAMillionSessions(b *testing.B) {
 			0, 1, raftcore.Offset(i ^ 0x3ff),
 		}))
 	}
+
 	if err := w.kv.Commit(stored, true); err != nil {
 		b.Fatal(err)
 	}
+
 	stored = nil
 	w.machine = nil
 	before := heapBytes()
@@ -61,6 +65,7 @@ func BenchmarkOpenAMillionSessions(b *testing.B) {
 		w.machine = nil
 		w.reopenStateMachine()
 	}
+
 	b.ReportMetric(float64(heapBytes()-before)/sessions, "B/session")
 	runtime.KeepAlive(w)
 }
@@ -81,6 +86,7 @@ func BenchmarkRebuildSessionHashTable(b *testing.B) {
 		s.producerID = i
 		s.lastBatch.recordCount = 1
 	}
+
 	var x sessionHashTable
 	for b.Loop() {
 		x.rebuild(&all, 1<<20)

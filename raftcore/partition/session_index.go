@@ -70,6 +70,7 @@ func (x *sessionHashTable) rebuild(sessions *slab[producerSession], count int) {
 	for 4*count > 3*size {
 		size *= 2
 	}
+
 	x.slots = make([]slabRef, size)
 	x.usedSlots = 0
 	x.hashSeed = [2]uint64{maphash.String(maphash.MakeSeed(), "a"), maphash.String(maphash.MakeSeed(), "b") | 1}
@@ -91,6 +92,7 @@ func (x *sessionHashTable) remove(sessions *slab[producerSession], id int64) {
 			gap = i
 		}
 	}
+
 	x.slots[gap] = 0
 	x.usedSlots--
 }

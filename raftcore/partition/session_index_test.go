@@ -24,12 +24,14 @@ func TestSessionIndexMatchesMap(t *testing.T) {
 				x.add(&all, id, p)
 				s.lastBatch.recordCount = 1
 			}
+
 			for id := range int64(61) {
 				if got := x.find(&all, id); got != known[id] {
 					t.Fatalf("find(producer %d) = slot %d, want %d", id, got, known[id])
 				}
 			}
 		}
+
 		if x.usedSlots != len(known) {
 			t.Fatalf("session table has %d used slots, want %d", x.usedSlots, len(known))
 		}

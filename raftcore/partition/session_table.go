@@ -52,6 +52,7 @@ func (l *producerSessionTable) rememberAcceptedBatch(p slabRef, id int64, epoch 
 	} else {
 		l.removeFromLRU(l.sessionSlab.at(p))
 	}
+
 	l.appendToLRU(p)
 	s := l.sessionSlab.at(p)
 	if epoch > s.epoch {
@@ -59,12 +60,14 @@ func (l *producerSessionTable) rememberAcceptedBatch(p slabRef, id int64, epoch 
 		s.recordsWritten = 0
 		s.lastBatch = batchMeta{}
 	}
+
 	if s.lastBatch.offset < l.dedupTrimBeforeOffset || s.lastBatch.recordCount == 0 {
 		l.freeDedupWindow(s)
 	}
 	if s.lastBatch.recordCount > 0 {
 		l.appendToDedupWindow(s, s.lastBatch)
 	}
+
 	s.lastBatch = b
 	s.lastUsedMillis = timeMillis
 	s.recordsWritten += uint64(b.recordCount)
@@ -88,11 +91,13 @@ func (l *producerSessionTable) appendToDedupWindow(s *producerSession, b batchMe
 	if s.dedupWindowSlot == 0 {
 		s.dedupWindowSlot, _ = l.dedupWindowSlab.alloc()
 	}
+
 	window := l.dedupWindowSlab.at(s.dedupWindowSlot)
 	if int(s.dedupWindowLen) == len(window) {
 		copy(window[:], window[1:])
 		s.dedupWindowLen--
 	}
+
 	window[s.dedupWindowLen] = b
 	s.dedupWindowLen++
 }
@@ -124,6 +129,7 @@ func (l *producerSessionTable) removeFromLRU(s *producerSession) {
 	} else {
 		l.lruOldest = s.lruNext
 	}
+
 	if s.lruNext != 0 {
 		l.sessionSlab.at(s.lruNext).lruPrev = s.lruPrev
 	} else {
@@ -199,11 +205,13 @@ func (l *sessionLoader) add(s producerSession, window dedupWindow) {
 	if s.lastBatch.offset < l.dedupTrimBeforeOffset {
 		s.dedupWindowLen = 0
 	}
+
 	if s.dedupWindowLen > 0 {
 		var at *dedupWindow
 		s.dedupWindowSlot, at = l.dedupWindowSlab.alloc()
 		*at = window
 	}
+
 	l.loadedSessions = append(l.loadedSessions, loadedSession{
 		s.lastBatch.offset, l.producerSessionTable.allocSession(s),
 	})
@@ -216,6 +224,7 @@ func (l *sessionLoader) buildLRUList() (end raftcore.Offset, err error) {
 	if len(l.loadedSessions) > 0 {
 		l.byProducerID.rebuild(&l.sessionSlab, len(l.loadedSessions))
 	}
+
 	slices.SortFunc(l.loadedSessions, func(a, b loadedSession) int {
 		return cmp.Compare(a.lastBatchOffset, b.lastBatchOffset)
 	})
@@ -228,5 +237,6 @@ func (l *sessionLoader) buildLRUList() (end raftcore.Offset, err error) {
 		end = o.lastBatchOffset + raftcore.Offset(s.lastBatch.recordCount)
 		l.appendToLRU(o.slabRef)
 	}
+
 	return end, nil
 }

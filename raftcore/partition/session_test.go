@@ -17,6 +17,7 @@ func TestRecentDuplicateReturnsOriginalOffset(t *testing.T) {
 		producerBatch(1, 13, 1), producerBatch(1, 14, 1))
 	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 0, 10), producerBatch(1, 11, 2), producerBatch(1, 14, 1)),
 		"duplicate 0", "duplicate 11", "duplicate 14")
+
 	// After a sixth batch, the partition forgets the producer's first one. A retry of it is still a
 	// duplicate, but its offset is unknown (-1).
 	w.applyRaftEntry(1, producerBatch(1, 15, 1))
@@ -57,6 +58,7 @@ func TestNewProducerEpochFencesOldEpoch(t *testing.T) {
 			epoch(2, 1), epoch(2, 0)),
 		"accepted 0", "accepted 1", "sequence gap -1", "accepted 2", "fenced -1", "fenced -1",
 		"accepted 3", "duplicate 2")
+
 	w.reopenStateMachine()
 	expectOutcomes(t, w.applyRaftEntry(1, epoch(1, 0), epoch(2, 2)), "fenced -1", "accepted 4")
 }
@@ -65,6 +67,7 @@ func TestProducerSequenceWrapsAround(t *testing.T) {
 	w := newFixture(t)
 	w.applyRaftEntry(1, producerBatch(1, 0, 1))
 	s, _ := w.machine.producerSessions.find(1)
+
 	// Move the producer's sequence close to MaxInt32, as if it had written that many records.
 	s.lastBatch = batchMeta{math.MaxInt32 - 3, 2, 0}
 	s.recordsWritten = math.MaxInt32 - 1
@@ -73,6 +76,7 @@ func TestProducerSequenceWrapsAround(t *testing.T) {
 			producerBatch(1, math.MaxInt32-1, 4), producerBatch(1, 3, 1), producerBatch(1, 4, 1),
 			producerBatch(1, 5, 1)),
 		"accepted 1", "accepted 5", "duplicate 1", "accepted 6", "accepted 7", "accepted 8")
+
 	expectOutcomes(t,
 		w.applyRaftEntry(1, producerBatch(1, math.MaxInt32-3, 2), producerBatch(1, 7, 1), producerBatch(1, 6, 1),
 			producerBatch(1, math.MaxInt32-1, 4)),
@@ -83,11 +87,13 @@ func TestLegacyProducerExpiryUsesAppendTime(t *testing.T) {
 	w := newFixture(t)
 	w.applyRaftEntry(1000, producerBatch(1, 0, 1), producerBatch(2, 0, 1))
 	w.applyRaftEntry(2000, producerBatch(2, 1, 1))
+
 	// An earlier timestamp from a slow leader clock must be ignored.
 	w.applyRaftEntry(500, producerBatch(3, 0, 1))
 	if s, _ := w.machine.producerSessions.find(3); s.lastUsedMillis != 2000 {
 		t.Fatalf("session's lastUsedMillis after the leader's clock stepped back = %d, want 2000", s.lastUsedMillis)
 	}
+
 	expectOutcomes(t, w.applyRaftEntry(1000+sessionIdleMillisMax, producerBatch(1, 0, 1)), "duplicate 0")
 	expectOutcomes(t, w.applyRaftEntry(1001+sessionIdleMillisMax, producerBatch(1, 1, 1)), "unknown producer -1")
 	w.reopenStateMachine()
@@ -100,12 +106,14 @@ func TestLegacyExpiryLimitsProducersPerEntry(t *testing.T) {
 	for id := range int64(3 * sessionsExpiredPerApplyMax) {
 		w.applyRaftEntry(1, producerBatch(id, 0, 1))
 	}
+
 	for left := 2; left >= 0; left-- {
 		w.applyRaftEntry(2 + sessionIdleMillisMax)
 		if n := w.machine.producerSessions.len(); n != left*sessionsExpiredPerApplyMax {
 			t.Fatalf("%d producer sessions remain after an expiry step, want %d", n, left*sessionsExpiredPerApplyMax)
 		}
 	}
+
 	w.reopenStateMachine()
 	if n := w.machine.producerSessions.len(); n != 0 {
 		t.Fatalf("restart loaded %d expired producer sessions, want 0", n)
@@ -118,6 +126,7 @@ func TestLegacyProducerExpiryEvictsLRU(t *testing.T) {
 	for id := range int64(legacySessionsMax) {
 		payloads = append(payloads, producerBatch(id, 0, 1))
 	}
+
 	w.applyRaftEntry(1, payloads...)
 	// Producer 0 appends again, so producers 1 and 2 are the least recently used and expire first.
 	w.applyRaftEntry(1, producerBatch(0, 1, 1), producerBatch(legacySessionsMax, 0, 1),
@@ -151,6 +160,7 @@ func (m *dedupReferenceModel) apply(p recordbatch.Producer, count int) raftcore.
 	for _, b := range before {
 		expected += int32(b.count)
 	}
+
 	o := raftcore.Outcome{Offset: -1, Count: uint32(count)}
 	switch {
 	case p.ID == -1:
@@ -166,9 +176,11 @@ func (m *dedupReferenceModel) apply(p recordbatch.Producer, count int) raftcore.
 	case p.Sequence != expected:
 		return m.checkDuplicate(before, p.Sequence, o)
 	}
+
 	if o.Verdict != raftcore.Accepted {
 		return o
 	}
+
 	o.Offset = m.nextOffset
 	m.nextOffset += raftcore.Offset(count)
 	if p.ID != -1 {
@@ -184,12 +196,14 @@ func (m *dedupReferenceModel) checkDuplicate(before []modelBatch, sequence int32
 	if int64(sequence)+int64(o.Count) <= int64(window[0].sequence) {
 		o.Verdict = raftcore.Duplicate
 	}
+
 	for _, b := range window {
 		if b.sequence == sequence && b.count == int(o.Count) {
 			o.Verdict = raftcore.Duplicate
 			o.Offset = b.offset
 		}
 	}
+
 	return o
 }
 
@@ -201,6 +215,7 @@ func TestSessionsMatchModelAcrossRestarts(t *testing.T) {
 			acceptedBatchesByProducer: map[int64][]modelBatch{},
 			epochByProducer:           map[int64]int16{},
 		}
+
 		for range rapid.IntRange(1, 25).Draw(t, "entries") {
 			var payloads [][]byte
 			var want []raftcore.Outcome
@@ -209,9 +224,11 @@ func TestSessionsMatchModelAcrossRestarts(t *testing.T) {
 				payloads = append(payloads, newRecordBatch(p, count))
 				want = append(want, model.apply(p, count))
 			}
+
 			if rapid.Bool().Draw(t, "restart") {
 				restarting.reopenStateMachine()
 			}
+
 			for _, w := range []*fixture{steady, restarting} {
 				got := w.applyRaftEntry(int64(len(payloads)), payloads...)
 				if !slices.Equal(formatOutcomes(got), formatOutcomes(want)) {
@@ -219,6 +236,7 @@ func TestSessionsMatchModelAcrossRestarts(t *testing.T) {
 				}
 			}
 		}
+
 		restarting.reopenStateMachine()
 		if got, want := dumpState(restarting.machine), dumpState(steady.machine); !slices.Equal(got, want) {
 			t.Fatalf("state of the restarted replica = %v, want %v as without restarts", got, want)
@@ -231,6 +249,7 @@ func drawBatchParams(t *rapid.T) (recordbatch.Producer, int) {
 	if id < 0 {
 		return recordbatch.None, rapid.IntRange(1, 3).Draw(t, "count")
 	}
+
 	epoch := rapid.SampledFrom([]int16{0, 0, 0, 0, 0, 1, 1, 2}).Draw(t, "epoch")
 	return recordbatch.Producer{
 		ID:       id,
@@ -257,6 +276,7 @@ func TestOldestUnackedBatchStartsSession(t *testing.T) {
 		MarkAsOldestUnacked(b)
 		return b
 	}
+
 	w := newFixtureWithConfig(t, Limits{}, raftcore.Version7)
 	expectOutcomes(t, w.applyRaftEntry(1, marked(40)), "unknown producer -1")
 	w.clusterVersion = raftcore.Version8

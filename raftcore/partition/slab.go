@@ -23,9 +23,11 @@ func (s *slab[T]) alloc() (slabRef, *T) {
 		s.freeSlots = s.freeSlots[:n-1]
 		return p, s.at(p)
 	}
+
 	if int(s.highestSlot) == len(s.chunks)*slabChunkLen {
 		s.chunks = append(s.chunks, new([slabChunkLen]T))
 	}
+
 	s.highestSlot++
 	return s.highestSlot, s.at(s.highestSlot)
 }

@@ -30,6 +30,7 @@ func (o *timeIndexBlock) addOffsetIndexRow(r *offsetIndexRow, rowsMax int) (bloc
 	if o.offsetIndexRowCount == 0 {
 		o.maxTimestamp = r.maxTimestamp
 	}
+
 	o.offsetIndexRowCount = o.offsetIndexRowCount + 1
 	o.maxTimestamp = max(o.maxTimestamp, r.maxTimestamp)
 	blockMaxTimestamp = o.maxTimestamp
@@ -100,6 +101,7 @@ func NextTimeIndexBackfill(
 	if err != nil {
 		return TimeIndexBackfill{}, false, err
 	}
+
 	sum := TimeIndexBackfill{EndOffset: s.offsetIndexStart, MaxTimestamp: math.MinInt64}
 	complete, err := s.forEachTimeIndexBlock(s.offsetIndexStart, func(_, end raftcore.Offset, _ int64) bool {
 		sum.EndOffset = end
@@ -108,20 +110,24 @@ func NextTimeIndexBackfill(
 	if err != nil || complete {
 		return TimeIndexBackfill{}, false, err
 	}
+
 	for n := 0; n < rowsPerTimeBlockDefault && sum.EndOffset < s.firstTimeIndexedOffset &&
 		(n == 0 || !shouldStop()); n++ {
 		r, err := indexRowAt(v, prefix, sum.EndOffset, s.highWatermark)
 		if err != nil {
 			return TimeIndexBackfill{}, false, err
 		}
+
 		batches, err := s.batchesOfIndexRow(&r)
 		if err != nil {
 			return TimeIndexBackfill{}, false, err
 		}
+
 		for i := range batches {
 			sum.MaxTimestamp = max(sum.MaxTimestamp, batches[i].Info.MaxTimestamp)
 		}
 		sum.EndOffset = r.endOffset()
 	}
+
 	return sum, true, nil
 }

@@ -38,10 +38,12 @@ func FindMaxTimestamp(v store.View, prefix []byte, src RaftEntrySource) (Timed, 
 	if err != nil || s.logStart == s.highWatermark {
 		return Timed{}, false, err
 	}
+
 	latest, err := s.maxCompactedTimestamp()
 	if err != nil {
 		return Timed{}, false, err
 	}
+
 	end := s.highWatermark
 	complete, err := s.forEachTimeIndexBlock(s.offsetIndexStart, func(begin, e raftcore.Offset, l int64) bool {
 		if begin == s.offsetIndexStart {
@@ -88,9 +90,11 @@ func newTimeSearch(v store.View, prefix []byte, src RaftEntrySource) (*timeSearc
 		offsetIndexStart:       b.highWatermark,
 		firstTimeIndexedOffset: b.highWatermark,
 	}
+
 	if err != nil || b.firstIndexedOffset() == b.highWatermark {
 		return s, err
 	}
+
 	r, err := indexRowAt(v, prefix, b.firstIndexedOffset(), b.highWatermark)
 	s.offsetIndexStart = r.firstOffset
 	s.firstTimeIndexedOffset = r.firstOffset
@@ -128,6 +132,7 @@ func (s *timeSearch) forEachTimeIndexBlock(
 	if begin < s.firstTimeIndexedOffset {
 		return false, nil
 	}
+
 	f(begin, s.highWatermark, s.openTimeIndexBlock.maxTimestamp)
 	return true, nil
 }
@@ -136,6 +141,7 @@ func (s *timeSearch) findFirstAtOrAfter(millis int64) (Timed, bool, error) {
 	if found, ok, err := s.findInCompactedRecords(millis); ok || err != nil {
 		return found, ok, err
 	}
+
 	for from := s.offsetIndexStart; from < s.highWatermark; {
 		begin := s.highWatermark
 		end := s.highWatermark
@@ -151,14 +157,17 @@ func (s *timeSearch) findFirstAtOrAfter(millis int64) (Timed, bool, error) {
 		if err != nil {
 			return Timed{}, false, err
 		}
+
 		found, ok, err := s.findTimestampInBlock(begin, end, millis)
 		if ok || err != nil {
 			return found, ok, err
 		}
+
 		// This block had no match, because its records with a late enough timestamp have been
 		// deleted. Try the next block.
 		from = end
 	}
+
 	return Timed{}, false, nil
 }
 
@@ -171,6 +180,7 @@ func (s *timeSearch) findTimestampInBlock(begin, end raftcore.Offset, millis int
 		if err != nil || r.offsetCount == 0 {
 			break
 		}
+
 		err = s.forEachRecordOfIndexRow(&r, millis, func(t Timed) bool {
 			found, ok = t, t.TimeMillis >= millis
 			return !ok
@@ -206,6 +216,7 @@ func (s *timeSearch) maxTimestampBefore(end raftcore.Offset, floor int64) (int64
 		if err != nil || r.offsetCount == 0 {
 			return floor, err
 		}
+
 		if r.hasTimestamp && r.firstOffset >= s.firstIndexedOffset() {
 			floor = max(floor, r.maxTimestamp)
 		} else if err := s.forEachRecordOfIndexRow(&r, floor, func(t Timed) bool {
@@ -214,6 +225,7 @@ func (s *timeSearch) maxTimestampBefore(end raftcore.Offset, floor int64) (int64
 		}); err != nil {
 			return floor, err
 		}
+
 		begin = r.endOffset()
 	}
 	return floor, nil
@@ -229,10 +241,12 @@ func (s *timeSearch) findInCompactedRecords(millis int64) (found Timed, ok bool,
 		if findErr != nil || !exists {
 			return Timed{}, false, findErr
 		}
+
 		err = s.forEachCompactedRecord(&p, millis, func(t Timed) bool {
 			found, ok = t, t.TimeMillis >= millis
 			return !ok
 		})
+
 		// Continue with the next Raft entry of compacted records. This one has no match if its
 		// records with a late enough timestamp have been deleted.
 		from = p.EndOffset
@@ -247,6 +261,7 @@ func (s *timeSearch) maxCompactedTimestamp() (int64, error) {
 	if !s.hasCompactedRange() {
 		return latest, nil
 	}
+
 	var partlyDeleted Pack
 	_, _, err := FindPack(s.view, s.keyPrefix, s.logStart, func(p *Pack) bool {
 		if p.BaseOffset < s.logStart {
@@ -259,6 +274,7 @@ func (s *timeSearch) maxCompactedTimestamp() (int64, error) {
 	if err != nil || partlyDeleted.Bytes == 0 {
 		return latest, err
 	}
+
 	err = s.forEachCompactedRecord(&partlyDeleted, latest, func(t Timed) bool {
 		latest = max(latest, t.TimeMillis)
 		return true
@@ -308,12 +324,14 @@ func (s *timeSearch) forEachRecordInBatches(batches []StoredBatch, millis int64,
 		if b.Info.Compression != 0 {
 			b.Data, err = recordbatch.Inflate(b.Data)
 		}
+
 		if err == nil {
 			err = recordbatch.Times(b.Data, func(offset, at int64) bool {
 				more = raftcore.Offset(offset) < s.logStart || f(Timed{raftcore.Offset(offset), at, b.Info.LeaderEpoch})
 				return more
 			})
 		}
+
 		if err != nil {
 			return corruptErrorf("cannot read record timestamps from the batch at offset %d: %v",
 				b.Info.BaseOffset, err)

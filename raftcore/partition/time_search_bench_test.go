@@ -20,9 +20,11 @@ func BenchmarkTimeSearchMillionRows(b *testing.B) {
 			w.raftEntryData[raftcore.Index(i+2)] = e.AppendTo(nil)
 		}
 	}
+
 	if err := w.kv.Commit(stored, true); err != nil {
 		b.Fatal(err)
 	}
+
 	v := w.newStoreView()
 	for b.Loop() {
 		got, ok, err := FindByTimestamp(v, testKeyPrefix, w.readRaftEntry, rows-2)

@@ -22,6 +22,7 @@ func batchWithTimestamps(millis ...int64) []byte {
 	for i, at := range millis {
 		records[i].TimestampMillis = at
 	}
+
 	b, err := recordbatch.Encode(nil, recordbatch.None, records)
 	if err != nil {
 		panic(err)
@@ -39,6 +40,7 @@ func gzipBatch(b []byte) []byte {
 	if err := z.Close(); err != nil {
 		panic(err)
 	}
+
 	b = out.Bytes()
 	binary.BigEndian.PutUint32(b[8:], uint32(len(b)-12))
 	b[22] = 1
@@ -55,6 +57,7 @@ func (w *fixture) applyNextTimeIndexBackfill(shouldStop func() bool) bool {
 	if err = errors.Join(err, v.Close()); err != nil {
 		w.t.Fatalf("NextTimeIndexBackfill: %v", err)
 	}
+
 	if ok {
 		if o := w.applyRaftEntry(0, sum.AppendTo(nil))[0]; o.Verdict != raftcore.Accepted {
 			w.t.Fatalf("Apply(time index backfill %+v) = %+v, want Accepted", sum, o)
@@ -92,6 +95,7 @@ func (w *fixture) deleteRecordsBefore(to raftcore.Offset) {
 	if err != nil {
 		w.t.Fatalf("NewTruncationToOffset(%d): %v", to, err)
 	}
+
 	if ok {
 		if o := w.applyRaftEntry(0, trunc.AppendTo(nil))[0]; o.Verdict != raftcore.Accepted || o.Offset != to {
 			w.t.Fatalf("Apply(truncation %+v) = %+v, want Accepted at offset %d", trunc, o, to)
@@ -105,6 +109,7 @@ func TestTimeSearchIgnoresDeletedTimestamp(t *testing.T) {
 	for i := range int64(20) {
 		w.applyRaftEntry(1, batchWithTimestamps(20+i))
 	}
+
 	for _, c := range []struct{ millis, offset, found int64 }{
 		{math.MinInt64, 0, 10}, {10, 0, 10}, {11, 1, 4_000_000_000_000}, {4_000_000_000_001, -1, 0},
 	} {
@@ -114,6 +119,7 @@ func TestTimeSearchIgnoresDeletedTimestamp(t *testing.T) {
 				c.millis, got, ok, err, c.offset, c.found)
 		}
 	}
+
 	// Deletes the record with the far-future timestamp but keeps its offset index row.
 	w.deleteRecordsBefore(2)
 	if got, ok, err := w.findByTimestamp(12); err != nil || !ok || got != (Timed{3, 20, 3}) {
@@ -141,6 +147,7 @@ func TestTimeAndEpochSearchMatchLinearScan(t *testing.T) {
 			raftcore.Version2)
 		var all []modelRecord // every record ever written, indexed by offset
 		times := rapid.Int64Range(-2, 12)
+
 		for range rapid.IntRange(1, 30).Draw(t, "steps") {
 			switch rapid.IntRange(0, 9).Draw(t, "step") {
 			case 0:
@@ -169,6 +176,7 @@ func TestTimeAndEpochSearchMatchLinearScan(t *testing.T) {
 				}
 				w.applyRaftEntry(0, payloads...)
 			}
+
 			if rapid.Bool().Draw(t, "sum up") && w.machine.state.clusterVersion >= raftcore.Version4 {
 				rows := rapid.IntRange(1, 3).Draw(t, "rows")
 				w.applyNextTimeIndexBackfill(func() bool {
@@ -176,13 +184,16 @@ func TestTimeAndEpochSearchMatchLinearScan(t *testing.T) {
 					return rows <= 0
 				})
 			}
+
 			checkTimeAndEpochSearches(t, w, all, times.Draw(t, "since"),
 				rapid.Uint64Range(0, w.raftTerm).Draw(t, "term"))
 		}
+
 		w.clusterVersion = raftcore.Version4
 		w.applyRaftEntry(0)
 		for w.applyNextTimeIndexBackfill(func() bool { return false }) {
 		}
+
 		if _, _, err := w.findMaxTimestamp(); err != nil {
 			t.Fatalf("FindMaxTimestamp() after a complete backfill = %v, want nil", err)
 		}
@@ -199,11 +210,13 @@ func checkTimeAndEpochSearches(t *rapid.T, w *fixture, all []modelRecord, millis
 	got, ok, err := w.findByTimestamp(millis)
 	checkSearchResult(t, "since", start, kept, want, got, ok, err)
 	want = -1
+
 	for i, r := range kept {
 		if want < 0 || r.timestampMillis > kept[want].timestampMillis {
 			want = i
 		}
 	}
+
 	got, ok, err = w.findMaxTimestamp()
 	checkSearchResult(t, "latest", start, kept, want, got, ok, err)
 	last := uint64(0)
@@ -214,6 +227,7 @@ func checkTimeAndEpochSearches(t *rapid.T, w *fixture, all []modelRecord, millis
 	if end > start {
 		last = all[end-1].term
 	}
+
 	v := w.newStoreView()
 	gotLast, gotEnd, err := LeaderEpochEndOffset(v, testKeyPrefix, w.readRaftEntry, term)
 	if err = errors.Join(err, v.Close()); err != nil || gotLast != last || gotEnd != end {
@@ -228,6 +242,7 @@ func checkSearchResult(
 	if errors.Is(err, ErrTimeIndexIncomplete) {
 		return // Not a failure: the time index is completed only at the end of the test.
 	}
+
 	if err != nil || ok != (want >= 0) ||
 		ok && got != (Timed{start + raftcore.Offset(want), kept[want].timestampMillis, int32(kept[want].term)}) {
 		t.Fatalf(
@@ -241,11 +256,13 @@ func TestTimeSearchFailsUntilIndexBackfilled(t *testing.T) {
 	for i := range int64(6) {
 		w.applyRaftEntry(1, batchWithTimestamps(i))
 	}
+
 	w.clusterVersion = raftcore.Version4
 	w.applyRaftEntry(1, batchWithTimestamps(100))
 	if _, _, err := w.findByTimestamp(2); !errors.Is(err, ErrTimeIndexIncomplete) {
 		t.Fatalf("FindByTimestamp(2) before the backfill = %v, want ErrTimeIndexIncomplete", err)
 	}
+
 	left := 3
 	w.applyNextTimeIndexBackfill(func() bool {
 		left--
@@ -257,6 +274,7 @@ func TestTimeSearchFailsUntilIndexBackfilled(t *testing.T) {
 	if _, _, err := w.findByTimestamp(3); !errors.Is(err, ErrTimeIndexIncomplete) {
 		t.Fatalf("FindByTimestamp(3) beyond the backfilled range = %v, want ErrTimeIndexIncomplete", err)
 	}
+
 	w.reopenStateMachine()
 	if !w.applyNextTimeIndexBackfill(func() bool { return false }) ||
 		w.applyNextTimeIndexBackfill(func() bool { return false }) {
@@ -277,6 +295,7 @@ func TestInvalidTimeIndexBackfillRejected(t *testing.T) {
 			TimeIndexBackfill{EndOffset: 2, MaxTimestamp: 5}.AppendTo(nil),
 			TimeIndexBackfill{EndOffset: -1}.AppendTo(nil)),
 		"invalid -1", "duplicate 2", "invalid -1")
+
 	n := 0
 	err := w.newStoreView().Scan(timeIndexBlockKey(testKeyPrefix, 0), timeIndexBlockKey(testKeyPrefix, -1), false,
 		func(_, _ []byte) bool {
@@ -286,6 +305,7 @@ func TestInvalidTimeIndexBackfillRejected(t *testing.T) {
 	if err != nil || n > 0 {
 		t.Errorf("time index scan after rejected backfills = %d blocks, %v, want 0", n, err)
 	}
+
 	early := newFixtureWithConfig(t, Limits{}, raftcore.Version3)
 	early.applyRaftEntry(1, batchWithTimestamps(1))
 	expectOutcomes(t, early.applyRaftEntry(1, TimeIndexBackfill{EndOffset: 1, MaxTimestamp: 5}.AppendTo(nil)),

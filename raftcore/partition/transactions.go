@@ -87,6 +87,7 @@ func (m *StateMachine) loadTransactions(v store.View) (err error) {
 	} else if err != nil {
 		return fmt.Errorf("partition: read the stored transactions: %w", err)
 	}
+
 	stored := m.state.transactions
 	m.updateFirstUnstableOffset()
 	if m.state.transactions != stored {
@@ -123,6 +124,7 @@ func (m *StateMachine) applyTransactionCommand(c *coordinatorv1.ParticipantComma
 	if closed == nil || closed.FirstOffset == nil {
 		return o
 	}
+
 	m.updateFirstUnstableOffset()
 	if !effect.Committed {
 		aborted := abortedTransaction{
@@ -131,12 +133,15 @@ func (m *StateMachine) applyTransactionCommand(c *coordinatorv1.ParticipantComma
 			endOffset:        state.highWatermark,
 			lastStableOffset: state.highWatermark,
 		}
+
 		if state.transactions.hasUnstableRecords {
 			aborted.lastStableOffset = state.transactions.firstUnstableOffset
 		}
+
 		aborted.put(m.keyPrefix, b)
 		state.transactions.abortedEndOffset = aborted.endOffset
 	}
+
 	// Write a marker only if c belongs to the transaction that just ended. If the transaction
 	// numbers differ, c belongs to a newer transaction. It has then implicitly aborted an older one
 	// that was left open, which gets no marker.

@@ -44,12 +44,15 @@ func TestTransactionalBatchNeedsOpenTransaction(t *testing.T) {
 	expectOutcomes(t, w.applyRaftEntry(1, first, transactionCommand(1, transaction.NotEnded)), "refused -1",
 		"accepted -1")
 	w.reopenStateMachine()
+
 	otherEpoch := transactionalBatch(recordbatch.Producer{ID: 1, Epoch: 1})
 	marker := recordbatch.NewMarker(1, 0, true, 1)
 	expectOutcomes(t, w.applyRaftEntry(1, first, first, otherEpoch, producerBatch(1, 1, 1), marker), "accepted 0",
 		"duplicate 0", "refused -1", "refused -1", "invalid -1")
+
 	commit := transactionCommand(1, transaction.Committed)
 	expectOutcomes(t, w.applyRaftEntry(1, commit, commit, second), "accepted 1", "duplicate -1", "refused -1")
+
 	// A transaction without records has no marker.
 	expectOutcomes(t,
 		w.applyRaftEntry(1, transactionCommand(2, transaction.NotEnded), transactionCommand(2, transaction.Aborted)),
@@ -69,10 +72,12 @@ func TestTruncationDeletesAbortedTxnIndex(t *testing.T) {
 		w.applyRaftEntry(1, transactionCommand(id, transaction.NotEnded),
 			transactionalBatch(recordbatch.Producer{ID: id}), transactionCommand(id, transaction.Aborted))
 	}
+
 	truncation, _, err := NewTruncationToOffset(w.newStoreView(), testKeyPrefix, 2)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	w.applyRaftEntry(1, truncation.AppendTo(nil))
 	f := abortedBatchFilter{view: w.newStoreView(), keyPrefix: testKeyPrefix}
 	if err := f.loadAbortsThroughOffset(0); err != nil || len(f.byProducerID) != 1 || len(f.byProducerID[1]) != 1 {
@@ -88,6 +93,7 @@ func FuzzTransactionCommand(f *testing.F) {
 		f.Add(transactionCommand(1, result)[len(transactionMagic):],
 			transactionCommand(2, result)[len(transactionMagic):])
 	}
+
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		w := newFixtureWithConfig(t, Limits{}, raftcore.Version8)
 		w.applyRaftEntry(1, transactionCommand(1, transaction.NotEnded),
@@ -96,6 +102,7 @@ func FuzzTransactionCommand(f *testing.F) {
 			w.applyRaftEntry(2, append([]byte(transactionMagic), first...),
 				transactionalBatch(recordbatch.Producer{ID: 2}), append([]byte(transactionMagic), second...))
 		})
+
 		before := w.machine.Summary()
 		w.reopenStateMachine()
 		c, err := Read(w.newStoreView(), testKeyPrefix, w.readRaftEntry, 0, ReadOptions{
@@ -121,6 +128,7 @@ func FuzzAbortedTransaction(f *testing.F) {
 		if errors.Is(err, ErrCorrupt) {
 			return
 		}
+
 		w := newFixture(t)
 		b := new(store.Batch)
 		aborted.put(testKeyPrefix, b)

@@ -60,6 +60,7 @@ func (t Truncation) AppendTo(dst []byte) []byte {
 	if t.Into > 0 {
 		version = truncationVersion2
 	}
+
 	dst = append(append(dst, truncationMagic...), version)
 	dst = binary.AppendUvarint(dst, uint64(t.To))
 	dst = binary.AppendUvarint(dst, t.Bytes)
@@ -76,6 +77,7 @@ func decodeTruncation(payload []byte) (Truncation, bool) {
 		string(payload[:len(truncationMagic)]) != truncationMagic {
 		return Truncation{}, false
 	}
+
 	f := newVarintFieldDecoder(payload[len(truncationMagic):], truncationVersion, truncationVersion2)
 	t := Truncation{To: raftcore.Offset(f.uvarint()), Bytes: f.uvarint(), Discard: raftcore.Index(f.uvarint())}
 	if f.formatVersion >= truncationVersion2 {
@@ -98,6 +100,7 @@ func (m *StateMachine) applyTruncation(
 	if b.hasCompactedRange() && t.To <= b.compaction.PackedEnd {
 		return m.truncateCompactedRecords(t.To, writes)
 	}
+
 	switch {
 	case t.To <= b.logStart && t.Discard <= b.lastDeletableRaftIndex:
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: b.logStart}
@@ -109,10 +112,12 @@ func (m *StateMachine) applyTruncation(
 		t.Into > 0 && (t.To == entryStart || t.Into > int64(t.To)):
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
 	}
+
 	m.removePacks(0, t.To, writes)
 	if t.To > b.logStart {
 		m.offsetIndexStart = t.To - raftcore.Offset(t.Into)
 	}
+
 	b.logStart = t.To
 	b.bytesBeforeLogStart = t.Bytes
 	b.lastDeletableRaftIndex = t.Discard

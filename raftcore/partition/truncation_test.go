@@ -50,10 +50,12 @@ func TestTruncationAdvancesLogStart(t *testing.T) {
 	w.applyRaftEntry(10, nonIdempotentBatch(2))
 	w.applyRaftEntry(20, nonIdempotentBatch(3))
 	w.applyRaftEntry(30, nonIdempotentBatch(4))
+
 	trunc, ok := w.retentionTruncation(Retention{Millis: 10}, 30)
 	if want := (Truncation{To: 2, Bytes: uint64(len(nonIdempotentBatch(2))), Discard: 4}); !ok || trunc != want {
 		t.Fatalf("truncation for 10 ms retention = %+v, %v, want %+v", trunc, ok, want)
 	}
+
 	expectOutcomes(t, w.applyRaftEntry(31, nonIdempotentBatch(1), trunc.AppendTo(nil), nonIdempotentBatch(1)),
 		"accepted 9", "accepted 2", "accepted 10")
 	w.reopenStateMachine()
@@ -61,6 +63,7 @@ func TestTruncationAdvancesLogStart(t *testing.T) {
 		t.Fatalf("after the truncation: Bounds() = [%d, %d), Discarded() = %d, want [2, 11) and 4",
 			start, high, w.machine.Discarded())
 	}
+
 	got := w.machine.Bytes()
 	want := int64(len(nonIdempotentBatch(3)) + len(nonIdempotentBatch(4)) + 2*len(nonIdempotentBatch(1)))
 	if got != want {
@@ -69,6 +72,7 @@ func TestTruncationAdvancesLogStart(t *testing.T) {
 	if o := baseOffsets(mustReadResult(w.readBatches(2, math.MaxInt))); !slices.Equal(o, []int64{2, 5, 9, 10}) {
 		t.Fatalf("Read(offset 2) = batches at %v, want [2 5 9 10]", o)
 	}
+
 	var e *OutOfRangeError
 	if _, err := w.readBatches(1, 1); !errors.As(err, &e) || e.LogStart != 2 || e.HighWatermark != 11 {
 		t.Fatalf("Read(offset 1) = %v, want an OutOfRangeError with bounds [2, 11)", err)
@@ -91,6 +95,7 @@ func TestTruncationOfAllRecordsKeepsOffsets(t *testing.T) {
 	if !ok || trunc != want {
 		t.Fatalf("truncation for 1 ms retention = %+v, %v, want %+v", trunc, ok, want)
 	}
+
 	w.applyRaftEntry(1000, trunc.AppendTo(nil))
 	w.reopenStateMachine()
 	if start, high := w.machine.Bounds(); start != 5 || high != 5 || w.machine.Bytes() != 0 {
@@ -103,6 +108,7 @@ func TestTruncationOfAllRecordsKeepsOffsets(t *testing.T) {
 	if again, ok := w.retentionTruncation(Retention{Millis: 1, Bytes: 1}, 5000); ok {
 		t.Fatalf("retention truncation of an empty partition = %+v, want none", again)
 	}
+
 	expectOutcomes(t, w.applyRaftEntry(1001, producerBatch(7, 0, 3), producerBatch(7, 3, 1)), "duplicate 2",
 		"accepted 5")
 	w.reopenStateMachine()
@@ -130,10 +136,12 @@ func TestTruncationRejectedIfInvalid(t *testing.T) {
 			for range 3 {
 				w.applyRaftEntry(5, nonIdempotentBatch(2))
 			}
+
 			first := Truncation{To: 2, Bytes: size, Discard: 4}
 			w.machine.applyTruncation(first, 8, 6, new(store.Batch))
 			before := w.machine.state
 			var b store.Batch
+
 			e := raftcore.Entry{Time: 5, Payloads: [][]byte{trunc.AppendTo(nil)}}
 			if outcome := w.machine.Apply(raftcore.Position{Index: 9, Term: 3}, &e,
 				&b)[0]; outcome.Verdict != raftcore.Invalid {
@@ -143,6 +151,7 @@ func TestTruncationRejectedIfInvalid(t *testing.T) {
 				t.Fatalf("invalid truncation left state %+v and %d store writes, want %+v and 0",
 					w.machine.state, len(b.Ops()), before)
 			}
+
 			e.Payloads[0] = first.AppendTo(nil)
 			outcome := w.machine.Apply(raftcore.Position{Index: 9, Term: 3}, &e, &b)[0]
 			if outcome.Verdict != raftcore.Duplicate || w.machine.state != before {
@@ -158,15 +167,18 @@ func TestTruncationDropsEntriesWithoutRecords(t *testing.T) {
 	for range entriesWithoutRecordsMax {
 		expectOutcomes(t, w.applyRaftEntry(1, producerBatch(7, 5, 1)), "unknown producer -1")
 	}
+
 	before := w.lastRaftIndex
 	w.applyRaftEntry(1, nonIdempotentBatch(2))
 	if trunc, ok := w.machine.RaftLogOnlyTruncation(entriesWithoutRecordsMax); ok {
 		t.Fatalf("RaftLogOnlyTruncation(entriesWithoutRecordsMax) = %+v, want none", trunc)
 	}
+
 	trunc, ok := w.machine.RaftLogOnlyTruncation(before)
 	if want := (Truncation{Discard: before}); !ok || trunc != want {
 		t.Fatalf("RaftLogOnlyTruncation(%d) = %+v, %v, want %+v", before, trunc, ok, want)
 	}
+
 	expectOutcomes(t, w.applyRaftEntry(1, trunc.AppendTo(nil), trunc.AppendTo(nil)), "accepted 0", "duplicate 0")
 	w.reopenStateMachine()
 	if w.machine.Discarded() != before {
@@ -181,16 +193,19 @@ func TestClientBatchCannotForgeTruncation(t *testing.T) {
 	w := newFixture(t)
 	w.applyRaftEntry(1, nonIdempotentBatch(1))
 	b := nonIdempotentBatch(1)
+
 	// A client can put anything in the first 12 bytes of a batch, because the CRC does not cover
 	// them.
 	copy(b, Truncation{To: 1, Bytes: 1, Discard: 3}.AppendTo(nil)[:12])
 	if _, err := recordbatch.Validate(b, recordbatch.Limits{RecordBytesMax: 10, BatchBytesMax: 1000}); err == nil {
 		t.Fatal("Validate(batch with an overwritten length) = nil, want an error")
 	}
+
 	copy(b[8:12], nonIdempotentBatch(1)[8:12])
 	if _, err := recordbatch.Validate(b, recordbatch.Limits{RecordBytesMax: 10, BatchBytesMax: 1000}); err != nil {
 		t.Fatalf("Validate(batch with the truncation magic as its base offset) = %v, want nil", err)
 	}
+
 	expectOutcomes(t, w.applyRaftEntry(1, b), "accepted 1")
 	if truncationBytesMax >= recordbatch.HeaderBytes {
 		t.Fatalf("truncationBytesMax = %d, want less than a batch header (%d)",
@@ -206,6 +221,7 @@ func TestRetentionKeepsConfiguredBytes(t *testing.T) {
 	for range 10 {
 		w.applyRaftEntry(1, nonIdempotentBatch(1))
 	}
+
 	size := int64(len(nonIdempotentBatch(1)))
 	for _, c := range []struct {
 		bytes int64
@@ -226,6 +242,7 @@ func TestRetentionMatchesLinearScan(t *testing.T) {
 			index        raftcore.Index
 			millis, size int64
 		}
+
 		var kept []entry
 		now := int64(0)
 		for range rapid.IntRange(1, 20).Draw(t, "entries") {
@@ -234,6 +251,7 @@ func TestRetentionMatchesLinearScan(t *testing.T) {
 			_, high := w.machine.Bounds()
 			w.applyRaftEntry(now, nonIdempotentBatch(count))
 			kept = append(kept, entry{high, w.lastRaftIndex, now, int64(len(nonIdempotentBatch(count)))})
+
 			r := Retention{
 				Millis: rapid.Int64Range(0, 12).Draw(t, "millis"),
 				Bytes:  rapid.Int64Range(0, 2000).Draw(t, "bytes"),
@@ -242,6 +260,7 @@ func TestRetentionMatchesLinearScan(t *testing.T) {
 			for _, e := range kept {
 				total += e.size
 			}
+
 			drop := 0
 			for left := total; drop < len(kept); drop++ {
 				e := kept[drop]
@@ -250,11 +269,13 @@ func TestRetentionMatchesLinearScan(t *testing.T) {
 					break
 				}
 			}
+
 			trunc, ok := w.retentionTruncation(r, now)
 			if w.machine.Bytes() != total || ok != (drop > 0) {
 				t.Fatalf("Bytes() = %d, want %d; retention %+v truncates = %v, want %d entries dropped",
 					w.machine.Bytes(), total, r, ok, drop)
 			}
+
 			v := w.newStoreView()
 			oldest, err := LoadOldestRecord(v, testKeyPrefix, w.readRaftEntry)
 			if err != nil || oldest != (Oldest{kept[0].first, kept[0].index, kept[0].millis}) {
@@ -266,6 +287,7 @@ func TestRetentionMatchesLinearScan(t *testing.T) {
 			if !ok {
 				continue
 			}
+
 			to := high + raftcore.Offset(count)
 			if drop < len(kept) {
 				to = kept[drop].first
@@ -273,6 +295,7 @@ func TestRetentionMatchesLinearScan(t *testing.T) {
 			if trunc.To != to {
 				t.Fatalf("retention truncation = %+v, want %d entries dropped, up to offset %d", trunc, drop, to)
 			}
+
 			if rapid.Bool().Draw(t, "propose") && drop < len(kept) {
 				w.applyRaftEntry(now, trunc.AppendTo(nil))
 				kept = kept[drop:]
@@ -295,10 +318,12 @@ func FuzzControlCommand(f *testing.F) {
 		if order, ok := decodeTimeIndexBackfill(payload); ok && !bytes.Equal(order.AppendTo(nil), payload) {
 			t.Fatalf("time index backfill %x re-encodes as %x, want the same bytes", payload, order.AppendTo(nil))
 		}
+
 		w := newFixtureWithConfig(t, Limits{}, raftcore.Version4)
 		w.applyRaftEntry(1, nonIdempotentBatch(2))
 		w.applyRaftEntry(1, nonIdempotentBatch(2))
 		w.applyRaftEntry(1, payload)
+
 		start, high := w.machine.Bounds()
 		if start < 0 || start > high || w.machine.Bytes() < 0 || w.machine.Discarded() >= w.lastRaftIndex {
 			t.Fatalf("after Apply(): bounds [%d, %d), %d bytes, Discarded() = %d, want ordered bounds, "+
@@ -336,6 +361,7 @@ func TestPartialTruncationKeepsIndexRow(t *testing.T) {
 	w.applyRaftEntry(10, nonIdempotentBatch(2), nonIdempotentBatch(3))
 	w.applyRaftEntry(20, nonIdempotentBatch(4))
 	first := w.lastRaftIndex - 2
+
 	for _, c := range []struct {
 		to      raftcore.Offset
 		begins  int64 // base offset of the first batch read
@@ -354,15 +380,18 @@ func TestPartialTruncationKeepsIndexRow(t *testing.T) {
 			t.Fatalf("after the truncation: Bounds() = [%d, %d), Discarded() = %d, want [%d, 9) and %d",
 				start, high, w.machine.Discarded(), c.to, c.discard)
 		}
+
 		o := baseOffsets(mustReadResult(w.readBatches(c.to, math.MaxInt)))
 		if len(o) == 0 && c.begins >= 0 || len(o) > 0 && o[0] != c.begins {
 			t.Fatalf("Read(log start %d) = batches at %v, want the first at %d (-1: none)", c.to, o, c.begins)
 		}
+
 		var out *OutOfRangeError
 		if _, err := w.readBatches(c.to-1, 1); !errors.As(err, &out) || out.LogStart != c.to {
 			t.Fatalf("Read(offset %d) = %v, want an OutOfRangeError with log start %d", c.to-1, err, c.to)
 		}
 	}
+
 	if w.machine.Bytes() != 0 {
 		t.Errorf("Bytes() after deleting all records = %d, want 0", w.machine.Bytes())
 	}
@@ -373,6 +402,7 @@ func TestRetentionAfterPartialTruncation(t *testing.T) {
 	for i := range int64(4) {
 		w.applyRaftEntry(10*i, nonIdempotentBatch(5))
 	}
+
 	// Build a retention command that truncates to offset 5. Before that command is applied, a
 	// client deletes the records before offset 7, so the command must have no effect.
 	old, _ := w.retentionTruncation(Retention{Millis: 25}, 30)
@@ -381,16 +411,19 @@ func TestRetentionAfterPartialTruncation(t *testing.T) {
 	if trunc, ok := w.retentionTruncation(Retention{Millis: 20}, 30); ok {
 		t.Fatalf("truncation for 20 ms retention = %+v, want none because offset 7 has not expired", trunc)
 	}
+
 	if o, _, err := withView(w, func(v store.View) (raftcore.Offset, bool, error) {
 		o, err := OffsetAtAppendTime(v, testKeyPrefix, w.readRaftEntry, 0)
 		return o, true, err
 	}); err != nil || o != 7 {
 		t.Errorf("OffsetAtAppendTime(0) = %d, %v, want log start 7", o, err)
 	}
+
 	trunc, ok := w.retentionTruncation(Retention{Bytes: 1}, 30)
 	if !ok || trunc.To != 15 || trunc.Into != 0 {
 		t.Fatalf("truncation for 1-byte retention = %+v, %v, want To 15 and Into 0", trunc, ok)
 	}
+
 	expectOutcomes(t, w.applyRaftEntry(30, trunc.AppendTo(nil)), "accepted 15")
 	w.reopenStateMachine()
 }
@@ -404,6 +437,7 @@ func TestPartialTruncationRequiresVersion4(t *testing.T) {
 	if err != nil || trunc.Into != 2 {
 		t.Fatalf("NewTruncationToOffset(2) = %+v, %v, want Into 2", trunc, err)
 	}
+
 	expectOutcomes(t, w.applyRaftEntry(1, trunc.AppendTo(nil)), "invalid -1")
 	w.clusterVersion = raftcore.Version4
 	expectOutcomes(t, w.applyRaftEntry(1, trunc.AppendTo(nil)), "accepted 2")

@@ -68,16 +68,19 @@ func Plan(racks metadata.RackLayout, nodes []Node, groups []Group) []Move {
 		p.nodeByID[n.ID] = &plannedNode{Node: n}
 		p.nodes = append(p.nodes, p.nodeByID[n.ID])
 	}
+
 	var movable []*Group
 	for i := range groups {
 		if g := &groups[i]; p.addGroup(g) {
 			movable = append(movable, g)
 		}
 	}
+
 	for _, g := range movable {
 		for p.planRackMove(g) {
 		}
 	}
+
 	p.planDiskMoves()
 	p.planReplicaCountMoves()
 	return p.moves
@@ -164,14 +167,17 @@ func (p *planner) planRackMove(g *Group) bool {
 	if !p.racks.CanImproveRackTolerance(g.Nodes) {
 		return false
 	}
+
 	rack, _ := p.racks.RackWithMostVoters(g.Nodes)
 	var from, to *plannedNode
+
 	// On a tie, move the later replica in g.Nodes, because the first one is the preferred leader.
 	for _, id := range g.Nodes {
 		if n := p.nodeByID[id]; p.racks.Rack(id) == rack && (from == nil || n.replicaCount >= from.replicaCount) {
 			from = n
 		}
 	}
+
 	bestGain := 0
 	for _, n := range p.nodes {
 		gain := p.racks.RackSpreadGain(g.Nodes, from.ID, n.ID)
@@ -180,6 +186,7 @@ func (p *planner) planRackMove(g *Group) bool {
 			to, bestGain = n, gain
 		}
 	}
+
 	if to != nil {
 		p.addMove(g, from, to, metav1.MoveReason_MOVE_REASON_RACK)
 	}
@@ -193,10 +200,12 @@ func (p *planner) planDiskMoves() {
 	slices.SortStableFunc(fullestFirst, func(a, b *plannedNode) int {
 		return cmp.Compare(b.diskUsageAfterFreeing(0), a.diskUsageAfterFreeing(0))
 	})
+
 	for _, from := range fullestFirst {
 		if from.diskUsageAfterFreeing(0) < fullDiskUsageMin {
 			continue
 		}
+
 		slices.SortStableFunc(from.movableGroups, func(a, b *Group) int {
 			return cmp.Compare(b.ReplicaBytes, a.ReplicaBytes)
 		})
@@ -234,6 +243,7 @@ func (p *planner) planReplicaCountMoves() {
 			return cmp.Compare(shuffleKey(a.ID, n.ID), shuffleKey(b.ID, n.ID))
 		})
 	}
+
 	// examined maps each (source, destination) pair of nodes to the number of the source's replicas
 	// that were already considered for that move. No replica is considered twice for the same pair,
 	// which bounds the cost of planning.
@@ -252,6 +262,7 @@ func (p *planner) planOneReplicaCountMove(examined map[[2]raftcore.NodeID]int) b
 			if from.replicaCount-to.replicaCount < 2 {
 				break
 			}
+
 			pair := [2]raftcore.NodeID{from.ID, to.ID}
 			i := slices.IndexFunc(from.movableGroups[examined[pair]:], func(g *Group) bool {
 				limit := max(replicaCountMoveUsageMax,
@@ -262,6 +273,7 @@ func (p *planner) planOneReplicaCountMove(examined map[[2]raftcore.NodeID]int) b
 				examined[pair] = len(from.movableGroups)
 				continue
 			}
+
 			examined[pair] += i + 1
 			p.addMove(from.movableGroups[examined[pair]-1], from, to, metav1.MoveReason_MOVE_REASON_REPLICA_COUNT)
 			return true

@@ -54,6 +54,7 @@ func (c *testCluster) plan() []Move {
 	for i := range c.nodes {
 		c.nodes[i].UsedBytes = c.nonReplicaBytesByNode[c.nodes[i].ID]
 	}
+
 	for i, g := range groups {
 		groups[i].Nodes = slices.Clone(g.Nodes)
 		groups[i].Space.Bytes = g.ReplicaBytes
@@ -63,6 +64,7 @@ func (c *testCluster) plan() []Move {
 			}
 		}
 	}
+
 	for i, n := range c.nodes {
 		c.nodes[i].Space.TotalBytes = n.DiskBytes
 		c.nodes[i].Space.FreeBytes = n.DiskBytes - min(n.DiskBytes, n.UsedBytes)
@@ -107,6 +109,7 @@ func TestAddingNodesMovesOnlyNeededReplicas(t *testing.T) {
 			t.Errorf("racks %s: %d moves gave replica counts %v, want %d moves, %v and an empty next plan",
 				c.racks, len(moves), got, necessary, c.want)
 		}
+
 		// Each run of 100 consecutive Raft groups stands for one topic. Every topic must get its
 		// share of replicas on the new nodes.
 		for topic := range slices.Chunk(cluster.groups, 100) {
@@ -122,12 +125,14 @@ func TestRackMovesAlsoBalanceReplicaCounts(t *testing.T) {
 	c.addGroups(12, 0, 1, 2, 4)
 	c.addGroups(12, 0, 2, 4, 5)
 	moves := c.apply(c.plan())
+
 	for _, g := range c.groups {
 		if rack, critical := c.racks.RackWithMostVoters(g.Nodes); critical {
 			t.Errorf("after rebalancing, the group on nodes %v loses quorum without rack %s, "+
 				"want it to survive any rack failure", g.Nodes, rack)
 		}
 	}
+
 	if got := countReplicas(c.groups, 6); slices.Min(got) != 12 || len(moves) > 24+6 {
 		t.Errorf("%d moves gave replica counts %v, want at most 30 moves and 12 replicas on each node", len(moves), got)
 	}
@@ -145,6 +150,7 @@ func TestPlanSkipsForbiddenMoves(t *testing.T) {
 		if len(c.plan()) == 0 {
 			t.Fatal("plan for the unrestricted cluster has no moves, want at least one")
 		}
+
 		change(c)
 		if moves := slices.DeleteFunc(c.plan(), func(m Move) bool { return m.To != 3 }); len(moves) > 0 {
 			t.Errorf("%s: planned moves to node 3 = %+v, want none", name, moves)
@@ -160,6 +166,7 @@ func TestFullDiskShedsLargestReplica(t *testing.T) {
 	if got, want := c.plan()[0], (Move{0, 1, 2, 250, metav1.MoveReason_MOVE_REASON_DISK}); got != want {
 		t.Errorf("the first move is %+v, want %+v", got, want)
 	}
+
 	c.nodes[0].BytesToBeFreed = 100
 	if moves := c.plan(); len(moves) > 0 {
 		t.Errorf("plan with 100 bytes about to be freed = %+v, want no moves", moves)
@@ -185,6 +192,7 @@ func drawCluster(t *rapid.T) *testCluster {
 		c.nonReplicaBytesByNode[n.ID] = c.nodes[i].DiskBytes * rapid.Uint64Range(0, 8).Draw(t, "other data") / 10
 		ids = append(ids, n.ID)
 	}
+
 	for range rapid.IntRange(1, 12).Draw(t, "topics") {
 		nodes := rapid.Permutation(ids).Draw(t, "nodes")[:rapid.IntRange(1, min(5, len(ids))).Draw(t, "replicas")]
 		c.addGroups(rapid.IntRange(1, 6).Draw(t, "partitions"), rapid.Uint64Range(0, 120).Draw(t, "bytes"), nodes...)
@@ -213,6 +221,7 @@ func TestMovesEndAndNeverWorsenRackSpread(t *testing.T) {
 					t.Fatalf("move %+v put the group on nodes %v, want distinct nodes and at most %d in one rack",
 						m, nodes, before)
 				}
+
 				total++
 				if total > 10*len(c.groups) {
 					t.Fatalf("rebalancing made %d moves for %d groups, want at most 10 per group; current plan: %+v",

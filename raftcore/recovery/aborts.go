@@ -87,12 +87,14 @@ func (d *recoveryPlanner) predictAborts(newestMetadata *Report) {
 		abortsByGroup: map[raftcore.GroupID][]TransactionKey{},
 		aborted:       map[TransactionKey]*AbortedTransaction{},
 	}
+
 	for _, p := range partitions {
 		a.topicNames[p.TopicID] = p.TopicName
 		if p.TopicID == 0 {
 			a.addCoordinator(p.Group)
 		}
 	}
+
 	for _, p := range partitions {
 		a.addParticipant(p)
 	}
@@ -206,6 +208,7 @@ func (a *abortPredictor) addAbort(p Partition, open OpenTransaction) {
 			t.DiscardedOffsets = append(t.DiscardedOffsets, o)
 		}
 	}
+
 	if p.TopicID == 0 {
 		return
 	}
@@ -214,6 +217,7 @@ func (a *abortPredictor) addAbort(p Partition, open OpenTransaction) {
 		_, isLive := a.planner.partitionByGroup[p.Group]
 		t.Partitions = append(t.Partitions, AbortedPartition{Partition: p, IsDeleted: !isLive})
 	}
+
 	last := &t.Partitions[len(t.Partitions)-1]
 	last.FirstOffset = lowerOffset(last.FirstOffset, open.FirstOffset)
 

@@ -121,15 +121,18 @@ func BuildPlan(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 		recoveryIndexByGroup: map[raftcore.GroupID]int{},
 		partitionByGroup:     map[raftcore.GroupID]Partition{},
 	}
+
 	slices.SortFunc(d.reports, func(a, b *Report) int { return cmp.Compare(a.Node, b.Node) })
 	if err := d.validateReports(); err != nil {
 		return nil, err
 	}
+
 	d.indexReplicasByGroup()
 	voter := d.mostUpToDateReplica(raftcore.MetadataGroup)
 	if voter == nil {
 		return nil, ErrNoMetadata
 	}
+
 	d.plan = &Plan{
 		ClusterID:              d.reports[0].ClusterID,
 		previousRecoveryNumber: d.reports[0].RecoveryNumber,
@@ -139,6 +142,7 @@ func BuildPlan(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 	if d.plan.NewTerm > math.MaxInt32 {
 		return nil, ErrTermOverflow
 	}
+
 	meta := d.reportOf(voter.node).Metadata
 	d.dropNonMemberReports(meta)
 	if slices.Contains(d.plan.NonMemberNodes, voter.node) {
@@ -146,9 +150,11 @@ func BuildPlan(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 			"%w: node %d has the newest copy of the metadata, but that copy does not list the node "+
 				"as a cluster member", ErrNotMember, voter.node)
 	}
+
 	if err := d.classifyNodes(meta, lost); err != nil {
 		return nil, err
 	}
+
 	d.planPartitionRecoveries(meta)
 	d.planOffsetResets()
 	d.planTransactionAborts(meta)
@@ -161,6 +167,7 @@ func (d *recoveryPlanner) validateReports() error {
 	if len(d.reports) == 0 {
 		return fmt.Errorf("%w: no recovery reports were given", ErrInvalidReports)
 	}
+
 	first := d.reports[0]
 	for i, r := range d.reports {
 		switch {
@@ -179,6 +186,7 @@ func (d *recoveryPlanner) validateReports() error {
 			return fmt.Errorf("%w: two recovery reports were given for node %d", ErrInvalidReports, r.Node)
 		}
 	}
+
 	return nil
 }
 
@@ -202,6 +210,7 @@ func (d *recoveryPlanner) dropNonMemberReports(meta *Metadata) {
 			d.plan.NonMemberNodes = append(d.plan.NonMemberNodes, r.Node)
 		}
 	}
+
 	d.reports = slices.DeleteFunc(d.reports, nonMember)
 	clear(d.replicasByGroup)
 	d.indexReplicasByGroup()
@@ -222,6 +231,7 @@ func (d *recoveryPlanner) mostUpToDateReplica(g raftcore.GroupID) *survivingRepl
 	if len(all) == 0 {
 		return nil
 	}
+
 	best := slices.MaxFunc(all, func(a, b survivingReplica) int {
 		return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.LastIndex, b.LastIndex))
 	})
@@ -261,6 +271,7 @@ func (d *recoveryPlanner) classifyNodes(meta *Metadata, lost []raftcore.NodeID) 
 			d.plan.NodesWithoutReport = append(d.plan.NodesWithoutReport, n)
 		}
 	}
+
 	for _, id := range lost {
 		if !slices.ContainsFunc(meta.Nodes, func(n Node) bool { return n.ID == id }) {
 			return fmt.Errorf("%w: node %d is listed as lost but is not a member of the cluster", ErrInvalidReports, id)
@@ -289,6 +300,7 @@ func (d *recoveryPlanner) hasQuorum(p Partition) bool {
 	if best == nil {
 		return false
 	}
+
 	for _, voters := range best.VoterSets {
 		left := 0
 		for _, s := range d.replicasByGroup[p.Group] {
@@ -297,10 +309,12 @@ func (d *recoveryPlanner) hasQuorum(p Partition) bool {
 				left++
 			}
 		}
+
 		if left <= len(voters)/2 {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -324,6 +338,7 @@ func (d *recoveryPlanner) planGroupRecovery(p Partition) {
 		next.SoleVoterNode = d.reports[uint64(p.Group)%uint64(len(d.reports))].Node
 		next.SurvivingEndOffset, next.CorruptReplicaNode = p.FirstOffset, d.nodeWithCorruptReplica(p.Group)
 	}
+
 	d.recoveryIndexByGroup[p.Group] = len(d.plan.GroupRecoveries)
 	d.plan.GroupRecoveries = append(d.plan.GroupRecoveries, next)
 }
@@ -364,6 +379,7 @@ func (d *recoveryPlanner) planOffsetResets() {
 			g.EndOffsetAfterRecovery = max(g.EndOffsetAfterRecovery, p.Offset)
 		}
 	}
+
 	for _, p := range all {
 		g := d.plan.GroupRecoveries[d.recoveryIndexByGroup[p.PartitionRaftGroup]]
 		if p.Offset > g.EndOffsetAfterRecovery || g.RecreateEmpty && p.Offset != g.EndOffsetAfterRecovery {
@@ -372,6 +388,7 @@ func (d *recoveryPlanner) planOffsetResets() {
 			})
 		}
 	}
+
 	slices.SortStableFunc(d.plan.ConsumerOffsetResets, func(a, b OffsetReset) int {
 		return cmp.Compare(a.CoordinatorRaftGroup, b.CoordinatorRaftGroup)
 	})
@@ -380,6 +397,7 @@ func (d *recoveryPlanner) planOffsetResets() {
 			g.EndOffsetBeforeLoss = 0
 		}
 	}
+
 	for _, b := range d.plan.ConsumerOffsetResets {
 		d.addCoordinatorToPlan(b.CoordinatorRaftGroup)
 	}
@@ -412,6 +430,7 @@ func (d *recoveryPlanner) planTransactionAborts(meta *Metadata) {
 		if newest := d.mostUpToDateReplica(p.Group); newest == nil || newest.TransactionalIDCount == 0 {
 			continue
 		}
+
 		c := &coordinatorv1.RecoverTransactions{CoordinatorTruncated: d.mayHaveLostEntries(p.Group)}
 		// Any replica of the coordinator may become its next leader, so check the open transactions
 		// that each replica knows of. Collect the Raft groups in those transactions that may have
@@ -423,6 +442,7 @@ func (d *recoveryPlanner) planTransactionAborts(meta *Metadata) {
 				}
 			}
 		}
+
 		slices.Sort(c.TruncatedGroups)
 		c.TruncatedGroups = slices.Compact(c.TruncatedGroups)
 		if c.GetCoordinatorTruncated() || len(c.TruncatedGroups) > 0 {
@@ -438,11 +458,13 @@ func (d *recoveryPlanner) planMetadataGroupRecovery(newest *survivingReplica) {
 	for _, s := range d.replicasByGroup[p.Group] {
 		p.AssignedReplicas = append(p.AssignedReplicas, s.Replica.ReplicaID)
 	}
+
 	hasQuorum := d.hasQuorum(p)
 	if hasQuorum && len(d.plan.GroupRecoveries) == 0 {
 		d.plan.HealthyGroupCount++
 		return
 	}
+
 	d.plan.GroupRecoveries = append(d.plan.GroupRecoveries, GroupRecovery{
 		Partition:        p,
 		SoleVoterNode:    newest.node,
@@ -469,6 +491,7 @@ func (d *recoveryPlanner) assignRecoveryNumber(lost []raftcore.NodeID) error {
 	if err != nil {
 		return fmt.Errorf("encode recovery reports: %w", err)
 	}
+
 	d.plan.RecoveryNumber = RecoveryNumber((d.plan.previousRecoveryNumber.RecoveryCount()+1)<<recoveryNumberHashBits |
 		uint64(uint32(xxhash.Sum64(inputs))))
 	return nil

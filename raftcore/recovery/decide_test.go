@@ -22,10 +22,12 @@ func newReport(n raftcore.NodeID, replicas ...Replica) *Report {
 		}
 		r.Replicas = append(r.Replicas, one)
 	}
+
 	r.Metadata = &Metadata{}
 	for id := raftcore.NodeID(1); id <= 3; id++ {
 		r.Metadata.Nodes = append(r.Metadata.Nodes, Node{ID: id})
 	}
+
 	for g := raftcore.GroupID(2); g <= 4; g++ {
 		p := Partition{
 			Group:            g,
@@ -35,12 +37,14 @@ func newReport(n raftcore.NodeID, replicas ...Replica) *Report {
 			AssignedReplicas: []raftcore.ReplicaID{1, 2, 3},
 			NextReplicaID:    4,
 		}
+
 		if g == 2 {
 			p.TopicID = 0
 			p.PartitionIndex = 0
 		}
 		r.Metadata.Partitions = append(r.Metadata.Partitions, p)
 	}
+
 	return r
 }
 
@@ -114,6 +118,7 @@ func TestPlanRequiresBothJointMajorities(t *testing.T) {
 		newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 5), newReplica(4, 2, 5, 5, 5),
 	}
 	all[2].VoterSets = [][]raftcore.ReplicaID{{1, 2, 3}, {1, 4, 5}}
+
 	p := mustBuildPlan(t, []raftcore.NodeID{3}, newReport(1, all...), newReport(2, all...))
 	if len(p.GroupRecoveries) != 2 || !groupRecoveryOf(t, p, 1).MajoritySurvived ||
 		groupRecoveryOf(t, p, 3).MajoritySurvived {
@@ -128,6 +133,7 @@ func TestLostPartitionRestartsAtConsumerOffset(t *testing.T) {
 		{CoordinatorRaftGroup: 2, ConsumerGroup: "a", PartitionRaftGroup: 4, Offset: 90},
 		{CoordinatorRaftGroup: 2, ConsumerGroup: "b", PartitionRaftGroup: 4, Offset: 70},
 	}
+
 	p := mustBuildPlan(t, []raftcore.NodeID{2, 3}, one)
 	d := groupRecoveryOf(t, p, 4)
 	if !d.RecreateEmpty || d.SoleVoterNode != 1 || d.SoleVoterReplica != 4 || d.EndOffsetAfterRecovery != 90 ||
@@ -135,6 +141,7 @@ func TestLostPartitionRestartsAtConsumerOffset(t *testing.T) {
 		t.Errorf("recovery of a lost partition = %+v, want it recreated empty as replica 4 on node 1, "+
 			"with end offset 90 before and after", d)
 	}
+
 	if len(p.ConsumerOffsetResets) != 1 || p.ConsumerOffsetResets[0].ConsumerGroup != "b" ||
 		p.ConsumerOffsetResets[0].NewOffset != 90 {
 		t.Errorf("ConsumerOffsetResets = %+v, want only group b reset to log start 90", p.ConsumerOffsetResets)
@@ -148,12 +155,14 @@ func TestPlanResetsOffsetBeyondLogEnd(t *testing.T) {
 		{CoordinatorRaftGroup: 2, ConsumerGroup: "ahead", PartitionRaftGroup: 3, Offset: 12},
 		{CoordinatorRaftGroup: 2, ConsumerGroup: "in time", PartitionRaftGroup: 3, Offset: 8},
 	}
+
 	p := mustBuildPlan(t, []raftcore.NodeID{2, 3}, one)
 	if d := groupRecoveryOf(t, p, 3); d.SurvivingEndOffset != 5 || d.EndOffsetAfterRecovery != 8 ||
 		d.EndOffsetBeforeLoss != 12 {
 		t.Errorf(
 			"recovery of group 3 = %+v, want end offsets 5 (surviving), 8 (after recovery) and 12 (before the loss)", d)
 	}
+
 	if d := groupRecoveryOf(t, p, 4); d.EndOffsetBeforeLoss != 0 {
 		t.Errorf("recovery of group 4 = %+v, want EndOffsetBeforeLoss 0 (no evidence of data loss)", d)
 	}
@@ -195,6 +204,7 @@ func TestPlanRejectsInconsistentReports(t *testing.T) {
 	foreign.ClusterID = "d"
 	later.RecoveryNumber = 1 << recoveryNumberHashBits
 	format.FormatVersion = 2
+
 	for name, c := range map[string]struct {
 		reports []*Report
 		lost    []raftcore.NodeID
@@ -243,10 +253,12 @@ func TestPlanAbortsAffectedTransactions(t *testing.T) {
 		newer.TransactionalIDCount = 1
 		older.TransactionalIDCount = 1
 		older.TransactionParticipants = c.participants
+
 		meta := newReplica(1, 4, 9, 0, 0)
 		healthy := newReplica(4, 2, 5, 5, 5)
 		p := mustBuildPlan(t, []raftcore.NodeID{3}, newReport(1, meta, newer, newReplica(3, 2, 5, 5, 5), healthy),
 			newReport(2, meta, older, healthy))
+
 		if c.want == nil {
 			if p.HealthyGroupCount != 2 {
 				t.Errorf("%s: recovers %+v, want only the metadata and group 3", c.name, p.GroupRecoveries)
@@ -287,11 +299,13 @@ func TestPlanResetsPendingOffsetInsideTxn(t *testing.T) {
 		Offset:               12,
 		PendingTxnProducer:   &Producer{7, 1},
 	}}
+
 	var c coordinatorv1.Command
 	err := proto.Unmarshal(mustBuildPlan(t, []raftcore.NodeID{2, 3}, one).offsetResetCommands(2)[0], &c)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got := c.GetTransactionalCommit()
 	if got.GetProducer().GetId() != 7 || got.GetProducer().GetEpoch() != 1 ||
 		got.GetCommit().GetOffsets()[0].GetOffset() != 8 {

@@ -32,6 +32,7 @@ func (p *Plan) AddWritesToBatch(kv store.KV, self store.Node, peers string, nowM
 	if !slices.ContainsFunc(p.SurvivingNodes, func(n Node) bool { return n.ID == self.NodeID }) {
 		return fmt.Errorf("%w: node %d", ErrNotMember, self.NodeID)
 	}
+
 	for i := range p.GroupRecoveries {
 		g := &p.GroupRecoveries[i]
 		var err error
@@ -45,10 +46,12 @@ func (p *Plan) AddWritesToBatch(kv store.KV, self store.Node, peers string, nowM
 		case g.Group == raftcore.MetadataGroup:
 			store.ResetReplicaToJoining(b, g.Group, raftcore.ReplicaID(self.NodeID))
 		}
+
 		if err != nil {
 			return fmt.Errorf("%s: %w", &g.Partition, err)
 		}
 	}
+
 	self.Recovery = uint64(p.RecoveryNumber)
 	self.Contacts = peers
 	self.Format = uint32(max(self.Version(), raftcore.FeatureMinorityRecovery.Version()))
@@ -64,6 +67,7 @@ func (p *Plan) recreateEmptyGroup(g *GroupRecovery, b *store.Batch) {
 		Replica: g.SoleVoterReplica,
 		Members: map[raftcore.ReplicaID]raftcore.NodeID{g.SoleVoterReplica: g.SoleVoterNode},
 	}
+
 	if g.TopicID == 0 {
 		birth.InitStateMachine = coordinator.PutInitialState
 	} else if g.EndOffsetAfterRecovery > 0 {
@@ -71,6 +75,7 @@ func (p *Plan) recreateEmptyGroup(g *GroupRecovery, b *store.Batch) {
 			partition.PutInitialState(b, prefix, g.EndOffsetAfterRecovery)
 		}
 	}
+
 	// Discard any corrupt or deleted replica of this Raft group that the node still has.
 	// PutTombstone deletes that replica's data.
 	store.PutTombstone(b, g.Group, g.SoleVoterReplica)
@@ -83,10 +88,12 @@ func (p *Plan) makeReplicaSoleVoter(kv store.KV, g *GroupRecovery, nowMillis int
 	if err != nil {
 		return err
 	}
+
 	entry := raftcore.Entry{
 		Time:    nowMillis,
 		Version: max(raftcore.FeatureMinorityRecovery.Version(), log.AppliedState().ClusterVersion),
 	}
+
 	if g.Group == raftcore.MetadataGroup {
 		entry.Payloads = marshalCommands(metadata.NewRaiseVersionCommand(raftcore.FeatureMinorityRecovery.Version(),
 			p.ClusterID), p.newRecoverCommand())
@@ -98,6 +105,7 @@ func (p *Plan) makeReplicaSoleVoter(kv store.KV, g *GroupRecovery, nowMillis int
 			})...)
 		}
 	}
+
 	var finalEntryData []byte
 	if len(entry.Payloads) > 0 {
 		finalEntryData = entry.AppendTo(nil)
@@ -112,15 +120,18 @@ func (p *Plan) newRecoverCommand() *metav1.Command {
 	for _, n := range p.DeclaredLostNodes {
 		c.Lost = append(c.Lost, uint64(n.ID))
 	}
+
 	for i := range p.GroupRecoveries {
 		g := &p.GroupRecoveries[i]
 		if g.Group == raftcore.MetadataGroup {
 			continue
 		}
+
 		r := &metav1.Recovered{
 			GroupId: uint64(g.Group),
 			Replica: &metav1.Replica{ReplicaId: uint64(g.SoleVoterReplica), NodeId: uint64(g.SoleVoterNode)},
 		}
+
 		if g.TopicID != 0 {
 			r.Cut = &metav1.Cut{
 				Recovery: uint64(p.RecoveryNumber),
@@ -130,8 +141,10 @@ func (p *Plan) newRecoverCommand() *metav1.Command {
 			}
 			r.Cut.FirstAborted = g.firstAbortedOffset
 		}
+
 		c.Groups = append(c.Groups, r)
 	}
+
 	return &metav1.Command{Command: &metav1.Command_Recover{Recover: c}}
 }
 
@@ -153,6 +166,7 @@ func (p *Plan) offsetResetCommands(g raftcore.GroupID) (payloads [][]byte) {
 				Metadata:    back.OffsetMetadata,
 			}},
 		}
+
 		command := &coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: commit}}
 		if w := back.PendingTxnProducer; w != nil {
 			// The offset belongs to an open transaction, which may still abort, so reset it within
@@ -162,6 +176,7 @@ func (p *Plan) offsetResetCommands(g raftcore.GroupID) (payloads [][]byte) {
 					Producer: &coordinatorv1.ProducerIdentity{Id: w.ID, Epoch: w.Epoch}, Commit: commit},
 			}
 		}
+
 		payloads = append(payloads, marshalCommands(command)...)
 	}
 	return payloads

@@ -46,6 +46,7 @@ func BuildReport(kv store.KV, limits partition.Limits) (r *Report, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
+
 	self, ok, err := store.LoadNodeRecord(v)
 	if err != nil {
 		return nil, err
@@ -53,6 +54,7 @@ func BuildReport(kv store.KV, limits partition.Limits) (r *Report, err error) {
 	if !ok || self.Cluster == "" || self.NodeID == 0 {
 		return nil, ErrNoCluster
 	}
+
 	s := &reportBuilder{
 		kv:                  kv,
 		limits:              limits,
@@ -67,6 +69,7 @@ func BuildReport(kv store.KV, limits partition.Limits) (r *Report, err error) {
 			RecoveryNumber: RecoveryNumber(self.Recovery),
 		},
 	}
+
 	if err := s.build(); err != nil {
 		return nil, err
 	}
@@ -80,17 +83,21 @@ func (s *reportBuilder) build() error {
 	if err != nil {
 		return err
 	}
+
 	for _, m := range marks {
 		s.report.CorruptReplicas = append(s.report.CorruptReplicas, Replica{Group: m.Group, ReplicaID: m.Replica})
 	}
+
 	stored, err := store.LoadReplicas(s.view)
 	if err != nil {
 		return err
 	}
+
 	for _, g := range stored {
 		if g.IsTombstone {
 			continue
 		}
+
 		err := s.addReplica(g)
 		if store.AsCorruptionError(g.Group, err) != nil {
 			// The replica is corrupt, but was not yet marked as such.
@@ -99,6 +106,7 @@ func (s *reportBuilder) build() error {
 			return fmt.Errorf("inspect Raft group %d: %w", g.Group, err)
 		}
 	}
+
 	s.addConsumerOffsets()
 	return nil
 }
@@ -113,19 +121,23 @@ func (s *reportBuilder) addReplica(g store.StoredReplica) error {
 	if log.AppliedState().AppliedIndex == 0 {
 		return nil
 	}
+
 	m, err := openStateMachine(s.view, g, s.limits)
 	if err != nil {
 		return err
 	}
+
 	r, err := replayLog(log, m)
 	if err != nil {
 		return err
 	}
+
 	r.Group = g.Group
 	r.ReplicaID = g.Replica
 	if c, ok := m.(*coordinator.StateMachine); ok {
 		r.addTransactions(c.Transactions().All())
 	}
+
 	s.report.Replicas = append(s.report.Replicas, *r)
 	s.report.Transactions.addReplica(g.Group, m)
 	s.committedEndByGroup[g.Group] = r.CommittedEndOffset
@@ -137,6 +149,7 @@ func (s *reportBuilder) addReplica(g store.StoredReplica) error {
 		s.coordinators = append(s.coordinators, m)
 		s.coordinatorRaftGroupIDs = append(s.coordinatorRaftGroupIDs, g.Group)
 	}
+
 	return nil
 }
 
@@ -145,6 +158,7 @@ func openStateMachine(v store.View, g store.StoredReplica, limits partition.Limi
 	if g.Group == raftcore.MetadataGroup {
 		return metadata.Open(v, prefix)
 	}
+
 	if is, err := coordinator.IsCoordinator(v, prefix); err != nil {
 		return nil, err
 	} else if is {
@@ -160,10 +174,12 @@ func replayLog(log *store.Log, m stateMachine) (*Replica, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	state := log.AppliedState()
 	r := &Replica{Term: hard.GetTerm(), LastIndex: state.AppliedIndex, LastTerm: state.AppliedTerm}
 	r.addVoterSets(conf)
 	_, r.CommittedEndOffset = m.Bounds()
+
 	version := state.ClusterVersion
 	scratch := new(store.Batch)
 	err = log.EachUnappliedEntry(func(e *raftpb.Entry) error {
@@ -177,12 +193,14 @@ func replayLog(log *store.Log, m stateMachine) (*Replica, error) {
 		} else {
 			version = next
 		}
+
 		scratch.Reset()
 		if e.GetIndex() <= hard.GetCommit() {
 			_, r.CommittedEndOffset = m.Bounds()
 		}
 		return nil
 	})
+
 	_, r.EndOffset = m.Bounds()
 	return r, err
 }
@@ -193,6 +211,7 @@ func applyEntry(m stateMachine, e *raftpb.Entry, version raftcore.Version, b *st
 	if len(e.GetData()) == 0 {
 		return version, nil
 	}
+
 	entry, err := raftcore.DecodeEntry(e.GetData())
 	if errors.Is(err, raftcore.ErrUndecodableEntry) { // running replicas skip such an entry too
 		return version, nil
@@ -200,6 +219,7 @@ func applyEntry(m stateMachine, e *raftpb.Entry, version raftcore.Version, b *st
 	if err != nil {
 		return version, err
 	}
+
 	entry.Version = max(entry.Version, version)
 	m.Apply(raftcore.Position{Index: raftcore.Index(e.GetIndex()), Term: e.GetTerm()}, &entry, b)
 	return entry.Version, nil
@@ -226,6 +246,7 @@ func (r *Replica) addTransactions(states []*coordinatorv1.TransactionalState) {
 			groups = append(groups, raftcore.GroupID(g))
 		}
 	}
+
 	slices.Sort(groups)
 	r.TransactionalIDCount = len(states)
 	r.TransactionParticipants = slices.Compact(groups)
@@ -236,6 +257,7 @@ func summarizeMetadata(s *metadata.State) *Metadata {
 	for _, n := range s.Nodes() {
 		m.Nodes = append(m.Nodes, Node{raftcore.NodeID(n.GetNodeId()), n.GetPeerAddr(), n.GetClientAddr()})
 	}
+
 	s.Groups(func(g metadata.Group) bool {
 		p := Partition{
 			Group:          g.ID,
@@ -245,6 +267,7 @@ func summarizeMetadata(s *metadata.State) *Metadata {
 			FirstOffset:    metadata.PartitionInitialOffset(g.Topic, g.Partition),
 			NextReplicaID:  s.NextReplica(g.ID),
 		}
+
 		placed := g.Placed()
 		for _, r := range placed {
 			// Skip replica r if its node has been assigned a newer replica of the same Raft group.
@@ -252,6 +275,7 @@ func summarizeMetadata(s *metadata.State) *Metadata {
 				p.AssignedReplicas = append(p.AssignedReplicas, r.ID)
 			}
 		}
+
 		m.Partitions = append(m.Partitions, p)
 		return true
 	})
@@ -268,6 +292,7 @@ func (s *reportBuilder) addConsumerOffsets() {
 	if s.clusterMetadata == nil {
 		return
 	}
+
 	for i, m := range s.coordinators {
 		add := func(consumers string, o *coordinatorv1.Committed, pendingFor *Producer) {
 			g, ok := raftGroupOfCommittedOffset(s.clusterMetadata, o)
@@ -278,6 +303,7 @@ func (s *reportBuilder) addConsumerOffsets() {
 				s.coordinatorRaftGroupIDs[i], consumers, g, raftcore.Offset(o.GetOffset()), o.GetMetadata(), pendingFor,
 			})
 		}
+
 		m.ForEachCommittedOffset(func(consumers string, o *coordinatorv1.Committed) { add(consumers, o, nil) })
 		m.ForEachPendingOffset(func(consumers string, o *coordinatorv1.Committed, p *coordinatorv1.ProducerIdentity) {
 			add(consumers, o, &Producer{p.GetId(), p.GetEpoch()})

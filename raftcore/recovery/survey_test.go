@@ -51,6 +51,7 @@ func (d *testDisk) appendLogEntries(g raftcore.GroupID, committedCount int, payl
 	if err != nil {
 		d.t.Fatal(err)
 	}
+
 	m := &raftpb.Message{Term: new(uint64(4)), Vote: new(uint64(1)), Commit: new(uint64(1 + committedCount))}
 	for i, p := range payloads {
 		e := raftcore.Entry{Version: raftcore.Version6, Payloads: [][]byte{p}}
@@ -60,6 +61,7 @@ func (d *testDisk) appendLogEntries(g raftcore.GroupID, committedCount int, payl
 			Data:  e.AppendTo(nil),
 		})
 	}
+
 	d.commitBatch(func(b *store.Batch) { log.Append(b, m) })
 }
 
@@ -86,6 +88,7 @@ func newPopulatedDisk(t *testing.T, laterCommands ...*metav1.Command) *testDisk 
 			State:   raftv1.StoreState_STORE_STATE_FORMED,
 			Format:  uint32(raftcore.Version6),
 		})
+
 		for g := raftcore.MetadataGroup; g <= topicGroup; g++ {
 			birth := store.Birth{Group: g, Replica: 1, Members: members}
 			if g == coordinatorGroup {
@@ -94,6 +97,7 @@ func newPopulatedDisk(t *testing.T, laterCommands ...*metav1.Command) *testDisk 
 			store.PutBirth(b, birth)
 		}
 	})
+
 	var commands []*metav1.Command
 	for id := uint64(1); id <= 3; id++ {
 		commands = append(commands, &metav1.Command{
@@ -107,6 +111,7 @@ func newPopulatedDisk(t *testing.T, laterCommands ...*metav1.Command) *testDisk 
 			}}},
 		})
 	}
+
 	commands = append(commands,
 		&metav1.Command{
 			Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 1, Voters: []uint64{1, 2, 3}}},
@@ -124,6 +129,7 @@ func newPopulatedDisk(t *testing.T, laterCommands ...*metav1.Command) *testDisk 
 				},
 			},
 		})
+
 	payloads := marshalCommands(append(commands, laterCommands...)...)
 	d.appendLogEntries(raftcore.MetadataGroup, len(payloads), payloads...)
 	d.appendLogEntries(coordinatorGroup, 1, marshalCommands(&coordinatorv1.Command{
@@ -132,6 +138,7 @@ func newPopulatedDisk(t *testing.T, laterCommands ...*metav1.Command) *testDisk 
 			Offsets: []*coordinatorv1.Committed{{TopicId: firstTopicID, Offset: 12, Metadata: "mine"}},
 		}},
 	})...)
+
 	d.appendLogEntries(topicGroup, 1, recordBatchOf(t, 5), recordBatchOf(t, 3))
 	return d
 }
@@ -152,11 +159,13 @@ func TestReportHasCommitAndLogEndOffsets(t *testing.T) {
 		t.Errorf("BuildReport() replicas = %+v, want 3, the last with CommittedEndOffset 5, EndOffset 8, "+
 			"Term 4 and LastTerm 3", r.Replicas)
 	}
+
 	if len(r.ConsumerOffsets) != 1 ||
 		r.ConsumerOffsets[0] != (CommittedOffset{coordinatorGroup, "ahead", topicGroup, 12, "mine", nil}) {
 		t.Errorf("BuildReport() consumer offsets = %+v, want only group \"ahead\" at offset 12 with metadata \"mine\"",
 			r.ConsumerOffsets)
 	}
+
 	if r.Metadata == nil || len(r.Metadata.Nodes) != 3 || len(r.Metadata.Partitions) != 3 {
 		t.Errorf("BuildReport() metadata = %+v, want 3 nodes and 3 partitions", r.Metadata)
 	}
@@ -171,14 +180,17 @@ func TestAppliedPlanRecoversStore(t *testing.T) {
 	if g := groupRecoveryOf(t, plan, topicGroup+1); !g.RecreateEmpty || g.SoleVoterNode != 1 {
 		t.Fatalf("recovery of partition 1, which has no surviving replica = %+v, want it recreated empty on node 1", g)
 	}
+
 	v, err := d.kv.View()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	self, _, err := store.LoadNodeRecord(v)
 	if err := errors.Join(err, v.Close()); err != nil {
 		t.Fatal(err)
 	}
+
 	d.commitBatch(func(b *store.Batch) {
 		if err := plan.AddWritesToBatch(d.kv, self, "", 1, b); err != nil {
 			t.Fatal(err)
@@ -190,12 +202,14 @@ func TestAppliedPlanRecoversStore(t *testing.T) {
 		t.Errorf("BuildReport() after recovery = %+v, want recovery number %v, start count 7 and 4 replicas",
 			r, plan.RecoveryNumber)
 	}
+
 	for _, one := range r.Replicas {
 		if len(one.VoterSets) != 1 || len(one.VoterSets[0]) != 1 || one.Term != plan.NewTerm {
 			t.Errorf("group %d after recovery has term %d and voters %v, want term %d and one voter",
 				one.Group, one.Term, one.VoterSets, plan.NewTerm)
 		}
 	}
+
 	if topic := r.Replicas[2]; topic.CommittedEndOffset != 8 || topic.EndOffset != 8 {
 		t.Errorf("partition replica after recovery = %+v, want CommittedEndOffset and EndOffset 8", topic)
 	}
@@ -251,6 +265,7 @@ func TestReportContinuesPastCorruptReplica(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if len(r.Replicas) != 2 || len(r.CorruptReplicas) != 1 || r.CorruptReplicas[0].Group != topicGroup {
 		t.Errorf(
 			"BuildReport() has intact replicas %+v and corrupt replicas %+v, "+

@@ -102,9 +102,11 @@ func (c *entryCache) appendEntries(ents []*raftpb.Entry, nextIndex raftcore.Inde
 	if at := raftcore.Index(ents[0].GetIndex()); at < nextIndex {
 		c.truncateFrom(at, nextIndex)
 	}
+
 	for _, e := range ents {
 		c.cachedBytes += cachedEntrySize(e)
 	}
+
 	c.ents = append(c.ents, ents...)
 	c.evictDownTo(c.bytesMax)
 	if over := c.chargeSharedBudget(); over > 0 {
@@ -127,10 +129,12 @@ func (c *entryCache) truncateFrom(index, nextIndex raftcore.Index) {
 		c.dropAll()
 		return
 	}
+
 	keep := index - c.firstIndex(nextIndex)
 	for _, e := range c.ents[keep:] {
 		c.cachedBytes -= cachedEntrySize(e)
 	}
+
 	c.ents = c.ents[:keep:keep]
 	c.chargeSharedBudget()
 }
@@ -153,10 +157,12 @@ func (c *entryCache) dropUpTo(i, nextIndex raftcore.Index) {
 	if i < first {
 		return
 	}
+
 	for _, e := range c.ents[:i+1-first] {
 		c.cachedBytes -= cachedEntrySize(e)
 		c.evictedBytesNotFreed += cachedEntrySize(e)
 	}
+
 	c.ents = c.ents[i+1-first:]
 	c.maybeFreeEvicted()
 }

@@ -20,10 +20,12 @@ func openLogsSharingCache(t *testing.T, groups int, bytesPerLog, totalBytes int)
 		if err := kv.Commit(b, true); err != nil {
 			t.Fatal(err)
 		}
+
 		l, err := OpenLog(kv, g, bytesPerLog)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		l.SetCacheBudget(recent)
 		logs[i] = l
 	}
@@ -37,6 +39,7 @@ func TestCacheBudgetIsSharedByAllLogs(t *testing.T) {
 	_, recent, logs := openLogsSharingCache(t, groups, 1<<20, 0)
 	payload := make([]byte, data)
 	var wg sync.WaitGroup
+
 	for w := range 2 {
 		wg.Go(func() {
 			b := new(Batch)
@@ -44,6 +47,7 @@ func TestCacheBudgetIsSharedByAllLogs(t *testing.T) {
 				for g := w; g < groups; g += 2 {
 					b.Reset()
 					logs[g].Append(b, newStorageAppendMsg(newEntry(i+2, 1, payload)))
+
 					// Each of the two goroutines may exceed the budget by one entry before it
 					// evicts.
 					if n := recent.Bytes(); n > all+2*(data+cachedEntryOverheadBytes) {
@@ -56,17 +60,21 @@ func TestCacheBudgetIsSharedByAllLogs(t *testing.T) {
 			}
 		})
 	}
+
 	wg.Wait()
 	sum := 0
 	for _, l := range logs {
 		sum += l.cache.cachedBytes + l.cache.evictedBytesNotFreed
 	}
+
 	if n := recent.Bytes(); n != int64(sum) || n < all/2 {
 		t.Errorf("budget Bytes() = %d, want the caches' total of %d and at least %d", n, sum, all/2)
 	}
+
 	for _, l := range logs {
 		l.DropCache()
 	}
+
 	if n := recent.Bytes(); n != 0 {
 		t.Errorf("budget Bytes() after dropping all caches = %d, want 0", n)
 	}
@@ -82,12 +90,14 @@ func TestCacheEvictionFreesSharedBudget(t *testing.T) {
 		t.Fatalf("with a full budget, the idle and busy logs cache %d and %d entries, want 10 and 0",
 			len(idle.cache.ents), len(busy.cache.ents))
 	}
+
 	idle.EvictCacheUpTo(9)
 	commitAppend(t, kv, busy, newStorageAppendMsg(newEntries(3, 1, 7, data)...), true)
 	if len(idle.cache.ents) != 2 || len(busy.cache.ents) != 7 || recent.Bytes() != 9*(data+cachedEntryOverheadBytes) {
 		t.Errorf("after eviction, the idle and busy logs cache %d and %d entries in %d bytes, want 2 and 7 in %d",
 			len(idle.cache.ents), len(busy.cache.ents), recent.Bytes(), 9*(data+cachedEntryOverheadBytes))
 	}
+
 	reads := kv.Counters().ViewsOpened.Load()
 	if term, err := idle.Term(9); err != nil || term != 1 || kv.Counters().ViewsOpened.Load() != reads {
 		t.Errorf("Term(last evicted entry) = %d, %v with %d store reads, want 1 with none",

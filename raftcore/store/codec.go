@@ -40,11 +40,13 @@ func (d *decoder) readUvarint() uint64 {
 	if d.invalid {
 		return 0
 	}
+
 	v, n := binary.Uvarint(d.remaining)
 	if n <= 0 || n > 1 && d.remaining[n-1] == 0 {
 		d.invalid = true
 		return 0
 	}
+
 	d.remaining = d.remaining[n:]
 	return v
 }

@@ -16,14 +16,17 @@ func TestDecodeRejectsNonCanonicalValues(t *testing.T) {
 		ConfState:    &raftpb.ConfState{Voters: []uint64{1, 2}},
 		Members:      testMembers,
 	}
+
 	members := func(pairs ...byte) []byte {
 		s := State{AppliedIndex: 9, ConfState: &raftpb.ConfState{}}
 		value := s.encode()
 		return append(append(value[:len(value)-1], byte(len(pairs)/2)), pairs...)
 	}
+
 	if _, err := decodeState(members(1, 11, 2, 12)); err != nil {
 		t.Fatalf("decodeState(canonical value) = %v, want success", err)
 	}
+
 	state.AppliedIndex = raftLogIndexMax + 1
 	for name, row := range map[string]struct {
 		kind  string
@@ -47,6 +50,7 @@ func TestDecodeRejectsNonCanonicalValues(t *testing.T) {
 			t.Errorf("decoding %s (%s) = %v, want ErrDamaged", row.kind, name, err)
 		}
 	}
+
 	_, err := new(Log).parseEntryIndex(appendEntryKey(nil, generationDataKey(testGroup, 1, keyKindEntry),
 		raftLogIndexMax+1))
 	if !errors.Is(err, ErrDamaged) {

@@ -59,6 +59,7 @@ func (c *Counters) recordCommit(b *Batch, sync bool, err error) {
 		c.CommitFailures.Add(1)
 		return
 	}
+
 	c.Commits.Add(1)
 	c.CommittedOps.Add(uint64(len(b.Ops())))
 	c.CommittedBytes.Add(uint64(b.Bytes()))

@@ -32,6 +32,7 @@ func AsCorruptionError(g raftcore.GroupID, err error) *CorruptionError {
 	case errors.As(err, &d):
 		return d
 	}
+
 	if file := corruptPebbleFile(err); file != "" {
 		return &CorruptionError{Group: g, File: file, Err: err}
 	}
@@ -98,6 +99,7 @@ func LoadCorruptMarks(v View) (marks []Mark, err error) {
 						"a database key has an invalid length of %d bytes", ErrDamaged, len(key))
 				return false
 			}
+
 			d := newDecoder("corrupt-replica marker", value)
 			m := Mark{
 				Group:   raftcore.GroupID(binary.BigEndian.Uint64(key[2:])),

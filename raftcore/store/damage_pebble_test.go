@@ -19,22 +19,26 @@ func TestBitFlipErrorIdentifiesRaftGroup(t *testing.T) {
 		}
 		return kv
 	}
+
 	const g raftcore.GroupID = 7
 	key := append(StateMachineKeyPrefix(g, 1), 'x')
 	value := bytes.Repeat([]byte("value that can be found "), 10_000)
 	kv := open()
 	b := new(Batch)
 	b.Set(key, value)
+
 	// Reopening flushes the value from the WAL to a table.
 	if err := errors.Join(kv.Commit(b, true), kv.Close(), open().Close()); err != nil {
 		t.Fatal(err)
 	}
+
 	flipped := 0
 	for _, pattern := range []string{"*.sst", "*.blob"} {
 		files, err := filepath.Glob(filepath.Join(dir, pattern))
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, name := range files {
 			data, err := os.ReadFile(name)
 			if err != nil {
@@ -49,11 +53,13 @@ func TestBitFlipErrorIdentifiesRaftGroup(t *testing.T) {
 			}
 		}
 	}
+
 	kv = open()
 	v, err := kv.View()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, errGet := v.Get(key)
 	errScan := v.Scan(key, append(key, 0), false, func(_, _ []byte) bool { return true })
 	for _, err := range []error{errGet, errScan} {
@@ -62,6 +68,7 @@ func TestBitFlipErrorIdentifiesRaftGroup(t *testing.T) {
 				flipped, err, d, g)
 		}
 	}
+
 	if err := errors.Join(v.Close(), kv.Close()); err != nil {
 		t.Fatal(err)
 	}

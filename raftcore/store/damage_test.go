@@ -14,6 +14,7 @@ func TestCorruptReplicaCannotOpenButKeepsData(t *testing.T) {
 	for g := raftcore.GroupID(5); g < 8; g++ {
 		PutBirth(b, Birth{Group: g, Replica: 2, Members: map[raftcore.ReplicaID]raftcore.NodeID{2: 1}})
 	}
+
 	want := []Mark{{Group: 5, Replica: 2, File: "000001.seg", Reason: "checksum"}, {Group: 7, Replica: 2}}
 	PutCorruptMark(b, want[1])
 	PutCorruptMark(b, want[0])
@@ -29,6 +30,7 @@ func TestCorruptReplicaCannotOpenButKeepsData(t *testing.T) {
 	if _, err := OpenLog(kv, 6, 0); err != nil {
 		t.Errorf("OpenLog(unmarked replica) = %v, want success", err)
 	}
+
 	v, err := kv.View()
 	if err != nil {
 		t.Fatal(err)
@@ -65,6 +67,7 @@ func mustLoadMarks(t *testing.T, kv KV) []Mark {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	all, err := LoadCorruptMarks(v)
 	if err := errors.Join(err, v.Close()); err != nil {
 		t.Fatal(err)

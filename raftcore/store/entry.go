@@ -47,6 +47,7 @@ func decodeEntry(i raftcore.Index, value []byte) (*raftpb.Entry, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s := &singleAllocationEntry{index: uint64(i), term: term, kind: kind}
 	s.Index = &s.index
 	s.Term = &s.term
@@ -104,6 +105,7 @@ func ReadEntryData(v View, g raftcore.GroupID, gen uint64, i raftcore.Index) (ra
 	if err != nil {
 		return raftcore.Position{}, nil, err
 	}
+
 	_, term, data, err := parseStoredEntry(value)
 	if err != nil {
 		return raftcore.Position{}, nil, fmt.Errorf("read log entry %d of Raft group %d: %w", i, g, err)

@@ -57,6 +57,7 @@ func (v *journaledView) tryReadRange(key []byte, from, to EntryCursor) (data []b
 	if err != nil {
 		return nil, false
 	}
+
 	span, ok := decodeJournalPointer(pointer)
 	if !ok {
 		return nil, false

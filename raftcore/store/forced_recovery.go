@@ -29,6 +29,7 @@ func (l *Log) ForceSoleVoter(b *Batch, node raftcore.NodeID, term uint64, finalE
 		return fmt.Errorf("cannot recover Raft group %d: the new term %d is not higher than the stored term %d",
 			l.group, term, l.hardState.GetTerm())
 	}
+
 	err := l.EachUnappliedEntry(func(e *raftpb.Entry) error {
 		if e.GetType() != raftpb.EntryNormal {
 			b.Set(l.entryKeyAt(raftcore.Index(e.GetIndex())), appendEntryHeader(nil, &raftpb.Entry{Term: e.Term}))
@@ -38,6 +39,7 @@ func (l *Log) ForceSoleVoter(b *Batch, node raftcore.NodeID, term uint64, finalE
 	if err != nil {
 		return err
 	}
+
 	end := l.lastIndex
 	if finalEntryData != nil {
 		end++
@@ -45,6 +47,7 @@ func (l *Log) ForceSoleVoter(b *Batch, node raftcore.NodeID, term uint64, finalE
 		b.Require(raftcore.EntryClusterVersion(finalEntryData))
 		b.SetParts(l.entryKeyAt(end), appendEntryHeader(nil, e), finalEntryData)
 	}
+
 	s := l.appliedState.Clone()
 	// Forget the ID of the last replica assignment (the desired set of replicas) that this Raft
 	// group applied. The recovered cluster metadata may be older than this replica, so it may reuse
@@ -66,6 +69,7 @@ func (l *Log) EachUnappliedEntry(f func(*raftpb.Entry) error) error {
 		if err != nil {
 			return err
 		}
+
 		for _, e := range ents {
 			if err := f(e); err != nil {
 				return err

@@ -18,6 +18,7 @@ func TestForceSoleVoterKeepsLog(t *testing.T) {
 		l := openLog(t, kv, 0)
 		ents := newEntries(2, 3, 4, 40)
 		ents[2].Type, ents[2].Data = raftpb.EntryConfChangeV2.Enum(), []byte("whoever comes")
+
 		hard := newStorageAppendMsg(ents...)
 		hard.Term = new(uint64(5))
 		hard.Vote = new(uint64(1))
@@ -32,6 +33,7 @@ func TestForceSoleVoterKeepsLog(t *testing.T) {
 		if err := l.ForceSoleVoter(new(Batch), 12, 5, nil); err == nil {
 			t.Fatal("ForceSoleVoter() with a used term succeeded, want an error")
 		}
+
 		b := new(Batch)
 		must(t, l.ForceSoleVoter(b, 12, 1000, []byte("one more")))
 		must(t, kv.Commit(b, true))
@@ -45,12 +47,14 @@ func TestForceSoleVoterKeepsLog(t *testing.T) {
 			t.Errorf("InitialState() after ForceSoleVoter() = %v, %v, want term 1000, no vote, commit 6 and voters [2]",
 				hs, cs)
 		}
+
 		s := l.AppliedState()
 		if s.AppliedIndex != 2 || s.LastAssignmentID != 0 ||
 			!maps.Equal(s.Members, map[raftcore.ReplicaID]raftcore.NodeID{2: 12}) {
 			t.Errorf("AppliedState() after ForceSoleVoter() = %+v, want index 2, "+
 				"assignment ID 0 and only replica 2 on node 12", s)
 		}
+
 		got, err := l.Entries(2, 7, 1<<20)
 		must(t, err)
 		for i, want := range []string{
@@ -61,6 +65,7 @@ func TestForceSoleVoterKeepsLog(t *testing.T) {
 					e.GetIndex(), e, want)
 			}
 		}
+
 		if got[4].GetTerm() != 1000 || got[3].GetTerm() != 3 {
 			t.Errorf("the last two entries have terms %d and %d, want 3 and 1000", got[3].GetTerm(), got[4].GetTerm())
 		}
@@ -83,10 +88,12 @@ func TestResetToJoiningKeepsOnlyReplicaID(t *testing.T) {
 	bootstrapGroup(t, kv)
 	l := openLog(t, kv, 0)
 	commitAppend(t, kv, l, newStorageAppendMsg(newEntries(2, 3, 4, 40)...), true)
+
 	b := new(Batch)
 	ResetReplicaToJoining(b, testGroup, 2)
 	must(t, kv.Commit(b, true))
 	l = openLog(t, kv, 0)
+
 	last, _ := l.LastIndex()
 	if last != 0 || l.Replica() != 2 || l.AppliedState().AppliedIndex != 0 ||
 		len(l.AppliedState().ConfState.GetVoters()) != 0 {

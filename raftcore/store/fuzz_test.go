@@ -73,16 +73,19 @@ func roundTripNodeRecord(kind byte, value []byte) ([]byte, error) {
 	if err := kv.Commit(good, true); err != nil {
 		return nil, err
 	}
+
 	v, err := kv.View()
 	if err != nil {
 		return nil, err
 	}
+
 	n, _, err := LoadNodeRecord(v)
 	if err != nil || n.Format == 0 {
 		// Skip format 0. It cannot round-trip, because PutNodeRecord replaces it with
 		// FormatVersion.
 		return value, errors.Join(err, v.Close())
 	}
+
 	b := new(Batch)
 	PutNodeRecord(b, n)
 	for _, op := range b.Ops() {
@@ -104,6 +107,7 @@ func FuzzStoredValue(f *testing.F) {
 			}
 		}
 	})
+
 	state := State{
 		AppliedIndex:       9,
 		AppliedTerm:        3,
@@ -112,6 +116,7 @@ func FuzzStoredValue(f *testing.F) {
 		ConfState:          &raftpb.ConfState{Voters: []uint64{1, 2}, Learners: []uint64{3}, AutoLeave: new(true)},
 		Members:            testMembers,
 	}
+
 	versioned := state.Clone()
 	versioned.ClusterVersion = raftcore.Version3
 	versioned.StateMachineHash = 1 << 60
@@ -130,6 +135,7 @@ func FuzzStoredValue(f *testing.F) {
 		BootID:         boot,
 		EarlierBootIDs: [][]byte{boot, boot},
 	})
+
 	for _, value := range [][]byte{
 		state.encode(), versioned.encode(), identity.encode(), gone.encode(),
 		append(appendEntryHeader(nil, e), e.GetData()...), encodeHardState(1<<40, 2, 300),
@@ -139,6 +145,7 @@ func FuzzStoredValue(f *testing.F) {
 			f.Add(uint8(i), value)
 		}
 	}
+
 	f.Fuzz(func(t *testing.T, kind uint8, value []byte) {
 		name := names[int(kind)%len(names)]
 		decodetest.Bounded(t, len(value), decodetest.PerByte, func() {
@@ -166,9 +173,11 @@ func FuzzOpenLog(f *testing.F) {
 			ConfState:     &raftpb.ConfState{Voters: []uint64{1, 2, 3}},
 			Members:       testMembers,
 		}
+
 		change(&s)
 		return s.encode()
 	}
+
 	identity := StoredReplica{Group: testGroup, Replica: 2, KeyGeneration: 1}
 	entry := append(appendEntryHeader(nil, newEntry(2, 1, nil)), "data"...)
 	f.Add(identity.encode(), encodeHardState(1, 0, 1), birth(func(*State) {}), uint64(2), entry, entry)
@@ -195,15 +204,18 @@ func FuzzOpenLog(f *testing.F) {
 		if err != nil {
 			id.KeyGeneration = 1
 		}
+
 		b.Set(raftGroupKey(testGroup, keyKindReplicaIdentity), identity)
 		b.Set(raftGroupKey(testGroup, keyKindHardState), hard)
 		b.Set(generationDataKey(testGroup, id.KeyGeneration, keyKindAppliedState), state)
 		prefix := generationDataKey(testGroup, id.KeyGeneration, keyKindEntry)
+
 		for i, value := range [][]byte{one, two} {
 			if len(value) > 0 {
 				b.Set(appendEntryKey(nil, prefix, raftcore.Index(first+uint64(i))), value)
 			}
 		}
+
 		must(t, kv.Commit(b, true))
 		decodetest.Bounded(t, len(identity)+len(hard)+len(state)+len(one)+len(two), decodetest.PerByte, func() {
 			l, err := OpenLog(kv, testGroup, 1<<10)
@@ -224,12 +236,14 @@ func checkOpenedLog(t *testing.T, kv KV, l *Log) {
 	last, errLast := l.LastIndex()
 	hs, cs, err := l.InitialState()
 	must(t, errors.Join(errFirst, errLast, err))
+
 	applied := uint64(l.AppliedState().AppliedIndex)
 	if first == 0 || first-1 != uint64(l.AppliedState().LastTruncated.Index) || first-1 > applied ||
 		applied > hs.GetCommit() || hs.GetCommit() > last {
 		t.Fatalf("the opened log has first %d, applied %d, commit %d, last %d, want truncated = first-1 <= applied "+
 			"<= commit <= last", first, applied, hs.GetCommit(), last)
 	}
+
 	for _, i := range []uint64{0, first - 1, first, last, last + 1, math.MaxUint64} {
 		if _, err := l.Term(i); err != nil && !isExpectedReadError(err) {
 			t.Fatalf("Term(%d) = %v, want nil or a known read error", i, err)
@@ -238,10 +252,12 @@ func checkOpenedLog(t *testing.T, kv KV, l *Log) {
 			t.Fatalf("Entries(%d) = %v, want nil or a known read error", i, err)
 		}
 	}
+
 	checkRaftCoreStarts(t, l, cs)
 	if last == raftLogIndexMax {
 		return
 	}
+
 	commitAppend(t, kv, l, newStorageAppendMsg(newEntry(last+1, hs.GetTerm()+1, []byte("next"))), true)
 	commitAppliedState(t, kv, l, func(s *State) { s.AppliedIndex = raftcore.Index(last + 1) })
 	again := openLog(t, kv, 0)
@@ -289,18 +305,21 @@ func FuzzGroups(f *testing.F) {
 		b.Set(key1, value1)
 		b.Set(key2, value2)
 		must(t, kv.Commit(b, true))
+
 		v := viewOf(t, kv)
 		decodetest.Bounded(t, len(value1)+len(value2), decodetest.PerByte, func() {
 			groups, err := LoadReplicas(v)
 			if err != nil && !errors.Is(err, ErrDamaged) {
 				t.Errorf("LoadReplicas() = %v, want nil or ErrDamaged", err)
 			}
+
 			for _, g := range groups {
 				value, err := v.Get(raftGroupKey(g.Group, keyKindReplicaIdentity))
 				if err != nil || !bytes.Equal(value, g.encode()) {
 					t.Errorf("LoadReplicas() lists %+v, want it to match the stored value %x (error %v)", g, value, err)
 				}
 			}
+
 			if !slices.IsSortedFunc(groups, func(a, b StoredReplica) int { return cmp.Compare(a.Group, b.Group) }) {
 				t.Errorf("LoadReplicas() = %v, want them sorted by group", groups)
 			}
@@ -324,12 +343,14 @@ func FuzzKeys(f *testing.F) {
 		if got := bytes.Compare(one, two); got != want {
 			t.Errorf("entry keys %x and %x compare as %d, want %d", one, two, got, want)
 		}
+
 		i, err := new(Log).parseEntryIndex(one)
 		if i1 <= raftLogIndexMax && (err != nil || i != raftcore.Index(i1)) ||
 			i1 > raftLogIndexMax && !errors.Is(err, ErrDamaged) {
 			t.Errorf("parseEntryIndex(key of index %d) = %d, %v, want that index, or ErrDamaged above raftLogIndexMax",
 				i1, i, err)
 		}
+
 		lo, hi := groupDataRange(raftcore.GroupID(g1))
 		inside := func(k []byte) bool { return bytes.Compare(lo, k) <= 0 && bytes.Compare(k, hi) < 0 }
 		machine := StateMachineKeyPrefix(raftcore.GroupID(g1), gen1)
@@ -338,6 +359,7 @@ func FuzzKeys(f *testing.F) {
 				"groupDataRange(%d) = [%x, %x), contains key %x of group %d: %t, want exactly its own group's keys",
 				g1, lo, hi, two, g2, inside(two))
 		}
+
 		end := entryKeysUpperBound(generationDataKey(raftcore.GroupID(g1), gen1, keyKindEntry))
 		if bytes.Compare(one, end) >= 0 || bytes.Compare(end, StateMachineKeyPrefix(raftcore.GroupID(g1), gen1)) > 0 {
 			t.Errorf("entryKeysUpperBound() = %x, want above entry key %x and at most the state machine prefix",
@@ -358,6 +380,7 @@ func FuzzScanLog(f *testing.F) {
 		b[0], b[1], b[2], b[3] = byte(sum), byte(sum>>8), byte(sum>>16), byte(sum>>24)
 		return b
 	}
+
 	noted := append(make([]byte, batchHeaderBytes), batchKindLogData, byte(syncMarkerBytes))
 	noted = walSyncMarker{FileNumber: 3, SyncedBytes: 30}.encode(noted)
 	whole := append(chunk(3, walTypeSyncFull, []byte("batch of some twelve bytes")),
@@ -374,6 +397,7 @@ func FuzzScanLog(f *testing.F) {
 			if s.validBytes[log] > uint64(len(data)) {
 				t.Errorf("scanFile() found %d valid bytes, want at most the file size %d", s.validBytes[log], len(data))
 			}
+
 			err := s.checkSyncedDataIsValid()
 			if (err != nil) != (s.syncedBytes[log] > s.validBytes[log]) || err != nil && !errors.Is(err, ErrDamaged) {
 				t.Errorf(

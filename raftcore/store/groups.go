@@ -50,9 +50,11 @@ func LoadReplicas(v View) ([]StoredReplica, error) {
 				ErrDamaged, len(key))
 			return false
 		}
+
 		if key[groupKeyBytes-1] != keyKindReplicaIdentity {
 			return true
 		}
+
 		var s StoredReplica
 		s, fault = decodeReplicaIdentity(raftcore.GroupID(binary.BigEndian.Uint64(key[1:])), value)
 		groups = append(groups, s)
@@ -74,6 +76,7 @@ func loadReplicaIdentity(v View, g raftcore.GroupID) (StoredReplica, error) {
 	if err != nil {
 		return StoredReplica{}, err
 	}
+
 	s, err := decodeReplicaIdentity(g, value)
 	if err == nil && s.IsTombstone {
 		err = fmt.Errorf("%w: Raft group %d", ErrReplicaDeleted, g)
@@ -119,6 +122,7 @@ func PutBirthInTerm(b *Batch, birth Birth, term uint64) {
 	for _, id := range voters {
 		cs.Voters = append(cs.Voters, uint64(id))
 	}
+
 	identity := StoredReplica{Group: birth.Group, Replica: birth.Replica, KeyGeneration: firstKeyGeneration}
 	state := State{
 		AppliedIndex:  bootstrapLogPosition.Index,
@@ -127,6 +131,7 @@ func PutBirthInTerm(b *Batch, birth Birth, term uint64) {
 		ConfState:     cs,
 		Members:       birth.Members,
 	}
+
 	b.Set(raftGroupKey(birth.Group, keyKindReplicaIdentity), identity.encode())
 	b.Set(raftGroupKey(birth.Group, keyKindHardState), encodeHardState(term, 0, uint64(bootstrapLogPosition.Index)))
 	b.Set(generationDataKey(birth.Group, firstKeyGeneration, keyKindAppliedState), state.encode())
@@ -190,6 +195,7 @@ func InspectReplica(v View, g raftcore.GroupID) (ReplicaSummary, error) {
 	if err := l.loadFromView(v); err != nil {
 		return ReplicaSummary{}, fmt.Errorf("inspect Raft group %d: %w", g, err)
 	}
+
 	return ReplicaSummary{
 		StoredReplica:   StoredReplica{Group: g, Replica: l.replica, KeyGeneration: l.keyGeneration},
 		Term:            l.hardState.GetTerm(),

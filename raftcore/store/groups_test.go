@@ -20,15 +20,18 @@ func TestReplicaListIncludesTombstones(t *testing.T) {
 		for _, g := range []raftcore.GroupID{300, 2, 1 << 60, 7} {
 			PutBirth(b, Birth{Group: g, Replica: raftcore.ReplicaID(g + 1), Members: testMembers})
 		}
+
 		PutTombstone(b, 7, 8)
 		must(t, kv.Commit(b, true))
 		v := viewOf(t, kv)
 		got, err := LoadReplicas(v)
 		must(t, err)
+
 		want := []StoredReplica{{2, 3, 1, false}, {7, 8, 0, true}, {300, 301, 1, false}, {1 << 60, 1<<60 + 1, 1, false}}
 		if !slices.Equal(got, want) {
 			t.Fatalf("LoadReplicas() = %v, want %v", got, want)
 		}
+
 		must(t, v.Close())
 		must(t, kv.Close())
 	})
@@ -41,6 +44,7 @@ func TestTombstoneKeepsOtherRaftGroups(t *testing.T) {
 		PutBirth(b, Birth{Group: g, Replica: 1, Members: testMembers})
 		b.Set(append(StateMachineKeyPrefix(g, 1), 'x'), []byte("1"))
 	}
+
 	must(t, kv.Commit(b, true))
 	commitAppend(t, kv, openLog(t, kv, 0), newStorageAppendMsg(newEntries(2, 1, 4, 8)...), true)
 	b = new(Batch)
@@ -49,6 +53,7 @@ func TestTombstoneKeepsOtherRaftGroups(t *testing.T) {
 	if _, err := OpenLog(kv, testGroup, 0); !errors.Is(err, ErrReplicaDeleted) {
 		t.Fatalf("OpenLog(tombstoned replica) = %v, want ErrReplicaDeleted", err)
 	}
+
 	v := viewOf(t, kv)
 	keys := 0
 	must(t, v.Scan([]byte{keySpaceGroups}, []byte{keySpaceData + 1}, false, func(_, _ []byte) bool {
@@ -66,6 +71,7 @@ func TestUnknownGroupReturnsErrNoGroup(t *testing.T) {
 	if _, err := OpenLog(kv, testGroup, 0); !errors.Is(err, ErrNoGroup) {
 		t.Fatalf("OpenLog(unknown group) = %v, want ErrNoGroup", err)
 	}
+
 	v := viewOf(t, kv)
 	if _, err := CurrentKeyGeneration(v, testGroup); !errors.Is(err, ErrNoGroup) {
 		t.Fatalf("CurrentKeyGeneration(unknown group) = %v, want ErrNoGroup", err)
@@ -81,6 +87,7 @@ func TestReadEntryDataFromView(t *testing.T) {
 		bootstrapGroup(t, kv)
 		commitAppend(t, kv, openLog(t, kv, 0), newStorageAppendMsg(newEntry(2, 3, []byte("data")), newEntry(3, 3, nil)),
 			true)
+
 		v := viewOf(t, kv)
 		gen, err := CurrentKeyGeneration(v, testGroup)
 		must(t, err)
@@ -94,6 +101,7 @@ func TestReadEntryDataFromView(t *testing.T) {
 		if _, _, err := ReadEntryData(v, testGroup, gen, 4); !errors.Is(err, ErrNotFound) {
 			t.Fatalf("ReadEntryData(missing entry) = %v, want ErrNotFound", err)
 		}
+
 		must(t, v.Close())
 		must(t, kv.Close())
 	})
@@ -124,15 +132,18 @@ func TestAppliedStateRoundTrip(t *testing.T) {
 				rapid.Custom(func(t *rapid.T) raftcore.NodeID { return raftcore.NodeID(rapid.Uint64().Draw(t, "n")) }),
 				0, 5).Draw(t, "members"),
 		}
+
 		value := want.encode()
 		if !slices.Equal(value, want.encode()) {
 			t.Fatal("two encodings of one State differ, want identical bytes")
 		}
+
 		got, err := decodeState(value)
 		must(t, err)
 		if !proto.Equal(got.ConfState, want.ConfState) {
 			t.Fatalf("decoded ConfState = %v, want %v", got.ConfState, want.ConfState)
 		}
+
 		clone := got.Clone()
 		got.ConfState = nil
 		want.ConfState = nil
@@ -142,6 +153,7 @@ func TestAppliedStateRoundTrip(t *testing.T) {
 		if clone.ConfState == nil || !reflect.DeepEqual(clone.Members, want.Members) {
 			t.Fatalf("Clone() = %+v, want a ConfState and members %v", clone, want.Members)
 		}
+
 		for cut := range value {
 			if _, err := decodeState(value[:cut]); !errors.Is(err, ErrDamaged) {
 				t.Fatalf("decodeState(first %d of %d bytes) = %v, want ErrDamaged", cut, len(value), err)
@@ -161,6 +173,7 @@ func TestCountersCountCommitsAndSyncs(t *testing.T) {
 		t.Fatalf("the counters rose by %d synced commits and %d commits, want 1 and 2",
 			c.SyncedCommits.Load()-base, c.Commits.Load()-base)
 	}
+
 	must(t, kv.Close())
 	names := map[string]uint64{}
 	c.Each(func(name, label, value, help string, v uint64) {
@@ -170,6 +183,7 @@ func TestCountersCountCommitsAndSyncs(t *testing.T) {
 		}
 		names[name] = v
 	})
+
 	if names["store_commits_total"] != c.Commits.Load() || names["store_committed_bytes_total"] == 0 {
 		t.Fatalf("Each() reported %v, want store_commits_total = %d and store_committed_bytes_total > 0",
 			names, c.Commits.Load())

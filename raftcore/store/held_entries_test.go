@@ -31,12 +31,14 @@ func wantStoredEntries(t *testing.T, kv KV, first uint64, want ...uint64) {
 	l := openLog(t, kv, 0)
 	v := viewOf(t, kv)
 	var got []uint64
+
 	// Map order does not matter: got is sorted below.
 	for key := range keyValuesOfGeneration(t, v, l.KeyGeneration()) {
 		if key[0] == keyKindEntry {
 			got = append(got, binary.BigEndian.Uint64([]byte(key[1:])))
 		}
 	}
+
 	must(t, v.Close())
 	slices.Sort(got)
 	gotFirst, _ := l.FirstIndex()
@@ -56,6 +58,7 @@ func TestRetainedEntriesOutliveTruncation(t *testing.T) {
 			StillNeeded: []raftcore.Index{2, 3, 6, 8, 9},
 		})
 		wantStoredEntries(t, kv, 7, 2, 3, 6, 7, 8, 9, 10)
+
 		// The state machine releases entry 8, but it must stay in the store because the log is
 		// truncated only through entry 6.
 		truncateRetainingEntries(t, kv, l, raftcore.Version8, 6, RetainedEntries{
@@ -75,6 +78,7 @@ func TestSnapshotIncludesRetainedEntries(t *testing.T) {
 		to := open(t)
 		truncateRetainingEntries(t, from, createLogForSnapshot(t, from, 10, 10, 1, 8), raftcore.Version8, 8,
 			RetainedEntries{StillNeeded: []raftcore.Index{3, 8}})
+
 		s, chunks := readSnapshotChunks(t, from, 7)
 		l := openJoiningReplica(t, to)
 		receiveSnapshot(t, to, l, s, chunks)
@@ -93,6 +97,7 @@ func TestRetainedEntriesRequireVersion8(t *testing.T) {
 	if _, err := OpenLog(from, testGroup, 0); err == nil {
 		t.Error("OpenLog() with a retained entry at cluster version 7 succeeded, want an error")
 	}
+
 	s, chunks := readSnapshotChunks(t, from, 1<<20)
 	b := new(Batch)
 	if openJoiningReplica(t, to).StageSnapshot(b, s.Position(), s.State.ConfState).AddChunk(b, chunks[0], true) == nil {

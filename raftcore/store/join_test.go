@@ -17,23 +17,28 @@ func TestJoiningReplicaDoesNotCampaign(t *testing.T) {
 		b := new(Batch)
 		PutJoiningReplica(b, testGroup, 9)
 		must(t, kv.Commit(b, true))
+
 		l := openLog(t, kv, 0)
 		first, _ := l.FirstIndex()
 		last, _ := l.LastIndex()
 		hard, conf, err := l.InitialState()
 		must(t, err)
+
 		if first != 1 || last != 0 || l.Replica() != 9 || hard.GetTerm() != 0 || hard.GetCommit() != 0 ||
 			len(conf.GetVoters())+len(conf.GetLearners()) != 0 {
 			t.Fatalf("the joining replica has entries [%d, %d], ID %d, HardState %v, ConfState %v, want [1, 0], "+
 				"ID 9 and empty states", first, last, l.Replica(), hard, conf)
 		}
+
 		if _, err := l.Snapshot(); !errors.Is(err, raft.ErrSnapshotTemporarilyUnavailable) {
 			t.Fatalf("Snapshot of an empty log: got %v, want ErrSnapshotTemporarilyUnavailable", err)
 		}
+
 		core := newRaftCore(t, l)
 		for range 50 {
 			core.Tick()
 		}
+
 		if st := core.Status(); st.Role != raftcore.Follower || st.Term != 0 {
 			t.Fatalf("Status() of an empty replica after 50 ticks = %+v, want a follower in term 0", st)
 		}
@@ -49,6 +54,7 @@ func TestJoiningReplicaRejectsAppends(t *testing.T) {
 	b := new(Batch)
 	PutJoiningReplica(b, testGroup, 9)
 	must(t, kv.Commit(b, true))
+
 	l := openLog(t, kv, 0)
 	core := newRaftCore(t, l)
 	must(t, core.Step(11, &raftpb.Message{
@@ -61,6 +67,7 @@ func TestJoiningReplicaRejectsAppends(t *testing.T) {
 		Commit:  new(uint64(2)),
 		Entries: newEntries(2, 5, 1, 8),
 	}))
+
 	eff, _ := core.Effects()
 	if eff.StorageAppend == nil || len(eff.StorageAppend.GetEntries()) != 0 ||
 		len(eff.StorageAppend.GetResponses()) != 1 {
@@ -68,6 +75,7 @@ func TestJoiningReplicaRejectsAppends(t *testing.T) {
 			"Effects() after MsgApp to an empty replica = %+v, want a storage append with no "+
 				"entries and one response", eff)
 	}
+
 	if resp := eff.StorageAppend.GetResponses()[0]; !resp.GetReject() || resp.GetRejectHint() != 0 {
 		t.Fatalf("an empty replica's response to MsgApp = %v, want a rejection with hint 0", resp)
 	}

@@ -92,6 +92,7 @@ func OpenJournaled(index JournalIndex, o JournalOptions) (*JournaledKV, error) {
 	if k.counters == nil {
 		k.counters = new(Counters)
 	}
+
 	k.encoder.largeValueBytesMin = cmp.Or(o.LargeValueBytesMin, journalValueBytesMin)
 	k.indexBatchBuilder.largeValueBytesMin = k.encoder.largeValueBytesMin
 	from, err := LoadReplayPosition(index)
@@ -100,15 +101,18 @@ func OpenJournaled(index JournalIndex, o JournalOptions) (*JournaledKV, error) {
 			journal.Options{FS: o.SegmentDir, SegmentBytes: o.SegmentBytes, OnTornTail: o.OnTornTail},
 			from, k.replayFrame)
 	}
+
 	if err == nil {
 		err = k.index.applyBufferedOps()
 	}
+
 	switch {
 	case errors.Is(err, journal.ErrDamaged):
 		return nil, fmt.Errorf("%w: cannot open the journal: %w", ErrDamaged, err)
 	case errors.Is(err, journal.ErrForeignDirectory):
 		return nil, fmt.Errorf("%w: cannot open the journal: %w", ErrForeignDirectory, err)
 	}
+
 	return k, err
 }
 
@@ -148,12 +152,14 @@ func (k *JournaledKV) newView() (*journaledView, error) {
 func (k *JournaledKV) Commit(b *Batch, sync bool) error {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
+
 	err := k.checkUsable()
 	if err == nil {
 		k.writeMu.Lock()
 		err = k.appendAndMaybeSync(b, sync)
 		k.writeMu.Unlock()
 	}
+
 	k.counters.recordCommit(b, sync, err)
 	return err
 }
@@ -176,10 +182,12 @@ func (k *JournaledKV) appendToJournalAndIndex(b *Batch) error {
 	if len(b.Ops()) == 0 {
 		return nil
 	}
+
 	spans, err := k.journal.Append(k.encoder.encode(b))
 	if err != nil {
 		return k.markFailed("append to the journal: %w", err)
 	}
+
 	k.encoder.releaseBuffers()
 	k.indexBatchBuilder.buildFromCommit(b, spans, k.journal.EndPosition())
 	k.bytesSinceIndexFlush += uint64(min(b.Bytes(), k.indexBatchBuilder.batch.Bytes()+journal.ReplayReadBufferBytes))
@@ -205,12 +213,14 @@ func hasDeletes(b *Batch) bool {
 func (k *JournaledKV) Close() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	if k.closed {
 		return nil
 	}
 	if err := k.failureErr(); err != nil {
 		return err
 	}
+
 	k.closed = true
 	return errors.Join(k.journal.Sync(), k.index.Flush(), k.index.Close(), k.journal.Close())
 }

@@ -41,9 +41,11 @@ type bufferedOp struct {
 func (g *indexBuffer) bufferCommit(b *Batch) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if len(g.keyValueBytes)+b.Bytes() > indexBufferBytesMax || slices.ContainsFunc(b.Ops(), isRangeDeletion) {
 		return g.applyBufferedOpsThenBatch(b)
 	}
+
 	for _, op := range b.Ops() {
 		at := len(g.keyValueBytes)
 		g.keyValueBytes = append(append(append(g.keyValueBytes, op.Key...), op.Head...), op.Value...)
@@ -64,6 +66,7 @@ func (g *indexBuffer) applyBufferedOpsThenBatch(next *Batch) error {
 	if g.failure == nil && len(g.sortedBatch.Ops()) > 0 {
 		g.failure = g.index.Apply(&g.sortedBatch)
 	}
+
 	g.sortedBatch.Reset()
 	g.ops = g.ops[:0]
 	g.keyValueBytes = g.keyValueBytes[:0]

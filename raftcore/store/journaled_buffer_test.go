@@ -17,10 +17,12 @@ func (w *recordingIndex) Apply(b *Batch) error {
 	if w.injectedErr != nil {
 		return w.injectedErr
 	}
+
 	var keys []string
 	for _, op := range b.Ops() {
 		keys = append(keys, string(op.Key))
 	}
+
 	w.commits = append(w.commits, keys)
 	return w.MemIndex.Apply(b)
 }
@@ -41,6 +43,7 @@ func TestIndexBufferSortsAndDeduplicates(t *testing.T) {
 	for i, key := range []string{"c", "a", "c", "b", "a"} {
 		must(t, g.bufferCommit(batchWithSet(key, fmt.Sprint(i))))
 	}
+
 	v, err := g.View()
 	must(t, err)
 	wantDump(t, dumpRange(t, v, "a", "z", false), "a=4", "b=3", "c=2")
@@ -58,6 +61,7 @@ func TestIndexBufferSizeIsBounded(t *testing.T) {
 			t.Fatalf("the index buffer holds %d bytes, want at most %d", len(g.keyValueBytes), indexBufferBytesMax)
 		}
 	}
+
 	if len(index.commits) != 2 {
 		t.Fatalf("the index received %d commits, want 2", len(index.commits))
 	}
@@ -68,6 +72,7 @@ func TestIndexBufferFailureIsPermanent(t *testing.T) {
 	must(t, g.bufferCommit(batchWithSet("a", "1")))
 	broken := errors.New("broken")
 	index.injectedErr = broken
+
 	_, first := g.View()
 	index.injectedErr = nil
 	_, second := g.View()

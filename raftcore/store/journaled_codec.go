@@ -76,6 +76,7 @@ func (e *frameEncoder) encode(b *Batch) ([]byte, []journal.Value) {
 		e.encodedOps = binary.AppendUvarint(e.encodedOps, uint64(len(op.Head)+len(op.Value)))
 		e.encodedOps = append(append(e.encodedOps, op.Head...), op.Value...)
 	}
+
 	slices.Reverse(e.uncachedLargeValues)
 	e.largeValues = append(e.largeValues, e.uncachedLargeValues...)
 	return e.encodedOps, e.largeValues
@@ -155,10 +156,12 @@ func (p *indexBatchBuilder) buildFromFrame(f *journal.Frame) error {
 			d.invalid = true
 		}
 	}
+
 	if err := d.err(); err != nil || len(values) > 0 {
 		return fmt.Errorf("%w: cannot decode the write batch that ends at %v in the Raft log files",
 			ErrDamaged, f.EndPosition)
 	}
+
 	p.setReplayPosition(f.EndPosition)
 	return nil
 }
@@ -204,12 +207,14 @@ func LoadReplayPosition(index KV) (journal.Position, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	value, err := v.Get(replayPositionKey)
 	if err := closeView(v, err); err == ErrNotFound {
 		return 0, nil
 	} else if err != nil {
 		return 0, err
 	}
+
 	if len(value) != 8 {
 		return 0, fmt.Errorf("%w: cannot tell where to start replaying the Raft log files: "+
 			"the stored position is %d bytes long instead of 8", ErrDamaged, len(value))

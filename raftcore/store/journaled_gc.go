@@ -43,6 +43,7 @@ func (k *JournaledKV) Flush() error {
 	k.writeMu.Lock()
 	k.bytesSinceIndexFlush = 0
 	k.writeMu.Unlock()
+
 	if err := k.journal.Sync(); err != nil {
 		return k.markFailed("sync the journal: %w", err)
 	}
@@ -108,21 +109,25 @@ func (k *JournaledKV) dropUnusedSegments() (sparse []uint32, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	seen.activeSegment = end.Segment()
 	if err := k.Flush(); err != nil {
 		// The flush must succeed before any segment is dropped. Otherwise crash recovery might need
 		// to replay that segment.
 		return nil, err
 	}
+
 	seen.liveBytesBySegment, err = k.liveBytesBySegment()
 	if err != nil {
 		return nil, k.markFailed("read the journal index: %w", err)
 	}
+
 	// Fsync the journal before dropping segments. Otherwise a crash could undo the commits that
 	// deleted those segments' values, and the values would be needed again.
 	if err := k.journal.Sync(); err != nil {
 		return nil, k.markFailed("sync the journal: %w", err)
 	}
+
 	dead, sparse := k.findReclaimableSegments(&seen)
 	k.lastGCScan = seen
 	k.journal.Drop(dead...)
@@ -173,6 +178,7 @@ func (k *JournaledKV) eachJournalPointer(f func(key []byte, s journal.ValueSpan)
 	if err != nil {
 		return err
 	}
+
 	return closeView(v, scanSmallValues(v, func(key, value []byte) bool {
 		if s, ok := decodeJournalPointer(value); ok {
 			f(key, s)
@@ -209,6 +215,7 @@ func (k *JournaledKV) relocateLiveValues(segmentIDs []uint32, throttle func(int)
 	if len(segmentIDs) == 0 {
 		return nil
 	}
+
 	var live []valueToRelocate
 	err := k.eachJournalPointer(func(key []byte, s journal.ValueSpan) {
 		if _, ok := slices.BinarySearch(segmentIDs, s.Position.Segment()); ok {
@@ -218,6 +225,7 @@ func (k *JournaledKV) relocateLiveValues(segmentIDs []uint32, throttle func(int)
 	if err != nil {
 		return k.markFailed("read the journal index: %w", err)
 	}
+
 	slices.SortFunc(live, func(a, b valueToRelocate) int { return cmp.Compare(a.span.Position, b.span.Position) })
 	for len(live) > 0 {
 		n, copied, err := k.relocateBatch(live)
@@ -229,6 +237,7 @@ func (k *JournaledKV) relocateLiveValues(segmentIDs []uint32, throttle func(int)
 			break
 		}
 	}
+
 	return nil
 }
 
@@ -240,14 +249,17 @@ func (k *JournaledKV) relocateLiveValues(segmentIDs []uint32, throttle func(int)
 func (k *JournaledKV) relocateBatch(live []valueToRelocate) (n, copied int, err error) {
 	k.writeMu.Lock()
 	defer k.writeMu.Unlock()
+
 	v, err := k.newView()
 	if err != nil {
 		return 0, 0, k.markFailed("read the journal index: %w", err)
 	}
+
 	b := new(Batch)
 	for ; n < len(live) && b.Bytes() < relocateBatchBytesMax && err == nil; n++ {
 		err = v.copyLiveValue(b, live[n])
 	}
+
 	if err := closeView(v, err); err != nil {
 		return n, 0, k.markFailed(
 			"cannot copy the remaining data out of an old Raft log segment file to free disk space: %w", err)

@@ -52,6 +52,7 @@ func (k *JournaledKV) gcLimits() (garbageBytesMax, copyBytesMax int64) {
 	if k.diskSpace == nil {
 		return math.MaxInt64, math.MaxInt64
 	}
+
 	free, total := k.diskSpace.Bytes()
 	if total == 0 {
 		return math.MaxInt64, math.MaxInt64
@@ -96,6 +97,7 @@ func (k *JournaledKV) findReclaimableSegments(scan *gcScanResult) (dead, toCopy 
 	if scan.garbageBytes <= garbageMax || scan.garbageBytes < k.lastGCScan.garbageBytes {
 		k.fruitlessGCScans = 0
 	}
+
 	scan.hasSparseSegment = scan.hasSparseSegment || scan.garbageBytes > garbageMax
 
 	return dead, toCopy

@@ -41,6 +41,7 @@ func TestGCCopiesHalfEmptySegmentsOnlyOnFullDisk(t *testing.T) {
 			value := strings.Repeat("x", 1000)
 			commitKeyValues(t, r.kv, true, fmt.Sprint("deleted", i), value, fmt.Sprint("kept", i), value)
 		}
+
 		before := uint64(r.kv.journal.Bytes())
 		disk := &journalDisk{kv: r.kv, totalBytes: before * 100 / usedPercent}
 		r.kv.diskSpace = disk
@@ -81,6 +82,7 @@ func TestGCIsUrgentWhileSpaceIsWanted(t *testing.T) {
 			t.Errorf("NeedsGarbageCollection() after a deletion = %t, want %t", got, isWanted)
 		}
 	}
+
 	must(t, r.kv.Close())
 }
 
@@ -91,6 +93,7 @@ func TestGCCopiesNothingWhileViewPinsSegments(t *testing.T) {
 	for i := range 1600 {
 		commitKeyValues(t, kv, true, fmt.Sprintf("%x-%d", i%16, i), strings.Repeat("x", 2000))
 	}
+
 	before := kv.journal.Bytes()
 	disk := &journalDisk{kv: kv, totalBytes: uint64(before) * 100 / 70, isWanted: true}
 	kv.diskSpace = disk
@@ -99,6 +102,7 @@ func TestGCCopiesNothingWhileViewPinsSegments(t *testing.T) {
 	b := new(Batch)
 	b.DeleteRange([]byte("a"), []byte("b"))
 	must(t, kv.Commit(b, true))
+
 	collect := func(times int) int64 {
 		for range times {
 			must(t, kv.CollectGarbage(func(int) bool { return true }))

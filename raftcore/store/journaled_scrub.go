@@ -29,6 +29,7 @@ func (k *JournaledKV) reportIfCorrupt(key []byte, s journal.ValueSpan, err error
 	if !errors.Is(err, journal.ErrDamaged) && !errors.Is(err, syscall.EIO) {
 		return err
 	}
+
 	g, _, _ := RaftGroupOfKey(key) // g is 0 if the key belongs to no Raft group
 	d := &CorruptionError{
 		Group: g,
@@ -36,6 +37,7 @@ func (k *JournaledKV) reportIfCorrupt(key []byte, s journal.ValueSpan, err error
 		Key:   bytes.Clone(key),
 		Err:   err,
 	}
+
 	if f := k.onCorruption.Load(); f != nil && *f != nil {
 		(*f)(d)
 	}
@@ -46,23 +48,29 @@ func (k *JournaledKV) reportIfCorrupt(key []byte, s journal.ValueSpan, err error
 func (k *JournaledKV) Restore(key, value []byte) (bool, error) {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
+
 	if err := k.checkUsable(); err != nil {
 		return false, err
 	}
+
 	k.writeMu.Lock()
 	defer k.writeMu.Unlock()
+
 	v, err := k.index.View()
 	if err != nil {
 		return false, k.markFailed("read the journal index: %w", err)
 	}
+
 	pointer, err := v.Get(key)
 	if errors.Is(err, ErrNotFound) {
 		return false, v.Close()
 	}
+
 	s, inJournal := decodeJournalPointer(pointer)
 	if err := closeView(v, err); err != nil || !inJournal || !s.MatchesLengthAndChecksum(value) {
 		return false, err
 	}
+
 	b := new(Batch)
 	b.Set(key, value)
 	err = k.appendAndMaybeSync(b, true)
@@ -77,6 +85,7 @@ func (k *JournaledKV) Scrub(bytesMax int) error {
 	if err != nil {
 		return k.markFailed("read the journal index: %w", err)
 	}
+
 	read, done := 0, true
 	var buf []byte
 	var fault error
@@ -88,6 +97,7 @@ func (k *JournaledKV) Scrub(bytesMax int) error {
 			}
 			read += max(len(buf), scrubCostPerValueBytesMin)
 		}
+
 		read += max(len(key)+len(value), scrubCostPerKeyBytesMin)
 		done = read < bytesMax && fault == nil
 		if !done {
@@ -95,6 +105,7 @@ func (k *JournaledKV) Scrub(bytesMax int) error {
 		}
 		return done
 	})
+
 	if done {
 		k.scrubCursor = nil
 	}

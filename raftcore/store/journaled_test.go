@@ -35,6 +35,7 @@ func newJournaledFixture(t *testing.T, seed uint64) *journaledFixture {
 		index: NewMem(),
 		model: &kvModel{map[string]string{}, map[string]string{}},
 	}
+
 	r.acceptableStatesAfterCrash = [][]string{nil}
 	r.openStore()
 	return r
@@ -55,10 +56,12 @@ func (r *journaledFixture) commitRandomBatch() {
 			b.MarkCold()
 		}
 	}
+
 	if r.rnd.IntN(4) == 0 {
 		from := r.rnd.IntN(100)
 		b.DeleteRange(fmt.Appendf(nil, "k%03d", from), fmt.Appendf(nil, "k%03d", from+r.rnd.IntN(60)))
 	}
+
 	sync := r.rnd.IntN(3) == 0
 	must(r.t, r.kv.Commit(b, sync))
 	r.model.commit(b, sync)
@@ -89,6 +92,7 @@ func (r *journaledFixture) crashAndVerifyContents() {
 	r.fs = r.fs.Crash(func(_ uint64, bytes int) int { return min(bytes, r.rnd.IntN(2*bytes+1)) })
 	r.openStore()
 	got := dumpAll(r.t, r.kv)
+
 	for _, past := range r.acceptableStatesAfterCrash {
 		if strings.Join(past, " ") == strings.Join(got, " ") {
 			r.acceptableStatesAfterCrash = [][]string{past}
@@ -100,6 +104,7 @@ func (r *journaledFixture) crashAndVerifyContents() {
 			return
 		}
 	}
+
 	r.t.Fatalf(
 		"the %d keys after the crash match no committed state, want the last synced commit or one "+
 			"of the %d after it", len(got), len(r.acceptableStatesAfterCrash)-1)
@@ -121,6 +126,7 @@ func TestJournalSurvivesCrashAfterGC(t *testing.T) {
 			}
 			r.crashAndVerifyContents()
 		}
+
 		if seed == 0 && !dropped {
 			t.Fatal("garbage collection dropped no segment with seed 0, want at least one")
 		}
@@ -133,28 +139,34 @@ func TestGCKeepsOpenViewsReadable(t *testing.T) {
 	for i := range 100 {
 		commitKeyValues(t, r.kv, true, fmt.Sprintf("k%03d", i), strings.Repeat("x", 2000))
 	}
+
 	before := r.kv.journal.Bytes()
 	v := viewOf(t, r.kv)
 	if v.(SpaceRetainingView).RetainsDiskSpace() {
 		t.Fatal("RetainsDiskSpace() before any deletion = true, want false")
 	}
+
 	b := new(Batch)
 	b.DeleteRange([]byte("k"), []byte("k090"))
 	b.DeleteRange([]byte("k092"), []byte("k100"))
 	must(t, r.kv.Commit(b, true))
+
 	// Freeing the space takes four collections: (1) drop the unused segments, (2) find the two
 	// values that are still live, (3) copy those values, (4) drop their old segments.
 	for range 4 {
 		must(t, r.kv.CollectGarbage(func(int) bool { return true }))
 	}
+
 	if got := dumpRange(t, v, "k", "l", false); len(got) != 100 || !v.(SpaceRetainingView).RetainsDiskSpace() {
 		t.Fatalf("the view has %d values, want 100 and RetainsDiskSpace true", len(got))
 	}
+
 	must(t, v.Close())
 	must(t, r.kv.DeleteDroppedSegments())
 	if after := r.kv.journal.Bytes(); after > before/10 {
 		t.Fatalf("the journal has %d of %d bytes after garbage collection, want at most a tenth", after, before)
 	}
+
 	wantDump(t, dumpAll(t, r.kv), "k090="+strings.Repeat("x", 2000), "k091="+strings.Repeat("x", 2000))
 	must(t, r.kv.Close())
 }
@@ -167,16 +179,19 @@ func TestGCReclaimsSparseSegments(t *testing.T) {
 		commitKeyValues(t, r.kv, true, fmt.Sprint("large", i), strings.Repeat("x", 6000), fmt.Sprint("small", i),
 			strings.Repeat("y", 600))
 	}
+
 	before := r.kv.journal.Bytes()
 	b := new(Batch)
 	b.DeleteRange([]byte("l"), []byte("m"))
 	must(t, r.kv.Commit(b, true))
+
 	for i := 0; r.kv.MayHaveGarbage(); i++ {
 		if i == 10 {
 			t.Fatal("MayHaveGarbage() after 10 collections = true, want false")
 		}
 		must(t, r.kv.CollectGarbage(func(int) bool { return true }))
 	}
+
 	if after, left := r.kv.journal.Bytes(), len(dumpAll(t, r.kv)); after > before/5 || left != 50 {
 		t.Fatalf(
 			"the journal has %d of %d bytes and %d values after garbage collection, "+
@@ -190,6 +205,7 @@ func TestUnflushedBytesDiscountsLargeValues(t *testing.T) {
 	commitKeyValues(t, r.kv, true, "a", strings.Repeat("x", 1000))
 	small := r.kv.UnflushedBytes()
 	commitKeyValues(t, r.kv, true, "b", strings.Repeat("x", 1<<20))
+
 	large := r.kv.UnflushedBytes() - small
 	if small != 1001 || large < journal.ReplayReadBufferBytes || large > journal.ReplayReadBufferBytes+100 {
 		t.Fatalf(
@@ -206,6 +222,7 @@ func TestCorruptValueAffectsOnlyItsRaftGroup(t *testing.T) {
 	for _, g := range []int{7, 8} {
 		b.Set(generationDataKey(7, uint64(g), keyKindEntry), []byte(value))
 	}
+
 	b.Set(generationDataKey(8, 1, keyKindEntry), []byte(value))
 	must(t, r.kv.Commit(b, true))
 	must(t, r.fs.FlipBit(journal.SegmentFileName(1), 600, 3))
@@ -218,10 +235,12 @@ func TestCorruptValueAffectsOnlyItsRaftGroup(t *testing.T) {
 	if got, err := v.Get(generationDataKey(8, 1, keyKindEntry)); err != nil || string(got) != value {
 		t.Fatalf("Get(another group's key) = %d bytes, %v, want the intact value", len(got), err)
 	}
+
 	err := v.Scan(generationDataKey(7, 0, 0), generationDataKey(8, 0, 0), false, func(_, _ []byte) bool { return true })
 	if !errors.As(err, &damage) {
 		t.Fatalf("Scan() over a corrupt value = %v, want a CorruptionError", err)
 	}
+
 	must(t, v.Close())
 	must(t, r.kv.Close())
 }
@@ -233,14 +252,17 @@ func TestScrubFindsCorruptValues(t *testing.T) {
 		b.Set(generationDataKey(g, 1, keyKindEntry), []byte(strings.Repeat("value", 200)))
 		must(t, r.kv.Commit(b, true))
 	}
+
 	var found []raftcore.GroupID
 	r.kv.OnCorruption(func(d *CorruptionError) { found = append(found, d.Group) })
 	for range 8 { // each call scrubs only part of the store
 		must(t, r.kv.Scrub(15<<10))
 	}
+
 	if len(found) > 0 {
 		t.Fatalf("Scrub() of an intact store reported corrupt groups %v, want none", found)
 	}
+
 	v := viewOf(t, r.kv)
 	for _, g := range []raftcore.GroupID{3, 17} {
 		value, err := v.(*journaledView).View.Get(generationDataKey(g, 1, keyKindEntry))
@@ -248,10 +270,12 @@ func TestScrubFindsCorruptValues(t *testing.T) {
 		s, _ := decodeJournalPointer(value)
 		must(t, r.fs.FlipBit(journal.SegmentFileName(s.Position.Segment()), s.Position.Offset()+500, 2))
 	}
+
 	must(t, v.Close())
 	for range 8 {
 		must(t, r.kv.Scrub(15<<10))
 	}
+
 	slices.Sort(found)
 	if !slices.Equal(slices.Compact(found), []raftcore.GroupID{3, 17}) {
 		t.Fatalf("Scrub() reported corrupt groups %v, want 3 and 17", found)
@@ -264,6 +288,7 @@ func TestScrubLimitsKeysPerCall(t *testing.T) {
 	for i := range 100 {
 		commitKeyValues(t, r.kv, false, fmt.Sprintf("k%02d", i), "v")
 	}
+
 	must(t, r.kv.Scrub(10*scrubCostPerKeyBytesMin))
 	if at := string(r.kv.scrubCursor); at < "k08" || at > "k10" {
 		t.Errorf("scrub cursor after ten steps = %q, want k08 to k10", at)
@@ -278,11 +303,13 @@ func TestJournalFailureCallsOnFatalOnce(t *testing.T) {
 	must(t, err)
 	commitKeyValues(t, kv, true, "a", "1")
 	fs.InjectWriteError(errors.New("broken"))
+
 	b := new(Batch)
 	b.Set([]byte("b"), []byte("2"))
 	if err := kv.Commit(b, true); !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), "broken") {
 		t.Fatalf("Commit() on a failing disk = %v, want ErrFailed with the injected cause", err)
 	}
+
 	fs.InjectWriteError(nil)
 	f.wantStoreFailed(t, kv)
 }
@@ -297,6 +324,7 @@ func TestGCDoesNotCopyChangedValues(t *testing.T) {
 		live = append(live, valueToRelocate{slices.Clone(key), s})
 	}))
 	commitKeyValues(t, r.kv, false, "a", strings.Repeat("new", 300))
+
 	b := new(Batch)
 	b.Delete([]byte("b"))
 	must(t, r.kv.Commit(b, false))
@@ -304,6 +332,7 @@ func TestGCDoesNotCopyChangedValues(t *testing.T) {
 		t.Fatalf("relocateBatch() = %d values checked, %d bytes copied, %v, want 3 values and 1200 to 1210 bytes",
 			n, copied, err)
 	}
+
 	wantDump(t, dumpAll(t, r.kv), "a="+strings.Repeat("new", 300), "c="+strings.Repeat("kept", 300))
 	must(t, r.kv.Close())
 }
@@ -316,6 +345,7 @@ func TestGCKeepsSegmentNeededForReplay(t *testing.T) {
 	b := new(Batch)
 	b.Set([]byte("small"), []byte("value"))
 	must(t, r.kv.Commit(b, true))
+
 	crash := func() {
 		r.index, r.fs = r.index.Crash(nil), r.fs.Crash(func(_ uint64, bytes int) int { return bytes })
 		r.openStore()
@@ -324,6 +354,7 @@ func TestGCKeepsSegmentNeededForReplay(t *testing.T) {
 	must(t, r.kv.CollectGarbage(func(int) bool { return true }))
 	must(t, r.fs.SyncDir())
 	crash()
+
 	v := viewOf(t, r.kv)
 	if got, err := v.Get([]byte("small")); err != nil || string(got) != "value" {
 		t.Errorf("Get() after garbage collection and a crash = %q, %v, want \"value\"", got, err)

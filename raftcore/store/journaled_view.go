@@ -46,6 +46,7 @@ func (v *journaledView) Scan(lo, hi []byte, reverse bool, f func(key, value []by
 		if bytes.Equal(key, replayPositionKey) {
 			return true
 		}
+
 		if s, ok := decodeJournalPointer(value); ok {
 			v.scanValueBuf, fault = v.readJournalValue(v.scanValueBuf[:0], key, s)
 			if fault != nil {
@@ -53,6 +54,7 @@ func (v *journaledView) Scan(lo, hi []byte, reverse bool, f func(key, value []by
 			}
 			value = v.scanValueBuf
 		}
+
 		return f(key, value)
 	})
 	return errors.Join(err, fault)
@@ -109,10 +111,12 @@ func (v *journaledView) copyLiveValue(b *Batch, m valueToRelocate) error {
 	if s, ok := decodeJournalPointer(value); !ok || s != m.span {
 		return nil
 	}
+
 	value, err = v.readValueForMaintenance(nil, m.key, m.span)
 	if errors.Is(err, ErrDamaged) {
 		return nil
 	}
+
 	b.Set(m.key, value)
 	return err
 }

@@ -32,6 +32,7 @@ func newCrashablePebbleKV(t rapid.TB, fs *vfs.MemFS) *crashableKV {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return &crashableKV{kv, func(t rapid.TB) *crashableKV {
 		after := fs.CrashClone(vfs.CrashCloneCfg{})
 		must(t, kv.Close())
@@ -46,6 +47,7 @@ func newCrashableJournalKV(t rapid.TB, index *MemKV, fs *journal.MemFS) *crashab
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return &crashableKV{kv, func(t rapid.TB) *crashableKV {
 		return newCrashableJournalKV(t, index.Crash(nil), fs.Crash(func(uint64, int) int { return 0 }))
 	}}
@@ -140,6 +142,7 @@ func TestScanBoundsReverseAndEarlyStop(t *testing.T) {
 		wantDump(t, dumpRange(t, v, "b", "d", false), "b=1", "c=2")
 		wantDump(t, dumpRange(t, v, "a", "d", true), "c=2", "b=1", "a=")
 		wantDump(t, dumpRange(t, v, "d", "a", false))
+
 		n := 0
 		must(t, v.Scan([]byte("a"), []byte("z"), true, func(_, _ []byte) bool {
 			n++
@@ -148,6 +151,7 @@ func TestScanBoundsReverseAndEarlyStop(t *testing.T) {
 		if n != 2 {
 			t.Fatalf("Scan() visited %d keys, want it to stop after 2", n)
 		}
+
 		must(t, v.Close())
 		must(t, kv.Close())
 	})
@@ -186,6 +190,7 @@ func TestGetReturnsCopyOrNotFound(t *testing.T) {
 		if _, err := v.Get([]byte("b")); !errors.Is(err, ErrNotFound) {
 			t.Fatalf("Get(missing key) = %v, want ErrNotFound", err)
 		}
+
 		must(t, v.Close())
 		must(t, kv.Close())
 	})
@@ -242,6 +247,7 @@ func TestViewIsAtomicDuringCommits(t *testing.T) {
 		kv := open(t)
 		commitKeyValues(t, kv, false, "a", "000", "b", "000")
 		var wg sync.WaitGroup
+
 		done := make(chan struct{})
 		for range readers {
 			wg.Go(func() {
@@ -251,6 +257,7 @@ func TestViewIsAtomicDuringCommits(t *testing.T) {
 						return
 					default:
 					}
+
 					kvs := dumpAll(t, kv)
 					if len(kvs) != 2 || kvs[0][2:] != kvs[1][2:] {
 						t.Errorf("a view during commits holds %v, want two keys from the same batch", kvs)
@@ -259,9 +266,11 @@ func TestViewIsAtomicDuringCommits(t *testing.T) {
 				}
 			})
 		}
+
 		for i := range commits {
 			commitKeyValues(t, kv, i%50 == 0, "a", fmt.Sprintf("%03d", i), "b", fmt.Sprintf("%03d", i))
 		}
+
 		close(done)
 		wg.Wait()
 		must(t, kv.Close())
@@ -284,6 +293,7 @@ func (m *kvModel) commit(b *Batch, sync bool) {
 			})
 		}
 	}
+
 	if sync {
 		m.synced = maps.Clone(m.current)
 	}
@@ -360,6 +370,7 @@ func TestAppendValueExtendsBuffer(t *testing.T) {
 		b := new(Batch)
 		b.SetParts([]byte("k"), []byte("va"), []byte("lue"))
 		must(t, kv.Commit(b, false))
+
 		v := viewOf(t, kv)
 		for _, room := range []int{0, 100} {
 			dst := append(make([]byte, 0, room), "a "...)
@@ -369,9 +380,11 @@ func TestAppendValueExtendsBuffer(t *testing.T) {
 				t.Errorf("AppendValue(buffer of capacity %d) = %q, want \"a value\", in place if it fits", room, got)
 			}
 		}
+
 		if got, err := AppendValue(v, nil, []byte("other")); !errors.Is(err, ErrNotFound) {
 			t.Errorf("AppendValue(missing key) = %q, %v, want ErrNotFound", got, err)
 		}
+
 		must(t, v.Close())
 		must(t, kv.Close())
 	})

@@ -62,6 +62,7 @@ func OpenLog(kv KV, g raftcore.GroupID, cacheBytes int) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	l := &Log{kv: kv, group: g, cache: entryCache{bytesMax: max(cacheBytes, 0)}}
 	if err := errors.Join(l.loadFromView(v), v.Close()); err != nil {
 		return nil, fmt.Errorf("open the log of Raft group %d: %w", g, err)
@@ -74,6 +75,7 @@ func (l *Log) loadFromView(v View) error {
 	if err != nil {
 		return err
 	}
+
 	l.replica = id.Replica
 	l.hardStateKey = raftGroupKey(l.group, keyKindHardState)
 	l.setKeyGeneration(id.KeyGeneration)
@@ -87,6 +89,7 @@ func (l *Log) loadFromView(v View) error {
 	if err := l.loadFirstAndLastIndex(v); err != nil {
 		return err
 	}
+
 	l.hasReplacedReplicaData, l.hasPartialSnapshot, err = findOtherGenerations(v, l.group, l.keyGeneration)
 	if err != nil {
 		return err
@@ -116,10 +119,12 @@ func (l *Log) loadHardState(v View) error {
 	if err != nil {
 		return err
 	}
+
 	l.hardState, err = decodeHardState(value)
 	if err != nil {
 		return err
 	}
+
 	l.hardState.Commit = new(max(l.hardState.GetCommit(), uint64(l.appliedState.AppliedIndex)))
 	return nil
 }
@@ -132,15 +137,18 @@ func (l *Log) loadFirstAndLastIndex(v View) error {
 	if l.appliedState.mayKeepTruncatedEntries() {
 		lo = l.entryKeyAt(l.appliedState.LastTruncated.Index + 1)
 	}
+
 	firstKey, errFirst := findFirstOrLastKey(v, lo, hi, false)
 	lastKey, errLast := findFirstOrLastKey(v, lo, hi, true)
 	if err := errors.Join(errFirst, errLast); err != nil {
 		return err
 	}
+
 	l.lastIndex = l.appliedState.LastTruncated.Index
 	if firstKey == nil {
 		return nil
 	}
+
 	first, errFirst := l.parseEntryIndex(firstKey)
 	last, errLast := l.parseEntryIndex(lastKey)
 	if err := errors.Join(errFirst, errLast); err != nil {
@@ -150,6 +158,7 @@ func (l *Log) loadFirstAndLastIndex(v View) error {
 		return fmt.Errorf("%w: the Raft log was truncated through index %d, but its first stored entry has index %d",
 			ErrDamaged, l.lastIndex, first)
 	}
+
 	l.lastIndex = last
 	return nil
 }
@@ -167,6 +176,7 @@ func findFirstOrLastKey(v View, lo, hi []byte, reverse bool) ([]byte, error) {
 	if e, ok := v.(firstOrLastKeyFinder); ok {
 		return e.firstOrLastKey(lo, hi, reverse)
 	}
+
 	var found []byte
 	err := v.Scan(lo, hi, reverse, func(key, _ []byte) bool {
 		found = append(found, key...)
@@ -231,6 +241,7 @@ func (l *Log) Term(i uint64) (uint64, error) {
 	case at == l.cachedEntryTerm.Index:
 		return l.cachedEntryTerm.Term, nil
 	}
+
 	term := uint64(0)
 	err := l.scanEntries(at, at+1, func(value []byte) (bool, error) {
 		var err error
@@ -243,6 +254,7 @@ func (l *Log) Term(i uint64) (uint64, error) {
 		term = l.appliedState.AppliedTerm
 		err = nil
 	}
+
 	if err == nil {
 		l.cachedEntryTerm = raftcore.Position{Index: at, Term: term}
 	}
@@ -264,15 +276,18 @@ func (l *Log) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	case from >= to:
 		return nil, nil
 	}
+
 	cached := l.cache.firstIndex(next)
 	if from >= cached {
 		ents, _ := limitEntriesToBytes(l.cache.entriesInRange(from, to, next), maxSize)
 		return ents, nil
 	}
+
 	ents, size, err := l.readStoredEntries(from, min(to, cached), maxSize)
 	if err != nil || to <= cached || from+raftcore.Index(len(ents)) < cached {
 		return ents, err
 	}
+
 	for _, e := range l.cache.entriesInRange(cached, to, next) {
 		size += entryProtoSize(e)
 		if size > maxSize {
@@ -280,6 +295,7 @@ func (l *Log) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 		}
 		ents = append(ents, e)
 	}
+
 	return ents, nil
 }
 
@@ -291,14 +307,17 @@ func (l *Log) readStoredEntries(lo, hi raftcore.Index, maxBytes uint64) (ents []
 		if err != nil {
 			return false, err
 		}
+
 		n := entryProtoSize(e)
 		if len(ents) > 0 && size+n > maxBytes {
 			return false, nil
 		}
+
 		ents = append(ents, e)
 		size = size + n
 		return true, nil
 	})
+
 	if len(ents) > 0 {
 		tail := ents[len(ents)-1]
 		l.cachedEntryTerm = raftcore.Position{Index: raftcore.Index(tail.GetIndex()), Term: tail.GetTerm()}
@@ -313,6 +332,7 @@ func (l *Log) scanEntries(lo, hi raftcore.Index, f func(value []byte) (bool, err
 	if err != nil {
 		return err
 	}
+
 	next, more := lo, true
 	var fault error
 	err = v.Scan(l.entryKeyAt(lo), l.entryKeyAt(hi), false, func(key, value []byte) bool {
@@ -325,6 +345,7 @@ func (l *Log) scanEntries(lo, hi raftcore.Index, f func(value []byte) (bool, err
 		more, fault = f(value)
 		return more && fault == nil
 	})
+
 	err = errors.Join(err, fault, v.Close())
 	if err == nil && more && next < hi {
 		err = fmt.Errorf("%w: the log of Raft group %d ends at index %d, but entry %d is not stored",

@@ -30,6 +30,7 @@ func (l *Log) Append(b *Batch, m *raftpb.Message) {
 		meta := m.GetSnapshot().GetMetadata()
 		l.activateSnapshot(b, raftcore.Position{Index: raftcore.Index(meta.GetIndex()), Term: meta.GetTerm()})
 	}
+
 	// Term, Vote and Commit are all zero if m carries no hard state.
 	if m.GetTerm() != 0 || m.GetVote() != 0 || m.GetCommit() != 0 {
 		l.hardState = &raftpb.HardState{Term: new(m.GetTerm()), Vote: new(m.GetVote()), Commit: new(m.GetCommit())}
@@ -48,12 +49,14 @@ func (l *Log) appendEntries(b *Batch, ents []*raftpb.Entry) {
 		panic(fmt.Sprintf("Raft group %d: cannot append at index %d, which would overwrite applied entries or leave "+
 			"a gap (applied index %d, last index %d)", l.group, first, l.appliedState.AppliedIndex, l.lastIndex))
 	}
+
 	if first <= l.lastIndex {
 		b.DeleteRange(l.entryKeyAt(first), entryKeysUpperBound(l.entryKeyPrefix))
 		if l.cachedEntryTerm.Index >= first {
 			l.cachedEntryTerm = raftcore.Position{}
 		}
 	}
+
 	l.addEntriesToBatch(b, ents)
 	l.cache.appendEntries(ents, l.lastIndex+1)
 	l.lastIndex = first + raftcore.Index(len(ents)) - 1
@@ -71,6 +74,7 @@ func (l *Log) addEntriesToBatch(b *Batch, ents []*raftpb.Entry) {
 			panic(fmt.Sprintf("Raft group %d: appended entries are not consecutive: entry %d follows entry %d",
 				l.group, e.GetIndex(), ents[i-1].GetIndex()))
 		}
+
 		key := len(buf)
 		buf = appendEntryKey(buf, l.entryKeyPrefix, raftcore.Index(e.GetIndex()))
 		head := len(buf)
@@ -100,10 +104,12 @@ func (l *Log) PutAppliedStateKeepingEntries(b *Batch, s State, entries RetainedE
 			"out of range (currently applied %d, truncated %d, last log index %d)",
 			l.group, s.AppliedIndex, s.LastTruncated.Index, old.AppliedIndex, old.LastTruncated.Index, l.lastIndex))
 	}
+
 	l.deleteUnneededEntries(b, s.LastTruncated.Index, entries)
 	if s.LastTruncated.Index > old.LastTruncated.Index {
 		l.cache.dropUpTo(s.LastTruncated.Index, l.lastIndex+1)
 	}
+
 	b.Require(s.ClusterVersion)
 	b.Set(l.appliedStateKey, s.encode())
 	l.appliedState = s

@@ -54,6 +54,7 @@ func (p *logComparisonFixture) appendRandomEntries(t *rapid.T) {
 	at := rapid.Uint64Range(p.appliedIndex+1, last+1).Draw(t, "at")
 	p.term += rapid.Uint64Range(0, 2).Draw(t, "newer")
 	var ents []*raftpb.Entry
+
 	for i := range rapid.Uint64Range(1, 6).Draw(t, "entries") {
 		var data []byte // etcd/raft's own empty entries have nil data
 		if n := rapid.IntRange(0, 600).Draw(t, "bytes"); n > 0 {
@@ -61,6 +62,7 @@ func (p *logComparisonFixture) appendRandomEntries(t *rapid.T) {
 		}
 		ents = append(ents, newEntry(at+i, p.term, data))
 	}
+
 	commitAppend(t, p.kv, p.log, newStorageAppendMsg(ents...), true)
 	must(t, p.reference.Append(ents))
 }
@@ -76,6 +78,7 @@ func (p *logComparisonFixture) truncate(t *rapid.T) {
 	if first > p.appliedIndex {
 		t.Skip("nothing is applied that could be truncated: another step instead")
 	}
+
 	at := rapid.Uint64Range(first, p.appliedIndex).Draw(t, "truncated")
 	term, err := p.reference.Term(at)
 	must(t, err)
@@ -108,6 +111,7 @@ func (p *logComparisonFixture) compareWithReference(t *rapid.T) {
 	if l, _ := p.log.LastIndex(); l != last {
 		t.Fatalf("LastIndex() = %d, want %d", l, last)
 	}
+
 	for i := first - min(first, 2); i <= last+1; i++ {
 		got, err := p.log.Term(i)
 		want, wantErr := p.reference.Term(i)
@@ -115,6 +119,7 @@ func (p *logComparisonFixture) compareWithReference(t *rapid.T) {
 			t.Fatalf("Term(%d) = %d, %v, want %d, %v", i, got, err, want, wantErr)
 		}
 	}
+
 	p.compareEntries(t, first, last)
 }
 
@@ -122,6 +127,7 @@ func (p *logComparisonFixture) compareEntries(t *rapid.T, first, last uint64) {
 	if last < first {
 		return
 	}
+
 	lo := rapid.Uint64Range(first-1, last).Draw(t, "lo")
 	hi := rapid.Uint64Range(lo+1, last+1).Draw(t, "hi")
 	maxSize := rapid.Uint64Range(0, 4000).Draw(t, "maxSize")
@@ -131,6 +137,7 @@ func (p *logComparisonFixture) compareEntries(t *rapid.T, first, last uint64) {
 		t.Fatalf("Entries(%d, %d, %d) = %d entries, %v, want %d, %v",
 			lo, hi, maxSize, len(got), err, len(want), wantErr)
 	}
+
 	for i := range got {
 		if !proto.Equal(got[i], want[i]) {
 			t.Fatalf("Entries() at index %d = %v, want %v", lo+uint64(i), got[i], want[i])

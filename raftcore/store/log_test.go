@@ -92,6 +92,7 @@ func TestBootstrapWritesInitialState(t *testing.T) {
 		if !slices.Equal(cs.GetVoters(), []uint64{1, 2, 3}) || len(cs.GetLearners()) != 0 {
 			t.Fatalf("ConfState after bootstrap = %v, want voters [1 2 3] and no learners", cs)
 		}
+
 		first, _ := l.FirstIndex()
 		last, _ := l.LastIndex()
 		term, err := l.Term(1)
@@ -99,12 +100,14 @@ func TestBootstrapWritesInitialState(t *testing.T) {
 			t.Fatalf("after bootstrap, FirstIndex() = %d, LastIndex() = %d, Term(1) = %d, %v, want 2, 1, 1, nil",
 				first, last, term, err)
 		}
+
 		s := l.AppliedState()
 		if l.Replica() != 2 || l.KeyGeneration() != 1 || s.AppliedIndex != 1 || s.AppliedTerm != 1 ||
 			!maps.Equal(s.Members, testMembers) {
 			t.Fatalf("after bootstrap: replica %d, generation %d, state %+v, want replica 2, generation 1, "+
 				"applied index and term 1, members %v", l.Replica(), l.KeyGeneration(), s, testMembers)
 		}
+
 		if snap, err := l.Snapshot(); err != nil || snap.GetMetadata().GetIndex() != 1 || len(snap.GetData()) != 0 {
 			t.Fatalf("Snapshot() after bootstrap = %v, %v, want index 1 without data", snap, err)
 		}
@@ -132,6 +135,7 @@ func TestOpenLogRaisesCommitToAppliedIndex(t *testing.T) {
 		s.AppliedIndex = 4
 		s.AppliedTerm = 1
 	})
+
 	hs, _, err := openLog(t, kv, 0).InitialState()
 	must(t, err)
 	if hs.GetCommit() != 4 {
@@ -149,6 +153,7 @@ func TestAppendKeepsHardStateIfOmitted(t *testing.T) {
 	m.Commit = new(uint64(2))
 	commitAppend(t, kv, l, m, true)
 	commitAppend(t, kv, l, newStorageAppendMsg(newEntries(3, 5, 1, 8)...), true)
+
 	hs, _, err := openLog(t, kv, 0).InitialState()
 	must(t, err)
 	if hs.GetTerm() != 5 || hs.GetVote() != 3 || hs.GetCommit() != 2 {
@@ -163,6 +168,7 @@ func TestAppendDeletesOverwrittenTail(t *testing.T) {
 		l := openLog(t, kv, 0)
 		commitAppend(t, kv, l, newStorageAppendMsg(newEntries(2, 1, 9, 8)...), true)
 		commitAppend(t, kv, l, newStorageAppendMsg(newEntries(4, 2, 1, 8)...), true)
+
 		for _, l := range []*Log{l, openLog(t, kv, 0)} {
 			if last, _ := l.LastIndex(); last != 4 {
 				t.Fatalf("LastIndex() after overwriting the tail = %d, want 4", last)
@@ -171,6 +177,7 @@ func TestAppendDeletesOverwrittenTail(t *testing.T) {
 				t.Fatalf("Term(4) after overwriting the tail = %d, %v, want 2", term, err)
 			}
 		}
+
 		must(t, kv.Close())
 	})
 }
@@ -186,6 +193,7 @@ func TestPutStateDeletesTruncatedEntries(t *testing.T) {
 			s.AppliedTerm = 1
 			s.LastTruncated = raftcore.Position{Index: 5, Term: 1}
 		})
+
 		for _, l := range []*Log{l, openLog(t, kv, 0)} {
 			if first, _ := l.FirstIndex(); first != 6 {
 				t.Fatalf("FirstIndex() after truncation = %d, want 6", first)
@@ -197,6 +205,7 @@ func TestPutStateDeletesTruncatedEntries(t *testing.T) {
 				t.Fatalf("Entries(6, 11) = %d entries, %v, want 5", len(ents), err)
 			}
 		}
+
 		must(t, kv.Close())
 	})
 }
@@ -207,6 +216,7 @@ func TestCacheServesEntriesWithoutCopying(t *testing.T) {
 	l := openLog(t, kv, 1<<20)
 	ents := newEntries(2, 1, 10, 100)
 	commitAppend(t, kv, l, newStorageAppendMsg(ents...), true)
+
 	views := kv.Counters().ViewsOpened.Load()
 	got, err := l.Entries(4, 12, 1<<20)
 	must(t, err)
@@ -216,12 +226,14 @@ func TestCacheServesEntriesWithoutCopying(t *testing.T) {
 	if kv.Counters().ViewsOpened.Load() != views {
 		t.Fatal("Entries() read the store, want a cache hit")
 	}
+
 	// Appending to the returned slice must not modify the cache.
 	mine := append(got[:2:2], newEntry(99, 9, nil))
 	_ = append(got, mine...)
 	if again, err := l.Entries(4, 12, 1<<20); err != nil || !slices.Equal(again, ents[2:]) {
 		t.Fatalf("Entries() after appending to an earlier result = %v, %v, want the original entries", again, err)
 	}
+
 	l.DropCache()
 	got, err = l.Entries(4, 12, 1<<20)
 	if err != nil || len(got) != 8 || kv.Counters().ViewsOpened.Load() == views {
@@ -234,6 +246,7 @@ func TestTermOfLastEntryIsMemoized(t *testing.T) {
 	bootstrapGroup(t, kv)
 	l := openLog(t, kv, 1<<20)
 	commitAppend(t, kv, l, newStorageAppendMsg(newEntries(2, 3, 4, 10)...), true)
+
 	term := func(l *Log, want, reads uint64) {
 		t.Helper()
 		before := kv.Counters().ViewsOpened.Load()
@@ -246,11 +259,13 @@ func TestTermOfLastEntryIsMemoized(t *testing.T) {
 			t.Fatalf("Term(%d) read the store %d times, want %d", last, got, reads)
 		}
 	}
+
 	l.DropCache()
 	term(l, 3, 0)
 	again := openLog(t, kv, 1<<20)
 	term(again, 3, 1)
 	term(again, 3, 0)
+
 	// Overwriting the last entry must invalidate the remembered term.
 	commitAppend(t, kv, again, newStorageAppendMsg(newEntries(5, 4, 1, 10)...), true)
 	again.cache.dropAll()
@@ -262,6 +277,7 @@ func TestCacheSizeIsBounded(t *testing.T) {
 	kv := NewMem()
 	bootstrapGroup(t, kv)
 	l := openLog(t, kv, limit)
+
 	for i := uint64(2); i < 1000; i++ {
 		commitAppend(t, kv, l, newStorageAppendMsg(newEntries(i, 1, 1, data)...), false)
 		c := &l.cache
@@ -271,9 +287,11 @@ func TestCacheSizeIsBounded(t *testing.T) {
 				"count and at most %d bytes each", i, c.cachedBytes, len(c.ents), c.evictedBytesNotFreed, limit)
 		}
 	}
+
 	if n := len(l.cache.ents); n < limit/(data+cachedEntryOverheadBytes) {
 		t.Fatalf("the full cache holds %d entries, want at least %d", n, limit/(data+cachedEntryOverheadBytes))
 	}
+
 	commitAppend(t, kv, l, newStorageAppendMsg(newEntries(1000, 1, 1, limit)...), false)
 	if len(l.cache.ents) != 0 || l.cache.cachedBytes != 0 {
 		t.Fatalf("after an oversized entry the cache holds %d entries and %d bytes, want none",
@@ -288,6 +306,7 @@ func TestAppendAllocatesOnce(t *testing.T) {
 	ents := newEntries(2, 1, 64, 4<<10)
 	b := new(Batch)
 	l.addEntriesToBatch(b, ents)
+
 	allocs := testing.AllocsPerRun(20, func() {
 		b.Reset()
 		l.addEntriesToBatch(b, ents)
@@ -306,11 +325,13 @@ func TestLogPanicsOnBrokenInvariants(t *testing.T) {
 		s.AppliedIndex = 3
 		s.AppliedTerm = 1
 	})
+
 	b := new(Batch)
 	wantPanic(t, func() { l.Append(b, newStorageAppendMsg(newEntries(7, 1, 1, 8)...)) })
 	wantPanic(t, func() { l.Append(b, newStorageAppendMsg(newEntries(3, 2, 1, 8)...)) })
 	wantPanic(t, func() { l.Append(b, newStorageAppendMsg(newEntry(6, 1, nil), newEntry(8, 1, nil))) })
 	wantPanic(t, func() { l.Append(b, &raftpb.Message{Snapshot: &raftpb.Snapshot{}}) })
+
 	for _, change := range []func(*State){
 		func(s *State) { s.AppliedIndex = 2 },
 		func(s *State) { s.AppliedIndex = 6 },
@@ -365,6 +386,7 @@ func TestLogReportsMissingEntry(t *testing.T) {
 	bootstrapGroup(t, kv)
 	l := openLog(t, kv, 0)
 	commitAppend(t, kv, l, newStorageAppendMsg(newEntries(2, 1, 8, 8)...), true)
+
 	b := new(Batch)
 	b.Delete(appendEntryKey(nil, generationDataKey(testGroup, firstKeyGeneration, keyKindEntry), 5))
 	must(t, kv.Commit(b, true))

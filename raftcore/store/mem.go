@@ -54,9 +54,11 @@ func (k *MemKV) Bytes() int64 {
 func (k *MemKV) View() (View, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	if k.closed {
 		return nil, ErrClosed
 	}
+
 	k.counters.ViewsOpened.Add(1)
 	if k.treeSharedByViews == nil {
 		k.treeSharedByViews = k.tree.Clone()
@@ -76,19 +78,23 @@ func (k *MemKV) SyncedView() View {
 func (k *MemKV) Commit(b *Batch, sync bool) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	if k.closed {
 		k.counters.recordCommit(b, sync, ErrClosed)
 		return ErrClosed
 	}
+
 	ops := copyOps(b.Ops())
 	k.bytes += applyOps(k.tree, ops)
 	k.treeSharedByViews = nil
 	k.unsyncedCommits = append(k.unsyncedCommits, ops)
+
 	if sync {
 		k.syncedTree = k.tree.Clone()
 		k.unsyncedCommits = nil
 		k.syncedBytes = k.bytes
 	}
+
 	k.counters.recordCommit(b, sync, nil)
 	return nil
 }
@@ -107,11 +113,13 @@ func (k *MemKV) Close() error {
 func (k *MemKV) Crash(keep func(n int) int) *MemKV {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	k.closed = true
 	n := 0
 	if keep != nil {
 		n = min(max(keep(len(k.unsyncedCommits)), 0), len(k.unsyncedCommits))
 	}
+
 	tree := k.syncedTree.Clone()
 	size := k.syncedBytes
 	for _, ops := range k.unsyncedCommits[:n] {
@@ -181,6 +189,7 @@ func (v *memView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte) bo
 	if v.tree == nil {
 		return ErrClosed
 	}
+
 	if reverse {
 		v.tree.DescendFunc(btreemap.LT(hi), btreemap.GE(lo), f)
 	} else {

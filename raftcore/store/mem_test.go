@@ -11,6 +11,7 @@ func TestMemKVCrashKeepsCommitPrefix(t *testing.T) {
 		commitKeyValues(t, kv, true, "a", "1")
 		commitKeyValues(t, kv, false, "a", "2", "b", "2")
 		commitKeyValues(t, kv, false, "c", "3")
+
 		b := new(Batch)
 		b.DeleteRange([]byte("a"), []byte("c"))
 		must(t, kv.Commit(b, false))
@@ -22,6 +23,7 @@ func TestMemKVCrashKeepsCommitPrefix(t *testing.T) {
 		if asked != 3 {
 			t.Fatalf("Crash() reported %d unsynced commits, want 3", asked)
 		}
+
 		want := [][]string{{"a=1"}, {"a=2", "b=2"}, {"a=2", "b=2", "c=3"}, {"c=3"}, {"c=3"}}[keep]
 		t.Run(fmt.Sprint(keep), func(t *testing.T) {
 			wantDump(t, dumpAll(t, after), want...)
@@ -42,6 +44,7 @@ func TestMemCrashClosesStore(t *testing.T) {
 	if _, err := kv.View(); err != ErrClosed {
 		t.Fatalf("View() after Crash() = %v, want ErrClosed", err)
 	}
+
 	must(t, v.Close())
 	if _, err := v.Get([]byte("a")); err != ErrClosed {
 		t.Fatalf("Get() on a closed view = %v, want ErrClosed", err)

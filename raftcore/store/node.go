@@ -71,6 +71,7 @@ func PutNodeRecord(b *Batch, n Node) {
 	if n.Format == 0 {
 		n.Format = FormatVersion
 	}
+
 	putFormatVersion(b, n.Format)
 	v := appendLengthPrefixed(newBufferWithVersion(128), n.Cluster)
 	v = appendLengthPrefixed(v, n.StoreID)
@@ -81,12 +82,14 @@ func PutNodeRecord(b *Batch, n Node) {
 	if n.Contacts != "" { // omitted when empty, so that older builds can read the record
 		v = appendLengthPrefixed(v, n.Contacts)
 	}
+
 	b.Set(nodeRecordKey(keyKindNode), v)
 	if len(n.BootID) > 0 { // boot IDs go in a separate record, which older builds ignore
 		ids := slices.Concat(append([][]byte{n.BootID}, n.EarlierBootIDs...)...)
 		b.Set(nodeRecordKey(keyKindBootIDs), appendLengthPrefixed(
 			binary.AppendUvarint(newBufferWithVersion(len(ids)+2*binary.MaxVarintLen64), n.Start), string(ids)))
 	}
+
 	// This record is valid only while no older build has run, because an older build does not
 	// update it. To detect that case, the record includes the node's start count, which every build
 	// increments. LoadNodeRecord ignores the record if its start count is out of date.
@@ -95,6 +98,7 @@ func PutNodeRecord(b *Batch, n Node) {
 		v = binary.AppendUvarint(v, uint64(n.Known.Version))
 		b.Set(nodeRecordKey(keyKindSupportedVersion), binary.AppendUvarint(v, uint64(n.Known.Since)))
 	}
+
 	if n.Recovery > 0 {
 		b.Set(nodeRecordKey(keyKindRecovery),
 			binary.AppendUvarint(newBufferWithVersion(1+binary.MaxVarintLen64), n.Recovery))
@@ -108,6 +112,7 @@ func LoadNodeRecord(v View) (Node, bool, error) {
 	if err != nil {
 		return Node{}, false, err
 	}
+
 	value, err := v.Get(nodeRecordKey(keyKindNode))
 	if errors.Is(err, ErrNotFound) {
 		return Node{}, false, nil
@@ -115,6 +120,7 @@ func LoadNodeRecord(v View) (Node, bool, error) {
 	if err != nil {
 		return Node{}, false, err
 	}
+
 	d := newDecoder("node", value)
 	n := Node{
 		Format:    format,
@@ -125,12 +131,14 @@ func LoadNodeRecord(v View) (Node, bool, error) {
 		State:     raftv1.StoreState(d.readEnum()),
 		Bootstrap: string(d.readBytes()),
 	}
+
 	if len(d.remaining) > 0 {
 		n.Contacts = string(d.readBytes())
 		// The field is optional, and PutNodeRecord omits it when it is empty. An empty field
 		// therefore indicates corruption.
 		d.invalid = d.invalid || n.Contacts == ""
 	}
+
 	if err := d.err(); err != nil {
 		return Node{}, false, err
 	}
@@ -145,8 +153,10 @@ func (n *Node) loadRecoveryNumber(v View) error {
 	if err != nil {
 		return err
 	}
+
 	d := newDecoder("recovery", value)
 	n.Recovery = d.readUvarint()
+
 	// PutNodeRecord never stores 0, so 0 indicates corruption.
 	d.invalid = d.invalid || n.Recovery == 0
 	return d.err()
@@ -160,6 +170,7 @@ func (n *Node) loadSupportedClusterVersion(v View) error {
 	if err != nil {
 		return err
 	}
+
 	d := newDecoder("supported version", value)
 	start := d.readUvarint()
 	known := Known{raftcore.Version(d.readUvarintUpTo(math.MaxUint32)), int64(d.readUvarintUpTo(math.MaxInt64))}
@@ -181,6 +192,7 @@ func (n *Node) loadBootIDs(v View) error {
 	if err != nil {
 		return err
 	}
+
 	d := newDecoder("boot history", value)
 	number := d.readUvarint()
 	ids := slices.Collect(slices.Chunk(bytes.Clone(d.readBytes()), lineage.IDBytes))
@@ -225,6 +237,7 @@ func decodeFormatVersion(value []byte) (uint32, error) {
 	if len(value) != len(formatMagic)+4 || string(value[:len(formatMagic)]) != formatMagic {
 		return 0, fmt.Errorf("%w: cannot decode the data directory's storage format version", ErrForeignDirectory)
 	}
+
 	format := binary.BigEndian.Uint32(value[len(formatMagic):])
 	if format > uint32(raftcore.LatestSupportedVersion) {
 		return 0, fmt.Errorf("%w: the store has format %d, but this build supports formats up to %d",

@@ -23,12 +23,14 @@ func TestNodeRecordRoundTrip(t *testing.T) {
 		if _, ok, err := loadNode(t, kv); ok || err != nil {
 			t.Fatalf("loading the node record of an empty store = found %v, %v, want false, nil", ok, err)
 		}
+
 		want := Node{
 			Format: FormatVersion, Cluster: "c", StoreID: "s", NodeID: 3, Start: 1 << 40,
 			State: raftv1.StoreState_STORE_STATE_FOUNDING, Bootstrap: "1=a:1,2=b:2",
 		}
 		want.SetStart(want.LatestStart().Next(bytes.Repeat([]byte{1}, lineage.IDBytes)).
 			Next(bytes.Repeat([]byte{2}, lineage.IDBytes)))
+
 		b := new(Batch)
 		PutNodeRecord(b, want)
 		must(t, kv.Commit(b, true))
@@ -46,6 +48,7 @@ func TestLoadNodeIgnoresStaleBootIDs(t *testing.T) {
 	n.SetStart(n.LatestStart().Next(bytes.Repeat([]byte{1}, lineage.IDBytes)))
 	b := new(Batch)
 	PutNodeRecord(b, n)
+
 	older := n
 	// Simulate a start by an older build that has no boot IDs.
 	older.SetStart(lineage.Start{Number: n.Start + 1})
@@ -54,6 +57,7 @@ func TestLoadNodeIgnoresStaleBootIDs(t *testing.T) {
 	if got, ok, err := loadNode(t, kv); !ok || err != nil || !reflect.DeepEqual(got, older) {
 		t.Fatalf("node record after a start without boot IDs = %+v, found %v, %v, want %+v", got, ok, err, older)
 	}
+
 	for what, value := range map[string][]byte{
 		"no id":      appendLengthPrefixed(binary.AppendUvarint(newBufferWithVersion(9), 2), ""),
 		"a short id": appendLengthPrefixed(binary.AppendUvarint(newBufferWithVersion(9), 2), "short"),
@@ -83,9 +87,11 @@ func TestOpenRejectsNewerFormat(t *testing.T) {
 	if _, _, err := loadNode(t, kv); !errors.Is(err, ErrNewerFormat) {
 		t.Fatalf("loading the node record of a newer format = %v, want ErrNewerFormat", err)
 	}
+
 	must(t, kv.Close())
 	says := fmt.Sprintf("format %d, but this build supports formats up to %d",
 		raftcore.LatestSupportedVersion+1, raftcore.LatestSupportedVersion)
+
 	// The second attempt checks that the failed first attempt released the directory lock.
 	for range 2 {
 		_, err = OpenPebble(PebbleOptions{Dir: "store", FS: fs})

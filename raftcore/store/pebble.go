@@ -74,6 +74,7 @@ func openPebble(o PebbleOptions) (*pebbleKV, error) {
 		reclaimerDone:        make(chan struct{}),
 		syncJournal:          o.syncJournal,
 	}
+
 	var ctx context.Context
 	ctx, k.stopReclaimer = context.WithCancel(context.Background())
 	go k.runWriterLoop()
@@ -83,6 +84,7 @@ func openPebble(o PebbleOptions) (*pebbleKV, error) {
 		k.stopReclaimer()
 		return nil, fmt.Errorf("open store %s: %w", o.Dir, err)
 	}
+
 	go func() {
 		defer close(k.reclaimerDone)
 		k.spaceReclaimer.run(ctx, k.compact)
@@ -117,6 +119,7 @@ func (k *pebbleKV) open(o PebbleOptions) error {
 		if err != nil && opts.Lock != nil {
 			return errors.Join(err, opts.Lock.Close())
 		}
+
 		k.dirLock = opts.Lock
 		return err
 	})
@@ -124,6 +127,7 @@ func (k *pebbleKV) open(o PebbleOptions) error {
 		close(k.writerGoroutineTasks)
 		return classifyOpenError(err)
 	}
+
 	k.reusedBatch = k.db.NewBatch(pebble.WithMaxRetainedSizeBytes(o.MemtableBytes / batchReuseSizeDivisor))
 	if err := k.checkFormatVersion(); err != nil {
 		return errors.Join(err, k.Close())
@@ -147,6 +151,7 @@ func (k *pebbleKV) checkFormatVersion() error {
 	if err != nil {
 		return err
 	}
+
 	format, err := loadFormatVersion(v)
 	empty := true
 	if err == nil && format == 0 {
@@ -155,9 +160,11 @@ func (k *pebbleKV) checkFormatVersion() error {
 			return false
 		})
 	}
+
 	if err := errors.Join(err, v.Close()); err != nil {
 		return err
 	}
+
 	switch {
 	case format != 0:
 		return nil
@@ -165,11 +172,13 @@ func (k *pebbleKV) checkFormatVersion() error {
 		return fmt.Errorf("%w: found a non-empty key-value database that has no multiraftd format version",
 			ErrForeignDirectory)
 	}
+
 	b := new(Batch)
 	putFormatVersion(b, FormatVersion)
 	if err := k.Commit(b, true); err != nil {
 		return err
 	}
+
 	// Flush, so that Pebble starts a new WAL file. Pebble creates a new store's first WAL file in
 	// an old format, which lacks the sync offsets needed to distinguish corruption from a torn
 	// tail.
@@ -186,6 +195,7 @@ func (k *pebbleKV) Flush() error {
 	if err != nil {
 		return err
 	}
+
 	select {
 	case <-flushed:
 		return k.failureErr()
@@ -227,6 +237,7 @@ func (k *pebbleKV) commit(b *Batch, sync bool) error {
 	if err := k.buildPebbleBatch(b); err != nil {
 		return k.markFailed("build a Pebble write batch: %w", err)
 	}
+
 	k.spaceReclaimer.trackDeletes(b)
 	err := k.runOnWriterGoroutine(func() error { return k.db.Apply(k.reusedBatch, &pebble.WriteOptions{Sync: sync}) })
 	if err != nil {
@@ -243,6 +254,7 @@ func (k *pebbleKV) buildPebbleBatch(b *Batch) error {
 	if err := k.addWALSyncMarker(); err != nil {
 		return err
 	}
+
 	for _, op := range b.Ops() {
 		if err := k.addOpToBatch(op); err != nil {
 			return err
@@ -303,14 +315,17 @@ func (k *pebbleKV) Close() error {
 		case <-k.failedCh: // after a failure the reclaimer may be blocked forever
 		}
 	}
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	if k.closed {
 		return nil
 	}
 	if err := k.failureErr(); err != nil {
 		return err
 	}
+
 	k.closed = true
 	err := k.runOnWriterGoroutine(func() error {
 		err := errors.Join(k.reusedBatch.Close(), k.db.Close())
@@ -319,6 +334,7 @@ func (k *pebbleKV) Close() error {
 		}
 		return err
 	})
+
 	close(k.writerGoroutineTasks)
 	return err
 }
@@ -340,6 +356,7 @@ func (v *pebbleView) Get(key []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	copied := append([]byte{}, value...)
 	return copied, closer.Close()
 }
@@ -349,10 +366,12 @@ func (v *pebbleView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte)
 	if err != nil {
 		return err
 	}
+
 	start, step := it.First, it.Next
 	if reverse {
 		start, step = it.Last, it.Prev
 	}
+
 	for ok := start(); ok; ok = step() {
 		value, err := it.ValueAndErr()
 		if err != nil {
@@ -362,6 +381,7 @@ func (v *pebbleView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte)
 			break
 		}
 	}
+
 	return it.Close()
 }
 
@@ -371,6 +391,7 @@ func (v *pebbleView) firstOrLastKey(lo, hi []byte, reverse bool) ([]byte, error)
 	if err != nil {
 		return nil, err
 	}
+
 	var key []byte
 	if reverse && it.Last() || !reverse && it.First() {
 		key = append(key, it.Key()...)
@@ -384,11 +405,13 @@ func (v *pebbleView) scanSmallValues(bytesMax int, f func(key, value []byte) boo
 	if err != nil {
 		return err
 	}
+
 	for ok := it.First(); ok; ok = it.Next() {
 		lazy := it.LazyValue()
 		if lazy.Len() > bytesMax {
 			continue
 		}
+
 		value, err := it.ValueAndErr()
 		if err != nil {
 			return errors.Join(err, it.Close())
@@ -397,6 +420,7 @@ func (v *pebbleView) scanSmallValues(bytesMax int, f func(key, value []byte) boo
 			break
 		}
 	}
+
 	return it.Close()
 }
 

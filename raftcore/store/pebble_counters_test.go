@@ -32,6 +32,7 @@ func TestFailedCommitIsCounted(t *testing.T) {
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs, OnFatal: f.onFatal, Counters: c})
 	must(t, err)
 	arm()
+
 	if err := kv.Commit(new(Batch), true); !errors.Is(err, ErrFailed) ||
 		counterValue(c, "store_commit_failures_total") != 1 {
 		t.Errorf("Commit() with a failing fsync = %v, store_commit_failures_total = %d, want ErrFailed and 1",
@@ -61,6 +62,7 @@ func TestReclaimedRangeIsCounted(t *testing.T) {
 		reclaimDelay: 10 * time.Millisecond,
 	})
 	must(t, err)
+
 	b := new(Batch)
 	b.DeleteRange([]byte("a"), []byte("b"))
 	must(t, kv.Commit(b, true))
@@ -75,6 +77,7 @@ func TestDiskBytesReportsUsage(t *testing.T) {
 	before := k.DiskBytes()
 	value := make([]byte, 1<<20)
 	rand.NewChaCha8([32]byte{1}).Read(value) // random data does not compress
+
 	b := new(Batch)
 	b.Set([]byte("key"), value)
 	must(t, kv.Commit(b, true))
@@ -83,6 +86,7 @@ func TestDiskBytesReportsUsage(t *testing.T) {
 		t.Errorf("DiskBytes() = %d before and %d after writing 1 MiB, want nonzero and at least 1 MiB more",
 			before, now)
 	}
+
 	must(t, kv.Close())
 	if n := k.DiskBytes(); n != 0 {
 		t.Errorf("DiskBytes() after Close() = %d, want 0", n)
@@ -95,6 +99,7 @@ func TestProgressAdvancesDuringFlush(t *testing.T) {
 	b := new(Batch)
 	b.Set([]byte("k"), make([]byte, 1<<20))
 	must(t, kv.Commit(b, true))
+
 	k := kv.(*pebbleKV)
 	before := k.Progress()
 	must(t, k.db.Flush())

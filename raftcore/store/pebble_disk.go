@@ -62,6 +62,7 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 			_ = k.markFailed("the Pebble database that indexes the Raft log files failed: %w", err)
 		}
 	}
+
 	o.syncJournal = func() error {
 		if k := opened.Load(); k != nil {
 			return k.journal.Sync()
@@ -70,10 +71,12 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 		// were replayed from the journal, so they are already on disk.
 		return nil
 	}
+
 	index, err := openPebble(o)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	segments := &segmentFS{FS: o.FS, dir: o.JournalDir, counters: o.Counters}
 	err = segments.createDirDurably()
 	if err == nil {
@@ -84,6 +87,7 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 					"and any later data is discarded", journal.SegmentFileName(end.Segment()), end.Offset())
 			}
 		}
+
 		k, err = OpenJournaled(index, JournalOptions{
 			SegmentDir:   segments,
 			SegmentBytes: o.SegmentBytes,
@@ -98,6 +102,7 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 			return k, index, nil
 		}
 	}
+
 	return nil, nil, fmt.Errorf("open the journal in %s: %w", o.JournalDir, errors.Join(err, index.Close()))
 }
 
@@ -115,6 +120,7 @@ func startMaintenance(k *JournaledKV, index *pebbleKV) *journaledPebble {
 func (p *journaledPebble) runMaintenance(ctx context.Context) {
 	ticks := time.NewTicker(maintenanceInterval)
 	defer ticks.Stop()
+
 	last := p.journal.EndPosition()
 	schedule := newGCSchedule(time.Now(), 0, p.journal.Bytes())
 	for {
@@ -123,6 +129,7 @@ func (p *journaledPebble) runMaintenance(ctx context.Context) {
 			return
 		case <-ticks.C:
 		}
+
 		end := p.journal.EndPosition()
 		err := p.DeleteDroppedSegments()
 		if err == nil && end == last {
@@ -134,6 +141,7 @@ func (p *journaledPebble) runMaintenance(ctx context.Context) {
 		if err == nil && p.UnflushedBytes() > unflushedBytesMax {
 			err = p.Flush()
 		}
+
 		isDue := schedule.isDue(time.Now(), p.journal.Bytes(), p.hasNewDeletes()) && p.MayHaveGarbage()
 		isUrgent := time.Now().After(schedule.earliestStart) && p.NeedsGarbageCollection()
 		if err == nil && (isDue || isUrgent) {
@@ -179,11 +187,13 @@ func (p *journaledPebble) collectGarbage(ctx context.Context) (next gcSchedule, 
 	if err := p.Flush(); err != nil {
 		return next, err
 	}
+
 	began := time.Now()
 	sparse, err := p.dropUnusedSegments()
 	if err != nil {
 		return next, err
 	}
+
 	scanned := time.Now()
 	err = p.reclaimSegmentSpace(sparse, func(bytes int) bool {
 		return time.Since(scanned) < relocateTimeMax && throttleRelocation(ctx, bytes)

@@ -41,6 +41,7 @@ func newCrashableDiskKV(t rapid.TB, fs *vfs.MemFS) *crashableKV {
 	if !hasJournal(kv) {
 		enableJournal(t, kv)
 	}
+
 	return &crashableKV{kv, func(t rapid.TB) *crashableKV {
 		after := fs.CrashClone(vfs.CrashCloneCfg{})
 		must(t, kv.Close())
@@ -57,10 +58,12 @@ func TestMigrateWhenFormatAllowsJournal(t *testing.T) {
 		if hasJournal(kv) {
 			t.Fatal("the store has a journal before its format version allows one, want none")
 		}
+
 		v := viewOf(t, kv)
 		if !read {
 			must(t, v.Close())
 		}
+
 		enableJournal(t, kv)
 		if hasJournal(kv) == read {
 			t.Fatalf("reader open: %v, journal in use: %v; want them to differ", read, hasJournal(kv))
@@ -69,14 +72,17 @@ func TestMigrateWhenFormatAllowsJournal(t *testing.T) {
 			wantDump(t, dumpRange(t, v, "a", "z", false), "a="+large, "b=small")
 			must(t, v.Close())
 		}
+
 		commitKeyValues(t, kv, true, "c", strings.Repeat("after", 1000))
 		if !hasJournal(kv) {
 			t.Fatal("the store has no journal after the last view closed, want it migrated")
 		}
+
 		want := []string{"a=" + large, "b=small", "c=" + strings.Repeat("after", 1000)}
 		wantDump(t, dumpAll(t, kv), want...)
 		after := fs.CrashClone(vfs.CrashCloneCfg{})
 		must(t, kv.Close())
+
 		for _, fs := range []vfs.FS{fs, after} {
 			kv = openDiskKV(t, fs)
 			if !hasJournal(kv) {
@@ -96,16 +102,19 @@ func TestLargeStoreMigratesOnlyOnReopen(t *testing.T) {
 	if hasJournal(kv) {
 		t.Fatal("a large store migrated to the journal while open, want migration only on reopening")
 	}
+
 	after := fs.CrashClone(vfs.CrashCloneCfg{})
 	must(t, kv.Close())
 	kv = openDiskKV(t, after)
 	if !hasJournal(kv) {
 		t.Fatal("a large store has no journal after reopening, want it migrated")
 	}
+
 	v := viewOf(t, kv)
 	if value, err := v.Get([]byte("a")); err != nil || len(value) != onlineMigrationBytesMax {
 		t.Fatalf("Get() after the migration = %d bytes, %v, want %d bytes", len(value), err, onlineMigrationBytesMax)
 	}
+
 	must(t, v.Close())
 	must(t, kv.Close())
 }
@@ -118,27 +127,32 @@ func TestMigrateSurvivesCrash(t *testing.T) {
 		fs := vfs.NewCrashableMem()
 		kv := openDiskKV(t, fs)
 		var want []string
+
 		for i := range 20 {
 			key := fmt.Sprintf("k%02d", i)
 			value := strings.Repeat(string(rune('a'+i)), 1000)
 			commitKeyValues(t, kv, true, key, value)
 			want = append(want, key+"="+value)
 		}
+
 		crashes := make(chan *vfs.MemFS, 1000)
 		// Keep either all unsynced data or none. A partial loss could reorder directory entries,
 		// which a real disk does not do.
 		unsynced := 100 * rng.IntN(2)
 		var left atomic.Int64
 		left.Store(rng.Int64N(60))
+
 		slow := hookedFS{fs, func() {
 			if left.Add(-1) == 0 {
 				crashes <- fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: unsynced, RNG: rng})
 			}
 		}}
+
 		kv.(*journalMigratingKV).opts.FS = slow
 		enableJournal(t, kv)
 		must(t, kv.Close())
 		close(crashes)
+
 		for after := range crashes {
 			kv := openDiskKV(t, after)
 			wantDump(t, dumpAll(t, kv), want...)
@@ -197,11 +211,13 @@ func TestOpenRejectsCorruptFrameHeader(t *testing.T) {
 	for i := range 10 {
 		commitKeyValues(t, c, true, fmt.Sprintf("damage-me-%d", i), "1")
 	}
+
 	after := fs.CrashClone(vfs.CrashCloneCfg{})
 	must(t, c.Close())
 	name := "data/journal/" + journal.SegmentFileName(1)
 	f, err := after.OpenReadWrite(name, vfs.WriteCategoryUnspecified)
 	must(t, err)
+
 	data := make([]byte, 10000)
 	n, _ := f.ReadAt(data, 0) // a short read is expected
 	at := strings.Index(string(data[:n]), "damage-me-5")

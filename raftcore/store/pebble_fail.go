@@ -70,11 +70,13 @@ func (k *pebbleKV) runOnWriterGoroutine(f func() error) error {
 		}()
 		done <- f()
 	}
+
 	select {
 	case k.writerGoroutineTasks <- run:
 	case <-k.failedCh:
 		return k.failureErr()
 	}
+
 	select {
 	case err := <-done:
 		return cmp.Or(k.failureErr(), err)

@@ -49,6 +49,7 @@ func (f *blockOnErrorFS) wrapFileByType(name string, file vfs.File, err error) (
 	case !ok:
 		return &tableFile{File: file, kv: f.kv}, nil
 	}
+
 	if err != nil {
 		f.kv.failAndBlockForever("create write-ahead log file %s: %w", name, err)
 	}
@@ -134,9 +135,11 @@ func (f *blockOnErrorFile) SyncTo(length int64) (bool, error) {
 }
 
 func (f *blockOnErrorFile) Sync() error { return f.syncAndUpdateWALMarker(time.Now(), f.File.Sync) }
+
 func (f *blockOnErrorFile) SyncData() error {
 	return f.syncAndUpdateWALMarker(time.Now(), f.File.SyncData)
 }
+
 func (f *blockOnErrorFile) Close() error { return f.blockOnError("close", f.File.Close()) }
 
 func (f *blockOnErrorFile) syncAndUpdateWALMarker(start time.Time, sync func() error) error {

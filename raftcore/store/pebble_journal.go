@@ -60,6 +60,7 @@ func (f *segmentFS) List() (map[string]int64, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	list := make(map[string]int64, len(names))
 	for _, name := range names {
 		info, err := f.Stat(f.PathJoin(f.dir, name))
@@ -68,6 +69,7 @@ func (f *segmentFS) List() (map[string]int64, error) {
 		}
 		list[name] = info.Size()
 	}
+
 	return list, nil
 }
 

@@ -16,10 +16,12 @@ func (f *segmentFile) WriteUncached(cached, uncached [][]byte, at int64) error {
 	if err := f.WriteParts(cached, at); err != nil {
 		return err
 	}
+
 	direct, ok := f.openForDirectIO()
 	if !ok {
 		return f.WriteParts(uncached, from)
 	}
+
 	f.fs.counters.WrittenBytes.Add(uint64(totalLength(uncached)))
 	return errors.Join(f.writeWithDirectIO(direct, uncached, from), direct.Close())
 }
@@ -84,13 +86,16 @@ func (f *segmentFS) directIOBuffer() ([]byte, error) {
 	if f.directIOBuf != nil {
 		return f.directIOBuf, nil
 	}
+
 	b, err := unix.Mmap(-1, 0, directIOBufferBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
 	if err != nil {
 		return nil, err
 	}
+
 	// Best effort: with huge pages the disk gets a few large transfers instead of one per page.
 	_ = unix.Madvise(b, unix.MADV_HUGEPAGE)
 	f.directIOBuf = b
+
 	// The Munmap error can be ignored: Munmap fails only for memory that is not mapped.
 	runtime.AddCleanup(f, func(b []byte) { _ = unix.Munmap(b) }, b)
 	return b, nil

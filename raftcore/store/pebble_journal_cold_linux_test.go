@@ -16,6 +16,7 @@ func TestDirectAndBufferedWritesMix(t *testing.T) {
 			page := os.Getpagesize()
 			noise := rand.NewChaCha8([32]byte{})
 			at := int64(0)
+
 			for _, size := range [][2]int{
 				{0, page},
 				{page, 2 * page},
@@ -29,15 +30,18 @@ func TestDirectAndBufferedWritesMix(t *testing.T) {
 				warm := size[0]
 				_, err := noise.Read(want)
 				must(t, err)
+
 				// Write zeros through the page cache first, as the journal does to preallocate
 				// space.
 				must(t, f.WriteParts([][]byte{make([]byte, 8*page)}, at))
 				must(t,
 					f.WriteUncached([][]byte{want[:warm]}, [][]byte{nil, want[warm : warm+3], nil, want[warm+3:]}, at))
+
 				// The check is deferred, so that it also detects corruption by later writes.
 				defer wantBytesAt(t, f, at, want)
 				at += int64(len(want))
 			}
+
 			must(t, f.Sync())
 		})
 	}

@@ -16,6 +16,7 @@ func writeParts(f vfs.File, parts [][]byte, at int64) error {
 	if f.Fd() == vfs.InvalidFd { // an in-memory file
 		return writePartsOneByOne(f, parts, at)
 	}
+
 	for len(parts) > 0 {
 		n, err := unix.Pwritev(int(f.Fd()), parts[:min(len(parts), pwritevBuffersMax)], at)
 		if err == unix.EINTR {
@@ -24,15 +25,18 @@ func writeParts(f vfs.File, parts [][]byte, at int64) error {
 		if err != nil {
 			return err
 		}
+
 		at += int64(n)
 		for len(parts) > 0 && n >= len(parts[0]) {
 			n -= len(parts[0])
 			parts = parts[1:]
 		}
+
 		if n > 0 {
 			parts[0] = parts[0][n:]
 		}
 	}
+
 	return nil
 }
 

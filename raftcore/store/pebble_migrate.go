@@ -32,6 +32,7 @@ func Open(o PebbleOptions) (KV, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open store %s: %w", o.Dir, err)
 	}
+
 	if hasJournal {
 		k, err := openJournaledPebble(o)
 		if err != nil {
@@ -39,20 +40,24 @@ func Open(o PebbleOptions) (KV, error) {
 		}
 		return k, nil
 	}
+
 	k, err := openPebble(o)
 	if err != nil {
 		return nil, err
 	}
+
 	m := &journalMigratingKV{
 		opts:           o,
 		preMigrationKV: k,
 		activeKV:       k,
 		wasSmallAtOpen: k.sstableAndBlobBytes() < onlineMigrationBytesMax,
 	}
+
 	v, err := k.View()
 	if err != nil {
 		return nil, err
 	}
+
 	format, err := loadFormatVersion(v)
 	if err := closeView(v, err); err != nil {
 		return nil, errors.Join(err, k.Close())
@@ -116,9 +121,11 @@ func (m *journalMigratingKV) Commit(b *Batch, sync bool) error {
 	m.mu.RLock()
 	err := m.activeKV.Commit(b, sync)
 	m.mu.RUnlock()
+
 	if err != nil || m.migratedToJournal.Load() {
 		return err
 	}
+
 	m.committedBytes += b.Bytes()
 	m.journalAllowed = m.journalAllowed || batchEnablesJournal(b)
 	if m.journalAllowed && m.wasSmallAtOpen && m.committedBytes < onlineMigrationBytesMax {
@@ -152,9 +159,11 @@ func (k *pebbleKV) sstableAndBlobBytes() uint64 {
 func (m *journalMigratingKV) migrateIfNoViews() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.openViews.Load() > 0 { // cannot migrate while views are open; the next commit retries
 		return nil
 	}
+
 	err := m.migrateToJournal()
 	if err != nil && m.opts.OnFatal != nil {
 		m.opts.OnFatal(err)
@@ -168,11 +177,13 @@ func (m *journalMigratingKV) migrateToJournal() error {
 	if err := errors.Join(m.preMigrationKV.Flush(), m.preMigrationKV.Close()); err != nil {
 		return err
 	}
+
 	k, err := openJournaledPebble(m.opts)
 	if err != nil {
 		return fmt.Errorf("%w: cannot migrate the data directory to the storage format of cluster version 4: %w",
 			ErrFailed, err)
 	}
+
 	k.OnCorruption(m.onCorruption)
 	m.activeKV = k
 	m.migratedToJournal.Store(true)

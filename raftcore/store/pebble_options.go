@@ -135,11 +135,13 @@ func (k *pebbleKV) pebbleOptions(o PebbleOptions) *pebble.Options {
 			WriteStallBegin: func(pebble.WriteStallBeginInfo) { k.counters.WriteStalls.Add(1) },
 		},
 	}
+
 	opts.DisableAutomaticCompactions = o.noCompactions
 	if k.syncJournal != nil {
 		opts.DisableWAL = true
 		opts.MemTableSize = max(opts.MemTableSize/indexMemtableDivisor, indexMemtableBytesMin)
 	}
+
 	opts.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
 		return pebble.ValueSeparationPolicy{
 			Enabled: true, MinimumSize: blobValueBytesMin, MaxBlobReferenceDepth: blobReferenceDepthMax,

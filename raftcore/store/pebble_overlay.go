@@ -20,12 +20,14 @@ func OpenReadOnly(o PebbleOptions) (KV, error) {
 	if _, err := o.FS.Stat(o.Dir); err != nil {
 		return nil, fmt.Errorf("open store %s: %w", o.Dir, err)
 	}
+
 	o.FS = &overlayFS{
 		FS:              o.FS,
 		memoryLayer:     vfs.NewMem(),
 		hiddenDiskFiles: map[string]bool{},
 		skipLock:        o.ReadWithoutLock,
 	}
+
 	o.noCompactions = true
 	hasJournal, err := (&segmentFS{FS: o.FS, dir: o.JournalDir}).hasSegments()
 	switch {
@@ -38,6 +40,7 @@ func OpenReadOnly(o PebbleOptions) (KV, error) {
 		}
 		return k, nil
 	}
+
 	return OpenPebble(o)
 }
 
@@ -87,12 +90,14 @@ func (f *overlayFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, erro
 func (f *overlayFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	switch {
 	case f.inMemory(name):
 		return f.memoryLayer.Open(name, opts...)
 	case f.hiddenDiskFiles[name]:
 		return nil, notExistError("open", name)
 	}
+
 	return f.FS.Open(name, opts...)
 }
 
@@ -101,6 +106,7 @@ func (f *overlayFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) 
 func (f *overlayFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if !f.inMemory(name) && !f.hiddenDiskFiles[name] {
 		file, err := f.FS.Open(name, opts...)
 		if err == nil {
@@ -110,6 +116,7 @@ func (f *overlayFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...
 			return nil, err
 		}
 	}
+
 	if err := f.hideDiskFile(name); err != nil {
 		return nil, err
 	}
@@ -136,6 +143,7 @@ func (f *overlayFS) remove(name string) error {
 	if _, err := f.FS.Stat(name); !written && (err != nil || f.hiddenDiskFiles[name]) {
 		return notExistError("remove", name)
 	}
+
 	f.hiddenDiskFiles[name] = true
 	if written {
 		return f.memoryLayer.Remove(name)
@@ -182,18 +190,22 @@ func (f *overlayFS) copyToMemory(from, to string) (err error) {
 	} else if f.hiddenDiskFiles[from] {
 		return notExistError("open", from)
 	}
+
 	source, err := open(from)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, source.Close()) }()
+
 	if err := f.hideDiskFile(to); err != nil {
 		return err
 	}
+
 	target, err := f.memoryLayer.Create(to, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
+
 	_, err = io.Copy(target, source)
 	return errors.Join(err, target.Close())
 }
@@ -218,11 +230,13 @@ func (f *overlayFS) Lock(name string) (io.Closer, error) {
 func (f *overlayFS) List(dir string) ([]string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	names, err := f.FS.List(dir)
 	written, inMemory := f.memoryLayer.List(dir)
 	if err != nil && (!errors.Is(err, fs.ErrNotExist) || inMemory != nil) {
 		return nil, err
 	}
+
 	for _, name := range names {
 		if !f.hiddenDiskFiles[f.PathJoin(dir, name)] {
 			written = append(written, name)
@@ -234,6 +248,7 @@ func (f *overlayFS) List(dir string) ([]string, error) {
 func (f *overlayFS) Stat(name string) (vfs.FileInfo, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if info, err := f.memoryLayer.Stat(name); err == nil {
 		return info, nil
 	}
@@ -275,13 +290,16 @@ func (f *copyOnWriteFile) WriteAt(p []byte, at int64) (int, error) {
 func (f *copyOnWriteFile) copyToMemory() error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
+
 	if err := f.fs.copyToMemory(f.name, f.name); err != nil {
 		return err
 	}
+
 	copied, err := f.fs.memoryLayer.OpenReadWrite(f.name, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
+
 	onDisk := f.File
 	f.File = copied
 	f.copiedToMemory = true

@@ -23,11 +23,13 @@ func fileHashes(t *testing.T, fsys vfs.FS, dirs ...string) map[string][sha256.Si
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			t.Fatalf("List(%s) = %v, want nil or ErrNotExist", dir, err)
 		}
+
 		for _, name := range names {
 			f, err := fsys.Open(fsys.PathJoin(dir, name))
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			content, err := io.ReadAll(f)
 			if err := errors.Join(err, f.Close()); err != nil {
 				t.Fatal(err)
@@ -50,6 +52,7 @@ func TestOpenReadOnlyLeavesDiskUnchanged(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			value := bytes.Repeat([]byte("v"), 5000)
 			for i := range 100 {
 				b := new(Batch)
@@ -61,6 +64,7 @@ func TestOpenReadOnlyLeavesDiskUnchanged(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			o.FS = disk.CrashClone(vfs.CrashCloneCfg{}) // as after kill -9: nothing is closed
 			before := fileHashes(t, o.FS, o.Dir, o.JournalDir)
 			for range 2 {
@@ -71,6 +75,7 @@ func TestOpenReadOnlyLeavesDiskUnchanged(t *testing.T) {
 				if _, err := OpenReadOnly(o); !errors.Is(err, ErrLocked) {
 					t.Errorf("second OpenReadOnly() = %v, want ErrLocked", err)
 				}
+
 				checkReadOnlyStore(t, image, value)
 				if err := image.Close(); err != nil {
 					t.Fatal(err)
@@ -91,17 +96,20 @@ func checkReadOnlyStore(t *testing.T, kv KV, value []byte) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i := range 100 {
 		if got, err := v.Get([]byte{keySpaceData, byte(i)}); err != nil || !bytes.Equal(got, value) {
 			t.Fatalf("Get(key %d) = %d bytes, %v, want the %d written bytes", i, len(got), err, len(value))
 		}
 	}
+
 	if _, err := v.Get([]byte{keySpaceData, 200}); !errors.Is(err, ErrNotFound) {
 		t.Errorf("Get(key committed only to a read-only store) after reopening = %v, want ErrNotFound", err)
 	}
 	if err := v.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	b := new(Batch)
 	b.Set([]byte{keySpaceData, 200}, value)
 	if err := kv.Commit(b, true); err != nil {

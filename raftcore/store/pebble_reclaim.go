@@ -49,9 +49,11 @@ func (r *diskSpaceReclaimer) trackDeletes(b *Batch) {
 			noted = true
 		}
 	}
+
 	if !noted {
 		return
 	}
+
 	select {
 	case r.wake <- struct{}{}:
 	default:
@@ -63,6 +65,7 @@ func (r *diskSpaceReclaimer) trackDeletes(b *Batch) {
 func (r *diskSpaceReclaimer) queueRange(k keyRange) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for i, p := range r.pendingRanges {
 		if bytes.Compare(k.lo, p.hi) <= 0 && bytes.Compare(p.lo, k.hi) <= 0 {
 			if bytes.Compare(k.lo, p.lo) < 0 {
@@ -74,6 +77,7 @@ func (r *diskSpaceReclaimer) queueRange(k keyRange) {
 			return
 		}
 	}
+
 	if len(r.pendingRanges) < reclaimPendingRangesMax {
 		r.pendingRanges = append(r.pendingRanges, keyRange{bytes.Clone(k.lo), bytes.Clone(k.hi)})
 	}
@@ -98,6 +102,7 @@ func (r *diskSpaceReclaimer) run(ctx context.Context, compact func(context.Conte
 			return
 		case <-r.wake:
 		}
+
 		for again := true; again; {
 			late := time.NewTimer(r.compactionDelay)
 			select {
@@ -106,6 +111,7 @@ func (r *diskSpaceReclaimer) run(ctx context.Context, compact func(context.Conte
 				return
 			case <-late.C:
 			}
+
 			ranges := r.takePendingRanges()
 			for _, k := range ranges {
 				if compact(ctx, k) != nil {

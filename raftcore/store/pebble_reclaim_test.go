@@ -32,6 +32,7 @@ func sstableAndBlobBytes(t *testing.T, dir string) (bytes int64) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, name := range names {
 			if info, err := os.Stat(name); err == nil { // Pebble may have just deleted the file
 				bytes += info.Size()
@@ -50,10 +51,12 @@ func createGroupWithData(t *testing.T, kv KV, g raftcore.GroupID) *Log {
 	if err := kv.Commit(b, true); err != nil {
 		t.Fatal(err)
 	}
+
 	l, err := OpenLog(kv, g, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	noise := rand.NewChaCha8([32]byte{byte(g)})
 	for i := range uint64(entriesPerTestLog) {
 		data := make([]byte, testEntryBytes)
@@ -65,6 +68,7 @@ func createGroupWithData(t *testing.T, kv KV, g raftcore.GroupID) *Log {
 			t.Fatal(err)
 		}
 	}
+
 	b = new(Batch)
 	s := l.AppliedState().Clone()
 	s.AppliedIndex = entriesPerTestLog + 1
@@ -86,6 +90,7 @@ func awaitTableBytesAtMost(t *testing.T, dir string, before, want int64) {
 		}
 		return nil
 	}, testkit.WaitTimeout(reclaimTimeout))
+
 	t.Logf("%d MiB before, %d MiB %v after the deletion",
 		before>>20, sstableAndBlobBytes(t, dir)>>20, time.Since(began).Round(100*time.Millisecond))
 }
@@ -101,10 +106,12 @@ func TestReclaimSpaceInSharedSSTables(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	noise := rand.NewChaCha8([32]byte{1})
 	key := func(g raftcore.GroupID, i raftcore.Index) []byte {
 		return appendEntryKey(nil, generationDataKey(g, firstKeyGeneration, keyKindEntry), i)
 	}
+
 	for i := range raftcore.Index(entries) {
 		b := new(Batch)
 		for g := range raftcore.GroupID(groups) {
@@ -112,13 +119,16 @@ func TestReclaimSpaceInSharedSSTables(t *testing.T) {
 			noise.Read(data)
 			b.Set(key(g+2, i), data)
 		}
+
 		if err := kv.Commit(b, i%32 == 31); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if err := kv.(*pebbleKV).db.Flush(); err != nil {
 		t.Fatal(err)
 	}
+
 	before := sstableAndBlobBytes(t, dir)
 	for g := range raftcore.GroupID(groups) { // one commit per Raft group, as replicas would do
 		b := new(Batch)
@@ -127,6 +137,7 @@ func TestReclaimSpaceInSharedSSTables(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	// Allow 50% more than the live data, because Pebble is slow to free its blob files (the files
 	// that hold large values). It deletes a blob file only when all its values are dead. It
 	// rewrites one only after five minutes, and only if a fifth of its values are dead.
@@ -148,14 +159,17 @@ func TestReclaimerMergesAndLimitsRanges(t *testing.T) {
 		b.DeleteRange(k(pair[0]), k(pair[1]))
 		r.trackDeletes(b)
 	}
+
 	got := r.takePendingRanges()
 	if len(got) != 2 || !bytes.Equal(got[0].lo, k(5)) || !bytes.Equal(got[0].hi, k(30)) ||
 		!bytes.Equal(got[1].lo, k(40)) {
 		t.Fatalf("takePendingRanges() = %v, want the merged range [5, 30) and a range from 40", got)
 	}
+
 	for i := range 2 * reclaimPendingRangesMax {
 		r.queueRange(keyRange{k(4 * i), k(4*i + 1)})
 	}
+
 	taken := 0
 	for n := len(r.takePendingRanges()); n > 0; n = len(r.takePendingRanges()) {
 		taken += n
@@ -163,6 +177,7 @@ func TestReclaimerMergesAndLimitsRanges(t *testing.T) {
 			t.Fatalf("takePendingRanges() = %d ranges, want at most %d", n, reclaimRangesPerRoundMax)
 		}
 	}
+
 	if taken != reclaimPendingRangesMax {
 		t.Fatalf("the reclaimer queued %d ranges, want %d", taken, reclaimPendingRangesMax)
 	}
@@ -175,17 +190,20 @@ func TestReclaimTruncatedAndDeletedLogs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	truncated := createGroupWithData(t, kv, 2)
 	createGroupWithData(t, kv, 3)
 	createGroupWithData(t, kv, 4)
 	if err := kv.(*pebbleKV).db.Flush(); err != nil {
 		t.Fatal(err)
 	}
+
 	before := sstableAndBlobBytes(t, dir)
 	if before < 3*testLogBytes {
 		t.Fatalf("SSTables and blob files hold %d MiB after the flush, want at least %d MiB",
 			before>>20, 3*testLogBytes>>20)
 	}
+
 	b := new(Batch)
 	s := truncated.AppliedState().Clone()
 	s.LastTruncated = raftcore.Position{Index: entriesPerTestLog * 9 / 10, Term: 1}
@@ -194,19 +212,23 @@ func TestReclaimTruncatedAndDeletedLogs(t *testing.T) {
 	if err := kv.Commit(b, true); err != nil {
 		t.Fatal(err)
 	}
+
 	// Allow 20% more than the live data, because a partly deleted SSTable is freed only when it is
 	// rewritten.
 	const want = (testLogBytes + testLogBytes/10) * 12 / 10
 	awaitTableBytesAtMost(t, dir, before, want)
+
 	v, err := kv.View()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, i := range []raftcore.Index{entriesPerTestLog*9/10 + 1, entriesPerTestLog + 1} {
 		if _, data, err := ReadEntryData(v, 2, 1, i); err != nil || len(data) != testEntryBytes {
 			t.Errorf("ReadEntryData(live entry %d) = %d bytes, %v, want %d bytes", i, len(data), err, testEntryBytes)
 		}
 	}
+
 	if err := v.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -62,14 +62,17 @@ func (f *fatalErrorRecorder) wantStoreFailed(t *testing.T, kv KV) {
 			t.Fatalf("Commit() on a failed store = %v, want ErrFailed", err)
 		}
 	}
+
 	if _, err := kv.View(); !errors.Is(err, ErrFailed) {
 		t.Fatalf("View() on a failed store = %v, want ErrFailed", err)
 	}
 	if err := kv.Close(); !errors.Is(err, ErrFailed) {
 		t.Fatalf("Close() on a failed store = %v, want ErrFailed", err)
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if len(f.errs) != 1 {
 		t.Fatalf("OnFatal was called %d times, want 1: %v", len(f.errs), f.errs)
 	}
@@ -90,6 +93,7 @@ func TestWALFsyncErrorFailsStore(t *testing.T) {
 	})
 	kv, f := openWithFatalRecorder(t, fs)
 	arm()
+
 	b := new(Batch)
 	b.Set([]byte("b"), []byte("2"))
 	if err := kv.Commit(b, true); !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), "injected") {
@@ -104,15 +108,18 @@ func TestWALWriteErrorFailsStore(t *testing.T) {
 	})
 	kv, f := openWithFatalRecorder(t, fs)
 	arm()
+
 	b := new(Batch)
 	// While the memtable is still small, a 1 MiB value makes each commit start a new WAL file.
 	b.Set([]byte("b"), make([]byte, 1<<20))
 	var err error
+
 	for range 100 {
 		if err = kv.Commit(b, false); err != nil {
 			break
 		}
 	}
+
 	if err == nil {
 		err = kv.Commit(b, true)
 	}
@@ -139,6 +146,7 @@ func TestOpenReturnsManifestSyncError(t *testing.T) {
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: inner})
 	must(t, err)
 	must(t, kv.Close())
+
 	fs, arm := newFaultInjectingFS(inner, func(op errorfs.Op) bool {
 		return strings.Contains(op.Path, "MANIFEST") &&
 			(op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData)
@@ -159,17 +167,20 @@ func TestOnlyLargeValuesGoToBlobFiles(t *testing.T) {
 	if n := countBlobFiles(t, fs); n != 0 {
 		t.Fatalf("flushing a small value created %d blob files, want 0", n)
 	}
+
 	commitKeyValues(t, kv, true, "large", strings.Repeat("l", blobValueBytesMin))
 	must(t, db.Flush())
 	if n := countBlobFiles(t, fs); n == 0 {
 		t.Fatal("flushing a large value created no blob file, want at least one")
 	}
+
 	v := viewOf(t, kv)
 	value, err := v.Get([]byte("large"))
 	must(t, err)
 	if !bytes.Equal(value, bytes.Repeat([]byte("l"), blobValueBytesMin)) {
 		t.Fatalf("Get(value in a blob file) returned %d different bytes, want the written value", len(value))
 	}
+
 	must(t, v.Close())
 	must(t, kv.Close())
 }
@@ -198,11 +209,13 @@ func TestOpenRejectsCorruptSyncedWAL(t *testing.T) {
 				commitKeyValues(t, kv, true, fmt.Sprintf("k%02d", i),
 					fmt.Sprintf("damage-me-%02d%s", i, strings.Repeat(".", size)))
 			}
+
 			after := fs.CrashClone(vfs.CrashCloneCfg{})
 			must(t, kv.Close())
 			if n := flipBitInWALFiles(t, after, fmt.Sprintf("damage-me-%02d", damaged)); n != 1 {
 				t.Fatalf("the record to corrupt is in %d WAL files, want 1", n)
 			}
+
 			kv, err = OpenPebble(PebbleOptions{Dir: "store", FS: after})
 			if err == nil {
 				t.Fatalf("OpenPebble() succeeded with %d of 30 synced records of %d bytes after record %d was "+
@@ -224,6 +237,7 @@ func TestOpenDiscardsTornWALTail(t *testing.T) {
 	commitKeyValues(t, kv, true, "a", "1")
 	commitKeyValues(t, kv, false, "b", "damage-me")
 	commitKeyValues(t, kv, false, "c", "3")
+
 	// Fsync the WAL through Pebble directly. The store then has no record that b and c were synced,
 	// so it must treat corruption in them as a torn tail.
 	must(t, kv.(*pebbleKV).db.LogData(nil, pebble.Sync))
@@ -232,6 +246,7 @@ func TestOpenDiscardsTornWALTail(t *testing.T) {
 	if n := flipBitInWALFiles(t, after, "damage-me"); n != 1 {
 		t.Fatalf("the record to corrupt is in %d WAL files, want 1", n)
 	}
+
 	for range 2 { // Open twice, because the first open may leave the torn WAL file on disk.
 		kv, err = OpenPebble(PebbleOptions{Dir: "store", FS: after})
 		must(t, err)
@@ -252,12 +267,14 @@ func TestPebbleStoresOversizedBatch(t *testing.T) {
 	must(t, kv.Close())
 	kv, err = OpenPebble(PebbleOptions{Dir: "store", FS: fs})
 	must(t, err)
+
 	v := viewOf(t, kv)
 	value, err := v.Get([]byte("large"))
 	must(t, err)
 	if len(value) != memtableBytes/2+1 {
 		t.Fatalf("Get() after reopening = %d bytes, want %d", len(value), memtableBytes/2+1)
 	}
+
 	must(t, v.Close())
 	must(t, kv.Close())
 }
@@ -271,10 +288,12 @@ func flipBitInWALFiles(t *testing.T, fs *vfs.MemFS, needle string) (n int) {
 		if !strings.HasSuffix(name, ".log") {
 			continue
 		}
+
 		f, err := fs.OpenReadWrite("store/"+name, vfs.WriteCategoryUnspecified)
 		must(t, err)
 		data, err := io.ReadAll(f)
 		must(t, err)
+
 		if at := bytes.Index(data, []byte(needle)); at >= 0 {
 			_, err = f.WriteAt([]byte{data[at] ^ 1}, int64(at))
 			must(t, err)
@@ -293,11 +312,13 @@ func TestPebbleCrashKeepsCommitPrefix(t *testing.T) {
 		kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs})
 		must(t, err)
 		const commits = 12
+
 		synced := int(seed % commits)
 		for i := range commits {
 			key := string(rune('a' + i))
 			commitKeyValues(t, kv, i == synced, key, strings.Repeat(key, 3000))
 		}
+
 		after := fs.CrashClone(vfs.CrashCloneCfg{
 			UnsyncedDataPercent: int(seed*29) % 101,
 			RNG:                 rand.New(rand.NewPCG(seed, 1)),
@@ -305,16 +326,19 @@ func TestPebbleCrashKeepsCommitPrefix(t *testing.T) {
 		must(t, kv.Close())
 		kv, err = OpenPebble(PebbleOptions{Dir: "store", FS: after})
 		must(t, err)
+
 		kvs := dumpAll(t, kv)
 		if len(kvs) < synced+1 {
 			t.Fatalf("seed %d: %d commits survived the crash, want at least the %d synced", seed, len(kvs), synced+1)
 		}
+
 		for i, pair := range kvs {
 			if key := string(rune('a' + i)); pair != key+"="+strings.Repeat(key, 3000) {
 				t.Fatalf("seed %d: commit %d is missing or torn after the crash, want an intact prefix of the commits",
 					seed, i)
 			}
 		}
+
 		must(t, kv.Close())
 	}
 }
@@ -330,6 +354,7 @@ func TestOpenRejectsLockedDirectory(t *testing.T) {
 			if _, err := OpenPebble(o); !errors.Is(err, ErrLocked) {
 				t.Fatalf("second OpenPebble() = %v, want ErrLocked", err)
 			}
+
 			commitKeyValues(t, kv, true, "a", "1")
 			must(t, kv.Close())
 			kv, err = OpenPebble(o)
@@ -346,11 +371,13 @@ func TestOpenRejectsForeignDirectory(t *testing.T) {
 	must(t, err)
 	must(t, db.Set([]byte("theirs"), []byte("1"), pebble.Sync))
 	must(t, db.Close())
+
 	before, err := fs.List("store")
 	must(t, err)
 	if _, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs}); !errors.Is(err, ErrForeignDirectory) {
 		t.Fatalf("OpenPebble(another application's database) = %v, want ErrForeignDirectory", err)
 	}
+
 	after, err := fs.List("store")
 	must(t, err)
 	slices.Sort(before)
@@ -358,6 +385,7 @@ func TestOpenRejectsForeignDirectory(t *testing.T) {
 	if !slices.Equal(before, after) {
 		t.Fatalf("files after the failed OpenPebble() = %v, want unchanged %v", after, before)
 	}
+
 	db, err = pebble.Open("store", &pebble.Options{FS: fs, Logger: silentLogger{}})
 	must(t, err)
 	must(t, db.Close())
@@ -378,6 +406,7 @@ func TestPebbleLeaksNoGoroutines(t *testing.T) {
 	if _, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs}); !errors.Is(err, ErrLocked) {
 		t.Fatalf("second OpenPebble() = %v, want ErrLocked", err)
 	}
+
 	commitKeyValues(t, kv, true, "a", "1")
 	must(t, kv.Close())
 	goleak.VerifyNone(t, ignore)

@@ -75,24 +75,29 @@ func parseWALChunk(b []byte, fileNumber uint32) (size int, marker walSyncMarker,
 		binary.LittleEndian.Uint32(b[7:]) != fileNumber {
 		return 0, marker, false
 	}
+
 	header := walHeaderBytes
 	if b[6] >= walTypeSyncFull {
 		header = walSyncHeaderBytes
 	}
+
 	size = header + int(binary.LittleEndian.Uint16(b[4:]))
 	if size > len(b) || walChecksum(b[6:size]) != binary.LittleEndian.Uint32(b) {
 		return 0, marker, false
 	}
+
 	payload := b[header:size]
 	starts := b[6] == walTypeFull || b[6] == walTypeFirst || b[6] == walTypeSyncFull || b[6] == walTypeSyncFirst
 	if !starts || len(payload) < batchHeaderBytes+2+syncMarkerBytes {
 		return size, marker, false
 	}
+
 	data := payload[batchHeaderBytes:]
 	if data[0] != batchKindLogData || int(data[1]) != syncMarkerBytes ||
 		string(data[2:2+len(syncMarkerMagic)]) != syncMarkerMagic {
 		return size, marker, false
 	}
+
 	data = data[2+len(syncMarkerMagic):]
 	return size, walSyncMarker{binary.LittleEndian.Uint32(data), binary.LittleEndian.Uint64(data[4:])}, true
 }
@@ -116,6 +121,7 @@ func (s *walScanResult) scanFile(fileNumber uint32, name string, r io.Reader) er
 		if intact {
 			s.validBytes[fileNumber] = base + uint64(valid)
 		}
+
 		intact = intact && valid == n
 		if closed || err == io.EOF || err == io.ErrUnexpectedEOF {
 			return nil
@@ -136,6 +142,7 @@ func (s *walScanResult) scanBlock(b []byte, fileNumber uint32) (validBytes int, 
 		if hasMarker {
 			s.syncedBytes[marker.FileNumber] = max(s.syncedBytes[marker.FileNumber], marker.SyncedBytes)
 		}
+
 		switch {
 		case size > 0:
 			at += size
@@ -147,6 +154,7 @@ func (s *walScanResult) scanBlock(b []byte, fileNumber uint32) (validBytes int, 
 			intact = false
 			at++
 		}
+
 		if intact {
 			validBytes = at
 		}
@@ -182,12 +190,14 @@ func checkWAL(dir string, fsys vfs.FS) error {
 	if err != nil {
 		return err
 	}
+
 	s := &walScanResult{map[uint32]string{}, map[uint32]uint64{}, map[uint32]uint64{}}
 	for _, name := range names {
 		number, ok := parseWALNumber(name)
 		if !ok {
 			continue
 		}
+
 		f, err := fsys.Open(fsys.PathJoin(dir, name), vfs.SequentialReadsOption)
 		if err != nil {
 			return err
@@ -196,6 +206,7 @@ func checkWAL(dir string, fsys vfs.FS) error {
 			return err
 		}
 	}
+
 	return s.checkSyncedDataIsValid()
 }
 

@@ -45,13 +45,16 @@ func TestPrefetchEntriesCoversLaterReads(t *testing.T) {
 	kv, err := OpenJournaled(MemIndex{NewMem()}, JournalOptions{SegmentDir: fs})
 	must(t, err)
 	bootstrapGroup(t, kv)
+
 	l := openLog(t, kv, 0)
 	first, err := l.FirstIndex()
 	must(t, err)
 	commitAppend(t, kv, l, newStorageAppendMsg(newEntries(first, 5, 10, entryBytes)...), true)
+
 	v, err := kv.View()
 	must(t, err)
 	defer func() { must(t, v.Close()) }()
+
 	generation, err := CurrentKeyGeneration(v, testGroup)
 	must(t, err)
 
@@ -64,6 +67,7 @@ func TestPrefetchEntriesCoversLaterReads(t *testing.T) {
 			_, _, err := ReadEntryData(v, testGroup, generation, from+i)
 			must(t, err)
 		}
+
 		if len(fs.prefetched) != c.wantEntries || !slices.Equal(fs.prefetched, fs.read) {
 			t.Errorf("limit of %d bytes: prefetched %v, want the %d ranges that were read, %v",
 				c.bytesMax, fs.prefetched, c.wantEntries, fs.read)

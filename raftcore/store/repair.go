@@ -57,6 +57,7 @@ func EntryIsCorrupt(v View, ref EntryRef) (bool, error) {
 	if err != nil || generation != ref.KeyGeneration {
 		return false, err
 	}
+
 	switch _, err := v.Get(ref.key()); {
 	case err == nil, errors.Is(err, ErrNotFound):
 		return false, nil
@@ -80,6 +81,7 @@ func ReadIntactEntryCopies(v View, g raftcore.GroupID, i raftcore.Index) (entrie
 			return entries, fmt.Errorf("%w: found a truncated database key (%d bytes) in the data of Raft group %d",
 				ErrDamaged, len(first), g)
 		}
+
 		ref := EntryRef{g, binary.BigEndian.Uint64(first[generationOffsetInKey:]), i}
 		switch e, err := readEntry(v, ref); {
 		case err == nil:
@@ -87,6 +89,7 @@ func ReadIntactEntryCopies(v View, g raftcore.GroupID, i raftcore.Index) (entrie
 		case !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrDamaged):
 			return entries, err
 		}
+
 		lo = prefixUpperBound(first[:dataKeyBytes-1])
 	}
 }

@@ -19,12 +19,14 @@ func newStoreWithCorruptEntry(t *testing.T) (*journaledFixture, EntryRef) {
 	v := viewOf(t, r.kv)
 	pointer, err := v.(*journaledView).View.Get(ref.key())
 	must(t, err)
+
 	s, _ := decodeJournalPointer(pointer)
 	must(t, r.fs.FlipBit(journal.SegmentFileName(s.Position.Segment()), s.Position.Offset()+100, 2))
 	_, err = v.Get(ref.key())
 	if got, ok := AsCorruptionError(testGroup, err).CorruptEntryRef(); !ok || got != ref {
 		t.Fatalf("Get(corrupt entry) = %v at %+v, want a corruption error at %+v", err, got, ref)
 	}
+
 	must(t, v.Close())
 	return r, ref
 }
@@ -43,6 +45,7 @@ func TestRestoreEntry(t *testing.T) {
 			t.Fatalf("RestoreEntry(term %d) = %v, %v, want %v", c.term, got, err, c.want)
 		}
 	}
+
 	r.index, r.fs = r.index.Crash(nil), r.fs.Crash(func(uint64, int) int { return 0 })
 	r.openStore()
 	v := viewOf(t, r.kv)
@@ -71,6 +74,7 @@ func TestOldDataKeptUntilReplacementIsVoter(t *testing.T) {
 	kv := NewMem()
 	createLogForSnapshot(t, leader, 5, 5, 4, 8)
 	createLogForSnapshot(t, kv, 5, 5, 1, 8)
+
 	wantCopies := func(when string, want int) {
 		t.Helper()
 		v := viewOf(t, kv)
@@ -80,6 +84,7 @@ func TestOldDataKeptUntilReplacementIsVoter(t *testing.T) {
 		}
 		must(t, v.Close())
 	}
+
 	b := new(Batch)
 	PutReplacementReplica(b, testGroup, laggingReplica)
 	must(t, kv.Commit(b, true))
@@ -88,6 +93,7 @@ func TestOldDataKeptUntilReplacementIsVoter(t *testing.T) {
 	l.DropLeftoverData(b)
 	must(t, kv.Commit(b, true))
 	wantCopies("empty", 1)
+
 	snapshot, chunks := readSnapshotChunks(t, leader, 100)
 	receiveSnapshot(t, kv, l, snapshot, chunks)
 	commitAppend(t, kv, l, newSnapshotAppendMsg(snapshot), true)

@@ -30,9 +30,11 @@ func TestReplacedDataNeedsNewerCommittedEntry(t *testing.T) {
 		if c.corrupt {
 			b.Delete(generationDataKey(testGroup, firstKeyGeneration, keyKindAppliedState))
 		}
+
 		for i := range c.replacements {
 			PutReplacementReplica(b, testGroup, 10+i)
 		}
+
 		must(t, kv.Commit(b, true))
 
 		b = new(Batch)

@@ -100,6 +100,7 @@ func (l *Log) deleteUnneededEntries(b *Batch, lastTruncated raftcore.Index, entr
 	if lastTruncated == truncatedBefore {
 		return
 	}
+
 	p.deadEntries = slices.DeleteFunc(p.deadEntries, func(e DeadEntry) bool {
 		if e.Index > lastTruncated {
 			return false
@@ -120,6 +121,7 @@ func (l *Log) deleteEntriesExcept(b *Batch, lo, hi raftcore.Index, held []raftco
 		}
 		lo = held[n] + 1
 	}
+
 	if lo < hi {
 		b.DeleteRange(l.entryKeyAt(lo), l.entryKeyAt(hi))
 	}
@@ -151,6 +153,7 @@ func (l *Log) FindDeadEntries(v View, entries RetainedEntries, withoutRecords []
 			}
 		})
 	}
+
 	return err
 }
 
@@ -180,12 +183,15 @@ func (l *Log) eachEntrySize(v View, r IndexRange, f func(DeadEntry)) error {
 		if corruption == nil {
 			return errors.Join(err, keyErr)
 		}
+
 		ref, isEntry := corruption.CorruptEntryRef()
 		if !isEntry || ref.Index < r.First || ref.Index >= r.End {
 			return err
 		}
+
 		f(DeadEntry{ref.Index, deadEntryBytesMin})
 		r.First = ref.Index + 1
 	}
+
 	return nil
 }

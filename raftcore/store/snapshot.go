@@ -52,10 +52,12 @@ func OpenSnapshot(v View, g raftcore.GroupID) (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	state, err := LoadAppliedState(v, g, id.KeyGeneration)
 	if err != nil {
 		return nil, err
 	}
+
 	key := generationDataKey(g, id.KeyGeneration, 0)
 	return &Snapshot{view: v, keyPrefix: key[:len(key)-1], State: state, SourceReplica: id.Replica}, nil
 }
@@ -73,6 +75,7 @@ func (s *Snapshot) ReadChunk(at SnapshotCursor, bytesMax int) (data []byte, next
 	if at.keySuffix == nil {
 		f.cursor.keySuffix = []byte{keyKindAppliedState}
 	}
+
 	// Scan the keys before and after the unapplied log entries as two separate ranges. Those
 	// entries are not part of the snapshot, and there may be many of them.
 	for _, part := range [...][2][]byte{
@@ -93,6 +96,7 @@ func (s *Snapshot) ReadChunk(at SnapshotCursor, bytesMax int) (data []byte, next
 			return f.data, f.cursor, false, nil
 		}
 	}
+
 	return f.data, f.cursor, true, nil
 }
 
@@ -115,12 +119,14 @@ func (f *chunkBuilder) addRecord(key, value []byte) bool {
 	if !bytes.Equal(suffix, f.cursor.keySuffix) {
 		f.cursor = SnapshotCursor{keySuffix: bytes.Clone(suffix)}
 	}
+
 	skip := f.cursor.recordBytesAlreadyRead
 	for _, part := range [...][]byte{snapshotRecordHeader(suffix, len(value)), value} {
 		if skip >= len(part) {
 			skip -= len(part)
 			continue
 		}
+
 		rest := part[skip:]
 		skip = 0
 		n := min(len(rest), cap(f.data)-len(f.data))
@@ -131,6 +137,7 @@ func (f *chunkBuilder) addRecord(key, value []byte) bool {
 			return false
 		}
 	}
+
 	f.cursor = SnapshotCursor{keySuffix: append(bytes.Clone(suffix), 0)}
 	return true
 }
@@ -151,6 +158,7 @@ func (l *Log) Snapshot() (*raftpb.Snapshot, error) {
 		// panicking.
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
+
 	return &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
 		Index: new(uint64(l.appliedState.AppliedIndex)), Term: new(l.appliedState.AppliedTerm),
 		ConfState: proto.Clone(raftpb.EnsureConfState(l.appliedState.ConfState)).(*raftpb.ConfState),

@@ -31,10 +31,12 @@ func createLogForSnapshot(t rapid.TB, kv KV, last, applied, truncated uint64, da
 	m.Vote = new(uint64(2))
 	m.Commit = new(applied)
 	commitAppend(t, kv, l, m, true)
+
 	b := new(Batch)
 	for i := uint64(2); i <= applied; i++ {
 		b.Set(stateMachineKey(l.KeyGeneration(), i), fmt.Append(nil, "row ", i))
 	}
+
 	s := l.AppliedState().Clone()
 	s.AppliedIndex = raftcore.Index(applied)
 	s.AppliedTerm = 3
@@ -43,12 +45,14 @@ func createLogForSnapshot(t rapid.TB, kv KV, last, applied, truncated uint64, da
 	if truncated <= 1 {
 		s.LastTruncated = bootstrapLogPosition
 	}
+
 	s.Members = snapshotMembers
 	s.ConfState = &raftpb.ConfState{
 		Voters:    []uint64{1, 2, 3},
 		Learners:  []uint64{uint64(laggingReplica)},
 		AutoLeave: new(false),
 	}
+
 	l.PutAppliedState(b, s)
 	must(t, kv.Commit(b, true))
 	return l
@@ -65,6 +69,7 @@ func readSnapshotChunks(t rapid.TB, kv KV, bytesMax int) (*Snapshot, [][]byte) {
 	s, err := OpenSnapshot(v, testGroup)
 	must(t, err)
 	var chunks [][]byte
+
 	for at := (SnapshotCursor{}); ; {
 		data, next, last, err := s.ReadChunk(at, bytesMax)
 		must(t, err)
@@ -74,12 +79,14 @@ func readSnapshotChunks(t rapid.TB, kv KV, bytesMax int) (*Snapshot, [][]byte) {
 			t.Fatalf("ReadChunk() = %d bytes (last: %v), then %d bytes when repeated, want identical chunks of %d "+
 				"bytes, or fewer if last", len(data), last, len(again), bytesMax)
 		}
+
 		chunks = append(chunks, data)
 		at = next
 		if last {
 			break
 		}
 	}
+
 	must(t, v.Close())
 	return s, chunks
 }
@@ -120,6 +127,7 @@ func receiveSnapshot(t rapid.TB, kv KV, l *Log, s *Snapshot, chunks [][]byte) {
 		must(t, kv.Commit(b, false))
 		b = new(Batch)
 	}
+
 	if !staging.IsComplete() {
 		t.Fatal("IsComplete() after the last chunk = false, want true")
 	}
@@ -156,15 +164,18 @@ func TestSnapshotHasOnlyAppliedData(t *testing.T) {
 			for i := uint64(31); i <= 40; i++ {
 				delete(want, string(binary.BigEndian.AppendUint64([]byte{keyKindEntry}, i)))
 			}
+
 			if len(want) != 1+18+29 || len(got) != len(want) {
 				t.Fatalf("the sender has %d applied keys and the installed snapshot %d, want 48 each",
 					len(want), len(got))
 			}
+
 			for k, value := range want {
 				if got[k] != value {
 					t.Fatalf("installed value of key %x = %x, want %x", k, got[k], value)
 				}
 			}
+
 			hard, _, err := l.InitialState()
 			must(t, err)
 			if hard.GetVote() != 0 || hard.GetTerm() != 4 || src.hardState.GetVote() != 2 {
@@ -186,6 +197,7 @@ func TestInstalledSnapshotIsUsableLog(t *testing.T) {
 		receiveSnapshot(t, to, l, s, chunks)
 		commitAppend(t, to, l, newSnapshotAppendMsg(s, newEntries(31, 4, 3, 8)...), true)
 		to = to.crash(t)
+
 		again := openLog(t, to, 0)
 		for _, log := range []*Log{l, again} {
 			first, _ := log.FirstIndex()
@@ -196,6 +208,7 @@ func TestInstalledSnapshotIsUsableLog(t *testing.T) {
 					"applied index 30, hash 0xfeed", first, last, log, laggingReplica)
 			}
 		}
+
 		ents, err := again.Entries(13, 34, 1<<30)
 		must(t, err)
 		if len(ents) != 21 || ents[0].GetTerm() != 3 || ents[20].GetTerm() != 4 ||
@@ -203,6 +216,7 @@ func TestInstalledSnapshotIsUsableLog(t *testing.T) {
 			t.Fatalf("Entries(13, 34) = %d entries %v, want 21 from term 3 to 4, with data 3.30 at index 30",
 				len(ents), ents)
 		}
+
 		if core := newRaftCore(t, again); core.Status().Commit != 30 {
 			t.Fatalf("Status() after the snapshot = %+v, want commit index 30", core.Status())
 		}
@@ -217,6 +231,7 @@ func TestSnapshotReplacesExistingLog(t *testing.T) {
 		createLogForSnapshot(t, from, 30, 30, 12, 64)
 		s, chunks := readSnapshotChunks(t, from, 100)
 		bootstrapGroup(t, to)
+
 		l := openLog(t, to, 1<<20)
 		// The old log is longer than the snapshot, and uncommitted.
 		commitAppend(t, to, l, newStorageAppendMsg(newEntries(2, 2, 50, 8)...), true)
@@ -228,6 +243,7 @@ func TestSnapshotReplacesExistingLog(t *testing.T) {
 		if _, err := l.Term(31); err == nil {
 			t.Fatal("Term(31) succeeded after a snapshot at index 30 replaced the log, want an error")
 		}
+
 		v := viewOf(t, to)
 		if old := keyValuesOfGeneration(t, v, 1); len(old) != 0 {
 			t.Fatalf("the old generation has %d keys after the snapshot, want 0", len(old))
@@ -252,6 +268,7 @@ func TestStagingRejectsInvalidSnapshot(t *testing.T) {
 	for i := uint64(13); i <= 30; i++ {
 		full = append(full, entry(i, 3)...)
 	}
+
 	other := s.State.Clone()
 	other.Members = map[raftcore.ReplicaID]raftcore.NodeID{1: 11, 2: 12, 3: 13}
 	for name, row := range map[string]struct {
@@ -296,12 +313,14 @@ func TestStagingRejectsInvalidSnapshot(t *testing.T) {
 		if conf == nil {
 			conf = s.State.ConfState
 		}
+
 		b := new(Batch)
 		err := openJoiningReplica(t, NewMem()).StageSnapshot(b, at, conf).AddChunk(b, row.data, true)
 		if !errors.Is(err, ErrInvalidSnapshot) {
 			t.Errorf("AddChunk(%s) = %v, want ErrInvalidSnapshot", name, err)
 		}
 	}
+
 	for name, data := range map[string][]byte{"the snapshot as it is": whole, "a machine without keys": full} {
 		b := new(Batch)
 		err := openJoiningReplica(t, NewMem()).StageSnapshot(b, s.Position(), s.State.ConfState).AddChunk(b, data, true)
@@ -343,14 +362,17 @@ func TestStagedSnapshotIsDeletedAfterCrash(t *testing.T) {
 		if l.DropLeftoverData(new(Batch)) {
 			t.Fatal("DropLeftoverData() without a staged snapshot = true, want false")
 		}
+
 		receiveSnapshot(t, to, l, s, chunks)
 		must(t, to.Commit(new(Batch), true)) // simulates an fsync caused by another Raft group
 		to = to.crash(t)
 		l = openLog(t, to, 0)
+
 		b := new(Batch)
 		if !l.DropLeftoverData(b) {
 			t.Fatal("DropLeftoverData() after a crash with a staged snapshot = false, want true")
 		}
+
 		must(t, to.Commit(b, true))
 		v := viewOf(t, to)
 		if got := keyValuesOfGeneration(t, v, 2); len(got) != 0 {
@@ -385,36 +407,43 @@ func TestSnapshotInstallIsAtomic(t *testing.T) {
 		l := createLogForSnapshot(t, list, 20, 10, 1, 8)
 		b := new(Batch)
 		given := l.StageSnapshot(b, s.Position(), s.State.ConfState)
+
 		for _, data := range chunks[:len(chunks)/2] {
 			must(t, given.AddChunk(b, data, false))
 			must(t, list.Commit(b, false))
 			b = new(Batch)
 		}
+
 		l.DropStagedSnapshot(b) // abandon the snapshot received so far
 		must(t, list.Commit(b, false))
 		receiveSnapshot(t, list, l, s, chunks)
 		activation := len(list.commits)
 		commitAppend(t, list, l, newSnapshotAppendMsg(s), true)
 		commitAppend(t, list, l, newStorageAppendMsg(newEntries(31, 4, 2, 8)...), true)
+
 		kv := open(t)
 		for n, ops := range list.commits {
 			must(t, kv.Commit(&Batch{ops: ops}, true))
 			if n < 2 { // The first two commits only set up the replica's old state.
 				continue
 			}
+
 			log := openLog(t, kv, 0)
 			gen := uint64(1)
 			applied := raftcore.Index(10)
 			keys := 1 + 19 + 9
+
 			if n >= activation {
 				gen = 2
 				applied = 30
 				keys = 1 + 18 + 29 + 2*(n-activation)
 			}
+
 			if log.KeyGeneration() != gen || log.AppliedState().AppliedIndex != applied {
 				t.Fatalf("after commit %d the log has generation %d and applied index %d, want %d and %d",
 					n, log.KeyGeneration(), log.AppliedState().AppliedIndex, gen, applied)
 			}
+
 			newRaftCore(t, log)
 			v := viewOf(t, kv)
 			if got := keyValuesOfGeneration(t, v, gen); len(got) != keys {
@@ -422,6 +451,7 @@ func TestSnapshotInstallIsAtomic(t *testing.T) {
 			}
 			must(t, v.Close())
 		}
+
 		if len(list.commits) != activation+2 || activation < 20 {
 			t.Fatalf("recorded %d commits, %d of them before the snapshot's activation, "+
 				"want at least 20 before and exactly 2 more", len(list.commits), activation)
@@ -440,6 +470,7 @@ func FuzzSnapshotStaging(f *testing.F) {
 		b := new(Batch)
 		staging := l.StageSnapshot(b, s.Position(), s.State.ConfState)
 		cut = min(max(cut, 0), len(data))
+
 		err := staging.AddChunk(b, data[:cut], false)
 		if err == nil {
 			err = staging.AddChunk(b, data[cut:], true)
@@ -448,6 +479,7 @@ func FuzzSnapshotStaging(f *testing.F) {
 			t.Fatalf("IsComplete() = %v after the last AddChunk() returned %v, want %v",
 				staging.IsComplete(), err, err == nil)
 		}
+
 		lo, hi := newerGenerationsRange(testGroup, 1)
 		for _, op := range b.Ops() {
 			if op.Kind == Set && (bytes.Compare(op.Key, lo) < 0 || bytes.Compare(op.Key, hi) >= 0) {

@@ -87,6 +87,7 @@ func findOtherGenerations(v View, g raftcore.GroupID, gen uint64) (before, after
 	earlier, errBefore := findFirstOrLastKey(v, lo, hi, false)
 	lo, hi = newerGenerationsRange(g, gen)
 	later, errAfter := findFirstOrLastKey(v, lo, hi, false)
+
 	if AsCorruptionError(g, errBefore) != nil {
 		// Corruption in an older generation is not an error: a snapshot has replaced that data.
 		// Report only that the data exists.
@@ -116,6 +117,7 @@ func (s *StagedSnapshot) AddChunk(b *Batch, data []byte, last bool) error {
 	if s.complete {
 		return snapshotContentError("unexpected data after the end of the snapshot")
 	}
+
 	rest := append(s.partialRecord, data...)
 	for {
 		suffix, value, n, err := parseSnapshotRecord(rest)
@@ -130,6 +132,7 @@ func (s *StagedSnapshot) AddChunk(b *Batch, data []byte, last bool) error {
 		}
 		rest = rest[n:]
 	}
+
 	s.partialRecord = append([]byte(nil), rest...) // copy, because b references the old buffer
 	if !last {
 		return nil
@@ -144,6 +147,7 @@ func parseSnapshotRecord(data []byte) (suffix, value []byte, n int, err error) {
 	if n == 0 || err != nil {
 		return nil, nil, 0, err
 	}
+
 	value, m, err := parseLengthPrefixed(data[n:], snapshotValueBytesMax)
 	if m == 0 || err != nil {
 		return nil, nil, 0, err
@@ -160,6 +164,7 @@ func parseLengthPrefixed(data []byte, bytesMax uint64) (field []byte, n int, err
 	if n == 0 || uint64(len(data)-n) < size {
 		return nil, 0, nil
 	}
+
 	end := n + int(size)
 	return data[n:end:end], end, nil
 }
@@ -174,6 +179,7 @@ func (s *StagedSnapshot) addRecord(b *Batch, suffix, value []byte) error {
 		return snapshotContentError("snapshot key %x is out of place: "+
 			"a snapshot must start with exactly one header record (applied index and membership)", suffix)
 	}
+
 	var err error
 	switch suffix[0] {
 	case keyKindAppliedState:
@@ -185,9 +191,11 @@ func (s *StagedSnapshot) addRecord(b *Batch, suffix, value []byte) error {
 	default:
 		err = snapshotContentError("key %x has a type that is not allowed in a snapshot", suffix)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	s.lastKeySuffix = bytes.Clone(suffix)
 	key := generationDataKey(s.log.group, s.log.keyGeneration+1, suffix[0])
 	b.Set(append(key, suffix[1:]...), value)
@@ -210,6 +218,7 @@ func (s *StagedSnapshot) validateAppliedState(suffix, value []byte) error {
 		return snapshotContentError(
 			"the Raft group membership in the snapshot differs from the membership that the leader announced: %v", err)
 	}
+
 	for _, ids := range [...][]uint64{
 		state.ConfState.GetVoters(), state.ConfState.GetLearners(), state.ConfState.GetVotersOutgoing(),
 	} {
@@ -219,6 +228,7 @@ func (s *StagedSnapshot) validateAppliedState(suffix, value []byte) error {
 			}
 		}
 	}
+
 	s.appliedState = state
 	s.nextEntryIndex = state.LastTruncated.Index + 1
 	s.lastTerm = state.LastTruncated.Term
@@ -229,6 +239,7 @@ func (s *StagedSnapshot) validateEntry(suffix, value []byte) error {
 	if len(suffix) != entryKeyBytes-dataKeyBytes+1 {
 		return snapshotContentError("a Raft log entry in the snapshot has the invalid key %x", suffix)
 	}
+
 	i := raftcore.Index(binary.BigEndian.Uint64(suffix[1:]))
 	isHeld := i <= s.appliedState.LastTruncated.Index && s.appliedState.mayKeepTruncatedEntries()
 	if !isHeld && (i != s.nextEntryIndex || i > s.position.Index) {
@@ -236,6 +247,7 @@ func (s *StagedSnapshot) validateEntry(suffix, value []byte) error {
 			"the snapshot contains Raft entry %d, but the next expected index is %d and the last "+
 				"allowed index is %d", i, s.nextEntryIndex, s.position.Index)
 	}
+
 	_, term, _, err := parseStoredEntry(value)
 	if err != nil {
 		return snapshotContentError("cannot decode Raft entry %d in the snapshot: %v", i, err)
@@ -247,6 +259,7 @@ func (s *StagedSnapshot) validateEntry(suffix, value []byte) error {
 		return snapshotContentError("Raft entry %d in the snapshot has term %d, outside the expected range %d to %d",
 			i, term, s.lastTerm, s.position.Term)
 	}
+
 	s.nextEntryIndex = i + 1
 	s.lastTerm = term
 	return nil
@@ -267,6 +280,7 @@ func (s *StagedSnapshot) checkComplete() error {
 		return snapshotContentError("the last Raft entry in the snapshot has term %d, but the leader announced term %d",
 			s.lastTerm, s.position.Term)
 	}
+
 	s.complete = true
 	return nil
 }
@@ -286,6 +300,7 @@ func (l *Log) activateSnapshot(b *Batch, at raftcore.Position) {
 		panic(fmt.Sprintf("Raft group %d: cannot install the snapshot at log position %+v: "+
 			"it is already applied or was not fully received (received: %+v)", l.group, at, s))
 	}
+
 	old := generationDataKey(l.group, l.keyGeneration, 0)[:dataKeyBytes-1]
 	identity := StoredReplica{Group: l.group, Replica: l.replica, KeyGeneration: l.keyGeneration + 1}
 	b.Set(raftGroupKey(l.group, keyKindReplicaIdentity), identity.encode())

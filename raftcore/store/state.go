@@ -66,6 +66,7 @@ func (s *State) encode() []byte {
 	for id := range s.Members { // map order does not matter: ids is sorted below
 		ids = append(ids, id)
 	}
+
 	slices.Sort(ids)
 	v := newBufferWithVersion(64 + 16*len(ids))
 	v = binary.AppendUvarint(v, uint64(s.AppliedIndex))
@@ -79,6 +80,7 @@ func (s *State) encode() []byte {
 		v = binary.AppendUvarint(v, uint64(id))
 		v = binary.AppendUvarint(v, uint64(s.Members[id]))
 	}
+
 	if s.LastAssignmentID != 0 || s.ClusterVersion.Has(raftcore.FeatureStoredClusterVersion) {
 		v = binary.AppendUvarint(v, s.LastAssignmentID)
 	}
@@ -93,6 +95,7 @@ func appendConfState(v []byte, cs *raftpb.ConfState) []byte {
 	if cs.GetAutoLeave() {
 		autoLeave = 1
 	}
+
 	v = append(v, autoLeave)
 	for _, list := range [...][]uint64{cs.GetVoters(), cs.GetLearners(), cs.GetVotersOutgoing(), cs.GetLearnersNext()} {
 		v = binary.AppendUvarint(v, uint64(len(list)))
@@ -100,6 +103,7 @@ func appendConfState(v []byte, cs *raftpb.ConfState) []byte {
 			v = binary.AppendUvarint(v, id)
 		}
 	}
+
 	return v
 }
 
@@ -110,6 +114,7 @@ func decodeState(value []byte) (State, error) {
 		AppliedTerm:        d.readUvarint(),
 		AppliedEntriesHash: d.readUint64(),
 	}
+
 	s.LastTruncated = raftcore.Position{Index: raftcore.Index(d.readUvarint()), Term: d.readUvarint()}
 	s.ConfState = d.readConfState()
 	s.Members = d.readMembers()
@@ -119,6 +124,7 @@ func decodeState(value []byte) (State, error) {
 		// follows it. A zero at the end of the value therefore indicates corruption.
 		d.invalid = d.invalid || s.LastAssignmentID == 0 && len(d.remaining) == 0
 	}
+
 	if !d.invalid && len(d.remaining) > 0 {
 		s.ClusterVersion = raftcore.Version(d.readUvarintUpTo(math.MaxUint32))
 		if s.ClusterVersion > raftcore.LatestSupportedVersion {
@@ -127,14 +133,17 @@ func decodeState(value []byte) (State, error) {
 				RequiredVersion: s.ClusterVersion,
 			}
 		}
+
 		s.StateMachineHash = d.readUint64()
 		// encode omits ClusterVersion for versions that predate FeatureStoredClusterVersion.
 		// Finding such a version here therefore indicates corruption.
 		d.invalid = d.invalid || !s.ClusterVersion.Has(raftcore.FeatureStoredClusterVersion)
 	}
+
 	if err := d.err(); err != nil {
 		return State{}, err
 	}
+
 	if s.LastTruncated.Index > s.AppliedIndex {
 		return State{}, fmt.Errorf(
 			"%w: the Raft log was truncated through index %d, which is past the applied index %d",
@@ -171,6 +180,7 @@ func (d *decoder) readReplicaIDs() []uint64 {
 	if n == 0 {
 		return nil
 	}
+
 	list := make([]uint64, n)
 	for i := range list {
 		list[i] = d.readUvarint()
@@ -199,17 +209,20 @@ func ExtendStateMachineHash(hash uint64, ops []Op, prefix []byte) uint64 {
 	if len(ops) == 0 {
 		return hash
 	}
+
 	var d xxhash.Digest
 	d.Reset()
 	var head [8]byte
 	binary.BigEndian.PutUint64(head[:], hash)
 	d.Write(head[:])
+
 	for i := range ops {
 		op := &ops[i]
 		value := op.Value
 		if op.Kind == DeleteRange {
 			value = bytes.TrimPrefix(value, prefix)
 		}
+
 		key := bytes.TrimPrefix(op.Key, prefix)
 		var sizes [9]byte // hash the lengths too, so that field boundaries are unambiguous
 		sizes[0] = byte(op.Kind)
@@ -220,5 +233,6 @@ func ExtendStateMachineHash(hash uint64, ops []Op, prefix []byte) uint64 {
 		d.Write(op.Head)
 		d.Write(value)
 	}
+
 	return d.Sum64()
 }

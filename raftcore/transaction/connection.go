@@ -56,6 +56,7 @@ func (h *connectionHistory) rejectIfDelayed(id string, p Producer, c Connection,
 	if c.ID == 0 {
 		return nil
 	}
+
 	last, known := h.recentRequests[id]
 	if !known {
 		last, known = h.olderRequests[id]
@@ -73,11 +74,13 @@ func (h *connectionHistory) rejectIfDelayed(id string, p Producer, c Connection,
 			last.NewestID = c.NewestID
 		}
 	}
+
 	if c.ID <= last.NewestID && c.ID != last.ID && c.ID != last.rejectedConnID {
 		last.rejectedConnID = c.ID
 		h.put(id, last, c)
 		return ErrPossiblyDelayedRequest
 	}
+
 	h.recordRequest(id, p, c)
 	return nil
 }

@@ -46,6 +46,7 @@ func NewCoordinator(s *CoordinatorState, cfg Config, unixMillis int64) *Coordina
 		activeTxnsByID:      map[string]*activeTxnState{},
 		pendingCommandsByID: map[string]int{},
 	}
+
 	for _, t := range s.All() {
 		if a := c.refreshActiveState(t.GetId()); a != nil && t.GetOpen() != nil {
 			a.deadlineMillis = int64(t.GetTimeoutMs()) - max(0, unixMillis-t.GetOpen().GetStartMs())
@@ -54,6 +55,7 @@ func NewCoordinator(s *CoordinatorState, cfg Config, unixMillis int64) *Coordina
 			}
 		}
 	}
+
 	return c
 }
 
@@ -80,6 +82,7 @@ func (c *Coordinator) AdvanceClock(millis int64) {
 		c.needsRegularTicks = c.needsRegularTicks || c.state.byID[a.id].GetOpen() != nil || a.hasRunningParticipant ||
 			len(a.unproposedConfirmations) > 0
 	}
+
 	c.activeTxnsInOrder = slices.DeleteFunc(c.activeTxnsInOrder, func(a *activeTxnState) bool {
 		if !allTransactionsFinished(c.state.byID[a.id]) {
 			return false
@@ -118,6 +121,7 @@ func (c *Coordinator) propose(command *coordinatorv1.TransactionCommand, then fu
 		case Aborted:
 			c.cfg.Counters.Aborted.Add(1)
 		}
+
 		if c.shutdownErr == nil {
 			c.refreshActiveState(command.GetId())
 		}
@@ -138,6 +142,7 @@ func (c *Coordinator) proposeAndReply(
 			}
 			reply(r.Producer, err)
 		}
+
 		if err != nil || !awaitParticipants {
 			finish(err)
 			return
@@ -157,6 +162,7 @@ func (c *Coordinator) addParticipants(id string, p *coordinatorv1.ProducerIdenti
 		c.proposeAddParticipants(id, p, groups, then)
 		return
 	}
+
 	c.afterConfirmingLeadership(func(err error) {
 		if err == nil {
 			if err = c.checkLimits(id, p, groups); err == nil {
@@ -189,6 +195,7 @@ func (c *Coordinator) checkLimits(id string, p *coordinatorv1.ProducerIdentity, 
 			count++
 		}
 	}
+
 	switch {
 	case len(groups) > c.cfg.Limits.Participants:
 		return ErrTooManyParticipants
@@ -200,6 +207,7 @@ func (c *Coordinator) checkLimits(id string, p *coordinatorv1.ProducerIdentity, 
 	case t.GetOpen() == nil && c.state.openTxnCount >= c.cfg.Limits.Open:
 		return ErrTooManyOpenTxns
 	}
+
 	return nil
 }
 
@@ -238,6 +246,7 @@ func (c *Coordinator) ExpireIDs(unixMillis int64) {
 			candidates = append(candidates, t)
 		}
 	}
+
 	slices.SortFunc(candidates, func(a, b *coordinatorv1.TransactionalState) int {
 		return cmp.Or(cmp.Compare(a.GetUpdatedMs(), b.GetUpdatedMs()), cmp.Compare(a.GetId(), b.GetId()))
 	})
@@ -245,6 +254,7 @@ func (c *Coordinator) ExpireIDs(unixMillis int64) {
 		if i == expiredIDsPerCallMax || i >= excess && unixMillis-t.GetUpdatedMs() <= idleMillis {
 			return
 		}
+
 		op := &coordinatorv1.TransactionCommand_ExpireIfUpdatedByMs{ExpireIfUpdatedByMs: t.GetUpdatedMs()}
 		c.propose(&coordinatorv1.TransactionCommand{Id: t.GetId(), Operation: op}, func(_ CommandResult, err error) {
 			if err == nil {
@@ -285,6 +295,7 @@ func (c *Coordinator) serveBeginRequest(from Address, r *coordinatorv1.Transacti
 		}
 		c.awaitConfirmations(id, []uint64{g}, func(err error) { c.respondToBegin(from, r, err) })
 	}
+
 	switch {
 	case !IsValidID(id):
 		respond(ErrInvalidID)
@@ -341,6 +352,7 @@ func (c *Coordinator) respondToBegin(to Address, r *coordinatorv1.TransactionMes
 	default:
 		return
 	}
+
 	c.cfg.Cluster.Respond(to, &coordinatorv1.TransactionMessage{
 		FromGroup: uint64(c.cfg.Group),
 		Message:   &coordinatorv1.TransactionMessage_BeginResponse_{BeginResponse: response},
@@ -359,6 +371,7 @@ func (c *Coordinator) abortIfOrphaned(participant Address, begin *coordinatorv1.
 	if includesParticipant(t.GetOpen()) || slices.ContainsFunc(t.GetEnding(), includesParticipant) {
 		return
 	}
+
 	end := &coordinatorv1.ParticipantCommand{
 		Id:       begin.GetId(),
 		Producer: begin.GetProducer(),

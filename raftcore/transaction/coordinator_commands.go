@@ -30,6 +30,7 @@ func (u *txnStateUpdate) applyConfirmations() {
 		if i < 0 {
 			continue
 		}
+
 		t := u.Ending[i]
 		confirmed := slices.Sorted(slices.Values(c.GetParticipants()))
 		t.Participants = slices.DeleteFunc(t.Participants, func(g uint64) bool { return containsSorted(confirmed, g) })
@@ -76,27 +77,33 @@ func (u *txnStateUpdate) applyInit(c *coordinatorv1.TransactionCommand_Init) err
 		if u.command.SpareProducerId == nil {
 			return ErrNeedsProducerID
 		}
+
 		p := &coordinatorv1.ProducerIdentity{Id: u.command.GetSpareProducerId()}
 		u.TransactionalState = &coordinatorv1.TransactionalState{
 			Id:        u.command.GetId(),
 			Producer:  p,
 			TimeoutMs: c.GetTimeoutMs(),
 		}
+
 		u.isChanged = true
 		return nil
 	}
+
 	if isSameProducer(c.GetProducer(), u.GetPreviousProducer()) {
 		// The request has the producer's previous epoch, so the epoch was already raised: either
 		// this request is a retry, or the producer's transaction timed out.
 		return u.renewProducerIDIfNeeded()
 	}
+
 	if c.GetProducer() != nil && u.checkProducer(c.GetProducer()) != nil {
 		return ErrFenced
 	}
+
 	next, err := u.producerForEpoch(u.GetProducer().GetEpoch() + 1)
 	if err != nil {
 		return err
 	}
+
 	u.endOpenTransaction(Aborted)
 	u.Producer, u.PreviousProducer, u.TimeoutMs = next, c.GetProducer(), c.GetTimeoutMs()
 	u.LastProducer = nil
@@ -139,6 +146,7 @@ func (u *txnStateUpdate) applyAddParticipants(c *coordinatorv1.TransactionComman
 	if err := u.checkProducer(c.GetProducer()); err != nil {
 		return err
 	}
+
 	added := slices.DeleteFunc(slices.Clone(c.GetParticipants()), func(g uint64) bool {
 		return containsSorted(u.GetOpen().GetParticipants(), g)
 	})
@@ -148,6 +156,7 @@ func (u *txnStateUpdate) applyAddParticipants(c *coordinatorv1.TransactionComman
 	if slices.ContainsFunc(added, u.mustAwaitPreviousTxn) {
 		return ErrPreviousTxnStillEnding
 	}
+
 	if u.GetOpen() == nil {
 		u.Sequence++
 		u.Open = &coordinatorv1.Transaction{
@@ -156,6 +165,7 @@ func (u *txnStateUpdate) applyAddParticipants(c *coordinatorv1.TransactionComman
 			StartMs:  u.nowMillis,
 		}
 	}
+
 	all := append(u.Open.Participants, added...)
 	slices.Sort(all)
 	u.Open.Participants = slices.Compact(all)
@@ -186,6 +196,7 @@ func (u *txnStateUpdate) applyEnd(c *coordinatorv1.TransactionCommand_End) error
 	if c.GetCommit() {
 		result = Committed
 	}
+
 	notCurrent := u.checkProducer(c.GetProducer())
 	// In version 2 of Kafka's transaction protocol, a producer may abort even when no transaction
 	// is open. It does so to get a new epoch after a failed write.
@@ -199,6 +210,7 @@ func (u *txnStateUpdate) applyEnd(c *coordinatorv1.TransactionCommand_End) error
 	default:
 		return ErrInvalidState
 	}
+
 	if c.GetRaiseEpoch() {
 		next, err := u.producerForEpoch(u.GetProducer().GetEpoch() + 1)
 		if err != nil {
@@ -206,6 +218,7 @@ func (u *txnStateUpdate) applyEnd(c *coordinatorv1.TransactionCommand_End) error
 		}
 		u.Producer, u.PreviousProducer = next, u.GetProducer()
 	}
+
 	u.endOpenTransaction(result)
 	u.LastProducer = c.GetProducer()
 	u.LastResult = result

@@ -67,6 +67,7 @@ func (c *Coordinator) refreshActiveState(id string) *activeTxnState {
 	if a == nil && allTransactionsFinished(t) {
 		return nil
 	}
+
 	c.needsRegularTicks = true
 	if a == nil {
 		a = &activeTxnState{
@@ -77,20 +78,24 @@ func (c *Coordinator) refreshActiveState(id string) *activeTxnState {
 		c.activeTxnsByID[id] = a
 		c.activeTxnsInOrder = append(c.activeTxnsInOrder, a)
 	}
+
 	if t == nil {
 		// The transactional ID has expired. If it is used again, its transaction numbers restart.
 		a.deadlineTxnNumber = nil
 		a.lastEndedTxnNumber = nil
 	}
+
 	if open := t.GetOpen(); open != nil && compareTxnNumbers(open.GetNumber(), a.deadlineTxnNumber) != 0 {
 		a.deadlineTxnNumber = open.GetNumber()
 		a.deadlineMillis = c.nowMillis + int64(t.GetTimeoutMs())
 	}
+
 	hasNewEnds := false
 	for _, e := range t.GetEnding() {
 		if compareTxnNumbers(e.GetNumber(), a.lastEndedTxnNumber) <= 0 {
 			continue
 		}
+
 		a.lastEndedTxnNumber = e.GetNumber()
 		hasNewEnds = true
 		command := &coordinatorv1.ParticipantCommand{
@@ -99,10 +104,12 @@ func (c *Coordinator) refreshActiveState(id string) *activeTxnState {
 			Number:   e.GetNumber(),
 			Result:   e.GetResult(),
 		}
+
 		for _, g := range e.GetParticipants() {
 			a.unconfirmedEndCommands[g] = append(a.unconfirmedEndCommands[g], &pendingEndCommand{command: command})
 		}
 	}
+
 	if hasNewEnds {
 		c.sendEndCommands(a)
 	}
@@ -147,15 +154,18 @@ func (c *Coordinator) recordConfirmation(end *coordinatorv1.ParticipantCommand, 
 	if a == nil || len(a.unconfirmedEndCommands[g]) == 0 {
 		return
 	}
+
 	oldest := a.unconfirmedEndCommands[g][0].command
 	if compareTxnNumbers(oldest.GetNumber(), end.GetNumber()) != 0 ||
 		!isSameProducer(oldest.GetProducer(), end.GetProducer()) {
 		return
 	}
+
 	a.confirmOldestEndCommand(g)
 	if len(a.unconfirmedEndCommands[g]) > 0 {
 		c.sendOldestEndCommand(a, g)
 	}
+
 	c.needsRegularTicks = true
 	c.recheckParticipantWaiters(a, g)
 }
@@ -166,6 +176,7 @@ func (a *activeTxnState) confirmOldestEndCommand(g uint64) {
 	if len(a.unconfirmedEndCommands[g]) == 0 {
 		delete(a.unconfirmedEndCommands, g)
 	}
+
 	i := slices.IndexFunc(a.unproposedConfirmations, func(c *coordinatorv1.TransactionCommand_Confirmation) bool {
 		return compareTxnNumbers(c.GetNumber(), number) == 0
 	})
@@ -221,12 +232,14 @@ func (c *Coordinator) withConfirmationsApplied(t *coordinatorv1.TransactionalSta
 	if a == nil || len(a.unproposedConfirmations)+len(a.proposedConfirmations) == 0 {
 		return t
 	}
+
 	u := txnStateUpdate{
 		TransactionalState: proto.CloneOf(t),
 		command: &coordinatorv1.TransactionCommand{
 			Confirmations: slices.Concat(a.proposedConfirmations, a.unproposedConfirmations),
 		},
 	}
+
 	u.applyConfirmations()
 	return u.TransactionalState
 }
@@ -239,6 +252,7 @@ func (c *Coordinator) awaitConfirmations(id string, groups []uint64, then func(e
 		then(c.shutdownErr)
 		return
 	}
+
 	// Do not read c.activeTxnsByID directly, because it may not reflect a transaction that has just
 	// ended. refreshActiveState updates it first.
 	a := c.refreshActiveState(id)
@@ -246,11 +260,13 @@ func (c *Coordinator) awaitConfirmations(id string, groups []uint64, then func(e
 		then(nil)
 		return
 	}
+
 	w := confirmationWaiter{
 		remainingParticipants: groups,
 		deadlineMillis:        c.nowMillis + c.cfg.Limits.EndWaitMillis,
 		onDone:                then,
 	}
+
 	if groups == nil {
 		w.remainingParticipants = slices.Sorted(maps.Keys(a.unconfirmedEndCommands))
 		w.skipsDeletedTopics = true

@@ -73,6 +73,7 @@ func (s *CoordinatorState) Apply(c *coordinatorv1.TransactionCommand, term uint6
 		c.GetEpochLimit() > epochLimitDefault {
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
 	}
+
 	u := txnStateUpdate{TransactionalState: s.byID[c.GetId()], command: c, term: term, nowMillis: nowMillis}
 	wasOpen := u.GetOpen() != nil
 	u.applyConfirmations()
@@ -90,6 +91,7 @@ func (s *CoordinatorState) saveUpdate(id string, u *txnStateUpdate, wasOpen bool
 	if !u.isChanged {
 		return
 	}
+
 	s.changedIDs = append(s.changedIDs, id)
 	if wasOpen {
 		s.openTxnCount--
@@ -98,6 +100,7 @@ func (s *CoordinatorState) saveUpdate(id string, u *txnStateUpdate, wasOpen bool
 		delete(s.byID, id)
 		return
 	}
+
 	s.byID[id] = u.TransactionalState
 	u.UpdatedMs = u.nowMillis
 	if u.GetOpen() != nil {
@@ -116,6 +119,7 @@ func (s *CoordinatorState) ApplyRecovery(c *coordinatorv1.RecoverTransactions, n
 		if wasOpen && (c.GetCoordinatorTruncated() || slices.ContainsFunc(t.GetOpen().GetParticipants(), isTruncated)) {
 			u.forceAbort()
 		}
+
 		if c.GetCoordinatorTruncated() {
 			// The recovery lost some of the coordinator's Raft entries. Those entries may have
 			// issued higher epochs, so move to the highest epoch, which fences every producer. They
@@ -126,6 +130,7 @@ func (s *CoordinatorState) ApplyRecovery(c *coordinatorv1.RecoverTransactions, n
 			t.LastResult = NotEnded
 			u.isChanged = true
 		}
+
 		s.saveUpdate(t.GetId(), &u, wasOpen)
 	}
 }

@@ -13,6 +13,7 @@ func TestCommitAndAbortInProtocolV1(t *testing.T) {
 	p := f.newProducer()
 	f.wantReplyError(f.writeV1(groupA, p), ErrInvalidState)
 	f.wantReplyError(f.endTransaction(p, commitV1), ErrInvalidState)
+
 	for _, end := range []EndRequest{commitV1, abortV1} {
 		f.wantReplyError(f.addParticipants(p, groupA, groupB), nil)
 		f.wantReplyError(f.writeV1(groupA, p), nil)
@@ -20,6 +21,7 @@ func TestCommitAndAbortInProtocolV1(t *testing.T) {
 		f.wantReplyError(f.endTransaction(p, end), nil)
 		f.wantReplyError(f.endTransaction(p, EndRequest{Commit: !end.Commit}), ErrInvalidState)
 	}
+
 	f.wantTxnResults(groupA, "CA")
 	f.wantTxnResults(groupB, "")
 	f.advanceClock(100)
@@ -44,6 +46,7 @@ func TestEndTxnRaisesEpochInProtocolV2(t *testing.T) {
 		f.wantReplyError(f.writeV2(groupA, p), ErrFenced)
 		p = next
 	}
+
 	f.wantTxnResults(groupA, "CC")
 	if next := f.wantReplyError(f.endTransaction(p, abortV2), nil); next.Epoch != 1 {
 		t.Errorf("an abort without a transaction returned %v, want epoch 1", next)
@@ -61,6 +64,7 @@ func TestInitFencesPreviousProducer(t *testing.T) {
 	f.wantReplyError(f.endTransaction(old, commitV1), ErrFenced)
 	f.wantReplyError(f.initTransactionalID(testTransactionalID, old), ErrFenced)
 	f.wantReplyError(f.addParticipants(Producer{ID: 5}, groupA), ErrUnknownProducer)
+
 	next := f.wantReplyError(f.initTransactionalID(testTransactionalID, current), nil)
 	again := f.wantReplyError(f.initTransactionalID(testTransactionalID, current), nil)
 	if old.Epoch != 0 || next != (Producer{old.ID, 2}) || again != next {
@@ -83,6 +87,7 @@ func TestTimeoutAbortsAndRaisesEpoch(t *testing.T) {
 	f.wantReplyError(f.writeV2(groupA, p), ErrFenced)
 	f.wantReplyError(f.endTransaction(p, commitV1), ErrFenced)
 	f.wantReplyError(f.endTransaction(p, commitV2), ErrAbortedByCoordinator)
+
 	next := f.wantReplyError(f.endTransaction(p, abortV2), nil)
 	if next.Epoch != p.Epoch+1 || f.wantReplyError(f.initTransactionalID(testTransactionalID, p), nil) != next ||
 		f.counters.TimedOut.Load() != 1 {
@@ -129,6 +134,7 @@ func TestNewLeaderResendsEndCommands(t *testing.T) {
 	f.isUnreachable[groupA] = true
 	f.wantReplyError(f.endTransaction(p, commitV1), nil)
 	f.wantReplyError(f.addParticipants(p, groupB), nil)
+
 	waiting := f.addParticipants(p, groupA, groupB)
 	f.wantReplyError(waiting, errNoReply)
 	f.advanceClock(1001)
@@ -148,6 +154,7 @@ func TestEndTxnAwaitsAllParticipants(t *testing.T) {
 	p := f.newProducer()
 	f.wantReplyError(f.addParticipants(p, groupA, groupB), nil)
 	f.isUnreachable[groupB] = true
+
 	waiting := f.endTransaction(p, EndRequest{Commit: true, AwaitParticipants: true})
 	f.wantReplyError(waiting, errNoReply)
 	f.isUnreachable[groupB] = false
@@ -169,6 +176,7 @@ func TestTxnResultIsKeptForDeletedTopic(t *testing.T) {
 	if f.coordinator.NeedsTicks() {
 		t.Error("NeedsTicks() = true when all participants are soft-deleted, want false")
 	}
+
 	f.groupStatuses[groupA], f.groupStatuses[groupB] = GroupRunning, GroupDeleted
 	f.advanceClock(100)
 	f.advanceClock(100)
@@ -206,6 +214,7 @@ func TestCommandsGrowLinearlyWithParticipants(t *testing.T) {
 		f.runPendingEvents()
 		p = f.wantReplyError(f.endTransaction(p, commitV2), nil)
 	}
+
 	f.wantTxnResults(groupA+participants-1, "CC")
 	if f.commandBytes > 30*participants {
 		t.Errorf("Raft commands for %d participants total %d bytes, want at most %d",
@@ -229,11 +238,13 @@ func TestCoordinatorEnforcesLimits(t *testing.T) {
 	f.wantReplyError(f.initTransactionalID("", NoProducer), ErrInvalidID)
 	f.wantReplyError(f.initTransactionalID("\xff", NoProducer), ErrInvalidID)
 	f.wantReplyError(f.initTransactionalID(strings.Repeat("x", IDBytesMax+1), NoProducer), ErrInvalidID)
+
 	for _, millis := range []int32{0, TimeoutMillisMax + 1} {
 		f.wantReplyError(f.sendCoordinatorRequest(func(r *capturedReply) Request {
 			return &InitRequest{ID: testTransactionalID, TimeoutMillis: millis, Reply: r.set}
 		}), ErrInvalidTimeout)
 	}
+
 	p := f.newProducer()
 	other := f.wantReplyError(f.initTransactionalID("other", NoProducer), nil)
 	f.wantReplyError(f.initTransactionalID("third", NoProducer), ErrTooManyIDs)
@@ -253,6 +264,7 @@ func TestExpireIDsKeepsIDsInUse(t *testing.T) {
 	f.wantReplyError(f.initTransactionalID("old", NoProducer), nil)
 	f.nowMillis++
 	f.wantReplyError(f.initTransactionalID("young", NoProducer), nil)
+
 	for _, step := range []struct {
 		millis int64
 		want   string
@@ -264,6 +276,7 @@ func TestExpireIDsKeepsIDsInUse(t *testing.T) {
 		for _, s := range must(loadStoredState(f, LoadCoordinatorState, coordinatorPrefix)).All() {
 			ids = append(ids, s.GetId())
 		}
+
 		if got := strings.Join(ids, " "); got != step.want {
 			t.Fatalf("ExpireIDs() after another %d ms left transactional IDs %q, want %q", step.millis, got, step.want)
 		}
@@ -277,6 +290,7 @@ func TestOperatorAbortsTransaction(t *testing.T) {
 			return &AbortRequest{ID: id, Producer: p, Reply: r.setError}
 		})
 	}
+
 	p := f.newProducer()
 	f.wantReplyError(abort("unknown", NoProducer), ErrUnknownID)
 	f.wantReplyError(abort(testTransactionalID, NoProducer), ErrInvalidState)
@@ -294,6 +308,7 @@ func TestOperatorAbortsTransaction(t *testing.T) {
 			},
 		}
 	}), nil)
+
 	if len(states) != 1 || !allTransactionsFinished(states[0]) || states[0].GetLastResult() != ForcedAbort {
 		t.Errorf("Describe after an operator abort = %v, want one finished forced abort", states)
 	}
@@ -308,6 +323,7 @@ func TestDelayedEndTxnIsRejectedOnce(t *testing.T) {
 		return EndRequest{Commit: true, Connection: Connection{ID: id, NewestID: 2}}
 	}
 	f.wantReplyError(f.addParticipants(p, groupA), nil)
+
 	// The coordinator rejects the first EndTxn once. It does not know yet which connection the
 	// producer uses, so it cannot rule out a delayed request.
 	f.wantReplyError(f.endTransaction(p, on(2)), ErrPossiblyDelayedRequest)
@@ -365,6 +381,7 @@ func TestRecoveryAbortsAffectedTransactions(t *testing.T) {
 		f.coordinator = NewCoordinator(f.coordinator.state, f.config(coordinatorGroup), f.nowMillis)
 		f.runPendingEvents()
 	}
+
 	p := f.newProducer()
 	f.wantReplyError(f.writeV2(groupA, p), nil)
 	recoverWith(&coordinatorv1.RecoverTransactions{TruncatedGroups: []uint64{groupB}})

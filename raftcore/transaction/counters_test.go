@@ -13,6 +13,7 @@ func TestCountersAreExported(t *testing.T) {
 	} {
 		counter.Store(uint64(i + 1))
 	}
+
 	got := map[string]uint64{}
 	c.Each(func(name, _, value, _ string, v uint64) { got[name+" "+value] = v })
 	want := map[string]uint64{

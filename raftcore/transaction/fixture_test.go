@@ -67,6 +67,7 @@ func newFixture(t testing.TB, l Limits) *fixture {
 		isUnreachable:       map[raftcore.GroupID]bool{},
 		txnResultsByGroup:   map[raftcore.GroupID]string{},
 	}
+
 	f.restartCoordinator()
 	return f
 }
@@ -138,6 +139,7 @@ func (r *capturedReply) set(p Producer, err error) {
 	r.Producer = p
 	r.err = err
 }
+
 func (r *capturedReply) setError(err error) { r.err = err }
 
 func (f *fixture) sendCoordinatorRequest(build func(*capturedReply) Request) *capturedReply {
@@ -246,9 +248,11 @@ func propose[T any](h *fakeRaftGroup, apply func(*store.Batch) raftcore.Outcome,
 			o = apply(&b)
 			h.commitStoreBatch(&b)
 		}
+
 		if o.Verdict == raftcore.Invalid {
 			o.Value = errors.New("invalid command")
 		}
+
 		value, _ := o.Value.(T)
 		err, _ := o.Value.(error)
 		then(value, err)
@@ -298,6 +302,7 @@ func (h *fakeRaftGroup) Send(to raftcore.GroupID, m *coordinatorv1.TransactionMe
 func (h *fakeRaftGroup) Respond(to Address, m *coordinatorv1.TransactionMessage) {
 	h.Send(to.Group, m, false)
 }
+
 func (h *fakeRaftGroup) CoordinatorOf(string) (raftcore.GroupID, bool) { return coordinatorGroup, true }
 func (h *fakeRaftGroup) GroupStatus(g raftcore.GroupID) GroupStatus    { return h.groupStatuses[g] }
 

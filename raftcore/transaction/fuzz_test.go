@@ -35,6 +35,7 @@ func (f *fixture) checkStoredState() {
 		f.t.Fatalf("stored coordinator state = %v (%d open), want %v (%d open) as in memory",
 			stored.All(), stored.openTxnCount, f.coordinator.state.All(), f.coordinator.state.openTxnCount)
 	}
+
 	for g, p := range f.participants { // the order does not matter
 		stored := must(loadStoredState(f, LoadParticipantState, participantPrefix(g)))
 		if !equalMessages(stored.AllOpen(), p.state.AllOpen()) || stored.endedTxns.Len() != p.state.endedTxns.Len() {
@@ -54,6 +55,7 @@ func FuzzMessage(f *testing.F) {
 		Term:      3,
 		RequestId: 1,
 	}
+
 	for _, m := range []*coordinatorv1.TransactionMessage{
 		{Message: &coordinatorv1.TransactionMessage_BeginRequest_{BeginRequest: request}},
 		{
@@ -75,6 +77,7 @@ func FuzzMessage(f *testing.F) {
 	} {
 		f.Add(must(proto.Marshal(m)))
 	}
+
 	f.Fuzz(func(t *testing.T, encoded []byte) {
 		x := newFixtureWithOpenTxn(t)
 		m := new(coordinatorv1.TransactionMessage)
@@ -126,6 +129,7 @@ func FuzzCommand(f *testing.F) {
 		f.Add(previous, encoded)
 		previous = encoded
 	}
+
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		x := newFixtureWithOpenTxn(t)
 		for _, encoded := range [][]byte{first, second, first} {
@@ -156,17 +160,20 @@ func FuzzStoredValue(f *testing.F) {
 			_, coordinatorErr = loadStoredState(x, LoadCoordinatorState, coordinatorPrefix)
 			_, participantErr = loadStoredState(x, LoadParticipantState, participantPrefix(groupA))
 		})
+
 		for _, err := range []error{coordinatorErr, participantErr} {
 			if err != nil && !errors.Is(err, ErrCorrupt) {
 				t.Fatalf("loading an arbitrary stored value = %v, want nil or ErrCorrupt", err)
 			}
 		}
+
 		if coordinatorErr == nil {
 			x.restartCoordinator()
 		}
 		if participantErr == nil {
 			delete(x.participants, groupA)
 		}
+
 		x.participant(groupA).CheckOrphanedTransactions(x.nowMillis)
 		x.advanceClock(testTimeoutMillis + 1)
 	})

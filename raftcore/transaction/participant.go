@@ -66,6 +66,7 @@ func NewParticipant(s *ParticipantState, cfg Config) *Participant {
 		pendingBeginCommands:  map[int64]*coordinatorv1.ParticipantCommand{},
 		needsCoordinatorCheck: map[int64]bool{},
 	}
+
 	for _, t := range s.AllOpen() {
 		p.needsCoordinatorCheck[producerIDOf(t)] = true
 	}
@@ -128,6 +129,7 @@ func (p *Participant) startBeginRequest(q *writeQueue) {
 		Term:      p.cfg.Term,
 		RequestId: p.lastRequestID,
 	}
+
 	q.writeCountAtRequest = len(q.writes)
 	q.resend = resendTimer{}
 	p.sendRequestIfDue(q)
@@ -158,6 +160,7 @@ func (p *Participant) Receive(from Address, m *coordinatorv1.TransactionMessage)
 		if m.EndRequest.GetResult() == NotEnded {
 			return
 		}
+
 		p.propose(m.EndRequest, func(err error) {
 			if err == nil {
 				// Respond only on success. Without a response, the coordinator resends the request.

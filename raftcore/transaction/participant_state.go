@@ -41,6 +41,7 @@ func LoadParticipantState(v store.View, keyPrefix []byte) (*ParticipantState, er
 		s.insert(t)
 		return true
 	})
+
 	slices.SortFunc(s.openTxnsWithRecords, func(a, b *coordinatorv1.ParticipantState) int {
 		return cmp.Compare(a.GetFirstOffset(), b.GetFirstOffset())
 	})
@@ -120,21 +121,25 @@ func (s *ParticipantState) Apply(
 	if !isValidCommand(c) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}, Effect{}
 	}
+
 	id := c.GetProducer().GetId()
 	isBegin := c.GetResult() == NotEnded
 	before := s.openTxns[id]
 	isSame := before != nil && compareTxnNumbers(c.GetNumber(), before.GetCommand().GetNumber()) == 0
+
 	switch isOutdated := s.isOutdated(c); {
 	case isOutdated && isBegin:
 		return raftcore.Outcome{Verdict: raftcore.Refused, Offset: -1, Value: ErrTransactionNotOpen}, Effect{}
 	case isOutdated, isSame && isBegin:
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: -1}, Effect{}
 	}
+
 	s.remove(id)
 	s.expireEndedTransactions(nowMillis, b)
 	t := &coordinatorv1.ParticipantState{Command: c, TimeMs: nowMillis}
 	s.insert(t)
 	b.Set(s.key(id), encodeValue(t))
+
 	effect := Effect{
 		Closed:    before,
 		Committed: isSame && c.GetResult() == Committed,
@@ -150,11 +155,13 @@ func (s *ParticipantState) RecordWrite(producerID int64, offset raftcore.Offset,
 	if before.FirstOffset != nil {
 		return
 	}
+
 	t := &coordinatorv1.ParticipantState{
 		Command:     before.GetCommand(),
 		TimeMs:      before.GetTimeMs(),
 		FirstOffset: proto.Int64(int64(offset)),
 	}
+
 	s.insert(t)
 	b.Set(s.key(producerID), encodeValue(t))
 }
@@ -167,6 +174,7 @@ func (s *ParticipantState) insert(t *coordinatorv1.ParticipantState) {
 	if s.openTxns == nil {
 		s.openTxns = map[int64]*coordinatorv1.ParticipantState{}
 	}
+
 	s.openTxns[producerIDOf(t)] = t
 	if t.FirstOffset != nil {
 		s.openTxnsWithRecords = append(s.openTxnsWithRecords, t)

@@ -74,6 +74,7 @@ func TestAdmitKeepsOrderAndRetries(t *testing.T) {
 	w := Writer{testTransactionalID, f.newProducer(), true}
 	order := []int(nil)
 	f.isUnreachable[coordinatorGroup] = true
+
 	for i := range 3 {
 		if !f.participant(groupA).MustWaitForCoordinator(w) {
 			t.Fatalf("write %d: MustWaitForCoordinator() = false while the coordinator is unreachable, want true", i)
@@ -81,6 +82,7 @@ func TestAdmitKeepsOrderAndRetries(t *testing.T) {
 		f.participant(groupA).Admit(w, func(err error) { order = append(order, must(i, err)) })
 		f.runPendingEvents()
 	}
+
 	f.isUnreachable[coordinatorGroup] = false
 	f.advanceClock(resendMillisMin)
 	if !slices.Equal(order, []int{0, 1, 2}) || f.participant(groupA).MustWaitForCoordinator(w) ||
@@ -95,11 +97,13 @@ func TestAdmitFailsWithoutCoordinator(t *testing.T) {
 	f.isUnreachable[coordinatorGroup] = true
 	first := f.writeV2(groupA, p)
 	f.advanceClock(5000)
+
 	second := f.writeV2(groupA, p)
 	f.wantReplyError(first, errNoReply)
 	f.advanceClock(1)
 	f.wantReplyError(first, ErrTransactionNotOpen)
 	f.wantReplyError(second, ErrTransactionNotOpen)
+
 	third := f.writeV2(groupA, p)
 	f.participant(groupA).Shutdown(errDeposed)
 	f.runPendingEvents()
@@ -114,6 +118,7 @@ func (f *fixture) commitThenLoseEndCommand(p Producer) {
 	f.wantReplyError(f.addParticipants(p, groupA), nil)
 	f.wantReplyError(f.writeV1(groupA, p), nil)
 	var b store.Batch
+
 	s := f.participant(groupA).state
 	b.Set(s.key(p.ID), encodeValue(s.Open(p.ID)))
 	f.wantReplyError(f.endTransaction(p, commitV1), nil)
@@ -143,6 +148,7 @@ func TestOrphanCheckAbortsOnlyOrphans(t *testing.T) {
 		f.participant(groupA).CheckOrphanedTransactions(f.nowMillis)
 		f.runPendingEvents()
 	}
+
 	p := f.newProducer()
 	f.commitThenLoseEndCommand(p)
 	check()

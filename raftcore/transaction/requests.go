@@ -121,11 +121,13 @@ func (r *AddRequest) executeOn(c *Coordinator) {
 		r.Refuse(ErrInvalidID)
 		return
 	}
+
 	c.connections.recordRequest(r.ID, r.Producer, r.Connection)
 	groups := make([]uint64, len(r.Participants))
 	for i, g := range r.Participants {
 		groups[i] = uint64(g)
 	}
+
 	slices.Sort(groups)
 	groups = slices.Compact(groups)
 	c.awaitConfirmations(r.ID, groups, func(err error) {
@@ -142,11 +144,13 @@ func (r *EndRequest) executeOn(c *Coordinator) {
 		r.Refuse(ErrInvalidID)
 		return
 	}
+
 	err := c.connections.rejectIfDelayed(r.ID, r.Producer, r.Connection, c.state.byID[r.ID].GetOpen() != nil)
 	if err != nil {
 		r.Refuse(err)
 		return
 	}
+
 	op := &coordinatorv1.TransactionCommand_End_{
 		End: &coordinatorv1.TransactionCommand_End{
 			Producer:   r.Producer.Proto(),
@@ -154,6 +158,7 @@ func (r *EndRequest) executeOn(c *Coordinator) {
 			RaiseEpoch: r.RaiseEpoch,
 		},
 	}
+
 	c.proposeAndReply(&coordinatorv1.TransactionCommand{Id: r.ID, SpareProducerId: r.SpareProducerID, Operation: op},
 		r.AwaitParticipants, r.Reply)
 }
@@ -181,19 +186,23 @@ func (r *DescribeRequest) executeOn(c *Coordinator) {
 			r.Refuse(err)
 			return
 		}
+
 		var states, copies []*coordinatorv1.TransactionalState
 		if r.IDs == nil {
 			states = c.state.All()
 		}
+
 		for _, id := range r.IDs {
 			states = append(states, c.state.byID[id])
 		}
+
 		for _, t := range states {
 			t = c.reportedState(t)
 			if t != nil && (r.Filter == nil || r.Filter(t)) {
 				copies = append(copies, proto.CloneOf(t))
 			}
 		}
+
 		r.Reply(copies, nil)
 	})
 }

@@ -52,6 +52,7 @@ func Summarize(t *coordinatorv1.TransactionalState) Summary {
 	if unfinished != nil {
 		s.StartMillis = unfinished.GetStartMs()
 	}
+
 	switch {
 	case t.GetOpen() != nil:
 		s.State = StateOngoing
@@ -66,6 +67,7 @@ func Summarize(t *coordinatorv1.TransactionalState) Summary {
 	default:
 		s.State = StateEmpty
 	}
+
 	return s
 }
 
@@ -105,6 +107,7 @@ func (r *ListRequest) executeOn(c *Coordinator) {
 			r.Refuse(err)
 			return
 		}
+
 		var selected []Summary
 		for _, t := range c.state.byID { // the reply has no particular order
 			if s := Summarize(c.reportedState(t)); r.Filter(s) {

@@ -126,6 +126,7 @@ func (t *Traces) TraceCoordinatorCommand(
 	if t == nil || c.GetOperation() == nil {
 		return nil, then
 	}
+
 	id := c.GetId()
 	name := trace.SpanTransactionDecision
 	if c.GetAdd() != nil {
@@ -134,10 +135,12 @@ func (t *Traces) TraceCoordinatorCommand(
 			t.startTracingTransaction(id, trace.Context{})
 		}
 	}
+
 	traced := t.findOngoingTracedTxn(id)
 	if traced == nil {
 		return nil, then
 	}
+
 	traced.commandsInFlight++
 	span := t.startTransactionSpan(name, traced.span.At(), id)
 	return span, func(r CommandResult, err error) {
@@ -148,6 +151,7 @@ func (t *Traces) TraceCoordinatorCommand(
 			span.Set(resultAttr(r.EndedTxnResult))
 			traced.span.Set(resultAttr(r.EndedTxnResult)).End()
 		}
+
 		span.End()
 		then(r, err)
 	}
@@ -162,10 +166,12 @@ func (t *Traces) TraceParticipantCommand(
 	if t == nil {
 		return nil, then
 	}
+
 	delete(t.openTxnContexts, c.GetId())
 	if !t.receivedTrace.Valid() {
 		return nil, then
 	}
+
 	var span *trace.Span
 	if c.GetResult() != NotEnded {
 		span = t.startTransactionSpan(trace.SpanTransactionEnd, t.receivedTrace, c.GetId()).
@@ -174,6 +180,7 @@ func (t *Traces) TraceParticipantCommand(
 		c.GetId()); len(t.openTxnContexts) < tracedTransactionsMax {
 		t.openTxnContexts[c.GetId()] = t.receivedTrace
 	}
+
 	return span, func(e Effect, err error) {
 		span.Fail(err)
 		span.End()
@@ -191,10 +198,12 @@ func (t *Traces) StartWriteSpan(id string, appendSpan trace.Context) *trace.Span
 	if t == nil {
 		return nil
 	}
+
 	parent, isSampled := t.openTxnContexts[id]
 	if !isSampled || parent.TraceID == appendSpan.TraceID {
 		return nil
 	}
+
 	span := t.startTransactionSpan(trace.SpanTransactionWrite, parent, id)
 	span.Link(appendSpan)
 	return span
@@ -206,6 +215,7 @@ func (t *Traces) DropFinishedTransactions() {
 	if t == nil {
 		return
 	}
+
 	for id, traced := range t.coordinatedTxns { // the entries are independent, so order does not matter
 		state := t.state.byID[id]
 		if traced.endedTxnNumber != nil && len(state.GetEnding()) == 0 ||
@@ -248,6 +258,7 @@ func (t *Traces) contextFor(m *coordinatorv1.TransactionMessage) trace.Context {
 	if traced := t.findOngoingTracedTxn(m.GetBeginResponse().GetBegin().GetId()); traced != nil {
 		return traced.span.At()
 	}
+
 	end := m.GetEndRequest()
 	traced := t.coordinatedTxns[end.GetId()]
 	if traced != nil && compareTxnNumbers(traced.endedTxnNumber, end.GetNumber()) == 0 {

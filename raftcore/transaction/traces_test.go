@@ -41,6 +41,7 @@ func TestTracesUnsampledDoesNotAllocate(t *testing.T) {
 	add := newAddParticipantCommand("id")
 	begin := &coordinatorv1.ParticipantCommand{Id: "id"}
 	m := &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_EndRequest{EndRequest: begin}}
+
 	if n := testing.AllocsPerRun(10, func() {
 		f.SaveProducerTrace(Writer{ID: "id"}, trace.Context{})
 		f.SaveMessageTrace(m)
@@ -63,6 +64,7 @@ func TestSpanEndsIfTxnFailsToOpen(t *testing.T) {
 	if len(f.coordinatedTxns) != 1 {
 		t.Fatalf("%d transactions are traced while the first command is in flight, want 1", len(f.coordinatedTxns))
 	}
+
 	then(CommandResult{}, ErrFenced)
 	f.DropFinishedTransactions()
 	if len(f.coordinatedTxns) != 0 || len(f.endedSpans) != 2 || f.endedSpans[1].Failure != errNotOpened.Error() {
@@ -77,6 +79,7 @@ func TestTraceCountLimitAndShutdown(t *testing.T) {
 	for i := range tracedTransactionsMax + 1 {
 		f.TraceCoordinatorCommand(newAddParticipantCommand(string(rune('a'+i))), nil)
 	}
+
 	f.Shutdown(errors.New("deposed"))
 	if len(f.endedSpans) != tracedTransactionsMax {
 		t.Errorf("Shutdown() ended %d spans, want %d", len(f.endedSpans), tracedTransactionsMax)

@@ -29,6 +29,7 @@ func newTestMetadata(t *testing.T) *testMetadata {
 		t.Fatal(err)
 	}
 	defer v.Close() //nolint:errcheck // of a store in memory
+
 	m, err := metadata.Open(v, []byte("m"))
 	if err != nil {
 		t.Fatal(err)
@@ -47,6 +48,7 @@ func (c *testMetadata) applyCommand(command *metav1.Command) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
+
 	o := c.machine.Apply(raftcore.Position{}, &raftcore.Entry{Version: raftcore.Version5, Payloads: [][]byte{b}},
 		new(store.Batch))
 	if o[0].Verdict != raftcore.Accepted {
@@ -60,6 +62,7 @@ func userWithPassword(t *testing.T, name, password string) *metav1.User {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return &metav1.User{
 		Name: name,
 		Credentials: []*metav1.Credential{{
@@ -100,17 +103,20 @@ func TestGateDenialNamesMissingACL(t *testing.T) {
 		Rules:         []*metav1.Rule{newAllowACL("billing", acl.Read, ordersTopic)},
 	})
 	var noted []string
+
 	informed := true
 	g := NewGate(Config{Meta: c.machine.State, Admins: []string{"User:root"}, Informed: func() bool { return informed },
 		Noted: func(e Event) { noted = append(noted, e.Who.User+" "+e.Act+" "+string(e.Decision)) }})
 	as := func(user string) context.Context {
 		return ContextWithCaller(t.Context(), Caller{User: user, Host: "10.0.0.1"})
 	}
+
 	for _, user := range []string{"billing", "root"} {
 		if err := g.May(as(user), acl.Read, ordersTopic); err != nil {
 			t.Errorf("May(read) as user %s = %v, want nil", user, err)
 		}
 	}
+
 	err := g.May(as("billing"), acl.Write, ordersTopic)
 	if err == nil || !strings.Contains(err.Error(), "mrctl acl allow User:billing write topic:orders") {
 		t.Errorf("May(write) without an ACL = %v, want a denial that suggests the mrctl acl allow command", err)
@@ -123,6 +129,7 @@ func TestGateDenialNamesMissingACL(t *testing.T) {
 		t.Error("Sees(topic) is wrong for a caller, want true for a user with an ACL and the local node, " +
 			"false for another user")
 	}
+
 	informed = false
 	var denied *DeniedError
 	if err := g.May(as("billing"), acl.Read, ordersTopic); !errors.As(err, &denied) || !denied.ACLsMayBeStale {
@@ -132,6 +139,7 @@ func TestGateDenialNamesMissingACL(t *testing.T) {
 		g.May(as("root"), acl.Delete, ordersTopic)); err != nil {
 		t.Errorf("May() as a super user with unconfirmed ACLs = %v, want nil", err)
 	}
+
 	want := "billing write topic:orders refused, a 'b; c write topic:orders refused, billing read topic:orders " +
 		"refused, root delete topic:orders allowed"
 	if strings.Join(noted, ", ") != want {
@@ -145,6 +153,7 @@ func TestForcedAuthorizationDeniesByDefault(t *testing.T) {
 	if err := g.May(ContextWithCaller(t.Context(), Caller{}), acl.Read, ordersTopic); err == nil {
 		t.Error("anonymous May(read) with forced authorization = nil, want a denial")
 	}
+
 	for name, ctx := range map[string]context.Context{
 		"the node itself": t.Context(),
 		"another node":    ContextWithCaller(t.Context(), Caller{Node: 2}),
@@ -163,20 +172,24 @@ func TestGateDeniesUntilMetadataIsCurrent(t *testing.T) {
 		Informed: func() bool { return caughtUp },
 		CaughtUp: func() bool { return caughtUp },
 	})
+
 	read := func() error { return g.May(ContextWithCaller(t.Context(), Caller{User: "ada"}), acl.Read, ordersTopic) }
 	var denied *DeniedError
 	if err := read(); !errors.As(err, &denied) || !denied.ACLsMayBeStale {
 		t.Errorf("May(read) with empty metadata = %v, want a DeniedError with ACLsMayBeStale", err)
 	}
+
 	c.applyCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 		Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
 	if err := read(); err != nil {
 		t.Errorf("May(read) in a cluster without users = %v, want nil", err)
 	}
+
 	c.applyAccessChange(&metav1.ChangeAccess{Users: []*metav1.User{userWithPassword(t, "ada", "one")}})
 	if err := read(); !errors.As(err, &denied) || !denied.ACLsMayBeStale {
 		t.Errorf("May(read) with users and stale metadata = %v, want a DeniedError with ACLsMayBeStale", err)
 	}
+
 	caughtUp = true
 	if err := read(); err != nil {
 		t.Errorf("May(read) with current metadata and authorization disabled = %v, want nil", err)
@@ -197,6 +210,7 @@ func TestPasswordCachedUntilUserChanges(t *testing.T) {
 			}
 		}
 	}
+
 	try("ada", "one", true)
 	try("ada", "two", false)
 	try("eve", "one", false)
@@ -230,12 +244,14 @@ func TestPasswordChangeInvalidatesLogin(t *testing.T) {
 		Users:         []*metav1.User{userWithPassword(t, "ada", "one")},
 		Rules:         []*metav1.Rule{newAllowACL("ada", acl.Read, ordersTopic)},
 	})
+
 	p := NewPasswords(c.machine.State)
 	g := NewGate(Config{Meta: c.machine.State, Admins: []string{"User:ada"}})
 	login, err := p.Check("ada", "one")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx := ContextWithCaller(t.Context(), Caller{User: "ada", Login: login})
 	quota := proto.CloneOf(login)
 	quota.Quota = &metav1.Quota{ReadBytes: 1}
@@ -243,6 +259,7 @@ func TestPasswordChangeInvalidatesLogin(t *testing.T) {
 	if err := g.May(ctx, acl.Read, ordersTopic); err != nil {
 		t.Errorf("May(read) after a quota change = %v, want nil", err)
 	}
+
 	for _, change := range []*metav1.ChangeAccess{
 		{Users: []*metav1.User{userWithPassword(t, "ada", "two")}},
 		{Gone: []string{"ada"}},
@@ -264,11 +281,13 @@ func TestCheckCurrentReportsStaleACLs(t *testing.T) {
 		Insists:  true,
 		Informed: func() bool { return informed },
 	})
+
 	ctx := ContextWithCaller(t.Context(), Caller{User: "ada"})
 	group := acl.Resource{Kind: acl.Group, Name: "g"}
 	if err := g.CheckCurrent(ctx, group); err != nil {
 		t.Errorf("CheckCurrent() with current ACLs that allow nothing = %v, want nil", err)
 	}
+
 	informed = false
 	if err := g.CheckCurrent(ctx, group); err == nil || IsDeniedByACL(err) {
 		t.Errorf("CheckCurrent() with stale ACLs = %v, want an error other than an ACL denial", err)
@@ -302,6 +321,7 @@ func TestDenialShortensOverlongName(t *testing.T) {
 		Operation: acl.Read,
 		Resource:  acl.Resource{Kind: acl.Topic, Name: strings.Repeat("n", 1<<20)},
 	}
+
 	if n := len(d.Error()); n > 500 {
 		t.Errorf("denial for a 1 MiB topic name has %d bytes, want at most 500", n)
 	}

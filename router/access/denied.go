@@ -62,11 +62,13 @@ func (d *DeniedError) message() string {
 			"%s is not authorized to %s any %s: no ACL allows it; to grant access, run: mrctl acl allow %s %s %s:NAME",
 			d.Principal, d.Operation, d.Resource.Kind, quote.Word(d.Principal), d.Operation, d.Resource.Kind)
 	}
+
 	// Suggest no mrctl command if the client-chosen name ends in "*". The command would treat the
 	// name as a prefix, and would grant access to more resources than this one.
 	if strings.HasSuffix(d.Resource.Name, "*") && d.Resource.Name != acl.AnyName {
 		return what + ": no ACL allows it"
 	}
+
 	line := fmt.Sprintf("mrctl acl allow %s %s %s",
 		quote.Word(d.Principal), d.Operation, quote.Word(d.Resource.String()))
 	if d.Operation == acl.Describe && d.Resource.Kind == acl.Topic {

@@ -42,6 +42,7 @@ func (g *Gate) On() bool {
 	if g == nil || g.cfg.Meta == nil {
 		return false
 	}
+
 	// Call CaughtUp before Meta. In the other order, the node could catch up between the calls, and
 	// stale metadata would count as current.
 	caughtUp := g.cfg.CaughtUp == nil || g.cfg.CaughtUp()
@@ -62,10 +63,12 @@ func (g *Gate) CheckAuthenticated(ctx context.Context) error {
 	if !g.RequiresAuthentication() {
 		return nil
 	}
+
 	caller, hasCaller := CallerFromContext(ctx)
 	if !hasCaller || !caller.IsAnonymous() {
 		return nil
 	}
+
 	d := &DeniedError{Principal: caller.Principal(), AuthenticationRequired: true}
 	g.Note(Event{Who: caller, Act: "log in", Decision: Refused, Why: d})
 	return d
@@ -153,6 +156,7 @@ func (g *Gate) authorize(ctx context.Context, op acl.Operation, resource acl.Res
 	if !g.On() || !hasCaller {
 		return nil
 	}
+
 	d := g.checkAccess(caller, op, resource, decide)
 	if d == nil {
 		if isAdminOperation(op) && caller.Node == 0 && !caller.PassedOn {
@@ -160,6 +164,7 @@ func (g *Gate) authorize(ctx context.Context, op acl.Operation, resource acl.Res
 		}
 		return nil
 	}
+
 	g.auditDenial(ctx, resource, Event{
 		Who:      caller,
 		Act:      op.String() + " " + resource.String(),
@@ -173,6 +178,7 @@ func (g *Gate) checkAccess(caller Caller, op acl.Operation, resource acl.Resourc
 	if caller.Node != 0 {
 		return nil
 	}
+
 	// Call Informed before Meta. In the other order, the metadata could be confirmed between the
 	// calls, and stale metadata would count as current.
 	informed := g.cfg.Informed == nil || g.cfg.Informed()
@@ -180,6 +186,7 @@ func (g *Gate) checkAccess(caller Caller, op acl.Operation, resource acl.Resourc
 	if caller.Login != nil && !access.StillHolds(caller.Login) {
 		return &DeniedError{Principal: caller.Principal(), Operation: op, Resource: resource, LoginInvalidated: true}
 	}
+
 	if caller.IsAnonymous() && access.AuthenticationRequired() {
 		return &DeniedError{
 			Principal:              caller.Principal(),
@@ -188,12 +195,14 @@ func (g *Gate) checkAccess(caller Caller, op acl.Operation, resource acl.Resourc
 			AuthenticationRequired: true,
 		}
 	}
+
 	if g.IsAdmin(caller) {
 		return nil
 	}
 	if !informed {
 		return &DeniedError{Principal: caller.Principal(), Operation: op, Resource: resource, ACLsMayBeStale: true}
 	}
+
 	d := decide(access.Rules(), caller.toACLCaller())
 	if d.Allowed {
 		return nil

@@ -31,6 +31,7 @@ func (g *Gate) LocksOut(ctx context.Context, before *metadata.Access, change *me
 	if g.hasAdmin(caller, usersAfterChange(before, change), clusterACLsAfterChange(before, change)) {
 		return false
 	}
+
 	// After the change, no administrator could log in. Report a lockout if the change enables
 	// authorization, or removes the last administrator. If there was already none, allow the
 	// change, so that users can still change their passwords, for example.
@@ -53,9 +54,11 @@ func usersAfterChange(before *metadata.Access, change *metav1.ChangeAccess) []*m
 	for _, name := range change.GetGone() {
 		isReplaced[name] = true
 	}
+
 	for _, u := range change.GetUsers() {
 		isReplaced[u.GetName()] = true
 	}
+
 	kept := slices.DeleteFunc(slices.Clone(before.Users()), func(u *metav1.User) bool {
 		return isReplaced[u.GetName()]
 	})
@@ -71,14 +74,17 @@ func clusterACLsAfterChange(before *metadata.Access, change *metav1.ChangeAccess
 	for _, name := range change.GetGone() {
 		removed = append(removed, rules.Of(metadata.PrincipalOf(name))...)
 	}
+
 	for _, r := range change.GetLifted() {
 		removed = append(removed, metadata.RuleFromProto(r))
 	}
+
 	for _, r := range removed {
 		if r.Kind == acl.Cluster && rules.Has(r) {
 			rules = rules.Without(r)
 		}
 	}
+
 	for _, added := range change.GetRules() {
 		// Stop adding at metadata.RulesMax. The state machine rejects a change that exceeds that
 		// limit anyway.
@@ -87,5 +93,6 @@ func clusterACLsAfterChange(before *metadata.Access, change *metav1.ChangeAccess
 			rules = rules.With(r)
 		}
 	}
+
 	return rules
 }

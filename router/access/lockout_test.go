@@ -15,12 +15,14 @@ func TestLocksOutDetectsLossOfLastAdmin(t *testing.T) {
 	opsMayAlter := []*metav1.Rule{newAllowACL("ops", acl.Alter, acl.ClusterResource)}
 	denyAll := newAllowACL("*", acl.All, acl.ClusterResource)
 	denyAll.Deny = true
+
 	users := func(all ...*metav1.User) []*metav1.User { return all }
 	byPassword := func(user string) Caller { return Caller{User: user, PassedOn: true, PassedOnPassword: true} }
 	deleteRoot := &change{Gone: []string{"root"}}
 	deleteOps := &change{Gone: []string{"ops"}}
 	on := new(true)
 	off := new(false)
+
 	for _, tt := range []struct {
 		name           string
 		before, change *change

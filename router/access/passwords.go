@@ -58,11 +58,14 @@ func (p *Passwords) Check(name, password string) (*metav1.User, error) {
 	if correct, ok := p.cachedResult(key, user); ok {
 		return userOrLoginError(user, correct)
 	}
+
 	p.passwordHashingMu.Lock()
 	defer p.passwordHashingMu.Unlock()
+
 	if correct, ok := p.cachedResult(key, user); ok { // a concurrent call may have cached it
 		return userOrLoginError(user, correct)
 	}
+
 	mechanism, keys := p.Keys(name, "")
 	correct := mechanism.Holds(keys, password) && user != nil
 	p.cacheResult(key, passwordCheckResult{user, correct})
@@ -91,9 +94,11 @@ func (p *Passwords) Keys(name string, m scram.Mechanism) (scram.Mechanism, scram
 			}
 		}
 	}
+
 	if m == "" {
 		m = scram.SHA256
 	}
+
 	fake := p.cacheKey(name, "")
 	return m, m.Salted(fake[:], fake[:scram.SaltBytes], scram.Iterations)
 }
@@ -117,11 +122,13 @@ func (p *Passwords) cachedResult(key [sha256.Size]byte, user *metav1.User) (corr
 func (p *Passwords) cacheResult(key [sha256.Size]byte, c passwordCheckResult) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for other := range p.checkResultCache { // evict in any order: an evicted password is just hashed again
 		if len(p.checkResultCache) < passwordCacheEntriesMax {
 			break
 		}
 		delete(p.checkResultCache, other)
 	}
+
 	p.checkResultCache[key] = c
 }

@@ -135,14 +135,17 @@ func (q *Quotas) Take(ctx context.Context, use Use, bytes int, maxWait time.Dura
 	if rate == 0 {
 		return 0, nil
 	}
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	now := q.now()
 	m := q.meterFor(meterKey{who, use}, rate, now)
 	wait = max(0, m.throttledUntil.Sub(now))
 	if wait > maxWait {
 		return 0, &QuotaExceededError{who, use, rate, m.nextStaggeredRetryDelay(now, bytes, maxWait)}
 	}
+
 	m.charge(bytes)
 	q.counters.recordThrottling(use, bytes, wait)
 	return wait, nil
@@ -155,8 +158,10 @@ func (q *Quotas) Count(ctx context.Context, use Use, bytes int) (wait time.Durat
 	if rate == 0 {
 		return 0
 	}
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	now := q.now()
 	m := q.meterFor(meterKey{who, use}, rate, now)
 	m.charge(bytes)
@@ -207,10 +212,12 @@ func (q *Quotas) callerRateLimit(ctx context.Context, use Use) (user string, rat
 	if !q.anyUserHasQuota(a) {
 		return "", 0
 	}
+
 	who, hasCaller := CallerFromContext(ctx)
 	if !hasCaller || who.Node != 0 {
 		return "", 0
 	}
+
 	user = cmp.Or(who.User, AnonymousUser)
 	return user, use.rateLimitFromQuota(a.QuotaOf(user))
 }
@@ -221,10 +228,12 @@ func (q *Quotas) anyUserHasQuota(a *metadata.Access) bool {
 	if k := q.quotaPresenceCache.Load(); k != nil && k.accessMetadata == a {
 		return k.anyUserHasQuota
 	}
+
 	k := &quotaPresenceEntry{accessMetadata: a, anyUserHasQuota: hasRateLimit(a.QuotaOf(""))}
 	for _, u := range a.Users() {
 		k.anyUserHasQuota = k.anyUserHasQuota || hasRateLimit(u.GetQuota())
 	}
+
 	q.quotaPresenceCache.Store(k)
 	return k.anyUserHasQuota
 }
@@ -239,6 +248,7 @@ func (q *Quotas) meterFor(key meterKey, rate uint64, now time.Time) *usageMeter 
 		m = &usageMeter{bytesPerSecond: rate}
 		q.meters[key] = m
 	}
+
 	m.setRate(rate, now)
 	if idle := now.Add(-burstAllowance); m.throttledUntil.Before(idle) {
 		m.throttledUntil = idle
@@ -252,6 +262,7 @@ func (q *Quotas) evictIdleMeters(now time.Time) {
 	if len(q.meters) < q.meterEvictionThreshold {
 		return
 	}
+
 	for key, m := range q.meters { // entries are independent, so order does not matter
 		if !m.throttledUntil.After(now.Add(-burstAllowance)) {
 			delete(q.meters, key)

@@ -64,6 +64,7 @@ func (q *Quotas) Slowed() (all []Slowed) {
 		}
 	}
 	q.mu.Unlock()
+
 	slices.SortFunc(all, func(a, b Slowed) int {
 		return cmp.Or(cmp.Compare(b.Owed, a.Owed), strings.Compare(a.User, b.User), cmp.Compare(a.Use, b.Use))
 	})

@@ -62,11 +62,13 @@ func TestQuotaRateSharedAcrossClients(t *testing.T) {
 			end := m.currentTime.Add(20 * time.Second)
 			taken := 0
 			next := make([]time.Time, clients)
+
 			for ; m.currentTime.Before(end); m.currentTime = m.currentTime.Add(time.Millisecond) {
 				for i := range next {
 					if next[i].After(m.currentTime) {
 						continue
 					}
+
 					wait, err := m.Take(ctx, Appends, 50_000, ThrottleWaitMax)
 					if over := new(QuotaExceededError); errors.As(err, &over) {
 						wait = over.RetryAfter
@@ -76,6 +78,7 @@ func TestQuotaRateSharedAcrossClients(t *testing.T) {
 					next[i] = m.currentTime.Add(wait + time.Millisecond)
 				}
 			}
+
 			if taken < 19_500_000 || taken > 20_600_000 {
 				t.Errorf("Take() admitted %d bytes in 20 s at 1 MB/s, want 19.5 to 20.6 MB", taken)
 			}
@@ -88,6 +91,7 @@ func TestQuotaRejectsAndStaggersRetries(t *testing.T) {
 	ctx := contextAsUser(t, "a")
 	m.wantThrottleDelay(ctx, 5200, 0)
 	var back []time.Duration
+
 	for range 3 {
 		_, err := m.Take(ctx, Appends, 1000, ThrottleWaitMax)
 		over := new(QuotaExceededError)
@@ -96,18 +100,22 @@ func TestQuotaRejectsAndStaggersRetries(t *testing.T) {
 		}
 		back = append(back, over.RetryAfter)
 	}
+
 	if got, want := fmt.Sprint(back), "[3s 4s 5s]"; got != want {
 		t.Errorf("RetryAfter of three rejected requests = %s, want %s", got, want)
 	}
+
 	over := new(QuotaExceededError)
 	if _, err := m.Take(ctx, Reads, 1000, 0); err != nil {
 		t.Errorf("Take(Reads) with an unused read quota = %v, want nil", err)
 	}
+
 	if _, err := m.Take(ctx, Reads, 1000, 0); !errors.As(err, &over) || over.RetryAfter != 800*time.Millisecond {
 		t.Errorf(
 			"Take(Reads) over quota with no wait allowed = %v with RetryAfter %v, "+
 				"want a QuotaExceededError with 800ms", err, over.RetryAfter)
 	}
+
 	m.currentTime = m.currentTime.Add(back[0])
 	// The rejected request did not count against the quota.
 	m.wantThrottleDelay(ctx, 1000, 2*time.Second)
@@ -166,9 +174,11 @@ func TestQuotaListsThrottledUsers(t *testing.T) {
 	if got, want := fmt.Sprint(m.Slowed()), "[{a append 2s} {b read 1s}]"; got != want {
 		t.Errorf("Slowed() = %s, want %s", got, want)
 	}
+
 	for i := range 2 * throttledUsersMax {
 		m.Count(contextAsUser(t, fmt.Sprint(i)), Appends, 2000)
 	}
+
 	if all := m.Slowed(); len(all) != throttledUsersMax || all[0].User != "a" {
 		t.Errorf("Slowed() = %d users starting with %v, want %d starting with user a",
 			len(all), all[0], throttledUsersMax)
@@ -182,6 +192,7 @@ func TestQuotaEvictsIdleMeters(t *testing.T) {
 		m.Count(contextAsUser(t, fmt.Sprint("user ", i)), Appends, 1000)
 		m.currentTime = m.currentTime.Add(100 * time.Millisecond)
 	}
+
 	if n := len(m.meters); n > meterEvictionThresholdMin {
 		t.Errorf("%d quota meters are kept for 10 active users, want at most %d", n, meterEvictionThresholdMin)
 	}

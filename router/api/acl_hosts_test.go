@@ -23,6 +23,7 @@ func TestCIDRACLRequiresUpgradeAndOptIn(t *testing.T) {
 			})
 			return err
 		}
+
 		wantReason(t, add(false, true), reason.UpgradeIncomplete)
 		_, err := g.accessClient.SetAuthorization(g.contextAs("root"), &multiraftv1.SetAuthorizationRequest{
 			AuthenticationRequired: new(true),
@@ -33,6 +34,7 @@ func TestCIDRACLRequiresUpgradeAndOptIn(t *testing.T) {
 		testkit.Eventually(t, "the cluster is at version 8", func() bool {
 			return g.core.Version() >= raftcore.Version8
 		})
+
 		// An allow ACL for a CIDR range must be rejected without HostIsRange. Such an ACL had no effect
 		// in older builds, and an older mrctl that restores it must not grant access by accident.
 		wantReason(t, add(false, false), reason.InvalidArgument)

@@ -46,10 +46,12 @@ func (st *appendStream) forwardItemToNode(n raftcore.NodeID, pi *pendingAppendIt
 	if err := st.pipeline.ReserveForForwarding(&pi.InFlightAppend, it); err != nil {
 		return err
 	}
+
 	st.service.cfg.Counters.Forwarded.Add(1)
 	if pi.Span != nil {
 		pi.traceForward(n, it)
 	}
+
 	for {
 		f := st.forwardStreamTo(n)
 		if f == nil {
@@ -68,9 +70,11 @@ func (st *appendStream) forwardItemToNode(n raftcore.NodeID, pi *pendingAppendIt
 func (st *appendStream) forwardStreamTo(n raftcore.NodeID) *forwardStream {
 	st.mu.Lock()
 	defer st.mu.Unlock()
+
 	if st.closed {
 		return nil
 	}
+
 	f := st.forwardStreams[n]
 	if f == nil {
 		f = &forwardStream{
@@ -82,6 +86,7 @@ func (st *appendStream) forwardStreamTo(n raftcore.NodeID) *forwardStream {
 		st.forwardStreams[n] = f
 		st.forwardGoroutines.Go(f.run)
 	}
+
 	return f
 }
 
@@ -96,9 +101,11 @@ func (st *appendStream) removeForwardStream(f *forwardStream) {
 func (f *forwardStream) enqueueItem(pi *pendingAppendItem, it *multiraftv1.AppendItem) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.streamFailed {
 		return false
 	}
+
 	f.lastAssignedRequestID++
 	it.RequestId = f.lastAssignedRequestID
 	f.unsentItems = append(f.unsentItems, it)
@@ -122,11 +129,13 @@ func (f *forwardStream) connectAndSend(ctx context.Context, cancel context.Cance
 	if err != nil {
 		return err
 	}
+
 	rpc, err := multiraftv1.NewLogServiceClient(conn).Append(
 		f.clientStream.service.forwarder.outgoingContext(ctx, f.clientStream.requestOrigin))
 	if err != nil {
 		return err
 	}
+
 	received := make(chan error, 1)
 	go func() {
 		received <- f.receiveLoop(rpc)
@@ -150,6 +159,7 @@ func (f *forwardStream) sendLoop(
 				return ctx.Err()
 			}
 		}
+
 		if err := rpc.Send(&multiraftv1.AppendRequest{Items: items}); err != nil {
 			return err
 		}
@@ -161,6 +171,7 @@ func (f *forwardStream) sendLoop(
 func (f *forwardStream) takeItemsToSend() []*multiraftv1.AppendItem {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	n := 0
 	size := int64(0)
 	for n < min(len(f.unsentItems), pendingItemsPerStreamMax) &&
@@ -168,9 +179,11 @@ func (f *forwardStream) takeItemsToSend() []*multiraftv1.AppendItem {
 		size += f.pendingByRequestID[f.unsentItems[n].RequestId].Bytes
 		n++
 	}
+
 	if n == 0 {
 		return nil
 	}
+
 	items := f.unsentItems[:n:n]
 	f.unsentItems = f.unsentItems[n:]
 	f.lastSentRequestID = items[n-1].RequestId
@@ -199,9 +212,11 @@ func (f *forwardStream) handleResult(r *multiraftv1.AppendResult) {
 		delete(f.pendingByRequestID, r.GetRequestId())
 	}
 	f.mu.Unlock()
+
 	if !ok {
 		return // ignore a duplicate result, or one for an item that was never sent
 	}
+
 	pi.Release()
 	switch o := r.GetOutcome().(type) {
 	case *multiraftv1.AppendResult_Receipt:
@@ -224,13 +239,16 @@ func (f *forwardStream) failPendingItems(err error) {
 		ids = append(ids, id)
 	}
 	f.mu.Unlock()
+
 	slices.Sort(ids)
 	maybeStored := f.lastSentRequestID
+
 	// WRONG_CLUSTER means that the leader's address now belongs to a node of another cluster. That
 	// node rejected the whole stream, so no item was stored.
 	if rpcErrorFromStatus(err).reason == reason.WrongCluster {
 		maybeStored = 0
 	}
+
 	// No lock is needed, because no other goroutine uses the items of a failed stream.
 	for _, id := range ids {
 		pi := f.pendingByRequestID[id]
@@ -243,5 +261,6 @@ func (f *forwardStream) failPendingItems(err error) {
 		}
 		pi.setResult(nil, rpcErrorf(reason.NoLeader, "cannot forward the append to node %d: %v", f.leaderNode, err))
 	}
+
 	clear(f.pendingByRequestID)
 }

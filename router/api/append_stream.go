@@ -110,6 +110,7 @@ func (s *logService) Append(rpc grpc.BidiStreamingServer[multiraftv1.AppendReque
 		return toGRPCStatusError(err)
 	}
 	defer s.broker.CallTracker.EndCall()
+
 	ctx, cancel := context.WithCancel(withRequestOrigin(rpc.Context()))
 	st := &appendStream{
 		service:           s,
@@ -127,6 +128,7 @@ func (s *logService) Append(rpc grpc.BidiStreamingServer[multiraftv1.AppendReque
 	defer context.AfterFunc(s.broker.CallTracker.DrainStartedCtx, st.pipeline.FlushThrottled)()
 	defer st.bufferReservation.Close()
 	defer s.decodeLimiter.unregisterStream(guard.ClientHost(ctx))
+
 	go st.readLoop() // exits after this handler returns, because gRPC then fails its Recv
 	err := st.writeLoop()
 	st.markClosed()
@@ -166,6 +168,7 @@ func (st *appendStream) readUntilEOF() error {
 		if err := st.bufferReservation.AwaitSpace(st.ctx, pendingItemsPerStreamMax*reservedBytesPerResult); err != nil {
 			return err
 		}
+
 		if err := st.readOneRequest(); errors.Is(err, io.EOF) {
 			return nil
 		} else if err != nil {
@@ -177,12 +180,14 @@ func (st *appendStream) readUntilEOF() error {
 func (st *appendStream) readOneRequest() error {
 	req := &multiraftv1.AppendRequest{}
 	defer st.decodePermit.release()
+
 	if err := st.grpcStream.RecvMsg(&guard.DeferredDecode{
 		Message:      req,
 		BeforeDecode: st.decodePermit.acquire,
 	}); err != nil {
 		return err
 	}
+
 	if n := len(req.GetItems()); n > pendingItemsPerStreamMax {
 		return reason.InvalidField("items", "the append request has %d items, which exceeds the limit of %d",
 			n, pendingItemsPerStreamMax)
@@ -190,6 +195,7 @@ func (st *appendStream) readOneRequest() error {
 	if err := st.bufferReservation.TakeOrReject(int64(len(req.GetItems())) * reservedBytesPerResult); err != nil {
 		return err
 	}
+
 	st.startAppends(req.GetItems())
 	return nil
 }
@@ -201,9 +207,11 @@ func (st *appendStream) waitBelowItemLimit() error {
 		st.mu.Lock()
 		full := st.pendingItemCount+st.unsentResultCount >= pendingItemsPerStreamMax
 		st.mu.Unlock()
+
 		if !full {
 			return nil
 		}
+
 		select {
 		case <-st.wakeReader:
 		case <-st.ctx.Done():
@@ -240,17 +248,20 @@ func (st *appendStream) addToPartitionQueue(it *multiraftv1.AppendItem) *pending
 	pi.ResultReceiver = pi
 	st.mu.Lock()
 	defer st.mu.Unlock()
+
 	l := st.queuesByPartition[key]
 	if l == nil {
 		l = &partitionQueue{key: key}
 		st.queuesByPartition[key] = l
 	}
+
 	pi.queue = l
 	if l.last == nil {
 		l.first = pi
 	} else {
 		l.last.next = pi
 	}
+
 	l.last = pi
 	st.pendingItemCount++
 	return pi
@@ -300,6 +311,7 @@ func (pi *pendingAppendItem) setResult(receipt *multiraftv1.Receipt, err error) 
 	} else {
 		r.Outcome = &multiraftv1.AppendResult_Receipt{Receipt: receipt}
 	}
+
 	st.mu.Lock()
 	if pi.result == nil {
 		if pi.Span != nil {
@@ -322,6 +334,7 @@ func (st *appendStream) queueFinishedResults(l *partitionQueue) {
 		st.unsentResultCount++
 		l.first = l.first.next
 	}
+
 	if l.first == nil {
 		delete(st.queuesByPartition, l.key)
 	}
@@ -337,6 +350,7 @@ func (st *appendStream) writeLoop() error {
 		defer ticker.Stop()
 		checkAuthentication = ticker.C
 	}
+
 	for {
 		results, replies, done, err := st.takeReadyResults()
 		if err := st.sendResults(results, replies); err != nil {
@@ -345,6 +359,7 @@ func (st *appendStream) writeLoop() error {
 		if done {
 			return err
 		}
+
 		select {
 		case <-st.wakeWriter:
 		case <-checkAuthentication:
@@ -371,6 +386,7 @@ func (st *appendStream) sendResults(results []*multiraftv1.AppendResult, replies
 			st.markResultsSent(n)
 		}
 	}
+
 	for _, r := range replies {
 		r.end(err)
 	}
@@ -405,10 +421,12 @@ func (st *appendStream) takeReadyResults() (
 ) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
+
 	results = st.readyResults
 	st.readyResults = nil
 	replies = st.unfinishedTraceSpans
 	st.unfinishedTraceSpans = nil
+
 	switch {
 	case st.pendingItemCount > 0:
 		// Even a rejected request must not end the stream yet. The client would apply its definite

@@ -78,6 +78,7 @@ func TestAppendStreamSurvivesItemError(t *testing.T) {
 		topic := n.createTopic(ctx, "t", 2, 1)
 		rpc, err := n.logClient.Append(ctx)
 		must(t, err)
+
 		record := func(v string) *multiraftv1.AppendItem {
 			return &multiraftv1.AppendItem{TopicId: topic, Content: &multiraftv1.AppendItem_Records{
 				Records: &multiraftv1.RecordList{Records: []*multiraftv1.Record{{Value: []byte(v)}}}}}
@@ -95,10 +96,12 @@ func TestAppendStreamSurvivesItemError(t *testing.T) {
 		for i, it := range items {
 			it.RequestId = uint64(i)
 		}
+
 		sendItems(t, rpc, items...)
 		sendItems(t, rpc) // an empty request produces no result
 		must(t, rpc.CloseSend())
 		var order []uint64
+
 		got := map[uint64]string{}
 		for _, r := range readAllAppendResults(t, rpc) {
 			if it := items[r.GetRequestId()]; it.GetTopicId() == topic && it.GetPartition() == 0 {
@@ -109,6 +112,7 @@ func TestAppendStreamSurvivesItemError(t *testing.T) {
 				got[r.GetRequestId()] = fmt.Sprintf("%d+%d", o.GetFirstOffset(), o.GetCount())
 			}
 		}
+
 		want := []string{
 			"0+2", "INVALID_BATCH", "2+1", "INVALID_ARGUMENT", "UNKNOWN_TOPIC", "0+1", "UNKNOWN_PARTITION", "3+1",
 		}
@@ -117,6 +121,7 @@ func TestAppendStreamSurvivesItemError(t *testing.T) {
 				t.Errorf("Append result for item %d = %q, want %q", i, got[uint64(i)], w)
 			}
 		}
+
 		if !slices.Equal(order, []uint64{0, 1, 2, 3, 7}) {
 			t.Errorf("order of Append results for partition 0 = %v, want [0 1 2 3 7]", order)
 		}
@@ -132,6 +137,7 @@ func TestAppendStreamBackpressure(t *testing.T) {
 		ctx, cancel := context.WithCancel(ctx)
 		topic := n.createTopic(ctx, "t", 1, 1)
 		var taken sync.Map
+
 		st := &appendStream{
 			service:           &n.services.logService,
 			grpcStream:        &nonReadingClientStream{ctx: ctx, receivedItems: &taken},
@@ -144,6 +150,7 @@ func TestAppendStreamBackpressure(t *testing.T) {
 			queuesByPartition: map[partitionKey]*partitionQueue{},
 			forwardStreams:    map[raftcore.NodeID]*forwardStream{},
 		}
+
 		bad := &multiraftv1.AppendItem{TopicId: topic} // fails immediately, because it has no content
 		client := st.grpcStream.(*nonReadingClientStream)
 		client.items = slices.Repeat([]*multiraftv1.AppendItem{bad}, 1000)
@@ -155,13 +162,16 @@ func TestAppendStreamBackpressure(t *testing.T) {
 			defer st.mu.Unlock()
 			return st.pendingItemCount+st.unsentResultCount >= pendingItemsPerStreamMax
 		})
+
 		st.mu.Lock()
 		waiting := st.pendingItemCount + st.unsentResultCount
 		st.mu.Unlock()
+
 		if waiting >= pendingItemsPerStreamMax+1000 {
 			t.Errorf("stream to a non-reading client holds %d results, want less than one request (1000) above %d",
 				waiting, pendingItemsPerStreamMax)
 		}
+
 		cancel()
 		handler.Wait()
 		st.bufferReservation.Close()
@@ -178,6 +188,7 @@ func TestDecodeLimiterIsPerHost(t *testing.T) {
 			busy[i] = all.registerStream("crowded")
 			busy[i].acquire()
 		}
+
 		all.registerStream("other").acquire()
 		next := all.registerStream("crowded")
 		go func() {
@@ -188,14 +199,17 @@ func TestDecodeLimiterIsPerHost(t *testing.T) {
 		if began {
 			t.Error("acquire() returned with all of the host's permits taken, want it to block")
 		}
+
 		busy[0].release()
 		synctest.Wait()
 		if !began {
 			t.Error("acquire() still blocks after a permit was released, want it to return")
 		}
+
 		for range len(busy) + 1 {
 			all.unregisterStream("crowded")
 		}
+
 		all.unregisterStream("other")
 		if len(all.semaphoresByHost) != 0 {
 			t.Errorf("host semaphores after unregistering all streams = %v, want none", all.semaphoresByHost)
@@ -210,6 +224,7 @@ func TestAppendAlwaysReleasesDecodePermit(t *testing.T) {
 		n := newSingleNode(t)
 		ctx, cancel := context.WithCancel(testkit.Context(t))
 		defer cancel()
+
 		client := &nonReadingClientStream{ctx: ctx}
 		st := &appendStream{
 			service:           &n.services.logService,
@@ -222,6 +237,7 @@ func TestAppendAlwaysReleasesDecodePermit(t *testing.T) {
 			queuesByPartition: map[partitionKey]*partitionQueue{},
 		}
 		defer st.bufferReservation.Close()
+
 		bad := &multiraftv1.AppendItem{TopicId: 1 << 40}
 		for _, row := range []struct {
 			items int
@@ -231,12 +247,14 @@ func TestAppendAlwaysReleasesDecodePermit(t *testing.T) {
 			if row.items == 0 {
 				cancel()
 			}
+
 			err := st.readOneRequest()
 			if err == nil && row.want != "" ||
 				err != nil && (row.want == "" || !strings.Contains(err.Error(), row.want)) {
 				t.Errorf("readOneRequest(%d items) = %v, want an error containing %q (nil if empty)",
 					row.items, err, row.want)
 			}
+
 			if len(st.decodePermit.semaphore.permits) != 0 {
 				t.Fatalf("readOneRequest(%d items) = %v and kept the decode permit, want it released", row.items, err)
 			}
@@ -275,6 +293,7 @@ func TestAppendDisconnectReleasesCapacity(t *testing.T) {
 		topic := n.createTopic(testkit.Context(t), "t", 1, 1)
 		k := &proposalHolder{}
 		n.interceptingCore.setInterceptFunc(k.holdIfProposal)
+
 		ctx, cancel := context.WithCancel(testkit.Context(t))
 		rpc, err := n.logClient.Append(ctx)
 		must(t, err)
@@ -282,6 +301,7 @@ func TestAppendDisconnectReleasesCapacity(t *testing.T) {
 		for range 10 {
 			sendItems(t, rpc, newAppendItem(1, topic, 0, b))
 		}
+
 		once := make(chan error, 1)
 		go func() {
 			_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(0, topic, 0, b)})
@@ -291,10 +311,12 @@ func TestAppendDisconnectReleasesCapacity(t *testing.T) {
 		if _, got := n.services.Admitted(); got != int64(11*len(b)) {
 			t.Fatalf("Admitted() with 11 pending appends = %d bytes, want %d", got, 11*len(b))
 		}
+
 		cancel()
 		if err := <-once; status.Code(err) != codes.Canceled {
 			t.Fatalf("AppendOnce() after cancel = %v, want Canceled", err)
 		}
+
 		testkit.Eventually(t, "the handlers have ended", func() bool {
 			active, _ := n.services.broker.CallTracker.ActiveCalls()
 			return active == 0
@@ -303,6 +325,7 @@ func TestAppendDisconnectReleasesCapacity(t *testing.T) {
 			t.Fatalf("in-flight proposals after the client disconnected = %d, want 11 until the replica completes them",
 				got)
 		}
+
 		k.completeHeldProposals(actors.ProposeResult{Err: actors.ErrOutcomeUnknown})
 		if h := firstPartitionReplica(n); n.inFlightProposalCount() != 0 || !flow.ReplicaIsIdle(h) {
 			t.Fatal("admission capacity is still held after all proposals completed, want it released")
@@ -324,20 +347,24 @@ func TestAppendReplicaFailureIsIsolated(t *testing.T) {
 		ctx := testkit.Context(t)
 		topic := n.createTopic(ctx, "t", 2, 1)
 		n.appendValues(ctx, topic, 0, "before")
+
 		rpc, err := n.logClient.Append(ctx)
 		must(t, err)
 		n.panicOnPropose.Store(true) // the replica panics before its proposals reach the log
 		sendItems(t, rpc, newAppendItem(1, topic, 0, encodeBatch(t, recordbatch.None, "lost")))
+
 		resp, err := rpc.Recv()
 		must(t, err)
 		if got := resp.GetResults()[0].GetError(); got.GetReason() != "REPLICA_FAILED" ||
 			codes.Code(got.GetCode()) != codes.Unavailable {
 			t.Fatalf("Append to a panicking replica = %v, want REPLICA_FAILED with code Unavailable", resp)
 		}
+
 		n.panicOnPropose.Store(false)
 		sendItems(t, rpc, newAppendItem(2, topic, 0, encodeBatch(t, recordbatch.None, "late")),
 			newAppendItem(3, topic, 1, encodeBatch(t, recordbatch.None, "other")))
 		must(t, rpc.CloseSend())
+
 		for _, r := range readAllAppendResults(t, rpc) {
 			want := map[uint64]string{2: "REPLICA_FAILED", 3: ""}[r.GetRequestId()]
 			if r.GetError().GetReason() != want {
@@ -345,6 +372,7 @@ func TestAppendReplicaFailureIsIsolated(t *testing.T) {
 					r.GetRequestId(), r, want)
 			}
 		}
+
 		if got := n.routerCounters.ReplicasFailed.Load(); got != 1 {
 			t.Errorf("ReplicasFailed after one replica panicked = %d, want 1", got)
 		}
@@ -361,6 +389,7 @@ func TestTimedOutAppendStaysInFlight(t *testing.T) {
 		topic := n.createTopic(ctx, "t", 1, 1)
 		k := &proposalHolder{}
 		n.interceptingCore.setInterceptFunc(k.holdIfProposal)
+
 		rpc, err := n.logClient.Append(ctx)
 		must(t, err)
 		sendItems(t, rpc, newAppendItem(1, topic, 0, encodeBatch(t, recordbatch.None, "v")))
@@ -369,6 +398,7 @@ func TestTimedOutAppendStaysInFlight(t *testing.T) {
 		if n.routerCounters.Abandoned.Load() != 0 {
 			t.Fatal("FailStuckProposals() abandoned an append at half the timeout, want it still pending")
 		}
+
 		n.services.broker.Admission.FailStuckProposals(time.Now().Add(flow.ProposalTimeout + time.Minute))
 		resp, err := rpc.Recv()
 		must(t, err)
@@ -378,6 +408,7 @@ func TestTimedOutAppendStaysInFlight(t *testing.T) {
 		if n.inFlightProposalCount() != 1 {
 			t.Error("timed-out append is not counted as in flight, want it counted until the replica completes it")
 		}
+
 		// The client has already received OUTCOME_UNKNOWN for the append. Let the append succeed now,
 		// and check that the client gets no second result.
 		k.completeHeldProposals(actors.ProposeResult{Outcome: raftcore.Outcome{Count: 1}})
@@ -397,10 +428,12 @@ func TestCloseDrainsCallsInFlight(t *testing.T) {
 		topic := n.createTopic(ctx, "t", 1, 1)
 		k := &proposalHolder{}
 		n.interceptingCore.setInterceptFunc(k.holdIfProposal)
+
 		rpc, err := n.logClient.Append(ctx)
 		must(t, err)
 		idle, err := n.logClient.Append(ctx)
 		must(t, err)
+
 		follow := readRequestFromStart(topic, 0)
 		follow.Follow = true
 		reading, err := n.logClient.Read(ctx, follow)
@@ -409,6 +442,7 @@ func TestCloseDrainsCallsInFlight(t *testing.T) {
 		must(t, err)
 		sendItems(t, rpc, newAppendItem(1, topic, 0, encodeBatch(t, recordbatch.None, "drained")))
 		testkit.Eventually(t, "it is with the replica", func() bool { return k.len() == 1 })
+
 		closed := make(chan struct{})
 		go func() {
 			n.server.Close()
@@ -418,11 +452,13 @@ func TestCloseDrainsCallsInFlight(t *testing.T) {
 			return n.services.broker.CallTracker.DrainStartedCtx.Err() != nil
 		})
 		k.completeHeldProposals(actors.ProposeResult{Outcome: raftcore.Outcome{Offset: 7, Count: 1}})
+
 		resp, err := rpc.Recv()
 		must(t, err)
 		if got := resp.GetResults()[0].GetReceipt().GetFirstOffset(); got != 7 {
 			t.Errorf("result of an append in flight during Close() = %v, want a receipt for offset 7", resp)
 		}
+
 		for what, recv := range map[string]func() error{
 			"the stream": func() error {
 				_, err := rpc.Recv()
@@ -441,6 +477,7 @@ func TestCloseDrainsCallsInFlight(t *testing.T) {
 				t.Errorf("Recv() on %s after Close() = %v, want STOPPING", what, err)
 			}
 		}
+
 		<-closed
 		_, err = n.services.ListTopics(ctx, nil)
 		wantReason(t, err, reason.Stopping)
@@ -456,6 +493,7 @@ func TestCloseStopsWaitingAfterTimeout(t *testing.T) {
 		topic := n.createTopic(ctx, "t", 1, 1)
 		k := &proposalHolder{}
 		n.interceptingCore.setInterceptFunc(k.holdIfProposal)
+
 		once := make(chan error, 1)
 		go func() {
 			_, err := n.services.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{
@@ -463,6 +501,7 @@ func TestCloseStopsWaitingAfterTimeout(t *testing.T) {
 			})
 			once <- err
 		}()
+
 		testkit.Eventually(t, "it is with the replica", func() bool { return k.len() == 1 })
 		n.services.broker.CallTracker.DrainTimeout = time.Millisecond
 		n.services.Close()

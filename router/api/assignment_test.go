@@ -27,6 +27,7 @@ func TestAssignmentVersionAndConcurrency(t *testing.T) {
 				testkit.Eventually(t, "the version has risen", func() bool { return n.core.Version() >= v })
 			}
 		}
+
 		brokers := []*broker.Direct{c.nodes[1].services.Direct(0), c.nodes[2].services.Direct(0)}
 		onOwnNode := func(d *broker.Direct) broker.Assignments {
 			return broker.Assignments{{Nodes: []uint64{d.Node()}}}
@@ -56,6 +57,7 @@ func TestAssignmentVersionAndConcurrency(t *testing.T) {
 		for i, d := range brokers {
 			wg.Go(func() { errs[i] = d.AddAssignedPartitions(ctx, topic, 2, onOwnNode(d)) })
 		}
+
 		wg.Wait()
 
 		if !slices.Contains(errs, nil) || errors.Join(errs...) == nil {

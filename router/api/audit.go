@@ -18,15 +18,18 @@ func (ai authInterceptor) auditUnary(
 	if !cfg.Gate.Audits() {
 		return ai.authorizeUnary(ctx, req, info, handler)
 	}
+
 	origin := audit.Origin{Gate: cfg.Gate, Node: uint64(cfg.Core.Node()), Meta: cfg.Core.Table().Meta}
 	actions := audit.ActionsForRequest(origin.Meta, req)
 	if actions == nil {
 		return ai.authorizeUnary(ctx, req, info, handler)
 	}
+
 	origin.Forwarded = requestOriginOf(ctx).ForwardedHops > 0
 	if !origin.IsFromClient(ctx, req) {
 		return ai.authorizeUnary(ctx, req, info, handler)
 	}
+
 	ctx, request := audit.StartRequest(ctx, cfg.Gate)
 	resp, err := ai.authorizeUnary(ctx, req, info, handler)
 	request.LogResult(actions, toBrokerError(err))

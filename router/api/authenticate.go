@@ -44,6 +44,7 @@ func (ai authInterceptor) verifyCredentials(credentials Shown) (access.Caller, e
 	if credentials.Login == "" {
 		return caller, nil
 	}
+
 	caller, userName, err := ai.logIn(credentials)
 	if err != nil && !IsRetriable(err) {
 		ai.deps.cfg.Gate.Note(access.Event{
@@ -53,6 +54,7 @@ func (ai authInterceptor) verifyCredentials(credentials Shown) (access.Caller, e
 			Why:      err,
 		})
 	}
+
 	return caller, err
 }
 
@@ -68,6 +70,7 @@ func (ai authInterceptor) logIn(credentials Shown) (caller access.Caller, userNa
 		return caller, userName, rpcErrorf(reason.LoginFailed,
 			"password rejected: remote clients must connect with TLS to send a password")
 	}
+
 	user, err := ai.deps.cfg.Passwords.Check(userName, password)
 	switch {
 	case err == nil:
@@ -100,10 +103,12 @@ func (ai authInterceptor) nodeIDOfCert(cert *x509.Certificate) uint64 {
 	if cert == nil {
 		return 0
 	}
+
 	ids, err := tlsfiles.NodeIDs(cert)
 	if err != nil || len(ids) == 0 {
 		return 0
 	}
+
 	meta := ai.deps.cfg.Core.Table().Meta
 	i := slices.IndexFunc(ids, func(id uint64) bool {
 		_, removed := meta.Removed(raftcore.NodeID(id))

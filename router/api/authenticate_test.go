@@ -12,11 +12,13 @@ func FuzzParseBasicAuth(f *testing.F) {
 	for _, s := range []string{"", "Basic", "Basic YWRhOnNlY3JldA==", "basic OjpiOg==", "Bearer x", "Basic !"} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, header string) {
 		name, password, err := parseBasicAuth(header)
 		if err != nil {
 			return
 		}
+
 		_, token, _ := strings.Cut(header, " ")
 		again := base64.StdEncoding.EncodeToString([]byte(name + ":" + password))
 		if strings.Contains(name, ":") || again != strings.NewReplacer("\r", "", "\n", "").Replace(token) {

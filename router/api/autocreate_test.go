@@ -41,11 +41,13 @@ func (r *rpcErrorFixture) addAutoCreateBlockCases() {
 		})
 		return err
 	})
+
 	for rpc, call := range r.autoCreateBlockCalls("u") {
 		r.addReplicaErrorCases(rpc, call)
 		r.addCase(rpc, reason.InvalidArgument, r.autoCreateBlockCalls("")[rpc])
 		r.addCase(rpc, reason.InvalidArgument, r.autoCreateBlockCalls("not a name")[rpc])
 	}
+
 	s := r.closedServices
 	end := func(_ any, err error) error { return err }
 	r.addCase("AdminService.BlockAutoCreate", reason.Stopping, func() error {
@@ -87,6 +89,7 @@ func TestAutoCreateBlocklist(t *testing.T) {
 			RequestId:  make([]byte, metadata.RequestIDBytes),
 			AutoCreate: true,
 		})
+
 		wantReason(t, err, reason.InvalidArgument)
 		g.changeACLs([]*multiraftv1.AccessRule{parseACL("describe topic:visible", false)}, nil)
 		list, err := g.adminClient.ListAutoCreateBlocks(g.contextAs("ada"), &multiraftv1.ListAutoCreateBlocksRequest{})

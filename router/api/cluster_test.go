@@ -76,6 +76,7 @@ func readAllRecords(t *testing.T, rpc interface {
 		if first == nil {
 			first = resp
 		}
+
 		for _, b := range resp.GetBatches() {
 			records, err := recordbatch.Decode(b)
 			must(t, err)
@@ -99,6 +100,7 @@ func TestAnyNodeServesAnyRequest(t *testing.T) {
 		ctx := testkit.Context(t)
 		topic := c.nodes[2].createTopic(ctx, "t", 3, 3)
 		offsets := map[uint32]int64{}
+
 		for round := range 3 {
 			for id := raftcore.NodeID(1); id <= 3; id++ {
 				for p := range uint32(3) {
@@ -112,6 +114,7 @@ func TestAnyNodeServesAnyRequest(t *testing.T) {
 				}
 			}
 		}
+
 		for id := raftcore.NodeID(1); id <= 3; id++ {
 			n := c.nodes[id]
 			d, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{
@@ -123,12 +126,14 @@ func TestAnyNodeServesAnyRequest(t *testing.T) {
 				t.Fatalf("Describe() = %v, want 3 nodes, 3 partitions and a record limit of %d bytes",
 					d, testRecordBytesMax)
 			}
+
 			for p, info := range d.GetPartitions() {
 				if info.GetHighWatermark() != 9 || info.GetLogStart() != 0 || info.GetLeader() == 0 ||
 					len(info.GetReplicas()) != 3 {
 					t.Fatalf("node %d: Describe(partition %d) = %v, want high watermark 9, log start 0, "+
 						"a leader and 3 replicas", id, p, info)
 				}
+
 				rpc, err := n.logClient.Read(ctx, readRequestFromStart(topic, uint32(p)))
 				must(t, err)
 				got, first, err := readAllRecords(t, rpc)
@@ -139,6 +144,7 @@ func TestAnyNodeServesAnyRequest(t *testing.T) {
 				}
 			}
 		}
+
 		for id := raftcore.NodeID(1); id <= 3; id++ {
 			list, err := c.nodes[id].adminClient.ListTopics(ctx, &multiraftv1.ListTopicsRequest{})
 			must(t, err)
@@ -165,16 +171,19 @@ func TestNodeWithoutReplicaForwards(t *testing.T) {
 			for p := range uint32(3) {
 				n.appendValues(ctx, topic, p, fmt.Sprint(id))
 			}
+
 			d, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{
 				Topic:      &multiraftv1.DescribeRequest_TopicId{TopicId: topic},
 				Partitions: []uint32{2, 0, 2},
 			})
 			must(t, err)
+
 			if len(d.GetPartitions()) != 2 || d.GetPartitions()[0].GetLeader() == 0 ||
 				d.GetPartitions()[1].GetPartition() != 2 {
 				t.Fatalf("node %d: Describe(partitions 2, 0, 2) = %v, want partition 0 with a leader, then partition 2",
 					id, d)
 			}
+
 			for p := range uint32(3) {
 				rpc, err := n.logClient.Read(ctx, readRequestFromStart(topic, p))
 				must(t, err)
@@ -197,12 +206,14 @@ func TestAppendStreamReachesAllLeaders(t *testing.T) {
 		topic := c.nodes[1].createTopic(ctx, "t", 6, 3)
 		const partitions, each = 6, 50
 		var waiting []*multiraftv1.AppendItem
+
 		for i := range each {
 			for p := range uint32(partitions) {
 				by := recordbatch.Producer{ID: int64(p) + 1, Sequence: int32(i)}
 				waiting = append(waiting, newAppendItem(uint64(len(waiting)), topic, p, encodeBatch(t, by, "v")))
 			}
 		}
+
 		// Leaders can change on a busy machine. Items that fail for that reason are resent in order on
 		// a new stream.
 		for len(waiting) > 0 && !t.Failed() {
@@ -210,10 +221,12 @@ func TestAppendStreamReachesAllLeaders(t *testing.T) {
 			must(t, err)
 			must(t, rpc.Send(&multiraftv1.AppendRequest{Items: waiting}))
 			must(t, rpc.CloseSend())
+
 			ended := readAllAppendResults(t, rpc)
 			if len(ended) != len(waiting) {
 				t.Fatalf("Append returned %d results, want %d (one per item)", len(ended), len(waiting))
 			}
+
 			failed := map[uint64]bool{}
 			for _, r := range ended {
 				p := uint32(r.GetRequestId() % partitions)
@@ -228,10 +241,12 @@ func TestAppendStreamReachesAllLeaders(t *testing.T) {
 				}
 				failed[r.GetRequestId()] = r.GetReceipt() == nil
 			}
+
 			waiting = slices.DeleteFunc(waiting, func(it *multiraftv1.AppendItem) bool {
 				return !failed[it.GetRequestId()]
 			})
 		}
+
 		if c.nodes[1].routerCounters.Forwarded.Load() == 0 {
 			t.Error("node 1 forwarded no appends, want some forwarded to leaders on other nodes")
 		}
@@ -274,6 +289,7 @@ func TestHealthReportsDeadNode(t *testing.T) {
 			h, err := c.nodes[1].adminClient.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 			return err == nil && h.GetHealthy() && len(h.GetReasons()) == 0
 		})
+
 		st, err := c.nodes[1].adminClient.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
 		must(t, err)
 		leaders := uint32(0)
@@ -283,11 +299,13 @@ func TestHealthReportsDeadNode(t *testing.T) {
 				t.Errorf("ClusterStatus() lists node %v, want it alive with 3 replicas", n)
 			}
 		}
+
 		if st.GetClusterId() != "test" || st.GetGroups() != 3 || leaders != 3 || st.GetMetadataLeader() == 0 ||
 			len(st.GetUnderReplicated()) != 0 {
 			t.Fatalf("ClusterStatus() = %v, want cluster \"test\", 3 groups, 3 leaders, "+
 				"a metadata leader and none under-replicated", st)
 		}
+
 		c.killNode(3)
 		testkit.Eventually(t, "the others lead everything", func() bool {
 			st, err = c.nodes[1].adminClient.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
@@ -297,6 +315,7 @@ func TestHealthReportsDeadNode(t *testing.T) {
 			t.Fatalf("ClusterStatus() after killing node 3 = %v, want node 3 dead, "+
 				"with 3 replicas and not the metadata leader", st)
 		}
+
 		var h *multiraftv1.ClusterHealthResponse
 		testkit.Eventually(t, "no node has recent traffic from node 3", func() bool {
 			h, err = c.nodes[2].adminClient.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
@@ -305,11 +324,13 @@ func TestHealthReportsDeadNode(t *testing.T) {
 		if h.GetHealthy() {
 			t.Fatalf("ClusterHealth() after killing node 3 = %v, want unhealthy", h)
 		}
+
 		for _, r := range h.GetReasons() {
 			if r.GetWhat() == "" || r.GetWhy() == "" || r.GetTry() == "" {
 				t.Errorf("ClusterHealth() reason = %v, want the fields what, why and try all set", r)
 			}
 		}
+
 		g, err := c.nodes[1].adminClient.DescribeGroup(ctx, &multiraftv1.DescribeGroupRequest{GroupId: 3})
 		must(t, err)
 		if len(g.GetReplicas()) != 2 || g.GetTopic() != "t" || g.GetPartition() != 1 {

@@ -58,6 +58,7 @@ func TestReadCompressedRequiresOptIn(t *testing.T) {
 			}
 			n.core.Raise(raftcore.Version4)
 		}
+
 		for _, n := range c.nodes {
 			testkit.Eventually(t, "the node advertises support for compressed batches", func() bool {
 				desc, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{
@@ -66,6 +67,7 @@ func TestReadCompressedRequiresOptIn(t *testing.T) {
 				return err == nil && desc.GetTakesCompressed()
 			})
 		}
+
 		var sent [][]byte
 		for codec := recordbatch.Plain; codec <= recordbatch.Zstd; codec++ {
 			b := compressedBatch(t, codec)
@@ -77,6 +79,7 @@ func TestReadCompressedRequiresOptIn(t *testing.T) {
 				return err
 			})
 		}
+
 		for _, n := range c.nodes {
 			whole := int64(2 * len(sent))
 			as := readRequestFromStart(topic, 0)
@@ -84,17 +87,20 @@ func TestReadCompressedRequiresOptIn(t *testing.T) {
 			as.TakesCompressed = true
 			as.ToOffset = &whole
 			plain.ToOffset = &whole
+
 			got := n.readBatches(as)
 			inflated := n.readBatches(plain)
 			if len(got) != len(sent) || len(inflated) != len(sent) {
 				t.Fatalf("node %d: Read() returned %d batches with TakesCompressed and %d without, want %d each",
 					n.id, len(got), len(inflated), len(sent))
 			}
+
 			for i := range sent {
 				if !bytes.Equal(got[i][recordbatch.HeaderBytes:], sent[i][recordbatch.HeaderBytes:]) {
 					t.Errorf("node %d: batch %d read with TakesCompressed differs from the appended batch, "+
 						"want the same payload", n.id, i)
 				}
+
 				rs, err := recordbatch.Decode(inflated[i])
 				if err != nil || len(rs) != 2 || rs[0].Offset != int64(2*i) {
 					t.Errorf("node %d: Decode(batch %d read without TakesCompressed) = %d records, %v, "+
@@ -114,23 +120,27 @@ func TestAppendValidatesCompressedBatch(t *testing.T) {
 		topic := n.createTopic(ctx, "t", 1, 1)
 		n.core.Raise(raftcore.Version4)
 		testkit.Eventually(t, "the store is raised", func() bool { return n.core.Version() == raftcore.Version4 })
+
 		big, err := recordbatch.Compress(encodeBatch(t, recordbatch.None, strings.Repeat("x", testRecordBytesMax+1)),
 			recordbatch.Zstd)
 		must(t, err)
 		large, err := recordbatch.Compress(encodeBatch(t, recordbatch.None,
 			slices.Repeat([]string{strings.Repeat("x", testRecordBytesMax)}, 40)...), recordbatch.Zstd)
 		must(t, err)
+
 		cut := compressedBatch(t, recordbatch.Gzip)
 		cut[len(cut)-1] ^= 1
 		for want, b := range map[reason.Reason][]byte{reason.RecordTooLarge: big, reason.CorruptBatch: cut} {
 			_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(0, topic, 0, b)})
 			wantReason(t, err, want)
 		}
+
 		// The batch size limit applies to the compressed size, so this batch is accepted although its
 		// uncompressed size exceeds the limit.
 		if len(large) > testBatchBytesMax {
 			t.Fatalf("setup: compressed batch has %d bytes, want at most %d", len(large), testBatchBytesMax)
 		}
+
 		_, err = n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(0, topic, 0, large)})
 		must(t, err)
 	})

@@ -64,17 +64,21 @@ func newConnPool(cfg *ServicesConfig) *connPool {
 func (c *connPool) get(n raftcore.NodeID, addr string) (*grpc.ClientConn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.closed {
 		return nil, errConnsClosed
 	}
+
 	old, ok := c.byNode[n]
 	if ok && old.addr == addr && (old.dialedWithNodeCert || !c.canAuthenticateAsNode()) {
 		return old.conn, nil
 	}
+
 	conn, err := dial.NewNodeConn(addr, c.dialOptions()...)
 	if err != nil {
 		return nil, err
 	}
+
 	c.byNode[n] = nodeConn{addr, c.canAuthenticateAsNode(), conn}
 	if ok {
 		return conn, old.conn.Close()
@@ -126,6 +130,7 @@ func (r *forwarder) connect(ctx context.Context, n raftcore.NodeID) (*grpc.Clien
 	if !ok {
 		return nil, rpcErrorf(reason.NoLeader, "the address of node %d is not known yet", n)
 	}
+
 	conn, err := r.conns.get(n, rec.GetClientAddr())
 	if errors.Is(err, errConnsClosed) {
 		return nil, shuttingDownError()
@@ -133,8 +138,10 @@ func (r *forwarder) connect(ctx context.Context, n raftcore.NodeID) (*grpc.Clien
 	if err != nil {
 		return nil, rpcErrorf(reason.NoLeader, "cannot connect to node %d at %s: %v", n, rec.GetClientAddr(), err)
 	}
+
 	wait, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
+
 	for {
 		switch st := conn.GetState(); st {
 		case connectivity.Ready:

@@ -33,6 +33,7 @@ func TestConsumerRebalanceViaAnyNode(t *testing.T) {
 		ctx := testkit.Context(t)
 		topic := c.nodes[1].createTopic(ctx, "t", 2, 3)
 		enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
+
 		turn := 0
 		// callAnyNode runs a call and retries it, each time on a different node, until no election is
 		// in progress.
@@ -43,6 +44,7 @@ func TestConsumerRebalanceViaAnyNode(t *testing.T) {
 				return call(multiraftv1.NewConsumerServiceClient(c.nodes[raftcore.NodeID(turn%3+1)].clientConn))
 			})
 		}
+
 		assigned := map[string]*multiraftv1.ConsumerHeartbeatResponse{"a": {}, "b": {}}
 		// heartbeat sends a heartbeat that confirms the member's last assignment. It returns the number
 		// of partitions in the new assignment.
@@ -56,14 +58,17 @@ func TestConsumerRebalanceViaAnyNode(t *testing.T) {
 				}
 				return err
 			})
+
 			for _, topic := range assigned[member].GetReads() {
 				partitions += len(topic.GetPartitions())
 			}
 			return partitions
 		}
+
 		if n := heartbeat("a"); n != 2 {
 			t.Errorf("heartbeat of the only member assigned %d partitions, want 2", n)
 		}
+
 		callAnyNode(func(s multiraftv1.ConsumerServiceClient) error {
 			_, err := s.CommitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{
 				Group:       "g",
@@ -73,6 +78,7 @@ func TestConsumerRebalanceViaAnyNode(t *testing.T) {
 			})
 			return err
 		})
+
 		b := heartbeat("b")
 		a := heartbeat("a")
 		stillB := heartbeat("b")
@@ -84,11 +90,13 @@ func TestConsumerRebalanceViaAnyNode(t *testing.T) {
 		if n := heartbeat("b"); n != 1 {
 			t.Fatalf("after member a confirmed the revocation, b was assigned %d partitions, want 1", n)
 		}
+
 		at := assigned["b"].GetCommitted()
 		if len(at) != 1 || at[0].GetCommitted() != 5 ||
 			at[0].GetPartition() != assigned["b"].GetReads()[0].GetPartitions()[0] {
 			t.Errorf("committed offsets of b = %v, want 5 for its assigned partition", at)
 		}
+
 		callAnyNode(func(s multiraftv1.ConsumerServiceClient) error {
 			d, err := s.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: "g"})
 			if err == nil &&
@@ -100,6 +108,7 @@ func TestConsumerRebalanceViaAnyNode(t *testing.T) {
 			}
 			return err
 		})
+
 		assigned["a"].MemberEpoch = coordinator.MemberEpochLeave
 		heartbeat("a")
 		if n := heartbeat("b"); n != 2 {
@@ -118,6 +127,7 @@ func (r *rpcErrorFixture) addConsumerMemberCases(client multiraftv1.ConsumerServ
 			return err
 		}
 	}
+
 	unchanged := func(*multiraftv1.ConsumerHeartbeatRequest) {}
 	r.addMultiStepErrorCases("ConsumerService.ConsumerHeartbeat", member(unchanged))
 	r.addCase("ConsumerService.CommitOffsets", reason.ConsumerReplaced, func() error {
@@ -129,10 +139,12 @@ func (r *rpcErrorFixture) addConsumerMemberCases(client multiraftv1.ConsumerServ
 		})
 		return err
 	})
+
 	r.addCase("ConsumerService.ConsumerHeartbeat", reason.ConsumerReplaced,
 		member(func(req *multiraftv1.ConsumerHeartbeatRequest) { req.MemberEpoch = 7 }))
 	r.addCase("ConsumerService.ConsumerHeartbeat", reason.ConsumerGroupInUse,
 		r.withReplicaError(coordinator.ErrCannotConvertGroup, member(unchanged)))
+
 	for _, change := range []func(*multiraftv1.ConsumerHeartbeatRequest){
 		func(req *multiraftv1.ConsumerHeartbeatRequest) { req.Group = "" },
 		func(req *multiraftv1.ConsumerHeartbeatRequest) { req.MemberId = "" },

@@ -20,6 +20,7 @@ func enableConsumerGroups(t *testing.T, nodes ...*testNode) {
 	for _, n := range nodes {
 		n.core.Raise(raftcore.Version4)
 	}
+
 	for _, n := range nodes {
 		testkit.Eventually(t, "consumer groups are coordinated", func() bool {
 			_, err := multiraftv1.NewConsumerServiceClient(n.clientConn).ListConsumerGroups(testkit.Context(t),
@@ -41,6 +42,7 @@ func TestConsumerGroupAdminViaAnyNode(t *testing.T) {
 		ctx := testkit.Context(t)
 		topic := c.nodes[1].createTopic(ctx, "t", 2, 3)
 		enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
+
 		groups := []string{"a", "b", "c", "d", "e", "f", "g", "h"}
 		for i, g := range groups {
 			client := multiraftv1.NewConsumerServiceClient(c.nodes[raftcore.NodeID(i%3+1)].clientConn)
@@ -52,6 +54,7 @@ func TestConsumerGroupAdminViaAnyNode(t *testing.T) {
 				return err
 			})
 		}
+
 		for _, n := range c.nodes {
 			client := multiraftv1.NewConsumerServiceClient(n.clientConn)
 			list, err := client.ListConsumerGroups(ctx, &multiraftv1.ListConsumerGroupsRequest{})
@@ -60,13 +63,16 @@ func TestConsumerGroupAdminViaAnyNode(t *testing.T) {
 			for _, g := range list.GetGroups() {
 				names = append(names, g.GetGroup())
 			}
+
 			if !slices.Equal(names, groups) {
 				t.Errorf("node %d: ListConsumerGroups() = %q, want %q", n.id, names, groups)
 			}
+
 			for i, g := range groups {
 				wantCommittedOffset(ctx, t, client, g, int64(i))
 			}
 		}
+
 		client := multiraftv1.NewConsumerServiceClient(c.nodes[1].clientConn)
 		_, err := client.DeleteConsumerGroup(ctx, &multiraftv1.DeleteConsumerGroupRequest{Group: "a"})
 		must(t, err)
@@ -86,12 +92,14 @@ func TestHealthAndStatusListCoordinators(t *testing.T) {
 		enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
 		st, err := c.nodes[1].adminClient.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
 		must(t, err)
+
 		coordinators := c.nodes[1].core.Table().Meta.Coordinators().GetPartitions()
 		if int(st.GetGroups()) != 1+len(coordinators) || st.GetNodes()[0].GetReplicas() != st.GetGroups() {
 			t.Errorf(
 				"ClusterStatus() = %d groups and %d replicas on the first node, want both to be "+
 					"%d coordinators + 1", st.GetGroups(), st.GetNodes()[0].GetReplicas(), len(coordinators))
 		}
+
 		c.killNode(3)
 		testkit.Eventually(t, "health misses a coordinator's replica", func() bool {
 			h, err := c.nodes[1].adminClient.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
@@ -111,6 +119,7 @@ func wantCommittedOffset(
 	if d.GetState() != multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY || len(d.GetPositions()) != 1 {
 		t.Fatalf("DescribeConsumerGroup(%q) = %v, want an empty group with 1 position", group, d)
 	}
+
 	p := d.GetPositions()[0]
 	if p.GetTopic() != "t" || p.GetPartition() != 1 || p.GetCommitted() != offset || p.GetMetadata() != "by hand" ||
 		p.GetCommittedTimeMs() == 0 {
@@ -132,29 +141,34 @@ func (r *rpcErrorFixture) addConsumerGroupCases() {
 			return err
 		}
 	}
+
 	describe := func(group string) func() error {
 		return func() error {
 			_, err := client.DescribeConsumerGroup(r.ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: group})
 			return err
 		}
 	}
+
 	deleteGroup := func(group string) func() error {
 		return func() error {
 			_, err := client.DeleteConsumerGroup(r.ctx, &multiraftv1.DeleteConsumerGroupRequest{Group: group})
 			return err
 		}
 	}
+
 	commit := func(group string, offsets ...*multiraftv1.OffsetToCommit) func() error {
 		return func() error {
 			_, err := client.CommitOffsets(r.ctx, &multiraftv1.CommitOffsetsRequest{Group: group, Offsets: offsets})
 			return err
 		}
 	}
+
 	beyond := uint32(1000)
 	r.addCase("ConsumerService.ListConsumerGroups", reason.InvalidArgument, func() error {
 		enableConsumerGroups(r.t, r.testNode)
 		return list(&beyond)()
 	})
+
 	for rpc, call := range map[string]func() error{
 		"ConsumerService.ListConsumerGroups":    list(nil),
 		"ConsumerService.DescribeConsumerGroup": describe(group),
@@ -163,12 +177,14 @@ func (r *rpcErrorFixture) addConsumerGroupCases() {
 	} {
 		r.addReplicaErrorCases(rpc, call)
 	}
+
 	r.addCase("ConsumerService.MeasureLag", reason.InvalidArgument, func() error {
 		_, err := client.MeasureLag(r.ctx, &multiraftv1.MeasureLagRequest{
 			Questions: make([]*multiraftv1.LagQuestion, lag.QueriesPerRPCMax+1),
 		})
 		return err
 	})
+
 	r.addCase("ConsumerService.DescribeConsumerGroup", reason.UnknownConsumerGroup, describe("nobody"))
 	r.addCase("ConsumerService.DeleteConsumerGroup", reason.UnknownConsumerGroup, deleteGroup("nobody"))
 	r.addCase("ConsumerService.DeleteConsumerGroup", reason.ConsumerGroupInUse,

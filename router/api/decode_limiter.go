@@ -29,6 +29,7 @@ type decodePermit struct {
 func (t *decodeLimiter) registerStream(host string) *decodePermit {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	h := t.semaphoresByHost[host]
 	if h == nil {
 		if t.semaphoresByHost == nil {
@@ -37,6 +38,7 @@ func (t *decodeLimiter) registerStream(host string) *decodePermit {
 		h = &hostSemaphore{permits: make(chan struct{}, runtime.GOMAXPROCS(0))}
 		t.semaphoresByHost[host] = h
 	}
+
 	h.openStreamCount++
 	return &decodePermit{semaphore: h}
 }

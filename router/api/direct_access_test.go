@@ -51,6 +51,7 @@ func testAccessChangeOnLaggingFollower(t *testing.T, change accessChange) {
 	if h, _ := leader.core.Table().Hosted(raftcore.MetadataGroup); h.Board.Load().Leader != leader.id {
 		leader, follower = follower, leader
 	}
+
 	awaitTable := func(revision uint64) (table *dispatch.Table) {
 		testkit.Eventually(t, "the follower has applied the change", func() bool {
 			table = follower.core.Table()

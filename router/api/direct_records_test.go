@@ -33,6 +33,7 @@ func appendWithTimestamps(ctx context.Context, t *testing.T, l *broker.Led, mill
 	for i, at := range millis {
 		records[i].TimestampMillis = at
 	}
+
 	b, err := recordbatch.Encode(nil, recordbatch.None, records)
 	must(t, err)
 	a, err := l.Append(ctx, b)
@@ -95,6 +96,7 @@ func TestEndOffsetIncludesAckedAppends(t *testing.T) {
 		ctx := testkit.Context(t)
 		n.registerInMetadata(ctx)
 		n.createTopic(ctx, "t", 1, 1)
+
 		l := n.awaitPartitionLeadership(ctx)
 		for offset := range raftcore.Offset(5) {
 			hold := make(chan struct{})
@@ -110,6 +112,7 @@ func TestEndOffsetIncludesAckedAppends(t *testing.T) {
 				ends <- high
 				ends <- end
 			}()
+
 			close(hold)
 			if high, end := <-ends, <-ends; high != offset+1 || end != offset+1 {
 				t.Fatalf("after offset %d was acknowledged, high watermark = %d and epoch end = %d, want both %d",

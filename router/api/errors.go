@@ -111,6 +111,7 @@ func rpcErrorFromBroker(e *reason.Error) *rpcError {
 	if e.Cause != nil {
 		return rpcErrorFromStatus(e.Cause)
 	}
+
 	return &rpcError{
 		reason:       e.Reason,
 		code:         statusByReason[e.Reason].code,
@@ -129,6 +130,7 @@ func toBrokerError(err error) error {
 	if err == nil {
 		return nil
 	}
+
 	f := rpcErrorFromStatus(err)
 	return &reason.Error{
 		Reason:           f.reason,
@@ -174,17 +176,20 @@ func (f *rpcError) GRPCStatus() *status.Status {
 	if f.reason == reason.Unspecified {
 		return st
 	}
+
 	details := []protoadapt.MessageV1{
 		&errdetails.ErrorInfo{Reason: f.reason.Name(), Domain: grpcErrorInfoDomain, Metadata: f.metadata},
 	}
 	if d := f.retryDelay(); d > 0 {
 		details = append(details, &errdetails.RetryInfo{RetryDelay: durationpb.New(d)})
 	}
+
 	if f.invalidField != "" {
 		details = append(details, &errdetails.BadRequest{
 			FieldViolations: []*errdetails.BadRequest_FieldViolation{{Field: f.invalidField, Description: f.message}},
 		})
 	}
+
 	full, err := st.WithDetails(details...)
 	if err != nil { // happens only if a detail cannot be marshaled, as with invalid UTF-8
 		return st
@@ -225,10 +230,12 @@ func rpcErrorFromStatus(err error) *rpcError {
 	if e, ok := errors.AsType[*reason.Error](err); ok {
 		return rpcErrorFromBroker(e)
 	}
+
 	st := status.Convert(err)
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		st = status.FromContextError(err)
 	}
+
 	f = &rpcError{code: st.Code(), message: st.Message()}
 	for _, d := range st.Details() {
 		switch d := d.(type) {
@@ -245,6 +252,7 @@ func rpcErrorFromStatus(err error) *rpcError {
 			}
 		}
 	}
+
 	return f
 }
 

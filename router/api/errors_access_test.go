@@ -62,11 +62,13 @@ func (r *rpcErrorFixture) addUserAndACLCases() {
 			return end(client.CreateUser(r.ctx, &multiraftv1.CreateUserRequest{Name: name, Keys: keys}))
 		}
 	}
+
 	alter := func(name string, keys ...*multiraftv1.PasswordKeys) func() error {
 		return func() error {
 			return end(client.AlterUser(r.ctx, &multiraftv1.AlterUserRequest{Name: name, Keys: keys}))
 		}
 	}
+
 	change := func(rules ...*multiraftv1.AccessRule) func() error {
 		return func() error { return end(client.ChangeRules(r.ctx, &multiraftv1.ChangeRulesRequest{Add: rules})) }
 	}
@@ -76,9 +78,11 @@ func (r *rpcErrorFixture) addUserAndACLCases() {
 		must(r.t, create("ada")())
 		return create("ada")()
 	})
+
 	for rpc, call := range r.userAndACLCalls() {
 		r.addReplicaErrorCases(rpc, call)
 	}
+
 	r.addCase("AccessService.CreateUser", reason.InvalidArgument, create("a*b"))
 	r.addCase("AccessService.CreateUser", reason.InvalidArgument, create("eve", dummySCRAMKeys("PLAIN")...))
 	r.addCase("AccessService.AlterUser", reason.InvalidArgument, alter("ada"))
@@ -93,12 +97,14 @@ func (r *rpcErrorFixture) addUserAndACLCases() {
 		Kind:      "topic",
 		Name:      "t",
 	}))
+
 	r.addCase("AccessService.ChangeRules", reason.InvalidArgument, change(&multiraftv1.AccessRule{
 		Principal: "User:ada",
 		Operation: "write",
 		Kind:      "group",
 		Name:      "g",
 	}))
+
 	r.addCase("AccessService.ExplainAccess", reason.InvalidArgument, func() error {
 		return end(client.ExplainAccess(r.ctx, &multiraftv1.ExplainAccessRequest{
 			Principal: "User:*",
@@ -107,11 +113,13 @@ func (r *rpcErrorFixture) addUserAndACLCases() {
 			Name:      "t",
 		}))
 	})
+
 	// Only an admin may list SCRAM credentials, and only with authorization enabled, so this call
 	// is denied.
 	r.addCase("AccessService.ListUsers", reason.NotAllowed, func() error {
 		return end(client.ListUsers(r.ctx, &multiraftv1.ListUsersRequest{WithKeys: true}))
 	})
+
 	authorize := func() error {
 		return end(client.SetAuthorization(r.ctx, &multiraftv1.SetAuthorizationRequest{On: true}))
 	}

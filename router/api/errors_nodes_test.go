@@ -20,26 +20,31 @@ func (r *rpcErrorFixture) addNodeAdminCases() {
 			return err
 		}
 	}
+
 	r.addReplicaErrorCases("AdminService.JoinNode", join("s"))
 	r.addCase("AdminService.JoinNode", reason.InvalidArgument, join(""))
 	r.addMetadataErrorCases("AdminService.JoinNode", join("s"), metadata.ErrNodeRemoved,
 		metadata.ErrMetadataVotersUnknown, metadata.ErrBuildTooOld)
+
 	drain := func(id uint64) func() error {
 		return func() error {
 			_, err := r.adminClient.DrainNode(r.ctx, &multiraftv1.DrainNodeRequest{NodeId: id})
 			return err
 		}
 	}
+
 	r.addReplicaErrorCases("AdminService.DrainNode", drain(5))
 	r.addCase("AdminService.DrainNode", reason.InvalidArgument, drain(0))
 	r.addCase("AdminService.DrainNode", reason.UnknownNode, drain(77))
 	r.addMetadataErrorCases("AdminService.DrainNode", drain(5), metadata.ErrNodeRemoved)
+
 	remove := func(id uint64) func() error {
 		return func() error {
 			_, err := r.adminClient.RemoveNode(r.ctx, &multiraftv1.RemoveNodeRequest{NodeId: id})
 			return err
 		}
 	}
+
 	r.addReplicaErrorCases("AdminService.RemoveNode", remove(5))
 	r.addCase("AdminService.RemoveNode", reason.InvalidArgument, remove(0))
 	r.addCase("AdminService.RemoveNode", reason.UnknownNode, remove(77))
@@ -52,6 +57,7 @@ func (r *rpcErrorFixture) addNodeAdminCases() {
 		_, err := r.adminClient.CanStop(r.ctx, &multiraftv1.CanStopRequest{NodeId: 77})
 		return err
 	})
+
 	// This case needs a removed node, so it adds a second node and removes it.
 	r.addCase("AdminService.CanStop", reason.NodeRemoved, func() error {
 		resp, err := r.adminClient.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{
@@ -81,6 +87,7 @@ func (r *rpcErrorFixture) addPartitionMoveCases() {
 			return err
 		}
 	}
+
 	r.addReplicaErrorCases("AdminService.MovePartition", move("t", 0, 1))
 	r.addCase("AdminService.MovePartition", reason.InvalidArgument, move("t", 0))
 	r.addCase("AdminService.MovePartition", reason.InvalidArgument, move("t", 0, 1, 1))
@@ -90,6 +97,7 @@ func (r *rpcErrorFixture) addPartitionMoveCases() {
 	r.addMetadataErrorCases("AdminService.MovePartition", move("t", 0, 1), metadata.ErrNodeRemoved,
 		metadata.ErrNodeDraining, metadata.ErrMoveInProgress, metadata.ErrReplicaRemovalPending,
 		metadata.ErrUnknownRaftGroup)
+
 	transfer := func(topic string, partition uint32) func() error {
 		return func() error {
 			_, err := r.adminClient.TransferLeader(r.ctx, &multiraftv1.TransferLeaderRequest{
@@ -100,6 +108,7 @@ func (r *rpcErrorFixture) addPartitionMoveCases() {
 			return err
 		}
 	}
+
 	r.addReplicaErrorCases("AdminService.TransferLeader", transfer("t", 0), reason.Overloaded, reason.ReplicaFailed)
 	r.addUndispatchedCases("AdminService.TransferLeader", transfer("t", 0), reason.ReplicaFailed)
 	r.addCase("AdminService.TransferLeader", reason.UnknownTopic, transfer("nobody", 0))
@@ -140,6 +149,7 @@ func (r *rpcErrorFixture) addUpgradeCases() {
 		}()
 		return finalize()
 	})
+
 	alter := func(replicas uint32) func() error {
 		return func() error {
 			_, err := r.adminClient.AlterTopic(r.ctx, &multiraftv1.AlterTopicRequest{
@@ -149,6 +159,7 @@ func (r *rpcErrorFixture) addUpgradeCases() {
 			return err
 		}
 	}
+
 	r.addCase("AdminService.AlterTopic", reason.UpgradeIncomplete, alter(1))
 	r.addCase("AdminService.CreateTopic", reason.UpgradeIncomplete, func() error {
 		_, err := r.adminClient.CreateTopic(r.ctx, &multiraftv1.CreateTopicRequest{
@@ -160,6 +171,7 @@ func (r *rpcErrorFixture) addUpgradeCases() {
 		})
 		return err
 	})
+
 	r.addCase("AdminService.CreateTopic", reason.UpgradeIncomplete, func() error {
 		_, err := r.adminClient.CreateTopic(r.ctx, &multiraftv1.CreateTopicRequest{
 			Name:         "later",
@@ -170,6 +182,7 @@ func (r *rpcErrorFixture) addUpgradeCases() {
 		})
 		return err
 	})
+
 	extend := func() error {
 		_, err := r.adminClient.AddPartitions(r.ctx, &multiraftv1.AddPartitionsRequest{
 			Topic:      &multiraftv1.AddPartitionsRequest_Name{Name: "t"},
@@ -177,6 +190,7 @@ func (r *rpcErrorFixture) addUpgradeCases() {
 		})
 		return err
 	}
+
 	r.addCase("AdminService.AddPartitions", reason.UpgradeIncomplete, extend)
 	// The first call raises the store's version before its proposal fails.
 	r.addCase("AdminService.FinalizeUpgrade", reason.OutcomeUnknown, r.withReplicaError(actors.ErrStopped, finalize))
@@ -218,12 +232,14 @@ func (r *rpcErrorFixture) addRebalancingCases() {
 	r.addReplicaErrorCases("AdminService.UnpinPartitions", r.unpinPartitionCall("t", 0))
 	r.addCase("AdminService.UnpinPartitions", reason.UnknownTopic, r.unpinPartitionCall("missing", 0))
 	r.addCase("AdminService.UnpinPartitions", reason.UnknownPartition, r.unpinPartitionCall("t", 9))
+
 	for _, req := range []*multiraftv1.CanStopRequest{{Rack: "missing"}, {Rack: "a", NodeId: 1}} {
 		r.addCase("AdminService.CanStop", reason.InvalidArgument, func() error {
 			_, err := r.adminClient.CanStop(r.ctx, req)
 			return err
 		})
 	}
+
 	s := r.closedServices
 	end := func(_ any, err error) error { return err }
 	r.addCase("AdminService.DescribeRebalancing", reason.Stopping, func() error {

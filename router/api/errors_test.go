@@ -45,12 +45,14 @@ func parseErrorDocRows(t *testing.T) map[string][]string {
 	page, err := os.ReadFile("../../docs/errors.md")
 	must(t, err)
 	rows := map[string][]string{}
+
 	for line := range strings.Lines(string(page)) {
 		cells := strings.Split(strings.Trim(strings.TrimSpace(line), "|"), "|")
 		if name := strings.TrimSpace(cells[0]); strings.HasPrefix(name, "`") && len(cells) > 1 {
 			rows[strings.Trim(name, "`")] = cells[1:]
 		}
 	}
+
 	return rows
 }
 
@@ -67,12 +69,14 @@ func TestErrorDocsMatchCodesAndRetries(t *testing.T) {
 			t.Errorf("docs/errors.md has no row for %s", r.Name())
 			continue
 		}
+
 		if !codeHasName(statusByReason[r].code, row[0]) ||
 			(strings.TrimSpace(row[1]) == "yes") != (statusByReason[r].retry > 0) {
 			t.Errorf("docs/errors.md lists %s with code %q and retry %q, want it to match code %v and retry delay %v",
 				r.Name(), row[0], row[1], statusByReason[r].code, statusByReason[r].retry)
 		}
 	}
+
 	for name := range rows {
 		if !strings.Contains(name, ".") && reason.FromName(name) == reason.Unspecified {
 			t.Errorf("docs/errors.md lists the unknown error reason %s, want only defined reasons", name)
@@ -159,12 +163,14 @@ func (r *rpcErrorFixture) addAppendCases() {
 	good := newAppendItem(0, r.topicID, 0, encodeBatch(r.t, recordbatch.None, "v"))
 	r.addReplicaErrorCases("LogService.AppendOnce", call(good))
 	r.addCase("LogService.AppendOnce", reason.DiskFull, r.withFullDisk(call(good)))
+
 	from := func(epoch int16, seq int32) *multiraftv1.AppendItem {
 		return newAppendItem(0, r.topicID, 0,
 			encodeBatch(r.t, recordbatch.Producer{ID: 7, Epoch: epoch, Sequence: seq}, "v"))
 	}
 	corrupt := bytes.Clone(good.GetBatch())
 	corrupt[len(corrupt)-1] ^= 1
+
 	big := encodeBatch(r.t, recordbatch.None, strings.Repeat("x", testRecordBytesMax+1))
 	long := encodeBatch(r.t, recordbatch.None, slices.Repeat([]string{strings.Repeat("x", testRecordBytesMax)}, 5)...)
 	r.addCase("LogService.Append", reason.InvalidArgument, func() error {
@@ -177,6 +183,7 @@ func (r *rpcErrorFixture) addAppendCases() {
 		_, err = rpc.Recv()
 		return err
 	})
+
 	r.addCase("LogService.Append", reason.Overloaded, func() error {
 		o := r.services.broker.ResponseBuffer
 		full := o.NewReservation(r.ctx, "127.0.0.1", false)
@@ -184,9 +191,11 @@ func (r *rpcErrorFixture) addAppendCases() {
 		var waiting sync.WaitGroup
 		defer waiting.Wait()
 		defer full.Close()
+
 		for range flow.BufferWaitersMax {
 			waiting.Go(func() { _ = o.NewReservation(r.ctx, "127.0.0.1", false).AwaitSpace(r.ctx, 1) })
 		}
+
 		testkit.Eventually(r.t, "the limit of waiting calls is reached", func() bool {
 			return o.Usage().WaitingCallCount == flow.BufferWaitersMax
 		})
@@ -196,6 +205,7 @@ func (r *rpcErrorFixture) addAppendCases() {
 		}
 		return err
 	})
+
 	r.addCase("LogService.AppendOnce", reason.UnknownProducer, call(from(1, 3)))
 	r.addCase("LogService.AppendOnce", reason.SequenceGap, func() error {
 		return errors.Join(r.appendOnce(from(1, 0)), r.appendViaBothRPCs(from(1, 5)))
@@ -227,6 +237,7 @@ func (r *rpcErrorFixture) appendViaBothRPCs(it *multiraftv1.AppendItem) error {
 	rpc, streamErr := r.logClient.Append(r.ctx)
 	must(r.t, streamErr)
 	sendItems(r.t, rpc, proto.CloneOf(it))
+
 	got := rpcErrorFromAppendError(recvAppendResults(r.t, rpc)[0].GetError())
 	must(r.t, rpc.CloseSend())
 	readAllAppendResults(r.t, rpc)
@@ -246,6 +257,7 @@ func (r *rpcErrorFixture) addReadCases() {
 			return err
 		}
 	}
+
 	whole := readRequestFromStart(r.topicID, 0)
 	r.addReplicaErrorCases("LogService.Read", read(whole), reason.OutcomeUnknown, reason.Overloaded)
 	r.addCase("LogService.Read", reason.NoLeader, r.withReplicaError(actors.ErrReadTimeout, read(whole)))
@@ -253,22 +265,26 @@ func (r *rpcErrorFixture) addReadCases() {
 	r.addCase("LogService.Read", reason.UnknownTopic, read(readRequestFromStart(99, 0)))
 	r.addCase("LogService.Read", reason.UnknownPartition, read(readRequestFromStart(r.topicID, 1)))
 	r.addCase("LogService.Read", reason.OffsetOutOfRange, read(readRequestFromOffset(r.topicID, 1000)))
+
 	three := int64(3)
 	follow := readRequestFromOffset(r.topicID, 0)
 	follow.Follow = true
 	follow.ToOffset = &three
+
 	for _, bad := range []*multiraftv1.ReadRequest{
 		{TopicId: r.topicID}, readRequestFromOffset(r.topicID, -1), follow,
 		{TopicId: r.topicID, From: &multiraftv1.ReadRequest_Position{}},
 	} {
 		r.addCase("LogService.Read", reason.InvalidArgument, read(bad))
 	}
+
 	describe := func(req *multiraftv1.DescribeRequest) func() error {
 		return func() error {
 			_, err := r.logClient.Describe(r.ctx, req)
 			return err
 		}
 	}
+
 	byName := func(name string, ps ...uint32) *multiraftv1.DescribeRequest {
 		return &multiraftv1.DescribeRequest{
 			Topic:        &multiraftv1.DescribeRequest_Name{Name: name},
@@ -276,9 +292,11 @@ func (r *rpcErrorFixture) addReadCases() {
 			Partitions:   ps,
 		}
 	}
+
 	for _, err := range []error{actors.ErrReadTimeout, actors.ErrStopped, &actors.NotLeaderError{Leader: 9}} {
 		r.addCase("LogService.Describe", reason.NoLeader, r.withReplicaError(err, describe(byName("t"))))
 	}
+
 	r.addCase("LogService.Describe", reason.Overloaded, r.withReadLimitReached(describe(byName("t"))))
 	r.addCase("LogService.Describe", reason.UnknownTopic, describe(byName("u")))
 	r.addCase("LogService.Describe", reason.UnknownTopic, describe(&multiraftv1.DescribeRequest{
@@ -310,6 +328,7 @@ func (r *rpcErrorFixture) addAdminCases() {
 		_, err := r.logClient.InitProducer(r.ctx, &multiraftv1.InitProducerRequest{})
 		return err
 	})
+
 	create := func(name string, partitions, replicas uint32, id string) func() error {
 		return func() error {
 			_, err := r.adminClient.CreateTopic(r.ctx, &multiraftv1.CreateTopicRequest{
@@ -321,6 +340,7 @@ func (r *rpcErrorFixture) addAdminCases() {
 			return err
 		}
 	}
+
 	const id = "sixteen bytes id"
 	r.addReplicaErrorCases("AdminService.CreateTopic", create("u", 1, 1, id))
 	r.addCase("AdminService.CreateTopic", reason.TopicExists, create("t", 1, 1, id))
@@ -331,6 +351,7 @@ func (r *rpcErrorFixture) addAdminCases() {
 	r.addCase("AdminService.CreateTopic", reason.InvalidArgument,
 		r.withRejection(&metadata.LimitError{Resource: "groups", Max: 1}, create("u", 1, 1, id)))
 	r.addTopicChangeCases()
+
 	register := func(storeID string, start uint64) func() error {
 		return func() error {
 			_, err := r.adminClient.RegisterNode(r.ctx, &multiraftv1.RegisterNodeRequest{
@@ -343,6 +364,7 @@ func (r *rpcErrorFixture) addAdminCases() {
 			return err
 		}
 	}
+
 	r.addReplicaErrorCases("AdminService.RegisterNode", register("s", 2))
 	r.addMetadataErrorCases("AdminService.RegisterNode", register("s", 2), metadata.ErrDataDirOutdated,
 		metadata.ErrDataDirCopied, metadata.ErrDataDirChanged, metadata.ErrUnknownNode, metadata.ErrNodeRemoved,
@@ -356,12 +378,14 @@ func (r *rpcErrorFixture) addAdminCases() {
 		})
 		return err
 	})
+
 	group := func(id uint64) func() error {
 		return func() error {
 			_, err := r.adminClient.DescribeGroup(r.ctx, &multiraftv1.DescribeGroupRequest{GroupId: id})
 			return err
 		}
 	}
+
 	r.addNodeAdminCases()
 	r.addPartitionMoveCases()
 	r.addCase("AdminService.DescribeGroup", reason.UnknownGroup, group(99))
@@ -459,6 +483,7 @@ func TestErrorDocsMatchEveryRPC(t *testing.T) {
 		r.addCorruptPackCases()
 		r.addTransactionCases()
 		r.addCase("LogService.Append", reason.OutcomeUnknown, r.appendUntilDrainEnds)
+
 		seen := map[string][]string{}
 		for _, c := range r.cases {
 			testkit.Step(t, c.rpcName+" "+c.wantReason.Name(), func(t *testing.T) {
@@ -473,6 +498,7 @@ func TestErrorDocsMatchEveryRPC(t *testing.T) {
 			})
 			seen[c.rpcName] = append(seen[c.rpcName], c.wantReason.Name())
 		}
+
 		rows := parseErrorDocRows(t)
 		for _, d := range []grpc.ServiceDesc{
 			multiraftv1.LogService_ServiceDesc,
@@ -487,16 +513,20 @@ func TestErrorDocsMatchEveryRPC(t *testing.T) {
 			for _, m := range d.Methods {
 				rpcs = append(rpcs, service+"."+m.MethodName)
 			}
+
 			for _, m := range d.Streams {
 				rpcs = append(rpcs, service+"."+m.StreamName)
 			}
+
 			for _, rpc := range rpcs {
 				checkErrorDocRow(t, rpc, rows[rpc], seen[rpc])
 			}
 		}
+
 		if got := r.inFlightProposalCount(); got != 0 {
 			t.Errorf("in-flight proposals after all calls failed = %d, want 0", got)
 		}
+
 		h := r.core.Table()
 		if len(h.Meta.Topics()) != 1 || firstPartitionReplica(r.testNode).Board.Load().HighWatermark != 2 {
 			t.Errorf("after the failed calls the node has %d topics and %d records, want 1 and 2 (unchanged)",
@@ -513,12 +543,14 @@ func checkErrorDocRow(t *testing.T, rpc string, row, seen []string) {
 		t.Errorf("docs/errors.md has no row for %s", rpc)
 		return
 	}
+
 	var documented []string
 	for i, word := range strings.Split(row[0], "`") {
 		if i%2 == 1 {
 			documented = append(documented, word)
 		}
 	}
+
 	slices.Sort(documented)
 	slices.Sort(seen)
 	seen = slices.Compact(seen)

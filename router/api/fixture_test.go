@@ -133,6 +133,7 @@ func (h *interceptingCore) freezeStore(t *testing.T) (unfreeze func()) {
 		defer h.mu.Unlock()
 		h.frozenView = v
 	}
+
 	set(v)
 	return func() {
 		set(nil)
@@ -144,6 +145,7 @@ func (h *interceptingCore) Dispatch(items ...dispatch.Routed) {
 	h.mu.Lock()
 	take := h.interceptFunc
 	h.mu.Unlock()
+
 	var rest []dispatch.Routed
 	for _, it := range items {
 		if take == nil || !take(it) {
@@ -207,6 +209,7 @@ func newClusterWithWrappedKV(t *testing.T, n int, wrap func(raftcore.NodeID, sto
 		}
 		c.startNode(id+1, c.metadataMembers(n), own)
 	}
+
 	ctx := testkit.Context(t)
 	// Register the nodes in the cluster metadata concurrently. Registering them one by one could
 	// hang, because a follower can register only after the metadata leader has.
@@ -214,6 +217,7 @@ func newClusterWithWrappedKV(t *testing.T, n int, wrap func(raftcore.NodeID, sto
 	for _, node := range c.nodes {
 		all.Go(func() { node.registerInMetadata(ctx) })
 	}
+
 	all.Wait()
 	for _, node := range c.nodes {
 		testkit.Eventually(t, "all nodes are registered everywhere", func() bool {
@@ -240,11 +244,13 @@ func (c *testCluster) startNode(
 	if wrap != nil {
 		n.kv = wrap(n.kv)
 	}
+
 	lis, err := testkit.NetworkOf(c.t).Listen(testkit.ReserveAddr(c.t))
 	must(c.t, err)
 	n.addr = lis.Addr().String()
 	boot := make([]byte, 16)
 	boot[0] = byte(id)
+
 	to := new(coreFrameReceiver)
 	n.peerLink = c.net.Attach(transport.Identity{
 		ClusterID:   "test",
@@ -252,6 +258,7 @@ func (c *testCluster) startNode(
 		NodeID:      uint64(id),
 		BootHistory: lineage.Start{Number: 1, ID: boot},
 	}, to)
+
 	n.core = dispatch.StartCore(n.coreConfig())
 	to.core.Store(n.core)
 	n.peerLink.SetSnapshotReceiver(SnapshotChunkReceiver{n.core})
@@ -272,6 +279,7 @@ func (c *testCluster) startNode(
 			Admins: []string{"User:root"},
 		}),
 	})
+
 	n.server = NewServer(lis, ServerConfig{}, n.services)
 	n.server.Start()
 	n.dialGRPCClients()
@@ -350,6 +358,7 @@ func (n *testNode) startTicker() {
 	loop.Go(func() {
 		t := time.NewTicker(testElectionTimeout / 10)
 		defer t.Stop()
+
 		for {
 			select {
 			case <-end:
@@ -359,6 +368,7 @@ func (n *testNode) startTicker() {
 			}
 		}
 	})
+
 	n.stopTicker = sync.OnceFunc(func() {
 		close(end)
 		loop.Wait()
@@ -371,12 +381,14 @@ func (n *testNode) close() {
 	n.peerLink.Detach()
 	n.stopTicker()
 	must(n.t, n.core.Stop())
+
 	o := n.services.broker.ResponseBuffer.Usage()
 	if o.ReservedBytes != 0 || o.ClientHostCount != 0 || o.BlockedSendCount != 0 {
 		n.t.Errorf(
 			"node %d: response buffer holds %d bytes after shutdown (%+v), want no bytes, hosts or blocked sends",
 			n.id, o.ReservedBytes, o)
 	}
+
 	if load := n.inFlightProposalCount(); load != 0 {
 		n.t.Errorf("node %d: in-flight proposals after shutdown = %d, want 0", n.id, load)
 	}
@@ -440,6 +452,7 @@ func (n *testNode) createTopic(ctx context.Context, name string, partitions, rep
 		})
 		return err
 	})
+
 	if !resp.GetReady() {
 		n.t.Fatalf("CreateTopic(%q).Ready = false, want true", name)
 	}

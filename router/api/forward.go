@@ -84,6 +84,7 @@ func requestOriginOf(ctx context.Context) broker.RequestOrigin {
 	if !ok {
 		return broker.RequestOrigin{}
 	}
+
 	var o broker.RequestOrigin
 	if v := md.Get(hopCountKey); len(v) > 0 {
 		n, err := strconv.ParseUint(v[0], 10, 8)
@@ -92,6 +93,7 @@ func requestOriginOf(ctx context.Context) broker.RequestOrigin {
 		}
 		o.ForwardedHops = int(n)
 	}
+
 	if v := md.Get(noForwardKey); len(v) > 0 {
 		o.NoForward = v[0] == "1"
 	}
@@ -113,6 +115,7 @@ func (r *forwarder) outgoingContext(ctx context.Context, o broker.RequestOrigin)
 	} else if r.cfg.Login != "" {
 		md.Set(authorizationKey, r.cfg.Login)
 	}
+
 	if span := broker.SpanFromContext(ctx); span != nil {
 		md.Set(broker.TraceparentKey, span.At().Traceparent())
 	}
@@ -131,6 +134,7 @@ func (r *forwarder) callNode(
 	if err != nil {
 		return err
 	}
+
 	r.cfg.Counters.Forwarded.Add(1)
 	if err := call(r.outgoingContext(ctx, o), conn); err != nil {
 		return classifyCallError(ctx, n, err, connLostReason)
@@ -145,6 +149,7 @@ func classifyCallError(ctx context.Context, n raftcore.NodeID, err error, connLo
 	if f.reason != reason.Unspecified || ctx.Err() != nil || f.code == codes.DeadlineExceeded {
 		return translateRemoteError(n, f)
 	}
+
 	switch f.code {
 	case codes.Unavailable, codes.Canceled, codes.Unknown, codes.Internal, codes.Aborted:
 		return rpcErrorf(connLostReason, "the request was forwarded to node %d, but the call failed: %s", n, f.message)

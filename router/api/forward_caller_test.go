@@ -26,14 +26,17 @@ func TestForwardIdentifiesOriginalCaller(t *testing.T) {
 		if tt.who != nil {
 			ctx = access.ContextWithCaller(ctx, *tt.who)
 		}
+
 		md, _ := metadata.FromOutgoingContext(s.outgoingContext(ctx, broker.RequestOrigin{}))
 		caller, login := "", ""
 		for _, v := range md.Get(originalCallerKey) {
 			caller = v
 		}
+
 		for _, v := range md.Get(authorizationKey) {
 			login = v
 		}
+
 		if caller != tt.caller || (login == "") != (tt.caller != "") {
 			t.Errorf("%s: outgoingContext() set caller %q and authorization %q, want caller %q and exactly "+
 				"one of the two set", name, caller, login, tt.caller)

@@ -30,6 +30,7 @@ func TestForwardedAppendMatchesLocalResult(t *testing.T) {
 				Content:   &multiraftv1.AppendItem_Records{Records: &multiraftv1.RecordList{Records: records}},
 			}
 		}
+
 		const tooMany = 20000
 		for _, n := range []*testNode{leader, follower} {
 			inProcess := multiraftv1.NewLogServiceClient(n.services.Inside())
@@ -48,6 +49,7 @@ func TestForwardedAppendMatchesLocalResult(t *testing.T) {
 			for _, r := range readAllAppendResults(t, rpc) {
 				got = append(got, r.GetError().GetReason())
 			}
+
 			want := []string{"BATCH_TOO_LARGE", "BATCH_TOO_LARGE", "INVALID_ARGUMENT", ""}
 			if !slices.Equal(got, want) {
 				t.Errorf("node %d: Append error reasons = %q, want %q", n.id, got, want)
@@ -62,6 +64,7 @@ func TestForwardHonorsItemLimitPerMessage(t *testing.T) {
 	for range pendingItemsPerStreamMax + 1 {
 		f.enqueueItem(new(pendingAppendItem), new(multiraftv1.AppendItem))
 	}
+
 	first := len(f.takeItemsToSend())
 	second := len(f.takeItemsToSend())
 	if first != pendingItemsPerStreamMax || second != 1 {

@@ -13,9 +13,11 @@ func TestEachRPCHasItsOwnRequestMessage(t *testing.T) {
 	for _, d := range serviceDescs {
 		rpcs += len(d.Methods) + len(d.Streams)
 	}
+
 	if len(methodByRequestType) != rpcs {
 		t.Errorf("methodByRequestType has %d request types, want %d (one per RPC)", len(methodByRequestType), rpcs)
 	}
+
 	got := methodByRequestType["multiraft.v1.DescribeRequest"]
 	want := multiraftv1.LogService_Describe_FullMethodName
 	if got != want {

@@ -26,6 +26,7 @@ func (c *testCluster) leaderAndFollower() (leader, follower *testNode) {
 			if h == nil || h.Board.Load() == nil || h.Board.Load().Leader == 0 {
 				return false
 			}
+
 			if h.Board.Load().Leader == n.id {
 				leader = n
 			} else {
@@ -45,6 +46,7 @@ func TestForwardHonorsHopLimitAndOptOut(t *testing.T) {
 		ctx := testkit.Context(t)
 		topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
 		leader, other := c.leaderAndFollower()
+
 		for name, tc := range map[string]struct {
 			key, value string
 			forwarded  bool
@@ -65,6 +67,7 @@ func TestForwardHonorsHopLimitAndOptOut(t *testing.T) {
 			must(t, streamErr)
 			sendItems(t, rpc, newAppendItem(1, topic, 0, encodeBatch(t, recordbatch.None, "v")))
 			must(t, rpc.CloseSend())
+
 			rs := readAllAppendResults(t, rpc)
 			if tc.forwarded {
 				must(t, err)
@@ -73,6 +76,7 @@ func TestForwardHonorsHopLimitAndOptOut(t *testing.T) {
 				}
 				continue
 			}
+
 			wantReason(t, err, reason.NotLeader)
 			for _, f := range []*rpcError{rpcErrorFromStatus(err), rpcErrorFromAppendError(rs[0].GetError())} {
 				if f.reason != reason.NotLeader || f.metadata["leader_addr"] != leader.addr ||
@@ -95,6 +99,7 @@ func TestForwardFailureIsOutcomeUnknown(t *testing.T) {
 		leader, other := c.leaderAndFollower()
 		k := &proposalHolder{}
 		leader.interceptingCore.setInterceptFunc(k.holdIfProposal)
+
 		rpc, err := other.logClient.Append(ctx)
 		must(t, err)
 		once := make(chan error, 1)
@@ -104,29 +109,36 @@ func TestForwardFailureIsOutcomeUnknown(t *testing.T) {
 			})
 			once <- err
 		}()
+
 		for id := range uint64(5) {
 			sendItems(t, rpc, newAppendItem(id, topic, 0, encodeBatch(t, recordbatch.None, "v")))
 		}
+
 		testkit.Eventually(t, "all are at the leader", func() bool { return k.len() == 6 })
 		if other.inFlightProposalCount() != 5 {
 			t.Errorf("in-flight proposals on the forwarding node = %d, want 5", other.inFlightProposalCount())
 		}
+
 		leader.server.grpcServer.Stop()
 
 		var results []*multiraftv1.AppendResult
 		for len(results) < 5 {
 			results = append(results, recvAppendResults(t, rpc)...)
 		}
+
 		for id, r := range results {
 			if r.GetRequestId() != uint64(id) || r.GetError().GetReason() != "OUTCOME_UNKNOWN" {
 				t.Errorf("result %d after the leader stopped = %v, want OUTCOME_UNKNOWN for request %[1]d", id, r)
 			}
 		}
+
 		if got := other.inFlightProposalCount(); got != 0 {
 			t.Errorf("in-flight proposals after all results = %d, want 0", got)
 		}
+
 		wantReason(t, <-once, reason.OutcomeUnknown)
 		k.completeHeldProposals(actors.ProposeResult{Err: actors.ErrStopped})
+
 		// The leader is now unreachable. New items are never sent, so they fail with NO_LEADER instead
 		// of OUTCOME_UNKNOWN.
 		testkit.Eventually(t, "an unsent item is reported as not sent", func() bool {
@@ -160,12 +172,14 @@ func TestForwardEndsOnClientDisconnect(t *testing.T) {
 		leader, other := c.leaderAndFollower()
 		k := &proposalHolder{}
 		leader.interceptingCore.setInterceptFunc(k.holdIfProposal)
+
 		ctx, cancel := context.WithCancel(testkit.Context(t))
 		rpc, err := other.logClient.Append(ctx)
 		must(t, err)
 		for id := range uint64(5) {
 			sendItems(t, rpc, newAppendItem(id, topic, 0, encodeBatch(t, recordbatch.None, "v")))
 		}
+
 		testkit.Eventually(t, "all are at the leader", func() bool { return k.len() == 5 })
 		cancel()
 		testkit.Eventually(t, "nothing is admitted on the way", func() bool {
@@ -191,6 +205,7 @@ func TestProducerIDsAreAllocatedInRanges(t *testing.T) {
 				t.Fatalf("InitProducer() = %v, want producer ID %d with epoch 0", resp, want)
 			}
 		}
+
 		next := func() int64 { return n.core.Table().Meta.Allocators().Producer }
 		testkit.Eventually(t, "the table shows the second range", func() bool {
 			return next() >= 2*broker.ProducerIDsPerRange+1
@@ -215,6 +230,7 @@ func TestProducerIDsAreUniqueAcrossNodes(t *testing.T) {
 					&multiraftv1.InitProducerRequest{})
 				return err
 			})
+
 			if id := resp.GetProducerId(); id < 1 || seen[id] {
 				t.Fatalf("InitProducer() call %d = %v, want a new positive producer ID", i, resp)
 			}

@@ -27,11 +27,13 @@ func (c *testCluster) cutLink(a, b raftcore.NodeID) {
 				return nil, errors.New("the link is cut")
 			}))
 		must(c.t, err)
+
 		from := c.nodes[way[0]].services.forwarder.conns
 		from.mu.Lock()
 		if old, ok := from.byNode[way[1]]; ok {
 			must(c.t, old.conn.Close())
 		}
+
 		from.byNode[way[1]] = nodeConn{addr: c.nodes[way[1]].addr, conn: nowhere}
 		from.mu.Unlock()
 	}
@@ -44,6 +46,7 @@ func (n *testNode) healthProblemsAndFixes(ctx context.Context) (problems []strin
 	if err != nil {
 		return []string{err.Error()}, ""
 	}
+
 	for _, r := range h.GetReasons() {
 		problems = append(problems, r.GetWhat())
 		fixes += r.GetTry() + "\n"
@@ -74,6 +77,7 @@ func TestAllNodesReportSameBrokenLink(t *testing.T) {
 			return slices.Contains(first, link) && !strings.Contains(fmt.Sprint(first), "not alive") &&
 				!strings.Contains(try, "node remove")
 		})
+
 		for id, n := range c.nodes {
 			st, err := n.adminClient.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
 			must(t, err)
@@ -83,6 +87,7 @@ func TestAllNodesReportSameBrokenLink(t *testing.T) {
 						id, other)
 				}
 			}
+
 			if len(st.GetUnderReplicated()) > 0 || st.GetMetadataLeader() == 0 {
 				t.Errorf("node %d: ClusterStatus() with link 1-2 down = %v, want a metadata leader and no "+
 					"under-replicated group", id, st)
@@ -105,6 +110,7 @@ func TestHealthOnIsolatedNode(t *testing.T) {
 			return slices.Contains(what, "node 1 cannot reach a majority of the nodes") &&
 				slices.Contains(what, "node 2 is not alive") && !strings.Contains(try, "node remove")
 		})
+
 		testkit.Eventually(t, "the other nodes report node 1 as not alive", func() bool {
 			what, try := c.nodes[2].healthProblemsAndFixes(ctx)
 			return slices.Contains(what, "node 1 is not alive") &&

@@ -24,15 +24,18 @@ func TestHealthReportsLostPartition(t *testing.T) {
 		ctx := testkit.Context(t)
 		c.nodes[1].createTopic(ctx, "t", 1, 1)
 		c.nodes[1].createTopic(ctx, "everywhere", 1, 3)
+
 		d, err := c.nodes[1].logClient.Describe(ctx, &multiraftv1.DescribeRequest{
 			Topic: &multiraftv1.DescribeRequest_Name{Name: "t"},
 		})
 		must(t, err)
+
 		gone := d.GetPartitions()[0].GetReplicas()[0]
 		c.killNode(raftcore.NodeID(gone))
 		asked := c.nodes[raftcore.NodeID(gone%3+1)]
 		const partition = "Raft group 2 (topic t, partition 0)"
 		var reported map[string]*multiraftv1.HealthReason
+
 		reports := func(what string) func() bool {
 			return func() bool {
 				h, err := asked.adminClient.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
@@ -43,11 +46,13 @@ func TestHealthReportsLostPartition(t *testing.T) {
 				return err == nil && reported[what] != nil
 			}
 		}
+
 		testkit.Eventually(t, "the partition is under-replicated", reports(partition+" is under-replicated"))
 		if try := reported[partition+" is under-replicated"].GetTry(); !strings.HasPrefix(try,
 			fmt.Sprintf("start node %d again", gone)) {
 			t.Errorf("health advice while node %d is down = %q, want advice to start it again", gone, try)
 		}
+
 		retryWhileRetriable(t, func() error {
 			_, err := asked.adminClient.RemoveNode(ctx, &multiraftv1.RemoveNodeRequest{NodeId: gone, Force: true})
 			return err
@@ -57,6 +62,7 @@ func TestHealthReportsLostPartition(t *testing.T) {
 			" has permanently lost its quorum"].GetTry(); !strings.Contains(try, "mrctl topic delete t. ") {
 			t.Errorf("health advice after removing node %d = %q, want it to name mrctl topic delete t", gone, try)
 		}
+
 		try := reported["Raft group 3 (topic everywhere, partition 0) is under-replicated"].GetTry()
 		if !strings.Contains(try, fmt.Sprintf("the removed nodes [%d] are rebuilt", gone)) {
 			t.Errorf("health advice for a group that is available without node %d = %q, want it to state that the "+
@@ -96,6 +102,7 @@ func TestHealthReportsTooFewReplicas(t *testing.T) {
 			})
 			return err
 		})
+
 		const what = "Raft group 2 (topic t, partition 0) has only 1 of 3 replicas"
 		var health *multiraftv1.ClusterHealthResponse
 		reports := func(healthy bool, list func() []*multiraftv1.HealthReason, try string) {
@@ -109,15 +116,18 @@ func TestHealthReportsTooFewReplicas(t *testing.T) {
 				return err == nil && reported && health.GetHealthy() == healthy
 			})
 		}
+
 		reports(true, func() []*multiraftv1.HealthReason { return health.GetNotes() },
 			"mrctl partition move t 0 --to 1,2,3")
 		err := n.alterReplicationFactor(ctx, "t", 3)
 		wantReason(t, err, reason.UpgradeIncomplete)
+
 		if !strings.Contains(err.Error(), "run mrctl cluster finalize") {
 			t.Errorf(
 				"changing the replication factor before finalizing = %v, "+
 					"want the error to name mrctl cluster finalize", err)
 		}
+
 		retryWhileRetriable(t, func() error {
 			_, err := n.adminClient.FinalizeUpgrade(ctx, &multiraftv1.FinalizeUpgradeRequest{})
 			return err
@@ -125,6 +135,7 @@ func TestHealthReportsTooFewReplicas(t *testing.T) {
 		reports(false, func() []*multiraftv1.HealthReason { return health.GetReasons() },
 			"restore the missing replicas: mrctl topic alter t --replicas 3. If you want the topic to have fewer "+
 				"replicas, lower its replication factor instead: mrctl topic alter t --replicas 1")
+
 		for _, replicas := range []uint32{1, 3} {
 			retryWhileRetriable(t, func() error { return n.alterReplicationFactor(ctx, "t", replicas) })
 			testkit.Eventually(t, fmt.Sprintf("%d replicas are healthy", replicas), func() bool {
@@ -157,6 +168,7 @@ func TestReplicationChangeNeedsUpgradedNodes(t *testing.T) {
 			Replicas:    proto.Uint32(1),
 			RetentionMs: proto.Int64(7),
 		})
+
 		wantReason(t, err, reason.UpgradeIncomplete)
 		if !strings.Contains(err.Error(), "nodes [2] run an earlier build") {
 			t.Errorf("AlterTopic(replicas) = %v, want an error stating that node 2 runs an earlier build", err)

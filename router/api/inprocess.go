@@ -55,11 +55,13 @@ func (c inProcessConn) Invoke(ctx context.Context, method string, args, reply an
 	if err := requireCallerInContext(ctx); err != nil {
 		return err
 	}
+
 	for _, d := range serviceDescs {
 		for _, m := range d.Methods {
 			if method != "/"+d.ServiceName+"/"+m.MethodName {
 				continue
 			}
+
 			resp, err := m.Handler(c.services, ctx, func(req any) error {
 				proto.Merge(req.(proto.Message), args.(proto.Message))
 				return nil
@@ -70,6 +72,7 @@ func (c inProcessConn) Invoke(ctx context.Context, method string, args, reply an
 			return err
 		}
 	}
+
 	return unknownMethodError(method)
 }
 
@@ -80,6 +83,7 @@ func (c inProcessConn) NewStream(
 	if err := requireCallerInContext(ctx); err != nil {
 		return nil, err
 	}
+
 	for _, d := range serviceDescs {
 		for _, desc := range d.Streams {
 			if method != "/"+d.ServiceName+"/"+desc.StreamName || desc.ClientStreams {
@@ -90,6 +94,7 @@ func (c inProcessConn) NewStream(
 			}, encodedResponses: make(chan []byte), handlerDone: make(chan struct{})}, nil
 		}
 	}
+
 	return nil, unknownMethodError(method)
 }
 
@@ -164,6 +169,7 @@ func (e inProcessServerStream) SendMsg(m any) error {
 	if err != nil {
 		return err
 	}
+
 	b := packed.Materialize()
 	packed.Free()
 	select {

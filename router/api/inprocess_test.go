@@ -25,11 +25,13 @@ func TestInProcessCallsAreAuthorized(t *testing.T) {
 		admin := multiraftv1.NewAdminServiceClient(conn)
 		ctx, cancel := context.WithCancel(g.ctx)
 		defer cancel()
+
 		_, err := log.AppendOnce(access.ContextWithCaller(ctx, access.Caller{User: "root"}),
 			&multiraftv1.AppendOnceRequest{
 				Item: newAppendItem(1, g.topicID, 0, encodeBatch(t, recordbatch.Producer{}, "a")),
 			})
 		must(t, err)
+
 		// The users are independent, so the iteration order does not matter.
 		for user, want := range map[string]codes.Code{"root": codes.OK, "ada": codes.NotFound} {
 			as := access.ContextWithCaller(ctx, access.Caller{User: user, Host: "127.0.0.1"})
@@ -42,6 +44,7 @@ func TestInProcessCallsAreAuthorized(t *testing.T) {
 				}
 				return want != codes.OK || slices.Equal(got, []string{"0:a"})
 			})
+
 			_, err := admin.DeleteTopic(as, &multiraftv1.DeleteTopicRequest{
 				Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "none"},
 			})
@@ -49,6 +52,7 @@ func TestInProcessCallsAreAuthorized(t *testing.T) {
 				t.Errorf("DeleteTopic(missing topic) as user %s succeeded, want an error", user)
 			}
 		}
+
 		if _, err := admin.ListTopics(ctx, &multiraftv1.ListTopicsRequest{}); status.Code(err) != codes.Internal {
 			t.Errorf("in-process ListTopics() without a caller = %v, want Internal", err)
 		}
@@ -64,6 +68,7 @@ func TestInProcessStreamEndsOnCancel(t *testing.T) {
 		ctx, cancel := context.WithCancel(access.ContextWithCaller(testkit.Context(t), access.Caller{}))
 		req := readRequestFromOffset(topic, 0)
 		req.Follow = true
+
 		rpc, err := multiraftv1.NewLogServiceClient(n.services.Inside()).Read(ctx, req)
 		must(t, err)
 		_, err = rpc.Recv()

@@ -26,16 +26,20 @@ func TestJoinFailsWhileLeaderUnregistered(t *testing.T) {
 			Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1},
 		})
 		must(t, n.kv.Commit(b, true))
+
 		core := dispatch.StartCore(n.coreConfig())
 		defer func() { must(t, core.Stop()) }()
+
 		testkit.Eventually(t, "the node leads", func() bool {
 			core.Tick()
 			h, ok := core.Table().Hosted(raftcore.MetadataGroup)
 			return ok && h.Board.Load() != nil && h.Board.Load().Role == raftcore.Leader
 		})
+
 		s := NewServices(ServicesConfig{Core: core, Cluster: "test", Counters: &dispatch.Counters{},
 			Dial: testkit.NetworkOf(t).Dial})
 		defer s.Close()
+
 		ctx, cancel := context.WithCancel(t.Context())
 		// Cancel the context first. The node gets no more ticks, so a proposal would wait forever.
 		cancel()

@@ -22,6 +22,7 @@ func callCoordinator[T any](
 		value T
 		err   error
 	}
+
 	done := make(chan result, 1)
 	n.services.Direct(0).Coordinate(group, newRequest(func(v T, err error) { done <- result{v, err} }))
 	select {
@@ -44,6 +45,7 @@ func (c *testCluster) joinGroup(ctx context.Context, group, topic string) (coord
 		}
 		return coordinatorNode != nil
 	})
+
 	joined, err := callCoordinator(ctx, coordinatorNode, group,
 		func(reply func(coordinator.JoinResponse, error)) coordinator.Request {
 			return &coordinator.JoinRequest{
@@ -85,6 +87,7 @@ func TestLagTracksFetchesFromFollowers(t *testing.T) {
 		topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
 		c.nodes[1].appendValues(ctx, topic, 0, "a", "b", "c")
 		enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
+
 		at, member := c.joinGroup(ctx, "g", "t")
 		look := func() *lag.Measurement {
 			var all []*lag.Measurement
@@ -92,6 +95,7 @@ func TestLagTracksFetchesFromFollowers(t *testing.T) {
 				_, all, _ = at.services.broker.LagMonitor.MeasureCoordinatedGroups(ctx)
 				return len(all) == 1 && all[0].LeaderResponse != nil
 			})
+
 			p := all[0].Position
 			if p.GetMemberId() != member || p.GetEnd() != 3 || p.GetLag() != 3 || p.LagMs == nil ||
 				p.GetLagMs() > testkit.Timeout.Milliseconds() {
@@ -100,14 +104,17 @@ func TestLagTracksFetchesFromFollowers(t *testing.T) {
 			}
 			return all[0]
 		}
+
 		st := look()
 		if st.SinceLastFetch >= 0 {
 			t.Errorf("SinceLastFetch before any fetch = %v, want a negative value", st.SinceLastFetch)
 		}
+
 		for id, n := range c.nodes { // any follower will do, so order does not matter
 			if id == c.nodes[1].core.Leader(st.RaftGroup).Node {
 				continue
 			}
+
 			r, err := n.logClient.Read(ctx, &multiraftv1.ReadRequest{
 				TopicId:  topic,
 				From:     &multiraftv1.ReadRequest_Offset{},
@@ -118,6 +125,7 @@ func TestLagTracksFetchesFromFollowers(t *testing.T) {
 			}
 			break
 		}
+
 		if st := look(); st.SinceLastFetch < 0 || st.SinceLastFetch > testkit.Timeout {
 			t.Errorf("SinceLastFetch after a read from a follower = %v, want 0 to %v",
 				st.SinceLastFetch, testkit.Timeout)
@@ -133,17 +141,20 @@ func TestLagOmittedIfLeaderUnreachable(t *testing.T) {
 		ctx := testkit.Context(t)
 		topic := c.nodes[1].createTopic(ctx, "t", 1, 1)
 		enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
+
 		at, _ := c.joinGroup(ctx, "g", "t")
 		placed, ok := at.core.Table().Meta.Topic(topic)
 		if !ok {
 			t.Fatal("created topic is missing from the metadata on the coordinator's node, want it present")
 		}
+
 		id := raftcore.GroupID(placed.GetPartitions()[0].GetGroupId())
 		var leader raftcore.NodeID
 		testkit.Eventually(t, "the partition has a leader", func() bool {
 			leader = at.core.Leader(id).Node
 			return leader != 0
 		})
+
 		if leader == at.id {
 			at.movePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: "t", Nodes: []uint64{uint64(at.id%3 + 1)}})
 			testkit.Eventually(t, "another node leads it", func() bool {
@@ -151,6 +162,7 @@ func TestLagOmittedIfLeaderUnreachable(t *testing.T) {
 				return leader != 0 && leader != at.id
 			})
 		}
+
 		describe := func() (p *multiraftv1.ConsumerPosition) {
 			retryWhileRetriable(t, func() error {
 				d, err := at.services.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: "g"})
@@ -161,6 +173,7 @@ func TestLagOmittedIfLeaderUnreachable(t *testing.T) {
 			})
 			return p
 		}
+
 		testkit.Eventually(t, "the leader reports the end offset", func() bool { return describe().End != nil })
 		c.nodes[leader].server.Close()
 		if p := describe(); p.End != nil || p.Lag != nil || p.LagMs != nil || p.GetMemberId() == "" {

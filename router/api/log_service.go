@@ -34,8 +34,10 @@ func (s *logService) AppendOnce(
 		return nil, toGRPCStatusError(err)
 	}
 	defer s.broker.CallTracker.EndCall()
+
 	ctx, cancel := broker.WithDefaultTimeout(ctx)
 	defer cancel()
+
 	ctx, span := s.traceAppendOnce(ctx, req.GetItem())
 	resp, err := callBroker(ctx, req, s.broker.Appender.AppendOnce)
 	if span != nil {

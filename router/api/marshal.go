@@ -23,16 +23,19 @@ func marshalReadResponse(resp *multiraftv1.ReadResponse, batchMemory *outgoing.M
 		m.CopiedBytes = protowire.AppendVarint(m.CopiedBytes, uint64(len(b)))
 		m.AppendBytes(b)
 	}
+
 	resp.Batches = nil
 	own, err := proto.MarshalOptions{}.MarshalAppend(m.CopiedBytes, resp)
 	resp.Batches = batches
 	if err != nil {
 		return nil, err
 	}
+
 	m.CopiedBytes = own
 	if m.HasUncopiedSlices() {
 		return m.GRPCBuffers(batchMemory.Release), nil
 	}
+
 	batchMemory.Release() // every batch was copied, so the memory is no longer needed
 	return m.GRPCBuffers(func() {}), nil
 }

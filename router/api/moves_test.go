@@ -35,6 +35,7 @@ func (c *testCluster) cancelMoveAndVerify(ctx context.Context, topic uint64) {
 			c.net.RestoreLink(uint64(from), uint64(to))
 		}
 	}
+
 	var last *multiraftv1.MovePartitionResponse
 	testkit.Eventually(c.t, "the partition is back", func() bool {
 		last = n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: id})
@@ -43,12 +44,14 @@ func (c *testCluster) cancelMoveAndVerify(ctx context.Context, topic uint64) {
 	if !slices.Equal(last.GetVoters(), []uint64{1, 2, 3}) {
 		c.t.Fatalf("voters after canceling the move = %v, want [1 2 3]", last.GetVoters())
 	}
+
 	n.appendValues(ctx, topic, 0, "after")
 	rpc, err := n.logClient.Read(ctx, readRequestFromStart(topic, 0))
 	must(c.t, err)
 	if got, _, err := readAllRecords(c.t, rpc); err != nil || len(got) != 2 {
 		c.t.Fatalf("Read() after canceling the move = %v, %v, want 2 records", got, err)
 	}
+
 	again := n.movePartition(ctx, &multiraftv1.MovePartitionRequest{Cancel: true})
 	if !again.GetDone() || again.GetTargetId() != id {
 		c.t.Errorf("second cancel: got %v, want done with the same target", again)
@@ -63,6 +66,7 @@ func newClusterForPartitionMove(t *testing.T) (c *testCluster, ctx context.Conte
 	if !on.GetDone() || !slices.Equal(on.GetVoters(), []uint64{1, 2, 3}) {
 		t.Fatalf("MovePartition(cancel) with no move in progress = %v, want done with voters [1 2 3]", on)
 	}
+
 	c.nodes[2].appendValues(ctx, topic, 0, "before")
 	return c, ctx, topic
 }
@@ -79,6 +83,7 @@ func TestMoveCancelWithTargetNodeDown(t *testing.T) {
 			return slices.Contains(n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetLearners(),
 				4)
 		})
+
 		_, err := n.adminClient.MovePartition(ctx, &multiraftv1.MovePartitionRequest{
 			Topic: "t",
 			Nodes: []uint64{1, 2, 5},
@@ -107,17 +112,20 @@ func TestMoveCancelDuringJointConsensus(t *testing.T) {
 		moving := func(to ...uint64) uint64 {
 			return n.movePartition(ctx, &multiraftv1.MovePartitionRequest{Nodes: to}).GetTargetId()
 		}
+
 		for caught := false; !caught; {
 			id := moving(2, 4, 5)
 			testkit.Eventually(t, "the memberships overlap, or have done so", func() bool {
 				return joint() || n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetDone()
 			})
+
 			for _, a := range []uint64{4, 5} {
 				for _, b := range []uint64{1, 2, 3} {
 					c.net.CutLink(a, b)
 					c.net.CutLink(b, a)
 				}
 			}
+
 			seen := n.core.Liveness().Tick()
 			testkit.Eventually(t, "time passes", func() bool { return n.core.Liveness().Tick() > seen+5 })
 			caught = joint()
@@ -128,6 +136,7 @@ func TestMoveCancelDuringJointConsensus(t *testing.T) {
 						c.net.RestoreLink(b, a)
 					}
 				}
+
 				testkit.Eventually(t, "it has moved", func() bool {
 					return n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetDone()
 				})
@@ -137,6 +146,7 @@ func TestMoveCancelDuringJointConsensus(t *testing.T) {
 				})
 			}
 		}
+
 		c.cancelMoveAndVerify(ctx, topic)
 	})
 }

@@ -73,6 +73,7 @@ func (p *Peers) InstallSnapshot(
 	if err != nil || a.Snapshot == nil {
 		return nil, err
 	}
+
 	a.Snapshot.Header = p.responseHeader(req.GetHeader())
 	return a.Snapshot, nil
 }
@@ -84,12 +85,15 @@ func (p *Peers) callLocalReplica(
 		return actors.RaftRPCResponse{}, toPeerStatusError(err)
 	}
 	defer p.deps.broker.CallTracker.EndCall()
+
 	ctx, cancel := broker.WithDefaultTimeout(ctx)
 	defer cancel()
+
 	answer := make(raftRPCReplyChan, 1)
 	u.From = raftcore.NodeID(h.GetFromNode())
 	u.Reply = answer
 	p.deps.cfg.Core.Dispatch(dispatch.Routed{Group: raftcore.GroupID(h.GetGroupId()), Msg: u})
+
 	select {
 	case a := <-answer:
 		return a, toPeerStatusError(a.Err)

@@ -47,6 +47,7 @@ func TestPeersHandleVoteAndAppendEntries(t *testing.T) {
 		ctx := testkit.Context(t)
 		p := n.services.Peers()
 		const term = 50
+
 		vote, err := p.RequestVote(ctx, &raftv1.RequestVoteRequest{
 			Header:             newRaftHeader(1, 2),
 			Term:               term,
@@ -59,12 +60,14 @@ func TestPeersHandleVoteAndAppendEntries(t *testing.T) {
 		if !vote.GetVoteGranted() || vote.GetTerm() != term {
 			t.Fatalf("RequestVote() = %v, want the vote granted in term %d", vote, term)
 		}
+
 		h := vote.GetHeader()
 		if h.GetFromNode() != 1 || h.GetToReplica() != 2 || h.GetFromReplica() != 1 || h.GetGroupId() != 1 ||
 			h.GetClusterId() != "test" || h.GetStartNumber() != 1 || len(h.GetBootId()) != 16 {
 			t.Errorf("RequestVote() response header = %v, want node 1, replica 1 to 2, group 1, cluster \"test\", "+
 				"start number 1 and a 16-byte boot ID", h)
 		}
+
 		app, err := p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{
 			Header:       newRaftHeader(1, 2),
 			Term:         term,
@@ -78,6 +81,7 @@ func TestPeersHandleVoteAndAppendEntries(t *testing.T) {
 		if !app.GetSuccess() || app.GetTerm() != term {
 			t.Fatalf("AppendEntries() = %v, want success in term %d", app, term)
 		}
+
 		app, err = p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{
 			Header:       newRaftHeader(1, 3),
 			Term:         term - 1,
@@ -109,6 +113,7 @@ func TestPeersMapErrorsToCodes(t *testing.T) {
 			_, ok := it.Msg.(*actors.RaftRPC)
 			return ok
 		})
+
 		short, cancel := context.WithCancel(ctx)
 		cancel()
 		_, err = p.AppendEntries(short, &raftv1.AppendEntriesRequest{Header: newRaftHeader(1, 2), Term: 5, LeaderId: 2})

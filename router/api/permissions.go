@@ -301,6 +301,7 @@ func (a *authorizer) authorizeRequest(method string, req any) error {
 	if err := a.deps.cfg.Gate.CheckAuthenticated(a.ctx); err != nil {
 		return err
 	}
+
 	n, ok := rpcPolicies[method]
 	if !ok {
 		return rpcErrorf(reason.NotAllowed,
@@ -393,6 +394,7 @@ func removeUnauthorizedTopics(a *authorizer, r *multiraftv1.DescribeConsumerGrou
 	for _, m := range r.GetMembers() {
 		m.Partitions = slices.DeleteFunc(m.GetPartitions(), hidden)
 	}
+
 	if len(r.GetPositions()) < before {
 		r.Notes = nil // these free-text notes could name a hidden topic
 	}

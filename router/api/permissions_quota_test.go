@@ -22,6 +22,7 @@ func TestAlterConfigsACLCannotSetPasswords(t *testing.T) {
 		g.changeACLs([]*multiraftv1.AccessRule{parseACL("alter-configs cluster", false)}, nil)
 		_, err = g.accessClient.AlterUser(g.contextAs("ada"), &multiraftv1.AlterUserRequest{Name: "root", Quota: quota})
 		must(t, err)
+
 		for name, req := range map[string]*multiraftv1.AlterUserRequest{
 			"another user's password":   {Name: "root", Keys: dummySCRAMKeys(string(scram.SHA256))},
 			"a password beside a quota": {Name: "root", Keys: dummySCRAMKeys(string(scram.SHA256)), Quota: quota},

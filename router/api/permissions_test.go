@@ -52,6 +52,7 @@ func newAuthFixture(t *testing.T) *authFixture {
 	for _, user := range []string{"root", "ada"} {
 		g.createUser(g.ctx, user)
 	}
+
 	_, err := g.accessClient.SetAuthorization(g.contextAs("root"), &multiraftv1.SetAuthorizationRequest{On: true})
 	must(t, err)
 	testkit.Eventually(t, "rules are asked", g.services.cfg.Gate.On)
@@ -89,6 +90,7 @@ func (g *authFixture) changeACLs(add, remove []*multiraftv1.AccessRule) {
 	if len(add)+len(remove) == 0 {
 		return
 	}
+
 	before := g.core.Table().Meta.Access().Revision()
 	_, err := g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{Add: add, Remove: remove})
 	must(g.t, err)
@@ -134,6 +136,7 @@ func (g *authFixture) permissionCases() []permissionCase {
 			})); err != nil {
 				return err
 			}
+
 			resp, err := rpc.Recv()
 			if e := resp.GetResults(); err == nil && e[0].GetError() != nil {
 				err = rpcErrorFromAppendError(e[0].GetError())
@@ -291,12 +294,14 @@ func (g *authFixture) checkPermissionCase(t *testing.T, a permissionCase) {
 	for _, need := range a.requiredACLs {
 		rules = append(rules, parseACL(need, false))
 	}
+
 	want := func(as, what string, may bool) {
 		t.Helper()
 		if err := a.call(g.contextAs(as)); passedAuthorization(err) != may {
 			t.Errorf("%s %s = %v, want authorized = %v", a.rpcName, what, err, may)
 		}
 	}
+
 	want("", "as nobody", len(rules) == 0)
 	want("ada", "without a rule", len(rules) == 0)
 	for i, r := range rules {
@@ -333,6 +338,7 @@ func TestPermissionsOfEveryRPC(t *testing.T) {
 		g.enableTransactionalIDACLs()
 		var table strings.Builder
 		seen := map[string]bool{}
+
 		for _, a := range g.permissionCases() {
 			testkit.Step(t, a.rpcName, func(t *testing.T) { g.checkPermissionCase(t, a) })
 			seenBefore := seen[a.rpcName]
@@ -341,12 +347,14 @@ func TestPermissionsOfEveryRPC(t *testing.T) {
 			if len(a.requiredACLs) > 0 {
 				needs = docResourceNameReplacer.Replace("`" + strings.Join(a.requiredACLs, "` `") + "`")
 			}
+
 			name := "`" + a.rpcName + "`"
 			if seenBefore {
 				name += extraDocRowSuffixes[a.rpcName]
 			}
 			fmt.Fprintf(&table, "| %s | %s |\n", name, needs)
 		}
+
 		for _, d := range []grpc.ServiceDesc{
 			multiraftv1.LogService_ServiceDesc,
 			multiraftv1.AdminService_ServiceDesc,
@@ -361,12 +369,14 @@ func TestPermissionsOfEveryRPC(t *testing.T) {
 					t.Errorf("no test checks the authorization of %s.%s", service, m.MethodName)
 				}
 			}
+
 			for _, m := range d.Streams {
 				if !seen[service+"."+m.StreamName] {
 					t.Errorf("no test checks the authorization of %s.%s", service, m.StreamName)
 				}
 			}
 		}
+
 		checkPermissionsDoc(t, table.String())
 	})
 }
@@ -380,11 +390,13 @@ func checkPermissionsDoc(t *testing.T, table string) {
 	page, err := os.ReadFile(permissionsDocPath)
 	must(t, err)
 	const begin, end = "| RPC | Permissions |\n|---|---|\n", "\n## "
+
 	head, rest, found := strings.Cut(string(page), begin)
 	was, tail, more := strings.Cut(rest, end)
 	if !found || !more {
 		t.Fatalf("cannot find the RPC table in %s, want the table followed by a heading", permissionsDocPath)
 	}
+
 	if *updateDocs {
 		must(t, os.WriteFile(permissionsDocPath, []byte(head+begin+table+end+tail), 0o644))
 	} else if was != table {
@@ -402,11 +414,13 @@ func TestHiddenTopicIsNeverRevealed(t *testing.T) {
 		g.changeACLs(
 			[]*multiraftv1.AccessRule{parseACL("describe topic:orders", false), parseACL("describe group:g", false)},
 			nil)
+
 		topics, err := g.adminClient.ListTopics(g.contextAs("ada"), &multiraftv1.ListTopicsRequest{})
 		must(t, err)
 		if len(topics.GetTopics()) != 1 || topics.GetTopics()[0].GetName() != "orders" {
 			t.Errorf("ListTopics() as a user who may describe one topic = %v, want only orders", topics.GetTopics())
 		}
+
 		secret, _ := g.core.Table().Meta.TopicByName("secret")
 		consumers := multiraftv1.NewConsumerServiceClient(g.clientConn)
 		_, err = consumers.CommitOffsets(g.contextAs("root"), &multiraftv1.CommitOffsetsRequest{
@@ -417,6 +431,7 @@ func TestHiddenTopicIsNeverRevealed(t *testing.T) {
 			},
 		})
 		must(t, err)
+
 		group, err := consumers.DescribeConsumerGroup(g.contextAs("ada"),
 			&multiraftv1.DescribeConsumerGroupRequest{Group: "g"})
 		must(t, err)
@@ -424,6 +439,7 @@ func TestHiddenTopicIsNeverRevealed(t *testing.T) {
 			t.Errorf("DescribeConsumerGroup() = %v, want 1 position and no mention of the hidden topic \"secret\"",
 				group)
 		}
+
 		by := func(id uint64) *rpcError {
 			_, err := g.logClient.Read(g.contextAs("ada"), readRequestFromStart(id, 0))
 			if err == nil {
@@ -432,6 +448,7 @@ func TestHiddenTopicIsNeverRevealed(t *testing.T) {
 			}
 			return rpcErrorFromStatus(err)
 		}
+
 		hidden := by(secret.GetTopicId())
 		missing := by(secret.GetTopicId() + 1000)
 		text := strings.ReplaceAll(missing.message, fmt.Sprint(secret.GetTopicId()+1000),
@@ -465,18 +482,22 @@ func TestPasswordChangeEndsOpenStreams(t *testing.T) {
 		g.appendValues(g.contextAs("root"), g.topicID, 0, "one")
 		follow := readRequestFromOffset(g.topicID, 0)
 		follow.Follow = true
+
 		rpc, err := g.logClient.Read(g.contextAs("ada"), follow)
 		must(t, err)
+
 		// Receive two responses. The first reports the start position, and the second has the record.
 		for range 2 {
 			_, err := rpc.Recv()
 			must(t, err)
 		}
+
 		if _, err := g.logClient.Describe(g.contextAs("root"), &multiraftv1.DescribeRequest{
 			Topic: &multiraftv1.DescribeRequest_Name{Name: "orders"},
 		}); err != nil {
 			t.Fatal(err)
 		}
+
 		_, err = g.accessClient.AlterUser(g.contextAs("ada"), &multiraftv1.AlterUserRequest{
 			Name: "ada",
 			Keys: dummySCRAMKeys(string(scram.SHA256)),
@@ -488,6 +509,7 @@ func TestPasswordChangeEndsOpenStreams(t *testing.T) {
 			})
 			return err != nil && rpcErrorFromStatus(err).reason == reason.LoginFailed
 		})
+
 		g.appendValues(g.contextAs("root"), g.topicID, 0, "two")
 		for err == nil {
 			_, err = rpc.Recv()

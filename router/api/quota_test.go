@@ -37,6 +37,7 @@ func (r *rpcErrorFixture) addQuotaCases() {
 			return call()
 		}
 	}
+
 	r.addCase("LogService.AppendOnce", reason.QuotaExceeded, over(access.Appends, func() error {
 		return r.appendViaBothRPCs(newAppendItem(0, r.topicID, 0, encodeBatch(r.t, recordbatch.None, "v")))
 	}))
@@ -60,6 +61,7 @@ func TestQuotaChargedOnServingNode(t *testing.T) {
 			n.core.Raise(raftcore.Version5)
 			testkit.Eventually(t, "the cluster has users", func() bool { return n.core.Version() >= raftcore.Version5 })
 		}
+
 		owed := func(n *testNode, use access.Use) time.Duration {
 			return n.services.cfg.Quotas.Owed(access.ContextWithCaller(ctx, access.Caller{User: "ada"}), use)
 		}
@@ -67,24 +69,29 @@ func TestQuotaChargedOnServingNode(t *testing.T) {
 		if firstPartitionReplica(at) == nil {
 			at, other = other, at
 		}
+
 		(&authFixture{
 			testNode:     at,
 			ctx:          ctx,
 			accessClient: multiraftv1.NewAccessServiceClient(at.clientConn),
 		}).createUser(ctx, "ada")
+
 		at.setDefaultQuota(ctx, &multiraftv1.UserQuota{AppendBytes: 1, ReadBytes: 1})
 		testkit.Eventually(t, "the other node knows the quota", func() bool {
 			return other.core.Table().Meta.Access().QuotaOf("ada") != nil
 		})
+
 		ada := (&authFixture{ctx: ctx}).contextAs("ada")
 		_, err := other.logClient.AppendOnce(ada, &multiraftv1.AppendOnceRequest{
 			Item: newAppendItem(0, topic, 0, encodeBatch(t, recordbatch.None, "v")),
 		})
 		must(t, err)
+
 		rpc, err := other.logClient.Read(ada, readRequestFromStart(topic, 0))
 		must(t, err)
 		_, _, err = readAllRecords(t, rpc)
 		must(t, err)
+
 		for _, use := range []access.Use{access.Appends, access.Reads} {
 			if here, there := owed(at, use), owed(other, use); here == 0 || there != 0 {
 				t.Errorf("quota Owed(%s) = %v on the serving node and %v on the forwarding node, want nonzero and 0",

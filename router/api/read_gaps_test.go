@@ -27,6 +27,7 @@ func newItemAtOffset(
 	})
 	must(t, err)
 	recordbatch.SetBase(b, base, 0)
+
 	item := newAppendItem(0, topic, 0, b)
 	item.KeepOffsets = true
 	return item
@@ -56,6 +57,7 @@ func (r *rpcErrorFixture) addOffsetGapCases() {
 		item.KeepTimestamps = true
 		return r.appendViaBothRPCs(item)
 	})
+
 	r.addCase("LogService.Read", reason.OffsetGap, func() error {
 		// This case stores a record, so it needs its own node. The test later checks that no error
 		// case has stored anything on the shared node.
@@ -79,6 +81,7 @@ func TestReadGapRequiresOptIn(t *testing.T) {
 		ctx := testkit.Context(t)
 		n.raiseVersionAndWait(raftcore.Version8)
 		topic := n.createTopic(ctx, "t", 1, 1)
+
 		for _, b := range []struct {
 			base   int64
 			values string
@@ -86,6 +89,7 @@ func TestReadGapRequiresOptIn(t *testing.T) {
 			_, err := n.appendItem(ctx, newItemAtOffset(t, topic, recordbatch.None, b.base, b.values))
 			must(t, err)
 		}
+
 		for _, x := range []struct {
 			from, to              int64
 			withGaps, withoutGaps string
@@ -110,6 +114,7 @@ func TestReadGapRequiresOptIn(t *testing.T) {
 					t.Errorf("Read(%v) = %q, %v, want %q (OFFSET_GAP error: %v)",
 						req, got, err, x.withoutGaps, x.failsWithoutGaps)
 				}
+
 				req.TakesGaps = true
 				if got, err := n.readRecords(ctx, req); got != x.withGaps || err != nil {
 					t.Errorf("Read(%v) = %q, %v, want %q", req, got, err, x.withGaps)
@@ -132,6 +137,7 @@ func TestKeepOffsetsValidatesAppend(t *testing.T) {
 			_, err := n.appendItem(ctx, item)
 			wantReason(t, err, want)
 		}
+
 		first := newItemAtOffset(t, topic, recordbatch.Producer{ID: 7}, 10, "a.b")
 		wantRejected(first, reason.UpgradeIncomplete)
 		n.raiseVersionAndWait(raftcore.Version8)
@@ -142,6 +148,7 @@ func TestKeepOffsetsValidatesAppend(t *testing.T) {
 			Content: &multiraftv1.AppendItem_Records{
 				Records: &multiraftv1.RecordList{Records: []*multiraftv1.Record{{}}},
 			}}, reason.InvalidArgument)
+
 		for _, isRetry := range []bool{false, true} {
 			receipt, err := n.appendItem(ctx, first)
 			if err != nil || receipt.GetFirstOffset() != 10 || receipt.GetCount() != 2 ||
@@ -150,11 +157,13 @@ func TestKeepOffsetsValidatesAppend(t *testing.T) {
 					receipt, err, isRetry)
 			}
 		}
+
 		wantRejected(newItemAtOffset(t, topic, recordbatch.Producer{ID: 7, Sequence: 2}, 12, "c"), reason.OffsetInUse)
 		// The append must ignore the header fields that MarkToKeepOriginalOffsets sets (base offset and
 		// leader epoch), because the request does not set keep_offsets.
 		plain := encodeBatch(t, recordbatch.Producer{ID: 7, Sequence: 2}, "c")
 		partition.MarkToKeepOriginalOffsets(plain, 100)
+
 		receipt, err := n.appendItem(ctx, newAppendItem(0, topic, 0, plain))
 		if err != nil || receipt.GetFirstOffset() != 13 {
 			t.Errorf("append without keep_offsets = %v, %v, want first offset 13", receipt, err)
@@ -185,6 +194,7 @@ func (n *testNode) appendKeyedValues(ctx context.Context, topic uint64, pairs ..
 		key, value, _ := strings.Cut(pair, "=")
 		records = append(records, recordbatch.Record{Key: []byte(key), Value: []byte(value)})
 	}
+
 	b, err := recordbatch.Encode(nil, recordbatch.Producer{ID: lastTestProducerID.Add(1)}, records)
 	must(n.t, err)
 	retryWhileRetriable(n.t, func() error {
@@ -239,6 +249,7 @@ func TestReadEndOffsetMovesAfterCompaction(t *testing.T) {
 		topic := n.createTopic(ctx, "t", 1, 1)
 		n.compactImmediately(ctx, topic)
 		n.appendKeyedValues(ctx, topic, "a=1", "b=old")
+
 		req := readRequestFromStart(topic, 0)
 		req.TakesGaps = true
 		sink := &collectingReadSink{afterFirstResponse: func() {
@@ -250,6 +261,7 @@ func TestReadEndOffsetMovesAfterCompaction(t *testing.T) {
 			must(t, err)
 		}}
 		must(t, n.services.broker.Reader.Read(ctx, req, sink))
+
 		first := sink.responses[0]
 		last := sink.responses[len(sink.responses)-1]
 		if first.GetEndOffset() != 2 || last.GetEndOffset() != 3 || last.GetNextOffset() != 3 ||
@@ -257,6 +269,7 @@ func TestReadEndOffsetMovesAfterCompaction(t *testing.T) {
 			t.Errorf("Read() during compaction = %v, want end offset 2 first, and end offset, "+
 				"next offset and horizon 3 last", sink.responses)
 		}
+
 		req.ToOffset = new(int64(2))
 		for mayMove, want := range map[bool]string{false: "0:1", true: "0:1 2:new"} { // the order does not matter
 			req.EndMayMove = mayMove
@@ -279,15 +292,18 @@ func TestReadCompactedTopicViaNonLeaders(t *testing.T) {
 		for _, n := range c.nodes { // the order does not matter
 			n.raiseVersionAndWait(raftcore.Version8)
 		}
+
 		topic := c.nodes[1].createTopic(ctx, "t", 1, 2)
 		var follower, relay *testNode
 		c.nodes[1].compactImmediately(ctx, topic)
 		c.nodes[1].appendKeyedValues(ctx, topic, "a=old")
+
 		desc, err := c.nodes[1].logClient.Describe(ctx, &multiraftv1.DescribeRequest{
 			Topic:        &multiraftv1.DescribeRequest_TopicId{TopicId: topic},
 			Linearizable: true,
 		})
 		must(t, err)
+
 		for id, n := range c.nodes { // the order does not matter
 			switch p := desc.GetPartitions()[0]; {
 			case !slices.Contains(p.GetReplicas(), uint64(id)):
@@ -296,12 +312,14 @@ func TestReadCompactedTopicViaNonLeaders(t *testing.T) {
 				follower = n
 			}
 		}
+
 		req := readRequestFromOffset(topic, 0)
 		req.TakesGaps = true
 		req.ToOffset = new(int64(1))
 		if got, err := follower.readRecords(ctx, req); got != "0:old" || err != nil {
 			t.Fatalf("Read() on a follower before compaction = %q, %v, want \"0:old\"", got, err)
 		}
+
 		unfreeze := follower.interceptingCore.freezeStore(t)
 		follower.appendKeyedValues(ctx, topic, "a=new")
 		follower.awaitCompactedUpTo(2)

@@ -36,9 +36,11 @@ func (s *logService) Read(req *multiraftv1.ReadRequest, rpc readServerStream) er
 		return toGRPCStatusError(err)
 	}
 	defer s.broker.CallTracker.EndReadCall()
+
 	ctx, cancel := context.WithCancel(withRequestOrigin(rpc.Context()))
 	defer cancel()
 	defer context.AfterFunc(s.broker.CallTracker.DrainStartedCtx, cancel)()
+
 	out := &readSink{
 		BufferReservation: s.broker.NewBufferReservation(ctx),
 		ctx:               ctx,
@@ -46,6 +48,7 @@ func (s *logService) Read(req *multiraftv1.ReadRequest, rpc readServerStream) er
 		forwarder:         s.forwarder,
 	}
 	defer out.Close()
+
 	err := s.broker.Reader.Read(ctx, req, out)
 	if err != nil && s.broker.CallTracker.DrainStartedCtx.Err() != nil && rpc.Context().Err() == nil {
 		return shuttingDownError()
@@ -93,12 +96,14 @@ func (o *readSink) Send(resp *multiraftv1.ReadResponse, batchMemory *outgoing.Me
 	if err := o.sendMsg(packed); err != nil {
 		return err
 	}
+
 	o.lastResponse = &multiraftv1.ReadResponse{
 		NextOffset:    resp.GetNextOffset(),
 		HighWatermark: resp.GetHighWatermark(),
 		LogStart:      resp.GetLogStart(),
 		EndOffset:     resp.GetEndOffset(),
 	}
+
 	// gRPC's SendMsg returns only after the previous response was written, so release that
 	// response's buffer space.
 	o.Give(o.unreadResponseBytes)
@@ -128,6 +133,7 @@ func (o *readSink) Flush() error {
 	if err := o.sendMsg(o.lastResponse); err != nil {
 		return err
 	}
+
 	o.Give(o.unreadResponseBytes)
 	o.unreadResponseBytes = 0
 	return nil
@@ -162,6 +168,7 @@ func (o *readSink) relayResponsesToClient(
 				return err
 			}
 		}
+
 		resp, err := from.Recv()
 		if errors.Is(err, io.EOF) {
 			return o.Flush()
@@ -169,6 +176,7 @@ func (o *readSink) relayResponsesToClient(
 		if err != nil {
 			return err
 		}
+
 		size := responseBytes(resp)
 		if err := o.TakeOrReject(size); err != nil {
 			return err

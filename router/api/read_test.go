@@ -29,10 +29,12 @@ func TestReadStartAndEndPositions(t *testing.T) {
 		ctx := testkit.Context(t)
 		topic := n.createTopic(ctx, "t", 1, 1)
 		n.appendValues(ctx, topic, 0, "a", "b")
+
 		between := time.Now().UnixMilli() + 2
 		testkit.Eventually(t, "time passes", func() bool { return time.Now().UnixMilli() > between })
 		n.appendValues(ctx, topic, 0, "c")
 		n.appendValues(ctx, topic, 0, "d", "e")
+
 		// Wait, because an append is acknowledged slightly before it becomes readable.
 		testkit.Eventually(t, "the last record can be read", func() bool {
 			rpc, err := n.logClient.Read(ctx, readRequestFromOffset(topic, 0))
@@ -41,6 +43,7 @@ func TestReadStartAndEndPositions(t *testing.T) {
 			must(t, err)
 			return len(got) == 5
 		})
+
 		at := func(p multiraftv1.Position) *multiraftv1.ReadRequest {
 			return &multiraftv1.ReadRequest{TopicId: topic, From: &multiraftv1.ReadRequest_Position{Position: p}}
 		}
@@ -50,6 +53,7 @@ func TestReadStartAndEndPositions(t *testing.T) {
 		}
 		small := at(multiraftv1.Position_POSITION_START)
 		small.MaxBytes = 1
+
 		for name, tc := range map[string]struct {
 			req       *multiraftv1.ReadRequest
 			want      []string // reads return whole batches; the client skips extra records
@@ -85,12 +89,14 @@ func TestReadStartAndEndPositions(t *testing.T) {
 			must(t, err)
 			got, first, err := readAllRecords(t, rpc)
 			must(t, err)
+
 			if !slices.Equal(got, tc.want) || first.GetNextOffset() != tc.next || first.GetEndOffset() != tc.end ||
 				first.GetHighWatermark() != 5 || first.GetLogStart() != 0 || len(first.GetBatches()) != 0 {
 				t.Errorf("Read(%s) = %v with first response %v, want %v with next offset %d, end offset %d, "+
 					"high watermark 5, log start 0 and no batches", name, got, first, tc.want, tc.next, tc.end)
 			}
 		}
+
 		if n.routerCounters.ReadBatches.Load() == 0 || n.routerCounters.ReadBytes.Load() == 0 {
 			t.Error("counter ReadBatches or ReadBytes is 0 after reads, want both positive")
 		}
@@ -106,6 +112,7 @@ func TestTailingReadWaitsUntilCanceled(t *testing.T) {
 		_, other := c.leaderAndFollower()
 		ctx, cancel := context.WithCancel(testkit.Context(t))
 		defer cancel()
+
 		waits := make(chan uint64, 100)
 		canceled := make(chan uint64, 100)
 		other.interceptingCore.setInterceptFunc(func(it dispatch.Routed) bool {
@@ -117,20 +124,24 @@ func TestTailingReadWaitsUntilCanceled(t *testing.T) {
 			}
 			return false
 		})
+
 		req := readRequestFromStart(topic, 0)
 		req.Follow = true
 		rpc, err := other.logClient.Read(ctx, req)
 		must(t, err)
+
 		first, err := rpc.Recv()
 		must(t, err)
 		if first.GetEndOffset() != -1 {
 			t.Fatalf("first response of a tailing read = %v, want end offset -1", first)
 		}
+
 		for i := range 5 {
 			<-waits
 			c.nodes[1].appendValues(ctx, topic, 0, fmt.Sprint(i))
 			resp, err := rpc.Recv()
 			must(t, err)
+
 			records, err := recordbatch.Decode(resp.GetBatches()[0])
 			must(t, err)
 			if len(resp.GetBatches()) != 1 || records[0].Offset != int64(i) ||
@@ -138,10 +149,12 @@ func TestTailingReadWaitsUntilCanceled(t *testing.T) {
 				t.Fatalf("tailing read returned %v, want one batch with offset and value %d", records, i)
 			}
 		}
+
 		last := <-waits
 		if len(canceled) != 0 {
 			t.Error("tailing read sent CancelWaitReadable before the client canceled, want none")
 		}
+
 		cancel()
 		if id := <-canceled; id != last {
 			t.Errorf("canceling the read canceled wait ID %d, want %d", id, last)
@@ -156,21 +169,25 @@ func TestEmptyReplicaReturnsLeaderWatermark(t *testing.T) {
 		n := newSingleNode(t)
 		ctx := testkit.Context(t)
 		topic := n.createTopic(ctx, "t", 1, 1)
+
 		// Make reads see an empty store, like that of a replica that awaits its first snapshot.
 		unfreeze := n.interceptingCore.freezeStore(t)
 		n.appendValues(ctx, topic, 0, "a")
 		req := readRequestFromStart(topic, 0)
 		req.Follow = true
+
 		rctx, cancel := context.WithCancel(ctx)
 		rpc, err := n.logClient.Read(rctx, req)
 		must(t, err)
 		first, err := rpc.Recv()
 		must(t, err)
+
 		// The response must have the leader's high watermark, so that the reader knows that records
 		// exist.
 		if first.GetHighWatermark() != 1 {
 			t.Errorf("first Read() response from an empty replica = %v, want the leader's high watermark 1", first)
 		}
+
 		cancel()
 		testkit.Eventually(t, "the reader has gone", func() bool { return n.activeReadCount() == 0 })
 		unfreeze()
@@ -185,6 +202,7 @@ func TestReadOnLaggingReplicaWaits(t *testing.T) {
 		ctx := testkit.Context(t)
 		topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
 		c.nodes[1].appendValues(ctx, topic, 0, "a")
+
 		_, behind := c.leaderAndFollower()
 		ask := func() *multiraftv1.ReadResponse {
 			rpc, err := behind.logClient.Read(ctx, readRequestFromOffset(topic, 0))
@@ -193,6 +211,7 @@ func TestReadOnLaggingReplicaWaits(t *testing.T) {
 			must(t, err)
 			return first
 		}
+
 		testkit.Eventually(t, "the first record is here", func() bool {
 			return ask().GetHighWatermark() == 1 && firstPartitionReplica(behind).Board.Load().HighWatermark == 1
 		})
@@ -205,32 +224,39 @@ func TestReadOnLaggingReplicaWaits(t *testing.T) {
 			}
 			return ok
 		})
+
 		for _, v := range []string{"b", "c"} {
 			c.nodes[1].appendValues(ctx, topic, 0, v)
 		}
+
 		// The read must get its end offset from the leader, although the lagging replica cannot read
 		// the last two records yet.
 		rpc, err := behind.logClient.Read(ctx, readRequestFromOffset(topic, 0))
 		must(t, err)
+
 		first, err := rpc.Recv()
 		must(t, err)
 		second, err := rpc.Recv()
 		must(t, err)
+
 		if first.GetEndOffset() != 3 || second.GetNextOffset() != 1 || second.GetHighWatermark() != 1 {
 			t.Fatalf(
 				"Read() on a lagging replica = %v, then %v, want end offset 3, "+
 					"then next offset and high watermark 1", first, second)
 		}
+
 		wait := <-waits
 		if wait.Offset != 1 {
 			t.Fatalf("Read() on a lagging replica waits for offset %d, want 1", wait.Offset)
 		}
+
 		testkit.Eventually(t, "the records are here", func() bool {
 			return firstPartitionReplica(behind).Board.Load().HighWatermark == 3
 		})
 		behind.interceptingCore.setInterceptFunc(nil)
 		unfreeze()
 		wait.Reply <- nil
+
 		rest, _, err := readAllRecords(t, rpc)
 		must(t, err)
 		if !slices.Equal(rest, []string{"1:b", "2:c"}) {
@@ -247,6 +273,7 @@ func TestReadConcurrencyLimit(t *testing.T) {
 		ctx := testkit.Context(t)
 		topic := n.createTopic(ctx, "t", 1, 1)
 		n.services.broker.CallTracker.ConcurrentReadsMax = 1
+
 		req := readRequestFromStart(topic, 0)
 		req.Follow = true
 		cctx, cancel := context.WithCancel(ctx)
@@ -254,6 +281,7 @@ func TestReadConcurrencyLimit(t *testing.T) {
 		must(t, err)
 		_, err = rpc.Recv()
 		must(t, err)
+
 		again, err := n.logClient.Read(ctx, proto.CloneOf(req))
 		must(t, err)
 		_, err = again.Recv()

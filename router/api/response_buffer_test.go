@@ -55,6 +55,7 @@ func newNodeWithRecords(t *testing.T, views *atomic.Int64, records int64) (n *te
 	n.registerInMetadata(ctx)
 	topic = n.createTopic(ctx, "t", 1, 1)
 	n.fillTopic(ctx, topic, records)
+
 	// Wait until all records are readable, which happens shortly after they are acknowledged. An
 	// earlier read would get responses of sizes that the tests do not expect.
 	g := firstPartitionReplica(n).Board.Load().Group
@@ -82,6 +83,7 @@ func (n *testNode) fillTopic(ctx context.Context, topic uint64, records int64) {
 	for i := range uint64(records / 3) {
 		must(n.t, rpc.Send(&multiraftv1.AppendRequest{Items: []*multiraftv1.AppendItem{newAppendItem(i, topic, 0, b)}}))
 	}
+
 	must(n.t, rpc.CloseSend())
 	for _, r := range readAllAppendResults(n.t, rpc) {
 		if r.GetReceipt() == nil {
@@ -127,6 +129,7 @@ func TestSlowReaderIsDisconnected(t *testing.T) {
 			t.Errorf("blocked read holds %d bytes of the response buffer, want at most %d",
 				bytes, 2*broker.ReadBytesDefault)
 		}
+
 		waiting := n.services.broker.ResponseBuffer.NewReservation(ctx, "127.0.0.1", false)
 		must(t, waiting.Take(ctx, hostBufferBytesMax))
 		waiting.Close()
@@ -134,6 +137,7 @@ func TestSlowReaderIsDisconnected(t *testing.T) {
 		for err == nil {
 			_, err = rpc.Recv()
 		}
+
 		wantCode(t, err, codes.Unavailable)
 		if got := n.routerCounters.Shed.Severed.Load(); got != 1 {
 			t.Errorf("Shed.Severed after disconnecting a slow reader = %d, want 1", got)
@@ -149,25 +153,30 @@ func TestCaughtUpReaderHoldsNoBuffer(t *testing.T) {
 		// These records fit in one response. That response is larger than trackedResponseBytesMin, so
 		// it holds buffer space until the client has read it.
 		const records = 600
+
 		n, topic := newNodeWithRecords(t, &views, records)
 		ctx := testkit.Context(t)
 		rpc := n.startSlowRead(ctx, topic)
 		_, err := rpc.Recv() // the first response only reports the start position
 		must(t, err)
+
 		resp, err := rpc.Recv()
 		must(t, err)
 		if resp.GetNextOffset() != records {
 			t.Fatalf("the response ends at offset %d, want %d", resp.GetNextOffset(), records)
 		}
+
 		// After the records, the node sends an empty response. That send blocks until the records are
 		// written out, which is how the node detects that the client has read them.
 		resp, err = rpc.Recv()
 		must(t, err)
+
 		if len(resp.GetBatches()) != 0 || resp.GetNextOffset() != records || resp.GetHighWatermark() != records ||
 			resp.GetEndOffset() != -1 {
 			t.Errorf("Read() response after catching up = %v, want no batches, next offset and high watermark %d, "+
 				"and end offset -1", resp, records)
 		}
+
 		testkit.Eventually(t, "nothing is held", func() bool {
 			bytes, sending := n.responseBufferUsage()
 			return bytes == 0 && sending == 0
@@ -190,6 +199,7 @@ func TestRelayedReadUsesResponseBuffer(t *testing.T) {
 		topic := c.nodes[1].createTopic(ctx, "t", 2, 1)
 		c.nodes[1].fillTopic(ctx, topic, prefilledRecordCount)
 		var at, other *testNode
+
 		for _, n := range c.nodes {
 			if _, ok := n.core.Table().Hosted(2); ok {
 				at = n
@@ -197,20 +207,24 @@ func TestRelayedReadUsesResponseBuffer(t *testing.T) {
 				other = n
 			}
 		}
+
 		if at == nil || other == nil {
 			t.Fatal("setup: partition 0 is on both nodes or neither, want exactly one")
 		}
+
 		rpc := other.startSlowRead(ctx, topic)
 		// The relaying node buffers as much data as the gRPC window between the two nodes allows.
 		testkit.Eventually(t, "the node that passes it on holds something", func() bool {
 			bytes, _ := other.responseBufferUsage()
 			return bytes > 0
 		})
+
 		for next := int64(0); next < prefilledRecordCount; {
 			resp, err := rpc.Recv()
 			must(t, err)
 			next = resp.GetNextOffset()
 		}
+
 		for _, n := range c.nodes {
 			testkit.Eventually(t, fmt.Sprintf("node %d holds nothing", n.id), func() bool {
 				bytes, _ := n.responseBufferUsage()
@@ -229,6 +243,7 @@ func TestAppendResultsUseResponseBuffer(t *testing.T) {
 		topic := n.createTopic(ctx, "t", 1, 1)
 		rpc, err := n.logClient.Append(ctx)
 		must(t, err)
+
 		k := &proposalHolder{}
 		n.interceptingCore.setInterceptFunc(k.holdIfProposal)
 		const items = 100
@@ -237,6 +252,7 @@ func TestAppendResultsUseResponseBuffer(t *testing.T) {
 				Items: []*multiraftv1.AppendItem{newAppendItem(i, topic, 0, encodeBatch(t, recordbatch.None, "v"))},
 			}))
 		}
+
 		testkit.Eventually(t, "all results have their room", func() bool {
 			bytes, _ := n.responseBufferUsage()
 			return bytes == items*reservedBytesPerResult
@@ -247,6 +263,7 @@ func TestAppendResultsUseResponseBuffer(t *testing.T) {
 		if got := len(readAllAppendResults(t, rpc)); got != items {
 			t.Errorf("Append returned %d results, want %d", got, items)
 		}
+
 		testkit.Eventually(t, "nothing is held", func() bool {
 			bytes, _ := n.responseBufferUsage()
 			return bytes == 0

@@ -73,26 +73,31 @@ func NewServer(lis net.Listener, cfg ServerConfig, services ...Service) *Server 
 				grpc.ChainStreamInterceptor(identity.interceptStream, auth.interceptStream))
 		}
 	}
+
 	guarded := guard.Listen(lis, cfg.connectionLimitConfig(counters))
 	s := &Server{lis: guarded, services: services, healthServer: health.NewServer(), done: make(chan struct{})}
 	opts = append(opts, serverOptions(guarded)...)
 	if cfg.Tracer != nil {
 		opts = append(opts, grpc.ChainUnaryInterceptor(TraceCalls(cfg.Tracer)))
 	}
+
 	if cfg.TLS != nil {
 		opts = append(opts, grpc.Creds(guarded.Credentials(cfg.TLS.Server, cfg.TLS.Complain)))
 		if cfg.TLS.Optional() {
 			guarded.AllowPlaintext()
 		}
 	}
+
 	s.grpcServer = grpc.NewServer(opts...)
 	for _, svc := range services {
 		svc.Register(guard.WrapServiceRegistrar(s.grpcServer))
 	}
+
 	healthv1.RegisterHealthServer(s.grpcServer, s.healthServer)
 	for name := range s.grpcServer.GetServiceInfo() {
 		s.healthServer.SetServingStatus(name, healthv1.HealthCheckResponse_SERVING)
 	}
+
 	reflection.Register(s.grpcServer)
 	return s
 }
@@ -129,6 +134,7 @@ func (s *Server) close() {
 	for _, svc := range s.services {
 		svc.Close()
 	}
+
 	forceStop := time.AfterFunc(stopTimeout, s.grpcServer.Stop)
 	s.grpcServer.GracefulStop()
 	forceStop.Stop()
@@ -144,12 +150,14 @@ func Serve(ctx context.Context, addr string, services ...Service) error {
 	if err != nil {
 		return fmt.Errorf("serving clients on %s: %w", addr, err)
 	}
+
 	s := NewServer(lis, ServerConfig{}, services...)
 	s.Start()
 	select {
 	case <-ctx.Done():
 	case <-s.done:
 	}
+
 	s.Close()
 	return s.serveErr
 }

@@ -49,6 +49,7 @@ func (ai authInterceptor) authorizeUnary(
 	if err := a.authorizeRequest(info.FullMethod, req); err != nil {
 		return nil, ai.deps.toRPCErrorOrNil(err)
 	}
+
 	resp, err := handler(ctx, req)
 	if err == nil {
 		a.filterResponse(info.FullMethod, resp)
@@ -105,6 +106,7 @@ func (ai authInterceptor) identifyCaller(ctx context.Context) (access.Caller, er
 		shown.Login = v
 		break
 	}
+
 	caller, err := ai.verifyCredentials(shown)
 	// Trust the client identity in a forwarded call if a verified node sent it. While authorization
 	// is disabled, trust it from any sender, because nodes may have no certificates. The identity
@@ -138,6 +140,7 @@ func remoteIP(ctx context.Context) string {
 	if !ok {
 		return ""
 	}
+
 	host, _, err := net.SplitHostPort(p.Addr.String())
 	if err != nil {
 		return p.Addr.String()

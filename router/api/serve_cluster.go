@@ -71,6 +71,7 @@ func (c clusterIdentity) setHeaderAndCheckCluster(ctx context.Context) error {
 	if err := grpc.SetHeader(ctx, header); err != nil {
 		return err
 	}
+
 	md, _ := metadata.FromIncomingContext(ctx)
 	return c.checkRequestedCluster(md)
 }
@@ -86,6 +87,7 @@ func (c clusterIdentity) checkRequestedCluster(md metadata.MD) error {
 			return f
 		}
 	}
+
 	for _, wanted := range md.Get(clusterIDMetadataKey) {
 		if wanted != "" && wanted != c.clusterID {
 			// Do not change the words "and the call is for cluster": released clients search for
@@ -96,5 +98,6 @@ func (c clusterIdentity) checkRequestedCluster(md metadata.MD) error {
 			return f
 		}
 	}
+
 	return nil
 }

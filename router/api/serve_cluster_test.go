@@ -33,6 +33,7 @@ func (r *rpcErrorFixture) addWrongClusterCases() {
 				return r.clientConn.Invoke(ctx, "/"+d.ServiceName+"/"+m.MethodName, &emptypb.Empty{}, &emptypb.Empty{})
 			})
 		}
+
 		for _, m := range d.Streams {
 			r.addCase(service+"."+m.StreamName, reason.WrongCluster, func() error {
 				rpc, err := r.clientConn.NewStream(ctx, &m, "/"+d.ServiceName+"/"+m.StreamName)
@@ -95,6 +96,7 @@ func TestForwardRejectedByOtherCluster(t *testing.T) {
 		if id := foreign.createTopic(ctx, "users", 1, 1); id != topic {
 			t.Fatalf("setup: topic IDs in the two clusters = %d and %d, want them equal", topic, id)
 		}
+
 		leader.server.Close()
 		lis, err := testkit.NetworkOf(t).Listen(leader.addr)
 		must(t, err)
@@ -112,6 +114,7 @@ func TestForwardRejectedByOtherCluster(t *testing.T) {
 			f := rpcErrorFromStatus(err)
 			return f.reason == reason.NoLeader && strings.Contains(f.message, "now belongs to a different cluster")
 		})
+
 		rpc, err := other.logClient.Append(ctx)
 		must(t, err)
 		sendItems(t, rpc, item())

@@ -45,12 +45,14 @@ func TestServeListenErrorAndCancel(t *testing.T) {
 		!strings.Contains(err.Error(), "address already in use") {
 		t.Fatalf("Serve() on a bound address = %v, want \"address already in use\"", err)
 	}
+
 	must(t, lis.Close())
 	ended := make(chan error, 1)
 	go func() { ended <- Serve(ctx, lis.Addr().String(), svc) }()
 	conn, err := grpc.NewClient(lis.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	must(t, err)
 	defer conn.Close()
+
 	_, err = healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{}, grpc.WaitForReady(true))
 	must(t, err)
 	cancel()
@@ -72,6 +74,7 @@ func TestServerReportsListenerFailure(t *testing.T) {
 	if s.Err() == nil {
 		t.Fatal("Err() after the listener closed = nil, want an error")
 	}
+
 	s.Close()
 	s.Close()
 }
@@ -89,22 +92,26 @@ func TestServerHealthAndReflection(t *testing.T) {
 				t.Errorf("health Check(%q) = %v, want SERVING", name, resp)
 			}
 		}
+
 		stream, err := reflectionv1.NewServerReflectionClient(n.clientConn).ServerReflectionInfo(ctx)
 		must(t, err)
 		must(t, stream.Send(&reflectionv1.ServerReflectionRequest{
 			MessageRequest: &reflectionv1.ServerReflectionRequest_ListServices{},
 		}))
+
 		resp, err := stream.Recv()
 		must(t, err)
 		if got := len(resp.GetListServicesResponse().GetService()); got < 4 {
 			t.Errorf("reflection lists %d services, want at least 4", got)
 		}
+
 		must(t, stream.CloseSend())
 		watch, err := healthv1.NewHealthClient(n.clientConn).Watch(ctx, &healthv1.HealthCheckRequest{})
 		must(t, err)
 		first, err := watch.Recv()
 		must(t, err)
 		go n.server.Close()
+
 		second, err := watch.Recv()
 		must(t, err)
 		if first.GetStatus() != healthv1.HealthCheckResponse_SERVING ||
@@ -123,16 +130,19 @@ func TestNodeStatusListsLocalReplicas(t *testing.T) {
 		n.createTopic(ctx, "t", 2, 1)
 		all, err := n.adminClient.NodeStatus(ctx, &multiraftv1.NodeStatusRequest{})
 		must(t, err)
+
 		one, err := n.adminClient.NodeStatus(ctx, &multiraftv1.NodeStatusRequest{
 			GroupIds: slices.Repeat([]uint64{3, 99}, 1000),
 		})
 		must(t, err)
+
 		if len(all.GetReplicas()) != 3 || all.GetNodeId() != 1 || all.GetStartNumber() != 1 ||
 			all.GetMetadataApplied() == 0 {
 			t.Errorf(
 				"NodeStatus() = %v, want 3 replicas, node ID 1, start number 1 and a nonzero "+
 					"applied metadata index", all)
 		}
+
 		if len(one.GetReplicas()) != 1 || one.GetReplicas()[0].GetGroupId() != 3 ||
 			one.GetReplicas()[0].GetRole() != multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER {
 			t.Errorf("NodeStatus(groups 3 and 99, repeated) = %v, want only the leader replica of group 3", one)
@@ -150,6 +160,7 @@ func TestInvalidRegistrationIsNotProposed(t *testing.T) {
 			b := h.Board.Load()
 			return b.FollowedTarget != 0 && b.Told && b.Applied == b.Last
 		})
+
 		before := h.Board.Load().Last
 		_, err := n.adminClient.RegisterNode(testkit.Context(t), &multiraftv1.RegisterNodeRequest{
 			NodeId:      5,
@@ -159,6 +170,7 @@ func TestInvalidRegistrationIsNotProposed(t *testing.T) {
 			PeerAddr:    "a:2",
 			Rack:        strings.Repeat("r", 5<<20),
 		})
+
 		wantReason(t, err, reason.InvalidArgument)
 		if after := h.Board.Load().Last; after != before {
 			t.Errorf("last metadata log index after an invalid RegisterNode() = %d, want %d (unchanged)", after, before)
@@ -188,11 +200,13 @@ func TestCreateTopicWaitsForLeaders(t *testing.T) {
 		c := newCluster(t, 3)
 		ctx := testkit.Context(t)
 		c.nodes[1].createTopic(ctx, "t", 2, 3)
+
 		// createTopic sends the same request ID again, so this call must return the existing topic.
 		again := c.nodes[3].createTopic(ctx, "t", 2, 3)
 		if again != 1 {
 			t.Fatalf("CreateTopic() with a repeated request ID = topic %d, want the existing topic 1", again)
 		}
+
 		// This request is never sent. The test uses it to build a topic that has no replicas, and whose
 		// partitions therefore never get leaders.
 		req := &multiraftv1.CreateTopicRequest{
@@ -201,6 +215,7 @@ func TestCreateTopicWaitsForLeaders(t *testing.T) {
 			Replicas:   3,
 			RequestId:  []byte("0123456789abcdef"),
 		}
+
 		var leader *testNode
 		testkit.Eventually(t, "the metadata leader is known", func() bool {
 			for _, n := range c.nodes {
@@ -210,11 +225,13 @@ func TestCreateTopicWaitsForLeaders(t *testing.T) {
 			}
 			return leader != nil
 		})
+
 		short, cancel := context.WithCancel(ctx)
 		topic, ok := leader.core.Table().Meta.TopicByName("t")
 		if !ok {
 			t.Fatal("TopicByName(\"t\") on the metadata leader found nothing, want the created topic")
 		}
+
 		// Wait until this node's replicas know their leaders. CreateTopic does not guarantee that,
 		// because it may have learned the leaders from another node.
 		testkit.Eventually(t, "its own replicas know their leaders", func() bool {
@@ -226,10 +243,12 @@ func TestCreateTopicWaitsForLeaders(t *testing.T) {
 			}
 			return true
 		})
+
 		cancel()
 		if !leader.services.broker.TopicAdmin.AwaitLeaders(short, topic) {
 			t.Error("AwaitLeaders(canceled context, topic with leaders) = false, want true")
 		}
+
 		uncreated := topicWithoutHostedReplicas(req)
 		if leader.services.broker.TopicAdmin.AwaitLeaders(short, uncreated) {
 			t.Error("AwaitLeaders(topic without leaders) = true, want false")
@@ -249,11 +268,13 @@ func TestEveryCounterHasANameAndHelp(t *testing.T) {
 				"Each() reported counter %s{%s=%s} with help %q, want a unique series, "+
 					"a _total suffix and help text", name, label, value, help)
 		}
+
 		seen[key] = true
 		if name == "router_forwarded_total" {
 			forwarded = v
 		}
 	})
+
 	if forwarded != 3 || len(seen) < 10 {
 		t.Errorf("Each() reported %d counters and router_forwarded_total %d, want at least 10 counters and the value 3",
 			len(seen), forwarded)
@@ -280,12 +301,14 @@ func TestConnectionLimitExemptions(t *testing.T) {
 			t.Errorf("allowedAboveConnLimit(%+v) = %v, want %v", c, got, c.want)
 		}
 	}
+
 	pause := time.Duration(0)
 	for _, d := range status.Convert(tooManyConnectionsError(7)).Details() {
 		if r, ok := d.(*errdetails.RetryInfo); ok {
 			pause = r.GetRetryDelay().AsDuration()
 		}
 	}
+
 	if pause != connectionRetryDelay {
 		t.Errorf("retry delay of tooManyConnectionsError() = %v, want %v", pause, connectionRetryDelay)
 	}
@@ -299,6 +322,7 @@ func TestLimitDocsMatchConstants(t *testing.T) {
 		t.Errorf("extraAdminConnsMax = %d and extraNodeConnsMax = %d, want 64 each as in docs/limits.md",
 			extraAdminConnsMax, extraNodeConnsMax)
 	}
+
 	for what, want := range map[string]string{
 		"Connections": "`--client-connections-max`",
 		"New connections per host": fmt.Sprintf("%d per second, burst up to the connection limit",

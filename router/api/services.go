@@ -132,6 +132,7 @@ func NewServices(cfg ServicesConfig) *Services {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
+
 	meta := func() *metadata.State { return cfg.Core.Table().Meta }
 	if cfg.Gate == nil {
 		cfg.Gate = access.NewGate(access.Config{Meta: meta})
@@ -142,6 +143,7 @@ func NewServices(cfg ServicesConfig) *Services {
 	if cfg.Quotas == nil {
 		cfg.Quotas = access.NewQuotas(meta, time.Now, new(access.QuotaCounters))
 	}
+
 	s := &serviceDeps{cfg: &cfg, forwarder: &forwarder{cfg: &cfg, conns: newConnPool(&cfg)}}
 	s.broker = broker.New(broker.Config{
 		Backend:                   cfg.Core,
@@ -168,6 +170,7 @@ func NewServices(cfg ServicesConfig) *Services {
 		ElectionTimeout:           cfg.ElectionTimeout,
 		LagMeasurementInterval:    cfg.LagInterval,
 	})
+
 	return &Services{
 		transactionService: transactionService{s},
 

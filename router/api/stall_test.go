@@ -47,9 +47,11 @@ func TestStalledDiskTransfersLeadership(t *testing.T) {
 		})
 		topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
 		c.nodes[1].appendValues(ctx, topic, 0, "before")
+
 		leader, other := c.leaderAndFollower()
 		resume := disks[leader.id].stall()
 		defer resume()
+
 		stuck := make(chan error, 1)
 		go func() { // this append either commits on the other two nodes or ends with OUTCOME_UNKNOWN
 			_, err := leader.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{
@@ -57,6 +59,7 @@ func TestStalledDiskTransfersLeadership(t *testing.T) {
 			})
 			stuck <- err
 		}()
+
 		testkit.Eventually(t, "another node leads", func() bool {
 			st := firstPartitionReplica(other).Board.Load()
 			return st.Leader != 0 && st.Leader != leader.id
@@ -66,6 +69,7 @@ func TestStalledDiskTransfersLeadership(t *testing.T) {
 			if err != nil {
 				return false
 			}
+
 			for _, r := range health.GetReasons() {
 				if strings.Contains(r.GetWhat(), "has stalled") {
 					return true
@@ -73,16 +77,19 @@ func TestStalledDiskTransfersLeadership(t *testing.T) {
 			}
 			return false
 		})
+
 		other.appendValues(ctx, topic, 0, "after")
 		resume()
 		if err := <-stuck; err != nil && rpcErrorFromStatus(err).reason != reason.OutcomeUnknown {
 			t.Errorf("AppendOnce() on the stalled leader = %v, want success or OUTCOME_UNKNOWN", err)
 		}
+
 		testkit.Eventually(t, "all replicas are alike again", func() bool {
 			a := firstPartitionReplica(leader).Board.Load()
 			b := firstPartitionReplica(other).Board.Load()
 			return !a.Stalled && a.Applied == b.Applied && a.Hash == b.Hash
 		})
+
 		if n := leader.actorCounters.StallHandovers.Load(); n == 0 {
 			t.Errorf("StallHandovers after the leader's disk stalled = 0, want at least 1; old leader: %+v; "+
 				"other replica: %+v",

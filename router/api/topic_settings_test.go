@@ -57,6 +57,7 @@ func TestTopicSettingsBackwardCompatibility(t *testing.T) {
 		n.raiseVersionAndWait(raftcore.Version7)
 		topic := n.createTopic(ctx, "t", 1, 1)
 		wantReason(t, n.setTopicSetting(ctx, topic, "compression.type", "zstd"), reason.UpgradeIncomplete)
+
 		restored := newAppendItem(0, topic, 0, encodeBatch(t, recordbatch.None, "v"))
 		recordbatch.SetLogAppendTime(restored.GetBatch(), 5)
 		_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: restored})
@@ -68,6 +69,7 @@ func TestTopicSettingsBackwardCompatibility(t *testing.T) {
 		n.raiseVersionAndWait(raftcore.Version8)
 		must(t, n.setTopicSetting(ctx, topic, "compression.type", "zstd"))
 		must(t, n.setTopicSetting(ctx, topic, "message.timestamp.type", "LogAppendTime"))
+
 		// Append a list of plain records instead of an encoded batch, as the HTTP API does.
 		_, err = n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{
 			Item: &multiraftv1.AppendItem{TopicId: topic, Content: &multiraftv1.AppendItem_Records{
@@ -79,6 +81,7 @@ func TestTopicSettingsBackwardCompatibility(t *testing.T) {
 				}}},
 		})
 		must(t, err)
+
 		for _, x := range []struct {
 			takesCompressed, takesLogAppendTime bool
 			want                                recordbatch.Codec
@@ -94,16 +97,19 @@ func TestTopicSettingsBackwardCompatibility(t *testing.T) {
 				TakesCompressed:    x.takesCompressed,
 				TakesLogAppendTime: x.takesLogAppendTime,
 			})[0]
+
 			info, err := recordbatch.Check(b)
 			must(t, err)
 			if info.LogAppendTime != x.takesLogAppendTime || info.Compression != int(x.want) {
 				t.Errorf("Read(%+v) returned batch header %+v, want LogAppendTime %v and codec %v",
 					x, info, x.takesLogAppendTime, x.want)
 			}
+
 			plain, err := recordbatch.Inflate(b)
 			must(t, err)
 			records, err := recordbatch.Decode(plain)
 			must(t, err)
+
 			at := records[0].TimestampMillis
 			if at < n.startTime.Add(-time.Hour).UnixMilli() || records[1].TimestampMillis != at ||
 				string(records[1].Value) != "b" {

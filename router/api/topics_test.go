@@ -35,6 +35,7 @@ func TestRetentionAppliesToAllReplicas(t *testing.T) {
 		for range 20 {
 			n.appendValues(ctx, topic, 0, "v")
 		}
+
 		size := int64(len(encodeBatch(t, recordbatch.None, "v")))
 		retryWhileRetriable(t, func() error {
 			resp, err := n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{
@@ -46,22 +47,26 @@ func TestRetentionAppliesToAllReplicas(t *testing.T) {
 			}
 			return err
 		})
+
 		for _, node := range c.nodes {
 			testkit.Eventually(t, "the log start is where it should be", func() bool {
 				st := firstPartitionReplica(node).Board.Load()
 				return st.LogStart == 15 && st.HighWatermark == 20 && st.Bytes == 5*size && st.FirstIndex > 15
 			})
 		}
+
 		desc, err := n.logClient.Describe(ctx, describeRequestForTopic("t"))
 		must(t, err)
 		if desc.GetRetentionBytes() != 5*size || desc.GetPartitions()[0].GetLogStart() != 15 {
 			t.Fatalf("Describe() = %v, want a retention of %d bytes and log start 15", desc, 5*size)
 		}
+
 		rpc, err := n.logClient.Read(ctx, readRequestFromStart(topic, 0))
 		must(t, err)
 		if got, _, _ := readAllRecords(t, rpc); len(got) != 5 {
 			t.Fatalf("Read() from the log start returned %d records, want 5", len(got))
 		}
+
 		rpc, err = n.logClient.Read(ctx, readRequestFromOffset(topic, 14))
 		must(t, err)
 		_, err = rpc.Recv()
@@ -97,6 +102,7 @@ func TestCreateTopicWithRetention(t *testing.T) {
 					Retention:  tc.retention,
 				})
 				must(t, err)
+
 				list, err := n.adminClient.ListTopics(ctx, &multiraftv1.ListTopicsRequest{})
 				must(t, err)
 				got := list.GetTopics()[0].GetRetention()
@@ -104,6 +110,7 @@ func TestCreateTopicWithRetention(t *testing.T) {
 					got.GetRetentionBytes() != tc.retention.GetRetentionBytes() {
 					t.Fatalf("retention = %v, want %v", got, tc.retention)
 				}
+
 				topic := list.GetTopics()[0].GetTopicId()
 				n.appendValues(ctx, topic, 0, "v")
 				n.appendValues(ctx, topic, 0, "v")
@@ -126,6 +133,7 @@ func TestAlterTopicWaitsForLeaders(t *testing.T) {
 		n := c.nodes[1]
 		topic := n.createTopic(ctx, "t", 3, 1)
 		var mu sync.Mutex
+
 		told := map[raftcore.GroupID]bool{}
 		for _, node := range c.nodes {
 			node.interceptingCore.setInterceptFunc(func(r dispatch.Routed) bool {
@@ -137,6 +145,7 @@ func TestAlterTopicWaitsForLeaders(t *testing.T) {
 				return false
 			})
 		}
+
 		alter := func(n *testNode) error {
 			_, err := n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{
 				Topic:       &multiraftv1.AlterTopicRequest_TopicId{TopicId: topic},
@@ -144,6 +153,7 @@ func TestAlterTopicWaitsForLeaders(t *testing.T) {
 			})
 			return err
 		}
+
 		retryWhileRetriable(t, func() error { return alter(n) })
 		mu.Lock()
 		if len(told) != 3 {
@@ -162,6 +172,7 @@ func TestAlterTopicWaitsForLeaders(t *testing.T) {
 			return err != nil && rpcErrorFromStatus(err).reason == reason.OutcomeUnknown &&
 				strings.Contains(err.Error(), fmt.Sprintf("partitions [%d]", lost))
 		})
+
 		testkit.Eventually(t, "the change is made all the same", func() bool {
 			now, _ := n.core.Table().Meta.Topic(topic)
 			return now.GetConfig().GetRetentionMs() == 1<<40
@@ -177,6 +188,7 @@ func TestDeleteTopicFreesItsName(t *testing.T) {
 		ctx := testkit.Context(t)
 		old := n.createTopic(ctx, "t", 1, 1)
 		n.appendValues(ctx, old, 0, "v")
+
 		for again := range 2 { // repeating the request succeeds
 			resp, err := n.adminClient.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{
 				Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: old},
@@ -187,6 +199,7 @@ func TestDeleteTopicFreesItsName(t *testing.T) {
 					again+1, resp, old, again == 1)
 			}
 		}
+
 		_, err := n.adminClient.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{
 			Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "t"},
 		})
@@ -195,6 +208,7 @@ func TestDeleteTopicFreesItsName(t *testing.T) {
 			_, ok := n.core.Table().Meta.Topic(old)
 			return !ok
 		})
+
 		id := make([]byte, 16)
 		resp, err := n.adminClient.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{
 			Name:       "t",
@@ -206,11 +220,13 @@ func TestDeleteTopicFreesItsName(t *testing.T) {
 		if resp.GetTopicId() == old {
 			t.Fatalf("CreateTopic() with a deleted topic's name reused ID %d, want a new ID", old)
 		}
+
 		_, err = n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{
 			Item: newAppendItem(1, old, 0, encodeBatch(t, recordbatch.None, "v")),
 		})
 		wantReason(t, err, reason.UnknownTopic)
 		n.appendValues(ctx, resp.GetTopicId(), 0, "w")
+
 		rpc, err := n.logClient.Read(ctx, readRequestFromStart(resp.GetTopicId(), 0))
 		must(t, err)
 		if got, _, _ := readAllRecords(t, rpc); !slices.Equal(got, []string{"0:w"}) {
@@ -227,23 +243,27 @@ func TestDiskFullRejectsAppendsButServesReads(t *testing.T) {
 		ctx := testkit.Context(t)
 		topic := n.createTopic(ctx, "t", 1, 1)
 		n.appendValues(ctx, topic, 0, "v")
+
 		for _, level := range []actors.SpaceLevel{actors.DiskSpaceLow, actors.DiskSpaceCritical} {
 			n.diskSpace.Set(level)
 			_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{
 				Item: newAppendItem(1, topic, 0, encodeBatch(t, recordbatch.None, "w")),
 			})
 			wantReason(t, err, reason.DiskFull)
+
 			rpc, err := n.logClient.Read(ctx, readRequestFromStart(topic, 0))
 			must(t, err)
 			if got, _, _ := readAllRecords(t, rpc); !slices.Equal(got, []string{"0:v"}) {
 				t.Fatalf("Read() at disk space level %v = %q, want only \"0:v\"", level, got)
 			}
+
 			_, err = n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{
 				Topic:       &multiraftv1.AlterTopicRequest_TopicId{TopicId: topic},
 				RetentionMs: proto.Int64(1 << 40),
 			})
 			must(t, err)
 		}
+
 		n.diskSpace.Set(actors.DiskSpaceEnough)
 		n.appendValues(ctx, topic, 0, "w")
 	})
@@ -257,6 +277,7 @@ func TestDiskFullOnMajorityRejectsAppends(t *testing.T) {
 		ctx := testkit.Context(t)
 		topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
 		c.nodes[1].appendValues(ctx, topic, 0, "v")
+
 		leader, _ := c.leaderAndFollower()
 		full := func(nodes int) {
 			for id, n := range c.nodes {
@@ -267,10 +288,12 @@ func TestDiskFullOnMajorityRejectsAppends(t *testing.T) {
 				}
 			}
 		}
+
 		full(1)
 		testkit.Eventually(t, "the leader learns of one full disk", func() bool {
 			return len(leader.core.Table().Full) == 1
 		})
+
 		health, err := leader.adminClient.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 		must(t, err)
 		if health.GetHealthy() || len(health.GetReasons()) != 1 ||
@@ -279,6 +302,7 @@ func TestDiskFullOnMajorityRejectsAppends(t *testing.T) {
 				"ClusterHealth() with one full disk = %v, want unhealthy with one reason containing "+
 					"\"is nearly full\"", health)
 		}
+
 		leader.appendValues(ctx, topic, 0, "v")
 		full(2)
 		testkit.Eventually(t, "the leader learns of two full disks", func() bool {
@@ -302,12 +326,14 @@ func TestFullDiskTransfersLeadership(t *testing.T) {
 		ctx := testkit.Context(t)
 		topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
 		c.nodes[1].appendValues(ctx, topic, 0, "v")
+
 		first, second := c.leaderAndFollower()
 		for _, n := range c.nodes {
 			if n != first && n != second {
 				n.diskSpace.Set(actors.DiskSpaceLow)
 			}
 		}
+
 		testkit.Eventually(t, "the leader learns of the other full disk", func() bool {
 			return len(first.core.Table().Full) == 1
 		})
@@ -317,15 +343,18 @@ func TestFullDiskTransfersLeadership(t *testing.T) {
 			})
 			return err == nil
 		}
+
 		first.diskSpace.Set(actors.DiskSpaceLow)
 		if appended() {
 			t.Fatal("AppendOnce() succeeded with two of three disks full, want an error")
 		}
+
 		for _, n := range c.nodes {
 			if n != first {
 				n.diskSpace.Set(actors.DiskSpaceEnough)
 			}
 		}
+
 		testkit.Eventually(t, "it is appended to", appended)
 		if leader, _ := c.leaderAndFollower(); leader == first {
 			t.Fatal("the node with the full disk is still the leader, want leadership transferred")
@@ -340,6 +369,7 @@ func (r *rpcErrorFixture) addTopicChangeCases() {
 			return err
 		}
 	}
+
 	named := &multiraftv1.AlterTopicRequest_Name{Name: "t"}
 	r.addReplicaErrorCases("AdminService.AlterTopic", alter(&multiraftv1.AlterTopicRequest{
 		Topic:       named,
@@ -357,12 +387,14 @@ func (r *rpcErrorFixture) addTopicChangeCases() {
 		Topic: &multiraftv1.AlterTopicRequest_TopicId{TopicId: 99}, RetentionMs: proto.Int64(5)}))
 	r.addCase("AdminService.AlterTopic", reason.UnknownTopic, alter(&multiraftv1.AlterTopicRequest{
 		Topic: &multiraftv1.AlterTopicRequest_Name{Name: "nobody"}, RetentionMs: proto.Int64(5)}))
+
 	remove := func(req *multiraftv1.DeleteTopicRequest) func() error {
 		return func() error {
 			_, err := r.adminClient.DeleteTopic(r.ctx, req)
 			return err
 		}
 	}
+
 	r.addReplicaErrorCases("AdminService.DeleteTopic", remove(&multiraftv1.DeleteTopicRequest{
 		Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "t"},
 	}))

@@ -33,6 +33,7 @@ func TestStaleMetadataGivesRetriableError(t *testing.T) {
 					Items: []*multiraftv1.AppendItem{newAppendItem(1, 7, 0, encodeBatch(t, recordbatch.None, "v"))},
 				}))
 				must(t, rpc.CloseSend())
+
 				got := readAllAppendResults(t, rpc)
 				if len(got) != 1 || got[0].GetError() == nil {
 					t.Fatalf("Append to an unknown topic = %v, want one error result", got)
@@ -40,6 +41,7 @@ func TestStaleMetadataGivesRetriableError(t *testing.T) {
 				if r := reason.FromName(got[0].GetError().GetReason()); r != reason.Unspecified {
 					return rpcErrorf(r, "%s", got[0].GetError().GetMessage())
 				}
+
 				t.Fatalf("Append to an unknown topic = %v, want an error with a known reason", got)
 				return nil
 			},
@@ -66,6 +68,7 @@ func TestStaleMetadataGivesRetriableError(t *testing.T) {
 		for what, f := range ask {
 			testkit.Step(t, "without a leader "+what, func(t *testing.T) { wantReason(t, f(), reason.NoLeader) })
 		}
+
 		c.startNode(2, c.metadataMembers(3), nil)
 		testkit.Eventually(t, "node 1 has applied something of a leader", func() bool {
 			h, ok := first.core.Table().Hosted(raftcore.MetadataGroup)
@@ -75,6 +78,7 @@ func TestStaleMetadataGivesRetriableError(t *testing.T) {
 			st := h.Board.Load()
 			return st != nil && st.Leader != 0 && st.AppliedTerm == st.Term
 		})
+
 		for what, f := range ask {
 			testkit.Step(t, "with one "+what, func(t *testing.T) { wantReason(t, f(), reason.UnknownTopic) })
 		}

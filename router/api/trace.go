@@ -49,6 +49,7 @@ func (s *logService) traceAppendOnce(ctx context.Context, it *multiraftv1.Append
 	if s.cfg.Tracing.Tracer == nil || it == nil {
 		return ctx, nil
 	}
+
 	if it.GetTraceparent() == "" {
 		if md, ok := metadata.FromIncomingContext(ctx); ok {
 			if v := md.Get(broker.TraceparentKey); len(v) > 0 {
@@ -56,10 +57,12 @@ func (s *logService) traceAppendOnce(ctx context.Context, it *multiraftv1.Append
 			}
 		}
 	}
+
 	span := s.traceAppend(it, "AppendOnce")
 	if span == nil {
 		return ctx, nil
 	}
+
 	// Make this span the parent of the spans on any node that the item is forwarded to.
 	it.Traceparent = span.At().Traceparent()
 	return broker.WithSpan(ctx, span), span
@@ -106,6 +109,7 @@ func (s *serviceDeps) incomingTraceContext(ctx context.Context) trace.Context {
 	if s.cfg.Tracing.Tracer == nil {
 		return trace.Context{}
 	}
+
 	md, _ := metadata.FromIncomingContext(ctx)
 	if v := md.Get(broker.TraceparentKey); len(v) > 0 {
 		at, _ := trace.Parse(v[0])
@@ -148,10 +152,12 @@ func (s *adminService) GetTrace(
 			"%q is not a valid trace ID, which must be 32 lowercase hexadecimal digits and not all zeros",
 			req.GetTraceId()))
 	}
+
 	resp := &multiraftv1.GetTraceResponse{NodeId: uint64(s.cfg.Core.Node())}
 	if s.cfg.Tracing.Traces == nil {
 		return resp, nil
 	}
+
 	for _, span := range s.cfg.Tracing.Traces.Trace(id) {
 		resp.Spans = append(resp.Spans, spanToProto(span))
 	}
@@ -166,9 +172,11 @@ func spanToProto(s *trace.Span) *multiraftv1.TraceSpan {
 		EndUnixNano:   s.Over.UnixNano(),
 		Failure:       s.Failure,
 	}
+
 	if s.Parent != [8]byte{} {
 		w.ParentSpanId = s.Parent[:]
 	}
+
 	for _, a := range s.Attrs {
 		attr := &multiraftv1.TraceAttribute{Key: a.Key, Value: &multiraftv1.TraceAttribute_Number{Number: a.Number}}
 		if a.IsText {
@@ -176,6 +184,7 @@ func spanToProto(s *trace.Span) *multiraftv1.TraceSpan {
 		}
 		w.Attributes = append(w.Attributes, attr)
 	}
+
 	for _, l := range s.Links {
 		w.Links = append(w.Links, l.Traceparent())
 	}
@@ -198,6 +207,7 @@ func (pi *pendingAppendItem) traceResult(receipt *multiraftv1.Receipt, err error
 	if err == nil {
 		pi.Span.Set(broker.ReceiptAttrs(receipt)...)
 	}
+
 	pi.stream.service.cfg.Logger.Debug("append completed",
 		"topic", pi.queue.key.topicID, "partition", pi.queue.key.partition, "offset", receipt.GetFirstOffset(),
 		"term", receipt.GetTerm(), "index", receipt.GetIndex(), "err", err, "trace_id", pi.Span.At().ID())
@@ -219,6 +229,7 @@ func (pi *pendingAppendItem) traceForward(n raftcore.NodeID, it *multiraftv1.App
 func (s *adminService) Spans(ctx context.Context, id string) (found []*multiraftv1.GetTraceResponse) {
 	ctx, cancel := context.WithTimeout(access.ContextWithoutCaller(ctx), broker.StatusTimeout)
 	defer cancel()
+
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, n := range s.cfg.Core.Table().Meta.Nodes() {
@@ -226,6 +237,7 @@ func (s *adminService) Spans(ctx context.Context, id string) (found []*multiraft
 		if node != s.cfg.Core.Node() && !s.cfg.Core.Liveness().Alive(node) {
 			continue
 		}
+
 		wg.Go(func() {
 			resp, err := s.getTraceFromNode(ctx, node, &multiraftv1.GetTraceRequest{TraceId: id})
 			if err != nil {
@@ -236,6 +248,7 @@ func (s *adminService) Spans(ctx context.Context, id string) (found []*multiraft
 			found = append(found, resp)
 		})
 	}
+
 	wg.Wait()
 	return found
 }

@@ -45,6 +45,7 @@ func (r *rpcErrorFixture) addTransactionAdminCases() {
 		r.initTransactionalID("idle")
 		return r.transactionAdminCalls("idle")[abortTransactionRPC]()
 	})
+
 	for rpc, call := range r.transactionAdminCalls("none") {
 		r.addReplicaErrorCases(rpc, call)
 		r.addCase(rpc, reason.InvalidArgument,
@@ -53,6 +54,7 @@ func (r *rpcErrorFixture) addTransactionAdminCases() {
 			r.addCase(rpc, reason.UnknownTransactionalID, call)
 		}
 	}
+
 	s := r.closedServices
 	end := func(_ any, err error) error { return err }
 	r.addCase(listTransactionsRPC, reason.Stopping, func() error { return end(s.ListTransactions(r.ctx, nil)) })
@@ -102,6 +104,7 @@ func TestTransactionalIDACLs(t *testing.T) {
 			Producer:     g.initTransactionalID("own"),
 			Participants: []raftcore.GroupID{raftcore.GroupID(topic.GetPartitions()[0].GetGroupId())},
 		}))
+
 		c := multiraftv1.NewTransactionAdminServiceClient(g.clientConn)
 		// order does not matter
 		for user, want := range map[string]struct{ ids, topics int }{"root": {2, 1}, "ada": {1, 0}} {
@@ -111,6 +114,7 @@ func TestTransactionalIDACLs(t *testing.T) {
 			described, err := c.DescribeTransaction(g.contextAs(user),
 				&multiraftv1.DescribeTransactionRequest{TransactionalId: "own"})
 			must(t, err)
+
 			if len(listed.GetTransactions()) != want.ids || listed.GetTransactions()[0].GetTransactionalId() != "own" ||
 				len(described.GetTopics()) != want.topics {
 				t.Errorf("user %s: ListTransactions() = %v and DescribeTransaction() = %v, "+

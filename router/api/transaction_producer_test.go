@@ -32,6 +32,7 @@ func (n *testNode) newProducerRequests(topicID uint64, id string) producerReques
 	batch := encodeBatch(n.t, recordbatch.Producer{ID: p.GetProducerId()}, "v")
 	recordbatch.SetTransactional(batch, true)
 	item := newAppendItem(0, topicID, 0, batch)
+
 	// KeepTimestamps skips the timestamp restrictions that another case may have set on the topic.
 	item.TransactionalId = id
 	item.KeepTimestamps = true
@@ -58,6 +59,7 @@ func (r *rpcErrorFixture) producerCall(rpc string, change func(producerRequests)
 		if change != nil {
 			change(reqs)
 		}
+
 		switch rpc {
 		case initTransactionsRPC:
 			return bindUnaryCall(c.InitTransactions, reqs.init)(r.ctx)
@@ -66,6 +68,7 @@ func (r *rpcErrorFixture) producerCall(rpc string, change func(producerRequests)
 		case endTransactionRPC:
 			return bindUnaryCall(c.EndTransaction, reqs.end)(r.ctx)
 		}
+
 		return r.appendViaBothRPCs(reqs.item)
 	}
 }
@@ -78,6 +81,7 @@ func (r *rpcErrorFixture) addTransactionCasesBeforeUpgrade() {
 	for _, rpc := range []string{initTransactionsRPC, commitTxnOffsetsRPC, endTransactionRPC, "LogService.AppendOnce"} {
 		r.addProducerCase(rpc, reason.UpgradeIncomplete, nil)
 	}
+
 	s := r.closedServices
 	r.addCase(initTransactionsRPC, reason.Stopping, func() error {
 		_, err := s.InitTransactions(r.ctx, nil)
@@ -99,6 +103,7 @@ func (r *rpcErrorFixture) addTransactionCases() {
 		r.raiseVersionAndWait(raftcore.FeatureTransactions.Version())
 		q.init.TimeoutMs = transaction.TimeoutMillisMax + 1
 	})
+
 	withError := func(rpc string, want reason.Reason, err error) {
 		r.addCase(rpc, want, r.withReplicaError(err, r.producerCall(rpc, nil)))
 	}
@@ -108,11 +113,13 @@ func (r *rpcErrorFixture) addTransactionCases() {
 			q.init.TransactionalId, q.offsets.TransactionalId, q.end.TransactionalId, q.item.TransactionalId =
 				long, long, long, long
 		})
+
 		withError(rpc, reason.ProducerFenced, transaction.ErrFenced)
 		if rpc != initTransactionsRPC {
 			r.addProducerCase(rpc, reason.UnknownTransactionalID, nil)
 		}
 	}
+
 	withError(initTransactionsRPC, reason.OutcomeUnknown, transaction.ErrPreviousTxnStillEnding)
 	r.addMultiStepErrorCases(initTransactionsRPC, r.producerCall(initTransactionsRPC, nil))
 	r.addReplicaErrorCases(commitTxnOffsetsRPC, r.producerCall(commitTxnOffsetsRPC, nil))

@@ -24,6 +24,7 @@ func TestLeaderTransferRetriesIfTargetIsVoter(t *testing.T) {
 		c.nodes[1].createTopic(ctx, "t", 1, 3)
 		leader, follower := c.leaderAndFollower()
 		var attempts atomic.Int32
+
 		for _, n := range c.nodes { // the order does not matter
 			n.interceptingCore.setInterceptFunc(func(it dispatch.Routed) bool {
 				m, isTransfer := it.Msg.(*actors.TransferLeadership)
@@ -35,6 +36,7 @@ func TestLeaderTransferRetriesIfTargetIsVoter(t *testing.T) {
 				return isTransfer
 			})
 		}
+
 		transferTo := func(n raftcore.NodeID) error {
 			attempts.Store(0)
 			_, err := leader.adminClient.TransferLeader(ctx, &multiraftv1.TransferLeaderRequest{

@@ -43,9 +43,11 @@ func (r *rpcErrorFixture) addUndeleteCases() {
 		testkit.Eventually(r.t, "the version has risen", func() bool { return r.core.Version() >= raftcore.Version6 })
 		return undelete()
 	})
+
 	for rpc, call := range calls {
 		r.addReplicaErrorCases(rpc, call)
 	}
+
 	r.addMetadataErrorCases("AdminService.UndeleteTopic", undelete, metadata.ErrTopicExists)
 	r.addCase("AdminService.UndeleteTopic", reason.InvalidArgument, func() error {
 		_, err := r.adminClient.UndeleteTopic(r.ctx, &multiraftv1.UndeleteTopicRequest{})
@@ -57,6 +59,7 @@ func (r *rpcErrorFixture) addUndeleteCases() {
 		})
 		return err
 	})
+
 	r.addCase("AdminService.KeepDeletedTopics", reason.InvalidArgument, func() error {
 		_, err := r.adminClient.KeepDeletedTopics(r.ctx, &multiraftv1.KeepDeletedTopicsRequest{KeepMs: -1})
 		return err
@@ -71,11 +74,13 @@ func TestUndeleteTopicRestoresRecords(t *testing.T) {
 		ctx := testkit.Context(t)
 		n.core.Raise(raftcore.Version6)
 		testkit.Eventually(t, "the version has risen", func() bool { return n.core.Version() == raftcore.Version6 })
+
 		old := n.createTopic(ctx, "t", 1, 1)
 		_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{
 			Item: newAppendItem(1, old, 0, encodeBatch(t, recordbatch.None, "v")),
 		})
 		must(t, err)
+
 		// Wait until the replica reports its new size, because DeleteTopic reads that size. The replica
 		// updates it only after it has acknowledged the append.
 		testkit.Eventually(t, "the replica's status includes the record", func() bool {
@@ -83,6 +88,7 @@ func TestUndeleteTopicRestoresRecords(t *testing.T) {
 			h, ok := n.core.Table().Hosted(raftcore.GroupID(topic.GetPartitions()[0].GetGroupId()))
 			return ok && h.Board.Load().Bytes > 0
 		})
+
 		byID := &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: old}}
 		resp, err := n.adminClient.DeleteTopic(ctx, byID)
 		must(t, err)
@@ -90,11 +96,13 @@ func TestUndeleteTopicRestoresRecords(t *testing.T) {
 			t.Errorf("DeleteTopic() = %v, want kept_ms %d and was_deleted false",
 				resp, metadata.UndeletePeriodMillisDefault)
 		}
+
 		again, err := n.adminClient.DeleteTopic(ctx, byID)
 		must(t, err)
 		if !again.GetWasDeleted() {
 			t.Errorf("second DeleteTopic() = %v, want was_deleted true", again)
 		}
+
 		list, err := n.adminClient.ListDeletedTopics(ctx, &multiraftv1.ListDeletedTopicsRequest{})
 		must(t, err)
 		d := list.GetTopics()
@@ -103,11 +111,13 @@ func TestUndeleteTopicRestoresRecords(t *testing.T) {
 			t.Errorf("ListDeletedTopics() = %v, want only topic t with ID %d, a nonzero size and ends_ms = "+
 				"deleted_ms + keep_ms", list, old)
 		}
+
 		newer := n.createTopic(ctx, "t", 1, 1)
 		byName := &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_Name{Name: "t"}}
 		_, err = n.adminClient.UndeleteTopic(ctx, byName)
 		wantReason(t, err, reason.TopicExists)
 		byName.NewName = "back"
+
 		back, err := n.adminClient.UndeleteTopic(ctx, byName)
 		must(t, err)
 		if back.GetTopicId() != old || back.GetName() != "back" || !back.GetReady() || newer == old {
@@ -115,6 +125,7 @@ func TestUndeleteTopicRestoresRecords(t *testing.T) {
 				"UndeleteTopic() = %v, want ready topic \"back\" with ID %d, "+
 					"distinct from the recreated topic's ID %d", back, old, newer)
 		}
+
 		desc, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{
 			Topic:        &multiraftv1.DescribeRequest_Name{Name: "back"},
 			Linearizable: true,
@@ -123,6 +134,7 @@ func TestUndeleteTopicRestoresRecords(t *testing.T) {
 		if desc.GetPartitions()[0].GetHighWatermark() != 1 {
 			t.Errorf("Describe() of the undeleted topic = %v, want high watermark 1", desc)
 		}
+
 		now := &multiraftv1.DeleteTopicRequest{Topic: byID.GetTopic(), Now: true}
 		_, err = n.adminClient.DeleteTopic(ctx, byID)
 		must(t, err)
@@ -150,12 +162,14 @@ func TestUndeleteTopicChecksACLs(t *testing.T) {
 			_, waits := g.core.Table().Meta.DeletedTopic(g.topicID)
 			return waits
 		})
+
 		undelete := func(user, as string) (*multiraftv1.UndeleteTopicResponse, error) {
 			return g.adminClient.UndeleteTopic(g.contextAs(user), &multiraftv1.UndeleteTopicRequest{
 				Topic:   &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: g.topicID},
 				NewName: as,
 			})
 		}
+
 		_, err = undelete("ada", "")
 		// The topic is hidden from user ada, who has no ACL for it.
 		wantReason(t, err, reason.UnknownTopic)
@@ -164,10 +178,12 @@ func TestUndeleteTopicChecksACLs(t *testing.T) {
 		if len(list.GetTopics()) != 0 {
 			t.Errorf("ListDeletedTopics() as a user without ACLs = %v, want no topics", list)
 		}
+
 		g.changeACLs([]*multiraftv1.AccessRule{parseACL("delete topic:orders", false)}, nil)
 		_, err = undelete("ada", "new")
 		wantReason(t, err, reason.NotAllowed)
 		g.changeACLs([]*multiraftv1.AccessRule{parseACL("create topic:new", false)}, nil)
+
 		back, err := undelete("ada", "new")
 		must(t, err)
 		if back.GetName() != "new" || back.GetRulesLeft() != 1 {

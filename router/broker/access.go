@@ -32,12 +32,14 @@ func (s *AccessAdmin) commitAccessChange(
 	if !s.backend.Version().Has(raftcore.FeatureAccessControl) {
 		return nil, errNeedsUpgrade(s.backend, featureNameAccessControl, raftcore.FeatureAccessControl)
 	}
+
 	for {
 		before := s.backend.Table().Meta.Access()
 		c, err := build(before)
 		if err != nil {
 			return nil, err
 		}
+
 		// A concurrent change to the users or ACLs cannot invalidate this lockout check. The
 		// proposed command carries the revision that was checked, and the state machine rejects the
 		// command if the revision has changed.
@@ -52,6 +54,7 @@ func (s *AccessAdmin) commitAccessChange(
 			!s.backend.Version().Has(raftcore.FeatureTransactions) {
 			return nil, errNeedsUpgrade(s.backend, featureNameTransactionalIDACLs, raftcore.FeatureTransactions)
 		}
+
 		revision := before.Revision()
 		c.Revision = &revision
 		_, err = s.proposer.proposeCommand(ctx, h, &metav1.Command{
@@ -60,6 +63,7 @@ func (s *AccessAdmin) commitAccessChange(
 		if err != nil && !errors.Is(err, metadata.ErrUsersOrACLsChanged) {
 			return nil, err
 		}
+
 		// Respond only after this node has applied the change, so that a new user can log in to
 		// this node immediately.
 		visible := s.callTracker.PollUntil(ctx, func() bool { return s.backend.Table().Meta.Access() != before })
@@ -106,8 +110,10 @@ func runAccessChangeOnLeader[T any](
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	// Every node must support access control, because a metadata leader on an older build lacks
 	// this RPC.
 	if known, _ := s.backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAccessControl) {
@@ -125,8 +131,10 @@ func runAccessQueryOnLeader[T any](
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	if resp, ok := queryMetadataLeader[T](ctx, s.routeFinder, req); ok {
 		return resp, nil
 	}
@@ -144,6 +152,7 @@ func (s *AccessAdmin) ChangeRules(
 			return nil, err
 		}
 	}
+
 	return runAccessChangeOnLeader(ctx, s, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ChangeRulesResponse, error) {
 			add, err := parseACLs(req.GetAdd())
@@ -153,6 +162,7 @@ func (s *AccessAdmin) ChangeRules(
 			if len(add)+len(req.GetRemove()) == 0 {
 				return nil, reason.InvalidField("add", "the request has no ACLs to add or remove")
 			}
+
 			var change *metav1.ChangeAccess
 			var remove []*metav1.Rule
 			before, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (_ *metav1.ChangeAccess, err error) {
@@ -163,6 +173,7 @@ func (s *AccessAdmin) ChangeRules(
 			if err != nil {
 				return nil, err
 			}
+
 			resp := &multiraftv1.ChangeRulesResponse{
 				Added:   uint32(len(change.GetRules()) - countExistingACLs(before, change.GetRules())),
 				Removed: uint32(len(remove)),
@@ -187,6 +198,7 @@ func normalizeNewACLs(backend Backend, list []*multiraftv1.AccessRule) (all []*m
 		if err != nil {
 			return nil, err
 		}
+
 		rule := metadata.RuleFromProto(parsed)
 		if !wanted.GetVerbatim() || wanted.GetHostIsRange() {
 			rule, err = metadata.NormalizeNewRule(rule)
@@ -194,6 +206,7 @@ func normalizeNewACLs(backend Backend, list []*multiraftv1.AccessRule) (all []*m
 				return nil, ClassifyError(err, nil)
 			}
 		}
+
 		switch {
 		case rule.Kind == acl.TransactionalID && !known.Has(raftcore.FeatureTransactions):
 			return nil, errNeedsUpgrade(backend, featureNameTransactionalIDACLs, raftcore.FeatureTransactions)
@@ -214,6 +227,7 @@ func normalizeNewACLs(backend Backend, list []*multiraftv1.AccessRule) (all []*m
 				"cannot add an allow ACL for the host %.80q: write the address in its canonical form, %s",
 				parsed.GetHost(), rule.Host)
 		}
+
 		all = append(all, toAPIAccessRule(rule))
 	}
 	return all, nil
@@ -227,6 +241,7 @@ func findACLsToRemove(a *metadata.Access, list []*multiraftv1.AccessRule) (found
 		if err != nil {
 			return nil, err
 		}
+
 		for _, rule := range a.RulesToRemove(metadata.RuleFromProto(parsed), wanted.GetVerbatim()) {
 			if !seen[rule] {
 				seen[rule] = true
@@ -252,6 +267,7 @@ func buildACLChange(a *metadata.Access, add, remove []*metav1.Rule) *metav1.Chan
 		if seen[rule] || rule != active && a.Rules().Has(active) {
 			continue
 		}
+
 		seen[rule] = true
 		c.Rules = append(c.Rules, r)
 		if rule != inactive && a.Rules().Has(inactive) {
@@ -280,6 +296,7 @@ func (s *AccessAdmin) ListRules(
 		if req.GetPrincipal() != "" {
 			list = a.Rules().Of(req.GetPrincipal())
 		}
+
 		resp := &multiraftv1.ListRulesResponse{}
 		for _, r := range list {
 			resp.Rules = append(resp.Rules, toAPIAccessRule(r))
@@ -297,6 +314,7 @@ func (s *AccessAdmin) ExplainAccess(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	rule, err := parseACL(&multiraftv1.AccessRule{
 		Principal: req.GetPrincipal(),
 		Operation: req.GetOperation(),
@@ -306,12 +324,14 @@ func (s *AccessAdmin) ExplainAccess(
 	if err != nil {
 		return nil, err
 	}
+
 	r := metadata.RuleFromProto(rule)
 	user, named := metadata.UserOf(r.Principal)
 	if !named {
 		return nil, reason.InvalidField("principal",
 			"cannot check permissions for the wildcard principal %s; specify a single user", r.Principal)
 	}
+
 	host := req.GetHost()
 	if host != "" && host != acl.AnyHost {
 		host, err = acl.ParseClientAddress(host)
@@ -319,9 +339,11 @@ func (s *AccessAdmin) ExplainAccess(
 			return nil, reason.InvalidField("host", "cannot check permissions: %v", err)
 		}
 	}
+
 	if r.Principal == acl.AnonymousPrincipal && s.cfg.AccessGate.RequiresAuthentication() {
 		return &multiraftv1.ExplainAccessResponse{Authorization: true, AuthenticationRequired: true}, nil
 	}
+
 	d, admin := s.cfg.AccessGate.Explain(access.Caller{User: user, Host: host}, r.Operation, r.Resource)
 	resp := &multiraftv1.ExplainAccessResponse{Allowed: d.Allowed, Admin: admin, Authorization: s.cfg.AccessGate.On()}
 	if d.By != nil {
@@ -337,17 +359,20 @@ func (s *AccessAdmin) SetAuthorization(
 	if req != nil && req.AuthenticationRequired != nil {
 		return s.setAuthenticationRequired(ctx, req)
 	}
+
 	return runAccessChangeOnLeader(ctx, s, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetAuthorizationResponse, error) {
 			if req.First != nil {
 				return &multiraftv1.SetAuthorizationResponse{}, s.bootstrapAuthorization(ctx, h, req.GetFirst())
 			}
+
 			on := req.GetOn()
 			if on {
 				if err := s.checkCanEnableAuthorization(ctx); err != nil {
 					return nil, err
 				}
 			}
+
 			_, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
 				if !on && a.AuthenticationRequired() {
 					return nil, reason.Errorf(reason.NotAllowed,
@@ -371,11 +396,13 @@ func (s *AccessAdmin) setAuthenticationRequired(
 	if known, _ := s.backend.Table().Meta.KnownByAll(); !known.Has(feature) {
 		return nil, errNeedsUpgrade(s.backend, featureNameRequiredAuthentication, feature)
 	}
+
 	return runAccessChangeOnLeader(ctx, s, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetAuthorizationResponse, error) {
 			if !s.backend.Version().Has(feature) {
 				return nil, errNeedsUpgrade(s.backend, featureNameRequiredAuthentication, feature)
 			}
+
 			_, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (_ *metav1.ChangeAccess, err error) {
 				if req.GetAuthenticationRequired() {
 					err = s.checkCanRequireAuthentication(ctx, a)
@@ -397,12 +424,14 @@ func (s *AccessAdmin) checkCanRequireAuthentication(ctx context.Context, a *meta
 		return reason.Errorf(reason.NotAllowed, "cannot require authentication: you have not authenticated, "+
 			"so you would lock yourself out. Log in as an administrator with mrctl --user or --tls-cert")
 	}
+
 	if _, running := s.nodesWithoutVerifiedCert(ctx); len(running) > 0 {
 		return reason.Errorf(reason.NodeUnverified,
 			"cannot require authentication: nodes %v cannot authenticate to the other nodes. "+
 				"Start every node with --client-tls-ca and a certificate that contains its node ID. "+
 				"To issue a certificate, run: mrctl cert node DIR ID HOST", running)
 	}
+
 	return nil
 }
 
@@ -415,11 +444,13 @@ func (s *AccessAdmin) bootstrapAuthorization(
 	if !s.backend.Version().Has(raftcore.FeatureAccessControl) {
 		return errNeedsUpgrade(s.backend, featureNameAccessControl, raftcore.FeatureAccessControl)
 	}
+
 	c := &metav1.ChangeAccess{Revision: new(uint64), Authorization: new(bool)}
 	*c.Authorization = true
 	if firstUser.GetName() != "" {
 		c.Users = []*metav1.User{{Name: firstUser.GetName(), Credentials: toMetadataCredentials(firstUser.GetKeys())}}
 	}
+
 	before := s.backend.Table().Meta.Access()
 	_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}})
 	if errors.Is(err, metadata.ErrUsersOrACLsChanged) {
@@ -441,16 +472,19 @@ func (s *AccessAdmin) checkCanEnableAuthorization(ctx context.Context) error {
 				"Start every node with --client-tls-ca and a certificate that contains its node ID. "+
 				"To issue a certificate, run: mrctl cert node DIR ID HOST", unverified)
 	}
+
 	caller, external := access.CallerFromContext(ctx)
 	if !external || caller.Node != 0 {
 		return nil
 	}
+
 	if d, _ := s.cfg.AccessGate.Explain(caller, acl.Alter, acl.ClusterResource); !d.Allowed {
 		return reason.Errorf(reason.NotAllowed, "cannot enable authorization: "+
 			"you (%s) would lose the permission to disable it again. "+
 			"Log in as an administrator with mrctl --user or --tls-cert. An administrator has the alter permission "+
 			"on the cluster or is listed in --admins on every node", caller.Principal())
 	}
+
 	return nil
 }
 
@@ -464,10 +498,12 @@ func (s *AccessAdmin) nodesWithoutVerifiedCert(ctx context.Context) (all, runnin
 	if len(nodes) == 1 {
 		return nil, nil
 	}
+
 	ids := make([]raftcore.NodeID, len(nodes))
 	for i, n := range nodes {
 		ids[i] = raftcore.NodeID(n.GetNodeId())
 	}
+
 	responses := s.statusCollector.queryStatusWithRelay(ctx, ids, &multiraftv1.NodeStatusRequest{
 		GroupIds: []uint64{uint64(raftcore.MetadataGroup)},
 	})
@@ -481,12 +517,14 @@ func authorizeTopic(ctx context.Context, s *sharedDeps, op acl.Operation, topicI
 	if !s.cfg.AccessGate.On() {
 		return nil
 	}
+
 	table := s.backend.Table()
 	t, ok := table.Meta.Known(topicID)
 	if !ok {
 		// The topic does not exist. The calling code reports that when it looks up the topic.
 		return nil
 	}
+
 	on := acl.Resource{Kind: acl.Topic, Name: t.GetName()}
 	err := s.cfg.AccessGate.May(ctx, op, on)
 	if err != nil && access.IsDeniedByACL(err) && !s.cfg.AccessGate.Sees(ctx, on) {

@@ -29,16 +29,19 @@ func (s *AccessAdmin) CreateUser(
 		req = proto.CloneOf(req)
 		req.Rules = normalized
 	}
+
 	return runAccessChangeOnLeader(ctx, s, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateUserResponse, error) {
 			rules, err := parseACLs(req.GetRules())
 			if err != nil {
 				return nil, err
 			}
+
 			_, err = s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
 				if _, ok := a.User(req.GetName()); ok {
 					return nil, reason.Errorf(reason.UserExists, "user %.80q already exists", req.GetName())
 				}
+
 				user := &metav1.User{
 					Name:        req.GetName(),
 					Credentials: toMetadataCredentials(req.GetKeys()),
@@ -79,10 +82,12 @@ func buildAlterUserChange(a *metadata.Access, req *multiraftv1.AlterUserRequest)
 	if req.GetName() == "" && len(req.GetKeys()) == 0 {
 		return &metav1.ChangeAccess{Quota: toMetadataQuota(req.GetQuota())}, nil
 	}
+
 	known, ok := a.User(req.GetName())
 	if !ok {
 		return nil, errUnknownUser(req.GetName())
 	}
+
 	next := proto.CloneOf(known)
 	if len(req.GetKeys()) > 0 {
 		next.Credentials = toMetadataCredentials(req.GetKeys())
@@ -120,6 +125,7 @@ func (s *AccessAdmin) DeleteUser(
 			if err != nil {
 				return nil, err
 			}
+
 			return &multiraftv1.DeleteUserResponse{
 				Rules: uint32(len(before.Rules().Of(metadata.PrincipalOf(req.GetName())))),
 			}, nil
@@ -135,6 +141,7 @@ func (s *AccessAdmin) ListUsers(
 			"cannot read SCRAM credentials: authorization must be enabled, and you must log in (mrctl --user) as a "+
 				"user listed in --admins")
 	}
+
 	return runAccessQueryOnLeader(ctx, s, req, func(a *metadata.Access) *multiraftv1.ListUsersResponse {
 		resp := &multiraftv1.ListUsersResponse{Authorization: s.cfg.AccessGate.On(), Quota: toAPIQuota(a.QuotaOf("")),
 			AuthenticationRequired: a.AuthenticationRequired(), Version: uint32(s.backend.Version())}
@@ -144,6 +151,7 @@ func (s *AccessAdmin) ListUsers(
 				Quota: toAPIQuota(u.GetQuota()),
 				Rules: uint32(len(a.Rules().Of(metadata.PrincipalOf(u.GetName())))),
 			}
+
 			for _, c := range u.GetCredentials() {
 				one.Mechanisms = append(one.Mechanisms, c.GetMechanism())
 				one.Iterations = append(one.Iterations, c.GetIterations())
@@ -157,6 +165,7 @@ func (s *AccessAdmin) ListUsers(
 					})
 				}
 			}
+
 			resp.Users = append(resp.Users, one)
 		}
 		return resp
@@ -182,6 +191,7 @@ func toMetadataCredentials(keys []*multiraftv1.PasswordKeys) (all []*metav1.Cred
 			ServerKey:  k.GetServerKey(),
 		})
 	}
+
 	slices.SortFunc(all, func(a, b *metav1.Credential) int {
 		return strings.Compare(a.GetMechanism(), b.GetMechanism())
 	})
@@ -192,6 +202,7 @@ func toMetadataQuota(q *multiraftv1.UserQuota) *metav1.Quota {
 	if q == nil {
 		return nil
 	}
+
 	return &metav1.Quota{
 		AppendBytes:  q.GetAppendBytes(),
 		ReadBytes:    q.GetReadBytes(),
@@ -204,6 +215,7 @@ func toAPIQuota(q *metav1.Quota) *multiraftv1.UserQuota {
 	if q == nil {
 		return nil
 	}
+
 	return &multiraftv1.UserQuota{
 		AppendBytes:  q.GetAppendBytes(),
 		ReadBytes:    q.GetReadBytes(),
@@ -231,12 +243,14 @@ func parseACL(r *multiraftv1.AccessRule) (*metav1.Rule, error) {
 		return nil, reason.InvalidField("kind",
 			"unknown resource type %.40q; must be topic, group, transactional-id or cluster", r.GetKind())
 	}
+
 	operation, ok := acl.ParseOperation(r.GetOperation())
 	if !ok || !slices.Contains(kind.Operations(), operation) {
 		return nil, reason.InvalidField("operation",
 			"%.40q is not a valid ACL operation for resource type %v; must be one of: %s",
 			r.GetOperation(), kind, strings.Trim(fmt.Sprint(kind.Operations()), "[]"))
 	}
+
 	rule := acl.Rule{Principal: r.GetPrincipal(), Host: r.GetHost(), Operation: operation, Deny: r.GetDeny(),
 		Pattern: acl.Pattern{Resource: acl.Resource{Kind: kind, Name: r.GetName()}, Prefixed: r.GetPrefixed()}}
 	if kind == acl.Cluster {
@@ -245,6 +259,7 @@ func parseACL(r *multiraftv1.AccessRule) (*metav1.Rule, error) {
 	if rule.Host == "" {
 		rule.Host = acl.AnyHost
 	}
+
 	made := metadata.RuleToProto(rule)
 	made.HostIsRange = r.GetHostIsRange()
 	if err := metadata.ValidateRule(made); err != nil {
@@ -263,6 +278,7 @@ func toAPIAccessRule(r acl.Rule) *multiraftv1.AccessRule {
 		Deny:      r.Deny,
 		Host:      r.Host,
 	}
+
 	p.HostIsRange = r.HostRange.IsSet()
 	p.NeverMatches = metadata.ReasonACLNeverMatches(r)
 	p.Verbatim = p.GetNeverMatches() != ""
@@ -288,16 +304,19 @@ func buildUserUpsert(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*me
 		all.ReadsAsAll = false
 		return &metav1.ChangeAccess{Quota: all}, nil
 	}
+
 	next := &metav1.User{Name: req.GetName()}
 	known, ok := a.User(req.GetName())
 	if ok {
 		next = proto.CloneOf(known)
 	}
+
 	for _, c := range toMetadataCredentials(req.GetKeys()) {
 		if err := putCredential(next, c); err != nil {
 			return nil, err
 		}
 	}
+
 	if req.Quota != nil {
 		own := next.GetQuota()
 		if own == nil {
@@ -308,6 +327,7 @@ func buildUserUpsert(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*me
 			next.Quota = nil
 		}
 	}
+
 	if !ok && next.GetQuota() == nil && len(next.GetCredentials()) == 0 {
 		// The user does not exist and the request only removes values, so nothing changes.
 		return &metav1.ChangeAccess{}, nil
@@ -347,6 +367,7 @@ func mergeQuota(q *metav1.Quota, change *multiraftv1.UserQuota) *metav1.Quota {
 		AppendsAsAll: q.GetAppendsAsAll(),
 		ReadsAsAll:   q.GetReadsAsAll(),
 	}
+
 	if change.GetAppendsAsAll() || change.GetAppendBytes() > 0 {
 		next.AppendBytes = change.GetAppendBytes()
 		next.AppendsAsAll = change.GetAppendsAsAll()

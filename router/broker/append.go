@@ -77,12 +77,14 @@ func (s *Appender) validateAndAdmit(
 	if err := s.backend.RoomFor(a.Replica); err != nil {
 		return err
 	}
+
 	if id := item.GetTransactionalId(); id != "" {
 		if err := checkTransactionalID(s.backend, id); err != nil {
 			return err
 		}
 		a.Msg.Transaction = &transaction.Writer{ID: id, AddsParticipant: true}
 	}
+
 	rules := s.validator.topicAppendSettings(item.GetTopicId())
 	if item.GetKeepOffsets() {
 		if err := s.authorizeExplicitOffsets(ctx, item); err != nil {
@@ -94,6 +96,7 @@ func (s *Appender) validateAndAdmit(
 		rules.BatchBytesMax = math.MaxInt
 		rules.RequiresKeys = false
 	}
+
 	batch, err := s.validator.validateAppendItem(item, &rules)
 	if err != nil {
 		return err
@@ -101,30 +104,36 @@ func (s *Appender) validateAndAdmit(
 	if err := setProducerFromBatch(a.Msg.Transaction, &batch); err != nil {
 		return err
 	}
+
 	stored, err := s.applyTopicRules(ctx, item, &batch, &rules)
 	if err != nil {
 		return err
 	}
+
 	a.QuotaDelay, err = s.chargeQuota(ctx, len(batch.bytesAsSent), mode)
 	if err != nil {
 		return err
 	}
+
 	if batch.keepsOriginalOffsets {
 		partition.MarkToKeepOriginalOffsets(stored, batch.baseOffsetAsSent)
 	} else if a.isOldestUnackedBatch {
 		partition.MarkAsOldestUnacked(stored)
 	}
+
 	s.proposer.setPayload(&a.Proposal, stored, millisSinceFirstSent(item))
 	if mode == blockIfOverloaded {
 		// This is a Kafka append, whose trace context is in the record headers. The span starts
 		// only here, because the headers are readable only after decompression.
 		a.Span = s.startBatchSpan(item, batch.decompressedBytes)
 	}
+
 	a.Msg.ProducerTrace = a.Span.Above()
 	if mode == queueIfOverQuota || mode == skipQuotaCheck {
 		a.Msg.MailboxSpan = s.proposer.startDispatchSpan(a.Span)
 		return a.Admit(arrivedAt)
 	}
+
 	s.cfg.Counters.AppendsAdmitted.Add(1)
 	a.admittedAtNanos = s.cfg.Counters.Now()
 	for {
@@ -155,6 +164,7 @@ func (a *InFlightAppend) BuildReceipt(partition uint32, res actors.ProposeResult
 	if res.Err != nil {
 		return nil, outcome.OfReply(&a.Msg, res.Err)
 	}
+
 	a.stateMachineResult = res.Outcome.Value
 	receipt, err := receiptFromResult(a.Replica, partition, res)
 	if err == nil {
@@ -172,10 +182,12 @@ func (s *Appender) AppendOnce(
 	if it == nil {
 		return nil, reason.InvalidField("item", "missing")
 	}
+
 	g, err := raftGroupOf(s.backend.Table(), it.GetTopicId(), it.GetPartition())
 	if err != nil {
 		return nil, err
 	}
+
 	return routeToLeaderWithRetry(ctx, s.routeFinder, g,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AppendOnceResponse, error) {
 			result := make(flow.ResultChan, 1)
@@ -186,10 +198,12 @@ func (s *Appender) AppendOnce(
 			if err := s.validateAndAdmit(ctx, a, it, sleepIfOverQuota, time.Time{}); err != nil {
 				return nil, err
 			}
+
 			res, err := s.proposer.awaitResult(ctx, &a.Proposal, result)
 			if err != nil {
 				return nil, err
 			}
+
 			receipt, err := a.BuildReceipt(it.GetPartition(), res)
 			return &multiraftv1.AppendOnceResponse{Receipt: receipt}, err
 		}, func(o RequestOrigin, n raftcore.NodeID) (*multiraftv1.AppendOnceResponse, error) {
@@ -216,6 +230,7 @@ func receiptFromResult(
 	if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {
 		return nil, rejectedProposalError(res.Outcome)
 	}
+
 	fsynced := res.FsyncedReplicas
 	// Report that at least a majority of the replicas has fsynced the entry, which holds for any
 	// committed entry. res can have a lower count, because a leader loses its count when it is
@@ -223,6 +238,7 @@ func receiptFromResult(
 	if st := h.Board.Load(); st != nil {
 		fsynced = max(fsynced, len(st.Voters)/2+1)
 	}
+
 	return &multiraftv1.Receipt{
 		Partition: partitionNumber, FirstOffset: int64(res.Outcome.Offset), Count: res.Outcome.Count,
 		Term: res.EntryPosition.Term, Index: uint64(res.EntryPosition.Index), FsyncedReplicas: uint32(fsynced),

@@ -63,6 +63,7 @@ func (p *AppendPipeline) Route(it *multiraftv1.AppendItem) (Route, error) {
 	if s.callTracker.DrainStartedCtx.Err() != nil {
 		return Route{}, flow.ErrStopping()
 	}
+
 	g, err := raftGroupOf(p.routingTable, it.GetTopicId(), it.GetPartition())
 	if err != nil {
 		return Route{}, err
@@ -70,12 +71,14 @@ func (p *AppendPipeline) Route(it *multiraftv1.AppendItem) (Route, error) {
 	if err := authorizeTopic(p.ctx, s.sharedDeps, acl.Write, it.GetTopicId()); err != nil {
 		return Route{}, err
 	}
+
 	if id := it.GetTransactionalId(); id != "" {
 		err := s.cfg.AccessGate.May(p.ctx, acl.Write, acl.Resource{Kind: acl.TransactionalID, Name: id})
 		if err != nil {
 			return Route{}, err
 		}
 	}
+
 	return s.routeFinder.findLeader(p.routingTable, g, p.origin)
 }
 

@@ -28,20 +28,24 @@ func (s *Appender) applyTopicRules(
 	if err := s.checkTimestamps(ctx, it, b, rules); err != nil {
 		return nil, err
 	}
+
 	if rules.RequiresKeys {
 		if err := checkKeysPresent(b.decompressedBytes); err != nil {
 			return nil, err
 		}
 	}
+
 	if b.keepsOriginalOffsets && (b.baseOffsetAsSent < 0 || b.baseOffsetAsSent > partition.BaseOffsetMax) {
 		return nil, reason.Errorf(reason.InvalidBatch,
 			"the batch has the base offset %d, but keep_offsets requires one from 0 to %d",
 			b.baseOffsetAsSent, int64(partition.BaseOffsetMax))
 	}
+
 	stored, err := s.validator.convertToTopicCodec(b, rules, it.GetKeepTimestamps())
 	if err != nil || !rules.LogAppendTime || it.GetKeepTimestamps() {
 		return stored, err
 	}
+
 	if !s.backend.Version().Has(raftcore.FeatureLogAppendTime) {
 		return nil, reason.Errorf(reason.NoLeader,
 			"cannot append to a topic with LogAppendTime yet: this node is still switching to cluster version %d",
@@ -84,9 +88,11 @@ func checkKeysPresent(batch []byte) error {
 			invalid = reason.Errorf(reason.InvalidBatch,
 				"record %d of the batch has no key, but a compacted topic requires a key in every record", r.Offset)
 		}
+
 		invalid.InvalidRecordIndexes = append(invalid.InvalidRecordIndexes, int32(r.Offset))
 		return len(invalid.InvalidRecordIndexes) < recordsPerErrorMax
 	})
+
 	if invalid != nil {
 		return invalid
 	}
@@ -120,6 +126,7 @@ func (s *Appender) checkTimestamps(
 		// As in Kafka, skip the timestamp bounds, because the partition replaces the timestamps.
 		return nil
 	}
+
 	earliest, latest := rules.TimestampRange(time.Now().UnixMilli())
 	return checkTimestampRange(b.decompressedBytes, earliest, latest)
 }
@@ -133,6 +140,7 @@ func checkTimestampRange(batch []byte, earliest, latest int64) error {
 		if millis == recordbatch.NoTimestamp || millis >= earliest && millis <= latest {
 			return true
 		}
+
 		if invalid == nil && millis < earliest {
 			invalid = reason.Errorf(reason.InvalidTimestamp,
 				"record %d of the batch has the timestamp %d, which is older than the topic's "+
@@ -142,9 +150,11 @@ func checkTimestampRange(batch []byte, earliest, latest int64) error {
 				"record %d of the batch has the timestamp %d, which is further in the future than the topic's "+
 					"message.timestamp.after.max.ms allows", index, millis)
 		}
+
 		invalid.InvalidRecordIndexes = append(invalid.InvalidRecordIndexes, int32(index))
 		return len(invalid.InvalidRecordIndexes) < recordsPerErrorMax
 	})
+
 	if invalid != nil {
 		return invalid
 	}
@@ -163,18 +173,21 @@ func (s *batchValidator) convertToTopicCodec(
 	if !rules.RequiresCodec || rules.Codec == b.codec {
 		return b.bytesAsSent, nil
 	}
+
 	converted = b.decompressedBytes
 	if rules.Codec != recordbatch.Plain && fitsCompressedBatchLimits(b.decompressedBytes, rules) {
 		decompressSemaphore <- struct{}{}
 		converted, err = recordbatch.CompressAtLevel(b.decompressedBytes, rules.Codec, rules.CompressionLevel)
 		<-decompressSemaphore
 	}
+
 	switch {
 	case err != nil || len(converted) <= s.sizeLimits(rules).BatchBytesMax:
 		return converted, s.annotateSizeError(err, rules)
 	case b.codec == recordbatch.Plain || isRestored:
 		return b.bytesAsSent, nil
 	}
+
 	return nil, s.annotateSizeError(reason.Errorf(reason.BatchTooLarge,
 		"the batch has %d bytes after conversion to the topic's compression.type", len(converted)), rules)
 }
@@ -204,6 +217,7 @@ func (a *Appending) LogAppendTime(ctx context.Context, receipt *multiraftv1.Rece
 	if !receipt.GetDuplicate() {
 		return int64(millis)
 	}
+
 	original, ok, err := a.leaderPartition.appendTimeAt(ctx, raftcore.Offset(receipt.GetFirstOffset()))
 	if err != nil || !ok {
 		// The batch is already stored, so a failed timestamp lookup must not fail the append.
@@ -218,11 +232,13 @@ func (l *Led) appendTimeAt(ctx context.Context, o raftcore.Offset) (millis int64
 	if err == nil {
 		err = r.awaitReadable(o)
 	}
+
 	if err == nil {
 		err = r.withRaftEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
 			millis, ok, err = partition.AppendTimeAtOffset(v, prefix, src, o)
 			return err
 		})
 	}
+
 	return millis, ok, err
 }

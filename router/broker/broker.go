@@ -124,6 +124,7 @@ func New(cfg Config) *Broker {
 		routeFinder: &routeFinder{backend: cfg.Backend, remoteCaller: cfg.RemoteCaller, accessGate: cfg.AccessGate},
 		validator:   &batchValidator{cfg: &cfg, backend: cfg.Backend},
 	}
+
 	watch := lag.NewTracker(cfg.LagMeasurementInterval)
 	monitor := lag.NewMonitor(watch, cfg.Backend, lagClusterAdapter{d}, cfg.Tracer)
 	d.proposer = &proposer{cfg: &cfg, backend: cfg.Backend, callTracker: d.callTracker, admission: d.admission}
@@ -134,6 +135,7 @@ func New(cfg Config) *Broker {
 		proposer:    d.proposer,
 		lagTracker:  watch,
 	}
+
 	b := &Broker{
 		Appender: &Appender{d},
 		Reader:   &Reader{sharedDeps: d},
@@ -154,6 +156,7 @@ func New(cfg Config) *Broker {
 		LagMonitor:       monitor,
 		deps:             d,
 	}
+
 	b.LocalTransactions = &LocalTransactions{d, b.ProducerIDAllocator}
 	b.TransactionalProducers = &TransactionalProducers{d, b.LocalTransactions, b.ConsumerGroups}
 	b.PackAdmin = &PackAdmin{d, b.Reader}

@@ -20,6 +20,7 @@ func callReplica[T any](
 		value T
 		err   error
 	}
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 

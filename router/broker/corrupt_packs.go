@@ -33,6 +33,7 @@ func (s *PackAdmin) FindCorruptPack(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 
@@ -40,6 +41,7 @@ func (s *PackAdmin) FindCorruptPack(
 	if from < 0 || from == math.MaxInt64 {
 		return nil, reason.InvalidField("from_offset", "%d is not a valid offset", from)
 	}
+
 	g, err := (&PlacementAdmin{s.sharedDeps}).lookupPartitionRaftGroup(req.GetTopic(), req.GetPartition())
 	if err != nil {
 		return nil, err
@@ -60,6 +62,7 @@ func (s *PackAdmin) FindCorruptPack(
 	if !ok {
 		return nil, reason.Errorf(reason.NotLeader, "Raft group %d has no replica on node %d", g, s.backend.Node())
 	}
+
 	resp, err := searchPacks(&readCursor{reader: s.reader, ctx: ctx, replica: h}, from, 1)
 	return resp, toClientError(s.backend, err)
 }
@@ -72,6 +75,7 @@ func searchPacks(r *readCursor, from raftcore.Offset, packsMax int) (*multiraftv
 		if err != nil {
 			return err
 		}
+
 		resp.HighWatermark = int64(summary.HighWatermark)
 
 		for range packsMax {
@@ -121,6 +125,7 @@ func (s *PackAdmin) DropCorruptPack(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 
@@ -198,6 +203,7 @@ func prepareDrop(
 	if err != nil || !found || int64(p.BaseOffset) > last {
 		return nil, nil, err
 	}
+
 	pack = packToAPI(&p, summary.LogStart)
 	if pack.FirstOffset != first || pack.LastOffset != last {
 		return nil, nil, reason.InvalidField("first_offset",
@@ -217,6 +223,7 @@ func prepareDrop(
 	if err != nil {
 		return nil, nil, err
 	}
+
 	// PurgedEnd stays unchanged even if tombstones are lost. Raising it could make a backup start a
 	// new copy, although its current copy may be the only one with the pack's records.
 	drop := partition.Replacement{From: p.BaseOffset, To: p.EndOffset}
@@ -238,6 +245,7 @@ func (s *PackAdmin) checkLostOnPeers(
 	for _, m := range placement.Current {
 		established = append(established, m.Node)
 	}
+
 	nodes := slices.Concat(established, status.Learners, placement.DesiredNodes())
 	slices.Sort(nodes)
 
@@ -265,5 +273,6 @@ func (s *PackAdmin) checkLostOnPeers(
 					"or remove that replica with mrctl partition move if it cannot catch up", n)
 		}
 	}
+
 	return nil
 }

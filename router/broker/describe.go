@@ -36,10 +36,12 @@ func (s *TopicAdmin) describeTopic(
 		}
 		return nil, err
 	}
+
 	partitions, err := selectPartitions(topic, req.GetPartitions())
 	if err != nil {
 		return nil, err
 	}
+
 	retention := retentionToAPI(topic.GetConfig())
 	resp := &multiraftv1.DescribeResponse{
 		Name:            topic.GetName(),
@@ -51,6 +53,7 @@ func (s *TopicAdmin) describeTopic(
 		Compacting:      topic.GetConfig().GetCompacting(),
 		TakesCompressed: s.validator.clusterSupportsCompression(),
 	}
+
 	for _, n := range m.Nodes() {
 		resp.Nodes = append(resp.Nodes, &multiraftv1.NodeAddress{
 			NodeId:     n.GetNodeId(),
@@ -58,6 +61,7 @@ func (s *TopicAdmin) describeTopic(
 			Rack:       n.GetRack(),
 		})
 	}
+
 	resp.Partitions = s.statusCollector.partitionInfos(ctx, topic, partitions)
 	if req.GetLinearizable() {
 		err = s.toNoLeaderError(s.statusCollector.fillLinearizableOffsets(ctx, topic, resp.Partitions,
@@ -119,6 +123,7 @@ func selectPartitions(t *metav1.Topic, requested []uint32) ([]uint32, error) {
 		}
 		return all, nil
 	}
+
 	requested = slices.Clone(requested)
 	slices.Sort(requested)
 	requested = slices.Compact(requested)

@@ -106,9 +106,11 @@ func (d *Direct) WatchPartition(
 		w.replica = h
 		w.watch.Watcher = watcher
 	}
+
 	if !hosted {
 		return WatchedReplica{}
 	}
+
 	h.Board.Watch(&w.watch)
 	switch st, self := h.Board.Load(), d.deps.backend.Node(); {
 	case st == nil: // the replica is still starting
@@ -139,10 +141,12 @@ func (w *PartitionWatch) Stop() {
 	if w.replica == nil {
 		return
 	}
+
 	w.replica.Board.Unwatch(&w.watch)
 	if w.session != nil {
 		lag.LeaveFetchSession(w.replica, w.session)
 	}
+
 	w.replica = nil
 	w.session = nil
 }

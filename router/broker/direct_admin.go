@@ -99,6 +99,7 @@ func (d *Direct) BlockAutoCreate(ctx context.Context, blocks []*metav1.AutoCreat
 				Reason: truncateAndSanitize(b.GetReason(), metadata.AutoCreateBlockReasonBytesMax),
 			})
 		}
+
 		resp, err := d.broker.TopicAdmin.BlockAutoCreate(access.ContextWithoutCaller(ctx), req)
 		if err != nil {
 			return false, err
@@ -129,11 +130,13 @@ func (d *Direct) AlterTopic(ctx context.Context, t *metav1.Topic, changes []*met
 	if err != nil {
 		return err
 	}
+
 	hasResult := func(c *metav1.TopicConfig) bool {
 		return proto.Equal(retentionToAPI(c), resp.GetRetention()) &&
 			slices.EqualFunc(toAPISettings(c.GetSettings()), resp.GetSettings(),
 				func(a, b *multiraftv1.TopicSetting) bool { return proto.Equal(a, b) })
 	}
+
 	// Wait until the change is visible on this node, so that the client's next request sees it.
 	d.deps.callTracker.PollUntil(ctx, func() bool {
 		now, ok := d.Table().Meta.Topic(t.GetTopicId())
@@ -151,6 +154,7 @@ func (d *Direct) DeleteTopic(ctx context.Context, topicID uint64) error {
 	if err != nil {
 		return err
 	}
+
 	awaitTopicDeleted(ctx, d.deps, topicID)
 	if resp.GetWasDeleted() {
 		return reason.Errorf(reason.UnknownTopic, "the topic has already been deleted")
@@ -175,6 +179,7 @@ func (d *Direct) AddAssignedPartitions(ctx context.Context, t *metav1.Topic, par
 	if err != nil {
 		return err
 	}
+
 	// Wait until this node has applied the change, so that the client's next request sees the new
 	// partitions.
 	d.deps.callTracker.PollUntil(ctx, func() bool {
@@ -219,6 +224,7 @@ func describePlacement(g metadata.Group, leader dispatch.Leader) Partition {
 	for _, m := range g.Current {
 		v.Replicas = append(v.Replicas, m.Node)
 	}
+
 	target := g.Open.Nodes()
 	if !v.Moving {
 		if slices.Contains(target, leader.Node) && !slices.Contains(v.Replicas, leader.Node) {
@@ -226,11 +232,13 @@ func describePlacement(g metadata.Group, leader dispatch.Leader) Partition {
 		}
 		return v
 	}
+
 	for _, n := range target {
 		if !slices.Contains(v.Replicas, n) {
 			v.Adding = append(v.Adding, n)
 		}
 	}
+
 	for _, n := range v.Replicas {
 		if !slices.Contains(target, n) {
 			v.Removing = append(v.Removing, n)
@@ -298,6 +306,7 @@ func (d *Direct) Rules(ctx context.Context) (all []acl.Rule, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	listed, err := parseACLs(resp.GetRules())
 	for _, r := range listed {
 		all = append(all, metadata.RuleFromProto(r))

@@ -19,12 +19,14 @@ func (d *Direct) Coordinate(group string, r coordinator.Request) {
 		r.Refuse(errNoCoordinators())
 		return
 	}
+
 	g := raftcore.GroupID(t.Meta.Coordinators().GetPartitions()[p].GetGroupId())
 	to, err := d.deps.routeFinder.findLeader(t, g, RequestOrigin{NoForward: true})
 	if err != nil {
 		r.Refuse(err)
 		return
 	}
+
 	d.deps.backend.Dispatch(dispatch.Routed{
 		Group: to.LocalReplica.Group,
 		Msg:   &actors.ConsumerGroupRequest{Request: r},
@@ -40,6 +42,7 @@ func (d *Direct) CoordinateAll(newRequest func() coordinator.Request) (n int) {
 		if !ok || h.Board.Load() == nil || h.Board.Load().Leader != d.deps.backend.Node() {
 			continue
 		}
+
 		d.deps.backend.Dispatch(dispatch.Routed{
 			Group: h.Group,
 			Msg:   &actors.ConsumerGroupRequest{Request: newRequest()},
@@ -58,6 +61,7 @@ func (d *Direct) CoordinatorNode(ctx context.Context, group string) (leader raft
 	if !ok {
 		return 0, errNoCoordinators()
 	}
+
 	g := raftcore.GroupID(meta.Coordinators().GetPartitions()[p].GetGroupId())
 	d.deps.callTracker.PollUntil(ctx, func() bool {
 		leader = d.deps.backend.Leader(g).Node

@@ -35,6 +35,7 @@ func ClassifyError(err error, m *metadata.State) *reason.Error {
 	var denied *access.DeniedError
 	var quota *access.QuotaExceededError
 	var txn transaction.Error
+
 	is := func(targets ...error) bool { return matchesAnyError(err, targets) }
 	switch {
 	case errors.As(err, &f):
@@ -144,6 +145,7 @@ func toPermissionDeniedError(d *access.DeniedError) *reason.Error {
 	case d.ACLsMayBeStale:
 		return reason.Errorf(reason.NoLeader, "%v", d)
 	}
+
 	f := reason.Errorf(reason.NotAllowed, "%v", d)
 	f.Metadata = map[string]string{
 		"principal": d.Principal,
@@ -167,6 +169,7 @@ func notLeaderError(leader raftcore.NodeID, term uint64, m *metadata.State) *rea
 		return reason.Errorf(reason.NoLeader, "the Raft group for this request has no leader (term %d): "+
 			"an election is in progress or a majority of its replicas is down", term)
 	}
+
 	f := reason.Errorf(reason.NotLeader, "this node is not the leader; the leader is node %d (term %d)", leader, term)
 	f.Metadata = map[string]string{
 		"leader_id": strconv.FormatUint(uint64(leader), 10),

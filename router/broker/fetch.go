@@ -53,6 +53,7 @@ func (r *readCursor) countRackBytes(batches [][]byte) {
 	if !r.isRackAware() {
 		return
 	}
+
 	self, _ := r.reader.backend.Table().Meta.Node(r.reader.backend.Node()) // an unknown node is nil and has no rack
 	if rack := self.GetRack(); rack == r.clientRack {
 		r.reader.RackCounters.sameRackBytes.Add(uint64(TotalBatchBytes(batches)))
@@ -126,9 +127,11 @@ func (r *readCursor) readChunk() (c Records, err error) {
 	if err := r.trimToEndOffset(&c.Chunk); err != nil {
 		return Records{}, err
 	}
+
 	for _, b := range c.Batches {
 		r.reader.cfg.Counters.ReadBytes.Add(uint64(len(b)))
 	}
+
 	r.reader.cfg.Counters.ReadBatches.Add(uint64(len(c.Batches)))
 	if len(c.Batches) > 0 {
 		r.reader.cfg.Counters.Read.Observe(time.Since(began).Nanoseconds())
@@ -145,11 +148,13 @@ func (r *readCursor) readFromCacheOrStore(bytesMax int) (Records, error) {
 		WithMarkers:     r.includesTransactionMarkers,
 		WithAppendTimes: r.wantsAppendTimes,
 	}
+
 	if cacheable {
 		if chunk, ok := r.reader.tailCache.Get(key, r.nextOffset, bytesMax); ok {
 			return Records{Chunk: chunk}, nil
 		}
 	}
+
 	var c Records
 	err := r.withStoreView(func(v store.View, prefix []byte, generation uint64) (err error) {
 		source := partition.NewRaftEntrySource(c.Memory.View(v), r.replica.Group, generation)
@@ -186,6 +191,7 @@ func (r *readCursor) trimToEndOffset(c *partition.Chunk) error {
 		if raftcore.Offset(info.BaseOffset) < r.endOffset {
 			return nil
 		}
+
 		c.Batches = c.Batches[:len(c.Batches)-1]
 		c.Next = raftcore.Offset(info.BaseOffset)
 	}
@@ -199,10 +205,12 @@ func (r *readCursor) withStoreView(f func(v store.View, prefix []byte, generatio
 	if err != nil {
 		return err
 	}
+
 	generation, err := store.CurrentKeyGeneration(v, r.replica.Group)
 	if err == nil {
 		err = f(v, store.StateMachineKeyPrefix(r.replica.Group, generation), generation)
 	}
+
 	if corruption := store.AsCorruptionError(r.replica.Group, err); corruption != nil {
 		r.reader.backend.Dispatch(dispatch.Routed{
 			Group: r.replica.Group,
@@ -210,6 +218,7 @@ func (r *readCursor) withStoreView(f func(v store.View, prefix []byte, generatio
 		})
 		err = corruption
 	}
+
 	return errors.Join(err, v.Close())
 }
 
@@ -264,16 +273,19 @@ func (r *readCursor) awaitOffset(o raftcore.Offset, stable bool) error {
 	if err := r.checkFollowerInSync(); err != nil {
 		return err
 	}
+
 	id := r.reader.lastReadWaiterID.Add(1)
 	reply := make(chan error, 1)
 	r.reader.backend.Dispatch(dispatch.Routed{
 		Group: r.replica.Group,
 		Msg:   &actors.WaitReadableRequest{ID: id, Offset: o, WaitForLastStable: stable, Reply: reply},
 	})
+
 	began := time.Now()
 	lastLed := time.Now()
 	ticker := time.NewTicker(flow.StuckProposalCheckInterval)
 	defer ticker.Stop()
+
 	for {
 		select {
 		case err := <-reply:
@@ -286,6 +298,7 @@ func (r *readCursor) awaitOffset(o raftcore.Offset, stable bool) error {
 			if st.Leader != 0 {
 				lastLed = now
 			}
+
 			err := cmp.Or(r.reader.cfg.AccessGate.CheckAuthenticated(r.ctx),
 				r.checkReplicaUsable(o, stable, st, now.Sub(began), now.Sub(lastLed)), r.checkFollowerInSync())
 			if err != nil {
@@ -306,6 +319,7 @@ func (r *readCursor) checkReplicaUsable(
 	if stable {
 		existingEnd = r.lastStableOffsetAtStart
 	}
+
 	switch {
 	case st.Failure != "":
 		return reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s",
@@ -318,5 +332,6 @@ func (r *readCursor) checkReplicaUsable(
 		return reason.Errorf(reason.NoLeader, "cannot read from the replica on node %d: the partition has no leader",
 			r.reader.backend.Node())
 	}
+
 	return nil
 }

@@ -74,6 +74,7 @@ func (s ReplicaSelector) RemoteLeaderNode(p *metav1.Partition, orLastKnown bool)
 			leader = st.LastLeader
 		}
 	}
+
 	if leader == backend.Node() {
 		return 0
 	}
@@ -89,6 +90,7 @@ func (s ReplicaSelector) Follower(w *PartitionWatch, partitionNumber int32, unco
 	if w.replica == nil || !w.replica.ServesFollowerReads(s.direct.deps.backend.Version()) {
 		return nil
 	}
+
 	return &Follower{Led{
 		reader:      s.direct.broker.Reader,
 		replica:     w.replica,
@@ -141,6 +143,7 @@ func (f *Follower) ReadBoundsOnly(ctx context.Context, from raftcore.Offset) (Re
 	if err == nil {
 		err = partition.CheckFollowerFetchOffset(from, b.LogStart, b.HighWatermark)
 	}
+
 	return Records{
 		Chunk: partition.Chunk{
 			Next:          from,

@@ -113,6 +113,7 @@ func routeToLeaderWithRetry[T any](
 		default:
 			v, err = callRemote(o, r.RemoteNode)
 		}
+
 		var moved *actors.NotLeaderError
 		if err == nil || attempt == leaderRoutingAttemptsMax || !errors.As(err, &moved) || moved.Leader == 0 {
 			return v, toClientError(s.backend, err)
@@ -134,14 +135,17 @@ func forwardStatusQueryToLeader[T any](
 	if r.LocalReplica != nil {
 		return resp, false, nil
 	}
+
 	viewCtx, cancel := context.WithTimeout(ctx, leaderStatusQueryTimeout(ctx))
 	defer cancel()
+
 	for _, n := range s.nextHopsToLeader(o, r.RemoteNode, routeErr == nil) {
 		resp, err := forwardToNode[T](viewCtx, s, o, n, connLostSafeToRetry, req)
 		if err == nil {
 			return resp, true, nil
 		}
 	}
+
 	if o.ForwardedHops > 0 {
 		return resp, false, reason.Errorf(reason.NoLeader, "node %d cannot reach the leader of the metadata Raft group",
 			s.backend.Node())
@@ -157,8 +161,10 @@ func queryMetadataLeader[T any](ctx context.Context, s *routeFinder, req proto.M
 	if err != nil || r.LocalReplica != nil {
 		return nil, false
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
+
 	v, err := forwardToNode[T](ctx, s, o, r.RemoteNode, connLostSafeToRetry, req)
 	return v, err == nil
 }

@@ -35,8 +35,10 @@ func (s *ConsumerGroups) ListConsumerGroups(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	all := s.backend.Table().Meta.Coordinators().GetPartitions()
 	switch {
 	case len(all) == 0:
@@ -48,12 +50,14 @@ func (s *ConsumerGroups) ListConsumerGroups(
 	case req.Coordinator != nil:
 		return s.listGroupsOfCoordinator(ctx, req.GetCoordinator(), req.GetByTopic())
 	}
+
 	responses := make([]*multiraftv1.ListConsumerGroupsResponse, len(all))
 	errs := make([]error, len(all))
 	var wg sync.WaitGroup
 	for i := range all {
 		wg.Go(func() { responses[i], errs[i] = s.listGroupsOfCoordinator(ctx, uint32(i), req.GetByTopic()) })
 	}
+
 	wg.Wait()
 	resp := &multiraftv1.ListConsumerGroupsResponse{}
 	for i, a := range responses {
@@ -62,6 +66,7 @@ func (s *ConsumerGroups) ListConsumerGroups(
 		}
 		resp.Groups = append(resp.Groups, a.GetGroups()...)
 	}
+
 	slices.SortFunc(resp.Groups, func(a, b *multiraftv1.ConsumerGroupSummary) int {
 		return cmp.Compare(a.GetGroup(), b.GetGroup())
 	})
@@ -81,6 +86,7 @@ func (s *ConsumerGroups) listGroupsOfCoordinator(
 					return &coordinator.ListGroupsRequest{Reply: reply}
 				})
 			resp := &multiraftv1.ListConsumerGroupsResponse{}
+
 			for _, d := range all {
 				resp.Groups = append(resp.Groups, &multiraftv1.ConsumerGroupSummary{
 					Group:       d.Group,
@@ -89,6 +95,7 @@ func (s *ConsumerGroups) listGroupsOfCoordinator(
 					Coordinator: uint64(s.backend.Node()),
 				})
 			}
+
 			s.lagTracker.AddLag(resp.GetGroups(), byTopic)
 			return resp, err
 		})
@@ -103,12 +110,15 @@ func (s *ConsumerGroups) CommitOffsets(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	offsets, err := s.parseOffsetCommit(req)
 	if err != nil {
 		return nil, err
 	}
+
 	err = s.runAtCoordinator(ctx, req.GetGroup(), req, new(multiraftv1.CommitOffsetsResponse),
 		func(reply func(error)) coordinator.Request {
 			if req.GetMemberId() == "" {
@@ -119,6 +129,7 @@ func (s *ConsumerGroups) CommitOffsets(
 					Reply:      reply,
 				}
 			}
+
 			return &coordinator.OffsetCommitRequest{
 				Group:      req.GetGroup(),
 				Generation: req.GetMemberEpoch(),
@@ -136,6 +147,7 @@ func (s *ConsumerGroups) parseOffsetCommit(
 	if len(req.GetOffsets()) == 0 {
 		return nil, reason.InvalidField("offsets", "the commit request must contain at least one offset")
 	}
+
 	table := s.backend.Table()
 	for _, o := range req.GetOffsets() {
 		if err := checkPartitionForOffsetCommit(table, o.GetTopicId(), o.GetPartition()); err != nil {
@@ -144,6 +156,7 @@ func (s *ConsumerGroups) parseOffsetCommit(
 		if o.GetOffset() < 0 {
 			return nil, reason.InvalidField("offset", "%d is negative", o.GetOffset())
 		}
+
 		// Commit the leader epoch as -1 (unknown). Java clients validate any other epoch with the
 		// partition leader, and reset their position if the leader does not know it.
 		all = append(all, &coordinatorv1.Committed{
@@ -154,6 +167,7 @@ func (s *ConsumerGroups) parseOffsetCommit(
 			Metadata:    o.GetMetadata(),
 		})
 	}
+
 	return all, nil
 }
 
@@ -165,8 +179,10 @@ func (s *ConsumerGroups) DeleteConsumerGroup(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	err := s.runAtCoordinator(ctx, req.GetGroup(), req, new(multiraftv1.DeleteConsumerGroupResponse),
 		func(reply func(error)) coordinator.Request {
 			return &coordinator.DeleteGroupRequest{Group: req.GetGroup(), Reply: reply}
@@ -198,6 +214,7 @@ func (s *ConsumerGroups) runAtCoordinator(
 	if err != nil {
 		return err
 	}
+
 	type none = struct{}
 	_, err = routeToLeaderAndAudit(ctx, s.routeFinder, g, req,
 		func(ctx context.Context, h *dispatch.Hosted) (none, error) {

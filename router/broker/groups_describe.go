@@ -34,12 +34,15 @@ func (s *ConsumerGroups) DescribeConsumerGroup(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	g, err := s.coordinatorRaftGroup(req.GetGroup())
 	if err != nil {
 		return nil, err
 	}
+
 	return runAtLeader(ctx, s.routeFinder, g, connLostSafeToRetry, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DescribeConsumerGroupResponse, error) {
 			return s.describeAsCoordinator(ctx, h, req.GetGroup())
@@ -59,6 +62,7 @@ func (s *ConsumerGroups) describeAsCoordinator(
 	if d.State == coordinator.Dead {
 		return nil, reason.Errorf(reason.UnknownConsumerGroup, "no consumer group named %.80q", group)
 	}
+
 	committed, err := callCoordinator(ctx, s.sharedDeps, h,
 		func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
 			return &coordinator.OffsetFetchRequest{Group: group, Reply: reply}
@@ -66,6 +70,7 @@ func (s *ConsumerGroups) describeAsCoordinator(
 	if err != nil {
 		return nil, err
 	}
+
 	resp := describeConsumerGroup(s.backend, d, committed)
 	s.lagMonitor.MeasureConsumerGroups(ctx, []*multiraftv1.DescribeConsumerGroupResponse{resp})
 	return resp, nil
@@ -81,6 +86,7 @@ func describeConsumerGroup(
 		State:       consumerGroupStateToAPI[d.State],
 		Coordinator: uint64(core.Node()),
 	}
+
 	for _, m := range d.Members {
 		resp.Members = append(resp.Members, &multiraftv1.ConsumerGroupMember{
 			MemberId:   m.GetId(),
@@ -90,6 +96,7 @@ func describeConsumerGroup(
 			Partitions: classicMemberPartitions(meta, d.ProtocolType, m),
 		})
 	}
+
 	for _, m := range d.ServerAssignedMembers {
 		resp.Members = append(resp.Members, &multiraftv1.ConsumerGroupMember{
 			MemberId:   m.GetId(),
@@ -99,6 +106,7 @@ func describeConsumerGroup(
 			Partitions: kip848MemberPartitions(meta, m),
 		})
 	}
+
 	resp.Positions = listConsumerPositions(meta, resp.GetMembers(), committed)
 	return resp
 }
@@ -112,18 +120,21 @@ func classicMemberPartitions(
 	if protocolType != consumerprotocol.Type {
 		return nil
 	}
+
 	assigned, err := consumerprotocol.ParseAssignment(m.GetAssignment())
 	if err != nil {
 		// The member that leads the consumer group wrote the assignment in a custom format, which
 		// only the members understand.
 		return nil
 	}
+
 	for _, t := range assigned {
 		topic, _ := meta.TopicByName(t.Topic)
 		for _, p := range t.Partitions {
 			all = append(all, &multiraftv1.TopicPartition{Topic: t.Topic, TopicId: topic.GetTopicId(), Partition: p})
 		}
 	}
+
 	return all
 }
 
@@ -162,6 +173,7 @@ func listConsumerPositions(
 		}
 		return at[p]
 	}
+
 	for _, o := range committed {
 		if p := position(coordinator.Partition{TopicID: o.GetTopicId(), PartitionIndex: o.GetPartition()}); p != nil {
 			p.Committed = &o.Offset
@@ -169,6 +181,7 @@ func listConsumerPositions(
 			p.Metadata = o.GetMetadata()
 		}
 	}
+
 	for _, m := range members {
 		for _, tp := range m.GetPartitions() {
 			p := position(coordinator.Partition{TopicID: tp.GetTopicId(), PartitionIndex: tp.GetPartition()})
@@ -177,6 +190,7 @@ func listConsumerPositions(
 			}
 		}
 	}
+
 	slices.SortFunc(all, func(a, b *multiraftv1.ConsumerPosition) int {
 		return cmp.Or(cmp.Compare(a.GetTopic(), b.GetTopic()), cmp.Compare(a.GetPartition(), b.GetPartition()))
 	})
@@ -192,10 +206,12 @@ func (s *ConsumerGroups) MeasureLag(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	if n := len(req.GetQuestions()); n > lag.QueriesPerRPCMax {
 		return nil, reason.InvalidField("questions", "the request has %d lag queries, which exceeds the limit of %d",
 			n, lag.QueriesPerRPCMax)
 	}
+
 	resp, err := s.lagMonitor.MeasureLocalReplicas(req)
 	return resp, toClientError(s.backend, err)
 }
@@ -216,10 +232,12 @@ func (s lagClusterAdapter) CoordinatedGroups(
 		if st := h.Board.Load(); st == nil || st.Role != raftcore.Leader {
 			continue
 		}
+
 		surveyed, err := s.fetchGroupOffsets(ctx, h, offsetsMax)
 		if err != nil {
 			continue // another node now leads the coordinator and measures its consumer groups' lag
 		}
+
 		skippedGroups += surveyed.OmittedGroupCount
 		for _, g := range surveyed.Groups {
 			offsetsMax -= len(g.CommittedOffsets)

@@ -27,18 +27,22 @@ func (s *ConsumerGroups) ConsumerHeartbeat(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	if err := validateHeartbeatRequest(req); err != nil {
 		return nil, err
 	}
 	if OriginFromContext(ctx).ForwardedHops == 0 {
 		req.Host = guard.ClientHost(ctx)
 	}
+
 	g, err := s.coordinatorRaftGroup(req.GetGroup())
 	if err != nil {
 		return nil, err
 	}
+
 	return runAtLeader(ctx, s.routeFinder, g, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ConsumerHeartbeatResponse, error) {
 			return s.handleHeartbeatAsCoordinator(ctx, h, req)
@@ -72,6 +76,7 @@ func (s *ConsumerGroups) handleHeartbeatAsCoordinator(
 			reads = append(reads, coordinator.Partition{TopicID: t.GetTopicId(), PartitionIndex: p})
 		}
 	}
+
 	assigned, err := callCoordinator(ctx, s.sharedDeps, h,
 		func(reply func(coordinator.ConsumerHeartbeatResponse, error)) coordinator.Request {
 			return &coordinator.ConsumerHeartbeatRequest{
@@ -96,11 +101,13 @@ func (s *ConsumerGroups) handleHeartbeatAsCoordinator(
 	if err != nil {
 		return nil, err
 	}
+
 	committed, unstable, err := s.fetchStableOffsets(ctx, h, req.GetGroup(), req.GetMemberId(),
 		subtractPartitions(assigned.Assignment, reads))
 	if err != nil {
 		return nil, err
 	}
+
 	// Omit from the assignment each partition whose committed offset an open transaction may still
 	// change. Failing the whole heartbeat instead would also stop the member from reading and
 	// releasing its other partitions.
@@ -139,6 +146,7 @@ func subtractPartitions(all, toRemove []coordinator.Partition) (remaining []coor
 	for _, p := range toRemove {
 		out[p] = true
 	}
+
 	for _, p := range all {
 		if !out[p] {
 			remaining = append(remaining, p)
@@ -170,6 +178,7 @@ func (s *ConsumerGroups) fetchStableOffsets(
 	if len(partitions) == 0 {
 		return nil, nil, nil
 	}
+
 	// The coordinator's actor writes this slice, so read it only after the coordinator has replied.
 	var unstable []coordinator.Partition
 	committed, err := callCoordinator(ctx, s.sharedDeps, h,

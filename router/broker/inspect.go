@@ -34,18 +34,21 @@ func (s *statusCollector) nodeStatus(
 		KafkaAddrs:    s.cfg.KafkaAddrs,
 		KafkaClosed:   s.cfg.KafkaListenerOpen != nil && !s.cfg.KafkaListenerOpen(),
 	}
+
 	resp.DiskGarbageBytes = s.cfg.DiskSpace.GarbageBytes()
 	resp.TakesPlaintext = s.cfg.AcceptsPlaintext
 	resp.Proven = s.cfg.HasNodeCert != nil && s.cfg.HasNodeCert()
 	if meta := s.localReplicaStatus(t, raftcore.MetadataGroup); meta != nil {
 		resp.MetadataApplied = meta.GetApplied()
 	}
+
 	resp.Hears, resp.Misses = s.reachableAndDeadPeers()
 	for _, f := range s.backend.Findings() {
 		resp.Findings = append(resp.Findings, &multiraftv1.HealthReason{
 			What: f.What, Why: f.Why, Try: f.Try, FullNodeId: uint64(f.FullNode),
 		})
 	}
+
 	if len(groups) == 0 {
 		notes, more := s.lagTracker.HealthNotes()
 		resp.ConsumerNotes = notes
@@ -54,6 +57,7 @@ func (s *statusCollector) nodeStatus(
 			groups = append(groups, uint64(g))
 		}
 	}
+
 	for _, g := range groups {
 		st := s.localReplicaStatus(t, raftcore.GroupID(g))
 		if st != nil && req.GetDetail() {
@@ -63,6 +67,7 @@ func (s *statusCollector) nodeStatus(
 			resp.Replicas = append(resp.Replicas, st)
 		}
 	}
+
 	return resp
 }
 
@@ -89,6 +94,7 @@ func (s *statusCollector) localReplicaStatus(t *dispatch.Table, g raftcore.Group
 	if !ok {
 		return nil
 	}
+
 	st := h.Board.Load()
 	if st == nil {
 		return nil
@@ -145,6 +151,7 @@ func apiRoleOfReplica(st *actors.Status) multiraftv1.ReplicaRole {
 	if st.Failure != "" {
 		return multiraftv1.ReplicaRole_REPLICA_ROLE_FAILED
 	}
+
 	for _, n := range st.Learners {
 		if n == st.Node {
 			return multiraftv1.ReplicaRole_REPLICA_ROLE_LEARNER
@@ -171,6 +178,7 @@ func (s *statusCollector) addReplicaDetail(
 		Group: raftcore.GroupID(st.GetGroupId()),
 		Msg:   &actors.InspectReplica{Reply: reply},
 	})
+
 	select {
 	case in := <-reply:
 		if in == nil {
@@ -180,6 +188,7 @@ func (s *statusCollector) addReplicaDetail(
 		st.Detail = replicaDetailToAPI(in)
 	case <-ctx.Done():
 	}
+
 	return st
 }
 
@@ -194,6 +203,7 @@ func replicaDetailToAPI(in *actors.ReplicaInspection) *multiraftv1.ReplicaDetail
 		SnapshotReceiving: in.ReceivingSnapshot,
 		Generation:        in.StoreGeneration,
 	}
+
 	for _, m := range in.Members {
 		d.Members = append(d.Members, &multiraftv1.MemberProgress{
 			ReplicaId:       uint64(m.Replica),
@@ -208,6 +218,7 @@ func replicaDetailToAPI(in *actors.ReplicaInspection) *multiraftv1.ReplicaDetail
 			PendingSnapshot: uint64(m.PendingSnapshotIndex),
 		})
 	}
+
 	for _, e := range in.LastEntries {
 		d.Entries = append(d.Entries, &multiraftv1.EntrySummary{
 			Index:   uint64(e.Position.Index),
@@ -218,6 +229,7 @@ func replicaDetailToAPI(in *actors.ReplicaInspection) *multiraftv1.ReplicaDetail
 			TimeMs:  e.TimeMillis,
 		})
 	}
+
 	return d
 }
 
@@ -243,6 +255,7 @@ func (s *statusCollector) RaftGroupSummary(g raftcore.GroupID) (Standing, bool) 
 	if !ok {
 		return Standing{}, false
 	}
+
 	st := h.Board.Load()
 	if st == nil || st.Failure != "" {
 		return Standing{}, false

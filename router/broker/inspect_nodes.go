@@ -52,24 +52,29 @@ func (s *statusCollector) queryNodesConcurrently(
 ) map[raftcore.NodeID]*multiraftv1.NodeStatusResponse {
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
+
 	var mu sync.Mutex
 	responses := make(map[raftcore.NodeID]*multiraftv1.NodeStatusResponse, len(nodes))
 	slots := make(chan struct{}, concurrentQueriesMax)
 	var wg sync.WaitGroup
+
 	for _, n := range nodes {
 		wg.Go(func() {
 			slots <- struct{}{}
 			defer func() { <-slots }()
+
 			resp, err := query(ctx, n)
 			// Check the node ID, because another node may have taken over the address.
 			if err != nil || raftcore.NodeID(resp.GetNodeId()) != n {
 				return
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
 			responses[n] = resp
 		})
 	}
+
 	wg.Wait()
 	return responses
 }
@@ -110,6 +115,7 @@ func (s *statusCollector) retryStatusQueriesViaRelay(
 		if responses[n] != nil {
 			continue
 		}
+
 		for _, by := range nodes {
 			if by != s.backend.Node() && slices.Contains(responses[by].GetHears(), uint64(n)) {
 				through[n] = by
@@ -118,9 +124,11 @@ func (s *statusCollector) retryStatusQueriesViaRelay(
 			}
 		}
 	}
+
 	if len(unanswered) == 0 {
 		return
 	}
+
 	for n, resp := range s.queryNodesConcurrently(ctx, unanswered,
 		func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
 			other := proto.CloneOf(req)
@@ -156,11 +164,13 @@ func (s *statusCollector) collectClusterView(ctx context.Context) *health.Cluste
 	if len(groups) == 0 {
 		return view
 	}
+
 	select {
 	case <-ctx.Done():
 		return view
 	case <-time.After(leaderlessRecheckDelay):
 	}
+
 	responded := slices.DeleteFunc(slices.Clone(all), func(n raftcore.NodeID) bool { return responses[n] == nil })
 	in.UpdateReplicaStatuses(groups, s.queryRaftGroupStatus(ctx, responded, groups))
 	return NewClusterView(in)
@@ -193,16 +203,19 @@ func (d *Direct) MetadataQuorum(ctx context.Context) (q Quorum, err error) {
 		if leader == 0 {
 			return false
 		}
+
 		status, err := d.deps.statusCollector.queryNodeStatus(ctx, leader, req)
 		if err != nil {
 			queryErr = err
 			return false
 		}
+
 		q, found = quorumFromLeaderStatus(status)
 		return found
 	}) {
 		return q, nil
 	}
+
 	if queryErr != nil {
 		return q, reason.Errorf(reason.NoLeader, "cannot query the leader of the metadata Raft group: %v", queryErr)
 	}
@@ -215,12 +228,14 @@ func quorumFromLeaderStatus(status *multiraftv1.NodeStatusResponse) (Quorum, boo
 	if len(status.GetReplicas()) != 1 {
 		return Quorum{}, false
 	}
+
 	st := status.GetReplicas()[0]
 	q := Quorum{
 		Leader:      raftcore.NodeID(st.GetNodeId()),
 		Term:        st.GetTerm(),
 		CommitIndex: raftcore.Index(st.GetCommit()),
 	}
+
 	for _, m := range st.GetDetail().GetMembers() {
 		member := QuorumMember{
 			Node:      raftcore.NodeID(m.GetNodeId()),
@@ -236,5 +251,6 @@ func quorumFromLeaderStatus(status *multiraftv1.NodeStatusResponse) (Quorum, boo
 		}
 		q.Members = append(q.Members, member)
 	}
+
 	return q, st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER && len(q.Members) > 0
 }

@@ -43,10 +43,12 @@ func (s *statusCollector) localPartitionInfos(
 			LogStart:      -1,
 			Pinned:        placed.GetPinned(),
 		}
+
 		group := metadata.RaftGroupOfPartition(placed)
 		for _, m := range group.Current {
 			infos[i].Replicas = append(infos[i].Replicas, uint64(m.Node))
 		}
+
 		if st := s.localReplicaStatus(t, raftcore.GroupID(placed.GetGroupId())); st != nil && st.GetFailure() == "" {
 			// Use the running local replica's status without querying peers.
 			mergeReplicaStatus(infos[i], st)
@@ -63,6 +65,7 @@ func mergeReplicaStatus(info *multiraftv1.PartitionInfo, st *multiraftv1.Replica
 	if st.GetFailure() != "" || st.GetTerm() < info.GetTerm() {
 		return
 	}
+
 	info.Leader = st.GetLeader()
 	info.Term = st.GetTerm()
 	info.HighWatermark = max(info.GetHighWatermark(), st.GetHighWatermark())
@@ -81,6 +84,7 @@ func (s *statusCollector) fillLeadersFromPeers(
 	if len(unresolved) == 0 {
 		return
 	}
+
 	var nodes []raftcore.NodeID
 	var groups []uint64
 	for g, info := range unresolved {
@@ -91,6 +95,7 @@ func (s *statusCollector) fillLeadersFromPeers(
 			}
 		}
 	}
+
 	slices.Sort(groups)
 	slices.Sort(nodes)
 	for _, status := range s.queryRaftGroupStatus(ctx, slices.Compact(nodes), groups) {
@@ -124,6 +129,7 @@ func (s *statusCollector) fillLinearizableOffsets(
 			elsewhere[n] = append(elsewhere[n], info)
 		}
 	}
+
 	var wg sync.WaitGroup
 	failures := make(chan error, len(elsewhere)+1)
 	wg.Go(func() { failures <- s.fillOffsetsFromLocalLeaders(ctx, here, reloadSettings) })
@@ -132,6 +138,7 @@ func (s *statusCollector) fillLinearizableOffsets(
 			failures <- s.fillOffsetsFromRemoteLeader(ctx, o, n, topic.GetTopicId(), infos, reloadSettings)
 		})
 	}
+
 	wg.Wait()
 	close(failures)
 	for err := range failures {
@@ -149,6 +156,7 @@ func (s *statusCollector) fillOffsetsFromLocalLeaders(
 	for i, info := range infos {
 		groups[i] = raftcore.GroupID(info.GetGroupId())
 	}
+
 	ends, err := s.proposer.linearizableLogBounds(ctx, reloadSettings, groups...)
 	for i, b := range ends {
 		infos[i].HighWatermark, infos[i].LogStart, infos[i].Term = int64(b.highWatermark), int64(b.logStart), b.term
@@ -170,24 +178,29 @@ func (s *statusCollector) fillOffsetsFromRemoteLeader(
 		Linearizable:  true,
 		RenewSettings: reloadSettings,
 	}
+
 	for _, info := range infos {
 		req.Partitions = append(req.Partitions, info.GetPartition())
 	}
+
 	resp, err := forwardToNode[multiraftv1.DescribeResponse](access.ContextWithoutCaller(ctx), s.routeFinder, o, n,
 		connLostSafeToRetry, req)
 	if err != nil {
 		return err
 	}
+
 	if len(resp.GetPartitions()) != len(infos) {
 		return reason.Errorf(reason.NoLeader,
 			"unexpected response: node %d returned offsets for %d of the %d requested partitions",
 			n, len(resp.GetPartitions()), len(infos))
 	}
+
 	for i, p := range resp.GetPartitions() {
 		infos[i].Leader, infos[i].Term = p.GetLeader(), p.GetTerm()
 		infos[i].HighWatermark, infos[i].LogStart, infos[i].CleanEnd =
 			p.GetHighWatermark(), p.GetLogStart(), p.GetCleanEnd()
 		infos[i].LastStableOffset = new(p.CommittedEnd())
 	}
+
 	return nil
 }

@@ -54,10 +54,12 @@ func (d *Direct) LedByID(topicID uint64, partitionNumber int32) (*Led, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	r, err := d.deps.routeFinder.findLeader(table, g, RequestOrigin{NoForward: true})
 	if err != nil {
 		return nil, err
 	}
+
 	return &Led{
 		reader:    d.broker.Reader,
 		appender:  d.broker.Appender,
@@ -100,6 +102,7 @@ func (l *Led) AppendWithOptions(ctx context.Context, batch []byte, opts AppendOp
 	a.inFlight.Msg.Transaction = opts.Transaction
 	a.inFlight.ResultReceiver = a.result
 	a.inFlight.Replica = l.replica
+
 	err := l.appender.validateAndAdmit(ctx, &a.inFlight, l.newAppendItem(batch), blockIfOverloaded, time.Time{})
 	if err != nil {
 		a.inFlight.Span.Fail(err)
@@ -143,6 +146,7 @@ func (a *Appending) awaitReceipt(ctx context.Context) (*multiraftv1.Receipt, err
 	if err != nil {
 		return nil, a.leaderPartition.countAppendFailure(err)
 	}
+
 	receipt, err := a.inFlight.BuildReceipt(a.leaderPartition.partition, res)
 	if err == nil && res.CompletedAtNanos != 0 {
 		a.leaderPartition.reader.cfg.Counters.Append.Observe(res.CompletedAtNanos - a.inFlight.admittedAtNanos)
@@ -167,6 +171,7 @@ func (l *Led) readLocal(ctx context.Context, from raftcore.Offset, bytesMax int)
 	if err != nil {
 		return Records{}, err
 	}
+
 	r.nextOffset = from
 	r.chunkBytesMax = bytesMax
 	r.isReadCommitted = !l.Uncommitted
@@ -180,6 +185,7 @@ func (l *Led) ReadBoundsOnly(ctx context.Context, from raftcore.Offset) (Records
 	if err == nil {
 		b, err = l.checkFetchOffset(ctx, from, b)
 	}
+
 	return Records{
 		Chunk: partition.Chunk{
 			Next:          from,
@@ -236,6 +242,7 @@ func (l *Led) FindDivergence(ctx context.Context, term uint64, from raftcore.Off
 	if err != nil {
 		return nil, err
 	}
+
 	d, err := l.findDivergenceInStore(r, term, from)
 	if d != nil {
 		// The store can lag behind acknowledged appends, so the divergence may be false. Check
@@ -245,6 +252,7 @@ func (l *Led) FindDivergence(ctx context.Context, term uint64, from raftcore.Off
 			d, err = l.findDivergenceInStore(r, term, from)
 		}
 	}
+
 	return d, toClientError(l.reader.backend, err)
 }
 
@@ -261,6 +269,7 @@ func (l *Led) findDivergenceInStore(r *readCursor, term uint64, from raftcore.Of
 			return err
 		})
 	}
+
 	d.Term = cmp.Or(d.Term, term)
 	if err != nil || d.Term == term && from <= d.EndOffset {
 		return nil, err
@@ -276,11 +285,13 @@ func (l *Led) checkFetchOffset(ctx context.Context, offset raftcore.Offset, loca
 		partition.UnconfirmedHighWatermark); !errors.Is(err, partition.ErrOffsetUnconfirmed) {
 		return local, err
 	}
+
 	l.reader.proposer.confirmLeadership(ctx, l)
 	confirmed := l.linearizableBounds
 	if confirmed.err != nil {
 		return local, confirmed.err
 	}
+
 	latest := Offsets{
 		local.LogStart,
 		max(local.LastStable, confirmed.lastStableOffset),
@@ -298,10 +309,12 @@ func (l *Led) Offsets(ctx context.Context) (Offsets, error) {
 	if b, st := l.replica.Board.StoredBounds(), l.replica.Board.Load(); b.Current && st.AppliedTerm == st.Term {
 		return Offsets{b.LogStart, b.LastStable, b.HighWatermark}, nil
 	}
+
 	r, err := l.newCursor(ctx)
 	if err != nil {
 		return Offsets{}, err
 	}
+
 	b, err := r.localLogBounds()
 	return Offsets{b.logStart, b.lastStableOffset, b.highWatermark}, toClientError(l.reader.backend, err)
 }

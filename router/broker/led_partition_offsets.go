@@ -37,6 +37,7 @@ func (l *Led) newLinearizableCursor(ctx context.Context) (*readCursor, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	l.reader.proposer.confirmLeadership(ctx, l)
 	if l.linearizableBounds.err != nil {
 		return nil, l.linearizableBounds.err
@@ -89,8 +90,10 @@ func (l *Led) findByTime(
 	if err != nil {
 		return t, false, toClientError(l.reader.backend, err)
 	}
+
 	budget, cancel := context.WithTimeout(ctx, timeIndexBuildTimeout)
 	defer cancel()
+
 	for {
 		err = r.withDecompressionLimit(func(v store.View, prefix []byte, src partition.RaftEntrySource) error {
 			t, ok, err = find(v, prefix, src)
@@ -118,6 +121,7 @@ func (l *Led) buildNextTimeIndexBlock(ctx, indexCtx context.Context, r *readCurs
 	case <-indexCtx.Done():
 		return nil
 	}
+
 	var sum partition.TimeIndexBackfill
 	var needed bool
 	err := r.withRaftEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
@@ -127,6 +131,7 @@ func (l *Led) buildNextTimeIndexBlock(ctx, indexCtx context.Context, r *readCurs
 	if err != nil || !needed {
 		return err
 	}
+
 	_, err = l.proposeAndAwaitStored(ctx, r, sum.AppendTo(nil))
 	return err
 }
@@ -141,8 +146,10 @@ func (l *Led) proposeAndAwaitStored(ctx context.Context, r *readCursor, payload 
 	if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {
 		return raftcore.Outcome{}, rejectedProposalError(res.Outcome)
 	}
+
 	look := time.NewTicker(entryAppliedPollInterval)
 	defer look.Stop()
+
 	for {
 		var state store.State
 		if err := r.withStoreView(func(v store.View, _ []byte, generation uint64) (err error) {
@@ -151,6 +158,7 @@ func (l *Led) proposeAndAwaitStored(ctx context.Context, r *readCursor, payload 
 		}); err != nil || state.AppliedIndex >= res.EntryPosition.Index {
 			return res.Outcome, err
 		}
+
 		select {
 		case <-look.C:
 		case <-ctx.Done():
@@ -167,6 +175,7 @@ func (l *Led) DeleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 		Partition: l.partition,
 		Before:    int64(before),
 	})
+
 	// Audit the call as having changed nothing, unless deleteRecords proposes a truncation.
 	audit.SetChangedNothing(ctx, true)
 	start, err := runOperation(ctx, func(ctx context.Context) (raftcore.Offset, error) {
@@ -183,6 +192,7 @@ func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 	if err != nil {
 		return 0, err
 	}
+
 	start := ends[0].logStart
 	high := ends[0].highWatermark
 	if before == OffsetHighWatermark {
@@ -191,6 +201,7 @@ func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 	if before < 0 || before > high {
 		return 0, &partition.OutOfRangeError{Offset: before, LogStart: start, HighWatermark: high}
 	}
+
 	r, err := l.newCursor(ctx)
 	if err == nil {
 		r.highWatermarkAtStart = high
@@ -199,6 +210,7 @@ func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 	if err != nil || before <= start {
 		return start, err
 	}
+
 	var t partition.Truncation
 	var found bool
 	err = r.withRaftEntrySource(func(v store.View, prefix []byte, _ partition.RaftEntrySource) (err error) {
@@ -208,6 +220,7 @@ func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 	if err != nil || !found {
 		return before, err
 	}
+
 	o, err := l.proposeAndAwaitStored(ctx, r, t.AppendTo(nil))
 	audit.SetChangedNothing(ctx, o.Verdict == raftcore.Duplicate)
 	return o.Offset, err

@@ -38,6 +38,7 @@ func NewClusterViewInput(b Backend) health.ClusterViewInput {
 			in.StoppingNodes = append(in.StoppingNodes, id)
 		}
 	}
+
 	return in
 }
 
@@ -67,6 +68,7 @@ func DrainProgress(b Backend, n raftcore.NodeID,
 			resp.Try = f.Try
 		}
 	}
+
 	return resp
 }
 

@@ -30,8 +30,10 @@ func (s *NodeAdmin) RegisterNode(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	node := &metav1.Node{
 		NodeId:      req.GetNodeId(),
 		StoreId:     req.GetStoreId(),
@@ -43,9 +45,11 @@ func (s *NodeAdmin) RegisterNode(
 		Rules:       req.GetRules(),
 		KafkaAddrs:  req.GetKafkaAddrs(),
 	}
+
 	if err := validateNodeRegistration(node, req.GetEarlierBootIds()); err != nil {
 		return nil, toClientError(s.backend, err)
 	}
+
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.RegisterNodeResponse, error) {
 			_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{
@@ -71,6 +75,7 @@ func validateNodeRegistration(n *metav1.Node, earlierBootIDs [][]byte) error {
 			return reason.InvalidField(f.name, "this field is required")
 		}
 	}
+
 	return cmp.Or(metadata.ValidateNode(n), metadata.ValidateBootIDs(n, earlierBootIDs),
 		checkKafkaAddrs(n.GetKafkaAddrs()))
 }
@@ -83,6 +88,7 @@ func checkKafkaAddrs(addrs []string) error {
 		return reason.InvalidField("kafka_addrs", "the request lists %d Kafka addresses, which exceeds the limit of %d",
 			len(addrs), KafkaAddrsMax)
 	}
+
 	for _, a := range addrs {
 		if len(a) > metadata.NodeFieldBytesMax {
 			return reason.InvalidField("kafka_addrs",
@@ -90,6 +96,7 @@ func checkKafkaAddrs(addrs []string) error {
 				len(a), metadata.NodeFieldBytesMax)
 		}
 	}
+
 	return nil
 }
 
@@ -101,8 +108,10 @@ func (s *NodeAdmin) JoinNode(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	for _, f := range []struct{ name, value string }{
 		{"store_id", req.GetStoreId()}, {"client_addr", req.GetClientAddr()}, {"peer_addr", req.GetPeerAddr()},
 	} {
@@ -110,10 +119,12 @@ func (s *NodeAdmin) JoinNode(
 			return nil, reason.InvalidField(f.name, "this field is required")
 		}
 	}
+
 	// Validate before proposing, to keep invalid commands out of the metadata log.
 	if err := metadata.ValidateNodeFields(nodeFromJoinRequest(req)); err != nil {
 		return nil, toClientError(s.backend, err)
 	}
+
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.JoinNodeResponse, error) {
 			return s.handleJoinAsLeader(ctx, h, req)
@@ -138,25 +149,30 @@ func (s *NodeAdmin) handleJoinAsLeader(
 			"cannot add a node yet: the metadata leader is still starting and has not registered its own addresses; "+
 				"retry shortly")
 	}
+
 	if err := s.persistMetadataVoters(ctx, h); err != nil {
 		return nil, err
 	}
+
 	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{
 		Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: nodeFromJoinRequest(req)}},
 	})
 	if err != nil {
 		return nil, err
 	}
+
 	node, ok := o.Value.(*metav1.Node)
 	if !ok {
 		return nil, reason.Errorf(reason.ReplicaFailed,
 			"internal error: the metadata state machine returned %T for JoinNode", o.Value)
 	}
+
 	resp := &multiraftv1.JoinNodeResponse{
 		ClusterId: s.cfg.ClusterID,
 		Recovery:  s.cfg.DisasterRecoveryNumber,
 		NodeId:    node.GetNodeId(),
 	}
+
 	for _, n := range s.backend.Table().Meta.Nodes() {
 		resp.Nodes = append(resp.Nodes, &multiraftv1.NodeInfo{
 			NodeId:     n.GetNodeId(),
@@ -165,6 +181,7 @@ func (s *NodeAdmin) handleJoinAsLeader(
 			Rack:       n.GetRack(),
 		})
 	}
+
 	return resp, nil
 }
 
@@ -175,11 +192,13 @@ func (s *NodeAdmin) persistMetadataVoters(ctx context.Context, h *dispatch.Hoste
 	if _, ok := s.backend.Table().Meta.Target(raftcore.MetadataGroup); ok {
 		return nil
 	}
+
 	st := h.Board.Load()
 	if st == nil || st.Joint || len(st.Voters) == 0 {
 		return reason.Errorf(reason.NoLeader, "cannot add or remove a node yet: "+
 			"the voters of the metadata Raft group are changing or not known yet; retry shortly")
 	}
+
 	_, err := s.proposer.proposeCommand(asHousekeeping(ctx), h, &metav1.Command{Command: &metav1.Command_SetTarget{
 		SetTarget: &metav1.SetTarget{GroupId: uint64(raftcore.MetadataGroup), Voters: nodeIDsToUint64(st.Voters)}}})
 	return err
@@ -193,11 +212,14 @@ func (s *NodeAdmin) DrainNode(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	if req.GetNodeId() == 0 {
 		return nil, reason.InvalidField("node_id", "this field is required")
 	}
+
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DrainNodeResponse, error) {
 			return s.drainNodeAsLeader(ctx, h, req)
@@ -211,8 +233,10 @@ func (s *NodeAdmin) drainNodeAsLeader(
 	if req.GetCancel() {
 		want = metav1.NodeState_NODE_STATE_UNSPECIFIED
 	}
+
 	// Clients repeat the request to poll for progress, so propose only if the state changes.
 	n, known := s.backend.Table().Meta.Node(raftcore.NodeID(req.GetNodeId()))
+
 	// Audit the request as having changed nothing, unless proposeCommand runs below.
 	audit.SetChangedNothing(ctx, true)
 	if !known || n.GetState() != want {
@@ -224,6 +248,7 @@ func (s *NodeAdmin) drainNodeAsLeader(
 			return nil, err
 		}
 	}
+
 	return s.drainProgress(ctx, raftcore.NodeID(req.GetNodeId())), nil
 }
 
@@ -243,11 +268,14 @@ func (s *NodeAdmin) RemoveNode(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	if req.GetNodeId() == 0 {
 		return nil, reason.InvalidField("node_id", "this field is required")
 	}
+
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.RemoveNodeResponse, error) {
 			c := &metav1.RemoveNode{NodeId: req.GetNodeId(), Force: req.GetForce(), Forget: true}
@@ -279,6 +307,7 @@ func errNeedsUpgrade(core Backend, featureName string, f raftcore.Feature) error
 			"%s requires cluster version %d, but nodes %v run an earlier build: "+
 				"upgrade them, then run mrctl cluster finalize", featureName, v, behind)
 	}
+
 	return reason.Errorf(reason.UpgradeIncomplete,
 		"%s requires cluster version %d, but the cluster is at version %d: run mrctl cluster finalize to finish the "+
 			"upgrade (the nodes then cannot be rolled back to an earlier build)", featureName, v, meta.Version())
@@ -323,8 +352,10 @@ func (s *NodeAdmin) FinalizeUpgrade(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.FinalizeUpgradeResponse, error) {
 			v, err := s.finalizeUpgradeAsLeader(ctx, h)
@@ -355,9 +386,11 @@ func (s *NodeAdmin) finalizeUpgradeAsLeader(ctx context.Context, h *dispatch.Hos
 			"cannot finalize the upgrade: a node has just started and has not reported its build yet; "+
 				"try again in a moment")
 	}
+
 	// Propose the version even if the local metadata already has it. The local metadata may be
 	// stale, and the proposal makes a majority confirm the version.
 	_, err := s.proposer.proposeCommand(ctx, h, metadata.NewRaiseVersionCommand(known, s.cfg.ClusterID))
+
 	// For the audit log, the request changed nothing if the metadata already had this version
 	// before the request. The proposal's result cannot show that: after the Raise call above, the
 	// placement controller may have proposed the same version first.

@@ -33,8 +33,10 @@ func (s *PlacementAdmin) MovePartition(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	switch n := len(req.GetNodes()); {
 	// A cancel request must not list nodes, because a metadata leader on an older build would
 	// ignore the cancel flag and start a move.
@@ -47,6 +49,7 @@ func (s *PlacementAdmin) MovePartition(
 		return nil, reason.InvalidField("nodes", "the move request lists %d nodes, which exceeds the limit of %d",
 			n, metadata.ReplicasMax)
 	}
+
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.MovePartitionResponse, error) {
 			return s.movePartitionAsLeader(ctx, h, req)
@@ -60,6 +63,7 @@ func (s *PlacementAdmin) movePartitionAsLeader(
 	if err != nil {
 		return nil, err
 	}
+
 	id := req.GetTargetId()
 	if id == 0 {
 		if err := s.checkMoveReplicaCount(g, req.GetNodes()); err != nil {
@@ -68,17 +72,20 @@ func (s *PlacementAdmin) movePartitionAsLeader(
 		if err := s.reserveSpaceForMove(ctx, g, req); err != nil {
 			return nil, err
 		}
+
 		target := &metav1.SetTarget{
 			GroupId:   uint64(g),
 			Voters:    req.GetNodes(),
 			Supersede: req.GetSupersede(),
 			Ordered:   true,
 		}
+
 		if group, _ := s.backend.Table().Meta.Group(g); group.RebuildsInPlace() && !req.GetSupersede() {
 			// The rebuild may be waiting for disk space, and cannot be canceled.
 			target.Supersede = true
 			target.ExpectedTargetId = group.Open.ID
 		}
+
 		if req.GetCancel() {
 			target = s.buildCancelMoveCommand(g)
 			if target == nil {
@@ -87,6 +94,7 @@ func (s *PlacementAdmin) movePartitionAsLeader(
 				return s.moveProgress(ctx, g, latest), nil
 			}
 		}
+
 		id, err = s.proposeTargetReplicas(ctx, h, req, target)
 		if err != nil {
 			return nil, err
@@ -94,6 +102,7 @@ func (s *PlacementAdmin) movePartitionAsLeader(
 		if !s.awaitMoveApplied(ctx, g, id) {
 			return &multiraftv1.MovePartitionResponse{TargetId: id}, nil
 		}
+
 		if s.backend.Version().Has(raftcore.FeatureRebalancing) {
 			// Wait until the local metadata shows the partition as pinned (excluded from
 			// rebalancing). awaitMoveApplied does not cover a request that names the partition's
@@ -105,6 +114,7 @@ func (s *PlacementAdmin) movePartitionAsLeader(
 			})
 		}
 	}
+
 	return s.moveProgress(ctx, g, id), nil
 }
 
@@ -130,6 +140,7 @@ func (s *PlacementAdmin) buildCancelMoveCommand(g raftcore.GroupID) *metav1.SetT
 	if !group.Moving {
 		return nil
 	}
+
 	t := &metav1.SetTarget{GroupId: uint64(g), Supersede: true, Ordered: true}
 	for _, m := range group.Current {
 		t.Voters = append(t.Voters, uint64(m.Node))
@@ -157,9 +168,11 @@ func (s *PlacementAdmin) proposeTargetReplicas(
 			req.GetPartition(), req.GetTopic(), open.Target.Nodes(),
 			quote.Command("mrctl partition move %s %s --cancel", req.GetTopic(), req.GetPartition()))
 	}
+
 	if err != nil {
 		return 0, err
 	}
+
 	target, ok := o.Value.(*metadata.Target)
 	if !ok {
 		return 0, reason.Errorf(reason.ReplicaFailed,
@@ -200,18 +213,22 @@ func (s *PlacementAdmin) moveProgress(
 	if racks := metadata.NewRackLayout(meta.Nodes()); racks.CanImproveRackTolerance(group.DesiredNodes()) {
 		resp.CriticalRack, _ = racks.RackWithMostVoters(group.DesiredNodes())
 	}
+
 	for _, m := range group.Current {
 		resp.Voters = append(resp.Voters, uint64(m.Node))
 	}
+
 	if resp.GetDone() {
 		return resp
 	}
+
 	var nodes []raftcore.NodeID
 	for _, m := range group.Placed() {
 		if s.backend.Liveness().Alive(m.Node) {
 			nodes = append(nodes, m.Node)
 		}
 	}
+
 	var leader *multiraftv1.ReplicaStatus
 	for _, status := range s.statusCollector.queryRaftGroupStatus(ctx, nodes, []uint64{uint64(g)}) {
 		for _, st := range status.GetReplicas() {
@@ -220,10 +237,12 @@ func (s *PlacementAdmin) moveProgress(
 			}
 		}
 	}
+
 	if leader == nil {
 		resp.Waits = "a leader"
 		return resp
 	}
+
 	resp.Voters = leader.GetVoters()
 	resp.Learners = leader.GetLearners()
 	resp.Waits = cmp.Or(leader.GetWaits(), "the controller to record the move as complete")
@@ -243,12 +262,15 @@ func (s *PlacementAdmin) TransferLeader(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	g, err := s.lookupPartitionRaftGroup(req.GetTopic(), req.GetPartition())
 	if err != nil {
 		return nil, toClientError(s.backend, err)
 	}
+
 	return runAtLeader(ctx, s.routeFinder, g, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.TransferLeaderResponse, error) {
 			to, err := s.transferLeaderWhenEligible(ctx, h, raftcore.NodeID(req.GetNodeId()))
@@ -280,8 +302,10 @@ func (s *PlacementAdmin) transferLeaderWhenEligible(
 		// Stop waiting before the client's deadline, so that the client still receives the error.
 		wait = min(wait, time.Until(deadline)/2)
 	}
+
 	waitCtx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
+
 	s.callTracker.PollUntil(waitCtx, func() bool {
 		leader, err = s.transferLocalLeadership(ctx, h, to)
 		st := h.Board.Load()
@@ -324,6 +348,7 @@ func (s *PlacementAdmin) DescribeRebalancing(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	if resp, ok, err := forwardStatusQueryToLeader[multiraftv1.DescribeRebalancingResponse](ctx, s.routeFinder,
 		req); ok || err != nil {
 		return resp, toClientError(s.backend, err)
@@ -331,6 +356,7 @@ func (s *PlacementAdmin) DescribeRebalancing(
 	if !s.backend.Version().Has(raftcore.FeatureRebalancing) {
 		return nil, errNeedsUpgrade(s.backend, featureNameRebalancing, raftcore.FeatureRebalancing)
 	}
+
 	meta := s.backend.Table().Meta
 	resp := &multiraftv1.DescribeRebalancingResponse{Enabled: metadata.RebalancingEnabled(meta)}
 	for _, t := range meta.Topics() {
@@ -338,6 +364,7 @@ func (s *PlacementAdmin) DescribeRebalancing(
 			if !p.GetPinned() {
 				continue
 			}
+
 			resp.PinnedCount++
 			if len(resp.Pinned) < rebalancingListEntriesMax {
 				resp.Pinned = append(resp.Pinned, &multiraftv1.PinnedPartition{
@@ -347,6 +374,7 @@ func (s *PlacementAdmin) DescribeRebalancing(
 			}
 		}
 	}
+
 	var status *rebalance.Status
 	if source, ok := s.backend.(rebalanceStatusSource); ok {
 		status = source.RebalanceStatus()
@@ -354,6 +382,7 @@ func (s *PlacementAdmin) DescribeRebalancing(
 	if status == nil {
 		return resp, nil
 	}
+
 	wait := time.Duration(status.WaitTicks) * (s.cfg.ElectionTimeout / actors.ElectionTicksDefault)
 	resp.HasPlan, resp.WaitMs, resp.WaitingForNodes = true, wait.Milliseconds(), nodeIDsToUint64(status.WaitingFor)
 	resp.Running = automaticMovesToAPI(meta, status.Running)
@@ -375,6 +404,7 @@ func automaticMovesToAPI(meta *metadata.State, moves []rebalance.Move) *multiraf
 		if !ok {
 			continue // the topic was deleted after the plan was made
 		}
+
 		list.Count = list.Count + 1
 		list.Bytes = list.Bytes + m.Bytes
 		if len(list.Moves) < rebalancingListEntriesMax {
@@ -399,11 +429,14 @@ func runRebalancingRequest[T any](
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	if known, _ := s.backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureRebalancing) {
 		return nil, errNeedsUpgrade(s.backend, featureNameRebalancing, raftcore.FeatureRebalancing)
 	}
+
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*T, error) {
 			if !s.backend.Version().Has(raftcore.FeatureRebalancing) {
@@ -425,6 +458,7 @@ func (s *PlacementAdmin) SetRebalancing(
 			if err := (&TopicAdmin{s.sharedDeps}).raiseClusterVersion(ctx, h); err != nil {
 				return nil, err
 			}
+
 			c := &metav1.SetRebalancing{Enabled: req.GetEnabled()}
 			_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{
 				Command: &metav1.Command_SetRebalancing{SetRebalancing: c},
@@ -432,6 +466,7 @@ func (s *PlacementAdmin) SetRebalancing(
 			if err != nil {
 				return nil, err
 			}
+
 			awaitLocalMetadata(ctx, s.sharedDeps, func(meta *metadata.State) bool {
 				return metadata.RebalancingEnabled(meta) == c.GetEnabled()
 			})
@@ -449,6 +484,7 @@ func (s *PlacementAdmin) UnpinPartitions(
 			if err != nil {
 				return nil, err
 			}
+
 			// topic is nil if it was just deleted. The metadata state machine then rejects the command.
 			topic, _, _ := s.backend.Table().Meta.Partition(g)
 			c := &metav1.UnpinPartitions{TopicId: topic.GetTopicId(), Partition: req.Partition}
@@ -458,11 +494,13 @@ func (s *PlacementAdmin) UnpinPartitions(
 			if err != nil {
 				return nil, err
 			}
+
 			unpinned, ok := o.Value.(int)
 			if !ok {
 				return nil, reason.Errorf(reason.ReplicaFailed,
 					"internal error: the metadata state machine returned %T for UnpinPartitions", o.Value)
 			}
+
 			awaitLocalMetadata(ctx, s.sharedDeps, func(meta *metadata.State) bool {
 				if c.Partition != nil {
 					group, _ := meta.Group(g)

@@ -40,6 +40,7 @@ func (s *PlacementAdmin) reserveSpaceForMove(
 	if deadline, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(deadline)/2)
 	}
+
 	waitCtx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 
@@ -56,6 +57,7 @@ func (s *PlacementAdmin) reserveSpaceForMove(
 		}
 		return true
 	})
+
 	if err != nil || resp.Err == nil {
 		return err
 	}

@@ -16,6 +16,7 @@ func TestKafkaMetadataHidesRebalancingMove(t *testing.T) {
 	if v := describePlacement(g, dispatch.Leader{Node: 1}); !v.Moving || !slices.Equal(v.Adding, []raftcore.NodeID{3}) {
 		t.Errorf("describePlacement(operator's move) = %+v, want Moving with Adding [3]", v)
 	}
+
 	g.Open.Reason = metav1.MoveReason_MOVE_REASON_REPLICA_COUNT
 	for leader, want := range [][]raftcore.NodeID{0: {1, 2}, 1: {1, 2}, 2: {1, 2}, 3: {1, 3}} {
 		v := describePlacement(g, dispatch.Leader{Node: raftcore.NodeID(leader)})

@@ -42,8 +42,10 @@ func (s *ProducerIDAllocator) InitProducer(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostSafeToRetry, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.InitProducerResponse, error) {
 			id, err := s.nextProducerID(ctx, h)
@@ -59,20 +61,24 @@ func (s *ProducerIDAllocator) nextProducerID(ctx context.Context, h *dispatch.Ho
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}
+
 	if p.nextID == p.endIDExclusive {
 		o, err := s.proposer.proposeCommand(ctx, h,
 			metadata.NewAllocateProducerIDsCommand(ProducerIDsPerRange, s.backend.Version(), s.cfg.ClusterID))
 		if err != nil {
 			return 0, err
 		}
+
 		r, ok := o.Value.(*metadata.ProducerIDRange)
 		if !ok {
 			return 0, reason.Errorf(reason.ReplicaFailed,
 				"internal error: the metadata state machine returned %T for AllocateProducers", o.Value)
 		}
+
 		p.nextID = r.First
 		p.endIDExclusive = r.First + r.Count
 	}
+
 	p.nextID++
 	return p.nextID - 1, nil
 }
@@ -101,6 +107,7 @@ func (s *TransactionalProducers) InitTransactions(
 			if errors.Is(err, transaction.ErrInvalidTimeout) {
 				return nil, reason.InvalidField("timeout_ms", "%v", err)
 			}
+
 			return &multiraftv1.InitTransactionsResponse{
 				Producer:          producerToAPI(next),
 				CoordinatorNodeId: uint64(s.backend.Node()),
@@ -120,10 +127,12 @@ func (s *TransactionalProducers) CommitTransactionOffsets(
 					"only a member of the consumer group can commit offsets in a transaction: "+
 						"set the member ID and its epoch")
 			}
+
 			offsets, err := s.consumerGroups.parseOffsetCommit(commit)
 			if err != nil {
 				return nil, err
 			}
+
 			// The coordinator accepts either all offsets or none. It would reject single offsets only
 			// if the request had an OnOffsetRejected callback.
 			_, err = callCoordinatorOf(ctx, s.localTransactions, commit.GetGroup(),
@@ -163,6 +172,7 @@ func (s *TransactionalProducers) EndTransaction(
 				RaiseEpoch:        true,
 				AwaitParticipants: true,
 			})
+
 			return &multiraftv1.EndTransactionResponse{
 				Producer:          producerToAPI(next),
 				CoordinatorNodeId: uint64(s.backend.Node()),
@@ -191,19 +201,24 @@ func runTransactionalRequest[T any](
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	if err := checkTransactionalID(s.backend, req.GetTransactionalId()); err != nil {
 		return nil, err
 	}
+
 	producer, err := producerOfRequest(req)
 	if err != nil {
 		return nil, err
 	}
+
 	g, err := s.localTransactions.CoordinatorGroup(coordinatorKey)
 	if err != nil {
 		return nil, err
 	}
+
 	return runAtLeader(ctx, s.routeFinder, g, connLostOutcomeUnknown, req,
 		func(ctx context.Context, _ *dispatch.Hosted) (*T, error) {
 			// Reset the forwarding hop count. The coordinator may have to ask the metadata leader for a

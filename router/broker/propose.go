@@ -60,6 +60,7 @@ func (s *proposer) admitAndSend(p *flow.Proposal, span *trace.Span) error {
 	if err := p.Admit(time.Now()); err != nil {
 		return err
 	}
+
 	// Metadata commands are small and other work depends on them, so they skip the queue in which
 	// appends wait for the disk.
 	if p.Replica.Group == raftcore.MetadataGroup {
@@ -86,6 +87,7 @@ func (s *proposer) proposeCommand(
 	if err != nil {
 		return raftcore.Outcome{}, reason.InvalidField("request", "%v", err)
 	}
+
 	res, err := s.propose(ctx, h, payload)
 	if err != nil {
 		return raftcore.Outcome{}, err
@@ -93,6 +95,7 @@ func (s *proposer) proposeCommand(
 	if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {
 		return raftcore.Outcome{}, rejectedProposalError(res.Outcome)
 	}
+
 	audit.SetChangedNothing(ctx, res.Outcome.Verdict == raftcore.Duplicate || res.Outcome.Unchanged)
 	return res.Outcome, nil
 }
@@ -150,6 +153,7 @@ func (s *proposer) linearizableLogBounds(
 			items[i].Msg = &actors.RecheckRetentionSettings{Reply: replies[i]}
 		}
 	}
+
 	s.backend.Dispatch(items...)
 	all := make([]logBounds, len(groups))
 	for i, a := range replies {
@@ -164,6 +168,7 @@ func (s *proposer) linearizableLogBounds(
 			return nil, flow.ErrStopping()
 		}
 	}
+
 	s.cfg.Counters.ReadEnd.Observe(time.Since(began).Nanoseconds())
 	return all, nil
 }
@@ -178,15 +183,18 @@ func (s *proposer) confirmLeadership(ctx context.Context, partitions ...*Led) {
 	if len(partitions) == 0 {
 		return
 	}
+
 	items := make([]dispatch.Routed, len(partitions))
 	replies := make([]logBoundsReply, len(partitions))
 	for i, l := range partitions {
 		replies[i] = make(logBoundsReply, 1)
 		items[i] = dispatch.Routed{Group: l.replica.Group, Msg: &actors.ReadEndOffset{Reply: replies[i]}}
 	}
+
 	s.backend.Dispatch(items...)
 	ctx, cancel := context.WithTimeout(ctx, defaultCallTimeout)
 	defer cancel()
+
 	for i, l := range partitions {
 		select {
 		case b := <-replies[i]:

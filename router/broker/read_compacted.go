@@ -22,6 +22,7 @@ import (
 func (r *readCursor) awaitCompactionCatchUp(cleanEnd raftcore.Offset) (local logBounds, err error) {
 	ctx, cancel := context.WithTimeout(r.ctx, replicaCatchUpTimeout)
 	defer cancel()
+
 	if !r.reader.callTracker.PollUntil(ctx, func() bool {
 		local, err = r.localLogBounds()
 		return err != nil || partition.IsCompactionCaughtUp(local.compactedUpToOffset, cleanEnd)
@@ -30,6 +31,7 @@ func (r *readCursor) awaitCompactionCatchUp(cleanEnd raftcore.Offset) (local log
 			"the replica on node %d is lagging: it is compacted up to offset %d, but the leader up to offset %d",
 			r.reader.backend.Node(), local.compactedUpToOffset, cleanEnd)
 	}
+
 	return local, err
 }
 
@@ -51,18 +53,21 @@ func (r *readCursor) trimAtFirstOffsetGap(c *partition.Chunk) error {
 		}
 		next = raftcore.Offset(info.EndOffset())
 	}
+
 	if n == 0 && c.Next > r.nextOffset {
 		return reason.Errorf(reason.OffsetGap, "cannot read partition %d of topic %s from offset %d: "+
 			"compaction or a transaction has left gaps between offsets there, and this client does not support gaps. "+
 			"Upgrade the client, or set takes_gaps in the read request",
 			r.partition, r.topic.GetName(), r.nextOffset)
 	}
+
 	if n == 0 && r.isReadCommitted && r.nextOffset >= r.lastStableOffsetAtStart && r.nextOffset < r.endOffset {
 		return reason.Errorf(reason.OffsetGap, "cannot read partition %d of topic %s from offset %d: "+
 			"an open transaction holds back the records there, and this client does not support transactions. "+
 			"Upgrade the client, or set takes_gaps in the read request",
 			r.partition, r.topic.GetName(), r.nextOffset)
 	}
+
 	c.Batches = c.Batches[:n]
 	c.Next = next
 	return nil

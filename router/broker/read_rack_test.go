@@ -20,6 +20,7 @@ func TestNearestReplicaNode(t *testing.T) {
 		5: {NodeId: 5, Rack: "draining", State: metav1.NodeState_NODE_STATE_DRAINING},
 		7: {NodeId: 7, Rack: "no replica"},
 	}
+
 	leader := actors.Status{Leader: 1, VoterIDs: []raftcore.ReplicaID{1, 2, 3, 5, 6}}
 	for id := range raftcore.NodeID(6) {
 		leader.Progress = append(leader.Progress, raftcore.Progress{
@@ -29,6 +30,7 @@ func TestNearestReplicaNode(t *testing.T) {
 			InSync:  id+1 != 3,
 		})
 	}
+
 	for _, tc := range []struct {
 		self raftcore.NodeID
 		st   actors.Status
@@ -70,6 +72,7 @@ func TestRackAwareReadNeedsInSyncReplica(t *testing.T) {
 	backend := reader.backend
 	replica := &dispatch.Hosted{Board: new(actors.Board)}
 	replica.Board.Fail(2, 1, 1, "broken")
+
 	cursor := func(rack string, v raftcore.Version) *readCursor {
 		reader.backend = fixedVersionBackend{backend, v}
 		return &readCursor{reader: reader, replica: replica, clientRack: rack}

@@ -54,11 +54,13 @@ func (s *Reader) Read(ctx context.Context, req *multiraftv1.ReadRequest, out Rea
 		authorizeTopic(ctx, s.sharedDeps, acl.Read, req.GetTopicId())); err != nil {
 		return err
 	}
+
 	t := s.backend.Table()
 	g, err := raftGroupOf(t, req.GetTopicId(), req.GetPartition())
 	if err != nil {
 		return err
 	}
+
 	topic, _ := t.Meta.Topic(req.GetTopicId())
 	h, ok := t.Hosted(g)
 	var st *actors.Status
@@ -68,6 +70,7 @@ func (s *Reader) Read(ctx context.Context, req *multiraftv1.ReadRequest, out Rea
 	if st == nil || st.Failure != "" {
 		return s.relayRead(ctx, t, g, st, req, out)
 	}
+
 	r := &readCursor{
 		reader:                   s,
 		ctx:                      ctx,
@@ -83,6 +86,7 @@ func (s *Reader) Read(ctx context.Context, req *multiraftv1.ReadRequest, out Rea
 		memberID:                 req.GetMemberId(),
 		isReadCommitted:          !req.GetUncommitted(),
 	}
+
 	r.clientRack, r.redirectNotBefore =
 		req.GetRack(), time.Now().Add(time.Duration(req.GetRedirectAfterMs())*time.Millisecond)
 	first, err := r.resolveOffsetRange(req)
@@ -111,6 +115,7 @@ func validateReadRequest(req *multiraftv1.ReadRequest) error {
 		return reason.InvalidField("from",
 			"the read request has no starting point; set the offset, position or timestamp_ms field")
 	}
+
 	if req.ToOffset == nil {
 		return nil
 	}
@@ -139,10 +144,12 @@ func (s *Reader) relayRead(
 		otherwise = reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s",
 			g, s.backend.Node(), st.Failure)
 	}
+
 	r, err := s.routeFinder.routeToOtherReplica(t, g, o, otherwise)
 	if err != nil {
 		return err
 	}
+
 	req = proto.CloneOf(req)
 	// Limit the response size. This node receives each relayed response into memory before it can
 	// reserve buffer space for that response.
@@ -158,10 +165,12 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 	if err != nil {
 		return nil, err
 	}
+
 	req, err = r.rewindAfterDisasterRecovery(req, local.logStart)
 	if err != nil {
 		return nil, err
 	}
+
 	end := local
 	if needsLeaderLogBounds(req, r.readableEndOffset(local)) || r.topic.GetConfig().GetCompacting() ||
 		local.compactedUpToOffset > 0 {
@@ -170,12 +179,14 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 			return nil, err
 		}
 	}
+
 	if !partition.IsCompactionCaughtUp(local.compactedUpToOffset, end.compactedUpToOffset) {
 		local, err = r.awaitCompactionCatchUp(end.compactedUpToOffset)
 		if err != nil {
 			return nil, err
 		}
 	}
+
 	r.extendsEndAfterCompaction = r.acceptsOffsetGaps && !req.GetFollow() &&
 		(req.ToOffset == nil || req.GetEndMayMove())
 	r.highWatermarkAtStart = max(local.highWatermark, end.highWatermark)
@@ -184,6 +195,7 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 	if err != nil {
 		return nil, err
 	}
+
 	localEnd := r.readableEndOffset(local)
 	latestEnd := r.readableEndOffset(end)
 	if !r.acceptsOffsetGaps {
@@ -194,6 +206,7 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 		localEnd = local.highWatermark
 		latestEnd = end.highWatermark
 	}
+
 	r.endOffset = latestEnd
 	switch {
 	case req.GetFollow():
@@ -201,11 +214,13 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 	case req.ToOffset != nil:
 		r.endOffset = min(raftcore.Offset(req.GetToOffset()), max(localEnd, latestEnd))
 	}
+
 	if r.endOffset >= 0 {
 		if _, byTime := req.GetFrom().(*multiraftv1.ReadRequest_TimestampMs); byTime {
 			r.nextOffset = min(r.nextOffset, r.endOffset)
 		}
 	}
+
 	return &multiraftv1.ReadResponse{
 		NextOffset:    int64(r.nextOffset),
 		HighWatermark: int64(r.highWatermarkAtStart),
@@ -241,9 +256,11 @@ func needsLeaderLogBounds(req *multiraftv1.ReadRequest, localEnd raftcore.Offset
 			return true
 		}
 	}
+
 	if req.ToOffset != nil {
 		return raftcore.Offset(req.GetToOffset()) > localEnd
 	}
+
 	// Ask the leader, unless the read tails a non-empty replica from an explicit offset. The local
 	// offsets can mislead: a replica that was offline may have a stale log start offset, and a new
 	// replica looks empty until it has received its data.
@@ -270,6 +287,7 @@ func (r *readCursor) resolveStartOffset(
 			return r.readableEndOffset(latest), nil
 		}
 	}
+
 	// Start at the local or the leader's log start offset, whichever is higher. The local one alone
 	// is not safe: a lagging replica may receive a snapshot during the read, which moves its log
 	// start offset up to the leader's.
@@ -287,14 +305,17 @@ func (r *readCursor) streamChunks() error {
 		if err := r.awaitReadQuota(); err != nil {
 			return err
 		}
+
 		// Check the ACLs before every chunk, because the permission can be revoked during a read.
 		if err := authorizeTopic(r.ctx, r.reader.sharedDeps, acl.Read, r.topic.GetTopicId()); err != nil {
 			return err
 		}
+
 		r.recordFetchPosition()
 		if err := r.sink.Reserve(r.ctx, reserved); err != nil {
 			return err
 		}
+
 		chunk, err := r.readChunk()
 		if err == nil && !r.acceptsOffsetGaps {
 			err = r.trimAtFirstOffsetGap(&chunk.Chunk)
@@ -305,6 +326,7 @@ func (r *readCursor) streamChunks() error {
 		if err != nil {
 			return err
 		}
+
 		r.adjustQuotaCharge(TotalBatchBytes(chunk.Batches))
 		if chunk.Next <= r.nextOffset {
 			r.sink.Give(reserved)
@@ -316,6 +338,7 @@ func (r *readCursor) streamChunks() error {
 			}
 			continue
 		}
+
 		resp := &multiraftv1.ReadResponse{
 			Batches:       chunk.Batches,
 			NextOffset:    int64(chunk.Next),
@@ -324,15 +347,18 @@ func (r *readCursor) streamChunks() error {
 			EndOffset:     int64(r.endOffset),
 			Compaction:    compactionToAPI(chunk.Compaction),
 		}
+
 		if r.acceptsOffsetGaps {
 			resp.FromOffset = new(int64(r.nextOffset))
 		}
+
 		r.nextOffset = chunk.Next
 		r.countRackBytes(chunk.Batches)
 		if err := r.sink.Send(resp, &chunk.Memory, reserved); err != nil {
 			return err
 		}
 	}
+
 	// Wait until the client has read the responses. Returning earlier would release their buffer
 	// space while they still use memory.
 	return r.sink.Flush()
@@ -353,6 +379,7 @@ func (r *readCursor) buildRedirect() *multiraftv1.ReadResponse {
 	if !r.isRackAware() || time.Now().Before(r.redirectNotBefore) {
 		return nil
 	}
+
 	b := r.reader.backend
 	n := nearestReplicaNode(b.Node(), r.replica.Board.Load(), r.clientRack, func(id raftcore.NodeID) *metav1.Node {
 		return lookupHealthyNode(b, id)
@@ -361,6 +388,7 @@ func (r *readCursor) buildRedirect() *multiraftv1.ReadResponse {
 		raftcore.NodeID(n.GetNodeId()) == b.Node() && OriginFromContext(r.ctx).ForwardedHops == 0 {
 		return nil
 	}
+
 	return &multiraftv1.ReadResponse{NextOffset: int64(r.nextOffset), EndOffset: int64(r.endOffset),
 		Redirect: &multiraftv1.NodeAddress{NodeId: n.GetNodeId(), ClientAddr: n.GetClientAddr(), Rack: n.GetRack()}}
 }
@@ -394,6 +422,7 @@ func (r *readCursor) checkFollowerInSync() error {
 	if !r.isRackAware() {
 		return nil
 	}
+
 	b := r.reader.backend
 	st := r.replica.Board.Load()
 	if st.Leader == b.Node() || r.replica.ServesFollowerReads(b.Version()) {
@@ -452,6 +481,7 @@ func (r *readCursor) convertBatchesForClient(c *partition.Chunk, reservedBytes i
 		if err != nil {
 			return errors.Join(partition.ErrCorrupt, err)
 		}
+
 		reservedBytes -= int64(len(b))
 		if reservedBytes < 0 && i > 0 {
 			c.Batches = c.Batches[:i]
@@ -502,11 +532,13 @@ func (s *Reader) fetchLeaderLogBounds(
 			if err != nil {
 				return logBounds{}, err
 			}
+
 			if len(resp.GetPartitions()) != 1 {
 				return logBounds{}, reason.Errorf(reason.NoLeader,
 					"unexpected response: the leader of Raft group %d returned offsets for %d partitions, "+
 						"but the request was for one partition", g, len(resp.GetPartitions()))
 			}
+
 			p := resp.GetPartitions()[0]
 			return logBounds{
 				logStart:            raftcore.Offset(p.GetLogStart()),
@@ -528,12 +560,14 @@ func (r *readCursor) rewindAfterDisasterRecovery(
 	if !byOffset || req.Recovery == nil || req.GetRecovery() >= r.reader.cfg.DisasterRecoveryNumber {
 		return req, nil
 	}
+
 	// The recovery is recorded in the metadata log, which this node may not have applied yet.
 	if core, ok := r.reader.backend.(interface{ CaughtUp() bool }); ok && !core.CaughtUp() {
 		return nil, reason.Errorf(reason.NoLeader,
 			"cannot read yet: node %d is still catching up with the cluster metadata after a disaster recovery",
 			r.reader.backend.Node())
 	}
+
 	offset := offsetAfterTruncations(from.Offset, int64(logStart), req.GetRecovery(),
 		r.reader.backend.Table().Meta.Cuts(r.replica.Group))
 	req = proto.CloneOf(req)

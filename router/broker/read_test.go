@@ -16,6 +16,7 @@ func TestReadFromStartUsesLeaderLogStart(t *testing.T) {
 		TopicId: 1,
 		From:    &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_START},
 	}
+
 	for name, local := range map[string]logBounds{
 		"empty replica":   {},
 		"lagging replica": {logStart: 50, highWatermark: 120},
@@ -66,10 +67,12 @@ func TestCommittedReadWaitsForTransaction(t *testing.T) {
 		lastStableOffsetAtStart: 3,
 		highWatermarkAtStart:    5,
 	}
+
 	err := r.checkReplicaUsable(3, true, &actors.Status{Leader: 1, LastStable: 3, HighWatermark: 5}, time.Hour, 0)
 	if err != nil {
 		t.Errorf("checkReplicaUsable(up-to-date replica with an open transaction) = %v, want nil", err)
 	}
+
 	wantReason(t,
 		r.checkReplicaUsable(2, true, &actors.Status{Leader: 1, LastStable: 1, HighWatermark: 4}, time.Hour, 0),
 		reason.NoLeader)
@@ -87,6 +90,7 @@ func TestReadQueriesLeaderOnlyWhenNeeded(t *testing.T) {
 			ToOffset: to,
 		}
 	}
+
 	for _, c := range []struct {
 		what string
 		req  *multiraftv1.ReadRequest

@@ -64,6 +64,7 @@ func (s *routeFinder) findLeader(t *dispatch.Table, g raftcore.GroupID, o Reques
 		return s.routeToOtherReplica(t, g, o,
 			reason.Errorf(reason.NotLeader, "Raft group %d has no replica on node %d", g, self))
 	}
+
 	st := h.Board.Load()
 	switch {
 	case st == nil:
@@ -91,12 +92,14 @@ func (s *routeFinder) routeToOtherReplica(
 	if !o.mayForward() {
 		return Route{}, noRouteErr
 	}
+
 	nodes := replicaNodes(t, g)
 	for _, n := range nodes {
 		if n != s.backend.Node() && !s.remoteCaller.LastConnectFailed(n) {
 			return Route{RemoteNode: n}, nil
 		}
 	}
+
 	for _, n := range nodes {
 		if n != s.backend.Node() {
 			return Route{RemoteNode: n}, nil
@@ -113,6 +116,7 @@ func replicaNodes(t *dispatch.Table, g raftcore.GroupID) []raftcore.NodeID {
 			return append(append([]raftcore.NodeID{}, st.Voters...), st.Learners...)
 		}
 	}
+
 	var nodes []raftcore.NodeID
 	if g == raftcore.MetadataGroup { // every node has a metadata replica
 		for _, n := range t.Meta.Nodes() {
@@ -120,6 +124,7 @@ func replicaNodes(t *dispatch.Table, g raftcore.GroupID) []raftcore.NodeID {
 		}
 		return nodes
 	}
+
 	group, _ := t.Meta.Group(g)
 	for _, m := range group.Placed() {
 		nodes = append(nodes, m.Node)
@@ -140,6 +145,7 @@ func (s *routeFinder) nextHopsToLeader(
 	if leaderKnown && live.Alive(leader) {
 		candidates = append(candidates, leader)
 	}
+
 	for _, n := range s.backend.Table().Meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
 		if o.ForwardedHops == 0 && len(candidates) < leaderRoutingAttemptsMax && id != s.backend.Node() &&
@@ -147,6 +153,7 @@ func (s *routeFinder) nextHopsToLeader(
 			candidates = append(candidates, id)
 		}
 	}
+
 	return candidates
 }
 

@@ -30,6 +30,7 @@ func (s *StatusReporter) NodeStatus(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	if n := len(req.GetGroupIds()); n > metadata.ClusterPartitionsMax {
 		return nil, reason.InvalidField("group_ids",
 			"the status request lists %d Raft group IDs, which exceeds the limit of %d",
@@ -39,8 +40,10 @@ func (s *StatusReporter) NodeStatus(
 			"a request for detailed status must list 1 to %d Raft groups in its group_ids field, "+
 				"but this request lists %d", raftGroupsPerDetailQueryMax, n)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
+
 	slices.Sort(req.GetGroupIds())
 	req.GroupIds = slices.Compact(req.GetGroupIds()) // describe each Raft group only once
 	if n := raftcore.NodeID(req.GetNodeId()); n != 0 && n != s.backend.Node() {
@@ -57,19 +60,23 @@ func (s *StatusReporter) DescribeGroup(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	t := s.backend.Table()
 	g := raftcore.GroupID(req.GetGroupId())
 	if g == 0 {
 		return nil, reason.InvalidField("group_id", "this field is required")
 	}
+
 	resp := &multiraftv1.DescribeGroupResponse{GroupId: uint64(g)}
 	if g != raftcore.MetadataGroup {
 		topic, partition, ok := t.Meta.Partition(g)
 		if !ok {
 			return nil, reason.Errorf(reason.UnknownGroup, "no Raft group with id %d", g)
 		}
+
 		resp.Topic = topic.GetName()
 		resp.Partition = partition
 		for _, c := range t.Meta.Cuts(g) {
@@ -86,6 +93,7 @@ func (s *StatusReporter) DescribeGroup(
 			})
 		}
 	}
+
 	nodes := replicaNodes(t, g)
 	responses := s.statusCollector.queryStatusWithRelay(ctx, nodes, &multiraftv1.NodeStatusRequest{
 		GroupIds: []uint64{uint64(g)},
@@ -105,10 +113,12 @@ func (s *StatusReporter) ClusterStatus(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	if resp, ok, err := forwardStatusQueryToLeader[multiraftv1.ClusterStatusResponse](ctx, s.routeFinder, req); ok ||
 		err != nil {
 		return resp, toClientError(s.backend, err)
 	}
+
 	resp := s.statusCollector.collectClusterView(ctx).Status()
 	resp.ClusterId = s.cfg.ClusterID
 	resp.Recovery = s.cfg.DisasterRecoveryNumber
@@ -123,6 +133,7 @@ func (s *StatusReporter) ClusterHealth(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	resp, ok, err := forwardStatusQueryToLeader[multiraftv1.ClusterHealthResponse](ctx, s.routeFinder, req)
 	if ok || err != nil {
 		return resp, toClientError(s.backend, err)
@@ -138,15 +149,19 @@ func (s *StatusReporter) CanStop(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	if req.GetRack() != "" && req.GetNodeId() != 0 {
 		return nil, reason.InvalidField("rack", "the request must set only one of the fields node_id and rack")
 	}
+
 	resp, ok, err := forwardStatusQueryToLeader[multiraftv1.CanStopResponse](ctx, s.routeFinder, req)
 	if ok || err != nil {
 		return resp, toClientError(s.backend, err)
 	}
+
 	n := raftcore.NodeID(req.GetNodeId())
 	meta := s.backend.Table().Meta
 	if rack := req.GetRack(); rack != "" {
@@ -159,12 +174,14 @@ func (s *StatusReporter) CanStop(
 		notes := view.RackSpaceNotes(rack)
 		return &multiraftv1.CanStopResponse{CanStop: len(reasons) == 0, Reasons: reasons, Notes: notes}, nil
 	}
+
 	if _, known := meta.Node(n); !known {
 		if _, removed := meta.Removed(n); removed {
 			return nil, reason.Errorf(reason.NodeRemoved, "node %d was removed", n)
 		}
 		return nil, reason.Errorf(reason.UnknownNode, "no node with ID %d", n)
 	}
+
 	reasons := s.statusCollector.collectClusterView(ctx).ReasonsNotToStopNode(n)
 	return &multiraftv1.CanStopResponse{CanStop: len(reasons) == 0, Reasons: reasons}, nil
 }
@@ -179,6 +196,7 @@ func (s *StatusReporter) LocalReplicaStatuses(ctx context.Context) []*multiraftv
 func (s *StatusReporter) LocalReplicaStatus(ctx context.Context, g raftcore.GroupID) *multiraftv1.ReplicaStatus {
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
+
 	all := s.statusCollector.nodeStatus(ctx, &multiraftv1.NodeStatusRequest{
 		GroupIds: []uint64{uint64(g)},
 		Detail:   true,

@@ -67,6 +67,7 @@ func (s *StatusReporter) QueryAllNodes(ctx context.Context) *Survey {
 			nodes = append(nodes, id)
 		}
 	}
+
 	found := &Survey{
 		Groups:             s.LocalRaftGroupSummaries(),
 		OldestTransactions: map[raftcore.GroupID]*multiraftv1.OldestTransaction{},
@@ -76,6 +77,7 @@ func (s *StatusReporter) QueryAllNodes(ctx context.Context) *Survey {
 			return s.statusCollector.queryNodeStatus(ctx, n, &multiraftv1.NodeStatusRequest{})
 		})
 	var others []Standing
+
 	running := map[raftcore.GroupID][]*multiraftv1.ReplicaStatus{}
 	disks := map[raftcore.NodeID]multiraftv1.DiskSpace{}
 	for _, resp := range found.Nodes { // order does not matter: the summaries are sorted below
@@ -84,10 +86,12 @@ func (s *StatusReporter) QueryAllNodes(ctx context.Context) *Survey {
 			if st.GetFailure() != "" || g == raftcore.MetadataGroup {
 				continue
 			}
+
 			running[g] = append(running[g], st)
 			if t := st.GetOldestTransaction(); t != nil && st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER {
 				found.OldestTransactions[g] = t
 			}
+
 			_, local := slices.BinarySearchFunc(found.Groups, g, func(st Standing, id raftcore.GroupID) int {
 				return cmp.Compare(st.Group, id)
 			})
@@ -97,9 +101,11 @@ func (s *StatusReporter) QueryAllNodes(ctx context.Context) *Survey {
 				})
 			}
 		}
+
 		disks[raftcore.NodeID(resp.GetNodeId())] = resp.GetDiskSpace()
 		resp.Replicas = nil
 	}
+
 	found.Groups = mergeRaftGroupSummaries(found.Groups, others)
 	found.OutOfSync = map[raftcore.GroupID][]raftcore.NodeID{}
 	meta.Groups(func(g metadata.Group) bool {
@@ -123,6 +129,7 @@ func outOfSyncNodes(g metadata.Group, running []*multiraftv1.ReplicaStatus,
 			leader = st
 		}
 	}
+
 	for _, m := range g.Current {
 		i := slices.IndexFunc(running, func(st *multiraftv1.ReplicaStatus) bool {
 			return st.GetNodeId() == uint64(m.Node)
@@ -131,6 +138,7 @@ func outOfSyncNodes(g metadata.Group, running []*multiraftv1.ReplicaStatus,
 			nodes = append(nodes, m.Node)
 		}
 	}
+
 	return nodes
 }
 

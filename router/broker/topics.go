@@ -28,8 +28,10 @@ func (s *TopicAdmin) CreateTopic(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	if err := metadata.ValidateTopic(req.GetName(), req.GetPartitions(), req.GetReplicas()); err != nil {
 		return nil, toClientError(s.backend, err)
 	}
@@ -43,6 +45,7 @@ func (s *TopicAdmin) CreateTopic(
 	if err := cmp.Or(s.checkSettingsSupported(req.GetSettings()), s.checkInitialLogOffsets(req)); err != nil {
 		return nil, err
 	}
+
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateTopicResponse, error) {
 			return s.createTopicAsLeader(ctx, h, req)
@@ -58,6 +61,7 @@ func (s *TopicAdmin) createTopicAsLeader(
 	if err := s.checkAssignmentsSupported(req.GetAssignments(), s.backend.Version()); err != nil {
 		return nil, err
 	}
+
 	config, err := s.newTopicConfig(req)
 	if err != nil {
 		return nil, err
@@ -65,6 +69,7 @@ func (s *TopicAdmin) createTopicAsLeader(
 	if len(req.GetFirstOffsets()) > 0 && !s.backend.Version().Has(raftcore.FeatureNonzeroFirstOffset) {
 		return nil, errNeedsUpgrade(s.backend, featureNameCustomStartOffsets, raftcore.FeatureNonzeroFirstOffset)
 	}
+
 	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{
 		Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 			Name:         req.GetName(),
@@ -81,11 +86,13 @@ func (s *TopicAdmin) createTopicAsLeader(
 	if err != nil {
 		return nil, err
 	}
+
 	topic, ok := o.Value.(*metav1.Topic)
 	if !ok {
 		return nil, reason.Errorf(reason.ReplicaFailed,
 			"internal error: the metadata state machine returned %T for CreateTopic", o.Value)
 	}
+
 	return &multiraftv1.CreateTopicResponse{
 		TopicId:      topic.GetTopicId(),
 		Ready:        s.AwaitLeaders(ctx, topic),
@@ -106,11 +113,13 @@ func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav
 	case !s.backend.Version().Has(raftcore.FeatureTopicSettings):
 		return nil, errNeedsUpgrade(s.backend, featureNameTopicSettings, raftcore.FeatureTopicSettings)
 	}
+
 	config, _, err := applyTopicSettingChanges(s.sharedDeps, config, req.GetReplicas(),
 		toMetadataSettings(req.GetSettings()))
 	if err != nil {
 		return nil, err
 	}
+
 	// Reject a limit in the request's retention field if the cleanup policy would ignore it. Skip a
 	// limit that a Kafka config such as retention.ms overrides, because Kafka configs are accepted
 	// with any cleanup policy.
@@ -120,11 +129,13 @@ func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav
 		}
 		return limit
 	}
+
 	if err := checkPolicyAllowsRetention(config,
 		limitWithoutSetting(metadata.SettingRetentionMs, config.GetRetentionMs()),
 		limitWithoutSetting(metadata.SettingRetentionBytes, config.GetRetentionBytes())); err != nil {
 		return nil, err
 	}
+
 	config.Compacting = metadata.CleanupPolicyOf(config).Compact && s.backend.Version().Has(raftcore.FeatureCompaction)
 	if req.Compacting != nil {
 		config.Compacting = req.GetCompacting()
@@ -154,10 +165,12 @@ func (s *TopicAdmin) AwaitLeaders(ctx context.Context, topic *metav1.Topic) bool
 		ctx, cancel = context.WithTimeout(ctx, left-min(responseDeadlineMargin, left/4))
 		defer cancel()
 	}
+
 	leaderless := map[uint64]*metav1.Partition{}
 	for _, p := range topic.GetPartitions() {
 		leaderless[p.GetGroupId()] = p
 	}
+
 	return s.callTracker.PollUntil(ctx, func() bool {
 		s.removePartitionsWithLeader(ctx, leaderless)
 		here, _ := s.backend.Table().Meta.Topic(topic.GetTopicId())
@@ -174,15 +187,18 @@ func (s *TopicAdmin) removePartitionsWithLeader(ctx context.Context, leaderless 
 			delete(leaderless, g)
 			continue
 		}
+
 		unknown[g] = &multiraftv1.PartitionInfo{GroupId: g}
 		group := metadata.RaftGroupOfPartition(p)
 		for _, m := range group.Current {
 			unknown[g].Replicas = append(unknown[g].Replicas, uint64(m.Node))
 		}
 	}
+
 	if len(unknown) == 0 {
 		return
 	}
+
 	s.statusCollector.fillLeadersFromPeers(ctx, t, unknown)
 	for g, info := range unknown {
 		if info.GetLeader() != 0 {
@@ -200,6 +216,7 @@ func (s *TopicAdmin) ListTopics(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 
@@ -246,16 +263,20 @@ func (s *TopicAdmin) AddPartitions(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	if err := s.checkAssignmentsBeforeForwarding(req.GetAssignments()); err != nil {
 		return nil, err
 	}
+
 	// Every node must support adding partitions, because a metadata leader on an older build lacks
 	// this RPC.
 	if known, _ := s.backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAddPartitions) {
 		return nil, errNeedsUpgrade(s.backend, featureNameAddPartitions, raftcore.FeatureAddPartitions)
 	}
+
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AddPartitionsResponse, error) {
 			return s.addPartitionsAsLeader(ctx, h, req)
@@ -275,6 +296,7 @@ func (s *TopicAdmin) addPartitionsAsLeader(
 	if err := s.checkAssignmentsSupported(req.GetAssignments(), s.backend.Version()); err != nil {
 		return nil, err
 	}
+
 	current, _ := s.backend.Table().Meta.Topic(id) // the state machine rejects an unknown topic
 	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{
 		Command: &metav1.Command_AddPartitions{AddPartitions: &metav1.AddPartitions{
@@ -284,11 +306,13 @@ func (s *TopicAdmin) addPartitionsAsLeader(
 	if err != nil {
 		return nil, err
 	}
+
 	topic, ok := o.Value.(*metav1.Topic)
 	if !ok {
 		return nil, reason.Errorf(reason.ReplicaFailed,
 			"internal error: the metadata state machine returned %T for AddPartitions", o.Value)
 	}
+
 	return &multiraftv1.AddPartitionsResponse{
 		TopicId:    id,
 		Partitions: uint32(len(topic.GetPartitions())),
@@ -326,6 +350,7 @@ func topicIDOf(table *dispatch.Table, req topicNameOrID) (uint64, error) {
 	if req.GetName() == "" {
 		return 0, reason.InvalidField("topic", "the request must identify a topic: set the name or topic_id field")
 	}
+
 	t, ok := table.Meta.TopicByName(req.GetName())
 	if !ok {
 		return 0, errUnknownTopic(table, "no topic named %.80q", req.GetName())

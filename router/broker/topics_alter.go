@@ -92,16 +92,20 @@ func (s *TopicAdmin) AlterTopic(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	if req.RetentionMs == nil && req.RetentionBytes == nil && req.Replicas == nil && req.Compacting == nil &&
 		len(req.GetSettings()) == 0 {
 		return nil, reason.InvalidField("retention_ms",
 			"the request changes nothing; set retention_ms, retention_bytes, replicas, compacting or settings")
 	}
+
 	if err := cmp.Or(s.checkReplicationChangeSupported(req), s.checkSettingsSupported(req.GetSettings())); err != nil {
 		return nil, err
 	}
+
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterTopicResponse, error) {
 			return s.alterTopicAsLeader(ctx, h, req)
@@ -121,16 +125,19 @@ func (s *TopicAdmin) alterTopicAsLeader(
 	if req.Compacting != nil && !s.backend.Version().Has(raftcore.FeatureCompaction) {
 		return nil, errNeedsUpgrade(s.backend, "log compaction", raftcore.FeatureCompaction)
 	}
+
 	change, err := s.buildAlterCommand(id, req)
 	if err != nil {
 		return nil, err
 	}
+
 	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{
 		Command: &metav1.Command_AlterTopic{AlterTopic: change},
 	})
 	if err != nil {
 		return nil, err
 	}
+
 	topic, ok := o.Value.(*metav1.Topic)
 	if !ok {
 		return nil, reason.Errorf(reason.ReplicaFailed,
@@ -139,6 +146,7 @@ func (s *TopicAdmin) alterTopicAsLeader(
 	if affectsRetentionOrCompaction(change, topic.GetConfig(), s.backend.Version()) {
 		err = s.reloadSettingsOnLeaders(ctx, topic)
 	}
+
 	return &multiraftv1.AlterTopicResponse{
 		TopicId:    id,
 		Retention:  retentionToAPI(topic.GetConfig()),
@@ -172,21 +180,25 @@ func (s *TopicAdmin) buildAlterCommand(id uint64, req *multiraftv1.AlterTopicReq
 		Compacting:     req.Compacting,
 		Settings:       toMetadataSettings(req.GetSettings()),
 	}
+
 	topic, ok := s.backend.Table().Meta.Topic(id)
 	if !ok || len(req.GetSettings()) == 0 && (req.Replicas == nil || len(topic.GetConfig().GetSettings()) == 0) {
 		// No Kafka configs need validation. Check only the retention fields, and leave the rest of
 		// the request to the metadata state machine.
 		return c, checkPolicyAllowsRetention(topic.GetConfig(), req.GetRetentionMs(), req.GetRetentionBytes())
 	}
+
 	if len(req.GetSettings()) > 0 && !s.backend.Version().Has(raftcore.FeatureTopicSettings) {
 		return nil, errNeedsUpgrade(s.backend, featureNameTopicSettings, raftcore.FeatureTopicSettings)
 	}
+
 	before := topic.GetConfig()
 	next, normalized, err := applyTopicSettingChanges(s.sharedDeps, before,
 		cmp.Or(req.GetReplicas(), topic.GetReplicas()), c.GetSettings())
 	if err != nil {
 		return nil, err
 	}
+
 	c.Settings = normalized
 	if c.RetentionMs == nil && next.GetRetentionMs() != before.GetRetentionMs() {
 		c.RetentionMs = &next.RetentionMs
@@ -220,16 +232,19 @@ func (s *TopicAdmin) reloadSettingsOnLeaders(ctx context.Context, topic *metav1.
 	own := WithOrigin(ctx, RequestOrigin{})
 	ctx, cancel := context.WithTimeout(own, settingsReloadTimeout)
 	defer cancel()
+
 	left, err := selectPartitions(topic, nil)
 	if err != nil {
 		return err
 	}
+
 	if s.callTracker.PollUntil(ctx, func() bool {
 		left = s.requestSettingsReload(ctx, topic, left)
 		return len(left) == 0
 	}) {
 		return nil
 	}
+
 	return audit.MarkChangeApplied(reason.Errorf(reason.OutcomeUnknown,
 		"the retention of topic %s was changed, but the leaders of some partitions have not confirmed the change "+
 			"(%s). Until they do, those partitions may still delete records under the previous retention",
@@ -253,6 +268,7 @@ func (s *TopicAdmin) requestSettingsReload(
 	for _, info := range s.statusCollector.partitionInfos(ctx, topic, partitions) {
 		led[info.GetLeader()] = append(led[info.GetLeader()], info)
 	}
+
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, infos := range led {
@@ -267,6 +283,7 @@ func (s *TopicAdmin) requestSettingsReload(
 			}
 		})
 	}
+
 	wg.Wait()
 	slices.Sort(unconfirmed)
 	return unconfirmed

@@ -47,20 +47,24 @@ func (s *TopicAdmin) BlockAutoCreate(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	var blocks []*metav1.AutoCreateBlock
 	// Copy at most one name more than the limit. That is enough for the validation below to reject
 	// an oversized request.
 	for _, b := range req.GetBlocks()[:min(len(req.GetBlocks()), metadata.AutoCreateBlocksPerCommandMax+1)] {
 		blocks = append(blocks, &metav1.AutoCreateBlock{Name: b.GetName(), Reason: b.GetReason()})
 	}
+
 	if err := metadata.ValidateAutoCreateBlocks(blocks); err != nil {
 		return nil, toClientError(s.backend, err)
 	}
 	if err := checkBlocklistSupported(s.backend); err != nil {
 		return nil, err
 	}
+
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.BlockAutoCreateResponse, error) {
 			_, err := s.proposeBlocklistChange(ctx, h, &metav1.Command{
@@ -69,6 +73,7 @@ func (s *TopicAdmin) BlockAutoCreate(
 			if err != nil {
 				return nil, err
 			}
+
 			meta := awaitLocalMetadata(ctx, s.sharedDeps, func(meta *metadata.State) bool {
 				return !slices.ContainsFunc(blocks, func(b *metav1.AutoCreateBlock) bool {
 					_, exists := meta.TopicByName(b.GetName())
@@ -88,8 +93,10 @@ func (s *TopicAdmin) UnblockAutoCreate(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	if req.GetAll() == (req.GetName() != "") {
 		return nil, reason.InvalidField("name", "the request must set exactly one of the fields name and all")
 	}
@@ -99,6 +106,7 @@ func (s *TopicAdmin) UnblockAutoCreate(
 	if err := checkBlocklistSupported(s.backend); err != nil {
 		return nil, err
 	}
+
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UnblockAutoCreateResponse, error) {
 			c := &metav1.UnblockAutoCreate{Name: req.GetName(), All: req.GetAll()}
@@ -108,11 +116,13 @@ func (s *TopicAdmin) UnblockAutoCreate(
 			if err != nil {
 				return nil, err
 			}
+
 			removed, ok := o.Value.(int)
 			if !ok {
 				return nil, reason.Errorf(reason.ReplicaFailed,
 					"internal error: the metadata state machine returned %T for UnblockAutoCreate", o.Value)
 			}
+
 			meta := awaitLocalMetadata(ctx, s.sharedDeps, func(meta *metadata.State) bool {
 				left := meta.AutoCreateBlocks()
 				if c.GetAll() {
@@ -120,6 +130,7 @@ func (s *TopicAdmin) UnblockAutoCreate(
 				}
 				return !left.Lists(c.GetName())
 			})
+
 			return &multiraftv1.UnblockAutoCreateResponse{
 				Removed:    uint32(removed),
 				Overflowed: meta.AutoCreateBlocks().Overflowed,
@@ -136,13 +147,16 @@ func (s *TopicAdmin) ListAutoCreateBlocks(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	// If the query fails, use the local metadata. That is also correct if the metadata leader's
 	// build is too old for this RPC, because no name can be blocked in such a cluster.
 	if resp, ok := queryMetadataLeader[multiraftv1.ListAutoCreateBlocksResponse](ctx, s.routeFinder, req); ok {
 		return resp, nil
 	}
+
 	blocks := s.backend.Table().Meta.AutoCreateBlocks()
 	resp := &multiraftv1.ListAutoCreateBlocksResponse{Overflowed: blocks.Overflowed}
 	for _, b := range blocks.Listed {

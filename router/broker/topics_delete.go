@@ -26,8 +26,10 @@ func (s *TopicAdmin) DeleteTopic(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteTopicResponse, error) {
 			return s.deleteTopicAsLeader(ctx, h, req)
@@ -42,6 +44,7 @@ func (s *TopicAdmin) deleteTopicAsLeader(
 	if err != nil {
 		return nil, err
 	}
+
 	resp := &multiraftv1.DeleteTopicResponse{TopicId: id}
 	c := &metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: id}}}
 	if _, kept := meta.DeletedTopic(id); kept && req.GetNow() {
@@ -52,10 +55,12 @@ func (s *TopicAdmin) deleteTopicAsLeader(
 		d.Waits, d.TimeMs, d.RecordBytes = true, s.clusterTimeMillis(), s.topicSizeBytes(ctx, topic)
 		resp.KeptMs = meta.KeepDeletedMillis()
 	}
+
 	o, err := s.proposer.proposeCommand(ctx, h, c)
 	if err != nil {
 		return nil, err
 	}
+
 	// Wait until the local metadata shows the deletion. The client may follow up with a request to
 	// delete the topic permanently. This function handles that request correctly only if the local
 	// metadata already lists the topic as deleted.
@@ -91,6 +96,7 @@ func (s *TopicAdmin) topicSizeBytes(ctx context.Context, t *metav1.Topic) (bytes
 			bytes += uint64(st.Bytes)
 			continue
 		}
+
 		missing++
 		for _, m := range metadata.PlacedReplicas(p) {
 			if n := raftcore.NodeID(m.GetNodeId()); s.backend.Liveness().Alive(n) {
@@ -99,13 +105,16 @@ func (s *TopicAdmin) topicSizeBytes(ctx context.Context, t *metav1.Topic) (bytes
 			}
 		}
 	}
+
 	if missing == 0 {
 		return bytes
 	}
+
 	nodes := make([]raftcore.NodeID, 0, len(ask))
 	for n := range ask { // the nodes are queried concurrently, so the order does not matter
 		nodes = append(nodes, n)
 	}
+
 	for _, resp := range s.statusCollector.queryNodesConcurrently(ctx, nodes,
 		func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
 			return s.statusCollector.queryNodeStatus(ctx, n, &multiraftv1.NodeStatusRequest{GroupIds: ask[n]})
@@ -115,6 +124,7 @@ func (s *TopicAdmin) topicSizeBytes(ctx context.Context, t *metav1.Topic) (bytes
 			missing--
 		}
 	}
+
 	if missing > 0 {
 		return 0
 	}
@@ -138,11 +148,14 @@ func (s *TopicAdmin) UndeleteTopic(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	if err := s.checkUndeleteSupported(); err != nil {
 		return nil, err
 	}
+
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UndeleteTopicResponse, error) {
 			return s.undeleteTopicAsLeader(ctx, h, req)
@@ -155,15 +168,18 @@ func (s *TopicAdmin) undeleteTopicAsLeader(
 	if !s.backend.Version().Has(raftcore.FeatureUndeleteTopic) {
 		return nil, errNeedsUpgrade(s.backend, featureNameUndelete, raftcore.FeatureUndeleteTopic)
 	}
+
 	table := s.backend.Table()
 	id, err := deletedTopicID(table, req)
 	if err != nil {
 		return nil, err
 	}
+
 	// If the nodes do not agree on the time, clusterTimeMillis returns 0, so use the local clock.
 	// Retention is counted again from the undelete time. An undelete time of 0 could therefore make
 	// all records expire immediately.
 	now := cmp.Or(s.clusterTimeMillis(), time.Now().UnixMilli())
+
 	// If the topic is restored under a new name, its ACLs move with it only if the caller may
 	// manage ACLs.
 	c := &metav1.UndeleteTopic{
@@ -172,11 +188,13 @@ func (s *TopicAdmin) undeleteTopicAsLeader(
 		TimeMs:  now,
 		Rules:   s.cfg.AccessGate.Allows(ctx, acl.Alter, acl.ClusterResource),
 	}
+
 	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{
 		Command: &metav1.Command_UndeleteTopic{UndeleteTopic: c},
 	})
 	was, _ := table.Meta.DeletedTopic(id)
 	old := was.GetTopic().GetName()
+
 	switch {
 	case errors.Is(err, metadata.ErrTopicExists):
 		return nil, reason.Errorf(reason.TopicExists,
@@ -189,11 +207,13 @@ func (s *TopicAdmin) undeleteTopicAsLeader(
 	case err != nil:
 		return nil, err
 	}
+
 	topic, ok := o.Value.(*metav1.Topic)
 	if !ok {
 		return nil, reason.Errorf(reason.ReplicaFailed,
 			"internal error: the metadata state machine returned %T for UndeleteTopic", o.Value)
 	}
+
 	resp := &multiraftv1.UndeleteTopicResponse{TopicId: id, Name: topic.GetName(), Ready: s.AwaitLeaders(ctx, topic)}
 	if was != nil && !c.GetRules() && old != topic.GetName() {
 		resp.RulesLeft = uint32(len(table.Meta.Access().RulesOn(old)))
@@ -210,6 +230,7 @@ func deletedTopicID(table *dispatch.Table, req *multiraftv1.UndeleteTopicRequest
 	if req.GetName() == "" {
 		return 0, reason.InvalidField("topic", "the request must identify a topic: set the name or topic_id field")
 	}
+
 	matches := table.Meta.DeletedNamed(req.GetName())
 	if len(matches) == 0 {
 		return 0, errUnknownTopic(table, "no deleted topic named %.80q is available to undelete; "+
@@ -227,8 +248,10 @@ func (s *TopicAdmin) ListDeletedTopics(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	// Until every node supports undeletion, deleted topics are not kept, so the list is empty. Do
 	// not query the metadata leader, whose build may lack this RPC.
 	if s.checkUndeleteSupported() != nil {
@@ -237,11 +260,13 @@ func (s *TopicAdmin) ListDeletedTopics(
 	if resp, ok := queryMetadataLeader[multiraftv1.ListDeletedTopicsResponse](ctx, s.routeFinder, req); ok {
 		return resp, nil
 	}
+
 	meta := s.backend.Table().Meta
 	resp := &multiraftv1.ListDeletedTopicsResponse{}
 	if s.backend.Version().Has(raftcore.FeatureUndeleteTopic) {
 		resp.KeepMs = meta.KeepDeletedMillis()
 	}
+
 	for _, d := range slices.SortedFunc(slices.Values(meta.Deleted()), compareByNameThenNewestDeletion) {
 		t := d.GetTopic()
 		sum := &multiraftv1.DeletedTopicSummary{
@@ -257,6 +282,7 @@ func (s *TopicAdmin) ListDeletedTopics(
 		}
 		resp.Topics = append(resp.Topics, sum)
 	}
+
 	return resp, nil
 }
 
@@ -272,11 +298,14 @@ func (s *TopicAdmin) KeepDeletedTopics(
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	if err := s.checkUndeleteSupported(); err != nil {
 		return nil, err
 	}
+
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.KeepDeletedTopicsResponse, error) {
 			if !s.backend.Version().Has(raftcore.FeatureUndeleteTopic) {

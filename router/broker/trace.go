@@ -31,10 +31,12 @@ func (s *Appender) StartSpan(it *multiraftv1.AppendItem) *trace.Span {
 	if decision == trace.Dropped {
 		return nil
 	}
+
 	span := s.cfg.Tracer.Start(trace.SpanAppend, parent)
 	if span == nil {
 		return nil
 	}
+
 	span.Link(links...)
 	return span.As(trace.Server)
 }
@@ -47,6 +49,7 @@ func (s *Appender) SetSpanAttrs(span *trace.Span, it *multiraftv1.AppendItem) *t
 		topic = t.GetName()
 		span.Set(raftGroupAttr(t, it.GetPartition())...)
 	}
+
 	records := len(it.GetRecords().GetRecords())
 	size := 0
 	if batch := it.GetBatch(); batch != nil {
@@ -55,6 +58,7 @@ func (s *Appender) SetSpanAttrs(span *trace.Span, it *multiraftv1.AppendItem) *t
 			records = info.Count
 		}
 	}
+
 	return span.Set(
 		trace.Text(trace.AttrMessagingSystem, otelMessagingSystemName),
 		trace.Text(trace.AttrMessagingOperation, "append"), trace.Text(trace.AttrMessagingType, "send"),
@@ -100,6 +104,7 @@ func traceContextsInHeaders(
 			links = append(links, c)
 		}
 	}
+
 	for _, r := range it.GetRecords().GetRecords() {
 		for _, h := range r.GetHeaders() {
 			if h.GetKey() == TraceparentKey {
@@ -107,14 +112,17 @@ func traceContextsInHeaders(
 			}
 		}
 	}
+
 	batch := it.GetBatch()
 	if !bytes.Contains(batch, []byte(TraceparentKey)) {
 		return parent, links, d
 	}
+
 	records, err := recordbatch.Decode(batch)
 	if err != nil {
 		return trace.Context{}, nil, trace.Undecided // validation rejects the batch later
 	}
+
 	for i := range records {
 		for _, h := range records[i].Headers {
 			if h.Key == TraceparentKey {
@@ -122,6 +130,7 @@ func traceContextsInHeaders(
 			}
 		}
 	}
+
 	return parent, links, d
 }
 

@@ -57,6 +57,7 @@ func TestAppendSpanUsesRecordHeaderTraceContext(t *testing.T) {
 		}
 		return records
 	}
+
 	for _, c := range []struct {
 		name, own string
 		records   []recordbatch.Record
@@ -86,6 +87,7 @@ func TestAppendSpanUsesRecordHeaderTraceContext(t *testing.T) {
 				t.Errorf("%s, encoded %v: StartSpan() sampled = %v, want %v", c.name, encoded, span != nil, c.sampled)
 				continue
 			}
+
 			want, _ := trace.Parse(c.parent)
 			if span != nil && (span.Parent != want.SpanID || len(span.Links) != c.links) {
 				t.Errorf("%s, encoded %v: StartSpan() = parent %x, links %v, want parent %x and %d links",
@@ -105,9 +107,11 @@ func setItemRecords(t *testing.T, it *multiraftv1.AppendItem, records []recordba
 			}
 			list.Records = append(list.Records, w)
 		}
+
 		it.Content = &multiraftv1.AppendItem_Records{Records: list}
 		return
 	}
+
 	batch, err := recordbatch.Encode(nil, recordbatch.None, records)
 	if err != nil {
 		t.Fatal(err)

@@ -104,11 +104,13 @@ func (s *LocalTransactions) callWithProducerIDIfNeeded(
 		}
 		return p, err
 	}
+
 	if !isLikely {
 		if p, err := call(nil); !errors.Is(err, transaction.ErrNeedsProducerID) {
 			return p, err
 		}
 	}
+
 	allocated, err := s.producerIDs.InitProducer(access.ContextWithoutCaller(ctx), &multiraftv1.InitProducerRequest{})
 	if err != nil {
 		return transaction.NoProducer, err
@@ -173,6 +175,7 @@ func setProducerFromBatch(w *transaction.Writer, b *validatedBatch) error {
 		return reason.Errorf(reason.InvalidBatch,
 			"the append is part of a transaction, but its batch does not have the transactional flag")
 	}
+
 	w.Producer = transaction.Producer{ID: b.header.ProducerID, Epoch: b.header.Epoch}
 	return nil
 }

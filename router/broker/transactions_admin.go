@@ -45,12 +45,14 @@ func (s *LocalTransactions) List(
 	if !s.Enabled() {
 		return nil, nil
 	}
+
 	table := s.backend.Table()
 	for _, p := range table.Meta.Coordinators().GetPartitions() {
 		h, ok := table.Hosted(raftcore.GroupID(p.GetGroupId()))
 		if !ok {
 			continue
 		}
+
 		switch leader := s.backend.Leader(h.Group).Node; leader {
 		case 0:
 			return nil, reason.Errorf(reason.NoLeader,
@@ -63,6 +65,7 @@ func (s *LocalTransactions) List(
 			all = append(all, summaries...)
 		}
 	}
+
 	return all, nil
 }
 
@@ -92,6 +95,7 @@ func (s *LocalTransactions) Describe(ctx context.Context, id string) (*multiraft
 	if !s.Enabled() {
 		return nil, transaction.ErrUnknownID
 	}
+
 	g, err := s.CoordinatorGroup(id)
 	if err == nil {
 		_, err = s.routeFinder.findLeader(s.backend.Table(), g, RequestOrigin{NoForward: true})
@@ -125,6 +129,7 @@ func describeTransaction(
 	if err != nil || len(states) == 0 {
 		return nil, cmp.Or(err, error(transaction.ErrUnknownID))
 	}
+
 	unfinished := transaction.UnfinishedTransaction(states[0])
 	meta := d.backend.Table().Meta
 	resp := &multiraftv1.DescribeTransactionResponse{
@@ -132,6 +137,7 @@ func describeTransaction(
 		Sequence:    unfinished.GetNumber().GetSequence(),
 	}
 	byName := map[string]*multiraftv1.DescribeTransactionResponse_Topic{}
+
 	for _, participant := range unfinished.GetParticipants() {
 		switch t, p, ok := meta.Partition(raftcore.GroupID(participant)); {
 		case !ok: // the topic is deleted
@@ -147,6 +153,7 @@ func describeTransaction(
 			resp.Topics = append(resp.Topics, byName[t.GetName()])
 		}
 	}
+
 	return resp, nil
 }
 
@@ -159,6 +166,7 @@ func transactionSummaryToAPI(s transaction.Summary, coordinator raftcore.NodeID)
 		TimeoutMs:       s.TimeoutMillis,
 		Coordinator:     uint64(coordinator),
 	}
+
 	if s.StartMillis >= 0 {
 		t.StartMs = new(s.StartMillis)
 	}
@@ -172,6 +180,7 @@ func oldestTransactionToAPI(st *actors.Status) *multiraftv1.OldestTransaction {
 	if t == nil {
 		return nil
 	}
+
 	return &multiraftv1.OldestTransaction{
 		TransactionalId:  t.GetCommand().GetId(),
 		LastStableOffset: int64(st.LastStable),
@@ -198,6 +207,7 @@ func (s *TransactionAdmin) beginCall(ctx context.Context) (context.Context, func
 		s.callTracker.EndCall()
 		return nil, nil, errNeedsUpgrade(s.backend, "managing transactions", raftcore.FeatureTransactions)
 	}
+
 	ctx, cancel := WithDefaultTimeout(ctx)
 	return ctx, func() {
 		cancel()
@@ -214,6 +224,7 @@ func (s *TransactionAdmin) ListTransactions(
 		return nil, err
 	}
 	defer end()
+
 	count := len(s.backend.Table().Meta.Coordinators().GetPartitions())
 	switch {
 	case count == 0:
@@ -227,6 +238,7 @@ func (s *TransactionAdmin) ListTransactions(
 	case req.Coordinator != nil:
 		return s.listFromOneCoordinator(ctx, req)
 	}
+
 	responses := make([]*multiraftv1.ListTransactionsResponse, count)
 	errs := make([]error, count)
 	var wg sync.WaitGroup
@@ -239,15 +251,18 @@ func (s *TransactionAdmin) ListTransactions(
 			})
 		})
 	}
+
 	wg.Wait()
 	if err := cmp.Or(errs...); err != nil {
 		return nil, err
 	}
+
 	merged := &multiraftv1.ListTransactionsResponse{}
 	for _, r := range responses {
 		merged.Transactions, merged.Omitted =
 			append(merged.Transactions, r.GetTransactions()...), merged.GetOmitted()+r.GetOmitted()
 	}
+
 	sortAndLimitTransactions(merged)
 	return merged, nil
 }
@@ -263,11 +278,13 @@ func (s *TransactionAdmin) listFromOneCoordinator(
 				return (req.GetIncludeIdle() || t.StartMillis >= 0) && strings.HasPrefix(t.ID, req.GetPrefix())
 			})
 			resp := &multiraftv1.ListTransactionsResponse{}
+
 			for _, t := range all {
 				if gate.Sees(ctx, acl.Resource{Kind: acl.TransactionalID, Name: t.ID}) {
 					resp.Transactions = append(resp.Transactions, transactionSummaryToAPI(t, s.backend.Node()))
 				}
 			}
+
 			sortAndLimitTransactions(resp)
 			return resp, cmp.Or(err, gate.CheckCurrent(ctx, acl.Resource{Kind: acl.TransactionalID, Name: acl.AnyName}))
 		})
@@ -303,10 +320,12 @@ func (s *TransactionAdmin) DescribeTransaction(
 		return nil, err
 	}
 	defer end()
+
 	g, err := s.coordinatorRaftGroup(req.GetTransactionalId())
 	if err != nil {
 		return nil, err
 	}
+
 	return runAtLeader(ctx, s.routeFinder, g, connLostSafeToRetry, req,
 		func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.DescribeTransactionResponse, error) {
 			return describeTransaction(ctx, s.sharedDeps, g, req.GetTransactionalId())
@@ -322,10 +341,12 @@ func (s *TransactionAdmin) AbortTransaction(
 		return nil, err
 	}
 	defer end()
+
 	g, err := s.coordinatorRaftGroup(req.GetTransactionalId())
 	if err != nil {
 		return nil, err
 	}
+
 	return runAtLeader(ctx, s.routeFinder, g, connLostOutcomeUnknown, req,
 		func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.AbortTransactionResponse, error) {
 			_, err := callReplica(ctx, s.sharedDeps, g, func(reply func(struct{}, error)) any {

@@ -14,10 +14,12 @@ func TestTransactionListLimitKeepsOldest(t *testing.T) {
 			TransactionalId: fmt.Sprint("idle", i),
 		})
 	}
+
 	resp.Transactions = append(resp.Transactions,
 		&multiraftv1.TransactionSummary{TransactionalId: "new", StartMs: new(int64(9))},
 		&multiraftv1.TransactionSummary{TransactionalId: "old", StartMs: new(int64(3))})
 	sortAndLimitTransactions(resp)
+
 	all := resp.GetTransactions()
 	if len(all) != listedTransactionsMax || resp.GetOmitted() != 7 || all[0].GetTransactionalId() != "old" ||
 		all[1].GetTransactionalId() != "new" {

@@ -54,6 +54,7 @@ func (s *batchValidator) validateAppendItem(
 	default:
 		return b, reason.InvalidField("content", "the append request has no data: set the batch or records field")
 	}
+
 	b.keepsOriginalOffsets = it.GetKeepOffsets()
 	if info, err := recordbatch.ParseStoredHeader(b.bytesAsSent); err == nil {
 		b.codec = recordbatch.Codec(info.Compression)
@@ -62,15 +63,18 @@ func (s *batchValidator) validateAppendItem(
 		// internally to mark a retried batch (see partition.MarkAsRetry).
 		recordbatch.SetBase(b.bytesAsSent, 0, 0)
 	}
+
 	if b.codec == recordbatch.Plain {
 		b.decompressedBytes = b.bytesAsSent
 		err = b.validateRecords(s.sizeLimits(rules))
 	} else {
 		err = s.decompressAndValidate(&b, rules)
 	}
+
 	if err != nil {
 		return b, s.annotateSizeError(err, rules)
 	}
+
 	recordbatch.SetMaxTimestamp(b.bytesAsSent, b.header.MaxTimestamp)
 	recordbatch.SetMaxTimestamp(b.decompressedBytes, b.header.MaxTimestamp)
 	return b, nil
@@ -87,11 +91,13 @@ func (s *batchValidator) encodeRecordsForForwarding(it *multiraftv1.AppendItem) 
 	if !ok {
 		return nil
 	}
+
 	batch, err := encodeRecords(list.Records.GetRecords(), time.Now().UnixMilli())
 	if err == nil && len(batch) <= s.cfg.BatchBytesMax {
 		it.Content = &multiraftv1.AppendItem_Batch{Batch: batch}
 		return nil
 	}
+
 	// Do not forward a batch that is invalid or too large, because it may not fit in a message.
 	// Return the error that the leader would have returned.
 	rules := s.topicAppendSettings(it.GetTopicId())
@@ -124,13 +130,16 @@ func (s *batchValidator) decompressAndValidate(b *validatedBatch, rules *setting
 			"compressed batches require cluster version %d, but the cluster is at version %d; finish the upgrade "+
 				"with: mrctl cluster finalize", raftcore.FeatureCompression.Version(), s.backend.Version())
 	}
+
 	if len(b.bytesAsSent) > s.sizeLimits(rules).BatchBytesMax {
 		return recordbatch.ErrBatchTooLarge
 	}
+
 	b.decompressedBytes, err = decompressBatch(b.bytesAsSent, recordbatch.InflateStrict)
 	if err != nil {
 		return err
 	}
+
 	err = b.validateRecords(recordbatch.Limits{
 		RecordBytesMax: min(s.cfg.RecordBytesMax, rules.DecompressedRecordBytesMax),
 		BatchBytesMax:  recordbatch.InflatedBytesMax,
@@ -141,6 +150,7 @@ func (s *batchValidator) decompressAndValidate(b *validatedBatch, rules *setting
 		return reason.Errorf(reason.InvalidBatch, "%v; the topic's %s sets this limit",
 			err, settings.MaxDecompressedMessageBytes)
 	}
+
 	return err
 }
 
@@ -181,6 +191,7 @@ func (s *batchValidator) annotateSizeError(err error, rules *settings.AppendRule
 	if err == nil {
 		return nil
 	}
+
 	f := ClassifyError(err, s.backend.Table().Meta)
 	lim := s.sizeLimits(rules)
 	switch f.Reason {
@@ -195,6 +206,7 @@ func (s *batchValidator) annotateSizeError(err error, rules *settings.AppendRule
 			f.Message += "; this node accepts batches of at most " + formatBytes(lim.BatchBytesMax)
 		}
 	}
+
 	return f
 }
 
@@ -202,6 +214,7 @@ func encodeRecords(list []*multiraftv1.Record, nowMillis int64) ([]byte, error) 
 	if len(list) == 0 {
 		return nil, reason.InvalidField("records", "the append request must contain at least one record")
 	}
+
 	records := make([]recordbatch.Record, len(list))
 	for i, r := range list {
 		records[i] = recordbatch.Record{Key: r.GetKey(), Value: r.GetValue(), TimestampMillis: r.GetTimestampMs()}
@@ -214,10 +227,12 @@ func encodeRecords(list []*multiraftv1.Record, nowMillis int64) ([]byte, error) 
 		if records[i].TimestampMillis == 0 {
 			records[i].TimestampMillis = nowMillis
 		}
+
 		for _, h := range r.GetHeaders() {
 			records[i].Headers = append(records[i].Headers, recordbatch.Header{Key: h.GetKey(), Value: h.GetValue()})
 		}
 	}
+
 	return recordbatch.Encode(nil, recordbatch.None, records)
 }
 

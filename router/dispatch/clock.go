@@ -51,6 +51,7 @@ func (c majorityClock) majorityAgreedTime(voters []raftcore.NodeID) actors.Time 
 	if len(voters) == 1 && voters[0] == c.localNode {
 		return actors.Time{Millis: own, Known: true, Agreed: true, Final: true}
 	}
+
 	live := c.publishedState.liveness.Load()
 	steady := c.localClock.SteadyMillis()
 	// The peers' clock offsets are unusable if none are published yet, or if the local clock has
@@ -59,6 +60,7 @@ func (c majorityClock) majorityAgreedTime(voters []raftcore.NodeID) actors.Time 
 	if live == nil || exceedsClockSkewLimit(own-steady, live.clockOffsets.localOffsetMillis) {
 		return actors.Time{}
 	}
+
 	readings := make([]int64, 0, len(voters))
 	for _, n := range voters {
 		if offset, ok := live.clockOffsets.peerOffsetsMillis[n]; ok {
@@ -67,6 +69,7 @@ func (c majorityClock) majorityAgreedTime(voters []raftcore.NodeID) actors.Time 
 			readings = append(readings, own)
 		}
 	}
+
 	t := medianClockReading(readings, len(voters))
 	if !exceedsClockSkewLimit(own, t.Millis) {
 		t.Millis = own
@@ -82,6 +85,7 @@ func medianClockReading(readings []int64, voters int) actors.Time {
 	if len(readings) < quorum {
 		return actors.Time{}
 	}
+
 	slices.Sort(readings)
 	t := actors.Time{Millis: readings[len(readings)/2], Known: true, Final: len(readings) == voters}
 	for i, first := range readings[:len(readings)-quorum+1] {
@@ -97,6 +101,7 @@ func (h *livenessTracker) recordPeerClock(n raftcore.NodeID, millis int64) {
 	if millis <= 0 { // the peer did not send its time
 		return
 	}
+
 	_, known := h.peerClocks[n]
 	h.peerClocks[n] = peerClockReading{millis - h.cfg.monotonicClock.SteadyMillis(), h.currentTick}
 	if before := h.cfg.Tables.liveness.Load(); before != nil && !known {
@@ -119,6 +124,7 @@ func (h *livenessTracker) currentClockOffsets() wallClockOffsets {
 	if exceedsClockSkewLimit(c.localOffsetMillis, h.localClockOffsetMillis) {
 		h.lastClockJumpTick = h.currentTick
 	}
+
 	h.localClockOffsetMillis = c.localOffsetMillis
 	for n, peer := range h.peerClocks { // entries are independent, so order does not matter
 		if peer.receivedAtTick >= h.lastClockJumpTick ||
@@ -126,6 +132,7 @@ func (h *livenessTracker) currentClockOffsets() wallClockOffsets {
 			c.peerOffsetsMillis[n] = peer.offsetFromMonotonicMillis
 		}
 	}
+
 	return c
 }
 
@@ -154,15 +161,18 @@ func (h *livenessTracker) warnOnClockSkew() {
 		h.ticksWithClockSkew = 0
 		return
 	}
+
 	h.ticksWithClockSkew++
 	if h.ticksWithClockSkew != h.electionTimeoutTicks() {
 		return
 	}
+
 	if !t.Agreed {
 		h.cfg.Replica.Logger.Warn("clock skew: no majority of nodes agrees on the time, so time-based retention is " +
 			"paused; check NTP on all nodes")
 		return
 	}
+
 	h.cfg.Replica.Logger.Warn("clock skew: this node's clock differs from most other nodes, "+
 		"so the node is using the majority's time; check NTP on this node", "ahead_seconds", (own-t.Millis)/1000)
 }

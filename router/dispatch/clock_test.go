@@ -88,6 +88,7 @@ func TestClockJumpIgnoredWhilePeersSilent(t *testing.T) {
 	if got := r.majorityAgreedTime(1); !got.Agreed || got.Millis != r.NowMillis() {
 		t.Errorf("majority time with a single voter = %+v, want the local time, agreed", got)
 	}
+
 	r.advanceClocks(electionTimeoutTicksDefault)
 	for range 3 {
 		r.advanceClocks(4 * electionTimeoutTicksDefault) // long enough for the peers to count as dead
@@ -107,10 +108,12 @@ func TestClockOffsetsRelearnedAfterRestart(t *testing.T) {
 	if got := r.majorityAgreedTime(1, 2, 3); got.Known {
 		t.Errorf("without peer heartbeats: got %+v, want unknown time", got)
 	}
+
 	r.receivePeerClock(2, 0) // a heartbeat without a time
 	if got := r.majorityAgreedTime(1, 2, 3); got.Known {
 		t.Errorf("after a heartbeat without a time: got %+v, want unknown time", got)
 	}
+
 	// A peer's first clock reading is used without waiting for a tick.
 	r.receivePeerClock(2, startTimeUnixMillis+3)
 	if got := r.majorityAgreedTime(1, 2, 3); !got.Agreed || got.Final || got.Millis != r.NowMillis() {
@@ -132,6 +135,7 @@ func TestClockOffsetsDiscardedAfterSuspend(t *testing.T) {
 	if got := r.majorityAgreedTime(1, 2, 3); got.Known {
 		t.Errorf("before any peer clock arrives: got %+v, want unknown time", got)
 	}
+
 	r.receivePeerClock(3, startTimeUnixMillis+weekend)
 	r.tick(1)
 	if got := r.majorityAgreedTime(1, 2, 3); !got.Agreed || got.Millis != r.NowMillis() {

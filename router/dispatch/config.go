@@ -75,6 +75,7 @@ func (c *Config) openBuiltInStateMachine(g raftcore.GroupID, v store.View, prefi
 	if g == raftcore.MetadataGroup {
 		return metadata.Open(v, prefix)
 	}
+
 	if is, err := coordinator.IsCoordinator(v, prefix); err != nil {
 		return nil, err
 	} else if is {

@@ -17,6 +17,7 @@ func (r *statusReporter) startController(ctx actor.Context) {
 	if r.cfg.KnownSince > 0 {
 		r.nodeStartedAtMillis = r.cfg.monotonicClock.SteadyMillis()
 	}
+
 	cfg := r.cfg.Controller
 	cfg.Node, cfg.ElectionTicks, cfg.Logger = r.cfg.Replica.Node, r.electionTimeoutTicks(), r.cfg.Replica.Logger
 	cfg.Board = &r.cfg.Tables.Findings
@@ -30,6 +31,7 @@ func (r *statusReporter) tickController(ctx actor.Context, live *Liveness) {
 	if r.controller == nil {
 		return
 	}
+
 	w := &controller.ClusterTick{
 		ClusterMetadata:       r.meta,
 		TicksSinceLastMessage: live.ticksSinceLastMessage,
@@ -38,11 +40,13 @@ func (r *statusReporter) tickController(ctx actor.Context, live *Liveness) {
 		PossiblyDownNodes:     slices.Concat(live.unresponsiveNodes, live.recentlyRecoveredNodes),
 		StoredClusterVersion:  r.cfg.Replica.Gate.Version(),
 	}
+
 	if len(r.meta.Deleted()) > 0 {
 		w.MajorityClockTime = majorityClock{
 			r.cfg.monotonicClock, r.cfg.Replica.Node, r.cfg.Tables,
 		}.majorityAgreedTime(registeredNodeIDs(r.meta))
 	}
+
 	if h := r.replicasByGroup[raftcore.MetadataGroup]; h != nil {
 		w.MetadataReplicaStatus = h.Board.Load()
 		w.MetadataReplicaPID = h.PID
@@ -61,6 +65,7 @@ func (r *Router) forwardLeaderTransfer(ctx actor.Context, m *controller.LeaderTr
 		})
 		return
 	}
+
 	if h, ok := r.replicasByGroup[m.Group]; ok {
 		ctx.Send(h.PID, &actors.TransferLeadership{ToReplica: m.TargetReplica, Term: m.Term})
 	}

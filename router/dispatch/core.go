@@ -32,10 +32,12 @@ func StartCore(cfg Config) *Core {
 	if p, ok := cfg.Replica.Log.(store.ProgressReporter); ok {
 		backlog.Progress = p.Progress
 	}
+
 	cfg.Replica.Backlog, cfg.Writer.Backlog = backlog, backlog
 	if cfg.OpenMachine == nil {
 		cfg.OpenMachine = cfg.openBuiltInStateMachine
 	}
+
 	cfg.Writer.Log = cfg.Replica.Log
 	cfg.Writer.Tracing = cfg.Replica.Tracing
 	cfg.Writer.Gate = cfg.Replica.Gate
@@ -43,6 +45,7 @@ func StartCore(cfg Config) *Core {
 		return slog.New(slog.DiscardHandler) // our actors log the relevant events themselves
 	}))
 	installDeadLetterHandler(system)
+
 	ended := make(chan struct{})
 	cfg.onActorsStopped = func() { close(ended) }
 	c := &Core{system: system, routerPID: system.Root.Spawn(RouterProps(cfg)), cfg: cfg, actorsStopped: ended}

@@ -34,6 +34,7 @@ func TestStopWaitsForSlowCommit(t *testing.T) {
 			Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1},
 		})
 		must(t, kv.KV.Commit(b, true))
+
 		r := &coreFixture{t: t}
 		core := StartCore(Config{
 			Replica: actors.ReplicaConfig{
@@ -50,21 +51,25 @@ func TestStopWaitsForSlowCommit(t *testing.T) {
 			Counters: &r.counters,
 			Writer:   actors.LogWriterConfig{OnFailure: func(error) {}, Counters: &actors.Counters{}},
 		})
+
 		for range 3 * 10 { // enough ticks for the replica to elect itself
 			core.Tick()
 			synctest.Wait()
 		}
+
 		<-kv.commitStarted
 		stopped := make(chan struct{})
 		go func() {
 			defer close(stopped)
 			core.Stop()
 		}()
+
 		select {
 		case <-stopped:
 			t.Error("Stop() returned during a log commit, want it to wait for the commit")
 		case <-time.After(time.Hour): // returns immediately under synctest's fake clock
 		}
+
 		close(kv.releaseCommit)
 		go func() {
 			for range kv.commitStarted { // drain any further commits
@@ -98,11 +103,13 @@ func TestStopDuringTopicCreation(t *testing.T) {
 		})
 		early = r.stopAfterSteps(turns)
 		r.runUntilIdle()
+
 		select {
 		case <-r.core.actorsStopped:
 		default:
 			t.Errorf("Router is still running after a stop at step %d, want it stopped", turns)
 		}
+
 		if len(answer) == 0 {
 			t.Errorf("CreateTopic proposal has no result after a stop at step %d, want a result", turns)
 		}

@@ -88,6 +88,7 @@ func (b *replicaReconciler) writeCorruptionMark(ctx actor.Context, h *Hosted) {
 		Requester:         ctx.Self(),
 		CompletionMessage: &corruptionMarkSyncedMsg{m},
 	}
+
 	store.PutCorruptMark(w.Batch, m)
 	ctx.Send(b.logWriter, w)
 }
@@ -115,6 +116,7 @@ func (b *replicaReconciler) addCorruptReplica(ctx actor.Context, m store.Mark) {
 		PID:          actor.NewPID(ctx.Self().Address, fmt.Sprintf("g%d-damaged", m.Group)),
 		corruption:   &store.CorruptionError{Group: m.Group, File: m.File, Err: errors.New(m.Reason)},
 	}
+
 	h.Board.Mark(m, b.cfg.Replica.Node)
 	b.registerReplica(h)
 }
@@ -143,12 +145,14 @@ func (b *replicaReconciler) createReplacementReplica(ctx actor.Context, h *Hoste
 		// If h.corruption is set, recordCorruptReplica has already incremented this counter.
 		b.cfg.Counters.ReplicasDamaged.Add(1)
 	}
+
 	b.cfg.Replica.Logger.Warn(message, "group", h.Group, "what", b.raftGroupDisplayName(h.Group), "replica", h.Replica,
 		"by", h.replacementReplicaID)
 	b.unregisterReplica(h)
 	b.scheduleRoutingTablePublish(ctx)
 	b.lastDeletedReplica[h.Group] = max(b.lastDeletedReplica[h.Group], h.Replica)
 	b.groupsBeingCreated[h.Group] = true
+
 	w := &actors.WriteRequest{
 		Batch:     new(store.Batch),
 		Sync:      true,
@@ -159,6 +163,7 @@ func (b *replicaReconciler) createReplacementReplica(ctx actor.Context, h *Hoste
 			joinedExistingGroup: true,
 		},
 	}
+
 	store.PutReplacementReplica(w.Batch, h.Group, h.replacementReplicaID)
 	ctx.Send(b.logWriter, w)
 }

@@ -71,6 +71,7 @@ func TestCorruptionMarkSurvivesPowerLoss(t *testing.T) {
 			r.scheduledActorRuns = r.scheduledActorRuns[1:]
 			f()
 		}
+
 		all = done < steps
 		reported := r.publishedReplicaStatus(g).Damage != "" && r.publishedReplicaStatus(g).Failure != ""
 		r.simulatePowerLoss(nil)
@@ -83,17 +84,21 @@ func TestCorruptionMarkSurvivesPowerLoss(t *testing.T) {
 			unmarked++
 			continue
 		}
+
 		marked++
 		if _, data := r.readStoredReplica(g); !data {
 			t.Fatal("corrupt replica's data was deleted before its replacement, want it kept")
 		}
+
 		r.replaceReplica(g)
 		r.simulatePowerLoss(func(n int) int { return n / 2 })
+
 		// The replacement replica is empty until the leader sends it a snapshot.
 		if st := r.publishedReplicaStatus(g); st.Replica <= old || st.Failure != "" || len(st.VoterIDs) > 0 {
 			t.Fatalf("status of the replacement replica = %+v, want an ID above %d, no failure and no voters", st, old)
 		}
 	}
+
 	if marked == 0 || unmarked == 0 {
 		t.Errorf("power failed %d times before the corruption report and %d after, want both nonzero", unmarked, marked)
 	}
@@ -109,6 +114,7 @@ func TestReplacedReplicaIsReportedDeleted(t *testing.T) {
 		if restart {
 			r.simulatePowerLoss(func(n int) int { return n })
 		}
+
 		target, _ := r.core.Table().Meta.Target(g)
 		r.completeMove(g, target)
 		order := metadata.Removal{Group: g, Replica: old}
@@ -117,6 +123,7 @@ func TestReplacedReplicaIsReportedDeleted(t *testing.T) {
 			t.Fatalf("restart %v: deleted replicas = %v and hosted replica = %+v, want only %v deleted and a "+
 				"newer replica hosted", restart, got, r.publishedReplicaStatus(g), order)
 		}
+
 		r.confirmDeletion(order)
 		if got := r.core.Table().Deleted; len(got) != 0 {
 			t.Errorf("Table().Deleted after confirming the deletion = %v, want none", got)
@@ -145,11 +152,13 @@ func TestReplacingCorruptReplicaKeepsItsData(t *testing.T) {
 	if st := r.publishedReplicaStatus(g); st.Failure != "" || st.Damage == "" {
 		t.Fatalf("replica status after a corruption report = %+v, want Damage set and no Failure", st)
 	}
+
 	r.replaceReplica(g)
 	r.simulatePowerLoss(func(n int) int { return n })
 	v, err := r.kv.View()
 	testkit.Must(t, err)
 	defer v.Close()
+
 	if _, err := store.LoadAppliedState(v, g, 1); err != nil || r.publishedReplicaStatus(g).Replica <= old {
 		t.Errorf("after the replacement, LoadAppliedState(old replica) = %v and status = %+v, "+
 			"want nil and a replica ID above %d", err, r.publishedReplicaStatus(g), old)

@@ -78,6 +78,7 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 		f("router_appends_failed_total", "reason", r.MetricLabel(), "Appends for which this node returned an error.",
 			c.AppendsRefused[r].Load())
 	}
+
 	f("router_forwarded_total", "", "", "gRPC calls and streamed appends that this node forwarded to another node.",
 		c.Forwarded.Load())
 	f("router_proposals_abandoned_total", "", "",

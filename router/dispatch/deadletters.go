@@ -19,6 +19,7 @@ func installDeadLetterHandler(system *actor.ActorSystem) {
 		if !ok {
 			return
 		}
+
 		watch, ok := letter.Message.(*actor.Watch)
 		if !ok {
 			failUndeliveredRequests(letter.Message)

@@ -36,11 +36,13 @@ func (r *Router) handleFrame(ctx actor.Context, m *InboundFrame) {
 	if member {
 		r.liveness.handlePeerActivity(ctx, m.From, m.Frame.GetHeader().GetStartNumber())
 	}
+
 	for _, h := range m.Frame.GetHeartbeats() {
 		if in := r.inboundBatchForGroup(ctx, m.From, h.GetGroupId()); in != nil {
 			in.Heartbeats = append(in.Heartbeats, h)
 		}
 	}
+
 	var repairs []*raftv1.Envelope
 	for _, e := range m.Frame.GetEnvelopes() {
 		if member && actors.IsRepairMessage(e) {
@@ -51,9 +53,11 @@ func (r *Router) handleFrame(ctx actor.Context, m *InboundFrame) {
 			in.Envelopes = append(in.Envelopes, e)
 		}
 	}
+
 	if m.spans != nil {
 		r.endReceiveSpans(m.spans)
 	}
+
 	whole := &frameCompletionTracker{onProcessed: m.OnProcessed}
 	whole.unprocessedParts.Store(1 + int32(len(r.replicasInArrivalOrder)))
 	if repairs != nil {
@@ -64,6 +68,7 @@ func (r *Router) handleFrame(ctx actor.Context, m *InboundFrame) {
 		}
 		r.sendToRepairer(ctx, in)
 	}
+
 	for _, h := range r.replicasInArrivalOrder {
 		in := r.inboundByGroup[h.Group]
 		if m.OnProcessed != nil {
@@ -71,12 +76,14 @@ func (r *Router) handleFrame(ctx actor.Context, m *InboundFrame) {
 		}
 		ctx.Send(h.PID, in)
 	}
+
 	clear(r.inboundByGroup)
 	clear(r.replicasInArrivalOrder)
 	r.replicasInArrivalOrder = r.replicasInArrivalOrder[:0]
 	for _, c := range m.Frame.GetControls() {
 		r.handleControlMessage(ctx, m.From, c)
 	}
+
 	if rep := m.Frame.GetReport(); rep != nil {
 		r.statusReporter.forwardToController(ctx, m.From, rep)
 	}
@@ -93,6 +100,7 @@ func (r *Router) inboundBatchForGroup(ctx actor.Context, from raftcore.NodeID, g
 	if in, ok := r.inboundByGroup[g]; ok {
 		return in
 	}
+
 	h, ok := r.replicasByGroup[g]
 	if !ok {
 		r.cfg.Counters.UnknownGroup.Add(1)
@@ -102,6 +110,7 @@ func (r *Router) inboundBatchForGroup(ctx actor.Context, from raftcore.NodeID, g
 		}
 		return nil
 	}
+
 	in := &actors.InboundMessages{From: from}
 	r.inboundByGroup[g] = in
 	r.replicasInArrivalOrder = append(r.replicasInArrivalOrder, h)
@@ -118,6 +127,7 @@ func (r *Router) logPeerReplicaFailure(n raftcore.NodeID, g raftcore.GroupID) {
 	if s := h.Board.Load(); s == nil || !slices.Contains(s.Voters, n) && !slices.Contains(s.Learners, n) {
 		return
 	}
+
 	h.peersWithFailedReplica = append(h.peersWithFailedReplica, n)
 	r.cfg.Replica.Logger.Warn("a peer's replica has failed", "node", n, "group", g)
 }

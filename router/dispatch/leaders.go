@@ -43,9 +43,11 @@ type announcedLeader struct {
 func (l *Leaders) recordLeader(g raftcore.GroupID, leader Leader, meta *metadata.State, outsideISR ...raftcore.NodeID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.byGroup == nil {
 		l.byGroup = map[raftcore.GroupID]announcedLeader{}
 	}
+
 	known, ok := l.byGroup[g]
 	if !ok && len(l.byGroup) >= metadata.ClusterPartitionsMax {
 		maps.DeleteFunc(l.byGroup, func(g raftcore.GroupID, _ announcedLeader) bool {
@@ -53,6 +55,7 @@ func (l *Leaders) recordLeader(g raftcore.GroupID, leader Leader, meta *metadata
 			return !exists
 		})
 	}
+
 	if leader.Term >= known.Term && (ok || len(l.byGroup) < metadata.ClusterPartitionsMax) {
 		l.byGroup[g] = announcedLeader{leader, outsideISR}
 	}
@@ -65,11 +68,13 @@ func (t *Tables) Leader(g raftcore.GroupID) Leader {
 	t.Leaders.mu.RLock()
 	l := t.Leaders.byGroup[g].Leader
 	t.Leaders.mu.RUnlock()
+
 	if h, ok := t.Load().Hosted(g); ok {
 		if st := h.Board.Load(); st != nil && st.Failure == "" && st.Term >= l.Term {
 			l = Leader{st.Leader, st.Term}
 		}
 	}
+
 	if !t.Liveness().Alive(l.Node) {
 		l.Node = 0
 	}
@@ -106,11 +111,13 @@ func (l *leaderAnnouncer) announceLeaderships() {
 		len(l.meta.Nodes()) < 2 {
 		return
 	}
+
 	l.reannounceIfPeerRecovered()
 	var news []*raftv1.Control
 	for _, h := range l.takeUnannounced(l.refreshReplicaStatusCache().leaderReplicas, l.cfg.Limits.LeadsToldMax) {
 		news = append(news, newLeaderAnnouncementMessage(h.Hosted, h.term))
 	}
+
 	news = l.appendRepeatedAnnouncements(news)
 	for _, n := range l.meta.Nodes() {
 		for _, c := range news {
@@ -155,6 +162,7 @@ func (l *leaderAnnouncer) reannounceIfPeerRecovered() {
 			missed = true
 		}
 	}
+
 	l.lastAnnounceTick = l.liveness.currentTick
 	if missed {
 		l.announcementRound++
@@ -170,6 +178,7 @@ func (l *leaderAnnouncer) appendRepeatedAnnouncements(announcements []*raftv1.Co
 	if len(l.groupIDs) <= repeatedAnnouncementsMax {
 		l.reannounceCursor++
 	}
+
 	for range min(repeatedAnnouncementsMax, len(l.groupIDs)) {
 		l.reannounceCursor = (l.reannounceCursor + 1) % len(l.groupIDs)
 		if g := l.groupIDs[l.reannounceCursor]; leaderTermOrZero(l.replicasByGroup[g]) != 0 {
@@ -177,6 +186,7 @@ func (l *leaderAnnouncer) appendRepeatedAnnouncements(announcements []*raftv1.Co
 				newLeaderAnnouncementMessage(l.replicasByGroup[g], leaderTermOrZero(l.replicasByGroup[g])))
 		}
 	}
+
 	return announcements
 }
 

@@ -28,6 +28,7 @@ func TestLeadershipAnnouncedAndRepeated(t *testing.T) {
 	r.addSecondNode(t)
 	r.createTopic("t", 6*repeatedAnnouncementsMax) // half of the partitions are placed on node 2
 	r.tick(4 * electionTimeoutTicksDefault)
+
 	groups := len(r.core.Table().Groups()) - 1
 	r.core.Frame(2, newFrame(2, 1).Frame)
 	const turn = electionTimeoutTicksDefault / reportsPerElectionTimeout
@@ -35,6 +36,7 @@ func TestLeadershipAnnouncedAndRepeated(t *testing.T) {
 		t.Errorf("announced leadership of %d groups to a new node, want %d, excluding the metadata group",
 			len(told), groups)
 	}
+
 	// The second round only repeats earlier announcements, up to repeatedAnnouncementsMax of them.
 	// It may have one fewer, because the metadata Raft group takes a place in the rotation but is
 	// never announced.
@@ -43,9 +45,11 @@ func TestLeadershipAnnouncedAndRepeated(t *testing.T) {
 		t.Errorf("announced leadership of %d groups in the second round, want %d or one fewer",
 			len(told), repeatedAnnouncementsMax)
 	}
+
 	if told := r.countLeaderAnnouncements(4 * turn); groups != 3*repeatedAnnouncementsMax || len(told) != groups {
 		t.Errorf("announced %d groups again in 4 rounds, want all", len(told))
 	}
+
 	r.core.Frame(2, newFrame(2, 2).Frame)
 	if told := r.countLeaderAnnouncements(turn); len(told) != groups {
 		t.Errorf("announced %d groups to a restarted node, want all", len(told))
@@ -61,10 +65,12 @@ func TestAnnouncedLeaderExpiresWhenNodeDies(t *testing.T) {
 		})
 		r.tick(1)
 	}
+
 	says(70, 5)
 	if l := r.core.Leader(70); l != (Leader{2, 5}) {
 		t.Errorf("Leader() after node 2 announced term 5 = %+v, want node 2, term 5", l)
 	}
+
 	says(70, 4)
 	if l := r.core.Leader(70); l != (Leader{2, 5}) {
 		t.Errorf("Leader() after a stale announcement for term 4 = %+v, want node 2, term 5", l)
@@ -72,10 +78,12 @@ func TestAnnouncedLeaderExpiresWhenNodeDies(t *testing.T) {
 	if l := r.core.Leader(71); l != (Leader{}) {
 		t.Errorf("Leader(unannounced group) = %+v, want the zero value", l)
 	}
+
 	r.tick(2 * electionTimeoutTicksDefault)
 	if l := r.core.Leader(70); l != (Leader{0, 5}) {
 		t.Errorf("Leader() after the leader's node timed out = %+v, want node 0, term 5", l)
 	}
+
 	st := r.publishedReplicaStatus(raftcore.MetadataGroup)
 	if r.core.Leader(raftcore.MetadataGroup) != (Leader{1, st.Term}) {
 		t.Errorf("Leader(metadata group) = %+v, want node 1, term %d from the local replica",

@@ -146,6 +146,7 @@ func (h *livenessTracker) recordPeerActivity(n raftcore.NodeID, restartCount uin
 	if last, ok := h.lastSeenTick[n]; ok {
 		silentTicks = h.currentTick - last
 	}
+
 	h.lastSeenTick[n] = h.currentTick
 	h.peerRestartCounts[n] = restartCount
 	restarted = known && restartCount != before
@@ -191,22 +192,26 @@ func (r *Router) tick(ctx actor.Context, m *actors.ClockTick) {
 		ticksSinceLastMessage: make(map[raftcore.NodeID]int, len(r.meta.Nodes())),
 		deadAfterTicks:        r.electionTimeoutTicks() * halfElectionTimeoutsUntilDead / 2,
 	}
+
 	for _, n := range r.meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
 		if id == r.cfg.Replica.Node {
 			continue
 		}
+
 		last, ok := r.liveness.lastSeenTick[id]
 		if !ok { // a newly registered node counts as seen at this tick
 			last = r.liveness.currentTick
 			r.liveness.lastSeenTick[id] = last
 		}
+
 		live.ticksSinceLastMessage[id] = r.liveness.currentTick - last
 		if live.ticksSinceLastMessage[id] == r.electionTimeoutTicks() {
 			r.liveness.notifyNodeMayBeDown(ctx, id)
 		}
 		r.liveness.sendHeartbeat(id)
 	}
+
 	live.stoppingNodes, live.clockOffsets = r.liveness.stoppingNodes(), r.liveness.currentClockOffsets()
 	live.unresponsiveNodes, live.recentlyRecoveredNodes =
 		r.liveness.unresponsiveNodes(), r.liveness.recentlyRecoveredNodes(r.electionTimeoutTicks())
@@ -219,6 +224,7 @@ func (r *Router) tick(ctx actor.Context, m *actors.ClockTick) {
 	if r.logRepairer != nil {
 		ctx.Send(r.logRepairer, m)
 	}
+
 	r.liveness.warnOnClockSkew()
 	r.metadataChecker.tick(ctx)
 	r.replicaThrottler.startNextReplicas(ctx)
@@ -266,6 +272,7 @@ func (h *livenessTracker) markStopping(n raftcore.NodeID) {
 	if known {
 		return
 	}
+
 	if n == h.cfg.Replica.Node {
 		for _, peer := range h.meta.Nodes() {
 			if id := raftcore.NodeID(peer.GetNodeId()); id != n {
@@ -273,6 +280,7 @@ func (h *livenessTracker) markStopping(n raftcore.NodeID) {
 			}
 		}
 	}
+
 	h.publishUnavailableNodes()
 }
 

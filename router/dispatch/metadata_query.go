@@ -69,6 +69,7 @@ func (q *metadataFreshnessChecker) startQueryIfNeeded() bool {
 	if len(q.requestsAwaitingNextQuery) == 0 && !q.isMetadataRefreshDue() {
 		return false
 	}
+
 	q.queryInFlight = true
 	q.requestsAwaitingCurrentQuery = q.requestsAwaitingNextQuery
 	q.requestsAwaitingNextQuery = nil
@@ -100,14 +101,17 @@ func (q *metadataFreshnessChecker) tick(ctx actor.Context) {
 	if !q.queryInFlight && !q.startQueryIfNeeded() {
 		return
 	}
+
 	h := q.replicasByGroup[raftcore.MetadataGroup]
 	if h == nil {
 		return
 	}
+
 	st := h.Board.Load()
 	if st == nil || st.Leader == 0 {
 		return
 	}
+
 	switch {
 	case q.leaderAppliedIndex > 0 && st.Applied >= q.leaderAppliedIndex,
 		q.liveness.peerTooOldForMetadataQuery[st.Leader]:
@@ -152,6 +156,7 @@ func (c metadataQueryReply) OnAppliedIndex(applied raftcore.Index, err error) {
 	if err != nil {
 		return
 	}
+
 	response := &raftv1.Control{Kind: raftv1.Control_KIND_METADATA, Question: c.queryID, Commit: uint64(applied)}
 	if c.requester == c.routerState.cfg.Replica.Node {
 		c.rootContext.Send(c.routerPID, response)
@@ -175,6 +180,7 @@ func (q *metadataFreshnessChecker) completeQuery(ctx actor.Context, queryID uint
 	if queryID != q.currentQueryID || !q.queryInFlight {
 		return
 	}
+
 	q.queryInFlight = false
 	asked := q.queryStartedAtMillis
 	q.cfg.Tables.metadataConfirmedAtMillis.Store(&asked)

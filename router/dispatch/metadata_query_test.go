@@ -31,6 +31,7 @@ func newMetadataQueryFixture(t *testing.T) *metadataQueryFixture {
 		metadataReplicaFixture: &coreFixture{t: t, kv: &commitCountingKV{KV: store.NewMem()}},
 		lastMetadataLogIndex:   1,
 	}
+
 	b := new(store.Batch)
 	store.PutBirth(b, store.Birth{
 		Group:   raftcore.MetadataGroup,
@@ -40,6 +41,7 @@ func newMetadataQueryFixture(t *testing.T) *metadataQueryFixture {
 	must(t, r.metadataReplicaFixture.kv.Commit(b, true))
 	r.metadataReplicaFixture.spawnCore()
 	r.metadataReplicaFixture.runUntilIdle()
+
 	h, _ := r.metadataReplicaFixture.core.Table().Hosted(raftcore.MetadataGroup)
 	r.routerActor.replicasByGroup[raftcore.MetadataGroup] = h
 	r.commitNextEntry()
@@ -50,6 +52,7 @@ func newMetadataQueryFixture(t *testing.T) *metadataQueryFixture {
 			r.confirmedRequestIDs = append(r.confirmedRequestIDs, m.RequestID)
 		}
 	}, opts))
+
 	r.routerPID = root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		switch m := ctx.Message().(type) {
 		case *InboundFrame:
@@ -78,6 +81,7 @@ func (r *metadataQueryFixture) commitNextEntry() {
 			Entries:     []*raftv1.LogEntry{{Term: 5, Index: r.lastMetadataLogIndex + 1}},
 		}},
 	})
+
 	r.lastMetadataLogIndex++
 	r.metadataReplicaFixture.runUntilIdle()
 	st := r.metadataReplicaFixture.publishedReplicaStatus(raftcore.MetadataGroup)
@@ -154,6 +158,7 @@ func TestMetadataConfirmationExpires(t *testing.T) {
 				what, node.CaughtUp(), node.Informed(), caughtUp, informed)
 		}
 	}
+
 	want("it has just started", []uint64{1}, false, false)
 	r.sendLeaderResponse(1-r.firstQueryID(), r.lastMetadataLogIndex)
 	want("an answer to its earlier start", []uint64{1}, false, false)
@@ -191,12 +196,14 @@ func TestOnlyLeaderRespondsToMetadataQuery(t *testing.T) {
 	ask := &raftv1.Frame{Controls: []*raftv1.Control{{Kind: raftv1.Control_KIND_ASK_METADATA, Question: 3}}}
 	r.core.Frame(9, ask)
 	r.runUntilIdle()
+
 	last := r.sentControlMessages[len(r.sentControlMessages)-1]
 	if last.GetKind() != raftv1.Control_KIND_METADATA || last.GetQuestion() != 3 ||
 		last.GetCommit() != uint64(r.publishedReplicaStatus(raftcore.MetadataGroup).Applied) {
 		t.Errorf("leader's response to metadata query 3 = %v, want KIND_METADATA for query 3 with its applied index",
 			last)
 	}
+
 	follower := newMetadataQueryFixture(t).metadataReplicaFixture
 	follower.sentControlMessages = nil
 	follower.core.Frame(2, ask)

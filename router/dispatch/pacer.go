@@ -90,10 +90,12 @@ func (p *replicaThrottler) startNextReplicas(ctx actor.Context) {
 	if len(s.waitingToCampaign)+len(s.campaigning) == 0 {
 		return
 	}
+
 	waiting := s.waitingToCampaign
 	running := s.campaigning
 	s.waitingToCampaign = nil
 	s.campaigning = nil
+
 	for _, h := range running {
 		switch {
 		case h.actorStopped || p.hasFinishedStarting(h.Hosted):
@@ -108,10 +110,12 @@ func (p *replicaThrottler) startNextReplicas(ctx actor.Context) {
 			waiting = append(waiting, startingReplica{h.Hosted, now})
 		}
 	}
+
 	slots := p.cfg.Limits.StartingMax
 	if !p.mayActivateMoreReplicas() {
 		slots = 0
 	}
+
 	for _, first := range []bool{true, false} {
 		s.waitingToCampaign = nil
 		for _, h := range waiting {
@@ -189,6 +193,7 @@ func (p *replicaThrottler) notifyAllReplicas(
 		ctx.Send(h.PID, newMessage(first/p.cfg.Limits.ElectionsPerTick))
 		first++
 	}
+
 	p.queueLivenessNotice(pendingLivenessNotice{n, later, newMessage(0)})
 	p.sendQueuedLivenessNotices(ctx)
 }
@@ -206,6 +211,7 @@ func (p *replicaThrottler) queueLivenessNotice(m pendingLivenessNotice) {
 		m.groupsToNotify = slices.Concat(m.groupsToNotify[next:], m.groupsToNotify[:next])
 		p.pendingLivenessNotices = slices.Delete(p.pendingLivenessNotices, i, i+1)
 	}
+
 	if len(m.groupsToNotify) > 0 {
 		p.pendingLivenessNotices = append(p.pendingLivenessNotices, m)
 	}
@@ -217,6 +223,7 @@ func (p *replicaThrottler) sendQueuedLivenessNotices(ctx actor.Context) {
 	if !p.mayActivateMoreReplicas() {
 		return
 	}
+
 	for left := p.cfg.Limits.WakesPerTick; left > 0 && len(p.pendingLivenessNotices) > 0; {
 		next := &p.pendingLivenessNotices[0]
 		for ; left > 0 && len(next.groupsToNotify) > 0; next.groupsToNotify = next.groupsToNotify[1:] {
@@ -225,6 +232,7 @@ func (p *replicaThrottler) sendQueuedLivenessNotices(ctx actor.Context) {
 				left--
 			}
 		}
+
 		if len(next.groupsToNotify) == 0 {
 			p.pendingLivenessNotices = p.pendingLivenessNotices[1:]
 		}

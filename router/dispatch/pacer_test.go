@@ -29,6 +29,7 @@ func TestStartupLimitsConcurrentElections(t *testing.T) {
 	for g := range raftcore.GroupID(2*startupCampaignsMax + 100) {
 		groups = append(groups, g+2)
 	}
+
 	r := newCoreFixture(t, groups...)
 	r.spawnCore() // restart the node, with all its replicas already in the store
 	r.runUntilIdle()
@@ -39,10 +40,12 @@ func TestStartupLimitsConcurrentElections(t *testing.T) {
 			t.Errorf("leaders %d ticks after startup = %d, want at most %d", i+1, lead, want)
 		}
 	}
+
 	for range electionTimeoutTicksDefault {
 		r.core.Tick()
 		r.runUntilIdle()
 	}
+
 	if lead, _ := r.countLeadersAndCandidates(); lead != len(groups) {
 		t.Errorf("leaders after a further election timeout = %d, want all %d", lead, len(groups))
 	}
@@ -53,10 +56,12 @@ func TestStartupLimitsActiveReplicas(t *testing.T) {
 	for g := range raftcore.GroupID(3 * startupCampaignsMax) {
 		groups = append(groups, g+2)
 	}
+
 	r := newCoreFixture(t, groups...)
 	r.quiescenceEnabled = true
 	r.spawnCore()
 	most, led := 0, 0
+
 	for range 5 * electionTimeoutTicksDefault {
 		r.runUntilIdle()
 		awake := 0
@@ -70,9 +75,11 @@ func TestStartupLimitsActiveReplicas(t *testing.T) {
 				}
 			}
 		}
+
 		most = max(most, awake)
 		r.core.Tick()
 	}
+
 	if led != len(groups) || most > startupCampaignsMax || most == 0 {
 		t.Errorf(
 			"startup elected %d of %d leaders with a peak of %d not quiesced, "+
@@ -83,6 +90,7 @@ func TestStartupLimitsActiveReplicas(t *testing.T) {
 func TestStartupLetsEveryReplicaCampaign(t *testing.T) {
 	r := newCoreFixture(t)
 	b := new(store.Batch)
+
 	// These Raft groups can never elect a leader, because nodes 2 and 3 do not exist.
 	for g := range raftcore.GroupID(startupCampaignsMax + 100) {
 		store.PutBirth(b, store.Birth{
@@ -91,6 +99,7 @@ func TestStartupLetsEveryReplicaCampaign(t *testing.T) {
 			Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3},
 		})
 	}
+
 	must(t, r.kv.Commit(b, true))
 	r.spawnCore()
 	r.runUntilIdle()
@@ -98,13 +107,16 @@ func TestStartupLetsEveryReplicaCampaign(t *testing.T) {
 		r.core.Tick()
 		r.runUntilIdle()
 	}
+
 	if _, n := r.countLeadersAndCandidates(); n != startupCampaignsMax {
 		t.Errorf("candidates at startup with no reachable peer = %d, want %d", n, startupCampaignsMax)
 	}
+
 	for range 5 {
 		r.core.Tick()
 		r.runUntilIdle()
 	}
+
 	// Only startupCampaignsMax replicas may start campaigning at a time. The first ones have now
 	// used up their time, so the remaining 100 have started too. The first ones are still
 	// candidates, so the count includes all replicas.
@@ -129,6 +141,7 @@ func TestQuorumlessGroupsDoNotBlockStartup(t *testing.T) {
 			Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 4, 3: 5},
 		})
 	}
+
 	const second = startupCampaignsMax + 100
 	store.PutBirth(b, store.Birth{
 		Group:   second,
@@ -138,6 +151,7 @@ func TestQuorumlessGroupsDoNotBlockStartup(t *testing.T) {
 	must(t, r.kv.Commit(b, true))
 	r.spawnCore()
 	r.runUntilIdle()
+
 	for range 3 * electionTimeoutsToFindLeader * electionTimeoutTicksDefault {
 		r.core.Tick()
 		r.runUntilIdle()
@@ -145,6 +159,7 @@ func TestQuorumlessGroupsDoNotBlockStartup(t *testing.T) {
 			return
 		}
 	}
+
 	t.Error(
 		"replica of a group with a quorum stayed a follower, want it to campaign despite the groups without a quorum")
 }
@@ -154,6 +169,7 @@ func TestNodeFailureNoticesLimitedPerTick(t *testing.T) {
 	replica := w.routerActor.replicasByGroup[7].PID
 	led, _ := w.core.Table().Hosted(raftcore.MetadataGroup) // led by node 1
 	const many = 2*replicaWakesPerTickMax + 50
+
 	for g := range raftcore.GroupID(many) {
 		w.routerActor.registerReplica(&Hosted{
 			Group: 100 + g,
@@ -161,12 +177,14 @@ func TestNodeFailureNoticesLimitedPerTick(t *testing.T) {
 			Board: led.Board,
 		})
 	}
+
 	w.sendToRouter(newFrame(2, 1))
 	// Node 2 restarts. One batch of replicaWakesPerTickMax replicas is notified immediately. So is
 	// the fixture's own replica, which is exempt from the limit because it has no known leader.
 	if n := len(w.sendToRouter(newFrame(2, 2))); n != 1+replicaWakesPerTickMax {
 		t.Fatalf("peer restart notified %d replicas immediately, want %d", n, 1+replicaWakesPerTickMax)
 	}
+
 	for i, want := range []int{replicaWakesPerTickMax, 50, 0} {
 		if n := len(w.sendToRouter(&actors.ClockTick{})); n != want {
 			t.Errorf("tick %d: %d replicas notified, want %d", i, n, want)
@@ -179,6 +197,7 @@ func TestNodeFailureNoticesCoalesce(t *testing.T) {
 	led, _ := w.core.Table().Hosted(raftcore.MetadataGroup) // led by node 1
 	const many = 5 * replicaWakesPerTickMax
 	told := map[string]bool{}
+
 	for g := range raftcore.GroupID(many) {
 		pid := w.core.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 			if _, ok := ctx.Message().(*actors.NodeSuspectedDown); ok {
@@ -187,6 +206,7 @@ func TestNodeFailureNoticesCoalesce(t *testing.T) {
 		}, actor.WithDispatcher(w)))
 		w.routerActor.registerReplica(&Hosted{Group: 100 + g, PID: pid, Board: led.Board})
 	}
+
 	for start := range uint64(10) { // node 2 restarts faster than all replicas can be notified
 		w.sendToRouter(newFrame(2, 1+start))
 		w.sendToRouter(&actors.ClockTick{})
@@ -194,6 +214,7 @@ func TestNodeFailureNoticesCoalesce(t *testing.T) {
 			t.Fatalf("%d notices queued for one node, want at most 1", n)
 		}
 	}
+
 	if len(told) != many {
 		t.Errorf("repeated peer restarts sent NodeSuspectedDown to %d replicas, want all %d", len(told), many)
 	}
@@ -209,12 +230,14 @@ func overloadedBacklog(t *testing.T, system *actor.ActorSystem) *actors.Backlog 
 	for range 100 {
 		system.Root.Send(clock, &actors.SubscribeTicks{PID: replica, Ticks: new(actors.TickCount)})
 	}
+
 	for tick, want := range []bool{false, true} {
 		system.Root.Send(clock, &actors.ClockTick{})
 		if backlog.Overloaded() != want {
 			t.Fatalf("tick %d: overloaded is %v, want %v", tick+1, !want, want)
 		}
 	}
+
 	return backlog
 }
 
@@ -229,6 +252,7 @@ func TestOverloadedNodeWakesReplicasSlowly(t *testing.T) {
 			Board: led.Board,
 		})
 	}
+
 	w.sendToRouter(newFrame(2, 1))
 	w.sendToRouter(newFrame(2, 2))
 	w.routerActor.cfg.Replica.Backlog = overloadedBacklog(t, w.core.system)
@@ -237,6 +261,7 @@ func TestOverloadedNodeWakesReplicasSlowly(t *testing.T) {
 		w.sendToRouter(newFrame(2, 2)) // the peer stays alive
 		notified += len(w.sendToRouter(&actors.ClockTick{}))
 	}
+
 	if notified != replicaWakesPerTickMax {
 		t.Errorf("%d replicas notified in one election timeout, want %d", notified, replicaWakesPerTickMax)
 	}

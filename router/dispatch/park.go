@@ -105,6 +105,7 @@ func (b *replicaReconciler) restartIfUndeleted(ctx actor.Context, g metadata.Gro
 	if !r.writesFlushed {
 		return false
 	}
+
 	delete(b.deletedTopicReplicas, g.ID)
 	b.restartsAfterUndelete[g.ID]++
 	b.replicaThrottler.startTickingReplica(ctx, b.spawnReplica(ctx, g.ID, r.replica, r.replica == g.Current[0].ID))

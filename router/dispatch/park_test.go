@@ -77,6 +77,7 @@ func TestStoppedReplicaResumesOnUndelete(t *testing.T) {
 	if now := r.publishedReplicaStatus(r.group); now.Role != raftcore.Leader || now.Term <= term {
 		t.Fatalf("replica after undelete is %v in term %d, want leader in a term above %d", now.Role, now.Term, term)
 	}
+
 	r.appendRecord()
 	r.deleteTopic()
 	r.simulatePowerLoss(func(int) int { return 0 })
@@ -124,6 +125,7 @@ func TestUndeleteWaitsForPendingWrites(t *testing.T) {
 		TimestampMillis: 1,
 	}})
 	must(t, err)
+
 	appended := make(proposeResultChan, 3)
 	r.kv.beforeCommit = func() {
 		r.kv.beforeCommit = r.runUntilIdle
@@ -134,25 +136,30 @@ func TestUndeleteWaitsForPendingWrites(t *testing.T) {
 			r.core.Dispatch(Routed{raftcore.MetadataGroup, newProposal(marshalCommand(t, c))})
 			r.runUntilIdle()
 		}
+
 		for range cap(appended) {
 			r.core.Dispatch(Routed{r.group, &actors.Propose{Payload: record, Reply: appended}})
 			r.runUntilIdle()
 		}
 	}
+
 	r.mustApplyMetadataCommand(&metav1.Command{
 		Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}},
 	})
 	r.tick(3 * electionTimeoutTicksDefault)
+
 	for range cap(appended) {
 		if res := <-appended; res.Err == nil {
 			t.Fatalf("setup: append during topic deletion = %+v, want an error", res)
 		}
 	}
+
 	has, stored := r.lastLogIndexes()
 	if has != stored || r.publishedReplicaStatus(r.group).Role != raftcore.Leader || len(r.fatalErrors) > 0 {
 		t.Fatalf("after undelete, last index = %d in memory and %d on disk, fatal errors = %v, "+
 			"want a leader with equal indexes and no errors", has, stored, r.fatalErrors)
 	}
+
 	r.nextOffset = r.publishedReplicaStatus(r.group).HighWatermark
 	r.appendRecord()
 }
@@ -167,6 +174,7 @@ func TestOffsetsKeptWhileUndeletePossible(t *testing.T) {
 				"soft-deleted, the undelete time if undeleted, else 0", got, deleted, shared.topicUnreadableUntil(1))
 		}
 	}
+
 	says(false, func(ms int64) bool { return ms == 0 })
 	r.deleteTopic()
 	says(false, func(ms int64) bool { return ms > 1<<60 })

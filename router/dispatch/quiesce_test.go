@@ -35,6 +35,7 @@ func newPeerFailureFixture(t *testing.T) *peerFailureFixture {
 			w.messagesSentToReplica = append(w.messagesSentToReplica, m)
 		}
 	}, opts...))
+
 	sink := root.Spawn(actor.PropsFromFunc(func(actor.Context) {}, opts...))
 	w.routerActor = newRouter(w.core.cfg)
 	w.routerActor.meta = w.core.Table().Meta
@@ -105,10 +106,12 @@ func TestSilentNodeSuspectedDownOnlyOnce(t *testing.T) {
 	for range 5 * electionTimeoutTicksDefault {
 		all = append(all, w.sendToRouter(&actors.ClockTick{})...)
 	}
+
 	wantMessages(t, "silence", all, &actors.NodeSuspectedDown{Node: 2})
 	if !w.routerActor.isPresumedDown(2) || w.routerActor.isPresumedDown(1) || w.routerActor.isPresumedDown(9) {
 		t.Error("isPresumedDown() is wrong for node 1, 2 or 9 after node 2 timed out, want true only for node 2")
 	}
+
 	wantMessages(t, "heard again", w.sendToRouter(newFrame(2, 1)), &actors.NodeReachable{Node: 2})
 	wantMessages(t, "another frame", w.sendToRouter(newFrame(2, 1)))
 	all = nil
@@ -118,6 +121,7 @@ func TestSilentNodeSuspectedDownOnlyOnce(t *testing.T) {
 		}
 		all = append(all, w.sendToRouter(&actors.ClockTick{})...)
 	}
+
 	wantMessages(t, "silence again", all, &actors.NodeSuspectedDown{Node: 2})
 }
 
@@ -129,6 +133,7 @@ func TestPeerRestartNotifiesReplicas(t *testing.T) {
 	wantMessages(t, "again the same", w.sendToRouter(newFrame(2, 2)))
 	w.sendToRouter(newFrame(99, 1))
 	wantMessages(t, "a stranger", w.sendToRouter(newFrame(99, 2)))
+
 	if len(w.routerActor.liveness.lastSeenTick) > 1 || len(w.routerActor.liveness.peerRestartCounts) > 1 {
 		t.Errorf(
 			"after frames from an unknown peer, lastSeenTick = %v and peerRestartCounts = %v, want "+
@@ -155,6 +160,7 @@ func TestQuiesceAndWakeMessagesReachReplica(t *testing.T) {
 		Term:   3,
 		Commit: 9,
 	})
+
 	for _, kind := range []raftv1.Control_Kind{raftv1.Control_KIND_WAKE, raftv1.Control_KIND_REPLICA_FAILED} {
 		wantMessages(t, kind.String(), w.sendToRouter(newFrame(2, 1, &raftv1.Control{Kind: kind, GroupId: 7})),
 			&actors.WakeReplica{})
@@ -174,15 +180,18 @@ func TestFailedReplicaAnnouncedRepeatedly(t *testing.T) {
 	store.PutBirth(b, store.Birth{Group: 7, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2}})
 	must(t, other.kv.Commit(b, true))
 	other.startCoreAndElectLeaders()
+
 	h, _ := other.core.Table().Hosted(7)
 	h.Board.Changes = w.routerActor.replicaStatusCache.statusChanges
 	w.routerActor.registerReplica(h)
 	w.routerActor.publishRoutingTable()
+
 	said := func() (n int) {
 		w.sentControlMessages = nil
 		for range 3 * electionTimeoutTicksDefault {
 			w.sendToRouter(&actors.ClockTick{})
 		}
+
 		for _, c := range w.sentControlMessages {
 			if c.GetKind() == raftv1.Control_KIND_REPLICA_FAILED && c.GetGroupId() == 7 && c.GetReplicaId() == 1 {
 				n++
@@ -190,9 +199,11 @@ func TestFailedReplicaAnnouncedRepeatedly(t *testing.T) {
 		}
 		return n
 	}
+
 	if n := said(); n != 0 {
 		t.Fatalf("sent %d failure notices for a healthy replica, want 0", n)
 	}
+
 	h.Board.Fail(7, 1, 1, "broken")
 	if n := said(); n != 3 {
 		t.Errorf("sent %d failure notices in three election timeouts, want 3", n)

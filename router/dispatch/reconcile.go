@@ -80,6 +80,7 @@ func (b *replicaReconciler) handleMetadataApplied(ctx actor.Context, s *metadata
 			delete(b.pendingRemovals, g)
 		}
 	}
+
 	b.publishRoutingTable()
 	b.sendRetentionChanges(ctx, before)
 	b.stopReplicasOfDeletedTopics(ctx, before)
@@ -112,6 +113,7 @@ func forEachChangedPartitionInTopic(before, after *metav1.Topic, f func(*metav1.
 	if before == after {
 		return
 	}
+
 	was := before.GetPartitions()
 	for i, p := range after.GetPartitions() {
 		if i >= len(was) || was[i] != p {
@@ -129,10 +131,12 @@ func (b *replicaReconciler) reconcilePartition(ctx actor.Context, p *metav1.Part
 	if !b.restartIfUndeleted(ctx, g) {
 		return
 	}
+
 	b.sendTargetMembership(ctx, g.ID)
 	if b.groupsBeingCreated[g.ID] || b.pendingRemovals[g.ID] != nil {
 		return
 	}
+
 	here := func(m metadata.Member) bool { return m.Node == b.cfg.Replica.Node }
 	wanted := slices.Concat(g.Open.Voters, g.Current)
 	i := slices.IndexFunc(wanted, here)
@@ -141,6 +145,7 @@ func (b *replicaReconciler) reconcilePartition(ctx actor.Context, p *metav1.Part
 	if i < 0 || wanted[i].ID <= b.lastDeletedReplica[g.ID] {
 		return
 	}
+
 	me := wanted[i]
 	if h := b.replicasByGroup[g.ID]; h != nil {
 		if h.Replica < me.ID {
@@ -148,6 +153,7 @@ func (b *replicaReconciler) reconcilePartition(ctx actor.Context, p *metav1.Part
 		}
 		return
 	}
+
 	w := &actors.WriteRequest{Batch: new(store.Batch), Sync: true, Requester: ctx.Self()}
 	if initial := slices.Index(g.Replicas, me); initial >= 0 {
 		store.PutBirth(w.Batch, store.Birth{
@@ -156,6 +162,7 @@ func (b *replicaReconciler) reconcilePartition(ctx actor.Context, p *metav1.Part
 			Members:          g.Members(),
 			InitStateMachine: InitialStateWriter(b.meta, g.ID),
 		})
+
 		w.CompletionMessage = &replicaCreatedMsg{
 			group:               g.ID,
 			replica:             me.ID,
@@ -166,6 +173,7 @@ func (b *replicaReconciler) reconcilePartition(ctx actor.Context, p *metav1.Part
 		w.CompletionMessage = &replicaCreatedMsg{group: g.ID, replica: me.ID, joinedExistingGroup: true}
 		b.cfg.Replica.Logger.Info("replica assigned to this node", "group", g.ID, "replica", me.ID)
 	}
+
 	b.groupsBeingCreated[g.ID] = true
 	ctx.Send(b.logWriter, w)
 }
@@ -195,6 +203,7 @@ func (b *replicaReconciler) handleReplicaCreated(ctx actor.Context, m *replicaCr
 	if b.meta.Waits(m.group) {
 		b.stopReplicaKeepingData(ctx, m.group)
 	}
+
 	// The metadata may have requested the replica's deletion while it was being created.
 	for _, order := range b.meta.Removals(b.cfg.Replica.Node) {
 		if order.Group == m.group {
@@ -210,6 +219,7 @@ func (b *replicaReconciler) sendTargetMembership(ctx actor.Context, g raftcore.G
 	if h == nil {
 		return
 	}
+
 	t, ok := b.meta.Target(g)
 	if !ok {
 		t.ID = 0
@@ -217,6 +227,7 @@ func (b *replicaReconciler) sendTargetMembership(ctx actor.Context, g raftcore.G
 	if h.lastSentMembershipID == t.ID {
 		return
 	}
+
 	h.lastSentMembershipID = t.ID
 	ctx.Send(h.PID, &actors.SetTargetMembership{
 		Target: raftcore.TargetMembership{
@@ -242,13 +253,16 @@ func (b *replicaReconciler) removeReplica(ctx actor.Context, removal metadata.Re
 	if b.pendingRemovals[removal.Group] != nil || b.groupsBeingCreated[removal.Group] {
 		return
 	}
+
 	h := b.replicasByGroup[removal.Group]
 	here := b.storedReplicaID(removal.Group)
+
 	// If the replica is being replaced, postpone the deletion. handleReplicaCreated retries it once
 	// the replacement exists.
 	if h != nil && h.replacementReplicaID != 0 {
 		return
 	}
+
 	// The replica has already been deleted, or replaced by a newer one. Record the deletion as
 	// complete, so that it is reported to the Controller.
 	if removal.Replica <= b.lastDeletedReplica[removal.Group] || removal.Replica < here {
@@ -256,6 +270,7 @@ func (b *replicaReconciler) removeReplica(ctx actor.Context, removal metadata.Re
 		b.scheduleRoutingTablePublish(ctx)
 		return
 	}
+
 	switch {
 	case h == nil && (here == 0 || here == removal.Replica):
 		delete(b.deletedTopicReplicas, removal.Group)
@@ -284,11 +299,13 @@ func (b *replicaReconciler) handleReplicaStopped(ctx actor.Context, h *Hosted) {
 		b.createReplacementReplica(ctx, h)
 		return
 	}
+
 	rm := b.pendingRemovals[h.Group]
 	// Record in the store that the replica is corrupt, unless the replica is being deleted anyway.
 	if h.corruption != nil && (rm == nil || rm.Replica != h.Replica) {
 		b.writeCorruptionMark(ctx, h)
 	}
+
 	if rm == nil || rm.phase != phaseStopping {
 		if h.stoppedForTopicDeletion && h.corruption == nil {
 			b.unregisterAndFlushReplica(ctx, h)
@@ -297,6 +314,7 @@ func (b *replicaReconciler) handleReplicaStopped(ctx actor.Context, h *Hosted) {
 		}
 		return
 	}
+
 	b.unregisterReplica(h)
 	rm.phase = phaseWritingTombstone
 	b.scheduleRoutingTablePublish(ctx)
@@ -310,6 +328,7 @@ func (b *replicaReconciler) writeTombstone(ctx actor.Context, removal metadata.R
 		Requester:         ctx.Self(),
 		CompletionMessage: &tombstoneSyncedMsg{removal},
 	}
+
 	store.PutTombstone(w.Batch, removal.Group, removal.Replica)
 	store.DeleteCorruptMark(w.Batch, removal.Group)
 	ctx.Send(b.logWriter, w)
@@ -322,6 +341,7 @@ func (b *replicaReconciler) handleTombstoneSynced(ctx actor.Context, m *tombston
 	if rm := b.pendingRemovals[m.Group]; rm != nil {
 		rm.phase = phaseDeleted
 	}
+
 	// If the metadata no longer requests this deletion, stop tracking it, and create any replica
 	// that has been assigned to this node since.
 	if !b.meta.Removes(b.cfg.Replica.Node, m.Removal) {
@@ -330,6 +350,7 @@ func (b *replicaReconciler) handleTombstoneSynced(ctx actor.Context, m *tombston
 			b.reconcilePartition(ctx, t.GetPartitions()[n])
 		}
 	}
+
 	b.scheduleRoutingTablePublish(ctx)
 }
 
@@ -341,6 +362,7 @@ func (b *replicaReconciler) unconfirmedDeletions() (all []metadata.Removal) {
 			all = append(all, rm.Removal)
 		}
 	}
+
 	slices.SortFunc(all, func(a, b metadata.Removal) int {
 		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Replica, b.Replica))
 	})
@@ -360,6 +382,7 @@ func (b *replicaReconciler) spawnReplica(
 	cfg.Writer = b.logWriter
 	cfg.Board = &actors.Board{Changes: b.replicaStatusCache.statusChanges}
 	cfg.Ticks = &actors.TickCount{}
+
 	self := ctx.Self()
 	root := ctx.ActorSystem().Root
 	cfg.Time = majorityClock{b.cfg.monotonicClock, cfg.Node, b.cfg.Tables}.majorityAgreedTime
@@ -371,6 +394,7 @@ func (b *replicaReconciler) spawnReplica(
 	if cfg.Topics == nil {
 		cfg.Topics = b.subscribableTopics
 	}
+
 	cfg.Vouch = b.newReplicaPlacementValidator(g)
 	cfg.Gone = b.isPresumedDown
 	cfg.Leaving = b.isStopping
@@ -379,6 +403,7 @@ func (b *replicaReconciler) spawnReplica(
 	cfg.OpenMachine = func(v store.View, prefix []byte) (actors.Machine, error) {
 		return b.cfg.OpenMachine(g, v, prefix)
 	}
+
 	props := slices.Concat(b.cfg.Props, b.cfg.PartitionProps)
 	if g == raftcore.MetadataGroup {
 		props = b.cfg.Props
@@ -391,10 +416,12 @@ func (b *replicaReconciler) spawnReplica(
 			root.Send(self, &MetadataApplied{m.(MetadataStateReader).State()})
 		}
 	}
+
 	if topic, _, ok := b.meta.Partition(g); ok {
 		cfg.Retention = retentionPolicyOf(topic)
 		cfg.Compaction = compactionPolicyOf(topic)
 	}
+
 	h := &Hosted{Group: g, Replica: id, Board: cfg.Board, tickCounter: cfg.Ticks}
 	h.PID = ctx.SpawnPrefix(actors.ReplicaProps(cfg, props...), fmt.Sprintf("g%d", g))
 	b.registerReplica(h)

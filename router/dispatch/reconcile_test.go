@@ -63,6 +63,7 @@ func (r *clusterFixture) startMove(g raftcore.GroupID, to ...uint64) metadata.Ta
 	r.mustApplyMetadataCommand(&metav1.Command{
 		Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: to}},
 	})
+
 	t, ok := r.core.Table().Meta.Target(g)
 	if !ok {
 		r.t.Fatalf("Target(group %d) after SetTarget found nothing, want a move in progress", g)
@@ -94,6 +95,7 @@ func (r *clusterFixture) readStoredReplica(g raftcore.GroupID) (id store.StoredR
 	v, err := r.kv.View()
 	must(r.t, err)
 	defer v.Close()
+
 	all, err := store.LoadReplicas(v)
 	must(r.t, err)
 	for _, s := range all {
@@ -101,6 +103,7 @@ func (r *clusterFixture) readStoredReplica(g raftcore.GroupID) (id store.StoredR
 			id = s
 		}
 	}
+
 	lo := store.StateMachineKeyPrefix(g, 0)
 	must(r.t, v.Scan(lo[:len(lo)-9], store.StateMachineKeyPrefix(g+1, 0)[:len(lo)-9], false, func(_, _ []byte) bool {
 		hasData = true
@@ -126,15 +129,18 @@ func TestMovedReplicaDeletedAndReported(t *testing.T) {
 		r.core.Tick()
 		r.runUntilIdle()
 	}
+
 	st := r.publishedReplicaStatus(g)
 	if st.Role != raftcore.Leader || !slices.Equal(st.LearnerIDs, []raftcore.ReplicaID{target.Voters[0].ID}) ||
 		st.Waits != raftcore.WaitForLearnerCatchUp {
 		t.Fatalf("status during the move to %+v = %+v, want a leader waiting for the new learner to catch up",
 			target, st)
 	}
+
 	if _, ok := r.core.Table().Hosted(g); !ok || len(r.core.Table().Deleted) != 0 {
 		t.Fatal("replica was deleted before the move completed, want it still hosted")
 	}
+
 	r.completeMove(g, target) // as if the other nodes had completed the move
 	if _, ok := r.core.Table().Hosted(g); ok {
 		t.Fatal("replica is still hosted after the move completed, want it deleted")
@@ -143,10 +149,12 @@ func TestMovedReplicaDeletedAndReported(t *testing.T) {
 		t.Fatalf("stored replica after the move = %+v, has data %v, want a tombstone for replica 1 and no data",
 			id, data)
 	}
+
 	order := metadata.Removal{Group: g, Replica: 1}
 	if got := r.core.Table().Deleted; !slices.Equal(got, []metadata.Removal{order}) {
 		t.Fatalf("Table().Deleted after the move = %v, want only %v", got, order)
 	}
+
 	commits := r.kv.commitCount
 	r.confirmDeletion(order)
 	got := r.core.Table().Deleted
@@ -155,6 +163,7 @@ func TestMovedReplicaDeletedAndReported(t *testing.T) {
 			"after confirming the deletion, Deleted = %v, ReplicasDeleted = %d, fatal errors = %v, "+
 				"want none, 1, none", got, r.counters.ReplicasDeleted.Load(), r.fatalErrors)
 	}
+
 	if r.kv.commitCount-commits > 3 { // more commits would mean that the tombstone was written again
 		t.Fatalf("confirming the deletion took %d store commits, want at most 3", r.kv.commitCount-commits)
 	}
@@ -168,18 +177,21 @@ func TestReplicaDeletionResumesAfterPowerLoss(t *testing.T) {
 		target := r.startMove(g, 2)
 		payload := marshalCommand(t, moveCompletedCommand(g, target))
 		r.core.Dispatch(Routed{raftcore.MetadataGroup, newProposal(payload)})
+
 		done := 0
 		for ; done < steps && len(r.scheduledActorRuns) > 0; done++ {
 			f := r.scheduledActorRuns[0]
 			r.scheduledActorRuns = r.scheduledActorRuns[1:]
 			f()
 		}
+
 		// If the actors ran out of work before the step limit, every crash point has now been
 		// tested.
 		all := done < steps
 		if id, _ := r.readStoredReplica(g); !id.IsTombstone {
 			unfinished++
 		}
+
 		reported := len(r.core.Table().Deleted) > 0
 		keep := func(n int) int { return n / 2 }
 		if reported {
@@ -187,17 +199,20 @@ func TestReplicaDeletionResumesAfterPowerLoss(t *testing.T) {
 			// of all unsynced writes.
 			keep = nil
 		}
+
 		r.scheduledActorRuns = nil
 		r.memStore = r.memStore.Crash(keep)
 		r.kv = &commitCountingKV{KV: r.memStore}
 		if id, _ := r.readStoredReplica(g); reported && !id.IsTombstone {
 			t.Fatalf("power loss at step %d: replica reported as deleted is stored as %+v, want a tombstone", steps, id)
 		}
+
 		r.startCoreAndElectLeaders()
 		if _, open := r.core.Table().Meta.Target(g); open {
 			// The crash lost the command that completed the move, so repeat it.
 			r.completeMove(g, target)
 		}
+
 		id, data := r.readStoredReplica(g)
 		_, hosted := r.core.Table().Hosted(g)
 		if !id.IsTombstone || data || hosted ||
@@ -205,11 +220,13 @@ func TestReplicaDeletionResumesAfterPowerLoss(t *testing.T) {
 			t.Fatalf("power loss at step %d: stored %+v, has data %v, hosted %v, reported deleted %v, "+
 				"want only a tombstone and replica 1 reported", steps, id, data, hosted, r.core.Table().Deleted)
 		}
+
 		points++
 		if all {
 			break
 		}
 	}
+
 	t.Logf("%d points, at %d of them the tombstone was not there yet", points, unfinished)
 	if unfinished < 3 || points-unfinished < 2 {
 		t.Errorf("tested %d crash points, %d before the tombstone, want at least 3 before and 2 after",
@@ -228,10 +245,12 @@ func TestReassignedReplicaStartsEmpty(t *testing.T) {
 		if res := r.proposeCommand(again); res == nil || res.Outcome.Verdict != raftcore.Refused {
 			t.Fatalf("moving the replica back before its deletion is confirmed = %+v, want Refused", res)
 		}
+
 		r.confirmDeletion(metadata.Removal{Group: g, Replica: 1})
 		if restart {
 			r.simulatePowerLoss(func(n int) int { return n })
 		}
+
 		target := r.startMove(g, 1)
 		me := target.Voters[0]
 		if id, _ := r.readStoredReplica(g); id.IsTombstone || id.Replica != me.ID || me.ID < 3 {
@@ -242,13 +261,16 @@ func TestReassignedReplicaStartsEmpty(t *testing.T) {
 			st.Role != raftcore.Follower {
 			t.Fatalf("status of the reassigned replica = %+v, want an empty follower with replica ID %d", st, me.ID)
 		}
+
 		for range 100 { // an empty replica has no membership and must not campaign
 			r.core.Tick()
 			r.runUntilIdle()
 		}
+
 		if st := r.publishedReplicaStatus(g); st.Role != raftcore.Follower || st.Term != 0 {
 			t.Fatalf("status of the empty replica after 100 ticks = %+v, want a follower in term 0", st)
 		}
+
 		// Deliver the metadata again. A repeated request to delete the old replica must not delete
 		// the new one.
 		r.core.system.Root.Send(r.core.routerPID, &MetadataApplied{r.core.Table().Meta})
@@ -265,6 +287,7 @@ func TestDeletedReplicaIgnoresStaleAssignment(t *testing.T) {
 	moved := r.startMove(g, 2)
 	r.completeMove(g, moved)
 	r.confirmDeletion(metadata.Removal{Group: g, Replica: 1})
+
 	// This move assigns node 1 a new replica. The following move removes that replica again.
 	target := r.startMove(g, 3, 1)
 	placed := r.core.Table().Meta
@@ -273,16 +296,19 @@ func TestDeletedReplicaIgnoresStaleAssignment(t *testing.T) {
 			SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: []uint64{3}, Supersede: true},
 		},
 	})
+
 	latest, _ := r.core.Table().Meta.Target(g)
 	r.completeMove(g, latest)
 	ordered := r.core.Table().Meta
 	r2 := newCoreFixture(t) // simulates node 1 after it missed all the changes above
 	r2.core.system.Root.Send(r2.core.routerPID, &MetadataApplied{ordered})
 	r2.runUntilIdle()
+
 	id := target.Voters[1].ID
 	if got := r2.core.Table().Deleted; !slices.Equal(got, []metadata.Removal{{Group: g, Replica: id}}) {
 		t.Fatalf("Table().Deleted on a node that missed the moves = %v, want only replica %d of group %d", got, id, g)
 	}
+
 	// Deliver older metadata, which still assigns the deleted replica to this node.
 	r2.core.system.Root.Send(r2.core.routerPID, &MetadataApplied{placed})
 	r2.runUntilIdle()
@@ -318,12 +344,14 @@ func TestDeletedReplicaRejectsMessages(t *testing.T) {
 			Term:        9,
 		}},
 	})
+
 	r.runUntilIdle()
 	if len(r.sentControlMessages) == 0 ||
 		r.sentControlMessages[len(r.sentControlMessages)-1].GetKind() != raftv1.Control_KIND_GROUP_UNKNOWN {
 		t.Fatalf("control messages after an append to a deleted replica = %v, want KIND_GROUP_UNKNOWN last",
 			r.sentControlMessages)
 	}
+
 	if res := r.propose(g, []byte("x")); res == nil || !errors.Is(res.Err, ErrNotHosted) {
 		t.Fatalf("proposal to a deleted replica = %+v, want ErrNotHosted", res)
 	}
@@ -342,6 +370,7 @@ func TestFailedReplicaCanBeDeleted(t *testing.T) {
 	if r.publishedReplicaStatus(g).Failure == "" {
 		t.Fatal("replica status has no Failure after an injected panic, want a failure")
 	}
+
 	r.completeMove(g, target)
 	if id, data := r.readStoredReplica(g); !id.IsTombstone || data || len(r.core.Table().Deleted) != 1 {
 		t.Fatalf("failed replica after the move: stored %+v, has data %v, reported deleted %v, want a tombstone, "+

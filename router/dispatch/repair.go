@@ -46,6 +46,7 @@ func (r *routerState) repairSources(id raftcore.GroupID) (sources []raftcore.Nod
 			nodes = append(nodes, m.Node)
 		}
 	}
+
 	allAvailable = len(nodes) > 0
 	for _, n := range nodes {
 		switch node, _ := meta.Node(n); {
@@ -57,6 +58,7 @@ func (r *routerState) repairSources(id raftcore.GroupID) (sources []raftcore.Nod
 			sources = append(sources, n)
 		}
 	}
+
 	return sources, allAvailable
 }
 

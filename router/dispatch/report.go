@@ -43,14 +43,17 @@ func (r *statusReporter) sendReportIfDue(ctx actor.Context) {
 	if r.liveness.currentTick%max(1, r.electionTimeoutTicks()/reportsPerElectionTimeout) != 0 {
 		return
 	}
+
 	h := r.replicasByGroup[raftcore.MetadataGroup]
 	if h == nil {
 		return
 	}
+
 	st := h.Board.Load()
 	if st == nil || st.Leader == 0 {
 		return
 	}
+
 	rep := r.buildNodeReport()
 	if st.Leader == r.cfg.Replica.Node {
 		r.forwardToController(ctx, st.Leader, rep)
@@ -72,6 +75,7 @@ func (r *statusReporter) buildNodeReport() *raftv1.NodeReport {
 		LedCount:    uint32(len(all.leaderReplicas)),
 		FailedCount: uint32(len(all.failedReplicas)),
 	}
+
 	for _, d := range r.unconfirmedDeletions() {
 		if len(rep.GetDeleted()) < r.cfg.Limits.DeletedPerReportMax {
 			rep.Deleted = append(rep.Deleted, &raftv1.DeletedReplica{
@@ -80,16 +84,19 @@ func (r *statusReporter) buildNodeReport() *raftv1.NodeReport {
 			})
 		}
 	}
+
 	for _, h := range nextRoundRobinBatch(all.leaderReplicas, &r.nextLeaderReplicaIndex, r.cfg.Limits.LedPerReportMax) {
 		// Check again, because the replica may have lost leadership since the list was cached.
 		if st := h.Board.Load(); st.Standing().Leads != 0 {
 			rep.Led = append(rep.Led, newLeaderReplicaReport(st))
 		}
 	}
+
 	for _, h := range nextRoundRobinBatch(all.failedReplicas, &r.nextFailedReplicaIndex,
 		r.cfg.Limits.FailedPerReportMax) {
 		rep.Failed = append(rep.Failed, newFailedReplicaReport(h.Board.Load()))
 	}
+
 	rep.CorruptCount = uint32(len(all.corruptReplicas))
 	for _, h := range nextRoundRobinBatch(all.corruptReplicas, &r.nextCorruptReplicaIndex,
 		r.cfg.Limits.FailedPerReportMax) {
@@ -104,6 +111,7 @@ func (r *statusReporter) buildNodeReport() *raftv1.NodeReport {
 			})
 		}
 	}
+
 	rep.DiskFull = r.cfg.Replica.Space.Level() != actors.DiskSpaceEnough
 	rep.DiskFreeBytes, rep.DiskBytes = r.cfg.Replica.Space.Bytes()
 	if since := r.cfg.KnownSince; since > 0 {
@@ -113,6 +121,7 @@ func (r *statusReporter) buildNodeReport() *raftv1.NodeReport {
 		uptime := (r.cfg.monotonicClock.SteadyMillis() - r.nodeStartedAtMillis) / 1000
 		rep.KnownSeconds = uint64(max(0, min(uptime, r.cfg.Replica.Clock.NowMillis()/1000-since)))
 	}
+
 	return rep
 }
 
@@ -133,6 +142,7 @@ func newFailedReplicaReport(st *actors.Status) *raftv1.FailedReplica {
 		ReplicaId: uint64(st.Replica),
 		Reason:    fmt.Sprintf("%.*s", failureReasonBytesMax, st.Failure),
 	}
+
 	if st.Retired() {
 		f.Damage = fmt.Sprintf("%.*s", failureReasonBytesMax, st.Damage)
 	}
@@ -152,17 +162,20 @@ func newLeaderReplicaReport(st *actors.Status) *raftv1.LedGroup {
 			VotersOutgoing: replicaIDsToUint64(st.OutgoingIDs),
 		},
 	}
+
 	g.ReplicaBytes = diskspace.ReplicaBytes(st.Bytes, st.DeadBytes, uint64(st.FirstStoredIndex), uint64(st.Last))
 	if st.Told {
 		// Report the Raft group's desired membership as reached only after a majority of the
 		// members have durably recorded that membership.
 		g.TargetId = st.FollowedTarget
 	}
+
 	for _, p := range st.Progress {
 		if !p.InSync {
 			g.Lagging = append(g.Lagging, uint64(p.Replica))
 		}
 	}
+
 	for _, refusal := range st.SnapshotRefusals {
 		g.SnapshotRefusals = append(g.SnapshotRefusals, refusal.Report())
 	}

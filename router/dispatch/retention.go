@@ -17,6 +17,7 @@ func retentionPolicyOf(t *metav1.Topic) partition.Retention {
 		// "delete".
 		return partition.Retention{}
 	}
+
 	r := partition.Retention{Millis: t.GetConfig().GetRetentionMs(), Bytes: t.GetConfig().GetRetentionBytes()}
 	if r.Millis > 0 {
 		r.UndeletedMillis = t.GetUndeletedMs()
@@ -45,6 +46,7 @@ func (b *replicaReconciler) sendRetentionChanges(ctx actor.Context, previous *me
 		if was == t || cleanupPoliciesOf(was) == cleanupPoliciesOf(t) {
 			continue
 		}
+
 		policies := cleanupPoliciesOf(t)
 		for _, p := range t.GetPartitions() {
 			if h, ok := b.replicasByGroup[raftcore.GroupID(p.GetGroupId())]; ok {

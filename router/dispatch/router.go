@@ -44,6 +44,7 @@ func newRouter(cfg Config) *Router {
 		unconfirmedDeletions:    r.reconciler.unconfirmedDeletions,
 		replicaStatusCache:      replicaStatusCache{statusChanges: &actors.Changes{}, needsRebuild: true},
 	}
+
 	r.liveness = newLivenessTracker(&r.routerState, &r.replicaThrottler)
 	r.replicaThrottler = replicaThrottler{routerState: &r.routerState, liveness: &r.liveness}
 	r.reconciler = replicaReconciler{
@@ -55,6 +56,7 @@ func newRouter(cfg Config) *Router {
 		deletedTopicReplicas:  map[raftcore.GroupID]deletedTopicReplica{},
 		restartsAfterUndelete: map[raftcore.GroupID]uint64{},
 	}
+
 	r.statusReporter = statusReporter{routerState: &r.routerState, liveness: &r.liveness}
 	r.metadataChecker = newMetadataFreshnessChecker(&r.routerState, &r.liveness)
 	r.leaderAnnouncer = leaderAnnouncer{
@@ -85,6 +87,7 @@ func (r *Router) Receive(ctx actor.Context) {
 		r.receiveWhileStopping(ctx.Message())
 		return
 	}
+
 	switch m := ctx.Message().(type) {
 	case *DispatchBatch:
 		r.deliverToReplicas(ctx, m.Items)
@@ -158,11 +161,13 @@ func (r *Router) start(ctx actor.Context) {
 		"log")
 	r.clockActor = ctx.SpawnPrefix(actors.ClockProps(r.cfg.Replica.Backlog, r.cfg.Props...), "clock")
 	r.statusReporter.startController(ctx)
+
 	stored, marks, parked, err := r.loadStoredReplicas()
 	if err != nil {
 		r.cfg.Writer.OnFailure(fmt.Errorf("listing the stored Raft groups: %w", err))
 		return
 	}
+
 	for _, g := range stored {
 		i := slices.IndexFunc(marks, func(m store.Mark) bool { return m.Group == g.Group && m.Replica == g.Replica })
 		if g.IsTombstone && i >= 0 {
@@ -177,14 +182,17 @@ func (r *Router) start(ctx actor.Context) {
 			r.reconciler.deletedTopicReplicas[g.Group] = deletedTopicReplica{g.Replica, true}
 			continue
 		}
+
 		h := r.reconciler.spawnReplica(ctx, g.Group, g.Replica, false)
 		if g.Group == raftcore.MetadataGroup {
 			r.replicaThrottler.startTickingReplica(ctx, h)
 			continue
 		}
+
 		r.replicaThrottler.startupQueue.waitingToCampaign = append(r.replicaThrottler.startupQueue.waitingToCampaign,
 			startingReplica{h, 0})
 	}
+
 	r.publishRoutingTable()
 }
 
@@ -209,12 +217,14 @@ func (r *Router) handleChildPanic(child *actor.PID, reason any) {
 		r.cfg.Replica.Logger.Error("the controller failed", "reason", reason)
 		return
 	}
+
 	h, ok := r.replicasByPID[child.Id]
 	if !ok {
 		// The child is neither a replica nor the Controller. The node cannot run without it.
 		r.cfg.Writer.OnFailure(fmt.Errorf("actor %s failed: %v", child.Id, reason))
 		return
 	}
+
 	err, _ := reason.(error)
 	switch d := store.AsCorruptionError(h.Group, err); {
 	case d != nil && d.Group == 0: // corruption of data that all Raft groups share
@@ -226,6 +236,7 @@ func (r *Router) handleChildPanic(child *actor.PID, reason any) {
 		r.cfg.Counters.ReplicasFailed.Add(1)
 		r.cfg.Replica.Logger.Error("replica failed", "group", h.Group, "reason", reason)
 	}
+
 	if s := h.Board.Load(); s != nil {
 		r.notifyPeersOfReplicaFailure(s)
 	}

@@ -101,6 +101,7 @@ func newCoreFixture(t *testing.T, groups ...raftcore.GroupID) *coreFixture {
 	for _, g := range append(groups, raftcore.MetadataGroup) {
 		store.PutBirth(b, store.Birth{Group: g, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1}})
 	}
+
 	must(t, r.kv.KV.Commit(b, true))
 	r.startCoreAndElectLeaders()
 	return r
@@ -201,21 +202,25 @@ func TestUnknownGroupMessageCreatesNoReplica(t *testing.T) {
 		Type:        raftv1.MessageType_MESSAGE_TYPE_VOTE,
 		Term:        9,
 	}
+
 	r.core.Frame(2, &raftv1.Frame{
 		Envelopes:  []*raftv1.Envelope{env},
 		Heartbeats: []*raftv1.GroupHeartbeat{{GroupId: 78, Term: 9}},
 	})
 	r.runUntilIdle()
+
 	if len(r.sentControlMessages) != 2 || r.sentControlMessages[0].GetGroupId() != 78 ||
 		r.sentControlMessages[1].GetGroupId() != 77 ||
 		r.sentControlMessages[0].GetKind() != raftv1.Control_KIND_GROUP_UNKNOWN {
 		t.Fatalf("the sender received %v, want KIND_GROUP_UNKNOWN for groups 78 and 77", r.sentControlMessages)
 	}
+
 	if r.core.Table() != table || r.kv.commitCount != commits || r.counters.UnknownGroup.Load() != 2 {
 		t.Fatalf(
 			"after messages for unknown groups, table unchanged = %v, commits = %d, UnknownGroup = %d, "+
 				"want true, 0, 2", r.core.Table() == table, r.kv.commitCount-commits, r.counters.UnknownGroup.Load())
 	}
+
 	if res := r.propose(77, []byte("x")); res == nil || !errors.Is(res.Err, ErrNotHosted) {
 		t.Fatalf("proposal to an unknown group = %+v, want ErrNotHosted", res)
 	}
@@ -227,11 +232,13 @@ func TestAssignedReplicaCreatedOnce(t *testing.T) {
 		r.proposeCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 			Node: &metav1.Node{NodeId: id, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
 	}
+
 	r.createTopic("t", 4) // two partitions on this node, two on the other
 	r.createTopic("u", 2) // one on each node
 	if got := r.core.Table().Groups(); len(got) != 1+2+1 {
 		t.Fatalf("hosted groups after creating two topics = %v, want 4 groups", got)
 	}
+
 	before := map[raftcore.GroupID]*Hosted{}
 	for _, g := range r.core.Table().Groups() {
 		before[g], _ = r.core.Table().Hosted(g)
@@ -239,22 +246,26 @@ func TestAssignedReplicaCreatedOnce(t *testing.T) {
 			t.Errorf("status of the only replica of group %d = %+v, want leader", g, st)
 		}
 	}
+
 	// Applying the same metadata again changes nothing.
 	root := r.core.system.Root
 	meta := r.core.Table().Meta
 	root.Send(r.core.routerPID, &MetadataApplied{meta})
 	root.Send(r.core.routerPID, &MetadataApplied{meta})
 	r.runUntilIdle()
+
 	for g, h := range before {
 		if now, _ := r.core.Table().Hosted(g); now != h {
 			t.Errorf("reapplying the same metadata respawned group %d, want the existing replica kept", g)
 		}
 	}
+
 	// After a restart the replicas are loaded with their data, not created again.
 	mine := r.core.Table().Groups()[1]
 	for range 5 {
 		r.propose(mine, []byte("an entry each"))
 	}
+
 	was := r.publishedReplicaStatus(mine)
 	r.startCoreAndElectLeaders()
 	got := r.core.Table().Groups()
@@ -271,6 +282,7 @@ func TestTopicCreationBatchesRoutingUpdates(t *testing.T) {
 		Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
 	before := r.core.Table()
 	r.createTopic("t", 200)
+
 	after := r.core.Table()
 	if n := len(after.Groups()) - len(before.Groups()); n != 200 || !slices.IsSorted(after.Groups()) {
 		t.Fatalf("creating a topic added %d groups: %v, want 200 in sorted order", n, after.Groups())
@@ -278,6 +290,7 @@ func TestTopicCreationBatchesRoutingUpdates(t *testing.T) {
 	if copies := after.changeCount - before.changeCount; copies > 10 {
 		t.Errorf("creating 200 partitions copied the routing table %d times, want at most 10", copies)
 	}
+
 	r.proposeCommand(&metav1.Command{
 		Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}},
 	})
@@ -292,6 +305,7 @@ func TestDeletedReplicaNeverRecreated(t *testing.T) {
 	r.proposeCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 		Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
 	r.createTopic("t", 1)
+
 	g := r.core.Table().Groups()[1]
 	b := new(store.Batch)
 	store.PutTombstone(b, g, 1)
@@ -300,9 +314,11 @@ func TestDeletedReplicaNeverRecreated(t *testing.T) {
 	if got := r.core.Table().Groups(); len(got) != 1 {
 		t.Fatalf("hosted groups after a restart with a tombstoned replica = %v, want only the metadata group", got)
 	}
+
 	v, err := r.kv.View()
 	must(t, err)
 	defer v.Close()
+
 	if _, err := store.CurrentKeyGeneration(v, g); !errors.Is(err, store.ErrReplicaDeleted) {
 		t.Fatalf("CurrentKeyGeneration(tombstoned group) = %v, want ErrReplicaDeleted", err)
 	}
@@ -313,6 +329,7 @@ func TestMessagesDroppedDuringReplicaCreation(t *testing.T) {
 	r.proposeCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 		Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
 	r.createTopic("t", 1)
+
 	birth := newRouter(r.core.cfg)
 	birth.reconciler.groupsBeingCreated[9] = true
 	if in := birth.inboundBatchForGroup(nil, 2, 9); in != nil || len(r.sentControlMessages) != 0 {
@@ -326,6 +343,7 @@ func TestReplicaPanicIsIsolated(t *testing.T) {
 	r.panicOnClockRead = true
 	lost := r.propose(2, []byte("x"))
 	r.panicOnClockRead = false
+
 	st := r.publishedReplicaStatus(2)
 	if st.Failure != "planted" || st.Leader != 0 || r.counters.ReplicasFailed.Load() != 1 {
 		t.Fatalf("replica status after a panic = %+v, want Failure \"planted\", no leader and ReplicasFailed 1", st)
@@ -352,6 +370,7 @@ func TestReplicaOpenFailureReported(t *testing.T) {
 	for g, id := range map[raftcore.GroupID]raftcore.ReplicaID{raftcore.MetadataGroup: 1, 2: 5} {
 		store.PutBirth(b, store.Birth{Group: g, Replica: id, Members: map[raftcore.ReplicaID]raftcore.NodeID{id: 1}})
 	}
+
 	prefix := store.StateMachineKeyPrefix(2, 1)
 	// Erase the stored state of Raft group 2.
 	b.DeleteRange(prefix[:len(prefix)-9], append(prefix[:len(prefix)-1:len(prefix)-1], 0xff))
@@ -361,6 +380,7 @@ func TestReplicaOpenFailureReported(t *testing.T) {
 	if st := r.publishedReplicaStatus(2); st.Failure == "" {
 		t.Fatalf("status of a replica with erased state = %+v, want a Failure", st)
 	}
+
 	core := newRouter(r.core.cfg)
 	core.replicasByGroup, core.groupIDs = r.core.Table().replicasByGroup, r.core.Table().groupIDs
 	failed := core.statusReporter.buildNodeReport().GetFailed()
@@ -390,6 +410,7 @@ func TestRouterPanicStopsNode(t *testing.T) {
 	if len(r.fatalErrors) != 1 {
 		t.Fatalf("fatal errors after a Router panic = %v, want exactly one", r.fatalErrors)
 	}
+
 	r.core.Tick()
 	r.runUntilIdle()
 	if len(r.fatalErrors) != 1 {
@@ -415,6 +436,7 @@ func TestReplicaKeepsRunningAfterPeerErrors(t *testing.T) {
 		{Kind: raftv1.Control_KIND_REPLICA_FAILED, GroupId: 2},
 		{Kind: 99},
 	}})
+
 	r.runUntilIdle()
 	if r.counters.PeerGroupUnknown.Load() != 1 || r.counters.PeerReplicaFailed.Load() != 1 ||
 		r.publishedReplicaStatus(2).Failure != "" {
@@ -430,6 +452,7 @@ func TestFrameProcessedCallbackRunsOnce(t *testing.T) {
 	r.panicOnClockRead = true
 	r.propose(2, []byte("x")) // makes the replica of Raft group 2 fail
 	r.panicOnClockRead = false
+
 	done := 0
 	of := func(groups ...uint64) *raftv1.Frame {
 		f := &raftv1.Frame{Controls: []*raftv1.Control{{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: 2}}}
@@ -449,6 +472,7 @@ func TestFrameProcessedCallbackRunsOnce(t *testing.T) {
 			t.Fatalf("FrameThen(frame %d) ran its callback %d times, want 1", i, done-i)
 		}
 	}
+
 	r.core.system.Root.Stop(r.core.routerPID)
 	r.runUntilIdle()
 	r.core.FrameThen(2, of(3), func() { done++ })
@@ -480,6 +504,7 @@ func TestPeerReplicaFailureLoggedOnce(t *testing.T) {
 	r.logger = slog.New(log)
 	r.startCoreAndElectLeaders()
 	log.messages = nil
+
 	for _, from := range []uint64{2, 2, 9} {
 		f := &raftv1.Frame{}
 		for g := range uint64(100) {
@@ -488,6 +513,7 @@ func TestPeerReplicaFailureLoggedOnce(t *testing.T) {
 		r.core.Frame(from, f)
 		r.runUntilIdle()
 	}
+
 	if len(log.messages) != 1 || r.counters.PeerReplicaFailed.Load() != 300 {
 		t.Errorf("300 peer failure notices logged %q and counted %d, want one message and 300",
 			log.messages, r.counters.PeerReplicaFailed.Load())

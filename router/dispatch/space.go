@@ -27,6 +27,7 @@ func (r *routerState) refreshDiskFullStatus() {
 			}
 		}
 	}
+
 	before := len(r.diskFullReportTicksLeft)
 	maps.DeleteFunc(r.diskFullReportTicksLeft, func(n raftcore.NodeID, ticks int) bool {
 		r.diskFullReportTicksLeft[n] = ticks - 1
@@ -60,6 +61,7 @@ func (c *Core) RoomFor(h *Hosted) error {
 	if level != actors.DiskSpaceEnough {
 		full = append(slices.Clone(full), c.Node())
 	}
+
 	switch {
 	case !quorumHasSpace(full, voters):
 		return newDiskFullError("the disks of nodes %v are nearly full. Appends are rejected until a majority of the "+
@@ -90,6 +92,7 @@ func quorumHasSpace(diskFullNodes, voters []raftcore.NodeID) bool {
 	if len(diskFullNodes) == 0 {
 		return true
 	}
+
 	withSpace := 0
 	for _, n := range voters {
 		if !slices.Contains(diskFullNodes, n) {

@@ -31,6 +31,7 @@ func TestPeerDiskFullReportExpires(t *testing.T) {
 	r.startCoreAndElectLeaders()
 	r.core.Frame(9, &raftv1.Frame{Controls: []*raftv1.Control{{Kind: raftv1.Control_KIND_DISK_FULL}}})
 	r.runUntilIdle()
+
 	for tick := range 11 {
 		if got, want := len(r.core.Table().Full) == 1, tick < 10; got != want {
 			t.Fatalf("Table().Full %d ticks after KIND_DISK_FULL = %v, want the node listed: %v",

@@ -78,6 +78,7 @@ func (r *routerState) publishRoutingTable() {
 			maps.Clone(r.replicasByGroup), slices.Clone(r.groupIDs), r.publishedReplicas.changeCount + 1,
 		}
 	}
+
 	r.cfg.Tables.routingTable.Store(&Table{
 		localReplicaSet: r.publishedReplicas,
 		Full:            slices.Sorted(maps.Keys(r.diskFullReportTicksLeft)),

@@ -33,11 +33,13 @@ func (r *routerState) refreshReplicaStatusCache() *replicaStatusCache {
 	if changed := c.statusChanges.Take(); len(changed) == 0 && !c.needsRebuild {
 		return c
 	}
+
 	c.leaderReplicas = c.leaderReplicas[:0]
 	c.failedReplicas = c.failedReplicas[:0]
 	c.needsRebuild = false
 	c.diskStalled = false
 	c.corruptReplicas = nil
+
 	for _, g := range r.groupIDs {
 		h := r.replicasByGroup[g]
 		s := h.Board.Load().Standing()
@@ -45,12 +47,14 @@ func (r *routerState) refreshReplicaStatusCache() *replicaStatusCache {
 		if s.Corrupt {
 			c.corruptReplicas = append(c.corruptReplicas, h)
 		}
+
 		if s.Failed {
 			c.failedReplicas = append(c.failedReplicas, h)
 		} else if s.Leads != 0 {
 			c.leaderReplicas = append(c.leaderReplicas, leaderReplica{h, s.Leads, s.OutsideISR})
 		}
 	}
+
 	clear(c.leaderReplicas[len(c.leaderReplicas):cap(c.leaderReplicas)])
 	clear(c.failedReplicas[len(c.failedReplicas):cap(c.failedReplicas)])
 	return c

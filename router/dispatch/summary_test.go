@@ -23,6 +23,7 @@ func TestStatusCacheTracksReplicaChanges(t *testing.T) {
 			t.Errorf("groups with failed replicas in the status cache = %v, want %v", got, want)
 		}
 	}
+
 	here := map[raftcore.GroupID]*Hosted{}
 	for _, g := range []raftcore.GroupID{9, 3, 5} {
 		here[g] = &Hosted{
@@ -32,6 +33,7 @@ func TestStatusCacheTracksReplicaChanges(t *testing.T) {
 		}
 		r.registerReplica(here[g])
 	}
+
 	failed()
 	here[9].Board.Fail(9, 1, 1, "a reason")
 	here[3].Board.Fail(3, 1, 1, "a reason")

@@ -46,6 +46,7 @@ func (r *Router) endReceiveSpans(all []entryReceiveSpan) {
 			rec.span.End()
 			continue
 		}
+
 		rec.span.End()
 		in.TracedEntries = append(in.TracedEntries, actors.IncomingTracedEntry{
 			Index:       rec.index,

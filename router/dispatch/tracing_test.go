@@ -37,10 +37,12 @@ func TestBadOrExcessTraceContextsIgnored(t *testing.T) {
 		t.Errorf("startReceiveSpans(one sampled context among invalid ones) = %+v, want one span for group 7, index 9",
 			got)
 	}
+
 	var many []*raftv1.TraceContext
 	for range 100_000 {
 		many = append(many, &raftv1.TraceContext{Traceparent: sampledTraceparent})
 	}
+
 	if got := startReceiveSpans(s, 2, many); len(got) != tracesPerFrameMax {
 		t.Errorf("startReceiveSpans(100000 contexts) = %d spans, want %d", len(got), tracesPerFrameMax)
 	}
@@ -57,11 +59,13 @@ func FuzzReceive(f *testing.F) {
 		}
 		f.Add(b)
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var frame raftv1.Frame
 		if proto.Unmarshal(b, &frame) != nil {
 			return
 		}
+
 		for _, r := range startReceiveSpans(&parentBasedTracer{}, 2, frame.GetTraces()) {
 			if !r.span.Above().Valid() {
 				t.Fatalf(

@@ -40,11 +40,13 @@ func (c transactionMessageRouter) Respond(to transaction.Address, m *coordinator
 		c.cfg.Replica.Logger.Error("cannot encode a transaction message", "group", m.GetFromGroup(), "err", err)
 		return
 	}
+
 	e := &raftv1.Envelope{
 		GroupId: uint64(to.Group),
 		Type:    raftv1.MessageType_MESSAGE_TYPE_TRANSACTION,
 		Context: encoded,
 	}
+
 	if to.Node == c.cfg.Replica.Node {
 		c.deliver(to.Node, e)
 		return
@@ -60,11 +62,13 @@ func (c transactionMessageRouter) deliver(from raftcore.NodeID, e *raftv1.Envelo
 	if !ok || h.Board.Load().Standing().Leads == 0 {
 		return
 	}
+
 	m := new(coordinatorv1.TransactionMessage)
 	if err := proto.Unmarshal(e.GetContext(), m); err != nil {
 		c.cfg.Replica.Core.Refuse(raftcore.ReasonInvalidContext)
 		return
 	}
+
 	c.root.Send(h.PID, &actors.TransactionMessage{
 		From:    transaction.Address{Node: from, Group: raftcore.GroupID(m.GetFromGroup())},
 		Message: m,
@@ -118,5 +122,6 @@ func (c transactionMessageRouter) MayReplace(g, old raftcore.GroupID) bool {
 			return true
 		}
 	}
+
 	return false
 }

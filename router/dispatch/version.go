@@ -25,12 +25,14 @@ func (r *Router) raiseClusterVersion(ctx actor.Context, m *controller.UpgradeClu
 	if m.Version <= r.cfg.Replica.Gate.Version() {
 		return
 	}
+
 	for _, n := range r.meta.Nodes() {
 		start, heard := r.liveness.peerRestartCounts[raftcore.NodeID(n.GetNodeId())]
 		if heard && start != n.GetStartNumber() {
 			return
 		}
 	}
+
 	w := &actors.WriteRequest{Batch: new(store.Batch), Sync: true}
 	w.Batch.Require(m.Version)
 	ctx.Send(r.logWriter, w)

@@ -31,11 +31,13 @@ func sampleRequestsByAPI(t *testing.T, name string) map[kmsg.Key]kmsg.Request {
 		Topic:      name,
 		Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1000}},
 	}}
+
 	beat := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	beat.Group = name
 	beat.MemberID = "me"
 	beat.RebalanceTimeoutMillis = 1000
 	beat.SubscribedTopicNames = []string{name}
+
 	dirs := kmsg.NewPtrDescribeLogDirsRequest()
 	return map[kmsg.Key]kmsg.Request{
 		kmsg.Produce: &kmsg.ProduceRequest{
@@ -245,6 +247,7 @@ func hasAuthorizationError(v reflect.Value) bool {
 	}, code.Int()) {
 		return true
 	}
+
 	for i := range v.NumField() {
 		if f := v.Field(i); f.Kind() == reflect.Slice && f.Type().Elem().Kind() == reflect.Struct {
 			for j := range f.Len() {
@@ -254,6 +257,7 @@ func hasAuthorizationError(v reflect.Value) bool {
 			}
 		}
 	}
+
 	return false
 }
 
@@ -269,19 +273,23 @@ func TestRequestsRequireListedACLs(t *testing.T) {
 		anonymous := g.kafkaClient(fetchByTopicName())
 		ada := g.kafkaClient(saslLoginAs("ada"), fetchByTopicName())
 		root := g.kafkaClient(saslPasswordOption("root", rootPassword))
+
 		for key, need := range kafka.RequiredOps() { // order does not matter
 			if key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate {
 				continue // the client library sends SASL requests itself
 			}
+
 			name := strings.ToLower(key.Name())
 			if key != kmsg.CreateTopics {
 				g.createTopicAsAdmin(name)
 			}
+
 			if key == kmsg.ListTransactions {
 				_, _, err := g.kafkaClient(saslPasswordOption("root", rootPassword), kgo.TransactionalID(name)).
 					ProducerID(g.ctx)
 				must(t, err)
 			}
+
 			denied := func(cl *kgo.Client, req kmsg.Request) bool {
 				// ListGroups and OffsetDelete need a consumer group that has a committed offset.
 				if key == kmsg.ListGroups || key == kmsg.OffsetDelete {
@@ -293,17 +301,20 @@ func TestRequestsRequireListedACLs(t *testing.T) {
 				}
 				return g.isDenied(cl, g.withProduceTopicID(req))
 			}
+
 			// Map order does not matter.
 			for who, cl := range map[string]*kgo.Client{"nobody": anonymous, "a user without rules": ada} {
 				if got := denied(cl, sampleRequestsByAPI(t, name)[key]); got != (len(need) > 0) {
 					t.Errorf("%s as %q: denied = %v, want %v", key.Name(), who, got, len(need) > 0)
 				}
 			}
+
 			for _, rules := range sufficientACLSets(need, name) {
 				req := sampleRequestsByAPI(t, name)[key]
 				if rules[0].GetKind() == "cluster" {
 					req = withBrokerAsConfigResource(req)
 				}
+
 				allowed := func() bool { return !denied(ada, req) }
 				g.changeACLs(rules, nil)
 				testkit.Eventually(g.t, fmt.Sprintf("%s is allowed by %v", key.Name(), rules), allowed)
@@ -315,12 +326,14 @@ func TestRequestsRequireListedACLs(t *testing.T) {
 						Name:      r.GetName(),
 						Deny:      true,
 					}}
+
 					g.changeACLs(deny, nil)
 					testkit.Eventually(g.t, fmt.Sprintf("%s is refused where %v is denied", key.Name(), r),
 						func() bool { return !allowed() })
 					g.changeACLs(nil, deny)
 					testkit.Eventually(g.t, key.Name()+" is allowed again", allowed)
 				}
+
 				g.changeACLs(nil, rules)
 				testkit.Eventually(g.t, key.Name()+" is refused again", func() bool { return !allowed() })
 			}
@@ -369,6 +382,7 @@ func sufficientACLSets(required map[acl.Kind]acl.Operation, name string) (sets [
 			own = append(own, allowRule("ada", op, kind, name))
 		}
 	}
+
 	if len(own) > 0 {
 		sets = append(sets, own)
 	}

@@ -103,6 +103,7 @@ func aclFromCreateRequest(w kmsg.CreateACLsRequestCreation, clusterVersion raftc
 			Prefixed: w.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed,
 		},
 	}
+
 	switch what := unsupportedResourceTypes[w.ResourceType]; {
 	case what != "":
 		return r, invalidACLError("ACLs on %s are not supported", what)
@@ -112,9 +113,11 @@ func aclFromCreateRequest(w kmsg.CreateACLsRequestCreation, clusterVersion raftc
 		w.ResourcePatternType != kmsg.ACLResourcePatternTypePrefixed:
 		return r, invalidACLError("invalid ACL pattern type %d: use LITERAL or PREFIXED", w.ResourcePatternType)
 	}
+
 	if err := metadata.ValidateRule(metadata.RuleToProto(r)); err != nil {
 		return r, invalidACLError("%v", err)
 	}
+
 	r, err := metadata.NormalizeNewRule(r)
 	if err = cmp.Or(err, metadata.CheckPrincipalSupported(r.Principal, clusterVersion)); err != nil {
 		return r, invalidACLError("%v", err)

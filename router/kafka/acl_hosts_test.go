@@ -21,6 +21,7 @@ func TestCreateACLsRejectsUnmatchableACLs(t *testing.T) {
 		inactive.Host = "127.0.0.0/8"
 		inactive.Verbatim = true
 		g.changeACLs([]*multiraftv1.AccessRule{inactive}, nil)
+
 		root := g.kafkaClient(saslPasswordOption("root", rootPassword))
 		cases := []struct{ topic, host, wantError string }{
 			{"t", "127.0.0.0/8", ""},
@@ -29,12 +30,14 @@ func TestCreateACLsRejectsUnmatchableACLs(t *testing.T) {
 			{"t.*", "*", "PREFIXED"},
 			{"t\xff", "*", "invalid UTF-8"},
 		}
+
 		create := &kmsg.CreateACLsRequest{}
 		for _, tt := range cases {
 			creation := allowTopicReadACL("ada", tt.topic)
 			creation.Host = tt.host
 			create.Creations = append(create.Creations, creation)
 		}
+
 		for i, r := range sendRequestToNode[*kmsg.CreateACLsResponse](g.cluster, root, 1, create).Results {
 			want := cases[i].wantError
 			if (r.ErrorCode == kerr.InvalidRequest.Code) != (want != "") || !strings.Contains(*r.ErrorMessage, want) {
@@ -42,6 +45,7 @@ func TestCreateACLsRejectsUnmatchableACLs(t *testing.T) {
 					cases[i], r.ErrorCode, *r.ErrorMessage)
 			}
 		}
+
 		for user, want := range map[string]bool{"ada": true, "eve": false} { // order does not matter
 			resp, err := g.accessClient.ExplainAccess(g.ctx, &multiraftv1.ExplainAccessRequest{
 				Principal: "User:" + user,
@@ -54,6 +58,7 @@ func TestCreateACLsRejectsUnmatchableACLs(t *testing.T) {
 				t.Errorf("ExplainAccess(%s) = %v, %v, want allowed = %v", user, resp, err, want)
 			}
 		}
+
 		// Delete the ACLs by the host strings that created them, which may differ from the stored
 		// canonical form.
 		for _, host := range []string{"127.0.0.0/8", "0:0:0:0:0:0:0:1"} {
@@ -68,6 +73,7 @@ func TestCreateACLsRejectsUnmatchableACLs(t *testing.T) {
 			})
 			must(t, kerr.ErrorForCode(resp.Results[0].ErrorCode))
 		}
+
 		left, err := g.accessClient.ListRules(g.ctx, &multiraftv1.ListRulesRequest{})
 		if err != nil || len(left.GetRules()) > 0 {
 			t.Errorf("ListRules() after deleting by host = %v, %v, want no ACLs", left, err)

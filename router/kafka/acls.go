@@ -37,10 +37,12 @@ func (h *securityHandler) describeACLs(ctx context.Context, req *kmsg.DescribeAC
 	if err == nil {
 		err = f.validate()
 	}
+
 	var all []acl.Rule
 	if err == nil {
 		all, err = h.broker.Rules(ctx)
 	}
+
 	resp.ErrorCode, resp.ErrorMessage = securityErrorCodeAndMessage(err)
 	resp.Resources = groupACLsByResourcePattern(f.selectMatching(all))
 	return resp
@@ -61,6 +63,7 @@ func groupACLsByResourcePattern(rules []acl.Rule) (all []kmsg.DescribeACLsRespon
 			of.ResourcePatternType = patternType(r)
 			all = append(all, of)
 		}
+
 		acl := kmsg.NewDescribeACLsResponseResourceACL()
 		acl.Principal = r.Principal
 		acl.Host = r.Host
@@ -77,6 +80,7 @@ func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRe
 	errs := make([]error, len(req.Creations))
 	denied := h.authorizer.authorizeCluster(ctx, req)
 	var rules []acl.Rule
+
 	isNewType := make([]bool, len(req.Creations))
 	for i, wanted := range req.Creations {
 		rule, err := aclFromCreateRequest(wanted, h.broker.Table().Meta.Version())
@@ -86,20 +90,24 @@ func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRe
 			isNewType[i] = hasHostRangeOrTxnID(rule)
 		}
 	}
+
 	err := denied
 	if err == nil && len(rules) > 0 {
 		err = h.broker.ChangeRules(ctx, rules, nil)
 	}
+
 	// Some ACLs need a newer cluster version, and only the metadata leader knows the version for
 	// certain. If the leader rejects the change for that reason, retry without those ACLs, so that
 	// the other ACLs are still created.
 	newTypeErr := err
+
 	if err != nil && reason.FromError(err) == reason.UpgradeIncomplete && slices.Contains(isNewType, true) {
 		rules = slices.DeleteFunc(rules, hasHostRangeOrTxnID)
 		if len(rules) > 0 {
 			err = h.broker.ChangeRules(ctx, rules, nil)
 		}
 	}
+
 	for i, own := range errs {
 		if isNewType[i] {
 			own = newTypeErr
@@ -110,6 +118,7 @@ func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRe
 		result.ErrorCode, result.ErrorMessage = securityErrorCodeAndMessage(own)
 		resp.Results = append(resp.Results, result)
 	}
+
 	return resp
 }
 
@@ -127,6 +136,7 @@ func (h *securityHandler) deleteACLs(ctx context.Context, req *kmsg.DeleteACLsRe
 	if err == nil {
 		all, err = h.broker.Rules(ctx)
 	}
+
 	matched := make([][]acl.Rule, len(req.Filters))
 	errs := make([]error, len(req.Filters))
 	selected := map[acl.Rule]bool{}
@@ -138,6 +148,7 @@ func (h *securityHandler) deleteACLs(ctx context.Context, req *kmsg.DeleteACLsRe
 		if errs[i] == nil {
 			matched[i] = f.selectMatching(all)
 		}
+
 		for _, rule := range matched[i] {
 			if !selected[rule] {
 				selected[rule] = true
@@ -145,9 +156,11 @@ func (h *securityHandler) deleteACLs(ctx context.Context, req *kmsg.DeleteACLsRe
 			}
 		}
 	}
+
 	if err == nil && len(gone) > 0 {
 		err = h.broker.ChangeRules(ctx, nil, gone)
 	}
+
 	for i := range req.Filters {
 		if err != nil {
 			matched[i] = nil
@@ -158,6 +171,7 @@ func (h *securityHandler) deleteACLs(ctx context.Context, req *kmsg.DeleteACLsRe
 		result.MatchingACLs = toDeletedACLResults(matched[i])
 		resp.Results = append(resp.Results, result)
 	}
+
 	return resp
 }
 
@@ -184,6 +198,7 @@ func (f aclFilter) selectMatching(rules []acl.Rule) (matching []acl.Rule) {
 	if host, _, err := acl.ParseHost(stringOrEmpty(f.host)); err == nil {
 		canonical.host = &host
 	}
+
 	for _, r := range rules {
 		if f.matches(r) || canonical.matches(r) {
 			matching = append(matching, r)

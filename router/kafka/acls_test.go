@@ -51,6 +51,7 @@ func scramUpsertion(
 	if mechanism == 2 {
 		salted, err = pbkdf2.Key(sha512.New, password, salt, 4096, sha512.Size)
 	}
+
 	must(t, err)
 	return kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
 		Name:           user,
@@ -67,12 +68,14 @@ func listACLs(g *cluster, cl *kgo.Client, f kmsg.DescribeACLsRequest) string {
 	resp := sendRequestToNode[*kmsg.DescribeACLsResponse](g, cl, 1, &f)
 	must(g.t, kerr.ErrorForCode(resp.ErrorCode))
 	var all []string
+
 	for _, of := range resp.Resources {
 		for _, acl := range of.ACLs {
 			all = append(all, fmt.Sprint(strings.TrimPrefix(acl.Principal, "User:"), ":", of.ResourceName, ":",
 				of.ResourcePatternType))
 		}
 	}
+
 	slices.Sort(all)
 	return strings.Join(all, " ")
 }
@@ -88,12 +91,14 @@ func TestACLFiltersMatch(t *testing.T) {
 		prefixed := allowTopicReadACL("bob", "ord")
 		all := allowTopicReadACL("eve", "*")
 		prefixed.ResourcePatternType = kmsg.ACLResourcePatternTypePrefixed
+
 		made := sendRequestToNode[*kmsg.CreateACLsResponse](c, cl, 1, &kmsg.CreateACLsRequest{
 			Creations: []kmsg.CreateACLsRequestCreation{literal, prefixed, all},
 		})
 		for _, r := range made.Results {
 			must(t, kerr.ErrorForCode(r.ErrorCode))
 		}
+
 		filter := func(name *string, pattern kmsg.ACLResourcePatternType) kmsg.DescribeACLsRequest {
 			return kmsg.DescribeACLsRequest{
 				ResourceType:        kmsg.ACLResourceTypeTopic,
@@ -103,6 +108,7 @@ func TestACLFiltersMatch(t *testing.T) {
 				PermissionType:      kmsg.ACLPermissionTypeAny,
 			}
 		}
+
 		for want, f := range map[string]kmsg.DescribeACLsRequest{
 			"ada:orders:LITERAL bob:ord:PREFIXED eve:*:LITERAL": filter(text("orders"),
 				kmsg.ACLResourcePatternTypeMatch),
@@ -117,6 +123,7 @@ func TestACLFiltersMatch(t *testing.T) {
 				t.Errorf("DescribeACLs(pattern type %v) = %q, want %q", f.ResourcePatternType, got, want)
 			}
 		}
+
 		gone := sendRequestToNode[*kmsg.DeleteACLsResponse](c, cl, 1, &kmsg.DeleteACLsRequest{
 			Filters: []kmsg.DeleteACLsRequestFilter{
 				{ResourceType: 1, ResourcePatternType: 1, Principal: text("User:ada"), Operation: 1, PermissionType: 1},
@@ -131,6 +138,7 @@ func TestACLFiltersMatch(t *testing.T) {
 				{ResourceType: 99, ResourcePatternType: 1, Operation: 1, PermissionType: 1},
 			},
 		})
+
 		n := []int{len(gone.Results[0].MatchingACLs), len(gone.Results[1].MatchingACLs)}
 		if !slices.Equal(n, []int{1, 3}) || gone.Results[2].ErrorCode != kerr.InvalidRequest.Code {
 			t.Errorf("DeleteACLs matched %v ACLs and returned code %d for an unknown resource type, "+
@@ -206,6 +214,7 @@ func TestSCRAMCredentialsPerMechanism(t *testing.T) {
 			}
 			return codes
 		}
+
 		logsIn := func(want ...bool) {
 			t.Helper()
 			sha256 := g.kafkaClient(saslPasswordOption("ada", "ada's")).Ping(g.ctx)
@@ -215,15 +224,18 @@ func TestSCRAMCredentialsPerMechanism(t *testing.T) {
 					got, sha256, sha512, want)
 			}
 		}
+
 		both := kmsg.AlterUserSCRAMCredentialsRequest{
 			Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
 				scramUpsertion(t, "ada", "ada's", 1),
 				scramUpsertion(t, "ada", "ada's", 2),
 			},
 		}
+
 		if codes := alter(both); !slices.Equal(codes, []int16{0}) {
 			t.Fatalf("upserting two SCRAM mechanisms for one user returned codes %v, want [0]", codes)
 		}
+
 		logsIn(true, true)
 		if codes := alter(kmsg.AlterUserSCRAMCredentialsRequest{
 			Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{
@@ -235,6 +247,7 @@ func TestSCRAMCredentialsPerMechanism(t *testing.T) {
 				"deleting an existing and a missing SCRAM credential returned codes %v, "+
 					"want 0 and RESOURCE_NOT_FOUND", codes)
 		}
+
 		logsIn(false, true)
 		described := sendRequestToNode[*kmsg.DescribeUserSCRAMCredentialsResponse](g.cluster, root, 1,
 			&kmsg.DescribeUserSCRAMCredentialsRequest{
@@ -245,6 +258,7 @@ func TestSCRAMCredentialsPerMechanism(t *testing.T) {
 					{Name: "root"},
 				},
 			})
+
 		got := fmt.Sprint(described.Results[0].CredentialInfos[0].Mechanism,
 			described.Results[0].CredentialInfos[0].Iterations, described.Results[1].ErrorCode,
 			described.Results[2].ErrorCode, len(described.Results))
@@ -261,6 +275,7 @@ func TestSCRAMCredentialsPerMechanism(t *testing.T) {
 		many.Iterations = 16385
 		short.SaltedPassword = nil
 		unknown.Mechanism = 3
+
 		twice := scramUpsertion(t, "twice", "x", 1)
 		bad := kerr.UnacceptableCredential.Code
 		codes := alter(kmsg.AlterUserSCRAMCredentialsRequest{
@@ -268,10 +283,12 @@ func TestSCRAMCredentialsPerMechanism(t *testing.T) {
 				few, many, short, unknown, twice, twice, scramUpsertion(t, "", "x", 1),
 			},
 		})
+
 		want := []int16{bad, bad, bad, kerr.UnsupportedSaslMechanism.Code, kerr.DuplicateResource.Code, bad}
 		if !slices.Equal(codes, want) {
 			t.Errorf("upserting invalid SCRAM credentials returned codes %v, want %v", codes, want)
 		}
+
 		all := sendRequestToNode[*kmsg.DescribeUserSCRAMCredentialsResponse](g.cluster, root, 1,
 			&kmsg.DescribeUserSCRAMCredentialsRequest{})
 		if len(all.Results) != 2 {
@@ -293,6 +310,7 @@ func TestUserWithoutPasswordKeepsACLs(t *testing.T) {
 			Rules: []*multiraftv1.AccessRule{allowRule("ada", acl.Read, acl.Topic, "t")},
 		})
 		must(t, err)
+
 		alter := func(req kmsg.AlterUserSCRAMCredentialsRequest) int16 {
 			return mustSendRequest[*kmsg.AlterUserSCRAMCredentialsResponse](g.cluster, root, &req).Results[0].ErrorCode
 		}
@@ -302,6 +320,7 @@ func TestUserWithoutPasswordKeepsACLs(t *testing.T) {
 					Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "ada"}},
 				}).Results[0].ErrorCode
 		}
+
 		gone := kmsg.AlterUserSCRAMCredentialsRequest{
 			Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "ada", Mechanism: 1}},
 		}
@@ -319,6 +338,7 @@ func TestUserWithoutPasswordKeepsACLs(t *testing.T) {
 		if want := []int16{none, none, 0, 0, 0, none}; !slices.Equal(got, want) {
 			t.Errorf("SCRAM describe, delete, upsert, describe, delete, describe returned codes %v, want %v", got, want)
 		}
+
 		rules := listACLs(g.cluster, root, kmsg.DescribeACLsRequest{
 			ResourceType:        1,
 			ResourcePatternType: 1,
@@ -346,11 +366,13 @@ func TestLastAdminCannotLoseAllCredentials(t *testing.T) {
 			return mustSendRequest[*kmsg.AlterUserSCRAMCredentialsResponse](g.cluster,
 				g.kafkaClient(saslPasswordOption("root", rootPassword)), &req).Results[0]
 		}
+
 		const sha256, sha512 = 1, 2
 		both := deleteCredentials(sha256, sha512)
 		first := deleteCredentials(sha512)
 		last := deleteCredentials(sha256)
 		must(t, kerr.ErrorForCode(first.ErrorCode))
+
 		for _, r := range []kmsg.AlterUserSCRAMCredentialsResponseResult{both, last} {
 			if r.ErrorCode != kerr.ClusterAuthorizationFailed.Code ||
 				!strings.Contains(*r.ErrorMessage, "last administrator") {
@@ -358,6 +380,7 @@ func TestLastAdminCannotLoseAllCredentials(t *testing.T) {
 					"want CLUSTER_AUTHORIZATION_FAILED with that reason", r)
 			}
 		}
+
 		g.createUser("ops", allowRule("ops", acl.Alter, acl.Cluster, ""))
 		must(t, kerr.ErrorForCode(deleteCredentials(sha256).ErrorCode))
 	})
@@ -379,12 +402,14 @@ func TestClientQuotasAlterAndDescribe(t *testing.T) {
 			}
 			return codes
 		}
+
 		shown := func(want string, components ...kmsg.DescribeClientQuotasRequestComponent) {
 			t.Helper()
 			resp := sendRequestToNode[*kmsg.DescribeClientQuotasResponse](c, cl, 1,
 				&kmsg.DescribeClientQuotasRequest{Components: components})
 			must(t, kerr.ErrorForCode(resp.ErrorCode))
 			var got []string
+
 			for _, e := range resp.Entries {
 				name := "all"
 				if e.Entity[0].Name != nil {
@@ -394,6 +419,7 @@ func TestClientQuotasAlterAndDescribe(t *testing.T) {
 					got = append(got, fmt.Sprintf("%s:%c=%v", name, v.Key[0], v.Value))
 				}
 			}
+
 			if strings.Join(got, " ") != want || resp.Entries == nil {
 				t.Errorf("DescribeClientQuotas = %s (non-null: %v), want the non-null list [%s]",
 					got, resp.Entries != nil, want)
@@ -458,6 +484,7 @@ func TestClientQuotasDefaultIsEnforced(t *testing.T) {
 		for _, e := range set.Entries {
 			must(t, kerr.ErrorForCode(e.ErrorCode))
 		}
+
 		resp, err := g.kafkaClient(saslLoginAs("ada")).Broker(1).Request(g.ctx,
 			g.withProduceTopicID(sampleRequestsByAPI(t, "t")[kmsg.Produce]))
 		must(t, err)
@@ -481,11 +508,13 @@ func TestAnyNodeAltersUsersAndACLs(t *testing.T) {
 				Creations: []kmsg.CreateACLsRequestCreation{allowTopicReadACL(name, "t")},
 			})
 			must(t, kerr.ErrorForCode(made.Results[0].ErrorCode))
+
 			altered := sendRequestToNode[*kmsg.AlterUserSCRAMCredentialsResponse](c, cl, id+1,
 				&kmsg.AlterUserSCRAMCredentialsRequest{
 					Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{scramUpsertion(t, name, "x", 1)},
 				})
 			must(t, kerr.ErrorForCode(altered.Results[0].ErrorCode))
+
 			at, err := newKafkaClient(c.t, kgo.SeedBrokers(c.Nodes[raftcore.NodeID(id+1)].KafkaAddrs()...),
 				saslPasswordOption(name, "x"))
 			must(t, err)

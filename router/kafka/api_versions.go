@@ -27,28 +27,34 @@ func (l *listener) apiVersions(_ context.Context, req *kmsg.ApiVersionsRequest) 
 		resp.ApiKeys = []kmsg.ApiVersionsResponseApiKey{advertisedVersions(self)}
 		return resp
 	}
+
 	resp.ErrorCode = l.checkIntendedBroker(req)
 	if resp.ErrorCode != 0 {
 		return resp
 	}
+
 	for _, o := range l.supportedAPIs {
 		resp.ApiKeys = append(resp.ApiKeys, advertisedVersions(o))
 	}
+
 	resp.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{
 		Name:       groupVersionFeature,
 		MinVersion: 1,
 		MaxVersion: 1,
 	}}
+
 	resp.FinalizedFeatures = []kmsg.ApiVersionsResponseFinalizedFeature{{
 		Name:            groupVersionFeature,
 		MinVersionLevel: 1,
 		MaxVersionLevel: 1,
 	}}
+
 	resp.SupportedFeatures = append(resp.SupportedFeatures, kmsg.ApiVersionsResponseSupportedFeature{
 		Name:       transactionVersionFeature,
 		MinVersion: 1,
 		MaxVersion: 2,
 	})
+
 	version := l.broker.Table().Meta.Version()
 	if version.Has(raftcore.FeatureTransactions) {
 		resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{
@@ -57,6 +63,7 @@ func (l *listener) apiVersions(_ context.Context, req *kmsg.ApiVersionsRequest) 
 			MaxVersionLevel: 2,
 		})
 	}
+
 	// Clients keep the feature list with the highest epoch, so the epoch must never decrease. The
 	// cluster version has that property.
 	resp.FinalizedFeaturesEpoch = int64(version)
@@ -68,6 +75,7 @@ func advertisedVersions(o apiSpec) kmsg.ApiVersionsResponseApiKey {
 	k.ApiKey = o.key.Int16()
 	k.MinVersion = o.minVersion
 	k.MaxVersion = o.maxVersion
+
 	// Like Kafka, advertise Produce from version 0 but reject versions below 3. Older librdkafka
 	// releases infer the broker's features from this range.
 	if o.key == kmsg.Produce {

@@ -58,6 +58,7 @@ func withAuditLog(l *listener, apis apiTable) apiTable {
 		if logItems == nil || !l.server.AccessGate.Audits() {
 			continue
 		}
+
 		apis[i].startRequest = func(ctx context.Context, c *conn, req kmsg.Request) buildResponseFunc {
 			buildResponse := api.startRequest(ctx, c, req)
 			if commit, ok := req.(*kmsg.OffsetCommitRequest); ok && commit.MemberID != "" && commit.Generation >= 0 {
@@ -65,15 +66,18 @@ func withAuditLog(l *listener, apis apiTable) apiTable {
 				// outside the consumer group (offset resets) are audited.
 				return buildResponse
 			}
+
 			return func(ctx context.Context) kmsg.Response {
 				a := &requestAudit{
 					metadataLookup:           l.groupHandler.metadataLookup,
 					meta:                     l.broker.Table().Meta,
 					groupsWithUnknownOutcome: map[string]bool{},
 				}
+
 				if deletion, ok := req.(*kmsg.OffsetDeleteRequest); ok {
 					a.readOffsetsBeforeDelete(ctx, &l.groupHandler, deletion.Group)
 				}
+
 				ctx, a.request = audit.StartBatchRequest(context.WithValue(ctx, requestAuditContextKey{}, a),
 					l.server.AccessGate)
 				resp := buildResponse(ctx)
@@ -124,6 +128,7 @@ func auditCoordinatorError(ctx context.Context, group string, err error) error {
 	if err == nil {
 		return nil
 	}
+
 	a, isAudited := ctx.Value(requestAuditContextKey{}).(*requestAudit)
 	if isAudited &&
 		(errors.Is(err, errNoCoordinatorResponse) || errors.Is(err, coordinator.ErrWriteNotConfirmed) ||
@@ -136,6 +141,7 @@ func auditCoordinatorError(ctx context.Context, group string, err error) error {
 func (a *requestAudit) readOffsetsBeforeDelete(ctx context.Context, h *groupHandler, group string) {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
+
 	offsets, err := callCoordinator(ctx, h, group,
 		func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
 			return &coordinator.OffsetFetchRequest{Group: group, Reply: reply}
@@ -145,6 +151,7 @@ func (a *requestAudit) readOffsetsBeforeDelete(ctx context.Context, h *groupHand
 		// deletion as "done", even one that had nothing to delete.
 		return
 	}
+
 	a.partitionsWithPriorOffset = map[coordinator.Partition]bool{}
 	for _, o := range offsets {
 		a.partitionsWithPriorOffset[coordinator.Partition{
@@ -166,15 +173,18 @@ func newAuditItem(action audit.Action, code int16, message *string, resources ..
 		Err:       kerr.ErrorForCode(code),
 		Decision:  access.Failed,
 	}
+
 	if code != 0 && valueOr(message, "") != "" {
 		item.Err = errors.New(*message)
 	}
+
 	switch code {
 	case 0, kerr.ElectionNotNeeded.Code, kerr.NoReassignmentInProgress.Code:
 		item.Decision = access.Unchanged
 	case kerr.ClusterAuthorizationFailed.Code: // the metadata leader denied the forwarded request
 		item.Decision = access.Refused
 	}
+
 	return item
 }
 
@@ -242,12 +252,14 @@ func (a *requestAudit) logDeleteRecords(req *kmsg.DeleteRecordsRequest, resp *km
 		topic     string
 		partition int32
 	}
+
 	offsets := map[topicPartition]int64{}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
 			offsets[topicPartition{t.Topic, p.Partition}] = p.Offset
 		}
 	}
+
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			action := audit.NewAction(audit.DeleteRecords,
@@ -298,6 +310,7 @@ func (a *requestAudit) logElectLeaders(_ *kmsg.ElectLeadersRequest, resp *kmsg.E
 				p.ErrorCode, p.ErrorMessage)
 		}
 	}
+
 	// If a request for all partitions was rejected or needed no election, its response lists no
 	// partitions. Log one line for the whole cluster in that case.
 	if !slices.ContainsFunc(resp.Topics, func(t kmsg.ElectLeadersResponseTopic) bool { return len(t.Partitions) > 0 }) {
@@ -353,11 +366,13 @@ func (a *requestAudit) logOffsetCommit(req *kmsg.OffsetCommitRequest, resp *kmsg
 			name = known.GetName()
 			topic = audit.TopicTargetByID(a.meta, id)
 		}
+
 		var results partitionResults
 		for j, p := range t.Partitions {
 			results.add(auditItemResult{code: resp.Topics[i].Partitions[j].ErrorCode},
 				fmt.Sprint(p.Partition, ":", p.Offset))
 		}
+
 		for _, r := range results.resultsInOrder {
 			action := audit.NewAction(audit.ResetOffsets, audit.ConsumerGroupTarget(req.Group)).WithTopic(topic).
 				WithDetail("offsets", audit.JoinWithCommas(results.partitionsByResult[r]))
@@ -379,6 +394,7 @@ func (a *requestAudit) logOffsetDelete(req *kmsg.OffsetDeleteRequest, resp *kmsg
 				!a.partitionsWithPriorOffset[key]
 			results.add(r, fmt.Sprint(p.Partition))
 		}
+
 		for _, r := range results.resultsInOrder {
 			action := audit.NewAction(audit.DeleteOffsets, audit.ConsumerGroupTarget(req.Group)).
 				WithDetail("topic", t.Topic).WithDetail("partitions",
@@ -429,11 +445,13 @@ func (a *requestAudit) logDeleteACLs(req *kmsg.DeleteACLsRequest, resp *kmsg.Del
 		if len(got.MatchingACLs) > 0 {
 			continue
 		}
+
 		action := audit.NewAction(audit.RemoveACL, "acl-filter").WithDetail("permission", f.PermissionType).
 			WithDetail("principal", valueOr(f.Principal, "(any)")).
 			WithDetail("operation", f.Operation).WithDetail("type", f.ResourceType).
 			WithDetail("name", valueOr(f.ResourceName, "(any)")).
 			WithDetail("pattern", f.ResourcePatternType).WithDetail("host", valueOr(f.Host, "(any)"))
+
 		// Take the outcome from the filter's error code. The broker package records its result per
 		// matched ACL, but an error response does not list the matched ACLs, so that result cannot
 		// be looked up.
@@ -463,6 +481,7 @@ func (a *requestAudit) logAlterClientQuotas(req *kmsg.AlterClientQuotasRequest, 
 				action.Target = audit.UserTarget(*e.Name)
 			}
 		}
+
 		for _, op := range wanted[i].Ops[:min(len(wanted[i].Ops), auditedQuotaFieldsMax)] {
 			if op.Remove {
 				action = action.WithDetail(op.Key, "(default)")
@@ -470,6 +489,7 @@ func (a *requestAudit) logAlterClientQuotas(req *kmsg.AlterClientQuotasRequest, 
 				action = action.WithDetail(op.Key, fmt.Sprintf("%.20g", op.Value))
 			}
 		}
+
 		a.log(action, got.ErrorCode, got.ErrorMessage)
 	}
 }

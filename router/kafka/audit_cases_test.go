@@ -53,15 +53,18 @@ func auditCases(c *auditedCluster) (cases []auditCase) {
 	for _, name := range []string{"gone", "k", "k-gone", "k-zero"} {
 		c.addTopic(name, 1)
 	}
+
 	_, err := c.goClient.AppendOnce(c.ctx, "t", 0, client.Record{Value: []byte(auditSecret)})
 	must(c.t, err)
 	moved := c.addTopic("moved", uint32(len(c.Nodes)))
 	c.awaitTopic("moved")
+
 	// Give consumer group g an offset in a second topic, so that g still exists after a test case
 	// deletes its offset in topic t.
 	c.addConsumerGroup("g", moved)
 	leader := c.awaitTopic("t")
 	coordinator := c.addConsumerGroup("g", id)
+
 	for _, more := range [][]auditCase{
 		grpcTopicCases(id, leader), grpcAccessCases(c), consoleCases(c, id, leader), kafkaTopicCases(leader),
 		kafkaGroupCases(coordinator), kafkaAccessCases(),
@@ -69,6 +72,7 @@ func auditCases(c *auditedCluster) (cases []auditCase) {
 	} {
 		cases = append(cases, more...)
 	}
+
 	return cases
 }
 
@@ -249,6 +253,7 @@ func kafkaTopicCases(leader raftcore.NodeID) []auditCase {
 		}
 		return all
 	}
+
 	truncate := kafkaRequestToNode{
 		leader,
 		&kmsg.DeleteRecordsRequest{
@@ -259,6 +264,7 @@ func kafkaTopicCases(leader raftcore.NodeID) []auditCase {
 			}},
 		},
 	}
+
 	return []auditCase{
 		{&kmsg.CreateTopicsRequest{TimeoutMillis: timeout, Topics: topics("k-new t")},
 			"done create-topic topic:k-new partitions=1 replicas=1 retention_ms=604800000 | failed create-topic " +
@@ -361,6 +367,7 @@ func kafkaGroupCases(coordinator raftcore.NodeID) []auditCase {
 			},
 		}
 	}
+
 	const reset = "done reset-offsets group:g topic=t offsets=0:1 | failed reset-offsets group:g " +
 		"topic=none offsets=0:0,1:0"
 	deleteOffset := kafkaRequestToNode{
@@ -373,6 +380,7 @@ func kafkaGroupCases(coordinator raftcore.NodeID) []auditCase {
 			}},
 		},
 	}
+
 	return []auditCase{
 		{commit("", -1), reset},
 		// A commit with generation -1 is audited as an offset reset, even if it has a member ID.
@@ -395,6 +403,7 @@ func kafkaAccessCases() []auditCase {
 		Operation:           kmsg.ACLOperationRead,
 		PermissionType:      kmsg.ACLPermissionTypeAllow,
 	}
+
 	invalid := creation
 	invalid.Principal = "eve"
 	deletion := &kmsg.DeleteACLsRequest{
@@ -406,6 +415,7 @@ func kafkaAccessCases() []auditCase {
 			PermissionType:      kmsg.ACLPermissionTypeAny,
 		}},
 	}
+
 	quota := []kmsg.AlterClientQuotasRequestEntry{{
 		Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: kmsg.StringPtr("eve")}},
 		Ops:    []kmsg.AlterClientQuotasRequestEntryOp{{Key: "producer_byte_rate", Value: 1 << 20}},

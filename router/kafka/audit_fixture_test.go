@@ -57,6 +57,7 @@ func newAuditedCluster(g *authCluster, dir string) *auditedCluster {
 		}
 		return err
 	})
+
 	c.receivingNode = raftcore.NodeID(status.GetMetadataLeader()%uint64(len(c.Nodes)) + 1)
 	c.createUser(auditUser)
 	var err error
@@ -81,6 +82,7 @@ func (c *auditedCluster) awaitTopic(name string) (leader raftcore.NodeID) {
 	if c.Configs[1].Authorization {
 		login = append(login, saslPasswordOption("root", rootPassword))
 	}
+
 	cl := c.kafkaClient(login...)
 	for _, n := range c.IDs() {
 		testkit.Eventually(c.t, "every node has the topic and its leader", func() bool {
@@ -90,11 +92,13 @@ func (c *auditedCluster) awaitTopic(name string) (leader raftcore.NodeID) {
 			if err != nil || resp.(*kmsg.MetadataResponse).Topics[0].ErrorCode != 0 {
 				return false
 			}
+
 			p := resp.(*kmsg.MetadataResponse).Topics[0].Partitions[0]
 			leader = raftcore.NodeID(p.Leader)
 			return p.ErrorCode == 0
 		})
 	}
+
 	return leader
 }
 
@@ -170,6 +174,7 @@ func (c *auditedCluster) postForm(f consoleForm, header, value string) {
 	must(c.t, err)
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	req.Header.Set(header, value)
+
 	resp, err := newHTTPClient(c.t).Transport.RoundTrip(req)
 	must(c.t, err)
 	_, err = io.Copy(io.Discard, resp.Body)

@@ -32,9 +32,11 @@ func allRequestNames(t *testing.T) (names []string) {
 	for _, m := range grpcMethodsByRequestName() { // order does not matter
 		names = append(names, "gRPC "+string(m.Name()))
 	}
+
 	for key := range kafka.RequiredOps() { // order does not matter
 		names = append(names, "Kafka "+key.Name())
 	}
+
 	for _, dir := range []string{"", "console", "httpapi"} {
 		files, err := filepath.Glob(filepath.Join("../../node", dir, "*.go"))
 		must(t, err)
@@ -46,6 +48,7 @@ func allRequestNames(t *testing.T) (names []string) {
 			}
 		}
 	}
+
 	slices.Sort(names)
 	return slices.Compact(names)
 }
@@ -57,6 +60,7 @@ func checkCasesCoverAllRequests(t *testing.T, cases []auditCase) {
 			classified = append(classified, requestName(tc.request))
 		}
 	}
+
 	slices.Sort(classified)
 	classified = slices.Compact(classified)
 	for protocol, names := range nonAdminRequests { // order does not matter
@@ -64,10 +68,12 @@ func checkCasesCoverAllRequests(t *testing.T, cases []auditCase) {
 			classified = append(classified, protocol+" "+name)
 		}
 	}
+
 	missing, extra := diffIgnoringOrder(allRequestNames(t), classified)
 	for _, name := range missing {
 		t.Errorf("%s needs a case in auditCases, or an entry in nonAdminRequests", name)
 	}
+
 	for _, name := range extra {
 		t.Errorf("%s is classified twice, or does not exist", name)
 	}
@@ -116,13 +122,16 @@ func (c *auditedCluster) checkAuditedOutcomes(want []string, format func(auditLi
 			c.t.Errorf("audit line = %#v, want address 127.0.0.1, and a reason if the request failed", l)
 		}
 	}
+
 	missing, extra := diffIgnoringOrder(want, got)
 	for _, line := range missing {
 		c.t.Errorf("the audit log lacks the expected line %q", line)
 	}
+
 	for _, line := range extra {
 		c.t.Errorf("the audit log has the unexpected line %q", line)
 	}
+
 	for _, id := range c.IDs() {
 		text, err := os.ReadFile(c.Configs[id].AuditLog)
 		must(c.t, err)
@@ -146,6 +155,7 @@ func TestAuditLogHasEveryAdminRequest(t *testing.T) {
 		checkCasesCoverAllRequests(t, cases)
 		c.postForm(consoleForm{"/create", "name=remote"}, "X-Forwarded-For", "192.0.2.1")
 		c.checkAuditedOutcomes(c.sendAll(cases), auditLine.String)
+
 		if !slices.ContainsFunc(c.auditLines("User:ANONYMOUS"), func(l auditLine) bool {
 			return l.String() == "refused submit-form /create"
 		}) {
@@ -167,6 +177,7 @@ func TestAuditLogHasEveryRefusal(t *testing.T) {
 		for _, line := range c.sendAll(auditCases(c)) {
 			want = append(want, "refused "+strings.Fields(line)[1])
 		}
+
 		c.checkAuditedOutcomes(want, func(l auditLine) string {
 			permission, _, _ := strings.Cut(l.What, " ")
 			if !strings.Contains(l.Why, "is not authorized to "+permission) {
@@ -222,6 +233,7 @@ func TestAuditLogHasUnknownOutcomes(t *testing.T) {
 			allowRule(auditUser, acl.All, acl.Topic, "*"),
 			allowRule(auditUser, acl.All, acl.Group, "*"),
 		}, nil)
+
 		// The test blocks the disk, and a Raft group rejects further proposals once one has waited too
 		// long for the disk. Each request must therefore go to a different Raft group.
 		topic := c.addTopic("t", 1)
@@ -241,6 +253,7 @@ func TestAuditLogHasUnknownOutcomes(t *testing.T) {
 			} {
 				ctx, cancel := context.WithCancel(c.ctx)
 				defer cancel()
+
 				c.kafka = c.kafkaClient(saslLoginAs(auditUser))
 				result := make(chan error, 1)
 				go func() { result <- c.send(ctx, req) }()
@@ -253,6 +266,7 @@ func TestAuditLogHasUnknownOutcomes(t *testing.T) {
 				c.awaitAuditLines("unknown", i+1)
 			}
 		}()
+
 		c.checkAuditedOutcomes(
 			[]string{"unknown delete-group group:h", "unknown delete-group group:g", "unknown delete-topic topic:t"},
 			auditLine.String)

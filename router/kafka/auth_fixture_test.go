@@ -36,6 +36,7 @@ func startAuthCluster(t testing.TB, change ...func(*node.Config)) *authCluster {
 		cfg.User = "root"
 		cfg.Password = rootPassword
 	})...)
+
 	c.ctx = metadata.AppendToOutgoingContext(c.ctx, "authorization",
 		"Basic "+base64.StdEncoding.EncodeToString([]byte("root:"+rootPassword)))
 	g := withAdminClients(c, insecure.NewCredentials())

@@ -88,6 +88,7 @@ func (a *authorizer) describableTopics(ctx context.Context) (visible []*metav1.T
 	if !a.accessGate.On() {
 		return all
 	}
+
 	for _, t := range all {
 		if a.canDescribeTopic(ctx, t.GetName()) {
 			visible = append(visible, t)
@@ -152,6 +153,7 @@ func (a *authorizer) findTopic(
 		}
 		return a.broker.Topic(*name)
 	}
+
 	t, ok := a.broker.Table().Meta.Topic(a.metadataLookup.topicIDFromUUID(id))
 	if ok && a.canDescribeTopic(ctx, t.GetName()) {
 		return t, a.authorizeTopic(ctx, req, t.GetName())
@@ -224,6 +226,7 @@ func (a *authorizer) memberUsesUnauthorizedTopic(ctx context.Context, protocol s
 	if !a.accessGate.On() || protocol != groupTypeConsumer {
 		return false
 	}
+
 	var names []string
 	for _, p := range m.GetProtocols() {
 		var subscription kmsg.ConsumerMemberMetadata
@@ -232,6 +235,7 @@ func (a *authorizer) memberUsesUnauthorizedTopic(ctx context.Context, protocol s
 		}
 		names = append(names, subscription.Topics...)
 	}
+
 	if len(m.GetAssignment()) > 0 {
 		var assignment kmsg.ConsumerMemberAssignment
 		if assignment.ReadFrom(m.GetAssignment()) != nil {
@@ -241,6 +245,7 @@ func (a *authorizer) memberUsesUnauthorizedTopic(ctx context.Context, protocol s
 			names = append(names, t.Topic)
 		}
 	}
+
 	return a.anyTopicUnauthorized(ctx, names)
 }
 

@@ -43,6 +43,7 @@ func newTokenIssuer(t *testing.T) *tokenIssuer {
 	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: jose.JSONWebKey{Key: key, KeyID: "one"}},
 		nil)
 	must(t, err)
+
 	set, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: key.Public(), KeyID: "one"}}})
 	must(t, err)
 	file := filepath.Join(t.TempDir(), "keys.json")
@@ -85,6 +86,7 @@ func TestOAuthAuthenticatesClients(t *testing.T) {
 		g.createTopicAsAdmin("else")
 		const subject = "system:serviceaccount:shop:ada" // as in the tokens of Kubernetes
 		g.changeACLs([]*multiraftv1.AccessRule{allowRule(subject, acl.Write, acl.Topic, "t")}, nil)
+
 		quota := &kmsg.AlterClientQuotasRequest{
 			Entries: []kmsg.AlterClientQuotasRequestEntry{
 				quotaChange(kmsg.StringPtr(subject), "producer_byte_rate", 1e9),
@@ -93,6 +95,7 @@ func TestOAuthAuthenticatesClients(t *testing.T) {
 		must(t,
 			kerr.ErrorForCode(mustSendRequest[*kmsg.AlterClientQuotasResponse](g.cluster,
 				g.kafkaClient(saslPasswordOption("root", rootPassword)), quota).Entries[0].ErrorCode))
+
 		cl := g.kafkaClient(i.oauthLoginAs(subject, time.Now().Add(time.Hour)))
 		if err := cl.ProduceSync(g.ctx, &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
 			t.Errorf("Produce with a token and a write ACL = %v, want success", err)
@@ -101,6 +104,7 @@ func TestOAuthAuthenticatesClients(t *testing.T) {
 			FirstErr(); !errors.Is(err, kerr.TopicAuthorizationFailed) {
 			t.Errorf("Produce with a token but no ACL = %v, want TOPIC_AUTHORIZATION_FAILED", err)
 		}
+
 		for wantMessage, opt := range map[string]kgo.Opt{
 			"the token has expired":  i.oauthLoginAs("ada", time.Now().Add(-time.Second)),
 			"signature is invalid":   newTokenIssuer(t).oauthLoginAs("ada", time.Now().Add(time.Hour)),
@@ -124,6 +128,7 @@ func (w *rawConn) authenticateBearer(token string) (lifetime time.Duration, code
 	handshake.Version = 1
 	must(w.t, handshake.ReadFrom(w.roundTrip(1, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "OAUTHBEARER"})[4:]))
 	must(w.t, kerr.ErrorForCode(handshake.ErrorCode))
+
 	resp := kmsg.NewPtrSASLAuthenticateResponse()
 	resp.Version = 1
 	must(w.t,
@@ -153,17 +158,20 @@ func TestOAuthExpiryClosesConnection(t *testing.T) {
 					lifetime, code)
 			}
 		}
+
 		if lifetime, code := stays.authenticateBearer(i.signToken("ada", later)); code != 0 ||
 			lifetime < 50*time.Minute {
 			t.Errorf("reauthentication with a 1h token = session lifetime %v, code %d, want at least 50m and code 0",
 				lifetime, code)
 		}
+
 		_, code := switchesUser.authenticateBearer(i.signToken("eve", later))
 		if code != kerr.SaslAuthenticationFailed.Code || !switchesUser.isClosedByNode() {
 			t.Errorf(
 				"reauthentication as another user = code %d, want SASL_AUTHENTICATION_FAILED and a "+
 					"closed connection", code)
 		}
+
 		if !ends.isClosedByNode() || time.Now().Before(soon.Truncate(time.Second)) {
 			t.Error("the connection stayed open or closed early, want it closed when its token expires")
 		}
@@ -183,6 +191,7 @@ func TestOAuthWithoutKeysDisconnects(t *testing.T) {
 	i := newTokenIssuer(t)
 	provider := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(provider.Close)
+
 	c := startCluster(t, 1, i.configureNode, func(cfg *node.Config) { cfg.OAuth.Keys = provider.URL })
 	w := c.dialGroupConn(t)
 	must(t,
@@ -190,12 +199,14 @@ func TestOAuthWithoutKeysDisconnects(t *testing.T) {
 			Version:   1,
 			Mechanism: "OAUTHBEARER",
 		}).ErrorCode))
+
 	w.startRequest(&kmsg.SASLAuthenticateRequest{
 		SASLAuthBytes: []byte("n,,\x01auth=Bearer " + i.signToken("ada", time.Now().Add(time.Hour)) + "\x01\x01"),
 	})
 	if _, err := w.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("reading the SaslAuthenticate response of a node without OAuth keys = %v, want EOF", err)
 	}
+
 	resp, err := newHTTPClient(c.t).Get("http://" + c.Nodes[1].HTTPAddr() + "/readyz")
 	must(t, err)
 	body, err := io.ReadAll(resp.Body)

@@ -35,6 +35,7 @@ func BenchmarkRead(b *testing.B) {
 	c.createTopic("t", 1)
 	topic, err := c.goClient.Describe(c.ctx, "t", false)
 	must(b, err)
+
 	bytes := 0
 	for range 8 {
 		records := make([]client.Record, 120)
@@ -45,6 +46,7 @@ func BenchmarkRead(b *testing.B) {
 		_, err := c.goClient.AppendOnce(c.ctx, "t", 0, records...)
 		must(b, err)
 	}
+
 	b.Run("kafka", func(b *testing.B) {
 		fetch := kmsg.NewRequestFormatter().AppendRequest(nil,
 			&kmsg.FetchRequest{
@@ -59,6 +61,7 @@ func BenchmarkRead(b *testing.B) {
 					Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1 << 20, CurrentLeaderEpoch: -1}},
 				}},
 			}, 1)
+
 		w := c.dial(c.Nodes[1].KafkaAddrs()[0])
 		b.SetBytes(int64(bytes))
 		b.ReportAllocs()
@@ -69,17 +72,20 @@ func BenchmarkRead(b *testing.B) {
 			}
 		}
 	})
+
 	b.Run("grpc", func(b *testing.B) {
 		conn, err := grpc.NewClient(c.Nodes[1].ClientAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()),
 			grpc.WithStaticStreamWindowSize(4<<20), grpc.WithStaticConnWindowSize(4<<20))
 		must(b, err)
 		defer conn.Close()
+
 		got := &discardCodec{CodecV2: encoding.GetCodecV2("proto")}
 		req := &multiraftv1.ReadRequest{
 			TopicId:  topic.GetTopicId(),
 			From:     &multiraftv1.ReadRequest_Offset{},
 			MaxBytes: 1 << 20,
 		}
+
 		b.SetBytes(int64(bytes))
 		b.ReportAllocs()
 		for b.Loop() {
@@ -89,6 +95,7 @@ func BenchmarkRead(b *testing.B) {
 			for err == nil {
 				_, err = rpc.Recv()
 			}
+
 			if !errors.Is(err, io.EOF) || got.receivedBytes < bytes {
 				b.Fatalf("Read() = %d bytes, %v, want at least %d bytes and EOF", got.receivedBytes, err, bytes)
 			}

@@ -24,6 +24,7 @@ func TestBrokerDescribesItself(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, nodes.WithDiskStore(t), func(cfg *node.Config) { cfg.Rack = "a" })
 	c.createTopic("t", 1)
+
 	cl := c.kafkaClient()
 	dir := c.Configs[1].DataDir
 

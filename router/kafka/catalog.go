@@ -31,11 +31,13 @@ func (c *metadataLookup) brokerForNode(n *metav1.Node) (b kmsg.MetadataResponseB
 	if c.listenerIndex >= len(n.GetKafkaAddrs()) {
 		return b, false
 	}
+
 	host, port, err := net.SplitHostPort(n.GetKafkaAddrs()[c.listenerIndex])
 	number, badPort := strconv.ParseUint(port, 10, 16)
 	if err != nil || badPort != nil { // not expected: nodes register only valid addresses
 		return b, false
 	}
+
 	b = kmsg.NewMetadataResponseBroker()
 	b.NodeID = int32(n.GetNodeId())
 	b.Host = host
@@ -84,6 +86,7 @@ func (c *metadataLookup) findPartition(topic string, n int32) (*metav1.Partition
 	if err != nil {
 		return nil, err
 	}
+
 	if n < 0 || int(n) >= len(t.GetPartitions()) {
 		return nil, &errorWithKafkaCode{
 			kerr.UnknownTopicOrPartition.Code,
@@ -91,6 +94,7 @@ func (c *metadataLookup) findPartition(topic string, n int32) (*metav1.Partition
 				topic, len(t.GetPartitions())-1, n),
 		}
 	}
+
 	return t.GetPartitions()[n], nil
 }
 

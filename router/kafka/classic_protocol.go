@@ -30,6 +30,7 @@ func (h *groupHandler) joinGroup(_ context.Context, c *conn, r kmsg.Request) bui
 				time.Duration(min(coordinator.RebalanceTimeoutMillisMax,
 					max(join.SessionTimeoutMillis, join.RebalanceTimeoutMillis)))*time.Millisecond)
 		defer cancel()
+
 		joined, err := authorizeAndCallCoordinator(ctx, h, req, req.Group,
 			func(reply func(coordinator.JoinResponse, error)) coordinator.Request {
 				join.Reply = reply
@@ -52,10 +53,12 @@ func newJoinRequest(req *kmsg.JoinGroupRequest, clientID, host string) *coordina
 		RebalanceTimeoutMillis: int64(max(0, req.RebalanceTimeoutMillis)),
 		ProtocolType:           sanitizeUTF8(req.ProtocolType),
 	}
+
 	j.GeneratedMemberID = clientID
 	if j.InstanceID != "" {
 		j.GeneratedMemberID = j.InstanceID
 	}
+
 	j.GeneratedMemberID += "-" + uuid.NewString()
 	for _, p := range req.Protocols {
 		j.Protocols = append(j.Protocols, &coordinatorv1.Protocol{Name: sanitizeUTF8(p.Name), Metadata: p.Metadata})
@@ -73,14 +76,17 @@ func joinResponse(req *kmsg.JoinGroupRequest, j coordinator.JoinResponse, err er
 	default:
 		resp.MemberID = cmp.Or(j.MemberID, req.MemberID)
 	}
+
 	if err != nil {
 		return resp
 	}
+
 	resp.Generation = j.Generation
 	resp.ProtocolType = &j.ProtocolType
 	resp.Protocol = &j.Protocol
 	resp.LeaderID = j.LeaderID
 	resp.SkipAssignment = j.SkipAssignment
+
 	for _, m := range j.Members {
 		member := kmsg.NewJoinGroupResponseMember()
 		member.MemberID = m.GetId()
@@ -88,6 +94,7 @@ func joinResponse(req *kmsg.JoinGroupRequest, j coordinator.JoinResponse, err er
 		member.ProtocolMetadata = m.GetProtocols()[0].GetMetadata()
 		resp.Members = append(resp.Members, member)
 	}
+
 	return resp
 }
 
@@ -96,15 +103,18 @@ func (h *groupHandler) syncGroup(ctx context.Context, req *kmsg.SyncGroupRequest
 	ctx, cancel := context.WithTimeout(ctx,
 		rebalanceTimeoutMargin+coordinator.RebalanceTimeoutMillisMax*time.Millisecond)
 	defer cancel()
+
 	resp := kmsg.NewPtrSyncGroupResponse()
 	err := h.authorizeAndValidateGroup(ctx, req, req.Group)
 	if err == nil && req.Version >= 5 && (req.ProtocolType == nil || req.Protocol == nil) {
 		err = coordinator.ErrInconsistentProtocol // both fields are required from version 5 on
 	}
+
 	resp.ErrorCode = groupErrorCode(err)
 	if err != nil {
 		return resp
 	}
+
 	synced, err := callCoordinator(ctx, h, req.Group,
 		func(reply func(coordinator.SyncResponse, error)) coordinator.Request {
 			s := &coordinator.SyncRequest{
@@ -117,11 +127,13 @@ func (h *groupHandler) syncGroup(ctx context.Context, req *kmsg.SyncGroupRequest
 				Assignments:  map[string][]byte{},
 				Reply:        reply,
 			}
+
 			for _, a := range req.GroupAssignment {
 				s.Assignments[a.MemberID] = a.MemberAssignment
 			}
 			return s
 		})
+
 	resp.ErrorCode = groupErrorCode(err)
 	resp.MemberAssignment = synced.Assignment
 	resp.ProtocolType = nilIfEmpty(synced.ProtocolType)
@@ -143,6 +155,7 @@ func (h *groupHandler) heartbeat(ctx context.Context, req *kmsg.HeartbeatRequest
 			}
 		})
 	}
+
 	resp.ErrorCode = groupErrorCode(err)
 	return resp
 }
@@ -153,8 +166,10 @@ func (h *groupHandler) leaveGroup(ctx context.Context, req *kmsg.LeaveGroupReque
 	if req.Version < 3 {
 		req.Members = []kmsg.LeaveGroupRequestMember{{MemberID: req.MemberID}}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
+
 	errs, err := authorizeAndCallCoordinator(ctx, h, req, req.Group,
 		func(reply func([]error, error)) coordinator.Request {
 			l := &coordinator.LeaveRequest{Group: req.Group, Reply: reply}
@@ -166,6 +181,7 @@ func (h *groupHandler) leaveGroup(ctx context.Context, req *kmsg.LeaveGroupReque
 			}
 			return l
 		})
+
 	resp := kmsg.NewPtrLeaveGroupResponse()
 	resp.ErrorCode = groupErrorCode(err)
 	for i, e := range errs {
@@ -178,5 +194,6 @@ func (h *groupHandler) leaveGroup(ctx context.Context, req *kmsg.LeaveGroupReque
 			resp.ErrorCode = m.ErrorCode
 		}
 	}
+
 	return resp
 }

@@ -31,14 +31,17 @@ func (h *securityHandler) describeClientQuotas(
 	if err == nil {
 		err = validateQuotaFilter(req.Components)
 	}
+
 	var all *multiraftv1.ListUsersResponse
 	if err == nil {
 		all, err = h.broker.Users(ctx)
 	}
+
 	resp.ErrorCode, resp.ErrorMessage = securityErrorCodeAndMessage(err)
 	if err != nil {
 		return resp
 	}
+
 	// Entries must not be nil, because the Java client fails on a null array.
 	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}
 	add := func(name *string, q *multiraftv1.UserQuota) {
@@ -49,6 +52,7 @@ func (h *securityHandler) describeClientQuotas(
 			})
 		}
 	}
+
 	add(nil, all.GetQuota())
 	for _, u := range all.GetUsers() {
 		add(&u.Name, u.GetQuota())
@@ -84,6 +88,7 @@ func validateQuotaFilter(all []kmsg.DescribeClientQuotasRequestComponent) error 
 			}
 		}
 	}
+
 	if len(all) > 1 &&
 		slices.ContainsFunc(all, func(c kmsg.DescribeClientQuotasRequestComponent) bool {
 			return c.EntityType == ipEntity
@@ -93,6 +98,7 @@ func validateQuotaFilter(all []kmsg.DescribeClientQuotasRequestComponent) error 
 			"the quota filter must not combine entity type ip with other types",
 		}
 	}
+
 	return nil
 }
 
@@ -121,6 +127,7 @@ func quotaValues(q *multiraftv1.UserQuota, isDefault bool) (values []kmsg.Descri
 			values = append(values, kmsg.DescribeClientQuotasResponseEntryValue{Key: key, Value: value})
 		}
 	}
+
 	add(producerByteRateKey, q.GetAppendBytes(), q.GetAppendsAsAll())
 	add(consumerByteRateKey, q.GetReadBytes(), q.GetReadsAsAll())
 	return values
@@ -135,12 +142,14 @@ func (h *securityHandler) alterClientQuotas(ctx context.Context, req *kmsg.Alter
 	for _, e := range req.Entries {
 		mentions[quotaEntityKey(e)]++
 	}
+
 	for _, e := range req.Entries {
 		key := quotaEntityKey(e)
 		if mentions[key] == 0 {
 			// An earlier request entry for the same entity has already produced its result.
 			continue
 		}
+
 		change, err := parseQuotaChange(e, h.broker.Table().Meta.Version())
 		if mentions[key] > 1 {
 			err = &errorWithKafkaCode{
@@ -148,6 +157,7 @@ func (h *securityHandler) alterClientQuotas(ctx context.Context, req *kmsg.Alter
 				"the request changes the quota of this entity more than once",
 			}
 		}
+
 		mentions[key] = 0
 		if denied != nil {
 			err = denied
@@ -155,6 +165,7 @@ func (h *securityHandler) alterClientQuotas(ctx context.Context, req *kmsg.Alter
 		if err == nil && !req.ValidateOnly && len(e.Ops) > 0 {
 			err = h.broker.AlterUser(ctx, change)
 		}
+
 		got := kmsg.NewAlterClientQuotasResponseEntry()
 		got.ErrorCode, got.ErrorMessage = codeAndMessage(mapSecurityError(err))
 		for _, of := range e.Entity {
@@ -162,6 +173,7 @@ func (h *securityHandler) alterClientQuotas(ctx context.Context, req *kmsg.Alter
 		}
 		resp.Entries = append(resp.Entries, got)
 	}
+
 	return resp
 }
 
@@ -185,6 +197,7 @@ func parseQuotaChange(
 	if len(e.Entity) != 1 || e.Entity[0].Type != userEntity {
 		return refused("only user quotas are supported, not client-id or ip quotas")
 	}
+
 	change := &multiraftv1.AlterUserRequest{Quota: &multiraftv1.UserQuota{}, Partly: true}
 	if name := e.Entity[0].Name; name != nil {
 		err := cmp.Or(metadata.ValidatePrincipalName(*name),
@@ -194,6 +207,7 @@ func parseQuotaChange(
 		}
 		change.Name = *name
 	}
+
 	seen := map[string]bool{}
 	for _, op := range e.Ops {
 		if seen[op.Key] {
@@ -204,6 +218,7 @@ func parseQuotaChange(
 			return nil, err
 		}
 	}
+
 	return change, nil
 }
 
@@ -217,10 +232,12 @@ func setQuotaLimit(q *multiraftv1.UserQuota, op kmsg.AlterClientQuotasRequestEnt
 				op.Key),
 		}
 	}
+
 	bytes := uint64(op.Value)
 	if op.Remove {
 		bytes = 0
 	}
+
 	switch op.Key {
 	case producerByteRateKey:
 		q.AppendBytes = bytes
@@ -237,5 +254,6 @@ func setQuotaLimit(q *multiraftv1.UserQuota, op kmsg.AlterClientQuotasRequestEnt
 			fmt.Sprintf("quota %.60q is not supported: use %s or %s", op.Key, producerByteRateKey, consumerByteRateKey),
 		}
 	}
+
 	return nil
 }

@@ -52,6 +52,7 @@ func (h *metadataHandler) listBrokers() brokerList {
 			list.available = append(list.available, b)
 		}
 	}
+
 	// Report the metadata leader as the controller. If that leader has no Kafka address, report
 	// this node instead, because every node forwards admin requests to the metadata leader.
 	switch leader := h.metadataLookup.metadataLeader(); {
@@ -61,6 +62,7 @@ func (h *metadataHandler) listBrokers() brokerList {
 	case list.isAvailable(int32(h.broker.Node())):
 		list.controllerID = int32(h.broker.Node())
 	}
+
 	return list
 }
 
@@ -71,6 +73,7 @@ func (h *metadataHandler) reachesMetadataMajority() bool {
 	if !ok || replica.Board.Load() == nil {
 		return false
 	}
+
 	voters := replica.Board.Load().Voters
 	alive := 0
 	for _, n := range voters {
@@ -106,14 +109,17 @@ func (h *metadataHandler) describeCluster(ctx context.Context, req *kmsg.Describ
 		resp.ErrorMessage = kmsg.StringPtr("multiraftd has no separate controller listener: use --bootstrap-server")
 		return resp
 	}
+
 	if req.EndpointType != endpointTypeBroker {
 		resp.ErrorCode = kerr.UnsupportedEndpointType.Code
 		resp.ErrorMessage = kmsg.StringPtr(fmt.Sprintf("unknown endpoint type %d", req.EndpointType))
 		return resp
 	}
+
 	if req.IncludeClusterAuthorizedOperations {
 		resp.ClusterAuthorizedOperations = h.authorizedClusterOperations(ctx)
 	}
+
 	list := h.listBrokers()
 	resp.ClusterID = h.broker.Cluster()
 	resp.ControllerID = list.controllerID
@@ -128,6 +134,7 @@ func (h *metadataHandler) describeCluster(ctx context.Context, req *kmsg.Describ
 			})
 		}
 	}
+
 	add(list.available, false)
 	if req.IncludeFencedBrokers {
 		add(list.fenced, true)
@@ -162,22 +169,27 @@ func (h *metadataHandler) describeQuorum(ctx context.Context, req *kmsg.Describe
 		resp.ErrorCode, resp.ErrorMessage = codeAndMessage(err)
 		return resp
 	}
+
 	t := req.Topics
 	if len(t) != 1 || t[0].Topic != metadataTopicName || len(t[0].Partitions) != 1 ||
 		t[0].Partitions[0].Partition != 0 {
 		return quorumErrorResponse(req, kerr.UnknownTopicOrPartition,
 			"DescribeQuorum must name only partition 0 of "+metadataTopicName)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, describeQuorumTimeout)
 	defer cancel()
+
 	quorum, err := h.broker.MetadataQuorum(ctx)
 	if err != nil {
 		return quorumErrorResponse(req, kerr.NotLeaderForPartition, err.Error())
 	}
+
 	p := kmsg.NewDescribeQuorumResponseTopicPartition()
 	p.LeaderID = int32(quorum.Leader)
 	p.LeaderEpoch = leaderEpoch(quorum.Term)
 	p.HighWatermark = int64(quorum.CommitIndex)
+
 	meta := h.broker.Table().Meta
 	now := time.Now()
 	for _, m := range quorum.Members {
@@ -187,12 +199,14 @@ func (h *metadataHandler) describeQuorum(ctx context.Context, req *kmsg.Describe
 			p.Observers = append(p.Observers, state)
 			continue
 		}
+
 		p.CurrentVoters = append(p.CurrentVoters, state)
 		resp.Nodes = append(resp.Nodes, kmsg.DescribeQuorumResponseNode{
 			NodeID:    state.ReplicaID,
 			Listeners: peerListeners(n),
 		})
 	}
+
 	resp.Topics = []kmsg.DescribeQuorumResponseTopic{{
 		Topic:      metadataTopicName,
 		Partitions: []kmsg.DescribeQuorumResponseTopicPartition{p},
@@ -259,6 +273,7 @@ func (h *metadataHandler) describeLogDirs(ctx context.Context, req *kmsg.Describ
 		resp.ErrorCode = errorCode(err)
 		return resp
 	}
+
 	free, total := h.broker.DiskBytes()
 	self, _ := h.broker.Table().Meta.Node(raftcore.NodeID(h.broker.Node())) // nil if this node was removed
 	dir := kmsg.NewDescribeLogDirsResponseDir()
@@ -266,10 +281,12 @@ func (h *metadataHandler) describeLogDirs(ctx context.Context, req *kmsg.Describ
 	dir.TotalBytes = int64(total)
 	dir.UsableBytes = int64(free)
 	dir.IsCordoned = self.GetState() == metav1.NodeState_NODE_STATE_DRAINING
+
 	requested := map[string][]int32{}
 	for _, t := range req.Topics {
 		requested[t.Topic] = append(requested[t.Topic], t.Partitions...)
 	}
+
 	// Omit partitions that do not exist or that the caller may not describe, because the response
 	// has no per-partition error.
 	for _, t := range h.authorizer.describableTopics(ctx) {
@@ -282,6 +299,7 @@ func (h *metadataHandler) describeLogDirs(ctx context.Context, req *kmsg.Describ
 			dir.Topics = append(dir.Topics, kmsg.DescribeLogDirsResponseDirTopic{Topic: t.GetName(), Partitions: sizes})
 		}
 	}
+
 	resp.Dirs = []kmsg.DescribeLogDirsResponseDir{dir}
 	return resp
 }

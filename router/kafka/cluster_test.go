@@ -24,6 +24,7 @@ func roundTripAtVersion[T kmsg.Response](w *rawConn, version int16, req kmsg.Req
 	if req.IsFlexible() && req.Key() != kmsg.ApiVersions.Int16() {
 		headerBytes++ // skip the response header's empty list of tagged fields
 	}
+
 	must(w.t, resp.ReadFrom(w.roundTrip(1, req)[headerBytes:]))
 	return resp.(T)
 }
@@ -51,12 +52,14 @@ func (w *rawConn) listedBrokers() (ids []int32, resp *kmsg.MetadataResponse) {
 	for _, b := range resp.Brokers {
 		ids = append(ids, b.NodeID)
 	}
+
 	named := []int32{resp.ControllerID}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			named = append(named, p.Leader)
 		}
 	}
+
 	if resp.ErrorCode != 0 ||
 		slices.ContainsFunc(named, func(id int32) bool { return id != -1 && !slices.Contains(ids, id) }) {
 		w.t.Fatalf("Metadata = code %d, controller and leaders %v, want code 0 and only -1 or the listed brokers %v",
@@ -79,6 +82,7 @@ func TestMetadataListsAvailableBrokers(t *testing.T) {
 			down = first.metadataQuorum().LeaderID
 			return down > 0
 		})
+
 		survivor := down%3 + 1
 		other := 6 - down - survivor
 		w := c.dial(c.Configs[raftcore.NodeID(survivor)].KafkaAddrs[0])
@@ -91,12 +95,14 @@ func TestMetadataListsAvailableBrokers(t *testing.T) {
 					return p.Leader == -1
 				})
 		})
+
 		checkFailedNodeIsFenced(t, w, down)
 		checkFailedNodeIsOfflineReplica(t, w, down)
 		brokers := &kmsg.ListConfigResourcesRequest{ResourceTypes: []int8{int8(kmsg.ConfigResourceTypeBroker)}}
 		if got := roundTripAtVersion[*kmsg.ListConfigResourcesResponse](w, 1, brokers).ConfigResources; len(got) != 3 {
 			t.Errorf("ListConfigResources with node %d down = %+v, want 3 brokers", down, got)
 		}
+
 		for _, id := range []int32{survivor, other} {
 			checkQuorumReportsFailedNode(t, c.dial(c.Configs[raftcore.NodeID(id)].KafkaAddrs[0]), down)
 		}
@@ -133,6 +139,7 @@ func checkFailedNodeIsFenced(t *testing.T, w *rawConn, down int32) {
 		if includeFenced {
 			wantBrokers = 3
 		}
+
 		if len(resp.Brokers) != wantBrokers ||
 			slices.ContainsFunc(resp.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool {
 				return b.IsFenced != (b.NodeID == down)
@@ -148,6 +155,7 @@ func checkFailedNodeIsOfflineReplica(t *testing.T, w *rawConn, down int32) {
 	if old.ErrorCode != kerr.ReplicaNotAvailable.Code || len(old.Replicas) != 2 || slices.Contains(old.Replicas, down) {
 		t.Errorf("Metadata v0 with node %d down = %+v, want REPLICA_NOT_AVAILABLE and the other 2 replicas", down, old)
 	}
+
 	p := roundTripAtVersion[*kmsg.DescribeTopicPartitionsResponse](w, 0, kmsg.NewPtrDescribeTopicPartitionsRequest()).
 		Topics[0].Partitions[0]
 	if len(p.Replicas) != 3 || len(p.ISR) != 2 || !slices.Equal(p.OfflineReplicas, []int32{down}) {
@@ -165,11 +173,13 @@ func checkQuorumReportsFailedNode(t *testing.T, w *rawConn, down int32) {
 				return (v.LastCaughtUpTimestamp == -1) != (v.ReplicaID == down)
 			})
 	})
+
 	if q.LeaderID == down || q.LeaderEpoch < 2 || q.HighWatermark < 1 || len(q.CurrentVoters) != 3 ||
 		len(q.Observers) != 0 {
 		t.Errorf("DescribeQuorum with node %d down = %+v, want another leader, epoch >= 2, high watermark >= 1, "+
 			"3 voters and no observers", down, q)
 	}
+
 	for _, v := range q.CurrentVoters {
 		if v.ReplicaDirectoryID == [16]byte{} || (v.LogEndOffset < q.HighWatermark) != (v.ReplicaID == down) {
 			t.Errorf("DescribeQuorum with node %d down and high watermark %d has voter %+v, want a directory ID, "+
@@ -200,6 +210,7 @@ func TestClusterRequestsOnOneNode(t *testing.T) {
 		c.createTopic("a", 3)
 		c.createTopic("b", 2)
 		c.createTopic("c", 1)
+
 		for _, sub := range []struct {
 			name string
 			run  func(*testing.T, *rawConn)
@@ -229,6 +240,7 @@ func testMetadataByTopicID(t *testing.T, w *rawConn) {
 			Topics: []kmsg.MetadataRequestTopic{{Topic: name, TopicID: id}},
 		}).Topics[0]
 	}
+
 	id := lookUp(13, kmsg.StringPtr("a"), [16]byte{}).TopicID
 	for _, name := range []*string{nil, kmsg.StringPtr(""), kmsg.StringPtr("b")} {
 		if got := lookUp(12, name, id); got.ErrorCode != 0 || *got.Topic != "a" {
@@ -238,6 +250,7 @@ func testMetadataByTopicID(t *testing.T, w *rawConn) {
 			t.Errorf("Metadata v12 for an unknown topic ID = %+v, want UNKNOWN_TOPIC_ID and a null name", got)
 		}
 	}
+
 	for _, name := range []*string{nil, kmsg.StringPtr("a")} {
 		if got := lookUp(11, name, id); got.ErrorCode != 0 || got.TopicID != id {
 			t.Errorf("Metadata v11 by topic ID = %+v, want code 0 and ID %v", got, id)
@@ -293,6 +306,7 @@ func testTopicPartitionsPaging(t *testing.T, w *rawConn) {
 		for _, name := range x.topics {
 			req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: name})
 		}
+
 		got := formatPartitionPage(t, roundTripAtVersion[*kmsg.DescribeTopicPartitionsResponse](w, 0, req))
 		if got != x.want {
 			t.Errorf("DescribeTopicPartitions(%q, limit %d, cursor %v) = %q, want %q",
@@ -312,12 +326,14 @@ func formatPartitionPage(t *testing.T, resp *kmsg.DescribeTopicPartitionsRespons
 					*topic.Topic, p)
 			}
 		}
+
 		if topic.ErrorCode != 0 {
 			page += fmt.Sprintf("%s:%d ", *topic.Topic, topic.ErrorCode)
 		} else {
 			page += fmt.Sprintf("%s%v ", *topic.Topic, numbers)
 		}
 	}
+
 	if next := resp.NextCursor; next != nil {
 		page += fmt.Sprintf("next %s/%d", next.Topic, next.Partition)
 	}
@@ -368,6 +384,7 @@ func testFindCoordinatorKeyTypes(t *testing.T, w *rawConn) {
 		return roundTripAtVersion[*kmsg.FindCoordinatorResponse](w, 0,
 			&kmsg.FindCoordinatorRequest{CoordinatorKey: "g"}).ErrorCode == 0
 	})
+
 	for keyType := range int8(4) {
 		resp := roundTripAtVersion[*kmsg.FindCoordinatorResponse](w, 6, &kmsg.FindCoordinatorRequest{
 			CoordinatorType: keyType,
@@ -378,6 +395,7 @@ func testFindCoordinatorKeyTypes(t *testing.T, w *rawConn) {
 		if keyType <= 1 { // a consumer group or a transactional ID
 			wantCode, wantNode = 0, 1
 		}
+
 		if len(resp.Coordinators) != 3 ||
 			slices.ContainsFunc(resp.Coordinators, func(c kmsg.FindCoordinatorResponseCoordinator) bool {
 				return c.ErrorCode != wantCode || c.NodeID != wantNode
@@ -410,6 +428,7 @@ func testDescribeQuorumPartitions(t *testing.T, w *rawConn) {
 			t.Errorf("DescribeQuorum(%+v) = %+v, want UNKNOWN_TOPIC_OR_PARTITION", req.Topics, p)
 		}
 	}
+
 	resp := roundTripAtVersion[*kmsg.DescribeQuorumResponse](w, 2, quorumRequest("__cluster_metadata", 0))
 	if len(resp.Nodes) != 1 || len(resp.Nodes[0].Listeners) != 1 || resp.Nodes[0].Listeners[0].Port == 0 {
 		t.Errorf("DescribeQuorum nodes = %+v, want 1 node with 1 listener that has a port", resp.Nodes)
@@ -424,6 +443,7 @@ func testDescribeLogDirsDuplicates(t *testing.T, w *rawConn) {
 			{Topic: "b"},
 		},
 	}
+
 	dir := roundTripAtVersion[*kmsg.DescribeLogDirsResponse](w, 5, req).Dirs[0]
 	if len(dir.Topics) != 1 || len(dir.Topics[0].Partitions) != 2 || dir.IsCordoned {
 		t.Errorf("DescribeLogDirs with duplicate partitions = %+v, want 2 partitions of topic a, not cordoned", dir)
@@ -439,12 +459,14 @@ func TestDescribeOmitsUnauthorizedResources(t *testing.T) {
 		g.createTopicAsAdmin("visible")
 		g.createUser("ada", allowRule("ada", acl.Describe, acl.Topic, "visible"),
 			allowRule("ada", acl.Create, acl.Cluster, ""))
+
 		ada := g.kafkaClient(saslLoginAs("ada"))
 		all := kmsg.NewPtrDescribeTopicPartitionsRequest()
 		if got := formatPartitionPage(t,
 			sendRequestToNode[*kmsg.DescribeTopicPartitionsResponse](g.cluster, ada, 1, all)); got != "visible[0] " {
 			t.Errorf("DescribeTopicPartitions(all topics) = %q, want only the authorized visible[0]", got)
 		}
+
 		req := &kmsg.DescribeClusterRequest{EndpointType: 1, IncludeClusterAuthorizedOperations: true}
 		got := sendRequestToNode[*kmsg.DescribeClusterResponse](g.cluster, ada, 1, req).ClusterAuthorizedOperations
 		if got != 0 {

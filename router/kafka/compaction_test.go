@@ -47,6 +47,7 @@ func batchWithKeys(t testing.TB, codec recordbatch.Codec, firstMillis int64, key
 			records[i].Key = []byte(key)
 		}
 	}
+
 	b, err := recordbatch.Encode(nil, recordbatch.None, records)
 	must(t, err)
 	b, err = recordbatch.Compress(b, codec)
@@ -70,17 +71,20 @@ func testCompactedRequiresKeys(t *testing.T, c *cluster) {
 			if version == 13 {
 				req.Topics[0].TopicID = (&fetchTestTopic{cluster: s.cluster, name: s.name}).metadata().TopicID
 			}
+
 			p := requestAtVersion[*kmsg.ProduceResponse](s.cluster, version, req).Topics[0].Partitions[0]
 			var indexes []int32
 			for _, r := range p.ErrorRecords {
 				indexes = append(indexes, r.RelativeOffset)
 			}
+
 			if p.ErrorCode != kerr.InvalidRecord.Code ||
 				version >= firstVersionWithErrorRecords && !slices.Equal(indexes, []int32{1, 3}) {
 				t.Errorf("Produce v%d of keyless records (%v) = %v for records %v, want INVALID_RECORD, "+
 					"from v8 for records [1 3]", version, codec, kerr.ErrorForCode(p.ErrorCode), indexes)
 			}
 		}
+
 		if p := s.mustProduce(batchWithKeys(t, codec, 0, "")); p.BaseOffset != int64(codec) {
 			t.Errorf("Produce with an empty key (%v) = offset %d, want %d", codec, p.BaseOffset, int64(codec))
 		}
@@ -95,11 +99,13 @@ func testCompactionNeedsOptIn(t *testing.T, c *cluster) {
 	conn, err := dialGRPC(c.t, c.Configs[1].ClientAddr, insecure.NewCredentials())
 	must(t, err)
 	defer conn.Close()
+
 	_, err = multiraftv1.NewAdminServiceClient(conn).AlterTopic(c.ctx, &multiraftv1.AlterTopicRequest{
 		Topic:      &multiraftv1.AlterTopicRequest_Name{Name: s.name},
 		Compacting: new(false),
 	})
 	must(t, err)
+
 	for _, same := range []string{
 		"cleanup.policy=compact",
 		"cleanup.policy=compact,compact",
@@ -108,6 +114,7 @@ func testCompactionNeedsOptIn(t *testing.T, c *cluster) {
 	} {
 		s.mustAlter(same)
 	}
+
 	replaceAll := &kmsg.AlterConfigsRequest{
 		Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: s.name,
 			Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: "cleanup.policy", Value: new("compact")}}}},
@@ -115,6 +122,7 @@ func testCompactionNeedsOptIn(t *testing.T, c *cluster) {
 	must(t,
 		kerr.ErrorForCode(
 			requestAtVersion[*kmsg.AlterConfigsResponse](s.cluster, 2, replaceAll).Resources[0].ErrorCode))
+
 	keyless := batchWithKeys(t, recordbatch.Plain, 0, "-", "-")
 	s.mustProduce(keyless)
 	must(t, kerr.ErrorForCode(s.deleteRecords(2, s.name, 1).ErrorCode))
@@ -123,6 +131,7 @@ func testCompactionNeedsOptIn(t *testing.T, c *cluster) {
 	if code := s.produce(keyless).ErrorCode; code != kerr.InvalidRecord.Code {
 		t.Errorf("Produce without a key after the policy change = %v, want INVALID_RECORD", kerr.ErrorForCode(code))
 	}
+
 	// Adding "delete" a second time changes nothing, and must not block.
 	s.mustAlter("cleanup.policy+=delete")
 }
@@ -138,15 +147,18 @@ func testCompactedIgnoresRetention(t *testing.T, c *cluster) {
 		Retention:  client.Retention{Age: hour},
 		Settings:   map[string]string{"cleanup.policy": "compact"},
 	}
+
 	if _, _, err := c.goClient.CreateTopicOf(c.ctx, uuid.New(), topic); !errors.Is(err, client.InvalidArgument) {
 		t.Errorf("creating a compacted topic with a retention = %v, want InvalidArgument", err)
 	}
+
 	s := c.newConfigTestTopic(t, topic.Name, "")
 	_, _, err := c.goClient.AlterTopic(c.ctx, s.name, client.RetentionChange{Age: &hour})
 	must(t, err)
 	for range 2 { // repeating the same change must succeed too
 		s.mustAlter("cleanup.policy=compact retention.bytes=5")
 	}
+
 	if _, _, err := c.goClient.AlterTopic(c.ctx, s.name,
 		client.RetentionChange{Age: &hour}); !errors.Is(err, client.InvalidArgument) {
 		t.Errorf("setting the retention of a compacted topic = %v, want InvalidArgument", err)
@@ -158,6 +170,7 @@ func testCompactedIgnoresRetention(t *testing.T, c *cluster) {
 	restored := configTestTopic{s.cluster, "ignoring-restored"}
 	_, err = backup.Restore(c.ctx, c.goClient, backup.RestoreOptions{Dir: dir, As: restored.name})
 	must(t, err)
+
 	for _, s := range []configTestTopic{s, restored} {
 		if r := s.topicSummary(s.name).GetRetention(); r.GetRetentionMs() != 0 || r.GetRetentionBytes() != 0 {
 			t.Errorf("retention of compacted topic %s = %v, want none", s.name, r)
@@ -177,6 +190,7 @@ func (f *fetchTestTopic) fetchOffsets(p kmsg.FetchRequestTopicPartition) string 
 	if got.ErrorCode != 0 || got.DivergingEpoch.Epoch != -1 {
 		return fmt.Sprint(kerr.ErrorForCode(got.ErrorCode), got.DivergingEpoch)
 	}
+
 	var batches []string
 	for rest := got.RecordBatches; len(rest) > 0; {
 		size, _ := recordbatch.Size(rest) // recordbatch.Keys below fails if the size is invalid
@@ -188,12 +202,14 @@ func (f *fetchTestTopic) fetchOffsets(p kmsg.FetchRequestTopicPartition) string 
 		batches = append(batches, fmt.Sprint(offsets))
 		rest = rest[size:]
 	}
+
 	return strings.Join(batches, " ")
 }
 
 func testRequestsInCompactionGaps(t *testing.T, c *cluster) {
 	f := c.createFetchTestTopic(t, "gaps", 1)
 	s := configTestTopic{f.cluster, f.name}
+
 	// Each record's timestamp is its offset.
 	s.mustProduce(batchWithKeys(t, recordbatch.Plain, 0, "a", "x", "b", "x"))
 	s.mustProduce(batchWithKeys(t, recordbatch.Plain, 4, "x", "x"))
@@ -213,12 +229,14 @@ func testRequestsInCompactionGaps(t *testing.T, c *cluster) {
 			t.Errorf("a fetch of one batch from offset %d returns %q, want %q", offset, got, want)
 		}
 	}
+
 	// MinBytes cannot be reached within the 1-byte partition limit. The Fetch must still respond
 	// immediately, because the limit leaves records unread.
 	limited := withLongWait(f.request(partitionAtOffset(0, 4)))
 	limited.MinBytes = 1 << 20
 	limited.Topics[0].Partitions[0].PartitionMaxBytes = 1
 	f.fetchAndCheck(limited, "0:[0,9)+")
+
 	session := f.openSession("0:[0,9)++", partitionAtOffset(0, 3))
 	f.fetchAndCheck(session.nextRequest(partitionAtOffset(0, 9)), "")
 
@@ -227,12 +245,14 @@ func testRequestsInCompactionGaps(t *testing.T, c *cluster) {
 			t.Errorf("ListOffsets for %d returns %+v, want offset %d", x.millis, got, x.want)
 		}
 	}
+
 	if got := s.offsetForLeaderEpoch(4, s.name, epoch, epoch); got.EndOffset != 9 || got.LeaderEpoch != epoch {
 		t.Errorf("OffsetForLeaderEpoch = %+v, want end offset 9 in epoch %d", got, epoch)
 	}
 	if got := s.deleteRecords(2, s.name, 5); got.ErrorCode != 0 || got.LowWatermark != 5 {
 		t.Errorf("DeleteRecords in a compaction gap = %+v, want low watermark 5", got)
 	}
+
 	f.fetchAndCheck(f.request(partitionAtOffset(0, 4)), "0:OFFSET_OUT_OF_RANGE")
 	f.fetchAndCheck(f.request(partitionAtOffset(0, 5)), "0:[5,9)++")
 }

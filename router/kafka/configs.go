@@ -50,6 +50,7 @@ func (h *configHandler) describeConfigs(ctx context.Context, req *kmsg.DescribeC
 			requestErr = unsupportedResourceError(r.ResourceType)
 		}
 	}
+
 	resp := kmsg.NewPtrDescribeConfigsResponse()
 	seen := map[configResource]bool{}
 	for i, r := range req.Resources {
@@ -61,13 +62,16 @@ func (h *configHandler) describeConfigs(ctx context.Context, req *kmsg.DescribeC
 		if seen[resource] && i-len(seen) >= repeatedResourcesMax {
 			err = invalidConfigRequestError("the request repeats resources more than %d times", repeatedResourcesMax)
 		}
+
 		seen[resource] = true
 		if err == nil {
 			got.Configs, err = h.describeResource(ctx, req, r)
 		}
+
 		got.ErrorCode, got.ErrorMessage = codeAndMessage(err)
 		resp.Resources = append(resp.Resources, got)
 	}
+
 	return resp
 }
 
@@ -78,6 +82,7 @@ func (h *configHandler) describeResource(
 	if err := h.authorizer.authorizeConfigRequest(ctx, req, r.ResourceType, r.ResourceName); err != nil {
 		return nil, err
 	}
+
 	all, err := h.resourceConfigs(r.ResourceType, r.ResourceName)
 	for _, d := range all {
 		if len(r.ConfigNames) > 0 && !slices.Contains(r.ConfigNames, d.Name) {
@@ -91,6 +96,7 @@ func (h *configHandler) describeResource(
 		}
 		requested = append(requested, d)
 	}
+
 	return requested, err
 }
 
@@ -130,12 +136,14 @@ func (h *configHandler) listConfigResources(ctx context.Context, req *kmsg.ListC
 	if resp.ErrorCode != 0 || req.Version == 0 {
 		return resp
 	}
+
 	if slices.ContainsFunc(req.ResourceTypes, func(t int8) bool {
 		return !slices.Contains(kafkaResourceTypes, kmsg.ConfigResourceType(t))
 	}) {
 		resp.ErrorCode = kerr.UnsupportedVersion.Code
 		return resp
 	}
+
 	isRequested := func(t kmsg.ConfigResourceType) bool {
 		return len(req.ResourceTypes) == 0 || slices.Contains(req.ResourceTypes, int8(t))
 	}
@@ -143,6 +151,7 @@ func (h *configHandler) listConfigResources(ctx context.Context, req *kmsg.ListC
 		resp.ConfigResources = append(resp.ConfigResources,
 			kmsg.ListConfigResourcesResponseConfigResource{Name: name, Type: int8(t)})
 	}
+
 	if isRequested(kmsg.ConfigResourceTypeBroker) {
 		for _, n := range h.broker.Table().Meta.Nodes() {
 			if _, hasListener := h.metadataLookup.brokerForNode(n); hasListener {
@@ -150,6 +159,7 @@ func (h *configHandler) listConfigResources(ctx context.Context, req *kmsg.ListC
 			}
 		}
 	}
+
 	if isRequested(kmsg.ConfigResourceTypeTopic) {
 		for _, t := range h.authorizer.describableTopics(ctx) {
 			add(kmsg.ConfigResourceTypeTopic, t.GetName())
@@ -205,6 +215,7 @@ func (h *configHandler) brokerConfigs() (all []kmsg.DescribeConfigsResponseResou
 		}}
 		all = append(all, d)
 	}
+
 	node := strconv.FormatUint(h.broker.Node(), 10)
 	add("node.id", node, kmsg.ConfigTypeInt, kmsg.ConfigSourceStaticBrokerConfig, "The ID of this broker (--node-id).")
 	add("broker.id", node, kmsg.ConfigTypeInt, kmsg.ConfigSourceStaticBrokerConfig,
@@ -229,6 +240,7 @@ func (h *configHandler) brokerConfigs() (all []kmsg.DescribeConfigsResponseResou
 		kmsg.ConfigSourceStaticBrokerConfig, "The addresses at which clients reach this broker (--advertise-kafka).")
 	add("broker.rack", self.GetRack(), kmsg.ConfigTypeString,
 		kmsg.ConfigSourceStaticBrokerConfig, "The rack of this broker (--rack).")
+
 	if self.GetRack() == "" {
 		rack := &all[len(all)-1]
 		rack.Value = nil
@@ -244,6 +256,7 @@ func (h *configHandler) brokerConfigs() (all []kmsg.DescribeConfigsResponseResou
 				s.Description)
 		}
 	}
+
 	return all
 }
 
@@ -290,6 +303,7 @@ func describeSetting(s *settings.Setting, t settings.TopicProperties) kmsg.Descr
 	d.Source = kmsg.ConfigSourceDefaultConfig
 	d.ConfigType = kmsg.ConfigType(s.Type)
 	d.Documentation = &s.Description
+
 	if set {
 		d.Source = kmsg.ConfigSourceDynamicTopicConfig
 		d.ConfigSynonyms = append(d.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{
@@ -298,6 +312,7 @@ func describeSetting(s *settings.Setting, t settings.TopicProperties) kmsg.Descr
 			Source: d.Source,
 		})
 	}
+
 	if s.BrokerSettingName != "" && !slices.Contains(brokerSettingsWithoutDefault, s.BrokerSettingName) {
 		d.ConfigSynonyms = append(d.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{
 			Name: s.BrokerSettingName, Value: kmsg.StringPtr(s.Default(t)), Source: kmsg.ConfigSourceDefaultConfig})

@@ -47,6 +47,7 @@ func invalidRecordErrors(err error) (records []kmsg.ProduceResponseTopicPartitio
 		if e.Reason == reason.InvalidBatch {
 			message = "a compacted topic does not accept a record without a key"
 		}
+
 		for _, i := range e.InvalidRecordIndexes {
 			records = append(records, kmsg.ProduceResponseTopicPartitionErrorRecord{
 				RelativeOffset: i,
@@ -77,6 +78,7 @@ func (h *configHandler) alterConfigs(ctx context.Context, req *kmsg.AlterConfigs
 			resetOmittedConfigs: true,
 			validateOnly:        req.ValidateOnly,
 		}
+
 		for _, c := range r.Configs {
 			updates[i].ops = append(updates[i].ops, configOp{
 				Name:  c.Name,
@@ -85,6 +87,7 @@ func (h *configHandler) alterConfigs(ctx context.Context, req *kmsg.AlterConfigs
 			})
 		}
 	}
+
 	resp := kmsg.NewPtrAlterConfigsResponse()
 	for i, err := range h.alterResources(ctx, req, updates) {
 		got := kmsg.NewAlterConfigsResponseResource()
@@ -93,6 +96,7 @@ func (h *configHandler) alterConfigs(ctx context.Context, req *kmsg.AlterConfigs
 		got.ErrorCode, got.ErrorMessage = codeAndMessage(err)
 		resp.Resources = append(resp.Resources, got)
 	}
+
 	return resp
 }
 
@@ -107,6 +111,7 @@ func (h *configHandler) incrementalAlterConfigs(
 			validateOnly:   req.ValidateOnly,
 		}
 	}
+
 	resp := kmsg.NewPtrIncrementalAlterConfigsResponse()
 	for i, err := range h.alterResources(ctx, req, updates) {
 		got := kmsg.NewIncrementalAlterConfigsResponseResource()
@@ -115,6 +120,7 @@ func (h *configHandler) incrementalAlterConfigs(
 		got.ErrorCode, got.ErrorMessage = codeAndMessage(err)
 		resp.Resources = append(resp.Resources, got)
 	}
+
 	return resp
 }
 
@@ -123,10 +129,12 @@ func (h *configHandler) incrementalAlterConfigs(
 func (h *configHandler) alterResources(ctx context.Context, req kmsg.Request, updates []configUpdate) []error {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeoutMax)
 	defer cancel()
+
 	mentions := map[configResource]int{}
 	for _, u := range updates {
 		mentions[u.configResource]++
 	}
+
 	errs := make([]error, len(updates))
 	for i, u := range updates {
 		if mentions[u.configResource] > 1 {
@@ -135,6 +143,7 @@ func (h *configHandler) alterResources(ctx context.Context, req kmsg.Request, up
 			errs[i] = h.alterResource(ctx, req, u)
 		}
 	}
+
 	return errs
 }
 
@@ -145,12 +154,14 @@ func (h *configHandler) alterResource(ctx context.Context, req kmsg.Request, u c
 	if err := h.authorizer.authorizeConfigRequest(ctx, req, u.resourceType, u.name); err != nil {
 		return err
 	}
+
 	switch u.resourceType {
 	case kmsg.ConfigResourceTypeTopic:
 		return h.alterTopicConfigs(ctx, u)
 	case kmsg.ConfigResourceTypeBroker:
 		return h.alterBrokerConfigs(u)
 	}
+
 	return unsupportedResourceError(u.resourceType)
 }
 
@@ -178,6 +189,7 @@ func (h *configHandler) alterTopicConfigs(ctx context.Context, u configUpdate) e
 	if err := checkConfigTopicName(u.name); err != nil {
 		return err
 	}
+
 	// Like Kafka, report an invalid value even if the topic does not exist. For a missing topic,
 	// validate against default settings.
 	current := h.broker.TopicProperties(nil, metadata.ReplicasMax)
@@ -185,6 +197,7 @@ func (h *configHandler) alterTopicConfigs(ctx context.Context, u configUpdate) e
 	if lookupErr == nil {
 		current = h.metadataLookup.topicSettings(t)
 	}
+
 	changes, err := u.settingChanges(current)
 	if err != nil {
 		return err
@@ -195,6 +208,7 @@ func (h *configHandler) alterTopicConfigs(ctx context.Context, u configUpdate) e
 	if lookupErr != nil || u.validateOnly || len(changes) == 0 {
 		return mapAdminError(lookupErr)
 	}
+
 	err = h.broker.AlterTopic(ctx, t, changes)
 	if r := reason.FromError(err); r == reason.InvalidArgument || r == reason.UpgradeIncomplete {
 		return invalidConfigError("%v", err)
@@ -211,12 +225,14 @@ func (h *configHandler) alterBrokerConfigs(u configUpdate) error {
 			return err
 		}
 	}
+
 	for _, o := range u.ops {
 		if o.Op != kmsg.IncrementalAlterConfigOpDelete {
 			return invalidConfigError("broker setting %.80s cannot be changed at run time: "+
 				"use the flags in docs/configuration.md and restart the node", o.Name)
 		}
 	}
+
 	return nil
 }
 
@@ -235,9 +251,11 @@ func (u *configUpdate) settingChanges(t settings.TopicProperties) (changes []*me
 		}
 		changes = append(changes, change)
 	}
+
 	if !u.resetOmittedConfigs {
 		return changes, nil
 	}
+
 	// Reset every setting that the request omits. Include those that already appear to be unset,
 	// because this node's metadata may be stale.
 	for _, s := range settings.KafkaTopicSettings {
@@ -258,6 +276,7 @@ func editListSetting(t settings.TopicProperties, o configOp) (*string, error) {
 		return nil, invalidConfigError("cannot append to or subtract from %s: the value exceeds %d bytes",
 			o.Name, metadata.SettingBytesMax)
 	}
+
 	value, _ := s.EffectiveValue(t)
 	items := slices.DeleteFunc(settings.SplitList(value), func(item string) bool { return item == "" })
 	for _, item := range settings.SplitList(*o.Value) {
@@ -267,5 +286,6 @@ func editListSetting(t settings.TopicProperties, o configOp) (*string, error) {
 			items = append(items, item)
 		}
 	}
+
 	return kmsg.StringPtr(strings.Join(items, ",")), nil
 }

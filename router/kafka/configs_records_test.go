@@ -40,6 +40,7 @@ func (c *cluster) newConfigTestTopic(t *testing.T, name, settings string) config
 		name, value, _ := strings.Cut(s, "=")
 		topic.Settings[name] = value
 	}
+
 	_, _, err := c.goClient.CreateTopicOf(c.ctx, uuid.New(), topic)
 	must(t, err)
 	forSubtest := *c
@@ -54,6 +55,7 @@ func batchWithTimestamps(t testing.TB, p recordbatch.Producer, codec recordbatch
 	for _, m := range millis {
 		records = append(records, recordbatch.Record{Value: bytes.Repeat([]byte("v"), 1000), TimestampMillis: m})
 	}
+
 	b, err := recordbatch.Encode(nil, p, records)
 	must(t, err)
 	b, err = recordbatch.Compress(b, codec)
@@ -116,10 +118,12 @@ func testLogAppendTime(t *testing.T, c *cluster) {
 	if at < began || at > time.Now().UnixMilli() {
 		t.Fatalf("Produce returned LogAppendTime %d, want between %d and now", at, began)
 	}
+
 	testkit.Eventually(t, "the clock has advanced", func() bool { return time.Now().UnixMilli() > at })
 	if retry := s.mustProduce(batch); retry.BaseOffset != 0 || retry.LogAppendTime != at {
 		t.Errorf("the retry returned %+v, want offset 0 and time %d", retry, at)
 	}
+
 	later := s.mustProduce(batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, 3)).LogAppendTime
 	if got, want :=
 		s.consume(3),
@@ -128,9 +132,11 @@ func testLogAppendTime(t *testing.T, c *cluster) {
 		}; !slices.Equal(got, want) {
 		t.Errorf("a Kafka client read %q, want %q", got, want)
 	}
+
 	if got := s.listOffset(7, s.name, at+1); got.Offset != 2 || got.Timestamp != later {
 		t.Errorf("ListOffsets(timestamp %d) = %+v, want offset 2 and timestamp %d", at+1, got, later)
 	}
+
 	r, err := c.goClient.NewReader(c.ctx, s.name, client.ReadConfig{From: client.Offset(1)})
 	must(t, err)
 	record, err := r.Next(c.ctx)
@@ -138,6 +144,7 @@ func testLogAppendTime(t *testing.T, c *cluster) {
 	if record.TimestampMillis != at {
 		t.Errorf("the Go client read the time %d, want %d", record.TimestampMillis, at)
 	}
+
 	resp, err := newHTTPClient(c.t).Get("http://" + c.Configs[1].HTTPAddr + "/v1/topics/stamped/records")
 	must(t, err)
 	body, err := io.ReadAll(resp.Body)
@@ -145,6 +152,7 @@ func testLogAppendTime(t *testing.T, c *cluster) {
 	if strings.Count(string(body), fmt.Sprintf(`"timestamp_ms":%d,`, at)) != 2 {
 		t.Errorf("the HTTP API returned %.200s, want the time %d", body, at)
 	}
+
 	recordbatch.SetLogAppendTime(batch, 9)
 	if got := s.produce(batch); got.ErrorCode != kerr.InvalidTimestamp.Code {
 		t.Errorf("Produce of a batch that sets its own LogAppendTime = %+v, want INVALID_TIMESTAMP", got)
@@ -169,6 +177,7 @@ func testTimestampBounds(t *testing.T, c *cluster) {
 		recordbatch.NoTimestamp, now+hour/2)); got.BaseOffset != 0 || got.LogAppendTime != -1 {
 		t.Errorf("Produce with in-range timestamps = %+v, want offset 0 and LogAppendTime -1", got)
 	}
+
 	p, err := c.goClient.NewProducer(c.ctx, s.name, client.ProducerConfig{})
 	must(t, err)
 	_, err = p.Append(c.ctx, 0, client.Record{TimestampMillis: 1})
@@ -191,6 +200,7 @@ func testCompressionType(t *testing.T, c *cluster) {
 			}
 			want = append(want, fmt.Sprintf("%d 0 %s", sent, strings.Replace(codec, "uncompressed", "none", 1)))
 		}
+
 		if got := s.consume(len(want)); !slices.Equal(got, want) {
 			t.Errorf("consumed %q with compression.type=%s, want %q", got, codec, want)
 		}
@@ -220,6 +230,7 @@ func testSizeSettings(t *testing.T, c *cluster) {
 			t.Errorf("Produce with %s = %+v, want %v with %q", x.settings, got, x.want, x.text)
 		}
 	}
+
 	s := c.newConfigTestTopic(t, "left-plain", "max.decompressed.message.bytes=500 compression.type=zstd")
 	s.mustProduce(batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, 1))
 	if got := s.consume(1)[0]; got != "1 0 none" {
@@ -236,13 +247,16 @@ func testRestoreKeepsTimestamps(t *testing.T, c *cluster) {
 		for i := range int64(4) {
 			s.mustProduce(batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, i))
 		}
+
 		if code, text := s.alterConfigs(s.kafkaClient(), kmsg.ConfigResourceTypeTopic, name, change, false); code != 0 {
 			t.Fatalf("altering configs %q = code %d, %q, want success", change, code, text)
 		}
+
 		for range 2 {
 			s.mustProduce(batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, time.Now().UnixMilli(),
 				time.Now().UnixMilli()+1))
 		}
+
 		want := s.consume(8)
 		dir := filepath.Join(t.TempDir(), "backup")
 		result, err := backup.Backup(c.ctx, c.goClient, backup.Options{Dir: dir, Topics: []string{name}})
@@ -251,6 +265,7 @@ func testRestoreKeepsTimestamps(t *testing.T, c *cluster) {
 			t.Errorf("Backup(%s) wrote format version %d, want 6 exactly if the topic uses LogAppendTime",
 				name, result.Manifest.Version)
 		}
+
 		for _, noSettings := range []bool{false, true} {
 			restored := configTestTopic{s.cluster, fmt.Sprint(name, "-", noSettings)}
 			for range 2 { // restoring a second time must succeed without duplicating records
@@ -261,6 +276,7 @@ func testRestoreKeepsTimestamps(t *testing.T, c *cluster) {
 				})
 				must(t, err)
 			}
+
 			for i, got := range restored.consume(8) {
 				if noSettings { // without the topic's settings, the timestamp type is CreateTime
 					want[i] = strings.Replace(want[i], " 1 ", " 0 ", 1)
@@ -283,6 +299,7 @@ func testRestoreKeepsCompression(t *testing.T, c *cluster) {
 		TimestampMillis: 1,
 	}})
 	must(t, err)
+
 	compressed, err := recordbatch.Compress(plain, recordbatch.Zstd)
 	must(t, err)
 	s.mustProduce(compressed)
@@ -291,6 +308,7 @@ func testRestoreKeepsCompression(t *testing.T, c *cluster) {
 	if code != 0 {
 		t.Fatalf("setting message.timestamp.type = code %d, %q, want success", code, text)
 	}
+
 	dir := filepath.Join(t.TempDir(), "backup")
 	_, err = backup.Backup(c.ctx, c.goClient, backup.Options{Dir: dir, Topics: []string{s.name}})
 	must(t, err)
@@ -311,6 +329,7 @@ func TestKeepTimestampsOptionRequiresACL(t *testing.T) {
 		g.createUser("writer", allowRule("writer", acl.Write, acl.Topic, "t"))
 		g.createUser("owner", allowRule("owner", acl.Write, acl.Topic, "t"),
 			allowRule("owner", acl.AlterConfigs, acl.Topic, "t"))
+
 		appendAs := func(user string) error {
 			ctx := testkit.Context(t)
 			p, err := g.Client(client.Config{User: user, Password: user}).NewProducer(ctx, "t",
@@ -319,11 +338,13 @@ func TestKeepTimestampsOptionRequiresACL(t *testing.T) {
 			_, err = p.Append(ctx, 0, client.Record{TimestampMillis: 1})
 			return errors.Join(err, p.Close(ctx))
 		}
+
 		testkit.Eventually(t, "both users exist", func() bool {
 			all, err := g.accessClient.ListUsers(g.ctx, &multiraftv1.ListUsersRequest{})
 			return err == nil && len(all.GetUsers()) == 3
 		})
 		must(t, appendAs("writer"))
+
 		code, text := g.alterConfigs(g.kafkaClient(saslLoginAs("owner")), kmsg.ConfigResourceTypeTopic, "t",
 			"message.timestamp.type=LogAppendTime", false)
 		if code != 0 {

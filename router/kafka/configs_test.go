@@ -26,10 +26,12 @@ func (c *cluster) describeConfigs(
 	req.IncludeSynonyms = true
 	req.IncludeDocumentation = true
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name, ConfigNames: names}}
+
 	r := sendRequestToNode[*kmsg.DescribeConfigsResponse](c, cl, 1, req).Resources[0]
 	if r.ErrorCode != 0 {
 		c.t.Fatalf("DescribeConfigs(%q) = %v, %q, want success", name, kerr.ErrorForCode(r.ErrorCode), *r.ErrorMessage)
 	}
+
 	all := map[string]kmsg.DescribeConfigsResponseResourceConfig{}
 	for _, s := range r.Configs {
 		all[s.Name] = s
@@ -58,6 +60,7 @@ func (c *cluster) alterConfigs(
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
 	r.ResourceType = kind
 	r.ResourceName = name
+
 	for _, f := range strings.Fields(changes) {
 		for _, o := range configOpShorthands {
 			if name, value, ok := strings.Cut(f, o.mark); ok {
@@ -70,6 +73,7 @@ func (c *cluster) alterConfigs(
 			}
 		}
 	}
+
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{r}
 	req.ValidateOnly = validateOnly
@@ -134,11 +138,13 @@ func TestTopicConfigsAlterAndDescribe(t *testing.T) {
 				t.Errorf("altering configs %q = %v, %q, want %v, with a message on error",
 					x.change, kerr.ErrorForCode(code), text, x.want)
 			}
+
 			got := c.describeConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", x.name)
 			source := kmsg.ConfigSourceDefaultConfig
 			if x.set {
 				source = kmsg.ConfigSourceDynamicTopicConfig
 			}
+
 			s := got[x.name]
 			if len(got) != 1 || s.Value == nil || *s.Value != x.value || s.Source != source ||
 				x.set && s.ConfigSynonyms[0].Source != source || s.ReadOnly || s.Documentation == nil {
@@ -156,6 +162,7 @@ func checkRetentionChangeUpdatesConfig(t *testing.T, c *cluster, cl *kgo.Client)
 	if code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", "retention.ms=5000", false); code != 0 {
 		t.Errorf("setting retention.ms = code %d, %q, want success", code, text)
 	}
+
 	day := 24 * time.Hour
 	_, _, err := c.goClient.AlterTopic(c.ctx, "t", client.RetentionChange{Age: &day})
 	must(t, err)
@@ -166,6 +173,7 @@ func checkRetentionChangeUpdatesConfig(t *testing.T, c *cluster, cl *kgo.Client)
 		for _, s := range desc.GetSettings() {
 			text += s.GetName() + "=" + s.GetValue() + " "
 		}
+
 		if want := "min.insync.replicas=2 retention.ms=86400000 segment.bytes=1000 "; text != want {
 			return fmt.Errorf("got %q, want %q", text, want)
 		}
@@ -190,15 +198,18 @@ func TestAlterConfigsResetsOmittedConfigs(t *testing.T) {
 				r.Configs = []kmsg.AlterConfigsRequestResourceConfig{{Name: "segment.ms", Value: &value}}
 				req.Resources = append(req.Resources, r)
 			}
+
 			for _, r := range sendRequestToNode[*kmsg.AlterConfigsResponse](c, cl, 1, req).Resources {
 				codes = append(codes, r.ErrorCode)
 			}
 			return codes
 		}
+
 		code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", "retention.bytes=1000 flush.ms=1", false)
 		if code != 0 {
 			t.Fatalf("setting retention.bytes and flush.ms = code %d, %q, want success", code, text)
 		}
+
 		want := []int16{
 			0, kerr.InvalidRequest.Code, kerr.InvalidRequest.Code, kerr.UnknownTopicOrPartition.Code,
 			kerr.InvalidRequest.Code, kerr.InvalidTopicException.Code,
@@ -206,6 +217,7 @@ func TestAlterConfigsResetsOmittedConfigs(t *testing.T) {
 		if codes := alter("t", "twice", "twice", "missing", "", "a b"); !slices.Equal(codes, want) {
 			t.Errorf("AlterConfigs = codes %v, want %v", codes, want)
 		}
+
 		for name, want := range map[string]string{
 			"segment.ms":      "5000",
 			"retention.bytes": "-1",
@@ -243,9 +255,11 @@ func TestBrokerConfigsAreReadOnly(t *testing.T) {
 				t.Errorf("broker config %s = %+v, want read-only %q", name, s, want)
 			}
 		}
+
 		if all := c.describeConfigs(cl, kmsg.ConfigResourceTypeBroker, ""); len(all) != 0 {
 			t.Errorf("cluster-wide broker configs = %v, want none", all)
 		}
+
 		for _, x := range []struct {
 			kind         kmsg.ConfigResourceType
 			name, change string
@@ -286,15 +300,18 @@ func TestConfigResourcesListAndDescribe(t *testing.T) {
 			for _, r := range resp.ConfigResources {
 				listed = append(listed, fmt.Sprint(r.Type, ":", r.Name))
 			}
+
 			if got := fmt.Sprint(resp.ErrorCode, listed); got != x.want {
 				t.Errorf("ListConfigResources v%d with types %v = %s, want %s", x.version, x.types, got, x.want)
 			}
 		}
+
 		type resource = kmsg.DescribeConfigsRequestResource
 		topic := func(name string) resource {
 			return resource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name}
 		}
 		invalid := kerr.InvalidRequest.Code
+
 		for _, x := range []struct {
 			resources []resource
 			want      []int16
@@ -331,10 +348,12 @@ func TestProduceEnforcesMaxMessageBytes(t *testing.T) {
 		if code != 0 {
 			t.Fatalf("setting max.message.bytes = code %d, %q, want success", code, text)
 		}
+
 		err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Value: make([]byte, 2000)}).FirstErr()
 		if !errors.Is(err, kerr.MessageTooLarge) {
 			t.Errorf("Produce of a 2000-byte value with max.message.bytes=2000 = %v, want MESSAGE_TOO_LARGE", err)
 		}
+
 		must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Value: make([]byte, 1800)}).FirstErr())
 		// max.message.bytes also applies over gRPC. The Go producer must learn the limit, and a record
 		// of exactly the size that it reports must be accepted.
@@ -344,6 +363,7 @@ func TestProduceEnforcesMaxMessageBytes(t *testing.T) {
 			_, err = p.Append(c.ctx, 0, client.Record{Value: make([]byte, p.RecordBytesMax())})
 			must(t, err)
 		}
+
 		must(t, p.Flush(c.ctx))
 		must(t, p.Close(c.ctx))
 		if n := p.RecordBytesMax(); n < 1800 || n >= 2000 {

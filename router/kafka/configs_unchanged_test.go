@@ -31,6 +31,7 @@ func TestAlterConfigsWithSameValuesSucceeds(t *testing.T) {
 				}},
 			})
 		}
+
 		for _, step := range []string{"setting the policy", "setting the same policy again"} {
 			for _, r := range sendRequestToNode[*kmsg.IncrementalAlterConfigsResponse](c, cl, 1, req).Resources {
 				if err := kerr.ErrorForCode(r.ErrorCode); err != nil {

@@ -106,6 +106,7 @@ func newConn(l *listener, c net.Conn, peeked []byte) *conn {
 		listener:    l,
 		authSession: authSession{server: l.server, usesTLS: encrypted, caller: callerFromConn(c)},
 	}
+
 	k.reader = bufio.NewReaderSize(io.MultiReader(bytes.NewReader(peeked), c), readBufferBytes)
 	k.pendingRequestsChanged.L = &k.mu
 	k.redirectGuard.Budget = &l.server.redirectBudget
@@ -119,6 +120,7 @@ func (c *conn) run(ctx context.Context, cancel context.CancelFunc) error {
 	defer c.responseBuffer.Close()
 	defer c.redirectGuard.Close()
 	defer c.listener.server.logins.remove(&c.authSession)
+
 	c.authSession.callerCtx = access.ContextWithCaller(ctx, c.authSession.caller)
 	c.authSession.closeConn = cancel
 	c.stuckClientObserver = c.listener.stuckClientWatcher.Watch(guard.ClientHost(ctx), c)
@@ -140,6 +142,7 @@ func (c *conn) readLoop(ctx context.Context) error {
 		if c.listener.broker.Enter() != nil {
 			return nil // the node is shutting down, and the client will use another one
 		}
+
 		p, err := c.startRequest(r)
 		if err != nil {
 			c.listener.broker.Exit()
@@ -160,9 +163,11 @@ func (c *conn) readLoop(ctx context.Context) error {
 func (c *conn) enqueueRequest(p pendingRequest) (startResponder bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for len(c.pendingRequests) >= pendingRequestsMax {
 		c.pendingRequestsChanged.Wait()
 	}
+
 	c.pendingRequests = append(c.pendingRequests, p)
 	c.pendingRequestsChanged.Signal()
 	startResponder = !c.responderRunning
@@ -176,6 +181,7 @@ func (c *conn) enqueueRequest(p pendingRequest) (startResponder bool) {
 func (c *conn) dequeueRequest() (p pendingRequest, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for len(c.pendingRequests) == 0 {
 		if c.idle {
 			c.pendingRequests = nil
@@ -184,6 +190,7 @@ func (c *conn) dequeueRequest() (p pendingRequest, ok bool) {
 		}
 		c.pendingRequestsChanged.Wait()
 	}
+
 	p, c.pendingRequests[0] = c.pendingRequests[0], p
 	c.pendingRequests = c.pendingRequests[1:]
 	c.pendingRequestsChanged.Signal()
@@ -235,6 +242,7 @@ func (c *conn) readRequest(ctx context.Context) (r rawRequest, err error) {
 	if c.authSession.sasl.omitsKafkaHeader {
 		return c.readSASLMessage(ctx)
 	}
+
 	var prefix [requestPrefixBytes]byte
 	if err := c.readSizeAndAPIKey(prefix[:]); err != nil {
 		return r, err
@@ -242,12 +250,14 @@ func (c *conn) readRequest(ctx context.Context) (r rawRequest, err error) {
 	if err := c.awaitProduceAndFetchQuotas(ctx); err != nil {
 		return r, err
 	}
+
 	size := int(int32(binary.BigEndian.Uint32(prefix[:]))) - (requestPrefixBytes - 4)
 	key := int16(binary.BigEndian.Uint16(prefix[4:]))
 	r.version = int16(binary.BigEndian.Uint16(prefix[6:]))
 	if err := detectNonKafkaProtocol(prefix); err != nil {
 		return r, err
 	}
+
 	var ok bool
 	r.apiSpec, ok = c.listener.supportedAPIs.find(key)
 	if !ok {
@@ -256,6 +266,7 @@ func (c *conn) readRequest(ctx context.Context) (r rawRequest, err error) {
 	if err := c.authSession.admitRequest(r.key); err != nil {
 		return r, err
 	}
+
 	factor := decodeMemoryMultiplier
 	if r.key == kmsg.Produce {
 		factor = 1
@@ -264,10 +275,12 @@ func (c *conn) readRequest(ctx context.Context) (r rawRequest, err error) {
 		return r, fmt.Errorf("invalid %s request of %d bytes: the size must be between %d and %d bytes",
 			r.key.Name(), size, correlationIDBytes, limit)
 	}
+
 	r.reservedBytes = size * factor
 	if err := c.requestBuffer.Take(ctx, r.reservedBytes); err != nil {
 		return r, err
 	}
+
 	r.body = make([]byte, size)
 	_, err = c.readWithTimeout(r.body, requestReadBaseTimeout+time.Duration(size/requestBytesPerSecondMin)*time.Second)
 	return r, err
@@ -302,6 +315,7 @@ func (c *conn) readSizeAndAPIKey(b []byte) error {
 		n, err = c.readWithTimeout(b, stuckclient.SilentClientTimeout)
 		b = b[n:]
 	}
+
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		c.stuckClientObserver.ObserveSilence()
 		_, err = c.readWithTimeout(b, idleTimeout)
@@ -327,22 +341,26 @@ func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
 	p.headerlessSASL = r.headerlessSASL
 	p.version = r.version
 	defer func() { p.closeAfterResponse = c.authSession.sasl.err != nil }()
+
 	if r.headerlessSASL {
 		p.buildResponse = c.authSession.authenticate(c.authSession.callerCtx, r.body)
 		return p, nil
 	}
+
 	p.correlationID = int32(binary.BigEndian.Uint32(r.body))
 	if r.version < r.minVersion || r.version > r.maxVersion {
 		if r.key != kmsg.ApiVersions {
 			return p, fmt.Errorf("unsupported %s version %d: the supported versions are %d to %d",
 				r.key.Name(), r.version, r.minVersion, r.maxVersion)
 		}
+
 		// The client's ApiVersions version is unsupported. Respond in version 0, which every client
 		// can decode.
 		p.version, p.buildResponse =
 			0, r.apiSpec.startRequest(c.authSession.callerCtx, c, &kmsg.ApiVersionsRequest{Version: -1})
 		return p, nil
 	}
+
 	c.listener.server.Counters.countRequest(r.key)
 	req := kmsg.RequestForKey(r.key.Int16())
 	req.SetVersion(r.version)
@@ -354,6 +372,7 @@ func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
 		c.requestBuffer.Give(p.reservedBytes - retained)
 		p.reservedBytes = retained
 	}
+
 	c.stuckClientObserver.ObserveRequest(req, c.clientID)
 	c.identifyClientLibrary(req)
 	p.flexibleHeader = req.IsFlexible() && r.key != kmsg.ApiVersions
@@ -373,6 +392,7 @@ func waitingRequestBytes(req kmsg.Request, encodedBytes int) (retained int, wait
 	// as one. Each of its tagged fields counts as two, because tagged fields are decoded into a
 	// map, which needs more memory.
 	count := func(tags *kmsg.Tags) { items += 1 + 2*tags.Len() }
+
 	switch req := req.(type) {
 	case *kmsg.JoinGroupRequest:
 		count(&req.UnknownTags)
@@ -393,12 +413,14 @@ func waitingRequestBytes(req kmsg.Request, encodedBytes int) (retained int, wait
 				count(&req.Topics[i].Partitions[j].UnknownTags)
 			}
 		}
+
 		for i := range req.ForgottenTopics {
 			count(&req.ForgottenTopics[i].UnknownTags)
 		}
 	default:
 		return 0, false
 	}
+
 	// Count the encoded size twice. The encoded request stays in memory because decoded byte slices
 	// point into it, and decoded strings and integer arrays are additional copies.
 	return 2*encodedBytes + items*waitingRequestElementBytes, true
@@ -424,9 +446,11 @@ func (c *conn) buildAndSendResponse(ctx context.Context, p pendingRequest) error
 		c.responseBuffer.Give(c.reservedResponseBytes)
 		c.reservedResponseBytes = 0
 	}()
+
 	if resp == nil || ctx.Err() != nil {
 		return ctx.Err()
 	}
+
 	c.listener.server.Counters.countResponse(resp)
 	c.stuckClientObserver.ObserveResponse(resp)
 	resp.SetVersion(p.version)
@@ -451,16 +475,19 @@ func (c *conn) sendResponse(p pendingRequest, resp kmsg.Response) error {
 	records, _ := resp.(*fetchResponse)
 	m := outgoing.NewMessage(records.batches())
 	defer m.Release()
+
 	m.CopiedBytes = binary.BigEndian.AppendUint32(append(m.CopiedBytes, 0, 0, 0, 0), uint32(p.correlationID))
 	if p.flexibleHeader {
 		m.CopiedBytes = append(m.CopiedBytes, 0) // no tagged fields
 	}
+
 	if records != nil {
 		defer records.releaseRecordBuffers()
 		records.encodeInto(m)
 	} else {
 		m.CopiedBytes = resp.AppendTo(m.CopiedBytes)
 	}
+
 	binary.BigEndian.PutUint32(m.CopiedBytes, uint32(m.Len()-4))
 	return c.responseBuffer.During(func() error { return guard.WriteBuffers(c.Conn, m.NetBuffers()) })
 }
@@ -473,14 +500,17 @@ func (c *conn) readSASLMessage(ctx context.Context) (r rawRequest, err error) {
 	if _, err := c.readWithTimeout(prefix[:], saslMessageTimeout); err != nil {
 		return r, err
 	}
+
 	size := int(binary.BigEndian.Uint32(prefix[:]))
 	if size > saslMessageBytesMax {
 		return r, fmt.Errorf("SASL message of %d bytes exceeds the limit of %d bytes", size, saslMessageBytesMax)
 	}
+
 	r.reservedBytes = size
 	if err := c.requestBuffer.Take(ctx, r.reservedBytes); err != nil {
 		return r, err
 	}
+
 	r.body = make([]byte, size)
 	_, err = c.readWithTimeout(r.body, saslMessageTimeout)
 	return r, err

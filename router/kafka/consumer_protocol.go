@@ -35,11 +35,13 @@ func (h *groupHandler) handleConsumerHeartbeat(
 		resp.ErrorCode, resp.ErrorMessage = groupErrorCode(err), kmsg.StringPtr(err.Error())
 		return resp
 	}
+
 	if why := validateHeartbeat(req); why != "" {
 		resp.ErrorCode = kerr.InvalidRequest.Code
 		resp.ErrorMessage = &why
 		return resp
 	}
+
 	if req.ServerAssignor != nil && *req.ServerAssignor == "" {
 		// Reject an empty assignor name here. The coordinator would take it to mean that the member
 		// keeps its current assignor.
@@ -47,8 +49,10 @@ func (h *groupHandler) handleConsumerHeartbeat(
 			kerr.UnsupportedAssignor.Code, kmsg.StringPtr(coordinator.ErrUnsupportedAssignor.Error())
 		return resp
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
+
 	beat := h.newConsumerHeartbeat(req, clientID, guard.ClientHost(ctx))
 	if caller, ok := access.CallerFromContext(ctx); ok && h.authorizer.accessGate.On() {
 		beat.TopicFilter = describableTopicFilter{
@@ -56,6 +60,7 @@ func (h *groupHandler) handleConsumerHeartbeat(
 			access.Caller{User: caller.User, Host: caller.Host},
 		}
 	}
+
 	assigned, err := callCoordinator(ctx, h, req.Group,
 		func(reply func(coordinator.ConsumerHeartbeatResponse, error)) coordinator.Request {
 			beat.Reply = reply
@@ -65,6 +70,7 @@ func (h *groupHandler) handleConsumerHeartbeat(
 		resp.ErrorCode, resp.ErrorMessage = groupErrorCode(err), kmsg.StringPtr(err.Error())
 		return resp
 	}
+
 	resp.MemberID = &assigned.MemberID
 	resp.MemberEpoch = assigned.MemberEpoch
 	resp.HeartbeatIntervalMillis = int32(assigned.HeartbeatIntervalMillis)
@@ -138,15 +144,19 @@ func (h *groupHandler) newConsumerHeartbeat(
 		Assignor:               stringOrEmpty(req.ServerAssignor),
 		TopicPattern:           req.SubscribedTopicRegex,
 	}
+
 	if req.SubscribedTopicNames != nil {
 		b.SubscribedTopics = []string{}
 	}
+
 	for _, t := range req.SubscribedTopicNames {
 		b.SubscribedTopics = append(b.SubscribedTopics, sanitizeUTF8(t))
 	}
+
 	if req.Topics != nil {
 		b.OwnedPartitions = []coordinator.Partition{}
 	}
+
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
 			b.OwnedPartitions = append(b.OwnedPartitions, coordinator.Partition{
@@ -155,6 +165,7 @@ func (h *groupHandler) newConsumerHeartbeat(
 			})
 		}
 	}
+
 	return b
 }
 
@@ -196,6 +207,7 @@ func (h *groupHandler) describeConsumerGroups(
 		if err == nil && h.authorizer.groupUsesUnauthorizedTopic(ctx, d) {
 			err = cmp.Or(h.checkACLsCurrent(ctx), errGroupReadsUnauthorizedTopics)
 		}
+
 		got.Group = group
 		got.ErrorCode = groupErrorCode(err)
 		if err != nil {
@@ -203,6 +215,7 @@ func (h *groupHandler) describeConsumerGroups(
 			resp.Groups = append(resp.Groups, got)
 			continue
 		}
+
 		got.State = d.State.String()
 		got.Epoch = d.GroupEpoch
 		got.AssignmentEpoch = d.GroupEpoch
@@ -210,12 +223,14 @@ func (h *groupHandler) describeConsumerGroups(
 		for _, m := range d.ServerAssignedMembers {
 			got.Members = append(got.Members, h.describeConsumer(m, req.Version))
 		}
+
 		if req.IncludeAuthorizedOperations {
 			got.AuthorizedOperations = h.authorizer.authorizedOperations(ctx, acl.Resource{
 				Kind: acl.Group,
 				Name: group,
 			})
 		}
+
 		resp.Groups = append(resp.Groups, got)
 	}
 	return resp
@@ -233,12 +248,14 @@ func (h *groupHandler) describeConsumer(
 	d.ClientHost = m.GetHost()
 	d.SubscribedTopics = slices.Compact(slices.Sorted(slices.Values(m.GetTopics())))
 	d.SubscribedTopicRegex = kmsg.StringPtr(m.GetPattern())
+
 	// As in Kafka, a revoked partition counts as assigned until the member has released it.
 	d.Assignment, d.TargetAssignment =
 		h.describeAssignment(slices.Concat(m.GetReads(), m.GetRevoked())), h.describeAssignment(m.GetTarget())
 	if m.GetAway() {
 		d.MemberEpoch = coordinator.MemberEpochStaticLeave
 	}
+
 	d.MemberType = memberTypeConsumer
 	if m.GetClassic() != nil {
 		d.MemberType = memberTypeClassic
@@ -258,6 +275,7 @@ func (h *groupHandler) describeAssignment(all []*coordinatorv1.Assigned) kmsg.As
 		if !ok {
 			continue // the topic was deleted, and the member has not released its partitions yet
 		}
+
 		if _, listed := indexByTopic[of.GetTopicId()]; !listed {
 			indexByTopic[of.GetTopicId()] = len(a.TopicPartitions)
 			a.TopicPartitions = append(a.TopicPartitions, kmsg.AssignmentTopicPartition{
@@ -265,6 +283,7 @@ func (h *groupHandler) describeAssignment(all []*coordinatorv1.Assigned) kmsg.As
 				Topic:   topic.GetName(),
 			})
 		}
+
 		t := &a.TopicPartitions[indexByTopic[of.GetTopicId()]]
 		for _, p := range of.GetPartitions() {
 			t.Partitions = append(t.Partitions, int32(p))
@@ -286,6 +305,7 @@ func (h *groupHandler) asClassicMembers(d coordinator.GroupDescription) (all []*
 				})
 			}
 		}
+
 		all = append(all, &coordinatorv1.Member{
 			Id:         m.GetId(),
 			Instance:   m.GetInstance(),

@@ -26,6 +26,7 @@ func TestConsumerProtocolAssignsPartitions(t *testing.T) {
 		a := c.startGroupConsumer(ctx, first, kgo.ConsumeTopics("t"), kgo.ServerSideBalancer())
 		b := c.startGroupConsumer(ctx, first, kgo.ConsumeRegex(), kgo.ConsumeTopics("^t$"), kgo.ServerSideBalancer())
 		<-first.allValuesRead
+
 		cl := c.kafkaClient()
 		describe := kmsg.NewPtrConsumerGroupDescribeRequest()
 		describe.Groups = []string{"readers"}
@@ -35,12 +36,14 @@ func TestConsumerProtocolAssignsPartitions(t *testing.T) {
 			if g.ErrorCode != 0 || g.AssignorName != "uniform" {
 				t.Fatalf("ConsumerGroupDescribe = %+v, want code 0 and the uniform assignor", g)
 			}
+
 			for _, m := range g.Members {
 				n := len(m.Assignment.TopicPartitions)
 				if n > 0 && len(g.Members) == 2 && m.MemberType == 1 && g.State == "Stable" {
 					reads += len(m.Assignment.TopicPartitions[0].Partitions)
 				}
 			}
+
 			return reads >= 6
 		})
 		must(t, a.CommitUncommittedOffsets(c.ctx))
@@ -51,11 +54,13 @@ func TestConsumerProtocolAssignsPartitions(t *testing.T) {
 		c.produceRecords("t", 10)
 		ctx, cancel = context.WithCancel(c.ctx)
 		defer cancel()
+
 		second := newConsumedValueCounter(10)
 		c.startGroupConsumer(ctx, second, kgo.ConsumeTopics("t"), kgo.ServerSideBalancer())
 		<-second.allValuesRead
 		second.mu.Lock()
 		defer second.mu.Unlock()
+
 		if len(second.readCountByValue) != 10 {
 			t.Errorf("a new member read %v, want only the 10 records after the committed offsets",
 				second.readCountByValue)
@@ -80,6 +85,7 @@ func (c *cluster) startGreedyCommitConsumer(r *consumedValueCounter, opts ...kgo
 			cl.AllowRebalance()
 		}
 	}()
+
 	return func() {
 		cancel()
 		<-ended
@@ -115,6 +121,7 @@ func testProtocolMigration(t *testing.T, settle bool) {
 		}
 		stops = append(stops, c.startGreedyCommitConsumer(r, opts...))
 	}
+
 	stopOldest := func() {
 		stops[0]()
 		stops = stops[1:]
@@ -129,6 +136,7 @@ func testProtocolMigration(t *testing.T, settle bool) {
 		}
 		must(t, producer.Flush(c.ctx))
 	}
+
 	awaitRead := func() {
 		testkit.Eventually(t, fmt.Sprintf("the consumer group has read %d records", produced), func() bool {
 			r.mu.Lock()
@@ -141,6 +149,7 @@ func testProtocolMigration(t *testing.T, settle bool) {
 	serverSide := kgo.ServerSideBalancer()
 	join(classic)
 	join(classic)
+
 	// This member lists the partitions that it owns only under its second protocol.
 	join(kgo.Balancers(kgo.RangeBalancer(), kgo.CooperativeStickyBalancer()))
 	produce()

@@ -55,6 +55,7 @@ func (c *cluster) runConsumer(ctx context.Context, k *client.Consumer, r *consum
 			}
 			r.add(&kgo.Record{Value: rec.Value})
 		}
+
 		if err := k.Close(); err != nil {
 			c.t.Errorf("Consumer.Close() = %v, want nil", err)
 		}
@@ -74,6 +75,7 @@ func TestConsumerCrashRedeliversUncommitted(t *testing.T) {
 		killed, conns := c.newConsumer(client.ConsumerConfig{ReleaseTimeout: time.Second})
 		stays, _ := c.newConsumer(client.ConsumerConfig{})
 		c.awaitAssignment(2, 4)
+
 		for p := range 8 {
 			var records []client.Record
 			for i := range 250 {
@@ -82,12 +84,14 @@ func TestConsumerCrashRedeliversUncommitted(t *testing.T) {
 			_, err := c.goClient.AppendOnce(c.ctx, "t", p, records...)
 			must(t, err)
 		}
+
 		committed := map[string]bool{}
 		for range 100 {
 			rec, err := killed.Next(c.ctx)
 			must(t, err)
 			committed[string(rec.Value)] = true
 		}
+
 		must(t, killed.Commit(c.ctx))
 		_, err := killed.Next(c.ctx)
 		must(t, err)
@@ -99,6 +103,7 @@ func TestConsumerCrashRedeliversUncommitted(t *testing.T) {
 		rest := newConsumedValueCounter(2000 - len(committed))
 		ctx, cancel := context.WithCancel(c.ctx)
 		first := c.runConsumer(ctx, stays, rest)
+
 		// A new member triggers a rebalance. The rebalance must complete even though the crashed member
 		// never releases its partitions.
 		again, _ := c.newConsumer(client.ConsumerConfig{})
@@ -107,6 +112,7 @@ func TestConsumerCrashRedeliversUncommitted(t *testing.T) {
 		cancel()
 		<-first
 		<-second
+
 		for v, n := range rest.readCountByValue {
 			if committed[v] || n != 1 {
 				t.Errorf("record %s (committed: %v) was read %d times after the crash, "+
@@ -145,6 +151,7 @@ func testMixedGroup(t *testing.T, balancer kgo.GroupOpt) {
 	c.awaitAssignment(1, 6)
 	cancel()
 	<-ended
+
 	for v, n := range r.readCountByValue {
 		if n != 1 {
 			t.Errorf("record %s was read %d times, want once", v, n)
@@ -161,11 +168,13 @@ func TestConsumerSurvivesCoordinatorFailover(t *testing.T) {
 		c.produceRecords("t", 1000)
 		k, _ := c.newConsumer(client.ConsumerConfig{})
 		r := newConsumedValueCounter(2000)
+
 		for range 500 {
 			rec, err := k.Next(c.ctx)
 			must(t, err)
 			r.add(&kgo.Record{Value: rec.Value})
 		}
+
 		coordinator := c.awaitAssignment(1, 6)
 		c.Stop(raftcore.NodeID(coordinator))
 		must(t, k.Commit(c.ctx))
@@ -174,11 +183,13 @@ func TestConsumerSurvivesCoordinatorFailover(t *testing.T) {
 			must(t, err)
 			r.add(&kgo.Record{Value: rec.Value})
 		}
+
 		must(t, k.Commit(c.ctx))
 		must(t, k.Close())
 		if len(r.readCountByValue) != 1000 {
 			t.Errorf("read %d distinct records across the coordinator failover, want 1000", len(r.readCountByValue))
 		}
+
 		next, _ := c.newConsumer(client.ConsumerConfig{ToEnd: true})
 		for rec, err := range next.All(c.ctx) {
 			t.Errorf("a new consumer read %q, %v, want no records after the final commit", rec.Value, err)

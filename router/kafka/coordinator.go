@@ -75,12 +75,14 @@ func groupErrorCode(err error) int16 {
 	if unknown, ok := errors.AsType[*outcome.UnknownError](err); ok {
 		return unknownOutcomeErrorCode(unknown)
 	}
+
 	if isTemporaryDenial(err) {
 		// Return COORDINATOR_NOT_AVAILABLE even if the denied resource is a topic. A temporary
 		// denial on a topic normally maps to LEADER_NOT_AVAILABLE, but consumers do not expect that
 		// code from a coordinator.
 		return kerr.CoordinatorNotAvailable.Code
 	}
+
 	if code, ok := authorizationErrorCode(err); ok {
 		return code
 	}
@@ -170,6 +172,7 @@ func callCoordinator[T any](
 		value T
 		err   error
 	}
+
 	results := make(chan result, 1)
 	h.broker.Coordinate(group, build(func(v T, err error) { results <- result{v, err} }))
 	select {
@@ -178,6 +181,7 @@ func callCoordinator[T any](
 	case <-ctx.Done():
 	case <-h.broker.Stopping():
 	}
+
 	return none, auditCoordinatorError(ctx, group, errNoCoordinatorResponse)
 }
 

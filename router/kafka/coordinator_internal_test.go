@@ -17,6 +17,7 @@ func TestTemporaryDenialIsRetriable(t *testing.T) {
 	req := kmsg.OffsetFetchRequestGroup{
 		Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: "t", Partitions: []int32{0}}},
 	}
+
 	for _, denial := range []*access.DeniedError{
 		{Resource: acl.Resource{Kind: acl.Topic}, ACLsMayBeStale: true},
 		{Resource: acl.Resource{Kind: acl.Topic}, LoginInvalidated: true},
@@ -29,6 +30,7 @@ func TestTemporaryDenialIsRetriable(t *testing.T) {
 			denial); g.ErrorCode != kerr.NotCoordinator.Code || len(g.Topics) > 0 {
 			t.Errorf("offsetFetchGroupError(v2, %v) = %+v, want NOT_COORDINATOR and no topics", denial, g)
 		}
+
 		g := offsetFetchGroupError(&kmsg.OffsetFetchRequest{Version: 1}, req, denial)
 		if g.Topics[0].Partitions[0].ErrorCode != kerr.NotCoordinator.Code {
 			t.Errorf("offsetFetchGroupError(v1, %v) = %+v, want NOT_COORDINATOR in the partition", denial, g)

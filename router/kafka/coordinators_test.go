@@ -34,6 +34,7 @@ func awaitVoterCount(c *cluster, lastGroupID uint64, voters int) {
 					voting++
 				}
 			}
+
 			if err == nil && d.GetTopic() != "t" && voting != voters {
 				return fmt.Errorf("it is %v", d)
 			}
@@ -54,12 +55,14 @@ func TestOffsetsSurviveLossOfFirstNode(t *testing.T) {
 		if got := member.PollRecords(c.ctx, 7); got.NumRecords() == 0 {
 			t.Fatalf("PollRecords() returned no records and errors %v, want records", got.Errors())
 		}
+
 		must(t, member.CommitUncommittedOffsets(c.ctx))
 		want := member.CommittedOffsets()["t"][0].Offset
 		member.Close()
 		c.AddNode()
 		c.AddNode()
 		awaitVoterCount(c, 2+16, 3)
+
 		h, err := c.goClient.ClusterHealth(c.ctx)
 		must(t, err)
 		for _, r := range h.GetReasons() {
@@ -67,6 +70,7 @@ func TestOffsetsSurviveLossOfFirstNode(t *testing.T) {
 				t.Errorf("ClusterHealth() reports %v, want no problem with a fully replicated __consumer_offsets", r)
 			}
 		}
+
 		c.Stop(1)
 		if got := c.committedOffset("g", "t", c.Nodes[2].KafkaAddrs()); got != want {
 			t.Errorf("committed offset after stopping node 1 = %d, want %d", got, want)

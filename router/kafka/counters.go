@@ -38,12 +38,15 @@ var countedErrorCodes = func() (all []*kerr.Error) {
 	for _, e := range reasonToKafkaError {
 		all = append(all, e)
 	}
+
 	for _, e := range coordinatorErrorCodes {
 		all = append(all, e)
 	}
+
 	for _, e := range authorizationErrorCodes {
 		all = append(all, e[:]...)
 	}
+
 	all = append(all, kerr.LeaderNotAvailable, kerr.UnsupportedVersion, kerr.SaslAuthenticationFailed)
 	slices.SortFunc(all, func(a, b *kerr.Error) int { return int(a.Code) - int(b.Code) })
 	return slices.Compact(all)
@@ -73,10 +76,12 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	for i, k := range countedAPIs {
 		f("kafka_requests_total", "request", k.label, requests, c.requestsByAPI[i].Load())
 	}
+
 	f("kafka_requests_total", "request", "other", requests, c.requestsByAPI[len(countedAPIs)].Load())
 	for _, e := range countedErrorCodes {
 		f("kafka_errors_total", "code", strings.ToLower(e.Message), errors, c.errorsByCode[e.Code].Load())
 	}
+
 	f("kafka_errors_total", "code", "other", errors, c.errorsByCode[0].Load())
 	const fetched = "Bytes of records that this node sent to Kafka consumers that set client.rack, " +
 		"by whether the consumer is in the same rack as this node."
@@ -141,6 +146,7 @@ func (c *Counters) countErrorFields(v reflect.Value) {
 	if code := v.FieldByName("ErrorCode"); code.IsValid() {
 		c.countError(int16(code.Int()))
 	}
+
 	for i := range v.NumField() {
 		if f := v.Field(i); f.Kind() == reflect.Slice && f.Type().Elem().Kind() == reflect.Struct {
 			for j := range f.Len() {

@@ -28,10 +28,12 @@ func TestCountersCountNestedErrorCodes(t *testing.T) {
 			Partitions: []kmsg.OffsetCommitResponseTopicPartition{{ErrorCode: code}},
 		})
 	}
+
 	c.countResponse(produced)
 	c.countResponse(committed)
 	c.countResponse(&kmsg.HeartbeatResponse{ErrorCode: kerr.RebalanceInProgress.Code})
 	c.countResponse(&kmsg.ElectLeadersResponse{ErrorCode: kerr.MismatchedEndpointType.Code})
+
 	// Map order does not matter.
 	for label, want := range map[string]uint64{
 		"message_too_large":     4,
@@ -50,6 +52,7 @@ func TestAdminRequestsCountedAsOther(t *testing.T) {
 	for _, o := range supportedAPIs(new(listener)) {
 		c.countRequest(o.key)
 	}
+
 	one := c.counterValue("kafka_requests_total", "fetch")
 	others := c.counterValue("kafka_requests_total", "other")
 	if one != 1 || others != uint64(len(supportedAPIs(new(listener)))-len(countedAPIs)) {

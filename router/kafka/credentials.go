@@ -26,6 +26,7 @@ func (h *securityHandler) describeCredentials(
 	if err == nil {
 		all, err = h.broker.Users(ctx)
 	}
+
 	resp.ErrorCode, resp.ErrorMessage = securityErrorCodeAndMessage(err)
 	if err != nil {
 		// Kafka repeats the error for each requested user, without the user's name.
@@ -35,6 +36,7 @@ func (h *securityHandler) describeCredentials(
 		}}, len(req.Users))
 		return resp
 	}
+
 	if len(req.Users) == 0 {
 		for _, u := range all.GetUsers() {
 			if len(u.GetMechanisms()) > 0 {
@@ -43,20 +45,24 @@ func (h *securityHandler) describeCredentials(
 		}
 		return resp
 	}
+
 	mentions := map[string]int{}
 	byName := map[string]*multiraftv1.UserSummary{}
 	for _, u := range all.GetUsers() {
 		byName[u.GetName()] = u
 	}
+
 	for _, u := range req.Users {
 		mentions[u.Name]++
 	}
+
 	for _, u := range req.Users {
 		if mentions[u.Name] > 0 {
 			resp.Results = append(resp.Results, describeRequestedUser(u.Name, mentions[u.Name], byName[u.Name]))
 			mentions[u.Name] = 0
 		}
 	}
+
 	return resp
 }
 
@@ -109,6 +115,7 @@ func (h *securityHandler) alterCredentials(
 		// open long enough to send the response.
 		defer logins.postponeRevalidation(&c.authSession, loginCheckInterval)
 	}
+
 	var order []string
 	changes := map[string]*credentialChange{}
 	of := func(name string) *credentialChange {
@@ -118,17 +125,21 @@ func (h *securityHandler) alterCredentials(
 		}
 		return changes[name]
 	}
+
 	for _, d := range req.Deletions {
 		of(d.Name).remove(d.Name, d.Mechanism)
 	}
+
 	for _, u := range req.Upsertions {
 		of(u.Name).upsert(u)
 	}
+
 	for _, name := range order {
 		err := denied
 		if err == nil {
 			err = changes[name].err
 		}
+
 		if err == nil {
 			err = h.broker.AlterUser(ctx, &multiraftv1.AlterUserRequest{
 				Name:   name,
@@ -136,11 +147,13 @@ func (h *securityHandler) alterCredentials(
 				Partly: true,
 			})
 		}
+
 		result := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
 		result.User = name
 		result.ErrorCode, result.ErrorMessage = codeAndMessage(mapSecurityError(err))
 		resp.Results = append(resp.Results, result)
 	}
+
 	return resp
 }
 

@@ -25,6 +25,7 @@ func decodeRequest(req kmsg.Request, b []byte) (clientID string, err error) {
 	if r.failed {
 		return "", errTruncated
 	}
+
 	if p, ok := req.(*kmsg.ProduceRequest); ok {
 		if err := validateProduceLengths(p, r.remaining); err != nil {
 			return "", err
@@ -53,6 +54,7 @@ func validateProduceLengths(p *kmsg.ProduceRequest, b []byte) error {
 	if p.Version >= 3 {
 		r.skip(r.readLength(2)) // skip the transactional ID
 	}
+
 	r.skip(2 + 4) // skip acks and the timeout
 	r.elementsLeft = emptyProduceEntriesMax + 2*(len(b)/recordbatch.HeaderBytes)
 	for range r.readArrayLength() {
@@ -61,6 +63,7 @@ func validateProduceLengths(p *kmsg.ProduceRequest, b []byte) error {
 		} else {
 			r.skip(r.readLength(2)) // skip the topic name
 		}
+
 		for range r.readArrayLength() {
 			r.skip(4)
 			r.skip(r.readLength(4)) // skip the records
@@ -68,12 +71,14 @@ func validateProduceLengths(p *kmsg.ProduceRequest, b []byte) error {
 		}
 		r.skipTags()
 	}
+
 	switch {
 	case r.arrayTooLong:
 		return errArrayTooLong
 	case r.failed:
 		return errTruncated
 	}
+
 	return nil
 }
 
@@ -192,12 +197,14 @@ func mergeRepeatedPartitions[T, P any, K comparable](
 		if len(partitions) == 0 {
 			continue
 		}
+
 		topicIndex, seen := topicIndexes[key]
 		if !seen {
 			topicIndex, *list = len(merged), partitions[:0]
 			topicIndexes[key] = topicIndex
 			merged = append(merged, topics[n])
 		}
+
 		_, kept := fields(&merged[topicIndex])
 		for _, p := range partitions {
 			at := mergedPartitionKey{topicIndex, number(p)}

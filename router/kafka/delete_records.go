@@ -16,11 +16,13 @@ import (
 func (h *recordHandler) deleteRecords(ctx context.Context, req *kmsg.DeleteRecordsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, recordRequestTimeout(req.TimeoutMillis))
 	defer cancel()
+
 	topics, _ := mergeRepeatedPartitions(req.Topics,
 		func(t *kmsg.DeleteRecordsRequestTopic) (string, *[]kmsg.DeleteRecordsRequestTopicPartition) {
 			return t.Topic, &t.Partitions
 		},
 		func(p kmsg.DeleteRecordsRequestTopicPartition) int32 { return p.Partition })
+
 	resp := kmsg.NewPtrDeleteRecordsResponse()
 	for _, t := range topics {
 		topic := kmsg.NewDeleteRecordsResponseTopic()
@@ -33,6 +35,7 @@ func (h *recordHandler) deleteRecords(ctx context.Context, req *kmsg.DeleteRecor
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}
+
 	return resp
 }
 
@@ -44,16 +47,19 @@ func (h *recordHandler) deletePartitionRecords(
 	if err != nil {
 		return -1, errorCode(err)
 	}
+
 	led, err := h.broker.LedByID(topic.GetTopicId(), p.Partition)
 	if err != nil {
 		return -1, errorCode(err)
 	}
+
 	// As in Kafka, a compacted topic rejects DeleteRecords unless its cleanup policy also includes
 	// "delete". A topic can also have the "compact" policy while compaction is not enabled for it.
 	// Such a topic accepts the request, as it did in earlier releases.
 	if c := topic.GetConfig(); c.GetCompacting() && !metadata.CleanupPolicyOf(c).Delete {
 		return -1, kerr.PolicyViolation.Code
 	}
+
 	start, err := led.DeleteRecords(ctx, raftcore.Offset(p.Offset))
 	switch {
 	case err == nil:
@@ -61,5 +67,6 @@ func (h *recordHandler) deletePartitionRecords(
 	case ctx.Err() != nil, reason.FromError(err) == reason.OutcomeUnknown:
 		return -1, kerr.RequestTimedOut.Code
 	}
+
 	return -1, errorCode(err)
 }

@@ -31,14 +31,17 @@ func (h *metadataHandler) describeTopicPartitions(
 		}
 		return resp
 	}
+
 	var cursor kmsg.DescribeTopicPartitionsRequestCursor
 	if req.Cursor != nil {
 		cursor = *req.Cursor
 	}
+
 	remaining := int(max(1, min(req.ResponsePartitionLimit, describedPartitionsMax)))
 	if c.reserveResponseBytes(ctx, remaining*metadataBytesPerPartition) != nil {
 		return nil // the connection has closed
 	}
+
 	names, denied := h.selectTopicNames(ctx, req, cursor.Topic)
 	brokers := h.listBrokers()
 	for _, name := range names {
@@ -46,6 +49,7 @@ func (h *metadataHandler) describeTopicPartitions(
 			resp.NextCursor = &kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: name}
 			break
 		}
+
 		t, err := h.broker.Topic(name)
 		if err != nil {
 			if len(req.Topics) > 0 {
@@ -57,11 +61,13 @@ func (h *metadataHandler) describeTopicPartitions(
 			}
 			continue
 		}
+
 		first := 0
 		count := len(t.GetPartitions())
 		if name == cursor.Topic {
 			first = min(int(cursor.Partition), count)
 		}
+
 		end := min(first+remaining, count)
 		resp.Topics = append(resp.Topics, h.describePartitionRange(ctx, t, first, end, brokers))
 		remaining = remaining - (end - first)
@@ -70,6 +76,7 @@ func (h *metadataHandler) describeTopicPartitions(
 			break
 		}
 	}
+
 	resp.Topics = append(resp.Topics, denied...)
 	return resp
 }
@@ -98,12 +105,14 @@ func (h *metadataHandler) selectTopicNames(
 		}
 		return names, nil
 	}
+
 	var requested []string
 	for _, t := range req.Topics {
 		if t.Topic >= firstName {
 			requested = append(requested, t.Topic)
 		}
 	}
+
 	slices.Sort(requested)
 	for _, name := range slices.Compact(requested) {
 		if err := h.authorizer.authorizeTopic(ctx, req, name); err != nil {
@@ -114,6 +123,7 @@ func (h *metadataHandler) selectTopicNames(
 			names = append(names, name)
 		}
 	}
+
 	return names, denied
 }
 

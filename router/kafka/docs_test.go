@@ -23,10 +23,12 @@ func checkDocTable(t *testing.T, page, header, rows string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	before, rest, found := strings.Cut(string(text), header)
 	if !found {
 		t.Fatalf("%s has no table that begins with %q", page, header)
 	}
+
 	end := 0
 	for line := range strings.Lines(rest) {
 		if !strings.HasPrefix(line, "|") {
@@ -34,6 +36,7 @@ func checkDocTable(t *testing.T, page, header, rows string) {
 		}
 		end += len(line)
 	}
+
 	if *updateDocs {
 		if err := os.WriteFile(page, []byte(before+header+rows+rest[end:]), 0o644); err != nil {
 			t.Fatal(err)
@@ -76,9 +79,11 @@ func formatRequiredOps(n requiredACLOps) string {
 			own = append(own, fmt.Sprintf("`%v %v`", op, on))
 		}
 	}
+
 	if n.cluster == 0 {
 		return strings.Join(own, " ")
 	}
+
 	cluster := fmt.Sprintf("`%v %v`", n.cluster, acl.ClusterResource)
 	if len(own) == 0 {
 		return cluster
@@ -115,6 +120,7 @@ func TestThePageOnKafkaListsTopicConfigs(t *testing.T) {
 			}
 			names[s.Description] = append(names[s.Description], "`"+s.Name+"`")
 		}
+
 		for _, means := range order {
 			fmt.Fprintf(&want, "| %s | %s | %s |\n", strings.Join(names[means], " "), part.title, means)
 		}

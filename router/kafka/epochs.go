@@ -51,6 +51,7 @@ func (h *recordHandler) offsetForLeaderEpoch(ctx context.Context, req *kmsg.Offs
 			found.add(h.findLeaderAndCheckEpoch(t.Topic, p.Partition, p.CurrentLeaderEpoch))
 		}
 	}
+
 	h.broker.Confirm(ctx, found.partitions...)
 	resp := kmsg.NewPtrOffsetForLeaderEpochResponse()
 	for _, t := range req.Topics {
@@ -61,6 +62,7 @@ func (h *recordHandler) offsetForLeaderEpoch(ctx context.Context, req *kmsg.Offs
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}
+
 	return resp
 }
 
@@ -77,26 +79,31 @@ func lookUpEpochEndOffset(
 	got.Partition = requested.Partition
 	got.LeaderEpoch = -1
 	got.EndOffset = -1
+
 	led, err := lookups.popResult()
 	if err != nil {
 		got.ErrorCode, _ = codeAndMessage(err)
 		return got
 	}
+
 	current := leaderEpoch(led.Term)
 	if requested.LeaderEpoch == -1 || requested.LeaderEpoch > current {
 		return got
 	}
+
 	term := uint64(max(0, requested.LeaderEpoch))
 	if requested.LeaderEpoch == math.MaxInt32 {
 		// Leader epochs are Raft terms capped at math.MaxInt32, so this epoch stands for all later
 		// terms too.
 		term = math.MaxUint64
 	}
+
 	last, end, err := led.EpochEnd(ctx, term)
 	if err != nil {
 		got.ErrorCode = errorCode(err)
 		return got
 	}
+
 	// Return the requested epoch unchanged in two cases:
 	//   - No records of that epoch or an earlier one remain (last is 0).
 	//   - It is the current epoch, which exists even before its first record.

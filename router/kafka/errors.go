@@ -93,6 +93,7 @@ func (l *errorMessageLimiter) codeAndMessage(err error) (code int16, text *strin
 	if err == nil {
 		return 0, nil
 	}
+
 	l.count++
 	if l.count <= errorMessagesMax {
 		return codeAndMessage(err)
@@ -113,12 +114,14 @@ func mapAdminError(err error) error {
 		// A retry completes the change, and KafkaJS retries AlterConfigs only after this code.
 		return &errorWithKafkaCode{kerr.NotController.Code, err.Error()}
 	}
+
 	if r := reason.FromError(err); r == reason.Unspecified || r == reason.OutcomeUnknown {
 		return &errorWithKafkaCode{kerr.RequestTimedOut.Code, err.Error()}
 	} else if r == reason.NoLeader || r == reason.NotLeader || r == reason.Stopping {
 		// NOT_CONTROLLER makes clients look up the controller again and retry.
 		return &errorWithKafkaCode{kerr.NotController.Code, err.Error()}
 	}
+
 	return err
 }
 
@@ -127,11 +130,13 @@ func mapSecurityError(err error) error {
 	if _, isDenial := authorizationErrorCode(err); err == nil || isDenial || hasKafkaCode(err) {
 		return err
 	}
+
 	codes := map[reason.Reason]*kerr.Error{
 		reason.InvalidArgument:   kerr.InvalidRequest,
 		reason.UnknownUser:       kerr.ResourceNotFound,
 		reason.UpgradeIncomplete: kerr.UnsupportedVersion,
 	}
+
 	if e, ok := codes[reason.FromError(err)]; ok {
 		return &errorWithKafkaCode{e.Code, err.Error()}
 	}

@@ -165,6 +165,7 @@ func (f *activeFetch) buildResponse(ctx context.Context) kmsg.Response {
 		f.releaseRecords()
 		f.awaitRecords(ctx)
 	}
+
 	f.rereadReleasedRecords(ctx)
 	f.shrinkMemoryReservation(f.inMemoryRecordBytes)
 	f.conn.listener.server.Counters.countFetchedBytes(f.consumerLocation, f.inMemoryRecordBytes)
@@ -186,6 +187,7 @@ func (f *activeFetch) updateSession(s *fetchsession.Session) {
 				}
 			})
 	}
+
 	if s.Incremental() {
 		for _, t := range f.req.ForgottenTopics {
 			s.RemovePartitions(fetchsession.TopicKey{Name: t.Topic, ID: t.TopicID}, t.Partitions)
@@ -219,8 +221,10 @@ func (f *activeFetch) awaitRecords(ctx context.Context) {
 	if f.foundRecordBytes > 0 {
 		sleep(ctx, min(fetchRereadInterval, time.Until(f.responseDeadline())))
 	}
+
 	timeout := time.NewTimer(time.Until(f.responseDeadline()))
 	defer timeout.Stop()
+
 	select {
 	case <-f.session.Changed():
 	case <-timeout.C:
@@ -284,6 +288,7 @@ func (f *activeFetch) readPendingPartitions(ctx context.Context) {
 		f.results = make([]fetchResult, 0, len(pending))
 		f.unreadPartitions = pending
 	}
+
 	for _, p := range pending {
 		f.updateResult(ctx, p)
 		if len(f.unreadPartitions) > 0 {
@@ -309,6 +314,7 @@ func (f *activeFetch) awaitAcknowledgedRecords(ctx context.Context) {
 			}
 		}
 	}
+
 	waits.Wait()
 	f.unreadPartitions = nil
 }
@@ -319,6 +325,7 @@ func (f *activeFetch) updateResult(ctx context.Context, p *fetchsession.Partitio
 		p.ResultIndex = len(f.results)
 		f.results = append(f.results, fetchResult{})
 	}
+
 	r := &f.results[p.ResultIndex]
 	f.addToTotals(r, -1)
 	*r = fetchResult{partition: p}
@@ -328,12 +335,14 @@ func (f *activeFetch) updateResult(ctx context.Context, p *fetchsession.Partitio
 		r.lastStable = -1
 		r.highWatermark = -1
 		r.unknownOrDenied = r.metadata == nil && r.errorCode != kerr.NotLeaderForPartition.Code
+
 		// An error makes the Fetch respond immediately, with two exceptions:
 		//
 		//   - The partition is electing a leader, which may resolve the error.
 		//   - The partition is unknown or denied by ACLs, and the Fetch has not started to wait.
 		f.respondNow = f.respondNow || !r.electionInProgress && (!r.unknownOrDenied || f.hasWaited)
 	}
+
 	f.addToTotals(r, 1)
 }
 
@@ -361,6 +370,7 @@ func (f *activeFetch) readPartition(ctx context.Context, r *fetchResult) error {
 		p.Watch.Stop()
 		return err
 	}
+
 	replica := f.broker.WatchPartition(&p.Watch, p, topic, p.Index)
 	r.metadata = topic.GetPartitions()[p.Index]
 	r.electionInProgress = replica.Electing
@@ -370,17 +380,20 @@ func (f *activeFetch) readPartition(ctx context.Context, r *fetchResult) error {
 		}
 		return err
 	}
+
 	replica.Led.Uncommitted = f.req.IsolationLevel != isolationReadCommitted
 	replica.Led.WithMarkers = true
 	replica.Led.FetchedInSession(f.fetcher, f.session.Activity(), &p.Watch, raftcore.Offset(p.Offset))
 	if len(f.unreadPartitions) > 0 && replica.Led.HasWriteInFlight() {
 		f.awaitAcknowledgedRecords(ctx)
 	}
+
 	if isLeaderEpochSet(p.LastFetchedEpoch) {
 		if err := f.checkLastFetchedEpoch(ctx, replica.Led, r); err != nil || r.divergence != nil {
 			return err
 		}
 	}
+
 	if f.consumerLocation == otherRack {
 		if redirected, err := f.redirectToFollower(ctx, replica.Led, r); redirected || err != nil {
 			return err
@@ -413,9 +426,11 @@ func (f *activeFetch) findTopicByID(ctx context.Context, t *fetchsession.Topic) 
 	} else if t.ResolvedName == "" {
 		return nil, kerr.UnknownTopicID
 	}
+
 	if err := f.authorizer.authorizeTopic(ctx, f.req, t.ResolvedName); err != nil || exists {
 		return topic, err
 	}
+
 	// Return INCONSISTENT_TOPIC_ID only within a fetch session. librdkafka, which uses no sessions,
 	// would report that error to the application.
 	if _, recreated := meta.TopicByName(t.ResolvedName); recreated && f.session.Incremental() {
@@ -460,12 +475,14 @@ func (f *activeFetch) checkLastFetchedEpoch(ctx context.Context, led *broker.Led
 	case epoch < 0 || epoch > current || from < b.LogStart:
 		return kerr.OffsetOutOfRange
 	}
+
 	term := uint64(epoch)
 	if epoch == current {
 		// Use the full Raft term here. Leader epochs are Raft terms capped at math.MaxInt32, so the
 		// term may be larger than epoch.
 		term = led.Term
 	}
+
 	r.setOffsetBounds(b.LogStart, b.LastStable, b.HighWatermark)
 	r.divergence, err = led.FindDivergence(ctx, term, from)
 	f.respondNow = f.respondNow || r.divergence != nil
@@ -498,15 +515,18 @@ func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, 
 		f.respondNow = f.respondNow || full && from < replica.ReadableEnd(bounds.LastStable, bounds.HighWatermark)
 		return err
 	}
+
 	if f.conn.reservedResponseBytes == 0 {
 		if err := f.conn.reserveResponseBytes(ctx, fetchReservationBytes); err != nil {
 			return err // the connection has closed
 		}
 	}
+
 	records, err := replica.Read(ctx, from, limit)
 	if err != nil {
 		return err
 	}
+
 	r.setOffsetBounds(records.LogStart, records.LastStable, records.HighWatermark)
 	switch size := totalBytes(records.Batches); {
 	case size == 0:
@@ -524,5 +544,6 @@ func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, 
 		f.discardedBytes += size
 		f.respondNow = true
 	}
+
 	return nil
 }

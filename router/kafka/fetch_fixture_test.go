@@ -105,6 +105,7 @@ func (f *fetchTestTopic) startRequest(node int32, req kmsg.Request) func() kmsg.
 		if resp.IsFlexible() {
 			body = body[1:] // skip the header's tagged fields
 		}
+
 		must(f.t, resp.ReadFrom(body))
 		must(f.t, conn.Close())
 		return resp
@@ -155,6 +156,7 @@ func summarizeFetch(resp *kmsg.FetchResponse) string {
 	if resp.ErrorCode != 0 {
 		return kerr.TypedErrorForCode(resp.ErrorCode).Message
 	}
+
 	var all []string
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
@@ -162,16 +164,19 @@ func summarizeFetch(resp *kmsg.FetchResponse) string {
 				all = append(all, fmt.Sprintf("%d:%s", p.Partition, kerr.TypedErrorForCode(p.ErrorCode).Message))
 				continue
 			}
+
 			text := fmt.Sprintf("%d:[%d,%d)", p.Partition, p.LogStartOffset, p.HighWatermark)
 			for b := p.RecordBatches; len(b) >= recordbatch.HeaderBytes; b = b[12+binary.BigEndian.Uint32(b[8:]):] {
 				text += "+"
 			}
+
 			if d := p.DivergingEpoch; d.Epoch != -1 {
 				text += fmt.Sprintf(" epoch %d ends at %d", d.Epoch, d.EndOffset)
 			}
 			all = append(all, text)
 		}
 	}
+
 	return strings.Join(all, " ")
 }
 

@@ -39,12 +39,14 @@ func (f *activeFetch) locateConsumer() consumerLocation {
 	if f.req.Rack == "" || !f.replicaSelector.FollowerFetchEnabled() {
 		return rackIgnored
 	}
+
 	switch f.replicaSelector.LocalRack() {
 	case "":
 		return rackIgnored
 	case f.req.Rack:
 		return sameRack
 	}
+
 	return otherRack
 }
 
@@ -61,11 +63,13 @@ func (f *activeFetch) redirectToFollower(
 	if len(nodes) == 0 {
 		return false, nil
 	}
+
 	bounds, err := led.ReadBoundsOnly(ctx, raftcore.Offset(r.partition.Offset))
 	group := r.metadata.GetGroupId()
 	if err != nil || !f.conn.redirectGuard.AllowRedirectToFollower(group, r.partition.Offset, time.Now()) {
 		return false, err
 	}
+
 	r.setOffsetBounds(bounds.LogStart, bounds.LastStable, bounds.HighWatermark)
 	r.preferredReplica = int32(nodes[group%uint64(len(nodes))].GetNodeId())
 	f.respondNow = true
@@ -80,12 +84,14 @@ func (f *activeFetch) readFromFollower(ctx context.Context, r *fetchResult, lead
 	if errors.Is(leaderErr, kerr.UnknownLeaderEpoch) {
 		return kerr.NotLeaderForPartition
 	}
+
 	p := r.partition
 	from := raftcore.Offset(r.partition.Offset)
 	follower := f.replicaSelector.Follower(&p.Watch, p.Index, f.req.IsolationLevel != isolationReadCommitted)
 	if follower == nil || !errors.Is(leaderErr, kerr.NotLeaderForPartition) {
 		return leaderErr
 	}
+
 	follower.FetchedInSession(f.fetcher, f.session.Activity(), &p.Watch, from)
 	follower.AwaitOffset(ctx, from, f.startedAt.Add(fetchStoreWriteTimeout))
 	var err error
@@ -111,6 +117,7 @@ func (f *activeFetch) redirectToLeader(r *fetchResult) {
 		r.errorCode != kerr.NotLeaderForPartition.Code && r.errorCode != kerr.KafkaStorageError.Code {
 		return
 	}
+
 	leader := f.replicaSelector.RemoteLeaderNode(r.metadata, f.consumerLocation == sameRack)
 	node, _ := f.broker.Table().Meta.Node(leader) // an unknown node is nil and has no address
 	b, ok := f.metadataLookup.brokerForNode(node)

@@ -48,6 +48,7 @@ func (f *fetchTestTopic) awaitResponses(t *testing.T, want string, observe func(
 		if leader < 1 {
 			return kerr.LeaderNotAvailable
 		}
+
 		follower := leader%3 + 1
 		got := observe(leader, follower)
 		if got !=
@@ -72,6 +73,7 @@ func (f *fetchTestTopic) fetchTwiceInSession(node int32, req *kmsg.FetchRequest)
 		req.SessionID = resp.SessionID
 		req.Topics = nil
 	}
+
 	must(f.t, conn.Close())
 	return strings.Join(all, ", ")
 }
@@ -84,6 +86,7 @@ func TestFetchFromFollower(t *testing.T) {
 		f := c.createFetchTestTopic(t, "t", 1)
 		must(t, c.kafkaClient().ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
 		const records, refused = "0:[0,1)+", "0:NOT_LEADER_FOR_PARTITION"
+
 		fetch := func(node, rack int32, offset int64) string {
 			return summarizeFetchWithRedirect(f.fetchFrom(node, f.requestFromRack(rack, offset)))
 		}
@@ -132,10 +135,12 @@ func TestFetchFromFollower(t *testing.T) {
 		} {
 			testkit.Step(t, tc.name, func(t *testing.T) { f.awaitResponses(t, tc.want, tc.observe) })
 		}
+
 		var bytes float64
 		for _, id := range c.IDs() {
 			bytes += c.metricSums(id)["kafka_rack_fetched_bytes_total"]
 		}
+
 		if bytes == 0 {
 			t.Error("kafka_rack_fetched_bytes_total = 0 after fetching from followers, want > 0")
 		}
@@ -150,6 +155,7 @@ func TestFetchFromFollowerReadCommitted(t *testing.T) {
 		f := c.createFetchTestTopic(t, "t", 1)
 		producer := c.kafkaClient(kgo.TransactionalID("p"), kgo.DefaultProduceTopic("t"),
 			kgo.ProducerBatchCompression(kgo.NoCompression()))
+
 		for _, value := range []string{"aborted", "committed", "open"} {
 			must(t, producer.BeginTransaction())
 			must(t, producer.ProduceSync(c.ctx, kgo.StringRecord(value)).FirstErr())
@@ -157,6 +163,7 @@ func TestFetchFromFollowerReadCommitted(t *testing.T) {
 				must(t, producer.EndTransaction(c.ctx, value == "committed"))
 			}
 		}
+
 		f.awaitResponses(t, "4/5 1:ABORT 2:committed 3:COMMIT", func(_, follower int32) string {
 			resp := f.fetchFrom(follower, withReadCommitted(f.requestFromRack(follower, 0)))
 			if resp.Topics[0].Partitions[0].ErrorCode != 0 {
@@ -179,10 +186,12 @@ func TestFetchFromFollowerInCompactionGap(t *testing.T) {
 			Settings:   map[string]string{"cleanup.policy": "compact", "segment.ms": "1"},
 		})
 		must(t, err)
+
 		producer := c.kafkaClient(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
 		for _, key := range []string{"a", "x", "x", "x", "b"} {
 			must(t, producer.ProduceSync(c.ctx, kgo.KeyStringRecord(key, key)).FirstErr())
 		}
+
 		f := &fetchTestTopic{cluster: c, name: "t"}
 		f.id = f.metadata().TopicID
 		f.awaitResponses(t, "5/5 3:x 4:b", func(_, follower int32) string {
@@ -231,10 +240,12 @@ func TestFetchWaitingOnFollowerIsWoken(t *testing.T) {
 				f.awaitResponses(t, "0:[0,0)", func(_, r int32) string {
 					return summarizeFetchWithRedirect(f.fetchFrom(r, f.requestFromRack(r, 0)))
 				})
+
 				p := f.metadata().Partitions[0]
 				follower := p.Leader%3 + 1
 				req := withLongWait(f.requestFromRack(follower, 0))
 				req.Topics[0].Partitions[0].CurrentLeaderEpoch = p.LeaderEpoch
+
 				response := f.startRequest(follower, req)
 				f.awaitWaitingReaders(follower, 0, 1)
 				must(t, tc.event(f, uint64(p.Leader), uint64(follower)))

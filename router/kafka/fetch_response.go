@@ -34,6 +34,7 @@ func fetchErrorCode(err error, version int16) int16 {
 	if errors.As(err, &kafkaErr) {
 		return kafkaErr.Code
 	}
+
 	switch code := errorCode(err); code {
 	case kerr.OffsetOutOfRange.Code, kerr.UnknownTopicOrPartition.Code, kerr.TopicAuthorizationFailed.Code,
 		kerr.UnknownServerError.Code:
@@ -43,6 +44,7 @@ func fetchErrorCode(err error, version int16) int16 {
 			return code
 		}
 	}
+
 	return kerr.NotLeaderForPartition.Code
 }
 
@@ -78,6 +80,7 @@ func (f *activeFetch) responseFromResults(ctx context.Context) *fetchResponse {
 		}
 		return -1
 	})
+
 	partitions := make([]kmsg.FetchResponseTopicPartition, 0, len(f.results))
 	var topic *fetchsession.Topic
 	firstOfTopic := 0
@@ -86,6 +89,7 @@ func (f *activeFetch) responseFromResults(ctx context.Context) *fetchResponse {
 		if f.consumerLocation != rackIgnored {
 			f.redirectToLeader(r)
 		}
+
 		outcome := fetchsession.ReadResult{
 			LogStart:      r.logStart,
 			LastStable:    r.lastStable,
@@ -96,15 +100,18 @@ func (f *activeFetch) responseFromResults(ctx context.Context) *fetchResponse {
 		if !f.session.RecordReadResult(r.partition, outcome) {
 			continue
 		}
+
 		if r.partition.Topic != topic {
 			topic = r.partition.Topic
 			firstOfTopic = len(partitions)
 			resp.Topics = append(resp.Topics, kmsg.FetchResponseTopic{Topic: topic.Name, TopicID: topic.ID})
 		}
+
 		partitions = append(partitions, f.responsePartition(r, resp))
 		resp.records = append(resp.records, r.records)
 		resp.Topics[len(resp.Topics)-1].Partitions = partitions[firstOfTopic:]
 	}
+
 	return resp
 }
 
@@ -120,6 +127,7 @@ func (f *activeFetch) responsePartition(r *fetchResult, resp *fetchResponse) kms
 	if r.preferredReplica != 0 {
 		p.PreferredReadReplica = r.preferredReplica
 	}
+
 	switch {
 	case r.divergence != nil:
 		p.DivergingEpoch.Epoch = leaderEpoch(r.divergence.Term)
@@ -134,6 +142,7 @@ func (f *activeFetch) responsePartition(r *fetchResult, resp *fetchResponse) kms
 			f.addLeaderHint(r.metadata, &p, resp)
 		}
 	}
+
 	return p
 }
 
@@ -148,6 +157,7 @@ func (f *activeFetch) addLeaderHint(
 	if !ok {
 		return
 	}
+
 	p.CurrentLeader.LeaderID = b.NodeID
 	p.CurrentLeader.LeaderEpoch = leaderEpoch(leader.Term)
 	i, listed := slices.BinarySearchFunc(resp.Brokers, b.NodeID, func(e kmsg.FetchResponseBroker, id int32) int {
@@ -176,6 +186,7 @@ func (f *fetchResponse) batches() (all [][]byte) {
 	if f == nil {
 		return nil
 	}
+
 	for _, r := range f.records {
 		if r != nil {
 			all = append(all, r.Batches...)
@@ -204,6 +215,7 @@ func (f *fetchResponse) encodeInto(m *outgoing.Message) {
 		m.CopiedBytes = binary.BigEndian.AppendUint16(m.CopiedBytes, uint16(f.ErrorCode))
 		m.CopiedBytes = binary.BigEndian.AppendUint32(m.CopiedBytes, uint32(f.SessionID))
 	}
+
 	m.CopiedBytes = appendLength(m.CopiedBytes, len(f.Topics), flexible)
 	records := f.records
 	for i := range f.Topics {
@@ -216,6 +228,7 @@ func (f *fetchResponse) encodeInto(m *outgoing.Message) {
 		default:
 			m.CopiedBytes = append(binary.BigEndian.AppendUint16(m.CopiedBytes, uint16(len(t.Topic))), t.Topic...)
 		}
+
 		m.CopiedBytes = appendLength(m.CopiedBytes, len(t.Partitions), flexible)
 		for j := range t.Partitions {
 			encodeFetchPartition(m, &t.Partitions[j], records[0], f.Version, flexible)
@@ -223,6 +236,7 @@ func (f *fetchResponse) encodeInto(m *outgoing.Message) {
 		}
 		m.CopiedBytes = appendEmptyTags(m.CopiedBytes, flexible)
 	}
+
 	if flexible {
 		m.CopiedBytes = appendFetchResponseTags(m.CopiedBytes, f.Brokers)
 	}
@@ -238,25 +252,30 @@ func encodeFetchPartition(
 	if version >= 5 {
 		m.CopiedBytes = binary.BigEndian.AppendUint64(m.CopiedBytes, uint64(p.LogStartOffset))
 	}
+
 	// Reads omit aborted records, so the list of aborted transactions is always empty (length 0) or
 	// null (length -1).
 	abortedTransactions := 0
 	if p.AbortedTransactions == nil {
 		abortedTransactions = -1
 	}
+
 	m.CopiedBytes = appendLength(m.CopiedBytes, abortedTransactions, flexible)
 	if version >= 11 {
 		m.CopiedBytes = binary.BigEndian.AppendUint32(m.CopiedBytes, uint32(p.PreferredReadReplica))
 	}
+
 	var batches [][]byte
 	if records != nil {
 		batches = records.Batches
 	}
+
 	// If there are no records, send length 0. librdkafka cannot parse a null records field.
 	m.CopiedBytes = appendLength(m.CopiedBytes, totalBytes(batches), flexible)
 	for _, b := range batches {
 		m.AppendBytes(b)
 	}
+
 	if flexible {
 		m.CopiedBytes = appendFetchPartitionTags(m.CopiedBytes, p)
 	}
@@ -279,6 +298,7 @@ func appendFetchPartitionTags(dst []byte, p *kmsg.FetchResponseTopicPartition) [
 		dst = binary.BigEndian.AppendUint32(append(dst, tagDivergingEpoch, 4+8+1), uint32(d.Epoch))
 		dst = append(binary.BigEndian.AppendUint64(dst, uint64(d.EndOffset)), 0)
 	}
+
 	if l := &p.CurrentLeader; l.LeaderID != -1 {
 		dst[countAt]++
 		dst = binary.BigEndian.AppendUint32(append(dst, tagCurrentLeader, 4+4+1), uint32(l.LeaderID))
@@ -292,6 +312,7 @@ func appendFetchResponseTags(dst []byte, leaders []kmsg.FetchResponseBroker) []b
 	if len(leaders) == 0 {
 		return append(dst, 0)
 	}
+
 	field := appendLength(nil, len(leaders), true)
 	for _, b := range leaders {
 		field = appendCompactString(binary.BigEndian.AppendUint32(field, uint32(b.NodeID)), b.Host)
@@ -303,6 +324,7 @@ func appendFetchResponseTags(dst []byte, leaders []kmsg.FetchResponseBroker) []b
 		}
 		field = appendEmptyTags(field, true)
 	}
+
 	return append(binary.AppendUvarint(append(dst, 1, tagNodeEndpoints), uint64(len(field))), field...)
 }
 

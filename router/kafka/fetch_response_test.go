@@ -24,12 +24,14 @@ func TestFetchResponseEncodingMatchesKmsg(t *testing.T) {
 		if o.key != kmsg.Fetch {
 			continue
 		}
+
 		for version := o.minVersion; version <= o.maxVersion; version++ {
 			for range 100 {
 				f := randomFetchResponse(rnd)
 				f.SetVersion(version)
 				m := outgoing.NewMessage(f.batches())
 				f.encodeInto(m)
+
 				got := bytes.Join(m.NetBuffers(), nil)
 				want := f.FetchResponse.AppendTo(nil)
 				if !bytes.Equal(got, want) {
@@ -62,16 +64,19 @@ func randomFetchResponse(rnd *rand.Rand) *fetchResponse {
 			if rnd.IntN(2) == 0 {
 				p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = rnd.Int32(), rnd.Int32()
 			}
+
 			r := new(broker.Records)
 			for range rnd.IntN(3) {
 				r.Batches = append(r.Batches, bytes.Repeat([]byte{byte(rnd.Int())}, rnd.IntN(20_000)))
 			}
+
 			p.RecordBatches = append([]byte{}, slices.Concat(r.Batches...)...)
 			topic.Partitions = append(topic.Partitions, p)
 			f.records = append(f.records, r)
 		}
 		f.Topics = append(f.Topics, topic)
 	}
+
 	for i := range rnd.IntN(3) {
 		b := kmsg.FetchResponseBroker{NodeID: rnd.Int32(), Host: strings.Repeat("h", rnd.IntN(200)), Port: rnd.Int32()}
 		if i > 0 {
@@ -79,6 +84,7 @@ func randomFetchResponse(rnd *rand.Rand) *fetchResponse {
 		}
 		f.Brokers = append(f.Brokers, b)
 	}
+
 	return f
 }
 

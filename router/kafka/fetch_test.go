@@ -81,6 +81,7 @@ func TestFetchResponseUsesSpareMemory(t *testing.T) {
 				f.appendBatch(partition, 3<<20)
 				positions = append(positions, partitionAtOffset(int32(partition), 0))
 			}
+
 			req := f.request(positions...)
 			req.MaxBytes = 50 << 20
 			f.fetchAndCheck(req, test.want)
@@ -96,10 +97,12 @@ func testFetchVersions(f *fetchTestTopic) {
 		req := f.request(partitionAtOffset(0, offset))
 		req.Version = version
 		req.IsolationLevel = int8(version % 2)
+
 		want := fmt.Sprintf("0:[0,%d)+", offset+1)
 		if version == 4 { // this version has no log start offset
 			want = "0:[-1,1)+"
 		}
+
 		f.appendBatch(0, 1)
 		topic := f.fetchAndCheck(req, want).Topics[0]
 		if (topic.TopicID == f.id) != (version >= 13) || (topic.Topic == f.name) != (version < 13) ||
@@ -117,6 +120,7 @@ func testFetchInvalidPartitions(f *fetchTestTopic) {
 	f.fetchAndCheck(f.request(partitionAtOffset(-1, 0), partitionAtOffset(0, 9), partitionAtOffset(2, 0),
 		partitionAtOffset(1, -1), partitionAtOffset(0, 0)),
 		"0:[0,1)+ 1:OFFSET_OUT_OF_RANGE -1:UNKNOWN_TOPIC_OR_PARTITION 2:UNKNOWN_TOPIC_OR_PARTITION")
+
 	req := f.request(partitionAtOffset(0, 0))
 	req.Topics[0].TopicID = [16]byte{}
 	f.fetchAndCheck(req, "0:UNKNOWN_TOPIC_ID")
@@ -134,6 +138,7 @@ func testFetchByteLimits(f *fetchTestTopic) {
 		f.appendBatch(partition, bytes)
 		f.appendBatch(partition, bytes)
 	}
+
 	for _, c := range []struct {
 		responseBytes, partitionBytes int32
 		want                          string
@@ -150,6 +155,7 @@ func testFetchByteLimits(f *fetchTestTopic) {
 		}
 		f.fetchAndCheck(req, c.want)
 	}
+
 	f.appendBatch(0, 2<<20)
 	f.appendBatch(1, 2<<20)
 	f.fetchAndCheck(f.request(partitionAtOffset(0, 2), partitionAtOffset(1, 2)), "0:[0,3)+ 1:[0,3)+")
@@ -167,6 +173,7 @@ func testFetchMinBytes(f *fetchTestTopic) {
 		f.awaitWaitingReaders(1, partition, 1)
 		f.appendBatch(partition, 1000)
 	}
+
 	f.checkFetchResponse(response(), "0:[0,2)++ 1:[0,1)+")
 
 	// The Fetch must respond without waiting for MinBytes. Only two batches fit in the partition
@@ -192,6 +199,7 @@ func testFetchRecreatedTopic(f *fetchTestTopic) {
 	if f.fetchAndCheck(s.nextRequest(), "0:INCONSISTENT_TOPIC_ID").Topics[0].Partitions[0].AbortedTransactions != nil {
 		f.t.Error("Fetch of a recreated topic returned a list of aborted transactions, want null")
 	}
+
 	f.fetchAndCheck(f.request(partitionAtOffset(0, 0)), "0:UNKNOWN_TOPIC_ID")
 	req := s.nextRequest()
 	req.Topics = namesake.request(partitionAtOffset(0, 0)).Topics
@@ -204,6 +212,7 @@ func testFetchSession(f *fetchTestTopic) {
 	f.fetchAndCheck(s.nextRequest(), "")
 	f.appendBatch(1, 1)
 	f.fetchAndCheck(s.nextRequest(), "1:[0,1)+")
+
 	// The batch is returned again, because the client has not advanced its offset.
 	f.fetchAndCheck(s.nextRequest(), "1:[0,1)+")
 	f.fetchAndCheck(s.nextRequest(partitionAtOffset(1, 1), partitionAtOffset(2, 0)), "2:[0,0)")
@@ -233,6 +242,7 @@ func testFetchRotatesPartitions(f *fetchTestTopic) {
 	for partition := range 3 {
 		f.appendBatch(partition, 1)
 	}
+
 	for _, want := range []string{"0:[0,1)+ 1:[0,1) 2:[0,1)", "1:[0,1)+", "2:[0,1)+", "0:[0,1)+"} {
 		req := s.nextRequest()
 		req.MaxBytes = 1
@@ -243,6 +253,7 @@ func testFetchRotatesPartitions(f *fetchTestTopic) {
 func testFetchInSessionIsWoken(f *fetchTestTopic) {
 	f.appendBatch(0, 1)
 	s := f.openSession("0:[0,1)", partitionAtOffset(0, 1))
+
 	// An append to partition 0 must wake a Fetch that does not list it. The Fetch adds partition 1
 	// to the session, so that the test can detect when the Fetch has started to wait.
 	response := f.startRequest(1, withLongWait(s.nextRequest(partitionAtOffset(1, 0))))
@@ -272,6 +283,7 @@ func testFetchIdlePartitions(f *fetchTestTopic, partitions int, kv *viewCounting
 	for p := range int32(partitions) {
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, partitionAtOffset(p, 0))
 	}
+
 	before := kv.viewCount.Load()
 	req.SessionEpoch = 0
 	s := &fetchSession{fetchTestTopic: f, sessionID: f.fetchFrom(1, req).SessionID}
@@ -279,6 +291,7 @@ func testFetchIdlePartitions(f *fetchTestTopic, partitions int, kv *viewCounting
 		f.appendBatch(7, 1)
 		f.fetchAndCheck(withLongWait(s.nextRequest(partitionAtOffset(7, offset))), fmt.Sprintf("7:[0,%d)+", offset+1))
 	}
+
 	if views := kv.viewCount.Load() - before; views >= int64(partitions) {
 		f.t.Errorf("4 Fetch requests for %d partitions opened %d read views, want fewer views than partitions",
 			partitions, views)
@@ -294,12 +307,14 @@ func TestFetchAfterLeaderChange(t *testing.T) {
 		f.appendBatch(0, 1)
 		before := f.metadata().Partitions[0]
 		f.awaitLeader(cl, before.Leader)
+
 		atEpochs := func(offset int64, current, lastFetched int32) *kmsg.FetchRequest {
 			p := partitionAtOffset(0, offset)
 			p.CurrentLeaderEpoch = current
 			p.LastFetchedEpoch = lastFetched
 			return f.request(p)
 		}
+
 		response := f.startRequest(before.Leader, withLongWait(atEpochs(1, before.LeaderEpoch, -1)))
 		f.awaitWaitingReaders(before.Leader, 0, 1)
 		leader := before.Leader%3 + 1
@@ -307,6 +322,7 @@ func TestFetchAfterLeaderChange(t *testing.T) {
 		must(t, err)
 		f.checkFetchResponse(response(), "0:FENCED_LEADER_EPOCH")
 		f.awaitLeader(cl, leader)
+
 		old := before.LeaderEpoch
 		epoch := f.metadata().Partitions[0].LeaderEpoch
 
@@ -328,6 +344,7 @@ func TestFetchAfterLeaderChange(t *testing.T) {
 					"want node %d in epoch %d with its address", c.node, c.epoch, hint, resp.Brokers, leader, epoch)
 			}
 		}
+
 		// The Fetch must succeed although no record has been written in the new leader epoch.
 		f.checkFetchResponse(f.fetchFrom(leader, atEpochs(1, epoch, epoch)), "0:[0,1)")
 		f.appendBatch(0, 1)
@@ -358,12 +375,14 @@ func TestFetchSessionAuthorization(t *testing.T) {
 		adaReads := []*multiraftv1.AccessRule{allowRule("ada", acl.Read, acl.Topic, "t")}
 		g.createUser("ada", adaReads...)
 		g.createUser("bob", allowRule("bob", acl.Read, acl.Topic, "t"))
+
 		ada := g.kafkaClient(saslLoginAs("ada"))
 		bob := g.kafkaClient(saslLoginAs("bob"))
 		f := &fetchTestTopic{cluster: g.cluster, name: "t"}
 		f.id = mustSendRequest[*kmsg.MetadataResponse](g.cluster, ada, &kmsg.MetadataRequest{
 			Topics: []kmsg.MetadataRequestTopic{{Topic: &f.name}},
 		}).Topics[0].TopicID
+
 		send := func(cl *kgo.Client, req *kmsg.FetchRequest) *kmsg.FetchResponse {
 			return sendRequestToNode[*kmsg.FetchResponse](g.cluster, cl, 1, req)
 		}
@@ -372,6 +391,7 @@ func TestFetchSessionAuthorization(t *testing.T) {
 			return summarizeFetch(send(ada, req)) == "0:[0,0)"
 		})
 		req.SessionEpoch = 0
+
 		s := &fetchSession{fetchTestTopic: f, sessionID: send(ada, req).SessionID}
 		req = s.nextRequest()
 		f.checkFetchResponse(send(bob, req), "FETCH_SESSION_ID_NOT_FOUND")
@@ -414,6 +434,7 @@ func TestFetchAwaitsAcknowledgedRecords(t *testing.T) {
 		f := startCluster(t, 1, func(cfg *node.Config) { cfg.KV = kv }).createFetchTestTopic(t, "t", 1)
 		release := sync.OnceFunc(func() { close(kv.writesUnblocked) })
 		defer release()
+
 		f.appendBatch(0, 1)
 		f.fetchAndCheck(f.request(partitionAtOffset(0, 0)), "0:[0,1)+")
 		topic, err := f.goClient.Describe(f.ctx, f.name, false)
@@ -424,6 +445,7 @@ func TestFetchAwaitsAcknowledgedRecords(t *testing.T) {
 
 		f.appendBatch(0, 1)
 		response := f.startRequest(1, withLongWait(f.request(partitionAtOffset(0, 0))))
+
 		// The single Fetch is counted twice among the partition's waiting readers. It waits once for
 		// new records, and once for the blocked write to the key-value store.
 		f.awaitWaitingReaders(1, 0, 2)

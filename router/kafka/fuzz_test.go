@@ -24,6 +24,7 @@ func FuzzDecodeRequest(f *testing.F) {
 			f.Add(o.key.Int16(), v, format.AppendRequest(nil, req, 1)[requestPrefixBytes+correlationIDBytes:])
 		}
 	}
+
 	produce := kmsg.NewPtrProduceRequest()
 	produce.Topics = []kmsg.ProduceRequestTopic{{
 		Topic:      "t",
@@ -33,6 +34,7 @@ func FuzzDecodeRequest(f *testing.F) {
 		produce.Version = v
 		f.Add(int16(0), v, format.AppendRequest(nil, produce, 1)[requestPrefixBytes+correlationIDBytes:])
 	}
+
 	f.Fuzz(func(t *testing.T, key, version int16, b []byte) {
 		req := kmsg.RequestForKey(key)
 		if req == nil || version < 0 || version > req.MaxVersion() {
@@ -52,6 +54,7 @@ func TestDecodeAcceptsValidProduce(t *testing.T) {
 		req.Version = v
 		req.TransactionID = &id
 		req.Acks = -1
+
 		for _, name := range []string{"one", "two"} {
 			topic := kmsg.NewProduceRequestTopic()
 			topic.Topic = name
@@ -63,15 +66,18 @@ func TestDecodeAcceptsValidProduce(t *testing.T) {
 			}
 			req.Topics = append(req.Topics, topic)
 		}
+
 		b := kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).
 			AppendRequest(nil, req, 1)[requestPrefixBytes+correlationIDBytes:]
 		got := kmsg.NewPtrProduceRequest()
 		got.Version = v
+
 		if _, err := decodeRequest(got, b); err != nil || len(got.Topics) != 2 ||
 			len(got.Topics[1].Partitions[2].Records) != 661 {
 			t.Errorf("decodeRequest(Produce v%d) = %+v, %v, want 2 topics and 661 bytes in the last partition",
 				v, got, err)
 		}
+
 		if _, err := decodeRequest(got, b[:len(b)-1]); err == nil {
 			t.Errorf("decodeRequest(Produce v%d without its last byte) succeeded, want an error", v)
 		}
@@ -86,6 +92,7 @@ func TestDecodeLimitsEmptyProduceEntries(t *testing.T) {
 		for i := range req.Topics {
 			req.Topics[i].Partitions = make([]kmsg.ProduceRequestTopicPartition, 20)
 		}
+
 		b := kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).
 			AppendRequest(nil, req, 1)[requestPrefixBytes+correlationIDBytes:]
 		if _, err := decodeRequest(&kmsg.ProduceRequest{Version: 13}, b); !errors.Is(err, want) {

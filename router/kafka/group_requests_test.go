@@ -203,11 +203,13 @@ func testOffsetTopicIDs(t *testing.T, c *cluster, w groupConn, name string) {
 	if all := w.fetchOffsets(10, name); formatOffsets(all) != "0=7/0" || all.Topics[0].TopicID != old {
 		t.Errorf("OffsetFetch(all topics) = %+v, want only offset 7 for partition 0 of topic ID %v", all, old)
 	}
+
 	_, err := c.goClient.DeleteTopic(c.ctx, name)
 	must(t, err)
 	if got := formatOffsets(w.fetchOffsets(10, name, partitions(old))); got != "0=7/0 1=-1/0" {
 		t.Errorf("OffsetFetch(deleted topic) = %s, want 0=7/0 1=-1/0 (partition=offset/code)", got)
 	}
+
 	c.createTopic(name, 2)
 	testkit.Eventually(t, "the node knows the new topic", func() bool { return w.topicID(name) != old })
 	wantErrors(t, "commit with the old ID", w.commitOffsets(byID, offsetsToCommit("", old, 1)), kerr.UnknownTopicID)
@@ -226,6 +228,7 @@ func testPartialCommit(t *testing.T, _ *cluster, w groupConn, name string) {
 	if got := formatOffsets(w.fetchOffsets(8, name)); got != "1=7/0" {
 		t.Errorf("OffsetFetch after a partial commit = %s, want 1=7/0 (partition=offset/code)", got)
 	}
+
 	wantErrors(t, "commit by a member of the empty group",
 		w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: 1, MemberID: "m"}, topic),
 		kerr.UnknownMemberID, kerr.UnknownMemberID)
@@ -238,6 +241,7 @@ func testCommitOfUnownedPartition(t *testing.T, c *cluster, w groupConn, name st
 	own := offsetsToCommit(name, w.topicID(name), 1)
 	foreign := offsetsToCommit(name+"2", w.topicID(name+"2"), 0)
 	groupRoundTrip[kmsg.Response](w, regexJoinRequest(name, "other", name+"2"))
+
 	epoch := groupRoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](w, regexJoinRequest(name, "me", name)).MemberEpoch
 	wantErrors(t, "commit",
 		w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: epoch, MemberID: "me"}, foreign,
@@ -256,11 +260,13 @@ func testUnknownGroup(t *testing.T, _ *cluster, w groupConn, name string) {
 	wantErrors(t, "OffsetCommit 9",
 		w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: 1, MemberID: "m"}, topic),
 		kerr.IllegalGeneration)
+
 	for version, want := range map[int16]int16{5: 0, 6: kerr.GroupIDNotFound.Code} { // order does not matter
 		if g := w.describeGroups(version, name)[0]; g.State != "Dead" || g.ErrorCode != want {
 			t.Errorf("DescribeGroups v%d of an unknown group = %+v, want state Dead and code %d", version, g, want)
 		}
 	}
+
 	left := groupRoundTrip[*kmsg.LeaveGroupResponse](w, &kmsg.LeaveGroupRequest{
 		Version: 3,
 		Group:   name,
@@ -269,15 +275,18 @@ func testUnknownGroup(t *testing.T, _ *cluster, w groupConn, name string) {
 	if left.ErrorCode != 0 || len(left.Members) != 1 || left.Members[0].ErrorCode != kerr.UnknownMemberID.Code {
 		t.Errorf("LeaveGroup v3 of an unknown group = %+v, want code 0 and one member with UNKNOWN_MEMBER_ID", left)
 	}
+
 	wantErrorCode(t, "LeaveGroup 2",
 		groupRoundTrip[*kmsg.LeaveGroupResponse](w, &kmsg.LeaveGroupRequest{Version: 2, Group: name, MemberID: "m"}).
 			ErrorCode, kerr.UnknownMemberID)
+
 	// A client that has received a member ID but has not joined does not prevent the deletion of
 	// the consumer group.
 	joined := groupRoundTrip[*kmsg.JoinGroupResponse](w, joinGroupRequest(7, name, "", nil))
 	if joined.ErrorCode != kerr.MemberIDRequired.Code || joined.Protocol != nil {
 		t.Errorf("JoinGroup v7 without a member ID = %+v, want MEMBER_ID_REQUIRED and a null protocol", joined)
 	}
+
 	for _, want := range []error{nil, kerr.GroupIDNotFound} {
 		deleted := groupRoundTrip[*kmsg.DeleteGroupsResponse](w, &kmsg.DeleteGroupsRequest{
 			Version: 3,
@@ -316,6 +325,7 @@ func testRebalancingGroup(t *testing.T, _ *cluster, w groupConn, name string) {
 		t.Errorf("DescribeGroups before SyncGroup = %+v, want CompletingRebalance, "+
 			"no protocol and one member without metadata", g)
 	}
+
 	listed := groupRoundTrip[*kmsg.ListGroupsResponse](w, &kmsg.ListGroupsRequest{
 		Version:      5,
 		StatesFilter: []string{" completingREBALANCE "},
@@ -323,6 +333,7 @@ func testRebalancingGroup(t *testing.T, _ *cluster, w groupConn, name string) {
 	if !slices.ContainsFunc(listed, func(g kmsg.ListGroupsResponseGroup) bool { return g.Group == name }) {
 		t.Errorf("ListGroups(CompletingRebalance) = %+v, want it to include %s", listed, name)
 	}
+
 	sync := &kmsg.SyncGroupRequest{Version: 5, Group: name, Generation: joined.Generation, MemberID: joined.MemberID}
 	wantErrorCode(t, "SyncGroup 5 without a protocol",
 		groupRoundTrip[*kmsg.SyncGroupResponse](w, sync).ErrorCode, kerr.InconsistentGroupProtocol)
@@ -346,6 +357,7 @@ func testStaticMemberRejoin(t *testing.T, _ *cluster, w groupConn, name string) 
 			MemberAssignment: []byte("assignment"),
 		}},
 	})
+
 	groupRoundTrip[kmsg.Response](w, joinGroupRequest(4, name, joined.MemberID, nil))
 	g := w.describeGroups(6, name)[0]
 	if g.State != "CompletingRebalance" || len(g.Members) != 1 || g.Members[0].InstanceID == nil ||
@@ -372,17 +384,20 @@ func testConsumerGroupDescribe(t *testing.T, _ *cluster, w groupConn, name strin
 		}
 		wantErrorCode(t, "heartbeat", groupRoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](w, req).ErrorCode, nil)
 	}
+
 	join := regexJoinRequest(name, "first", "")
 	join.SubscribedTopicNames = []string{name, name}
 	epoch := groupRoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](w, join).MemberEpoch
 	groupRoundTrip[kmsg.Response](w, regexJoinRequest(name, "second", name))
 	heartbeat("first", epoch) // this heartbeat revokes one of the member's two partitions
+
 	first := describe().Members[0]
 	assigned := first.Assignment.TopicPartitions
 	if len(first.SubscribedTopics) != 1 || len(assigned) != 1 || len(assigned[0].Partitions) != 2 {
 		t.Errorf("ConsumerGroupDescribe during a revocation has member %+v, want 1 subscribed topic with both "+
 			"partitions still assigned", first)
 	}
+
 	heartbeat("first", -1)
 	heartbeat("second", -1)
 	if g := describe(); g.State != "Empty" || g.AssignorName != "uniform" {
@@ -398,6 +413,7 @@ func testLimitOnRepeatedNames(t *testing.T, _ *cluster, w groupConn, name string
 	wantErrorCode(t, "8 mentions of a partition",
 		w.fetchOffsets(8, name, kmsg.OffsetFetchRequestGroupTopic{Topic: name, Partitions: make([]int32, 8)}).ErrorCode,
 		nil)
+
 	g := w.fetchOffsets(8, name, kmsg.OffsetFetchRequestGroupTopic{Topic: name, Partitions: make([]int32, 9)})
 	if g.ErrorCode != kerr.InvalidRequest.Code || len(g.Topics) > 0 {
 		t.Errorf("OffsetFetch naming a partition 9 times = %+v, want INVALID_REQUEST and no topics", g)
@@ -413,6 +429,7 @@ func testOffsetDeleteWithRegex(t *testing.T, c *cluster, w groupConn, name strin
 		w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: -1},
 			offsetsToCommit(name, w.topicID(name), 1), offsetsToCommit(other, w.topicID(other), 0)), nil, nil)
 	groupRoundTrip[kmsg.Response](w, regexJoinRequest(name, "me", name))
+
 	partitions := []kmsg.OffsetDeleteRequestTopicPartition{{Partition: 0}, {Partition: 2}}
 	var errs []error
 	for _, topic := range groupRoundTrip[*kmsg.OffsetDeleteResponse](w, &kmsg.OffsetDeleteRequest{
@@ -426,6 +443,7 @@ func testOffsetDeleteWithRegex(t *testing.T, c *cluster, w groupConn, name strin
 			errs = append(errs, kerr.ErrorForCode(p.ErrorCode))
 		}
 	}
+
 	wantErrors(t, "OffsetDelete", errs, kerr.GroupSubscribedToTopic, kerr.UnknownTopicOrPartition, nil,
 		kerr.UnknownTopicOrPartition)
 	if got := formatOffsets(w.fetchOffsets(9, name)); got != "1=7/0" {
@@ -441,6 +459,7 @@ func testLargeWaitingRequests(t *testing.T, c *cluster, _ groupConn, name string
 	conns := make([]groupConn, 6)
 	joins := make([]*kmsg.JoinGroupRequest, 6)
 	syncs := make([]*kmsg.SyncGroupRequest, 6)
+
 	for i := range conns {
 		conns[i] = c.dialGroupConn(t)
 		// Get a member ID for each client first, so that the coordinator waits for all clients to
@@ -448,9 +467,11 @@ func testLargeWaitingRequests(t *testing.T, c *cluster, _ groupConn, name string
 		joins[i] = joinGroupRequest(4, name,
 			groupRoundTrip[*kmsg.JoinGroupResponse](conns[i], joinGroupRequest(4, name, "", nil)).MemberID, large)
 	}
+
 	for i, w := range conns {
 		w.startRequest(joins[i])
 	}
+
 	leader := 0
 	for i, w := range conns {
 		joined := readGroupResponse[*kmsg.JoinGroupResponse](w, joins[i])
@@ -461,12 +482,14 @@ func testLargeWaitingRequests(t *testing.T, c *cluster, _ groupConn, name string
 			MemberID:        joined.MemberID,
 			GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{MemberAssignment: large}},
 		}
+
 		if joined.LeaderID == joined.MemberID {
 			leader = i
 		} else {
 			w.startRequest(syncs[i])
 		}
 	}
+
 	conns[leader].startRequest(syncs[leader])
 	for i, w := range conns {
 		wantErrorCode(t, "SyncGroup", readGroupResponse[*kmsg.SyncGroupResponse](w, syncs[i]).ErrorCode, nil)
@@ -506,11 +529,13 @@ func TestRegexSubscriptionObeysACLs(t *testing.T) {
 			return []*multiraftv1.AccessRule{allowRule("ANONYMOUS", acl.Read, kind, name)}
 		}
 		g.changeACLs(slices.Concat(allow(acl.Group, "g"), allow(acl.Topic, "open")), nil)
+
 		w := g.dialGroupConn(t)
 		open := w.topicID("open")
 		testkit.Eventually(t, "the coordinator is elected", func() bool {
 			return w.describeGroups(5, "g")[0].ErrorCode == 0
 		})
+
 		req := regexJoinRequest("g", "me", ".*")
 		assignedTopics := func() (ids [][16]byte) {
 			resp := groupRoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](w, req)
@@ -521,14 +546,17 @@ func TestRegexSubscriptionObeysACLs(t *testing.T) {
 			}
 			return ids
 		}
+
 		if got := assignedTopics(); !slices.Equal(got, [][16]byte{open}) {
 			t.Errorf("assigned topics: %x, want only %x", got, open)
 		}
+
 		g.changeACLs(allow(acl.Topic, "secret"), allow(acl.Topic, "open"))
 		secret := w.topicID("secret")
 		if got := assignedTopics(); !slices.Equal(got, [][16]byte{secret}) {
 			t.Errorf("assigned topics after the ACL change: %x, want only %x", got, secret)
 		}
+
 		byID := kmsg.OffsetCommitRequest{Version: 10, Group: "g", Generation: req.MemberEpoch, MemberID: "me"}
 		wantErrors(t, "commit", w.commitOffsets(byID, offsetsToCommit("", open, 0), offsetsToCommit("", secret, 0)),
 			kerr.TopicAuthorizationFailed, nil)
@@ -556,6 +584,7 @@ func TestSecurityRequestsMatchKafka(t *testing.T) {
 			t.Errorf("AlterClientQuotas(repeated entity, removal of an unsupported quota) = %+v, "+
 				"want INVALID_REQUEST and success", altered)
 		}
+
 		for _, types := range [][]string{{""}, {"user", "ip"}} {
 			req := &kmsg.DescribeClientQuotasRequest{}
 			for _, entityType := range types {
@@ -564,9 +593,11 @@ func TestSecurityRequestsMatchKafka(t *testing.T) {
 					MatchType:  kmsg.QuotasMatchTypeAny,
 				})
 			}
+
 			wantErrorCode(t, fmt.Sprintf("quota filter %q", types),
 				groupRoundTrip[*kmsg.DescribeClientQuotasResponse](w, req).ErrorCode, kerr.InvalidRequest)
 		}
+
 		twoPhaseCommit := &kmsg.DescribeACLsRequest{
 			Version:             3,
 			ResourceType:        1,
@@ -574,6 +605,7 @@ func TestSecurityRequestsMatchKafka(t *testing.T) {
 			Operation:           15,
 			PermissionType:      1,
 		}
+
 		wantErrorCode(t, "ACL filter for TWO_PHASE_COMMIT",
 			groupRoundTrip[*kmsg.DescribeACLsResponse](w, twoPhaseCommit).ErrorCode, nil)
 		upsert := &kmsg.AlterUserSCRAMCredentialsRequest{
@@ -582,6 +614,7 @@ func TestSecurityRequestsMatchKafka(t *testing.T) {
 		wantErrorCode(t, "unknown mechanism and no iterations",
 			groupRoundTrip[*kmsg.AlterUserSCRAMCredentialsResponse](w, upsert).Results[0].ErrorCode,
 			kerr.UnsupportedSaslMechanism)
+
 		handshakes := c.dialGroupConn(t)
 		handshake := &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"}
 		groupRoundTrip[kmsg.Response](handshakes, handshake)
@@ -589,6 +622,7 @@ func TestSecurityRequestsMatchKafka(t *testing.T) {
 		if second.ErrorCode != kerr.IllegalSaslState.Code || len(second.SupportedMechanisms) > 0 {
 			t.Errorf("second SaslHandshake = %+v, want ILLEGAL_SASL_STATE and no mechanisms", second)
 		}
+
 		wantErrorCode(t, "SaslAuthenticate without a handshake",
 			groupRoundTrip[*kmsg.SASLAuthenticateResponse](w, &kmsg.SASLAuthenticateRequest{}).ErrorCode,
 			kerr.IllegalSaslState)

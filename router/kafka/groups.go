@@ -37,8 +37,10 @@ func (h *groupHandler) describeGroup(
 	if err := mentions.add(group); err != nil {
 		return coordinator.GroupDescription{}, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
+
 	return authorizeAndCallCoordinator(ctx, h, req, group,
 		func(reply func(coordinator.GroupDescription, error)) coordinator.Request {
 			return &coordinator.DescribeGroupRequest{Group: group, Reply: reply}
@@ -96,18 +98,21 @@ func (h *groupHandler) fillGroupDescription(
 	if !rebalancing && d.State != coordinator.Empty {
 		got.Protocol = d.Protocol
 	}
+
 	for _, m := range append(d.Members, h.asClassicMembers(d)...) {
 		member := kmsg.NewDescribeGroupsResponseGroupMember()
 		member.MemberID = m.GetId()
 		member.InstanceID = nilIfEmpty(m.GetInstance())
 		member.ClientID = m.GetClientId()
 		member.ClientHost = m.GetHost()
+
 		if !h.authorizer.memberUsesUnauthorizedTopic(ctx, d.ProtocolType, m) {
 			member.MemberAssignment = m.GetAssignment()
 			if !rebalancing {
 				member.ProtocolMetadata = memberMetadata(m)
 			}
 		}
+
 		got.Members = append(got.Members, member)
 	}
 }
@@ -125,6 +130,7 @@ func memberMetadata(m *coordinatorv1.Member) []byte {
 func (h *groupHandler) listGroups(ctx context.Context, req *kmsg.ListGroupsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
+
 	results := make(chan []coordinator.GroupDescription, len(h.broker.Table().Meta.Coordinators().GetPartitions()))
 	asked := h.broker.CoordinateAll(func() coordinator.Request {
 		// An error means that the coordinator has moved to another node, which now lists its
@@ -134,10 +140,12 @@ func (h *groupHandler) listGroups(ctx context.Context, req *kmsg.ListGroupsReque
 			Reply: func(all []coordinator.GroupDescription, _ error) { results <- all },
 		}
 	})
+
 	resp := kmsg.NewPtrListGroupsResponse()
 	mayListAll := h.authorizer.hasClusterPermission(ctx, req)
 	wantsState := listGroupsFilter(req.StatesFilter)
 	wantsType := listGroupsFilter(req.TypesFilter)
+
 	for range asked {
 		select {
 		case groups := <-results:
@@ -156,6 +164,7 @@ func (h *groupHandler) listGroups(ctx context.Context, req *kmsg.ListGroupsReque
 			return resp
 		}
 	}
+
 	if err := h.checkACLsCurrent(ctx); err != nil {
 		resp.ErrorCode = groupErrorCode(err)
 		resp.Groups = nil
@@ -182,6 +191,7 @@ func (h *groupHandler) deleteGroups(ctx context.Context, req *kmsg.DeleteGroupsR
 		if seen[group] {
 			continue
 		}
+
 		seen[group] = true
 		err := h.authorizeAndValidateGroup(ctx, req, group)
 		if err == nil {
@@ -189,6 +199,7 @@ func (h *groupHandler) deleteGroups(ctx context.Context, req *kmsg.DeleteGroupsR
 				return &coordinator.DeleteGroupRequest{Group: group, Reply: reply}
 			})
 		}
+
 		got := kmsg.NewDeleteGroupsResponseGroup()
 		got.Group = group
 		got.ErrorCode = groupErrorCode(err)
@@ -224,6 +235,7 @@ func (h *groupHandler) deleteOffsets(
 	case d.State != coordinator.Empty && d.ProtocolType != groupTypeConsumer:
 		return nil, coordinator.ErrGroupNotEmpty
 	}
+
 	subscribed := subscriptionMatcher(d)
 	var partitions []coordinator.Partition
 	for _, t := range req.Topics {
@@ -231,6 +243,7 @@ func (h *groupHandler) deleteOffsets(
 		if isTemporaryDenial(denied) {
 			return nil, denied
 		}
+
 		topic := kmsg.NewOffsetDeleteResponseTopic()
 		topic.Topic = t.Topic
 		for _, p := range t.Partitions {
@@ -248,11 +261,14 @@ func (h *groupHandler) deleteOffsets(
 			}
 			topic.Partitions = append(topic.Partitions, got)
 		}
+
 		topics = append(topics, topic)
 	}
+
 	if len(partitions) == 0 {
 		return topics, nil
 	}
+
 	return topics, callCoordinatorWithoutResult(ctx, h, req.Group, func(reply func(error)) coordinator.Request {
 		return &coordinator.DeleteOffsetsRequest{Group: req.Group, Partitions: partitions, Reply: reply}
 	})
@@ -273,6 +289,7 @@ func subscriptionMatcher(d coordinator.GroupDescription) func(name string, id ui
 			names[t] = true
 		}
 	}
+
 	for _, m := range d.ServerAssignedMembers {
 		for _, t := range m.GetTopics() {
 			names[t] = true
@@ -283,5 +300,6 @@ func subscriptionMatcher(d coordinator.GroupDescription) func(name string, id ui
 			ids[t.GetTopicId()] = true
 		}
 	}
+
 	return func(name string, id uint64) bool { return names[name] || ids[id] }
 }

@@ -56,6 +56,7 @@ func (c *cluster) startGroupConsumer(ctx context.Context, r *consumedValueCounte
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.GreedyAutoCommit(),
 	}, opts...)...)
+
 	go func() {
 		for ctx.Err() == nil {
 			cl.PollFetches(ctx).EachRecord(r.add)
@@ -81,19 +82,23 @@ func TestConsumerGroupReadsOnceAndResumes(t *testing.T) {
 		cancel()
 		a.Close()
 		b.Close()
+
 		for v, n := range first.readCountByValue {
 			if n != 1 {
 				t.Errorf("record %s was read %d times, want once", v, n)
 			}
 		}
+
 		c.produceRecords("t", 10)
 		ctx, cancel = context.WithCancel(c.ctx)
 		defer cancel()
+
 		second := newConsumedValueCounter(10)
 		c.startGroupConsumer(ctx, second, kgo.ConsumeTopics("t"))
 		<-second.allValuesRead
 		second.mu.Lock()
 		defer second.mu.Unlock()
+
 		if len(second.readCountByValue) != 10 {
 			t.Errorf("a new member read %v, want only the 10 records after the committed offsets",
 				second.readCountByValue)
@@ -119,12 +124,14 @@ func TestConsumerGroupsListDescribeDelete(t *testing.T) {
 		r := newConsumedValueCounter(10)
 		member := c.startGroupConsumer(ctx, r, kgo.ConsumeTopics("t"), kgo.ClientID("me"))
 		<-r.allValuesRead
+
 		cl := c.kafkaClient()
 		list := mustSendRequest[*kmsg.ListGroupsResponse](c, cl, kmsg.NewPtrListGroupsRequest())
 		if len(list.Groups) != 1 || list.Groups[0].Group != "readers" || list.Groups[0].ProtocolType != "consumer" ||
 			list.Groups[0].GroupState != "Stable" {
 			t.Errorf("ListGroups = %+v, want only the Stable consumer group readers", list.Groups)
 		}
+
 		describe := kmsg.NewPtrDescribeGroupsRequest()
 		describe.Groups = []string{"readers", "nobody"}
 		described := mustSendRequest[*kmsg.DescribeGroupsResponse](c, cl, describe)
@@ -135,18 +142,21 @@ func TestConsumerGroupsListDescribeDelete(t *testing.T) {
 		if g := described.Groups[1]; g.State != "Dead" || g.ErrorCode != kerr.GroupIDNotFound.Code {
 			t.Errorf("DescribeGroups(unknown group) = %+v, want state Dead and GROUP_ID_NOT_FOUND", g)
 		}
+
 		drop := kmsg.NewPtrDeleteGroupsRequest()
 		drop.Groups = []string{"readers"}
 		if code := mustSendRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).
 			Groups[0].ErrorCode; code != kerr.NonEmptyGroup.Code {
 			t.Errorf("DeleteGroups(group with a member) = %v, want NON_EMPTY_GROUP", kerr.ErrorForCode(code))
 		}
+
 		must(t, member.CommitUncommittedOffsets(c.ctx))
 		cancel()
 		member.Close()
 		fetch := kmsg.NewPtrOffsetFetchRequest()
 		fetch.Group = "readers"
 		fetch.Groups = []kmsg.OffsetFetchRequestGroup{{Group: "readers"}}
+
 		got := mustSendRequest[*kmsg.OffsetFetchResponse](c, cl, fetch)
 		if len(got.Groups) != 1 || len(got.Groups[0].Topics) != 1 || got.Groups[0].Topics[0].Topic != "t" {
 			t.Errorf("OffsetFetch = %+v, want one group with offsets for topic t only", got)
@@ -154,6 +164,7 @@ func TestConsumerGroupsListDescribeDelete(t *testing.T) {
 		if code := mustSendRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).Groups[0].ErrorCode; code != 0 {
 			t.Errorf("DeleteGroups(empty group) = %v, want success", kerr.ErrorForCode(code))
 		}
+
 		code := mustSendRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).Groups[0].ErrorCode
 		if code != kerr.GroupIDNotFound.Code {
 			t.Errorf("DeleteGroups(deleted group) = %v, want GROUP_ID_NOT_FOUND", kerr.ErrorForCode(code))

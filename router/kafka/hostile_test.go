@@ -42,12 +42,14 @@ func (j *disconnectReasonRecorder) WithAttrs([]slog.Attr) slog.Handler { return 
 func (j *disconnectReasonRecorder) Handle(_ context.Context, r slog.Record) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	r.Attrs(func(a slog.Attr) bool {
 		if a.Key == "why" {
 			j.reasons = append(j.reasons, a.Value.String())
 		}
 		return true
 	})
+
 	select {
 	case j.reasonLogged <- struct{}{}:
 	default:
@@ -66,6 +68,7 @@ func (j *disconnectReasonRecorder) awaitNextReason(ctx context.Context) string {
 			return line
 		}
 		j.mu.Unlock()
+
 		select {
 		case <-j.reasonLogged:
 		case <-ctx.Done():
@@ -82,6 +85,7 @@ func parseExpectedErrorTable(t *testing.T) map[string]string {
 	must(t, err)
 	_, section, _ := strings.Cut(string(page), "\n## Kafka's protocol\n")
 	section, _, _ = strings.Cut(section, "\n## ")
+
 	rows := map[string]string{}
 	for _, cells := range regexp.MustCompile("(?m)^\\| (.+) \\| (?:closed: )?`(.+)` \\|$").
 		FindAllStringSubmatch(section, -1) {
@@ -149,6 +153,7 @@ func TestMalformedInputHandledAsDocumented(t *testing.T) {
 		c.createTopic("t", 1)
 		cl := c.kafkaClient(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
 		must(t, cl.ProduceSync(c.ctx, kgo.StringRecord("before")).FirstErr())
+
 		rows := parseExpectedErrorTable(t)
 		check := func(what, got string) {
 			want, there := rows[what]
@@ -158,6 +163,7 @@ func TestMalformedInputHandledAsDocumented(t *testing.T) {
 			delete(rows, what)
 			must(t, cl.ProduceSync(c.ctx, kgo.StringRecord("after "+what)).FirstErr())
 		}
+
 		addr := c.Nodes[1].KafkaAddrs()[0]
 		for what, b := range disconnectingInputs { // order does not matter, here or in the loops below
 			w := c.dial(addr)
@@ -167,6 +173,7 @@ func TestMalformedInputHandledAsDocumented(t *testing.T) {
 			}
 			check(what, disconnects.awaitNextReason(c.ctx))
 		}
+
 		for what, corrupt := range batchCorruptions {
 			batch, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{
 				Value: bytes.Repeat([]byte("x"), 100),
@@ -174,6 +181,7 @@ func TestMalformedInputHandledAsDocumented(t *testing.T) {
 			must(t, err)
 			check(what, kerr.ErrorForCode(c.dial(addr).produce(corrupt(batch))).Error())
 		}
+
 		c.awaitCoordinators()
 		for what, group := range invalidGroupIDs {
 			resp := new(kmsg.JoinGroupResponse)
@@ -185,6 +193,7 @@ func TestMalformedInputHandledAsDocumented(t *testing.T) {
 				})[4:]))
 			check(what, kerr.ErrorForCode(resp.ErrorCode).Error())
 		}
+
 		if len(rows) > 0 {
 			t.Errorf("the documented malformed inputs %v have no test case, want one each", rows)
 		}

@@ -33,6 +33,7 @@ func TestISROmitsFollowerWithFullDisk(t *testing.T) {
 				return 1 << 39, 1 << 40, nil
 			}
 		})
+
 		admin := cluster.Client(client.Config{})
 		_, _, err := admin.CreateTopic(t.Context(), "t", 1, 3)
 		testkit.Must(t, err)
@@ -62,6 +63,7 @@ func TestISROmitsFollowerWithFullDisk(t *testing.T) {
 			return !resp.GetCanStop() &&
 				strings.HasPrefix(resp.GetReasons()[0].GetTry(), "free disk space on nodes [3]")
 		})
+
 		_, err = admin.AppendOnce(t.Context(), "t", 0, client.Record{Value: make([]byte, 900_000)})
 		testkit.Must(t, err)
 		awaitISR(1, 2)

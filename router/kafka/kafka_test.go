@@ -51,6 +51,7 @@ func checkProduceAndConsume(t *testing.T, c *cluster, topic string, codec kgo.Co
 				}
 			})
 	}
+
 	must(t, cl.Flush(c.ctx))
 	var theirs []string
 	for len(theirs) < len(want) {
@@ -64,6 +65,7 @@ func checkProduceAndConsume(t *testing.T, c *cluster, topic string, codec kgo.Co
 			}
 		})
 	}
+
 	ours := c.readTopic(topic, 3)
 	slices.Sort(theirs)
 	slices.Sort(ours)
@@ -99,11 +101,13 @@ func TestFetchWaitsForNextRecord(t *testing.T) {
 		go func() {
 			cl.PollFetches(c.ctx).EachRecord(func(r *kgo.Record) { got <- string(r.Value) })
 		}()
+
 		select {
 		case v := <-got:
 			t.Fatalf("Fetch of an empty topic returned %q, want it to wait", v)
 		case <-time.After(300 * time.Millisecond):
 		}
+
 		_, err := c.goClient.AppendOnce(c.ctx, "t", 0, client.Record{Value: []byte("late")})
 		must(t, err)
 		if v := <-got; v != "late" {
@@ -124,6 +128,7 @@ func TestMetadataAdvertisesMatchingListener(t *testing.T) {
 			cfg.KafkaAddrs = addrs[cfg.ID-1]
 			cfg.AdvertiseKafka = []string{fmt.Sprintf("host:%d", 9091+cfg.ID), fmt.Sprintf("container-%d:9092", cfg.ID)}
 		})
+
 		for addrIndex, want := range []string{"host:9092 host:9093", "container-1:9092 container-2:9092"} {
 			var advertised []string
 			testkit.Eventually(t, "node 1 lists both brokers", func() bool {
@@ -135,6 +140,7 @@ func TestMetadataAdvertisesMatchingListener(t *testing.T) {
 				}
 				return len(advertised) >= 2
 			})
+
 			if got := strings.Join(advertised, " "); got != want {
 				t.Errorf("listener %d advertises %s, want %s", addrIndex, got, want)
 			}
@@ -179,6 +185,7 @@ func TestResponsesFollowRequestOrder(t *testing.T) {
 			all = f.AppendRequest(all,
 				[]kmsg.Request{kmsg.NewPtrMetadataRequest(), kmsg.NewPtrApiVersionsRequest()}[id%2], id)
 		}
+
 		w.send(all)
 		for id := range int32(100) {
 			if got := w.readResponse()[:4]; got[3] != byte(id) {
@@ -198,12 +205,14 @@ func TestAPIVersionsRejectsUnknownVersion(t *testing.T) {
 		b := kmsg.NewRequestFormatter().AppendRequest(nil, req, 7)
 		b[7] = 99 // low byte of the request version
 		w.send(b)
+
 		resp := kmsg.NewPtrApiVersionsResponse() // the response uses version 0
 		must(t, resp.ReadFrom(w.readResponse()[4:]))
 		if resp.ErrorCode != kerr.UnsupportedVersion.Code || len(resp.ApiKeys) != 1 ||
 			resp.ApiKeys[0].ApiKey != req.Key() {
 			t.Errorf("ApiVersions v99 = %+v, want UNSUPPORTED_VERSION and only the ApiVersions key", resp)
 		}
+
 		for _, k := range roundTripAtVersion[*kmsg.ApiVersionsResponse](w, resp.ApiKeys[0].MaxVersion, req).ApiKeys {
 			most := kmsg.RequestForKey(k.ApiKey).MaxVersion()
 			if k.MinVersion < 0 || k.MaxVersion < k.MinVersion || k.MaxVersion > most {
@@ -224,6 +233,7 @@ func TestProduceAcksZeroErrorClosesConnection(t *testing.T) {
 		topic := kmsg.NewProduceRequestTopic()
 		topic.Topic = "no-such"
 		topic.Partitions = []kmsg.ProduceRequestTopicPartition{partition}
+
 		req := kmsg.NewPtrProduceRequest()
 		req.Version = 7
 		req.Acks = 0

@@ -35,9 +35,11 @@ func TestConsumerLagReportsCauseAndDuration(t *testing.T) {
 			c.produceRecords("t", records)
 			return [2]time.Time{began, time.Now()}
 		}
+
 		early := fill(5)
 		pollAndCommit(c, "nobody")
 		late := fill(1000)
+
 		// stored maps each consumer group to the time range in which its oldest uncommitted record was
 		// appended. For a consumer group that keeps committing, that record can be among either the
 		// early or the late records.
@@ -49,17 +51,20 @@ func TestConsumerLagReportsCauseAndDuration(t *testing.T) {
 			"slow":     either,
 			"well":     either,
 		}
+
 		var work sync.WaitGroup
 		ctx, stop := context.WithCancel(c.ctx)
 		t.Cleanup(func() {
 			stop()
 			work.Wait()
 		})
+
 		for name := range wantLagCauses { // order does not matter
 			if name != "nobody" {
 				work.Go(func() { consumeWithFault(ctx, newManualCommitMember(c, name), name) })
 			}
 		}
+
 		left := []string{"nobody", "idle", "careless", "slow"}
 		testkit.Eventually(t, "every fault is diagnosed", func() error {
 			left = slices.DeleteFunc(left, func(g string) bool { return hasLagCause(c, g, stored[g]) })
@@ -95,12 +100,15 @@ func consumeWithFault(ctx context.Context, cl *kgo.Client, fault string) {
 	if fault == "idle" {
 		cl.PauseFetchTopics("t")
 	}
+
 	most := 1000
 	if fault == "slow" {
 		most = 1
 	}
+
 	pause := time.NewTicker(100 * time.Millisecond)
 	defer pause.Stop()
+
 	for ctx.Err() == nil {
 		if got := cl.PollRecords(ctx, most); got.NumRecords() > 0 && fault != "careless" {
 			// Ignore the error. A failed commit would make the test fail with a wrong lag cause.
@@ -120,6 +128,7 @@ func hasLagCause(c *cluster, group string, appendTimeRange [2]time.Time) bool {
 	if err != nil || len(d.GetPositions()) == 0 {
 		return false // the consumer group has not started yet
 	}
+
 	p := d.GetPositions()[0]
 	lag := time.Duration(p.GetLagMs()) * time.Millisecond
 	if p.GetLag() > 0 &&
@@ -128,12 +137,14 @@ func hasLagCause(c *cluster, group string, appendTimeRange [2]time.Time) bool {
 		c.t.Errorf("lag of group %s = %d records, %v, want LagMs set and within 1s of %v to %v",
 			group, p.GetLag(), lag, before.Sub(appendTimeRange[1]), time.Since(appendTimeRange[0]))
 	}
+
 	if cause := p.GetCause(); cause != 0 && cause != wantLagCauses[group] {
 		c.t.Errorf("DescribeConsumerGroup(%s) = %v, want lag cause %v", group, d, wantLagCauses[group])
 	}
 	if p.GetCause() == 0 {
 		return false
 	}
+
 	if len(d.GetNotes()) != 1 || d.GetNotes()[0].GetTry() == "" || (group == "nobody") != (p.GetMemberId() == "") {
 		c.t.Errorf(
 			"DescribeConsumerGroup(%s) = %v, want one note with a remedy, "+
@@ -148,12 +159,14 @@ func checkLagMetrics(c *cluster, appendTimeRanges map[string][2]time.Time) {
 	began := time.Now()
 	groups, err := c.goClient.ListConsumerGroups(c.ctx)
 	must(c.t, err)
+
 	sums := map[string]float64{}
 	for id := range c.Nodes {
 		for name, v := range c.metricSums(id) {
 			sums[name] += v
 		}
 	}
+
 	var leastSum, mostSum time.Duration
 	for _, g := range groups {
 		if g.LagMs == nil {
@@ -162,14 +175,17 @@ func checkLagMetrics(c *cluster, appendTimeRanges map[string][2]time.Time) {
 		if g.GetGroup() == "well" {
 			continue
 		}
+
 		least := began.Sub(appendTimeRanges[g.GetGroup()][1]) - tolerance
 		most := time.Since(appendTimeRanges[g.GetGroup()][0]) + tolerance
 		if lag := time.Duration(g.GetLagMs()) * time.Millisecond; lag < least || lag > most {
 			c.t.Errorf("ListConsumerGroups() has %v, want a lag of %v to %v", g, least, most)
 		}
+
 		leastSum = leastSum + least
 		mostSum = mostSum + most
 	}
+
 	if s := sums["consumer_lag_seconds"]; s < leastSum.Seconds() || s > mostSum.Seconds() {
 		c.t.Errorf("the metrics report %v s of lag in total, want %v to %v", s, leastSum, mostSum)
 	}

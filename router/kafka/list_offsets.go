@@ -72,11 +72,13 @@ func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRe
 		ctx, cancel = context.WithTimeout(ctx, recordRequestTimeout(req.TimeoutMillis))
 		defer cancel()
 	}
+
 	topics, repeated := mergeRepeatedPartitions(req.Topics,
 		func(t *kmsg.ListOffsetsRequestTopic) (string, *[]kmsg.ListOffsetsRequestTopicPartition) {
 			return t.Topic, &t.Partitions
 		},
 		func(p kmsg.ListOffsetsRequestTopicPartition) int32 { return p.Partition })
+
 	var found partitionLookupResults
 	for i, t := range topics {
 		denied := h.authorizer.authorizeTopic(ctx, req, t.Topic)
@@ -94,6 +96,7 @@ func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRe
 			}
 		}
 	}
+
 	h.broker.Confirm(ctx, found.partitions...)
 	resp := kmsg.NewPtrListOffsetsResponse()
 	for _, t := range topics {
@@ -105,6 +108,7 @@ func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRe
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}
+
 	return resp
 }
 
@@ -122,11 +126,13 @@ func lookUpPartitionOffset(
 	got.Timestamp = -1
 	got.Offset = -1
 	got.LeaderEpoch = -1
+
 	led, err := lookups.popResult()
 	if err != nil {
 		got.ErrorCode, _ = codeAndMessage(err)
 		return got
 	}
+
 	led.Uncommitted = !committedOnly
 	switch requested.Timestamp {
 	case timestampLatestTiered, timestampEarliestPendingUpload:
@@ -136,6 +142,7 @@ func lookUpPartitionOffset(
 	default:
 		err = lookUpOffsetByTimestamp(ctx, led, &got, requested.Timestamp)
 	}
+
 	switch {
 	case errors.Is(err, partition.ErrTimeIndexIncomplete):
 		// The partition's time index is still being built. Return LEADER_NOT_AVAILABLE, which all
@@ -147,6 +154,7 @@ func lookUpPartitionOffset(
 	default:
 		got.ErrorCode = errorCode(err)
 	}
+
 	return got
 }
 
@@ -157,10 +165,12 @@ func lookUpLogStartOrEnd(
 	if err != nil {
 		return err
 	}
+
 	result.Offset = int64(led.ReadableEnd(b.LastStable, b.HighWatermark))
 	if timestamp != timestampLatest {
 		result.Offset = int64(b.LogStart)
 	}
+
 	result.LeaderEpoch = leaderEpoch(led.Term)
 	return nil
 }
@@ -176,11 +186,13 @@ func lookUpOffsetByTimestamp(
 	} else {
 		found, ok, err = led.FirstSince(ctx, millis)
 	}
+
 	if ok && !led.Uncommitted {
 		var b broker.Offsets
 		b, err = led.Offsets(ctx)
 		ok = err == nil && found.Offset < b.LastStable
 	}
+
 	if ok {
 		result.Offset = int64(found.Offset)
 		result.Timestamp = found.TimeMillis

@@ -29,6 +29,7 @@ func TestRequiringLoginClosesAnonymousConns(t *testing.T) {
 		for _, req := range []kmsg.Request{metadata, handshake, authenticate} {
 			loggedIn.roundTrip(1, req)
 		}
+
 		_, err := g.accessClient.SetAuthorization(g.ctx, &multiraftv1.SetAuthorizationRequest{
 			AuthenticationRequired: new(true),
 		})
@@ -43,6 +44,7 @@ func TestRequiringLoginClosesAnonymousConns(t *testing.T) {
 		if _, err := anonymous.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 			t.Errorf("Read() on an idle anonymous connection after requiring authentication = %v, want EOF", err)
 		}
+
 		loggingIn.roundTrip(2, authenticate)
 		loggingIn.roundTrip(3, metadata)
 		loggedIn.roundTrip(2, metadata)

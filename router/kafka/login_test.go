@@ -39,6 +39,7 @@ func TestSASLPasswordMechanisms(t *testing.T) {
 			if err := g.kafkaClient(opt("ada")).ProduceSync(g.ctx, &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
 				t.Errorf("Produce with a %s login = %v, want success", name, err)
 			}
+
 			err := g.kafkaClient(opt("adam")).Ping(g.ctx)
 			if !errors.Is(err, kerr.SaslAuthenticationFailed) ||
 				!strings.Contains(err.Error(), "user or password is wrong") {
@@ -47,6 +48,7 @@ func TestSASLPasswordMechanisms(t *testing.T) {
 						"user or password is wrong", name, err)
 			}
 		}
+
 		err := g.kafkaClient(saslPasswordOption("eve", "eve")).Ping(g.ctx)
 		if !errors.Is(err, kerr.SaslAuthenticationFailed) {
 			t.Errorf("login as an unknown user = %v, want SASL_AUTHENTICATION_FAILED", err)
@@ -66,6 +68,7 @@ func TestSASLWithoutKafkaHeader(t *testing.T) {
 			must(t, resp.ReadFrom(w.roundTrip(1, &kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"})[4:]))
 			must(t, kerr.ErrorForCode(resp.ErrorCode))
 		}
+
 		token := func(password string) []byte {
 			message := "\x00root\x00" + password
 			return append(binary.BigEndian.AppendUint32(nil, uint32(len(message))), message...)
@@ -76,6 +79,7 @@ func TestSASLWithoutKafkaHeader(t *testing.T) {
 		if n := w.readSize(); n != 0 {
 			t.Errorf("the response to a headerless PLAIN login has %d bytes, want 0", n)
 		}
+
 		made := kmsg.NewPtrCreateTopicsResponse()
 		must(t,
 			made.ReadFrom(w.roundTrip(2, &kmsg.CreateTopicsRequest{
@@ -106,6 +110,7 @@ func TestSASLFailureDelaysClose(t *testing.T) {
 				w.roundTrip(1, &kmsg.SASLAuthenticateRequest{
 					SASLAuthBytes: []byte("\x00root\x00" + rootPassword),
 				})[4:]))
+
 		if resp.ErrorCode != kerr.IllegalSaslState.Code || resp.ErrorMessage == nil {
 			t.Errorf("SaslAuthenticate without a handshake = %+v, want ILLEGAL_SASL_STATE with a message", resp)
 		}
@@ -144,6 +149,7 @@ func TestPasswordChangeClosesConnections(t *testing.T) {
 				must(t, err)
 				return got.Topics[0].Partitions[0].ErrorCode == 0
 			})
+
 			fetch.MaxWaitMillis = 30_000
 			fetch.MinBytes = 1
 			ended := make(chan error, 1)
@@ -153,6 +159,7 @@ func TestPasswordChangeClosesConnections(t *testing.T) {
 			}()
 			testkit.Eventually(t, "the fetch waits for records", anyFetchAwaitsRecords)
 			must(t, end())
+
 			ctx, cancel := context.WithTimeout(g.ctx, 5*time.Second)
 			select {
 			case err := <-ended:
@@ -163,6 +170,7 @@ func TestPasswordChangeClosesConnections(t *testing.T) {
 			case <-ctx.Done():
 				t.Errorf("the connection stayed open for 5s after %s's password was revoked, want it closed", name)
 			}
+
 			cancel()
 			testkit.Eventually(t, "the fetch has ended on the server", func() bool { return !anyFetchAwaitsRecords() })
 		}
@@ -191,6 +199,7 @@ func TestSASLWorksWithAuthorizationOff(t *testing.T) {
 				t.Errorf("login as %s with authorization off = %v, want success = %v", name, err, want)
 			}
 		}
+
 		c.createTopic("t", 1)
 		must(t, c.kafkaClient().ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
 	})

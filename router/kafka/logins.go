@@ -84,6 +84,7 @@ func (l *loginRegistry) postponeRevalidation(c *authSession, d time.Duration) {
 func (l *loginRegistry) expiredSessions(users *metadata.Access, at time.Time) map[*authSession]error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	all := map[*authSession]error{}
 	for c, entry := range l.bySession { // order does not matter: sessions are independent
 		if err := entry.validate(users, at); err != nil {
@@ -98,12 +99,14 @@ func (l *loginRegistry) expiredSessions(users *metadata.Access, at time.Time) ma
 func (s *Server) closeExpiredLoginsLoop() {
 	ticker := time.NewTicker(loginCheckInterval)
 	defer ticker.Stop()
+
 	for {
 		// Map order does not matter, because sessions are independent.
 		for c, why := range s.logins.expiredSessions(s.Broker.Table().Meta.Access(), time.Now()) {
 			s.logDisconnect(c.caller.Host, why)
 			c.closeConn()
 		}
+
 		select {
 		case <-ticker.C:
 		case <-s.ctx.Done():
@@ -122,10 +125,12 @@ func (s *authSession) authenticateBearer(message []byte) error {
 		return fmt.Errorf("%w: the token has %d bytes, and the limit is %d",
 			tokens.ErrInvalid, len(message), saslMessageBytesMax)
 	}
+
 	token, authzID, err := tokens.ParseOAuthBearer(message)
 	if err != nil {
 		return err
 	}
+
 	h, err := s.server.OAuthTokenChecker.Check(token)
 	if err != nil {
 		return err
@@ -133,6 +138,7 @@ func (s *authSession) authenticateBearer(message []byte) error {
 	if err := metadata.ValidatePrincipalName(h.User); err != nil {
 		return fmt.Errorf("%w: the user claim is not a valid user name: %w", tokens.ErrInvalid, err)
 	}
+
 	switch {
 	case authzID != "" && authzID != h.User:
 		return fmt.Errorf("the OAuth token is for user %s, but the client requested the SASL authorization ID %.80q",
@@ -141,6 +147,7 @@ func (s *authSession) authenticateBearer(message []byte) error {
 		return fmt.Errorf("the connection is authenticated as %s and cannot reauthenticate as %s",
 			s.caller.User, h.User)
 	}
+
 	s.sasl = saslState{}
 	s.tokenExpiry = h.ExpiresAt
 	s.caller.User = h.User

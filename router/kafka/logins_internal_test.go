@@ -14,6 +14,7 @@ func TestOwnPasswordChangeClosesConnectionLater(t *testing.T) {
 	users := metadata.EmptyState().Access()
 	logins := loginRegistry{bySession: map[*authSession]activeLogin{session: {userAtLogin: &metav1.User{Name: "ada"}}}}
 	logins.postponeRevalidation(session, time.Hour)
+
 	during := logins.expiredSessions(users, time.Now())
 	after := logins.expiredSessions(users, time.Now().Add(2*time.Hour))
 	if len(during) != 0 || len(after) != 1 {

@@ -55,13 +55,16 @@ func (h *metadataHandler) metadata(ctx context.Context, c *conn, req *kmsg.Metad
 	} else {
 		topics = h.authorizer.describableTopics(ctx)
 	}
+
 	partitions := 0
 	for _, t := range topics {
 		partitions += len(t.GetPartitions())
 	}
+
 	if c.reserveResponseBytes(ctx, partitions*metadataBytesPerPartition) != nil {
 		return nil // the connection has closed
 	}
+
 	h.awaitLeaders(ctx, topics)
 	// List the brokers only after waiting for leaders, because nodes can fail or return during the
 	// wait.
@@ -72,6 +75,7 @@ func (h *metadataHandler) metadata(ctx context.Context, c *conn, req *kmsg.Metad
 	for _, t := range topics {
 		resp.Topics = append(resp.Topics, h.describeTopic(ctx, req, t, brokers))
 	}
+
 	if req.IncludeClusterAuthorizedOperations {
 		resp.AuthorizedOperations = h.authorizedClusterOperations(ctx)
 	}
@@ -98,6 +102,7 @@ func awaitLeader(ctx context.Context, b *broker.Direct, p *metav1.Partition, dea
 		if partition.Node != 0 || !time.Now().Before(deadline) {
 			return partition
 		}
+
 		select {
 		case <-time.After(leaderPollInterval):
 		case <-ctx.Done():
@@ -119,6 +124,7 @@ func (h *metadataHandler) resolveTopics(
 		if req.Version >= 12 && want.TopicID != [16]byte{} {
 			want.Topic = nil
 		}
+
 		t, err := h.authorizer.findTopic(ctx, req, want.Topic, want.TopicID)
 		key := any(want.TopicID)
 		if t != nil {
@@ -126,9 +132,11 @@ func (h *metadataHandler) resolveTopics(
 		} else if want.Topic != nil {
 			key = *want.Topic
 		}
+
 		if seen[key] {
 			continue
 		}
+
 		seen[key] = true
 		if want.Topic != nil && create && reason.FromError(err) == reason.UnknownTopic {
 			t, err = h.topicHandler.autoCreateAndAudit(ctx, *want.Topic)
@@ -154,6 +162,7 @@ func (h *metadataHandler) describeMissingTopic(
 	got.Topic = want.Topic
 	got.TopicID = want.TopicID
 	got.ErrorCode, _ = codeAndMessage(err)
+
 	// NoLeader means that this node's metadata may be stale. Return LEADER_NOT_AVAILABLE instead of
 	// the usual NOT_LEADER_OR_FOLLOWER, because librdkafka would treat the latter as a permanent
 	// error of the topic.
@@ -163,12 +172,14 @@ func (h *metadataHandler) describeMissingTopic(
 	if _, denied := authorizationErrorCode(err); denied || want.Topic == nil {
 		return got
 	}
+
 	name := *want.Topic
 	if metadata.ValidateTopic(name, 1, 1) != nil {
 		// ValidateTopic was given valid partition and replica counts, so it must have rejected the
 		// name.
 		got.ErrorCode = kerr.InvalidTopicException.Code
 	}
+
 	got.IsInternal = slices.Contains(kafkaInternalTopics, name)
 	if includeOperations {
 		got.AuthorizedOperations = h.authorizer.authorizedOperations(ctx, acl.Resource{Kind: acl.Topic, Name: name})
@@ -187,6 +198,7 @@ func (h *metadataHandler) describeTopic(
 			Name: t.GetName(),
 		})
 	}
+
 	for i, placed := range t.GetPartitions() {
 		p := h.describePartition(int32(i), h.broker.Partition(placed), brokers)
 		if req.Version == 0 {
@@ -194,6 +206,7 @@ func (h *metadataHandler) describeTopic(
 		}
 		got.Partitions = append(got.Partitions, p)
 	}
+
 	return got
 }
 
@@ -221,11 +234,13 @@ func (h *metadataHandler) describePartition(
 	p.Partition = number
 	p.Leader = -1
 	p.LeaderEpoch = leaderEpoch(v.Term)
+
 	if brokers.isAvailable(int32(v.Node)) {
 		p.Leader = int32(v.Node)
 	} else {
 		p.ErrorCode = kerr.LeaderNotAvailable.Code
 	}
+
 	for _, n := range slices.Concat(v.Replicas, v.Adding) {
 		p.Replicas = append(p.Replicas, int32(n))
 		switch {
@@ -235,6 +250,7 @@ func (h *metadataHandler) describePartition(
 			p.ISR = append(p.ISR, int32(n))
 		}
 	}
+
 	return p
 }
 
@@ -248,6 +264,7 @@ func (h *metadataHandler) findCoordinator(
 ) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorElectionTimeout)
 	defer cancel()
+
 	resp := kmsg.NewPtrFindCoordinatorResponse()
 	if req.Version < 4 {
 		one := h.lookUpCoordinator(ctx, c, req, req.CoordinatorKey)
@@ -258,6 +275,7 @@ func (h *metadataHandler) findCoordinator(
 		resp.ErrorMessage = one.ErrorMessage
 		return resp
 	}
+
 	for _, key := range req.CoordinatorKeys {
 		resp.Coordinators = append(resp.Coordinators, h.lookUpCoordinator(ctx, c, req, key))
 	}
@@ -271,6 +289,7 @@ func (h *metadataHandler) lookUpCoordinator(
 	one.Key = key
 	one.NodeID = -1
 	one.Port = -1
+
 	authorize := h.authorizer.authorizeGroup
 	if req.CoordinatorType == coordinatorTypeTransaction && h.broker.Transactions().Enabled() {
 		authorize = h.authorizer.authorizeTransactionalID
@@ -280,10 +299,12 @@ func (h *metadataHandler) lookUpCoordinator(
 		one.ErrorMessage = &message
 		return one
 	}
+
 	if err := authorize(ctx, req, key); err != nil {
 		one.ErrorCode, one.ErrorMessage = groupErrorCode(err), kmsg.StringPtr(err.Error())
 		return one
 	}
+
 	id, err := h.broker.CoordinatorNode(ctx, key)
 	n, known := h.broker.Table().Meta.Node(id)
 	if b, serves := h.metadataLookup.brokerForNode(n); err == nil && known && serves {
@@ -292,9 +313,11 @@ func (h *metadataHandler) lookUpCoordinator(
 		one.Port = b.Port
 		return one
 	}
+
 	if err == nil {
 		err = errors.New("the coordinator has no Kafka listener: start every node with --kafka-addr")
 	}
+
 	one.ErrorCode, one.ErrorMessage = kerr.CoordinatorNotAvailable.Code, kmsg.StringPtr(err.Error())
 	return one
 }

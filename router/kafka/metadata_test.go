@@ -98,6 +98,7 @@ func TestStuckClientWarningIsLogged(t *testing.T) {
 			cfg.Logger = slog.New(slog.NewTextHandler(&warnings, nil))
 		})
 		c.createTopic("t", 1)
+
 		w := c.dial(c.Configs[1].KafkaAddrs[0])
 		testkit.Eventually(t, "the node warns about the client", func() bool {
 			w.partitionLeaders("t")

@@ -22,6 +22,7 @@ func (c *cluster) metricSums(id raftcore.NodeID) map[string]float64 {
 	must(c.t, err)
 	page, err := io.ReadAll(resp.Body)
 	must(c.t, errors.Join(err, resp.Body.Close()))
+
 	sums := map[string]float64{}
 	for _, line := range regexp.MustCompile(`(?m)^multiraft_(\w+)(?:\{.*\})? (\S+)$`).
 		FindAllStringSubmatch(string(page), -1) {
@@ -29,6 +30,7 @@ func (c *cluster) metricSums(id raftcore.NodeID) map[string]float64 {
 		must(c.t, err)
 		sums[line[1]] += v
 	}
+
 	return sums
 }
 
@@ -43,17 +45,20 @@ func TestMetricsCountKafkaActivity(t *testing.T) {
 			"kafka_group_members",
 		}
 		before := c.metricSums(1)
+
 		for _, name := range names {
 			if v, there := before[name]; !there || v != 0 {
 				t.Errorf("metric %s before any client connects = %v (present: %v), want present and 0", name, v, there)
 			}
 		}
+
 		cl := c.kafkaClient(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.UnknownTopicRetries(1))
 		must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
 		err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "other"}).FirstErr()
 		if !errors.Is(err, kerr.UnknownTopicOrPartition) {
 			t.Errorf("Produce to a missing topic = %v, want UNKNOWN_TOPIC_OR_PARTITION", err)
 		}
+
 		must(t, cl.PollFetches(c.ctx).Err())
 		during := c.metricSums(1)
 		for _, name := range names {

@@ -61,6 +61,7 @@ func TestNonKafkaClientsReadTransactions(t *testing.T) {
 					name,
 					c.kafkaClient(kgo.TransactionalID(name), kgo.DefaultProduceTopic(name), kgo.ProducerLinger(0)),
 				}
+
 				// Every subtest starts with the same log: a plain record (offset 0), a committed record
 				// and its marker (1, 2), and an aborted record and its marker (3, 4).
 				p.appendWithoutTransaction("plain")
@@ -117,11 +118,13 @@ func (p *transactionalTopic) checkReadRecords(topic string, cfg client.ReadConfi
 	r, err := p.goClient.NewReader(p.ctx, topic, cfg)
 	must(p.t, err)
 	defer r.Close()
+
 	var got []string
 	for record, err := range r.All(p.ctx) {
 		must(p.t, err)
 		got = append(got, fmt.Sprintf("%d:%s", record.Offset, record.Value))
 	}
+
 	if !slices.Equal(got, want) || r.Offset() != wantEnd {
 		p.t.Errorf("reading %s with %+v returned %q up to offset %d, want %q up to offset %d",
 			topic, cfg, got, r.Offset(), want, wantEnd)
@@ -140,11 +143,14 @@ func testReadCommittedWithGoClient(p *transactionalTopic) {
 	p.checkReadRecords(p.name, client.ReadConfig{From: client.Offset(2), Uncommitted: true}, 7, "3:aborted",
 		"5:open", "6:blocked")
 	p.checkReadRecords(p.name, client.ReadConfig{From: client.End(), Uncommitted: true}, 7)
+
 	r, err := p.goClient.NewReader(p.ctx, p.name, client.ReadConfig{From: client.Offset(1)})
 	must(p.t, err)
 	defer r.Close()
+
 	batch, err := r.NextBatch(p.ctx)
 	must(p.t, err)
+
 	// Readers must clear the batch's transactional flag. Check fails if the flag is still set.
 	_, err = recordbatch.Check(batch)
 	must(p.t, err)
@@ -160,6 +166,7 @@ func (p *transactionalTopic) openStream(
 	must(p.t, err)
 	p.t.Cleanup(func() { must(p.t, conn.Close()) })
 	req.TopicId = p.describe().GetTopicId()
+
 	stream, err := multiraftv1.NewLogServiceClient(conn).Read(p.ctx, req)
 	must(p.t, err)
 	first, err := stream.Recv()
@@ -177,6 +184,7 @@ func (p *transactionalTopic) receiveBatches(stream readStream, end int64) (offse
 			must(p.t, err)
 			offsets = append(offsets, info.BaseOffset)
 		}
+
 		if err != nil || resp.GetNextOffset() >= end {
 			return offsets, err
 		}
@@ -197,6 +205,7 @@ func testReadCommittedOnReplicas(p *transactionalTopic) {
 			p.t.Errorf("Read() on node %d = batches %v, %v, end offset %d, want [0 1], EOF, 5",
 				id, got, err, first.GetEndOffset())
 		}
+
 		for from, want := range map[int64][]int64{0: {0}, 2: nil, 3: nil} { // the order does not matter
 			stream, _ = p.openStream(addr, &multiraftv1.ReadRequest{
 				From: &multiraftv1.ReadRequest_Offset{Offset: from},
@@ -208,6 +217,7 @@ func testReadCommittedOnReplicas(p *transactionalTopic) {
 						"FailedPrecondition", id, from, got, err, want)
 			}
 		}
+
 		stream, _ = p.openStream(addr, &multiraftv1.ReadRequest{
 			From:      &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_END},
 			TakesGaps: true,
@@ -215,6 +225,7 @@ func testReadCommittedOnReplicas(p *transactionalTopic) {
 		})
 		tails = append(tails, stream)
 	}
+
 	p.endTransaction(kgo.TryCommit)
 	for _, stream := range tails {
 		if got, err := p.receiveBatches(stream, 7); !slices.Equal(got, []int64{5}) || err != nil {
@@ -229,6 +240,7 @@ func (p *transactionalTopic) httpGet(path string) string {
 	req.Close = true
 	resp, err := newHTTPClient(p.t).Do(req)
 	must(p.t, err)
+
 	body, err := io.ReadAll(resp.Body)
 	must(p.t, errors.Join(err, resp.Body.Close()))
 	if resp.StatusCode != http.StatusOK {
@@ -264,6 +276,7 @@ func testReadCommittedInConsole(p *transactionalTopic) {
 		strings.Contains(page, "in-flight") {
 		p.t.Errorf("the console's live tail = %s, want exactly the committed records", page)
 	}
+
 	p.endTransaction(kgo.TryCommit)
 	next := html.UnescapeString(regexp.MustCompile(`data-next="([^"]+)"`).FindStringSubmatch(page)[1])
 	testkit.Eventually(p.t, "the next poll shows the committed record", func() bool {
@@ -303,11 +316,13 @@ func (p *transactionalTopic) consume(cfg client.ConsumerConfig, lastValue string
 				offsets = append(offsets, record.Offset)
 			}
 		}
+
 		if errors.Is(err, io.EOF) {
 			err = nil
 		}
 		done <- errors.Join(err, consumer.Close())
 	}()
+
 	return func() []int64 {
 		must(p.t, <-done)
 		return offsets
@@ -323,6 +338,7 @@ func testConsumerReachesEnd(p *transactionalTopic) {
 	if got := wait(); !slices.Equal(got, []int64{0, 1, 5}) {
 		p.t.Errorf("consumed offsets %v, want [0 1 5]", got)
 	}
+
 	p.beginTransaction("open")
 	got := p.consume(client.ConsumerConfig{ToEnd: true}, "none")()
 	if !slices.Equal(got, []int64{5}) || p.consumerPosition().GetCommitted() != 6 {
@@ -336,6 +352,7 @@ func testConsumerAwaitsStableOffsets(p *transactionalTopic) {
 	p.beginTransaction("output")
 	id, epoch, err := p.producer.ProducerID(p.ctx)
 	must(p.t, err)
+
 	resp, err := (&kmsg.TxnOffsetCommitRequest{
 		TransactionalID: p.name,
 		Group:           p.name,
@@ -351,10 +368,12 @@ func testConsumerAwaitsStableOffsets(p *transactionalTopic) {
 	if resp.Topics[0].Partitions[0].ErrorCode != 0 {
 		p.t.Fatalf("TxnOffsetCommit = %+v, want success", resp)
 	}
+
 	wait := p.consume(client.ConsumerConfig{ToEnd: true}, "none")
 	if at := p.consumerPosition(); at.Committed == nil || at.GetCommitted() != 0 {
 		p.t.Errorf("consumer position during the transaction = %v, want committed offset 0", at)
 	}
+
 	p.endTransaction(kgo.TryCommit)
 	if got := wait(); !slices.Equal(got, []int64{1}) {
 		p.t.Errorf("consumed offsets %v, want [1], the offset that the transaction committed", got)
@@ -365,6 +384,7 @@ func testLagOfTransactions(p *transactionalTopic) {
 	wantLag := func(committed, lag, end int64) {
 		p.t.Helper()
 		p.commitOffset(committed)
+
 		// Retry, because the leader can report a new end offset shortly before the records reach
 		// its key-value store.
 		testkit.Eventually(p.t, fmt.Sprintf("the lag from offset %d is %d, up to offset %d", committed, lag, end),
@@ -373,6 +393,7 @@ func testLagOfTransactions(p *transactionalTopic) {
 				return at.GetLag() == lag && at.GetEnd() == end && (lag > 0 || at.LagMs != nil && at.GetLagMs() == 0)
 			})
 	}
+
 	wantLag(1, 4, 5)
 	wantLag(2, 0, 5)
 	p.beginTransaction("open", "open")
@@ -430,6 +451,7 @@ func testBackupOfTransactions(p *transactionalTopic) {
 	p.runTransaction(kgo.TryCommit, "second")
 	p.commitOffset(9)
 	p.backUp(runs)
+
 	for name, o := range runs { // the order does not matter
 		must(p.t, p.goClient.DeleteConsumerGroup(p.ctx, p.name))
 		p.checkReadRecords(p.restore(name, o), client.ReadConfig{Uncommitted: true}, 8,
@@ -454,6 +476,7 @@ func testBackupAwaitsTransaction(p *transactionalTopic) {
 	if result.Holdback == nil || !strings.Contains(strings.Join(result.Notes, "\n"), p.name+"/0") {
 		p.t.Fatalf("Backup() during an open transaction = %+v, want a warning that names the partition", result)
 	}
+
 	o.Timeout = 0
 	o.Progress = new(backup.Progress)
 	done := make(chan error, 1)
@@ -484,6 +507,7 @@ func testBackupAfterMarkerExpired(p *transactionalTopic) {
 	if resp.Topics[0].Partitions[0].LowWatermark != 5 {
 		p.t.Fatalf("DeleteRecords = %+v, want low watermark 5", resp)
 	}
+
 	p.runTransaction(kgo.TryCommit, "second")
 	p.backUp(runs)
 	p.checkReadRecords(p.restore("incremental", runs["incremental"]), client.ReadConfig{}, 6,

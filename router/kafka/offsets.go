@@ -33,6 +33,7 @@ func (h *groupHandler) findTopicForOffsets(
 	if req.GetVersion() < offsetTopicIDMinVersion {
 		return findLiveOrDeletedTopic(meta, name), h.authorizer.authorizeTopic(ctx, req, name)
 	}
+
 	id := h.metadataLookup.topicIDFromUUID(uuid)
 	topic, ok := meta.Topic(id)
 	if deleted, wasDeleted := meta.DeletedTopic(id); !ok && wasDeleted {
@@ -54,20 +55,24 @@ func (h *groupHandler) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitR
 		MemberID:   sanitizeUTF8(req.MemberID),
 		InstanceID: stringOrEmpty(req.InstanceID),
 	}
+
 	resp := kmsg.NewPtrOffsetCommitResponse()
 	meta := h.broker.Table().Meta
 	groupErr := h.authorizeAndValidateGroup(ctx, req, req.Group)
 	var codes []*int16 // codes[i] points to the response's error code for commit.Offsets[i]
+
 	for _, t := range req.Topics {
 		var found *metav1.Topic
 		err := groupErr
 		if err == nil {
 			found, err = h.findTopicForOffsets(ctx, req, meta, t.Topic, t.TopicID)
 		}
+
 		topic := kmsg.NewOffsetCommitResponseTopic()
 		topic.Topic = t.Topic
 		topic.TopicID = t.TopicID
 		topic.Partitions = make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
+
 		for i, p := range t.Partitions {
 			got := &topic.Partitions[i]
 			got.Partition = p.Partition
@@ -87,11 +92,14 @@ func (h *groupHandler) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitR
 				})
 			}
 		}
+
 		resp.Topics = append(resp.Topics, topic)
 	}
+
 	if len(codes) == 0 {
 		return resp
 	}
+
 	rejected, err := h.commitOffsets(ctx, commit)
 	for i, code := range codes {
 		*code = groupErrorCode(cmp.Or(err, rejected[i]))
@@ -130,13 +138,16 @@ func (h *groupHandler) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchReq
 		}
 		return resp
 	}
+
 	one := kmsg.OffsetFetchRequestGroup{Group: req.Group}
 	if req.Topics != nil {
 		one.Topics = []kmsg.OffsetFetchRequestGroupTopic{}
 	}
+
 	for _, t := range req.Topics {
 		one.Topics = append(one.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
+
 	got := h.fetchOffsets(ctx, req, one)
 	resp.ErrorCode = got.ErrorCode
 	for _, t := range got.Topics {
@@ -147,6 +158,7 @@ func (h *groupHandler) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchReq
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}
+
 	return resp
 }
 
@@ -157,6 +169,7 @@ func (h *groupHandler) fetchOffsets(
 ) kmsg.OffsetFetchResponseGroup {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
+
 	resp := kmsg.NewOffsetFetchResponseGroup()
 	resp.Group = req.Group
 	err := h.authorizeAndValidateGroup(ctx, parent, req.Group)
@@ -165,6 +178,7 @@ func (h *groupHandler) fetchOffsets(
 	} else if err == nil {
 		resp.Topics, err = h.fetchRequestedOffsets(ctx, parent, req)
 	}
+
 	if err != nil {
 		return offsetFetchGroupError(parent, req, err)
 	}
@@ -184,6 +198,7 @@ func offsetFetchGroupError(
 		// response.
 		resp.ErrorCode = kerr.NotCoordinator.Code
 	}
+
 	if parent.Version < perGroupErrorMinVersion {
 		for _, t := range req.Topics {
 			resp.Topics = append(resp.Topics, newOffsetFetchTopic(t, resp.ErrorCode))
@@ -217,6 +232,7 @@ func (h *groupHandler) fetchRequestedOffsets(
 	meta := h.broker.Table().Meta
 	mentions := repeatCounter[coordinator.Partition]{}
 	var topics, failed []kmsg.OffsetFetchResponseGroupTopic
+
 	// keys lists the partitions to look up. It must not be nil, because readCommittedOffsets treats
 	// nil as "all partitions".
 	keys := []coordinator.Partition{}
@@ -229,6 +245,7 @@ func (h *groupHandler) fetchRequestedOffsets(
 			failed = append(failed, newOffsetFetchTopic(t, groupErrorCode(err)))
 			continue
 		}
+
 		for _, p := range t.Partitions {
 			// If the topic is unknown, found is nil and its ID is 0. No offsets exist for that ID.
 			key := coordinator.Partition{TopicID: found.GetTopicId(), PartitionIndex: uint32(p)}
@@ -237,22 +254,27 @@ func (h *groupHandler) fetchRequestedOffsets(
 			}
 			keys = append(keys, key)
 		}
+
 		topics = append(topics, newOffsetFetchTopic(t, 0))
 	}
+
 	offsets, err := h.readCommittedOffsets(ctx, meta, req, keys, parent.RequireStable)
 	if err != nil {
 		return nil, err
 	}
+
 	committed := make(map[coordinator.Partition]fetchedOffset, len(offsets))
 	for _, o := range offsets {
 		committed[coordinator.Partition{TopicID: o.GetTopicId(), PartitionIndex: o.GetPartition()}] = o
 	}
+
 	for _, t := range topics {
 		for i, p := range t.Partitions {
 			t.Partitions[i] = newOffsetFetchPartition(p.Partition, committed[keys[0]])
 			keys = keys[1:]
 		}
 	}
+
 	return append(topics, failed...), nil
 }
 
@@ -266,6 +288,7 @@ func (h *groupHandler) fetchAllOffsets(
 	if err != nil {
 		return nil, err
 	}
+
 	last := uint64(0)
 	// The offsets are sorted by topic, so each topic's offsets are adjacent.
 	for _, o := range offsets {
@@ -273,14 +296,17 @@ func (h *groupHandler) fetchAllOffsets(
 		if !ok || !h.authorizer.canDescribeTopic(ctx, t.GetName()) {
 			continue
 		}
+
 		if o.GetTopicId() != last {
 			topic := kmsg.NewOffsetFetchResponseGroupTopic()
 			topic.Topic, topic.TopicID, last = t.GetName(), h.metadataLookup.topicUUID(o.GetTopicId()), o.GetTopicId()
 			topics = append(topics, topic)
 		}
+
 		topic := &topics[len(topics)-1]
 		topic.Partitions = append(topic.Partitions, newOffsetFetchPartition(int32(o.GetPartition()), o))
 	}
+
 	return topics, h.checkACLsCurrent(ctx)
 }
 
@@ -306,10 +332,12 @@ func (h *groupHandler) readCommittedOffsets(
 			return newOffsetFetchRequest(req, partitions, requireStable, reply)
 		})
 	}
+
 	requested := 0
 	for _, t := range req.Topics {
 		requested += len(t.Partitions)
 	}
+
 	offsets, err := read(partitions)
 	all := offsets
 	if err == nil && len(offsets) < requested {
@@ -373,11 +401,13 @@ func newOffsetFetchPartition(partition int32, o fetchedOffset) kmsg.OffsetFetchR
 	p.Offset = -1
 	p.LeaderEpoch = -1
 	p.Metadata = kmsg.StringPtr(o.GetMetadata())
+
 	if o.hasPendingTxnCommit {
 		p.ErrorCode = kerr.UnstableOffsetCommit.Code
 	} else if o.Committed != nil {
 		p.Offset = o.GetOffset()
 		p.LeaderEpoch = o.GetLeaderEpoch()
 	}
+
 	return p
 }

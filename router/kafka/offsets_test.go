@@ -77,6 +77,7 @@ func TestFetchAtEndWithStaleStoreView(t *testing.T) {
 		must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
 		must(t, kv.freezeView())
 		must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
+
 		for offset, want := range map[int64]error{2: nil, 3: kerr.OffsetOutOfRange} {
 			req := sampleRequestsByAPI(t, "t")[kmsg.Fetch].(*kmsg.FetchRequest)
 			req.Topics[0].Partitions[0].FetchOffset = offset
@@ -106,11 +107,13 @@ func TestOffsetFetchOfDeletedTopic(t *testing.T) {
 		}))
 		_, err = c.goClient.DeleteTopic(c.ctx, "t")
 		must(t, err)
+
 		cl := c.kafkaClient()
 		testkit.Eventually(t, "the node has applied the deletion", func() bool {
 			return mustSendRequest[*kmsg.MetadataResponse](c, cl, sampleRequestsByAPI(t, "t")[kmsg.Metadata]).
 				Topics[0].ErrorCode != 0
 		})
+
 		got := sendRequestToNode[*kmsg.OffsetFetchResponse](c, cl, 1, sampleRequestsByAPI(t, "t")[kmsg.OffsetFetch]).
 			Groups[0].Topics[0].Partitions[0]
 		if got.ErrorCode != 0 || got.Offset != 40 {

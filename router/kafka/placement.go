@@ -68,6 +68,7 @@ type partitionChange struct {
 func changePartitions(ctx context.Context, timeoutMillis int32, changes []partitionChange, requestErr error) {
 	ctx, cancel := withRequestTimeout(ctx, timeoutMillis)
 	defer cancel()
+
 	slices.SortStableFunc(changes, compareByPartition)
 	forEachConcurrently(len(changes), func(first int) {
 		if first > 0 && compareByPartition(changes[first-1], changes[first]) == 0 {
@@ -75,6 +76,7 @@ func changePartitions(ctx context.Context, timeoutMillis int32, changes []partit
 			// handles the partition's first change applies all of them in order.
 			return
 		}
+
 		for _, c := range changes[first:] {
 			if compareByPartition(c, changes[first]) != 0 {
 				break
@@ -115,6 +117,7 @@ func (h *placementHandler) electLeaders(ctx context.Context, req *kmsg.ElectLead
 			})
 		}
 	}
+
 	resp.ErrorCode, _ = codeAndMessage(requestErr)
 	var changes []partitionChange
 	for _, t := range req.Topics {
@@ -132,6 +135,7 @@ func (h *placementHandler) electLeaders(ctx context.Context, req *kmsg.ElectLead
 		}
 		resp.Topics = append(resp.Topics, got)
 	}
+
 	changePartitions(ctx, req.TimeoutMillis, changes, requestErr)
 	for i, t := range resp.Topics {
 		resp.Topics[i].Partitions = slices.DeleteFunc(t.Partitions,
@@ -139,6 +143,7 @@ func (h *placementHandler) electLeaders(ctx context.Context, req *kmsg.ElectLead
 				return all && p.ErrorCode == kerr.ElectionNotNeeded.Code
 			})
 	}
+
 	return resp
 }
 
@@ -147,6 +152,7 @@ func (h *placementHandler) electPreferredLeader(ctx context.Context, topic strin
 	if err != nil {
 		return mapLookupError(err)
 	}
+
 	v := h.broker.Partition(p)
 	to := v.Replicas[0]
 	switch {
@@ -164,6 +170,7 @@ func (h *placementHandler) electPreferredLeader(ctx context.Context, topic strin
 			fmt.Sprintf("the preferred leader, node %d, is not available", to),
 		}
 	}
+
 	err = h.broker.TransferLeader(ctx, topic, n, to)
 	if r := reason.FromError(err); r == reason.NoSuccessor || r == reason.NoLeader {
 		return &errorWithKafkaCode{kerr.PreferredLeaderNotAvailable.Code, err.Error()}
@@ -185,6 +192,7 @@ func (h *placementHandler) alterReassignments(
 	default:
 		resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
 	}
+
 	resp.ErrorCode, resp.ErrorMessage = codeAndMessage(requestErr)
 	var changes []partitionChange
 	for _, t := range req.Topics {
@@ -202,6 +210,7 @@ func (h *placementHandler) alterReassignments(
 		}
 		resp.Topics = append(resp.Topics, got)
 	}
+
 	changePartitions(ctx, req.TimeoutMillis, changes, requestErr)
 	return resp
 }
@@ -216,6 +225,7 @@ func (h *placementHandler) reassign(
 	if err != nil {
 		return mapLookupError(err)
 	}
+
 	v := h.broker.Partition(p)
 	nodes, err := h.parseReplicas(to.Replicas)
 	switch current := len(v.Replicas) + len(v.Adding) - len(v.Removing); {
@@ -234,6 +244,7 @@ func (h *placementHandler) reassign(
 					"which the request does not allow", current, len(nodes)),
 		}
 	}
+
 	err = h.broker.Move(ctx, topic, to.Partition, nodes)
 	switch reason.FromError(err) {
 	case reason.InvalidArgument, reason.UnknownNode, reason.NodeRemoved, reason.NodeDraining:
@@ -243,6 +254,7 @@ func (h *placementHandler) reassign(
 	case reason.UnknownGroup: // the topic has just been deleted
 		return &errorWithKafkaCode{kerr.UnknownTopicOrPartition.Code, err.Error()}
 	}
+
 	return mapAdminError(err)
 }
 
@@ -252,6 +264,7 @@ func (h *placementHandler) parseReplicas(replicas []int32) (nodes []uint64, err 
 	if replicas != nil && len(replicas) == 0 {
 		return nil, &errorWithKafkaCode{kerr.InvalidReplicaAssignment.Code, "the replica list is empty"}
 	}
+
 	meta := h.broker.Table().Meta
 	for _, id := range replicas {
 		if _, known := meta.Node(raftcore.NodeID(max(0, id))); !known {
@@ -260,14 +273,17 @@ func (h *placementHandler) parseReplicas(replicas []int32) (nodes []uint64, err 
 				fmt.Sprintf("the replica list includes broker %d, which is not a member of the cluster", id),
 			}
 		}
+
 		if slices.Contains(nodes, uint64(id)) {
 			return nil, &errorWithKafkaCode{
 				kerr.InvalidReplicaAssignment.Code,
 				fmt.Sprintf("the replica list includes broker %d more than once", id),
 			}
 		}
+
 		nodes = append(nodes, uint64(id))
 	}
+
 	return nodes, nil
 }
 
@@ -290,6 +306,7 @@ func (h *placementHandler) listReassignments(
 		}
 		return resp
 	}
+
 	if req.Topics == nil {
 		for _, t := range h.authorizer.describableTopics(ctx) {
 			req.Topics = append(req.Topics, kmsg.ListPartitionReassignmentsRequestTopic{
@@ -298,6 +315,7 @@ func (h *placementHandler) listReassignments(
 			})
 		}
 	}
+
 	for _, t := range req.Topics {
 		got := kmsg.NewListPartitionReassignmentsResponseTopic()
 		got.Topic = t.Topic
@@ -311,10 +329,12 @@ func (h *placementHandler) listReassignments(
 					describeReassignment(n, v, metadata.RaftGroupOfPartition(p).Open))
 			}
 		}
+
 		if len(got.Partitions) > 0 {
 			resp.Topics = append(resp.Topics, got)
 		}
 	}
+
 	return resp
 }
 

@@ -37,6 +37,7 @@ func TestPlacementAvoidsNodeWithoutRoom(t *testing.T) {
 		req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
 			Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{4, 2, 3}}},
 		}}
+
 		p := sendRequestToNode[*kmsg.AlterPartitionAssignmentsResponse](c, cl, 1, req).Topics[0].Partitions[0]
 		if p.ErrorCode != kerr.InvalidReplicaAssignment.Code || !strings.Contains(*p.ErrorMessage, "disk space") {
 			t.Errorf("reassignment to node 4 = %+v, want INVALID_REPLICA_ASSIGNMENT for lack of disk space", p)

@@ -40,6 +40,7 @@ func (c *cluster) awaitLeader(cl *kgo.Client, leader int32) {
 				return false
 			}
 		}
+
 		group, err := c.goClient.DescribeGroup(c.ctx, topic.GetPartitions()[0].GetGroupId())
 		must(c.t, err)
 		first := group.GetReplicas()[0]
@@ -64,6 +65,7 @@ func TestElectLeadersPicksPreferredReplica(t *testing.T) {
 			req.ElectionType = kind
 			req.Topics = topics
 			req.TimeoutMillis = 20_000
+
 			codes := map[string]int16{}
 			for _, t := range sendRequestToNode[*kmsg.ElectLeadersResponse](c, cl, 1, req).Topics {
 				for _, p := range t.Partitions {
@@ -72,6 +74,7 @@ func TestElectLeadersPicksPreferredReplica(t *testing.T) {
 			}
 			return codes
 		}
+
 		preferred := c.partitionMetadata(cl, 1, "t").Replicas[0]
 		c.awaitLeader(cl, preferred)
 		_, err := c.goClient.TransferLeader(c.ctx, "t", 0, uint64(preferred%3+1))
@@ -80,10 +83,12 @@ func TestElectLeadersPicksPreferredReplica(t *testing.T) {
 		if codes := elect(0); len(codes) != 1 || codes["t"] != 0 {
 			t.Errorf("ElectLeaders(all partitions) = codes %v, want only t:0", codes)
 		}
+
 		c.awaitLeader(cl, preferred)
 		if codes := elect(0); len(codes) != 0 {
 			t.Errorf("ElectLeaders(all partitions) with the preferred leader in place = codes %v, want none", codes)
 		}
+
 		named := kmsg.ElectLeadersRequestTopic{Topic: "t", Partitions: []int32{0}}
 		for _, x := range []struct {
 			kind  int8
@@ -100,11 +105,13 @@ func TestElectLeadersPicksPreferredReplica(t *testing.T) {
 				t.Errorf("ElectLeaders(type %v, %+v) = codes %v, want %v", x.kind, x.topic, codes, x.want)
 			}
 		}
+
 		c.Stop(raftcore.NodeID(preferred))
 		other := int(preferred%3 + 1)
 		testkit.Eventually(t, "the stopped node is offline", func() bool {
 			return slices.Contains(c.partitionMetadata(cl, other, "t").OfflineReplicas, preferred)
 		})
+
 		req := kmsg.NewPtrElectLeadersRequest()
 		req.Topics = []kmsg.ElectLeadersRequestTopic{named}
 		req.TimeoutMillis = 20_000
@@ -136,6 +143,7 @@ func TestReassignmentMovesPartition(t *testing.T) {
 					Replicas:  replicas,
 				}},
 			}}
+
 			p := sendRequestToNode[*kmsg.AlterPartitionAssignmentsResponse](c, cl, 1, req).Topics[0].Partitions[0]
 			if (p.ErrorCode == 0) != (p.ErrorMessage == nil) {
 				t.Errorf("reassignment = code %d, has message: %v, want a message exactly on error",
@@ -143,21 +151,25 @@ func TestReassignmentMovesPartition(t *testing.T) {
 			}
 			return p.ErrorCode
 		}
+
 		inProgress := func() []kmsg.ListPartitionReassignmentsResponseTopic {
 			return sendRequestToNode[*kmsg.ListPartitionReassignmentsResponse](c, cl, 1,
 				kmsg.NewPtrListPartitionReassignmentsRequest()).Topics
 		}
 		before := c.partitionMetadata(cl, 1, "t").Replicas
+
 		// Replace the preferred leader with the one node that has no replica. The node IDs 1, 2 and 3
 		// sum to 6.
 		to := []int32{6 - before[0] - before[1], before[1]}
 		if code := move("t", 0, to); code != 0 {
 			t.Fatalf("reassignment to %v = code %d, want 0", to, code)
 		}
+
 		testkit.Eventually(t, "the move has ended", func() bool { return len(inProgress()) == 0 })
 		if p := c.partitionMetadata(cl, 1, "t"); !slices.Equal(p.Replicas, to) {
 			t.Errorf("replicas after the reassignment = %v, want %v", p.Replicas, to)
 		}
+
 		for _, x := range []struct {
 			topic     string
 			partition int32
@@ -178,10 +190,12 @@ func TestReassignmentMovesPartition(t *testing.T) {
 					x.topic, x.partition, x.to, kerr.ErrorForCode(code), x.want)
 			}
 		}
+
 		if code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", "min.insync.replicas=2",
 			false); code != 0 {
 			t.Fatalf("setting min.insync.replicas = code %d, %q, want success", code, text)
 		}
+
 		allowFactorChange = true
 		if code := move("t", 0, []int32{1}); code != kerr.InvalidReplicaAssignment.Code {
 			t.Errorf("reassignment to 1 replica with min.insync.replicas=2 = code %d, want INVALID_REPLICA_ASSIGNMENT",
@@ -207,6 +221,7 @@ func TestReassignmentCanBeCanceled(t *testing.T) {
 				ControllerID
 			return id > 0 && id != gone
 		})
+
 		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 		req.TimeoutMillis = 20_000
 		for _, x := range []struct {
@@ -217,10 +232,12 @@ func TestReassignmentCanBeCanceled(t *testing.T) {
 				Topic:      "t",
 				Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: x.to}},
 			}}
+
 			p := sendRequestToNode[*kmsg.AlterPartitionAssignmentsResponse](c, cl, by, req).Topics[0].Partitions[0]
 			if p.ErrorCode != 0 {
 				t.Fatalf("reassignment to %v = code %d, %q, want success", x.to, p.ErrorCode, *p.ErrorMessage)
 			}
+
 			moves := func() []kmsg.ListPartitionReassignmentsResponseTopic {
 				return sendRequestToNode[*kmsg.ListPartitionReassignmentsResponse](c, cl, by,
 					kmsg.NewPtrListPartitionReassignmentsRequest()).Topics
@@ -228,6 +245,7 @@ func TestReassignmentCanBeCanceled(t *testing.T) {
 			if !x.moving {
 				testkit.Eventually(t, "the canceled move is no longer listed", func() bool { return len(moves()) == 0 })
 			}
+
 			list := moves()
 			if x.moving &&
 				(len(list) != 1 || !slices.Equal(list[0].Partitions[0].AddingReplicas, x.to) ||
@@ -238,6 +256,7 @@ func TestReassignmentCanBeCanceled(t *testing.T) {
 						"removes %v and lists both as replicas", list, x.to, home)
 			}
 		}
+
 		if p := c.partitionMetadata(cl, by, "t"); !slices.Equal(p.Replicas, home) {
 			t.Errorf("replicas after canceling the reassignment = %v, want %v", p.Replicas, home)
 		}
@@ -257,6 +276,7 @@ func TestDescribeClusterListsBrokers(t *testing.T) {
 		if len(resp.Brokers) != 3 || resp.ControllerID < 1 || resp.ClusterID == "" || resp.ErrorCode != 0 {
 			t.Errorf("DescribeCluster = %+v, want code 0, 3 brokers, a controller and a cluster ID", resp)
 		}
+
 		req.EndpointType = 2
 		if sendRequestToNode[*kmsg.DescribeClusterResponse](c, cl, 1, req).ErrorCode !=
 			kerr.MismatchedEndpointType.Code {
@@ -272,6 +292,7 @@ func TestDescribeLogDirsReportsSizes(t *testing.T) {
 	c := startCluster(t, 3, nodes.WithDiskStore(t))
 	_, _, err := c.goClient.CreateTopic(c.ctx, "t", 3, 1)
 	must(t, err)
+
 	cl := c.kafkaClient(kgo.ProducerBatchCompression(kgo.NoCompression()))
 	must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Value: make([]byte, 5000)}).FirstErr())
 
@@ -280,6 +301,7 @@ func TestDescribeLogDirsReportsSizes(t *testing.T) {
 	for id, n := range c.Nodes { // order does not matter
 		conns[int(id)] = c.dial(n.KafkaAddrs()[0])
 	}
+
 	describe := func(node int, req *kmsg.DescribeLogDirsRequest) *kmsg.DescribeLogDirsResponse {
 		return roundTripAtVersion[*kmsg.DescribeLogDirsResponse](conns[node], req.MaxVersion(), req)
 	}
@@ -299,6 +321,7 @@ func TestDescribeLogDirsReportsSizes(t *testing.T) {
 			return len(resp.Dirs) == 1 && len(resp.Dirs[0].Topics) == 1 && resp.Dirs[0].Topics[0].Partitions[0].Size > 0
 		})
 	})
+
 	partitions := 0
 	bytes := int64(0)
 	for node := 1; node <= 3; node++ {
@@ -314,12 +337,14 @@ func TestDescribeLogDirsReportsSizes(t *testing.T) {
 				t.Fatalf("DescribeLogDirs on node %d = %+v, want one named directory with one topic, "+
 					"TotalBytes > 0 and UsableBytes <= TotalBytes", node, resp)
 			}
+
 			for _, p := range resp.Dirs[0].Topics[0].Partitions {
 				partitions = partitions + 1
 				bytes = bytes + p.Size
 			}
 		}
 	}
+
 	if partitions != 6 || bytes < 2*5000 || bytes > 2*6000 {
 		t.Errorf("two DescribeLogDirs per node sum to %d partitions and %d bytes, want 6 and 10000 to 12000",
 			partitions, bytes)

@@ -111,14 +111,17 @@ func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) bu
 	hintDeadline := time.Now().Add(leaderWaitMax)
 	admitCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	// The function returned below must not refer to req. That would keep the request's record
 	// batches in memory until the response is built.
 	started := h.startProduce(admitCtx, c, req)
 	c.unansweredProduces.Add(1)
+
 	throttledUntil := c.throttleForProduceQuota(h.broker.Quotas().Owed(ctx, access.Appends))
 	return func(ctx context.Context) kmsg.Response {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
+
 		resp := kmsg.NewPtrProduceResponse()
 		failed := false
 		messages := errorMessageLimiter{}
@@ -136,11 +139,13 @@ func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) bu
 			}
 			resp.Topics = append(resp.Topics, t)
 		}
+
 		c.unansweredProduces.Add(-1)
 		resp.ThrottleMillis = millisUntil(throttledUntil)
 		if acks != 0 {
 			return resp
 		}
+
 		// With acks=0, closing the connection is the only way to report an error. The client then
 		// refreshes its metadata.
 		if failed {
@@ -164,11 +169,13 @@ func (h *recordHandler) startProduce(ctx context.Context, c *conn, req *kmsg.Pro
 		if err == nil {
 			pending.topic, err = h.findProduceTopic(ctx, req, pending.key)
 		}
+
 		for j, p := range t.Partitions {
 			b := &pending.batches[j]
 			b.partition = p.Partition
 			b.err = err
 			b.requestVersion = req.Version
+
 			opts := broker.AppendOptions{OldestUnacked: h.inspectBatchHeader(c, b, pending.key, p.Records)}
 			b.transactional = req.TransactionID != nil && isTransactionalBatch(p)
 			if b.transactional {
@@ -177,6 +184,7 @@ func (h *recordHandler) startProduce(ctx context.Context, c *conn, req *kmsg.Pro
 					AddsParticipant: req.Version >= produceMinVersionForTxnV2,
 				}
 			}
+
 			if b.err == nil {
 				b.localLeader, b.err = h.broker.LedByID(pending.topic.GetTopicId(), p.Partition)
 			}
@@ -220,6 +228,7 @@ func (h *recordHandler) findProduceTopic(
 	if req.Version < produceTopicIDMinVersion {
 		return h.authorizer.findTopic(ctx, req, &key.name, key.id)
 	}
+
 	t, ok := h.broker.Table().Meta.Topic(h.metadataLookup.topicIDFromUUID(key.id))
 	if !ok {
 		return nil, errProduceUnknownTopicID
@@ -247,6 +256,7 @@ func (h *recordHandler) inspectBatchHeader(
 		!h.broker.Table().Meta.Version().Has(raftcore.FeatureNonzeroFirstSequence) {
 		return false
 	}
+
 	b.resendTracker = &c.resendTracker
 	b.resendKey = newResendKey(topic, b.partition)
 	b.producer = recordbatch.Producer{
@@ -254,6 +264,7 @@ func (h *recordHandler) inspectBatchHeader(
 		Epoch:    header.ProducerEpoch,
 		Sequence: header.FirstSequence,
 	}
+
 	isAlone := b.library.sendsOneBatchAtATime() && c.unansweredProduces.Load() == 0
 	return b.resendTracker.recordArrival(b.resendKey, b.producer, isAlone)
 }
@@ -273,6 +284,7 @@ func (b *pendingProduceBatch) awaitResult(
 			p.LogAppendTime = b.inFlightAppend.LogAppendTime(ctx, receipt)
 		}
 	}
+
 	if b.resendTracker != nil {
 		b.resendTracker.recordResult(b.resendKey, b.producer, b.err == nil)
 	}
@@ -283,6 +295,7 @@ func (b *pendingProduceBatch) awaitResult(
 	if reason.FromError(b.err) == reason.UnknownProducer {
 		p.ErrorCode = b.unknownProducerErrorCode()
 	}
+
 	if b.transactional && slices.Contains(transactionCoordinatorErrors, p.ErrorCode) {
 		if p.ErrorCode == kerr.InvalidTxnState.Code && b.requestVersion >= produceVersionWithAbortable {
 			p.ErrorCode = kerr.TransactionAbortable.Code
@@ -291,6 +304,7 @@ func (b *pendingProduceBatch) awaitResult(
 		p.LogStartOffset = int64(b.localLeader.LogStart())
 		p.ErrorRecords = invalidRecordErrors(b.err)
 	}
+
 	return p
 }
 
@@ -344,12 +358,14 @@ func (h *recordHandler) addProduceLeaderHint(
 	if p.Partition < 0 || int(p.Partition) >= len(t.GetPartitions()) {
 		return
 	}
+
 	leader := awaitLeader(ctx, h.broker, t.GetPartitions()[p.Partition], deadline).Leader
 	node, known := h.broker.Table().Meta.Node(leader.Node)
 	addr, advertised := h.metadataLookup.brokerForNode(node)
 	if !known || !advertised {
 		return
 	}
+
 	p.CurrentLeader.LeaderID = addr.NodeID
 	p.CurrentLeader.LeaderEpoch = leaderEpoch(leader.Term)
 	if !slices.ContainsFunc(resp.Brokers, func(b kmsg.ProduceResponseBroker) bool { return b.NodeID == addr.NodeID }) {

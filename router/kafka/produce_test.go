@@ -40,6 +40,7 @@ func produceRequestFor(topic string, batches ...[]byte) *kmsg.ProduceRequest {
 	for i, b := range batches {
 		t.Partitions = append(t.Partitions, kmsg.ProduceRequestTopicPartition{Partition: int32(i), Records: b})
 	}
+
 	return &kmsg.ProduceRequest{
 		Version:       12,
 		Acks:          -1,
@@ -105,6 +106,7 @@ func wantProduceResults(t *testing.T, resp *kmsg.ProduceResponse, want ...string
 			got = append(got, fmt.Sprint(code, " ", p.BaseOffset, " ", p.LogStartOffset))
 		}
 	}
+
 	if !slices.Equal(got, want) {
 		t.Errorf("Produce (code, base offset, log start) = %q, want %q", got, want)
 	}
@@ -146,12 +148,14 @@ func testProduceByTopicID(t *testing.T, c *cluster, topic string) {
 		req := produceRequestFor("", encodeProducerBatch(t, recordbatch.None, value))
 		req.Version = 13
 		req.Topics[0].TopicID = id
+
 		resp := w.sendProduce(req)
 		wantProduceResults(t, resp, want)
 		if resp.Topics[0].TopicID != id {
 			t.Errorf("the response has topic ID %x, want %x", resp.Topics[0].TopicID, id)
 		}
 	}
+
 	oldID := c.fetchTopicMetadata(cl, topic).TopicID
 	produce(oldID, "first", "OK 0 0")
 	produce([16]byte{}, "no ID", "UNKNOWN_TOPIC_ID -1 -1")
@@ -167,6 +171,7 @@ func testProduceByTopicID(t *testing.T, c *cluster, topic string) {
 func testProduceAcks(t *testing.T, c *cluster, topic string) {
 	w := c.dialAsLibrary("test")
 	batch := encodeProducerBatch(t, recordbatch.None, "v")
+
 	// Even a timeout of 0 or -1 must succeed, because Kafka ignores the timeout for acks=1.
 	for offset, timeout := range []int32{0, -1} {
 		req := produceRequestFor(topic, batch)
@@ -174,6 +179,7 @@ func testProduceAcks(t *testing.T, c *cluster, topic string) {
 		req.TimeoutMillis = timeout
 		wantProduceResults(t, w.sendProduce(req), fmt.Sprintf("OK %d 0", offset))
 	}
+
 	// Kafka rejects these values of acks, but this server accepts them.
 	for i, acks := range []int16{-2, 2} {
 		req := produceRequestFor(topic, batch)
@@ -192,6 +198,7 @@ func testProduceLogStart(t *testing.T, c *cluster, topic string) {
 	if got := c.deleteRecords(2, topic, 1); got.ErrorCode != 0 {
 		t.Fatalf("DeleteRecords = %+v, want success", got)
 	}
+
 	produce(recordbatch.None, "OK 1 1")
 	produce(recordbatch.Producer{ID: 1, Epoch: 1}, "OK 0 1")
 	produce(recordbatch.Producer{ID: 1, Epoch: 1, Sequence: 2}, "OUT_OF_ORDER_SEQUENCE_NUMBER -1 1")
@@ -204,12 +211,14 @@ func testProduceInvalidBatches(t *testing.T, c *cluster, topic string) {
 	valid := encodeProducerBatch(t, recordbatch.None, string(bytes.Repeat([]byte("v"), 1000)))
 	wrongChecksum := slices.Clone(valid)
 	wrongChecksum[17]++
+
 	header := valid[:recordbatch.HeaderBytes]
 	records := valid[recordbatch.HeaderBytes:]
 	wantProduceResults(t, w.sendProduce(produceRequestFor(topic, nil, []byte{})), "INVALID_RECORD -1 -1",
 		"INVALID_RECORD -1 -1")
 	wantProduceResults(t, w.sendProduce(produceRequestFor(topic, slices.Concat(valid, valid), wrongChecksum)),
 		"INVALID_RECORD -1 -1", "CORRUPT_MESSAGE -1 -1")
+
 	withS2 := setBatchAttributes(slices.Concat(header, s2.Encode(nil, records)), uint16(recordbatch.Snappy))
 	withSnappy := setBatchAttributes(slices.Concat(header, s2.EncodeSnappy(nil, records)), uint16(recordbatch.Snappy))
 	wantProduceResults(t, w.sendProduce(produceRequestFor(topic, withS2, withSnappy)), "INVALID_RECORD -1 0", "OK 0 0")
@@ -252,6 +261,7 @@ func testProduceUnknownProducer(t *testing.T, c *cluster, topic string) {
 				w.sendProduce(produceRequestFor(topic,
 					encodeProducerBatch(t, recordbatch.Producer{ID: int64(i), Sequence: 7}, "v"))), x[1])
 		}
+
 		wantProduceResults(t,
 			w.sendProduce(produceRequestFor(topic,
 				encodeProducerBatch(t, recordbatch.Producer{ID: int64(i), Epoch: 1}, "v"))), fmt.Sprintf("OK %d 0", i))
@@ -271,6 +281,7 @@ func testProduceContinuedSequence(t *testing.T, c *cluster, topic string) {
 		if library == "other" {
 			produce(7, "NOT_LEADER_FOR_PARTITION -1 -1")
 		}
+
 		produce(7, fmt.Sprintf("OK %d 0", i))
 		produce(7, fmt.Sprintf("OK %d 0", i))
 
@@ -294,6 +305,7 @@ func testProducePipelinedSequence(t *testing.T, c *cluster, topic string) {
 		Topic:      topic,
 		Partitions: []kmsg.FetchRequestTopicPartition{{Partition: 1}},
 	}}
+
 	w := c.dialAsLibrary("")
 	for _, req := range []kmsg.Request{poll, produceRequestFor(topic, corrupt), produceRequestFor(topic, batch(1, 8))} {
 		w.send(kmsg.NewRequestFormatter().AppendRequest(nil, req, 1))
@@ -322,8 +334,10 @@ func testProduceLibrdkafkaResend(t *testing.T, c *cluster, topic string) {
 		batch := encodeProducerBatch(t, recordbatch.Producer{ID: 1, Sequence: sequence}, fmt.Sprint(sequence))
 		wantProduceResults(t, w.sendProduce(produceRequestFor(topic, batch)), want)
 	}
+
 	w := c.dialAsLibrary("librdkafka")
 	produce(w, 8, resend)
+
 	// The server detects resends per connection. It therefore does not accept the same batch from a
 	// second connection as the producer's oldest batch.
 	produce(c.dialAsLibrary("librdkafka"), 8, resend)
@@ -334,6 +348,7 @@ func testProduceLibrdkafkaResend(t *testing.T, c *cluster, topic string) {
 	for range 2 {
 		produce(w, 9, "OUT_OF_ORDER_SEQUENCE_NUMBER -1 0")
 	}
+
 	produce(w, 8, "OK 1 0")
 	if got := c.readTopic(topic, 1); !slices.Equal(got, []string{"7", "8"}) {
 		t.Errorf("the topic holds %q after the resends, want [7 8]", got)
@@ -351,6 +366,7 @@ func TestProduceReturnsLeaderHint(t *testing.T) {
 		must(t, err)
 		cl := c.kafkaClient()
 		batch := encodeProducerBatch(t, recordbatch.None, "v")
+
 		for id, n := range c.Nodes { // order does not matter
 			w := c.dial(n.KafkaAddrs()[0])
 			// Leadership can move while the topic is new, and nodes learn of the leader asynchronously.
@@ -364,12 +380,14 @@ func TestProduceReturnsLeaderHint(t *testing.T) {
 				if got.ErrorCode != kerr.NotLeaderForPartition.Code || len(want) != 1 || len(resp.Brokers) != 1 {
 					return false
 				}
+
 				b := resp.Brokers[0]
 				return got.CurrentLeader.LeaderID == want[0].Leader &&
 					got.CurrentLeader.LeaderEpoch == want[0].LeaderEpoch &&
 					b.NodeID == want[0].Leader &&
 					fmt.Sprintf("%s:%d", b.Host, b.Port) == c.Nodes[raftcore.NodeID(b.NodeID)].KafkaAddrs()[0]
 			})
+
 			old := produceRequestFor("t", batch)
 			old.Version = 9
 			resp := w.sendProduce(old)
@@ -393,6 +411,7 @@ func TestInitProducerID(t *testing.T) {
 			}
 			seen[got.ProducerID] = true
 		}
+
 		for _, x := range []struct {
 			req  kmsg.InitProducerIDRequest
 			want *kerr.Error

@@ -29,8 +29,10 @@ func (h *recordHandler) initProducerID(ctx context.Context, req *kmsg.InitProduc
 	if resp.ErrorCode != 0 {
 		return resp
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, initProducerTimeout)
 	defer cancel()
+
 	id, err := h.broker.InitProducer(ctx)
 	if err != nil {
 		// Kafka also returns COORDINATOR_LOAD_IN_PROGRESS while it cannot allocate an ID, and
@@ -39,6 +41,7 @@ func (h *recordHandler) initProducerID(ctx context.Context, req *kmsg.InitProduc
 		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code
 		return resp
 	}
+
 	resp.ProducerID = id
 	resp.ProducerEpoch = 0
 	return resp

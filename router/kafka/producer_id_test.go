@@ -19,6 +19,7 @@ func TestResendTrackerFindsOldestBatch(t *testing.T) {
 		sequence              int32
 		alone, oldest, stored bool
 	}
+
 	for name, steps := range map[string][]step{ // order does not matter
 		"one batch": {{sequence: 5}, {sequence: 5, oldest: true}, {sequence: 5, oldest: true}},
 		"pipelined batches": {{sequence: 5}, {sequence: 6}, {sequence: 5, oldest: true}, {sequence: 6},
@@ -56,6 +57,7 @@ func TestResendTrackerIsBounded(t *testing.T) {
 			t.Fatalf("partition %d: recordArrival(resend) = false, want true", partition)
 		}
 	}
+
 	if len(tracker.failingPartitions) != resendTrackerPartitionsMax {
 		t.Errorf("the tracker holds %d partitions, want %d", len(tracker.failingPartitions), resendTrackerPartitionsMax)
 	}
@@ -119,6 +121,7 @@ func TestIdentifyClientLibraryByClientID(t *testing.T) {
 		if x.name != "" {
 			c.identifyClientLibrary(&kmsg.ApiVersionsRequest{ClientSoftwareName: x.name})
 		}
+
 		c.identifyClientLibrary(&kmsg.ProduceRequest{})
 
 		if got := c.clientLibrary(); got != x.want {

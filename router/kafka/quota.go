@@ -18,9 +18,11 @@ func (c *conn) throttleForFetchQuota(wait time.Duration) time.Time {
 	if wait <= 0 {
 		return time.Time{}
 	}
+
 	until := time.Now().Add(min(wait, access.ThrottleWaitMax))
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if until.After(c.fetchThrottledUntil) {
 		c.fetchThrottledUntil = until
 	}
@@ -67,13 +69,16 @@ func (c *conn) awaitProduceAndFetchQuotas(ctx context.Context) error {
 	if !c.produceThrottledUntil.IsZero() {
 		c.awaitProduceQuota(ctx)
 	}
+
 	for {
 		c.mu.Lock()
 		left := time.Until(c.fetchThrottledUntil)
 		c.mu.Unlock()
+
 		if left <= 0 {
 			return ctx.Err()
 		}
+
 		c.markIdle()
 		sleep(ctx, left)
 		if ctx.Err() != nil {

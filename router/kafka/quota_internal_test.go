@@ -16,12 +16,14 @@ func TestFetchQuotaThrottleExpires(t *testing.T) {
 		if c.throttleForFetchQuota(0) != (time.Time{}) {
 			t.Error("throttleForFetchQuota(0) returned a deadline, want the zero time")
 		}
+
 		c.throttleForFetchQuota(2 * time.Second)
 		c.throttleForFetchQuota(time.Second)
 		go func() {
 			<-time.After(1500 * time.Millisecond)
 			c.throttleForFetchQuota(time.Hour) // simulates a second Fetch that exceeds the quota
 		}()
+
 		err := c.awaitProduceAndFetchQuotas(t.Context())
 		if err != nil || time.Since(began) != 1500*time.Millisecond+access.ThrottleWaitMax {
 			t.Errorf("awaitProduceAndFetchQuotas() = %v after %v, want nil after %v",

@@ -20,6 +20,7 @@ func TestQuotaThrottlesProduceAndFetch(t *testing.T) {
 		for _, name := range []string{"ada", "bob"} {
 			g.createUser(name, allowRule(name, acl.All, acl.Topic, "t"))
 		}
+
 		_, err := g.accessClient.AlterUser(g.ctx, &multiraftv1.AlterUserRequest{
 			Name:  "ada",
 			Quota: &multiraftv1.UserQuota{AppendBytes: 1, ReadBytes: 1},
@@ -37,11 +38,13 @@ func TestQuotaThrottlesProduceAndFetch(t *testing.T) {
 			must(t, err)
 			return resp
 		}
+
 		type answer struct {
 			code    int16
 			slowed  bool
 			records bool
 		}
+
 		produce := func(name string) answer {
 			r := ask(name, kmsg.Produce).(*kmsg.ProduceResponse)
 			return answer{code: r.Topics[0].Partitions[0].ErrorCode, slowed: r.ThrottleMillis > 0}
@@ -51,6 +54,7 @@ func TestQuotaThrottlesProduceAndFetch(t *testing.T) {
 			p := r.Topics[0].Partitions[0]
 			return answer{p.ErrorCode, r.ThrottleMillis > 0, len(p.RecordBatches) > 0}
 		}
+
 		for _, c := range []struct {
 			name      string
 			got, want answer

@@ -42,6 +42,7 @@ func TestConcurrentReadersSeeOwnPartition(t *testing.T) {
 				must(t, err)
 			}
 		}
+
 		var all sync.WaitGroup
 		for reader := range readers {
 			p := reader % readerTestPartitions
@@ -52,12 +53,14 @@ func TestConcurrentReadersSeeOwnPartition(t *testing.T) {
 					readWithGoClient(c, p, 1+rnd.IntN(readerTestRecords), uint32(1+rnd.IntN(200_000)))
 				}
 			})
+
 			all.Go(func() {
 				for range rounds {
 					readWithKafkaClient(c, p, 1+sizes.IntN(readerTestRecords), int32(1+sizes.IntN(200_000)))
 				}
 			})
 		}
+
 		all.Wait()
 	})
 }
@@ -70,6 +73,7 @@ func readWithGoClient(c *cluster, partition, records int, bytes uint32) {
 		c.t.Error(err)
 		return
 	}
+
 	for o := range records {
 		got, err := r.Next(c.ctx)
 		if err != nil || got.Offset != int64(o) || string(got.Value) != expectedValue(partition, o) {
@@ -78,6 +82,7 @@ func readWithGoClient(c *cluster, partition, records int, bytes uint32) {
 			break
 		}
 	}
+
 	if err := r.Close(); err != nil {
 		c.t.Error(err)
 	}
@@ -92,12 +97,14 @@ func readWithKafkaClient(c *cluster, partition, records int, bytes int32) {
 		return
 	}
 	defer cl.Close()
+
 	for o := 0; o < records; {
 		fetches := cl.PollRecords(c.ctx, records)
 		if err := fetches.Err(); err != nil {
 			c.t.Errorf("Fetch(partition %d, offset %d) = %v, want success", partition, o, err)
 			return
 		}
+
 		for _, got := range fetches.Records() {
 			if got.Offset != int64(o) || string(got.Value) != expectedValue(partition, o) {
 				c.t.Errorf("Fetch(partition %d) = %d bytes at offset %d, want the value produced at offset %d",
@@ -124,6 +131,7 @@ func TestSlowFetchBuffersAreNotReused(t *testing.T) {
 				must(t, err)
 			}
 		}
+
 		fetch := func(partition int32) []byte {
 			return kmsg.NewRequestFormatter().AppendRequest(nil,
 				&kmsg.FetchRequest{
@@ -143,8 +151,10 @@ func TestSlowFetchBuffersAreNotReused(t *testing.T) {
 					}},
 				}, 1)
 		}
+
 		slow := c.dial(c.Nodes[1].KafkaAddrs()[0])
 		slow.send(fetch(0))
+
 		// readSize returns once the node has started to send the response.
 		answer := make([]byte, slow.readSize())
 		for range 4 {
@@ -152,6 +162,7 @@ func TestSlowFetchBuffersAreNotReused(t *testing.T) {
 			other.send(fetch(1))
 			other.readResponse()
 		}
+
 		_, err := io.ReadFull(slow, answer)
 		must(t, err)
 		a := bytes.Count(answer, []byte("aaaa"))

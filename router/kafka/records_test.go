@@ -26,6 +26,7 @@ func requestAtVersion[R kmsg.Response](c *cluster, version int16, req kmsg.Reque
 	if resp.IsFlexible() {
 		body = body[1:] // skip the header's tagged fields
 	}
+
 	must(c.t, resp.ReadFrom(body))
 	return resp
 }
@@ -84,6 +85,7 @@ func TestListOffsetsUsesRecordTimestamps(t *testing.T) {
 		cl := c.kafkaClient(kgo.ProducerBatchCompression(kgo.ZstdCompression()), kgo.ProducerLinger(time.Second))
 		c.produceWithTimestamps(cl, "t", 1000, 5000, 2000)
 		c.produceWithTimestamps(cl, "t", 3000, 5000)
+
 		for version := int16(1); version <= 11; version++ {
 			for _, want := range []struct{ millis, offset, found int64 }{
 				{0, 0, 1000},
@@ -101,6 +103,7 @@ func TestListOffsetsUsesRecordTimestamps(t *testing.T) {
 				}
 			}
 		}
+
 		for _, want := range []struct {
 			minVersion            int16
 			millis, offset, found int64
@@ -110,11 +113,13 @@ func TestListOffsetsUsesRecordTimestamps(t *testing.T) {
 				t.Errorf("ListOffsets v%d for timestamp %d = %+v, want offset %d, timestamp %d",
 					want.minVersion, want.millis, got, want.offset, want.found)
 			}
+
 			if got := c.listOffset(want.minVersion-1, "t", want.millis); got.ErrorCode != kerr.UnsupportedVersion.Code {
 				t.Errorf("ListOffsets v%d for timestamp %d = %+v, want UNSUPPORTED_VERSION",
 					want.minVersion-1, want.millis, got)
 			}
 		}
+
 		if got := c.listOffset(11, "unknown", -7); got.ErrorCode != kerr.UnsupportedVersion.Code {
 			t.Errorf("ListOffsets for the undefined timestamp -7 = %+v, want UNSUPPORTED_VERSION", got)
 		}
@@ -140,6 +145,7 @@ func TestListOffsetsChecksEachPartition(t *testing.T) {
 				}},
 			}
 		}
+
 		for _, x := range []struct {
 			topics []kmsg.ListOffsetsRequestTopic
 			want   []error
@@ -161,6 +167,7 @@ func TestListOffsetsChecksEachPartition(t *testing.T) {
 					got = append(got, kerr.ErrorForCode(p.ErrorCode))
 				}
 			}
+
 			if !slices.Equal(got, x.want) {
 				t.Errorf("ListOffsets(%+v) = errors %v, want %v", x.topics, got, x.want)
 			}
@@ -187,6 +194,7 @@ func TestDeleteRecordsChecksEachPartition(t *testing.T) {
 				}},
 			}},
 		})
+
 		c.produceWithTimestamps(cl, "t", 1, 2, 3)
 		must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "compacted", Key: []byte("k")}).FirstErr())
 		before := func(topic string, offset int64) kmsg.DeleteRecordsRequestTopic {
@@ -195,18 +203,21 @@ func TestDeleteRecordsChecksEachPartition(t *testing.T) {
 				Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: offset}},
 			}
 		}
+
 		req := &kmsg.DeleteRecordsRequest{
 			TimeoutMillis: 30_000,
 			Topics: []kmsg.DeleteRecordsRequestTopic{
 				before("t", 3), before("compacted", 1), before("unknown", 1), before("t", 1),
 			},
 		}
+
 		var got []string
 		for _, topic := range requestAtVersion[*kmsg.DeleteRecordsResponse](c, 2, req).Topics {
 			for _, p := range topic.Partitions {
 				got = append(got, fmt.Sprint(topic.Topic, " ", p.ErrorCode, " ", p.LowWatermark))
 			}
 		}
+
 		want := []string{
 			"t 0 1",
 			fmt.Sprint("compacted ", kerr.PolicyViolation.Code, " -1"),
@@ -226,6 +237,7 @@ func TestDeleteRecordsAdvancesLogStart(t *testing.T) {
 		c.createTopic("t", 1)
 		cl := c.kafkaClient(kgo.ProducerLinger(time.Second))
 		c.produceWithTimestamps(cl, "t", 1, 2, 3, 4, 5)
+
 		// Delete the records before offset 2, then before 1, then before 3. The second request must not
 		// move the log start offset backwards.
 		for version, want := range []int64{2, 1, 3} {
@@ -238,18 +250,22 @@ func TestDeleteRecordsAdvancesLogStart(t *testing.T) {
 					want, got, max(2, want))
 			}
 		}
+
 		if got := c.readTopic("t", 1); !slices.Equal(got, []string{"3", "4"}) {
 			t.Errorf("the Go client read %q after DeleteRecords, want [3 4]", got)
 		}
+
 		theirs := c.kafkaClient(kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 		if got := theirs.PollRecords(c.ctx, 1).Records(); len(got) != 1 || got[0].Offset != 3 {
 			t.Errorf("a Kafka client read %+v after DeleteRecords, want one record at offset 3", got)
 		}
+
 		for before, code := range map[int64]int16{6: kerr.OffsetOutOfRange.Code, -2: kerr.OffsetOutOfRange.Code} {
 			if got := c.deleteRecords(2, "t", before); got.ErrorCode != code {
 				t.Errorf("DeleteRecords(before %d) = %+v, want OFFSET_OUT_OF_RANGE", before, got)
 			}
 		}
+
 		if got := c.deleteRecords(2, "t", -1); got.ErrorCode != 0 || got.LowWatermark != 5 {
 			t.Errorf("DeleteRecords(all) = %+v, want low watermark 5", got)
 		}
@@ -267,6 +283,7 @@ func TestOffsetForLeaderEpochReturnsEnd(t *testing.T) {
 		c.createTopic("t", 1)
 		c.produceWithTimestamps(c.kafkaClient(), "t", 1, 2, 3)
 		term := c.listOffset(7, "t", -1).LeaderEpoch
+
 		for version := int16(2); version <= 4; version++ {
 			for _, want := range []struct {
 				current, epoch, last int32
@@ -303,6 +320,7 @@ func TestOffsetForLeaderEpochOfNewLeader(t *testing.T) {
 	c := startCluster(t, 1, nodes.WithDiskStore(t))
 	c.createTopic("t", 1)
 	c.produceWithTimestamps(c.kafkaClient(), "t", 1, 2, 3)
+
 	oldTerm := c.listOffset(7, "t", -1).LeaderEpoch
 	c.Stop(1)
 	c.Start(1)
@@ -311,6 +329,7 @@ func TestOffsetForLeaderEpochOfNewLeader(t *testing.T) {
 		term = c.listOffset(7, "t", -1).LeaderEpoch
 		return term > oldTerm
 	})
+
 	for _, epoch := range []int32{oldTerm, term} {
 		got := c.offsetForLeaderEpoch(4, "t", term, epoch)
 		if got.ErrorCode != 0 || got.LeaderEpoch != epoch || got.EndOffset != 3 {
@@ -340,6 +359,7 @@ func TestConsumerResumesAfterLeaderFailover(t *testing.T) {
 		for _, n := range c.Nodes {
 			addrs = append(addrs, n.KafkaAddrs()...)
 		}
+
 		asked := &epochRequestCounter{}
 		cl := c.kafkaClient(kgo.SeedBrokers(addrs...), kgo.ConsumeTopics("t"), kgo.WithHooks(asked),
 			kgo.MetadataMinAge(50*time.Millisecond), kgo.MetadataMaxAge(time.Second))
@@ -356,6 +376,7 @@ func TestConsumerResumesAfterLeaderFailover(t *testing.T) {
 				})
 			}
 		}
+
 		c.produceWithTimestamps(cl, "t", 1, 2, 3)
 		consume(3)
 		stopLeader(c, cl, "t")

@@ -69,10 +69,12 @@ func (s resendState) hasSameProducer(batch recordbatch.Producer) bool {
 func (t *resendTracker) recordArrival(key resendKey, batch recordbatch.Producer, isAlone bool) (oldest bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	s, ok := t.failingPartitions[key]
 	if !ok || !s.hasSameProducer(batch) {
 		return isAlone
 	}
+
 	oldest = batch == s.firstBatchOfAttempt
 	// A batch that does not come after the previous batch is a resend, and becomes the new
 	// firstBatchOfAttempt. Sequence numbers wrap around, so being ahead by more than half their
@@ -80,6 +82,7 @@ func (t *resendTracker) recordArrival(key resendKey, batch recordbatch.Producer,
 	if ahead := (batch.Sequence - s.lastSequence) & math.MaxInt32; ahead == 0 || ahead > math.MaxInt32/2 {
 		s.firstBatchOfAttempt = batch
 	}
+
 	s.lastSequence = batch.Sequence
 	t.failingPartitions[key] = s
 	return oldest
@@ -90,6 +93,7 @@ func (t *resendTracker) recordArrival(key resendKey, batch recordbatch.Producer,
 func (t *resendTracker) recordResult(key resendKey, batch recordbatch.Producer, stored bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	s, ok := t.failingPartitions[key]
 	switch {
 	case stored:
@@ -105,5 +109,6 @@ func (t *resendTracker) recordResult(key resendKey, batch recordbatch.Producer, 
 			break
 		}
 	}
+
 	t.failingPartitions[key] = resendState{firstBatchOfAttempt: batch, lastSequence: batch.Sequence}
 }

@@ -19,15 +19,18 @@ func TestRequestsWithManyFailingPartitionsAreBounded(t *testing.T) {
 		for i := range partitions {
 			partitions[i] = int32(i)
 		}
+
 		describe := &kmsg.DescribeProducersRequest{
 			Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "missing", Partitions: partitions[:1001]}},
 		}
 		described := roundTripAtVersion[*kmsg.DescribeProducersResponse](w, 0, describe).Topics[0].Partitions
+
 		if within, beyond := described[999], described[1000]; within.ErrorMessage == nil ||
 			beyond.ErrorMessage != nil || beyond.ErrorCode == 0 {
 			t.Errorf("DescribeProducers results 1000 and 1001 = %+v and %+v, want an error with a message "+
 				"and an error without", within, beyond)
 		}
+
 		aborted := roundTripAtVersion[*kmsg.WriteTxnMarkersResponse](w, 1,
 			abortMarkerRequest("missing", 1, 0, partitions...)).Markers[0].Topics[0].Partitions
 		within := aborted[19_999].ErrorCode

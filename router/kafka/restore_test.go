@@ -52,6 +52,7 @@ func (j *consumedRecordHistory) consumeUntilOffsets(
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()), kgo.DisableAutoCommit(),
 		kgo.BlockRebalanceOnPoll()) // commit before another member takes over the partition
 	defer cl.CloseAllowingRebalance()
+
 	committed = map[int32]int64{}
 	for reached := [ordersPartitionCount]int64{}; reached != stopOffsets; {
 		records := slices.DeleteFunc(cl.PollRecords(ctx, 100).Records(), func(r *kgo.Record) bool {
@@ -60,6 +61,7 @@ func (j *consumedRecordHistory) consumeUntilOffsets(
 		if ctx.Err() != nil {
 			return committed
 		}
+
 		j.mu.Lock()
 		for _, r := range records {
 			j.valuesByPartitionOffset[partitionOffsetKey(r.Partition, r.Offset)] = append(
@@ -67,15 +69,18 @@ func (j *consumedRecordHistory) consumeUntilOffsets(
 			committed[r.Partition] = r.Offset + 1
 			reached[r.Partition] = r.Offset + 1
 		}
+
 		if len(records) > 0 && len(j.valuesByPartitionOffset) == ordersRecordCount {
 			close(j.allRecordsRead)
 		}
 		j.mu.Unlock()
+
 		if err := cl.CommitRecords(ctx, records...); err != nil && ctx.Err() == nil {
 			c.t.Errorf("CommitRecords() = %v, want success", err)
 		}
 		cl.AllowRebalance()
 	}
+
 	return committed
 }
 
@@ -90,12 +95,14 @@ func (j *consumedRecordHistory) verifyRemainingRecords(
 	for range 2 {
 		members.Go(func() { j.consumeUntilOffsets(ctx, c, endOffsets) })
 	}
+
 	select {
 	case <-j.allRecordsRead:
 	case <-c.ctx.Done():
 		c.t.Errorf("the group read %d records before the timeout, want %d",
 			len(j.valuesByPartitionOffset), ordersRecordCount)
 	}
+
 	cancel()
 	members.Wait()
 	twice, skipped, other := 0, 0, 0
@@ -109,6 +116,7 @@ func (j *consumedRecordHistory) verifyRemainingRecords(
 			other++
 		}
 	}
+
 	c.t.Logf("committed %v before; records read twice %d, skipped %d, others than at that offset before %d",
 		committed, twice, skipped, other)
 	if twice+skipped+other > 0 {
@@ -126,6 +134,7 @@ func produceTestRecords(c *cluster) map[string]string {
 	for i := range ordersRecordCount {
 		records = append(records, &kgo.Record{Partition: int32(i % ordersPartitionCount), Value: fmt.Append(nil, i)})
 	}
+
 	for _, r := range cl.ProduceSync(c.ctx, records...) {
 		must(c.t, r.Err)
 		values[partitionOffsetKey(r.Record.Partition, r.Record.Offset)] = string(r.Record.Value)
@@ -142,6 +151,7 @@ func deleteTestRecordsBefore(c *cluster, partition int32, before int64) {
 		Topic:      "orders",
 		Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: partition, Offset: before}},
 	}}
+
 	got := requestAtVersion[*kmsg.DeleteRecordsResponse](c, 2, req).Topics[0].Partitions[0]
 	if got.LowWatermark != before {
 		c.t.Fatalf("DeleteRecords(partition %d) = low watermark %d, want %d", partition, got.LowWatermark, before)
@@ -157,6 +167,7 @@ func offsetForTimestamp(c *cluster, topic string, partition int32, millis int64)
 	p.Partition = partition
 	p.Timestamp = millis
 	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
+
 	got := mustSendRequest[*kmsg.ListOffsetsResponse](c, c.kafkaClient(), req).Topics[0].Partitions[0]
 	must(c.t, kerr.ErrorForCode(got.ErrorCode))
 	return got.Offset
@@ -173,12 +184,14 @@ func TestConsumersResumeAfterRestore(t *testing.T) {
 		j := &consumedRecordHistory{valuesByPartitionOffset: map[string][]string{}, allRecordsRead: make(chan struct{})}
 		desc, err := from.goClient.Describe(from.ctx, "orders", false)
 		must(t, err)
+
 		for p := range uint32(ordersPartitionCount) {
 			must(t, from.goClient.CommitOffsets(from.ctx, "billing", &multiraftv1.OffsetToCommit{
 				TopicId:   desc.GetTopicId(),
 				Partition: p,
 			}))
 		}
+
 		values := produceTestRecords(from)
 		committed := j.consumeUntilOffsets(from.ctx, from, halfwayOffsets)
 		starts := map[int32]int64{}
@@ -188,6 +201,7 @@ func TestConsumersResumeAfterRestore(t *testing.T) {
 			starts[p] = next - int64(p)
 			deleteTestRecordsBefore(from, p, starts[p])
 		}
+
 		dir := filepath.Join(t.TempDir(), "backup")
 		_, err = backup.Backup(from.ctx, from.goClient, backup.Options{Dir: dir})
 		must(t, err)
@@ -200,6 +214,7 @@ func TestConsumersResumeAfterRestore(t *testing.T) {
 			t.Fatalf("Restore() = %+v, want one topic with its original offsets and one restored consumer group",
 				restored)
 		}
+
 		j.verifyRemainingRecords(to, values, committed)
 		// Partition 0 is empty, so its earliest (-2) and latest (-1) offsets must be equal.
 		for _, millis := range []int64{-2, -1} {
@@ -207,6 +222,7 @@ func TestConsumersResumeAfterRestore(t *testing.T) {
 				t.Errorf("ListOffsets returned %d for timestamp %d, want %d", got, millis, starts[0])
 			}
 		}
+
 		desc, err = to.goClient.Describe(to.ctx, "orders", true)
 		must(t, err)
 		for _, p := range desc.GetPartitions() {

@@ -114,6 +114,7 @@ func (s *Server) Serve(lis net.Listener, addrIndex int) error {
 		NonHTTP2: true, Counters: s.LoadSheddingCounters, Logger: s.Logger,
 	})
 	defer context.AfterFunc(s.ctx, func() { _ = guarded.Close() })() // unblocks Accept
+
 	for {
 		c, err := guarded.Accept()
 		if s.ctx.Err() != nil {
@@ -147,10 +148,12 @@ func (s *Server) Close() {
 func (s *Server) serveConn(raw net.Conn, l *listener) {
 	ctx, cancel := context.WithCancel(guard.ContextWithConn(s.ctx, raw))
 	defer cancel()
+
 	s.Counters.OpenConnections.Add(1)
 	defer s.Counters.OpenConnections.Add(-1)
 	defer raw.Close() //nolint:errcheck // it is of no use any more
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
+
 	c, peeked, err := s.handshakeTLS(ctx, raw)
 	if err != nil {
 		if err = ignoreDisconnect(ctx, err); err != nil {
@@ -158,6 +161,7 @@ func (s *Server) serveConn(raw net.Conn, l *listener) {
 		}
 		return
 	}
+
 	if err := newConn(l, c, peeked).run(ctx, cancel); err != nil {
 		s.logDisconnect(guard.ClientHost(ctx), err)
 	}
@@ -218,6 +222,7 @@ func newListener(s *Server, addrIndex int) *listener {
 		securityHandler:    securityHandler{broker: b, authorizer: auth},
 		transactionHandler: transactionHandler{broker: b, authorizer: auth},
 	}
+
 	l.metadataHandler = metadataHandler{
 		broker:           b,
 		authorizer:       auth,
@@ -226,6 +231,7 @@ func newListener(s *Server, addrIndex int) *listener {
 		autoCreateTopics: s.AutoCreateTopics,
 		dataDir:          s.DataDir,
 	}
+
 	l.supportedAPIs = withAuditLog(l, supportedAPIs(l))
 	auth.supportedAPIs = l.supportedAPIs
 	return l
@@ -241,6 +247,7 @@ func (s *Server) handshakeTLS(ctx context.Context, raw net.Conn) (c net.Conn, pe
 	if s.TLS == nil {
 		return raw, nil, nil
 	}
+
 	if s.TLS.Optional() {
 		peeked = make([]byte, 1)
 		if err := raw.SetReadDeadline(time.Now().Add(idleTimeout)); err != nil {
@@ -253,8 +260,10 @@ func (s *Server) handshakeTLS(ctx context.Context, raw net.Conn) (c net.Conn, pe
 			return raw, nil, err
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
+
 	t := tls.Server(&peekedConn{raw, peeked}, s.tlsConfig())
 	return t, nil, t.HandshakeContext(ctx)
 }

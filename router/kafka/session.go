@@ -72,6 +72,7 @@ func callerFromConn(c net.Conn) access.Caller {
 	if host, _, err := net.SplitHostPort(c.RemoteAddr().String()); err == nil {
 		who.Host = host
 	}
+
 	if t, ok := c.(*tls.Conn); ok {
 		if shown := t.ConnectionState().PeerCertificates; len(shown) > 0 {
 			who.User = shown[0].Subject.CommonName
@@ -150,11 +151,13 @@ func (s *authSession) authenticate(ctx context.Context, token []byte) buildRespo
 		s.sasl.err = err
 		return func(context.Context) kmsg.Response { return nil }
 	}
+
 	if err != nil {
 		resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, kmsg.StringPtr(err.Error())
 		if errors.Is(err, errNoSASLHandshake) {
 			resp.ErrorCode = kerr.IllegalSaslState.Code
 		}
+
 		s.sasl.err = fmt.Errorf("authentication failed: %w", err)
 		s.server.AccessGate.Note(access.Event{
 			Who:      access.Caller{User: s.sasl.unverifiedUserName, Host: s.caller.Host},
@@ -164,6 +167,7 @@ func (s *authSession) authenticate(ctx context.Context, token []byte) buildRespo
 		})
 		guard.RecordViolation(ctx)
 	}
+
 	resp.SessionLifetimeMillis = s.remainingLifetimeMillis()
 	return func(context.Context) kmsg.Response { return resp }
 }
@@ -182,6 +186,7 @@ func (s *authSession) advanceSASL(token []byte) (reply []byte, err error) {
 		if err != nil {
 			return nil, err
 		}
+
 		p.unverifiedUserName = p.scramExchange.User()
 		// Read the user record before the SCRAM keys. If the password changes between the two
 		// reads, the session holds an outdated record. The periodic check of logins detects that
@@ -190,6 +195,7 @@ func (s *authSession) advanceSASL(token []byte) (reply []byte, err error) {
 		_, keys := s.server.PasswordAuthenticator.Keys(p.unverifiedUserName, m)
 		return p.scramExchange.Challenge(keys, rand.Text()), nil
 	}
+
 	reply, err = p.scramExchange.Finish(token)
 	if errors.Is(err, scram.ErrRefused) || err == nil && p.user == nil {
 		err = access.ErrInvalidCredentials
@@ -208,6 +214,7 @@ func (s *authSession) authenticatePlain(token []byte) error {
 		return errors.New("invalid SASL PLAIN message: a user name and a password are required; " +
 			"the authorization ID, if set, must equal the user name")
 	}
+
 	s.sasl.unverifiedUserName = parts[1]
 	user, err := s.server.PasswordAuthenticator.Check(parts[1], parts[2])
 	if err == nil {

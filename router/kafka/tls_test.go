@@ -24,6 +24,7 @@ func writeCertificates(t *testing.T) (tlsfiles.Paths, *tls.Config) {
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
 	must(t, root.Write(file("ca.crt"), file("ca.key")))
+
 	pair, err := ca.Node(1, []string{"127.0.0.1"}, ca.Until())
 	must(t, err)
 	must(t, pair.Write(file("node.crt"), file("node.key")))
@@ -41,12 +42,15 @@ func TestTLSRequiresClientCertificate(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		paths, clientTLS := writeCertificates(t)
 		c := startCluster(t, 1, func(cfg *node.Config) { cfg.ClientTLS = paths })
+
 		// like Java 8
 		clientTLS.MinVersion = tls.VersionTLS12
 		clientTLS.MaxVersion = tls.VersionTLS12
 		must(t, c.kafkaClient(tlsDialer(t, clientTLS)).Ping(c.ctx))
+
 		none := clientTLS.Clone()
 		none.GetClientCertificate = nil
+
 		// Map order does not matter.
 		for what, opts := range map[string][]kgo.Opt{
 			"without a certificate": {tlsDialer(t, none)},
@@ -73,8 +77,10 @@ func TestTLSOptionalAcceptsPlaintext(t *testing.T) {
 			cfg.TLSOptional = true
 		})
 		c.createTopic("t", 1)
+
 		// The value is large enough to span several TCP packets.
 		value := make([]byte, 100_000)
+
 		// Map order does not matter.
 		for name, opts := range map[string][]kgo.Opt{"TLS": {tlsDialer(t, clientTLS)}, "plaintext": nil} {
 			cl := c.kafkaClient(append(opts, kgo.ConsumeTopics("t"),
@@ -86,6 +92,7 @@ func TestTLSOptionalAcceptsPlaintext(t *testing.T) {
 				t.Errorf("Fetch over %s = %d records, want 1 of %d bytes", name, len(got), len(value))
 			}
 		}
+
 		w := c.dial(c.Nodes[1].KafkaAddrs()[0])
 		w.send([]byte("GET / HTTP/1.1\r\n\r\n"))
 		if !w.isClosedByNode() {

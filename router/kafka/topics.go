@@ -58,8 +58,10 @@ func changeTopics(
 		timeoutMillis = int32(adminTimeoutFallback.Milliseconds())
 		onSuccess = errZeroTimeout
 	}
+
 	ctx, cancel := withRequestTimeout(ctx, timeoutMillis)
 	defer cancel()
+
 	forEachConcurrently(len(errs), func(i int) {
 		if errs[i] == nil {
 			errs[i] = mapAdminError(ctx.Err())
@@ -120,6 +122,7 @@ func (h *topicHandler) createTopics(ctx context.Context, req *kmsg.CreateTopicsR
 			topics[i], errs[i] = h.validateNewTopic(t)
 		}
 	}
+
 	if !req.ValidateOnly {
 		changeTopics(ctx, req.TimeoutMillis, errs, func(ctx context.Context, i int) error {
 			id, err := h.broker.CreateTopicFromSpec(ctx, topics[i].spec)
@@ -128,6 +131,7 @@ func (h *topicHandler) createTopics(ctx context.Context, req *kmsg.CreateTopicsR
 		})
 		h.blockAutoCreateOfRejected(ctx, topics, errs)
 	}
+
 	resp := kmsg.NewPtrCreateTopicsResponse()
 	for i, t := range topics {
 		if req.ValidateOnly {
@@ -135,6 +139,7 @@ func (h *topicHandler) createTopics(ctx context.Context, req *kmsg.CreateTopicsR
 		}
 		resp.Topics = append(resp.Topics, h.describeNewTopic(ctx, t, errs[i]))
 	}
+
 	return resp
 }
 
@@ -148,11 +153,13 @@ func (h *topicHandler) describeNewTopic(
 	if err != nil {
 		return got
 	}
+
 	got.TopicID = t.id
 	if !h.authorizer.accessGate.Allows(ctx, acl.DescribeConfigs, acl.Resource{Kind: acl.Topic, Name: t.spec.Name}) {
 		got.ConfigErrorCode = kerr.TopicAuthorizationFailed.Code
 		return got
 	}
+
 	got.NumPartitions = int32(t.spec.Partitions)
 	got.ReplicationFactor = int16(t.spec.ReplicationFactor)
 	got.Configs = createdTopicConfigs(t.properties)
@@ -172,6 +179,7 @@ func (h *topicHandler) validateNewTopic(want kmsg.CreateTopicsRequestTopic) (t r
 	if want.ReplicationFactor != -1 {
 		t.spec.ReplicationFactor = uint32(want.ReplicationFactor)
 	}
+
 	t.spec.Settings = parseNewTopicSettings(want.Configs)
 	placementErr := h.resolvePlacement(want, &t.spec)
 	t.properties = h.broker.TopicProperties(defaultTopicConfig, t.spec.ReplicationFactor)
@@ -180,6 +188,7 @@ func (h *topicHandler) validateNewTopic(want kmsg.CreateTopicsRequestTopic) (t r
 		// largest possible one, so that min.insync.replicas does not cause a misleading error.
 		t.properties.ReplicationFactor = metadata.ReplicasMax
 	}
+
 	t.properties, err = applySettings(t.properties, t.spec.Settings)
 	return t, cmp.Or(err, placementErr)
 }
@@ -193,12 +202,14 @@ func (h *topicHandler) validateNewTopicName(name string) error {
 	if _, exists := meta.TopicByName(name); exists {
 		return &errorWithKafkaCode{kerr.TopicAlreadyExists.Code, "a topic with this name already exists"}
 	}
+
 	if name == metadataTopicName || slices.Contains(kafkaInternalTopics, name) {
 		return &errorWithKafkaCode{
 			kerr.InvalidRequest.Code,
 			fmt.Sprintf("cannot create topic %s: the name is reserved for an internal topic of Apache Kafka", name),
 		}
 	}
+
 	return nil
 }
 
@@ -259,6 +270,7 @@ func (h *topicHandler) checkEnoughNodes(replicationFactor uint32) error {
 			nodes++
 		}
 	}
+
 	if replicationFactor > min(nodes, metadata.ReplicasMax) {
 		return &errorWithKafkaCode{
 			kerr.InvalidReplicationFactor.Code,
@@ -266,6 +278,7 @@ func (h *topicHandler) checkEnoughNodes(replicationFactor uint32) error {
 				"replicas, which is %d", replicationFactor, metadata.ReplicasMax, nodes),
 		}
 	}
+
 	return nil
 }
 
@@ -303,10 +316,12 @@ func (h *topicHandler) blockAutoCreateOfRejected(ctx context.Context, topics []r
 			blocks = append(blocks, &metav1.AutoCreateBlock{Name: topics[i].spec.Name, Reason: err.Error()})
 		}
 	}
+
 	before := h.broker.Table().Meta.AutoCreateBlocks()
 	// Block the auto-creation even if the client has timed out or disconnected.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), autoCreateTimeout)
 	defer cancel()
+
 	overflowed, blockErr := h.broker.BlockAutoCreate(ctx, blocks)
 	switch {
 	case blockErr == nil:
@@ -317,6 +332,7 @@ func (h *topicHandler) blockAutoCreateOfRejected(ctx context.Context, topics []r
 					"why", fmt.Sprintf("%.*s", metadata.AutoCreateBlockReasonBytesMax, b.GetReason()))
 			}
 		}
+
 		if overflowed && !before.Overflowed {
 			h.logger.Warn("blocked auto-creation of all topics, because the list of blocked names is full; " +
 				"see mrctl cluster health")
@@ -351,6 +367,7 @@ func (h *topicHandler) autoCreateTopic(ctx context.Context, name string) (*metav
 	if err := metadata.ValidateTopicName(name); err != nil {
 		return nil, &errorWithKafkaCode{kerr.InvalidTopicException.Code, validationErrorText(err)}
 	}
+
 	code := kerr.UnknownTopicOrPartition.Code
 	// A name is blocked from auto-creation after CreateTopics has rejected its settings. The
 	// metadata state machine enforces that too, but checking here saves a Raft proposal per
@@ -358,6 +375,7 @@ func (h *topicHandler) autoCreateTopic(ctx context.Context, name string) (*metav
 	if h.validateNewTopicName(name) == nil && !h.broker.Table().Meta.AutoCreateBlocks().Blocks(name) {
 		ctx, cancel := context.WithTimeout(ctx, autoCreateTimeout)
 		defer cancel()
+
 		spec := h.defaultTopicSpec(name)
 		spec.AutoCreate = true
 		_, err := h.broker.CreateTopicFromSpec(ctx, spec)
@@ -367,10 +385,12 @@ func (h *topicHandler) autoCreateTopic(ctx context.Context, name string) (*metav
 		} else if reason.FromError(err) != reason.TopicExists {
 			h.logger.Warn("cannot auto-create topic for a Kafka client", "topic", name, "why", err)
 		}
+
 		if reason.FromError(err) != reason.InvalidArgument {
 			code = kerr.LeaderNotAvailable.Code
 		}
 	}
+
 	if t, exists := h.broker.Table().Meta.TopicByName(name); exists {
 		return t, nil
 	}
@@ -395,21 +415,25 @@ func (h *topicHandler) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsR
 	for _, name := range req.TopicNames { // versions below 6 use TopicNames
 		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &name})
 	}
+
 	wanted, repeated := deduplicate(req.Topics, topicRefOf)
 	results := make([]kmsg.DeleteTopicsResponseTopic, len(wanted))
 	errs := make([]error, len(wanted))
 	foundByName := map[[16]byte]bool{}
+
 	for i, want := range wanted {
 		results[i], errs[i] = h.findTopicToDelete(ctx, req, want, repeated[topicRefOf(want)])
 		if errs[i] == nil && want.Topic != nil {
 			foundByName[results[i].TopicID] = true
 		}
 	}
+
 	for i, got := range results {
 		if _, listedByID := repeated[topicRef{id: got.TopicID}]; listedByID && foundByName[got.TopicID] {
 			errs[i] = errDuplicateTopic
 		}
 	}
+
 	changeTopics(ctx, req.TimeoutMillis, errs, func(ctx context.Context, i int) error {
 		err := h.broker.DeleteTopic(ctx, h.metadataLookup.topicIDFromUUID(results[i].TopicID))
 		if reason.FromError(err) == reason.UnknownTopic && wanted[i].Topic == nil {
@@ -417,6 +441,7 @@ func (h *topicHandler) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsR
 		}
 		return mapAdminError(err)
 	})
+
 	resp := kmsg.NewPtrDeleteTopicsResponse()
 	for i, got := range results {
 		// As in Kafka, a topic that is listed by name and by ID gets a single result.
@@ -425,6 +450,7 @@ func (h *topicHandler) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsR
 			resp.Topics = append(resp.Topics, got)
 		}
 	}
+
 	return resp
 }
 
@@ -442,6 +468,7 @@ func (h *topicHandler) findTopicToDelete(
 	case repeated:
 		return got, errDuplicateTopic
 	}
+
 	t, err := h.authorizer.findTopic(ctx, req, want.Topic, want.TopicID)
 	if t != nil {
 		got.Topic, got.TopicID = kmsg.StringPtr(t.GetName()), h.metadataLookup.topicUUID(t.GetTopicId())
@@ -472,12 +499,14 @@ func (h *topicHandler) createPartitions(ctx context.Context, req *kmsg.CreatePar
 			errs[i] = h.validateNewPartitions(topics[i], want)
 		}
 	}
+
 	if !req.ValidateOnly {
 		changeTopics(ctx, req.TimeoutMillis, errs, func(ctx context.Context, i int) error {
 			nodes := assignmentsOfAddedPartitions(wanted[i])
 			return mapAddPartitionsError(h.broker.AddAssignedPartitions(ctx, topics[i], uint32(wanted[i].Count), nodes))
 		})
 	}
+
 	resp := kmsg.NewPtrCreatePartitionsResponse()
 	for i, want := range wanted {
 		got := kmsg.NewCreatePartitionsResponseTopic()
@@ -485,6 +514,7 @@ func (h *topicHandler) createPartitions(ctx context.Context, req *kmsg.CreatePar
 		got.ErrorCode, got.ErrorMessage = codeAndMessage(errs[i])
 		resp.Topics = append(resp.Topics, got)
 	}
+
 	return resp
 }
 
@@ -516,5 +546,6 @@ func mapAddPartitionsError(err error) error {
 	case reason.NotEnoughNodes:
 		return &errorWithKafkaCode{kerr.InvalidReplicationFactor.Code, err.Error()}
 	}
+
 	return mapAdminError(err)
 }

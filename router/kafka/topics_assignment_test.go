@@ -83,12 +83,14 @@ func TestAssignmentOnePartitionPerBroker(t *testing.T) {
 		for _, more.ValidateOnly = range []bool{true, false} {
 			c.wantCreatePartitionsResult(more, nil)
 		}
+
 		c.awaitPlacement("t", [][]int32{{3}, {1}, {2}, {4}}, time.Second)
 
 		cl := c.kafkaClient(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		for p := range int32(4) {
 			must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Partition: p, Value: []byte("x")}).FirstErr())
 		}
+
 		if got := c.readTopic("t", 4); len(got) != 4 {
 			t.Errorf("records = %q, want 4", got)
 		}

@@ -51,6 +51,7 @@ func wantAutoCreateBlockedFor(c *cluster, want ...string) {
 	for _, b := range list.GetBlocks() {
 		got = append(got, b.GetName())
 	}
+
 	if !slices.Equal(got, want) {
 		c.t.Errorf("ListAutoCreateBlocks() = %q, want %q", got, want)
 	}
@@ -86,9 +87,11 @@ func TestAutoCreateErrorsAreRetriable(t *testing.T) {
 		for i := range 6 {
 			conns = append(conns, c.dial(c.Nodes[raftcore.NodeID(i%3+1)].KafkaAddrs()[0]))
 		}
+
 		for _, w := range conns {
 			w.send(kmsg.NewRequestFormatter().AppendRequest(nil, autoCreateRequest("raced"), 1))
 		}
+
 		for _, w := range conns {
 			resp := &kmsg.MetadataResponse{Version: 12}
 			must(t, resp.ReadFrom(w.readResponse()[5:]))
@@ -123,6 +126,7 @@ func TestInternalTopicNamesAreReserved(t *testing.T) {
 				t.Errorf("topic %s was created, want its reserved name rejected", name)
 			}
 		}
+
 		// A topic with a reserved name can exist: an earlier release may have created it, or a backup
 		// may contain it.
 		const name = "__consumer_offsets"
@@ -159,6 +163,7 @@ func TestRejectedSettingsBlockAutoCreate(t *testing.T) {
 		c := startCluster(t, 3, func(cfg *node.Config) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 		c.awaitCurrentMetadata()
 		c.wantCreateTopicsResult(1, createTopicsRequest(topicToCreate("exists", 1, 1)), nil)
+
 		validation := createTopicsRequest(topicWithUnknownSetting("validated"))
 		validation.ValidateOnly = true
 		c.wantCreateTopicsResult(1, validation, kerr.InvalidConfig)
@@ -176,9 +181,11 @@ func TestRejectedSettingsBlockAutoCreate(t *testing.T) {
 				c.wantAutoCreateResult(other, name, kerr.UnknownTopicOrPartition)
 			}
 		}
+
 		if n := log.count("blocked auto-creation of a topic"); n != 3 {
 			t.Errorf("the nodes logged %d blocks, want 3", n)
 		}
+
 		health, err := c.goClient.ClusterHealth(c.ctx)
 		must(t, err)
 		if !slices.ContainsFunc(health.GetNotes(), func(r *multiraftv1.HealthReason) bool {
@@ -220,10 +227,12 @@ func TestAutoCreateBlockListOverflows(t *testing.T) {
 		for i := range metadata.AutoCreateBlocksMax {
 			req.Topics = append(req.Topics, topicWithUnknownSetting(fmt.Sprint("t", i)))
 		}
+
 		c.wantCreateTopicsResult(1, req, slices.Repeat([]*kerr.Error{kerr.InvalidConfig}, len(req.Topics))...)
 		c.wantCreateTopicsResult(1, createTopicsRequest(topicWithUnknownSetting("unlisted")), kerr.InvalidConfig)
 		c.wantAutoCreateResult(1, "t0", kerr.UnknownTopicOrPartition)
 		c.wantAutoCreateResult(1, "unlisted", kerr.UnknownTopicOrPartition)
+
 		health, err := c.goClient.ClusterHealth(c.ctx)
 		must(t, err)
 		if !slices.ContainsFunc(health.GetNotes(), func(r *multiraftv1.HealthReason) bool {
@@ -232,6 +241,7 @@ func TestAutoCreateBlockListOverflows(t *testing.T) {
 			t.Errorf("ClusterHealth() notes = %v, want a note that auto-creation of all topics is blocked",
 				health.GetNotes())
 		}
+
 		resp, err := c.goClient.UnblockAutoCreate(c.ctx, client.Unblock{All: true})
 		must(t, err)
 		if resp.GetRemoved() != metadata.AutoCreateBlocksMax || resp.GetOverflowed() {
@@ -254,6 +264,7 @@ func TestCreateTopicsChecksPermissions(t *testing.T) {
 		g := startAuthCluster(t)
 		g.createUser("ada", allowRule("ada", acl.Create, acl.Topic, "blocked"),
 			allowRule("ada", acl.Create, acl.Topic, "created"))
+
 		// Create a dummy topic. The call returns only after this node has applied all earlier metadata
 		// changes, including the new user and its ACLs.
 		g.createTopicAsAdmin("barrier")
@@ -265,12 +276,14 @@ func TestCreateTopicsChecksPermissions(t *testing.T) {
 			t.Errorf("CreateTopics with invalid configs = %+v, want TOPIC_AUTHORIZATION_FAILED and INVALID_CONFIG",
 				got[:2])
 		}
+
 		created := got[2]
 		if created.ErrorCode != 0 || created.ConfigErrorCode != kerr.TopicAuthorizationFailed.Code ||
 			len(created.Configs) > 0 {
 			t.Errorf("CreateTopics with only the Create permission = %+v, want success, no configs and config error "+
 				"TOPIC_AUTHORIZATION_FAILED", created)
 		}
+
 		list, err := g.adminClient.ListAutoCreateBlocks(g.ctx, &multiraftv1.ListAutoCreateBlocksRequest{})
 		must(t, err)
 		if blocks := list.GetBlocks(); len(blocks) != 1 || blocks[0].GetName() != "blocked" {

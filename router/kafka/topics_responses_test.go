@@ -21,6 +21,7 @@ func sendRawRequestToNode[T kmsg.Response](c *cluster, id raftcore.NodeID, req k
 	if req.IsFlexible() {
 		headerBytes++ // the header ends with an empty list of tagged fields
 	}
+
 	w := c.dial(c.Nodes[id].KafkaAddrs()[0])
 	must(c.t, resp.ReadFrom(w.roundTrip(1, req)[headerBytes:]))
 	must(c.t, w.Close())
@@ -91,16 +92,19 @@ func checkCreateTopicsResponses(c *cluster) {
 	if ms := c.topicSummary("a.b").GetRetention().GetRetentionMs(); ms != 5000 {
 		c.t.Errorf("retention.ms after CreateTopics set it twice = %d, want the last value, 5000", ms)
 	}
+
 	nullValue := topicToCreate("null", 1, 1)
 	assigned := topicToCreate("assigned", 1, -1)
 	nullValue.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "retention.ms"}}
 	assigned.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1}}}
+
 	for _, validateOnly := range []bool{true, false} {
 		req := createTopicsRequest(topicToCreate("a.b", 0, 0), topicToCreate("a_b", 1, 1), nullValue, assigned,
 			topicToCreate("config-first", 0, 0, "no.such.setting", "1"),
 			topicToCreate("factor-first", 0, 0, "min.insync.replicas", "2"),
 			topicToCreate("count-first", -2, 2), topicToCreate("too-few-nodes", 1, 2), topicToCreate("valid", 1, 1))
 		req.ValidateOnly = validateOnly
+
 		got := c.wantCreateTopicsResult(1, req, kerr.TopicAlreadyExists, nil, nil, kerr.InvalidRequest,
 			kerr.InvalidConfig, kerr.InvalidReplicationFactor, kerr.InvalidPartitions, kerr.InvalidReplicationFactor,
 			nil)
@@ -112,6 +116,7 @@ func checkCreateTopicsResponses(c *cluster) {
 				"partitions in the first, an ID only in the second", validateOnly, failed, valid)
 		}
 	}
+
 	c.wantCreateTopicsResult(1,
 		createTopicsRequest(topicToCreate("small", 1, 1), topicToCreate("huge", math.MaxInt32, 1)), nil,
 		kerr.InvalidPartitions)
@@ -133,6 +138,7 @@ func checkDeleteTopicsResponses(c *cluster) {
 		wantErrorPerItem(c.t, got, func(t kmsg.DeleteTopicsResponseTopic) int16 { return t.ErrorCode }, want...)
 		return got
 	}
+
 	for _, invalid := range [][]ref{
 		{{}},
 		{{Topic: xByName.Topic, TopicID: xByID.TopicID}},
@@ -142,11 +148,13 @@ func checkDeleteTopicsResponses(c *cluster) {
 	} {
 		remove(invalid, kerr.InvalidRequest)
 	}
+
 	got := remove([]ref{xByName, {TopicID: created[1].TopicID}, {Topic: new("missing")}}, nil, nil,
 		kerr.UnknownTopicOrPartition)
 	if got[0].TopicID != xByID.TopicID || got[1].Topic == nil || *got[1].Topic != "y" {
 		c.t.Errorf("DeleteTopics(x by name, y by ID) = %+v, want the ID of x and the name y", got)
 	}
+
 	c.wantCreateTopicsResult(1, createTopicsRequest(topicToCreate("x", 1, 1)), nil)
 	remove([]ref{xByID}, kerr.UnknownTopicID)
 }
@@ -164,6 +172,7 @@ func checkCreatePartitionsResponses(c *cluster) {
 		}).Topics
 		wantErrorPerItem(c.t, got, func(t kmsg.CreatePartitionsResponseTopic) int16 { return t.ErrorCode }, want...)
 	}
+
 	grow([]growth{{Topic: "p", Count: 2}, {Topic: "q", Count: 2}, {Topic: "p", Count: 3}}, kerr.InvalidRequest, nil)
 	grow([]growth{{Topic: "q", Count: math.MaxInt32}}, kerr.InvalidPartitions)
 	grow([]growth{{Topic: "q", Count: 3, Assignment: []kmsg.CreatePartitionsRequestTopicAssignment{}}}, nil)
@@ -178,6 +187,7 @@ func checkCreatePartitionsResponses(c *cluster) {
 		w.send(kmsg.NewRequestFormatter().AppendRequest(nil,
 			&kmsg.CreatePartitionsRequest{TimeoutMillis: 20_000, Topics: []growth{{Topic: "p", Count: 2}}}, 1))
 	}
+
 	for _, w := range conns {
 		var resp kmsg.CreatePartitionsResponse
 		must(c.t, resp.ReadFrom(w.readResponse()[4:]))
@@ -185,6 +195,7 @@ func checkCreatePartitionsResponses(c *cluster) {
 			successes++
 		}
 	}
+
 	if successes != 1 {
 		c.t.Errorf("%d concurrent CreatePartitions requests succeeded, want 1", successes)
 	}
@@ -197,6 +208,7 @@ func checkZeroTimeoutResponses(c *cluster) {
 	if c.topicSummary("zero") == nil {
 		c.t.Fatal("the topic is missing after CreateTopics with timeout 0, want it created")
 	}
+
 	deleted := sendRawRequestToNode[*kmsg.DeleteTopicsResponse](c, 1, &kmsg.DeleteTopicsRequest{
 		Version:       5,
 		TimeoutMillis: -1,
@@ -219,6 +231,7 @@ func checkElectLeadersResponses(c *cluster) {
 			c.t.Errorf("ElectLeaders = %+v, want 2 topics, and %v at the top level and in the partition", got, want)
 		}
 	}
+
 	all := sendRawRequestToNode[*kmsg.ElectLeadersResponse](c, 1, &kmsg.ElectLeadersRequest{
 		Version:       2,
 		TimeoutMillis: 20_000,
@@ -243,6 +256,7 @@ func checkReassignmentResponses(c *cluster) {
 				{Replicas: []int32{1}},
 			},
 		}}}
+
 	code := func(p kmsg.AlterPartitionAssignmentsResponseTopicPartition) int16 { return p.ErrorCode }
 	got := sendRawRequestToNode[*kmsg.AlterPartitionAssignmentsResponse](c, 1, req)
 	wantErrorPerItem(c.t, got.Topics[0].Partitions, code,
@@ -250,6 +264,7 @@ func checkReassignmentResponses(c *cluster) {
 	if got.ErrorCode != kerr.RequestTimedOut.Code {
 		c.t.Errorf("reassignment with timeout 0 = %+v, want REQUEST_TIMED_OUT", got)
 	}
+
 	req.TimeoutMillis = 20_000
 	got = sendRawRequestToNode[*kmsg.AlterPartitionAssignmentsResponse](c, 1, req)
 	wantErrorPerItem(c.t, got.Topics[0].Partitions, code, kerr.UnknownTopicOrPartition, kerr.InvalidReplicaAssignment,

@@ -65,17 +65,20 @@ func TestCreateAndDeleteTopics(t *testing.T) {
 			topic.Topic = x.name
 			topic.NumPartitions = x.partitions
 			topic.ReplicationFactor = x.replicas
+
 			for i := 0; i < len(x.configs); i += 2 {
 				topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{
 					Name:  x.configs[i],
 					Value: &x.configs[i+1],
 				})
 			}
+
 			req := kmsg.NewPtrCreateTopicsRequest()
 			req.Topics = []kmsg.CreateTopicsRequestTopic{topic}
 			req.TimeoutMillis = 20_000
 			resp, err := req.RequestWith(c.ctx, cl)
 			must(t, err)
+
 			got := resp.Topics[0]
 			if want := int16(0); x.want != nil {
 				want = x.want.Code
@@ -89,10 +92,12 @@ func TestCreateAndDeleteTopics(t *testing.T) {
 					x.name, got.Configs)
 			}
 		}
+
 		if s := c.topicSummary("plain"); s.GetPartitions() != 4 || s.GetReplicas() != 3 ||
 			s.GetRetention().GetRetentionMs() != 7*day {
 			t.Errorf("topic created with defaults = %+v, want 4 partitions, 3 replicas and 7 days of retention", s)
 		}
+
 		compact := c.topicSummary("compact")
 		both := c.topicSummary("both")
 		if compact.GetRetention().GetRetentionMs() != 0 || both.GetRetention().GetRetentionMs() != 7*day {
@@ -100,13 +105,16 @@ func TestCreateAndDeleteTopics(t *testing.T) {
 				"topics with policies compact and compact,delete = %+v and %+v, want no retention limit and 7 days",
 				compact, both)
 		}
+
 		if s := c.topicSummary("kept"); s.GetPartitions() != 2 || s.GetRetention().GetRetentionMs() != day {
 			t.Errorf("topic created with retention.ms = %+v, want 2 partitions and 1 day of retention", s)
 		}
+
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.TopicNames = []string{"plain", "no-such"}
 		req.TimeoutMillis = 20_000
 		req.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &req.TopicNames[0]}, {Topic: &req.TopicNames[1]}}
+
 		resp, err := req.RequestWith(c.ctx, cl)
 		must(t, err)
 		if resp.Topics[0].ErrorCode != 0 || resp.Topics[1].ErrorCode != kerr.UnknownTopicOrPartition.Code {
@@ -149,6 +157,7 @@ func TestCreatePartitionsIncreasesCount(t *testing.T) {
 			if x.placed {
 				topic.Assignment = []kmsg.CreatePartitionsRequestTopicAssignment{{Replicas: []int32{1, 2, 3}}}
 			}
+
 			req.Topics = []kmsg.CreatePartitionsRequestTopic{topic}
 			req.ValidateOnly = x.validateOnly
 			req.TimeoutMillis = 20_000
@@ -158,6 +167,7 @@ func TestCreatePartitionsIncreasesCount(t *testing.T) {
 				t.Errorf("CreatePartitions(%s, count %d) = %v, want %v, with a message on error",
 					x.topic, x.count, kerr.ErrorForCode(got.ErrorCode), x.want)
 			}
+
 			if n := c.topicSummary("t").GetPartitions(); n != x.have {
 				t.Errorf("after CreatePartitions(count %d) the topic has %d partitions, want %d", x.count, n, x.have)
 			}
@@ -197,12 +207,14 @@ func TestCreateTopicsRejectsDuplicates(t *testing.T) {
 			topic.ReplicationFactor = 1
 			req.Topics = append(req.Topics, topic)
 		}
+
 		resp, err := req.RequestWith(c.ctx, c.kafkaClient())
 		must(t, err)
 		codes := map[string]int16{}
 		for _, topic := range resp.Topics {
 			codes[topic.Topic] = topic.ErrorCode
 		}
+
 		if len(resp.Topics) != 2 || codes["once"] != 0 || codes["twice"] != kerr.InvalidRequest.Code {
 			t.Errorf("CreateTopics(twice, once, twice) = %+v, want 2 results, with INVALID_REQUEST for the duplicate "+
 				"and success for the other", resp.Topics)
@@ -229,11 +241,13 @@ func TestMetadataDeduplicatesTopics(t *testing.T) {
 			must(t, resp.ReadFrom(w.roundTrip(1, req)[5:])) // skip the correlation ID and the tagged fields
 			return resp.Topics
 		}
+
 		name, other := "t", "other"
 		first := ask(kmsg.MetadataRequestTopic{Topic: &name})
 		if len(first) != 1 || len(first[0].Partitions) != 2 || first[0].TopicID == [16]byte{} {
 			t.Fatalf("Metadata by name = %+v, want one topic with an ID and 2 partitions", first)
 		}
+
 		id := first[0].TopicID
 		foreign := first[0].TopicID
 		foreign[0]++ // a topic ID from another cluster
@@ -245,6 +259,7 @@ func TestMetadataDeduplicatesTopics(t *testing.T) {
 		for _, topic := range got {
 			codes[topic.ErrorCode]++
 		}
+
 		if len(got) != 3 || codes[0] != 1 || codes[kerr.UnknownTopicOrPartition.Code] != 1 ||
 			codes[kerr.UnknownTopicID.Code] != 1 {
 			t.Errorf("Metadata with duplicate topics = %+v, want one each of success, UNKNOWN_TOPIC_OR_PARTITION "+
@@ -262,6 +277,7 @@ func TestMetadataReportsRemoteLeaders(t *testing.T) {
 		must(t, err)
 		cl := c.kafkaClient()
 		name := "t"
+
 		for node := 1; node <= 3; node++ {
 			testkit.Eventually(t, fmt.Sprintf("node %d knows all leaders", node), func() bool {
 				req := kmsg.NewPtrMetadataRequest()

@@ -48,6 +48,7 @@ func TestTraceCoversFetchAndCommit(t *testing.T) {
 			cfg.LagInterval = time.Second
 		})
 		c.createTopic("t", 1)
+
 		id := fmt.Sprintf("%032x", 7)
 		cl := c.kafkaClient(kgo.DefaultProduceTopic("t"))
 		must(t,
@@ -55,6 +56,7 @@ func TestTraceCoversFetchAndCommit(t *testing.T) {
 				Value:   []byte("v"),
 				Headers: []kgo.RecordHeader{{Key: "traceparent", Value: []byte("00-" + id + "-b7ad6b7169203331-01")}},
 			}).FirstErr())
+
 		billing := c.kafkaClient(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("t"),
 			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit())
 		must(t, billing.PollFetches(c.ctx).Err())

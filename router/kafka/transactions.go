@@ -96,6 +96,7 @@ func (h *transactionHandler) initProducerID(
 	p := transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
 	resp.ProducerID = -1
 	resp.ProducerEpoch = -1
+
 	switch err := h.checkTransactionalID(ctx, req, *req.TransactionalID); {
 	case err != nil:
 		resp.ErrorCode = transactionErrorCode(req, err)
@@ -115,6 +116,7 @@ func (h *transactionHandler) initProducerID(
 		resp.ProducerEpoch = p.Epoch
 		resp.ErrorCode = transactionErrorCode(req, err)
 	}
+
 	return resp
 }
 
@@ -129,6 +131,7 @@ func (h *transactionHandler) addPartitions(
 		Producer:   transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch},
 		Connection: c.transactionConnection(),
 	}
+
 	var codes []*int16 // the error code fields in resp, one for each added partition
 	allFound := true
 	for _, t := range req.Topics {
@@ -137,6 +140,7 @@ func (h *transactionHandler) addPartitions(
 			Topic:      t.Topic,
 			Partitions: make([]kmsg.AddPartitionsToTxnResponseTopicPartition, len(t.Partitions)),
 		}
+
 		for i, p := range t.Partitions {
 			got := &topic.Partitions[i]
 			got.Partition = p
@@ -145,15 +149,19 @@ func (h *transactionHandler) addPartitions(
 				allFound = false
 				continue
 			}
+
 			codes = append(codes, &got.ErrorCode)
 			add.Participants = append(add.Participants, raftcore.GroupID(found.GetPartitions()[p].GetGroupId()))
 		}
+
 		resp.Topics = append(resp.Topics, topic)
 	}
+
 	result := kerr.OperationNotAttempted.Code
 	if allFound && len(codes) > 0 {
 		result = transactionErrorCode(req, h.broker.Transactions().Add(ctx, add))
 	}
+
 	for _, code := range codes {
 		*code = result
 	}
@@ -171,6 +179,7 @@ func (h *transactionHandler) findTopic(
 	if denied == nil {
 		denied = h.authorizer.authorizeTopic(ctx, req, name)
 	}
+
 	meta := h.broker.Table().Meta
 	topic, _ := meta.TopicByName(name)
 	if kmsg.Key(req.Key()) == kmsg.TxnOffsetCommit {
@@ -211,6 +220,7 @@ func (h *transactionHandler) addOffsets(ctx context.Context, c *conn, req *kmsg.
 			Connection:   c.transactionConnection(),
 		})
 	}
+
 	resp.ErrorCode = transactionErrorCode(req, err)
 	return resp
 }
@@ -221,10 +231,12 @@ func (h *transactionHandler) endTxn(ctx context.Context, c *conn, req *kmsg.EndT
 		Producer: transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch},
 		Commit:   req.Commit,
 	}
+
 	end.RaiseEpoch = req.Version >= endTxnMinVersionForTxnV2
 	if !end.RaiseEpoch {
 		end.Connection = c.transactionConnection()
 	}
+
 	next := transaction.NoProducer
 	err := h.checkTransactionalID(ctx, req, req.TransactionalID)
 	if err == nil {
@@ -259,10 +271,12 @@ func (h *transactionHandler) commitOffsets(
 			InstanceID: stringOrEmpty(req.InstanceID),
 		},
 	}
+
 	commit.Writer.AddsParticipant = req.Version >= offsetCommitMinVersionForTxnV2
 	if !commit.Writer.AddsParticipant {
 		commit.Connection = c.transactionConnection()
 	}
+
 	resp := kmsg.NewPtrTxnOffsetCommitResponse()
 	denied := h.checkTxnIDAndConsumerGroup(ctx, req, req.TransactionalID, req.Group)
 	var codes []*int16 // the error code fields in resp, one for each offset to commit
@@ -272,6 +286,7 @@ func (h *transactionHandler) commitOffsets(
 			Topic:      t.Topic,
 			Partitions: make([]kmsg.TxnOffsetCommitResponseTopicPartition, len(t.Partitions)),
 		}
+
 		for i, p := range t.Partitions {
 			got := &topic.Partitions[i]
 			got.Partition = p.Partition
@@ -279,6 +294,7 @@ func (h *transactionHandler) commitOffsets(
 				got.ErrorCode = cmp.Or(code, kerr.UnknownTopicOrPartition.Code)
 				continue
 			}
+
 			codes = append(codes, &got.ErrorCode)
 			commit.Request.Offsets = append(commit.Request.Offsets, &coordinatorv1.Committed{
 				TopicId:     found.GetTopicId(),
@@ -288,11 +304,14 @@ func (h *transactionHandler) commitOffsets(
 				Metadata:    stringOrEmpty(p.Metadata),
 			})
 		}
+
 		resp.Topics = append(resp.Topics, topic)
 	}
+
 	if len(codes) == 0 {
 		return resp
 	}
+
 	rejected, err := h.broker.Transactions().CommitOffsets(ctx, commit)
 	for i, code := range codes {
 		*code = transactionErrorCode(req, cmp.Or(err, rejected[i]))
@@ -305,5 +324,6 @@ func (h *transactionHandler) commitOffsets(
 			*code = kerr.TransactionAbortable.Code
 		}
 	}
+
 	return resp
 }

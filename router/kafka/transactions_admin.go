@@ -31,6 +31,7 @@ func (h *transactionHandler) describeProducers(ctx context.Context, req *kmsg.De
 		func(t *kmsg.DescribeProducersRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
 		func(p int32) int32 { return p })
 	var found partitionLookupResults
+
 	for _, t := range topics {
 		denied := h.authorizer.authorizeTopic(ctx, req, t.Topic)
 		for _, p := range t.Partitions {
@@ -41,10 +42,12 @@ func (h *transactionHandler) describeProducers(ctx context.Context, req *kmsg.De
 			found.add(h.broker.Led(t.Topic, p))
 		}
 	}
+
 	h.broker.Confirm(ctx, found.partitions...)
 	resp := kmsg.NewPtrDescribeProducersResponse()
 	share := describedProducersMax / max(1, len(found.partitions))
 	var messages errorMessageLimiter
+
 	for _, t := range topics {
 		topic := kmsg.DescribeProducersResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
@@ -53,6 +56,7 @@ func (h *transactionHandler) describeProducers(ctx context.Context, req *kmsg.De
 			if err == nil {
 				producers, err = led.Producers(ctx, share)
 			}
+
 			got := kmsg.DescribeProducersResponseTopicPartition{Partition: p}
 			got.ErrorCode, got.ErrorMessage = messages.codeAndMessage(err)
 			for _, s := range producers {
@@ -66,10 +70,12 @@ func (h *transactionHandler) describeProducers(ctx context.Context, req *kmsg.De
 						CurrentTxnStartOffset: int64(s.TransactionStart),
 					})
 			}
+
 			topic.Partitions = append(topic.Partitions, got)
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}
+
 	return resp
 }
 
@@ -85,6 +91,7 @@ var kafkaTransactionStates = []transaction.State{
 func (h *transactionHandler) listTransactions(ctx context.Context, req *kmsg.ListTransactionsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
+
 	resp := kmsg.NewPtrListTransactionsResponse()
 	var pattern *regexp.Regexp
 	if text := stringOrEmpty(req.TransactionalIDPattern); text != "" {
@@ -95,15 +102,18 @@ func (h *transactionHandler) listTransactions(ctx context.Context, req *kmsg.Lis
 			return resp
 		}
 	}
+
 	filter, unknownStates := listTransactionsFilter(req, time.Now().UnixMilli())
 	all, err := h.broker.Transactions().List(ctx, filter)
 	gate := h.authorizer.accessGate
+
 	// Filter by ID pattern and ACL here. Both checks are too slow to run in filter, which is called
 	// on the coordinator's goroutine.
 	all = slices.DeleteFunc(all, func(s transaction.Summary) bool {
 		return ctx.Err() != nil || !gate.Sees(ctx, acl.Resource{Kind: acl.TransactionalID, Name: s.ID}) ||
 			pattern != nil && !pattern.MatchString(s.ID)
 	})
+
 	if cmp.Or(err, ctx.Err(), gate.CheckCurrent(ctx, acl.Resource{
 		Kind: acl.TransactionalID,
 		Name: acl.AnyName,
@@ -111,6 +121,7 @@ func (h *transactionHandler) listTransactions(ctx context.Context, req *kmsg.Lis
 		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code // the only code after which admin clients retry
 		return resp
 	}
+
 	slices.SortFunc(all, func(a, b transaction.Summary) int { return cmp.Compare(a.ID, b.ID) })
 	resp.UnknownStateFilters = unknownStates
 	for _, s := range all {
@@ -120,6 +131,7 @@ func (h *transactionHandler) listTransactions(ctx context.Context, req *kmsg.Lis
 			TransactionState: string(s.State),
 		})
 	}
+
 	return resp
 }
 
@@ -138,9 +150,11 @@ func listTransactionsFilter(
 		}
 		states[transaction.State(name)] = true
 	}
+
 	for _, id := range req.ProducerIDFilters {
 		producers[id] = true
 	}
+
 	return func(s transaction.Summary) bool {
 		return (len(states) == 0 || states[s.State]) && (len(producers) == 0 || producers[s.Producer.ID]) &&
 			(millis < 0 || s.StartMillis >= 0 && nowMillis-s.StartMillis > millis)
@@ -153,6 +167,7 @@ func (h *transactionHandler) describeTransactions(
 ) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
+
 	resp := kmsg.NewPtrDescribeTransactionsResponse()
 	mentions := repeatCounter[string]{}
 	for _, id := range req.TransactionalIDs {
@@ -164,10 +179,12 @@ func (h *transactionHandler) describeTransactions(
 		if err == nil {
 			d, err = h.broker.Transactions().Describe(ctx, id)
 		}
+
 		got := kmsg.DescribeTransactionsResponseTransactionState{
 			TransactionalID: id,
 			ErrorCode:       transactionErrorCode(req, err),
 		}
+
 		if t := d.GetTransaction(); t != nil {
 			got.State = t.GetState()
 			got.TimeoutMillis = t.GetTimeoutMs()
@@ -175,6 +192,7 @@ func (h *transactionHandler) describeTransactions(
 			got.ProducerID = t.GetProducerId()
 			got.ProducerEpoch = int16(t.GetProducerEpoch())
 		}
+
 		for _, t := range d.GetTopics() {
 			topic := kmsg.DescribeTransactionsResponseTransactionStateTopic{Topic: t.GetName()}
 			for _, p := range t.GetPartitions() {
@@ -182,8 +200,10 @@ func (h *transactionHandler) describeTransactions(
 			}
 			got.Topics = append(got.Topics, topic)
 		}
+
 		resp.TransactionStates = append(resp.TransactionStates, got)
 	}
+
 	return resp
 }
 
@@ -224,12 +244,14 @@ type transactionToAbort struct {
 func (h *transactionHandler) writeTxnMarkers(ctx context.Context, req *kmsg.WriteTxnMarkersRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
+
 	w := txnAbortRequest{
 		handler:             h,
 		authorizationErr:    h.authorizer.authorizeCluster(ctx, req),
 		txnStateByPartition: map[markerPartition]*transaction.ParticipantState{},
 		abortResults:        map[transactionToAbort]error{},
 	}
+
 	resp := kmsg.NewPtrWriteTxnMarkersResponse()
 	for _, m := range req.Markers {
 		marker := kmsg.WriteTxnMarkersResponseMarker{ProducerID: m.ProducerID}
@@ -246,6 +268,7 @@ func (h *transactionHandler) writeTxnMarkers(ctx context.Context, req *kmsg.Writ
 		}
 		resp.Markers = append(resp.Markers, marker)
 	}
+
 	return resp
 }
 
@@ -261,6 +284,7 @@ func (w *txnAbortRequest) abort(ctx context.Context, m kmsg.WriteTxnMarkersReque
 	if w.partitionsProcessed > transaction.ParticipantsMax {
 		return errTooManyMarkers
 	}
+
 	t, err := w.findTransaction(ctx, m, p)
 	if t.id == "" {
 		auditTransactionAbort(ctx,
@@ -268,6 +292,7 @@ func (w *txnAbortRequest) abort(ctx context.Context, m kmsg.WriteTxnMarkersReque
 				WithDetail("producer_id", m.ProducerID), err)
 		return err
 	}
+
 	if _, isRepeated := w.abortResults[t]; !isRepeated {
 		err := w.handler.broker.Transactions().Abort(ctx, t.id, t.sequence)
 		if r := reason.FromError(err); err != nil && (r == reason.Unspecified || r == reason.OutcomeUnknown) {
@@ -276,6 +301,7 @@ func (w *txnAbortRequest) abort(ctx context.Context, m kmsg.WriteTxnMarkersReque
 		w.abortResults[t] = err
 		auditTransactionAbort(ctx, audit.NewAction(audit.AbortTransaction, audit.TransactionalIDTarget(t.id)), err)
 	}
+
 	return w.abortResults[t]
 }
 
@@ -302,6 +328,7 @@ func (w *txnAbortRequest) findTransaction(
 		}
 		w.txnStateByPartition[p] = open
 	}
+
 	begin := w.txnStateByPartition[p].Open(m.ProducerID).GetCommand()
 	if begin != nil && begin.GetProducer().GetEpoch() != int32(m.ProducerEpoch) {
 		return none, errMarkerEpochMismatch

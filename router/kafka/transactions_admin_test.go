@@ -39,6 +39,7 @@ func (c *cluster) listTransactions(cl *kgo.Client, change func(*kmsg.ListTransac
 			if resp.ErrorCode != 0 {
 				all = append(all, kerr.TypedErrorForCode(resp.ErrorCode).Message)
 			}
+
 			for _, s := range resp.TransactionStates {
 				all = append(all, s.TransactionalID+":"+s.TransactionState)
 			}
@@ -46,6 +47,7 @@ func (c *cluster) listTransactions(cl *kgo.Client, change func(*kmsg.ListTransac
 		}
 		return nil
 	})
+
 	slices.Sort(all)
 	return strings.Join(slices.Compact(all), " ")
 }
@@ -69,8 +71,10 @@ func TestTransactionAdmin(t *testing.T) {
 		c := audited.cluster
 		c.awaitCoordinators()
 		c.createTopic("t", 2)
+
 		leader := int(audited.awaitTopic("t"))
 		admin := c.kafkaClient()
+
 		// Find a transactional ID whose coordinator is not on the node that leads partition 0.
 		var id string
 		for i := 0; id == ""; i++ {
@@ -83,6 +87,7 @@ func TestTransactionAdmin(t *testing.T) {
 				id = got.Key
 			}
 		}
+
 		newProducer := func(id string) *kgo.Client {
 			return c.kafkaClient(kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		}
@@ -90,6 +95,7 @@ func TestTransactionAdmin(t *testing.T) {
 		_, _, err := newProducer("idle").ProducerID(c.ctx)
 		must(t, err)
 		c.writeTransaction(producer, "t", "aborted")
+
 		producerID, epoch, err := producer.ProducerID(c.ctx)
 		must(t, err)
 
@@ -114,6 +120,7 @@ func TestTransactionAdmin(t *testing.T) {
 				}
 			}
 		}
+
 		if producer.EndTransaction(c.ctx, kgo.TryCommit) == nil {
 			t.Error("committing a transaction that an administrator aborted succeeded, want an error")
 		}
@@ -124,10 +131,12 @@ func TestTransactionAdmin(t *testing.T) {
 		if err == nil {
 			t.Error("AbortTransaction() with a later transaction's sequence succeeded, want an error")
 		}
+
 		must(t, c.goClient.AbortTransaction(c.ctx, "second"))
 		if err := c.goClient.AbortTransaction(c.ctx, "second"); !errors.Is(err, client.InvalidTransactionState) {
 			t.Errorf("second AbortTransaction() = %v, want InvalidTransactionState", err)
 		}
+
 		last := newProducer("last")
 		c.writeTransaction(last, "t", "last")
 		must(t, last.EndTransaction(c.ctx, kgo.TryCommit))
@@ -135,6 +144,7 @@ func TestTransactionAdmin(t *testing.T) {
 			t.Errorf("read_committed of partition 1 = %q, want no aborted records, "+
 				"although the abort named only partition 0", got)
 		}
+
 		audited.awaitAbortAuditLines("transactional-id:"+id, "transactional-id:second")
 		c.awaitClusterMetric("transactions_ended_total", 3)
 	})
@@ -150,6 +160,7 @@ func (c *auditedCluster) awaitAbortAuditLines(targets ...string) {
 				done = append(done, l.Target)
 			}
 		}
+
 		slices.Sort(done)
 		if !slices.Equal(done, targets) {
 			return fmt.Errorf("got %q", done)
@@ -182,6 +193,7 @@ func checkTransactionFilters(c *cluster, admin *kgo.Client, id string, producerI
 			c.t.Errorf("ListTransactions(filter %s) = %q, want %q", name, got, tc.want)
 		}
 	}
+
 	testkit.Eventually(c.t, "the transaction has a duration", func() bool {
 		return c.listTransactions(admin, func(r *request) { r.DurationFilterMillis = 0 }) == open
 	})
@@ -195,6 +207,7 @@ func checkOpenTransactionIsDescribed(c *cluster, admin *kgo.Client, id string, p
 	slices.SortFunc(described.TransactionStates, func(a, b kmsg.DescribeTransactionsResponseTransactionState) int {
 		return strings.Compare(a.TransactionalID, b.TransactionalID)
 	})
+
 	s := described.TransactionStates
 	if s[0].State != "Ongoing" || s[0].ProducerID != producerID || s[0].StartTimestamp <= 0 ||
 		len(s[0].Topics) != 1 || !slices.Equal(s[0].Topics[0].Partitions, []int32{0, 1}) ||
@@ -202,15 +215,18 @@ func checkOpenTransactionIsDescribed(c *cluster, admin *kgo.Client, id string, p
 		c.t.Errorf("DescribeTransactions(open, unknown) = %+v, want Ongoing for producer %d on partitions [0 1] with "+
 			"a start time, and TRANSACTIONAL_ID_NOT_FOUND", s, producerID)
 	}
+
 	producers, err := (&kmsg.DescribeProducersRequest{
 		Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "t", Partitions: []int32{1}}},
 	}).RequestWith(c.ctx, admin)
 	must(c.t, err)
+
 	if p := producers.Topics[0].Partitions[0].ActiveProducers; len(p) != 1 || p[0].ProducerID != producerID ||
 		p[0].CurrentTxnStartOffset != 0 || p[0].LastSequence != 0 || p[0].LastTimestamp <= 0 {
 		c.t.Errorf("DescribeProducers = %+v, want only producer %d, with a transaction from offset 0, "+
 			"sequence 0 and a timestamp", producers.Topics, producerID)
 	}
+
 	topic, err := c.goClient.Describe(c.ctx, "t", true)
 	must(c.t, err)
 	for _, p := range topic.GetPartitions() {
@@ -219,6 +235,7 @@ func checkOpenTransactionIsDescribed(c *cluster, admin *kgo.Client, id string, p
 				"Describe() during the transaction has partition %v, want last stable offset 0 and high watermark 1", p)
 		}
 	}
+
 	for includeIdle, want := range map[bool]int{false: 1, true: 2} { // order does not matter
 		listed, err := c.goClient.ListTransactions(c.ctx, "", includeIdle)
 		if all := listed.GetTransactions(); err != nil || len(all) != want || all[0].GetTransactionalId() != id {
@@ -234,6 +251,7 @@ func checkOpenTransactionIsMonitored(c *cluster, id string) {
 	testkit.Eventually(c.t, "the transaction has an age", func() bool {
 		return c.sumMetricOverNodes("transaction_oldest_open_seconds") > 0
 	})
+
 	want := `last stable 0, transaction <span class="name">` + strings.NewReplacer("<", "&lt;", ">", "&gt;").Replace(id)
 	testkit.Eventually(c.t, "the console names the transaction", func() bool {
 		resp, err := newHTTPClient(c.t).Get("http://" + c.Nodes[1].HTTPAddr() + "/topic?name=t")
@@ -267,6 +285,7 @@ func TestOptionalTransactionalIDNeedsACL(t *testing.T) {
 		g.createTopicAsAdmin("app-1")
 		g.createUser("ada", allowRule("ada", acl.All, acl.Topic, "*"), allowRule("ada", acl.All, acl.Group, "*"),
 			allowRule("ada", acl.All, acl.Cluster, ""))
+
 		ada := g.kafkaClient(saslLoginAs("ada"))
 		requests := sampleRequestsByAPI(t, "app-1")
 		find := requests[kmsg.FindCoordinator].(*kmsg.FindCoordinatorRequest)
@@ -277,6 +296,7 @@ func TestOptionalTransactionalIDNeedsACL(t *testing.T) {
 		initID.TransactionTimeoutMillis = 60_000
 		produce.TransactionID = new("app-1")
 		markTransactional(produce.Topics[0].Partitions[0].Records)
+
 		check := func(when string, want ...bool) {
 			t.Helper()
 			for i, req := range []kmsg.Request{find, initID, g.withProduceTopicID(produce)} {
@@ -286,12 +306,14 @@ func TestOptionalTransactionalIDNeedsACL(t *testing.T) {
 				}
 			}
 		}
+
 		check("without an ACL", false, false, false)
 		g.changeACLs([]*multiraftv1.AccessRule{
 			allowRule("ada", acl.Describe, acl.TransactionalID, "app-1"),
 			allowRule("ada", acl.Write, acl.TransactionalID, "app"),
 		}, nil)
 		check("with describe", true, false, false)
+
 		created := sendRequestToNode[*kmsg.CreateACLsResponse](g.cluster, ada, 1, &kmsg.CreateACLsRequest{
 			Creations: []kmsg.CreateACLsRequestCreation{{
 				ResourceType:        kmsg.ACLResourceTypeTransactionalId,
@@ -314,6 +336,7 @@ func markTransactional(batch []byte) {
 	if err := b.ReadFrom(batch); err != nil {
 		panic(err)
 	}
+
 	b.Attributes = b.Attributes | 0x10
 	b.ProducerID = 1
 	b.ProducerEpoch = 0

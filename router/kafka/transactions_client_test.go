@@ -37,6 +37,7 @@ func (c *cluster) readUntilValue(
 	consumer := c.kafkaClient(kgo.FetchIsolationLevel(level), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{
 		topic: {partition: kgo.NewOffset().AtStart()},
 	}))
+
 	for {
 		fetches := consumer.PollFetches(c.ctx)
 		must(c.t, fetches.Err())
@@ -71,6 +72,7 @@ func TestTransactionsWithFranzGo(t *testing.T) {
 				if err := first.EndTransaction(c.ctx, kgo.TryCommit); err == nil {
 					t.Error("the commit of a fenced producer succeeded, want an error")
 				}
+
 				must(t, second.EndTransaction(c.ctx, kgo.TryCommit))
 				for partition := range int32(2) {
 					if got, want :=
@@ -78,12 +80,14 @@ func TestTransactionsWithFranzGo(t *testing.T) {
 						[]string{"0:committed", "6:last"}; !slices.Equal(got, want) {
 						t.Errorf("read_committed: got %q, want %q", got, want)
 					}
+
 					got := c.readUntilValue(name, partition, kgo.ReadUncommitted(), "last")
 					want := []string{"0:committed", "2:aborted", "4:fenced", "6:last"}
 					if !slices.Equal(got, want) {
 						t.Errorf("read_uncommitted: got %q, want %q", got, want)
 					}
 				}
+
 				checkTransactionalOffsetCommit(c, name, versions)
 			})
 		}
@@ -100,18 +104,22 @@ func checkTransactionalOffsetCommit(c *cluster, topic string, versions []kgo.Opt
 	must(c.t, err)
 	defer s.Close()
 	must(c.t, s.Begin())
+
 	for n := 0; n < 4; {
 		fetches := s.PollFetches(c.ctx)
 		must(c.t, fetches.Err())
 		n += fetches.NumRecords()
 	}
+
 	if committed, err := s.End(c.ctx, kgo.TryCommit); !committed || err != nil {
 		c.t.Fatalf("End(TryCommit) = %v, %v, want true, nil", committed, err)
 	}
+
 	// Initialize a new producer with the same transactional ID. That call returns only after the
 	// previous transaction has ended everywhere, including at the consumer group's coordinator.
 	_, _, err = c.kafkaClient(kgo.TransactionalID(topic + "-copy")).ProducerID(c.ctx)
 	must(c.t, err)
+
 	resp, err := (&kmsg.OffsetFetchRequest{Group: topic, RequireStable: true}).RequestWith(c.ctx, s.Client())
 	must(c.t, err)
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 2 || resp.Topics[0].Partitions[0].Offset < 7 ||

@@ -131,6 +131,7 @@ func (p *txnProducer) send(req kmsg.Request) kmsg.Response {
 	resp := roundTripAtVersion[kmsg.Response](p.conn, req.GetVersion(), req)
 	id := int64(-1)
 	epoch := int16(-1)
+
 	switch resp := resp.(type) {
 	case *kmsg.InitProducerIDResponse:
 		id = resp.ProducerID
@@ -139,6 +140,7 @@ func (p *txnProducer) send(req kmsg.Request) kmsg.Response {
 		id = resp.ProducerID
 		epoch = resp.ProducerEpoch
 	}
+
 	if id >= 0 && (id != p.producerID || epoch != p.epoch) {
 		p.producerID = id
 		p.epoch = epoch
@@ -168,6 +170,7 @@ func responseErrors(v reflect.Value) (all []error) {
 			all = append(all, responseErrors(list.Index(i))...)
 		}
 	}
+
 	if code := v.FieldByName("ErrorCode"); all == nil && code.IsValid() {
 		return []error{kerr.ErrorForCode(int16(code.Int()))}
 	}
@@ -240,6 +243,7 @@ func (f *fetchTestTopic) listOffsetAt(isolationLevel int8, timestamp int64) int6
 				Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: timestamp}},
 			}},
 	}
+
 	got := f.startRequest(1, req)().(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
 	must(f.t, kerr.ErrorForCode(got.ErrorCode))
 	return got.Offset
@@ -269,6 +273,7 @@ func describeBatches(t testing.TB, resp kmsg.Response) string {
 			if len(p.AbortedTransactions) > 0 {
 				t.Errorf("Fetch returned aborted transactions %v, want none", p.AbortedTransactions)
 			}
+
 			all = append(all, fmt.Sprintf("%d/%d", p.LastStableOffset, p.HighWatermark))
 			for rest := p.RecordBatches; len(rest) > 0; rest = rest[12+binary.BigEndian.Uint32(rest[8:]):] {
 				var batch kmsg.RecordBatch

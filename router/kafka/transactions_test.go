@@ -55,6 +55,7 @@ func TestTransactionRequests(t *testing.T) {
 func testTxnInit(p *txnProducer) {
 	first := p.producerID
 	retry := p.initProducerIDRequest()
+
 	// A new transactional ID must start at epoch 0, because Flink uses that to recognize an unused
 	// ID.
 	wantText(p.t, fmt.Sprint(p.epoch), "0")
@@ -64,6 +65,7 @@ func testTxnInit(p *txnProducer) {
 			p.t.Errorf("InitProducerId = producer %d in epoch %d, want %d in epoch 1", p.producerID, p.epoch, first)
 		}
 	}
+
 	for _, x := range []struct {
 		change func(*kmsg.InitProducerIDRequest)
 		want   error
@@ -88,6 +90,7 @@ func testTxnInit(p *txnProducer) {
 func testTxnAddPartitions(p *txnProducer) {
 	p.sendAndWantErrors(p.addPartitionsRequest(0, 2, -1), kerr.OperationNotAttempted, kerr.UnknownTopicOrPartition,
 		kerr.UnknownTopicOrPartition)
+
 	// The failed request has not opened a transaction.
 	p.sendAndWantErrors(p.endTxnRequest(true), kerr.InvalidTxnState)
 	unknown := p.addPartitionsRequest(0)
@@ -96,8 +99,10 @@ func testTxnAddPartitions(p *txnProducer) {
 	p.sendAndWantErrors(p.addPartitionsRequest(0, 1, 0), nil, nil, nil)
 	p.write(1, "a")
 	p.endTransaction(true)
+
 	// InitProducerId returns only after the transaction has ended in both partitions.
 	p.sendAndWantErrors(p.initProducerIDRequest(), nil)
+
 	// Partition 0 was added to the transaction but has no records, so it gets no commit marker.
 	p.wantBatches(withReadCommitted(p.request(partitionAtOffset(0, 0), partitionAtOffset(1, 0))),
 		"0/0 2/2 0:a 1:COMMIT")
@@ -110,6 +115,7 @@ func testTxnProduce(p *txnProducer) {
 		notAdded.Version = 10
 		p.sendAndWantErrors(notAdded, kerr.InvalidTxnState)
 	}
+
 	retry := p.produceRequest(0, "a")
 	p.write(0, "a")
 	p.sendAndWantErrors(retry, nil)
@@ -121,12 +127,14 @@ func testTxnProduce(p *txnProducer) {
 	p.sendAndWantErrors(produceRequestFor(p.name,
 		encodeProducerBatch(p.t, recordbatch.Producer{ID: p.producerID, Sequence: 1}, "not transactional")),
 		kerr.InvalidTxnState)
+
 	marker := p.produceRequest(0, "")
 	marker.Topics[0].Partitions[0].Records = recordbatch.NewMarker(p.producerID, p.epoch, true, 0)
 	p.sendAndWantErrors(marker, kerr.InvalidRecord)
 	late := p.produceRequest(0, "after the end")
 	p.endTransaction(true)
 	p.awaitLastStableOffset(2)
+
 	if p.usesProtocolV2 {
 		p.sendAndWantErrors(late, kerr.InvalidProducerEpoch)
 	} else {
@@ -145,9 +153,11 @@ func testTxnEnd(p *txnProducer) {
 		if p.usesProtocolV2 {
 			wantEpoch++
 		}
+
 		p.sendAndWantErrors(same, nil)
 		p.sendAndWantErrors(same, nil)
 		p.sendAndWantErrors(opposite, kerr.InvalidTxnState)
+
 		// The retry must also succeed with EndTxn version 3, which belongs to transaction protocol
 		// version 1. Flink commits with that version when it recovers a job.
 		same.Version = 3
@@ -183,6 +193,7 @@ func testTxnRecreatedTopic(p *txnProducer) {
 	if !p.usesProtocolV2 {
 		p.sendAndWantErrors(p.produceRequest(1, "not added"), kerr.TransactionAbortable)
 	}
+
 	p.endTransaction(true)
 
 	p.awaitLastStableOffset(2)
@@ -214,6 +225,7 @@ func testTxnFencing(p *txnProducer) {
 	p = p.withNewConnection(1)
 	p.sendAndWantErrors(p.produceRequest(0, "a"), kerr.InvalidProducerEpoch)
 	p.sendAndWantErrors(p.commitOffsetRequest(2), kerr.InvalidProducerEpoch)
+
 	// order does not matter
 	for req, since := range map[kmsg.Request]int16{
 		p.initProducerIDRequest(): 4,
@@ -252,10 +264,12 @@ func testTxnOffsetErrors(p *txnProducer) {
 		p.sendAndWantErrors(notAdded, kerr.InvalidTxnState)
 		p.sendAndWantErrors(p.addOffsetsRequest(), nil)
 	}
+
 	stranger := p.commitOffsetRequest(2)
 	stranger.MemberID = "stranger"
 	stranger.Generation = 1
 	p.sendAndWantErrors(stranger, kerr.IllegalGeneration)
+
 	mixed := p.commitOffsetRequest(3)
 	mixed.Topics[0].Partitions = append([]kmsg.TxnOffsetCommitRequestTopicPartition{
 		{Partition: 2},
@@ -274,11 +288,13 @@ func testTxnDelayedRequests(abandoned *txnProducer) {
 	delayedEnd := abandoned.endTxnRequest(true)
 	delayedOffset := abandoned.commitOffsetRequest(1)
 	p := abandoned.withNewConnection(1)
+
 	// This EndTxn is not rejected as a delayed request, because p has the producer's newest
 	// connection.
 	p.endTransaction(true)
 	p.write(0, "second")
 	p.commitOffset(2)
+
 	if p.usesProtocolV2 {
 		abandoned.sendAndWantErrors(delayedOffset, kerr.InvalidProducerEpoch)
 		// The delayed EndTxn has the epoch of the first transaction, so it succeeds as a retry and
@@ -288,6 +304,7 @@ func testTxnDelayedRequests(abandoned *txnProducer) {
 		abandoned.sendAndWantErrors(delayedOffset, kerr.CoordinatorLoadInProgress)
 		abandoned.sendAndWantErrors(delayedEnd, kerr.CoordinatorLoadInProgress)
 	}
+
 	p.endTransaction(false)
 	p.awaitLastStableOffset(4)
 	p.wantBatches(withReadCommitted(p.request(partitionAtOffset(0, 0))), "4/4 0:first 1:COMMIT 3:ABORT")
@@ -334,6 +351,7 @@ func testTxnFetchOnlyAborted(p *txnProducer) {
 	p.write(0, "b")
 	p.endTransaction(false)
 	p.awaitLastStableOffset(3)
+
 	for offset, want := range []string{"3/3 0:COMMIT", "3/3 1:COMMIT", "3/3 2:ABORT"} {
 		position := partitionAtOffset(0, int64(offset))
 		position.PartitionMaxBytes = 1
@@ -375,6 +393,7 @@ func TestTransactionSurvivesCoordinatorFailover(t *testing.T) {
 		f := c.createFetchTestTopic(t, "t", 1)
 		c.awaitCoordinators()
 		awaitVoterCount(c, 2+16, 3)
+
 		awaitCoordinator := func(stopped int32) (node int32) {
 			testkit.Eventually(t, "a coordinator serves requests", func() bool {
 				found := f.startRequest(stopped%3+1, &kmsg.FindCoordinatorRequest{
@@ -382,6 +401,7 @@ func TestTransactionSurvivesCoordinatorFailover(t *testing.T) {
 					CoordinatorType: 1,
 					CoordinatorKey:  f.name,
 				})().(*kmsg.FindCoordinatorResponse)
+
 				node = found.NodeID
 				if found.ErrorCode != 0 || node == stopped {
 					return false
@@ -390,15 +410,18 @@ func TestTransactionSurvivesCoordinatorFailover(t *testing.T) {
 			})
 			return node
 		}
+
 		first := awaitCoordinator(0)
 		p := f.startTxnProducer(first, false)
 		p.commitOffset(7)
 		p.withNewConnection(first%3+1).sendAndWantErrors(p.endTxnRequest(true), kerr.NotCoordinator)
+
 		invalid := p.endTxnRequest(true)
 		invalid.TransactionalID = ""
 		for node := range int32(3) {
 			p.withNewConnection(node+1).sendAndWantErrors(invalid, kerr.InvalidRequest)
 		}
+
 		c.Stop(raftcore.NodeID(first))
 
 		second := awaitCoordinator(first)
@@ -424,6 +447,7 @@ func TestTransactionsNeedTransactionalIDACL(t *testing.T) {
 			allowRule("ada", acl.All, acl.Topic, "t"),
 			allowRule("ada", acl.All, acl.Group, "t"),
 		}, nil)
+
 		ada := g.kafkaClient(saslLoginAs("ada"))
 		p := &txnProducer{fetchTestTopic: &fetchTestTopic{cluster: g.cluster, name: "t"}}
 		for _, req := range []kmsg.Request{
@@ -437,6 +461,7 @@ func TestTransactionsNeedTransactionalIDACL(t *testing.T) {
 					kmsg.NameForKey(req.Key()), got)
 			}
 		}
+
 		found := sendRequestToNode[*kmsg.FindCoordinatorResponse](g.cluster, ada, 1, &kmsg.FindCoordinatorRequest{
 			CoordinatorType: 1,
 			CoordinatorKeys: []string{"t"},

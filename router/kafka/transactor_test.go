@@ -214,12 +214,14 @@ func testTransactorAborts(f *transactorFixture) {
 	if err := f.write(ended, "late"); !errors.Is(err, client.ErrClosed) {
 		f.t.Errorf("Append() after the transaction ended = %v, want ErrClosed", err)
 	}
+
 	f.wantTransactionError(f.runTransaction(t, "error", func(*client.Tx) error { return errRejectedByTest }),
 		client.ErrAborted)
 	f.wantTransactionError(f.runTransaction(t, "ignored error", func(tx *client.Tx) error {
 		_, _ = tx.Append(f.ctx, f.name, 7, client.Record{}) // the partition does not exist
 		return nil
 	}), client.ErrAborted)
+
 	ctx, cancel := context.WithCancel(f.ctx)
 	f.wantTransactionError(t.Do(ctx, func(tx *client.Tx) error {
 		defer cancel()
@@ -244,6 +246,7 @@ func testTransactorFencing(f *transactorFixture) {
 		return nil
 	}), client.ProducerFenced)
 	f.wantTransactionError(f.runTransaction(old, "zombie", nil), client.ProducerFenced)
+
 	// A third producer fences successor before it writes.
 	f.newTransactor(f.goClient, client.TransactorConfig{})
 	f.wantTransactionError(f.runTransaction(successor, "zombie", nil), client.ProducerFenced)
@@ -264,6 +267,7 @@ func testTransactorTimeout(f *transactorFixture) {
 				// stored.
 				return err
 			}
+
 			testkit.Eventually(f.t, "the abort marker is stored", func() bool {
 				d, err := f.goClient.Describe(f.ctx, f.name, true, 0)
 				return err == nil && d.GetPartitions()[0].GetHighWatermark() > offset+1
@@ -273,6 +277,7 @@ func testTransactorTimeout(f *transactorFixture) {
 			}
 			return err
 		})
+
 		f.wantTransactionError(err, client.ErrAborted)
 		if !strings.Contains(err.Error(), "timed out") {
 			f.t.Errorf("Do() past the transaction timeout = %v, want an error containing \"timed out\"", err)
@@ -308,6 +313,7 @@ func testTransactorRecreatedTopic(f *transactorFixture) {
 		_, err = tx.Append(f.ctx, f.name, 0, client.Record{Value: []byte("old transaction")})
 		return err
 	})
+
 	f.wantTransactionError(err, client.ErrAborted)
 	if !errors.Is(err, client.UnknownTopic) {
 		f.t.Errorf("transaction on a recreated topic = %v, want UnknownTopic", err)
@@ -335,11 +341,13 @@ func testTransactorConcurrentUse(f *transactorFixture) {
 			}
 		})
 	}
+
 	callers.Wait()
 	got := f.committedValues(t)[0]
 	if len(got) != 2*transactions*records {
 		f.t.Fatalf("the transactions committed %d records, want %d: %q", len(got), 2*transactions*records, got)
 	}
+
 	for i, value := range got {
 		if want := fmt.Sprint(strings.TrimSuffix(got[i-i%records], "0"), i%records); value != want {
 			f.t.Fatalf("record %d is %q, want %q", i, value, want)
@@ -353,6 +361,7 @@ func testTransactorRewindsConsumer(f *transactorFixture) {
 	f.wantNextValue(k, "a")
 	must(f.t, f.runTransaction(t, "a", nil))
 	f.wantCommittedOffset(1)
+
 	readRest := func(result error) error {
 		return f.runTransaction(t, "bc", func(*client.Tx) error {
 			f.wantNextValue(k, "b")
@@ -363,6 +372,7 @@ func testTransactorRewindsConsumer(f *transactorFixture) {
 			return result
 		})
 	}
+
 	f.wantTransactionError(readRest(errRejectedByTest), client.ErrAborted)
 	f.wantCommittedOffset(1)
 	must(f.t, readRest(nil))
@@ -389,6 +399,7 @@ func testAbortRewindsNewConsumer(f *transactorFixture) {
 		first, err = k.Next(ctx)
 		return err
 	})
+
 	f.wantTransactionError(t.Do(f.ctx, func(*client.Tx) error { return errRejectedByTest }), client.ErrAborted)
 	f.wantNextValue(k, string(first.Value))
 }
@@ -404,22 +415,26 @@ func testTransactorOutcomeUnknown(f *transactorFixture) {
 		hook()
 		return status.Error(codes.Unavailable, "the response was lost")
 	})
+
 	t := f.newTransactor(c, client.TransactorConfig{})
 	k := f.newInputConsumer(t, client.ConsumerConfig{}, "a", "b", "c")
 
 	f.wantNextValue(k, "a")
 	beforeLosingResponse = func() {}
+
 	// The first EndTransaction response is lost, and the client's retry succeeds.
 	must(f.t, f.runTransaction(t, "a", nil))
 
 	f.wantNextValue(k, "b")
 	ctx, cancel := context.WithCancel(f.ctx)
 	defer cancel()
+
 	beforeLosingResponse = cancel
 	f.wantTransactionError(t.Do(ctx, func(tx *client.Tx) error { return f.write(tx, "b") }), client.OutcomeUnknown)
 
 	f.wantNextValue(k, "c")
 	var successor *client.Transactor
+
 	// The commit succeeds, but its response is lost and a new producer fences the retry. The client
 	// therefore cannot learn the outcome.
 	f.wantTransactionError(t.Do(f.ctx, func(tx *client.Tx) error {
@@ -427,6 +442,7 @@ func testTransactorOutcomeUnknown(f *transactorFixture) {
 		beforeLosingResponse = func() { successor = f.newTransactor(f.goClient, client.TransactorConfig{}) }
 		return f.write(tx, "c")
 	}), client.OutcomeUnknown)
+
 	f.wantTransactionError(f.runTransaction(t, "zombie", nil), client.ProducerFenced)
 	f.wantCommitted(successor, "a", "b", "c")
 }
@@ -439,9 +455,11 @@ func testTransactorChecksMembership(f *transactorFixture) {
 	f.wantNextValue(k, "a")
 	g, err := f.goClient.DescribeConsumerGroup(f.ctx, f.name)
 	must(f.t, err)
+
 	conn, err := dialGRPC(f.t, f.Configs[1].ClientAddr, insecure.NewCredentials())
 	must(f.t, err)
 	defer func() { must(f.t, conn.Close()) }()
+
 	_, err = v1.NewConsumerServiceClient(conn).ConsumerHeartbeat(f.ctx, &v1.ConsumerHeartbeatRequest{
 		Group:       f.name,
 		MemberId:    g.GetMembers()[0].GetMemberId(),
@@ -453,6 +471,7 @@ func testTransactorChecksMembership(f *transactorFixture) {
 	if !errors.Is(err, client.ConsumerReplaced) {
 		f.t.Errorf("transaction of a removed group member = %v, want ConsumerReplaced", err)
 	}
+
 	f.wantNextValue(k, "a")
 	must(f.t, f.runTransaction(t, "a", nil))
 	f.wantCommitted(t, "a")
@@ -469,9 +488,11 @@ func testTransactorDelaysRebalance(f *transactorFixture) {
 			must(f.t, err)
 		}
 	}
+
 	t := f.newTransactor(f.goClient, client.TransactorConfig{})
 	revoked, reportRevoked := context.WithCancel(f.ctx)
 	defer reportRevoked()
+
 	observed, err := f.Client(client.Config{DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(
 		func(
 			ctx context.Context,
@@ -490,16 +511,19 @@ func testTransactorDelaysRebalance(f *transactorFixture) {
 		})}}).NewTransactor(f.ctx, f.name+"-first", client.TransactorConfig{})
 	must(f.t, err)
 	defer observed.Close()
+
 	join := func(t *client.Transactor) *client.Consumer {
 		k, err := t.NewConsumer(f.ctx, f.name, []string{input}, client.ConsumerConfig{})
 		must(f.t, err)
 		f.t.Cleanup(func() { must(f.t, k.Close()) })
 		return k
 	}
+
 	appendToBoth("a")
 	first := join(observed)
 	f.wantNextValue(first, "a")
 	f.wantNextValue(first, "a")
+
 	second := join(t)
 	<-revoked.Done()
 	must(f.t, f.runTransaction(observed, "a", nil))
@@ -527,9 +551,11 @@ func testTransactorFailover(f *transactorFixture) {
 			must(f.t, err)
 			must(f.t, f.write(tx, "moved"))
 		}
+
 		f.Stop(coordinator)
 		return f.write(tx, "after")
 	}))
+
 	f.wantCommittedOffset(1)
 	// The stopped node may be node 1, which the Kafka client needs as its seed broker.
 	f.Start(coordinator)

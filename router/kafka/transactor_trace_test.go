@@ -45,6 +45,7 @@ func (f *transactorFixture) wantSpans(traceID string, want map[string]int) {
 				}
 			}
 		}
+
 		for name, n := range want { // order does not matter
 			if got[name] < n {
 				return errors.Join(err, fmt.Errorf("the trace has %v, want %v", got, want))
@@ -88,6 +89,7 @@ func testKafkaTransactionTrace(f *transactorFixture) {
 				Headers: []kgo.RecordHeader{{Key: "traceparent", Value: []byte(parent.Traceparent())}},
 			}).FirstErr())
 		must(f.t, producer.ProduceSync(f.ctx, &kgo.Record{Topic: f.name, Partition: 1}).FirstErr())
+
 		other := []kgo.RecordHeader{{Key: "traceparent", Value: []byte(trace.Derive("other").Traceparent())}}
 		must(f.t, producer.ProduceSync(f.ctx, &kgo.Record{Topic: f.name, Partition: 1, Headers: other}).FirstErr())
 		must(f.t, producer.EndTransaction(f.ctx, kgo.TryAbort))

@@ -23,10 +23,12 @@ func TestConsumersResumeAfterUndelete(t *testing.T) {
 		c.createTopic("orders", ordersPartitionCount)
 		_, err := c.goClient.FinalizeUpgrade(c.ctx)
 		must(t, err)
+
 		j := &consumedRecordHistory{valuesByPartitionOffset: map[string][]string{}, allRecordsRead: make(chan struct{})}
 		values := produceTestRecords(c)
 		before, err := c.goClient.Describe(c.ctx, "orders", true)
 		must(t, err)
+
 		// Commit offset 0 first, because a consumer group without committed offsets would start at the
 		// end and read nothing.
 		for _, p := range before.GetPartitions() {
@@ -35,6 +37,7 @@ func TestConsumersResumeAfterUndelete(t *testing.T) {
 				Partition: p.GetPartition(),
 			}))
 		}
+
 		committed := j.consumeUntilOffsets(c.ctx, c, halfwayOffsets)
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		name := "orders"
@@ -43,11 +46,13 @@ func TestConsumersResumeAfterUndelete(t *testing.T) {
 		req.TimeoutMillis = 20_000
 		must(t,
 			kerr.ErrorForCode(mustSendRequest[*kmsg.DeleteTopicsResponse](c, c.kafkaClient(), req).Topics[0].ErrorCode))
+
 		for _, p := range before.GetPartitions() {
 			// The test expects the undelete to restart the replicas, so wait until they have stopped. A
 			// node that applied the delete and the undelete together would keep its replica running.
 			awaitReplicasStopped(c, p.GetGroupId())
 		}
+
 		back, err := c.goClient.UndeleteTopic(c.ctx, client.Undelete{Name: "orders"})
 		must(t, err)
 		after, err := c.goClient.Describe(c.ctx, "orders", true)
@@ -56,6 +61,7 @@ func TestConsumersResumeAfterUndelete(t *testing.T) {
 			t.Fatalf("UndeleteTopic() = %v with topic ID %v, want ready and the ID of %v",
 				back, after.GetTopicId(), before)
 		}
+
 		for i, p := range after.GetPartitions() {
 			was := before.GetPartitions()[i]
 			if p.GetHighWatermark() != was.GetHighWatermark() || p.GetTerm() <= was.GetTerm() {
@@ -63,6 +69,7 @@ func TestConsumersResumeAfterUndelete(t *testing.T) {
 					i, p.GetHighWatermark(), p.GetTerm(), was.GetHighWatermark(), was.GetTerm())
 			}
 		}
+
 		j.verifyRemainingRecords(c, values, committed)
 	})
 }
@@ -92,9 +99,11 @@ func TestRunningConsumerSurvivesUndelete(t *testing.T) {
 		_, err := c.goClient.FinalizeUpgrade(c.ctx)
 		must(t, err)
 		c.produceRecords("t", records)
+
 		reader, err := c.goClient.NewConsumer(c.ctx, "readers", []string{"t"}, client.ConsumerConfig{})
 		must(t, err)
 		defer reader.Close()
+
 		seen := map[string]int{}
 		next := func() {
 			t.Helper()
@@ -102,9 +111,11 @@ func TestRunningConsumerSurvivesUndelete(t *testing.T) {
 			must(t, err)
 			seen[string(r.Value)]++
 		}
+
 		for range records / 2 {
 			next()
 		}
+
 		_, err = c.goClient.DeleteTopic(c.ctx, "t")
 		must(t, err)
 		testkit.Eventually(t, "the group has revoked the partitions", func() bool {
@@ -113,11 +124,13 @@ func TestRunningConsumerSurvivesUndelete(t *testing.T) {
 			must(t, err)
 			return len(group.GetMembers()[0].GetPartitions()) == 0
 		})
+
 		_, err = c.goClient.UndeleteTopic(c.ctx, client.Undelete{Name: "t"})
 		must(t, err)
 		for len(seen) < records {
 			next()
 		}
+
 		for v, n := range seen {
 			if n != 1 {
 				t.Errorf("record %s was read %d times, want once", v, n)

@@ -89,6 +89,7 @@ func provesNoEffect(kind requestKind, err error) bool {
 	case kind == leaderTransfer:
 		return hasType[*actors.NotLeaderError](err) || is(actors.ErrNoEligibleNewLeader, actors.ErrTransferInProgress)
 	}
+
 	return false
 }
 

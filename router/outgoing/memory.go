@@ -46,11 +46,13 @@ func (m *Memory) Expect(bytes int) {
 	if bytes <= 0 {
 		return
 	}
+
 	bytes = min(bytes, preallocatedBytesMax)
 	bytes += bytes/headerOverheadDivisor + headerOverheadBytes
 	if bytes <= len(m.freeBufferSpace) {
 		return
 	}
+
 	b := bufferPool.Get(bytes)
 	m.borrowedBuffers = append(m.borrowedBuffers, b)
 	m.freeBufferSpace = (*b)[:cap(*b)]
@@ -80,12 +82,15 @@ func (m *Memory) ReleaseIfMostlyUnused(values [][]byte) {
 	for _, b := range m.borrowedBuffers {
 		borrowedBytes += cap(*b)
 	}
+
 	for _, v := range values {
 		usedBytes += len(v)
 	}
+
 	if borrowedBytes <= overallocationFactorMax*usedBytes+unusedBytesAllowance {
 		return
 	}
+
 	for i, v := range values {
 		values[i] = slices.Clone(v)
 	}

@@ -47,6 +47,7 @@ func NewMessage(parts [][]byte) *Message {
 			copiedBytes += len(p)
 		}
 	}
+
 	b := bufferPool.Get(copiedBytes)
 	return &Message{CopiedBytes: (*b)[:0], copiedBytesBuffer: b}
 }
@@ -86,6 +87,7 @@ func (m *Message) forEachSegment(f func(part []byte, from, to int)) {
 		f(p.bytes, 0, 0)
 		done = p.offsetInCopiedBytes
 	}
+
 	if done < len(m.CopiedBytes) {
 		f(nil, done, len(m.CopiedBytes))
 	}
@@ -121,6 +123,7 @@ func (m *Message) GRPCBuffers(onWritten func()) mem.BufferSlice {
 	*m.copiedBytesBuffer = m.CopiedBytes
 	own := mem.NewBuffer(m.copiedBytesBuffer, notifyingBufferPool(onWritten))
 	defer own.Free()
+
 	all := make(mem.BufferSlice, 0, 2*len(m.uncopiedSlices)+1)
 	m.forEachSegment(func(part []byte, from, to int) {
 		if part == nil {

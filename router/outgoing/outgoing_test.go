@@ -23,13 +23,16 @@ func newFilledStore(t *testing.T) store.View {
 	for i := range 64 {
 		b.Set([]byte{byte(i)}, bytes.Repeat([]byte{byte(i)}, 1+i*i*20))
 	}
+
 	if err := kv.Commit(b, false); err != nil {
 		t.Fatal(err)
 	}
+
 	v, err := kv.View()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { _ = v.Close() })
 	return v
 }
@@ -41,6 +44,7 @@ func buildResponse(t *testing.T, v store.View, m *Memory, rnd *rand.Rand) (*Mess
 	m.Expect(rnd.IntN(400_000)) // The size hint may be too large or too small.
 	view := m.View(v)
 	var values [][]byte
+
 	for _, k := range keys {
 		value, err := view.Get([]byte{byte(k)})
 		if err != nil {
@@ -48,6 +52,7 @@ func buildResponse(t *testing.T, v store.View, m *Memory, rnd *rand.Rand) (*Mess
 		}
 		values = append(values, value)
 	}
+
 	packed := NewMessage(values)
 	want := []byte(nil)
 	for i, k := range keys {
@@ -56,6 +61,7 @@ func buildResponse(t *testing.T, v store.View, m *Memory, rnd *rand.Rand) (*Mess
 		packed.AppendBytes(values[i])
 		want = append(append(want, head...), bytes.Repeat([]byte{byte(k)}, 1+k*k*20)...)
 	}
+
 	return packed, want
 }
 
@@ -141,6 +147,7 @@ func TestReleaseReturnsBuffersOnce(t *testing.T) {
 	if counting.putCount != 0 {
 		t.Errorf("a nil and an empty Memory returned %d buffers, want 0", counting.putCount)
 	}
+
 	m.Expect(1 << 10)
 	m.Expect(1 << 20)
 	m.Release()
@@ -168,6 +175,7 @@ func TestMemoryReleasedIfMostlyUnused(t *testing.T) {
 		m.Expect(expectedBytes)
 		buffer := m.freeBufferSpace
 		copy(buffer, "batch")
+
 		values := [][]byte{buffer[:usedBytes]}
 		m.ReleaseIfMostlyUnused(values)
 		released := len(m.borrowedBuffers) == 0

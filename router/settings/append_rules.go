@@ -38,6 +38,7 @@ func AppendRulesOf(c *metav1.TopicConfig) AppendRules {
 		TimestampFutureMillisMax:   math.MaxInt64,
 		RequiresKeys:               c.GetCompacting(),
 	}
+
 	var levels [recordbatch.Zstd + 1]int
 	differenceMillisMax := int64(math.MaxInt64)
 	for _, s := range c.GetSettings() {
@@ -64,6 +65,7 @@ func AppendRulesOf(c *metav1.TopicConfig) AppendRules {
 			differenceMillisMax = parseIntOrMinInt64(v)
 		}
 	}
+
 	r.CompressionLevel = levels[r.Codec]
 	if r.TimestampPastMillisMax == math.MaxInt64 {
 		r.TimestampPastMillisMax = differenceMillisMax

@@ -44,6 +44,7 @@ func (s *Setting) EffectiveValue(t TopicProperties) (value string, set bool) {
 	if set {
 		return value, true
 	}
+
 	// A retention limit that was set through the gRPC API is stored only in a numeric field of the
 	// config, and not as a named setting. Check those fields too.
 	value = s.defaultValue(t)
@@ -55,6 +56,7 @@ func (s *Setting) EffectiveValue(t TopicProperties) (value string, set bool) {
 	case RetentionBytes:
 		value = formatRetentionLimit(t.Config.GetRetentionBytes())
 	}
+
 	return value, value != s.defaultValue(t)
 }
 
@@ -76,19 +78,23 @@ func ApplyChanges(
 	if err != nil {
 		return nil, nil, err
 	}
+
 	next := proto.CloneOf(t.Config)
 	if next == nil {
 		next = &metav1.TopicConfig{}
 	}
+
 	next.Settings = metadata.MergeSettings(next.GetSettings(), changes)
 	if value, set := metadata.LookupSetting(next, MinInsyncReplicas); set {
 		if _, err := t.parseSetting(MinInsyncReplicas, value); err != nil {
 			return nil, nil, err
 		}
 	}
+
 	if err := checkCompactionLagRange(next); err != nil {
 		return nil, nil, err
 	}
+
 	applyRetentionChanges(t.Config, next, changes)
 	policy, _ := metadata.LookupSetting(next, metadata.SettingCleanupPolicy)
 	if policy == metadata.CompactPolicy && !t.ClusterVersion.Has(raftcore.FeatureCompaction) &&
@@ -97,6 +103,7 @@ func ApplyChanges(
 			"cannot be set to compact while the topic has a retention limit; to use cleanup.policy=compact, "+
 				"also set %s=-1 and %s=-1", RetentionMs, RetentionBytes)
 	}
+
 	return next, changes, nil
 }
 
@@ -126,6 +133,7 @@ func (t TopicProperties) normalizeChanges(
 		if seen[c.GetName()] {
 			return nil, newInvalidSettingError(c.GetName(), "is specified more than once")
 		}
+
 		seen[c.GetName()] = true
 		if c.Value != nil {
 			value, err := t.parseSetting(c.GetName(), c.GetValue())
@@ -134,6 +142,7 @@ func (t TopicProperties) normalizeChanges(
 			}
 			c = &metav1.TopicSetting{Name: c.GetName(), Value: &value}
 		}
+
 		normalized = append(normalized, c)
 	}
 	return normalized, nil
@@ -158,17 +167,20 @@ func (t TopicProperties) parseSetting(name, text string) (string, error) {
 	if !ok {
 		return "", newInvalidSettingError(name, "is not a topic setting of Kafka 3.9 to 4.4")
 	}
+
 	if len(name)+len(text) > metadata.SettingBytesMax {
 		return "", newInvalidSettingError(name,
 			"cannot be set to a value of %d bytes: the name and value together must not exceed %d bytes",
 			len(text), metadata.SettingBytesMax)
 	}
+
 	valueType := s.Type
 	// Earlier releases accepted 64-bit values for the segment settings that Kafka defines as
 	// 32-bit. Backups can contain such values, so keep accepting them.
 	if valueType == Int && (s.Description == segmentSettingDescription || name == compaction.SettingSegmentBytes) {
 		valueType = Long
 	}
+
 	value, err := valueType.normalize(text)
 	// Like Kafka, remove duplicate items only from cleanup.policy. Keep the original value if the
 	// result is empty. Otherwise the invalid value "," would turn into the empty list, which is
@@ -176,6 +188,7 @@ func (t TopicProperties) parseSetting(name, text string) (string, error) {
 	if name == metadata.SettingCleanupPolicy {
 		value = cmp.Or(deduplicateList(value), value)
 	}
+
 	switch {
 	case err != nil || value == s.defaultValue(t):
 	case s.checkValue == nil:
@@ -183,9 +196,11 @@ func (t TopicProperties) parseSetting(name, text string) (string, error) {
 	default:
 		err = s.checkValue(t, value)
 	}
+
 	if err != nil {
 		return "", newInvalidSettingError(name, "cannot be set to %.40q: %v. %s", text, err, s.Description)
 	}
+
 	if f := raftcore.FeatureExtendedTopicSettings; !t.ClusterVersion.Has(f) && !s.isValidInClusterVersion7(t, value) {
 		return "", &InvalidSettingError{Name: name, NeedsUpgrade: true, Reason: fmt.Sprintf(
 			"cannot be set to %.40q before cluster version %d, and the cluster is at version %d: "+
@@ -205,6 +220,7 @@ func applyRetentionChanges(before, next *metav1.TopicConfig, changes []*metav1.T
 	if !hadRetentionMs && !staysUnlimited && before.GetRetentionMs() == defaultRetentionMsForPolicy(before) {
 		next.RetentionMs = defaultRetentionMsForPolicy(next)
 	}
+
 	for _, c := range changes {
 		switch {
 		case c.GetName() == RetentionMs && c.Value == nil:

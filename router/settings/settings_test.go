@@ -22,6 +22,7 @@ func TestSettingsTableMatchesKafka(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	kinds := map[string]ValueType{
 		"BOOLEAN": Boolean,
 		"STRING":  String,
@@ -30,18 +31,21 @@ func TestSettingsTableMatchesKafka(t *testing.T) {
 		"DOUBLE":  Double,
 		"LIST":    List,
 	}
+
 	names := map[string]bool{}
 	for _, file := range files {
 		b, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for line := range strings.Lines(string(b)) {
 			f := strings.Split(line, "\t")
 			names[f[0]] = true
 			if s, ok := FindByName(f[0]); !ok || s.Type != kinds[f[1]] {
 				t.Errorf("%s: FindByName(%q) = %+v, want a setting of type %s", file, f[0], s, f[1])
 			}
+
 			if value := strings.Trim(f[2], "[]\n"); value != "null" {
 				if _, err := newTopic().parseSetting(f[0], value); err != nil {
 					t.Errorf("%s: parseSetting(%q, %q) = %v, want Kafka's default accepted", file, f[0], value, err)
@@ -49,6 +53,7 @@ func TestSettingsTableMatchesKafka(t *testing.T) {
 			}
 		}
 	}
+
 	for _, s := range KafkaTopicSettings {
 		if !names[s.Name] {
 			t.Errorf("KafkaTopicSettings lists %s, want only settings that a Kafka release in testdata has", s.Name)
@@ -57,6 +62,7 @@ func TestSettingsTableMatchesKafka(t *testing.T) {
 			t.Errorf("description of %s = %q, want at least 20 characters and a final period", s.Name, s.Description)
 		}
 	}
+
 	if len(names) != len(KafkaTopicSettings) ||
 		!slices.IsSortedFunc(KafkaTopicSettings, func(a, b Setting) int { return strings.Compare(a.Name, b.Name) }) {
 		t.Errorf("KafkaTopicSettings has %d settings, want Kafka's %d, sorted by name",
@@ -152,6 +158,7 @@ func TestValuesAreParsedAsInKafka(t *testing.T) {
 		if got != x.want {
 			t.Errorf("parseSetting(%s=%.40q) = %q, %v, want %q", x.name, x.value, got, err, x.want)
 		}
+
 		topic.ClusterVersion = raftcore.Version7
 		_, err = topic.parseSetting(x.name, x.value)
 		if invalid, ok := errors.AsType[*InvalidSettingError](err); (ok && invalid.NeedsUpgrade) != x.needsVersion8 {
@@ -181,6 +188,7 @@ func TestAppendRulesOfDoesNotAllocate(t *testing.T) {
 	if n := testing.AllocsPerRun(10, func() { rules = AppendRulesOf(config) }); n != 0 {
 		t.Errorf("AppendRulesOf() made %v allocations, want 0", n)
 	}
+
 	earliest, latest := rules.TimestampRange(100)
 	if !rules.RequiresCodec || rules.CompressionLevel != 1 || earliest != 70 || latest != math.MaxInt64 {
 		t.Errorf("AppendRulesOf() = %+v with TimestampRange(100) = %d to %d, want a required codec at level 1 "+
@@ -193,6 +201,7 @@ func FuzzApplyChanges(f *testing.F) {
 	for i := range KafkaTopicSettings {
 		f.Add(uint8(i), " "+KafkaTopicSettings[i].Default(newTopic()))
 	}
+
 	f.Fuzz(func(t *testing.T, index uint8, value string) {
 		name := KafkaTopicSettings[int(index)%len(KafkaTopicSettings)].Name
 		config, changes, err := ApplyChanges(newTopic(), []*metav1.TopicSetting{{Name: name, Value: &value}})
@@ -202,6 +211,7 @@ func FuzzApplyChanges(f *testing.F) {
 		if again, _, err := ApplyChanges(newTopic(), changes); err != nil || !proto.Equal(again, config) {
 			t.Errorf("ApplyChanges(normalized changes) = %v, %v, want %v", again, err, config)
 		}
+
 		r := AppendRulesOf(config)
 		if min(r.BatchBytesMax, r.DecompressedRecordBytesMax) < 0 ||
 			min(r.TimestampPastMillisMax, r.TimestampFutureMillisMax) < 0 {
@@ -218,16 +228,19 @@ func TestDefaultsCanBeSetExplicitly(t *testing.T) {
 		if set || held != s.Default(topic) {
 			t.Errorf("EffectiveValue(%s) of a new topic = %q, set %v, want the default, not set", s.Name, held, set)
 		}
+
 		next, _, err := ApplyChanges(topic, []*metav1.TopicSetting{{Name: s.Name, Value: &held}})
 		if err != nil {
 			t.Errorf("ApplyChanges(%s=%s) = %v, want the default value accepted", s.Name, held, err)
 			continue
 		}
+
 		after := topic
 		after.Config = next
 		if v, set := s.EffectiveValue(after); v != held || !set {
 			t.Errorf("EffectiveValue(%s) after setting it = %q, %v, want %q, true", s.Name, v, set, held)
 		}
+
 		if s.Support == Unsupported {
 			_, _, err := ApplyChanges(topic, []*metav1.TopicSetting{{Name: s.Name, Value: proto.String("17")}})
 			if err == nil {
@@ -276,15 +289,18 @@ func TestApplyValidatesSettingsTogether(t *testing.T) {
 			RecordBytesMax:    1000,
 			ClusterVersion:    raftcore.Version8,
 		}
+
 		config, _, err := ApplyChanges(topic, parseSettings(x.before))
 		if err != nil {
 			t.Errorf("%s: setup: ApplyChanges(%q) = %v, want nil", x.name, x.before, err)
 			continue
 		}
+
 		topic.Config = config
 		topic.ReplicationFactor = x.replicas
 		next, _, err := ApplyChanges(topic, parseSettings(x.change))
 		var refused *InvalidSettingError
+
 		switch {
 		case x.want == "" && (err != nil || next.GetRetentionMs() != x.kept):
 			t.Errorf("%s: ApplyChanges(%q) = %v, %v, want a retention of %d ms", x.name, x.change, next, err, x.kept)
@@ -332,6 +348,7 @@ func TestRetentionAfterCleanupPolicyChange(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		topic.Config = config
 		config.Compacting = x.compacting
 		before, set := retentionMs.EffectiveValue(topic)
@@ -339,6 +356,7 @@ func TestRetentionAfterCleanupPolicyChange(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		after, _ := retentionMs.EffectiveValue(topic)
 		if before != x.wantBefore || set != (x.settings != "") || after != x.wantAfter ||
 			formatRetentionLimit(topic.Config.GetRetentionMs()) != after {

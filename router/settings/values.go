@@ -24,6 +24,7 @@ func SplitList(v string) []string {
 	if v == "" {
 		return nil
 	}
+
 	items := strings.Split(v, ",")
 	for i := range items {
 		items[i] = TrimValue(items[i])
@@ -67,14 +68,17 @@ func normalizeDouble(v string) (string, error) {
 	if n := len(v) - 1; n > 0 && strings.ContainsAny(v[n:], "dDfF") {
 		v = v[:n]
 	}
+
 	f, err := strconv.ParseFloat(v, 64)
 	if err != nil || math.IsNaN(f) || math.IsInf(f, 0) {
 		return "", errors.New("the value must be a number")
 	}
+
 	format := byte('E')
 	if size := math.Abs(f); size == 0 || size >= 1e-3 && size < 1e7 {
 		format = 'f'
 	}
+
 	digits, exponent, hasExponent := strings.Cut(strconv.FormatFloat(f, format, -1, 64), "E")
 	if !strings.Contains(digits, ".") {
 		digits += ".0"

@@ -66,6 +66,7 @@ func (c *Checker) RunKeyReloadLoop(ctx context.Context) {
 			c.cfg.Logger.Warn("cannot load the OAuth signing keys; any previously loaded keys remain in use",
 				"from", c.cfg.Keys, "err", err)
 		}
+
 		if !c.waitUntilReloadDue(ctx, next) {
 			return
 		}
@@ -80,17 +81,20 @@ func (c *Checker) waitUntilReloadDue(ctx context.Context, next time.Duration) bo
 	latest := time.NewTimer(next)
 	defer soonest.Stop()
 	defer latest.Stop()
+
 	select {
 	case <-soonest.C:
 	case <-ctx.Done():
 		return false
 	}
+
 	select {
 	case <-c.reloadRequests:
 	case <-latest.C:
 	case <-ctx.Done():
 		return false
 	}
+
 	return true
 }
 
@@ -122,10 +126,12 @@ func (c *Checker) Check(token string) (identity TokenIdentity, err error) {
 		return identity, invalidTokenError(
 			"the token is not a JSON Web Token signed with an asymmetric algorithm (RS, PS, ES or EdDSA)")
 	}
+
 	all := map[string]any{}
 	if err := c.verifySignature(t, &all); err != nil {
 		return identity, err
 	}
+
 	var claims jwt.Claims
 	// Skipping verification is safe, because verifySignature has already checked the signature.
 	if err := t.UnsafeClaimsWithoutVerification(&claims); err != nil {
@@ -134,6 +140,7 @@ func (c *Checker) Check(token string) (identity TokenIdentity, err error) {
 	if err := c.validateClaims(claims, time.Now()); err != nil {
 		return identity, err
 	}
+
 	name, ok := all[c.cfg.UserClaim].(string)
 	if !ok || name == "" {
 		return identity, invalidTokenError("the token has no user name in claim %s", c.cfg.UserClaim)
@@ -147,6 +154,7 @@ func (c *Checker) verifySignature(t *jwt.JSONWebToken, claims any) error {
 	if keys == nil {
 		return ErrKeysNotLoaded
 	}
+
 	id := t.Headers[0].KeyID
 	candidates := keysWithID(*keys, id)
 	for _, k := range candidates {
@@ -154,13 +162,16 @@ func (c *Checker) verifySignature(t *jwt.JSONWebToken, claims any) error {
 			return nil
 		}
 	}
+
 	if len(candidates) > 0 {
 		return invalidTokenError("the token's signature is invalid")
 	}
+
 	select {
 	case c.reloadRequests <- struct{}{}:
 	default: // a reload is already requested
 	}
+
 	return invalidTokenError(
 		"the token's signing key ID %.80q is unknown; the node will reload the issuer's signing keys within %v",
 		id, keyReloadRetryInterval)
@@ -174,6 +185,7 @@ func (c *Checker) validateClaims(claims jwt.Claims, now time.Time) error {
 	if !now.Before(claims.Expiry.Time()) {
 		return invalidTokenError("the token has expired")
 	}
+
 	err := claims.ValidateWithLeeway(
 		jwt.Expected{Issuer: c.cfg.Issuer, AnyAudience: jwt.Audience{c.cfg.Audience}, Time: now}, clockLeeway)
 	switch {
@@ -185,5 +197,6 @@ func (c *Checker) validateClaims(claims jwt.Claims, now time.Time) error {
 	case err != nil:
 		return invalidTokenError("the token is not valid yet")
 	}
+
 	return nil
 }

@@ -35,6 +35,7 @@ func (c Config) Validate(reportf func(string, ...any)) {
 		}
 		return
 	}
+
 	if c.Issuer == "" {
 		reportf("--oauth-issuer is missing: when --oauth-keys is set, you must also name the issuer whose " +
 			"tokens the node accepts")
@@ -43,12 +44,14 @@ func (c Config) Validate(reportf func(string, ...any)) {
 		reportf("--oauth-audience is missing: when --oauth-keys is set, you must also set the audience (aud claim) " +
 			"that the node expects in tokens")
 	}
+
 	if !isURL(c.Keys) {
 		if _, err := c.loadKeys(context.Background()); err != nil {
 			reportf("--oauth-keys: %v", err)
 		}
 		return
 	}
+
 	u, err := url.Parse(c.Keys)
 	if err != nil || u.Host == "" || u.Scheme != "https" && (u.Scheme != "http" || !isLoopback(u.Hostname())) {
 		reportf("--oauth-keys %q: must be a file or an https:// URL", c.Keys)

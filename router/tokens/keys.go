@@ -32,6 +32,7 @@ func parseKeySet(text []byte) ([]jose.JSONWebKey, error) {
 	if len(set.Keys) > keysPerSetMax {
 		return nil, fmt.Errorf("tokens: the key set has %d keys; the limit is %d", len(set.Keys), keysPerSetMax)
 	}
+
 	var keys []jose.JSONWebKey
 	for _, raw := range set.Keys {
 		var k jose.JSONWebKey
@@ -39,6 +40,7 @@ func parseKeySet(text []byte) ([]jose.JSONWebKey, error) {
 			keys = append(keys, k)
 		}
 	}
+
 	if len(keys) == 0 {
 		return nil, fmt.Errorf("tokens: none of the %d keys in the key set is a public signing key", len(set.Keys))
 	}
@@ -51,6 +53,7 @@ func (c Config) loadKeys(ctx context.Context) ([]jose.JSONWebKey, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	text, err := io.ReadAll(io.LimitReader(from, keySetBytesMax+1))
 	if err := errors.Join(err, from.Close()); err != nil {
 		return nil, err
@@ -67,10 +70,12 @@ func (c Config) openKeySource(ctx context.Context) (io.ReadCloser, error) {
 	if !isURL(c.Keys) {
 		return os.Open(c.Keys)
 	}
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.Keys, nil)
 	if err != nil {
 		return nil, err
 	}
+
 	client := http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	resp, err := client.Do(req)
 	if err != nil {

@@ -18,6 +18,7 @@ func ParseOAuthBearer(message []byte) (token, authzID string, err error) {
 	if !ok || len(fields) != 3 || fields[0] != "n" || fields[2] != "" || !strings.HasSuffix("\x01"+rest, "\x01\x01") {
 		return "", "", ErrMalformed
 	}
+
 	if fields[1] != "" {
 		authzID, ok = strings.CutPrefix(fields[1], "a=")
 		if !ok || authzID == "" {
@@ -25,6 +26,7 @@ func ParseOAuthBearer(message []byte) (token, authzID string, err error) {
 		}
 		authzID = strings.NewReplacer("=2C", ",", "=3D", "=").Replace(authzID)
 	}
+
 	for pair := range strings.SplitSeq(rest, "\x01") {
 		key, value, _ := strings.Cut(pair, "=")
 		scheme, text, _ := strings.Cut(value, " ")
@@ -32,6 +34,7 @@ func ParseOAuthBearer(message []byte) (token, authzID string, err error) {
 			token = strings.TrimSpace(text)
 		}
 	}
+
 	if token == "" {
 		return "", "", ErrMalformed
 	}

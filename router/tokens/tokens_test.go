@@ -66,12 +66,14 @@ func validClaimsWith(change map[string]any) map[string]any {
 		"sub": "ada",
 		"exp": time.Now().Add(time.Hour).Unix(),
 	}
+
 	for name, value := range change { // claims are independent, so order does not matter
 		all[name] = value
 		if value == nil {
 			delete(all, name)
 		}
 	}
+
 	return all
 }
 
@@ -97,6 +99,7 @@ func TestCheckVerifiesSignatureAndClaims(t *testing.T) {
 	in := func(d time.Duration) int64 { return time.Now().Add(d).Unix() }
 	unsigned := "eyJhbGciOiJub25lIn0." +
 		strings.Split(signToken(t, jose.ES256, key, "one", validClaimsWith(nil)), ".")[1] + "."
+
 	for _, tt := range []struct{ token, user, says string }{
 		{signToken(t, jose.ES256, key, "one", validClaimsWith(nil)), "ada", ""},
 		{signToken(t, jose.ES256, key, "", validClaimsWith(map[string]any{"aud": "multiraftd"})), "ada", ""},
@@ -195,6 +198,7 @@ func TestKeysKeptWhenReloadFails(t *testing.T) {
 		_, _ = w.Write(marshalKeySet(t, publicJWK(key, "one")))
 	}))
 	defer server.Close()
+
 	c, err := New(t.Context(), Config{
 		Keys:     server.URL,
 		Issuer:   "https://issuer",
@@ -202,10 +206,12 @@ func TestKeysKeptWhenReloadFails(t *testing.T) {
 		Logger:   slog.New(slog.DiscardHandler),
 	})
 	must(t, err)
+
 	token := signToken(t, jose.ES256, key, "one", validClaimsWith(nil))
 	if _, err := c.Check(token); !errors.Is(err, ErrKeysNotLoaded) || c.HasKeys() {
 		t.Errorf("Check() before loading keys = %v, want ErrKeysNotLoaded and HasKeys() false", err)
 	}
+
 	must(t, c.reloadKeys(t.Context()))
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
@@ -289,6 +295,7 @@ func FuzzParseKeySet(f *testing.F) {
 		if err == nil && len(keys) == 0 || len(keys) > keysPerSetMax {
 			t.Errorf("parseKeySet() = %d keys, %v, want an error or 1 to %d keys", len(keys), err, keysPerSetMax)
 		}
+
 		for _, k := range keys {
 			if !k.IsPublic() {
 				t.Errorf("parseKeySet(%q) returned a non-public key, want only public keys", b)

@@ -71,6 +71,7 @@ func (s *Servers) formatServer(ctx context.Context, i int) error {
 	if err := os.WriteFile(s.propertiesFilePath(i), []byte(s.propertiesFileContent(i)), 0o644); err != nil {
 		return err
 	}
+
 	format := exec.CommandContext(ctx, "java",
 		s.javaArgs("kafka.tools.StorageTool", "format", "-t", clusterID, "-c", s.propertiesFilePath(i))...)
 	if output, err := format.CombinedOutput(); err != nil {
@@ -102,6 +103,7 @@ func (s *Servers) propertiesFileContent(i int) string {
 	for j, addr := range s.ControllerAddrs {
 		voters[j] = fmt.Sprintf("%d@%s", j+1, addr)
 	}
+
 	protocol := "PLAINTEXT"
 	settings := s.Settings
 	if s.TLS {
@@ -111,10 +113,12 @@ func (s *Servers) propertiesFileContent(i int) string {
 	if s.Racks != nil {
 		settings = slices.Concat(settings, []string{"broker.rack=" + s.Racks[i]})
 	}
+
 	brokerListeners := protocol + "://" + s.BrokerAddrs[i]
 	if s.SASLBrokerAddrs != nil {
 		brokerListeners += ",SASL_" + protocol + "://" + s.SASLBrokerAddrs[i]
 	}
+
 	return strings.Join(append([]string{
 		"process.roles=broker,controller",
 		fmt.Sprintf("node.id=%d", i+1),

@@ -12,6 +12,7 @@ func TestPropertiesListVotersAndListeners(t *testing.T) {
 		ControllerAddrs: []string{"p1", "p2", "p3"},
 		Settings:        []string{"min.insync.replicas=2"},
 	}
+
 	got := s.propertiesFileContent(1)
 	for _, line := range []string{
 		"node.id=2\n", "voters=1@p1,2@p2,3@p3\n", "listeners=PLAINTEXT://c2,CONTROLLER://p2\n", "log.dirs=/d/kafka2\n",
@@ -43,6 +44,7 @@ func TestPropertiesListTLSListeners(t *testing.T) {
 		SASLBrokerAddrs: []string{"s1"},
 		TLS:             true,
 	}
+
 	got := s.propertiesFileContent(0)
 	for _, line := range []string{
 		"\nlisteners=SSL://c1,SASL_SSL://s1,CONTROLLER://p1\n",

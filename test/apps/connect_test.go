@@ -51,6 +51,7 @@ func TestConnectExactlyOnce(t *testing.T) {
 		_, err := fmt.Fprintln(input, strings.Join(lines, "\n"))
 		testkit.Must(t, err)
 	}
+
 	url := startWorker(t, p)
 	createConnector(t, p, url, input.Name())
 	p.checkProcessesNewInput(t)
@@ -84,6 +85,7 @@ func createConnector(t *testing.T, p *pipeline, workerURL, inputFile string) {
 	p.application.WaitUntil(t, "the worker is healthy", func() error {
 		return callWorker(t, http.MethodGet, workerURL+"/health", nil)
 	})
+
 	settings, err := json.Marshal(map[string]string{
 		"connector.class":      "Main$LineConnector",
 		"exactly.once.support": "required",
@@ -102,11 +104,13 @@ func callWorker(t *testing.T, method, url string, body []byte) error {
 	if err != nil {
 		return err
 	}
+
 	req.Header.Set("Content-Type", "application/json")
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return err
 	}
+
 	text, err := io.ReadAll(resp.Body)
 	if resp.StatusCode >= http.StatusMultipleChoices {
 		err = fmt.Errorf("%s %s: %s: %s", method, url, resp.Status, text)

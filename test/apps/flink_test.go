@@ -55,6 +55,7 @@ func TestFlinkExactlyOnce(t *testing.T) {
 			// records.
 			checkpointed = pauseAfterCheckpoint(t, p)
 			p.addInput(t)
+
 			afterCheckpoint := p.waitForNewestValueInOutput(t)
 			p.killCoordinator(t, checkpointed)
 			p.application.Kill(t)
@@ -81,6 +82,7 @@ func pauseAfterCheckpoint(t *testing.T, p *pipeline) *kgo.Record {
 		_, err = fmt.Sscanf(string(text), "%d\n", &producerID)
 		return err
 	})
+
 	// Flink's POOLING naming strategy reuses producer IDs and gives each transaction a higher
 	// epoch, so look for the highest epoch.
 	var newest *kgo.Record
@@ -89,6 +91,7 @@ func pauseAfterCheckpoint(t *testing.T, p *pipeline) *kgo.Record {
 			newest = r
 		}
 	}
+
 	if newest == nil {
 		t.Fatalf("the output has no record of producer %d", producerID)
 	}
@@ -101,6 +104,7 @@ func latestCheckpoint(t *testing.T, dir string) string {
 	files, err := filepath.Glob(filepath.Join(dir, "*", "chk-*", "_metadata"))
 	testkit.Must(t, err)
 	latest, latestNumber := "", 0
+
 	for _, file := range files {
 		number, err := strconv.Atoi(strings.TrimPrefix(filepath.Base(filepath.Dir(file)), "chk-"))
 		testkit.Must(t, err)
@@ -109,6 +113,7 @@ func latestCheckpoint(t *testing.T, dir string) string {
 			latestNumber = number
 		}
 	}
+
 	if latest == "" {
 		t.Fatalf("%s has no complete checkpoint", dir)
 	}

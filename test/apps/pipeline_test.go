@@ -121,10 +121,12 @@ func (p *pipeline) waitForNewestValueInOutput(t *testing.T) (found *kgo.Record) 
 		if err != nil {
 			return err
 		}
+
 		i := slices.IndexFunc(output.Records, func(r *kgo.Record) bool { return valueOf(t, r) == p.newestInputValue })
 		if i < 0 {
 			return fmt.Errorf("none of %d records has the value %d", len(output.Records), p.newestInputValue)
 		}
+
 		found = output.Records[i]
 		return nil
 	})
@@ -151,6 +153,7 @@ func (p *pipeline) killCoordinator(t *testing.T, record *kgo.Record) {
 		}
 		return err
 	})
+
 	_, err := p.cluster.Kill(p.killedNode)
 	testkit.Must(t, err)
 }
@@ -177,6 +180,7 @@ func (p *pipeline) waitUntilOutputEqualsInput(t *testing.T) {
 		if err != nil {
 			return err
 		}
+
 		lastValues := map[string]int{}
 		for _, r := range output.Records {
 			key := string(r.Key)
@@ -187,6 +191,7 @@ func (p *pipeline) waitUntilOutputEqualsInput(t *testing.T) {
 					lastValues[key], key, r.Value, r.Partition, r.Offset, p.newestInputValue)
 			}
 		}
+
 		if want := p.newestInputValue * pipelineKeyCount; len(output.Records) != want {
 			return fmt.Errorf("%d records are committed, want %d", len(output.Records), want)
 		}
@@ -248,6 +253,7 @@ func (p *pipeline) checkRecovery(t *testing.T, abandoned *kgo.Record) {
 		}
 		return err
 	})
+
 	p.waitUntilOutputEqualsInput(t)
 	p.checkCommitted(t, abandoned, false)
 	committed := p.newestInputValue * pipelineKeyCount

@@ -67,6 +67,7 @@ func TestStreamsRestoresState(t *testing.T) {
 	for _, topic := range []string{eventsTopic, totalsStore, windowsStore} {
 		client.CreateTopic(t, topic, partitionCount, nil)
 	}
+
 	s := newStreamsTest(client, dir, t.TempDir())
 	s.startApplication(t)
 
@@ -75,6 +76,7 @@ func TestStreamsRestoresState(t *testing.T) {
 	for update := range updatesPerKeyMax {
 		s.addEvents(t, func(key int) bool { return key%updatesPerKeyMax >= update })
 	}
+
 	s.deleteKeys(t, func(key int) bool { return key%7 == 0 })
 	// Add one more event to each partition, so that no partition ends with a tombstone. Compaction
 	// never removes a partition's last record.
@@ -143,6 +145,7 @@ func (s *streamsTest) addEvents(t *testing.T, selected func(key int) bool) {
 		if !selected(key) {
 			continue
 		}
+
 		for window := range windowCount {
 			s.eventCount++
 			id := fmt.Sprintf("%06d", s.eventCount) // The application sorts IDs as strings.
@@ -226,6 +229,7 @@ func (s *streamsTest) waitUntilCompacted(t *testing.T) {
 				return fmt.Errorf("%d records are left and %d are removed, want %d left",
 					len(got.Records), got.MissingOffsetCount, len(want))
 			}
+
 			t.Logf("%s: %d records are left and %d are removed",
 				changelogOf(store), len(got.Records), got.MissingOffsetCount)
 			return nil
@@ -259,6 +263,7 @@ func (s *streamsTest) checkOutput(t *testing.T) {
 				t.Fatalf("%s of store %s has the event IDs [%s], want [%s]", key, store, got[key], want)
 			}
 		}
+
 		if len(got) != len(wantIDs) {
 			t.Fatalf("store %s has %d keys, want %d", store, len(got), len(wantIDs))
 		}

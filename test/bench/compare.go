@@ -36,9 +36,11 @@ func (a *comparedConfigs) Set(s string) error {
 	for variables < len(words) && strings.Contains(words[variables], "=") {
 		variables++
 	}
+
 	if !ok || name == "" || variables == len(words) {
 		return errors.New("want name=[VARIABLE=value ...] directory [flag ...], with flags for multiraftd start")
 	}
+
 	*a = append(*a, comparedConfig{name, words[variables], words[:variables], words[variables+1:]})
 	return nil
 }
@@ -80,6 +82,7 @@ func compareConfigs(ctx context.Context, o options, out io.Writer) error {
 	if n := len(o.partitions); n != 1 && n != len(o.configs) || o.topicCount < 1 {
 		return errors.New("-partitions needs one number, or one for each -arm, and -topics 1 at least")
 	}
+
 	for _, size := range o.recordSizes {
 		fmt.Fprintf(out, "== %s B, %d x %v partitions, %v each, %d rounds\n",
 			size, o.topicCount, &o.partitions, o.duration, o.rounds)
@@ -91,6 +94,7 @@ func compareConfigs(ctx context.Context, o options, out io.Writer) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -117,6 +121,7 @@ func compareOnWarmClusters(ctx context.Context, o options, recordSize string, ou
 				return fmt.Errorf("%s, before the first round: %w", o.configs[configIndex].name, err)
 			}
 		}
+
 		return runComparisonRounds(o, out, func(configIndex int) (trial.Results, error) {
 			f, err := o.measureOnWarmCluster(ctx, clusters[configIndex], configIndex, recordSize)
 			return f, waitIdle(ctx, clusters[configIndex], err)
@@ -149,6 +154,7 @@ func (o options) withCluster(ctx context.Context, configIndex int, f func(*local
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+
 	a := o.configs[configIndex]
 	config := localcluster.Config{Bin: a.binDir, Dir: dir, Flags: a.flags, Env: a.env}
 	if o.basePort > 0 {

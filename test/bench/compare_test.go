@@ -12,11 +12,13 @@ func TestConfigFlagParsing(t *testing.T) {
 		len(a[0].flags) != 2 {
 		t.Errorf("Set(config with flags) gave %+v, %v, want name one, binDir bin and 2 flag arguments", a, err)
 	}
+
 	err := a.Set("two=A=1 B=x=y bin")
 	if err != nil || a[1].binDir != "bin" || len(a[1].env) != 2 || a[1].env[1] != "B=x=y" || len(a[1].flags) != 0 {
 		t.Errorf("Set(config with environment) gave %+v, %v, want a second config with binDir bin, "+
 			"env [A=1 B=x=y] and no flags", a, err)
 	}
+
 	for _, bad := range []string{"", "one", "=bin", "one=", "one=A=1"} {
 		if a.Set(bad) == nil {
 			t.Errorf("Set(%q) succeeded, want an error", bad)

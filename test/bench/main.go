@@ -54,6 +54,7 @@ func main() {
 	flag.Parse()
 	o.recordSizes = strings.Split(*sizes, ",")
 	o.mrbenchArgs = flag.Args()
+
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	err := runBenchmarkOrComparison(ctx, o)
 	stop()
@@ -82,6 +83,7 @@ func runBenchmark(ctx context.Context, o options) (err error) {
 			err = os.RemoveAll(dir)
 		}
 	}()
+
 	c, err := localcluster.New(localcluster.Config{Bin: o.binDir, Dir: dir})
 	if err != nil {
 		return err
@@ -91,9 +93,11 @@ func runBenchmark(ctx context.Context, o options) (err error) {
 			err = closed
 		}
 	}()
+
 	if err := c.StartAll(); err != nil {
 		return err
 	}
+
 	for _, size := range o.recordSizes {
 		if err := benchmarkRecordSize(ctx, c, o, size); err != nil {
 			return fmt.Errorf("%s B: %w", size, err)
@@ -107,13 +111,16 @@ func runBenchmark(ctx context.Context, o options) (err error) {
 func benchmarkRecordSize(ctx context.Context, c *localcluster.Cluster, o options, size string) error {
 	waiting, cancel := context.WithTimeout(ctx, healthWaitMax)
 	defer cancel()
+
 	if err := c.WaitHealthy(waiting); err != nil {
 		return err
 	}
+
 	before, err := c.Metrics(ctx, 1, 2, 3)
 	if err != nil {
 		return err
 	}
+
 	args := append([]string{"append", "--addr", c.ClientAddrsFlagValue(), "--verify"},
 		o.mrbenchAppendArgs(0, "bench-"+size, size)...)
 	fmt.Printf("== %s B, %d partitions: mrbench %s\n", size, o.partitions.forConfig(0), strings.Join(args, " "))
@@ -123,10 +130,12 @@ func benchmarkRecordSize(ctx context.Context, c *localcluster.Cluster, o options
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("mrbench: %w", err)
 	}
+
 	after, err := c.Metrics(ctx, 1, 2, 3)
 	if err != nil {
 		return err
 	}
+
 	for _, r := range batchingRatios {
 		fmt.Println(r.formatDeltaRatio(before, after))
 	}

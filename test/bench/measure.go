@@ -64,6 +64,7 @@ func (o options) measureOnTemporaryTopics(
 func deleteTopic(ctx context.Context, c *localcluster.Cluster, topic string) error {
 	output, err := c.MrctlCommand(ctx, "topic", "delete", topic, "--now").CombinedOutput()
 	var exit *exec.ExitError
+
 	// Older builds of mrctl have no --now flag, and always delete a topic immediately.
 	if errors.As(err, &exit) && exit.ExitCode() == exitUsage {
 		output, err = c.MrctlCommand(ctx, "topic", "delete", topic).CombinedOutput()
@@ -103,6 +104,7 @@ func (o options) runMrbenchPerTopic(
 					args...))
 			})
 		}
+
 		wg.Wait()
 		return combineResults(each), errors.Join(errs...)
 	})

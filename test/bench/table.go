@@ -56,9 +56,11 @@ func (t *comparisonTable) print(out io.Writer) error {
 	for _, a := range t.configs {
 		fmt.Fprintf(w, "\t%s", a.name)
 	}
+
 	for _, a := range t.configs[1:] {
 		fmt.Fprintf(w, "\t%s / %s, 95 %% interval", a.name, t.configs[0].name)
 	}
+
 	fmt.Fprintln(w)
 	for _, f := range statistics {
 		t.printStatistic(w, f)
@@ -74,10 +76,12 @@ func (t *comparisonTable) printStatistic(w io.Writer, f statistic) {
 			return
 		}
 	}
+
 	fmt.Fprint(w, f.name)
 	for _, c := range columns {
 		fmt.Fprintf(w, "\t%s", trial.FormatSignificantDigits(trial.Median(c)))
 	}
+
 	for _, c := range columns[1:] {
 		ratio, low, high := trial.RatioWithConfidenceInterval(c, columns[0])
 		fmt.Fprintf(w, "\t%.3f, %.3f to %.3f", ratio, low, high)

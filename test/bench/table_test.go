@@ -13,10 +13,12 @@ func TestTablePrintsMediansAndRatios(t *testing.T) {
 		table.addResult(0, trial.Results{RecordsPerS: base, MemoryMB: 50, WriteAmplification: 3})
 		table.addResult(1, trial.Results{RecordsPerS: 2 * base, MemoryMB: 25})
 	}
+
 	var out strings.Builder
 	if err := table.print(&out); err != nil {
 		t.Fatal(err)
 	}
+
 	want := `medians                off   on    on / off, 95 % interval
 records/s              200   400   2.000, 2.000 to 2.000
 MB of memory per node  50.0  25.0  0.500, 0.500 to 0.500

@@ -43,14 +43,17 @@ func runBitFlips(ctx context.Context, st *scenarioEnv) (result string, err error
 		return "", err
 	}
 	defer c.close(&err)
+
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
+
 	l, err := c.startLoad(ctx, "bits", st.partitions, "--size", fmt.Sprint(bitFlipRecordBytes),
 		"--rate", fmt.Sprint(bitFlipLoadRate), "--window", "65536")
 	if err != nil {
 		return "", err
 	}
+
 	r := rand.New(rand.NewPCG(1, 1))
 	victim, next := 3, 4
 	var outcomes []string
@@ -58,10 +61,12 @@ func runBitFlips(ctx context.Context, st *scenarioEnv) (result string, err error
 		if err := sleepWithContext(ctx, bitFlipWarmup); err != nil {
 			return "", err
 		}
+
 		outcome, exited, err := c.flipBitOnNode(ctx, victim, kind, r)
 		if err != nil {
 			return "", fmt.Errorf("%s: %w", kind.name, err)
 		}
+
 		if exited {
 			took, err := c.replaceNode(ctx, victim, next)
 			if err != nil {
@@ -71,13 +76,16 @@ func runBitFlips(ctx context.Context, st *scenarioEnv) (result string, err error
 				formatSeconds(took))
 			victim, next = next, next+1
 		}
+
 		logProgress("%s: %s", kind.name, outcome)
 		outcomes = append(outcomes, kind.name+": "+outcome)
 	}
+
 	rep, err := l.stopAndVerify()
 	if err != nil {
 		return "", err
 	}
+
 	return fmt.Sprintf("one bit flipped in each kind of file of one node of three, under %d records/s of %d B; "+
 		"%d verified, 0 missing, doubled, changed or reordered; %s",
 		bitFlipLoadRate, bitFlipRecordBytes, rep.Verify.Acknowledged, strings.Join(outcomes, "; ")), nil
@@ -93,10 +101,12 @@ func (c *cluster) flipBitOnNode(
 			return "", false, err
 		}
 	}
+
 	where, err := flipBitInFile(filepath.Join(c.DataDir(id), kind.glob), r)
 	if err != nil {
 		return "", false, err
 	}
+
 	logProgress("%s of node %d", where, id)
 	before := strings.Count(c.LogTail(id), "replica is corrupt")
 	began := time.Now()
@@ -105,6 +115,7 @@ func (c *cluster) flipBitOnNode(
 			return "", false, err
 		}
 	}
+
 	noticed := false
 	err = waitUntil(ctx, "the damage is noticed", func() (bool, error) {
 		noticed = strings.Count(c.LogTail(id), "replica is corrupt") > before
@@ -132,6 +143,7 @@ func flipBitInFile(glob string, r *rand.Rand) (where string, err error) {
 	if err != nil {
 		return "", err
 	}
+
 	var name string
 	var size int64
 	for _, n := range names {
@@ -141,14 +153,17 @@ func flipBitInFile(glob string, r *rand.Rand) (where string, err error) {
 			size = info.Size()
 		}
 	}
+
 	if size == 0 {
 		return "", fmt.Errorf("no file %s with anything in it", glob)
 	}
+
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
 	if err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
+
 	b := make([]byte, 1)
 	at := int64(0)
 	for range 1000 {
@@ -160,6 +175,7 @@ func flipBitInFile(glob string, r *rand.Rand) (where string, err error) {
 			break
 		}
 	}
+
 	b[0] ^= 1 << r.IntN(8)
 	_, err = f.WriteAt(b, at)
 	return fmt.Sprintf("a bit of byte %d of %d in %s", at, size, filepath.Base(name)), err
@@ -188,6 +204,7 @@ func (c *cluster) replaceNode(ctx context.Context, lostID, newID int) (took time
 	if err := c.joinNode(ctx, newID, 1); err != nil {
 		return 0, err
 	}
+
 	err = c.waitHealthy(ctx)
 	return time.Since(began), err
 }

@@ -30,14 +30,17 @@ func TestSmallScenariosLoseNoRecords(t *testing.T) {
 			t.Fatalf("go build failed: %v\n%s", err, out)
 		}
 	}
+
 	t.Setenv("GORACE", "halt_on_error=1")
 	t.Setenv("TMPDIR", t.TempDir())
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
+
 	chosen, err := selectScenarios([]string{"snapshot", "strangers"})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if err := run(ctx,
 		options{
 			binDir:            bin,
@@ -73,9 +76,11 @@ func TestOptionsRejectInvalidValues(t *testing.T) {
 		spaceDuration:            1,
 		floodKinds:               floodKinds,
 	}
+
 	if err := good.validate(); err != nil {
 		t.Fatal(err)
 	}
+
 	other, none := good, good
 	other.floodKinds = []string{"pings", "frogs"}
 	none.raftGroupCount = 0
@@ -113,9 +118,11 @@ func TestVerifyLinesDetectsBadRecords(t *testing.T) {
 		}
 		return b
 	}
+
 	if first, got, err := verifyNumberedLines(read(7, 8, 9)); first != 7 || got != 3 || err != nil {
 		t.Errorf("verifyNumberedLines(lines 7 to 9) = %d, %d, %v, want 7, 3, nil", first, got, err)
 	}
+
 	changed := read(7, 8)
 	changed.Bytes()[changed.Len()-20] ^= 4
 	for name, r := range map[string]*bytes.Buffer{"missing": read(7, 9), "doubled": read(7, 7), "changed": changed} {
@@ -147,6 +154,7 @@ func TestStallsAttributedToRestartPhase(t *testing.T) {
 		{Millis: 40, At: after(980)}, {Millis: 50, At: after(4490)},
 		{Millis: 60, At: after(2400)}, {Millis: 70, At: after(4800)}, // during a startup
 	}, restarts)
+
 	want := (longestStallByPhase{
 		shutdown:    50 * time.Millisecond,
 		startup:     70 * time.Millisecond,

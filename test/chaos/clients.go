@@ -36,6 +36,7 @@ func runKafkaClientsScenario(ctx context.Context, st *scenarioEnv) (result strin
 		return "", err
 	}
 	defer c.close(&err)
+
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
@@ -43,26 +44,32 @@ func runKafkaClientsScenario(ctx context.Context, st *scenarioEnv) (result strin
 		"--partitions", fmt.Sprint(clientsTopicPartitions), "--replicas", "3"); err != nil {
 		return "", err
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	t := &kafkaWorkload{brokerAddrs: addrs}
 	var producing, consuming sync.WaitGroup
 	defer consuming.Wait()
 	defer cancel(nil)
+
 	for id := range clientsProducerCount {
 		producing.Go(func() { cancelOnError(cancel, t.produce(ctx, id)) })
 	}
+
 	for id := range clientsConsumerCount {
 		consuming.Go(func() { cancelOnError(cancel, t.consume(ctx, id)) })
 	}
+
 	for round := 0; round < st.nodeKillRounds && ctx.Err() == nil; round++ {
 		cancelOnError(cancel, c.transferLeadersAndKillNode(ctx, round))
 	}
+
 	t.stopProducing.Store(true)
 	producing.Wait()
 	if err := waitUntil(ctx, "the consumers have every acknowledged record", t.allConsumed); err != nil ||
 		ctx.Err() != nil {
 		return "", errors.Join(context.Cause(ctx), err)
 	}
+
 	return fmt.Sprintf("%d records of %d idempotent producers, each read by %d consumers that may not reset: "+
 		"0 lost, duplicated, reordered or skipped; "+
 		"%d leader transfers, %d kills, %d rounds under a quota, %d sequence restarts",
@@ -83,6 +90,7 @@ func (c *cluster) transferLeadersAndKillNode(ctx context.Context, round int) err
 		"--all", "--append", []string{clientsProduceQuota, "1GB"}[round%2]); err != nil {
 		return err
 	}
+
 	for p := range clientsTopicPartitions {
 		leader, _, err := c.Leader(ctx, clientsScenarioTopic, p)
 		if err != nil {
@@ -93,6 +101,7 @@ func (c *cluster) transferLeadersAndKillNode(ctx context.Context, round int) err
 			return err
 		}
 	}
+
 	victim := round%3 + 1
 	logProgress("round %d: node %d is killed", round+1, victim)
 	if _, err := c.Kill(victim); err != nil {
@@ -131,6 +140,7 @@ func (t *kafkaWorkload) produce(ctx context.Context, id int) error {
 		return err
 	}
 	defer cl.Close()
+
 	first := kgo.AbortingFirstErrPromise(cl)
 	for n := 0; !t.stopProducing.Load() && sleepWithContext(ctx, 5*time.Millisecond) == nil; n++ {
 		for p := range int32(clientsTopicPartitions) {
@@ -146,11 +156,13 @@ func (t *kafkaWorkload) produce(ctx context.Context, id int) error {
 					done(r, err)
 				})
 		}
+
 		if id == 0 && cl.Flush(ctx) == nil && n%recordsBeforeSequenceRestart == recordsBeforeSequenceRestart-1 {
 			cl.PurgeTopicsFromClient(clientsScenarioTopic)
 			t.producerSequenceResets.Add(1)
 		}
 	}
+
 	if err := first.Err(); err != nil {
 		return fmt.Errorf("producer %d: %w", id, err)
 	}
@@ -164,6 +176,7 @@ func (t *kafkaWorkload) consume(ctx context.Context, id int) error {
 		return err
 	}
 	defer cl.Close()
+
 	var offsets [clientsTopicPartitions]int64
 	var numbers [clientsTopicPartitions][clientsProducerCount]int
 	for {
@@ -174,16 +187,19 @@ func (t *kafkaWorkload) consume(ctx context.Context, id int) error {
 		if err := fetches.Err(); err != nil {
 			return fmt.Errorf("consumer %d: %w", id, err)
 		}
+
 		for r := range fetches.RecordsAll() {
 			var producer, n int
 			if _, err := fmt.Sscan(string(r.Value), &producer, &n); err != nil {
 				return fmt.Errorf("consumer %d: partition %d, offset %d: %w", id, r.Partition, r.Offset, err)
 			}
+
 			if want := numbers[r.Partition][producer]; r.Offset != offsets[r.Partition] || n != want {
 				return fmt.Errorf(
 					"consumer %d: partition %d has record %d of producer %d at offset %d, want record %d at offset %d",
 					id, r.Partition, n, producer, r.Offset, want, offsets[r.Partition])
 			}
+
 			offsets[r.Partition]++
 			numbers[r.Partition][producer]++
 			t.consumedRecords[id].Add(1)

@@ -47,11 +47,13 @@ func (st *scenarioEnv) newKafkaCluster(commonFlags ...string) (c *cluster, addrs
 	if err != nil {
 		return nil, nil, err
 	}
+
 	flags := map[int][]string{}
 	for id := 1; id <= 3; id++ {
 		addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", port+id-1))
 		flags[id] = []string{"--kafka-addr", addrs[id-1]}
 	}
+
 	l, err := localcluster.New(localcluster.Config{
 		Bin:       st.binDir,
 		Dir:       st.dir,
@@ -154,11 +156,13 @@ func (c *cluster) status(ctx context.Context) (s clusterStatus, err error) {
 func waitUntil(ctx context.Context, what string, done func() (bool, error)) error {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
+
 	for {
 		ok, err := done()
 		if err != nil || ok {
 			return err
 		}
+
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("it did not come to pass: %s: %w", what, ctx.Err())
@@ -189,6 +193,7 @@ func (c *cluster) waitForReplicaPlacement(ctx context.Context, topic string, rep
 			if err != nil {
 				return false, err
 			}
+
 			last = parts
 			return !slices.ContainsFunc(parts, func(p partitionInfo) bool {
 				return len(p.Replicas) != replicas || len(p.Learners) > 0 || p.Leader == 0 ||

@@ -44,6 +44,7 @@ func withConsumerGroup(
 		return "", err
 	}
 	defer c.close(&err)
+
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
@@ -51,6 +52,7 @@ func withConsumerGroup(
 		"--replicas", "3"); err != nil {
 		return "", err
 	}
+
 	g := &consumerGroup{
 		brokerAddrs:   strings.Join(addrs, ","),
 		checker:       newConsumerReadChecker(st.partitions * 2),
@@ -58,6 +60,7 @@ func withConsumerGroup(
 		groupProtocol: classicProtocol,
 	}
 	defer g.killAll()
+
 	for range groupMemberCount {
 		if err := g.addMember(); err != nil {
 			return "", err
@@ -81,6 +84,7 @@ func (g *consumerGroup) addMember() error {
 	cmd.Env = append(os.Environ(),
 		consumerProcessEnvVar+"="+g.brokerAddrs+" "+consumerScenarioTopic+" "+g.groupProtocol)
 	cmd.Stderr = os.Stderr
+
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return err
@@ -88,6 +92,7 @@ func (g *consumerGroup) addMember() error {
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("starting a member: %w", err)
 	}
+
 	g.membersStarted++
 	id := g.membersStarted
 	g.members[id] = cmd
@@ -149,6 +154,7 @@ func (g *consumerGroup) killCoordinatorRepeatedly(ctx context.Context, c *cluste
 		}
 		return nil
 	})
+
 	r := g.checker
 	return fmt.Sprintf("%d members of a group read %d partitions while the node that coordinates it was killed %d "+
 		"times, and %d members: of %d records 0 lost, 0 out of order, 0 read again that were committed, "+
@@ -169,19 +175,23 @@ func (g *consumerGroup) produceWhileRunning(
 		return 0, err
 	}
 	defer cl.Close()
+
 	w := &offsetAsValueProducer{cl: cl, producedByPartition: make([]int64, st.partitions*2)}
 	writing, stop := context.WithCancel(ctx)
 	defer stop()
+
 	var done sync.WaitGroup
 	done.Go(func() { w.run(writing) })
 	if err := body(cl); err != nil {
 		return 0, err
 	}
+
 	stop()
 	done.Wait()
 	if err := errors.Join(cl.Flush(ctx), w.err()); err != nil {
 		return 0, err
 	}
+
 	err = waitUntil(ctx, "everything is read", func() (bool, error) {
 		read, err := g.checker.readOffsetsByPartition()
 		for p, n := range read {
@@ -191,6 +201,7 @@ func (g *consumerGroup) produceWhileRunning(
 		}
 		return true, err
 	})
+
 	_, wrong := g.checker.readOffsetsByPartition()
 	return w.ackedRecords.Load(), errors.Join(err, wrong)
 }
@@ -201,19 +212,23 @@ func (g *consumerGroup) killCoordinator(ctx context.Context, c *cluster, cl *kgo
 	if err := sleepWithContext(ctx, nodeDowntime); err != nil {
 		return err
 	}
+
 	id, err := coordinatorNode(ctx, cl)
 	if err != nil {
 		return err
 	}
+
 	logProgress("round %d: node %d, which coordinates the group, is killed", round, id)
 	if _, err := c.Kill(id); err != nil {
 		return err
 	}
+
 	if round%roundsPerConsumerKill == 0 {
 		if err := errors.Join(g.killOldestMember(), g.addMember()); err != nil {
 			return err
 		}
 	}
+
 	if err := sleepWithContext(ctx, nodeDowntime); err != nil {
 		return err
 	}
@@ -223,6 +238,7 @@ func (g *consumerGroup) killCoordinator(ctx context.Context, c *cluster, cl *kgo
 	if err := c.waitHealthy(ctx); err != nil {
 		return err
 	}
+
 	back := time.Now()
 	return waitUntil(ctx, "all partitions are read again", func() (bool, error) {
 		return g.checker.allPartitionsReadSince(back)
@@ -238,10 +254,12 @@ func coordinatorNode(ctx context.Context, cl *kgo.Client) (id int, err error) {
 		if err != nil {
 			return false, err
 		}
+
 		found := resp.(*kmsg.FindCoordinatorResponse)
 		if len(found.Coordinators) > 0 {
 			found.NodeID = found.Coordinators[0].NodeID
 		}
+
 		id = int(found.NodeID)
 		return id > 0, nil
 	})
@@ -261,6 +279,7 @@ type offsetAsValueProducer struct {
 func (w *offsetAsValueProducer) run(ctx context.Context) {
 	tick := time.NewTicker(time.Second / 100)
 	defer tick.Stop()
+
 	for p := 0; ; {
 		for range consumerScenarioProduceRate / 100 {
 			p = (p + 1) % len(w.producedByPartition)
@@ -268,6 +287,7 @@ func (w *offsetAsValueProducer) run(ctx context.Context) {
 				&kgo.Record{Partition: int32(p), Value: fmt.Append(nil, w.producedByPartition[p])}, w.onProduced)
 			w.producedByPartition[p]++
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -280,12 +300,14 @@ func (w *offsetAsValueProducer) onProduced(r *kgo.Record, err error) {
 	if err == nil && string(r.Value) != fmt.Sprint(r.Offset) {
 		err = fmt.Errorf("record %s of partition %d is at offset %d", r.Value, r.Partition, r.Offset)
 	}
+
 	if err != nil {
 		w.mu.Lock()
 		w.produceErr = errors.Join(w.produceErr, err)
 		w.mu.Unlock()
 		return
 	}
+
 	w.ackedRecords.Add(1)
 }
 

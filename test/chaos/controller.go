@@ -37,6 +37,7 @@ func runControllerKillScenario(ctx context.Context, st *scenarioEnv) (string, er
 	if err != nil {
 		return "", err
 	}
+
 	// The snapshot test needs a cluster with replica replacement disabled, because it keeps a
 	// follower down for longer than controllerReplaceNodeAfter.
 	filled, err := st.withControllerKiller(ctx, "snapshot", 5, 0, 0, (*controllerKiller).killDuringSnapshotTransfer)
@@ -57,16 +58,19 @@ func (st *scenarioEnv) withControllerKiller(
 	if err := os.Mkdir(own.dir, 0o755); err != nil {
 		return "", fmt.Errorf("creating a temporary directory: %w", err)
 	}
+
 	c, err := own.newCluster(nodes, joiners, "--replace-after", replaceAfter.String(), "--snapshot-rate", "4MiB",
 		"--election-timeout", "500ms")
 	if err != nil {
 		return "", err
 	}
 	defer c.close(&err)
+
 	r := &controllerKiller{cluster: c, topic: "kept"}
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
+
 	err = runOperations(r, ctx)
 	return strings.Join(r.operationSummaries, ", "), err
 }
@@ -78,6 +82,7 @@ func (r *controllerKiller) runAllControllerOperations(ctx context.Context) error
 	if err != nil {
 		return err
 	}
+
 	for _, act := range []func(*controllerKiller, context.Context) error{
 		(*controllerKiller).joinNodes,
 		(*controllerKiller).movePartitions,
@@ -88,10 +93,12 @@ func (r *controllerKiller) runAllControllerOperations(ctx context.Context) error
 			return err
 		}
 	}
+
 	rep, err := l.stopAndVerify()
 	if err != nil {
 		return err
 	}
+
 	r.operationSummaries = append(r.operationSummaries, fmt.Sprintf(
 		"%d records verified, 0 missing, doubled, changed or reordered, longest stop of a partition %.0f ms",
 		rep.Verify.Acknowledged, rep.Stops.Partitions[0].Millis))
@@ -120,6 +127,7 @@ func (r *controllerKiller) forceControllerFailover(
 	if _, err := r.Kill(controller); err != nil {
 		return err
 	}
+
 	began := time.Now()
 	err := waitUntil(ctx, "another controller", func() (bool, error) {
 		now, err := r.status(ctx)
@@ -128,6 +136,7 @@ func (r *controllerKiller) forceControllerFailover(
 	if err != nil {
 		return err
 	}
+
 	logProgress("%s: node %d, which ran the controller, killed; another one after %s",
 		operation, controller, formatSeconds(time.Since(began)))
 	return r.Start(controller)
@@ -143,6 +152,7 @@ func (r *controllerKiller) joinNodes(ctx context.Context) error {
 	for id := 4; id <= 5; id++ {
 		began := time.Now()
 		joined := fmt.Sprintf("as node %d", id)
+
 		// Look up the controller before the join starts. A join finishes so quickly that a later
 		// lookup would delay the kill until the join is over.
 		s, err := r.status(ctx)
@@ -152,11 +162,13 @@ func (r *controllerKiller) joinNodes(ctx context.Context) error {
 		if err := r.Join(id, strings.Join([]string{r.PeerAddr(1), r.PeerAddr(2), r.PeerAddr(3)}, ",")); err != nil {
 			return err
 		}
+
 		if err := r.forceControllerFailover(ctx, "join", s.MetadataLeader, func() (bool, error) {
 			return strings.Contains(r.LogTail(id), joined), nil
 		}); err != nil {
 			return err
 		}
+
 		if err := errors.Join(r.waitForLogMessage(ctx, id, joined), r.waitHealthy(ctx)); err != nil {
 			return err
 		}
@@ -182,6 +194,7 @@ func (c *cluster) startMrctl(ctx context.Context, args ...string) (*mrctlProcess
 	if err := o.cmd.Start(); err != nil {
 		return nil, fmt.Errorf("starting mrctl: %w", err)
 	}
+
 	go func() { o.exitResult <- o.cmd.Wait() }()
 	return o, nil
 }
@@ -201,12 +214,14 @@ func (r *controllerKiller) movePartitions(ctx context.Context) error {
 	if err := sleepWithContext(ctx, controllerWarmup); err != nil {
 		return err
 	}
+
 	for p := range 2 {
 		began := time.Now()
 		parts, err := r.describeTopic(ctx, r.topic)
 		if err != nil {
 			return err
 		}
+
 		to := []int{4, 5, parts[p].Replicas[p]}
 		o, err := r.startMrctl(ctx, "partition", "move", r.topic, fmt.Sprint(p), "--to", formatIDList(to))
 		if err != nil {
@@ -223,6 +238,7 @@ func (r *controllerKiller) movePartitions(ctx context.Context) error {
 		}
 		r.recordOperationSummary("move", began)
 	}
+
 	return nil
 }
 
@@ -247,26 +263,31 @@ func (r *controllerKiller) drainNode(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	o, err := r.startMrctl(ctx, "node", "drain", fmt.Sprint(n))
 	if err != nil {
 		return err
 	}
+
 	if err := waitUntil(ctx, "the drain is in progress", func() (bool, error) {
 		parts, err := r.describeTopic(ctx, r.topic)
 		return err == nil && slices.ContainsFunc(parts, func(p partitionInfo) bool { return len(p.Learners) > 0 }), err
 	}); err != nil {
 		return err
 	}
+
 	if err := r.killController(ctx, "drain", o.exited); err != nil {
 		return err
 	}
 	if err := errors.Join(o.wait(), r.waitHealthy(ctx)); err != nil {
 		return err
 	}
+
 	// Return the node to service.
 	if _, err := r.runMrctl(ctx, "node", "drain", fmt.Sprint(n), "--cancel"); err != nil {
 		return err
 	}
+
 	r.recordOperationSummary("drain", began)
 	return nil
 }
@@ -278,10 +299,12 @@ func (r *controllerKiller) replaceDeadNode(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	began, err := r.Kill(n)
 	if err != nil {
 		return err
 	}
+
 	var left int
 	done := func() (bool, error) {
 		parts, err := r.describeTopic(ctx, r.topic)
@@ -295,18 +318,21 @@ func (r *controllerKiller) replaceDeadNode(ctx context.Context) error {
 		}
 		return left == 0 && learners == 0 && len(parts) > 0, err
 	}
+
 	if err := waitUntil(ctx, "the replacement is in progress", func() (bool, error) {
 		parts, err := r.describeTopic(ctx, r.topic)
 		return err == nil && slices.ContainsFunc(parts, func(p partitionInfo) bool { return len(p.Learners) > 0 }), err
 	}); err != nil {
 		return err
 	}
+
 	if err := r.killController(ctx, "replacement", done); err != nil {
 		return err
 	}
 	if err := waitUntil(ctx, fmt.Sprintf("node %d is replaced", n), done); err != nil {
 		return err
 	}
+
 	r.recordOperationSummary("replacement (--replace-after "+controllerReplaceNodeAfter.String()+")", began)
 	if _, err := r.runMrctl(ctx, "node", "remove", fmt.Sprint(n), "--force"); err != nil {
 		return err
@@ -322,10 +348,12 @@ func (r *controllerKiller) killDuringSnapshotTransfer(ctx context.Context) error
 		"--retention-bytes", fmt.Sprint(keeps)); err != nil {
 		return err
 	}
+
 	parts, err := r.describeTopic(ctx, "snap")
 	if err != nil {
 		return err
 	}
+
 	n, err := r.pickNonController(ctx, parts[0].Replicas...)
 	if err != nil {
 		return err
@@ -336,16 +364,19 @@ func (r *controllerKiller) killDuringSnapshotTransfer(ctx context.Context) error
 	if err := r.appendNumberedLines(ctx, "snap", 0, lines); err != nil {
 		return err
 	}
+
 	if err := waitUntil(ctx, "the log is truncated", func() (bool, error) {
 		parts, err := r.describeTopic(ctx, "snap")
 		return err == nil && parts[0].LogStart > 0, err
 	}); err != nil {
 		return err
 	}
+
 	began := time.Now()
 	if err := r.Start(n); err != nil {
 		return err
 	}
+
 	const received, installed = "multiraft_transport_snapshot_chunks_received_total",
 		"multiraft_replica_snapshots_installed_total"
 	count := func(name string) float64 {
@@ -355,11 +386,13 @@ func (r *controllerKiller) killDuringSnapshotTransfer(ctx context.Context) error
 		}
 		return v
 	}
+
 	if err := waitUntil(ctx, "a snapshot is on its way", func() (bool, error) {
 		return count(received) > 1, nil
 	}); err != nil {
 		return err
 	}
+
 	if err := r.killController(ctx, "snapshot", func() (bool, error) { return count(installed) > 0, nil }); err != nil {
 		return err
 	}
@@ -369,6 +402,7 @@ func (r *controllerKiller) killDuringSnapshotTransfer(ctx context.Context) error
 	if count(installed) == 0 {
 		return errors.New("no snapshot was installed")
 	}
+
 	_, err = r.readAndVerifyLines(ctx, "snap", n, lines)
 	r.recordOperationSummary("snapshot", began)
 	return err

@@ -40,10 +40,12 @@ func newFaultyDisk(ctx context.Context, bin, dir string) (*faultyDisk, error) {
 	if os.Geteuid() != 0 {
 		return nil, errNotRoot
 	}
+
 	subdir := dir + ".disk"
 	if err := os.Mkdir(subdir, 0o755); err != nil {
 		return nil, err
 	}
+
 	d := &faultyDisk{process: exec.CommandContext(ctx, filepath.Join(bin, "powercut"), "disk", subdir)}
 	d.process.Stderr = &d.stderr
 	in, errIn := d.process.StdinPipe()
@@ -51,15 +53,18 @@ func newFaultyDisk(ctx context.Context, bin, dir string) (*faultyDisk, error) {
 	if err := errors.Join(errIn, errOut); err != nil {
 		return nil, err
 	}
+
 	d.commandPipe = in
 	d.replyReader = bufio.NewReader(out)
 	if err := d.process.Start(); err != nil {
 		return nil, err
 	}
+
 	at, err := d.readReply()
 	if err != nil {
 		return nil, err
 	}
+
 	d.dir = at
 	return d, os.Symlink(at, dir)
 }
@@ -99,20 +104,24 @@ func runDiskFaults(ctx context.Context, st *scenarioEnv) (result string, err err
 	if err != nil {
 		return "", err
 	}
+
 	d, err := newFaultyDisk(context.WithoutCancel(ctx), st.binDir, c.DataDir(3))
 	if err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, d.close()) }()
 	defer c.close(&err)
+
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
+
 	l, err := c.startLoad(ctx, "disks", diskFaultPartitions, "--size", "1024", "--rate", fmt.Sprint(diskFaultLoadRate),
 		"--window", "65536")
 	if err != nil {
 		return "", err
 	}
+
 	p := &faultyDiskCluster{&suggestedFixCluster{cluster: c, binDir: st.binDir, nodeToReplace: 3}, d}
 	var outcomes []string
 	for _, f := range []func(context.Context) (string, error){
@@ -125,10 +134,12 @@ func runDiskFaults(ctx context.Context, st *scenarioEnv) (result string, err err
 		logProgress("%s", outcome)
 		outcomes = append(outcomes, outcome)
 	}
+
 	rep, err := l.stopAndVerify()
 	if err != nil {
 		return "", err
 	}
+
 	return fmt.Sprintf("the disk of one node of three at fault, under %d records/s of 1 KiB; "+
 		"%d verified, 0 missing, doubled, changed or reordered; %s",
 		diskFaultLoadRate, rep.Verify.Acknowledged, strings.Join(outcomes, "; ")), nil
@@ -145,6 +156,7 @@ func (p *faultyDiskCluster) injectTornWrites(ctx context.Context) (string, error
 		}
 		took = append(took, back)
 	}
+
 	return fmt.Sprintf("%d power cuts that tear what was being written: healthy again after %.1f s",
 		tornWriteRounds, medianMillis(took)/1000), nil
 }
@@ -163,10 +175,12 @@ func (p *faultyDiskCluster) cutPowerAndRestart(
 	if err := p.disk.sendCommand(diskCommand); err != nil {
 		return 0, err
 	}
+
 	began := time.Now()
 	if err := p.Start(3); err != nil {
 		return 0, err
 	}
+
 	err = p.waitHealthy(ctx)
 	return time.Since(began), err
 }
@@ -177,6 +191,7 @@ func (p *faultyDiskCluster) injectFailingFsync(ctx context.Context) (string, err
 	if err := errors.Join(sleepWithContext(ctx, diskFaultInterval), p.disk.sendCommand("fail")); err != nil {
 		return "", fmt.Errorf("failing: %w", err)
 	}
+
 	began := time.Now()
 	code, err := p.Wait(ctx, 3)
 	ended := time.Since(began)
@@ -186,6 +201,7 @@ func (p *faultyDiskCluster) injectFailingFsync(ctx context.Context) (string, err
 	if err := errors.Join(p.disk.sendCommand("cut"), p.Start(3), p.waitHealthy(ctx)); err != nil {
 		return "", fmt.Errorf("after a failure: %w", err)
 	}
+
 	return fmt.Sprintf("an fsync that fails: the node ended after %s, and was back when the disk was",
 		formatSeconds(ended)), nil
 }
@@ -201,14 +217,17 @@ func (p *faultyDiskCluster) injectLostFsyncs(ctx context.Context) (string, error
 	if _, err := p.Kill(3); err != nil {
 		return "", err
 	}
+
 	began := time.Now()
 	if err := errors.Join(p.disk.sendCommand("cut"), p.Start(3)); err != nil {
 		return "", fmt.Errorf("lying: %w", err)
 	}
+
 	typed, err := p.applySuggestedFixes(ctx)
 	if err != nil {
 		return "", fmt.Errorf("after the disk had lied: %w", err)
 	}
+
 	return fmt.Sprintf("a disk that had lied for %v: healthy after %s and %d lines that health printed",
 		diskFaultInterval, formatSeconds(time.Since(began)), typed), nil
 }
@@ -223,28 +242,34 @@ var (
 func (p *faultyDiskCluster) applySuggestedFixes(ctx context.Context) (commandCount int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*healthWaitMax)
 	defer cancel()
+
 	done := map[string]bool{}
 	err = waitUntil(ctx, "the cluster is healthy", func() (bool, error) {
 		h, err := p.queryHealth(ctx)
 		if err != nil {
 			return false, nil // Retry, because mrctl may have queried the faulty node.
 		}
+
 		for _, r := range h.Reasons {
 			if metadataFailedPattern.MatchString(r.What) && p.nodeToReplace == 3 {
 				_, err := p.Kill(3)
 				return false, errors.Join(err, p.replaceWithNewNode(ctx, r))
 			}
+
 			_, replace, ok := strings.Cut(r.Try, "replace it: ")
 			if !ok || !replicaFailedPattern.MatchString(r.What) || done[replace] {
 				continue
 			}
+
 			done[replace] = true
 			if err := p.runSuggestedCommand(ctx, p.binDir, replace); err != nil {
 				return false, err
 			}
 		}
+
 		return h.Healthy, nil
 	})
+
 	if p.nodeToReplace != 3 {
 		commandCount = 2
 	}

@@ -52,17 +52,21 @@ func runFloods(ctx context.Context, st *scenarioEnv) (result string, err error) 
 		return "", err
 	}
 	defer c.close(&err)
+
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
+
 	peak, err := c.measurePeakRate(ctx, st.partitions, 3*st.floodDuration)
 	if err != nil {
 		return "", err
 	}
+
 	at, err := c.createFloodTopic(ctx)
 	if err != nil {
 		return "", err
 	}
+
 	var worst floodResult
 	for i, kind := range st.floodKinds {
 		f, err := c.measureFlood(ctx, st, kind, append(at, "-from", fmt.Sprintf("127.0.1.%d", i+1)),
@@ -70,6 +74,7 @@ func runFloods(ctx context.Context, st *scenarioEnv) (result string, err error) 
 		if err != nil {
 			return "", fmt.Errorf("%s: %w", kind, err)
 		}
+
 		logProgress("%-14s %9d times: others got %5.1f %%, p99 %6.1f ms (%.1f alone); "+
 			"the node took %+.2f cores, %d MiB at most",
 			f.kind, f.floodOperationCount, 100*f.throughputVersusBaseline(), f.duringFlood.Append.Latency.P99,
@@ -78,9 +83,11 @@ func runFloods(ctx context.Context, st *scenarioEnv) (result string, err error) 
 			worst = f
 		}
 	}
+
 	if err := c.waitHealthy(ctx); err != nil {
 		return "", err
 	}
+
 	return fmt.Sprintf(
 		"%d floods of one node beside %.0f records/s (%.0f %% of the peak): others got at least %.1f %% (%s)",
 		len(st.floodKinds), normalLoadFractionOfPeak*peak, 100*normalLoadFractionOfPeak,
@@ -103,6 +110,7 @@ func (c *cluster) createFloodTopic(ctx context.Context) (args []string, err erro
 		"--size", "65536", "--records", "320").Run(); err != nil {
 		return nil, fmt.Errorf("filling a topic: %w", err)
 	}
+
 	var topic struct {
 		ID         uint64 `json:"id"`
 		Partitions []partitionInfo
@@ -110,6 +118,7 @@ func (c *cluster) createFloodTopic(ctx context.Context) (args []string, err erro
 	if err := c.runMrctlJSON(ctx, &topic, "topic", "describe", "big"); err != nil {
 		return nil, err
 	}
+
 	return []string{"-client", c.ClientAddr(1), "-peer", c.PeerAddr(1), "-node", "1", "-cluster", cl.ID,
 		"-topic", fmt.Sprint(topic.ID), "-group", fmt.Sprint(topic.Partitions[0].Group)}, nil
 }
@@ -124,11 +133,13 @@ func (c *cluster) measureFlood(
 	if err != nil {
 		return f, err
 	}
+
 	cmd := exec.CommandContext(ctx, "nice", append(
 		[]string{"-n", fmt.Sprint(st.floodNiceLevel), filepath.Join(st.binDir, "flood"), "-kind", kind}, args...)...)
 	var out, stderr bytes.Buffer
 	cmd.Stdout = &out
 	cmd.Stderr = &stderr
+
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return f, fmt.Errorf("making a pipe: %w", err)
@@ -136,16 +147,19 @@ func (c *cluster) measureFlood(
 	if err := cmd.Start(); err != nil {
 		return f, fmt.Errorf("starting the flood: %w", err)
 	}
+
 	during, err := c.runFixedRateLoad(ctx, st, rate, &f.duringFlood, &f.peakResidentBytes)
 	err = errors.Join(err, stopFlood(cmd, in))
 	if err != nil {
 		return f, fmt.Errorf("%w: %s", err, stderr.Bytes())
 	}
+
 	f.extraCPUCores = during - cores
 	var did struct{ Did uint64 }
 	if err := json.Unmarshal(out.Bytes(), &did); err != nil {
 		return f, fmt.Errorf("reading what the flood did, %q: %w", out.Bytes(), err)
 	}
+
 	f.floodOperationCount = did.Did
 	if f.floodOperationCount == 0 {
 		return f, errors.New("the flood did nothing")
@@ -164,9 +178,11 @@ func (c *cluster) runFixedRateLoad(
 	if err != nil {
 		return 0, err
 	}
+
 	began := time.Now()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	peakBytes := make(chan int64, 1)
 	go func() { peakBytes <- c.samplePeakMemory(ctx, 1) }()
 	out, err := c.Command(ctx, "mrbench", "append", "--addr", c.ClientAddrsFlagValue(), "--topic", normalLoadTopic,
@@ -176,10 +192,12 @@ func (c *cluster) runFixedRateLoad(
 	if err != nil {
 		return 0, fmt.Errorf("mrbench: %w", err)
 	}
+
 	r, err := parseBenchReport(out)
 	if err != nil {
 		return 0, err
 	}
+
 	*report = *r
 	after, err := cpuTime(c.PID(1))
 	cores = float64(after-before) / float64(time.Since(began))

@@ -19,15 +19,19 @@ func runManyRaftGroupsScenario(ctx context.Context, st *scenarioEnv) (result str
 	if err != nil {
 		return "", err
 	}
+
 	c := &manyGroupsCluster{nodes}
 	defer c.close(&err)
+
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
+
 	before, err := c.totalResidentBytes(3)
 	if err != nil {
 		return "", err
 	}
+
 	began := time.Now()
 	for left := st.raftGroupCount; left > 0; left -= partitionsMax {
 		if _, err := c.runMrctl(ctx, "topic", "create", fmt.Sprintf("many-%d", left),
@@ -36,21 +40,25 @@ func runManyRaftGroupsScenario(ctx context.Context, st *scenarioEnv) (result str
 			return "", err
 		}
 	}
+
 	created := time.Since(began)
 	logProgress("created in %s", formatSeconds(created))
 	if err := c.waitQuiesced(ctx, st.raftGroupCount); err != nil {
 		return "", err
 	}
+
 	quiet := time.Since(began) - created
 	logProgress("quiet after %s", formatSeconds(quiet))
 	cores, err := c.measureIdleCPUCores(ctx, st.idleMeasurementDuration)
 	if err != nil {
 		return "", err
 	}
+
 	after, err := c.totalResidentBytes(3)
 	if err != nil {
 		return "", err
 	}
+
 	restarted, err := c.restartAll(ctx)
 	if err != nil {
 		return "", err
@@ -58,10 +66,12 @@ func runManyRaftGroupsScenario(ctx context.Context, st *scenarioEnv) (result str
 	if err := c.waitQuiesced(ctx, st.raftGroupCount); err != nil {
 		return "", err
 	}
+
 	led, most, err := c.measureFailover(ctx, st.raftGroupCount)
 	if err != nil {
 		return "", err
 	}
+
 	return fmt.Sprintf("%d groups x 3 replicas: created in %s, quiet %s later; %.1f KiB of memory per group and "+
 		"node; idle over %s: %.3f cores per node; all 3 nodes restarted and healthy after %s; "+
 		"kill -9 of a node that led %d: all led by others after %s",
@@ -101,6 +111,7 @@ func (c *manyGroupsCluster) measureIdleCPUCores(ctx context.Context, d time.Dura
 	if err := c.waitHealthy(ctx); err != nil {
 		return 0, err
 	}
+
 	before, err := c.totalCPUTime(3)
 	if err != nil {
 		return 0, err
@@ -108,6 +119,7 @@ func (c *manyGroupsCluster) measureIdleCPUCores(ctx context.Context, d time.Dura
 	if err := sleepWithContext(ctx, d); err != nil {
 		return 0, err
 	}
+
 	after, err := c.totalCPUTime(3)
 	logProgress("idle: %.3f cores", float64(after-before)/float64(d))
 	return float64(after-before) / float64(d), err
@@ -132,6 +144,7 @@ func (c *manyGroupsCluster) restartAll(ctx context.Context) (time.Duration, erro
 			return 0, err
 		}
 	}
+
 	began := time.Now()
 	err := c.start(ctx)
 	logProgress("restarted in %s", formatSeconds(time.Since(began)))
@@ -146,16 +159,19 @@ func (c *manyGroupsCluster) measureFailover(ctx context.Context, n int) (time.Du
 	if err != nil {
 		return 0, 0, err
 	}
+
 	victim, most := 0, 0
 	for _, node := range s.Nodes {
 		if node.Leaders > most {
 			victim, most = node.ID, node.Leaders
 		}
 	}
+
 	killed, err := c.Kill(victim)
 	if err != nil {
 		return 0, 0, err
 	}
+
 	var led time.Duration
 	err = waitUntil(ctx, "all groups are led again", func() (bool, error) {
 		leading := 0.0
@@ -169,9 +185,11 @@ func (c *manyGroupsCluster) measureFailover(ctx context.Context, n int) (time.Du
 			}
 			leading += v
 		}
+
 		led = time.Since(killed)
 		return int(leading) >= n+1, nil
 	})
+
 	logProgress("node %d, which led %d groups, killed: all led after %s", victim, most, formatSeconds(led))
 	return led, most, err
 }

@@ -49,6 +49,7 @@ func runGrowScenario(ctx context.Context, st *scenarioEnv) (result string, err e
 		return "", err
 	}
 	defer c.close(&err)
+
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
@@ -56,14 +57,17 @@ func runGrowScenario(ctx context.Context, st *scenarioEnv) (result string, err e
 		"--replicas", "3"); err != nil {
 		return "", err
 	}
+
 	p, err := newPacedProducer(addrs[:3], "grow", st.growPartitions)
 	if err != nil {
 		return "", err
 	}
 	defer p.client.Close()
+
 	if err := p.sendToEachPartition(ctx, growRecordsPerPartition); err != nil {
 		return "", err
 	}
+
 	var g clusterGrowth
 	if err := p.sendWhileRunning(ctx, growLoadRate, func() error { return g.run(ctx, c) }); err != nil {
 		return "", err
@@ -71,6 +75,7 @@ func runGrowScenario(ctx context.Context, st *scenarioEnv) (result string, err e
 	if err := errors.Join(p.verify(ctx), c.waitHealthy(ctx)); err != nil {
 		return "", err
 	}
+
 	settledAt := g.lastChangeAt()
 	return fmt.Sprintf("3 -> 6 nodes (racks: %t), %d partitions, %d records/s of %d B: "+
 		"%d replicas moved (%d necessary) in %s, leaders even after %s (%d transfers), no move in the next %s; "+
@@ -91,15 +96,18 @@ func (g *clusterGrowth) run(ctx context.Context, c *cluster) (err error) {
 	if err := sleepWithContext(ctx, growWarmup+growBaselineDuration); err != nil {
 		return err
 	}
+
 	g.before, err = c.countPlacement(ctx, 3)
 	if err != nil {
 		return err
 	}
+
 	g.after = g.before
 	g.joinedAt = time.Now()
 	if err := c.joinThreeNodes(ctx); err != nil {
 		return err
 	}
+
 	for len(g.after.replicas) < 6 || !isBalanced(g.after.replicas) || !isBalanced(g.after.leaders) ||
 		time.Since(g.lastChangeAt()) < growSettleDuration {
 		if err := g.poll(ctx, c); err != nil {
@@ -111,6 +119,7 @@ func (g *clusterGrowth) run(ctx context.Context, c *cluster) (err error) {
 				g.movedReplicaCount(), g.necessaryMoveCount(), g.after.replicas)
 		}
 	}
+
 	return nil
 }
 
@@ -119,6 +128,7 @@ func (g *clusterGrowth) poll(ctx context.Context, c *cluster) error {
 	if err := sleepWithContext(ctx, growPollInterval); err != nil {
 		return err
 	}
+
 	now, err := c.countPlacement(ctx, 6)
 	if err != nil {
 		return errors.Join(err, c.UnexpectedExitError())
@@ -129,11 +139,13 @@ func (g *clusterGrowth) poll(ctx context.Context, c *cluster) error {
 	if now.leaderTransfers != g.after.leaderTransfers {
 		g.lastTransferAt = time.Now()
 	}
+
 	g.after = now
 	g.healthChecks++
 	if g.healthChecks%5 == 0 {
 		logProgress("%d replicas moved; replicas %v, leaders %v", g.movedReplicaCount(), now.replicas, now.leaders)
 	}
+
 	h, err := c.queryHealth(ctx)
 	if err == nil && !h.Healthy {
 		g.failedHealthChecks++
@@ -162,6 +174,7 @@ func (c *cluster) countPlacement(ctx context.Context, n int) (p placementCounts,
 		if err != nil {
 			return p, err
 		}
+
 		replicas := int(m["multiraft_replicas"]) - 1 // exclude the node's metadata Raft group replica
 		p.replicas = append(p.replicas, replicas)
 		p.leaders = append(p.leaders, int(m["multiraft_replicas_leading"]))

@@ -44,6 +44,7 @@ func (c *cluster) queryHealth(ctx context.Context) (h healthReport, err error) {
 func (c *cluster) waitForHealthProblem(ctx context.Context, pattern string) (found healthProblem, err error) {
 	ctx, cancel := context.WithTimeout(ctx, healthWaitMax)
 	defer cancel()
+
 	re := regexp.MustCompile(pattern)
 	var last healthReport
 	err = waitUntil(ctx, fmt.Sprintf("health reports %q", pattern), func() (bool, error) {
@@ -51,6 +52,7 @@ func (c *cluster) waitForHealthProblem(ctx context.Context, pattern string) (fou
 		if err != nil { // Retry, because mrctl may have queried a node that is down or stalled.
 			return false, nil
 		}
+
 		last = h
 		for _, r := range h.Reasons {
 			if re.MatchString(r.What) {
@@ -58,11 +60,13 @@ func (c *cluster) waitForHealthProblem(ctx context.Context, pattern string) (fou
 				return true, nil
 			}
 		}
+
 		return false, nil
 	})
 	if err != nil {
 		return found, fmt.Errorf("%w; last health report: %+v", err, last)
 	}
+
 	logProgress("health: %s; because %s; try: %s", found.What, found.Why, found.Try)
 	return found, nil
 }
@@ -79,6 +83,7 @@ func commandsInSuggestedFix(remedy string) (commands []string) {
 		if i < 0 {
 			return commands
 		}
+
 		remedy = remedy[i:]
 		end := len(remedy)
 		for _, stop := range []string{", ", "; ", ". ", " or "} {
@@ -86,6 +91,7 @@ func commandsInSuggestedFix(remedy string) (commands []string) {
 				end = min(end, k)
 			}
 		}
+
 		commands = append(commands, remedy[:end])
 		remedy = remedy[end:]
 	}
@@ -98,6 +104,7 @@ func (c *cluster) runSuggestedCommand(ctx context.Context, binDir, line string, 
 	if err != nil {
 		return err
 	}
+
 	line = strings.NewReplacer(replacements...).Replace(line)
 	logProgress("typed: %s", line)
 	cmd := exec.CommandContext(ctx, "sh", "-ec", line)

@@ -62,6 +62,7 @@ func (p *keyedProducer) send(ctx context.Context, count int) error {
 	if err := p.client.ProduceSync(ctx, records...).FirstErr(); err != nil {
 		return fmt.Errorf("producing to topic %s: %w", p.topic, err)
 	}
+
 	p.longestWait = max(p.longestWait, time.Since(began))
 
 	for _, r := range records {

@@ -78,6 +78,7 @@ func (l *ledger) newTransfer() *transfer {
 func (l *ledger) requestCommit(t *transfer, postings []posting) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	t.postings = postings
 	t.state = transferCommitting
 	for _, p := range postings {
@@ -88,6 +89,7 @@ func (l *ledger) requestCommit(t *transfer, postings []posting) error {
 			return fmt.Errorf("lost: transfers %d and %d were both acknowledged at offset %d of partition %d",
 				other.id, t.id, p.offset, p.partition)
 		}
+
 		l.transfersByOffset[p.partition][p.offset] = t
 		for _, r := range l.readers {
 			if r.nextOffsets[p.partition] > p.offset {
@@ -96,6 +98,7 @@ func (l *ledger) requestCommit(t *transfer, postings []posting) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -145,12 +148,14 @@ func (l *ledger) newReader() *ledgerReader {
 func (r *ledgerReader) read(partition int32, offset int64, value []byte) error {
 	r.ledger.mu.Lock()
 	defer r.ledger.mu.Unlock()
+
 	position := &r.nextOffsets[partition]
 	byOffset := r.ledger.transfersByOffset[partition]
 	if offset < *position {
 		return fmt.Errorf("duplicated: offset %d of partition %d was returned after offset %d",
 			offset, partition, *position-1)
 	}
+
 	for ; *position <= offset; *position++ {
 		if t := byOffset[*position]; t != nil && (*position < offset || value == nil) {
 			err := t.recordObservedResult(transferAborted,
@@ -160,9 +165,11 @@ func (r *ledgerReader) read(partition int32, offset int64, value []byte) error {
 			}
 		}
 	}
+
 	if value == nil {
 		return nil
 	}
+
 	var id int
 	got := posting{partition: partition, offset: offset}
 	_, err := fmt.Sscan(string(value), &id, &got.account, &got.amount)
@@ -181,15 +188,18 @@ func (r *ledgerReader) apply(t *transfer, got posting) error {
 		return fmt.Errorf("duplicated: %+v of transfer %d is not among its acknowledged postings %+v",
 			got, t.id, t.postings)
 	}
+
 	err := t.recordObservedResult(transferCommitted,
 		fmt.Sprintf("a reader saw offset %d of partition %d", got.offset, got.partition))
 	if err != nil {
 		return fmt.Errorf("aborted or torn: %w", err)
 	}
+
 	r.balanceSum += got.amount
 	if r.unreadPostingCounts[t] == 0 {
 		r.unreadPostingCounts[t] = len(t.postings)
 	}
+
 	r.unreadPostingCounts[t]--
 	if r.unreadPostingCounts[t] == 0 {
 		delete(r.unreadPostingCounts, t)
@@ -203,6 +213,7 @@ func (r *ledgerReader) apply(t *transfer, got posting) error {
 func (r *ledgerReader) checkBalancesSumToZero() error {
 	r.ledger.mu.Lock()
 	defer r.ledger.mu.Unlock()
+
 	var inTransit int64
 	for t := range r.unreadPostingCounts { // The order does not matter for a sum.
 		for _, p := range t.postings {
@@ -211,6 +222,7 @@ func (r *ledgerReader) checkBalancesSumToZero() error {
 			}
 		}
 	}
+
 	r.balanceCheckCount++
 	if r.balanceSum+inTransit != 0 {
 		return fmt.Errorf("wrong sum: the balances add up to %d, and %d is in transit, at offsets %v",
@@ -236,6 +248,7 @@ func (r *ledgerReader) hasReached(ends [ledgerPartitionCount]int64) bool {
 func (l *ledger) checkComplete() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for _, t := range l.transfers {
 		for _, p := range t.postings {
 			for _, r := range l.readers {
@@ -246,5 +259,6 @@ func (l *ledger) checkComplete() error {
 			}
 		}
 	}
+
 	return nil
 }

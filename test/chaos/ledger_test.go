@@ -35,6 +35,7 @@ func runLedgerScript(script string) error {
 		},
 		"end": l.checkComplete,
 	}
+
 	for step := range strings.FieldsSeq(script) {
 		if err := steps[step](); err != nil {
 			return err
@@ -43,6 +44,7 @@ func runLedgerScript(script string) error {
 			return err
 		}
 	}
+
 	return nil
 }
 

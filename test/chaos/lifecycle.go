@@ -24,32 +24,39 @@ func runResizeScenario(ctx context.Context, st *scenarioEnv) (result string, err
 		return "", err
 	}
 	defer c.close(&err)
+
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
+
 	peak, err := c.measurePeakRate(ctx, st.partitions, peakRateMeasureTime)
 	if err != nil {
 		return "", err
 	}
+
 	logProgress("peak: %.0f records/s", peak)
 	l, err := c.startLoad(ctx, "life", st.partitions, "--size", "16", "--rate", fmt.Sprint(int(peak/2)),
 		"--window", "65536")
 	if err != nil {
 		return "", err
 	}
+
 	resize := &clusterResizer{c}
 	steps, err := resize.growAndShrink(ctx, st.partitions)
 	if err != nil {
 		return "", err
 	}
+
 	r, err := l.stopAndVerify()
 	if err != nil {
 		return "", err
 	}
+
 	replaced, err := resize.killAndReplace(ctx, st.partitions)
 	if err != nil {
 		return "", err
 	}
+
 	worst := r.Stops.Partitions[0]
 	return fmt.Sprintf("peak %.0f records/s of 16 B; 3 -> 5 -> 3 nodes under %.0f/s (%.0f %% of it): %s; "+
 		"%d records verified, 0 missing, doubled, changed or reordered; "+
@@ -114,6 +121,7 @@ func (c *clusterResizer) movePartitionsToNewNodes(ctx context.Context, topic str
 	for p := range partitions {
 		moves <- p
 	}
+
 	close(moves)
 	ends := make(chan error, concurrentMoves)
 	for range concurrentMoves {
@@ -125,6 +133,7 @@ func (c *clusterResizer) movePartitionsToNewNodes(ctx context.Context, topic str
 			ends <- err
 		}()
 	}
+
 	var err error
 	for range concurrentMoves {
 		err = errors.Join(err, <-ends)
@@ -151,6 +160,7 @@ func (c *clusterResizer) movePartition(ctx context.Context, topic string, p int)
 	if p%3 == 0 {
 		to[1] = new[(p+1)%2]
 	}
+
 	_, err := c.runMrctl(ctx, "partition", "move", topic, fmt.Sprint(p), "--to", formatIDList(to),
 		"--timeout", operationTimeout)
 	return err
@@ -163,6 +173,7 @@ func (c *clusterResizer) removeOriginalNodes(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if err := c.waitForReplicaPlacement(ctx, "life", 3, 3, 4, 5); err != nil {
 		return err
 	}
@@ -175,6 +186,7 @@ func (c *clusterResizer) decommission(ctx context.Context, id int) error {
 	if _, err := c.runMrctl(ctx, "node", "drain", n, "--timeout", operationTimeout); err != nil {
 		return err
 	}
+
 	logProgress("node %d is drained", id)
 	if _, err := c.runMrctl(ctx, "node", "can-stop", n); err != nil {
 		return err
@@ -182,6 +194,7 @@ func (c *clusterResizer) decommission(ctx context.Context, id int) error {
 	if code, err := c.Stop(id); code != 0 || err != nil {
 		return fmt.Errorf("node %d ended with %d: %w:\n%s", id, code, err, c.LogTail(id))
 	}
+
 	_, err := c.runMrctl(ctx, "node", "remove", n)
 	logProgress("node %d is removed", id)
 	return err
@@ -193,21 +206,25 @@ func (c *clusterResizer) killAndReplace(ctx context.Context, partitions int) (st
 	if err := c.joinNode(ctx, 6, 4); err != nil {
 		return "", err
 	}
+
 	l, err := c.startLoad(ctx, "after", partitions, "--size", "16", "--rate", fmt.Sprint(rollingRecordsPerSecond),
 		"--window", fmt.Sprint(rollingInFlightWindow))
 	if err != nil {
 		return "", err
 	}
+
 	killed, err := c.Kill(3)
 	if err != nil {
 		return "", err
 	}
+
 	logProgress("killing node 3 permanently")
 	for _, topic := range []string{"life", "after"} {
 		if err := c.waitForReplicaPlacement(ctx, topic, 3, 4, 5, 6); err != nil {
 			return "", err
 		}
 	}
+
 	took := time.Since(killed)
 	logProgress("its replicas are replaced")
 	r, err := l.stopAndVerify()
@@ -217,6 +234,7 @@ func (c *clusterResizer) killAndReplace(ctx context.Context, partitions int) (st
 	if _, err := c.runMrctl(ctx, "node", "remove", "3", "--force"); err != nil {
 		return "", err
 	}
+
 	return fmt.Sprintf("a permanently killed node was replaced automatically %s after the kill (--replace-after %s), "+
 		"%d more records verified, longest partition outage %.0f ms",
 		formatSeconds(took), replaceDeadNodeAfter, r.Verify.Acknowledged,

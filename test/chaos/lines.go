@@ -27,6 +27,7 @@ func numberedLine(n int) []byte {
 	l := append(fmt.Appendf(make([]byte, 0, lineBytes+1), "%010d %s ", n, recordPayloadMarker),
 		make([]byte, lineBytes)...)[:lineBytes]
 	random := rand.NewPCG(uint64(n), 0)
+
 	for i := 12 + len(recordPayloadMarker); i < lineBytes; {
 		for bits, k := random.Uint64(), 0; k < 10 && i < lineBytes; i, k, bits = i+1, k+1, bits>>6 {
 			l[i] = printable[bits&63]
@@ -47,10 +48,12 @@ func (c *cluster) appendNumberedLines(ctx context.Context, topic string, from, t
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("starting mrctl append: %w", err)
 	}
+
 	w := bufio.NewWriterSize(in, copyBufferBytes)
 	for n := from; n < to && err == nil; n++ {
 		_, err = w.Write(append(numberedLine(n), '\n'))
 	}
+
 	err = errors.Join(err, w.Flush(), in.Close())
 	if ended := cmd.Wait(); ended != nil {
 		return fmt.Errorf("mrctl append: %w: %s", ended, stderr.String())
@@ -65,10 +68,12 @@ func (c *cluster) readAndVerifyLines(ctx context.Context, topic string, node, n 
 	if _, err := c.runMrctl(ctx, "partition", "transfer-leader", topic, "0", "--to", fmt.Sprint(node)); err != nil {
 		return 0, err
 	}
+
 	cmd := c.Command(ctx, "mrctl", "--addr", c.ClientAddr(node), "read", topic, "--partition", "0", "--from", "start",
 		"--to", "end", "--print", "offset,key,value")
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
+
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return 0, fmt.Errorf("making a pipe: %w", err)
@@ -76,6 +81,7 @@ func (c *cluster) readAndVerifyLines(ctx context.Context, topic string, node, n 
 	if err := cmd.Start(); err != nil {
 		return 0, fmt.Errorf("starting mrctl read: %w", err)
 	}
+
 	first, got, bad := verifyNumberedLines(out)
 	if bad != nil {
 		bad = errors.Join(bad, killProcess(cmd))
@@ -106,6 +112,7 @@ func verifyNumberedLines(r io.Reader) (first, count int, err error) {
 		case n != first+count:
 			return first, count, fmt.Errorf("offset %d where %d should be", n, first+count)
 		}
+
 		if value != string(numberedLine(n)) {
 			return first, count, fmt.Errorf("line %d is not as it was appended: %.100q", n, value)
 		}

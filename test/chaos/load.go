@@ -55,18 +55,22 @@ func (c *cluster) startLoad(ctx context.Context, topic string, partitions int, a
 		"--create", "--partitions", fmt.Sprint(partitions), "--replicas", "3",
 		"--until-eof", "--verify", "-o", "json",
 	}, args...)
+
 	l := &loadGenerator{exited: make(chan struct{})}
 	cmd := c.Command(ctx, "mrbench", all...)
 	cmd.Stdout = &l.stdout
 	cmd.Stderr = &l.stderr
+
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, fmt.Errorf("making a pipe: %w", err)
 	}
+
 	l.stdin = in
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("starting mrbench: %w", err)
 	}
+
 	go l.wait(cmd)
 	return l, l.waitStarted(ctx, c, topic)
 }
@@ -86,10 +90,12 @@ func (l *loadGenerator) waitStarted(ctx context.Context, c *cluster, topic strin
 			return false, fmt.Errorf("%w: %w: %s", errLoadEnded, l.exitErr, l.stderr.String())
 		default:
 		}
+
 		parts, err := c.describeTopic(ctx, topic)
 		if err != nil && ctx.Err() == nil && strings.Contains(err.Error(), "UNKNOWN_TOPIC") {
 			return false, nil // The topic is still being created.
 		}
+
 		for _, p := range parts {
 			if p.HighWatermark == 0 {
 				return false, err
@@ -107,9 +113,11 @@ func (l *loadGenerator) stopAndVerify() (*mrbenchReport, error) {
 		return nil, fmt.Errorf("%w: %w: %s", errLoadEnded, l.exitErr, l.stderr.String())
 	default:
 	}
+
 	if err := l.stdin.Close(); err != nil {
 		return nil, fmt.Errorf("ending mrbench: %w", err)
 	}
+
 	<-l.exited
 	r, err := parseBenchReport(l.stdout.Bytes())
 	switch {
@@ -123,6 +131,7 @@ func (l *loadGenerator) stopAndVerify() (*mrbenchReport, error) {
 	case r.Verify.Missing+r.Verify.Doubled+r.Verify.Changed+r.Verify.Reordered > 0:
 		return nil, fmt.Errorf("mrbench found faults and ended with 0: %s", l.stdout.Bytes())
 	}
+
 	return r, nil
 }
 
@@ -142,10 +151,12 @@ func (c *cluster) measurePeakRate(ctx context.Context, partitions int, d time.Du
 	if err != nil {
 		return 0, fmt.Errorf("mrbench: %w", err)
 	}
+
 	r, err := parseBenchReport(out)
 	if err != nil {
 		return 0, err
 	}
+
 	_, err = c.runMrctl(ctx, "topic", "delete", "peak")
 	return r.Append.PerSecond, err
 }

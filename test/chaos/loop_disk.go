@@ -26,6 +26,7 @@ func newLoopDisk(ctx context.Context, dir string) (*loopDeviceDisk, error) {
 	if os.Geteuid() != 0 {
 		return nil, errNotRoot
 	}
+
 	d := &loopDeviceDisk{imageFile: dir + ".img", dir: dir}
 	f, err := os.Create(d.imageFile)
 	if err != nil {
@@ -34,6 +35,7 @@ func newLoopDisk(ctx context.Context, dir string) (*loopDeviceDisk, error) {
 	if err := errors.Join(f.Truncate(loopDiskBytes), f.Close(), os.Mkdir(dir, 0o700)); err != nil {
 		return nil, fmt.Errorf("making a disk: %w", err)
 	}
+
 	for _, args := range [][]string{{"mkfs.ext4", "-q", "-F", d.imageFile}, {"mount", "-o", "loop", d.imageFile, dir}} {
 		if err := runCommand(ctx, args...); err != nil {
 			return nil, err
@@ -71,10 +73,12 @@ func (d *loopDeviceDisk) fill(freeBytes int64) (file string, err error) {
 	if err := syscall.Statfs(d.dir, &st); err != nil {
 		return "", fmt.Errorf("asking for free space: %w", err)
 	}
+
 	f, err := os.CreateTemp(d.dir, "somebody-else-")
 	if err != nil {
 		return "", fmt.Errorf("filling a disk: %w", err)
 	}
+
 	file = f.Name()
 	return file, errors.Join(syscall.Fallocate(int(f.Fd()), 0, 0, int64(st.Bavail)*st.Bsize-freeBytes), f.Close())
 }

@@ -90,6 +90,7 @@ func main() {
 		}
 		return
 	}
+
 	var o options
 	flag.StringVar(&o.binDir, "bin", "bin", "directory with multiraftd, mrctl and mrbench")
 	flag.BoolVar(&o.keepData, "keep", false, "keep data and logs")
@@ -107,19 +108,23 @@ func main() {
 	flag.DurationVar(&o.spaceDuration, "space-time", 10*time.Minute, "how long the space scenario starts new rounds")
 	flag.IntVar(&o.floodNiceLevel, "flood-nice", 19,
 		"priority of floods: at 19 they get the processors that others leave, at 0 they take them from others")
+
 	floods := flag.String("floods", strings.Join(floodKinds, ","), "kinds of flood, with commas between them")
 	flag.Usage = usage
 	flag.Parse()
 	o.floodKinds = strings.Split(*floods, ",")
+
 	chosen, err := selectScenarios(flag.Args())
 	if err == nil {
 		err = o.validate()
 	}
+
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "chaos:", err)
 		usage()
 		os.Exit(2)
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	err = run(ctx, o, chosen)
 	stop()
@@ -135,6 +140,7 @@ func (o *options) validate() error {
 		o.spaceDuration <= 0 {
 		return errors.New("numbers and times must be above 0")
 	}
+
 	for _, kind := range o.floodKinds {
 		if !slices.Contains(floodKinds, kind) {
 			return fmt.Errorf("there is no flood %q; there are %s", kind, strings.Join(floodKinds, ", "))
@@ -155,6 +161,7 @@ func selectScenarios(names []string) (chosen []scenario, err error) {
 	if len(names) == 0 {
 		return scenarios, nil
 	}
+
 	for _, name := range names {
 		i := slices.IndexFunc(scenarios, func(s scenario) bool { return s.name == name })
 		if i < 0 {
@@ -162,6 +169,7 @@ func selectScenarios(names []string) (chosen []scenario, err error) {
 		}
 		chosen = append(chosen, scenarios[i])
 	}
+
 	return chosen, nil
 }
 
@@ -171,6 +179,7 @@ func run(ctx context.Context, o options, chosen []scenario) error {
 	if err != nil {
 		return fmt.Errorf("creating a temporary directory: %w", err)
 	}
+
 	var failed []string
 	for _, s := range chosen {
 		if err := runScenario(ctx, o, s, filepath.Join(dir, s.name)); err != nil {
@@ -181,6 +190,7 @@ func run(ctx context.Context, o options, chosen []scenario) error {
 			return errors.Join(ctx.Err(), os.RemoveAll(dir))
 		}
 	}
+
 	if len(failed) > 0 {
 		return fmt.Errorf("failed: %s; data and logs are in %s", strings.Join(failed, ", "), dir)
 	}
@@ -195,19 +205,23 @@ func runScenario(ctx context.Context, o options, s scenario, dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return fmt.Errorf("creating a temporary directory: %w", err)
 	}
+
 	scale := max(1, float64(o.faultCount)/faultCountDefault, float64(o.growPartitions)/growPartitionsDefault)
 	timeout := time.Duration(scale * float64(scenarioTimeMax))
 	if s.name == spaceScenarioName {
 		timeout += o.spaceDuration
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	began := time.Now()
 	logProgress("== %s: %s", s.name, s.description)
 	result, err := s.run(ctx, &scenarioEnv{options: o, dir: dir})
 	if err != nil {
 		return err
 	}
+
 	fmt.Printf("%s: %s (%.0f s)\n", s.name, result, time.Since(began).Seconds())
 	if o.keepData {
 		return nil

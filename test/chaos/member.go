@@ -41,8 +41,10 @@ func runConsumerProcess(spec string) error {
 	if _, err := fmt.Sscan(spec, &addrs, &topic, &protocol); err != nil {
 		return err
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
+
 	out := bufio.NewWriter(os.Stdout)
 	emit := func(format string, args ...any) error {
 		_, err := fmt.Fprintf(out, format+"\n", args...)
@@ -68,14 +70,17 @@ func runConsumerProcess(spec string) error {
 			}
 		}),
 	}
+
 	if protocol == consumerProtocol {
 		opts = append(opts, kgo.ServerSideBalancer())
 	}
+
 	cl, err := kgo.NewClient(opts...)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
+
 	for {
 		select {
 		case err := <-printErr:
@@ -84,6 +89,7 @@ func runConsumerProcess(spec string) error {
 			return nil
 		default:
 		}
+
 		if err := pollAndCommit(ctx, cl, emit); err != nil {
 			return err
 		}
@@ -94,6 +100,7 @@ func runConsumerProcess(spec string) error {
 func pollAndCommit(ctx context.Context, cl *kgo.Client, emit func(string, ...any) error) (err error) {
 	fetches := cl.PollRecords(ctx, pollRecordsMax)
 	defer cl.AllowRebalance()
+
 	fetches.EachPartition(func(p kgo.FetchTopicPartition) {
 		for i, r := range p.Records {
 			if string(r.Value) != fmt.Sprint(r.Offset) || i > 0 && r.Offset != p.Records[i-1].Offset+1 {
@@ -104,6 +111,7 @@ func pollAndCommit(ctx context.Context, cl *kgo.Client, emit func(string, ...any
 			err = errors.Join(err, emit("read %d %d %d", p.Partition, p.Records[0].Offset, p.Records[n-1].Offset))
 		}
 	})
+
 	if err != nil || fetches.NumRecords() == 0 {
 		return err
 	}
@@ -111,6 +119,7 @@ func pollAndCommit(ctx context.Context, cl *kgo.Client, emit func(string, ...any
 		// A failed commit is not an error: another member may just read these records again.
 		return nil
 	}
+
 	fetches.EachPartition(func(p kgo.FetchTopicPartition) {
 		if n := len(p.Records); n > 0 {
 			err = errors.Join(err, emit("committed %d %d", p.Partition, p.Records[n-1].Offset+1))

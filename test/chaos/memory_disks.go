@@ -34,6 +34,7 @@ func (d *memoryDisks) mount(ctx context.Context, dir string) error {
 	if err := runCommand(ctx, "mount", "-t", "tmpfs", "-o", options, "tmpfs", dir); err != nil {
 		return err
 	}
+
 	d.dirs = append(d.dirs, dir)
 	return nil
 }

@@ -11,6 +11,7 @@ func (c *cluster) sumMetric(ctx context.Context, name string, ids ...int) (float
 	if err != nil {
 		return 0, err
 	}
+
 	v, ok := all[name]
 	if !ok {
 		return 0, fmt.Errorf("nodes %v have no metric %s", ids, name)

@@ -44,6 +44,7 @@ func newPacedProducer(addrs []string, topic string, partitions int) (*pacedProdu
 	if err != nil {
 		return nil, fmt.Errorf("creating a Kafka client: %w", err)
 	}
+
 	p := &pacedProducer{client: cl, topic: topic, partitions: partitions}
 	for range pacedRecordBytes/8 - 1 {
 		p.padding = binary.BigEndian.AppendUint64(p.padding, rand.Uint64())
@@ -88,6 +89,7 @@ func (p *pacedProducer) sendWhileRunning(ctx context.Context, perSecond int, f f
 			p.send(ctx, dueAt)
 		}
 	})
+
 	err := f()
 	stop()
 	sender.Wait()
@@ -102,8 +104,10 @@ func (p *pacedProducer) flush(ctx context.Context) error {
 	if err := p.client.Flush(ctx); err != nil {
 		return fmt.Errorf("waiting for acknowledgments: %w", err)
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.firstErr != nil {
 		return fmt.Errorf("producing: %w", p.firstErr)
 	}
@@ -117,6 +121,7 @@ func (p *pacedProducer) verify(ctx context.Context) error {
 	if err := p.sendToEachPartition(ctx, 1); err != nil {
 		return err
 	}
+
 	p.client.AddConsumeTopics(p.topic)
 	nextOffsets := make([]int, p.partitions)
 	for read := 0; read < p.sentRecords; {
@@ -124,6 +129,7 @@ func (p *pacedProducer) verify(ctx context.Context) error {
 		if err := fetches.Err(); err != nil {
 			return fmt.Errorf("read %d of %d acknowledged records: %w", read, p.sentRecords, err)
 		}
+
 		for r := range fetches.RecordsAll() {
 			offset := nextOffsets[r.Partition]
 			want := offset*p.partitions + int(r.Partition)
@@ -135,6 +141,7 @@ func (p *pacedProducer) verify(ctx context.Context) error {
 			read++
 		}
 	}
+
 	return nil
 }
 
@@ -143,15 +150,18 @@ func (p *pacedProducer) verify(ctx context.Context) error {
 func (p *pacedProducer) formatLatency(from, to time.Time) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	var latencies []time.Duration
 	for _, s := range p.samples {
 		if !s.dueAt.Before(from) && s.dueAt.Before(to) {
 			latencies = append(latencies, s.latency)
 		}
 	}
+
 	if len(latencies) == 0 {
 		return "no records"
 	}
+
 	slices.Sort(latencies)
 	millis := func(percent int) float64 { return latencies[(len(latencies)*percent-1)/100].Seconds() * 1000 }
 	return fmt.Sprintf("p50 %.1f ms, p99 %.1f ms, max %.0f ms", millis(50), millis(99), millis(100))

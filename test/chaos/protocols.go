@@ -26,6 +26,7 @@ func runProtocolSwitchScenario(ctx context.Context, st *scenarioEnv) (result str
 			}
 			return g.switchProtocol(ctx, cl, classicProtocol)
 		})
+
 		r := g.checker
 		return fmt.Sprintf("%d members of a group that read %d partitions were replaced by members of the consumer "+
 			"protocol, one by one, and these by members of the classic one: of %d records 0 lost, 0 out of order, "+
@@ -52,6 +53,7 @@ func (g *consumerGroup) switchProtocol(ctx context.Context, cl *kgo.Client, prot
 			return err
 		}
 	}
+
 	return waitUntil(ctx, "the group is of the protocol "+protocol, func() (bool, error) {
 		req := kmsg.NewPtrListGroupsRequest()
 		req.TypesFilter = []string{protocol}

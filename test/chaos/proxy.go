@@ -87,6 +87,7 @@ func (p *faultProxy) close() error {
 		_ = c.Close() // Ignore the error: the connection may be closed already.
 	}
 	p.mu.Unlock()
+
 	p.goroutines.Wait()
 	return err
 }
@@ -97,6 +98,7 @@ func (p *faultProxy) accept() {
 		if err != nil {
 			return // The listener is closed.
 		}
+
 		out, err := net.Dial("tcp", p.nodeAddr)
 		if err != nil {
 			_ = in.Close() // The node is down, so the proxy drops the connection too.
@@ -113,11 +115,13 @@ func (p *faultProxy) accept() {
 func (p *faultProxy) trackConns(in, out net.Conn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.closed {
 		// Neither connection was used, so Close errors do not matter.
 		_, _ = in.Close(), out.Close()
 		return false
 	}
+
 	p.conns[in], p.conns[out] = true, true
 	return true
 }
@@ -154,10 +158,12 @@ func (p *faultProxy) copyToNode(in io.Reader, out io.Writer) {
 					return
 				}
 			}
+
 			if _, err := out.Write(buf[:n]); err != nil {
 				return
 			}
 		}
+
 		if err != nil {
 			return
 		}
@@ -178,6 +184,7 @@ func (p *faultProxy) pickBytesUntilDisconnect() int {
 func (p *faultProxy) injectFault(data []byte, bytesUntilCut int) (cut bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.disconnectsLeft > 0 {
 		if bytesUntilCut > 0 {
 			return false
@@ -186,6 +193,7 @@ func (p *faultProxy) injectFault(data []byte, bytesUntilCut int) (cut bool) {
 		p.disconnectsInjected++
 		return true
 	}
+
 	p.bytesUntilBitFlip -= len(data)
 	if at := bytes.Index(data, p.payloadMarker); p.bitFlipsLeft > 0 && p.bytesUntilBitFlip <= 0 && at >= 0 {
 		data[at+rand.IntN(len(p.payloadMarker))] ^= 1 << rand.IntN(8)
@@ -193,5 +201,6 @@ func (p *faultProxy) injectFault(data []byte, bytesUntilCut int) (cut bool) {
 		p.bitFlipsInjected++
 		p.bytesUntilBitFlip = bytesBetweenBitFlips
 	}
+
 	return false
 }

@@ -44,6 +44,7 @@ func newConsumerReadChecker(partitions int) *consumerReadChecker {
 func (r *consumerReadChecker) handleMemberOutputLine(member int, line string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	var what string
 	var p int
 	var a, b int64
@@ -51,6 +52,7 @@ func (r *consumerReadChecker) handleMemberOutputLine(member int, line string) {
 		r.fail("member %d printed the malformed line %q", member, line)
 		return
 	}
+
 	part := &r.partitions[p]
 	switch what {
 	case "assigned":
@@ -79,6 +81,7 @@ func (r *consumerReadChecker) handleRead(member, p int, first, last int64) {
 		r.fail("partition %d: member %d reads %d after %d: records are lost, or out of order",
 			p, member, first, max(s.nextOffset, part.readUpToOffset))
 	}
+
 	s.nextOffset = last + 1
 	part.readUpToOffset = max(part.readUpToOffset, last+1)
 	r.recordsRead += last - first + 1
@@ -113,9 +116,11 @@ func (r *consumerReadChecker) fail(format string, args ...any) {
 func (r *consumerReadChecker) readOffsetsByPartition() (read []int64, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for i := range r.partitions {
 		read = append(read, r.partitions[i].readUpToOffset)
 	}
+
 	if len(r.violations) > 0 {
 		err = fmt.Errorf("%d faults, the first: %w", len(r.violations), r.violations[0])
 	}

@@ -38,24 +38,29 @@ func newRecoveryScenario(nodes, lost int) func(context.Context, *scenarioEnv) (s
 			return "", err
 		}
 		defer d.close(&err)
+
 		if err := d.loseDisks(ctx); err != nil {
 			return "", err
 		}
 		if err := d.runDisasterRecovery(ctx); err != nil {
 			return "", err
 		}
+
 		kept, err := d.checkLostRecords(ctx)
 		if err != nil {
 			return "", err
 		}
+
 		refused, err := d.checkLostNodesRejected(ctx)
 		if err != nil {
 			return "", err
 		}
+
 		grown, err := d.replaceLostNodes(ctx)
 		if err != nil {
 			return "", err
 		}
+
 		return fmt.Sprintf("%d of %d disks lost under load with %d partitions: "+
 			"the report took %s, and every partition took appends again %s after the first line was typed, "+
 			"and a consumer that had been there all the time had them after %s; %s; %s; %s",
@@ -86,6 +91,7 @@ func newDiskLossCluster(st *scenarioEnv, nodes, lost int) (*diskLossCluster, err
 	if err != nil {
 		return nil, err
 	}
+
 	d := &diskLossCluster{partitions: st.raftGroupCount}
 	flags := map[int][]string{}
 	for id := 1; id <= nodes+lost; id++ {
@@ -97,6 +103,7 @@ func newDiskLossCluster(st *scenarioEnv, nodes, lost int) (*diskLossCluster, err
 			d.survivors = append(d.survivors, id)
 		}
 	}
+
 	l, err := localcluster.New(localcluster.Config{
 		Bin:          st.binDir,
 		Dir:          st.dir,
@@ -104,6 +111,7 @@ func newDiskLossCluster(st *scenarioEnv, nodes, lost int) (*diskLossCluster, err
 		JoiningNodes: lost,
 		NodeFlags:    flags,
 	})
+
 	d.cluster = &cluster{l, st.dir}
 	return d, err
 }
@@ -119,23 +127,28 @@ func (d *diskLossCluster) loseDisks(ctx context.Context) (err error) {
 		"--replicas", "3", "--timeout", createTimeout); err != nil {
 		return err
 	}
+
 	d.load, err = newRecoveryWorkload(d.brokers[:len(d.lostNodes)+len(d.survivors)], d.partitions)
 	if err != nil {
 		return err
 	}
+
 	d.load.start(ctx)
 	if err := sleepWithContext(ctx, recoverWarmup); err != nil {
 		return err
 	}
+
 	for _, id := range d.survivors {
 		if _, err := d.Kill(id); err != nil {
 			return err
 		}
 	}
+
 	logProgress("nodes %v have stopped; the others keep running", d.survivors)
 	if err := sleepWithContext(ctx, downtimeBeforeDiskLoss); err != nil {
 		return err
 	}
+
 	for _, id := range d.lostNodes {
 		if _, err := d.Kill(id); err != nil {
 			return err
@@ -144,6 +157,7 @@ func (d *diskLossCluster) loseDisks(ctx context.Context) (err error) {
 			return err
 		}
 	}
+
 	d.load.stop()
 	logProgress("the disks of nodes %v are gone; %d records had been acknowledged",
 		d.lostNodes, d.load.ackedRecords.Load())
@@ -159,6 +173,7 @@ func (d *diskLossCluster) runDisasterRecovery(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	d.timeToRecoveryReport = time.Since(began)
 	logProgress("the report is there after %s", formatSeconds(d.timeToRecoveryReport))
 	if len(d.survivors) > 1 {
@@ -167,6 +182,7 @@ func (d *diskLossCluster) runDisasterRecovery(ctx context.Context) error {
 			return err
 		}
 	}
+
 	d.reportRows, err = parseRecoveryReport(out)
 	if err != nil {
 		return err
@@ -174,21 +190,26 @@ func (d *diskLossCluster) runDisasterRecovery(ctx context.Context) error {
 	if err := d.applyRecovery(ctx, out); err != nil {
 		return err
 	}
+
 	for _, id := range d.survivors {
 		if err := d.Start(id); err != nil {
 			return err
 		}
 	}
+
 	if err := d.load.appendPostRecoveryRecords(ctx, d.brokers[first-1]); err != nil {
 		return fmt.Errorf("%w\n%s", err, d.LogTail(first))
 	}
+
 	d.timeToFirstAppends = time.Since(began)
 	logProgress("all partitions take appends again after %s", formatSeconds(d.timeToFirstAppends))
 	waiting, cancel := context.WithTimeout(ctx, healthWaitMax)
 	defer cancel()
+
 	if err := d.load.waitConsumerResumed(waiting); err != nil {
 		return fmt.Errorf("%w: not in %v", err, d.load.partitionsNotResumed())
 	}
+
 	d.timeToConsumerResume = time.Since(began)
 	logProgress("the consumer that was there before has gone on everywhere after %s",
 		formatSeconds(d.timeToConsumerResume))
@@ -208,6 +229,7 @@ func (d *diskLossCluster) collectRecoveryReports(ctx context.Context, out string
 			return "", err
 		}
 	}
+
 	line, err := findCommand(out, "--reports")
 	if err != nil {
 		return "", err
@@ -231,6 +253,7 @@ func (d *diskLossCluster) applyRecovery(ctx context.Context, out string) error {
 	if err != nil {
 		return err
 	}
+
 	for i, id := range d.survivors {
 		if i > 0 {
 			line, err = findCommand(out, "--apply")
@@ -238,11 +261,13 @@ func (d *diskLossCluster) applyRecovery(ctx context.Context, out string) error {
 				return err
 			}
 		}
+
 		out, err = d.runRecoverCommand(ctx, id, line)
 		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -255,6 +280,7 @@ func findCommand(output, substring string) (line string, err error) {
 			line = strings.TrimSpace(l)
 		}
 	}
+
 	if line == "" {
 		return "", fmt.Errorf("no line with %q was printed:\n%s", substring, output)
 	}
@@ -271,11 +297,13 @@ func (d *diskLossCluster) runRecoverCommand(ctx context.Context, id int, line st
 			words[i] = d.DataDir(id)
 		}
 	}
+
 	cmd := d.Command(ctx, words[0], words[1:]...)
 	binary, err := filepath.Abs(cmd.Path)
 	if err != nil {
 		return "", err
 	}
+
 	cmd.Path = binary
 	cmd.Dir = d.dir
 	out, err := cmd.CombinedOutput()
@@ -299,6 +327,7 @@ func parseRecoveryReport(out string) (map[int]recoveryReportRow, error) {
 		if m == nil {
 			continue
 		}
+
 		var p int
 		var c recoveryReportRow
 		if _, err := fmt.Sscan(strings.Join(m[1:], " "), &p, &c.guaranteedEndOffset, &c.endOffset); err != nil {
@@ -306,6 +335,7 @@ func parseRecoveryReport(out string) (map[int]recoveryReportRow, error) {
 		}
 		reported[p] = c
 	}
+
 	if len(reported) == 0 {
 		return nil, fmt.Errorf("the report names no partition:\n%s", out)
 	}
@@ -320,6 +350,7 @@ func (d *diskLossCluster) checkLostRecords(ctx context.Context) (string, error) 
 	if err != nil {
 		return "", err
 	}
+
 	var gone, partitions int64
 	for p, kept := range keptEnds {
 		acked := d.load.endOffsets[p].Load()
@@ -337,6 +368,7 @@ func (d *diskLossCluster) checkLostRecords(ctx context.Context) (string, error) 
 			partitions = partitions + 1
 		}
 	}
+
 	return fmt.Sprintf("of %d acknowledged records %d are gone, in %d partitions, all of them behind the offsets "+
 		"that the report had named for %d partitions",
 		d.load.ackedRecords.Load(), gone, partitions, len(d.reportRows)), nil
@@ -351,6 +383,7 @@ func (d *diskLossCluster) checkLostNodesRejected(ctx context.Context) (string, e
 			return "", err
 		}
 	}
+
 	for _, id := range d.lostNodes {
 		code, err := d.Wait(ctx, id)
 		if err != nil {
@@ -360,12 +393,14 @@ func (d *diskLossCluster) checkLostNodesRejected(ctx context.Context) (string, e
 			return "", fmt.Errorf("node %d came back on its old disk and ended with %d:\n%s", id, code, log)
 		}
 	}
+
 	took := time.Since(began)
 	logProgress("the old disks are refused after %s", formatSeconds(took))
 	keptEnds, err := d.load.readSurvivingEndOffsets(ctx, d.brokers[d.survivors[0]-1])
 	if err != nil {
 		return "", err
 	}
+
 	return fmt.Sprintf(
 		"the %d old disks, started again together, ended with exit %d after %s, and all %d partitions are as "+
 			"they were", len(d.lostNodes), exitDataDirRefused, formatSeconds(took), len(keptEnds)), nil
@@ -380,6 +415,7 @@ func (d *diskLossCluster) replaceLostNodes(ctx context.Context) (string, error) 
 			return "", err
 		}
 	}
+
 	some := min(rereplicatedPartitionsMin, len(d.reportRows))
 	err := waitUntil(ctx, fmt.Sprintf("%d partitions have three copies again", some), func() (bool, error) {
 		parts, err := d.describeTopic(ctx, recoverTopic)
@@ -391,6 +427,7 @@ func (d *diskLossCluster) replaceLostNodes(ctx context.Context) (string, error) 
 		}
 		return whole >= some, err
 	})
+
 	return fmt.Sprintf("with %d new nodes %d of these had 3 copies again after %s",
 		len(d.lostNodes), some, formatSeconds(time.Since(began))), err
 }

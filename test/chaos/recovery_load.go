@@ -86,6 +86,7 @@ func (l *recoveryWorkload) partitionsNotResumed() (partitions []int) {
 func (l *recoveryWorkload) produce(ctx context.Context) {
 	tick := time.NewTicker(time.Second / 100)
 	defer tick.Stop()
+
 	written := make([]int64, len(l.endOffsets))
 	for p := 0; ; {
 		for range recoverLoadRate / 100 {
@@ -93,6 +94,7 @@ func (l *recoveryWorkload) produce(ctx context.Context) {
 			l.producer.Produce(ctx, &kgo.Record{Partition: int32(p), Value: fmt.Append(nil, written[p])}, l.onProduced)
 			written[p]++
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -105,12 +107,14 @@ func (l *recoveryWorkload) onProduced(r *kgo.Record, err error) {
 	if err != nil { // The record was not acknowledged, which is expected during the outage.
 		return
 	}
+
 	if string(r.Value) != fmt.Sprint(r.Offset) {
 		l.mu.Lock()
 		l.loadErr = errors.Join(l.loadErr,
 			fmt.Errorf("record %s of partition %d is at offset %d", r.Value, r.Partition, r.Offset))
 		l.mu.Unlock()
 	}
+
 	l.endOffsets[r.Partition].Store(r.Offset + 1)
 	l.ackedRecords.Add(1)
 }
@@ -138,6 +142,7 @@ func (l *recoveryWorkload) appendPostRecoveryRecords(ctx context.Context, broker
 		return err
 	}
 	defer cl.Close()
+
 	var records []*kgo.Record
 	for p := range l.endOffsets {
 		records = append(records, &kgo.Record{Partition: int32(p), Value: []byte(postRecoveryRecordValue)})
@@ -153,27 +158,32 @@ func (l *recoveryWorkload) readSurvivingEndOffsets(ctx context.Context, broker s
 	for p := range l.endOffsets {
 		offsets[int32(p)] = kgo.NewOffset().AtStart()
 	}
+
 	cl, err := newKafkaClient(broker, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{recoverTopic: offsets}))
 	if err != nil {
 		return nil, err
 	}
 	defer cl.Close()
+
 	kept = make([]int64, len(l.endOffsets))
 	first := make([]int64, len(l.endOffsets))
 	ended := 0
 	for p := range first {
 		first[p] = -1
 	}
+
 	for ended < len(kept) {
 		fetches := cl.PollFetches(ctx)
 		if err := errors.Join(ctx.Err(), fetches.Err0()); err != nil {
 			return nil, fmt.Errorf("reading all partitions, of which %d are read: %w", ended, err)
 		}
+
 		fetches.EachRecord(func(r *kgo.Record) {
 			p := r.Partition
 			if first[p] < 0 {
 				first[p] = r.Offset
 			}
+
 			switch {
 			case string(r.Value) == postRecoveryRecordValue:
 				kept[p] = r.Offset
@@ -186,9 +196,11 @@ func (l *recoveryWorkload) readSurvivingEndOffsets(ctx context.Context, broker s
 				err = errors.Join(err, fmt.Errorf("partition %d has %q at offset %d", p, r.Value, r.Offset))
 			}
 		})
+
 		if err != nil {
 			return nil, err
 		}
 	}
+
 	return kept, nil
 }

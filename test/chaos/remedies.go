@@ -58,6 +58,7 @@ func runSuggestedFixScenario(ctx context.Context, st *scenarioEnv) (result strin
 	if err != nil {
 		return "", err
 	}
+
 	d, err := newLoopDisk(ctx, c.DataDir(2))
 	if err != nil {
 		return "", err
@@ -65,10 +66,12 @@ func runSuggestedFixScenario(ctx context.Context, st *scenarioEnv) (result strin
 	defer func() { err = errors.Join(err, d.remove(context.WithoutCancel(ctx))) }()
 	defer c.close(&err)
 	defer func() { err = errors.Join(err, d.thaw(context.WithoutCancel(ctx))) }()
+
 	w := &suggestedFixCluster{cluster: c, binDir: st.binDir, disk: d, nodeToReplace: 3}
 	if err := w.startAndCreateTopics(ctx); err != nil {
 		return "", err
 	}
+
 	var all []string
 	for _, i := range suggestedFixCases {
 		began := time.Now()
@@ -78,12 +81,14 @@ func runSuggestedFixScenario(ctx context.Context, st *scenarioEnv) (result strin
 		if err := c.waitHealthy(ctx); err != nil {
 			return "", fmt.Errorf("%s, after the remedy: %w", i.name, err)
 		}
+
 		logProgress("%s: healthy again", i.name)
 		all = append(all, fmt.Sprintf("%s %s", i.name, formatSeconds(time.Since(began))))
 		if err := w.appendAndVerifyLines(ctx); err != nil {
 			return "", fmt.Errorf("%s, after the remedy: %w", i.name, err)
 		}
 	}
+
 	return fmt.Sprintf("each fault was reported with exit 10 and cleared by its suggested fix, "+
 		"and all %d appended lines are intact: %s", w.linesAppended, strings.Join(all, ", ")), nil
 }
@@ -92,12 +97,14 @@ func (w *suggestedFixCluster) startAndCreateTopics(ctx context.Context) error {
 	if err := w.start(ctx); err != nil {
 		return err
 	}
+
 	for topic, partitions := range map[string]string{"t": "4", "log": "1"} {
 		_, err := w.runMrctl(ctx, "topic", "create", topic, "--partitions", partitions, "--replicas", "3")
 		if err != nil {
 			return err
 		}
 	}
+
 	return w.appendMoreLines(ctx, 1000)
 }
 
@@ -113,10 +120,12 @@ func (w *suggestedFixCluster) appendAndVerifyLines(ctx context.Context) error {
 	if err := w.appendMoreLines(ctx, 100); err != nil {
 		return err
 	}
+
 	parts, err := w.describeTopic(ctx, "log")
 	if err != nil {
 		return err
 	}
+
 	n, err := w.readAndVerifyLines(ctx, "log", parts[0].Leader, w.linesAppended)
 	if err == nil && n != w.linesAppended {
 		return fmt.Errorf("%d lines of %d are there", n, w.linesAppended)
@@ -130,6 +139,7 @@ func (w *suggestedFixCluster) testDeadNode(ctx context.Context) error {
 	if _, err := w.Kill(3); err != nil {
 		return err
 	}
+
 	for _, what := range []string{"^node 3 is not alive", `^Raft group \d+ .*under-replicated`} {
 		r, err := w.waitForHealthProblem(ctx, what)
 		if err != nil {
@@ -139,6 +149,7 @@ func (w *suggestedFixCluster) testDeadNode(ctx context.Context) error {
 			return fmt.Errorf("the suggested fix does not include starting the node: %q", r.Try)
 		}
 	}
+
 	return w.Start(3)
 }
 
@@ -148,6 +159,7 @@ func (w *suggestedFixCluster) testNoQuorum(ctx context.Context) error {
 			return err
 		}
 	}
+
 	r, err := w.waitForHealthProblem(ctx, `^Raft group \d+ .*has no leader`)
 	if err != nil {
 		return err
@@ -165,6 +177,7 @@ func (w *suggestedFixCluster) testStalledDisk(ctx context.Context) error {
 	if err := w.disk.freeze(ctx); err != nil {
 		return err
 	}
+
 	ends := make(chan error, 1)
 	// Append in the background, because a frozen disk stalls a node only when the node writes.
 	go func() { ends <- w.appendMoreLines(ctx, 1000) }()
@@ -184,6 +197,7 @@ func (w *suggestedFixCluster) testFullDisk(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	r, err := w.waitForHealthProblem(ctx, "^the disk of node 2 is nearly full")
 	if err != nil {
 		return err
@@ -200,23 +214,28 @@ func (w *suggestedFixCluster) testFullDisk(ctx context.Context) error {
 	if _, err := w.runMrctl(ctx, "topic", "create", "bulk", "--partitions", "1", "--replicas", "3"); err != nil {
 		return err
 	}
+
 	// Write records to the topic, so that lowering its retention limit frees disk space later.
 	if err := w.appendNumberedLines(ctx, "bulk", 0, bulkTopicRecords); err != nil {
 		return err
 	}
+
 	file, err = w.disk.fill(left)
 	if err != nil {
 		return err
 	}
+
 	r, err = w.waitForHealthProblem(ctx, "^the disk of node 2 is nearly full")
 	if err != nil {
 		return err
 	}
+
 	for _, line := range commandsInSuggestedFix(r.Try) {
 		if err := w.runSuggestedCommand(ctx, w.binDir, line, "NAME", "bulk", "SIZE", "16MiB"); err != nil {
 			return err
 		}
 	}
+
 	err = w.waitHealthy(ctx)
 	return errors.Join(err, os.Remove(file))
 }
@@ -235,27 +254,33 @@ func (w *suggestedFixCluster) testLaggingFollower(ctx context.Context) error {
 	if err := w.appendNumberedLines(ctx, "short", 0, 30000); err != nil {
 		return err
 	}
+
 	if err := waitUntil(ctx, "the log is truncated", func() (bool, error) {
 		parts, err := w.describeTopic(ctx, "short")
 		return err == nil && parts[0].LogStart > 0, err
 	}); err != nil {
 		return err
 	}
+
 	if err := w.Start(3); err != nil {
 		return err
 	}
+
 	r, err := w.waitForHealthProblem(ctx, `^the replica of Raft group \d+ .*on node 3 lags behind`)
 	if err != nil {
 		return err
 	}
+
 	for _, line := range commandsInSuggestedFix(r.Try) {
 		if err := w.runSuggestedCommand(ctx, w.binDir, line); err != nil {
 			return err
 		}
 	}
+
 	if err := w.waitHealthy(ctx); err != nil {
 		return err
 	}
+
 	_, err = w.readAndVerifyLines(ctx, "short", 3, 30000)
 	return err
 }
@@ -266,14 +291,17 @@ func (w *suggestedFixCluster) testStuckDrain(ctx context.Context) error {
 	if _, err := w.runMrctlExpectExit(ctx, 1, "node", "drain", "3", "--timeout", "3s"); err != nil {
 		return err
 	}
+
 	r, err := w.waitForHealthProblem(ctx, `replicas cannot be moved off node 3`)
 	if err != nil {
 		return err
 	}
+
 	lines := commandsInSuggestedFix(r.Try)
 	if len(lines) != 2 {
 		return fmt.Errorf("the remedy %q has %d commands, not 2", r.Try, len(lines))
 	}
+
 	// The health report suggests two commands. Run the second, which cancels the drain. The first
 	// adds a node to the cluster, and testWipedNode covers it.
 	if err := w.runSuggestedCommand(ctx, w.binDir, lines[1]); err != nil {
@@ -307,6 +335,7 @@ func (w *suggestedFixCluster) testWipedNode(ctx context.Context) error {
 	if code, err := w.Wait(ctx, 3); err != nil || code != 3 {
 		return fmt.Errorf("the wiped node ended with %d, %w:\n%s", code, err, w.LogTail(3))
 	}
+
 	r, err := w.waitForHealthProblem(ctx, "^node 3 is not alive")
 	if err != nil {
 		return err
@@ -324,10 +353,12 @@ func (w *suggestedFixCluster) replaceWithNewNode(ctx context.Context, r healthPr
 	if err := w.runSuggestedCommand(ctx, w.binDir, lines[0]); err != nil {
 		return err
 	}
+
 	at := joinCommandPattern.FindStringSubmatch(lines[1])
 	if at == nil {
 		return fmt.Errorf("the remedy's second command is %q", lines[1])
 	}
+
 	logProgress("typed: %s", lines[1])
 	id := w.nodeToReplace + 1
 	w.nodeToReplace = id

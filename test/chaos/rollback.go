@@ -28,10 +28,12 @@ func (w *suggestedFixCluster) testReplicaRolledBack(ctx context.Context) error {
 			return err
 		}
 	}
+
 	known := strings.Count(w.LogTail(2), lostEntriesMessage)
 	if err := w.Start(2); err != nil {
 		return err
 	}
+
 	return waitUntil(ctx, "node 2 sees what its disk has lost", func() (bool, error) {
 		return strings.Count(w.LogTail(2), lostEntriesMessage) > known, nil
 	})
@@ -53,14 +55,17 @@ func (w *suggestedFixCluster) rollBackDisk(ctx context.Context, n int) (done boo
 	if _, err := w.runMrctl(ctx, "partition", "transfer-leader", "log", "0", "--to", "1"); err != nil {
 		return false, err
 	}
+
 	before, err := w.readTermAndCommit(ctx)
 	if err != nil {
 		return false, err
 	}
+
 	back := w.DataDir(n) + ".back"
 	if err := w.disk.freeze(ctx); err != nil {
 		return false, err
 	}
+
 	copied := os.CopyFS(back, os.DirFS(w.DataDir(n)))
 	if err := errors.Join(copied, w.disk.thaw(ctx), w.appendMoreLines(ctx, 500), w.waitHealthy(ctx),
 		w.waitCaughtUp(ctx, "log")); err != nil {
@@ -69,6 +74,7 @@ func (w *suggestedFixCluster) rollBackDisk(ctx context.Context, n int) (done boo
 	if _, err := w.Kill(n); err != nil {
 		return false, err
 	}
+
 	after, err := w.readTermAndCommit(ctx)
 	if err != nil || after != before {
 		return false, errors.Join(err, os.RemoveAll(back))
@@ -96,6 +102,7 @@ func (w *suggestedFixCluster) waitRaftLogReplicated(ctx context.Context, group u
 		if err := w.runMrctlJSON(ctx, &g, "group", "describe", fmt.Sprint(group)); err != nil {
 			return false, err
 		}
+
 		for _, r := range g.Replicas {
 			if r.Role == "leader" {
 				return r.allMembersCaughtUp(), nil
@@ -117,6 +124,7 @@ func (a *replicaProgress) allMembersCaughtUp() bool {
 	if a.Detail == nil {
 		return false
 	}
+
 	for _, m := range a.Detail.Members {
 		if m.Match != a.LastIndex {
 			return false
@@ -137,10 +145,12 @@ func (w *suggestedFixCluster) readTermAndCommit(ctx context.Context) (r termAndC
 	if err != nil {
 		return r, err
 	}
+
 	var meta struct{ Replicas []struct{ Commit uint64 } }
 	if err := w.runMrctlJSON(ctx, &meta, "group", "describe", fmt.Sprint(metadataRaftGroupID)); err != nil {
 		return r, err
 	}
+
 	r.logTopicTerm = parts[0].Term
 	for _, replica := range meta.Replicas {
 		r.metadataCommitIndex = max(r.metadataCommitIndex, replica.Commit)
@@ -158,6 +168,7 @@ func (w *suggestedFixCluster) expectProblemAfterRestart(
 		if err := w.Start(id); err != nil {
 			return r, err
 		}
+
 		r, err = w.waitForHealthProblem(ctx, pattern)
 		if err != nil {
 			return r, err
@@ -185,6 +196,7 @@ func (w *suggestedFixCluster) testNodeRolledBack(ctx context.Context) error {
 	if err := syscall.Kill(w.PID(n), syscall.SIGSTOP); err != nil {
 		return fmt.Errorf("pausing node %d: %w", n, err)
 	}
+
 	err := os.CopyFS(back, os.DirFS(w.DataDir(n)))
 	if err = errors.Join(err, syscall.Kill(w.PID(n), syscall.SIGCONT)); err != nil {
 		return fmt.Errorf("copying a data directory: %w", err)
@@ -192,6 +204,7 @@ func (w *suggestedFixCluster) testNodeRolledBack(ctx context.Context) error {
 	if err := errors.Join(w.waitHealthy(ctx), w.appendMoreLines(ctx, 500)); err != nil {
 		return err
 	}
+
 	// Create a topic, so that the metadata log gains entries that the copied data directory lacks.
 	if _, err := w.runMrctl(ctx, "topic", "create", "since", "--partitions", "1", "--replicas", "3"); err != nil {
 		return err
@@ -206,11 +219,13 @@ func (w *suggestedFixCluster) testNodeRolledBack(ctx context.Context) error {
 	if err := errors.Join(os.RemoveAll(w.DataDir(n)), os.Rename(back, w.DataDir(n))); err != nil {
 		return err
 	}
+
 	r, err := w.expectProblemAfterRestart(ctx, n,
 		fmt.Sprintf("^the replica of the metadata Raft group on node %d has failed", n))
 	if err != nil {
 		return err
 	}
+
 	// The health report suggests stopping the node before replacing it.
 	if _, err := w.Kill(n); err != nil {
 		return err

@@ -34,22 +34,27 @@ func runRollingRestartScenario(ctx context.Context, st *scenarioEnv) (result str
 		return "", err
 	}
 	defer c.close(&err)
+
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
+
 	var term, kill []longestStallByPhase
 	for i := range st.rollingRestartsPerSignal {
 		t, err := c.runRollingRestart(ctx, fmt.Sprintf("term-%d", i), st.partitions, c.stopGracefully)
 		if err != nil {
 			return "", err
 		}
+
 		k, err := c.runRollingRestart(ctx, fmt.Sprintf("kill-%d", i), st.partitions, c.killNode)
 		if err != nil {
 			return "", err
 		}
+
 		term = append(term, t)
 		kill = append(kill, k)
 	}
+
 	return fmt.Sprintf("3 nodes restarted one after the other, %d partitions, %d records/s; "+
 		"longest stop of a partition: SIGTERM %s; SIGKILL %s",
 		st.partitions, rollingRecordsPerSecond, formatStalls(term), formatStalls(kill)), nil
@@ -64,6 +69,7 @@ func (c *cluster) runRollingRestart(
 	if err != nil {
 		return w, err
 	}
+
 	var all []restartTimestamps
 	for id := 1; id <= 3; id++ {
 		r, err := c.restart(ctx, id, stopNode)
@@ -72,13 +78,16 @@ func (c *cluster) runRollingRestart(
 		}
 		all = append(all, r)
 	}
+
 	if err := sleepWithContext(ctx, pauseBetweenRestartSteps); err != nil {
 		return w, err
 	}
+
 	r, err := l.stopAndVerify()
 	if err != nil {
 		return w, err
 	}
+
 	w = findLongestStallByPhase(r.Stops.Listed, all)
 	logProgress("%s: longest stop at a node's end %v, at its start %v, else %v",
 		topic, w.shutdown, w.startup, w.steadyState)
@@ -92,6 +101,7 @@ func (c *cluster) restart(
 	if err := sleepWithContext(ctx, pauseBetweenRestartSteps); err != nil {
 		return r, err
 	}
+
 	r.signaled = time.Now()
 	if err := stopNode(ctx, id); err != nil {
 		return r, err
@@ -99,10 +109,12 @@ func (c *cluster) restart(
 	if err := sleepWithContext(ctx, pauseBetweenRestartSteps); err != nil {
 		return r, err
 	}
+
 	r.started = time.Now()
 	if err := c.Start(id); err != nil {
 		return r, err
 	}
+
 	err = c.waitHealthy(ctx)
 	r.healthy = time.Now()
 	return r, err

@@ -59,15 +59,18 @@ func runSnapshotScenario(ctx context.Context, st *scenarioEnv) (result string, e
 		return "", err
 	}
 	defer c.close(&err)
+
 	p, err := newProxy(c.PeerAddr(laggingNode), recordPayloadMarker)
 	if err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, p.close()) }()
+
 	c.SetAdvertisedPeerAddr(laggingNode, p.addr())
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
+
 	b := &snapshotCatchUpTest{cluster: c, proxy: p, topic: "snap", snapshotTestConfig: fullSnapshotTestConfig}
 	if st.useSmallWorkloads {
 		b.snapshotTestConfig = smallSnapshotTestConfig
@@ -79,14 +82,17 @@ func runSnapshotScenario(ctx context.Context, st *scenarioEnv) (result string, e
 	if st.useSmallWorkloads {
 		return b.testCatchUpWithFaults(ctx, b.disconnects, b.bitFlips)
 	}
+
 	plain, err := b.testCatchUpWithFaults(ctx, 0, 0)
 	if err != nil {
 		return "", fmt.Errorf("undisturbed: %w", err)
 	}
+
 	cut, err := b.testCatchUpWithFaults(ctx, b.disconnects, 0)
 	if err != nil {
 		return "", fmt.Errorf("cut: %w", err)
 	}
+
 	flipped, err := b.testCatchUpWithFaults(ctx, 0, b.bitFlips)
 	if err != nil {
 		return "", fmt.Errorf("bits flipped: %w", err)
@@ -101,10 +107,12 @@ func (b *snapshotCatchUpTest) testCatchUpWithFaults(ctx context.Context, cuts, f
 	if err := b.killUntilLogTruncated(ctx); err != nil {
 		return "", err
 	}
+
 	before, err := b.readSnapshotSenderMetrics(ctx)
 	if err != nil {
 		return "", err
 	}
+
 	b.proxy.setFaults(b.retentionBytes, cuts, flips)
 	began := time.Now()
 	if err := c.Start(laggingNode); err != nil {
@@ -113,30 +121,36 @@ func (b *snapshotCatchUpTest) testCatchUpWithFaults(ctx context.Context, cuts, f
 	if err := b.waitCaughtUp(ctx); err != nil {
 		return "", err
 	}
+
 	took := time.Since(began)
 	cutsDone, flipsDone := b.proxy.faultCounts()
 	after, err := b.readSnapshotSenderMetrics(ctx)
 	if err != nil {
 		return "", err
 	}
+
 	installed, err := c.sumMetric(ctx, "multiraft_replica_snapshots_installed_total", laggingNode)
 	if err != nil {
 		return "", err
 	}
+
 	refused, err := c.sumMetric(ctx, "multiraft_replica_snapshot_chunks_refused_total", laggingNode)
 	if err != nil {
 		return "", err
 	}
+
 	read, err := c.readAndVerifyLines(ctx, b.topic, laggingNode, b.recordsAppended)
 	if err != nil {
 		return "", err
 	}
+
 	resumed := after.streamsResumed - before.streamsResumed
 	if cutsDone != cuts || flipsDone != flips || installed < 1 || refused < float64(flips) || resumed < float64(cuts) {
 		return "", fmt.Errorf(
 			"%d of %d cuts, %d of %d flips, %v snapshots installed, %v chunks refused, %v streams resumed",
 			cutsDone, cuts, flipsDone, flips, installed, refused, resumed)
 	}
+
 	logProgress("%d cuts, %d flips: caught up after %s", cuts, flips, formatSeconds(took))
 	return fmt.Sprintf("%d cuts, %d flips, %.0f streams resumed, %.0f chunks refused, %.0f sent, "+
 		"%.0f snapshots installed, %s, %d lines read there as appended",
@@ -151,11 +165,13 @@ func (b *snapshotCatchUpTest) killUntilLogTruncated(ctx context.Context) error {
 	if _, err := c.Kill(laggingNode); err != nil {
 		return err
 	}
+
 	has := b.recordsAppended
 	b.recordsAppended += b.recordsToAppend
 	if err := c.appendNumberedLines(ctx, b.topic, has, b.recordsAppended); err != nil {
 		return err
 	}
+
 	return waitUntil(ctx, "the follower's log is truncated away", func() (bool, error) {
 		parts, err := c.describeTopic(ctx, b.topic)
 		return err == nil && parts[0].LogStart > int64(has), err
@@ -195,10 +211,12 @@ func (c *cluster) waitReplicasEqual(ctx context.Context, group uint64, n int) er
 				Hash    string
 			}
 		}
+
 		err := c.runMrctlJSON(ctx, &g, "group", "describe", fmt.Sprint(group))
 		if err != nil || len(g.Replicas) != n {
 			return false, err
 		}
+
 		for _, r := range g.Replicas {
 			if r != g.Replicas[0] {
 				return false, nil

@@ -56,6 +56,7 @@ func runSpaceScenario(ctx context.Context, st *scenarioEnv) (result string, err 
 	c := &smallDiskCluster{multiRackCluster: multiRackCluster{cluster: nodes}}
 	defer func() { err = errors.Join(err, c.disks.unmount(context.WithoutCancel(ctx))) }()
 	defer c.close(&err)
+
 	if err := c.startWithTopics(ctx); err != nil {
 		return "", err
 	}
@@ -87,6 +88,7 @@ func (c *smallDiskCluster) startWithTopics(ctx context.Context) error {
 			return err
 		}
 	}
+
 	for _, step := range []func(context.Context) error{
 		c.start, c.joinThreeNodes, c.waitForCoordinators, c.waitRebalanced,
 	} {
@@ -110,6 +112,7 @@ func (c *smallDiskCluster) startWithTopics(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	c.groupCount = int(parts[len(parts)-1].Group)
 	return c.waitRackLossTolerated(ctx)
 }
@@ -169,6 +172,7 @@ func (c *smallDiskCluster) runRound(ctx context.Context) error {
 		}
 		logProgress("%s: done, with disks %.0f%% full", step.description, used)
 	}
+
 	return nil
 }
 
@@ -259,6 +263,7 @@ func (c *smallDiskCluster) compactAndDrain(ctx context.Context, rack string, nod
 	for _, id := range nodesInRack(rack) {
 		err = errors.Join(err, c.Start(id))
 	}
+
 	if err != nil {
 		return err
 	}
@@ -272,6 +277,7 @@ func (c *smallDiskCluster) compactAndDrain(ctx context.Context, rack string, nod
 	if err == nil && (replicas == 0 || left > 0) {
 		return fmt.Errorf("the drain took node %d from %d replicas to %d, want from some to 0", node, replicas, left)
 	}
+
 	c.drainedReplicas += replicas
 	return err
 }
@@ -324,10 +330,12 @@ func (c *smallDiskCluster) checkNoDiskFullErrors(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		resp, err := http.DefaultClient.Do(req)
 		if err != nil {
 			return err
 		}
+
 		page, err := io.ReadAll(resp.Body)
 		if err := errors.Join(err, resp.Body.Close()); err != nil {
 			return fmt.Errorf("reading the metrics of node %d: %w", id, err)
@@ -355,6 +363,7 @@ func (c *smallDiskCluster) verify(ctx context.Context) (string, error) {
 	for _, s := range c.plain.samples {
 		longestWait = max(longestWait, s.latency)
 	}
+
 	if longestWait > spaceAckWaitMax {
 		return "", fmt.Errorf("a write waited %v for its acknowledgment, want at most %v", longestWait, spaceAckWaitMax)
 	}

@@ -55,6 +55,7 @@ func runTransactionsScenario(ctx context.Context, st *scenarioEnv) (result strin
 		return "", err
 	}
 	defer c.close(&err)
+
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
@@ -62,11 +63,13 @@ func runTransactionsScenario(ctx context.Context, st *scenarioEnv) (result strin
 		"--replicas", "3"); err != nil {
 		return "", err
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	b := &bankWorkload{brokerAddrs: addrs}
 	var producing, reading sync.WaitGroup
 	defer reading.Wait()
 	defer cancel(nil)
+
 	startReader := func() {
 		r := b.ledger.newReader()
 		reading.Go(func() { cancelOnError(cancel, b.consumeTransfers(ctx, r)) })
@@ -74,10 +77,12 @@ func runTransactionsScenario(ctx context.Context, st *scenarioEnv) (result strin
 	for range bankReaderCount {
 		startReader()
 	}
+
 	for i := range bankProducerCount {
 		p := &transferProducer{bankWorkload: b, transactionalID: fmt.Sprint("bank-", i), txnProtocolVersion: 1 + i%2}
 		producing.Go(func() { cancelOnError(cancel, p.run(ctx)) })
 	}
+
 	pauses, err := b.injectFaults(ctx, c, st.faultCount)
 	cancelOnError(cancel, err)
 	b.stopProducing.Store(true)
@@ -87,12 +92,14 @@ func runTransactionsScenario(ctx context.Context, st *scenarioEnv) (result strin
 	if err := errors.Join(context.Cause(ctx), c.UnexpectedExitError()); err != nil {
 		return "", err
 	}
+
 	cancel(nil)
 	reading.Wait()
 	sumChecks := 0
 	for _, r := range b.ledger.readers {
 		sumChecks += r.balanceCheckCount
 	}
+
 	return fmt.Sprintf("%d kills and %d pauses; %d transfers committed and %d aborted, with %d fenced zombies, "+
 		"%d interrupted commits and %d abandoned producers: "+
 		"the sum held at all %d reads; 0 lost, duplicated, torn or hanging, and 0 aborted ones visible",
@@ -114,6 +121,7 @@ func (b *bankWorkload) injectFaults(ctx context.Context, c *cluster, faults int)
 		if err := b.waitForCommits(ctx, c); err != nil {
 			return 0, err
 		}
+
 		switch node := 1 + rand.IntN(3); {
 		case fault%faultsPerFullClusterKill == 0:
 			logProgress("fault %d: killing all nodes after %d commits", fault, b.commits.Load())
@@ -129,6 +137,7 @@ func (b *bankWorkload) injectFaults(ctx context.Context, c *cluster, faults int)
 			pauses++
 			err = c.pause(ctx, node, d)
 		}
+
 		if err != nil {
 			return 0, err
 		}
@@ -150,6 +159,7 @@ func (c *cluster) pause(ctx context.Context, node int, d time.Duration) error {
 func (b *bankWorkload) waitForCommits(ctx context.Context, c *cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, bankProgressTimeout)
 	defer cancel()
+
 	for _, addr := range b.brokerAddrs {
 		err := waitUntil(ctx, "a node listens on "+addr, func() (bool, error) {
 			return acceptsConnections(ctx, addr), c.UnexpectedExitError()
@@ -158,6 +168,7 @@ func (b *bankWorkload) waitForCommits(ctx context.Context, c *cluster) error {
 			return err
 		}
 	}
+
 	want := b.commits.Load() + commitsBetweenFaults
 	return waitUntil(ctx, "transfers commit", func() (bool, error) {
 		return b.commits.Load() >= want, c.UnexpectedExitError()
@@ -178,6 +189,7 @@ func (b *bankWorkload) consumeTransfers(ctx context.Context, r *ledgerReader) er
 		return err
 	}
 	defer cl.Close()
+
 	for {
 		fetches := cl.PollFetches(ctx)
 		if ctx.Err() != nil {
@@ -186,6 +198,7 @@ func (b *bankWorkload) consumeTransfers(ctx context.Context, r *ledgerReader) er
 		if err := fetches.Err(); err != nil {
 			return fmt.Errorf("reading: %w", err)
 		}
+
 		for record := range fetches.RecordsAll() {
 			if record.Attrs.IsControl() {
 				record.Value = nil
@@ -194,6 +207,7 @@ func (b *bankWorkload) consumeTransfers(ctx context.Context, r *ledgerReader) er
 				return err
 			}
 		}
+
 		if err := r.checkBalancesSumToZero(); err != nil {
 			return err
 		}
@@ -205,11 +219,13 @@ func (b *bankWorkload) consumeTransfers(ctx context.Context, r *ledgerReader) er
 func (b *bankWorkload) checkFinalState(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, bankProgressTimeout)
 	defer cancel()
+
 	cl, err := b.newKafkaClient()
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
+
 	var ends [ledgerPartitionCount]int64
 	var lastErr error
 	if err := waitUntil(ctx, "all transactions end", func() (bool, error) {
@@ -224,6 +240,7 @@ func (b *bankWorkload) checkFinalState(ctx context.Context) error {
 	}); err != nil {
 		return errors.Join(lastErr, err)
 	}
+
 	for _, r := range b.ledger.readers {
 		err := waitUntil(ctx, fmt.Sprint("the readers reach the offsets ", ends), func() (bool, error) {
 			return r.hasReached(ends), nil
@@ -232,6 +249,7 @@ func (b *bankWorkload) checkFinalState(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return b.ledger.checkComplete()
 }
 
@@ -256,19 +274,23 @@ func listEndOffsets(
 			Timestamp:          -1,
 		})
 	}
+
 	req.Topics = append(req.Topics, topic)
 	if lastStable {
 		req.IsolationLevel = 1
 	}
+
 	resp, err := req.RequestWith(ctx, cl)
 	if err != nil {
 		return ends, err
 	}
+
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			ends[p.Partition] = p.Offset
 			err = cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
 		}
 	}
+
 	return ends, err
 }

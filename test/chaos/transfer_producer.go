@@ -45,6 +45,7 @@ func (p *transferProducer) run(ctx context.Context) error {
 			return fmt.Errorf("producer %s: %w", p.transactionalID, err)
 		}
 	}
+
 	// A closed client may have left a transaction open. Start a new client, which aborts that
 	// transaction.
 	return p.ensureClient(ctx)
@@ -77,10 +78,12 @@ func (p *transferProducer) newClient(
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerLinger(0),
 	}
+
 	if p.txnProtocolVersion == 1 {
 		// Kafka 3.7 predates transaction protocol version 2.
 		opts = append(opts, kgo.MaxVersions(kversion.V3_7_0()))
 	}
+
 	for {
 		cl, err := p.newKafkaClient(opts...)
 		if err != nil {
@@ -89,6 +92,7 @@ func (p *transferProducer) newClient(
 		if _, _, err = cl.ProducerID(ctx); err == nil {
 			return cl, nil
 		}
+
 		cl.Close()
 		err = classifyClientError("InitProducerId", err)
 		if _, ok := errors.AsType[temporaryError](err); !ok || sleepWithContext(ctx, pollInterval) != nil {
@@ -115,11 +119,13 @@ func (p *transferProducer) runRandomTransfer(ctx context.Context) error {
 	if err := p.ensureClient(ctx); err != nil {
 		return err
 	}
+
 	t := p.ledger.newTransfer()
 	choice := rand.IntN(100)
 	if choice == 0 {
 		return p.abandonTransaction(ctx, t)
 	}
+
 	postings, err := writeTransferRecords(ctx, p.client, t, ledgerPartitionCount)
 	switch {
 	case err != nil:
@@ -134,6 +140,7 @@ func (p *transferProducer) runRandomTransfer(ctx context.Context) error {
 		}
 		return classifyClientError("aborting", p.client.EndTransaction(ctx, kgo.TryAbort))
 	}
+
 	return p.commit(ctx, t, postings)
 }
 
@@ -143,6 +150,7 @@ func writeTransferRecords(ctx context.Context, cl *kgo.Client, t *transfer, n in
 	if err := cl.BeginTransaction(); err != nil {
 		return nil, classifyClientError("beginning a transaction", err)
 	}
+
 	postings := make([]posting, min(n, 2+rand.IntN(3)))
 	for i, partition := range rand.Perm(n)[:len(postings)] {
 		postings[i] = posting{
@@ -154,13 +162,16 @@ func writeTransferRecords(ctx context.Context, cl *kgo.Client, t *transfer, n in
 			postings[0].amount -= postings[i].amount
 		}
 	}
+
 	records := make([]*kgo.Record, len(postings))
 	for i, p := range postings {
 		records[i] = &kgo.Record{Partition: p.partition, Value: formatPosting(t, p)}
 	}
+
 	if err := cl.ProduceSync(ctx, records...).FirstErr(); err != nil {
 		return nil, classifyClientError(fmt.Sprint("writing transfer ", t.id), err)
 	}
+
 	for i, r := range records {
 		postings[i].offset = r.Offset
 	}
@@ -178,10 +189,12 @@ func (p *transferProducer) commit(ctx context.Context, t *transfer, postings []p
 	if err := p.client.EndTransaction(ctx, kgo.TryCommit); err != nil {
 		return classifyClientError(fmt.Sprint("committing transfer ", t.id), err)
 	}
+
 	p.commits.Add(1)
 	if err := p.ledger.recordResult(t, transferCommitted, "its commit succeeded"); err != nil {
 		return err
 	}
+
 	_, epoch, err := p.client.ProducerID(ctx)
 	if err == nil && (epoch != epochBefore) != (p.txnProtocolVersion == 2) {
 		return fmt.Errorf("a commit in protocol version %d led from epoch %d to %d",
@@ -197,13 +210,16 @@ func (p *transferProducer) closeDuringCommit(ctx context.Context, t *transfer, p
 	if err := p.ledger.requestCommit(t, postings); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, rand.N(time.Millisecond))
 	defer cancel()
+
 	if err := p.client.EndTransaction(ctx, kgo.TryCommit); err == nil {
 		return p.ledger.recordResult(t, transferCommitted, "its commit succeeded")
 	} else if ctx.Err() == nil {
 		return classifyClientError(fmt.Sprint("committing transfer ", t.id), err)
 	}
+
 	p.interruptedCommits.Add(1)
 	return nil
 }
@@ -213,6 +229,7 @@ func (p *transferProducer) closeDuringCommit(ctx context.Context, t *transfer, p
 func (p *transferProducer) commitAfterBeingFenced(ctx context.Context, t *transfer, postings []posting) error {
 	zombie := p.client
 	defer zombie.Close()
+
 	p.client = nil
 	if err := p.ensureClient(ctx); err != nil {
 		return err
@@ -220,10 +237,12 @@ func (p *transferProducer) commitAfterBeingFenced(ctx context.Context, t *transf
 	if err := p.ledger.recordResult(t, transferAborted, "its producer was fenced"); err != nil {
 		return err
 	}
+
 	err := zombie.EndTransaction(ctx, kgo.TryCommit)
 	if !errors.Is(err, kerr.ProducerFenced) && !errors.Is(err, kerr.InvalidProducerIDMapping) {
 		return fmt.Errorf("a fenced producer's commit of transfer %d with %+v returned %v", t.id, postings, err)
 	}
+
 	p.fencedProducerCount.Add(1)
 	return nil
 }
@@ -236,11 +255,13 @@ func (p *transferProducer) abandonTransaction(ctx context.Context, t *transfer) 
 		return err
 	}
 	defer cl.Close()
+
 	if _, err := writeTransferRecords(ctx, cl, t, abandonedTxnPartitionCount); err != nil {
 		// Do not fail the test: an injected fault may have delayed the writes beyond
 		// abandonedTransactionTimeout.
 		return temporaryError{err}
 	}
+
 	p.abandonedTransactions.Add(1)
 	return p.ledger.recordResult(t, transferAborted, "its producer abandoned it")
 }

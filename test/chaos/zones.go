@@ -41,6 +41,7 @@ func (st *scenarioEnv) newSixNodeCluster(
 	if err != nil {
 		return nil, nil, err
 	}
+
 	flags := map[int][]string{}
 	for id := 1; id <= 6; id++ {
 		kafkaAddrs = append(kafkaAddrs, fmt.Sprintf("127.0.0.1:%d", port+id-1))
@@ -49,6 +50,7 @@ func (st *scenarioEnv) newSixNodeCluster(
 			flags[id] = append(flags[id], "--rack", rackOf(id))
 		}
 	}
+
 	l, err := localcluster.New(localcluster.Config{
 		Bin:          st.binDir,
 		Dir:          st.dir,
@@ -88,8 +90,10 @@ func runZonesScenario(ctx context.Context, st *scenarioEnv) (result string, err 
 	if err != nil {
 		return "", err
 	}
+
 	c := &multiRackCluster{cluster: nodes}
 	defer c.close(&err)
+
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
@@ -99,24 +103,29 @@ func runZonesScenario(ctx context.Context, st *scenarioEnv) (result string, err 
 	if err := errors.Join(c.waitForCoordinators(ctx), c.waitHealthy(ctx)); err != nil {
 		return "", err
 	}
+
 	l, err := c.startLoad(ctx, "zones", st.partitions, "--size", "16", "--rate", fmt.Sprint(rackTestRecordsPerSecond),
 		"--window", fmt.Sprint(rollingInFlightWindow))
 	if err != nil {
 		return "", err
 	}
+
 	parts, err := c.describeTopic(ctx, "zones")
 	if err != nil {
 		return "", err
 	}
+
 	c.groupCount = int(parts[len(parts)-1].Group)
 	steps, err := c.runRackFailures(ctx)
 	if err != nil {
 		return "", err
 	}
+
 	r, err := l.stopAndVerify()
 	if err != nil {
 		return "", err
 	}
+
 	worst := r.Stops.Partitions[0]
 	result = fmt.Sprintf("6 nodes in 3 racks, %d Raft groups, %d records/s: %s; %d records verified, 0 missing, "+
 		"duplicated, changed or reordered; longest stall of a partition %.0f ms",
@@ -161,6 +170,7 @@ func (c *multiRackCluster) runRackFailures(ctx context.Context) (steps []timedSt
 	if err := c.waitRackLossTolerated(ctx); err != nil {
 		return nil, err
 	}
+
 	for _, s := range []struct {
 		description string
 		run         func(ctx context.Context, rack string) error
@@ -180,6 +190,7 @@ func (c *multiRackCluster) runRackFailures(ctx context.Context) (steps []timedSt
 		steps = append(steps, step)
 		logProgress("%s", step.description)
 	}
+
 	return steps, nil
 }
 
@@ -247,10 +258,12 @@ func (c *multiRackCluster) waitForVoters(
 			if err != nil {
 				return false, err
 			}
+
 			votersByRack := map[string]int{}
 			for _, n := range voters {
 				votersByRack[rackOf(n)]++
 			}
+
 			if !isMet(votersByRack, len(voters)) {
 				// Wait a second before the next attempt. Each attempt runs mrctl once per Raft
 				// group, which takes CPU time away from the cluster.
@@ -274,6 +287,7 @@ func (c *cluster) votersOf(ctx context.Context, group int) ([]int, error) {
 			Voters []int
 		}
 	}
+
 	err := c.runMrctlJSON(ctx, &g, "group", "describe", fmt.Sprint(group))
 	for _, r := range g.Replicas {
 		if r.Role == "leader" {

@@ -93,6 +93,7 @@ func (o *keyGenerator) next() uint64 {
 			x = ((x + cycle + 1) * 0x9e3779b97f4a7c15) & mask
 			x ^= x >> (width/2 + 1)
 		}
+
 		if x < length {
 			return x % o.keyCount
 		}

@@ -37,6 +37,7 @@ func withCluster(
 	if err != nil {
 		return err
 	}
+
 	c := &cluster{Cluster: servers}
 	err = c.disk.sampleDuring(ctx, c.DataDirs, o.diskGBMax*1e9, func(ctx context.Context) error {
 		return measure(ctx, o, c)

@@ -30,11 +30,13 @@ func TestKeyGeneratorIsUniformPerCycle(t *testing.T) {
 				counts[key]++
 				cycles[i] = append(cycles[i], key)
 			}
+
 			if slices.Min(counts) != o.updatesPerKey {
 				t.Errorf("generator %+v returned a key %d times in one cycle, want %d",
 					o, slices.Min(counts), o.updatesPerKey)
 			}
 		}
+
 		if o.keyCount > 1 && slices.Equal(cycles[0], cycles[1]) {
 			t.Errorf("generator %+v returned the same key order in two cycles, want different orders", o)
 		}
@@ -48,11 +50,13 @@ func TestBatchEncoderRoundTrip(t *testing.T) {
 		for i := range n {
 			e.setKeyAndVersion(i, uint64(n+i), uint64(2*n+i))
 		}
+
 		response := kmsg.FetchResponseTopicPartition{RecordBatches: e.encode(kmsg.RecordBatch{NumRecords: int32(n)})}
 		p, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{}, &response, kgo.DefaultDecompressor(), nil)
 		if p.Err != nil || len(p.Records) != n {
 			t.Fatalf("decoding the batch = %d records, %v, want %d", len(p.Records), p.Err, n)
 		}
+
 		for i, r := range p.Records {
 			if len(r.Key)+len(r.Value) != recordBytes || binary.BigEndian.Uint64(r.Key) != uint64(n+i) ||
 				binary.BigEndian.Uint64(r.Value) != uint64(2*n+i) {
@@ -69,6 +73,7 @@ func TestCheckVersionsDetectsLostWrite(t *testing.T) {
 	if err := topic.checkVersions([]uint64{5, 6, 7}); err != nil {
 		t.Error(err)
 	}
+
 	for _, versions := range [][]uint64{{5, 0, 7}, {5, 6, 4}} {
 		if topic.checkVersions(versions) == nil {
 			t.Errorf("checkVersions(%v) succeeded despite a lost write, want an error", versions)
@@ -109,6 +114,7 @@ func TestReportGoals(t *testing.T) {
 		},
 		kafka: systemResults{load: &loadResults{cleanerCPUSecondsPerGB: 10}},
 	}
+
 	got := r.markdown(&options{})
 	for _, want := range []string{
 		"| Disk per replica, peak, MiB | at most 428 | 429 | no |",
@@ -121,6 +127,7 @@ func TestReportGoals(t *testing.T) {
 			t.Errorf("the report lacks %q:\n%s", want, got)
 		}
 	}
+
 	if got := new(report).markdown(&options{}); got != "" {
 		t.Errorf("a report without results is not empty:\n%s", got)
 	}

@@ -50,18 +50,22 @@ func measureLoad(
 		if err := r.produceAndAwaitCompaction(ctx, o, t, updates); err != nil {
 			return err
 		}
+
 		r.readableRecords, err = t.verify(ctx)
 		if err != nil {
 			return err
 		}
+
 		r.peakResidentBytes, err = peakResidentBytes(c.PIDs)
 		if err != nil {
 			return err
 		}
+
 		r.metrics, err = c.Metrics(ctx)
 		if err != nil {
 			return err
 		}
+
 		c.Logf("every key has its last value")
 		results = r
 		return <-profiled
@@ -88,6 +92,7 @@ func (r *loadResults) produceAndAwaitCompaction(ctx context.Context, o *options,
 	if err != nil {
 		return err
 	}
+
 	c.Logf("writing %d keys %d times", t.keyCount, updates)
 	c.disk.takeSamples()
 	r.produceResult, err = t.produce(ctx, workload{
@@ -98,6 +103,7 @@ func (r *loadResults) produceAndAwaitCompaction(ctx context.Context, o *options,
 	if err != nil {
 		return err
 	}
+
 	loadEnd := time.Now()
 	samples := c.disk.takeSamples()
 	r.medianDiskBytes = trial.Median(samples)
@@ -106,22 +112,26 @@ func (r *loadResults) produceAndAwaitCompaction(ctx context.Context, o *options,
 
 	ctx, cancel := context.WithTimeout(ctx, o.compactionTimeout)
 	defer cancel()
+
 	if err := t.requestFullCompaction(ctx); err != nil {
 		return fmt.Errorf("requesting full cleaning: %w", err)
 	}
 	if err := t.awaitFullyCompacted(ctx); err != nil {
 		return explainTimeout(ctx, err)
 	}
+
 	r.timeUntilCompacted = time.Since(loadEnd)
 	c.Logf("clean after %.1f s; waiting until disk use settles", r.timeUntilCompacted.Seconds())
 	settle := o.settlePeriod
 	if c.Name == apacheKafka {
 		settle = kafkaSettlePeriod
 	}
+
 	after, err := c.awaitIdle(ctx, settle, func() error { return nil })
 	if err != nil {
 		return explainTimeout(ctx, err)
 	}
+
 	r.settledDiskBytes = after.largestReplicaBytes
 	r.peakDiskBytes = slices.Max(slices.Concat(samples, c.disk.takeSamples(), []float64{r.settledDiskBytes}))
 	r.cpuSecondsPerGB = (after.cpuSeconds - before.cpuSeconds) / r.gigabytes()
@@ -161,10 +171,12 @@ func (t *topic) produceMeasuringCPU(ctx context.Context, w workload) (p produceR
 	if err != nil {
 		return p, 0, err
 	}
+
 	p, err = t.produce(ctx, w)
 	if err != nil {
 		return p, 0, err
 	}
+
 	after, err := trial.ReadResourceUsage(t.cluster.PIDs)
 	return p, (after.CPUTime - before.CPUTime).Seconds(), err
 }

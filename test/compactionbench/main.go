@@ -74,6 +74,7 @@ func parseFlags(args []string) (*options, error) {
 	if err := f.Parse(args); err != nil {
 		return nil, err
 	}
+
 	o.systems, o.selectedMeasurements, o.serverFlags =
 		strings.Split(*systems, ","), strings.Split(*parts, ","), strings.Fields(*serverFlags)
 	switch {
@@ -86,6 +87,7 @@ func parseFlags(args []string) (*options, error) {
 		return nil, fmt.Errorf("-keys and -memory-keys must be at least %d, the number of producers",
 			producerCount(o.partitions))
 	}
+
 	return o, errors.Join(kafkabench.CheckChoices("-systems", o.systems, multiraftd, apacheKafka),
 		kafkabench.CheckChoices("-parts", o.selectedMeasurements, loadMeasurement, latencyMeasurement,
 			throughputMeasurement, memoryMeasurement))
@@ -97,10 +99,12 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	var r report
 	err = run(ctx, o, &r)
 	stop()
+
 	// A run takes minutes, so the finished parts are printed even after a failure.
 	fmt.Print(r.markdown(o))
 	if err != nil {
@@ -121,6 +125,7 @@ func run(ctx context.Context, o *options, r *report) error {
 			errs = append(errs, withCluster(ctx, o, system, o.serverFlags, results.measure))
 		}
 	}
+
 	if o.isMeasurementSelected(memoryMeasurement) {
 		flags := append([]string{"--memory", fmt.Sprintf("%dMiB", o.nodeMemoryMiB)}, o.serverFlags...)
 		errs = append(errs,
@@ -130,6 +135,7 @@ func run(ctx context.Context, o *options, r *report) error {
 				return err
 			}))
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -146,6 +152,7 @@ func (r *systemResults) measure(ctx context.Context, o *options, c *cluster) (er
 			return err
 		}
 	}
+
 	if o.isMeasurementSelected(latencyMeasurement) || o.isMeasurementSelected(throughputMeasurement) {
 		return r.measureRounds(ctx, o, c)
 	}

@@ -79,6 +79,7 @@ func (p *producer) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	p.leader, err = p.topic.leader(ctx, p.partition)
 	if err != nil {
 		return err
@@ -120,11 +121,13 @@ func (p *producer) send(ctx context.Context, n int, timestamp time.Time) error {
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
+
 		if p.lastRecordVersion > 0 {
 			// Log the failure only if this producer has already written a record. Earlier failures
 			// are normal, because the new topic is still electing its leaders.
 			p.topic.cluster.Logf("a produce request to topic %s failed: %v", p.topic.name, err)
 		}
+
 		var leaderErr error
 		p.leader, leaderErr = p.topic.leader(ctx, p.partition)
 		return errors.Join(err, leaderErr)
@@ -161,6 +164,7 @@ func (p produceResult) p99Millis() float64 {
 func (t *topic) produce(ctx context.Context, w workload) (total produceResult, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	results := make([]produceResult, len(t.producers))
 	start := time.Now()
 	var wg sync.WaitGroup
@@ -171,15 +175,18 @@ func (t *topic) produce(ctx context.Context, w workload) (total produceResult, e
 			}
 		})
 	}
+
 	wg.Wait()
 	if ctx.Err() != nil {
 		return total, fmt.Errorf("producing to topic %s: %w", t.name, context.Cause(ctx))
 	}
+
 	total.elapsed = time.Since(start)
 	for _, r := range results {
 		total.records = total.records + r.records
 		total.latencies = append(total.latencies, r.latencies...)
 	}
+
 	slices.Sort(total.latencies)
 	return total, nil
 }
@@ -192,6 +199,7 @@ func (p *producer) run(ctx context.Context, w workload, start time.Time, result 
 	if w.duration == 0 {
 		records = int(math.Ceil(w.recordsPerKey * float64(p.keyGenerator.keyCount)))
 	}
+
 	for turn := p.index; result.records < records; turn += p.producerCount {
 		due := time.Since(start)
 		if w.recordsPerSecond > 0 {
@@ -204,14 +212,17 @@ func (p *producer) run(ctx context.Context, w workload, start time.Time, result 
 		if err := kafkabench.Sleep(ctx, due-time.Since(start)); err != nil {
 			return err
 		}
+
 		n := min(w.batchRecords, records-result.records)
 		if err := p.sendUpdates(ctx, n); err != nil {
 			return err
 		}
+
 		result.records += n
 		if w.recordsPerSecond > 0 {
 			result.latencies = append(result.latencies, time.Since(start)-due)
 		}
 	}
+
 	return nil
 }

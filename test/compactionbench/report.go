@@ -110,10 +110,12 @@ func (r *report) markdown(o *options) string {
 		addComparison(row.name, valueOrNaN(r.multiraftd.load, row.value), valueOrNaN(r.kafka.load, row.value))
 		memory.Add(row.name, kafkabench.FormatNumber(valueOrNaN(r.lowMemoryResults, row.value)))
 	}
+
 	ourBaseline, ourCleaning := r.multiraftd.cpuPerGB()
 	kafkaBaseline, kafkaCleaning := r.kafka.cpuPerGB()
 	addComparison("CPU without compaction, s per GB", ourBaseline, kafkaBaseline)
 	addComparison("CPU for cleaning (the difference), s per GB", ourCleaning, kafkaCleaning)
+
 	addArms := func(name, unit string, ours, kafka samplesByCondition) {
 		addComparison(name+" without cleaning, "+unit, trial.Median(ours[withoutCompaction]),
 			trial.Median(kafka[withoutCompaction]))
@@ -121,6 +123,7 @@ func (r *report) markdown(o *options) string {
 			trial.Median(kafka[duringCompaction]))
 		comparison.Add(name+", while cleaning / without", ours.formatRatio(), kafka.formatRatio(), "")
 	}
+
 	ours := r.multiraftd.rounds
 	kafka := r.kafka.rounds
 	addArms("Produce p99", "ms", ours.p99Millis, kafka.p99Millis)
@@ -144,17 +147,20 @@ func (r *report) goalsTable(o *options) (t kafkabench.Table) {
 				kafkabench.FormatNumber(measured), kafkabench.YesOrNo(measured <= limit))
 		}
 	}
+
 	if l := r.multiraftd.load; l != nil {
 		limit := (spaceAmplificationMax*l.liveBytes + diskSlackBytes) / mib
 		atMost("Disk per replica, peak, MiB", limit, l.peakDiskBytes/mib)
 		atMost("Disk per replica, median during the load, MiB", limit, l.medianDiskBytes/mib)
 		atMost("Disk per replica, settled, MiB", limit, l.settledDiskBytes/mib)
 	}
+
 	if l := r.kafka.load; l != nil {
 		_, cleaning := r.multiraftd.cpuPerGB()
 		atMost("CPU for cleaning / CPU of Kafka's cleaner threads",
 			cpuRatioToKafkaMax, cleaning/l.cleanerCPUSecondsPerGB)
 	}
+
 	p99 := r.multiraftd.rounds.p99Millis
 	other := r.multiraftd.rounds.throughputTopicRecordsPerSecond
 	t.AddRatioGoal("Produce p99, while cleaning / without",

@@ -59,9 +59,11 @@ func (r *systemResults) measureRounds(ctx context.Context, o *options, c *cluste
 					topics:          [conditionCount]*topic{withoutCompaction: plain, duringCompaction: compacted},
 					throughputTopic: other,
 				}
+
 				if err := runner.run(ctx); err != nil {
 					return err
 				}
+
 				r.rounds = runner.results
 				return nil
 			})
@@ -76,17 +78,20 @@ func (r *roundRunner) run(ctx context.Context) error {
 	if _, err := compacted.produce(ctx, workload{batchRecords: batchRecordsMax, recordsPerKey: 1}); err != nil {
 		return err
 	}
+
 	if _, err := r.throughputTopic.produce(ctx, workload{
 		batchRecords: throughputBatchRecords,
 		duration:     r.options.roundDuration,
 	}); err != nil {
 		return err
 	}
+
 	previousArm := duringCompaction
 	err := trial.RunInRotatingOrder(r.options.rounds, conditionCount, func(round, arm int) error {
 		if arm == withoutCompaction && previousArm == duringCompaction {
 			ctx, cancel := context.WithTimeout(ctx, r.options.compactionTimeout)
 			defer cancel()
+
 			// Let pending compaction finish before a measurement without compaction. Write dummy
 			// records meanwhile, because an idle partition quiesces (stops its Raft activity), and
 			// could then postpone its compaction until the measurement.
@@ -95,12 +100,14 @@ func (r *roundRunner) run(ctx context.Context) error {
 				return explainTimeout(ctx, err)
 			}
 		}
+
 		previousArm = arm
 		return r.measureCondition(ctx, round, arm)
 	})
 	if err != nil {
 		return err
 	}
+
 	_, err = compacted.verify(ctx)
 	return err
 }
@@ -115,11 +122,13 @@ func (r *roundRunner) measureCondition(ctx context.Context, round, arm int) erro
 	}); err != nil {
 		return err
 	}
+
 	steady := workload{
 		batchRecords:     roundBatchRecords,
 		recordsPerSecond: o.roundRecordsPerSecond,
 		duration:         o.roundDuration,
 	}
+
 	if o.isMeasurementSelected(latencyMeasurement) {
 		p, cpuSeconds, err := t.produceMeasuringCPU(ctx, steady)
 		if err != nil {
@@ -130,6 +139,7 @@ func (r *roundRunner) measureCondition(ctx context.Context, round, arm int) erro
 		t.cluster.Logf("round %d, topic %s: p99 %.1f ms at %.0f records/s",
 			round+1, t.name, p.p99Millis(), p.recordsPerSecond())
 	}
+
 	if o.isMeasurementSelected(throughputMeasurement) {
 		var wg sync.WaitGroup
 		var steadyErr error
@@ -142,9 +152,11 @@ func (r *roundRunner) measureCondition(ctx context.Context, round, arm int) erro
 		if err := errors.Join(err, steadyErr); err != nil {
 			return err
 		}
+
 		r.results.throughputTopicRecordsPerSecond[arm] = append(r.results.throughputTopicRecordsPerSecond[arm],
 			p.recordsPerSecond())
 		t.cluster.Logf("round %d, topic %s: %.0f records/s on the other topic", round+1, t.name, p.recordsPerSecond())
 	}
+
 	return nil
 }

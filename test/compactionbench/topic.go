@@ -45,6 +45,7 @@ func (c *cluster) withTopic(
 		return err
 	}
 	defer t.admin.Close()
+
 	settings = append(
 		[]string{fmt.Sprint("segment.bytes=", segmentBytes), fmt.Sprint("segment.ms=", segmentAge.Milliseconds())},
 		settings...)
@@ -52,18 +53,21 @@ func (c *cluster) withTopic(
 	if err != nil {
 		return fmt.Errorf("creating topic %s: %w", name, err)
 	}
+
 	for i := range producerCount(partitions) {
 		client, err := c.Connect()
 		if err != nil {
 			return err
 		}
 		defer client.Close()
+
 		p := newProducer(t, client, i, updates)
 		if err := p.start(ctx); err != nil {
 			return fmt.Errorf("starting a producer for topic %s: %w", name, err)
 		}
 		t.producers = append(t.producers, p)
 	}
+
 	return f(t)
 }
 
@@ -74,12 +78,14 @@ func (t *topic) leader(ctx context.Context, partition int32) (id int, err error)
 		if err != nil {
 			return err
 		}
+
 		for _, p := range metadata.Partitions {
 			if p.Partition == partition && p.Leader >= 0 {
 				id = int(p.Leader)
 				return nil
 			}
 		}
+
 		return kerr.LeaderNotAvailable
 	})
 	return id, err
@@ -105,6 +111,7 @@ func (t *topic) requestFullCompaction(ctx context.Context) error {
 	if err := t.sendDummyRecords(ctx, time.Now().Add(segmentAge+time.Minute)); err != nil {
 		return err
 	}
+
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeTopic,
@@ -115,6 +122,7 @@ func (t *topic) requestFullCompaction(ctx context.Context) error {
 			Value: kmsg.StringPtr("1000"),
 		}},
 	}}
+
 	return kafkabench.Retry(ctx, func() error {
 		resp, err := req.RequestWith(ctx, t.admin)
 		if err != nil {

@@ -44,6 +44,7 @@ func (d *diskSampler) sampleDuring(
 ) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	var wg sync.WaitGroup
 	var samplerErr error
 	wg.Go(func() {
@@ -52,6 +53,7 @@ func (d *diskSampler) sampleDuring(
 			samplerErr = d.sample(dirs, bytesMax)
 		}
 	})
+
 	err := f(ctx)
 	cancel()
 	wg.Wait()
@@ -66,8 +68,10 @@ func (d *diskSampler) sample(dirs []string, bytesMax float64) error {
 	if total > bytesMax {
 		return fmt.Errorf("the servers use %.1f GB of disk, more than -disk-gb-max; lower -rate or -updates", total/1e9)
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	d.samples = append(d.samples, largest)
 	return nil
 }
@@ -99,6 +103,7 @@ func diskUse(dirs []string) (largest, total float64, err error) {
 		if err != nil {
 			return 0, 0, err
 		}
+
 		largest = max(largest, bytes)
 		total = total + bytes
 	}
@@ -119,6 +124,7 @@ func (c *cluster) readUsage() (u resourceUsage, err error) {
 	if err != nil {
 		return u, err
 	}
+
 	u = resourceUsage{sampledAt: time.Now(), cpuSeconds: processes.CPUTime.Seconds(), cleanerCPUSeconds: math.NaN()}
 	if c.Name == apacheKafka {
 		u.cleanerCPUSeconds, err = threadCPUSeconds(c.PIDs, kafkaCleanerThread)
@@ -126,6 +132,7 @@ func (c *cluster) readUsage() (u resourceUsage, err error) {
 			return u, err
 		}
 	}
+
 	u.largestReplicaBytes, u.totalDiskBytes, err = diskUse(c.DataDirs)
 	return u, err
 }
@@ -138,6 +145,7 @@ func threadCPUSeconds(pids []int, name string) (seconds float64, err error) {
 		if err != nil {
 			return 0, err
 		}
+
 		found := false
 		for _, file := range files {
 			stat, err := os.ReadFile(file)
@@ -146,6 +154,7 @@ func threadCPUSeconds(pids []int, name string) (seconds float64, err error) {
 			} else if err != nil {
 				return 0, err
 			}
+
 			if _, rest, ok := strings.Cut(string(stat), name); ok {
 				// The user and system times are fields 12 and 13 after the name.
 				var user, system float64
@@ -156,6 +165,7 @@ func threadCPUSeconds(pids []int, name string) (seconds float64, err error) {
 				found = true
 			}
 		}
+
 		if !found {
 			return 0, fmt.Errorf("process %d has no thread named %s", pid, name)
 		}
@@ -171,6 +181,7 @@ func peakResidentBytes(pids []int) (float64, error) {
 		if err != nil {
 			return 0, err
 		}
+
 		// A missing field leaves rest empty, and Sscan below then fails.
 		_, rest, _ := strings.Cut(string(status), "VmHWM:")
 		if _, err := fmt.Sscan(rest, &kib[i]); err != nil {
@@ -191,6 +202,7 @@ func (c *cluster) awaitIdle(
 		if err := errors.Join(beforeSample(), kafkabench.Sleep(ctx, samplePeriod)); err != nil {
 			return resourceUsage{}, err
 		}
+
 		metrics, metricsErr := c.Metrics(ctx)
 		u, usageErr := c.readUsage()
 		if metrics["multiraft_compaction_partitions_due"] > 0 ||
@@ -198,6 +210,7 @@ func (c *cluster) awaitIdle(
 			u.cleanerCPUSeconds-previous.cleanerCPUSeconds > idleCleanerCPUSecondsMax {
 			idleSince = u
 		}
+
 		previous = u
 		err = errors.Join(metricsErr, usageErr)
 	}

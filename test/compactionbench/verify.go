@@ -29,17 +29,20 @@ func (t *topic) scan(
 	if err != nil {
 		return 0, false, err
 	}
+
 	for {
 		fetched, next, err := t.fetch(ctx, &leader, partition, offset)
 		if err != nil {
 			return 0, false, fmt.Errorf("reading partition %d of topic %s at offset %d: %w",
 				partition, t.name, offset, err)
 		}
+
 		for _, r := range fetched.Records {
 			if len(r.Key) != keyBytes || len(r.Value) != recordBytes-keyBytes {
 				return 0, false, fmt.Errorf("the record at offset %d of partition %d has the wrong size",
 					r.Offset, partition)
 			}
+
 			switch key := binary.BigEndian.Uint64(r.Key); {
 			case key == dummyRecordKey:
 			case key >= uint64(t.keyCount):
@@ -49,6 +52,7 @@ func (t *topic) scan(
 				return r.Offset, false, nil
 			}
 		}
+
 		offset = next
 		if offset >= fetched.HighWatermark {
 			return offset, true, nil
@@ -65,6 +69,7 @@ func (t *topic) fetch(
 	p.Partition = partition
 	p.FetchOffset = offset
 	p.PartitionMaxBytes = fetchBytesMax
+
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis = 500
 	req.MinBytes = 1
@@ -74,6 +79,7 @@ func (t *topic) fetch(
 		TopicID:    t.id,
 		Partitions: []kmsg.FetchRequestTopicPartition{p},
 	}}
+
 	attempts := 0
 	err = kafkabench.Retry(ctx, func() (err error) {
 		attempts++
@@ -83,6 +89,7 @@ func (t *topic) fetch(
 				return err
 			}
 		}
+
 		resp, err := req.RequestWith(ctx, t.admin.Broker(*leader))
 		if err != nil {
 			return err
@@ -90,6 +97,7 @@ func (t *topic) fetch(
 		if len(resp.Topics) == 0 {
 			return fmt.Errorf("the response has no topic, and error code %d", resp.ErrorCode)
 		}
+
 		opts := kgo.ProcessFetchPartitionOpts{Offset: offset, Topic: t.name, Partition: partition}
 		fetched, next = kgo.ProcessFetchPartition(opts, &resp.Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
 		if fetched.Err == nil && next <= offset {

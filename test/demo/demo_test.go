@@ -16,6 +16,7 @@ func TestParseAckLineNeedsSixNumbers(t *testing.T) {
 	if err != nil || r != want {
 		t.Errorf("parseAckLine = %+v, %v, want %+v", r, err, want)
 	}
+
 	for _, bad := range []string{"", "1\t2\t3\t4\t5", "1\t2\t3\t4\t5\tx", "1 2 3 4 5 6"} {
 		if _, err := parseAckLine(bad); err == nil {
 			t.Errorf("parseAckLine(%q) succeeded, want an error", bad)
@@ -27,15 +28,18 @@ func TestAckTrackerSignalsHigherTerm(t *testing.T) {
 	l := newAckTracker()
 	seen := l.watchForNewTerm(1, 5)
 	at := time.Unix(100, 0)
+
 	// Neither acknowledgment may trigger the watch: the first has the old term, and the second is
 	// for another partition.
 	l.add(appendAck{partition: 1, recordCount: 1, term: 5, fsyncedReplicas: 2}, at)
 	l.add(appendAck{partition: 0, recordCount: 1, term: 9, fsyncedReplicas: 2}, at)
+
 	select {
 	case <-seen:
 		t.Fatal("watchForNewTerm fired for an ack from another partition or the old term")
 	default:
 	}
+
 	l.add(appendAck{partition: 1, recordCount: 1, term: 6, fsyncedReplicas: 2}, at.Add(time.Second))
 	l.add(appendAck{partition: 1, recordCount: 1, term: 6, fsyncedReplicas: 2}, at.Add(2*time.Second))
 	if got := <-seen; !got.Equal(at.Add(time.Second)) {
@@ -61,6 +65,7 @@ func TestAckTrackerChecksCountAndQuorum(t *testing.T) {
 			t.Errorf("checkCountAndQuorum(5) after acks %q = %v, want an error: %t", c.lines, err, c.fails)
 		}
 	}
+
 	if err := newAckTracker().readAll(strings.NewReader("appended 5 records\n")); err == nil {
 		t.Error("readAll succeeded on a line that is not an ack, want an error")
 	}
@@ -72,6 +77,7 @@ func TestReadRecordsRejectsOffsetGaps(t *testing.T) {
 	if err != nil || !slices.EqualFunc(values, want, bytes.Equal) {
 		t.Errorf("readConsecutiveRecords = %q, %v, want %q", values, err, want)
 	}
+
 	for _, bad := range []string{"1\t\tx\n", "0\t\tx\n0\t\tx\n", "0\t\tx\n2\t\ty\n", "0 x\n"} {
 		if _, err := readConsecutiveRecords(strings.NewReader(bad)); err == nil {
 			t.Errorf("readConsecutiveRecords(%q) succeeded, want an error", bad)
@@ -84,6 +90,7 @@ func TestCheckSameElementsFindsDifferences(t *testing.T) {
 	if err := checkSameElements(lines("a b b c"), lines("b c a b")); err != nil {
 		t.Error(err)
 	}
+
 	for _, got := range []string{"a b c", "a b b b c", "a b b d", "a a b c", "a b b c c"} {
 		if err := checkSameElements(lines("a b b c"), lines(got)); err == nil {
 			t.Errorf("checkSameElements(%q, %q) succeeded, want an error", "a b b c", got)
@@ -97,10 +104,12 @@ func TestWriteInputWritesWholeLines(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	data, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if in.lines != 1000 || bytes.Count(data, []byte("\n")) != 1000 || !bytes.HasSuffix(data, []byte("\n")) ||
 		in.bytes != int64(len(data)) {
 		t.Errorf("writeInput(1000) = %+v for a file of %d bytes, want 1000 complete lines and the file's size",

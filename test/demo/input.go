@@ -33,10 +33,12 @@ func writeInput(ctx context.Context, path string, linesMax int) (inputFile, erro
 	if err != nil {
 		return inputFile{}, fmt.Errorf("asking go for GOROOT: %w", err)
 	}
+
 	f, err := os.Create(path)
 	if err != nil {
 		return inputFile{}, fmt.Errorf("creating the input: %w", err)
 	}
+
 	w := &lineWriter{inputFile: inputFile{path: path}, out: bufio.NewWriterSize(f, ioBufferBytes), linesMax: linesMax}
 	err = filepath.WalkDir(filepath.Join(strings.TrimSpace(string(root)), "src"), w.copyGoFileLines)
 	if errors.Is(err, errLineLimit) {
@@ -58,11 +60,13 @@ func (w *lineWriter) copyGoFileLines(path string, d fs.DirEntry, err error) erro
 	if err != nil || !d.Type().IsRegular() || filepath.Ext(path) != ".go" {
 		return err
 	}
+
 	f, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer f.Close() // A Close error does not matter for a read-only file.
+
 	for r := bufio.NewReader(f); ; {
 		line, err := r.ReadString('\n')
 		if err == io.EOF && line == "" {

@@ -37,6 +37,7 @@ func main() {
 		flag.Usage()
 		os.Exit(2)
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	err := run(ctx, o)
 	stop()
@@ -64,10 +65,12 @@ func run(ctx context.Context, o options) (err error) {
 			err = os.RemoveAll(o.dir)
 		}
 	}()
+
 	in, err := writeInput(ctx, filepath.Join(o.dir, "input"), o.inputLines)
 	if err != nil {
 		return err
 	}
+
 	printResult("input: %d lines, %d bytes, the longest %d bytes", in.lines, in.bytes, in.longestLineBytes)
 	return runFailoverDemos(ctx, o, in)
 }
@@ -83,9 +86,11 @@ func runFailoverDemos(ctx context.Context, o options, in inputFile) (err error) 
 			err = closed
 		}
 	}()
+
 	if err := c.StartAll(); err != nil {
 		return err
 	}
+
 	for _, p := range []failoverRun{
 		{topic: "one", partitions: 1, leaderKills: o.leaderKills, verify: verifyOnePartition},
 		{topic: "three", partitions: 3, leaderKills: (o.leaderKills + 3) / 4, verify: verifyThreePartitions},
@@ -98,6 +103,7 @@ func runFailoverDemos(ctx context.Context, o options, in inputFile) (err error) 
 			return fmt.Errorf("%s: %w", &p, err)
 		}
 	}
+
 	return nil
 }
 

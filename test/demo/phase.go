@@ -48,11 +48,13 @@ func (p *failoverRun) run(ctx context.Context) error {
 	if err := p.createTopic(ctx); err != nil {
 		return err
 	}
+
 	began := time.Now()
 	gaps, err := p.appendWhileKillingLeaders(ctx)
 	if err != nil {
 		return err
 	}
+
 	printResult("%s: %d records appended in %.1f s, through %d kills of the leader",
 		p, p.input.lines, time.Since(began).Seconds(), len(gaps))
 	if err := p.waitHealthy(ctx); err != nil {
@@ -61,6 +63,7 @@ func (p *failoverRun) run(ctx context.Context) error {
 	if err := p.verify(ctx, p); err != nil {
 		return err
 	}
+
 	slices.Sort(gaps)
 	printResult("%s: SIGKILL to first new acknowledgement: median %s, max %s",
 		p, formatSeconds(median(gaps)), formatSeconds(gaps[len(gaps)-1]))
@@ -88,14 +91,17 @@ func (p *failoverRun) waitHealthy(ctx context.Context) error {
 func (p *failoverRun) appendWhileKillingLeaders(ctx context.Context) ([]time.Duration, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	a, err := p.startAppend(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	gaps, killErr := p.killLeadersPeriodically(ctx, a)
 	if killErr != nil {
 		cancel()
 	}
+
 	<-a.exited
 	switch {
 	case killErr != nil:
@@ -103,6 +109,7 @@ func (p *failoverRun) appendWhileKillingLeaders(ctx context.Context) ([]time.Dur
 	case a.exitErr != nil:
 		return nil, fmt.Errorf("mrctl append: %w: %s", a.exitErr, lastLine(a.stderr.String()))
 	}
+
 	if want := fmt.Sprintf("appended %d records", p.input.lines); lastLine(a.stderr.String()) != want {
 		return nil, fmt.Errorf("mrctl append ends with %q, not with %q", lastLine(a.stderr.String()), want)
 	}
@@ -125,15 +132,18 @@ func (p *failoverRun) startAppend(ctx context.Context) (*appendProcess, error) {
 	if p.partitions == 1 {
 		args = append(args, "--partition", "0")
 	}
+
 	in, err := os.Open(p.input.path)
 	if err != nil {
 		return nil, fmt.Errorf("opening the input: %w", err)
 	}
 	defer in.Close() // Closing is safe: the mrctl process has its own descriptor for the file.
+
 	a := &appendProcess{ackTracker: newAckTracker(), exited: make(chan struct{})}
 	cmd := p.cluster.MrctlCommand(ctx, args...)
 	cmd.Stdin = in
 	cmd.Stderr = &a.stderr
+
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return nil, fmt.Errorf("making a pipe: %w", err)
@@ -141,6 +151,7 @@ func (p *failoverRun) startAppend(ctx context.Context) (*appendProcess, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("starting mrctl append: %w", err)
 	}
+
 	go a.readAcks(cmd, out)
 	return a, nil
 }
@@ -164,6 +175,7 @@ func (p *failoverRun) killLeadersPeriodically(ctx context.Context, a *appendProc
 		if err := sleepUnlessAppendExits(ctx, a, time.Until(next)); err != nil {
 			return nil, fmt.Errorf("after %d of %d kills: %w", k, p.leaderKills, err)
 		}
+
 		gap, err := p.killLeaderOnce(ctx, a, k%p.partitions)
 		if err != nil {
 			return nil, fmt.Errorf("kill %d of %d: %w", k+1, p.leaderKills, err)
@@ -179,6 +191,7 @@ var errAppendEndedEarly = errors.New("the append ended before all kills were don
 func sleepUnlessAppendExits(ctx context.Context, a *appendProcess, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
+
 	select {
 	case <-t.C:
 		return nil
@@ -194,15 +207,18 @@ func (p *failoverRun) killLeaderOnce(ctx context.Context, a *appendProcess, part
 	if err != nil {
 		return 0, err
 	}
+
 	seen := a.ackTracker.watchForNewTerm(partition, term)
 	killed, err := p.cluster.Kill(node)
 	if err != nil {
 		return 0, err
 	}
+
 	gap, err := awaitAck(ctx, a, seen, killed)
 	if err != nil {
 		return 0, fmt.Errorf("node %d, which led partition %d in term %d: %w", node, partition, term, err)
 	}
+
 	logProgress("killed node %d, leader of partition %d in term %d: "+
 		"appends went on after %s in term %d (%d records acknowledged)",
 		node, partition, term, formatSeconds(gap), a.ackTracker.highestTerm(partition), a.ackTracker.ackedRecordCount())
@@ -220,8 +236,10 @@ func (p *failoverRun) waitStableLeader(
 	if err := p.waitHealthy(ctx); err != nil {
 		return 0, 0, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, healthWaitMax)
 	defer cancel()
+
 	for {
 		node, term, err = p.cluster.Leader(ctx, p.topic, partition)
 		if err != nil {
@@ -242,6 +260,7 @@ func awaitAck(
 ) (time.Duration, error) {
 	t := time.NewTimer(ackWaitMax)
 	defer t.Stop()
+
 	select {
 	case at := <-ackTimes:
 		if at.Before(killedAt) {

@@ -28,6 +28,7 @@ func parseAckLine(line string) (appendAck, error) {
 	if len(fields) != len(n) {
 		return appendAck{}, fmt.Errorf("a receipt with %d fields: %q", len(fields), line)
 	}
+
 	for i, f := range fields {
 		v, err := strconv.ParseInt(f, 10, 64)
 		if err != nil {
@@ -35,6 +36,7 @@ func parseAckLine(line string) (appendAck, error) {
 		}
 		n[i] = v
 	}
+
 	return appendAck{int(n[0]), n[1], int(n[2]), uint64(n[3]), uint64(n[4]), int(n[5])}, nil
 }
 
@@ -80,6 +82,7 @@ func (l *ackTracker) readAll(r io.Reader) error {
 func (l *ackTracker) add(r appendAck, at time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.ackedRecords += r.recordCount
 	l.termByPartition[r.partition] = max(l.termByPartition[r.partition], r.term)
 	if r.fsyncedReplicas < replicaMajority {
@@ -120,6 +123,7 @@ func (l *ackTracker) ackedRecordCount() int {
 func (l *ackTracker) checkCountAndQuorum(appended int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.ackedRecords != appended {
 		return fmt.Errorf("the receipts count %d records of %d", l.ackedRecords, appended)
 	}

@@ -19,8 +19,10 @@ func TestSmallDemoLosesNothing(t *testing.T) {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("go build failed: %v\n%s", err, out)
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
+
 	err := run(ctx, options{binDir: bin, inputLines: 60_000, leaderKills: 2, killInterval: 2 * time.Second})
 	if err != nil {
 		t.Fatal(err)

@@ -22,6 +22,7 @@ func verifyOnePartition(ctx context.Context, p *failoverRun) error {
 	if err != nil {
 		return fmt.Errorf("creating the output: %w", err)
 	}
+
 	err = p.readPartition(ctx, 0, "value", func(r io.Reader) error {
 		_, err := io.Copy(out, r)
 		return err
@@ -29,10 +30,12 @@ func verifyOnePartition(ctx context.Context, p *failoverRun) error {
 	if err := errors.Join(err, out.Close()); err != nil {
 		return err
 	}
+
 	// Run the cmp command, so that a user can repeat the same check by hand.
 	if diff, err := exec.CommandContext(ctx, "cmp", p.input.path, path).CombinedOutput(); err != nil {
 		return fmt.Errorf("the output is not the input: %s(%w)", diff, err)
 	}
+
 	printResult("%s: cmp: %d records read back, identical", p, p.input.lines)
 	return nil
 }
@@ -51,11 +54,13 @@ func verifyThreePartitions(ctx context.Context, p *failoverRun) error {
 		if err != nil {
 			return fmt.Errorf("partition %d: %w", partition, err)
 		}
+
 		printResult("%s: partition %d has offsets 0..%d, each once", p, partition, len(got)-before-1)
 		if len(got) == before {
 			return fmt.Errorf("partition %d is empty: the records were not spread", partition)
 		}
 	}
+
 	file, err := os.ReadFile(p.input.path)
 	if err != nil {
 		return fmt.Errorf("reading the input again: %w", err)
@@ -63,6 +68,7 @@ func verifyThreePartitions(ctx context.Context, p *failoverRun) error {
 	if err := checkSameElements(bytes.Split(bytes.TrimSuffix(file, []byte("\n")), []byte("\n")), got); err != nil {
 		return err
 	}
+
 	printResult("%s: sorted, %d records equal the %d lines of the input", p, len(got), p.input.lines)
 	return nil
 }
@@ -75,6 +81,7 @@ func (p *failoverRun) readPartition(
 		"--to", "end", "--print", format)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
+
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return fmt.Errorf("making a pipe: %w", err)
@@ -82,6 +89,7 @@ func (p *failoverRun) readPartition(
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("starting mrctl read: %w", err)
 	}
+
 	consumed := consume(bufio.NewReaderSize(out, ioBufferBytes))
 	if consumed != nil {
 		consumed = errors.Join(consumed, cmd.Process.Kill())
@@ -104,6 +112,7 @@ func readConsecutiveRecords(r io.Reader) ([][]byte, error) {
 		if err != nil && err != io.EOF {
 			return nil, fmt.Errorf("reading records: %w", err)
 		}
+
 		fields := bytes.SplitN(bytes.TrimSuffix(line, []byte("\n")), []byte("\t"), 3)
 		if len(fields) != 3 {
 			return nil, fmt.Errorf("not offset, key, value: %q", line)
@@ -124,6 +133,7 @@ func checkSameElements(want, got [][]byte) error {
 			return fmt.Errorf("sorted, line %d is %.200q, not %.200q", i, got[i], want[i])
 		}
 	}
+
 	if len(want) != len(got) {
 		return fmt.Errorf("%d records read, %d lines appended", len(got), len(want))
 	}

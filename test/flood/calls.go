@@ -72,6 +72,7 @@ func (t *floodTarget) repeatRejectedCall(ctx context.Context, call func(*grpc.Cl
 	if err != nil {
 		return err
 	}
+
 	for ctx.Err() == nil {
 		if call(conn) == nil {
 			err = errors.Join(errNotRejected, conn.Close())
@@ -79,6 +80,7 @@ func (t *floodTarget) repeatRejectedCall(ctx context.Context, call func(*grpc.Cl
 		}
 		t.operationCount.Add(1)
 	}
+
 	return conn.Close()
 }
 
@@ -111,10 +113,12 @@ func (t *floodTarget) sendRaftFrames(ctx context.Context, heartbeats int, nextGr
 		return err
 	}
 	defer func() { err = errors.Join(err, conn.Close()) }()
+
 	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, raftExchangeRPCPath)
 	if err != nil {
 		return nil // The node refused the stream.
 	}
+
 	unknownID := 1_000_000 + t.operationCount.Add(1)
 	h := &raftv1.Header{ClusterId: t.clusterID, FromNode: unknownID, StartNumber: 1, BootId: make([]byte, 16)}
 	handshake, err := proto.Marshal(&raftv1.ExchangeRequest{
@@ -125,6 +129,7 @@ func (t *floodTarget) sendRaftFrames(ctx context.Context, heartbeats int, nextGr
 	if err != nil {
 		return err
 	}
+
 	head, err := proto.Marshal(&raftv1.Frame{Header: h})
 	if err != nil {
 		return err
@@ -132,6 +137,7 @@ func (t *floodTarget) sendRaftFrames(ctx context.Context, heartbeats int, nextGr
 	if stream.SendMsg(handshake) != nil || stream.RecvMsg(new([]byte)) != nil {
 		return nil // The node refused the handshake.
 	}
+
 	f := encodeRaftFrame(head, heartbeats, nextGroupID)
 	for stream.SendMsg(f) == nil {
 		t.operationCount.Add(1)

@@ -41,12 +41,14 @@ func (t *floodTarget) repeatUntilConnectionCloses(
 		return err
 	}
 	defer func() { _ = c.Close() }() // The node may have closed the connection.
+
 	for ctx.Err() == nil {
 		if f(c) != nil {
 			return nil
 		}
 		t.operationCount.Add(1)
 	}
+
 	return nil
 }
 
@@ -55,14 +57,17 @@ func floodSilentConnections(ctx context.Context, t *floodTarget) error {
 	if err != nil {
 		return err
 	}
+
 	t.operationCount.Add(1)
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() }) // Unblock Read.
 	defer stop()
+
 	// Ignore a write error: the Read below then fails too.
 	_, _ = c.Write([]byte(http2.ClientPreface)[:10])
 	for err == nil {
 		_, err = c.Read(make([]byte, 100))
 	}
+
 	_ = c.Close() // The connection may be closed already.
 	return nil
 }
@@ -75,12 +80,14 @@ func floodConnections(ctx context.Context, t *floodTarget) error {
 			_ = c.Close() // The node may have closed the connection.
 		}
 	}()
+
 	for ctx.Err() == nil {
 		for _, addr := range []string{t.clientAddr, t.peerAddr} {
 			c, err := guardtest.DialTCP(ctx, t.sourceAddr, addr)
 			if err != nil {
 				return err
 			}
+
 			t.operationCount.Add(1)
 			kept = append(kept, c)
 			if len(kept) > 1000 {
@@ -89,6 +96,7 @@ func floodConnections(ctx context.Context, t *floodTarget) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -123,10 +131,12 @@ func floodUnfinishedMessages(ctx context.Context, t *floodTarget) error {
 		if n > 4 {
 			waitClosed(ctx, c)
 		}
+
 		id, err := c.OpenStream(appendOnceRPCPath)
 		if err == nil {
 			err = c.Send(id, guardtest.GRPCLengthPrefix(false, size), false)
 		}
+
 		if err == nil {
 			// Wait until the server has read the message size and has enlarged the stream's
 			// flow-control window for the body.
@@ -134,6 +144,7 @@ func floodUnfinishedMessages(ctx context.Context, t *floodTarget) error {
 				return seen.Closed || seen.WindowIncrementByStream[id] >= size-8<<20
 			})
 		}
+
 		if err == nil {
 			err = c.Send(id, content, false)
 		}
@@ -148,6 +159,7 @@ func floodHeaders(ctx context.Context, t *floodTarget) error {
 		// Mark the header as sensitive, so that HPACK does not shorten the repetitions to an index.
 		long[i] = hpack.HeaderField{Name: "x-many", Value: strings.Repeat("x", 100), Sensitive: true}
 	}
+
 	return t.repeatUntilConnectionCloses(ctx, func(c *guardtest.Client) error {
 		_, err := c.OpenStream(appendRPCPath, long...)
 		waitClosed(ctx, c)
@@ -171,6 +183,7 @@ func floodSlowReaders(ctx context.Context, t *floodTarget) error {
 	if err != nil {
 		return err
 	}
+
 	return t.openCallsWithoutReading(ctx, 100, readRPCPath, func(c *guardtest.Client, id uint32) error {
 		return c.Send(id, req, true)
 	})
@@ -182,10 +195,12 @@ func floodAppendsIgnoringResponses(ctx context.Context, t *floodTarget) error {
 	for i := range uint64(1000) {
 		req.Items = append(req.Items, &multiraftv1.AppendItem{RequestId: i, TopicId: 1 << 40})
 	}
+
 	b, err := guardtest.EncodeMessage(req)
 	if err != nil {
 		return err
 	}
+
 	b = bytes.Repeat(b, 8) // enough to fill a flow-control window
 	return t.openCallsWithoutReading(ctx, 40, appendRPCPath, func(c *guardtest.Client, id uint32) error {
 		return c.Send(id, b, false)
@@ -203,6 +218,7 @@ func (t *floodTarget) openCallsWithoutReading(
 		if n > calls {
 			waitClosed(ctx, c)
 		}
+
 		id, err := c.OpenStream(path)
 		if err == nil {
 			err = send(c, id)

@@ -64,6 +64,7 @@ func main() {
 	flag.Uint64Var(&t.topicID, "topic", 0, "id of a topic with some MiB to read")
 	flag.Uint64Var(&t.raftGroupID, "group", 0, "id of a group that is there")
 	flag.Parse()
+
 	k, ok := floodKinds[*name]
 	if !ok || t.clientAddr == "" || t.peerAddr == "" || t.clusterID == "" || t.topicID == 0 || t.raftGroupID == 0 ||
 		flag.NArg() > 0 {
@@ -72,6 +73,7 @@ func main() {
 		flag.Usage()
 		os.Exit(2)
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	err := run(ctx, t, k, os.Stdin)
 	stop()
@@ -95,6 +97,7 @@ func run(ctx context.Context, t *floodTarget, k floodKind, stdin io.Reader) erro
 		cancel(errors.Join(errStdinClosed, err))
 	}()
 	var workers sync.WaitGroup
+
 	for range k.workers {
 		workers.Go(func() {
 			for ctx.Err() == nil {
@@ -105,6 +108,7 @@ func run(ctx context.Context, t *floodTarget, k floodKind, stdin io.Reader) erro
 			}
 		})
 	}
+
 	workers.Wait()
 	if err := context.Cause(ctx); !errors.Is(err, errStdinClosed) && !errors.Is(err, context.Canceled) {
 		return err

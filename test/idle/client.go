@@ -28,6 +28,7 @@ func dial(ctx context.Context, from, to string) (*kafkaConn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	k := &kafkaConn{Conn: c, formatter: kmsg.NewRequestFormatter(kmsg.FormatterClientID("idle"))}
 	for _, req := range []kmsg.Request{
 		&kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "idle", ClientSoftwareVersion: "1"},
@@ -37,6 +38,7 @@ func dial(ctx context.Context, from, to string) (*kafkaConn, error) {
 			return nil, err
 		}
 	}
+
 	return k, nil
 }
 
@@ -46,18 +48,22 @@ func (c *kafkaConn) roundTrip(req kmsg.Request) (kmsg.Response, error) {
 	if _, err := c.Write(c.formatter.AppendRequest(nil, req, c.correlationID)); err != nil {
 		return nil, err
 	}
+
 	var size [4]byte
 	if _, err := io.ReadFull(c, size[:]); err != nil {
 		return nil, err
 	}
+
 	b := make([]byte, binary.BigEndian.Uint32(size[:]))
 	if _, err := io.ReadFull(c, b); err != nil {
 		return nil, err
 	}
+
 	b = b[4:] // Skip the correlation ID.
 	if req.IsFlexible() && req.Key() != kmsg.ApiVersions.Int16() {
 		b = b[1:] // Skip the empty tagged fields.
 	}
+
 	resp := req.ResponseKind()
 	return resp, resp.ReadFrom(b)
 }
@@ -78,14 +84,17 @@ func (c *kafkaConn) joinGroup(group string) (*groupMember, error) {
 		ProtocolType:           "consumer",
 		Protocols:              []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: make([]byte, 20)}},
 	}
+
 	resp, err := c.roundTrip(req)
 	if err != nil {
 		return nil, err
 	}
+
 	joined := resp.(*kmsg.JoinGroupResponse)
 	if err := kerr.ErrorForCode(joined.ErrorCode); err != nil {
 		return nil, fmt.Errorf("joining %s: %w", group, err)
 	}
+
 	m := &groupMember{c, group, joined.MemberID, joined.Generation}
 	resp, err = c.roundTrip(&kmsg.SyncGroupRequest{Version: 2, Group: group, Generation: m.generation, MemberID: m.id,
 		GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{MemberID: m.id, MemberAssignment: make([]byte, 20)}}})
@@ -99,12 +108,14 @@ func (c *kafkaConn) joinGroup(group string) (*groupMember, error) {
 func (m *groupMember) sendHeartbeats(ctx context.Context) error {
 	next := time.NewTicker(heartbeatInterval)
 	defer next.Stop()
+
 	for {
 		select {
 		case <-next.C:
 		case <-ctx.Done():
 			return nil
 		}
+
 		resp, err := m.roundTrip(&kmsg.HeartbeatRequest{
 			Version:    2,
 			Group:      m.group,

@@ -23,12 +23,15 @@ func main() {
 	kafka := flag.String("kafka", "", "the node's Kafka addresses, used round-robin")
 	flag.StringVar(&n.httpAddr, "http", "", "its HTTP address")
 	flag.IntVar(&n.pid, "pid", 0, "its process")
+
 	connections := flag.Int("connections", 10_000, "number of idle connections")
 	groups := flag.Int("groups", 2_000, "how many have a member that sends heartbeats")
 	over := flag.Duration("over", 30*time.Second, "how long each state is watched")
 	flag.Parse()
+
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
+
 	if err := run(ctx, &n, strings.Split(*kafka, ","), *connections, *groups, *over); err != nil {
 		fmt.Fprintln(os.Stderr, "idle:", err)
 		os.Exit(1)
@@ -42,32 +45,39 @@ func run(
 ) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	alone, err := n.measureResourceUsage(ctx, duration)
 	if err != nil {
 		return err
 	}
+
 	fmt.Printf("alone: %.1f MiB, %.3f cores\n", bytesToMiB(alone.memoryBytes), alone.cpuCores)
 	open := make([]*kafkaConn, connections)
 	began := time.Now()
+
 	// Keep the connections referenced, or the garbage collector would close them.
 	defer runtime.KeepAlive(open)
+
 	if err := forEachConcurrently(connections, func(i int) (err error) {
 		open[i], err = dial(ctx, sourceAddr(i), kafkaAddrs[i%len(kafkaAddrs)])
 		return err
 	}); err != nil {
 		return err
 	}
+
 	if err := n.printResourceUsage(ctx, duration, &alone,
 		fmt.Sprintf("%d connections, made in %v", connections, time.Since(began).Round(time.Millisecond)),
 		connections); err != nil {
 		return err
 	}
+
 	began = time.Now()
 	if err := forEachConcurrently(groups, func(i int) error {
 		c, err := dial(ctx, sourceAddr(i), kafkaAddrs[i%len(kafkaAddrs)])
 		if err != nil {
 			return err
 		}
+
 		m, err := c.joinGroup(fmt.Sprint("group-", i))
 		if err == nil {
 			go func() { cancel(m.sendHeartbeats(ctx)) }() // The goroutine exits when ctx is done.
@@ -76,6 +86,7 @@ func run(
 	}); err != nil {
 		return err
 	}
+
 	return n.printResourceUsage(ctx, duration, &alone,
 		fmt.Sprintf("%d groups, joined in %v", groups, time.Since(began).Round(time.Millisecond)), groups)
 }
@@ -110,6 +121,7 @@ func forEachConcurrently(n int, f func(i int) error) (err error) {
 			}
 		})
 	}
+
 	running.Wait()
 	return err
 }

@@ -33,20 +33,24 @@ func (n *nodeProcess) measureResourceUsage(ctx context.Context, duration time.Du
 	if err := n.forceGC(ctx); err != nil {
 		return u, err
 	}
+
 	before, err := n.cpuTicks()
 	if err != nil {
 		return u, err
 	}
+
 	began := time.Now()
 	select {
 	case <-time.After(duration):
 	case <-ctx.Done():
 		return u, ctx.Err()
 	}
+
 	after, err := n.cpuTicks()
 	if err != nil {
 		return u, err
 	}
+
 	u.cpuCores = float64(after-before) / cpuTicksPerSecond / time.Since(began).Seconds()
 	u.memoryBytes, err = n.residentBytes()
 	return u, err
@@ -58,10 +62,12 @@ func (n *nodeProcess) forceGC(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return err
 	}
+
 	_, err = io.Copy(io.Discard, resp.Body)
 	return errors.Join(err, resp.Body.Close())
 }
@@ -72,6 +78,7 @@ func (n *nodeProcess) cpuTicks() (int, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	// Skip the process name, which may contain spaces.
 	_, fields, _ := strings.Cut(string(stat), ") ")
 	var user, system int
@@ -95,6 +102,7 @@ func (n *nodeProcess) residentBytes() (int, error) {
 		return 0, err
 	}
 	defer f.Close() //nolint:errcheck // it was only read
+
 	lines := bufio.NewScanner(f)
 	for lines.Scan() {
 		var kib int
@@ -102,5 +110,6 @@ func (n *nodeProcess) residentBytes() (int, error) {
 			return kib << 10, nil
 		}
 	}
+
 	return 0, errors.Join(lines.Err(), errors.New("the system does not report the private memory of the process"))
 }

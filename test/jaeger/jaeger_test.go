@@ -41,6 +41,7 @@ func newFixtureWithNodeFlags(t *testing.T, joiners int, nodeFlags map[int][]stri
 	if bin == "" {
 		t.Skip("run make test-jaeger, which builds Jaeger and passes its path")
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
 	r := &fixture{t: t, ctx: ctx}
@@ -49,6 +50,7 @@ func newFixtureWithNodeFlags(t *testing.T, joiners int, nodeFlags map[int][]stri
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(r.jaeger.Close)
 	r.cluster, err = localcluster.New(localcluster.Config{
 		Bin:          bin,
@@ -60,11 +62,13 @@ func newFixtureWithNodeFlags(t *testing.T, joiners int, nodeFlags map[int][]stri
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := r.cluster.Close(); err != nil {
 			t.Error(err)
 		}
 	})
+
 	if err := r.cluster.StartAll(); err != nil {
 		t.Fatal(err)
 	}
@@ -96,6 +100,7 @@ func (r *fixture) appendTracedRecord(topic, value string) string {
 	if err := cmd.Run(); err != nil {
 		r.t.Fatalf("mrctl append: %v\n%s", err, &stderr)
 	}
+
 	id := traceIDPattern.FindStringSubmatch(stderr.String())
 	if id == nil {
 		r.t.Fatalf("mrctl append --trace prints no trace id:\n%s", &stderr)
@@ -207,15 +212,18 @@ func (r *fixture) checkAppendTrace(spans []Span) {
 	t.Helper()
 	byID := map[string]Span{}
 	processes := map[string]bool{}
+
 	for _, s := range spans {
 		byID[s.ID] = s
 		if s.Service == "multiraftd" {
 			processes[s.ProcessName] = true
 		}
 	}
+
 	if len(processes) != 3 {
 		t.Errorf("trace has spans from the node processes %v, want 3 processes", processes)
 	}
+
 	for _, s := range spans {
 		parent, ok := byID[s.ParentID]
 		switch {
@@ -226,6 +234,7 @@ func (r *fixture) checkAppendTrace(spans []Span) {
 		case s.StartMicros < parent.StartMicros:
 			t.Errorf("span %q starts before its parent %q", s.Name, parent.Name)
 		}
+
 		for _, w := range s.Warnings {
 			// Jaeger warns about every child span that outlasts its parent. That is normal here,
 			// because the slowest replica responds after the reply to the client.
@@ -233,6 +242,7 @@ func (r *fixture) checkAppendTrace(spans []Span) {
 				t.Errorf("span %q has an unexpected Jaeger warning: %s", s.Name, w)
 			}
 		}
+
 		if s.Tags["error"] == "true" {
 			t.Errorf("span %q has an error status: %s", s.Name, s.Tags["otel.status_description"])
 		}
@@ -240,6 +250,7 @@ func (r *fixture) checkAppendTrace(spans []Span) {
 			r.checkFsyncSpanLinks(s)
 		}
 	}
+
 	one := func(name string) Span {
 		return spans[slices.IndexFunc(spans, func(s Span) bool { return s.Name == name })]
 	}
@@ -253,6 +264,7 @@ func (r *fixture) checkAppendTrace(spans []Span) {
 			}
 		}
 	}
+
 	quorum := strings.Split(one("commit").Tags["multiraft.quorum"], ",")
 	if len(quorum) != 2 || quorum[0] == quorum[1] {
 		t.Errorf("multiraft.quorum of the commit span = %v, want 2 different replicas", quorum)
@@ -270,16 +282,19 @@ func (r *fixture) checkFsyncSpanLinks(write Span) {
 		r.t.Errorf("log write span links to %v, want one fsync span", write.Links)
 		return
 	}
+
 	to := write.Links[0]
 	r.waitUntil(func() string {
 		spans, err := r.jaeger.TraceSpans(r.ctx, to.TraceID)
 		if err != nil {
 			return err.Error()
 		}
+
 		i := slices.IndexFunc(spans, func(s Span) bool { return s.ID == to.SpanID })
 		if i < 0 {
 			return "no span " + to.SpanID
 		}
+
 		f := spans[i]
 		if f.Name != "fsync" || f.ProcessName != write.ProcessName ||
 			!slices.Contains(f.Links, Link{write.TraceID, write.ID}) {
@@ -307,6 +322,7 @@ func formatTree(spans []Span) string {
 	for _, s := range spans {
 		known[s.ID] = true
 	}
+
 	var below func(parent string, depth int)
 	line := func(s Span, depth int) {
 		name := strings.Repeat("  ", depth) + s.Name
@@ -322,6 +338,7 @@ func formatTree(spans []Span) string {
 		}
 		b.WriteByte('\n')
 	}
+
 	below = func(parent string, depth int) {
 		for _, s := range spans {
 			if s.ParentID == parent && s.ParentID != s.ID && depth < 16 {
@@ -330,6 +347,7 @@ func formatTree(spans []Span) string {
 			}
 		}
 	}
+
 	below("", 0)
 	for _, s := range spans {
 		if s.ParentID != "" && !known[s.ParentID] {
@@ -337,6 +355,7 @@ func formatTree(spans []Span) string {
 			below(s.ID, 1)
 		}
 	}
+
 	return b.String()
 }
 
@@ -347,12 +366,14 @@ func TestAppendTraceCoversThreeNodes(t *testing.T) {
 	spans := r.waitTrace(r.appendTracedRecord("orders", "hello"), expectedAppendSpanCounts)
 	r.checkAppendTrace(spans)
 	t.Logf("the append:\n%s", formatTree(spans))
+
 	drawn := r.runMrctl("trace", spans[0].TraceID)
 	for _, name := range []string{"append receive", "log write", "fsync", "commit"} {
 		if !strings.Contains(drawn, name) {
 			t.Errorf("mrctl trace output does not contain span %q:\n%s", name, drawn)
 		}
 	}
+
 	t.Logf("mrctl trace:\n%s\nmrctl trace --jaeger:\n%s",
 		drawn, r.runMrctl("trace", spans[0].TraceID, "--jaeger", r.jaeger.BaseURL))
 	out, err := r.cluster.MrctlCommand(r.ctx, "trace", strings.Repeat("1", 32), "--jaeger", r.jaeger.BaseURL).
@@ -374,6 +395,7 @@ func TestAppendTraceIsCompleteUnderLoad(t *testing.T) {
 	if err := load.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	before := r.highWatermark()
 	for i := range 5 {
 		r.waitUntil(func() string { // Wait until the load has made progress.
@@ -382,11 +404,13 @@ func TestAppendTraceIsCompleteUnderLoad(t *testing.T) {
 			}
 			return ""
 		}, func() string { return "the load makes no progress:\n" + output.String() })
+
 		before = r.highWatermark()
 		spans := r.waitTrace(r.appendTracedRecord("orders", fmt.Sprint("among others ", i)), expectedAppendSpanCounts)
 		r.checkAppendTrace(spans)
 		t.Logf("\n%s", formatTree(spans))
 	}
+
 	if err := load.Wait(); err != nil {
 		t.Fatalf("mrbench: %v\n%s", err, &output)
 	}
@@ -418,18 +442,21 @@ func TestElectionTraceHasVotesAndCommit(t *testing.T) {
 	if _, err := r.cluster.Kill(old); err != nil {
 		t.Fatal(err)
 	}
+
 	var found []Span
 	r.waitUntil(func() string {
 		traces, err := r.jaeger.FindTraces(r.ctx, "multiraftd", "election")
 		if err != nil {
 			return err.Error()
 		}
+
 		for _, spans := range traces {
 			e := spans[slices.IndexFunc(spans, func(s Span) bool { return s.Name == "election" })]
 			if e.Tags["multiraft.result"] != "won" || e.Tags["multiraft.term"] <= fmt.Sprint(term) ||
 				e.Tags["multiraft.group"] != "2" {
 				continue
 			}
+
 			found = spans
 			// Keep polling until the election trace is complete. Some spans are exported only after
 			// the new leader has stopped waiting for the killed node.
@@ -439,14 +466,17 @@ func TestElectionTraceHasVotesAndCommit(t *testing.T) {
 			}
 			return fmt.Sprintf("not whole: of nodes %v, orphans %v", nodesInTrace(spans), orphanSpanNames(spans))
 		}
+
 		return "no election of a later term"
 	}, func() string { return "the leader was killed; there is\n" + formatTree(found) })
+
 	granted := map[string]bool{}
 	for _, s := range found {
 		if s.Name == "vote" && s.Tags["multiraft.result"] == "granted" {
 			granted[s.Tags["multiraft.pre_vote"]] = true
 		}
 	}
+
 	if nodes := nodesInTrace(found); nodes[fmt.Sprint(old)] || !granted["true"] || !granted["false"] {
 		t.Errorf("election trace has nodes %v and granted votes %v (keyed by pre_vote), want both a pre-vote and a "+
 			"vote, and no span of the killed node %d", nodes, granted, old)
@@ -460,27 +490,32 @@ func TestReplicaMoveTracesMembershipChanges(t *testing.T) {
 	if err := r.cluster.Start(4); err != nil {
 		t.Fatal(err)
 	}
+
 	r.waitUntil(func() string {
 		if out := r.runMrctl("node", "list", "-o", "json"); !strings.Contains(out, `"id":4`) {
 			return "node 4 is no member: " + out
 		}
 		return ""
 	}, func() string { return r.cluster.LogTail(4) })
+
 	leader, _, err := r.cluster.Leader(r.ctx, "orders", 0)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	to := []string{"4"} // The partition moves to node 4, which replaces a follower.
 	for id := 1; id <= 3; id++ {
 		if id == leader || len(to) < 2 {
 			to = append(to, fmt.Sprint(id))
 		}
 	}
+
 	for id := 3; len(to) < 3; id-- {
 		if !slices.Contains(to, fmt.Sprint(id)) {
 			to = append(to, fmt.Sprint(id))
 		}
 	}
+
 	r.runMrctl("partition", "move", "orders", "0", "--to", strings.Join(to, ","))
 	var found []Span
 	r.waitUntil(func() string {
@@ -488,6 +523,7 @@ func TestReplicaMoveTracesMembershipChanges(t *testing.T) {
 		if err != nil {
 			return err.Error()
 		}
+
 		for _, spans := range traces {
 			found = spans
 			if spans[0].Tags["multiraft.group"] == "2" && countSpans(spans, "membership change") >= 3 &&
@@ -495,6 +531,7 @@ func TestReplicaMoveTracesMembershipChanges(t *testing.T) {
 				return ""
 			}
 		}
+
 		return fmt.Sprintf("no whole trace of a move; of the latest: nodes %v, orphans %v",
 			nodesInTrace(found), orphanSpanNames(found))
 	}, func() string { return "the partition has been moved; there is\n" + formatTree(found) })

@@ -16,12 +16,14 @@ func TestKafkaProduceTraceCoversThreeNodes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	flags := map[int][]string{}
 	addrs := []string{}
 	for id := 1; id <= 3; id++ {
 		addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", port+id-1))
 		flags[id] = []string{"--kafka-addr", addrs[id-1]}
 	}
+
 	r := newFixtureWithNodeFlags(t, 0, flags)
 	r.runMrctl("topic", "create", "orders", "--partitions", "1", "--replicas", "3")
 	cl, err := kgo.NewClient(kgo.SeedBrokers(addrs...), kgo.DefaultProduceTopic("orders"))
@@ -29,6 +31,7 @@ func TestKafkaProduceTraceCoversThreeNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer cl.Close()
+
 	id := ""
 	// Produce two traced records, and check only the second record's trace. The new topic's
 	// followers may still be catching up when the first record is written.
@@ -41,6 +44,7 @@ func TestKafkaProduceTraceCoversThreeNodes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	want := maps.Clone(expectedAppendSpanCounts)
 	delete(want, "append") // The client creates the "append" span, and franz-go does not trace.
 	delete(want, "reply")

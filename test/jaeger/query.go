@@ -79,6 +79,7 @@ func (q QueryClient) FindTraces(ctx context.Context, service, name string) ([][]
 	if err != nil {
 		return nil, err
 	}
+
 	all := make([][]Span, len(a.Data))
 	for i := range a.Data {
 		all[i] = a.spans(i)
@@ -91,17 +92,20 @@ func (q QueryClient) get(ctx context.Context, path string) (*queryResponse, erro
 	if err != nil {
 		return nil, err
 	}
+
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return nil, err
 	}
 	defer resp.Body.Close() // A Close error does not matter after a read.
+
 	if resp.StatusCode == http.StatusNotFound {
 		return &queryResponse{}, nil
 	}
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("jaeger: %s: %s", path, resp.Status)
 	}
+
 	var a queryResponse
 	return &a, json.NewDecoder(resp.Body).Decode(&a)
 }
@@ -123,6 +127,7 @@ func (a *queryResponse) spans(i int) []Span {
 			Service:        p.ServiceName,
 			NodeID:         ptags["multiraft.node"],
 		}
+
 		span.ProcessName = strings.Join([]string{p.ServiceName, ptags["service.instance.id"], span.NodeID}, " ")
 		for _, r := range s.References {
 			switch r.RefType {
@@ -132,8 +137,10 @@ func (a *queryResponse) spans(i int) []Span {
 				span.Links = append(span.Links, Link{r.TraceID, r.SpanID})
 			}
 		}
+
 		all = append(all, span)
 	}
+
 	slices.SortStableFunc(all, func(a, b Span) int {
 		return cmp.Or(cmp.Compare(a.StartMicros, b.StartMicros), cmp.Compare(b.DurationMicros, a.DurationMicros))
 	})

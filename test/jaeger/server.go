@@ -30,28 +30,33 @@ func Start(ctx context.Context, binary, dir string) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	port := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", base+i) }
 	log, err := os.Create(filepath.Join(dir, "jaeger.log"))
 	if err != nil {
 		return nil, err
 	}
 	defer log.Close() // The child process has its own file descriptor for the log.
+
 	s := &Server{
 		QueryClient:  QueryClient{"http://" + port(0)},
 		OTLPEndpoint: "http://" + port(1),
 		exited:       make(chan struct{}),
 	}
+
 	s.cmd = exec.Command(binary, "--memory.max-traces", "20000",
 		"--query.http-server.host-port", port(0), "--collector.otlp.grpc.host-port", port(1),
 		"--collector.otlp.http.host-port", port(2),
 		"--collector.grpc-server.host-port", port(3), "--collector.http-server.host-port", port(4),
 		"--query.grpc-server.host-port", port(5),
 		"--admin.http.host-port", port(6))
+
 	s.cmd.Stdout = log
 	s.cmd.Stderr = log
 	if err := s.cmd.Start(); err != nil {
 		return nil, fmt.Errorf("starting Jaeger: %w", err)
 	}
+
 	go func() {
 		defer close(s.exited)
 		_ = s.cmd.Wait() // The result does not matter: Jaeger runs until it is killed.
@@ -67,6 +72,7 @@ func Start(ctx context.Context, binary, dir string) (*Server, error) {
 func (s *Server) waitReady(ctx context.Context, admin, otlp string) error {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
+
 	for {
 		if resp, err := http.Get("http://" + admin + "/"); err == nil {
 			ok := resp.StatusCode == http.StatusOK
@@ -78,6 +84,7 @@ func (s *Server) waitReady(ctx context.Context, admin, otlp string) error {
 				}
 			}
 		}
+
 		select {
 		case <-tick.C:
 		case <-s.exited:

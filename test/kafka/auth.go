@@ -27,6 +27,7 @@ func (r *fixture) enableAuth(ctx context.Context, cfg *localcluster.Config) erro
 		{"client", r.certPath(""), adminUser},
 		{"client", r.certPath(""), testSuiteUser},
 	}
+
 	for id := 1; id <= nodeCount; id++ {
 		steps = append(steps, []string{"node", r.certPath(""), fmt.Sprint(id), "localhost", "127.0.0.1"})
 		pair := []string{
@@ -34,6 +35,7 @@ func (r *fixture) enableAuth(ctx context.Context, cfg *localcluster.Config) erro
 			r.certPath(fmt.Sprintf("node-%d.key", id)),
 			r.certPath("ca.crt"),
 		}
+
 		cfg.NodeFlags[id] = append(cfg.NodeFlags[id], "--client-tls-cert", pair[0], "--client-tls-key", pair[1],
 			"--client-tls-ca", pair[2],
 			"--peer-tls-cert", pair[0], "--peer-tls-key", pair[1], "--peer-tls-ca", pair[2], "--tls-optional",
@@ -41,16 +43,19 @@ func (r *fixture) enableAuth(ctx context.Context, cfg *localcluster.Config) erro
 			"--authorization", "on", "--admins", "User:"+adminUser, "--user", adminUser,
 			"--password-file", r.passwordFile(adminUser))
 	}
+
 	cfg.MrctlFlags = []string{
 		"--tls-ca", r.certPath("ca.crt"), "--tls-cert", r.certPath("client-" + adminUser + ".crt"),
 		"--tls-key", r.certPath("client-" + adminUser + ".key"),
 	}
+
 	for _, args := range steps {
 		_, err := r.runProgram(ctx, "", filepath.Join(r.binDir, "mrctl"), append([]string{"cert"}, args...)...)
 		if err != nil {
 			return err
 		}
 	}
+
 	return errors.Join(r.writeSigningKeys(), os.WriteFile(r.passwordFile(adminUser), []byte(adminUser+"\n"), 0o600))
 }
 
@@ -62,6 +67,7 @@ func (r *fixture) createTestSuiteUser(ctx context.Context) error {
 	if err := r.createUser(ctx, testSuiteUser, "--read", "*", "--write", "*", "--group", "*"); err != nil {
 		return err
 	}
+
 	for _, rule := range []string{
 		"create topic:*", "delete topic:*", "delete group:*", "alter topic:*", "alter-configs topic:*",
 		"write transactional-id:*",
@@ -70,6 +76,7 @@ func (r *fixture) createTestSuiteUser(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }
 

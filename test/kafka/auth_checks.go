@@ -26,11 +26,13 @@ func authChecks() (all clientCheckSuite) {
 				})
 		}
 	}
+
 	all = append(all,
 		clientCheck{
 			name: "PythonWritesAndReads/SASL_SSL/OAUTHBEARER",
 			run:  newPythonSASLCheck("SASL_SSL", "OAUTHBEARER"),
 		}, clientCheck{name: "JavaLogsInByAToken", skipWhenShort: true, run: checkJavaBearerToken})
+
 	return append(all, clientCheck{name: "KcatIsRefused", run: checkKcatAccessDenied},
 		clientCheck{name: "JavaWritesAndReadsInAGroup", run: checkJavaWithSASL},
 		clientCheck{name: "JavaIsRefused", skipWhenShort: true, run: checkJavaAccessDenied},
@@ -58,10 +60,12 @@ func newKcatSASLCheck(protocol, mechanism string) func(context.Context, *fixture
 			r.createUser(ctx, name, "--read", name, "--write", name)); err != nil {
 			return err
 		}
+
 		flags := r.kcatFlags(protocol, mechanism, name, name)
 		if _, err := r.runProgram(ctx, distinctLines(records), "kcat", append(flags, "-t", name, "-P")...); err != nil {
 			return err
 		}
+
 		got, err := r.runProgram(ctx, "", "kcat", append(flags, "-t", name, "-C", "-e", "-q")...)
 		if err != nil {
 			return err
@@ -75,6 +79,7 @@ func checkKcatAccessDenied(ctx context.Context, r *fixture) error {
 	if err := errors.Join(r.createTopic(ctx, "secret"), r.createUser(ctx, "eve")); err != nil {
 		return err
 	}
+
 	// The two cases are independent, so map order does not matter.
 	for password, want := range map[string]string{
 		"wrong": "user or password is wrong",
@@ -86,6 +91,7 @@ func checkKcatAccessDenied(ctx context.Context, r *fixture) error {
 			return fmt.Errorf("with the password %s: want %q, got %w", password, want, err)
 		}
 	}
+
 	return nil
 }
 
@@ -103,6 +109,7 @@ func newPythonSASLCheck(protocol, mechanism string) func(context.Context, *fixtu
 			os.WriteFile(file, pythonAuthScript, 0o644)); err != nil {
 			return err
 		}
+
 		token, err := r.signJWT(name)
 		if err == nil {
 			_, err = r.runProgram(ctx, "", "/usr/bin/python3", file, seedBrokers(), protocol, mechanism, name,
@@ -130,6 +137,7 @@ func checkJavaWithSASL(ctx context.Context, r *fixture) error {
 		r.createUser(ctx, "java", "--read", "java", "--write", "java", "--group", "java-*")); err != nil {
 		return err
 	}
+
 	file, err := r.writeJavaLoginProperties("java")
 	if err != nil {
 		return err
@@ -138,11 +146,13 @@ func checkJavaWithSASL(ctx context.Context, r *fixture) error {
 		"--command-config", file); err != nil {
 		return err
 	}
+
 	got, err := r.runJavaTool(ctx, "", "consumer.ConsoleConsumer", "--topic", "java", "--group", "java-readers",
 		"--from-beginning", "--max-messages", fmt.Sprint(records), "--command-config", file)
 	if err != nil {
 		return err
 	}
+
 	out, err := r.runJavaTool(ctx, "", "consumer.group.ConsumerGroupCommand", "--describe", "--group", "java-readers",
 		"--command-config", file)
 	if err == nil && !strings.Contains(out, fmt.Sprint(records)) {
@@ -155,10 +165,12 @@ func checkJavaAccessDenied(ctx context.Context, r *fixture) error {
 	if err := errors.Join(r.createTopic(ctx, "secret-of-java"), r.createUser(ctx, "mallory")); err != nil {
 		return err
 	}
+
 	file, err := r.writeJavaLoginProperties("mallory")
 	if err != nil {
 		return err
 	}
+
 	for _, args := range [][]string{
 		{"VerifiableProducer", "--topic", "secret-of-java", "--max-messages", "1", "--command-config", file},
 		{"consumer.group.ConsumerGroupCommand", "--describe", "--group", "java-readers", "--command-config", file},
@@ -171,6 +183,7 @@ func checkJavaAccessDenied(ctx context.Context, r *fixture) error {
 			return fmt.Errorf("%s is not refused: %s, %w", args[0], out, err)
 		}
 	}
+
 	return nil
 }
 
@@ -180,6 +193,7 @@ func checkKafkaACLsTool(ctx context.Context, r *fixture) error {
 	if err != nil {
 		return err
 	}
+
 	acls := func(args ...string) (string, error) {
 		return r.runJavaTool(ctx, "", "AclCommand", append(args, "--command-config", file)...)
 	}
@@ -187,6 +201,7 @@ func checkKafkaACLsTool(ctx context.Context, r *fixture) error {
 		"--resource-pattern-type", "prefixed", "--group", "acl-"); err != nil {
 		return err
 	}
+
 	out, err := acls("--list", "--topic", "acl-1", "--resource-pattern-type", "match")
 	if err != nil || !strings.Contains(out, "User:acl") || !strings.Contains(out, "READ") {
 		return fmt.Errorf("the rules do not show: %s, %w", out, err)
@@ -199,6 +214,7 @@ func checkKafkaACLsTool(ctx context.Context, r *fixture) error {
 		"--resource-pattern-type", "prefixed", "--group", "acl-"); err != nil {
 		return err
 	}
+
 	out, err = acls("--list", "--principal", "User:acl")
 	if err != nil || strings.Contains(out, "READ") {
 		return fmt.Errorf("rules stay that were removed: %s, %w", out, err)
@@ -226,6 +242,7 @@ func checkPasswordSetAndDelete(ctx context.Context, r *fixture) error {
 		!strings.Contains(out, "SCRAM-SHA-512=iterations=8192") {
 		return fmt.Errorf("described is %s, %w", out, err)
 	}
+
 	login := append(r.kcatFlags("SASL_SSL", "SCRAM-SHA-512", "carol", "carol"), "-L", "-m", "5")
 	if _, err := r.runProgram(ctx, "", "kcat", login...); err != nil {
 		return err
@@ -254,6 +271,7 @@ func checkKafkaQuotas(ctx context.Context, r *fixture) error {
 	if out, err := r.runKafkaConfigs(ctx, "dave", "--describe"); err != nil || strings.Contains(out, "=") {
 		return fmt.Errorf("after it was deleted there is %s, %w", out, err)
 	}
+
 	_, err := r.runKafkaConfigs(ctx, "dave", "--alter", "--add-config", "request_percentage=50")
 	if err == nil || !strings.Contains(err.Error(), "is not supported: use producer_byte_rate") {
 		return fmt.Errorf("a quota of processor time: %w", err)

@@ -29,11 +29,13 @@ func (r *fixture) writeSigningKeys() error {
 	if err != nil {
 		return err
 	}
+
 	r.jwtSigner, err = jose.NewSigner(
 		jose.SigningKey{Algorithm: jose.ES256, Key: jose.JSONWebKey{Key: key, KeyID: "one"}}, nil)
 	if err != nil {
 		return err
 	}
+
 	set, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: key.Public(), KeyID: "one", Use: "sig"}}})
 	return errors.Join(err, os.WriteFile(r.certPath("keys.json"), set, 0o644))
 }
@@ -58,10 +60,12 @@ func checkJavaBearerToken(ctx context.Context, r *fixture) error {
 		r.addAllowACL(ctx, "bearer", "read topic:bearer")); err != nil {
 		return err
 	}
+
 	token, err := r.signJWT("bearer")
 	if err != nil {
 		return err
 	}
+
 	tokenFile := filepath.Join(r.dir, "bearer.jwt")
 	file := filepath.Join(r.dir, "bearer.properties")
 	err = errors.Join(os.WriteFile(tokenFile, []byte(token), 0o600),
@@ -76,15 +80,18 @@ sasl.oauthbearer.token.endpoint.url=file://%s
 	if err != nil {
 		return err
 	}
+
 	java := func(input, class string, args ...string) (string, error) {
 		return r.runProgram(ctx, input, "java", append(
 			[]string{"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file://" + tokenFile},
 			kafkaToolArgs(r, class, args...)...)...)
 	}
+
 	if _, err := java(distinctLines(records), "ConsoleProducer", "--topic", "bearer",
 		"--command-config", file); err != nil {
 		return err
 	}
+
 	got, err := java("", "consumer.ConsoleConsumer", "--topic", "bearer", "--partition", "0", "--offset", "earliest",
 		"--max-messages", fmt.Sprint(records), "--command-config", file)
 	return errors.Join(err, checkSameLines(got, distinctLines(records)))

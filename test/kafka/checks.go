@@ -32,10 +32,12 @@ func (all clientCheckSuite) runTests(ctx context.Context, r *fixture, _ string) 
 	if err != nil {
 		return nil, err
 	}
+
 	output, err := os.Create(filepath.Join(r.dir, outputFile))
 	if err != nil {
 		return nil, err
 	}
+
 	got := testOutcomes{}
 	for _, c := range all {
 		if !only.MatchString(c.name) || c.skipWhenShort && r.shortMode {
@@ -43,12 +45,14 @@ func (all clientCheckSuite) runTests(ctx context.Context, r *fixture, _ string) 
 		}
 		got[c.name] = c.runAndReport(ctx, r, output)
 	}
+
 	return got, output.Close()
 }
 
 func (c clientCheck) runAndReport(ctx context.Context, r *fixture, output io.Writer) testOutcome {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
+
 	begun := time.Now()
 	o := passed
 	err := c.run(ctx, r)
@@ -56,6 +60,7 @@ func (c clientCheck) runAndReport(ctx context.Context, r *fixture, output io.Wri
 		o = failed
 		fmt.Fprintln(output, err)
 	}
+
 	fmt.Fprintf(output, "--- %s: %s (%.2fs)\n", o, c.name, time.Since(begun).Seconds())
 	return o
 }
@@ -90,6 +95,7 @@ func checkSameLines(got, want string) error {
 	for line := range strings.Lines(want) {
 		missing[line]++
 	}
+
 	for line := range strings.Lines(got) {
 		missing[line]--
 		if missing[line] < 0 {
@@ -99,6 +105,7 @@ func checkSameLines(got, want string) error {
 			delete(missing, line)
 		}
 	}
+
 	if len(missing) > 0 {
 		return fmt.Errorf("%d lines were written and not read", len(missing))
 	}

@@ -70,10 +70,12 @@ func (l *compactedLog) addBatch(codec, batch string) {
 		if kind == 'k' {
 			key = fmt.Sprint("key", offset)
 		}
+
 		// Use a repetitive value, because a producer compresses a batch only if that saves space.
 		value := strings.Repeat(fmt.Sprint(codec, "-", offset, "-"), 20)
 		l.producerInput += " " + key + "=" + value
 		l.records = append(l.records, "")
+
 		switch kind {
 		case 'k', 'r':
 			l.records[offset] = fmt.Sprintln(offset, key, value)
@@ -102,6 +104,7 @@ func (compactionSuite) runTests(ctx context.Context, r *fixture, suite string) (
 	if err := l.waitUntilCompacted(ctx, r); err != nil {
 		return nil, err
 	}
+
 	return clientCheckSuite{
 		l.newReaderCheck("Java", "java", "-Xmx256m", "-XX:TieredStopAtLevel=1",
 			"-cp", filepath.Join(r.binDir, "kafka", "java", "*"), "ReadOffsets.java"),
@@ -116,6 +119,7 @@ func (compactionSuite) runTests(ctx context.Context, r *fixture, suite string) (
 func (l *compactedLog) waitUntilCompacted(ctx context.Context, r *fixture) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
+
 	var readErr error
 	if err := waitUntil(ctx, func() bool {
 		readErr = l.checkKcatFromOffset(ctx, r, 0)
@@ -123,6 +127,7 @@ func (l *compactedLog) waitUntilCompacted(ctx context.Context, r *fixture) error
 	}); err != nil {
 		return fmt.Errorf("waiting for compaction: %w", errors.Join(err, readErr))
 	}
+
 	return nil
 }
 
@@ -134,6 +139,7 @@ func (l *compactedLog) newReaderCheck(client, program string, args ...string) cl
 	for _, start := range l.startOffsets {
 		args = append(args, strconv.Itoa(start))
 	}
+
 	return clientCheck{name: "StartsInGap/" + client, run: func(ctx context.Context, r *fixture) error {
 		got, err := r.runProgram(ctx, "", program, args...)
 		if err != nil {
@@ -172,6 +178,7 @@ func (l *compactedLog) checkRecords(output string, startOffsets ...int) error {
 			output = rest
 		}
 	}
+
 	if output != "" {
 		return fmt.Errorf("unexpected output after the last record: %.50q", output)
 	}

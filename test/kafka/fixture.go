@@ -64,6 +64,7 @@ func newFixture(ctx context.Context, o options, list knownFailures, s suite) (*f
 	if err := errors.Join(os.RemoveAll(r.dir), os.MkdirAll(r.dir, 0o755)); err != nil {
 		return nil, err
 	}
+
 	flags := map[int][]string{}
 	for id := 1; id <= nodeCount; id++ {
 		flags[id] = []string{
@@ -71,6 +72,7 @@ func newFixture(ctx context.Context, o options, list knownFailures, s suite) (*f
 			"--advertise-kafka", kafkaAddr(id),
 		}
 	}
+
 	cfg := localcluster.Config{Bin: o.binDir, Dir: r.dir, Nodes: nodeCount, NodeFlags: flags}
 	var err error
 	if s.useRacks {
@@ -85,13 +87,16 @@ func newFixture(ctx context.Context, o options, list knownFailures, s suite) (*f
 	if err != nil {
 		return nil, err
 	}
+
 	if s.useRacks {
 		if err := r.startProxies(); err != nil {
 			return nil, errors.Join(err, r.close())
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
+
 	if err := r.cluster.StartAll(); err != nil {
 		return nil, errors.Join(err, r.close())
 	}

@@ -31,6 +31,7 @@ func (g goTestSuite) runTests(ctx context.Context, r *fixture, suite string) (te
 			return nil, err
 		}
 	}
+
 	deadline, _ := ctx.Deadline() // The context always has a deadline, the suite's timeout.
 	args := []string{
 		"-test.v",
@@ -38,9 +39,11 @@ func (g goTestSuite) runTests(ctx context.Context, r *fixture, suite string) (te
 		fmt.Sprintf("-test.timeout=%v", time.Until(deadline)-testBinaryTimeoutMargin),
 		"-test.run=" + g.selectRunPattern(r.options),
 	}
+
 	if left := r.expectedFailures.skipPattern(); left != "" {
 		args = append(args, "-test.skip="+left)
 	}
+
 	cmd := r.command(ctx, filepath.Join(r.binDir, "kafka", cmp.Or(g.testBinaryName, suite)+".test"), args...)
 	cmd.Env = append(os.Environ(), g.env...)
 	return r.runTestBinary(cmd)
@@ -63,6 +66,7 @@ func (r *fixture) runTestBinary(cmd *exec.Cmd) (testOutcomes, error) {
 		return nil, err
 	}
 	defer output.Close() // A Close error does not matter: only the child process writes.
+
 	cmd.Stdout = output
 	cmd.Stderr = output
 	_ = cmd.Run() // A failed test makes Run fail; the outcomes come from the output.

@@ -58,6 +58,7 @@ func checkClientCompatibility(ctx context.Context, r *fixture) error {
 	if err := r.createTopic(ctx, "compatibility"); err != nil {
 		return err
 	}
+
 	out, err := r.runJavaTool(ctx, "", "ClientCompatibilityTest", "--topic", "compatibility",
 		"--num-cluster-nodes", fmt.Sprint(nodeCount),
 		"--offsets-for-times-supported", "true", "--cluster-id-supported", "true",
@@ -79,6 +80,7 @@ func checkConsoleTools(ctx context.Context, r *fixture) error {
 	if _, err := r.runJavaTool(ctx, distinctLines(records), "ConsoleProducer", "--topic", "console"); err != nil {
 		return err
 	}
+
 	got, err := r.runJavaTool(ctx, "", "consumer.ConsoleConsumer", "--topic", "console", "--partition", "0",
 		"--offset", "earliest", "--max-messages", fmt.Sprint(records))
 	if err != nil {
@@ -101,6 +103,7 @@ func newVerifiableClientsCheck(protocol string, args ...string) func(ctx context
 		if n := strings.Count(out, `"name":"producer_send_success"`); n != records {
 			return fmt.Errorf("%d of %d records were acknowledged", n, records)
 		}
+
 		out, err = r.runJavaTool(ctx, "", "VerifiableConsumer", append(
 			[]string{"--topic", topic, "--group-id", topic, "--group-protocol", protocol, "--reset-policy", "earliest",
 				"--max-messages", fmt.Sprint(records), "--verbose"}, args...)...)
@@ -124,6 +127,7 @@ func newMultiConsumerGroupCheck(protocols ...string) func(ctx context.Context, r
 			"--replicas", fmt.Sprint(nodeCount)).CombinedOutput(); err != nil {
 			return fmt.Errorf("creating a topic: %w: %s", err, out)
 		}
+
 		var members []*consumerProcess
 		for i, protocol := range protocols {
 			m, err := r.startConsumerProcess(ctx, fmt.Sprintf("%s%d", topic, i), "java",
@@ -135,6 +139,7 @@ func newMultiConsumerGroupCheck(protocols ...string) func(ctx context.Context, r
 			}
 			members = append(members, m)
 		}
+
 		if err := r.waitPartitionsAssigned(ctx, topic, len(protocols)); err != nil {
 			return err
 		}
@@ -142,12 +147,14 @@ func newMultiConsumerGroupCheck(protocols ...string) func(ctx context.Context, r
 			"--command-property", "batch.size=1000"); err != nil {
 			return err
 		}
+
 		read := func() (all string) {
 			for _, m := range members {
 				all += m.readStdout()
 			}
 			return all
 		}
+
 		if err := waitUntil(ctx, func() bool { return strings.Count(read(), "\n") >= records }); err != nil {
 			return fmt.Errorf("%w; %w", err, checkSameLines(read(), distinctLines(records)))
 		}
@@ -189,6 +196,7 @@ func checkAdminToolsWithNodeDown(ctx context.Context, r *fixture) error {
 	if err := r.killAndAwaitMetadataUpdate(ctx, 1); err != nil {
 		return err
 	}
+
 	for _, tool := range []struct{ command, wantPattern string }{
 		{"FeatureCommand describe", `Feature: group\.version\s.*FinalizedVersionLevel: 1\s`},
 		{"MetadataQuorumCommand describe --status",
@@ -208,6 +216,7 @@ func checkAdminToolsWithNodeDown(ctx context.Context, r *fixture) error {
 			return fmt.Errorf("the output of %s does not match %s: %s", tool.command, tool.wantPattern, out)
 		}
 	}
+
 	return nil
 }
 
@@ -216,10 +225,12 @@ func (r *fixture) killAndAwaitMetadataUpdate(ctx context.Context, killed int) er
 	if _, err := r.cluster.Kill(killed); err != nil {
 		return err
 	}
+
 	for id := 1; id <= nodeCount; id++ {
 		if id == killed {
 			continue
 		}
+
 		var out string
 		var kcatErr error
 		if err := waitUntil(ctx, func() bool {
@@ -229,5 +240,6 @@ func (r *fixture) killAndAwaitMetadataUpdate(ctx context.Context, killed int) er
 			return fmt.Errorf("node %d still lists node %d: %w: %s", id, killed, errors.Join(err, kcatErr), out)
 		}
 	}
+
 	return nil
 }

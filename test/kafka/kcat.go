@@ -22,6 +22,7 @@ func kcatChecks() (all clientCheckSuite) {
 					"-z", codec); err != nil {
 					return err
 				}
+
 				got, err := r.runProgram(ctx, "", "kcat", "-b", seedBrokers(), "-t", topic, "-C", "-e", "-q")
 				if err != nil {
 					return err
@@ -41,8 +42,10 @@ func checkKcatConsumerGroup(ctx context.Context, r *fixture) error {
 	if _, err := r.runProgram(ctx, "", "kcat", "-b", seedBrokers(), "-t", "kcat-shared", "-L"); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // Stop the kcat consumers, which never exit on their own.
+
 	var members [2]*consumerProcess
 	for i := range members {
 		m, err := r.startConsumerProcess(ctx, fmt.Sprintf("member%d", i), "kcat", "-b", seedBrokers(), "-u", "-X",
@@ -52,15 +55,18 @@ func checkKcatConsumerGroup(ctx context.Context, r *fixture) error {
 		}
 		members[i] = m
 	}
+
 	if err := waitUntil(ctx, func() bool {
 		return members[0].hasAssignedPartitions(2) && members[1].hasAssignedPartitions(2)
 	}); err != nil {
 		return fmt.Errorf("the partitions are not shared: %w", err)
 	}
+
 	if _, err := r.runProgram(ctx, distinctLines(some), "kcat", "-b", seedBrokers(), "-t", "kcat-shared",
 		"-P"); err != nil {
 		return err
 	}
+
 	read := func() string { return members[0].readStdout() + members[1].readStdout() }
 	if err := waitUntil(ctx, func() bool { return strings.Count(read(), "\n") >= some }); err != nil {
 		return fmt.Errorf("%w; %w", err, checkSameLines(read(), distinctLines(some)))
@@ -81,17 +87,20 @@ func (r *fixture) startConsumerProcess(
 		return nil, err
 	}
 	defer records.Close() // The child process has its own descriptors for both files.
+
 	notes, err := os.Create(m.stderrFile)
 	if err != nil {
 		return nil, err
 	}
 	defer notes.Close()
+
 	cmd := r.command(ctx, program, args...)
 	cmd.Stdout = records
 	cmd.Stderr = notes
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
+
 	// The result does not matter: the consumer runs until it is killed.
 	go func() { _ = cmd.Wait() }()
 	return m, nil
@@ -115,6 +124,7 @@ func (m *consumerProcess) readStdout() string {
 func waitUntil(ctx context.Context, condition func() bool) error {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
+
 	for !condition() {
 		select {
 		case <-tick.C:
@@ -122,5 +132,6 @@ func waitUntil(ctx context.Context, condition func() bool) error {
 			return ctx.Err()
 		}
 	}
+
 	return nil
 }

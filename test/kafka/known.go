@@ -35,12 +35,14 @@ func readKnownFailures(files fs.FS, suite string) (knownFailures, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	list := knownFailures{}
 	for i, line := range strings.Split(string(text), "\n") {
 		line = strings.TrimSpace(line)
 		if line == "" || line[0] == '#' {
 			continue
 		}
+
 		name, reason, ok := strings.Cut(line, ": ")
 		k := alwaysFails
 		if name != "" && (failureKind(name[0]) == flaky || failureKind(name[0]) == notRun) {
@@ -53,6 +55,7 @@ func readKnownFailures(files fs.FS, suite string) (knownFailures, error) {
 		}
 		list[name] = expectedFailure{reason, k}
 	}
+
 	return list, nil
 }
 
@@ -98,11 +101,13 @@ func compareOutcomes(all testOutcomes, list knownFailures, ranWholeSuite bool) s
 			v.passed++
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(list)) {
 		if _, ran := all[name]; ranWholeSuite && !ran && list[name].kind != notRun {
 			v.addUnexpectedResult("%s is listed, and there is no such test", name)
 		}
 	}
+
 	if v.passed == 0 {
 		v.addUnexpectedResult("no test has passed")
 	}

@@ -41,6 +41,7 @@ func TestCompareOutcomesWithKnownFailures(t *testing.T) {
 				"TestGone: it is.\n!TestHangs/a+b: it does.\n"),
 		},
 	}
+
 	list, err := readKnownFailures(files, "x")
 	if err != nil {
 		t.Fatal(err)
@@ -48,6 +49,7 @@ func TestCompareOutcomesWithKnownFailures(t *testing.T) {
 	if left := list.skipPattern(); left != `^TestHangs$/^a\+b$` {
 		t.Errorf(`skipPattern() = %s, want ^TestHangs$/^a\+b$`, left)
 	}
+
 	all := testOutcomes{
 		"TestBad":       failed,
 		"TestMended":    passed,
@@ -56,6 +58,7 @@ func TestCompareOutcomesWithKnownFailures(t *testing.T) {
 		"TestNew":       failed,
 		"TestElsewhere": skipped,
 	}
+
 	for whole, want := range map[bool][]string{
 		false: {"TestMended", "TestNew"},
 		true:  {"TestMended", "TestNew", "TestGone"},
@@ -66,6 +69,7 @@ func TestCompareOutcomesWithKnownFailures(t *testing.T) {
 			name, _, _ := strings.Cut(f, " ")
 			found = append(found, name)
 		}
+
 		if v.passed != 1 || v.failedAsExpected != 2 || v.skipped != 1 || !slices.Equal(found, want) {
 			t.Errorf("compareOutcomes(whole suite: %v) = %+v, want 1 passed, 2 expected failures, "+
 				"1 skipped and unexpected results for %v", whole, v, want)

@@ -34,8 +34,10 @@ func main() {
 	if errors.Is(err, flag.ErrHelp) {
 		return
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+
 	if err == nil {
 		err = checkOnlyLoopbackInterface()
 	}
@@ -53,14 +55,17 @@ func parseFlags(args []string) (o options, err error) {
 	flags.StringVar(&o.binDir, "bin", "bin", "directory with the binaries built by make test-kafka")
 	flags.BoolVar(&o.shortMode, "short", false, "only what is quick")
 	flags.StringVar(&o.testPattern, "run", "", "only the tests that match this pattern of go test")
+
 	names := flags.String("suites", "", "some of "+strings.Join(suiteNames(), ",")+"; empty = all")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
+
 	o.suites, err = selectSuites(*names)
 	if err != nil {
 		return o, err
 	}
+
 	o.binDir, err = filepath.Abs(o.binDir)
 	return o, err
 }
@@ -77,6 +82,7 @@ func selectSuites(list string) ([]suite, error) {
 	if list == "" {
 		return suites, nil
 	}
+
 	var chosen []suite
 	for name := range strings.SplitSeq(list, ",") {
 		i := slices.Index(suiteNames(), name)
@@ -85,6 +91,7 @@ func selectSuites(list string) ([]suite, error) {
 		}
 		chosen = append(chosen, suites[i])
 	}
+
 	return chosen, nil
 }
 
@@ -100,6 +107,7 @@ func runAll(ctx context.Context, o options, out io.Writer) error {
 		if s.skipWhenShort && o.shortMode {
 			continue
 		}
+
 		begun := time.Now()
 		v, err := s.run(ctx, o)
 		if ctx.Err() != nil {
@@ -108,17 +116,21 @@ func runAll(ctx context.Context, o options, out io.Writer) error {
 		if err != nil {
 			v.addUnexpectedResult("%v", err)
 		}
+
 		fmt.Fprintf(out, "== %s (%s), %.0f s\n", s.name, s.description, time.Since(begun).Seconds())
 		for _, f := range v.unexpectedResults {
 			fmt.Fprintln(out, "  ", f)
 		}
+
 		if len(v.unexpectedResults) > 0 {
 			found = true
 			fmt.Fprintf(out, "   suite output and node logs: %s\n", filepath.Join(o.binDir, "kafka", "run", s.name))
 		}
+
 		fmt.Fprintf(&table, "%-20s %4d passed, %3d failed as listed, %3d skipped, %3d findings\n",
 			s.name, v.passed, v.failedAsExpected, v.skipped, len(v.unexpectedResults))
 	}
+
 	fmt.Fprint(out, "\n", &table)
 	if found {
 		return errUnexpectedResults
@@ -132,12 +144,15 @@ func (s suite) run(ctx context.Context, o options) (v suiteResult, err error) {
 	if err != nil {
 		return v, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
+
 	r, err := newFixture(ctx, o, list, s)
 	if err != nil {
 		return v, err
 	}
+
 	all, err := s.testRunner.runTests(ctx, r, s.name)
 	return compareOutcomes(all, list, !o.shortMode && o.testPattern == ""), errors.Join(err, r.close())
 }

@@ -46,12 +46,14 @@ func (r *fixture) startProxies() (err error) {
 	if err != nil {
 		return err
 	}
+
 	r.cluster.SetAdvertisedPeerAddr(followerNode, r.peerProxy.addr())
 	addr := strings.Replace(kafkaAddr(joiningNode), "localhost", "127.0.0.1", 1)
 	r.kafkaProxy, err = startProxy(addr)
 	if err != nil {
 		return err
 	}
+
 	r.cluster.SetNodeFlags(joiningNode, []string{
 		"--rack", consumerRack, "--kafka-addr", addr, "--advertise-kafka", r.kafkaProxy.addr(),
 	})
@@ -85,6 +87,7 @@ type followerFetchRun struct {
 func (followerFetchSuite) runTests(ctx context.Context, r *fixture, suite string) (testOutcomes, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // stops the clients
+
 	goClients := filepath.Join(r.binDir, "kafka", "goclients")
 	n := &followerFetchRun{fixture: r, clients: []*rackAwareConsumer{
 		{
@@ -110,6 +113,7 @@ func (followerFetchSuite) runTests(ctx context.Context, r *fixture, suite string
 		},
 		{name: "franz-go", command: []string{goClients, "follow", seedBrokers(), followerFetchTopic, consumerRack}},
 	}}
+
 	err := errors.Join(os.WriteFile(filepath.Join(r.dir, "FollowInRack.java"), javaRackReaderSource, 0o644),
 		r.createTopic(ctx, followerFetchTopic), n.movePartitionTo(ctx, "1,2,3"), r.cluster.Start(joiningNode))
 	if err == nil {
@@ -118,6 +122,7 @@ func (followerFetchSuite) runTests(ctx context.Context, r *fixture, suite string
 	if err != nil {
 		return nil, err
 	}
+
 	var checks clientCheckSuite
 	for _, c := range n.clients {
 		checks = append(checks, clientCheck{
@@ -125,6 +130,7 @@ func (followerFetchSuite) runTests(ctx context.Context, r *fixture, suite string
 			run:  func(ctx context.Context, _ *fixture) error { return n.checkFetchesFromOwnRack(ctx, c) },
 		})
 	}
+
 	outcomes, err := append(checks, n.faultChecks(ctx)...).runTests(ctx, r, suite)
 	return outcomes, errors.Join(err,
 		os.WriteFile(filepath.Join(r.dir, "figures.txt"), []byte(n.measurementReport.String()), 0o644))
@@ -150,17 +156,20 @@ func (n *followerFetchRun) faultChecks(suiteCtx context.Context) (checks clientC
 			},
 		})
 	}
+
 	do := func(f func()) step {
 		return func(context.Context) error {
 			f()
 			return nil
 		}
 	}
+
 	transferTo := func(node string) step {
 		return func(ctx context.Context) error {
 			return n.mrctl(ctx, "partition", "transfer-leader", followerFetchTopic, "0", "--to", node)
 		}
 	}
+
 	moveToJoiningNode := func(ctx context.Context) error { return n.movePartitionTo(ctx, "1,2,4") }
 	kill := func(context.Context) error {
 		_, err := n.cluster.Kill(joiningNode)
@@ -214,10 +223,12 @@ func (n *followerFetchRun) checkFetchesFromOwnRack(ctx context.Context, c *rackA
 	if _, err := awaitRecords(ctx, n.producer.lineCount()+recordsToReadPerFault, p); err != nil {
 		return err
 	}
+
 	same, errSame := n.fetchedBytes(ctx, followerNode)
 	other, errOther := n.fetchedBytes(ctx, 1, 2)
 	same = same - sameBefore
 	other = other - otherBefore
+
 	percent := 100 * same / (same + other)
 	fmt.Fprintf(&n.measurementReport, "%s: %.2f%% of %.0f bytes from its own rack\n", c.name, percent, same+other)
 	if same == 0 || percent < sameRackPercentMin {
@@ -239,16 +250,19 @@ func (n *followerFetchRun) checkConsumersDuringFault(
 ) error {
 	before, err := n.fetchedBytes(ctx, 1, 2)
 	injected := make(chan error, 1)
+
 	// Inject the fault in the background, because a fault such as a replica move takes time, and
 	// the consumers' pauses during that time must be measured too.
 	go func() { injected <- inject(ctx) }()
 	pauses, errRead := awaitRecords(ctx, n.producer.lineCount()+recordsToReadPerFault, n.processes()...)
 	err = errors.Join(err, errRead, <-injected)
+
 	after, errMetrics := n.fetchedBytes(ctx, 1, 2)
 	fmt.Fprintf(&n.measurementReport, "%s: %.0f bytes from other racks; longest pause:", name, after-before)
 	for i, c := range n.clients {
 		fmt.Fprintf(&n.measurementReport, " %s %.2f s", c.name, pauses[i].Seconds())
 	}
+
 	fmt.Fprintln(&n.measurementReport)
 	// Check that the fault made the consumers fall back to the leader, which is in another rack.
 	// Two faults need not cause that:
@@ -294,6 +308,7 @@ func awaitRecords(ctx context.Context, count int, consumers ...*consumerProcess)
 	}); err != nil {
 		err = fmt.Errorf("the consumers have read %v of %d records: %w", counts, count, err)
 	}
+
 	for _, c := range consumers {
 		lines := strings.Split(c.readStdout(), "\n")
 		for i, line := range lines[:len(lines)-1] { // the last line is incomplete
@@ -302,6 +317,7 @@ func awaitRecords(ctx context.Context, count int, consumers ...*consumerProcess)
 			}
 		}
 	}
+
 	return pauses, err
 }
 

@@ -41,6 +41,7 @@ func readOutcomes(output io.Reader) (testOutcomes, error) {
 			all[m[2]] = testOutcome(m[1])
 		}
 	}
+
 	all.dropParentTests()
 	return all, lines.Err()
 }
@@ -55,6 +56,7 @@ func (all testOutcomes) dropParentTests() {
 			explained[name[:at]] = explained[name[:at]] || o.isFailure()
 		}
 	}
+
 	for parent, badPart := range explained {
 		if !all[parent].isFailure() || badPart {
 			delete(all, parent)

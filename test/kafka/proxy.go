@@ -24,6 +24,7 @@ func startProxy(target string) (*proxy, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p := &proxy{listener: l, target: target}
 	p.unblock()
 	p.goroutines.Go(func() {
@@ -58,11 +59,13 @@ func (p *proxy) forward(in net.Conn) {
 	ctx, cancel := context.WithCancel(p.unblockedCtx)
 	p.mu.Unlock()
 	defer cancel()
+
 	out, err := new(net.Dialer).DialContext(ctx, "tcp", p.target)
 	if err != nil {
 		return
 	}
 	defer out.Close()
+
 	p.goroutines.Go(func() {
 		_, _ = io.Copy(in, out)
 		cancel()

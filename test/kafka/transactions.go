@@ -68,6 +68,7 @@ func transactionalClients(r *fixture) []*transactionalClient {
 			retryLogPatterns:     repeatPatterns,
 		}
 	}
+
 	java := func(jars string) []string {
 		return []string{
 			"java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(r.binDir, "kafka", jars, "*"),
@@ -75,6 +76,7 @@ func transactionalClients(r *fixture) []*transactionalClient {
 			"Transactions.java",
 		}
 	}
+
 	lines := distinctLines(100) // kcat reads its input in blocks, so it needs more than one line
 	return []*transactionalClient{
 		program("java-3.9", java("java3.9"), `EndTxnResponseData\(.*errorCode=14\b`,
@@ -107,12 +109,14 @@ func (transactionSuite) runTests(ctx context.Context, r *fixture, suite string) 
 	if err := os.WriteFile(filepath.Join(r.dir, "Transactions.java"), javaTransactionsSource, 0o644); err != nil {
 		return nil, err
 	}
+
 	clients := transactionalClients(r)
 	for _, c := range clients {
 		if err := c.start(ctx, r); err != nil {
 			return nil, err
 		}
 	}
+
 	var checks clientCheckSuite
 	for _, c := range clients {
 		// Wait until the client has written recordsBeforeRestart records. With -c N, kcat exits
@@ -127,6 +131,7 @@ func (transactionSuite) runTests(ctx context.Context, r *fixture, suite string) 
 			},
 		})
 	}
+
 	if err := r.restartNodesOneByOne(ctx); err != nil {
 		return nil, err
 	}
@@ -138,6 +143,7 @@ func (c *transactionalClient) start(ctx context.Context, r *fixture) (err error)
 		"--replicas", fmt.Sprint(nodeCount)); err != nil {
 		return err
 	}
+
 	cmd := r.command(ctx, c.command[0], c.command[1:]...)
 	cmd.Stdout = &c.stdout
 	cmd.Stderr = &c.stderr
@@ -148,6 +154,7 @@ func (c *transactionalClient) start(ctx context.Context, r *fixture) (err error)
 	if err := cmd.Start(); err != nil {
 		return err
 	}
+
 	// Detach from ctx, so that running is done only once the program has exited. Canceling ctx
 	// kills the program.
 	running, exited := context.WithCancel(context.WithoutCancel(ctx))
@@ -169,12 +176,14 @@ func (c *transactionalClient) finishAndVerify(ctx context.Context, r *fixture) e
 	case <-ctx.Done():
 		return fmt.Errorf("waiting for the program to exit: %w", ctx.Err())
 	}
+
 	if c.exitErr != nil {
 		return fmt.Errorf("%w; see %s.log", c.exitErr, c.name)
 	}
 	if got := c.stdout.String(); got != c.wantOutput {
 		return fmt.Errorf("got the output %q, want %q", got, c.wantOutput)
 	}
+
 	for _, pattern := range c.retryLogPatterns {
 		if !regexp.MustCompile(pattern).Match(c.stderr.Bytes()) {
 			return fmt.Errorf("the client did not have to repeat a request: %s.log does not match %s", c.name, pattern)
@@ -187,6 +196,7 @@ func (c *transactionalClient) finishAndVerify(ctx context.Context, r *fixture) e
 func (c *transactionalClient) checkRecords(ctx context.Context, r *fixture) error {
 	var got string
 	var readErr error
+
 	// Poll, because a transaction's commit returns before its records are visible to consumers.
 	if err := waitUntil(ctx, func() bool {
 		got, readErr = r.runProgram(ctx, "", "kcat", "-b", seedBrokers(), "-C", "-t", c.name, "-e", "-q",
@@ -195,6 +205,7 @@ func (c *transactionalClient) checkRecords(ctx context.Context, r *fixture) erro
 	}); err != nil || readErr != nil {
 		return errors.Join(err, readErr)
 	}
+
 	return checkSameLines(got, c.wantRecords)
 }
 

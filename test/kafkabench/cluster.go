@@ -59,15 +59,18 @@ func Start(ctx context.Context, config Config) (*Cluster, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
+
 	port, err := localcluster.FreePorts(3 * ServerCount)
 	if err != nil {
 		return nil, err
 	}
+
 	c := &Cluster{Name: config.Name, Brokers: loopbackAddrs(port)}
 	c.dir, err = os.MkdirTemp("", "multiraftd-benchmark-")
 	if err != nil {
 		return nil, err
 	}
+
 	c.Logf("starting in %s", c.dir)
 	if err := c.start(ctx, config, port); err != nil {
 		return nil, errors.Join(fmt.Errorf("starting %s: %w", c.Name, err), c.Close())
@@ -85,6 +88,7 @@ func (c *Cluster) start(ctx context.Context, config Config, firstPort int) error
 			c.SASLBrokers = loopbackAddrs(firstPort + 2*ServerCount)
 		}
 	}
+
 	if config.UseApacheKafka {
 		return c.startKafka(ctx, config, loopbackAddrs(firstPort+ServerCount))
 	}
@@ -103,14 +107,17 @@ func (c *Cluster) startMultiraftd(ctx context.Context, config Config) (err error
 	for i, addr := range c.Brokers {
 		nodeFlags[i+1] = []string{"--kafka-addr", addr}
 	}
+
 	nodes := localcluster.Config{Bin: config.BinDir, Dir: c.dir, Flags: config.Flags, NodeFlags: nodeFlags}
 	if config.TLS {
 		c.addTLSFlags(&nodes)
 	}
+
 	c.Nodes, err = localcluster.New(nodes)
 	if err != nil {
 		return err
 	}
+
 	for id := 1; id <= ServerCount; id++ {
 		c.Nodes.SetBinary(id, config.Binary)
 		if err := c.Nodes.Start(id); err != nil {
@@ -118,6 +125,7 @@ func (c *Cluster) startMultiraftd(ctx context.Context, config Config) (err error
 		}
 		c.PIDs, c.DataDirs = append(c.PIDs, c.Nodes.PID(id)), append(c.DataDirs, c.Nodes.DataDir(id))
 	}
+
 	return c.WaitHealthy(ctx)
 }
 
@@ -142,6 +150,7 @@ func (c *Cluster) startKafka(ctx context.Context, config Config, controllers []s
 		TLS:             config.TLS,
 		Settings:        config.KafkaSettings,
 	}
+
 	if config.TLS {
 		tlsSettings, err := c.writeKafkaKeyStore()
 		if err != nil {
@@ -149,9 +158,11 @@ func (c *Cluster) startKafka(ctx context.Context, config Config, controllers []s
 		}
 		servers.Settings = slices.Concat(tlsSettings, servers.Settings)
 	}
+
 	if err := servers.Format(ctx); err != nil {
 		return err
 	}
+
 	for i := range ServerCount {
 		p, err := servers.Start(i, c.kafkaLogFile(i))
 		if err != nil {
@@ -161,6 +172,7 @@ func (c *Cluster) startKafka(ctx context.Context, config Config, controllers []s
 		c.PIDs = append(c.PIDs, p.PID())
 		c.DataDirs = append(c.DataDirs, filepath.Join(c.dir, fmt.Sprintf("kafka%d", i+1)))
 	}
+
 	return nil
 }
 
@@ -174,6 +186,7 @@ func (c *Cluster) Kill(brokerID int) (err error) {
 		_, err = c.Nodes.Kill(brokerID)
 		return err
 	}
+
 	p := c.kafkaServers[brokerID-1]
 	c.kafkaServers[brokerID-1] = nil
 	if p == nil {
@@ -183,6 +196,7 @@ func (c *Cluster) Kill(brokerID int) (err error) {
 		return fmt.Errorf("a server exited unexpectedly; the end of its log:\n%s",
 			localcluster.ReadLogTail(c.kafkaLogFile(brokerID-1)))
 	}
+
 	_, err = p.Kill()
 	return err
 }
@@ -228,14 +242,17 @@ func (c *Cluster) SaveCPUProfile(ctx context.Context, node, seconds int, file st
 	if err != nil {
 		return err
 	}
+
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close() // A Close error does not matter after a read.
+
 	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("profiling node %d: HTTP status %s", node, resp.Status)
 	}
+
 	profile, err := io.ReadAll(resp.Body)
 	if err != nil {
 		return err

@@ -26,6 +26,7 @@ func (t *Table) AddRatioGoal(name, limit string, measured, base []float64, meets
 	if formatted == "" {
 		return
 	}
+
 	ratio, low, high := pairedSampleRatio(measured, base)
 	met := YesOrNo(meets(ratio))
 	if meets(low) != meets(high) {

@@ -26,17 +26,20 @@ func (c *Cluster) createCertificates(ctx context.Context, binDir string) error {
 	for id := 1; id <= ServerCount; id++ {
 		commands = append(commands, []string{"cert", "node", c.certificateDir(), fmt.Sprint(id), "127.0.0.1"})
 	}
+
 	for _, args := range commands {
 		output, err := exec.CommandContext(ctx, filepath.Join(binDir, "mrctl"), args...).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("issuing a certificate: %w: %s", err, output)
 		}
 	}
+
 	c.CAFile = filepath.Join(c.certificateDir(), "ca.crt")
 	ca, err := os.ReadFile(c.CAFile)
 	if err != nil {
 		return err
 	}
+
 	c.tlsConfig = &tls.Config{RootCAs: x509.NewCertPool()}
 	if !c.tlsConfig.RootCAs.AppendCertsFromPEM(ca) {
 		return fmt.Errorf("%s contains no certificate", c.CAFile)
@@ -50,6 +53,7 @@ func (c *Cluster) addTLSFlags(nodes *localcluster.Config) {
 	// --client-tls-ca would do that, but it would also require client certificates. SSL_CERT_FILE
 	// replaces the system's CAs instead.
 	nodes.Env = []string{"SSL_CERT_FILE=" + c.CAFile}
+
 	for id := 1; id <= ServerCount; id++ {
 		cert, key := c.certificateFiles(id)
 		nodes.NodeFlags[id] = append(nodes.NodeFlags[id], "--client-tls-cert", cert, "--client-tls-key", key,
@@ -65,10 +69,12 @@ func (c *Cluster) writeKafkaKeyStore() (settings []string, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	key, err := os.ReadFile(keyFile)
 	if err != nil {
 		return nil, err
 	}
+
 	keyStore := filepath.Join(c.certificateDir(), "keystore.pem")
 	return []string{
 		"ssl.keystore.type=PEM", "ssl.keystore.location=" + keyStore,

@@ -37,6 +37,7 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
 		return ctx.Err()
 	}
+
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
@@ -57,6 +58,7 @@ func CreateTopic(
 		name, value, _ := strings.Cut(s, "=")
 		spec.Configs = append(spec.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 	}
+
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = RequestTimeoutMillis
 	req.Topics = append(req.Topics, spec)
@@ -65,6 +67,7 @@ func CreateTopic(
 		if err != nil {
 			return err
 		}
+
 		switch code := resp.Topics[0].ErrorCode; code {
 		case kerr.TopicAlreadyExists.Code: // an earlier attempt succeeded
 			return nil
@@ -77,6 +80,7 @@ func CreateTopic(
 	if err != nil {
 		return id, err
 	}
+
 	err = Retry(ctx, func() error {
 		metadata, err := DescribeTopic(ctx, client, topic)
 		id = metadata.TopicID

@@ -28,6 +28,7 @@ func prepareColdBacklog(ctx context.Context, r *runner) ([]benchmarkStep, error)
 	if err != nil {
 		return nil, err
 	}
+
 	producers := oneKiBRecordLoad(live)
 	producers.targetRecordsPerSecond = backlogProduceRate
 	measure := func(ctx context.Context, c *cluster, _ scaleFactor) (metrics, error) {
@@ -47,6 +48,7 @@ func consumeUncachedBacklog(ctx context.Context, c *cluster, backlog topic, prod
 	if err := errors.Join(startErr, endErr, evictErr, readErr); err != nil {
 		return nil, err
 	}
+
 	var elapsed time.Duration
 	result, err := producers.produceAndVerify(ctx, c, func() error {
 		began := time.Now()
@@ -55,6 +57,7 @@ func consumeUncachedBacklog(ctx context.Context, c *cluster, backlog topic, prod
 			return err
 		}
 		defer consumer.Close()
+
 		err = consume(ctx, consumer, end.sum())
 		elapsed = time.Since(began)
 		return err
@@ -62,16 +65,19 @@ func consumeUncachedBacklog(ctx context.Context, c *cluster, backlog topic, prod
 	if err != nil {
 		return nil, err
 	}
+
 	readAfter, err := c.diskBytesRead()
 	if err != nil {
 		return nil, err
 	}
+
 	backlogMB := float64(end.sum()) * kib / 1e6
 	readMB := float64(readAfter-readBefore) / 1e6
 	if readMB < diskReadFractionMin*backlogMB {
 		return nil, fmt.Errorf("the servers read only %.0f of %.0f MB from the disk, so the backlog was cached; "+
 			"set TMPDIR to a directory on a disk", readMB, backlogMB)
 	}
+
 	m := result.metrics()
 	return metrics{
 		mbPerSecond: backlogMB / elapsed.Seconds(),
@@ -101,6 +107,7 @@ func (c *cluster) diskBytesRead() (total uint64, err error) {
 		if err != nil {
 			return 0, err
 		}
+
 		counters, err := process.IO()
 		if err != nil {
 			return 0, err

@@ -50,16 +50,19 @@ func (r *results) bars() (bars []bar) {
 		if e == nil {
 			continue
 		}
+
 		b := bar{label: row.label, ratioEstimate: *e}
 		if row.divisorMetric == "" {
 			b.goalRatio = row.goalRatio
 		}
+
 		if !row.higherIsBetter {
 			b.ratioEstimate = ratioEstimate{1 / e.ratio, 1 / e.high, 1 / e.low}
 			if b.goalRatio != 0 {
 				b.goalRatio = 1 / b.goalRatio
 			}
 		}
+
 		bars = append(bars, b)
 	}
 	return bars
@@ -116,6 +119,7 @@ func (r *results) chart() string {
 	if len(bars) == 0 {
 		return ""
 	}
+
 	const title = "multiraftd compared with Apache Kafka"
 	axis := newLogAxis(bars)
 	plotBottom := float64(plotTop + len(bars)*rowHeight)
@@ -130,6 +134,7 @@ func (r *results) chart() string {
 	w.text(chartMargin, 53, "start", colorMuted, "multiraftd fsyncs every record on a majority of the replicas. "+
 		"Kafka has its default setting, and does not fsync.")
 	w.drawLegend(80)
+
 	for exponent := axis.minExponent; exponent <= axis.maxExponent; exponent++ {
 		x := axis.xPosition(math.Exp2(exponent))
 		label := fmt.Sprint(math.Exp2(exponent))
@@ -139,12 +144,14 @@ func (r *results) chart() string {
 		w.line(x, plotTop, x, plotBottom, colorGrid)
 		w.text(x, plotBottom+17, "middle", colorMuted, label)
 	}
+
 	w.text((plotLeft+plotRight)/2, plotBottom+39, "middle", colorMuted,
 		"Factor by which multiraftd is better (log scale)")
 	w.line(axis.xPosition(1), plotTop, axis.xPosition(1), plotBottom, colorText)
 	for i, b := range bars {
 		w.drawBar(b, axis, plotTop+(float64(i)+0.5)*rowHeight)
 	}
+
 	w.element(`</svg>`)
 	return w.String()
 }
@@ -176,6 +183,7 @@ func (w *svgWriter) drawBar(b bar, axis logAxis, y float64) {
 	if b.ratio < 1 {
 		color = colorWorseThanKafka
 	}
+
 	w.text(labelsRightEdge, y+4, "end", colorText, b.label)
 	w.box(axis.xPosition(1), axis.xPosition(b.ratio), y, color)
 	if b.hasInterval() {

@@ -45,6 +45,7 @@ func (r *runner) sharedClusters(ctx context.Context, topics ...topic) ([]*cluste
 			return nil, err
 		}
 	}
+
 	return r.longLivedClusters, forEachCluster(r.longLivedClusters, func(c *cluster) error {
 		return c.createTopics(ctx, topics...)
 	})
@@ -63,6 +64,7 @@ func (r *runner) startClusters(
 		if !slices.Contains(r.systems, system) {
 			continue
 		}
+
 		config.Name = system
 		config.UseApacheKafka = system == kafka
 		c := new(cluster)
@@ -70,6 +72,7 @@ func (r *runner) startClusters(
 		if err != nil {
 			return nil, err
 		}
+
 		*owner, started = append(*owner, c), append(started, c)
 		if err := c.initialize(ctx, r.warmup); err != nil {
 			return nil, fmt.Errorf("%s: warming up: %w", c.Name, err)
@@ -83,6 +86,7 @@ func (c *cluster) initialize(ctx context.Context, warmup time.Duration) (err err
 	if err != nil {
 		return err
 	}
+
 	if c.Nodes != nil {
 		warmup /= multiraftdWarmupDivisor
 		// Make topic deletion immediate. By default, multiraftd keeps a deleted topic on disk for a
@@ -91,6 +95,7 @@ func (c *cluster) initialize(ctx context.Context, warmup time.Duration) (err err
 			return fmt.Errorf("making topic deletion permanent: %w: %s", err, output)
 		}
 	}
+
 	return c.warmUp(ctx, warmup)
 }
 
@@ -101,6 +106,7 @@ func (c *cluster) warmUp(ctx context.Context, duration time.Duration) error {
 	if err := c.createTopics(ctx, warm); err != nil || duration == 0 {
 		return err
 	}
+
 	c.Logf("warming up for %v", duration)
 	for _, buffered := range []int{1, 512} {
 		l := load{topics: []topic{warm}, producers: 4, recordBytes: 100, bufferedRecordsMax: buffered, noLinger: true}
@@ -108,10 +114,12 @@ func (c *cluster) warmUp(ctx context.Context, duration time.Duration) error {
 		if err != nil {
 			return err
 		}
+
 		consumer, err := c.newConsumer(start)
 		if err != nil {
 			return err
 		}
+
 		_, err = l.produceAndVerify(ctx, c, func() error {
 			for end := time.Now().Add(duration / 2); time.Now().Before(end); {
 				if err := consumer.PollFetches(ctx).Err(); err != nil {
@@ -120,11 +128,13 @@ func (c *cluster) warmUp(ctx context.Context, duration time.Duration) error {
 			}
 			return nil
 		})
+
 		consumer.Close()
 		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -155,6 +165,7 @@ func closeClusters(clusters *[]*cluster) (err error) {
 func inParallel(ctx context.Context, n int, f func(ctx context.Context, i int) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	var wg sync.WaitGroup
 	for i := range n {
 		wg.Go(func() {
@@ -163,6 +174,7 @@ func inParallel(ctx context.Context, n int, f func(ctx context.Context, i int) e
 			}
 		})
 	}
+
 	wg.Wait()
 	return context.Cause(ctx)
 }

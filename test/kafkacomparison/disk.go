@@ -33,6 +33,7 @@ func withDiskLimit(ctx context.Context, f func(context.Context) error) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel(nil)
+
 	wg.Go(func() { cancel(watchDisk(ctx)) })
 	err := f(ctx)
 	if cause := context.Cause(ctx); err != nil && cause != nil && !errors.Is(err, cause) {
@@ -48,6 +49,7 @@ func watchDisk(ctx context.Context) error {
 		if err := syscall.Statfs(os.TempDir(), &stat); err != nil {
 			return fmt.Errorf("reading the free space of %s: %w", os.TempDir(), err)
 		}
+
 		free := float64(stat.Bavail) * float64(stat.Bsize)
 		mostFree = max(mostFree, free)
 		if mostFree-free > caseDiskBytesMax || free < freeDiskBytesMin {

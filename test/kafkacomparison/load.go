@@ -99,11 +99,13 @@ func (l load) newMeasureFunc(d time.Duration) func(context.Context, *cluster, sc
 func (l load) produceAndVerify(ctx context.Context, c *cluster, wait func() error) (result loadResult, err error) {
 	run := newLoadRun(l)
 	defer run.close()
+
 	err = c.verifyAppends(ctx, l.topics, func() (int, error) {
 		primed, err := run.connect(ctx, c)
 		if err != nil {
 			return 0, err
 		}
+
 		cpu, err := measureCPU(c.PIDs, func() (err error) {
 			result, err = run.produce(ctx, wait)
 			return err
@@ -139,6 +141,7 @@ func newLoadRun(l load) *loadRun {
 			r.partitions = append(r.partitions, topicPartition{t.name, int32(p)})
 		}
 	}
+
 	r.stopAfterNanos.Store(math.MaxInt64)
 	r.batchCounter.Store(rand.Int64N(int64(len(r.partitions))))
 	return r
@@ -161,12 +164,14 @@ func (r *loadRun) connect(ctx context.Context, c *cluster) (records int, err err
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProduceRequestTimeout(kafkabench.RequestTimeoutMillis * time.Millisecond),
 	}
+
 	if r.randomKeys {
 		opts = append(opts, kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil)))
 	}
 	if r.noLinger {
 		opts = append(opts, kgo.ProducerLinger(0))
 	}
+
 	for range r.producers {
 		client, err := c.Connect(opts...)
 		if err != nil {
@@ -174,6 +179,7 @@ func (r *loadRun) connect(ctx context.Context, c *cluster) (records int, err err
 		}
 		r.clients = append(r.clients, client)
 	}
+
 	primed := slices.DeleteFunc(slices.Clone(r.partitions), func(p topicPartition) bool {
 		return p.partition >= warmupPartitionsMax
 	})
@@ -204,17 +210,20 @@ func (r *loadRun) produce(ctx context.Context, wait func() error) (loadResult, e
 			r.stopAfterNanos.Store(int64(time.Since(r.start)))
 		})
 	}
+
 	err := inParallel(ctx, r.producers, r.runProducer)
 	wg.Wait()
 	elapsed := time.Since(r.start)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if err := cmp.Or(waitErr, r.err, err); err != nil {
 		return loadResult{}, err
 	}
 	if r.ackedRecords == 0 {
 		return loadResult{}, errors.New("the load ended before its first record; raise -scale")
 	}
+
 	slices.Sort(r.latencies)
 	return loadResult{records: r.ackedRecords, elapsed: elapsed, latencies: r.latencies}, nil
 }
@@ -227,6 +236,7 @@ func (r *loadRun) runProducer(ctx context.Context, index int) error {
 	promise := func(_ *kgo.Record, err error) { r.recordResult(0, err) }
 	recordsPerBatch := (batchBytesMax - batchHeaderBytes) / (r.recordBytes + recordOverheadBytes)
 	var partition topicPartition
+
 	for sent := 0; ctx.Err() == nil; sent++ {
 		number := sent*r.producers + index
 		due := time.Since(r.start)
@@ -235,6 +245,7 @@ func (r *loadRun) runProducer(ctx context.Context, index int) error {
 			promise = func(_ *kgo.Record, err error) { r.recordResult(due, err) }
 			time.Sleep(due - time.Since(r.start))
 		}
+
 		if int64(due) > r.stopAfterNanos.Load() || r.recordsMax > 0 && number >= r.recordsMax {
 			break
 		}
@@ -243,6 +254,7 @@ func (r *loadRun) runProducer(ctx context.Context, index int) error {
 		}
 		client.Produce(ctx, r.newRecord(partition), promise)
 	}
+
 	return client.Flush(ctx)
 }
 
@@ -251,6 +263,7 @@ func (r *loadRun) runProducer(ctx context.Context, index int) error {
 func (r *loadRun) recordResult(due time.Duration, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if err != nil {
 		if r.err == nil {
 			r.err = fmt.Errorf("producing: %w", err)
@@ -258,6 +271,7 @@ func (r *loadRun) recordResult(due time.Duration, err error) {
 		}
 		return
 	}
+
 	r.ackedRecords++
 	if r.targetRecordsPerSecond > 0 {
 		r.latencies = append(r.latencies, time.Since(r.start)-due)

@@ -64,6 +64,7 @@ func prepareFixedRates(ctx context.Context, r *runner) (steps []benchmarkStep, e
 	if err != nil {
 		return nil, err
 	}
+
 	l := oneKiBRecordLoad(t)
 	peak := r.peakRate
 	source := "set with -peak"
@@ -73,6 +74,7 @@ func prepareFixedRates(ctx context.Context, r *runner) (steps []benchmarkStep, e
 			return nil, err
 		}
 	}
+
 	r.currentResult.Note = fmt.Sprintf(
 		"Both systems get the same fixed rates, which are percentages of %.0f records/s (%s).", peak, source)
 	for _, percent := range percentsOfPeakThroughput {
@@ -83,6 +85,7 @@ func prepareFixedRates(ctx context.Context, r *runner) (steps []benchmarkStep, e
 			measure:  l.newMeasureFunc(fixedRateDuration),
 		})
 	}
+
 	return steps, nil
 }
 
@@ -97,12 +100,14 @@ func (r *runner) measureLowestPeakThroughput(
 		clusters: clusters,
 		measure:  l.newMeasureFunc(peakDuration),
 	}})
+
 	peaks := make([][]float64, len(runs))
 	err = trial.RunInRotatingOrder(peakThroughputRounds, len(runs), func(round, i int) error {
 		m, err := r.measure(ctx, runs[i], fmt.Sprint("round ", round+1), r.scale)
 		peaks[i] = append(peaks[i], m[recordsPerSecond])
 		return err
 	})
+
 	lowest = math.Inf(1)
 	source = "the lowest measured peak"
 	for i, run := range runs {
@@ -123,6 +128,7 @@ func prepareRetention(ctx context.Context, r *runner) ([]benchmarkStep, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	measure := func(ctx context.Context, c *cluster, s scaleFactor) (metrics, error) {
 		return measureAtRetentionLimit(ctx, c, t, s.duration(retentionDuration))
 	}
@@ -137,6 +143,7 @@ func measureAtRetentionLimit(ctx context.Context, c *cluster, t topic, duration 
 	if err != nil {
 		return nil, err
 	}
+
 	var after offsets
 	result, err := oneKiBRecordLoad(t).produceAndVerify(ctx, c, func() (err error) {
 		for wait, end :=
@@ -150,9 +157,11 @@ func measureAtRetentionLimit(ctx context.Context, c *cluster, t topic, duration 
 				return err
 			}
 		}
+
 		return fmt.Errorf("retention deleted no records in %d of %d partitions",
 			countUnchangedOffsets(before, after), t.partitions)
 	})
+
 	m := result.metrics()
 	m[deletedRecords] = float64(after.sum() - before.sum())
 	return m, err
@@ -177,10 +186,12 @@ func prepareManyPartitions(ctx context.Context, r *runner) ([]benchmarkStep, err
 	if err != nil {
 		return nil, err
 	}
+
 	large, err := r.startClusters(ctx, &r.caseClusters, kafkabench.Config{})
 	if err != nil {
 		return nil, err
 	}
+
 	// Write one batch to every partition before the measurement, because the first write to a
 	// partition costs more than later ones.
 	firstWrites := many
@@ -194,6 +205,7 @@ func prepareManyPartitions(ctx context.Context, r *runner) ([]benchmarkStep, err
 		_, err := firstWrites.produceAndVerify(ctx, c, nil)
 		return err
 	})
+
 	return []benchmarkStep{
 		{fewPartitionsStepName, small, few.newMeasureFunc(loadDuration)},
 		{manyPartitionsStepName, large, many.newMeasureFunc(loadDuration)},

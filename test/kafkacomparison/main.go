@@ -67,11 +67,13 @@ func parseFlags(args []string) (*options, error) {
 	if err := f.Parse(args); err != nil {
 		return nil, err
 	}
+
 	if *short {
 		if err := f.Parse(slices.Concat(shortRunFlags, args)); err != nil {
 			return nil, err
 		}
 	}
+
 	o.systems, o.cases, o.reportFiles = strings.Split(*systems, ","), strings.Split(*cases, ","), f.Args()
 	switch {
 	case *report && f.NArg() == 0:
@@ -83,6 +85,7 @@ func parseFlags(args []string) (*options, error) {
 	case !(o.scale > 0 && o.scale <= scaleMax):
 		return nil, fmt.Errorf("-scale must be above 0 and at most %d", scaleMax)
 	}
+
 	return o, errors.Join(kafkabench.CheckChoices("-systems", o.systems, multiraftd, kafka),
 		kafkabench.CheckChoices("-cases", o.cases, caseNames()...))
 }
@@ -93,6 +96,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	var all results
 	if len(o.reportFiles) > 0 {
 		all, err = readResults(o.reportFiles)
@@ -101,6 +105,7 @@ func main() {
 		all, err = runCases(ctx, o)
 		stop()
 	}
+
 	// A run takes many minutes, so the finished cases are reported even after a failure.
 	fmt.Print(all.markdown())
 	if chart := all.chart(); chart != "" {

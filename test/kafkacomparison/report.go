@@ -83,6 +83,7 @@ func (r measuredRow) valuesForRatio(system string) []float64 {
 	if r.divisorMetric != "" && r.ratioToDivisorMetric(system) == nil {
 		return nil
 	}
+
 	values := slices.Clone(r.result.Samples[system][r.metric])
 	for i := range values {
 		if r.divisorMetric != "" {
@@ -92,6 +93,7 @@ func (r measuredRow) valuesForRatio(system string) []float64 {
 			values[i] += 0.5
 		}
 	}
+
 	return values
 }
 
@@ -150,6 +152,7 @@ func (r measuredRow) formatOutcome() string {
 	if r.goalRatio == 0 || e == nil {
 		return ""
 	}
+
 	outcome := "missed"
 	if r.meetsGoal(e.ratio) {
 		outcome = "met"
@@ -170,18 +173,21 @@ func (r *results) markdown() string {
 		if row.unit != "" {
 			label += " (" + row.unit + ")"
 		}
+
 		if row.result.Error != "" {
 			table.Add(label, "", "", "", row.formatGoal(), "failed")
 		} else {
 			table.Add(label, row.formatValue(multiraftd), row.formatValue(kafka), row.ratio().String(),
 				row.formatGoal(), row.formatOutcome())
 		}
+
 		for _, note := range row.notes() {
 			if !slices.Contains(notes, note) {
 				notes = append(notes, note)
 			}
 		}
 	}
+
 	return table.Markdown(
 		"Medians of the rounds. The ratio is multiraftd's value divided by Kafka's, with its 95% confidence interval.",
 		"Case", "multiraftd", "Kafka", "Ratio", "Goal", "Result") + strings.Join(notes, "")
@@ -195,6 +201,7 @@ func (r measuredRow) notes() (notes []string) {
 		add("The case %s failed: %q", r.result.Name, firstLine)
 		return notes
 	}
+
 	rounds := max(len(r.result.Samples[multiraftd][r.metric]), len(r.result.Samples[kafka][r.metric]))
 	add("Rounds: %d. Scale: %g.", rounds, r.result.Scale)
 	if r.valuesAreRoundedDown {

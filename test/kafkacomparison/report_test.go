@@ -30,6 +30,7 @@ func TestReportRows(t *testing.T) {
 		partitions.record(kafka, fewPartitionsStepName, metrics{recordsPerSecond: 500})
 		partitions.record(kafka, manyPartitionsStepName, metrics{recordsPerSecond: 100})
 	}
+
 	failed := newCaseResult("keys", recordsPerSecond, []float64{9}, []float64{3})
 	failed.Error = "a broker exited\nits log"
 	all := results{Cases: []caseResult{
@@ -39,6 +40,7 @@ func TestReportRows(t *testing.T) {
 		newCaseResult("e2e", latencyP50, []float64{1}, []float64{0}),
 		newCaseResult("tail", serverCPUPerRecord, []float64{1500}, nil),
 	}}
+
 	got := all.markdown()
 	for _, want := range []string{
 		"1 KiB (records/s) | 45,000 | 15,000 | 3.00 (3.00 to 3.00) | at least 2.5 | met |",
@@ -72,6 +74,7 @@ func TestReadResultsPrefersLaterFile(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	merged, err := readResults(files)
 	bars := merged.bars()
 	if err != nil || len(bars) != 2 || math.Round(bars[0].ratio) != 4 || math.Round(bars[1].ratio) != 2 {
@@ -91,15 +94,18 @@ func TestChartBarsPointRightWhenBetter(t *testing.T) {
 	if math.Round(b.ratio) != 4 || math.Round(b.goalRatio) != 3 || b.low >= b.ratio || b.high <= b.ratio {
 		t.Errorf("CPU bar = %+v, want a ratio of 4 within its interval and a goal of 3", b)
 	}
+
 	var image struct {
 		Rects []struct {
 			X     float64 `xml:"x,attr"`
 			Color string  `xml:"fill,attr"`
 		} `xml:"rect"`
 	}
+
 	if err := xml.Unmarshal([]byte(all.chart()), &image); err != nil {
 		t.Fatal(err)
 	}
+
 	one := newLogAxis(all.bars()).xPosition(1)
 	drawn := image.Rects[len(image.Rects)-2:]
 	won, lost := drawn[0], drawn[1]

@@ -39,6 +39,7 @@ func (c *caseResult) record(system, stepName string, m metrics) {
 	if c.Samples[system] == nil {
 		c.Samples[system] = make(map[string][]float64)
 	}
+
 	for name, value := range m { // The order does not matter, because each metric has its own list.
 		key := metricKey(stepName, name)
 		c.Samples[system][key] = append(c.Samples[system][key], value)
@@ -81,10 +82,12 @@ func readResults(files []string) (merged results, err error) {
 		if err != nil {
 			return results{}, err
 		}
+
 		var r results
 		if err := json.Unmarshal(text, &r); err != nil {
 			return results{}, fmt.Errorf("reading results file %s: %w", file, err)
 		}
+
 		for _, c := range r.Cases {
 			if !slices.Contains(caseNames(), c.Name) {
 				return results{}, fmt.Errorf("reading results file %s: unknown case %q", file, c.Name)

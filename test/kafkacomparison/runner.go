@@ -44,12 +44,14 @@ func runCases(ctx context.Context, o *options) (all results, err error) {
 	if err := all.write(o.resultsFile); err != nil {
 		return all, err
 	}
+
 	log.Printf("writing the results to %s", o.resultsFile)
 	r := &runner{options: o}
 	for _, c := range allCases {
 		if !slices.Contains(o.cases, c.name) || ctx.Err() != nil {
 			continue
 		}
+
 		start := time.Now()
 		r.currentResult = &caseResult{Name: c.name, Started: start.UTC().Truncate(time.Second), Scale: float64(o.scale)}
 		caseErr := withDiskLimit(ctx, func(ctx context.Context) error { return r.runCase(ctx, c) })
@@ -61,10 +63,12 @@ func runCases(ctx context.Context, o *options) (all results, err error) {
 			log.Printf("case %s FAILED: %v", c.name, caseErr)
 			err = errors.Join(err, fmt.Errorf("case %s failed: %w", c.name, caseErr))
 		}
+
 		log.Printf("case %s took %.0f s", c.name, time.Since(start).Seconds())
 		all.add(*r.currentResult)
 		err = errors.Join(err, all.write(o.resultsFile))
 	}
+
 	return all, errors.Join(err, context.Cause(ctx), closeClusters(&r.longLivedClusters))
 }
 
@@ -75,19 +79,23 @@ func (r *runner) withTimeout(ctx context.Context) (context.Context, context.Canc
 func (r *runner) runCase(ctx context.Context, c benchmarkCase) error {
 	prepareCtx, cancel := r.withTimeout(ctx)
 	defer cancel()
+
 	if err := deleteTopics(prepareCtx, r.longLivedClusters); err != nil {
 		return fmt.Errorf("deleting the previous case's topics: %w", err)
 	}
+
 	steps, err := c.prepare(prepareCtx, r)
 	if err != nil {
 		return err
 	}
+
 	runs := pairStepsWithClusters(steps)
 	for _, run := range runs {
 		if _, err := r.measure(ctx, run, "warm-up", r.scale*warmupRoundScale); err != nil {
 			return err
 		}
 	}
+
 	for round := 1; round <= r.rounds; round++ {
 		for _, run := range runs {
 			m, err := r.measure(ctx, run, fmt.Sprint("round ", round), r.scale)
@@ -96,10 +104,12 @@ func (r *runner) runCase(ctx context.Context, c benchmarkCase) error {
 			}
 			r.currentResult.record(run.cluster.Name, run.step.name, m)
 		}
+
 		// Reverse the order in each round, so that a drift in the machine's speed affects both
 		// systems alike.
 		slices.Reverse(runs)
 	}
+
 	for _, run := range runs {
 		if r.profileDir != "" && run.cluster.Nodes != nil {
 			if err := r.saveCPUProfiles(ctx, run); err != nil {
@@ -107,6 +117,7 @@ func (r *runner) runCase(ctx context.Context, c benchmarkCase) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -130,9 +141,11 @@ func pairStepsWithClusters(steps []benchmarkStep) (runs []*stepRun) {
 func (r *runner) measure(ctx context.Context, run *stepRun, round string, s scaleFactor) (metrics, error) {
 	ctx, cancel := r.withTimeout(ctx)
 	defer cancel()
+
 	if err := r.awaitIdleServers(ctx); err != nil {
 		return nil, err
 	}
+
 	var m metrics
 	start := time.Now()
 	othersCPU, err := measureCPU(r.pidsExcept(run.cluster), func() (err error) {
@@ -143,6 +156,7 @@ func (r *runner) measure(ctx context.Context, run *stepRun, round string, s scal
 	if err != nil {
 		return nil, fmt.Errorf("%s: %s: %w", run.cluster.Name, name, err)
 	}
+
 	run.lastDuration = time.Since(start)
 	m[otherClustersCPU] = othersCPU.Seconds() / run.lastDuration.Seconds()
 	run.cluster.Logf("%s: %s", name, m)
@@ -192,10 +206,12 @@ func (r *runner) saveCPUProfiles(ctx context.Context, run *stepRun) error {
 			file := filepath.Join(r.profileDir, fmt.Sprintf("%s-node%d.pprof", r.runName(run), i+1))
 			wg.Go(func() { errs[i] = c.SaveCPUProfile(ctx, i+1, seconds, file) })
 		}
+
 		m, err := run.step.measure(ctx, c, s)
 		wg.Wait()
 		return m, errors.Join(err, errors.Join(errs...))
 	}
+
 	_, err := r.measure(ctx, &profiled, "profiled", r.scale)
 	return err
 }
@@ -209,6 +225,7 @@ func measureCPU(pids []int, f func() error) (time.Duration, error) {
 	if err := f(); err != nil {
 		return 0, err
 	}
+
 	after, err := trial.ReadResourceUsage(pids)
 	return after.CPUTime - before.CPUTime, err
 }

@@ -38,12 +38,14 @@ func measureTailingConsumers(ctx context.Context, c *cluster, t topic, records i
 	if err != nil {
 		return nil, err
 	}
+
 	producer, err := c.Connect(kgo.ProducerLinger(0), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.DefaultProduceTopic(t.name))
 	if err != nil {
 		return nil, err
 	}
 	defer producer.Close()
+
 	consumers := make([]*kgo.Client, tailConsumers)
 	for i := range consumers {
 		consumers[i], err = c.newConsumer(end, kgo.FetchMaxWait(fetchWaitMax))
@@ -52,11 +54,13 @@ func measureTailingConsumers(ctx context.Context, c *cluster, t topic, records i
 		}
 		defer consumers[i].Close()
 	}
+
 	// Warm up with one record per partition. Once every consumer has received them, all connections
 	// and fetch sessions exist.
 	if err := deliverToAllConsumers(ctx, producer, consumers, t.partitions, t.partitions); err != nil {
 		return nil, err
 	}
+
 	start := time.Now()
 	cpu, err := measureCPU(c.PIDs, func() error {
 		return deliverToAllConsumers(ctx, producer, consumers, records, tailBusyPartitions)
@@ -77,6 +81,7 @@ func deliverToAllConsumers(
 		if i < len(consumers) {
 			return consume(ctx, consumers[i], records)
 		}
+
 		for n := range records {
 			if err := producer.ProduceSync(ctx, &kgo.Record{Partition: int32(n % partitions), Value: randomSlice(100)}).
 				FirstErr(); err != nil {
@@ -86,6 +91,7 @@ func deliverToAllConsumers(
 				return err
 			}
 		}
+
 		return nil
 	})
 }

@@ -48,6 +48,7 @@ func (r *runner) runTool(
 		brokers = c.SASLBrokers
 		args = append(args, "--command-config", c.clientPropertiesFile())
 	}
+
 	args = append(args, "--bootstrap-server", strings.Join(brokers, ","), "--topic", t.name,
 		"--num-records", fmt.Sprint(records))
 	var stdout, stderr strings.Builder
@@ -55,6 +56,7 @@ func (r *runner) runTool(
 	cmd.Stdout = &stdout
 	cmd.Stderr = &stderr
 	run.serverCPU, err = measureCPU(c.PIDs, cmd.Run)
+
 	warnings := stderr.String()[:min(stderr.Len(), toolLogBytesMax)]
 	if err != nil {
 		return run, fmt.Errorf("running %s: %w: %s", class, err, warnings)
@@ -65,6 +67,7 @@ func (r *runner) runTool(
 	if warnings != "" {
 		log.Printf("%s: %s logged warnings:\n%s", c.Name, class, warnings)
 	}
+
 	run.output, run.clientCPU = stdout.String(), cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime()
 	return run, nil
 }
@@ -101,10 +104,12 @@ func (r *runner) producerToolSteps(clusters []*cluster, t topic, recordBytes, re
 		if err != nil {
 			return nil, err
 		}
+
 		m, err := run.parse(parseProducerOutput, n)
 		if err != nil {
 			return nil, err
 		}
+
 		usage, err := trial.ReadResourceUsage(c.PIDs)
 		m[memoryPerNode] = usage.MemoryBytes / 1e6
 		return m, err
@@ -120,17 +125,20 @@ func prepareConsumerTool(ctx context.Context, r *runner) ([]benchmarkStep, error
 	if err != nil {
 		return nil, err
 	}
+
 	measure := func(ctx context.Context, c *cluster, _ scaleFactor) (metrics, error) {
 		end, err := c.listOffsets(ctx, latestOffset, t)
 		if err != nil {
 			return nil, err
 		}
+
 		run, err := r.runTool(ctx, c, "ConsumerPerformance", t, end.sum(), "--group", "consume-"+rand.Text())
 		if err != nil {
 			return nil, err
 		}
 		return run.parse(parseConsumerOutput, end.sum())
 	}
+
 	return []benchmarkStep{{clusters: clusters, measure: measure}},
 		fillTopic(ctx, clusters, t, r.scale.count(consumerToolRecords))
 }
@@ -157,6 +165,7 @@ func prepareTLS(ctx context.Context, r *runner) ([]benchmarkStep, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	t := topic{name: "tls", partitions: defaultPartitions}
 	return r.producerToolSteps(clusters, t, kib, tlsRecords), forEachCluster(clusters, func(c *cluster) error {
 		if err := c.createSCRAMUser(ctx); err != nil {
@@ -180,6 +189,7 @@ func (c *cluster) createSCRAMUser(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
 	req.Upsertions = []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
 		{Name: scramUser, Mechanism: scramSHA256, Iterations: scramIterations, Salt: salt, SaltedPassword: salted}}
@@ -187,11 +197,13 @@ func (c *cluster) createSCRAMUser(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	for _, result := range resp.Results {
 		if err := kerr.ErrorForCode(result.ErrorCode); err != nil {
 			return err
 		}
 	}
+
 	return os.WriteFile(c.clientPropertiesFile(), fmt.Appendf(nil, `security.protocol=SASL_SSL
 ssl.truststore.type=PEM
 ssl.truststore.location=%s

@@ -50,6 +50,7 @@ func findNumbers(summary *regexp.Regexp, output string) (numbers []float64, err 
 	if match == nil {
 		return nil, errors.New("the tool's output has no summary")
 	}
+
 	for _, text := range match[1:] {
 		number, err := strconv.ParseFloat(text, 64)
 		if err != nil {
@@ -57,6 +58,7 @@ func findNumbers(summary *regexp.Regexp, output string) (numbers []float64, err 
 		}
 		numbers = append(numbers, number)
 	}
+
 	return numbers, nil
 }
 

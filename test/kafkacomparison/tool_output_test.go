@@ -75,6 +75,7 @@ func FuzzToolOutput(f *testing.F) {
 	for _, output := range []string{producerOutput, consumerHeader + consumerLine, latencyOutput} {
 		f.Add(output, 12000)
 	}
+
 	f.Fuzz(func(t *testing.T, output string, records int) {
 		for _, parse := range []func(string, int) (metrics, error){
 			parseProducerOutput, parseConsumerOutput, parseLatencyOutput,
@@ -83,12 +84,14 @@ func FuzzToolOutput(f *testing.F) {
 			if (err == nil) != (len(m) > 0) {
 				t.Errorf("parser returned %v, %v, want either metrics or an error", m, err)
 			}
+
 			for name, value := range m {
 				if !(value >= 0) || math.IsInf(value, 0) {
 					t.Errorf("parsed metric %s = %v, want a finite, non-negative value", name, value)
 				}
 			}
 		}
+
 		if line := findLoggedError(output); !strings.Contains(output, line) || strings.Contains(line, "\n") {
 			t.Errorf("findLoggedError = %q, want a single line of the log", line)
 		}

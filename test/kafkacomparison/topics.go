@@ -50,6 +50,7 @@ func (c *cluster) createTopics(ctx context.Context, topics ...topic) error {
 			return err
 		}
 	}
+
 	if c.Nodes != nil {
 		return c.WaitHealthy(ctx)
 	}
@@ -69,19 +70,23 @@ func (c *cluster) deleteTopics(ctx context.Context) error {
 	if len(c.topics) == 0 {
 		return nil
 	}
+
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.TimeoutMillis = kafkabench.RequestTimeoutMillis
 	req.TopicNames = c.topics
 	for _, name := range c.topics {
 		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &name})
 	}
+
 	resp, err := req.RequestWith(ctx, c.admin)
 	if err != nil {
 		return err
 	}
+
 	for _, t := range resp.Topics {
 		err = errors.Join(err, kerr.ErrorForCode(t.ErrorCode))
 	}
+
 	c.topics = nil
 	return err
 }
@@ -99,15 +104,18 @@ func (c *cluster) listOffsets(ctx context.Context, timestamp int64, topics ...to
 			p.Timestamp = timestamp
 			requested.Partitions = append(requested.Partitions, p)
 		}
+
 		req.Topics = append(req.Topics, requested)
 		partitions = partitions + t.partitions
 	}
+
 	found := make(offsets)
 	err := kafkabench.Retry(ctx, func() error {
 		resp, err := req.RequestWith(ctx, c.admin)
 		if err != nil {
 			return err
 		}
+
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
 				if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
@@ -116,6 +124,7 @@ func (c *cluster) listOffsets(ctx context.Context, timestamp int64, topics ...to
 				found[topicPartition{t.Topic, p.Partition}] = p.Offset
 			}
 		}
+
 		if len(found) != partitions {
 			return fmt.Errorf("the response has %d of %d partitions", len(found), partitions)
 		}
@@ -134,10 +143,12 @@ func (c *cluster) verifyAppends(ctx context.Context, topics []topic, produce fun
 	if err != nil {
 		return err
 	}
+
 	records, err := produce()
 	if err != nil {
 		return err
 	}
+
 	after, err := c.listOffsets(ctx, latestOffset, topics...)
 	if err != nil {
 		return err
@@ -171,6 +182,7 @@ func consume(ctx context.Context, consumer *kgo.Client, records int) error {
 		}
 		received += fetches.NumRecords()
 	}
+
 	if received > records {
 		return fmt.Errorf("a consumer received %d records, but only %d were produced", received, records)
 	}

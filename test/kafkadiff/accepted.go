@@ -52,6 +52,7 @@ func parseAcceptedDifferences(text []byte) (acceptedDifferences, error) {
 	if err := decoder.Decode(&list); err != nil {
 		return nil, fmt.Errorf("parsing accepted.yaml: %w", err)
 	}
+
 	for i, entry := range list {
 		if entry.Reason == "" || len(entry.Cases) == 0 {
 			return nil, fmt.Errorf("accepted.yaml: entry %d needs a reason and at least one case", i+1)
@@ -62,6 +63,7 @@ func parseAcceptedDifferences(text []byte) (acceptedDifferences, error) {
 			}
 		}
 	}
+
 	return list, nil
 }
 
@@ -80,10 +82,12 @@ func (c *differencePattern) compile() (err error) {
 	case !isRequestName(c.Request):
 		return errors.New("unknown request")
 	}
+
 	c.versions, err = parseVersions(c.Versions)
 	if err != nil {
 		return err
 	}
+
 	var field strings.Builder
 	for part := range strings.SplitAfterSeq(c.Field, "]") {
 		name, key, hasKey := strings.Cut(strings.TrimSuffix(part, "]"), "[")
@@ -92,6 +96,7 @@ func (c *differencePattern) compile() (err error) {
 			field.WriteString(`\[` + wildcardPattern(key, `[^\]]*`) + `\]`)
 		}
 	}
+
 	c.field = regexp.MustCompile("^" + field.String() + "$")
 	c.kafka = regexp.MustCompile("^" + wildcardPattern(c.Kafka, ".*") + "$")
 	c.multiraftd = regexp.MustCompile("^" + wildcardPattern(c.Multiraftd, ".*") + "$")
@@ -133,6 +138,7 @@ func parseVersions(text string) (versionRange, error) {
 			last = strconv.Itoa(math.MaxInt16)
 		}
 	}
+
 	low, lowErr := strconv.ParseInt(first, 10, 16)
 	high, highErr := strconv.ParseInt(last, 10, 16)
 	if lowErr != nil || highErr != nil || low > high {

@@ -20,6 +20,7 @@ func TestThePageOnKafkaListsDifferences(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var want strings.Builder
 	for _, entry := range list {
 		var requests []string
@@ -30,14 +31,17 @@ func TestThePageOnKafkaListsDifferences(t *testing.T) {
 		}
 		fmt.Fprintf(&want, "| %s | %s |\n", strings.Join(requests, " "), strings.TrimSpace(entry.Reason))
 	}
+
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	before, rest, found := strings.Cut(string(text), header)
 	if !found {
 		t.Fatalf("%s has no table that begins with %q", page, header)
 	}
+
 	end := 0
 	for line := range strings.Lines(rest) {
 		if !strings.HasPrefix(line, "|") {
@@ -45,6 +49,7 @@ func TestThePageOnKafkaListsDifferences(t *testing.T) {
 		}
 		end += len(line)
 	}
+
 	if *updateDocs {
 		if err := os.WriteFile(page, []byte(before+header+want.String()+rest[end:]), 0o644); err != nil {
 			t.Fatal(err)
@@ -124,18 +129,22 @@ func reportText(
 		}
 		kafka.Transcripts, multiraftd.Transcripts = append(kafka.Transcripts, a), append(multiraftd.Transcripts, b)
 	}
+
 	path := recordingPath(t.TempDir(), kafkaName)
 	if err := kafka.save(path); err != nil {
 		t.Fatal(err)
 	}
+
 	kafka, err := loadRecording(path)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r, err := compareRecordings(p, kafka, multiraftd, accepted)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var out strings.Builder
 	if err := r.write(&out, true); err != nil {
 		t.Fatal(err)
@@ -175,6 +184,7 @@ func TestReportPassesOrListsFailures(t *testing.T) {
 		if !c.accepting {
 			list = nil
 		}
+
 		text, passed := reportText(t, c.plan, c.offered, list)
 		if passed != (c.want == nil) ||
 			slices.ContainsFunc(c.want, func(part string) bool { return !strings.Contains(text, part) }) {
@@ -191,6 +201,7 @@ func TestReportListsUnmatchedPatterns(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		text, _ := reportText(t, testPlan{seed: defaultSeed, randomScriptCount: fullRandomScriptCount},
 			apiVersions{kmsg.Produce: {9, 9}}, list)
 		if strings.Contains(text, "no script shows: Produce 3-9") != want {

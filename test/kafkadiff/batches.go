@@ -67,6 +67,7 @@ func newBatch(timestamps ...int64) *batch {
 			LastOffsetDelta:      int32(len(timestamps) - 1),
 		},
 	}
+
 	for i, timestamp := range timestamps {
 		b.MaxTimestamp = max(b.MaxTimestamp, baseTimestamp+timestamp)
 		b.records = append(b.records, kmsg.Record{OffsetDelta: int32(i), TimestampDelta64: timestamp - timestamps[0],
@@ -97,11 +98,13 @@ func (b *batch) encode() []byte {
 			record.Length = int32(len(record.AppendTo(nil)) - 1)
 			header.Records = record.AppendTo(header.Records)
 		}
+
 		if compressor := compressors[kgo.CompressionCodecType(b.Attributes&codecMask)]; compressor != nil {
 			// The second result is the codec.
 			header.Records, _ = compressor.Compress(new(bytes.Buffer), header.Records)
 		}
 	}
+
 	encoded := header.AppendTo(nil)
 	binary.BigEndian.PutUint32(encoded[batchLengthEnd-4:], uint32(len(encoded)-batchLengthEnd))
 	binary.BigEndian.PutUint32(encoded[batchCRCStart:], crc32.Checksum(encoded[batchCRCEnd:], castagnoli))
@@ -139,10 +142,12 @@ func decodeBatches(data []byte) []decodedBatch {
 		if size > int64(len(data)) {
 			break
 		}
+
 		decoded, err := decodeBatch(data[:size])
 		if err != nil {
 			decoded.Invalid = err.Error()
 		}
+
 		batches = append(batches, decoded)
 		data = data[size:]
 	}
@@ -154,6 +159,7 @@ func decodeBatch(data []byte) (decodedBatch, error) {
 	if err := b.ReadFrom(data); err != nil {
 		return decodedBatch{}, err
 	}
+
 	decoded := decodedBatch{
 		FirstOffset:          b.FirstOffset,
 		PartitionLeaderEpoch: b.PartitionLeaderEpoch,
@@ -165,13 +171,16 @@ func decodeBatch(data []byte) (decodedBatch, error) {
 		ProducerEpoch:        b.ProducerEpoch,
 		FirstSequence:        b.FirstSequence,
 	}
+
 	if uint32(b.CRC) != crc32.Checksum(data[batchCRCEnd:], castagnoli) {
 		return decoded, errors.New("wrong CRC")
 	}
+
 	rest, err := decompressor.Decompress(b.Records, kgo.CompressionCodecType(b.Attributes&codecMask))
 	if err != nil {
 		return decoded, err
 	}
+
 	for len(rest) > 0 {
 		length, lengthSize := binary.Varint(rest)
 		var r kmsg.Record
@@ -179,15 +188,18 @@ func decodeBatch(data []byte) (decodedBatch, error) {
 			r.ReadFrom(rest[:lengthSize+int(length)]) != nil {
 			return decoded, errors.New("malformed record")
 		}
+
 		timestamp := b.FirstTimestamp + r.TimestampDelta64
 		if b.Attributes&logAppendTimeBit != 0 {
 			timestamp = b.MaxTimestamp
 		}
+
 		decoded.Records = append(decoded.Records, decodedRecord{
 			b.FirstOffset + int64(r.OffsetDelta), timestamp, r.Key, r.Value, r.Headers,
 		})
 		rest = rest[lengthSize+int(length):]
 	}
+
 	if len(decoded.Records) != int(b.NumRecords) {
 		return decoded, errors.New("wrong record count")
 	}

@@ -78,8 +78,10 @@ func (c *cluster) brokerByPort() map[int32]int32 {
 func (c *cluster) prepare(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	cl := newClient(ctx, c)
 	defer cl.close()
+
 	for _, step := range []struct {
 		condition string
 		check     func(*client) error
@@ -102,6 +104,7 @@ func (c *cluster) prepare(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return c.awaitMetadata(cl)
 }
 
@@ -121,10 +124,12 @@ func (c *cluster) readIDAndVersions(cl *client) error {
 		}
 		c.id = *resp.ClusterID
 	}
+
 	resp, err := call[*kmsg.ApiVersionsResponse](cl, 1, &kmsg.ApiVersionsRequest{})
 	if err != nil {
 		return err
 	}
+
 	c.supportedVersions = apiVersions{}
 	for _, api := range resp.ApiKeys {
 		c.supportedVersions[kmsg.Key(api.ApiKey)] = versionRange{api.MinVersion, api.MaxVersion}
@@ -174,6 +179,7 @@ func createLoginUser(cl *client) error {
 		if err != nil {
 			return err
 		}
+
 		if err := callExpectingSuccess(cl, 1, &kmsg.AlterUserSCRAMCredentialsRequest{
 			Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{upsertion},
 		}); err != nil {
@@ -190,10 +196,12 @@ func groupNamesByCoordinator(cl *client, broker int32, prefix string) (map[int32
 	for i := range groupNameCandidateCount {
 		req.CoordinatorKeys = append(req.CoordinatorKeys, fmt.Sprintf("%sgroup.%02d", prefix, i))
 	}
+
 	resp, err := call[*kmsg.FindCoordinatorResponse](cl, broker, req)
 	if err != nil {
 		return nil, err
 	}
+
 	names := map[int32][]string{}
 	for _, found := range resp.Coordinators {
 		names[found.NodeID] = append(names[found.NodeID], found.Key)
@@ -217,11 +225,13 @@ func checkCoordinators(cl *client) error {
 		if agreed != nil && !maps.EqualFunc(agreed, names, slices.Equal) {
 			return errors.New("the brokers report different coordinators")
 		}
+
 		agreed = names
 		req := &kmsg.OffsetFetchRequest{Version: 8}
 		for _, name := range names[broker] {
 			req.Groups = append(req.Groups, kmsg.OffsetFetchRequestGroup{Group: name})
 		}
+
 		if err := callExpectingSuccess(cl, broker, req); err != nil {
 			return err
 		}
@@ -274,15 +284,18 @@ func (c *cluster) awaitMetadata(cl *client) error {
 func (c *cluster) writeMetadataMarker(cl *client, needed int64) (done bool, err error) {
 	c.markerMu.Lock()
 	defer c.markerMu.Unlock()
+
 	if c.lastAppliedMarker >= needed {
 		return true, nil
 	}
+
 	number := c.lastStartedMarker.Add(1)
 	value := strconv.FormatInt(time.Hour.Milliseconds()+number, 10)
 	if err := callExpectingSuccess(cl, c.liveBrokers()[0],
 		setConfigRequest(metadataMarkerTopic, metadataMarkerSetting, value)); err != nil {
 		return false, fmt.Errorf("writing a metadata marker: %w", err)
 	}
+
 	for _, broker := range c.liveBrokers() {
 		err := poll(cl.ctx, preconditionTimeout, "every broker has applied the metadata marker", func() error {
 			return checkMetadataMarker(cl, broker, value)
@@ -291,6 +304,7 @@ func (c *cluster) writeMetadataMarker(cl *client, needed int64) (done bool, err 
 			return false, err
 		}
 	}
+
 	c.lastAppliedMarker = number
 	return number >= needed, nil
 }
@@ -301,6 +315,7 @@ func checkMetadataMarker(cl *client, broker int32, want string) error {
 	if err != nil {
 		return err
 	}
+
 	for _, resource := range resp.Resources {
 		for _, config := range resource.Configs {
 			if config.Value != nil && *config.Value == want {
@@ -308,5 +323,6 @@ func checkMetadataMarker(cl *client, broker int32, want string) error {
 			}
 		}
 	}
+
 	return fmt.Errorf("broker %d does not report the value %s", broker, want)
 }

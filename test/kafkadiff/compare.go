@@ -97,6 +97,7 @@ func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedDifferen
 				[]string{kafkaName, multiraftdName}[side], len(t.Exchanges), t.Failure))
 		}
 	}
+
 	diverged := false
 	for i := 0; i < min(len(kafka.Exchanges), len(multiraftd.Exchanges)) && !diverged; i++ {
 		s := &comparedRequest{
@@ -106,6 +107,7 @@ func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedDifferen
 			request:   requests[1][i],
 			responses: [2]*messageNode{responses[0][i], responses[1][i]},
 		}
+
 		other := (&comparedRequest{exchange: kafka.Exchanges[i], request: requests[0][i]})
 		if other.describe(nil) != s.describe(nil) {
 			if !c.hasDifferenceIn(s.exchange.Key) {
@@ -115,6 +117,7 @@ func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedDifferen
 			diverged = true
 			break
 		}
+
 		s.followsDeleteRecords = slices.ContainsFunc(kafka.Exchanges[:i], func(e *exchange) bool {
 			return e.Key == kmsg.DeleteRecords
 		})
@@ -125,6 +128,7 @@ func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedDifferen
 		}
 		c.steps = append(c.steps, s)
 	}
+
 	c.skippedSteps = max(len(kafka.Exchanges), len(multiraftd.Exchanges)) - len(c.steps)
 	if c.skippedSteps > 0 && !diverged {
 		c.recordRequestMismatch(fmt.Sprintf("the script sent %d requests to kafka and %d to multiraftd",
@@ -174,6 +178,7 @@ func normalizeTranscript(t *transcript) (requests, responses []*messageNode, err
 		requests = append(requests, request)
 		responses = append(responses, response)
 	}
+
 	for start, end := 0, 0; start < len(responses); start = end {
 		race := t.Exchanges[start].Race
 		for end = start + 1; race != 0 && end < len(responses) && t.Exchanges[end].Race == race; {
@@ -181,6 +186,7 @@ func normalizeTranscript(t *transcript) (requests, responses []*messageNode, err
 		}
 		sortItems(responses[start:end])
 	}
+
 	return requests, responses, nil
 }
 
@@ -195,12 +201,14 @@ func (s *comparedRequest) compareNodes(field string, keys []string, kafka, multi
 			multiraftd: multiraftd,
 		})
 	}
+
 	if kafka.kind == scalarNode || multiraftd.kind == scalarNode || len(kafka.children)+len(multiraftd.children) == 0 {
 		if a, b := valueText(field, kafka), valueText(field, multiraftd); a != b {
 			add(field, keys, a, b)
 		}
 		return
 	}
+
 	pairs := pairChildren(kafka, multiraftd)
 	// If the error codes differ, compare only the error codes. Differences in the other fields are
 	// just a consequence.
@@ -209,6 +217,7 @@ func (s *comparedRequest) compareNodes(field string, keys []string, kafka, multi
 	if kafka.kind == structNode && a != nil && a.value != b.value {
 		pairs = [][2]*messageNode{{a, b}}
 	}
+
 	// Find the list item keys, such as topic names, that occur more often in one cluster's response
 	// than in the other's. Items with such a key cannot be compared one to one.
 	unpaired := map[string]bool{}
@@ -217,6 +226,7 @@ func (s *comparedRequest) compareNodes(field string, keys []string, kafka, multi
 			unpaired[cmp.Or(pair[0], pair[1]).name] = true
 		}
 	}
+
 	for _, pair := range pairs {
 		name := cmp.Or(pair[0], pair[1]).name
 		childField := strings.TrimPrefix(field+"."+name, ".")
@@ -225,6 +235,7 @@ func (s *comparedRequest) compareNodes(field string, keys []string, kafka, multi
 			childField = field + "[" + name + "]"
 			childKeys = append(slices.Clip(keys), name)
 		}
+
 		switch {
 		case pair[0] == nil:
 			add(childField, childKeys, absent, present)
@@ -258,6 +269,7 @@ func pairChildren(a, b *messageNode) (pairs [][2]*messageNode) {
 		unpaired[c.name] = append(unpaired[c.name], len(pairs))
 		pairs = append(pairs, [2]*messageNode{c, nil})
 	}
+
 	for _, c := range b.children {
 		if positions := unpaired[c.name]; len(positions) > 0 {
 			pairs[positions[0]][1] = c
@@ -266,6 +278,7 @@ func pairChildren(a, b *messageNode) (pairs [][2]*messageNode) {
 			pairs = append(pairs, [2]*messageNode{nil, c})
 		}
 	}
+
 	return pairs
 }
 
@@ -293,6 +306,7 @@ func (d *difference) showsStateDivergence() bool {
 	if strings.HasSuffix(d.field, "ErrorCode") {
 		return d.kafka == noError || d.multiraftd == noError
 	}
+
 	return d.field == outcomeField ||
 		(d.kafka == absent || d.multiraftd == absent) && !strings.Contains(d.field, "Configs[") &&
 			!strings.Contains(d.field, "Brokers[")

@@ -37,6 +37,7 @@ func (c testCluster) exchange(req kmsg.Request, resp kmsg.Response) *exchange {
 		LeaderPlaced:   true,
 		ReplicasPlaced: true,
 	}}, 2)
+
 	resp.SetVersion(req.GetVersion())
 	return &exchange{
 		Key:        kmsg.Key(req.Key()),
@@ -63,6 +64,7 @@ func (c testCluster) metadata(change func(*kmsg.MetadataResponse)) *transcript {
 		Brokers:      []kmsg.MetadataResponseBroker{{NodeID: 1, Host: "127.0.0.1", Port: c.port}},
 		Topics:       []kmsg.MetadataResponseTopic{{Topic: new(testPrefix + "a"), TopicID: c.topicID}},
 	}
+
 	for number := range int32(2) {
 		resp.Topics[0].Partitions = append(resp.Topics[0].Partitions,
 			kmsg.MetadataResponseTopicPartition{
@@ -73,6 +75,7 @@ func (c testCluster) metadata(change func(*kmsg.MetadataResponse)) *transcript {
 				ISR:         []int32{1, 2, 3},
 			})
 	}
+
 	change(resp)
 	return c.transcript(c.exchange(metadataRequest(12, testPrefix+"a"), resp))
 }
@@ -88,6 +91,7 @@ func (c testCluster) fetch(encode func(*batch) []byte) *transcript {
 			Partitions: []kmsg.FetchResponseTopicPartition{kmsg.NewFetchResponseTopicPartition()},
 		}},
 	}
+
 	resp.Topics[0].Partitions[0].RecordBatches = encode(b)
 	return c.transcript(c.exchange(fetchRequest(13, &topic{id: c.topicID}, 0, 0), resp))
 }
@@ -102,6 +106,7 @@ func (c testCluster) produce(errorCodes ...int16) *exchange {
 			Partition: int32(i),
 			Records:   newBatch(int64(i)).encode(),
 		})
+
 		p := kmsg.NewProduceResponseTopicPartition()
 		p.Partition = int32(i)
 		p.ErrorCode = code
@@ -233,6 +238,7 @@ func TestCompareFindsChangeInEveryField(t *testing.T) {
 		leaves := map[string]reflect.Value{}
 		req.SetVersion(req.MaxVersion())
 		collectLeafFields(reflect.ValueOf(resp).Elem(), key.Name(), leaves)
+
 		original := testKafka.exchange(req, resp)
 		original.DownBroker = 3
 		for name, leaf := range leaves {
@@ -246,9 +252,11 @@ func TestCompareFindsChangeInEveryField(t *testing.T) {
 			default:
 				leaf.SetBool(true)
 			}
+
 			changed := testKafka.exchange(req, resp)
 			changed.DownBroker = 3
 			leaf.SetZero()
+
 			// The comparison must report every change that alters the encoded response. A field
 			// that is absent from the latest response version is not encoded, so it is exempt.
 			if !slices.Equal(original.Response, changed.Response) &&
@@ -319,6 +327,7 @@ func TestCompareIgnoresConcurrentOrder(t *testing.T) {
 		}
 		return result
 	}
+
 	lost := kerr.InvalidRecord.Code
 	checkDifferences(t, mustCompare(t, race(testKafka, 0, lost), race(testMultiraftd, lost, 0), nil), "")
 	checkDifferences(t, mustCompare(t, race(testKafka, 0, lost), race(testMultiraftd, 0, 0), nil),

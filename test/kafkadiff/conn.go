@@ -67,15 +67,18 @@ func (c *conn) read(req kmsg.Request, correlationID int32) ([]byte, error) {
 	if err := c.socket.SetReadDeadline(time.Now().Add(responseTimeout)); err != nil {
 		return nil, err
 	}
+
 	var header [8]byte
 	if _, err := io.ReadFull(c.socket, header[:]); err != nil {
 		return nil, err
 	}
+
 	size := binary.BigEndian.Uint32(header[:])
 	id := int32(binary.BigEndian.Uint32(header[4:]))
 	if size < 4 || size > responseBytesMax || id != correlationID {
 		return nil, fmt.Errorf("%w: size %d, correlation ID %d instead of %d", errMalformed, size, id, correlationID)
 	}
+
 	body := make([]byte, size-4)
 	if _, err := io.ReadFull(c.socket, body); err != nil {
 		return nil, err
@@ -94,6 +97,7 @@ func (c *conn) roundTrip(req kmsg.Request) (kmsg.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	body, err := c.read(req, id)
 	if err != nil {
 		return nil, err
@@ -155,6 +159,7 @@ func call[R kmsg.Response](c *client, broker int32, req kmsg.Request) (R, error)
 	if err == nil {
 		resp, err = conn.roundTrip(req)
 	}
+
 	if err != nil {
 		c.disconnect(broker)
 		var none R
@@ -173,11 +178,13 @@ const (
 func poll(ctx context.Context, timeout time.Duration, condition string, check func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	for interval := pollIntervalMin; ; interval = min(interval*3/2, pollIntervalMax) {
 		err := check()
 		if err == nil {
 			return nil
 		}
+
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("waiting until %s: %w; last result: %w", condition, ctx.Err(), err)

@@ -107,10 +107,12 @@ func (g *classicGroup) join(m *classicMember, req kmsg.JoinGroupRequest) {
 			}
 			return nil
 		})
+
 		if !pending.finished() {
 			g.rejoin(others[0])
 		}
 	}
+
 	resp, ok := pending.wait().(*kmsg.JoinGroupResponse)
 	if ok && resp.ErrorCode == kerr.MemberIDRequired.Code && req.MemberID == "" && resp.MemberID != "" {
 		g.s.registerAlias(resp.MemberID, "member")
@@ -140,6 +142,7 @@ func (g *classicGroup) rejoin(m *classicMember) {
 			Groups:  []string{id.group},
 		})
 	}
+
 	if resp, ok := s.send(s.routeToCoordinator(), &m.lastJoinRequest).(*kmsg.JoinGroupResponse); ok {
 		g.applyJoinResponse(m, m.lastJoinRequest, resp)
 	}
@@ -149,6 +152,7 @@ func (g *classicGroup) applyJoinResponse(m *classicMember, req kmsg.JoinGroupReq
 	if resp.ErrorCode != 0 {
 		return
 	}
+
 	g.s.registerAlias(resp.MemberID, "member")
 	m.lastJoinRequest = req
 	g.generation = resp.Generation
@@ -160,6 +164,7 @@ func (g *classicGroup) applyJoinResponse(m *classicMember, req kmsg.JoinGroupReq
 	if !slices.Contains(g.members, m) {
 		g.members = append(g.members, m)
 	}
+
 	// Wait until the coordinator has stored the consumer group, which Kafka does in the background.
 	g.s.groups.awaitCoordinatorWrites()
 }
@@ -182,6 +187,7 @@ func sendRandomJoinGroup(s *script, version int16) {
 	} else if version >= staticMembershipVersionMin && chance(s, 40) {
 		req.InstanceID = new(s.uniqueName("instance"))
 	}
+
 	req.Reason = pickUsualOrUnusual(s, nil, new("a reason"))
 	if chance(s, 30) {
 		mutateJoinRequest(s, &req)
@@ -253,10 +259,12 @@ func sendRandomSyncGroup(s *script, version int16) {
 		// requests would find the consumer group stable.
 		sendRandomJoinGroup(s, pickVersion(s, kmsg.JoinGroup))
 	}
+
 	waitsForLeader := m != g.leader && g.describe().State == stateCompleting
 	req := g.syncRequest(version, maybeInvalidateIdentity(s, g.identityOf(m)))
 	req.ProtocolType = pickUsualOrUnusual(s, req.ProtocolType, nil, new("other"))
 	req.Protocol = pickUsualOrUnusual(s, req.Protocol, nil, new("other"))
+
 	if m == g.leader || chance(s, 10) {
 		all := g.assignments()
 		req.GroupAssignment = pickUsualOrUnusual(s, all, nil, all[:1], append(all, kmsg.SyncGroupRequestGroupAssignment{
@@ -264,6 +272,7 @@ func sendRandomSyncGroup(s *script, version int16) {
 			MemberAssignment: []byte("x"),
 		}))
 	}
+
 	pending := s.sendAsync(s.routeToCoordinator(), req)
 	if waitsForLeader {
 		g.sendLeaderSyncGroup(pickVersion(s, kmsg.SyncGroup))
@@ -300,12 +309,14 @@ func sendRandomLeaveGroup(s *script, version int16) {
 			InstanceID: id.instanceID,
 			Reason:     pickUsualOrUnusual(s, nil, new("a reason")),
 		}}}
+
 	if chance(s, 30) {
 		other := pick(s, g.members...).lastJoinRequest
 		req.Members = append(req.Members, pick(s,
 			kmsg.LeaveGroupRequestMember{MemberID: other.MemberID, InstanceID: other.InstanceID},
 			kmsg.LeaveGroupRequestMember{MemberID: s.name("stranger")}))
 	}
+
 	req.Members = pickUsualOrUnusual(s, req.Members, nil)
 	s.send(s.routeToCoordinator(), req)
 	g.dropDepartedMembers()

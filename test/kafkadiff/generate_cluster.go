@@ -19,6 +19,7 @@ func sendRandomAPIVersions(s *script, version int16) {
 		ClientSoftwareVersion: pickUsualOrUnusual(s, "1.0", "", "-1"),
 		NodeID:                -1,
 	}
+
 	if chance(s, 50) {
 		req.ClusterID = pickUsualOrUnusual(s, &s.cluster.id, nil, new("another cluster"))
 		req.NodeID = pickUsualOrUnusual(s, to.broker, -1, nextBroker(to.broker))
@@ -75,12 +76,14 @@ func sendRandomElectLeaders(s *script, version int16) {
 		TimeoutMillis: adminTimeoutMillis,
 		Topics:        []kmsg.ElectLeadersRequestTopic{},
 	}
+
 	for _, targets := range pickPartitions(s, false) {
 		req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{
 			Topic:      targets[0].name,
 			Partitions: partitionNumbers(targets),
 		})
 	}
+
 	s.send(s.routeToAnyBroker(), req)
 }
 
@@ -102,6 +105,7 @@ func sendRandomAlterReassignments(s *script, version int16) {
 		TimeoutMillis:                adminTimeoutMillis,
 		AllowReplicationFactorChange: version == 0 || !chance(s, 50),
 	}
+
 	byTopic := pickPartitions(s, false)
 	for _, targets := range byTopic {
 		topic := kmsg.AlterPartitionAssignmentsRequestTopic{Topic: targets[0].name}
@@ -112,6 +116,7 @@ func sendRandomAlterReassignments(s *script, version int16) {
 			} else if !req.AllowReplicationFactorChange && chance(s, 30) {
 				replicas = []int32{s.primaryBroker, s.secondaryBroker}
 			}
+
 			topic.Partitions = append(topic.Partitions, kmsg.AlterPartitionAssignmentsRequestTopicPartition{
 				Partition: t.number,
 				Replicas:  replicas,
@@ -119,6 +124,7 @@ func sendRandomAlterReassignments(s *script, version int16) {
 		}
 		req.Topics = append(req.Topics, topic)
 	}
+
 	s.send(s.routeToAnyBroker(), req)
 	for _, targets := range byTopic {
 		if t := targets[0].topic; t != nil {

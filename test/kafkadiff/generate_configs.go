@@ -83,6 +83,7 @@ func pickSettings(s *script, validateOnly bool) []settingValue {
 		if validateOnly && chance(s, 30) {
 			chosen.value = new(pick(s, setting.edgeCaseValues...))
 		}
+
 		return pickUsualOrUnusual(s, chosen, settingValue{"no.such.setting", new("1")},
 			settingValue{"retention.ms", new("soon")}, settingValue{"retention.ms", nil}, settingValue{
 				"retention.ms", new("7200000"),
@@ -135,6 +136,7 @@ func pickResources(s *script, anyKind bool) []configResource {
 					kmsg.ConfigResourceTypeClientMetrics, s.name("metrics"),
 				})
 		}
+
 		return configResource{
 			kmsg.ConfigResourceTypeTopic,
 			pickUsualOrUnusual(s, existing, s.name("missing"), s.name("bad name"), ""),
@@ -148,6 +150,7 @@ func sendRandomDescribeConfigs(s *script, version int16) {
 		IncludeSynonyms:      chance(s, 50),
 		IncludeDocumentation: chance(s, 30),
 	}
+
 	// For version 0, request only topic settings. Kafka no longer supports version 0, so the test
 	// sends it a newer version and converts the response. That conversion is exact only for topics.
 	for _, r := range pickResources(s, version > 0) {
@@ -163,6 +166,7 @@ func sendRandomDescribeConfigs(s *script, version int16) {
 		}
 		req.Resources = append(req.Resources, resource)
 	}
+
 	s.send(route{broker: s.primaryBroker, role: "any broker"}, req)
 }
 
@@ -191,6 +195,7 @@ func sendRandomAlterConfigs(s *script, version int16) {
 		}
 		req.Resources = append(req.Resources, resource)
 	}
+
 	s.send(route{broker: s.primaryBroker, role: "any broker"}, req)
 	s.send(s.routeToAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), s.name("c")))
 }
@@ -209,11 +214,13 @@ func sendRandomIncrementalAlterConfigs(s *script, version int16) {
 		if setting.name == "message.timestamp.type" {
 			disableSegmentRolling(s, name)
 		}
+
 		req.Version = version
 		s.topics.brokerRewritesBatches = s.topics.brokerRewritesBatches || setting.name != "max.message.bytes"
 		s.send(s.routeToAnyBroker(), req)
 		return
 	}
+
 	req := &kmsg.IncrementalAlterConfigsRequest{Version: version, ValidateOnly: chance(s, 50)}
 	for _, r := range pickResources(s, req.ValidateOnly) {
 		resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: r.kind, ResourceName: r.name}
@@ -224,6 +231,7 @@ func sendRandomIncrementalAlterConfigs(s *script, version int16) {
 				op = pickUsualOrUnusual(s, op, kmsg.IncrementalAlterConfigOpAppend,
 					kmsg.IncrementalAlterConfigOpSubtract)
 			}
+
 			resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{
 				Name:  c.name,
 				Op:    op,
@@ -232,6 +240,7 @@ func sendRandomIncrementalAlterConfigs(s *script, version int16) {
 		}
 		req.Resources = append(req.Resources, resource)
 	}
+
 	s.send(route{broker: s.primaryBroker, role: "any broker"}, req)
 	s.send(s.routeToAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), s.name("c")))
 }
@@ -247,6 +256,7 @@ func sendRandomListConfigResources(s *script, version int16) {
 			kmsg.ConfigResourceTypeUnknown,
 		})
 	}
+
 	s.send(s.routeToAnyBroker(), &kmsg.ListConfigResourcesRequest{
 		Version:       version,
 		ResourceTypes: randomList(s, func() int8 { return int8(pick(s, kinds...)) }),

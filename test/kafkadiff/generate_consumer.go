@@ -50,6 +50,7 @@ func (g *consumerGroup) joinRequest(version int16, m *consumerMember) *kmsg.Cons
 	if m.id == "" && version >= 1 { // From version 1, the client chooses its member ID.
 		req.MemberID = g.s.uniqueName("member")
 	}
+
 	req.MemberEpoch = joinEpoch
 	req.InstanceID = m.instanceID
 	req.RebalanceTimeoutMillis = memberTimeoutMillis
@@ -93,11 +94,13 @@ func (g *consumerGroup) applyHeartbeatResponse(
 		g.members = slices.DeleteFunc(g.members, func(other *consumerMember) bool { return other == m })
 		return
 	}
+
 	m.id = req.MemberID
 	if m.id == "" && resp.MemberID != nil {
 		m.id = *resp.MemberID
 		g.s.registerAlias(m.id, "member")
 	}
+
 	m.epoch = resp.MemberEpoch
 	if resp.Assignment != nil {
 		m.assigned = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
@@ -107,11 +110,13 @@ func (g *consumerGroup) applyHeartbeatResponse(
 				Partitions: t.Partitions,
 			})
 		}
+
 		aliases := g.s.transcript.Aliases
 		slices.SortFunc(m.assigned, func(a, b kmsg.ConsumerGroupHeartbeatRequestTopic) int {
 			return cmp.Compare(aliases[topicIDText(a.TopicID)], aliases[topicIDText(b.TopicID)])
 		})
 	}
+
 	if !slices.Contains(g.members, m) {
 		g.members = append(g.members, m)
 	}
@@ -144,6 +149,7 @@ func sendRandomConsumerGroupHeartbeat(s *script, version int16) {
 		g.sendRandomJoin(version, m)
 		return
 	}
+
 	m := pick(s, g.members...)
 	req := g.heartbeatRequest(version, m)
 	switch {
@@ -168,6 +174,7 @@ func sendRandomConsumerGroupHeartbeat(s *script, version int16) {
 	case !chance(s, 25):
 		req.Topics = m.assigned
 	}
+
 	g.heartbeat(m, req)
 }
 
@@ -177,6 +184,7 @@ func (g *consumerGroup) sendRandomJoin(version int16, m *consumerMember) {
 	req.SubscribedTopicNames = g.pickSubscription(m)
 	req.RackID = pickUsualOrUnusual(s, nil, new("rack1"), new(""))
 	req.ServerAssignor = pickUsualOrUnusual(s, nil, new("uniform"), new("range"), new("unknown"))
+
 	if chance(s, 25) {
 		switch s.rand.IntN(8) {
 		case 0:
@@ -203,6 +211,7 @@ func (g *consumerGroup) sendRandomJoin(version int16, m *consumerMember) {
 			}
 		}
 	}
+
 	g.heartbeat(m, req)
 }
 

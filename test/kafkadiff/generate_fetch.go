@@ -57,6 +57,7 @@ func fetchRequest(version int16, t *topic, offset int64, numbers ...int32) *kmsg
 	for _, number := range numbers {
 		topic.Partitions = append(topic.Partitions, newFetchPartition(number, offset))
 	}
+
 	if len(numbers) > 0 {
 		req.Topics = append(req.Topics, topic)
 	}
@@ -75,9 +76,11 @@ func sendRandomFetch(s *script, version int16) {
 	if inSession {
 		version = pickUsualOrUnusual(s, s.session.version, max(version, fetchSessionVersionMin))
 	}
+
 	to := pickLeaderRoute(s)
 	byTopic := pickPartitions(s, version >= fetchByTopicIDVersionMin)
 	req := newFetchRequest(version)
+
 	// readsFollower is true if the request reads a partition from a follower. A Kafka follower's
 	// high watermark lags by an unknown amount, so it returns an unpredictable number of records.
 	// To keep those records from affecting anything else, such a request gets no size limit and
@@ -93,11 +96,13 @@ func sendRandomFetch(s *script, version int16) {
 		}
 		return pick[int32](s, largeFetchBytes, math.MaxInt32, 0, 1, 100, 150, 200, 300)
 	}
+
 	req.MaxBytes = pickLimit()
 	req.IsolationLevel = pick[int8](s, 0, 1)
 	req.Rack = pickUsualOrUnusual(s, "", "rack1")
 	req.MaxWaitMillis = pick[int32](s, 0, 10, -1)
 	req.MinBytes = pick[int32](s, 0, 1, 1, largeFetchBytes, -1)
+
 	for _, targets := range byTopic {
 		topic := kmsg.FetchRequestTopic{Topic: targets[0].name, TopicID: targets[0].id}
 		for _, t := range targets {
@@ -114,16 +119,19 @@ func sendRandomFetch(s *script, version int16) {
 		}
 		req.Topics = append(req.Topics, topic)
 	}
+
 	if version < fetchSessionVersionMin || readsFollower || to.broker != s.primaryBroker {
 		s.send(to, req)
 		return
 	}
+
 	if inSession {
 		makeFetchIncremental(s, req)
 	} else if chance(s, 50) {
 		req.SessionID = pick(s, 0, s.session.id)
 		req.SessionEpoch = 0
 	}
+
 	sendSessionFetch(s, req)
 }
 
@@ -135,6 +143,7 @@ func makeFetchIncremental(s *script, req *kmsg.FetchRequest) {
 	if chance(s, 40) {
 		req.Topics = nil
 	}
+
 	if chance(s, 30) {
 		for _, targets := range pickPartitions(s, req.Version >= fetchByTopicIDVersionMin) {
 			req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{
@@ -184,6 +193,7 @@ func sendRandomListOffsets(s *script, version int16) {
 		IsolationLevel: pick[int8](s, 0, 1),
 		TimeoutMillis:  adminTimeoutMillis,
 	}
+
 	for _, targets := range pickPartitions(s, false) {
 		topic := kmsg.ListOffsetsRequestTopic{Topic: targets[0].name}
 		for _, t := range targets {
@@ -193,11 +203,13 @@ func sendRandomListOffsets(s *script, version int16) {
 			if chance(s, 35) {
 				timestamp = pick[int64](s, maxTimestampOffset, maxTimestampOffset, -4, -5, -6, -7, 0, math.MaxInt64)
 			}
+
 			if timestamp == maxTimestampOffset && s.topics.brokerRewritesBatches {
 				// Do not ask for the record with the highest timestamp. When the broker assigns the
 				// timestamps, two batches can tie by chance, so the result would depend on timing.
 				timestamp = latestOffset
 			}
+
 			topic.Partitions = append(topic.Partitions, kmsg.ListOffsetsRequestTopicPartition{
 				Partition:          t.number,
 				CurrentLeaderEpoch: pickCurrentEpoch(s, t),
@@ -206,6 +218,7 @@ func sendRandomListOffsets(s *script, version int16) {
 		}
 		req.Topics = append(req.Topics, topic)
 	}
+
 	s.send(pickLeaderRoute(s), req)
 }
 

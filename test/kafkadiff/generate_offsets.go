@@ -44,17 +44,21 @@ func pickMemberIdentity(s *script) memberIdentity {
 	for _, m := range s.groups.classic.members {
 		members = append(members, s.groups.classic.identityOf(m))
 	}
+
 	for _, m := range s.groups.consumer.members {
 		members = append(members, memberIdentity{s.groups.name(kip848GroupLabel), m.id, m.instanceID, m.epoch})
 	}
+
 	if len(members) > 0 && chance(s, 70) {
 		return maybeInvalidateIdentity(s, pick(s, members...))
 	}
+
 	id := memberIdentity{
 		group: s.groups.name(pickUsualOrUnusual(s, memberlessGroupLabel, classicGroupLabel, kip848GroupLabel,
 			secondaryBrokerGroupLabel)),
 		generation: -1,
 	}
+
 	if chance(s, 5) {
 		id.memberID = pick(s, "", s.name("stranger"))
 		id.generation = pick[int32](s, -1, 0, 1)
@@ -67,6 +71,7 @@ func maybeInvalidateIdentity(s *script, id memberIdentity) memberIdentity {
 	if !chance(s, 30) {
 		return id
 	}
+
 	change := pick(s, "future generation", "generation 0", "generation -1", "unknown member", "empty member ID",
 		"unknown instance", "unknown group", "non-coordinator")
 	s.annotateNextRequest(change)
@@ -88,6 +93,7 @@ func maybeInvalidateIdentity(s *script, id memberIdentity) memberIdentity {
 	case "non-coordinator":
 		id.group = s.groups.name(secondaryBrokerGroupLabel)
 	}
+
 	return id
 }
 
@@ -102,6 +108,7 @@ func commitRequest(
 		InstanceID:          id.instanceID,
 		RetentionTimeMillis: -1,
 	}
+
 	if t != nil {
 		req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: t.name, TopicID: t.id}}
 		for _, number := range numbers {
@@ -112,6 +119,7 @@ func commitRequest(
 			})
 		}
 	}
+
 	return req
 }
 
@@ -121,6 +129,7 @@ func sendRandomOffsetCommit(s *script, version int16) {
 	if id.group == s.groups.name(missingGroupLabel) && id.generation < 0 {
 		id.generation = 1 // A commit without a generation would create the consumer group.
 	}
+
 	req := commitRequest(version, id, nil, 0)
 	req.RetentionTimeMillis = pickUsualOrUnusual[int64](s, -1, 86400000)
 	for _, targets := range pickPartitions(s, version >= offsetsByTopicIDVersionMin) {
@@ -137,6 +146,7 @@ func sendRandomOffsetCommit(s *script, version int16) {
 		}
 		req.Topics = append(req.Topics, topic)
 	}
+
 	s.send(s.routeToCoordinator(), req)
 	if chance(s, 50) {
 		s.send(s.routeToCoordinator(), fetchOffsetsRequest(latestVersion(s, kmsg.OffsetFetch), id.group))
@@ -175,6 +185,7 @@ func sendRandomOffsetFetch(s *script, version int16) {
 			group.MemberID = &id.memberID
 			group.MemberEpoch = id.generation
 		}
+
 		if version < 2 || !chance(s, 40) { // From version 2, a null list selects all topics.
 			group.Topics = []kmsg.OffsetFetchRequestGroupTopic{}
 			for _, targets := range pickPartitions(s, version >= offsetsByTopicIDVersionMin) {
@@ -185,8 +196,10 @@ func sendRandomOffsetFetch(s *script, version int16) {
 				})
 			}
 		}
+
 		return group
 	}
+
 	req := &kmsg.OffsetFetchRequest{Version: version, RequireStable: chance(s, 50)}
 	if version >= 8 {
 		req.Groups = randomDistinctList(s, pickGroup, func(g kmsg.OffsetFetchRequestGroup) string { return g.Group })
@@ -200,6 +213,7 @@ func sendRandomOffsetFetch(s *script, version int16) {
 			req.Topics = append(req.Topics, kmsg.OffsetFetchRequestTopic{Topic: t.Topic, Partitions: t.Partitions})
 		}
 	}
+
 	s.send(s.routeToCoordinator(), req)
 }
 
@@ -209,6 +223,7 @@ func sendRandomOffsetDelete(s *script, version int16) {
 		Version: version,
 		Group:   pick(s, s.groups.name(memberlessGroupLabel), s.groups.pickName()),
 	}
+
 	for _, targets := range pickPartitions(s, false) {
 		topic := kmsg.OffsetDeleteRequestTopic{Topic: targets[0].name}
 		for _, t := range targets {
@@ -216,6 +231,7 @@ func sendRandomOffsetDelete(s *script, version int16) {
 		}
 		req.Topics = append(req.Topics, topic)
 	}
+
 	s.send(s.routeToCoordinator(), req)
 	s.send(s.routeToCoordinator(), fetchOffsetsRequest(latestVersion(s, kmsg.OffsetFetch), req.Group))
 }
@@ -248,11 +264,13 @@ func sendRandomListGroups(s *script, version int16) {
 				"CompletingRebalance", "Reconciling", "Dead", "nonsense")
 		})
 	}
+
 	if chance(s, 40) {
 		req.TypesFilter = randomList(s, func() string {
 			return pick(s, "classic", "consumer", "Consumer", "share", "nonsense")
 		})
 	}
+
 	s.send(pickUsualOrUnusual(s, s.routeToCoordinator(), route{broker: s.secondaryBroker, role: "non-coordinator"}),
 		req)
 }
@@ -263,6 +281,7 @@ func sendRandomDeleteGroups(s *script, version int16) {
 		Version: version,
 		Groups:  randomNames(s, s.groups.pickName),
 	})
+
 	simple := memberIdentity{group: s.groups.name(memberlessGroupLabel), generation: -1}
 	s.send(s.routeToCoordinator(), fetchOffsetsRequest(latestVersion(s, kmsg.OffsetFetch), simple.group))
 	if a := s.topics.liveByName[s.name("a")]; a != nil && pick(s, true, false) {

@@ -72,6 +72,7 @@ func applyProduceResponse(resp kmsg.Response, t partitionRef, b *batch) bool {
 	if !ok || t.state() == nil {
 		return false
 	}
+
 	for _, topic := range produced.Topics {
 		for _, p := range topic.Partitions {
 			if (topic.Topic == t.topic.name || topic.TopicID == t.id) && p.Partition == t.number && p.ErrorCode == 0 {
@@ -80,6 +81,7 @@ func applyProduceResponse(resp kmsg.Response, t partitionRef, b *batch) bool {
 			}
 		}
 	}
+
 	return false
 }
 
@@ -96,6 +98,7 @@ func sendRandomProduce(s *script, version int16) {
 		// applies the timeout only with acks=all.
 		req.TimeoutMillis = pick[int32](s, 0, 1, adminTimeoutMillis)
 	}
+
 	byTopic := pickPartitions(s, version >= produceByTopicIDVersionMin)
 	var batches []*batch
 	for _, targets := range byTopic {
@@ -111,6 +114,7 @@ func sendRandomProduce(s *script, version int16) {
 				b = makeIdempotent(s, t.state(), b)
 				records = b.encode()
 			}
+
 			batches = append(batches, b)
 			topic.Partitions = append(topic.Partitions, kmsg.ProduceRequestTopicPartition{
 				Partition: t.number,
@@ -119,6 +123,7 @@ func sendRandomProduce(s *script, version int16) {
 		}
 		req.Topics = append(req.Topics, topic)
 	}
+
 	resp := s.send(to, req)
 	for i, t := range slices.Concat(byTopic...) {
 		if b := batches[i]; applyProduceResponse(resp, t, b) && s.producer != nil && b.ProducerID == s.producer.id {
@@ -139,6 +144,7 @@ func pickBatch(s *script, version int16) *batch {
 	for range 1 + s.rand.IntN(4) {
 		timestamps = append(timestamps, s.rand.Int64N(100))
 	}
+
 	b := newBatch(timestamps...)
 	for i := range b.records {
 		r := &b.records[i]
@@ -147,6 +153,7 @@ func pickBatch(s *script, version int16) *batch {
 		r.Headers = pickUsualOrUnusual(s, nil, []kmsg.Header{{Key: "h", Value: []byte("1")}, {Key: "h"}},
 			[]kmsg.Header{{Value: []byte{}}})
 	}
+
 	codec := pick(s, kgo.CodecNone, pick(s, allCodecs...))
 	if codec == kgo.CodecZstd && version < produceZstdVersionMin && s.usualValuesOnly {
 		codec = kgo.CodecNone
@@ -161,12 +168,14 @@ func makeIdempotent(s *script, p *partition, b *batch) *batch {
 	if s.producer == nil {
 		s.producer = newProducer(s)
 	}
+
 	last := s.producer.lastBatch[p]
 	epoch := s.producer.epoch
 	sequence := s.producer.nextSequence[p]
 	if last == nil {
 		return b.withProducer(s.producer.id, epoch, 0)
 	}
+
 	epoch = last.ProducerEpoch
 	change := pick(s, "", "", "", "retry", "sequence gap", "new epoch", "new epoch with a gap", "old epoch")
 	switch change {
@@ -183,6 +192,7 @@ func makeIdempotent(s *script, p *partition, b *batch) *batch {
 	case "old epoch":
 		epoch = max(0, epoch-1)
 	}
+
 	s.annotateNextRequest(change)
 	return b.withProducer(s.producer.id, epoch, sequence)
 }
@@ -214,6 +224,7 @@ func sendRandomDeleteRecords(s *script, version int16) {
 		}
 		req.Topics = append(req.Topics, topic)
 	}
+
 	deleteRecords(s, pickLeaderRoute(s), req)
 	// Refill partition 0 of topic "a" if it is now empty, so that later requests have records to
 	// read.
@@ -228,6 +239,7 @@ func deleteRecords(s *script, to route, req *kmsg.DeleteRecordsRequest) {
 	if !ok {
 		return
 	}
+
 	for _, topic := range resp.Topics {
 		for _, p := range topic.Partitions {
 			state := (partitionRef{topicRef{topic: s.topics.liveByName[topic.Topic]}, p.Partition}).state()

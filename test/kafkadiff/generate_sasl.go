@@ -43,6 +43,7 @@ func sendRandomSASLHandshake(s *script, version int16) {
 		Mechanism: pickUsualOrUnusual(s, pick(s, mechanismPlain, scramMechanisms[0].name, scramMechanisms[1].name),
 			"GSSAPI", "plain", ""),
 	}
+
 	resp, ok := s.send(to, req).(*kmsg.SASLHandshakeResponse)
 	// Do not repeat a version 0 handshake, because the connection then carries raw SASL messages
 	// without Kafka headers.
@@ -65,16 +66,19 @@ func sendRandomSASLAuthenticate(s *script, version int16) {
 		}
 		return string(resp.SASLAuthBytes), true
 	}
+
 	if chance(s, 5) {
 		s.annotateNextRequest("no handshake")
 		authenticate("\x00" + loginUser + "\x00" + loginPassword)
 		return
 	}
+
 	mechanism := pick(s, scramMechanism{name: mechanismPlain}, scramMechanisms[0], scramMechanisms[1])
 	s.send(to, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: mechanism.name})
 	user := pickUsualOrUnusual(s, loginUser, s.name("missing"))
 	password := pickUsualOrUnusual(s, loginPassword, "wrong")
 	var accepted bool
+
 	switch {
 	case chance(s, 10):
 		authenticate(pick(s, "", "malformed"))
@@ -85,12 +89,14 @@ func sendRandomSASLAuthenticate(s *script, version int16) {
 		s.must(err)
 		conversation := client.NewConversation()
 		reply := ""
+
 		for accepted = true; accepted; {
 			message, err := conversation.Step(reply)
 			s.must(err)
 			if conversation.Done() {
 				break
 			}
+
 			// For an unknown user, stop after the first SCRAM message. A server may reject the user
 			// at either the first or the second message, so Kafka and multiraftd could differ from
 			// here on.
@@ -100,6 +106,7 @@ func sendRandomSASLAuthenticate(s *script, version int16) {
 			}
 		}
 	}
+
 	if accepted {
 		s.annotateNextRequest("after login")
 		s.send(to, &kmsg.SASLAuthenticateRequest{Version: version})

@@ -36,6 +36,7 @@ func removeUsers(s *script, names []string) {
 			quotaEntry(&name, kmsg.AlterClientQuotasRequestEntryOp{Key: producerRateKey, Remove: true},
 				kmsg.AlterClientQuotasRequestEntryOp{Key: consumerRateKey, Remove: true}))
 	}
+
 	s.must(callExpectingSuccess(s.client, s.primaryBroker, acls))
 	s.must(callExpectingSuccess(s.client, s.primaryBroker, quotas))
 	for _, mechanism := range scramMechanisms {
@@ -46,6 +47,7 @@ func removeUsers(s *script, names []string) {
 				Mechanism: mechanism.number,
 			})
 		}
+
 		resp, err := call[kmsg.Response](s.client, s.primaryBroker, req)
 		s.must(err)
 		s.must(firstError(resp, kerr.ResourceNotFound))
@@ -89,6 +91,7 @@ func pickACL(s *script) kmsg.CreateACLsRequestCreation {
 		PermissionType: pick(s, kmsg.ACLPermissionTypeAllow, kmsg.ACLPermissionTypeAllow,
 			kmsg.ACLPermissionTypeDeny),
 	}
+
 	switch s.rand.IntN(6) {
 	case 0:
 		acl.ResourceName = "*"
@@ -99,6 +102,7 @@ func pickACL(s *script) kmsg.CreateACLsRequestCreation {
 		acl.ResourcePatternType = kmsg.ACLResourcePatternTypeLiteral
 		acl.Operation = pick(s, kmsg.ACLOperationAlter, kmsg.ACLOperationIdempotentWrite)
 	}
+
 	return acl
 }
 
@@ -117,6 +121,7 @@ func sendRandomCreateACLs(s *script, version int16) {
 		}
 		return acl
 	})
+
 	creations = pickUsualOrUnusual(s, creations, slices.Repeat(creations, 2))
 	s.send(s.routeToAnyBroker(), &kmsg.CreateACLsRequest{Version: version, Creations: creations})
 	s.send(s.routeToAnyBroker(),
@@ -175,6 +180,7 @@ func quotaEntry(user *string, ops ...kmsg.AlterClientQuotasRequestEntryOp) kmsg.
 func sendRandomAlterClientQuotas(s *script, version int16) {
 	req := &kmsg.AlterClientQuotasRequest{Version: version, ValidateOnly: chance(s, 40)}
 	users := randomNames(s, func() string { return pick(s, userNames(s)...) })
+
 	// Make a request that lists a user twice validate-only. Kafka would report an error for it but
 	// still apply the first change, which could leave Kafka and multiraftd in different states.
 	req.ValidateOnly = req.ValidateOnly || slices.Contains(s.nextRequestNotes, "duplicate")
@@ -186,14 +192,17 @@ func sendRandomAlterClientQuotas(s *script, version int16) {
 			entry.Ops = append(entry.Ops, kmsg.AlterClientQuotasRequestEntryOp{Key: key, Remove: chance(s, 25),
 				Value: pickUsualOrUnusual(s, pick(s, 1024.0, 1e9), 1, 0, -1, 1.5, math.MaxFloat64)})
 		}
+
 		if req.ValidateOnly && chance(s, 30) {
 			entry.Entity = pick(s, nil, slices.Repeat(entry.Entity, 2),
 				[]kmsg.AlterClientQuotasRequestEntryEntity{{Type: "no-such-type", Name: &user}},
 				[]kmsg.AlterClientQuotasRequestEntryEntity{{Type: userEntity, Name: new("")}},
 				[]kmsg.AlterClientQuotasRequestEntryEntity{{Type: userEntity}})
 		}
+
 		req.Entries = append(req.Entries, entry)
 	}
+
 	s.send(s.routeToAnyBroker(), req)
 	s.send(s.routeToAnyBroker(), &kmsg.DescribeClientQuotasRequest{
 		Version: latestVersion(s, kmsg.DescribeClientQuotas),
@@ -207,6 +216,7 @@ func sendRandomDescribeClientQuotas(s *script, version int16) {
 			Entries: []kmsg.AlterClientQuotasRequestEntry{entry},
 		})
 	}
+
 	req := &kmsg.DescribeClientQuotasRequest{Version: version, Strict: chance(s, 50)}
 	for _, kind := range randomNames(s, func() string {
 		return pickUsualOrUnusual(s, userEntity, "client-id", "ip", "no-such-type", "")
@@ -220,6 +230,7 @@ func sendRandomDescribeClientQuotas(s *script, version int16) {
 		}
 		req.Components = append(req.Components, c)
 	}
+
 	s.send(s.routeToAnyBroker(), req)
 }
 
@@ -235,6 +246,7 @@ func sendRandomAlterCredentials(s *script, version int16) {
 			})
 			continue
 		}
+
 		req.Upsertions = append(req.Upsertions, kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
 			Name:      user,
 			Mechanism: number,
@@ -244,6 +256,7 @@ func sendRandomAlterCredentials(s *script, version int16) {
 			SaltedPassword: bytes.Repeat([]byte{7}, mechanism.newHash().Size()),
 		})
 	}
+
 	s.send(s.routeToAnyBroker(), req)
 	s.send(s.routeToAnyBroker(), &kmsg.DescribeUserSCRAMCredentialsRequest{})
 }
@@ -256,6 +269,7 @@ func sendRandomDescribeCredentials(s *script, version int16) {
 			Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{upsertion},
 		})
 	}
+
 	req := &kmsg.DescribeUserSCRAMCredentialsRequest{Version: version}
 	if !chance(s, 20) { // A null list selects all users.
 		req.Users = []kmsg.DescribeUserSCRAMCredentialsRequestUser{}
@@ -265,5 +279,6 @@ func sendRandomDescribeCredentials(s *script, version int16) {
 			req.Users = append(req.Users, kmsg.DescribeUserSCRAMCredentialsRequestUser{Name: name})
 		}
 	}
+
 	s.send(s.routeToAnyBroker(), req)
 }

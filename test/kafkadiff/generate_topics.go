@@ -31,6 +31,7 @@ func sendRandomMetadata(s *script, version int16) {
 		IncludeClusterAuthorizedOperations: chance(s, 50),
 		IncludeTopicAuthorizedOperations:   chance(s, 50),
 	}
+
 	var created []string
 	switch {
 	case chance(s, 15): // A null list selects all topics.
@@ -54,6 +55,7 @@ func sendRandomMetadata(s *script, version int16) {
 		})
 		req.Topics = metadataRequest(version, names...).Topics
 	}
+
 	s.send(s.routeToAnyBroker(), req)
 	for _, name := range created {
 		describeAndDeleteTopic(s, name)
@@ -75,6 +77,7 @@ func sendRandomDescribeTopicPartitions(s *script, version int16) {
 	for _, name := range randomNames(s, func() string { return pickTopicName(s) }) {
 		req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: name})
 	}
+
 	// Use a random partition limit only if the request names topics. An empty list selects all
 	// topics, including those of other test scripts, and their partitions would count toward the
 	// limit.
@@ -88,6 +91,7 @@ func sendRandomDescribeTopicPartitions(s *script, version int16) {
 			}
 		}
 	}
+
 	s.send(s.routeToAnyBroker(), req)
 }
 
@@ -95,16 +99,19 @@ func sendRandomCreateTopics(s *script, version int16) {
 	if chance(s, 30) {
 		ensureDataTopics(s)
 	}
+
 	req := &kmsg.CreateTopicsRequest{
 		Version:       version,
 		TimeoutMillis: adminTimeoutMillis,
 		ValidateOnly:  version >= 1 && chance(s, 50),
 	}
+
 	fresh := []string{s.uniqueName("new"), s.uniqueName("new")}
 	req.Topics = randomDistinctList(s,
 		func() kmsg.CreateTopicsRequestTopic { return pickTopicSpec(s, fresh, req.ValidateOnly) },
 		func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
 	s.send(s.routeToAnyBroker(), req)
+
 	for _, name := range fresh {
 		if s.topics.exists(name) {
 			describeAndDeleteTopic(s, name)
@@ -121,9 +128,11 @@ func pickTopicSpec(s *script, freshNames []string, validateOnly bool) kmsg.Creat
 		NumPartitions:     pickUsualOrUnusual(s, pick[int32](s, 1, 1, 2), -1, -1, 0, -2),
 		ReplicationFactor: pickUsualOrUnusual[int16](s, 3, -1, 1, 2, 0, 4, -2, math.MaxInt16),
 	}
+
 	if existing := s.name("a"); s.topics.liveByName[existing] != nil && chance(s, 20) {
 		t.Topic = existing
 	}
+
 	if validateOnly && chance(s, 20) {
 		t.NumPartitions = pickUsualOrUnusual[int32](s, -1, 1)
 		t.ReplicationFactor = pickUsualOrUnusual[int16](s, -1, 3)
@@ -132,6 +141,7 @@ func pickTopicSpec(s *script, freshNames []string, validateOnly bool) kmsg.Creat
 			Replicas:  pickReplicas(s),
 		}}
 	}
+
 	if chance(s, 50) {
 		for _, c := range pickSettings(s, validateOnly) {
 			t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: c.name, Value: c.value})
@@ -153,11 +163,13 @@ func pickReplicas(s *script) []int32 {
 func sendRandomDeleteTopics(s *script, version int16) {
 	ensureDataTopics(s)
 	req := &kmsg.DeleteTopicsRequest{Version: version, TimeoutMillis: adminTimeoutMillis}
+
 	// Recreating a deleted topic is slow, so most requests name the small topic "b" or a topic that
 	// does not exist.
 	pickName := func() string {
 		return pickUsualOrUnusual(s, s.name(pick(s, "b", "missing")), s.name("a"), s.name("bad name"), "")
 	}
+
 	if version < deleteByTopicIDVersionMin {
 		req.TopicNames = randomNames(s, pickName)
 	} else {
@@ -171,6 +183,7 @@ func sendRandomDeleteTopics(s *script, version int16) {
 			}
 		})
 	}
+
 	s.send(s.routeToAnyBroker(), req)
 	s.topics.recordDeletedTopics()
 }
@@ -186,17 +199,20 @@ func sendRandomCreatePartitions(s *script, version int16) {
 		TimeoutMillis: adminTimeoutMillis,
 		ValidateOnly:  chance(s, 50),
 	}
+
 	for _, name := range randomNames(s, func() string { return pickTopicName(s) }) {
 		count := int32(1)
 		if t := s.topics.liveByName[name]; t != nil {
 			count = int32(len(t.partitions))
 		}
+
 		// Usually add two partitions, so that topic "a" keeps an even partition count. Two
 		// consumers then get equally many partitions, whichever assignor the broker uses.
 		t := kmsg.CreatePartitionsRequestTopic{
 			Topic: name,
 			Count: pickUsualOrUnusual(s, min(count+2, partitionCountMax), count, count-1, 0, -1),
 		}
+
 		if req.ValidateOnly && chance(s, 30) {
 			t.Assignment = randomList(s, func() kmsg.CreatePartitionsRequestTopicAssignment {
 				return kmsg.CreatePartitionsRequestTopicAssignment{Replicas: pickReplicas(s)}
@@ -204,6 +220,7 @@ func sendRandomCreatePartitions(s *script, version int16) {
 		}
 		req.Topics = append(req.Topics, t)
 	}
+
 	s.send(s.routeToAnyBroker(), req)
 	for _, t := range req.Topics {
 		if s.topics.liveByName[t.Topic] != nil && !req.ValidateOnly {

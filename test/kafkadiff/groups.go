@@ -52,17 +52,20 @@ func (gs *groupSet) name(label string) string {
 	if name, ok := gs.nameByLabel[label]; ok {
 		return name
 	}
+
 	if gs.unusedNames == nil {
 		var err error
 		gs.unusedNames, err = groupNamesByCoordinator(gs.s.client, gs.s.primaryBroker, gs.s.transcript.Prefix)
 		gs.s.must(err)
 	}
+
 	broker := gs.coordinatorOf(label)
 	unused := gs.unusedNames[broker]
 	if len(unused) == 0 {
 		gs.s.must(fmt.Errorf("broker %d coordinates too few of %d consumer group names",
 			broker, groupNameCandidateCount))
 	}
+
 	gs.nameByLabel[label] = unused[0]
 	gs.unusedNames[broker] = unused[1:]
 	gs.s.transcript.Aliases[unused[0]] = label

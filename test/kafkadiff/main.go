@@ -44,8 +44,10 @@ func main() {
 	if errors.Is(err, flag.ErrHelp) {
 		return
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+
 	if err == nil {
 		err = run(ctx, o)
 	}
@@ -65,6 +67,7 @@ func parseFlags(args []string) (o options, err error) {
 		"number of random sequences; -1 means %d, or %d with -short", fullRandomScriptCount, shortRandomScriptCount))
 	flags.Uint64Var(&o.seed, "seed", defaultSeed, "seed of the first random sequence; each further sequence adds 1")
 	flags.IntVar(&o.parallelScriptsMax, "parallel", 16, "number of scripts that run concurrently on each cluster")
+
 	pattern := flags.String("run", "",
 		"run only the scripts whose whole name matches this regular expression, such as 'sweep/Fetch/.*'")
 	clusters := flags.String("record", kafkaName+","+multiraftdName,
@@ -75,18 +78,21 @@ func parseFlags(args []string) (o options, err error) {
 	if flags.NArg() > 0 || o.parallelScriptsMax < 1 {
 		return o, errors.New("arguments are not accepted, and -parallel must be at least 1")
 	}
+
 	if o.randomScriptCount < 0 {
 		o.randomScriptCount = fullRandomScriptCount
 		if o.short {
 			o.randomScriptCount = shortRandomScriptCount
 		}
 	}
+
 	o.clusters = strings.Split(*clusters, ",")
 	for _, name := range o.clusters {
 		if name != kafkaName && name != multiraftdName && name != "none" {
 			return o, fmt.Errorf("-record: unknown cluster %q; use %s, %s or none", name, kafkaName, multiraftdName)
 		}
 	}
+
 	if *pattern != "" {
 		o.filter, err = regexp.Compile("^(?:" + *pattern + ")$")
 	}
@@ -101,14 +107,17 @@ func run(ctx context.Context, o options) error {
 	if err := os.MkdirAll(o.resultsDir, 0o755); err != nil {
 		return err
 	}
+
 	kafka, multiraftd, err := recordBothClusters(ctx, o)
 	if err != nil {
 		return err
 	}
+
 	r, err := compareRecordings(o.testPlan, kafka, multiraftd, accepted)
 	if err != nil {
 		return err
 	}
+
 	var full bytes.Buffer
 	path := filepath.Join(o.resultsDir, "report.txt")
 	if err := errors.Join(r.write(os.Stdout, true), r.write(&full, false),
@@ -126,6 +135,7 @@ func run(ctx context.Context, o options) error {
 func recordBothClusters(ctx context.Context, o options) (kafka, multiraftd *recording, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	offers := &offeredVersions{versionsReady: make(chan struct{})}
 	obtain := func(r recorder) *recording {
 		result, err := r.recordOrLoad(ctx)
@@ -134,6 +144,7 @@ func recordBothClusters(ctx context.Context, o options) (kafka, multiraftd *reco
 		}
 		return result
 	}
+
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		multiraftd = obtain(recorder{
@@ -144,6 +155,7 @@ func recordBothClusters(ctx context.Context, o options) (kafka, multiraftd *reco
 			multiraftdVersions: offers,
 		})
 	})
+
 	wg.Go(func() {
 		kafka = obtain(recorder{options: o, name: kafkaName, start: startKafka, multiraftdVersions: offers})
 	})
@@ -189,6 +201,7 @@ func (r *recorder) recordOrLoad(ctx context.Context) (*recording, error) {
 		}
 		return loaded, err
 	}
+
 	for round := 1; round == 1 || len(r.pendingScripts) > 0; round++ {
 		if err := r.runScriptsOnNewCluster(ctx, round); err != nil {
 			return nil, err
@@ -204,12 +217,14 @@ func (r *recorder) runScriptsOnNewCluster(ctx context.Context, round int) (err e
 		return err
 	}
 	defer func() { err = errors.Join(err, r.saveLogs(dir, round), os.RemoveAll(dir)) }()
+
 	started := time.Now()
 	processes, err := r.start(ctx, r.binDir, dir)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, processes.exitError(), processes.stop()) }()
+
 	c := &cluster{servers: processes}
 	if err := c.prepare(ctx); err != nil {
 		return err
@@ -217,14 +232,17 @@ func (r *recorder) runScriptsOnNewCluster(ctx context.Context, round int) (err e
 	if r.name == multiraftdName {
 		r.multiraftdVersions.set(c.supportedVersions)
 	}
+
 	select {
 	case <-r.multiraftdVersions.versionsReady:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+
 	if round == 1 {
 		r.result.Offered, r.pendingScripts = r.multiraftdVersions.versions, r.scripts(r.multiraftdVersions.versions)
 	}
+
 	ready := time.Since(started)
 	r.runPendingScripts(ctx, c, started)
 	fmt.Printf("%s: ready after %.0f s, stopped after %.0f s; %d scripts done, %d left\n",
@@ -237,6 +255,7 @@ func (r *recorder) runScriptsOnNewCluster(ctx context.Context, round int) (err e
 func (r *recorder) runPendingScripts(ctx context.Context, c *cluster, started time.Time) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	var mu sync.Mutex // guards r.result
 	slots := make(chan struct{}, r.parallelScriptsMax)
 	for count := 0; len(r.pendingScripts) > 0 && ctx.Err() == nil; count++ {
@@ -244,10 +263,12 @@ func (r *recorder) runPendingScripts(ctx context.Context, c *cluster, started ti
 		if spec.runsAlone {
 			wg.Wait()
 		}
+
 		slots <- struct{}{}
 		if count > 0 && r.clusterAgeMax > 0 && time.Since(started) > r.clusterAgeMax {
 			return
 		}
+
 		r.pendingScripts = r.pendingScripts[1:]
 		wg.Go(func() {
 			defer func() { <-slots }()
@@ -265,6 +286,7 @@ func (r *recorder) saveLogs(dir string, round int) error {
 	if err != nil {
 		return err
 	}
+
 	for _, log := range logs {
 		text, err := os.ReadFile(log)
 		if err != nil {
@@ -275,5 +297,6 @@ func (r *recorder) saveLogs(dir string, round int) error {
 			return err
 		}
 	}
+
 	return nil
 }

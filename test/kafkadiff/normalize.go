@@ -54,6 +54,7 @@ func (n *messageNode) String() string {
 	if n.kind == scalarNode || n.value == nullValue {
 		return n.value
 	}
+
 	var parts []string
 	for _, c := range n.children {
 		if n.kind == listNode {
@@ -62,6 +63,7 @@ func (n *messageNode) String() string {
 			parts = append(parts, c.name+":"+c.String())
 		}
 	}
+
 	if n.kind == listNode {
 		return "[" + strings.Join(parts, " ") + "]"
 	}
@@ -124,14 +126,17 @@ func (n *normalizer) normalize(e *exchange) (request, response *messageNode, err
 	if err != nil {
 		return nil, nil, fmt.Errorf("decoding a recorded %s request: %w", e.Key.Name(), err)
 	}
+
 	request = n.convert(valueContext{exchange: e}, "", reflect.ValueOf(req))
 	if e.Outcome != outcomeResponse {
 		return request, &messageNode{value: e.Outcome}, nil
 	}
+
 	resp, err := decodeResponse(e.Key, e.Version, e.Response)
 	if err != nil {
 		return nil, nil, fmt.Errorf("decoding a recorded %s response: %w", e.Key.Name(), err)
 	}
+
 	normalizeConfigSources(resp)
 	if fetched, ok := resp.(*kmsg.FetchResponse); ok {
 		removeAbortedBatches(fetched)
@@ -139,6 +144,7 @@ func (n *normalizer) normalize(e *exchange) (request, response *messageNode, err
 	if e.Race != 0 {
 		normalizeConcurrentResponse(resp)
 	}
+
 	response = n.convert(valueContext{exchange: e, request: req}, "", reflect.ValueOf(resp))
 	if joined, ok := resp.(*kmsg.JoinGroupResponse); ok && joined.Generation > 0 {
 		response.child("Generation").value = relativeEpoch(int64(joined.Generation),
@@ -187,6 +193,7 @@ func (n *normalizer) convertStruct(sc valueContext, name string, v reflect.Value
 			result.children = append(result.children, n.convert(sc, field.Name, value))
 		}
 	}
+
 	// If a request names a partition that the receiving broker does not lead, add a synthetic
 	// NotLeader field to that partition. Patterns in accepted.yaml can then match such requests.
 	if sc.request == nil && sc.partition != nil && result.child("Partition") != nil &&
@@ -205,16 +212,19 @@ func (sc valueContext) forStruct(v reflect.Value) valueContext {
 	} else if id := v.FieldByName("TopicID"); id.IsValid() {
 		sc.partitions = sc.exchange.Partitions[topicIDText(id.Interface().([16]byte))]
 	}
+
 	number := v.FieldByName("Partition")
 	if number.IsValid() && number.Int() >= 0 && number.Int() < int64(len(sc.partitions)) {
 		sc.partition = &sc.partitions[number.Int()]
 	}
+
 	switch item := v.Interface().(type) {
 	case kmsg.ConsumerGroupDescribeResponseGroup:
 		sc.groupEpoch = int64(item.Epoch)
 	case kmsg.DescribeQuorumResponseTopicPartitionReplicaState:
 		sc.describesDownBroker = item.ReplicaID == sc.exchange.DownBroker
 	}
+
 	return sc
 }
 
@@ -223,12 +233,14 @@ func (n *normalizer) convertList(sc valueContext, name string, v reflect.Value) 
 	if v.IsNil() {
 		list.value = nullValue
 	}
+
 	for i := range v.Len() {
 		item := n.convert(sc, "", v.Index(i))
 		item.name = itemKey(item)
 		if item.name == "" || slices.Contains(orderedListFields, name) {
 			item.name = strconv.Itoa(i)
 		}
+
 		// Drop the items of other test scripts, which run concurrently. Each script prefixes its
 		// names, and this script's prefix has already been stripped, so an item that still has a
 		// prefix belongs to another script. Keep all items of a quota's Entity list, because
@@ -237,13 +249,16 @@ func (n *normalizer) convertList(sc valueContext, name string, v reflect.Value) 
 			list.children = append(list.children, item)
 		}
 	}
+
 	if sc.request == nil {
 		return list
 	}
+
 	list.children = mergeItemsWithSameKey(list.children)
 	if !slices.Contains(orderedListFields, name) {
 		sortItems(list.children)
 	}
+
 	// Report a null list as empty in two cases:
 	//   - The field is not nullable. kmsg decodes an empty list in such a field as nil.
 	//   - The list had items, and the code above removed them all.
@@ -268,6 +283,7 @@ func itemKey(item *messageNode) string {
 		if c == nil || c.value == nullValue || field == "TopicID" && (len(parts) > 0 || c.value == zeroID) {
 			continue
 		}
+
 		if c.kind == listNode {
 			for _, entity := range c.children {
 				parts = append(parts, entity.name)
@@ -276,6 +292,7 @@ func itemKey(item *messageNode) string {
 			parts = append(parts, c.value)
 		}
 	}
+
 	if len(parts) == 0 && slices.ContainsFunc(keyFields, func(field string) bool { return item.child(field) != nil }) {
 		return `""`
 	}
@@ -338,6 +355,7 @@ func (n *normalizer) scalarText(sc valueContext, name string, v reflect.Value) s
 			return value.String()
 		}
 	}
+
 	switch {
 	case v.CanInt():
 		return cmp.Or(n.placeholderFor(sc, name, v.Int()), strconv.FormatInt(v.Int(), 10))
@@ -348,6 +366,7 @@ func (n *normalizer) scalarText(sc valueContext, name string, v reflect.Value) s
 	case v.Kind() == reflect.Slice:
 		return n.scalarListText(sc, name, v)
 	}
+
 	return fmt.Sprint(v.Interface())
 }
 
@@ -360,6 +379,7 @@ func (n *normalizer) stringText(sc valueContext, name, value string) string {
 	case name == "Name" && sc.exchange.Key == kmsg.DescribeQuorum:
 		return "a listener"
 	}
+
 	text := strings.ReplaceAll(cmp.Or(n.transcript.Aliases[value], value), n.transcript.Prefix, "")
 	label, _, isID := strings.Cut(text, "#")
 	deleted := sc.exchange.DeletedTopics
@@ -385,10 +405,12 @@ func (n *normalizer) scalarListText(sc valueContext, name string, v reflect.Valu
 	case (name == "Replicas" || name == "ISR") && sc.partition != nil && !sc.partition.ReplicasPlaced:
 		return fmt.Sprintf("%d brokers", v.Len())
 	}
+
 	var items []string
 	for i := range v.Len() {
 		items = append(items, n.scalarText(sc, name, v.Index(i)))
 	}
+
 	if sc.request != nil && !slices.Contains(orderedListFields, name) {
 		slices.Sort(items)
 	}
@@ -425,6 +447,7 @@ func firstError(resp kmsg.Response, ignored ...*kerr.Error) error {
 		}
 		return err
 	}
+
 	if err := find(reflect.ValueOf(resp).Elem()); err != nil {
 		return fmt.Errorf("%s: %w", kmsg.NameForKey(resp.Key()), err)
 	}

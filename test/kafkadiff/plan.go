@@ -121,6 +121,7 @@ func (p testPlan) scripts(offered apiVersions) []scriptSpec {
 	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(offered)), func(key kmsg.Key) bool {
 		return randomSenderByRequestType[key] == nil
 	})
+
 	for number := 1; number == 1 || !p.short && number <= versionSweepsPerType; number++ {
 		for _, key := range keys {
 			all = append(all, scriptSpec{
@@ -129,12 +130,14 @@ func (p testPlan) scripts(offered apiVersions) []scriptSpec {
 			})
 		}
 	}
+
 	for i := range uint64(p.randomScriptCount) {
 		all = append(all, scriptSpec{
 			name: fmt.Sprint(randomScriptPrefix, p.seed+i),
 			run:  func(s *script) { sendRandomRequests(s, keys) },
 		})
 	}
+
 	all = slices.Concat(all, transactionAdminScenarios, clusterScenarios)
 	return slices.DeleteFunc(all, func(spec scriptSpec) bool {
 		return p.filter != nil && !p.filter.MatchString(spec.name)
@@ -157,6 +160,7 @@ func sendEveryVersion(s *script, key kmsg.Key, startPlain bool) {
 			generate(i)
 		}
 	}
+
 	s.usualValuesOnly = false
 	for i := range max(count, versionSweepRequestsMin) {
 		generate(i)

@@ -28,6 +28,7 @@ func randomList[T any](s *script, item func() T) []T {
 	if chance(s, 3) {
 		count = 0
 	}
+
 	items := []T{}
 	for range count {
 		items = append(items, item())

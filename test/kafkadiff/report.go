@@ -41,6 +41,7 @@ func compareRecordings(p testPlan, kafka, multiraftd *recording, accepted accept
 			"multiraftd offered other versions when Kafka's responses were recorded; record both clusters again")
 		return r, nil
 	}
+
 	for _, spec := range p.scripts(multiraftd.Offered) {
 		a := kafka.find(spec.name)
 		b := multiraftd.find(spec.name)
@@ -48,18 +49,21 @@ func compareRecordings(p testPlan, kafka, multiraftd *recording, accepted accept
 			r.problems = append(r.problems, spec.name+" has not been recorded for both clusters")
 			continue
 		}
+
 		c, err := compareTranscripts(a, b, accepted)
 		if err != nil {
 			return nil, err
 		}
 		r.comparisons = append(r.comparisons, c)
 	}
+
 	if len(r.comparisons) == 0 {
 		r.problems = append(r.problems, "no script was compared")
 	}
 	if p.filter == nil {
 		r.checkCoverage(multiraftd.Offered)
 	}
+
 	if p.includesDefaultScripts() {
 		for _, c := range accepted.unmatchedPatterns() {
 			r.problems = append(r.problems, fmt.Sprintf("accepted.yaml lists a difference that no script shows: %s", c))
@@ -83,6 +87,7 @@ func (r *report) checkCoverage(offered apiVersions) {
 			compared[s.exchange.Key] = append(compared[s.exchange.Key], s.exchange.Version)
 		}
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(offered)) {
 		var missing []int16
 		for version := offered[key].Min; version <= offered[key].Max; version++ {
@@ -90,6 +95,7 @@ func (r *report) checkCoverage(offered apiVersions) {
 				missing = append(missing, version)
 			}
 		}
+
 		if len(missing) > 0 {
 			r.problems = append(r.problems,
 				fmt.Sprintf("multiraftd offers %s in versions %v, which were never compared", key.Name(), missing))
@@ -117,15 +123,18 @@ func (r *report) write(out io.Writer, brief bool) error {
 			w.writeFailure(c)
 		}
 	}
+
 	w.writeSummary(failures)
 	for _, c := range failures {
 		for _, problem := range c.problems {
 			w.line("PROBLEM %s: %s", c.script, problem)
 		}
 	}
+
 	for _, problem := range r.problems {
 		w.line("PROBLEM %s", problem)
 	}
+
 	var steps, skipped, differences, unaccepted int
 	for _, c := range r.comparisons {
 		steps = steps + len(c.steps)
@@ -135,6 +144,7 @@ func (r *report) write(out io.Writer, brief bool) error {
 			differences += len(s.differences)
 		}
 	}
+
 	w.line("%d of %d scripts failed. %d requests were compared, and %d were skipped after the clusters had diverged.",
 		len(failures), len(r.comparisons), steps, skipped)
 	w.line("%d differing fields are listed in accepted.yaml, and %d are not.", differences-unaccepted, unaccepted)
@@ -158,11 +168,13 @@ func (w *reportWriter) writeFailure(c *comparison) {
 	if number, ok := strings.CutPrefix(c.script, randomScriptPrefix); ok {
 		seed = "SEED=" + number + " "
 	}
+
 	w.line("FAIL %s; repeat it with: make test-kafka-diff %sARGS='-run %s'", c.script, seed, c.script)
 	steps := c.steps
 	if differences := c.unacceptedDifferences(); len(c.problems) == 0 {
 		steps = steps[:differences[len(differences)-1].step.number]
 	}
+
 	for _, s := range steps {
 		w.line("  %3d %s", s.number, s.describe(nil))
 		failed := false
@@ -172,10 +184,12 @@ func (w *reportWriter) writeFailure(c *comparison) {
 				w.line("        DIFFERENT %s: kafka %s, multiraftd %s", d.field, d.kafka, d.multiraftd)
 			}
 		}
+
 		if failed && !w.brief {
 			w.line("        kafka:      %s\n        multiraftd: %s", s.responses[0], s.responses[1])
 		}
 	}
+
 	w.line("")
 }
 
@@ -192,9 +206,11 @@ func (w *reportWriter) writeSummary(failures []*comparison) {
 			byField[field][values] = append(byField[field][values], d)
 		}
 	}
+
 	if len(byField) > 0 {
 		w.line("SUMMARY of the differences by request and field, each with its shortest example")
 	}
+
 	for _, field := range slices.Sorted(maps.Keys(byField)) {
 		w.line("%s", field)
 		for i, values := range slices.Sorted(maps.Keys(byField[field])) {
@@ -212,6 +228,7 @@ func (w *reportWriter) writeDifferenceGroup(values string, group []*difference) 
 	exampleText := group[0].step.describe(group[0].keys)
 	versions := versionRange{example.step.exchange.Version, example.step.exchange.Version}
 	keys := map[string]bool{}
+
 	for _, d := range group {
 		versions = versionRange{min(versions.Min, d.step.exchange.Version), max(versions.Max, d.step.exchange.Version)}
 		keys[strings.Join(d.keys, "/")] = true
@@ -219,10 +236,12 @@ func (w *reportWriter) writeDifferenceGroup(values string, group []*difference) 
 			example, exampleText = d, text
 		}
 	}
+
 	listed := slices.Sorted(maps.Keys(keys))
 	if len(listed) > summaryKeysMax {
 		listed = append(listed[:summaryKeysMax], "...")
 	}
+
 	w.line("  %s: %d times in versions %d-%d %v", values, len(group), versions.Min, versions.Max, listed)
 	w.line("    %s request %d: %s", example.step.script, example.step.number, exampleText)
 }

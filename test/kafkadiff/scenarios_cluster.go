@@ -27,6 +27,7 @@ func defaultQuotaScenario(s *script) {
 			Version: latestVersion(s, kmsg.AlterClientQuotas),
 			Entries: []kmsg.AlterClientQuotasRequestEntry{quotaEntry(nil, op)},
 		})
+
 		for _, match := range []kmsg.QuotasMatchType{kmsg.QuotasMatchTypeDefault, kmsg.QuotasMatchTypeAny} {
 			s.send(s.routeToAnyBroker(), &kmsg.DescribeClientQuotasRequest{
 				Version:    latestVersion(s, kmsg.DescribeClientQuotas),
@@ -87,6 +88,7 @@ func brokerDownScenario(s *script) {
 	s.awaitMetadata()
 	s.topics.awaitAndRecordLeaders(single.name, "has its preferred leader", hasPreferredLeader)
 	produce(s, a, secondaryBrokerPartition, newBatch(1, 2))
+
 	id := memberIdentity{group: s.groups.name(secondaryBrokerGroupLabel), generation: -1}
 	s.send(route{broker: s.secondaryBroker, role: "coordinator"},
 		commitRequest(latestVersion(s, kmsg.OffsetCommit), id, a, 2, secondaryBrokerPartition))
@@ -97,6 +99,7 @@ func brokerDownScenario(s *script) {
 		produce(s, a, number, newBatch(3))
 		fetchAll(s, a, number)
 	}
+
 	s.send(s.routeToLeader(), produceRequest(latestVersion(s, kmsg.Produce), single, 0, newBatch(1).encode()))
 	s.send(s.routeToLeader(), fetchRequest(latestVersion(s, kmsg.Fetch), single, 0, 0))
 	s.send(s.routeToLeader(), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), single, 0, latestOffset))
@@ -118,6 +121,7 @@ func killSecondaryBroker(s *script, a, single *topic) {
 			return p.Leader > 0 && p.Leader != s.secondaryBroker && !slices.Contains(p.ISR, s.secondaryBroker) &&
 				slices.Contains(p.OfflineReplicas, s.secondaryBroker)
 		})
+
 	a.partitions[secondaryBrokerPartition].LeaderPlaced = false
 	s.topics.awaitAndRecordLeaders(single.name, "has no leader that is down",
 		func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader != s.secondaryBroker })
@@ -129,6 +133,7 @@ func describeDegradedCluster(s *script, a, single *topic) {
 	for version := s.offeredVersions[kmsg.Metadata].Min; version <= latestVersion(s, kmsg.Metadata); version++ {
 		s.send(s.routeToAnyBroker(), metadataRequest(version, a.name, single.name))
 	}
+
 	for _, includeFenced := range []bool{false, true} {
 		s.send(s.routeToAnyBroker(), &kmsg.DescribeClusterRequest{
 			Version:              latestVersion(s, kmsg.DescribeCluster),
@@ -136,12 +141,14 @@ func describeDegradedCluster(s *script, a, single *topic) {
 			IncludeFencedBrokers: includeFenced,
 		})
 	}
+
 	s.send(s.routeToAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), a.name))
 	s.send(s.routeToAnyBroker(), &kmsg.InitProducerIDRequest{
 		Version:       latestVersion(s, kmsg.InitProducerID),
 		ProducerID:    -1,
 		ProducerEpoch: -1,
 	})
+
 	for _, req := range []kmsg.Request{
 		describeQuorumRequest(latestVersion(s, kmsg.DescribeQuorum), quorumTopic, 0),
 		&kmsg.DescribeTopicPartitionsRequest{
@@ -168,6 +175,7 @@ func administerDegradedCluster(s *script, a, single *topic) {
 			},
 		})
 	}
+
 	reassignToDownBroker(s)
 	s.send(s.routeToAnyBroker(), setConfigRequest(a.name, "retention.ms", "3600000"))
 	s.send(s.routeToAnyBroker(), createPartitionsRequest(s, a.name, 4))
@@ -185,6 +193,7 @@ func reassignToDownBroker(s *script) {
 	s.must(createTopics(s.client, kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: 1, ReplicationFactor: 1}))
 	s.topics.awaitTopic(name, "has its preferred leader", hasPreferredLeader)
 	s.topics.moveLeaders(assignment{name: {0: {s.primaryBroker}}})
+
 	t := s.topics.awaitAndRecordLeaders(name, "has its preferred leader", hasPreferredLeader)
 	t.partitions[0].ReplicasPlaced = true
 	s.send(s.routeToAnyBroker(), reassignRequest(s, t, 0, []int32{s.secondaryBroker}))

@@ -43,6 +43,7 @@ func compactionKeysScenario(s *script) {
 			}
 		}
 	}
+
 	// The first batch has no key and is rejected, so the second can reuse its sequence number. The
 	// second has an empty key, which a compacted topic accepts.
 	p := newProducer(s)
@@ -123,6 +124,7 @@ func compactedRecordsScenario(s *script) {
 		produce(s, t, 0, b)
 		remaining += remainingRecords
 	}
+
 	for i, codec := range allCodecs {
 		at := int64(10 * i)
 		b := newBatch(at, at+5, at+2, at+3).withKeys(oldKey, fmt.Sprint("a", i), oldKey, fmt.Sprint("b", i)).
@@ -133,6 +135,7 @@ func compactedRecordsScenario(s *script) {
 		write(b, 2)
 		write(newBatch(at+6, at+7).withKeys(oldKey, oldKey).withCodec(codec), 0)
 	}
+
 	write(newBatch(60).withKeys("c"), 1)
 	s.topics.moveLeaders(assignment{t.name: {0: replicasLedBy(s.secondaryBroker)}})
 	s.awaitMetadata()
@@ -140,6 +143,7 @@ func compactedRecordsScenario(s *script) {
 	write(newBatch(61, 62, 63).withKeys("deleted", "d", oldKey), 1, "last record removed", "last record removed",
 		"offset after the last remaining record")
 	write(newBatch(64).withKeys(oldKey), 1)
+
 	tombstone := newBatch(65).withKeys("deleted")
 	tombstone.records[0].Value = nil
 	write(tombstone, 1, "tombstone")
@@ -158,11 +162,13 @@ func compactedRecordsScenario(s *script) {
 		req.Topics[0].Partitions[0].PartitionMaxBytes = 1
 		s.send(routeToLeaderOf(t, 0), req)
 	}
+
 	for _, timestamp := range []int64{
 		latestOffset, earliestOffset, maxTimestampOffset, 0, baseTimestamp + 6, baseTimestamp + 61, baseTimestamp + 63,
 	} {
 		s.send(routeToLeaderOf(t, 0), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, timestamp))
 	}
+
 	for _, epoch := range []int32{t.partitions[0].PreviousEpoch, t.partitions[0].Epoch} {
 		s.send(routeToLeaderOf(t, 0), &kmsg.OffsetForLeaderEpochRequest{
 			Version:   latestVersion(s, kmsg.OffsetForLeaderEpoch),
@@ -190,15 +196,18 @@ func awaitRecordCount(s *script, t *topic, want int) {
 			if err != nil {
 				return err
 			}
+
 			batches := decodeBatches(resp.Topics[0].Partitions[0].RecordBatches)
 			if len(batches) == 0 {
 				return fmt.Errorf("a fetch from offset %d returns no batch: %+v", offset, resp.Topics[0].Partitions[0])
 			}
+
 			for _, b := range batches {
 				count = count + len(b.Records)
 				offset = b.FirstOffset + int64(b.LastOffsetDelta) + 1
 			}
 		}
+
 		if count != want {
 			return fmt.Errorf("the partition has %d records, want %d", count, want)
 		}

@@ -39,6 +39,7 @@ func tryDeleteOffsetAndGroup(s *script, name string, t *topic) {
 			Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}},
 		}},
 	})
+
 	s.send(s.routeToCoordinator(), &kmsg.DeleteGroupsRequest{
 		Version: latestVersion(s, kmsg.DeleteGroups),
 		Groups:  []string{name},
@@ -66,10 +67,12 @@ func classicGroupScenario(s *script) {
 			commitRequest(latestVersion(s, kmsg.OffsetCommit), id, t, int64(len(s.transcript.Exchanges)), 0, 1))
 		inspectGroup(s, id.group)
 	}
+
 	first := g.ensureMember()
 	second := new(classicMember)
 	useIdentity("before SyncGroup", g.identityOf(first))
 	g.sendLeaderSyncGroup(latestVersion(s, kmsg.SyncGroup))
+
 	old := g.identityOf(first)
 	useIdentity("current generation", old)
 	g.join(second, g.firstJoinRequest(latestVersion(s, kmsg.JoinGroup)))
@@ -95,9 +98,11 @@ func staticMembersScenario(s *script) {
 		req.InstanceID = &instance
 		g.join(new(classicMember), req)
 	}
+
 	if len(g.members) != groupMembersMax {
 		s.must(errors.New("the static members could not join"))
 	}
+
 	g.sendLeaderSyncGroup(latestVersion(s, kmsg.SyncGroup))
 	for _, version := range []int16{staticMembershipVersionMin, latestVersion(s, kmsg.JoinGroup)} {
 		for _, m := range g.members {
@@ -112,6 +117,7 @@ func staticMembersScenario(s *script) {
 			s.send(s.routeToCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), replaced, t, 1, 0))
 		}
 	}
+
 	inspectGroup(s, g.name())
 	s.send(s.routeToCoordinator(), &kmsg.LeaveGroupRequest{
 		Version: latestVersion(s, kmsg.LeaveGroup),
@@ -133,6 +139,7 @@ func consumerGroupScenario(s *script) {
 		s.send(s.routeToCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit),
 			memberIdentity{name, m.id, nil, epoch}, t, 1, 0, 1, 2, 3))
 	}
+
 	first := g.ensureMember()
 	g.acknowledgeAssignment(version, first)
 	commit("own partitions", first, first.epoch)
@@ -140,6 +147,7 @@ func consumerGroupScenario(s *script) {
 	firstEpoch := first.epoch
 	g.heartbeat(second, g.joinRequest(version, second))
 	inspectGroup(s, name)
+
 	for _, m := range []*consumerMember{first, second, first, second, second} {
 		g.acknowledgeAssignment(version, m)
 		s.send(s.routeToCoordinator(), &kmsg.ConsumerGroupDescribeRequest{
@@ -147,23 +155,27 @@ func consumerGroupScenario(s *script) {
 			Groups:  []string{name},
 		})
 	}
+
 	tryDeleteOffsetAndGroup(s, name, t)
 	s.send(s.routeToCoordinator(), heartbeatRequest(latestVersion(s, kmsg.Heartbeat), memberIdentity{
 		name, first.id, nil, first.epoch,
 	}))
 	commit("future epoch", first, first.epoch+100)
+
 	// Simulate a lost response: the first member sends a heartbeat with its previous epoch.
 	retry := g.heartbeatRequest(version, first)
 	retry.MemberEpoch = firstEpoch
 	retry.Topics = first.assigned
 	s.annotateNextRequest("previous epoch")
 	g.heartbeat(first, retry)
+
 	for _, m := range []*consumerMember{second, first} {
 		req := g.heartbeatRequest(version, m)
 		req.MemberEpoch = leaveEpoch
 		g.heartbeat(m, req)
 		inspectGroup(s, name)
 	}
+
 	tryDeleteOffsetAndGroup(s, name, t)
 }
 
@@ -176,6 +188,7 @@ func patternSubscriptionScenario(s *script) {
 	m := g.newMember()
 	req := g.joinRequest(1, m)
 	req.SubscribedTopicNames, req.SubscribedTopicRegex = nil, new(s.name("match[0-9]"))
+
 	// Kafka resolves the regular expression in the background, so the first heartbeats depend on
 	// timing and are not compared.
 	s.await("the member has an assignment", func() error {
@@ -189,6 +202,7 @@ func patternSubscriptionScenario(s *script) {
 		}
 		return nil
 	})
+
 	g.acknowledgeAssignment(1, m)
 	inspectGroup(s, s.groups.name(kip848GroupLabel))
 }
@@ -202,6 +216,7 @@ func protocolUpgradeScenario(s *script) {
 	old := classic.ensureMember()
 	classic.sendLeaderSyncGroup(latestVersion(s, kmsg.SyncGroup))
 	s.groups.nameByLabel[kip848GroupLabel] = classic.name()
+
 	upgraded := consumer.ensureMember()
 	inspectGroup(s, classic.name())
 	s.send(s.routeToCoordinator(), heartbeatRequest(latestVersion(s, kmsg.Heartbeat), classic.identityOf(old)))
@@ -210,6 +225,7 @@ func protocolUpgradeScenario(s *script) {
 		Group:   classic.name(),
 		Members: []kmsg.LeaveGroupRequestMember{{MemberID: old.lastJoinRequest.MemberID}},
 	})
+
 	consumer.acknowledgeAssignment(latestVersion(s, kmsg.ConsumerGroupHeartbeat), upgraded)
 	inspectGroup(s, classic.name())
 }
@@ -223,6 +239,7 @@ func concurrentCommitsScenario(s *script) {
 	for number := range int32(len(t.partitions)) {
 		commits = append(commits, commitRequest(latestVersion(s, kmsg.OffsetCommit), id, t, int64(number), number))
 	}
+
 	s.sendConcurrently([]route{s.routeToCoordinator()}, commits...)
 	inspectGroup(s, id.group)
 	s.sendConcurrently([]route{s.routeToCoordinator()},

@@ -48,6 +48,7 @@ func batchSizeScenario(s *script) {
 		b.records[0].Value = bytes.Repeat([]byte("v"), valueBytes)
 		return b
 	}
+
 	t := s.topics.create("a", 1, "max.message.bytes", fmt.Sprint(len(sized(1000).encode())))
 	produce(s, t, 0, sized(1000))
 	produce(s, t, 0, sized(1001))
@@ -88,6 +89,7 @@ func logAppendTimeScenario(s *script) {
 	produce(s, t, 0, newBatch(1, 2))
 	disableSegmentRolling(s, t.name)
 	s.send(s.routeToAnyBroker(), setConfigRequest(t.name, "message.timestamp.type", "LogAppendTime"))
+
 	idempotent := newBatch(3, 4).withProducer(p.id, 0, 0)
 	produce(s, t, 0, idempotent)
 	s.annotateNextRequest("retry")
@@ -95,6 +97,7 @@ func logAppendTimeScenario(s *script) {
 	for _, timestamp := range []int64{maxTimestampOffset, baseTimestamp + 2, baseTimestamp + 3, baseTimestamp + 1000} {
 		s.send(s.routeToLeader(), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, timestamp))
 	}
+
 	produce(s, t, 0, newBatch(5, 6).withCodec(kgo.CodecLz4))
 	// A LogAppendTime topic must accept the old timestamp of the next batch, although it violates
 	// message.timestamp.before.max.ms.
@@ -108,6 +111,7 @@ func timestampBoundsScenario(s *script) {
 		centuryMillis = 100 * 365 * 24 * 3600 * 1000
 		noTimestamp   = -1 - baseTimestamp
 	)
+
 	t := s.topics.create("a", 1)
 	batches := func() {
 		for _, codec := range []kgo.CompressionCodecType{kgo.CodecNone, kgo.CodecGzip} {
@@ -119,6 +123,7 @@ func timestampBoundsScenario(s *script) {
 		b.MaxTimestamp = -1
 		produce(s, t, 0, b)
 	}
+
 	batches()
 	s.send(s.routeToAnyBroker(), setConfigRequest(t.name, "message.timestamp.after.max.ms", "3600000"))
 	batches()
@@ -139,11 +144,13 @@ func timestampSearchScenario(s *script) {
 			s.send(s.routeToLeader(), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, timestamp))
 		}
 	}
+
 	search()
 	produce(s, t, 0, newBatch(10, 30, 20))
 	produce(s, t, 0, newBatch(25, 50, 50).withCodec(kgo.CodecSnappy))
 	produce(s, t, 0, newBatch(40))
 	search()
+
 	for _, offset := range []int64{2, 6, 7} {
 		deleteRecordsBefore(s, t, 0, offset)
 		search()
@@ -172,6 +179,7 @@ func idempotenceScenario(s *script) {
 	for i := range int32(7) {
 		send("next sequence", 0, 2*i)
 	}
+
 	send("retry of the fifth last batch", 0, 4)
 	send("retry of the sixth last batch", 0, 2)
 	send("overlap", 0, 13)
@@ -206,6 +214,7 @@ func concurrentProducersScenario(s *script) {
 	s.sendConcurrently([]route{s.routeToLeader()}, slices.Repeat([]kmsg.Request{request(newBatch(1, 2))}, 5)...)
 	s.sendConcurrently([]route{s.routeToLeader()},
 		slices.Repeat([]kmsg.Request{request(newBatch(3).withProducer(p.id, 0, 0))}, 5)...)
+
 	// Pipeline batches with the sequence numbers 1, 2, 4 and 3. The result is deterministic,
 	// because a broker handles the requests of one connection in order.
 	s.pipeline(s.routeToLeader(), request(newBatch(4).withProducer(p.id, 0, 1)),
@@ -223,6 +232,7 @@ func fetchLimitsScenario(s *script) {
 		produce(s, t, 0, newBatch(1, 2))
 		produce(s, t, 1, newBatch(1, 2))
 	}
+
 	limits := []int32{0, size - 1, size, 2*size - 1, 2 * size, 4 * size}
 	for _, total := range limits {
 		for _, each := range limits {
@@ -245,15 +255,18 @@ func fetchWaitScenario(s *script) {
 		req.MinBytes = minBytes
 		return req
 	}
+
 	pending := s.sendAsync(s.routeToLeader(), waiting(2*size, 0, 0, 1))
 	produce(s, t, 1, newBatch(1, 2))
 	produce(s, t, 0, newBatch(1, 2))
 	pending.wait()
+
 	outOfRange := waiting(1, 2, 0, 1)
 	outOfRange.Topics[0].Partitions[1].FetchOffset = 3
 	s.send(s.routeToLeader(), outOfRange)
 	s.send(s.routeToLeader(), waiting(1, 0))
 	produce(s, t, 0, newBatch(1, 2))
+
 	full := waiting(size+1, 0, 0)
 	full.Topics[0].Partitions[0].PartitionMaxBytes = size + 1
 	s.annotateNextRequest("minimum equals the partition limit")
@@ -269,31 +282,37 @@ func fetchSessionScenario(s *script) {
 		req.SessionEpoch = s.session.epoch
 		return req
 	}
+
 	sendSessionFetch(s, next(0, 0, 1))
 	sendSessionFetch(s, next(0))
 	produce(s, t, 1, newBatch(1, 2))
 	sendSessionFetch(s, next(0))
+
 	// This fetch returns the same records again, because the partition's fetch offset in the
 	// session is unchanged.
 	sendSessionFetch(s, next(0))
 	sendSessionFetch(s, next(2, 1))
 	deleteRecordsBefore(s, t, 1, 1)
 	sendSessionFetch(s, next(0))
+
 	// With a MaxBytes so small that only one batch fits, successive fetches in the session
 	// alternate between the partitions.
 	produce(s, t, 0, newBatch(3))
 	produce(s, t, 1, newBatch(4))
+
 	for range 3 {
 		req := next(0)
 		req.MaxBytes = 1
 		sendSessionFetch(s, req)
 	}
+
 	forget := next(0)
 	forget.ForgottenTopics = []kmsg.FetchRequestForgottenTopic{{Topic: t.name, TopicID: t.id, Partitions: []int32{0}}}
 	sendSessionFetch(s, forget)
 	repeated := next(0)
 	repeated.SessionEpoch--
 	sendSessionFetch(s, repeated)
+
 	afterClose := next(0)
 	closing := next(0)
 	closing.SessionEpoch = noSessionEpoch
@@ -312,12 +331,14 @@ func leaderChangeScenario(s *script) {
 	s.awaitMetadata()
 	s.topics.awaitAndRecordLeaders(t.name, "has its preferred leader", hasPreferredLeader)
 	s.send(s.routeToAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), t.name))
+
 	state := t.partitions[0]
 	oldLeader := route{broker: s.primaryBroker, role: "former leader"}
 	s.send(oldLeader, produceRequest(latestVersion(s, kmsg.Produce), t, 0, newBatch(3).encode()))
 	s.annotateNextRequest("retry")
 	produce(s, t, 0, beforeChange)
 	produce(s, t, 0, newBatch(3).withProducer(p.id, 0, 2))
+
 	for _, epoch := range []int32{state.PreviousEpoch, state.Epoch, state.Epoch + 1} {
 		for _, to := range []route{routeToLeaderOf(t, 0), oldLeader} {
 			fetch := fetchRequest(latestVersion(s, kmsg.Fetch), t, 0, 0)
@@ -339,6 +360,7 @@ func leaderChangeScenario(s *script) {
 					}},
 			})
 		}
+
 		diverged := fetchRequest(latestVersion(s, kmsg.Fetch), t, 3, 0)
 		diverged.Topics[0].Partitions[0].LastFetchedEpoch = epoch
 		s.send(routeToLeaderOf(t, 0), diverged)

@@ -61,6 +61,7 @@ func topicLimitsScenario(s *script) {
 		}
 		s.send(s.routeToAnyBroker(), req)
 	}
+
 	longest := s.name(strings.Repeat("n", topicNameBytesMax-len(s.transcript.Prefix)))
 	for _, name := range []string{
 		longest, longest + "n", s.name("x_y"), s.name("X.Y"), s.name("ä"), s.name("a/b"), quorumTopic,
@@ -68,9 +69,11 @@ func topicLimitsScenario(s *script) {
 		validate(name, 1)
 		s.send(s.routeToAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), name))
 	}
+
 	for _, count := range []int32{1000, 1001, math.MaxInt32} {
 		validate(s.name("large"), count)
 	}
+
 	validate(s.name("assigned"), -1, kmsg.CreateTopicsRequestTopicReplicaAssignment{Replicas: allBrokers})
 	for _, count := range []int32{2, 1000, 1001} {
 		req := createPartitionsRequest(s, existing.name, count)
@@ -91,6 +94,7 @@ func recreatedTopicScenario(s *script) {
 	open := fetchRequest(latestVersion(s, kmsg.Fetch), old, 2, 0)
 	open.SessionEpoch = 0
 	sendSessionFetch(s, open)
+
 	useOldTopic := func() {
 		incremental := newFetchRequest(latestVersion(s, kmsg.Fetch))
 		incremental.SessionID = s.session.id
@@ -105,15 +109,18 @@ func recreatedTopicScenario(s *script) {
 			TimeoutMillis: adminTimeoutMillis,
 			Topics:        []kmsg.DeleteTopicsRequestTopic{{TopicID: old.id}},
 		})
+
 		s.send(s.routeToLeader(), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), old, 0, latestOffset))
 		for _, version := range []int16{fetchByTopicIDVersionMin - 1, latestVersion(s, kmsg.Fetch)} {
 			s.send(s.routeToLeader(), fetchRequest(version, old, 2, 0))
 		}
+
 		for _, version := range []int16{9, latestVersion(s, kmsg.Produce)} {
 			s.annotateNextRequest("producer of the deleted topic")
 			s.send(s.routeToLeader(), produceRequest(version, old, 0, newBatch(3).withProducer(p.id, 0, 2).encode()))
 		}
 	}
+
 	s.send(s.routeToAnyBroker(), deleteTopicRequest(old.name))
 	s.topics.recordDeletedTopics()
 	useOldTopic()
@@ -139,9 +146,11 @@ func recreatedTopicOffsetsScenario(s *script) {
 			}}
 			s.send(s.routeToCoordinator(), req)
 		}
+
 		s.send(s.routeToCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), id, old, 5, 0))
 		s.send(s.routeToCoordinator(), commitRequest(offsetsByTopicIDVersionMin-1, id, old, 5, 0))
 	}
+
 	useOldTopic()
 	s.send(s.routeToAnyBroker(), deleteTopicRequest(old.name))
 	s.topics.recordDeletedTopics()
@@ -196,6 +205,7 @@ func autoCreationAfterRefusalScenario(s *script) {
 	s.send(s.routeToAnyBroker(), req)
 	s.annotateNextRequest("after a refused CreateTopics")
 	s.send(s.routeToAnyBroker(), autoCreateRequest(s, s.name("a")))
+
 	// Kafka auto-creates the topic in the background. Create it explicitly too, so that it
 	// certainly exists in both clusters.
 	ensureTopicExists(s, s.name("a"))
@@ -210,6 +220,7 @@ func replicationFactorScenario(s *script) {
 		NumPartitions:     1,
 		ReplicationFactor: 1,
 	}))
+
 	grown := s.topics.awaitAndRecordLeaders(s.name("grown"), "has its preferred leader", hasPreferredLeader)
 	s.awaitMetadata()
 	for _, t := range []*topic{shrunk, grown} {
@@ -217,6 +228,7 @@ func replicationFactorScenario(s *script) {
 		if t == grown {
 			replicas = replicasLedBy(t.partitions[0].Leader)
 		}
+
 		produce(s, t, 0, newBatch(1, 2))
 		s.send(s.routeToAnyBroker(), reassignRequest(s, t, 0, replicas))
 		s.topics.awaitReassignments(t.name, 0)
@@ -228,6 +240,7 @@ func replicationFactorScenario(s *script) {
 		s.send(s.routeToAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), t.name))
 		s.send(routeToLeaderOf(t, 0), listOffsetsRequest(3, t, 0, latestOffset))
 	}
+
 	s.send(route{broker: nextBroker(s.secondaryBroker), role: "former replica"},
 		fetchRequest(latestVersion(s, kmsg.Fetch), shrunk, 0, 0))
 }
@@ -244,6 +257,7 @@ func zeroTimeoutScenario(s *script) {
 	grow.TimeoutMillis = 0
 	remove.TimeoutMillis = 0
 	create.TimeoutMillis = 0
+
 	elect := &kmsg.ElectLeadersRequest{
 		Version: latestVersion(s, kmsg.ElectLeaders),
 		Topics:  []kmsg.ElectLeadersRequestTopic{{Topic: t.name, Partitions: []int32{0}}},
@@ -251,6 +265,7 @@ func zeroTimeoutScenario(s *script) {
 	for _, req := range []kmsg.Request{elect, reassign, grow, remove, create} {
 		s.send(s.routeToAnyBroker(), req)
 	}
+
 	ensureTopicExists(s, s.name("new"))
 	s.topics.remove(s.name("new"))
 }
@@ -293,6 +308,7 @@ func settingValuesScenario(s *script) {
 						Configs:      []kmsg.AlterConfigsRequestResourceConfig{{Name: setting.name, Value: &value}},
 					}},
 			})
+
 			create := createTopicRequest(s, s.name("new"), 1)
 			create.ValidateOnly = true
 			create.Topics[0].Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: setting.name, Value: &value}}
@@ -311,6 +327,7 @@ func storedSettingsScenario(s *script) {
 		req.IncludeDocumentation = true
 		s.send(s.routeToAnyBroker(), req)
 	}
+
 	// Pipeline the requests, so that the test waits for metadata propagation only twice: after
 	// setting all values, and after deleting them.
 	var sets, deletions []kmsg.Request
@@ -323,6 +340,7 @@ func storedSettingsScenario(s *script) {
 		deletion.Resources[0].Configs[0].Value = nil
 		deletions = append(deletions, deletion)
 	}
+
 	describeAll()
 	for _, changes := range [][]kmsg.Request{sets, deletions} {
 		s.pipeline(s.routeToAnyBroker(), changes...)
@@ -393,12 +411,14 @@ func unusualACLsScenario(s *script) {
 			Operation:           kmsg.ACLOperationDescribe,
 			PermissionType:      kmsg.ACLPermissionTypeAllow,
 		}
+
 		change(&a)
 		s.send(s.routeToAnyBroker(), &kmsg.CreateACLsRequest{
 			Version:   latestVersion(s, kmsg.CreateACLs),
 			Creations: []acl{a},
 		})
 	}
+
 	s.must(callExpectingSuccess(s.client, s.primaryBroker, &kmsg.DeleteACLsRequest{
 		Version: 1,
 		Filters: []kmsg.DeleteACLsRequestFilter{aclFilterFor(otherPrincipal)},
@@ -421,6 +441,7 @@ func unusualQuotasScenario(s *script) {
 			}},
 		})
 	}
+
 	validate(producerRateKey, clientID)
 	validate(producerRateKey, user, clientID)
 	validate("connection_creation_rate", entity{Type: "ip"})

@@ -15,6 +15,7 @@ func transactionAdminScenario(s *script) {
 	coordinator := findTransactionCoordinator(s, id)
 	describe := &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{id}}
 	var p *kmsg.InitProducerIDResponse
+
 	// Initialize the producer twice, so that its epoch is 1 and the stale epoch 0 exists.
 	for range 2 {
 		s.await("the producer is registered", func() (err error) {
@@ -30,6 +31,7 @@ func transactionAdminScenario(s *script) {
 			return firstError(p)
 		})
 	}
+
 	s.send(coordinator, describe)
 	s.send(coordinator, &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{""}})
 	s.send(route{broker: nextBroker(coordinator.broker), role: "not the coordinator"}, describe)
@@ -41,6 +43,7 @@ func transactionAdminScenario(s *script) {
 		ProducerEpoch:   p.ProducerEpoch,
 		Topics:          []kmsg.AddPartitionsToTxnRequestTopic{{Topic: t.name, Partitions: []int32{0}}},
 	})
+
 	b := newBatch(1, 2).withProducer(p.ProducerID, p.ProducerEpoch, 0)
 	b.Attributes |= transactionalFlag
 	write := produceRequest(produceVersion, t, 0, b.encode())
@@ -70,6 +73,7 @@ func transactionAdminScenario(s *script) {
 	} {
 		s.send(coordinator, &req)
 	}
+
 	abort := func(version int16, producerID int64, epoch int16) {
 		s.send(routeToLeaderOf(t, 0), &kmsg.WriteTxnMarkersRequest{
 			Version: version,
@@ -77,6 +81,7 @@ func transactionAdminScenario(s *script) {
 				Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: t.name, Partitions: []int32{0, 9}}}}},
 		})
 	}
+
 	abort(1, p.ProducerID, p.ProducerEpoch-1)
 	abort(1, newProducer(s).id, 0)
 	abort(2, p.ProducerID, p.ProducerEpoch)
@@ -93,6 +98,7 @@ func findTransactionCoordinator(s *script, id string) (to route) {
 		if err != nil {
 			return err
 		}
+
 		to = route{broker: resp.NodeID, role: "transaction coordinator"}
 		return firstError(resp)
 	})

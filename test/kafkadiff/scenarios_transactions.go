@@ -48,6 +48,7 @@ func transactionVersionsScenario(s *script) {
 			commitOffsets: i,
 			end:           i,
 		}
+
 		p := newTransactionalProducer(s, v, t)
 		s.send(s.routeToAnyBroker(), p.findCoordinatorRequest(1+i))
 		p.write(0)
@@ -102,6 +103,7 @@ func transactionReadsScenario(s *script, protocol string, v transactionVersions)
 				s.annotateNextRequest(protocol)
 				s.send(s.routeToLeader(), fetch)
 			}
+
 			for _, timestamp := range []int64{latestOffset, earliestOffset, baseTimestamp, baseTimestamp + 50} {
 				list := listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, timestamp)
 				list.IsolationLevel = level
@@ -109,6 +111,7 @@ func transactionReadsScenario(s *script, protocol string, v transactionVersions)
 			}
 		}
 	}
+
 	first := newTransactionalProducer(s, v, t)
 	second := newTransactionalProducer(s, v, t)
 	first.write(0, secondaryBrokerPartition)
@@ -152,6 +155,7 @@ func transactionOffsetsScenario(s *script, v transactionVersions) {
 			s.send(s.routeToCoordinator(), req)
 		}
 	}
+
 	p := newTransactionalProducer(s, v, t)
 	for i, note := range []string{"first offset is pending", "offset is pending", "pending offset is superseded"} {
 		p.commitOffset(int64(10 + i))
@@ -159,6 +163,7 @@ func transactionOffsetsScenario(s *script, v transactionVersions) {
 			s.send(s.routeToCoordinator(), commitRequest(9,
 				memberIdentity{group: s.groups.name(memberlessGroupLabel), generation: -1}, t, 20, 0, 1))
 		}
+
 		fetch(note)
 		p.endTransaction(i != 1)
 		awaitStableOffsets(s, t)
@@ -186,6 +191,7 @@ func transactionStatesScenario(s *script, v transactionVersions) {
 			if state != "new" {
 				p.write(0)
 			}
+
 			req := build(p)
 			if state == "committed" || state == "aborted" {
 				p.endTransaction(state == "committed")
@@ -196,6 +202,7 @@ func transactionStatesScenario(s *script, v transactionVersions) {
 					req = build(p)
 				}
 			}
+
 			s.annotateNextRequest(state + " transaction")
 			p.send(req)
 			p.fence()
@@ -243,6 +250,7 @@ func transactionArgumentsScenario(s *script) {
 	for _, numbers := range [][]int32{{0, 2}, {-1}, {0, 0}, {}} {
 		p.send(p.addPartitionsRequest(numbers...))
 	}
+
 	add := p.addPartitionsRequest(1)
 	add.Topics = append(add.Topics, kmsg.AddPartitionsToTxnRequestTopic{
 		Topic:      s.name("missing"),
@@ -250,6 +258,7 @@ func transactionArgumentsScenario(s *script) {
 	})
 	p.send(add)
 	p.commitOffset(1)
+
 	for _, change := range []func(*kmsg.TxnOffsetCommitRequest){
 		func(r *kmsg.TxnOffsetCommitRequest) { r.Topics[0].Topic = s.name("missing") },
 		func(r *kmsg.TxnOffsetCommitRequest) { r.Topics[0].Partitions[0].Partition = 2 },
@@ -266,6 +275,7 @@ func transactionArgumentsScenario(s *script) {
 		change(req)
 		p.send(req)
 	}
+
 	member := s.groups.classic.identityOf(s.groups.classic.ensureMember())
 	for _, id := range []memberIdentity{
 		member,
@@ -282,6 +292,7 @@ func transactionArgumentsScenario(s *script) {
 		p.send(add)
 		p.send(req)
 	}
+
 	p.endTransaction(false)
 	for _, millis := range []int32{0, -1, 3_600_001, 3_600_000} {
 		req := p.initRequest()

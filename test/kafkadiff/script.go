@@ -61,6 +61,7 @@ func runScript(ctx context.Context, c *cluster, offered apiVersions, spec script
 		BrokerByPort: c.brokerByPort(),
 		Start:        time.Now(),
 	}
+
 	s.reseedForNextStep()
 	s.primaryBroker = pick(s, allBrokers...)
 	s.secondaryBroker = nextBroker(s.primaryBroker)
@@ -71,6 +72,7 @@ func runScript(ctx context.Context, c *cluster, offered apiVersions, spec script
 	for _, cleanup := range slices.Backward(s.cleanups) {
 		runInAbortableGoroutine(cleanup)
 	}
+
 	s.transcript.End = time.Now()
 	return s.transcript
 }
@@ -143,6 +145,7 @@ type route struct {
 }
 
 func (s *script) routeToLeader() route { return route{broker: s.primaryBroker, role: "leader"} }
+
 func (s *script) routeToCoordinator() route {
 	return route{broker: s.primaryBroker, role: "coordinator"}
 }
@@ -188,15 +191,18 @@ func (s *script) pipeline(to route, reqs ...kmsg.Request) []kmsg.Response {
 		to.conn, err = s.connTo(to.broker)
 		s.must(err)
 	}
+
 	var calls []*pendingCall
 	for _, req := range reqs {
 		calls = append(calls, s.write(to, req))
 	}
+
 	var resps []kmsg.Response
 	for _, c := range calls {
 		c.read()
 		resps = append(resps, c.response)
 	}
+
 	if slices.Contains(resps, nil) && to.conn == s.conns[to.broker] {
 		s.disconnect(to.broker)
 	}
@@ -225,6 +231,7 @@ func (s *script) sendConcurrently(routes []route, reqs ...kmsg.Request) {
 		calls = append(calls, s.sendAsync(routes[i%len(routes)], req))
 		calls[i].exchange.Race = id
 	}
+
 	for _, c := range calls {
 		c.wait()
 	}
@@ -245,14 +252,17 @@ func (s *script) write(to route, req kmsg.Request) *pendingCall {
 		DeletedTopics: slices.Sorted(maps.Keys(s.topics.deletedNames)),
 		DownBroker:    s.cluster.downBroker,
 	}
+
 	s.nextRequestNotes = nil
 	sent, err := e.decodeRequest()
 	s.must(err)
 	s.transcript.Exchanges = append(s.transcript.Exchanges, e)
+
 	// Kafka has removed some old request versions that multiraftd still offers. Send such a request
 	// to Kafka in the oldest version that Kafka supports. pendingCall.read converts the response
 	// back to the requested version.
 	sent.SetVersion(max(e.Version, s.cluster.supportedVersions[e.Key].Min))
+
 	c := &pendingCall{conn: to.conn, exchange: e, awaitedRequest: sent, done: make(chan struct{})}
 	c.correlationID, c.err = to.conn.write(sent)
 	if produce, ok := sent.(*kmsg.ProduceRequest); ok && produce.Acks == 0 && c.err == nil {
@@ -261,6 +271,7 @@ func (s *script) write(to route, req kmsg.Request) *pendingCall {
 		c.awaitedRequest = &kmsg.ApiVersionsRequest{}
 		c.correlationID, c.err = to.conn.write(c.awaitedRequest)
 	}
+
 	return c
 }
 
@@ -286,11 +297,13 @@ func (c *pendingCall) read() {
 		e.Outcome = outcomeOf(c.err)
 		return
 	}
+
 	if c.awaitedRequest.Key() != e.Key.Int16() {
 		e.Response = nil
 		e.Outcome = outcomeNoResponse
 		return
 	}
+
 	resp, err := decodeResponse(e.Key, c.awaitedRequest.GetVersion(), e.Response)
 	if err != nil {
 		e.Outcome = outcomeMalformed
@@ -299,6 +312,7 @@ func (c *pendingCall) read() {
 	if c.awaitedRequest.GetVersion() != e.Version {
 		e.Response = encodeInOlderVersion(resp, e.Version)
 	}
+
 	c.response = resp
 	e.Outcome = outcomeResponse
 }
@@ -312,6 +326,7 @@ func encodeInOlderVersion(resp kmsg.Response, version int16) []byte {
 			}
 		}
 	}
+
 	resp.SetVersion(version)
 	return resp.AppendTo(nil)
 }

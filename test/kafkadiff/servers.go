@@ -87,6 +87,7 @@ func freeAddrs() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var addrs []string
 	for i := range allBrokers {
 		addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", base+i))
@@ -99,22 +100,27 @@ func startMultiraftd(ctx context.Context, binDir, dir string) (*servers, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	config := localcluster.Config{Bin: binDir, Dir: dir, NodeFlags: map[int][]string{}}
 	for i, addr := range addrs {
 		config.NodeFlags[i+1] = []string{"--kafka-addr", addr}
 	}
+
 	nodes, err := localcluster.New(config)
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
+
 	if err = nodes.StartAll(); err == nil {
 		err = nodes.WaitHealthy(ctx)
 	}
 	if err != nil {
 		return nil, errors.Join(err, nodes.Close())
 	}
+
 	kill := func(broker int32) error {
 		_, err := nodes.Kill(int(broker))
 		return err
@@ -136,19 +142,23 @@ func startKafka(ctx context.Context, binDir, dir string) (*servers, error) {
 		Settings:   kafkaSettings,
 		JVMOptions: kafkaJVMOptions,
 	}
+
 	_, err := os.Stat(config.JARDir)
 	if err != nil {
 		return nil, fmt.Errorf("finding Kafka's JAR files: %w; run make test-kafka-diff", err)
 	}
+
 	for _, addrs := range []*[]string{&config.BrokerAddrs, &config.SASLBrokerAddrs, &config.ControllerAddrs} {
 		*addrs, err = freeAddrs()
 		if err != nil {
 			return nil, err
 		}
 	}
+
 	if err := config.Format(ctx); err != nil {
 		return nil, err
 	}
+
 	k := &kafkaProcesses{dir: dir, running: map[int32]*localcluster.Process{}}
 	for i, broker := range allBrokers {
 		process, err := config.Start(i, k.logFile(broker))
@@ -157,6 +167,7 @@ func startKafka(ctx context.Context, binDir, dir string) (*servers, error) {
 		}
 		k.running[broker] = process
 	}
+
 	return &servers{
 		addrs:     config.BrokerAddrs,
 		saslAddrs: config.SASLBrokerAddrs,

@@ -29,6 +29,7 @@ func (n *normalizer) placeholderFor(sc valueContext, field string, value int64) 
 		// coordinators.
 		return "of the coordinator"
 	}
+
 	switch field {
 	case "ProducerID", "ProducerIDFilters":
 		return n.ordinalPlaceholder("producer", value)
@@ -56,6 +57,7 @@ func (n *normalizer) placeholderFor(sc valueContext, field string, value int64) 
 	case "FinalizedFeaturesEpoch":
 		return "an epoch"
 	}
+
 	return epochPlaceholder(sc, field, value)
 }
 
@@ -115,18 +117,21 @@ func epochPlaceholder(sc valueContext, field string, value int64) string {
 	case key == kmsg.ConsumerGroupDescribe && (field == "MemberEpoch" || field == "AssignmentEpoch") && value > 0:
 		return relativeEpoch(value, sc.groupEpoch, "group epoch")
 	}
+
 	p := sc.partition
 	if p == nil ||
 		!slices.Contains(
 			[]string{"LeaderEpoch", "CurrentLeaderEpoch", "LastFetchedEpoch", "PartitionLeaderEpoch", "Epoch"}, field) {
 		return ""
 	}
+
 	switch int32(value) {
 	case p.Epoch:
 		return "current"
 	case p.PreviousEpoch:
 		return "previous"
 	}
+
 	return fmt.Sprintf("current%+d", value-int64(p.Epoch))
 }
 
@@ -168,6 +173,7 @@ func normalizeConfigSources(resp kmsg.Response) {
 				if isDefaultSource(config.Source) {
 					config.Source = kmsg.ConfigSourceDefaultConfig
 				}
+
 				for j, synonym := range config.ConfigSynonyms {
 					if isDefaultSource(synonym.Source) {
 						config.ConfigSynonyms[j].Source = kmsg.ConfigSourceDefaultConfig

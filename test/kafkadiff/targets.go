@@ -27,6 +27,7 @@ func ensureDataTopics(s *script) {
 			})
 		}
 	}
+
 	if len(specs) > 0 {
 		s.topics.createAll(specs...)
 		// Discard the fetch session if it identifies topics by name instead of by ID. After a topic
@@ -75,6 +76,7 @@ func pickTopic(s *script, byID bool) topicRef {
 	} else if ref.name == "" {
 		ref.id = [16]byte{}
 	}
+
 	if byID {
 		ref.name = ""
 	}
@@ -114,6 +116,7 @@ func pickPartitions(s *script, byID bool) (byTopic [][]partitionRef) {
 			secondaryBrokerPartition, count, -1, math.MaxInt32)
 		return t
 	}, func(t partitionRef) partitionRef { return t })
+
 	repeatTopics := chance(s, 5)
 	for _, t := range targets {
 		i := slices.IndexFunc(byTopic, func(others []partitionRef) bool { return others[0].topicRef == t.topicRef })
@@ -126,6 +129,7 @@ func pickPartitions(s *script, byID bool) (byTopic [][]partitionRef) {
 		}
 		byTopic = append(byTopic, []partitionRef{t})
 	}
+
 	return byTopic
 }
 

@@ -47,6 +47,7 @@ func newTopicSet(s *script) *topicSet {
 		deletedNames:    map[string]bool{},
 		deletedIDByName: map[string][16]byte{},
 	}
+
 	s.cleanups = append(s.cleanups, func() {
 		defer ts.remove(slices.Sorted(maps.Keys(ts.liveByName))...)
 		ts.checkLeadersUnchanged()
@@ -96,11 +97,13 @@ func (ts *topicSet) remove(names ...string) {
 	if len(names) == 0 {
 		return
 	}
+
 	ts.s.must(callExpectingSuccess(ts.s.client, ts.s.cluster.liveBrokers()[0], &kmsg.DeleteTopicsRequest{
 		Version:       4,
 		TopicNames:    names,
 		TimeoutMillis: adminTimeoutMillis,
 	}))
+
 	ts.s.awaitMetadata()
 	for _, name := range names {
 		delete(ts.liveByName, name)
@@ -116,6 +119,7 @@ func (ts *topicSet) lookUp(broker int32, name string) (kmsg.MetadataResponseTopi
 	if len(resp.Topics) != 1 {
 		return kmsg.MetadataResponseTopic{}, fmt.Errorf("the metadata of %s lists %d topics", name, len(resp.Topics))
 	}
+
 	t := resp.Topics[0]
 	slices.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int {
 		return int(a.Partition - b.Partition)
@@ -142,6 +146,7 @@ func (ts *topicSet) recordDeletedTopics() {
 			delete(ts.liveByName, name)
 		}
 	}
+
 	// Kafka removes a deleted topic's committed offsets in the background. Wait until the group
 	// coordinator has done so.
 	ts.s.groups.awaitCoordinatorWrites()
@@ -166,11 +171,13 @@ func (ts *topicSet) awaitTopic(name, condition string, check partitionCheck) (ag
 			if err != nil {
 				return err
 			}
+
 			for _, p := range t.Partitions {
 				if !check(p) {
 					return fmt.Errorf("broker %d reports %+v", broker, p)
 				}
 			}
+
 			if i > 0 && !slices.EqualFunc(agreed.Partitions, t.Partitions, sameLeader) {
 				return fmt.Errorf("the brokers report different leaders: %+v and %+v", agreed.Partitions, t.Partitions)
 			}
@@ -193,17 +200,20 @@ func (ts *topicSet) awaitAndRecordLeaders(name, condition string, check partitio
 		delete(ts.deletedNames, name)
 		ts.s.registerAlias(topicIDText(t.id), strings.TrimPrefix(name, ts.s.transcript.Prefix))
 	}
+
 	for i, reported := range metadata.Partitions {
 		if i == len(t.partitions) {
 			t.partitions = append(t.partitions, &partition{
 				partitionLeaderState: partitionLeaderState{Epoch: reported.LeaderEpoch, PreviousEpoch: -1},
 			})
 		}
+
 		p := t.partitions[i]
 		if p.Epoch != reported.LeaderEpoch {
 			p.PreviousEpoch = p.Epoch
 			p.Epoch = reported.LeaderEpoch
 		}
+
 		p.Leader = reported.Leader
 		if p.Leader > 0 {
 			ts.s.await("the leader serves requests", func() error {
@@ -211,6 +221,7 @@ func (ts *topicSet) awaitAndRecordLeaders(name, condition string, check partitio
 			})
 		}
 	}
+
 	return t
 }
 
@@ -237,10 +248,12 @@ func (ts *topicSet) moveLeadersToFixedBrokers(names ...string) {
 			if known := ts.liveByName[name]; known != nil && i < len(known.partitions) {
 				continue
 			}
+
 			leader := ts.s.primaryBroker
 			if p.Partition == secondaryBrokerPartition {
 				leader = ts.s.secondaryBroker
 			}
+
 			final[name][p.Partition] = replicasLedBy(leader)
 			// If the partition already has the wanted leader at epoch 0, move the leadership away
 			// and back. This raises the epoch, so that requests can carry a stale one.
@@ -249,6 +262,7 @@ func (ts *topicSet) moveLeadersToFixedBrokers(names ...string) {
 			}
 		}
 	}
+
 	ts.moveLeaders(detour)
 	ts.moveLeaders(final)
 	ts.s.awaitMetadata()
@@ -268,6 +282,7 @@ func (ts *topicSet) moveLeaders(a assignment) {
 		for _, number := range slices.Sorted(maps.Keys(a[name])) {
 			reassign.Topics = append(reassign.Topics, reassignment(name, number, a[name][number]))
 		}
+
 		if len(a[name]) > 0 {
 			elect.Topics = append(elect.Topics, kmsg.ElectLeadersRequestTopic{
 				Topic:      name,
@@ -275,9 +290,11 @@ func (ts *topicSet) moveLeaders(a assignment) {
 			})
 		}
 	}
+
 	if len(elect.Topics) == 0 {
 		return
 	}
+
 	ts.s.must(callExpectingSuccess(ts.s.client, ts.s.primaryBroker, reassign))
 	for _, t := range elect.Topics {
 		ts.awaitReassignments(t.Topic, t.Partitions...)
@@ -285,6 +302,7 @@ func (ts *topicSet) moveLeaders(a assignment) {
 			return a[t.Topic][p.Partition] == nil || slices.Equal(p.Replicas, a[t.Topic][p.Partition])
 		})
 	}
+
 	ts.s.await("the preferred leaders are elected", func() error {
 		resp, err := call[*kmsg.ElectLeadersResponse](ts.s.client, ts.s.primaryBroker, elect)
 		if err != nil {

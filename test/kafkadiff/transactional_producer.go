@@ -47,11 +47,13 @@ func newTransactionalProducer(s *script, versions transactionVersions, t *topic)
 		id:              -1,
 		epoch:           -1,
 	}
+
 	s.await("the transaction coordinator serves requests", func() error {
 		found, err := call[*kmsg.FindCoordinatorResponse](s.client, s.primaryBroker, p.findCoordinatorRequest(3))
 		if err != nil || found.ErrorCode != 0 {
 			return fmt.Errorf("got %+v: %v", found, err)
 		}
+
 		p.coordinator = route{broker: found.NodeID, role: "transaction coordinator"}
 		resp, err := call[*kmsg.EndTxnResponse](s.client, found.NodeID, p.endRequest(false))
 		if err != nil {
@@ -59,6 +61,7 @@ func newTransactionalProducer(s *script, versions transactionVersions, t *topic)
 		}
 		return firstError(resp, kerr.InvalidProducerIDMapping)
 	})
+
 	p.updateIDAndEpoch(s.send(p.coordinator, p.initRequest()))
 	return p
 }
@@ -260,6 +263,7 @@ func withoutAbortedBatches(data []byte, aborted []kmsg.FetchResponseTopicPartiti
 		if b.ReadFrom(data) != nil {
 			return append(kept, data...)
 		}
+
 		size := batchLengthEnd + int(b.Length)
 		i := slices.IndexFunc(aborted, func(a kmsg.FetchResponseTopicPartitionAbortedTransaction) bool {
 			return a.ProducerID == b.ProducerID && a.FirstOffset <= b.FirstOffset
@@ -268,6 +272,7 @@ func withoutAbortedBatches(data []byte, aborted []kmsg.FetchResponseTopicPartiti
 		if i < 0 || isMarker {
 			kept = append(kept, data[:size]...)
 		}
+
 		data = data[size:]
 		if i >= 0 && isMarker {
 			aborted = slices.Delete(aborted, i, i+1)

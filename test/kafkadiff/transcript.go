@@ -119,6 +119,7 @@ func loadRecording(path string) (*recording, error) {
 		return nil, fmt.Errorf("loading the recording of an earlier run: %w", err)
 	}
 	defer file.Close() // The file is only read.
+
 	r := new(recording)
 	if err := gob.NewDecoder(file).Decode(r); err != nil {
 		return nil, fmt.Errorf("decoding %s: %w", path, err)

@@ -19,9 +19,11 @@ func findStructureViolations(t *sourceTree) []string {
 				"or add it to allowedRootEntries with a reason")
 		}
 	}
+
 	for _, files := range t.packages() {
 		found.checkPackage(files)
 	}
+
 	for _, f := range t.files {
 		found.checkFileLength(f)
 		found.checkImports(f)
@@ -29,6 +31,7 @@ func findStructureViolations(t *sourceTree) []string {
 		found.checkDocComments(t.fset, f)
 		found.checkFailureMessages(t.fset, f)
 	}
+
 	return found
 }
 
@@ -47,6 +50,7 @@ func (fs *violationList) checkPackage(files []sourceFile) {
 	if !slices.ContainsFunc(files, func(f sourceFile) bool { return !f.generated }) {
 		return
 	}
+
 	doc := slices.IndexFunc(files, func(f sourceFile) bool { return path.Base(f.path) == "doc.go" })
 	if doc < 0 || files[doc].syntaxTree.Doc == nil {
 		fs.add(dir, "has no doc.go with a package comment")
@@ -70,10 +74,12 @@ func (fs *violationList) checkImports(f sourceFile) {
 		fs.add(f.path, "the package has no import rule: add it to importRules")
 		return
 	}
+
 	allowed := slices.Concat(splitWords(importRules[at].allowedImports), []string{f.dir}, importsAllowedEverywhere)
 	if f.isTest {
 		allowed = slices.Concat(allowed, splitWords(importRules[at].allowedTestImports), importsAllowedInAllTests)
 	}
+
 	for _, imported := range importPaths(f) {
 		ours, is := strings.CutPrefix(imported, modulePath+"/")
 		if is && !matchesAny(ours, allowed) {
@@ -98,15 +104,18 @@ func (fs *violationList) checkDeterminism(fset *token.FileSet, f sourceFile) {
 		fs.checkBannedUses(fset, f, callsBannedInTests, "wait for the event instead, or use testkit.Eventually")
 		return
 	}
+
 	for _, p := range determinismRules {
 		if !f.matches(splitWords(p.appliesToPaths)) || f.matches(splitWords(p.exemptFiles)) {
 			continue
 		}
+
 		for _, imported := range importPaths(f) {
 			if matchesAny(imported, splitWords(p.bannedImports)) {
 				fs.add(f.path, "imports %s: %s", imported, p.reason)
 			}
 		}
+
 		fs.checkBannedUses(fset, f, splitWords(p.bannedCalls), p.reason)
 		ast.Inspect(f.syntaxTree, func(n ast.Node) bool {
 			if g, ok := n.(*ast.GoStmt); ok {
@@ -125,6 +134,7 @@ func (fs *violationList) checkBannedUses(fset *token.FileSet, f sourceFile, bann
 		if !ok {
 			return true
 		}
+
 		pkg, ok := sel.X.(*ast.Ident)
 		if ok && slices.Contains(banned, importPathForName(f, pkg.Name)+"."+sel.Sel.Name) {
 			fs.add(formatPosition(fset.Position(sel.Pos())), "uses %s.%s: %s", pkg.Name, sel.Sel.Name, reason)
@@ -139,6 +149,7 @@ func (fs *violationList) checkDocComments(fset *token.FileSet, f sourceFile) {
 	if f.generated || f.isTest {
 		return
 	}
+
 	for _, d := range f.syntaxTree.Decls {
 		switch d := d.(type) {
 		case *ast.FuncDecl:
@@ -164,6 +175,7 @@ func (fs *violationList) checkSpecDocComment(fset *token.FileSet, d *ast.GenDecl
 		names = s.Names
 		comment = s.Doc != nil || s.Comment != nil
 	}
+
 	for _, name := range names {
 		if name.IsExported() && !comment && d.Doc == nil {
 			fs.add(formatPosition(fset.Position(name.Pos())), "%s has no doc comment", name.Name)

@@ -26,6 +26,7 @@ func parseErrorDocTables(t *testing.T) map[string]string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	rows := make(map[string]string)
 	for line := range strings.Lines(string(page)) {
 		name, rest, ok := strings.Cut(strings.TrimPrefix(line, "| `"), "` | ")
@@ -37,6 +38,7 @@ func parseErrorDocTables(t *testing.T) map[string]string {
 		}
 		rows[name] = rest
 	}
+
 	return rows
 }
 
@@ -46,6 +48,7 @@ func TestErrorDocsListEveryRPC(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	known := make(map[string]bool)
 	for _, f := range []protoreflect.FileDescriptor{
 		multiraftv1.File_multiraft_v1_transaction_proto,
@@ -70,6 +73,7 @@ func TestErrorDocsListEveryRPC(t *testing.T) {
 			}
 		}
 	}
+
 	for name := range rows {
 		if strings.Contains(name, ".") && !known[name] {
 			t.Errorf("docs/errors.md has a row for %s, which is no RPC", name)
@@ -87,6 +91,7 @@ func TestErrorDocsUseKnownReasonsAndCodes(t *testing.T) {
 			}
 			continue
 		}
+
 		for _, m := range backquotedConstantPattern.FindAllStringSubmatch(rest, -1) {
 			used[m[1]] = true
 			peers := strings.HasPrefix(name, "RaftService.")
@@ -95,6 +100,7 @@ func TestErrorDocsUseKnownReasonsAndCodes(t *testing.T) {
 			}
 		}
 	}
+
 	for name := range rows {
 		// Every documented error reason must be listed for some RPC. LOGIN_FAILED is exempt,
 		// because docs/errors.md states that any RPC can return it.
@@ -115,10 +121,12 @@ func TestErrorDocsListEveryClientReason(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	reasons := clientErrorReasons(tree)
 	if len(reasons) == 0 {
 		t.Fatal("client/errors.go declares no constants of type Reason: has it moved?")
 	}
+
 	rows := parseErrorDocTables(t)
 	for _, r := range reasons {
 		if rows[r] == "" {
@@ -134,6 +142,7 @@ func clientErrorReasons(t *sourceTree) []string {
 	if at < 0 {
 		return nil
 	}
+
 	ast.Inspect(t.files[at].syntaxTree, func(n ast.Node) bool {
 		spec, ok := n.(*ast.ValueSpec)
 		if !ok {
@@ -142,6 +151,7 @@ func clientErrorReasons(t *sourceTree) []string {
 		if typ, ok := spec.Type.(*ast.Ident); !ok || typ.Name != "Reason" {
 			return true
 		}
+
 		for _, v := range spec.Values {
 			lit, ok := v.(*ast.BasicLit)
 			if !ok {
@@ -151,6 +161,7 @@ func clientErrorReasons(t *sourceTree) []string {
 				reasons = append(reasons, s)
 			}
 		}
+
 		return true
 	})
 	return reasons

@@ -421,6 +421,7 @@ func TestSourceFollowsStructureRules(t *testing.T) {
 	if len(tree.files) < 10 {
 		t.Fatalf("only %d files found: is this the project's tree?", len(tree.files))
 	}
+
 	for _, finding := range findStructureViolations(tree) {
 		t.Errorf("rule violation: %s", finding)
 	}

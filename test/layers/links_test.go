@@ -43,6 +43,7 @@ func linkTargets(name string, text []byte) []string {
 	if path.Ext(name) != ".md" {
 		return docPathPattern.FindAllString(string(text), -1)
 	}
+
 	var targets []string
 	prose := inlineCode.ReplaceAll(fencedCode.ReplaceAll(text, nil), nil)
 	for _, match := range markdownLink.FindAllSubmatch(prose, -1) {
@@ -54,6 +55,7 @@ func linkTargets(name string, text []byte) []string {
 			targets = append(targets, path.Join(path.Dir(name), link))
 		}
 	}
+
 	return targets
 }
 
@@ -80,6 +82,7 @@ func brokenLinks(t *testing.T, root fs.FS) []string {
 		case !slices.Contains(splitWords(".md .go .proto .yaml .json .service .html"), path.Ext(name)) || entry.IsDir():
 			return nil
 		}
+
 		text, err := fs.ReadFile(root, name)
 		for _, target := range linkTargets(name, text) {
 			if !linkResolves(root, target) {
@@ -111,6 +114,7 @@ func TestBrokenLinksAreFound(t *testing.T) {
 		"sub/b.md": {Data: []byte("## The `x` flag\n## The `x` flag\n```sh\n# comment\n```\n[8](../a.md)")},
 		"main.go":  {Data: []byte("// See " + gone)},
 	})
+
 	want := []string{"a.md: a.md#b", "a.md: sub/b.md#comment", "a.md: c.md", "main.go: " + gone}
 	if !slices.Equal(got, want) {
 		t.Errorf("brokenLinks() = %q, want %q", got, want)
@@ -124,10 +128,12 @@ func TestDocsIndexListsEveryPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pages, err := fs.Glob(root, "docs/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	listed := linkTargets(index, text)
 	for _, page := range pages {
 		if page != index && !slices.Contains(listed, page) {

@@ -28,6 +28,7 @@ func newExportDataLookup(dirs []string) (func(string) (io.ReadCloser, error), er
 	for _, d := range dirs {
 		args = append(args, "./"+d)
 	}
+
 	cmd := exec.Command("go", args...)
 	cmd.Dir = "../.."
 	out, err := cmd.Output()
@@ -38,11 +39,13 @@ func newExportDataLookup(dirs []string) (func(string) (io.ReadCloser, error), er
 		}
 		return nil, err
 	}
+
 	at := map[string]string{}
 	for line := range bytes.Lines(out) {
 		p, file, _ := strings.Cut(strings.TrimSpace(string(line)), " ")
 		at[p] = file
 	}
+
 	return func(p string) (io.ReadCloser, error) {
 		if at[p] == "" {
 			return nil, fmt.Errorf("no export data of %s", p)
@@ -61,11 +64,13 @@ func findUncommentedMapLoops(
 	for _, f := range files {
 		syntax = append(syntax, f.syntaxTree)
 	}
+
 	info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}}
 	conf := types.Config{Importer: importer.ForCompiler(fset, "gc", lookup)}
 	if _, err := conf.Check(pkg, fset, syntax, info); err != nil {
 		return nil, err
 	}
+
 	var found []string
 	for _, f := range files {
 		ast.Inspect(f.syntaxTree, func(n ast.Node) bool {
@@ -73,6 +78,7 @@ func findUncommentedMapLoops(
 			if !ok {
 				return true
 			}
+
 			if _, is := info.TypeOf(r.X).Underlying().(*types.Map); is && !hasIterationOrderComment(fset, f, r.Pos()) {
 				found = append(found,
 					formatPosition(fset.Position(r.Pos()))+
@@ -81,6 +87,7 @@ func findUncommentedMapLoops(
 			return true
 		})
 	}
+
 	return found, nil
 }
 
@@ -101,6 +108,7 @@ func filesUnderDeterminismRules(t *sourceTree, dir string) (deterministic, all [
 		if f.dir != dir || f.isTest || err == nil && !built {
 			continue // skip other directories, tests, and files for other platforms
 		}
+
 		all = append(all, f)
 		for _, p := range determinismRules {
 			if f.matches(splitWords(p.appliesToPaths)) && !f.matches(splitWords(p.exemptFiles)) && !f.generated {
@@ -118,6 +126,7 @@ func TestSimulatedCodeIgnoresMapOrder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var dirs []string
 	for _, p := range determinismRules {
 		for _, at := range splitWords(p.appliesToPaths) {
@@ -130,19 +139,23 @@ func TestSimulatedCodeIgnoresMapOrder(t *testing.T) {
 			}
 		}
 	}
+
 	lookup, err := newExportDataLookup(dirs)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, dir := range dirs {
 		pure, all := filesUnderDeterminismRules(tree, dir)
 		if len(pure) == 0 {
 			t.Errorf("%s has no files", dir)
 		}
+
 		found, err := findUncommentedMapLoops(tree.fset, modulePath+"/"+dir, all, lookup)
 		if err != nil {
 			t.Fatalf("type-checking %s: %v", dir, err)
 		}
+
 		for _, at := range found {
 			name, _, _ := strings.Cut(at, ":")
 			if slices.ContainsFunc(pure, func(p sourceFile) bool { return p.path == name }) {
@@ -174,6 +187,7 @@ func TestMapRangeRequiresOrderComment(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		found, err := findUncommentedMapLoops(tree.fset, "actors", tree.files, nil)
 		if err != nil || len(found) != c.want {
 			t.Errorf("%s: found %d map loops without a comment, want %d: %q (%v)",

@@ -118,6 +118,7 @@ func TestDocCommentRequiredUnlessGenerated(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := []string{"client: has no doc.go with a package comment"}
 	if found := findStructureViolations(tree); !slices.Equal(found, want) {
 		t.Errorf("violations = %q, want %q", found, want)

@@ -23,16 +23,19 @@ func healthFindingPatterns(t *testing.T, tree *sourceTree) []string {
 			// is defined.
 			return
 		}
+
 		if pattern == "" {
 			t.Errorf("%s: a reason whose text can't be read from the source", f.path)
 		}
 		all = append(all, pattern)
 	}
+
 	for _, f := range tree.files {
 		lists := f.dir == "router/internal/health" || f.dir == "router/internal/lag"
 		if f.isTest || !lists && f.dir != "router/broker" && f.dir != "internal/controller" {
 			continue
 		}
+
 		ast.Inspect(f.syntaxTree, func(n ast.Node) bool {
 			switch n := n.(type) {
 			case *ast.CallExpr:
@@ -47,6 +50,7 @@ func healthFindingPatterns(t *testing.T, tree *sourceTree) []string {
 			return true
 		})
 	}
+
 	return all
 }
 
@@ -90,16 +94,19 @@ func TestHealthFindingsAreDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	page, err := os.ReadFile("../../docs/troubleshooting.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	explained := map[string]bool{}
 	for section := range strings.SplitSeq(string(page), "\n#") {
 		findings := healthFindingLinePattern.FindAllStringSubmatch(section, -1)
 		if len(findings) != strings.Count(section, "Finding:") {
 			t.Errorf("malformed Finding line in section %.60q", section)
 		}
+
 		for _, finding := range findings {
 			if !causeAndFixPattern.MatchString(section) {
 				t.Errorf("the section for %q has no cause or no fix", finding[1])
@@ -107,10 +114,12 @@ func TestHealthFindingsAreDocumented(t *testing.T) {
 			explained[finding[1]] = false
 		}
 	}
+
 	patterns := healthFindingPatterns(t, tree)
 	if len(patterns) < 10 {
 		t.Errorf("only %d reasons found: have they moved?", len(patterns))
 	}
+
 	for _, p := range patterns {
 		found := false
 		for reason := range explained {
@@ -119,10 +128,12 @@ func TestHealthFindingsAreDocumented(t *testing.T) {
 				found = true
 			}
 		}
+
 		if !found {
 			t.Errorf("docs/troubleshooting.md does not explain %q", p)
 		}
 	}
+
 	for reason, known := range explained {
 		if !known {
 			t.Errorf("docs/troubleshooting.md explains %q, which is not a health finding", reason)

@@ -46,6 +46,7 @@ func loadTree(fsys fs.FS) (*sourceTree, error) {
 		if path.Ext(at) != ".go" {
 			return nil
 		}
+
 		f, err := t.parse(fsys, at)
 		t.files = append(t.files, f)
 		return err
@@ -73,10 +74,12 @@ func (t *sourceTree) parse(fsys fs.FS, filePath string) (sourceFile, error) {
 	if err != nil {
 		return sourceFile{}, err
 	}
+
 	syntax, err := parser.ParseFile(t.fset, filePath, source, parser.ParseComments|parser.SkipObjectResolution)
 	if err != nil {
 		return sourceFile{}, fmt.Errorf("parsing: %w", err)
 	}
+
 	return sourceFile{
 		path: filePath, dir: path.Dir(filePath), syntaxTree: syntax,
 		lineCount: bytes.Count(source, []byte("\n")),

@@ -66,6 +66,7 @@ func New(c Config) (*Cluster, error) {
 	if c.Nodes == 0 {
 		c.Nodes = 3
 	}
+
 	base := c.BasePort
 	if base == 0 {
 		var err error
@@ -74,6 +75,7 @@ func New(c Config) (*Cluster, error) {
 			return nil, err
 		}
 	}
+
 	return &Cluster{
 		config:              c,
 		basePort:            base,
@@ -114,15 +116,18 @@ func (c *Cluster) start(id int, modeFlags ...string) error {
 		"--peer-addr", c.PeerAddr(id),
 		"--http-addr", c.HTTPAddr(id),
 	}, slices.Concat(modeFlags, c.config.Flags, c.config.NodeFlags[id])...)
+
 	if addr := c.advertisedPeerAddrs[id]; addr != "" {
 		args = append(args, "--advertise-peer", addr)
 	}
+
 	cmd := exec.Command(cmp.Or(c.binaryByNode[id], c.binaryPath("multiraftd")), args...)
 	cmd.Env = append(cmd.Environ(), c.config.Env...)
 	p, err := StartProcess(cmd, c.logFile(id))
 	if err != nil {
 		return err
 	}
+
 	c.processByNode[id] = p
 	return nil
 }
@@ -174,6 +179,7 @@ func (c *Cluster) Wait(ctx context.Context, id int) (code int, err error) {
 	if p == nil {
 		return 0, fmt.Errorf("node %d was never started", id)
 	}
+
 	select {
 	case <-p.exited:
 		delete(c.processByNode, id)
@@ -220,6 +226,7 @@ func (c *Cluster) Close() error {
 func (c *Cluster) WaitHealthy(ctx context.Context) error {
 	tick := time.NewTicker(healthPollInterval)
 	defer tick.Stop()
+
 	var output []byte // output of the last mrctl command that was not interrupted by ctx
 	for {
 		out, err := c.MrctlCommand(ctx, "cluster", "health", "--timeout", "3s").CombinedOutput()
@@ -232,6 +239,7 @@ func (c *Cluster) WaitHealthy(ctx context.Context) error {
 		if err := c.UnexpectedExitError(); err != nil {
 			return err
 		}
+
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("not healthy: %w; output of mrctl cluster health:\n%s", ctx.Err(), output)
@@ -246,15 +254,18 @@ func (c *Cluster) Leader(ctx context.Context, topic string, partition int) (node
 	if err != nil {
 		return 0, 0, fmt.Errorf("asking for the leader: %w", addStderrToError(err))
 	}
+
 	var described struct {
 		Partitions []struct {
 			Partition, Leader int
 			Term              uint64
 		}
 	}
+
 	if err := json.Unmarshal(out, &described); err != nil {
 		return 0, 0, fmt.Errorf("reading the output of topic describe: %w", err)
 	}
+
 	for _, p := range described.Partitions {
 		if p.Partition == partition {
 			return p.Leader, p.Term, nil

@@ -20,10 +20,12 @@ func newClusterWithFakeBinaries(t *testing.T, multiraftd, mrctl string) *Cluster
 			t.Fatal(err)
 		}
 	}
+
 	c, err := New(Config{Bin: bin, Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := c.Close(); err != nil {
 			t.Error(err)
@@ -52,6 +54,7 @@ func TestClusterRestartsKilledNode(t *testing.T) {
 	if err := c.StartAll(); err != nil {
 		t.Fatal(err)
 	}
+
 	for id := 1; id <= 3; id++ {
 		if !c.processByNode[id].Running() {
 			t.Errorf("node %d is not running after StartAll", id)
@@ -66,6 +69,7 @@ func TestAdvertisedPeerAddrAppearsInFlags(t *testing.T) {
 	if err := c.StartAll(); err != nil {
 		t.Fatal(err)
 	}
+
 	for id := 1; id <= 3; id++ {
 		output := waitForLogMessage(t, c, id, "--bootstrap")
 		if !strings.Contains(strings.ReplaceAll(output, "\n", " "), ",3="+addr+" ") {
@@ -78,6 +82,7 @@ func TestAdvertisedPeerAddrAppearsInFlags(t *testing.T) {
 			t.Errorf("PID(%d) = %d, want a positive process ID", id, pid)
 		}
 	}
+
 	if _, err := c.Kill(3); err != nil {
 		t.Fatal(err)
 	}
@@ -98,6 +103,7 @@ func TestWaitHealthyReportsExitedNode(t *testing.T) {
 	if err := c.Start(1); err != nil {
 		t.Fatal(err)
 	}
+
 	<-c.processByNode[1].exited
 	err := c.WaitHealthy(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "node 1") || !strings.Contains(err.Error(), "exit status 4") ||
@@ -135,11 +141,13 @@ func TestFreePortsBelowEphemeralRange(t *testing.T) {
 	if base < portMin || base+10 > portMax {
 		t.Errorf("FreePorts(10) = %d, want %d to %d", base, portMin, portMax-10)
 	}
+
 	l, err := net.Listen("tcp", loopbackAddr(base))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	if reservePortRange(base, 1) == nil {
 		t.Error("reservePortRange(port in use) succeeded, want an error")
 	}
@@ -148,6 +156,7 @@ func TestFreePortsBelowEphemeralRange(t *testing.T) {
 func TestFreePortsNeverRepeats(t *testing.T) {
 	const each = 100
 	given := map[int]bool{}
+
 	// Together, the 50 ranges cover about a quarter of the ports that FreePorts chooses from, so an
 	// unchecked random choice would repeat a port.
 	for range 50 {
@@ -155,6 +164,7 @@ func TestFreePortsNeverRepeats(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for port := base; port < base+each; port++ {
 			if given[port] {
 				t.Fatalf("FreePorts returned port %d twice", port)

@@ -26,11 +26,13 @@ func scrapeMetrics(ctx context.Context, url string, sums map[string]float64) err
 	if err != nil {
 		return err
 	}
+
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close() // A Close error does not matter after a read.
+
 	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("HTTP status %s", resp.Status)
 	}

@@ -15,6 +15,7 @@ func TestMetricSamplesAreSummedByName(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if sums["a_total"] != 6 || sums["b_total"] != 2000 {
 		t.Errorf("sumMetricSamples gave %v, want a_total:6 and b_total:2000", sums)
 	}

@@ -25,11 +25,13 @@ func StartProcess(cmd *exec.Cmd, log string) (*Process, error) {
 		return nil, fmt.Errorf("opening a log: %w", err)
 	}
 	defer out.Close() // The child process has its own file descriptor for the log.
+
 	cmd.Stdout = out
 	cmd.Stderr = out
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("starting %s: %w", cmd.Path, err)
 	}
+
 	p := &Process{cmd: cmd, exited: make(chan struct{})}
 	go p.wait()
 	return p, nil
@@ -55,9 +57,11 @@ func KillAll(processes ...*Process) error {
 	for _, p := range processes {
 		errs = append(errs, p.signal(syscall.SIGKILL))
 	}
+
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
+
 	for _, p := range processes {
 		<-p.exited
 	}

@@ -95,6 +95,7 @@ func newPods(t *testing.T, names []string, domains ...string) *localPods {
 		localAddrs:   map[string]string{},
 		processByPod: map[string]*exec.Cmd{},
 	}
+
 	for _, name := range names {
 		for _, domain := range domains {
 			for _, port := range containerPorts {
@@ -102,6 +103,7 @@ func newPods(t *testing.T, names []string, domains ...string) *localPods {
 			}
 		}
 	}
+
 	t.Cleanup(func() {
 		for _, name := range names {
 			if p.processByPod[name] != nil {
@@ -122,6 +124,7 @@ func deployTestContextOrSkip(t *testing.T) context.Context {
 	if os.Getenv("TEST_DEPLOY") == "" {
 		t.Skip("make test-deploy runs this")
 	}
+
 	t.Parallel()
 	must(t, buildBinaries())
 	ctx, cancel := context.WithTimeout(t.Context(), deployTestTimeout)
@@ -137,6 +140,7 @@ func (p *localPods) addr(name, port string) string {
 			}
 		}
 	}
+
 	p.t.Fatalf("no pod %s with port %s", name, port)
 	return ""
 }
@@ -173,6 +177,7 @@ func (p *localPods) command(ctx context.Context, name string, c container) *exec
 		}
 		return s
 	}
+
 	for _, m := range c.mounts {
 		must(p.t, os.MkdirAll(p.volumeDir(m.volume), 0o700))
 		for file, text := range m.files {
@@ -182,10 +187,12 @@ func (p *localPods) command(ctx context.Context, name string, c container) *exec
 			must(p.t, os.WriteFile(filepath.Join(p.volumeDir(m.volume), file), []byte(text), 0o600))
 		}
 	}
+
 	cmd := exec.CommandContext(ctx, filepath.Join(p.binDir, c.program))
 	for _, arg := range c.args {
 		cmd.Args = append(cmd.Args, localize(arg))
 	}
+
 	for k, v := range c.env {
 		cmd.Env = append(cmd.Env, k+"="+localize(v))
 	}
@@ -326,6 +333,7 @@ func (k kafkaClient) waitForTopic(ctx context.Context) {
 	for pod := range k.pods.processByPod {
 		want = append(want, " at "+k.pods.addr(pod, k.port))
 	}
+
 	for pod := range k.pods.processByPod {
 		k.pods.waitUntil(pod+" serves the topic and all brokers", func() error {
 			out, err := k.run(ctx, pod, "", "-L")

@@ -97,6 +97,7 @@ func (r *helmRelease) renderChart(ctx context.Context, flags ...string) {
 	text, err := runWithStdin(exec.CommandContext(ctx, cmp.Or(os.Getenv("HELM"), "helm"), args...), "")
 	must(r.t, err)
 	r.objectByKind = map[string]kubernetesObject{}
+
 	for d := yaml.NewDecoder(strings.NewReader(text)); ; {
 		var o kubernetesObject
 		if err = d.Decode(&o); errors.Is(err, io.EOF) {
@@ -116,10 +117,12 @@ func (r *helmRelease) resolveContainer(pod, zone string, template podTemplate, s
 		"metadata.namespace": "logs",
 		"metadata.labels['topology.kubernetes.io/zone']": zone,
 	}
+
 	c := container{program: "/multiraftd", env: map[string]string{}}
 	if len(spec.Command) > 0 {
 		c.program = spec.Command[0]
 	}
+
 	expansions := []string{"$$", "$"}
 	for _, e := range spec.Env {
 		value := strings.NewReplacer(expansions...).Replace(e.Value)
@@ -130,16 +133,20 @@ func (r *helmRelease) resolveContainer(pod, zone string, template podTemplate, s
 				r.t.Fatalf("pod %s uses fieldRef %s, which the test does not support", pod, path)
 			}
 		}
+
 		c.env[e.Name] = value
 		expansions = append(expansions, "$("+e.Name+")", value)
 	}
+
 	for _, arg := range spec.Args {
 		c.args = append(c.args, strings.NewReplacer(expansions...).Replace(arg))
 	}
+
 	files := map[string]map[string]string{}
 	for _, v := range template.Spec.Volumes {
 		files[v.Name] = r.volumeFiles(v)
 	}
+
 	for _, m := range spec.VolumeMounts {
 		c.mounts = append(c.mounts, mount{path: m.MountPath, volume: m.Name + "-" + pod, files: files[m.Name]})
 	}
@@ -150,6 +157,7 @@ func (r *helmRelease) volumeFiles(v volumeSpec) map[string]string {
 	if v.ConfigMap != nil {
 		return r.objectByKind["ConfigMap"].Data
 	}
+
 	files := maps.Clone(r.secrets[v.Secret.SecretName])
 	if len(v.Secret.Items) > 0 {
 		clear(files)
@@ -157,6 +165,7 @@ func (r *helmRelease) volumeFiles(v volumeSpec) map[string]string {
 			files[item.Path] = r.secrets[v.Secret.SecretName][item.Key]
 		}
 	}
+
 	return files
 }
 
@@ -176,6 +185,7 @@ func (r *helmRelease) startMissingPods(ctx context.Context) {
 			r.start(podName(i), r.nodeContainer(i))
 		}
 	}
+
 	for i := 1; i <= replicas; i++ {
 		r.waitForHTTP(ctx, i, r.readinessPath())
 	}
@@ -227,6 +237,7 @@ func (r *helmRelease) httpGet(ctx context.Context, ordinal int, path string) (st
 	if err != nil {
 		return "", err
 	}
+
 	body, err := io.ReadAll(resp.Body)
 	if err = errors.Join(err, resp.Body.Close()); err == nil && resp.StatusCode != http.StatusOK {
 		err = fmt.Errorf("%s: %s", resp.Status, body)

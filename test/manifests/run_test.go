@@ -27,17 +27,20 @@ func TestComposeReachableFromHostAndContainers(t *testing.T) {
 			Environment    map[string]string
 		}
 	}
+
 	text, err := os.ReadFile("../../deploy/docker/compose.yaml")
 	must(t, err)
 	must(t, yaml.Unmarshal(text, &file))
 	names := []string{"node1", "node2", "node3"}
 	p := newPods(t, names, "")
+
 	for _, name := range names {
 		s := file.Services[name]
 		for _, published := range s.Ports {
 			i := strings.LastIndex(published, ":")
 			p.localAddrs[published[:i]] = p.addr(name, published[i+1:])
 		}
+
 		delete(s.Environment, "OTEL_EXPORTER_OTLP_ENDPOINT") // Jaeger is not running
 		p.start(name, container{
 			program: "/multiraftd",
@@ -46,6 +49,7 @@ func TestComposeReachableFromHostAndContainers(t *testing.T) {
 			mounts:  []mount{{path: "/data", volume: name}},
 		})
 	}
+
 	p.waitHealthy(ctx)
 	p.mustRunMrctl(ctx, "topic", "create", "hello", "--partitions", "3", "--replicas", "3")
 	host := kafkaClient{pods: p, port: "19092"}
@@ -84,6 +88,7 @@ func TestChartScalingAndVolumeLoss(t *testing.T) {
 	r := newHelmRelease(t, 4)
 	kafka := kafkaClient{pods: r.localPods, port: "9092"}
 	r.renderChart(ctx)
+
 	// Create the cluster with fixed node IDs, to mimic a cluster that an earlier version of the
 	// Kubernetes manifests created.
 	for i := 1; i <= 3; i++ {
@@ -91,6 +96,7 @@ func TestChartScalingAndVolumeLoss(t *testing.T) {
 		c.args[slices.Index(c.args, "--bootstrap-or-join")] = fmt.Sprint("--node-id=", i)
 		r.start(podName(i), c)
 	}
+
 	r.startMissingPods(ctx)
 	r.mustRunMrctl(ctx, "topic", "create", "hello", "--partitions", "3", "--replicas", "3")
 	kafka.waitForTopic(ctx)
@@ -154,11 +160,13 @@ func (r *helmRelease) forceSnapshotForThirdPod(ctx context.Context) (group uint6
 	must(r.t, json.Unmarshal([]byte(r.mustRunMrctl(ctx, "topic", "describe", "bulk", "-o", "json")), &topic))
 	group = topic.Partitions[0].Group
 	r.stop(podName(3))
+
 	missedAfter := max(r.fetchReplicaStatus(ctx, 1, group).LastIndex, r.fetchReplicaStatus(ctx, 2, group).LastIndex)
 	var lines strings.Builder
 	for lines.Len() < 24<<20 {
 		lines.WriteString(strings.Repeat(rand.Text(), 1000) + "\n")
 	}
+
 	_, err := kafkaClient{pods: r.localPods, port: "9092"}.run(ctx, podName(1), lines.String(), "-P",
 		"-E", "-t", "bulk")
 	must(r.t, err)
@@ -180,6 +188,7 @@ func TestChartRolloutWaitsForCatchUp(t *testing.T) {
 	r.startMissingPods(ctx)
 	r.mustRunMrctl(ctx, "topic", "create", "hello", "--partitions=1", "--replicas=3")
 	kafka.waitForTopic(ctx)
+
 	group := r.forceSnapshotForThirdPod(ctx)
 
 	// Throttle pod 3, so that it would need hours to receive the snapshot and catch up. The pod
@@ -213,6 +222,7 @@ func TestChartRolloutWaitsForCatchUp(t *testing.T) {
 		}
 		return nil
 	})
+
 	r.kill(podName(3))
 	kafka.produce(ctx, "while pod 2 is terminating\n")
 
@@ -222,6 +232,7 @@ func TestChartRolloutWaitsForCatchUp(t *testing.T) {
 	if got := r.fetchReplicaStatus(ctx, 3, group).Applied; got < applied {
 		t.Errorf("the readiness probe passed at applied index %d, want at least %d", got, applied)
 	}
+
 	r.waitForExit(podName(2))
 	r.startMissingPods(ctx)
 	r.updatePod(ctx, 1)

@@ -26,6 +26,7 @@ func newTLSSecret(t *testing.T) map[string]string {
 	}
 	caKey, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	must(t, err)
+
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	must(t, err)
 	from := time.Now().Add(-time.Hour)
@@ -38,6 +39,7 @@ func newTLSSecret(t *testing.T) map[string]string {
 		BasicConstraintsValid: true,
 		KeyUsage:              x509.KeyUsageCertSign,
 	}
+
 	leaf := &x509.Certificate{
 		Subject:     pkix.Name{CommonName: "multiraftd"},
 		NotBefore:   from,
@@ -47,9 +49,11 @@ func newTLSSecret(t *testing.T) map[string]string {
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
+
 	for id := 1; id <= 10; id++ {
 		leaf.URIs = append(leaf.URIs, &url.URL{Scheme: "multiraftd", Host: "node", Path: fmt.Sprint("/", id)})
 	}
+
 	caDER, caErr := x509.CreateCertificate(rand.Reader, ca, ca, caKey.Public(), caKey)
 	leafDER, leafErr := x509.CreateCertificate(rand.Reader, leaf, ca, key.Public(), caKey)
 	keyDER, keyErr := x509.MarshalPKCS8PrivateKey(key)
@@ -74,6 +78,7 @@ func TestChartWithTLSUsersAndBackup(t *testing.T) {
 	r.startMissingPods(ctx)
 	r.runJob(ctx, r.objectByKind["Job"].Spec.Template)
 	r.runJob(ctx, r.objectByKind["Job"].Spec.Template) // a Helm upgrade runs the Job again
+
 	kafka := kafkaClient{pods: r.localPods, port: "9092", flags: []string{
 		"-X", "security.protocol=SASL_SSL", "-X", "ssl.ca.location=" + r.tlsFile("ca.crt"),
 		"-X", "sasl.mechanism=SCRAM-SHA-256", "-X", "sasl.username=shop", "-X", "sasl.password=the shop's password",
@@ -94,6 +99,7 @@ func TestChartWithTLSUsersAndBackup(t *testing.T) {
 			return err
 		})
 	}
+
 	r.waitForHTTP(ctx, 1, "/metrics")
 	if out := r.runJob(ctx, r.objectByKind["CronJob"].Spec.JobTemplate.Spec.Template); !strings.Contains(out, "hello") {
 		t.Errorf("backup CronJob printed %q, want it to mention topic hello", out)
@@ -107,6 +113,7 @@ func TestChartExternalAccess(t *testing.T) {
 	for i := 1; i <= 3; i++ {
 		r.localAddrs[fmt.Sprintf("kafka-%d.example.com:9094", i)] = r.addr(podName(i), "9094")
 	}
+
 	r.renderChart(ctx, "--values=testdata/external.yaml")
 	r.startMissingPods(ctx)
 	r.runJob(ctx, r.objectByKind["Job"].Spec.Template)

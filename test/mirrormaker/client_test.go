@@ -40,6 +40,7 @@ func (c *kafkaClient) replaceSettings(t *testing.T, want topic) {
 	for name, value := range want.settings {
 		item.Configs = append(item.Configs, kmsg.AlterConfigsRequestResourceConfig{Name: name, Value: &value})
 	}
+
 	req := kmsg.NewPtrAlterConfigsRequest()
 	req.Resources = append(req.Resources, item)
 	resp, err := req.RequestWith(testkit.Context(t), c)
@@ -65,6 +66,7 @@ func (c *kafkaClient) consume(t *testing.T, name string, count int) map[int32][]
 	t.Helper()
 	consumer := harness.NewClient(t, c.Addrs, kgo.ConsumeTopics(name))
 	defer consumer.Close()
+
 	ctx := testkit.Context(t)
 	seen := map[string]bool{}
 	records := map[int32][]*kgo.Record{}
@@ -73,6 +75,7 @@ func (c *kafkaClient) consume(t *testing.T, name string, count int) map[int32][]
 		if err := fetches.Err(); err != nil {
 			t.Fatalf("reading topic %s, after %d of %d records: %v", name, len(seen), count, err)
 		}
+
 		for record := range fetches.RecordsAll() {
 			if !seen[string(record.Key)] {
 				seen[string(record.Key)] = true
@@ -80,5 +83,6 @@ func (c *kafkaClient) consume(t *testing.T, name string, count int) map[int32][]
 			}
 		}
 	}
+
 	return records
 }

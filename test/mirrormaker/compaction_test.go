@@ -39,12 +39,14 @@ func (m *migrationFixture) testCompactedTopics(t *testing.T) {
 		m.source.CreateTopic(t, topic.name, topic.partitions, topic.settings)
 		m.produceToAllPartitions(t, topic)
 	}
+
 	// Wait until the original values are copied before updating them. Otherwise Kafka's compaction
 	// could remove them before MirrorMaker reads them.
 	for _, topic := range topics {
 		m.waitForTopic(t, topic)
 		m.checkRecords(t, topic)
 	}
+
 	for _, topic := range topics {
 		want := m.updateAndDeleteKeys(t, topic)
 		m.waitForCompactedRecords(t, topic, want)
@@ -54,6 +56,7 @@ func (m *migrationFixture) testCompactedTopics(t *testing.T) {
 		m.waitForTopic(t, topic)
 		m.waitForCompactedRecords(t, topic, slices.DeleteFunc(want, func(r *kgo.Record) bool { return r.Value == nil }))
 	}
+
 	// MirrorMaker resends all topic settings every second. If such a request times out, the only
 	// sign is a line in MirrorMaker's log.
 	if lines := m.findInLog(t, "mirrormaker", `Could not alter configuration.*\n.*TimeoutException.*`); lines != "" {
@@ -78,6 +81,7 @@ func (m *migrationFixture) updateAndDeleteKeys(t *testing.T, topic topic) []*kgo
 			updates = append(updates, record)
 		}
 	}
+
 	// Produce the tombstones first. Compaction keeps a tombstone that is the last record of its
 	// partition, so the updates must follow them.
 	testkit.Must(t, m.source.ProduceSync(testkit.Context(t), slices.Concat(tombstones, updates)...).FirstErr())
@@ -127,6 +131,7 @@ func (m *migrationFixture) testCompactedInternalTopics(t *testing.T) {
 		explicit["max.compaction.lag.ms"] = "2000"
 		m.target.replaceSettings(t, topic{name: name, settings: explicit})
 	}
+
 	for _, name := range internalTopics {
 		m.mirrorMaker.WaitUntil(t, "topic "+name+" is compacted", func() error {
 			got, err := m.target.ReadTopic(t.Context(), name)
@@ -145,6 +150,7 @@ func (m *migrationFixture) waitForMirrorMakerOffsets(t *testing.T, topic topic) 
 	for partition := range topic.partitions {
 		want[partition] = m.sourceEndOffset(topic) - 1
 	}
+
 	m.mirrorMaker.WaitUntil(t, "the offsets of topic "+topic.name+" are stored", func() error {
 		contents, err := m.target.ReadTopic(t.Context(), mirrorMakerOffsetsTopic)
 		if err != nil {
@@ -187,16 +193,19 @@ func (m *migrationFixture) testRestart(t *testing.T) {
 	for _, record := range m.producedByTopic[ordersTopic.name] {
 		oldKeys[string(record.Key)] = true
 	}
+
 	countOldRecords := func() int {
 		contents, err := m.target.ReadTopic(t.Context(), ordersTopic.name)
 		testkit.Must(t, err)
 		return len(slices.DeleteFunc(contents.Records, func(r *kgo.Record) bool { return !oldKeys[string(r.Key)] }))
 	}
+
 	before := countOldRecords()
 
 	m.produceToAllPartitions(t, ordersTopic)
 	m.startMirrorMaker(t)
 	m.waitForMirrorMakerOffsets(t, ordersTopic)
+
 	// fails unless all new records arrive
 	m.target.consume(t, ordersTopic.name, len(m.producedByTopic[ordersTopic.name]))
 	if after := countOldRecords(); after != before {

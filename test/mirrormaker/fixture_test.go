@@ -68,6 +68,7 @@ func (f *fixture) startKafka(t *testing.T, lib string) *harness.JVM {
 			"log.retention.hours=720"},
 	}
 	testkit.Must(t, servers.Format(testkit.Context(t)))
+
 	process, err := servers.Start(0, f.logFile("kafka"))
 	testkit.Must(t, err)
 	broker := harness.AdoptJVM(t, process, f.logFile("kafka"))
@@ -84,11 +85,13 @@ func (f *fixture) startMirrorMaker(t *testing.T) {
 	if documented == nil {
 		t.Fatal("docs/coming-from-kafka.md has no properties block")
 	}
+
 	// The documented configuration excludes rejectedSetting, a topic setting that multiraftd
 	// rejects. Remove that exclusion, because one test needs MirrorMaker to copy the setting.
 	properties := bytes.Replace(documented[1], []byte(", "+rejectedSetting), nil, 1)
 	properties = fmt.Appendf(properties, mirrorMakerConfigOverrides, strings.Join(f.source.Addrs, ","),
 		strings.Join(f.target.Addrs, ","))
+
 	file := filepath.Join(f.dir, "mirrormaker.properties")
 	testkit.Must(t, os.WriteFile(file, properties, 0o644))
 	f.mirrorMaker = harness.StartJVM(t, f.logFile("mirrormaker"), f.mirrorMakerJARDir,

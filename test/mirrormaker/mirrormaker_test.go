@@ -68,6 +68,7 @@ func TestMirrorMaker(t *testing.T) {
 				m.source.CreateTopic(t, topic.name, topic.partitions, topic.settings)
 				m.produceToAllPartitions(t, topic)
 			}
+
 			m.produce(t, &kgo.Record{Topic: largeRecordTopic.name, Value: bytes.Repeat([]byte("x"), largeValueBytes)})
 			m.source.commitOffset(t, consumerGroup, ordersTopic.name, recordsPerPartition)
 			m.startMirrorMaker(t)
@@ -126,6 +127,7 @@ func (m *migrationFixture) testChangedSettings(t *testing.T) {
 	for _, topic := range changed {
 		m.source.replaceSettings(t, topic)
 	}
+
 	for _, topic := range changed {
 		m.waitForTopic(t, topic)
 	}
@@ -158,6 +160,7 @@ func (m *migrationFixture) testRejectedSetting(t *testing.T) {
 		}
 		return nil
 	})
+
 	_, err := m.target.DescribePartitions(testkit.Context(t), rejected.name)
 	if !errors.Is(err, kerr.UnknownTopicOrPartition) {
 		t.Fatalf("describing the topic returned %v, want UNKNOWN_TOPIC_OR_PARTITION", err)
@@ -210,6 +213,7 @@ func (m *migrationFixture) produce(t *testing.T, records ...*kgo.Record) {
 		record.Timestamp = time.Now().Add(-time.Hour).Truncate(time.Millisecond)
 		m.producedByTopic[record.Topic] = append(m.producedByTopic[record.Topic], record)
 	}
+
 	// Use a new producer each time, because an old one may have cached outdated partition counts.
 	producer := harness.NewClient(t, m.source.Addrs)
 	testkit.Must(t, producer.ProduceSync(testkit.Context(t), records...).FirstErr())
@@ -230,6 +234,7 @@ func (m *migrationFixture) waitForTopic(t *testing.T, want topic) {
 			return fmt.Errorf("the partitions are %+v, want %d with %d replicas",
 				partitions, want.partitions, harness.NodeCount)
 		}
+
 		explicit, effective, err := m.target.DescribeSettings(t.Context(), want.name)
 		if err != nil {
 			return err
@@ -237,6 +242,7 @@ func (m *migrationFixture) waitForTopic(t *testing.T, want topic) {
 		if !maps.Equal(explicit, want.settings) {
 			return fmt.Errorf("the settings are %v, want %v", explicit, want.settings)
 		}
+
 		for _, name := range []string{"retention.ms", "retention.bytes"} {
 			if effective[name] != retention[name] {
 				return fmt.Errorf("%s is %s, want %s", name, effective[name], retention[name])
@@ -253,11 +259,13 @@ func (m *migrationFixture) checkRecords(t *testing.T, topic topic) {
 	copies := m.target.consume(t, topic.name, len(m.producedByTopic[topic.name]))
 	wantAppendTime := topic.settings["message.timestamp.type"] == "LogAppendTime"
 	wantLZ4 := topic.settings["compression.type"] == "lz4"
+
 	for _, want := range m.producedByTopic[topic.name] {
 		where := fmt.Sprintf("%s of %s/%d", want.Key, topic.name, want.Partition)
 		if len(copies[want.Partition]) == 0 {
 			t.Fatalf("record %s is missing from the target cluster", where)
 		}
+
 		got := copies[want.Partition][0]
 		copies[want.Partition] = copies[want.Partition][1:]
 		switch {

@@ -31,6 +31,7 @@ func newFixture(t *testing.T) *fixture {
 		binDir:      os.Getenv("S3_TEST_BIN"),
 		backupURL:   "s3://" + bucket + "/nightly",
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	t.Cleanup(cancel)
 	r.ctx = ctx
@@ -44,11 +45,13 @@ func (r *fixture) newCluster() *localcluster.Cluster {
 	if err != nil {
 		r.Fatal(err)
 	}
+
 	r.Cleanup(func() {
 		if err := c.Close(); err != nil {
 			r.Error(err)
 		}
 	})
+
 	if err := c.StartAll(); err != nil {
 		r.Fatal(err)
 	}
@@ -92,6 +95,7 @@ func (r *fixture) startContinuousBackup(logFile string) *localcluster.Process {
 	if err != nil {
 		r.Fatal(err)
 	}
+
 	r.Cleanup(func() {
 		if p.Running() {
 			if _, err := p.Kill(); err != nil {
@@ -124,6 +128,7 @@ func (r *fixture) startLoad() *localcluster.Process {
 	if err != nil {
 		r.Fatal(err)
 	}
+
 	r.Cleanup(func() {
 		if p.Running() {
 			if _, err := p.Kill(); err != nil {
@@ -131,6 +136,7 @@ func (r *fixture) startLoad() *localcluster.Process {
 			}
 		}
 	})
+
 	r.waitUntil("the topic is there", func() error {
 		_, _, err := r.runMrctl(r.cluster, "topic", "describe", "orders")
 		return err
@@ -164,6 +170,7 @@ func TestContinuousBackupAndRestore(t *testing.T) {
 		r.waitForLogMessage(again, "restore points", 2)
 		log = again
 	}
+
 	r.waitForLogMessage(log, "restore points: 8", 1)
 	if _, err := backups.Kill(); err != nil {
 		t.Fatal(err)
@@ -179,6 +186,7 @@ func TestContinuousBackupAndRestore(t *testing.T) {
 	if err != nil || len(shown.Points) != 8 {
 		t.Fatalf("mrctl backup show = %+v, %v, want 8 restore points", shown, err)
 	}
+
 	t.Log(r.mustRunMrctl(r.cluster, "backup", "rehearse", r.backupURL))
 
 	// Restore to another cluster, both in full and to a point in time, and compare every record.
@@ -187,6 +195,7 @@ func TestContinuousBackupAndRestore(t *testing.T) {
 	r.mustRunMrctl(other, "restore", r.backupURL)
 	r.mustRunMrctl(other, "restore", r.backupURL, "--topic", "orders", "--as", "before",
 		"--until", shown.Points[3].Ended.Format(time.RFC3339))
+
 	for partition := range 6 {
 		args := []string{"--partition", fmt.Sprint(partition), "--print", "offset,key,value"}
 		want := r.mustRunMrctl(r.cluster, append([]string{"read", "orders"}, args...)...)
@@ -194,6 +203,7 @@ func TestContinuousBackupAndRestore(t *testing.T) {
 			t.Errorf("partition %d: read %d bytes after the restore, want the same non-empty content as the "+
 				"source (%d bytes)", partition, len(got), len(want))
 		}
+
 		got := r.mustRunMrctl(other, append([]string{"read", "before"}, args...)...)
 		if !strings.HasPrefix(want, got) || len(got) == 0 || len(got) >= len(want) {
 			t.Errorf("partition %d: read %d bytes after restore --until, want a non-empty proper prefix of the "+

@@ -38,10 +38,12 @@ func newObjectStore(t *testing.T) *objectStore {
 	if bin == "" {
 		t.Skip("run make test-s3, which fetches an object store and passes its path")
 	}
+
 	base, err := localcluster.FreePorts(8)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := &objectStore{
 		T:               t,
 		seaweedFSBinary: filepath.Join(bin, "seaweedfs", "bin", "weed"),
@@ -49,6 +51,7 @@ func newObjectStore(t *testing.T) *objectStore {
 		basePort:        base,
 	}
 	t.Cleanup(s.stop)
+
 	identities, err := json.Marshal(map[string]any{
 		"identities": []any{
 			map[string]any{"name": "test", "actions": []string{"Admin", "Read", "Write", "List", "Tagging"},
@@ -61,6 +64,7 @@ func newObjectStore(t *testing.T) *objectStore {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.start()
 	client, err := minio.New(fmt.Sprintf("127.0.0.1:%d", s.basePort), &minio.Options{
 		Creds:  credentials.NewStaticV4(accessKey, secretKey, ""),
@@ -69,6 +73,7 @@ func newObjectStore(t *testing.T) *objectStore {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.waitUntil("the store takes a bucket", func() error {
 		return client.MakeBucket(t.Context(), bucket, minio.MakeBucketOptions{})
 	})
@@ -86,12 +91,14 @@ func (s *objectStore) start() {
 		port("s3.port", 0), port("master.port", 1), port("master.port.grpc", 2), port("volume.port", 3),
 		port("volume.port.grpc", 4), port("filer.port", 5), port("filer.port.grpc", 6),
 		port("s3.port.grpc", 7), "-s3.config="+filepath.Join(s.dir, "s3.json"))
+
 	cmd.Dir = s.dir
 	var err error
 	s.process, err = localcluster.StartProcess(cmd, filepath.Join(s.dir, "log"))
 	if err != nil {
 		s.Fatal(err)
 	}
+
 	s.waitUntil("the store answers", func() error {
 		resp, err := http.Get(s.url())
 		if err == nil {

@@ -25,6 +25,7 @@ func TestDebianInstallUpgradeAndPurge(t *testing.T) {
 	first.install(deb)
 	first.startNode()
 	first.runShell("mrctl topic create hello --partitions 2 --replicas 1 && echo first | mrctl append hello")
+
 	want := "first\n"
 	checkRecords(t, first, want)
 	if took := time.Since(begin); took > installToFirstReadTimeout {
@@ -33,6 +34,7 @@ func TestDebianInstallUpgradeAndPurge(t *testing.T) {
 	} else {
 		t.Logf("%.1f s from the package to the first record", took.Seconds())
 	}
+
 	first.verifySystemdUnit()
 
 	others := growCluster(t, first, deb)
@@ -50,16 +52,19 @@ func TestDebianInstallUpgradeAndPurge(t *testing.T) {
 		}
 		m.startNode()
 	}
+
 	checkRecords(t, first, want)
 
 	for _, m := range append(others, first) {
 		m.stopNode()
 	}
+
 	first.runShell("dpkg -r multiraftd")
 	if fileExists(first.hostPath("usr/bin/multiraftd")) || !fileExists(first.hostPath("var/lib/multiraftd/data")) ||
 		!fileExists(first.hostPath("etc/multiraftd/tls/node.key")) {
 		t.Error("dpkg -r kept the binary or deleted the data or TLS key, want only the binary removed")
 	}
+
 	first.install(later)
 	// Start two nodes together, because neither is ready without a quorum.
 	other := others[0].startNodeAsync()
@@ -69,6 +74,7 @@ func TestDebianInstallUpgradeAndPurge(t *testing.T) {
 	others[0].stopNode()
 	first.stopNode()
 	first.runShell("dpkg -P multiraftd")
+
 	for _, name := range []string{"var/lib/multiraftd", "etc/multiraftd"} {
 		if fileExists(first.hostPath(name)) {
 			t.Errorf("%s still exists after dpkg -P", name)
@@ -97,21 +103,25 @@ func growCluster(t *testing.T, first *chrootMachine, deb string) (others []*chro
 		m.assignUniquePorts(i)
 		others = append(others, m)
 	}
+
 	// Start the node once, as systemd does right after installation. The node bootstraps a cluster
 	// of its own. The machine must still be able to join another cluster afterwards.
 	others[0].startNode()
 	others[0].stopNode()
 	first.stopNode()
+
 	said := first.runShell("multiraftd open 127.0.0.1 127.0.0.2 127.0.0.3")
 	first.startNode()
 	lines := joinCommandPattern.FindAllStringSubmatch(said, -1)
 	if len(lines) != len(others) {
 		t.Fatalf("multiraftd open printed %d join commands, want %d:\n%s", len(lines), len(others), said)
 	}
+
 	for i, m := range others {
 		first.runShell(lines[i][1])
 		m.startNode()
 	}
+
 	first.runShell("mrctl topic alter hello --replicas 3")
 	if nodes := first.runShell("mrctl node list"); strings.Count(nodes, " true ") != 3 {
 		t.Errorf("mrctl node list does not show exactly 3 live nodes:\n%s", nodes)

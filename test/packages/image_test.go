@@ -42,17 +42,21 @@ func TestImagePlatformsAndEntryPoint(t *testing.T) {
 	if len(top.Manifests) != 1 {
 		t.Fatalf("OCI index lists %d images, want one for all platforms", len(top.Manifests))
 	}
+
 	platforms := map[string]ociDescriptor{}
 	for _, d := range readOCIIndexOrManifest(t, blob(top.Manifests[0])).Manifests {
 		platforms[d.Platform.Architecture] = d
 	}
+
 	if len(platforms) != 2 || platforms["amd64"].Digest == "" || platforms["arm64"].Digest == "" {
 		t.Fatalf("image platforms = %v, want amd64 and arm64", platforms)
 	}
+
 	manifest := readOCIIndexOrManifest(t, blob(platforms[runtime.GOARCH]))
 	for _, layer := range manifest.Layers {
 		mustRunCommand(t, "tar", "-C", root, "-xzf", blob(layer))
 	}
+
 	var config ociDescriptor
 	must(t, json.Unmarshal(manifest.Config, &config))
 	text, err := os.ReadFile(blob(config))
@@ -64,6 +68,7 @@ func TestImagePlatformsAndEntryPoint(t *testing.T) {
 		} `json:"config"`
 	}
 	must(t, json.Unmarshal(text, &run))
+
 	line := append([]string{"--userspec=" + run.Config.User, root}, run.Config.Entrypoint...)
 	if said := mustRunCommand(t, "chroot", append(line, "version")...); !strings.HasPrefix(said, "multiraftd ") {
 		t.Errorf("got version output %q, want the program name first", said)

@@ -38,6 +38,7 @@ func (o *userGoModule) runGo(args ...string) string {
 		"GOFLAGS="+os.Getenv("GOFLAGS")+" -mod=mod", "GOWORK=off",
 		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://"+o.dir+"/multiraftd.git.insteadOf",
 		"GIT_CONFIG_VALUE_0=https://"+modulePath)
+
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		o.t.Fatalf("go %v: %v\n%s", args, err, out)
@@ -62,6 +63,7 @@ func TestGoGetLibrariesFromGit(t *testing.T) {
 		must(t, os.MkdirAll(filepath.Join(o.dir, name), 0o755))
 		must(t, os.WriteFile(filepath.Join(o.dir, name, "example_test.go"), text, 0o644))
 	}
+
 	o.runGo("mod", "init", "example.com/program")
 	o.runGo("get", modulePath+"/client@"+o.commit, modulePath+"/node@"+o.commit)
 	if out := o.runGo("test", "-count=1", "-v", "./client", "./node"); strings.Count(out, "--- PASS: Example") < 2 {

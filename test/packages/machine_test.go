@@ -67,6 +67,7 @@ func (m *chrootMachine) startNodeAsync() (wait func()) {
 	line := strings.Fields(string(execStartPattern.FindSubmatch(unit)[1]))
 	m.nodeProcess = exec.CommandContext(m.t.Context(), "chroot",
 		append([]string{"--userspec=multiraftd:multiraftd", m.root}, line...)...)
+
 	stderr, err := m.nodeProcess.StderrPipe()
 	must(m.t, err)
 	must(m.t, m.nodeProcess.Start())
@@ -93,6 +94,7 @@ func readLogUntilReady(stderr io.Reader, logged chan<- string) {
 			break
 		}
 	}
+
 	logged <- all.String()
 	for lines.Scan() { // keep draining so that the pipe never fills up
 	}
@@ -107,6 +109,7 @@ func (m *chrootMachine) verifySystemdUnit() {
 	shown := filepath.Join(m.t.TempDir(), "multiraftd.service")
 	must(m.t, os.WriteFile(shown, []byte(strings.ReplaceAll(string(unit), "=/usr/bin/", "="+m.hostPath("usr/bin")+"/")),
 		0o644))
+
 	logged := mustRunCommand(m.t, "systemd-analyze", "verify", shown)
 	if strings.Contains(logged, "multiraftd.service") {
 		m.t.Errorf("systemd-analyze verify reported problems in the unit:\n%s", logged)

@@ -89,6 +89,7 @@ func (r *fixture) runAction(a consoleAction, allowed, denied identityHeaders) {
 		for _, link := range a.linksToClick {
 			r.click(link)
 		}
+
 		r.fillFormFields(a.formValues)
 		if isAllowed {
 			r.click(a.button)
@@ -99,6 +100,7 @@ func (r *fixture) runAction(a consoleAction, allowed, denied identityHeaders) {
 			r.click(a.button)
 			r.checkHTTPStatus(http.StatusForbidden)
 		}
+
 		if a.tookEffect() != isAllowed {
 			r.Fatalf("action %s took effect in the cluster = %v, want %v", a.name, !isAllowed, isAllowed)
 		}
@@ -143,6 +145,7 @@ func (r *fixture) checkAllActions(allowed, denied identityHeaders, useScripts bo
 		for i := range records {
 			records[i].Value = fmt.Appendf(nil, "secret-%d-%d.", p, i)
 		}
+
 		_, err := r.client.AppendOnce(r.ctx, "events", p, records...)
 		must(r, err)
 		must(r, r.client.CommitOffsets(r.ctx, "billing", &multiraftv1.OffsetToCommit{
@@ -151,10 +154,12 @@ func (r *fixture) checkAllActions(allowed, denied identityHeaders, useScripts bo
 			Offset:    5,
 		}))
 	}
+
 	r.checkReadOnlyActions(allowed, denied)
 	for _, a := range slices.Concat(r.topicActions(), r.consumerGroupActions(), r.userAndACLActions()) {
 		r.runAction(a, allowed, denied)
 	}
+
 	must(r, r.browser.CallDevTools("Emulation.setScriptExecutionDisabled", map[string]any{"value": false}, nil))
 	r.checkLiveTail(allowed, denied)
 	r.checkDownload(denied, false)
@@ -199,6 +204,7 @@ func (r *fixture) topicActions() []consoleAction {
 		}
 		return ""
 	}
+
 	var firstLeader uint64
 	return []consoleAction{
 		{"create a topic", "/", nil, values{"name": "fresh", "partitions": "1"}, "Create", "Replication factor",
@@ -240,6 +246,7 @@ func (r *fixture) consumerGroupActions() []consoleAction {
 			})
 		}
 	}
+
 	const preview = "/reset?group=billing&topic=events"
 	return []consoleAction{
 		{"reset one partition", preview + "&partition=1&to=%2B3", nil, nil, "Reset offsets", "Offsets reset.",
@@ -268,12 +275,14 @@ func (r *fixture) userAndACLActions() []consoleAction {
 			return u.GetName() == user && len(u.GetMechanisms()) == 2
 		})
 	}
+
 	aclExists := func() bool {
 		rules, err := r.client.ListRules(r.ctx, "User:eve")
 		must(r, err)
 		return len(rules) == 1 && rules[0].GetDeny() && rules[0].GetPrefixed() && rules[0].GetName() == "pay" &&
 			rules[0].GetHost() == "127.0.0.1"
 	}
+
 	// logsIn reports whether the user can log in with the password. A cluster without authorization
 	// accepts any password, so logsIn also checks that the user has a stored password.
 	logsIn := func(user, password string) bool {
@@ -285,6 +294,7 @@ func (r *fixture) userAndACLActions() []consoleAction {
 		must(r, c.Close())
 		return err == nil && hasPassword(user)
 	}
+
 	return []consoleAction{
 		{"create a user", "/users", []string{"Create a user"},
 			values{"name": "eve", "password": "old", "password_again": "old"}, "Create user", "The user was created.",
@@ -390,10 +400,12 @@ func (r *fixture) checkLiveTail(allowed, denied identityHeaders) {
 		must(r, err)
 		r.waitForText(fmt.Sprint(injectedHTML, " live-", p))
 	}
+
 	must(r, r.browser.WaitUntil(
 		`document.querySelectorAll("#tail tbody tr").length === 3 && !document.querySelector("img")`, time.Second))
 	r.eval(nil, `document.getElementById("pause").click()`)
 	r.waitForText("Resume")
+
 	_, err := r.client.AppendOnce(r.ctx, "stream", 0, make([]client.Record, 150)...)
 	must(r, err)
 	r.eval(nil, `document.getElementById("pause").click()`)

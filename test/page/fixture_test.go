@@ -52,6 +52,7 @@ func newFixture(t *testing.T, secure bool) *fixture {
 	if bin == "" {
 		t.Skip("run make test-page, which builds the programs and passes their path")
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	t.Cleanup(cancel)
 	r := &fixture{T: t, ctx: ctx, transferredBytesByURL: map[string]int{}, urlByRequestID: map[string]string{}}
@@ -60,6 +61,7 @@ func newFixture(t *testing.T, secure bool) *fixture {
 	if secure {
 		r.enableSecurity(&clusterConfig, &clientConfig)
 	}
+
 	var err error
 	r.cluster, err = localcluster.New(clusterConfig)
 	must(t, err)
@@ -90,12 +92,14 @@ func (r *fixture) enableSecurity(cluster *localcluster.Config, cl *client.Config
 			r.Fatalf("mrctl cert %v failed: %v: %s", args, err, out)
 		}
 	}
+
 	issue("ca", file(""))
 	must(r, os.WriteFile(file("root.pw"), []byte(rootPassword), 0o600))
 	login := []string{"--user", "root", "--password-file", file("root.pw")}
 	cluster.Flags = slices.Concat(cluster.Flags, login, []string{"--authorization", "on", "--admins", "User:root"})
 	cluster.MrctlFlags = append(login, "--tls-ca", file("ca.crt"))
 	cluster.NodeFlags = map[int][]string{}
+
 	for id := 1; id <= 3; id++ {
 		issue("node", file(""), fmt.Sprint(id), "127.0.0.1")
 		for _, side := range []string{"--client", "--peer"} {
@@ -104,6 +108,7 @@ func (r *fixture) enableSecurity(cluster *localcluster.Config, cl *client.Config
 				file(fmt.Sprintf("node-%d.key", id)))
 		}
 	}
+
 	ca, err := os.ReadFile(file("ca.crt"))
 	must(r, err)
 	cl.User = "root"
@@ -119,11 +124,13 @@ func (r *fixture) enableSecurity(cluster *localcluster.Config, cl *client.Config
 func (r *fixture) handleDevToolsEvent(method string, params json.RawMessage) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	var p struct {
 		RequestID string `json:"requestId"`
 		Request   struct{ URL string }
 		Length    int `json:"encodedDataLength"`
 	}
+
 	switch method {
 	case "Log.entryAdded", "Runtime.exceptionThrown", "Runtime.consoleAPICalled", "Page.javascriptDialogOpening":
 		r.browserErrors = append(r.browserErrors, method+" "+string(params))
@@ -188,6 +195,7 @@ func (r *fixture) screenshot(name string, display browser.Display) {
 	if dir == "" {
 		return
 	}
+
 	must(r, r.browser.EmulateDisplay(display))
 	must(r, r.browser.Eval("Math.ceil(document.body.getBoundingClientRect().height)", &display.Height))
 	must(r, r.browser.EmulateDisplay(display))
@@ -204,6 +212,7 @@ func (r *fixture) medianLatency(url string) time.Duration {
 		must(r, err)
 		resp, err := http.DefaultClient.Do(req)
 		must(r, err)
+
 		page, err := readAll(resp)
 		must(r, err)
 		all = append(all, time.Since(began))
@@ -211,6 +220,7 @@ func (r *fixture) medianLatency(url string) time.Duration {
 			r.Fatalf("request for %s returned %s, want 200 OK: %s", url, resp.Status, page)
 		}
 	}
+
 	slices.Sort(all)
 	r.Logf("%s: median %v, slowest %v", url, all[len(all)/2], all[len(all)-1])
 	return all[len(all)/2]
@@ -222,6 +232,7 @@ func inParallel(t testing.TB, n int, f func(i int) error) {
 	next := make(chan int)
 	errs := make(chan error, n)
 	var workers sync.WaitGroup
+
 	for range 100 {
 		workers.Go(func() {
 			for i := range next {
@@ -231,9 +242,11 @@ func inParallel(t testing.TB, n int, f func(i int) error) {
 			}
 		})
 	}
+
 	for i := range n {
 		next <- i
 	}
+
 	close(next)
 	workers.Wait()
 	close(errs)

@@ -42,14 +42,17 @@ func (r *fixture) addSampleData() {
 						1000+2*n+j, 12+n),
 				}
 			}
+
 			_, err := r.client.AppendOnce(r.ctx, name, n%3, records...)
 			must(r, err)
 		}
+
 		for p := range uint32(3) {
 			must(r, r.client.CommitOffsets(r.ctx, []string{"billing", "analytics", "fraud-detection"}[i],
 				&multiraftv1.OffsetToCommit{TopicId: id, Partition: p, Offset: 4}))
 		}
 	}
+
 	r.createTopic("old-orders", 1, 3)
 	_, err := r.client.DeleteTopic(r.ctx, "old-orders")
 	must(r, err)
@@ -87,6 +90,7 @@ func TestLayoutOfEveryPage(t *testing.T) {
 		}
 		r.checkLayout(p.name)
 	}
+
 	r.openPage(r.url(1, "/add-acl"))
 	r.fillFormFields(map[string]string{"principal": "billing", "resource": "orders"})
 	r.click("Add ACL")

@@ -51,6 +51,7 @@ func (r *fixture) checkHealthyClusterOverview() {
 	r.waitForText("Healthy.")
 	r.waitForText("orders")
 	r.mu.Lock()
+
 	bytes := 0
 	for url, n := range r.transferredBytesByURL { // Map order does not affect the sum.
 		bytes += max(n, 0)
@@ -58,8 +59,10 @@ func (r *fixture) checkHealthyClusterOverview() {
 			r.Errorf("web console requested %s, want only URLs of its own node", url)
 		}
 	}
+
 	r.Logf("the first page: %d bytes, %v", bytes, r.transferredBytesByURL)
 	r.mu.Unlock()
+
 	r.checkNoBrowserErrors()
 	r.screenshot("healthy", desktop)
 	must(r, r.browser.PressKey("/", "/"))
@@ -74,6 +77,7 @@ func (r *fixture) checkRecordsDisplayed() {
 	if err != nil {
 		r.Fatalf("mrctl append failed: %v: %s", err, out)
 	}
+
 	r.openPage(r.url(2, "/topic?name=orders"))
 	r.waitForText("customer-1")
 	r.waitForText("binary, 3 B")
@@ -93,6 +97,7 @@ func (r *fixture) checkHTMLEscaping() {
 	if err != nil {
 		r.Fatalf("mrctl append failed: %v: %s", err, out)
 	}
+
 	must(r, r.commitOffset(injectedHTML, id, 0))
 	for _, path := range []string{
 		"/topic?name=marked",
@@ -114,6 +119,7 @@ func (r *fixture) checkHTMLEscaping() {
 			r.Errorf("%s has %d injected HTML elements, want 0", path, images)
 		}
 	}
+
 	// The last URL that this function opened names an unknown topic.
 	r.ignoreHTTPErrors(http.StatusBadRequest)
 	r.checkNoBrowserErrors()
@@ -140,12 +146,14 @@ func (r *fixture) checkPageWithManyTopics() {
 	if testing.Short() {
 		topics = 300
 	}
+
 	ids := make([]uint64, topics)
 	inParallel(r, len(ids), func(i int) (err error) {
 		ids[i], _, err = r.client.CreateTopic(r.ctx, fmt.Sprintf("tenant-%05d", i), 1, 3)
 		return err
 	})
 	inParallel(r, topics/5, func(i int) error { return r.commitOffset(fmt.Sprintf("consumer-%04d", i), ids[i], 0) })
+
 	unseen := r.residentBytes(1)
 	r.openPage(r.url(1, "/?q=tenant&sort=size&page=7"))
 	r.waitForText("151–175 of " + strings.TrimPrefix(fmt.Sprintf("%d,%03d", topics/1000, topics%1000), "0,"))
@@ -155,6 +163,7 @@ func (r *fixture) checkPageWithManyTopics() {
 	if took > overviewLatencyMax {
 		r.Errorf("median latency of / with %d topics = %v, want at most %v", topics, took, overviewLatencyMax)
 	}
+
 	r.screenshot("topics", desktop)
 	for _, path := range []string{
 		"/?sort=replication", "/?sort=lag&q=tenant", "/groups", "/topic?name=orders", "/settings?name=orders",
@@ -165,6 +174,7 @@ func (r *fixture) checkPageWithManyTopics() {
 				path, topics, took, overviewLatencyMax)
 		}
 	}
+
 	r.checkNoBrowserErrors()
 }
 
@@ -176,11 +186,13 @@ func (r *fixture) checkDeadNodeDisplayed() {
 	r.waitForText("mrctl node remove 3 --force")
 	r.waitForText("1 of 3 partitions leaderless")
 	r.waitForText("3 of 3 partitions under-replicated")
+
 	took := r.medianLatency(r.url(1, "/"))
 	r.Logf("with a node down: %v", took)
 	if took > overviewLatencyMax {
 		r.Errorf("median latency of / with a node down = %v, want at most %v", took, overviewLatencyMax)
 	}
+
 	r.screenshot("killed", desktop)
 	r.screenshot("killed-dark", darkDesktop)
 	r.screenshot("killed-phone", phone)

@@ -59,9 +59,11 @@ func newKafkaServerStarter(settings ...string) startServersFunc {
 			ControllerAddrs: s.peerAddrs,
 			Settings:        settings,
 		}
+
 		if err := k.Format(ctx); err != nil {
 			return err
 		}
+
 		var pids []int
 		for i := range serverCount {
 			p, err := k.Start(i, s.logFile(i))
@@ -71,6 +73,7 @@ func newKafkaServerStarter(settings ...string) startServersFunc {
 			s.processes = append(s.processes, p)
 			pids = append(pids, p.PID())
 		}
+
 		return onStarted(pids)
 	}
 }
@@ -86,18 +89,22 @@ func (s *serverSet) runKafkaLoad(ctx context.Context, l runParams, pids []int) (
 			return trial.Results{}, err
 		}
 	}
+
 	before, err := trial.ReadResourceUsage(pids)
 	if err != nil {
 		return trial.Results{}, err
 	}
+
 	f, err := s.runLoad(ctx, l, kafkaLoadProgram, flags...)
 	if err != nil {
 		return trial.Results{}, err
 	}
+
 	after, err := trial.ReadResourceUsage(pids)
 	if err != nil {
 		return trial.Results{}, err
 	}
+
 	f.MemoryMB, f.CPUMicrosPerRecord =
 		after.MemoryBytes/1e6, float64((after.CPUTime-before.CPUTime).Microseconds())/float64(f.Records)
 	f.ReadMBPerS, err = measureReadThroughput(exec.CommandContext(ctx, l.programPath(kafkaLoadProgram), "read",
@@ -114,11 +121,13 @@ func measureReadThroughput(cmd *exec.Cmd) (mbPerS float64, err error) {
 	if err != nil {
 		return 0, err
 	}
+
 	var report struct {
 		Read struct {
 			MBPerS float64 `json:"mb_per_s"`
 		}
 	}
+
 	err = json.Unmarshal(output, &report)
 	return report.Read.MBPerS, err
 }

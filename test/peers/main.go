@@ -35,6 +35,7 @@ func main() {
 	if errors.Is(err, flag.ErrHelp) {
 		return
 	}
+
 	if err == nil {
 		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 		if o.consumersToRestart > 0 {
@@ -44,6 +45,7 @@ func main() {
 		}
 		stop()
 	}
+
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "compare:", err)
 		os.Exit(1)
@@ -62,6 +64,7 @@ func parseFlags(args []string) (options, error) {
 			"Java compiles as it runs")
 	f.IntVar(&o.consumersToRestart, "restarts", 0,
 		"instead of workloads: restart so many consumers of a group one after the other, here and on Apache Kafka")
+
 	workloadNames := f.String("workloads", joinNames(workloads), "which workloads; also "+joinNames(kafkaWorkloads))
 	systemNames := f.String("systems", joinNames(systems),
 		"which systems; also "+joinNames(kafkaSystems)+". The others are compared with the first")
@@ -72,6 +75,7 @@ func parseFlags(args []string) (options, error) {
 		return options{}, fmt.Errorf("want -rounds 1 and a positive -duration at least, not %d and %v",
 			o.rounds, o.duration)
 	}
+
 	var errs [2]error
 	o.workloads, errs[0] = selectByName(slices.Concat(workloads, kafkaWorkloads), *workloadNames)
 	o.systems, errs[1] = selectByName(slices.Concat(systems, kafkaSystems), *systemNames)
@@ -113,6 +117,7 @@ func compareSystems(ctx context.Context, o options, out, progress io.Writer) err
 	if err != nil {
 		return err
 	}
+
 	begun := time.Now()
 	failed := false
 	for _, w := range o.workloads {
@@ -124,6 +129,7 @@ func compareSystems(ctx context.Context, o options, out, progress io.Writer) err
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
+
 			t.rows[at].addResult(f, err)
 			failed = failed || err != nil
 			fmt.Fprintf(progress, "%4.0f s  %s, round %d: %s: %s\n",
@@ -135,6 +141,7 @@ func compareSystems(ctx context.Context, o options, out, progress io.Writer) err
 		}
 		t.print(out)
 	}
+
 	printNotes(out, o.systems, versions)
 	if failed {
 		return errRunsFailed

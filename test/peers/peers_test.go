@@ -21,10 +21,12 @@ func TestFlagsSelectWorkloadsAndSystems(t *testing.T) {
 		o.rounds != 2 || o.duration != time.Second {
 		t.Errorf("parseFlags = %+v, %v, want workloads one,16B, systems etcd,multiraftd and 2 rounds of 1s", o, err)
 	}
+
 	o, err = parseFlags(nil)
 	if err != nil || len(o.workloads) != len(workloads) || len(o.systems) != len(systems) {
 		t.Errorf("parseFlags(nil) = %+v, %v, want all workloads and systems", o, err)
 	}
+
 	for _, bad := range []string{"-workloads=all", "-systems=", "-rounds=0", "-duration=0s", "-duration=fast"} {
 		if _, err := parseFlags([]string{bad}); err == nil {
 			t.Errorf("parseFlags(%s) succeeded, want an error", bad)
@@ -43,6 +45,7 @@ func TestWorkloadAdjustmentsAreDocumented(t *testing.T) {
 			if s.adaptWorkload != nil && l.workload != w && !strings.Contains(s.notes, "4,096") {
 				t.Errorf("%s runs %v instead of %v, but its notes do not mention this", s.name, l, w)
 			}
+
 			if l.partitions != w.partitions || l.recordBytes != w.recordBytes ||
 				l.recordsInFlight > w.recordsInFlight || l.recordsInFlight < l.clients {
 				t.Errorf("%s: runParamsFor(%v) = %v, want the same partitions and record size, "+
@@ -85,6 +88,7 @@ func TestNATSConfigSyncInterval(t *testing.T) {
 			t.Errorf("want %q in both NATS configs:\n%s\n%s", line, always, left)
 		}
 	}
+
 	if !strings.Contains(always, "sync_interval: always\n") || strings.Contains(left, "sync") {
 		t.Errorf("want sync_interval: always in the first NATS config and no sync setting in the second:\n%s\n%s",
 			always, left)
@@ -117,6 +121,7 @@ func TestTableIgnoresFailedRounds(t *testing.T) {
 		{name: "theirs", fsyncGuarantee: fsyncOnNoReplica},
 		{name: "broken", fsyncGuarantee: fsyncOnMajority},
 	})
+
 	failed := errors.New("failed")
 	for round, f := range []trial.Results{newResult(100, 1), newResult(200, 2), newResult(900, 30)} {
 		x.rows[0].addResult(f, nil)
@@ -127,6 +132,7 @@ func TestTableIgnoresFailedRounds(t *testing.T) {
 		x.rows[1].addResult(newResult(f.RecordsPerS/4, 1000), err)
 		x.rows[2].addResult(trial.Results{}, failed)
 	}
+
 	var out strings.Builder
 	x.print(&out)
 	lines := strings.Split(out.String(), "\n")
@@ -162,6 +168,7 @@ func TestCompareContinuesAfterFailedRun(t *testing.T) {
 			return trial.Results{}, errors.New("no disk")
 		},
 	}
+
 	works := benchmarkedSystem{
 		name:           "works",
 		fsyncGuarantee: fsyncOnMajority,
@@ -170,6 +177,7 @@ func TestCompareContinuesAfterFailedRun(t *testing.T) {
 			return newResult(100, 1), nil
 		},
 	}
+
 	var out, progress strings.Builder
 	err := compareSystems(t.Context(),
 		options{rounds: 2, workloads: workloads[:1], systems: []benchmarkedSystem{works, broken}}, &out, &progress)
@@ -196,17 +204,20 @@ func TestCompareRunsRealSystems(t *testing.T) {
 	if bin == "" {
 		t.Skip("run make test-compare, which builds the systems and passes their path")
 	}
+
 	chosen, err := selectByName(systems, "multiraftd,multiraftd-single,multiraftd-unary,nats-always,nats-default")
 	chosen = append(chosen, kafkaSystems...)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var out, progress strings.Builder
 	o := options{binDir: bin, rounds: 1, duration: 200 * time.Millisecond, systems: chosen,
 		workloads: []workload{{name: "tiny", partitions: 3, clients: 2, recordsInFlight: 16, recordBytes: 100}}}
 	if err := compareSystems(t.Context(), o, &out, &progress); err != nil {
 		t.Fatalf("compareSystems failed: %v\n%s", err, &progress)
 	}
+
 	t.Logf("\n%s", &out)
 	for _, s := range chosen {
 		if !strings.Contains(out.String(), "| "+s.name+" |") ||

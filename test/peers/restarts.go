@@ -69,6 +69,7 @@ func compareConsumerRestarts(ctx context.Context, o options, out, progress io.Wr
 			rows = append(rows, consumerRestartRow{protocolIndex: protocol, systemIndex: server})
 		}
 	}
+
 	begun := time.Now()
 	failed := false
 	err := trial.RunInRotatingOrder(o.rounds, len(rows), func(round, at int) error {
@@ -77,6 +78,7 @@ func compareConsumerRestarts(ctx context.Context, o options, out, progress io.Wr
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
+
 		r.addResult(f, err)
 		failed = failed || err != nil
 		fmt.Fprintf(progress, "%4.0f s  round %d: %s, %s: %+v %v\n", time.Since(begun).Seconds(), round+1,
@@ -86,6 +88,7 @@ func compareConsumerRestarts(ctx context.Context, o options, out, progress io.Wr
 	if err != nil {
 		return err
 	}
+
 	printConsumerRestartTable(out, o, rows)
 	if failed {
 		return errRunsFailed
@@ -109,6 +112,7 @@ func measureConsumerRestart(ctx context.Context, o options, r consumerRestartRow
 				"-partitions", fmt.Sprint(partitionsPerMember * o.consumersToRestart),
 			},
 				rebalanceProtocols[r.protocolIndex].flags...)
+
 			output, err := exec.CommandContext(ctx, runParams{binDir: o.binDir}.programPath(consumerRestartProgram),
 				flags...).Output()
 			if exit, ok := errors.AsType[*exec.ExitError](err); ok {
@@ -129,18 +133,22 @@ func printConsumerRestartTable(out io.Writer, o options, rows []consumerRestartR
 	fmt.Fprintln(out, "| Members | System | first record after, ms | all restarted after, s | records read late by, "+
 		"ms: p50 / p99 / most | read twice |")
 	fmt.Fprintln(out, "|---|---|---|---|---|---|")
+
 	for _, r := range rows {
 		of := func(get func(consumerRestartResult) float64) string {
 			if len(r.results) == 0 {
 				return "-"
 			}
+
 			var all []float64
 			for _, f := range r.results {
 				all = append(all, get(f))
 			}
+
 			slices.Sort(all)
 			return trial.FormatSignificantDigits(all[len(all)/2])
 		}
+
 		fmt.Fprintf(out, "| %s | %s | %s | %s | %s / %s / %s | %s |\n",
 			rebalanceProtocols[r.protocolIndex].name, consumerRestartSystems[r.systemIndex].name,
 			of(func(f consumerRestartResult) float64 { return f.FirstRecordMillis }),

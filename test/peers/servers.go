@@ -32,10 +32,12 @@ func withServers[T any](f func(*serverSet) (T, error)) (result T, err error) {
 		return result, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+
 	base, err := localcluster.FreePorts(2 * serverCount)
 	if err != nil {
 		return result, err
 	}
+
 	s := &serverSet{dir: dir}
 	for i := range serverCount {
 		s.clientAddrs = append(s.clientAddrs, fmt.Sprintf("127.0.0.1:%d", base+i))
@@ -108,6 +110,7 @@ func natsConfig(s *serverSet, i int, syncInterval string) string {
 	if syncInterval != "" {
 		syncInterval = "\n  sync_interval: " + syncInterval
 	}
+
 	return fmt.Sprintf(`server_name: server%d
 listen: %q
 cluster {
@@ -137,6 +140,7 @@ func etcdFlags(s *serverSet, i int) []string {
 	for j, addr := range s.peerAddrs {
 		members[j] = fmt.Sprintf("server%d=http://%s", j+1, addr)
 	}
+
 	client := "http://" + s.clientAddrs[i]
 	peer := "http://" + s.peerAddrs[i]
 	return []string{"--name", fmt.Sprintf("server%d", i+1), "--data-dir", s.dataDir(i),

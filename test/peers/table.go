@@ -65,6 +65,7 @@ func (r *resultRow) formatThroughputRatio(base *resultRow) string {
 			those = append(those, f.RecordsPerS)
 		}
 	}
+
 	switch mid, low, high := trial.RatioWithConfidenceInterval(these, those); len(these) {
 	case 0:
 		return "?"
@@ -127,18 +128,21 @@ func (t *resultTable) print(w io.Writer) {
 	for _, c := range shown {
 		fmt.Fprintf(w, " %s |", c.name)
 	}
+
 	fmt.Fprintf(w, " %s / it (95 %% interval) |\n%s|\n", base.system.name, strings.Repeat("|---", len(shown)+3))
 	for _, r := range t.rows {
 		fmt.Fprintf(w, "| %s | %s |", r.name(), r.system.fsyncGuarantee)
 		for _, c := range shown {
 			fmt.Fprintf(w, " %s |", trial.FormatSignificantDigits(trial.Median(r.columnValues(c.value))))
 		}
+
 		if r == base {
 			fmt.Fprintln(w, " |")
 		} else {
 			fmt.Fprintf(w, " %s |\n", r.formatThroughputRatio(base))
 		}
 	}
+
 	fmt.Fprintln(w)
 }
 
@@ -189,6 +193,7 @@ func readVersions(dir string, systems []benchmarkedSystem) (map[string]string, e
 			}
 			list = append(list, of...)
 		}
+
 		slices.Sort(list)
 		versions[s.name] = strings.Join(slices.Compact(list), ", ")
 	}
@@ -202,10 +207,12 @@ func programVersions(dir, program string) (list []string, err error) {
 		v, err := readKafkaVersion(dir)
 		return []string{v}, err
 	}
+
 	info, err := buildinfo.ReadFile(filepath.Join(dir, program))
 	if err != nil {
 		return nil, err
 	}
+
 	for _, m := range append(info.Deps, &info.Main) {
 		if slices.Contains(modulesInVersionReport, m.Path) {
 			list = append(list, m.Path+" "+m.Version)

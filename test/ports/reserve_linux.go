@@ -13,6 +13,7 @@ func Reserve(port int) (reserved int, release func() error, err error) {
 	if err != nil {
 		return 0, nil, fmt.Errorf("reserving port %d: %w", port, err)
 	}
+
 	reserved, err = bind(fd, port)
 	if err != nil {
 		return 0, nil, errors.Join(fmt.Errorf("reserving port %d: %w", port, err), syscall.Close(fd))
@@ -29,6 +30,7 @@ func bind(fd, port int) (int, error) {
 	if err := syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1); err != nil {
 		return 0, err
 	}
+
 	addr, err := syscall.Getsockname(fd)
 	if err != nil {
 		return 0, err

@@ -43,6 +43,7 @@ func TestReservedPortIsNotAssigned(t *testing.T) {
 	for range 200 {
 		reserved[testkit.ReserveAddr(t)] = true
 	}
+
 	for range 2500 {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		testkit.Must(t, err)

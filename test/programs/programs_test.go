@@ -23,6 +23,7 @@ func TestFirstReleaseExamplesStillPass(t *testing.T) {
 		w.addSourceFile(name+"/example_test.go", readFile(t, filepath.Join("testdata", name+".go.txt")))
 		args = append(args, "./"+name)
 	}
+
 	w.runGoCommand("test", args...)
 	for _, name := range names {
 		if out := w.runBuiltProgram(name+".test", "-test.v"); !strings.Contains(out, "--- PASS: Example") {
@@ -40,6 +41,7 @@ func TestGoClientDocExampleRuns(t *testing.T) {
 	if !strings.Contains(text, addrs) {
 		t.Fatalf("the example in docs/go-client.md does not contain %s", addrs)
 	}
+
 	w := newBuildWorkspace(t)
 	w.addSourceFile("page/main.go", strings.Replace(text, addrs, "started()", 1))
 	w.addSourceFile("page/cluster.go", readFile(t, "testdata/cluster.go.txt"))
@@ -65,8 +67,10 @@ func newBuildWorkspace(t *testing.T) *buildWorkspace {
 		w.goBuildOverlay = map[string]string{}
 		return w
 	}
+
 	top, err := filepath.Abs("../..")
 	must(t, err)
+
 	// Copy the project's go.mod and go.sum, so that the go command downloads nothing.
 	mod := strings.Replace(readFile(t, filepath.Join(top, "go.mod")), "module "+modulePath,
 		"module example.com/programs", 1)

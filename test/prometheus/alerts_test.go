@@ -21,6 +21,7 @@ func requireTools(t *testing.T, tools ...string) {
 	if os.Getenv("TEST_DEPLOY") == "" {
 		t.Skip("make test-deploy runs this")
 	}
+
 	for _, tool := range tools {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Fatal(err)
@@ -78,6 +79,7 @@ func alertNames(t *testing.T) (names []string) {
 			}
 		}
 	}
+
 	if len(names) == 0 {
 		t.Fatal("alerts.yaml defines no alerts")
 	}
@@ -117,6 +119,7 @@ func TestAlertsHaveFiringAndNonFiringTests(t *testing.T) {
 			}
 		}
 	}
+
 	for _, name := range alertNames(t) {
 		if !fires[name] || !quiet[name] {
 			t.Errorf("alert %s has a firing test: %v, a non-firing test: %v, want both", name, fires[name], quiet[name])
@@ -140,12 +143,14 @@ func TestAlertsHaveTroubleshootingDocs(t *testing.T) {
 			explained[alert[1]] = causeAndFixPattern.MatchString(section)
 		}
 	}
+
 	for _, name := range alertNames(t) {
 		if !explained[name] {
 			t.Errorf("docs/troubleshooting.md has no section with a cause and a fix for %s", name)
 		}
 		delete(explained, name)
 	}
+
 	for name := range explained { // each is reported separately, so order does not matter
 		t.Errorf("docs/troubleshooting.md has a section for %s, which is not an alert", name)
 	}
@@ -163,6 +168,7 @@ func TestAlertTableMatchesRules(t *testing.T) {
 			t.Errorf("docs/monitoring.md has no row that matches %s", row)
 		}
 	}
+
 	names := alertNames(t)
 	for _, file := range []string{"monitoring.md", "troubleshooting.md"} {
 		for _, name := range alertNamePattern.FindAllString(string(readFile(t, "../../docs/"+file)), -1) {
@@ -199,6 +205,7 @@ func TestPromtoolDetectsNeverFiringAlerts(t *testing.T) {
 	var r alertRuleFile
 	text := readFile(t, "alerts.yaml")
 	must(t, yaml.Unmarshal(text, &r))
+
 	dir := t.TempDir()
 	args := []string{"test", "rules"}
 	for _, file := range promtoolTestFiles {
@@ -206,6 +213,7 @@ func TestPromtoolDetectsNeverFiringAlerts(t *testing.T) {
 		must(t, os.WriteFile(at, readFile(t, file), 0o644))
 		args = append(args, at)
 	}
+
 	for _, rule := range r.Groups[0].Rules {
 		line := []byte("expr: " + rule.Expr + "\n")
 		if bytes.Count(text, line) != 1 {
@@ -214,11 +222,13 @@ func TestPromtoolDetectsNeverFiringAlerts(t *testing.T) {
 		}
 		text = bytes.Replace(text, line, []byte("expr: vector(0) > 1\n"), 1)
 	}
+
 	must(t, os.WriteFile(filepath.Join(dir, "alerts.yaml"), text, 0o644))
 	out, err := runPromtool(args...)
 	if err == nil {
 		t.Error("promtool test rules passed with alerts that never fire, want a failure")
 	}
+
 	for _, rule := range r.Groups[0].Rules {
 		if !strings.Contains(out, "alertname: "+rule.Alert+",") {
 			t.Errorf("no promtool test failed after alert %s was changed to never fire", rule.Alert)

@@ -31,6 +31,7 @@ func loadDashboards(t *testing.T) map[string]dashboard {
 	files, err := filepath.Glob("../grafana/dashboards/*.json")
 	must(t, err)
 	all := map[string]dashboard{}
+
 	for _, file := range files {
 		var d dashboard
 		if err := json.NewDecoder(bytes.NewReader(readFile(t, file))).Decode(&d); err != nil {
@@ -38,6 +39,7 @@ func loadDashboards(t *testing.T) map[string]dashboard {
 		}
 		all[filepath.Base(file)] = d
 	}
+
 	if len(all) == 0 {
 		t.Fatal("no files match ../grafana/dashboards/*.json")
 	}
@@ -54,25 +56,30 @@ func TestDashboardPanelsAreWellFormed(t *testing.T) {
 	for _, d := range loadDashboards(t) {
 		uids[d.UID] = true
 	}
+
 	for name, d := range loadDashboards(t) {
 		vars := map[string]bool{}
 		ids := map[int]bool{}
 		for _, v := range d.Templating.List {
 			vars[v.Name] = true
 		}
+
 		for i, p := range d.Panels {
 			if ids[p.ID] || p.ID == 0 {
 				t.Errorf("%s: panel %q has ID %d, want a unique, non-zero ID", name, p.Title, p.ID)
 			}
+
 			ids[p.ID] = true
 			if p.Type != "row" && len(p.Targets) == 0 {
 				t.Errorf("%s: panel %q has no queries", name, p.Title)
 			}
+
 			for _, other := range d.Panels[:i] {
 				if panelsOverlap(p, other) {
 					t.Errorf("%s: panel %q overlaps panel %q", name, p.Title, other.Title)
 				}
 			}
+
 			for _, q := range p.Targets {
 				for _, v := range variablePattern.FindAllStringSubmatch(q.Expr+p.Datasource.UID, -1) {
 					if !vars[v[1]] && !builtInVariables[v[1]] {
@@ -81,6 +88,7 @@ func TestDashboardPanelsAreWellFormed(t *testing.T) {
 				}
 			}
 		}
+
 		for _, l := range d.Links {
 			if uid, ok := strings.CutPrefix(l.URL, "/d/"); !ok || !uids[uid] {
 				t.Errorf("%s: link URL = %s, want /d/ and the UID of an existing dashboard", name, l.URL)
@@ -110,6 +118,7 @@ func TestQueriesUseDocumentedMetrics(t *testing.T) {
 			}
 		}
 	}
+
 	for name, d := range loadDashboards(t) {
 		for _, p := range d.Panels {
 			for _, q := range p.Targets {
@@ -117,6 +126,7 @@ func TestQueriesUseDocumentedMetrics(t *testing.T) {
 			}
 		}
 	}
+
 	var r alertRuleFile
 	decodeStrict(t, "alerts.yaml", &r)
 	for _, rule := range r.Groups[0].Rules {

@@ -45,6 +45,7 @@ func startMonitoredCluster(ctx context.Context, t *testing.T) (*localcluster.Clu
 		"../../cmd/mrbench").CombinedOutput(); err != nil {
 		t.Fatalf("go build failed: %v\n%s", err, out)
 	}
+
 	c, err := localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir()})
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
@@ -54,6 +55,7 @@ func startMonitoredCluster(ctx context.Context, t *testing.T) (*localcluster.Clu
 	for id := 1; id <= 3; id++ {
 		targets = append(targets, c.HTTPAddr(id))
 	}
+
 	must(t, os.WriteFile(filepath.Join(dir, "alerts.yaml"),
 		[]byte(shortenDurations(t, string(readFile(t, "alerts.yaml")))), 0o644))
 	config := filepath.Join(dir, "prometheus.yaml")
@@ -85,6 +87,7 @@ func TestLiveAlertsAndDashboards(t *testing.T) {
 	requireTools(t, "prometheus", "promtool")
 	ctx, cancel := context.WithTimeout(t.Context(), liveTestTimeout)
 	defer cancel()
+
 	c, prom := startMonitoredCluster(ctx, t)
 	begin := time.Now()
 	startLoad(ctx, t, c)
@@ -95,8 +98,10 @@ func TestLiveAlertsAndDashboards(t *testing.T) {
 		must(t, err)
 		return n > 0
 	})
+
 	shown := readPartitionFromLeader(ctx, t, c)
 	createLaggingConsumerGroup(ctx, t, c)
+
 	// Check MultiraftdNodeDown only for node 3, which the test kills. On a busy machine, that alert
 	// can also fire for the other nodes, because their scrapes may fail.
 	watch := []struct{ name, instance string }{{"MultiraftdNodeDown", c.HTTPAddr(3)}, {"MultiraftdUnderReplicated", ""}}
@@ -105,6 +110,7 @@ func TestLiveAlertsAndDashboards(t *testing.T) {
 			return prom.alertState(t, a.name, a.instance) == ""
 		})
 	}
+
 	_, err := c.Kill(3)
 	must(t, err)
 	for _, a := range watch {
@@ -113,6 +119,7 @@ func TestLiveAlertsAndDashboards(t *testing.T) {
 		})
 		t.Logf("%s fired after another %v", a.name, took.Round(time.Millisecond))
 	}
+
 	must(t, c.Start(3))
 	for _, a := range watch {
 		took := prom.waitUntil(t, a.name+" has resolved", func() bool {
@@ -120,11 +127,13 @@ func TestLiveAlertsAndDashboards(t *testing.T) {
 		})
 		t.Logf("%s had resolved after another %v", a.name, took.Round(time.Millisecond))
 	}
+
 	prom.waitUntil(t, "a consumer group is behind", func() bool {
 		n, err := prom.countSamples(t, "multiraft_consumer_lag_records > 0", begin)
 		must(t, err)
 		return n > 0
 	})
+
 	checkAllQueriesReturnData(t, prom, c.HTTPAddr(shown), begin)
 	lintMetrics(ctx, t, c.HTTPAddr(shown))
 }
@@ -140,6 +149,7 @@ func readPartitionFromLeader(ctx context.Context, t *testing.T, c *localcluster.
 		if id != 1 && id != 2 {
 			continue
 		}
+
 		read := c.Command(ctx, "mrctl", "--addr", c.ClientAddr(id), "read", "events", "--partition", fmt.Sprint(p),
 			"--from", "start", "--to", "end")
 		if out, err := read.CombinedOutput(); err != nil {
@@ -147,6 +157,7 @@ func readPartitionFromLeader(ctx context.Context, t *testing.T, c *localcluster.
 		}
 		return id
 	}
+
 	t.Fatal("nodes 1 and 2 lead no partition of topic events, want at least one")
 	return 0
 }
@@ -165,6 +176,7 @@ func checkAllQueriesReturnData(t *testing.T, prom *promServer, instance string, 
 	values := strings.NewReplacer("$__rate_interval", fmt.Sprintf("%dms", rateWindow.Milliseconds()), "$job",
 		"multiraftd", "$instance", instance)
 	asked, answered := 0, 0
+
 	for name, d := range loadDashboards(t) {
 		for _, p := range d.Panels {
 			for _, q := range p.Targets {
@@ -178,6 +190,7 @@ func checkAllQueriesReturnData(t *testing.T, prom *promServer, instance string, 
 			}
 		}
 	}
+
 	t.Logf("%d of %d dashboard queries have data", answered, asked)
 }
 

@@ -34,6 +34,7 @@ func startPrometheus(ctx context.Context, t *testing.T, config string) *promServ
 	s := &promServer{baseURL: "http://" + addr, logPath: filepath.Join(dir, "log")}
 	out, err := os.Create(s.logPath)
 	must(t, err)
+
 	cmd := exec.Command("prometheus", "--config.file="+config, "--storage.tsdb.path="+filepath.Join(dir, "data"),
 		"--web.listen-address="+addr)
 	cmd.Stdout = out
@@ -46,6 +47,7 @@ func startPrometheus(ctx context.Context, t *testing.T, config string) *promServ
 		}
 		must(t, out.Close())
 	})
+
 	s.waitUntil(t, "Prometheus is ready", func() bool {
 		resp, err := http.Get(s.baseURL + "/-/ready")
 		if err != nil {
@@ -85,6 +87,7 @@ func (s *promServer) get(t *testing.T, path string, params url.Values, data any)
 	resp, err := http.Get(s.baseURL + path + "?" + params.Encode())
 	must(t, err)
 	defer resp.Body.Close()
+
 	text, err := io.ReadAll(resp.Body)
 	must(t, err)
 	answer := struct {
@@ -111,6 +114,7 @@ func (s *promServer) alertState(t *testing.T, name, instance string) string {
 		}
 	}
 	must(t, s.get(t, "/api/v1/alerts", nil, &data))
+
 	for _, a := range data.Alerts {
 		if a.Labels["alertname"] == name && a.Labels["instance"] == instance {
 			return a.State
@@ -125,12 +129,14 @@ func (s *promServer) countSamples(t *testing.T, expr string, since time.Time) (n
 	var data struct {
 		Result []struct{ Values [][2]any }
 	}
+
 	stamp := func(at time.Time) string { return strconv.FormatFloat(float64(at.UnixMilli())/1000, 'f', 3, 64) }
 	if err := s.get(t, "/api/v1/query_range",
 		url.Values{"query": {expr}, "start": {stamp(since)}, "end": {stamp(time.Now())}, "step": {"1"}},
 		&data); err != nil {
 		return 0, err
 	}
+
 	for _, series := range data.Result {
 		for _, v := range series.Values {
 			if v[1] != "NaN" {
@@ -138,5 +144,6 @@ func (s *promServer) countSamples(t *testing.T, expr string, since time.Time) (n
 			}
 		}
 	}
+
 	return n, nil
 }

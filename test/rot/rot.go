@@ -45,8 +45,10 @@ func (k *KV) CorruptMatchingValues(g raftcore.GroupID, match func(key []byte) bo
 	if err != nil {
 		return 0, err
 	}
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	err = v.Scan([]byte{0}, []byte{0xff}, false, func(key, _ []byte) bool {
 		if of, _, ok := store.RaftGroupOfKey(key); ok && of == g && match(key) {
 			k.corruptKeys[string(key)] = true
@@ -106,13 +108,16 @@ func (k *KV) Commit(b *store.Batch, sync bool) error {
 func (k *KV) Restore(key, value []byte) (bool, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	if k.rejectRepairs {
 		return false, nil
 	}
+
 	v, err := k.KV.View()
 	if err != nil {
 		return false, err
 	}
+
 	stored, err := v.Get(key)
 	same := err == nil && bytes.Equal(stored, value)
 	if same {
@@ -144,9 +149,11 @@ func (k *KV) errorIfCorrupt(key []byte) error {
 	lost := k.corruptKeys[string(key)]
 	found := k.onCorruption
 	k.mu.Unlock()
+
 	if !lost {
 		return nil
 	}
+
 	g, _, _ := store.RaftGroupOfKey(key)
 	err := &store.CorruptionError{Group: g, File: CorruptFileName, Key: bytes.Clone(key), Err: errChecksum}
 	if found != nil {

@@ -43,6 +43,7 @@ func newACLChecker(sim *simulation, seed uint64) *aclChecker {
 	if rnd.IntN(3) > 0 || sim.upgrade.initialVersion != raftcore.LatestSupportedVersion {
 		return nil
 	}
+
 	return &aclChecker{
 		sim:                   sim,
 		rnd:                   rnd,
@@ -62,6 +63,7 @@ func (a *aclChecker) enableAuthAndStartClients(topics []*trackedTopic) {
 	if a == nil || a.sim.violation != nil {
 		return
 	}
+
 	topic := topics[0]
 	a.topics = []string{topic.createCommand.GetName()}
 	first := &metav1.ChangeAccess{
@@ -70,16 +72,19 @@ func (a *aclChecker) enableAuthAndStartClients(topics []*trackedTopic) {
 		Users:         []*metav1.User{newUser("ada", 1), newUser("bob", 1)},
 		Rules:         []*metav1.Rule{a.randomACL(), a.randomACL()},
 	}
+
 	for !a.latest().authEnabled && a.sim.eventLoop.now < bootstrapTimeout && a.sim.violation == nil {
 		a.proposeACLChange(first)
 		a.sim.eventLoop.runUntil(a.sim.eventLoop.now + electionTimeout/2)
 	}
+
 	if !a.sim.eventLoop.await(bootstrapTimeout, func() bool {
 		return a.latest().authEnabled && a.describeNodeWithStaleACLs() == ""
 	}) {
 		a.sim.failf("liveness", "rules are not asked everywhere: %s", a.describeNodeWithStaleACLs())
 		return
 	}
+
 	for i, name := range userNames {
 		a.startClient(i, name, topic)
 	}
@@ -94,6 +99,7 @@ func (a *aclChecker) proposeACLChangesLoop() {
 	if a == nil || !a.sim.faultInjector.enabled || a.sim.violation != nil {
 		return
 	}
+
 	c := a.randomUserOrACLChange()
 	// Half of the time, make the change a compare-and-swap: it applies only if the ACL revision has
 	// a given value. Take that value from a random node, which may be out of date.
@@ -102,6 +108,7 @@ func (a *aclChecker) proposeACLChangesLoop() {
 			c.Revision = proto.Uint64(n.routerCore.Table().Meta.Access().Revision())
 		}
 	}
+
 	a.proposeACLChange(c)
 	a.sim.eventLoop.scheduleAfter(time.Duration(a.rnd.Int64N(int64(electionTimeout/3))), a.proposeACLChangesLoop)
 }
@@ -122,6 +129,7 @@ func (a *aclChecker) randomUserOrACLChange() *metav1.ChangeAccess {
 	default:
 		c.Rules = []*metav1.Rule{a.randomACL(), a.randomACL()}
 	}
+
 	if a.requireAuth && a.rnd.IntN(8) == 0 {
 		c.Authorization = proto.Bool(a.rnd.IntN(2) == 0)
 	}
@@ -137,6 +145,7 @@ func (a *aclChecker) randomACL() *metav1.Rule {
 	if on.Prefixed {
 		on.Name = on.Name[:1]
 	}
+
 	return metadata.RuleToProto(acl.Rule{
 		Principal: metadata.PrincipalOf(append(userNames, "*")[a.rnd.IntN(len(userNames)+1)]),
 		Host:      acl.AnyHost,
@@ -152,6 +161,7 @@ func (a *aclChecker) randomExistingACLs() (subset []*metav1.Rule) {
 	if n.routerCore == nil { // the node has never started
 		return nil
 	}
+
 	for _, r := range n.routerCore.Table().Meta.Access().Rules().List() {
 		if a.rnd.IntN(2) == 0 {
 			subset = append(subset, metadata.RuleToProto(r))
@@ -175,6 +185,7 @@ func (a *aclChecker) checkProposalResult(res actors.ProposeResult) {
 	if res.Err != nil {
 		return
 	}
+
 	result, _ := res.Outcome.Value.(*metadata.Access)
 	cause, _ := res.Outcome.Value.(error)
 	switch v := res.Outcome.Verdict; {
@@ -196,10 +207,12 @@ func (a *aclChecker) checkNodeACLs(n *node) {
 	if a == nil {
 		return
 	}
+
 	actual := n.routerCore.Table().Meta.Access()
 	if actual == n.lastACLState {
 		return
 	}
+
 	before := n.lastACLState
 	n.lastACLState = actual
 	switch revision := actual.Revision(); {
@@ -219,6 +232,7 @@ func (a *aclChecker) compareWithModel(n *node, actual *metadata.Access, want *ac
 		a.sim.failf("rules differ from the log", "node %d, revision %d: %s", n.id, want.revision, diff)
 		return
 	}
+
 	for _, u := range actual.Users() {
 		if !a.registerUniqueUserID(u, want.accounts[u.GetName()]) {
 			a.sim.failf("an id of a user is given out twice", "node %d: %d, to %s", n.id, u.GetUserId(), u.GetName())
@@ -267,12 +281,14 @@ func (a *aclChecker) startClient(i int, name string, topic *trackedTopic) {
 		usesPassword:  a.rnd.IntN(4) > 0,
 		sessionByNode: map[uint64]*loginSession{},
 	}
+
 	ac.producer = &producer{
 		sim:        a.sim,
 		clientID:   authClientIDBase + i,
 		partition:  topic.partitions[i%len(topic.partitions)],
 		authClient: ac,
 	}
+
 	ac.reader = &readerClient{sim: a.sim, id: authClientIDBase + i, partitions: topic.partitions}
 	a.sim.workload.producers = append(a.sim.workload.producers, ac.producer)
 	ac.producer.produceLoop()
@@ -291,6 +307,7 @@ func (ac *authClient) requestLoop() {
 	if sim.faultPhaseOver {
 		return
 	}
+
 	if n := sim.randomNodeIfUp(); n != nil && ac.checker.rnd.IntN(3) > 0 {
 		ac.readIfAuthorized(n, ac.reader.partitions[ac.checker.rnd.IntN(len(ac.reader.partitions))])
 	} else {
@@ -311,10 +328,12 @@ func (ac *authClient) commitOffset() {
 	if c == nil || c.coordinatorRaftGroup == 0 {
 		return
 	}
+
 	n := ac.checker.sim.leaderOf(c.coordinatorRaftGroup)
 	if n == nil || !ac.authorize(n, acl.Read, acl.Resource{Kind: acl.Topic, Name: ac.checker.topics[0]}) {
 		return
 	}
+
 	ac.commitCount++
 	(&consumerMember{group: c, coordinatorNode: n}).callCoordinator(electionTimeout,
 		func(reply func(error)) coordinator.Request {
@@ -333,10 +352,12 @@ func (ac *authClient) authorize(n *node, op acl.Operation, resource acl.Resource
 	if !n.up || n.paused || !ac.connect(n) {
 		return false
 	}
+
 	caller := gates.Caller{User: ac.userName, Host: "10.0.0.1", Login: ac.sessionByNode[n.id].user}
 	err := n.authorizer.May(gates.ContextWithCaller(context.Background(), caller), op, resource)
 	ac.checker.sim.addToTraceHash(n.id, uint64(op), uint64(len(fmt.Sprint(err))))
 	var denied *gates.DeniedError
+
 	switch {
 	case errors.As(err, &denied) && denied.ACLsMayBeStale:
 		ac.checker.sim.recordFault(requestDeniedForStaleACLs, "")
@@ -345,6 +366,7 @@ func (ac *authClient) authorize(n *node, op acl.Operation, resource acl.Resource
 	default:
 		ac.checkAuthzDecision(n, op, resource, err)
 	}
+
 	return err == nil
 }
 
@@ -354,6 +376,7 @@ func (ac *authClient) connect(n *node) bool {
 	if l := ac.sessionByNode[n.id]; l != nil && l.incarnation == n.incarnation {
 		return true
 	}
+
 	l := &loginSession{incarnation: n.incarnation}
 	if ac.usesPassword {
 		user, known := n.routerCore.Table().Meta.Access().User(ac.userName)
@@ -363,6 +386,7 @@ func (ac *authClient) connect(n *node) bool {
 		}
 		l.user, l.account = user, ac.checker.expectedACLsOnNode(n).accounts[ac.userName]
 	}
+
 	ac.sessionByNode[n.id] = l
 	return true
 }
@@ -387,6 +411,7 @@ func (ac *authClient) checkAuthzDecision(n *node, op acl.Operation, resource acl
 		sim.failf("a node decides without rules", "node %d: %s, %s %v: %v", n.id, ac.userName, op, resource, err)
 		return
 	}
+
 	enforced := l.authEnabled || ac.checker.requireAuth
 	switch want := !enforced || l.allows(ac.userName, op, resource); {
 	case want != (err == nil):
@@ -433,16 +458,19 @@ func (a *aclChecker) describeNodeWithStaleACLs() string {
 	if l == nil {
 		return a.sim.livenessChecker.describeLeaderlessGroup(raftcore.MetadataGroup)
 	}
+
 	for _, m := range l.routerCore.Table().Meta.Nodes() {
 		n := a.sim.node(raftcore.NodeID(m.GetNodeId()))
 		if n == nil || !n.up {
 			return fmt.Sprintf("node %d is not there", m.GetNodeId())
 		}
+
 		actual := n.routerCore.Table().Meta.Access().Revision()
 		if actual != a.latest().revision || !n.routerCore.Informed() {
 			return fmt.Sprintf("node %d shows revision %d of %d, informed: %v",
 				n.id, actual, a.latest().revision, n.routerCore.Informed())
 		}
 	}
+
 	return ""
 }

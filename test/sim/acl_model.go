@@ -37,24 +37,28 @@ func (l *aclState) apply(c *metav1.ChangeAccess) *aclState {
 	if c.Revision != nil && c.GetRevision() != l.revision || !l.isValid(c) {
 		return l
 	}
+
 	next := &aclState{
 		revision:    l.revision + 1,
 		authEnabled: l.authEnabled,
 		accounts:    map[string]userAccount{},
 		acls:        map[acl.Rule]bool{},
 	}
+
 	// Each account is copied independently of the others, so map order does not matter.
 	for name, a := range l.accounts {
 		if !slices.Contains(c.GetGone(), name) {
 			next.accounts[name] = a
 		}
 	}
+
 	for r := range l.acls { // ACLs are independent: the order does not matter
 		if !slices.Contains(c.GetGone(), strings.TrimPrefix(r.Principal, "User:")) &&
 			!slices.ContainsFunc(c.GetLifted(), func(p *metav1.Rule) bool { return metadata.RuleFromProto(p) == r }) {
 			next.acls[r] = true
 		}
 	}
+
 	next.addUsersAndACLs(c)
 	return next
 }
@@ -68,9 +72,11 @@ func (l *aclState) addUsersAndACLs(c *metav1.ChangeAccess) {
 		a.fakePassword = fakePasswordOf(u)
 		l.accounts[u.GetName()] = a
 	}
+
 	for _, r := range c.GetRules() {
 		l.acls[metadata.RuleFromProto(r)] = true
 	}
+
 	if c.Authorization != nil {
 		l.authEnabled = c.GetAuthorization()
 	}
@@ -107,16 +113,19 @@ func (l *aclState) diff(actual *metadata.Access) string {
 	if actual.Authorization() != l.authEnabled {
 		return fmt.Sprintf("rules are asked: %v", actual.Authorization())
 	}
+
 	for _, u := range actual.Users() {
 		if a, known := l.accounts[u.GetName()]; !known || a.fakePassword != fakePasswordOf(u) {
 			return fmt.Sprintf("user %s, with key %d", u.GetName(), fakePasswordOf(u))
 		}
 	}
+
 	for _, r := range actual.Rules().List() {
 		if !l.acls[r] {
 			return "the rule " + r.String()
 		}
 	}
+
 	if users, rules := len(actual.Users()), actual.Rules().Len(); users != len(l.accounts) || rules != len(l.acls) {
 		return fmt.Sprintf("%d users of %d, %d rules of %d", users, len(l.accounts), rules, len(l.acls))
 	}
@@ -162,6 +171,7 @@ func (l *aclModel) applyCommand(payload []byte, now time.Duration) {
 	if c == nil {
 		return
 	}
+
 	before := l.latest()
 	if next := before.apply(c); next != before {
 		before.supersededAt = now

@@ -32,6 +32,7 @@ func newWrongClockFault(sim *simulation, seed uint64, nodes int) wrongClockFault
 	if c.rnd.IntN(2) == 0 {
 		return c
 	}
+
 	c.nodeID, c.clockOffset = 1+c.rnd.Uint64N(uint64(nodes)), time.Duration(1+c.rnd.IntN(20))*year
 	if c.rnd.IntN(2) == 0 {
 		c.clockOffset = -c.clockOffset
@@ -46,6 +47,7 @@ func (c *wrongClockFault) toggleWrongClockLoop() {
 	if c.nodeID == 0 {
 		return
 	}
+
 	if n := sim.nodes[c.nodeID-1]; sim.eventLoop.now > 0 || c.rnd.IntN(2) == 0 {
 		if n.clock.injectedOffset != 0 {
 			n.clock.injectedOffset = 0
@@ -55,6 +57,7 @@ func (c *wrongClockFault) toggleWrongClockLoop() {
 			sim.recordFault(clockWrong, "node %d's clock is off by %v years", n.id, int(c.clockOffset/year))
 		}
 	}
+
 	sim.eventLoop.scheduleAfter(electionTimeout+time.Duration(c.rnd.Int64N(int64(20*electionTimeout))),
 		c.toggleWrongClockLoop)
 }
@@ -74,11 +77,13 @@ func (c *wrongClockFault) checkEntryTimestamps(n *node, env *raftv1.Envelope) {
 	if l == nil || c.nodeID == 0 || l.retention.hasFutureTimestamps {
 		return
 	}
+
 	for _, e := range env.GetEntries() {
 		entry, err := raftcore.DecodeEntry(e.GetData())
 		if err != nil || c.isPlausibleTime(entry.Time) {
 			continue
 		}
+
 		l.retention.hasFutureTimestamps = c.clockOffset > 0
 		proposed := time.Duration(entry.Time-startUnixMillis)*time.Millisecond - c.clockOffset
 		s := n.status(l.group)
@@ -88,6 +93,7 @@ func (c *wrongClockFault) checkEntryTimestamps(n *node, env *raftv1.Envelope) {
 				"node %d, group %d: entry %d, proposed at %v, though it knew the clocks of %v",
 				n.id, l.group, e.GetIndex(), proposed, s.Voters)
 		}
+
 		return
 	}
 }
@@ -102,12 +108,14 @@ func (c *wrongClockFault) restartToForgetPeerClocks() {
 	if c.nodeID == 0 || !sim.faultInjector.enabled {
 		return
 	}
+
 	sim.eventLoop.scheduleAfter(2*electionTimeout+time.Duration(c.rnd.Int64N(int64(4*electionTimeout))),
 		c.restartToForgetPeerClocks)
 	wrongNode := sim.nodes[c.nodeID-1]
 	if wrongNode.clock.injectedOffset == 0 || !wrongNode.up {
 		return
 	}
+
 	silent := sim.nodes[c.rnd.IntN(len(sim.nodes))]
 	if silent != wrongNode {
 		sim.recordFault(nodeIsolated, "node %d is cut off, while the clock of node %d is wrong",
@@ -118,6 +126,7 @@ func (c *wrongClockFault) restartToForgetPeerClocks() {
 			}
 		}
 	}
+
 	for _, n := range sim.nodes {
 		if n.up && (n != wrongNode || silent != wrongNode) {
 			n.crash()

@@ -55,6 +55,7 @@ func newCompactionDriver(sim *simulation, seed uint64) compactionDriver {
 	if !seedHasKeyedTopic(seed) {
 		return compactionDriver{sim: sim}
 	}
+
 	rnd := rand.New(rand.NewPCG(seed, 38))
 	d := compactionDriver{
 		sim:              sim,
@@ -63,6 +64,7 @@ func newCompactionDriver(sim *simulation, seed uint64) compactionDriver {
 		modelByGroup:     map[raftcore.GroupID]*compacted.Partition{},
 		writesOffsetGaps: rnd.IntN(4) == 0,
 	}
+
 	// A pack (a batch of compacted records) must fit in a Raft entry, as it does with the
 	// production limits.
 	d.compactedEntryBytesMax = 100 + rnd.IntN(1500)
@@ -85,6 +87,7 @@ func (d *compactionDriver) createTopicAndStartClients() {
 	if d.rnd == nil || sim.violation != nil {
 		return
 	}
+
 	var config *metav1.TopicConfig
 	if s := d.generator.Settings(); sim.upgrade.rnd != nil {
 		// In a rolling upgrade the cluster starts on an old version, which has no topic settings.
@@ -92,6 +95,7 @@ func (d *compactionDriver) createTopicAndStartClients() {
 	} else {
 		d.model, config = compacted.NewTopic(&s, s.CleanupPolicy != compacted.Delete && d.rnd.IntN(8) > 0)
 	}
+
 	d.topic = sim.topicAdmin.createTopicWithConfig(keyedTopicName, 1+d.rnd.IntN(4)/3, 3, config, func() {
 		for i, l := range d.topic.partitions {
 			l.compactionModel = d.model.Partitions[i]
@@ -100,16 +104,19 @@ func (d *compactionDriver) createTopicAndStartClients() {
 	for i := range d.topic.createCommand.GetPartitions() {
 		d.failOnError(nil, 0, d.model.AddPartition(d.topic.firstOffset(i)))
 	}
+
 	if !sim.eventLoop.await(bootstrapTimeout, func() bool {
 		return len(d.topic.partitions) > 0 && sim.livenessChecker.hasLeaders(d.topic)
 	}) {
 		sim.failf("liveness", "the topic with keyed records does not come up")
 		return
 	}
+
 	for _, l := range d.topic.partitions {
 		sim.workload.startProducer(l)
 		d.startKeyedReadersLoop(l)
 	}
+
 	if d.writesOffsetGaps {
 		d.appendOffsetGapsLoop(d.topic.partitions[0])
 	}
@@ -120,10 +127,12 @@ func (d *compactionDriver) failOnError(n *node, g raftcore.GroupID, err error) {
 	if err == nil {
 		return
 	}
+
 	where := fmt.Sprintf("group %d", g)
 	if n != nil {
 		where = fmt.Sprintf("%v, group %d", n, g)
 	}
+
 	if v, ok := errors.AsType[*compacted.Violation](err); ok {
 		d.sim.failf(v.Invariant, "%s: %s", where, v.Details)
 	} else {
@@ -137,6 +146,7 @@ func (d *compactionDriver) onEntryApplied(n *node, g raftcore.GroupID, a *compac
 	if d.topic == nil || a == nil {
 		return
 	}
+
 	if g == raftcore.MetadataGroup {
 		d.model.ApplyMetadata(a.Position.Index, &a.Entry, a.Outcomes)
 		for _, o := range a.Outcomes {
@@ -147,14 +157,17 @@ func (d *compactionDriver) onEntryApplied(n *node, g raftcore.GroupID, a *compac
 			}
 		}
 	}
+
 	model := d.modelByGroup[g]
 	if model == nil || d.sim.violation != nil {
 		return
 	}
+
 	bounds := compacted.RecordRemovalLimits{LeaderTimeMillisMax: d.leaderClockMillisMax()}
 	if l := d.sim.recordChecker.partitionByGroup[g]; l != nil {
 		bounds.RequestedDeleteOffset = l.retention.requestedDeleteOffset
 	}
+
 	effects, err := model.Apply(a, bounds)
 	d.failOnError(n, g, err)
 	counts := &d.sim.faultCounts
@@ -189,12 +202,14 @@ func (d *compactionDriver) checkReplica(
 	if model == nil {
 		return
 	}
+
 	var stored []raftcore.Index
 	d.failOnError(n, g, v.Scan([]byte(entryKey(g, generation, 0)), []byte(entryKey(g, generation, lastTruncated+1)),
 		false, func(key, _ []byte) bool {
 			stored = append(stored, indexOfKey(string(key)))
 			return true
 		}))
+
 	source := compacted.NewReplicaView(v, g, generation)
 	d.failOnError(n, g, compacted.CheckRetainedRaftEntries(source, stored, lastTruncated))
 	if readsRecords {
@@ -234,6 +249,7 @@ func withReplicaView(
 	if err != nil {
 		return err
 	}
+
 	generation, err := store.CurrentKeyGeneration(v, g)
 	if err == nil {
 		err = f(compacted.NewReplicaView(v, g, generation))
@@ -262,15 +278,18 @@ func (d *compactionDriver) alterSettingsLoop() {
 	if d.topic == nil || !sim.faultInjector.enabled {
 		return
 	}
+
 	sim.eventLoop.scheduleAfter(time.Duration(d.rnd.Int64N(int64(5*time.Second))), d.alterSettingsLoop)
 	leader := sim.leaderOf(raftcore.MetadataGroup)
 	if leader == nil || !leader.routerCore.Version().Has(raftcore.FeatureCompaction) || d.topic.softDeleted {
 		return
 	}
+
 	c := compacted.SettingsChange{Settings: d.generator.Settings()}
 	if d.rnd.IntN(4) == 0 {
 		c.Compacting = new(c.CleanupPolicy != compacted.Delete && d.rnd.IntN(2) == 0)
 	}
+
 	d.topic.maybeBlockMetadataUpdates()
 	d.alterSettings(c)
 }
@@ -287,6 +306,7 @@ func (d *compactionDriver) alterSettings(c compacted.SettingsChange) {
 		if res.Err != nil || res.Outcome.Verdict != raftcore.Accepted {
 			return
 		}
+
 		d.topic.reloadConfigOnLeaders(func() {
 			// Record the acknowledgment in a later simulation event, because the model does not
 			// know of this entry yet. The model learns of applied entries from the leader's
@@ -308,6 +328,7 @@ func (d *compactionDriver) shouldPauseUpgrade(current raftcore.Version) bool {
 	if d.topic == nil {
 		return false
 	}
+
 	if d.upgradePausedUntil == 0 {
 		if s, _ := d.model.LatestSettings(); s.CleanupPolicy != compacted.Compact {
 			if current == raftcore.Version7 {
@@ -315,10 +336,12 @@ func (d *compactionDriver) shouldPauseUpgrade(current raftcore.Version) bool {
 			}
 			return true
 		}
+
 		d.upgradePausedUntil = d.sim.eventLoop.now + time.Duration(d.rnd.Int64N(int64(2*electionTimeout)))
 		d.sim.recordFault(compactPolicySetBeforeUpgrade, "topic %d has the compact policy at cluster version 7",
 			d.topic.topicID)
 	}
+
 	return d.sim.eventLoop.now < d.upgradePausedUntil
 }
 
@@ -330,11 +353,13 @@ func (d *compactionDriver) maybeRaceWithCompaction(n *node) {
 	if d.topic == nil || d.rnd == nil {
 		return
 	}
+
 	before := d.compactionBytesRead
 	d.compactionBytesRead = d.sim.actorMetrics.Compaction.BytesRead.Load()
 	if d.compactionBytesRead == before || !d.sim.faultInjector.enabled {
 		return
 	}
+
 	switch perMille := d.rnd.IntN(1000); {
 	case perMille < 100:
 		d.replayOldCompactionCommand(n)
@@ -366,6 +391,7 @@ func (d *compactionDriver) appendOffsetGapsLoop(l *observedPartition) {
 	if sim.faultPhaseOver {
 		return
 	}
+
 	sim.workload.afterThinkTime(time.Duration(d.rnd.Int64N(int64(electionTimeout/2))), func() {
 		d.appendOffsetGapsLoop(l)
 	})
@@ -373,15 +399,18 @@ func (d *compactionDriver) appendOffsetGapsLoop(l *observedPartition) {
 	if n == nil || !n.routerCore.Version().Has(raftcore.FeatureCompaction) {
 		return
 	}
+
 	var ids []uint64
 	for range 1 + d.rnd.IntN(batchRecordsMax) {
 		d.lastGappedBatchRecordID++
 		ids = append(ids, d.lastGappedBatchRecordID)
 	}
+
 	payload, err := d.generator.SparseBatch(ids)
 	if err != nil {
 		panic("mrsim: a batch that can't be encoded: " + err.Error())
 	}
+
 	partition.MarkToKeepOriginalOffsets(payload, n.status(l.group).HighWatermark+raftcore.Offset(d.rnd.IntN(30)))
 	n.routerCore.Dispatch(dispatch.Routed{
 		Group: l.group,
@@ -413,6 +442,7 @@ func (d *compactionDriver) awaitCompacted() {
 	if d.topic == nil || sim.violation != nil {
 		return
 	}
+
 	s, isCompacting := d.model.LatestSettings()
 	if s.CleanupPolicy == compacted.Compact && !isCompacting {
 		// The cleanup policy is "compact", but compaction is switched off by a separate flag. Set
@@ -420,6 +450,7 @@ func (d *compactionDriver) awaitCompacted() {
 		d.awaitSettingsAltered(compacted.SettingsChange{Settings: d.generator.FastCompactionSettings()})
 		sim.eventLoop.runUntil(sim.eventLoop.now + 2*electionTimeout)
 	}
+
 	// Switch to settings that compact everything quickly. This also restarts the cleaner (the
 	// compaction worker). If the current settings already compact everything, keep them half of the
 	// time, to check that compaction also finishes without that restart.
@@ -427,6 +458,7 @@ func (d *compactionDriver) awaitCompacted() {
 		s = d.generator.FastCompactionSettings()
 		d.awaitSettingsAltered(compacted.SettingsChange{Settings: s, Compacting: new(true)})
 	}
+
 	for range compactionRunsMax {
 		passes := sim.faultCounts[compactionRunCompleted]
 		if !sim.eventLoop.await(compactionRunTimeout, func() bool {
@@ -436,6 +468,7 @@ func (d *compactionDriver) awaitCompacted() {
 				compactionRunTimeout, s, d.model.Partitions[0].Summary())
 		}
 	}
+
 	if d.isFullyCompacted() {
 		sim.recordFault(topicFullyCompacted, "topic %d is fully compacted", d.topic.topicID)
 		return
@@ -467,6 +500,7 @@ func (d *compactionDriver) awaitSettingsAltered(c compacted.SettingsChange) {
 		}) {
 			return
 		}
+
 		if d.sim.eventLoop.now > end {
 			d.sim.failf("liveness", "topic %d does not get the settings %+v", d.topic.topicID, c)
 		}

@@ -56,6 +56,7 @@ func randomConfig(rnd *rand.Rand) simConfig {
 		reorderFrames:          rnd.IntN(2) == 0,
 		frameDelayMax:          time.Duration(2+rnd.IntN(60)) * time.Millisecond,
 	}
+
 	if rnd.IntN(3) > 0 {
 		s.frameLossPerMille = rnd.Uint64N(150)
 	}
@@ -72,6 +73,7 @@ func randomConfig(rnd *rand.Rand) simConfig {
 		s.lateDuplicatePerMille = 500 + rnd.Uint64N(500)
 		s.frameDuplicatePerMille = max(s.frameDuplicatePerMille, 50+rnd.Uint64N(100))
 	}
+
 	for range s.nodes {
 		s.diskLatencyMaxByNode = append(s.diskLatencyMaxByNode,
 			[]time.Duration{
@@ -80,12 +82,14 @@ func randomConfig(rnd *rand.Rand) simConfig {
 		s.clockDrifts = append(s.clockDrifts, 1+float64(rnd.IntN(2*clockDriftPercentMax+1)-clockDriftPercentMax)/100)
 		s.clockSkews = append(s.clockSkews, time.Duration(rnd.Int64N(int64(2*clockSkewMax)))-clockSkewMax)
 	}
+
 	if rnd.IntN(2) == 0 {
 		s.entryCacheBytes = 1 + rnd.IntN(2000)
 	}
 	if rnd.IntN(3) == 0 {
 		s.entryBytesMax = registrationBytesMax + rnd.IntN(1000)
 	}
+
 	// Enable a random subset of the fault kinds (swarm testing). Some states are reachable only
 	// when certain faults are absent.
 	for _, k := range []faultKind{
@@ -97,10 +101,12 @@ func randomConfig(rnd *rand.Rand) simConfig {
 			s.faultWeights[k] += 1 + rnd.IntN(4)
 		}
 	}
+
 	if s.lateDuplicatePerMille > 0 {
 		// Very late frames matter only after a leader change, so add more leader changes.
 		s.faultWeights[leadershipTransferred] += 3
 	}
+
 	if s.nodes > s.replicationFactor && rnd.IntN(3) > 0 {
 		// A partition move needs a node without a replica of that partition. There is such a node,
 		// so move partitions more often.
@@ -128,11 +134,13 @@ func randomSnapshotConfig(seed uint64) snapshotConfig {
 	if rnd.IntN(2) == 0 {
 		return snapshotConfig{}
 	}
+
 	s := snapshotConfig{
 		metadataLogRetention:       actors.Keep{Entries: 2 + rnd.IntN(12), Bytes: 1 << 20},
 		chunkBytes:                 100 + rnd.IntN(900),
 		metadataCommandIntervalMax: time.Duration(20+rnd.IntN(200)) * time.Millisecond,
 	}
+
 	if rnd.IntN(3) > 0 {
 		s.chunkLossPerMille = rnd.Uint64N(300)
 	}

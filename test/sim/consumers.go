@@ -51,12 +51,14 @@ func newConsumerGroup(sim *simulation, seed uint64) *consumerGroup {
 	if kind > 1 || sim.upgrade.initialVersion != raftcore.LatestSupportedVersion {
 		return nil
 	}
+
 	c := &consumerGroup{
 		sim:                     sim,
 		rnd:                     rnd,
 		leaderByGeneration:      map[int32]string{},
 		assignmentsByGeneration: map[int32]map[string]string{},
 	}
+
 	c.serverSideAssignment = kind == 1
 	if c.serverSideAssignment {
 		c.partitionsAddedAt = time.Duration(rnd.Int64N(int64(40 * electionTimeout)))
@@ -69,6 +71,7 @@ func (c *consumerGroup) start() {
 	if c == nil || c.coordinatorRaftGroup != 0 || c.sim.violation != nil {
 		return
 	}
+
 	sim := c.sim
 	sim.proposeMetadata(nil,
 		&metav1.Command{
@@ -91,6 +94,7 @@ func (c *consumerGroup) addMember() {
 	if c.stopped {
 		return
 	}
+
 	c.createdMemberCount++
 	m := &consumerMember{group: c, consumerNumber: c.createdMemberCount}
 	c.members = append(c.members, m)
@@ -113,11 +117,13 @@ func (c *consumerGroup) fetchOffsetsLoop() {
 	if c.stopped || sim.faultPhaseOver {
 		return
 	}
+
 	sim.eventLoop.scheduleAfter(time.Duration(c.rnd.Int64N(int64(electionTimeout/4))), c.fetchOffsetsLoop)
 	n := sim.nodes[c.rnd.IntN(len(sim.nodes))]
 	if s := n.status(c.coordinatorRaftGroup); s == nil || s.Role != raftcore.Leader {
 		return
 	}
+
 	m := &consumerMember{group: c, coordinatorNode: n}
 	m.fetchOffsets([]int{0, 1, 2, 3}, func(error) {})
 }
@@ -149,6 +155,7 @@ func (c *consumerGroup) checkSyncResponse(m *consumerMember, assignment string) 
 			"generation %d: consumer %d reads %q, but its leader assigned %q",
 			m.generation, m.consumerNumber, assignment, want)
 	}
+
 	if m.generation > c.latestGeneration {
 		c.latestGeneration = m.generation
 		c.latestGenerationStartedAt = c.sim.eventLoop.now
@@ -163,16 +170,19 @@ func (c *consumerGroup) leaveAfterAssignmentSettles() {
 	if c == nil || c.sim.violation != nil {
 		return
 	}
+
 	sim := c.sim
 	if !sim.eventLoop.await(convergeTimeout, func() bool { return c.describeAssignmentProblem() == "" }) &&
 		sim.violation == nil {
 		sim.failf("liveness", "consumers have not converged %v after all faults healed: %s",
 			convergeTimeout, c.describeAssignmentProblem())
 	}
+
 	c.stopped = true
 	for _, m := range c.members {
 		m.leaveGroup()
 	}
+
 	if !sim.eventLoop.await(convergeTimeout, func() bool {
 		return c.allMembersLeft() && sim.livenessChecker.hasNoPendingWork() &&
 			sim.livenessChecker.describeUnconvergedReplica() == ""
@@ -192,6 +202,7 @@ func (c *consumerGroup) describeAssignmentProblem() string {
 	if c.coordinatorRaftGroup == 0 {
 		return "there is no coordinator"
 	}
+
 	readers := [consumedPartitionCount]int{}
 	for _, m := range c.members {
 		if c.serverSideAssignment {
@@ -202,14 +213,17 @@ func (c *consumerGroup) describeAssignmentProblem() string {
 			}
 			continue
 		}
+
 		if !m.hasCurrentAssignment || m.generation != c.latestGeneration {
 			return fmt.Sprintf("consumer %d is in generation %d of %d, stable: %v",
 				m.consumerNumber, m.generation, c.latestGeneration, m.hasCurrentAssignment)
 		}
+
 		for _, p := range m.assignment {
 			readers[p]++
 		}
 	}
+
 	for p, n := range readers {
 		if n != 1 {
 			return fmt.Sprintf("%d consumers read partition %d", n, p)
@@ -243,12 +257,14 @@ func (r *offsetCommitHistory) checkFetchedCommit(tag string, sentAt time.Duratio
 	case i >= 0 && r.commits[i].rejected:
 		return fmt.Sprintf("%q, which was refused", tag)
 	}
+
 	for _, c := range r.commits {
 		if c.acked && c.endedAt < sentAt &&
 			(i < 0 || r.commits[i].ackedBefore(c) || r.commits[i].generation < c.generation) {
 			return fmt.Sprintf("%q, though %q was acknowledged after that", tag, c.uniqueMetadata)
 		}
 	}
+
 	return ""
 }
 

@@ -50,13 +50,16 @@ func (cr *corruptionInjector) corruptEntriesLoop() {
 	if rnd == nil || !sim.faultInjector.enabled {
 		return
 	}
+
 	sim.eventLoop.scheduleAfter(time.Duration(rnd.Int64N(int64(electionTimeout))), cr.corruptEntriesLoop)
 	r := sim.topicAdmin.trackedTopics[rnd.IntN(len(sim.topicAdmin.trackedTopics))]
 	if r.topicID == 0 || r.deletionRequested || r.softDeleted {
 		return
 	}
+
 	g := r.partitions[rnd.IntN(len(r.partitions))].group
 	l := sim.leaderOf(g)
+
 	// Skip a Raft group that partialLeaveJointFault is targeting, because that fault will make the
 	// leader unavailable.
 	if g == sim.partialLeaveJointFault.group && sim.partialLeaveJointFault.jointConfigExitIndex > 0 {
@@ -66,11 +69,13 @@ func (cr *corruptionInjector) corruptEntriesLoop() {
 		len(l.status(g).Voters) < 3 {
 		return
 	}
+
 	// Skip a Raft group with fewer than three replicas before or after its current move. Otherwise
 	// completing or canceling the move could leave only the corrupt replica.
 	if placed, _ := l.routerCore.Table().Meta.Group(g); len(placed.Current) < 3 || len(placed.DesiredNodes()) < 3 {
 		return
 	}
+
 	s := l.status(g)
 	// unavailableVoter is the only voter that gets corruption severe enough to stop its replica. It
 	// is 0 if no voter gets such corruption.
@@ -78,6 +83,7 @@ func (cr *corruptionInjector) corruptEntriesLoop() {
 	if !cr.hasCorruptReplica(g) && rnd.IntN(2) == 0 && !cr.jointConfigCannotLoseVoter(g) {
 		unavailableVoter = s.Voters[rnd.IntN(len(s.Voters))]
 	}
+
 	sharedIndex := s.FirstStoredIndex + raftcore.Index(rnd.Uint64N(uint64(s.Last-s.FirstStoredIndex+2)))
 	if packs := sim.compaction.compactedEntryIndexes(g); len(packs) > 0 && rnd.IntN(2) == 0 {
 		// Corrupt a Raft entry that holds compacted records (a pack). Such entries are kept when
@@ -85,10 +91,12 @@ func (cr *corruptionInjector) corruptEntriesLoop() {
 		// chosen from.
 		sharedIndex = packs[rnd.IntN(len(packs))]
 	}
+
 	if unavailableVoter != 0 && rnd.IntN(2) == 0 {
 		cr.corruptAllButOneVoter(s, sharedIndex, unavailableVoter)
 		return
 	}
+
 	for _, id := range s.Voters {
 		if n := sim.node(id); n != nil && (id == unavailableVoter || rnd.IntN(3) > 0) {
 			cr.corruptRandomRange(n, s, sharedIndex, id == unavailableVoter)
@@ -137,6 +145,7 @@ func (cr *corruptionInjector) corruptAllButOneVoter(
 				unrepairable:   true,
 			}
 		}
+
 		if n := cr.sim.node(id); n != nil {
 			cr.applyCorruption(n, leader, c)
 		}
@@ -155,12 +164,14 @@ func (cr *corruptionInjector) corruptRandomRange(
 	if err != nil || s.LastIndex == s.TruncatedIndex {
 		return
 	}
+
 	first := sharedIndex
 	if mayStop && rnd.IntN(2) == 0 {
 		first = max(s.TruncatedIndex+1, s.AppliedIndex-1)
 	} else if mayStop || rnd.IntN(2) == 0 {
 		first = s.TruncatedIndex + 1 + raftcore.Index(rnd.Uint64N(uint64(s.LastIndex-s.TruncatedIndex)))
 	}
+
 	cr.applyCorruption(n, leader, corruptionSpec{
 		firstIndex:     first,
 		lastIndex:      first + raftcore.Index(rnd.IntN(8)),
@@ -178,10 +189,12 @@ func (cr *corruptionInjector) applyCorruption(n *node, leader *actors.Status, c 
 	if err != nil || !slices.Contains(leader.VoterIDs, s.Replica) {
 		return
 	}
+
 	// Corrupt only entries that exist both in the fsynced data and in this view, which includes
 	// unsynced writes. An unsynced write may already have deleted an entry.
 	live := n.corruptValues.viewIncludingUnsyncedWrites()
 	defer live.Close()
+
 	hit := 0
 	for i := c.firstIndex; i <= c.lastIndex; i++ {
 		key := entryKey(g, s.KeyGeneration, i)
@@ -191,14 +204,17 @@ func (cr *corruptionInjector) applyCorruption(n *node, leader *actors.Status, c 
 			hit++
 		}
 	}
+
 	if hit == 0 {
 		return
 	}
+
 	key := replicaKey{g, s.Replica}
 	cr.everCorruptReplicas[key] = true
 	if c.unrepairable {
 		cr.replicasAwaitingReplacement[key] = true
 	}
+
 	cr.sim.recordFault(entriesCorrupted, "node %d loses %d entries from %d of group %d, replica %d; unrepairable: %v",
 		n.id, hit, c.firstIndex, g, s.Replica, c.unrepairable)
 	cr.sim.eventLoop.scheduleAfter(c.scrubDelay, func() { n.corruptValues.scrubUntilRepaired(g) })
@@ -216,12 +232,14 @@ func (cr *corruptionInjector) isIntactOnOtherVoter(n *node, leader *actors.Statu
 		if other == n {
 			continue
 		}
+
 		if !stable &&
 			slices.ContainsFunc(other.corruptValues.keysOfGroup(leader.Group), func(key string) bool {
 				return indexOfKey(key) == i
 			}) {
 			return false
 		}
+
 		s, err := store.InspectReplica(other.memStore.SyncedView(), leader.Group)
 		kept = kept ||
 			err == nil && slices.Contains(leader.VoterIDs, s.Replica) &&
@@ -276,11 +294,13 @@ func (cr *corruptionInjector) hasCorruptReplica(g raftcore.GroupID) bool {
 	if cr.rnd == nil {
 		return false
 	}
+
 	for key := range cr.replicasAwaitingReplacement { // any match will do: the order does not matter
 		if key.group == g {
 			return true
 		}
 	}
+
 	return slices.ContainsFunc(cr.sim.nodes, func(n *node) bool {
 		s := n.status(g)
 		return len(n.corruptValues.keysOfGroup(g)) > 0 || s != nil && s.Damage != ""
@@ -321,6 +341,7 @@ func (cr *corruptionInjector) checkCorruptReplicaStaysDown(n *node, s *actors.St
 	if s.Repair == actors.RepairStalled {
 		cr.replicasAwaitingReplacement[key] = true
 	}
+
 	switch {
 	case s.Retired() && !cr.stoppedCorruptReplicas[key]:
 		cr.stoppedCorruptReplicas[key] = true
@@ -338,10 +359,12 @@ func (cr *corruptionInjector) checkCorruptReplicaStaysDown(n *node, s *actors.St
 func (cr *corruptionInjector) checkCorruptReplicasTombstoned(n *node) {
 	v := n.memStore.SyncedView()
 	defer v.Close()
+
 	marks, err := store.LoadCorruptMarks(v)
 	if err != nil {
 		cr.sim.failf("marks can't be read", "node %d: %v", n.id, err)
 	}
+
 	for _, m := range marks {
 		if _, err := store.CurrentKeyGeneration(v, m.Group); !errors.Is(err, store.ErrReplicaDeleted) {
 			cr.sim.failf("a damaged replica could run again", "node %d, group %d, replica %d has no tombstone: %v",
@@ -355,6 +378,7 @@ func (cr *corruptionInjector) maybeCrashBeforeReplacement(n *node) {
 	if !cr.sim.faultInjector.enabled || cr.rnd.IntN(2) == 0 {
 		return
 	}
+
 	incarnation := n.incarnation
 	cr.sim.eventLoop.scheduleAfter(time.Duration(cr.rnd.Int64N(int64(100*time.Millisecond))), func() {
 		if n.stillRunning(incarnation) {

@@ -45,6 +45,7 @@ func seedRunsDisasterScenario(seed uint64) bool { return rand.New(rand.NewPCG(se
 func runDisasterScenario(seed uint64, logLine func(string)) sweep.Result {
 	sim := newSimulation(seed, logLine)
 	r := sweep.Result{Seed: seed}
+
 	// Skip seeds that simulate a rolling upgrade, because the old version does not support disaster
 	// recovery.
 	if sim.upgrade.rnd == nil {
@@ -58,6 +59,7 @@ func runDisasterScenario(seed uint64, logLine func(string)) sweep.Result {
 		ds := &disasterScenario{sim}
 		ds.loseDisksAndRecover()
 	}
+
 	r.TraceHash = sim.traceHash
 	r.SimulatedTime = sim.eventLoop.now
 	r.FaultCounts = sim.faultCounts[:]
@@ -77,6 +79,7 @@ func (ds *disasterScenario) loseDisksAndRecover() {
 	if sim.violation != nil {
 		return
 	}
+
 	survivors := ds.isolateSurvivors()
 	for _, n := range sim.nodes {
 		n.restartDisabled = true
@@ -84,9 +87,11 @@ func (ds *disasterScenario) loseDisksAndRecover() {
 			n.crash()
 		}
 	}
+
 	if sim.violation != nil {
 		return
 	}
+
 	var reports []*recovery.Report
 	var lost []raftcore.NodeID
 	for _, n := range sim.nodes {
@@ -94,6 +99,7 @@ func (ds *disasterScenario) loseDisksAndRecover() {
 			lost = append(lost, raftcore.NodeID(n.id))
 			continue
 		}
+
 		r, err := recovery.BuildReport(n.memStore, sim.singleBatchProducers.limits)
 		if err != nil {
 			sim.failf("a disk can't be surveyed", "node %d: %v", n.id, err)
@@ -101,6 +107,7 @@ func (ds *disasterScenario) loseDisksAndRecover() {
 		}
 		reports = append(reports, r)
 	}
+
 	plan, err := planRecovery(reports)
 	if err != nil {
 		sim.failf("nothing can be decided", "%v", err)
@@ -109,6 +116,7 @@ func (ds *disasterScenario) loseDisksAndRecover() {
 	if plan == nil {
 		return
 	}
+
 	sim.recordFault(disksLost,
 		"the disks of nodes %v are lost; %d groups are recovered from other replicas, %d need no recovery",
 		lost, len(plan.GroupRecoveries), plan.HealthyGroupCount)
@@ -116,6 +124,7 @@ func (ds *disasterScenario) loseDisksAndRecover() {
 	for r := range sim.raftChecker.leaderByTerm { // takes the maximum: the order does not matter
 		rc.lastTermBeforeDisaster[r.group] = max(rc.lastTermBeforeDisaster[r.group], r.term)
 	}
+
 	rc.start(survivors)
 	rc.restartLostNodes(lost)
 }
@@ -128,6 +137,7 @@ func (ds *disasterScenario) isolateSurvivors() (survivors []*node) {
 	for _, i := range order[:1+sim.rnd.IntN(len(sim.nodes)/2)] {
 		survivors = append(survivors, sim.nodes[i])
 	}
+
 	for _, a := range survivors {
 		for _, b := range sim.nodes {
 			if !slices.Contains(survivors, b) {
@@ -136,6 +146,7 @@ func (ds *disasterScenario) isolateSurvivors() (survivors []*node) {
 			}
 		}
 	}
+
 	sim.eventLoop.runUntil(sim.eventLoop.now + sim.randomDuration(0, networkSplitDurationMax))
 	return survivors
 }
@@ -154,12 +165,14 @@ func planRecovery(reports []*recovery.Report) (*recovery.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var lost []raftcore.NodeID
 	// Treat every node that sent no recovery report as lost. This includes a node that the metadata
 	// lists as joined, but that never received the response to its join request.
 	for _, n := range plan.NodesWithoutReport {
 		lost = append(lost, n.ID)
 	}
+
 	plan, err = recovery.BuildPlan(reports, lost)
 	if err != nil || len(plan.GroupRecoveries) == 0 {
 		return nil, err
@@ -191,11 +204,13 @@ func (rc *recoveredCluster) start(survivors []*node) {
 			return
 		}
 	}
+
 	for _, n := range survivors {
 		if !slices.Contains(rc.recoveryPlan.NonMemberNodes, raftcore.NodeID(n.id)) {
 			rc.nodes = append(rc.nodes, rc.startNode(n))
 		}
 	}
+
 	if sim.violation != nil {
 		return
 	}
@@ -203,6 +218,7 @@ func (rc *recoveredCluster) start(survivors []*node) {
 		sim.violation == nil {
 		sim.failf("no afterlife", "%s, %v after a recovery", rc.describeLeaderlessGroup(), recoveryTimeout)
 	}
+
 	rc.checkRecoveredRecords()
 	rc.checkPartitionsAcceptAppends()
 }
@@ -212,10 +228,12 @@ func (rc *recoveredCluster) applyRecoveryPlan(n *node) error {
 	if err != nil {
 		return err
 	}
+
 	self, _, err := store.LoadNodeRecord(v)
 	if err := errors.Join(err, v.Close()); err != nil {
 		return err
 	}
+
 	b := new(store.Batch)
 	if err := rc.recoveryPlan.AddWritesToBatch(n.memStore, self, "", n.clock.NowMillis(), b); err != nil {
 		return err
@@ -231,12 +249,14 @@ func (rc *recoveredCluster) describeLeaderlessGroup() string {
 		if l == nil {
 			return fmt.Sprintf("group %d, %v, has no leader", d.Group, &d.Partition)
 		}
+
 		if s := l.status(d.Group); s.Term <= rc.lastTermBeforeDisaster[d.Group] {
 			rc.sim.failf("a term comes twice",
 				"group %d: node %d leads it in term %d after a recovery, and there was a leader in term %d",
 				d.Group, l.id, s.Term, rc.lastTermBeforeDisaster[d.Group])
 		}
 	}
+
 	// Every Raft group needs a leader, so map order does not matter.
 	for g, l := range rc.sim.recordChecker.partitionByGroup {
 		if !l.deletionRequested && rc.isGroupInMetadata(g) && rc.leader(g) == nil {
@@ -275,12 +295,14 @@ func (rc *recoveredCluster) checkRecoveredRecords() {
 			safeBelow[d.Group] = 1 << 60
 		}
 	}
+
 	// Raft groups are independent: the order does not matter.
 	for g, l := range rc.sim.recordChecker.partitionByGroup {
 		n := rc.leader(g)
 		if n == nil || l.deletionRequested || rc.sim.violation != nil {
 			continue
 		}
+
 		below, limited := safeBelow[g]
 		if !limited {
 			below = 1 << 60
@@ -289,16 +311,19 @@ func (rc *recoveredCluster) checkRecoveredRecords() {
 			rc.sim.compaction.checkRecoveredPartition(n.kv, l, below)
 			continue
 		}
+
 		start, values, err := (&node{sim: rc.sim, memStore: n.kv}).readAll(g)
 		if err != nil {
 			rc.sim.failf("the log can't be read", "group %d after a recovery: %v", g, err)
 			return
 		}
+
 		for at, v := range l.valueByOffset { // records are independent: the order does not matter
 			i := int(at - start)
 			if i < 0 || at >= below {
 				continue
 			}
+
 			if i >= len(values) || values[i] != v {
 				rc.sim.failf("recovery lost guaranteed records",
 					"group %d: records below offset %d were guaranteed, but %d is missing; "+
@@ -317,6 +342,7 @@ func (rc *recoveredCluster) checkPartitionsAcceptAppends() {
 		if d.TopicID == 0 || n == nil {
 			continue
 		}
+
 		payload, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{
 			Value:           encodeRecordValue(1),
 			TimestampMillis: 1,
@@ -324,6 +350,7 @@ func (rc *recoveredCluster) checkPartitionsAcceptAppends() {
 		if err != nil {
 			panic("mrsim: a batch that can't be encoded: " + err.Error())
 		}
+
 		asked++
 		n.routerCore.Dispatch(dispatch.Routed{
 			Group: d.Group,
@@ -335,6 +362,7 @@ func (rc *recoveredCluster) checkPartitionsAcceptAppends() {
 			})},
 		})
 	}
+
 	if !rc.sim.eventLoop.await(progressTimeout, func() bool { return stored == asked }) && rc.sim.violation == nil {
 		rc.sim.failf("no afterlife", "of %d appends after a recovery %d are stored", asked, stored)
 	}
@@ -352,9 +380,11 @@ func (rc *recoveredCluster) restartLostNodes(lost []raftcore.NodeID) {
 	if sim.violation != nil {
 		return
 	}
+
 	for _, id := range lost {
 		rc.startNode(sim.node(id))
 	}
+
 	for end := sim.eventLoop.now +
 		lostNodeObservationTime; sim.eventLoop.now < end && sim.violation == nil; sim.eventLoop.runUntil(
 		sim.eventLoop.now + awaitPollInterval) {
@@ -367,6 +397,7 @@ func (rc *recoveredCluster) restartLostNodes(lost []raftcore.NodeID) {
 			}
 		}
 	}
+
 	sim.recordFault(lostDisksReturned, "")
 	rc.checkPartitionsAcceptAppends()
 }
@@ -390,6 +421,7 @@ func (rc *recoveredCluster) startNode(old *node) *recoveredNode {
 		rc.sim.failf("a node does not start again", "node %d: %v", n.id, err)
 		return n
 	}
+
 	n.routerCore = nodes.Assemble(self, nodes.Parts{
 		KV: n.kv, Sender: n, Snapshots: n, Clock: n, Space: &n.diskSpace, Logger: discardLogger, Dispatcher: n,
 		OnFailure: func(err error) { rc.sim.failf("a node fails after a recovery", "node %d: %v", n.id, err) },
@@ -401,6 +433,7 @@ func (rc *recoveredCluster) startNode(old *node) *recoveredNode {
 		Adjust:        func(c *dispatch.Config) { c.Partitions = rc.sim.singleBatchProducers.limits },
 		ActorCounters: &rc.sim.actorMetrics, CoreCounters: &raftcore.Counters{}, RouterCounters: &dispatch.Counters{},
 	})
+
 	n.transportLink = rc.sim.network.inProcessTransport.Attach(
 		transport.Identity{
 			ClusterID:             self.Cluster,
@@ -409,6 +442,7 @@ func (rc *recoveredCluster) startNode(old *node) *recoveredNode {
 			BootHistory:           self.LatestStart(),
 			DisasterRecoveryCount: self.Recovery,
 		}, n)
+
 	n.transportLink.SetSnapshotReceiver(n)
 	n.tickLoop()
 	return n
@@ -420,6 +454,7 @@ func (n *recoveredNode) incrementStartNumber() (store.Node, error) {
 		return store.Node{}, err
 	}
 	defer v.Close()
+
 	self, ok, err := store.LoadNodeRecord(v)
 	if err != nil || !ok {
 		return self, fmt.Errorf("it has an identity: %v, %w", ok, err)

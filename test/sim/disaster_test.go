@@ -16,6 +16,7 @@ func TestDisasterRecoveryFencesLostDisks(t *testing.T) {
 	t.Logf("seeds %d to %d", from, from+disasterSeedCount-1)
 	recovered := uint64(0)
 	returned := uint64(0)
+
 	for seed := from; seed < from+disasterSeedCount; seed++ {
 		r := runDisasterScenario(seed, nil)
 		if r.Violation != "" {
@@ -24,6 +25,7 @@ func TestDisasterRecoveryFencesLostDisks(t *testing.T) {
 		recovered = recovered + r.FaultCounts[disksLost]
 		returned = returned + r.FaultCounts[lostDisksReturned]
 	}
+
 	if recovered < disasterSeedCount/4 || returned != recovered {
 		t.Errorf("%d seeds had %d disaster recoveries and %d returns of lost disks, want at least %d recoveries "+
 			"and as many returns", disasterSeedCount, recovered, returned, disasterSeedCount/4)

@@ -60,6 +60,7 @@ func (d *disk) View() (store.View, error) {
 	if err := d.maybeFailRead(); err != nil {
 		return nil, err
 	}
+
 	v, err := d.node.diskView()
 	if err == nil && len(d.node.corruptValues.byKey) > 0 {
 		v = &corruptView{v, d.node}
@@ -106,6 +107,7 @@ func (d *disk) Commit(b *store.Batch, sync bool) error {
 	if !d.node.stillRunning(d.incarnation) {
 		return errNodeDown
 	}
+
 	d.checkWritesWereBatched(b, sync)
 	d.node.corruptValues.checkLastCopyNotDeleted(b)
 	d.node.corruptValues.clearOverwrittenCorruption(b)
@@ -133,6 +135,7 @@ func (d *disk) Commit(b *store.Batch, sync bool) error {
 		d.node.restartLater(2 * time.Second)
 		return errNodeDown
 	}
+
 	return d.node.commitToDisk(b, sync)
 }
 
@@ -173,6 +176,7 @@ func (d *disk) endStall() {
 	if d.stalledUntil > d.node.sim.eventLoop.now {
 		return
 	}
+
 	parked := d.stalledWrites
 	d.stalledWrites = nil
 	d.leaderWritesStalledSince = nil
@@ -230,6 +234,7 @@ func (n *node) openJournal() {
 	if !n.sim.useJournal {
 		return
 	}
+
 	j := n.journaledDisk
 	if j == nil {
 		j = &journaledDisk{
@@ -239,6 +244,7 @@ func (n *node) openJournal() {
 			fileSystem: journal.NewMemFS(),
 			indexStore: store.NewMem(),
 		}
+
 		j.open()
 		b := new(store.Batch)
 		forEachKV(n.sim, n.memStore.SyncedView(), func(key, value []byte) {
@@ -248,12 +254,14 @@ func (n *node) openJournal() {
 		n.journaledDisk = j
 		return
 	}
+
 	// Without a power loss, the journal files are intact after the process exits. The key-value
 	// store that indexes them still loses its unflushed writes.
 	if !j.crashed {
 		j.indexStore = j.indexStore.Crash(nil)
 		j.open()
 	}
+
 	j.crashed = false
 	if !slices.EqualFunc(dumpKV(n.sim, j.kv), dumpKV(n.sim, n.memStore), bytes.Equal) {
 		n.sim.failf("journal", "node %d starts with something else than what was committed", n.id)
@@ -308,6 +316,7 @@ func (j *journaledDisk) crash(keepCommits int) (kept int) {
 	if keepCommits > 0 {
 		last = j.fileWriteCountByCommit[keepCommits-1]
 	}
+
 	torn := false
 	j.fileSystem = j.fileSystem.Crash(func(write uint64, bytes int) int {
 		if write <= last {
@@ -319,19 +328,23 @@ func (j *journaledDisk) crash(keepCommits int) (kept int) {
 		torn = true
 		return j.rnd.IntN(bytes + 1)
 	})
+
 	j.indexStore = j.indexStore.Crash(nil)
 	j.open()
 	at, err := store.LoadReplayPosition(j.indexStore)
 	if err != nil {
 		j.sim.failf("journal", "%v", err)
 	}
+
 	for kept < len(j.journalEndByCommit) && j.journalEndByCommit[kept] <= at {
 		kept++
 	}
+
 	if kept < keepCommits {
 		j.sim.failf("journal", "of %d commits %d are left, and %d were written",
 			len(j.journalEndByCommit), kept, keepCommits)
 	}
+
 	j.fileWriteCountByCommit, j.journalEndByCommit, j.syncedFileWriteCount, j.crashed =
 		nil, nil, j.fileSystem.WriteCount(), true
 	return kept
@@ -402,6 +415,7 @@ func (ds *diskFullInjector) fillDisks(n *node) {
 		ds.fillOneDisk(n, level, length)
 		return
 	}
+
 	length += diskFullReportDelayMax // Give n time to learn about all the full disks.
 	// Fill every disk except n's. This tests a leader that has free space while a majority of its
 	// voters has none.
@@ -417,6 +431,7 @@ func (ds *diskFullInjector) fillOneDisk(n *node, level actors.SpaceLevel, length
 	if n.volume.injectedLevel == actors.DiskSpaceEnough {
 		n.diskFullSince = sim.eventLoop.now
 	}
+
 	n.volume.injectLevel(level)
 	sim.recordFault(fullDisk, "node %d's disk has little room, %v, for %v", n.id, level, length)
 	epoch := sim.network.healAllFaultsCount
@@ -442,6 +457,7 @@ func (ds *diskFullInjector) rejectsAppend(n *node, g raftcore.GroupID) bool {
 		ds.sim.recordFault(appendRejectedForFullDisk, "")
 		return true
 	}
+
 	ds.checkAppendAdmission(n, s)
 	return false
 }
@@ -472,6 +488,7 @@ func (ds *diskFullInjector) checkAppendAdmission(n *node, s *actors.Status) {
 		!n.hadTimeToReportDiskSpace() {
 		return
 	}
+
 	full := 0
 	for _, id := range s.Voters {
 		m := sim.node(id)
@@ -481,6 +498,7 @@ func (ds *diskFullInjector) checkAppendAdmission(n *node, s *actors.Status) {
 			full++
 		}
 	}
+
 	if full > len(s.Voters)/2 {
 		sim.failf("an append is let in though a majority of disks is full", "node %d, group %d: %d of %d voters",
 			n.id, s.Group, full, len(s.Voters))

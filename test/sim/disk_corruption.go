@@ -33,14 +33,17 @@ func (d *disk) Restore(key, value []byte) (bool, error) {
 	if l, lost := d.node.corruptValues.byKey[string(key)]; !lost || l.unrepairable {
 		return false, nil
 	}
+
 	v, err := d.node.memStore.View()
 	if err != nil {
 		return false, err
 	}
 	defer v.Close()
+
 	if stored, err := v.Get(key); err != nil || !bytes.Equal(stored, value) {
 		return false, nil
 	}
+
 	delete(d.node.corruptValues.byKey, string(key))
 	d.node.sim.recordFault(entryRepaired, "node %d repairs entry %d of group %d",
 		d.node.id, indexOfKey(string(key)), groupOfKey(string(key)))
@@ -106,6 +109,7 @@ func (cv *corruptValueTracker) checkIntact(key string) error {
 	if !lost {
 		return nil
 	}
+
 	damage := &store.CorruptionError{Group: groupOfKey(key), File: "disk", Err: errChecksum}
 	if !l.unrepairable {
 		damage.Key = []byte(key)
@@ -115,6 +119,7 @@ func (cv *corruptValueTracker) checkIntact(key string) error {
 		// wrongly mark its current replica as corrupt.
 		return damage
 	}
+
 	if cv.node.up && cv.node.disk.onCorruption != nil {
 		cv.node.disk.onCorruption(damage)
 	}
@@ -159,6 +164,7 @@ func (cv *corruptValueTracker) clearOverwrittenCorruption(b *store.Batch) {
 			delete(cv.byKey, string(op.Key))
 			continue
 		}
+
 		// Keys are independent, so the order does not matter.
 		maps.DeleteFunc(cv.byKey, func(key string, _ corruptValue) bool {
 			return string(op.Key) <= key && key < string(op.Value)
@@ -192,11 +198,13 @@ func (cv *corruptValueTracker) checkLastCopyNotDeleted(b *store.Batch) {
 	if len(n.sim.corruptionInjector.everCorruptReplicas) == 0 {
 		return
 	}
+
 	v := n.memStore.SyncedView()
 	for _, op := range b.Ops() {
 		if op.Kind != store.DeleteRange {
 			continue
 		}
+
 		err := v.Scan(op.Key, op.Value, false, func(k, _ []byte) bool {
 			key := string(k)
 			if isEntryKey(key) && n.sim.corruptionInjector.isEntryCorruptOnAnyNode(key) &&

@@ -102,6 +102,7 @@ func (c *diskSpaceChecker) describeExcess(liveBytes func(*observedPartition) int
 			return fmt.Sprintf("the store of %v takes %d bytes for %d of data, with %d to spare", n, files, data, spare)
 		}
 	}
+
 	return ""
 }
 

@@ -31,25 +31,30 @@ func (dc *durabilityChecker) checkDiskAtStart() {
 		return
 	}
 	defer v.Close()
+
 	groups, err := store.LoadReplicas(v)
 	if err != nil {
 		n.sim.failf("disk", "node %d: %v", n.id, err)
 		return
 	}
+
 	dc.checkNoReplicaVanished(groups)
 	for _, g := range groups {
 		if g.IsTombstone {
 			continue
 		}
+
 		s, err := store.InspectReplica(v, g.Group)
 		if err != nil {
 			n.sim.failf("disk", "node %d: %v", n.id, err)
 			return
 		}
+
 		dc.replicasOnDiskAtStart[g.Group] = s
 		dc.checkVoteUnchanged(s)
 		n.sim.stateMachineChecker.checkStoredState(n, g.Group)
 		term := uint64(0)
+
 		for i := s.TruncatedIndex + 1; i <= s.LastIndex; i++ {
 			at, _, err := store.ReadEntryData(v, g.Group, g.KeyGeneration, i)
 			if err != nil || at.Term < term || at.Term > s.Term {
@@ -70,6 +75,7 @@ func (dc *durabilityChecker) checkFsyncedBeforeResponse(env *raftv1.Envelope) {
 	if env.GetReject() {
 		return
 	}
+
 	g := raftcore.GroupID(env.GetGroupId())
 	sim := n.sim
 	switch env.GetType() {
@@ -78,12 +84,14 @@ func (dc *durabilityChecker) checkFsyncedBeforeResponse(env *raftv1.Envelope) {
 		if dc.isSenderDeleted(env) {
 			return
 		}
+
 		if err != nil || s.Term < env.GetTerm() || s.Term == env.GetTerm() && s.Vote != env.GetToReplica() {
 			sim.failf("a vote before it is durable",
 				"node %d, group %d votes for replica %d in term %d; its disk has term %d, vote %d (%v)",
 				n.id, g, env.GetToReplica(), env.GetTerm(), s.Term, s.Vote, err)
 			return
 		}
+
 		dc.checkOneVotePerTerm(env)
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE:
 		s, err := store.InspectReplica(n.memStore.SyncedView(), g)
@@ -138,6 +146,7 @@ func (dc *durabilityChecker) checkStartNumberIncreases(self store.Node) {
 		n.sim.failf("a start number comes twice", "node %d: start %d, boot id %x, after %d, %x",
 			n.id, self.Start, self.BootID, last.Start, last.BootID)
 	}
+
 	if self.Start == last.Start+1 &&
 		(len(self.EarlierBootIDs) == 0 || !bytes.Equal(self.EarlierBootIDs[0], last.BootID)) {
 		n.sim.failf("a start forgets the one before", "node %d: start %d, boot ids before it %x, it was %x",
@@ -167,12 +176,14 @@ func (dc *durabilityChecker) isReplicaAccountedFor(s store.StoredReplica, hosted
 	if s.Replica != hosted.Replica {
 		return s.Replica > hosted.Replica
 	}
+
 	key := replicaKey{hosted.Group, hosted.Replica}
 	deleted := n.sim.membershipChecker.deletedReplicas[key] ||
 		s.IsTombstone && n.sim.corruptionInjector.everCorruptReplicas[key]
 	if !s.IsTombstone {
 		return !deleted
 	}
+
 	meta, ok := n.sim.stateMachineChecker.referenceByGroup[raftcore.MetadataGroup].stateMachine.(*metadata.StateMachine)
 	return deleted || ok && meta.State().Removes(raftcore.NodeID(n.id), hosted)
 }
@@ -185,12 +196,14 @@ func (dc *durabilityChecker) checkSnapshotResponse(
 	if !resp.GetSuccess() {
 		return
 	}
+
 	g := raftcore.GroupID(req.GetHeader().GetGroupId())
 	disk := n.memStore.SyncedView()
 	s, err := store.InspectReplica(disk, g)
 	if dc.isReplicaDeleted(g, raftcore.ReplicaID(req.GetHeader().GetToReplica())) {
 		return
 	}
+
 	held := uint64(s.CommitIndex) >= req.GetLastIncludedIndex()
 	// The replica may also acknowledge a snapshot whose last entry is already in its log.
 	if err == nil && !held {
@@ -198,6 +211,7 @@ func (dc *durabilityChecker) checkSnapshotResponse(
 		at, _, err = store.ReadEntryData(disk, g, s.KeyGeneration, raftcore.Index(req.GetLastIncludedIndex()))
 		held = at.Term == req.GetLastIncludedTerm()
 	}
+
 	if err != nil || s.Term < resp.GetTerm() || uint64(s.LastIndex) < resp.GetMatchIndex() || !held {
 		n.sim.failf("a snapshot acknowledged before it is durable",
 			"node %d, group %d acknowledges a snapshot at %d and a log to %d in term %d; its disk has %+v (%v)",
@@ -205,6 +219,7 @@ func (dc *durabilityChecker) checkSnapshotResponse(
 			resp.GetTerm(), s, err)
 		return
 	}
+
 	n.sim.stateMachineChecker.checkStoredState(n, g)
 	// Check the vote only in the response's term. In a later term, the disk may hold a vote that
 	// has not been sent yet.
@@ -241,15 +256,18 @@ func (dc *durabilityChecker) hasSyncedEntry(g raftcore.GroupID, at raftcore.Posi
 	if dc.node.sim.corruptionInjector.nodeEverHadCorruptReplica(dc.node, g) {
 		return true
 	}
+
 	v := dc.node.memStore.SyncedView()
 	generation, err := store.CurrentKeyGeneration(v, g)
 	if err != nil {
 		return false
 	}
+
 	found, _, err := store.ReadEntryData(v, g, generation, at.Index)
 	if err == nil {
 		return found == at
 	}
+
 	s, err := store.InspectReplica(v, g)
 	return err == nil && s.TruncatedIndex >= at.Index
 }

@@ -23,11 +23,14 @@ type scheduledEvent struct {
 type eventHeap []scheduledEvent
 
 func (h eventHeap) Len() int { return len(h) }
+
 func (h eventHeap) Less(i, j int) bool {
 	return h[i].at < h[j].at || h[i].at == h[j].at && h[i].seq < h[j].seq
 }
+
 func (h eventHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
 func (h *eventHeap) Push(x any)   { *h = append(*h, x.(scheduledEvent)) }
+
 func (h *eventHeap) Pop() any {
 	old := *h
 	e := old[len(old)-1]
@@ -61,6 +64,7 @@ func (l *eventLoop) runUntil(end time.Duration) {
 		if len(l.events) == 0 || l.events[0].at > end {
 			break
 		}
+
 		e := heap.Pop(&l.events).(scheduledEvent)
 		l.now = e.at
 		e.run()
@@ -81,6 +85,7 @@ func (l *eventLoop) runRandomMailbox() {
 		r.node.pausedMailboxes = append(r.node.pausedMailboxes, r)
 		return
 	}
+
 	r.run()
 	if l.sim.processingCosts == nil {
 		l.sim.raftChecker.checkReplicasOnNode(r.node)

@@ -160,6 +160,7 @@ func (fi *faultInjector) start() {
 	sim.network.lossy = sim.config.frameLossPerMille+sim.config.lateFramePerMille > 0
 	sim.workload.generateMetadataLoad()
 	sim.leaderFaultInjector.scheduleDeposeLeader()
+
 	for _, n := range sim.nodes {
 		if n.clock.drift != 1 {
 			sim.recordFault(clockDrift, "node %d's clock runs at %.2f", n.id, n.clock.drift)
@@ -179,12 +180,14 @@ func (fi *faultInjector) stop() {
 		DelayMin: time.Millisecond,
 		DelayMax: 2 * time.Millisecond,
 	})
+
 	// RestoreLink sends no messages, so the order does not matter.
 	for at, n := range sim.network.blockCountByLink {
 		if n > 0 {
 			sim.network.inProcessTransport.RestoreLink(at[0], at[1])
 		}
 	}
+
 	sim.network.blockCountByLink = map[[2]uint64]int{}
 	sim.network.lastReconnectAt = sim.eventLoop.now
 	for _, n := range sim.nodes {
@@ -192,6 +195,7 @@ func (fi *faultInjector) stop() {
 			n.crash()
 			n.start()
 		}
+
 		n.endDiskFullFault()
 		if n.disk != nil {
 			n.disk.commitsUntilError = min(n.disk.commitsUntilError, 0)
@@ -201,6 +205,7 @@ func (fi *faultInjector) stop() {
 			n.disk.stalledUntil = sim.eventLoop.now
 			n.disk.endStall()
 		}
+
 		if n.paused {
 			n.resumeProcess()
 		}
@@ -222,9 +227,11 @@ func (fi *faultInjector) randomKind() faultKind {
 	for _, n := range fi.sim.config.faultWeights {
 		total += n
 	}
+
 	if total == 0 {
 		return numFaultKinds
 	}
+
 	left := fi.sim.rnd.IntN(total)
 	for k, n := range fi.sim.config.faultWeights {
 		if left < n {
@@ -232,6 +239,7 @@ func (fi *faultInjector) randomKind() faultKind {
 		}
 		left -= n
 	}
+
 	return numFaultKinds
 }
 
@@ -243,6 +251,7 @@ func (fi *faultInjector) inject(k faultKind) {
 			n = l
 		}
 	}
+
 	switch k {
 	case linkCutOneWay, nodeIsolated, outboundLinksCut, networkSplit:
 		sim.network.injectNetworkPartition(k, n)
@@ -301,6 +310,7 @@ func (fi *faultInjector) maybeCrashNewLeader(n *node, s *actors.Status) {
 	if !fi.enabled || sim.config.faultWeights[nodeCrashed] == 0 {
 		return
 	}
+
 	perMille := newLeaderCrashPerMille
 	if synced, err := store.InspectReplica(n.memStore.SyncedView(), s.Group); err == nil && synced.Term < s.Term {
 		perMille = unsyncedLeaderCrashPerMille
@@ -308,6 +318,7 @@ func (fi *faultInjector) maybeCrashNewLeader(n *node, s *actors.Status) {
 	if !sim.randomBoolPerMille(perMille) {
 		return
 	}
+
 	incarnation := n.incarnation
 	sim.eventLoop.scheduleAfter(sim.randomDuration(0, 20*time.Millisecond), func() {
 		if n.stillRunning(incarnation) {
@@ -353,6 +364,7 @@ func (fi *faultInjector) notifyPeersOfExit(n *node) {
 		if m == n || !sim.randomBoolPerMille(500) {
 			continue
 		}
+
 		incarnation := m.incarnation
 		sim.eventLoop.scheduleAfter(sim.randomDuration(0, 50*time.Millisecond), func() {
 			if m.stillRunning(incarnation) {
@@ -368,6 +380,7 @@ func (fi *faultInjector) injectDiskFault(k faultKind, n *node) {
 	if !n.up || n.hadIOError {
 		return
 	}
+
 	d := n.disk
 	length := sim.randomDuration(100*time.Millisecond, 4*time.Second)
 	switch k {
@@ -399,6 +412,7 @@ func (fi *faultInjector) pauseProcess(n *node) {
 	if !n.up || n.paused {
 		return
 	}
+
 	incarnation := n.incarnation
 	d := fi.sim.randomDuration(50*time.Millisecond, 3*time.Second)
 	pauseNumber := n.pauseProcess()

@@ -26,10 +26,12 @@ func (lf *leaderFaultInjector) transferRandomLeadership() {
 	if n == nil {
 		return
 	}
+
 	call := &leaderTransferCall{node: n, incarnation: n.incarnation}
 	if sim.randomBoolPerMille(500) {
 		call.to = raftcore.NodeID(sim.randomOtherNode(n).id)
 	}
+
 	if call.to != 0 && sim.faultInjector.enabled && sim.randomBoolPerMille(staleLeaderFaultPerMille) {
 		sim.workload.scheduleEndOffsetReads(n, g, leaderTransferDelay, 5)
 		sim.eventLoop.scheduleAfter(leaderTransferDelay, func() {
@@ -40,6 +42,7 @@ func (lf *leaderFaultInjector) transferRandomLeadership() {
 		})
 		return
 	}
+
 	lf.transferLeadership(call, g)
 }
 
@@ -50,6 +53,7 @@ func (lf *leaderFaultInjector) stopGracefully(n *node) {
 	if !n.up || n.paused {
 		return
 	}
+
 	n.routerCore.Leave()
 	led := 0
 	for _, g := range sim.activeRaftGroups() {
@@ -58,6 +62,7 @@ func (lf *leaderFaultInjector) stopGracefully(n *node) {
 			led++
 		}
 	}
+
 	sim.recordFault(gracefulStop, "node %d stops gracefully while leading %d groups", n.id, led)
 	n.stopAfterDrain(sim.randomDuration(10*time.Millisecond, 2*electionTimeout))
 }
@@ -102,10 +107,12 @@ func (c *leaderTransferCall) OnTransferResult(to raftcore.NodeID, err error) {
 	if !c.node.stillRunning(c.incarnation) {
 		return
 	}
+
 	delete(c.node.pendingRequests, c)
 	if err != nil {
 		return
 	}
+
 	sim.recordFault(leadershipTransferred, "node %d hands over to node %d", c.node.id, to)
 	if c.to != 0 && to != c.to {
 		sim.failf("a transfer ends elsewhere", "from node %d to node %d, asked was %d", c.node.id, to, c.to)
@@ -125,10 +132,12 @@ func (lf *leaderFaultInjector) maybeReconnectStaleLeader(n *node, g raftcore.Gro
 	if old == nil || !sim.faultInjector.enabled || !sim.randomBoolPerMille(staleLeaderFaultPerMille) {
 		return
 	}
+
 	sim.recordFault(staleLeaderReconnected, "node %d, which led group %d, is to meet all but node %d", old.id, g, n.id)
 	reconnectAfter := sim.randomDuration(0, electionTimeout/2)
 	sim.network.blockLink(old.id, n.id, reconnectAfter+electionTimeout)
 	sim.network.blockLink(n.id, old.id, reconnectAfter+electionTimeout)
+
 	epoch := sim.network.healAllFaultsCount
 	sim.eventLoop.scheduleAfter(reconnectAfter, func() {
 		// Do nothing if the scenario has healed all faults in the meantime. After that, the
@@ -136,6 +145,7 @@ func (lf *leaderFaultInjector) maybeReconnectStaleLeader(n *node, g raftcore.Gro
 		if epoch != sim.network.healAllFaultsCount {
 			return
 		}
+
 		for _, m := range sim.nodes {
 			if m != old && m != n {
 				sim.network.reconnect(old.id, m.id)
@@ -156,6 +166,7 @@ func (lf *leaderFaultInjector) hideTransferFromOldLeader(old *node, successor ui
 	sim.recordFault(oldLeaderUnawareOfTransfer,
 		"node %d transfers leadership of group %d to node %d and does not learn the outcome for %v",
 		old.id, g, successor, d)
+
 	for _, m := range sim.nodes {
 		switch m.id {
 		case old.id:
@@ -165,6 +176,7 @@ func (lf *leaderFaultInjector) hideTransferFromOldLeader(old *node, successor ui
 			sim.network.blockLink(old.id, m.id, d)
 		}
 	}
+
 	sim.workload.scheduleEndOffsetReads(old, g, d, 5)
 }
 
@@ -201,6 +213,7 @@ func (lf *leaderFaultInjector) pickGroupToDepose() (raftcore.GroupID, bool) {
 	if t := lf.sim.transactions; t != nil {
 		return t.coordinatorGroups[lf.deposeLeaderRand.IntN(len(t.coordinatorGroups))], true
 	}
+
 	readers := lf.sim.workload.readers
 	logs := readers[lf.deposeLeaderRand.IntN(len(readers))].partitions
 	if len(logs) == 0 {
@@ -218,20 +231,24 @@ func (lf *leaderFaultInjector) deposeLeaderDuringRead() {
 		return
 	}
 	defer lf.scheduleDeposeLeader()
+
 	g, ok := lf.pickGroupToDepose()
 	if !ok {
 		return
 	}
+
 	old := sim.leaderOf(g)
 	if old == nil {
 		return
 	}
+
 	d := electionTimeout/2 + time.Duration(lf.deposeLeaderRand.Int64N(int64(electionTimeout)))
 	sim.recordFault(leaderDeposed, "node %d, which leads group %d, is answered up to %v later, and succeeded",
 		old.id, g, d)
 	for _, m := range sim.nodes {
 		sim.network.inProcessTransport.SetExtraDelay(m.id, old.id, d)
 	}
+
 	sim.workload.scheduleEndOffsetReads(old, g, time.Millisecond, 1)
 	sim.eventLoop.scheduleAfter(clientDelayMax+sim.config.frameDelayMax+5*time.Millisecond, func() {
 		lf.forceElection(old, g, d)
@@ -243,6 +260,7 @@ func (lf *leaderFaultInjector) forceElection(old *node, g raftcore.GroupID, d ti
 	if !sim.faultInjector.enabled || !old.up {
 		return
 	}
+
 	for _, m := range sim.nodes {
 		if m == old {
 			continue
@@ -252,6 +270,7 @@ func (lf *leaderFaultInjector) forceElection(old *node, g raftcore.GroupID, d ti
 			m.routerCore.Gone(old.id)
 		}
 	}
+
 	sim.workload.scheduleEndOffsetReads(old, g, d, 5)
 	sim.eventLoop.scheduleAfter(d, func() {
 		for _, m := range sim.nodes {
@@ -297,6 +316,7 @@ func (p *hiddenJointExitFault) onRaftMessageSent(n *node, to uint64, env *raftv1
 	if p.rnd == nil || !sim.faultInjector.enabled {
 		return
 	}
+
 	switch g := raftcore.GroupID(env.GetGroupId()); env.GetType() {
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND:
 		index := uint64(findJointConfigExitIndex(n.status(g), env))
@@ -306,6 +326,7 @@ func (p *hiddenJointExitFault) onRaftMessageSent(n *node, to uint64, env *raftv1
 			sim.corruptionInjector.hasCorruptReplica(g) {
 			return
 		}
+
 		p.group = g
 		p.leader = n
 		p.jointConfigExitIndex = index
@@ -332,6 +353,7 @@ func (p *hiddenJointExitFault) onReplicaStatusChange(n *node, last, s *actors.St
 		!sim.faultInjector.enabled {
 		return
 	}
+
 	sim.recordFault(jointConfigExitHidden,
 		"group %d: membership %v is in effect, but node %d has not sent it to any remaining member",
 		s.Group, s.Voters, n.id)
@@ -339,6 +361,7 @@ func (p *hiddenJointExitFault) onReplicaStatusChange(n *node, last, s *actors.St
 	if p.rnd.IntN(2) == 0 {
 		more = electionTimeout
 	}
+
 	sim.eventLoop.scheduleAfter(sim.config.frameDelayMax+time.Duration(p.rnd.Int64N(int64(more))), func() {
 		p.jointConfigExitApplied = true
 	})
@@ -375,6 +398,7 @@ func (l *delayedJointExitFault) shouldDrop(n *node, env *raftv1.Envelope) bool {
 	if l.dropDeadlineByEntry == nil || !sim.faultInjector.enabled {
 		return false
 	}
+
 	g := raftcore.GroupID(env.GetGroupId())
 	end := groupIndexKey{g, findJointConfigExitIndex(n.status(g), env)}
 	if end.index != 0 && l.dropDeadlineByEntry[end] == 0 {
@@ -383,6 +407,7 @@ func (l *delayedJointExitFault) shouldDrop(n *node, env *raftv1.Envelope) bool {
 			"group %d: entry %d, which ends its joint membership, is not delivered for %v",
 			g, end.index, jointConfigExitDelay)
 	}
+
 	return sim.eventLoop.now < l.dropDeadlineByEntry[end]
 }
 
@@ -393,11 +418,13 @@ func findJointConfigExitIndex(leader *actors.Status, env *raftv1.Envelope) raftc
 	if leader == nil || !leader.Joint {
 		return 0
 	}
+
 	for _, e := range env.GetEntries() {
 		i := raftcore.Index(e.GetIndex())
 		if e.GetType() == raftv1.EntryType_ENTRY_TYPE_CONF_CHANGE_V2 && i > leader.Applied {
 			return i
 		}
 	}
+
 	return 0
 }

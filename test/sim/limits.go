@@ -48,17 +48,20 @@ func randomLimits(seed uint64) (l loweredLimits) {
 			*to = n
 		}
 	}
+
 	bytes := func(to *uint64, lo, hi int) {
 		n := 0
 		lower(&n, lo, hi)
 		*to = uint64(n)
 	}
+
 	lower(&l.storeCommitBytesMax, 1, 2000)
 	lower(&l.messagesPerIterationMax, 1, 8)
 	lower(&l.lowDiskAppendBytesMax, 100, 1000)
 	lower(&l.indexRowsPerReadMax, 2, 6)
 	bytes(&l.raftLimits.AppendBytesMax, 1, 1000)
 	lower(&l.raftLimits.AppendsInFlightMax, 1, 4)
+
 	if l.raftLimits.AppendBytesMax > 0 {
 		// AppendBytesMax was lowered, so allow at least four appends in flight. With fewer, such
 		// small appends could not commit a backlog of hundreds of entries within progressTimeout.
@@ -68,12 +71,14 @@ func randomLimits(seed uint64) (l loweredLimits) {
 		// InFlightBytesMax must be at least AppendBytesMax.
 		bytes(&l.raftLimits.InFlightBytesMax, 1000, 3000)
 	}
+
 	// Keep the send queue to a peer large enough for one Raft group's in-flight appends, as it is
 	// by default. Otherwise the queue would drop appends. Each response would then make the leader
 	// resend all in-flight appends, which would overflow the queue again, forever.
 	if l.raftLimits.InFlightBytesMax > 0 {
 		lower(&l.transportLimits.QueueBytesMax, 12_000, 24_000)
 	}
+
 	bytes(&l.raftLimits.UncommittedBytesMax, 500, 3000)
 	bytes(&l.raftLimits.ApplyingBytesMax, 200, 1500)
 	lower(&l.controllerLimits.TargetsOpen, 1, 2)
@@ -91,6 +96,7 @@ func randomLimits(seed uint64) (l loweredLimits) {
 	lower(&l.transportLimits.FrameTargetBytes, 1, 1000)
 	lower(&l.transportLimits.BulkEnvelopeBytesMin, 50, 500)
 	lower(&l.transportLimits.BytesAssumedLostOnDisconnect, 2000, 10_000)
+
 	// A Raft group sends a control message when it goes idle and stops its heartbeats. Several Raft
 	// groups may do so at the same time, so leave room for about one message per Raft group.
 	lower(&l.transportLimits.ControlMessagesMax, 5, 6)

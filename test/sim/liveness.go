@@ -50,11 +50,13 @@ func (lc *livenessChecker) describePendingWork() string {
 				p.clientID, len(p.unackedBatches), p.partition.group, p.leader)
 		}
 	}
+
 	for _, n := range sim.nodes {
 		if len(n.pendingRequests) > 0 && n != sim.unavailableNode {
 			return fmt.Sprintf("node %d has %d requests that do not end", n.id, len(n.pendingRequests))
 		}
 	}
+
 	for _, r := range sim.topicAdmin.trackedTopics {
 		if r.topicID == 0 {
 			return fmt.Sprintf("topic %s is not created", r.createCommand.GetName())
@@ -66,6 +68,7 @@ func (lc *livenessChecker) describePendingWork() string {
 			return fmt.Sprintf("topic %d, %s, is not deleted", r.topicID, r.createCommand.GetName())
 		}
 	}
+
 	for _, g := range sim.activeRaftGroups() {
 		if sim.leaderOf(g) == nil {
 			return lc.describeLeaderlessGroup(g)
@@ -95,11 +98,13 @@ func (lc *livenessChecker) describeUnconvergedReplica() string {
 		if l == nil {
 			return lc.describeLeaderlessGroup(g)
 		}
+
 		want := l.status(g)
 		for _, id := range slices.Concat(want.Voters, want.Learners) {
 			if sim.node(id) == nil {
 				return fmt.Sprintf("node %d was admitted but has not learned of it", id)
 			}
+
 			s := sim.node(id).status(g)
 			if s == nil || s.Applied != want.Last || want.Applied != want.Last {
 				return fmt.Sprintf("group %d: node %d has applied %v of %d; the leader shows %+v",
@@ -110,6 +115,7 @@ func (lc *livenessChecker) describeUnconvergedReplica() string {
 					g, id, stored, want.Last)
 			}
 		}
+
 		if stale := lc.describeStaleLeaderHint(g, l, want.Term); stale != "" {
 			return stale
 		}
@@ -125,6 +131,7 @@ func (lc *livenessChecker) describeStaleLeaderHint(g raftcore.GroupID, l *node, 
 		if n == nil || !n.up {
 			continue
 		}
+
 		if known := n.routerCore.Leader(g); known != (dispatch.Leader{Node: raftcore.NodeID(l.id), Term: term}) {
 			return fmt.Sprintf(
 				"group %d: node %d takes node %d for its leader in term %d, and node %d leads in term %d",
@@ -141,6 +148,7 @@ func (n *node) storedAppliedIndex(g raftcore.GroupID) raftcore.Index {
 		return 0
 	}
 	defer v.Close()
+
 	s, err := store.InspectReplica(v, g)
 	if errors.Is(err, store.ErrReplicaDeleted) && n.sim.corruptionInjector.nodeEverHadCorruptReplica(n, g) {
 		return 0
@@ -162,15 +170,18 @@ func (lc *livenessChecker) describePendingReassignment() string {
 	if left := sim.corruptionInjector.describeRemainingCorruption(); left != "" {
 		return left
 	}
+
 	meta := l.routerCore.Table().Meta
 	if n := len(meta.Deleted()); n > 0 {
 		return fmt.Sprintf("%d deleted topics wait", n)
 	}
+
 	for _, n := range sim.nodes {
 		id := raftcore.NodeID(n.id)
 		if removals := meta.Removals(id); len(removals) > 0 {
 			return fmt.Sprintf("node %d has not confirmed the deletion of %v", n.id, removals)
 		}
+
 		for _, g := range n.routerCore.Table().Groups() {
 			if g == raftcore.MetadataGroup {
 				continue
@@ -180,10 +191,12 @@ func (lc *livenessChecker) describePendingReassignment() string {
 				return fmt.Sprintf("node %d has a replica of group %d still", n.id, g)
 			}
 		}
+
 		if left := n.describeLeftoverReplicaData(); left != "" {
 			return left
 		}
 	}
+
 	for _, g := range sim.activeRaftGroups()[1:] {
 		if t, open := meta.Target(g); open {
 			return fmt.Sprintf("group %d is on its way to %v", g, t)
@@ -195,6 +208,7 @@ func (lc *livenessChecker) describePendingReassignment() string {
 			return missing
 		}
 	}
+
 	return ""
 }
 
@@ -210,11 +224,13 @@ func (lc *livenessChecker) describeMissingReplicas(meta *metadata.State, g raftc
 	if p := lc.sim.recordChecker.partitionByGroup[g]; p != nil {
 		requested = p.lowestReplicationFactor
 	}
+
 	placed, ok := meta.Group(g)
 	var nodes []raftcore.NodeID
 	for _, m := range placed.Current {
 		nodes = append(nodes, m.Node)
 	}
+
 	slices.Sort(nodes)
 	if voters := l.status(g).Voters; !ok || !slices.Equal(nodes, voters) || len(voters) < requested {
 		return fmt.Sprintf("group %d has replicas on %v, its metadata lists %v, and %d were requested",
@@ -238,16 +254,20 @@ func (n *node) describeLeftoverReplicaData() (description string) {
 		return err.Error()
 	}
 	defer v.Close()
+
 	groups, err := store.LoadReplicas(v)
 	if err != nil {
 		return err.Error()
 	}
+
 	for _, g := range groups {
 		if !g.IsTombstone {
 			continue
 		}
+
 		lo := store.StateMachineKeyPrefix(g.Group, 0)
 		hi := store.StateMachineKeyPrefix(g.Group+1, 0)
+
 		// Scan all keys of the Raft group. To get their common prefix, drop the last 9 bytes: the
 		// key generation (8 bytes) and the key type (1 byte).
 		prefix := len(lo) - 9
@@ -260,6 +280,7 @@ func (n *node) describeLeftoverReplicaData() (description string) {
 			return err.Error()
 		}
 	}
+
 	return description
 }
 
@@ -283,15 +304,18 @@ func (lc *livenessChecker) describeUnquiescedReplica() string {
 		if g == raftcore.MetadataGroup {
 			continue
 		}
+
 		l := lc.sim.leaderOf(g)
 		if l == nil {
 			return lc.describeLeaderlessGroup(g)
 		}
+
 		for _, id := range l.status(g).Voters {
 			if s := lc.sim.node(id).status(g); s == nil || !s.Quiet {
 				return fmt.Sprintf("group %d, led by node %d: node %d shows %+v", g, l.id, id, s)
 			}
 		}
+
 		// A quiesced (idle) leader no longer updates its status. It must not quiesce while it
 		// reports under-replication, because it would then report that forever.
 		if s := l.status(g); s.UnderReplicated() {
@@ -326,6 +350,7 @@ func (lc *livenessChecker) blockedOnSnapshot(g raftcore.GroupID) bool {
 	if l == nil {
 		return false
 	}
+
 	status := l.status(g)
 	caughtUp := 0
 	needSnapshot := 0
@@ -334,12 +359,14 @@ func (lc *livenessChecker) blockedOnSnapshot(g raftcore.GroupID) bool {
 		if n == nil || n == lc.sim.unavailableNode || n.status(g) == nil {
 			continue
 		}
+
 		if min(n.status(g).Last, matchIndex(status, v))+1 < status.FirstIndex {
 			needSnapshot++
 		} else {
 			caughtUp++
 		}
 	}
+
 	quorum := len(status.Voters)/2 + 1
 	return caughtUp < quorum && caughtUp+needSnapshot >= quorum
 }

@@ -85,6 +85,7 @@ func (d *disk) checkWritesWereBatched(b *store.Batch, sync bool) {
 	if !wr.running {
 		return
 	}
+
 	wr.commitCount++
 	if wr.commitCount > 1 && l.messagesPerIterationMax == 0 && wr.lastCommitBytes+b.Bytes() <= d.commitBytesMax() &&
 		!hasOnlyHardStates(b) {
@@ -92,12 +93,14 @@ func (d *disk) checkWritesWereBatched(b *store.Batch, sync bool) {
 			"node %d: %d bytes after a commit of %d, for which there was room",
 			d.node.id, b.Bytes(), wr.lastCommitBytes)
 	}
+
 	wr.lastCommitBytes = b.Bytes()
 	for _, op := range b.Ops() {
 		g, hard, ok := store.RaftGroupOfKey(op.Key)
 		if !ok {
 			continue
 		}
+
 		n := len(wr.writesInCurrentRun)
 		if n == 0 || wr.writesInCurrentRun[n-1] != (raftGroupWrite{g, wr.commitCount, hard}) {
 			wr.writesInCurrentRun = append(wr.writesInCurrentRun, raftGroupWrite{g, wr.commitCount, hard})
@@ -106,6 +109,7 @@ func (d *disk) checkWritesWereBatched(b *store.Batch, sync bool) {
 			wr.groupsWithUnsyncedHardState = append(wr.groupsWithUnsyncedHardState, g)
 		}
 	}
+
 	if sync {
 		for _, g := range wr.groupsWithUnsyncedHardState {
 			wr.writesInCurrentRun = append(wr.writesInCurrentRun, raftGroupWrite{g, wr.commitCount, true})
@@ -140,6 +144,7 @@ func (d *disk) checkCampaignAndVoteTiming(env *raftv1.Envelope) {
 	wr := &d.logWriter
 	g := raftcore.GroupID(env.GetGroupId())
 	pre := env.GetType() == raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE
+
 	switch env.GetType() {
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE:
 		wr.recordResponseAsWrite(g)
@@ -161,6 +166,7 @@ func (d *disk) checkCampaignAndVoteTiming(env *raftv1.Envelope) {
 			sim.failf("a vote waits for other groups' records",
 				"node %d, group %d votes for replica %d after %d commits", n.id, g, env.GetToReplica(), wr.commitCount)
 		}
+
 		if !pre {
 			wr.recordResponseAsWrite(g)
 		}
@@ -202,11 +208,13 @@ func (d *disk) checkStalledLeader(env *raftv1.Envelope) {
 		d.stalledUntil <= n.sim.eventLoop.now {
 		return
 	}
+
 	// A paused node misses its ticks, so it cannot notice that its disk has stalled. If the node
 	// was paused recently, start measuring the stall again.
 	if n.sim.eventLoop.now-n.healthySince < stalledLeaderTimeMax {
 		clear(d.leaderWritesStalledSince)
 	}
+
 	g := raftcore.GroupID(env.GetGroupId())
 	s := n.status(g)
 	synced, err := store.InspectReplica(n.memStore.SyncedView(), g)
@@ -214,6 +222,7 @@ func (d *disk) checkStalledLeader(env *raftv1.Envelope) {
 		delete(d.leaderWritesStalledSince, g) // no entry is waiting for the disk
 		return
 	}
+
 	since, known := d.leaderWritesStalledSince[g]
 	switch {
 	case !known && d.leaderWritesStalledSince == nil:

@@ -38,12 +38,14 @@ func main() {
 	if err != nil {
 		os.Exit(exitCodeUsage)
 	}
+
 	if o.sweep.MutationName != "" && !o.runMutationSelfTest {
 		if err := planted.Activate(o.sweep.MutationName); err != nil {
 			fmt.Fprintln(os.Stderr, "mrsim:", err)
 			os.Exit(exitCodeUsage)
 		}
 	}
+
 	switch {
 	case o.runAsSweepWorker:
 		// Ignore Ctrl-C, which the terminal sends to the workers too. The parent process stops a
@@ -61,6 +63,7 @@ func main() {
 		err = sweep.Run(ctx, o.sweep, os.Stdout, os.Stderr)
 		stop()
 	}
+
 	if err != nil {
 		fmt.Fprintln(os.Stdout, err) // scripts grep for this last line of a failed run
 		os.Exit(exitCodeViolation)
@@ -87,6 +90,7 @@ func parseFlags(args []string, errOut io.Writer) (options, error) {
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
+
 	var invalid error
 	switch {
 	case fs.NArg() > 0:
@@ -100,6 +104,7 @@ func parseFlags(args []string, errOut io.Writer) (options, error) {
 	case o.verbose && o.seed == 0:
 		invalid = errors.New("mrsim: -v needs -seed: the trace of one run is long enough")
 	}
+
 	if invalid != nil {
 		fmt.Fprintln(errOut, invalid)
 	}
@@ -113,6 +118,7 @@ func replaySeed(o options, out io.Writer) error {
 	if o.verbose {
 		logLine = func(line string) { fmt.Fprintln(buffered, line) }
 	}
+
 	began := time.Now()
 	var r sweep.Result
 	if o.overloadScenarioPartitions > 0 {
@@ -120,6 +126,7 @@ func replaySeed(o options, out io.Writer) error {
 	} else {
 		r = runSeed(o.seed, logLine)
 	}
+
 	t := sweep.NewResultTotals(sweep.Options{FirstSeed: o.seed, FaultNames: faultNames[:]})
 	t.Add(r)
 	fmt.Fprintf(buffered, "seed %d: trace %016x\n", r.Seed, r.TraceHash)

@@ -27,6 +27,7 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
+
 	code := m.Run()
 	if mutatedBuildDir != "" {
 		if err := os.RemoveAll(mutatedBuildDir); err != nil {
@@ -34,6 +35,7 @@ func TestMain(m *testing.M) {
 			code = 1
 		}
 	}
+
 	os.Exit(code)
 }
 
@@ -54,6 +56,7 @@ var buildWithMutations = sync.OnceValues(func() (binary string, err error) {
 	if err != nil {
 		return "", err
 	}
+
 	mutatedBuildDir, err = os.MkdirTemp("", "mrsim-test-")
 	if err != nil {
 		return "", err
@@ -69,6 +72,7 @@ func TestSeedsViolateNoInvariant(t *testing.T) {
 		WorkerCount: runtime.NumCPU(),
 		FaultNames:  faultNames[:],
 	}
+
 	t.Logf("seeds %d to %d", o.FirstSeed, o.FirstSeed+o.SeedCount-1)
 	var out bytes.Buffer
 	if err := sweep.Run(t.Context(), o, &out, io.Discard); err != nil {
@@ -96,6 +100,7 @@ func TestSeedsExerciseCompaction(t *testing.T) {
 		}
 		missing = slices.DeleteFunc(missing, func(k faultKind) bool { return r.FaultCounts[k] > 0 })
 	}
+
 	if len(missing) > 0 {
 		t.Errorf("events that did not occur in %d seeds: %q", seedsMax, missing)
 	}
@@ -110,6 +115,7 @@ func TestSeedsExerciseTransactions(t *testing.T) {
 	for k := transactionMessageDelayed; k < firstRebalancingEvent; k++ {
 		missing = append(missing, k)
 	}
+
 	for seed := uint64(1); seed <= seedsMax && len(missing) > 0; seed++ {
 		r := runTransactionScenario(seed, nil)
 		if r.Violation != "" {
@@ -117,6 +123,7 @@ func TestSeedsExerciseTransactions(t *testing.T) {
 		}
 		missing = slices.DeleteFunc(missing, func(k faultKind) bool { return r.FaultCounts[k] > 0 })
 	}
+
 	if len(missing) > 0 {
 		t.Errorf("events that did not occur in %d seeds: %q", seedsMax, missing)
 	}
@@ -131,6 +138,7 @@ func TestSeedsExerciseRebalancing(t *testing.T) {
 	for e := range testkit.QuickOrLong(rebalancing.MetadataVotersMoved+1, rebalancing.EventKindCount) {
 		missing = append(missing, firstRebalancingEvent+faultKind(e))
 	}
+
 	for seed := uint64(1); seed <= seedsMax && len(missing) > 0; seed++ {
 		r := runRackScenario(seed, nil)
 		if r.Violation != "" {
@@ -138,6 +146,7 @@ func TestSeedsExerciseRebalancing(t *testing.T) {
 		}
 		missing = slices.DeleteFunc(missing, func(k faultKind) bool { return r.FaultCounts[k] > 0 })
 	}
+
 	if len(missing) > 0 {
 		t.Errorf("events that did not occur in %d seeds: %q", seedsMax, missing)
 	}
@@ -195,6 +204,7 @@ func TestSeedRunnerPrintsSummaryOnInterrupt(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	var out bytes.Buffer
+
 	err := sweep.Run(ctx, sweep.Options{FirstSeed: 1, SeedCount: 100, WorkerCount: 1, FaultNames: faultNames[:]},
 		&out, io.Discard)
 	if err == nil || !strings.Contains(err.Error(), "interrupted after") ||
@@ -312,11 +322,13 @@ func TestRegressionSeedsPass(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	seeds := make(chan uint64, len(regressionSeeds))
 	results := make(chan sweep.Result, len(regressionSeeds))
 	for seed := range regressionSeeds {
 		seeds <- seed
 	}
+
 	close(seeds)
 	if err := sweep.RunWorker(sweep.Options{WorkerBinary: binary}, seeds, results); err != nil {
 		t.Error(err)
@@ -324,6 +336,7 @@ func TestRegressionSeedsPass(t *testing.T) {
 	if len(results) != len(regressionSeeds) {
 		t.Errorf("RunWorker returned results for %d seeds, want %d", len(results), len(regressionSeeds))
 	}
+
 	close(results)
 	for r := range results {
 		if r.Violation != "" {
@@ -350,6 +363,7 @@ func TestSeedTraceIsDeterministic(t *testing.T) {
 				seed, first.AckedRecords, first.TraceHash)
 		}
 	}
+
 	if a, b := runSeed(1, nil), runSeed(2, nil); a.TraceHash == b.TraceHash {
 		t.Error("seeds 1 and 2 have the same trace hash, want different hashes")
 	}
@@ -377,6 +391,7 @@ func TestMutationsAreDetected(t *testing.T) {
 	if bugs, err := planted.Bugs(); err != nil || len(bugs) < 20 {
 		t.Errorf("planted.Bugs() = %d mutations, %v, want at least 20", len(bugs), err)
 	}
+
 	for _, name := range []string{"ack-before-fsync", "vote-not-synced", "waiters-kept", "session-not-stored"} {
 		found, seeds, err := sweep.FindFailingSeed(sweep.Options{
 			FirstSeed:    1,
@@ -400,6 +415,7 @@ func TestMutationsMatchSource(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	bugs, err := planted.Bugs()
 	if err != nil {
 		t.Fatal(err)
@@ -414,10 +430,12 @@ func TestMutationFailsIfSourceChanged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	bugs, err := planted.Bugs()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// Apply the same mutation repeatedly. The repeat must fail, because the first application has
 	// replaced the text that it looks for.
 	twice := append(bugs[:1:1], bugs[0], bugs[0])
@@ -449,15 +467,18 @@ func TestSeedRunnerErrorNamesFailedSeed(t *testing.T) {
 	if err := tot.Err(); err == nil || !strings.Contains(err.Error(), "SEED=17 V=1") {
 		t.Fatalf("Err() after seed 17 failed = %v, want an error containing SEED=17 V=1", err)
 	}
+
 	empty := sweep.NewResultTotals(sweep.Options{})
 	empty.Add(sweep.Result{Seed: 1})
 	if empty.Err() == nil {
 		t.Fatal("Err() for a run without acknowledged records = nil, want an error")
 	}
+
 	var names []string
 	for k := range numFaultKinds {
 		names = append(names, fmt.Sprint(k))
 	}
+
 	if slices.Contains(names, "") {
 		t.Fatalf("fault names = %q, want none empty", names)
 	}

@@ -85,6 +85,7 @@ func (sc *maintenanceScenario) run() sweep.Result {
 		AckedRecords:  sim.workload.ackedRecords,
 		FaultCounts:   sim.faultCounts[:],
 	}
+
 	if sim.violation != nil {
 		r.Violation = "maintenance: " + sim.violation.String()
 	}
@@ -125,6 +126,7 @@ func (sc *maintenanceScenario) createRaftGroups() {
 	if !sc.mustAwait("the topic", sim.livenessChecker.hasNoPendingWork) {
 		return
 	}
+
 	sc.raftGroups = append(sc.raftGroups, topic.partitions[0].group)
 	sim.workload.producers = []*producer{{sim: sim, clientID: 1, producerID: 1, partition: topic.partitions[0]}}
 
@@ -134,6 +136,7 @@ func (sc *maintenanceScenario) createRaftGroups() {
 	if !ok {
 		sim.failf("liveness", "the coordinators are not created: %+v", outcome)
 	}
+
 	for _, p := range coordinators.GetPartitions() {
 		sc.raftGroups = append(sc.raftGroups, raftcore.GroupID(p.GetGroupId()))
 	}
@@ -146,6 +149,7 @@ func (sc *maintenanceScenario) growCluster() {
 	if joins.remainingJoinCount > 0 {
 		joins.joinNewNode()
 	}
+
 	sc.mustAwait("the new nodes", func() bool {
 		return joins.remainingJoinCount == 0 && sim.livenessChecker.allNodesRegistered()
 	})
@@ -153,6 +157,7 @@ func (sc *maintenanceScenario) growCluster() {
 	for _, g := range sc.raftGroups[2:] {
 		sc.startMove(g)
 	}
+
 	sc.mustAwait("the moves", func() bool {
 		meta := sim.rebalanceDriver.Metadata()
 		return meta != nil && !slices.ContainsFunc(sc.raftGroups[1:], func(g raftcore.GroupID) bool {

@@ -23,6 +23,7 @@ func TestSeedsExerciseMaintenance(t *testing.T) {
 		}
 		missing = slices.DeleteFunc(missing, func(verdict string) bool { return sc.verdicts[verdict] > 0 })
 	}
+
 	if len(missing) > 0 {
 		t.Errorf("decisions that did not occur in %d seeds: %q", seedsMax, missing)
 	}

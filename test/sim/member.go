@@ -63,6 +63,7 @@ func (m *consumerMember) callCoordinator(
 			onDone(err)
 		}
 	}
+
 	to := m.coordinator()
 	incarnation := to.incarnation
 	var poll func()
@@ -74,21 +75,25 @@ func (m *consumerMember) callCoordinator(
 			sim.eventLoop.scheduleAfter(electionTimeout, poll)
 		}
 	}
+
 	sim.eventLoop.scheduleAfter(electionTimeout, poll)
 	if sim.faultInjector.enabled && sim.randomBoolPerMille(clientLossPerMille) {
 		sim.recordFault(requestLost, "")
 		return
 	}
+
 	delay := sim.randomDuration(time.Millisecond/10, clientDelayMax)
 	// Sometimes delay the request so long that the consumer group may reach a new generation.
 	if m.delayNextRequest || sim.faultInjector.enabled && sim.randomBoolPerMille(slowRequestPerMille) {
 		delay = sim.randomDuration(clientDelayMax, requestDelayMax)
 		m.delayNextRequest = false
 	}
+
 	sim.eventLoop.scheduleAfter(delay, func() {
 		if !to.stillRunning(incarnation) {
 			return
 		}
+
 		r := request(func(err error) {
 			if !to.stillRunning(incarnation) {
 				return
@@ -110,10 +115,12 @@ func (m *consumerMember) coordinator() *node {
 	if m.coordinatorNode != nil && m.coordinatorNode.up {
 		return m.coordinatorNode
 	}
+
 	n := sim.nodes[m.group.rnd.IntN(len(sim.nodes))]
 	if s := n.status(m.group.coordinatorRaftGroup); s != nil && sim.node(s.Leader) != nil {
 		n = sim.node(s.Leader)
 	}
+
 	m.coordinatorNode = n
 	return n
 }
@@ -132,6 +139,7 @@ func (m *consumerMember) joinGroup() {
 		m.leaveGroup()
 		return
 	}
+
 	m.hasCurrentAssignment = false
 	var got coordinator.JoinResponse
 	m.callCoordinator(joinTimeout, func(reply func(error)) coordinator.Request {
@@ -175,6 +183,7 @@ func (m *consumerMember) rejoinAfterError(err error) {
 		m.delayNextRequest = true
 		m.sendCommit(m.generation, func(error) {})
 	}
+
 	m.hasCurrentAssignment = false
 	switch {
 	case errors.Is(err, coordinator.ErrUnknownMember):
@@ -182,6 +191,7 @@ func (m *consumerMember) rejoinAfterError(err error) {
 	case !errors.Is(err, coordinator.ErrRebalancing) && !errors.Is(err, coordinator.ErrOldGeneration):
 		m.coordinatorNode = nil
 	}
+
 	m.runAfterBackoff(m.joinGroup)
 }
 
@@ -190,6 +200,7 @@ func (m *consumerMember) syncGroup(j coordinator.JoinResponse) {
 	if j.LeaderID == j.MemberID {
 		assignments = m.assignPartitions(j)
 	}
+
 	var got coordinator.SyncResponse
 	m.callCoordinator(joinTimeout, func(reply func(error)) coordinator.Request {
 		return &coordinator.SyncRequest{
@@ -207,6 +218,7 @@ func (m *consumerMember) syncGroup(j coordinator.JoinResponse) {
 			m.rejoinAfterError(err)
 			return
 		}
+
 		m.group.checkSyncResponse(m, string(got.Assignment))
 		m.assignment = nil
 		m.lastSuccessAt = m.group.sim.eventLoop.now
@@ -228,6 +240,7 @@ func (m *consumerMember) assignPartitions(j coordinator.JoinResponse) map[string
 		all[id] = fmt.Append(all[id], p)
 		assignments[id] = string(all[id])
 	}
+
 	m.group.assignmentsByGeneration[j.Generation] = assignments
 	return all
 }
@@ -256,9 +269,11 @@ func (m *consumerMember) fetchOffsets(partitions []int, onDone func(error)) {
 		r.MemberID = m.memberID
 		r.MemberEpoch = m.generation
 	}
+
 	for _, p := range partitions {
 		r.Partitions = append(r.Partitions, coordinator.Partition{TopicID: consumedTopicID, PartitionIndex: uint32(p)})
 	}
+
 	m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
 		r.Reply = func(all []*coordinatorv1.Committed, err error) {
 			got = all
@@ -288,6 +303,7 @@ func (m *consumerMember) heartbeatLoop(generation int32) {
 		if m.exited || !m.hasCurrentAssignment || m.generation != generation {
 			return
 		}
+
 		m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
 			return &coordinator.HeartbeatRequest{
 				Group:      "readers",
@@ -307,6 +323,7 @@ func (m *consumerMember) handleHeartbeatOrCommitResponse(generation int32, err e
 	if !m.hasCurrentAssignment || m.generation != generation {
 		return
 	}
+
 	sim := m.group.sim
 	switch {
 	case err == nil:
@@ -349,12 +366,14 @@ func (m *consumerMember) sendCommit(generation int32, onDone func(error)) {
 	m.commitCount++
 	var all []*offsetCommit
 	r := &coordinator.OffsetCommitRequest{Group: "readers", Generation: generation, MemberID: m.memberID}
+
 	for _, p := range m.assignment {
 		one := &offsetCommit{
 			generation:     generation,
 			uniqueMetadata: fmt.Sprintf("%d/%d/%d", generation, m.consumerNumber, m.commitCount),
 			sentAt:         sim.eventLoop.now,
 		}
+
 		m.group.offsetCommits[p].commits = append(m.group.offsetCommits[p].commits, one)
 		all = append(all, one)
 		r.Offsets = append(r.Offsets, &coordinatorv1.Committed{
@@ -364,6 +383,7 @@ func (m *consumerMember) sendCommit(generation int32, onDone func(error)) {
 			Metadata:  one.uniqueMetadata,
 		})
 	}
+
 	late := generation < m.group.latestGeneration
 	m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
 		r.Reply = reply
@@ -382,6 +402,7 @@ func (m *consumerMember) recordCommitResult(all []*offsetCommit, generation int3
 		c.acked = err == nil
 		c.rejected = rejected
 	}
+
 	if late && err == nil {
 		m.group.sim.failf("an earlier generation commits",
 			"consumer %d of generation %d, after others received their assignments for generation %d",
@@ -393,6 +414,7 @@ func (m *consumerMember) leaveGroup() {
 	if m.exited {
 		return
 	}
+
 	m.hasCurrentAssignment = false
 	m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
 		if m.group.serverSideAssignment && !m.usesClassicProtocol {
@@ -403,6 +425,7 @@ func (m *consumerMember) leaveGroup() {
 				Reply:       func(_ coordinator.ConsumerHeartbeatResponse, err error) { reply(err) },
 			}
 		}
+
 		return &coordinator.LeaveRequest{
 			Group:   "readers",
 			Members: []coordinator.MemberIdentity{{MemberID: m.memberID}},

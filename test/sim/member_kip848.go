@@ -53,9 +53,11 @@ func (t singleTopicCatalog) topic() coordinator.Topic {
 func (t singleTopicCatalog) ByName(name string) (coordinator.Topic, bool) {
 	return t.topic(), name == t.topic().Name
 }
+
 func (t singleTopicCatalog) ByID(id uint64) (coordinator.Topic, bool) {
 	return t.topic(), id == consumedTopicID
 }
+
 func (t singleTopicCatalog) All() iter.Seq[coordinator.Topic] {
 	return slices.Values([]coordinator.Topic{t.topic()})
 }
@@ -92,10 +94,12 @@ func (m *consumerMember) kip848HeartbeatLoop() {
 	if m.memberID == "" || sim.eventLoop.now-m.lastAckedRequestSentAt >= sessionTimeout/2 {
 		m.resetMembership()
 	}
+
 	r := m.newHeartbeat()
 	if sim.faultInjector.enabled && m.group.rnd.IntN(6) == 0 {
 		m.sendDuplicateHeartbeat(*r)
 	}
+
 	sent := sim.eventLoop.now
 	var got coordinator.ConsumerHeartbeatResponse
 	m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
@@ -177,6 +181,7 @@ func (m *consumerMember) handleHeartbeatResponse(
 	var notLeader *actors.NotLeaderError
 	m.needsFullHeartbeat = err != nil
 	evicted := errors.Is(err, coordinator.ErrUnknownMember) || errors.Is(err, coordinator.ErrFencedEpoch)
+
 	// Skip the eviction check once the consumer group is stopped, because the member may then have
 	// left voluntarily.
 	sinceAck := m.group.sim.eventLoop.now - m.lastAckedRequestSentAt
@@ -185,6 +190,7 @@ func (m *consumerMember) handleHeartbeatResponse(
 			"consumer %d of epoch %d, %v after its last acknowledged heartbeat: %v",
 			m.consumerNumber, m.generation, sinceAck, err)
 	}
+
 	switch {
 	case err == nil:
 		m.lastAckedRequestSentAt = sent
@@ -212,6 +218,7 @@ func (m *consumerMember) applyAssignment(assignment []coordinator.Partition) {
 	for _, p := range assignment {
 		m.assignedPartitions = append(m.assignedPartitions, int(p.PartitionIndex))
 	}
+
 	name := m.memberID
 	for p := range consumedPartitionCount {
 		if _, ok := m.ownerEpochByPartition[p]; ok && !slices.Contains(m.assignedPartitions, p) {
@@ -236,9 +243,11 @@ func (m *consumerMember) startReadingAssignedPartitions() {
 			fresh = append(fresh, p)
 		}
 	}
+
 	if len(fresh) == 0 || m.fetchingOffsets {
 		return
 	}
+
 	m.fetchingOffsets = true
 	name := m.memberID
 	generation := m.generation
@@ -247,9 +256,11 @@ func (m *consumerMember) startReadingAssignedPartitions() {
 		if err != nil || m.memberID != name || m.generation != generation {
 			return // the next heartbeat retries
 		}
+
 		for _, p := range fresh {
 			m.group.startReading(m, p)
 		}
+
 		m.group.sim.recordFault(consumersRebalanced, "consumer %d begins with %v in epoch %d, classic: %v",
 			m.consumerNumber, fresh, generation, m.usesClassicProtocol)
 		m.group.maybeCrashCoordinator()
@@ -314,6 +325,7 @@ func (m *consumerMember) commitOwnedOffsets(onDone func(error)) {
 				uniqueMetadata: fmt.Sprintf("%d/%d/%d", reader, m.consumerNumber, m.commitCount),
 				sentAt:         m.group.sim.eventLoop.now,
 			}
+
 			m.group.offsetCommits[p].commits = append(m.group.offsetCommits[p].commits, one)
 			all = append(all, one)
 			r.Offsets = append(r.Offsets, &coordinatorv1.Committed{
@@ -324,6 +336,7 @@ func (m *consumerMember) commitOwnedOffsets(onDone func(error)) {
 			})
 		}
 	}
+
 	m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
 		r.Reply = reply
 		return r
@@ -351,6 +364,7 @@ func (m *consumerMember) classicHeartbeatLoop() {
 		m.sendClassicJoinGroup()
 		return
 	}
+
 	generation := m.generation
 	sent := m.group.sim.eventLoop.now
 	m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
@@ -389,6 +403,7 @@ func (m *consumerMember) handleClassicProtocolError(err error) {
 		m.coordinatorNode = nil
 		return
 	}
+
 	m.assignedPartitions = nil
 	m.ownerEpochByPartition = map[int]int{}
 	m.generation = -1
@@ -419,6 +434,7 @@ func (m *consumerMember) sendClassicJoinGroup() {
 		if got.MemberID != "" {
 			m.memberID = got.MemberID
 		}
+
 		if err != nil {
 			if !errors.Is(err, coordinator.ErrMemberIDRequired) {
 				m.handleClassicProtocolError(err)
@@ -426,6 +442,7 @@ func (m *consumerMember) sendClassicJoinGroup() {
 			m.runAfterBackoff(m.kip848HeartbeatLoop)
 			return
 		}
+
 		m.sendClassicSyncGroup(got)
 	})
 }
@@ -438,18 +455,21 @@ func (m *consumerMember) sendClassicSyncGroup(j coordinator.JoinResponse) {
 		id := j.Members[p%len(j.Members)].GetId()
 		shares[id] = append(shares[id], uint32(p))
 	}
+
 	r := &coordinator.SyncRequest{
 		Group:       "readers",
 		Generation:  j.Generation,
 		MemberID:    m.memberID,
 		Assignments: map[string][]byte{},
 	}
+
 	for id, share := range shares { // fills another map: the order does not matter
 		r.Assignments[id] = consumerprotocol.AppendAssignment(nil, []consumerprotocol.Partitions{{
 			Topic:      "shared",
 			Partitions: share,
 		}})
 	}
+
 	var got coordinator.SyncResponse
 	m.callCoordinator(joinTimeout, func(reply func(error)) coordinator.Request {
 		r.Reply = func(s coordinator.SyncResponse, err error) {
@@ -464,6 +484,7 @@ func (m *consumerMember) sendClassicSyncGroup(j coordinator.JoinResponse) {
 			m.runAfterBackoff(m.kip848HeartbeatLoop)
 			return
 		}
+
 		m.generation = j.Generation
 		m.lastAckedRequestSentAt = m.group.sim.eventLoop.now
 		m.clientSideAssignment = j.LeaderID != ""
@@ -472,6 +493,7 @@ func (m *consumerMember) sendClassicSyncGroup(j coordinator.JoinResponse) {
 				m.assignedPartitions = append(m.assignedPartitions, int(p))
 			}
 		}
+
 		m.startReadingAssignedPartitions()
 		m.group.sim.eventLoop.scheduleAfter(heartbeatInterval/2, m.heartbeatIfAlive)
 	})

@@ -76,21 +76,25 @@ func (mc *membershipChecker) checkMembershipChangeDurable(led *raftv1.LedGroup) 
 		led.GetTargetId() != latest.FollowedTarget {
 		return
 	}
+
 	if !slices.EqualFunc(voters, latest.VoterIDs, func(a uint64, b raftcore.ReplicaID) bool { return a == uint64(b) }) {
 		// The reported voters are outdated. The report comes from a deposed leader, and describes
 		// an earlier membership change of the same partition move.
 		return
 	}
+
 	delete(mc.lastJointIndex, g)
 	if l := mc.sim.recordChecker.partitionByGroup[g]; l != nil && l.deletionRequested {
 		return // the replicas may already be deleted with their topic
 	}
+
 	informed := 0
 	for _, id := range voters {
 		n := mc.sim.node(raftcore.NodeID(mc.nodeByReplica[replicaKey{g, raftcore.ReplicaID(id)}]))
 		if n == nil {
 			continue
 		}
+
 		stored, err := store.InspectReplica(n.memStore.SyncedView(), g)
 		// Count the voter if it has fsynced a commit index above jointIndex. Also count a voter
 		// whose replica was ever corrupt, because the corruption may have destroyed that commit
@@ -99,6 +103,7 @@ func (mc *membershipChecker) checkMembershipChangeDurable(led *raftv1.LedGroup) 
 			informed++
 		}
 	}
+
 	if informed <= len(voters)/2 {
 		mc.sim.failf("a membership change is reported too early",
 			"group %d: only %d of the voters %v have fsynced a commit index above %d", g, informed, voters, jointIndex)
@@ -113,6 +118,7 @@ func (mc *membershipChecker) checkReplicaIDNotReused(n *node, s *actors.Status) 
 		mc.sim.failf("a replica id is used twice", "group %d, replica %d: nodes %d and %d",
 			s.Group, s.Replica, at, n.id)
 	}
+
 	mc.nodeByReplica[key] = n.id
 	if mc.deletedReplicas[key] {
 		mc.sim.failf("a deleted replica is back", "node %d, group %d, replica %d", n.id, s.Group, s.Replica)
@@ -133,15 +139,18 @@ func (mc *membershipChecker) checkLearnerPromotions(s *actors.Status) {
 			!slices.Contains(s.VoterIDs, p.Replica) || slices.Contains(s.OutgoingIDs, p.Replica) {
 			continue
 		}
+
 		m := sim.node(p.Node)
 		if m == nil {
 			continue
 		}
+
 		v := m.memStore.SyncedView()
 		at, err := store.InspectReplica(v, s.Group)
 		if l := sim.recordChecker.partitionByGroup[s.Group]; l != nil && l.deletionRequested {
 			return // the replica may already be deleted with its topic
 		}
+
 		if err != nil || at.LastIndex == 0 {
 			sim.failf("a replica is made a voter before it is filled",
 				"group %d, replica %d on node %d: its disk has entries to %d (%v)",
@@ -160,6 +169,7 @@ func (mc *membershipChecker) checkDeletedReplicas(n *node, deleted []metadata.Re
 		if mc.deletedReplicas[key] {
 			continue
 		}
+
 		mc.deletedReplicas[key] = true
 		mc.sim.recordFault(replicaDeleted, "node %d has deleted replica %d of group %d", n.id, d.Replica, d.Group)
 		groups, err := store.LoadReplicas(n.memStore.SyncedView())
@@ -179,6 +189,7 @@ func (mc *membershipChecker) checkOutgoingVotersNotDeleted(meta *metadata.State,
 	if s == nil {
 		return
 	}
+
 	for _, id := range s.OutgoingIDs {
 		key := replicaKey{g, id}
 		if !mc.sim.corruptionInjector.everCorruptReplicas[key] &&
@@ -203,6 +214,7 @@ func (mc *membershipChecker) hasQuorumWithout(n *node) bool {
 		if s := mc.latestStatusByGroup[g]; s != nil && !hasQuorum(s.Voters) {
 			return false
 		}
+
 		for _, m := range mc.sim.nodes {
 			meta := m.routerCore.Table().Meta
 			topic, _, _ := meta.Partition(g)
@@ -212,10 +224,12 @@ func (mc *membershipChecker) hasQuorumWithout(n *node) bool {
 				// one.
 				return false
 			}
+
 			s := m.status(g)
 			if s == nil {
 				continue
 			}
+
 			target, _ := meta.Target(g)
 			if !hasQuorum(s.Voters) || !hasQuorum(mc.nodesHostingReplicas(g, s.OutgoingIDs)) ||
 				!hasQuorum(target.Nodes()) {
@@ -258,6 +272,7 @@ func (ra *partitionReassigner) randomReassignmentLoop() {
 	if rnd == nil || !sim.faultInjector.enabled {
 		return
 	}
+
 	if l := sim.leaderOf(raftcore.MetadataGroup); l != nil {
 		if rnd.IntN(2) == 0 {
 			ra.changeReplicationFactor(l, sim.topicAdmin.trackedTopics[rnd.IntN(len(sim.topicAdmin.trackedTopics))])
@@ -265,6 +280,7 @@ func (ra *partitionReassigner) randomReassignmentLoop() {
 			ra.cancelMove(l.routerCore.Table().Meta)
 		}
 	}
+
 	sim.eventLoop.scheduleAfter(time.Duration(rnd.Int64N(int64(2*electionTimeout))), ra.randomReassignmentLoop)
 }
 
@@ -281,10 +297,12 @@ func (ra *partitionReassigner) changeReplicationFactor(l *node, r *trackedTopic)
 		!l.routerCore.Version().Has(raftcore.FeatureAlterReplicationFactor) {
 		return
 	}
+
 	replicas := uint32(3 + ra.rnd.IntN(min(maxReplicas, metadata.ReplicasMax)-2))
 	for _, l := range r.partitions {
 		l.lowestReplicationFactor = min(l.lowestReplicationFactor, int(replicas))
 	}
+
 	sim.proposeMetadata(nil,
 		&metav1.Command{
 			Command: &metav1.Command_AlterTopic{
@@ -308,14 +326,17 @@ func (ra *partitionReassigner) cancelMove(meta *metadata.State) {
 		}
 		return true
 	})
+
 	if len(moving) == 0 {
 		return
 	}
+
 	g := moving[ra.rnd.IntN(len(moving))]
 	t := &metav1.SetTarget{GroupId: uint64(g.ID), Supersede: true, Ordered: true}
 	for _, m := range g.Current {
 		t.Voters = append(t.Voters, uint64(m.Node))
 	}
+
 	ra.sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}},
 		func(res actors.ProposeResult) {
 			if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
@@ -333,11 +354,13 @@ func (ra *partitionReassigner) movePartition() {
 	if len(groups) == 0 || sim.config.replicationFactor >= len(sim.nodes) {
 		return
 	}
+
 	g := groups[sim.rnd.IntN(len(groups))]
 	t := &metav1.SetTarget{GroupId: uint64(g), Supersede: sim.randomBoolPerMille(300), Ordered: true}
 	for _, i := range sim.rnd.Perm(len(sim.nodes))[:sim.config.replicationFactor] {
 		t.Voters = append(t.Voters, uint64(i+1))
 	}
+
 	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}},
 		func(res actors.ProposeResult) {
 			if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {

@@ -50,22 +50,27 @@ func newReferenceStateMachine(
 		hashSumByIndex:  make([]uint64, initialAppliedIndex+1),
 		entryHashes:     make([]uint64, initialAppliedIndex+1),
 	}
+
 	kv := store.NewMem()
 	b := new(store.Batch)
 	if writeInitial != nil {
 		writeInitial(b, nil)
 	}
+
 	for _, op := range b.Ops() {
 		m.applyOp(op)
 	}
+
 	m.hashSumByIndex[initialAppliedIndex] = m.keyValueHashSum
 	if err := kv.Commit(b, true); err != nil {
 		return nil, err
 	}
+
 	v, err := kv.View()
 	if err != nil {
 		return nil, err
 	}
+
 	isCoordinator, err := coordinator.IsCoordinator(v, nil)
 	switch {
 	case err != nil:
@@ -76,6 +81,7 @@ func newReferenceStateMachine(
 	default:
 		m.stateMachine, err = partition.Open(v, nil, l)
 	}
+
 	return m, errors.Join(err, v.Close())
 }
 
@@ -90,6 +96,7 @@ func (m *referenceStateMachine) apply(at raftcore.Position, data []byte) (applie
 			m.duplicateProposalDescription = fmt.Sprintf("entry %d has proposal %d of %+v",
 				at.Index, e.FirstSeq, e.Origin)
 		}
+
 		m.nextProposalSeq[e.Origin] = e.FirstSeq + uint64(len(e.Payloads))
 		m.clusterVersion = max(m.clusterVersion, e.Version)
 		e.Version = m.clusterVersion
@@ -101,10 +108,12 @@ func (m *referenceStateMachine) apply(at raftcore.Position, data []byte) (applie
 			Outcomes: m.stateMachine.Apply(at, &e, b),
 			Writes:   b,
 		}
+
 		for _, op := range b.Ops() {
 			m.applyOp(op)
 		}
 	}
+
 	m.appliedIndex = at.Index
 	m.hashSumByIndex = append(m.hashSumByIndex, m.keyValueHashSum)
 	m.entryHashes = append(m.entryHashes, entryHash(at, data))
@@ -151,6 +160,7 @@ func (m *referenceStateMachine) compareWithStoredState(
 			found++
 			return true
 		})
+
 	if m != nil && m.appliedIndex == applied && difference == "" && found != len(m.keyValueHashes) {
 		difference = fmt.Sprintf(": %d keys of %d", found, len(m.keyValueHashes))
 	}
@@ -178,10 +188,12 @@ func (mc *stateMachineChecker) initialStateWriter(
 	if g == raftcore.MetadataGroup {
 		return nil, true
 	}
+
 	for _, n := range mc.sim.nodes {
 		if n.routerCore == nil {
 			continue
 		}
+
 		meta := n.routerCore.Table().Meta
 		t, number, ok := meta.Partition(g)
 		switch first := mc.sim.topicAdmin.firstOffset(t.GetRequestId(), number); {
@@ -192,8 +204,10 @@ func (mc *stateMachineChecker) initialStateWriter(
 		case first > 0:
 			return func(b *store.Batch, prefix []byte) { partition.PutInitialState(b, prefix, first) }, true
 		}
+
 		return nil, true
 	}
+
 	return nil, false
 }
 
@@ -208,6 +222,7 @@ func (mc *stateMachineChecker) advanceReferenceMachine(n *node, s *actors.Status
 		if !known {
 			return
 		}
+
 		var err error
 		m, err = newReferenceStateMachine(s.Group, writeInitial, sim.singleBatchProducers.limits)
 		if err != nil {
@@ -216,14 +231,17 @@ func (mc *stateMachineChecker) advanceReferenceMachine(n *node, s *actors.Status
 		}
 		mc.referenceByGroup[s.Group] = m
 	}
+
 	if s.Applied <= m.appliedIndex {
 		return
 	}
+
 	v, err := n.memStore.View()
 	if err != nil {
 		return // The node has lost power. Another replica will supply the same entries.
 	}
 	defer v.Close()
+
 	generation, err := store.CurrentKeyGeneration(v, s.Group)
 	for err == nil && m.appliedIndex < s.Applied {
 		var at raftcore.Position
@@ -238,6 +256,7 @@ func (mc *stateMachineChecker) advanceReferenceMachine(n *node, s *actors.Status
 			sim.aclChecker.onEntryApplied(s.Group, data)
 		}
 	}
+
 	if m.duplicateProposalDescription != "" {
 		sim.failf("a proposal comes twice", "group %d: %s", s.Group, m.duplicateProposalDescription)
 	}
@@ -255,10 +274,12 @@ func (mc *stateMachineChecker) checkStoredState(n *node, g raftcore.GroupID) {
 		return // the node has lost power
 	}
 	defer v.Close()
+
 	generation, err := store.CurrentKeyGeneration(v, g)
 	if errors.Is(err, store.ErrReplicaDeleted) || errors.Is(err, store.ErrNoGroup) {
 		return // deleted or not yet created; other checks cover that
 	}
+
 	state, err2 := store.LoadAppliedState(v, g, generation)
 	sum, differs, err3 := mc.referenceByGroup[g].compareWithStoredState(v, store.StateMachineKeyPrefix(g, generation),
 		state.AppliedIndex)
@@ -266,12 +287,14 @@ func (mc *stateMachineChecker) checkStoredState(n *node, g raftcore.GroupID) {
 		mc.sim.failf("the store can't be read", "node %d, group %d: %v", n.id, g, err)
 		return
 	}
+
 	m := mc.referenceByGroup[g]
 	if m != nil && state.AppliedIndex <= m.appliedIndex && sum != m.hashSumByIndex[state.AppliedIndex] {
 		mc.sim.failf("state machines differ",
 			"node %d, group %d has stored something else at index %d than what the log makes of it%s",
 			n.id, g, state.AppliedIndex, differs)
 	}
+
 	mc.checkAppliedLogEntries(n, v, g, generation, state)
 	mc.sim.compaction.checkReplica(n, v, g, generation, state.LastTruncated.Index, true)
 }
@@ -285,6 +308,7 @@ func (mc *stateMachineChecker) checkAppliedLogEntries(
 	if m == nil {
 		return
 	}
+
 	for i := state.LastTruncated.Index + 1; i <= min(state.AppliedIndex, m.appliedIndex); i++ {
 		at, data, err := store.ReadEntryData(v, g, generation, i)
 		if err != nil || entryHash(at, data) != m.entryHashes[i] {
@@ -325,6 +349,7 @@ func (n *node) checkMetadataInMemory() {
 	if !n.up || n.paused || s == nil || s.Applied != m.appliedIndex {
 		return
 	}
+
 	log, ok := m.stateMachine.(*metadata.StateMachine)
 	if !ok || n.sim.violation != nil {
 		return
@@ -347,6 +372,7 @@ func diffMetadata(a, b *metadata.State) string {
 	case !slices.EqualFunc(a.Nodes(), b.Nodes(), func(a, b *metav1.Node) bool { return proto.Equal(a, b) }):
 		return fmt.Sprintf("other nodes: %v and %v", a.Nodes(), b.Nodes())
 	}
+
 	for _, n := range b.Nodes() {
 		if id := raftcore.NodeID(n.GetNodeId()); !slices.Equal(a.Removals(id), b.Removals(id)) {
 			return fmt.Sprintf("other replicas to delete on node %d: %v, not %v", id, a.Removals(id), b.Removals(id))

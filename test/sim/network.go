@@ -82,6 +82,7 @@ func (nw *network) blockLink(from, to uint64, d time.Duration) {
 	if nw.blockCountByLink[at] == 1 {
 		nw.inProcessTransport.CutLink(from, to)
 	}
+
 	epoch := nw.healAllFaultsCount
 	linkEpoch := nw.reconnectCountByLink[at]
 	nw.sim.eventLoop.scheduleAfter(d, func() {
@@ -89,6 +90,7 @@ func (nw *network) blockLink(from, to uint64, d time.Duration) {
 		if epoch != nw.healAllFaultsCount || linkEpoch != nw.reconnectCountByLink[at] {
 			return
 		}
+
 		nw.blockCountByLink[at]--
 		if nw.blockCountByLink[at] == 0 {
 			nw.inProcessTransport.RestoreLink(from, to)

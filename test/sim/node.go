@@ -78,6 +78,7 @@ func newNodeWithEmptyDisk(sim *simulation, id uint64, drift float64, skew time.D
 	if sim.sizeNewDisk != nil {
 		sim.sizeNewDisk(&n.volume)
 	}
+
 	n.clock = nodeClock{node: n, drift: drift, skew: skew}
 	n.corruptValues = corruptValueTracker{node: n, byKey: map[string]corruptValue{}}
 	n.durabilityChecker = durabilityChecker{node: n, highestHostedReplicaID: map[raftcore.GroupID]raftcore.ReplicaID{}}
@@ -90,6 +91,7 @@ func newNode(sim *simulation, id uint64) *node {
 	for i := 1; i <= min(sim.config.nodes, metadataVotersMax); i++ {
 		members[raftcore.ReplicaID(i)] = raftcore.NodeID(i)
 	}
+
 	b := new(store.Batch)
 	store.PutNodeRecord(b, store.Node{
 		Cluster: "sim", StoreID: storeID(id), NodeID: raftcore.NodeID(id), State: raftv1.StoreState_STORE_STATE_FORMED,
@@ -133,18 +135,22 @@ func (n *node) applySimulationConfig(c *dispatch.Config) {
 	if n.runsOldBuild {
 		c.OpenMachine = n.openOldBuildStateMachine
 	}
+
 	r := &c.Replica
 	r.CacheBytes = sim.config.entryCacheBytes
 	r.ChunkBytes = s.chunkBytes
 	r.RetentionTicks = retentionCheckIntervalTicks
+
 	if r.CacheBytes > 0 {
 		// The entry caches of all replicas on the node share this memory budget. It is about enough
 		// for the partitions of one topic.
 		r.Recent = store.NewCacheBudget(4 * r.CacheBytes)
 	}
+
 	if sim.config.entryBytesMax > 0 {
 		r.EntryBytesMax = sim.config.entryBytesMax
 	}
+
 	r.TurnMessagesMax = l.messagesPerIterationMax
 	r.ShortEntriesBytesMax = l.lowDiskAppendBytesMax
 	r.Raft = l.raftLimits
@@ -162,6 +168,7 @@ func (n *node) applySimulationConfig(c *dispatch.Config) {
 	if sim.aclChecker != nil {
 		c.InformedMax = sim.aclChecker.aclStalenessMax
 	}
+
 	c.Partitions = sim.singleBatchProducers.limits
 	r.MinuteTicks = int(time.Minute / tickInterval)
 }
@@ -180,6 +187,7 @@ func (n *node) start() {
 	if n.up {
 		return
 	}
+
 	n.incarnation++
 	n.up = true
 	n.hadIOError = false
@@ -201,6 +209,7 @@ func (n *node) start() {
 		healthySince: n.sim.eventLoop.now,
 		dispatcher:   n.newActorDispatcher(),
 	}
+
 	self, err := n.incrementStartNumber()
 	if err != nil {
 		// The error is either a failed write or a power loss. After a power loss, the node is
@@ -210,6 +219,7 @@ func (n *node) start() {
 		}
 		return
 	}
+
 	n.durabilityChecker.checkStartNumberIncreases(self)
 	n.storedIdentity = self
 	n.runsOldBuild = n.sim.upgrade.shouldStartOldBuild()
@@ -232,6 +242,7 @@ func (n *node) start() {
 		CoreCounters:   &raftcore.Counters{},
 		RouterCounters: &dispatch.Counters{},
 	})
+
 	n.authorizer = nodes.NewGate(n.routerCore, gates.Config{Insists: n.sim.aclChecker.authRequired()})
 	n.lastACLState = nil
 	n.transportLink = n.sim.network.inProcessTransport.Attach(
@@ -252,6 +263,7 @@ func (n *node) incrementStartNumber() (store.Node, error) {
 	if err != nil {
 		return store.Node{}, err
 	}
+
 	self, ok, err := store.LoadNodeRecord(v)
 	if err := errors.Join(err, v.Close()); err != nil {
 		return store.Node{}, err
@@ -282,6 +294,7 @@ func (n *node) registerInMetadata(incarnation int) {
 	if !n.stillRunning(incarnation) {
 		return
 	}
+
 	rec, ok := n.routerCore.Table().Meta.Node(raftcore.NodeID(n.id))
 	if !ok || rec.GetStartNumber() < n.storedIdentity.Start {
 		n.sim.proposeMetadata(n,
@@ -303,6 +316,7 @@ func (n *node) registerInMetadata(incarnation int) {
 				},
 			}, nil)
 	}
+
 	n.sim.eventLoop.scheduleAfter(registerInterval+n.sim.randomDuration(0, registerInterval), func() {
 		n.registerInMetadata(incarnation)
 	})
@@ -321,6 +335,7 @@ func (n *node) crash() (kept, unsynced int) {
 	if n.transportLink != nil {
 		n.transportLink.Detach()
 	}
+
 	n.diskSpace = new(actors.Space)
 	n.memStore = n.memStore.Crash(func(count int) int {
 		kept = n.sim.rnd.IntN(count + 1)
@@ -330,6 +345,7 @@ func (n *node) crash() (kept, unsynced int) {
 		}
 		return kept
 	})
+
 	n.sim.addToTraceHash(n.id, uint64(kept), uint64(unsynced))
 	if unsynced > kept {
 		n.sim.recordFault(unsyncedWritesLost, "")
@@ -437,6 +453,7 @@ func (s invariantCheckingSender) Send(to raftcore.NodeID, env *raftv1.Envelope) 
 		if s.node.sim.delayedLeaveJointFault.shouldDrop(s.node, env) {
 			return
 		}
+
 		s.node.sim.partialLeaveJointFault.onRaftMessageSent(s.node, uint64(to), env)
 		s.node.transportLink.Send(uint64(to), env)
 	}
@@ -478,14 +495,17 @@ func (r traceHashingReceiver) Frame(from uint64, f *raftv1.Frame) {
 	if !r.node.stillRunning(r.incarnation) {
 		return
 	}
+
 	sim := r.node.sim
 	sim.addToTraceHash(uint64(sim.eventLoop.now), from, r.node.id)
 	for _, h := range f.GetHeartbeats() {
 		sim.addToTraceHash(h.GetGroupId(), h.GetTerm(), h.GetCommit())
 	}
+
 	for _, e := range f.GetEnvelopes() {
 		sim.addToTraceHash(e.GetGroupId(), uint64(e.GetType()), e.GetTerm(), e.GetIndex(), uint64(len(e.GetEntries())))
 	}
+
 	r.node.clock.observePeerClock(from, f)
 	r.node.routerCore.Frame(from, f)
 }
@@ -497,6 +517,7 @@ func (r traceHashingReceiver) OnSnapshotChunk(
 	if !r.node.stillRunning(r.incarnation) {
 		return
 	}
+
 	r.node.sim.addToTraceHash(uint64(r.node.sim.eventLoop.now), from, r.node.id, req.GetOffset(),
 		uint64(len(req.GetData())))
 	r.node.sim.diskSpaceChecker.onSnapshotChunk(r.node, req)

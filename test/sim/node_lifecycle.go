@@ -40,12 +40,14 @@ func newJoinAndDrainDriver(sim *simulation) joinAndDrainDriver {
 		lastMetadataByNode: map[uint64]*metadata.State{},
 		ticksPerMinute:     20 + sim.rnd.IntN(100),
 	}
+
 	if sim.config.nodes < 5 {
 		lc.remainingJoinCount = sim.rnd.IntN(3)
 	}
 	if sim.randomBoolPerMille(400) {
 		lc.replaceDeadNodeAfterTicks = 20 + sim.rnd.IntN(80)
 	}
+
 	lc.willDrainNode, lc.willCancelDrain = sim.randomBoolPerMille(500), sim.randomBoolPerMille(300)
 	return lc
 }
@@ -85,6 +87,7 @@ func (lc *joinAndDrainDriver) joinNewNode() {
 		if len(sim.nodes) >= int(id) && !sim.randomBoolPerMille(200) {
 			return
 		}
+
 		sim.proposeMetadata(nil,
 			&metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: &metav1.Node{
 				StoreId:    storeID,
@@ -139,6 +142,7 @@ func newJoinedNode(sim *simulation, id uint64) *node {
 		NodeID:  raftcore.NodeID(id),
 		State:   raftv1.StoreState_STORE_STATE_FORMED,
 	})
+
 	store.PutJoiningReplica(b, raftcore.MetadataGroup, raftcore.ReplicaID(id))
 	if err := n.memStore.Commit(b, true); err != nil {
 		panic(fmt.Sprintf("mrsim: node %d: %v", id, err))
@@ -153,6 +157,7 @@ func (lc *joinAndDrainDriver) drainRandomNode() {
 	if len(sim.nodes) <= max(3, sim.config.replicationFactor) {
 		return
 	}
+
 	lc.drainNodeID = uint64(1 + sim.rnd.IntN(len(sim.nodes)))
 	lc.setDraining(true)
 	if lc.willCancelDrain {
@@ -170,6 +175,7 @@ func (lc *joinAndDrainDriver) setDraining(on bool) {
 	if on {
 		c.State = metav1.NodeState_NODE_STATE_DRAINING
 	}
+
 	acked := false
 	lc.drainRequested = on
 	var send func()
@@ -177,6 +183,7 @@ func (lc *joinAndDrainDriver) setDraining(on bool) {
 		if acked || on != lc.drainRequested {
 			return
 		}
+
 		sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: c}},
 			func(res actors.ProposeResult) {
 				if res.Err == nil && !acked {
@@ -200,6 +207,7 @@ func (lc *joinAndDrainDriver) checkReplicaPlacement(n *node) {
 	if meta == before {
 		return
 	}
+
 	lc.lastMetadataByNode[n.id] = meta
 	meta.Groups(func(g metadata.Group) bool {
 		sim.membershipChecker.checkOutgoingVotersNotDeleted(meta, g.ID)
@@ -226,11 +234,13 @@ func (lc *joinAndDrainDriver) wasPlacedOnDrainingNode(
 	if !ok || !g.Moving || slices.Contains(previous.Placed(), m) || !slices.Contains(g.Open.Voters, m) {
 		return false
 	}
+
 	for _, s := range []*metadata.State{before, meta} {
 		if n, ok := s.Node(m.Node); !ok || n.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
 			return false
 		}
 	}
+
 	// The drain may have been canceled between the two states, which would make the placement
 	// legitimate.
 	return !lc.willCancelDrain
@@ -243,6 +253,7 @@ func (lc *joinAndDrainDriver) awaitDrained() {
 	if sim.violation != nil || !lc.drainAcked || lc.willCancelDrain {
 		return
 	}
+
 	if !sim.eventLoop.await(convergeTimeout, func() bool {
 		return lc.describeReplicaOnNode(lc.drainNodeID) == "" && sim.livenessChecker.hasNoPendingWork() &&
 			sim.livenessChecker.describeUnconvergedReplica() == ""
@@ -259,10 +270,12 @@ func (lc *joinAndDrainDriver) describeReplicaOnNode(id uint64) (description stri
 	if l == nil {
 		return "no leader of the metadata group"
 	}
+
 	meta := l.routerCore.Table().Meta
 	if t, ok := meta.Target(raftcore.MetadataGroup); ok && slices.Contains(t.Nodes(), raftcore.NodeID(id)) {
 		return "it votes in the metadata group"
 	}
+
 	meta.Groups(func(g metadata.Group) bool {
 		if slices.ContainsFunc(g.Placed(), func(m metadata.Member) bool { return uint64(m.Node) == id }) {
 			description = fmt.Sprintf("group %d, moving: %v", g.ID, g.Moving)
@@ -280,6 +293,7 @@ func (lc *joinAndDrainDriver) awaitReplicaReplacement() {
 	if sim.violation != nil || lc.replaceDeadNodeAfterTicks == 0 || !lc.expectsReplicaReplacement() {
 		return
 	}
+
 	if !sim.eventLoop.await(convergeTimeout, func() bool { return lc.describeGroupOnUnavailableNode() == "" }) {
 		// The timeout is not a failure if, during the wait, another node was drained or the
 		// unavailable node restarted. Replacing the replicas is then impossible or unnecessary.
@@ -290,6 +304,7 @@ func (lc *joinAndDrainDriver) awaitReplicaReplacement() {
 			sim.unavailableNode.id, convergeTimeout, lc.describeGroupOnUnavailableNode())
 		return
 	}
+
 	sim.recordFault(deadNodeReplaced, "nothing is placed on node %d any more, which stays away", sim.unavailableNode.id)
 }
 
@@ -309,6 +324,7 @@ func (lc *joinAndDrainDriver) otherNodesCanHostReplicas() bool {
 	if l == nil {
 		return false
 	}
+
 	meta := l.routerCore.Table().Meta
 	replicasMax := 0
 	eligible := 0
@@ -316,12 +332,14 @@ func (lc *joinAndDrainDriver) otherNodesCanHostReplicas() bool {
 		replicasMax = max(replicasMax, len(g.Placed()))
 		return true
 	})
+
 	for _, n := range meta.Nodes() {
 		m := lc.sim.node(raftcore.NodeID(n.GetNodeId()))
 		if m != nil && m != lc.sim.unavailableNode && m.up && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
 			eligible++
 		}
 	}
+
 	return eligible >= replicasMax
 }
 
@@ -332,6 +350,7 @@ func (lc *joinAndDrainDriver) describeGroupOnUnavailableNode() (description stri
 	if l == nil {
 		return "no leader of the metadata group"
 	}
+
 	l.routerCore.Table().Meta.Groups(func(g metadata.Group) bool {
 		if slices.ContainsFunc(g.Placed(), func(m metadata.Member) bool {
 			return uint64(m.Node) == lc.sim.unavailableNode.id

@@ -132,6 +132,7 @@ func interceptReply(g raftcore.GroupID, msg any, observe func(error)) (key write
 		})
 		return proposalKey(g, m.Payload), true
 	}
+
 	return key, false
 }
 
@@ -189,6 +190,7 @@ func keyOfPayload(g raftcore.GroupID, m actors.Machine, payload []byte) writeKey
 	case c.GetTransactionalCommit() != nil:
 		return offsetCommitKey(g, c.GetTransactionalCommit().GetCommit().GetOffsets())
 	}
+
 	return proposalKey(g, payload)
 }
 

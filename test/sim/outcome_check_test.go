@@ -23,6 +23,7 @@ func TestOutcomeCheckerMatchesEveryWrite(t *testing.T) {
 		}
 		return payload
 	}
+
 	propose := func(payload []byte) any {
 		return &actors.Propose{Payload: payload, Reply: proposeReplyFunc(func(actors.ProposeResult) {})}
 	}

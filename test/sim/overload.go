@@ -57,11 +57,13 @@ func runOverloadScenario(seed uint64, partitions int, logLine func(string)) swee
 		clockSkews:           make([]time.Duration, 3),
 		diskLatencyMaxByNode: make([]time.Duration, 3),
 	}
+
 	sim.upgrade = rollingUpgrade{sim: sim, initialVersion: raftcore.LatestSupportedVersion}
 	sim.joinAndDrainDriver = newJoinAndDrainDriver(sim)
 	sim.wrongClockFault.rnd = sim.rnd
 	sim.faultInjector.stop()
 	sim.startNodes()
+
 	cs := &overloadScenario{sim}
 	cs.bootstrap()
 	recoveryTime := cs.crashUnderLoad()
@@ -74,6 +76,7 @@ func runOverloadScenario(seed uint64, partitions int, logLine func(string)) swee
 		RecoveryTime:  recoveryTime,
 		QuiesceCount:  sim.actorMetrics.QuietStarts.Load(),
 	}
+
 	if sim.violation != nil {
 		r.Violation = sim.violation.String()
 	}
@@ -90,10 +93,12 @@ func (cs *overloadScenario) bootstrap() {
 	}) {
 		sim.failf("liveness", "the cluster does not come up")
 	}
+
 	for left := sim.config.partitions; left > 0; left -= metadata.PartitionsMax {
 		sim.topicAdmin.createNamedTopic(fmt.Sprintf("crowd-%d", len(sim.topicAdmin.trackedTopics)),
 			min(left, metadata.PartitionsMax), sim.config.replicationFactor, nil)
 	}
+
 	if !cs.await(overloadBootstrapTimeout, func() bool {
 		return len(sim.recordChecker.partitionByGroup) == sim.config.partitions && cs.countLeaderlessPartitions() == 0
 	}) {
@@ -101,6 +106,7 @@ func (cs *overloadScenario) bootstrap() {
 			len(sim.recordChecker.partitionByGroup), sim.config.partitions, cs.countLeaderlessPartitions())
 		return
 	}
+
 	for i := range overloadProducerCount {
 		p := &producer{
 			sim:       sim,
@@ -120,15 +126,18 @@ func (cs *overloadScenario) crashUnderLoad() time.Duration {
 	*sim.processingCosts = overloadedNodeCosts
 	n.crash()
 	sim.recordFault(nodeCrashed, "node %d loses power, and the others are busy", n.id)
+
 	for _, m := range sim.nodes {
 		if m != n {
 			m.routerCore.Gone(n.id)
 		}
 	}
+
 	for end := sim.eventLoop.now + overloadDuration; sim.eventLoop.now < end && sim.violation == nil; {
 		cs.await(5*electionTimeout, func() bool { return false })
 		cs.logProgress()
 	}
+
 	*sim.processingCosts = idleNodeCosts
 	sim.logf("the others are busy no more")
 	began := sim.eventLoop.now
@@ -138,9 +147,11 @@ func (cs *overloadScenario) crashUnderLoad() time.Duration {
 		sim.failf("an overload does not pass", "%d of %d partitions have no leader %v after it",
 			cs.countLeaderlessPartitions(), len(sim.recordChecker.partitionByGroup), overloadRecoveryTimeout)
 	}
+
 	for _, p := range sim.workload.producers {
 		p.stopped = true
 	}
+
 	if !cs.await(progressTimeout, sim.livenessChecker.hasNoPendingWork) {
 		sim.failf("liveness", "not over %v after all partitions have a leader: %s",
 			progressTimeout, sim.livenessChecker.describePendingWork())
@@ -212,6 +223,7 @@ func (p *cpuQueue) runNext() {
 	if !p.node.stillRunning(p.incarnation) {
 		return
 	}
+
 	f := p.queue[0]
 	p.queue[0] = nil
 	p.queue = p.queue[1:]

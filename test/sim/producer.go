@@ -115,15 +115,18 @@ func (p *producer) addBatch() {
 		p.lastRecordValue++
 		b.recordValues = append(b.recordValues, uint64(p.clientID)<<32|p.lastRecordValue)
 	}
+
 	session := recordbatch.None
 	if p.idempotent() {
 		session = recordbatch.Producer{ID: p.producerID, Epoch: p.epoch, Sequence: p.seq}
 		p.seq += int32(len(b.recordValues))
 	}
+
 	payload, err := p.encodeBatch(session, b.recordValues)
 	if err != nil {
 		panic("mrsim: a batch that can't be encoded: " + err.Error())
 	}
+
 	b.payload = payload
 	p.unackedBatches = append(p.unackedBatches, b)
 	p.sendNewBatches()
@@ -135,6 +138,7 @@ func (p *producer) encodeBatch(session recordbatch.Producer, values []uint64) ([
 	if p.partition.compactionModel != nil {
 		return p.sim.compaction.generator.Batch(session, values, p.sim.upgrade.rnd == nil)
 	}
+
 	var padding []byte
 	if n := p.sim.config.recordPaddingBytes; n > 0 {
 		padding = make([]byte, n)
@@ -168,11 +172,13 @@ func (p *producer) send(b *recordBatch, pipelined bool) {
 	} else {
 		b.firstSentAt = sim.eventLoop.now
 	}
+
 	ago := b.millisSinceFirstSent(sim.eventLoop.now)
 	b.inFlight = true
 	b.pipelined = pipelined
 	b.historyRef = p.partition.operationHistory.RecordAppend(int64(sim.eventLoop.now), p.clientID,
 		p.toHistoryProducer(b), b.recordValues)
+
 	call := &appendCall{producer: p, batch: b, attempt: b.latestAttempt, historyRef: b.historyRef}
 	sim.eventLoop.scheduleAfter(requestTimeout, func() { call.finish(nil) })
 	to := p.presumedLeader()
@@ -181,11 +187,13 @@ func (p *producer) send(b *recordBatch, pipelined bool) {
 		sim.recordFault(requestLost, "")
 		return
 	}
+
 	sim.eventLoop.scheduleAfter(p.conn.nextRequestArrivalTime(sim)-sim.eventLoop.now, func() {
 		if !to.stillRunning(incarnation) { // connection refused, or reset
 			call.finish(nil)
 			return
 		}
+
 		if p.authClient != nil &&
 			!p.authClient.authorize(to, acl.Write, acl.Resource{Kind: acl.Topic, Name: sim.aclChecker.topics[0]}) {
 			sim.eventLoop.scheduleAfter(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
@@ -193,12 +201,14 @@ func (p *producer) send(b *recordBatch, pipelined bool) {
 			})
 			return
 		}
+
 		if sim.diskFullInjector.rejectsAppend(to, p.partition.group) {
 			sim.eventLoop.scheduleAfter(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
 				call.finish(&actors.ProposeResult{Err: errDiskFull})
 			})
 			return
 		}
+
 		call.node = to
 		call.incarnation = incarnation
 		call.arrivedAt = sim.eventLoop.now
@@ -249,15 +259,18 @@ func (c *appendCall) OnProposalResult(res actors.ProposeResult) {
 	if !c.node.stillRunning(c.incarnation) {
 		return
 	}
+
 	delete(c.node.pendingRequests, c)
 	res.Outcome = partition.OutcomeForProducer(res.Outcome)
 	sim.addToTraceHash(uint64(c.producer.clientID), uint64(c.batch.seq), uint64(res.Outcome.Verdict),
 		uint64(res.Outcome.Offset))
+
 	if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
 		sim.recordChecker.checkAck(c.node, c.producer.partition, res, c.batch.recordValues)
 		c.producer.partition.retention.recordAppend(res.Outcome.Offset+raftcore.Offset(len(c.batch.recordValues))-1,
 			c.arrivedAt)
 	}
+
 	if sim.randomBoolPerMille(c.producer.messageLossPerMille()) {
 		sim.recordFault(responseLost, "")
 		return
@@ -272,6 +285,7 @@ func (c *appendCall) finish(res *actors.ProposeResult) {
 	if c.finished {
 		return
 	}
+
 	c.finished = true
 	now := int64(p.sim.eventLoop.now)
 	switch {
@@ -285,9 +299,11 @@ func (c *appendCall) finish(res *actors.ProposeResult) {
 	default:
 		p.partition.operationHistory.RecordFailure(c.historyRef, now)
 	}
+
 	if b.latestAttempt != c.attempt || !p.isQueued(b) {
 		return // the response is stale, for example after an epoch bump
 	}
+
 	b.inFlight = false
 	if res == nil || res.Err != nil || res.Outcome.Verdict != raftcore.Accepted {
 		p.sim.logf("producer %d, sequence %d, attempt %d: %v", p.clientID, b.seq, b.latestAttempt, res)
@@ -309,6 +325,7 @@ func (p *producer) handleResponse(b *recordBatch, res *actors.ProposeResult) {
 		p.finishSequenceReset(res)
 		return
 	}
+
 	stored := res != nil && res.Err == nil &&
 		(res.Outcome.Verdict == raftcore.Accepted || res.Outcome.Verdict == raftcore.Duplicate)
 	switch {
@@ -321,6 +338,7 @@ func (p *producer) handleResponse(b *recordBatch, res *actors.ProposeResult) {
 	default:
 		p.pauseAfterFailure(b, res)
 	}
+
 	p.updateLeader(res)
 	p.resume()
 }
@@ -344,6 +362,7 @@ func (p *producer) pauseAfterFailure(b *recordBatch, res *actors.ProposeResult) 
 	if res == nil || res.Err != nil {
 		return
 	}
+
 	switch v := res.Outcome.Verdict; v {
 	case raftcore.SequenceGap, raftcore.UnknownProducer:
 		if p.partition.retention.hasFutureTimestamps && p.sim.upgrade.rnd != nil {
@@ -365,6 +384,7 @@ func (p *producer) updateLeader(res *actors.ProposeResult) {
 		p.leader = 0
 		return
 	}
+
 	var notLeader *actors.NotLeaderError
 	if errors.As(res.Err, &notLeader) {
 		p.leader = notLeader.Leader
@@ -380,6 +400,7 @@ func (p *producer) resume() {
 		p.sendNewBatches()
 		return
 	}
+
 	for _, b := range p.unackedBatches {
 		if b.inFlight {
 			return
@@ -392,11 +413,13 @@ func (p *producer) retryAll() {
 	if !p.pausedAfterFailure {
 		return
 	}
+
 	for _, b := range p.unackedBatches {
 		if b.inFlight {
 			return
 		}
 	}
+
 	p.pausedAfterFailure = false
 	for i, b := range p.unackedBatches {
 		p.send(b, i > 0)

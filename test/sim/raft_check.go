@@ -57,6 +57,7 @@ func (rc *raftChecker) checkReplicasOnNode(n *node) {
 	if !n.up || n.routerCore == nil {
 		return
 	}
+
 	t := n.routerCore.Table()
 	for _, g := range t.Groups() {
 		h, _ := t.Hosted(g)
@@ -68,11 +69,13 @@ func (rc *raftChecker) checkReplicasOnNode(n *node) {
 			if n.statusSourceByRaftGroup[g] != h.Board {
 				last = nil
 			}
+
 			n.lastStatus[g] = s
 			n.statusSourceByRaftGroup[g] = h.Board
 			rc.checkReplicaStatus(n, last, s)
 		}
 	}
+
 	sim.membershipChecker.checkDeletedReplicas(n, t.Deleted)
 	sim.topicAdmin.checkTopicsInMetadata(n)
 	sim.joinAndDrainDriver.checkReplicaPlacement(n)
@@ -90,9 +93,11 @@ func (rc *raftChecker) checkReplicaStatus(n *node, last, s *actors.Status) {
 		}
 		return
 	}
+
 	if last != nil && last.Replica != s.Replica {
 		last = nil // a new replica has replaced a deleted one
 	}
+
 	sim.membershipChecker.recordMembership(s)
 	sim.corruptionInjector.recordReplicaReplaced(s)
 	sim.membershipChecker.checkReplicaIDNotReused(n, s)
@@ -112,6 +117,7 @@ func (rc *raftChecker) checkReplicaStatus(n *node, last, s *actors.Status) {
 			sim.failf("the log start falls", "node %d, group %d: %d after %d", n.id, s.Group, s.LogStart, last.LogStart)
 		}
 	}
+
 	if s.Applied > s.Commit {
 		sim.failf("applied before committed", "node %d, group %d: applied %d, commit %d",
 			n.id, s.Group, s.Applied, s.Commit)
@@ -119,6 +125,7 @@ func (rc *raftChecker) checkReplicaStatus(n *node, last, s *actors.Status) {
 	if last == nil {
 		rc.checkStatusAfterRestart(n, s)
 	}
+
 	rc.checkLogMatching(n, s)
 	sim.stateMachineChecker.advanceReferenceMachine(n, s)
 	sim.recordChecker.checkRetention(s)
@@ -127,6 +134,7 @@ func (rc *raftChecker) checkReplicaStatus(n *node, last, s *actors.Status) {
 		rc.logTruncationCount++
 		sim.recordChecker.checkLogAfterTruncation(n, s.Group)
 	}
+
 	rc.checkStepDown(n, last, s)
 	sim.partialLeaveJointFault.onReplicaStatusChange(n, last, s)
 	if s.Role == raftcore.Candidate && (last == nil || last.Role != s.Role) {
@@ -145,6 +153,7 @@ func (rc *raftChecker) checkLogMatching(n *node, s *actors.Status) {
 		rc.sim.failf("a truncation past the end", "node %d, group %d: log start %d, watermark %d",
 			n.id, s.Group, s.LogStart, s.HighWatermark)
 	}
+
 	at := groupIndexKey{s.Group, s.Applied}
 	known, ok := rc.referenceStatusByIndex[at]
 	if !ok {
@@ -192,10 +201,12 @@ func (rc *raftChecker) onElected(n *node, s *actors.Status) {
 		sim.failf("two leaders in one term", "group %d, term %d: nodes %d and %d", s.Group, s.Term, known.node, n.id)
 		return
 	}
+
 	rc.leaderByTerm[at] = leaderInfo{n.id, n.incarnation, sim.eventLoop.now}
 	sim.addToTraceHash(n.id, uint64(s.Group), s.Term)
 	sim.logf("node %d leads group %d in term %d, from index %d", n.id, s.Group, s.Term, s.Last)
 	sim.leaderFaultInjector.maybeReconnectStaleLeader(n, s.Group)
+
 	if len(s.Voters) == 1 {
 		// Test reads during the window in which a sole voter is already leader, but its first entry
 		// is not on disk yet. Send them immediately, so that one may arrive in time.
@@ -218,9 +229,11 @@ func (rc *raftChecker) checkStepDown(n *node, last, s *actors.Status) {
 		!n.disk.healthy() || sim.processingCosts != nil {
 		return
 	}
+
 	if sim.network.hasBlockedLinks() {
 		return
 	}
+
 	since := rc.leaderByTerm[groupTermKey{group: s.Group, term: s.Term}].electedAt
 	if since >= n.healthySince && sim.eventLoop.now-n.healthySince < electionTimeout {
 		// This step-down is allowed. The leader was elected right after its process resumed from a
@@ -228,9 +241,11 @@ func (rc *raftChecker) checkStepDown(n *node, last, s *actors.Status) {
 		// early.
 		return
 	}
+
 	if !slices.Contains(s.VoterIDs, s.Replica) {
 		return // the leader was removed from the Raft group
 	}
+
 	following := rc.leaderAndHealthyFollowers(n, s)
 	if isMajority(following, s.VoterIDs) && (!s.Joint || isMajority(following, s.OutgoingIDs)) {
 		sim.failf("a healthy leader gives up",
@@ -282,6 +297,7 @@ func (rc *raftChecker) checkStatusAfterRestart(n *node, s *actors.Status) {
 	if !ok || disk.Replica != s.Replica {
 		return // the replica was created after the node started
 	}
+
 	if s.Term < disk.Term || s.Commit < max(disk.CommitIndex, disk.AppliedIndex) || s.Applied < disk.AppliedIndex ||
 		s.Last < disk.AppliedIndex || s.FirstIndex <= disk.TruncatedIndex {
 		rc.sim.failf("a replica begins before its end",

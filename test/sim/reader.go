@@ -28,6 +28,7 @@ func (r *readerClient) readLoop() {
 	if r.stopped {
 		return
 	}
+
 	l := r.partitions[r.sim.rnd.IntN(len(r.partitions))]
 	switch r.sim.rnd.IntN(4) {
 	case 0:
@@ -37,6 +38,7 @@ func (r *readerClient) readLoop() {
 	default:
 		r.read(l)
 	}
+
 	r.sim.workload.afterThinkTime(r.sim.randomDuration(5*time.Millisecond, 60*time.Millisecond), r.readLoop)
 }
 
@@ -46,6 +48,7 @@ func (r *readerClient) read(l *observedPartition) {
 	if n == nil || n.paused {
 		return
 	}
+
 	from := l.firstOffset
 	if len(l.valueByOffset) > 0 {
 		from += raftcore.Offset(r.sim.rnd.IntN(len(l.valueByOffset) + 1))
@@ -60,6 +63,7 @@ func (r *readerClient) readFromNode(n *node, l *observedPartition, from raftcore
 		return // The error comes from an injected fault, or the node is down.
 	}
 	defer v.Close()
+
 	ref := l.operationHistory.RecordRead(int64(r.sim.eventLoop.now), r.id, l.toHistoryOffset(from))
 	p, err := readRecords(v, l.group, from, r.sim.readOptions(1+r.sim.rnd.IntN(2000)))
 	var outside *partition.OutOfRangeError
@@ -68,6 +72,7 @@ func (r *readerClient) readFromNode(n *node, l *observedPartition, from raftcore
 			partition.ErrOutOfRange) {
 		r.sim.failf("a follower reports an offset as out of range", "node %d, group %d: %v", n.id, l.group, outside)
 	}
+
 	switch {
 	case errors.As(err, &outside) && outside.Offset > outside.HighWatermark && !mustHaveData:
 		r.sim.recordChecker.checkValidOffsetAccepted(n, l.group, outside)
@@ -86,6 +91,7 @@ func (r *readerClient) readFromNode(n *node, l *observedPartition, from raftcore
 			n.id, l.group, from, p.highWatermark)
 		return
 	}
+
 	l.operationHistory.RecordReadResponse(ref, int64(r.sim.eventLoop.now), p.recordValues)
 	r.sim.recordChecker.checkRead(n, l, from, p)
 }
@@ -105,6 +111,7 @@ func (r *readerClient) readEndOffsetFrom(n *node, l *observedPartition) {
 		node:        n,
 		incarnation: n.incarnation,
 	}
+
 	r.sim.eventLoop.scheduleAfter(r.sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
 		if n.stillRunning(call.incarnation) {
 			n.pendingRequests[call] = true
@@ -130,6 +137,7 @@ func (c *endOffsetCall) OnEndOffset(start, high raftcore.Offset, term uint64, er
 	if err != nil || !c.node.stillRunning(c.incarnation) {
 		return
 	}
+
 	sim.addToTraceHash(uint64(start), uint64(high), term)
 	sim.eventLoop.scheduleAfter(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
 		c.partition.operationHistory.RecordOffsetsResponse(c.historyRef, int64(sim.eventLoop.now),
@@ -143,6 +151,7 @@ func (r *readerClient) waitAndReadNextRecord(l *observedPartition) {
 	if n == nil || r.sim.lacksReplica(n, l.group) {
 		return
 	}
+
 	r.waitRequestCount++
 	next := l.firstOffset + raftcore.Offset(len(l.valueByOffset))
 	incarnation := n.incarnation
@@ -161,6 +170,7 @@ func (r *readerClient) pollForNextRecord(
 	if r.stopped || !n.stillRunning(incarnation) {
 		return
 	}
+
 	select {
 	case err := <-reply:
 		if err == nil && !n.paused {
@@ -184,6 +194,7 @@ func (d *compactionDriver) startKeyedReadersLoop(l *observedPartition) {
 	if sim.faultPhaseOver {
 		return
 	}
+
 	if n := sim.randomLeaderOf(l.group); n != nil {
 		r := &keyedPartitionReader{
 			driver:       d,
@@ -193,9 +204,11 @@ func (d *compactionDriver) startKeyedReadersLoop(l *observedPartition) {
 			incarnation:  n.incarnation,
 			thinkTimeMax: 20 * time.Millisecond << d.rnd.IntN(8),
 		}
+
 		n.pendingRequests[r] = true
 		n.routerCore.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.ReadEndOffset{Reply: r}})
 	}
+
 	sim.workload.afterThinkTime(time.Duration(d.rnd.Int64N(int64(electionTimeout/2))), func() {
 		d.startKeyedReadersLoop(l)
 	})
@@ -223,11 +236,13 @@ func (r *keyedPartitionReader) OnEndOffset(start, high raftcore.Offset, _ uint64
 	if !r.node.stillRunning(r.incarnation) {
 		return
 	}
+
 	h, ok := r.node.routerCore.Table().Hosted(g)
 	delete(r.node.pendingRequests, r)
 	if err != nil || !ok {
 		return
 	}
+
 	// Defer the rest, because the leader publishes its CleanEnd (the offset up to which compaction
 	// is complete) only after this callback returns.
 	sim.eventLoop.scheduleAfter(0, func() {
@@ -235,6 +250,7 @@ func (r *keyedPartitionReader) OnEndOffset(start, high raftcore.Offset, _ uint64
 		if leader == nil || leader.Failure != "" {
 			return
 		}
+
 		r.table.SetLeaderOffsets(start, high, leader.CleanEnd)
 		// Prefer to read from a replica whose compaction lags behind the leader's. Such a replica
 		// is the harder case, because it may still hold values of deleted keys.
@@ -254,11 +270,13 @@ func (r *keyedPartitionReader) readLoop() {
 		sim.recordFault(keyedPartitionFullyRead, "")
 		return
 	}
+
 	if err := r.readChunk(); errors.Is(err, partition.ErrOutOfRange) {
 		return // retention or a client has deleted the next records
 	} else if err != nil {
 		r.driver.failOnError(r.node, r.partition.group, err)
 	}
+
 	if rnd.IntN(3) == 0 {
 		r.node = sim.nodes[rnd.IntN(len(sim.nodes))]
 	}
@@ -274,6 +292,7 @@ func (r *keyedPartitionReader) readChunk() error {
 	if !n.up || n.paused || sim.lacksReplica(n, g) {
 		return nil
 	}
+
 	err := withReplicaView(n.routerCore.View, g, func(s compacted.ReplicaView) error {
 		return r.table.ReadChunk(s, sim.readOptions(1+r.driver.rnd.IntN(2000)))
 	})
@@ -315,6 +334,7 @@ type followerReadCheck struct {
 func (sc *standardScenario) checkFollowerReads() {
 	sim := sc.sim
 	c := &followerReadCheck{sim, rand.New(rand.NewPCG(sim.seed, 392)), map[raftcore.GroupID][]raftcore.Offset{}}
+
 	// Skip the replication fault below if this simulation has shortened the queue for control
 	// messages between nodes. A short queue drops messages, and the check of stale followers needs
 	// a cluster that loses none.
@@ -322,8 +342,10 @@ func (sc *standardScenario) checkFollowerReads() {
 	if sim.violation != nil || c.rnd.IntN(3) > 0 || sim.limits.transportLimits.ControlMessagesMax > 0 {
 		return
 	}
+
 	const length = followerStalenessMax + 4*electionTimeout
 	c.stopReplication(sim.nodes[c.rnd.IntN(len(sim.nodes))], length)
+
 	// Wait for a random time before the appends below, so that they sometimes start after the Raft
 	// groups have quiesced. The appends may also end while replication is still blocked.
 	c.runFor(time.Duration(c.rnd.Int64N(int64(2 * electionTimeout))))
@@ -333,11 +355,13 @@ func (sc *standardScenario) checkFollowerReads() {
 			p.produceLoop()
 		}
 	}
+
 	busy := time.Duration(c.rnd.Int64N(int64(3 * electionTimeout)))
 	c.runFor(busy)
 	for _, p := range sim.workload.producers {
 		p.stopped = true
 	}
+
 	c.runFor(length - 2*electionTimeout - busy)
 	sc.restoreAllNodes()
 	c.awaitFollowersServing()
@@ -351,6 +375,7 @@ func (c *followerReadCheck) stopReplication(n *node, length time.Duration) {
 		sim.diskFullInjector.fillOneDisk(n, actors.DiskSpaceCritical, length)
 		return
 	}
+
 	// Block either the messages that n sends or those that it receives, for one peer or for all.
 	inbound := c.rnd.IntN(2) == 0
 	only := c.rnd.IntN(2 * len(sim.nodes))
@@ -386,10 +411,12 @@ func (c *followerReadCheck) checkStaleFollowersRefuse(g raftcore.GroupID) {
 	if i := len(c.highWatermarks[g]) - int(followerStalenessMax/awaitPollInterval); i >= 0 {
 		required = c.highWatermarks[g][i]
 	}
+
 	for _, n := range c.sim.nodes {
 		if n.status(g) == nil {
 			continue
 		}
+
 		h, _ := n.routerCore.Table().Hosted(g)
 		stored := h.Board.StoredBounds().HighWatermark
 		highest = max(highest, stored)
@@ -399,6 +426,7 @@ func (c *followerReadCheck) checkStaleFollowersRefuse(g raftcore.GroupID) {
 				n.id, g, stored, required, followerStalenessMax)
 		}
 	}
+
 	c.highWatermarks[g] = append(c.highWatermarks[g], highest)
 }
 

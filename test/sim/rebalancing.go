@@ -84,6 +84,7 @@ func (d *rebalanceDriver) addEmptyNode() {
 	if d.checker == nil || sim.upgrade.initialVersion != raftcore.LatestSupportedVersion || len(sim.nodes) >= 5 {
 		return
 	}
+
 	laterJoins := max(0, lc.remainingJoinCount-1)
 	lc.remainingJoinCount = 1
 	lc.joinNewNode()
@@ -109,6 +110,7 @@ func (d *rebalanceDriver) startOperator() {
 		d.operator.SetRebalancing(true)
 		d.sim.eventLoop.await(2*electionTimeout, func() bool { return d.checker.RunningMoveCount() > 0 })
 	}
+
 	for range d.checker.RunningMoveCount() {
 		d.CountEvent(rebalancing.MoveDuringFaults, "")
 	}
@@ -121,6 +123,7 @@ func (d *rebalanceDriver) newLogger(n *node) *slog.Logger {
 	if d.checker == nil {
 		return discardLogger
 	}
+
 	incarnation := n.incarnation
 	return slog.New(rebalancing.ProposalLogHandler(func(c *metav1.Command) {
 		t := c.GetSetTarget()
@@ -138,11 +141,13 @@ func (d *rebalanceDriver) observeTick(n *node) {
 	if d.checker == nil || live.Tick() == d.lastTickByNode[n.id] {
 		return
 	}
+
 	d.lastTickByNode[n.id] = live.Tick()
 	s := n.status(raftcore.MetadataGroup)
 	if s == nil || s.Role != raftcore.Leader {
 		return
 	}
+
 	d.checker.ObserveTick(raftcore.NodeID(n.id), rebalancing.ControllerView{
 		Tick:             live.Tick(),
 		Term:             s.Term,
@@ -170,6 +175,7 @@ func (d *rebalanceDriver) awaitBalanced(idle time.Duration, measureDisks func() 
 	if d.checker == nil {
 		return
 	}
+
 	for began := sim.eventLoop.now; sim.violation == nil; sim.eventLoop.runUntil(
 		sim.eventLoop.now + electionTimeout/2) {
 		obstacle := d.describePendingRebalance(measureDisks())
@@ -197,6 +203,7 @@ func (d *rebalanceDriver) describePendingRebalance(disks rebalancing.DiskUsage) 
 	if l == nil {
 		return lc.describeLeaderlessGroup(raftcore.MetadataGroup)
 	}
+
 	meta := l.routerCore.Table().Meta
 	s := l.status(raftcore.MetadataGroup)
 	target, _ := meta.Target(raftcore.MetadataGroup)
@@ -214,6 +221,7 @@ func unknownDiskUsage() rebalancing.DiskUsage { return rebalancing.DiskUsage{} }
 func (d *rebalanceDriver) After(delay time.Duration, f func()) {
 	d.sim.eventLoop.scheduleAfter(delay, f)
 }
+
 func (d *rebalanceDriver) Propose(c *metav1.Command) { d.sim.proposeMetadata(nil, c, nil) }
 func (d *rebalanceDriver) InjectsFaults() bool       { return d.sim.faultInjector.enabled }
 
@@ -271,6 +279,7 @@ func runRackScenario(seed uint64, logLine func(string)) sweep.Result {
 			phase()
 		}
 	}
+
 	sim.network.collectFaultCounts()
 	r := sweep.Result{
 		Seed:          seed,
@@ -279,6 +288,7 @@ func runRackScenario(seed uint64, logLine func(string)) sweep.Result {
 		AckedRecords:  sim.workload.ackedRecords,
 		FaultCounts:   sim.faultCounts[:],
 	}
+
 	if sim.violation != nil {
 		r.Violation = "racks: " + sim.violation.String()
 	}
@@ -298,14 +308,17 @@ func newRackScenario(seed uint64, logLine func(string)) *rackScenario {
 	if rnd.IntN(2) == 0 {
 		sim.joinAndDrainDriver.replaceDeadNodeAfterTicks = 20 + rnd.IntN(30)
 	}
+
 	sc.hasSmallDisks = rnd.IntN(3) == 0
 	if sc.hasSmallDisks {
 		sim.config.entryBytesMax = 0
 		sim.config.recordPaddingBytes = rackRecordPaddingBytes
 	}
+
 	for _, rack := range rackLayouts[rnd.IntN(len(rackLayouts))] {
 		sc.driver.racks = append(sc.driver.racks, string(rack))
 	}
+
 	sim.joinAndDrainDriver.remainingJoinCount = len(sc.driver.racks) - sim.config.nodes
 	sc.driver.enableAutomaticMoves(4 * electionTimeout)
 	sim.logf("racks %q; automatic moves wait for %d ticks", sc.driver.racks, sc.driver.ticksStableBeforeMove)
@@ -323,15 +336,18 @@ func (sc *rackScenario) createTopics() {
 		sim.failf("liveness", "the cluster does not come up")
 		return
 	}
+
 	if !metadata.RebalancingEnabled(sc.driver.Metadata()) {
 		sim.failf("rebalancing is off in a new cluster", "version %d", raftcore.LatestSupportedVersion)
 	}
+
 	sim.topicAdmin.createTopicWithConfig("first", 3+sc.rnd.IntN(4), 3, nil, nil)
 	sim.topicAdmin.createTopicWithConfig("second", 1, 1+sc.rnd.IntN(sim.config.replicationFactor), nil, nil)
 	if !sim.eventLoop.await(bootstrapTimeout, sim.livenessChecker.hasNoPendingWork) {
 		sim.failf("liveness", "the topics do not come up: %s", sim.livenessChecker.describePendingWork())
 		return
 	}
+
 	for _, topic := range sim.topicAdmin.trackedTopics {
 		for _, l := range topic.partitions {
 			id := len(sim.workload.producers) + 1
@@ -353,6 +369,7 @@ func (sc *rackScenario) measureDisks() rebalancing.DiskUsage {
 		UsedBytes:    map[raftcore.NodeID]uint64{},
 		ReplicaBytes: map[raftcore.GroupID]uint64{},
 	}
+
 	for _, n := range sc.sim.nodes {
 		disks.SizeBytes[raftcore.NodeID(n.id)] = n.volume.capacityBytes
 		disks.UsedBytes[raftcore.NodeID(n.id)] = n.volume.capacityBytes - n.volume.freeBytes()
@@ -363,6 +380,7 @@ func (sc *rackScenario) measureDisks() rebalancing.DiskUsage {
 			}
 		}
 	}
+
 	return disks
 }
 
@@ -399,6 +417,7 @@ func (sc *rackScenario) injectFaults() {
 	for range sc.rnd.IntN(3) {
 		sim.eventLoop.scheduleAfter(sim.randomDuration(0, length/2), sc.changeRackOfRandomNode)
 	}
+
 	end := sim.eventLoop.now + length
 	outageStart := sim.eventLoop.now + sim.randomDuration(0, length)
 	sim.eventLoop.runUntil(outageStart)
@@ -411,6 +430,7 @@ func (sc *rackScenario) injectFaults() {
 			n.start()
 		}
 	}
+
 	sim.eventLoop.runUntil(end)
 	if sc.hasSmallDisks {
 		sim.resizeDisks((*volume).enlarge) // the pending appends need space
@@ -437,10 +457,12 @@ func (sc *rackScenario) takeDownRandomRack(length time.Duration) (lost []*node) 
 	rack := sc.driver.rackOf(1 + sc.rnd.Uint64N(uint64(len(sim.nodes))))
 	losesPower := sc.rnd.IntN(2) == 0
 	sc.driver.CountEvent(rebalancing.RackLost, "rack %q is lost for %v; loses power: %v", rack, length, losesPower)
+
 	for _, n := range sim.nodes {
 		if sc.driver.rackOf(n.id) != rack {
 			continue
 		}
+
 		lost = append(lost, n)
 		if losesPower {
 			n.restartDisabled = true
@@ -449,6 +471,7 @@ func (sc *rackScenario) takeDownRandomRack(length time.Duration) (lost []*node) 
 			}
 			continue
 		}
+
 		for _, m := range sim.nodes {
 			if sc.driver.rackOf(m.id) != rack {
 				sim.network.blockLink(n.id, m.id, length)
@@ -456,6 +479,7 @@ func (sc *rackScenario) takeDownRandomRack(length time.Duration) (lost []*node) 
 			}
 		}
 	}
+
 	return lost
 }
 
@@ -467,6 +491,7 @@ func (sc *rackScenario) checkRackLossSurvived() {
 	if sim.violation != nil {
 		return
 	}
+
 	began := sim.eventLoop.now
 	meta := sc.driver.Metadata()
 	lost := sc.takeDownRandomRack(forever)
@@ -475,6 +500,7 @@ func (sc *rackScenario) checkRackLossSurvived() {
 			return slices.Contains(lost, sim.node(id))
 		})) > len(voters)/2
 	}
+
 	var producers []*producer
 	for _, p := range sim.workload.producers {
 		if g, _ := meta.Group(p.partition.group); keepsMajority(g.DesiredNodes()) {
@@ -482,12 +508,14 @@ func (sc *rackScenario) checkRackLossSurvived() {
 			p.addBatch()
 		}
 	}
+
 	waits := func(p *producer) bool { return len(p.unackedBatches) > 0 }
 	if !sim.eventLoop.await(progressTimeout, func() bool { return !slices.ContainsFunc(producers, waits) }) &&
 		sim.violation == nil {
 		sim.failf("liveness", "group %d acknowledges no write for %v after the loss of nodes %v",
 			producers[slices.IndexFunc(producers, waits)].partition.group, progressTimeout, lost)
 	}
+
 	voters, _ := meta.Target(raftcore.MetadataGroup)
 	if !keepsMajority(voters.Nodes()) {
 		return
@@ -495,6 +523,7 @@ func (sc *rackScenario) checkRackLossSurvived() {
 	if len(producers) == len(sim.workload.producers) {
 		sc.driver.CountEvent(rebalancing.RackLossSurvived, "")
 	}
+
 	// Keep the rack down until the controller has moved the rack's replicas to other nodes.
 	// Sometimes keep it down until the remaining racks have rebalanced too.
 	if ticks := sim.joinAndDrainDriver.replaceDeadNodeAfterTicks; ticks > 0 {

@@ -55,6 +55,7 @@ func (rc *recordChecker) checkValuesUnchanged(
 			l.valueByOffset[at] = v
 			continue
 		}
+
 		if known != v {
 			rc.sim.failf("a record changes", "group %d, offset %d: %s has %d, it was %d",
 				l.group, at, observer, v, known)
@@ -70,12 +71,14 @@ func (rc *recordChecker) checkAck(n *node, l *observedPartition, res actors.Prop
 		rc.sim.failf("an acknowledgement from nowhere", "node %d has no replica of group %d", n.id, l.group)
 		return
 	}
+
 	// If the topic is being deleted, skip the durability check below, because replicas may already
 	// have deleted their data.
 	if l.deletionRequested {
 		rc.checkValuesUnchanged(l, "an acknowledgement", res.Outcome.Offset, values)
 		return
 	}
+
 	have, need := rc.countFsyncedVoters(l.group, res.EntryPosition, h.Board.Load().Voters)
 	if have < need || res.FsyncedReplicas < need {
 		rc.sim.failf("acknowledged before it is durable on a majority",
@@ -90,12 +93,14 @@ func (rc *recordChecker) checkRead(n *node, l *observedPartition, from raftcore.
 	if len(p.recordValues) == 0 {
 		return
 	}
+
 	rc.sim.addToTraceHash(n.id, uint64(from), uint64(len(p.recordValues)))
 	rc.checkValuesUnchanged(l, "a read", from, p.recordValues)
 	h, ok := n.routerCore.Table().Hosted(l.group)
 	if !ok || h.Board.Load() == nil {
 		return
 	}
+
 	if have, need := rc.countFsyncedVoters(l.group, p.lastEntryPosition, h.Board.Load().Voters); have < need {
 		rc.sim.failf("served before it is committed",
 			"node %d, group %d, offset %d at index %d: on the disks of %d nodes, need %d",
@@ -114,6 +119,7 @@ func (rc *recordChecker) countFsyncedVoters(
 	if have < need && now != nil {
 		have, need = rc.countFsyncedOnNodes(g, at, now.Voters)
 	}
+
 	// During a joint configuration, also accept a quorum of the old voters. The entry may have
 	// committed before the change, and not have reached the new voters yet.
 	before := rc.sim.membershipChecker.lastNonJointStatus[g]
@@ -145,21 +151,25 @@ func (rc *recordChecker) checkFinalLogs() (windows int) {
 		if l == nil || sim.violation != nil {
 			continue
 		}
+
 		start, values, ok := rc.readFinalLog(l)
 		if !ok {
 			continue
 		}
+
 		// Skip the linearizability check if a wrong clock has produced future timestamps during a
 		// rolling upgrade. Before cluster version 3, such timestamps expire the state of idempotent
 		// producers. Retries are then stored twice, which the check would report.
 		if l.retention.hasFutureTimestamps && sim.upgrade.rnd != nil {
 			continue
 		}
+
 		l.operationHistory.SetFinalLog(l.toHistoryOffset(start), values)
 		if err := history.Check(&l.operationHistory); err != nil {
 			sim.failf("history", "group %d: %v", g, err)
 			return windows
 		}
+
 		s, err := history.CheckWithPorcupine(&l.operationHistory, history.PorcupineLimits{})
 		if err != nil {
 			sim.failf("linearizability", "group %d: %v", g, err)
@@ -175,11 +185,13 @@ func (rc *recordChecker) readFinalLog(l *observedPartition) (start raftcore.Offs
 	if l.compactionModel != nil {
 		return rc.sim.compaction.uncompactedLog(l)
 	}
+
 	start, values, err := rc.sim.leaderOf(l.group).readAll(l.group)
 	if err != nil {
 		rc.sim.failf("the log can't be read", "group %d: %v", l.group, err)
 		return 0, nil, false
 	}
+
 	rc.checkValuesUnchanged(l, "the final log", start, values)
 	return start, values, true
 }
@@ -201,16 +213,19 @@ func readRecords(
 	if err != nil {
 		return readResult{}, err
 	}
+
 	var p readResult
 	source := func(i raftcore.Index) (raftcore.Position, []byte, error) {
 		at, data, err := store.ReadEntryData(v, g, generation, i)
 		p.lastEntryPosition = at
 		return at, data, err
 	}
+
 	chunk, err := partition.Read(v, store.StateMachineKeyPrefix(g, generation), source, from, limit)
 	if err != nil {
 		return readResult{}, err
 	}
+
 	p.nextOffset = chunk.Next
 	p.logStart = chunk.LogStart
 	p.highWatermark = chunk.HighWatermark
@@ -219,6 +234,7 @@ func readRecords(
 		if err != nil {
 			return readResult{}, err
 		}
+
 		for _, r := range records {
 			if raftcore.Offset(r.Offset) < from {
 				continue
@@ -232,6 +248,7 @@ func readRecords(
 			p.recordValues = append(p.recordValues, binary.BigEndian.Uint64(r.Value))
 		}
 	}
+
 	return p, nil
 }
 
@@ -242,14 +259,17 @@ func (n *node) readAll(g raftcore.GroupID) (start raftcore.Offset, values []uint
 		return 0, nil, err
 	}
 	defer v.Close()
+
 	generation, err := store.CurrentKeyGeneration(v, g)
 	if err != nil {
 		return 0, nil, err
 	}
+
 	start, high, err := partition.ReadBounds(v, store.StateMachineKeyPrefix(g, generation))
 	if err != nil {
 		return 0, nil, err
 	}
+
 	for next := start; next < high; {
 		p, err := readRecords(v, g, next, n.sim.readOptions(1<<20))
 		if err != nil {
@@ -258,9 +278,11 @@ func (n *node) readAll(g raftcore.GroupID) (start raftcore.Offset, values []uint
 		if len(p.recordValues) == 0 {
 			return 0, nil, fmt.Errorf("nothing at offset %d, below the watermark %d", next, high)
 		}
+
 		values = append(values, p.recordValues...)
 		next = p.nextOffset
 	}
+
 	return start, values, nil
 }
 

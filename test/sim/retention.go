@@ -26,6 +26,7 @@ func randomRetention(rnd *rand.Rand) (c *metav1.TopicConfig) {
 	if rnd.IntN(3) == 0 {
 		return nil
 	}
+
 	c = &metav1.TopicConfig{}
 	if rnd.IntN(2) == 0 {
 		c.RetentionMs = 200 + rnd.Int64N(5000)
@@ -61,6 +62,7 @@ func (ta *topicAdmin) alterRetentionLoop() {
 	if !sim.faultInjector.enabled {
 		return
 	}
+
 	r := ta.trackedTopics[sim.rnd.IntN(len(ta.trackedTopics))]
 	if r.topicID != 0 && !r.deletionRequested && !r.softDeleted && r != sim.compaction.topic {
 		r.alterRetention(ta.chooseRetention())
@@ -76,6 +78,7 @@ func (rc *recordChecker) checkLogAfterTruncation(n *node, g raftcore.GroupID) {
 		return
 	}
 	defer v.Close()
+
 	s, err := store.InspectReplica(v, g)
 	if err != nil {
 		return // the replica is deleted or not yet created
@@ -84,24 +87,29 @@ func (rc *recordChecker) checkLogAfterTruncation(n *node, g raftcore.GroupID) {
 		rc.sim.failf("a truncation past what is applied", "node %d, group %d: truncated to %d, applied %d",
 			n.id, g, s.TruncatedIndex, s.AppliedIndex)
 	}
+
 	generation, err := store.CurrentKeyGeneration(v, g)
 	if err != nil || g == raftcore.MetadataGroup {
 		return
 	}
+
 	if rc.sim.transactions != nil {
 		// The check below expects a record at the log start offset, but with transactions that
 		// offset may hold a commit or abort marker. transactionScenario checks such logs with its
 		// own reads.
 		return
 	}
+
 	if rc.sim.compaction.modelByGroup[g] != nil {
 		rc.sim.compaction.checkReplica(n, v, g, generation, s.TruncatedIndex, false)
 		return
 	}
+
 	start, high, err := partition.ReadBounds(v, store.StateMachineKeyPrefix(g, generation))
 	if err != nil || start == high {
 		return
 	}
+
 	if p, err := readRecords(v, g, start, rc.sim.readOptions(1)); err != nil || len(p.recordValues) == 0 {
 		rc.sim.failf("a record is gone that is not truncated",
 			"node %d, group %d: offset %d, which the log starts with: %d records, %v",
@@ -143,6 +151,7 @@ func (r *trackedTopic) alterRetention(c *metav1.TopicConfig) {
 	if sim.leaderOf(raftcore.MetadataGroup) == nil {
 		return
 	}
+
 	r.possiblyActiveRetentions = append(r.possiblyActiveRetentions, p)
 	r.maybeBlockMetadataUpdates()
 	sim.logf("topic %d is to be kept for %d ms, %d bytes", r.topicID, p.Millis, p.Bytes)
@@ -207,6 +216,7 @@ func (c *topicConfigReloadCall) send() {
 	if c.done || sim.faultPhaseOver || c.partition.deletionRequested {
 		return
 	}
+
 	if n := sim.randomLeaderOf(c.partition.group); n != nil {
 		attempt := *c
 		attempt.node = n
@@ -221,6 +231,7 @@ func (c *topicConfigReloadCall) send() {
 			}
 		})
 	}
+
 	sim.eventLoop.scheduleAfter(electionTimeout/2, c.send)
 }
 
@@ -302,10 +313,12 @@ func (rc *recordChecker) checkRetention(s *actors.Status) {
 		l.retention.soleReplicaHadWrongClock = true
 		l.retention.hasFutureTimestamps = true
 	}
+
 	newest, removed := l.retention.advanceLogStart(s.LogStart)
 	if !removed || l.retention.soleReplicaHadWrongClock || s.LogStart <= l.retention.requestedDeleteOffset {
 		return
 	}
+
 	i := slices.IndexFunc(sim.topicAdmin.trackedTopics, func(r *trackedTopic) bool { return r.topicID == l.topicID })
 	age := sim.eventLoop.now - newest
 	if !slices.ContainsFunc(sim.topicAdmin.trackedTopics[i].possiblyActiveRetentions, func(p *retentionSetting) bool {
@@ -354,6 +367,7 @@ func (rd *recordDeleter) proposeCommandsLoop() {
 	if rnd == nil || sim.faultPhaseOver || sim.violation != nil {
 		return
 	}
+
 	r := sim.topicAdmin.trackedTopics[rnd.IntN(len(sim.topicAdmin.trackedTopics))]
 	if r.topicID != 0 && !r.deletionRequested {
 		l := r.partitions[rnd.IntN(len(r.partitions))]
@@ -362,6 +376,7 @@ func (rd *recordDeleter) proposeCommandsLoop() {
 			rd.proposePartitionCommand(n, l)
 		}
 	}
+
 	sim.eventLoop.scheduleAfter(time.Duration(rnd.Int64N(int64(electionTimeout))), rd.proposeCommandsLoop)
 }
 
@@ -372,6 +387,7 @@ func (rd *recordDeleter) proposePartitionCommand(n *node, l *observedPartition) 
 	if err != nil || payload == nil {
 		return // an injected fault, a node that is down, or nothing to do
 	}
+
 	sim.eventLoop.scheduleAfter(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
 		if n.stillRunning(call.incarnation) {
 			l.retention.requestedDeleteOffset = max(l.retention.requestedDeleteOffset, call.deleteBeforeOffset)
@@ -401,12 +417,14 @@ func (c *partitionCommandCall) buildPayload() (payload []byte, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
+
 	g := c.partition.group
 	rnd := c.sim.recordDeleter.rnd
 	generation, err := store.CurrentKeyGeneration(v, g)
 	if err != nil {
 		return nil, err
 	}
+
 	prefix := store.StateMachineKeyPrefix(g, generation)
 	if rnd.IntN(3) == 0 {
 		source := func(i raftcore.Index) (raftcore.Position, []byte, error) {
@@ -422,10 +440,12 @@ func (c *partitionCommandCall) buildPayload() (payload []byte, err error) {
 		}
 		return sum.AppendTo(nil), nil
 	}
+
 	start, high, err := partition.ReadBounds(v, prefix)
 	if err != nil || start == high {
 		return nil, err
 	}
+
 	c.deleteBeforeOffset = start + 1 + raftcore.Offset(rnd.Int64N(min(int64(high-start), recordsPerDeletionMax)))
 	t, _, err := partition.NewTruncationToOffset(v, prefix, c.deleteBeforeOffset)
 	return t.AppendTo(nil), err
@@ -437,6 +457,7 @@ func (c *partitionCommandCall) OnProposalResult(res actors.ProposeResult) {
 	if !c.node.stillRunning(c.incarnation) {
 		return
 	}
+
 	delete(c.node.pendingRequests, c)
 	switch v := res.Outcome.Verdict; {
 	case res.Err != nil:

@@ -60,17 +60,20 @@ func runStandardScenario(seed uint64, logLine func(string)) sweep.Result {
 	sim.compaction.createTopicAndStartClients()
 	sim.aclChecker.enableAuthAndStartClients(sim.topicAdmin.trackedTopics)
 	sc.runFaultPhase()
+
 	healTime := sc.stopFaultsAndAwaitProgress()
 	sim.joinAndDrainDriver.awaitReplicaReplacement()
 	sc.restoreAllNodes()
 	sim.aclChecker.awaitACLPropagation()
 	sim.consumerGroup.leaveAfterAssignmentSettles()
+
 	// If the fault phase ended early, run until its planned end, so that no scheduled fault is left
 	// to disturb the final checks.
 	if sim.violation == nil && sim.eventLoop.now < sc.plannedFaultPhaseEnd {
 		sim.eventLoop.runUntil(sc.plannedFaultPhaseEnd)
 		sc.restoreAllNodes()
 	}
+
 	sim.upgrade.finishUpgradeAndCheck()
 	sim.compaction.awaitCompacted()
 	sc.checkSnapshotLeftoversRemoved()
@@ -80,12 +83,14 @@ func runStandardScenario(seed uint64, logLine func(string)) sweep.Result {
 	sc.checkQuiescence()
 	sc.checkFollowerReads()
 	sc.pauseHealthyLeader()
+
 	if sim.violation == nil && !sim.eventLoop.await(convergeTimeout, func() bool {
 		return sim.livenessChecker.hasNoPendingWork() && sim.livenessChecker.describeUnconvergedReplica() == ""
 	}) {
 		sim.failf("liveness", "not alike in the end: %s%s",
 			sim.livenessChecker.describePendingWork(), sim.livenessChecker.describeUnconvergedReplica())
 	}
+
 	windows := sim.recordChecker.checkFinalLogs()
 	sim.network.collectFaultCounts()
 	r := sweep.Result{
@@ -99,6 +104,7 @@ func runStandardScenario(seed uint64, logLine func(string)) sweep.Result {
 		LogTruncations:   sim.raftChecker.logTruncationCount,
 		QuiesceCount:     sim.actorMetrics.QuietStarts.Load(),
 	}
+
 	if sim.violation != nil {
 		r.Violation = sim.violation.String()
 	}
@@ -123,6 +129,7 @@ func (sc *standardScenario) bootstrap() {
 		sim.failf("liveness", "the cluster does not come up")
 		return
 	}
+
 	topic := sim.topicAdmin.createTopic(sim.config.partitions, sim.config.replicationFactor)
 	if !sim.eventLoop.await(bootstrapTimeout, func() bool {
 		return len(topic.partitions) > 0 && sim.livenessChecker.hasLeaders(topic)
@@ -130,6 +137,7 @@ func (sc *standardScenario) bootstrap() {
 		sim.failf("liveness", "the topic does not come up")
 		return
 	}
+
 	sim.rebalanceDriver.addEmptyNode()
 	for i := range sim.config.producers + sim.config.nonIdempotentProducers {
 		p := &producer{sim: sim, clientID: i + 1, partition: topic.partitions[i%len(topic.partitions)]}
@@ -138,14 +146,17 @@ func (sc *standardScenario) bootstrap() {
 			p.produceLoop()
 			continue
 		}
+
 		sim.workload.allocateProducerID(func(id int64) {
 			p.producerID = id
 			p.produceLoop()
 		})
 	}
+
 	for _, l := range topic.partitions {
 		sim.singleBatchProducers.startProducersLoop(l)
 	}
+
 	sim.consumerGroup.start()
 	for i := range sim.config.readers {
 		r := &readerClient{sim: sim, id: 100 + i, partitions: topic.partitions}
@@ -163,6 +174,7 @@ func (sc *standardScenario) maybeCreateLowReplicationTopic() {
 	if sim.violation != nil || rnd.IntN(3) > 0 {
 		return
 	}
+
 	topic := sim.topicAdmin.createNamedTopic("few", 1, 1+rnd.IntN(2), nil)
 	if !sim.eventLoop.await(bootstrapTimeout, func() bool {
 		return len(topic.partitions) > 0 && sim.livenessChecker.hasLeaders(topic)
@@ -170,6 +182,7 @@ func (sc *standardScenario) maybeCreateLowReplicationTopic() {
 		sim.failf("liveness", "the topic with few replicas does not come up")
 		return
 	}
+
 	sim.workload.startProducer(topic.partitions[0])
 	r := &readerClient{sim: sim, id: 100 + len(sim.workload.readers), partitions: topic.partitions}
 	sim.workload.readers = append(sim.workload.readers, r)
@@ -184,6 +197,7 @@ func (sc *standardScenario) runFaultPhase() {
 	if sim.violation != nil {
 		return
 	}
+
 	sim.rebalanceDriver.startOperator()
 	sim.faultInjector.start()
 	sim.joinAndDrainDriver.scheduleJoinsAndDrain()
@@ -200,11 +214,13 @@ func (sc *standardScenario) runFaultPhase() {
 	sim.eventLoop.scheduleAfter(sim.randomDuration(0, sim.config.faultPhaseDuration), func() {
 		sim.topicAdmin.createTopic(1+sim.rnd.IntN(3), 3)
 	})
+
 	length := sim.config.faultPhaseDuration
 	if sim.workload.hasIdlePeriods {
 		sim.eventLoop.scheduleAfter(sim.randomDuration(0, electionTimeout), sim.workload.startIdlePeriod)
 		length += 2 * idlePeriodMax
 	}
+
 	sc.plannedFaultPhaseEnd = sim.eventLoop.now + length
 	sim.eventLoop.await(length, func() bool { return sim.partialLeaveJointFault.jointConfigExitApplied })
 	sim.workload.idleUntil = 0
@@ -217,23 +233,28 @@ func (sc *standardScenario) stopFaultsAndAwaitProgress() time.Duration {
 	if sim.violation != nil {
 		return 0
 	}
+
 	sim.faultInjector.stop()
 	sim.faultPhaseOver = true
 	for _, n := range sim.nodes {
 		n.healthySince = sim.eventLoop.now
 	}
+
 	sim.unavailableNode = sc.maybeMakeNodeUnavailable()
 	for _, n := range sim.nodes {
 		if n != sim.unavailableNode || n.up {
 			n.start()
 		}
 	}
+
 	for _, p := range sim.workload.producers {
 		p.stopped = true
 	}
+
 	for _, r := range sim.workload.readers {
 		r.stopped = true
 	}
+
 	began := sim.eventLoop.now
 	if !sim.livenessChecker.awaitIdle() {
 		sim.failf("liveness", "not over %v after a quorum has healed: %s",
@@ -249,6 +270,7 @@ func (sc *standardScenario) maybeMakeNodeUnavailable() *node {
 	if sim.randomBoolPerMille(500) && !sim.partialLeaveJointFault.jointConfigExitApplied {
 		return nil
 	}
+
 	n := sim.nodes[sim.rnd.IntN(len(sim.nodes))]
 	if l := sim.randomLeader(); l != nil && sim.randomBoolPerMille(700) {
 		n = l
@@ -259,6 +281,7 @@ func (sc *standardScenario) maybeMakeNodeUnavailable() *node {
 	if !sim.membershipChecker.hasQuorumWithout(n) {
 		return nil
 	}
+
 	switch {
 	case !n.up:
 		n.restartDisabled = true
@@ -277,6 +300,7 @@ func (sc *standardScenario) maybeMakeNodeUnavailable() *node {
 		n.pauseProcess()
 		sim.logf("node %d is paused permanently", n.id)
 	}
+
 	return n
 }
 
@@ -286,6 +310,7 @@ func (sc *standardScenario) restoreAllNodes() {
 	if sim.violation != nil {
 		return
 	}
+
 	sim.faultInjector.stop()
 	sim.unavailableNode = nil
 	for _, n := range sim.nodes {
@@ -295,12 +320,14 @@ func (sc *standardScenario) restoreAllNodes() {
 		}
 		n.start()
 	}
+
 	if !sim.eventLoop.await(convergeTimeout, func() bool {
 		return sim.livenessChecker.hasNoPendingWork() && sim.livenessChecker.describeUnconvergedReplica() == ""
 	}) && sim.violation == nil {
 		sim.failf("liveness", "replicas have not converged %v after all faults healed: %s%s", convergeTimeout,
 			sim.livenessChecker.describePendingWork(), sim.livenessChecker.describeUnconvergedReplica())
 	}
+
 	if !sim.eventLoop.await(reassignTimeout, func() bool {
 		return sim.livenessChecker.describePendingReassignment() == "" && sim.livenessChecker.hasNoPendingWork() &&
 			sim.livenessChecker.describeUnconvergedReplica() == ""
@@ -309,6 +336,7 @@ func (sc *standardScenario) restoreAllNodes() {
 			reassignTimeout, sim.livenessChecker.describePendingReassignment(),
 			sim.livenessChecker.describePendingWork(), sim.livenessChecker.describeUnconvergedReplica())
 	}
+
 	for _, g := range sim.activeRaftGroups() {
 		sim.stateMachineChecker.checkVotersStoredState(g)
 	}
@@ -322,12 +350,14 @@ func (sc *standardScenario) pauseHealthyLeader() {
 	if sim.violation != nil || !sim.randomBoolPerMille(pauseLeaderPerMille) {
 		return
 	}
+
 	sim.eventLoop.runUntil(sim.eventLoop.now + faultFreeDurationMin + 2*electionTimeout)
 	groups := sim.activeRaftGroups()
 	n := sim.leaderOf(groups[sim.rnd.IntN(len(groups))])
 	if n == nil || sim.violation != nil {
 		return
 	}
+
 	n.pauseProcess()
 	sim.eventLoop.runUntil(sim.eventLoop.now + sim.randomDuration(electionTimeout, 3*electionTimeout/2))
 	n.resumeProcess()
@@ -358,11 +388,13 @@ func (sc *standardScenario) checkQuiescence() {
 	if sim.violation != nil || !sim.randomBoolPerMille(quiescenceCheckPerMille) {
 		return
 	}
+
 	if sim.randomBoolPerMille(500) { // lose messages while the Raft groups quiesce
 		sim.network.makeLossy()
 		sim.eventLoop.runUntil(sim.eventLoop.now + sim.randomDuration(idlePeriodMin, idlePeriodMax))
 		sim.faultInjector.stop()
 	}
+
 	if !sim.eventLoop.await(quiesceTimeout, func() bool {
 		return sim.livenessChecker.describeUnquiescedReplica() == ""
 	}) {
@@ -370,6 +402,7 @@ func (sc *standardScenario) checkQuiescence() {
 			quiesceTimeout, sim.livenessChecker.describeUnquiescedReplica())
 		return
 	}
+
 	sc.injectFaultWhileQuiesced()
 	for _, p := range sim.workload.producers {
 		if slices.Contains(sim.activeRaftGroups(), p.partition.group) { // skip producers of deleted topics
@@ -377,10 +410,12 @@ func (sc *standardScenario) checkQuiescence() {
 			p.produceLoop()
 		}
 	}
+
 	sim.eventLoop.runUntil(sim.eventLoop.now + electionTimeout)
 	for _, p := range sim.workload.producers {
 		p.stopped = true
 	}
+
 	if sim.unavailableNode == nil {
 		sim.faultInjector.stop()
 	}
@@ -388,6 +423,7 @@ func (sc *standardScenario) checkQuiescence() {
 		sim.failf("liveness", "not over %v after quiet groups were startled: %s",
 			progressTimeout, sim.livenessChecker.describePendingWork())
 	}
+
 	// Let the Raft groups quiesce while one node is unavailable. That node must still catch up when
 	// it returns.
 	if sim.unavailableNode != nil && sim.seed%2 == 0 {
@@ -406,9 +442,11 @@ func (sc *standardScenario) injectFaultWhileQuiesced() {
 	if !sim.membershipChecker.hasQuorumWithout(n) {
 		return
 	}
+
 	for _, m := range sim.nodes {
 		m.healthySince = sim.eventLoop.now
 	}
+
 	switch sim.rnd.IntN(6) {
 	case 0:
 		n.crash()
@@ -436,6 +474,7 @@ func (sc *standardScenario) injectFaultWhileQuiesced() {
 	default: // Drop some of the messages that would wake the quiesced Raft groups.
 		sim.network.makeLossy()
 	}
+
 	sim.eventLoop.runUntil(sim.eventLoop.now + sim.randomDuration(0, 3*electionTimeout))
 }
 
@@ -455,29 +494,34 @@ func (sc *standardScenario) checkLeaderBalancing() {
 		sim.limits.transportLimits.ControlMessagesMax > 0 {
 		return
 	}
+
 	minute := time.Duration(sim.joinAndDrainDriver.ticksPerMinute) * tickInterval
 	// shortestMinute is how much simulated time passes while the fastest node clock counts one
 	// minute.
 	shortestMinute := time.Duration(float64(minute) * 100 / (100 + clockDriftPercentMax))
 	leaders := map[raftcore.GroupID]leaderInfo{}
 	movedAt := map[raftcore.GroupID]time.Duration{}
+
 	for end := sim.eventLoop.now + 3*minute + 2*electionTimeout; sim.eventLoop.now < end && sim.violation == nil; {
 		for _, g := range sim.activeRaftGroups() {
 			n := sim.leaderOf(g)
 			if n == nil {
 				continue
 			}
+
 			now := (leaderInfo{node: n.id, incarnation: n.incarnation})
 			before := leaders[g]
 			leaders[g] = now
 			if before == now || before == (leaderInfo{}) {
 				continue
 			}
+
 			last, movedBefore := movedAt[g]
 			if movedBefore && sim.eventLoop.now-last < shortestMinute-leaderTransferDelayTolerance {
 				sim.failf("a leader moves twice in a minute", "group %d: after %v, a minute is %v",
 					g, sim.eventLoop.now-last, minute)
 			}
+
 			movedAt[g] = sim.eventLoop.now
 			sim.recordFault(leaderRebalanced, "")
 		}
@@ -497,6 +541,7 @@ func (sc *standardScenario) checkSnapshotLeftoversRemoved() {
 	if sim.violation != nil {
 		return
 	}
+
 	var where *node
 	clean := func() bool {
 		i := slices.IndexFunc(sim.nodes, func(n *node) bool { return n.up && n.hasSnapshotLeftovers() })
@@ -508,6 +553,7 @@ func (sc *standardScenario) checkSnapshotLeftoversRemoved() {
 	if !sim.eventLoop.await(snapshotCleanupTimeout, clean) && sim.violation == nil {
 		sim.failf("keys of other generations stay", "on node %d", where.id)
 	}
+
 	for _, n := range sim.nodes {
 		n.checkMetadataInMemory()
 	}
@@ -523,6 +569,7 @@ func (n *node) hasSnapshotLeftovers() bool {
 		if err != nil {
 			return false
 		}
+
 		s, err := store.InspectReplica(v, g)
 		if err != nil && !errors.Is(err, store.ErrReplicaDeleted) {
 			n.sim.failf("the store can't be read", "node %d, group %d: %v", n.id, g, err)

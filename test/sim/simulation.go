@@ -183,6 +183,7 @@ func (sim *simulation) startNodes() {
 	for id := 1; id <= sim.config.nodes; id++ {
 		sim.nodes = append(sim.nodes, newNode(sim, uint64(id)))
 	}
+
 	sim.wrongClockFault.toggleWrongClockLoop()
 	for _, n := range sim.nodes {
 		n.start()
@@ -302,6 +303,7 @@ func (sim *simulation) proposeMetadata(from *node, c *metav1.Command, onResult f
 	if to == nil || from != nil && !sim.network.canReach(from, to) {
 		return
 	}
+
 	data := marshalCommand(c)
 	incarnation := to.incarnation
 	sim.eventLoop.scheduleAfter(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
@@ -345,6 +347,7 @@ func (sim *simulation) activeRaftGroups() []raftcore.GroupID {
 			}
 		}
 	}
+
 	if sim.transactions != nil {
 		return append(all, sim.transactions.coordinatorGroups...)
 	}

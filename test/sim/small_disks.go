@@ -51,6 +51,7 @@ func runSmallDiskScenario(seed uint64, logLine func(string)) sweep.Result {
 			phase()
 		}
 	}
+
 	sim.network.collectFaultCounts()
 
 	r := sweep.Result{
@@ -138,6 +139,7 @@ func (sc *smallDiskScenario) createTopics() {
 	for i, p := range keyed.topic.partitions {
 		p.compactionModel = model.Partitions[i]
 	}
+
 	for i, p := range slices.Concat(keyed.topic.partitions, plain.partitions) {
 		writer := &producer{sim: sim, clientID: i + 1, producerID: int64(i + 1), partition: p, stopped: true}
 		sim.workload.producers = append(sim.workload.producers, writer)
@@ -185,6 +187,7 @@ func (sc *smallDiskScenario) maybeWriteWithinLag() {
 	for _, n := range sim.nodes {
 		n.crash()
 	}
+
 	sc.skippedTime = longCompactionLag + time.Minute
 	sim.eventLoop.runUntil(sim.eventLoop.now + sc.skippedTime)
 
@@ -202,6 +205,7 @@ func (sc *smallDiskScenario) shrinkDisks() {
 		capacity := max(smallDiskBytesMin+sc.rnd.Uint64N(smallDiskBytesMin/2), v.storeBytes()*100/usedPercent)
 		v.resize(capacity, usedPercent)
 	})
+
 	sim.diskSpaceChecker.forbidsLowDisk = true
 
 	// A real disk does not shrink, so let the new sizes reach the controller.
@@ -224,6 +228,7 @@ func (sc *smallDiskScenario) runBackgroundWork() {
 			sim.eventLoop.scheduleAfter(sim.randomDuration(0, length/2), start)
 		}
 	}
+
 	sim.joinAndDrainDriver.scheduleJoinsAndDrain()
 	sim.eventLoop.runUntil(sim.eventLoop.now + length)
 
@@ -244,6 +249,7 @@ func (sc *smallDiskScenario) runBackgroundWork() {
 		n.healthySince = sim.eventLoop.now
 		n.start()
 	}
+
 	sim.compaction.awaitSettingsAltered(compactionOn)
 }
 

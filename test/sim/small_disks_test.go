@@ -23,6 +23,7 @@ func TestSeedsExerciseSmallDisks(t *testing.T) {
 		}
 		missing = slices.DeleteFunc(missing, func(k faultKind) bool { return r.FaultCounts[k] > 0 })
 	}
+
 	if len(missing) > 0 {
 		t.Errorf("events that did not occur in %d seeds: %q", seedsMax, missing)
 	}

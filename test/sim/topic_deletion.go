@@ -32,6 +32,7 @@ func (ta *topicAdmin) scheduleTopicDeletion() {
 	if !sim.randomBoolPerMille(topicDeletionPerMille) {
 		return
 	}
+
 	sim.eventLoop.scheduleAfter(sim.randomDuration(0, sim.config.faultPhaseDuration/2), func() {
 		var r *trackedTopic
 		r = ta.createNamedTopic("passing", 1+sim.rnd.IntN(2), 3, func() {
@@ -49,22 +50,26 @@ func (r *trackedTopic) delete() {
 	if r.sim.violation != nil {
 		return
 	}
+
 	if r.softDeleted {
 		// A temporary deletion is in progress. Wait until the topic is undeleted, and then delete
 		// it permanently.
 		r.sim.eventLoop.scheduleAfter(electionTimeout, r.delete)
 		return
 	}
+
 	r.deletionRequested = true
 	for _, l := range r.partitions {
 		l.deletionRequested = true
 	}
+
 	for _, p := range r.sim.workload.producers {
 		if p.partition.deletionRequested {
 			p.stopped = true
 			p.unackedBatches = nil
 		}
 	}
+
 	r.sim.logf("topic %d is to be deleted", r.topicID)
 	r.sendDelete()
 }
@@ -73,11 +78,13 @@ func (r *trackedTopic) sendDelete() {
 	if r.deleted {
 		return
 	}
+
 	sim := r.sim
 	sim.proposeMetadata(nil, r.deleteCommand(), func(res actors.ProposeResult) {
 		if res.Err != nil || r.deleted {
 			return
 		}
+
 		switch res.Outcome.Verdict {
 		case raftcore.Accepted, raftcore.Duplicate:
 			r.deleted = true
@@ -107,6 +114,7 @@ func (r *trackedTopic) checkPresenceInMetadata(n *node, visible bool) {
 	if r.everSoftDeleted {
 		return
 	}
+
 	by := nodeProcessKey{n.id, n.incarnation}
 	before, known := r.presentInNodeMetadata[by]
 	switch {
@@ -116,6 +124,7 @@ func (r *trackedTopic) checkPresenceInMetadata(n *node, visible bool) {
 		r.sim.failf("a topic is gone", "node %d: topic %d, %s, which was never deleted",
 			n.id, r.topicID, r.createCommand.GetName())
 	}
+
 	if known || visible {
 		r.presentInNodeMetadata[by] = visible
 	}
@@ -167,6 +176,7 @@ func (u *topicUndeleter) deleteUndeleteLoop() {
 	if !u.enabled() || !sim.faultInjector.enabled {
 		return
 	}
+
 	sim.eventLoop.scheduleAfter(u.randomDuration(0, 6*electionTimeout), u.deleteUndeleteLoop)
 	r := sim.topicAdmin.trackedTopics[u.rnd.IntN(len(sim.topicAdmin.trackedTopics))]
 	if r.topicID != 0 && !r.deletionRequested && !r.softDeleted &&
@@ -184,6 +194,7 @@ func (u *topicUndeleter) deleteUndeleteLoop() {
 				sim.eventLoop.scheduleAfter(u.randomDuration(0, clientDelayMax), r.undelete)
 				return
 			}
+
 			delay := u.randomDuration(commandInFlightTimeMax, 6*electionTimeout)
 			// After the fault phase, undelete the topic quickly, because all pending requests must
 			// then finish within progressTimeout.
@@ -202,6 +213,7 @@ func (r *trackedTopic) undelete() {
 	if sim.topicUndeleter.rnd.IntN(3) == 0 {
 		c.Name = fmt.Sprintf("again-%d-%d", r.topicID, sim.eventLoop.now)
 	}
+
 	r.proposeWithRetry(&metav1.Command{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: c}}, func(bool) {
 		r.softDeleted = false
 		r.undeletedAt = sim.eventLoop.now
@@ -219,10 +231,12 @@ func (r *trackedTopic) proposeWithRetry(c *metav1.Command, onAcked func(sentOnce
 		if done || sim.violation != nil {
 			return
 		}
+
 		c := proto.CloneOf(c)
 		if d, l := c.GetDeleteTopic(), sim.leaderOf(raftcore.MetadataGroup); d != nil && l != nil {
 			d.TimeMs = l.clusterTimeMillis()
 		}
+
 		sent++
 		sim.proposeMetadata(nil, c, func(res actors.ProposeResult) {
 			if res.Err != nil || done {
@@ -232,6 +246,7 @@ func (r *trackedTopic) proposeWithRetry(c *metav1.Command, onAcked func(sentOnce
 				sim.failf("a deleted topic cannot be undeleted", "topic %d: %v %v", r.topicID, v, res.Outcome.Value)
 				return
 			}
+
 			done = true
 			onAcked(sent == 1)
 		})
@@ -256,6 +271,7 @@ func (u *topicUndeleter) setShortGracePeriod() {
 	if u.gracePeriodShortened || sim.violation != nil {
 		return
 	}
+
 	keep := u.randomDuration(time.Millisecond, 10*electionTimeout).Milliseconds()
 	sim.proposeMetadata(nil,
 		&metav1.Command{

@@ -57,6 +57,7 @@ func (ta *topicAdmin) createTopicWithConfig(
 		onCreated:             onCreated,
 		presentInNodeMetadata: map[nodeProcessKey]bool{},
 	}
+
 	id := binary.BigEndian.AppendUint64(make([]byte, metadata.RequestIDBytes-8), uint64(r.createRequestNumber))
 	r.createCommand = &metav1.CreateTopic{
 		Name:         name,
@@ -66,6 +67,7 @@ func (ta *topicAdmin) createTopicWithConfig(
 		Config:       config,
 		FirstOffsets: ta.sim.firstOffsetPicker.pickOffsets(partitions),
 	}
+
 	r.possiblyActiveRetentions = []*retentionSetting{{
 		Retention:     retentionOf(r.createCommand.GetConfig()),
 		metadataIndex: 1,
@@ -79,6 +81,7 @@ func (r *trackedTopic) sendCreate() {
 	if r.topicID != 0 {
 		return
 	}
+
 	r.sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: r.createCommand}},
 		func(res actors.ProposeResult) {
 			if t, ok := res.Outcome.Value.(*metav1.Topic); ok && res.Err == nil {
@@ -99,6 +102,7 @@ func (r *trackedTopic) handleCreated(t *metav1.Topic) {
 		}
 		return
 	}
+
 	r.topicID = t.GetTopicId()
 	sim.logf("topic %d is there: %s, %d partitions", r.topicID, t.GetName(), len(t.GetPartitions()))
 	for i, p := range t.GetPartitions() {
@@ -107,6 +111,7 @@ func (r *trackedTopic) handleCreated(t *metav1.Topic) {
 			sim.failf("a group id is used twice", "group %d", g)
 			return
 		}
+
 		l := &observedPartition{
 			group:                   g,
 			topicID:                 r.topicID,
@@ -115,13 +120,16 @@ func (r *trackedTopic) handleCreated(t *metav1.Topic) {
 			valueByOffset:           map[raftcore.Offset]uint64{},
 			firstOffset:             r.firstOffset(uint32(i)),
 		}
+
 		l.retention.logStart = l.firstOffset
 		if l.firstOffset > 0 {
 			sim.recordFault(topicStartedAtNonzeroOffset, "group %d begins at offset %d", g, l.firstOffset)
 		}
+
 		sim.recordChecker.partitionByGroup[g] = l
 		r.partitions = append(r.partitions, l)
 	}
+
 	if r.onCreated != nil {
 		r.onCreated()
 	}
@@ -134,6 +142,7 @@ func (ta *topicAdmin) checkTopicsInMetadata(n *node) {
 	if n.lastCheckedMetadata == any(meta) {
 		return
 	}
+
 	n.lastCheckedMetadata = meta
 	seen := map[string]uint64{}
 	for _, t := range meta.TopicsAfter(0) {
@@ -143,6 +152,7 @@ func (ta *topicAdmin) checkTopicsInMetadata(n *node) {
 		}
 		seen[string(t.GetRequestId())] = t.GetTopicId()
 	}
+
 	for _, r := range ta.trackedTopics {
 		r.checkPresenceInMetadata(n, seen[string(r.createCommand.GetRequestId())] != 0)
 		if id, ok := seen[string(r.createCommand.GetRequestId())]; ok && r.topicID != 0 && id != r.topicID {

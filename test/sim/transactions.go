@@ -61,6 +61,7 @@ func runTransactionScenario(seed uint64, logLine func(string)) sweep.Result {
 			phase()
 		}
 	}
+
 	sim.network.collectFaultCounts()
 	r := sweep.Result{
 		Seed:          seed,
@@ -68,6 +69,7 @@ func runTransactionScenario(seed uint64, logLine func(string)) sweep.Result {
 		SimulatedTime: sim.eventLoop.now,
 		FaultCounts:   sim.faultCounts[:],
 	}
+
 	if sim.violation != nil {
 		r.Violation = "transactions: " + sim.violation.String()
 	}
@@ -83,18 +85,22 @@ func newTransactionScenario(seed uint64, logLine func(string)) *transactionScena
 		messageDelayPerMille: 20 + rnd.IntN(300),
 		modelByGroup:         map[raftcore.GroupID]*transactional.Partition{},
 	}
+
 	sc.limits = transaction.Limits{
 		Epoch:           5,
 		GraceMillis:     500 + rnd.Int64N(2000),
 		BeginWaitMillis: 500 + rnd.Int64N(2000),
 	}
+
 	sc.model, sim.transactions = transactional.NewModel(transactionalClusterAdapter{sc}), sc
 
 	sim.config = randomConfig(sim.rnd)
 	sim.limits = randomLimits(seed)
 	sim.upgrade.initialVersion = raftcore.LatestSupportedVersion
+
 	// This fault affects only the non-transactional producers of standardScenario, so disable it.
 	sim.config.faultWeights[producerEpochBumped] = 0
+
 	// Usually make the network and the disks fast. A transaction takes many round trips, and on a
 	// slow cluster it would rarely overlap with the next transaction.
 	if rnd.IntN(4) > 0 {
@@ -103,6 +109,7 @@ func newTransactionScenario(seed uint64, logLine func(string)) *transactionScena
 		sim.config.diskLatencyMaxByNode = slices.Repeat([]time.Duration{2 * time.Millisecond}, sim.config.nodes)
 		sim.limits.peerSendDelayMillis = 0
 	}
+
 	sim.leaderFaultInjector.deposeLeaderRand = newDeposeLeaderRand(seed)
 	sim.wrongClockFault.rnd = rnd
 	sim.reassigner, sim.recordDeleter = newPartitionReassigner(sim, seed), newRecordDeleter(sim, seed)
@@ -110,6 +117,7 @@ func newTransactionScenario(seed uint64, logLine func(string)) *transactionScena
 	if kind := rnd.IntN(4); kind < 2 {
 		sim.topicUndeleter = topicUndeleter{sim: sim, rnd: rnd, letsGracePeriodExpire: kind == 1}
 	}
+
 	sim.compaction.compactedEntryBytesMax, sim.compaction.keyMapBytes = 100+rnd.IntN(300), rnd.IntN(2)*rnd.IntN(200)
 	sim.rebalanceDriver.maybeEnableAutomaticMoves()
 	sim.startNodes()
@@ -132,6 +140,7 @@ func (sc *transactionScenario) createCoordinators() {
 		sim.failf("liveness", "the cluster does not come up")
 		return
 	}
+
 	sc.await(bootstrapTimeout, func() string {
 		coordinators := sim.nodes[0].routerCore.Table().Meta.Coordinators()
 		if coordinators == nil {
@@ -143,9 +152,11 @@ func (sc *transactionScenario) createCoordinators() {
 				}, nil)
 			return "there are no coordinators"
 		}
+
 		for _, p := range coordinators.GetPartitions() {
 			sc.coordinatorGroups = append(sc.coordinatorGroups, raftcore.GroupID(p.GetGroupId()))
 		}
+
 		sc.metadata = sim.nodes[0].routerCore.Table().Meta
 		return ""
 	})
@@ -159,6 +170,7 @@ func (sc *transactionScenario) createTopics() {
 	if s := (compacted.Generator{Rand: sc.rnd}).FastCompactionSettings(); sc.rnd.IntN(2) == 0 {
 		_, config = compacted.NewTopic(&s, true)
 	}
+
 	first := sim.topicAdmin.createTopic(1+sc.rnd.IntN(2), sim.config.replicationFactor)
 	second := sim.topicAdmin.createTopicWithConfig("second", 1, 3, config, nil)
 	sc.await(bootstrapTimeout, sim.livenessChecker.describePendingWork)
@@ -166,6 +178,7 @@ func (sc *transactionScenario) createTopics() {
 	for _, l := range sc.partitions {
 		sc.modelByGroup[l.group] = sc.model.AddPartition(l.group)
 	}
+
 	if sim.violation == nil && (sim.topicUndeleter.letsGracePeriodExpire || sc.rnd.IntN(8) == 0) {
 		sim.eventLoop.scheduleAfter(sim.randomDuration(electionTimeout, sim.config.faultPhaseDuration), func() {
 			sc.modelByGroup[second.partitions[0].group].IsDeleted = true
@@ -208,6 +221,7 @@ func (sc *transactionScenario) describeUnfinishedTransaction() string {
 		if reference == nil {
 			continue
 		}
+
 		switch m := reference.stateMachine.(type) {
 		case *partition.StateMachine:
 			if p := sc.modelByGroup[g]; m.Transactions().HasOpen() || p != nil && p.HasOpenRecords() {
@@ -234,12 +248,14 @@ func (sc *transactionScenario) checkFinalState() {
 	if !sim.eventLoop.await(progressTimeout, sc.workload.CheckOutputsAndLeaveGroups()) {
 		sim.failf("liveness", "the final offsets are not stable after %v", progressTimeout)
 	}
+
 	sc.await(convergeTimeout, func() string {
 		return cmp.Or(sim.livenessChecker.describeUnquiescedReplica(), sim.livenessChecker.describeUnconvergedReplica())
 	})
 	for _, g := range sim.activeRaftGroups() {
 		sim.stateMachineChecker.checkVotersStoredState(g)
 	}
+
 	for _, l := range sc.partitions {
 		if l.deletionRequested || sim.violation != nil {
 			continue
@@ -257,6 +273,7 @@ func (sc *transactionScenario) readLoop() {
 	if sim.faultPhaseOver {
 		return
 	}
+
 	sim.eventLoop.scheduleAfter(sim.randomDuration(0, 100*time.Millisecond), sc.readLoop)
 	l := sc.partitions[sc.rnd.IntN(len(sc.partitions))]
 	n := sim.nodes[sc.rnd.IntN(len(sim.nodes))]
@@ -284,6 +301,7 @@ func (sc *transactionScenario) read(
 		// replica's data on disk briefly differs from the status that the replica has published.
 		return 0, false
 	}
+
 	if err != nil {
 		sc.sim.failf("a read fails", "node %d, group %d, from offset %d: %v", n.id, l.group, from, err)
 	}
@@ -298,10 +316,12 @@ func (n *node) readChunk(
 		return partition.Chunk{}, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
+
 	generation, err := store.CurrentKeyGeneration(v, g)
 	if err != nil {
 		return partition.Chunk{}, err
 	}
+
 	return partition.Read(v, store.StateMachineKeyPrefix(g, generation), partition.NewRaftEntrySource(v, g, generation),
 		from, opts)
 }
@@ -311,15 +331,18 @@ func (sc *transactionScenario) onEntryApplied(g raftcore.GroupID, a *compacted.A
 	if sc == nil || a == nil {
 		return
 	}
+
 	// A partition aborts a transaction by itself (as "orphaned") if the coordinator's marker never
 	// comes. Here, that is allowed only for a deleted topic: the coordinator writes no markers to
 	// it, although its replicas may keep running for a while.
 	isDeleted := sc.modelByGroup[g] != nil && sc.modelByGroup[g].IsDeleted
+
 	for _, o := range a.Outcomes {
 		if effect, ok := o.Value.(transaction.Effect); ok && effect.Orphaned && !isDeleted {
 			sc.sim.failf("a transaction is orphaned without a disaster recovery", "group %d: %v", g, effect.Closed)
 		}
 	}
+
 	if model := sc.modelByGroup[g]; model != nil {
 		if err := model.Apply(&a.Entry, a.Outcomes); err != nil {
 			sc.sim.failf("an accepted payload cannot be decoded", "group %d, entry %d: %v", g, a.Position.Index, err)
@@ -351,6 +374,7 @@ func (sc *transactionScenario) sendMessage(from *node, to uint64, env *raftv1.En
 				from.transportLink.Send(to, late)
 			}
 		})
+
 		if sc.rnd.IntN(3) > 0 {
 			return
 		}
@@ -362,9 +386,11 @@ func (sc *transactionScenario) sendMessage(from *node, to uint64, env *raftv1.En
 type transactionalClusterAdapter struct{ *transactionScenario }
 
 func (c transactionalClusterAdapter) Now() time.Duration { return c.sim.eventLoop.now }
+
 func (c transactionalClusterAdapter) After(d time.Duration, f func()) {
 	c.sim.eventLoop.scheduleAfter(d, f)
 }
+
 func (c transactionalClusterAdapter) InjectsFaults() bool             { return c.sim.faultInjector.enabled }
 func (c transactionalClusterAdapter) Logf(format string, args ...any) { c.sim.logf(format, args...) }
 

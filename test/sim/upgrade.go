@@ -85,6 +85,7 @@ func (u *rollingUpgrade) restartOldNodes() {
 		u.raiseClusterVersion()
 		return
 	}
+
 	n := sim.nodes[i]
 	sim.logf("node %d is stopped, to be started with this build", n.id)
 	n.crash()
@@ -99,6 +100,7 @@ func (u *rollingUpgrade) raiseClusterVersion() {
 		u.sim.recordFault(clusterUpgraded, "the cluster has version %d", raftcore.LatestSupportedVersion)
 		return
 	}
+
 	if l := u.sim.leaderOf(raftcore.MetadataGroup); l != nil {
 		if known, _ := l.routerCore.Table().Meta.KnownByAll(); known == raftcore.LatestSupportedVersion {
 			if u.sim.compaction.shouldPauseUpgrade(l.routerCore.Version()) {
@@ -110,6 +112,7 @@ func (u *rollingUpgrade) raiseClusterVersion() {
 			l.routerCore.Raise(known)
 		}
 	}
+
 	u.sim.eventLoop.scheduleAfter(electionTimeout/4, u.raiseClusterVersion)
 }
 
@@ -128,6 +131,7 @@ func (u *rollingUpgrade) finishUpgradeAndCheck() {
 	if u.rnd != nil && !u.oldBuildDisabled {
 		u.restartOldNodes()
 	}
+
 	if !sim.eventLoop.await(convergeTimeout, func() bool {
 		return u.versionRaised() && sim.livenessChecker.hasNoPendingWork() &&
 			sim.livenessChecker.describeUnconvergedReplica() == ""
@@ -143,10 +147,12 @@ func (n *node) openOldBuildStateMachine(g raftcore.GroupID, v store.View, prefix
 		m, err := oldpartition.Open(v, prefix)
 		return oldBuildPartitionMachine{m, n}, err
 	}
+
 	old, err := oldmetadata.Open(v, prefix)
 	if err != nil {
 		return nil, err
 	}
+
 	m, err := metadata.Open(v, prefix)
 	return &oldBuildMetadataMachine{m, old, n}, err
 }

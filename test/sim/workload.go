@@ -33,16 +33,19 @@ func (wl *workload) allocateProducerID(onAllocated func(int64)) {
 		if done {
 			return
 		}
+
 		sim.proposeMetadata(nil, metadata.NewAllocateProducerIDsCommand(1, sim.upgrade.initialVersion, "sim"),
 			func(res actors.ProposeResult) {
 				r, ok := res.Outcome.Value.(*metadata.ProducerIDRange)
 				if res.Err != nil || !ok || done {
 					return
 				}
+
 				done = true
 				if wl.allocatedProducerIDs[r.First] {
 					sim.failf("a producer id is given out twice", "%d", r.First)
 				}
+
 				wl.allocatedProducerIDs[r.First] = true
 				sim.eventLoop.scheduleAfter(sim.randomDuration(0, clientDelayMax), func() { onAllocated(r.First) })
 			})
@@ -57,6 +60,7 @@ func (wl *workload) startProducer(l *observedPartition) {
 	if wl.sim.faultPhaseOver {
 		return
 	}
+
 	p := &producer{sim: wl.sim, clientID: len(wl.producers) + 1, partition: l}
 	wl.producers = append(wl.producers, p)
 	wl.allocateProducerID(func(id int64) {
@@ -88,12 +92,14 @@ func (wl *workload) generateMetadataLoad() {
 	if !sim.faultInjector.enabled || !sim.config.snapshots.enabled() {
 		return
 	}
+
 	if wl.estimateSnapshotChunks() < metadataSnapshotChunksMax {
 		sim.proposeMetadata(nil,
 			&metav1.Command{
 				Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}},
 			}, nil)
 	}
+
 	sim.eventLoop.scheduleAfter(sim.randomDuration(0, sim.config.snapshots.metadataCommandIntervalMax),
 		wl.generateMetadataLoad)
 }
@@ -180,6 +186,7 @@ func newSingleBatchProducers(sim *simulation, seed uint64) singleBatchProducers 
 	if rnd.IntN(3) > 0 {
 		return singleBatchProducers{sim: sim, limits: partition.Limits{BlockRows: blocks}}
 	}
+
 	return singleBatchProducers{sim: sim, rnd: rnd, lastProducerID: firstSingleBatchProducerID,
 		limits: partition.Limits{
 			Sessions:   2 + rnd.IntN(6),
@@ -195,6 +202,7 @@ func (s *singleBatchProducers) startProducersLoop(l *observedPartition) {
 	if s.rnd == nil || sim.faultPhaseOver || sim.violation != nil {
 		return
 	}
+
 	if s.countUnackedProducers(l) < unackedProducersMax {
 		p := &producer{
 			sim:                       sim,
@@ -204,9 +212,11 @@ func (s *singleBatchProducers) startProducersLoop(l *observedPartition) {
 			stopped:                   true,
 			lastAckedBatchFirstSentAt: sim.eventLoop.now,
 		}
+
 		s.producers = append(s.producers, p)
 		p.addBatch()
 	}
+
 	sim.eventLoop.scheduleAfter(s.randomDuration(10*time.Millisecond, 300*time.Millisecond), func() {
 		s.startProducersLoop(l)
 	})
@@ -264,12 +274,14 @@ func (p *producer) resetIfStateExpired(v raftcore.Verdict) bool {
 		s.rnd == nil {
 		return false
 	}
+
 	idle := p.sim.eventLoop.now - p.lastAckedBatchFirstSentAt
 	// The producer has no acknowledged batch from which to measure its idle time if this is its
 	// first batch (sequence 0). Use the age of this batch instead.
 	if b := p.unackedBatches[0]; b.seq == 0 {
 		idle = time.Duration(b.millisSinceFirstSent(p.sim.eventLoop.now))*time.Millisecond + producerIdleTimeout/5
 	}
+
 	// A SequenceGap rejection may stem from an expiry that happened before the producer's latest
 	// acknowledged batch. The time since that batch is then too short a measure, so count the idle
 	// time from when the rejected batch was first sent.
@@ -279,6 +291,7 @@ func (p *producer) resetIfStateExpired(v raftcore.Verdict) bool {
 	if idle < producerIdleTimeout*(100-clockDriftPercentMax)/100 {
 		return false
 	}
+
 	p.sim.recordFault(producerExpired, "")
 	p.producerID = s.newProducerID()
 	p.epoch = 0

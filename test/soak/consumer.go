@@ -40,6 +40,7 @@ func (w *workload) createConsumers(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	assigned := make(chan struct{})
 	closeAssigned := sync.OnceFunc(func() { close(assigned) })
 	w.groupConsumer, err = w.newConsumer(&w.eventsTopic, kgo.ConsumerGroup(consumerGroup),
@@ -57,6 +58,7 @@ func (w *workload) createConsumers(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	select {
 	case <-assigned:
 		return nil
@@ -69,6 +71,7 @@ func offsetCommitError(resp *kmsg.OffsetCommitResponse, err error) error {
 	if err != nil {
 		return err
 	}
+
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
@@ -76,6 +79,7 @@ func offsetCommitError(resp *kmsg.OffsetCommitResponse, err error) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -113,6 +117,7 @@ func poll(ctx context.Context, client *kgo.Client, check func(*kgo.Record) error
 func (w *workload) awaitConsumers(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeMax)
 	defer cancel()
+
 	for _, t := range []*topic{&w.eventsTopic, &w.ordersTopic} {
 		for t.lag() > 0 {
 			if err := kafkabench.Sleep(ctx, catchUpPollInterval); err != nil {
@@ -120,6 +125,7 @@ func (w *workload) awaitConsumers(ctx context.Context) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -136,6 +142,7 @@ func (w *workload) verifyFinalState(ctx context.Context) (err error) {
 			}
 		}
 	}
+
 	if commitErr := w.verifyCommittedOffsets(ctx); commitErr != nil {
 		err = errors.Join(err, fmt.Errorf("verifying the committed offsets: %w", commitErr))
 	}
@@ -150,6 +157,7 @@ func (w *workload) verifyCommittedOffsets(ctx context.Context) error {
 	if err := w.groupConsumer.client.CommitUncommittedOffsets(ctx); err != nil {
 		return err
 	}
+
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Group = consumerGroup
 	resp, err := req.RequestWith(ctx, w.admin)
@@ -159,12 +167,14 @@ func (w *workload) verifyCommittedOffsets(ctx context.Context) error {
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return err
 	}
+
 	committed := make([]int64, w.eventsTopic.partitionCount)
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			committed[p.Partition] = p.Offset
 		}
 	}
+
 	ends, err := w.listOffsets(ctx, &w.eventsTopic, latestTimestamp)
 	if err == nil && !slices.Equal(committed, ends) {
 		return fmt.Errorf("the consumer group has the offsets %v, but the partitions end at %v", committed, ends)
@@ -178,10 +188,12 @@ func (w *workload) verifyKeys(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	client, err := w.connect(kgo.ConsumeTopics(w.stateTopic.name))
 	if err != nil {
 		return err
 	}
+
 	versions := make(keyVersions, compactedKeyCount)
 	// Compaction never removes a partition's last record, so this loop reaches every end offset.
 	for positions := make([]int64, len(ends)); !slices.Equal(positions, ends); {
@@ -193,6 +205,7 @@ func (w *workload) verifyKeys(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return versions.compare(w.keyedRecords.versions)
 }
 
@@ -207,12 +220,14 @@ func (w *workload) listOffsets(ctx context.Context, t *topic, timestamp int64) (
 		p.Timestamp = timestamp
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, p)
 	}
+
 	offsets := make([]int64, t.partitionCount)
 	err := kafkabench.Retry(ctx, func() error {
 		resp, err := req.RequestWith(ctx, w.admin)
 		if err != nil {
 			return err
 		}
+
 		for _, respTopic := range resp.Topics {
 			for _, p := range respTopic.Partitions {
 				if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
@@ -221,6 +236,7 @@ func (w *workload) listOffsets(ctx context.Context, t *topic, timestamp int64) (
 				offsets[p.Partition] = p.Offset
 			}
 		}
+
 		return nil
 	})
 	if err != nil {

@@ -59,6 +59,7 @@ func parseFlags(args []string) (*options, error) {
 	if err := f.Parse(args); err != nil {
 		return nil, err
 	}
+
 	switch {
 	case f.NArg() > 0:
 		return nil, fmt.Errorf("unexpected argument %q", f.Arg(0))
@@ -71,6 +72,7 @@ func parseFlags(args []string) (*options, error) {
 		(o.recordsPerSecond < recordsPerSecondMin || o.recordsPerSecond > recordsPerSecondMax):
 		return nil, fmt.Errorf("-rate must be between %d and %d", recordsPerSecondMin, recordsPerSecondMax)
 	}
+
 	return o, nil
 }
 
@@ -80,6 +82,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	err = run(ctx, o)
 	stop()
@@ -94,11 +97,13 @@ func run(ctx context.Context, o *options) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, csvFile.Close()) }()
+
 	if o.profileDir != "" {
 		if err := os.MkdirAll(o.profileDir, 0o755); err != nil {
 			return err
 		}
 	}
+
 	rate := float64(o.recordsPerSecond)
 	if rate == 0 {
 		peak, err := measurePeakRate(ctx, o.binDir)
@@ -108,6 +113,7 @@ func run(ctx context.Context, o *options) (err error) {
 		fmt.Printf("The peak is %.0f records/s.\n", peak)
 		rate = peak / 2
 	}
+
 	fillTime := o.warmup / warmupToRetainedBytesRatio
 	config := workloadConfig{name: "soak", binDir: o.binDir, duration: o.duration, recordsPerSecond: rate,
 		retainedBytes: min(rate*valueBytes*fillTime.Seconds(), retainedBytesMax), compactionLag: fillTime}
@@ -122,6 +128,7 @@ func run(ctx context.Context, o *options) (err error) {
 	if len(steady) == 0 {
 		return err
 	}
+
 	// The summary is printed even if the final verification has failed.
 	text, summaryErr := summarize(steady, rate)
 	fmt.Print("\n", text)
@@ -141,11 +148,13 @@ func measurePeakRate(ctx context.Context, binDir string) (rate float64, err erro
 		if err := kafkabench.Sleep(ctx, peakRunWarmup); err != nil {
 			return err
 		}
+
 		start := time.Now()
 		before := w.acknowledgedRecordCount()
 		if err := kafkabench.Sleep(ctx, peakRunDuration); err != nil {
 			return err
 		}
+
 		rate = float64(w.acknowledgedRecordCount()-before) / time.Since(start).Seconds()
 		if rate < 2*recordsPerSecondMin {
 			return fmt.Errorf("the cluster acknowledged only %.0f records/s", rate)

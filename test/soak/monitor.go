@@ -25,16 +25,19 @@ func monitor(ctx context.Context, o *options, w *workload, csv io.Writer) (stead
 	if _, err := fmt.Fprintln(csv, strings.Join(csvHeader[:], ",")); err != nil {
 		return nil, err
 	}
+
 	fmt.Println("minute  records/s  p50 ms  p99 ms  txn p99 ms  memory MiB  disk MiB  goroutines  open files  group " +
 		"lag  read_committed lag  server cores")
 	var previous, lastPrinted sample
 	var sincePrinted windowLatencies
+
 	warmupSamples := int(o.warmup / samplePeriod)
 	samples := int(o.duration / samplePeriod)
 	for n := 1; n <= samples; n++ {
 		if err := kafkabench.Sleep(ctx, time.Until(w.start.Add(time.Duration(n)*samplePeriod))); err != nil {
 			return nil, err
 		}
+
 		s, window, err := w.takeSample(ctx, previous)
 		if err != nil {
 			return nil, err
@@ -42,6 +45,7 @@ func monitor(ctx context.Context, o *options, w *workload, csv io.Writer) (stead
 		if _, err := fmt.Fprintln(csv, s.csvRow()); err != nil {
 			return nil, err
 		}
+
 		previous = s
 		sincePrinted.idempotent.add(&window.idempotent)
 		sincePrinted.transactional.add(&window.transactional)
@@ -50,6 +54,7 @@ func monitor(ctx context.Context, o *options, w *workload, csv io.Writer) (stead
 			lastPrinted = s
 			sincePrinted = windowLatencies{}
 		}
+
 		if n > warmupSamples {
 			steady = append(steady, s)
 		} else if n == warmupSamples {
@@ -58,6 +63,7 @@ func monitor(ctx context.Context, o *options, w *workload, csv io.Writer) (stead
 			}
 		}
 	}
+
 	return steady, w.saveHeapProfiles(ctx, o.profileDir, "end")
 }
 

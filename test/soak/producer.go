@@ -45,13 +45,16 @@ func (w *workload) createProducers(ctx context.Context) error {
 				kgo.ProducerBatchCompression(kgo.NoCompression()),
 				kgo.StopProducerOnDataLossDetected(),
 			}
+
 			if t == &w.ordersTopic {
 				opts = append(opts, kgo.TransactionalID(fmt.Sprint("soak-", i)))
 			}
+
 			client, err := w.connect(opts...)
 			if err != nil {
 				return err
 			}
+
 			err = kafkabench.Retry(ctx, func() error {
 				_, _, err := client.ProducerID(ctx)
 				return err
@@ -59,6 +62,7 @@ func (w *workload) createProducers(ctx context.Context) error {
 			if err != nil {
 				return fmt.Errorf("starting a producer for topic %s: %w", t.name, err)
 			}
+
 			w.producers = append(w.producers, &producer{
 				workload:      w,
 				topic:         t,
@@ -76,6 +80,7 @@ func (p *producer) run(ctx context.Context) error {
 	if p.topic != &p.workload.ordersTopic {
 		return p.produceFor(ctx, p.workload.duration+setupAndVerifyTimeMax, false)
 	}
+
 	for n := 1; !p.workload.stopping.Load(); n++ {
 		if err := p.runTransaction(ctx, n%transactionsPerAbort == 0); err != nil {
 			return fmt.Errorf("transaction %d of producer %d: %w", n, p.index, err)
@@ -88,6 +93,7 @@ func (p *producer) runTransaction(ctx context.Context, abort bool) error {
 	if err := p.client.BeginTransaction(); err != nil {
 		return err
 	}
+
 	sentBefore := p.sentRecords
 	// Flush the records even if the transaction will abort, so that the servers must hide aborted
 	// records from read_committed consumers.
@@ -97,6 +103,7 @@ func (p *producer) runTransaction(ctx context.Context, abort bool) error {
 	if !abort {
 		return p.client.EndTransaction(ctx, kgo.TryCommit)
 	}
+
 	p.topic.abortedCount.Add(p.sentRecords - sentBefore)
 	return p.client.EndTransaction(ctx, kgo.TryAbort)
 }
@@ -121,6 +128,7 @@ func (p *producer) nextRecord(aborted bool) *kgo.Record {
 	if p.topic == &p.workload.stateTopic {
 		return p.workload.keyedRecords.nextRecord(p.topic.partitionCount)
 	}
+
 	partition := p.sentRecords / recordsPerPartitionSwitch % int64(p.topic.partitionCount)
 	value := payload{producer: uint8(p.index), aborted: aborted, sequence: p.nextSequences[partition]}.encode()
 	if !aborted {
@@ -138,6 +146,7 @@ func (p *producer) send(ctx context.Context, record *kgo.Record, dueAt float64) 
 	if p.topic == &w.ordersTopic {
 		latencies = &w.transactionalLatencies
 	}
+
 	p.client.Produce(ctx, record, func(r *kgo.Record, err error) {
 		if err != nil {
 			w.fail(fmt.Errorf("producing to partition %d of topic %s: %w", r.Partition, p.topic.name, err))

@@ -83,6 +83,7 @@ func (c sequenceChecker) check(r *kgo.Record) error {
 	case int(p.producer) >= len(c):
 		return fmt.Errorf("the record names the unknown producer %d", p.producer)
 	}
+
 	next := &c[p.producer][r.Partition]
 	switch {
 	case p.sequence < *next:
@@ -90,6 +91,7 @@ func (c sequenceChecker) check(r *kgo.Record) error {
 	case p.sequence > *next:
 		return fmt.Errorf("gap: producer %d has sequence number %d instead of %d", p.producer, p.sequence, *next)
 	}
+
 	*next++
 	return nil
 }
@@ -107,10 +109,12 @@ func (v keyVersions) add(r *kgo.Record) error {
 	if len(r.Key) != keyBytes || binary.BigEndian.Uint32(r.Key) >= uint32(len(v)) {
 		return fmt.Errorf("unknown key %x", r.Key)
 	}
+
 	key := binary.BigEndian.Uint32(r.Key)
 	if p.sequence <= v[key] {
 		return fmt.Errorf("version %d of key %d follows version %d", p.sequence, key, v[key])
 	}
+
 	v[key] = p.sequence
 	return nil
 }

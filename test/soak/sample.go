@@ -122,6 +122,7 @@ func (w *workload) takeSample(ctx context.Context, previous sample) (s sample, w
 	s[transactionalP99Millis] = window.transactional.quantileMillis(0.99)
 	s[consumerGroupLag], s[readCommittedLag] = float64(w.eventsTopic.lag()), float64(w.ordersTopic.lag())
 	var totalDiskBytes float64
+
 	for i, pid := range w.cluster.PIDs {
 		usage, usageErr := trial.ReadResourceUsage([]int{pid})
 		diskBytes, diskErr := allocatedBytes(w.cluster.DataDirs[i])
@@ -132,18 +133,22 @@ func (w *workload) takeSample(ctx context.Context, previous sample) (s sample, w
 		if err != nil {
 			return s, nil, fmt.Errorf("sampling node %d: %w", i+1, err)
 		}
+
 		s[memoryMiB], s[diskMiB] = max(s[memoryMiB], usage.MemoryBytes/mebibyte), max(s[diskMiB], diskBytes/mebibyte)
 		s[cpuSeconds] += usage.CPUTime.Seconds()
 		totalDiskBytes += diskBytes
 	}
+
 	if totalDiskBytes > diskBytesMax {
 		return s, nil, fmt.Errorf("the nodes use %.1f GB of disk, more than the limit of %.0f GB",
 			totalDiskBytes/1e9, diskBytesMax/1e9)
 	}
+
 	s[eventsTopicDeletedRecords], err = w.sumLogStartOffsets(ctx, &w.eventsTopic)
 	if err != nil {
 		return s, nil, err
 	}
+
 	s[ordersTopicDeletedRecords], err = w.sumLogStartOffsets(ctx, &w.ordersTopic)
 	return s, window, err
 }
@@ -155,15 +160,18 @@ func (s *sample) addMetrics(text []byte) error {
 	if err != nil {
 		return err
 	}
+
 	for _, c := range metricColumns {
 		if families[c.metric] == nil {
 			return fmt.Errorf("the metric %s is missing", c.metric)
 		}
+
 		for _, series := range families[c.metric].GetMetric() {
 			selected := c.labelValue == ""
 			for _, label := range series.GetLabel() {
 				selected = selected || label.GetValue() == c.labelValue
 			}
+
 			if c.isGauge {
 				s[c.column] = max(s[c.column], series.GetGauge().GetValue())
 			} else if selected {
@@ -171,6 +179,7 @@ func (s *sample) addMetrics(text []byte) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -203,11 +212,13 @@ func (w *workload) httpGet(ctx context.Context, node int, path string) ([]byte, 
 	if err != nil {
 		return nil, err
 	}
+
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return nil, err
 	}
 	defer resp.Body.Close() // A Close error does not matter after a read.
+
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("GET %s: HTTP status %s", path, resp.Status)
 	}

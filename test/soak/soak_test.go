@@ -26,6 +26,7 @@ func TestSequenceCheckerFindsWrongRecords(t *testing.T) {
 	}
 	corrupt := record(0, payload{sequence: 1})
 	corrupt.Value[valueBytes-1]++
+
 	for _, c := range []struct {
 		name   string
 		second *kgo.Record
@@ -55,6 +56,7 @@ func TestKeyVersionsRequireLastValue(t *testing.T) {
 	for range keys + 1 {
 		log = append(log, writer.nextRecord(1))
 	}
+
 	update := log[keys]
 	replaced := slices.IndexFunc(log, func(r *kgo.Record) bool { return slices.Equal(r.Key, update.Key) })
 	without := func(i int) []*kgo.Record { return slices.Delete(slices.Clone(log), i, i+1) }
@@ -67,6 +69,7 @@ func TestKeyVersionsRequireLastValue(t *testing.T) {
 		}
 		return versions.compare(writer.versions)
 	}
+
 	checkError(t, "not compacted", read(log), "")
 	checkError(t, "compacted", read(without(replaced)), "")
 	checkError(t, "lost update", read(without(keys)), "version 1 instead of 2")
@@ -85,14 +88,17 @@ func TestHistogramQuantilesPerWindow(t *testing.T) {
 			total.add(r.takeWindow())
 		}
 	}
+
 	for _, want := range []float64{1, 50, 99, 100} {
 		if got := total.quantileMillis(want / 100); got < want || got > want*bucketGrowthFactor {
 			t.Errorf("percentile %v = %v ms, want %v to %v", want, got, want, want*bucketGrowthFactor)
 		}
 	}
+
 	if got := r.takeWindow().quantileMillis(0.99); !math.IsInf(got, 1) {
 		t.Errorf("p99 of an empty window = %v ms, want +Inf", got)
 	}
+
 	r.record(-time.Second)
 	r.record(24 * time.Hour)
 	if w := r.takeWindow(); w[0] != 1 || w[bucketCount-1] != 1 {
@@ -111,16 +117,19 @@ multiraft_transactions_ended_total{result="committed"} 9
 multiraft_transactions_ended_total{result="aborted"} 1
 multiraft_transactions_ended_total{result="aborted_by_operator"} 5
 `
+
 	checkError(t, "incomplete metrics", new(sample).addMetrics([]byte(text)), "is missing")
 	for _, c := range metricColumns {
 		if !strings.Contains(text, c.metric) {
 			text += fmt.Sprintf("# TYPE %s counter\n%[1]s 2\n", c.metric)
 		}
 	}
+
 	var s sample
 	for range 2 {
 		checkError(t, "complete metrics", s.addMetrics([]byte(text)), "")
 	}
+
 	got := []float64{s[goroutines], s[transactionsCommitted], s[transactionsAborted], s[compactionPasses]}
 	if want := []float64{7, 18, 2, 4}; !slices.Equal(got, want) {
 		t.Errorf("goroutines, commits, aborts and compaction passes after addMetrics for 2 nodes = %v, want %v",
@@ -172,6 +181,7 @@ func TestSummaryReportsUnmetRequirements(t *testing.T) {
 		for i := c.from; i < c.to; i++ {
 			samples[i][c.column] = c.value
 		}
+
 		text, err := summarize(samples, 1000)
 		checkError(t, c.name, err, c.want)
 		if got := strings.Count(text, "| no |"); got != min(1, len(c.want)) {

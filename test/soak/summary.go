@@ -88,11 +88,13 @@ func (s *summary) growthTable() string {
 		if rule.maximumRatioMax > 0 {
 			flat, maximumLimit = flat && maximumRatio <= rule.maximumRatioMax, format(rule.maximumRatioMax)
 		}
+
 		table.Add(rule.name, format(firstMedian)+" / "+format(firstMaximum),
 			format(lastMedian)+" / "+format(lastMaximum),
 			fmt.Sprintf("%.2f / %.2f", medianRatio, maximumRatio), format(rule.medianRatioMax)+" / "+maximumLimit,
 			s.recordResult(rule.name, flat))
 	}
+
 	return table.Markdown(
 		"Median / maximum after the warm-up. A measurement is flat if its ratios are within the limits.",
 		"Measurement", "First third", "Last third", "Ratio", "Limit", "Flat")
@@ -109,11 +111,13 @@ func (s *summary) activityTable(targetRate float64) string {
 	rateMin := achievedRateFractionMin * targetRate
 	addRow("Records/s", rate(s.firstThird), rate(s.lastThird), fmt.Sprintf("At least %.0f", rateMin),
 		min(rate(s.firstThird), rate(s.lastThird)) >= rateMin)
+
 	for _, a := range countersThatMustIncrease {
 		first := counterIncrease(s.firstThird, a.column)
 		last := counterIncrease(s.lastThird, a.column)
 		addRow(a.name, first, last, "More than 0", min(first, last) > 0)
 	}
+
 	addRow("Failed compaction passes",
 		counterIncrease(s.firstThird, compactionFailures), counterIncrease(s.lastThird, compactionFailures),
 		"None in the whole run", s.lastThird[len(s.lastThird)-1][compactionFailures] == 0)

@@ -92,11 +92,14 @@ func runWorkload(
 		}
 		err = errors.Join(err, w.cluster.Close())
 	}()
+
 	ctx, cancel := context.WithTimeoutCause(ctx, config.duration+setupAndVerifyTimeMax,
 		fmt.Errorf("the run exceeded its duration by %v", setupAndVerifyTimeMax))
 	defer cancel()
+
 	ctx, w.fail = context.WithCancelCause(ctx)
 	defer w.fail(nil)
+
 	if err := w.createTopics(ctx); err != nil {
 		return err
 	}
@@ -115,15 +118,18 @@ func (w *workload) run(ctx context.Context, observe func(context.Context, *workl
 			w.fail(err)
 		}
 	}
+
 	var producers, consumers sync.WaitGroup
 	consumerCtx, stopConsumers := context.WithCancel(ctx)
 	for _, c := range []*consumer{w.groupConsumer, w.readCommittedConsumer} {
 		consumers.Go(func() { failOnError(c.run(consumerCtx)) })
 	}
+
 	w.start = time.Now()
 	for _, p := range w.producers {
 		producers.Go(func() { failOnError(p.run(ctx)) })
 	}
+
 	failOnError(observe(ctx, w))
 	w.stopping.Store(true)
 	producers.Wait()
@@ -152,6 +158,7 @@ func (w *workload) createTopics(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	for _, t := range []*topic{&w.eventsTopic, &w.stateTopic, &w.ordersTopic} {
 		settings := []string{
 			fmt.Sprintf("retention.bytes=%.0f", w.retainedBytes*t.recordFraction/float64(t.partitionCount)),
@@ -164,6 +171,7 @@ func (w *workload) createTopics(ctx context.Context) (err error) {
 			return fmt.Errorf("creating topic %s: %w", t.name, err)
 		}
 	}
+
 	return w.cluster.WaitHealthy(ctx)
 }
 

@@ -37,6 +37,7 @@ func newLoopbackCluster(t *testing.T) *loopbackCluster {
 	certs := filepath.Join(m.dir, "certs")
 	m.runMrctl(t, "cert", "ca", certs)
 	m.runMrctl(t, "cert", "client", certs, "me")
+
 	for i := 1; i <= 3; i++ {
 		m.runMrctl(t, "cert", "node", certs, fmt.Sprint(i), "127.0.0.1")
 		tls := filepath.Join(m.machineDir(i), "tls")
@@ -51,6 +52,7 @@ func newLoopbackCluster(t *testing.T) *loopbackCluster {
 			must(t, os.WriteFile(filepath.Join(tls, to), text, 0o600))
 		}
 	}
+
 	return m
 }
 
@@ -85,10 +87,12 @@ func (m *loopbackCluster) writeConfig(t *testing.T, i int) string {
 	if line == nil {
 		t.Fatal("docs/deploy.md has no sed command that edits the sample configuration")
 	}
+
 	sed := exec.CommandContext(t.Context(), "sh", "-c", fmt.Sprintf("i=%d; %s", i, line[1]))
 	sed.Dir = "../.."
 	own, err := sed.Output()
 	must(t, err)
+
 	pairs := []string{"/var/lib/multiraftd", filepath.Join(m.machineDir(i), "data"), "/etc/multiraftd", m.machineDir(i),
 		`":7071"`, m.addr(i, "7071"), `":7081"`, m.addr(i, "7081"), "127.0.0.1:7091", m.addr(i, "7091")}
 	for j := 1; j <= 3; j++ {
@@ -96,6 +100,7 @@ func (m *loopbackCluster) writeConfig(t *testing.T, i int) string {
 			pairs = append(pairs, fmt.Sprintf("machine-%d.example:%s", j, port), m.addr(j, port))
 		}
 	}
+
 	file := filepath.Join(m.machineDir(i), sampleConfigFileName)
 	must(t, os.WriteFile(file, []byte(strings.NewReplacer(pairs...).Replace(string(own))), 0o600))
 	return file
@@ -109,6 +114,7 @@ func TestUneditedSampleConfigIsRejected(t *testing.T) {
 	if !errors.As(err, &exit) || exit.ExitCode() != 2 {
 		t.Errorf("multiraftd start with the unedited sample config = %v, want exit status 2", err)
 	}
+
 	for _, want := range []string{
 		"--node-id is missing",
 		"--advertise-client must be a host:port",
@@ -125,10 +131,12 @@ func TestDeployGuideBootstrapsCluster(t *testing.T) {
 	m := newLoopbackCluster(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
+
 	for i := 1; i <= 3; i++ {
 		log, err := os.Create(filepath.Join(m.machineDir(i), "log"))
 		must(t, err)
 		defer log.Close()
+
 		cmd := exec.CommandContext(ctx, filepath.Join(m.binDir, "multiraftd"), "start", "--config", m.writeConfig(t, i))
 		cmd.Stderr = log
 		must(t, cmd.Start())
@@ -139,9 +147,11 @@ func TestDeployGuideBootstrapsCluster(t *testing.T) {
 			}
 		}()
 	}
+
 	for i := 1; i <= 3; i++ {
 		waitReady(ctx, t, "http://"+m.addr(i, "7091")+"/readyz", filepath.Join(m.machineDir(i), "log"))
 	}
+
 	certs := filepath.Join(m.dir, "certs")
 	for i := 1; i <= 3; i++ { // query each node separately
 		output := m.runMrctl(t, "--addr", m.addr(i, "7071"), "--tls-ca", certs+"/ca.crt",

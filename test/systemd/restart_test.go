@@ -39,6 +39,7 @@ func wouldRestart(t *testing.T, exit syscall.WaitStatus) bool {
 	if exit.Signaled() {
 		return !slices.Contains(cleanExitSignals, exit.Signal())
 	}
+
 	prevented := strings.Fields(readUnitFileSetting(t, "RestartPreventExitStatus"))
 	return exit.ExitStatus() != 0 && !slices.Contains(prevented, fmt.Sprint(exit.ExitStatus()))
 }
@@ -67,6 +68,7 @@ func TestUnitRestartsOnlyAfterCrash(t *testing.T) {
 			}
 		})
 	}
+
 	if got := readUnitFileSetting(t, "LimitCORE"); got != "0" {
 		t.Errorf("unit has LimitCORE=%s, want 0, so that SIGABRT writes no core dump", got)
 	}
@@ -78,11 +80,13 @@ func runAndSignalDaemon(t *testing.T, m *loopbackCluster, signal syscall.Signal,
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	dir := t.TempDir()
 	log := filepath.Join(dir, "log")
 	stderr, err := os.Create(log)
 	must(t, err)
 	defer stderr.Close()
+
 	cmd := exec.CommandContext(ctx, filepath.Join(m.binDir, "multiraftd"),
 		append([]string{"start", "--config", m.writeConfig(t, 1),
 			"--data-dir", filepath.Join(dir, "data"), "--bootstrap", "1=" + m.addr(1, "7081")}, args...)...)
@@ -92,6 +96,7 @@ func runAndSignalDaemon(t *testing.T, m *loopbackCluster, signal syscall.Signal,
 		waitReady(ctx, t, "http://"+m.addr(1, "7091")+"/readyz", log)
 		must(t, cmd.Process.Signal(signal))
 	}
+
 	_ = cmd.Wait() // the caller checks the exit status
 	if ctx.Err() != nil {
 		t.Fatal("multiraftd did not exit within 1 minute")

@@ -31,6 +31,7 @@ func requireTools(t *testing.T, tools ...string) {
 	if os.Getenv("TEST_DEPLOY") == "" {
 		t.Skip("make test-deploy runs this")
 	}
+
 	for _, tool := range tools {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Fatal(err)
@@ -65,6 +66,7 @@ func writeUnitFile(t *testing.T, daemon string) (file string) {
 	if !bytes.Contains(text, []byte("ExecStart="+unitDaemonPath+" ")) {
 		t.Fatalf("%s does not start %s", unitFileName, unitDaemonPath)
 	}
+
 	file = filepath.Join(t.TempDir(), unitFileName)
 	must(t, os.WriteFile(file, bytes.Replace(text, []byte(unitDaemonPath), []byte(daemon), 1), 0o644))
 	return file
@@ -77,6 +79,7 @@ func TestUnitPassesSystemdVerify(t *testing.T) {
 	if err != nil || len(out) > 0 {
 		t.Errorf("systemd-analyze verify = %v, want success and no output:\n%s", err, out)
 	}
+
 	// Check that the same command detects a deliberate mistake.
 	text, err := os.ReadFile(file)
 	must(t, err)
@@ -107,11 +110,13 @@ func allowedSyscalls(t *testing.T) map[string]bool {
 	text, err := os.ReadFile(unitFileName)
 	must(t, err)
 	allowed := syscallsInSet(t, "@default")
+
 	for line := range strings.Lines(string(text)) {
 		sets, ok := strings.CutPrefix(strings.TrimSpace(line), "SystemCallFilter=")
 		if !ok {
 			continue
 		}
+
 		sets, denied := strings.CutPrefix(sets, "~")
 		for _, set := range strings.Fields(sets) {
 			for call := range syscallsInSet(t, set) {
@@ -123,6 +128,7 @@ func allowedSyscalls(t *testing.T) map[string]bool {
 			}
 		}
 	}
+
 	return allowed
 }
 
@@ -132,6 +138,7 @@ func syscallsInSet(t *testing.T, set string) map[string]bool {
 	out, err := exec.Command("systemd-analyze", "syscall-filter", "--no-pager", set).Output()
 	must(t, err)
 	calls := map[string]bool{}
+
 	for _, word := range strings.Fields(regexp.MustCompile(`(?m)#.*$`).ReplaceAllString(string(out), "")) {
 		if word == set {
 			continue
@@ -140,10 +147,12 @@ func syscallsInSet(t *testing.T, set string) map[string]bool {
 			calls[word] = true
 			continue
 		}
+
 		for call := range syscallsInSet(t, word) {
 			calls[call] = true
 		}
 	}
+
 	return calls
 }
 
@@ -152,6 +161,7 @@ func TestDaemonObeysSyscallFilter(t *testing.T) {
 	m := newLoopbackCluster(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
+
 	daemon := filepath.Join(m.binDir, "multiraftd")
 	dir := t.TempDir()
 	trace := filepath.Join(dir, "trace")
@@ -159,24 +169,29 @@ func TestDaemonObeysSyscallFilter(t *testing.T) {
 	stderr, err := os.Create(log)
 	must(t, err)
 	defer stderr.Close()
+
 	cmd := exec.CommandContext(ctx, "strace", "-f", "-qq", "-o", trace, daemon, "start",
 		"--config", m.writeConfig(t, 1), "--bootstrap", "1="+m.addr(1, "7081"))
 	cmd.Stderr = stderr
+
 	// Strace does not forward signals, so signal the whole process group.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	must(t, cmd.Start())
 	defer syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
+
 	waitReady(ctx, t, "http://"+m.addr(1, "7091")+"/readyz", log)
 	must(t, syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM))
 	if err := cmd.Wait(); err != nil {
 		output, _ := os.ReadFile(log)
 		t.Fatalf("multiraftd under strace exited with %v after SIGTERM, want a clean exit:\n%s", err, output)
 	}
+
 	made := tracedSyscalls(t, trace)
 	allowed := allowedSyscalls(t)
 	if len(made) < 20 {
 		t.Errorf("strace recorded the system calls %v, want at least 20", made)
 	}
+
 	for _, call := range made {
 		if !allowed[call] {
 			t.Errorf("the daemon calls %s, which the unit forbids", call)
@@ -194,6 +209,7 @@ func tracedSyscalls(t *testing.T, trace string) []string {
 	for _, m := range syscallNamePattern.FindAllStringSubmatch(string(text), -1) {
 		calls = append(calls, m[1])
 	}
+
 	slices.Sort(calls)
 	return slices.Compact(calls)
 }
@@ -208,6 +224,7 @@ func waitReady(ctx context.Context, t *testing.T, url, log string) {
 		if err != nil {
 			return fmt.Errorf("%w\n%s", err, localcluster.ReadLogTail(log))
 		}
+
 		must(t, resp.Body.Close())
 		if resp.StatusCode != http.StatusOK {
 			return fmt.Errorf("%s\n%s", resp.Status, localcluster.ReadLogTail(log))

@@ -67,6 +67,7 @@ func (c *Cluster[ID, Config, N]) StartWithoutWaiting(ids ...ID) {
 	for i, id := range ids {
 		wg.Go(func() { nodes[i], errs[i] = c.start(ctx, c.Configs[id]) })
 	}
+
 	wg.Wait()
 	for i, id := range ids {
 		if errs[i] != nil {
@@ -75,6 +76,7 @@ func (c *Cluster[ID, Config, N]) StartWithoutWaiting(ids ...ID) {
 		}
 		c.Nodes[id] = nodes[i]
 	}
+
 	Must(c.t, errors.Join(errs...))
 }
 

@@ -34,6 +34,7 @@ func Eventually[C Condition](t testing.TB, what string, cond C, within ...WaitTi
 	for _, w := range within {
 		timeout = time.Duration(w)
 	}
+
 	for start := time.Now(); ; {
 		// Read the clock before evaluating cond. The test then fails only if cond is false in an
 		// evaluation that began after the deadline.

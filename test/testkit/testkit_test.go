@@ -49,6 +49,7 @@ func TestEventuallyTimesOut(t *testing.T) {
 		if want := "timed out after 1m0s waiting until it rains: the condition is false"; got != want {
 			t.Errorf("Eventually() failed with %q, want %q", got, want)
 		}
+
 		got = captureFailure(t, func(t testing.TB) {
 			Eventually(t, "it rains", func() error { return errors.New("sunny") }, WaitTimeout(time.Hour))
 		})

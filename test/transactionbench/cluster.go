@@ -40,6 +40,7 @@ func withClusters(ctx context.Context, configs []kafkabench.Config, f func([]*cl
 		defer func() { err = errors.Join(err, c.wrapWithSystemName(c.Close())) }()
 		clusters = append(clusters, c)
 	}
+
 	for _, c := range clusters {
 		if err := c.createTopics(ctx); err != nil {
 			return c.wrapWithSystemName(fmt.Errorf("creating the topics: %w", err))
@@ -63,9 +64,11 @@ func (c *cluster) createTopics(ctx context.Context) error {
 		return err
 	}
 	defer client.Close()
+
 	if _, err := kafkabench.CreateTopic(ctx, client, latencyTopic, latencyTopicPartitions); err != nil {
 		return err
 	}
+
 	_, err = kafkabench.CreateTopic(ctx, client, manyPartitionTopic, manyPartitionCount)
 	return err
 }
@@ -86,6 +89,7 @@ func (c *cluster) newProducer(ctx context.Context, topic string, opts ...kgo.Opt
 	if err != nil {
 		return nil, err
 	}
+
 	err = kafkabench.Retry(ctx, func() error {
 		_, _, err := client.ProducerID(ctx)
 		return err
@@ -104,6 +108,7 @@ func (c *cluster) newConsumer(from []*kgo.Record) (*kgo.Client, error) {
 	for _, r := range from {
 		offsets[r.Partition] = kgo.NewOffset().At(r.Offset)
 	}
+
 	return c.Connect(fastMetadataRefreshOpt,
 		kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }),
 		kgo.FetchMaxWait(100*time.Millisecond),
@@ -119,6 +124,7 @@ func commitRecords(ctx context.Context, producer *kgo.Client, records ...*kgo.Re
 	if err := producer.ProduceSync(ctx, records...).FirstErr(); err != nil {
 		return endSent, fmt.Errorf("producing: %w", err)
 	}
+
 	endSent = time.Now()
 	if err := producer.EndTransaction(ctx, kgo.TryCommit); err != nil {
 		return endSent, fmt.Errorf("committing: %w", err)
@@ -144,6 +150,7 @@ func (c *cluster) saveCPUProfiles(ctx context.Context, o *options, name string, 
 	if o.profileDir == "" || c.Nodes == nil {
 		return nil
 	}
+
 	var wg sync.WaitGroup
 	errs := make([]error, 1+kafkabench.ServerCount)
 	for node := 1; node <= kafkabench.ServerCount; node++ {
@@ -152,6 +159,7 @@ func (c *cluster) saveCPUProfiles(ctx context.Context, o *options, name string, 
 				filepath.Join(o.profileDir, fmt.Sprintf("%s-node%d.prof", name, node)))
 		})
 	}
+
 	errs[0] = load(cpuProfileSeconds * time.Second)
 	wg.Wait()
 	return errors.Join(errs...)

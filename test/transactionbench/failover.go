@@ -20,6 +20,7 @@ func (c *cluster) measureFailover(ctx context.Context, o *options, r *systemResu
 		if err != nil {
 			return err
 		}
+
 		c.Logf("the transaction was visible %.3f s after server %d was killed", elapsed.Seconds(), victim)
 		r.failoverSeconds = append(r.failoverSeconds, elapsed.Seconds())
 		if c.Nodes == nil || kill == o.coordinatorKillCount {
@@ -43,25 +44,30 @@ func (c *cluster) killCoordinatorAfterCommit(
 ) (victim int, elapsed time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(ctx, measurementTimeoutMargin)
 	defer cancel()
+
 	producer, err := c.newProducer(ctx, manyPartitionTopic, kgo.TransactionalID(transactionalID))
 	if err != nil {
 		return 0, 0, err
 	}
 	defer producer.Close()
+
 	// Commit a warm-up transaction, which opens all connections. The consumer then starts reading
 	// at the records of this transaction.
 	first := newRecordForEachPartition()
 	if _, err := commitRecords(ctx, producer, first...); err != nil {
 		return 0, 0, err
 	}
+
 	consumer, err := c.newConsumer(first)
 	if err != nil {
 		return 0, 0, err
 	}
 	defer consumer.Close()
+
 	if err := awaitRecords(ctx, consumer, manyPartitionCount); err != nil {
 		return 0, 0, err
 	}
+
 	victim, err = findCoordinator(ctx, producer, transactionalID)
 	if err != nil {
 		return 0, 0, fmt.Errorf("finding the coordinator: %w", err)
@@ -69,8 +75,10 @@ func (c *cluster) killCoordinatorAfterCommit(
 	if _, err := commitRecords(ctx, producer, newRecordForEachPartition()...); err != nil {
 		return 0, 0, err
 	}
+
 	start := time.Now()
 	killed := make(chan error, 1)
+
 	// c.Kill blocks until the process exits, so call it in a goroutine and keep polling the
 	// consumer. The consumer sends its next fetch only after a poll, so a late poll would inflate
 	// the measured time.

@@ -42,6 +42,7 @@ func measureLatency(ctx context.Context, o *options, clusters []*cluster, r *rep
 			// compiler.
 			warmup /= 3
 		}
+
 		c.Logf("warming up")
 		for i := range latencyTopicPartitions * len(txnProtocolOptions) {
 			if _, err := c.runSequentialTransactions(ctx, i%2, int32(i/2), warmup/6); err != nil {
@@ -49,6 +50,7 @@ func measureLatency(ctx context.Context, o *options, clusters []*cluster, r *rep
 			}
 		}
 	}
+
 	for protocol := range txnProtocolOptions {
 		err := trial.RunInRotatingOrder(o.rounds, len(clusters), func(round, i int) error {
 			c := clusters[i]
@@ -59,6 +61,7 @@ func measureLatency(ctx context.Context, o *options, clusters []*cluster, r *rep
 			if err != nil {
 				return c.wrapWithSystemName(err)
 			}
+
 			c.Logf("round %d, protocol version %d: %.0f transactions/s, visible after %.1f ms",
 				round+1, protocol+1, s.transactionsPerSecond, s.visibilityDelayP50Millis)
 			r.resultsFor(c.Name).latencyByProtocol[protocol] = append(r.resultsFor(c.Name).latencyByProtocol[protocol],
@@ -69,6 +72,7 @@ func measureLatency(ctx context.Context, o *options, clusters []*cluster, r *rep
 			return err
 		}
 	}
+
 	for _, c := range clusters {
 		err := c.saveCPUProfiles(ctx, o, latencyBenchmark, func(d time.Duration) error {
 			_, err := c.runSequentialTransactions(ctx, 1, 0, d)
@@ -78,6 +82,7 @@ func measureLatency(ctx context.Context, o *options, clusters []*cluster, r *rep
 			return c.wrapWithSystemName(err)
 		}
 	}
+
 	return nil
 }
 
@@ -98,6 +103,7 @@ func (c *cluster) runSequentialTransactions(
 ) (s latencySample, err error) {
 	ctx, cancel := context.WithTimeout(ctx, d+measurementTimeoutMargin)
 	defer cancel()
+
 	var requests requestCounter
 	producer, err := c.newProducer(ctx, latencyTopic, append(
 		[]kgo.Opt{kgo.TransactionalID(latencyBenchmark), kgo.WithHooks(&requests)}, txnProtocolOptions[protocol]...)...)
@@ -105,33 +111,40 @@ func (c *cluster) runSequentialTransactions(
 		return s, err
 	}
 	defer producer.Close()
+
 	// The first transaction opens the connections, and is not measured.
 	first := &kgo.Record{Partition: partition, Value: make([]byte, latencyRecordBytes)}
 	if _, err := commitRecords(ctx, producer, first); err != nil {
 		return s, err
 	}
+
 	if _, epoch, err := producer.ProducerID(ctx); err != nil || (epoch != first.ProducerEpoch) != (protocol == 1) {
 		return s, fmt.Errorf(
 			"the producer does not use protocol version %d: a commit led from epoch %d to %d (error: %v)",
 			protocol+1, first.ProducerEpoch, epoch, err)
 	}
+
 	consumer, err := c.newConsumer([]*kgo.Record{first})
 	if err != nil {
 		return s, err
 	}
 	defer consumer.Close()
+
 	if err := awaitRecords(ctx, consumer, 1); err != nil {
 		return s, err
 	}
+
 	before, err := c.Metrics(ctx)
 	if err != nil {
 		return s, err
 	}
+
 	requests.Store(0)
 	s, count, err := timeTransactions(ctx, producer, consumer, partition, d)
 	if err != nil {
 		return s, err
 	}
+
 	after, err := c.Metrics(ctx)
 	s.requestsPerTransaction = float64(requests.Load()) / count
 	s.raftEntriesPerTransaction = (after[raftEntriesMetric] - before[raftEntriesMetric]) / count
@@ -148,6 +161,7 @@ func timeTransactions(
 ) (s latencySample, count float64, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	var visibleAt, endSentAt []time.Time
 	consumed := make(chan error, 1)
 	go func() {
@@ -157,6 +171,7 @@ func timeTransactions(
 				consumed <- fmt.Errorf("waiting for committed records: %w", err)
 				return
 			}
+
 			for r := range fetches.RecordsAll() {
 				visibleAt = append(visibleAt, time.Now())
 				isLast = r.Key != nil
@@ -164,6 +179,7 @@ func timeTransactions(
 		}
 		consumed <- nil
 	}()
+
 	var millis []float64
 	start := time.Now()
 	for isLast := false; !isLast; {
@@ -173,13 +189,16 @@ func timeTransactions(
 		if isLast {
 			r.Key = []byte("last")
 		}
+
 		endSent, err := commitRecords(ctx, producer, r)
 		if err != nil {
 			return s, 0, err
 		}
+
 		millis = append(millis, time.Since(began).Seconds()*1000)
 		endSentAt = append(endSentAt, endSent)
 	}
+
 	count = float64(len(millis))
 	s.transactionsPerSecond = count / time.Since(start).Seconds()
 	s.transactionP50Millis = trial.Median(millis)
@@ -189,9 +208,11 @@ func timeTransactions(
 	if len(visibleAt) != len(endSentAt) {
 		return s, 0, fmt.Errorf("%d records were committed, but %d were read", len(endSentAt), len(visibleAt))
 	}
+
 	for i := range millis {
 		millis[i] = visibleAt[i].Sub(endSentAt[i]).Seconds() * 1000
 	}
+
 	s.visibilityDelayP50Millis = trial.Median(millis)
 	return s, count, nil
 }

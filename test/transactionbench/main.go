@@ -60,6 +60,7 @@ func parseFlags(args []string) (*options, error) {
 	if err := f.Parse(args); err != nil {
 		return nil, err
 	}
+
 	o.systems, o.benchmarks = strings.Split(*systems, ","), strings.Split(*parts, ",")
 	if *parts == "" {
 		o.benchmarks = []string{latencyBenchmark, throughputBenchmark, failoverBenchmark}
@@ -67,6 +68,7 @@ func parseFlags(args []string) (*options, error) {
 			o.benchmarks = append(o.benchmarks, overheadBenchmark)
 		}
 	}
+
 	switch {
 	case f.NArg() > 0:
 		return nil, fmt.Errorf("unexpected argument %q", f.Arg(0))
@@ -77,6 +79,7 @@ func parseFlags(args []string) (*options, error) {
 	case o.isBenchmarkSelected(overheadBenchmark) && o.baselineBinary == "":
 		return nil, errors.New("the part overhead requires -baseline")
 	}
+
 	return o, errors.Join(kafkabench.CheckChoices("-systems", o.systems, multiraftd, kafkaDefault, kafkaFsync),
 		kafkabench.CheckChoices("-parts", o.benchmarks, latencyBenchmark, throughputBenchmark, failoverBenchmark,
 			overheadBenchmark))
@@ -88,6 +91,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	var r report
 	if o.isBenchmarkSelected(latencyBenchmark) || o.isBenchmarkSelected(throughputBenchmark) ||
@@ -97,6 +101,7 @@ func main() {
 	if o.isBenchmarkSelected(overheadBenchmark) {
 		err = errors.Join(err, compareWithBaselineBuild(ctx, o, &r))
 	}
+
 	stop()
 	// A run takes minutes, so print the completed measurements even if another one failed.
 	fmt.Print(r.markdown())
@@ -117,17 +122,20 @@ func compareSystems(ctx context.Context, o *options, r *report) error {
 			UseApacheKafka: name != multiraftd,
 			KafkaSettings:  []string{"min.insync.replicas=2"},
 		}
+
 		if name == kafkaFsync {
 			config.KafkaSettings = append(config.KafkaSettings, "log.flush.interval.messages=1")
 		}
 		configs = append(configs, config)
 	}
+
 	return withClusters(ctx, configs, func(clusters []*cluster) (err error) {
 		if o.isBenchmarkSelected(latencyBenchmark) {
 			if err := measureLatency(ctx, o, clusters, r); err != nil {
 				return err
 			}
 		}
+
 		for _, c := range clusters {
 			var partErr error
 			if o.isBenchmarkSelected(throughputBenchmark) {
@@ -138,6 +146,7 @@ func compareSystems(ctx context.Context, o *options, r *report) error {
 			}
 			err = errors.Join(err, c.wrapWithSystemName(errors.Join(partErr, c.Close())))
 		}
+
 		return err
 	})
 }

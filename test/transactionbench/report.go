@@ -80,18 +80,21 @@ func (r *report) markdown() string {
 	addRow := func(name string, cell func(*systemResults) string) {
 		results.Add(name, cell(&r.multiraftd), cell(&r.kafkaDefault), cell(&r.kafkaFsync))
 	}
+
 	for protocol := range txnProtocolOptions {
 		addLatency := func(name string, withRatios bool, value func(latencySample) float64) {
 			name = fmt.Sprintf("Back to back, version %d: %s", protocol+1, name)
 			addRow(name, func(s *systemResults) string {
 				return formatMedian(extractValues(s.latencyByProtocol[protocol], value))
 			})
+
 			if ours := extractValues(r.multiraftd.latencyByProtocol[protocol], value); withRatios {
 				ratios.Add(name,
 					kafkabench.FormatRatio(ours, extractValues(r.kafkaDefault.latencyByProtocol[protocol], value)),
 					kafkabench.FormatRatio(ours, extractValues(r.kafkaFsync.latencyByProtocol[protocol], value)))
 			}
 		}
+
 		addLatency("transactions/s", true, transactionsPerSecond)
 		addLatency("p50, ms", true, transactionP50)
 		addLatency("EndTxn until visible, p50, ms", true, visibilityDelayP50)
@@ -100,6 +103,7 @@ func (r *report) markdown() string {
 			return s.raftEntriesPerTransaction
 		})
 	}
+
 	addRow("Idempotent, records/s", func(s *systemResults) string {
 		return formatMedian(extractValues(s.throughput[baselineResultIndex], recordsPerSecond))
 	})
@@ -115,16 +119,19 @@ func (r *report) markdown() string {
 			return s.transactionMillis
 		}))
 	})
+
 	addRow("Coordinator killed until visible, median, s", func(s *systemResults) string {
 		return formatMedian(s.failoverSeconds)
 	})
 	addRow("Coordinator killed until visible, longest, s", func(s *systemResults) string {
 		return kafkabench.FormatNumber(s.longestFailoverSeconds())
 	})
+
 	current := extractValues(r.throughputByBuild[measuredResultIndex], recordsPerSecond)
 	baseline := extractValues(r.throughputByBuild[baselineResultIndex], recordsPerSecond)
 	overhead.Add("Idempotent, records/s",
 		formatMedian(current), formatMedian(baseline), kafkabench.FormatRatio(current, baseline))
+
 	goals := r.goalsTable()
 	return results.Markdown("Medians of all rounds:", "Measurement", "multiraftd", "Kafka, default", "Kafka, fsync") +
 		ratios.Markdown("Ratios, with 95% confidence intervals:", "Measurement", "multiraftd / Kafka, default",
@@ -141,12 +148,14 @@ func (r *report) goalsTable() (t kafkabench.Table) {
 			return ratio >= limit
 		})
 	}
+
 	atMost := func(name string, limit, measured float64) {
 		if !math.IsNaN(measured) {
 			t.Add(name, fmt.Sprint("at most ", limit), kafkabench.FormatNumber(measured),
 				kafkabench.YesOrNo(measured <= limit))
 		}
 	}
+
 	for protocol, ours := range r.multiraftd.latencyByProtocol {
 		prefix := fmt.Sprintf("Back to back, version %d: ", protocol+1)
 		rates := extractValues(ours, transactionsPerSecond)
@@ -158,6 +167,7 @@ func (r *report) goalsTable() (t kafkabench.Table) {
 		atMost(prefix+"EndTxn until visible, p50, ms", visibilityDelayP50MillisMax,
 			trial.Median(extractValues(ours, visibilityDelayP50)))
 	}
+
 	atLeast("100 ms transactions / idempotent", txnThroughputRatioMin,
 		extractValues(r.multiraftd.throughput[measuredResultIndex], recordsPerSecond),
 		extractValues(r.multiraftd.throughput[baselineResultIndex], recordsPerSecond))

@@ -50,6 +50,7 @@ func (c *cluster) withLoadGenerator(
 		if transactional {
 			opts = append(opts, kgo.TransactionalID(fmt.Sprint(throughputBenchmark, i)))
 		}
+
 		producer, err := c.newProducer(ctx, manyPartitionTopic, opts...)
 		if err != nil {
 			return err
@@ -57,6 +58,7 @@ func (c *cluster) withLoadGenerator(
 		defer producer.Close()
 		g.producers = append(g.producers, producer)
 	}
+
 	if _, err := g.run(ctx, warmup); err != nil {
 		return err
 	}
@@ -70,10 +72,12 @@ func (g *loadGenerator) run(ctx context.Context, d time.Duration) (s throughputS
 	syscall.Sync()
 	ctx, cancel := context.WithTimeout(ctx, d+measurementTimeoutMargin)
 	defer cancel()
+
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	var records, transactions int
 	start := time.Now()
+
 	for _, producer := range g.producers {
 		wg.Go(func() {
 			n, commits, runErr := g.runProducer(ctx, producer, start.Add(d))
@@ -84,6 +88,7 @@ func (g *loadGenerator) run(ctx context.Context, d time.Duration) (s throughputS
 			err = errors.Join(err, runErr)
 		})
 	}
+
 	wg.Wait()
 	seconds := time.Since(start).Seconds()
 	return throughputSample{
@@ -99,10 +104,12 @@ func (g *loadGenerator) runProducer(
 		records, err = produceUntil(ctx, producer, end)
 		return records, 0, err
 	}
+
 	for ; commits == 0 || time.Now().Before(end); commits++ {
 		if err := producer.BeginTransaction(); err != nil {
 			return 0, 0, err
 		}
+
 		n, err := produceUntil(ctx, producer, time.Now().Add(min(commitInterval, time.Until(end))))
 		if err != nil {
 			return 0, 0, err
@@ -112,6 +119,7 @@ func (g *loadGenerator) runProducer(
 		}
 		records += n
 	}
+
 	return records, commits, nil
 }
 
@@ -128,6 +136,7 @@ func produceUntil(ctx context.Context, producer *kgo.Client, end time.Time) (rec
 		}
 		records += recordsPerBatch
 	}
+
 	if err := first.Err(); err != nil {
 		return 0, fmt.Errorf("producing: %w", err)
 	}

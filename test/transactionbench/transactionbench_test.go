@@ -17,6 +17,7 @@ func TestReportShowsWhetherGoalsAreMet(t *testing.T) {
 		}
 		return byProtocol
 	}
+
 	r := report{
 		multiraftd: systemResults{
 			// multiraftd has three samples and Kafka only two, as if the benchmark had failed in
@@ -35,6 +36,7 @@ func TestReportShowsWhetherGoalsAreMet(t *testing.T) {
 			baselineResultIndex: {{recordsPerSecond: 100}},
 		},
 	}
+
 	got := r.markdown()
 	for _, want := range []string{
 		"version 2: rate / Kafka, fsync | at least 2 | 3.000 (3.000 to 3.000) | yes |",
@@ -49,6 +51,7 @@ func TestReportShowsWhetherGoalsAreMet(t *testing.T) {
 			t.Errorf("the report lacks %q:\n%s", want, got)
 		}
 	}
+
 	if strings.Contains(got, "version 1") {
 		t.Errorf("the report has rows that were not measured:\n%s", got)
 	}

@@ -46,19 +46,23 @@ func MeasureResourceUse(
 	if err != nil {
 		return Results{}, err
 	}
+
 	f, err := load()
 	if err != nil {
 		return Results{}, err
 	}
+
 	select {
 	case <-ctx.Done():
 		return Results{}, ctx.Err()
 	case <-time.After(settleTime):
 	}
+
 	after, err := sampleResourceUsage(ctx, c, nodes)
 	if err != nil {
 		return Results{}, err
 	}
+
 	f.setResourceUsage(before, after, len(nodes))
 	return f, nil
 }
@@ -84,11 +88,13 @@ const (
 func WaitUntilIdle(ctx context.Context, c *localcluster.Cluster, nodes []int) error {
 	ctx, cancel := context.WithTimeout(ctx, idleWaitMax)
 	defer cancel()
+
 	for before := -idleCheckInterval; ; {
 		now, err := usageOfNodes(c, nodes)
 		if err != nil || now.CPUTime-before <= idleCPUTimeMax {
 			return err
 		}
+
 		before = now.CPUTime
 		select {
 		case <-ctx.Done():

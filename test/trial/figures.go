@@ -35,6 +35,7 @@ func ParseReport(output []byte) (Results, error) {
 	if err := json.Unmarshal(output, &report); err != nil {
 		return Results{}, fmt.Errorf("reading the report of a load: %w", err)
 	}
+
 	f := cmp.Or(report.Append, report.Read, &Results{})
 	if f.Errors > 0 || f.RecordsPerS == 0 {
 		return Results{}, fmt.Errorf("%d records not acknowledged, %.0f records/s", f.Errors, f.RecordsPerS)

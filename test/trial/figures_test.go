@@ -11,6 +11,7 @@ func TestParseReportRejectsInvalidInput(t *testing.T) {
 		f.RecordsPerS != 4.5 {
 		t.Errorf("ParseReport(read report) = %+v, %v, want 4.5 records/s", f, err)
 	}
+
 	for _, bad := range []string{
 		``, `{}`, `{"append":{"records_per_s":9,"errors":1}}`, `{"append":{"records_per_s":"many"}}`,
 	} {

@@ -30,6 +30,7 @@ func BenchmarkMultiraftd(ctx context.Context, config Config) (f Results, err err
 		return Results{}, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+
 	err = WithCluster(ctx, localcluster.Config{Bin: config.BinDir, Dir: dir, Flags: config.ServerFlags},
 		func(c *localcluster.Cluster) error {
 			f, err = RunLoadGenerator(exec.CommandContext(ctx, filepath.Join(config.MrbenchDir, "mrbench"),
@@ -47,11 +48,14 @@ func WithCluster(ctx context.Context, config localcluster.Config, f func(*localc
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
+
 	if err := c.StartAll(); err != nil {
 		return err
 	}
+
 	waiting, cancel := context.WithTimeout(ctx, clusterHealthTimeout)
 	defer cancel()
+
 	if err := c.WaitHealthy(waiting); err != nil {
 		return err
 	}
@@ -68,6 +72,7 @@ func RunLoadGenerator(cmd *exec.Cmd) (Results, error) {
 	if err != nil {
 		return Results{}, fmt.Errorf("%s: %w", name, err)
 	}
+
 	f, err := ParseReport(output)
 	if err != nil {
 		return Results{}, fmt.Errorf("%s: %w", name, err)

@@ -27,10 +27,12 @@ func RatioWithConfidenceInterval(measured, base []float64) (ratio, low, high flo
 		sum += l
 		squares += l * l
 	}
+
 	mean := sum / n
 	if n < 2 {
 		return math.Exp(mean), 0, math.Inf(1)
 	}
+
 	half := studentTQuantile(len(measured)-1) * math.Sqrt(max(0, squares-n*mean*mean)/(n-1)/n)
 	return math.Exp(mean), math.Exp(mean - half), math.Exp(mean + half)
 }
@@ -45,6 +47,7 @@ func studentTQuantile(degrees int) float64 {
 	if degrees <= len(table) {
 		return table[degrees-1]
 	}
+
 	// Beyond the table, approximate the quantile. The formula tends to the normal quantile 1.960.
 	// It overestimates slightly, so the confidence interval is never too narrow.
 	return 2.093 - 0.133*(1-float64(len(table))/float64(degrees))

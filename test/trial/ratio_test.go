@@ -13,6 +13,7 @@ func TestRatioConfidenceInterval(t *testing.T) {
 	if math.Abs(ratio-0.9) > 1e-9 || math.Abs(low-0.9) > 1e-6 || math.Abs(high-0.9) > 1e-6 {
 		t.Errorf("RatioWithConfidenceInterval(constant ratio) = %v (%v to %v), want 0.9 (0.9 to 0.9)", ratio, low, high)
 	}
+
 	// The logarithms of the four ratios below are +0.1 or -0.1, so their mean has a standard error
 	// of 0.057735. Multiplied by the Student's t quantile 3.182, that gives a confidence interval
 	// of +-0.18371 on the log scale.
@@ -23,6 +24,7 @@ func TestRatioConfidenceInterval(t *testing.T) {
 		t.Errorf("RatioWithConfidenceInterval(varying ratios) = %v (%v to %v), want 1 (0.8322 to 1.2017)",
 			ratio, low, high)
 	}
+
 	a := studentTQuantile(19)
 	b := studentTQuantile(20)
 	c := studentTQuantile(1000)
@@ -47,10 +49,12 @@ func TestRoundsRotateConfigurationOrder(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
+
 	want := [][2]int{{0, 0}, {0, 1}, {0, 2}, {1, 1}, {1, 2}, {1, 0}, {2, 2}, {2, 0}, {2, 1}}
 	if !slices.Equal(turns, want) {
 		t.Errorf("RunInRotatingOrder ran the (round, configuration) pairs %v, want %v", turns, want)
 	}
+
 	failed := errors.New("failed")
 	turn := 0
 	if err := RunInRotatingOrder(3, 3, func(int, int) error {

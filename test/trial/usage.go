@@ -24,10 +24,12 @@ func ReadResourceUsage(pids []int) (u ResourceUsage, err error) {
 		if err != nil {
 			return u, err
 		}
+
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 		if err != nil {
 			return u, err
 		}
+
 		u.MemoryBytes += parseResidentMemory(string(status)) / float64(len(pids))
 		u.CPUTime += parseCPUTime(string(stat))
 	}

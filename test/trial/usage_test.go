@@ -12,6 +12,7 @@ func TestUsageParsesProcFiles(t *testing.T) {
 	if got := parseResidentMemory(status); got != 512*1024 {
 		t.Errorf("parseResidentMemory = %v bytes, want 512 KiB", got)
 	}
+
 	const stat = "17 (a) b (c) S 1 17 17 0 -1 4194304 9 9 9 9 250 50 7 7 20 0 8 0 100\n"
 	if got := parseCPUTime(stat); got != 3*time.Second {
 		t.Errorf("parseCPUTime = %v, want 3s", got)

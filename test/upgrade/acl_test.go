@@ -25,12 +25,14 @@ func (r *upgradeCluster) addIPRangeACLOnOldRelease() (verifyInactive func()) {
 	if !r.oldRelease.hasACLsWithoutIPRanges() {
 		return func() {}
 	}
+
 	rule := []string{"User:ada", "read", "topic:t", "--from", "10.0.0.0/8"}
 	add := r.MrctlCommand(r.ctx, append([]string{"acl", "allow"}, rule...)...)
 	if out, err := add.CombinedOutput(); err == nil || !strings.Contains(string(out), "requires cluster version 8") {
 		r.t.Errorf("mrctl acl allow with a CIDR range on the old release = %v, want a failure with \"requires "+
 			"cluster version 8\":\n%s", err, out)
 	}
+
 	add = r.MrctlCommand(r.ctx, append([]string{"acl", "allow"}, rule...)...)
 	add.Path = filepath.Join(filepath.Dir(r.oldBinary), "mrctl")
 	r.must(add.Run())
@@ -54,9 +56,11 @@ func (r *upgradeCluster) verifyIPRangeACLIsRejected() {
 	if !r.oldRelease.hasACLsWithoutIPRanges() {
 		return
 	}
+
 	cl, err := kgo.NewClient(kgo.SeedBrokers(r.kafkaAddrs[1]))
 	r.must(err)
 	defer cl.Close()
+
 	req := kmsg.NewPtrCreateACLsRequest()
 	for _, host := range []string{"10.0.0.0/8", "10.0.0.1"} {
 		req.Creations = append(req.Creations, kmsg.CreateACLsRequestCreation{
@@ -69,6 +73,7 @@ func (r *upgradeCluster) verifyIPRangeACLIsRejected() {
 			PermissionType:      kmsg.ACLPermissionTypeDeny,
 		})
 	}
+
 	resp, err := req.RequestWith(r.ctx, cl.SeedBrokers()[0])
 	r.must(err)
 	list := r.runMrctl("", "acl", "list", "User:bob")

@@ -91,6 +91,7 @@ func (b *backlog) verifyRecords() string {
 	records := b.runMrctl("", "read", "t", "--print", "offset,key,value")
 	latestRead := map[int]int{}
 	previous := -1
+
 	for line := range strings.Lines(records) {
 		offset := b.offsetOf(line)
 		if offset <= previous || offset >= len(b.keyByOffset) {
@@ -101,6 +102,7 @@ func (b *backlog) verifyRecords() string {
 		if want := fmt.Sprintf("%d\t%d\t%s\n", offset, key, backlogValue(offset)); line != want {
 			b.t.Fatalf("read the record %q, want %q", line, want)
 		}
+
 		latestRead[key] = offset
 		previous = offset
 	}
@@ -166,12 +168,14 @@ func TestUpgradeDuringCompactionBacklog(t *testing.T) {
 	if n := strings.Count(frozen, "\n"); n <= backlogKeys || n >= len(b.keyByOffset) {
 		t.Fatalf("the topic has %d of %d records, want it partly compacted", n, len(b.keyByOffset))
 	}
+
 	b.must(b.KillAll())
 
 	ids := []int{1, 2, 3}
 	for _, id := range ids {
 		b.SetNodeBinary(id, "")
 	}
+
 	b.must(b.StartAll())
 	b.must(b.WaitHealthy(b.ctx))
 	b.updateAndVerify(frozen)

@@ -12,6 +12,7 @@ func (r *upgradeCluster) runOldMrctl(stdin string, args ...string) string {
 	cmd := r.Command(r.ctx, filepath.Join(r.oldRelease.binDirName(), "mrctl"),
 		append([]string{"--addr", r.ClientAddrsFlagValue()}, args...)...)
 	cmd.Stdin = strings.NewReader(stdin)
+
 	out, err := cmd.Output()
 	if err != nil {
 		r.t.Fatalf("old mrctl %v failed: %v, %s", args, err, out)
@@ -46,6 +47,7 @@ func testOldAndNewClientsInteroperate(t *testing.T, r *upgradeCluster) {
 	// sends this batch uncompressed.
 	r.runMrctl(numberedLines(), "append", "t", "--compress", "zstd")
 	r.verifyOldAndNewMrctlRead("t", numberedLines())
+
 	dir := filepath.Join(t.TempDir(), "backup")
 	r.runMrctl("", "backup", dir)
 	r.runOldMrctl("", "restore", dir, "--topic", "t", "--as", "restored")

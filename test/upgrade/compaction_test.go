@@ -22,12 +22,14 @@ func (r *upgradeCluster) createCompactTopic(name string) {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(r.kafkaAddrs[1]))
 	r.must(err)
 	defer cl.Close()
+
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: 1, ReplicationFactor: 3,
 		Configs: []kmsg.CreateTopicsRequestTopicConfig{
 			{Name: "cleanup.policy", Value: new("compact")},
 			{Name: "segment.ms", Value: new("1")},
 		}}}
+
 	resp, err := req.RequestWith(r.ctx, cl)
 	r.must(err)
 	r.must(kerr.ErrorForCode(resp.Topics[0].ErrorCode))
@@ -65,6 +67,7 @@ func TestCompactionRequiresOptIn(t *testing.T) {
 		!strings.Contains(err.Error(), "finalize") {
 		t.Errorf("AlterTopic(Compacting) before finalizing = %v, want an error that mentions finalize", err)
 	}
+
 	r.runMrctl("", "cluster", "finalize")
 	resp, err := r.alterTopic("old", &multiraftv1.AlterTopicRequest{
 		Settings: []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("compact")}},
@@ -72,6 +75,7 @@ func TestCompactionRequiresOptIn(t *testing.T) {
 	if err != nil || resp.GetCompacting() {
 		t.Errorf("AlterTopic(unchanged cleanup.policy=compact) = %v, %v, want success with Compacting false", resp, err)
 	}
+
 	r.createCompactTopic("new")
 	r.awaitTopicCompacted("new")
 	r.verifyOldAndNewMrctlRead("old", numberedLines())

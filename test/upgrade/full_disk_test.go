@@ -57,6 +57,7 @@ func mountSmallDisk(t *testing.T, size string) string {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: it mounts a small tmpfs")
 	}
+
 	t.Parallel()
 
 	dir := t.TempDir()

@@ -48,6 +48,7 @@ func testRebalancingRequiresOptIn(t *testing.T, r *upgradeCluster) {
 	for range 3 {
 		r.createAndVerifyTopic()
 	}
+
 	r.wantMrctlError("too old to check a rack", "node", "can-stop", "--rack", "a")
 	r.wantMrctlError("upgrade all nodes", "cluster", "rebalance")
 	for id := 1; id <= 5; id++ {
@@ -58,8 +59,10 @@ func testRebalancingRequiresOptIn(t *testing.T, r *upgradeCluster) {
 		r.must(r.Start(id))
 		r.must(r.WaitHealthy(r.ctx))
 	}
+
 	r.wantMrctlError("mrctl cluster finalize", "cluster", "rebalance", "--resume")
 	r.runMrctl("", "cluster", "finalize")
+
 	// Cluster version 2 has no coordinator Raft groups (they store consumer groups and
 	// transactions), so an upgrade from it creates them after it is finalized. Wait until they
 	// exist before adding a node. Otherwise the new node would get some of their replicas even
@@ -79,6 +82,7 @@ func testRebalancingRequiresOptIn(t *testing.T, r *upgradeCluster) {
 		s = r.rebalanceStatus()
 		return s.Planned.Count > 1 && s.WaitMs == 0
 	})
+
 	r.must(r.WaitHealthy(r.ctx))
 	if replicas := r.countPartitionReplicas(joined); s.Enabled || s.Running.Count > 0 || replicas > 0 {
 		t.Fatalf("rebalance status before opting in = %+v with %d replicas on the new node, want disabled, "+

@@ -32,6 +32,7 @@ func TestUpgradeSnapshotToOldFollower(t *testing.T) {
 		indexAfterUpdate[b.updateRounds] = max(b.replicaStatus(1).GetLastIndex(), b.replicaStatus(2).GetLastIndex())
 		return b.journalBytes(1) > 6*backlogLiveBytes
 	})
+
 	b.freeze()
 
 	b.upgradeWithoutHealthCheck(1)

@@ -22,9 +22,11 @@ func TestTransactionsRequireFinalize(t *testing.T) {
 		t.Cleanup(cl.Close)
 		return cl
 	}
+
 	if _, _, err := newClient(kgo.TransactionalID("early")).ProducerID(r.ctx); !errors.Is(err, kerr.InvalidRequest) {
 		t.Errorf("ProducerID with a transactional ID before finalizing = %v, want INVALID_REQUEST", err)
 	}
+
 	r.rollingRestart(r.oldBinary, 1)
 	r.rollingRestart("", 1)
 
@@ -38,6 +40,7 @@ func TestTransactionsRequireFinalize(t *testing.T) {
 			return err == nil
 		})
 	}
+
 	producer := newClient(kgo.TransactionalID("id0"))
 	for _, commit := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
 		r.must(producer.BeginTransaction())
@@ -45,6 +48,7 @@ func TestTransactionsRequireFinalize(t *testing.T) {
 			FirstErr())
 		r.must(producer.EndTransaction(r.ctx, commit))
 	}
+
 	fetches := newClient(kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted())).PollFetches(r.ctx)
 	r.must(fetches.Err())
 	if records := fetches.Records(); len(records) != 1 || string(records[0].Value) != "commit=true" {

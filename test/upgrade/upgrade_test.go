@@ -85,11 +85,13 @@ func startOldRelease(t *testing.T, from release, cfg localcluster.Config, testTi
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := c.Close(); err != nil {
 			t.Error(err)
 		}
 	})
+
 	r := &upgradeCluster{
 		Cluster:    c,
 		t:          t,
@@ -98,11 +100,13 @@ func startOldRelease(t *testing.T, from release, cfg localcluster.Config, testTi
 		oldBinary:  filepath.Join(bin, from.binDirName(), "multiraftd"),
 		kafkaAddrs: map[int]string{},
 	}
+
 	for id := 1; id <= cfg.Nodes; id++ {
 		r.kafkaAddrs[id] = testkit.ReserveAddr(t)
 		r.SetNodeBinary(id, r.oldBinary)
 		r.must(r.Start(id))
 	}
+
 	r.must(r.WaitHealthy(ctx))
 	return r
 }
@@ -128,6 +132,7 @@ func (r *upgradeCluster) servesKafka(id int) bool {
 		return false
 	}
 	defer conn.Close()
+
 	r.must(conn.SetDeadline(time.Now().Add(time.Minute)))
 	_, err = conn.Write([]byte{0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 255, 255}) // ApiVersions v0
 	r.must(err)
@@ -204,6 +209,7 @@ func (r *upgradeCluster) verifyTopicsAndMetadata() {
 	for i := range r.topicCount {
 		r.verifyTopicRecords(fmt.Sprint("t", i))
 	}
+
 	var group struct {
 		Replicas []struct {
 			Applied     uint64
@@ -211,12 +217,14 @@ func (r *upgradeCluster) verifyTopicsAndMetadata() {
 			MachineHash string `json:"machine_hash"`
 		}
 	}
+
 	r.must(json.Unmarshal([]byte(r.runMrctl("", "group", "describe", "1", "-o", "json")), &group))
 	for _, one := range group.Replicas {
 		if first := group.Replicas[0]; one.Applied == first.Applied && one != first {
 			r.t.Errorf("metadata replicas have different hashes at the same applied index: %+v", group.Replicas)
 		}
 	}
+
 	if len(group.Replicas) != 5 {
 		r.t.Errorf("metadata Raft group has %d replicas, want 5", len(group.Replicas))
 	}
@@ -242,11 +250,13 @@ func testUpgradeRollbackFinalize(t *testing.T, r *upgradeCluster) {
 	r.createAndVerifyTopic()
 	r.rollingRestart(r.oldBinary, 2, 4)
 	r.createAndVerifyTopic()
+
 	if out, err := r.MrctlCommand(r.ctx, "cluster", "finalize").CombinedOutput(); err == nil ||
 		!strings.Contains(string(out), "upgrade") {
 		t.Errorf("mrctl cluster finalize with 2 nodes on the old build = %v, want a failure that mentions upgrade:\n%s",
 			err, out)
 	}
+
 	r.rollingRestart("", 2, 4)
 	r.verifyTopicsAndMetadata()
 	if v := r.clusterVersion(); v != r.oldRelease.clusterVersion ||
@@ -254,19 +264,23 @@ func testUpgradeRollbackFinalize(t *testing.T, r *upgradeCluster) {
 		t.Errorf("before finalizing: cluster version %d, Kafka clients served: %v, want %d, %v",
 			v, r.servesKafka(1), r.oldRelease.clusterVersion, r.oldRelease.clusterVersion >= firstKafkaClusterVersion)
 	}
+
 	r.verifyIPRangeACLIsRejected()
 	r.runMrctl("", "cluster", "finalize")
 	r.createAndVerifyTopic()
 	if v := r.clusterVersion(); v < 9 {
 		t.Errorf("cluster version after finalizing = %d, want at least 9", v)
 	}
+
 	verifyRangeACLInactive()
 	if got, want := r.rebalanceStatus().Enabled, r.oldRelease.clusterVersion >= 8; got != want {
 		t.Errorf("rebalancing enabled after finalizing = %v, want %v as before the upgrade", got, want)
 	}
+
 	for id := range r.kafkaAddrs { // The order does not matter.
 		testkit.Eventually(t, fmt.Sprintf("node %d serves Kafka clients", id), func() bool { return r.servesKafka(id) })
 	}
+
 	// Stop one node at a time, because a three-replica Raft group could lose its majority if two
 	// nodes were down.
 	for _, id := range []int{2, 4} {
@@ -274,11 +288,13 @@ func testUpgradeRollbackFinalize(t *testing.T, r *upgradeCluster) {
 		r.must(err)
 		r.SetNodeBinary(id, r.oldBinary)
 		r.must(r.Start(id))
+
 		if code, err := r.Wait(r.ctx, id); err != nil || code != 3 ||
 			!strings.Contains(r.LogTail(id), r.oldRelease.dataDirTooNewError) {
 			t.Errorf("old build on finalized node %d exited with status %d, %v, want 3 and %q in the log:\n%s",
 				id, code, err, r.oldRelease.dataDirTooNewError, r.LogTail(id))
 		}
+
 		r.createAndVerifyTopic()
 		r.SetNodeBinary(id, "")
 		r.must(r.Start(id))

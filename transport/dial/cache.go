@@ -71,6 +71,7 @@ func (n *dnsCache) lookupAddrs(ctx context.Context, host string) ([]string, erro
 	if _, err := netip.ParseAddr(host); err == nil {
 		return []string{host}, nil
 	}
+
 	q, cached := n.startLookup(host)
 	var fallback <-chan time.Time
 	if cached != nil {
@@ -78,6 +79,7 @@ func (n *dnsCache) lookupAddrs(ctx context.Context, host string) ([]string, erro
 		defer t.Stop()
 		fallback = t.C
 	}
+
 	select {
 	case <-q.done:
 	case <-fallback:
@@ -90,6 +92,7 @@ func (n *dnsCache) lookupAddrs(ctx context.Context, host string) ([]string, erro
 			IsTemporary: true,
 		}
 	}
+
 	if q.err != nil && cached != nil && !isNotFound(q.err) {
 		return cached, nil
 	}
@@ -101,12 +104,14 @@ func (n *dnsCache) lookupAddrs(ctx context.Context, host string) ([]string, erro
 func (n *dnsCache) startLookup(host string) (*pendingLookup, []string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	k := n.entries[host]
 	if k == nil {
 		n.evictEntriesIfFull()
 		k = new(cacheEntry)
 		n.entries[host] = k
 	}
+
 	if k.lookupInProgress == nil {
 		q := &pendingLookup{done: make(chan struct{})}
 		k.lookupInProgress = q
@@ -115,6 +120,7 @@ func (n *dnsCache) startLookup(host string) (*pendingLookup, []string) {
 			n.finishLookup(k, q)
 		}()
 	}
+
 	return k.lookupInProgress, k.addrs
 }
 

@@ -47,10 +47,12 @@ func TestLookupIgnoresHangingQueries(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), lookupTimeout/2)
 				defer cancel()
+
 				got, err := newDNSCache(r).lookupAddrs(ctx, "node-1")
 				if err != nil || !slices.Equal(got, []string{"127.0.0.1"}) {
 					t.Errorf("lookupAddrs(node-1) = %v, %v, want [127.0.0.1]", got, err)
 				}
+
 				// Let the hanging queries time out, so that their goroutines exit before the test
 				// ends.
 				<-time.After(lookupTimeout)
@@ -69,6 +71,7 @@ func TestNXDOMAINSkipsFallbackQueries(t *testing.T) {
 			}
 			return nil, errNotFound
 		})
+
 		if got, err := n.lookupAddrs(t.Context(), "node-1"); !errors.Is(err, errNotFound) || got != nil {
 			t.Errorf("lookupAddrs(node-1) = %v, %v, want no addresses and errNotFound", got, err)
 		}
@@ -152,6 +155,7 @@ func testLookupFallsBackToLastAddress(t *testing.T) {
 			t.Errorf("lookupAddrs(node-1) = %v, %v, want [%s], %v", got, err, addr, refusal)
 		}
 	}
+
 	answers(func(context.Context) ([]netip.Addr, error) { return parseAsLookupResult("127.0.0.1") })
 	want("127.0.0.1", nil)
 	answers(func(context.Context) ([]netip.Addr, error) { return parseAsLookupResult("127.0.0.2") })
@@ -162,6 +166,7 @@ func testLookupFallsBackToLastAddress(t *testing.T) {
 	want("127.0.0.2", nil)
 	answers(func(context.Context) ([]netip.Addr, error) { return nil, errNotFound })
 	want("", errNotFound)
+
 	silent, end := context.WithCancel(t.Context())
 	answers(func(context.Context) ([]netip.Addr, error) { return hangUntilDone(silent) })
 	want("127.0.0.2", nil)
@@ -177,6 +182,7 @@ func TestDNSCacheSizeIsLimited(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if len(n.entries) > cacheEntriesMax {
 		t.Errorf("DNS cache has %d entries, want at most %d", len(n.entries), cacheEntriesMax)
 	}
@@ -197,11 +203,13 @@ func TestLookupTimesOutWithContext(t *testing.T) {
 	conn, err := net.ListenPacket("udp", "127.0.0.1:0") // a DNS server that never responds
 	must(t, err)
 	defer func() { must(t, conn.Close()) }()
+
 	silent := &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "udp", conn.LocalAddr().String())
 	}}
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
+
 	var failure *net.DNSError
 	if _, err := newDNSCache(silent.LookupNetIP).lookupAddrs(ctx, "node-1.test"); !errors.As(err, &failure) ||
 		!failure.Timeout() {

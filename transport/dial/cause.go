@@ -35,10 +35,12 @@ func CauseFromGRPCMessage(message string) string {
 	if quoted == nil {
 		return message
 	}
+
 	inner, err := strconv.Unquote(quoted[1])
 	if err != nil {
 		return message
 	}
+
 	var causes []string
 	for line := range strings.SplitSeq(inner, "\n") {
 		if cause := dialPrefixPattern.ReplaceAllString(line, ""); !slices.Contains(causes, cause) {

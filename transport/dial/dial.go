@@ -37,10 +37,12 @@ func dialFirstReachable(ctx context.Context, addr string, dial dialFunc) (net.Co
 	if err != nil || host == "" {
 		return dial(ctx, "tcp", addr)
 	}
+
 	found, err := sharedDNSCache.lookupAddrs(ctx, host)
 	if err != nil {
 		return nil, err
 	}
+
 	var failures []error
 	for i, ip := range found {
 		conn, err := dialWithShareOfTimeout(ctx, len(found)-i, net.JoinHostPort(ip, port), dial)
@@ -49,6 +51,7 @@ func dialFirstReachable(ctx context.Context, addr string, dial dialFunc) (net.Co
 		}
 		failures = append(failures, err)
 	}
+
 	return nil, errors.Join(failures...)
 }
 

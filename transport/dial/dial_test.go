@@ -42,12 +42,14 @@ func TestNodeConnDialsAddressUnchanged(t *testing.T) {
 			}
 			return nil, errors.New("refused")
 		}
+
 		conn, err := NewNodeConn(addr, grpc.WithContextDialer(dial),
 			grpc.WithTransportCredentials(insecure.NewCredentials()))
 		if err != nil {
 			t.Errorf("NewNodeConn(%q) failed: %v", addr, err)
 			continue
 		}
+
 		conn.Connect()
 		if got := <-dialled; got != addr {
 			t.Errorf("NewNodeConn(%q) dialed %q, want the address unchanged", addr, got)
@@ -61,6 +63,7 @@ func TestNodeConnResolvesNameOnReconnect(t *testing.T) {
 	first, addr := startHealthServer(t, "127.0.0.1:0")
 	_, port, err := net.SplitHostPort(addr)
 	must(t, err)
+
 	conn, err := NewNodeConn(net.JoinHostPort("node-1.test", port),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithConnectParams(grpc.ConnectParams{
@@ -69,10 +72,12 @@ func TestNodeConnResolvesNameOnReconnect(t *testing.T) {
 		}))
 	must(t, err)
 	defer func() { must(t, conn.Close()) }()
+
 	// gRPC's own resolver repeats a DNS lookup only after 30 s. This timeout is shorter, so that
 	// the test cannot pass by waiting for that lookup.
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
+
 	_, err = healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{})
 	must(t, err)
 
@@ -140,10 +145,12 @@ func (n *fakeDNSServer) answerQueries(conn net.PacketConn) {
 		if err != nil {
 			return // ReadFrom fails once the test has closed the socket
 		}
+
 		var m dnsmessage.Message
 		if m.Unpack(buf[:size]) != nil || len(m.Questions) != 1 {
 			continue
 		}
+
 		m.Response = true
 		m.Additionals = nil
 		if q := m.Questions[0]; q.Type == dnsmessage.TypeA {
@@ -154,6 +161,7 @@ func (n *fakeDNSServer) answerQueries(conn net.PacketConn) {
 				})
 			}
 		}
+
 		if reply, err := m.Pack(); err == nil {
 			_, _ = conn.WriteTo(reply, from) // the resolver retries if the reply is lost
 		}
@@ -164,8 +172,10 @@ func TestDialSplitsTimeoutAcrossAddresses(t *testing.T) {
 	useFakeDNS(t, [4]byte{127, 0, 0, 1}, [4]byte{127, 0, 0, 2}, [4]byte{127, 0, 0, 3})
 	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Hour)
 	defer cancel()
+
 	reachable, peer := net.Pipe()
 	defer peer.Close()
+
 	var timeouts []time.Duration
 	conn, err := dialFirstReachable(ctx, "node.test:7071", func(ctx context.Context, _, _ string) (net.Conn, error) {
 		deadline, _ := ctx.Deadline()
@@ -176,6 +186,7 @@ func TestDialSplitsTimeoutAcrossAddresses(t *testing.T) {
 		return nil, context.DeadlineExceeded
 	})
 	must(t, err)
+
 	// Each attempt gets an equal share of the time left. The attempts here use none of it.
 	if want := []time.Duration{2 * time.Hour, 3 * time.Hour, 6 * time.Hour}; !slices.Equal(timeouts, want) {
 		t.Errorf("timeouts = %v, want %v", timeouts, want)
@@ -192,6 +203,7 @@ func TestNodeConnUsesHostAsTLSServerName(t *testing.T) {
 			return nil, errors.New("that was all")
 		}}).Handshake() // fails on purpose after capturing the server name
 	}()
+
 	conn, err := NewNodeConn("node-1.test:7071", grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{})),
 		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return near, nil }))
 	must(t, err)

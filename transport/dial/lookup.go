@@ -41,16 +41,19 @@ type queryResult struct {
 func (r resolver) lookupHost(host string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
+
 	l := &hostLookup{
 		ctx:                  ctx,
 		resolve:              r,
 		results:              make(chan queryResult, 1+2*len(addressFamilies)),
 		pendingIPFamilyCount: len(addressFamilies),
 	}
+
 	l.startQuery("ip", host, len(addressFamilies))
 	splitFamilies := time.After(separateIPv4IPv6QueryDelay)
 	skipSearchDomains := time.After(separateIPv4IPv6QueryDelay + skipSearchDomainsDelay)
 	var graceOver <-chan time.Time
+
 	for l.pendingIPFamilyCount > 0 {
 		select {
 		case a := <-l.results:
@@ -66,6 +69,7 @@ func (r resolver) lookupHost(host string) ([]string, error) {
 			return uniqueAddrStrings(l.foundAddrs), nil
 		}
 	}
+
 	return uniqueAddrStrings(l.foundAddrs), l.resultError()
 }
 
@@ -97,6 +101,7 @@ func (l *hostLookup) resultError() error {
 	if len(l.foundAddrs) > 0 {
 		return nil
 	}
+
 	for _, err := range l.failures {
 		if !isNotFound(err) {
 			return err

@@ -34,17 +34,21 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	if !ok {
 		a = &messageReceiveState{destinationMessage: v}
 	}
+
 	v = a.destinationMessage
 	if u, ok := v.(*DeferredDecode); ok {
 		u.BeforeDecode()
 		v = u.Message
 	}
+
 	m, ok := v.(proto.Message)
 	if !ok {
 		return fmt.Errorf("guard: cannot decode into %T: the type is not a protobuf message", v)
 	}
+
 	buf := data.MaterializeToBuffer(packing.BufferPool())
 	defer buf.Free()
+
 	b, err := a.decompress(buf.ReadOnlyData())
 	if err != nil || a.limitErr != nil {
 		return err
@@ -105,6 +109,7 @@ func elementFieldTableOf(d protoreflect.MessageDescriptor) *elementFieldTable {
 	if s, ok := elementFieldTableCache.Load(d.FullName()); ok {
 		return s.(*elementFieldTable)
 	}
+
 	s := &elementFieldTable{}
 	for i := range d.Fields().Len() {
 		f := d.Fields().Get(i)
@@ -112,16 +117,19 @@ func elementFieldTableOf(d protoreflect.MessageDescriptor) *elementFieldTable {
 		if n > inspectedFieldNumberMax || f.Message() == nil && f.Cardinality() != protoreflect.Repeated {
 			continue
 		}
+
 		if f.Message() == nil && f.Kind() != protoreflect.StringKind && f.Kind() != protoreflect.BytesKind {
 			// Repeated numeric fields do not count toward the limit on elements per message. They
 			// use little memory: at most eight bytes per value.
 			continue
 		}
+
 		for len(s.fields) <= n {
 			s.fields = append(s.fields, nil)
 		}
 		s.fields[n] = &elementField{descriptor: f.Message()}
 	}
+
 	kept, _ := elementFieldTableCache.LoadOrStore(d.FullName(), s)
 	return kept.(*elementFieldTable)
 }
@@ -142,6 +150,7 @@ func (s *elementFieldTable) remainingElementBudget(b []byte, budget int) int {
 		if n < 0 {
 			return budget // malformed; proto.Unmarshal will report the error
 		}
+
 		b = b[n:]
 		if kind != protowire.BytesType {
 			n = encodedValueLen(number, kind, b)
@@ -151,6 +160,7 @@ func (s *elementFieldTable) remainingElementBudget(b []byte, budget int) int {
 			b = b[n:]
 			continue
 		}
+
 		var content []byte
 		if len(b) > 0 && b[0] < 0x80 && int(b[0]) < len(b) {
 			content = b[1 : 1+int(b[0])]
@@ -158,10 +168,12 @@ func (s *elementFieldTable) remainingElementBudget(b []byte, budget int) int {
 		} else if content, n = protowire.ConsumeBytes(b); n < 0 {
 			return budget
 		}
+
 		b = b[n:]
 		if int(number) >= len(s.fields) || s.fields[number] == nil {
 			continue
 		}
+
 		budget--
 		if inner := s.fields[number].nestedFieldTable(); inner != nil {
 			budget = inner.remainingElementBudget(content, budget)

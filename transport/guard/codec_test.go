@@ -72,6 +72,7 @@ func TestCodecAcceptsLargeValidMessages(t *testing.T) {
 	for i := range uint64(8192) {
 		items.Items = append(items.Items, &multiraftv1.AppendItem{RequestId: i})
 	}
+
 	frame := &raftv1.Frame{}
 	for i := range uint64(80_000) { // heartbeats for 80,000 Raft groups take about 1 MiB
 		frame.Heartbeats = append(frame.Heartbeats, &raftv1.GroupHeartbeat{
@@ -82,6 +83,7 @@ func TestCodecAcceptsLargeValidMessages(t *testing.T) {
 			Commit:      1,
 		})
 	}
+
 	for i := range uint64(1 << 14) {
 		frame.Envelopes = append(frame.Envelopes, &raftv1.Envelope{
 			GroupId:     i,
@@ -91,6 +93,7 @@ func TestCodecAcceptsLargeValidMessages(t *testing.T) {
 			Entries:     []*raftv1.LogEntry{{Term: 1, Index: i, Data: make([]byte, 20)}},
 		})
 	}
+
 	for name, m := range map[string]proto.Message{
 		"items": items,
 		"records": &multiraftv1.AppendItem{
@@ -107,6 +110,7 @@ func TestCodecAcceptsLargeValidMessages(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		got := m.ProtoReflect().New().Interface()
 		if err := decode(b, got); err != nil || proto.Size(got) != len(b) {
 			t.Errorf("%s: decode = %v with a message of %d bytes, want nil and %d bytes",
@@ -126,6 +130,7 @@ func TestCodecRejectsMalformedMessages(t *testing.T) {
 			t.Errorf("%s: decoding a malformed message succeeded, want an error", name)
 		}
 	}
+
 	if err := Codec().Unmarshal(nil, "text"); err == nil {
 		t.Error("Unmarshal into a string succeeded, want an error")
 	}
@@ -161,6 +166,7 @@ func BenchmarkMarshalFrame(b *testing.B) {
 			},
 		},
 	}
+
 	for b.Loop() {
 		data, err := Codec().Marshal(m)
 		if err != nil {
@@ -185,10 +191,12 @@ func BenchmarkUnmarshalFrame(b *testing.B) {
 			Entries:     []*raftv1.LogEntry{{Term: 7, Index: 1<<20 + 1, Data: make([]byte, 200)}},
 		})
 	}
+
 	wire, err := proto.Marshal(&raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Frame{Frame: frame}})
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	b.Run("counting", func(b *testing.B) {
 		for b.Loop() {
 			if err := checkElementCount(wire, new(raftv1.ExchangeRequest).ProtoReflect().Descriptor()); err != nil {
@@ -196,6 +204,7 @@ func BenchmarkUnmarshalFrame(b *testing.B) {
 			}
 		}
 	})
+
 	b.Run("unpacking", func(b *testing.B) {
 		for b.Loop() {
 			if err := proto.Unmarshal(wire, new(raftv1.ExchangeRequest)); err != nil {

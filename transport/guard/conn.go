@@ -74,6 +74,7 @@ func newConn(c net.Conn, l *Listener, host string) *conn {
 		inboundStreams: map[uint32]*inboundStream{},
 		plaintext:      !l.usesTLS && !l.nonHTTP2,
 	}
+
 	g.inboundParser, g.outboundParser =
 		frameParser{sink: (*inboundFrameSink)(g), prefaceBytesLeft: clientPrefaceBytes},
 		frameParser{sink: (*outboundFrameSink)(g)}
@@ -104,22 +105,27 @@ func (c *conn) enforceLimitsOnRead(b []byte, err error) (int, error) {
 	if len(b) == 0 {
 		return 0, err
 	}
+
 	c.mu.Lock()
 	if !c.forceClosed {
 		c.inboundParser.feed(b)
 	}
+
 	resets := c.pendingStreamResetCount
 	headersTooLarge := c.headerBlockBytes > headerBlockBytesMax
 	c.pendingStreamResetCount = 0
 	c.mu.Unlock()
+
 	if resets > 0 {
 		c.listener.recordStreamResets(c, resets)
 	}
+
 	if headersTooLarge {
 		c.listener.counters.Offences.Add(1)
 		c.listener.recordProtocolViolations(c, 1)
 		c.forceClose()
 	}
+
 	c.listener.enforcePartialMessageLimit()
 	if c.isForceClosed() {
 		return 0, net.ErrClosed
@@ -139,6 +145,7 @@ func (c *conn) Write(b []byte) (n int, err error) {
 	if c.listener.nonHTTP2 {
 		return c.writeTrackingProgress(net.Buffers{b})
 	}
+
 	err = c.writeWithTimeout(func() error {
 		n, err = c.Conn.Write(b)
 		return err
@@ -159,6 +166,7 @@ func (c *conn) writeWithTimeout(f func() error) error {
 	if err := c.SetWriteDeadline(time.Now().Add(timeout)); err != nil {
 		return err
 	}
+
 	err := f()
 	if err != nil {
 		c.forceClose()
@@ -188,12 +196,14 @@ func (c *conn) writeTrackingProgress(b net.Buffers) (written int, err error) {
 		if err = c.SetWriteDeadline(time.Now().Add(min(timeout, writeRetryInterval))); err == nil {
 			n, err = b.WriteTo(c.Conn) // removes the written bytes from b
 		}
+
 		written += int(n)
 		if c.bytesSinceProgress.Add(n) >= writeProgressBytesMin {
 			stalledSince = time.Now()
 			c.bytesSinceProgress.Store(0)
 			c.lastWriteProgressAt.Store(new(stalledSince))
 		}
+
 		if err == nil {
 			return written, nil
 		}
@@ -223,9 +233,11 @@ func (c *conn) parseOutboundFrames(b []byte) {
 	if !c.forceClosed {
 		c.outboundParser.feed(b)
 	}
+
 	violations := c.pendingViolationCount
 	c.pendingViolationCount = 0
 	c.mu.Unlock()
+
 	if violations > 0 {
 		c.listener.recordProtocolViolations(c, violations)
 	}
@@ -334,6 +346,7 @@ func (r *inboundFrameSink) onData(stream uint32, piece []byte) {
 	if u == nil || u.halfClosed {
 		return
 	}
+
 	c.addPartialMessageBytes(u.consume(piece))
 	if u.partialMessageBytes == 0 {
 		u.partialMessageSeq = 0
@@ -353,6 +366,7 @@ func (r *inboundFrameSink) onStreamEnd(stream uint32, reset bool) {
 		c.untrackStream(stream)
 		return
 	}
+
 	if u := c.inboundStreams[stream]; u != nil {
 		c.addPartialMessageBytes(-u.partialMessageBytes)
 		*u = inboundStream{halfClosed: true}

@@ -22,11 +22,13 @@ func TestWriteTimeoutRestartsOnProgress(t *testing.T) {
 			ctx := ContextWithConn(t.Context(), c)
 			written := make(chan error, 1)
 			go func() { written <- WriteBuffers(c, net.Buffers{make([]byte, reads*writeProgressBytesMin)}) }()
+
 			for range reads {
 				<-time.After(time.Second)
 				if _, err := io.CopyN(io.Discard, client, int64(bytesPerSecond)); err != nil {
 					break // the server closed the connection; the write's error is checked below
 				}
+
 				<-time.After(writeRetryInterval)
 				synctest.Wait()
 				if age := time.Since(LastWriteProgress(ctx)); (age <= writeRetryInterval) != (want == nil) {
@@ -34,6 +36,7 @@ func TestWriteTimeoutRestartsOnProgress(t *testing.T) {
 						bytesPerSecond, age, writeRetryInterval, want == nil)
 				}
 			}
+
 			if err := <-written; !errors.Is(err, want) {
 				t.Errorf("client reads %d bytes/s: WriteBuffers = %v, want %v", bytesPerSecond, err, want)
 			}

@@ -89,6 +89,7 @@ func startEchoServerOn(t *testing.T, l *Listener) *testServer {
 	s := &testServer{Listener: l, t: t, ctx: ctx, addr: l.Addr().String()}
 	opts := append(s.ServerOptions(), grpc.UnknownServiceHandler(s.echoMessages), grpc.WaitForHandlers(true))
 	s.configureTLS()
+
 	if s.certs != nil {
 		// Copy the server's config now, because some tests later replace s.certs to change only the
 		// client.
@@ -96,6 +97,7 @@ func startEchoServerOn(t *testing.T, l *Listener) *testServer {
 		opts = append(opts, grpc.Creds(s.Credentials(func() *tls.Config { return config }, s.recordHandshakeError)),
 			grpc.ConnectionTimeout(s.handshakeTimeout))
 	}
+
 	g := grpc.NewServer(opts...)
 	WrapServiceRegistrar(g).RegisterService(&testService, s)
 	var loop sync.WaitGroup
@@ -113,6 +115,7 @@ func startEchoServerOn(t *testing.T, l *Listener) *testServer {
 				"after Stop, the listener counts %d partial message bytes, %d streams and %d connections, "+
 					"want 0 each", p, n, len(s.conns))
 		}
+
 		for name, h := range s.hosts {
 			if h.connCount != 0 {
 				t.Errorf("after Stop, the listener counts %d connections from %s, want 0", h.connCount, name)
@@ -126,6 +129,7 @@ func (s *testServer) echoMessages(_ any, stream grpc.ServerStream) error {
 	s.mu.Lock()
 	s.callContexts = append(s.callContexts, stream.Context())
 	s.mu.Unlock()
+
 	for {
 		m := new(wrapperspb.BytesValue)
 		if err := stream.RecvMsg(m); err != nil {
@@ -134,6 +138,7 @@ func (s *testServer) echoMessages(_ any, stream grpc.ServerStream) error {
 			}
 			return err
 		}
+
 		if s.responseBytes > 0 {
 			m.Value = make([]byte, s.responseBytes)
 		}
@@ -169,6 +174,7 @@ func (s *testServer) sendPartialMessage(c *guardtest.Client, announced, sent int
 	id, err := c.OpenStream(testMethod)
 	s.must(err)
 	s.must(c.Send(id, guardtest.GRPCLengthPrefix(false, announced), false))
+
 	// A message above 64 KiB exceeds the initial HTTP/2 flow-control window, so wait until the
 	// server enlarges the window.
 	if announced > 1<<16 {
@@ -176,6 +182,7 @@ func (s *testServer) sendPartialMessage(c *guardtest.Client, announced, sent int
 			return seen.WindowIncrementByStream[id] >= int64(announced)
 		}))
 	}
+
 	s.must(c.Send(id, make([]byte, sent), false))
 	testkit.Eventually(s.t, "the server has read the bytes", func() bool {
 		return s.partialMessageBytes.Load() >= before+int64(sent) || s.counters.Uploads.Load() > 0

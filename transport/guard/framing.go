@@ -79,6 +79,7 @@ func (f *frameParser) parseHeader() {
 	if f.frameType == frameData && f.flags&flagPadded != 0 {
 		f.paddingBytes = unknownPadding
 	}
+
 	f.sink.onFrameHeader(f.frameType, f.streamID, f.payloadBytesLeft)
 	if f.payloadBytesLeft == 0 {
 		f.finishFrame()
@@ -99,6 +100,7 @@ func (f *frameParser) parsePayload(b []byte) {
 			f.sink.onData(f.streamID, b)
 		}
 	}
+
 	if f.frameType == frameGoAway {
 		f.headerLen += copy(f.headerBuf[f.headerLen:goAwayFixedFieldBytes], b)
 	}
@@ -140,6 +142,7 @@ func (m *grpcMessageTracker) consume(b []byte) (change int64) {
 			}
 			m.messageBytesLeft = int64(binary.BigEndian.Uint32(m.lengthPrefix[1:]))
 		}
+
 		n := min(m.messageBytesLeft, int64(len(b)))
 		m.messageBytesLeft = m.messageBytesLeft - n
 		m.partialMessageBytes = m.partialMessageBytes + n

@@ -88,6 +88,7 @@ func writeRandomFrame(t *rapid.T, fr *http2.Framer, want *recordingSink) {
 		err = fr.WriteWindowUpdate(stream, 1)
 		last = false
 	}
+
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,6 +106,7 @@ func TestFrameParserHandlesAnySplit(t *testing.T) {
 		for range rapid.IntRange(0, 12).Draw(t, "frames") {
 			writeRandomFrame(t, fr, want)
 		}
+
 		got := &recordingSink{dataByStream: map[uint32]string{}}
 		f := frameParser{sink: got, prefaceBytesLeft: clientPrefaceBytes}
 		for b := wire.Bytes(); len(b) > 0; {
@@ -112,6 +114,7 @@ func TestFrameParserHandlesAnySplit(t *testing.T) {
 			f.feed(b[:n])
 			b = b[n:]
 		}
+
 		if !got.equal(want) {
 			t.Fatalf("frame parser events:\ngot  %+v\nwant %+v", got, want)
 		}
@@ -125,16 +128,19 @@ func TestMessageTrackerCountsPartialBytes(t *testing.T) {
 			n := rapid.IntRange(0, 30).Draw(t, "bytes")
 			wire = append(append(wire, guardtest.GRPCLengthPrefix(false, n)...), make([]byte, n)...)
 		}
+
 		announced := rapid.IntRange(1, 1<<24).Draw(t, "announced")
 		open := append(guardtest.GRPCLengthPrefix(true, announced), make([]byte, min(announced-1, 50))...)
 		open = open[:rapid.IntRange(0, len(open)).Draw(t, "come")]
 		var m grpcMessageTracker
 		var held int64
+
 		for b := append(wire, open...); len(b) > 0; {
 			n := rapid.IntRange(1, len(b)).Draw(t, "piece")
 			held += m.consume(b[:n])
 			b = b[n:]
 		}
+
 		if held != int64(len(open)) || m.partialMessageBytes != held {
 			t.Fatalf("partialMessageBytes = %d and consume results sum to %d, want %d for both",
 				m.partialMessageBytes, held, len(open))
@@ -157,12 +163,14 @@ func FuzzFrames(f *testing.F) {
 			c.outboundParser.feed(rest[:n])
 			rest = rest[n:]
 		}
+
 		costs := int64(len(b) / frameHeaderBytes * frameMemoryOverheadBytes)
 		held := l.partialMessageBytes.Load()
 		if held < 0 || held > int64(len(b))+costs || l.openStreamCount.Load() != int64(len(c.inboundStreams)) {
 			t.Fatalf("after parsing %d bytes: %d partial message bytes and %d open streams, want 0 to %d bytes and "+
 				"%d streams", len(b), held, l.openStreamCount.Load(), int64(len(b))+costs, len(c.inboundStreams))
 		}
+
 		c.untrackAllStreams()
 		if l.partialMessageBytes.Load() != 0 || l.openStreamCount.Load() != 0 {
 			t.Fatalf("after untrackAllStreams: %d partial message bytes and %d open streams, want 0 and 0",

@@ -18,6 +18,7 @@ func TestPartialMessageLimitClosesOldest(t *testing.T) {
 	limits.PartialMessageBytesMax = 3 << 20
 	s := startEchoServer(t, limits)
 	var cs []*guardtest.Client
+
 	// Each connection sends just under 1 MiB, so that the total stays within the limit even with
 	// the per-frame overhead.
 	for range 3 {
@@ -25,12 +26,15 @@ func TestPartialMessageLimitClosesOldest(t *testing.T) {
 		s.sendPartialMessage(c, 8<<20, 1<<20-30_000)
 		cs = append(cs, c)
 	}
+
 	s.must(s.callEcho(10_000))
 	if n := s.counters.Uploads.Load(); n != 0 {
 		t.Fatalf("%d connections closed below PartialMessageBytesMax, want 0", n)
 	}
+
 	s.sendPartialMessage(s.dial(), 8<<20, 1<<20-30_000)
 	s.must(cs[0].Await(s.ctx, isClosed))
+
 	// While this 1 MiB message arrives, the total exceeds PartialMessageBytesMax again. The server
 	// must close cs[1], which now has the oldest incomplete message.
 	s.must(s.callEcho(1 << 20))
@@ -50,6 +54,7 @@ func TestPartialMessageLimitCountsOverhead(t *testing.T) {
 	id, err := c.OpenStream(testMethod)
 	s.must(err)
 	s.must(c.Send(id, guardtest.GRPCLengthPrefix(false, 10_000), false))
+
 	// Send one-byte frames, whose overhead exceeds the limit. Ignore the error, because the server
 	// is expected to close the connection.
 	_ = c.SendInFrames(id, make([]byte, 9_000), 1, false)
@@ -66,6 +71,7 @@ func TestPartialMessageIsReleasedOnStreamEnd(t *testing.T) {
 	s.must(c.Send(half, nil, true)) // half-close the stream in the middle of the message
 	s.must(c.Send(whole, make([]byte, 400), false))
 	testkit.Eventually(s.t, "no partial message is held", func() bool { return s.partialMessageBytes.Load() == 0 })
+
 	// Memory must also be released when the server ends a call in the middle of a message. The
 	// stream "over" announces an oversized message, so the server rejects it. The stream "small"
 	// must keep working.
@@ -95,30 +101,37 @@ func TestStreamLimitGuaranteesStreamsPerConn(t *testing.T) {
 		s.must(err)
 		return id
 	}
+
 	for i := range limits.StreamsMax {
 		open()
 		testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.receivedCallContexts()) == i+1 })
 	}
+
 	for range 10 {
 		id := open()
 		s.must(greedy.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
 			return strings.HasPrefix(seen.StreamOutcomes[id], "8 too many calls")
 		}))
 	}
+
 	testkit.Eventually(s.t, "all streams are in use", func() bool {
 		return s.openStreamCount.Load() == int64(limits.StreamsMax)
 	})
+
 	// Although the stream limit is reached, another connection can still make calls one at a time.
 	for range 10 {
 		s.must(s.callEcho(10))
 	}
+
 	if n := s.counters.Calls.Load(); n != 10 {
 		t.Errorf("%d calls refused, want 10", n)
 	}
+
 	s.must(greedy.Reset(1))
 	testkit.Eventually(s.t, "a stream is free", func() bool {
 		return s.openStreamCount.Load() < int64(limits.StreamsMax)
 	})
+
 	before := len(s.receivedCallContexts())
 	open()
 	testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.receivedCallContexts()) == before+1 })
@@ -148,6 +161,7 @@ func TestConnectionLimits(t *testing.T) {
 				t.Cleanup(func() { _ = c.Close() })
 				return c
 			}
+
 			answers := func(c *guardtest.Client) {
 				s.must(c.Ping())
 				s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAckCount == 1 }))
@@ -157,10 +171,12 @@ func TestConnectionLimits(t *testing.T) {
 				taken = append(taken, dial(from))
 				answers(taken[len(taken)-1])
 			}
+
 			s.must(dial(tc.many).Await(s.ctx, isClosed))
 			if n := s.counters.Connections.Load(); n != 1 {
 				t.Errorf("%d connections refused, want 1", n)
 			}
+
 			s.must(taken[len(taken)-1].Close())
 			testkit.Eventually(s.t, "the closed connection is released", func() bool {
 				s.Listener.mu.Lock()
@@ -177,16 +193,19 @@ func TestConnectionRateLimitPerHost(t *testing.T) {
 	limits.ConnectionsPerHostMax = 3
 	limits.ConnectsPerSecond = 1e-9
 	s := startEchoServer(t, limits)
+
 	for range limits.ConnectionsPerHostMax {
 		c := s.dial()
 		s.must(c.Ping())
 		s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAckCount == 1 }))
 		s.must(c.Close())
 	}
+
 	s.must(s.dial().Await(s.ctx, isClosed))
 	other, err := s.dialFrom("127.0.0.2")
 	s.must(err)
 	defer other.Close()
+
 	s.must(other.Ping())
 	s.must(other.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAckCount == 1 }))
 }
@@ -203,6 +222,7 @@ func TestStreamResetLimitBlocksHost(t *testing.T) {
 			s.must(c.Reset(id))
 		}
 	}
+
 	first := s.dial()
 	second := s.dial()
 	reset(first, 6)
@@ -216,17 +236,21 @@ func TestStreamResetLimitBlocksHost(t *testing.T) {
 	if n := s.counters.Resets.Load(); n != 1 {
 		t.Errorf("%d connections closed for too many stream resets, want 1", n)
 	}
+
 	// The host has exceeded its limit on canceled calls. Its first connection must stay open, but
 	// new connections must be refused.
 	s.must(first.Ping())
 	s.must(first.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAckCount == 2 }))
 	s.must(s.dial().Await(s.ctx, isClosed))
+
 	other, err := s.dialFrom("127.0.0.2")
 	s.must(err)
 	defer other.Close()
+
 	reset(other, 10)
 	s.must(other.Ping())
 	s.must(other.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAckCount == 1 }))
+
 	// The stream is already closed, so resetting it again must not count toward the host's limit.
 	s.must(other.Reset(1))
 	s.must(other.Ping())
@@ -267,13 +291,16 @@ func TestListenerEvictsIdleHosts(t *testing.T) {
 	if !l.admitConn(stays) {
 		t.Fatal("admitConn(first connection) = false, want true")
 	}
+
 	for i := range idleHostEvictionThreshold + 10 {
 		c := newConn(nil, l, fmt.Sprint(i))
 		if !l.admitConn(c) {
 			t.Fatalf("admitConn(host %d) = false, want true", i)
 		}
+
 		l.removeConn(c)
 		l.mu.Lock()
+
 		// The Listener discards a host's state only after the host's rate limit buckets have
 		// refilled. Simulate that refill for every host except host 7, which must therefore be
 		// kept.
@@ -283,6 +310,7 @@ func TestListenerEvictsIdleHosts(t *testing.T) {
 		}
 		l.mu.Unlock()
 	}
+
 	if n := len(l.hosts); n > idleHostEvictionThreshold || l.hosts["connected"] == nil || l.hosts["7"] == nil {
 		t.Errorf(
 			"after eviction: %d hosts, connected host %v, rate-limited host %v, want at most %d "+
@@ -305,6 +333,7 @@ func TestIPv6AddressesInOnePrefixShareHost(t *testing.T) {
 			t.Errorf("HostOf(%s) = %s, want %s", addr, got, want)
 		}
 	}
+
 	if got := HostOf(&net.UnixAddr{Name: "@", Net: "unix"}); got != "@" {
 		t.Errorf("HostOf(Unix address @) = %s, want @", got)
 	}
@@ -315,23 +344,27 @@ func TestWriteTimeoutClosesConnection(t *testing.T) {
 		limits := veryHighLimits()
 		limits.WriteTimeout = 50 * time.Millisecond
 		s := startEchoServer(t, limits)
+
 		// The response exceeds the kernel's socket buffers. The client never reads, so the server's
 		// write blocks.
 		s.responseBytes = 64 << 20
 		conn, err := s.connect("127.0.0.1")
 		s.must(err)
 		defer conn.Close()
+
 		_, err = conn.Write([]byte(http2.ClientPreface))
 		s.must(err)
 		fr := http2.NewFramer(conn, nil)
 		s.must(fr.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1 << 30}))
 		s.must(fr.WriteWindowUpdate(0, 1<<30))
+
 		// block holds the HPACK-encoded headers of a gRPC call: :method, :scheme, :path, :authority and
 		// content-type.
 		block := "\x83\x86\x04\x09/any.S/Me\x01\x07hostile\x0f\x10\x10application/grpc"
 		s.must(fr.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: []byte(block), EndHeaders: true}))
 		s.must(fr.WriteData(1, false, guardtest.GRPCLengthPrefix(false, 0)))
 		testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.receivedCallContexts()) == 1 })
+
 		select {
 		case <-s.receivedCallContexts()[0].Done():
 		case <-s.ctx.Done():
@@ -351,6 +384,7 @@ func TestCloseConnectionEndsItsCalls(t *testing.T) {
 	if !CloseConnection(s.receivedCallContexts()[0]) {
 		t.Error("CloseConnection(context of an open call) = false, want true")
 	}
+
 	s.must(c.Await(s.ctx, isClosed))
 	if CloseConnection(t.Context()) || ClientHost(t.Context()) != "" {
 		t.Error("CloseConnection or ClientHost found a connection in a context that has none")
@@ -389,6 +423,7 @@ func TestCountersHaveUniqueLabels(t *testing.T) {
 		}
 		seen[value] += v
 	})
+
 	if len(seen) != 8 || seen["call"] != 3 {
 		t.Errorf("counters by label value = %v, want 8 values with call:3", seen)
 	}

@@ -102,10 +102,12 @@ func (a *messageReceiveState) reserveMemory(n int) bool {
 func (l *Listener) reserveDecompressionMemory(c *conn, n int) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	h := l.hosts[c.host]
 	if n > 0 && (h == nil || h.decompressedBytes+n > l.limits.DecompressedBytesMax-l.decompressedBytes) {
 		return false
 	}
+
 	l.decompressedBytes += n
 	// h is not nil, even when freeing memory: a host stays in l.hosts as long as it has memory
 	// reserved.
@@ -125,6 +127,7 @@ func (a *messageReceiveState) decompress(b []byte) ([]byte, error) {
 	if a.conn == nil {
 		return inflate(b, unknownHostInflateBytesMax, a.reserveMemory)
 	}
+
 	l := a.conn.listener
 	out, err := inflate(b, l.limits.MessageBytesMax, a.reserveMemory)
 	switch {
@@ -136,6 +139,7 @@ func (a *messageReceiveState) decompress(b []byte) ([]byte, error) {
 			l.limits.MessageBytesMax)
 		err = nil
 	}
+
 	if a.limitErr != nil {
 		l.counters.Inflated.Add(1)
 	}
@@ -150,9 +154,11 @@ var gzipReaderPool = sync.Pool{New: func() any { return new(gzip.Reader) }}
 func inflate(b []byte, limit int, reserve func(int) bool) (out []byte, err error) {
 	r := gzipReaderPool.Get().(*gzip.Reader)
 	defer gzipReaderPool.Put(r)
+
 	if err := r.Reset(bytes.NewReader(b)); err != nil {
 		return nil, err
 	}
+
 	for next := max(sizeFromGzipTrailer(b), inflateBufferBytesMin); ; next = 2 * cap(out) {
 		// Allocate one extra byte, so that a read can still return io.EOF when the data has exactly
 		// the expected size.
@@ -160,12 +166,14 @@ func inflate(b []byte, limit int, reserve func(int) bool) (out []byte, err error
 		if !reserve(next - cap(out)) {
 			return nil, errInflateNoMemory
 		}
+
 		out = append(make([]byte, 0, next), out...)
 		for err == nil && len(out) < cap(out) {
 			var n int
 			n, err = r.Read(out[len(out):cap(out)])
 			out = out[:len(out)+n]
 		}
+
 		switch {
 		case errors.Is(err, io.EOF):
 			return out, nil

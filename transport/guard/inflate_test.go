@@ -57,6 +57,7 @@ func TestCompressedCallsSucceed(t *testing.T) {
 		grpc.WithDefaultCallOptions(grpc.UseCompressor(grpcgzip.Name)))
 	s.must(err)
 	defer func() { s.must(conn.Close()) }()
+
 	for _, size := range []int{0, 1, 100, 1 << 20} {
 		for range 5 {
 			err := conn.Invoke(s.ctx, "/any.Known/Call", wrapperspb.Bytes(make([]byte, size)),
@@ -66,6 +67,7 @@ func TestCompressedCallsSucceed(t *testing.T) {
 			}
 		}
 	}
+
 	s.must(s.callEcho(100))
 }
 
@@ -79,6 +81,7 @@ func TestDecompressedSizeIsLimited(t *testing.T) {
 		s.must(err)
 		return gzipped(t, b)
 	}
+
 	c := s.dial()
 	if outcome := s.awaitCallStatus(c,
 		s.sendGzipped(c, "/any.Known/Call", message(2<<20), true)); outcome !=
@@ -86,6 +89,7 @@ func TestDecompressedSizeIsLimited(t *testing.T) {
 		t.Errorf("gzip call above MessageBytesMax: status = %q, want 8 (ResourceExhausted) with the size limit",
 			outcome)
 	}
+
 	held := func(want int) {
 		t.Helper()
 		testkit.Eventually(s.t, "the inflated bytes are accounted for", func() bool {
@@ -94,6 +98,7 @@ func TestDecompressedSizeIsLimited(t *testing.T) {
 			return s.decompressedBytes >= want && (want > 0 || s.decompressedBytes == 0)
 		})
 	}
+
 	held(0)
 	// One host may reserve at most half of DecompressedBytesMax. The first large message fits in
 	// that half, and a second one from the same host must be rejected.
@@ -103,13 +108,16 @@ func TestDecompressedSizeIsLimited(t *testing.T) {
 		s.sendGzipped(c, "/any.Known/Hold", message(1<<20-100), true)); outcome != "8 no room to inflate" {
 		t.Errorf("gzip call above the host's decompression budget: status = %q, want \"8 no room to inflate\"", outcome)
 	}
+
 	other, err := s.dialFrom("127.0.0.2")
 	s.must(err)
 	defer other.Close()
+
 	if outcome := s.awaitCallStatus(other,
 		s.sendGzipped(other, "/any.Known/Call", message(1<<19), true)); outcome != "0 " {
 		t.Errorf("gzip call from another host: status = %q, want 0 (OK)", outcome)
 	}
+
 	s.must(c.Reset(first))
 	held(0)
 	if outcome := s.awaitCallStatus(c, s.sendGzipped(c, "/any.Known/Call", message(1<<20-100), true)); outcome != "0 " {
@@ -129,11 +137,13 @@ func TestInvalidGzipCountsAsViolation(t *testing.T) {
 			limits.ProtocolViolationsPerSecond = 1e-9
 			s := startEchoServer(t, limits)
 			c := s.dial()
+
 			// gRPC status 13 is INTERNAL.
 			outcome := s.awaitCallStatus(c, s.sendGzipped(c, "/any.Known/Call", message, true))
 			if !strings.HasPrefix(outcome, "13 ") {
 				t.Errorf("call with invalid gzip data: status = %q, want 13 (Internal)", outcome)
 			}
+
 			s.sendGzipped(c, "/any.Known/Call", message, true)
 			s.must(c.Await(s.ctx, isClosed))
 			s.must(s.dial().Await(s.ctx, isClosed))
@@ -150,6 +160,7 @@ func FuzzInflate(f *testing.F) {
 			if damage > 0 && len(packed) > 0 {
 				packed[int(damage)%len(packed)] ^= byte(damage >> 8)
 			}
+
 			room := 0
 			out, err := inflate(packed, most, func(n int) bool {
 				room += n

@@ -127,6 +127,7 @@ func Listen(l net.Listener, cfg Config) *Listener {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
+
 	return &Listener{
 		Listener:        l,
 		limits:          cfg.Limits,
@@ -164,6 +165,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		g := newConn(c, l, HostOf(c.RemoteAddr()))
 		entered := l.admitConn(g)
 		if !entered || g.usesOverflowSlot.Load() {
@@ -180,6 +182,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 func (l *Listener) admitConn(c *conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	h := l.hosts[c.host]
 	now := time.Now()
 	if h == nil {
@@ -193,10 +196,12 @@ func (l *Listener) admitConn(c *conn) bool {
 		}
 		l.hosts[c.host] = h
 	}
+
 	l.refillBuckets(h, now)
 	if h.streamResetBucket.tokens < 0 || h.violationBucket.tokens < 0 || !l.assignConnSlot(c, h) {
 		return false
 	}
+
 	l.conns[c] = struct{}{}
 	h.connCount++
 	return true
@@ -225,6 +230,7 @@ func (l *Listener) evictIdleHosts(now time.Time) {
 	if len(l.hosts) < idleHostEvictionThreshold+2*len(l.conns) {
 		return
 	}
+
 	for name, h := range l.hosts {
 		l.refillBuckets(h, now)
 		if h.connCount == 0 && h.decompressedBytes == 0 &&
@@ -246,6 +252,7 @@ func (l *Listener) recordStreamResets(c *conn, calls int) {
 	l.refillBuckets(h, time.Now())
 	ok := h.streamResetBucket.spend(calls, l.limits.StreamResetBurst)
 	l.mu.Unlock()
+
 	if !ok {
 		l.counters.Resets.Add(1)
 		c.forceClose()
@@ -284,8 +291,10 @@ func (l *Listener) enforcePartialMessageLimit() {
 	if l.partialMessageBytes.Load() <= l.limits.PartialMessageBytesMax {
 		return
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for l.partialMessageBytes.Load() > l.limits.PartialMessageBytesMax {
 		var victim *conn
 		var first uint64
@@ -294,9 +303,11 @@ func (l *Listener) enforcePartialMessageLimit() {
 				victim, first = c, since
 			}
 		}
+
 		if victim == nil { // No connection has a partially received message any more.
 			return
 		}
+
 		l.counters.Uploads.Add(1)
 		l.spendViolationTokens(victim, 1)
 		victim.forceClose()
@@ -316,6 +327,7 @@ func (l *Listener) admitCall(ctx context.Context, call *tap.Info) (context.Conte
 		c.openStreamCount() <= l.limits.GuaranteedStreamsPerConn {
 		return ctx, nil
 	}
+
 	l.counters.Calls.Add(1)
 	return nil, l.errTooManyCalls
 }
@@ -328,8 +340,10 @@ func CloseConnection(ctx context.Context) bool {
 	if c == nil {
 		return false
 	}
+
 	c.listener.counters.Severed.Add(1)
 	c.forceClose()
+
 	// Only a gRPC client is penalized with a protocol violation. Servers of other protocols may
 	// also close a client that is legitimately slow.
 	if !c.listener.nonHTTP2 {
@@ -367,6 +381,7 @@ func connOf(ctx context.Context) *conn {
 	if !ok {
 		return nil
 	}
+
 	a, ok := p.Addr.(*addrWithConn)
 	if !ok {
 		return nil
@@ -381,10 +396,12 @@ func HostOf(a net.Addr) string {
 	if err != nil {
 		return a.String()
 	}
+
 	ip := at.Addr().Unmap()
 	if ip.Is4() {
 		return ip.String()
 	}
+
 	network, err := ip.WithZone("").Prefix(ipv6HostPrefixBits)
 	if err != nil {
 		return ip.String()

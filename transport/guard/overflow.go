@@ -74,6 +74,7 @@ func (l *Listener) assignConnSlot(c *conn, h *hostState) bool {
 		l.occupyConnSlot(c, h, slotRegular)
 		return true
 	}
+
 	s := slotOverflow
 	if l.overflow.IsNodeHost != nil && l.overflow.IsNodeHost(c.host) {
 		s = slotOverflowForNodes
@@ -82,6 +83,7 @@ func (l *Listener) assignConnSlot(c *conn, h *hostState) bool {
 		l.countFreeConnSlots(s, h) <= 0 && !l.evictOldestOverflowConn(s, c.host, h) {
 		return false
 	}
+
 	h.overflowConnectBucket.spend(1, l.overflow.totalSlots())
 	l.occupyConnSlot(c, h, s)
 	l.evictableConns = append(l.evictableConns, c)
@@ -100,6 +102,7 @@ func (l *Listener) evictOldestOverflowConn(s connSlotKind, host string, h *hostS
 	if i < 0 {
 		return false
 	}
+
 	c := l.evictableConns[i]
 	l.releaseConnSlot(c, l.hosts[c.host])
 	c.markEvicted()
@@ -139,17 +142,21 @@ func (l *Listener) removeEvictionCandidate(c *conn) {
 func (l *Listener) allowsOverflowCall(c *conn, call *tap.Info) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if c.slotKind == slotNone {
 		return false // the connection was evicted and is closing
 	}
+
 	if h := l.hosts[c.host]; l.countFreeConnSlots(slotRegular, h) > 0 {
 		l.releaseConnSlot(c, h)
 		l.occupyConnSlot(c, h, slotRegular)
 		return true
 	}
+
 	if !l.overflow.AllowsCall(call, c.slotKind == slotOverflowForNodes) {
 		return false
 	}
+
 	l.removeEvictionCandidate(c)
 	return true
 }
@@ -164,18 +171,21 @@ func (l *Listener) logRefusedConnection(c *conn) {
 	now := time.Now()
 	hostConns := 0
 	why := status.Convert(l.overflow.RejectErr).Message()
+
 	if h := l.hosts[c.host]; h != nil {
 		hostConns = h.connCount
 		if h.streamResetBucket.tokens < 0 || h.violationBucket.tokens < 0 {
 			why = "the connecting host recently canceled too many gRPC calls or violated the protocol too often"
 		}
 	}
+
 	due := now.Sub(l.lastWarningAt) >= refusalWarningInterval
 	if due {
 		l.refusedConnsSinceWarning = 0
 		l.lastWarningAt = now
 	}
 	l.mu.Unlock()
+
 	if due {
 		l.log.Warn("listener is refusing new connections", "addr", l.Addr().String(), "host", c.host,
 			"from_host", hostConns, "open", open, "most", l.limits.ConnectionsMax, "refused", refused, "why", why)

@@ -25,6 +25,7 @@ func startServerWithOverflow(t *testing.T, log *bytes.Buffer) *testServer {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	limits := veryHighLimits()
 	limits.ConnectionsMax = 2
 	return startEchoServerOn(t, Listen(lis, Config{
@@ -59,6 +60,7 @@ func (s *testServer) callForStatus(c *guardtest.Client, path string) (outcome st
 	s.t.Helper()
 	id, err := c.OpenStream(path)
 	s.must(err)
+
 	// Ignore a Send error: it means that the connection is closed, which the callback below
 	// reports.
 	_ = c.Send(id, nil, true)
@@ -84,6 +86,7 @@ func TestOverflowAdmitsOperatorsAndNodes(t *testing.T) {
 				t.Fatalf("call within the connection limit: status = %q, want 0 (OK)", outcome)
 			}
 		}
+
 		operator := s.mustDial("127.0.0.1")
 		node := s.mustDial("127.0.0.9")
 		for _, try := range []struct {
@@ -102,6 +105,7 @@ func TestOverflowAdmitsOperatorsAndNodes(t *testing.T) {
 				t.Errorf("call to %s on an overflow connection: status = %q, want %q", try.path, outcome, try.want)
 			}
 		}
+
 		s.must(full[0].Close())
 		// The operator connected while the listener was full, so its calls to testMethod were rejected.
 		// Another connection has now closed, so those calls must succeed.
@@ -120,10 +124,12 @@ func TestOverflowEvictsIdleConnection(t *testing.T) {
 		for _, host := range []string{"127.0.0.1", "127.0.0.2"} {
 			s.callForStatus(s.mustDial(host), testMethod)
 		}
+
 		idle := s.mustDial("127.0.0.3")
 		if outcome := s.callForStatus(idle, testMethod); outcome != overflowRejectionStatus {
 			t.Fatalf("call above the connection limit: status = %q, want %q", outcome, overflowRejectionStatus)
 		}
+
 		operator := s.mustDial("127.0.0.3")
 		s.must(idle.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
 			return seen.Closed && strings.HasSuffix(seen.GoAwayReason, "no room for more")
@@ -131,6 +137,7 @@ func TestOverflowEvictsIdleConnection(t *testing.T) {
 		if outcome := s.callForStatus(operator, operatorMethod); outcome != "0 " {
 			t.Errorf("operator call on an overflow connection: status = %q, want 0 (OK)", outcome)
 		}
+
 		// Another connection from 127.0.0.3 must be refused. A host gets an overflow slot only while it
 		// holds fewer than are free. This host holds one, and only one is free.
 		s.must(s.mustDial("127.0.0.3").Await(s.ctx, isClosed))
@@ -147,17 +154,21 @@ func TestRefusalWarningsAreRateLimited(t *testing.T) {
 		for _, host := range []string{"127.0.0.1", "127.0.0.2"} {
 			s.callForStatus(s.mustDial(host), testMethod)
 		}
+
 		for range 100 {
 			c := s.mustDial("127.0.0.3")
 			s.must(c.Close())
 		}
+
 		testkit.Eventually(s.t, "the refused connections are counted", func() bool {
 			return s.counters.Connections.Load() == 100
 		})
+
 		// It is safe to read the log buffer now. The listener warns at most once per
 		// refusalWarningInterval, so it finished writing long before it counted the last connection.
 		s.Listener.mu.Lock()
 		defer s.Listener.mu.Unlock()
+
 		got := log.String()
 		if strings.Count(got, "\n") != 1 || !strings.Contains(got, "refusing new connections") ||
 			!strings.Contains(got, "host=127.0.0.3") {
@@ -177,6 +188,7 @@ func TestOneHostCannotUseAllConnections(t *testing.T) {
 		}
 		return n
 	}
+
 	// A host may hold at most three times as many connections as there are free slots, so each new
 	// host gets fewer than the one before.
 	for i, want := range []int{12, 3, 1, 0} {

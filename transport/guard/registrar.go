@@ -29,6 +29,7 @@ func (r guardedRegistrar) RegisterService(d *grpc.ServiceDesc, impl any) {
 			return m.Handler(srv, ctx, func(into any) error { return a.finishReceive(dec(a.prepareReceive(into))) }, in)
 		}
 	}
+
 	for i, s := range d.Streams {
 		wrapped.Streams[i].Handler = func(srv any, stream grpc.ServerStream) error {
 			u := &guardedStream{stream, messageReceiveState{conn: connOf(stream.Context())}}
@@ -36,6 +37,7 @@ func (r guardedRegistrar) RegisterService(d *grpc.ServiceDesc, impl any) {
 			return s.Handler(srv, u)
 		}
 	}
+
 	r.ServiceRegistrar.RegisterService(&wrapped, impl)
 }
 

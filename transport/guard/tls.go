@@ -56,11 +56,13 @@ func (o *serverCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials
 	if !ok || a.conn.listener != o.listener {
 		return nil, nil, errWrongListener
 	}
+
 	t := tls.Server(raw, o.config())
 	err := t.Handshake()
 	if err == nil && t.ConnectionState().NegotiatedProtocol == "" {
 		err = errNoHTTP2
 	}
+
 	if err == nil {
 		a.conn.markHandshakeDone()
 		info := credentials.TLSInfo{
@@ -69,6 +71,7 @@ func (o *serverCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials
 		}
 		return &tlsConn{t, a.conn}, info, nil
 	}
+
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
 		_ = raw.Close() // the client has already disconnected
 		return nil, nil, io.EOF
@@ -76,6 +79,7 @@ func (o *serverCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials
 	if errors.Is(err, errPlaintext) && o.listener.allowPlaintext {
 		return insecure.NewCredentials().ServerHandshake(&replayConn{raw, a.conn.replayBytes})
 	}
+
 	o.listener.counters.Handshakes.Add(1)
 	o.closeAfterFailedHandshake(raw, a.conn, err)
 	return nil, nil, err
@@ -88,9 +92,11 @@ func (o *serverCredentials) closeAfterFailedHandshake(raw net.Conn, c *conn, err
 	if errors.Is(err, errPlaintext) {
 		rejectPlaintext(raw, c)
 	}
+
 	// Discard the client's input, so that Close does not send a TCP reset. A read error just ends
 	// this early.
 	_, _ = io.CopyN(io.Discard, raw, tlsHandshakeBytesMax)
+
 	// The connection is being discarded, so a Close error does not matter.
 	_ = raw.Close()
 	o.onHandshakeFailure(c.host, err)
@@ -120,9 +126,11 @@ func rejectPlaintext(raw net.Conn, c *conn) {
 	for err := error(nil); call == 0 && err == nil; call = c.lastStreamID() {
 		_, err = raw.Read(piece)
 	}
+
 	if call > 0 {
 		_, _ = raw.Write(encodeFrame(frameHeaders, flagEndHeaders|flagEndStream, call, encodeTLSRequiredResponse()))
 	}
+
 	payload := binary.BigEndian.AppendUint32(nil, call)
 	payload = binary.BigEndian.AppendUint32(payload, codeInadequateSecurity)
 	_, _ = raw.Write(encodeFrame(frameGoAway, 0, 0, append(payload, tlsRequiredMessage...)))
@@ -170,6 +178,7 @@ func (c *conn) markHandshakeDone() {
 func (c *conn) enforceLimitsOnTLSRead(b []byte, err error) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch {
 	case c.tlsHandshakeBytesRead < 0:
 		return len(b), err
@@ -181,6 +190,7 @@ func (c *conn) enforceLimitsOnTLSRead(b []byte, err error) (int, error) {
 		}
 		return 0, errPlaintext
 	}
+
 	c.tlsHandshakeBytesRead += len(b)
 	if c.tlsHandshakeBytesRead > tlsHandshakeBytesMax {
 		return 0, errHandshakeTooLarge

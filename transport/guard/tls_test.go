@@ -34,19 +34,23 @@ func newTestCerts() (*testCerts, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	node, err := ca.Node(1, []string{"127.0.0.1"}, until)
 	if err != nil {
 		return nil, err
 	}
+
 	pair, err := tls.X509KeyPair(node.Cert, node.Key)
 	if err != nil {
 		return nil, err
 	}
+
 	der, _ := pem.Decode(root.Cert)
 	cert, err := x509.ParseCertificate(der.Bytes)
 	if err != nil {
 		return nil, err
 	}
+
 	roots := x509.NewCertPool()
 	roots.AddCert(cert)
 	common := &tls.Config{
@@ -54,6 +58,7 @@ func newTestCerts() (*testCerts, error) {
 		NextProtos:   []string{"h2"},
 		MinVersion:   tls.VersionTLS13,
 	}
+
 	server := common.Clone()
 	client := common.Clone()
 	server.ClientAuth = tls.RequireAndVerifyClientCert
@@ -72,6 +77,7 @@ func (s *testServer) configureTLS() {
 	if !strings.HasPrefix(s.t.Name(), tlsSubtestPrefix) && !strings.Contains(s.t.Name(), "Handshake") {
 		return
 	}
+
 	var err error
 	s.certs, err = newTestCerts()
 	s.must(err)
@@ -104,6 +110,7 @@ func (s *testServer) callEcho(n int) error {
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30)))
 	s.must(err)
 	defer func() { s.must(conn.Close()) }()
+
 	answer := new(wrapperspb.BytesValue)
 	if err := conn.Invoke(s.ctx, testMethod, wrapperspb.Bytes(make([]byte, n)), answer); err != nil {
 		return err
@@ -182,6 +189,7 @@ func TestHandshakeFailureIsCounted(t *testing.T) {
 				conn, err := testkit.NetworkOf(t).Dial(s.ctx, s.addr)
 				s.must(err)
 				defer conn.Close()
+
 				_, _ = conn.Write(tc.send) // the server may not read all of an oversized handshake
 				if tc.send != nil && !strings.HasSuffix(name, stalledSubtestSuffix) {
 					testkit.Eventually(s.t, "the failed handshake is counted", func() bool {
@@ -191,6 +199,7 @@ func TestHandshakeFailureIsCounted(t *testing.T) {
 				} else {
 					_, _ = io.Copy(io.Discard, conn) // wait until the server closes the connection
 				}
+
 				testkit.Eventually(s.t, "the failure is reported", func() bool { return s.handshakeError() != nil })
 				if err := s.handshakeError(); !strings.Contains(err.Error(), tc.why) ||
 					s.counters.Handshakes.Load() != tc.counts {
@@ -220,8 +229,10 @@ func clientHello(t *testing.T) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	near, far := net.Pipe()
 	defer far.Close()
+
 	go func() { _ = tls.Client(near, c.client).Handshake() }() // returns when far is closed
 	b := make([]byte, 4096)
 	n, err := far.Read(b)
@@ -241,6 +252,7 @@ func TestHandshakeIgnoresPortProbe(t *testing.T) {
 		defer s.Listener.mu.Unlock()
 		return s.hosts["127.0.0.1"] != nil && len(s.conns) == 0
 	})
+
 	if n := s.counters.Handshakes.Load(); n != 0 || s.handshakeError() != nil {
 		t.Errorf("after a TCP probe: %d handshake failures and error %v, want 0 and nil", n, s.handshakeError())
 	}
@@ -254,6 +266,7 @@ func TestHandshakeExplainsPlaintextRejection(t *testing.T) {
 		if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), tlsRequiredMessage) {
 			t.Errorf("plaintext call = %v, want Unavailable with %q", err, tlsRequiredMessage)
 		}
+
 		testkit.Eventually(s.t, "plaintext is reported", func() bool {
 			return errors.Is(s.handshakeError(), errPlaintext)
 		})
@@ -266,6 +279,7 @@ func TestHandshakeAlertReachesClient(t *testing.T) {
 	bare := s.certs.client.Clone()
 	bare.Certificates = nil
 	s.certs = &testCerts{client: bare}
+
 	// The client must receive the TLS alert, not a TCP reset. A server that closed too early would
 	// cause a reset only sometimes, so repeat the call.
 	for range 20 {
@@ -281,8 +295,10 @@ func TestHandshakeRequiresHTTP2(t *testing.T) {
 	other.NextProtos = nil
 	conn, err := testkit.NetworkOf(t).Dial(s.ctx, s.addr)
 	s.must(err)
+
 	c := tls.Client(conn, other)
 	defer conn.Close()
+
 	s.must(c.HandshakeContext(s.ctx))
 	testkit.Eventually(s.t, "the handshake has failed", func() bool {
 		return errors.Is(s.handshakeError(), errNoHTTP2) || s.counters.Handshakes.Load() > 0

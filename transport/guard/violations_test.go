@@ -58,12 +58,14 @@ func (s *testServer) callAndCheckStatus(c *guardtest.Client, path string, validM
 	s.t.Helper()
 	id, err := c.OpenStream(path)
 	s.must(err)
+
 	// gRPC status 13 is INTERNAL
 	message := []byte{0xff}
 	status := "13 "
 	if validMessage {
 		message, status = nil, "0 "
 	}
+
 	// Ignore a Send error: it means that the server closed the connection, and then Await returns
 	// too.
 	_ = c.Send(id, append(guardtest.GRPCLengthPrefix(false, len(message)), message...), true)
@@ -83,6 +85,7 @@ func TestViolationLimitBlocksHost(t *testing.T) {
 		// really large.
 		endless[i] = hpack.HeaderField{Name: "x-many", Value: strings.Repeat("x", 100), Sensitive: true}
 	}
+
 	for name, offend := range map[string]func(*testServer, *guardtest.Client){
 		"no message": func(s *testServer, c *guardtest.Client) {
 			s.callAndCheckStatus(c, "/any.Known/Call", false)
@@ -135,6 +138,7 @@ func TestViolationLimitBlocksHost(t *testing.T) {
 				// The host has used exactly its ProtocolViolationBurst of 3, so it may still open a new
 				// connection.
 				s.callAndCheckStatus(s.dial(), "/any.Known/Stream", true)
+
 				last := s.dial()
 				offend(s, last)
 				s.must(last.Await(s.ctx, isClosed))
@@ -142,6 +146,7 @@ func TestViolationLimitBlocksHost(t *testing.T) {
 				if n := s.counters.Offences.Load(); n == 0 {
 					t.Error("Offences counter = 0 after too many protocol violations, want at least 1")
 				}
+
 				s.callAndCheckStatus(first, "/any.Known/Call", true) // existing connections keep working
 				other, err := s.dialFrom("127.0.0.2")
 				s.must(err)
@@ -159,10 +164,12 @@ func TestPartialMessageEvictionCountsAsViolation(t *testing.T) {
 	limits.PartialMessageBytesMax = 2000
 	limits.ProtocolViolationBurst = 1
 	limits.ProtocolViolationsPerSecond = 1e-9
+
 	s := startEchoServer(t, limits)
 	first := s.dial()
 	second := s.dial()
 	s.sendPartialMessage(first, 4000, 800)
+
 	// This second message exceeds the memory limit, so the server must close the first connection.
 	s.sendPartialMessage(second, 4000, 800)
 	s.must(first.Await(s.ctx, isClosed))

@@ -44,11 +44,13 @@ func (b *bufferPool) Get(length int) *[]byte {
 		buf := make([]byte, length)
 		return &buf
 	}
+
 	buf, ok := b[n].Get().(*[]byte)
 	if !ok {
 		buf = new([]byte)
 		*buf = make([]byte, 1<<n)
 	}
+
 	*buf = (*buf)[:length]
 	return buf
 }
@@ -70,14 +72,17 @@ func (p codec) Marshal(v any) (mem.BufferSlice, error) {
 	if packed, ok := v.(mem.BufferSlice); ok { // the caller has already encoded the message
 		return packed, nil
 	}
+
 	m, ok := v.(proto.Message)
 	if !ok {
 		return nil, fmt.Errorf("packing: cannot encode %T: the type is not a protobuf message", v)
 	}
+
 	size := proto.Size(m)
 	if mem.IsBelowBufferPoolingThreshold(size) {
 		return p.CodecV2.Marshal(v)
 	}
+
 	buf := sharedBufferPool.Get(size)
 	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend((*buf)[:0], m)
 	if err == nil && len(b) != size {
@@ -85,6 +90,7 @@ func (p codec) Marshal(v any) (mem.BufferSlice, error) {
 		// unwritten part would leak old data.
 		err = fmt.Errorf("packing: %T was modified during encoding: expected %d bytes, wrote %d", v, size, len(b))
 	}
+
 	if err != nil {
 		sharedBufferPool.Put(buf)
 		return nil, err

@@ -26,6 +26,7 @@ func TestBufferPoolSizeClasses(t *testing.T) {
 		}
 		sharedBufferPool.Put(b)
 	}
+
 	foreign := make([]byte, 3000)
 	// The pool must discard this 3000-byte buffer, because its capacity is not a power of two.
 	// Otherwise Get(4096) below could return it, although it is too small.
@@ -42,12 +43,14 @@ func TestCodecMarshalsIntoReusedBuffers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		got, err := Codec().Marshal(m)
 		if err != nil || !bytes.Equal(got.Materialize(), want) {
 			t.Errorf("Marshal(%d-byte entry) failed or differs from proto.Marshal: error %v", size, err)
 		}
 		got.Free()
 	}
+
 	if _, err := Codec().Marshal(17); err == nil {
 		t.Error("Marshal(17) succeeded, want an error")
 	}

@@ -51,15 +51,18 @@ func (d *clientCredentials) ClientHandshake(
 		name, _, _ = strings.Cut(name, "%")
 		authority = net.JoinHostPort(name, port)
 	}
+
 	conn, info, err := credentials.NewTLS(d.files.currentCerts().client).ClientHandshake(ctx, authority, raw)
 	if err != nil && d.files.cfg.Optional && serverIsPlaintext(err) {
 		return d.redialPlaintext(ctx, raw)
 	}
+
 	if err != nil {
 		err = explainHandshakeError(err)
 		d.onHandshakeFailure(authority, err)
 		return nil, nil, err
 	}
+
 	if tlsInfo, ok := info.(credentials.TLSInfo); ok {
 		err = d.verifyServerCert(tlsInfo.State.PeerCertificates[0])
 	}

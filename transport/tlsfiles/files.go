@@ -115,6 +115,7 @@ func Load(cfg Config) (*Files, []string) {
 	if cfg.Counters == nil {
 		cfg.Counters = new(Counters)
 	}
+
 	f := &Files{cfg: cfg, lastFileMetadata: cfg.statFiles()}
 	var errs []string
 	f.activeCerts, errs = cfg.loadCerts()
@@ -147,6 +148,7 @@ func (f *Files) Expires() int64 {
 func (f *Files) currentCerts() *loadedCerts {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	// Stat the files before reading them. If a file changes during the read, the next call then
 	// detects the change.
 	seen := f.cfg.statFiles()
@@ -155,6 +157,7 @@ func (f *Files) currentCerts() *loadedCerts {
 	if !changed && (f.loadErr == "" || now.Sub(f.lastLoadAttempt) < reloadRetryInterval) {
 		return f.activeCerts
 	}
+
 	f.lastFileMetadata = seen
 	f.lastLoadAttempt = now
 	next, errs := f.cfg.loadCerts()
@@ -163,6 +166,7 @@ func (f *Files) currentCerts() *loadedCerts {
 			errs = []string{err.Error()}
 		}
 	}
+
 	before := f.loadErr
 	f.loadErr = strings.Join(errs, "; ")
 	if f.loadErr != "" {
@@ -173,6 +177,7 @@ func (f *Files) currentCerts() *loadedCerts {
 		}
 		return f.activeCerts
 	}
+
 	f.activeCerts = next
 	f.cfg.Counters.Reloads.Add(1)
 	f.cfg.Logger.Info("reloaded TLS certificate files",
@@ -200,6 +205,7 @@ func (f *Files) Complain(remoteAddr string, err error) {
 	log := f.cfg.Logger.Debug
 	now := time.Now()
 	f.mu.Lock()
+
 	if text != f.lastHandshakeWarning && now.Sub(f.lastHandshakeWarningAt) >= handshakeWarningInterval {
 		f.lastHandshakeWarning = text
 		f.lastHandshakeWarningAt = now
@@ -219,12 +225,14 @@ func ForClient(p Paths, serverName string) (*tls.Config, []string) {
 	if !p.Set() && serverName == "" {
 		return nil, nil
 	}
+
 	c := Config{Paths: p}
 	f := &configProblems{flagPrefix: "tls"}
 	cfg := &tls.Config{MinVersion: tls.VersionTLS13, ServerName: serverName}
 	if p.CA != "" {
 		cfg.RootCAs = c.readRootCAs(f)
 	}
+
 	switch {
 	case p.Cert == "" && p.Key == "":
 	case p.Cert == "":
@@ -239,10 +247,12 @@ func ForClient(p Paths, serverName string) (*tls.Config, []string) {
 					"its extended key usage must include clientAuth")
 			}
 		}
+
 		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			return &m.keyPair, nil
 		}
 	}
+
 	if len(f.messages) > 0 {
 		return nil, f.messages
 	}

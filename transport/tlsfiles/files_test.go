@@ -74,6 +74,7 @@ func TestLoadErrorsMentionFlagAndFile(t *testing.T) {
 	d.issueNode("good", 1, d.Until())
 	d.issueNode("old", 1, time.Now().Add(-time.Hour))
 	other.issueNode("foreign", 1, other.Until())
+
 	p, err := d.Client("somebody", d.Until())
 	d.writeKeyPair("client", p, err)
 	garbage := d.writeFile("garbage.pem", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n")
@@ -83,6 +84,7 @@ func TestLoadErrorsMentionFlagAndFile(t *testing.T) {
 		f(&p)
 		return p
 	}
+
 	for name, tc := range map[string]struct {
 		paths tlsfiles.Paths
 		want  []string
@@ -133,6 +135,7 @@ func TestLoadErrorsMentionFlagAndFile(t *testing.T) {
 				t.Fatalf("Load returned errors %q (files loaded: %t), want %q, and files only for valid paths",
 					faults, f != nil, tc.want)
 			}
+
 			for i, want := range tc.want {
 				if !strings.HasPrefix(faults[i], "--peer-tls-") || !strings.Contains(faults[i], want) {
 					t.Errorf("Load error = %q, want it to start with --peer-tls- and contain %q", faults[i], want)
@@ -158,6 +161,7 @@ func TestReloadAcceptsOnlyValidFiles(t *testing.T) {
 	d.issueNode("n", 1, d.Until())
 	d.issueNode("next", 2, d.Until())
 	d.issueNode("third", 3, d.Until())
+
 	log := new(bytes.Buffer)
 	counters := new(tlsfiles.Counters)
 	f, faults := tlsfiles.Load(tlsfiles.Config{
@@ -170,6 +174,7 @@ func TestReloadAcceptsOnlyValidFiles(t *testing.T) {
 	if len(faults) > 0 {
 		t.Fatalf("Load failed: %q", faults)
 	}
+
 	wants := func(id uint64, reloads, failures uint64) {
 		t.Helper()
 		leaf := f.Server().Certificates[0].Leaf
@@ -180,19 +185,23 @@ func TestReloadAcceptsOnlyValidFiles(t *testing.T) {
 			t.Errorf("%d reloads and %d failures, want %d and %d", r, e, reloads, failures)
 		}
 	}
+
 	move := func(from, to string) {
 		t.Helper()
 		if err := os.Rename(d.filePath(from), d.filePath(to)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if got := f.Expires(); got != d.Until().Unix() || (*tlsfiles.Files)(nil).Expires() != 0 {
 		t.Errorf("Expires() = %d, want %d (and 0 for nil Files)", got, d.Until().Unix())
 	}
+
 	first := f.Server()
 	if f.Server() != first {
 		t.Error("the TLS config was rebuilt although the files did not change")
 	}
+
 	wants(1, 0, 0)
 	// Replace only the certificate. The reload must fail until the matching key is moved too.
 	move("next.crt", "n.crt")
@@ -205,14 +214,17 @@ func TestReloadAcceptsOnlyValidFiles(t *testing.T) {
 	if err := os.Remove(d.filePath("n.crt")); err != nil {
 		t.Fatal(err)
 	}
+
 	wants(2, 1, 3)
 	move("third.crt", "n.crt")
 	move("third.key", "n.key")
 	wants(3, 2, 3)
+
 	n := strings.Count(log.String(), "level=WARN")
 	if n != 3 || !strings.Contains(log.String(), "--peer-tls-cert "+d.filePath("n.crt")) {
 		t.Errorf("failed reloads logged %d warnings, want 3 and a mention of --peer-tls-cert and its file:\n%s", n, log)
 	}
+
 	moved := map[string]uint64{}
 	counters.Each("peer", func(name, label, value, help string, v uint64) {
 		if label != "address" || value != "peer" || help == "" {
@@ -221,6 +233,7 @@ func TestReloadAcceptsOnlyValidFiles(t *testing.T) {
 		}
 		moved[name] = v
 	})
+
 	if len(moved) != 2 || moved["tls_reloads_total"] != 2 || moved["tls_reload_failures_total"] != 3 {
 		t.Errorf("counters = %v, want only tls_reloads_total:2 and tls_reload_failures_total:3", moved)
 	}
@@ -232,17 +245,20 @@ func TestReloadRetriesEverySecond(t *testing.T) {
 		counters := new(tlsfiles.Counters)
 		d.issueNode("n", 1, d.Until())
 		d.issueNode("next", 2, d.Until())
+
 		f, faults := tlsfiles.Load(tlsfiles.Config{
 			Paths:    d.paths("n"),
 			Name:     "peer-tls",
 			Mutual:   true,
 			Counters: counters,
 		})
+
 		next, err := os.ReadFile(d.filePath("next.crt"))
 		err = errors.Join(err, os.Rename(d.filePath("next.key"), d.filePath("n.key")))
 		if err != nil || len(faults) > 0 {
 			t.Fatalf("setup failed: file error %v, Load errors %q", err, faults)
 		}
+
 		wants := func(id uint64) {
 			t.Helper()
 			err := tlsfiles.CheckNode(f.Server().Certificates[0].Leaf, id)
@@ -251,19 +267,23 @@ func TestReloadRetriesEverySecond(t *testing.T) {
 					id, err, counters.ReloadFailures.Load())
 			}
 		}
+
 		info, err := os.Stat(d.writeFile("n.crt", strings.Repeat("x", len(next))))
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		wants(1)
 		<-time.After(time.Second)
 		wants(1) // The reload was retried and failed again, but the failure count must stay at 1.
+
 		// Check that a failed reload is retried even if the file's size and modification time are
 		// unchanged. Real fixes can look like that, for example corrected permissions or a
 		// certificate that becomes valid.
 		if err := os.Chtimes(d.writeFile("n.crt", string(next)), info.ModTime(), info.ModTime()); err != nil {
 			t.Fatal(err)
 		}
+
 		wants(1)
 		<-time.After(time.Second)
 		wants(2)
@@ -281,11 +301,13 @@ func TestReloadRejectsCertOfOtherNode(t *testing.T) {
 	if err := f.Own(1); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, ext := range []string{".crt", ".key"} {
 		if err := os.Rename(d.filePath("other"+ext), d.filePath("n"+ext)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if err := tlsfiles.CheckNode(f.Server().Certificates[0].Leaf, 1); err != nil {
 		t.Error(err)
 	}
@@ -299,6 +321,7 @@ func TestCheckNodeReadsIDFromCertURI(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		c := &x509.Certificate{URIs: []*url.URL{u}}
 		if err := tlsfiles.CheckNode(c, 7); err != nil {
 			t.Errorf("CheckNode(URI %s, node 7) = %v, want nil", uri, err)
@@ -307,6 +330,7 @@ func TestCheckNodeReadsIDFromCertURI(t *testing.T) {
 			t.Errorf("CheckNode(URI %s, node 8) = %v, want ErrOtherNode: %t", uri, err, bound)
 		}
 	}
+
 	for _, uri := range []string{
 		"multiraftd://node/0", "multiraftd://node/07", "multiraftd://node/+7", "multiraftd://node/",
 		"multiraftd://node", "multiraftd://nodes/7", "multiraftd:7",
@@ -323,6 +347,7 @@ func TestCheckNodeReadsIDFromCertURI(t *testing.T) {
 			t.Errorf("CheckNode(malformed URI %s, node 7) = %v, want ErrOtherNode", uri, err)
 		}
 	}
+
 	err := tlsfiles.CheckNode(&x509.Certificate{URIs: []*url.URL{tlsfiles.NodeURI(1), tlsfiles.NodeURI(2)}}, 2)
 	if err != nil {
 		t.Error(err)
@@ -334,6 +359,7 @@ func TestForClientValidatesPaths(t *testing.T) {
 	p, err := d.Client("somebody", d.Until())
 	d.writeKeyPair("c", p, err)
 	all := d.paths("c")
+
 	for name, tc := range map[string]struct {
 		paths      tlsfiles.Paths
 		serverName string
@@ -375,9 +401,11 @@ func TestHandshakeWarningsAreRateLimited(t *testing.T) {
 		if len(faults) > 0 {
 			t.Fatalf("Load failed: %q", faults)
 		}
+
 		for _, who := range []string{"a", "a", "b", "c"} {
 			f.Complain(who, errors.New("no"))
 		}
+
 		if n := strings.Count(log.String(), "TLS handshake failed"); n != 1 {
 			t.Errorf("4 failed handshakes logged %d warnings, want 1:\n%s", n, log)
 		}

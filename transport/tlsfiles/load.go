@@ -43,17 +43,20 @@ func (c *Config) loadCerts() (*loadedCerts, []string) {
 	case c.Key == "":
 		f.addMissingFlag("key", "a certificate was given without its private key")
 	}
+
 	if c.CA == "" && c.Mutual {
 		f.addMissingFlag("ca", "a CA certificate is required so that nodes can verify each other's certificates")
 	}
 	if len(f.messages) > 0 {
 		return nil, f.messages
 	}
+
 	m := new(loadedCerts)
 	var roots *x509.CertPool
 	if c.CA != "" {
 		roots = c.readRootCAs(f)
 	}
+
 	chain := c.readKeyPair(m, f)
 	if len(f.messages) == 0 {
 		c.checkChain(chain, roots, f)
@@ -61,6 +64,7 @@ func (c *Config) loadCerts() (*loadedCerts, []string) {
 	if len(f.messages) > 0 {
 		return nil, f.messages
 	}
+
 	c.buildTLSConfigs(m, roots)
 	return m, nil
 }
@@ -71,11 +75,13 @@ func (c *Config) readRootCAs(f *configProblems) *x509.CertPool {
 		f.add("ca", c.CA, "%v", err)
 		return nil
 	}
+
 	certs, err := parseCerts(pem)
 	if err != nil {
 		f.add("ca", c.CA, "%v", err)
 		return nil
 	}
+
 	pool := x509.NewCertPool()
 	for _, one := range certs {
 		pool.AddCert(one)
@@ -93,6 +99,7 @@ func (c *Config) readKeyPair(m *loadedCerts, f *configProblems) []*x509.Certific
 	if err != nil {
 		f.add("cert", c.Cert, "%v", err)
 	}
+
 	key, kerr := readFile(c.Key)
 	if kerr == nil {
 		kerr = checkUnencryptedPrivateKey(key)
@@ -103,6 +110,7 @@ func (c *Config) readKeyPair(m *loadedCerts, f *configProblems) []*x509.Certific
 	if err != nil || kerr != nil {
 		return nil
 	}
+
 	m.keyPair, err = tls.X509KeyPair(cert, key)
 	if err != nil {
 		f.add("key", c.Key, "the private key does not match the certificate in %s: %v", c.Cert, err)
@@ -134,6 +142,7 @@ func (c *Config) checkChain(chain []*x509.Certificate, roots *x509.CertPool, f *
 	if roots == nil {
 		return
 	}
+
 	_, err := leaf.Verify(x509.VerifyOptions{
 		Roots:         roots,
 		Intermediates: newCertPool(chain[1:]),
@@ -165,10 +174,12 @@ func (c *Config) buildTLSConfigs(m *loadedCerts, roots *x509.CertPool) {
 		// certificates.
 		SessionTicketsDisabled: true,
 	}
+
 	if roots != nil {
 		m.server.ClientAuth = tls.RequireAndVerifyClientCert
 		m.server.ClientCAs = roots
 	}
+
 	m.client = &tls.Config{
 		MinVersion: tls.VersionTLS13, RootCAs: roots, NextProtos: []string{alpnHTTP2},
 		// Send the certificate even if its CA is not among those that the server accepts. The
@@ -176,6 +187,7 @@ func (c *Config) buildTLSConfigs(m *loadedCerts, roots *x509.CertPool) {
 		// certificate".
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &m.keyPair, nil },
 	}
+
 	if c.Mutual {
 		m.server.VerifyConnection, m.client.VerifyConnection =
 			nodeCertVerifier(x509.ExtKeyUsageServerAuth), nodeCertVerifier(x509.ExtKeyUsageClientAuth)
@@ -223,10 +235,12 @@ func readFile(name string) ([]byte, error) {
 	if !info.Mode().IsRegular() {
 		return nil, errors.New("not a regular file")
 	}
+
 	f, err := os.Open(name)
 	if err != nil {
 		return nil, unwrapPathError(err)
 	}
+
 	b, err := io.ReadAll(io.LimitReader(f, fileBytesMax+1))
 	if err := errors.Join(err, f.Close()); err != nil {
 		return nil, unwrapPathError(err)

@@ -32,6 +32,7 @@ func NodeIDs(c *x509.Certificate) (ids []uint64, err error) {
 			// Skip other URIs. url.Parse lowercases the scheme, so the comparison ignores case.
 			continue
 		}
+
 		id, err := strconv.ParseUint(strings.TrimPrefix(u.Path, "/"), 10, 64)
 		if err != nil || id == 0 || *u != *NodeURI(id) {
 			return nil, fmt.Errorf("%w: the certificate's node URI %q is not of the form %s://%s/ID",
@@ -61,6 +62,7 @@ func CertOf(ctx context.Context) *x509.Certificate {
 	if !ok {
 		return nil
 	}
+
 	info, ok := p.AuthInfo.(credentials.TLSInfo)
 	if !ok || len(info.State.PeerCertificates) == 0 {
 		return nil

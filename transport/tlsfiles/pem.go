@@ -41,6 +41,7 @@ func parseCerts(b []byte) (certs []*x509.Certificate, err error) {
 		}
 		certs = append(certs, c)
 	}
+
 	if len(certs) == 0 {
 		return nil, fmt.Errorf(
 			"the file contains no certificate%s; expected a PEM block that starts with -----BEGIN CERTIFICATE-----",
@@ -55,6 +56,7 @@ func unexpectedContentHint(b []byte) string {
 	if all := pemBlocks(b); len(all) > 0 {
 		return "; found a PEM block of type " + all[0].Type
 	}
+
 	switch {
 	case bytes.Contains(b, []byte("-----BEGIN")):
 		return "; found a malformed PEM block (-----BEGIN and -----END must each start a line, " +
@@ -64,6 +66,7 @@ func unexpectedContentHint(b []byte) string {
 		return "; found binary data such as DER or PKCS #12 (convert the file to PEM with openssl x509 " +
 			"or openssl pkcs12)"
 	}
+
 	return ""
 }
 
@@ -88,6 +91,7 @@ func checkUnencryptedPrivateKey(b []byte) error {
 		}
 		return nil
 	}
+
 	return fmt.Errorf(
 		"the file contains no private key%s; expected a PEM block that starts with -----BEGIN PRIVATE KEY-----",
 		unexpectedContentHint(b))
@@ -99,6 +103,7 @@ func ReadPair(cert, key string) (tls.Certificate, error) {
 	if err != nil {
 		return tls.Certificate{}, fmt.Errorf("%s: %w", cert, err)
 	}
+
 	k, err := readFile(key)
 	if err == nil {
 		err = checkUnencryptedPrivateKey(k)

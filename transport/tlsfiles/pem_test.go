@@ -38,6 +38,7 @@ var textEncodings = map[string]func(string) string{
 func TestLoadAcceptsBOMAndCRLFAndUTF16(t *testing.T) {
 	d := newTestCertAuthority(t)
 	d.issueNode("n", 1, d.Until())
+
 	// Use a chain of two certificates. A parser that mishandles a byte-order mark (BOM) would
 	// silently skip the first certificate, and the test would then find only one.
 	chain := string(d.readFile("n.crt")) + string(d.readFile("ca.crt"))
@@ -47,6 +48,7 @@ func TestLoadAcceptsBOMAndCRLFAndUTF16(t *testing.T) {
 			Key:  d.writeFile("saved.key", save(string(d.readFile("n.key")))),
 			CA:   d.writeFile("saved-ca.crt", save(string(d.readFile("ca.crt")))),
 		}
+
 		f, faults := tlsfiles.Load(tlsfiles.Config{Paths: p, Name: "peer-tls", Mutual: true})
 		if len(faults) > 0 {
 			t.Errorf("%s: Load failed: %q", how, faults)
@@ -63,12 +65,14 @@ func TestLoadExplainsUnusableKey(t *testing.T) {
 	d := newTestCertAuthority(t)
 	d.issueNode("n", 1, d.Until())
 	block, _ := pem.Decode(d.readFile("n.key"))
+
 	//lint:ignore SA1019 openssl still writes such keys
 	legacy, err := x509.EncryptPEMBlock(rand.Reader, "EC PRIVATE KEY",
 		block.Bytes, []byte("secret"), x509.PEMCipherAES256)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	as := func(kind string) string {
 		return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: block.Bytes}))
 	}
@@ -101,6 +105,7 @@ func FuzzPEM(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
+
 	dir := f.TempDir()
 	f.Fuzz(func(t *testing.T, b []byte) {
 		name := dir + "/x.pem"

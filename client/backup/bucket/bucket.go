@@ -123,19 +123,23 @@ func open(c Config, transport *http.Transport, now func() time.Time) (*Bucket, e
 	if err != nil {
 		return nil, err
 	}
+
 	region := cmp.Or(c.Region, defaultRegion)
 	endpoint, err := parseEndpoint(cmp.Or(c.Endpoint, "https://s3.amazonaws.com"))
 	if err != nil {
 		return nil, err
 	}
+
 	lookup, err := c.Addressing.toMinioLookupType(endpoint)
 	if err != nil {
 		return nil, err
 	}
+
 	keys, err := c.newCredentials(transport, now)
 	if err != nil {
 		return nil, err
 	}
+
 	client, err := minio.New(endpoint.Host, &minio.Options{
 		Creds:        keys,
 		Secure:       endpoint.Scheme == "https",
@@ -147,6 +151,7 @@ func open(c Config, transport *http.Transport, now func() time.Time) (*Bucket, e
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", c.URL, err)
 	}
+
 	// Omit Content-MD5 where it cannot work. S3 Express (directory) buckets do not support it. For
 	// Google Cloud Storage, the minio client streams a large upload in one request, so it cannot
 	// compute the checksum in advance.
@@ -162,11 +167,13 @@ func parseURL(s string) (bucket, prefix string, err error) {
 	if ok {
 		rest = s[5:]
 	}
+
 	bucket, path, _ := strings.Cut(rest, "/")
 	if !ok || bucket == "" || strings.ContainsAny(bucket, "@:?#% ") {
 		return "", "", fmt.Errorf("%q has no valid bucket name; "+
 			"use s3://BUCKET/PATH, and set the object store's address with --s3-endpoint or AWS_ENDPOINT_URL", s)
 	}
+
 	var parts []string
 	for part := range strings.SplitSeq(path, "/") {
 		switch part {
@@ -177,6 +184,7 @@ func parseURL(s string) (bucket, prefix string, err error) {
 		}
 		parts = append(parts, part)
 	}
+
 	if len(parts) > 0 {
 		prefix = strings.Join(parts, "/") + "/"
 	}
@@ -230,6 +238,7 @@ func (b *Bucket) Swap(ctx context.Context, name string, old, content []byte) err
 		SendContentMd5:   b.sendsMD5,
 		Progress:         uploadProgressReporter{ctx},
 	}
+
 	if old == nil {
 		options.SetMatchETagExcept("*")
 	} else if etag, err := b.etagIfContentMatches(ctx, name, old); err != nil {
@@ -237,6 +246,7 @@ func (b *Bucket) Swap(ctx context.Context, name string, old, content []byte) err
 	} else {
 		options.SetMatchETag(etag)
 	}
+
 	_, err := b.s3Client.Client.PutObject(ctx, b.bucketName, b.keyPrefix+name, bytes.NewReader(content),
 		int64(len(content)), options)
 	switch minio.ToErrorResponse(err).StatusCode {
@@ -245,6 +255,7 @@ func (b *Bucket) Swap(ctx context.Context, name string, old, content []byte) err
 	case http.StatusNotImplemented:
 		return b.Put(ctx, name, bytes.NewReader(content))
 	}
+
 	return b.wrapErrorWithAdvice(err)
 }
 
@@ -255,6 +266,7 @@ func (b *Bucket) etagIfContentMatches(ctx context.Context, name string, want []b
 	if err != nil {
 		return "", b.wrapErrorWithAdvice(err)
 	}
+
 	got, err := io.ReadAll(io.LimitReader(body, int64(len(want))+1))
 	if err = errors.Join(err, body.Close()); err == nil && !bytes.Equal(got, want) {
 		err = backup.ErrChanged
@@ -277,6 +289,7 @@ func (b *Bucket) Get(ctx context.Context, name string) (io.ReadCloser, int64, er
 	if err != nil {
 		return nil, 0, b.wrapErrorWithAdvice(err)
 	}
+
 	return &resumableDownload{
 		ctx:             ctx,
 		bucket:          b,
@@ -301,6 +314,7 @@ func (b *Bucket) Remove(ctx context.Context, name string) error {
 func (b *Bucket) List(ctx context.Context) (all []backup.File, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	for o := range b.s3Client.Client.ListObjects(ctx, b.bucketName, minio.ListObjectsOptions{
 		Prefix:    b.keyPrefix,
 		Recursive: true,
@@ -314,6 +328,7 @@ func (b *Bucket) List(ctx context.Context) (all []backup.File, err error) {
 			all = append(all, backup.File{Name: name, Modified: o.LastModified})
 		}
 	}
+
 	return all, ctx.Err()
 }
 
@@ -339,10 +354,12 @@ func (d *resumableDownload) Read(p []byte) (int, error) {
 				return n, nil
 			}
 		}
+
 		if err == nil || d.readOffset >= d.objectSizeBytes || d.ctx.Err() != nil ||
 			d.reconnectsWithoutData == requestTriesMax {
 			return n, err
 		}
+
 		d.reconnectsWithoutData++
 		if err := d.reopenAtReadOffset(); err != nil {
 			return 0, err
@@ -356,12 +373,14 @@ func (d *resumableDownload) reopenAtReadOffset() error {
 		d.body.Close()); err != nil {
 		return err
 	}
+
 	body, _, _, err := d.bucket.s3Client.GetObject(d.ctx, d.bucket.bucketName, d.objectKey, o)
 	if err != nil {
 		// Replace the closed body, so that resumableDownload.Close does not close it again.
 		d.body = io.NopCloser(strings.NewReader(""))
 		return d.bucket.wrapErrorWithAdvice(err)
 	}
+
 	d.body = body
 	return nil
 }

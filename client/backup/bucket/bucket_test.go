@@ -59,6 +59,7 @@ func TestParseURL(t *testing.T) {
 			t.Errorf("parseURL(%q) = %q, %q, %v, want bucket and prefix %q", url, bucket, prefix, err, want)
 		}
 	}
+
 	for _, url := range []string{
 		"", "s3:", "s3:/logs", "s3://", "s3:///a", "s3://id:secret@logs/a", "s3://logs:9000/a", "s3://logs/../a",
 		"https://logs.s3.amazonaws.com",
@@ -77,6 +78,7 @@ func TestParseEndpointRequiresScheme(t *testing.T) {
 			t.Errorf("parseEndpoint(%q) = %v, want an error suggesting https://HOST", url, err)
 		}
 	}
+
 	if u, err := parseEndpoint("http://127.0.0.1:8333/"); err != nil || u.Host != "127.0.0.1:8333" {
 		t.Errorf("parseEndpoint(http://127.0.0.1:8333/) = %v, %v, want host 127.0.0.1:8333", u, err)
 	}
@@ -89,6 +91,7 @@ func TestCredentialsFromConfigOrFile(t *testing.T) {
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, tt := range []struct {
 		config   Config
 		want     s3Credentials
@@ -141,6 +144,7 @@ func TestS3ErrorsIncludeSuggestedFix(t *testing.T) {
 				w.WriteHeader(http.StatusForbidden)
 				fmt.Fprintf(w, "<Error><Code>%s</Code><Message>no</Message><Region>eu-central-1</Region></Error>", code)
 			})
+
 			_, err := b.List(t.Context())
 			if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, fs.ErrNotExist) {
 				t.Errorf("List() with S3 error %s = %v, want an error containing %q, not fs.ErrNotExist",
@@ -166,6 +170,7 @@ func TestGetResumesBrokenDownload(t *testing.T) {
 					r.Header, err)
 			}
 		}
+
 		w.Header().Set("ETag", `"tag"`)
 		w.Header().Set("Last-Modified", "Thu, 24 Dec 2026 10:00:00 GMT")
 		w.Header().Set("Content-Length", fmt.Sprint(len(content)-from))
@@ -173,13 +178,16 @@ func TestGetResumesBrokenDownload(t *testing.T) {
 			w.Header().Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", from, len(content)-1, len(content)))
 			w.WriteHeader(http.StatusPartialContent)
 		}
+
 		// Send less than Content-Length, which breaks the connection.
 		_, _ = io.WriteString(w, content[from:min(from+40_000, len(content))])
 	})
+
 	r, size, err := b.Get(t.Context(), "x")
 	if err != nil || size != int64(len(content)) {
 		t.Fatalf("Get() = size %d, %v, want size %d", size, err, len(content))
 	}
+
 	got, err := io.ReadAll(r)
 	if err = errors.Join(err, r.Close()); err != nil || string(got) != content || requests.Load() != 3 {
 		t.Errorf("ReadAll() = %d bytes, %v after %d requests, want the object's %d bytes after 3",
@@ -221,17 +229,20 @@ func TestSwapUsesConditionalWrite(t *testing.T) {
 				fmt.Fprint(w, "old")
 				return
 			}
+
 			condition := r.Header.Get("If-Match") + "|" + r.Header.Get("If-None-Match")
 			writes <- condition + ";"
 			if condition != "|" {
 				w.WriteHeader(c.status)
 			}
 		})
+
 		err := b.Swap(t.Context(), "manifest.json", c.old, []byte("new"))
 		got := ""
 		for len(writes) > 0 {
 			got += <-writes
 		}
+
 		if !errors.Is(err, c.want) || got != c.wantWrite {
 			t.Errorf("%s: Swap() = %v with If-Match|If-None-Match headers %q, want %v with %q",
 				name, err, got, c.want, c.wantWrite)

@@ -26,16 +26,19 @@ func (c *Config) newCredentials(transport *http.Transport, now func() time.Time)
 			return nil, errors.New("an IAM role (--s3-role) cannot be combined with an access key or a credentials " +
 				"file (--s3-credentials); choose one")
 		}
+
 		role, err := newRoleCredentialsProvider(c.Region, transport, now)
 		if err != nil {
 			return nil, err
 		}
 		return credentials.New(role), nil
 	}
+
 	keys, err := c.loadS3Credentials()
 	if err != nil {
 		return nil, err
 	}
+
 	if c.AccessKey == "" {
 		// Reread the file for each request only if it is a regular file. A pipe, such as
 		// /dev/stdin, can be read only once.
@@ -43,6 +46,7 @@ func (c *Config) newCredentials(transport *http.Transport, now func() time.Time)
 			return credentials.New(&credentialsFileProvider{config: *c, lastLoadedCredentials: keys}), nil
 		}
 	}
+
 	return credentials.NewStaticV4(keys.accessKeyID, keys.secretKey, keys.sessionToken), nil
 }
 
@@ -62,6 +66,7 @@ func (p *credentialsFileProvider) Retrieve() (credentials.Value, error) {
 	if keys, err := p.config.loadS3Credentials(); err == nil {
 		p.lastLoadedCredentials = keys
 	}
+
 	return credentials.Value{
 		AccessKeyID:     p.lastLoadedCredentials.accessKeyID,
 		SecretAccessKey: p.lastLoadedCredentials.secretKey,
@@ -84,11 +89,13 @@ func (c *Config) loadS3Credentials() (s3Credentials, error) {
 		return s3Credentials{}, errors.New("no credentials for the object store; set AWS_ACCESS_KEY_ID and " +
 			"AWS_SECRET_ACCESS_KEY, pass a credentials file with --s3-credentials, or use an IAM role with --s3-role")
 	}
+
 	b, err := os.ReadFile(c.CredentialsFile)
 	if err != nil {
 		return s3Credentials{}, fmt.Errorf("read the object store credentials: %w; "+
 			"fix the file, or use AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead", err)
 	}
+
 	profile := cmp.Or(c.Profile, defaultProfile)
 	k := parseCredentialsFile(string(b), profile)
 	if k.accessKeyID == "" || k.secretKey == "" {
@@ -110,10 +117,12 @@ func parseCredentialsFile(content, profile string) (keys s3Credentials) {
 			within = strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(section), "profile ")) == profile
 			continue
 		}
+
 		name, value, ok := strings.Cut(line, "=")
 		if !ok || !within {
 			continue
 		}
+
 		value = strings.TrimSpace(value)
 		switch strings.ToLower(strings.TrimSpace(name)) {
 		case "aws_access_key_id":

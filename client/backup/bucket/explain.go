@@ -17,6 +17,7 @@ func (b *Bucket) wrapErrorWithAdvice(err error) error {
 	if err == nil {
 		return nil
 	}
+
 	var unreachable *url.Error
 	var dial *net.OpError
 	if errors.As(err, &unreachable) {
@@ -27,6 +28,7 @@ func (b *Bucket) wrapErrorWithAdvice(err error) error {
 		return fmt.Errorf("the object store at %s is unreachable: %w; check --s3-endpoint or AWS_ENDPOINT_URL",
 			b.endpoint, err)
 	}
+
 	var r minio.ErrorResponse
 	if !errors.As(err, &r) {
 		return err

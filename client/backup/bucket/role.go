@@ -52,6 +52,7 @@ func credentialServiceFromEnv() (roleCredentialService, error) {
 			"cannot use an IAM role: AWS_EC2_METADATA_DISABLED is true, and neither a web identity nor container " +
 				"credentials are configured")
 	}
+
 	return roleCredentialService{
 		name:     "the instance metadata service",
 		endpoint: strings.TrimRight(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/"),
@@ -78,12 +79,14 @@ func newRoleCredentialsProvider(
 	if err != nil {
 		return nil, err
 	}
+
 	transport = transport.Clone()
 	// Do not keep idle connections, because credentials are renewed many minutes apart.
 	transport.DisableKeepAlives = true
 	if !service.isRemote {
 		transport.Proxy = nil
 	}
+
 	// Redirects are not followed, because they would send the request's token to another address.
 	client := &http.Client{
 		Transport:     responseSizeLimiter{transport},
@@ -108,11 +111,13 @@ func (p *roleCredentialsProvider) IsExpired() bool {
 func (p *roleCredentialsProvider) Retrieve() (credentials.Value, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), roleCredentialsTimeout)
 	defer cancel()
+
 	renewed, err := p.iam.RetrieveWithCredContext(&credentials.CredContext{Context: ctx})
 	if err == nil && (renewed.AccessKeyID == "" || renewed.SecretAccessKey == "") {
 		p.iam.SetExpiration(time.Time{}, 0)
 		err = errors.New("the response contains no access key")
 	}
+
 	switch {
 	case err == nil:
 		p.currentCredentials = renewed
@@ -126,6 +131,7 @@ func (p *roleCredentialsProvider) Retrieve() (credentials.Value, error) {
 		return credentials.Value{}, fmt.Errorf("cannot obtain the credentials of an IAM role from %s: %v",
 			p.serviceName, err)
 	}
+
 	return p.currentCredentials, nil
 }
 

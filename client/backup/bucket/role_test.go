@@ -41,6 +41,7 @@ func newMockAWS(t *testing.T, source string) *mockAWS {
 			t.Setenv(name, "")
 		}
 	}
+
 	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", m.URL+"/")
 	t.Setenv("AWS_ENDPOINT_URL_STS", m.URL+"/sts")
 	if source != "metadata" {
@@ -49,6 +50,7 @@ func newMockAWS(t *testing.T, source string) *mockAWS {
 		t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", m.URL+"/container")
 		t.Setenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", m.tokenFile)
 	}
+
 	if source == "sts" {
 		t.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", m.tokenFile)
 		t.Setenv("AWS_ROLE_ARN", "arn:aws:iam::1:role/backup")
@@ -70,6 +72,7 @@ func (m *mockAWS) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, format, m.issuedKeyCount.Add(1), m.now().Add(time.Hour).Format(time.RFC3339))
 	}
 	const asJSON = `{"Code":"Success","AccessKeyId":"key%d","SecretAccessKey":"s","Token":"session","Expiration":%q}`
+
 	switch path, override := r.URL.Path, m.credentialHandlerOverride.Load(); {
 	case strings.HasPrefix(path, "/logs/"):
 		m.log.add(accessKeyOf(r) + " " + r.Header.Get("X-Amz-Security-Token"))
@@ -104,12 +107,14 @@ func TestIAMRoleCredentialsAreRenewed(t *testing.T) {
 			b, err := m.open(Config{UseRole: true})
 			must(t, err)
 			m.log.wantLines(t)
+
 			putAt := func(minute int64, want ...string) {
 				t.Helper()
 				m.clockMinutes.Store(minute)
 				must(t, putSmallFile(t, b))
 				m.log.wantLines(t, want...)
 			}
+
 			putAt(0, source+" token1", "key1 session")
 			putAt(40, "key1 session")
 			must(t, os.WriteFile(m.tokenFile, []byte("token2"), 0o600))
@@ -123,11 +128,13 @@ func TestIAMRoleCredentialsAreRenewed(t *testing.T) {
 			putAt(105, "failure", "key3 session")
 			putAt(105, "key3 session")
 			m.clockMinutes.Store(111)
+
 			if err := putSmallFile(t, b); err == nil ||
 				!strings.Contains(err.Error(), "cannot obtain the credentials of an IAM role") {
 				t.Errorf("Put() with expired credentials and a failing renewal = %v, want a \"cannot obtain the "+
 					"credentials\" error", err)
 			}
+
 			m.credentialHandlerOverride.Store(nil)
 			putAt(112, "failure", source+" "+secondToken, "key4 session")
 		})
@@ -143,6 +150,7 @@ func TestIAMRoleIsNotUsedByDefault(t *testing.T) {
 		!strings.Contains(err.Error(), "cannot be combined") {
 		t.Errorf("open(UseRole and CredentialsFile) = %v, want a \"cannot be combined\" error", err)
 	}
+
 	b, err := m.open(Config{AccessKey: "static", SecretKey: "s"})
 	must(t, err)
 	must(t, putSmallFile(t, b))
@@ -167,6 +175,7 @@ func TestIAMRoleUsesProxyOnlyForSTS(t *testing.T) {
 				usesProxy.Store(true)
 				return nil, nil
 			}
+
 			p, err := newRoleCredentialsProvider("", m.transport, m.now)
 			must(t, err)
 			if _, err := p.Retrieve(); err != nil || usesProxy.Load() != want {
@@ -189,6 +198,7 @@ func TestIAMRoleErrorsNameTheCause(t *testing.T) {
 				err, want)
 		}
 	}
+
 	for want, handler := range map[string]http.HandlerFunc{
 		"no access key": func(w http.ResponseWriter, _ *http.Request) {
 			fmt.Fprint(w, `{"Expiration":"2099-01-01T00:00:00Z"}`)
@@ -202,6 +212,7 @@ func TestIAMRoleErrorsNameTheCause(t *testing.T) {
 		wantFailure(want)
 		m.log.wantLines(t, "failure")
 	}
+
 	must(t, os.Remove(m.tokenFile))
 	wantFailure("no such file")
 }

@@ -36,6 +36,7 @@ func newMockNetwork(t *testing.T, server *httptest.Server) *mockNetwork {
 		addrWithHostName: strings.Replace(addr, "127.0.0.1", "store.test", 1),
 		transport:        server.Client().Transport.(*http.Transport).Clone(),
 	}
+
 	n.transport.DialContext = func(ctx context.Context, network, to string) (net.Conn, error) {
 		if to != addr && !strings.HasSuffix(to, n.addrWithHostName) {
 			t.Errorf("client dialed %s, want only the mock server %s", to, addr)
@@ -106,12 +107,14 @@ func TestUploadsHaveContentMD5(t *testing.T) {
 			fmt.Fprint(w, "<CompleteMultipartUploadResult><Bucket>logs</Bucket></CompleteMultipartUploadResult>")
 		}
 	})))
+
 	b, err := open(Config{URL: "s3://logs", Endpoint: n.URL, AccessKey: "id", SecretKey: "secret"},
 		n.transport, time.Now)
 	must(t, err)
 	for _, size := range []int{0, 5, uploadPartBytes + 3} {
 		must(t, b.Put(t.Context(), "x", bytes.NewReader(make([]byte, size))))
 	}
+
 	must(t, b.Swap(t.Context(), "manifest.json", nil, []byte("{}")))
 	log.wantLines(t, "0 true", "5 true", fmt.Sprint(uploadPartBytes, true), "3 true", "2 true")
 }
@@ -127,6 +130,7 @@ func TestAddressingStyles(t *testing.T) {
 		must(t, err)
 		must(t, putSmallFile(t, b))
 	}
+
 	log.wantLines(t, n.addrWithHostName+"/logs/a/x", n.addrWithHostName+"/logs/a/x", "logs."+n.addrWithHostName+"/a/x")
 	c.Endpoint = n.URL
 	if _, err := open(c, n.transport, time.Now); err == nil || !strings.Contains(err.Error(), "has an IP address") {
@@ -140,6 +144,7 @@ func TestCredentialsFileIsReadAgain(t *testing.T) {
 		return os.WriteFile(file, []byte("[default]\naws_access_key_id="+id+"\naws_secret_access_key=s\n"), 0o600)
 	}
 	var log requestLog
+
 	n := newMockNetwork(t, httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		log.add(accessKeyOf(r))
 		if accessKeyOf(r) == "expired" {
@@ -150,8 +155,10 @@ func TestCredentialsFileIsReadAgain(t *testing.T) {
 		}
 	})))
 	must(t, writeKey("first"))
+
 	b, err := open(Config{URL: "s3://logs", Endpoint: n.URL, CredentialsFile: file}, n.transport, time.Now)
 	must(t, err)
+
 	// Write each access key ID to the credentials file and upload a file. An empty ID makes the
 	// credentials file incomplete, so the upload must use the previous key.
 	for _, id := range []string{"first", "second", "", "expired"} {

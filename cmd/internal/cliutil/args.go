@@ -43,19 +43,23 @@ func WithDetailedArgErrors(validator cobra.PositionalArgs) cobra.PositionalArgs 
 		if validator != nil {
 			err = validator(cmd, args)
 		}
+
 		names := requiredArgNames(cmd)
 		if err != nil && len(names) == 0 && cmd.HasSubCommands() {
 			return unknownCommandError(cmd, args[0])
 		}
+
 		var missing []string
 		if err != nil {
 			missing = append(missing, names[min(len(args), len(names)):]...)
 		}
+
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			if f.Annotations[requiredFlagAnnotation] != nil && !f.Changed {
 				missing = append(missing, "--"+f.Name)
 			}
 		})
+
 		switch {
 		case len(missing) > 0:
 			return fmt.Errorf("%s needs %s", cmd.CommandPath(), joinWithConjunction(missing, "and"))
@@ -64,6 +68,7 @@ func WithDetailedArgErrors(validator cobra.PositionalArgs) cobra.PositionalArgs 
 		case err != nil:
 			return err
 		}
+
 		return expandHomeInArgs(names, args)
 	}
 }
@@ -86,6 +91,7 @@ func tooManyArgsError(cmd *cobra.Command, argNames []string, firstExtraArg strin
 	if len(argNames) > 0 {
 		takes = "only " + joinWithConjunction(argNames, "and")
 	}
+
 	hint := cmd.Annotations[extraArgHintAnnotation]
 	if hint != "" {
 		hint = "; " + hint

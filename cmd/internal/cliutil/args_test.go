@@ -19,6 +19,7 @@ func newTestCommandTree() *cobra.Command {
 		SilenceErrors: true,
 		SilenceUsage:  true,
 	}
+
 	root.SetFlagErrorFunc(ExplainFlagError)
 	topic := &cobra.Command{Use: "topic", RunE: run, Args: WithDetailedArgErrors(cobra.NoArgs)}
 	create := &cobra.Command{
@@ -27,11 +28,13 @@ func newTestCommandTree() *cobra.Command {
 		Args:       WithDetailedArgErrors(cobra.ExactArgs(2)),
 		SuggestFor: []string{"new"},
 	}
+
 	create.Flags().Int("partitions", 0, "")
 	create.Flags().Int("replicas", 0, "")
 	create.Flags().Int("replication-factor", 0, "")
 	RequireFlags(create, "partitions", "replicas")
 	SetUnexpectedArgHint(create, "the rest comes from stdin")
+
 	cluster := &cobra.Command{Use: "cluster", RunE: run, Args: WithDetailedArgErrors(cobra.NoArgs)}
 	cluster.AddCommand(&cobra.Command{Use: "status", RunE: run, Args: WithDetailedArgErrors(cobra.NoArgs)})
 	topic.AddCommand(create, &cobra.Command{
@@ -41,6 +44,7 @@ func newTestCommandTree() *cobra.Command {
 		SuggestFor: []string{"ls"},
 		Aliases:    []string{"all"},
 	})
+
 	root.AddCommand(topic, cluster)
 	return root
 }
@@ -81,6 +85,7 @@ func TestPathExpandsTilde(t *testing.T) {
 	t.Setenv("HOME", home)
 	t.Setenv("USERPROFILE", home)
 	t.Chdir(t.TempDir())
+
 	for typed, want := range map[string]string{
 		"~/x":                     filepath.Join(home, "x"),
 		"~":                       home,
@@ -95,6 +100,7 @@ func TestPathExpandsTilde(t *testing.T) {
 			t.Errorf("ExpandHome(%q) = %q, %v, want %q", typed, got, err, want)
 		}
 	}
+
 	if err := os.MkdirAll("~/data", 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -118,6 +124,7 @@ func TestDirArgumentExpandsTilde(t *testing.T) {
 	t.Setenv("HOME", home)
 	t.Setenv("USERPROFILE", home)
 	t.Chdir(t.TempDir())
+
 	args := []string{"~/name", "~/dir"}
 	cmd, _, err := newTestCommandTree().Find([]string{"topic", "create"})
 	if err != nil {
@@ -139,6 +146,7 @@ func FuzzExpandHome(f *testing.F) {
 	for _, s := range []string{"~/x", "~", "~~", "~/", "~/..", "~/../x", "a~", "~\x00/x", "~root/x", "~/a//b"} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, s string) {
 		got, err := ExpandHome(s)
 		rest, atHome := strings.CutPrefix(s, "~/")

@@ -13,6 +13,7 @@ func TestEnvPasswordIgnoredForOtherUser(t *testing.T) {
 	if err := os.WriteFile(file, []byte("of a file\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, tt := range []struct {
 		user, password string // values of MULTIRAFT_USER and MULTIRAFT_PASSWORD
 		args           []string

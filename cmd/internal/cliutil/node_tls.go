@@ -25,10 +25,12 @@ func defaultTLSFilePath(dir, name string, environment []string) string {
 			return ""
 		}
 	}
+
 	key, err := os.Open(filepath.Join(dir, "node.key"))
 	if err != nil {
 		return "" // no node is installed, or its key is not readable
 	}
+
 	_ = key.Close() // a close error does not matter for a read-only file
 	return filepath.Join(dir, name)
 }

@@ -24,10 +24,12 @@ func ReadPasswordFile(file string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	f, err := os.Open(path)
 	if err != nil {
 		return "", err
 	}
+
 	b, err := io.ReadAll(io.LimitReader(f, passwordBytesMax+1))
 	if err := errors.Join(err, f.Close()); err != nil {
 		return "", err
@@ -44,6 +46,7 @@ func parsePassword(file string, b []byte) (string, error) {
 	if err != nil || !utf8.Valid(text) {
 		return "", fmt.Errorf("password file %s is not UTF-8 text", file)
 	}
+
 	password := strings.TrimRight(string(text), "\r\n")
 	switch {
 	case password == "":
@@ -51,5 +54,6 @@ func parsePassword(file string, b []byte) (string, error) {
 	case strings.ContainsAny(password, "\r\n\x00"):
 		return "", fmt.Errorf("password file %s has more than one line: the file must contain only the password", file)
 	}
+
 	return password, nil
 }

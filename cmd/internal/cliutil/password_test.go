@@ -40,6 +40,7 @@ func TestPasswordFileErrors(t *testing.T) {
 			t.Errorf("ReadPasswordFile(contents %.20q) = %q, %v, want an error containing %q", saved, got, err, why)
 		}
 	}
+
 	if _, err := ReadPasswordFile(filepath.Join(t.TempDir(), "none")); err == nil {
 		t.Error("ReadPasswordFile() succeeded on a missing file, want an error")
 	}

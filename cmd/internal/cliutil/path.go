@@ -20,6 +20,7 @@ func ExpandHome(p string) (string, error) {
 	if !strings.HasPrefix(p, "~") {
 		return p, nil
 	}
+
 	first, rest := p, ""
 	if i := strings.IndexFunc(p, func(r rune) bool { return r < 128 && os.IsPathSeparator(uint8(r)) }); i > 0 {
 		first, rest = p[:i], p[i:]
@@ -27,6 +28,7 @@ func ExpandHome(p string) (string, error) {
 	if _, err := os.Lstat(first); err == nil {
 		return p, nil
 	}
+
 	home, err := lookUpHomeDir(first[1:])
 	if err != nil || home == "" {
 		return p, err
@@ -44,6 +46,7 @@ func lookUpHomeDir(name string) (string, error) {
 		}
 		return home, nil
 	}
+
 	u, err := user.Lookup(name)
 	if err != nil {
 		return "", nil // like a shell, treat ~NAME as a literal file name

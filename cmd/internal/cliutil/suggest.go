@@ -31,9 +31,11 @@ func similarWords(word string, candidates []string) []string {
 	if len(word) <= strictMatchWordLenMax {
 		all.SuggestionsMinimumDistance = 1
 	}
+
 	for _, w := range candidates {
 		all.AddCommand(&cobra.Command{Use: w, Run: func(*cobra.Command, []string) {}})
 	}
+
 	like := all.SuggestionsFor(word)
 	for _, w := range candidates {
 		if slices.Contains(like, w) {
@@ -45,6 +47,7 @@ func similarWords(word string, candidates []string) []string {
 			like = append(like, w)
 		}
 	}
+
 	return like
 }
 
@@ -83,10 +86,12 @@ func ExplainFlagError(cmd *cobra.Command, err error) error {
 	if words := cmd.Flags().Args(); len(words) > 0 && cmd.HasSubCommands() && len(requiredArgNames(cmd)) == 0 {
 		return unknownCommandError(cmd, words[0])
 	}
+
 	// If the user typed a long flag with a single dash, such as -from, suggest two dashes.
 	if long := unknown.GetSpecifiedShortnames(); cmd.Flags().Lookup(long) != nil {
 		return fmt.Errorf("%w%s", err, formatSuggestions([]string{"--" + long}))
 	}
+
 	var names, like []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
 	for _, name := range similarWords(unknown.GetSpecifiedName(), names) {
@@ -111,9 +116,11 @@ func unknownCommandError(parent *cobra.Command, name string) error {
 			elsewhere = append(elsewhere, c.CommandPath())
 		}
 	})
+
 	for _, n := range similarWords(name, subcommandNames(parent)) {
 		like = append(like, parent.CommandPath()+" "+n)
 	}
+
 	for _, found := range [][]string{here, elsewhere, like} {
 		if len(found) > 0 {
 			return formatUnknownCommand(parent, name, found)

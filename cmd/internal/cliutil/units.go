@@ -30,6 +30,7 @@ func ParseSize(s string) (int64, error) {
 		unit = strings.ToUpper(unit)
 		return 0, fmt.Errorf("ambiguous unit %s: use %sB (powers of 1000) or %siB (powers of 1024)", unit, unit, unit)
 	}
+
 	factor, known := sizeUnits[strings.ToLower(unit)]
 	if n, whole := multiplyDecimal(number, factor); known && whole && n > 0 {
 		return n, nil
@@ -45,10 +46,12 @@ func ParseDuration(s string) (time.Duration, error) {
 	if d, err := time.ParseDuration(s); err == nil {
 		return d, nil
 	}
+
 	want := errors.New("the value must be a duration such as 7d, 12h, 1h30m or 500ms")
 	if len(s) > sizeOrDurationCharsMax || strings.TrimSpace(s) == "" {
 		return 0, want
 	}
+
 	sum := time.Duration(0)
 	rest := strings.ReplaceAll(s, " ", "")
 	for rest != "" {
@@ -57,16 +60,19 @@ func ParseDuration(s string) (time.Duration, error) {
 		if end < 0 {
 			end = len(more)
 		}
+
 		unit := more[:end]
 		if unit == "M" {
 			return 0, errors.New("ambiguous unit M: use m for minutes, or give months as days, such as 30d")
 		}
+
 		d, err := durationFromNumberAndUnit(number, strings.ToLower(unit))
 		if err != nil || d > math.MaxInt64-sum {
 			return 0, want
 		}
 		sum, rest = sum+d, more[end:]
 	}
+
 	return sum, nil
 }
 
@@ -108,6 +114,7 @@ type durationFlag time.Duration
 
 func (d *durationFlag) String() string { return time.Duration(*d).String() }
 func (d *durationFlag) Type() string   { return "duration" }
+
 func (d *durationFlag) Set(s string) (err error) {
 	v, err := ParseDuration(s)
 	if err == nil {

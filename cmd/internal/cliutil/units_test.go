@@ -25,6 +25,7 @@ func TestSizeFormats(t *testing.T) {
 			t.Errorf("ParseSize(%q) = %v, %v, want %v", in, got, err, want)
 		}
 	}
+
 	for _, in := range []string{
 		"", "0", "0GiB", "-1", "+1", "1G", "1k", "1.5", "GiB", "0x10", "1_000", "1,5GiB", "1.2.3GB", "1e3", "1/2GB",
 		"9223372036854775808", "9007199254740992KiB",
@@ -54,6 +55,7 @@ func TestDurationFormats(t *testing.T) {
 			t.Errorf("ParseDuration(%q) = %v, %v, want %v", in, got, err, want)
 		}
 	}
+
 	for _, in := range []string{
 		"", " ", "7", "d", "5M", "1y", "7d5", "-7d", "1,5h", "999999999w", "106751d 24h",
 		"1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d",

@@ -18,6 +18,7 @@ func Main(root *cobra.Command) {
 			"completions; pass the output directory as its only argument")
 		os.Exit(2)
 	}
+
 	if err := WriteManAndCompletions(root, os.Args[1]); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
@@ -37,6 +38,7 @@ func WriteManAndCompletions(root *cobra.Command, dir string) error {
 			return err
 		}
 	}
+
 	return errors.Join(
 		doc.GenManTree(root, &doc.GenManHeader{Section: "1", Source: "multiraftd", Manual: "multiraftd"},
 			filepath.Join(dir, "man1")),

@@ -83,24 +83,29 @@ func (g *Generator) appendRecords(ctx context.Context, p Producer) error {
 	value := g.payload.NewValueBuffer()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+
 	for seq := uint64(0); g.recordLimit == 0 || seq < g.recordLimit; seq++ {
 		if !g.waitUntilAppendAllowed(ctx, timer, seq) {
 			return nil
 		}
+
 		now := g.timeSinceStart()
 		g.choosePartition(now, len(value))
 		g.payload.FillValue(value, g.id, seq)
 		if g.inFlight.add(g.currentPartition, seq, now) {
 			g.stallTracker.startWaitingForAck(g.currentPartition, now)
 		}
+
 		if err := p.Append(ctx, g.currentPartition, seq, value); err != nil {
 			if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 				return nil
 			}
 			return err
 		}
+
 		g.appendedRecordCount++
 	}
+
 	return nil
 }
 
@@ -112,9 +117,11 @@ func (g *Generator) waitUntilAppendAllowed(ctx context.Context, timer *time.Time
 		return false
 	default:
 	}
+
 	if g.recordIntervalNanos > 0 && !g.waitForScheduledTime(ctx, timer, seq) {
 		return false
 	}
+
 	for g.inFlight.isFull() {
 		select {
 		case <-ctx.Done():
@@ -122,6 +129,7 @@ func (g *Generator) waitUntilAppendAllowed(ctx context.Context, timer *time.Time
 		case <-g.inFlight.slotFreed:
 		}
 	}
+
 	return true
 }
 
@@ -137,6 +145,7 @@ func (g *Generator) waitForScheduledTime(ctx context.Context, timer *time.Timer,
 		case <-timer.C:
 		}
 	}
+
 	g.maxScheduleLag = max(g.maxScheduleLag, g.timeSinceStart()-due)
 	return true
 }
@@ -176,6 +185,7 @@ func (g *Generator) completeInFlightRecords(
 ) {
 	g.ackMu.Lock()
 	defer g.ackMu.Unlock()
+
 	now := g.timeSinceStart()
 	removed, queueEmpty := removeFromWindow(func(s *inFlightSlot) {
 		if err != nil {
@@ -184,10 +194,12 @@ func (g *Generator) completeInFlightRecords(
 			g.latencyHistogram.record(now - s.appendedAt)
 		}
 	})
+
 	g.lastAckAt = now
 	if removed > 0 {
 		g.stallTracker.recordAck(partition, now, queueEmpty)
 	}
+
 	switch {
 	case removed != records:
 		g.onFailure(fmt.Errorf(

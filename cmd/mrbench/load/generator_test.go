@@ -60,16 +60,19 @@ func (f *fakeProducer) runAckLoop() {
 		for len(f.unackedRecordPartitions) == 0 && !f.closed {
 			f.stateChanged.Wait()
 		}
+
 		if len(f.unackedRecordPartitions) == 0 {
 			f.mu.Unlock()
 			return
 		}
+
 		n := 0
 		limit := 1 + rng.IntN(20)
 		p := f.unackedRecordPartitions[0]
 		for n < len(f.unackedRecordPartitions) && n < limit && f.unackedRecordPartitions[n] == p {
 			n++
 		}
+
 		f.unackedRecordPartitions = f.unackedRecordPartitions[n:]
 		// Decrement before calling onAck, which lets the generator append more records.
 		f.inFlightCount -= n
@@ -102,6 +105,7 @@ func TestGeneratorLimitsInFlightRecords(t *testing.T) {
 		if p.maxInFlight > size || p.maxInFlight == 0 {
 			t.Errorf("run() had a peak of %d records in flight, want 1 to the window size %d", p.maxInFlight, size)
 		}
+
 		if g.appendedRecordCount != 5000 || g.ackedRecordCount.Load() != 5000 ||
 			g.latencyHistogram.sampleCount != 5000 || g.ackedBatchCount == 0 {
 			t.Errorf("run() with window %d: %d appended, %d acknowledged, %d latency samples, %d batches, "+
@@ -175,17 +179,21 @@ func TestGeneratorFollowsTargetRate(t *testing.T) {
 	g.timeSinceStart = func() time.Duration { return now }
 	g.recordIntervalNanos = float64(time.Second)
 	g.startDelay = time.Second
+
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+
 	if !g.waitForScheduledTime(t.Context(), timer, 9) || g.maxScheduleLag != 0 {
 		t.Errorf("waitForScheduledTime() for a record due now returned false or the wrong lag (%v), want true and 0s",
 			g.maxScheduleLag)
 	}
+
 	if !g.waitForScheduledTime(t.Context(), timer, 6) || g.maxScheduleLag != 3*time.Second {
 		t.Errorf(
 			"waitForScheduledTime() for a record due 3s ago returned false or the wrong lag (%v), want true and 3s",
 			g.maxScheduleLag)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if g.waitForScheduledTime(ctx, timer, 10) {
@@ -204,6 +212,7 @@ func TestGeneratorRotatesPartitionPerBatch(t *testing.T) {
 		}
 		return visited
 	}
+
 	if v := visit(20, 0); v[0] != v[9] || v[10] != v[19] || v[9] == v[10] {
 		t.Errorf("choosePartition() chose %v, want a new partition after each batch of 10 records", v)
 	}
@@ -218,6 +227,7 @@ func TestWindowKeepsPartitionOrder(t *testing.T) {
 	var model [3][]uint64
 	inFlight := 0
 	seq := uint64(0)
+
 	for range 10000 {
 		if p := rng.IntN(3); rng.IntN(2) == 0 && inFlight < 16 {
 			if only := w.add(p, seq, 0); only != (len(model[p]) == 0) {
@@ -235,17 +245,20 @@ func TestWindowKeepsPartitionOrder(t *testing.T) {
 				t.Fatalf("removeOldest(%d) with %d in flight removed %d and visited %d, want %d",
 					n, len(model[p]), taken, len(got), min(n, len(model[p])))
 			}
+
 			for i := range got {
 				if got[i] != model[p][i] {
 					t.Fatalf("removeOldest() removed sequences %v, want %v", got, model[p][:taken])
 				}
 			}
+
 			model[p] = model[p][taken:]
 			inFlight -= taken
 			if empty != (len(model[p]) == 0) {
 				t.Fatalf("removeOldest() = empty %v with %d records left, want %v", empty, len(model[p]), !empty)
 			}
 		}
+
 		if w.isFull() != (inFlight == 16) {
 			t.Fatalf("isFull() = %v with %d of 16 records in flight, want %v", w.isFull(), inFlight, inFlight == 16)
 		}
@@ -265,6 +278,7 @@ func TestWindowAcceptsOutOfOrderAcks(t *testing.T) {
 		if len(model[p]) == 0 || rng.IntN(3) == 0 {
 			continue
 		}
+
 		at := rng.IntN(len(model[p]))
 		want := model[p][at]
 		model[p] = slices.Delete(model[p], at, at+1)
@@ -278,6 +292,7 @@ func TestWindowAcceptsOutOfOrderAcks(t *testing.T) {
 				taken, empty, len(model[p]), len(model[p]) == 0)
 		}
 	}
+
 	for p := range model { // the remaining records must still be in order
 		w.removeOldest(p, 16, func(s *inFlightSlot) {
 			if s.sequence != model[p][0] {
@@ -285,11 +300,13 @@ func TestWindowAcceptsOutOfOrderAcks(t *testing.T) {
 			}
 			model[p] = model[p][1:]
 		})
+
 		if len(model[p]) != 0 || w.headSlotByPartition[p] != noSlotIndex || w.tailSlotByPartition[p] != noSlotIndex {
 			t.Errorf("draining partition %d left sequences %v, want none and the head and tail slots cleared",
 				p, model[p])
 		}
 	}
+
 	if taken, _ := w.removeBySequence(0, 12345, func(*inFlightSlot) {}); taken != 0 {
 		t.Errorf("removeBySequence(unknown sequence) removed %d records, want 0", taken)
 	}

@@ -18,6 +18,7 @@ func TestHistogramBucketWidth(t *testing.T) {
 				}
 				continue
 			}
+
 			if edge := bucketUpperEdge(b); edge < v || float64(edge-v) > float64(v)/128 {
 				t.Errorf("bucketIndex(%d) = %d with upper edge %d, want an edge from the value to 1/128 above it",
 					v, b, edge)
@@ -35,11 +36,13 @@ func TestHistogramQuantileAccuracy(t *testing.T) {
 	a := newHistogram()
 	b := newHistogram()
 	var values []time.Duration
+
 	for i := range 20000 {
 		d := time.Duration(math.Exp(rng.Float64() * 22))
 		values = append(values, d)
 		[]*histogram{a, b}[i%2].record(d)
 	}
+
 	a.merge(b)
 	slices.Sort(values)
 	for _, q := range []float64{0, 0.001, 0.5, 0.9, 0.99, 0.999, 1} {
@@ -48,6 +51,7 @@ func TestHistogramQuantileAccuracy(t *testing.T) {
 			t.Errorf("quantile(%g) = %d, want %d or at most 1/128 more", q, got, want)
 		}
 	}
+
 	if a.maxSample != values[len(values)-1] || a.sampleCount != 20000 {
 		t.Errorf("the merged histogram has maximum %v and %d samples, want %v and 20000",
 			a.maxSample, a.sampleCount, values[len(values)-1])
@@ -59,6 +63,7 @@ func TestHistogramEmptyAndExtremeValues(t *testing.T) {
 	if h.quantile(0.99) != 0 {
 		t.Errorf("quantile(0.99) of an empty histogram = %v, want 0", h.quantile(0.99))
 	}
+
 	h.record(-1)
 	h.record(time.Hour)
 	if h.quantile(0.5) != 0 || h.quantile(0.99) != time.Hour {

@@ -81,16 +81,19 @@ func (l *Load) newGenerator(c Config, id int, p *Payload) *Generator {
 		stallTracker:     l.stallTracker,
 		latencyHistogram: newHistogram(),
 	}
+
 	if c.RecordsPerSecond > 0 {
 		g.recordIntervalNanos = float64(time.Second) * float64(c.Clients) / c.RecordsPerSecond
 		g.startDelay = time.Duration(g.recordIntervalNanos * float64(id) / float64(c.Clients))
 	}
+
 	if c.TotalRecords > 0 {
 		g.recordLimit = c.TotalRecords / uint64(c.Clients)
 		if uint64(id) < c.TotalRecords%uint64(c.Clients) {
 			g.recordLimit++
 		}
 	}
+
 	return g
 }
 
@@ -107,10 +110,12 @@ func (l *Load) Run(
 ) *Result {
 	ctx, l.stop = context.WithCancelCause(ctx)
 	defer l.stop(nil)
+
 	if duration > 0 {
 		timer := time.AfterFunc(duration, func() { l.stop(errLoadFinished) })
 		defer timer.Stop()
 	}
+
 	if input != nil {
 		// Stop the benchmark when input reaches EOF. Run does not wait for this goroutine, which
 		// may stay blocked in the read until the process exits.
@@ -120,15 +125,18 @@ func (l *Load) Run(
 			l.stop(errLoadFinished)
 		}()
 	}
+
 	l.startedAt = time.Now()
 	var wg, printing sync.WaitGroup
 	over := make(chan struct{})
 	printing.Go(func() { l.printProgress(over, progress) })
+
 	for i, g := range l.generators {
 		if g.recordLimit > 0 || duration > 0 || input != nil {
 			wg.Go(func() { g.run(ctx, producers[i]) })
 		}
 	}
+
 	wg.Wait()
 	close(over)
 	printing.Wait()
@@ -170,6 +178,7 @@ func (l *Load) ClientOutcomes() []ClientOutcome {
 func (l *Load) printProgress(done <-chan struct{}, w io.Writer) {
 	tick := time.NewTicker(progressInterval)
 	defer tick.Stop()
+
 	before := uint64(0)
 	for {
 		select {
@@ -177,10 +186,12 @@ func (l *Load) printProgress(done <-chan struct{}, w io.Writer) {
 			return
 		case <-tick.C:
 		}
+
 		n := uint64(0)
 		for _, g := range l.generators {
 			n += g.ackedRecordCount.Load()
 		}
+
 		fmt.Fprintf(w, "%d records acknowledged, %.0f/s\n", n, float64(n-before)/progressInterval.Seconds())
 		before = n
 	}

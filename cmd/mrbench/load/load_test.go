@@ -21,6 +21,7 @@ func TestLoadEndsAtInputEOF(t *testing.T) {
 		}
 		_ = w.Close() // closing a pipe never fails
 	}()
+
 	var progress strings.Builder
 	res := l.Run(t.Context(), []Producer{newFakeProducer(g.CompleteOldestRecords, nil)}, 0, r, &progress)
 	if res.Err != nil || res.AckedRecords == 0 || res.AckedRecords != g.appendedRecordCount {
@@ -36,6 +37,7 @@ func TestLoadSumsResultsOfAllClients(t *testing.T) {
 	for _, g := range l.Clients() {
 		producers = append(producers, newFakeProducer(g.CompleteOldestRecords, nil))
 	}
+
 	res := l.Run(t.Context(), producers, 0, nil, io.Discard)
 	f := res.Stats(16)
 	if res.Err != nil || f.Records != 1000 || f.FailedRecords != 0 || f.RecordsPerS <= 0 ||
@@ -43,6 +45,7 @@ func TestLoadSumsResultsOfAllClients(t *testing.T) {
 		t.Errorf("Run() = stats %+v, %v, want 1000 records, no failures, and consistent rates and latencies",
 			f, res.Err)
 	}
+
 	appended := uint64(0)
 	for i, o := range l.ClientOutcomes() {
 		appended += o.AppendedRecords
@@ -50,6 +53,7 @@ func TestLoadSumsResultsOfAllClients(t *testing.T) {
 			t.Errorf("ClientOutcomes()[%d] = %+v, want that client ID and no failed sequences", i, o)
 		}
 	}
+
 	if appended != 1000 {
 		t.Errorf("ClientOutcomes() sums to %d appended records, want 1000", appended)
 	}
@@ -79,6 +83,7 @@ func TestLoadReportsFailureDuringClose(t *testing.T) {
 		<-p.windowFull
 		_ = w.Close() // closing a pipe never fails
 	}()
+
 	res := l.Run(t.Context(), []Producer{p}, 0, r, io.Discard)
 	if res.FailedRecords != 1 || !errors.Is(res.Err, errFailedOnClose) {
 		t.Errorf("Run() = %d failed records, %v, want 1 and errFailedOnClose", res.FailedRecords, res.Err)

@@ -38,6 +38,7 @@ func matchesMaskedRandomBytes(value, randomBytes []byte, mask uint64) bool {
 	for i := 0; i < whole; i += 8 {
 		differ |= binary.LittleEndian.Uint64(value[i:i+8]) ^ binary.LittleEndian.Uint64(randomBytes[i:i+8]) ^ mask
 	}
+
 	for i := whole; i < len(value); i++ {
 		differ |= uint64(value[i] ^ randomBytes[i] ^ byte(mask>>(8*(i&7))))
 	}

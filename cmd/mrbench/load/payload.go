@@ -58,9 +58,11 @@ func (p *Payload) FillValue(value []byte, client int, sequence uint64) {
 	} else {
 		fillWithMaskedRandomBytes(value, p.randomBytes, invertibleHash64(recordID))
 	}
+
 	if len(value) < ValueHeaderBytes {
 		return
 	}
+
 	binary.BigEndian.PutUint32(value, p.runID)
 	binary.BigEndian.PutUint64(value[4:], recordID)
 	binary.BigEndian.PutUint32(value[12:], crc32.Checksum(value[:12], castagnoli))
@@ -78,6 +80,7 @@ func (p *Payload) ParseValue(value []byte) (client int, sequence uint64, fromThi
 	if len(value) < ValueHeaderBytes {
 		return 0, 0, false, false
 	}
+
 	stamp := [ValueHeaderBytes]byte(value)
 	if p.fakeLogLines == nil {
 		restoreOriginalHeader(stamp[:])
@@ -85,6 +88,7 @@ func (p *Payload) ParseValue(value []byte) (client int, sequence uint64, fromThi
 	if binary.BigEndian.Uint32(stamp[:]) != p.runID {
 		return 0, 0, false, false
 	}
+
 	recordID := binary.BigEndian.Uint64(stamp[4:])
 	client = int(recordID >> sequenceBits)
 	sequence = recordID & sequenceMask
@@ -94,6 +98,7 @@ func (p *Payload) ParseValue(value []byte) (client int, sequence uint64, fromThi
 	if p.fakeLogLines != nil {
 		return client, sequence, true, bytes.Equal(value[ValueHeaderBytes:], p.logLineFor(sequence)[ValueHeaderBytes:])
 	}
+
 	return client, sequence, true, matchesMaskedRandomBytes(value[ValueHeaderBytes:], p.randomBytes[ValueHeaderBytes:],
 		invertibleHash64(recordID))
 }

@@ -17,10 +17,12 @@ func TestPayloadBatchIsIncompressible(t *testing.T) {
 		records[i].Value = p.NewValueBuffer()
 		p.FillValue(records[i].Value, 5, uint64(i))
 	}
+
 	batch, err := recordbatch.Encode(nil, recordbatch.None, records)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	small, err := recordbatch.Compress(batch, recordbatch.Zstd)
 	if err != nil {
 		t.Fatal(err)
@@ -40,10 +42,12 @@ func TestPayloadIncompressibleAtAnySize(t *testing.T) {
 			p.FillValue(value, int(seq%3), seq/3)
 			all = append(all, value...)
 		}
+
 		batch, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: all}})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		small, err := recordbatch.Compress(batch, recordbatch.Zstd)
 		if err != nil {
 			t.Fatal(err)
@@ -66,9 +70,11 @@ func TestParseValueDetectsBitFlips(t *testing.T) {
 				t.Errorf("ParseValue(%d bytes) = client %d, sequence %d, ours %v, intact %v, want %d, %d, true, "+
 					"true, with SequenceFromValue agreeing", size, client, seq, ours, intact, ClientsMax-1, sequence)
 			}
+
 			if _, _, ours, _ := NewPayload(4, size).ParseValue(value); ours {
 				t.Errorf("ParseValue(%d bytes from another run) = ours true, want false", size)
 			}
+
 			for bit := range size * 8 {
 				value[bit/8] ^= 1 << (bit % 8)
 				if _, _, ours, intact := p.ParseValue(value); ours && intact {
@@ -90,6 +96,7 @@ func BenchmarkPayload(b *testing.B) {
 			p.FillValue(value, 1, uint64(i))
 		}
 	})
+
 	b.Run("read", func(b *testing.B) {
 		b.SetBytes(int64(len(value)))
 		for b.Loop() {

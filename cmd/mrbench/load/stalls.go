@@ -77,6 +77,7 @@ func (l *stallHistory) recordAck(now time.Duration, clientIdle bool) {
 			l.stallsToReport = append(l.stallsToReport, stallInterval{l.ackWaitStart, d})
 		}
 	}
+
 	l.receivedFirstAck = true
 	l.ackWaitStart = now
 	if clientIdle {
@@ -110,6 +111,7 @@ type PartitionStall struct {
 func (s *stallTracker) report(runStart time.Time) *StallReport {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	report := &StallReport{
 		LongestOverall: Stall{toMillis(s.topicStalls.longestStall), runStart.Add(s.topicStalls.longestStallStart)},
 	}
@@ -119,12 +121,14 @@ func (s *stallTracker) report(runStart time.Time) *StallReport {
 			p,
 			Stall{toMillis(l.longestStall), runStart.Add(l.longestStallStart)},
 		})
+
 		for _, one := range l.stallsToReport {
 			report.StallsByStartTime = append(report.StallsByStartTime, PartitionStall{
 				p, Stall{toMillis(one.length), runStart.Add(one.start)},
 			})
 		}
 	}
+
 	slices.SortStableFunc(report.LongestByPartition, func(a, b PartitionStall) int {
 		return cmp.Compare(b.DurationMillis, a.DurationMillis)
 	})

@@ -21,6 +21,7 @@ func TestStallsExcludeIdleTime(t *testing.T) {
 	s.startWaitingForAck(1, 1001)
 	s.recordAck(1, 1004, true)
 	s.recordAck(0, 1021, true)
+
 	got := s.report(at)
 	if len(got.LongestByPartition) != 2 || got.LongestByPartition[0].Partition != 0 ||
 		got.LongestByPartition[0].DurationMillis != 21e-6 || !got.LongestByPartition[0].StartedAt.Equal(at.Add(1000)) {
@@ -28,6 +29,7 @@ func TestStallsExcludeIdleTime(t *testing.T) {
 			"report().LongestByPartition = %+v, want 2 stalls, the first of 21ns on partition 0 starting at 1000ns",
 			got.LongestByPartition)
 	}
+
 	if got.LongestOverall.DurationMillis != 17e-6 || !got.LongestOverall.StartedAt.Equal(at.Add(1004)) {
 		t.Errorf("report().LongestOverall = %+v, want a stall of 17ns starting at 1004ns", got.LongestOverall)
 	}
@@ -41,6 +43,7 @@ func TestStallReportSortedByStartTime(t *testing.T) {
 		s.startWaitingForAck(p, 0)
 		s.recordAck(p, 0, false)
 	}
+
 	s.recordAck(0, 19*ms, false) // this 19 ms stall is too short for the report
 	s.recordAck(1, 30*ms, false)
 	s.recordAck(0, 60*ms, false)
@@ -49,6 +52,7 @@ func TestStallReportSortedByStartTime(t *testing.T) {
 	for _, l := range s.report(at).StallsByStartTime {
 		got = append(got, fmt.Sprint(l.Partition, " ", l.DurationMillis, " ", l.StartedAt.Sub(at)))
 	}
+
 	if want := []string{"1 30 0s", "0 41 19ms", "1 25 30ms"}; !slices.Equal(got, want) {
 		t.Errorf("report().StallsByStartTime (partition, ms, start) = %q, want %q", got, want)
 	}

@@ -14,6 +14,7 @@ func TestTextPayloadRoundTrip(t *testing.T) {
 					"true and %d bytes", len(value), client, seq, ours, intact, sequence, size)
 			}
 		}
+
 		if size > ValueHeaderBytes {
 			value[size-1] ^= 1
 			if _, _, _, intact := p.ParseValue(value); intact {

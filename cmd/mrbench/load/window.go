@@ -36,6 +36,7 @@ func newInFlightWindow(size, partitions int) *inFlightWindow {
 	for i := range w.slots {
 		w.slots[i].nextSlotIndex = int32(i + 1)
 	}
+
 	w.slots[size-1].nextSlotIndex = noSlotIndex
 	for p := range w.headSlotByPartition {
 		w.headSlotByPartition[p] = noSlotIndex
@@ -58,16 +59,19 @@ func (w *inFlightWindow) isFull() bool {
 func (w *inFlightWindow) add(partition int, sequence uint64, appendedAt time.Duration) (queueWasEmpty bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	i := w.freeListHead
 	s := &w.slots[i]
 	w.freeListHead = s.nextSlotIndex
 	*s = inFlightSlot{sequence: sequence, appendedAt: appendedAt, nextSlotIndex: noSlotIndex}
+
 	if last := w.tailSlotByPartition[partition]; last != noSlotIndex {
 		w.slots[last].nextSlotIndex = i
 	} else {
 		w.headSlotByPartition[partition] = i
 		queueWasEmpty = true
 	}
+
 	w.tailSlotByPartition[partition] = i
 	return queueWasEmpty
 }
@@ -83,6 +87,7 @@ func (w *inFlightWindow) removeOldest(partition, n int, visit func(*inFlightSlot
 		tail = i
 		removed++
 	}
+
 	if removed > 0 {
 		w.headSlotByPartition[partition] = w.slots[tail].nextSlotIndex
 		if w.headSlotByPartition[partition] == noSlotIndex {
@@ -91,8 +96,10 @@ func (w *inFlightWindow) removeOldest(partition, n int, visit func(*inFlightSlot
 		w.slots[tail].nextSlotIndex = w.freeListHead
 		w.freeListHead = head
 	}
+
 	queueEmpty = w.headSlotByPartition[partition] == noSlotIndex
 	w.mu.Unlock()
+
 	w.signalSlotFreed()
 	return removed, queueEmpty
 }
@@ -109,6 +116,7 @@ func (w *inFlightWindow) removeBySequence(
 	for i != noSlotIndex && w.slots[i].sequence != sequence {
 		prev, i = i, w.slots[i].nextSlotIndex
 	}
+
 	if i != noSlotIndex {
 		visit(&w.slots[i])
 		removed = 1
@@ -116,8 +124,10 @@ func (w *inFlightWindow) removeBySequence(
 		w.slots[i].nextSlotIndex = w.freeListHead
 		w.freeListHead = i
 	}
+
 	queueEmpty = w.headSlotByPartition[partition] == noSlotIndex
 	w.mu.Unlock()
+
 	w.signalSlotFreed()
 	return removed, queueEmpty
 }

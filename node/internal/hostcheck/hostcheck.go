@@ -20,6 +20,7 @@ func CheckFileWritable(name string) error {
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	}
+
 	// Unlike filepath.Dir, Split does not clean the path, so "missing/../file" fails as in open(2).
 	dir, _ := filepath.Split(name)
 	if target, err := os.Readlink(name); err == nil {
@@ -30,6 +31,7 @@ func CheckFileWritable(name string) error {
 		}
 		return CheckFileWritable(target)
 	}
+
 	if _, err := os.Stat(dir + "."); errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("cannot create %s: its directory does not exist; create the directory first", name)
 	}
@@ -50,6 +52,7 @@ func CheckDirWritable(name string) error {
 		case !errors.Is(err, fs.ErrNotExist) || dir == filepath.Dir(dir):
 			return err
 		}
+
 		if target, err := os.Readlink(dir); err == nil {
 			return fmt.Errorf("%s is a symbolic link to %s, which does not exist", dir, target)
 		}

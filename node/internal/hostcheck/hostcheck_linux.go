@@ -23,6 +23,7 @@ func checkWritePermission(name string, isDir bool) error {
 			return fmt.Errorf("cannot write to %s: the file system does not store files", filepath.Clean(name))
 		}
 	}
+
 	if err := unix.Access(name, mode); err != nil {
 		return fmt.Errorf("cannot write to %s as user ID %d: %w", filepath.Clean(name), os.Getuid(), err)
 	}
@@ -39,6 +40,7 @@ func MayBeLocked(name string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+
 	lock := unix.Flock_t{Type: unix.F_WRLCK}
 	err = errors.Join(unix.FcntlFlock(f.Fd(), unix.F_GETLK, &lock), f.Close())
 	return err == nil && lock.Type != unix.F_UNLCK, err

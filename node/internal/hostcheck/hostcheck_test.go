@@ -21,6 +21,7 @@ func TestWritableChecksMatchFileSystem(t *testing.T) {
 				os.Symlink("loop", "loop")); err != nil {
 				t.Fatal(err)
 			}
+
 			var predicted, actual error
 			if isDir {
 				predicted = CheckDirWritable(name)
@@ -29,6 +30,7 @@ func TestWritableChecksMatchFileSystem(t *testing.T) {
 				predicted = CheckFileWritable(name)
 				actual = os.WriteFile(name, nil, 0o600)
 			}
+
 			if (predicted == nil) != (actual == nil) {
 				t.Errorf("writability check of %s (directory: %v) = %v, but creating it = %v, "+
 					"want both to succeed or both to fail", name, isDir, predicted, actual)

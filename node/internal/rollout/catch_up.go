@@ -47,6 +47,7 @@ func (u *CatchUpTracker) Check(ctx context.Context, buildView func() *ClusterVie
 		return errCheckInProgress
 	}
 	defer u.mu.Unlock()
+
 	if u.caughtUp == nil {
 		u.caughtUp = map[raftcore.GroupID]bool{}
 		u.targetIndexes = map[raftcore.GroupID]uint64{}
@@ -63,12 +64,14 @@ func (u *CatchUpTracker) Check(ctx context.Context, buildView func() *ClusterVie
 	if s.leaders[raftcore.MetadataGroup] == nil || !s.respondingNodes[c.SelfID] {
 		return errMetadataLeaderUnknown
 	}
+
 	pending = slices.DeleteFunc(pending, func(g raftcore.GroupID) bool { return !u.isStillCatchingUp(s, g, c.SelfID) })
 	if len(pending) > 0 {
 		return fmt.Errorf(
 			"%d of this node's %d replicas have not caught up since it started, for example in Raft group %d",
 			len(pending), len(c.LocalRaftGroups), pending[0])
 	}
+
 	u.allReplicasCaughtUp.Store(true)
 	u.caughtUp = nil
 	u.targetIndexes = nil
@@ -83,6 +86,7 @@ func (u *CatchUpTracker) isStillCatchingUp(s *statusResponses, g raftcore.GroupI
 	if leader == nil {
 		return slices.Contains(local.GetVoters(), uint64(self)) && s.canElectLeader(g, local.GetVoters())
 	}
+
 	// If the leader does not list the local replica as a voter, it is a learner or has been
 	// removed. No quorum depends on it, so do not wait for it.
 	//
@@ -95,6 +99,7 @@ func (u *CatchUpTracker) isStillCatchingUp(s *statusResponses, g raftcore.GroupI
 	if _, ok := u.targetIndexes[g]; !ok {
 		u.targetIndexes[g] = leader.GetLastIndex()
 	}
+
 	// The local replica must have applied the target index. After a leader change the log may be
 	// shorter than the target, so the leader's current last index is enough.
 	//

@@ -44,6 +44,7 @@ func newFixture() *fixture {
 			Voters:    []uint64{1, 2, 3},
 		}
 	}
+
 	f.replicas[2].Role = leader
 	return f
 }
@@ -76,10 +77,12 @@ func (f *fixture) clusterView() *ClusterView {
 			if slices.Contains(f.unresponsiveNodes, n) {
 				return nil, errors.New("timeout")
 			}
+
 			resp := &multiraftv1.NodeStatusResponse{NodeId: uint64(n), DiskSpace: f.disks[n]}
 			for _, peer := range alive {
 				resp.Hears = append(resp.Hears, uint64(peer))
 			}
+
 			if n == 4 {
 				resp.Replicas = append(resp.Replicas, &multiraftv1.ReplicaStatus{
 					NodeId:  uint64(n),
@@ -90,6 +93,7 @@ func (f *fixture) clusterView() *ClusterView {
 			} else if slices.Contains(req.GetGroupIds(), uint64(partitionRaftGroup)) {
 				resp.Replicas = append(resp.Replicas, f.replicas[n])
 			}
+
 			return resp, nil
 		},
 	}
@@ -167,11 +171,13 @@ func TestCatchUpCompletesUnderLoad(t *testing.T) {
 	if u.Check(t.Context(), f.clusterView) == nil {
 		t.Fatal("Check() succeeded at index 90 of 100, want an error")
 	}
+
 	f.replicas[1].Applied = 190
 	f.replicas[2].LastIndex = 200
 	if err := u.Check(t.Context(), f.clusterView); err != nil {
 		t.Fatal(err)
 	}
+
 	f.replicas[2].Lagging, f.onQuery =
 		[]uint64{1}, func() { t.Error("Check() queried the cluster after the catch-up completed, want no query") }
 	if err := u.Check(t.Context(), f.clusterView); err != nil {
@@ -186,6 +192,7 @@ func TestCatchUpAfterLeaderDiscardsEntries(t *testing.T) {
 	if u.Check(t.Context(), f.clusterView) == nil {
 		t.Fatal("Check() succeeded at index 100 of 150, want an error")
 	}
+
 	f.replicas[3].Role = leader
 	f.replicas[3].Term = 6
 	if err := u.Check(t.Context(), f.clusterView); err != nil {
@@ -267,6 +274,7 @@ func TestStatusQueryBatchesRaftGroups(t *testing.T) {
 			}, nil
 		},
 	}
+
 	s := c.queryStatuses(t.Context(), make([]raftcore.GroupID, raftGroupsPerQueryMax+1))
 	if !slices.Equal(sizes, []int{raftGroupsPerQueryMax, 1}) || len(s.runningReplicas) != 2 {
 		t.Errorf("queryStatuses() sent requests of sizes %v and found %d replicas, want [%d 1] and 2",
@@ -293,6 +301,7 @@ func TestSafeToStopDuringMove(t *testing.T) {
 			f.downNodes = down
 		}
 	}
+
 	staying := func(down ...raftcore.NodeID) func(*fixture) {
 		return func(f *fixture) {
 			f.desired = []raftcore.NodeID{1, 2, 4}

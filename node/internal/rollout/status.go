@@ -58,6 +58,7 @@ func (c *ClusterView) queryStatuses(ctx context.Context, groups []raftcore.Group
 	for i, n := range c.LiveNodes {
 		wg.Go(func() { responses[i] = c.queryNode(ctx, n, groups) })
 	}
+
 	wg.Wait()
 	s := &statusResponses{
 		diskSpace:         map[raftcore.NodeID]multiraftv1.DiskSpace{},
@@ -66,6 +67,7 @@ func (c *ClusterView) queryStatuses(ctx context.Context, groups []raftcore.Group
 		runningReplicas:   map[replicaKey]*multiraftv1.ReplicaStatus{},
 		leaders:           map[raftcore.GroupID]*multiraftv1.ReplicaStatus{},
 	}
+
 	for i, resp := range responses {
 		if resp != nil {
 			s.add(c.LiveNodes[i], resp)
@@ -84,12 +86,14 @@ func (c *ClusterView) queryNode(
 		for _, g := range chunk {
 			req.GroupIds = append(req.GroupIds, uint64(g))
 		}
+
 		resp, err := c.QueryNodeStatus(ctx, req)
 		// Treat every error as no response. Also check the node ID, because another node may have
 		// taken over n's address.
 		if err != nil || resp.GetNodeId() != uint64(n) {
 			return nil
 		}
+
 		all.DiskSpace = resp.GetDiskSpace()
 		all.Hears = resp.GetHears()
 		all.Replicas = append(all.Replicas, resp.GetReplicas()...)
@@ -103,6 +107,7 @@ func (s *statusResponses) add(n raftcore.NodeID, resp *multiraftv1.NodeStatusRes
 	for _, peer := range resp.GetHears() {
 		s.recentlySeenNodes[raftcore.NodeID(peer)] = true
 	}
+
 	for _, st := range resp.GetReplicas() {
 		if st.GetFailure() != "" {
 			continue

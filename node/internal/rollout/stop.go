@@ -36,6 +36,7 @@ func (p *StopChecker) Check(ctx context.Context, c *ClusterView) error {
 	if !s.respondingNodes[c.SelfID] {
 		return errLocalStatusUnknown
 	}
+
 	var needed []raftcore.GroupID
 	commits := make(map[raftcore.GroupID]uint64, len(c.LocalRaftGroups))
 	for _, g := range c.LocalRaftGroups {
@@ -44,6 +45,7 @@ func (p *StopChecker) Check(ctx context.Context, c *ClusterView) error {
 			needed = append(needed, g)
 		}
 	}
+
 	p.previousCommitIndexes = commits
 	if len(needed) > 0 {
 		return fmt.Errorf("%d Raft groups, for example group %d, need this node for their quorum until another "+

@@ -33,6 +33,7 @@ func (h *GoroutineCache) Schedule(f func()) {
 		go h.runTaskLoop(f)
 		return
 	}
+
 	next := h.idleGoroutines[n-1] // the most recently used stack is likely still in the CPU cache
 	h.idleGoroutines = h.idleGoroutines[:n-1]
 	h.mu.Unlock()

@@ -24,11 +24,13 @@ func TestCacheReusesGoroutines(t *testing.T) {
 					met.Wait() // returns only if all functions run concurrently
 				})
 			}
+
 			synctest.Wait()
 			if len(h.idleGoroutines) != idleGoroutinesMax {
 				t.Fatalf("cache has %d idle goroutines, want %d", len(h.idleGoroutines), idleGoroutinesMax)
 			}
 		}
+
 		waiting := h.idleGoroutines[0]
 		// These two calls must reuse the most recently idle goroutines, and leave the longest-idle
 		// one alone.

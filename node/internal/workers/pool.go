@@ -61,10 +61,12 @@ func NewPool(h *GoroutineCache) *Pool {
 func (c *Pool) Schedule(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.activeWorkers < c.workerLimit {
 		c.startWorker(f)
 		return
 	}
+
 	c.newerTasks = append(c.newerTasks, f)
 	if !c.watchingForStall {
 		c.watchingForStall = true
@@ -108,6 +110,7 @@ func (c *Pool) runWorker(f func(), stallCount uint64) {
 func (c *Pool) dequeueOrRetireWorker(stallCountAtLastDequeue uint64) (f func(), stallCount uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if replaced := stallCountAtLastDequeue != c.stallCount && c.activeWorkers > c.workerLimit; !replaced {
 		f = c.dequeue()
 	}
@@ -125,6 +128,7 @@ func (c *Pool) dequeue() func() {
 	if len(c.olderTasks) == 0 {
 		return nil
 	}
+
 	f := c.olderTasks[c.nextOlderTaskIndex]
 	c.olderTasks[c.nextOlderTaskIndex] = nil
 	c.nextOlderTaskIndex++
@@ -138,6 +142,7 @@ func (c *Pool) dequeue() func() {
 func (c *Pool) addWorkerIfStalled() {
 	t := time.NewTicker(c.stallTimeout)
 	defer t.Stop()
+
 	for last := uint64(0); ; {
 		<-t.C
 		c.mu.Lock()
@@ -147,6 +152,7 @@ func (c *Pool) addWorkerIfStalled() {
 				c.startWorker(f)
 			}
 		}
+
 		last = c.dequeuedCount
 		c.watchingForStall = c.nextOlderTaskIndex < len(c.olderTasks) || len(c.newerTasks) > 0
 		if !c.watchingForStall {

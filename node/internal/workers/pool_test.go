@@ -17,6 +17,7 @@ func TestPoolLimitsConcurrency(t *testing.T) {
 	var running, most, ran atomic.Int32
 	const jobs = 10_000
 	done.Add(jobs)
+
 	for range jobs {
 		c.Schedule(func() {
 			defer done.Done()
@@ -28,6 +29,7 @@ func TestPoolLimitsConcurrency(t *testing.T) {
 			ran.Add(1)
 		})
 	}
+
 	done.Wait()
 	if n := int(most.Load()); n > c.workerLimit || n < 2 {
 		t.Errorf("pool ran up to %d jobs concurrently, want 2 to %d", n, c.workerLimit)
@@ -56,6 +58,7 @@ func TestPoolRunsQueueInOrder(t *testing.T) {
 				})
 			}
 		})
+
 		<-ended
 		if !slices.Equal(order, []int{0, 1, 2, 3, 4, 5}) {
 			t.Fatalf("round %d: job order = %v, want [0 1 2 3 4 5]", round, order)
@@ -70,12 +73,14 @@ func TestPoolGrowsWhenAllWorkersBlock(t *testing.T) {
 	ran := make(chan struct{})
 	var back sync.WaitGroup
 	back.Add(2 * c.workerLimit)
+
 	for range 2 * c.workerLimit {
 		c.Schedule(func() {
 			<-disk
 			back.Done()
 		})
 	}
+
 	c.Schedule(func() { close(ran) })
 	<-ran // the job runs although all initial workers are blocked
 	close(disk)
@@ -93,6 +98,7 @@ func TestPoolShrinksAfterStallWhileBusy(t *testing.T) {
 			defer c.mu.Unlock()
 			return c.activeWorkers
 		}
+
 		disk := make(chan struct{})
 		laterJobs := make(chan struct{})
 		var blocked sync.WaitGroup
@@ -103,21 +109,26 @@ func TestPoolShrinksAfterStallWhileBusy(t *testing.T) {
 				<-disk
 			})
 		}
+
 		for range 10 {
 			c.Schedule(func() { <-laterJobs })
 		}
+
 		blocked.Wait()
 		if n := activeWorkers(); n != 6 {
 			t.Errorf("%d workers during the stall, want 6", n)
 		}
+
 		close(disk)
 		if n := activeWorkers(); n != c.workerLimit {
 			t.Errorf("%d workers after the stall, want %d", n, c.workerLimit)
 		}
+
 		close(laterJobs)
 		if n := activeWorkers(); n != 0 {
 			t.Errorf("%d workers after all jobs finished, want 0", n)
 		}
+
 		// Advance synctest's fake clock, so that the pool's addWorkerIfStalled goroutine exits.
 		<-time.After(2 * c.stallTimeout)
 	})

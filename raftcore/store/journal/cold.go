@@ -46,12 +46,15 @@ func (b *pageCacheBypassPolicy) shouldBypass(r uncachedRange) bool {
 	if bytes < cacheBypassBytesMin {
 		return false
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if b.bypassPauseBytesLeft > 0 {
 		b.bypassPauseBytesLeft = max(0, b.bypassPauseBytesLeft-bytes)
 		return false
 	}
+
 	b.recentUncachedRanges[b.uncachedRangeCount%trackedUncachedRangesMax] = r
 	b.uncachedRangeCount++
 	return true

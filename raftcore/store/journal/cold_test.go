@@ -72,6 +72,7 @@ func TestReadAfterWritePausesCacheBypass(t *testing.T) {
 	if cold, _ := write(run); cold == nil {
 		t.Fatal("a write after ReadValueForMaintenance() used the page cache, want it bypassed")
 	}
+
 	_, err = j.ReadValueInto(nil, small)
 	must(t, err)
 	for i, past := range []bool{false, false, true} {

@@ -37,11 +37,13 @@ func appendFrameHeader(dst, ops []byte, values []Value, at, synced Position) []b
 	binary.LittleEndian.PutUint64(head[16:], uint64(at))
 	binary.LittleEndian.PutUint64(head[24:], uint64(synced))
 	dst = append(dst, head[:]...)
+
 	for _, v := range values {
 		dst = binary.LittleEndian.AppendUint32(dst, uint32(v.size()))
 		dst = binary.LittleEndian.AppendUint32(dst,
 			crc32.Update(crc32.Checksum(v.Header, crc32cTable), crc32cTable, v.Data))
 	}
+
 	binary.LittleEndian.PutUint32(dst[4:], crc32.Update(crc32.Checksum(dst[8:], crc32cTable), crc32cTable, ops))
 	return dst
 }
@@ -62,6 +64,7 @@ func frameHeaderSize(b []byte, at Position) int {
 		Position(binary.LittleEndian.Uint64(b[16:])) != at {
 		return 0
 	}
+
 	ops := uint64(binary.LittleEndian.Uint32(b[8:]))
 	values := uint64(binary.LittleEndian.Uint32(b[12:]))
 	if values == segmentEndValueCount {
@@ -75,12 +78,14 @@ func decodeFrame(b []byte, at Position, spans []ValueSpan) (Frame, bool) {
 	if crc32.Checksum(b[8:], crc32cTable) != binary.LittleEndian.Uint32(b[4:]) {
 		return Frame{}, false
 	}
+
 	f := Frame{headerBytes: len(b), syncedPosition: Position(binary.LittleEndian.Uint64(b[24:]))}
 	count := int(binary.LittleEndian.Uint32(b[12:]))
 	f.endsSegment = count == segmentEndValueCount
 	if f.endsSegment {
 		count = 0
 	}
+
 	f.EndPosition = at + Position(len(b))
 	f.ValueSpans = spans[:0]
 	f.EncodedOps = b[frameHeaderBytes+count*valueHeaderBytes:]
@@ -90,5 +95,6 @@ func decodeFrame(b []byte, at Position, spans []ValueSpan) (Frame, bool) {
 		f.ValueSpans = append(f.ValueSpans, s)
 		f.EndPosition = f.EndPosition + Position(s.Length)
 	}
+
 	return f, true
 }

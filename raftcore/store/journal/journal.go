@@ -75,16 +75,19 @@ func (j *Journal) Append(ops []byte, values []Value) ([]ValueSpan, error) {
 	if err := j.loadFailure(); err != nil {
 		return nil, err
 	}
+
 	if j.writeOffset >= j.segmentBytes {
 		if err := j.rotateSegment(); err != nil {
 			return nil, err
 		}
 	}
+
 	at := j.EndPosition()
 	synced := j.SyncedPosition()
 	head := appendFrameHeader(j.headerBuf[:0], ops, values, at, synced)
 	j.frameBuffers = append(j.frameBuffers[:0], head, ops)
 	j.valueSpans = j.valueSpans[:0]
+
 	end := at + Position(len(head)+len(ops))
 	for i, v := range values {
 		j.valueSpans = append(j.valueSpans, ValueSpan{
@@ -93,10 +96,12 @@ func (j *Journal) Append(ops []byte, values []Value) ([]ValueSpan, error) {
 		j.frameBuffers = append(j.frameBuffers, v.Header, v.Data)
 		end += Position(v.size())
 	}
+
 	j.headerBuf = head
 	if cap(head) > reusedHeaderBufferBytesMax {
 		j.headerBuf = nil
 	}
+
 	j.preallocateZeros(end.Offset())
 	return j.valueSpans, j.writeFrame(end.Offset(), j.countUncachedBuffers(values, end))
 }
@@ -121,6 +126,7 @@ func (j *Journal) writeFrame(end int64, uncachedParts int) error {
 	if err != nil {
 		return j.markFailed(fmt.Errorf("write journal segment %s: %w", SegmentFileName(j.currentSegment.id), err))
 	}
+
 	j.writeOffset = end
 	j.currentSegment.sizeBytes.Store(end)
 	j.endPosition.Store(uint64(PositionAt(j.currentSegment.id, end)))
@@ -143,6 +149,7 @@ func (j *Journal) WriteSyncMarker() error {
 	if err := j.Sync(); err != nil {
 		return err
 	}
+
 	end := j.EndPosition()
 	at := (j.writeOffset/blockBytes + 1) * blockBytes
 	err := j.currentFile.WriteParts(
@@ -153,6 +160,7 @@ func (j *Journal) WriteSyncMarker() error {
 	if err != nil {
 		return j.markFailed(fmt.Errorf("write journal segment %s: %w", SegmentFileName(j.currentSegment.id), err))
 	}
+
 	j.positionAtLastSyncMarker = end
 	j.preallocatedEnd = max(j.preallocatedEnd, at+frameHeaderBytes)
 	return nil
@@ -163,9 +171,11 @@ func (j *Journal) Sync() error {
 	to := j.endPosition.Load()
 	j.syncMu.Lock()
 	defer j.syncMu.Unlock()
+
 	if j.failure != nil || j.syncedPosition.Load() >= to {
 		return j.failure
 	}
+
 	// Reload the end position, so that this fsync also covers frames appended while it waited for
 	// syncMu. Those frames are in the same file, because starting a new segment also takes syncMu.
 	to = j.endPosition.Load()
@@ -173,6 +183,7 @@ func (j *Journal) Sync() error {
 		j.failure = fmt.Errorf("fsync journal segment %s: %w", SegmentFileName(Position(to).Segment()), err)
 		return j.failure
 	}
+
 	j.syncedPosition.Store(to)
 	return nil
 }
@@ -221,14 +232,17 @@ func (j *Journal) startSegment(id uint32) error {
 	if err != nil {
 		return j.markFailed(fmt.Errorf("create journal segment %s: %w", SegmentFileName(id), err))
 	}
+
 	j.syncMu.Lock()
 	defer j.syncMu.Unlock()
+
 	j.currentSegment = s
 	j.currentFile = s.file
 	j.writeOffset = 0
 	j.preallocatedEnd = 0
 	j.endPosition.Store(uint64(PositionAt(id, 0)))
 	j.syncedPosition.Store(uint64(PositionAt(id, 0)))
+
 	// No sync marker is needed yet, because the previous segment was sealed and fsynced.
 	j.positionAtLastSyncMarker = PositionAt(id, 0)
 	return nil
@@ -250,6 +264,7 @@ func (j *Journal) ReadValueForMaintenance(dst []byte, s ValueSpan) ([]byte, erro
 	if cap(dst) < end {
 		dst = append(make([]byte, 0, end), dst...)
 	}
+
 	err := j.readAtPosition(dst[at:end], s.Position)
 	if err == nil && crc32.Checksum(dst[at:end], crc32cTable) != s.Checksum {
 		err = fmt.Errorf("%w: checksum mismatch in the %d bytes that start at %v", ErrDamaged, s.Length, s.Position)
@@ -280,6 +295,7 @@ func (j *Journal) readAtPosition(b []byte, at Position) error {
 		return err
 	}
 	defer j.releaseSegment(segment)
+
 	n, err := segment.file.ReadAt(b, at.Offset())
 	switch {
 	case n == len(b):
@@ -288,6 +304,7 @@ func (j *Journal) readAtPosition(b []byte, at Position) error {
 		return fmt.Errorf("%w: Raft log segment file %s is truncated: it ends before %v",
 			ErrDamaged, SegmentFileName(at.Segment()), at+Position(len(b)))
 	}
+
 	return err
 }
 

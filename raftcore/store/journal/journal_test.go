@@ -73,6 +73,7 @@ func openAndReplay(o Options, from Position) (j *Journal, replayed []appendedFra
 	if err != nil {
 		return nil, nil, err
 	}
+
 	for i := range replayed {
 		for _, s := range replayed[i].spans {
 			v, err := j.ReadValueInto(nil, s)
@@ -82,6 +83,7 @@ func openAndReplay(o Options, from Position) (j *Journal, replayed []appendedFra
 			replayed[i].values = append(replayed[i].values, string(v))
 		}
 	}
+
 	return j, replayed, nil
 }
 
@@ -99,6 +101,7 @@ func TestCrashKeepsSyncedPrefix(t *testing.T) {
 		o := Options{FS: NewMemFS(), SegmentBytes: 2 << 10}
 		var from Position
 		var want []appendedFrame // the commits that the next replay must return
+
 		for range 4 {
 			j, replayed, err := openAndReplay(o, from)
 			if err != nil {
@@ -108,6 +111,7 @@ func TestCrashKeepsSyncedPrefix(t *testing.T) {
 				t.Fatalf("seed %d: Open() replayed %d commits, want the %d stored commits unchanged",
 					seed, len(replayed), len(want))
 			}
+
 			synced := len(want)
 			for range rnd.IntN(30) {
 				want = append(want, appendRandomFrame(t, j, rnd, rnd.IntN(1000)))
@@ -121,6 +125,7 @@ func TestCrashKeepsSyncedPrefix(t *testing.T) {
 					synced = len(want)
 				}
 			}
+
 			if synced > 0 && rnd.IntN(2) == 0 {
 				// Sometimes skip the fsynced frames in the next replay. The journal's real user,
 				// package store, skips the frames that its on-disk index already covers.
@@ -128,16 +133,19 @@ func TestCrashKeepsSyncedPrefix(t *testing.T) {
 				want = want[synced:]
 				synced = 0
 			}
+
 			if rnd.IntN(5) == 0 {
 				must(t, j.Close())
 				synced = len(want)
 			}
+
 			o.FS = simulatePowerLoss(o.FS, rnd)
 			after, replayed, err := openAndReplay(
 				Options{FS: simulatePowerLoss(o.FS, rnd), SegmentBytes: o.SegmentBytes}, from)
 			if err != nil {
 				t.Fatalf("seed %d: Open() after a crash = %v, want success", seed, err)
 			}
+
 			must(t, after.Close())
 			if len(replayed) < synced || len(replayed) > len(want) {
 				t.Fatalf("seed %d: Open() after a crash replayed %d commits, want %d (synced) to %d (appended)",
@@ -162,11 +170,13 @@ func TestBitFlipIsDetectedOrHarmless(t *testing.T) {
 			want = append(want, appendRandomFrame(t, j, rnd, n))
 			must(t, j.Sync())
 		}
+
 		must(t, j.WriteSyncMarker())
 		all := sortedFileNames(m)
 		f := m.files[all[rnd.IntN(len(all))]]
 		used := len(bytes.TrimRight(f.data, "\x00"))
 		f.data[rnd.IntN(used)] ^= 1 << rnd.IntN(8)
+
 		j, replayed, err := openAndReplay(o, 0)
 		if errors.Is(err, ErrDamaged) {
 			continue
@@ -174,6 +184,7 @@ func TestBitFlipIsDetectedOrHarmless(t *testing.T) {
 		if err != nil {
 			t.Fatalf("seed %d: Open() after a bit flip = %v, want nil or ErrDamaged", seed, err)
 		}
+
 		// Open reported no corruption, so it must have replayed all data unchanged. This happens if
 		// the flipped bit was in the final sync marker, which holds no data.
 		if !slices.EqualFunc(replayed, want, func(a, b appendedFrame) bool { return a.equal(&b) }) {
@@ -193,6 +204,7 @@ func TestWriteFailureIsPermanent(t *testing.T) {
 		if first == "rotation" {
 			size = 2 << 10
 		}
+
 		appendTestFrame(t, j, string(make([]byte, size)))
 		broken := errors.New("broken")
 		m.InjectWriteError(broken)
@@ -201,9 +213,11 @@ func TestWriteFailureIsPermanent(t *testing.T) {
 		} else {
 			_, err = j.Append([]byte("second"), nil)
 		}
+
 		if !errors.Is(err, broken) {
 			t.Fatalf("%s on a failing disk = %v, want the injected error", first, err)
 		}
+
 		m.InjectWriteError(nil)
 		// The order of the checks does not matter.
 		for what, err := range map[string]error{
@@ -227,6 +241,7 @@ func TestPinnedSegmentStaysReadable(t *testing.T) {
 		old = append(old, appendTestFrame(t, j, "x", fmt.Sprintf(
 			"value %d of a segment of its own, which has to be longer than the limit of a hundred bytes", n)))
 	}
+
 	early := j.Pin()
 	count := len(m.files)
 	j.Drop(1, 2)
@@ -234,16 +249,19 @@ func TestPinnedSegmentStaysReadable(t *testing.T) {
 	j.Drop(3)
 	j.Unpin(late)
 	must(t, j.DeleteDropped())
+
 	if _, err := j.ReadValueInto(nil, old[2].spans[0]); err != nil || len(m.files) != count ||
 		len(j.Segments()) != count-3 {
 		t.Fatalf("reading a dropped but pinned segment = %v with %d files and %d segments, want nil with %d and %d",
 			err, len(m.files), len(j.Segments()), count, count-3)
 	}
+
 	j.Unpin(early)
 	must(t, j.DeleteDropped())
 	if _, err := j.ReadValueInto(nil, old[2].spans[0]); !errors.Is(err, ErrDamaged) || len(m.files) != count-3 {
 		t.Fatalf("reading a deleted segment = %v with %d files, want ErrDamaged with %d", err, len(m.files), count-3)
 	}
+
 	must(t, j.Close())
 	j, replayed, err := openAndReplay(Options{FS: m}, old[5].end)
 	must(t, err)
@@ -260,6 +278,7 @@ func TestOpenFilesAreLimited(t *testing.T) {
 	for range 3 * openFilesMax {
 		all = append(all, appendTestFrame(t, j, "x", "value"))
 	}
+
 	for _, c := range all {
 		v, err := j.ReadValueInto([]byte("a "), c.spans[0])
 		if err != nil || string(v) != "a value" || j.openFileCount > openFilesMax {
@@ -267,6 +286,7 @@ func TestOpenFilesAreLimited(t *testing.T) {
 				v, err, j.openFileCount, openFilesMax)
 		}
 	}
+
 	must(t, j.Close())
 	if j.openFileCount != 0 {
 		t.Fatalf("%d files are open after Close(), want 0", j.openFileCount)
@@ -280,6 +300,7 @@ func TestOpenRejectsInvalidDirectory(t *testing.T) {
 	if _, _, err := openAndReplay(Options{FS: m}, 0); !errors.Is(err, ErrForeignDirectory) {
 		t.Fatalf("Open(directory with an unrelated file) = %v, want ErrForeignDirectory", err)
 	}
+
 	m = NewMemFS()
 	if _, _, err := openAndReplay(Options{FS: m}, PositionAt(3, 7)); !errors.Is(err, ErrDamaged) {
 		t.Fatalf("Open(position in a missing segment) = %v, want ErrDamaged", err)
@@ -341,13 +362,16 @@ func TestPreallocateOnlyForSmallFrames(t *testing.T) {
 		appendTestFrame(t, j, "set", string(small))
 		appendTestFrame(t, j, "set", string(large))
 	}
+
 	if appended := 200 * (len(small) + len(large)); float64(c.writtenBytes) > 1.5*float64(appended) {
 		t.Errorf("appending %d bytes in mixed frames wrote %d bytes, want at most 50%% more", appended, c.writtenBytes)
 	}
+
 	from := c.writtenBytes
 	for range 200 {
 		appendTestFrame(t, j, "set", string(small))
 	}
+
 	if zeros := c.writtenBytes - from - 200*len(small); zeros < 100*len(small) {
 		t.Errorf("appending small frames preallocated %d bytes, want at least %d", zeros, 100*len(small))
 	}
@@ -361,6 +385,7 @@ func TestLargeFramesSkipPreallocation(t *testing.T) {
 	for range frames {
 		appendTestFrame(t, j, "set", string(make([]byte, bytes)))
 	}
+
 	if float64(c.writtenBytes) > 1.05*frames*bytes {
 		t.Errorf("appending %d bytes in large frames wrote %d bytes, want at most 5%% more",
 			frames*bytes, c.writtenBytes)
@@ -392,6 +417,7 @@ func TestSegmentDeletionHoldsNoLock(t *testing.T) {
 		}
 		j.mu.Unlock()
 	}
+
 	j.Drop(1)
 	must(t, j.DeleteDropped())
 	if removed != 1 {

@@ -65,22 +65,27 @@ func (m *MemFS) InjectWriteError(err error) {
 func (m *MemFS) Crash(keep func(write uint64, bytes int) int) *MemFS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	after := NewMemFS()
 	after.writeCount = m.writeCount
+
 	// Visit the files in a fixed order, because the keep callback may draw random numbers.
 	for id := uint32(1); len(after.files) < len(m.syncedFiles); id++ {
 		f := m.syncedFiles[SegmentFileName(id)]
 		if f == nil {
 			continue
 		}
+
 		kept := &memoryFile{dir: after, syncedData: bytes.Clone(f.syncedData)}
 		for _, w := range f.unsyncedWrites {
 			kept.syncedData = overwriteAt(kept.syncedData, w.data[:keep(w.sequenceNumber, len(w.data))], w.offset)
 		}
+
 		kept.data = bytes.Clone(kept.syncedData)
 		after.files[SegmentFileName(id)] = kept
 		after.syncedFiles[SegmentFileName(id)] = kept
 	}
+
 	return after
 }
 
@@ -88,10 +93,12 @@ func (m *MemFS) Crash(keep func(write uint64, bytes int) int) *MemFS {
 func (m *MemFS) FlipBit(name string, at int64, bit uint8) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	f := m.files[name]
 	if f == nil || at >= int64(len(f.data)) {
 		return fmt.Errorf("cannot simulate corruption: file %s is missing or has no byte at position %d", name, at)
 	}
+
 	f.data[at] ^= 1 << bit
 	if at < int64(len(f.syncedData)) {
 		f.syncedData[at] ^= 1 << bit
@@ -132,9 +139,11 @@ func (m *MemFS) Remove(name string) error {
 func (m *MemFS) SyncDir() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.injectedErr != nil {
 		return m.injectedErr
 	}
+
 	clear(m.syncedFiles)
 	for name, f := range m.files { // fills a map, so the order does not matter
 		m.syncedFiles[name] = f
@@ -153,9 +162,11 @@ func overwriteAt(data, part []byte, at int64) []byte {
 func (f *memoryFile) ReadAt(p []byte, at int64) (int, error) {
 	f.dir.mu.Lock()
 	defer f.dir.mu.Unlock()
+
 	if at >= int64(len(f.data)) {
 		return 0, io.EOF
 	}
+
 	n := copy(p, f.data[at:])
 	if n < len(p) {
 		return n, io.EOF
@@ -166,9 +177,11 @@ func (f *memoryFile) ReadAt(p []byte, at int64) (int, error) {
 func (f *memoryFile) WriteParts(parts [][]byte, at int64) error {
 	f.dir.mu.Lock()
 	defer f.dir.mu.Unlock()
+
 	if f.dir.injectedErr != nil {
 		return f.dir.injectedErr
 	}
+
 	f.dir.writeCount++
 	w := memoryWrite{f.dir.writeCount, at, bytes.Join(parts, nil)}
 	f.data = overwriteAt(f.data, w.data, at)
@@ -179,12 +192,15 @@ func (f *memoryFile) WriteParts(parts [][]byte, at int64) error {
 func (f *memoryFile) Sync() error {
 	f.dir.mu.Lock()
 	defer f.dir.mu.Unlock()
+
 	if f.dir.injectedErr != nil {
 		return f.dir.injectedErr
 	}
+
 	for _, w := range f.unsyncedWrites {
 		f.syncedData = overwriteAt(f.syncedData, w.data, w.offset)
 	}
+
 	f.unsyncedWrites = nil
 	return nil
 }

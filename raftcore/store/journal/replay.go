@@ -19,6 +19,7 @@ func Open(o Options, start Position, replay func(*Frame) error) (*Journal, error
 	if j.segmentBytes == 0 {
 		j.segmentBytes = segmentBytesDefault
 	}
+
 	next, err := j.replayFrames(start, replay)
 	if err == nil {
 		err = j.startSegment(next)
@@ -36,6 +37,7 @@ func (j *Journal) replayFrames(start Position, replay func(*Frame) error) (next 
 	if err != nil {
 		return 0, err
 	}
+
 	// Replay begins in the segment that contains start. Older segments are not replayed and may
 	// have been deleted. They are kept only while the store still reads values from them.
 	next = max(start.Segment(), 1)
@@ -51,6 +53,7 @@ func (j *Journal) replayFrames(start Position, replay func(*Frame) error) (next 
 		}
 		next++
 	}
+
 	if start.Segment() == next {
 		return 0, fmt.Errorf("%w: journal segment %s is missing", ErrDamaged, SegmentFileName(next))
 	}
@@ -66,6 +69,7 @@ func (j *Journal) replaySegment(start Position, isLast bool, replay func(*Frame)
 		return err
 	}
 	defer j.releaseSegment(s)
+
 	r := &segmentReader{file: s.file, segmentID: s.id, fileSize: s.sizeBytes.Load()}
 	synced := start // the journal was fsynced at least up to the start of the replay
 	if isLast {
@@ -74,6 +78,7 @@ func (j *Journal) replaySegment(start Position, isLast bool, replay func(*Frame)
 			return err
 		}
 	}
+
 	end, isSealed, err := r.walkFrames(start, func(f *Frame) (bool, error) {
 		if isLast && f.EndPosition > synced {
 			if whole, err := j.valueChecksumsMatch(f); !whole || err != nil {
@@ -92,6 +97,7 @@ func (j *Journal) replaySegment(start Position, isLast bool, replay func(*Frame)
 		return fmt.Errorf("%w: Raft log segment file %s was fsynced up to byte %d, but is valid only up to byte %d",
 			ErrDamaged, SegmentFileName(s.id), synced.Offset(), end.Offset())
 	}
+
 	if j.onTornTail != nil {
 		j.onTornTail(end)
 	}
@@ -140,13 +146,16 @@ func (r *segmentReader) readBytes(at int64, n int) ([]byte, error) {
 		if len(buf) < max(n, ReplayReadBufferBytes) {
 			buf = make([]byte, max(n, ReplayReadBufferBytes))
 		}
+
 		got, err := r.file.ReadAt(buf, at)
 		if err != nil && err != io.EOF {
 			return nil, err
 		}
+
 		r.bufOffset = at
 		r.buf = buf[:got]
 	}
+
 	from := at - r.bufOffset
 	return r.buf[min(from, int64(len(r.buf))):min(from+int64(n), int64(len(r.buf)))], nil
 }
@@ -157,18 +166,22 @@ func (r *segmentReader) readFrame(at Position) (*Frame, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	n := frameHeaderSize(b, at)
 	if n == 0 || int64(n) > r.fileSize-at.Offset() {
 		return nil, nil
 	}
+
 	b, err = r.readBytes(at.Offset(), n)
 	if err != nil || len(b) < n {
 		return nil, err
 	}
+
 	f, ok := decodeFrame(b, at, r.valueSpanBuf)
 	if !ok {
 		return nil, nil
 	}
+
 	r.valueSpanBuf = f.ValueSpans
 	return &f, nil
 }
@@ -200,11 +213,13 @@ func (r *segmentReader) findSyncedPosition(start Position) (synced Position, err
 	if err := r.file.Sync(); err != nil {
 		return 0, err
 	}
+
 	if f, ok := r.file.(CacheDropper); ok {
 		if err := f.DropCache(); err != nil {
 			return 0, err
 		}
 	}
+
 	synced = start
 	end, isSealed, err := r.walkFrames(PositionAt(r.segmentID, 0), func(f *Frame) (bool, error) {
 		synced = max(synced, f.syncedPosition)
@@ -219,6 +234,7 @@ func (r *segmentReader) findSyncedPosition(start Position) (synced Position, err
 	case isSealed:
 		return synced, nil
 	}
+
 	beyond, err := r.scanForSyncedPosition(end.Offset() + 1)
 	return max(synced, beyond), err
 }
@@ -234,6 +250,7 @@ func (r *segmentReader) scanForSyncedPosition(offset int64) (synced Position, er
 		if err != nil && err != io.EOF {
 			return 0, err
 		}
+
 		for i := 0; ; i++ {
 			next := bytes.Index(buf[i:n], magic)
 			i += next
@@ -243,6 +260,7 @@ func (r *segmentReader) scanForSyncedPosition(offset int64) (synced Position, er
 			if frameHeaderSize(buf[i:n], PositionAt(r.segmentID, offset+int64(i))) == 0 {
 				continue
 			}
+
 			frame, err := r.readFrame(PositionAt(r.segmentID, offset+int64(i)))
 			if err != nil {
 				return 0, err
@@ -251,6 +269,7 @@ func (r *segmentReader) scanForSyncedPosition(offset int64) (synced Position, er
 				synced = max(synced, frame.syncedPosition)
 			}
 		}
+
 		if n < len(buf) {
 			return synced, nil
 		}

@@ -16,10 +16,12 @@ func TestOpenDetectsLostLastBlock(t *testing.T) {
 		appendTestFrame(t, j, "ops", "a value that makes the frames fill more than one block of the disk")
 		must(t, j.Sync())
 	}
+
 	appendTestFrame(t, j, "an unsynced frame, like that of an apply")
 	end := j.EndPosition().Offset()
 	must(t, j.WriteSyncMarker())
 	m = m.Crash(func(uint64, int) int { return 0 })
+
 	block := end / blockBytes * blockBytes
 	clear(m.files[SegmentFileName(1)].data[block:][:blockBytes])
 	if _, replayed, err := openAndReplay(Options{FS: m}, 0); !errors.Is(err, ErrDamaged) {
@@ -56,6 +58,7 @@ func TestOpenIgnoresFramesOnlyInPageCache(t *testing.T) {
 	must(t, j.Sync())
 	appendTestFrame(t, j, "in the page cache")
 	var cuts []Position
+
 	_, replayed, err := openAndReplay(
 		Options{FS: failedFsyncFS{m}, OnTornTail: func(end Position) { cuts = append(cuts, end) }}, 0)
 	if err != nil || len(replayed) != 1 || len(cuts) != 1 || cuts[0] != stored.end {

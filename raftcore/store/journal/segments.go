@@ -58,6 +58,7 @@ func (s *segmentRegistry) discoverSegments() ([]uint32, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	ids := make([]uint32, 0, len(files))
 	for name, bytes := range files { // map order does not matter: ids is sorted below
 		digits, ok := strings.CutSuffix(name, ".seg")
@@ -65,11 +66,13 @@ func (s *segmentRegistry) discoverSegments() ([]uint32, error) {
 		if !ok || err != nil || SegmentFileName(uint32(id)) != name {
 			return nil, fmt.Errorf("%w: file %q is not a journal segment", ErrForeignDirectory, name)
 		}
+
 		found := &segment{id: uint32(id)}
 		found.sizeBytes.Store(bytes)
 		s.byID[found.id] = found
 		ids = append(ids, found.id)
 	}
+
 	slices.Sort(ids)
 	return ids, nil
 }
@@ -92,21 +95,26 @@ func (s *segmentRegistry) createSegment(id uint32) (*segment, error) {
 func (s *segmentRegistry) acquireSegment(id uint32) (*segment, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	found := s.byID[id]
 	if found == nil {
 		return nil, fmt.Errorf("%w: journal segment %s is missing", ErrDamaged, SegmentFileName(id))
 	}
+
 	if found.file == nil {
 		if err := s.evictIdleFile(); err != nil {
 			return nil, err
 		}
+
 		file, err := s.fs.Open(SegmentFileName(id))
 		if err != nil {
 			return nil, err
 		}
+
 		found.file = file
 		s.openFileCount++
 	}
+
 	s.useTick++
 	found.refCount++
 	found.lastUseTick = s.useTick
@@ -124,6 +132,7 @@ func (s *segmentRegistry) evictIdleFile() error {
 	if s.openFileCount < openFilesMax {
 		return nil
 	}
+
 	var idle *segment
 	for _, candidate := range s.byID { // map order does not matter: lastUseTick is unique
 		if candidate.file != nil && candidate.refCount == 0 &&
@@ -131,6 +140,7 @@ func (s *segmentRegistry) evictIdleFile() error {
 			idle = candidate
 		}
 	}
+
 	return s.closeFile(idle)
 }
 
@@ -231,9 +241,11 @@ func (s *segmentRegistry) DeleteDropped() error {
 func (s *segmentRegistry) unregisterDroppedSegments() (ids []uint32, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for ; s.oldestPin.holderCount == 0 && s.oldestPin.newerPin != nil; s.oldestPin = s.oldestPin.newerPin {
 		ids = append(ids, s.oldestPin.droppedSegments...)
 	}
+
 	for _, id := range ids {
 		err = errors.Join(err, s.closeFile(s.byID[id]))
 		delete(s.byID, id)

@@ -38,11 +38,13 @@ func TestActionWithManyCallsLogsOneLine(t *testing.T) {
 			call.LogIfSucceeded(nil, err)
 			call.End(err)
 		}
+
 		request.LogActionResult(ActionResult{
 			Action:   NewAction(TransferLeader, "topic:t/0"),
 			Err:      errs[len(errs)-1],
 			Decision: access.Failed,
 		})
+
 		request.End()
 		if !slices.Equal(lines, []string{want + " transfer-leader topic:t/0"}) {
 			t.Errorf("audit log after calls returning %v = %q, want one %q line", errs, lines, want)
@@ -76,6 +78,7 @@ func TestRedundantACLChangeLoggedAsUnchanged(t *testing.T) {
 	})
 	SetAccessChange(ctx, nil, &metav1.ChangeAccess{})
 	call.LogIfSucceeded(nil, nil)
+
 	if !slices.Equal(lines, []string{
 		"unchanged remove-acl acl:allow User:a alter cluster",
 		"unchanged remove-acl acl:allow User:b alter cluster",
@@ -90,6 +93,7 @@ func TestRequestLimitsAuditLines(t *testing.T) {
 	for range linesPerRequestMax + 1 {
 		request.LogActionResult(ActionResult{Err: errors.ErrUnsupported, Decision: access.Failed})
 	}
+
 	request.LogActionResult(ActionResult{Decision: access.Done})
 	if len(lines) != linesPerRequestMax+1 || lines[linesPerRequestMax] != "done" {
 		t.Errorf("audit log of an oversized request has %d lines ending in %q, want %d ending in \"done\"",

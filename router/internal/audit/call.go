@@ -68,10 +68,12 @@ func StartCall(ctx context.Context, o Origin, req any) (context.Context, *Call) 
 	if !o.Gate.Audits() {
 		return ctx, nil
 	}
+
 	actions := ActionsForRequest(o.Meta, req)
 	if actions == nil {
 		return ctx, nil
 	}
+
 	who, isNode := o.caller(ctx)
 	c := &Call{
 		gate:                 o.Gate,
@@ -79,6 +81,7 @@ func StartCall(ctx context.Context, o Origin, req any) (context.Context, *Call) 
 		actions:              actions,
 		isRoutineNodeRequest: isNode && isRoutineNodeRequestType(req),
 	}
+
 	c.isOwnBootstrapRequest = isNode && !o.Forwarded && isBootstrapRequest(req)
 	c.request, _ = ctx.Value(requestContextKey{}).(*Request)
 	return context.WithValue(ctx, callContextKey{}, c), c
@@ -164,6 +167,7 @@ func (c *Call) log(a Action, changed bool, doneText string, err error) {
 			e.Act = doneText
 		}
 	}
+
 	c.lineCount++
 	c.gate.Note(e)
 }
@@ -175,11 +179,13 @@ func (c *Call) logAccessChange() {
 	for requested = range c.actions {
 		break
 	}
+
 	before := c.accessBefore
 	change := c.accessChange
 	for _, name := range change.GetGone() {
 		c.log(requested, true, "delete user "+name, nil)
 	}
+
 	for _, u := range change.GetUsers() {
 		a := requested
 		if a.Target != UserTarget(u.GetName()) {
@@ -190,6 +196,7 @@ func (c *Call) logAccessChange() {
 		known, _ := before.User(u.GetName())
 		c.log(a, !proto.Equal(known, u), "put user "+u.GetName(), nil)
 	}
+
 	c.logACLChanges()
 	if change.Authorization != nil {
 		c.log(requested, before.Authorization() != change.GetAuthorization(),
@@ -198,12 +205,14 @@ func (c *Call) logAccessChange() {
 	if required := change.AuthenticationRequired; required != nil {
 		c.log(requested, before.AuthenticationRequired() != *required, "", nil)
 	}
+
 	if q := change.GetQuota(); q != nil {
 		was := before.QuotaOf("")
 		c.log(requested, q.GetAppendBytes() != was.GetAppendBytes() || q.GetReadBytes() != was.GetReadBytes(),
 			fmt.Sprintf("set the default user quota: %d bytes per second for appends, %d bytes per second for reads",
 				q.GetAppendBytes(), q.GetReadBytes()), nil)
 	}
+
 	if c.lineCount == 0 { // None of the cases above has logged a line, so log the request itself.
 		c.log(requested, !proto.Equal(change, &metav1.ChangeAccess{Revision: change.Revision}), "", nil)
 	}
@@ -227,6 +236,7 @@ func (c *Call) logACLChanges() {
 		}
 		c.logUnchangedACLs(operation, len(rules), logged)
 	}
+
 	apply(RemoveACL, "remove rule: ", c.accessChange.GetLifted())
 	apply(AddACL, "add rule: ", c.accessChange.GetRules())
 }
@@ -250,6 +260,7 @@ func (c *Call) logUnchangedACLs(operation string, loggedCount int, loggedTargets
 			omitted = append(omitted, a)
 		}
 	}
+
 	for _, a := range omitted[:min(len(omitted), max(missing, 0))] {
 		c.log(a, false, "", nil)
 	}

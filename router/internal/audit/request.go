@@ -79,6 +79,7 @@ func (o Origin) IsFromClient(ctx context.Context, req any) bool {
 func (r *Request) addDenial(on acl.Resource, e access.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.denialByResource[on] == nil {
 		// Format the error's text now. Otherwise it would be formatted again for each denied
 		// action.
@@ -91,6 +92,7 @@ func (r *Request) addDenial(on acl.Resource, e access.Event) {
 func (r *Request) addResult(actions iter.Seq[Action], err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for a := range actions {
 		key := actionKey{a.Operation, a.Target}
 		got := r.results[key]
@@ -123,6 +125,7 @@ func (r *Request) LogResult(actions iter.Seq[Action], err error) {
 	if actionTookEffect(err) {
 		return
 	}
+
 	count := 0
 	for a := range actions {
 		if len(r.denials) > 0 {
@@ -130,6 +133,7 @@ func (r *Request) LogResult(actions iter.Seq[Action], err error) {
 		} else {
 			r.log(a.toAuditEvent(r.caller, auditOutcomeForError(err), err))
 		}
+
 		count++
 		if count == linesPerRequestMax {
 			return
@@ -190,6 +194,7 @@ func (r *Request) findACLDenial(item ActionResult) *aclDenial {
 	if item.Err == nil {
 		return nil
 	}
+
 	for _, on := range slices.Concat(item.Resources, []acl.Resource{acl.ClusterResource}) {
 		if d := r.denialByResource[on]; d != nil {
 			return d

@@ -56,6 +56,7 @@ func ActionsForRequest(meta *metadata.State, req any) iter.Seq[Action] {
 	case *multiraftv1.BlockAutoCreateRequest:
 		return blockAutoCreateActions(r)
 	}
+
 	if a := topicAction(meta, req); a.Operation != "" {
 		return singleAction(a)
 	}
@@ -112,6 +113,7 @@ func placementAction(req any) Action {
 		if r.GetCancel() {
 			return NewAction(CancelMove, target)
 		}
+
 		// Audit only a request that starts a move. A request with a target ID just reads the
 		// progress of an earlier move.
 		if r.GetTargetId() == 0 {
@@ -252,12 +254,14 @@ func resetOffsetsActions(meta *metadata.State, r *multiraftv1.CommitOffsetsReque
 	if len(r.GetOffsets()) == 0 {
 		return singleAction(NewAction(ResetOffsets, ConsumerGroupTarget(r.GetGroup())))
 	}
+
 	return func(yield func(Action) bool) {
 		sorted := slices.Clone(r.GetOffsets())
 		slices.SortStableFunc(sorted, func(a, b *multiraftv1.OffsetToCommit) int {
 			return cmp.Compare(a.GetTopicId(), b.GetTopicId())
 		})
 		var offsets []string
+
 		for i, o := range sorted {
 			if len(offsets) <= metadata.PartitionsMax {
 				offsets = append(offsets, fmt.Sprint(o.GetPartition(), ":", o.GetOffset()))
@@ -281,6 +285,7 @@ func alterUserAction(r *multiraftv1.AlterUserRequest) Action {
 	} else if r.GetName() == "" {
 		a.Target = ClusterTarget
 	}
+
 	for _, k := range r.GetKeys()[:min(len(r.GetKeys()), scramMechanismCount)] {
 		if len(k.GetStoredKey()) == 0 {
 			a = a.WithDetail(k.GetMechanism(), "deleted")
@@ -288,6 +293,7 @@ func alterUserAction(r *multiraftv1.AlterUserRequest) Action {
 			a = a.WithDetail(k.GetMechanism(), "set")
 		}
 	}
+
 	return withQuota(a, r.GetQuota(), r.GetPartly())
 }
 
@@ -305,6 +311,7 @@ func withQuota(a Action, q *multiraftv1.UserQuota, isPartial bool) Action {
 			a = a.WithDetail(name, bytes)
 		}
 	}
+
 	add("append_bytes", q.GetAppendBytes(), q.GetAppendsAsAll())
 	add("read_bytes", q.GetReadBytes(), q.GetReadsAsAll())
 	return a
@@ -319,11 +326,13 @@ func appendACLActions(first []Action, remove, add []*multiraftv1.AccessRule) ite
 				return
 			}
 		}
+
 		for _, r := range remove {
 			if !yield(aclAction(RemoveACL, r)) {
 				return
 			}
 		}
+
 		for _, r := range add {
 			if !yield(aclAction(AddACL, r)) {
 				return
@@ -344,6 +353,7 @@ func aclAction(operation string, r *multiraftv1.AccessRule) Action {
 		Deny:      r.GetDeny(),
 		Pattern:   acl.Pattern{Resource: acl.Resource{Kind: kind, Name: r.GetName()}, Prefixed: r.GetPrefixed()},
 	}))
+
 	if !kindOK || !operationOK {
 		return a.WithDetail("kind", r.GetKind()).WithDetail("operation", r.GetOperation())
 	}

@@ -84,6 +84,7 @@ func (g *inFlightGauge) tryAcquire(bytes, bytesMax, proposalsMax int64) bool {
 		g.bytes.Add(-bytes)
 		return false
 	}
+
 	if g.proposals.Add(1) > proposalsMax {
 		g.bytes.Add(-bytes)
 		g.proposals.Add(-1)
@@ -137,14 +138,17 @@ func (l *replicaProposalList) add(p *Proposal) {
 func (l *replicaProposalList) remove(p *Proposal) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if p.next != nil {
 		p.next.prev = p.prev
 	}
+
 	if p.prev != nil {
 		p.prev.next = p.next
 	} else {
 		l.listHead = p.next
 	}
+
 	p.prev = nil
 	p.next = nil
 }
@@ -153,6 +157,7 @@ func (l *replicaProposalList) remove(p *Proposal) {
 func (l *replicaProposalList) admittedBefore(t time.Time) []*Proposal {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	var old []*Proposal
 	for p := l.listHead; p != nil; p = p.next {
 		if p.admittedAt.Before(t) {
@@ -211,10 +216,12 @@ func (p *Proposal) Admit(now time.Time) error {
 			"the node is overloaded: %d appends totaling %d bytes are in flight; retry later",
 			p.NodeAdmission.proposals.Load(), p.NodeAdmission.bytes.Load())
 	}
+
 	p.admittedAt = now
 	if p.Replica == nil {
 		return nil
 	}
+
 	l := replicaProposalListOf(p.Replica)
 	if !l.tryAcquire(p.Bytes, p.NodeAdmission.partitionInFlightBytesMax, partitionInFlightAppendsMax) {
 		p.NodeAdmission.release(p.Bytes)
@@ -222,6 +229,7 @@ func (p *Proposal) Admit(now time.Time) error {
 			"the partition is overloaded: %d appends totaling %d bytes are in flight; retry later",
 			l.proposals.Load(), l.bytes.Load())
 	}
+
 	p.replicaProposals = l
 	l.add(p)
 	return nil
@@ -247,6 +255,7 @@ func (p *Proposal) BeginCoordinatorWait() error {
 		return reason.Errorf(reason.Overloaded, "the node is overloaded: "+
 			"appends totaling %d bytes are waiting for their transaction coordinators; retry later", waiting-p.Bytes)
 	}
+
 	if p.lifecycleStage.CompareAndSwap(stageDispatched, stageAwaitingCoordinator) {
 		a.backpressureQueue.onProposalReleased(p)
 	} else { // the proposal has already been released
@@ -285,6 +294,7 @@ func (p *Proposal) Release() {
 		p.replicaProposals.remove(p)
 		p.replicaProposals.release(p.Bytes)
 	}
+
 	p.NodeAdmission.release(p.Bytes)
 	switch stage {
 	case stageDispatched:

@@ -21,21 +21,25 @@ func TestAdmissionEnforcesLimitsAndReleases(t *testing.T) {
 	must(t, err)
 	_, err = admit(h, 2)
 	checkErrorReason(t, err, reason.Overloaded)
+
 	second, err := admit(h, 1)
 	must(t, err)
 	_, err = admit(nil, nodeBytesMax)
 	checkErrorReason(t, err, reason.Overloaded)
+
 	other, err := admit(&dispatch.Hosted{}, partitionBytesMax)
 	must(t, err)
 	replicaProposalListOf(h).proposals.Store(partitionInFlightAppendsMax)
 	_, err = admit(h, 0)
 	checkErrorReason(t, err, reason.Overloaded)
 	replicaProposalListOf(h).proposals.Store(2)
+
 	// Complete the proposals out of order, to test removal from different list positions.
 	for _, p := range []*Proposal{second, other, first} {
 		p.OnProposalResult(actors.ProposeResult{})
 		p.OnProposalResult(actors.ProposeResult{}) // a second result is ignored
 	}
+
 	if node.bytes.Load() != 0 || node.proposals.Load() != 0 || replicaProposalListOf(h).bytes.Load() != 0 ||
 		replicaProposalListOf(h).listHead != nil {
 		t.Fatalf("after all proposals completed, the node counts %d bytes and %d proposals, "+

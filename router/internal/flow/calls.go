@@ -74,6 +74,7 @@ func (c *CallTracker) BeginReadCall() error {
 	if err := c.BeginCall(); err != nil {
 		return err
 	}
+
 	if c.activeReadCount.Add(1) > c.ConcurrentReadsMax {
 		c.EndReadCall()
 		return reason.Errorf(reason.Overloaded, "the node is overloaded: %d reads are in progress; retry later",
@@ -103,8 +104,10 @@ func (c *CallTracker) Drain(replicasFailed <-chan struct{}) {
 		close(c.allCallsExited)
 	}
 	c.mu.Unlock()
+
 	timeout := time.NewTimer(c.DrainTimeout)
 	defer timeout.Stop()
+
 	select {
 	case <-c.allCallsExited:
 	case <-replicasFailed:
@@ -120,6 +123,7 @@ func ErrStopping() error { return reason.Errorf(reason.Stopping, "the node is st
 func (c *CallTracker) Sleep(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
+
 	select {
 	case <-t.C:
 		return nil
@@ -137,6 +141,7 @@ func (c *CallTracker) PollUntil(ctx context.Context, done func() bool) bool {
 		if done() {
 			return true
 		}
+
 		timer := time.NewTimer(pause)
 		select {
 		case <-timer.C:

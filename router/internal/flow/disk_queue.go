@@ -65,10 +65,12 @@ func (q *diskBackpressureQueue) dispatchOrEnqueue(ps ...*Proposal) {
 	for _, p := range ps {
 		bytes += p.Bytes
 	}
+
 	if q.queuedCount.Load() == 0 && bytes <= q.freeDispatchWindowBytes() {
 		q.sendToReplicas(ps)
 		return
 	}
+
 	q.queuedCount.Add(int64(len(ps)))
 	q.mu.Lock()
 	q.queuedProposals = append(q.queuedProposals, ps...)
@@ -96,6 +98,7 @@ func (q *diskBackpressureQueue) sendToReplicas(ps []*Proposal) {
 			items = append(items, dispatch.Routed{Group: p.Replica.Group, Msg: &p.Msg})
 		}
 	}
+
 	if len(items) > 0 {
 		q.dispatcher.Dispatch(items...)
 	}
@@ -127,6 +130,7 @@ func (q *diskBackpressureQueue) dispatchQueued() {
 	if q.pendingDispatchCalls.Add(1) > 1 {
 		return
 	}
+
 	for {
 		calls := q.pendingDispatchCalls.Load()
 		for ps := q.dequeueProposalsThatFit(); len(ps) > 0; ps = q.dequeueProposalsThatFit() {
@@ -145,6 +149,7 @@ func (q *diskBackpressureQueue) dispatchQueued() {
 func (q *diskBackpressureQueue) dequeueProposalsThatFit() []*Proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	free := q.freeDispatchWindowBytes()
 	alone := q.dispatchedBytes.Load() <= 0
 	n := 0
@@ -158,6 +163,7 @@ func (q *diskBackpressureQueue) dequeueProposalsThatFit() []*Proposal {
 		}
 		free, alone = free-p.Bytes, false
 	}
+
 	ps := q.queuedProposals[:n:n]
 	q.queuedProposals = q.queuedProposals[n:]
 	if len(q.queuedProposals) == 0 {
@@ -182,9 +188,11 @@ func (q *diskBackpressureQueue) rejectExpiredAppends(now time.Time) {
 func (q *diskBackpressureQueue) findExpiredProposals(admittedBefore time.Time) (ps []*Proposal) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if len(q.queuedProposals) == 0 || !q.queuedProposals[0].admittedAt.Before(admittedBefore) {
 		return nil
 	}
+
 	expired := map[*dispatch.Hosted]bool{}
 	for _, p := range q.queuedProposals {
 		expired[p.Replica] = expired[p.Replica] || p.admittedAt.Before(admittedBefore)
@@ -192,5 +200,6 @@ func (q *diskBackpressureQueue) findExpiredProposals(admittedBefore time.Time) (
 			ps = append(ps, p)
 		}
 	}
+
 	return ps
 }

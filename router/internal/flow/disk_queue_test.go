@@ -99,10 +99,12 @@ func (q *queueFixture) admitAndSend(h *dispatch.Hosted, bytes int64, names ...st
 			ResultReceiver: resultRecorder{q, name},
 			Msg:            actors.Propose{Payload: []byte(name)},
 		}
+
 		p.Msg.Reply = p
 		must(q.fakeDispatcher.t, p.Admit(q.now))
 		ps = append(ps, p)
 	}
+
 	q.backpressureQueue.dispatchOrEnqueue(ps...)
 	return ps
 }
@@ -125,6 +127,7 @@ func TestDiskQueuePreservesOrder(t *testing.T) {
 	q.admitAndSend(h, third, "a", "b")
 	q.admitAndSend(h, third, "c", "d")
 	q.fakeDispatcher.checkPendingPayloads("a b c")
+
 	// "e" fits in the dispatch window, but must not overtake the queued "d".
 	q.admitAndSend(h, 1, "e")
 	q.fakeDispatcher.checkPendingPayloads("a b c")
@@ -157,6 +160,7 @@ func TestDiskQueueSkipsAbandonedAppends(t *testing.T) {
 	h := &dispatch.Hosted{}
 	q.admitAndSend(h, dispatchWindowBytesMin, "a")
 	given := q.admitAndSend(h, 1, "b", "c", "d")
+
 	// Fail append b as a timeout does: the client gets an error, but the append still counts
 	// against the in-flight limits.
 	given[0].deliverResult(actors.ProposeResult{Err: actors.ErrOutcomeUnknown})
@@ -180,6 +184,7 @@ func TestDiskQueueTimeoutRejectsLaterAppends(t *testing.T) {
 	if len(q.errorsByAppendName) != 0 {
 		t.Fatalf("rejectExpiredAppends() before the timeout passed rejected %v, want none", q.errorsByAppendName)
 	}
+
 	q.backpressureQueue.rejectExpiredAppends(q.now.Add(diskQueueTimeout - time.Second/2))
 	checkErrorReason(t, q.errorsByAppendName["b"], reason.Overloaded)
 	checkErrorReason(t, q.errorsByAppendName["d"], reason.Overloaded)
@@ -197,10 +202,12 @@ func TestDiskQueueEmptiesWhenReplicaStops(t *testing.T) {
 	for i := range 1000 {
 		names = append(names, fmt.Sprint(i))
 	}
+
 	q.admitAndSend(h, dispatchWindowBytesMin/2, names[:4]...)
 	q.admitAndSend(h, 1, names[4:]...)
 	q.fakeDispatcher.replicaStopped = true
 	q.fakeDispatcher.completeOldest(1)
+
 	i := slices.IndexFunc(names, func(n string) bool { return !errors.Is(q.errorsByAppendName[n], actors.ErrStopped) })
 	if i >= 0 {
 		t.Fatalf("queued append %d after the replica stopped = %v, want ErrStopped", i, q.errorsByAppendName[names[i]])
@@ -232,9 +239,11 @@ func TestBytesAwaitingCoordinatorAreLimited(t *testing.T) {
 		last = send()
 		must(t, last.BeginCoordinatorWait())
 	}
+
 	if err, ok := errors.AsType[*reason.Error](send().BeginCoordinatorWait()); !ok || err.Reason != reason.Overloaded {
 		t.Errorf("BeginCoordinatorWait() over the byte limit = %v, want OVERLOADED", err)
 	}
+
 	last.Release() // release the proposal while it still waits for the coordinator
 	last.EndCoordinatorWait()
 	q.fakeDispatcher.completeOldest(fitting + 1)

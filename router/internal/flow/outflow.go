@@ -78,6 +78,7 @@ func NewBufferLimiter(bytesMax int) *BufferLimiter {
 		sendingReservations: map[*BufferReservation]struct{}{},
 		waitersByHost:       map[string]*hostWaitQueue{},
 	}
+
 	o.evictTimer = time.AfterFunc(0, o.evictStalledClients)
 	o.evictTimer.Stop()
 	return o
@@ -163,6 +164,7 @@ func (s *BufferReservation) AwaitSpace(ctx context.Context, n int64) error {
 		return nil
 	}
 	defer s.limiter.adjustCallsAwaitingSpace(-1)
+
 	if s.limiter.adjustCallsAwaitingSpace(1) > BufferWaitersMax {
 		return reason.Errorf(reason.Overloaded,
 			"this node's response buffer is full and %d calls are already waiting for space; retry later",
@@ -228,6 +230,7 @@ func (s *BufferReservation) adjustReservedBytes(n int64) {
 	if s.closed || n == 0 {
 		return
 	}
+
 	s.reservedBytes += n
 	s.limiter.usedBytes += n
 	s.limiter.bytesByHost[s.clientHost] += n

@@ -61,12 +61,14 @@ func (s *BufferReservation) enqueueAndWait(ctx context.Context, n int64, reserve
 func (o *BufferLimiter) enqueue(w *bufferWaiter) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	l := o.waitersByHost[w.reservation.clientHost]
 	if l == nil {
 		l = new(hostWaitQueue)
 		o.waitersByHost[w.reservation.clientHost] = l
 		o.waitingHosts = append(o.waitingHosts, w.reservation.clientHost)
 	}
+
 	w.queueElement = l.listFor(w).PushBack(w)
 	if l.first() == w {
 		o.grantSpaceToWaiters(true)
@@ -77,11 +79,13 @@ func (o *BufferLimiter) enqueue(w *bufferWaiter) {
 func (o *BufferLimiter) cancelWaiter(w *bufferWaiter) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	select {
 	case <-w.spaceGranted:
 		return false
 	default:
 	}
+
 	first := o.waitersByHost[w.reservation.clientHost].first() == w
 	o.removeWaiter(w)
 	if first { // the next waiter may need less space, and so may fit now
@@ -99,6 +103,7 @@ func (o *BufferLimiter) removeWaiter(w *bufferWaiter) {
 	if !l.empty() {
 		return
 	}
+
 	delete(o.waitersByHost, host)
 	i := slices.Index(o.waitingHosts, host)
 	o.waitingHosts = slices.Delete(o.waitingHosts, i, i+1)
@@ -114,6 +119,7 @@ func (o *BufferLimiter) grantSpaceToWaiters(headChanged bool) {
 	for o.grantSpaceToNextWaiter() {
 		headChanged = true
 	}
+
 	switch {
 	case len(o.waitingHosts) == 0:
 		o.evictTimer.Stop()
@@ -156,21 +162,25 @@ func (o *BufferLimiter) evictStalledClients() {
 func (o *BufferLimiter) selectClientsToEvict(now time.Time) (victims []*BufferReservation) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if len(o.waitingHosts) == 0 {
 		return nil
 	}
+
 	next := clientStallTimeout
 	for _, host := range o.waitingHosts {
 		w := o.waitersByHost[host].first()
 		some, again := o.selectStalledClients(w.reservation, w.requestedBytes, now)
 		victims = append(victims, some...)
 		next = min(next, again)
+
 		if o.usedBytes+w.requestedBytes > o.bytesMax {
 			// The buffer has no space for this host's call yet. Later hosts must wait behind it, so
 			// evicting clients for them would not help.
 			break
 		}
 	}
+
 	o.evictTimer.Reset(next)
 	return victims
 }
@@ -188,10 +198,12 @@ func (o *BufferLimiter) selectStalledClients(
 	need := max(hostExcess, o.usedBytes+n-o.bytesMax)
 	nextCheckIn = clientStallTimeout
 	var stalled []*BufferReservation
+
 	for s := range o.sendingReservations {
 		if at := guard.LastWriteProgress(s.ctx); at.After(s.lastSendProgressAt) {
 			s.lastSendProgressAt = at
 		}
+
 		switch left := s.stallTimeout - now.Sub(s.lastSendProgressAt); {
 		case s.reservedBytes == 0 || hostExcess > 0 && s.clientHost != waiting.clientHost:
 		case s.evicted:
@@ -202,6 +214,7 @@ func (o *BufferLimiter) selectStalledClients(
 			stalled = append(stalled, s)
 		}
 	}
+
 	slices.SortFunc(stalled, func(a, b *BufferReservation) int {
 		return cmp.Or(a.lastSendProgressAt.Compare(b.lastSendProgressAt), cmp.Compare(b.reservedBytes, a.reservedBytes))
 	})
@@ -213,5 +226,6 @@ func (o *BufferLimiter) selectStalledClients(
 		s.evicted = true
 		victims = append(victims, s)
 	}
+
 	return victims, nextCheckIn
 }

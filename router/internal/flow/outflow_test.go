@@ -31,6 +31,7 @@ func TestBufferEvictsLongestStalledClient(t *testing.T) {
 	node := o.NewReservation(t.Context(), "c", true)
 	idle := newClientReservation(t.Context(), o, "d")
 	elsewhere := newClientReservation(t.Context(), o, "e")
+
 	for s, has := range map[*BufferReservation]struct {
 		bytes int64
 		since time.Duration
@@ -40,9 +41,11 @@ func TestBufferEvictsLongestStalledClient(t *testing.T) {
 		}
 		s.setLastSendProgress(at(has.since))
 	}
+
 	if !newClientReservation(t.Context(), o, "f").TryTake(32<<20) || elsewhere.TryTake(1) {
 		t.Fatal("TryTake() failed within 64 MiB or succeeded above it, want a total limit of exactly 64 MiB")
 	}
+
 	for _, step := range []struct {
 		wanted  int64
 		now     time.Duration
@@ -82,6 +85,7 @@ func TestBufferKeepsClientThatMakesProgress(t *testing.T) {
 			ProtocolViolationsPerSecond: 1,
 			WriteTimeout:                time.Hour,
 		}})
+
 	client, err := net.Dial("tcp", tcp.Addr().String())
 	must(t, err)
 	server, err := listener.Accept()
@@ -94,6 +98,7 @@ func TestBufferKeepsClientThatMakesProgress(t *testing.T) {
 	waiting := newClientReservation(t.Context(), o, "host")
 	must(t, slow.Take(t.Context(), hostBufferBytesMax))
 	slow.setLastSendProgress(began.Add(-time.Hour))
+
 	part := make([]byte, 1<<20)
 	written := make(chan error, 1)
 	go func() { written <- guard.WriteBuffers(server, net.Buffers{part}) }()
@@ -118,6 +123,7 @@ func TestBufferEvictsOnlyFromHostAtLimit(t *testing.T) {
 		}
 		s.setLastSendProgress(time.Now())
 	}
+
 	waiting := newClientReservation(t.Context(), o, "host")
 	if waiting.TryTake(11) || !waiting.TryTake(10) || !newClientReservation(t.Context(), o, "third").TryTake(10) {
 		t.Error("TryTake() with 10 bytes left for the host is wrong, want 11 rejected, 10 granted, " +
@@ -143,6 +149,7 @@ func (s *BufferReservation) startWaitingForSpace(t *testing.T, n int64, reserve 
 		}
 		return n
 	}
+
 	before := waiting()
 	ctx := testkit.Context(t)
 	done := make(chan error, 1)
@@ -160,6 +167,7 @@ func TestBufferServesHostsRoundRobin(t *testing.T) {
 	for _, s := range []*BufferReservation{a, b} {
 		must(t, s.Take(ctx, hostBufferBytesMax)) // hosts a and b together fill the buffer
 	}
+
 	much := newClientReservation(ctx, o, "a").startWaitingForSpace(t, 4<<20, true)
 	little := newClientReservation(ctx, o, "a").startWaitingForSpace(t, 1, true)
 	asks := newClientReservation(ctx, o, "a").startWaitingForSpace(t, 1<<20, false)
@@ -170,6 +178,7 @@ func TestBufferServesHostsRoundRobin(t *testing.T) {
 			t.Errorf("%s: %d bytes are held, want %d", what, bytes, want)
 		}
 	}
+
 	a.Give(1 << 20)
 	must(t, <-asks) // AwaitSpace is served before Take, and reserves nothing
 	held(63<<20, "asked")
@@ -177,19 +186,23 @@ func TestBufferServesHostsRoundRobin(t *testing.T) {
 	b.Give(1 << 20)
 	must(t, <-another)
 	held(64<<20, "another host served")
+
 	// Host a's call for 4 MiB must stay blocked although the buffer now has space, because host a
 	// is only 2 MiB below its per-host limit.
 	b.Give(4 << 20)
 	held(60<<20, "a host that may not have more")
+
 	// A host at its limit does not block other hosts.
 	must(t, newClientReservation(ctx, o, "d").Take(ctx, 1<<20))
 	a.Give(2 << 20)
 	must(t, <-much)
+
 	select {
 	case <-little:
 		t.Error("waiter was served although its bytes do not fit, want it still blocked")
 	default:
 	}
+
 	b.Give(1 << 20)
 	a.Give(1)
 	must(t, <-little)
@@ -203,6 +216,7 @@ func TestBufferCanceledWaiterUnblocksNext(t *testing.T) {
 	ctx := testkit.Context(t)
 	full := newClientReservation(ctx, o, "a")
 	must(t, full.Take(ctx, hostBufferBytesMax-5))
+
 	gone, cancel := context.WithCancel(ctx)
 	wanted := newClientReservation(gone, o, "a")
 	left := make(chan error, 1)
@@ -212,6 +226,7 @@ func TestBufferCanceledWaiterUnblocksNext(t *testing.T) {
 		defer o.mu.Unlock()
 		return len(o.waitingHosts) == 1
 	})
+
 	behind := newClientReservation(ctx, o, "a").startWaitingForSpace(t, 5, true)
 	cancel()
 	if err := <-left; !errors.Is(err, context.Canceled) {
@@ -226,11 +241,13 @@ func TestBufferTakeWaitsForRelease(t *testing.T) {
 	full := newClientReservation(ctx, o, "host")
 	waiting := newClientReservation(ctx, o, "host")
 	must(t, full.Take(ctx, hostBufferBytesMax))
+
 	short, cancel := context.WithCancel(ctx)
 	cancel()
 	if err := waiting.Take(short, 1); !errors.Is(err, context.Canceled) {
 		t.Errorf("Take(canceled context) at the host limit = %v, want context.Canceled", err)
 	}
+
 	taken := make(chan error)
 	go func() { taken <- waiting.Take(ctx, 5) }()
 	full.Give(4)
@@ -239,6 +256,7 @@ func TestBufferTakeWaitsForRelease(t *testing.T) {
 	if bytes, _ := o.currentUsage(); bytes != hostBufferBytesMax {
 		t.Errorf("buffer usage after releasing and retaking 5 bytes = %d, want %d", bytes, hostBufferBytesMax)
 	}
+
 	waiting.Close()
 	full.Close()
 	full.Give(7) // a release after Close is ignored
@@ -259,6 +277,7 @@ func TestFullBufferRejectsExcessCalls(t *testing.T) {
 	if s.reservedBytes != 10 {
 		t.Errorf("TakeOrReject(10) reserved %d bytes, want 10", s.reservedBytes)
 	}
+
 	checkErrorReason(t, s.TakeOrReject(1), reason.Overloaded)
 	waited := make(chan error)
 	go func() { waited <- s.AwaitSpace(ctx, 1) }()

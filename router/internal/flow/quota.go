@@ -76,12 +76,15 @@ func (l *QuotaQueue) Send(ps []*Proposal) {
 		l.backpressureQueue.dispatchOrEnqueue(ps...)
 		return
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.queuedCount.Add(int64(len(ps)))
 	for _, p := range ps {
 		l.nodeThrottledBytes.Add(p.Bytes)
 	}
+
 	l.throttledProposals = append(l.throttledProposals, ps...)
 	l.sendDueAppends(time.Now())
 }
@@ -95,15 +98,18 @@ func (l *QuotaQueue) sendDueAppends(now time.Time) {
 		// exclude the quota delay from the append latency metric
 		l.throttledProposals[n].Msg.AdmittedAtNanos = l.nowNanos()
 	}
+
 	if n > 0 {
 		l.backpressureQueue.dispatchOrEnqueue(l.throttledProposals[:n:n]...)
 		l.throttledProposals = l.throttledProposals[n:]
 		l.queuedCount.Add(-int64(n))
 	}
+
 	if len(l.throttledProposals) == 0 {
 		l.throttledProposals = nil // drop the backing array so that its proposals can be collected
 		return
 	}
+
 	if wait := l.throttledProposals[0].remainingQuotaDelay(now); l.nextSendTimer == nil {
 		l.nextSendTimer = time.AfterFunc(wait, l.onSendTimer)
 	} else {

@@ -21,6 +21,7 @@ func (q *queueFixture) admitWithQuotaDelays(names string, seconds ...int) (ps []
 			QuotaDelay:     time.Duration(s) * time.Second,
 			ResultReceiver: resultRecorder{q, names[i : i+1]},
 		}
+
 		p.Msg.Payload, p.Msg.Reply = []byte(names[i:i+1]), p
 		must(q.fakeDispatcher.t, p.Admit(time.Now()))
 		ps = append(ps, p)
@@ -37,6 +38,7 @@ func TestQuotaQueueDelaysAppendsInOrder(t *testing.T) {
 			nodeThrottledBytes: held,
 			nowNanos:           func() int64 { return 7 },
 		}
+
 		after := func(d time.Duration, want string) {
 			t.Helper()
 			<-time.After(d) // uses synctest's fake clock
@@ -45,6 +47,7 @@ func TestQuotaQueueDelaysAppendsInOrder(t *testing.T) {
 			defer l.mu.Unlock()
 			q.fakeDispatcher.checkPendingPayloads(want)
 		}
+
 		l.Send(q.admitWithQuotaDelays("ab", 0, 0))
 		after(0, "a b")
 		l.Send(q.admitWithQuotaDelays("cde", 0, 1, 3))
@@ -55,6 +58,7 @@ func TestQuotaQueueDelaysAppendsInOrder(t *testing.T) {
 		if held.Load() != 2 {
 			t.Errorf("throttled bytes with two appends still delayed = %d, want 2", held.Load())
 		}
+
 		after(2*time.Second, "a b c d e f")
 		l.Send(q.admitWithQuotaDelays("g", 3600))
 		l.Flush()
@@ -62,6 +66,7 @@ func TestQuotaQueueDelaysAppendsInOrder(t *testing.T) {
 		if since := q.fakeDispatcher.pendingProposals[6].AdmittedAtNanos; since != 7 {
 			t.Errorf("AdmittedAtNanos of a flushed append = %d, want the flush time 7", since)
 		}
+
 		q.fakeDispatcher.completeOldest(7)
 		q.checkQueueEmpty()
 		if held.Load() != 0 || l.queuedCount.Load() != 0 {

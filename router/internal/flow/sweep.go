@@ -20,6 +20,7 @@ const (
 func (a *Admission) FailStuckProposalsLoop(ctx context.Context) {
 	t := time.NewTicker(StuckProposalCheckInterval)
 	defer t.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -38,6 +39,7 @@ func (a *Admission) FailStuckProposals(now time.Time) {
 	if a.proposals.Load() == 0 { // an idle node skips the scan of all its Raft groups
 		return
 	}
+
 	a.backpressureQueue.rejectExpiredAppends(now)
 	for h, l := range a.proposalListsByReplica() {
 		if st := h.Board.Load(); st != nil && st.Failure != "" {

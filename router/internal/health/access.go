@@ -21,6 +21,7 @@ func (c *ClusterView) missingNodeCertProblems() []*multiraftv1.HealthReason {
 		if resp := c.statusByNode[id]; resp == nil || resp.GetProven() || len(c.nodes) == 1 {
 			continue
 		}
+
 		nodes.Add(fmt.Sprintf("node %d cannot prove its identity to the other nodes", id),
 			"the node's TLS certificate (--client-tls-cert) does not contain its node ID. "+
 				"Because authorization is enabled, the other nodes reject requests that this node forwards",
@@ -58,10 +59,12 @@ func unmatchableACLNotes(rules *acl.Rules) []*multiraftv1.HealthReason {
 		if why == "" {
 			continue
 		}
+
 		list := &allows
 		if r.Deny {
 			list = &denies
 		}
+
 		list.Add(fmt.Sprintf("an ACL never matches: %s", quote.Printable(r.String())), why,
 			"first remove the ACL, then add a corrected one if you need it. To remove the ACL, run: "+
 				removeACLCommand(r))
@@ -75,6 +78,7 @@ func removeACLCommand(r acl.Rule) string {
 	if r.Deny {
 		permission = "--deny"
 	}
+
 	words := []string{
 		"mrctl acl remove", permission, quote.Word(r.Principal), r.Operation.String(), quote.Word(r.Pattern.String()),
 	}
@@ -94,6 +98,7 @@ func anonymousAccessNotes(a *metadata.Access) []*multiraftv1.HealthReason {
 	if a.AuthenticationRequired() {
 		return nil
 	}
+
 	for _, r := range a.Rules().Of(acl.AnyPrincipal) {
 		if !r.Deny && metadata.ReasonACLNeverMatches(r) == "" && !a.Rules().Overrides(acl.AnonymousPrincipal, r) {
 			return []*multiraftv1.HealthReason{{
@@ -104,5 +109,6 @@ func anonymousAccessNotes(a *metadata.Access) []*multiraftv1.HealthReason {
 			}}
 		}
 	}
+
 	return nil
 }

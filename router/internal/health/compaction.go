@@ -22,6 +22,7 @@ func uncompactedTopicNotes(topics []*metav1.Topic, clusterVersion raftcore.Versi
 			raftcore.FeatureCompaction.Version(), clusterVersion)
 		try = "upgrade all nodes and run mrctl cluster finalize. Then, " + try
 	}
+
 	var notes FindingList
 	for _, t := range topics {
 		if metadata.CleanupPolicyOf(t.GetConfig()).Compact && !t.GetConfig().GetCompacting() {
@@ -30,5 +31,6 @@ func uncompactedTopicNotes(topics []*metav1.Topic, clusterVersion raftcore.Versi
 				try+quote.Command("mrctl topic alter %s --compaction on", t.GetName()))
 		}
 	}
+
 	return notes.findingsWithOverflowSummary()
 }

@@ -19,6 +19,7 @@ func TestHealthReportsUncompactedTopics(t *testing.T) {
 			},
 		}
 	}
+
 	topics := []*metav1.Topic{
 		{Name: "plain"},
 		topic("deleting", "delete", false),
@@ -26,6 +27,7 @@ func TestHealthReportsUncompactedTopics(t *testing.T) {
 		topic("old", "compact", false),
 		topic("paused", "compact,delete", false),
 	}
+
 	for _, version := range []raftcore.Version{raftcore.Version7, raftcore.Version8} {
 		notes := uncompactedTopicNotes(topics, version)
 		if len(notes) != 2 || !strings.HasPrefix(notes[1].GetWhat(), "topic paused ") ||

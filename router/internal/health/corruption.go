@@ -22,6 +22,7 @@ func (c *ClusterView) corruptionProblems() []*multiraftv1.HealthReason {
 				"some of the replica's stored data cannot be read",
 				"wait: the replica is being rebuilt on the same node from the other replicas")
 		}
+
 		for _, st := range g.corruptReplicas {
 			if on := raftcore.NodeID(st.GetNodeId()); !replaced || on != n {
 				why := st.GetFailure()
@@ -63,6 +64,7 @@ func (c *ClusterView) corruptionAdvice(g *raftGroupState, st *multiraftv1.Replic
 		return "wait while the corrupt entries are repaired from the other replica. If the corruption persists, " +
 			"replace the replica: " + cliCommandsToReplaceReplica(g, raftcore.NodeID(st.GetNodeId()))
 	}
+
 	return "wait while the corrupt entries are repaired from the other replicas. If the repair fails, the corrupt " +
 		"replica is rebuilt automatically. The rebuild starts once a majority of the replicas is intact and caught up"
 }

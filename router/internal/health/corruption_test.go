@@ -19,6 +19,7 @@ func TestHealthAdviceForCorruptReplica(t *testing.T) {
 		Failure: "000007.seg is damaged: checksum",
 		Damage:  "000007.seg",
 	}}
+
 	members := []raftcore.NodeID{1, 2, 3}
 	for _, row := range []struct {
 		group  raftGroupState
@@ -46,6 +47,7 @@ func TestHealthAdviceForCorruptReplica(t *testing.T) {
 			nodes:               []*metav1.Node{{NodeId: 1}},
 			raftGroups:          []raftGroupState{row.group},
 		}
+
 		reasons := c.corruptionProblems()
 		if len(reasons) != 1 ||
 			reasons[0].GetWhat() != "the replica of group 5 (topic t, partition 0) on node 3 is corrupt: 000007.seg" ||

@@ -28,6 +28,7 @@ func (c *ClusterView) diskProblems() []*multiraftv1.HealthReason {
 				"enlarge the disk, delete files outside the data directory and any before-recovery-* copy inside it, "+
 					"or run mrctl topic delete NAME --now. "+usage.remedy())
 		}
+
 		i := slices.IndexFunc(resp.GetReplicas(), (*multiraftv1.ReplicaStatus).GetStalled)
 		if i >= 0 {
 			stalled.Add(fmt.Sprintf("the disk of node %d has stalled", n.GetNodeId()),

@@ -18,9 +18,11 @@ func TestHealthReportsFullAndStalledDisks(t *testing.T) {
 			Replicas:  []*multiraftv1.ReplicaStatus{{GroupId: 4}, {GroupId: 5, Stalled: true}},
 		},
 	}}
+
 	for id := range uint64(4) { // node 4 does not respond
 		c.nodes = append(c.nodes, &metav1.Node{NodeId: id + 1})
 	}
+
 	got := c.diskProblems()
 	want := []string{
 		"node 3 has stalled group 5 iostat",
@@ -30,6 +32,7 @@ func TestHealthReportsFullAndStalledDisks(t *testing.T) {
 	if len(got) != len(want) {
 		t.Fatalf("diskProblems() = %v, want %d problems", got, len(want))
 	}
+
 	for i, words := range want {
 		text := strings.Join([]string{got[i].GetWhat(), got[i].GetWhy(), got[i].GetTry()}, " ")
 		for word := range strings.FieldsSeq(words) {

@@ -47,6 +47,7 @@ func (c *ClusterView) diskUsageOf(n raftcore.NodeID) diskUsage {
 		if r.GetRecordBytes()+r.GetDeadBytes() == 0 {
 			continue
 		}
+
 		topic, _, ok := c.meta.Partition(raftcore.GroupID(r.GetGroupId()))
 		if !ok {
 			continue
@@ -100,6 +101,7 @@ func (u *diskUsage) cause() string {
 		parts = append(parts, fmt.Sprintf("topic %s (%d MiB of records, %d MiB dead)",
 			t.topic.GetName(), t.recordBytes>>20, t.deadBytes>>20))
 	}
+
 	if more := len(u.topics) - namedTopicsMax; more > 0 {
 		parts = append(parts, fmt.Sprintf("smaller topics (%d)", more))
 	}
@@ -129,6 +131,7 @@ func (u *diskUsage) remedy() string {
 	if !t.topic.GetConfig().GetCompacting() {
 		compact = "--compaction on"
 	}
+
 	return "To remove superseded records from the largest topic: " + alter(compact) +
 		". To delete up to half of it, including the latest values of the oldest keys: " +
 		alter("--config cleanup.policy=compact,delete --retention unlimited "+halve)

@@ -26,6 +26,7 @@ func (c *ClusterView) LeaderlessGroupsToRecheck() (groups []uint64) {
 			groups = append(groups, uint64(g.id))
 		}
 	}
+
 	if len(groups) > leaderlessRechecksMax {
 		return nil
 	}
@@ -38,6 +39,7 @@ func (c *ClusterView) LeaderlessGroupsToRecheck() (groups []uint64) {
 			groups = append(groups, uint64(g.id))
 		}
 	}
+
 	return groups
 }
 

@@ -22,6 +22,7 @@ func TestRecheckFindsLeaderAfterTransfer(t *testing.T) {
 				Role:    multiraftv1.ReplicaRole_REPLICA_ROLE_FOLLOWER,
 				Voters:  []uint64{1, 2, 3},
 			}
+
 			if n == leader {
 				r.Role = multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER
 			}
@@ -29,6 +30,7 @@ func TestRecheckFindsLeaderAfterTransfer(t *testing.T) {
 		}
 		return all
 	}
+
 	in := ClusterViewInput{
 		Meta:         metadata.EmptyState(),
 		Nodes:        nodes,
@@ -39,11 +41,13 @@ func TestRecheckFindsLeaderAfterTransfer(t *testing.T) {
 	if got := NewClusterView(in).LeaderlessGroupsToRecheck(); got != nil {
 		t.Errorf("without a majority, groups to recheck = %v, want none", got)
 	}
+
 	in.StatusByNode = responses(0, 1, 2, 3)
 	groups := NewClusterView(in).LeaderlessGroupsToRecheck()
 	if !slices.Equal(groups, []uint64{1}) {
 		t.Fatalf("during a transfer, groups to recheck = %v, want [1]", groups)
 	}
+
 	in.UpdateReplicaStatuses(groups, responses(2, 1, 2)) // node 3 does not respond to the second query
 	view := NewClusterView(in)
 	g := view.raftGroups[0]

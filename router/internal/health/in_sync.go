@@ -18,6 +18,7 @@ func (c *ClusterView) findOutOfSyncReplicas(g *raftGroupState, replicas []*multi
 	if i < 0 {
 		return
 	}
+
 	leader := replicas[i]
 
 	for _, st := range replicas {

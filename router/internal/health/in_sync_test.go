@@ -30,6 +30,7 @@ func TestCanStopCountsOnlyInSyncVoters(t *testing.T) {
 		if got := c.ReasonsNotToStopNode(2); (len(got) == 0) != tt.canStop {
 			t.Errorf("%s: ReasonsNotToStopNode(2) = %v, want none: %v", tt.name, got, tt.canStop)
 		}
+
 		problems := joinFindingSummaries(c.availabilityProblems())
 		if strings.Contains(problems, "node 3 needs a snapshot") != tt.needsSnapshot {
 			t.Errorf("%s: problems = %q, want one about a snapshot: %v", tt.name, problems, tt.needsSnapshot)

@@ -21,10 +21,12 @@ func (c *ClusterView) kafkaAddressFindings() (problems, notes []*multiraftv1.Hea
 			break
 		}
 	}
+
 	for _, n := range c.nodes {
 		if example == "" || len(n.GetKafkaAddrs()) > 0 {
 			continue
 		}
+
 		list := &idle
 		why := "Kafka clients will be unable to reach any partition that this node leads. " +
 			"The node leads no partitions at the moment"
@@ -33,10 +35,12 @@ func (c *ClusterView) kafkaAddressFindings() (problems, notes []*multiraftv1.Hea
 			why = fmt.Sprintf("this node leads %d Raft groups (partitions or consumer group coordinators). "+
 				"Kafka clients cannot reach those groups, because they must connect directly to the leader", led)
 		}
+
 		list.Add(fmt.Sprintf("node %d has no address for Kafka clients", n.GetNodeId()), why,
 			fmt.Sprintf("restart the node with --kafka-addr set (for comparison, another node's Kafka address is "+
 				"%s). If you do not use Kafka clients, remove --kafka-addr from all nodes instead", example))
 	}
+
 	return leading.findingsWithOverflowSummary(), idle.findingsWithOverflowSummary()
 }
 
@@ -75,14 +79,17 @@ func (c *ClusterView) kafkaUpgradeRequiredNotes() []*multiraftv1.HealthReason {
 			waiting = append(waiting, id)
 		}
 	}
+
 	if max(c.meta.Version(), c.localClusterVersion).Has(raftcore.FeatureKafkaListener) || len(waiting) == 0 {
 		return nil
 	}
+
 	known, behind := c.meta.KnownByAll()
 	try := "mrctl cluster finalize"
 	if !known.Has(raftcore.FeatureKafkaListener) {
 		try = fmt.Sprintf("upgrade nodes %v, then run mrctl cluster finalize", behind)
 	}
+
 	return []*multiraftv1.HealthReason{{
 		What: "Kafka clients are rejected until the upgrade is finalized",
 		Why: fmt.Sprintf("nodes %v have a Kafka listener but cannot use it yet. "+
@@ -104,11 +111,13 @@ func blockedAutoCreationNotes(blocks metadata.AutoCreateBlocks) []*multiraftv1.H
 				"and the cluster cannot list that many blocked names", metadata.AutoCreateBlocksMax),
 			"create the topics that you need with supported settings, then run mrctl topic unblock --all")
 	}
+
 	for _, b := range blocks.Listed {
 		notes.Add(fmt.Sprintf("auto-creation of topic %s is blocked", b.GetName()),
 			"a Kafka client tried to create the topic with rejected settings: "+b.GetReason(),
 			"create the topic with supported settings. To auto-create it with the default settings instead, "+
 				"run mrctl topic unblock NAME. To list all blocked names, run mrctl topic list --blocked")
 	}
+
 	return notes.findingsWithOverflowSummary()
 }

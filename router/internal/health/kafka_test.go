@@ -29,12 +29,15 @@ func TestHealthReportsMissingKafkaAddress(t *testing.T) {
 			3: statusWithLeaderReplicas(),
 		},
 	}
+
 	for id := range uint64(3) {
 		c.nodes = append(c.nodes, &metav1.Node{NodeId: id + 1})
 	}
+
 	if reasons, notes := c.kafkaAddressFindings(); len(reasons)+len(notes) > 0 {
 		t.Errorf("kafkaAddressFindings() without Kafka listeners = %v, %v, want none", reasons, notes)
 	}
+
 	c.nodes[0].KafkaAddrs = []string{"kafka-1:9092"}
 	reasons, notes := c.kafkaAddressFindings()
 	if len(reasons) != 1 || !strings.HasPrefix(reasons[0].GetWhat(), "node 2 ") ||
@@ -43,6 +46,7 @@ func TestHealthReportsMissingKafkaAddress(t *testing.T) {
 		t.Errorf("kafkaAddressFindings() problems = %v, want one for node 2, which leads 2 Raft groups, "+
 			"with kafka-1:9092 in the advice", reasons)
 	}
+
 	if len(notes) != 1 || !strings.HasPrefix(notes[0].GetWhat(), "node 3 ") {
 		t.Errorf("kafkaAddressFindings() notes = %v, want one for node 3, which leads no group", notes)
 	}
@@ -65,15 +69,18 @@ func TestHealthReportsKafkaNeedsUpgrade(t *testing.T) {
 		nodes:        []*metav1.Node{{NodeId: 1}, {NodeId: 2}},
 		statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}, 2: {}},
 	}
+
 	if notes := c.kafkaUpgradeRequiredNotes(); len(notes) > 0 {
 		t.Errorf("kafkaUpgradeRequiredNotes() without Kafka addresses = %v, want none", notes)
 	}
+
 	c.statusByNode[2].KafkaAddrs = []string{"kafka-2:9092"}
 	if notes := c.kafkaUpgradeRequiredNotes(); len(notes) != 1 || !strings.Contains(notes[0].GetWhy(), "[2]") ||
 		!strings.Contains(notes[0].GetTry(), "cluster finalize") {
 		t.Errorf("kafkaUpgradeRequiredNotes() = %v, want one note that names node 2 and advises cluster finalize",
 			notes)
 	}
+
 	c.localClusterVersion = raftcore.Version4
 	if notes := c.kafkaUpgradeRequiredNotes(); len(notes) > 0 {
 		t.Errorf("kafkaUpgradeRequiredNotes() at cluster version 4 = %v, want none", notes)

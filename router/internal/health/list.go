@@ -29,6 +29,7 @@ func (l *FindingList) findingsWithOverflowSummary() []*multiraftv1.HealthReason 
 	if l.omittedCount == 0 {
 		return l.findings
 	}
+
 	last := l.findings[len(l.findings)-1]
 	return append(l.findings, &multiraftv1.HealthReason{
 		What: fmt.Sprintf("%d more like this", l.omittedCount),

@@ -42,6 +42,7 @@ func futureLogTimeNotes(topics []*metav1.Topic, groups []raftGroupState, nowMill
 			partitionCounts[name], len(t.GetPartitions()), until, strings.Join(effects, ", "))
 		notes.Add(fmt.Sprintf("the log time of topic %s is ahead of the clock", name), why, strings.Join(advice, ". "))
 	}
+
 	return notes.findingsWithOverflowSummary()
 }
 
@@ -56,6 +57,7 @@ func explainFutureLogTime(t *metav1.Topic) (effects, advice []string) {
 		advice = append(advice, "To compact by size and without a minimum lag, run "+quote.Command(
 			"mrctl topic alter %s --config segment.bytes=1048576 --reset-config min.compaction.lag.ms", t.GetName()))
 	}
+
 	if metadata.CleanupPolicyOf(config).Delete && config.GetRetentionMs() > 0 {
 		effects = append(effects, "time-based retention")
 		advice = append(advice, "To delete the oldest records by size, run "+

@@ -15,6 +15,7 @@ func TestHealthGroupsFutureLogTimeByTopic(t *testing.T) {
 		{topic: "t", logTimeMillis: logTimeAheadMillisMax},
 		{topic: "other"},
 	}
+
 	for policy, effects := range map[string]string{
 		"":               ": point-in-time restore",
 		"delete":         ": time-based retention, point",

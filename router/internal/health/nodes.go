@@ -16,6 +16,7 @@ func (c *ClusterView) metadataVoters() []raftcore.NodeID {
 	if len(c.raftGroups[0].voters) > 0 {
 		return c.raftGroups[0].voters
 	}
+
 	for _, st := range c.statusByNode[c.localNode].GetReplicas() {
 		if st.GetGroupId() == uint64(raftcore.MetadataGroup) {
 			return toNodeIDs(st.GetVoters())
@@ -57,6 +58,7 @@ func (c *ClusterView) cutOffFromMajorityProblems() []*multiraftv1.HealthReason {
 	if !c.isCutOffFromMajority() {
 		return nil
 	}
+
 	var alone FindingList
 	others := "--addr ADDR"
 	for _, n := range c.nodes {
@@ -65,6 +67,7 @@ func (c *ClusterView) cutOffFromMajorityProblems() []*multiraftv1.HealthReason {
 			break
 		}
 	}
+
 	alone.Add(fmt.Sprintf("node %d cannot reach a majority of the nodes", c.localNode),
 		fmt.Sprintf("node %d can reach only nodes %v out of the metadata Raft group's voters %v. "+
 			"This node also produced the health report, so the report may be wrong about the other nodes",
@@ -90,11 +93,13 @@ func (c *ClusterView) unresponsiveNodeProblems() []*multiraftv1.HealthReason {
 			heard[raftcore.NodeID(n)] = by
 		}
 	}
+
 	for _, n := range c.nodes {
 		id := raftcore.NodeID(n.GetNodeId())
 		if c.statusByNode[id] != nil {
 			continue
 		}
+
 		if by := heard[id]; by != 0 {
 			nodes.Add(fmt.Sprintf("node %d does not respond on its client address", id),
 				fmt.Sprintf("node %d still sends peer traffic to node %d, so it is running. "+
@@ -103,15 +108,18 @@ func (c *ClusterView) unresponsiveNodeProblems() []*multiraftv1.HealthReason {
 					"If the problem persists, check the node's log and the network path to its client address")
 			continue
 		}
+
 		try := "restart the node with its usual command line and data directory. If its data directory is lost, " +
 			"replace the node: " + c.cliCommandsToReplaceNode(id)
 		if c.isCutOffFromMajority() {
 			try = "start the node if it is not running"
 		}
+
 		nodes.Add(fmt.Sprintf("node %d is not alive", id),
 			fmt.Sprintf("no reachable node has recently received a message from node %d (client address %s)",
 				id, n.GetClientAddr()), try)
 	}
+
 	return nodes.findingsWithOverflowSummary()
 }
 
@@ -133,6 +141,7 @@ func (c *ClusterView) nodeConnectivityProblems() []*multiraftv1.HealthReason {
 			notReceiving[l] = append(notReceiving[l], n)
 		}
 	}
+
 	var links FindingList
 	for _, l := range cut {
 		links.Add(fmt.Sprintf("the network link between nodes %d and %d is down", l.a, l.b),
@@ -141,6 +150,7 @@ func (c *ClusterView) nodeConnectivityProblems() []*multiraftv1.HealthReason {
 				"A Raft group stays available as long as a majority of its replicas can reach each other",
 				c.peerAddr(l.a), c.peerAddr(l.b)))
 	}
+
 	return links.findingsWithOverflowSummary()
 }
 

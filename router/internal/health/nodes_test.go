@@ -21,12 +21,14 @@ func TestHealthAdvisesRecoveryIfMajorityIsDown(t *testing.T) {
 				{id: raftcore.MetadataGroup, leader: 1, assignedNodes: all, voters: all},
 				{id: 7, assignedNodes: all[2:]},
 			}}
+
 		for i, id := range all {
 			c.nodes = append(c.nodes, &metav1.Node{NodeId: uint64(id)})
 			if i < runningNodes {
 				c.statusByNode[id] = &multiraftv1.NodeStatusResponse{}
 			}
 		}
+
 		problems := c.availabilityProblems()
 		got := slices.IndexFunc(problems, func(r *multiraftv1.HealthReason) bool {
 			return strings.Contains(r.GetTry(), "multiraftd recover")

@@ -99,6 +99,7 @@ func (c *ClusterView) replicasWithoutRoom(
 					best = k
 				}
 			}
+
 			if best < 0 {
 				unplaced = append(unplaced, g)
 				continue

@@ -43,6 +43,7 @@ func (r rackFailureCheck) findings() (problems, notes []*multiraftv1.HealthReaso
 	if !slices.ContainsFunc(r.layout.Racks(), func(rack string) bool { return rack != "" }) {
 		return nil, nil
 	}
+
 	movable, pinned := r.dependentGroupsByRack()
 	var movableList, pinnedList FindingList
 	for _, rack := range slices.Sorted(maps.Keys(movable)) {
@@ -51,6 +52,7 @@ func (r rackFailureCheck) findings() (problems, notes []*multiraftv1.HealthReaso
 			groups, quote.Printable(rack), groups.movingGroupCount),
 			groups.explainLostMajority(), r.rebalancingAdvice())
 	}
+
 	for _, rack := range slices.Sorted(maps.Keys(pinned)) {
 		groups := pinned[rack]
 		pinnedList.Add(fmt.Sprintf("%s with pinned replicas would stop if rack %s fails",
@@ -59,6 +61,7 @@ func (r rackFailureCheck) findings() (problems, notes []*multiraftv1.HealthReaso
 			"move the replicas yourself, or allow automatic moves: "+
 				quote.Command("mrctl partition unpin %s %s", groups.exampleGroup.topic, groups.exampleGroup.partition))
 	}
+
 	notes = slices.Concat(pinnedList.findingsWithOverflowSummary(), r.layoutNotes(), r.view.rackSpaceNotes())
 	if !r.rebalancingEverEnabled {
 		return nil, append(movableList.findingsWithOverflowSummary(), notes...)
@@ -84,14 +87,17 @@ func (r rackFailureCheck) dependentGroupsByRack() (movable, pinned map[string]ra
 			voters = r.view.metadataVoters()
 			hasTooManyVoters = len(voters) > r.layout.MetadataVotersMax()
 		}
+
 		rack, critical := r.layout.RackWithMostVoters(voters)
 		if !critical || !hasTooManyVoters && !r.layout.CanImproveRackTolerance(voters) {
 			continue
 		}
+
 		byRack := movable
 		if g.placement.Pinned {
 			byRack = pinned
 		}
+
 		groups := byRack[rack]
 		groups.add(g, voters)
 		if g.placement.Moving &&
@@ -115,16 +121,19 @@ func (r rackFailureCheck) rebalancingAdvice() string {
 		return "rebalancing is off. To see the moves that it would make, run mrctl cluster rebalance. " +
 			"To start them, run " + resume
 	}
+
 	respondingByRack := map[string]int{}
 	for _, n := range r.view.eligibleNodesForReplica(nil) {
 		respondingByRack[r.layout.Rack(n)]++
 	}
+
 	for _, rack := range r.layout.Racks() {
 		if respondingByRack[rack] == 0 {
 			return fmt.Sprintf("start the nodes of rack %s. Replicas move there automatically once the nodes have "+
 				"been up for --rebalance-after", quote.Printable(rack))
 		}
 	}
+
 	return "wait while the replicas are moved. The moves start once no node has joined, restarted or gone down for " +
 		"--rebalance-after. To see the progress, run mrctl cluster rebalance. " +
 		"If no move is planned, see the finding about replicas that are waiting for disk space"
@@ -144,6 +153,7 @@ func (r rackFailureCheck) layoutNotes() []*multiraftv1.HealthReason {
 				unlabeled = append(unlabeled, raftcore.NodeID(n.GetNodeId()))
 			}
 		}
+
 		notes.Add(fmt.Sprintf("nodes %v have no rack", unlabeled),
 			"other nodes have a rack. The spread of replicas over racks is neither checked nor repaired until "+
 				"every node has one",
@@ -187,6 +197,7 @@ func (d *rackDependentGroups) add(g *raftGroupState, voters []raftcore.NodeID) {
 	default:
 		d.partitionCount++
 	}
+
 	if d.exampleGroup == nil {
 		d.exampleGroup = g
 		d.exampleVoters = voters

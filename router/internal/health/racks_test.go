@@ -22,6 +22,7 @@ func newViewWithRacks(racks string, metadataVoters nodeIDs, placements ...nodeID
 	for i, n := range c.nodes {
 		n.Rack = strings.Trim(racks[i:i+1], "-")
 	}
+
 	for i, nodes := range placements {
 		c.raftGroups = append(c.raftGroups, raftGroupState{
 			id:            raftcore.GroupID(i + 2),
@@ -34,6 +35,7 @@ func newViewWithRacks(racks string, metadataVoters nodeIDs, placements ...nodeID
 			placement:     metadata.Group{Current: membersOn(nodes)},
 		})
 	}
+
 	return c
 }
 
@@ -65,6 +67,7 @@ func TestRackFindings(t *testing.T) {
 	mixed.raftGroups[1].startAutomaticMove(spread...)
 	mixed.raftGroups[3].topic = metadata.CoordinatorTopicName
 	mixed.raftGroups[4].placement.Pinned = true
+
 	upgrading := newViewWithRacks("abcabc", spread, twoInA)
 	for _, tt := range []struct {
 		name            string
@@ -125,6 +128,7 @@ func TestReasonsNotToStopRack(t *testing.T) {
 			t.Errorf("ReasonsNotToStopRack(%q) = %q, want %q", rack, got, want)
 		}
 	}
+
 	c.raftGroups[1].laggingNodes = nodeIDs{4}
 	if got := c.ReasonsNotToStopRack("b"); len(got) != 1 || !strings.HasPrefix(got[0].GetTry(), "wait for nodes [4]") {
 		t.Errorf("ReasonsNotToStopRack(\"b\") with a lagging voter in another rack = %v, "+
@@ -155,6 +159,7 @@ func TestSafeToStopDuringMembershipChange(t *testing.T) {
 		if tt.automatic {
 			g.startAutomaticMove(g.voters...)
 		}
+
 		blocked := slices.DeleteFunc(nodeIDs{1, 2, 3, 4, 5}, func(n raftcore.NodeID) bool {
 			return len(c.ReasonsNotToStopNode(n)) == 0
 		})
@@ -183,6 +188,7 @@ func TestHealthIgnoresLearnerOfAutomaticMove(t *testing.T) {
 				},
 				{NodeId: 2},
 			})
+
 		g.ignoreLearnersOfAutomaticMove()
 		if !slices.Equal(g.nodesWithoutRunningReplica, want) {
 			t.Errorf("%v: nodes without a running replica = %v, want %v", reason, g.nodesWithoutRunningReplica, want)

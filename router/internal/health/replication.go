@@ -28,6 +28,7 @@ func (c *ClusterView) underReplicationFindings() []*multiraftv1.HealthReason {
 	for _, g := range c.raftGroups {
 		most[g.placement.Topic] = max(most[g.placement.Topic], len(g.voters))
 	}
+
 	for _, g := range c.raftGroups {
 		if want := wantedReplicaCount(&g); g.leader != 0 && !g.inJointConsensus && len(g.voters) < want {
 			few.Add(fmt.Sprintf("%s has only %d of %d replicas", g.displayName, len(g.voters), want),
@@ -35,6 +36,7 @@ func (c *ClusterView) underReplicationFindings() []*multiraftv1.HealthReason {
 					want, g.voters), c.underReplicationAdvice(&g, most[g.placement.Topic]))
 		}
 	}
+
 	return few.findingsWithOverflowSummary()
 }
 
@@ -67,6 +69,7 @@ func (c *ClusterView) underReplicationAdvice(g *raftGroupState, largestReplicaCo
 			"mrctl partition move %s %s --to "+formatNodeList(append(slices.Clone(g.voters), free[:missing]...)),
 			g.topic, g.partition)
 	}
+
 	try := "restore the missing replicas: " + quote.Command("mrctl topic alter %s --replicas %s", g.topic, want)
 	if largestReplicaCount < want {
 		try += ". If you want the topic to have fewer replicas, lower its replication factor instead: " +
@@ -97,6 +100,7 @@ func (c *ClusterView) metadataVoterFindings() (problems, notes []*multiraftv1.He
 	if c.raftGroups[0].leader == 0 || len(voters) > 2 || len(c.nodes) < 2 {
 		return nil, nil
 	}
+
 	few.Add(fmt.Sprintf("the metadata Raft group has voters only on nodes %v", voters),
 		"the metadata Raft group has fewer than three voters. If one voter goes down, you cannot change topics, "+
 			"nodes or partitions", c.metadataVotersAdvice())

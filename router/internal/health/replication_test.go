@@ -32,11 +32,13 @@ func TestHealthAdviceForTooFewReplicas(t *testing.T) {
 			meta:                metadata.EmptyState(),
 			statusByNode:        map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{},
 		}
+
 		topic := &metav1.Topic{Name: "t", Replicas: 3}
 		for n := range c.nodes {
 			s.nodes = append(s.nodes, &metav1.Node{NodeId: n + 1})
 			s.statusByNode[raftcore.NodeID(n+1)] = &multiraftv1.NodeStatusResponse{}
 		}
+
 		for i, voters := range c.voters {
 			topic.Partitions = append(topic.Partitions, &metav1.Partition{})
 			g := metadata.Group{Topic: topic, Partition: uint32(i), Current: make([]metadata.Member, len(voters))}
@@ -49,6 +51,7 @@ func TestHealthAdviceForTooFewReplicas(t *testing.T) {
 				assignedNodes: voters,
 			})
 		}
+
 		got := s.underReplicationFindings()[0].GetTry()
 		if got != c.want && !(c.want == add && strings.HasPrefix(got, add)) {
 			t.Errorf("%s: advice for an under-replicated partition = %q, want %q", c.name, got, c.want)

@@ -21,6 +21,7 @@ func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.Clust
 	} else {
 		notes = append(notes, few...)
 	}
+
 	for _, check := range []func() (reasons, notes []*multiraftv1.HealthReason){
 		c.metadataVoterFindings,
 		c.kafkaAddressFindings,
@@ -30,10 +31,12 @@ func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.Clust
 		reasons = append(reasons, moreReasons...)
 		notes = append(notes, moreNotes...)
 	}
+
 	if authorizationEnabled {
 		reasons = append(reasons, c.missingNodeCertProblems()...)
 		notes = append(notes, anonymousAccessNotes(c.meta.Access())...)
 	}
+
 	notes = append(notes, futureLogTimeNotes(c.meta.Topics(), c.raftGroups, c.nowMillis)...)
 	notes = append(notes, unmatchableACLNotes(c.meta.Access().Rules())...)
 	notes = slices.Concat(notes, c.plaintextListenerNotes(), blockedAutoCreationNotes(c.meta.AutoCreateBlocks()),
@@ -56,6 +59,7 @@ func (c *ClusterView) availabilityProblems() []*multiraftv1.HealthReason {
 				"and check their logs",
 		}}
 	}
+
 	var unregistered, failed, lost, leaderless, missing, diverged FindingList
 	for _, n := range c.raftGroups[0].assignedNodes {
 		if !slices.ContainsFunc(c.nodes, func(m *metav1.Node) bool { return m.GetNodeId() == uint64(n) }) {
@@ -65,11 +69,13 @@ func (c *ClusterView) availabilityProblems() []*multiraftv1.HealthReason {
 					"clear. Otherwise, start the node")
 		}
 	}
+
 	for _, g := range c.raftGroups {
 		for _, st := range g.failedReplicas {
 			failed.Add(fmt.Sprintf("the replica of %s on node %d has failed", g.displayName, st.GetNodeId()),
 				st.GetFailure(), c.failedReplicaAdvice(&g, raftcore.NodeID(st.GetNodeId())))
 		}
+
 		if g.quorumLost { // lost quorum explains the Raft group's other problems, so skip them
 			lost.Add(g.displayName+" has permanently lost its quorum",
 				fmt.Sprintf(
@@ -78,17 +84,20 @@ func (c *ClusterView) availabilityProblems() []*multiraftv1.HealthReason {
 				g.lostQuorumAdvice())
 			continue
 		}
+
 		if g.leader == 0 {
 			leaderless.Add(g.displayName+" has no leader",
 				fmt.Sprintf("none of the reachable replicas is the leader. A leader election requires a majority of "+
 					"nodes %v. Currently, %s", g.assignedNodes, c.describeUnresponsiveNodes(g.assignedNodes)),
 				c.leaderlessAdvice(&g))
 		}
+
 		for _, n := range g.divergedNodes {
 			diverged.Add(fmt.Sprintf("the replica of %s on node %d has diverged from the leader", g.displayName, n),
 				"the replica and the leader applied the same log entries but have different state, "+
 					"so one of them is wrong", c.divergedReplicaAdvice(&g, n))
 		}
+
 		if len(g.nodesWithoutRunningReplica) > 0 {
 			missing.Add(g.displayName+" is under-replicated",
 				fmt.Sprintf("the Raft group should have replicas on nodes %v, but no replica is running on nodes %v",
@@ -96,6 +105,7 @@ func (c *ClusterView) availabilityProblems() []*multiraftv1.HealthReason {
 				c.missingReplicaAdvice(&g))
 		}
 	}
+
 	return slices.Concat(c.cutOffFromMajorityProblems(), c.unresponsiveNodeProblems(), c.nodeConnectivityProblems(),
 		unregistered.findingsWithOverflowSummary(), c.diskProblems(), diverged.findingsWithOverflowSummary(),
 		c.corruptionProblems(), failed.findingsWithOverflowSummary(), lost.findingsWithOverflowSummary(),
@@ -112,6 +122,7 @@ func (g *raftGroupState) lostQuorumAdvice() string {
 	if g.placement.Coordinates() {
 		return recoverAdvice
 	}
+
 	left := "export the records that you need from the topic's other partitions; " +
 		"this partition has no records left to export"
 	if start, end := g.replicaWithLongestLog.GetLogStart(), g.replicaWithLongestLog.GetHighWatermark(); end > start {
@@ -119,6 +130,7 @@ func (g *raftGroupState) lostQuorumAdvice() string {
 			"export the partition's remaining records: %s. Also export what you need from the topic's other partitions",
 			quote.Command("mrctl read %s --partition %s --to %s", g.topic, g.partition, end))
 	}
+
 	return recoverAdvice + ". If you cannot stop the cluster, " + left + ". " +
 		fmt.Sprintf("After the export, delete the topic: %s. Restore the topic from a backup if you have one",
 			quote.Command("mrctl topic delete %s", g.topic))
@@ -150,6 +162,7 @@ func (c *ClusterView) describeUnresponsiveNodes(members []raftcore.NodeID) strin
 			dead = append(dead, n)
 		}
 	}
+
 	if len(dead) == 0 {
 		return "all of these nodes respond"
 	}
@@ -172,9 +185,11 @@ func (c *ClusterView) failedReplicaAdvice(g *raftGroupState, n raftcore.NodeID) 
 		return fmt.Sprintf("restart node %d and keep its log for a bug report. If the replica fails again, "+
 			"stop the node and replace it: %s", n, c.cliCommandsToReplaceNode(n))
 	}
+
 	if len(g.assignedNodes) < 2 {
 		return restart
 	}
+
 	return fmt.Sprintf("restart node %d and keep its log for a bug report. If the replica fails again, replace it: %s",
 		n, cliCommandsToReplaceReplica(g, n))
 }
@@ -200,12 +215,14 @@ func (c *ClusterView) missingReplicaAdvice(g *raftGroupState) string {
 			return fmt.Sprintf("start node %d again; its replica catches up automatically", n)
 		}
 	}
+
 	if len(g.decommissionedNodes) > 0 {
 		return fmt.Sprintf("wait while the replicas of the removed nodes %v are rebuilt on other nodes. "+
 			"If no other node can hold the replicas, add a node: multiraftd start --data-dir NEW_DIR --client-addr "+
 			"HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s",
 			g.decommissionedNodes, c.addrForJoinCommand(0))
 	}
+
 	return "wait while the missing replicas are built. If a replica has failed, restart its node"
 }
 

@@ -20,16 +20,19 @@ func TestHealthReportsOneProblemDuringBootstrap(t *testing.T) {
 			nodesWithoutRunningReplica: members[:2],
 		}},
 	}
+
 	if r := c.availabilityProblems(); len(r) != 1 || !strings.Contains(r[0].GetWhat(), "still bootstrapping") ||
 		!strings.Contains(r[0].GetWhy(), "[1 2 3]") {
 		t.Errorf("availabilityProblems() with no registered node = %v, want one \"still bootstrapping\" "+
 			"problem naming [1 2 3]", r)
 	}
+
 	c.nodes = []*metav1.Node{{NodeId: 1, ClientAddr: "a:1"}}
 	var all []string
 	for _, r := range c.availabilityProblems() {
 		all = append(all, r.GetWhat())
 	}
+
 	text := strings.Join(all, "; ")
 	if !strings.Contains(text,
 		"node 2 is not registered; node 3 is not registered; the metadata Raft group has no leader") {
@@ -47,6 +50,7 @@ func TestHealthAdviceForFailedReplica(t *testing.T) {
 	for id := range uint64(3) {
 		c.nodes = append(c.nodes, &metav1.Node{NodeId: id + 1, ClientAddr: strings.Repeat("abc"[id:id+1], 3) + ":1"})
 	}
+
 	members := []raftcore.NodeID{1, 2, 3}
 	c.raftGroups = []raftGroupState{
 		{
@@ -59,6 +63,7 @@ func TestHealthAdviceForFailedReplica(t *testing.T) {
 		{id: 7, displayName: "group 7", topic: "t", partition: 3, leader: 2, assignedNodes: members,
 			failedReplicas: []*multiraftv1.ReplicaStatus{{NodeId: 1, Failure: failure}, {NodeId: 3, Failure: failure}}},
 	}
+
 	const replaceNode = "mrctl node remove 1 --force, then multiraftd start --data-dir NEW_DIR --client-addr " +
 		"HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join bbb:1"
 	want := map[string]string{
@@ -67,6 +72,7 @@ func TestHealthAdviceForFailedReplica(t *testing.T) {
 		"the replica of group 7 on node 3 has failed": "mrctl partition move t 3 --to 1,2 " +
 			"--fewer-copies && mrctl partition move t 3 --to 1,2,3",
 	}
+
 	for _, r := range c.availabilityProblems() {
 		try, ok := want[r.GetWhat()]
 		if !ok {
@@ -77,6 +83,7 @@ func TestHealthAdviceForFailedReplica(t *testing.T) {
 		}
 		delete(want, r.GetWhat())
 	}
+
 	if len(want) > 0 {
 		t.Errorf("availabilityProblems() omits %v, want every failed replica reported", want)
 	}
@@ -91,10 +98,12 @@ func TestQuorumReportedLostOnlyWhenCertain(t *testing.T) {
 		}
 		return members
 	}
+
 	status := func(node uint64, voters ...uint64) *multiraftv1.ReplicaStatus {
 		return &multiraftv1.ReplicaStatus{NodeId: node, Voters: voters}
 	}
 	moving := metadata.Group{Current: on(1, 4, 5), Open: metadata.Target{Voters: on(1, 2, 3)}, Moving: true}
+
 	for _, c := range []struct {
 		name     string
 		group    metadata.Group
@@ -150,10 +159,12 @@ func TestHealthAdviceQuotesTopicAndAddress(t *testing.T) {
 		assignedNodes:         []raftcore.NodeID{1, 2},
 		replicaWithLongestLog: &multiraftv1.ReplicaStatus{HighWatermark: 9},
 	}
+
 	c := &ClusterView{
 		nodes:        []*metav1.Node{{NodeId: 1, ClientAddr: "[::1]:7071"}},
 		statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}},
 	}
+
 	for _, tt := range []struct{ advice, want string }{
 		{cliCommandsToReplaceReplica(g, 2),
 			"mrctl partition move --to 1 --fewer-copies -- -t 0 && mrctl partition move --to 1,2 -- -t 0"},

@@ -15,10 +15,12 @@ func (c *ClusterView) Status() *multiraftv1.ClusterStatusResponse {
 		Version:                uint32(c.meta.Version()),
 		AuthenticationRequired: c.meta.Access().AuthenticationRequired(),
 	}
+
 	placed := c.replicaCountByNode()
 	for _, n := range c.nodes {
 		resp.Nodes = append(resp.Nodes, c.nodeInfo(n, placed))
 	}
+
 	for _, g := range c.raftGroups {
 		if g.leader == 0 {
 			resp.Leaderless = append(resp.Leaderless, uint64(g.id))
@@ -27,6 +29,7 @@ func (c *ClusterView) Status() *multiraftv1.ClusterStatusResponse {
 			resp.UnderReplicated = append(resp.UnderReplicated, uint64(g.id))
 		}
 	}
+
 	return resp
 }
 
@@ -37,6 +40,7 @@ func (c *ClusterView) replicaCountByNode() map[raftcore.NodeID]int {
 	for _, n := range c.nodes {
 		placed[raftcore.NodeID(n.GetNodeId())]++
 	}
+
 	for _, g := range c.raftGroups {
 		for _, m := range g.placement.Current {
 			placed[m.Node]++
@@ -59,9 +63,11 @@ func (c *ClusterView) nodeInfo(n *metav1.Node, replicaCounts map[raftcore.NodeID
 		Draining:   n.GetState() == metav1.NodeState_NODE_STATE_DRAINING,
 		Version:    max(n.GetRules(), uint32(raftcore.Version2)),
 	}
+
 	if !alive {
 		info.Replicas = uint32(replicaCounts[raftcore.NodeID(n.GetNodeId())])
 	}
+
 	for _, g := range c.raftGroups {
 		if uint64(g.leader) == n.GetNodeId() {
 			info.Leaders++

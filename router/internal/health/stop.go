@@ -34,6 +34,7 @@ func (c *ClusterView) ReasonsNotToStopRack(rack string) []*multiraftv1.HealthRea
 			nodes = append(nodes, raftcore.NodeID(n.GetNodeId()))
 		}
 	}
+
 	advice := func() string {
 		return "spread the replicas over at least three racks, which requires a replication factor of at least 3. " +
 			"For the repair that is possible now, run mrctl cluster health"
@@ -77,6 +78,7 @@ func (s shutdownCheck) reasonsNotToStop() []*multiraftv1.HealthReason {
 				if !slices.ContainsFunc(voters, s.stopsNode) {
 					continue
 				}
+
 				if left, needed := s.remainingVoters(g, voters), len(voters)/2+1; len(left) < needed {
 					needs.Add(fmt.Sprintf("%s would lose its quorum without %s %s",
 						g.displayName, s.targetKind, s.targetName),
@@ -119,6 +121,7 @@ func (g *raftGroupState) voterSets() (sets [][]raftcore.NodeID, known bool) {
 	case !g.inJointConsensus:
 		return [][]raftcore.NodeID{g.voters}, true
 	}
+
 	known = g.placement.Open.Automatic() &&
 		slices.Equal(slices.Sorted(slices.Values(g.voters)), slices.Sorted(slices.Values(g.placement.Open.Nodes())))
 	return [][]raftcore.NodeID{g.voters, g.votersInMetadata()}, known
@@ -181,6 +184,7 @@ func (s shutdownCheck) safeStopAdvice(g *raftGroupState, voters []raftcore.NodeI
 			behind = append(behind, n)
 		}
 	}
+
 	if len(down) > 0 {
 		return fmt.Sprintf("bring nodes %v back up first. For instructions, run mrctl cluster health", down)
 	}
@@ -190,6 +194,7 @@ func (s shutdownCheck) safeStopAdvice(g *raftGroupState, voters []raftcore.NodeI
 	if len(full) > 0 {
 		return fmt.Sprintf("free disk space on nodes %v first. For instructions, run mrctl cluster health", full)
 	}
+
 	if len(behind) > 0 {
 		return fmt.Sprintf(
 			"wait for nodes %v to catch up and for the cluster to be healthy. To check, run mrctl cluster health",

@@ -18,9 +18,11 @@ func newTestClusterView(nodes uint64, metadataVoters []raftcore.NodeID, down ...
 		c.nodes = append(c.nodes, &metav1.Node{NodeId: n, ClientAddr: "a:1"})
 		c.statusByNode[raftcore.NodeID(n)] = &multiraftv1.NodeStatusResponse{}
 	}
+
 	for _, n := range down {
 		delete(c.statusByNode, n)
 	}
+
 	three := []raftcore.NodeID{1, 2, 3}
 	c.raftGroups = []raftGroupState{
 		{
@@ -47,12 +49,14 @@ func TestDrainAdvisedOnlyWithSpareNode(t *testing.T) {
 	behind := newTestClusterView(4, []raftcore.NodeID{1, 2, 3})
 	behind.raftGroups[1].laggingNodes = []raftcore.NodeID{3}
 	withSpare := newTestClusterView(4, three)
+
 	// Give the partition only two voters, so that stopping either one would lose the quorum.
 	withSpare.raftGroups[1].voters = []raftcore.NodeID{1, 2}
 	withSpare.raftGroups[1].assignedNodes = withSpare.raftGroups[1].voters
 	noSpare := newTestClusterView(2, []raftcore.NodeID{1, 2})
 	noSpare.raftGroups[1].voters = []raftcore.NodeID{1, 2}
 	noSpare.raftGroups[1].assignedNodes = noSpare.raftGroups[1].voters
+
 	for _, want := range []struct {
 		name string
 		c    *ClusterView
@@ -69,6 +73,7 @@ func TestDrainAdvisedOnlyWithSpareNode(t *testing.T) {
 				want.name, needs, want.try)
 		}
 	}
+
 	if needs := newTestClusterView(3, three).ReasonsNotToStopNode(2); len(needs) != 0 {
 		t.Errorf("ReasonsNotToStopNode(2) in a healthy cluster = %v, want none", needs)
 	}
@@ -92,6 +97,7 @@ func TestHealthReportsTooFewMetadataVoters(t *testing.T) {
 				c.nodes, c.votes, reasons, notes, c.reasons, c.notes)
 		}
 	}
+
 	drained := newTestClusterView(3, []raftcore.NodeID{1})
 	drained.nodes[2].State = metav1.NodeState_NODE_STATE_DRAINING
 	reasons, _ := drained.metadataVoterFindings()

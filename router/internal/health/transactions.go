@@ -23,6 +23,7 @@ func longTransactionNotes(groups []raftGroupState, nowMillis int64) []*multiraft
 		return (time.Duration(nowMillis-g.oldestTransaction.GetStartMs()) * time.Millisecond).Truncate(time.Second)
 	}
 	var blocked []*raftGroupState
+
 	partitionCounts := map[string]int{}
 	for i := range groups {
 		if g := &groups[i]; g.oldestTransaction != nil && age(g) >= longTransactionAge {
@@ -30,6 +31,7 @@ func longTransactionNotes(groups []raftGroupState, nowMillis int64) []*multiraft
 			partitionCounts[g.oldestTransaction.GetTransactionalId()]++
 		}
 	}
+
 	slices.SortStableFunc(blocked, func(a, b *raftGroupState) int { return cmp.Compare(age(b), age(a)) })
 	var notes FindingList
 	for _, g := range blocked {
@@ -39,6 +41,7 @@ func longTransactionNotes(groups []raftGroupState, nowMillis int64) []*multiraft
 		if !isFirst {
 			continue
 		}
+
 		delete(partitionCounts, id)
 		notes.Add(fmt.Sprintf("the transaction of %q has been open for %v and holds back consumers", id, age(g)),
 			fmt.Sprintf("read_committed consumers of topic %s, partition %d, cannot read past offset %d until the "+
@@ -47,5 +50,6 @@ func longTransactionNotes(groups []raftGroupState, nowMillis int64) []*multiraft
 			"check the producer. If it will not commit, restart it, wait for the timeout, "+
 				"or discard the transaction's records: "+quote.Command("mrctl txn abort %s", id))
 	}
+
 	return notes.findingsWithOverflowSummary()
 }

@@ -20,6 +20,7 @@ func TestHealthReportsLongTransactions(t *testing.T) {
 			},
 		}})
 	}
+
 	notes := longTransactionNotes([]raftGroupState{
 		{},
 		partition(0, "young", 59_000),

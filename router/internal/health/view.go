@@ -83,6 +83,7 @@ func NewClusterView(in ClusterViewInput) *ClusterView {
 		statusByNode:        in.StatusByNode,
 		nowMillis:           in.NowMillis,
 	}
+
 	c.stoppingNodes = in.StoppingNodes
 
 	byGroup := map[raftcore.GroupID][]*multiraftv1.ReplicaStatus{}
@@ -91,6 +92,7 @@ func NewClusterView(in ClusterViewInput) *ClusterView {
 			byGroup[raftcore.GroupID(st.GetGroupId())] = append(byGroup[raftcore.GroupID(st.GetGroupId())], st)
 		}
 	}
+
 	removed := func(n raftcore.NodeID) bool {
 		_, ok := c.meta.Removed(n)
 		return ok
@@ -104,10 +106,12 @@ func NewClusterView(in ClusterViewInput) *ClusterView {
 			g.quorumLost = g.leader == 0 && hasLostQuorum(&placed, byGroup[g.id], removed)
 			g.ignoreLearnersOfAutomaticMove()
 		}
+
 		g.decommissionedNodes = slices.DeleteFunc(slices.Clone(g.nodesWithoutRunningReplica),
 			func(n raftcore.NodeID) bool { return !removed(n) })
 		c.raftGroups = append(c.raftGroups, g)
 	}
+
 	for _, g := range c.meta.AllGroups() {
 		state := raftGroupState{id: g.ID, topic: g.Topic.GetName(), partition: int(g.Partition)}
 		switch g.Kind {
@@ -120,9 +124,11 @@ func NewClusterView(in ClusterViewInput) *ClusterView {
 		case metadata.KindDeletedPartition:
 			continue // its replicas do not run
 		}
+
 		state.desiredVoters = g.DesiredNodes()
 		count(state)
 	}
+
 	return c
 }
 
@@ -138,9 +144,11 @@ func mergeReplicaStatuses(g raftGroupState, replicas []*multiraftv1.ReplicaStatu
 		} else if st.GetFailure() != "" {
 			g.failedReplicas = append(g.failedReplicas, st)
 		}
+
 		if st.GetFailure() != "" {
 			continue
 		}
+
 		runs[raftcore.NodeID(st.GetNodeId())] = true
 		g.logTimeMillis = max(g.logTimeMillis, st.GetLogTimeMs())
 		if st.GetHighWatermark() >= g.replicaWithLongestLog.GetHighWatermark() {
@@ -150,6 +158,7 @@ func mergeReplicaStatuses(g raftGroupState, replicas []*multiraftv1.ReplicaStatu
 			leader = st
 		}
 	}
+
 	if leader != nil {
 		g.leader = raftcore.NodeID(leader.GetNodeId())
 		g.voters = toNodeIDs(leader.GetVoters())
@@ -159,6 +168,7 @@ func mergeReplicaStatuses(g raftGroupState, replicas []*multiraftv1.ReplicaStatu
 		g.divergedNodes = divergedNodes(leader, replicas)
 		g.oldestTransaction = leader.GetOldestTransaction()
 	}
+
 	for _, n := range g.assignedNodes {
 		if !runs[n] {
 			g.nodesWithoutRunningReplica = append(g.nodesWithoutRunningReplica, n)
@@ -205,13 +215,16 @@ func hasLostQuorum(
 	for _, m := range g.Current {
 		current = append(current, m.Node)
 	}
+
 	if !mostGone(current) {
 		return false
 	}
+
 	for _, m := range g.Placed() {
 		if isRemoved(m.Node) {
 			continue
 		}
+
 		i := slices.IndexFunc(replicas, func(st *multiraftv1.ReplicaStatus) bool {
 			return st.GetNodeId() == uint64(m.Node)
 		})
@@ -219,6 +232,7 @@ func hasLostQuorum(
 			return false
 		}
 	}
+
 	return true
 }
 

@@ -71,6 +71,7 @@ func (f *fetchTracker) recordFetch(
 ) fetchPosition {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	for i := range f.positions {
 		pos := &f.positions[i]
 		// Compare fetcher.Conn first for speed, because that field differs most often.
@@ -80,16 +81,19 @@ func (f *fetchTracker) recordFetch(
 		if from < pos.latestFetchOffset { // the consumer has seeked backward
 			pos.initialFetchOffset = from
 		}
+
 		pos.latestFetchOffset = from
 		pos.fetchedAt = now
 		pos.session = session
 		return *pos
 	}
+
 	pos := fetchPosition{fetcher, from, from, now, session}
 	if len(f.positions) == fetchersMax {
 		*f.leastRecentPosition() = pos
 		return pos
 	}
+
 	f.expireStalePositions(now)
 	f.positions = append(f.positions, pos)
 	return pos
@@ -128,6 +132,7 @@ func (f *fetchTracker) expireStalePositions(now time.Time) {
 	for i := range f.positions {
 		f.positions[i].refreshTimeFromSession()
 	}
+
 	f.positions = slices.DeleteFunc(f.positions, func(pos fetchPosition) bool {
 		return now.Sub(pos.fetchedAt) > fetcherTTL
 	})
@@ -142,6 +147,7 @@ func (f *fetchTracker) expireStalePositions(now time.Time) {
 func (f *fetchTracker) lookup(fetcher Fetcher, now time.Time) (found fetchPosition, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	f.expireStalePositions(now)
 	for _, pos := range f.positions {
 		if pos.fetcher.Member != fetcher.Member &&
@@ -151,11 +157,13 @@ func (f *fetchTracker) lookup(fetcher Fetcher, now time.Time) (found fetchPositi
 		if !ok {
 			found, ok = pos, true
 		}
+
 		found.initialFetchOffset = min(found.initialFetchOffset, pos.initialFetchOffset)
 		if pos.fetchedAt.After(found.fetchedAt) {
 			found.latestFetchOffset = pos.latestFetchOffset
 			found.fetchedAt = pos.fetchedAt
 		}
 	}
+
 	return found, ok
 }

@@ -16,10 +16,12 @@ func TestFetchTrackerRecordsAndExpires(t *testing.T) {
 	if _, ok := f.lookup(asked, now); ok {
 		t.Error("lookup() before any fetch found a position, want none")
 	}
+
 	f.recordFetch(program, nil, 5, now)
 	f.recordFetch(program, nil, 9, now)
 	other := program
 	other.Conn = "2"
+
 	// Record a fetch from a second connection with the same client ID and host.
 	f.recordFetch(other, nil, 7, now.Add(time.Second))
 	f.recordFetch(Fetcher{Member: "another"}, nil, 1, now)
@@ -28,13 +30,16 @@ func TestFetchTrackerRecordsAndExpires(t *testing.T) {
 		t.Errorf("lookup() after fetches at offsets 5, 9 and 7 = %+v, %v, want initial offset 5, "+
 			"latest 7 and the last fetch's time", l, ok)
 	}
+
 	f.recordFetch(program, nil, 2, now.Add(2*time.Second)) // the consumer seeks back to offset 2
 	if l, _ := f.lookup(asked, now); l.initialFetchOffset != 2 {
 		t.Errorf("lookup() after seeking back to offset 2 = %+v, want initial offset 2", l)
 	}
+
 	for i := range raftcore.Offset(2 * fetchersMax) {
 		f.recordFetch(Fetcher{Member: strings.Repeat("m", int(i)+1)}, nil, i, now.Add(time.Minute))
 	}
+
 	if len(f.positions) != fetchersMax {
 		t.Errorf("tracked fetchers after exceeding the limit = %d, want %d", len(f.positions), fetchersMax)
 	}
@@ -51,11 +56,13 @@ func TestFetchTrackerCountsSessionRequests(t *testing.T) {
 	began := time.Now()
 	consumer := Fetcher{Client: "program", Host: "here"}
 	f.recordFetch(consumer, &session, 5, began)
+
 	later := began.Add(2 * fetcherTTL)
 	session.RecordRequest(later)
 	if pos, ok := f.lookup(consumer, later); !ok || pos.latestFetchOffset != 5 || !pos.fetchedAt.Equal(later) {
 		t.Errorf("lookup() in a fetch session = %+v, %v, want offset 5 fetched at %v", pos, ok, later)
 	}
+
 	last := later.Add(time.Second)
 	session.RecordRequest(last)
 	f.leaveSession(&session)

@@ -99,6 +99,7 @@ func (h *lagHistory) diagnose(now lagSample, sinceLastFetch, interval time.Durat
 		now.sinceTrackerStart-h.samples[0].sinceTrackerStart < stallTime {
 		return lagDiagnosis{}
 	}
+
 	sinceCommit, longestGap := h.commitIntervals(now)
 	// window is how long a consumer may go without a commit before it counts as stalled. It is
 	// longer for a consumer that commits rarely, such as once a minute.
@@ -112,6 +113,7 @@ func (h *lagHistory) diagnose(now lagSample, sinceLastFetch, interval time.Durat
 		// The lag has recently been normal, so the consumer catches up whenever it commits.
 		return lagDiagnosis{}
 	}
+
 	return lagDiagnosis{multiraftv1.LagCause_LAG_CAUSE_SLOW, h.estimateCatchUpTime(now)}
 }
 
@@ -127,9 +129,11 @@ func (h *lagHistory) commitIntervals(now lagSample) (sinceCommit, longestGap tim
 			committed = p.committedOffset
 		}
 	}
+
 	for _, p := range h.samples {
 		step(p)
 	}
+
 	step(now)
 	return now.sinceTrackerStart - moved, longestGap
 }

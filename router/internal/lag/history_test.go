@@ -26,6 +26,7 @@ func (w consumerScenario) diagnoseAfter(seconds int64) lagDiagnosis {
 			timeLag:           time.Duration(w.lagSeconds(s)) * time.Second,
 		}
 	}
+
 	for s := int64(0); s < seconds; s += 10 {
 		t.add(at(s))
 	}
@@ -41,8 +42,10 @@ func TestHistoryDiagnosesLagCause(t *testing.T) {
 	stepwise := func(s int64) int64 { return s / 60 * 60 * 100 }
 	// Seconds since the last once-a-minute commit.
 	behindStep := func(s int64) int64 { return s % 60 }
+
 	// The committed offset of a consumer that hangs after 100 s.
 	hangs := func(s int64) int64 { return min(s, 100) * 50 }
+
 	// The committed offset of a consumer that commits nothing (-1) during the first 200 s.
 	begins := func(s int64) int64 { return max(-1, s-200) }
 	for name, test := range map[string]struct {

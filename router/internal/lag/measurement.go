@@ -37,9 +37,11 @@ func (st *Measurement) mergeResponse(a *multiraftv1.LagAnswer, nowMillis int64) 
 			st.SinceLastFetch = ago
 		}
 	}
+
 	if a.End == nil {
 		return
 	}
+
 	st.LeaderResponse = a
 	st.leaderRespondedAtMillis = nowMillis
 	if known := st.query.Timed != nil && st.query.GetTimed() == a.GetNext(); !known {
@@ -53,15 +55,18 @@ func (st *Measurement) computeLag() {
 	if st.LeaderResponse == nil {
 		return
 	}
+
 	lag := st.LeaderResponse.GetEnd() - st.LeaderResponse.GetNext()
 	millis := int64(0)
 	st.Position.End = st.LeaderResponse.End
 	st.Position.Lag = &lag
+
 	if lag > 0 && (st.cachedAppendTimeMillis == 0 || st.leaderRespondedAtMillis == 0) {
 		// Leave LagMs unset. Computing it needs the append time of the next record and the time of
 		// the leader's response, and one of them is unknown.
 		return
 	}
+
 	if lag > 0 {
 		millis = max(0, st.leaderRespondedAtMillis-st.cachedAppendTimeMillis)
 	}
@@ -101,6 +106,7 @@ func (st *Measurement) toSample(at time.Duration) lagSample {
 		logEndOffset:      st.LeaderResponse.GetEnd(),
 		timeLag:           time.Duration(st.Position.GetLagMs()) * time.Millisecond,
 	}
+
 	if st.Position.Committed != nil {
 		p.committedOffset = st.Position.GetCommitted()
 	}

@@ -25,10 +25,12 @@ func (mon *Monitor) MeasureLocalReplicas(req *multiraftv1.MeasureLagRequest) (*m
 		now:             time.Now(),
 		searchBytesLeft: searchBytesPerCallMax,
 	}
+
 	resp := &multiraftv1.MeasureLagResponse{Answers: make([]*multiraftv1.LagAnswer, len(req.GetQuestions()))}
 	if t := mon.localNode.Time(); t.Known {
 		resp.NowMs = t.Millis
 	}
+
 	var err error
 	for i, q := range req.GetQuestions() {
 		resp.Answers[i], err = m.measure(q)
@@ -36,6 +38,7 @@ func (mon *Monitor) MeasureLocalReplicas(req *multiraftv1.MeasureLagRequest) (*m
 			break
 		}
 	}
+
 	if m.storeView != nil {
 		err = errors.Join(err, m.storeView.Close())
 	}
@@ -65,6 +68,7 @@ func (m *lagQueryEvaluator) measure(q *multiraftv1.LagQuestion) (*multiraftv1.La
 	if q.GetConsumerGroup() != "" && m.tracer != nil {
 		consumerActivityOf(h).tracedAppends.recordCommit(m.tracer, q)
 	}
+
 	last := fetchPosition{}
 	seen := false
 	if q.GetMemberId() != "" {
@@ -75,10 +79,12 @@ func (m *lagQueryEvaluator) measure(q *multiraftv1.LagQuestion) (*multiraftv1.La
 		fetched := int64(last.latestFetchOffset)
 		a.Fetched, a.FetchedMsAgo = &fetched, m.now.Sub(last.fetchedAt).Milliseconds()
 	}
+
 	st := h.Board.Load()
 	if st == nil || st.Failure != "" || st.Role != raftcore.Leader || st.AppliedTerm != st.Term {
 		return a, nil
 	}
+
 	next := st.LogStart
 	switch {
 	case q.Committed != nil:
@@ -86,6 +92,7 @@ func (m *lagQueryEvaluator) measure(q *multiraftv1.LagQuestion) (*multiraftv1.La
 	case seen:
 		next = last.initialFetchOffset
 	}
+
 	err := m.measureLagFromOffset(h, st, min(max(next, st.LogStart), st.HighWatermark), q, a)
 
 	a.HeldBack = int64(st.HighWatermark) - a.GetEnd()
@@ -114,15 +121,18 @@ func (m *lagQueryEvaluator) measureLagFromOffset(
 		next = min(invisible.advancePastRange(from), st.LastStable)
 		end = st.LastStable
 	}
+
 	a.End = new(int64(end))
 	a.Next = int64(next)
 	if next == end {
 		return nil
 	}
+
 	p, err := m.openPartition(h.Group)
 	if p == nil {
 		return err
 	}
+
 	next, err = p.firstConsumableOffset(next, end, committedOnly, &m.searchBytesLeft)
 	a.Next = int64(next)
 	if committedOnly {
@@ -131,6 +141,7 @@ func (m *lagQueryEvaluator) measureLagFromOffset(
 	if err == nil && next < end && (q.Timed == nil || q.GetTimed() != int64(next)) {
 		a.TimeMs, err = m.logAppendTime(p, next)
 	}
+
 	// Ignore a corrupt Raft entry, because an error would fail the lag queries of all other
 	// partitions in the call. The storage layer has already reported the entry for repair.
 	if errors.Is(err, store.ErrDamaged) {
@@ -148,6 +159,7 @@ func (m *lagQueryEvaluator) openPartition(g raftcore.GroupID) (p *storedPartitio
 			return nil, err
 		}
 	}
+
 	generation, err := store.CurrentKeyGeneration(m.storeView, g)
 	if errors.Is(err, store.ErrNoGroup) || errors.Is(err, store.ErrReplicaDeleted) {
 		return nil, nil
@@ -155,6 +167,7 @@ func (m *lagQueryEvaluator) openPartition(g raftcore.GroupID) (p *storedPartitio
 	if err != nil {
 		return nil, err
 	}
+
 	return &storedPartition{
 		m.storeView,
 		store.StateMachineKeyPrefix(g, generation),

@@ -31,6 +31,7 @@ func TestAppendTimeOfCorruptDataIsUnknown(t *testing.T) {
 	b := new(store.Batch)
 	store.PutBirth(b, store.Birth{Group: group, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1}})
 	testkit.Must(t, kv.Commit(b, true))
+
 	v, err := kv.View()
 	testkit.Must(t, err)
 	m := &lagQueryEvaluator{storeView: corruptView{v, store.StateMachineKeyPrefix(group, 1)}}

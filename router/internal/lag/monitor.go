@@ -62,6 +62,7 @@ func NewMonitor(w *Tracker, core LocalNode, cluster Cluster, tracer actors.Trace
 func (mon *Monitor) Run(ctx context.Context) {
 	t := time.NewTicker(mon.tracker.measurementInterval)
 	defer t.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -93,6 +94,7 @@ func (mon *Monitor) MeasureConsumerGroups(
 			leaders[l.Node] = append(leaders[l.Node], st)
 		}
 	}
+
 	mon.queryNodes(ctx, leaders)
 	mon.queryNodes(ctx, mon.queriesForFollowers(all))
 	for _, st := range all {
@@ -100,6 +102,7 @@ func (mon *Monitor) MeasureConsumerGroups(
 		st.computeTotalLag()
 		mon.tracker.diagnoseLagCause(st)
 	}
+
 	mon.tracker.propagateSlowConsumerCause(all)
 	for _, g := range groups {
 		// Notes beyond the limit can be dropped silently, because the response also has the lag
@@ -121,6 +124,7 @@ func (mon *Monitor) queriesForFollowers(all []*Measurement) map[raftcore.NodeID]
 			st.SinceLastFetch >= 0 && st.SinceLastFetch < mon.tracker.measurementInterval {
 			continue
 		}
+
 		leader := mon.localNode.Leader(st.RaftGroup).Node
 		for _, n := range mon.cluster.ReplicaNodes(table, st.RaftGroup) {
 			if n != leader && (n == mon.localNode.Node() || mon.localNode.Liveness().Alive(n)) {
@@ -139,21 +143,25 @@ func (mon *Monitor) prepareQueries(groups []*multiraftv1.DescribeConsumerGroupRe
 		for _, m := range g.GetMembers() {
 			members[m.GetMemberId()] = m
 		}
+
 		for _, p := range g.GetPositions() {
 			id, err := mon.cluster.RaftGroupOf(table, p.GetTopicId(), p.GetPartition())
 			if err != nil {
 				continue // the topic was just deleted, or is not in the local metadata yet
 			}
+
 			q := &multiraftv1.LagQuestion{GroupId: uint64(id), Committed: p.Committed}
 			if m := members[p.GetMemberId()]; m != nil {
 				q.MemberId = m.GetMemberId()
 				q.ClientId = m.GetClientId()
 				q.Host = hostOf(m)
 			}
+
 			if time.Since(time.UnixMilli(p.GetCommittedTimeMs())) < tracedAppendTTL {
 				q.ConsumerGroup = g.GetGroup()
 				q.CommittedTimeMs = p.GetCommittedTimeMs()
 			}
+
 			st := &Measurement{
 				key:            groupPartitionKey{g.GetGroup(), p.GetTopicId(), p.GetPartition()},
 				RaftGroup:      id,
@@ -162,6 +170,7 @@ func (mon *Monitor) prepareQueries(groups []*multiraftv1.DescribeConsumerGroupRe
 				query:          q,
 				SinceLastFetch: -1,
 			}
+
 			mon.tracker.useCachedAppendTime(st)
 			all = append(all, st)
 		}
@@ -174,6 +183,7 @@ func (mon *Monitor) prepareQueries(groups []*multiraftv1.DescribeConsumerGroupRe
 func (mon *Monitor) queryNodes(ctx context.Context, byNode map[raftcore.NodeID][]*Measurement) {
 	ctx, cancel := context.WithTimeout(ctx, lagQueryTimeout)
 	defer cancel()
+
 	var wg sync.WaitGroup
 	var mu sync.Mutex // guards the measurements, because several nodes may update the same one
 	for n, all := range byNode {
@@ -183,14 +193,17 @@ func (mon *Monitor) queryNodes(ctx context.Context, byNode map[raftcore.NodeID][
 				if err != nil || len(resp.GetAnswers()) != len(some) {
 					return
 				}
+
 				mu.Lock()
 				defer mu.Unlock()
+
 				for i, a := range resp.GetAnswers() {
 					some[i].mergeResponse(a, resp.GetNowMs())
 				}
 			})
 		}
 	}
+
 	wg.Wait()
 }
 

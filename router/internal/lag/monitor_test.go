@@ -19,9 +19,11 @@ type fakeTwoReplicaCluster struct {
 func (fakeTwoReplicaCluster) Node() raftcore.NodeID        { return 1 }
 func (fakeTwoReplicaCluster) Table() *dispatch.Table       { return nil }
 func (fakeTwoReplicaCluster) Liveness() *dispatch.Liveness { return nil }
+
 func (fakeTwoReplicaCluster) Leader(raftcore.GroupID) dispatch.Leader {
 	return dispatch.Leader{Node: 1}
 }
+
 func (fakeTwoReplicaCluster) ReplicaNodes(*dispatch.Table, raftcore.GroupID) []raftcore.NodeID {
 	return []raftcore.NodeID{1, 2}
 }
@@ -37,6 +39,7 @@ func TestMonitorQueriesFollowersIfNoRecentFetch(t *testing.T) {
 			LeaderResponse: &multiraftv1.LagAnswer{End: new(int64(1))},
 			SinceLastFetch: sinceLastFetch,
 		}
+
 		if got := len(mon.queriesForFollowers([]*Measurement{m})[2]); got != want {
 			t.Errorf("%v since the leader's last fetch: %d queries for the follower, want %d",
 				sinceLastFetch, got, want)

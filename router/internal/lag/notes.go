@@ -46,6 +46,7 @@ func lagFindingsOf(
 		if p.GetCause() == multiraftv1.LagCause_LAG_CAUSE_UNSPECIFIED || !include(p) {
 			continue
 		}
+
 		i := slices.IndexFunc(all, func(b *lagFinding) bool {
 			coversAllMembers := b.cause == multiraftv1.LagCause_LAG_CAUSE_UNSETTLED ||
 				b.cause == multiraftv1.LagCause_LAG_CAUSE_OPEN_TRANSACTION
@@ -62,6 +63,7 @@ func lagFindingsOf(
 				catchUpTime: 1,
 			})
 		}
+
 		all[i].addPartition(p)
 	}
 	return all
@@ -125,6 +127,7 @@ func (b *lagFinding) addHealthNote(to *health.FindingList) {
 	withLag := func(cause string) string {
 		return fmt.Sprintf("the lag is %d records on %s, and %s", b.lagRecords, b.formatPartitionList(), cause)
 	}
+
 	switch b.cause {
 	case multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER:
 		why := "the consumer group has no members"
@@ -135,6 +138,7 @@ func (b *lagFinding) addHealthNote(to *health.FindingList) {
 			try = fmt.Sprintf(
 				"subscribe the consumers to topic %s, or ignore this note if they no longer need the topic", topic)
 		}
+
 		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: no consumer is reading", group, age, topic),
 			withLag(why), try)
 	case multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING:
@@ -197,10 +201,12 @@ func (b *lagFinding) formatPartitionList() string {
 	if len(b.partitions) == 1 {
 		return fmt.Sprintf("partition %d", b.partitions[0])
 	}
+
 	var named []string
 	for _, p := range b.partitions[:min(most, len(b.partitions))] {
 		named = append(named, fmt.Sprint(p))
 	}
+
 	list := "partitions " + strings.Join(named, ", ")
 	if more := len(b.partitions) - most; more > 0 {
 		list += fmt.Sprintf(" and %d more", more)

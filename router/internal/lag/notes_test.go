@@ -35,6 +35,7 @@ func laggingPosition(
 		LagMs:           &millis,
 		CommittedTimeMs: time.Now().Add(-sinceLastCommit).UnixMilli(),
 	}
+
 	if cause != causeNoMember {
 		p.MemberId = "m1"
 	}
@@ -61,6 +62,7 @@ func TestHealthNotesExplainLagOncePerMember(t *testing.T) {
 			func(*multiraftv1.ConsumerPosition) bool { return true }))
 		return notes
 	}
+
 	notes := of(laggingPosition(0, causeSlow, time.Minute, 20*time.Minute, 0), laggingPosition(1, 0, time.Hour, 0, 0),
 		laggingPosition(2, causeSlow, 2*time.Minute, 3*time.Hour, 0),
 		laggingPosition(3, causeNoMember, 50*time.Hour, 0, 0))
@@ -73,6 +75,7 @@ func TestHealthNotesExplainLagOncePerMember(t *testing.T) {
 		t.Errorf("lag notes = %q, want one for slow member m1 (2m, 14 records on partitions 0, 2), "+
 			"then one for no consumer (2d2h)", notes)
 	}
+
 	for cause, want := range map[multiraftv1.LagCause]string{
 		causeNotFetching:   "restart that consumer",
 		causeNotCommitting: "enable.auto.commit",
@@ -82,10 +85,12 @@ func TestHealthNotesExplainLagOncePerMember(t *testing.T) {
 			t.Errorf("lag notes for %v = %q, want one for member m1 with advice containing %q", cause, notes, want)
 		}
 	}
+
 	var many []*multiraftv1.ConsumerPosition
 	for p := range uint32(12) {
 		many = append(many, laggingPosition(p, causeSlow, time.Minute, 0, 0))
 	}
+
 	if notes := of(many...); !strings.Contains(notes[0].Why, "partitions 0, 1, 2, 3, 4, 5, 6, 7, 8, 9 and 2 more") ||
 		!strings.Contains(notes[0].Why, "will not catch up") {
 		t.Errorf("lag notes for 12 slow partitions = %q, want 10 listed, \"and 2 more\" and \"will not catch up\"",
@@ -114,6 +119,7 @@ func TestHealthNotesReportOnlyActionableLag(t *testing.T) {
 			t.Errorf("%s: HealthNotes() = %q, %d omitted, want none omitted and one note: %v",
 				name, notes, more, test.worth)
 		}
+
 		nodes := []*metav1.Node{{NodeId: 1}, {NodeId: 2}}
 		answers := map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{2: {ConsumerNotes: notes}}
 		if notes := health.MergeConsumerLagNotes(nodes, answers); (len(notes) == 1) != test.worth {
@@ -128,6 +134,7 @@ func TestOmittedLagNotesAreCounted(t *testing.T) {
 	for range 50 {
 		groups = append(groups, newTestConsumerGroup(laggingPosition(0, causeNoMember, time.Hour, 0, time.Hour)))
 	}
+
 	w.storeMeasurements(append(groups,
 		newTestConsumerGroup(laggingPosition(0, causeNotFetching, 20*time.Minute, 0, 0))), nil, 0)
 	notes, more := w.HealthNotes()
@@ -136,6 +143,7 @@ func TestOmittedLagNotesAreCounted(t *testing.T) {
 		t.Errorf("HealthNotes() = %d notes and %d omitted, first %v, want %d of 51 notes, \"is not fetching\" first",
 			len(notes), more, notes[0], health.FindingsPerKindMax)
 	}
+
 	answer := &multiraftv1.NodeStatusResponse{ConsumerNotes: notes, ConsumerNotesMore: uint32(more)}
 	nodes := []*metav1.Node{{NodeId: 1}, {NodeId: 2}}
 	answers := map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: answer, 2: answer}
@@ -156,12 +164,14 @@ func TestSlowMemberIsNotReportedAsStalled(t *testing.T) {
 		{Position: laggingPosition(5, 0, time.Hour, 0, 0)},
 		{Position: laggingPosition(6, 0, 5*time.Second, 0, 0)},
 	}
+
 	all[5].Position.MemberId, all[6].Position.MemberId = "m1", "m1"
 	NewTracker(0).propagateSlowConsumerCause(all)
 	var causes []multiraftv1.LagCause
 	for _, st := range all {
 		causes = append(causes, st.Position.GetCause())
 	}
+
 	if !slices.Equal(causes, []multiraftv1.LagCause{
 		causeSlow, causeSlow, causeSlow, causeNotFetching, causeNoMember, causeSlow, 0,
 	}) || all[0].Position.GetCatchesUpMs() != time.Minute.Milliseconds() {
@@ -201,15 +211,18 @@ func TestTopicLagIsWorstPartitionLag(t *testing.T) {
 	old := laggingPosition(0, causeNotFetching, time.Hour, 0, 0)
 	other := laggingPosition(0, causeNoMember, 48*time.Hour, 0, 48*time.Hour)
 	more := int64(100)
+
 	// The position in topic "another" has had no consumer and no commit for 48 hours, so lagByTopic
 	// must omit it.
 	old.Lag = &more
 	other.Topic = "another"
 	old.TotalLag = new(int64(150))
+
 	got := lagByTopic(newTestConsumerGroup(other, old, laggingPosition(1, causeSlow, 2*time.Hour, 0, 0)))
 	if len(got) != 1 || got[0] != (TopicLag{"billing", "orders", 100, 2 * time.Hour, 150, 2 * time.Hour, causeSlow}) {
 		t.Errorf("lagByTopic() = %+v, want only group billing on topic orders: 100 of 150 records, 2h, slow", got)
 	}
+
 	alone := newTestConsumerGroup(other)
 	alone.Members = nil
 	if got := lagByTopic(alone); len(got) != 1 || got[0].Age != 48*time.Hour {
@@ -229,16 +242,19 @@ func TestMemberChurnReportedUntilGroupIsStable(t *testing.T) {
 				LeaderResponse: &multiraftv1.LagAnswer{End: &end},
 				SinceLastFetch: time.Second,
 			}
+
 			st.Position.MemberId = member
 			w.diagnoseLagCause(st)
 			w.storeMeasurements(nil, []*Measurement{st}, 0)
 			return st.Position
 		}
+
 		for i, member := range []string{"a", "a", "", "b", "c"} {
 			if p := measure(member, 200*time.Second-time.Duration(i)*20*time.Second); p.GetCause() != 0 {
 				t.Errorf("position at measurement %d = %v, want no lag cause yet", i, p)
 			}
 		}
+
 		if p := measure("c", 100*time.Second); p.GetCause() != multiraftv1.LagCause_LAG_CAUSE_UNSETTLED {
 			t.Errorf("position after three members in two minutes = %v, want cause UNSETTLED", p)
 		}

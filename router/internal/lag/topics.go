@@ -89,11 +89,13 @@ func lagByTopic(g *multiraftv1.DescribeConsumerGroupResponse) (all []TopicLag) {
 		if n := len(all); n == 0 || all[n-1].Topic != p.GetTopic() {
 			all = append(all, TopicLag{Group: g.GetGroup(), Topic: p.GetTopic()})
 		}
+
 		t := &all[len(all)-1]
 		if age := totalLagAge(p); age >= t.TotalAge {
 			t.TotalAge = age
 			t.cause = p.GetCause()
 		}
+
 		t.TotalRecords = max(t.TotalRecords, p.GetTotalLag())
 		t.Age = max(t.Age, time.Duration(p.GetLagMs())*time.Millisecond)
 		t.Records = max(t.Records, p.GetLag())

@@ -49,12 +49,15 @@ func (ts *tracedAppends) add(span *trace.Span, r *multiraftv1.Receipt, now time.
 	if span == nil || r.GetDuplicate() {
 		return
 	}
+
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
+
 	ts.expire(now)
 	if len(ts.appends) == tracedAppendsMax {
 		ts.appends = ts.appends[1:]
 	}
+
 	first := raftcore.Offset(r.GetFirstOffset())
 	ts.appends = append(ts.appends, &tracedAppend{
 		span:               span.At(),
@@ -89,9 +92,11 @@ func (ta *tracedAppend) emitFetchSpan(t actors.Tracer, fetcher Fetcher, now time
 			return
 		}
 	}
+
 	if len(ta.fetches) == consumerSpansPerAppendMax {
 		return
 	}
+
 	span := t.Start(trace.SpanFetch, ta.span).As(trace.Consumer).Set(fetcher.spanAttrs()...)
 	span.Since(ta.storedAt).EndAt(now)
 	ta.fetches = append(ta.fetches, tracedFetch{fetcher, now, span.At()})
@@ -137,9 +142,11 @@ func (ta *tracedAppend) emitConsumeSpan(t actors.Tracer, q *multiraftv1.LagQuest
 			return
 		}
 	}
+
 	if len(ta.groupsThatCommitted) == consumerSpansPerAppendMax {
 		return
 	}
+
 	ta.groupsThatCommitted = append(ta.groupsThatCommitted, q.GetConsumerGroup())
 	from := ta.fetches[0]
 	for _, a := range ta.fetches {
@@ -148,6 +155,7 @@ func (ta *tracedAppend) emitConsumeSpan(t actors.Tracer, q *multiraftv1.LagQuest
 			from = a
 		}
 	}
+
 	span := t.Start(trace.SpanConsume, from.span).As(trace.Consumer).Set(
 		trace.Text(trace.AttrConsumerGroup, q.GetConsumerGroup()))
 	span.Since(from.fetchedAt).EndAt(time.UnixMilli(q.GetCommittedTimeMs()))

@@ -47,6 +47,7 @@ func (r *skippableOffsetRange) advancePastRange(o raftcore.Offset) raftcore.Offs
 func (r *skippableOffsetRange) add(from, to raftcore.Offset) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	switch {
 	case from >= to || to < r.from:
 	case from > r.to:
@@ -78,17 +79,20 @@ func (p *storedPartition) firstConsumableOffset(
 	if has, err := partition.HasTransactions(p.view, p.keyPrefix); !has || err != nil {
 		return from, err
 	}
+
 	countedEntries := func(i raftcore.Index) (raftcore.Position, []byte, error) {
 		at, data, err := p.entries(i)
 		*bytesLeft -= len(data)
 		return at, data, err
 	}
+
 	for reads := 0; from < end && reads < searchReadsPerQueryMax && (reads == 0 || *bytesLeft > 0); reads++ {
 		c, err := partition.Read(p.view, p.keyPrefix, countedEntries, from, partition.ReadOptions{
 			MaxBytes:         1,
 			IndexRowsPerScan: 2,
 			ReadCommitted:    committedOnly,
 		})
+
 		var outOfRange *partition.OutOfRangeError
 		switch {
 		case errors.As(err, &outOfRange):
@@ -101,7 +105,9 @@ func (p *storedPartition) firstConsumableOffset(
 			info, err := recordbatch.ParseStoredHeader(c.Batches[0])
 			return min(max(from, raftcore.Offset(info.BaseOffset)), end), err
 		}
+
 		from = c.Next
 	}
+
 	return min(from, end), nil
 }

@@ -65,8 +65,10 @@ func (w *Tracker) diagnoseLagCause(st *Measurement) {
 	if totalLagAge(p) < acceptableLagIntervalsMax*w.measurementInterval {
 		return
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	h := w.histories[st.key]
 	switch {
 	case st.waitsForTransaction():
@@ -92,6 +94,7 @@ func (w *Tracker) storeMeasurements(
 ) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	histories := map[groupPartitionKey]*lagHistory{}
 	for _, st := range all {
 		h := w.histories[st.key]
@@ -101,12 +104,14 @@ func (w *Tracker) storeMeasurements(
 			}
 			continue
 		}
+
 		if st.Position.GetLag() == 0 {
 			continue
 		}
 		if member := st.Position.GetMemberId(); h == nil || h.memberID != member {
 			h = h.resetForMember(member, time.Since(w.createdAt))
 		}
+
 		h.nextRecordOffset = st.LeaderResponse.GetNext()
 		h.nextRecordAppendedAtMillis = st.cachedAppendTimeMillis
 		if h.memberID != "" && st.Position.LagMs != nil {
@@ -114,6 +119,7 @@ func (w *Tracker) storeMeasurements(
 		}
 		histories[st.key] = h
 	}
+
 	w.latestGroupDescriptions = groups
 	w.skippedGroupCount = skippedGroups
 	w.histories = histories
@@ -130,11 +136,13 @@ func (w *Tracker) propagateSlowConsumerCause(all []*Measurement) {
 			slow[member{st.key.group, st.Position.GetMemberId()}] = st.Position
 		}
 	}
+
 	for _, st := range all {
 		busy := slow[member{st.key.group, st.Position.GetMemberId()}]
 		if busy == nil || st.Position.GetLagMs() < (acceptableLagIntervalsMax*w.measurementInterval).Milliseconds() {
 			continue
 		}
+
 		c := st.Position.GetCause()
 		if c != multiraftv1.LagCause_LAG_CAUSE_SLOW && c != multiraftv1.LagCause_LAG_CAUSE_UNSETTLED {
 			st.Position.Cause = busy.GetCause()

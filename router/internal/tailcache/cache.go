@@ -51,15 +51,18 @@ func (c *Cache) Get(key Key, from raftcore.Offset, bytesMax int) (partition.Chun
 	read := s.cachedResult
 	matches := s.key == key
 	s.mu.Unlock()
+
 	if !matches || read == nil || from < read.firstOffset {
 		return partition.Chunk{}, false
 	}
+
 	first, _ := slices.BinarySearch(read.endOffsets, from+1)
 	chunk := read.chunk
 	chunk.Batches = chunk.Batches[first:]
 	if len(chunk.Batches) == 0 || totalBytes(chunk.Batches) > bytesMax {
 		return partition.Chunk{}, false
 	}
+
 	chunk.Batches = cloneBatches(chunk.Batches)
 	return chunk, true
 }
@@ -75,9 +78,11 @@ func (c *Cache) Put(key Key, from raftcore.Offset, chunk partition.Chunk) {
 	if chunk.Next != end || len(chunk.Batches) == 0 || totalBytes(chunk.Batches) > slotBytesMax {
 		return
 	}
+
 	s := &c.slots[key.RaftGroup%slotCount]
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.key != key {
 		s.key = key
 		s.cachedResult = nil
@@ -97,6 +102,7 @@ func newCachedRead(from raftcore.Offset, chunk partition.Chunk) *cachedRead {
 		}
 		read.endOffsets[i] = raftcore.Offset(info.EndOffset())
 	}
+
 	read.chunk.Batches = cloneBatches(chunk.Batches)
 	return read
 }

@@ -22,6 +22,7 @@ func readToEnd(t *testing.T, from raftcore.Offset, valueBytes int) partition.Chu
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		recordbatch.SetBase(batch, int64(base), 1)
 		chunk.Batches = append(chunk.Batches, batch)
 	}
@@ -40,12 +41,14 @@ func TestCacheHitEqualsReadFromStore(t *testing.T) {
 	if _, ok := c.Get(key, 12, slotBytesMax); ok {
 		t.Error("Get() after a single Put() hit, want a miss")
 	}
+
 	// Of these three reads, the cache must keep the one that starts earliest, at offset 11.
 	for _, from := range []raftcore.Offset{14, 11, 13} {
 		offered := readToEnd(t, from, 1)
 		c.Put(key, from, offered)
 		clear(offered.Batches[0]) // the cache must keep a copy, because readers reuse their buffers
 	}
+
 	for from := raftcore.Offset(10); from <= 17; from++ {
 		got, ok := c.Get(key, from, slotBytesMax)
 		if want := 11 <= from && from < 16; ok != want {
@@ -64,6 +67,7 @@ func TestCacheMissesOnOtherKeyOrLowerLimit(t *testing.T) {
 	key := Key{RaftGroup: 7}
 	chunk := readToEnd(t, 10, 1)
 	putTwice(c, key, 10, chunk)
+
 	for _, other := range []Key{
 		{RaftGroup: 7 + slotCount},
 		{RaftGroup: 7, CommittedOnly: true},
@@ -74,11 +78,13 @@ func TestCacheMissesOnOtherKeyOrLowerLimit(t *testing.T) {
 			t.Errorf("Get(%+v) hit another key's entry, want a miss", other)
 		}
 	}
+
 	_, atLimit := c.Get(key, 10, totalBytes(chunk.Batches))
 	_, overLimit := c.Get(key, 10, totalBytes(chunk.Batches)-1)
 	if !atLimit || overLimit {
 		t.Errorf("Get() hit = %v at the byte limit and %v over it, want true and false", atLimit, overLimit)
 	}
+
 	sameSlot := Key{RaftGroup: 7 + slotCount}
 	c.Put(sameSlot, 10, chunk)
 	if _, ok := c.Get(sameSlot, 10, slotBytesMax); ok {

@@ -51,6 +51,7 @@ func (c *Client) CreateTopic(t *testing.T, topic string, partitions int32, setti
 	for name, value := range settings { // The order of settings does not matter.
 		item.Configs = append(item.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 	}
+
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics = append(req.Topics, item)
 	resp, err := req.RequestWith(testkit.Context(t), c)
@@ -77,10 +78,12 @@ func (c *Client) DescribeSettings(ctx context.Context, topic string) (explicit, 
 		ResourceType: kmsg.ConfigResourceTypeTopic,
 		ResourceName: topic,
 	}}
+
 	resp, err := req.RequestWith(ctx, c)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	explicit = Settings{}
 	effective = Settings{}
 	for _, config := range resp.Resources[0].Configs {
@@ -92,6 +95,7 @@ func (c *Client) DescribeSettings(ctx context.Context, topic string) (explicit, 
 			explicit[config.Name] = *config.Value
 		}
 	}
+
 	return explicit, effective, kerr.ErrorForCode(resp.Resources[0].ErrorCode)
 }
 
@@ -108,6 +112,7 @@ func (c *Client) CheckCommittedOffset(ctx context.Context, group, topic string, 
 	if len(resp.Topics) != 1 {
 		return fmt.Errorf("OffsetFetch returned %d topics and error code %d", len(resp.Topics), resp.ErrorCode)
 	}
+
 	got := resp.Topics[0].Partitions[0]
 	if got.ErrorCode == 0 && got.Offset != want {
 		return fmt.Errorf("the committed offset of %s/%d is %d, want %d", topic, partition, got.Offset, want)
@@ -128,6 +133,7 @@ func (c *Client) OpenTransactions(ctx context.Context) (map[int64]int, error) {
 		if err != nil {
 			return nil, fmt.Errorf("listing the transactions of node %d: %w", shard.Meta.NodeID, err)
 		}
+
 		for _, transaction := range resp.(*kmsg.ListTransactionsResponse).TransactionStates {
 			coordinators[transaction.ProducerID] = int(shard.Meta.NodeID)
 		}

@@ -32,11 +32,13 @@ func StartCluster(t *testing.T, dir string) (*localcluster.Cluster, *Client) {
 	port, err := localcluster.FreePorts(NodeCount)
 	testkit.Must(t, err)
 	var addrs []string
+
 	flags := map[int][]string{}
 	for i := range NodeCount {
 		addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", port+i))
 		flags[i+1] = []string{"--kafka-addr", addrs[i]}
 	}
+
 	cluster, err := localcluster.New(localcluster.Config{Bin: bin, Dir: dir, Nodes: NodeCount, NodeFlags: flags})
 	testkit.Must(t, err)
 	t.Cleanup(func() { testkit.Must(t, errors.Join(cluster.UnexpectedExitError(), cluster.Close())) })

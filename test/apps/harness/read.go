@@ -63,14 +63,17 @@ func (c *Client) read(
 ) (TopicContents, error) {
 	ctx, cancel := context.WithTimeout(ctx, testkit.Timeout)
 	defer cancel()
+
 	next, err := c.listOffsets(ctx, topic, earliestOffset, listLevel)
 	if err != nil {
 		return TopicContents{}, err
 	}
+
 	ends, err := c.listOffsets(ctx, topic, latestOffset, listLevel)
 	if err != nil {
 		return TopicContents{}, err
 	}
+
 	// The last offset can hold a transaction marker. Keep control records, so that the loop below
 	// can reach the end.
 	consumer, err := newKgoClient(c.Addrs, kgo.ConsumeTopics(topic), kgo.FetchMaxWait(100*time.Millisecond),
@@ -79,6 +82,7 @@ func (c *Client) read(
 		return TopicContents{}, err
 	}
 	defer consumer.Close()
+
 	var contents TopicContents
 	for partition, end := range ends {
 		for next[partition] < end {
@@ -87,6 +91,7 @@ func (c *Client) read(
 				return TopicContents{}, fmt.Errorf("reading %s/%d at offset %d of %d: %w",
 					topic, partition, next[partition], end, err)
 			}
+
 			for record := range fetches.RecordsAll() {
 				if !record.Attrs.IsControl() {
 					contents.Records = append(contents.Records, record)
@@ -96,6 +101,7 @@ func (c *Client) read(
 			}
 		}
 	}
+
 	return contents, nil
 }
 
@@ -105,6 +111,7 @@ func (c *Client) listOffsets(ctx context.Context, topic string, timestamp int64,
 	if err != nil {
 		return nil, fmt.Errorf("describing topic %s: %w", topic, err)
 	}
+
 	item := kmsg.ListOffsetsRequestTopic{Topic: topic}
 	for _, p := range partitions {
 		item.Partitions = append(item.Partitions, kmsg.ListOffsetsRequestTopicPartition{
@@ -113,6 +120,7 @@ func (c *Client) listOffsets(ctx context.Context, topic string, timestamp int64,
 			Timestamp:          timestamp,
 		})
 	}
+
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Topics = append(req.Topics, item)
 	req.IsolationLevel = isolationLevel
@@ -120,6 +128,7 @@ func (c *Client) listOffsets(ctx context.Context, topic string, timestamp int64,
 	if err != nil {
 		return nil, fmt.Errorf("listing the offsets of topic %s: %w", topic, err)
 	}
+
 	offsets := make([]int64, len(partitions))
 	for _, p := range resp.Topics[0].Partitions {
 		if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
@@ -127,5 +136,6 @@ func (c *Client) listOffsets(ctx context.Context, topic string, timestamp int64,
 		}
 		offsets[p.Partition] = p.Offset
 	}
+
 	return offsets, nil
 }

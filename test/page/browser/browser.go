@@ -51,11 +51,13 @@ func Start(onEvent func(method string, params json.RawMessage)) (*Browser, error
 	if err != nil {
 		return nil, err
 	}
+
 	b := &Browser{pendingCalls: map[int]chan devToolsMessage{}, onEvent: onEvent, outputPipeClosed: make(chan struct{})}
 	b.profileDir, err = os.MkdirTemp("", "browser-")
 	if err != nil {
 		return nil, err
 	}
+
 	args := append([]string{"--user-data-dir=" + b.profileDir}, chromiumFlags...)
 	if os.Geteuid() == 0 {
 		args = append(args, "--no-sandbox") // Chromium does not start as root without this
@@ -76,10 +78,12 @@ func (b *Browser) launch(cmd *exec.Cmd) error {
 	if err != nil {
 		return err
 	}
+
 	from, answers, err := os.Pipe()
 	if err != nil {
 		return errors.Join(err, asked.Close(), to.Close())
 	}
+
 	cmd.ExtraFiles = []*os.File{asked, answers}
 	// Setting Stderr makes exec create a pipe, which Chromium's child processes inherit. cmd.Wait
 	// waits until that pipe is closed, and so until the children have exited. They then no longer
@@ -96,19 +100,23 @@ func (b *Browser) launch(cmd *exec.Cmd) error {
 func (b *Browser) readMessages(from io.ReadCloser) {
 	defer close(b.outputPipeClosed)
 	defer from.Close() // A Close error does not matter for a read-only pipe.
+
 	for r := bufio.NewReader(from); ; {
 		line, err := r.ReadBytes(0)
 		if err != nil {
 			return
 		}
+
 		var m devToolsMessage
 		if json.Unmarshal(line[:len(line)-1], &m) != nil {
 			continue // not a protocol message
 		}
+
 		b.mu.Lock()
 		answer := b.pendingCalls[m.ID]
 		delete(b.pendingCalls, m.ID)
 		b.mu.Unlock()
+
 		switch {
 		case answer != nil:
 			answer <- m
@@ -127,6 +135,7 @@ func (b *Browser) CallDevTools(method string, params, result any) error {
 	b.mu.Lock()
 	b.pendingCalls[b.lastCallID] = answer
 	b.mu.Unlock()
+
 	data, err := json.Marshal(struct {
 		ID      int    `json:"id"`
 		Session string `json:"sessionId,omitempty"`
@@ -139,8 +148,10 @@ func (b *Browser) CallDevTools(method string, params, result any) error {
 	if _, err := b.requestPipe.Write(append(data, 0)); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
+
 	select {
 	case m := <-answer:
 		if m.Error != nil {
@@ -164,6 +175,7 @@ func (b *Browser) attachToTab() error {
 	if err := b.CallDevTools("Target.createTarget", map[string]any{"url": "about:blank"}, &target); err != nil {
 		return err
 	}
+
 	var attached struct {
 		SessionID string `json:"sessionId"`
 	}
@@ -171,6 +183,7 @@ func (b *Browser) attachToTab() error {
 		&attached); err != nil {
 		return err
 	}
+
 	b.sessionID = attached.SessionID
 	for _, domain := range []string{"Page", "Runtime", "Log", "Network"} {
 		if err := b.CallDevTools(domain+".enable", nil, nil); err != nil {

@@ -19,11 +19,13 @@ func (b *Browser) EmulateDisplay(display Display) error {
 	if display.DarkMode {
 		scheme = "dark"
 	}
+
 	err := b.CallDevTools("Emulation.setEmulatedMedia",
 		map[string]any{"features": []map[string]string{{"name": "prefers-color-scheme", "value": scheme}}}, nil)
 	if err != nil {
 		return err
 	}
+
 	return b.CallDevTools("Emulation.setDeviceMetricsOverride",
 		map[string]any{
 			"width":             display.Width,
@@ -60,6 +62,7 @@ func (b *Browser) Eval(expression string, value any) error {
 			} `json:"exception"`
 		} `json:"exceptionDetails"`
 	}
+
 	err := b.CallDevTools("Runtime.evaluate",
 		map[string]any{"expression": expression, "returnByValue": true, "awaitPromise": true}, &resp)
 	if err != nil {
@@ -80,6 +83,7 @@ const pollInterval = 50 * time.Millisecond
 func (b *Browser) WaitUntil(condition string, timeout time.Duration) error {
 	t := time.NewTicker(pollInterval)
 	defer t.Stop()
+
 	for end := time.Now().Add(timeout); ; <-t.C {
 		var holds bool
 		err := b.Eval("Boolean("+condition+")", &holds)

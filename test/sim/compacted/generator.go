@@ -42,6 +42,7 @@ func (g Generator) Settings() Settings {
 	s.CleanupPolicy = []string{Compact, Compact, Compact, CompactAndDelete, CompactAndDelete, Delete}[g.Rand.IntN(6)]
 	s.RetentionMillis, s.RetentionBytes =
 		g.oneOf(0, 0, 500+g.Rand.Int64N(8000), hourMillis), g.oneOf(0, 0, 500+g.Rand.Int64N(8000))
+
 	switch g.Rand.IntN(8) {
 	case 0:
 		s.MinCompactionLagMillis = hourMillis
@@ -51,6 +52,7 @@ func (g Generator) Settings() Settings {
 	case 2, 3:
 		s.MaxCompactionLagMillis = hourMillis
 	}
+
 	return s
 }
 
@@ -66,6 +68,7 @@ func (g Generator) FastCompactionSettings() Settings {
 		SegmentBytes:           g.oneOf(100+g.Rand.Int64N(2000), largeSegmentBytes),
 		DirtyPercentMin:        g.oneOf(0, 10, 50, 90),
 	}
+
 	s.MaxCompactionLagMillis = s.MinCompactionLagMillis + 1 + g.Rand.Int64N(3000)
 	return s
 }
@@ -77,6 +80,7 @@ func (g Generator) Batch(p recordbatch.Producer, ids []uint64, mayCompress bool)
 	for _, id := range ids {
 		records = append(records, g.record(id))
 	}
+
 	b, err := recordbatch.Encode(nil, p, records)
 	if err != nil || !mayCompress || g.UniformKeys > 0 || g.Rand.IntN(2) == 0 {
 		return b, err
@@ -101,6 +105,7 @@ func (g Generator) record(id uint64) recordbatch.Record {
 		Headers:         []recordbatch.Header{{Key: recordIDHeaderKey, Value: binary.BigEndian.AppendUint64(nil, id)}},
 		TimestampMillis: g.Rand.Int64N(timestampMax),
 	}
+
 	if g.UniformKeys > 0 {
 		r.Key = binary.AppendUvarint(nil, uint64(g.Rand.IntN(g.UniformKeys)))
 		r.Value = bytes.Repeat([]byte{byte(id)}, g.ValueBytes)
@@ -116,6 +121,7 @@ func (g Generator) record(id uint64) recordbatch.Record {
 	default:
 		r.Key = []byte{'a' + byte(g.Rand.IntN(hotKeyCount))}
 	}
+
 	if g.Rand.IntN(4) > 0 {
 		r.Value = bytes.Repeat([]byte{byte(id)}, g.Rand.IntN(valueBytesMax+1))
 	}

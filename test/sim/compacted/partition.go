@@ -59,6 +59,7 @@ func (t *Topic) AddPartition(first raftcore.Offset) error {
 		kv:             store.NewMem(),
 		entries:        map[raftcore.Index]raftEntry{},
 	}
+
 	t.Partitions = append(t.Partitions, p)
 	b := new(store.Batch)
 	if first > 0 {
@@ -101,8 +102,10 @@ func (p *Partition) Apply(a *AppliedEntry, b RecordRemovalLimits) (effects Compa
 	if err := p.kv.Commit(a.Writes, true); err != nil {
 		return effects, err
 	}
+
 	v := p.kv.SyncedView()
 	defer func() { err = errors.Join(err, v.Close()) }()
+
 	before := p.state
 	for i, payload := range a.Entry.Payloads {
 		switch verdict := a.Outcomes[i].Verdict; {
@@ -114,10 +117,12 @@ func (p *Partition) Apply(a *AppliedEntry, b RecordRemovalLimits) (effects Compa
 		case verdict == raftcore.Accepted && len(payload) >= recordbatch.HeaderBytes:
 			err = p.appendBatch(payload, a, a.Outcomes[i].Offset)
 		}
+
 		if err != nil {
 			return effects, err
 		}
 	}
+
 	high := p.state.HighWatermark
 	p.state, err = partition.LoadSummary(v, nil)
 	if err != nil {
@@ -162,6 +167,7 @@ func (p *Partition) appendBatch(payload []byte, a *AppliedEntry, base raftcore.O
 	if err != nil {
 		return err
 	}
+
 	want := p.state.HighWatermark
 	if info.LeaderEpoch > 0 {
 		// The batch must be stored at the base offset in its header, which may leave a gap. The
@@ -169,10 +175,12 @@ func (p *Partition) appendBatch(payload []byte, a *AppliedEntry, base raftcore.O
 		// partition.MarkToKeepOriginalOffsets).
 		want = max(want, raftcore.Offset(info.BaseOffset))
 	}
+
 	if base != want || info.LeaderEpoch > 0 && int64(base) != info.BaseOffset {
 		return violationf("a batch is stored at the wrong offset", "offset %d, high watermark %d, header %+v",
 			base, p.state.HighWatermark, info)
 	}
+
 	batch := bytes.Clone(payload)
 	recordbatch.SetBase(batch, int64(base), int32(a.Position.Term))
 	records, err := p.decodedBatches.decode(batch)
@@ -186,6 +194,7 @@ func (p *Partition) appendBatch(payload []byte, a *AppliedEntry, base raftcore.O
 		}
 		p.records, p.state.HighWatermark = append(p.records, r), r.offset()+1
 	}
+
 	return err
 }
 
@@ -244,6 +253,7 @@ func (p *Partition) IsFullyCompacted() bool {
 	if p.state.DirtyStart() < p.state.HighWatermark {
 		return false
 	}
+
 	for _, r := range p.retainedRecords() {
 		if r.isTombstone() && r.offset() < p.state.HighWatermark-1 {
 			return false

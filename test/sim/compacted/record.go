@@ -43,6 +43,7 @@ func decodeBatch(b []byte) ([]record, error) {
 	if err == nil && info.Compression != 0 {
 		b, err = recordbatch.Inflate(b)
 	}
+
 	var decoded []recordbatch.Record
 	if err == nil {
 		decoded, err = recordbatch.Decode(b)
@@ -51,6 +52,7 @@ func decodeBatch(b []byte) ([]record, error) {
 		return nil, violationf("a stored batch is malformed", "header %+v, %d records, error %v",
 			info, len(decoded), err)
 	}
+
 	records := make([]record, len(decoded))
 	for i := range decoded {
 		records[i] = record{decoded[i], info.LeaderEpoch, recordbatch.Codec(info.Compression)}

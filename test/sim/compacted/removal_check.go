@@ -20,12 +20,14 @@ func (p *Partition) checkLogStart(before raftcore.Offset, b RecordRemovalLimits)
 	if p.state.LogStart <= max(before, b.RequestedDeleteOffset) {
 		return nil
 	}
+
 	newestMillis := int64(math.MinInt64)
 	for _, r := range p.recordsIn(max(before, b.RequestedDeleteOffset), p.state.LogStart) {
 		if r.removedAtRevision == 0 {
 			newestMillis = r.appendTimeMillis
 		}
 	}
+
 	if !p.topic.anySettingsVersionMatches(func(v settingsVersion) bool {
 		return v.CleanupPolicy != Compact &&
 			(v.RetentionBytes > 0 || v.RetentionMillis > 0 && newestMillis+v.RetentionMillis <= b.LeaderTimeMillisMax)
@@ -34,6 +36,7 @@ func (p *Partition) checkLogStart(before raftcore.Offset, b RecordRemovalLimits)
 			"from offset %d to %d, past a record of time %d at time %d; settings %+v",
 			before, p.state.LogStart, newestMillis, b.LeaderTimeMillisMax, p.topic.settingsVersions)
 	}
+
 	return nil
 }
 
@@ -49,13 +52,16 @@ func (p *Partition) checkCompactionCommand(
 		now.PurgedEnd < before.PurgedEnd:
 		return violationf("compaction moves an offset that it must not move", "before %+v, after %+v", *before, *now)
 	}
+
 	missing, err := p.findMissingRecords(s)
 	if err != nil {
 		return err
 	}
+
 	for _, r := range missing {
 		r.removedAtRevision = now.Revision
 	}
+
 	for _, r := range missing {
 		switch {
 		case r.offset() == now.HighWatermark-1:
@@ -70,13 +76,16 @@ func (p *Partition) checkCompactionCommand(
 				*r, r.nextWithSameKey, b.LeaderTimeMillisMax, *before, *now, p.topic.settingsVersions)
 		}
 	}
+
 	if now.CleanEnd == before.CleanEnd {
 		return nil
 	}
+
 	effects.CompletedPasses++
 	for _, r := range p.recordsIn(before.CleanEnd, now.CleanEnd) {
 		r.compactedAtMillis = p.latestEntryTimeMillis
 	}
+
 	retained := p.retainedRecords()
 	return errors.Join(p.checkKeysAreUnique(retained), p.checkOffsetLookups(s, retained))
 }
@@ -90,6 +99,7 @@ func (p *Partition) findMissingRecords(s ReplicaView) (missing []*modelRecord, e
 		if err != nil {
 			return nil, err
 		}
+
 		for _, r := range p.recordsIn(next, end) {
 			switch {
 			case r.removedAtRevision != 0:
@@ -102,6 +112,7 @@ func (p *Partition) findMissingRecords(s ReplicaView) (missing []*modelRecord, e
 					"read %+v, expected %+v", served[0], *r)
 			}
 		}
+
 		if len(served) > 0 {
 			return nil, violationf("compaction changes or restores a record", "read %+v, which is not in the log",
 				served[0])
@@ -153,6 +164,7 @@ func (p *Partition) checkKeysAreUnique(retained []*modelRecord) error {
 			next.nextWithSameKey.offset() < p.state.Horizon {
 			next = next.nextWithSameKey
 		}
+
 		if next != nil && next.offset() < p.state.CleanEnd {
 			return violationf("a superseded record stays before the clean end", "key %q at offsets %d and %d; %+v",
 				r.Key, r.Offset, next.Offset, p.state)
@@ -167,6 +179,7 @@ func (p *Partition) checkOffsetLookups(s ReplicaView, retained []*modelRecord) e
 	if len(retained) == 0 {
 		return nil
 	}
+
 	probe := retained[p.state.Revision%uint64(len(retained))]
 	// A lookup may return an offset whose record compaction has removed. The result is correct if a
 	// read from that offset begins with the first retained record that matches the lookup.
@@ -179,6 +192,7 @@ func (p *Partition) checkOffsetLookups(s ReplicaView, retained []*modelRecord) e
 		}
 		return nil
 	}
+
 	_, end, err := partition.LeaderEpochEndOffset(s.View, s.keyPrefix, s.entries, uint64(probe.leaderEpoch))
 	byEpoch := check("leader epoch", end, err, func(r *modelRecord) bool { return r.leaderEpoch > probe.leaderEpoch })
 	first, err := partition.OffsetAtAppendTime(s.View, s.keyPrefix, s.entries, probe.appendTimeMillis)
@@ -189,6 +203,7 @@ func (p *Partition) checkOffsetLookups(s ReplicaView, retained []*modelRecord) e
 	if errors.Is(err, partition.ErrTimeIndexIncomplete) { // the partition predates the time index
 		return errors.Join(byEpoch, byAppendTime)
 	}
+
 	return errors.Join(byEpoch, byAppendTime, check("timestamp", found.Offset, err, func(r *modelRecord) bool {
 		return r.TimestampMillis >= probe.TimestampMillis
 	}))

@@ -41,17 +41,20 @@ func (s ReplicaView) readWithAppendTimes(
 	if len(batches) == 0 {
 		return nil, 0, violationf("a read before the high watermark returns no batch", "offset %d", from)
 	}
+
 	for i := range batches {
 		records, err := cache.decode(batches[i].Data)
 		if err != nil {
 			return nil, 0, err
 		}
+
 		for _, r := range records {
 			if r.offset() >= from {
 				served = append(served, modelRecord{record: r, appendTimeMillis: batches[i].AppendTimeMillis})
 			}
 		}
 	}
+
 	return served, batches[len(batches)-1].EndOffset(), nil
 }
 
@@ -68,6 +71,7 @@ func (p *Partition) read(
 	if from < c.HighWatermark && len(c.Batches) == 0 {
 		return c, nil, violationf("a read before the high watermark returns no batch", "offset %d", from)
 	}
+
 	for _, b := range c.Batches {
 		records, err := p.decodedBatches.decode(b)
 		if err != nil {
@@ -75,10 +79,12 @@ func (p *Partition) read(
 		}
 		served = append(served, records...)
 	}
+
 	served = slices.DeleteFunc(served, func(r record) bool { return r.offset() < from })
 	if p.isBehindReplica(&c) {
 		return c, served, nil
 	}
+
 	want := slices.DeleteFunc(slices.Clone(p.recordsIn(from, c.Next)), func(r *modelRecord) bool {
 		return r.removedAtRevision != 0 && r.removedAtRevision <= c.Compaction.Revision
 	})
@@ -119,6 +125,7 @@ func CheckRetainedRaftEntries(s ReplicaView, stored []raftcore.Index, lastTrunca
 		}
 		return false
 	})
+
 	slices.Sort(held)
 	if err == nil && !slices.Equal(held, stored) {
 		stored, err = s.withoutUncompactedEntries(stored, held)
@@ -147,6 +154,7 @@ func (s ReplicaView) withoutUncompactedEntries(indexes, livePacks []raftcore.Ind
 			rest = append(rest, i)
 		}
 	}
+
 	return rest, nil
 }
 
@@ -163,6 +171,7 @@ func isPackOfLaterRevision(data []byte) bool {
 	if err != nil || len(e.Payloads) != 1 {
 		return false
 	}
+
 	command := e.Payloads[0]
 	return partition.IsReplacement(command) && len(command) >= packBytesMin && command[revisionPosition] != 0
 }
@@ -188,6 +197,7 @@ func (p *Partition) CheckRecoveredReplica(s ReplicaView, end raftcore.Offset) er
 	if err != nil {
 		return err
 	}
+
 	byOffset := map[int64]record{}
 	lastOffsetByKey := map[string]int64{}
 	for next := state.LogStart; next < state.HighWatermark; {
@@ -196,6 +206,7 @@ func (p *Partition) CheckRecoveredReplica(s ReplicaView, end raftcore.Offset) er
 		if err != nil {
 			return err
 		}
+
 		for _, r := range served {
 			byOffset[r.Offset] = r.record
 			if r.Key != nil {
@@ -203,6 +214,7 @@ func (p *Partition) CheckRecoveredReplica(s ReplicaView, end raftcore.Offset) er
 			}
 		}
 	}
+
 	for _, r := range p.recordsIn(state.LogStart, end) {
 		got, isServed := byOffset[r.Offset]
 		mayBeRemoved := r.Key != nil && state.Revision > 0 &&
@@ -212,5 +224,6 @@ func (p *Partition) CheckRecoveredReplica(s ReplicaView, end raftcore.Offset) er
 				"offsets before %d were guaranteed, but %+v is missing or changed; %+v", end, *r, state)
 		}
 	}
+
 	return nil
 }

@@ -98,6 +98,7 @@ func NewTopic(s *Settings, isCompacting bool) (*Topic, *metav1.TopicConfig) {
 	if s == nil {
 		return t, nil
 	}
+
 	t.settingsVersions[0] = settingsVersion{Settings: *s, isCompacting: isCompacting}
 	return t, &metav1.TopicConfig{
 		RetentionMs:    s.RetentionMillis,
@@ -138,6 +139,7 @@ func (t *Topic) ApplyMetadata(index raftcore.Index, e *raftcore.Entry, outcomes 
 		if !ok || outcomes[i].Verdict != raftcore.Accepted {
 			continue
 		}
+
 		before, isCompacting := t.LatestSettings()
 		switch {
 		case c.Compacting != nil:
@@ -145,6 +147,7 @@ func (t *Topic) ApplyMetadata(index raftcore.Index, e *raftcore.Entry, outcomes 
 		case c.CleanupPolicy != before.CleanupPolicy:
 			isCompacting = c.CleanupPolicy != Delete && e.Version.Has(raftcore.FeatureCompaction)
 		}
+
 		t.settingsVersions = append(t.settingsVersions, settingsVersion{c.Settings, isCompacting, index})
 	}
 }

@@ -49,10 +49,12 @@ func (t *KeyValueTable) ReadChunk(s ReplicaView, opts partition.ReadOptions) err
 		!partition.IsCompactionCaughtUp(local.CleanEnd, t.leaderCompactedUpTo) {
 		return err
 	}
+
 	c, served, err := t.model.read(s, t.nextOffset, opts)
 	if err != nil || t.model.isBehindReplica(&c) {
 		return err
 	}
+
 	t.endOffset = partition.ExtendReadEndOffset(t.endOffset, c.Compaction)
 	t.nextOffset = min(c.Next, t.endOffset)
 	for _, r := range served {
@@ -64,6 +66,7 @@ func (t *KeyValueTable) ReadChunk(s ReplicaView, opts partition.ReadOptions) err
 			t.offsetByKey[string(r.Key)] = r.offset()
 		}
 	}
+
 	return t.checkNoDeletedValue(served)
 }
 
@@ -96,6 +99,7 @@ func (t *KeyValueTable) Check() error {
 		if r.Key == nil || r.nextWithSameKey != nil && r.nextWithSameKey.offset() < t.endOffset {
 			continue
 		}
+
 		switch got, hasValue := t.offsetByKey[string(r.Key)]; {
 		case !r.isTombstone() && (!hasValue || got != r.offset()):
 			return violationf("a reader misses the latest value of a key",

@@ -32,6 +32,7 @@ func BenchmarkPorcupine(b *testing.B) {
 					b.Fatal(err)
 				}
 			}
+
 			b.ReportMetric(float64(h.Len())*float64(b.N)/b.Elapsed().Seconds(), "ops/s")
 			b.ReportMetric(float64(stats.Windows), "windows")
 			b.ReportMetric(float64(stats.UndecidedWindows), "undecided")
@@ -47,6 +48,7 @@ func BenchmarkRecord(b *testing.B) {
 	h := new(History)
 	at := int64(0)
 	values := []uint64{1, 2}
+
 	for b.Loop() {
 		at++
 		h.RecordAck(h.RecordAppend(at, 1, Producer{ID: 1}, values), at, at)

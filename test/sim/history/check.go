@@ -12,6 +12,7 @@ func Check(h *History) error {
 	if err != nil {
 		return err
 	}
+
 	for _, rule := range []func(*appendLogMatcher) *Violation{
 		(*appendLogMatcher).checkObservedRecords,
 		(*appendLogMatcher).checkLogIsWholeBatches,
@@ -24,6 +25,7 @@ func Check(h *History) error {
 			return v
 		}
 	}
+
 	return nil
 }
 
@@ -47,15 +49,18 @@ func (lm *appendLogMatcher) checkRecordsMatchLog(r OpRef) *Violation {
 		if o >= 0 && o < int64(len(lm.recordValueByOffset)) && lm.recordValueByOffset[o] == v {
 			continue
 		}
+
 		if op.Kind == Append {
 			if s := lm.describeStoredOffsets(r); s != "" {
 				return newViolation(RuleWrongOffset, "%s; the batch stands %s", lm.history.Describe(r), s)
 			}
 		}
+
 		if o < 0 || o >= int64(len(lm.recordValueByOffset)) {
 			return newViolation(RuleLostRecord, "%s; the final log is [%d, %d) and does not have %d at %d",
 				lm.history.Describe(r), lm.history.logStart, len(lm.recordValueByOffset), v, o)
 		}
+
 		return newViolation(RuleChangedRecord, "%s; offset %d should hold %d and holds %d%s",
 			lm.history.Describe(r), o, v, lm.recordValueByOffset[o], lm.describeObservingOp(o))
 	}
@@ -69,6 +74,7 @@ func (lm *appendLogMatcher) describeStoredOffsets(r OpRef) string {
 	for _, o := range c.storedBatchIndexes {
 		bases = append(bases, lm.storedBatches[o].baseOffset)
 	}
+
 	if bases == nil {
 		return ""
 	}
@@ -85,28 +91,34 @@ func (lm *appendLogMatcher) checkBatchesMatchAppends() *Violation {
 		if s.storedBatchIndex != noIndex || !lm.wasReportedStored(int32(i)) {
 			continue
 		}
+
 		if offset, acked := lm.ackedOffset(int32(i)); acked {
 			return newViolation(RuleOffsetAckedTwice,
 				"offset %d was given to another append of the same records as well as to %s",
 				offset, lm.describeAttempts(s))
 		}
+
 		if len(lm.unobservedOffsets) == 0 {
 			return newViolation(RuleFalseDuplicate, "the log has nothing of %s", lm.describeAttempts(s))
 		}
 	}
+
 	for _, o := range lm.storedBatches {
 		if o.appendIndex != noIndex {
 			continue
 		}
+
 		c := &lm.distinctBatches[o.distinctBatchIndex]
 		appended := lm.describeAttempts(&lm.appendsWithRetries[c.appendIndexes[0]])
 		if !slices.ContainsFunc(c.appendIndexes, lm.mayHaveBeenStored) {
 			return newViolation(RuleFailedAppendStored, "the log has at %d what cannot be stored: %s",
 				o.baseOffset, appended)
 		}
+
 		return newViolation(RuleStoredTwice, "the batch at %d occurs %d times; %d appends can have stored it, first %s",
 			o.baseOffset, len(c.storedBatchIndexes), len(c.appendIndexes), appended)
 	}
+
 	return nil
 }
 
@@ -126,6 +138,7 @@ func (lm *appendLogMatcher) checkEndOffsets() *Violation {
 		if !op.returnedExactEndOffset() {
 			continue
 		}
+
 		end := op.endOffset()
 		switch {
 		case end > int64(len(lm.recordValueByOffset)):
@@ -158,6 +171,7 @@ func (lm *appendLogMatcher) isInsideBatch(offset int64) bool {
 func (lm *appendLogMatcher) checkProducerSequences() *Violation {
 	latest := make(map[int64]int32) // index of the latest stored batch, by producer ID
 	holes := lm.unobservedOffsets
+
 	// hole is the highest offset below the current batch that was truncated before any client
 	// observed it.
 	hole := int64(noIndex)
@@ -165,15 +179,18 @@ func (lm *appendLogMatcher) checkProducerSequences() *Violation {
 		for len(holes) > 0 && holes[0] < o.baseOffset {
 			hole, holes = holes[0], holes[1:]
 		}
+
 		p, _ := lm.producerOfStoredBatch(int32(i))
 		if p.ID == 0 {
 			continue
 		}
+
 		last, seen := latest[p.ID]
 		latest[p.ID] = int32(i)
 		want := Producer{ID: p.ID, Epoch: p.Epoch}
 		before := OpRef(noIndex)
 		end := int64(0) // end of the producer's previous batch
+
 		if seen {
 			var q Producer
 			q, before = lm.producerOfStoredBatch(last)
@@ -183,10 +200,12 @@ func (lm *appendLogMatcher) checkProducerSequences() *Violation {
 			}
 			want.Epoch = max(q.Epoch, p.Epoch)
 		}
+
 		if v := lm.checkBatchSequence(int32(i), want, before, hole >= end); v != nil {
 			return v
 		}
 	}
+
 	return nil
 }
 
@@ -210,6 +229,7 @@ func (lm *appendLogMatcher) checkBatchSequence(o int32, want Producer, previous 
 	if p == want || allowGap && !wrongOrder {
 		return nil
 	}
+
 	after := "nothing"
 	if previous != noIndex {
 		after = lm.history.Describe(previous)
@@ -218,6 +238,7 @@ func (lm *appendLogMatcher) checkBatchSequence(o int32, want Producer, previous 
 		return newViolation(RuleSequenceOutOfOrder, "at %d stands %s, after %s",
 			lm.storedBatches[o].baseOffset, lm.history.Describe(r), after)
 	}
+
 	return newViolation(RuleSequenceGap, "at %d stands %s, after %s: sequence %d is missing",
 		lm.storedBatches[o].baseOffset, lm.history.Describe(r), after, want.Sequence)
 }

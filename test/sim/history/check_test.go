@@ -24,10 +24,12 @@ func TestCheckersAcceptCorrectHistories(t *testing.T) {
 		if err := checkLinearizable(t, gen.h); err != nil {
 			t.Fatalf("seed %d: CheckWithPorcupine(correct history) = %v, want nil", seed, err)
 		}
+
 		for what, n := range gen.eventCounts {
 			fired[what] += n
 		}
 	}
+
 	for _, what := range []string{
 		"leader", "unknown", "lost", "late", "retry", "gap", "duplicate", "forgotten", "truncate",
 	} {
@@ -35,5 +37,6 @@ func TestCheckersAcceptCorrectHistories(t *testing.T) {
 			t.Errorf("generator produced event %q %d times, want at least 100", what, fired[what])
 		}
 	}
+
 	t.Log(fired)
 }

@@ -22,10 +22,12 @@ func (lm *appendLogMatcher) checkRealTimeOrder() *Violation {
 	for o := range provenBy {
 		provenBy[o] = noIndex
 	}
+
 	// A response proves that the log has reached some end offset. endProof is the operation that
 	// has proven the highest end offset so far. logStartProof is the operation that has returned
 	// the highest log start offset so far.
 	var endProof, logStartProof OpRef = noIndex, noIndex
+
 	provenEnd := int64(0)
 	logStart := int64(0)
 	for _, e := range lm.history.callsAndResponses()[1:] {
@@ -35,6 +37,7 @@ func (lm *appendLogMatcher) checkRealTimeOrder() *Violation {
 			}
 			continue
 		}
+
 		r := ^e
 		if end := min(lm.endOffsetImpliedByResponse(r), int64(len(lm.recordValueByOffset))); end > provenEnd {
 			for o := provenEnd; o < end; o++ {
@@ -42,10 +45,12 @@ func (lm *appendLogMatcher) checkRealTimeOrder() *Violation {
 			}
 			provenEnd, endProof = end, r
 		}
+
 		if op := &lm.history.ops[r]; op.Kind == GetOffsets && op.LogStart > logStart {
 			logStart, logStartProof = op.LogStart, r
 		}
 	}
+
 	return lm.checkSentBeforeObserved(provenBy)
 }
 
@@ -78,6 +83,7 @@ func (lm *appendLogMatcher) checkSentBeforeObserved(provenBy []OpRef) *Violation
 			lm.earliestStoreTime(o.appendIndex).Before(lm.history.ops[r].ReturnTime) {
 			continue
 		}
+
 		rule := RuleEndOffsetTooHigh
 		switch lm.history.ops[r].Kind {
 		case Append:
@@ -85,6 +91,7 @@ func (lm *appendLogMatcher) checkSentBeforeObserved(provenBy []OpRef) *Violation
 		case Read:
 			rule = RuleReadBeforeAppend
 		}
+
 		return newViolation(rule, "[%d, %d) was appended by %s, after it had been shown by %s",
 			o.baseOffset, o.endOffset, lm.describeAttempts(&lm.appendsWithRetries[o.appendIndex]),
 			lm.history.Describe(r))

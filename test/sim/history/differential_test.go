@@ -15,6 +15,7 @@ func perturbHistory(h *History, rng *rand.Rand) {
 	for i := range h.ops {
 		h.ops[i].LogStart = 0 // the Porcupine model ignores log starts
 	}
+
 	for range 1 + rng.IntN(3) {
 		switch rng.IntN(6) {
 		case 0, 1:
@@ -34,9 +35,11 @@ func shiftEndOffset(h *History, rng *rand.Rand) {
 			ends = append(ends, &h.ops[i])
 		}
 	}
+
 	if ends == nil {
 		return
 	}
+
 	op := ends[rng.IntN(len(ends))]
 	if op.Kind == GetOffsets {
 		op.HighWatermark = max(0, op.HighWatermark+rng.Int64N(7)-3)
@@ -63,6 +66,7 @@ func swapWithNextEvent(h *History, seq int64) {
 	if a == ^b || a >= 0 && b >= 0 {
 		return // a call must stay before its response, and calls must keep their order
 	}
+
 	moment := func(e OpRef) *EventTime {
 		if e < 0 {
 			return &h.ops[^e].ReturnTime
@@ -77,6 +81,7 @@ func dropResponse(h *History, rng *rand.Rand) {
 	if op.Kind != Append || op.Outcome != Done {
 		return
 	}
+
 	droppedSeq := op.ReturnTime.Seq
 	op.Outcome = Unknown
 	op.ReturnTime = NoResponseTime
@@ -87,6 +92,7 @@ func dropResponse(h *History, rng *rand.Rand) {
 			}
 		}
 	}
+
 	h.lastEventTime.Seq--
 }
 
@@ -106,6 +112,7 @@ func TestCheckersAgreeOnPerturbedHistories(t *testing.T) {
 		if errors.Is(err, ErrInvalidRecording) {
 			t.Fatalf("seed %d: Check(perturbed history) = %v, want nil or a violation", seed, err)
 		}
+
 		for _, answers := range []int{1, 4, 16, 1000} {
 			stats, other := CheckWithPorcupine(h, PorcupineLimits{ResponsesPerWindowMin: answers})
 			if stats.UndecidedWindows > 0 {
@@ -116,12 +123,14 @@ func TestCheckersAgreeOnPerturbedHistories(t *testing.T) {
 					seed, answers, err, other)
 			}
 		}
+
 		if isDetectableByPorcupine(err) {
 			bad++
 		} else {
 			good++
 		}
 	}
+
 	if good < 400 || bad < 400 {
 		t.Errorf("generated %d linearizable and %d non-linearizable histories, want at least 400 each", good, bad)
 	}
@@ -138,12 +147,14 @@ func checkWithNaiveModel(h *History, stepsMax int) (ok, decided bool) {
 		if op.Outcome == Failed || op.Kind != Append && op.Outcome == Unknown {
 			continue
 		}
+
 		ops = append(ops, porcupine.Operation{
 			Input:  OpRef(i),
 			Call:   2 * op.CallTime.Seq,
 			Return: logicalTime(op.ReturnTime),
 		})
 	}
+
 	// Add a read of the final log after all responses. An unanswered append may never have been
 	// stored. Porcupine can order such an append after this read, where no other operation observes
 	// it.
@@ -152,6 +163,7 @@ func checkWithNaiveModel(h *History, stepsMax int) (ok, decided bool) {
 		Call:   2*h.lastEventTime.Seq + 1,
 		Return: infiniteTime - 1,
 	})
+
 	taken := 0
 	ok = porcupine.CheckOperations(porcupine.Model{
 		Init: func() any { return []uint64(nil) },
@@ -178,6 +190,7 @@ func applyNaiveModelStep(h *History, log []uint64, r OpRef) (bool, any) {
 	if r == noIndex {
 		return slices.Equal(log, h.finalLog), log
 	}
+
 	op := &h.ops[r]
 	values := h.ValuesOfOp(r)
 	high := int64(len(log))
@@ -212,6 +225,7 @@ func TestCheckAgreesWithReferenceModel(t *testing.T) {
 		if seed%4 > 0 {
 			perturbHistory(h, rand.New(rand.NewPCG(seed, 11)))
 		}
+
 		err := Check(h)
 		ok, decided := checkWithNaiveModel(h, 100_000)
 		switch {
@@ -225,6 +239,7 @@ func TestCheckAgreesWithReferenceModel(t *testing.T) {
 			bad++
 		}
 	}
+
 	if good < 300 || bad < 300 || undecided > 60 {
 		t.Errorf("reference model accepted %d histories, rejected %d and left %d undecided, want at least 300, "+
 			"at least 300 and at most 60", good, bad, undecided)

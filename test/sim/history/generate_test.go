@@ -72,6 +72,7 @@ func newGenerator(seed uint64, clients int, truncates bool) *historyGenerator {
 		rng: rand.New(rand.NewPCG(seed, 77)), h: new(History), truncatesLog: truncates,
 		sessionsByProducerID: map[int64]*producerSession{}, eventCounts: map[string]int{},
 	}
+
 	for i := range clients {
 		c := &generatedClient{id: i, inFlightMax: 1}
 		if i%2 == 0 {
@@ -80,6 +81,7 @@ func newGenerator(seed uint64, clients int, truncates bool) *historyGenerator {
 		}
 		g.clients = append(g.clients, c)
 	}
+
 	return g
 }
 
@@ -97,6 +99,7 @@ func (g *historyGenerator) simulateRandomEvent() {
 	if g.randomBoolPercent(70) {
 		g.now += g.rng.Int64N(40)
 	}
+
 	switch c := g.clients[g.rng.IntN(len(g.clients))]; {
 	case g.rng.IntN(1000) < 4:
 		g.changeLeader()
@@ -178,6 +181,7 @@ func (g *historyGenerator) sendRequest(c *generatedClient) {
 		r.kind = []OpKind{GetOffsets, GetOffsets, Read, ReadToEnd}[g.rng.IntN(4)]
 		r.readOffset = max(g.logStart, int64(len(g.logRecordValues))-g.rng.Int64N(12))
 	}
+
 	switch r.kind {
 	case Append:
 		r.ref = g.h.RecordAppend(g.now, c.id, r.batch.producer, r.batch.recordValues)
@@ -188,6 +192,7 @@ func (g *historyGenerator) sendRequest(c *generatedClient) {
 	case ReadToEnd:
 		r.ref = g.h.RecordReadToEnd(g.now, c.id, r.readOffset)
 	}
+
 	c.inFlight = append(c.inFlight, r)
 }
 
@@ -197,6 +202,7 @@ func (g *historyGenerator) newBatch(c *generatedClient) generatedBatch {
 		g.lastRecordValue++
 		b.recordValues = append(b.recordValues, g.lastRecordValue)
 	}
+
 	if c.producer.ID != 0 {
 		c.producer.Sequence += int64(len(b.recordValues))
 	}
@@ -221,6 +227,7 @@ func (g *historyGenerator) executeRequest(r *generatedRequest) {
 	r.outcome = Done
 	r.logStart = g.logStart
 	r.highWatermark = int64(len(g.logRecordValues))
+
 	switch r.kind {
 	case Append:
 		g.executeAppend(r)
@@ -242,11 +249,13 @@ func (g *historyGenerator) executeAppend(r *generatedRequest) {
 		g.logRecordValues = append(g.logRecordValues, r.batch.recordValues...)
 		return
 	}
+
 	s := g.sessionsByProducerID[p.ID]
 	if s == nil {
 		s = new(producerSession)
 		g.sessionsByProducerID[p.ID] = s
 	}
+
 	switch {
 	case p.Sequence == s.nextSequence:
 		g.logRecordValues = append(g.logRecordValues, r.batch.recordValues...)

@@ -39,6 +39,7 @@ func TestSimultaneousEventsKeepOrder(t *testing.T) {
 				end = h.RecordOffsetsRequest(20, 2)
 				h.RecordAck(append1, 20, 0)
 			}
+
 			h.RecordOffsetsResponse(end, 20, 0, 0)
 			h.SetFinalLog(0, []uint64{7})
 			if ackFirst {
@@ -71,6 +72,7 @@ func TestCheckRejectsOutOfRangeOffsets(t *testing.T) {
 		h.SetFinalLog(0, []uint64{1, 2, 3, 4})
 		expectViolation(t, h, RuleWrongOffset)
 	}
+
 	for high, rule := range map[int64]string{
 		-1:            RuleInvalidLogStart,
 		math.MinInt64: RuleInvalidLogStart,
@@ -101,6 +103,7 @@ func TestCheckAllowsStoredBatchAfterFailedRetry(t *testing.T) {
 		if earlier {
 			h.RecordAppend(0, 1, p, []uint64{1})
 		}
+
 		h.RecordFailure(h.RecordAppend(1, 1, p, []uint64{1}), 2)
 		h.SetFinalLog(0, []uint64{1})
 		if earlier {
@@ -171,6 +174,7 @@ func TestCheckIgnoresUnseenTruncatedOffsets(t *testing.T) {
 	h := new(History)
 	p := Producer{ID: 3}
 	h.RecordAck(h.RecordAppend(0, 1, p, []uint64{1}), 1, 0)
+
 	// This append gets no response. It may be stored at offsets 1 and 2, which are truncated before
 	// any client reads them.
 	h.RecordAppend(2, 1, Producer{ID: 3, Sequence: 1}, []uint64{2, 3})
@@ -213,6 +217,7 @@ func TestViolationDescribesOperations(t *testing.T) {
 	h.RecordAck(h.RecordAppend(100, 1, Producer{ID: 4, Epoch: 2}, []uint64{71, 72}), 250, 0)
 	h.RecordOffsetsResponse(h.RecordOffsetsRequest(300, 6), 350, 0, 0)
 	h.SetFinalLog(0, []uint64{71, 72})
+
 	_, searched := CheckWithPorcupine(h, PorcupineLimits{})
 	for _, err := range []error{Check(h), searched} {
 		for _, want := range []string{"client 6 asks for the end at 300ns #3", "told [0, 0) at 350ns #4"} {
@@ -221,6 +226,7 @@ func TestViolationDescribesOperations(t *testing.T) {
 			}
 		}
 	}
+
 	want := "{client 1 appends [71 72] as producer 4 epoch 2 sequence 0 at 100ns #1, " +
 		"acknowledged as [0, 2) at 250ns #2}"
 	if err := Check(h); !strings.Contains(err.Error(), want) {
@@ -282,6 +288,7 @@ func TestPorcupineStepLimitIsNotViolation(t *testing.T) {
 	if stats.Windows < 2 || stats.UndecidedWindows == 0 {
 		t.Errorf("CheckWithPorcupine(SearchStepsMax 40) = %+v, want at least 2 windows, some undecided", stats)
 	}
+
 	full, err := CheckWithPorcupine(h, PorcupineLimits{})
 	if err != nil || full.UndecidedWindows != 0 || full.Windows != stats.Windows || full.MostStepsPerWindow <= 40 {
 		t.Errorf("CheckWithPorcupine(default limits) = %+v, %v, want %d windows, none undecided, "+
@@ -295,10 +302,12 @@ func TestPorcupineCountsSkippedWindows(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	i := 0
 	for h.ops[i].Kind != GetOffsets || h.ops[i].Outcome != Done {
 		i++
 	}
+
 	h.ops[i].HighWatermark = math.MaxInt64
 	stats, err := CheckWithPorcupine(h, PorcupineLimits{ResponsesPerWindowMin: 20})
 	if err == nil || stats.Windows+stats.SkippedWindows != whole.Windows || stats.SkippedWindows == 0 {

@@ -66,6 +66,7 @@ func newAppendLogMatcher(h *History) (*appendLogMatcher, error) {
 	if h.recordingErr != nil {
 		return nil, h.recordingErr
 	}
+
 	lm := &appendLogMatcher{
 		history:              h,
 		batchPositionByValue: make(map[uint64]recordPositionInBatch, int64(len(h.finalLog))+h.logStart),
@@ -73,6 +74,7 @@ func newAppendLogMatcher(h *History) (*appendLogMatcher, error) {
 	if err := lm.groupAppendsByContent(); err != nil {
 		return nil, err
 	}
+
 	lm.reconstructLogValues()
 	lm.splitIntoBatches()
 	lm.matchAppendsToBatches()
@@ -90,10 +92,12 @@ func (lm *appendLogMatcher) groupAppendsByContent() error {
 		if op.Kind != Append {
 			continue
 		}
+
 		c, err := lm.findOrAddDistinctBatch(OpRef(i))
 		if err != nil {
 			return err
 		}
+
 		s, attempted := ofProducer[op.Producer]
 		if op.Producer.ID == 0 || !attempted {
 			s = int32(len(lm.appendsWithRetries))
@@ -104,10 +108,12 @@ func (lm *appendLogMatcher) groupAppendsByContent() error {
 			})
 			lm.distinctBatches[c].appendIndexes = append(lm.distinctBatches[c].appendIndexes, s)
 		}
+
 		if lm.appendsWithRetries[s].distinctBatchIndex != c {
 			return fmt.Errorf("%w: %s and %s have one sequence and differ", ErrInvalidRecording,
 				lm.history.Describe(lm.appendsWithRetries[s].attempts[0]), lm.history.Describe(OpRef(i)))
 		}
+
 		lm.appendsWithRetries[s].attempts = append(lm.appendsWithRetries[s].attempts, OpRef(i))
 		lm.appendIndexByOp[i] = s
 	}
@@ -122,6 +128,7 @@ func (lm *appendLogMatcher) findOrAddDistinctBatch(r OpRef) (int32, error) {
 		slices.Equal(lm.distinctBatches[p.distinctBatchIndex].recordValues, values) {
 		return p.distinctBatchIndex, nil
 	}
+
 	c := int32(len(lm.distinctBatches))
 	for i, v := range values {
 		if _, known := lm.batchPositionByValue[v]; known || v == 0 {
@@ -130,6 +137,7 @@ func (lm *appendLogMatcher) findOrAddDistinctBatch(r OpRef) (int32, error) {
 		}
 		lm.batchPositionByValue[v] = recordPositionInBatch{distinctBatchIndex: c, indexInBatch: int32(i)}
 	}
+
 	lm.distinctBatches = append(lm.distinctBatches, distinctBatch{recordValues: values})
 	return c, nil
 }
@@ -145,6 +153,7 @@ func (lm *appendLogMatcher) reconstructLogValues() {
 	if start == 0 {
 		return
 	}
+
 	for _, appends := range []bool{true, false} {
 		for i := range lm.history.ops {
 			op := &lm.history.ops[i]
@@ -180,6 +189,7 @@ func (lm *appendLogMatcher) splitIntoBatches() {
 			o++
 			continue
 		}
+
 		p, appended := lm.batchPositionByValue[lm.recordValueByOffset[o]]
 		if !appended {
 			lm.setBatchSplitViolation(newViolation(RulePhantomRecord, "offset %d holds %d, which was never appended%s",
@@ -188,6 +198,7 @@ func (lm *appendLogMatcher) splitIntoBatches() {
 			firstUnmatched = o
 			continue
 		}
+
 		base := o - int64(p.indexInBatch)
 		if v := lm.checkBatchIsWhole(p.distinctBatchIndex, base, o, firstUnmatched); v != nil {
 			lm.setBatchSplitViolation(v)
@@ -195,9 +206,11 @@ func (lm *appendLogMatcher) splitIntoBatches() {
 			firstUnmatched = o
 			continue
 		}
+
 		o = lm.addStoredBatch(p.distinctBatchIndex, base)
 		firstUnmatched = o
 	}
+
 	for o, v := range lm.recordValueByOffset[:lm.history.logStart] {
 		if v == 0 && lm.storedBatchByOffset[o] == noIndex {
 			lm.unobservedOffsets = append(lm.unobservedOffsets, int64(o))
@@ -224,6 +237,7 @@ func (lm *appendLogMatcher) checkBatchIsWhole(c int32, base, o, firstUnmatched i
 			"offset %d holds %d, from the middle of the batch of %s, without what comes before it%s",
 			o, lm.recordValueByOffset[o], lm.history.Describe(first), lm.describeObservingOp(o))
 	}
+
 	for i, v := range values {
 		at := base + int64(i)
 		switch {
@@ -236,6 +250,7 @@ func (lm *appendLogMatcher) checkBatchIsWhole(c int32, base, o, firstUnmatched i
 				at, lm.recordValueByOffset[at], v, base, lm.history.Describe(first), lm.describeObservingOp(at))
 		}
 	}
+
 	return nil
 }
 
@@ -248,12 +263,14 @@ func (lm *appendLogMatcher) addStoredBatch(c int32, base int64) int64 {
 	for o := base; o < end; o++ {
 		lm.storedBatchByOffset[o] = n
 	}
+
 	lm.storedBatches = append(lm.storedBatches, storedBatchRange{
 		baseOffset:         base,
 		endOffset:          end,
 		distinctBatchIndex: c,
 		appendIndex:        noIndex,
 	})
+
 	lm.distinctBatches[c].storedBatchIndexes = append(lm.distinctBatches[c].storedBatchIndexes, n)
 	return end
 }
@@ -277,15 +294,18 @@ func (lm *appendLogMatcher) matchAppendsToBatches() {
 		for _, s := range c.appendIndexes {
 			lm.linkAckedAppend(c, s)
 		}
+
 		var free []int32
 		for _, o := range c.storedBatchIndexes {
 			if lm.storedBatches[o].appendIndex == noIndex {
 				free = append(free, o)
 			}
 		}
+
 		if len(free) == 0 {
 			continue
 		}
+
 		for j, s := range lm.candidateAppendsForBatch(c, len(free)) {
 			lm.linkToStoredBatch(s, free[j])
 		}
@@ -297,6 +317,7 @@ func (lm *appendLogMatcher) linkAckedAppend(c *distinctBatch, s int32) {
 	if !acked {
 		return
 	}
+
 	for _, o := range c.storedBatchIndexes {
 		if lm.storedBatches[o].baseOffset == offset && lm.storedBatches[o].appendIndex == noIndex {
 			lm.linkToStoredBatch(s, o)
@@ -324,6 +345,7 @@ func (lm *appendLogMatcher) candidateAppendsForBatch(c *distinctBatch, n int) []
 			may = append(may, s)
 		}
 	}
+
 	all := slices.Concat(must, may) // both lists are already sorted by call time
 	all = all[:min(n, len(all))]
 	slices.SortStableFunc(all, func(a, b int32) int {

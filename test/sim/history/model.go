@@ -55,11 +55,13 @@ func (b *modelStepBuilder) buildSteps() []modelStep {
 	for i := range lm.appendsWithRetries {
 		steps = b.addStepsForAppend(steps, int32(i))
 	}
+
 	for i := range lm.history.ops {
 		op := &lm.history.ops[i]
 		if op.Kind == Append || op.Outcome != Done {
 			continue
 		}
+
 		s := modelStep{
 			kind:                    stepCheckEndOffsetEquals,
 			op:                      OpRef(i),
@@ -70,9 +72,11 @@ func (b *modelStepBuilder) buildSteps() []modelStep {
 			returnTime:              logicalTime(op.ReturnTime),
 			offsetForChoosingWindow: op.endOffset(),
 		}
+
 		if op.Kind == GetOffsets {
 			s.offset = s.endOffset
 		}
+
 		if op.Kind == Read {
 			s.kind, s.endOffset, s.offsetForChoosingWindow =
 				stepCheckEndOffsetAtLeast, lm.endOffsetImpliedByResponse(OpRef(i)),
@@ -80,6 +84,7 @@ func (b *modelStepBuilder) buildSteps() []modelStep {
 		}
 		steps = append(steps, s)
 	}
+
 	for _, o := range lm.unobservedOffsets {
 		steps = append(steps, modelStep{
 			kind:                    stepAppend,
@@ -92,6 +97,7 @@ func (b *modelStepBuilder) buildSteps() []modelStep {
 			offsetForChoosingWindow: o + 1,
 		})
 	}
+
 	return steps
 }
 
@@ -107,6 +113,7 @@ func (b *modelStepBuilder) addStepsForAppend(steps []modelStep, n int32) []model
 	if s.storedBatchIndex != noIndex && !acked {
 		offset = lm.storedBatches[s.storedBatchIndex].baseOffset
 	}
+
 	if acked || s.storedBatchIndex != noIndex {
 		end := offset + int64(len(values))
 		steps = append(steps, modelStep{
@@ -120,6 +127,7 @@ func (b *modelStepBuilder) addStepsForAppend(steps []modelStep, n int32) []model
 			offsetForChoosingWindow: end,
 		})
 	}
+
 	for _, r := range s.attempts {
 		op := &lm.history.ops[r]
 		observed := modelStep{
@@ -128,6 +136,7 @@ func (b *modelStepBuilder) addStepsForAppend(steps []modelStep, n int32) []model
 			callTime:   logicalTime(op.CallTime),
 			returnTime: logicalTime(op.ReturnTime),
 		}
+
 		switch {
 		case op.Outcome == Done && len(s.attempts) > 1:
 			observed.offset, observed.endOffset, observed.recordValues = op.Offset, op.endOffset(), values
@@ -139,9 +148,11 @@ func (b *modelStepBuilder) addStepsForAppend(steps []modelStep, n int32) []model
 		default:
 			continue
 		}
+
 		observed.offsetForChoosingWindow = observed.endOffset
 		steps = append(steps, observed)
 	}
+
 	return steps
 }
 
@@ -160,9 +171,11 @@ func (b *modelStepBuilder) latestStoreTime(n int32) int64 {
 			at = min(at, logicalTime(op.ReturnTime))
 		}
 	}
+
 	if at != infiniteTime || s.storedBatchIndex == noIndex {
 		return at
 	}
+
 	provenAt := b.firstObservedTime(lm.storedBatches[s.storedBatchIndex].baseOffset)
 	if provenAt > logicalTime(lm.earliestStoreTime(n)) {
 		return provenAt
@@ -186,6 +199,7 @@ func (b *modelStepBuilder) firstObservedTime(offset int64) int64 {
 				b.observedTimeByOffset[known] = 2 * int64(seq)
 			}
 		}
+
 		for ; known < int64(len(lm.recordValueByOffset)); known++ {
 			b.observedTimeByOffset[known] = infiniteTime
 		}
@@ -211,6 +225,7 @@ func (lm *appendLogMatcher) checkAndTrimRecordsBelow(s *modelStep, from int64) {
 		s.endOffset = unreachableEndOffset
 		return
 	}
+
 	below := s.recordValues[:min(from-s.offset, int64(len(s.recordValues)))]
 	for i, v := range below {
 		o := s.offset + int64(i)
@@ -218,6 +233,7 @@ func (lm *appendLogMatcher) checkAndTrimRecordsBelow(s *modelStep, from int64) {
 			s.endOffset = unreachableEndOffset
 		}
 	}
+
 	s.offset = s.offset + int64(len(below))
 	s.recordValues = s.recordValues[len(below):]
 }

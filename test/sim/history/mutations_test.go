@@ -79,6 +79,7 @@ var historyMutations = []struct {
 		if op == nil {
 			return false
 		}
+
 		at := m.finalLog[op.Offset-m.logStart:]
 		at[0], at[1] = at[1], at[0]
 		return true
@@ -118,6 +119,7 @@ var historyMutations = []struct {
 		if op == nil {
 			return false
 		}
+
 		cut := 1 + m.rng.IntN(op.valuesEnd-op.valuesStart-1)
 		if m.rng.IntN(2) == 0 {
 			m.addToLog(m.ValuesOfOp(r)[:cut]...)
@@ -145,6 +147,7 @@ var historyMutations = []struct {
 			if o == nil {
 				return false
 			}
+
 			a := m.firstAttempt(o).Producer
 			b := m.firstAttempt(m.nextBatchOfProducer(o)).Producer
 			m.setProducer(o, b)
@@ -159,6 +162,7 @@ var historyMutations = []struct {
 			if o == nil || len(m.lm.unobservedOffsets) > 0 {
 				return false
 			}
+
 			p := m.firstAttempt(o).Producer
 			p.Sequence += 1000
 			m.setProducer(o, p)
@@ -172,6 +176,7 @@ var historyMutations = []struct {
 			if o == nil {
 				return false
 			}
+
 			p := m.firstAttempt(o).Producer
 			p.Epoch++
 			m.setProducer(o, p)
@@ -185,6 +190,7 @@ var historyMutations = []struct {
 		if op == nil {
 			return false
 		}
+
 		op.HighWatermark = m.lastBatchOffsetBefore(op)
 		op.LogStart = min(op.LogStart, op.HighWatermark)
 		return true
@@ -225,6 +231,7 @@ var historyMutations = []struct {
 		if op == nil {
 			return false
 		}
+
 		op.HighWatermark--
 		op.LogStart = min(op.LogStart, op.HighWatermark)
 		return true
@@ -236,6 +243,7 @@ var historyMutations = []struct {
 		if op == nil {
 			return false
 		}
+
 		o := m.firstBatchSentAfter(op)
 		op.Offset = o.baseOffset
 		m.setValues(op, m.valuesOf(o)[:1])
@@ -289,6 +297,7 @@ func swapAckedBatches(m *historyMutator) bool {
 	if a == nil {
 		return false
 	}
+
 	rb, b := m.pickOp(func(r OpRef, op *Op) bool {
 		return plain(r, op) && op.valuesEnd-op.valuesStart == a.valuesEnd-a.valuesStart &&
 			a.ReturnTime.Before(op.CallTime)
@@ -296,10 +305,12 @@ func swapAckedBatches(m *historyMutator) bool {
 	if b == nil {
 		return false
 	}
+
 	swap := map[uint64]uint64{}
 	for i, v := range m.ValuesOfOp(ra) {
 		swap[v], swap[m.ValuesOfOp(rb)[i]] = m.ValuesOfOp(rb)[i], v
 	}
+
 	exchange := func(values []uint64) {
 		for i, v := range values {
 			if to, is := swap[v]; is {
@@ -307,12 +318,14 @@ func swapAckedBatches(m *historyMutator) bool {
 			}
 		}
 	}
+
 	exchange(m.finalLog)
 	for i := range m.ops {
 		if m.ops[i].Kind != Append {
 			exchange(m.ValuesOfOp(OpRef(i)))
 		}
 	}
+
 	a.Offset, b.Offset = b.Offset, a.Offset
 	return true
 }
@@ -330,12 +343,14 @@ func (m *historyMutator) findAckedDuplicateAppend(r OpRef) OpRef {
 		m.ops[r].Offset < m.logStart {
 		return noIndex
 	}
+
 	for _, s := range m.lm.distinctBatches[m.lm.appendsWithRetries[m.lm.appendIndexByOp[r]].distinctBatchIndex].appendIndexes {
 		other := m.lm.appendsWithRetries[s].attempts[0]
 		if other != r && m.ops[other].Outcome == Done && m.ops[other].Offset >= m.logStart {
 			return other
 		}
 	}
+
 	return noIndex
 }
 

@@ -33,9 +33,11 @@ func (m *historyMutator) pickOp(match func(r OpRef, op *Op) bool) (OpRef, *Op) {
 			found = append(found, OpRef(i))
 		}
 	}
+
 	if found == nil {
 		return noIndex, nil
 	}
+
 	r := found[m.rng.IntN(len(found))]
 	return r, &m.ops[r]
 }
@@ -48,6 +50,7 @@ func (m *historyMutator) pickStoredBatch(match func(o *storedBatchRange) bool) *
 			found = append(found, o)
 		}
 	}
+
 	if found == nil {
 		return nil
 	}
@@ -111,15 +114,18 @@ func TestCheckersDetectEachMutation(t *testing.T) {
 				if seed > 100*runsPerMutation {
 					t.Fatalf("mutation applied to %d of %d histories, want %d", applied, seed, runsPerMutation)
 				}
+
 				m := newMutator(t, seed)
 				if !p.apply(m) {
 					continue
 				}
+
 				applied++
 				var v *Violation
 				if err := Check(m.History); !errors.As(err, &v) || !slices.Contains(p.rules, v.Rule) {
 					t.Fatalf("seed %d: Check = %v, want a violation of one of %q", seed, err, p.rules)
 				}
+
 				err := checkLinearizable(t, m.History)
 				if p.checkOnly == "" && (!errors.As(err, &v) || v.Rule != RuleLinearizability) {
 					t.Fatalf("seed %d: CheckWithPorcupine = %v, want a linearizability violation (Check = %v)",

@@ -101,6 +101,7 @@ func (op *Op) describe(values []uint64) string {
 	case ReadToEnd:
 		fmt.Fprintf(&b, "reads from %d to the end", op.Offset)
 	}
+
 	fmt.Fprintf(&b, " at %v, %s", op.CallTime, op.responseText(values))
 	if op.Outcome != Unknown {
 		fmt.Fprintf(&b, " at %v", op.ReturnTime)

@@ -81,10 +81,12 @@ func CheckWithPorcupine(h *History, limits PorcupineLimits) (PorcupineStats, err
 	if err != nil {
 		return PorcupineStats{}, err
 	}
+
 	limits = limits.orDefaults()
 	ws := &porcupineWindowChecker{lm}
 	windows := ws.buildWindows(limits.ResponsesPerWindowMin)
 	stats := PorcupineStats{UnobservedRecords: len(lm.unobservedOffsets)}
+
 	for i := range windows {
 		v := ws.checkWindowLinearizable(&windows[i], limits.SearchStepsMax, &stats)
 		if v != nil {
@@ -92,6 +94,7 @@ func CheckWithPorcupine(h *History, limits PorcupineLimits) (PorcupineStats, err
 			return stats, v
 		}
 	}
+
 	return stats, nil
 }
 
@@ -117,6 +120,7 @@ func (ws *porcupineWindowChecker) findWindowBoundaries(responses int) []windowBo
 	storedEnd := int64(0)
 	seen := 0
 	inFlight := 0
+
 	for seq, e := range lm.history.callsAndResponses() {
 		switch {
 		case seq == 0:
@@ -134,6 +138,7 @@ func (ws *porcupineWindowChecker) findWindowBoundaries(responses int) []windowBo
 			}
 		}
 	}
+
 	return append(cuts, windowBoundary{logicalTime: infiniteTime, storedEndOffset: int64(len(lm.recordValueByOffset))})
 }
 
@@ -164,11 +169,13 @@ func (ws *porcupineWindowChecker) buildWindows(responses int) []historyWindow {
 		windows[i] = historyWindow{startOffset: from, endOffset: c.storedEndOffset, endTime: c.logicalTime}
 		from = c.storedEndOffset
 	}
+
 	builder := &modelStepBuilder{lm: lm}
 	for _, s := range builder.buildSteps() {
 		i := windowIndexOf(cuts, s)
 		windows[i].steps = append(windows[i].steps, s)
 	}
+
 	for i := range windows {
 		win := &windows[i]
 		win.steps = append(win.steps, modelStep{
@@ -184,6 +191,7 @@ func (ws *porcupineWindowChecker) buildWindows(responses int) []historyWindow {
 			lm.checkAndTrimRecordsBelow(&win.steps[j], win.startOffset)
 		}
 	}
+
 	return windows
 }
 
@@ -213,6 +221,7 @@ func (ws *porcupineWindowChecker) checkWindowLinearizable(
 		s := &win.steps[i]
 		ops[i] = porcupine.Operation{Input: s, Call: s.callTime, Return: s.returnTime}
 	}
+
 	taken, m := newPorcupineModel(win, stepsMax)
 	ok := porcupine.CheckOperations(m, ops)
 	stats.Windows++
@@ -226,6 +235,7 @@ func (ws *porcupineWindowChecker) checkWindowLinearizable(
 		stats.UndecidedWindows++
 		return nil
 	}
+
 	_, retry := newPorcupineModel(win, stepsMax)
 	_, info := porcupine.CheckOperationsVerbose(retry, ops, 0)
 	return ws.describeFailure(win, info.PartialLinearizations())
@@ -240,6 +250,7 @@ func maxConcurrency(steps []modelStep) int {
 			changes = append(changes, change{s.callTime, 1}, change{s.returnTime, -1})
 		}
 	}
+
 	slices.SortFunc(changes, func(a, b change) int { return cmp.Compare(a.at, b.at) })
 	most := int64(0)
 	n := int64(0)
@@ -259,6 +270,7 @@ func (ws *porcupineWindowChecker) describeFailure(win *historyWindow, partial []
 			longest = order
 		}
 	}
+
 	ordered := make([]bool, len(win.steps))
 	end := win.startOffset
 	for _, i := range longest {
@@ -267,6 +279,7 @@ func (ws *porcupineWindowChecker) describeFailure(win *historyWindow, partial []
 			end = win.steps[i].endOffset
 		}
 	}
+
 	// first is the earliest return time of any step that the search could not order.
 	first := int64(infiniteTime)
 	for i, s := range win.steps {
@@ -274,6 +287,7 @@ func (ws *porcupineWindowChecker) describeFailure(win *historyWindow, partial []
 			first = min(first, s.returnTime)
 		}
 	}
+
 	text, n := "", 0
 	for i, s := range win.steps {
 		if ordered[i] || s.callTime > first {
@@ -284,9 +298,11 @@ func (ws *porcupineWindowChecker) describeFailure(win *historyWindow, partial []
 			text += "\n\t" + ws.stepText(&s)
 		}
 	}
+
 	if n > printedFailingStepsMax {
 		text += fmt.Sprintf("\n\tand %d more", n-printedFailingStepsMax)
 	}
+
 	return newViolation(RuleLinearizability,
 		"of %d operations from offset %d on, %d have an order and bring the log to %d; none of these can be next:%s",
 		len(win.steps)-1, win.startOffset, len(longest), end, text)

@@ -32,18 +32,21 @@ func Bugs() ([]Bug, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var all []Bug
 	for _, n := range names {
 		data, err := bugFiles.ReadFile(n.Name())
 		if err != nil {
 			return nil, err
 		}
+
 		b, err := parseBug(strings.TrimSuffix(n.Name(), ".bug"), string(data))
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", n.Name(), err)
 		}
 		all = append(all, b)
 	}
+
 	return all, nil
 }
 
@@ -57,6 +60,7 @@ func parseBug(name, text string) (Bug, error) {
 	if !ok || b.Description == "" {
 		return b, errors.New("want words, then a line that starts with \"file\"")
 	}
+
 	for _, part := range strings.Split(rest, "\n"+fileMark) {
 		file, body, _ := strings.Cut(part+"\n", "\n") // restore the newline that Split removed
 		for {
@@ -64,6 +68,7 @@ func parseBug(name, text string) (Bug, error) {
 			if body == "" {
 				break
 			}
+
 			var from, to string
 			var ok1, ok2, ok3 bool
 			body, ok1 = strings.CutPrefix(body, originalMark)
@@ -76,6 +81,7 @@ func parseBug(name, text string) (Bug, error) {
 			b.replacements = append(b.replacements, sourceReplacement{file, from, to})
 		}
 	}
+
 	if len(b.replacements) == 0 {
 		return b, errors.New("changes nothing")
 	}
@@ -93,6 +99,7 @@ func WriteBuildOverlay(root, dir string, bugs []Bug) (string, error) {
 			}
 		}
 	}
+
 	sources["test/sim/planted/clean.go"] = "package planted\n\nconst mutationsCompiledIn = true\n"
 	replace := map[string]string{}
 	for i, file := range slices.Sorted(keysOf(sources)) {
@@ -100,16 +107,19 @@ func WriteBuildOverlay(root, dir string, bugs []Bug) (string, error) {
 		if strings.Contains(text, "planted.On(") {
 			text = addImportOfThisPackage(text)
 		}
+
 		to := filepath.Join(dir, fmt.Sprintf("%03d.go", i))
 		if err := os.WriteFile(to, []byte(text), 0o600); err != nil {
 			return "", err
 		}
 		replace[filepath.Join(root, file)] = to
 	}
+
 	data, err := json.Marshal(map[string]any{"Replace": replace})
 	if err != nil {
 		return "", err
 	}
+
 	path := filepath.Join(dir, "overlay.json")
 	return path, os.WriteFile(path, data, 0o600)
 }
@@ -133,9 +143,11 @@ func applySourceReplacement(root string, sources map[string]string, name string,
 		}
 		text = string(data)
 	}
+
 	if n := strings.Count(text, c.original); n != 1 {
 		return fmt.Errorf("%s: the source stands there %d times, want once:\n%s", c.file, n, c.original)
 	}
+
 	sources[c.file] = strings.Replace(text, c.original,
 		strings.ReplaceAll(c.replacement, "BUG", fmt.Sprintf("planted.On(%q)", name)), 1)
 	return nil

@@ -85,12 +85,14 @@ func (c *Checker) ObserveTick(leader raftcore.NodeID, v ControllerView) {
 			h.Tick = 0
 		}
 	}
+
 	var nodes []nodeState
 	for _, n := range v.Metadata.Nodes() {
 		isDraining := n.GetState() == metav1.NodeState_NODE_STATE_DRAINING
 		down := v.TicksSinceLastMessage(raftcore.NodeID(n.GetNodeId())) >= downAfterTicks
 		nodes = append(nodes, nodeState{n.GetNodeId(), n.GetStartNumber(), n.GetRack(), isDraining, down})
 	}
+
 	if !slices.Equal(nodes, h.nodes) {
 		h.nodes = nodes
 		h.nodesChangedAtTick = h.Tick + 1
@@ -106,14 +108,17 @@ func (c *Checker) CheckProposal(leader raftcore.NodeID, t *metav1.SetTarget) (au
 	if h == nil || h.ResumedFromPause {
 		return automatic
 	}
+
 	var next []raftcore.NodeID
 	for _, n := range t.GetVoters() {
 		next = append(next, raftcore.NodeID(n))
 	}
+
 	id := raftcore.GroupID(t.GetGroupId())
 	if id == raftcore.MetadataGroup {
 		return c.checkMetadataVoters(h, next)
 	}
+
 	if automatic {
 		g, _ := h.Metadata.Group(id)
 		if g.Moving || len(next) != len(g.Current) || len(nodesNotIn(next, g.DesiredNodes())) != 1 {
@@ -122,6 +127,7 @@ func (c *Checker) CheckProposal(leader raftcore.NodeID, t *metav1.SetTarget) (au
 		}
 		c.checkMove(h, id, g.DesiredNodes(), next)
 	}
+
 	return automatic
 }
 
@@ -137,11 +143,13 @@ func (c *Checker) checkMetadataVoters(h *observedController, next []raftcore.Nod
 	if !recorded || len(current)%2 == 0 || !l.allActive(current) || slices.ContainsFunc(current, h.isUnreachable) {
 		return false
 	}
+
 	if len(nodesNotIn(current, next)) > 0 {
 		c.cluster.CountEvent(MetadataVotersMoved, "the metadata voters are to change from %v to %v", current, next)
 		c.checkMove(h, raftcore.MetadataGroup, current, next)
 		return true
 	}
+
 	if h.Metadata.Version().Has(raftcore.FeatureRebalancing) && l.allNodesHaveRack && !l.dependsOnOneRack(current) &&
 		!l.canPickRackSafeVoters(len(next), nil, l.activeNodes) {
 		c.cluster.Failf("more voters make the metadata group depend on one rack", "from %v to %v; the racks are %v",
@@ -166,12 +174,14 @@ func (c *Checker) checkMove(h *observedController, g raftcore.GroupID, current, 
 		fail("an automatic move starts too early", "the nodes have been stable for %d of %d ticks",
 			stableTicks, c.ticksStableBeforeMove)
 	}
+
 	for _, n := range h.nodes {
 		if id := raftcore.NodeID(n.id); h.isUnreachable(id) && (!n.down || slices.Contains(next, id)) {
 			fail("an automatic move starts while a node is unreachable", "node %d has been silent for %d ticks",
 				id, h.TicksSinceLastMessage(id))
 		}
 	}
+
 	l := newRackLayout(h.Metadata)
 	fullestBefore, pairsBefore := l.measureRackSpread(current)
 	if fullest, pairs := l.measureRackSpread(next); fullest > fullestBefore || pairs > pairsBefore {

@@ -27,6 +27,7 @@ func (c *Checker) Apply(e *raftcore.Entry, outcomes []raftcore.Outcome, meta *me
 			c.applyAcceptedCommand(command, e.Version, meta)
 			continue
 		}
+
 		var inProgress *metadata.MoveInProgressError
 		err, _ := outcomes[i].Value.(error)
 		t := command.GetSetTarget()
@@ -92,6 +93,7 @@ func (c *Checker) applyMove(t *metav1.SetTarget) {
 		c.cluster.CountEvent(MoveOverridden, "an operator redirects the automatic move of group %d to nodes %v",
 			g, t.GetVoters())
 	}
+
 	c.pinnedGroups[g] = t.GetOrdered()
 	delete(c.groupsInAutomaticMove, g)
 	if automatic {
@@ -121,6 +123,7 @@ func (h ProposalLogHandler) Handle(_ context.Context, r slog.Record) error {
 	if !strings.HasPrefix(r.Message, "controller is proposing") {
 		return nil
 	}
+
 	r.Attrs(func(a slog.Attr) bool {
 		if a.Key == "command" {
 			command := new(metav1.Command)

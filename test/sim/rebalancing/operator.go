@@ -62,11 +62,13 @@ func (o Operator) MaybeInterfereWithMove(automatic *metav1.SetTarget) {
 	if raftcore.GroupID(automatic.GetGroupId()) == raftcore.MetadataGroup || o.Rand.IntN(5) > 0 {
 		return
 	}
+
 	o.afterRandomDelay(time.Second, func(meta *metadata.State) {
 		if meta == nil || len(meta.Nodes()) < len(automatic.GetVoters()) || o.Rand.IntN(4) == 0 {
 			o.SetRebalancing(false)
 			return
 		}
+
 		t := &metav1.SetTarget{GroupId: automatic.GetGroupId(), Ordered: true}
 		for _, i := range o.Rand.Perm(len(meta.Nodes()))[:len(automatic.GetVoters())] {
 			t.Voters = append(t.Voters, meta.Nodes()[i].GetNodeId())

@@ -148,6 +148,7 @@ func (c *Checker) DescribeImbalance(meta *metadata.State, disks DiskUsage) (desc
 		}
 		return true
 	})
+
 	for _, g := range movable {
 		for _, m := range l.candidateMoves(g.DesiredNodes()) {
 			switch from, to, replica := disks.usageFractions(g.ID, m); {
@@ -162,10 +163,12 @@ func (c *Checker) DescribeImbalance(meta *metadata.State, disks DiskUsage) (desc
 			default:
 				continue
 			}
+
 			return fmt.Sprintf("group %d on nodes %v should move from node %d to node %d: %s; the racks are %v",
 				g.ID, g.DesiredNodes(), m.from, m.to, description, l.rackByNode)
 		}
 	}
+
 	target, _ := meta.Target(raftcore.MetadataGroup)
 	voters := target.Nodes()
 	if l.allNodesHaveRack && l.dependsOnOneRack(voters) && (l.canPickRackSafeVoters(3, nil, l.activeNodes) ||

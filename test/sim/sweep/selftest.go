@@ -21,19 +21,23 @@ func CheckMutationsDetected(o Options, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	dir, err := os.MkdirTemp("", "mrsim-selftest-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
+
 	binary, err := BuildWithMutations(dir, bugs)
 	if err != nil {
 		return err
 	}
+
 	bugs, err = selectMutations(bugs, o.MutationName)
 	if err != nil {
 		return err
 	}
+
 	var needed []uint64
 	last := o.FirstSeed
 	for _, b := range bugs {
@@ -41,19 +45,23 @@ func CheckMutationsDetected(o Options, out io.Writer) error {
 		mutated := o
 		mutated.WorkerBinary = binary
 		mutated.MutationName = b.Name
+
 		found, seeds, err := FindFailingSeed(mutated)
 		if err != nil {
 			return fmt.Errorf("%s: %w", b.Name, err)
 		}
+
 		if found == nil {
 			fmt.Fprintf(out, "%-28s NOT FOUND in %d seeds, %v: %s\n",
 				b.Name, seeds, time.Since(began).Round(time.Second), b.Description)
 			continue
 		}
+
 		last = max(last, found.Seed)
 		needed = append(needed, seeds)
 		fmt.Fprintf(out, "%-28s %5d seeds %5.1f s  %s\n", b.Name, seeds, time.Since(began).Seconds(), found.Violation)
 	}
+
 	return verifyUnmutatedSeedsPass(o, out, binary, len(bugs), needed, last)
 }
 
@@ -62,6 +70,7 @@ func selectMutations(all []planted.Bug, names string) (selected []planted.Bug, e
 	if names == "" {
 		return all, nil
 	}
+
 	for name := range strings.SplitSeq(names, ",") {
 		i := slices.IndexFunc(all, func(b planted.Bug) bool { return b.Name == name })
 		if i < 0 {
@@ -69,6 +78,7 @@ func selectMutations(all []planted.Bug, names string) (selected []planted.Bug, e
 		}
 		selected = append(selected, all[i])
 	}
+
 	return selected, nil
 }
 
@@ -82,6 +92,7 @@ func verifyUnmutatedSeedsPass(
 	clean.WorkerBinary = binary
 	clean.MutationName = ""
 	clean.SeedCount = lastSeed - o.FirstSeed + 1
+
 	t := NewResultTotals(o)
 	if err := runWorkers(clean, func(r Result) bool {
 		t.Add(r)
@@ -89,6 +100,7 @@ func verifyUnmutatedSeedsPass(
 	}); err != nil {
 		return err
 	}
+
 	if err := t.Err(); err != nil {
 		return fmt.Errorf("without any bug: %w", err)
 	}
@@ -98,6 +110,7 @@ func verifyUnmutatedSeedsPass(
 	if len(seedsToDetect) < bugCount {
 		return fmt.Errorf("%d of %d planted bugs found", len(seedsToDetect), bugCount)
 	}
+
 	slices.Sort(seedsToDetect)
 	fmt.Fprintf(out,
 		"%d of %d planted bugs found, median %d seeds, at most %d; the same %d seeds are clean without them\n",
@@ -118,6 +131,7 @@ func FindFailingSeed(o Options) (found *Result, seeds uint64, err error) {
 		}
 		return false
 	})
+
 	if found == nil {
 		return nil, o.SeedCount, err
 	}
@@ -131,10 +145,12 @@ func BuildWithMutations(dir string, bugs []planted.Bug) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	overlay, err := planted.WriteBuildOverlay(root, dir, bugs)
 	if err != nil {
 		return "", err
 	}
+
 	binary := filepath.Join(dir, "mrsim-planted")
 	cmd := exec.Command("go", "build", "-overlay", overlay, "-o", binary, "./test/sim")
 	cmd.Dir = root
@@ -151,6 +167,7 @@ func ProjectRoot() (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	for ; ; dir = filepath.Dir(dir) {
 		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
 			return dir, nil

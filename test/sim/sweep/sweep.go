@@ -33,6 +33,7 @@ func Run(ctx context.Context, o Options, out, progress io.Writer) error {
 		if r.Violation != "" {
 			fmt.Fprintf(out, "seed %d: %s\n", r.Seed, r.Violation)
 		}
+
 		if now := time.Now(); now.Sub(lastProgress) >= progressInterval {
 			lastProgress = now
 			fmt.Fprintf(progress, "%d of %d seeds in %v, %d failed\n",
@@ -40,9 +41,11 @@ func Run(ctx context.Context, o Options, out, progress io.Writer) error {
 		}
 		return len(t.failedResults) < failedSeedsMax && ctx.Err() == nil
 	})
+
 	if ctx.Err() != nil && t.seedCount < o.SeedCount {
 		err = errors.Join(err, fmt.Errorf("interrupted after %d of %d seeds", t.seedCount, o.SeedCount))
 	}
+
 	t.Print(out, time.Since(began))
 	return errors.Join(err, t.Err())
 }
@@ -70,14 +73,17 @@ func runWorkers(o Options, onResult func(Result) bool) error {
 			}
 		}
 	})
+
 	errs := make([]error, o.WorkerCount)
 	for i := range errs {
 		working.Go(func() { errs[i] = RunWorker(o, seeds, results) })
 	}
+
 	go func() {
 		working.Wait()
 		close(results)
 	}()
+
 	stopped := false
 	for r := range results {
 		if !stopped && !onResult(r) {
@@ -85,9 +91,11 @@ func runWorkers(o Options, onResult func(Result) bool) error {
 			close(stop)
 		}
 	}
+
 	if !stopped { // all workers have exited, so stop the goroutine that sends the seeds
 		close(stop)
 	}
+
 	feeding.Wait()
 	return errors.Join(errs...)
 }

@@ -63,6 +63,7 @@ func (t *ResultTotals) Add(r Result) {
 	for k, n := range r.FaultCounts {
 		t.faultCounts[k] += n
 	}
+
 	t.recoveryTimeMax = max(t.recoveryTimeMax, r.RecoveryTime)
 	t.porcupineWindows += uint64(r.PorcupineWindows)
 	t.logTruncationCount += r.LogTruncations
@@ -80,6 +81,7 @@ func (t *ResultTotals) Print(out io.Writer, took time.Duration) {
 	for k, n := range t.faultCounts {
 		fmt.Fprintf(out, "%10d %s\n", n, t.faultNames[k])
 	}
+
 	fmt.Fprintf(out, "everything pending ended at most %v after a quorum had healed; porcupine searched %d windows; "+
 		"logs were cut %d times; replicas went quiet %d times\n",
 		t.recoveryTimeMax, t.porcupineWindows, t.logTruncationCount, t.quiesceCount)
@@ -87,6 +89,7 @@ func (t *ResultTotals) Print(out io.Writer, took time.Duration) {
 	for _, n := range t.faultCounts {
 		faults += n
 	}
+
 	fmt.Fprintf(out, "%d seeds from %d in %v (%.1f per s), %.2f simulated hours, %d records acknowledged, "+
 		"%d faults fired; traces %016x\n",
 		t.seedCount, t.firstSeed, took.Round(time.Millisecond), float64(t.seedCount)/took.Seconds(),
@@ -101,6 +104,7 @@ func (t *ResultTotals) Err() error {
 		}
 		return nil
 	}
+
 	first := t.failedResults[0]
 	return fmt.Errorf("%d of %d seeds failed; seed %d (make sim SEED=%d V=1) %s",
 		len(t.failedResults), t.seedCount, first.Seed, first.Seed, first.Violation)

@@ -24,10 +24,12 @@ func RunWorker(o Options, seeds <-chan uint64, results chan<- Result) error {
 	// so the collector can run rarely.
 	cmd.Env = append(os.Environ(), WorkerModeEnvVar+"=1", "GOMAXPROCS=2", "GOGC=400")
 	cmd.Stderr = os.Stderr
+
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return err
 	}
+
 	outPipe, err := cmd.StdoutPipe()
 	if err != nil {
 		return err
@@ -35,17 +37,20 @@ func RunWorker(o Options, seeds <-chan uint64, results chan<- Result) error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
+
 	out := json.NewDecoder(bufio.NewReader(outPipe))
 	for s := range seeds {
 		limit := cmp.Or(o.SeedTimeout, SeedTimeoutDefault)
 		// Ignore Kill's error, because Kill fails only if the worker has already exited.
 		watchdog := time.AfterFunc(limit, func() { _ = cmd.Process.Kill() })
 		r, err := runSeedOnWorker(in, out, s)
+
 		if !watchdog.Stop() {
 			results <- Result{Seed: s, Violation: fmt.Sprintf("the seed did not end within %v", limit)}
 			_ = cmd.Wait() // the kill makes Wait fail; the timeout is already reported
 			return nil
 		}
+
 		if err != nil {
 			r = Result{Seed: s, Violation: fmt.Sprintf("the worker died: %v", err)}
 			results <- r
@@ -53,6 +58,7 @@ func RunWorker(o Options, seeds <-chan uint64, results chan<- Result) error {
 		}
 		results <- r
 	}
+
 	return errors.Join(in.Close(), cmd.Wait())
 }
 

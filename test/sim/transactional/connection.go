@@ -88,10 +88,12 @@ func (c *client) connect(g raftcore.GroupID) *connection {
 	if conn := c.connections[g]; conn != nil && conn.node.IsRunning() {
 		return conn
 	}
+
 	node := c.Leader(g)
 	if node == nil {
 		return nil
 	}
+
 	c.lastConnectionIDByNode[node]++
 	c.connections[g] = &connection{node: node, id: c.lastConnectionIDByNode[node]}
 	return c.connections[g]
@@ -110,6 +112,7 @@ func callGroupLeader[T any](c *client, g raftcore.GroupID, build messageBuilder[
 		if isDone || c.hasExited {
 			return
 		}
+
 		isDone = true
 		_, isFromCoordinator := errors.AsType[transaction.Error](err)
 		if err != nil && !isFromCoordinator && c.connections[g] == conn {
@@ -117,17 +120,20 @@ func callGroupLeader[T any](c *client, g raftcore.GroupID, build messageBuilder[
 		}
 		done(value, err)
 	}
+
 	giveUpAfter := func(d time.Duration) { c.After(d, func() { finish(*new(T), errNoResponse) }) }
 	if conn == nil || c.shouldInjectFault() { // the request is lost
 		giveUpAfter(c.randomDuration(connectionResetDelayMax))
 		return
 	}
+
 	giveUpAfter(requestTimeout)
 	delay := c.randomDuration(networkDelayMax)
 	if c.shouldInjectFault() {
 		delay = connectionResetDelayMax + c.randomDuration(lateRequestDelayMax)
 		giveUpAfter(c.randomDuration(connectionResetDelayMax))
 	}
+
 	conn.lastRequestArrivalTime = max(conn.lastRequestArrivalTime, c.Now()+delay)
 	deliverRequest(c, g, conn, conn.lastRequestArrivalTime-c.Now(), build, func(value T, err error) {
 		if c.shouldInjectFault() { // the response is lost
@@ -136,6 +142,7 @@ func callGroupLeader[T any](c *client, g raftcore.GroupID, build messageBuilder[
 		}
 		c.After(c.randomDuration(networkDelayMax), func() { finish(value, err) })
 	})
+
 	if c.usesTransactionsV2 && c.shouldInjectFault() {
 		deliverRequest(c, g, conn, conn.lastRequestArrivalTime-c.Now()+c.randomDuration(lateRequestDelayMax), build,
 			func(T, error) {})
@@ -157,19 +164,23 @@ func deliverRequest[T any](
 			reply(*new(T), errNoResponse)
 			return
 		}
+
 		var identity transaction.Connection
 		if !c.usesTransactionsV2 {
 			identity = transaction.Connection{ID: conn.id, NewestID: c.lastConnectionIDByNode[conn.node]}
 		}
+
 		conn.node.Dispatch(g, build(identity, func(value T, err error) {
 			if !conn.node.IsRunning() {
 				return
 			}
+
 			i := slices.Index(c.pendingRequests, r)
 			if i < 0 {
 				c.Failf("a request is answered twice", "group %d: %v", g, err)
 				return
 			}
+
 			c.pendingRequests = slices.Delete(c.pendingRequests, i, i+1)
 			if errors.Is(err, transaction.ErrPossiblyDelayedRequest) {
 				c.CountEvent(OldConnectionRejected)

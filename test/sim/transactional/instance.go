@@ -58,11 +58,13 @@ func (w *Workload) startInstance(p *transactionalPipeline) {
 		member:             &consumerGroupMember{generation: -1},
 		producer:           transaction.NoProducer,
 	}
+
 	p.instances = append(p.instances, in)
 	if !p.usesConsumerGroupFencing {
 		in.initProducer()
 		return
 	}
+
 	in.transactionalID = fmt.Sprint(p.name, "-", in.instanceNumber)
 	in.joinGroup()
 }
@@ -132,6 +134,7 @@ func (in *appInstance) joinGroup() {
 	if in.exitIfUnneeded() {
 		return
 	}
+
 	in.setCurrentStepName("join the group")
 	p := in.pipeline
 	earlier := slices.Clone(in.pipeline.consumerGroupMembers)
@@ -153,6 +156,7 @@ func (in *appInstance) joinGroup() {
 				in.afterBackoff(in.joinGroup)
 				return
 			}
+
 			in.syncGroup(
 				&consumerGroupMember{
 					memberID:   joined.MemberID,
@@ -181,9 +185,11 @@ func (in *appInstance) syncGroup(m *consumerGroupMember, earlier []*consumerGrou
 				in.afterBackoff(in.joinGroup)
 				return
 			}
+
 			for _, replaced := range earlier {
 				replaced.isReplaced = true
 			}
+
 			in.member = m
 			p.consumerGroupMembers = append(p.consumerGroupMembers, m)
 			in.initProducer()
@@ -199,6 +205,7 @@ func (in *appInstance) initProducer() {
 		TimeoutMillis: int32(in.transactionTimeout.Milliseconds()),
 		Producer:      in.producer,
 	}
+
 	in.model.coordinatorView(in.transactionalID).operatorMayAbort = in.pipeline.operatorMayAbort
 	callWithRetries(in.client, in.CoordinatorOf(in.transactionalID),
 		func(conn transaction.Connection, reply func(transaction.Producer, error)) any {

@@ -77,6 +77,7 @@ func (m *Model) newTransaction(in *appInstance, inputs int64) *clientTransaction
 		beganAfterFaults:         !m.cluster.InjectsFaults(),
 		isWriting:                true,
 	}
+
 	m.transactionByName[t.name] = t
 	in.pipeline.transactions = append(in.pipeline.transactions, t)
 	return t
@@ -155,6 +156,7 @@ func (m *Model) checkExactlyOnce(p *transactionalPipeline, finalOffset int64) {
 	slices.SortStableFunc(all, func(a, b *clientTransaction) int {
 		return cmp.Compare(a.firstInputOffset, b.firstInputOffset)
 	})
+
 	next := int64(0)
 	for _, t := range all {
 		// Input records before t may seem to have no output. That is allowed if the model may have
@@ -165,12 +167,14 @@ func (m *Model) checkExactlyOnce(p *transactionalPipeline, finalOffset int64) {
 				"%s: %s starts at input %d, but the transactions before it end at %d",
 				p.name, t.name, t.firstInputOffset, next)
 		}
+
 		if slices.ContainsFunc(t.outputs, func(r *record) bool { return r.offset < 0 }) {
 			m.cluster.Failf("a transaction is not atomic",
 				"%s is committed according to %s, but one of its records is not stored", t.name, t.resultEvidence)
 		}
 		next = t.endInputOffset
 	}
+
 	if next != finalOffset {
 		m.cluster.Failf("an input does not have exactly one output",
 			"%s: the inputs before %d have outputs, but the committed offset is %d", p.name, next, finalOffset)
@@ -229,6 +233,7 @@ func (m *Model) ApplyCoordinatorEntry(term uint64, e *raftcore.Entry, outcomes [
 		if r, ok := outcomes[i].Value.(transaction.CommandResult); ok {
 			m.applyTransactionCommand(term, c.GetTransaction(), r)
 		}
+
 		m.checkEndMatchesCoordinatorDecision(c.GetParticipant())
 		for _, o := range c.GetTransactionalCommit().GetCommit().GetOffsets() {
 			if t := m.transactionByName[o.GetMetadata()]; t.member.isReplaced {
@@ -262,10 +267,12 @@ func (m *Model) applyTransactionCommand(term uint64, c *coordinatorv1.Transactio
 			m.cluster.Failf("a transaction times out early", "%s: after %v of %v", c.GetId(), age, v.timeout)
 		}
 	}
+
 	v.producer = r.Producer
 	if r.EndedTxnResult == transaction.NotEnded {
 		return
 	}
+
 	m.cluster.Logf("the coordinator ends transaction %d of %s: %v", len(v.decisions)+1, c.GetId(), r.EndedTxnResult)
 	v.decisions = append(v.decisions, resultOf(r.EndedTxnResult))
 	v.openedInTerm = 0
@@ -283,6 +290,7 @@ func (m *Model) checkEndMatchesCoordinatorDecision(c *coordinatorv1.ParticipantC
 	if c.GetResult() == transaction.NotEnded {
 		return
 	}
+
 	decisions := m.coordinatorView(c.GetId()).decisions
 	n := int(c.GetNumber().GetSequence())
 	if n > len(decisions) || decisions[n-1] != resultOf(c.GetResult()) {

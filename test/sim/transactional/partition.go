@@ -75,6 +75,7 @@ func (p *Partition) applyCommand(encoded []byte, isMarker bool) error {
 	if err := proto.Unmarshal(encoded, c); err != nil {
 		return err
 	}
+
 	// Ignore a misleading abort in a permanently deleted topic. The coordinator writes no markers
 	// to such a topic, so a replica that still runs eventually aborts the open transaction by
 	// itself (as "orphaned"). It does so even if the transaction has committed elsewhere.
@@ -85,6 +86,7 @@ func (p *Partition) applyCommand(encoded []byte, isMarker bool) error {
 	if !isMarker {
 		return nil
 	}
+
 	evidence := fmt.Sprintf("the marker at offset %d of group %d", len(p.log), p.group)
 	p.openRecords = slices.DeleteFunc(p.openRecords, func(r openRecord) bool {
 		isEnded := r.producerID == c.GetProducer().GetId()
@@ -93,6 +95,7 @@ func (p *Partition) applyCommand(encoded []byte, isMarker bool) error {
 		}
 		return isEnded
 	})
+
 	p.append(nil)
 	return nil
 }
@@ -105,6 +108,7 @@ func (p *Partition) appendBatch(batch []byte) error {
 			p.failf("a record is stored twice or was never written", "offset %d: %+v", len(p.log), records[i])
 			return nil
 		}
+
 		r.offset = raftcore.Offset(len(p.log))
 		if r.transaction != nil {
 			p.openRecords = append(p.openRecords, openRecord{r, info.ProducerID})
@@ -131,6 +135,7 @@ func (p *Partition) CheckOffsets(logStart, lastStable, highWatermark, deleteBefo
 			highWatermark, len(p.log))
 		return
 	}
+
 	stable := p.lastStableByHighWatermark[highWatermark]
 	if lastStable != max(stable, logStart) {
 		p.failf("the last stable offset is wrong", "%d instead of %d, with the offsets %d to %d",
@@ -149,12 +154,14 @@ func (p *Partition) CheckRead(from raftcore.Offset, opts partition.ReadOptions, 
 	if opts.ReadCommitted {
 		end = max(from, chunk.LastStable)
 	}
+
 	if chunk.Next > end || chunk.Next <= from && from < end ||
 		opts.WithTransactionMarkers && chunk.Next > from && len(chunk.Batches) == 0 {
 		p.failf("a read ends at the wrong offset", "%+v: %d batches from %d to %d, and the readable records end at %d",
 			opts, len(chunk.Batches), from, chunk.Next, end)
 		return nil
 	}
+
 	next := from
 	for _, batch := range chunk.Batches {
 		info, records, err := decodeBatch(batch)
@@ -164,6 +171,7 @@ func (p *Partition) CheckRead(from raftcore.Offset, opts partition.ReadOptions, 
 		if info.Control && !opts.WithTransactionMarkers {
 			p.failf("a read returns a marker", "offset %d", info.BaseOffset)
 		}
+
 		for i := range records {
 			offset := raftcore.Offset(records[i].Offset)
 			r := p.model.decodeRecord(&records[i])
@@ -177,10 +185,12 @@ func (p *Partition) CheckRead(from raftcore.Offset, opts partition.ReadOptions, 
 			case opts.ReadCommitted && !r.isCommitted():
 				p.failf("an aborted record is read", "offset %d, of %s", offset, r.transaction.name)
 			}
+
 			p.checkOmittedRecords(next, offset, opts.ReadCommitted, chunk)
 			next = offset + 1
 		}
 	}
+
 	p.checkOmittedRecords(next, chunk.Next, opts.ReadCommitted, chunk)
 	return nil
 }
@@ -193,6 +203,7 @@ func (p *Partition) checkOmittedRecords(from, to raftcore.Offset, committedOnly 
 		if r == nil {
 			continue
 		}
+
 		mayBeCompacted := r.offset < min(chunk.Compaction.PackedEnd, chunk.LastStable)
 		supersedes := func(later *record) bool { return later != nil && later.key == r.key && later.isCommitted() }
 		switch {

@@ -26,10 +26,12 @@ func (in *appInstance) beginTransaction() {
 	if in.exitIfUnneeded() {
 		return
 	}
+
 	t := in.model.newTransaction(in, 1+in.rnd.Int64N(inputsPerTransactionMax))
 	in.setCurrentStepName("begin " + t.name)
 	recordsByGroup := map[raftcore.GroupID][]*record{}
 	var groups []raftcore.GroupID
+
 	for range t.endInputOffset - t.firstInputOffset {
 		p := in.workload.randomPartition()
 		if recordsByGroup[p.group] == nil {
@@ -37,6 +39,7 @@ func (in *appInstance) beginTransaction() {
 		}
 		recordsByGroup[p.group] = append(recordsByGroup[p.group], in.model.newRecord(t, p, in.workload.randomKey()))
 	}
+
 	in.addParticipants(groups, func() { in.writeOutputs(t, groups, recordsByGroup) })
 }
 
@@ -48,6 +51,7 @@ func (in *appInstance) addParticipants(groups []raftcore.GroupID, next func()) {
 		next()
 		return
 	}
+
 	producer := in.producer
 	callWithLimitedRetries(in, in.CoordinatorOf(in.transactionalID), writeAttemptsMax,
 		func(conn transaction.Connection, reply func(struct{}, error)) any {
@@ -103,6 +107,7 @@ func (in *appInstance) writeOutputs(
 				records))
 			in.nextSequence[g] += int32(len(records))
 		}
+
 		in.writeBatches(t, g, payloads, writeAttemptsMax, func() {
 			left--
 			if left == 0 {
@@ -111,6 +116,7 @@ func (in *appInstance) writeOutputs(
 			}
 		})
 	}
+
 	if in.InjectsFaults() && in.randomBoolPerMille(100) {
 		in.After(in.randomDuration(50*time.Millisecond), func() { in.abandonWrites(t) })
 	}
@@ -141,6 +147,7 @@ func (in *appInstance) writeBatches(
 	if !t.isWriting {
 		return
 	}
+
 	verdicts := make([]raftcore.Verdict, len(payloads))
 	errs := make([]error, len(payloads))
 	left := len(payloads)
@@ -151,6 +158,7 @@ func (in *appInstance) writeBatches(
 			(verdicts[stored] == raftcore.Accepted || verdicts[stored] == raftcore.Duplicate) {
 			stored++
 		}
+
 		switch {
 		case stored == len(payloads):
 			done()
@@ -164,6 +172,7 @@ func (in *appInstance) writeBatches(
 			in.afterBackoff(func() { in.writeBatches(t, g, payloads[stored:], attempts-1, done) })
 		}
 	}
+
 	for i, payload := range payloads {
 		callGroupLeader(in.client, g, func(_ transaction.Connection, reply func(raftcore.Verdict, error)) any {
 			return &actors.Propose{Payload: payload, Transaction: new(writer), Reply: proposeReply(reply)}
@@ -189,6 +198,7 @@ func (in *appInstance) commitOffset(t *clientTransaction) {
 			// this offset commit.
 			in.maybeStartReplacement(150)
 		}
+
 		callWithLimitedRetries(in, g, writeAttemptsMax,
 			func(conn transaction.Connection, reply func(struct{}, error)) any {
 				return &actors.TransactionalOffsetCommit{
@@ -237,6 +247,7 @@ func (in *appInstance) endTransaction(t *clientTransaction, wanted transactionRe
 		RaiseEpoch:        in.usesTransactionsV2,
 		AwaitParticipants: in.randomBoolPerMille(200),
 	}
+
 	deliveries := 0
 	callWithRetries(in.client, in.CoordinatorOf(in.transactionalID),
 		func(conn transaction.Connection, reply func(transaction.Producer, error)) any {
@@ -259,13 +270,16 @@ func (in *appInstance) endTransaction(t *clientTransaction, wanted transactionRe
 				if deliveries == 1 || !mayBeForgotten {
 					in.model.recordResult(t, aborted, "the response "+err.Error())
 				}
+
 				in.initProducer()
 				return
 			}
+
 			in.model.recordResult(t, wanted, "the response to its producer")
 			if in.usesTransactionsV2 {
 				in.setProducer(next)
 			}
+
 			in.nextInputOffset = t.firstInputOffset
 			if wanted == committed {
 				in.nextInputOffset = t.endInputOffset

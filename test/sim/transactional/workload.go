@@ -60,6 +60,7 @@ func StartWorkload(m *Model, rnd *rand.Rand) *Workload {
 		faultsPerMille:         5 + rnd.IntN(50),
 		lastConnectionIDByNode: map[Node]uint64{},
 	}
+
 	w := &Workload{network: n, model: m, lastProducerID: firstProducerID}
 	for i := range 2 + rnd.IntN(3) {
 		p := &transactionalPipeline{
@@ -67,12 +68,14 @@ func StartWorkload(m *Model, rnd *rand.Rand) *Workload {
 			usesConsumerGroupFencing: rnd.IntN(3) == 0,
 			operatorMayAbort:         rnd.IntN(5) == 0,
 		}
+
 		w.pipelines = append(w.pipelines, p)
 		w.startInstance(p)
 		if p.operatorMayAbort {
 			w.operatorAbortLoop(w.newClient(true), p)
 		}
 	}
+
 	w.nonTransactionalProduceLoop(w.newClient(false))
 	return w
 }
@@ -131,10 +134,12 @@ func (w *Workload) encodeBatch(p recordbatch.Producer, records []*record) []byte
 	for _, r := range records {
 		encoded = append(encoded, r.encode())
 	}
+
 	payload, err := recordbatch.Encode(nil, p, encoded)
 	if err != nil {
 		panic("mrsim: cannot encode a batch: " + err.Error())
 	}
+
 	recordbatch.SetTransactional(payload, p != recordbatch.None)
 	return payload
 }
@@ -166,6 +171,7 @@ func (w *Workload) fetchCommittedOffset(c *client, p *transactionalPipeline, don
 				fetched = offsets[0]
 				w.model.recordResult(w.model.transactionByName[fetched.GetMetadata()], committed, "a fetched offset")
 			}
+
 			if err != nil || fetched.GetOffset() < atLeast {
 				w.Failf("a committed transaction's offset is missing",
 					"%s: fetched offset %d, error %v, but the inputs before %d are committed",

@@ -118,6 +118,7 @@ func parseAddr(addr string) (netip.AddrPort, error) {
 	case "localhost":
 		host = loopback.String()
 	}
+
 	return netip.ParseAddrPort(net.JoinHostPort(host, port))
 }
 
@@ -151,6 +152,7 @@ func (l *listener) Close() error {
 	if l.network.listeners[l.addr] != l {
 		return opError("close", l.addr, net.ErrClosed)
 	}
+
 	delete(l.network.listeners, l.addr)
 
 	close(l.backlog)

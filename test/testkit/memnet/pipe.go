@@ -85,6 +85,7 @@ func (p *pipe) write(b []byte) (written int, err error) {
 			p.wait(p.writeDeadline)
 		}
 	}
+
 	return written, nil
 }
 

@@ -33,10 +33,12 @@ func Start(t testing.TB, size int, options ...Option) *Cluster {
 	for i := range size {
 		peers[raftcore.NodeID(i+1)] = testkit.ReserveAddr(t)
 	}
+
 	configs := map[raftcore.NodeID]node.Config{}
 	for id, addr := range peers {
 		configs[id] = buildNodeConfig(t, node.Config{ID: id, PeerAddr: addr, Bootstrap: peers}, options)
 	}
+
 	c := &Cluster{testkit.NewCluster(t, configs, node.Start), t}
 	c.Start(c.IDs()...)
 	return c
@@ -76,6 +78,7 @@ func (c *Cluster) Client(cfg client.Config) *client.Client {
 	for _, id := range c.IDs() {
 		cfg.Addrs = append(cfg.Addrs, c.Configs[id].ClientAddr)
 	}
+
 	cfg.DialOptions = append([]grpc.DialOption{DialOption(c.t)}, cfg.DialOptions...)
 
 	cl, err := client.Open(cfg)

@@ -58,6 +58,7 @@ func TestManifestsMatchChart(t *testing.T) {
 		}
 		files[name] += separator + strings.TrimSpace(body) + "\n"
 	}
+
 	for name, want := range files {
 		path := filepath.Join(kubernetesDir, name)
 		if *update {
@@ -67,6 +68,7 @@ func TestManifestsMatchChart(t *testing.T) {
 			t.Errorf("deploy/kubernetes/%s differs from the chart (%v); run make gen-kubernetes", name, err)
 		}
 	}
+
 	entries, err := os.ReadDir(kubernetesDir)
 	must(t, err)
 	for _, e := range entries {
@@ -81,6 +83,7 @@ func TestChartIsValidForEachSetOfValues(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("found no values files in %s (error: %v)", valuesDir, err)
 	}
+
 	for _, file := range append(files, chartDir+"/values.yaml") {
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			_, err := runHelm(t, "lint", "--strict", chartDir, "--values", file)
@@ -97,10 +100,12 @@ func TestChartRendersOptionalObjects(t *testing.T) {
 		t.Fatalf("secure.yaml rendered %d Jobs, %d CronJobs and %d ServiceMonitors, want 1 each",
 			len(c.jobs), len(c.cronJobs), len(c.serviceMonitors))
 	}
+
 	spread := c.statefulSets[0].Spec.Template.Spec.TopologySpreadConstraints[0]
 	if spread.WhenUnsatisfiable != corev1.DoNotSchedule {
 		t.Errorf("topology spread constraint with zones.required = %+v, want DoNotSchedule", spread)
 	}
+
 	same := renderChart(t, "log", chartDir, "--values", valuesDir+"/secure.yaml")
 	changed := renderChart(t, "log", chartDir, "--values", valuesDir+"/secure.yaml", "--set=topics[0].name=other")
 	if name := c.jobs[0].Name; name != same.jobs[0].Name || name == changed.jobs[0].Name {
@@ -113,6 +118,7 @@ func TestChartRendersOptionalObjects(t *testing.T) {
 	if len(c.services) != 4 || c.services[1].Spec.Ports[0].NodePort != 30002 {
 		t.Errorf("customized.yaml rendered the Services %v, want 4, the second with node port 30002", c.services)
 	}
+
 	var settings map[string]any
 	must(t, yaml.UnmarshalStrict([]byte(c.configMaps[0].Data["no-2.yaml"]), &settings))
 	if settings["oauth-issuer"] != "a\n---\nb: c" ||
@@ -144,6 +150,7 @@ func TestChartWorksAsSubchart(t *testing.T) {
 {apiVersion: v2, name: shop, version: 1.0.0, dependencies: [{name: multiraftd, alias: kafka, version: "*", condition: kafka.enabled}]}`), 0o644))
 	must(t, os.WriteFile(filepath.Join(parent, "values.yaml"),
 		[]byte("{global: {team: shop}, kafka: {enabled: true, nodes: 1, topics: [{name: orders}]}}"), 0o644))
+
 	set := renderChart(t, "shop", parent).statefulSets[0]
 	if got := flagValue(set, "--bootstrap"); *set.Spec.Replicas != 1 || got != "1=shop-kafka-1.shop-kafka-peers:7080" {
 		t.Errorf("subchart rendered %d pods with --bootstrap=%s, want 1 with 1=shop-kafka-1.shop-kafka-peers:7080",
@@ -156,6 +163,7 @@ func TestChartRejectsInvalidValues(t *testing.T) {
 		schemaError = "don't meet the specifications of the schema"
 		oneAddress  = "external.enabled=true,external.addresses[0].host=a,external.addresses[0].port=9094"
 	)
+
 	for values, want := range map[string]string{
 		"nodes=0":                         schemaError,
 		"nodes=three":                     schemaError,

@@ -17,10 +17,12 @@ func TestDashboardsMatchGrafanaSchema(t *testing.T) {
 	if len(files) != 2 {
 		t.Fatalf("dashboard files = %v, want 2", files)
 	}
+
 	for _, file := range files {
 		text, err := os.ReadFile(file)
 		must(t, err)
 		var d dashboard.Dashboard
+
 		// On success, UnmarshalJSONStrict returns an empty error list instead of nil.
 		if err := d.UnmarshalJSONStrict(text); err != nil && err.Error() != "" {
 			t.Errorf("UnmarshalJSONStrict(%s) failed: %v", file, err)

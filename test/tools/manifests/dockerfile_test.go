@@ -35,6 +35,7 @@ func parseDockerfileStages(t *testing.T) (build, image instructions.Stage) {
 	for _, w := range parsed.Warnings {
 		t.Errorf("unexpected Dockerfile parser warning: %s", w.Short)
 	}
+
 	all, args, err := instructions.Parse(parsed.AST, nil)
 	must(t, err)
 	if len(all) != 2 || len(args) != 0 || all[0].Name != "build" {
@@ -49,6 +50,7 @@ func TestImageIsScratchAndNonRoot(t *testing.T) {
 	if image.BaseName != "scratch" {
 		t.Errorf("base image = %s, want scratch", image.BaseName)
 	}
+
 	var user, entry string
 	for _, cmd := range image.Commands {
 		switch c := cmd.(type) {
@@ -63,6 +65,7 @@ func TestImageIsScratchAndNonRoot(t *testing.T) {
 			t.Errorf("final stage has RUN %v, want no RUN in a scratch image", c.CmdLine)
 		}
 	}
+
 	if user != "65532:65532" || entry != "/multiraftd" {
 		t.Errorf("USER = %q, ENTRYPOINT = %q, want 65532:65532, /multiraftd", user, entry)
 	}
@@ -118,6 +121,7 @@ func copyFromBuildContext(t *testing.T, src, dst string, intoDir bool) {
 	list, err := os.Open(filepath.Join(dockerDir, "Dockerfile.dockerignore"))
 	must(t, err)
 	defer list.Close()
+
 	patterns, err := ignorefile.ReadAll(list)
 	must(t, err)
 	ignored, err := patternmatcher.New(patterns)
@@ -126,10 +130,12 @@ func copyFromBuildContext(t *testing.T, src, dst string, intoDir bool) {
 		if err != nil {
 			return err
 		}
+
 		rel, err := filepath.Rel(repoRoot, p)
 		if err != nil {
 			return err
 		}
+
 		skip, err := ignored.MatchesOrParentMatches(rel)
 		switch {
 		case err != nil:
@@ -139,6 +145,7 @@ func copyFromBuildContext(t *testing.T, src, dst string, intoDir bool) {
 		case skip, d.IsDir():
 			return nil
 		}
+
 		to := filepath.Join(dst, strings.TrimPrefix(rel, src+"/"))
 		if intoDir || src == rel {
 			to = filepath.Join(dst, filepath.Base(rel))
@@ -152,6 +159,7 @@ func copyFile(from, to string) error {
 	if err != nil {
 		return err
 	}
+
 	data, err := os.ReadFile(from)
 	if err != nil {
 		return err
@@ -171,6 +179,7 @@ func buildImageRoot(t *testing.T) (dir string, env []string) {
 	for _, cmd := range build.Commands {
 		o.execute(cmd)
 	}
+
 	root := t.TempDir()
 	must(t, os.Chmod(root, 0o755))
 	for _, cmd := range image.Commands {
@@ -179,10 +188,12 @@ func buildImageRoot(t *testing.T) (dir string, env []string) {
 				env = append(env, v.Key+"="+v.Value)
 			}
 		}
+
 		c, ok := cmd.(*instructions.CopyCommand)
 		if !ok {
 			continue
 		}
+
 		for _, src := range c.SourcePaths {
 			from := filepath.Join(o.root, src)
 			if !strings.HasPrefix(src, "/out/") {
@@ -190,6 +201,7 @@ func buildImageRoot(t *testing.T) (dir string, env []string) {
 				// this test does not have, so the host's file stands in for it.
 				from = src
 			}
+
 			info, err := os.Stat(from)
 			must(t, err)
 			to := filepath.Join(root, c.DestPath)
@@ -200,6 +212,7 @@ func buildImageRoot(t *testing.T) (dir string, env []string) {
 				must(t, copyFile(from, to))
 				continue
 			}
+
 			must(t, os.MkdirAll(to, 0o755))
 			if c.Chown != "65532:65532" {
 				t.Errorf("COPY to %s has --chown=%q, want 65532:65532", to, c.Chown)
@@ -207,6 +220,7 @@ func buildImageRoot(t *testing.T) (dir string, env []string) {
 			must(t, os.Chown(to, nonRootID, nonRootID))
 		}
 	}
+
 	return root, env
 }
 
@@ -229,8 +243,10 @@ func TestImageRunsInChrootAsNonRoot(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root may change the root directory")
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
+
 	root, env := buildImageRoot(t)
 	for _, program := range []string{"/multiraftd", "/mrctl"} {
 		out, err := commandInImage(ctx, root, program, "version").CombinedOutput()
@@ -238,12 +254,14 @@ func TestImageRunsInChrootAsNonRoot(t *testing.T) {
 			t.Errorf("%s version = %q, %v, want the program name and version \"unknown\"", program, out, err)
 		}
 	}
+
 	addrs := freeAddrs(t, 3)
 	var stderr bytes.Buffer
 	node := commandInImage(ctx, root, "/multiraftd", "start", "--data-dir=/data", "--node-id=1",
 		"--bootstrap=1="+addrs[0], "--peer-addr="+addrs[0], "--client-addr="+addrs[1], "--http-addr="+addrs[2])
 	node.Stderr = &stderr
 	must(t, node.Start())
+
 	ready := waitUntilReady(ctx, "http://"+addrs[2]+"/readyz")
 	if ready == nil {
 		out, err := commandInImage(ctx, root, "/mrctl", "--addr", addrs[1], "cluster", "health").CombinedOutput()
@@ -251,10 +269,12 @@ func TestImageRunsInChrootAsNonRoot(t *testing.T) {
 			t.Errorf("mrctl cluster health: %v: %s", err, out)
 		}
 	}
+
 	must(t, node.Process.Signal(syscall.SIGTERM))
 	if err := node.Wait(); err != nil || ready != nil {
 		t.Fatalf("multiraftd start: readiness error %v, exit error %v, want both nil:\n%s", ready, err, stderr.String())
 	}
+
 	entries, err := os.ReadDir(filepath.Join(root, "data"))
 	if err != nil || !slices.ContainsFunc(entries, fs.DirEntry.IsDir) {
 		t.Errorf("ReadDir(/data) after the node ran = %v, %v, want at least one subdirectory", entries, err)
@@ -272,6 +292,7 @@ func checkDevCommandStarts(ctx context.Context, t *testing.T, root string, env [
 	dev.Env = env
 	dev.Stderr = &stderr
 	must(t, dev.Start())
+
 	ready := waitUntilReady(ctx, fmt.Sprintf("http://127.0.0.1:%d/readyz", base+21))
 	must(t, dev.Process.Signal(syscall.SIGTERM))
 	if err := dev.Wait(); err != nil || ready != nil {
@@ -292,10 +313,12 @@ func freeDevBasePort(t *testing.T) int {
 				must(t, l.Close())
 			}
 		}
+
 		if free {
 			return base
 		}
 	}
+
 	t.Fatal("found no free --base-port in 100 attempts")
 	return 0
 }
@@ -321,6 +344,7 @@ func freeAddrs(t *testing.T, n int) (addrs []string) {
 func waitUntilReady(ctx context.Context, url string) error {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
+
 	for {
 		last := fmt.Errorf("%s does not answer", url)
 		if resp, err := http.Get(url); err == nil {
@@ -330,6 +354,7 @@ func waitUntilReady(ctx context.Context, url string) error {
 			}
 			last = fmt.Errorf("%s: %s", url, resp.Status)
 		}
+
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

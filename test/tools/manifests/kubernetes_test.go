@@ -60,6 +60,7 @@ func (c *manifestObjects) decodeObject(doc []byte) error {
 	if problems := validation.IsDNS1035Label(kind.Name); len(problems) > 0 {
 		return fmt.Errorf("%s %q: %v", kind.Kind, kind.Name, problems)
 	}
+
 	switch kind.APIVersion + " " + kind.Kind {
 	case "apps/v1 StatefulSet":
 		return decodeAndAppend(doc, &c.statefulSets)
@@ -78,6 +79,7 @@ func (c *manifestObjects) decodeObject(doc []byte) error {
 	case "monitoring.coreos.com/v1 ServiceMonitor":
 		return decodeAndAppend(doc, &c.serviceMonitors)
 	}
+
 	return fmt.Errorf("no type for %+v", kind.TypeMeta)
 }
 
@@ -116,6 +118,7 @@ func loadManifests(t *testing.T) *manifestObjects {
 		Kind       string   `json:"kind"`
 		Resources  []string `json:"resources"`
 	}
+
 	text, err := os.ReadFile(filepath.Join(kubernetesDir, "kustomization.yaml"))
 	must(t, err)
 	must(t, yaml.UnmarshalStrict(text, &list))
@@ -124,18 +127,21 @@ func loadManifests(t *testing.T) *manifestObjects {
 	if len(files) != len(list.Resources)+1 {
 		t.Errorf("kustomization.yaml lists %v, want all of %v except itself", list.Resources, files)
 	}
+
 	c := &manifestObjects{}
 	for _, file := range list.Resources {
 		text, err := os.ReadFile(filepath.Join(kubernetesDir, file))
 		must(t, err)
 		c.decodeDocuments(t, text)
 	}
+
 	if len(c.statefulSets) != 1 || len(c.services) != 2 || len(c.configMaps) != 1 || len(c.disruptionBudgets) != 1 ||
 		len(c.networkPolicies) != 1 {
 		t.Fatalf(
 			"manifests = %+v, want 1 StatefulSet, 2 Services, 1 ConfigMap, "+
 				"1 PodDisruptionBudget and 1 NetworkPolicy", c)
 	}
+
 	return c
 }
 
@@ -162,6 +168,7 @@ selector: {matchLabels: {app.kubernetes.io/name: multiraftd, app.kubernetes.io/c
 volumeClaimTemplates:
   - {metadata: {name: data}, spec: {accessModes: [ReadWriteOncePod], resources: {requests: {storage: 50Gi}}}}
 `), &want))
+
 	got := appsv1.StatefulSetSpec{
 		ServiceName:          set.Spec.ServiceName,
 		PodManagementPolicy:  set.Spec.PodManagementPolicy,
@@ -198,6 +205,7 @@ func (c *manifestObjects) check(t *testing.T) {
 	if len(c.statefulSets) != 1 {
 		t.Fatalf("manifests have %d StatefulSets, want 1", len(c.statefulSets))
 	}
+
 	set := c.statefulSets[0]
 	checkSelectorMatchesPods(t, parseSelector(t, set.Spec.Selector), set)
 	checkSelectorMatchesPods(t, parseSelector(t, c.disruptionBudgets[0].Spec.Selector), set)
@@ -205,13 +213,16 @@ func (c *manifestObjects) check(t *testing.T) {
 	c.checkConfigFiles(t, set)
 	c.checkShutdown(t, set)
 	checkPod(t, set.Spec.Template.Spec, "data")
+
 	jobPods := []corev1.PodTemplateSpec{}
 	for _, job := range c.jobs {
 		jobPods = append(jobPods, job.Spec.Template)
 	}
+
 	for _, job := range c.cronJobs {
 		jobPods = append(jobPods, job.Spec.JobTemplate.Spec.Template)
 	}
+
 	for _, pod := range jobPods {
 		checkPod(t, pod.Spec)
 		if parseSelector(t, c.disruptionBudgets[0].Spec.Selector).Matches(labels.Set(pod.Labels)) {
@@ -226,27 +237,32 @@ func (c *manifestObjects) checkNetwork(t *testing.T, set *appsv1.StatefulSet) {
 	if i < 0 || c.services[i].Spec.ClusterIP != corev1.ClusterIPNone || !c.services[i].Spec.PublishNotReadyAddresses {
 		t.Fatalf("Service %s is not headless, or hides nodes that are not ready yet", set.Spec.ServiceName)
 	}
+
 	container := set.Spec.Template.Spec.Containers[0]
 	ports := map[string]bool{}
 	for _, p := range container.Ports {
 		ports[p.Name] = true
 	}
+
 	for _, s := range c.services {
 		selector := maps.Clone(s.Spec.Selector)
 		if pod, ok := selector[appsv1.StatefulSetPodNameLabel]; ok && s.Name != pod+"-external" {
 			t.Errorf("Service %s selects pod %s, want it to be named %s-external", s.Name, pod, pod)
 		}
+
 		delete(selector, appsv1.StatefulSetPodNameLabel)
 		checkSelectorMatchesPods(t, labels.SelectorFromSet(selector), set)
 		for _, p := range s.Spec.Ports {
 			checkNamedPortExists(t, ports, p.TargetPort)
 		}
+
 		for _, m := range c.serviceMonitors {
 			if parseSelector(t, &m.Spec.Selector).Matches(labels.Set(s.Labels)) != (s == c.services[i]) {
 				t.Errorf("Service %s: the ServiceMonitor must select exactly the headless Service", s.Name)
 			}
 		}
 	}
+
 	for _, policy := range c.networkPolicies {
 		checkSelectorMatchesPods(t, parseSelector(t, &policy.Spec.PodSelector), set)
 		allowed := map[string]bool{}
@@ -255,10 +271,12 @@ func (c *manifestObjects) checkNetwork(t *testing.T, set *appsv1.StatefulSet) {
 				allowed[p.Port.StrVal] = true
 			}
 		}
+
 		if !maps.Equal(allowed, ports) {
 			t.Errorf("the NetworkPolicy allows %v, but the ports are %v", allowed, ports)
 		}
 	}
+
 	checkNamedPortExists(t, ports, container.LivenessProbe.HTTPGet.Port)
 	checkNamedPortExists(t, ports, container.ReadinessProbe.HTTPGet.Port)
 }
@@ -299,6 +317,7 @@ func (c *manifestObjects) checkShutdown(t *testing.T, set *appsv1.StatefulSet) {
 	pod := set.Spec.Template.Spec
 	wait, err := time.ParseDuration(flagValue(set, "--shutdown-wait"))
 	must(t, err)
+
 	// The pod's grace period must cover the preStop sleep, --shutdown-wait, and the 30 further
 	// seconds that docs/configuration.md asks for.
 	grace := *pod.TerminationGracePeriodSeconds
@@ -306,6 +325,7 @@ func (c *manifestObjects) checkShutdown(t *testing.T, set *appsv1.StatefulSet) {
 		t.Errorf("terminationGracePeriodSeconds = %d, want at least the preStop sleep + --shutdown-wait (%v) + 30 s",
 			grace, wait)
 	}
+
 	r := set.Spec.PersistentVolumeClaimRetentionPolicy
 	if r.WhenDeleted != appsv1.RetainPersistentVolumeClaimRetentionPolicyType ||
 		r.WhenScaled != appsv1.RetainPersistentVolumeClaimRetentionPolicyType {
@@ -328,6 +348,7 @@ func checkPod(t *testing.T, pod corev1.PodSpec, claims ...string) {
 				"a read-only root, no capabilities and no service account token",
 				container.Name, pod.SecurityContext, own)
 		}
+
 		for _, m := range container.VolumeMounts {
 			if !slices.Contains(claims, m.Name) &&
 				!slices.ContainsFunc(pod.Volumes, func(v corev1.Volume) bool { return v.Name == m.Name }) {

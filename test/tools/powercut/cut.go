@@ -23,15 +23,18 @@ func runPowerCutRound(ctx context.Context, o options, s systemUnderTest) (got re
 		return got, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+
 	disk, err := startDiskServer(filepath.Join(dir, "disk"))
 	if err != nil {
 		return got, err
 	}
 	defer func() { err = errors.Join(err, disk.Close()) }()
+
 	layout := clusterLayout{binDir: o.binDir, workDir: dir, dataDir: disk.Dir}
 	if err := layout.allocateAddresses(); err != nil {
 		return got, err
 	}
+
 	c, err := s.newCluster(ctx, layout)
 	if err != nil {
 		return got, err
@@ -59,9 +62,11 @@ func runLoadAndCutPower(
 ) (got recordCounts, err error) {
 	starting, cancel := context.WithTimeout(ctx, clusterReadyTimeout)
 	defer cancel()
+
 	if err := c.start(starting); err != nil {
 		return got, errors.Join(err, c.kill())
 	}
+
 	l, err := createTopicAndProducer(starting, addrs)
 	if err == nil {
 		err = disk.Sync() // make the setup durable, as on a long-running cluster
@@ -69,12 +74,15 @@ func runLoadAndCutPower(
 	if err != nil {
 		return got, errors.Join(err, c.kill())
 	}
+
 	l.produceUntilPowerCut(ctx, loadDuration, c.kill)
 	if err := errors.Join(l.err, disk.CutPower()); err != nil {
 		return got, err
 	}
+
 	restarting, cancel := context.WithTimeout(ctx, clusterReadyTimeout)
 	defer cancel()
+
 	if err = c.start(restarting); err == nil {
 		got, err = l.verifyProducedRecords(restarting, addrs)
 	}

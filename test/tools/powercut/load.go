@@ -39,6 +39,7 @@ func createTopicAndProducer(ctx context.Context, addrs []string) (*producerLoad,
 	if err != nil {
 		return nil, err
 	}
+
 	for err = createTopic(ctx, cl); err != nil; err = createTopic(ctx, cl) {
 		select {
 		case <-ctx.Done():
@@ -47,6 +48,7 @@ func createTopicAndProducer(ctx context.Context, addrs []string) (*producerLoad,
 		case <-time.After(retryDelay):
 		}
 	}
+
 	return &producerLoad{client: cl, acknowledged: make([]atomic.Bool, recordsMax)},
 		produceToEveryPartition(ctx, cl, recordsMax)
 }
@@ -62,6 +64,7 @@ func createTopic(ctx context.Context, cl *kgo.Client) error {
 	t.Topic = topic
 	t.NumPartitions = partitions
 	t.ReplicationFactor = replicationFactor
+
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 10_000
 	req.Topics = append(req.Topics, t)
@@ -103,10 +106,12 @@ func (l *producerLoad) produceUntilPowerCut(ctx context.Context, loadDuration ti
 			})
 		}
 	}()
+
 	select {
 	case <-time.After(loadDuration):
 	case <-ctx.Done():
 	}
+
 	l.err = cut()
 	cancel()
 	<-ended
@@ -121,15 +126,18 @@ func (l *producerLoad) verifyProducedRecords(ctx context.Context, addrs []string
 		return got, err
 	}
 	defer cl.Close()
+
 	if err := produceToEveryPartition(ctx, cl, sentinelRecordNumber); err != nil {
 		return got, err
 	}
+
 	seen := make([]bool, recordsMax)
 	for left := partitions; left > 0; {
 		fetches := cl.PollFetches(ctx)
 		if ctx.Err() != nil {
 			return got, ctx.Err()
 		}
+
 		fetches.EachRecord(func(r *kgo.Record) {
 			switch n := binary.BigEndian.Uint64(r.Value); {
 			case n == sentinelRecordNumber:
@@ -142,6 +150,7 @@ func (l *producerLoad) verifyProducedRecords(ctx context.Context, addrs []string
 			}
 		})
 	}
+
 	for n := range seen {
 		if l.acknowledged[n].Load() {
 			got.acknowledged++
@@ -150,5 +159,6 @@ func (l *producerLoad) verifyProducedRecords(ctx context.Context, addrs []string
 			}
 		}
 	}
+
 	return got, nil
 }

@@ -57,10 +57,12 @@ func parseFlags(args []string) (o options, err error) {
 		"results file for all power cuts: a run resumes where the previous one ended; remove the file to start over")
 	f.DurationVar(&o.loadDurationMax, "load", 10*time.Second,
 		"the longest load before a cut; the shortest is half of it")
+
 	list := f.String("systems", "multiraftd,kafka-flush,kafka-default", "which systems")
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}
+
 	for name := range strings.SplitSeq(*list, ",") {
 		i := slices.IndexFunc(systemsUnderTest, func(s systemUnderTest) bool { return s.name == name })
 		if i < 0 {
@@ -68,6 +70,7 @@ func parseFlags(args []string) (o options, err error) {
 		}
 		o.systems = append(o.systems, systemsUnderTest[i])
 	}
+
 	if o.rounds < 1 || o.loadDurationMax <= 0 {
 		return o, fmt.Errorf("want -rounds 1 and a positive -load at least, not %d and %v", o.rounds, o.loadDurationMax)
 	}
@@ -88,16 +91,19 @@ func compareSystems(ctx context.Context, o options, out, progress io.Writer) err
 	if err != nil {
 		return err
 	}
+
 	failed := 0
 	for round := 1; round <= o.rounds; round++ {
 		for _, s := range o.systems {
 			if done.totalsFor(s.name).rounds >= round || ctx.Err() != nil {
 				continue
 			}
+
 			got, err := runPowerCutRound(ctx, o, s)
 			if ctx.Err() != nil {
 				break
 			}
+
 			fmt.Fprintf(progress, "%s, round %d: %s: %s\n",
 				time.Now().Format(time.TimeOnly), round, s.name, describeRound(got, err))
 			if err != nil {
@@ -107,6 +113,7 @@ func compareSystems(ctx context.Context, o options, out, progress io.Writer) err
 			}
 		}
 	}
+
 	printTotals(out, o.systems, done)
 	if failed > 0 {
 		return fmt.Errorf("%d rounds failed, and are not in the table: the same command again makes up for them",

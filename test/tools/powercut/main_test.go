@@ -17,10 +17,12 @@ func TestResultsAccumulateAcrossRuns(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	r, err := readResults(path)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var out strings.Builder
 	printTotals(&out, systemsUnderTest[:1], r)
 	if !strings.Contains(out.String(), "| multiraftd | 2 | 30 | 3 | 1 | 1 |") {

@@ -35,6 +35,7 @@ func readResults(path string) (*resultsFile, error) {
 		return nil, err
 	}
 	defer f.Close() // the file is only read, so a close error does not matter
+
 	for d := json.NewDecoder(f); ; {
 		var one roundResult
 		switch err := d.Decode(&one); {
@@ -54,10 +55,12 @@ func (r *resultsFile) add(system string, o recordCounts) error {
 	if err != nil {
 		return err
 	}
+
 	f, err := os.OpenFile(r.path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
 	}
+
 	_, err = f.Write(append(line, '\n'))
 	return errors.Join(err, f.Close())
 }

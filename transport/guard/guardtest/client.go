@@ -79,12 +79,14 @@ func NewClient(conn net.Conn, settings ...http2.Setting) *Client {
 			Settings:                map[http2.SettingID]uint32{},
 		},
 	}
+
 	c.headerEncoder = hpack.NewEncoder(&c.headerBlock)
 	c.framer.ReadMetaHeaders = hpack.NewDecoder(4096, nil) // default HPACK table size
 	c.framer.SetReuseFrames()
 	if _, err := conn.Write([]byte(http2.ClientPreface)); err == nil {
 		_ = c.framer.WriteSettings(settings...) // a write error shows up as ReceivedFrames.Closed
 	}
+
 	go c.readFramesLoop() // runs until the connection closes
 	return c
 }
@@ -104,6 +106,7 @@ func (c *Client) readFramesLoop() {
 			c.updateReceived(func(s *ReceivedFrames) { s.Closed = true })
 			return
 		}
+
 		switch f := f.(type) {
 		case *http2.SettingsFrame:
 			if !f.IsAck() {
@@ -114,6 +117,7 @@ func (c *Client) readFramesLoop() {
 						return nil
 					})
 				})
+
 				// A write error is ignored, because the next ReadFrame fails too.
 				_ = c.withWriteLock(c.framer.WriteSettingsAck)
 			}
@@ -149,6 +153,7 @@ func (c *Client) recordTrailers(f *http2.MetaHeadersFrame) {
 			message = h.Value
 		}
 	}
+
 	if code != "" {
 		c.updateReceived(func(s *ReceivedFrames) { s.recordStreamOutcome(f.StreamID, code+" "+message) })
 	}
@@ -183,9 +188,11 @@ func (c *Client) Await(ctx context.Context, cond func(*ReceivedFrames) bool) err
 		seen := fmt.Sprintf("%d streams ended, GOAWAY %q, closed %v",
 			len(c.received.StreamOutcomes), c.received.GoAwayReason, c.received.Closed)
 		c.mu.Unlock()
+
 		if ok {
 			return nil
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -205,6 +212,7 @@ func (c *Client) OpenStream(path string, extraHeaders ...hpack.HeaderField) (id 
 		{Name: "content-type", Value: "application/grpc"},
 		{Name: "te", Value: "trailers"},
 	}, extraHeaders...)
+
 	err = c.withWriteLock(func() error {
 		id = c.nextStreamID
 		c.nextStreamID += 2
@@ -214,6 +222,7 @@ func (c *Client) OpenStream(path string, extraHeaders ...hpack.HeaderField) (id 
 				return err
 			}
 		}
+
 		part := c.headerBlock.Next(FrameBytesMax)
 		err := c.framer.WriteHeaders(http2.HeadersFrameParam{
 			StreamID:      id,

@@ -74,6 +74,7 @@ func (a *Authority) Node(id uint64, hosts []string, until time.Time) (Pair, erro
 	if len(hosts) == 0 {
 		return Pair{}, errors.New("a node certificate requires at least one host name or IP address of the node")
 	}
+
 	for _, h := range hosts {
 		switch ip := net.ParseIP(h); {
 		case ip != nil:
@@ -84,6 +85,7 @@ func (a *Authority) Node(id uint64, hosts []string, until time.Time) (Pair, erro
 			t.DNSNames = append(t.DNSNames, h)
 		}
 	}
+
 	return a.sign(t)
 }
 
@@ -112,6 +114,7 @@ func newCertTemplate(name string, until time.Time) *x509.Certificate {
 		// NotAfter.
 		from = until
 	}
+
 	return &x509.Certificate{
 		Subject:   pkix.Name{Organization: []string{organization}, CommonName: name},
 		NotBefore: from.Add(-clockSkewAllowance),
@@ -129,23 +132,28 @@ func generateSignedCert(
 	if err != nil {
 		return p, nil, nil, err
 	}
+
 	t.SerialNumber, err = rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), serialNumberBits))
 	if err != nil {
 		return p, nil, nil, err
 	}
+
 	parent := t
 	signer := any(key)
 	if a != nil {
 		parent, signer = a.cert, a.key
 	}
+
 	der, err := x509.CreateCertificate(rand.Reader, t, parent, key.Public(), signer)
 	if err != nil {
 		return p, nil, nil, err
 	}
+
 	secret, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		return p, nil, nil, err
 	}
+
 	p.Cert = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 	p.Key = pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret})
 	cert, err = x509.ParseCertificate(der)
@@ -178,6 +186,7 @@ func createExclusive(name string, content []byte, mode os.FileMode) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = f.Write(content)
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return errors.Join(err, os.Remove(name))

@@ -59,6 +59,7 @@ func NewCommand(o *cli.Options) *cobra.Command {
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error { return b.run(cmd, args[0]) },
 	}
+
 	f := cmd.Flags()
 	f.StringVar(&b.intervalFlag, "every", "",
 		"run a backup at this `interval`, such as 1h, until stopped; without --keep, all restore points are kept")
@@ -82,10 +83,12 @@ func (b *backupOptions) run(cmd *cobra.Command, location string) error {
 	if err != nil {
 		return cli.UsageError(fmt.Errorf("invalid --keep %q: %w", b.restorePointsToKeepFlag, err))
 	}
+
 	place, err := b.s3.openLocation(location)
 	if err != nil {
 		return err
 	}
+
 	if !cmd.Flags().Changed("every") {
 		res, err := b.runBackup(cmd.Context(), cmd, place)
 		if err != nil {
@@ -93,6 +96,7 @@ func (b *backupOptions) run(cmd *cobra.Command, location string) error {
 		}
 		return printBackupResult(b.Options, cmd, location, res)
 	}
+
 	every, err := flagvalue.ParseInterval(b.intervalFlag)
 	if err != nil {
 		return cli.UsageError(fmt.Errorf("invalid --every %q: %w", b.intervalFlag, err))
@@ -103,6 +107,7 @@ func (b *backupOptions) run(cmd *cobra.Command, location string) error {
 	if err := b.Validate(); err != nil {
 		return err
 	}
+
 	return (&backupScheduler{
 		backupOptions: b,
 		cmd:           cmd,
@@ -168,9 +173,11 @@ func newBackupSummaryJSON(dir string, manifest *backup.Manifest) backupSummaryJS
 		ConsumerGroupCount: len(m.ConsumerGroups()),
 		RestorePointCount:  max(len(manifest.Points), 1),
 	}
+
 	if m.Access != nil {
 		v.UserCount = len(m.Access.Users)
 	}
+
 	for i := range m.Topics {
 		t := &m.Topics[i]
 		v.Topics = append(v.Topics, backupTopicJSON{t.Name, t.ID, len(t.Partitions), t.Records(), t.Bytes()})
@@ -200,6 +207,7 @@ func newBackupRunJSON(dir string, res *backup.Result) *backupRunJSON {
 		Topics:            []topicIncrementJSON{},
 		Warnings:          output.EmptyIfNil(res.Notes),
 	}
+
 	v.Holdback = res.Holdback
 	for _, t := range v.backupSummaryJSON.Topics {
 		added := res.Added[t.ID]
@@ -213,6 +221,7 @@ func printBackupResult(o *cli.Options, cmd *cobra.Command, dir string, res *back
 	for _, n := range res.Notes {
 		fmt.Fprintln(cmd.ErrOrStderr(), n)
 	}
+
 	if v.ConsumerGroupCount > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "consumer groups in the backup: %d\n", v.ConsumerGroupCount)
 	}
@@ -223,6 +232,7 @@ func printBackupResult(o *cli.Options, cmd *cobra.Command, dir string, res *back
 		fmt.Fprintf(cmd.ErrOrStderr(), "restore points: %d (the oldest was created at %s)\n",
 			v.RestorePointCount, formatUTC(res.Manifest.Points[0].Ended))
 	}
+
 	return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
 		fmt.Fprintln(w, "TOPIC\tPARTITIONS\tRECORDS\tBYTES\tNEW-RECORDS\tNEW-BYTES")
 		for _, t := range v.Topics {
@@ -244,10 +254,12 @@ command does not contact a cluster.`,
 			if err := o.Validate(); err != nil {
 				return err
 			}
+
 			place, err := s3.openLocation(args[0])
 			if err != nil {
 				return err
 			}
+
 			var progress backup.Progress
 			done := showProgress(cmd.ErrOrStderr(), &progress)
 			m, problems, err := backup.VerifyIn(cmd.Context(), place, &progress)
@@ -255,14 +267,17 @@ command does not contact a cluster.`,
 			if err != nil {
 				return err
 			}
+
 			v := struct {
 				OK       bool     `json:"ok"`
 				Problems []string `json:"problems"`
 				backupSummaryJSON
 			}{len(problems) == 0, []string{}, newBackupSummaryJSON(args[0], m)}
+
 			for _, p := range problems {
 				v.Problems = append(v.Problems, p.Error())
 			}
+
 			err = o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
 				if v.OK {
 					fmt.Fprintln(w, "TOPIC\tPARTITIONS\tRECORDS\tBYTES\tSTATUS")
@@ -270,6 +285,7 @@ command does not contact a cluster.`,
 						fmt.Fprintf(w, "%s\t%d\t%d\t%d\tOK\n", t.Name, t.Partitions, t.Records, t.Bytes)
 					}
 				}
+
 				for _, p := range v.Problems {
 					fmt.Fprintln(w, p)
 				}
@@ -294,6 +310,7 @@ func newShowCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
 			if err := o.Validate(); err != nil {
 				return err
 			}
+
 			var age time.Duration
 			var err error
 			if cmd.Flags().Changed("max-age") {
@@ -302,14 +319,17 @@ func newShowCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
 					return cli.UsageError(fmt.Errorf("invalid --max-age %q: %w", maxAge, err))
 				}
 			}
+
 			place, err := s3.openLocation(args[0])
 			if err != nil {
 				return err
 			}
+
 			all, err := backup.LoadFrom(cmd.Context(), place)
 			if err != nil {
 				return err
 			}
+
 			held, heldErr := backup.LoadHoldback(cmd.Context(), place, all)
 			m := all.Latest()
 			shown := struct {
@@ -318,6 +338,7 @@ func newShowCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
 				Points         []backup.Point   `json:"points,omitempty"`
 				Holdback       *backup.Holdback `json:"held_back,omitempty"`
 			}{m, len(m.ConsumerGroups()), all.Points, held}
+
 			removeCredentials(m, shown.Points)
 			err = o.PrintJSONOrText(cmd.OutOrStdout(), shown, func(w io.Writer) {
 				fmt.Fprintf(w, "CLUSTER\t%s\nBACKUP\t%s\nBEGAN\t%s\nENDED\t%s\nCONSUMER-GROUPS\t%d\n\n", m.Cluster,
@@ -331,6 +352,7 @@ func newShowCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
 					}
 					fmt.Fprintln(w)
 				}
+
 				fmt.Fprintln(w,
 					"TOPIC\tPARTITION\tSTART-OFFSET\tEND-OFFSET\tBYTES\tREPLICAS\tRETENTION\tRETENTION-BYTES")
 				for i := range m.Topics {
@@ -353,6 +375,7 @@ func newShowCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
 			return checkBackupAge(cmd.ErrOrStderr(), m.Began, held, age)
 		},
 	}
+
 	cmd.Flags().StringVar(&maxAge, "max-age", "", "for monitoring: exit with code 10 if the latest backup, "+
 		"or data that open transactions held back, is older than this `duration`, such as 2h")
 	return cmd
@@ -396,6 +419,7 @@ func showProgress(out io.Writer, p *backup.Progress) (stop func()) {
 		if s.Phase != last.Phase {
 			last = backup.State{Phase: s.Phase}
 		}
+
 		if s.Phase != "" {
 			fmt.Fprintf(out, "%s: %d of %d partitions, %d records, %s, %.1f MB/s\n",
 				s.Phase, s.Partitions, s.PartitionsAll, s.Records,

@@ -46,10 +46,12 @@ func (f *s3Flags) openLocation(location string) (backup.Place, error) {
 		dir, err := cliutil.ExpandHome(location)
 		return backup.Folder(dir), cli.UsageError(err)
 	}
+
 	c, err := f.bucketConfig(location)
 	if err != nil {
 		return nil, cli.UsageError(err)
 	}
+
 	b, err := bucket.Open(c)
 	return b, cli.UsageError(err)
 }
@@ -65,19 +67,23 @@ func (f *s3Flags) bucketConfig(location string) (c bucket.Config, err error) {
 		Region:          cmp.Or(f.region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
 		Profile:         os.Getenv("AWS_PROFILE"),
 	}
+
 	c.Addressing, err = parseAddressing(f.addressing)
 	if err != nil || f.useRole {
 		return c, err
 	}
+
 	if f.credentialsFile == "" {
 		c.CredentialsFile = os.Getenv("AWS_SHARED_CREDENTIALS_FILE")
 		c.AccessKey = os.Getenv("AWS_ACCESS_KEY_ID")
 		c.SecretKey = os.Getenv("AWS_SECRET_ACCESS_KEY")
 		c.SessionToken = os.Getenv("AWS_SESSION_TOKEN")
 	}
+
 	if err := cliutil.ExpandHomeInPaths(&c.CredentialsFile); err != nil {
 		return c, err
 	}
+
 	if home, err := os.UserHomeDir(); err == nil && c.CredentialsFile == "" {
 		if usual := filepath.Join(home, ".aws", "credentials"); pathExists(usual) {
 			c.CredentialsFile = usual

@@ -31,6 +31,7 @@ func TestS3FlagsOverrideEnvironment(t *testing.T) {
 		if err := flags.Parse([]string{tt.arg}); err != nil {
 			t.Fatal(err)
 		}
+
 		c, err := f.bucketConfig("s3://logs")
 		if (err != nil) != tt.invalid || c.AccessKey != tt.key || c.CredentialsFile != tt.file ||
 			c.UseRole != tt.useRole || c.Addressing != tt.addressing {

@@ -89,6 +89,7 @@ to the system's temporary directory unless you set --work-dir.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd, args[0]) },
 	}
+
 	f := cmd.Flags()
 	f.StringVar(&r.restoreTimeFlag, "until", "",
 		"test a point-in-time restore of the records stored before this `TIME`")
@@ -105,6 +106,7 @@ func (r *trialRestoreOptions) run(cmd *cobra.Command, location string) (err erro
 	if err := r.Validate(); err != nil {
 		return err
 	}
+
 	// Restore with compaction off, so that no record is removed before the restored topics are
 	// compared with the backup.
 	o := backup.RestoreOptions{
@@ -114,37 +116,45 @@ func (r *trialRestoreOptions) run(cmd *cobra.Command, location string) (err erro
 		Timeout:      r.Timeout,
 		Note:         func(n string) { fmt.Fprintln(cmd.ErrOrStderr(), n) },
 	}
+
 	o.Until, err = parseUntilFlag(cmd, r.restoreTimeFlag)
 	if err != nil {
 		return err
 	}
+
 	o.Place, err = r.s3.openLocation(location)
 	if err != nil {
 		return err
 	}
+
 	// Fail on an unreadable backup before starting a cluster.
 	if _, err := backup.LoadFrom(cmd.Context(), o.Place); err != nil {
 		return err
 	}
+
 	if r.multiraftdPath == "" {
 		r.multiraftdPath, err = findMultiraftd()
 		if err != nil {
 			return err
 		}
 	}
+
 	dir, err := os.MkdirTemp(r.workDir, "mrctl-rehearsal-")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+
 	cluster, err := startTempCluster(cmd.Context(), r.multiraftdPath, dir)
 	if err != nil {
 		return err
 	}
+
 	res, err := r.restoreAndCompare(cluster, cmd.ErrOrStderr(), o)
 	if err = errors.Join(err, cluster.stop()); err != nil {
 		return err
 	}
+
 	res.BackupLocation = location
 	return r.printResult(cmd, res)
 }
@@ -156,11 +166,13 @@ func findMultiraftd() (string, error) {
 	if runtime.GOOS == "windows" {
 		name += ".exe"
 	}
+
 	if self, err := os.Executable(); err == nil {
 		if beside := filepath.Join(filepath.Dir(self), name); pathExists(beside) {
 			return beside, nil
 		}
 	}
+
 	path, err := exec.LookPath(name)
 	if err != nil {
 		return "", cli.UsageError(errors.New("cannot start a temporary cluster for the test restore: " +
@@ -179,6 +191,7 @@ func (r *trialRestoreOptions) restoreAndCompare(
 	if err != nil {
 		return nil, err
 	}
+
 	res := &trialRestoreResult{Topics: []restoredTopicSummary{}}
 	once := func() (restored []backup.Restored, took float64, err error) {
 		o.Progress = &backup.Progress{}
@@ -188,6 +201,7 @@ func (r *trialRestoreOptions) restoreAndCompare(
 		done()
 		return restored, time.Since(began).Seconds(), err
 	}
+
 	restored, took, err := once()
 	if err == nil {
 		res.RestoreSeconds = took
@@ -198,6 +212,7 @@ func (r *trialRestoreOptions) restoreAndCompare(
 		o.Users = backup.UsersLeft
 		restored, res.CompareSeconds, err = once()
 	}
+
 	if err == nil {
 		err = res.checkRepeatRestoreWasNoOp(restored)
 	}
@@ -214,6 +229,7 @@ func (r *trialRestoreResult) checkRepeatRestoreWasNoOp(restored []backup.Restore
 			return fmt.Errorf("test restore of topic %s is incomplete: %d of %d records were restored",
 				t.Topic.Name, t.WereThere, t.Topic.Records())
 		}
+
 		r.Topics = append(r.Topics, restoredTopicSummary{
 			t.Topic.Name, len(t.Topic.Partitions), t.WereThere, t.Topic.Bytes(),
 		})
@@ -225,6 +241,7 @@ func (r *trialRestoreResult) checkRepeatRestoreWasNoOp(restored []backup.Restore
 			}
 		}
 	}
+
 	r.MatchesBackup = true
 	r.ConsumerGroupCount = len(groups)
 	return nil
@@ -236,6 +253,7 @@ func (r *trialRestoreOptions) printResult(cmd *cobra.Command, res *trialRestoreR
 		records = records + t.Records
 		size = size + t.Bytes
 	}
+
 	fmt.Fprintf(cmd.ErrOrStderr(), "the restored data matches the backup: %d records, %.1f MB, %d consumer groups. "+
 		"The restore took %.1f s and the comparison took %.1f s\n",
 		records, float64(size)/1e6, res.ConsumerGroupCount, res.RestoreSeconds, res.CompareSeconds)
@@ -263,11 +281,13 @@ func startTempCluster(ctx context.Context, binary, dir string) (*tempCluster, er
 	if err != nil {
 		return nil, err
 	}
+
 	r := &tempCluster{addr: fmt.Sprintf("127.0.0.1:%d", base+devClusterPortOffsets[0]), exited: make(chan struct{})}
 	// Run multiraftd under its own context, so that canceling ctx does not end the process.
 	// tempCluster.stop shuts it down cleanly instead.
 	running, terminate := context.WithCancel(context.WithoutCancel(ctx))
 	r.terminate = terminate
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	r.ctx = ctx
 	cmd := exec.CommandContext(running, binary, "dev", "--nodes", "1", "--base-port", fmt.Sprint(base),
@@ -275,6 +295,7 @@ func startTempCluster(ctx context.Context, binary, dir string) (*tempCluster, er
 	cmd.Stderr = &r.stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = tempClusterStopTimeout
+
 	started := make(chan error)
 	go func() {
 		// Lock this goroutine to its OS thread, so that the thread lives as long as the child
@@ -290,6 +311,7 @@ func startTempCluster(ctx context.Context, binary, dir string) (*tempCluster, er
 		}
 		close(r.exited)
 	}()
+
 	if err := <-started; err != nil {
 		terminate()
 		return nil, fmt.Errorf("%s: %w", binary, err)
@@ -305,6 +327,7 @@ func (r *tempCluster) stop() error {
 			r.exitErr, r.stderrTail())
 	default:
 	}
+
 	r.terminate()
 	<-r.exited
 	return nil

@@ -67,39 +67,47 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 			case f.Changed("replicas") && r.Replicas == 0:
 				return cli.UsageError(errors.New("--replicas must be at least 1"))
 			}
+
 			var err error
 			r.Users, err = parseUserRestorePolicy(users)
 			if err != nil {
 				return err
 			}
+
 			r.Until, err = parseUntilFlag(cmd, until)
 			if err != nil {
 				return err
 			}
+
 			r.Place, err = s3.openLocation(args[0])
 			if err != nil {
 				return err
 			}
+
 			c, err := o.OpenClient(cmd.Context())
 			if err != nil {
 				return err
 			}
+
 			var progress backup.Progress
 			began := time.Now()
 			done := showProgress(cmd.ErrOrStderr(), &progress)
 			r.Timeout = o.Timeout
 			r.Progress = &progress
 			r.Note = func(n string) { fmt.Fprintln(cmd.ErrOrStderr(), n) }
+
 			restored, err := backup.Restore(cmd.Context(), c, r)
 			done()
 			if err = errors.Join(err, c.Close()); err != nil {
 				printIncompleteRestore(cmd.ErrOrStderr(), restored)
 				return err
 			}
+
 			printThroughput(cmd.ErrOrStderr(), "restored", progress.State(), began)
 			return printRestoredTopics(o, cmd, restored)
 		},
 	}
+
 	f := cmd.Flags()
 	s3.bind(f)
 	f.StringVar(&until, "until", "", "restore only the data stored before this `TIME`")
@@ -128,6 +136,7 @@ func parseUntilFlag(cmd *cobra.Command, until string) (time.Time, error) {
 	if !cmd.Flags().Changed("until") {
 		return time.Time{}, nil
 	}
+
 	t, err := flagvalue.ParseTime(until, time.Local)
 	if err != nil {
 		return time.Time{}, cli.UsageError(fmt.Errorf("--until: %w", err))
@@ -135,6 +144,7 @@ func parseUntilFlag(cmd *cobra.Command, until string) (time.Time, error) {
 	if t.After(time.Now()) {
 		return time.Time{}, cli.UsageError(fmt.Errorf("--until %s is in the future (%s)", until, formatUTC(t)))
 	}
+
 	fmt.Fprintf(cmd.ErrOrStderr(), "restoring the data stored before %s\n", formatUTC(t))
 	if t.IsZero() {
 		// Avoid the zero time, which in RestoreOptions.Until means "restore everything".
@@ -161,6 +171,7 @@ func printIncompleteRestore(out io.Writer, restored []backup.Restored) {
 	if len(restored) == 0 {
 		return
 	}
+
 	const listedMax = 5
 	names := ""
 	for i, r := range restored {
@@ -173,6 +184,7 @@ func printIncompleteRestore(out io.Writer, restored []backup.Restored) {
 			names += " (possibly created)"
 		}
 	}
+
 	fmt.Fprintf(out, "the restore is incomplete. To resume it, rerun the command. "+
 		"To undo it, run mrctl topic delete on each topic listed here. Topics created:%s\n", names)
 }
@@ -196,23 +208,27 @@ func printRestoredTopics(o *cli.Options, cmd *cobra.Command, restored []backup.R
 		Renumbered []renumberedView `json:"renumbered"`
 		Groups     []groupView      `json:"consumer_groups"`
 	}
+
 	views := []view{}
 	for _, r := range restored {
 		v := view{
 			r.Topic.Name, r.As, r.ID, len(r.Topic.Partitions), r.Records, r.WereThere,
 			[]renumberedView{}, []groupView{},
 		}
+
 		for _, p := range r.Renumbered {
 			v.Renumbered = append(v.Renumbered, renumberedView(p))
 			fmt.Fprintf(cmd.ErrOrStderr(),
 				"%s/%d was renumbered to start at offset 0: every offset is %d lower than in the backup\n",
 				r.As, p.Partition, p.By)
 		}
+
 		for _, g := range r.Groups {
 			v.Groups = append(v.Groups, groupView(g))
 		}
 		views = append(views, v)
 	}
+
 	printRestoredConsumerGroups(cmd.ErrOrStderr(), restored)
 	return o.PrintJSONOrText(cmd.OutOrStdout(), views, func(w io.Writer) {
 		fmt.Fprintln(w, "TOPIC\tRESTORED-AS\tPARTITIONS\tRECORDS\tWERE-THERE")
@@ -232,6 +248,7 @@ func printRestoredConsumerGroups(out io.Writer, restored []backup.Restored) {
 			skipped[g.Name] = g.Left
 		}
 	}
+
 	listed, unlisted := 0, 0
 	for _, name := range slices.Sorted(maps.Keys(skipped)) {
 		switch {
@@ -241,10 +258,12 @@ func printRestoredConsumerGroups(out io.Writer, restored []backup.Restored) {
 			unlisted++
 			continue
 		}
+
 		listed++
 		fmt.Fprintf(out, "offsets of consumer group %s were not restored: %s\n",
 			quote.Printable(name), quote.Printable(skipped[name]))
 	}
+
 	if unlisted > 0 {
 		fmt.Fprintf(out, "offsets of %d more consumer groups were not restored; use -o json to list them\n", unlisted)
 	}

@@ -35,17 +35,20 @@ func (k *backupScheduler) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	next := last.Add(k.interval)
 	backoff := min(retryBackoffMin, k.interval)
 	if now := k.now(); next.After(now) {
 		k.logf("the latest backup started at %s; the next backup is due at %s", formatUTC(last), formatUTC(next))
 	}
+
 	for {
 		k.waitUntil(ctx, next)
 		if ctx.Err() != nil {
 			k.logf("stopped running scheduled backups; the completed backups remain in %s", k.location)
 			return nil
 		}
+
 		began := k.now()
 		err := k.runOnce(ctx)
 		switch {
@@ -60,8 +63,10 @@ func (k *backupScheduler) run(ctx context.Context) error {
 				err, formatUTC(last), formatUTC(next))
 			continue
 		}
+
 		last = began
 		backoff = min(retryBackoffMin, k.interval)
+
 		// If the next backup is already overdue, schedule it one interval after the start of the
 		// backup that just finished.
 		next = next.Add(k.interval)
@@ -76,6 +81,7 @@ func (k *backupScheduler) run(ctx context.Context) error {
 func (k *backupScheduler) lastBackupTime(ctx context.Context) (time.Time, error) {
 	loadCtx, cancel := context.WithTimeout(ctx, k.Timeout)
 	defer cancel()
+
 	m, err := backup.LoadFrom(loadCtx, k.destination)
 	if backup.IsNone(err) {
 		return time.Time{}, nil
@@ -92,19 +98,23 @@ func (k *backupScheduler) runOnce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	for _, n := range res.Notes {
 		k.logf("%s", n)
 	}
+
 	v := newBackupRunJSON(k.location, res)
 	v.ElapsedSeconds = k.now().Sub(began).Seconds()
 	if k.OutputFormat == "json" {
 		return k.PrintJSONOrText(k.cmd.OutOrStdout(), v, nil)
 	}
+
 	var records, bytes int64
 	for _, t := range v.Topics {
 		records = records + t.NewRecords
 		bytes = bytes + t.NewBytes
 	}
+
 	_, err = fmt.Fprintf(k.cmd.OutOrStdout(),
 		"%s  backed up %d new records (%.1f MB) in %.1fs; restore points: %d (the oldest was created at %s)\n",
 		formatUTC(v.FinishedAt), records, float64(bytes)/1e6,
@@ -127,6 +137,7 @@ func waitUntil(ctx context.Context, t time.Time) {
 		if left <= 0 {
 			return
 		}
+
 		timer := time.NewTimer(min(left, recheckInterval))
 		select {
 		case <-timer.C:
@@ -146,22 +157,26 @@ func (b *backupOptions) runBackup(
 	if err != nil {
 		return nil, err
 	}
+
 	var progress backup.Progress
 	began := time.Now()
 	shown := io.Discard
 	if b.intervalFlag == "" {
 		shown = cmd.ErrOrStderr()
 	}
+
 	done := showProgress(shown, &progress)
 	o := b.clientBackupOptions
 	o.Place = destination
 	o.Timeout = b.Timeout
 	o.Progress = &progress
+
 	res, err := backup.Backup(ctx, c, o)
 	done()
 	if err = errors.Join(err, c.Close()); err != nil {
 		return nil, err
 	}
+
 	printThroughput(shown, "backed up", progress.State(), began)
 	return res, nil
 }

@@ -41,15 +41,18 @@ func appendRecords(t *testing.T, cluster *clienttest.Cluster, topic string, n in
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	p, err := c.NewProducer(t.Context(), topic, client.ProducerConfig{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i := range n {
 		if _, err := p.Append(t.Context(), 0, client.Record{Value: fmt.Append(nil, i)}); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if err := p.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -70,6 +73,7 @@ func newTestScheduler(t *testing.T, c *clienttest.Cluster, dir string, waitsMax 
 	cmd := &cobra.Command{}
 	cmd.SetOut(&n.out)
 	cmd.SetErr(&n.stderr)
+
 	ctx, cancel := context.WithCancel(t.Context())
 	cmd.SetContext(ctx)
 	o := &cli.Options{NodeAddrs: strings.Join(c.Addrs(), ","), Timeout: 2 * time.Second, OutputFormat: "text"}
@@ -101,19 +105,23 @@ func TestSchedulerRunsHourlyAndKeepsLastN(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "backup")
 		c.CreateTopic("a", 1)
 		appendRecords(t, c, "a", 10)
+
 		n := newTestScheduler(t, c, dir, 6)
 		if err := n.backupScheduler.run(n.cmd.Context()); err != nil {
 			t.Fatal(err)
 		}
+
 		if fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s]" ||
 			strings.Count(n.out.String(), "\n") != 6 || !strings.Contains(n.out.String(), "backed up 10 new records") {
 			t.Errorf("the scheduler waited %v, want 0s then 5 times 1h, and 6 output lines including a backup of 10 "+
 				"new records:\n%s%s", n.waitDurations, n.out.String(), n.stderr.String())
 		}
+
 		m, err := backup.Load(dir)
 		if err != nil || len(m.Points) != 4 {
 			t.Errorf("backup.Load() = %+v, %v, want 4 restore points", m, err)
 		}
+
 		// After a restart, the scheduler must wait until the next hourly backup is due instead of
 		// making a backup immediately.
 		n = newTestScheduler(t, c, dir, 1)
@@ -138,12 +146,14 @@ func TestSchedulerRetriesAllButFirstBackup(t *testing.T) {
 			}
 			return clienttest.None
 		})
+
 		n := newTestScheduler(t, c, dir, 5)
 		n.Timeout = 50 * time.Millisecond
 		if err := n.backupScheduler.run(n.cmd.Context()); err == nil || len(n.waitDurations) != 1 {
 			t.Fatalf("run() with a failing first backup = %v with waits %v, want an error after one wait",
 				err, n.waitDurations)
 		}
+
 		leaderless = false
 		n = newTestScheduler(t, c, dir, 5)
 		wait := n.waitUntil
@@ -155,6 +165,7 @@ func TestSchedulerRetriesAllButFirstBackup(t *testing.T) {
 				n.Timeout = 50 * time.Millisecond
 			}
 		}
+
 		err := n.backupScheduler.run(n.cmd.Context())
 		if err != nil ||
 			fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1m0s 2m0s 57m0s]" &&
@@ -162,6 +173,7 @@ func TestSchedulerRetriesAllButFirstBackup(t *testing.T) {
 			t.Errorf("run() with two failing backups = %v with waits %v, want nil and waits 0s, 1h, 1m, 2m, "+
 				"then 57m or 1h:\n%s%s", err, n.waitDurations, n.out.String(), n.stderr.String())
 		}
+
 		stderr := n.stderr.String()
 		if strings.Count(stderr, "backup failed: ") != 2 || !strings.Contains(stderr, "retrying at") {
 			t.Errorf("the scheduler logged %q, want 2 failed backups and a retry time", stderr)

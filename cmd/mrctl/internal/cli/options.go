@@ -121,21 +121,26 @@ func (o *Options) OpenTracedClient(ctx context.Context, tracer client.Tracer) (*
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
+
 	var addrs []string
 	for a := range strings.SplitSeq(o.NodeAddrs, ",") {
 		addrs = append(addrs, strings.TrimSpace(a))
 	}
+
 	if err := cliutil.ExpandHomeInPaths(&o.tls.CA, &o.tls.Cert, &o.tls.Key); err != nil {
 		return nil, UsageError(err)
 	}
+
 	tlsConfig, problems := tlsfiles.ForClient(o.tls, o.tlsServerName)
 	if len(problems) > 0 {
 		return nil, UsageError(errors.New(strings.Join(problems, "; ")))
 	}
+
 	password, err := o.resolvePassword(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	cfg := client.Config{
 		Addrs:              addrs,
 		TLS:                tlsConfig,
@@ -145,6 +150,7 @@ func (o *Options) OpenTracedClient(ctx context.Context, tracer client.Tracer) (*
 		Logger:             o.newClientLogger(),
 		Tracer:             tracer,
 	}
+
 	cfg.DialOptions = o.DialOptions
 	c, err := client.OpenInRack(cfg, o.Rack)
 	if err != nil {
@@ -167,10 +173,12 @@ func (o *Options) resolvePassword(ctx context.Context) (string, error) {
 	if o.loginPassword != "" {
 		return o.loginPassword, nil
 	}
+
 	password, err := o.Login.Password()
 	if err != nil || password != "" || o.Login.User == "" {
 		return password, UsageError(err)
 	}
+
 	password, err = o.PromptPassword(ctx, "Password for "+o.Login.User+": ")
 	if errors.Is(err, ErrNoTerminal) {
 		return "", UsageError(fmt.Errorf("%w for user %s: use --password-file or set MULTIRAFT_PASSWORD",

@@ -14,6 +14,7 @@ func FuzzAddrFlag(f *testing.F) {
 	for _, s := range []string{defaultAddrs, "", ",", "a:1,", " a:1 , b:2 ", "[::1]:1", "a", "a:", "a:1;b:2"} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, s string) {
 		o := Options{NodeAddrs: s, Timeout: time.Second, OutputFormat: "text"}
 		c, err := o.OpenClient(t.Context())
@@ -24,12 +25,14 @@ func FuzzAddrFlag(f *testing.F) {
 			}
 			return
 		}
+
 		for part := range strings.SplitSeq(s, ",") {
 			part = strings.TrimSpace(part)
 			if part == "" || !strings.Contains(part, ":") {
 				t.Errorf("OpenClient(--addr %q) accepted %q, want an error because it is not host:port", s, part)
 			}
 		}
+
 		if err := c.Close(); err != nil {
 			t.Error(err)
 		}
@@ -57,6 +60,7 @@ func TestPasswordPromptsAtTerminal(t *testing.T) {
 	if password, err := o.resolvePassword(t.Context()); password != "y" || err != nil {
 		t.Errorf("resolvePassword() = %q, %v, want the typed password y", password, err)
 	}
+
 	o.PromptPassword = func(context.Context, string) (string, error) { return "", ErrNoTerminal }
 	if _, err := o.resolvePassword(t.Context()); ExitCode(err) != ExitUsage {
 		t.Errorf("resolvePassword() without a terminal = %v, want a usage error", err)

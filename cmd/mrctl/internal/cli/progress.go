@@ -23,6 +23,7 @@ func RunPeriodically(interval time.Duration, f func()) (stop func()) {
 		defer close(ended)
 		tick := time.NewTicker(interval)
 		defer tick.Stop()
+
 		for {
 			select {
 			case <-tick.C:
@@ -32,6 +33,7 @@ func RunPeriodically(interval time.Duration, f func()) (stop func()) {
 			}
 		}
 	}()
+
 	return func() {
 		close(done)
 		<-ended
@@ -72,11 +74,13 @@ func (o *Options) pollProgress(
 		if err != nil {
 			return err
 		}
+
 		if state != last {
 			last = state
 			changed = time.Now()
 			fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", label, state)
 		}
+
 		if done {
 			return nil
 		}
@@ -84,6 +88,7 @@ func (o *Options) pollProgress(
 			return fmt.Errorf("%s: no progress for %v (last status: %s); mrctl stopped waiting, but the operation "+
 				"continues in the cluster. Rerun the command to keep watching", label, o.Timeout, last)
 		}
+
 		select {
 		case <-cmd.Context().Done():
 			return stoppedWaitingError(label, cmd.Context().Err())

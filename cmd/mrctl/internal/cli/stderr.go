@@ -39,10 +39,12 @@ func (s plainLogHandler) Handle(_ context.Context, r slog.Record) error {
 		details = append(details, a.Key+" "+a.Value.String())
 		return true
 	})
+
 	message := strings.TrimPrefix(r.Message, "multiraftd: ")
 	if len(details) > 0 {
 		message += ": " + strings.Join(details, ", ")
 	}
+
 	_, err := fmt.Fprintf(s, "mrctl: %s\n", quote.Printable(message))
 	return err
 }

@@ -20,26 +20,32 @@ func (o *Options) promptTerminal(ctx context.Context, question string) (string, 
 	if runtime.GOOS == "windows" {
 		name = "CONIN$"
 	}
+
 	tty, err := os.OpenFile(name, os.O_RDWR, 0)
 	if err != nil {
 		return "", ErrNoTerminal
 	}
+
 	fd := int(tty.Fd())
 	before, err := term.GetState(fd)
 	if err != nil {
 		return "", errors.Join(ErrNoTerminal, tty.Close())
 	}
+
 	fmt.Fprint(o.Stderr, question)
 	defer fmt.Fprintln(o.Stderr) // end the prompt line, because the user's Enter is not echoed
+
 	type input struct {
 		text []byte
 		err  error
 	}
+
 	inputs := make(chan input, 1)
 	go func() {
 		text, err := term.ReadPassword(fd)
 		inputs <- input{text, err}
 	}()
+
 	select {
 	case a := <-inputs:
 		return string(a.text), errors.Join(a.err, tty.Close())

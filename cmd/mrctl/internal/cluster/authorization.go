@@ -36,6 +36,7 @@ to them too. See "mrctl cluster authentication".`,
 				if err := c.SetAuthorization(ctx, on); err != nil {
 					return err
 				}
+
 				v := struct {
 					Authorization bool `json:"authorization"`
 				}{on}
@@ -83,6 +84,7 @@ every running node must be able to authenticate.`,
 				if err := c.SetAuthenticationRequired(ctx, required); err != nil {
 					return err
 				}
+
 				v := struct {
 					AuthenticationRequired bool `json:"authentication_required"`
 				}{required}

@@ -25,6 +25,7 @@ func NewCommand(o *cli.Options) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: cli.RequireSubcommand,
 	}
+
 	cmd.AddCommand(newStatusCommand(o), newHealthCommand(o), newRebalanceCommand(o), newFinalizeUpgradeCommand(o),
 		newAuthorizationCommand(o), newAuthenticationCommand(o), newUndeletePeriodCommand(o))
 	return cmd
@@ -67,6 +68,7 @@ func newClusterStatus(st *multiraftv1.ClusterStatusResponse) *clusterStatus {
 		ClusterVersion:            st.GetVersion(),
 		LastDisasterRecoveryID:    formatRecoveryID(st.GetRecovery()),
 	}
+
 	s.AuthenticationRequired = st.GetAuthenticationRequired()
 	for _, n := range st.GetNodes() {
 		s.Nodes = append(s.Nodes, nodeStatus{
@@ -74,6 +76,7 @@ func newClusterStatus(st *multiraftv1.ClusterStatusResponse) *clusterStatus {
 			n.GetReplicas(), n.GetDraining(), n.GetVersion(),
 		})
 	}
+
 	return s
 }
 
@@ -84,11 +87,13 @@ func (s *clusterStatus) writeText(w io.Writer) {
 			down = append(down, n.ID)
 		}
 	}
+
 	fmt.Fprintf(w, "Cluster ID:\t%s\n", s.ClusterID)
 	fmt.Fprintf(w, "Version:\t%d\n", s.ClusterVersion)
 	if s.LastDisasterRecoveryID != "" {
 		fmt.Fprintf(w, "Recovery:\t%s\n", s.LastDisasterRecoveryID)
 	}
+
 	fmt.Fprintf(w, "Authentication:\t%s\n", formatAuthentication(s.AuthenticationRequired))
 	fmt.Fprintf(w, "Metadata leader:\t%s\n", output.FormatIDOrNone(s.MetadataLeader))
 	fmt.Fprintf(w, "Raft groups:\t%d\n", s.RaftGroupCount)
@@ -160,11 +165,13 @@ func newHealthCommand(o *cli.Options) *cobra.Command {
 				if err != nil {
 					return err
 				}
+
 				h := &clusterHealth{
 					Healthy:          resp.GetHealthy(),
 					UnhealthyReasons: output.ConvertHealthReasons(resp.GetReasons()),
 					Notes:            output.ConvertHealthReasons(resp.GetNotes()),
 				}
+
 				if err := o.PrintJSONOrText(cmd.OutOrStdout(), h, h.writeText); err != nil {
 					return err
 				}

@@ -53,6 +53,7 @@ The command fails if the pack is readable, or if another replica may have an int
 			} else {
 				req.FirstOffset, req.LastOffset, err = parseOffsetRange(offsets)
 			}
+
 			if err != nil {
 				return err
 			}
@@ -66,6 +67,7 @@ The command fails if the pack is readable, or if another replica may have an int
 			})
 		},
 	}
+
 	cmd.Flags().StringVar(&offsets, "confirm", "",
 		"permanently delete the pack with these `offsets`, given as FIRST-LAST")
 	return cmd
@@ -103,6 +105,7 @@ func findCorruptPack(ctx context.Context, o *cli.Options, topic string, p uint32
 		case resp.GetNextOffset() <= from:
 			return 0, 0, fmt.Errorf("nothing to drop: the leader of partition %s/%d has no corrupt pack", topic, p)
 		}
+
 		from = resp.GetNextOffset()
 	}
 }
@@ -134,6 +137,7 @@ func printPackDrop(
 		LastAppendTimeMs:  pack.GetLastAppendTimeMs(),
 		HasTombstones:     pack.GetHasTombstones(),
 	}
+
 	if err := o.PrintJSONOrText(cmd.OutOrStdout(), r, r.writeText); err != nil {
 		return err
 	}

@@ -25,6 +25,7 @@ func NewRaftGroupCommand(o *cli.Options) *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE:    cli.RequireSubcommand,
 	}
+
 	cmd.AddCommand(&cobra.Command{
 		Use:   "describe ID",
 		Short: "Show the state reported by each replica of a Raft group",
@@ -41,6 +42,7 @@ GROUP column of "mrctl topic describe".`,
 					"the Raft group ID must be a number, not %q; for a consumer group, run: %s",
 					args[0], quote.Command("mrctl consumer describe %s", args[0])))
 			}
+
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.DescribeGroup(ctx, id)
 				if err != nil {
@@ -180,6 +182,7 @@ func newRaftGroupDescription(g *multiraftv1.DescribeGroupResponse) *raftGroupDes
 		Replicas:    []replicaStatus{},
 		LostRanges:  newLostOffsetRanges(g.GetLost()),
 	}
+
 	for _, r := range g.GetReplicas() {
 		d.Replicas = append(d.Replicas, replicaStatus{
 			NodeID:             r.GetNodeId(),
@@ -205,6 +208,7 @@ func newRaftGroupDescription(g *multiraftv1.DescribeGroupResponse) *raftGroupDes
 			RaftInternals:      newReplicaRaftInternals(r.GetDetail()),
 		})
 	}
+
 	return d
 }
 
@@ -212,6 +216,7 @@ func newReplicaRaftInternals(d *multiraftv1.ReplicaDetail) *replicaRaftInternals
 	if d == nil {
 		return nil
 	}
+
 	v := &replicaRaftInternals{
 		VotedFor:                 d.GetVote(),
 		StorageGeneration:        d.GetGeneration(),
@@ -224,12 +229,14 @@ func newReplicaRaftInternals(d *multiraftv1.ReplicaDetail) *replicaRaftInternals
 		MemberProgress:           []replicationProgress{},
 		LatestEntries:            []logEntrySummary{},
 	}
+
 	for _, m := range d.GetMembers() {
 		v.MemberProgress = append(v.MemberProgress, replicationProgress{
 			m.GetReplicaId(), m.GetNodeId(), m.GetVoter(), output.EnumName(m.GetState(), "MEMBER_STATE_"),
 			m.GetMatch(), m.GetNext(), m.GetActive(), m.GetPaused(), m.GetInflight(), m.GetPendingSnapshot(),
 		})
 	}
+
 	for _, e := range d.GetEntries() {
 		v.LatestEntries = append(v.LatestEntries, logEntrySummary{
 			e.GetIndex(), e.GetTerm(), e.GetKind(), e.GetAppends(), e.GetBytes(), e.GetTimeMs(),
@@ -249,6 +256,7 @@ func (d *raftGroupDescription) writeText(w io.Writer) {
 		}
 		fmt.Fprintln(w)
 	}
+
 	fmt.Fprintln(w,
 		"NODE\tREPLICA\tROLE\tLEADER\tRAFT-TERM\tRAFT-INDEX\tRAFT-COMMIT\tRAFT-APPLIED-INDEX\tLOG-START-OFFSET\tHIGH-WATERMARK\tHASH\tVOTERS\tLEARNERS\tERRORS")
 	for _, r := range d.Replicas {
@@ -261,6 +269,7 @@ func (d *raftGroupDescription) writeText(w io.Writer) {
 			r.CommitIndex, r.AppliedIndex, r.LogStartOffset, r.HighWatermark, r.AppliedEntriesHash,
 			output.FormatList(r.Voters), output.FormatList(r.Learners), failure)
 	}
+
 	fmt.Fprintln(w,
 		"\nNODE\tQUIET\tMAILBOX\tVOTE\tPROPOSALS\tREADS\tREADERS\tUNSYNCED\tSNAPSHOTS-OUT\tSNAPSHOT-IN\tGENERATION")
 	for _, r := range d.Replicas {
@@ -268,12 +277,14 @@ func (d *raftGroupDescription) writeText(w io.Writer) {
 			fmt.Fprintf(w, "%d\t%t\t%d\t(no response)\n", r.NodeID, r.Quiesced, r.QueuedMessageCount)
 			continue
 		}
+
 		v := r.RaftInternals
 		fmt.Fprintf(w, "%d\t%t\t%d\t%s\t%d\t%d\t%d\t%d\t%d\t%t\t%d\n", r.NodeID, r.Quiesced, r.QueuedMessageCount,
 			output.FormatIDOrNone(v.VotedFor), v.PendingProposals, v.PendingLinearizableReads, v.ReadersAwaitingRecords,
 			v.UnsyncedWrites,
 			v.OutgoingSnapshots, v.ReceivingSnapshot, v.StorageGeneration)
 	}
+
 	for _, r := range d.Replicas {
 		if r.Role == "leader" && r.RaftInternals != nil {
 			r.RaftInternals.writeProgressAndEntries(w, r.NodeID)
@@ -291,6 +302,7 @@ func (v *replicaRaftInternals) writeProgressAndEntries(w io.Writer, node uint64)
 			m.MatchIndex, m.NextIndex, m.RecentlyActive, m.Paused, m.InflightMessages,
 			output.FormatIDOrNone(m.PendingSnapshotIndex))
 	}
+
 	fmt.Fprintln(w, "\nLatest Raft log entries:\n\nINDEX\tTERM\tKIND\tAPPENDS\tBYTES\tTIME")
 	for _, e := range v.LatestEntries {
 		at := "-"

@@ -34,10 +34,12 @@ DURATION ago is purged immediately.`,
 					"invalid duration %q: want a value such as 24h, "+
 						"90m or 0 that is a whole number of milliseconds", args[0]))
 			}
+
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				if err := c.KeepDeletedTopics(ctx, keep); err != nil {
 					return err
 				}
+
 				v := struct {
 					KeepMs int64 `json:"keep_ms"`
 				}{keep.Milliseconds()}

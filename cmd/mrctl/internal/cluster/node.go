@@ -27,6 +27,7 @@ func NewNodeCommand(o *cli.Options) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: cli.RequireSubcommand,
 	}
+
 	cmd.AddCommand(newNodeListCommand(o), newNodeDrainCommand(o), newNodeRemoveCommand(o), newNodeCanStopCommand(o))
 	return cmd
 }
@@ -88,6 +89,7 @@ have already moved.`,
 			if err != nil {
 				return err
 			}
+
 			var resp *multiraftv1.DrainNodeResponse
 			err = o.PollUntilDone(cmd, fmt.Sprintf("node %d", id),
 				func(ctx context.Context, c *client.Client) (string, bool, error) {
@@ -101,6 +103,7 @@ have already moved.`,
 			if err != nil {
 				return err
 			}
+
 			d := drainResult{id, resp.GetDone(), resp.GetReplicasLeft(), resp.GetLeadersLeft(), resp.GetVotes(), cancel}
 			return o.PrintJSONOrText(cmd.OutOrStdout(), d, func(w io.Writer) {
 				status := "DRAINED"
@@ -112,6 +115,7 @@ have already moved.`,
 			})
 		},
 	}
+
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "stop the drain and let the node accept replicas again")
 	return cmd
 }
@@ -123,6 +127,7 @@ func formatDrainProgress(r *multiraftv1.DrainNodeResponse, cancel bool) string {
 	case r.GetDone():
 		return "drained; no replicas or leaders remain on the node"
 	}
+
 	s := fmt.Sprintf("%d replicas and %d leaders left to move off the node", r.GetReplicasLeft(), r.GetLeadersLeft())
 	if r.GetVotes() {
 		s += ", and the node is still a voter in the metadata Raft group"
@@ -153,10 +158,12 @@ If the node is permanently lost and cannot be drained, use --force.`,
 			if err != nil {
 				return err
 			}
+
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				if err := c.RemoveNode(ctx, id, force); err != nil {
 					return err
 				}
+
 				v := struct {
 					Node    uint64 `json:"node"`
 					Removed bool   `json:"removed"`
@@ -167,6 +174,7 @@ If the node is permanently lost and cannot be drained, use --force.`,
 			})
 		},
 	}
+
 	cmd.Flags().BoolVar(&force, "force", false, "remove a permanently lost node even though it still has replicas")
 	return cmd
 }
@@ -204,6 +212,7 @@ with code 10.`,
 				return cli.UsageError(fmt.Errorf("%s needs ID or --rack NAME, and checks only one node or rack",
 					cmd.CommandPath()))
 			}
+
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				if err := v.queryCluster(ctx, c); err != nil {
 					return err
@@ -218,6 +227,7 @@ with code 10.`,
 			})
 		},
 	}
+
 	cmd.Flags().StringVar(&rack, "rack", "", "check all nodes of the rack with this `name` instead of one node")
 	return cmd
 }
@@ -231,6 +241,7 @@ func (v *nodeCanStopResult) queryCluster(ctx context.Context, c *client.Client) 
 	} else {
 		resp, err = c.CanStop(ctx, v.Node)
 	}
+
 	v.CanStop = resp.GetCanStop()
 	v.BlockingReasons = output.ConvertHealthReasons(resp.GetReasons())
 	v.Notes = output.ConvertHealthReasons(resp.GetNotes())

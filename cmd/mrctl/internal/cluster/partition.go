@@ -31,6 +31,7 @@ func NewPartitionCommand(o *cli.Options) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: cli.RequireSubcommand,
 	}
+
 	cmd.AddCommand(newMoveCommand(o), newUnpinCommand(o), newTransferLeaderCommand(o), newDropCorruptPackCommand(o))
 	return cmd
 }
@@ -110,10 +111,12 @@ until you run "mrctl partition unpin".`,
 			case !cmd.Flags().Changed("to"):
 				return cli.UsageError(fmt.Errorf("%s needs --to or --cancel", cmd.CommandPath()))
 			}
+
 			nodes, err := parseNodeIDs(to)
 			if err != nil {
 				return err
 			}
+
 			if !fewer {
 				if err := checkMoveKeepsEnoughReplicas(o, cmd, args[0], p, nodes); err != nil {
 					return err
@@ -122,6 +125,7 @@ until you run "mrctl partition unpin".`,
 			return movePartition(o, cmd, args[0], p, nodes, noWait)
 		},
 	}
+
 	cmd.Flags().StringVar(&to, "to", "",
 		"comma-separated IDs of all `nodes` that should have a replica; the first becomes the leader")
 	cmd.Flags().BoolVar(&noWait, "no-wait", false,
@@ -146,6 +150,7 @@ func cancelMove(o *cli.Options, cmd *cobra.Command, topic string, partition uint
 			} else if resp, err = c.CancelMove(ctx, topic, partition); resp.GetDone() {
 				status = "NOT MOVING"
 			}
+
 			if err != nil {
 				return "", false, err
 			}
@@ -165,11 +170,13 @@ func printMoveResult(o *cli.Options, cmd *cobra.Command, m partitionMoveResult, 
 		fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: warning: on these nodes, the partition stops if rack %s fails\n",
 			m.Topic, m.Partition, quote.Printable(m.QuorumCriticalRack))
 	}
+
 	if m.Pinned {
 		fmt.Fprintf(cmd.ErrOrStderr(),
 			"%s/%d: the partition is pinned, so rebalancing skips it; to unpin it, run: %s\n", m.Topic, m.Partition,
 			quote.Command("mrctl partition unpin %s %s", m.Topic, m.Partition))
 	}
+
 	return o.PrintJSONOrText(cmd.OutOrStdout(), m, func(w io.Writer) {
 		fmt.Fprintf(w, "TOPIC\tPARTITION\tSTATUS\tREPLICAS\n%s\t%d\t%s\t%s\n", m.Topic, m.Partition, status,
 			output.FormatList(m.Voters))
@@ -187,18 +194,22 @@ func checkMoveKeepsEnoughReplicas(
 		if err != nil {
 			return err
 		}
+
 		now := desc.GetPartitions()[0].GetReplicas()
 		if len(nodes) >= len(now) {
 			return nil
 		}
+
 		topics, err := c.ListTopics(ctx)
 		if err != nil {
 			return err
 		}
+
 		i := slices.IndexFunc(topics, func(t *multiraftv1.TopicSummary) bool { return t.GetName() == topic })
 		if i >= 0 && len(nodes) >= int(topics[i].GetReplicas()) {
 			return nil
 		}
+
 		return cli.UsageError(fmt.Errorf("partition %s/%d has %d replicas (on nodes %v), and this move would reduce "+
 			"the replica count to %d. In --to, list every node that should have a replica, "+
 			"or add --fewer-copies to confirm the reduction",
@@ -218,6 +229,7 @@ func movePartition(
 			} else {
 				resp, err = c.MoveProgress(ctx, topic, partition, resp.GetTargetId())
 			}
+
 			if err != nil {
 				return "", false, err
 			}
@@ -233,6 +245,7 @@ func movePartition(
 	if resp.GetDone() {
 		transferLeaderAfterMove(o, cmd, topic, partition, nodes[0])
 	}
+
 	m := newPartitionMoveResult(topic, partition, resp)
 	status := "MOVED"
 	if !m.Done {
@@ -276,10 +289,12 @@ func sameNodes(a, b []uint64) bool {
 	if len(a) != len(b) {
 		return false
 	}
+
 	in := map[uint64]bool{}
 	for _, n := range a {
 		in[n] = true
 	}
+
 	for _, n := range b {
 		if !in[n] {
 			return false
@@ -303,22 +318,26 @@ func newTransferLeaderCommand(o *cli.Options) *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				leader, err := c.TransferLeader(ctx, args[0], p, to)
 				if err != nil {
 					return err
 				}
+
 				v := struct {
 					Topic     string `json:"topic"`
 					Partition uint32 `json:"partition"`
 					Leader    uint64 `json:"leader"`
 				}{args[0], p, leader}
+
 				return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
 					fmt.Fprintf(w, "TOPIC\tPARTITION\tLEADER\n%s\t%d\t%d\n", args[0], p, leader)
 				})
 			})
 		},
 	}
+
 	cmd.Flags().Uint64Var(&to, "to", 0,
 		"ID of the `node` that should become the leader; the node must have a replica (required)")
 	cliutil.RequireFlags(cmd, "to")

@@ -41,16 +41,19 @@ The text output lists the first 20 planned moves, and the JSON output the first 
 			if pause && resume {
 				return cli.UsageError(errors.New("--pause cannot be used with --resume"))
 			}
+
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				if pause || resume {
 					if err := c.SetRebalancing(ctx, resume); err != nil {
 						return err
 					}
 				}
+
 				resp, err := c.DescribeRebalancing(ctx)
 				if err != nil {
 					return err
 				}
+
 				s := newRebalanceStatus(resp)
 				if pause || resume {
 					// Report the state that --pause or --resume has just set. resp may still show
@@ -61,6 +64,7 @@ The text output lists the first 20 planned moves, and the JSON output the first 
 			})
 		},
 	}
+
 	cmd.Flags().BoolVar(&pause, "pause", false, "turn rebalancing off; the moves in progress finish")
 	cmd.Flags().BoolVar(&resume, "resume", false, "turn rebalancing on")
 	return cmd
@@ -118,6 +122,7 @@ func newRebalanceStatus(r *multiraftv1.DescribeRebalancingResponse) *rebalanceSt
 		PinnedPartitions:      []pinnedPartition{},
 		PinnedPartitionCount:  r.GetPinnedCount(),
 	}
+
 	for _, p := range r.GetPinned() {
 		s.PinnedPartitions = append(s.PinnedPartitions, pinnedPartition{p.GetTopic(), p.GetPartition()})
 	}
@@ -161,11 +166,13 @@ func (s *rebalanceStatus) writeText(w io.Writer) {
 	if s.Enabled {
 		onOrOff = "on"
 	}
+
 	fmt.Fprintf(w, "Rebalancing:\t%s\nState:\t%s\n", onOrOff, s.describeState())
 	if s.HasPlan {
 		fmt.Fprintf(w, "Completed moves:\t%v\nRunning moves:\t%v\nPlanned moves:\t%v\n",
 			s.CompletedMoves, s.RunningMoves.moveTotals, s.PlannedMoves.moveTotals)
 	}
+
 	if s.PinnedPartitionCount > 0 {
 		var names []string
 		for _, p := range s.PinnedPartitions[:min(len(s.PinnedPartitions), rebalanceTextRowsMax)] {
@@ -176,6 +183,7 @@ func (s *rebalanceStatus) writeText(w io.Writer) {
 		}
 		fmt.Fprintf(w, "Pinned partitions:\t%s\n", strings.Join(names, " "))
 	}
+
 	if s.RunningMoves.Count+s.PlannedMoves.Count > 0 {
 		fmt.Fprintln(w, "\nTOPIC\tPARTITION\tFROM\tTO\tSIZE\tREASON\tSTATE")
 		s.RunningMoves.writeRows(w, "running")
@@ -210,6 +218,7 @@ pinned after "mrctl partition move" or a Kafka partition reassignment.`,
 				return cli.UsageError(fmt.Errorf("unexpected argument %q: %s takes only TOPIC and PARTITION",
 					args[2], cmd.CommandPath()))
 			}
+
 			var partition uint32
 			if len(args) == 2 {
 				partition, err = parsePartition(args[1])
@@ -217,19 +226,23 @@ pinned after "mrctl partition move" or a Kafka partition reassignment.`,
 					return err
 				}
 			}
+
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) (err error) {
 				v := struct {
 					Topic    string `json:"topic"`
 					Unpinned uint32 `json:"unpinned"`
 				}{Topic: args[0]}
+
 				if len(args) == 2 {
 					v.Unpinned, err = c.UnpinPartition(ctx, v.Topic, partition)
 				} else {
 					v.Unpinned, err = c.UnpinTopic(ctx, v.Topic)
 				}
+
 				if err != nil {
 					return err
 				}
+
 				return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
 					fmt.Fprintf(w, "TOPIC\tUNPINNED-PARTITIONS\n%s\t%d\n", v.Topic, v.Unpinned)
 				})

@@ -13,6 +13,7 @@ func TestRebalanceTextTruncatesLongLists(t *testing.T) {
 		Planned:     &multiraftv1.AutomaticMoves{Count: 5000, Bytes: 7e9},
 		PinnedCount: 2000,
 	}
+
 	for i := range uint32(1000) {
 		resp.Planned.Moves = append(resp.Planned.Moves, &multiraftv1.AutomaticMove{
 			Topic:     "t",
@@ -24,6 +25,7 @@ func TestRebalanceTextTruncatesLongLists(t *testing.T) {
 		})
 		resp.Pinned = append(resp.Pinned, &multiraftv1.PinnedPartition{Topic: "p", Partition: i})
 	}
+
 	var out strings.Builder
 	newRebalanceStatus(resp).writeText(&out)
 	for _, want := range []string{

@@ -28,6 +28,7 @@ func NewCommand(o *cli.Options) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: cli.RequireSubcommand,
 	}
+
 	cmd.AddCommand(newListCommand(o), newDescribeCommand(o), newResetCommand(o), newDeleteCommand(o))
 	return cmd
 }
@@ -60,6 +61,7 @@ func newListCommand(o *cli.Options) *cobra.Command {
 				if len(groups) == 0 {
 					o.WarnIfAnonymous(ctx, c)
 				}
+
 				lines := make([]consumerGroupSummary, 0, len(groups))
 				for _, g := range groups {
 					lines = append(lines, consumerGroupSummary{
@@ -72,6 +74,7 @@ func newListCommand(o *cli.Options) *cobra.Command {
 						LagCause:          lagCauseName(g.GetCause()),
 					})
 				}
+
 				return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) {
 					fmt.Fprintln(w, "GROUP\tSTATE\tMEMBERS\tCOORDINATOR\tLAG-SECONDS\tCAUSE")
 					for _, l := range lines {
@@ -173,6 +176,7 @@ func newConsumerGroupDescription(g *multiraftv1.DescribeConsumerGroupResponse) *
 		Partitions:        []partitionLag{},
 		Notes:             output.ConvertHealthReasons(g.GetNotes()),
 	}
+
 	for _, m := range g.GetMembers() {
 		member := consumerMember{
 			ID:              m.GetMemberId(),
@@ -181,11 +185,13 @@ func newConsumerGroupDescription(g *multiraftv1.DescribeConsumerGroupResponse) *
 			Host:            m.GetHost(),
 			Partitions:      []topicPartition{},
 		}
+
 		for _, p := range m.GetPartitions() {
 			member.Partitions = append(member.Partitions, topicPartition{p.GetTopic(), p.GetPartition()})
 		}
 		d.Members = append(d.Members, member)
 	}
+
 	for _, p := range g.GetPositions() {
 		d.Partitions = append(d.Partitions, partitionLag{
 			Topic:                   p.GetTopic(),
@@ -202,6 +208,7 @@ func newConsumerGroupDescription(g *multiraftv1.DescribeConsumerGroupResponse) *
 			TotalLagSeconds:         millisToSeconds(p.TotalLagMs),
 		})
 	}
+
 	return d
 }
 
@@ -228,10 +235,12 @@ func (d *consumerGroupDescription) writeText(w io.Writer) {
 	if len(d.Members) > 0 {
 		fmt.Fprintln(w, "\nMEMBER-ID\tINSTANCE\tCLIENT-ID\tHOST\tPARTITIONS")
 	}
+
 	for _, m := range d.Members {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\n", quote.Printable(m.ID), output.DashIfEmpty(m.GroupInstanceID),
 			output.DashIfEmpty(m.ClientID), output.DashIfEmpty(m.Host), len(m.Partitions))
 	}
+
 	if len(d.Partitions) > 0 {
 		fmt.Fprintln(w, "\nTOPIC\tPARTITION\tCURRENT-OFFSET\tLOG-END-OFFSET\tLAG\tLAG-SECONDS\tCAUSE\tMEMBER-ID")
 	}

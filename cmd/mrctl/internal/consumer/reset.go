@@ -57,16 +57,19 @@ includes all of those.`,
 			if cmd.Flags().Changed("partition") && (r.partition < 0 || r.partition > 1<<31-1) {
 				return cli.UsageError(fmt.Errorf("--partition %d is not a valid partition number", r.partition))
 			}
+
 			var err error
 			r.target, err = flagvalue.ParseResetTarget(r.targetPositionFlag)
 			if err != nil {
 				return cli.UsageError(err)
 			}
+
 			return r.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				return r.resetOffsets(ctx, cmd, c)
 			})
 		},
 	}
+
 	f := cmd.Flags()
 	f.StringVar(&r.topic, "topic", "", "`topic` in which to reset the offsets (required)")
 	f.Int64Var(&r.partition, "partition", -1, "reset only this partition instead of all partitions")
@@ -97,14 +100,17 @@ func (r *resetOptions) resetOffsets(ctx context.Context, cmd *cobra.Command, c *
 	if err != nil {
 		return err
 	}
+
 	var partitions []uint32 // empty means all partitions
 	if r.partition >= 0 {
 		partitions = append(partitions, uint32(r.partition))
 	}
+
 	topic, err := c.Describe(ctx, r.topic, true, partitions...)
 	if err != nil {
 		return err
 	}
+
 	done := offsetResetResult{Group: r.consumerGroup, DryRun: r.dryRun, Partitions: []partitionResetResult{}}
 	var offsets []*multiraftv1.OffsetToCommit
 	for _, p := range topic.GetPartitions() {
@@ -113,6 +119,7 @@ func (r *resetOptions) resetOffsets(ctx context.Context, cmd *cobra.Command, c *
 		if err != nil {
 			return err
 		}
+
 		done.Partitions = append(done.Partitions, partitionResetResult{r.topic, p.GetPartition(), committed, offset})
 		offsets = append(offsets, &multiraftv1.OffsetToCommit{
 			TopicId:   topic.GetTopicId(),
@@ -120,6 +127,7 @@ func (r *resetOptions) resetOffsets(ctx context.Context, cmd *cobra.Command, c *
 			Offset:    offset,
 		})
 	}
+
 	if !r.dryRun {
 		if err := c.CommitOffsets(ctx, r.consumerGroup, offsets...); err != nil {
 			return addHintIfGroupInUse(err, r.consumerGroup)
@@ -156,9 +164,11 @@ func (r *resetOptions) committedOffsets(ctx context.Context, c *client.Client) (
 		}
 		return nil, nil
 	}
+
 	if err == nil && len(group.GetMembers()) > 0 {
 		err = groupInUseError(r.consumerGroup)
 	}
+
 	positions := map[partitionKey]*int64{}
 	for _, p := range group.GetPositions() {
 		positions[partitionKey{p.GetTopicId(), p.GetPartition()}] = p.Committed
@@ -189,6 +199,7 @@ func (r *resetOptions) resolveOffset(
 	case to.Position == client.Offset(to.OffsetOrDelta):
 		return r.clampToReadableRange(p, to.OffsetOrDelta), nil
 	}
+
 	reader, err := c.NewReader(ctx, r.topic, client.ReadConfig{
 		Partition: p.GetPartition(),
 		From:      r.target.Position,
@@ -197,6 +208,7 @@ func (r *resetOptions) resolveOffset(
 	if err != nil {
 		return 0, err
 	}
+
 	first, err := reader.Next(ctx)
 	if errors.Is(err, io.EOF) { // all records are older than the requested time
 		return end, reader.Close()
@@ -247,6 +259,7 @@ func (r *resetOptions) shiftOffset(
 			r.topic, p.GetPartition(), err)
 		return committed + r.target.OffsetOrDelta, nil // Shift reads only if this sum is in range
 	}
+
 	if err != nil {
 		return 0, fmt.Errorf("cannot count the records of %s/%d from offset %d: %w; "+
 			"to reset without reading records, pass an offset to --to", r.topic, p.GetPartition(), committed, err)
@@ -278,6 +291,7 @@ func newDeleteCommand(o *cli.Options) *cobra.Command {
 				if err := c.DeleteConsumerGroup(ctx, args[0]); err != nil {
 					return addHintIfGroupInUse(err, args[0])
 				}
+
 				v := struct {
 					Group string `json:"group"`
 				}{args[0]}

@@ -33,6 +33,7 @@ func ParsePosition(flagName, s string) (client.Position, error) {
 	case "end":
 		return client.End(), nil
 	}
+
 	at, err := parseOffset(flagName, s, "start (or earliest), end (or latest), an offset, "+
 		"a time such as @2026-01-31T12:00:00Z, or a duration such as 15m for 15 minutes ago")
 	if err == nil {
@@ -41,6 +42,7 @@ func ParsePosition(flagName, s string) (client.Position, error) {
 	if ago, err := cliutil.ParseDuration(strings.TrimPrefix(s, "@")); err == nil && ago > 0 {
 		return client.Time(time.Now().Add(-ago)), nil
 	}
+
 	t, errTime := ParseTime(s, time.Local)
 	if errTime == nil {
 		return client.Time(t), nil
@@ -73,6 +75,7 @@ func ParseResetTarget(s string) (ResetTarget, error) {
 	if err == nil && (s[0] == '+' || s[0] == '-') {
 		return ResetTarget{OffsetOrDelta: n, IsRelative: true}, nil
 	}
+
 	position, err := ParsePosition("--to", s)
 	if err != nil && !strings.HasPrefix(s, "@") {
 		err = fmt.Errorf("%w; to move by a number of records, write +100 or -100", err)

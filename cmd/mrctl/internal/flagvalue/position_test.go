@@ -20,11 +20,13 @@ func FuzzParsePosition(f *testing.F) {
 	} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, s string) {
 		from, errFrom := ParsePosition("--from", s)
 		to, errTo := ParseEndPosition(s)
 		n, errNumber := strconv.ParseInt(s, 10, 64)
 		at, errTime := time.Parse(time.RFC3339, strings.TrimPrefix(s, "@"))
+
 		switch word := strings.ToLower(strings.TrimSpace(s)); {
 		case word == "start" || word == "earliest":
 			checkPosition(t, s, from, errFrom, client.Start())
@@ -72,11 +74,13 @@ func FuzzResetTarget(f *testing.F) {
 	} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, s string) {
 		target, err := ParseResetTarget(s)
 		s = strings.TrimSpace(s)
 		n, errNumber := strconv.ParseInt(s, 10, 64)
 		_, errPosition := ParsePosition("--to", s)
+
 		switch {
 		case errNumber == nil && strings.ContainsAny(s, "+-"):
 			if err != nil || target != (ResetTarget{OffsetOrDelta: n, IsRelative: true}) {

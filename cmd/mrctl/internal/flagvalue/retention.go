@@ -19,6 +19,7 @@ func ParseRetentionTime(s string) (time.Duration, error) {
 	if strings.EqualFold(s, Unlimited) {
 		return 0, nil
 	}
+
 	d, err := cliutil.ParseDuration(s)
 	switch {
 	case err != nil:
@@ -27,6 +28,7 @@ func ParseRetentionTime(s string) (time.Duration, error) {
 		return 0, errors.New(
 			"the retention time must be " + Unlimited + " or a duration of at least 1ms, in whole milliseconds")
 	}
+
 	return d, nil
 }
 
@@ -50,6 +52,7 @@ func FormatRetentionTime(millis int64) string {
 	if millis > math.MaxInt64/int64(time.Millisecond) {
 		return fmt.Sprintf("%dms", millis)
 	}
+
 	s := (time.Duration(millis) * time.Millisecond).String()
 	if t, ok := strings.CutSuffix(s, "m0s"); ok {
 		s = t + "m"

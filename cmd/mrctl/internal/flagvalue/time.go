@@ -25,6 +25,7 @@ func ParseTime(s string, loc *time.Location) (time.Time, error) {
 	if len(text) > 10 && text[10] == ' ' {
 		text = text[:10] + "T" + text[11:]
 	}
+
 	for _, layout := range layoutsWithZone {
 		t, err := time.Parse(layout, text)
 		if err != nil {
@@ -36,11 +37,13 @@ func ParseTime(s string, loc *time.Location) (time.Time, error) {
 		}
 		return t, nil
 	}
+
 	for _, layout := range layoutsWithoutZone {
 		if t, err := time.ParseInLocation(layout, text, loc); err == nil {
 			return t, nil
 		}
 	}
+
 	return time.Time{}, fmt.Errorf("invalid time %q: want a format such as 2026-12-24T10:00:00Z, "+
 		"2026-12-24T10:00:00+01:00 or \"2026-12-24 10:00\" (local time)", s)
 }

@@ -25,6 +25,7 @@ func TestParseTimeFormats(t *testing.T) {
 			t.Errorf("ParseTime(%q) = %v, %v, want %s", typed, got, err, want)
 		}
 	}
+
 	for _, typed := range []string{"", "yesterday", "10:00", "24.12.2026", "2026-13-01", "2026-12-24 10:00 CET"} {
 		if got, err := ParseTime(typed, loc); err == nil || !strings.Contains(err.Error(), "Z") {
 			t.Errorf("ParseTime(%q) = %v, %v, want an error that shows the Z suffix", typed, got, err)
@@ -60,6 +61,7 @@ func TestParseIntervalFormats(t *testing.T) {
 			t.Errorf("ParseInterval(%q) = %v, %v, want %v", typed, got, err, want)
 		}
 	}
+
 	for _, typed := range []string{"", "1", "0h", "-1h", "hourly", "1ms", "99999999d", "d"} {
 		if got, err := ParseInterval(typed); err == nil {
 			t.Errorf("ParseInterval(%q) = %v, want an error", typed, got)

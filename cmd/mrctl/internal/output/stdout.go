@@ -25,6 +25,7 @@ func (o *Stdout) Write(p []byte) (int, error) {
 	if !errors.Is(err, syscall.EPIPE) {
 		return n, err
 	}
+
 	o.pipeReaderClosed = true
 	if o.OnPipeClosed != nil {
 		o.OnPipeClosed()

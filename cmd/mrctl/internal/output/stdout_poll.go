@@ -16,6 +16,7 @@ func watchPipeClosed(f *os.File, onClosed func()) (stop func()) {
 	if err != nil {
 		return func() {} // give up watching; the next write to f will still detect a closed pipe
 	}
+
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -23,6 +24,7 @@ func watchPipeClosed(f *os.File, onClosed func()) (stop func()) {
 			onClosed()
 		}
 	}()
+
 	return func() {
 		_ = end.Close() // makes waitPipeClosed return
 		<-done
@@ -39,6 +41,7 @@ func waitPipeClosed(f, cancelPipe *os.File) bool {
 		if _, err := unix.Poll(fds, -1); err != nil && !errors.Is(err, unix.EINTR) && !errors.Is(err, unix.EAGAIN) {
 			return false
 		}
+
 		switch {
 		case fds[1].Revents != 0:
 			return false

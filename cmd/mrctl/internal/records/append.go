@@ -94,6 +94,7 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 			return a.run(cmd)
 		},
 	}
+
 	f := cmd.Flags()
 	f.IntVar(&a.partition, "partition", client.AnyPartition,
 		"send all records to this partition instead of choosing one by key")
@@ -124,6 +125,7 @@ func (a *appendOptions) validate(cmd *cobra.Command) error {
 	if err := a.Options.Validate(); err != nil {
 		return err
 	}
+
 	switch f := cmd.Flags(); {
 	case f.Changed("partition") && a.partition < 0:
 		return cli.UsageError(errors.New("--partition must not be negative"))
@@ -138,6 +140,7 @@ func (a *appendOptions) validate(cmd *cobra.Command) error {
 	case a.recordsPerSecond < 0 || a.batchBytes < 0:
 		return cli.UsageError(errors.New("--rate and --batch-bytes must not be negative"))
 	}
+
 	var err error
 	a.compression, err = recordbatch.ParseCodec(a.compressionName)
 	if err != nil {
@@ -156,18 +159,22 @@ func (a *appendOptions) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+
 	// Assign the tracer only if it is not nil. A nil *firstBatchesTracer stored in the interface
 	// would not compare equal to nil.
 	var sampler client.Tracer
 	if tracer != nil {
 		sampler = tracer
 	}
+
 	c, err := a.OpenTracedClient(cmd.Context(), sampler)
 	if err != nil {
 		return err
 	}
+
 	ctx, fail := context.WithCancelCause(cmd.Context())
 	defer fail(nil)
+
 	t := &ackTracker{
 		options:         a,
 		stderr:          cmd.ErrOrStderr(),
@@ -176,6 +183,7 @@ func (a *appendOptions) run(cmd *cobra.Command) error {
 		startedAt:       time.Now(),
 		lastFlushAt:     time.Now(),
 	}
+
 	err = a.addMissingKeyHint(cmd.Context(), c, a.produce(ctx, c, cmd.InOrStdin(), t))
 	fmt.Fprintf(t.stderr, "appended %d records\n", t.ackedRecords())
 	err = errors.Join(err, c.Close())
@@ -193,8 +201,10 @@ func (a *appendOptions) addMissingKeyHint(ctx context.Context, c *client.Client,
 	if line == 0 || !errors.Is(err, client.InvalidBatch) {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
+
 	if desc, describeErr := c.Describe(ctx, a.topic, false, 0); describeErr != nil || !desc.GetCompacting() {
 		// return the append error without a hint; a failed Describe is not worth reporting.
 		return err
@@ -209,6 +219,7 @@ func (a *appendOptions) addMissingKeyHint(ctx context.Context, c *client.Client,
 func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.Reader, t *ackTracker) error {
 	open, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
+
 	p, err := c.NewProducer(open, a.topic, client.ProducerConfig{BatchBytes: a.batchBytes, Linger: appendLinger,
 		DeliveryTimeout: a.Timeout, OnAck: t.handleAck, Compression: a.compression})
 	if err != nil {
@@ -218,27 +229,33 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 		fmt.Fprintln(t.stderr, "mrctl: storing records uncompressed: "+
 			"the cluster does not accept compressed records until its upgrade is finalized (mrctl cluster finalize)")
 	}
+
 	feeding, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
+
 	if a.printAcks {
 		// With --receipt, stop appending when stdout is closed. mrctl notices the closed stdout
 		// only when it prints the next acknowledgment, and may have read all of stdin by then.
 		a.Stdout.OnPipeClosed = func() { stop(errStdoutClosed) }
 	}
+
 	report := t.printProgress
 	if isTerminal(stdin) {
 		fmt.Fprintln(t.stderr, "Type one record per line. Press Ctrl-D to finish.")
 		report = t.flushAckOutput // print no progress lines while the user is typing
 	}
+
 	stopProgress := cli.RunPeriodically(cli.ProgressInterval, report)
 	eofReader := NewEOFTrackingReader(stdin)
 	err = a.appendStdin(feeding, p, eofReader,
 		newStdinRecordReader(eofReader, p.RecordBytesMax(), a.inputFormat, a.keySeparator, t.stderr))
+
 	// Close delivers the records that the producer has accepted, even if a later input line was
 	// invalid. It waits at most DeliveryTimeout. After an interrupt or a failed batch, ctx is
 	// canceled and Close does not wait.
 	closed := p.Close(ctx)
 	stopProgress()
+
 	// Return only the first non-nil error in this list. A failed batch also makes appendStdin or
 	// Close fail, so the later errors add nothing.
 	for _, err := range []error{t.finishAndGetError(), err, closed} {
@@ -257,6 +274,7 @@ func (a *appendOptions) appendStdin(
 ) error {
 	limiter := newRateLimiter(a.recordsPerSecond)
 	stop := make(chan error, 1)
+
 	// A read of stdin cannot be interrupted, so this goroutine is abandoned if ctx ends first.
 	go func() { stop <- a.appendLines(ctx, p, in, limiter) }()
 	select {
@@ -319,10 +337,12 @@ func (a *appendOptions) appendLines(
 		if err := limiter.wait(ctx); err != nil {
 			return appendInterruptedError(ctx)
 		}
+
 		record := a.recordFromLine(line)
 		if record.Key == nil && a.firstKeylessLineNumber.Load() == 0 {
 			a.firstKeylessLineNumber.Store(int64(in.lineNumber))
 		}
+
 		if _, err := p.Append(ctx, a.partition, record); err != nil {
 			if ctx.Err() != nil {
 				return appendInterruptedError(ctx)
@@ -342,6 +362,7 @@ func (a *appendOptions) recordFromLine(line []byte) client.Record {
 			r.Value = value
 		}
 	}
+
 	if a.emptyValueIsTombstone && r.Key != nil && len(r.Value) == 0 {
 		r.Value = nil
 	}
@@ -367,9 +388,11 @@ type ackTracker struct {
 func (t *ackTracker) handleAck(ack client.Ack) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if ack.TraceID != "" {
 		fmt.Fprintf(t.stderr, "trace %s\n", ack.TraceID)
 	}
+
 	err := ack.Err
 	if err == nil {
 		t.ackedRecordCount += ack.Records
@@ -377,6 +400,7 @@ func (t *ackTracker) handleAck(ack client.Ack) {
 			err = t.printReceipt(ack.Receipt)
 		}
 	}
+
 	if err != nil && errorTakesPrecedence(err, t.err) {
 		if errors.Is(t.err, client.UnknownTopic) {
 			err = errors.Join(t.err, err)
@@ -408,6 +432,7 @@ func (t *ackTracker) printReceipt(r client.Receipt) error {
 		r.Term, r.Index, r.Fsynced); err != nil {
 		return err
 	}
+
 	if now := time.Now(); now.Sub(t.lastFlushAt) >= ackOutputFlushInterval {
 		t.lastFlushAt = now
 		return t.ackOutputWriter.Flush()
@@ -450,6 +475,7 @@ func (t *ackTracker) finishAndGetError() error {
 func (t *ackTracker) flushAckOutput() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if !t.options.printAcks {
 		return
 	}

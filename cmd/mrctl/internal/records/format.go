@@ -40,6 +40,7 @@ func parsePrintFormat(format string) (recordPrintFunc, error) {
 	if format == "json" {
 		return writeJSON, nil
 	}
+
 	var writers []fieldPrintFunc
 	for name := range strings.SplitSeq(format, ",") {
 		w, ok := printFuncByFieldName[name]
@@ -50,6 +51,7 @@ func parsePrintFormat(format string) (recordPrintFunc, error) {
 		}
 		writers = append(writers, w)
 	}
+
 	return func(out *bufio.Writer, partition uint32, r *client.Record) error {
 		for i, w := range writers {
 			if i > 0 {

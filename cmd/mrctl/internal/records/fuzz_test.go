@@ -27,10 +27,12 @@ func FuzzLineReader(f *testing.F) {
 		if chunk%2 == 0 { // a small buffer exercises the code for lines that exceed the buffer
 			in.in = bufio.NewReaderSize(&chunkedReader{input, 1 + int(chunk)}, 16)
 		}
+
 		parts := bytes.Split(input, []byte("\n"))
 		if last := len(parts) - 1; len(parts[last]) == 0 {
 			parts = parts[:last]
 		}
+
 		for i, part := range parts {
 			line, err := in.next()
 			if len(part) > int(bytesMax) {
@@ -40,11 +42,13 @@ func FuzzLineReader(f *testing.F) {
 				}
 				return
 			}
+
 			if err != nil || !bytes.Equal(line, part) {
 				t.Fatalf("next() at line %d = %q, %v, want %q", i+1, line, err, part)
 			}
 			checkKeyValueSplit(t, line, separator)
 		}
+
 		if _, err := in.next(); !errors.Is(err, io.EOF) {
 			t.Fatalf("next() after the last line = %v, want io.EOF", err)
 		}
@@ -96,10 +100,12 @@ func FuzzPrintRecord(f *testing.F) {
 			Offset:          number,
 			TimestampMillis: -number,
 		}
+
 		if number%3 == 0 {
 			r.Key = nil
 			r.Value = nil
 		}
+
 		if write, err := parsePrintFormat(format); err == nil && format != "json" {
 			tabs := bytes.Count(r.Key, []byte("\t"))*strings.Count(format, "key") +
 				bytes.Count(r.Value, []byte("\t"))*strings.Count(format, "value")
@@ -107,6 +113,7 @@ func FuzzPrintRecord(f *testing.F) {
 				t.Errorf("--print %s printed %q, want one tab between fields", format, line)
 			}
 		}
+
 		checkJSONMatchesRecord(t, &r, printRecord(t, writeJSON, &r))
 	})
 }
@@ -119,6 +126,7 @@ func printRecord(t *testing.T, write recordPrintFunc, r *client.Record) []byte {
 	if err := errors.Join(write(out, 3, r), out.Flush()); err != nil {
 		t.Fatal(err)
 	}
+
 	line, ended := bytes.CutSuffix(b.Bytes(), []byte("\n"))
 	if !ended {
 		t.Fatalf("the record was printed as %q, want a final newline", line)
@@ -140,9 +148,11 @@ func checkJSONMatchesRecord(t *testing.T, r *client.Record, line []byte) {
 		Offset    int64
 		Timestamp int64 `json:"timestamp_ms"`
 	}
+
 	if err := json.Unmarshal(line, &got); err != nil || bytes.Contains(line, []byte("\n")) {
 		t.Fatalf("Unmarshal(%q) = %v, want valid JSON on one line", line, err)
 	}
+
 	header := r.Headers[0]
 	h := got.Headers[0]
 	if got.Offset != r.Offset || got.Timestamp != r.TimestampMillis ||

@@ -31,6 +31,7 @@ func (l *lineReader) next() ([]byte, error) {
 	if errors.Is(err, bufio.ErrBufferFull) {
 		line, err = l.readLongLine(line)
 	}
+
 	switch {
 	case err == nil:
 		line = line[:len(line)-1]
@@ -39,6 +40,7 @@ func (l *lineReader) next() ([]byte, error) {
 	case len(line) == 0:
 		return nil, io.EOF
 	}
+
 	if len(line) > l.lineBytesMax {
 		return nil, addCarriageReturnHint(fmt.Errorf(
 			"line %d has %d bytes, which exceeds the record size limit of %d bytes",
@@ -59,6 +61,7 @@ func (l *lineReader) readLongLine(part []byte) ([]byte, error) {
 				"line %d has more than %d bytes, which is the record size limit", l.lineNumber, l.lineBytesMax),
 				l.longLineBuffer)
 		}
+
 		if !errors.Is(err, bufio.ErrBufferFull) {
 			return l.longLineBuffer, err
 		}

@@ -29,6 +29,7 @@ func (p *rateLimiter) wait(ctx context.Context) error {
 	if p.interval == 0 {
 		return nil
 	}
+
 	now := time.Now()
 	if ahead := p.nextRecordDueAt.Sub(now); ahead > rateLimitBurstWindow {
 		t := time.NewTimer(ahead)
@@ -41,6 +42,7 @@ func (p *rateLimiter) wait(ctx context.Context) error {
 	} else if -ahead > time.Second {
 		p.nextRecordDueAt = now
 	}
+
 	p.nextRecordDueAt = p.nextRecordDueAt.Add(p.interval)
 	return nil
 }

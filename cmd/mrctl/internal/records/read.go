@@ -94,6 +94,7 @@ func NewReadCommand(o *cli.Options) *cobra.Command {
 			return r.run(cmd)
 		},
 	}
+
 	f := cmd.Flags()
 	f.Int64Var(&r.partition, "partition", -1, "read only this partition instead of all partitions")
 	f.StringVar(&r.fromPosition, "from", "start",
@@ -118,6 +119,7 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 	if err := r.Options.Validate(); err != nil {
 		return err
 	}
+
 	f := cmd.Flags()
 	if f.Changed("partition") && (r.partition < 0 || r.partition > 1<<31-1) {
 		return cli.UsageError(fmt.Errorf("--partition %d is not a valid partition number", r.partition))
@@ -128,12 +130,14 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 	if r.maxRecords < 0 {
 		return cli.UsageError(errors.New("--max must not be negative"))
 	}
+
 	r.fromPosition = flagvalue.NormalizeReadPosition(r.fromPosition)
 	r.toPosition = flagvalue.NormalizeReadPosition(r.toPosition)
 	from, err := flagvalue.ParsePosition("--from", r.fromPosition)
 	if err != nil {
 		return cli.UsageError(err)
 	}
+
 	to, err := flagvalue.ParseEndPosition(r.toPosition)
 	if err != nil {
 		return cli.UsageError(err)
@@ -141,6 +145,7 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 	if r.OutputFormat == "json" && !f.Changed("print") {
 		r.printFormat = "json"
 	}
+
 	r.readConfig = client.ReadConfig{
 		From:         from,
 		To:           to,
@@ -148,6 +153,7 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 		RetryTimeout: r.Timeout,
 		Uncommitted:  r.readUncommitted,
 	}
+
 	r.writeRecord, err = parsePrintFormat(r.printFormat)
 	if err != nil {
 		return cli.UsageError(err)
@@ -161,15 +167,18 @@ func (r *readOptions) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancel(cmd.Context())
 	defer cancel()
 	defer r.Stdout.NotifyPipeClosed(cancel)()
+
 	out := bufio.NewWriterSize(cmd.OutOrStdout(), ReadBufferBytes)
 	if r.consumerGroup != "" {
 		err = r.readAsConsumerGroupMember(ctx, c, out)
 	} else {
 		err = r.read(ctx, c, out)
 	}
+
 	if errors.Is(err, context.Canceled) && (r.follow || cmd.Context().Err() == nil) {
 		err = nil // Not an error: either the user interrupted --follow, or stdout was closed.
 	}
@@ -179,9 +188,11 @@ func (r *readOptions) run(cmd *cobra.Command) error {
 func (r *readOptions) read(ctx context.Context, c *client.Client, out *bufio.Writer) error {
 	readers, err := r.openReaders(ctx, c)
 	defer closeReaders(readers)
+
 	if err != nil {
 		return err
 	}
+
 	left := r.maxRecords
 	if left == 0 {
 		left = -1
@@ -189,12 +200,14 @@ func (r *readOptions) read(ctx context.Context, c *client.Client, out *bufio.Wri
 	if r.follow && len(readers) > 1 {
 		return r.followPartitions(ctx, readers, out, left)
 	}
+
 	for _, pr := range readers {
 		left, err = r.printPartition(ctx, pr, out, left)
 		if err != nil || left == 0 {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -227,10 +240,12 @@ func (pr partitionReader) Next(ctx context.Context) (client.Record, error) {
 func (r *readOptions) openReaders(ctx context.Context, c *client.Client) ([]partitionReader, error) {
 	opening, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
+
 	configs, err := r.buildReadConfigs(opening, c)
 	if err != nil {
 		return nil, err
 	}
+
 	from := r.explicitStartOffset()
 	var readers []partitionReader
 	for _, cfg := range configs {
@@ -241,6 +256,7 @@ func (r *readOptions) openReaders(ctx context.Context, c *client.Client) ([]part
 		r.skipRetentionGaps(reader, cfg)
 		readers = append(readers, partitionReader{reader, cfg.Partition, from})
 	}
+
 	return readers, nil
 }
 
@@ -264,11 +280,13 @@ func (r *readOptions) buildReadConfigs(ctx context.Context, c *client.Client) ([
 		}
 		partitions = append(partitions, cfg.Partition)
 	}
+
 	toEnd := !r.follow && r.toPosition == "end"
 	desc, err := c.Describe(ctx, r.topic, toEnd || from > 0, partitions...)
 	if err != nil {
 		return nil, err
 	}
+
 	var configs, shorter, later []client.ReadConfig
 	for _, p := range desc.GetPartitions() {
 		cfg.Partition = p.GetPartition()
@@ -280,10 +298,12 @@ func (r *readOptions) buildReadConfigs(ctx context.Context, c *client.Client) ([
 				cfg.To = client.Offset(end)
 			}
 		}
+
 		if end < 0 || end >= from {
 			configs = append(configs, cfg)
 			continue
 		}
+
 		shorter = append(shorter, cfg)
 		if r.follow {
 			// The partition has not reached the --from offset yet, but may do so later. Follow it
@@ -293,6 +313,7 @@ func (r *readOptions) buildReadConfigs(ctx context.Context, c *client.Client) ([
 			cfg.From = r.readConfig.From
 		}
 	}
+
 	// If --from is beyond the end of every partition, the command should fail. Return the
 	// partitions anyway, so that the first reader reports the out-of-range error.
 	if len(configs) == 0 && !r.follow {
@@ -309,6 +330,7 @@ func (r *readOptions) skipRetentionGaps(reader *client.Reader, cfg client.ReadCo
 	if cfg.From == client.Offset(from) {
 		return
 	}
+
 	reader.SkipTruncated(func(first, next int64) {
 		first = max(first, from)
 		if first < next {
@@ -328,11 +350,13 @@ func (r *readOptions) printPartition(
 		if n%recordsPerCancelCheck == 0 && ctx.Err() != nil {
 			return remaining, ctx.Err()
 		}
+
 		if r.follow && pr.Buffered() == 0 {
 			if err := out.Flush(); err != nil {
 				return remaining, err
 			}
 		}
+
 		rec, err := pr.Next(ctx)
 		if errors.Is(err, io.EOF) {
 			return remaining, nil
@@ -358,9 +382,11 @@ func (r *readOptions) followPartitions(
 	var wg sync.WaitGroup
 	defer wg.Wait() // the goroutines must exit before the caller closes the readers
 	defer cancel(nil)
+
 	for _, pr := range readers {
 		wg.Go(func() { followPartition(ctx, cancel, pr, batches) })
 	}
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -376,6 +402,7 @@ func (r *readOptions) followPartitions(
 				remaining--
 			}
 		}
+
 		if err := out.Flush(); err != nil || remaining == 0 {
 			return err
 		}
@@ -403,6 +430,7 @@ func followPartition(
 			}
 			next.records = append(next.records, rec)
 		}
+
 		select {
 		case batches <- next:
 		case <-ctx.Done():

@@ -42,6 +42,7 @@ func (r *readOptions) validateConsumerGroupFlags(cmd *cobra.Command) error {
 func (r *readOptions) readAsConsumerGroupMember(ctx context.Context, c *client.Client, out *bufio.Writer) (err error) {
 	joining, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
+
 	k, err := c.NewConsumer(joining, r.consumerGroup, []string{r.topic}, client.ConsumerConfig{
 		From:         r.readConfig.From,
 		ToEnd:        !r.follow,
@@ -51,6 +52,7 @@ func (r *readOptions) readAsConsumerGroupMember(ctx context.Context, c *client.C
 		return err
 	}
 	defer func() { err = errors.Join(err, k.Close()) }()
+
 	r.Stdout.EnableEmptyPipeDetection(ctx)
 	for n := int64(0); r.maxRecords == 0 || n < r.maxRecords; n++ {
 		rec, err := k.Next(ctx)
@@ -67,6 +69,7 @@ func (r *readOptions) readAsConsumerGroupMember(ctx context.Context, c *client.C
 			return ctx.Err()
 		}
 	}
+
 	committing, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.Timeout)
 	defer cancel()
 	return k.Commit(committing)

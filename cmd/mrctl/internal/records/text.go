@@ -51,6 +51,7 @@ func (r *utf8DecodingReader) detectEncoding() io.Reader {
 	if len(first) == 0 || !bytes.Contains([]byte{bomUTF8[0], bomUTF16LE[0], bomUTF16BE[0]}, first) {
 		return r.rawInput
 	}
+
 	mark, _ := r.rawInput.Peek(len(bomUTF8))
 	switch {
 	case bytes.Equal(mark, bomUTF8):
@@ -59,6 +60,7 @@ func (r *utf8DecodingReader) detectEncoding() io.Reader {
 		r.inputIsUTF16 = true
 		return unicode.UTF16(unicode.LittleEndian, unicode.ExpectBOM).NewDecoder().Reader(r.rawInput)
 	}
+
 	return r.rawInput
 }
 
@@ -97,6 +99,7 @@ func newStdinRecordReader(
 	case "":
 		s.encodingChecker = &encodingChecker{stderr: stderr}
 	}
+
 	s.lineReader = newLineReader(stdin, lineBytesMax)
 	return s
 }
@@ -111,15 +114,18 @@ func (s *stdinRecordReader) next() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	switch {
 	case s.textDecoder != nil:
 		line, err = s.textDecoder.validateAndTrimLine(line)
 	case s.encodingChecker != nil:
 		err = s.encodingChecker.checkLine(line, s.lineNumber, s.keySeparator != "")
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("line %d: %w", s.lineNumber, err)
 	}
+
 	s.warnAboutCarriageReturn(line)
 	s.sawKeySeparator = s.sawKeySeparator || s.keySeparator != "" && bytes.Contains(line, []byte(s.keySeparator))
 	return line, nil
@@ -159,12 +165,14 @@ func (d *encodingChecker) checkLine(line []byte, lineNumber int, hasKeySeparator
 			return err
 		}
 	}
+
 	if !d.warnedAboutCRLF && !d.isUTF16Input && bytes.HasSuffix(line, []byte("\r")) && !hasStrayCarriageReturn(line) &&
 		utf8.Valid(line) {
 		d.warnedAboutCRLF = true
 		d.warn("line %d ends in CR LF, and the CR is stored in the record; use --input text to strip the CR, "+
 			"or --input bytes to silence this warning", lineNumber)
 	}
+
 	return nil
 }
 
@@ -218,9 +226,11 @@ func parseSeparator(s string) (string, error) {
 		case "r":
 			return "\r"
 		}
+
 		if code[0] == '\\' {
 			return code
 		}
+
 		n, err := strconv.ParseUint(code[1:], 16, 8)
 		if err != nil {
 			return typed // unreachable: backslashEscapePattern matches only two hexadecimal digits

@@ -19,6 +19,7 @@ func FuzzParseSeparator(f *testing.F) {
 	} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, s string) {
 		got, err := parseSeparator(s)
 		switch {
@@ -69,6 +70,7 @@ func FuzzUTF8DecodingReader(f *testing.F) {
 		if r.inputIsUTF16 && !utf8.Valid(got) {
 			t.Errorf("decoding UTF-16 input %q = %q, want valid UTF-8", input, got)
 		}
+
 		line, err := r.validateAndTrimLine(got)
 		if err == nil && (!utf8.Valid(line) || len(line) < len(got)-1) || err != nil && !errors.Is(err, errNotText) {
 			t.Errorf("validateAndTrimLine(%q) = %q, %v, want errNotText or valid UTF-8 with at most 1 byte trimmed",

@@ -29,6 +29,7 @@ func (a *appendOptions) newTracer(ctx context.Context) (*firstBatchesTracer, err
 	if !a.tracingEnabled {
 		return nil, nil
 	}
+
 	t, err := tracing.New(ctx, tracing.Config{
 		Service:      "mrctl",
 		Instance:     "mrctl",

@@ -44,6 +44,7 @@ for a principal (a user).
 		Args: cobra.NoArgs,
 		RunE: cli.RequireSubcommand,
 	}
+
 	cmd.AddCommand(newACLListCommand(o),
 		newACLAddCommand(o, "allow", "Add an ACL that allows an operation", client.Allow),
 		newACLAddCommand(o, "deny", "Add an ACL that denies an operation; deny takes precedence over allow",
@@ -81,12 +82,14 @@ func parseACL(
 		return nil, cli.UsageError(fmt.Errorf(
 			"invalid resource %q: want topic:NAME, group:NAME, transactional-id:NAME or cluster", args[2]))
 	}
+
 	// The "User:" prefix is optional. Reject any other prefix, so that a principal such as user:ada
 	// or Group:admins is not mistaken for a user name.
 	if strings.Contains(args[0], ":") && !strings.HasPrefix(args[0], "User:") {
 		return nil, fmt.Errorf(
 			"invalid principal %q: want User:NAME (case-sensitive); other principal types are not supported", args[0])
 	}
+
 	r := newACL(strings.TrimPrefix(args[0], "User:"), args[1], args[2])
 	r.Host = clientIP
 	return r, nil
@@ -157,21 +160,25 @@ the output cannot grant access that the ACL does not grant now.`,
 			if len(args) > 0 {
 				principal = "User:" + strings.TrimPrefix(args[0], "User:")
 			}
+
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				rules, err := c.ListRules(ctx, principal)
 				if err != nil {
 					return err
 				}
+
 				lines := make([]*aclJSON, 0, len(rules))
 				for _, r := range rules {
 					lines = append(lines, newACLJSON(r))
 				}
+
 				return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) {
 					for _, r := range rules {
 						if r.GetNeverMatches() == "" {
 							fmt.Fprintf(w, "mrctl acl %s\n", strings.Join(aclToCommandArgs(r), "\t"))
 						}
 					}
+
 					for _, r := range rules {
 						if why := r.GetNeverMatches(); why != "" {
 							fmt.Fprintf(w, "# mrctl acl %s # never matches: %s\n", formatACL(r), quote.Printable(why))
@@ -199,21 +206,25 @@ func newACLAddCommand(
 			if err != nil {
 				return err
 			}
+
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.ChangeRules(ctx, []*multiraftv1.AccessRule{rule}, nil)
 				if err != nil {
 					return err
 				}
+
 				status := "added"
 				if resp.GetAdded() == 0 {
 					status = "there already"
 				}
+
 				warnIfPrincipalSuspicious(ctx, o, c, rule)
 				warnIfResourceNameSuspicious(o, rule)
 				return aclChangeResult{ChangedCount: resp.GetAdded()}.print(o, cmd, status, formatACL(rule))
 			})
 		},
 	}
+
 	cmd.Flags().StringVar(&from, "from", "", "apply the ACL only to clients at this `IP` address, "+
 		"or in a CIDR range such as 10.0.0.0/8 (default: any address)")
 	return cmd
@@ -282,14 +293,17 @@ func (f aclRemoveFlags) selectACLs(args []string) (rules []*multiraftv1.AccessRu
 		f.deny = args[0] == "deny"
 		args = args[1:]
 	}
+
 	for _, deny := range []bool{false, true} {
 		if f.allow != f.deny && deny != f.deny {
 			continue
 		}
+
 		rule, err := parseACL(args, f.clientIP, client.Allow)
 		if err != nil {
 			return nil, err
 		}
+
 		rule.Deny = deny
 		if f.matchNameLiterally && rule.GetPrefixed() {
 			rule.Name = rule.GetName() + "*"
@@ -297,6 +311,7 @@ func (f aclRemoveFlags) selectACLs(args []string) (rules []*multiraftv1.AccessRu
 		}
 		rules = append(rules, rule)
 	}
+
 	return rules, nil
 }
 
@@ -323,6 +338,7 @@ deny before PRINCIPAL as "mrctl acl list" does.
 			if err != nil {
 				return err
 			}
+
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.RemoveRules(ctx, rules)
 				if err == nil && resp.GetRemoved() == 0 {
@@ -331,12 +347,14 @@ deny before PRINCIPAL as "mrctl acl list" does.
 				if err != nil {
 					return err
 				}
+
 				result := aclChangeResult{ChangedCount: resp.GetRemoved()}
 				texts := []string(nil)
 				for _, r := range resp.GetRemovedRules() {
 					result.Removed = append(result.Removed, newACLJSON(r))
 					texts = append(texts, formatACL(r))
 				}
+
 				if len(texts) == 0 { // older nodes return only a count, not the removed ACLs
 					texts = []string{quote.Printable(strings.Join(args, " "))}
 				}
@@ -344,6 +362,7 @@ deny before PRINCIPAL as "mrctl acl list" does.
 			})
 		},
 	}
+
 	cmd.Flags().StringVar(&flags.clientIP, "from", "",
 		"remove the ACL that applies only to clients at this `IP` address or CIDR range")
 	cmd.Flags().BoolVar(&flags.allow, "allow", false, "remove only the allow ACL")
@@ -386,6 +405,7 @@ evaluates the ACLs even when authorization is disabled.
 			if err != nil {
 				return err
 			}
+
 			// Take the resource name as typed: "acl explain" treats a trailing * as part of the
 			// name, not as a prefix match.
 			_, name, _ := strings.Cut(args[2], ":")
@@ -400,6 +420,7 @@ evaluates the ACLs even when authorization is disabled.
 				if err != nil {
 					return err
 				}
+
 				v := ACLExplanation{
 					resp.GetAllowed(), newACLJSON(resp.GetRule()), resp.GetAdmin(), resp.GetAuthorization(),
 				}
@@ -408,6 +429,7 @@ evaluates the ACLs even when authorization is disabled.
 				}); err != nil {
 					return err
 				}
+
 				if !resp.GetAuthorization() {
 					fmt.Fprintln(o.Stderr,
 						"mrctl: authorization is disabled, so ACLs are not enforced and every client has full access")
@@ -419,6 +441,7 @@ evaluates the ACLs even when authorization is disabled.
 			})
 		},
 	}
+
 	cmd.Flags().StringVar(&from, "from", "",
 		"check access for a client at this `IP` address (default: ignore IP-specific ACLs)")
 	return cmd
@@ -429,6 +452,7 @@ func formatAccessDecision(request *multiraftv1.AccessRule, resp *multiraftv1.Exp
 	if !resp.GetAllowed() {
 		may, decided = "may not", "denied"
 	}
+
 	prefix := fmt.Sprintf("%s %s %s %s: ", request.GetPrincipal(), may, request.GetOperation(), formatResource(request))
 	switch {
 	case resp.GetAdmin():
@@ -438,5 +462,6 @@ func formatAccessDecision(request *multiraftv1.AccessRule, resp *multiraftv1.Exp
 	case resp.GetRule() != nil:
 		return prefix + decided + " by the ACL [" + formatACL(resp.GetRule()) + "]"
 	}
+
 	return prefix + "no ACL allows the operation. To allow it, run: mrctl acl " + formatACL(request)
 }

@@ -48,6 +48,7 @@ so do not copy it to the nodes.`,
 		Args: cobra.NoArgs,
 		RunE: cli.RequireSubcommand,
 	}
+
 	cmd.AddCommand(newCertCACommand(o), newCertNodeCommand(o), newCertClientCommand(o))
 	return cmd
 }
@@ -67,10 +68,12 @@ func newCertCACommand(o *cli.Options) *cobra.Command {
 			if err := os.MkdirAll(args[0], 0o700); err != nil {
 				return err
 			}
+
 			_, pair, err := issue.NewAuthority(until)
 			return writeCert(o, cmd, args[0], "ca", pair, until, err)
 		},
 	}
+
 	bindDaysFlag(cmd, &days, caValidityDays)
 	return cmd
 }
@@ -102,10 +105,12 @@ pass "any" to make the certificate valid for every node ID.`,
 						args[1], anyNodeIDKeyword))
 				}
 			}
+
 			return issueCert(o, cmd, args[0], "node-"+args[1], days,
 				func(ca *issue.Authority, until time.Time) (issue.Pair, error) { return ca.Node(id, args[2:], until) })
 		},
 	}
+
 	bindDaysFlag(cmd, &days, leafValidityDays)
 	return cmd
 }
@@ -131,6 +136,7 @@ DIR/client-NAME.crt and DIR/client-NAME.key.`,
 				func(ca *issue.Authority, until time.Time) (issue.Pair, error) { return ca.Client(args[1], until) })
 		},
 	}
+
 	bindDaysFlag(cmd, &days, leafValidityDays)
 	return cmd
 }
@@ -164,6 +170,7 @@ func issueCert(
 	if err != nil {
 		return err
 	}
+
 	ca, err := issue.OpenAuthority(filepath.Join(dir, "ca.crt"), filepath.Join(dir, "ca.key"))
 	if errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%w; create the CA first with %s", err, quote.Command("mrctl cert ca %s", dir))
@@ -171,6 +178,7 @@ func issueCert(
 	if err != nil {
 		return err
 	}
+
 	pair, err := sign(ca, until)
 	return writeCert(o, cmd, dir, name, pair, until, err)
 }
@@ -188,11 +196,13 @@ func writeCert(
 	if err != nil {
 		return err
 	}
+
 	made := struct {
 		Cert  string    `json:"cert"`
 		Key   string    `json:"key"`
 		Until time.Time `json:"until"`
 	}{cert, key, expiry.UTC().Truncate(time.Second)}
+
 	return o.PrintJSONOrText(cmd.OutOrStdout(), made, func(w io.Writer) {
 		fmt.Fprintf(w, "%s\t%s\tvalid until %s\n", made.Cert, made.Key, made.Until.Format(time.DateOnly))
 	})

@@ -26,6 +26,7 @@ func NewUserCommand(o *cli.Options) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: cli.RequireSubcommand,
 	}
+
 	cmd.AddCommand(newUserCreateCommand(o), newUserListCommand(o), newUserDeleteCommand(o), newUserPasswordCommand(o),
 		newUserQuotaCommand(o))
 	return cmd
@@ -47,6 +48,7 @@ func (u *userChangeResult) print(o *cli.Options, cmd *cobra.Command) error {
 		fmt.Fprintf(o.Stderr, "%s: %s; save the generated password, which cannot be shown again:\n",
 			u.Name, u.statusMessage)
 	}
+
 	return o.PrintJSONOrText(cmd.OutOrStdout(), u, func(w io.Writer) {
 		if u.Password != "" {
 			fmt.Fprintln(w, u.Password)
@@ -96,6 +98,7 @@ password.`,
 			return createUser(o, cmd, args[0], &password, rules, ifNotExists)
 		},
 	}
+
 	cmd.Flags().StringArrayVar(patterns["read"], "read", nil,
 		"allow the user to consume from topics that match this `pattern`")
 	cmd.Flags().StringArrayVar(patterns["write"], "write", nil,
@@ -110,6 +113,7 @@ password.`,
 	password.defineFlags(cmd)
 	cmd.MarkFlagsMutuallyExclusive("certificate", newPasswordFileFlagName)
 	cmd.MarkFlagsMutuallyExclusive("certificate", "generate")
+
 	// With --generate, a script saves stdout as the password. With --if-not-exists and an existing
 	// user, stdout would be a status table, which the script would mistake for the password.
 	cmd.MarkFlagsMutuallyExclusive("if-not-exists", "generate")
@@ -134,10 +138,12 @@ func createUser(
 	if err := o.Validate(); err != nil {
 		return err
 	}
+
 	user := &userChangeResult{Name: name, statusMessage: "created"}
 	for _, r := range acls {
 		user.ACLs = append(user.ACLs, formatACL(r))
 	}
+
 	password, generated, err := source.newPassword(cmd, name)
 	if err != nil {
 		return err
@@ -145,6 +151,7 @@ func createUser(
 	if generated {
 		user.Password = password
 	}
+
 	return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 		if err := c.CreateUser(ctx, name, password, acls...); ifNotExists && errors.Is(err, client.UserExists) {
 			user = &userChangeResult{Name: name, AlreadyExisted: true, statusMessage: "exists"}
@@ -175,14 +182,17 @@ you change the password.`,
 			if err := o.Validate(); err != nil {
 				return err
 			}
+
 			password, generated, err := source.newPassword(cmd, args[0])
 			if err != nil {
 				return err
 			}
+
 			user := &userChangeResult{Name: args[0], statusMessage: "password changed"}
 			if generated {
 				user.Password = password
 			}
+
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				if err := c.SetPassword(ctx, args[0], password); err != nil {
 					return user.reportFailure(o, cmd, err)
@@ -191,6 +201,7 @@ you change the password.`,
 			})
 		},
 	}
+
 	source.defineFlags(cmd)
 	return cmd
 }
@@ -218,6 +229,7 @@ func newUserListCommand(o *cli.Options) *cobra.Command {
 					fmt.Fprintln(o.Stderr, "mrctl: authorization is disabled, so every client has full access; "+
 						"to enable it, run: mrctl cluster authorization on")
 				}
+
 				lines := make([]userSummary, 0, len(resp.GetUsers()))
 				for _, u := range resp.GetUsers() {
 					lines = append(lines, userSummary{
@@ -225,6 +237,7 @@ func newUserListCommand(o *cli.Options) *cobra.Command {
 						effectiveQuota(u.GetQuota(), resp.GetQuota()),
 					})
 				}
+
 				return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) {
 					fmt.Fprintln(w, "NAME\tLOGS-IN-WITH\tRULES\tAPPENDS\tREADS")
 					for _, l := range lines {
@@ -256,6 +269,7 @@ The cluster refuses to delete the last administrator who can log in.`,
 				if err != nil {
 					return err
 				}
+
 				v := struct {
 					Name  string `json:"name"`
 					Rules uint32 `json:"rules"`

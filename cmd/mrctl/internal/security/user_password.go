@@ -55,10 +55,12 @@ func (p *passwordSource) newPassword(cmd *cobra.Command, user string) (password 
 	if err != nil || p.usesCertificate {
 		return "", false, cli.UsageError(err)
 	}
+
 	password, generated, err = p.obtainPassword(cmd.Context(), user)
 	if err != nil {
 		return "", false, err
 	}
+
 	login, err := p.options.LoginPassword(cmd.Context())
 	switch {
 	case mayBeLoginFile && errors.Is(err, cli.ErrNoTerminal):
@@ -71,6 +73,7 @@ func (p *passwordSource) newPassword(cmd *cobra.Command, user string) (password 
 		fmt.Fprintf(p.options.Stderr, "mrctl: warning: the new password of %s is the same as the password of %s\n",
 			user, p.options.Login.User)
 	}
+
 	return password, generated, err
 }
 
@@ -95,6 +98,7 @@ func (p *passwordSource) interpretPasswordFileFlag(cmd *cobra.Command) (mayBeLog
 	case !hasLoginFile && isFlagAfterSubcommand(cmd, "user"):
 		return false, errAmbiguousPasswordFile
 	}
+
 	p.newPasswordFile = p.subcommandPasswordFile
 	return !hasLoginFile, nil
 }
@@ -116,6 +120,7 @@ func (p *passwordSource) obtainPassword(ctx context.Context, user string) (passw
 		password, err = cliutil.ReadPasswordFile(p.newPasswordFile)
 		return password, false, cli.UsageError(err)
 	}
+
 	password, err = p.options.PromptPassword(ctx, "New password for "+user+" (leave empty to generate one): ")
 	if errors.Is(err, cli.ErrNoTerminal) {
 		return "", false, cli.UsageError(fmt.Errorf("%w: use --%s or --generate", err, newPasswordFileFlagName))
@@ -126,6 +131,7 @@ func (p *passwordSource) obtainPassword(ctx context.Context, user string) (passw
 	if password == "" {
 		return rand.Text(), true, nil
 	}
+
 	again, err := p.options.PromptPassword(ctx, "Repeat the password: ")
 	if err == nil && again != password {
 		err = errors.New("the passwords do not match")

@@ -71,6 +71,7 @@ func formatRate(bytesPerSecond uint64) string {
 			return fmt.Sprintf("%d%s/s", bytesPerSecond/u.factor, u.suffix)
 		}
 	}
+
 	if bytesPerSecond == 0 {
 		return flagvalue.Unlimited
 	}
@@ -90,11 +91,13 @@ func parseRateFlag(flag, value string, bytesPerSecond *uint64, inheritDefault *b
 	if value == "" {
 		return nil
 	}
+
 	*inheritDefault = value == defaultQuotaKeyword
 	if *inheritDefault {
 		*bytesPerSecond = 0
 		return nil
 	}
+
 	*bytesPerSecond, err = parseRate(value)
 	if err != nil {
 		return fmt.Errorf("invalid %s %q: %w", flag, value, err)
@@ -132,12 +135,14 @@ one user.`,
 					"\" is not a valid value with --all, which changes the default quota itself; " +
 					"set --append or --read to a rate such as 10MB/s, or to " + flagvalue.Unlimited))
 			}
+
 			if err := flags.applyTo(new(multiraftv1.UserQuota)); err != nil {
 				return err
 			}
 			return updateAndPrintQuota(o, cmd, strings.Join(args, ""), flags)
 		},
 	}
+
 	cmd.Flags().StringVar(&flags.produceRate, "append", "",
 		"produce quota: a `rate` such as 10MB/s; \""+flagvalue.Unlimited+"\" removes the limit, and \""+
 			defaultQuotaKeyword+"\" applies the default quota")
@@ -156,11 +161,13 @@ func updateAndPrintQuota(o *cli.Options, cmd *cobra.Command, name string, flags 
 		if err != nil {
 			return err
 		}
+
 		defaults := users.GetQuota()
 		own, err := storedUserQuota(users, name)
 		if err != nil {
 			return err
 		}
+
 		if flags != (quotaFlags{}) {
 			if err := flags.applyTo(own); err != nil {
 				return err
@@ -169,6 +176,7 @@ func updateAndPrintQuota(o *cli.Options, cmd *cobra.Command, name string, flags 
 				return err
 			}
 		}
+
 		q := effectiveQuota(own, defaults)
 		return o.PrintJSONOrText(cmd.OutOrStdout(), q, func(w io.Writer) {
 			fmt.Fprintf(w, "APPENDS\tREADS\n%v\t%v\n", q.ProduceLimit, q.ConsumeLimit)
@@ -190,6 +198,7 @@ func storedUserQuota(users *multiraftv1.ListUsersResponse, name string) (*multir
 			return &multiraftv1.UserQuota{AppendsAsAll: true, ReadsAsAll: true}, nil
 		}
 	}
+
 	if own == nil {
 		own = new(multiraftv1.UserQuota)
 	}

@@ -26,6 +26,7 @@ func TestParseRateRoundTrip(t *testing.T) {
 			t.Errorf("round trip of %q: parseRate(%q) = %d, %v, want %d", in, formatRate(got), back, err, got)
 		}
 	}
+
 	for _, in := range []string{"", "0", "0MB", "-1MB", "1.5B", "MB", "10Mbit", "1MiBMB", "99999999999GB"} {
 		if got, err := parseRate(in); err == nil {
 			t.Errorf("parseRate(%q) = %d, want an error", in, got)

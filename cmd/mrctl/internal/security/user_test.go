@@ -21,10 +21,12 @@ func TestNewPasswordPromptNeedsConfirmation(t *testing.T) {
 		err != nil {
 		t.Errorf("obtainPassword() = %q, generated %v, %v, want the typed password x", password, generated, err)
 	}
+
 	answers["Repeat the password: "] = "other"
 	if _, _, err := source.obtainPassword(t.Context(), "ada"); err == nil {
 		t.Error("obtainPassword() accepted mismatched passwords, want an error")
 	}
+
 	answers["New password for ada (leave empty to generate one): "] = ""
 	password, generated, err := source.obtainPassword(t.Context(), "ada")
 	if len(password) < 20 || !generated || err != nil {

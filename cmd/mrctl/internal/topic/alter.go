@@ -41,6 +41,7 @@ func (t *alterResult) writeText(w io.Writer) {
 		head = head + "\tPARTITIONS"
 		line = fmt.Sprintf("%s\t%d", line, t.PartitionCount)
 	}
+
 	fmt.Fprintf(w, "%s\n%s\n", head, line)
 	if t.CompactionEnabled != nil && len(t.Settings) > 0 {
 		fmt.Fprintln(w)
@@ -104,6 +105,7 @@ func newAlterCommand(o *cli.Options) *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			switch resize, extend := cmd.Flags().Changed("replicas"), cmd.Flags().Changed("partitions"); {
 			case resize && a.replicationFactor == 0:
 				return cli.UsageError(errors.New("--replicas must be at least 1"))
@@ -113,10 +115,12 @@ func newAlterCommand(o *cli.Options) *cobra.Command {
 				return cli.UsageError(errors.New("topic alter needs --retention, --retention-bytes, --config, " +
 					"--reset-config, --compaction, --partitions or --replicas"))
 			}
+
 			a.topic = args[0]
 			return alterTopic(o, cmd, &a)
 		},
 	}
+
 	flags.defineFlags(cmd)
 	cli.BindReplicasFlag(cmd, &a.replicationFactor, "new number of replicas of each partition")
 	cmd.Flags().Uint32Var(&a.partitionCount, "partitions", 0,
@@ -154,12 +158,14 @@ func (f *topicChangeFlags) parse(cmd *cobra.Command) (change client.TopicChange,
 	if cmd.Flags().Changed("retention-bytes") {
 		change.Retention.Bytes = &bytes
 	}
+
 	if cmd.Flags().Changed("compaction") {
 		if f.compaction != "on" && f.compaction != "off" {
 			return change, cli.UsageError(fmt.Errorf("--compaction must be on or off, not %q", f.compaction))
 		}
 		change.Compacting = new(f.compaction == "on")
 	}
+
 	change.ResetSettings = f.settings.settingsToReset
 	change.Settings, err = f.settings.parse(cmd)
 	return change, err
@@ -188,6 +194,7 @@ func alterTopic(o *cli.Options, cmd *cobra.Command, a *alterOptions) error {
 				return err
 			}
 		}
+
 		if !a.changesRetention() && !a.changesSettings() {
 			return nil
 		}
@@ -204,6 +211,7 @@ func alterTopic(o *cli.Options, cmd *cobra.Command, a *alterOptions) error {
 			return pollReplicationFactorChange(ctx, c, a.topic, a.replicationFactor)
 		})
 	}
+
 	if err != nil {
 		return err
 	}
@@ -220,6 +228,7 @@ func (a *alterOptions) alterRetentionAndSettings(
 	if err != nil {
 		return err
 	}
+
 	v.ID = resp.GetTopicId()
 	v.RetentionMs = resp.GetRetention().GetRetentionMs()
 	v.RetentionBytes = resp.GetRetention().GetRetentionBytes()
@@ -243,12 +252,14 @@ func (a *alterOptions) alterPartitionsAndReplicas(ctx context.Context, c *client
 			return err
 		}
 	}
+
 	if a.replicationFactor > 0 {
 		v.ID, err = c.AlterReplicas(ctx, a.topic, a.replicationFactor)
 		if err != nil {
 			return err
 		}
 	}
+
 	desc, err := c.Describe(ctx, a.topic, false)
 	v.RetentionMs = desc.GetRetentionMs()
 	v.RetentionBytes = desc.GetRetentionBytes()
@@ -264,12 +275,14 @@ func pollReplicationFactorChange(
 	if err != nil {
 		return "", false, err
 	}
+
 	ready := 0
 	for _, p := range desc.GetPartitions() {
 		if len(p.GetReplicas()) == int(replicas) && len(p.GetLearners()) == 0 {
 			ready++
 		}
 	}
+
 	all := len(desc.GetPartitions())
 	return fmt.Sprintf("%d of %d partitions have %d replicas", ready, all, replicas), ready == all, nil
 }

@@ -19,6 +19,7 @@ func newCreateCommand(o *cli.Options) *cobra.Command {
 	var ifNotExists bool
 	var retention retentionFlags
 	var configs topicSettingsFlags
+
 	cmd := &cobra.Command{
 		Use: "create NAME [--partitions N] [--replicas N] [--retention DURATION] [--retention-bytes SIZE] " +
 			"[--config NAME=VALUE]... [--if-not-exists]",
@@ -42,10 +43,12 @@ of each key, and rejects records without a key.`,
 			if err != nil {
 				return err
 			}
+
 			settings, err := configs.parse(cmd)
 			if err != nil {
 				return err
 			}
+
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) (err error) {
 				var id uint64
 				var ready bool
@@ -59,11 +62,13 @@ of each key, and rejects records without a key.`,
 					})
 					return err
 				}
+
 				if cmd.Flags().Changed("replicas") {
 					err = create(replicas)
 				} else {
 					replicas, err = createWithDefaultReplication(ctx, c, create)
 				}
+
 				if ifNotExists && errors.Is(err, client.TopicExists) {
 					return printExistingTopic(o, cmd, args[0])
 				}
@@ -78,6 +83,7 @@ of each key, and rejects records without a key.`,
 			})
 		},
 	}
+
 	cmd.Flags().Uint32Var(&partitions, "partitions", topicdefaults.PartitionCount, "number of partitions")
 	cli.BindReplicasFlag(cmd, &replicas, fmt.Sprintf(
 		"number of replicas of each partition (default %d, or the number of nodes in a smaller cluster)",
@@ -98,10 +104,12 @@ func createTopic(ctx context.Context, c *client.Client, t client.NewTopic) (id u
 	if topicSettings(t.Settings).hasCompactPolicy() {
 		t.Compacting = new(true)
 	}
+
 	id, ready, err = c.CreateTopicOf(ctx, requestID, t)
 	if err != nil || len(t.Settings) == 0 || t.Compacting != nil {
 		return id, ready, err
 	}
+
 	// Read the topic back to check that it has its settings, because nodes of the first multiraftd
 	// release silently ignore topic settings. If an ACL denies the read, no check is needed: the
 	// first release has no ACLs, so the nodes must be newer.
@@ -113,6 +121,7 @@ func createTopic(ctx context.Context, c *client.Client, t client.NewTopic) (id u
 			"release that does not support them; upgrade all nodes, then run mrctl cluster finalize and " +
 			"mrctl topic alter")
 	}
+
 	return id, ready, nil
 }
 
@@ -130,12 +139,14 @@ func createWithDefaultReplication(
 	if !errors.Is(rejected, client.NotEnoughNodes) {
 		return topicdefaults.ReplicationFactor, rejected
 	}
+
 	status, err := c.ClusterStatus(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("the cluster has too few nodes for the default replication factor of %d; "+
 			"set a lower one with --replicas. mrctl could not count the nodes to lower it automatically: %w",
 			topicdefaults.ReplicationFactor, err)
 	}
+
 	nodes := uint32(len(status.GetNodes()))
 	if nodes >= topicdefaults.ReplicationFactor {
 		return 0, fmt.Errorf("%w; use --replicas to set a lower replication factor", rejected)
@@ -149,6 +160,7 @@ func printCreatedTopic(o *cli.Options, cmd *cobra.Command, name string, id uint6
 		ID    uint64 `json:"id"`
 		Ready bool   `json:"ready"`
 	}{name, id, ready}
+
 	err := o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
 		status := "OK"
 		if !ready {

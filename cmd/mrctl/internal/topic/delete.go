@@ -53,6 +53,7 @@ With --now, the deletion is permanent and the disk space is freed within a minut
 			return deleteTopic(o, cmd, strings.Join(args, ""), id, now)
 		},
 	}
+
 	cmd.Flags().BoolVar(&now, "now", false,
 		"delete the topic permanently and free its disk space; the topic cannot be undeleted")
 	cmd.Flags().Uint64Var(&id, "id", 0, "`ID` of an already deleted topic to purge, given instead of NAME; "+
@@ -88,9 +89,11 @@ func deleteTopic(o *cli.Options, cmd *cobra.Command, name string, id uint64, per
 		default:
 			v.ID, kept, err = c.DeleteTopicKept(ctx, name)
 		}
+
 		if err != nil {
 			return err
 		}
+
 		v.UndeletePeriodMs = kept.Milliseconds()
 		if kept > 0 {
 			fmt.Fprintf(o.Stderr, "mrctl: to undo the deletion within %s, run: %s\n",
@@ -129,6 +132,7 @@ provided that you have permission to create ACLs.`,
 			return undeleteTopic(o, cmd, u)
 		},
 	}
+
 	cmd.Flags().StringVar(&u.As, "as", "", "restore the topic under this `name` (default: its original name)")
 	cmd.Flags().Uint64Var(&u.ID, "id", 0,
 		"`ID` of the deleted topic to restore, given instead of NAME (see mrctl topic list --deleted)")
@@ -145,11 +149,13 @@ func undeleteTopic(o *cli.Options, cmd *cobra.Command, u client.Undelete) error 
 			fmt.Fprintf(o.Stderr, "mrctl: %d ACLs were not copied from the topic's old name to its new name %s; "+
 				"add them with mrctl acl, which requires the alter permission on the cluster\n", n, t.GetName())
 		}
+
 		v := struct {
 			Name  string `json:"name"`
 			ID    uint64 `json:"id"`
 			Ready bool   `json:"ready"`
 		}{t.GetName(), t.GetTopicId(), t.GetReady()}
+
 		err = o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
 			status := "BACK"
 			if !v.Ready {
@@ -186,6 +192,7 @@ func listDeletedTopics(o *cli.Options, cmd *cobra.Command) error {
 		if err != nil {
 			return err
 		}
+
 		lines := make([]DeletedTopicSummary, 0, len(list.GetTopics()))
 		for _, t := range list.GetTopics() {
 			lines = append(lines, DeletedTopicSummary{
@@ -193,6 +200,7 @@ func listDeletedTopics(o *cli.Options, cmd *cobra.Command) error {
 				formatDate(t.GetEndsMs()), t.GetRecordBytes(),
 			})
 		}
+
 		return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) {
 			writeDeletedTopicsTable(w, lines, list)
 		})
@@ -205,6 +213,7 @@ func writeDeletedTopicsTable(w io.Writer, lines []DeletedTopicSummary, list *mul
 		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s\t%s\t%d\n", l.Name, l.ID, l.PartitionCount, l.ReplicationFactor,
 			output.DashIfEmpty(l.DeletedAt), output.DashIfEmpty(l.UndeleteDeadline), l.RecordBytes)
 	}
+
 	if list.GetKeepMs() == 0 {
 		fmt.Fprintln(w, "\nThis cluster deletes topics permanently. To keep deleted topics for a day, run: "+
 			"mrctl cluster keep-deleted 24h")

@@ -48,6 +48,7 @@ func (r *implicitRetentionCheck) confirm(o *cli.Options, cmd *cobra.Command) err
 	if _, err := o.LoginPassword(cmd.Context()); err != nil {
 		return err
 	}
+
 	err := o.WithClient(cmd, func(ctx context.Context, c *client.Client) (err error) {
 		r.before, err = c.Describe(ctx, r.topic, false)
 		return err
@@ -76,6 +77,7 @@ func (r *implicitRetentionCheck) warn(stderr io.Writer, after retentionLimits) {
 	if r.before == nil {
 		return
 	}
+
 	const format = "mrctl: warning: this change lowers the %s of topic %s from %s to %s, which permanently deletes " +
 		"the records beyond that limit. To choose the limit, pass %s\n"
 
@@ -106,6 +108,7 @@ func (r *implicitRetentionCheck) expectedLimits() retentionLimits {
 	for _, name := range r.change.ResetSettings {
 		delete(next, name)
 	}
+
 	if !next.hasDeletePolicy() {
 		return retentionLimits{}
 	}

@@ -14,6 +14,7 @@ func TestDescribeShowsLastStableOffset(t *testing.T) {
 		{Partition: 1, HighWatermark: 9, LastStableOffset: new(int64(0))},
 		{Partition: 2, HighWatermark: 9, LastStableOffset: new(int64(9))},
 	}}).writeText(&text)
+
 	if !strings.HasSuffix(text.String(), "\nPARTITION\tLAST-STABLE-OFFSET\n1\t0\n") {
 		t.Errorf("writeText() wrote %q, want a final LAST-STABLE-OFFSET table with only partition 1 at offset 0", &text)
 	}

@@ -43,6 +43,7 @@ func (f *topicSettingsFlags) parse(cmd *cobra.Command) (topicSettings, error) {
 		settings[name] = value
 		names = append(names, name)
 	}
+
 	slices.Sort(names)
 	for i, name := range names {
 		switch flag := retentionFlagBySetting[name]; {
@@ -57,6 +58,7 @@ func (f *topicSettingsFlags) parse(cmd *cobra.Command) (topicSettings, error) {
 				"--%s and the setting %s cannot be used together, because they set the same limit", flag, name))
 		}
 	}
+
 	return settings, nil
 }
 

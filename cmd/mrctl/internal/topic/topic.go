@@ -28,6 +28,7 @@ func NewCommand(o *cli.Options) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: cli.RequireSubcommand,
 	}
+
 	cmd.AddCommand(newCreateCommand(o), newListCommand(o), newDescribeCommand(o), newAlterCommand(o),
 		newDeleteCommand(o), newUndeleteCommand(o), newUnblockCommand(o))
 	return cmd
@@ -62,6 +63,7 @@ func newListCommand(o *cli.Options) *cobra.Command {
 			if blocked {
 				return listBlockedTopicNames(o, cmd)
 			}
+
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				topics, err := c.ListTopics(ctx)
 				if err != nil {
@@ -70,11 +72,13 @@ func newListCommand(o *cli.Options) *cobra.Command {
 				if len(topics) == 0 {
 					o.WarnIfAnonymous(ctx, c)
 				}
+
 				lines := make([]Summary, 0, len(topics))
 				for _, t := range topics {
 					lines = append(lines, Summary{t.GetName(), t.GetTopicId(), t.GetPartitions(), t.GetReplicas(),
 						t.GetRetention().GetRetentionMs(), t.GetRetention().GetRetentionBytes()})
 				}
+
 				return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) {
 					fmt.Fprintln(w, "NAME\tPARTITIONS\tREPLICAS\tRETENTION\tRETENTION-BYTES")
 					for _, l := range lines {
@@ -85,6 +89,7 @@ func newListCommand(o *cli.Options) *cobra.Command {
 			})
 		},
 	}
+
 	cmd.Flags().BoolVar(&deleted, "deleted", false,
 		"list the deleted topics that can still be undeleted, with their expiry time and size")
 	cmd.Flags().BoolVar(&blocked, "blocked", false,
@@ -162,8 +167,10 @@ func describeTopic(ctx context.Context, c *client.Client, topic string) (*Descri
 	if err != nil {
 		return nil, err
 	}
+
 	exact, cancel := context.WithTimeout(ctx, leaderQueryTimeout)
 	defer cancel()
+
 	if desc, err := c.Describe(exact, topic, true); err == nil {
 		return newDescription(desc), nil
 	}
@@ -180,6 +187,7 @@ func newDescription(desc *multiraftv1.DescribeResponse) *Description {
 		TopicConfigs:      settingsFromProto(desc.GetSettings()),
 		CompactionEnabled: desc.GetCompacting(),
 	}
+
 	for _, p := range desc.GetPartitions() {
 		t.Partitions = append(t.Partitions, partitionDescription{
 			Partition:      p.GetPartition(),
@@ -192,10 +200,12 @@ func newDescription(desc *multiraftv1.DescribeResponse) *Description {
 			LogStartOffset: p.GetLogStart(),
 			Pinned:         p.GetPinned(),
 		})
+
 		if p.LastStableOffset != nil && p.GetLastStableOffset() < p.GetHighWatermark() {
 			t.Partitions[len(t.Partitions)-1].LastStableOffset = p.LastStableOffset
 		}
 	}
+
 	return t
 }
 
@@ -206,14 +216,17 @@ func (t *Description) writeText(w io.Writer) {
 		len(t.Partitions), flagvalue.FormatRetentionTime(t.RetentionMs), flagvalue.FormatSize(t.RetentionBytes))
 	topicSettings(t.TopicConfigs).writeText(w, t.CompactionEnabled)
 	var pinned []uint32
+
 	for _, p := range t.Partitions {
 		if p.Pinned {
 			pinned = append(pinned, p.Partition)
 		}
 	}
+
 	if len(pinned) > 0 {
 		fmt.Fprintf(w, "PINNED-PARTITIONS\t%s\n", output.FormatList(pinned))
 	}
+
 	fmt.Fprintln(w)
 	fmt.Fprintln(w, "PARTITION\tLEADER\tEPOCH\tREPLICAS\tLOG-START-OFFSET\tHIGH-WATERMARK\tLEARNERS\tGROUP")
 	for _, p := range t.Partitions {
@@ -222,6 +235,7 @@ func (t *Description) writeText(w io.Writer) {
 			formatOffsetOrDash(p.LogStartOffset), formatOffsetOrDash(p.HighWatermark), output.FormatList(p.Learners),
 			p.RaftGroupID)
 	}
+
 	header := "\nPARTITION\tLAST-STABLE-OFFSET\n"
 	for _, p := range t.Partitions {
 		if p.LastStableOffset != nil {

@@ -37,13 +37,16 @@ func listBlockedTopicNames(o *cli.Options, cmd *cobra.Command) error {
 		if err != nil {
 			return err
 		}
+
 		v := AutoCreateBlocklist{Entries: []blockedTopicName{}, Overflowed: list.GetOverflowed()}
 		for _, b := range list.GetBlocks() {
 			v.Entries = append(v.Entries, blockedTopicName{b.GetName(), b.GetReason()})
 		}
+
 		if v.Overflowed {
 			fmt.Fprintln(o.Stderr, blocklistOverflowWarning)
 		}
+
 		return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
 			fmt.Fprintln(w, "NAME\tREASON")
 			for _, b := range v.Entries {
@@ -79,6 +82,7 @@ the topic also ends the block.`,
 			return unblockAutoCreate(o, cmd, u)
 		},
 	}
+
 	cmd.Flags().BoolVar(&u.All, "all", false, "unblock all names, given instead of NAME")
 	return cmd
 }
@@ -89,6 +93,7 @@ func unblockAutoCreate(o *cli.Options, cmd *cobra.Command, u client.Unblock) err
 		if err != nil {
 			return err
 		}
+
 		v := struct {
 			Removed    uint32 `json:"removed"`
 			Overflowed bool   `json:"overflowed"`
@@ -96,6 +101,7 @@ func unblockAutoCreate(o *cli.Options, cmd *cobra.Command, u client.Unblock) err
 		if v.Overflowed {
 			fmt.Fprintln(o.Stderr, blocklistOverflowWarning)
 		}
+
 		return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
 			switch {
 			case u.All:

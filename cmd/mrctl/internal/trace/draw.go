@@ -57,10 +57,12 @@ func newTimeline(t *SpanTree, columns int) *timeline {
 		childrenBySpanID: map[string][]int{},
 		isSpanDrawn:      make([]bool, len(t.Spans)),
 	}
+
 	known := map[string]bool{}
 	for _, s := range t.Spans {
 		known[s.ID] = true
 	}
+
 	for i, s := range t.Spans {
 		if i == 0 || s.StartUnixNanos < d.beginNanos {
 			d.beginNanos = s.StartUnixNanos
@@ -70,11 +72,13 @@ func newTimeline(t *SpanTree, columns int) *timeline {
 			d.childrenBySpanID[s.ParentID] = append(d.childrenBySpanID[s.ParentID], i)
 		}
 	}
+
 	for i, s := range t.Spans {
 		if !known[s.ParentID] {
 			d.addSpan(i, "", "", 0)
 		}
 	}
+
 	// Add the spans whose parent links form a cycle; no root span reaches them.
 	for i := range t.Spans {
 		d.addSpan(i, "", "", 0)
@@ -88,12 +92,14 @@ func (d *timeline) addSpan(i int, prefix, childPrefix string, depth int) {
 	if d.isSpanDrawn[i] {
 		return
 	}
+
 	d.isSpanDrawn[i] = true
 	s := &d.tree.Spans[i]
 	d.textColumnsByRow = append(d.textColumnsByRow, [4]string{
 		prefix + s.Name, s.ProcessName, formatDuration(s.DurationNanos), d.formatSpanAnnotations(s),
 	})
 	d.durationBars = append(d.durationBars, d.drawBar(s))
+
 	for n, c := range d.childrenBySpanID[s.ID] {
 		branch, indent := "├ ", "│ "
 		if n == len(d.childrenBySpanID[s.ID])-1 {
@@ -113,6 +119,7 @@ func (d *timeline) drawBar(s *traceSpan) string {
 	from := int((s.StartUnixNanos - d.beginNanos) * int64(d.barWidth) / whole)
 	to := int((s.StartUnixNanos + max(s.DurationNanos, 0) - d.beginNanos) * int64(d.barWidth) / whole)
 	from = min(from, d.barWidth-1)
+
 	stroke := "▏"
 	if to > from {
 		stroke = strings.Repeat("█", to-from)
@@ -145,15 +152,18 @@ func (d *timeline) formatSpanAnnotations(s *traceSpan) string {
 			notes = append(notes, quote.Printable(fmt.Sprintf("%s=%v", a.label, v)))
 		}
 	}
+
 	others := map[string]bool{}
 	for _, l := range s.Links {
 		if l.TraceID != d.tree.ID {
 			others[l.TraceID] = true
 		}
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(others)) {
 		notes = append(notes, "see trace "+id)
 	}
+
 	if s.ErrorMessage != "" {
 		notes = append(notes, "FAILED: "+s.ErrorMessage)
 	}
@@ -169,11 +179,13 @@ func (d *timeline) renderLines() []string {
 			widths[i] = max(widths[i], utf8.RuneCountInString(r[i]))
 		}
 	}
+
 	lines := []string{
 		fmt.Sprintf("trace %s: %s, %d spans, %s", d.tree.ID, formatDuration(d.endNanos-d.beginNanos),
 			len(d.textColumnsByRow), strings.Join(slices.Sorted(maps.Keys(processes)), ", ")),
 		fmt.Sprintf("began %s", time.Unix(0, d.beginNanos).UTC().Format(time.RFC3339Nano)),
 	}
+
 	for i, r := range d.textColumnsByRow {
 		line := padRight(r[0], widths[0]) + "  " + padRight(r[1], widths[1]) + "  " +
 			strings.Repeat(" ", widths[2]-utf8.RuneCountInString(r[2])) + r[2] + " |" + d.durationBars[i] + "|"
@@ -182,6 +194,7 @@ func (d *timeline) renderLines() []string {
 		}
 		lines = append(lines, line)
 	}
+
 	return lines
 }
 

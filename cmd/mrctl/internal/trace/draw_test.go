@@ -47,11 +47,13 @@ func TestDrawShowsSpanTreeAndTimeline(t *testing.T) {
 		{ID: "8", ParentID: "9", Name: "circle", ProcessName: "node 1", StartUnixNanos: 700_000, DurationNanos: 1},
 		{ID: "9", ParentID: "8", Name: "circle", ProcessName: "node 1", StartUnixNanos: 700_000, DurationNanos: 1},
 	}}
+
 	tree.sortByStartTime()
 	var out bytes.Buffer
 	if err := tree.draw(&out, 20); err != nil {
 		t.Fatal(err)
 	}
+
 	want := `trace abababababababababababababababab: 1ms, 7 spans, node 1, node 12
 began 1970-01-01T00:00:00Z
 append receive  node 1     1ms |████████████████████|

@@ -51,15 +51,18 @@ func fetchFromJaeger(ctx context.Context, baseURL, traceID string) (*SpanTree, e
 	if err != nil {
 		return nil, cli.UsageError(fmt.Errorf("invalid --jaeger URL %q: %w", baseURL, err))
 	}
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
 		return nil, cli.UsageError(fmt.Errorf("invalid --jaeger URL %q: %w", baseURL, err))
 	}
+
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return nil, fmt.Errorf("cannot query Jaeger: %w", err)
 	}
 	defer resp.Body.Close() // the body is only read, so a close error does not matter
+
 	switch resp.StatusCode {
 	case http.StatusOK:
 	case http.StatusNotFound:
@@ -67,6 +70,7 @@ func fetchFromJaeger(ctx context.Context, baseURL, traceID string) (*SpanTree, e
 	default:
 		return nil, fmt.Errorf("the Jaeger query API at %s returned HTTP status %s", baseURL, resp.Status)
 	}
+
 	var response jaegerResponse
 	if err := json.NewDecoder(io.LimitReader(resp.Body, jaegerResponseBytesMax)).Decode(&response); err != nil {
 		return nil, fmt.Errorf("cannot decode the response from Jaeger: %w", err)
@@ -91,17 +95,20 @@ func (a *jaegerResponse) toSpanTree(id string) *SpanTree {
 			Attributes:     map[string]any{},
 			Links:          []traceLink{},
 		}
+
 		for _, tag := range p.Tags {
 			if tag.Key == trace.AttrNode {
 				span.ProcessName = fmt.Sprintf("node %v", tag.Value)
 			}
 		}
+
 		for _, tag := range s.Tags {
 			if tag.Key == "otel.status_description" {
 				span.ErrorMessage = fmt.Sprint(tag.Value)
 			}
 			span.Attributes[tag.Key] = tag.Value
 		}
+
 		for _, r := range s.References {
 			if r.RefType == "CHILD_OF" && r.TraceID == id && span.ParentID == "" {
 				span.ParentID = r.SpanID
@@ -109,8 +116,10 @@ func (a *jaegerResponse) toSpanTree(id string) *SpanTree {
 				span.Links = append(span.Links, traceLink{r.TraceID, r.SpanID})
 			}
 		}
+
 		t.Spans = append(t.Spans, span)
 	}
+
 	t.sortByStartTime()
 	return t
 }

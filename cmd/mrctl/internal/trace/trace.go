@@ -37,6 +37,7 @@ spans. The command exits with code 1 if the trace is not found.`,
 			if _, ok := trace.ParseID(id); !ok {
 				return cli.UsageError(fmt.Errorf("invalid trace ID %q: want 32 hexadecimal digits", args[0]))
 			}
+
 			t, err := findTrace(o, cmd, id, jaeger)
 			if err != nil {
 				return err
@@ -47,6 +48,7 @@ spans. The command exits with code 1 if the trace is not found.`,
 			return t.draw(cmd.OutOrStdout(), timelineBarWidth())
 		},
 	}
+
 	cmd.Flags().StringVar(&jaeger, "jaeger", "",
 		"fetch the trace from the Jaeger query API at this `URL`, such as http://127.0.0.1:16686")
 	return cmd
@@ -62,6 +64,7 @@ func findTrace(o *cli.Options, cmd *cobra.Command, traceID, jaegerURL string) (*
 		defer cancel()
 		return fetchFromJaeger(ctx, jaegerURL, traceID)
 	}
+
 	var t *SpanTree
 	err := o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 		found, nodeErr := c.Trace(ctx, traceID)
@@ -77,6 +80,7 @@ func findTrace(o *cli.Options, cmd *cobra.Command, traceID, jaegerURL string) (*
 			return fmt.Errorf(
 				"trace %s not found on any node: the trace was not sampled, or newer traces have evicted it", traceID)
 		}
+
 		t = spanTreeFromNodeResponses(traceID, found)
 		return nil
 	})
@@ -121,6 +125,7 @@ func spanTreeFromNodeResponses(id string, responses []*multiraftv1.GetTraceRespo
 				Links:          []traceLink{},
 				ErrorMessage:   s.GetFailure(),
 			}
+
 			for _, attr := range s.GetAttributes() {
 				switch v := attr.GetValue().(type) {
 				case *multiraftv1.TraceAttribute_Text:
@@ -129,6 +134,7 @@ func spanTreeFromNodeResponses(id string, responses []*multiraftv1.GetTraceRespo
 					span.Attributes[attr.GetKey()] = v.Number
 				}
 			}
+
 			for _, l := range s.GetLinks() {
 				if c, d := trace.Parse(l); d == trace.Sampled {
 					span.Links = append(span.Links, traceLink{c.ID(), fmt.Sprintf("%x", c.SpanID)})
@@ -137,6 +143,7 @@ func spanTreeFromNodeResponses(id string, responses []*multiraftv1.GetTraceRespo
 			t.Spans = append(t.Spans, span)
 		}
 	}
+
 	t.sortByStartTime()
 	return t
 }

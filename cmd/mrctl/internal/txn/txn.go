@@ -24,6 +24,7 @@ func NewCommand(o *cli.Options) *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE:    cli.RequireSubcommand,
 	}
+
 	cmd.AddCommand(newListCommand(o), newDescribeCommand(o), newAbortCommand(o))
 	return cmd
 }
@@ -47,6 +48,7 @@ func newTransactionSummary(t *multiraftv1.TransactionSummary) transactionSummary
 		TimeoutMillis:     t.GetTimeoutMs(),
 		CoordinatorNodeID: t.GetCoordinator(),
 	}
+
 	if t != nil {
 		s.StartMillis = t.StartMs
 	}
@@ -82,18 +84,22 @@ and PrepareAbort, the result is decided, but some partitions have not stored it.
 				if err != nil {
 					return err
 				}
+
 				lines := []transactionSummary{}
 				for _, t := range resp.GetTransactions() {
 					lines = append(lines, newTransactionSummary(t))
 				}
+
 				if len(lines) == 0 {
 					o.WarnIfAnonymous(ctx, c)
 				}
+
 				if resp.GetOmitted() > 0 {
 					fmt.Fprintf(o.Stderr,
 						"mrctl: warning: %d more transactional IDs are not listed; select fewer with --prefix\n",
 						resp.GetOmitted())
 				}
+
 				return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) {
 					fmt.Fprintln(w, "TRANSACTIONAL-ID\tSTATE\tAGE\tTIMEOUT\tPRODUCER-ID\tCOORDINATOR")
 					for _, s := range lines {
@@ -104,6 +110,7 @@ and PrepareAbort, the result is decided, but some partitions have not stored it.
 			})
 		},
 	}
+
 	cmd.Flags().BoolVar(&all, "all", false, "also list the transactional IDs that have no unfinished transaction")
 	cmd.Flags().StringVar(&prefix, "prefix", "", "list only the transactional IDs that start with `TEXT`")
 	return cmd
@@ -133,11 +140,13 @@ func newDescribeCommand(o *cli.Options) *cobra.Command {
 				if err != nil {
 					return err
 				}
+
 				d := transactionDescription{
 					newTransactionSummary(resp.GetTransaction()),
 					[]topicPartitions{},
 					resp.GetHasOffsets(),
 				}
+
 				for _, t := range resp.GetTopics() {
 					d.Topics = append(d.Topics, topicPartitions{t.GetName(), t.GetPartitions()})
 				}
@@ -155,6 +164,7 @@ func (d transactionDescription) writeText(w io.Writer) {
 	if len(d.Topics) > 0 {
 		fmt.Fprintln(w, "\nTOPIC\tPARTITIONS")
 	}
+
 	for _, t := range d.Topics {
 		fmt.Fprintf(w, "%s\t%s\n", t.Topic, output.FormatList(t.Partitions))
 	}

@@ -62,15 +62,18 @@ func (c *Cache) Acquire(r Request, now time.Time, update func(*Session)) (*Sessi
 		c.replaceSession(r, s, now)
 		return s, nil
 	}
+
 	s, err := c.resumeSession(r)
 	if err != nil {
 		return nil, err
 	}
+
 	s.incremental = true
 	s.activity.RecordRequest(now)
 	update(s)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch {
 	case !c.reserveMemory(s, now):
 		c.close(s)
@@ -79,6 +82,7 @@ func (c *Cache) Acquire(r Request, now time.Time, update func(*Session)) (*Sessi
 		c.close(s)
 		s.id = 0
 	}
+
 	return s, nil
 }
 
@@ -88,6 +92,7 @@ func (c *Cache) Acquire(r Request, now time.Time, update func(*Session)) (*Sessi
 func (c *Cache) replaceSession(r Request, s *Session, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch old := c.sessions[r.ID]; {
 	case old == nil || old.owner != r.Owner:
 	case old.idleListElement != nil:
@@ -95,12 +100,15 @@ func (c *Cache) replaceSession(r Request, s *Session, now time.Time) {
 	default: // A request still holds the old session, so Release closes it later.
 		delete(c.sessions, old.id)
 	}
+
 	if r.Epoch == epochNoSession || !c.reserveMemory(s, now) {
 		return
 	}
+
 	for s.id == 0 || c.sessions[s.id] != nil {
 		s.id = rand.Int32()
 	}
+
 	c.sessions[s.id] = s
 	s.nextEpoch = 1
 }
@@ -110,6 +118,7 @@ func (c *Cache) replaceSession(r Request, s *Session, now time.Time) {
 func (c *Cache) resumeSession(r Request) (*Session, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	s := c.sessions[r.ID]
 	switch {
 	case s == nil || s.owner != r.Owner:
@@ -119,6 +128,7 @@ func (c *Cache) resumeSession(r Request) (*Session, error) {
 	case s.usesTopicIDs != r.UsesTopicIDs:
 		return nil, ErrTopicIDMismatch
 	}
+
 	c.idleSessions.Remove(s.idleListElement)
 	s.idleListElement = nil
 	s.nextEpoch = s.nextEpoch%math.MaxInt32 + 1
@@ -130,14 +140,17 @@ func (c *Cache) Release(s *Session, now time.Time) {
 	if s.id == 0 {
 		s.stopWatches()
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.sessions[s.id] == s {
 		s.idleListElement = c.idleSessions.PushBack(s)
 		s.releasedAt = now
 	} else if s.id != 0 {
 		c.close(s)
 	}
+
 	for c.evictOldestIdleSession(idleTimeMax, now) {
 	}
 }
@@ -152,6 +165,7 @@ func (c *Cache) reserveMemory(s *Session, now time.Time) bool {
 			return false
 		}
 	}
+
 	c.addReservedBytes(s, growth)
 	return true
 }

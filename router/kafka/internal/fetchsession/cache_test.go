@@ -103,10 +103,12 @@ func TestCacheRejectsConcurrentSessionUse(t *testing.T) {
 		putPartitions(0)); !errors.Is(err, ErrInvalidEpoch) {
 		t.Errorf("Acquire(session in use) = %v, want ErrInvalidEpoch", err)
 	}
+
 	must(t, sendRequest(c, Request{Owner: testOwner, ID: id, Epoch: epochNoSession}, startTime, putPartitions(0)))
 	if c.usedBytes != sessionBytes(1) {
 		t.Errorf("usedBytes after closing a session in use = %d, want %d", c.usedBytes, sessionBytes(1))
 	}
+
 	c.Release(s, startTime)
 	requireEmpty(t, c)
 }
@@ -119,6 +121,7 @@ func TestCacheLimitsMemory(t *testing.T) {
 	if first == 0 || createSession(t, c, testOwner, 1, startTime) != 0 {
 		t.Fatalf("one host got less or more than half of the cache (first session ID %d), want exactly half", first)
 	}
+
 	later := startTime.Add(idleTimeBeforeEviction)
 	kept := createSession(t, c, second, 10, later.Add(-1))
 	if kept == 0 || createSession(t, c, third, 1, later.Add(-1)) != 0 {
@@ -129,10 +132,12 @@ func TestCacheLimitsMemory(t *testing.T) {
 		t.Fatal("creating a session in a full cache failed or evicted the wrong one, " +
 			"want only the least recently used evicted")
 	}
+
 	err := sendRequest(c, Request{Owner: second, ID: kept, Epoch: 1}, later, putPartitions(11))
 	if !errors.Is(err, ErrNotFound) || c.sessions[kept] != nil {
 		t.Fatalf("growing a session beyond the limit = %v, want ErrNotFound and the session removed", err)
 	}
+
 	must(t, sendRequest(c, Request{Epoch: epochNoSession}, later.Add(idleTimeMax), putPartitions(1)))
 	requireEmpty(t, c)
 }
@@ -142,11 +147,13 @@ func TestCacheClosesSessionWithoutPartitions(t *testing.T) {
 	s, err := c.Acquire(Request{Owner: testOwner, ID: createSession(t, c, testOwner, 2, startTime), Epoch: 1},
 		startTime, func(s *Session) { s.RemovePartitions(testTopic, []int32{0, 1, 1, 7}) })
 	must(t, err)
+
 	if s.ID() != 0 || len(s.TakePartitionsToRead()) != 0 || s.estimatedBytes != bytesPerSession {
 		t.Errorf(
 			"after removing all partitions the session has ID %d and %d bytes, want ID 0, "+
 				"%d bytes and nothing to read", s.ID(), s.estimatedBytes, bytesPerSession)
 	}
+
 	c.Release(s, startTime)
 	requireEmpty(t, c)
 }
@@ -162,6 +169,7 @@ func TestSessionSkipsIdlePartitions(t *testing.T) {
 		must(t, err)
 		all := s.TakePartitionsToRead()
 		c.Release(s, startTime)
+
 		r := Request{ID: s.ID()}
 		want := []*Partition{all[3], all[7]}
 		allocations = append(allocations, testing.AllocsPerRun(10, func() {
@@ -177,6 +185,7 @@ func TestSessionSkipsIdlePartitions(t *testing.T) {
 			}))
 		}))
 	}
+
 	if allocations[0] != allocations[1] {
 		t.Errorf("allocations per request with 12 and 1000 partitions = %v, want them equal", allocations)
 	}

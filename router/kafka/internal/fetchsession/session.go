@@ -162,6 +162,7 @@ func (s *Session) PutPartitions(key TopicKey, count int, partition func(i int) (
 		s.topics[key] = t
 		s.estimatedBytes += bytesPerTopic
 	}
+
 	for i := range count {
 		index, at := partition(i)
 		p := s.partitions[partitionKey{t, index}]
@@ -176,10 +177,12 @@ func (s *Session) PutPartitions(key TopicKey, count int, partition func(i int) (
 				sentLastStable:    -1,
 				sentHighWatermark: -1,
 			}
+
 			s.partitions[partitionKey{t, index}] = p
 			t.partitionCount++
 			s.estimatedBytes += partitionBytes(t)
 		}
+
 		p.FetchPosition = at
 		p.markNeedsRead()
 	}
@@ -196,6 +199,7 @@ func (s *Session) RemovePartitions(key TopicKey, indexes []int32) {
 	if t == nil {
 		return
 	}
+
 	for _, index := range indexes {
 		if p := s.partitions[partitionKey{t, index}]; p != nil {
 			p.Watch.Stop()
@@ -205,6 +209,7 @@ func (s *Session) RemovePartitions(key TopicKey, indexes []int32) {
 			s.estimatedBytes -= partitionBytes(t)
 		}
 	}
+
 	if t.partitionCount == 0 {
 		delete(s.topics, key)
 		s.estimatedBytes -= bytesPerTopic
@@ -235,6 +240,7 @@ func (s *Session) TakePartitionsToRead() []*Partition {
 		// Discard any change signal, because the returned partitions already include that change.
 	default:
 	}
+
 	s.mu.Lock()
 	taken := s.partitionsToRead
 	s.partitionsToRead = nil
@@ -242,6 +248,7 @@ func (s *Session) TakePartitionsToRead() []*Partition {
 		p.needsRead = false
 	}
 	s.mu.Unlock()
+
 	taken = slices.DeleteFunc(taken, func(p *Partition) bool { return p.removed })
 	slices.SortFunc(taken, CompareReadOrder)
 	return taken

@@ -76,6 +76,7 @@ func (g *Guard) AllowRedirectToFollower(group uint64, offset int64, now time.Tim
 	case e.destination != redirectsPaused:
 		e.lastPauseDuration = 0
 	}
+
 	g.entries[group] = redirectEntry{
 		offset:               offset,
 		lastPauseDuration:    e.lastPauseDuration,
@@ -92,6 +93,7 @@ func (g *Guard) AllowRedirectToLeader(group uint64, now time.Time) bool {
 	if e.destination == toLeader && now.Sub(e.redirectOrResumeTime) < leaderRedirectIntervalMin {
 		return false
 	}
+
 	// Allow the redirect even if the Budget has no space to remember it. Otherwise the consumer
 	// would be stuck on a node that does not serve the partition.
 	if ok || g.reserveEntry() {
@@ -119,10 +121,12 @@ func (g *Guard) lookUp(group uint64, now time.Time) (redirectEntry, bool) {
 			}
 			return expired
 		})
+
 		maps.Copy(kept, g.entries)
 		g.entries = kept
 		g.lastCleanupAt = now
 	}
+
 	e, ok := g.entries[group]
 	return e, ok
 }

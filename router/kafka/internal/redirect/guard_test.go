@@ -21,6 +21,7 @@ func TestGuardPausesLongerAfterEachFailure(t *testing.T) {
 		}
 		now = now.Add(pause)
 	}
+
 	// Progress on the follower resets the pause.
 	if !g.AllowRedirectToFollower(1, 9, now) || !g.AllowRedirectToFollower(1, 10, now) ||
 		g.AllowRedirectToFollower(1, 10, now) || !g.AllowRedirectToFollower(1, 10, now.Add(redirectPauseMin)) {
@@ -59,6 +60,7 @@ func TestGuardsShareRedirectMemoryLimit(t *testing.T) {
 		t.Error(
 			"a budget with one free entry allowed the wrong redirects, want one to a follower, then only to the leader")
 	}
+
 	first.Close()
 	if !second.AllowRedirectToFollower(1, 0, startTime) {
 		t.Error("AllowRedirectToFollower() after another guard's Close() freed the budget = false, want true")

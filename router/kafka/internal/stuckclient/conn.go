@@ -60,6 +60,7 @@ func (w *Watcher) Watch(host string, endpoints Endpoints) *Conn {
 func (c *Conn) ObserveRequest(req kmsg.Request, clientID string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.clientID = clientID
 	reached := !c.reachabilityReportedAt.IsZero()
 	switch r := req.(type) {
@@ -82,6 +83,7 @@ func (c *Conn) ObserveRequest(req kmsg.Request, clientID string) {
 		// reached one.
 		reached = true
 	}
+
 	if now := c.watcher.now(); reached && now.Sub(c.reachabilityReportedAt) >= reachabilityReportInterval {
 		c.reachabilityReportedAt = now
 		c.watcher.recordAdvertisedAddrReached(c.host, now)
@@ -98,9 +100,11 @@ func (c *Conn) ObserveResponse(resp kmsg.Response) {
 		some, all := leadsPartitions(c.watcher.nodeID, r)
 		c.mu.Lock()
 		defer c.mu.Unlock()
+
 		if c.requestedAllTopics || !c.allowsAutoCreation && !c.requestedProducerID {
 			return
 		}
+
 		c.nodeLeadsAllPartitions = all
 		if some && c.leaderLookups.add(c.watcher.now()) {
 			c.warnClientStuck()
@@ -136,6 +140,7 @@ func leadsPartitions(nodeID int32, resp *kmsg.MetadataResponse) (some, all bool)
 		if t.ErrorCode != 0 {
 			return false, false
 		}
+
 		for _, p := range t.Partitions {
 			if p.ErrorCode != 0 {
 				return false, false
@@ -153,6 +158,7 @@ func coordinatesGroups(nodeID int32, resp *kmsg.FindCoordinatorResponse) (some, 
 	if len(resp.Coordinators) == 0 { // versions below 4 return a single coordinator
 		return resp.NodeID == nodeID, resp.NodeID == nodeID
 	}
+
 	all = true
 	for _, c := range resp.Coordinators {
 		some = some || c.NodeID == nodeID
@@ -168,10 +174,12 @@ func (c *Conn) warnClientStuck() {
 	if !c.reachabilityReportedAt.IsZero() {
 		return
 	}
+
 	advertised := c.watcher.advertisedAddrs()
 	if c.isLocalClientOnAdvertisedAddr(advertised) || !c.watcher.allowWarning(c.host, c.watcher.now()) {
 		return
 	}
+
 	c.watcher.logger.Warn("Kafka client fetched metadata but never connected to an advertised address; "+
 		"if the client hangs, set --advertise-kafka on each node to an address that the client can reach",
 		"host", c.host, "client", c.clientID[:min(len(c.clientID), clientIDBytesMax)], "told", advertised)

@@ -69,6 +69,7 @@ func lookUpLeaders(c *Conn, allowAutoCreation bool, leaders ...int32) {
 		AllowAutoTopicCreation: allowAutoCreation,
 		Topics:                 make([]kmsg.MetadataRequestTopic, 1),
 	}, "client")
+
 	var topic kmsg.MetadataResponseTopic
 	for _, leader := range leaders {
 		p := kmsg.MetadataResponseTopicPartition{Leader: leader}
@@ -77,6 +78,7 @@ func lookUpLeaders(c *Conn, allowAutoCreation bool, leaders ...int32) {
 		}
 		topic.Partitions = append(topic.Partitions, p)
 	}
+
 	c.ObserveResponse(&kmsg.MetadataResponse{Topics: []kmsg.MetadataResponseTopic{topic}})
 }
 
@@ -214,14 +216,17 @@ func TestWatcherLimitsTrackedHosts(t *testing.T) {
 	for i := range 2 * trackedHostsMax {
 		lookUpCoordinator(f.connect(fmt.Sprint(i)), thisNode)
 	}
+
 	f.connect("h", &kmsg.FetchRequest{})
 	if len(f.hosts) != trackedHostsMax {
 		t.Errorf("%d hosts are tracked, want %d", len(f.hosts), trackedHostsMax)
 	}
+
 	f.retryLikeProducer(f.connect("h"))
 	if f.warningCount() != 0 {
 		t.Error("the Watcher warned about a host beyond the tracking limit, want no warning")
 	}
+
 	f.advance(2 * warningMuteDuration)
 	f.retryLikeProducer(f.connect("h"))
 	if f.warningCount() != 1 {

@@ -75,15 +75,18 @@ func (w *Watcher) getOrCreateHostState(host string, now time.Time) *hostState {
 	if s := w.hosts[host]; s != nil {
 		return s
 	}
+
 	if len(w.hosts) >= trackedHostsMax {
 		maps.DeleteFunc(w.hosts, func(_ string, s *hostState) bool {
 			return !now.Before(s.warningsMutedUntil) && now.Sub(s.coordinatorLookups.last) > retryGapMax
 		})
 	}
+
 	if len(w.hosts) >= trackedHostsMax {
 		w.allWarningsMutedUntil = now.Add(warningMuteDuration)
 		return nil
 	}
+
 	w.hosts[host] = new(hostState)
 	return w.hosts[host]
 }

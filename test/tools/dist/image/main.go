@@ -46,26 +46,31 @@ func (i imageBuilder) writeArchive(out string, platforms []string) error {
 		if err != nil {
 			return err
 		}
+
 		img, err := i.buildForPlatform(platform, dir)
 		if err != nil {
 			return fmt.Errorf("%s: %w", p, err)
 		}
+
 		index = mutate.AppendManifests(index, mutate.IndexAddendum{
 			Add:        img,
 			Descriptor: v1.Descriptor{Platform: platform},
 		})
 	}
+
 	scratch, err := os.MkdirTemp("", "image-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(scratch)
+
 	// Container engines expect the OCI layout to list a single multi-platform index, so start with
 	// an empty layout and add that index.
 	path, err := layout.Write(scratch, empty.Index)
 	if err != nil {
 		return err
 	}
+
 	name := map[string]string{
 		"org.opencontainers.image.ref.name": strings.NewReplacer("~", "-", "+", "-").Replace(i.version),
 	}
@@ -82,6 +87,7 @@ func (i imageBuilder) buildForPlatform(platform *v1.Platform, dir string) (v1.Im
 	if err != nil {
 		return nil, err
 	}
+
 	img, err := mutate.Append(mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1),
 		types.OCIConfigJSON),
 		mutate.Addendum{Layer: layer, History: v1.History{CreatedBy: "make dist", Created: v1.Time{Time: i.timestamp}}})
@@ -96,6 +102,7 @@ func (i imageBuilder) runConfig(img v1.Image, platform *v1.Platform) *v1.ConfigF
 	if err != nil {
 		panic(err) // cannot fail for an image built in memory
 	}
+
 	file = file.DeepCopy()
 	file.OS = platform.OS
 	file.Architecture = platform.Architecture

@@ -37,12 +37,14 @@ func (i imageBuilder) buildLayer(dir string) (v1.Layer, error) {
 			return nil, err
 		}
 	}
+
 	err := errors.Join(i.addTarEntry(w,
 		tar.Header{Name: "data/", Typeflag: tar.TypeDir, Mode: 0o755, Uid: nonRootID, Gid: nonRootID}, nil),
 		i.addTarEntry(w, tar.Header{Name: caBundlePath, Mode: 0o644}, trustedCAsPEM()), w.Close())
 	if err != nil {
 		return nil, err
 	}
+
 	return tarball.LayerFromOpener(
 		func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(b.Bytes())), nil },
 		tarball.WithMediaType(types.OCILayer))
@@ -78,15 +80,18 @@ func (i imageBuilder) tarDirectory(dir, out string) error {
 	if err != nil {
 		return err
 	}
+
 	w := tar.NewWriter(file)
 	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}
+
 		content, err := os.ReadFile(path)
 		if err != nil {
 			return err
 		}
+
 		name, err := filepath.Rel(dir, path)
 		return errors.Join(err, i.addTarEntry(w, tar.Header{Name: name, Mode: 0o644}, content))
 	})

@@ -32,6 +32,7 @@ func createAndFillTopic(seeds []string, topic string, input io.Reader) error {
 		return err
 	}
 	defer client.Close()
+
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics = []kmsg.CreateTopicsRequestTopic{{
 		Topic:             topic,
@@ -40,6 +41,7 @@ func createAndFillTopic(seeds []string, topic string, input io.Reader) error {
 		Configs: []kmsg.CreateTopicsRequestTopicConfig{
 			{Name: "cleanup.policy", Value: new("compact")}, {Name: "max.compaction.lag.ms", Value: new("1")}},
 	}}
+
 	resp, err := req.RequestWith(context.Background(), client)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
@@ -47,6 +49,7 @@ func createAndFillTopic(seeds []string, topic string, input io.Reader) error {
 	if err != nil {
 		return fmt.Errorf("creating topic %s: %w", topic, err)
 	}
+
 	lines := bufio.NewScanner(input)
 	for lines.Scan() {
 		codec, records, _ := strings.Cut(lines.Text(), " ")
@@ -54,6 +57,7 @@ func createAndFillTopic(seeds []string, topic string, input io.Reader) error {
 			return fmt.Errorf("writing a batch with codec %s: %w", codec, err)
 		}
 	}
+
 	return lines.Err()
 }
 
@@ -65,6 +69,7 @@ func writeBatch(seeds []string, topic, codec string, records []string) error {
 		return err
 	}
 	defer client.Close()
+
 	result := kgo.AbortingFirstErrPromise(client)
 	for _, record := range records {
 		key, value, _ := strings.Cut(record, "=")

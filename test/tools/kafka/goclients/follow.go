@@ -19,6 +19,7 @@ func produceNumberedRecords(seeds []string, topic string) error {
 		return err
 	}
 	defer client.Close()
+
 	for i, tick := 0, time.Tick(10*time.Millisecond); ; i++ {
 		r := &kgo.Record{Topic: topic, Key: []byte(strconv.Itoa(i)), Value: make([]byte, 1024)}
 		if err := client.ProduceSync(context.Background(), r).FirstErr(); err != nil {
@@ -38,6 +39,7 @@ func followInRack(seeds []string, topic, rack string) error {
 		return err
 	}
 	defer client.Close()
+
 	for {
 		fetches := client.PollFetches(context.Background())
 		if err := fetches.Err(); err != nil {

@@ -34,10 +34,12 @@ func run(args []string) error {
 	if len(args) < 5 || readers[args[0]] == nil {
 		return errUsage
 	}
+
 	end, err := strconv.ParseInt(args[3], 10, 64)
 	if err != nil {
 		return err
 	}
+
 	for _, arg := range args[4:] {
 		start, err := strconv.ParseInt(arg, 10, 64)
 		if err == nil {
@@ -47,5 +49,6 @@ func run(args []string) error {
 			return fmt.Errorf("reading from offset %s: %w", arg, err)
 		}
 	}
+
 	return nil
 }

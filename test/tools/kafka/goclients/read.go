@@ -33,11 +33,13 @@ func readWithFranzGo(seeds []string, topic string, start, end int64) error {
 		return err
 	}
 	defer client.Close()
+
 	for next := start; next < end; {
 		fetches := client.PollFetches(context.Background())
 		if err := fetches.Err(); err != nil {
 			return err
 		}
+
 		for _, r := range fetches.Records() {
 			if codec := codecNames[r.Attrs.CompressionType()]; !strings.HasPrefix(string(r.Value), codec) {
 				return fmt.Errorf("record %d is in a batch with the wrong codec, %s", r.Offset, codec)
@@ -46,6 +48,7 @@ func readWithFranzGo(seeds []string, topic string, start, end int64) error {
 			next = r.Offset + 1
 		}
 	}
+
 	return nil
 }
 
@@ -58,10 +61,12 @@ func readWithSarama(seeds []string, topic string, start, end int64) error {
 		return err
 	}
 	defer consumer.Close()
+
 	partition, err := consumer.ConsumePartition(topic, 0, start)
 	if err != nil {
 		return err
 	}
+
 	for next := start; next < end; {
 		select {
 		case m := <-partition.Messages():
@@ -71,6 +76,7 @@ func readWithSarama(seeds []string, topic string, start, end int64) error {
 			return err
 		}
 	}
+
 	return partition.Close()
 }
 
@@ -81,9 +87,11 @@ func readWithKafkaGo(seeds []string, topic string, start, end int64) error {
 		MaxWait:               fetchWait,
 		OffsetOutOfRangeError: true,
 	})
+
 	if err := reader.SetOffset(start); err != nil {
 		return err
 	}
+
 	for next := start; next < end; {
 		m, err := reader.FetchMessage(context.Background())
 		if err != nil {
@@ -92,5 +100,6 @@ func readWithKafkaGo(seeds []string, topic string, start, end int64) error {
 		printRecord(m.Offset, m.Key, m.Value)
 		next = m.Offset + 1
 	}
+
 	return reader.Close()
 }

@@ -36,15 +36,18 @@ func transactWithSarama(seeds []string, topic string) error {
 	c.Consumer.Fetch.Default = 1
 	c.Consumer.MaxWaitTime = fetchWait
 	c.Consumer.Return.Errors = true
+
 	s := saramaTransactions{seeds, topic, c}
 	if err := s.produce(); err != nil {
 		return err
 	}
+
 	client, err := sarama.NewClient(seeds, c)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
+
 	for partition := range int32(transactionPartitions) {
 		if err := s.printRecords(client, partition); err != nil {
 			return err
@@ -59,24 +62,29 @@ func (s saramaTransactions) produce() error {
 		return err
 	}
 	defer first.Close()
+
 	commitAfterEndOfInput := func() error {
 		_, err := io.ReadAll(os.Stdin)
 		return errors.Join(err, first.CommitTxn())
 	}
+
 	if err := errors.Join(s.run(first, "committed", 1, first.CommitTxn), s.run(first, "aborted", 0, first.AbortTxn),
 		s.run(first, "across restart", 0, commitAfterEndOfInput),
 		s.run(first, "after restart", 2, first.CommitTxn)); err != nil {
 		return err
 	}
+
 	return s.run(first, "fenced", 0, func() error {
 		second, err := sarama.NewSyncProducer(s.seeds, s.config)
 		if err != nil {
 			return err
 		}
 		defer second.Close()
+
 		if err := first.CommitTxn(); !errors.Is(err, sarama.ErrProducerFenced) {
 			return fmt.Errorf("the commit of a fenced producer returned: %v", err)
 		}
+
 		fmt.Println("commit rejected")
 		return errors.Join(s.run(second, "last", 0, second.CommitTxn), s.run(second, "aborted", 4, second.AbortTxn))
 	})
@@ -94,6 +102,7 @@ func (s saramaTransactions) run(p sarama.SyncProducer, value string, offset int6
 			Value:     sarama.StringEncoder(value),
 		})
 	}
+
 	if err == nil && offset != 0 {
 		err = p.AddOffsetsToTxn(map[string][]*sarama.PartitionOffsetMetadata{s.topic: {{Offset: offset}}}, s.topic)
 	}
@@ -111,10 +120,12 @@ func (s saramaTransactions) printRecords(client sarama.Client, partition int32) 
 	if err != nil {
 		return err
 	}
+
 	records, err := consumer.ConsumePartition(s.topic, partition, 0)
 	if err != nil {
 		return err
 	}
+
 	for {
 		select {
 		case m := <-records.Messages():
@@ -133,14 +144,17 @@ func (s saramaTransactions) printOffset(client sarama.Client) error {
 	if err != nil {
 		return err
 	}
+
 	offsets, err := admin.ListConsumerGroupOffsets(s.topic, map[string][]int32{s.topic: {0}})
 	if err != nil {
 		return err
 	}
+
 	committed := offsets.GetBlock(s.topic, 0)
 	if committed == nil {
 		return fmt.Errorf("the OffsetFetch response lacks the partition: %+v", offsets)
 	}
+
 	fmt.Println("offset", committed.Offset)
 	return nil
 }

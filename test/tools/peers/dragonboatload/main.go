@@ -38,6 +38,7 @@ func openCluster(ctx context.Context, o driver.Options) (driver.System, error) {
 	} {
 		logger.GetLogger(name).SetLevel(logger.ERROR)
 	}
+
 	c := &cluster{options: o}
 	members := make(map[uint64]dragonboat.Target)
 	for i, addr := range o.Addrs {
@@ -49,14 +50,17 @@ func openCluster(ctx context.Context, o driver.Options) (driver.System, error) {
 		if err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
+
 		c.hosts = append(c.hosts, host)
 		members[uint64(i+1)] = addr
 	}
+
 	for p := range o.Partitions {
 		if err := c.startReplicas(p, members); err != nil {
 			return nil, errors.Join(fmt.Errorf("group %d: %w", p+1, err), c.Close())
 		}
 	}
+
 	for p := range o.Partitions {
 		if err := driver.RetryUntilSuccess(ctx, func() error { return c.findLeader(ctx, p) }); err != nil {
 			return nil, errors.Join(fmt.Errorf("group %d: %w", p+1, err), c.Close())
@@ -94,11 +98,13 @@ func (c *cluster) findLeader(ctx context.Context, partition int) error {
 	if !known {
 		return errors.New("no leader")
 	}
+
 	host := c.hosts[leader-1]
 	session := host.GetNoOPSession(id)
 	if _, err := host.SyncPropose(ctx, session, []byte("ready")); err != nil {
 		return err
 	}
+
 	c.leaders = append(c.leaders, host)
 	c.sessions = append(c.sessions, session)
 	return nil

@@ -85,6 +85,7 @@ func (p *producer) awaitResult(partition int, pending proposal) error {
 			return fmt.Errorf("a proposal to group %d: timeout %v, rejected %v, terminated %v",
 				partition+1, r.Timeout(), r.Rejected(), r.Terminated())
 		}
+
 		time.Sleep(busyRetryDelay)
 		var err error
 		pending.state, err = p.propose(partition, pending.value)

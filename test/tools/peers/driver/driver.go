@@ -80,6 +80,7 @@ func Main(open func(context.Context, Options) (System, error)) {
 	flag.DurationVar(&o.Timeout, "timeout", time.Minute, "for all to be ready, and for the last acknowledgements")
 	flag.Parse()
 	o.Addrs = strings.Split(*addrs, ",")
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, o, open, os.Stdout)
 	stop()
@@ -106,13 +107,16 @@ func run(
 	if err := o.validate(); err != nil {
 		return err
 	}
+
 	ready, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
+
 	s, err := open(ready, o)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
+
 	l := load.New(load.Config{
 		Partitions:         o.Partitions,
 		Clients:            o.Clients,
@@ -121,6 +125,7 @@ func run(
 		Linger:             linger,
 	},
 		load.NewPayload(rand.Uint32(), o.ValueBytes))
+
 	var producers []load.Producer
 	for id, g := range l.Clients() {
 		p, err := s.Producer(ready, id, g)
@@ -129,6 +134,7 @@ func run(
 		}
 		producers = append(producers, p)
 	}
+
 	res := l.Run(ctx, producers, o.Duration, nil, os.Stderr)
 	if res.Err != nil {
 		return fmt.Errorf("after %d records: %w", res.AckedRecords, res.Err)
@@ -152,8 +158,10 @@ func (f *InFlightRecords) Wait(timeout time.Duration) error {
 		f.records.Wait()
 		close(drained)
 	}()
+
 	deadline := time.NewTimer(timeout)
 	defer deadline.Stop()
+
 	select {
 	case <-drained:
 		return nil
@@ -167,11 +175,13 @@ func RetryUntilSuccess(ctx context.Context, f func() error) error {
 	const retryInterval = 50 * time.Millisecond
 	ticker := time.NewTicker(retryInterval)
 	defer ticker.Stop()
+
 	for {
 		err := f()
 		if err == nil {
 			return nil
 		}
+
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("not ready: %w", err)

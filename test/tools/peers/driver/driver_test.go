@@ -52,6 +52,7 @@ func runWithFakeSystem(t *testing.T, m *fakeSystem) (map[string]load.Stats, erro
 		Duration:               50 * time.Millisecond,
 		Timeout:                time.Minute,
 	}
+
 	var out strings.Builder
 	err := run(t.Context(), o, func(_ context.Context, o Options) (System, error) {
 		m.options = o
@@ -75,6 +76,7 @@ func TestRunReportsAcknowledgedRecords(t *testing.T) {
 	if inFlightMax := m.inFlightMax.Load(); inFlightMax > 20 {
 		t.Errorf("peak records in flight = %d, want at most 20", inFlightMax)
 	}
+
 	for p := range 4 {
 		if m.recordsByPartition[p].Load() == 0 {
 			t.Errorf("partition %d received no records, want at least 1", p)
@@ -95,6 +97,7 @@ func TestOptionsRejectInvalidValues(t *testing.T) {
 	if err := good.validate(); err != nil {
 		t.Error(err)
 	}
+
 	for _, invalidate := range []func(*Options){
 		func(o *Options) { o.Partitions = 0 },
 		func(o *Options) { o.Clients = 0 },
@@ -121,6 +124,7 @@ func TestRetryStopsOnSuccessOrCancel(t *testing.T) {
 	}); err != nil || asked != 3 {
 		t.Errorf("RetryUntilSuccess = %v after %d attempts, want nil after 3", err, asked)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	never := errors.New("never")

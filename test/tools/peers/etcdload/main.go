@@ -33,6 +33,7 @@ func openCluster(ctx context.Context, o driver.Options) (driver.System, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		if err := driver.RetryUntilSuccess(ctx, func() error {
 			_, err := conn.Put(ctx, "ready", addr)
 			return err
@@ -69,6 +70,7 @@ func (c *cluster) Producer(_ context.Context, client int, generator *load.Genera
 func (c *cluster) put(conn *clientv3.Client, key, value string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), c.options.Timeout)
 	defer cancel()
+
 	for {
 		_, err := conn.Put(ctx, key, value)
 		if !errors.Is(err, rpctypes.ErrTooManyRequests) {

@@ -43,6 +43,7 @@ func openCluster(ctx context.Context, o driver.Options) (driver.System, error) {
 	if err := driver.RetryUntilSuccess(ctx, func() error { return createTopic(ctx, admin, o.Partitions) }); err != nil {
 		return nil, err
 	}
+
 	var first []*kgo.Record
 	for p := range o.Partitions {
 		first = append(first, &kgo.Record{Topic: topic, Partition: int32(p), Value: []byte("ready")})
@@ -56,6 +57,7 @@ func createTopic(ctx context.Context, cl *kgo.Client, partitions int) error {
 	t.Topic = topic
 	t.NumPartitions = int32(partitions)
 	t.ReplicationFactor = replicationFactor
+
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 10_000
 	req.Topics = append(req.Topics, t)
@@ -74,6 +76,7 @@ func (c *cluster) connect() (*kgo.Client, error) {
 	if c.options.InFlightMax == 1 {
 		wait = 0 // with one record in flight, lingering cannot fill the batch
 	}
+
 	cl, err := kgo.NewClient(kgo.SeedBrokers(c.options.Addrs...), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.RequiredAcks(kgo.AllISRAcks()),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(wait),

@@ -23,8 +23,10 @@ func runReadMode() {
 	addrs := f.String("addr", "", "addresses, separated by commas")
 	limit := f.Duration("timeout", 5*time.Minute, "for all of it")
 	f.Parse(os.Args[2:]) // exits on error
+
 	ctx, cancel := context.WithTimeout(context.Background(), *limit)
 	defer cancel()
+
 	figures, err := readAll(ctx, strings.Split(*addrs, ","))
 	if err == nil {
 		err = json.NewEncoder(os.Stdout).Encode(map[string]any{"read": figures})
@@ -50,10 +52,12 @@ func readAll(ctx context.Context, addrs []string) (c readReport, err error) {
 		return c, err
 	}
 	defer cl.Close()
+
 	total, err := sumEndOffsets(ctx, cl)
 	if err != nil {
 		return c, err
 	}
+
 	begun := time.Now()
 	bytes := 0
 	for c.Records < total {
@@ -66,6 +70,7 @@ func readAll(ctx context.Context, addrs []string) (c readReport, err error) {
 			bytes += len(r.Value)
 		})
 	}
+
 	seconds := time.Since(begun).Seconds()
 	c.RecordsPerS = float64(c.Records) / seconds
 	c.MBPerS = float64(bytes) / 1e6 / seconds
@@ -79,10 +84,12 @@ func sumEndOffsets(ctx context.Context, cl *kgo.Client) (total int64, err error)
 	t := kmsg.NewMetadataRequestTopic()
 	t.Topic = kmsg.StringPtr(topic)
 	meta.Topics = append(meta.Topics, t)
+
 	described, err := meta.RequestWith(ctx, cl)
 	if err != nil {
 		return 0, err
 	}
+
 	list := kmsg.NewListOffsetsRequestTopic()
 	list.Topic = topic
 	for _, p := range described.Topics[0].Partitions {
@@ -92,6 +99,7 @@ func sumEndOffsets(ctx context.Context, cl *kgo.Client) (total int64, err error)
 		one.Timestamp = -1
 		list.Partitions = append(list.Partitions, one)
 	}
+
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID = -1
 	req.Topics = append(req.Topics, list)
@@ -103,5 +111,6 @@ func sumEndOffsets(ctx context.Context, cl *kgo.Client) (total int64, err error)
 			total += p.Offset
 		}
 	}
+
 	return total, nil
 }

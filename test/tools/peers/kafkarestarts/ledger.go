@@ -26,6 +26,7 @@ func (l *readTracker) noteRecordsRead(records []*kgo.Record) {
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for _, r := range records {
 		if r.Offset < l.nextOffsets[r.Partition] {
 			l.duplicateCount++
@@ -34,6 +35,7 @@ func (l *readTracker) noteRecordsRead(records []*kgo.Record) {
 		l.nextOffsets[r.Partition] = r.Offset + 1
 		l.latencies = append(l.latencies, now.Sub(recordCreationTime(r)))
 	}
+
 	close(l.newRecordsSignal)
 	l.newRecordsSignal = make(chan struct{})
 }
@@ -43,6 +45,7 @@ func (l *readTracker) awaitNewRecords(ctx context.Context, partitions int) error
 	l.mu.Lock()
 	begun := slices.Clone(l.nextOffsets)
 	l.mu.Unlock()
+
 	for {
 		l.mu.Lock()
 		read := 0
@@ -53,9 +56,11 @@ func (l *readTracker) awaitNewRecords(ctx context.Context, partitions int) error
 			}
 		}
 		l.mu.Unlock()
+
 		if read >= partitions {
 			return nil
 		}
+
 		select {
 		case <-recordsRead:
 		case <-ctx.Done():

@@ -37,6 +37,7 @@ func main() {
 	o := parseFlags()
 	ctx, cancel := context.WithTimeout(context.Background(), o.timeout)
 	defer cancel()
+
 	report, err := measureRollingRestart(ctx, o)
 	if err == nil {
 		err = json.NewEncoder(os.Stdout).Encode(report)
@@ -68,17 +69,21 @@ func measureRollingRestart(ctx context.Context, o options) (*restartReport, erro
 		return nil, err
 	}
 	defer admin.Close()
+
 	if err := driver.RetryUntilSuccess(ctx, func() error { return createTopic(ctx, admin, o.partitions) }); err != nil {
 		return nil, err
 	}
+
 	s := &timestampProducer{cl: admin, partitions: o.partitions, produceInterval: o.produceInterval}
 	if err := s.awaitPartitionsWritable(ctx); err != nil {
 		return nil, err
 	}
+
 	r := &consumerGroup{options: o, tracker: newReadTracker(o.partitions)}
 	if err := r.warmUpGroupCoordinator(ctx); err != nil {
 		return nil, err
 	}
+
 	producing, stop := context.WithCancel(ctx)
 	var ended = make(chan error, 1)
 	go func() { ended <- s.producePeriodically(producing) }()
@@ -93,6 +98,7 @@ func createTopic(ctx context.Context, cl *kgo.Client, partitions int) error {
 	t.Topic = topic
 	t.NumPartitions = int32(partitions)
 	t.ReplicationFactor = replicationFactor
+
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 10_000
 	req.Topics = append(req.Topics, t)

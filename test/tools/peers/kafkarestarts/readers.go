@@ -52,12 +52,14 @@ func (r *consumerGroup) startMember() (*groupMember, error) {
 			}
 		}),
 	}
+
 	if r.serverSideAssignment {
 		opts = append(opts, kgo.ServerSideBalancer(), kgo.Balancers(kgo.StickyBalancer()))
 	}
 	if r.heartbeatInterval > 0 {
 		opts = append(opts, kgo.HeartbeatInterval(r.heartbeatInterval))
 	}
+
 	var err error
 	m.cl, err = kgo.NewClient(opts...)
 	if err == nil {
@@ -97,6 +99,7 @@ func (r *consumerGroup) rollingRestart(ctx context.Context) (*restartReport, err
 		if err != nil {
 			return nil, err
 		}
+
 		r.members = append(r.members, m)
 		if i > 0 {
 			continue
@@ -106,14 +109,17 @@ func (r *consumerGroup) rollingRestart(ctx context.Context) (*restartReport, err
 		}
 		f.FirstRecordMillis = millis(time.Since(begun))
 	}
+
 	for i, m := range r.members {
 		if err := m.awaitAssignment(ctx); err != nil {
 			return nil, fmt.Errorf("member %d at the start: %w", i, err)
 		}
 	}
+
 	if err := r.tracker.awaitNewRecords(ctx, r.partitions); err != nil {
 		return nil, err
 	}
+
 	r.tracker.resetStats()
 	begun = time.Now()
 	for i := range r.members {
@@ -121,6 +127,7 @@ func (r *consumerGroup) rollingRestart(ctx context.Context) (*restartReport, err
 			return nil, fmt.Errorf("restart of member %d: %w", i, err)
 		}
 	}
+
 	err := r.tracker.awaitNewRecords(ctx, r.partitions)
 	f.RestartSeconds = time.Since(begun).Seconds()
 	r.tracker.fillReport(f)
@@ -132,10 +139,12 @@ func (r *consumerGroup) restartMember(ctx context.Context, i int) error {
 	if err := r.members[i].stop(); err != nil {
 		return err
 	}
+
 	m, err := r.startMember()
 	if err != nil {
 		return err
 	}
+
 	r.members[i] = m
 	return m.awaitAssignment(ctx)
 }

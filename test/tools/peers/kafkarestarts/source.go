@@ -43,8 +43,10 @@ func (s *timestampProducer) producePeriodically(ctx context.Context) error {
 			}
 		}
 	}
+
 	tick := time.NewTicker(s.produceInterval)
 	defer tick.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():

@@ -40,16 +40,19 @@ func openCluster(ctx context.Context, o driver.Options) (driver.System, error) {
 	for p := range o.Partitions {
 		c.subjects = append(c.subjects, subjectPrefix+strconv.Itoa(p))
 	}
+
 	var serverClients []jetstream.JetStream // one JetStream client per server
 	for server := range o.Addrs {
 		conn, err := c.connect(ctx, server)
 		if err != nil {
 			return nil, err
 		}
+
 		js, err := jetstream.New(conn)
 		if err != nil {
 			return nil, err
 		}
+
 		// Wait until JetStream is ready on this server. Each probe needs a short timeout, because a
 		// request sent before the servers have formed a cluster never gets a response.
 		if err := driver.RetryUntilSuccess(ctx, func() error {
@@ -60,8 +63,10 @@ func openCluster(ctx context.Context, o driver.Options) (driver.System, error) {
 		}); err != nil {
 			return nil, fmt.Errorf("JetStream of %s: %w", o.Addrs[server], err)
 		}
+
 		serverClients = append(serverClients, js)
 	}
+
 	return c, c.createStreams(ctx, serverClients)
 }
 
@@ -76,6 +81,7 @@ func (c *cluster) createStreams(ctx context.Context, serverClients []jetstream.J
 			Replicas: replicas,
 			Storage:  jetstream.FileStorage,
 		}
+
 		creating.Go(func() {
 			err := driver.RetryUntilSuccess(ctx, func() error {
 				return ensureStreamReady(ctx, serverClients[0], config)
@@ -83,11 +89,13 @@ func (c *cluster) createStreams(ctx context.Context, serverClients []jetstream.J
 			for _, js := range serverClients { // servers learn of the stream at different times
 				err = cmp.Or(err, driver.RetryUntilSuccess(ctx, func() error { return publishProbe(ctx, js, subject) }))
 			}
+
 			if err != nil {
 				errs[p] = fmt.Errorf("stream %d: %w", p, err)
 			}
 		})
 	}
+
 	creating.Wait()
 	return errors.Join(errs...)
 }
@@ -104,10 +112,12 @@ func publishProbe(ctx context.Context, js jetstream.JetStream, subject string) e
 func ensureStreamReady(ctx context.Context, js jetstream.JetStream, config jetstream.StreamConfig) error {
 	ctx, cancel := context.WithTimeout(ctx, streamSetupTimeout)
 	defer cancel()
+
 	s, err := js.CreateOrUpdateStream(ctx, config)
 	if err != nil {
 		return err
 	}
+
 	info, err := s.Info(ctx)
 	if err != nil {
 		return err
@@ -129,6 +139,7 @@ func (c *cluster) connect(ctx context.Context, client int) (conn *nats.Conn, err
 	if err != nil {
 		return nil, fmt.Errorf("connecting to %s: %w", urls, err)
 	}
+
 	c.conns = append(c.conns, conn)
 	return conn, nil
 }
@@ -139,6 +150,7 @@ func (c *cluster) Producer(ctx context.Context, client int, generator *load.Gene
 	if err != nil {
 		return nil, err
 	}
+
 	p := &producer{generator: generator, subjects: c.subjects, closeTimeout: c.options.Timeout}
 	// Set the library's limit on pending messages so high that only the workload's own limit on
 	// records in flight applies.

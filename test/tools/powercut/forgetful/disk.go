@@ -67,6 +67,7 @@ func (d *Disk) mount() error {
 	if err := syscall.Stat(d.liveDir, &st); err != nil {
 		return err
 	}
+
 	root := &fuse.LoopbackRoot{Path: d.liveDir, Dev: uint64(st.Dev)}
 	root.RootNode = newNode(root, d.tracker)
 	cached := attrCacheTimeout
@@ -75,6 +76,7 @@ func (d *Disk) mount() error {
 	if err != nil {
 		return fmt.Errorf("mounting %s: %w", d.mountPoint, err)
 	}
+
 	d.server = server
 	d.stop = make(chan struct{})
 	d.stopped = make(chan struct{})
@@ -87,6 +89,7 @@ func (d *Disk) writeBack(stop <-chan struct{}) {
 	defer close(d.stopped)
 	tick := time.NewTicker(writebackInterval)
 	defer tick.Stop()
+
 	for {
 		select {
 		case <-stop:
@@ -139,6 +142,7 @@ func (d *Disk) CutPower() error {
 	if err := errors.Join(os.RemoveAll(d.liveDir), os.Rename(d.durableDir, d.liveDir)); err != nil {
 		return err
 	}
+
 	stderr, err := exec.Command("cp", "-a", "--sparse=always", d.liveDir, d.durableDir).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("copying what was kept: %w: %s", err, stderr)
@@ -153,12 +157,14 @@ func (d *Disk) unmount() error {
 	if d.stop == nil {
 		return nil // a failed CutPower has already unmounted it
 	}
+
 	close(d.stop)
 	d.stop = nil
 	<-d.stopped
 	if err := d.server.Unmount(); err != nil {
 		return fmt.Errorf("unmounting %s: %w", d.mountPoint, err)
 	}
+
 	d.server.Wait()
 	return nil
 }

@@ -28,12 +28,14 @@ func mountTestDisk(t *testing.T) *Process {
 	if _, err := os.Stat("/dev/fuse"); err != nil || os.Getuid() != 0 {
 		t.Skip("needs root and /dev/fuse")
 	}
+
 	command := exec.Command(os.Args[0])
 	command.Env = append(os.Environ(), diskDirEnv+"="+t.TempDir())
 	d, err := Launch(command)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := d.Close(); err != nil {
 			t.Error(err)
@@ -50,6 +52,7 @@ func TestPowerCutKeepsOnlyFsyncedData(t *testing.T) {
 	if err := d.CutPower(); err != nil {
 		t.Fatal(err)
 	}
+
 	for name, want := range map[string]string{
 		"synced":      "one",
 		"renamed":     "two",
@@ -61,6 +64,7 @@ func TestPowerCutKeepsOnlyFsyncedData(t *testing.T) {
 			t.Errorf("ReadFile(%s) after a power cut = %q, %v, want %q", name, got, err, want)
 		}
 	}
+
 	if _, err := os.Stat(filepath.Join(d.Dir, "folder", "deleted")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("Stat(deleted file) after a power cut = %v, want ErrNotExist", err)
 	}
@@ -72,6 +76,7 @@ func TestDiskInjectsFaults(t *testing.T) {
 	if err := writePartlySyncedFile(path, strings.Repeat("a", 64<<10), ""); err != nil {
 		t.Fatal(err)
 	}
+
 	again := func(fault, value string) error {
 		return errors.Join(d.sendCommand(fault), writePartlySyncedFile(path, strings.Repeat(value, 64<<10), ""))
 	}
@@ -89,6 +94,7 @@ func TestDiskInjectsFaults(t *testing.T) {
 		d.sendCommand(commandTornWrites)); err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := os.ReadFile(path)
 	n := strings.Count(string(got), strings.Repeat("d", sectorBytes))
 	if err != nil || n < 16 || n > 112 || len(got)%sectorBytes != 0 {
@@ -119,12 +125,14 @@ func writePartlySyncedFile(path, synced, unsynced string) error {
 	if err != nil {
 		return err
 	}
+
 	if synced != "" {
 		_, err := f.WriteString(synced)
 		if err := errors.Join(err, f.Sync()); err != nil {
 			return errors.Join(err, f.Close())
 		}
 	}
+
 	_, err = f.WriteString(unsynced)
 	return errors.Join(err, f.Close())
 }

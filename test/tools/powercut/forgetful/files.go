@@ -50,9 +50,11 @@ func (f *dirtyTracker) dirtyRangeOf(file *os.File) (*dirtyRange, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	inode := info.Sys().(*syscall.Stat_t).Ino
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	u := f.dirtyByInode[inode]
 	if u == nil {
 		u = new(dirtyRange)
@@ -74,11 +76,13 @@ func (f *dirtyTracker) openCopies(path string) (*fileCopies, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	durable, err := os.OpenFile(f.durablePath(path), os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
 		live.Close()
 		return nil, err
 	}
+
 	u, err := f.dirtyRangeOf(live)
 	return &fileCopies{live: live, durable: durable, dirty: u}, err
 }
@@ -89,6 +93,7 @@ func (f *dirtyTracker) persistFile(path string, minAge time.Duration) error {
 	if Fault(f.fault.Load()) != FaultNone {
 		return nil
 	}
+
 	p, err := f.openCopies(path)
 	if err != nil {
 		return err
@@ -109,10 +114,12 @@ func (f *dirtyTracker) persistRandomSectors(path string) error {
 		return err
 	}
 	defer p.close()
+
 	info, err := p.live.Stat()
 	if err != nil {
 		return err
 	}
+
 	u := p.dirty
 	for at := u.start / sectorBytes * sectorBytes; at < min(u.end, info.Size()); at += sectorBytes {
 		if rand.IntN(2) == 0 {
@@ -123,6 +130,7 @@ func (f *dirtyTracker) persistRandomSectors(path string) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -144,9 +152,11 @@ func (p *fileCopies) persistDirty(minAge time.Duration) error {
 	u := p.dirty
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	if u.start == u.end || time.Since(u.dirtySince) < minAge {
 		return nil
 	}
+
 	info, err := p.live.Stat()
 	if err != nil {
 		return err
@@ -158,6 +168,7 @@ func (p *fileCopies) persistDirty(minAge time.Duration) error {
 		io.NewSectionReader(p.live, u.start, u.end-u.start)); err != nil {
 		return err
 	}
+
 	u.start = 0
 	u.end = 0
 	return nil
@@ -206,12 +217,14 @@ func (f *file) Fsync(ctx context.Context, flags uint32) syscall.Errno {
 	if errno := f.LoopbackFile.Fsync(ctx, flags); errno != 0 {
 		return errno
 	}
+
 	switch Fault(f.tracker.fault.Load()) {
 	case FaultIgnoreFsync:
 		return 0
 	case FaultFailFsync:
 		return syscall.EIO
 	}
+
 	return fuse.ToErrno(f.copies.persistDirty(0))
 }
 

@@ -69,6 +69,7 @@ func (n *node) wrapHandle(handle fuse.FileHandle, path string, flags uint32) (fu
 	if err != nil {
 		return nil, fuse.ToErrno(err)
 	}
+
 	if flags&syscall.O_TRUNC != 0 {
 		p.dirty.mu.Lock()
 		p.dirty.add(0, 1)
@@ -84,6 +85,7 @@ func (n *node) Setattr(
 	if _, sized := in.GetSize(); !sized || handle != nil {
 		return n.LoopbackNode.Setattr(ctx, handle, in, out)
 	}
+
 	handle, _, errno := n.Open(ctx, syscall.O_RDWR)
 	if errno != 0 {
 		return errno

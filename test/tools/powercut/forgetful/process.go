@@ -51,6 +51,7 @@ func Serve(dir string, in io.Reader, out io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
+
 	fmt.Fprintln(out, mountPoint)
 	for lines := bufio.NewScanner(in); lines.Scan(); {
 		if err := d.runCommand(lines.Text()); err != nil {
@@ -58,6 +59,7 @@ func Serve(dir string, in io.Reader, out io.Writer) (err error) {
 		}
 		fmt.Fprintln(out, responseDone)
 	}
+
 	return nil
 }
 
@@ -81,15 +83,18 @@ func Launch(command *exec.Cmd) (*Process, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	out, err := command.StdoutPipe()
 	if err != nil {
 		return nil, err
 	}
+
 	p.in = in
 	p.out = bufio.NewReader(out)
 	if err := command.Start(); err != nil {
 		return nil, err
 	}
+
 	p.Dir, err = p.readResponse()
 	return p, err
 }

@@ -30,6 +30,7 @@ func follow(seeds, topic, rack string) error {
 	if err := c.Assign([]kafka.TopicPartition{{Topic: &topic, Partition: 0, Offset: 0}}); err != nil {
 		return err
 	}
+
 	for {
 		switch e := c.Poll(500).(type) {
 		case *kafka.Message:
