@@ -30,8 +30,9 @@ type stepFuzzer struct {
 	sentMessages []*raftpb.Message
 	// These counters record how often the fuzz input caused each kind of event, so that tests can
 	// check that all kinds occur.
-	messagesStepped, electionsWon, confChangesApplied, snapshotsInstalled, restartCount, rpcResponseCount int
-	rejectionCounts                                                                                       [reasonCount]int
+	messagesStepped, electionsWon, confChangesApplied  int
+	snapshotsInstalled, restartCount, rpcResponseCount int
+	rejectionCounts                                    [reasonCount]int
 }
 
 type appliedCheckpoint struct {

@@ -94,9 +94,11 @@ func TestOptionsRejectInvalidValues(t *testing.T) {
 
 func TestExtractCommandsFromSuggestedFix(t *testing.T) {
 	for try, want := range map[string][]string{
-		"restart node 2. If it fails again, replace it: mrctl partition move t 0 --to 1,2 --fewer-copies && mrctl partition move t 0 --to 1,2,3": {
+		"restart node 2. If it fails again, replace it: " +
+			"mrctl partition move t 0 --to 1,2 --fewer-copies && mrctl partition move t 0 --to 1,2,3": {
 			"mrctl partition move t 0 --to 1,2 --fewer-copies && mrctl partition move t 0 --to 1,2,3"},
-		"If that is lost: mrctl node remove 3 --force, then multiraftd start --data-dir NEW_DIR --join 127.0.0.1:7071": {
+		"If that is lost: mrctl node remove 3 --force, " +
+			"then multiraftd start --data-dir NEW_DIR --join 127.0.0.1:7071": {
 			"mrctl node remove 3 --force", "multiraftd start --data-dir NEW_DIR --join 127.0.0.1:7071"},
 		"multiraftd start --join a:1, or mrctl node drain 3 --cancel": {"multiraftd start --join a:1",
 			"mrctl node drain 3 --cancel"},

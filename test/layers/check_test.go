@@ -26,6 +26,7 @@ func findStructureViolations(t *sourceTree) []string {
 
 	for _, f := range t.files {
 		found.checkFileLength(f)
+		found.checkLineLengths(t.fset, f)
 		found.checkImports(f)
 		found.checkDeterminism(t.fset, f)
 		found.checkDocComments(t.fset, f)
@@ -54,15 +55,6 @@ func (fs *violationList) checkPackage(files []sourceFile) {
 	doc := slices.IndexFunc(files, func(f sourceFile) bool { return path.Base(f.path) == "doc.go" })
 	if doc < 0 || files[doc].syntaxTree.Doc == nil {
 		fs.add(dir, "has no doc.go with a package comment")
-	}
-}
-
-func (fs *violationList) checkFileLength(f sourceFile) {
-	if f.generated {
-		return
-	}
-	if f.lineCount > fileLinesMax {
-		fs.add(f.path, "%d lines; at most %d", f.lineCount, fileLinesMax)
 	}
 }
 

@@ -7,9 +7,6 @@ import (
 
 const modulePath = "github.com/multiraftd/multiraftd"
 
-// fileLinesMax applies to all code except generated code.
-const fileLinesMax = 500
-
 // allowedRootEntries lists the names allowed in the project's root directory. docs/design.md
 // describes them.
 var allowedRootEntries = splitWords(

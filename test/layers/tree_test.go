@@ -1,7 +1,6 @@
 package layers
 
 import (
-	"bytes"
 	"fmt"
 	"go/ast"
 	"go/parser"
@@ -23,7 +22,7 @@ type sourceTree struct {
 type sourceFile struct {
 	path       string // slash-separated, relative to the project root
 	dir        string
-	lineCount  int
+	lines      []string
 	generated  bool
 	isTest     bool
 	syntaxTree *ast.File
@@ -82,7 +81,7 @@ func (t *sourceTree) parse(fsys fs.FS, filePath string) (sourceFile, error) {
 
 	return sourceFile{
 		path: filePath, dir: path.Dir(filePath), syntaxTree: syntax,
-		lineCount: bytes.Count(source, []byte("\n")),
+		lines:     strings.Split(string(source), "\n"),
 		generated: ast.IsGenerated(syntax),
 		isTest:    strings.HasSuffix(filePath, "_test.go"),
 	}, nil

@@ -130,8 +130,10 @@ func (nw *network) isolate(n *node) {
 func (nw *network) collectFaultCounts() {
 	sim := nw.sim
 	c := nw.inProcessTransport.Counters()
-	sim.faultCounts[frameLost], sim.faultCounts[frameDuplicated], sim.faultCounts[frameReordered], sim.faultCounts[frameVeryLate] =
-		c.FramesLost.Load(), c.FramesDuplicated.Load(), c.FramesReordered.Load(), c.FramesDelayed.Load()
+	sim.faultCounts[frameLost] = c.FramesLost.Load()
+	sim.faultCounts[frameDuplicated] = c.FramesDuplicated.Load()
+	sim.faultCounts[frameReordered] = c.FramesReordered.Load()
+	sim.faultCounts[frameVeryLate] = c.FramesDelayed.Load()
 	sim.faultCounts[snapshotChunkLost], sim.faultCounts[snapshotChunkCorrupted] =
 		c.SnapshotChunksLost.Load(), c.SnapshotChunksCorrupted.Load()
 	sim.faultCounts[snapshotInstalled] = sim.actorMetrics.SnapshotsInstalled.Load()

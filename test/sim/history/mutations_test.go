@@ -344,7 +344,8 @@ func (m *historyMutator) findAckedDuplicateAppend(r OpRef) OpRef {
 		return noIndex
 	}
 
-	for _, s := range m.lm.distinctBatches[m.lm.appendsWithRetries[m.lm.appendIndexByOp[r]].distinctBatchIndex].appendIndexes {
+	batchIndex := m.lm.appendsWithRetries[m.lm.appendIndexByOp[r]].distinctBatchIndex
+	for _, s := range m.lm.distinctBatches[batchIndex].appendIndexes {
 		other := m.lm.appendsWithRetries[s].attempts[0]
 		if other != r && m.ops[other].Outcome == Done && m.ops[other].Offset >= m.logStart {
 			return other

@@ -1,0 +1,76 @@
+package actors
+
+import (
+	"testing"
+
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+func TestSnapshotInFlightLimitsTruncation(t *testing.T) {
+	g := newGroupNeedingSnapshot(t, 400<<10)
+	c := g.awaitSnapshot()
+	c.sendNextChunk()
+	at := c.baseRequest.GetLastIncludedIndex()
+	g.propose(makePayloads("meanwhile", 40, 0)...)
+
+	v, err := g.nodes[1].kv.View()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	s, err := store.OpenSnapshot(v, testGroupID)
+	if err != nil || uint64(s.State.LastTruncated.Index) > at {
+		t.Fatalf("OpenSnapshot() = log truncated to %d, %v, want at most index %d of the snapshot in flight",
+			s.State.LastTruncated.Index, err, at)
+	}
+	if resp := c.sendRemainingChunks(); !resp.GetSuccess() {
+		t.Fatalf("snapshot with concurrent appends = %v, want success", resp)
+	}
+
+	g.wantCaughtUp(3)
+	if n := len(g.snapshotStreams); n != 1 {
+		t.Fatalf("leader started %d snapshots, want 1", n)
+	}
+	if err := v.Close(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestTruncationKeepsConfiguredEntries(t *testing.T) {
+	for _, row := range []struct {
+		keep Keep
+		n    int
+		data int
+		want int
+	}{
+		{Keep{Entries: 8, Bytes: 1 << 20}, 100, 10, 8},
+		// Only 9 entries fit in 10,000 bytes, as an entry is larger than its 1,000-byte payload.
+		{Keep{Entries: 1000, Bytes: 10_000}, 100, 1000, 9},
+	} {
+		g := newTestRaftGroup(t, row.keep)
+		g.propose(makePayloads("x", row.n, row.data)...)
+		for id, m := range g.nodes {
+			v, err := m.kv.View()
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			s, err := store.OpenSnapshot(v, testGroupID)
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			kept := int(s.State.AppliedIndex - s.State.LastTruncated.Index)
+			if kept < row.want || kept > row.want+row.want/4+1 {
+				t.Errorf("with limits %+v, node %d keeps %d entries, want %d to %d",
+					row.keep, id, kept, row.want, row.want+row.want/4+1)
+			}
+			if err := v.Close(); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		g.nodes[2].crash()
+		g.propose(makePayloads("y", row.n, row.data)...)
+	}
+}
