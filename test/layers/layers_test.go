@@ -10,7 +10,7 @@ const modulePath = "github.com/multiraftd/multiraftd"
 // allowedRootEntries lists the names allowed in the project's root directory. docs/design.md
 // describes them.
 var allowedRootEntries = splitWords(
-	`go.mod go.sum Makefile README.md LICENSE CONTRIBUTING.md .ci .git .gitignore bin dist
+	`go.mod go.sum Makefile README.md LICENSE CONTRIBUTING.md .ci .git .gitignore .git-blame-ignore-revs bin dist
 	proto actors router raftcore transport node client cmd internal deploy docs test`)
 
 // bannedPackageNames lists package names that are forbidden because they do not describe a purpose.

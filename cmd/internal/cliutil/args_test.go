@@ -61,14 +61,16 @@ func TestUsageErrorsAndSuggestions(t *testing.T) {
 		"topic create a b -partitions 1":                 "did you mean --partitions?",
 		"topic create a b --nothing-like-it":             "unknown flag: --nothing-like-it",
 		"topic list x":                                   `unexpected argument "x": prog topic list takes no arguments`,
-		"topic ls":                                       `unknown command "ls" for "prog topic": did you mean prog topic list?`,
-		"all":                                            "did you mean prog topic list?",
-		"topic new":                                      "did you mean prog topic create?",
-		"topics list":                                    "did you mean prog topic?",
-		"status":                                         "did you mean prog cluster status?",
-		"status --flag-of-it":                            "did you mean prog cluster status?",
-		"nonsense":                                       `unknown command "nonsense" for "prog"`,
-		"topic list":                                     "",
+
+		"topic ls": `unknown command "ls" for "prog topic": did you mean prog topic list?`,
+
+		"all":                 "did you mean prog topic list?",
+		"topic new":           "did you mean prog topic create?",
+		"topics list":         "did you mean prog topic?",
+		"status":              "did you mean prog cluster status?",
+		"status --flag-of-it": "did you mean prog cluster status?",
+		"nonsense":            `unknown command "nonsense" for "prog"`,
+		"topic list":          "",
 		"topic create a b --partitions 1 --replicas 1": "",
 	} {
 		root := newTestCommandTree()
