@@ -4,7 +4,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help build run test test-integration test-long test-race test-real-time test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-survival survival-drivers test-page kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench compare compare-kafka compare-kafka-fsync compare-kafka-programs compare-restarts compare-compaction compare-transactions compare-nats compare-others power-cut test-compare soak chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
+.PHONY: help build run test test-integration test-long test-race test-real-time test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-survival survival-drivers test-console kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench compare compare-kafka compare-kafka-fsync compare-kafka-programs compare-restarts compare-compaction compare-transactions compare-nats compare-others power-cut test-compare soak chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
 
 export PATH := $(PATH):/usr/local/go/bin
 # Tests, tools and releases use the same build flags, so shared packages are compiled only once.
@@ -80,7 +80,7 @@ lint-api: deps
 # them with the files in proto/. This check needs no git and overwrites nothing.
 lint-proto: deps
 	cd proto && $(BUF) lint
-	cd proto && for image in image.binpb ../test/programs/testdata/api/*/image.binpb; do $(BUF) breaking --against $$image; done
+	cd proto && for image in image.binpb ../test/compat/programs/testdata/api/*/image.binpb; do $(BUF) breaking --against $$image; done
 	@scratch=$$(mktemp -d); trap 'rm -rf "$$scratch"' EXIT; cd proto; \
 	$(BUF) generate -o "$$scratch"; $(BUF) build --exclude-source-info -o "$$scratch/image.binpb"; \
 	for want in $$(cd "$$scratch" && find . -type f); do \
@@ -108,7 +108,7 @@ gen: deps ## regenerate the protobuf code, the wire format image and the generat
 	cd proto && if [ -e image.binpb ]; then $(BUF) breaking --against image.binpb; fi
 	cd proto && $(BUF) generate
 	cd proto && $(BUF) build --exclude-source-info -o image.binpb
-	go test ./node ./cmd/multiraftd ./router/kafka ./test/kafkadiff -run '^TestThePageOn' -update
+	go test ./node ./cmd/multiraftd ./router/kafka ./test/kafka/diff -run '^TestThePageOn' -update
 
 gen-kubernetes: $(HELM) ## regenerate deploy/kubernetes from the Helm chart
 	cd test/tools/manifests && go test -count 1 -run '^TestManifestsMatchChart$$' . -update
@@ -144,7 +144,8 @@ cc:
 # other programs. The race detector would find nothing there and triple the time.
 SEQUENTIAL := ./proto/... ./test/sim/history \
 	$(addprefix ./raftcore,/ /compaction /coordinator /measure /metadata /partition /recovery /transaction /acl) \
-	$(addprefix ./test/,bench kafkadiff layers manifests peers ports programs prometheus protocol systemd trial)
+	$(addprefix ./test/,bench peers trial compat/programs e2e/protocol kafka/diff layers testkit/ports) \
+	$(addprefix ./test/deploy/,manifests prometheus systemd)
 CONCURRENT = $(SLOWEST) $$(go list ./... | grep -vxF "$$(go list $(SEQUENTIAL))")
 # For blocks larger than clear_shadow_mmap_threshold, the race detector maps new shadow pages
 # instead of clearing the old ones. With the default of 64 KiB, tests with large records spend a
@@ -176,7 +177,7 @@ test-kafka: build kafka-clients ## run the test suites of Kafka clients against 
 
 test-kafka-diff: build bin/kafka/server ## compare responses with those of Apache Kafka (3 minutes; SEQUENCES=200 SEED=N; SHORT=1 for half; ARGS='-h')
 	@test/tools/need java=default-jre-headless
-	go build -o bin/kafka/diff ./test/kafkadiff
+	go build -o bin/kafka/diff ./test/kafka/diff
 	@exec bin/kafka/diff $(if $(SHORT),-short) $(if $(SEQUENCES),-sequences $(SEQUENCES)) $(if $(SEED),-seed $(SEED)) $(ARGS)
 
 test-survival: build survival-drivers ## check that seven Kafka clients survive what they survive on Apache Kafka (10 minutes; SHORT=1 for 1; ARGS='-h')
@@ -244,7 +245,7 @@ kafka-clients: deps bin/kafka/franz-go.test bin/kafka/kafka-go.test bin/kafka/co
 test-deploy: deps $(HELM) ## check deploy/ with the tools and types of systemd, Prometheus, Helm and Kubernetes
 	@test/tools/need systemd-analyze=systemd strace=strace prometheus=prometheus promtool=prometheus curl=curl kcat=kcat \
 		protoc=protobuf-compiler grpc_python_plugin=protobuf-compiler-grpc /usr/lib/python3/dist-packages/grpc=python3-grpcio /usr/lib/python3/dist-packages/google/protobuf=python3-protobuf
-	TEST_DEPLOY=1 go test -count 1 $(ARGS) ./test/systemd ./test/prometheus ./test/manifests ./test/protocol
+	TEST_DEPLOY=1 go test -count 1 $(ARGS) ./test/deploy/systemd ./test/deploy/prometheus ./test/deploy/manifests ./test/e2e/protocol
 	cd test/tools/manifests && go vet ./... && go test -count 1 $(ARGS) ./...
 
 # Debian has no Helm. micromamba fetches it in seconds, and building it takes minutes.
@@ -257,18 +258,18 @@ $(HELM):
 	fi
 
 test-jaeger: build deps bin/jaeger ## check the traces of three processes in a real Jaeger
-	JAEGER_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 5m -v ./test/jaeger $(ARGS)
+	JAEGER_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 5m -v ./test/e2e/jaeger $(ARGS)
 
-APPS := $(patsubst test/%/pom.xml,bin/%,$(wildcard test/apps/*/pom.xml))
+APPS := $(patsubst test/kafka/%/pom.xml,bin/%,$(wildcard test/kafka/apps/*/pom.xml))
 MIRRORMAKER := bin/kafka/mirror3.9 bin/kafka/mirror4.3 bin/kafka/server
 
 test-apps: build $(APPS) $(MIRRORMAKER) ## run Kafka Streams, Flink, Kafka Connect and MirrorMaker 2 against three processes (5 minutes; ARGS='-run Streams -artifacts')
 	@test/tools/need java=default-jre-headless
-	APPS_TEST_BIN=$(CURDIR)/bin go test -count=1 -p 1 -timeout 15m -v ./test/apps ./test/mirrormaker $(ARGS)
+	APPS_TEST_BIN=$(CURDIR)/bin go test -count=1 -p 1 -timeout 15m -v ./test/kafka/apps ./test/kafka/mirrormaker $(ARGS)
 
 # Builds a directory with a Java application's classes, libraries and service manifests. The
 # directory is built as NAME.new and then renamed, so that make never uses an incomplete one.
-bin/apps/%: test/apps/%/pom.xml test/apps/%/Main.java
+bin/apps/%: test/kafka/apps/%/pom.xml test/kafka/apps/%/Main.java
 	@test/tools/need mvn=maven javac=default-jdk-headless
 	@rm -rf $@ $@.new
 	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$@.new
@@ -278,7 +279,7 @@ bin/apps/%: test/apps/%/pom.xml test/apps/%/Main.java
 
 test-mirrormaker: build $(MIRRORMAKER) ## migrate topics from Apache Kafka 3.9 and 4.4 with MirrorMaker 2 (2 minutes; ARGS=-artifacts keeps the logs)
 	@test/tools/need java=default-jre-headless
-	APPS_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 15m -v ./test/mirrormaker $(ARGS)
+	APPS_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 15m -v ./test/kafka/mirrormaker $(ARGS)
 
 bin/kafka/mirror%: test/tools/kafka/mirror%/pom.xml
 	@test/tools/need mvn=maven java=default-jre-headless
@@ -286,7 +287,7 @@ bin/kafka/mirror%: test/tools/kafka/mirror%/pom.xml
 	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$@ && touch $@
 
 test-upgrade: build bin/v2/multiraftd bin/v7/multiraftd bin/v8/multiraftd ## upgrade a cluster from each earlier release under load, roll it back, and finalize it
-	UPGRADE_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 25m -v ./test/upgrade $(ARGS)
+	UPGRADE_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 25m -v ./test/compat/upgrade $(ARGS)
 
 # The commit of each earlier release, named after its cluster version. The rule below builds these
 # releases from this repository's history.
@@ -299,7 +300,7 @@ bin/v%/multiraftd: deps
 	git archive $(v$*) | tar -x -C "$$source"; go -C "$$source" build -o $(CURDIR)/$(@D)/ ./cmd/mrctl ./cmd/multiraftd
 
 test-s3: build deps bin/seaweedfs ## back up a cluster under load to a real object store while both are stopped and killed
-	S3_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 10m -v ./test/objectstore $(ARGS)
+	S3_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 10m -v ./test/e2e/objectstore $(ARGS)
 
 # SeaweedFS is an S3-compatible object store in a single binary. micromamba fetches it, using only
 # the conda-forge channel.
@@ -307,10 +308,10 @@ bin/seaweedfs:
 	@command -v micromamba >/dev/null || { echo "missing: micromamba, to fetch SeaweedFS with (https://mamba.readthedocs.io)" >&2; exit 1; }
 	micromamba create -q -y -p $(CURDIR)/$@ --override-channels -c conda-forge seaweedfs
 
-test-page: build deps ## test the web console in headless Chromium (PICTURES=DIR saves screenshots; SHORT=1 for 300 topics, not 10,000)
+test-console: build deps ## test the web console in headless Chromium (PICTURES=DIR saves screenshots; SHORT=1 for 300 topics, not 10,000)
 	@test/tools/need chromium=chromium
 	$(if $(PICTURES),@mkdir -p $(PICTURES))
-	PAGE_TEST_BIN=$(CURDIR)/bin PAGE_TEST_PICTURES=$(abspath $(PICTURES)) go test -count=1 -timeout 15m -v $(if $(SHORT),-short) ./test/page $(ARGS)
+	CONSOLE_TEST_BIN=$(CURDIR)/bin CONSOLE_TEST_PICTURES=$(abspath $(PICTURES)) go test -count=1 -timeout 15m -v $(if $(SHORT),-short) ./test/e2e/console $(ARGS)
 
 SEEDS ?= 1000
 FROM ?= 1
@@ -334,12 +335,12 @@ hostile: ## flood a cluster at full size and check its memory use (ARGS='-run Te
 	TEST_LONG=1 HOSTILE_FULL=1 go test -count=1 -timeout 30m -v -run TestFloods $(ARGS) ./node
 
 chaos: build ## run failure scenarios on real processes (35 minutes; ARGS='-h', or ARGS='rolling groups')
-	@go build -o bin/ ./test/chaos ./test/flood
+	@go build -o bin/ ./test/chaos ./test/chaos/flood
 	@go -C test/tools/powercut build -o ../../../bin/powercut .
 	@exec bin/chaos $(ARGS)
 
 demo: build ## append text while leaders are killed with -9, and verify it (3 minutes; ARGS='-lines 200000 -kills 3')
-	@go build -o bin/demo ./test/demo
+	@go build -o bin/demo ./test/e2e/demo
 	@exec bin/demo $(ARGS)
 
 # Runs in its own mount namespace. Otherwise a namespace that another process creates during the run
@@ -414,9 +415,9 @@ dist: deps ## build archives, .deb, .rpm, a container image and checksums for Li
 
 test-dist: dist bin/debian.tar ## install, upgrade and remove the packages on a bare Debian; check the image and go install (root)
 	@test/tools/need rpm=rpm systemd-analyze=systemd unshare=util-linux ip=iproute2
-	go test -c -o bin/packages.test ./test/packages
-	cd test/packages && TMPDIR=$$([ -w /dev/shm ] && echo /dev/shm || echo /tmp) TEST_DIST=$(CURDIR)/dist TEST_DIST_DEBIAN=$(CURDIR)/bin/debian.tar \
-		exec ../tools/alone $(CURDIR)/bin/packages.test -test.v -test.timeout 20m $(ARGS)
+	go test -c -o bin/packages.test ./test/deploy/packages
+	cd test/deploy/packages && TMPDIR=$$([ -w /dev/shm ] && echo /dev/shm || echo /tmp) TEST_DIST=$(CURDIR)/dist TEST_DIST_DEBIAN=$(CURDIR)/bin/debian.tar \
+		exec ../../tools/alone $(CURDIR)/bin/packages.test -test.v -test.timeout 20m $(ARGS)
 
 # A minimal Debian root file system, built once. test-dist puts its temporary files in /dev/shm if
 # it can, so that writes to this file system stay in memory.

@@ -6,7 +6,7 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
-	"github.com/multiraftd/multiraftd/test/rot"
+	"github.com/multiraftd/multiraftd/test/testkit/rot"
 )
 
 // newCorruptLeader returns a leader that has committed three payloads and whose stored entries are

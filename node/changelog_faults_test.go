@@ -13,8 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
-	"github.com/multiraftd/multiraftd/test/rot"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/rot"
 )
 
 // A deleted key must not reappear on a node that missed the deletion. The node is down while the

@@ -13,8 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
-	"github.com/multiraftd/multiraftd/test/rot"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/rot"
 )
 
 // corruptPackFixture has a topic "t" that node 1 leads. Offsets 0 to 2 have the keys "0" to "2",

@@ -11,8 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/diskspace"
 	"github.com/multiraftd/multiraftd/raftcore/store"
-	"github.com/multiraftd/multiraftd/test/rot"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/rot"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router"
-	"github.com/multiraftd/multiraftd/test/ports"
+	"github.com/multiraftd/multiraftd/test/testkit/ports"
 )
 
 // noPeers implements the Sender and Clock interfaces for a node that has no peers.

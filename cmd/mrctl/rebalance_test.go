@@ -73,7 +73,7 @@ func (f multiRackClusterFixture) awaitMetric(series string) {
 // TestRebalanceCommands checks the mrctl commands that show and control replica rebalancing. It
 // creates a partition with two replicas in rack a and one in rack b. It then adds a node in rack c,
 // so the cluster plans to move a replica there. The move never starts, because RebalanceAfter
-// delays it by an hour. The tests in test/upgrade cover moves that run.
+// delays it by an hour. The tests in test/compat/upgrade cover moves that run.
 func TestRebalanceCommands(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/test/localcluster"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
 func TestDiskFullPurgesDeletedTopic(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/test/localcluster"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
 // mountSmallDisk mounts a tmpfs of the given size in MiB. It skips the test unless run as root.

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/test/localcluster"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
 // binDir holds the binaries for the end-to-end tests, which are built on first use. Building them

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/test/localcluster"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
 // ackGapTracker records, for each partition, the longest gap between acknowledgments.

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/test/localcluster"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
 // startClusterAndJoinNodes bootstraps three nodes and then joins the given number of additional

@@ -14,8 +14,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/node"
-	"github.com/multiraftd/multiraftd/test/localcluster"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
 

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/test/localcluster"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )

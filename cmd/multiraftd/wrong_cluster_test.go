@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/test/localcluster"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
 // mrctlProcess is a running mrctl whose stdout is read line by line.

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
 const healthWaitMax = 60 * time.Second

@@ -20,7 +20,7 @@ func TestSmallScenariosLoseNoRecords(t *testing.T) {
 	testkit.SkipUnlessLong(t, "builds five programs and floods real processes")
 	bin := t.TempDir()
 	for cgo, what := range [][]string{
-		{"../../cmd/mrctl", "../../cmd/mrbench", "../flood"},
+		{"../../cmd/mrctl", "../../cmd/mrbench", "./flood"},
 		append(buildFlags, "../../cmd/multiraftd"),
 	} {
 		build := exec.CommandContext(t.Context(), "go", append([]string{"build", "-o", bin + "/"}, what...)...)

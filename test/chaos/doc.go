@@ -36,7 +36,7 @@
 //   - disks: Under load, the disk of one of three nodes tears writes in a power cut, then fails an
 //     fsync, then acknowledges writes that it has not stored. Requires root and /dev/fuse.
 //   - rolling: Three nodes are restarted one by one, alternately with SIGTERM and with SIGKILL.
-//   - strangers: A lowest-priority process floods one node with each kind of flood in test/flood
+//   - strangers: A lowest-priority process floods one node with each kind of flood in test/chaos/flood
 //     (-floods selects some), while all nodes serve a quarter of the measured peak rate. The result
 //     is the throughput of that regular load and the cost of the flood to the node.
 //   - consumers: Six members of a consumer group read 48 partitions that are being written. The

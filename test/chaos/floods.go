@@ -20,7 +20,7 @@ const (
 	memorySampleInterval     = 200 * time.Millisecond
 )
 
-// floodKinds lists the attacks that the flood command (test/flood) can run, from the lowest
+// floodKinds lists the attacks that the flood command (test/chaos/flood) can run, from the lowest
 // protocol layer to the highest.
 var floodKinds = []string{
 	"silence", "connections", "streams", "resets", "pings", "headers", "garbage", "elements", "unfinished",
@@ -95,7 +95,7 @@ func runFloods(ctx context.Context, st *scenarioEnv) (result string, err error) 
 }
 
 // createFloodTopic creates a topic of a few MiB. It returns the flags that make the flood command
-// (test/flood) target node 1, the topic and the topic's Raft group.
+// (test/chaos/flood) target node 1, the topic and the topic's Raft group.
 func (c *cluster) createFloodTopic(ctx context.Context) (args []string, err error) {
 	var cl struct {
 		ID string `json:"cluster_id"`

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
 const (

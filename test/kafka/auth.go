@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
 // These users exist when authorization is enabled. testSuiteUser runs the test suites of Kafka

@@ -14,7 +14,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
-	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
 const (

@@ -14,8 +14,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/multiraftd/multiraftd/test/apachekafka"
-	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit/apachekafka"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
 // ServerCount is the number of servers in a cluster, and the replication factor of its topics.

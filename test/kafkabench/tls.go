@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
 func (c *Cluster) certificateDir() string { return filepath.Join(c.dir, "certs") }

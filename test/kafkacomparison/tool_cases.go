@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/test/apachekafka"
 	"github.com/multiraftd/multiraftd/test/kafkabench"
+	"github.com/multiraftd/multiraftd/test/testkit/apachekafka"
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 

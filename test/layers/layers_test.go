@@ -29,7 +29,7 @@ type importRule struct {
 var importsAllowedEverywhere = splitWords("internal/quote raftcore/diskspace")
 
 // importsAllowedInAllTests lists the packages that all test files may import.
-var importsAllowedInAllTests = splitWords("test/testkit test/testkit/zstdinit test/ports")
+var importsAllowedInAllTests = splitWords("test/testkit test/testkit/zstdinit test/testkit/ports")
 
 var importRules = []importRule{
 	{packagePattern: "proto/...", allowedImports: "proto/..."},
@@ -59,7 +59,7 @@ var importRules = []importRule{
 		allowedImports: "raftcore raftcore/store raftcore/metadata raftcore/partition raftcore/coordinator " +
 			"raftcore/transaction proto/...",
 	},
-	{packagePattern: "actors", allowedImports: "raftcore/... proto/...", allowedTestImports: "test/rot"},
+	{packagePattern: "actors", allowedImports: "raftcore/... proto/...", allowedTestImports: "test/testkit/rot"},
 	{
 		packagePattern:     "internal/controller",
 		allowedImports:     "actors raftcore raftcore/metadata raftcore/rebalance proto/...",
@@ -171,7 +171,7 @@ var importRules = []importRule{
 		allowedImports: "proto/... raftcore/... actors router/... " +
 			"transport transport/dial transport/guard transport/tlsfiles node/tracing node/httpapi node/console " +
 			"node/internal/workers node/internal/rollout node/internal/hostcheck node/internal/discovery",
-		allowedTestImports: "test/rot client client/backup transport/guard/guardtest transport/tlsfiles/issue",
+		allowedTestImports: "test/testkit/rot client client/backup transport/guard/guardtest transport/tlsfiles/issue",
 	},
 	{packagePattern: "node/internal/workers", allowedImports: ""},
 	{packagePattern: "node/internal/rollout", allowedImports: "internal/insync proto/... raftcore"},
@@ -201,7 +201,7 @@ var importRules = []importRule{
 		packagePattern: "cmd/multiraftd",
 		allowedImports: "cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen proto/... raftcore/... " +
 			"actors transport transport/tlsfiles transport/tlsfiles/issue node node/tracing",
-		allowedTestImports: "client client/backup cmd/... test/localcluster test/testkit/nodes",
+		allowedTestImports: "client client/backup cmd/... test/testkit/localcluster test/testkit/nodes",
 	},
 	{
 		packagePattern: "cmd/mrctl",
@@ -234,16 +234,18 @@ var importRules = []importRule{
 	{packagePattern: "cmd/mrbench/load", allowedImports: "", allowedTestImports: "proto/recordbatch"},
 	{
 		packagePattern: "test/sim",
-		allowedImports: "proto/... raftcore/... actors router/... transport node client test/sim/... test/v2/...",
+		allowedImports: "proto/... raftcore/... actors router/... transport node client test/sim/... " +
+			"test/compat/v2/...",
 	},
 	{packagePattern: "test/sim/sweep", allowedImports: "test/sim/planted"},
-	{packagePattern: "test/ports", allowedImports: ""},
+	{packagePattern: "test/testkit/ports", allowedImports: ""},
 	// Testkit imports no product code, so that every package's tests can import it.
-	{packagePattern: "test/testkit", allowedImports: "test/ports test/testkit/memnet"},
+	{packagePattern: "test/testkit", allowedImports: "test/testkit/ports test/testkit/memnet"},
 	{packagePattern: "test/testkit/zstdinit", allowedImports: "proto/recordbatch"},
 	{packagePattern: "test/testkit/memnet", allowedImports: ""},
 	{packagePattern: "test/testkit/nodes", allowedImports: "client node raftcore raftcore/store test/testkit"},
-	{packagePattern: "test/rot", allowedImports: "raftcore raftcore/store"}, // a store that simulates corruption
+	// A store that simulates corruption.
+	{packagePattern: "test/testkit/rot", allowedImports: "raftcore raftcore/store"},
 	{packagePattern: "test/sim/planted", allowedImports: ""},
 	// The history checker imports no product code, so that a product bug cannot also hide in the
 	// checker.
@@ -258,50 +260,61 @@ var importRules = []importRule{
 	// The simulator's checks of replica rebalancing must not share code with the product's planner
 	// (raftcore/rebalance), so that they cannot have the same bug.
 	{packagePattern: "test/sim/rebalancing", allowedImports: "proto/... raftcore raftcore/metadata"},
-	// The packages under test/v2 hold the state machines of an older build, which the simulator
+	// The packages under test/compat/v2 hold the state machines of an older build, which the simulator
 	// runs to test rolling upgrades.
-	{packagePattern: "test/v2/partition", allowedImports: "raftcore raftcore/store proto/..."},
-	{packagePattern: "test/v2/metadata", allowedImports: "raftcore raftcore/store proto/..."},
+	{packagePattern: "test/compat/v2/partition", allowedImports: "raftcore raftcore/store proto/..."},
+	{packagePattern: "test/compat/v2/metadata", allowedImports: "raftcore raftcore/store proto/..."},
 	{packagePattern: "test/layers", allowedImports: "", allowedTestImports: "proto/..."},
-	{packagePattern: "test/programs", allowedImports: ""}, // tests the public API from an external module
+	{packagePattern: "test/compat/programs", allowedImports: ""}, // tests the public API from an external module
 	// Localcluster runs the binaries as black boxes, so it imports no product code.
-	{packagePattern: "test/localcluster", allowedImports: "test/ports"},
-	{packagePattern: "test/demo", allowedImports: "test/localcluster"},
-	{packagePattern: "test/jaeger", allowedImports: "test/localcluster"},
-	{packagePattern: "test/kafka", allowedImports: "test/localcluster"},
-	{packagePattern: "test/upgrade", allowedImports: "test/localcluster", allowedTestImports: "proto/..."},
-	{packagePattern: "test/trial", allowedImports: "test/localcluster"},
-	{packagePattern: "test/bench", allowedImports: "test/localcluster test/trial"},
-	{packagePattern: "test/apachekafka", allowedImports: "test/localcluster"},
-	{packagePattern: "test/kafka/survival", allowedImports: "test/apachekafka test/localcluster"},
-	{packagePattern: "test/kafkadiff", allowedImports: "test/apachekafka test/localcluster"},
-	{packagePattern: "test/peers", allowedImports: "test/apachekafka test/localcluster test/trial"},
-	{packagePattern: "test/kafkabench", allowedImports: "test/apachekafka test/localcluster test/trial"},
-	{packagePattern: "test/kafkacomparison", allowedImports: "test/apachekafka test/kafkabench test/trial"},
+	{packagePattern: "test/testkit/localcluster", allowedImports: "test/testkit/ports"},
+	{packagePattern: "test/e2e/demo", allowedImports: "test/testkit/localcluster"},
+	{packagePattern: "test/e2e/jaeger", allowedImports: "test/testkit/localcluster"},
+	{packagePattern: "test/kafka", allowedImports: "test/testkit/localcluster"},
+	{
+		packagePattern:     "test/compat/upgrade",
+		allowedImports:     "test/testkit/localcluster",
+		allowedTestImports: "proto/...",
+	},
+	{packagePattern: "test/trial", allowedImports: "test/testkit/localcluster"},
+	{packagePattern: "test/bench", allowedImports: "test/testkit/localcluster test/trial"},
+	{packagePattern: "test/testkit/apachekafka", allowedImports: "test/testkit/localcluster"},
+	{packagePattern: "test/kafka/survival", allowedImports: "test/testkit/apachekafka test/testkit/localcluster"},
+	{packagePattern: "test/kafka/diff", allowedImports: "test/testkit/apachekafka test/testkit/localcluster"},
+	{packagePattern: "test/peers", allowedImports: "test/testkit/apachekafka test/testkit/localcluster test/trial"},
+	{
+		packagePattern: "test/kafkabench",
+		allowedImports: "test/testkit/apachekafka test/testkit/localcluster test/trial",
+	},
+	{packagePattern: "test/kafkacomparison", allowedImports: "test/testkit/apachekafka test/kafkabench test/trial"},
 	{packagePattern: "test/compactionbench", allowedImports: "test/kafkabench test/trial"},
 	{packagePattern: "test/transactionbench", allowedImports: "test/kafkabench test/trial"},
 	{packagePattern: "test/soak", allowedImports: "test/kafkabench test/trial"},
 	{
-		packagePattern:     "test/mirrormaker",
+		packagePattern:     "test/kafka/mirrormaker",
 		allowedImports:     "",
-		allowedTestImports: "test/apachekafka test/apps/harness test/localcluster",
+		allowedTestImports: "test/testkit/apachekafka test/kafka/apps/harness test/testkit/localcluster",
 	},
-	{packagePattern: "test/apps", allowedImports: "", allowedTestImports: "test/apps/harness test/localcluster"},
-	{packagePattern: "test/apps/harness", allowedImports: "test/localcluster test/testkit"},
-	{packagePattern: "test/manifests", allowedImports: "", allowedTestImports: "test/localcluster"},
-	{packagePattern: "test/prometheus", allowedImports: "", allowedTestImports: "test/localcluster"},
-	{packagePattern: "test/protocol", allowedImports: "", allowedTestImports: "test/localcluster"},
-	{packagePattern: "test/systemd", allowedImports: "", allowedTestImports: "test/localcluster"},
 	{
-		packagePattern:     "test/page",
+		packagePattern:     "test/kafka/apps",
 		allowedImports:     "",
-		allowedTestImports: "client proto/... test/localcluster test/page/browser",
+		allowedTestImports: "test/kafka/apps/harness test/testkit/localcluster",
 	},
-	{packagePattern: "test/page/browser", allowedImports: ""},
-	{packagePattern: "test/packages", allowedImports: ""}, // tests the release packages by installing them
-	{packagePattern: "test/flood", allowedImports: "proto/... transport/guard/guardtest"},
-	{packagePattern: "test/chaos", allowedImports: "test/localcluster"},
-	{packagePattern: "test/objectstore", allowedImports: "", allowedTestImports: "test/localcluster"},
+	{packagePattern: "test/kafka/apps/harness", allowedImports: "test/testkit/localcluster test/testkit"},
+	{packagePattern: "test/deploy/manifests", allowedImports: "", allowedTestImports: "test/testkit/localcluster"},
+	{packagePattern: "test/deploy/prometheus", allowedImports: "", allowedTestImports: "test/testkit/localcluster"},
+	{packagePattern: "test/e2e/protocol", allowedImports: "", allowedTestImports: "test/testkit/localcluster"},
+	{packagePattern: "test/deploy/systemd", allowedImports: "", allowedTestImports: "test/testkit/localcluster"},
+	{
+		packagePattern:     "test/e2e/console",
+		allowedImports:     "",
+		allowedTestImports: "client proto/... test/testkit/localcluster test/e2e/console/browser",
+	},
+	{packagePattern: "test/e2e/console/browser", allowedImports: ""},
+	{packagePattern: "test/deploy/packages", allowedImports: ""}, // tests the release packages by installing them
+	{packagePattern: "test/chaos/flood", allowedImports: "proto/... transport/guard/guardtest"},
+	{packagePattern: "test/chaos", allowedImports: "test/testkit/localcluster"},
+	{packagePattern: "test/e2e/objectstore", allowedImports: "", allowedTestImports: "test/testkit/localcluster"},
 	{packagePattern: "test/idle", allowedImports: ""}, // uses only third-party clients
 }
 
@@ -339,8 +352,8 @@ var dependencyRules = []dependencyRule{
 	// The listed packages under test/ use franz-go as a third-party client.
 	{
 		restrictedImports: "github.com/twmb/franz-go/...",
-		allowedImporters: "router/kafka/... proto/consumerprotocol test/apps/harness test/chaos " +
-			"test/compactionbench test/idle test/kafka/survival test/kafkabench test/kafkacomparison test/kafkadiff " +
+		allowedImporters: "router/kafka/... proto/consumerprotocol test/kafka/apps/harness test/chaos " +
+			"test/compactionbench test/idle test/kafka/survival test/kafkabench test/kafkacomparison test/kafka/diff " +
 			"test/soak test/transactionbench",
 		reason: "the rest must not know Kafka's requests and codes",
 	},
@@ -349,7 +362,7 @@ var dependencyRules = []dependencyRule{
 	{
 		restrictedImports: "google.golang.org/grpc/...",
 		allowedImporters: "proto/... transport/... router router/api router/outgoing node/... client/... cmd/... " +
-			"test/flood test/testkit/nodes",
+			"test/chaos/flood test/testkit/nodes",
 		reason: "the core and the actors know nothing of RPC",
 	},
 }

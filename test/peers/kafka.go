@@ -8,8 +8,8 @@ import (
 	"os/exec"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/test/apachekafka"
-	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit/apachekafka"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 

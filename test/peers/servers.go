@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
-	oldmetadata "github.com/multiraftd/multiraftd/test/v2/metadata"
-	oldpartition "github.com/multiraftd/multiraftd/test/v2/partition"
+	oldmetadata "github.com/multiraftd/multiraftd/test/compat/v2/metadata"
+	oldpartition "github.com/multiraftd/multiraftd/test/compat/v2/partition"
 )
 
 // rollingUpgrade simulates a cluster whose nodes run two versions of the software. Each time a node

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
 // writtenBytesMetric names the counter of bytes that a node's storage engine has written to disk.

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/multiraftd/multiraftd/test/apachekafka"
-	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit/apachekafka"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
 const (

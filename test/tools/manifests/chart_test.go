@@ -17,7 +17,7 @@ import (
 
 const (
 	chartDir  = "../../../deploy/helm/multiraftd"
-	valuesDir = "../../manifests/testdata"
+	valuesDir = "../../deploy/manifests/testdata"
 	// oldestKubernetesFlag is the flag that selects the oldest version that the chart supports.
 	oldestKubernetesFlag = "--kube-version=1.32.0"
 )

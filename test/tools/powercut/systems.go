@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"github.com/multiraftd/multiraftd/test/apachekafka"
-	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit/apachekafka"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
 const serverCount = 3

@@ -1,0 +1,16 @@
+package prometheus
+
+import (
+	"fmt"
+	"os"
+	"testing"
+)
+
+// TestMain runs the tests in deploy/prometheus, where the files under test are.
+func TestMain(m *testing.M) {
+	if err := os.Chdir("../../../deploy/prometheus"); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	os.Exit(m.Run())
+}

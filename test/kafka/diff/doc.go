@@ -1,0 +1,37 @@
+// Command diff is the differential test, make test-kafka-diff. It sends the same Kafka requests
+// to three multiraftd processes and to three Apache Kafka servers, and compares the responses field
+// by field. docs/testing.md describes how to run it.
+//
+// # Recording
+//
+// A script is a function that sends requests. It runs once against each cluster, and each run
+// produces a transcript of the raw requests and responses. There are three kinds of script:
+//
+//	scenario/NAME   a fixed story, such as a topic that is recreated (scenarios_*.go)
+//	sweep/API/N     every offered version of one request type, with fixed seeds (plan.go)
+//	random/SEED     a seeded sequence of requests of many types (plan.go)
+//
+// Sweeps and random sequences build their requests with the generators in generate_*.go. Scripts
+// run concurrently. Each uses names with its own prefix and deletes what it has created.
+//
+// # Determinism
+//
+// A compared request is sent once. Before that, the script establishes these preconditions with
+// requests that are not compared:
+//
+//   - Every broker has applied all earlier metadata changes (cluster.awaitMetadata).
+//   - Each partition has the same leader and replica order in both clusters (topics.go).
+//   - Each consumer group has the same coordinator in both clusters (groups.go).
+//   - No records are waiting for replication, and no rebalance is in progress unless the script
+//     controls it.
+//
+// # Comparing
+//
+// The comparison reads only the transcripts, so it can be repeated without servers. normalize.go
+// turns each message into a tree without cluster-specific IDs, addresses, times, error messages
+// or meaningless order. compare.go finds the differing fields. A difference fails the test unless
+// accepted.yaml lists it. Aborted batches are removed from Kafka's Fetch responses first, as a
+// consumer would remove them.
+//
+// The test does not compare requests that ACLs deny, TLS, quota enforcement or timing.
+package main
