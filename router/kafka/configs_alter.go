@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -37,25 +36,6 @@ func invalidConfigError(format string, args ...any) error {
 func newSetting(name, value string) *metav1.TopicSetting {
 	value = settings.TrimValue(value)
 	return &metav1.TopicSetting{Name: name, Value: &value}
-}
-
-// invalidRecordErrors returns the per-record errors for a Produce response, if err rejects a batch
-// because of out-of-range timestamps or missing keys. It returns nil for any other error.
-func invalidRecordErrors(err error) (records []kmsg.ProduceResponseTopicPartitionErrorRecord) {
-	if e, ok := errors.AsType[*reason.Error](err); ok {
-		message := "the timestamp is out of range"
-		if e.Reason == reason.InvalidBatch {
-			message = "a compacted topic does not accept a record without a key"
-		}
-
-		for _, i := range e.InvalidRecordIndexes {
-			records = append(records, kmsg.ProduceResponseTopicPartitionErrorRecord{
-				RelativeOffset: i,
-				ErrorMessage:   &message,
-			})
-		}
-	}
-	return records
 }
 
 // configOp is one operation on a config. AlterConfigs requests are converted to this form too.

@@ -2,14 +2,11 @@ package kafka
 
 import (
 	"errors"
-	"fmt"
 	"sync"
 	"time"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/tokens"
 )
 
 // loginCheckInterval is how often logins are revalidated. A connection stays open at most this long
@@ -113,54 +110,4 @@ func (s *Server) closeExpiredLoginsLoop() {
 			return
 		}
 	}
-}
-
-const mechanismOAuthBearer = "OAUTHBEARER" // SASL mechanism that sends an OAuth bearer token
-
-// authenticateBearer authenticates the connection with an OAuth token. The session lasts until the
-// token expires. To keep the connection, the client must reauthenticate as the same user before
-// then (KIP-368).
-func (s *authSession) authenticateBearer(message []byte) error {
-	if len(message) > saslMessageBytesMax {
-		return fmt.Errorf("%w: the token has %d bytes, and the limit is %d",
-			tokens.ErrInvalid, len(message), saslMessageBytesMax)
-	}
-
-	token, authzID, err := tokens.ParseOAuthBearer(message)
-	if err != nil {
-		return err
-	}
-
-	h, err := s.server.OAuthTokenChecker.Check(token)
-	if err != nil {
-		return err
-	}
-	if err := metadata.ValidatePrincipalName(h.User); err != nil {
-		return fmt.Errorf("%w: the user claim is not a valid user name: %w", tokens.ErrInvalid, err)
-	}
-
-	switch {
-	case authzID != "" && authzID != h.User:
-		return fmt.Errorf("the OAuth token is for user %s, but the client requested the SASL authorization ID %.80q",
-			h.User, authzID)
-	case !s.tokenExpiry.IsZero() && s.caller.User != h.User:
-		return fmt.Errorf("the connection is authenticated as %s and cannot reauthenticate as %s",
-			s.caller.User, h.User)
-	}
-
-	s.sasl = saslState{}
-	s.tokenExpiry = h.ExpiresAt
-	s.caller.User = h.User
-	s.callerCtx = access.ContextWithCaller(s.callerCtx, s.caller)
-	s.server.logins.add(s, activeLogin{tokenExpiry: h.ExpiresAt})
-	return nil
-}
-
-// remainingLifetimeMillis returns the remaining session lifetime for a SaslAuthenticate response.
-// It returns 0 if the session has no expiry time.
-func (s *authSession) remainingLifetimeMillis() int64 {
-	if s.tokenExpiry.IsZero() {
-		return 0
-	}
-	return max(1, time.Until(s.tokenExpiry).Milliseconds())
 }

@@ -2,8 +2,6 @@ package kafka
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -14,7 +12,6 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -252,94 +249,4 @@ func (h *metadataHandler) describePartition(
 	}
 
 	return p
-}
-
-// coordinatorElectionTimeout is how long FindCoordinator waits for a coordinator to be elected.
-const coordinatorElectionTimeout = 2 * time.Second
-
-// findCoordinator returns the coordinator node of each requested consumer group or transactional
-// ID. Requests below version 4 name only one.
-func (h *metadataHandler) findCoordinator(
-	ctx context.Context, c *conn, req *kmsg.FindCoordinatorRequest,
-) kmsg.Response {
-	ctx, cancel := context.WithTimeout(ctx, coordinatorElectionTimeout)
-	defer cancel()
-
-	resp := kmsg.NewPtrFindCoordinatorResponse()
-	if req.Version < 4 {
-		one := h.lookUpCoordinator(ctx, c, req, req.CoordinatorKey)
-		resp.NodeID = one.NodeID
-		resp.Host = one.Host
-		resp.Port = one.Port
-		resp.ErrorCode = one.ErrorCode
-		resp.ErrorMessage = one.ErrorMessage
-		return resp
-	}
-
-	for _, key := range req.CoordinatorKeys {
-		resp.Coordinators = append(resp.Coordinators, h.lookUpCoordinator(ctx, c, req, key))
-	}
-	return resp
-}
-
-func (h *metadataHandler) lookUpCoordinator(
-	ctx context.Context, c *conn, req *kmsg.FindCoordinatorRequest, key string,
-) kmsg.FindCoordinatorResponseCoordinator {
-	one := kmsg.NewFindCoordinatorResponseCoordinator()
-	one.Key = key
-	one.NodeID = -1
-	one.Port = -1
-
-	authorize := h.authorizer.authorizeGroup
-	if req.CoordinatorType == coordinatorTypeTransaction && h.broker.Transactions().Enabled() {
-		authorize = h.authorizer.authorizeTransactionalID
-	} else if req.CoordinatorType != coordinatorTypeGroup {
-		code, message := unsupportedCoordinatorError(req.CoordinatorType, c.clientLibrary())
-		one.ErrorCode = code.Code
-		one.ErrorMessage = &message
-		return one
-	}
-
-	if err := authorize(ctx, req, key); err != nil {
-		one.ErrorCode, one.ErrorMessage = groupErrorCode(err), kmsg.StringPtr(err.Error())
-		return one
-	}
-
-	id, err := h.broker.CoordinatorNode(ctx, key)
-	n, known := h.broker.Table().Meta.Node(id)
-	if b, serves := h.metadataLookup.brokerForNode(n); err == nil && known && serves {
-		one.NodeID = b.NodeID
-		one.Host = b.Host
-		one.Port = b.Port
-		return one
-	}
-
-	if err == nil {
-		err = errors.New("the coordinator has no Kafka listener: start every node with --kafka-addr")
-	}
-
-	one.ErrorCode, one.ErrorMessage = kerr.CoordinatorNotAvailable.Code, kmsg.StringPtr(err.Error())
-	return one
-}
-
-// These are the FindCoordinator key types for transactions and for Kafka's share groups (KIP-932).
-const (
-	coordinatorTypeTransaction = 1
-	coordinatorTypeShare       = 2
-)
-
-// unsupportedCoordinatorError returns an error after which the client gives up and shows the
-// message. Clients would retry COORDINATOR_NOT_AVAILABLE until they time out. librdkafka retries
-// every error except a failed authorization.
-func unsupportedCoordinatorError(keyType int8, library clientLibrary) (*kerr.Error, string) {
-	switch {
-	case keyType == coordinatorTypeTransaction && library == librdkafkaLibrary:
-		return kerr.TransactionalIDAuthorizationFailed, transaction.ErrNotEnabled.Error()
-	case keyType == coordinatorTypeTransaction:
-		return kerr.InvalidRequest, transaction.ErrNotEnabled.Error()
-	case keyType == coordinatorTypeShare:
-		return kerr.InvalidRequest, "share groups are not supported: use a consumer group"
-	}
-
-	return kerr.InvalidRequest, fmt.Sprintf("unknown coordinator type %d", keyType)
 }

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -376,4 +377,23 @@ func (h *recordHandler) addProduceLeaderHint(
 			Rack:   addr.Rack,
 		})
 	}
+}
+
+// invalidRecordErrors returns the per-record errors for a Produce response, if err rejects a batch
+// because of out-of-range timestamps or missing keys. It returns nil for any other error.
+func invalidRecordErrors(err error) (records []kmsg.ProduceResponseTopicPartitionErrorRecord) {
+	if e, ok := errors.AsType[*reason.Error](err); ok {
+		message := "the timestamp is out of range"
+		if e.Reason == reason.InvalidBatch {
+			message = "a compacted topic does not accept a record without a key"
+		}
+
+		for _, i := range e.InvalidRecordIndexes {
+			records = append(records, kmsg.ProduceResponseTopicPartitionErrorRecord{
+				RelativeOffset: i,
+				ErrorMessage:   &message,
+			})
+		}
+	}
+	return records
 }

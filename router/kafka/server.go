@@ -2,9 +2,7 @@ package kafka
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
-	"io"
 	"log/slog"
 	"net"
 	"sync"
@@ -15,7 +13,6 @@ import (
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/fetchsession"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/redirect"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/stuckclient"
 	"github.com/multiraftd/multiraftd/router/tokens"
 	"github.com/multiraftd/multiraftd/transport/guard"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
@@ -179,122 +176,4 @@ func (s *Server) logDisconnect(host string, err error) {
 	}
 	s.mu.Unlock()
 	log("closed Kafka client connection", "host", host, "why", err)
-}
-
-// listener holds the request handlers for one of the node's Kafka addresses. Each address has its
-// own handlers, because the broker addresses in a response depend on which listener the client
-// connected to.
-type listener struct {
-	server             *Server
-	broker             *broker.Direct
-	supportedAPIs      apiTable
-	stuckClientWatcher *stuckclient.Watcher
-
-	recordHandler      recordHandler
-	metadataHandler    metadataHandler
-	groupHandler       groupHandler
-	topicHandler       topicHandler
-	configHandler      configHandler
-	placementHandler   placementHandler
-	securityHandler    securityHandler
-	transactionHandler transactionHandler
-}
-
-// newListener creates the request handlers for the node's Kafka address with the given index.
-func newListener(s *Server, addrIndex int) *listener {
-	b := s.Broker
-	cat := &metadataLookup{broker: b, listenerIndex: addrIndex}
-	auth := &authorizer{accessGate: s.AccessGate, broker: b, metadataLookup: cat}
-	l := &listener{
-		server:             s,
-		broker:             b,
-		stuckClientWatcher: stuckclient.NewWatcher(int32(b.Node()), cat.advertisedAddrs, s.Logger),
-		recordHandler: recordHandler{
-			broker:          b,
-			authorizer:      auth,
-			metadataLookup:  cat,
-			replicaSelector: broker.NewReplicaSelector(b),
-		},
-		groupHandler:       groupHandler{broker: b, authorizer: auth, metadataLookup: cat},
-		topicHandler:       topicHandler{broker: b, authorizer: auth, metadataLookup: cat, logger: s.Logger},
-		configHandler:      configHandler{broker: b, authorizer: auth, metadataLookup: cat, serverConfig: &s.Config},
-		placementHandler:   placementHandler{broker: b, authorizer: auth, metadataLookup: cat},
-		securityHandler:    securityHandler{broker: b, authorizer: auth},
-		transactionHandler: transactionHandler{broker: b, authorizer: auth},
-	}
-
-	l.metadataHandler = metadataHandler{
-		broker:           b,
-		authorizer:       auth,
-		metadataLookup:   cat,
-		topicHandler:     &l.topicHandler,
-		autoCreateTopics: s.AutoCreateTopics,
-		dataDir:          s.DataDir,
-	}
-
-	l.supportedAPIs = withAuditLog(l, supportedAPIs(l))
-	auth.supportedAPIs = l.supportedAPIs
-	return l
-}
-
-// tlsHandshakeByte is the first byte of a TLS connection. A valid Kafka request never starts with
-// this byte, because a size prefix that starts with it exceeds every request size limit.
-const tlsHandshakeByte = 0x16
-
-// handshakeTLS performs the TLS handshake if TLS is configured. If TLS is optional and the client
-// uses plaintext, it returns the raw connection and the byte that it read to detect this.
-func (s *Server) handshakeTLS(ctx context.Context, raw net.Conn) (c net.Conn, peeked []byte, err error) {
-	if s.TLS == nil {
-		return raw, nil, nil
-	}
-
-	if s.TLS.Optional() {
-		peeked = make([]byte, 1)
-		if err := raw.SetReadDeadline(time.Now().Add(idleTimeout)); err != nil {
-			return raw, nil, err
-		}
-		if _, err := io.ReadFull(raw, peeked); err != nil || peeked[0] != tlsHandshakeByte {
-			return raw, peeked, err
-		}
-		if err := raw.SetReadDeadline(time.Time{}); err != nil {
-			return raw, nil, err
-		}
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
-	defer cancel()
-
-	t := tls.Server(&peekedConn{raw, peeked}, s.tlsConfig())
-	return t, nil, t.HandshakeContext(ctx)
-}
-
-// tlsConfig returns the TLS configuration for Kafka clients. It allows TLS 1.2, which older Java
-// clients need.
-func (s *Server) tlsConfig() *tls.Config {
-	cfg := s.TLS.Server().Clone()
-	cfg.NextProtos = nil
-	cfg.MinVersion = tls.VersionTLS12
-	cfg.CipherSuites = []uint16{
-		tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
-		tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
-		tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
-	}
-	return cfg
-}
-
-// peekedConn is a connection whose Read first returns peekedBytes, which were consumed to
-// detect TLS.
-type peekedConn struct {
-	net.Conn
-	peekedBytes []byte
-}
-
-// Read implements net.Conn.
-func (r *peekedConn) Read(b []byte) (int, error) {
-	if len(r.peekedBytes) == 0 {
-		return r.Conn.Read(b)
-	}
-	n := copy(b, r.peekedBytes)
-	r.peekedBytes = r.peekedBytes[n:]
-	return n, nil
 }
