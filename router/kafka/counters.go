@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
 )
 
 // countedAPIs lists the frequent request types, which have their own metric series. All others,
@@ -34,20 +36,8 @@ var countedAPIs = [...]struct {
 
 // countedErrorCodes lists the Kafka errors that have their own metric series, sorted by code. All
 // other errors are counted as "other".
-var countedErrorCodes = func() (all []*kerr.Error) {
-	for _, e := range reasonToKafkaError {
-		all = append(all, e)
-	}
-
-	for _, e := range coordinatorErrorCodes {
-		all = append(all, e)
-	}
-
-	for _, e := range authorizationErrorCodes {
-		all = append(all, e[:]...)
-	}
-
-	all = append(all, kerr.LeaderNotAvailable, kerr.UnsupportedVersion, kerr.SaslAuthenticationFailed)
+var countedErrorCodes = func() []*kerr.Error {
+	all := append(errcode.Mapped(), kerr.LeaderNotAvailable, kerr.UnsupportedVersion, kerr.SaslAuthenticationFailed)
 	slices.SortFunc(all, func(a, b *kerr.Error) int { return int(a.Code) - int(b.Code) })
 	return slices.Compact(all)
 }()

@@ -8,6 +8,10 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/internal/audit"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/auditlog"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/sanitize"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -17,7 +21,7 @@ func (h *recordHandler) deleteRecords(ctx context.Context, req *kmsg.DeleteRecor
 	ctx, cancel := context.WithTimeout(ctx, recordRequestTimeout(req.TimeoutMillis))
 	defer cancel()
 
-	topics, _ := mergeRepeatedPartitions(req.Topics,
+	topics, _ := sanitize.MergeRepeatedPartitions(req.Topics,
 		func(t *kmsg.DeleteRecordsRequestTopic) (string, *[]kmsg.DeleteRecordsRequestTopicPartition) {
 			return t.Topic, &t.Partitions
 		},
@@ -43,14 +47,14 @@ func (h *recordHandler) deleteRecords(ctx context.Context, req *kmsg.DeleteRecor
 func (h *recordHandler) deletePartitionRecords(
 	ctx context.Context, req kmsg.Request, name string, p kmsg.DeleteRecordsRequestTopicPartition,
 ) (logStart int64, code int16) {
-	topic, err := h.authorizer.findTopic(ctx, req, &name, [16]byte{})
+	topic, err := h.authorizer.FindTopic(ctx, req, &name, [16]byte{})
 	if err != nil {
-		return -1, errorCode(err)
+		return -1, errcode.Of(err)
 	}
 
 	led, err := h.broker.LedByID(topic.GetTopicId(), p.Partition)
 	if err != nil {
-		return -1, errorCode(err)
+		return -1, errcode.Of(err)
 	}
 
 	// As in Kafka, a compacted topic rejects DeleteRecords unless its cleanup policy also includes
@@ -68,5 +72,28 @@ func (h *recordHandler) deletePartitionRecords(
 		return -1, kerr.RequestTimedOut.Code
 	}
 
-	return -1, errorCode(err)
+	return -1, errcode.Of(err)
+}
+
+func logDeleteRecords(a *auditlog.Request, req *kmsg.DeleteRecordsRequest, resp *kmsg.DeleteRecordsResponse) {
+	type topicPartition struct {
+		topic     string
+		partition int32
+	}
+
+	offsets := map[topicPartition]int64{}
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			offsets[topicPartition{t.Topic, p.Partition}] = p.Offset
+		}
+	}
+
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			action := audit.NewAction(audit.DeleteRecords,
+				audit.PartitionTarget(audit.TopicTarget(t.Topic), p.Partition)).WithDetail("before",
+				offsets[topicPartition{t.Topic, p.Partition}])
+			a.Log(action, p.ErrorCode, nil, auditlog.TopicResource(t.Topic))
+		}
+	}
 }

@@ -98,7 +98,7 @@ func (h *metadataHandler) selectTopicNames(
 	ctx context.Context, req *kmsg.DescribeTopicPartitionsRequest, firstName string,
 ) (names []string, denied []kmsg.DescribeTopicPartitionsResponseTopic) {
 	if len(req.Topics) == 0 {
-		for _, t := range h.authorizer.describableTopics(ctx) {
+		for _, t := range h.authorizer.DescribableTopics(ctx) {
 			if t.GetName() >= firstName {
 				names = append(names, t.GetName())
 			}
@@ -115,7 +115,7 @@ func (h *metadataHandler) selectTopicNames(
 
 	slices.Sort(requested)
 	for _, name := range slices.Compact(requested) {
-		if err := h.authorizer.authorizeTopic(ctx, req, name); err != nil {
+		if err := h.authorizer.AuthorizeTopic(ctx, req, name); err != nil {
 			denied = append(denied,
 				toDescribePartitionsError(h.describeMissingTopic(ctx, kmsg.MetadataRequestTopic{Topic: &name}, err,
 					false)))
@@ -144,8 +144,8 @@ func (h *metadataHandler) describePartitionRange(
 	ctx context.Context, t *metav1.Topic, first, end int, brokers brokerList,
 ) kmsg.DescribeTopicPartitionsResponseTopic {
 	got := kmsg.NewDescribeTopicPartitionsResponseTopic()
-	got.Topic, got.TopicID = kmsg.StringPtr(t.GetName()), h.metadataLookup.topicUUID(t.GetTopicId())
-	got.AuthorizedOperations = h.authorizer.authorizedOperations(ctx, acl.Resource{Kind: acl.Topic, Name: t.GetName()})
+	got.Topic, got.TopicID = kmsg.StringPtr(t.GetName()), h.metadataLookup.TopicUUID(t.GetTopicId())
+	got.AuthorizedOperations = h.authorizer.AuthorizedOperations(ctx, acl.Resource{Kind: acl.Topic, Name: t.GetName()})
 	for i := first; i < end; i++ {
 		p := h.describePartition(int32(i), h.broker.Partition(t.GetPartitions()[i]), brokers)
 		got.Partitions = append(got.Partitions, kmsg.DescribeTopicPartitionsResponseTopicPartition{

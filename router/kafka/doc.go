@@ -10,10 +10,23 @@
 //	authSession         holds a connection's authentication state and SASL exchange
 //	apiTable            lists the supported requests and versions, for dispatch and ApiVersions
 //
-// There are handlers for records, metadata, groups, topics, configs, placement and security. They
-// hold no connection state. They share an authorizer, which checks ACLs, and a metadataLookup,
-// which looks up topics and brokers. errors.go maps broker errors to Kafka error codes. Package
-// internal/stuckclient warns about clients that cannot reach the advertised addresses.
+// This package has the handlers for records and metadata. Every other feature has a package under
+// internal/, which newListener constructs and supportedAPIs lists. These packages hold no
+// connection state, and do not import each other:
+//
+//	groups              consumer groups and committed offsets
+//	admin               topics, configs, placement and security
+//	txn                 transactions
+//
+// The handlers share these packages:
+//
+//	authz               checks ACLs
+//	catalog             looks up topics and brokers
+//	errcode             maps broker errors to Kafka error codes
+//	auditlog            writes the audit log lines of administrative requests
+//	sanitize            handles invalid strings and repeated entries in requests
+//
+// Package internal/stuckclient warns about clients that cannot reach the advertised addresses.
 //
 // The message types and error codes come from franz-go's kmsg and kerr. A record batch passes from
 // the producer to its Raft entry, and from there to consumers, without re-encoding.

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -60,31 +61,31 @@ func TestThePageOnKafkaListsSupportedAPIs(t *testing.T) {
 
 // mandatoryACLOps returns the ACL operations that a request type always requires. It omits the
 // operation on the transactional ID if the request can be sent without such an ID.
-func mandatoryACLOps(o apiSpec) requiredACLOps {
+func mandatoryACLOps(o apiSpec) authz.RequiredOps {
 	if o.key == kmsg.Produce || o.key == kmsg.FindCoordinator || o.key == kmsg.InitProducerID {
-		o.requiredACLs.transactionalID = 0
+		o.requiredACLs.TransactionalID = 0
 	}
 	return o.requiredACLs
 }
 
 // formatRequiredOps formats the required operations in the ACL syntax of the docs.
-func formatRequiredOps(n requiredACLOps) string {
+func formatRequiredOps(n authz.RequiredOps) string {
 	var own []string
 	for _, on := range []acl.Resource{
 		{Kind: acl.Group, Name: "g"},
 		{Kind: acl.Topic, Name: "orders"},
 		{Kind: acl.TransactionalID, Name: "tx"},
 	} {
-		if op := n.forResourceKind(on.Kind); op != 0 {
+		if op := n.ForResourceKind(on.Kind); op != 0 {
 			own = append(own, fmt.Sprintf("`%v %v`", op, on))
 		}
 	}
 
-	if n.cluster == 0 {
+	if n.Cluster == 0 {
 		return strings.Join(own, " ")
 	}
 
-	cluster := fmt.Sprintf("`%v %v`", n.cluster, acl.ClusterResource)
+	cluster := fmt.Sprintf("`%v %v`", n.Cluster, acl.ClusterResource)
 	if len(own) == 0 {
 		return cluster
 	}

@@ -8,17 +8,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
 )
 
 var (
-	errClientEpochOlder = &errorWithKafkaCode{
-		kerr.FencedLeaderEpoch.Code,
-		"the request's leader epoch is older than the leader's",
-	}
-	errClientEpochNewer = &errorWithKafkaCode{
-		kerr.UnknownLeaderEpoch.Code,
-		"the request's leader epoch is newer than this node's",
-	}
+	errClientEpochOlder = errcode.New(kerr.FencedLeaderEpoch.Code,
+		"the request's leader epoch is older than the leader's")
+	errClientEpochNewer = errcode.New(kerr.UnknownLeaderEpoch.Code,
+		"the request's leader epoch is newer than this node's")
 )
 
 // findLeaderAndCheckEpoch returns a handle for a partition that this node leads. It returns an
@@ -31,28 +29,28 @@ func (h *recordHandler) findLeaderAndCheckEpoch(topic string, partition, clientE
 	switch {
 	case err != nil || clientEpoch == -1 || clientEpoch == 0:
 		return led, err
-	case clientEpoch < leaderEpoch(led.Term):
+	case clientEpoch < catalog.LeaderEpoch(led.Term):
 		return nil, errClientEpochOlder
-	case clientEpoch > leaderEpoch(led.Term):
+	case clientEpoch > catalog.LeaderEpoch(led.Term):
 		return nil, errClientEpochNewer
 	}
 	return led, nil
 }
 
 func (h *recordHandler) offsetForLeaderEpoch(ctx context.Context, req *kmsg.OffsetForLeaderEpochRequest) kmsg.Response {
-	var found partitionLookupResults
+	var found catalog.PartitionLookupResults
 	for _, t := range req.Topics {
-		denied := h.authorizer.authorizeTopic(ctx, req, t.Topic)
+		denied := h.authorizer.AuthorizeTopic(ctx, req, t.Topic)
 		for _, p := range t.Partitions {
 			if denied != nil {
-				found.add(nil, denied)
+				found.Add(nil, denied)
 				continue
 			}
-			found.add(h.findLeaderAndCheckEpoch(t.Topic, p.Partition, p.CurrentLeaderEpoch))
+			found.Add(h.findLeaderAndCheckEpoch(t.Topic, p.Partition, p.CurrentLeaderEpoch))
 		}
 	}
 
-	h.broker.Confirm(ctx, found.partitions...)
+	h.broker.Confirm(ctx, found.Partitions...)
 	resp := kmsg.NewPtrOffsetForLeaderEpochResponse()
 	for _, t := range req.Topics {
 		topic := kmsg.NewOffsetForLeaderEpochResponseTopic()
@@ -73,20 +71,22 @@ func (h *recordHandler) offsetForLeaderEpoch(ctx context.Context, req *kmsg.Offs
 // The result is -1 only if the requested epoch is -1 or later than the current epoch. A result of
 // -1 makes consumers reset their position.
 func lookUpEpochEndOffset(
-	ctx context.Context, lookups *partitionLookupResults, requested kmsg.OffsetForLeaderEpochRequestTopicPartition,
+	ctx context.Context,
+	lookups *catalog.PartitionLookupResults,
+	requested kmsg.OffsetForLeaderEpochRequestTopicPartition,
 ) kmsg.OffsetForLeaderEpochResponseTopicPartition {
 	got := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 	got.Partition = requested.Partition
 	got.LeaderEpoch = -1
 	got.EndOffset = -1
 
-	led, err := lookups.popResult()
+	led, err := lookups.PopResult()
 	if err != nil {
-		got.ErrorCode, _ = codeAndMessage(err)
+		got.ErrorCode, _ = errcode.WithMessage(err)
 		return got
 	}
 
-	current := leaderEpoch(led.Term)
+	current := catalog.LeaderEpoch(led.Term)
 	if requested.LeaderEpoch == -1 || requested.LeaderEpoch > current {
 		return got
 	}
@@ -100,14 +100,14 @@ func lookUpEpochEndOffset(
 
 	last, end, err := led.EpochEnd(ctx, term)
 	if err != nil {
-		got.ErrorCode = errorCode(err)
+		got.ErrorCode = errcode.Of(err)
 		return got
 	}
 
 	// Return the requested epoch unchanged in two cases:
 	//   - No records of that epoch or an earlier one remain (last is 0).
 	//   - It is the current epoch, which exists even before its first record.
-	got.LeaderEpoch = leaderEpoch(last)
+	got.LeaderEpoch = catalog.LeaderEpoch(last)
 	got.EndOffset = int64(end)
 	if last == 0 || requested.LeaderEpoch == current {
 		got.LeaderEpoch = requested.LeaderEpoch

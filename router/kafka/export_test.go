@@ -13,7 +13,7 @@ func RequiredOps() map[kmsg.Key]map[acl.Kind]acl.Operation {
 	for _, o := range supportedAPIs(new(listener)) {
 		all[o.key] = map[acl.Kind]acl.Operation{}
 		for _, kind := range []acl.Kind{acl.Topic, acl.Group, acl.Cluster, acl.TransactionalID} {
-			if op := mandatoryACLOps(o).forResourceKind(kind); op != 0 {
+			if op := mandatoryACLOps(o).ForResourceKind(kind); op != 0 {
 				all[o.key][kind] = op
 			}
 		}

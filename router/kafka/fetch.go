@@ -12,7 +12,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/fetchsession"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/sanitize"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
@@ -133,7 +135,7 @@ func (h *recordHandler) fetch(_ context.Context, c *conn, r kmsg.Request) buildR
 		recordHandler: h,
 		conn:          c,
 		req:           r.(*kmsg.FetchRequest),
-		fetcher:       broker.Fetcher{Client: sanitizeUTF8(c.clientID)},
+		fetcher:       broker.Fetcher{Client: sanitize.UTF8(c.clientID)},
 	}
 	return f.buildResponse
 }
@@ -282,7 +284,7 @@ func (f *activeFetch) responseBytesMax() int {
 // that has changed, and updates its result.
 func (f *activeFetch) readPendingPartitions(ctx context.Context) {
 	f.lastTopicLookup, f.quotaThrottleTime = topicLookup{}, f.broker.Quotas().Owed(ctx, access.Reads)
-	f.session.SetAccessState(f.authorizer.accessGate.State())
+	f.session.SetAccessState(f.authorizer.AccessGate.State())
 	pending := f.session.TakePartitionsToRead()
 	if f.results == nil {
 		f.results = make([]fetchResult, 0, len(pending))
@@ -409,7 +411,7 @@ func (f *activeFetch) findTopic(ctx context.Context, t *fetchsession.Topic) (*me
 		if f.req.Version >= fetchTopicIDMinVersion {
 			last.topic, last.err = f.findTopicByID(ctx, t)
 		} else {
-			last.topic, last.err = f.authorizer.findTopic(ctx, f.req, &t.Name, t.ID)
+			last.topic, last.err = f.authorizer.FindTopic(ctx, f.req, &t.Name, t.ID)
 		}
 	}
 	return f.lastTopicLookup.topic, f.lastTopicLookup.err
@@ -420,14 +422,14 @@ func (f *activeFetch) findTopic(ctx context.Context, t *fetchsession.Topic) (*me
 // UNKNOWN_TOPIC_ID only if the fetch session has never seen the topic.
 func (f *activeFetch) findTopicByID(ctx context.Context, t *fetchsession.Topic) (*metav1.Topic, error) {
 	meta := f.broker.Table().Meta
-	topic, exists := meta.Topic(f.authorizer.metadataLookup.topicIDFromUUID(t.ID))
+	topic, exists := meta.Topic(f.metadataLookup.TopicIDFromUUID(t.ID))
 	if exists {
 		t.ResolvedName = topic.GetName()
 	} else if t.ResolvedName == "" {
 		return nil, kerr.UnknownTopicID
 	}
 
-	if err := f.authorizer.authorizeTopic(ctx, f.req, t.ResolvedName); err != nil || exists {
+	if err := f.authorizer.AuthorizeTopic(ctx, f.req, t.ResolvedName); err != nil || exists {
 		return topic, err
 	}
 
@@ -449,7 +451,7 @@ func isLeaderEpochSet(epoch int32) bool { return epoch != -1 && epoch != 0 }
 // NOT_LEADER_OR_FOLLOWER, even on a follower.
 func checkFetchLeader(replica broker.WatchedReplica, clientEpoch int32, version int16) error {
 	checkEpoch := isLeaderEpochSet(clientEpoch) && replica.Term != 0
-	switch epoch := leaderEpoch(replica.Term); {
+	switch epoch := catalog.LeaderEpoch(replica.Term); {
 	case replica.Failed && version >= fetchStorageErrorMinVersion:
 		return kerr.KafkaStorageError
 	case checkEpoch && clientEpoch < epoch:
@@ -467,7 +469,7 @@ func checkFetchLeader(replica broker.WatchedReplica, clientEpoch int32, version 
 func (f *activeFetch) checkLastFetchedEpoch(ctx context.Context, led *broker.Led, r *fetchResult) error {
 	from := raftcore.Offset(r.partition.Offset)
 	epoch := r.partition.LastFetchedEpoch
-	current := leaderEpoch(led.Term)
+	current := catalog.LeaderEpoch(led.Term)
 	b, err := led.Offsets(ctx)
 	switch {
 	case err != nil:

@@ -57,7 +57,7 @@ func (f *activeFetch) redirectToFollower(
 	ctx context.Context, led *broker.Led, r *fetchResult,
 ) (redirected bool, err error) {
 	nodes := slices.DeleteFunc(f.replicaSelector.FollowersInRack(led, f.req.Rack), func(n *metav1.Node) bool {
-		_, hasAddress := f.metadataLookup.brokerForNode(n)
+		_, hasAddress := f.metadataLookup.BrokerForNode(n)
 		return !hasAddress
 	})
 	if len(nodes) == 0 {
@@ -120,7 +120,7 @@ func (f *activeFetch) redirectToLeader(r *fetchResult) {
 
 	leader := f.replicaSelector.RemoteLeaderNode(r.metadata, f.consumerLocation == sameRack)
 	node, _ := f.broker.Table().Meta.Node(leader) // an unknown node is nil and has no address
-	b, ok := f.metadataLookup.brokerForNode(node)
+	b, ok := f.metadataLookup.BrokerForNode(node)
 	if ok && f.conn.redirectGuard.AllowRedirectToLeader(r.metadata.GetGroupId(), time.Now()) {
 		r.preferredReplica = b.NodeID
 	}

@@ -12,6 +12,8 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/fetchsession"
 	"github.com/multiraftd/multiraftd/router/outgoing"
 )
@@ -35,7 +37,7 @@ func fetchErrorCode(err error, version int16) int16 {
 		return kafkaErr.Code
 	}
 
-	switch code := errorCode(err); code {
+	switch code := errcode.Of(err); code {
 	case kerr.OffsetOutOfRange.Code, kerr.UnknownTopicOrPartition.Code, kerr.TopicAuthorizationFailed.Code,
 		kerr.UnknownServerError.Code:
 		return code
@@ -130,7 +132,7 @@ func (f *activeFetch) responsePartition(r *fetchResult, resp *fetchResponse) kms
 
 	switch {
 	case r.divergence != nil:
-		p.DivergingEpoch.Epoch = leaderEpoch(r.divergence.Term)
+		p.DivergingEpoch.Epoch = catalog.LeaderEpoch(r.divergence.Term)
 		p.DivergingEpoch.EndOffset = int64(r.divergence.EndOffset)
 	case r.unknownOrDenied && r.errorCode != kerr.InconsistentTopicID.Code,
 		r.errorCode == 0 && f.req.IsolationLevel == isolationReadCommitted:
@@ -153,13 +155,13 @@ func (f *activeFetch) addLeaderHint(
 ) {
 	leader := f.broker.Partition(partition).Leader
 	node, _ := f.broker.Table().Meta.Node(leader.Node) // an unknown node is nil and has no address
-	b, ok := f.authorizer.metadataLookup.brokerForNode(node)
+	b, ok := f.metadataLookup.BrokerForNode(node)
 	if !ok {
 		return
 	}
 
 	p.CurrentLeader.LeaderID = b.NodeID
-	p.CurrentLeader.LeaderEpoch = leaderEpoch(leader.Term)
+	p.CurrentLeader.LeaderEpoch = catalog.LeaderEpoch(leader.Term)
 	i, listed := slices.BinarySearchFunc(resp.Brokers, b.NodeID, func(e kmsg.FetchResponseBroker, id int32) int {
 		return cmp.Compare(e.NodeID, id)
 	})

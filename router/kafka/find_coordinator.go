@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
 )
 
 // coordinatorElectionTimeout is how long FindCoordinator waits for a coordinator to be elected.
@@ -48,9 +49,9 @@ func (h *metadataHandler) lookUpCoordinator(
 	one.NodeID = -1
 	one.Port = -1
 
-	authorize := h.authorizer.authorizeGroup
+	authorize := h.authorizer.AuthorizeGroup
 	if req.CoordinatorType == coordinatorTypeTransaction && h.broker.Transactions().Enabled() {
-		authorize = h.authorizer.authorizeTransactionalID
+		authorize = h.authorizer.AuthorizeTransactionalID
 	} else if req.CoordinatorType != coordinatorTypeGroup {
 		code, message := unsupportedCoordinatorError(req.CoordinatorType, c.clientLibrary())
 		one.ErrorCode = code.Code
@@ -59,13 +60,13 @@ func (h *metadataHandler) lookUpCoordinator(
 	}
 
 	if err := authorize(ctx, req, key); err != nil {
-		one.ErrorCode, one.ErrorMessage = groupErrorCode(err), kmsg.StringPtr(err.Error())
+		one.ErrorCode, one.ErrorMessage = errcode.ForGroup(err), kmsg.StringPtr(err.Error())
 		return one
 	}
 
 	id, err := h.broker.CoordinatorNode(ctx, key)
 	n, known := h.broker.Table().Meta.Node(id)
-	if b, serves := h.metadataLookup.brokerForNode(n); err == nil && known && serves {
+	if b, serves := h.metadataLookup.BrokerForNode(n); err == nil && known && serves {
 		one.NodeID = b.NodeID
 		one.Host = b.Host
 		one.Port = b.Port
@@ -79,6 +80,9 @@ func (h *metadataHandler) lookUpCoordinator(
 	one.ErrorCode, one.ErrorMessage = kerr.CoordinatorNotAvailable.Code, kmsg.StringPtr(err.Error())
 	return one
 }
+
+// coordinatorTypeGroup is the FindCoordinator key type for consumer groups.
+const coordinatorTypeGroup = 0
 
 // These are the FindCoordinator key types for transactions and for Kafka's share groups (KIP-932).
 const (

@@ -9,6 +9,9 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/sanitize"
 )
 
 // Special values of the timestamp in a ListOffsets request.
@@ -34,37 +37,11 @@ var specialTimestampMinVersions = map[int64]int16{
 const listOffsetsTimeoutMinVersion = 10
 
 var (
-	errRepeatedPartition = &errorWithKafkaCode{
-		kerr.InvalidRequest.Code,
-		"the request names the partition more than once",
-	}
-	errUnsupportedTimestamp = &errorWithKafkaCode{
-		kerr.UnsupportedVersion.Code,
-		"this request version does not define the negative timestamp",
-	}
+	errRepeatedPartition = errcode.New(kerr.InvalidRequest.Code,
+		"the request names the partition more than once")
+	errUnsupportedTimestamp = errcode.New(kerr.UnsupportedVersion.Code,
+		"this request version does not define the negative timestamp")
 )
-
-// partitionLookupResults holds the result of looking up each partition of a request, in request
-// order. A result is a handle for the partition's leader replica, or an error.
-//
-// Before it reads a partition, the node must confirm that it is still the leader. Looking up all
-// partitions first lets these confirmations run concurrently.
-type partitionLookupResults struct {
-	partitions []*broker.Led
-	errs       []error
-}
-
-func (p *partitionLookupResults) add(led *broker.Led, err error) {
-	p.partitions = append(p.partitions, led)
-	p.errs = append(p.errs, err)
-}
-
-func (p *partitionLookupResults) popResult() (*broker.Led, error) {
-	led, err := p.partitions[0], p.errs[0]
-	p.partitions = p.partitions[1:]
-	p.errs = p.errs[1:]
-	return led, err
-}
 
 func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRequest) kmsg.Response {
 	if req.Version >= listOffsetsTimeoutMinVersion && req.TimeoutMillis > 0 {
@@ -73,31 +50,31 @@ func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRe
 		defer cancel()
 	}
 
-	topics, repeated := mergeRepeatedPartitions(req.Topics,
+	topics, repeated := sanitize.MergeRepeatedPartitions(req.Topics,
 		func(t *kmsg.ListOffsetsRequestTopic) (string, *[]kmsg.ListOffsetsRequestTopicPartition) {
 			return t.Topic, &t.Partitions
 		},
 		func(p kmsg.ListOffsetsRequestTopicPartition) int32 { return p.Partition })
 
-	var found partitionLookupResults
+	var found catalog.PartitionLookupResults
 	for i, t := range topics {
-		denied := h.authorizer.authorizeTopic(ctx, req, t.Topic)
+		denied := h.authorizer.AuthorizeTopic(ctx, req, t.Topic)
 		for _, p := range t.Partitions {
 			minVersion, defined := specialTimestampMinVersions[p.Timestamp]
 			switch {
 			case denied != nil:
-				found.add(nil, denied)
-			case repeated[mergedPartitionKey{i, p.Partition}]:
-				found.add(nil, errRepeatedPartition)
+				found.Add(nil, denied)
+			case repeated[sanitize.MergedPartitionKey{TopicIndex: i, Number: p.Partition}]:
+				found.Add(nil, errRepeatedPartition)
 			case p.Timestamp < 0 && (!defined || req.Version < minVersion):
-				found.add(nil, errUnsupportedTimestamp)
+				found.Add(nil, errUnsupportedTimestamp)
 			default:
-				found.add(h.findLeaderAndCheckEpoch(t.Topic, p.Partition, p.CurrentLeaderEpoch))
+				found.Add(h.findLeaderAndCheckEpoch(t.Topic, p.Partition, p.CurrentLeaderEpoch))
 			}
 		}
 	}
 
-	h.broker.Confirm(ctx, found.partitions...)
+	h.broker.Confirm(ctx, found.Partitions...)
 	resp := kmsg.NewPtrListOffsetsResponse()
 	for _, t := range topics {
 		topic := kmsg.NewListOffsetsResponseTopic()
@@ -117,7 +94,7 @@ func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRe
 // error.
 func lookUpPartitionOffset(
 	ctx context.Context,
-	lookups *partitionLookupResults,
+	lookups *catalog.PartitionLookupResults,
 	requested kmsg.ListOffsetsRequestTopicPartition,
 	committedOnly bool,
 ) kmsg.ListOffsetsResponseTopicPartition {
@@ -127,9 +104,9 @@ func lookUpPartitionOffset(
 	got.Offset = -1
 	got.LeaderEpoch = -1
 
-	led, err := lookups.popResult()
+	led, err := lookups.PopResult()
 	if err != nil {
-		got.ErrorCode, _ = codeAndMessage(err)
+		got.ErrorCode, _ = errcode.WithMessage(err)
 		return got
 	}
 
@@ -152,7 +129,7 @@ func lookUpPartitionOffset(
 	case err != nil && ctx.Err() != nil:
 		got.ErrorCode = kerr.RequestTimedOut.Code
 	default:
-		got.ErrorCode = errorCode(err)
+		got.ErrorCode = errcode.Of(err)
 	}
 
 	return got
@@ -171,7 +148,7 @@ func lookUpLogStartOrEnd(
 		result.Offset = int64(b.LogStart)
 	}
 
-	result.LeaderEpoch = leaderEpoch(led.Term)
+	result.LeaderEpoch = catalog.LeaderEpoch(led.Term)
 	return nil
 }
 

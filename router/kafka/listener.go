@@ -1,8 +1,15 @@
 package kafka
 
 import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/admin"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/groups"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/stuckclient"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/txn"
 )
 
 // listener holds the request handlers for one of the node's Kafka addresses. Each address has its
@@ -14,49 +21,45 @@ type listener struct {
 	supportedAPIs      apiTable
 	stuckClientWatcher *stuckclient.Watcher
 
-	recordHandler      recordHandler
-	metadataHandler    metadataHandler
-	groupHandler       groupHandler
-	topicHandler       topicHandler
-	configHandler      configHandler
-	placementHandler   placementHandler
-	securityHandler    securityHandler
-	transactionHandler transactionHandler
+	recordHandler   recordHandler
+	metadataHandler metadataHandler
+	groups          *groups.Handler
+	admin           admin.Handlers
+	txn             *txn.Handler
 }
 
 // newListener creates the request handlers for the node's Kafka address with the given index.
 func newListener(s *Server, addrIndex int) *listener {
 	b := s.Broker
-	cat := &metadataLookup{broker: b, listenerIndex: addrIndex}
-	auth := &authorizer{accessGate: s.AccessGate, broker: b, metadataLookup: cat}
-	l := &listener{
-		server:             s,
-		broker:             b,
-		stuckClientWatcher: stuckclient.NewWatcher(int32(b.Node()), cat.advertisedAddrs, s.Logger),
-		recordHandler: recordHandler{
-			broker:          b,
-			authorizer:      auth,
-			metadataLookup:  cat,
-			replicaSelector: broker.NewReplicaSelector(b),
-		},
-		groupHandler:       groupHandler{broker: b, authorizer: auth, metadataLookup: cat},
-		topicHandler:       topicHandler{broker: b, authorizer: auth, metadataLookup: cat, logger: s.Logger},
-		configHandler:      configHandler{broker: b, authorizer: auth, metadataLookup: cat, serverConfig: &s.Config},
-		placementHandler:   placementHandler{broker: b, authorizer: auth, metadataLookup: cat},
-		securityHandler:    securityHandler{broker: b, authorizer: auth},
-		transactionHandler: transactionHandler{broker: b, authorizer: auth},
-	}
+	l := &listener{server: s, broker: b}
+	lookup := catalog.NewLookup(b, addrIndex)
+	auth := authz.New(s.AccessGate, b, lookup, l.requiredOpsFor)
+	l.stuckClientWatcher = stuckclient.NewWatcher(int32(b.Node()), lookup.AdvertisedAddrs, s.Logger)
 
+	serverConfig := admin.ServerConfig{AutoCreateTopics: s.AutoCreateTopics, DataDir: s.DataDir, UsesTLS: s.TLS != nil}
+	l.admin = admin.NewHandlers(b, auth, lookup, serverConfig, s.Logger)
+	l.groups = groups.NewHandler(b, auth, lookup)
+	l.txn = txn.NewHandler(b, auth)
+
+	l.recordHandler = recordHandler{
+		broker:          b,
+		authorizer:      auth,
+		metadataLookup:  lookup,
+		replicaSelector: broker.NewReplicaSelector(b),
+	}
 	l.metadataHandler = metadataHandler{
 		broker:           b,
 		authorizer:       auth,
-		metadataLookup:   cat,
-		topicHandler:     &l.topicHandler,
+		metadataLookup:   lookup,
+		topicHandler:     l.admin.Topics,
 		autoCreateTopics: s.AutoCreateTopics,
-		dataDir:          s.DataDir,
 	}
 
-	l.supportedAPIs = withAuditLog(l, supportedAPIs(l))
-	auth.supportedAPIs = l.supportedAPIs
+	l.supportedAPIs = withAuditLog(l, lookup, supportedAPIs(l))
 	return l
+}
+
+func (l *listener) requiredOpsFor(req kmsg.Request) authz.RequiredOps {
+	o, _ := l.supportedAPIs.find(req.Key())
+	return o.requiredACLs
 }

@@ -1,9 +1,12 @@
 package kafka
 
 import (
+	"context"
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -12,6 +15,10 @@ import (
 // loginCheckInterval is how often logins are revalidated. A connection stays open at most this long
 // after the node learns of a password change.
 const loginCheckInterval = time.Second
+
+// passwordChangeTimeMax is how long a request that changes passwords exempts its connection from
+// login revalidation.
+const passwordChangeTimeMax = 30 * time.Second
 
 var (
 	errPasswordChanged = errors.New(
@@ -110,4 +117,21 @@ func (s *Server) closeExpiredLoginsLoop() {
 			return
 		}
 	}
+}
+
+// alterCredentials passes the connection to the handler as an admin.Conn.
+func (l *listener) alterCredentials(
+	ctx context.Context, c *conn, req *kmsg.AlterUserSCRAMCredentialsRequest,
+) kmsg.Response {
+	return l.admin.Security.AlterCredentials(ctx, c, req)
+}
+
+// BeginPasswordChange implements admin.Conn.
+func (c *conn) BeginPasswordChange() {
+	c.listener.server.logins.postponeRevalidation(&c.authSession, passwordChangeTimeMax)
+}
+
+// EndPasswordChange implements admin.Conn.
+func (c *conn) EndPasswordChange() {
+	c.listener.server.logins.postponeRevalidation(&c.authSession, loginCheckInterval)
 }

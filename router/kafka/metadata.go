@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"math"
 	"slices"
 	"time"
 
@@ -13,6 +12,10 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/admin"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -20,15 +23,11 @@ import (
 // coordinators.
 type metadataHandler struct {
 	broker           *broker.Direct
-	authorizer       *authorizer
-	metadataLookup   *metadataLookup
-	topicHandler     *topicHandler // auto-creates missing topics
+	authorizer       *authz.Authorizer
+	metadataLookup   *catalog.Lookup
+	topicHandler     *admin.TopicHandler // auto-creates missing topics
 	autoCreateTopics bool
-	dataDir          string
 }
-
-// leaderEpoch converts a Raft term to a Kafka leader epoch, capped at math.MaxInt32.
-func leaderEpoch(term uint64) int32 { return int32(min(term, math.MaxInt32)) }
 
 // metadataBytesPerPartition estimates the memory needed to build and encode one partition of a
 // Metadata response, including its replicas.
@@ -50,7 +49,7 @@ func (h *metadataHandler) metadata(ctx context.Context, c *conn, req *kmsg.Metad
 	if req.Topics != nil && (req.Version > 0 || len(req.Topics) > 0) {
 		topics, resp.Topics = h.resolveTopics(ctx, req)
 	} else {
-		topics = h.authorizer.describableTopics(ctx)
+		topics = h.authorizer.DescribableTopics(ctx)
 	}
 
 	partitions := 0
@@ -122,7 +121,7 @@ func (h *metadataHandler) resolveTopics(
 			want.Topic = nil
 		}
 
-		t, err := h.authorizer.findTopic(ctx, req, want.Topic, want.TopicID)
+		t, err := h.authorizer.FindTopic(ctx, req, want.Topic, want.TopicID)
 		key := any(want.TopicID)
 		if t != nil {
 			key = t.GetTopicId()
@@ -136,7 +135,7 @@ func (h *metadataHandler) resolveTopics(
 
 		seen[key] = true
 		if want.Topic != nil && create && reason.FromError(err) == reason.UnknownTopic {
-			t, err = h.topicHandler.autoCreateAndAudit(ctx, *want.Topic)
+			t, err = h.topicHandler.AutoCreateAndAudit(ctx, *want.Topic)
 		}
 		if err == nil {
 			topics = append(topics, t)
@@ -147,9 +146,6 @@ func (h *metadataHandler) resolveTopics(
 	return topics, missing
 }
 
-// kafkaInternalTopics lists the names that Kafka marks as internal even if no such topic exists.
-var kafkaInternalTopics = []string{"__consumer_offsets", "__transaction_state", "__share_group_state"}
-
 // describeMissingTopic builds the Metadata entry of a topic whose lookup or creation failed with
 // err.
 func (h *metadataHandler) describeMissingTopic(
@@ -158,7 +154,7 @@ func (h *metadataHandler) describeMissingTopic(
 	got := kmsg.NewMetadataResponseTopic()
 	got.Topic = want.Topic
 	got.TopicID = want.TopicID
-	got.ErrorCode, _ = codeAndMessage(err)
+	got.ErrorCode, _ = errcode.WithMessage(err)
 
 	// NoLeader means that this node's metadata may be stale. Return LEADER_NOT_AVAILABLE instead of
 	// the usual NOT_LEADER_OR_FOLLOWER, because librdkafka would treat the latter as a permanent
@@ -166,7 +162,7 @@ func (h *metadataHandler) describeMissingTopic(
 	if reason.FromError(err) == reason.NoLeader {
 		got.ErrorCode = kerr.LeaderNotAvailable.Code
 	}
-	if _, denied := authorizationErrorCode(err); denied || want.Topic == nil {
+	if _, denied := errcode.ForAuthorization(err); denied || want.Topic == nil {
 		return got
 	}
 
@@ -177,9 +173,9 @@ func (h *metadataHandler) describeMissingTopic(
 		got.ErrorCode = kerr.InvalidTopicException.Code
 	}
 
-	got.IsInternal = slices.Contains(kafkaInternalTopics, name)
+	got.IsInternal = slices.Contains(catalog.KafkaInternalTopics, name)
 	if includeOperations {
-		got.AuthorizedOperations = h.authorizer.authorizedOperations(ctx, acl.Resource{Kind: acl.Topic, Name: name})
+		got.AuthorizedOperations = h.authorizer.AuthorizedOperations(ctx, acl.Resource{Kind: acl.Topic, Name: name})
 	}
 	return got
 }
@@ -188,9 +184,9 @@ func (h *metadataHandler) describeTopic(
 	ctx context.Context, req *kmsg.MetadataRequest, t *metav1.Topic, brokers brokerList,
 ) kmsg.MetadataResponseTopic {
 	got := kmsg.NewMetadataResponseTopic()
-	got.Topic, got.TopicID = kmsg.StringPtr(t.GetName()), h.metadataLookup.topicUUID(t.GetTopicId())
+	got.Topic, got.TopicID = kmsg.StringPtr(t.GetName()), h.metadataLookup.TopicUUID(t.GetTopicId())
 	if req.IncludeTopicAuthorizedOperations {
-		got.AuthorizedOperations = h.authorizer.authorizedOperations(ctx, acl.Resource{
+		got.AuthorizedOperations = h.authorizer.AuthorizedOperations(ctx, acl.Resource{
 			Kind: acl.Topic,
 			Name: t.GetName(),
 		})
@@ -230,7 +226,7 @@ func (h *metadataHandler) describePartition(
 	p := kmsg.NewMetadataResponseTopicPartition()
 	p.Partition = number
 	p.Leader = -1
-	p.LeaderEpoch = leaderEpoch(v.Term)
+	p.LeaderEpoch = catalog.LeaderEpoch(v.Term)
 
 	if brokers.isAvailable(int32(v.Node)) {
 		p.Leader = int32(v.Node)

@@ -16,14 +16,18 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/txn"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // recordHandler serves the requests that write, read and delete records, and look up offsets.
 type recordHandler struct {
 	broker         *broker.Direct
-	authorizer     *authorizer
-	metadataLookup *metadataLookup
+	authorizer     *authz.Authorizer
+	metadataLookup *catalog.Lookup
 
 	replicaSelector broker.ReplicaSelector
 }
@@ -49,16 +53,12 @@ const (
 )
 
 var (
-	errTransactionsNotEnabled = &errorWithKafkaCode{
-		kerr.TransactionalIDAuthorizationFailed.Code,
-		transaction.ErrNotEnabled.Error(),
-	}
-	errNoTransactionalID = &errorWithKafkaCode{
-		kerr.TransactionalIDAuthorizationFailed.Code,
-		"the request has a transactional batch, but no transactional ID",
-	}
-	errInvalidTransactionalID = &errorWithKafkaCode{kerr.InvalidRequest.Code, transaction.ErrInvalidID.Error()}
-	errProduceUnknownTopicID  = &errorWithKafkaCode{kerr.UnknownTopicID.Code, "no topic has this ID"}
+	errTransactionsNotEnabled = errcode.New(kerr.TransactionalIDAuthorizationFailed.Code,
+		transaction.ErrNotEnabled.Error())
+	errNoTransactionalID = errcode.New(kerr.TransactionalIDAuthorizationFailed.Code,
+		"the request has a transactional batch, but no transactional ID")
+	errInvalidTransactionalID = errcode.New(kerr.InvalidRequest.Code, transaction.ErrInvalidID.Error())
+	errProduceUnknownTopicID  = errcode.New(kerr.UnknownTopicID.Code, "no topic has this ID")
 )
 
 // produceTimeout returns how long to wait for an append. An append that has not completed by then
@@ -125,7 +125,7 @@ func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) bu
 
 		resp := kmsg.NewPtrProduceResponse()
 		failed := false
-		messages := errorMessageLimiter{}
+		messages := errcode.MessageLimiter{}
 		for _, pending := range started {
 			t := kmsg.NewProduceResponseTopic()
 			t.Topic = pending.key.name
@@ -182,7 +182,7 @@ func (h *recordHandler) startProduce(ctx context.Context, c *conn, req *kmsg.Pro
 			if b.transactional {
 				opts.Transaction = &transaction.Writer{
 					ID:              *req.TransactionID,
-					AddsParticipant: req.Version >= produceMinVersionForTxnV2,
+					AddsParticipant: req.Version >= txn.ProduceMinVersionForTxnV2,
 				}
 			}
 
@@ -212,7 +212,7 @@ func (h *recordHandler) checkTransactionalProduce(ctx context.Context, req *kmsg
 	case !transaction.IsValidID(*req.TransactionID):
 		return errInvalidTransactionalID
 	}
-	return h.authorizer.authorizeTransactionalID(ctx, req, *req.TransactionID)
+	return h.authorizer.AuthorizeTransactionalID(ctx, req, *req.TransactionID)
 }
 
 func isTransactionalBatch(p kmsg.ProduceRequestTopicPartition) bool {
@@ -227,14 +227,14 @@ func (h *recordHandler) findProduceTopic(
 	ctx context.Context, req *kmsg.ProduceRequest, key produceTopicKey,
 ) (*metav1.Topic, error) {
 	if req.Version < produceTopicIDMinVersion {
-		return h.authorizer.findTopic(ctx, req, &key.name, key.id)
+		return h.authorizer.FindTopic(ctx, req, &key.name, key.id)
 	}
 
-	t, ok := h.broker.Table().Meta.Topic(h.metadataLookup.topicIDFromUUID(key.id))
+	t, ok := h.broker.Table().Meta.Topic(h.metadataLookup.TopicIDFromUUID(key.id))
 	if !ok {
 		return nil, errProduceUnknownTopicID
 	}
-	if err := h.authorizer.authorizeTopic(ctx, req, t.GetName()); err != nil {
+	if err := h.authorizer.AuthorizeTopic(ctx, req, t.GetName()); err != nil {
 		return nil, err
 	}
 	return t, nil
@@ -272,7 +272,7 @@ func (h *recordHandler) inspectBatchHeader(
 
 // awaitResult waits for the append to complete and returns the partition's response entry.
 func (b *pendingProduceBatch) awaitResult(
-	ctx context.Context, messages *errorMessageLimiter,
+	ctx context.Context, messages *errcode.MessageLimiter,
 ) kmsg.ProduceResponseTopicPartition {
 	p := kmsg.NewProduceResponseTopicPartition()
 	p.Partition = b.partition
@@ -291,14 +291,14 @@ func (b *pendingProduceBatch) awaitResult(
 	}
 	if b.err != nil {
 		p.BaseOffset = -1
-		p.ErrorCode, p.ErrorMessage = messages.codeAndMessage(b.err)
+		p.ErrorCode, p.ErrorMessage = messages.WithMessage(b.err)
 	}
 	if reason.FromError(b.err) == reason.UnknownProducer {
 		p.ErrorCode = b.unknownProducerErrorCode()
 	}
 
 	if b.transactional && slices.Contains(transactionCoordinatorErrors, p.ErrorCode) {
-		if p.ErrorCode == kerr.InvalidTxnState.Code && b.requestVersion >= produceVersionWithAbortable {
+		if p.ErrorCode == kerr.InvalidTxnState.Code && b.requestVersion >= txn.ProduceVersionWithAbortable {
 			p.ErrorCode = kerr.TransactionAbortable.Code
 		}
 	} else if b.localLeader != nil && b.isSingleV2Batch && !slices.Contains(errorsOmittingLogStartOffset, p.ErrorCode) {
@@ -362,13 +362,13 @@ func (h *recordHandler) addProduceLeaderHint(
 
 	leader := awaitLeader(ctx, h.broker, t.GetPartitions()[p.Partition], deadline).Leader
 	node, known := h.broker.Table().Meta.Node(leader.Node)
-	addr, advertised := h.metadataLookup.brokerForNode(node)
+	addr, advertised := h.metadataLookup.BrokerForNode(node)
 	if !known || !advertised {
 		return
 	}
 
 	p.CurrentLeader.LeaderID = addr.NodeID
-	p.CurrentLeader.LeaderEpoch = leaderEpoch(leader.Term)
+	p.CurrentLeader.LeaderEpoch = catalog.LeaderEpoch(leader.Term)
 	if !slices.ContainsFunc(resp.Brokers, func(b kmsg.ProduceResponseBroker) bool { return b.NodeID == addr.NodeID }) {
 		resp.Brokers = append(resp.Brokers, kmsg.ProduceResponseBroker{
 			NodeID: addr.NodeID,

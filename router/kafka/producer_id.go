@@ -14,7 +14,7 @@ const initProducerTimeout = 5 * time.Second
 
 func (l *listener) initProducerID(ctx context.Context, c *conn, req *kmsg.InitProducerIDRequest) kmsg.Response {
 	if req.TransactionalID != nil {
-		return l.transactionHandler.initProducerID(ctx, c, req)
+		return l.txn.InitProducerID(ctx, c, req)
 	}
 	return l.recordHandler.initProducerID(ctx, req)
 }
@@ -49,7 +49,7 @@ func (h *recordHandler) initProducerID(ctx context.Context, req *kmsg.InitProduc
 
 // checkInitProducerID returns the error code for a request that is denied or invalid, or 0.
 func (h *recordHandler) checkInitProducerID(ctx context.Context, req *kmsg.InitProducerIDRequest) int16 {
-	switch err := h.authorizer.checkCanWriteAnyTopic(ctx, req); {
+	switch err := h.authorizer.CheckCanWriteAnyTopic(ctx, req); {
 	case access.IsDeniedByACL(err):
 		return kerr.ClusterAuthorizationFailed.Code
 	case err != nil:

@@ -1,0 +1,212 @@
+package admin
+
+import (
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/sanitize"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// SecurityHandler describes and alters ACLs, SCRAM credentials and quotas.
+type SecurityHandler struct {
+	broker     *broker.Direct
+	authorizer *authz.Authorizer
+}
+
+// securityErrorCodeAndMessage returns the error code and message for the response to an ACL,
+// credential or quota request. On success, it returns an empty message rather than null, as Kafka
+// does for these requests.
+func securityErrorCodeAndMessage(err error) (int16, *string) {
+	if err == nil {
+		return 0, new(string)
+	}
+	return errcode.WithMessage(mapSecurityError(err))
+}
+
+// DescribeACLs serves the DescribeACLs request.
+func (h *SecurityHandler) DescribeACLs(ctx context.Context, req *kmsg.DescribeACLsRequest) kmsg.Response {
+	resp := kmsg.NewPtrDescribeACLsResponse()
+	f := aclFilter{
+		req.ResourceType, req.ResourceName, req.ResourcePatternType, req.Principal, req.Host, req.Operation,
+		req.PermissionType,
+	}
+	err := h.authorizer.AuthorizeCluster(ctx, req)
+	if err == nil {
+		err = f.validate()
+	}
+
+	var all []acl.Rule
+	if err == nil {
+		all, err = h.broker.Rules(ctx)
+	}
+
+	resp.ErrorCode, resp.ErrorMessage = securityErrorCodeAndMessage(err)
+	resp.Resources = groupACLsByResourcePattern(f.selectMatching(all))
+	return resp
+}
+
+// groupACLsByResourcePattern groups ACLs by resource pattern, as a DescribeAcls response lists
+// them.
+func groupACLsByResourcePattern(rules []acl.Rule) (all []kmsg.DescribeACLsResponseResource) {
+	at := map[acl.Pattern]int{}
+	for _, r := range rules {
+		i, ok := at[r.Pattern]
+		if !ok {
+			i = len(all)
+			at[r.Pattern] = len(all)
+			of := kmsg.NewDescribeACLsResponseResource()
+			of.ResourceType = kmsg.ACLResourceType(r.Kind)
+			of.ResourceName = r.Name
+			of.ResourcePatternType = patternType(r)
+			all = append(all, of)
+		}
+
+		acl := kmsg.NewDescribeACLsResponseResourceACL()
+		acl.Principal = r.Principal
+		acl.Host = r.Host
+		acl.Operation = kmsg.ACLOperation(r.Operation)
+		acl.PermissionType = permissionType(r)
+		all[i].ACLs = append(all[i].ACLs, acl)
+	}
+	return all
+}
+
+// CreateACLs creates all valid ACLs of the request and returns an error for each invalid one.
+func (h *SecurityHandler) CreateACLs(ctx context.Context, req *kmsg.CreateACLsRequest) kmsg.Response {
+	resp := kmsg.NewPtrCreateACLsResponse()
+	errs := make([]error, len(req.Creations))
+	denied := h.authorizer.AuthorizeCluster(ctx, req)
+	var rules []acl.Rule
+
+	isNewType := make([]bool, len(req.Creations))
+	for i, wanted := range req.Creations {
+		rule, err := aclFromCreateRequest(wanted, h.broker.Table().Meta.Version())
+		errs[i] = err
+		if err == nil {
+			rules = append(rules, rule)
+			isNewType[i] = hasHostRangeOrTxnID(rule)
+		}
+	}
+
+	err := denied
+	if err == nil && len(rules) > 0 {
+		err = h.broker.ChangeRules(ctx, rules, nil)
+	}
+
+	// Some ACLs need a newer cluster version, and only the metadata leader knows the version for
+	// certain. If the leader rejects the change for that reason, retry without those ACLs, so that
+	// the other ACLs are still created.
+	newTypeErr := err
+
+	if err != nil && reason.FromError(err) == reason.UpgradeIncomplete && slices.Contains(isNewType, true) {
+		rules = slices.DeleteFunc(rules, hasHostRangeOrTxnID)
+		if len(rules) > 0 {
+			err = h.broker.ChangeRules(ctx, rules, nil)
+		}
+	}
+
+	for i, own := range errs {
+		if isNewType[i] {
+			own = newTypeErr
+		} else if own == nil || denied != nil {
+			own = err
+		}
+		result := kmsg.NewCreateACLsResponseResult()
+		result.ErrorCode, result.ErrorMessage = securityErrorCodeAndMessage(own)
+		resp.Results = append(resp.Results, result)
+	}
+
+	return resp
+}
+
+// hasHostRangeOrTxnID reports whether an ACL uses a feature that was added in cluster version 8: a
+// range of hosts, or a transactional ID as the resource.
+func hasHostRangeOrTxnID(r acl.Rule) bool {
+	return r.HostRange.IsSet() || r.Kind == acl.TransactionalID
+}
+
+// DeleteACLs deletes all matching ACLs in one change, and returns the matches of each filter.
+func (h *SecurityHandler) DeleteACLs(ctx context.Context, req *kmsg.DeleteACLsRequest) kmsg.Response {
+	resp := kmsg.NewPtrDeleteACLsResponse()
+	err := h.authorizer.AuthorizeCluster(ctx, req)
+	var all, gone []acl.Rule
+	if err == nil {
+		all, err = h.broker.Rules(ctx)
+	}
+
+	matched := make([][]acl.Rule, len(req.Filters))
+	errs := make([]error, len(req.Filters))
+	selected := map[acl.Rule]bool{}
+	for i, r := range req.Filters {
+		f := aclFilter{
+			r.ResourceType, r.ResourceName, r.ResourcePatternType, r.Principal, r.Host, r.Operation, r.PermissionType,
+		}
+		errs[i] = f.validate()
+		if errs[i] == nil {
+			matched[i] = f.selectMatching(all)
+		}
+
+		for _, rule := range matched[i] {
+			if !selected[rule] {
+				selected[rule] = true
+				gone = append(gone, rule)
+			}
+		}
+	}
+
+	if err == nil && len(gone) > 0 {
+		err = h.broker.ChangeRules(ctx, nil, gone)
+	}
+
+	for i := range req.Filters {
+		if err != nil {
+			matched[i] = nil
+			errs[i] = err
+		}
+		result := kmsg.NewDeleteACLsResponseResult()
+		result.ErrorCode, result.ErrorMessage = errcode.WithMessage(mapSecurityError(errs[i]))
+		result.MatchingACLs = toDeletedACLResults(matched[i])
+		resp.Results = append(resp.Results, result)
+	}
+
+	return resp
+}
+
+func toDeletedACLResults(rules []acl.Rule) (all []kmsg.DeleteACLsResponseResultMatchingACL) {
+	for _, r := range rules {
+		acl := kmsg.NewDeleteACLsResponseResultMatchingACL()
+		acl.ResourceType = kmsg.ACLResourceType(r.Kind)
+		acl.ResourceName = r.Name
+		acl.ResourcePatternType = patternType(r)
+		acl.Principal = r.Principal
+		acl.Host = r.Host
+		acl.Operation = kmsg.ACLOperation(r.Operation)
+		acl.PermissionType = permissionType(r)
+		all = append(all, acl)
+	}
+	return all
+}
+
+// selectMatching returns the ACLs that match the filter.
+func (f aclFilter) selectMatching(rules []acl.Rule) (matching []acl.Rule) {
+	// CreateAcls stores hosts in canonical form, but the filter may use the client's original
+	// spelling. Match both spellings.
+	canonical := f
+	if host, _, err := acl.ParseHost(sanitize.StringOrEmpty(f.host)); err == nil {
+		canonical.host = &host
+	}
+
+	for _, r := range rules {
+		if f.matches(r) || canonical.matches(r) {
+			matching = append(matching, r)
+		}
+	}
+	return matching
+}

@@ -1,0 +1,45 @@
+package admin
+
+import (
+	"log/slog"
+
+	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
+)
+
+// Handlers holds the admin request handlers of one Kafka address.
+type Handlers struct {
+	Topics    *TopicHandler
+	Configs   *ConfigHandler
+	Placement *PlacementHandler
+	Security  *SecurityHandler
+	Cluster   *ClusterHandler
+}
+
+// ServerConfig holds the node's settings that DescribeConfigs and DescribeLogDirs report.
+type ServerConfig struct {
+	AutoCreateTopics bool
+	DataDir          string
+	UsesTLS          bool
+}
+
+// NewHandlers returns the admin request handlers of one Kafka address.
+func NewHandlers(
+	b *broker.Direct, auth *authz.Authorizer, lookup *catalog.Lookup, cfg ServerConfig, logger *slog.Logger,
+) Handlers {
+	return Handlers{
+		Topics:    &TopicHandler{broker: b, authorizer: auth, metadataLookup: lookup, logger: logger},
+		Configs:   &ConfigHandler{broker: b, authorizer: auth, metadataLookup: lookup, serverConfig: cfg},
+		Placement: &PlacementHandler{broker: b, authorizer: auth, metadataLookup: lookup},
+		Security:  &SecurityHandler{broker: b, authorizer: auth},
+		Cluster:   &ClusterHandler{broker: b, authorizer: auth, dataDir: cfg.DataDir},
+	}
+}
+
+// ClusterHandler serves the requests about the metadata quorum and the node's log directory.
+type ClusterHandler struct {
+	broker     *broker.Direct
+	authorizer *authz.Authorizer
+	dataDir    string
+}

@@ -1,0 +1,88 @@
+package groups
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+)
+
+// coordinatorTimeout is the timeout for requests to the group coordinator. It does not apply to
+// JoinGroup and SyncGroup, which wait for other members.
+const coordinatorTimeout = 30 * time.Second
+
+// authorizeAndValidateGroup authorizes req on the consumer group, and rejects an empty group ID.
+// Like Kafka, it lets DescribeGroups, DeleteGroups and OffsetFetch treat the empty ID as an unknown
+// group.
+func (h *Handler) authorizeAndValidateGroup(ctx context.Context, req kmsg.Request, group string) error {
+	if err := h.authorizer.AuthorizeGroup(ctx, req, group); err != nil {
+		return err
+	}
+	key := kmsg.Key(req.Key())
+	if group == "" && key != kmsg.DescribeGroups && key != kmsg.DeleteGroups && key != kmsg.OffsetFetch {
+		return coordinator.ErrInvalidGroupID
+	}
+	return nil
+}
+
+// authorizeAndCallCoordinator authorizes req and validates the consumer group ID. It then sends a
+// request to the consumer group's coordinator and waits for the reply.
+func authorizeAndCallCoordinator[T any](
+	ctx context.Context,
+	h *Handler,
+	req kmsg.Request,
+	group string,
+	build func(reply func(T, error)) coordinator.Request,
+) (T, error) {
+	if err := h.authorizeAndValidateGroup(ctx, req, group); err != nil {
+		var none T
+		return none, err
+	}
+	return callCoordinator(ctx, h, group, build)
+}
+
+// callCoordinator sends a request to the coordinator of a consumer group and waits for the reply.
+// build creates the request. The caller must have called authorizeAndValidateGroup.
+func callCoordinator[T any](
+	ctx context.Context, h *Handler, group string, build func(reply func(T, error)) coordinator.Request,
+) (T, error) {
+	var none T
+	type result struct {
+		value T
+		err   error
+	}
+
+	results := make(chan result, 1)
+	h.broker.Coordinate(group, build(func(v T, err error) { results <- result{v, err} }))
+	select {
+	case e := <-results:
+		return e.value, auditCoordinatorError(ctx, group, e.err)
+	case <-ctx.Done():
+	case <-h.broker.Stopping():
+	}
+
+	return none, auditCoordinatorError(ctx, group, errNoCoordinatorResponse)
+}
+
+// callCoordinatorWithoutResult is callCoordinator for a request whose only result is an error. It
+// waits for at most coordinatorTimeout.
+func callCoordinatorWithoutResult(
+	ctx context.Context, h *Handler, group string, build func(reply func(error)) coordinator.Request,
+) error {
+	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
+	defer cancel()
+	_, err := callCoordinator(ctx, h, group, func(reply func(struct{}, error)) coordinator.Request {
+		return build(func(err error) { reply(struct{}{}, err) })
+	})
+	return err
+}
+
+// nilIfEmpty returns nil for an empty string, and otherwise a pointer to it.
+func nilIfEmpty(s string) *string {
+	if s == "" {
+		return nil
+	}
+	return &s
+}

@@ -1,0 +1,26 @@
+package txn
+
+import (
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
+	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
+)
+
+// Handler serves the requests of transactional producers.
+type Handler struct {
+	broker     *broker.Direct
+	authorizer *authz.Authorizer
+}
+
+// NewHandler returns the transaction handler of one Kafka address.
+func NewHandler(b *broker.Direct, authorizer *authz.Authorizer) *Handler {
+	return &Handler{broker: b, authorizer: authorizer}
+}
+
+// Conn is the client connection on which a request arrived.
+type Conn interface {
+	// TransactionConnection identifies the connection to the transaction coordinator.
+	TransactionConnection() transaction.Connection
+	// IsJavaClient reports whether the client is Apache Kafka's Java library.
+	IsJavaClient() bool
+}
