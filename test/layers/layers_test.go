@@ -31,6 +31,12 @@ var importsAllowedEverywhere = splitWords("internal/quote raftcore/diskspace")
 // importsAllowedInAllTests lists the packages that all test files may import.
 var importsAllowedInAllTests = splitWords("test/testkit test/testkit/zstdinit test/testkit/ports")
 
+// kafkaFeatureImports lists what every package of Kafka request handlers may import. These packages
+// must not import each other.
+const kafkaFeatureImports = "proto/... raftcore/... router/access router/broker router/internal/audit " +
+	"router/reason router/kafka/internal/auditlog router/kafka/internal/authz router/kafka/internal/catalog " +
+	"router/kafka/internal/errcode router/kafka/internal/sanitize"
+
 var importRules = []importRule{
 	{packagePattern: "proto/...", allowedImports: "proto/..."},
 	{packagePattern: "internal/insync", allowedImports: "proto/... raftcore"},
@@ -153,11 +159,42 @@ var importRules = []importRule{
 	// restore.
 	{
 		packagePattern: "router/kafka",
-		allowedImports: "router/outcome actors router/kafka/internal/... " +
-			"router/internal/audit internal/topicdefaults router/access router/outgoing router/broker router/reason " +
+		allowedImports: "router/kafka/internal/... " +
+			"router/internal/audit router/access router/outgoing router/broker router/reason " +
 			"router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles",
 		allowedTestImports: "node client client/backup transport/tlsfiles/issue test/testkit/nodes",
 	},
+	{
+		packagePattern: "router/kafka/internal/admin",
+		allowedImports: kafkaFeatureImports + " internal/topicdefaults router/settings",
+	},
+	{
+		packagePattern: "router/kafka/internal/groups",
+		allowedImports: kafkaFeatureImports + " transport/guard",
+	},
+	{
+		packagePattern: "router/kafka/internal/txn",
+		allowedImports: kafkaFeatureImports + " actors router/outcome",
+	},
+	{
+		packagePattern: "router/kafka/internal/auditlog",
+		allowedImports: "raftcore/... router/access router/internal/audit router/kafka/internal/catalog",
+	},
+	{
+		packagePattern: "router/kafka/internal/authz",
+		allowedImports: "proto/... raftcore/... router/access router/broker router/kafka/internal/catalog " +
+			"router/kafka/internal/errcode",
+	},
+	{
+		packagePattern: "router/kafka/internal/catalog",
+		allowedImports: "proto/... raftcore/... internal/topicdefaults router/broker router/settings " +
+			"router/kafka/internal/errcode",
+	},
+	{
+		packagePattern: "router/kafka/internal/errcode",
+		allowedImports: "raftcore/... router/access router/outcome router/reason router/kafka/internal/sanitize",
+	},
+	{packagePattern: "router/kafka/internal/sanitize", allowedImports: ""},
 	{packagePattern: "router/kafka/internal/redirect", allowedImports: ""},
 	{packagePattern: "router/kafka/internal/stuckclient", allowedImports: ""},
 	{
