@@ -4,7 +4,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help build run test test-integration test-long test-race test-real-time test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-survival survival-drivers test-console kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench compare compare-kafka compare-kafka-fsync compare-kafka-programs compare-restarts compare-compaction compare-transactions compare-nats compare-others power-cut test-compare soak chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
+.PHONY: help build run test test-integration test-long test-race test-real-time test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-survival survival-drivers test-console kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench power-cut test-bench chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
 
 export PATH := $(PATH):/usr/local/go/bin
 # Tests, tools and releases use the same build flags, so shared packages are compiled only once.
@@ -144,8 +144,8 @@ cc:
 # other programs. The race detector would find nothing there and triple the time.
 SEQUENTIAL := ./proto/... ./test/sim/history \
 	$(addprefix ./raftcore,/ /compaction /coordinator /measure /metadata /partition /recovery /transaction /acl) \
-	$(addprefix ./test/,bench peers trial compat/programs e2e/protocol kafka/diff layers testkit/ports) \
-	$(addprefix ./test/deploy/,manifests prometheus systemd)
+	$(addprefix ./test/,compat/programs e2e/protocol kafka/diff layers testkit/ports) \
+	$(addprefix ./test/deploy/,manifests prometheus systemd) $(addprefix ./test/bench/internal/,fsync grpc harness)
 CONCURRENT = $(SLOWEST) $$(go list ./... | grep -vxF "$$(go list $(SEQUENTIAL))")
 # For blocks larger than clear_shadow_mmap_threshold, the race detector maps new shadow pages
 # instead of clearing the old ones. With the default of 64 KiB, tests with large records spend a
@@ -345,68 +345,22 @@ demo: build ## append text while leaders are killed with -9, and verify it (3 mi
 
 # Runs in its own mount namespace. Otherwise a namespace that another process creates during the run
 # would inherit the test disk's mount and prevent unmounting it.
-power-cut: compare-kafka-programs ## count acknowledged records lost in a power cut, in multiraftd and Apache Kafka (root; 20 minutes or more; ROUNDS=20)
+power-cut: build deps bin/kafka/server ## count acknowledged records lost in a power cut, in multiraftd and Apache Kafka (root; 20 minutes or more; ROUNDS=20)
 	@test/tools/need unshare=util-linux
 	go -C test/tools/powercut build -o ../../../bin/powercut .
 	@exec unshare --mount bin/powercut -rounds $(ROUNDS) $(ARGS)
 
 ##@ Benchmarks
 
-bench: build ## run mrbench against three processes: 48 partitions, 16 B and 1 KiB records, verified
+NEEDS_KAFKA := $(filter kafka fsync restarts compaction transactions,$(CASE))
+bench: build $(if $(NEEDS_KAFKA),bin/kafka/server) ## run a benchmark, by default mrbench against three processes (CASE=help lists the others; ARGS='-h')
+	$(if $(NEEDS_KAFKA),@test/tools/need java=default-jre-headless)
 	@go build -o bin/bench ./test/bench
-	@exec bin/bench $(ARGS)
+	@exec bin/bench $(CASE) $(if $(SHORT),-short) $(ARGS)
 
-compare: build compare-others ## compare with NATS JetStream, etcd and dragonboat (12 minutes; ARGS='-h')
-	@go build -o bin/compare ./test/peers
-	@exec bin/compare $(ARGS)
-
-# Builds the systems that the benchmarks compare with. Each server has its own Go module, so that it
-# keeps the dependency versions it was released with. The load generators share one module, which
-# imports this repository's cmd/mrbench/load. After changing this repository's dependencies, run:
-#   go -C test/tools/peers mod tidy
-compare-nats: deps
-	@mkdir -p bin/peers
-	go -C test/tools/peers/natsserver build -o ../../../../bin/peers/ github.com/nats-io/nats-server/v2
-	go -C test/tools/peers build -o ../../../bin/peers/ ./natsload
-
-compare-others: compare-nats
-	go -C test/tools/peers/etcdserver build -o ../../../../bin/peers/etcd go.etcd.io/etcd/server/v3
-	go -C test/tools/peers build -o ../../../bin/peers/ ./etcdload ./dragonboatload
-
-compare-kafka: build bin/kafka/server ## compare with Apache Kafka, with its own tools and under stress (50 minutes; SHORT=1 for 3; ARGS='-h')
-	@test/tools/need java=default-jre-headless
-	@go build -o bin/kafkacomparison ./test/kafkacomparison
-	@exec bin/kafkacomparison $(if $(SHORT),-short) $(ARGS)
-
-compare-kafka-fsync: compare-kafka-programs ## compare large batches with Apache Kafka, with and without fsync (30 minutes; SHORT=1 for 2; ARGS='-h')
-	@exec bin/compare -systems multiraftd-kafka,kafka-flush,kafka-default -duration 20s \
-		$(if $(SHORT),-workloads kafka-100B -rounds 1 -duration 2s -warmup 2s,-workloads kafka-100B$(comma)kafka-1KiB$(comma)kafka-one) $(ARGS)
-
-compare-kafka-programs: build deps bin/kafka/server
-	go -C test/tools/peers build -o ../../../bin/peers/ ./kafkaload ./kafkarestarts
-	@go build -o bin/compare ./test/peers
-
-compare-restarts: compare-kafka-programs ## restart the 50 members of a consumer group one by one, on multiraftd and Apache Kafka (20 minutes; ARGS='-restarts 10 -rounds 1')
-	@exec bin/compare -restarts 50 -rounds 3 $(ARGS)
-
-compare-compaction: build bin/kafka/server ## compare log compaction with Apache Kafka's (ARGS='-parts memory' for 10 million keys; ARGS='-h')
-	@test/tools/need java=default-jre-headless
-	@go build -o bin/compactionbench ./test/compactionbench
-	@exec bin/compactionbench $(ARGS)
-
-compare-transactions: build bin/kafka/server ## compare transactions with Apache Kafka's (5 minutes; ARGS='-baseline OLD_MULTIRAFTD'; ARGS='-h')
-	@test/tools/need java=default-jre-headless
-	@go build -o bin/transactionbench ./test/transactionbench
-	@exec bin/transactionbench $(ARGS)
-
-soak: build ## check that memory, disk use and p99 stay flat under a mixed Kafka workload (30 minutes; ARGS='-h')
-	@go build -o bin/soak ./test/soak
-	@exec bin/soak $(ARGS)
-
-test-compare: build compare-nats compare-kafka-programs ## test the comparison tools, with one short run against NATS and Apache Kafka
-	cd test/tools/peers && go vet ./... && go test -count=1 ./...
+test-bench: build deps bin/kafka/server ## test the benchmark tools, with one short run against Apache Kafka
 	cd test/tools/powercut && go vet ./... && go test -count=1 ./...
-	COMPARE_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 5m $(ARGS) ./test/peers
+	BENCH_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 5m $(ARGS) ./test/bench/...
 
 ##@ Release
 

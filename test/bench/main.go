@@ -2,149 +2,68 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
+	"log"
 	"os"
 	"os/signal"
 	"strings"
 	"syscall"
-	"time"
 
-	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
+	"github.com/multiraftd/multiraftd/test/bench/internal/compaction"
+	"github.com/multiraftd/multiraftd/test/bench/internal/fsync"
+	"github.com/multiraftd/multiraftd/test/bench/internal/grpc"
+	"github.com/multiraftd/multiraftd/test/bench/internal/idle"
+	"github.com/multiraftd/multiraftd/test/bench/internal/kafka"
+	"github.com/multiraftd/multiraftd/test/bench/internal/restarts"
+	"github.com/multiraftd/multiraftd/test/bench/internal/soak"
+	"github.com/multiraftd/multiraftd/test/bench/internal/transactions"
 )
 
-const healthWaitMax = 60 * time.Second
-
-type options struct {
-	binDir                         string
-	recordSizes                    []string
-	partitions                     perConfigCounts
-	topicCount                     int
-	reuseTopics                    bool
-	duration                       time.Duration
-	mrbenchArgs                    []string
-	rounds                         int
-	configs                        comparedConfigs
-	keepClustersWarm, measureReads bool
-	postLoadMeasureTime            time.Duration
-	basePort                       int
+// cases lists the benchmarks. The first is the default.
+var cases = []struct {
+	name    string
+	run     func(ctx context.Context, args []string) error
+	summary string
+}{
+	{"grpc", grpc.Run, "mrbench against three nodes; also compares builds and flags (1 minute)"},
+	{"kafka", kafka.Run, "Apache Kafka's own tools and hard loads, compared with Kafka (50 minutes; -short for 3)"},
+	{"fsync", fsync.Run, "large batches, compared with Kafka with and without fsync (30 minutes; -short for 2)"},
+	{"restarts", restarts.Run, "a rolling restart of a consumer group, compared with Kafka (20 minutes)"},
+	{"compaction", compaction.Run, "log compaction, compared with Kafka"},
+	{"transactions", transactions.Run, "transactions, compared with Kafka or an earlier build (5 minutes)"},
+	{"soak", soak.Run, "checks that memory, disk use and p99 stay flat under a mixed workload (30 minutes)"},
+	{"idle", idle.Run, "the cost of idle Kafka connections and consumer groups (2 minutes)"},
 }
 
 func main() {
-	o := options{partitions: perConfigCounts{48}}
-	sizes := flag.String("sizes", "16,1024", "record sizes in bytes")
-	flag.StringVar(&o.binDir, "bin", "bin", "directory with multiraftd, mrctl and mrbench")
-	flag.Var(&o.partitions, "partitions",
-		"partitions of each topic; in a comparison also a number for each arm, separated by commas")
-	flag.IntVar(&o.topicCount, "topics", 1,
-		"compare with so many topics at once, each with an mrbench of its own; latencies are the worst of them")
-	flag.BoolVar(&o.reuseTopics, "keep", false,
-		"with -warm: reuse the topics of the first load, so that creating and deleting them is not measured")
-	flag.DurationVar(&o.duration, "duration", 20*time.Second, "how long to append, for each size")
-	flag.IntVar(&o.rounds, "rounds", 0, "compare the -arm flags in so many rounds")
-	flag.Var(&o.configs, "arm", "name=[VARIABLE=value ...] directory [flag ...]: "+
-		"environment, binaries and flags of multiraftd start to compare; the first is the baseline; may be repeated")
-	flag.BoolVar(&o.keepClustersWarm, "warm", false,
-		"compare clusters that all run from the first round to the last, after a load that does not count")
-	flag.BoolVar(&o.measureReads, "read", false, "compare how fast that first load is read; -warm is implied")
-	flag.DurationVar(&o.postLoadMeasureTime, "settle", 2*time.Second,
-		"how long after each load what the nodes do is still counted for it")
-	flag.IntVar(&o.basePort, "ports", 0,
-		"first of the loopback ports for the clusters that are compared, ten for each arm; 0 = free ones")
-	flag.Parse()
-	o.recordSizes = strings.Split(*sizes, ",")
-	o.mrbenchArgs = flag.Args()
-
+	log.SetFlags(log.Ltime)
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	err := runBenchmarkOrComparison(ctx, o)
+	err := run(ctx, os.Args[1:])
 	stop()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "bench:", err)
-		os.Exit(1)
+
+	if err != nil && !errors.Is(err, flag.ErrHelp) {
+		log.Fatal(err)
 	}
 }
 
-func runBenchmarkOrComparison(ctx context.Context, o options) error {
-	if o.rounds > 0 {
-		return compareConfigs(ctx, o, os.Stdout)
+func run(ctx context.Context, args []string) error {
+	if len(args) == 0 || strings.HasPrefix(args[0], "-") {
+		return cases[0].run(ctx, args)
 	}
-	return runBenchmark(ctx, o)
-}
 
-func runBenchmark(ctx context.Context, o options) (err error) {
-	dir, err := os.MkdirTemp("", "multiraftd-bench-")
-	if err != nil {
-		return fmt.Errorf("creating a temporary directory: %w", err)
-	}
-	defer func() {
-		if err != nil {
-			fmt.Fprintln(os.Stderr, "data and logs are in", dir)
-		} else {
-			err = os.RemoveAll(dir)
+	usage := "Usage: bench [CASE] [FLAGS]. bench CASE -h lists the flags. The cases are:"
+	for _, c := range cases {
+		if c.name == args[0] {
+			return c.run(ctx, args[1:])
 		}
-	}()
-
-	c, err := localcluster.New(localcluster.Config{Bin: o.binDir, Dir: dir})
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if closed := c.Close(); err == nil {
-			err = closed
-		}
-	}()
-
-	if err := c.StartAll(); err != nil {
-		return err
+		usage += fmt.Sprintf("\n  %-13s %s", c.name, c.summary)
 	}
 
-	for _, size := range o.recordSizes {
-		if err := benchmarkRecordSize(ctx, c, o, size); err != nil {
-			return fmt.Errorf("%s B: %w", size, err)
-		}
+	if args[0] != "help" {
+		return fmt.Errorf("unknown case %q\n%s", args[0], usage)
 	}
+	fmt.Println(usage)
 	return nil
-}
-
-// benchmarkRecordSize runs mrbench for one record size, and then prints the nodes' batching
-// statistics.
-func benchmarkRecordSize(ctx context.Context, c *localcluster.Cluster, o options, size string) error {
-	waiting, cancel := context.WithTimeout(ctx, healthWaitMax)
-	defer cancel()
-
-	if err := c.WaitHealthy(waiting); err != nil {
-		return err
-	}
-
-	before, err := c.Metrics(ctx, 1, 2, 3)
-	if err != nil {
-		return err
-	}
-
-	args := append([]string{"append", "--addr", c.ClientAddrsFlagValue(), "--verify"},
-		o.mrbenchAppendArgs(0, "bench-"+size, size)...)
-	fmt.Printf("== %s B, %d partitions: mrbench %s\n", size, o.partitions.forConfig(0), strings.Join(args, " "))
-	cmd := c.Command(ctx, "mrbench", args...)
-	cmd.Stdout = os.Stdout
-	cmd.Stderr = os.Stderr
-	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("mrbench: %w", err)
-	}
-
-	after, err := c.Metrics(ctx, 1, 2, 3)
-	if err != nil {
-		return err
-	}
-
-	for _, r := range batchingRatios {
-		fmt.Println(r.formatDeltaRatio(before, after))
-	}
-	return c.UnexpectedExitError()
-}
-
-// mrbenchAppendArgs returns the arguments of `mrbench append` for the given configuration.
-func (o options) mrbenchAppendArgs(configIndex int, topic, recordSize string) []string {
-	return append(
-		[]string{"--topic", topic, "--create", "--partitions", fmt.Sprint(o.partitions.forConfig(configIndex)),
-			"--replicas", "3", "--duration", o.duration.String(), "--size", recordSize}, o.mrbenchArgs...)
 }

@@ -313,20 +313,16 @@ var importRules = []importRule{
 		allowedImports:     "test/testkit/localcluster",
 		allowedTestImports: "proto/...",
 	},
-	{packagePattern: "test/trial", allowedImports: "test/testkit/localcluster"},
-	{packagePattern: "test/bench", allowedImports: "test/testkit/localcluster test/trial"},
+	{packagePattern: "test/bench", allowedImports: "test/bench/internal/..."},
+	// The benchmarks share package harness, and never import each other.
+	{
+		packagePattern: "test/bench/internal/...",
+		allowedImports: "test/bench/internal/harness test/testkit/apachekafka test/testkit/localcluster " +
+			"cmd/mrbench/load",
+	},
 	{packagePattern: "test/testkit/apachekafka", allowedImports: "test/testkit/localcluster"},
 	{packagePattern: "test/kafka/survival", allowedImports: "test/testkit/apachekafka test/testkit/localcluster"},
 	{packagePattern: "test/kafka/diff", allowedImports: "test/testkit/apachekafka test/testkit/localcluster"},
-	{packagePattern: "test/peers", allowedImports: "test/testkit/apachekafka test/testkit/localcluster test/trial"},
-	{
-		packagePattern: "test/kafkabench",
-		allowedImports: "test/testkit/apachekafka test/testkit/localcluster test/trial",
-	},
-	{packagePattern: "test/kafkacomparison", allowedImports: "test/testkit/apachekafka test/kafkabench test/trial"},
-	{packagePattern: "test/compactionbench", allowedImports: "test/kafkabench test/trial"},
-	{packagePattern: "test/transactionbench", allowedImports: "test/kafkabench test/trial"},
-	{packagePattern: "test/soak", allowedImports: "test/kafkabench test/trial"},
 	{
 		packagePattern:     "test/kafka/mirrormaker",
 		allowedImports:     "",
@@ -352,7 +348,6 @@ var importRules = []importRule{
 	{packagePattern: "test/chaos/flood", allowedImports: "proto/... transport/guard/guardtest"},
 	{packagePattern: "test/chaos", allowedImports: "test/testkit/localcluster"},
 	{packagePattern: "test/e2e/objectstore", allowedImports: "", allowedTestImports: "test/testkit/localcluster"},
-	{packagePattern: "test/idle", allowedImports: ""}, // uses only third-party clients
 }
 
 // dependencyRule allows a third-party import only in certain directories and files. Test files are
@@ -390,8 +385,7 @@ var dependencyRules = []dependencyRule{
 	{
 		restrictedImports: "github.com/twmb/franz-go/...",
 		allowedImporters: "router/kafka/... proto/consumerprotocol test/kafka/apps/harness test/chaos " +
-			"test/compactionbench test/idle test/kafka/survival test/kafkabench test/kafkacomparison test/kafka/diff " +
-			"test/soak test/transactionbench",
+			"test/bench/... test/kafka/survival test/kafka/diff",
 		reason: "the rest must not know Kafka's requests and codes",
 	},
 	{restrictedImports: "github.com/minio/minio-go/v7/...", allowedImporters: "client/backup/bucket",

@@ -1,6 +1,6 @@
 // Package load is the load generator of mrbench. Its simulated clients append records through any
-// Producer and collect throughput and latency statistics. "make compare" uses it to put the same
-// load on other systems (test/tools/peers).
+// Producer and collect throughput and latency statistics. `make bench CASE=fsync` uses it to put
+// the same load on Apache Kafka.
 //
 // # Scheduling
 //

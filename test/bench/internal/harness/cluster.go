@@ -1,0 +1,234 @@
+package harness
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/multiraftd/multiraftd/test/testkit/apachekafka"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
+)
+
+// ServerCount is the number of servers in a cluster, and the replication factor of its topics.
+const ServerCount = 3
+
+// Config describes the Apache Kafka or multiraftd cluster that Start starts.
+type Config struct {
+	Name   string // the cluster's name in log and error messages
+	BinDir string // directory of multiraftd and mrctl, with Kafka's JAR files in kafka/server
+
+	UseApacheKafka bool
+	KafkaSettings  []string // broker settings, each as name=value
+
+	Binary string   // if set, the multiraftd binary to run instead of the one in BinDir
+	Flags  []string // additional flags for `multiraftd start`
+
+	// TLS encrypts the traffic of clients and of replication, and enables SCRAM-SHA-256.
+	TLS bool
+}
+
+// Cluster is a running Apache Kafka or multiraftd cluster. Its broker IDs start at 1.
+type Cluster struct {
+	Name     string
+	Brokers  []string // Kafka listener addresses
+	PIDs     []int    // process IDs of the servers that Start launched
+	DataDirs []string
+	Nodes    *localcluster.Cluster // nil for Apache Kafka
+
+	// These fields are set only with Config.TLS.
+	SASLBrokers []string // addresses that accept SASL_SSL
+	CAFile      string   // PEM file with the CA of the servers' certificates
+
+	tlsConfig    *tls.Config // for clients; nil without Config.TLS
+	dir          string
+	kafkaServers []*localcluster.Process // an element is nil after Kill
+}
+
+// Start starts the servers in a new temporary directory. Apache Kafka may not be ready when it
+// returns, so the first requests must use Retry. The caller must call Close.
+func Start(ctx context.Context, config Config) (*Cluster, error) {
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+
+	port, err := localcluster.FreePorts(3 * ServerCount)
+	if err != nil {
+		return nil, err
+	}
+
+	c := &Cluster{Name: config.Name, Brokers: loopbackAddrs(port)}
+	c.dir, err = os.MkdirTemp("", "multiraftd-benchmark-")
+	if err != nil {
+		return nil, err
+	}
+
+	c.Logf("starting in %s", c.dir)
+	if err := c.start(ctx, config, port); err != nil {
+		return nil, errors.Join(fmt.Errorf("starting %s: %w", c.Name, err), c.Close())
+	}
+	return c, nil
+}
+
+func (c *Cluster) start(ctx context.Context, config Config, firstPort int) error {
+	if config.TLS {
+		if err := c.createCertificates(ctx, config.BinDir); err != nil {
+			return err
+		}
+		c.SASLBrokers = c.Brokers
+		if config.UseApacheKafka { // Kafka needs a separate listener for SASL.
+			c.SASLBrokers = loopbackAddrs(firstPort + 2*ServerCount)
+		}
+	}
+
+	if config.UseApacheKafka {
+		return c.startKafka(ctx, config, loopbackAddrs(firstPort+ServerCount))
+	}
+	return c.startMultiraftd(ctx, config)
+}
+
+func loopbackAddrs(firstPort int) (addrs []string) {
+	for i := range ServerCount {
+		addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", firstPort+i))
+	}
+	return addrs
+}
+
+func (c *Cluster) startMultiraftd(ctx context.Context, config Config) (err error) {
+	nodeFlags := make(map[int][]string)
+	for i, addr := range c.Brokers {
+		nodeFlags[i+1] = []string{"--kafka-addr", addr}
+	}
+
+	nodes := localcluster.Config{Bin: config.BinDir, Dir: c.dir, Flags: config.Flags, NodeFlags: nodeFlags}
+	if config.TLS {
+		c.addTLSFlags(&nodes)
+	}
+
+	c.Nodes, err = localcluster.New(nodes)
+	if err != nil {
+		return err
+	}
+
+	for id := 1; id <= ServerCount; id++ {
+		c.Nodes.SetBinary(id, config.Binary)
+		if err := c.Nodes.Start(id); err != nil {
+			return err
+		}
+		c.PIDs, c.DataDirs = append(c.PIDs, c.Nodes.PID(id)), append(c.DataDirs, c.Nodes.DataDir(id))
+	}
+
+	return c.WaitHealthy(ctx)
+}
+
+// WaitHealthy waits until a multiraftd cluster is healthy.
+func (c *Cluster) WaitHealthy(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
+	defer cancel()
+	return c.Nodes.WaitHealthy(ctx)
+}
+
+// KafkaJARDir returns the directory of Apache Kafka's JAR files.
+func KafkaJARDir(binDir string) string { return filepath.Join(binDir, "kafka", "server") }
+
+func (c *Cluster) startKafka(ctx context.Context, config Config, controllers []string) error {
+	servers := apachekafka.Servers{
+		JARDir:          KafkaJARDir(config.BinDir),
+		Dir:             c.dir,
+		DataDir:         c.dir,
+		BrokerAddrs:     c.Brokers,
+		ControllerAddrs: controllers,
+		SASLBrokerAddrs: c.SASLBrokers,
+		TLS:             config.TLS,
+		Settings:        config.KafkaSettings,
+	}
+
+	if config.TLS {
+		tlsSettings, err := c.writeKafkaKeyStore()
+		if err != nil {
+			return err
+		}
+		servers.Settings = slices.Concat(tlsSettings, servers.Settings)
+	}
+
+	if err := servers.Format(ctx); err != nil {
+		return err
+	}
+
+	for i := range ServerCount {
+		p, err := servers.Start(i, c.kafkaLogFile(i))
+		if err != nil {
+			return err
+		}
+		c.kafkaServers = append(c.kafkaServers, p)
+		c.PIDs = append(c.PIDs, p.PID())
+		c.DataDirs = append(c.DataDirs, filepath.Join(c.dir, fmt.Sprintf("kafka%d", i+1)))
+	}
+
+	return nil
+}
+
+func (c *Cluster) kafkaLogFile(i int) string {
+	return filepath.Join(c.dir, fmt.Sprintf("server%d.log", i+1))
+}
+
+// Kill sends SIGKILL to a server and waits for its exit.
+func (c *Cluster) Kill(brokerID int) (err error) {
+	if c.Nodes != nil {
+		_, err = c.Nodes.Kill(brokerID)
+		return err
+	}
+
+	p := c.kafkaServers[brokerID-1]
+	c.kafkaServers[brokerID-1] = nil
+	if p == nil {
+		return nil
+	}
+	if !p.Running() {
+		return fmt.Errorf("a server exited unexpectedly; the end of its log:\n%s",
+			localcluster.ReadLogTail(c.kafkaLogFile(brokerID-1)))
+	}
+
+	_, err = p.Kill()
+	return err
+}
+
+// Close kills the servers and deletes their data. It returns an error if a server has exited by
+// itself. It may be called more than once.
+func (c *Cluster) Close() (err error) {
+	if c.Nodes != nil {
+		err = errors.Join(c.Nodes.UnexpectedExitError(), c.Nodes.Close())
+	}
+	for i := range c.kafkaServers {
+		err = errors.Join(err, c.Kill(i+1))
+	}
+	return errors.Join(err, os.RemoveAll(c.dir))
+}
+
+// Connect returns a client of the cluster.
+func (c *Cluster) Connect(opts ...kgo.Opt) (*kgo.Client, error) {
+	base := []kgo.Opt{kgo.SeedBrokers(c.Brokers...)}
+	if c.tlsConfig != nil {
+		base = append(base, kgo.DialTLSConfig(c.tlsConfig))
+	}
+	return kgo.NewClient(append(base, opts...)...)
+}
+
+// Logf logs a progress message with the system's name.
+func (c *Cluster) Logf(format string, args ...any) {
+	log.Printf("%s: %s", c.Name, fmt.Sprintf(format, args...))
+}
+
+// Metrics returns multiraftd's metrics, summed over the nodes. It returns nil for Apache Kafka.
+func (c *Cluster) Metrics(ctx context.Context) (map[string]float64, error) {
+	if c.Nodes == nil {
+		return nil, nil
+	}
+	return c.Nodes.Metrics(ctx, 1, 2, 3)
+}
