@@ -211,3 +211,28 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	f("log_write_failures_total", "", "",
 		"Raft log writes that failed on this node. The node stops after the first failure.", c.WriteFailures.Load())
 }
+
+// CompactionCounters holds a node's log compaction metrics.
+type CompactionCounters struct {
+	Passes, Failures                        atomic.Uint64
+	BytesRead, BytesWritten, RecordsRemoved atomic.Uint64
+	// PartitionsDue counts the partitions whose compaction pass is waiting or running. DelaySeconds
+	// is the time since the oldest of these passes became due.
+	PartitionsDue, DelaySeconds atomic.Int64
+}
+
+// Each calls f for every counter.
+func (c *CompactionCounters) Each(f func(name, label, value, help string, v uint64)) {
+	f("compaction_passes_total", "", "", "Log compaction passes completed on partitions that this node leads.",
+		c.Passes.Load())
+	f("compaction_failures_total", "", "",
+		"Log compaction passes on this node that stopped with an error, such as a full disk or corrupt data.",
+		c.Failures.Load())
+	f("compaction_read_bytes_total", "", "", "Bytes of record batches that log compaction read on this node.",
+		c.BytesRead.Load())
+	f("compaction_written_bytes_total", "", "", "Bytes that log compaction on this node wrote to Raft logs, "+
+		"before replication. --compaction-rate limits their rate.", c.BytesWritten.Load())
+	f("compaction_removed_records_total", "", "",
+		"Superseded records and expired tombstones that log compaction removed from partitions "+
+			"that this node leads.", c.RecordsRemoved.Load())
+}

@@ -37,7 +37,7 @@
 //	groupCoordinator          serves consumer groups, on a coordinator's Raft leader
 //	transactionLeader         coordinates transactions, and admits transactional writes
 //
-// All work in progress belongs to a type that implements replicaComponent (replica.go). No
+// All work in progress belongs to a type that implements replicaComponent (components.go). No
 // request can therefore be overlooked when a replica stops, or when an idle group is quiesced and
 // stops ticking (quiescence.go). Components are not actors: they share the replica's mailbox and
 // run synchronously. newReplica wires up their dependencies.
@@ -63,7 +63,8 @@
 // The disk is treated as a peer (etcd/raft's AsyncStorageWrites). Acknowledgments and votes travel
 // with their write, and the LogWriter sends them after the fsync. In general, a request carries its
 // reply, the code that fulfills the request sends the reply, and every request gets a result. A
-// response that needs no write waits only for its own replica's earlier writes (disk.go).
+// response that needs no write waits only for its own replica's earlier writes
+// (fsync_barrier.go).
 //
 // # Overload
 //

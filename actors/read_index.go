@@ -164,3 +164,24 @@ func failReads(replies []EndOffsetReply, err error) {
 		reply.OnEndOffset(0, 0, 0, err)
 	}
 }
+
+// ReadAppliedIndex asks a leader for its applied index, with a linearizable read. The result covers
+// everything that was committed before the request.
+type ReadAppliedIndex struct{ Reply AppliedIndexReply }
+
+// AppliedIndexReply receives the result of a ReadAppliedIndex. It must not block.
+type AppliedIndexReply interface {
+	OnAppliedIndex(applied raftcore.Index, err error)
+}
+
+// appliedIndexReplyAdapter adapts an AppliedIndexReply to EndOffsetReply, so that both kinds of
+// read can share a ReadIndex request.
+type appliedIndexReplyAdapter struct {
+	replicaState *sharedState
+	reply        AppliedIndexReply
+}
+
+// OnEndOffset implements EndOffsetReply.
+func (c appliedIndexReplyAdapter) OnEndOffset(_, _ raftcore.Offset, _ uint64, err error) {
+	c.reply.OnAppliedIndex(c.replicaState.appliedState.AppliedIndex, err)
+}

@@ -1,7 +1,5 @@
 package actors
 
-import "github.com/multiraftd/multiraftd/raftcore"
-
 // Retention settings are stored in the metadata Raft group, and nodes apply a change at different
 // times. A partition leader that has missed an increase in retention would delete records too
 // early, on all replicas. So in each term, a leader confirms its settings before it first deletes
@@ -42,27 +40,6 @@ type RetentionSettingsConfirmed struct{ RequestID uint64 }
 // again before it deletes more records. The leader calls Reply once it has finished any truncation
 // in flight and has confirmed its leadership with ReadIndex.
 type RecheckRetentionSettings struct{ Reply EndOffsetReply }
-
-// ReadAppliedIndex asks a leader for its applied index, with a linearizable read. The result covers
-// everything that was committed before the request.
-type ReadAppliedIndex struct{ Reply AppliedIndexReply }
-
-// AppliedIndexReply receives the result of a ReadAppliedIndex. It must not block.
-type AppliedIndexReply interface {
-	OnAppliedIndex(applied raftcore.Index, err error)
-}
-
-// appliedIndexReplyAdapter adapts an AppliedIndexReply to EndOffsetReply, so that both kinds of
-// read can share a ReadIndex request.
-type appliedIndexReplyAdapter struct {
-	replicaState *sharedState
-	reply        AppliedIndexReply
-}
-
-// OnEndOffset implements EndOffsetReply.
-func (c appliedIndexReplyAdapter) OnEndOffset(_, _ raftcore.Offset, _ uint64, err error) {
-	c.reply.OnAppliedIndex(c.replicaState.appliedState.AppliedIndex, err)
-}
 
 // checkOrRequestConfirmation reports whether the replica's retention settings are known to match
 // the cluster metadata. If they are not, it starts that check. At most one check is in flight.

@@ -25,10 +25,6 @@ type RecordStateMachine interface {
 // timeouts.
 const retentionCheckTicksDefault = 100
 
-// lowDiskAppendBytesMax is the default size of the largest append that a follower accepts on a
-// nearly full disk. The commands that free space are smaller than this.
-const lowDiskAppendBytesMax = 4 << 10
-
 // retentionEnforcer proposes to delete the records that exceed the topic's retention policy.
 type retentionEnforcer struct {
 	*sharedState

@@ -1,0 +1,198 @@
+package actors
+
+import (
+	"sync"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// Watcher receives the notifications of a [Watch].
+type Watcher interface {
+	// ReplicaChanged notifies the watcher of a change. It runs on the goroutine that changed the
+	// replica. It must not block or call methods of the Board.
+	//
+	// visible reports whether readers can already observe the change. If it is true, the watch has
+	// ended. If it is false, the replica is about to apply entries. It may acknowledge their
+	// records to producers before the records can be read from the store.
+	ReplicaChanged(visible bool)
+}
+
+// Watch is a subscription to the next change of a replica that matters to a consumer. Such a change
+// is a write to the state machine, a change of leadership or of Status.InSync, a failure or a stop.
+// Registering a watch sends no message to the replica, so a consumer can watch thousands of idle
+// replicas cheaply.
+//
+// A watch ends as soon as one change can be observed by readers, so an abandoned watch costs the
+// replica at most one change's notifications. A Watch must be registered with at most one Board at
+// a time.
+type Watch struct {
+	Watcher Watcher
+
+	active     bool
+	prev, next *Watch
+}
+
+// StoredBounds is the range of offsets that can be read from a replica's store.
+type StoredBounds struct {
+	LogStart, LastStable, HighWatermark raftcore.Offset
+	// Current is true if the bounds are up to date. It is false while a state machine write is in
+	// flight, because the store may already hold newer bounds.
+	Current bool
+}
+
+// StoreVersion identifies one state of a replica's stored records. It changes with every write, and
+// no two replicas on a node have the same value.
+type StoreVersion struct {
+	incarnation uint64 // unique ID of the replica's actor within this process
+	changeCount uint64
+}
+
+// watchList holds the subscriptions to changes of a replica. It also holds the state that
+// subscribers need and that is not part of Status, such as the offsets that can be read from the
+// store.
+type watchList struct {
+	mu             sync.Mutex
+	first          *Watch
+	length         int
+	bounds         StoredBounds
+	version        StoreVersion
+	writesInFlight int // state machine writes that have not completed
+	stopped        bool
+}
+
+// Watch registers w, unless it is registered already. To avoid missing a change, the caller must
+// read the replica's state after this call.
+func (b *Board) Watch(w *Watch) {
+	l := &b.watches
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if w.active {
+		return
+	}
+
+	w.active = true
+	w.next = l.first
+	if w.next != nil {
+		w.next.prev = w
+	}
+
+	l.first = w
+	l.length++
+}
+
+// Unwatch ends w, unless it has ended already. Its Watcher is not called after Unwatch returns.
+func (b *Board) Unwatch(w *Watch) {
+	b.watches.mu.Lock()
+	defer b.watches.mu.Unlock()
+	if w.active {
+		b.watches.remove(w)
+	}
+}
+
+// StoredBounds returns the range of readable offsets as of the last completed state machine write.
+func (b *Board) StoredBounds() StoredBounds {
+	l := &b.watches
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	bounds := l.bounds
+	bounds.Current = l.writesInFlight == 0
+	return bounds
+}
+
+// StoreVersion returns a value that changes whenever the replica's stored records change. ok is
+// false if the value is unknown, because a write is in flight or the replica is not running.
+func (b *Board) StoreVersion() (v StoreVersion, ok bool) {
+	l := &b.watches
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.version, l.version.changeCount > 0 && l.writesInFlight == 0 && !l.stopped
+}
+
+// Stopped reports whether the replica has stopped. Its last Status is then out of date.
+func (b *Board) Stopped() bool {
+	b.watches.mu.Lock()
+	defer b.watches.mu.Unlock()
+	return b.watches.stopped
+}
+
+func (l *watchList) count() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.length
+}
+
+// beginWrite records that a state machine write is starting, and notifies the watchers. Call it
+// before replying to the proposals that the write applies.
+func (l *watchList) beginWrite() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.writesInFlight++
+	l.version.changeCount++
+	for w := l.first; w != nil; w = w.next {
+		w.Watcher.ReplicaChanged(false)
+	}
+}
+
+// endWrite records that the oldest state machine write in flight has completed.
+func (l *watchList) endWrite(b StoredBounds) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.writesInFlight--
+	l.bounds = b
+	l.notifyAndRemoveAll()
+}
+
+// resetBounds records the readable offset range of a state machine that was loaded from the store.
+func (l *watchList) resetBounds(b StoredBounds, incarnation uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.bounds = b
+	l.version = StoreVersion{incarnation, l.version.changeCount + 1}
+	l.notifyAndRemoveAll()
+}
+
+func (l *watchList) markStopped() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.stopped = true
+	l.notifyAndRemoveAll()
+}
+
+// notifyIfLeadershipChanged ends all watches if the new status affects the replica's ability to
+// serve consumers. That is the case if Leader, Term, AppliedTerm, Failure or InSync has changed.
+func (l *watchList) notifyIfLeadershipChanged(before, after *Status) {
+	if before != nil && before.Leader == after.Leader && before.Term == after.Term &&
+		before.AppliedTerm == after.AppliedTerm && before.Failure == after.Failure && before.InSync == after.InSync {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.notifyAndRemoveAll()
+}
+
+// notifyAndRemoveAll ends all watches. The caller must hold l.mu.
+func (l *watchList) notifyAndRemoveAll() {
+	for w := l.first; w != nil; w = l.first {
+		l.remove(w)
+		w.Watcher.ReplicaChanged(true)
+	}
+}
+
+// remove unlinks an active watch. The caller must hold l.mu.
+func (l *watchList) remove(w *Watch) {
+	if w.prev == nil {
+		l.first = w.next
+	} else {
+		w.prev.next = w.next
+	}
+
+	if w.next != nil {
+		w.next.prev = w.prev
+	}
+
+	w.active = false
+	w.prev = nil
+	w.next = nil
+	l.length--
+}
