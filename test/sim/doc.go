@@ -67,7 +67,7 @@
 //	producer.go          a batch acknowledged as a duplicate is really stored
 //	topics.go            partitions start at the requested offsets
 //	record_check.go      acknowledged and served records are fsynced on a majority, and a valid
-//	                     offset is never out of range
+//	                     offset is never out of range (offset_range_check.go)
 //	reader.go            a follower refuses consumers within four election timeouts of falling
 //	                     behind, and never reports an offset as out of range
 //	liveness.go          pending requests finish, and replicas converge byte for byte
