@@ -22,7 +22,6 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 BINARIES := multiraftd mrctl mrbench
 TIME ?= 30s
 ARGS ?=
-comma := ,
 ROUNDS ?= 20
 UNOPTIMIZED := -gcflags='all=-N -l -dwarf=false' -ldflags=-s
 STATICCHECK := go tool -modfile=test/tools/go.mod staticcheck
