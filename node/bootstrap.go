@@ -24,7 +24,7 @@ type DataError struct{ Reason string }
 func (e *DataError) Error() string { return e.Reason }
 
 // bootstrapper creates a new cluster together with the other nodes in --bootstrap (invariant 26 in
-// docs/invariants.md). The node saves its bootstrap state on disk. The state changes from EMPTY
+// docs/internals/invariants.md). The node saves its bootstrap state on disk. The state changes from EMPTY
 // through FOUNDING (bootstrapping) to FORMED (complete):
 //
 //   - EMPTY to FOUNDING, when all nodes respond and none is FORMED. If all are EMPTY, the node with

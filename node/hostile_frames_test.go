@@ -173,7 +173,7 @@ func (s *hostileClient) casesThatWouldPanicRaft() (all []invalidInputCase) {
 }
 
 // malformedFrameCases returns Raft messages with a wrong sender or inconsistent fields, which the
-// node must reject (invariants 16 and 17 in docs/invariants.md).
+// node must reject (invariants 16 and 17 in docs/internals/invariants.md).
 func (s *hostileClient) malformedFrameCases() (all []invalidInputCase) {
 	f := frameCaseBuilder{s, &all}
 	f.addCaseFromSecondFollower("a member's message from another node", func(e *raftv1.Envelope) {

@@ -401,7 +401,7 @@ func (r *registration) recordedPeerAddrs() map[uint64]string {
 // lookupRegisteredPeer returns the identity that a peer has registered in the cluster metadata. The
 // identity consists of the store ID (the UUID of the data directory), the start number (a restart
 // counter) and the boot ID (random for each start). The transport uses it to detect a peer that
-// runs on a wrong or outdated data directory (invariant 19 in docs/invariants.md).
+// runs on a wrong or outdated data directory (invariant 19 in docs/internals/invariants.md).
 func (r *registration) lookupRegisteredPeer(id uint64) (store transport.RegisteredNode, ok bool) {
 	if !r.actorsStarted.Load() {
 		return store, false

@@ -74,7 +74,7 @@ type Config struct {
 	IsReplicaInMetadata func(r ReplicaID, n NodeID) bool
 	// IsSnapshotReceived reports whether the data of the snapshot at position p has been received
 	// and is ready to be installed. The Core rejects the snapshot message if IsSnapshotReceived is
-	// nil or returns false (invariant 14 in docs/invariants.md).
+	// nil or returns false (invariant 14 in docs/internals/invariants.md).
 	IsSnapshotReceived func(p Position) bool
 	// Counters collects message validation metrics. It is optional, and any number of Cores may
 	// share it.

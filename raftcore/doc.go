@@ -42,7 +42,7 @@
 // # Message validation
 //
 // etcd/raft trusts its input, so validate.go checks every message from the network (invariants 16
-// to 18 in docs/invariants.md): its sender, its fields, its entries, and its consistency with the
+// to 18 in docs/internals/invariants.md): its sender, its fields, its entries, and its consistency with the
 // local log. A rejected message changes nothing, not even the term, and is counted by Reason.
 //
 // Validation goes beyond those invariants where etcd/raft would panic, follow the wrong leader or

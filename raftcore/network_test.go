@@ -17,7 +17,7 @@ import (
 const testGroup GroupID = 7
 
 // testLog is an in-memory raft.Storage. Like the log of a new Raft group, it starts out as if it
-// had been truncated through index 1, term 1 (invariant 23 in docs/invariants.md).
+// had been truncated through index 1, term 1 (invariant 23 in docs/internals/invariants.md).
 type testLog struct {
 	lastCompacted Position
 	entries       []*raftpb.Entry

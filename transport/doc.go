@@ -9,7 +9,7 @@
 // know which Raft groups exist (package router does). It does not retry or guarantee delivery: a
 // frame may be lost with its connection, and a message that does not fit in the queue is dropped
 // and counted by reason. Lost append messages are reported to the Receiver (invariant 21).
-// Invariant numbers refer to docs/invariants.md.
+// Invariant numbers refer to docs/internals/invariants.md.
 //
 // # Streams
 //

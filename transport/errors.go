@@ -9,7 +9,7 @@ import (
 
 // These errors are the reasons for rejecting a peer's handshake or the header of its unary RPC.
 // Most of them report a wrong cluster, node ID or data directory (invariants 19 and 20 in
-// docs/invariants.md).
+// docs/internals/invariants.md).
 var (
 	ErrMalformedPeerMessage    = errors.New("malformed header or handshake from a peer")
 	ErrWrongCluster            = errors.New("peer belongs to a different cluster")

@@ -13,7 +13,7 @@ import (
 
 // peerIdentityTracker records the latest incarnation (process run) of each node that has completed
 // a handshake. It validates new handshakes against that record and the cluster metadata. See
-// invariant 19 in docs/invariants.md.
+// invariant 19 in docs/internals/invariants.md.
 //
 // The sender of a unary call is validated but not recorded. Otherwise a test client that claims to
 // be node 2 could lock out the real node 2.

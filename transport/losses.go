@@ -4,7 +4,7 @@ import "slices"
 
 // lostAppendTracker collects the Raft groups that must be notified that an append message to the
 // peer was lost. Each Raft group is reported once per lost connection (invariant 21 in
-// docs/invariants.md).
+// docs/internals/invariants.md).
 //
 // When a connection breaks, the sender cannot know which appends arrived. It assumes that at least
 // the last bytesAssumedLostOnDisconnect were lost, which covers all buffers between the two

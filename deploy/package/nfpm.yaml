@@ -28,6 +28,7 @@ contents:
   - {src: "${ROOT}/pages/zsh/*", dst: /usr/share/zsh/site-functions/, expand: true, packager: rpm, file_info: {mode: 0644}}
   - {src: "${ROOT}/pages/fish/*", dst: /usr/share/fish/vendor_completions.d/, expand: true, file_info: {mode: 0644}}
   - {src: docs/*.md, dst: /usr/share/doc/multiraftd/, file_info: {mode: 0644}}
+  - {src: docs/internals/*.md, dst: /usr/share/doc/multiraftd/internals/, file_info: {mode: 0644}}
   - {src: LICENSE, dst: /usr/share/doc/multiraftd/copyright, file_info: {mode: 0644}}
 
 overrides:

@@ -110,7 +110,7 @@ func (r *routerState) topicUnreadableUntil(id uint64) int64 {
 
 // newReplicaPlacementValidator returns a function that reports whether the metadata places a given
 // replica of Raft group g on a given node. Replicas use it to verify the senders of Raft messages
-// (invariant 16 in docs/invariants.md).
+// (invariant 16 in docs/internals/invariants.md).
 func (r *routerState) newReplicaPlacementValidator(g raftcore.GroupID) func(raftcore.ReplicaID, raftcore.NodeID) bool {
 	return func(id raftcore.ReplicaID, n raftcore.NodeID) bool { return r.cfg.Tables.Load().Meta.Vouches(g, id, n) }
 }

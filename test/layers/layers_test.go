@@ -7,7 +7,7 @@ import (
 
 const modulePath = "github.com/multiraftd/multiraftd"
 
-// allowedRootEntries lists the names allowed in the project's root directory. docs/design.md
+// allowedRootEntries lists the names allowed in the project's root directory. docs/internals/design.md
 // describes them.
 var allowedRootEntries = splitWords(
 	`go.mod go.sum Makefile README.md LICENSE CONTRIBUTING.md .ci .git .gitignore .git-blame-ignore-revs bin dist

@@ -18,7 +18,7 @@ var (
 	markdownLink   = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	headingPattern = regexp.MustCompile(`(?m)^#+ (.+)$`)
 	nonAnchorChars = regexp.MustCompile(`[^\pL\pN_ -]`)
-	docPathPattern = regexp.MustCompile(`\bdocs/[\w-]+\.md(#[\w-]+)?`)
+	docPathPattern = regexp.MustCompile(`\bdocs/[\w/-]+\.md(#[\w-]+)?`)
 )
 
 // headingAnchors returns the anchors that GitHub generates for the headings of a page.
@@ -105,7 +105,7 @@ func TestLinksResolve(t *testing.T) {
 
 func TestBrokenLinksAreFound(t *testing.T) {
 	// The path is split in two, so that TestLinksResolve does not report it as a broken link.
-	const gone = "docs" + "/gone.md"
+	const gone = "docs" + "/internals/gone.md"
 	got := brokenLinks(t, fstest.MapFS{
 		"a.md": {
 			Data: []byte("# A\n[1](#a) [2](#b) [3](sub/b.md#the-x-flag-1) [4](sub/b.md#comment) [5](c.md) " +
@@ -134,8 +134,13 @@ func TestDocsIndexListsEveryPage(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	internals, err := fs.Glob(root, "docs/internals/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+
 	listed := linkTargets(index, text)
-	for _, page := range pages {
+	for _, page := range slices.Concat(pages, internals) {
 		if page != index && !slices.Contains(listed, page) {
 			t.Errorf("%s does not link to %s", index, page)
 		}

@@ -1,6 +1,6 @@
 // Command diff is the differential test, make test-kafka-diff. It sends the same Kafka requests
 // to three multiraftd processes and to three Apache Kafka servers, and compares the responses field
-// by field. docs/testing.md describes how to run it.
+// by field. docs/internals/testing.md describes how to run it.
 //
 // # Recording
 //
