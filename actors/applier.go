@@ -2,12 +2,10 @@ package actors
 
 import (
 	"errors"
-	"fmt"
 
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
@@ -21,7 +19,6 @@ type applier struct {
 	*sharedState
 	proposer          *proposer
 	disk              *diskWriteTracker
-	readWaiters       *readWaiters
 	linearizableReads *readIndexQueue
 	outgoingSnapshots *outgoingSnapshots
 	membershipChanger *membershipChanger
@@ -29,30 +26,6 @@ type applier struct {
 
 	appliedEntrySizes appliedEntrySizes
 	truncationDelay   truncationDelay
-}
-
-// openStateMachine loads the applied state from the log and opens the state machine.
-func (a *applier) openStateMachine() error {
-	a.appliedState = a.log.AppliedState().Clone()
-	v, err := a.cfg.Log.View()
-	if err != nil {
-		return err
-	}
-
-	a.stateMachine, err = a.cfg.OpenMachine(v, store.StateMachineKeyPrefix(a.cfg.Group, a.log.KeyGeneration()))
-	if records, ok := a.stateMachine.(RecordStateMachine); ok && err == nil &&
-		records.Discarded() > a.appliedState.AppliedIndex {
-		err = fmt.Errorf("%w: retention has deleted the Raft log through index %d, but the replica has applied it "+
-			"only through index %d", store.ErrDamaged, records.Discarded(), a.appliedState.AppliedIndex)
-	}
-
-	if err == nil {
-		a.findDeadEntries(v)
-	}
-	if _, ok := a.stateMachine.(*coordinator.StateMachine); ok {
-		a.cfg.Keep = coordinatorLogLimits
-	}
-	return errors.Join(err, v.Close())
 }
 
 // apply applies committed entries and replies to their proposals. It sends the state machine's
@@ -98,7 +71,7 @@ func (a *applier) apply(m *raftpb.Message) {
 // entries that are no longer needed.
 func (a *applier) putAppliedState(b *store.Batch) {
 	var entries store.RetainedEntries
-	if records, ok := a.stateMachine.(CompactedStateMachine); ok {
+	if records := a.compacted; records != nil {
 		entries = records.TakeEntriesToRetain()
 	}
 	a.log.PutAppliedStateKeepingEntries(b, a.appliedState, entries)
@@ -180,30 +153,4 @@ func (a *applier) applyConfChange(e *raftpb.Entry) {
 	a.traces.endConfChangeSpan(cs)
 	a.appliedState.LastAssignmentID = a.raftCore.MembershipTargetID()
 	clear(a.nonMemberPeers)
-}
-
-// reloadFromSnapshot reopens the state machine after a received snapshot has become durable. Call
-// it before reporting the snapshot as stored to Raft, because Raft then delivers the next entries.
-func (a *applier) reloadFromSnapshot() {
-	if err := a.openStateMachine(); err != nil {
-		panic(fmt.Errorf("cannot load the installed snapshot of Raft group %d: %w", a.cfg.Group, err))
-	}
-
-	a.reloadingSnapshot = false
-	a.raftCore.SetMembers(a.appliedState.Members)
-	a.raftCore.SetMembershipTargetID(a.appliedState.LastAssignmentID)
-	a.membersChanged = true
-	clear(a.nonMemberPeers)
-
-	b := a.appliedOffsetBounds()
-	a.cfg.Board.watches.resetBounds(b, a.cfg.Incarnation)
-	a.readWaiters.setReadableBounds(b)
-	a.cfg.Logger.Debug("reloaded the state machine from the installed snapshot",
-		appendTraceID(a.traces.snapshotInstallSpan, "group", a.cfg.Group, "applied", a.appliedState.AppliedIndex, "end",
-			b.HighWatermark)...)
-	a.traces.snapshotInstallSpan.End()
-	a.traces.snapshotInstallSpan = nil
-	if a.cfg.OnApplied != nil {
-		a.cfg.OnApplied(a.stateMachine)
-	}
 }

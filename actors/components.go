@@ -26,14 +26,11 @@ type replicaComponent interface {
 //     before the start of a transfer then do not count against its timeout.
 //   - followerLagTracker follows membershipChanger, which updates the members' replication
 //     progress.
-//   - Retention, producer expiry, transactions and the consumer group coordinator are last. Their
-//     commands are proposed in the same event loop iteration. At shutdown, the consumer group
-//     coordinator runs the callbacks of all commands.
-func (r *Replica) components() [17]replicaComponent {
+//   - The components of the replica's kind are last. Their commands are proposed in the same event
+//     loop iteration.
+func (r *Replica) components() [12]replicaComponent {
 	return [...]replicaComponent{
-		&r.disk, &r.campaigner, &r.proposer, &r.leaderTransfer, &r.linearizableReads,
-		&r.settingsChecker, &r.readWaiters,
-		&r.membershipChanger, &r.followerLag, &r.outgoingSnapshots, &r.snapshotReceiver, &r.raftRPCs, &r.retention,
-		&r.compaction, &r.producerExpiry, &r.transactions, &r.groupCoordinator,
+		&r.disk, &r.campaigner, &r.proposer, &r.leaderTransfer, &r.linearizableReads, &r.readWaiters,
+		&r.membershipChanger, &r.followerLag, &r.outgoingSnapshots, &r.snapshotReceiver, &r.raftRPCs, r.kind,
 	}
 }

@@ -10,27 +10,41 @@ import (
 // runs on another goroutine if the message cannot be delivered.
 type ConsumerGroupRequest struct{ Request coordinator.Request }
 
+var _ Request = (*ConsumerGroupRequest)(nil)
+
+// Fail implements Request.
+func (m *ConsumerGroupRequest) Fail(err error) { m.Request.Refuse(err) }
+
+func (m *ConsumerGroupRequest) wakeMode() wakeMode {
+	if m.isOffsetMonitoringRequest() {
+		return staysQuiesced
+	}
+	return wakesUntilServed
+}
+
+func (m *ConsumerGroupRequest) deliver(r *Replica) {
+	if r.coordinator == nil {
+		m.Fail(r.notLeaderError())
+		return
+	}
+	r.coordinator.groups.handleRequest(m)
+}
+
 // isOffsetMonitoringRequest reports whether the request comes from the cluster's own monitoring,
 // which periodically reads all committed offsets. Such a request must not wake a quiesced (idle)
 // Raft group.
-func (c *ConsumerGroupRequest) isOffsetMonitoringRequest() bool {
-	_, ok := c.Request.(*coordinator.GroupOffsetsRequest)
+func (m *ConsumerGroupRequest) isOffsetMonitoringRequest() bool {
+	_, ok := m.Request.(*coordinator.GroupOffsetsRequest)
 	return ok
 }
 
-// groupCoordinator serves consumer group requests if the replica's state machine is a
-// coordinator.StateMachine. It serves only on the Raft leader, after all entries of earlier terms are
-// applied.
+// groupCoordinator serves consumer group requests. It serves only on the Raft leader, after all
+// entries of earlier terms are applied.
 type groupCoordinator struct {
-	*sharedState
-	proposer          *proposer
-	linearizableReads *readIndexQueue
+	*coordinatorHost
 
 	activeCoordinator          *coordinator.Coordinator // nil unless serving as leader
 	requestsAwaitingActivation []*ConsumerGroupRequest
-	// undeliveredCommandResults holds the command results whose callbacks have not run yet.
-	// runCommandCallbacks runs them.
-	undeliveredCommandResults []coordinatorCommandResult
 	// Ticks until the next check for expired consumer group state.
 	ticksUntilExpiryCheck int
 	// rebalancesAlreadyCounted is the number of consumer group rebalances in this term that the
@@ -45,24 +59,14 @@ type groupCoordinator struct {
 	processResumedAtMillis int64
 }
 
-// coordinatorLogLimits limits the size of a coordinator's Raft log. Transactions can add thousands
-// of entries per second to that log. Unlike a partition's log, it is never truncated by retention.
-var coordinatorLogLimits = Keep{Entries: 65536, Bytes: 8 << 20}
-
 const offsetExpiryCheckMinutes = 10
-
-// coordinatorCommandResult is the result of a proposed command and the callback that receives it.
-type coordinatorCommandResult struct {
-	callback func(error)
-	err      error
-}
 
 // handleRequest handles a consumer group request as soon as it leaves the mailbox, without waiting
 // for the end of the batch. Pending ticks are processed later, so they cannot expire a session
 // whose heartbeat has already arrived.
 func (c *groupCoordinator) handleRequest(m *ConsumerGroupRequest) {
 	r := m.Request
-	if _, ok := c.stateMachine.(*coordinator.StateMachine); !ok || c.leaderTerm == 0 || c.fatalErr != nil {
+	if c.termAsLeader() == 0 || c.hasFailed() {
 		r.Refuse(c.notLeaderError())
 		return
 	}
@@ -76,7 +80,7 @@ func (c *groupCoordinator) handleRequest(m *ConsumerGroupRequest) {
 	// offset, and the consumer would then read records twice.
 	_, fetches := r.(*coordinator.OffsetFetchRequest)
 	if fetches || c.processResumedAtMillis != 0 && !m.isOffsetMonitoringRequest() {
-		c.linearizableReads.pendingReads = append(c.linearizableReads.pendingReads, requestAwaitingReadIndex{
+		c.readIndex(requestAwaitingReadIndex{
 			c, r, c.processResumedAtMillis,
 		})
 		return
@@ -138,13 +142,12 @@ func (w requestAwaitingReadIndex) OnEndOffset(_, _ raftcore.Offset, _ uint64, er
 // activateIfLeader starts serving consumer groups if this replica is leader and has applied an
 // entry of its term.
 func (c *groupCoordinator) activateIfLeader() {
-	machine, ok := c.stateMachine.(*coordinator.StateMachine)
-	if !ok || c.activeCoordinator != nil || c.leaderTerm == 0 || c.appliedState.AppliedTerm != c.leaderTerm {
+	if c.activeCoordinator != nil || !isCaughtUpLeader(c.host) {
 		return
 	}
 
 	c.rebalancesAlreadyCounted, c.lastPauseCheckMillis, c.processResumedAtMillis = 0, c.clock.SteadyMillis(), 0
-	c.activeCoordinator = coordinator.NewCoordinator(machine, c.leaderTerm, c.cfg.Coordinator, c.cfg.Topics,
+	c.activeCoordinator = coordinator.NewCoordinator(c.machine, c.termAsLeader(), c.cfg.Coordinator, c.cfg.Topics,
 		c.proposeCommand)
 	waiting := c.requestsAwaitingActivation
 	c.requestsAwaitingActivation = nil
@@ -161,9 +164,9 @@ func (c *groupCoordinator) blocksLeaderTransfer(m *TransferLeadership) bool {
 }
 
 func (c *groupCoordinator) proposeCommand(command []byte, callback func(error)) {
-	c.proposer.queuedProposals = append(c.proposer.queuedProposals, &Propose{
+	c.propose(&Propose{
 		Payload: command,
-		Term:    c.leaderTerm,
+		Term:    c.termAsLeader(),
 		Reply:   coordinatorCommandReply{c, callback},
 	})
 }
@@ -182,28 +185,6 @@ func (r coordinatorCommandReply) OnProposalResult(res ProposeResult) {
 		err = coordinator.ErrWriteNotConfirmed
 	}
 	r.coordinator.queueCallback(r.callback, err)
-}
-
-func (c *groupCoordinator) queueCallback(callback func(error), err error) {
-	c.undeliveredCommandResults = append(c.undeliveredCommandResults, coordinatorCommandResult{callback, err})
-}
-
-// runCommandCallbacks runs the callbacks of finished coordinator commands. Do not call it from
-// within another component of the replica. If a callback queues a new command, that command is
-// proposed in the next loop iteration.
-func (c *groupCoordinator) runCommandCallbacks() {
-	before := len(c.proposer.queuedProposals) + len(c.linearizableReads.pendingReads)
-	for len(c.undeliveredCommandResults) > 0 {
-		ends := c.undeliveredCommandResults
-		c.undeliveredCommandResults = nil
-		for _, e := range ends {
-			e.callback(e.err)
-		}
-	}
-
-	if len(c.proposer.queuedProposals)+len(c.linearizableReads.pendingReads) > before {
-		c.scheduleLoopIteration()
-	}
 }
 
 // deactivate stops serving consumer groups when this replica's leadership ends, and fails the
@@ -227,7 +208,7 @@ func (c *groupCoordinator) advanceTicks(ticks int) {
 	}
 
 	c.detectProcessPause()
-	c.activeCoordinator.AdvanceClock(c.ticksToMillis(ticks))
+	c.activeCoordinator.AdvanceClock(c.cfg.ticksToMillis(ticks))
 	c.ticksUntilExpiryCheck -= ticks
 	if c.ticksUntilExpiryCheck > 0 {
 		return
@@ -252,11 +233,9 @@ func (c *groupCoordinator) fillStatus(s *Status) {
 	c.rebalancesAlreadyCounted = rebalances
 }
 
-// hasPendingWork reports whether requests or callbacks are waiting, or a consumer group has
+// hasPendingWork reports whether requests are waiting, or a consumer group has
 // members. The members' session timeouts need ticks, so the Raft group must not quiesce.
 func (c *groupCoordinator) hasPendingWork() bool {
 	return c.activeCoordinator != nil && c.activeCoordinator.HasActiveGroups() ||
-		len(c.requestsAwaitingActivation) > 0 || len(c.undeliveredCommandResults) > 0
+		len(c.requestsAwaitingActivation) > 0
 }
-
-func (c *groupCoordinator) shutdown() { c.deactivate(ErrStopped) }

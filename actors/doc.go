@@ -15,8 +15,8 @@
 //
 // # Components of a replica
 //
-// Each concern of a replica is a plain type in its own file. They all embed sharedState, which
-// holds the group's log, state machine and leadership.
+// Each concern of a replica is a plain type in its own file. Every replica has the following ones.
+// They embed sharedState, which holds the group's log, state machine and leadership.
 //
 //	proposer                  batches proposals and completes them on commit
 //	applier                   applies committed entries and truncates the Raft log
@@ -29,18 +29,30 @@
 //	membershipChanger         changes the membership to match the cluster metadata
 //	outgoingSnapshots         sends snapshots to lagging followers
 //	snapshotReceiver          receives a snapshot from the leader
+//	raftRPCQueue              queues the unary RPCs of the Raft paper
+//
+// The other components depend on the kind of Raft group, which the replica selects when it opens
+// its state machine (kind.go). They reach the replica only through the host interface. The metadata
+// group has none. A partition has these (partition.go):
+//
 //	retentionEnforcer         proposes the deletion of old records
 //	compactionScheduler       requests compaction passes and proposes their commands
 //	retentionSettingsChecker  confirms that the topic's retention settings are current
 //	producerExpiry            proposes the expiry of idle producers' state
-//	raftRPCQueue             queues the unary RPCs of the Raft paper
-//	groupCoordinator          serves consumer groups, on a coordinator's Raft leader
-//	transactionLeader         coordinates transactions, and admits transactional writes
+//	transactionLeader         admits transactional writes
+//
+// A coordinator has these (coordinator.go):
+//
+//	groupCoordinator          serves consumer groups, on the Raft leader
+//	transactionCoordinator    coordinates transactions, and has a transactionLeader for offsets
 //
 // All work in progress belongs to a type that implements replicaComponent (components.go). No
 // request can therefore be overlooked when a replica stops, or when an idle group is quiesced and
 // stops ticking (quiescence.go). Components are not actors: they share the replica's mailbox and
 // run synchronously. newReplica wires up their dependencies.
+//
+// A message whose sender waits for a reply implements [Request], which defines how it is served,
+// how it fails, and whether it wakes a quiesced replica.
 //
 // The traces and replicaMetrics types only observe, and never affect behavior. The same is true of
 // a [Watch], with which a consumer waits for a change without sending the replica a message.

@@ -16,6 +16,15 @@ const (
 // receives exactly one value, which is nil if the replica has stopped.
 type InspectReplica struct{ Reply chan<- *ReplicaInspection }
 
+var _ Request = (*InspectReplica)(nil)
+
+// Fail implements Request.
+func (m *InspectReplica) Fail(error) { m.Reply <- nil }
+
+func (*InspectReplica) wakeMode() wakeMode { return staysQuiesced }
+
+func (m *InspectReplica) deliver(r *Replica) { r.inspect(m) }
+
 // ReplicaInspection is a consistent view of a replica's internal state, taken between two messages.
 type ReplicaInspection struct {
 	Status        Status

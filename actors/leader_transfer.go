@@ -36,7 +36,7 @@ func (t *leaderTransferState) hasPendingWork() bool { return t.newLeader != 0 }
 func (h *leaderTransfer) beginTransfer(m *TransferLeadership) {
 	to, err := h.resolveNewLeader(m)
 	if err != nil {
-		FailRequest(m, err)
+		m.Fail(err)
 		return
 	}
 	if m.Reply != nil {

@@ -94,7 +94,7 @@ func (a *applier) truncateLog() bool {
 	}
 
 	to := a.appliedEntrySizes.highestTruncatableIndex(a.cfg.Keep, a.appliedState.LastTruncated.Index)
-	if records, ok := a.stateMachine.(RecordStateMachine); ok {
+	if records := a.records; records != nil {
 		to = max(to, records.Discarded())
 	}
 	if a.log.LastDeadIndex() > to && a.mayTruncateEarly() {
@@ -138,7 +138,7 @@ func (a *applier) mayTruncateEarly() bool {
 // firstStoredIndex returns the value of Status.FirstStoredIndex.
 func (m *sharedState) firstStoredIndex() raftcore.Index {
 	first := m.appliedState.LastTruncated.Index + 1
-	if records, ok := m.stateMachine.(RecordStateMachine); ok && m.partitionSummary().Revision > 0 {
+	if records := m.records; records != nil && m.partitionSummary().Revision > 0 {
 		return min(first, records.Discarded()+1)
 	}
 	return first
@@ -147,8 +147,8 @@ func (m *sharedState) firstStoredIndex() raftcore.Index {
 // findDeadEntries finds the replaced packs that are in the Raft log when the state machine opens.
 // A failure only wastes disk space, so the replica keeps running.
 func (a *applier) findDeadEntries(v store.View) {
-	records, ok := a.stateMachine.(CompactedStateMachine)
-	if !ok || records.Summary().Revision == 0 {
+	records := a.compacted
+	if records == nil || records.Summary().Revision == 0 {
 		return
 	}
 
@@ -201,8 +201,8 @@ type truncationDelay struct {
 // the followers may have truncated their copies. While it stayed in the log, the leader could send
 // the lagging member neither entries nor a snapshot.
 func (a *applier) keepEntriesForLaggingMember(to raftcore.Index) raftcore.Index {
-	records, ok := a.stateMachine.(CompactedStateMachine)
-	if !ok || a.leaderTerm == 0 {
+	records := a.compacted
+	if records == nil || a.leaderTerm == 0 {
 		return to
 	}
 

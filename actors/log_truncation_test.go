@@ -22,10 +22,10 @@ func TestTruncationNotDelayedIfLogIsCorrupt(t *testing.T) {
 	const matched, discarded = 10, 50
 	a := &applier{
 		sharedState: &sharedState{
-			cfg:          ReplicaConfig{MinuteTicks: 600},
-			log:          &store.Log{},
-			stateMachine: compactedOnceMachine{},
-			leaderTerm:   2,
+			cfg:        ReplicaConfig{MinuteTicks: 600},
+			log:        &store.Log{},
+			compacted:  compactedOnceMachine{},
+			leaderTerm: 2,
 		},
 		membershipChanger: &membershipChanger{
 			memberProgress: []raftcore.Progress{{Match: discarded}, {Match: matched}},
@@ -51,10 +51,10 @@ func TestScarceSpaceDelaysTruncationOnlyBrieflyAndForActiveMembers(t *testing.T)
 
 	a := &applier{
 		sharedState: &sharedState{
-			cfg:          cfg,
-			log:          &store.Log{},
-			stateMachine: compactedOnceMachine{},
-			leaderTerm:   2,
+			cfg:        cfg,
+			log:        &store.Log{},
+			compacted:  compactedOnceMachine{},
+			leaderTerm: 2,
 		},
 		membershipChanger: &membershipChanger{
 			memberProgress: []raftcore.Progress{{Match: down}, {Match: slow, Active: true}},
@@ -78,10 +78,10 @@ func TestTruncationNotDelayedAfterRefusal(t *testing.T) {
 	cfg := ReplicaConfig{MinuteTicks: 600}
 	a := &applier{
 		sharedState: &sharedState{
-			cfg:          cfg,
-			log:          &store.Log{},
-			stateMachine: compactedOnceMachine{},
-			leaderTerm:   2,
+			cfg:        cfg,
+			log:        &store.Log{},
+			compacted:  compactedOnceMachine{},
+			leaderTerm: 2,
 		},
 		membershipChanger: &membershipChanger{memberProgress: []raftcore.Progress{{Replica: 4, Active: true}}},
 		outgoingSnapshots: &outgoingSnapshots{refusals: []SnapshotRefusal{{replica: 4, count: 1}}},

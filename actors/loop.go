@@ -26,13 +26,11 @@ func (r *Replica) runLoopIteration() {
 
 	r.processPendingTicks()
 	r.leaderTransfer.advancePhase()
-	r.groupCoordinator.activateIfLeader()
-	r.transactions.activateIfLeader()
+	r.kind.activateIfLeader()
 	r.proposer.proposeQueued()
-	r.settingsChecker.confirmLeadershipForRechecks()
 	r.linearizableReads.startReadBatch()
 	r.processRaftReady(nil)
-	r.groupCoordinator.runCommandCallbacks()
+	r.runCommandCallbacks()
 	r.installSnapshots()
 	r.stepRaftRPCs()
 	r.applier.retryTruncation()
@@ -83,7 +81,7 @@ func (r *Replica) tickWhileQuiesced(ticks int) {
 	}
 
 	r.advanceExpiryTimers(ticks)
-	if len(r.proposer.queuedProposals) > 0 || r.transactions.hasPendingWork() {
+	if len(r.proposer.queuedProposals) > 0 || r.kind.mustWake() {
 		r.quiescence.wake()
 	}
 }
@@ -92,12 +90,8 @@ func (r *Replica) tickWhileQuiesced(ticks int) {
 // compaction, and the expiry of producers, transactions and consumer groups.
 func (r *Replica) advanceExpiryTimers(ticks int) {
 	if ticks > 0 {
-		r.retention.advanceTicks(ticks)
-		r.compaction.advanceTicks(ticks)
+		r.kind.advanceExpiryTimers(ticks)
 		r.applier.truncationDelay.nowTicks += int64(ticks)
-		r.producerExpiry.advanceTicks(ticks)
-		r.transactions.advanceExpiryTimers(ticks)
-		r.groupCoordinator.advanceTicks(ticks)
 	}
 }
 
@@ -108,7 +102,7 @@ func (r *Replica) hasPendingWork() bool {
 			return true
 		}
 	}
-	return false
+	return len(r.undeliveredCommandResults) > 0
 }
 
 // processRaftReady processes Raft's Ready structs until none is left. u is an RPC that was just
@@ -194,7 +188,7 @@ func (r *Replica) onWriteCompleted(m *WriteCompleted) {
 		return
 	}
 	if m.SnapshotInstalled {
-		r.applier.reloadFromSnapshot()
+		r.reloadFromSnapshot()
 	}
 
 	for _, resp := range m.Responses {
@@ -217,7 +211,7 @@ func (r *Replica) onWriteCompleted(m *WriteCompleted) {
 		stored := StoredBounds{LogStart: m.logStart, LastStable: m.lastStable, HighWatermark: m.ReadableEndOffset}
 		r.cfg.Board.watches.endWrite(stored)
 		r.readWaiters.setReadableBounds(stored)
-		r.compaction.onAppliedStateStored(m.appliedIndex)
+		r.kind.onAppliedStateStored(m.appliedIndex)
 		return
 	}
 
@@ -252,10 +246,8 @@ func (r *Replica) updateLeadership() {
 	r.proposer.awaitingVoterClocks = false
 	r.proposer.ticksAwaitingVoterClocks = 0
 	r.quiescence.mustTickBeforeQuiescing = true
-	r.settingsChecker.invalidate()
-	r.compaction.cancelJob()
-	r.transactions.deactivate(r.notLeaderError())
-	r.groupCoordinator.deactivate(ErrOutcomeUnknown)
+	r.kind.onLeadershipChanged()
+	r.runCommandCallbacks()
 
 	if leading != 0 {
 		r.campaigner.campaignAttemptsLeft = 0

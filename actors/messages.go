@@ -7,8 +7,6 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/compaction"
-	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
@@ -168,12 +166,6 @@ type WaitReadableRequest struct {
 // CancelWaitReadable cancels the WaitReadableRequest with the same ID.
 type CancelWaitReadable struct{ ID uint64 }
 
-// SetRetention replaces the retention and compaction policies of the replica's partition.
-type SetRetention struct {
-	Retention  partition.Retention
-	Compaction compaction.Policy
-}
-
 // PeerUnreachable reports that a Raft append message to Node was lost.
 type PeerUnreachable struct{ Node raftcore.NodeID }
 
@@ -299,40 +291,3 @@ type SubscribeTicks struct {
 
 // UnsubscribeTicks stops ticks for a replica.
 type UnsubscribeTicks struct{ PID *actor.PID }
-
-// FailRequest fails a request that cannot be delivered to a running replica. It ignores other
-// messages.
-func FailRequest(msg any, err error) {
-	switch m := msg.(type) {
-	case *Propose:
-		m.MailboxSpan.Fail(err)
-		m.MailboxSpan.End()
-		m.Reply.OnProposalResult(ProposeResult{Err: err})
-	case *ReadEndOffset:
-		m.Reply.OnEndOffset(0, 0, 0, err)
-	case *RecheckRetentionSettings:
-		m.Reply.OnEndOffset(0, 0, 0, err)
-	case *ReadAppliedIndex:
-		m.Reply.OnAppliedIndex(0, err)
-	case *ConsumerGroupRequest:
-		m.Request.Refuse(err)
-	case *TransactionRequest:
-		m.Request.Refuse(err)
-	case *TransactionalOffsetCommit:
-		m.Request.Refuse(err)
-	case *WaitReadableRequest:
-		m.Reply <- err
-	case *RaftRPC:
-		m.Reply.OnRPCResponse(RaftRPCResponse{Err: err})
-	case *snapshotChunkStored:
-		m.request.Reply.OnRPCResponse(RaftRPCResponse{Err: err})
-	case *InspectReplica:
-		m.Reply <- nil
-	case *TransferLeadership:
-		if m.Reply != nil {
-			m.Reply.OnTransferResult(0, err)
-		}
-	case *InboundMessages:
-		m.notifyProcessed()
-	}
-}

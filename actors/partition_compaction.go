@@ -76,6 +76,19 @@ type ProposeCompaction struct {
 	Cleaner  *actor.PID
 }
 
+var _ Request = (*ProposeCompaction)(nil)
+
+// Fail implements Request. The cleaner needs no reply, because a replica that stops cancels its job.
+func (*ProposeCompaction) Fail(error) {}
+
+func (*ProposeCompaction) wakeMode() wakeMode { return wakesUntilServed }
+
+func (m *ProposeCompaction) deliver(r *Replica) {
+	if r.partition != nil {
+		r.partition.compaction.receiveCommands(m)
+	}
+}
+
 // CompactionStored notifies the cleaner that the compaction commands in a ProposeCompaction have
 // finished, and that their results can be read from the store.
 type CompactionStored struct {
@@ -89,8 +102,7 @@ type CompactionStored struct {
 // compactionScheduler creates compaction jobs on a partition's leader, and proposes their commands.
 // It does no I/O.
 type compactionScheduler struct {
-	*sharedState
-	proposer        *proposer
+	*partitionHost
 	settingsChecker *retentionSettingsChecker
 
 	ticksUntilJobCheck         int
@@ -134,13 +146,13 @@ func (c *compactionScheduler) advanceTicks(ticks int) {
 		c.compactionInProgress = false
 		c.commandsAwaitingSettings = nil
 	}
-	if !c.cfg.Compaction.Enabled || c.leaderTerm == 0 || c.commandsInFlight != nil || c.cfg.Compact == nil ||
+	if !c.cfg.Compaction.Enabled || c.termAsLeader() == 0 || c.commandsInFlight != nil || c.cfg.Compact == nil ||
 		!c.cfg.Gate.Version().Has(raftcore.FeatureCompaction) {
 		return
 	}
 
-	records, ok := c.stateMachine.(CompactedStateMachine)
-	if !ok {
+	records := c.machine
+	if records == nil {
 		return
 	}
 
@@ -153,7 +165,7 @@ func (c *compactionScheduler) advanceTicks(ticks int) {
 
 	c.job = &CompactionJob{
 		Group:     c.cfg.Group,
-		Replica:   c.selfPID,
+		Replica:   c.pid(),
 		Board:     c.cfg.Board,
 		Policy:    c.cfg.Compaction,
 		NowMillis: now.Millis,
@@ -191,7 +203,7 @@ func (c *compactionScheduler) setPolicy(p compaction.Policy) {
 	}
 }
 
-func (c *compactionScheduler) propose(m *ProposeCompaction) {
+func (c *compactionScheduler) receiveCommands(m *ProposeCompaction) {
 	if m.Job == c.job {
 		c.commandsAwaitingSettings = m
 		c.compactionInProgress = true
@@ -222,10 +234,10 @@ func (c *compactionScheduler) proposeIfSettingsConfirmed() {
 	c.commandsAwaitingSettings = nil
 
 	for _, payload := range m.Payloads {
-		c.proposer.queuedProposals = append(c.proposer.queuedProposals, &Propose{
+		c.propose(&Propose{
 			Payload:             payload,
 			Reply:               c,
-			Term:                c.leaderTerm,
+			Term:                c.termAsLeader(),
 			isCompactionCommand: true,
 		})
 	}
@@ -261,7 +273,7 @@ func (c *compactionScheduler) onAppliedStateStored(appliedIndex raftcore.Index) 
 	c.storedAppliedIndex = appliedIndex
 	if c.commandsInFlight != nil && c.completedCommandCount == len(c.commandsInFlight.Payloads) &&
 		appliedIndex >= c.lastCommandIndex {
-		c.rootContext.Send(c.commandsInFlight.Cleaner, &CompactionStored{
+		c.send(c.commandsInFlight.Cleaner, &CompactionStored{
 			Job:              c.commandsInFlight.Job,
 			AcceptedCommands: c.acceptedCommandCount,
 		})

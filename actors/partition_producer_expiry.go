@@ -25,8 +25,7 @@ const idleTimeToRetryMarginRatio = 5
 
 // producerExpiry proposes to expire the state of idle producers when a partition has too many.
 type producerExpiry struct {
-	*sharedState
-	proposer *proposer
+	*partitionHost
 
 	highWatermarkHistory  watermarkHistory
 	ticksUntilExpiryCheck int // ticks until the next check of the producer count
@@ -44,19 +43,19 @@ func (p *producerExpiry) advanceTicks(ticks int) {
 	}
 
 	p.ticksUntilExpiryCheck = p.cfg.RetentionTicks
-	producers, ok := p.stateMachine.(ProducerStateMachine)
-	if !ok {
+	producers := p.machine
+	if producers == nil {
 		return
 	}
 
-	_, high := p.stateMachine.Bounds()
+	_, high := producers.Bounds()
 	p.highWatermarkHistory.record(high)
-	if p.leaderTerm == 0 || p.expiryInFlight {
+	if p.termAsLeader() == 0 || p.expiryInFlight {
 		return
 	}
 
 	f, ok := producers.BuildProducerExpiry(p.highWatermarkHistory.highWatermarkTicksAgo(
-		p.millisToTicks(producers.ProducerIdleMillis())))
+		p.cfg.millisToTicks(producers.ProducerIdleMillis())))
 	if !ok {
 		return
 	}
@@ -64,7 +63,7 @@ func (p *producerExpiry) advanceTicks(ticks int) {
 	p.cfg.Logger.Debug("proposing to expire idle producer state",
 		"group", p.cfg.Group, "before", f.ExpireSessionsBefore, "short", f.TrimDedupWindowsBefore)
 	p.expiryInFlight = true
-	p.proposer.queuedProposals = append(p.proposer.queuedProposals, &Propose{
+	p.propose(&Propose{
 		Payload: f.AppendTo(nil),
 		Reply:   producerExpiryReply{p},
 	})
@@ -95,12 +94,12 @@ func (e producerExpiryReply) OnProposalResult(res ProposeResult) {
 // A retry within ProducerIdleMillis of the first attempt is left unchanged, because no producer
 // expires that soon.
 func (p *producerExpiry) markRetryWithEarliestOffset(m *Propose) {
-	producers, ok := p.stateMachine.(ProducerStateMachine)
-	if !ok {
+	producers := p.machine
+	if producers == nil {
 		return
 	}
-	idle := p.millisToTicks(producers.ProducerIdleMillis())
-	if ago := p.millisToTicks(m.FirstSentAgoMillis) + idle/idleTimeToRetryMarginRatio; ago >= idle {
+	idle := p.cfg.millisToTicks(producers.ProducerIdleMillis())
+	if ago := p.cfg.millisToTicks(m.FirstSentAgoMillis) + idle/idleTimeToRetryMarginRatio; ago >= idle {
 		m.Payload = partition.MarkAsRetry(m.Payload, p.highWatermarkHistory.highWatermarkTicksAgo(ago))
 	}
 }

@@ -27,8 +27,7 @@ const retentionCheckTicksDefault = 100
 
 // retentionEnforcer proposes to delete the records that exceed the topic's retention policy.
 type retentionEnforcer struct {
-	*sharedState
-	proposer        *proposer
+	*partitionHost
 	settingsChecker *retentionSettingsChecker
 
 	ticksUntilRetentionCheck int
@@ -47,8 +46,8 @@ func (r *retentionEnforcer) advanceTicks(ticks int) {
 	}
 
 	r.ticksUntilRetentionCheck = r.cfg.RetentionTicks
-	records, ok := r.stateMachine.(RecordStateMachine)
-	if !ok || r.leaderTerm == 0 || r.truncationInFlight || r.cfg.Retention == (partition.Retention{}) {
+	records := r.records
+	if r.termAsLeader() == 0 || r.truncationInFlight || r.cfg.Retention == (partition.Retention{}) {
 		return
 	}
 
@@ -72,7 +71,7 @@ func (r *retentionEnforcer) advanceTicks(ticks int) {
 	r.cfg.Logger.Debug("proposing log truncation for retention", "group", r.cfg.Group, "to", t.To, "discard", t.Discard)
 	r.cfg.Counters.Truncations.Add(1)
 	r.truncationInFlight = true
-	r.proposer.queuedProposals = append(r.proposer.queuedProposals, &Propose{
+	r.propose(&Propose{
 		Payload: t.AppendTo(nil),
 		Reply:   truncationReply{r},
 	})
@@ -105,8 +104,8 @@ func (r *retentionEnforcer) buildTruncationIfDue(
 		}
 	}()
 
-	prefix := store.StateMachineKeyPrefix(r.cfg.Group, r.log.KeyGeneration())
-	entries := partition.NewRaftEntrySource(v, r.cfg.Group, r.log.KeyGeneration())
+	prefix := store.StateMachineKeyPrefix(r.cfg.Group, r.keyGeneration())
+	entries := partition.NewRaftEntrySource(v, r.cfg.Group, r.keyGeneration())
 	r.oldestRecord, err = partition.LoadOldestRecord(v, prefix, entries)
 	if err != nil {
 		return t, false, err
@@ -138,7 +137,7 @@ func (r *retentionEnforcer) effectiveRetention() (retention partition.Retention,
 func (r *retentionEnforcer) indexBeforeOldestRecord(records RecordStateMachine) raftcore.Index {
 	switch start, high := records.Bounds(); {
 	case start == high:
-		return r.appliedState.AppliedIndex
+		return r.lastApplied().Index
 	case r.oldestRecord.Offset == start && r.oldestRecord.Index > 0:
 		return r.oldestRecord.Index - 1
 	default:

@@ -1,5 +1,10 @@
 package actors
 
+import (
+	"github.com/multiraftd/multiraftd/raftcore/compaction"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+)
+
 // Retention settings are stored in the metadata Raft group, and nodes apply a change at different
 // times. A partition leader that has missed an increase in retention would delete records too
 // early, on all replicas. So in each term, a leader confirms its settings before it first deletes
@@ -21,25 +26,54 @@ package actors
 // retentionSettingsChecker tracks whether a leader has confirmed that its topic's settings are
 // current.
 type retentionSettingsChecker struct {
-	*sharedState
-	linearizableReads *readIndexQueue
-	retention         *retentionEnforcer
-	compaction        *compactionScheduler
+	*partitionHost
+	retention  *retentionEnforcer
+	compaction *compactionScheduler
 
 	settingsConfirmed bool
 	requestInFlight   bool   // AskSettings was called, and no response has arrived
 	requestID         uint64 // ID of the latest request; responses to earlier requests are stale
-	pendingRechecks   []EndOffsetReply
+	// pendingRechecks need no timeout. They wait only for a truncation or compaction command in
+	// flight, and such a command always gets a result.
+	pendingRechecks []EndOffsetReply
 }
 
 // RetentionSettingsConfirmed is the response to ReplicaConfig.AskSettings. It confirms that the
 // replica's topic settings include every metadata change that was committed before the request.
 type RetentionSettingsConfirmed struct{ RequestID uint64 }
 
+var _ Request = (*RetentionSettingsConfirmed)(nil)
+
+// Fail implements Request. The sender does not wait for a reply.
+func (*RetentionSettingsConfirmed) Fail(error) {}
+
+func (*RetentionSettingsConfirmed) wakeMode() wakeMode { return wakesUntilNextTick }
+
+func (m *RetentionSettingsConfirmed) deliver(r *Replica) {
+	if r.partition != nil {
+		r.partition.settingsChecker.onSettingsConfirmed(m.RequestID)
+	}
+}
+
 // RecheckRetentionSettings makes a leader compare its retention settings with the cluster metadata
 // again before it deletes more records. The leader calls Reply once it has finished any truncation
 // in flight and has confirmed its leadership with ReadIndex.
 type RecheckRetentionSettings struct{ Reply EndOffsetReply }
+
+var _ Request = (*RecheckRetentionSettings)(nil)
+
+// Fail implements Request.
+func (m *RecheckRetentionSettings) Fail(err error) { m.Reply.OnEndOffset(0, 0, 0, err) }
+
+func (*RecheckRetentionSettings) wakeMode() wakeMode { return wakesUntilNextTick }
+
+func (m *RecheckRetentionSettings) deliver(r *Replica) {
+	if r.partition == nil {
+		r.readIndex(m.Reply)
+		return
+	}
+	r.partition.settingsChecker.requestRecheck(m.Reply)
+}
 
 // checkOrRequestConfirmation reports whether the replica's retention settings are known to match
 // the cluster metadata. If they are not, it starts that check. At most one check is in flight.
@@ -87,18 +121,36 @@ func (s *retentionSettingsChecker) requestRecheck(reply EndOffsetReply) {
 // It does nothing while a truncation or a compaction command is in flight.
 func (s *retentionSettingsChecker) confirmLeadershipForRechecks() {
 	if !s.retention.truncationInFlight && s.compaction.commandsInFlight == nil {
-		s.linearizableReads.pendingReads = append(s.linearizableReads.pendingReads, s.pendingRechecks...)
+		for _, reply := range s.pendingRechecks {
+			s.readIndex(reply)
+		}
 		s.pendingRechecks = nil
 	}
 }
-
-// advanceTicks does nothing, because RecheckRetentionSettings requests need no timeout. They wait
-// only for a truncation or compaction command in flight, and such a command always gets a result.
-func (s *retentionSettingsChecker) advanceTicks(int) {}
 
 func (s *retentionSettingsChecker) hasPendingWork() bool { return len(s.pendingRechecks) > 0 }
 
 func (s *retentionSettingsChecker) shutdown() {
 	failReads(s.pendingRechecks, ErrStopped)
 	s.pendingRechecks = nil
+}
+
+// SetRetention replaces the retention and compaction policies of the replica's partition.
+type SetRetention struct {
+	Retention  partition.Retention
+	Compaction compaction.Policy
+}
+
+var _ Request = (*SetRetention)(nil)
+
+// Fail implements Request. The sender does not wait for a reply.
+func (*SetRetention) Fail(error) {}
+
+func (*SetRetention) wakeMode() wakeMode { return staysQuiesced }
+
+func (m *SetRetention) deliver(r *Replica) {
+	if r.partition != nil {
+		r.cfg.Retention = m.Retention
+		r.partition.compaction.setPolicy(m.Compaction)
+	}
 }

@@ -84,9 +84,9 @@ func TestSettingsRecheckWaitsForTruncation(t *testing.T) {
 	r.queueForReplica(&RecheckRetentionSettings{Reply: end})
 	out = append(out, r.runUntilIdle()...)
 	r.wantLogStart("truncation in progress", 0)
-	if !r.replicaActor.retention.truncationInFlight || !errors.Is(end.err, errNoReplyYet) {
+	if !r.replicaActor.partition.retention.truncationInFlight || !errors.Is(end.err, errNoReplyYet) {
 		t.Fatalf("truncation in flight = %v, RecheckRetentionSettings = %v, want true and no reply yet",
-			r.replicaActor.retention.truncationInFlight, end.err)
+			r.replicaActor.partition.retention.truncationInFlight, end.err)
 	}
 
 	r.ackUntilIdle(out)

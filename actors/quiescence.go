@@ -130,22 +130,32 @@ func (q *quiescence) quiesce(notifyAfterTicks int32) {
 	q.cfg.Counters.QuietStarts.Add(1)
 }
 
-// wakesReplica reports whether msg wakes a quiesced (idle) replica. Ticks, status queries and
+// wakeMode is the effect of a message on a quiesced (idle) replica.
+type wakeMode int
+
+const (
+	staysQuiesced wakeMode = iota
+	// wakesUntilServed is for client requests. The Raft group can quiesce again at the next tick.
+	wakesUntilServed
+	// wakesUntilNextTick keeps the replica awake until it has processed a tick.
+	wakesUntilNextTick
+)
+
+// wakeModeOf returns the effect of msg on a quiesced (idle) replica. Ticks, status queries and
 // requests that wait for new records do not wake it.
 //
 // PeerUnreachable, which reports a lost append, does not wake it either. One broken connection
 // sends that message to thousands of Raft groups, and they would all wake together. The Router
 // wakes their leaders in batches instead.
-func wakesReplica(msg any) bool {
+func wakeModeOf(msg any) wakeMode {
 	switch m := msg.(type) {
-	case *ConsumerGroupRequest:
-		return !m.isOffsetMonitoringRequest()
-	case mailboxDrained, ticksPending, loopIterationRequest, *InspectReplica, *WaitReadableRequest, *CancelWaitReadable,
-		*SetRetention, *LeaderQuiesced, *FollowerLagNotice, *PeerUnreachable, *NodeSuspectedDown, *NodeReachable,
-		actor.AutoReceiveMessage, actor.SystemMessage:
-		return false
+	case Request:
+		return m.wakeMode()
+	case mailboxDrained, ticksPending, loopIterationRequest, *CancelWaitReadable, *LeaderQuiesced, *FollowerLagNotice,
+		*PeerUnreachable, *NodeSuspectedDown, *NodeReachable, actor.AutoReceiveMessage, actor.SystemMessage:
+		return staysQuiesced
 	}
-	return true
+	return wakesUntilNextTick
 }
 
 // isLateResponse reports whether msg is a late response, which must not wake the quiesced leader. A
@@ -214,10 +224,7 @@ func (q *quiescence) onNodeReachable(n raftcore.NodeID) {
 func (q *quiescence) wakeForMessage(msg any) {
 	leaderAwake := q.leaderAwaitsResponse(msg)
 	q.wake()
-	switch msg.(type) {
-	case *Propose, *ProposeCompaction, *ReadEndOffset, *ConsumerGroupRequest, *TransactionRequest,
-		*TransactionalOffsetCommit, *TransactionMessage:
-	default:
+	if wakeModeOf(msg) == wakesUntilNextTick {
 		q.mustTickBeforeQuiescing = true
 	}
 

@@ -42,7 +42,7 @@ func (c *compactedOffsetRecorder) OnPartitionSummary(s partition.Summary, _ uint
 func TestLinearizableReadHasCompactedOffset(t *testing.T) {
 	r := newFixture(t, nil)
 	r.electAsLeader()
-	r.replicaActor.stateMachine = fullyCompactedMachine{r.replicaActor.stateMachine}
+	r.replicaActor.setStateMachine(fullyCompactedMachine{r.replicaActor.stateMachine})
 	proposals, _ := newProposals(t, "a")
 	r.queueForReplica(proposals...)
 

@@ -32,6 +32,7 @@ type readIndexBatch struct {
 
 // startReadBatch sends one ReadIndex request on behalf of all pending reads.
 func (r *readIndexQueue) startReadBatch() {
+	r.kind.releaseHeldReads()
 	if len(r.pendingReads) == 0 {
 		return
 	}
@@ -150,6 +151,7 @@ func (r *readIndexQueue) shutdown() {
 	failReads(r.pendingReads, ErrStopped)
 	r.pendingReads = nil
 	r.failReadBatches(ErrStopped)
+	r.kind.failHeldReads()
 }
 
 func (r *readIndexQueue) failReadBatches(err error) {
@@ -168,6 +170,17 @@ func failReads(replies []EndOffsetReply, err error) {
 // ReadAppliedIndex asks a leader for its applied index, with a linearizable read. The result covers
 // everything that was committed before the request.
 type ReadAppliedIndex struct{ Reply AppliedIndexReply }
+
+var _ Request = (*ReadAppliedIndex)(nil)
+
+// Fail implements Request.
+func (m *ReadAppliedIndex) Fail(err error) { m.Reply.OnAppliedIndex(0, err) }
+
+func (*ReadAppliedIndex) wakeMode() wakeMode { return wakesUntilNextTick }
+
+func (m *ReadAppliedIndex) deliver(r *Replica) {
+	r.readIndex(appliedIndexReplyAdapter{&r.sharedState, m.Reply})
+}
 
 // AppliedIndexReply receives the result of a ReadAppliedIndex. It must not block.
 type AppliedIndexReply interface {

@@ -6,7 +6,6 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
@@ -30,17 +29,21 @@ type Replica struct {
 	membershipChanger membershipChanger
 	outgoingSnapshots outgoingSnapshots
 	snapshotReceiver  snapshotReceiver
-	retention         retentionEnforcer
-	compaction        compactionScheduler
-	settingsChecker   retentionSettingsChecker
-	producerExpiry    producerExpiry
-	groupCoordinator  groupCoordinator
-	transactions      transactionLeader
 	raftRPCs          raftRPCQueue
 	quiescence        quiescence
 	followerLag       followerLagTracker
 	metrics           replicaMetrics
 	traces            traces
+
+	// partition and coordinator point to the replica's kind, for the requests that only that kind
+	// serves. At most one of them is set.
+	partition   *partitionKind
+	coordinator *coordinatorKind
+	kindDeps    kindDeps
+
+	// undeliveredCommandResults holds the command results whose callbacks have not run yet.
+	// runCommandCallbacks runs them.
+	undeliveredCommandResults []commandResult
 
 	rpcLoggingEnabled bool // log every RPC
 }
@@ -58,46 +61,26 @@ func ReplicaProps(cfg ReplicaConfig, opts ...actor.PropsOption) *actor.Props {
 
 // Receive implements actor.Actor.
 func (r *Replica) Receive(ctx actor.Context) {
-	if r.quiescence.quiesced && wakesReplica(ctx.Message()) && !r.quiescence.isLateResponse(ctx.Message()) {
-		r.quiescence.wakeForMessage(ctx.Message())
+	msg := ctx.Message()
+	if r.quiescence.quiesced && wakeModeOf(msg) != staysQuiesced && !r.quiescence.isLateResponse(msg) {
+		r.quiescence.wakeForMessage(msg)
 	}
 
-	switch m := ctx.Message().(type) {
+	switch m := msg.(type) {
 	case mailboxDrained:
 		r.runLoopIteration()
-	case *Propose:
-		r.queueProposal(m)
-	case *TransactionRequest, *TransactionalOffsetCommit, *TransactionMessage:
-		r.transactions.receive(m)
-	case *InboundMessages:
-		r.stepInboundMessages(m)
+	case Request:
+		m.deliver(r)
 	case *WriteCompleted:
 		r.onWriteCompleted(m)
-	case *ReadEndOffset:
-		r.linearizableReads.pendingReads = append(r.linearizableReads.pendingReads, m.Reply)
-	case *ConsumerGroupRequest:
-		r.groupCoordinator.handleRequest(m)
-	case *WaitReadableRequest:
-		r.waitReadable(*m)
 	case *CancelWaitReadable:
 		r.readWaiters.cancelWaiter(m.ID)
-	case *RaftRPC:
-		r.raftRPCs.queuedRPCs = append(r.raftRPCs.queuedRPCs, m)
-	case *snapshotChunkStored:
-		r.snapshotReceiver.onChunkStored(m)
 	case *snapshotTransferEnded:
 		r.onSnapshotTransferEnded(m)
-	case *InspectReplica:
-		r.inspect(m)
 	case *CorruptionDetected:
 		r.recordCorruption(m.Err)
 	case *RepairStatus:
 		r.latestRepairStatus = *m
-	case *SetRetention, *RetentionSettingsConfirmed, *RecheckRetentionSettings, *ProposeCompaction:
-		r.handleCleanupPolicyMessage(m)
-	case *ReadAppliedIndex:
-		r.linearizableReads.pendingReads = append(r.linearizableReads.pendingReads,
-			appliedIndexReplyAdapter{&r.sharedState, m.Reply})
 	case *PeerUnreachable:
 		r.reportUnreachable(m.Node)
 	case *NodeExited:
@@ -106,8 +89,6 @@ func (r *Replica) Receive(ctx actor.Context) {
 		// Stay awake until the next tick, which starts the membership change.
 		r.membershipChanger.targetMembership = m.Target
 		r.quiescence.mustTickBeforeQuiescing = true
-	case *TransferLeadership:
-		r.startLeaderTransfer(m)
 	case *StartCampaign:
 		r.campaigner.campaignAttemptsLeft = earlyCampaignAttemptsMax
 		r.campaigner.ticksUntilCampaign = 0
@@ -128,49 +109,6 @@ func (r *Replica) Receive(ctx actor.Context) {
 	case *actor.Stopping, *actor.Restarting: // fail all pending requests
 		r.shutdown()
 	}
-}
-
-func (r *Replica) queueProposal(m *Propose) {
-	if m.MailboxSpan != nil {
-		r.traces.startProposeSpan(m)
-	}
-	if m.FirstSentAgoMillis > 0 {
-		r.producerExpiry.markRetryWithEarliestOffset(m)
-	}
-	if m.Transaction != nil {
-		r.transactions.receive(m)
-		return
-	}
-
-	// An operator's command takes a revision that a running pass counts on. One command of the pass
-	// would be refused, and the next one wrongly accepted.
-	if partition.IsReplacement(m.Payload) {
-		r.compaction.cancelJob()
-	}
-	r.proposer.queuedProposals = append(r.proposer.queuedProposals, m)
-}
-
-// handleCleanupPolicyMessage handles the messages that concern retention and compaction.
-func (r *Replica) handleCleanupPolicyMessage(msg any) {
-	switch m := msg.(type) {
-	case *SetRetention:
-		r.cfg.Retention = m.Retention
-		r.compaction.setPolicy(m.Compaction)
-	case *RetentionSettingsConfirmed:
-		r.settingsChecker.onSettingsConfirmed(m.RequestID)
-	case *RecheckRetentionSettings:
-		r.settingsChecker.requestRecheck(m.Reply)
-	case *ProposeCompaction:
-		r.compaction.propose(m)
-	}
-}
-
-func (r *Replica) startLeaderTransfer(m *TransferLeadership) {
-	if r.groupCoordinator.blocksLeaderTransfer(m) {
-		FailRequest(m, coordinator.ErrRebalancing)
-		return
-	}
-	r.leaderTransfer.beginTransfer(m)
 }
 
 func (r *Replica) waitReadable(w WaitReadableRequest) {
@@ -201,8 +139,6 @@ func (r *Replica) start(ctx actor.Context) {
 	r.disk.stallTicksBeforeTransfer = r.cfg.ElectionTicks
 	r.metrics.role, r.metrics.term = raftcore.Follower, r.raftCore.Status().Term
 
-	// Spread the retention checks of the node's Raft groups over different ticks.
-	r.retention.ticksUntilRetentionCheck = int(uint64(r.cfg.Group) % uint64(r.cfg.RetentionTicks))
 	r.publishStatus()
 	if r.cfg.OnApplied != nil {
 		r.cfg.OnApplied(r.stateMachine)
@@ -214,6 +150,9 @@ func (r *Replica) start(ctx actor.Context) {
 func newReplica(cfg ReplicaConfig) *Replica {
 	r := new(Replica)
 	r.cfg = cfg.withDefaults()
+	r.kind = metadataKind{r}
+	r.kindDeps = kindDeps{host: r, cfg: &r.cfg}
+
 	m := &r.sharedState
 	r.proposer = proposer{
 		sharedState:    m,
@@ -237,7 +176,6 @@ func newReplica(cfg ReplicaConfig) *Replica {
 		sharedState:       m,
 		proposer:          &r.proposer,
 		disk:              &r.disk,
-		readWaiters:       &r.readWaiters,
 		linearizableReads: &r.linearizableReads,
 		outgoingSnapshots: &r.outgoingSnapshots,
 		membershipChanger: &r.membershipChanger,
@@ -251,29 +189,6 @@ func newReplica(cfg ReplicaConfig) *Replica {
 	}
 	r.outgoingSnapshots = outgoingSnapshots{sharedState: m, traces: &r.traces}
 	r.snapshotReceiver = snapshotReceiver{sharedState: m, traces: &r.traces}
-	r.retention = retentionEnforcer{sharedState: m, proposer: &r.proposer, settingsChecker: &r.settingsChecker}
-	r.settingsChecker = retentionSettingsChecker{
-		sharedState:       m,
-		linearizableReads: &r.linearizableReads,
-		retention:         &r.retention,
-		compaction:        &r.compaction,
-	}
-
-	r.compaction = compactionScheduler{sharedState: m, proposer: &r.proposer, settingsChecker: &r.settingsChecker}
-	r.producerExpiry = producerExpiry{sharedState: m, proposer: &r.proposer}
-	r.groupCoordinator = groupCoordinator{
-		sharedState:       m,
-		proposer:          &r.proposer,
-		linearizableReads: &r.linearizableReads,
-		clock:             WithMonotonicClock(r.cfg.Clock),
-	}
-
-	r.transactions = transactionLeader{
-		sharedState:       m,
-		proposer:          &r.proposer,
-		linearizableReads: &r.linearizableReads,
-		groupCoordinator:  &r.groupCoordinator,
-	}
 
 	r.raftRPCs.sharedState = m
 	r.quiescence = quiescence{sharedState: m, campaigner: &r.campaigner, membershipChanger: &r.membershipChanger}
@@ -290,7 +205,7 @@ func (r *Replica) openLogAndRaft() (err error) {
 	}
 
 	r.log.SetCacheBudget(r.cfg.Recent)
-	if err := r.applier.openStateMachine(); err != nil {
+	if err := r.openStateMachine(); err != nil {
 		return err
 	}
 
@@ -321,6 +236,8 @@ func (r *Replica) shutdown() {
 	for _, p := range r.components() {
 		p.shutdown()
 	}
+	r.runCommandCallbacks()
+
 	r.traces.failOpenSpans(ErrStopped)
 	if r.log != nil {
 		r.log.DropCache()

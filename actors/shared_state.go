@@ -26,6 +26,12 @@ type sharedState struct {
 	// reloaded from that snapshot.
 	reloadingSnapshot bool
 
+	kind replicaKind
+	// records and compacted are stateMachine, if it stores records and can compact them. Otherwise
+	// they are nil. Records live in Raft entries, so they limit the truncation of the Raft log.
+	records   RecordStateMachine
+	compacted CompactedStateMachine
+
 	// leaderTerm is the term in which this replica is leader, or 0 if it is not the leader.
 	// Invariant: while leaderTerm is 0, no append or read is waiting for a result.
 	leaderTerm         uint64
@@ -49,7 +55,7 @@ type sharedState struct {
 // partitionSummary returns the partition's offsets, such as the log start offset and the high
 // watermark. They are 0 if the state machine stores no records.
 func (m *sharedState) partitionSummary() (s partition.Summary) {
-	if records, ok := m.stateMachine.(CompactedStateMachine); ok {
+	if records := m.compacted; records != nil {
 		return records.Summary()
 	}
 	s.LogStart, s.HighWatermark = m.stateMachine.Bounds()

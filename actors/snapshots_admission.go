@@ -103,7 +103,7 @@ func (s *snapshotReceiver) reserveOrRefuse(u *RaftRPC) *snapshotReservation {
 func (s *snapshotReceiver) describeSnapshot(req *raftv1.InstallSnapshotRequest) diskspace.Snapshot {
 	isEmpty := s.appliedState.AppliedIndex == 0
 	isLow := s.cfg.Space.Level() != DiskSpaceEnough
-	_, isPartition := s.stateMachine.(RecordStateMachine)
+	isPartition := s.records != nil
 
 	return diskspace.Snapshot{
 		Bytes:       req.GetStoredBytes(),
@@ -160,7 +160,7 @@ func (in *incomingSnapshot) releaseSpace() {
 // estimateStoredBytes estimates the size of the replica's applied data without reading the store.
 func (m *sharedState) estimateStoredBytes() uint64 {
 	var recordBytes int64
-	if records, ok := m.stateMachine.(RecordStateMachine); ok {
+	if records := m.records; records != nil {
 		recordBytes = records.Bytes()
 	}
 

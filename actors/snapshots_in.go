@@ -63,6 +63,15 @@ type snapshotChunkStored struct {
 	isLastChunk bool
 }
 
+var _ Request = (*snapshotChunkStored)(nil)
+
+// Fail implements Request.
+func (m *snapshotChunkStored) Fail(err error) { m.request.Fail(err) }
+
+func (*snapshotChunkStored) wakeMode() wakeMode { return wakesUntilNextTick }
+
+func (m *snapshotChunkStored) deliver(r *Replica) { r.snapshotReceiver.onChunkStored(m) }
+
 func snapshotKeyOf(from raftcore.NodeID, req *raftv1.InstallSnapshotRequest) snapshotKey {
 	h := req.GetHeader()
 	return snapshotKey{

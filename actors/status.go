@@ -181,12 +181,9 @@ func (r *Replica) publishStatus() {
 	s.FirstStoredIndex = r.firstStoredIndex()
 	s.FirstIndex = r.appliedState.LastTruncated.Index + 1
 	s.Stalled = r.disk.stallTicks >= r.cfg.ElectionTicks
-	if records, ok := r.stateMachine.(RecordStateMachine); ok {
+	if records := r.records; records != nil {
 		s.Bytes = records.Bytes()
 		s.DeadBytes = r.log.DeadBytes()
-	}
-	if records, ok := r.stateMachine.(interface{ LogTimeMillis() int64 }); ok {
-		s.LogTimeMillis = records.LogTimeMillis()
 	}
 	if r.fatalErr != nil {
 		s.Failure = r.fatalErr.Error()
@@ -213,8 +210,7 @@ func (r *Replica) publishStatus() {
 	}
 
 	s.ledForElectionTimeout = r.membershipChanger.ticksAsLeader >= r.cfg.ElectionTicks
-	r.groupCoordinator.fillStatus(&s)
-	r.transactions.fillStatus(&s)
+	r.fillKindStatus(&s)
 	r.metrics.recordLeaderChange(last, &s)
 	if last == nil || !s.equal(last) {
 		r.cfg.Board.publish(new(s)) // copy here, so that an unchanged status allocates nothing

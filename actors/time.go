@@ -19,10 +19,10 @@ func (m *sharedState) timeFromVoterClocks() Time {
 }
 
 // millisToTicks converts milliseconds to ticks, rounding up.
-func (m *sharedState) millisToTicks(millis int64) int64 {
-	return (millis*int64(m.cfg.MinuteTicks) + 59_999) / 60_000
+func (c *ReplicaConfig) millisToTicks(millis int64) int64 {
+	return (millis*int64(c.MinuteTicks) + 59_999) / 60_000
 }
 
-func (m *sharedState) ticksToMillis(ticks int) int64 {
-	return int64(ticks) * 60_000 / int64(m.cfg.MinuteTicks)
+func (c *ReplicaConfig) ticksToMillis(ticks int) int64 {
+	return int64(ticks) * 60_000 / int64(c.MinuteTicks)
 }

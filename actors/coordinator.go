@@ -1,0 +1,81 @@
+package actors
+
+import (
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+)
+
+// coordinatorLogLimits limits the size of a coordinator's Raft log. Transactions can add thousands
+// of entries per second to that log. Unlike a partition's log, it is never truncated by retention.
+var coordinatorLogLimits = Keep{Entries: 65536, Bytes: 8 << 20}
+
+// coordinatorHost holds the dependencies that all components of a coordinator share.
+type coordinatorHost struct {
+	*kindDeps
+	machine *coordinator.StateMachine
+}
+
+// coordinatorKind is the replicaKind of a Raft group that coordinates consumer groups and
+// transactions.
+type coordinatorKind struct {
+	coordinatorHost
+
+	groups       groupCoordinator
+	transactions transactionCoordinator
+}
+
+func newCoordinatorKind(deps *kindDeps) *coordinatorKind {
+	c := &coordinatorKind{coordinatorHost: coordinatorHost{kindDeps: deps}}
+	shared := &c.coordinatorHost
+
+	c.groups = groupCoordinator{coordinatorHost: shared, clock: WithMonotonicClock(deps.cfg.Clock)}
+	c.transactions = transactionCoordinator{
+		coordinatorHost:  shared,
+		leader:           transactionLeader{kindDeps: deps, owner: &c.transactions},
+		groupCoordinator: &c.groups,
+	}
+	return c
+}
+
+func (c *coordinatorKind) advanceTicks(ticks int) {
+	c.transactions.leader.advanceWriteTimeouts(ticks)
+	c.advanceExpiryTimers(ticks)
+}
+
+func (c *coordinatorKind) advanceExpiryTimers(ticks int) {
+	c.transactions.advanceExpiryTimers(ticks)
+	c.groups.advanceTicks(ticks)
+}
+
+func (c *coordinatorKind) hasPendingWork() bool {
+	return c.transactions.hasPendingWork() || c.groups.hasPendingWork()
+}
+
+func (c *coordinatorKind) shutdown() {
+	c.transactions.deactivate(ErrStopped)
+	c.groups.deactivate(ErrStopped)
+}
+
+func (c *coordinatorKind) mustWake() bool { return c.transactions.hasPendingWork() }
+
+func (c *coordinatorKind) activateIfLeader() {
+	c.groups.activateIfLeader()
+	c.transactions.activateIfLeader()
+}
+
+func (c *coordinatorKind) onLeadershipChanged() {
+	c.transactions.deactivate(c.notLeaderError())
+	c.groups.deactivate(ErrOutcomeUnknown)
+}
+
+func (c *coordinatorKind) fillStatus(s *Status) {
+	c.groups.fillStatus(s)
+	c.transactions.fillStatus(s)
+}
+
+func (c *coordinatorKind) receiveTransactional(m Request) { c.transactions.leader.receive(m) }
+
+func (*coordinatorKind) onAppliedStateStored(raftcore.Index) {}
+func (*coordinatorKind) prepareProposal(*Propose)            {}
+func (*coordinatorKind) releaseHeldReads()                   {}
+func (*coordinatorKind) failHeldReads()                      {}

@@ -1,0 +1,131 @@
+package actors
+
+import (
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+)
+
+// partitionStateMachine lists the methods that a partition's components need.
+type partitionStateMachine interface {
+	CompactedStateMachine
+	ProducerStateMachine
+	TransactionalStateMachine
+	LogTimeMillis() int64
+}
+
+var _ partitionStateMachine = (*partition.StateMachine)(nil)
+
+// partitionHost holds the dependencies that all components of a partition share.
+type partitionHost struct {
+	*kindDeps
+	records RecordStateMachine
+	// machine is the same state machine as records. It is nil if ReplicaConfig.OpenMachine has
+	// returned one that supports only retention, such as that of the first release.
+	machine partitionStateMachine
+}
+
+// partitionKind is the replicaKind of a partition.
+type partitionKind struct {
+	partitionHost
+
+	settingsChecker retentionSettingsChecker
+	retention       retentionEnforcer
+	compaction      compactionScheduler
+	producerExpiry  producerExpiry
+	transactions    transactionLeader
+}
+
+func newPartitionKind(deps *kindDeps) *partitionKind {
+	p := &partitionKind{partitionHost: partitionHost{kindDeps: deps}}
+	shared := &p.partitionHost
+
+	p.settingsChecker = retentionSettingsChecker{
+		partitionHost: shared,
+		retention:     &p.retention,
+		compaction:    &p.compaction,
+	}
+	p.retention = retentionEnforcer{partitionHost: shared, settingsChecker: &p.settingsChecker}
+	p.compaction = compactionScheduler{partitionHost: shared, settingsChecker: &p.settingsChecker}
+	p.producerExpiry = producerExpiry{partitionHost: shared}
+	p.transactions = transactionLeader{kindDeps: deps, owner: p}
+
+	// Spread the retention checks of the node's Raft groups over different ticks.
+	p.retention.ticksUntilRetentionCheck = int(uint64(deps.cfg.Group) % uint64(deps.cfg.RetentionTicks))
+	return p
+}
+
+// periodicJobs returns the components that propose commands on a timer. On a leader, they receive
+// ticks even while the Raft group is quiesced.
+func (p *partitionKind) periodicJobs() [3]replicaComponent {
+	return [...]replicaComponent{&p.retention, &p.compaction, &p.producerExpiry}
+}
+
+func (p *partitionKind) advanceTicks(ticks int) {
+	p.advanceJobs(ticks)
+	p.transactions.advanceWriteTimeouts(ticks)
+	p.checkOrphanedTransactionsIfDue(ticks)
+}
+
+func (p *partitionKind) advanceExpiryTimers(ticks int) {
+	p.advanceJobs(ticks)
+	p.checkOrphanedTransactionsIfDue(ticks)
+}
+
+func (p *partitionKind) advanceJobs(ticks int) {
+	for _, job := range p.periodicJobs() {
+		job.advanceTicks(ticks)
+	}
+}
+
+func (p *partitionKind) hasPendingWork() bool {
+	for _, job := range p.periodicJobs() {
+		if job.hasPendingWork() {
+			return true
+		}
+	}
+	return p.settingsChecker.hasPendingWork() || p.transactions.hasPendingWork()
+}
+
+func (p *partitionKind) shutdown() {
+	for _, job := range p.periodicJobs() {
+		job.shutdown()
+	}
+	p.transactions.deactivate(ErrStopped)
+}
+
+func (p *partitionKind) mustWake() bool { return p.transactions.hasPendingWork() }
+
+func (p *partitionKind) activateIfLeader() { p.transactions.serveWaitingIfLeader() }
+
+func (p *partitionKind) onLeadershipChanged() {
+	p.settingsChecker.invalidate()
+	p.compaction.cancelJob()
+	p.transactions.deactivate(p.notLeaderError())
+}
+
+func (p *partitionKind) onAppliedStateStored(i raftcore.Index) { p.compaction.onAppliedStateStored(i) }
+
+func (p *partitionKind) fillStatus(s *Status) {
+	if p.machine != nil {
+		s.LogTimeMillis = p.machine.LogTimeMillis()
+		s.OldestTransaction = p.machine.Transactions().OldestWithRecords()
+	}
+}
+
+func (p *partitionKind) prepareProposal(m *Propose) {
+	if m.FirstSentAgoMillis > 0 {
+		p.producerExpiry.markRetryWithEarliestOffset(m)
+	}
+
+	// An operator's command takes a revision that a running pass counts on. One command of the pass
+	// would be refused, and the next one wrongly accepted.
+	if m.Transaction == nil && partition.IsReplacement(m.Payload) {
+		p.compaction.cancelJob()
+	}
+}
+
+func (p *partitionKind) receiveTransactional(m Request) { p.transactions.receive(m) }
+
+func (p *partitionKind) releaseHeldReads() { p.settingsChecker.confirmLeadershipForRechecks() }
+
+func (p *partitionKind) failHeldReads() { p.settingsChecker.shutdown() }
