@@ -13,8 +13,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
+	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/transactions"
 	"github.com/multiraftd/multiraftd/router/outcome"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -24,7 +28,10 @@ const admissionRetryInterval = 5 * time.Millisecond
 
 // Appender is the broker's write path. Record batches from both gRPC and Kafka clients are
 // validated and admitted by [Appender.validateAndAdmit].
-type Appender struct{ *sharedDeps }
+type Appender struct {
+	deps      *operation.Deps
+	validator *batchValidator
+}
 
 // InFlightAppend tracks one record batch from its admission until its result is known.
 type InFlightAppend struct {
@@ -74,12 +81,12 @@ const (
 func (s *Appender) validateAndAdmit(
 	ctx context.Context, a *InFlightAppend, item *multiraftv1.AppendItem, mode backpressureMode, arrivedAt time.Time,
 ) error {
-	if err := s.backend.RoomFor(a.Replica); err != nil {
+	if err := s.deps.Backend.RoomFor(a.Replica); err != nil {
 		return err
 	}
 
 	if id := item.GetTransactionalId(); id != "" {
-		if err := checkTransactionalID(s.backend, id); err != nil {
+		if err := transactions.CheckTransactionalID(s.deps.Backend, id); err != nil {
 			return err
 		}
 		a.Msg.Transaction = &transaction.Writer{ID: id, AddsParticipant: true}
@@ -121,7 +128,7 @@ func (s *Appender) validateAndAdmit(
 		partition.MarkAsOldestUnacked(stored)
 	}
 
-	s.proposer.setPayload(&a.Proposal, stored, millisSinceFirstSent(item))
+	s.deps.Proposer.SetPayload(&a.Proposal, stored, millisSinceFirstSent(item))
 	if mode == blockIfOverloaded {
 		// This is a Kafka append, whose trace context is in the record headers. The span starts
 		// only here, because the headers are readable only after decompression.
@@ -130,16 +137,16 @@ func (s *Appender) validateAndAdmit(
 
 	a.Msg.ProducerTrace = a.Span.Above()
 	if mode == queueIfOverQuota || mode == skipQuotaCheck {
-		a.Msg.MailboxSpan = s.proposer.startDispatchSpan(a.Span)
+		a.Msg.MailboxSpan = s.deps.Proposer.StartDispatchSpan(a.Span)
 		return a.Admit(arrivedAt)
 	}
 
-	s.cfg.Counters.AppendsAdmitted.Add(1)
-	a.admittedAtNanos = s.cfg.Counters.Now()
+	s.deps.Config.Counters.AppendsAdmitted.Add(1)
+	a.admittedAtNanos = s.deps.Config.Counters.Now()
 	for {
-		err := s.proposer.admitAndSend(&a.Proposal, a.Span)
+		err := s.deps.Proposer.AdmitAndSend(&a.Proposal, a.Span)
 		if err == nil || mode != blockIfOverloaded || reason.FromError(err) != reason.Overloaded ||
-			s.callTracker.Sleep(ctx, admissionRetryInterval) != nil {
+			s.deps.CallTracker.Sleep(ctx, admissionRetryInterval) != nil {
 			return err
 		}
 	}
@@ -149,11 +156,11 @@ func (s *Appender) validateAndAdmit(
 func (s *Appender) chargeQuota(ctx context.Context, bytes int, mode backpressureMode) (wait time.Duration, err error) {
 	switch mode {
 	case queueIfOverQuota:
-		wait, err = s.admission.ChargeQuota(ctx, s.cfg.Quotas, bytes)
+		wait, err = s.deps.Admission.ChargeQuota(ctx, s.deps.Config.Quotas, bytes)
 	case sleepIfOverQuota:
-		err = s.admission.ChargeQuotaAndWait(ctx, s.cfg.Quotas, s.callTracker, bytes)
+		err = s.deps.Admission.ChargeQuotaAndWait(ctx, s.deps.Config.Quotas, s.deps.CallTracker, bytes)
 	case blockIfOverloaded:
-		s.cfg.Quotas.Count(ctx, access.Appends, bytes)
+		s.deps.Config.Quotas.Count(ctx, access.Appends, bytes)
 	}
 	return wait, err
 }
@@ -183,23 +190,23 @@ func (s *Appender) AppendOnce(
 		return nil, reason.InvalidField("item", "missing")
 	}
 
-	g, err := raftGroupOf(s.backend.Table(), it.GetTopicId(), it.GetPartition())
+	g, err := routing.RaftGroupOf(s.deps.Backend.Table(), it.GetTopicId(), it.GetPartition())
 	if err != nil {
 		return nil, err
 	}
 
-	return routeToLeaderWithRetry(ctx, s.routeFinder, g,
+	return routing.RouteToLeaderWithRetry(ctx, s.deps.Routes, g,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AppendOnceResponse, error) {
 			result := make(flow.ResultChan, 1)
 			a := &InFlightAppend{
 				Proposal: flow.Proposal{ResultReceiver: result, Replica: h},
-				Span:     SpanFromContext(ctx),
+				Span:     operation.SpanFromContext(ctx),
 			}
 			if err := s.validateAndAdmit(ctx, a, it, sleepIfOverQuota, time.Time{}); err != nil {
 				return nil, err
 			}
 
-			res, err := s.proposer.awaitResult(ctx, &a.Proposal, result)
+			res, err := s.deps.Proposer.AwaitResult(ctx, &a.Proposal, result)
 			if err != nil {
 				return nil, err
 			}
@@ -210,7 +217,8 @@ func (s *Appender) AppendOnce(
 			if err := s.validator.encodeRecordsForForwarding(it); err != nil {
 				return nil, err
 			}
-			return forwardToNode[multiraftv1.AppendOnceResponse](ctx, s.routeFinder, o, n, connLostOutcomeUnknown, req)
+			return routing.ForwardToNode[multiraftv1.AppendOnceResponse](ctx, s.deps.Routes, o, n,
+				routing.ConnLostOutcomeUnknown, req)
 		})
 }
 
@@ -228,7 +236,7 @@ func receiptFromResult(
 ) (*multiraftv1.Receipt, error) {
 	res.Outcome = partition.OutcomeForProducer(res.Outcome)
 	if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {
-		return nil, rejectedProposalError(res.Outcome)
+		return nil, clienterr.RejectedProposal(res.Outcome)
 	}
 
 	fsynced := res.FsyncedReplicas

@@ -11,6 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/routing"
 )
 
 // AppendPipeline validates the appends of one client stream and sends them to their replicas in
@@ -39,8 +41,8 @@ func (s *Appender) NewPipeline(ctx context.Context) *AppendPipeline {
 	return &AppendPipeline{
 		appender:   s,
 		ctx:        ctx,
-		origin:     OriginFromContext(ctx),
-		quotaQueue: s.admission.NewQuotaQueue(),
+		origin:     routing.OriginFromContext(ctx),
+		quotaQueue: s.deps.Admission.NewQuotaQueue(),
 	}
 }
 
@@ -49,9 +51,10 @@ func (s *Appender) NewPipeline(ctx context.Context) *AppendPipeline {
 // once for the whole message.
 func (p *AppendPipeline) BeginRequest() {
 	s := p.appender
-	p.routingTable, p.requestArrivedAt, p.requestArrivedAtNanos = s.backend.Table(), time.Now(), s.cfg.Counters.Now()
+	p.routingTable, p.requestArrivedAt, p.requestArrivedAtNanos =
+		s.deps.Backend.Table(), time.Now(), s.deps.Config.Counters.Now()
 	p.backpressure = skipQuotaCheck
-	if s.cfg.Quotas.Bound(p.ctx, access.Appends) {
+	if s.deps.Config.Quotas.Bound(p.ctx, access.Appends) {
 		p.backpressure = queueIfOverQuota
 	}
 }
@@ -60,26 +63,26 @@ func (p *AppendPipeline) BeginRequest() {
 // partition.
 func (p *AppendPipeline) Route(it *multiraftv1.AppendItem) (Route, error) {
 	s := p.appender
-	if s.callTracker.DrainStartedCtx.Err() != nil {
+	if s.deps.CallTracker.DrainStartedCtx.Err() != nil {
 		return Route{}, flow.ErrStopping()
 	}
 
-	g, err := raftGroupOf(p.routingTable, it.GetTopicId(), it.GetPartition())
+	g, err := routing.RaftGroupOf(p.routingTable, it.GetTopicId(), it.GetPartition())
 	if err != nil {
 		return Route{}, err
 	}
-	if err := authorizeTopic(p.ctx, s.sharedDeps, acl.Write, it.GetTopicId()); err != nil {
+	if err := operation.AuthorizeTopic(p.ctx, s.deps, acl.Write, it.GetTopicId()); err != nil {
 		return Route{}, err
 	}
 
 	if id := it.GetTransactionalId(); id != "" {
-		err := s.cfg.AccessGate.May(p.ctx, acl.Write, acl.Resource{Kind: acl.TransactionalID, Name: id})
+		err := s.deps.Config.AccessGate.May(p.ctx, acl.Write, acl.Resource{Kind: acl.TransactionalID, Name: id})
 		if err != nil {
 			return Route{}, err
 		}
 	}
 
-	return s.routeFinder.findLeader(p.routingTable, g, p.origin)
+	return s.deps.Routes.FindLeader(p.routingTable, g, p.origin)
 }
 
 // Admit validates an item and reserves in-flight capacity for it on the local replica h. The caller
@@ -97,7 +100,7 @@ func (p *AppendPipeline) ReserveForForwarding(a *InFlightAppend, it *multiraftv1
 	if err := p.appender.validator.encodeRecordsForForwarding(it); err != nil {
 		return err
 	}
-	a.NodeAdmission = p.appender.admission
+	a.NodeAdmission = p.appender.deps.Admission
 	a.Bytes = int64(proto.Size(it))
 	a.Msg.AdmittedAtNanos = p.requestArrivedAtNanos
 	return a.Admit(p.requestArrivedAt)
@@ -108,7 +111,7 @@ func (p *AppendPipeline) ReserveForForwarding(a *InFlightAppend, it *multiraftv1
 func (p *AppendPipeline) SendToReplicas(admitted []*flow.Proposal) {
 	p.routingTable = nil // an idle stream must not keep old metadata in memory
 	if len(admitted) > 0 {
-		p.appender.cfg.Counters.AppendsAdmitted.Add(uint64(len(admitted)))
+		p.appender.deps.Config.Counters.AppendsAdmitted.Add(uint64(len(admitted)))
 		p.quotaQueue.Send(admitted)
 	}
 }

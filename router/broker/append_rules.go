@@ -10,6 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/operation"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
@@ -46,7 +48,7 @@ func (s *Appender) applyTopicRules(
 		return stored, err
 	}
 
-	if !s.backend.Version().Has(raftcore.FeatureLogAppendTime) {
+	if !s.deps.Backend.Version().Has(raftcore.FeatureLogAppendTime) {
 		return nil, reason.Errorf(reason.NoLeader,
 			"cannot append to a topic with LogAppendTime yet: this node is still switching to cluster version %d",
 			raftcore.FeatureLogAppendTime.Version())
@@ -59,8 +61,9 @@ func (s *Appender) authorizeExplicitOffsets(ctx context.Context, it *multiraftv1
 	if it.GetBatch() == nil {
 		return reason.InvalidField("keep_offsets", "requires the batch field, because plain records have no offsets")
 	}
-	if !s.backend.Version().Has(raftcore.FeatureCompaction) {
-		return errNeedsUpgrade(s.backend, "appending a batch at its own offsets", raftcore.FeatureCompaction)
+	if !s.deps.Backend.Version().Has(raftcore.FeatureCompaction) {
+		return clienterr.NeedsUpgrade(s.deps.Backend, "appending a batch at its own offsets",
+			raftcore.FeatureCompaction)
 	}
 	return s.authorizeRestoredBatch(ctx, acl.Alter, it.GetTopicId())
 }
@@ -69,11 +72,11 @@ func (s *Appender) authorizeExplicitOffsets(ctx context.Context, it *multiraftv1
 // topic. It writes no audit event if the caller may. A restore from backup runs this check for
 // every batch, which would flood the audit log.
 func (s *Appender) authorizeRestoredBatch(ctx context.Context, op acl.Operation, topicID uint64) error {
-	t, _ := s.backend.Table().Meta.Topic(topicID)
-	if s.cfg.AccessGate.Allows(ctx, op, acl.Resource{Kind: acl.Topic, Name: t.GetName()}) {
+	t, _ := s.deps.Backend.Table().Meta.Topic(topicID)
+	if s.deps.Config.AccessGate.Allows(ctx, op, acl.Resource{Kind: acl.Topic, Name: t.GetName()}) {
 		return nil
 	}
-	return authorizeTopic(ctx, s.sharedDeps, op, topicID)
+	return operation.AuthorizeTopic(ctx, s.deps, op, topicID)
 }
 
 // checkKeysPresent returns an INVALID_BATCH error if a record of an uncompressed batch has no key.
@@ -108,8 +111,8 @@ func (s *Appender) checkTimestamps(
 	case !b.header.LogAppendTime && !rules.AffectsTimestamps():
 		return nil
 	case it.GetKeepTimestamps():
-		if b.header.LogAppendTime && !s.backend.Version().Has(raftcore.FeatureLogAppendTime) {
-			return errNeedsUpgrade(s.backend, "appending a batch of the timestamp type LogAppendTime",
+		if b.header.LogAppendTime && !s.deps.Backend.Version().Has(raftcore.FeatureLogAppendTime) {
+			return clienterr.NeedsUpgrade(s.deps.Backend, "appending a batch of the timestamp type LogAppendTime",
 				raftcore.FeatureLogAppendTime)
 		}
 		// KeepTimestamps skips the timestamp checks, so it requires the alter-configs permission. A

@@ -3,73 +3,17 @@ package broker
 import (
 	"context"
 	"sync"
-	"time"
 
-	"github.com/multiraftd/multiraftd/actors"
-	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/store"
-	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/admin"
+	"github.com/multiraftd/multiraftd/router/internal/consumergroups"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/internal/inspect"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
+	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/transactions"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
-
-// defaultCallTimeout is the timeout for a call whose client set no deadline.
-const defaultCallTimeout = 30 * time.Second
-
-// Backend is the part of dispatch.Core that the broker uses.
-type Backend interface {
-	Node() raftcore.NodeID
-	Table() *dispatch.Table
-	Dispatch(...dispatch.Routed)
-	View() (store.View, error)
-	RoomFor(*dispatch.Hosted) error
-	// LogPace returns the rate at which this node has recently written its Raft log, in bytes per
-	// second, or 0 if the rate is unknown.
-	LogPace() int64
-	// Liveness reports which nodes have sent messages recently.
-	Liveness() *dispatch.Liveness
-	// Findings returns the problems that keep this node's placement controller from moving or
-	// rebuilding replicas.
-	Findings() []actors.Finding
-	// Leader returns a Raft group's leader as known locally, without querying other nodes.
-	Leader(raftcore.GroupID) dispatch.Leader
-	// Time returns the cluster time: the time on which a majority of the nodes' clocks agree.
-	Time() actors.Time
-	// Version returns the cluster version, which determines the features that this node may use.
-	Version() raftcore.Version
-	// Raise requests an upgrade to a higher cluster version.
-	Raise(raftcore.Version)
-}
-
-// Config holds the dependencies and settings of a [Broker]. See router.ServicesConfig for the
-// documentation of most fields.
-type Config struct {
-	Backend        Backend
-	RemoteCaller   RemoteCaller // sends requests to other nodes
-	Counters       *dispatch.Counters
-	AccessGate     *access.Gate   // required
-	Quotas         *access.Quotas // required
-	DiskSpace      *actors.Space
-	ReplicasFailed <-chan struct{}
-
-	Tracer                 actors.Tracer // nil disables tracing
-	TraceFromRecordHeaders bool          // search record headers for trace contexts
-
-	// The next fields are included in this node's status responses.
-	ClusterID                               string
-	DisasterRecoveryNumber, NodeStartNumber uint64
-	AcceptsPlaintext                        bool
-	HasNodeCert                             func() bool
-	KafkaAddrs                              []string
-	KafkaListenerOpen                       func() bool
-
-	RecordBytesMax, BatchBytesMax                   int
-	NodeInFlightBytesMax, PartitionInFlightBytesMax int64
-	ResponseBufferBytesMax                          int
-	ElectionTimeout, LagMeasurementInterval         time.Duration
-}
 
 // Broker implements a node's operations, such as appends, reads and topic administration,
 // independently of the client protocol. Each field covers one area.
@@ -94,81 +38,59 @@ type Broker struct {
 	ResponseBuffer *flow.BufferLimiter // responses that clients have not read yet
 	LagMonitor     *lag.Monitor
 
-	deps            *sharedDeps
+	deps            *operation.Deps
+	statusCollector *inspect.Collector
+	directAdmin     *admin.Direct
 	backgroundLoops sync.WaitGroup
-}
-
-// sharedDeps holds the components that all broker operations use.
-type sharedDeps struct {
-	cfg             *Config
-	backend         Backend
-	callTracker     *flow.CallTracker
-	admission       *flow.Admission
-	routeFinder     *routeFinder
-	proposer        *proposer
-	validator       *batchValidator
-	statusCollector *statusCollector
 }
 
 // New returns a broker and starts two goroutines that run until Close. One fails proposals that
 // have timed out, and the other measures consumer lag.
 func New(cfg Config) *Broker {
-	d := &sharedDeps{
-		cfg:         &cfg,
-		backend:     cfg.Backend,
-		callTracker: flow.NewCallTracker(),
-		admission: flow.NewAdmission(flow.Config{
-			Dispatcher: cfg.Backend, Counters: cfg.Counters, ElectionTimeout: cfg.ElectionTimeout,
-			NodeInFlightBytesMax: cfg.NodeInFlightBytesMax, PartitionInFlightBytesMax: cfg.PartitionInFlightBytesMax,
-		}),
-		routeFinder: &routeFinder{backend: cfg.Backend, remoteCaller: cfg.RemoteCaller, accessGate: cfg.AccessGate},
-		validator:   &batchValidator{cfg: &cfg, backend: cfg.Backend},
-	}
+	d := operation.NewDeps(cfg)
+	validator := &batchValidator{cfg: d.Config, backend: d.Backend}
+	reader := &Reader{deps: d}
 
-	watch := lag.NewTracker(cfg.LagMeasurementInterval)
-	monitor := lag.NewMonitor(watch, cfg.Backend, lagClusterAdapter{d}, cfg.Tracer)
-	d.proposer = &proposer{cfg: &cfg, backend: cfg.Backend, callTracker: d.callTracker, admission: d.admission}
-	d.statusCollector = &statusCollector{
-		cfg:         &cfg,
-		backend:     cfg.Backend,
-		routeFinder: d.routeFinder,
-		proposer:    d.proposer,
-		lagTracker:  watch,
-	}
+	lagTracker := lag.NewTracker(cfg.LagMeasurementInterval)
+	groups, monitor := consumergroups.New(d, lagTracker)
+	collector := inspect.NewCollector(d, lagTracker)
+	admins := admin.New(&admin.Deps{Deps: d, Status: collector, Limits: validator, Logs: partitionLogs{reader}})
+
+	producerIDs := transactions.NewProducerIDAllocator(d)
+	localTransactions := transactions.NewLocal(d, producerIDs)
 
 	b := &Broker{
-		Appender: &Appender{d},
-		Reader:   &Reader{sharedDeps: d},
-		ProducerIDAllocator: &ProducerIDAllocator{
-			sharedDeps:  d,
-			reservedIDs: producerIDRange{semaphore: make(chan struct{}, 1)},
-		},
-		TopicAdmin:       &TopicAdmin{d},
-		PlacementAdmin:   &PlacementAdmin{d},
-		NodeAdmin:        &NodeAdmin{sharedDeps: d, removalSlot: make(chan struct{}, 1)},
-		StatusReporter:   &StatusReporter{d},
-		ConsumerGroups:   &ConsumerGroups{sharedDeps: d, lagTracker: watch, lagMonitor: monitor},
-		TransactionAdmin: &TransactionAdmin{d},
-		AccessAdmin:      &AccessAdmin{d},
-		CallTracker:      d.callTracker,
-		Admission:        d.admission,
-		ResponseBuffer:   flow.NewBufferLimiter(cfg.ResponseBufferBytesMax),
-		LagMonitor:       monitor,
-		deps:             d,
+		Appender:               &Appender{deps: d, validator: validator},
+		Reader:                 reader,
+		ProducerIDAllocator:    producerIDs,
+		TopicAdmin:             admins.Topics,
+		PlacementAdmin:         admins.Placement,
+		PackAdmin:              admins.Packs,
+		NodeAdmin:              admins.Nodes,
+		StatusReporter:         inspect.NewStatusReporter(d, collector),
+		ConsumerGroups:         groups,
+		TransactionAdmin:       transactions.NewAdmin(d),
+		AccessAdmin:            admins.Access,
+		LocalTransactions:      localTransactions,
+		TransactionalProducers: transactions.NewProducers(d, localTransactions),
+		CallTracker:            d.CallTracker,
+		Admission:              d.Admission,
+		ResponseBuffer:         flow.NewBufferLimiter(cfg.ResponseBufferBytesMax),
+		LagMonitor:             monitor,
+		deps:                   d,
+		statusCollector:        collector,
+		directAdmin:            admins.Direct,
 	}
 
-	b.LocalTransactions = &LocalTransactions{d, b.ProducerIDAllocator}
-	b.TransactionalProducers = &TransactionalProducers{d, b.LocalTransactions, b.ConsumerGroups}
-	b.PackAdmin = &PackAdmin{d, b.Reader}
-	b.backgroundLoops.Go(func() { d.admission.FailStuckProposalsLoop(d.callTracker.DrainEndedCtx) })
-	b.backgroundLoops.Go(func() { monitor.Run(d.callTracker.DrainStartedCtx) })
+	b.backgroundLoops.Go(func() { d.Admission.FailStuckProposalsLoop(d.CallTracker.DrainEndedCtx) })
+	b.backgroundLoops.Go(func() { monitor.Run(d.CallTracker.DrainStartedCtx) })
 	return b
 }
 
 // Close rejects new calls and waits briefly for the calls in flight. Appends that are still pending
 // then fail with OUTCOME_UNKNOWN. Close must be called only once.
 func (b *Broker) Close() {
-	b.CallTracker.Drain(b.deps.cfg.ReplicasFailed)
+	b.CallTracker.Drain(b.deps.Config.ReplicasFailed)
 	b.Admission.AbandonAllProposals()
 	b.backgroundLoops.Wait()
 }
@@ -181,13 +103,5 @@ func (b *Broker) NewBufferReservation(ctx context.Context) *flow.BufferReservati
 }
 
 func newBufferReservation(ctx context.Context, o *flow.BufferLimiter) *flow.BufferReservation {
-	return o.NewReservation(ctx, guard.ClientHost(ctx), OriginFromContext(ctx).ForwardedHops > 0)
-}
-
-// WithDefaultTimeout adds the default timeout to ctx if it has no deadline.
-func WithDefaultTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	if _, ok := ctx.Deadline(); ok {
-		return ctx, func() {}
-	}
-	return context.WithTimeout(ctx, defaultCallTimeout)
+	return o.NewReservation(ctx, guard.ClientHost(ctx), routing.OriginFromContext(ctx).ForwardedHops > 0)
 }

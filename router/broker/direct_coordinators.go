@@ -7,6 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -16,18 +17,18 @@ func (d *Direct) Coordinate(group string, r coordinator.Request) {
 	t := d.Table()
 	p, ok := t.Meta.CoordinatorOf(group)
 	if !ok {
-		r.Refuse(errNoCoordinators())
+		r.Refuse(clienterr.NoCoordinators())
 		return
 	}
 
 	g := raftcore.GroupID(t.Meta.Coordinators().GetPartitions()[p].GetGroupId())
-	to, err := d.deps.routeFinder.findLeader(t, g, RequestOrigin{NoForward: true})
+	to, err := d.deps.Routes.FindLeader(t, g, RequestOrigin{NoForward: true})
 	if err != nil {
 		r.Refuse(err)
 		return
 	}
 
-	d.deps.backend.Dispatch(dispatch.Routed{
+	d.deps.Backend.Dispatch(dispatch.Routed{
 		Group: to.LocalReplica.Group,
 		Msg:   &actors.ConsumerGroupRequest{Request: r},
 	})
@@ -39,11 +40,11 @@ func (d *Direct) CoordinateAll(newRequest func() coordinator.Request) (n int) {
 	t := d.Table()
 	for _, p := range t.Meta.Coordinators().GetPartitions() {
 		h, ok := t.Hosted(raftcore.GroupID(p.GetGroupId()))
-		if !ok || h.Board.Load() == nil || h.Board.Load().Leader != d.deps.backend.Node() {
+		if !ok || h.Board.Load() == nil || h.Board.Load().Leader != d.deps.Backend.Node() {
 			continue
 		}
 
-		d.deps.backend.Dispatch(dispatch.Routed{
+		d.deps.Backend.Dispatch(dispatch.Routed{
 			Group: h.Group,
 			Msg:   &actors.ConsumerGroupRequest{Request: newRequest()},
 		})
@@ -59,13 +60,13 @@ func (d *Direct) CoordinatorNode(ctx context.Context, group string) (leader raft
 	meta := d.Table().Meta
 	p, ok := meta.CoordinatorOf(group)
 	if !ok {
-		return 0, errNoCoordinators()
+		return 0, clienterr.NoCoordinators()
 	}
 
 	g := raftcore.GroupID(meta.Coordinators().GetPartitions()[p].GetGroupId())
-	d.deps.callTracker.PollUntil(ctx, func() bool {
-		leader = d.deps.backend.Leader(g).Node
-		return leader != 0 && !d.deps.backend.Liveness().MayBeDown(leader)
+	d.deps.CallTracker.PollUntil(ctx, func() bool {
+		leader = d.deps.Backend.Leader(g).Node
+		return leader != 0 && !d.deps.Backend.Liveness().MayBeDown(leader)
 	})
 	if leader == 0 {
 		return 0, reason.Errorf(reason.NoLeader,
@@ -79,6 +80,9 @@ func (d *Direct) Coordinates(group string) bool {
 	meta := d.Table().Meta
 	p, ok := meta.CoordinatorOf(group)
 	return ok &&
-		d.deps.backend.Leader(raftcore.GroupID(meta.Coordinators().GetPartitions()[p].GetGroupId())).Node ==
-			d.deps.backend.Node()
+		d.deps.Backend.Leader(raftcore.GroupID(meta.Coordinators().GetPartitions()[p].GetGroupId())).Node ==
+			d.deps.Backend.Node()
 }
+
+// Transactions returns the transaction coordinators of this node.
+func (d *Direct) Transactions() *LocalTransactions { return d.broker.LocalTransactions }

@@ -20,6 +20,19 @@
 // Requests and results are the multiraft.v1 protobuf messages, used as plain data, because other
 // types would only copy them. Flow control, health checks and consumer lag are in router/internal.
 //
+// # Layout
+//
+// This package implements appends and fetches. It exports the other operations through aliases of
+// types in router/internal:
+//
+//	admin           topics, nodes, placement, users and ACLs
+//	consumergroups  consumer groups
+//	transactions    transactions and producer IDs
+//	inspect         node and cluster status
+//
+// All operations build on three more packages there: routing (finding the leader and forwarding),
+// operation (requests to local replicas) and clienterr (errors for clients).
+//
 // # Callers' duties
 //
 // An adapter authenticates the client and puts it in the context with access.ContextWithCaller. The
@@ -40,8 +53,9 @@
 // the replica's status while they wait. All other calls have the client's deadline, or 30 s.
 //
 // A definite error means that the request had no effect. To keep that true, send a write with
-// callReplica or proposer.propose, which let package outcome classify its error. runAtLeader also
-// reports an unknown outcome for any error that follows a successful write.
+// operation.CallReplica or Proposer.Propose, which let package outcome classify its error.
+// routing.RunAtLeader also reports an unknown outcome for any error that follows a successful
+// write.
 //
 // # Forwarding
 //

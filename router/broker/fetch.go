@@ -16,6 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/internal/operation"
 	"github.com/multiraftd/multiraftd/router/internal/tailcache"
 	"github.com/multiraftd/multiraftd/router/outgoing"
 	"github.com/multiraftd/multiraftd/router/reason"
@@ -28,7 +29,7 @@ const replicaCatchUpTimeout = 5 * time.Second
 // Reader is the broker's fetch path: it reads records for both gRPC and Kafka clients. All reads go
 // through [readCursor.readChunk].
 type Reader struct {
-	*sharedDeps
+	deps             *operation.Deps
 	lastReadWaiterID atomic.Uint64
 	RackCounters     RackCounters
 	tailCache        tailcache.Cache
@@ -54,7 +55,8 @@ func (r *readCursor) countRackBytes(batches [][]byte) {
 		return
 	}
 
-	self, _ := r.reader.backend.Table().Meta.Node(r.reader.backend.Node()) // an unknown node is nil and has no rack
+	// An unknown node is nil and has no rack.
+	self, _ := r.reader.deps.Backend.Table().Meta.Node(r.reader.deps.Backend.Node())
 	if rack := self.GetRack(); rack == r.clientRack {
 		r.reader.RackCounters.sameRackBytes.Add(uint64(TotalBatchBytes(batches)))
 	} else if rack != "" {
@@ -113,7 +115,7 @@ type Records struct {
 // reached the local replica yet.
 func (r *readCursor) readChunk() (c Records, err error) {
 	began := time.Now()
-	c, err = r.readFromCacheOrStore(r.reader.cfg.Quotas.AtOnce(r.ctx, access.Reads, r.chunkBytesMax))
+	c, err = r.readFromCacheOrStore(r.reader.deps.Config.Quotas.AtOnce(r.ctx, access.Reads, r.chunkBytesMax))
 	var out *partition.OutOfRangeError
 	if errors.As(err, &out) && out.Offset > out.HighWatermark {
 		return Records{}, nil
@@ -129,12 +131,12 @@ func (r *readCursor) readChunk() (c Records, err error) {
 	}
 
 	for _, b := range c.Batches {
-		r.reader.cfg.Counters.ReadBytes.Add(uint64(len(b)))
+		r.reader.deps.Config.Counters.ReadBytes.Add(uint64(len(b)))
 	}
 
-	r.reader.cfg.Counters.ReadBatches.Add(uint64(len(c.Batches)))
+	r.reader.deps.Config.Counters.ReadBatches.Add(uint64(len(c.Batches)))
 	if len(c.Batches) > 0 {
-		r.reader.cfg.Counters.Read.Observe(time.Since(began).Nanoseconds())
+		r.reader.deps.Config.Counters.Read.Observe(time.Since(began).Nanoseconds())
 	}
 	return c, nil
 }
@@ -201,7 +203,7 @@ func (r *readCursor) trimToEndOffset(c *partition.Chunk) error {
 // withStoreView calls f with a read view of the store. If f returns a corruption error,
 // withStoreView also notifies the replica.
 func (r *readCursor) withStoreView(f func(v store.View, prefix []byte, generation uint64) error) error {
-	v, err := r.reader.backend.View()
+	v, err := r.reader.deps.Backend.View()
 	if err != nil {
 		return err
 	}
@@ -212,7 +214,7 @@ func (r *readCursor) withStoreView(f func(v store.View, prefix []byte, generatio
 	}
 
 	if corruption := store.AsCorruptionError(r.replica.Group, err); corruption != nil {
-		r.reader.backend.Dispatch(dispatch.Routed{
+		r.reader.deps.Backend.Dispatch(dispatch.Routed{
 			Group: r.replica.Group,
 			Msg:   &actors.CorruptionDetected{Err: corruption},
 		})
@@ -242,13 +244,13 @@ func (r *readCursor) withDecompressionLimit(
 	return r.withRaftEntrySource(f)
 }
 
-func (r *readCursor) localLogBounds() (b logBounds, err error) {
+func (r *readCursor) localLogBounds() (b operation.LogBounds, err error) {
 	err = r.withStoreView(func(v store.View, prefix []byte, _ uint64) (err error) {
 		s, err := partition.LoadSummary(v, prefix)
-		b.logStart = s.LogStart
-		b.lastStableOffset = s.LastStable
-		b.highWatermark = s.HighWatermark
-		b.compactedUpToOffset = s.CleanEnd
+		b.LogStart = s.LogStart
+		b.LastStableOffset = s.LastStable
+		b.HighWatermark = s.HighWatermark
+		b.CompactedUpToOffset = s.CleanEnd
 		return err
 	})
 	return b, err
@@ -276,7 +278,7 @@ func (r *readCursor) awaitOffset(o raftcore.Offset, stable bool) error {
 
 	id := r.reader.lastReadWaiterID.Add(1)
 	reply := make(chan error, 1)
-	r.reader.backend.Dispatch(dispatch.Routed{
+	r.reader.deps.Backend.Dispatch(dispatch.Routed{
 		Group: r.replica.Group,
 		Msg:   &actors.WaitReadableRequest{ID: id, Offset: o, WaitForLastStable: stable, Reply: reply},
 	})
@@ -291,7 +293,10 @@ func (r *readCursor) awaitOffset(o raftcore.Offset, stable bool) error {
 		case err := <-reply:
 			return err
 		case <-r.ctx.Done():
-			r.reader.backend.Dispatch(dispatch.Routed{Group: r.replica.Group, Msg: &actors.CancelWaitReadable{ID: id}})
+			r.reader.deps.Backend.Dispatch(dispatch.Routed{
+				Group: r.replica.Group,
+				Msg:   &actors.CancelWaitReadable{ID: id},
+			})
 			return r.ctx.Err()
 		case now := <-ticker.C:
 			st := r.replica.Board.Load()
@@ -299,10 +304,10 @@ func (r *readCursor) awaitOffset(o raftcore.Offset, stable bool) error {
 				lastLed = now
 			}
 
-			err := cmp.Or(r.reader.cfg.AccessGate.CheckAuthenticated(r.ctx),
+			err := cmp.Or(r.reader.deps.Config.AccessGate.CheckAuthenticated(r.ctx),
 				r.checkReplicaUsable(o, stable, st, now.Sub(began), now.Sub(lastLed)), r.checkFollowerInSync())
 			if err != nil {
-				r.reader.backend.Dispatch(dispatch.Routed{
+				r.reader.deps.Backend.Dispatch(dispatch.Routed{
 					Group: r.replica.Group,
 					Msg:   &actors.CancelWaitReadable{ID: id},
 				})
@@ -323,14 +328,14 @@ func (r *readCursor) checkReplicaUsable(
 	switch {
 	case st.Failure != "":
 		return reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s",
-			r.replica.Group, r.reader.backend.Node(), st.Failure)
+			r.replica.Group, r.reader.deps.Backend.Node(), st.Failure)
 	case o < existingEnd && waited > replicaCatchUpTimeout:
 		return reason.Errorf(reason.NoLeader, "the replica on node %d is lagging: "+
 			"its high watermark is %d and its last stable offset is %d, but the read needs offset %d",
-			r.reader.backend.Node(), st.HighWatermark, st.LastStable, o)
-	case leaderlessFor > leaderWaitElectionTimeouts*r.reader.cfg.ElectionTimeout:
+			r.reader.deps.Backend.Node(), st.HighWatermark, st.LastStable, o)
+	case leaderlessFor > leaderWaitElectionTimeouts*r.reader.deps.Config.ElectionTimeout:
 		return reason.Errorf(reason.NoLeader, "cannot read from the replica on node %d: the partition has no leader",
-			r.reader.backend.Node())
+			r.reader.deps.Backend.Node())
 	}
 
 	return nil

@@ -9,6 +9,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 )
 
 // ReplicaSelector decides which replica serves a consumer that has named its rack (KIP-392). It
@@ -20,12 +21,12 @@ func NewReplicaSelector(d *Direct) ReplicaSelector { return ReplicaSelector{d} }
 
 // FollowerFetchEnabled reports whether the cluster version allows followers to serve consumers.
 func (s ReplicaSelector) FollowerFetchEnabled() bool {
-	return s.direct.deps.backend.Version().Has(raftcore.FeatureFollowerFetch)
+	return s.direct.deps.Backend.Version().Has(raftcore.FeatureFollowerFetch)
 }
 
 // LocalRack returns this node's rack, or "" if it has none.
 func (s ReplicaSelector) LocalRack() string {
-	n, _ := s.direct.Table().Meta.Node(s.direct.deps.backend.Node()) // an unknown node is nil and has no rack
+	n, _ := s.direct.Table().Meta.Node(s.direct.deps.Backend.Node()) // an unknown node is nil and has no rack
 	return n.GetRack()
 }
 
@@ -33,7 +34,7 @@ func (s ReplicaSelector) LocalRack() string {
 // Each such node has an in-sync voter of the partition, is not draining or stopping, and has been
 // reachable for an election timeout.
 func (s ReplicaSelector) FollowersInRack(l *Led, rack string) []*metav1.Node {
-	b := s.direct.deps.backend
+	b := s.direct.deps.Backend
 	return followersInRack(l.replica.Board.Load(), rack, func(id raftcore.NodeID) *metav1.Node {
 		return lookupHealthyNode(b, id)
 	})
@@ -66,7 +67,7 @@ func lookupHealthyNode(b Backend, id raftcore.NodeID) *metav1.Node {
 // this node. If there is no current leader and orLastKnown is true, it uses the last leader that
 // the local replica knew.
 func (s ReplicaSelector) RemoteLeaderNode(p *metav1.Partition, orLastKnown bool) raftcore.NodeID {
-	backend := s.direct.deps.backend
+	backend := s.direct.deps.Backend
 	g := raftcore.GroupID(p.GetGroupId())
 	leader := backend.Leader(g).Node
 	if h, hosted := backend.Table().Hosted(g); leader == 0 && orLastKnown && hosted {
@@ -87,7 +88,7 @@ func (s ReplicaSelector) RemoteLeaderNode(p *metav1.Partition, orLastKnown bool)
 // If uncommitted is true, reads end at the high watermark and include aborted records. Reads always
 // include transaction markers.
 func (s ReplicaSelector) Follower(w *PartitionWatch, partitionNumber int32, uncommitted bool) *Follower {
-	if w.replica == nil || !w.replica.ServesFollowerReads(s.direct.deps.backend.Version()) {
+	if w.replica == nil || !w.replica.ServesFollowerReads(s.direct.deps.Backend.Version()) {
 		return nil
 	}
 
@@ -132,7 +133,7 @@ func (f *Follower) Read(ctx context.Context, from raftcore.Offset, bytesMax int)
 		return Records{}, partition.CheckFollowerFetchOffset(from, outside.LogStart, outside.HighWatermark)
 	}
 	if err != nil || len(c.Batches) > 0 || c.Next > from {
-		return c, toClientError(f.localReader.reader.backend, err)
+		return c, clienterr.From(f.localReader.reader.deps.Backend, err)
 	}
 	return f.ReadBoundsOnly(ctx, from)
 }
@@ -163,7 +164,7 @@ func (f *Follower) CheckLastFetchedEpoch(ctx context.Context, term uint64, from 
 		return err
 	}
 	if d, err := f.localReader.findDivergenceInStore(r, term, from); d == nil {
-		return toClientError(f.localReader.reader.backend, err)
+		return clienterr.From(f.localReader.reader.deps.Backend, err)
 	}
 	return partition.ErrFetchFromLeader
 }

@@ -7,14 +7,14 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
-	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
-	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
+	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/routing"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -32,7 +32,7 @@ type Led struct {
 	// WithMarkers, they include the markers (see partition.ReadOptions).
 	Uncommitted, WithMarkers bool
 
-	linearizableBounds *logBounds // cached ReadIndex result; nil until first needed
+	linearizableBounds *operation.LogBounds // cached ReadIndex result; nil until first needed
 }
 
 // Led returns the handle for a partition that this node leads. It returns an error if this node is
@@ -50,12 +50,12 @@ func (d *Direct) Led(topic string, partitionNumber int32) (*Led, error) {
 func (d *Direct) LedByID(topicID uint64, partitionNumber int32) (*Led, error) {
 	table := d.Table()
 	// A negative partition number becomes a huge uint32, which the lookup rejects.
-	g, err := raftGroupOf(table, topicID, uint32(partitionNumber))
+	g, err := routing.RaftGroupOf(table, topicID, uint32(partitionNumber))
 	if err != nil {
 		return nil, err
 	}
 
-	r, err := d.deps.routeFinder.findLeader(table, g, RequestOrigin{NoForward: true})
+	r, err := d.deps.Routes.FindLeader(table, g, RequestOrigin{NoForward: true})
 	if err != nil {
 		return nil, err
 	}
@@ -70,96 +70,12 @@ func (d *Direct) LedByID(topicID uint64, partitionNumber int32) (*Led, error) {
 	}, nil
 }
 
-// Appending is an append that has passed admission control and whose result is pending.
-type Appending struct {
-	leaderPartition *Led
-	inFlight        InFlightAppend
-	result          flow.ResultChan
-}
-
-// AppendOptions holds the optional properties of an append.
-type AppendOptions struct {
-	// OldestUnacked marks the batch as its producer's oldest unacknowledged batch. If the partition
-	// has no state for that producer, it then accepts the batch with any sequence number. Set it
-	// only if the producer will never resend an earlier batch.
-	OldestUnacked bool
-	// Transaction identifies the transaction of a transactional batch, and is required for such a
-	// batch. The broker sets its Producer field from the batch header.
-	Transaction *transaction.Writer
-}
-
-// Append submits a batch and does not wait for its commit. It blocks only while the node is
-// overloaded. Appends to one partition are stored in call order. The caller must not use batch
-// afterward.
-func (l *Led) Append(ctx context.Context, batch []byte) (*Appending, error) {
-	return l.AppendWithOptions(ctx, batch, AppendOptions{})
-}
-
-// AppendWithOptions is like Append, with options.
-func (l *Led) AppendWithOptions(ctx context.Context, batch []byte, opts AppendOptions) (*Appending, error) {
-	a := &Appending{leaderPartition: l, result: make(flow.ResultChan, 1)}
-	a.inFlight.isOldestUnackedBatch = opts.OldestUnacked
-	a.inFlight.Msg.Transaction = opts.Transaction
-	a.inFlight.ResultReceiver = a.result
-	a.inFlight.Replica = l.replica
-
-	err := l.appender.validateAndAdmit(ctx, &a.inFlight, l.newAppendItem(batch), blockIfOverloaded, time.Time{})
-	if err != nil {
-		a.inFlight.Span.Fail(err)
-		a.inFlight.Span.End()
-		return nil, l.countAppendFailure(err)
-	}
-	return a, nil
-}
-
-func (l *Led) newAppendItem(batch []byte) *multiraftv1.AppendItem {
-	return &multiraftv1.AppendItem{
-		TopicId:   l.topicID,
-		Partition: l.partition,
-		Content:   &multiraftv1.AppendItem_Batch{Batch: batch},
-	}
-}
-
-// countAppendFailure converts a non-nil err to a client error and counts it as a rejected append.
-func (l *Led) countAppendFailure(err error) error {
-	if err = toClientError(l.reader.backend, err); err != nil {
-		l.reader.cfg.Counters.AppendsRefused[reason.FromError(err)].Add(1)
-	}
-	return err
-}
-
-// Wait returns the result of the append. If ctx ends first, the error is OUTCOME_UNKNOWN.
-func (a *Appending) Wait(ctx context.Context) (*multiraftv1.Receipt, error) {
-	receipt, err := a.awaitReceipt(ctx)
-	if a.inFlight.Span != nil {
-		a.inFlight.Span.Set(ReceiptAttrs(receipt)...).Fail(err)
-		a.inFlight.Span.End()
-	}
-	return receipt, err
-}
-
-func (a *Appending) awaitReceipt(ctx context.Context) (*multiraftv1.Receipt, error) {
-	res, err := a.leaderPartition.reader.proposer.awaitResult(ctx, &a.inFlight.Proposal, a.result)
-	if ctx.Err() != nil && err != nil {
-		err = actors.ErrOutcomeUnknown
-	}
-	if err != nil {
-		return nil, a.leaderPartition.countAppendFailure(err)
-	}
-
-	receipt, err := a.inFlight.BuildReceipt(a.leaderPartition.partition, res)
-	if err == nil && res.CompletedAtNanos != 0 {
-		a.leaderPartition.reader.cfg.Counters.Append.Observe(res.CompletedAtNanos - a.inFlight.admittedAtNanos)
-	}
-	return receipt, a.leaderPartition.countAppendFailure(err)
-}
-
 // Read returns committed batches, starting with the batch that contains offset from. bytesMax is a
 // soft limit: at least one batch is returned if any is available.
 func (l *Led) Read(ctx context.Context, from raftcore.Offset, bytesMax int) (Records, error) {
 	c, err := l.readLocal(ctx, from, bytesMax)
 	if err != nil || len(c.Batches) > 0 || c.Next > from {
-		return c, toClientError(l.reader.backend, err)
+		return c, clienterr.From(l.reader.deps.Backend, err)
 	}
 	return l.ReadBoundsOnly(ctx, from)
 }
@@ -193,7 +109,7 @@ func (l *Led) ReadBoundsOnly(ctx context.Context, from raftcore.Offset) (Records
 			HighWatermark: b.HighWatermark,
 			LogStart:      b.LogStart,
 		},
-	}, toClientError(l.reader.backend, err)
+	}, clienterr.From(l.reader.deps.Backend, err)
 }
 
 // MayHaveRecords reports whether a read at the given offset might return records. A false result is
@@ -253,7 +169,7 @@ func (l *Led) FindDivergence(ctx context.Context, term uint64, from raftcore.Off
 		}
 	}
 
-	return d, toClientError(l.reader.backend, err)
+	return d, clienterr.From(l.reader.deps.Backend, err)
 }
 
 func (l *Led) findDivergenceInStore(r *readCursor, term uint64, from raftcore.Offset) (*Divergence, error) {
@@ -286,18 +202,18 @@ func (l *Led) checkFetchOffset(ctx context.Context, offset raftcore.Offset, loca
 		return local, err
 	}
 
-	l.reader.proposer.confirmLeadership(ctx, l)
+	l.reader.confirmLeadership(ctx, l)
 	confirmed := l.linearizableBounds
-	if confirmed.err != nil {
-		return local, confirmed.err
+	if confirmed.Err != nil {
+		return local, confirmed.Err
 	}
 
 	latest := Offsets{
 		local.LogStart,
-		max(local.LastStable, confirmed.lastStableOffset),
-		max(local.HighWatermark, confirmed.highWatermark),
+		max(local.LastStable, confirmed.LastStableOffset),
+		max(local.HighWatermark, confirmed.HighWatermark),
 	}
-	return latest, partition.CheckFetchOffset(offset, local.LogStart, local.HighWatermark, confirmed.highWatermark)
+	return latest, partition.CheckFetchOffset(offset, local.LogStart, local.HighWatermark, confirmed.HighWatermark)
 }
 
 // Offsets holds the log start offset, last stable offset and high watermark of a partition.
@@ -316,7 +232,7 @@ func (l *Led) Offsets(ctx context.Context) (Offsets, error) {
 	}
 
 	b, err := r.localLogBounds()
-	return Offsets{b.logStart, b.lastStableOffset, b.highWatermark}, toClientError(l.reader.backend, err)
+	return Offsets{b.LogStart, b.LastStableOffset, b.HighWatermark}, clienterr.From(l.reader.deps.Backend, err)
 }
 
 // Bounds is like Offsets, but returns only the log start offset and the high watermark.
@@ -338,7 +254,7 @@ func (l *Led) newCursor(ctx context.Context) (*readCursor, error) {
 // FetchedBy records that a consumer is fetching the partition from the given offset. The lag
 // monitor uses this to diagnose why a consumer group is lagging.
 func (l *Led) FetchedBy(fetcher Fetcher, from raftcore.Offset) {
-	lag.RecordFetch(l.replica, l.reader.cfg.Tracer, fetcher, nil, from)
+	lag.RecordFetch(l.replica, l.reader.deps.Config.Tracer, fetcher, nil, from)
 }
 
 // FetchedInSession is like FetchedBy: it records a consumer's fetch for lag monitoring. w is the
@@ -346,7 +262,7 @@ func (l *Led) FetchedBy(fetcher Fetcher, from raftcore.Offset) {
 // session also counts as a fetch of this partition, until w is stopped.
 func (l *Led) FetchedInSession(fetcher Fetcher, session *SessionActivity, w *PartitionWatch, from raftcore.Offset) {
 	w.session = session
-	lag.RecordFetch(l.replica, l.reader.cfg.Tracer, fetcher, session, from)
+	lag.RecordFetch(l.replica, l.reader.deps.Config.Tracer, fetcher, session, from)
 }
 
 // Fetcher identifies a consumer that fetches records.

@@ -3,13 +3,20 @@ package broker
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
+	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 const (
@@ -38,9 +45,9 @@ func (l *Led) newLinearizableCursor(ctx context.Context) (*readCursor, error) {
 		return nil, err
 	}
 
-	l.reader.proposer.confirmLeadership(ctx, l)
-	if l.linearizableBounds.err != nil {
-		return nil, l.linearizableBounds.err
+	l.reader.confirmLeadership(ctx, l)
+	if l.linearizableBounds.Err != nil {
+		return nil, l.linearizableBounds.Err
 	}
 	return r, r.awaitReadable(actors.AllAppliedRecords)
 }
@@ -54,10 +61,10 @@ func (l *Led) LogStart() raftcore.Offset { return l.replica.Board.Load().LogStar
 func (l *Led) CurrentOffsets(ctx context.Context) (Offsets, error) {
 	r, err := l.newLinearizableCursor(ctx)
 	if err != nil {
-		return Offsets{}, toClientError(l.reader.backend, err)
+		return Offsets{}, clienterr.From(l.reader.deps.Backend, err)
 	}
 	b, err := r.localLogBounds()
-	return Offsets{b.logStart, b.lastStableOffset, b.highWatermark}, toClientError(l.reader.backend, err)
+	return Offsets{b.LogStart, b.LastStableOffset, b.HighWatermark}, clienterr.From(l.reader.deps.Backend, err)
 }
 
 // CurrentBounds is like CurrentOffsets, but returns only the log start offset and the high watermark.
@@ -88,7 +95,7 @@ func (l *Led) findByTime(
 ) (t partition.Timed, ok bool, err error) {
 	r, err := l.newLinearizableCursor(ctx)
 	if err != nil {
-		return t, false, toClientError(l.reader.backend, err)
+		return t, false, clienterr.From(l.reader.deps.Backend, err)
 	}
 
 	budget, cancel := context.WithTimeout(ctx, timeIndexBuildTimeout)
@@ -100,13 +107,13 @@ func (l *Led) findByTime(
 			return err
 		})
 		if !errors.Is(err, partition.ErrTimeIndexIncomplete) {
-			return t, ok, toClientError(l.reader.backend, err)
+			return t, ok, clienterr.From(l.reader.deps.Backend, err)
 		}
 		if budget.Err() != nil {
 			return t, false, err
 		}
 		if err := l.buildNextTimeIndexBlock(ctx, budget, r); err != nil {
-			return t, false, toClientError(l.reader.backend, err)
+			return t, false, clienterr.From(l.reader.deps.Backend, err)
 		}
 	}
 }
@@ -139,12 +146,12 @@ func (l *Led) buildNextTimeIndexBlock(ctx, indexCtx context.Context, r *readCurs
 // proposeAndAwaitStored proposes an internal command, which clients cannot send, and waits until
 // its effect is visible in the store.
 func (l *Led) proposeAndAwaitStored(ctx context.Context, r *readCursor, payload []byte) (raftcore.Outcome, error) {
-	res, err := l.reader.proposer.propose(ctx, l.replica, payload)
+	res, err := l.reader.deps.Proposer.Propose(ctx, l.replica, payload)
 	if err != nil {
 		return raftcore.Outcome{}, err
 	}
 	if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {
-		return raftcore.Outcome{}, rejectedProposalError(res.Outcome)
+		return raftcore.Outcome{}, clienterr.RejectedProposal(res.Outcome)
 	}
 
 	look := time.NewTicker(entryAppliedPollInterval)
@@ -170,7 +177,7 @@ func (l *Led) proposeAndAwaitStored(ctx context.Context, r *readCursor, payload 
 // DeleteRecords deletes the records before an offset on all replicas and returns the new log start
 // offset. Pass OffsetHighWatermark to delete all records.
 func (l *Led) DeleteRecords(ctx context.Context, before raftcore.Offset) (raftcore.Offset, error) {
-	ctx, call := l.reader.routeFinder.startAuditedCall(ctx, &audit.DeleteRecordsRequest{
+	ctx, call := l.reader.deps.Routes.StartAuditedCall(ctx, &audit.DeleteRecordsRequest{
 		TopicID:   l.topicID,
 		Partition: l.partition,
 		Before:    int64(before),
@@ -178,23 +185,23 @@ func (l *Led) DeleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 
 	// Audit the call as having changed nothing, unless deleteRecords proposes a truncation.
 	audit.SetChangedNothing(ctx, true)
-	start, err := runOperation(ctx, func(ctx context.Context) (raftcore.Offset, error) {
+	start, err := routing.RunOperation(ctx, func(ctx context.Context) (raftcore.Offset, error) {
 		return l.deleteRecords(ctx, before)
 	})
-	err = toClientError(l.reader.backend, err)
+	err = clienterr.From(l.reader.deps.Backend, err)
 	call.LogIfSucceeded(nil, err)
 	call.End(err)
 	return start, err
 }
 
 func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftcore.Offset, error) {
-	ends, err := l.reader.proposer.linearizableLogBounds(ctx, false, l.replica.Group)
+	ends, err := l.reader.deps.Proposer.LinearizableLogBounds(ctx, false, l.replica.Group)
 	if err != nil {
 		return 0, err
 	}
 
-	start := ends[0].logStart
-	high := ends[0].highWatermark
+	start := ends[0].LogStart
+	high := ends[0].HighWatermark
 	if before == OffsetHighWatermark {
 		before = high
 	}
@@ -237,5 +244,43 @@ func (l *Led) EpochEnd(ctx context.Context, term uint64) (last uint64, end raftc
 			return err
 		})
 	}
-	return last, end, toClientError(l.reader.backend, err)
+	return last, end, clienterr.From(l.reader.deps.Backend, err)
+}
+
+// confirmLeadership runs a Raft ReadIndex on the partitions concurrently, and caches the resulting
+// offsets in each partition's linearizableBounds. It skips partitions that already have cached
+// offsets.
+func (s *Reader) confirmLeadership(ctx context.Context, partitions ...*Led) {
+	partitions = slices.DeleteFunc(slices.Clone(partitions), func(l *Led) bool {
+		return l == nil || l.linearizableBounds != nil
+	})
+	if len(partitions) == 0 {
+		return
+	}
+
+	items := make([]dispatch.Routed, len(partitions))
+	replies := make([]operation.LogBoundsReply, len(partitions))
+	for i, l := range partitions {
+		replies[i] = make(operation.LogBoundsReply, 1)
+		items[i] = dispatch.Routed{Group: l.replica.Group, Msg: &actors.ReadEndOffset{Reply: replies[i]}}
+	}
+
+	s.deps.Backend.Dispatch(items...)
+	ctx, cancel := context.WithTimeout(ctx, operation.DefaultTimeout)
+	defer cancel()
+
+	for i, l := range partitions {
+		select {
+		case b := <-replies[i]:
+			l.linearizableBounds = &b
+		case <-ctx.Done():
+			l.linearizableBounds = &operation.LogBounds{
+				Err: reason.Errorf(reason.NoLeader,
+					"the leader of Raft group %d cannot reach a majority of the replicas to confirm that it "+
+						"is still the leader", l.replica.Group),
+			}
+		case <-s.deps.CallTracker.DrainEndedCtx.Done():
+			l.linearizableBounds = &operation.LogBounds{Err: flow.ErrStopping()}
+		}
+	}
 }

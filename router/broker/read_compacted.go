@@ -8,6 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/router/internal/operation"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -19,17 +20,17 @@ import (
 //  1. A lagging replica serves the key's old value.
 //  2. The replica catches up to a state in which compaction has removed the key's tombstone.
 //  3. The client reads on, and never receives the tombstone.
-func (r *readCursor) awaitCompactionCatchUp(cleanEnd raftcore.Offset) (local logBounds, err error) {
+func (r *readCursor) awaitCompactionCatchUp(cleanEnd raftcore.Offset) (local operation.LogBounds, err error) {
 	ctx, cancel := context.WithTimeout(r.ctx, replicaCatchUpTimeout)
 	defer cancel()
 
-	if !r.reader.callTracker.PollUntil(ctx, func() bool {
+	if !r.reader.deps.CallTracker.PollUntil(ctx, func() bool {
 		local, err = r.localLogBounds()
-		return err != nil || partition.IsCompactionCaughtUp(local.compactedUpToOffset, cleanEnd)
+		return err != nil || partition.IsCompactionCaughtUp(local.CompactedUpToOffset, cleanEnd)
 	}) {
 		return local, reason.Errorf(reason.NoLeader,
 			"the replica on node %d is lagging: it is compacted up to offset %d, but the leader up to offset %d",
-			r.reader.backend.Node(), local.compactedUpToOffset, cleanEnd)
+			r.reader.deps.Backend.Node(), local.CompactedUpToOffset, cleanEnd)
 	}
 
 	return local, err

@@ -69,12 +69,12 @@ func (b fixedVersionBackend) Version() raftcore.Version { return b.version }
 func TestRackAwareReadNeedsInSyncReplica(t *testing.T) {
 	t.Parallel()
 	reader := newBroker(t, Config{}).Reader
-	backend := reader.backend
+	backend := reader.deps.Backend
 	replica := &dispatch.Hosted{Board: new(actors.Board)}
 	replica.Board.Fail(2, 1, 1, "broken")
 
 	cursor := func(rack string, v raftcore.Version) *readCursor {
-		reader.backend = fixedVersionBackend{backend, v}
+		reader.deps.Backend = fixedVersionBackend{backend, v}
 		return &readCursor{reader: reader, replica: replica, clientRack: rack}
 	}
 	wantReason(t, cursor("a", raftcore.LatestSupportedVersion).awaitReadable(0), reason.NoLeader)

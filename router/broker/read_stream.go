@@ -18,6 +18,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
+	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/routing"
 	"github.com/multiraftd/multiraftd/router/outgoing"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -51,12 +53,12 @@ type ReadSink interface {
 // request with Broker.CallTracker.BeginReadCall.
 func (s *Reader) Read(ctx context.Context, req *multiraftv1.ReadRequest, out ReadSink) error {
 	if err := cmp.Or(validateReadRequest(req),
-		authorizeTopic(ctx, s.sharedDeps, acl.Read, req.GetTopicId())); err != nil {
+		operation.AuthorizeTopic(ctx, s.deps, acl.Read, req.GetTopicId())); err != nil {
 		return err
 	}
 
-	t := s.backend.Table()
-	g, err := raftGroupOf(t, req.GetTopicId(), req.GetPartition())
+	t := s.deps.Backend.Table()
+	g, err := routing.RaftGroupOf(t, req.GetTopicId(), req.GetPartition())
 	if err != nil {
 		return err
 	}
@@ -138,14 +140,14 @@ func (s *Reader) relayRead(
 	req *multiraftv1.ReadRequest,
 	out ReadSink,
 ) error {
-	o := OriginFromContext(ctx)
-	otherwise := reason.Errorf(reason.NotLeader, "Raft group %d has no replica on node %d", g, s.backend.Node())
+	o := routing.OriginFromContext(ctx)
+	otherwise := reason.Errorf(reason.NotLeader, "Raft group %d has no replica on node %d", g, s.deps.Backend.Node())
 	if st != nil {
 		otherwise = reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s",
-			g, s.backend.Node(), st.Failure)
+			g, s.deps.Backend.Node(), st.Failure)
 	}
 
-	r, err := s.routeFinder.routeToOtherReplica(t, g, o, otherwise)
+	r, err := s.deps.Routes.RouteToOtherReplica(t, g, o, otherwise)
 	if err != nil {
 		return err
 	}
@@ -166,22 +168,22 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 		return nil, err
 	}
 
-	req, err = r.rewindAfterDisasterRecovery(req, local.logStart)
+	req, err = r.rewindAfterDisasterRecovery(req, local.LogStart)
 	if err != nil {
 		return nil, err
 	}
 
 	end := local
 	if needsLeaderLogBounds(req, r.readableEndOffset(local)) || r.topic.GetConfig().GetCompacting() ||
-		local.compactedUpToOffset > 0 {
+		local.CompactedUpToOffset > 0 {
 		end, err = r.fetchLeaderLogBounds()
 		if err != nil {
 			return nil, err
 		}
 	}
 
-	if !partition.IsCompactionCaughtUp(local.compactedUpToOffset, end.compactedUpToOffset) {
-		local, err = r.awaitCompactionCatchUp(end.compactedUpToOffset)
+	if !partition.IsCompactionCaughtUp(local.CompactedUpToOffset, end.CompactedUpToOffset) {
+		local, err = r.awaitCompactionCatchUp(end.CompactedUpToOffset)
 		if err != nil {
 			return nil, err
 		}
@@ -189,8 +191,8 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 
 	r.extendsEndAfterCompaction = r.acceptsOffsetGaps && !req.GetFollow() &&
 		(req.ToOffset == nil || req.GetEndMayMove())
-	r.highWatermarkAtStart = max(local.highWatermark, end.highWatermark)
-	r.lastStableOffsetAtStart = max(local.lastStableOffset, end.lastStableOffset)
+	r.highWatermarkAtStart = max(local.HighWatermark, end.HighWatermark)
+	r.lastStableOffsetAtStart = max(local.LastStableOffset, end.LastStableOffset)
 	r.nextOffset, err = r.resolveStartOffset(req, local, end)
 	if err != nil {
 		return nil, err
@@ -203,8 +205,8 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 		// high watermark. They would mistake a stop at the last stable offset for the end of the
 		// log. So read up to the high watermark, and let the read fail if it reaches an open
 		// transaction.
-		localEnd = local.highWatermark
-		latestEnd = end.highWatermark
+		localEnd = local.HighWatermark
+		latestEnd = end.HighWatermark
 	}
 
 	r.endOffset = latestEnd
@@ -224,19 +226,19 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 	return &multiraftv1.ReadResponse{
 		NextOffset:    int64(r.nextOffset),
 		HighWatermark: int64(r.highWatermarkAtStart),
-		LogStart:      int64(local.logStart),
+		LogStart:      int64(local.LogStart),
 		EndOffset:     int64(r.endOffset),
-		Recovery:      &r.reader.cfg.DisasterRecoveryNumber,
+		Recovery:      &r.reader.deps.Config.DisasterRecoveryNumber,
 	}, nil
 }
 
 // readableEndOffset returns the offset at which the read ends: b's last stable offset for a read of
 // committed records only, and otherwise b's high watermark.
-func (r *readCursor) readableEndOffset(b logBounds) raftcore.Offset {
+func (r *readCursor) readableEndOffset(b operation.LogBounds) raftcore.Offset {
 	if r.isReadCommitted {
-		return b.lastStableOffset
+		return b.LastStableOffset
 	}
-	return b.highWatermark
+	return b.HighWatermark
 }
 
 // needsLeaderLogBounds reports whether a read needs the log start or end offset from the partition
@@ -269,16 +271,16 @@ func needsLeaderLogBounds(req *multiraftv1.ReadRequest, localEnd raftcore.Offset
 }
 
 func (r *readCursor) resolveStartOffset(
-	req *multiraftv1.ReadRequest, local, latest logBounds,
+	req *multiraftv1.ReadRequest, local, latest operation.LogBounds,
 ) (raftcore.Offset, error) {
 	switch from := req.GetFrom().(type) {
 	case *multiraftv1.ReadRequest_Offset:
 		o := raftcore.Offset(from.Offset)
 		// To check an offset above the local high watermark, use latest.highWatermark. For such an
 		// offset, the caller has already fetched that value from the leader.
-		return o, partition.CheckFetchOffset(o, local.logStart, local.highWatermark, latest.highWatermark)
+		return o, partition.CheckFetchOffset(o, local.LogStart, local.HighWatermark, latest.HighWatermark)
 	case *multiraftv1.ReadRequest_TimestampMs:
-		if err := r.awaitReadable(latest.highWatermark - 1); err != nil {
+		if err := r.awaitReadable(latest.HighWatermark - 1); err != nil {
 			return 0, err
 		}
 		return r.offsetForTimestamp(from.TimestampMs)
@@ -291,13 +293,13 @@ func (r *readCursor) resolveStartOffset(
 	// Start at the local or the leader's log start offset, whichever is higher. The local one alone
 	// is not safe: a lagging replica may receive a snapshot during the read, which moves its log
 	// start offset up to the leader's.
-	return max(local.logStart, latest.logStart), nil
+	return max(local.LogStart, latest.LogStart), nil
 }
 
 func (r *readCursor) streamChunks() error {
 	// Reserve space for at least one full batch, because a batch is returned whole even if it
 	// exceeds chunkBytesMax.
-	reserved := int64(max(r.chunkBytesMax, r.reader.cfg.BatchBytesMax))
+	reserved := int64(max(r.chunkBytesMax, r.reader.deps.Config.BatchBytesMax))
 	for r.endOffset < 0 || r.nextOffset < r.endOffset {
 		if resp := r.buildRedirect(); resp != nil {
 			return r.sink.Send(resp, nil, 0)
@@ -307,7 +309,7 @@ func (r *readCursor) streamChunks() error {
 		}
 
 		// Check the ACLs before every chunk, because the permission can be revoked during a read.
-		if err := authorizeTopic(r.ctx, r.reader.sharedDeps, acl.Read, r.topic.GetTopicId()); err != nil {
+		if err := operation.AuthorizeTopic(r.ctx, r.reader.deps, acl.Read, r.topic.GetTopicId()); err != nil {
 			return err
 		}
 
@@ -364,75 +366,8 @@ func (r *readCursor) streamChunks() error {
 	return r.sink.Flush()
 }
 
-// isRackAware reports whether the client has specified its rack and the cluster version supports
-// rack-aware reads.
-func (r *readCursor) isRackAware() bool {
-	return r.clientRack != "" && r.reader.backend.Version().Has(raftcore.FeatureFollowerFetch)
-}
-
-// buildRedirect returns the response that sends the client to a nearer replica, or nil if this node
-// should continue the read.
-//
-// The redirect may name this node. That happens if this node is the nearest but the client reads
-// through another node. Connecting directly then saves the client a hop.
-func (r *readCursor) buildRedirect() *multiraftv1.ReadResponse {
-	if !r.isRackAware() || time.Now().Before(r.redirectNotBefore) {
-		return nil
-	}
-
-	b := r.reader.backend
-	n := nearestReplicaNode(b.Node(), r.replica.Board.Load(), r.clientRack, func(id raftcore.NodeID) *metav1.Node {
-		return lookupHealthyNode(b, id)
-	})
-	if n.GetClientAddr() == "" ||
-		raftcore.NodeID(n.GetNodeId()) == b.Node() && OriginFromContext(r.ctx).ForwardedHops == 0 {
-		return nil
-	}
-
-	return &multiraftv1.ReadResponse{NextOffset: int64(r.nextOffset), EndOffset: int64(r.endOffset),
-		Redirect: &multiraftv1.NodeAddress{NodeId: n.GetNodeId(), ClientAddr: n.GetClientAddr(), Rack: n.GetRack()}}
-}
-
-// nearestReplicaNode returns the node that should serve a client in the given rack. It chooses the
-// first of these that is available, and returns nil if none is:
-//  1. This node (self), if it is in that rack.
-//  2. An in-sync follower in that rack. Only a leader makes this choice, because a follower does
-//     not know which other followers are in sync.
-//  3. The leader.
-//
-// st is the status of this node's replica. liveNode returns nil for a node that must not receive
-// clients.
-func nearestReplicaNode(
-	self raftcore.NodeID, st *actors.Status, rack string, liveNode func(raftcore.NodeID) *metav1.Node,
-) *metav1.Node {
-	if n := liveNode(self); n.GetRack() == rack {
-		return n
-	}
-	if followers := followersInRack(st, rack, liveNode); len(followers) > 0 {
-		return followers[0]
-	}
-	return liveNode(st.Leader)
-}
-
-// checkFollowerInSync returns an error if the client has specified its rack and the local replica
-// is a follower that is out of sync. A read calls it before waiting for new records, because
-// waiting on such a follower would make the partition look idle. Reading the records that the
-// follower already has needs no check, because they are committed.
-func (r *readCursor) checkFollowerInSync() error {
-	if !r.isRackAware() {
-		return nil
-	}
-
-	b := r.reader.backend
-	st := r.replica.Board.Load()
-	if st.Leader == b.Node() || r.replica.ServesFollowerReads(b.Version()) {
-		return nil
-	}
-	return notLeaderError(st.Leader, st.Term, b.Table().Meta)
-}
-
-func (r *readCursor) fetchLeaderLogBounds() (logBounds, error) {
-	ctx, cancel := context.WithTimeout(r.ctx, defaultCallTimeout)
+func (r *readCursor) fetchLeaderLogBounds() (operation.LogBounds, error) {
+	ctx, cancel := context.WithTimeout(r.ctx, operation.DefaultTimeout)
 	defer cancel()
 	return r.reader.fetchLeaderLogBounds(ctx, r.replica.Group, r.topic, r.partition)
 }
@@ -440,12 +375,12 @@ func (r *readCursor) fetchLeaderLogBounds() (logBounds, error) {
 // awaitReadQuota waits until the user's read quota allows another chunk of batches. It assumes that
 // the chunk will be as large as the previous one. Pending responses are flushed before the wait.
 func (r *readCursor) awaitReadQuota() error {
-	wait, err := r.reader.cfg.Quotas.Take(r.ctx, access.Reads, r.prechargedQuotaBytes, readQuotaWaitMax)
+	wait, err := r.reader.deps.Config.Quotas.Take(r.ctx, access.Reads, r.prechargedQuotaBytes, readQuotaWaitMax)
 	if err != nil || wait == 0 {
 		return err
 	}
 	if err = r.sink.Flush(); err == nil {
-		err = r.reader.callTracker.Sleep(r.ctx, wait)
+		err = r.reader.deps.CallTracker.Sleep(r.ctx, wait)
 	}
 	if err != nil {
 		r.adjustQuotaCharge(0)
@@ -455,7 +390,7 @@ func (r *readCursor) awaitReadQuota() error {
 
 // adjustQuotaCharge replaces the estimated quota charge for a chunk with its actual size.
 func (r *readCursor) adjustQuotaCharge(actualBytes int64) {
-	r.reader.cfg.Quotas.Correct(r.ctx, access.Reads, int(actualBytes)-r.prechargedQuotaBytes)
+	r.reader.deps.Config.Quotas.Correct(r.ctx, access.Reads, int(actualBytes)-r.prechargedQuotaBytes)
 	r.prechargedQuotaBytes = int(actualBytes)
 }
 
@@ -497,7 +432,7 @@ func (r *readCursor) convertBatchesForClient(c *partition.Chunk, reservedBytes i
 // monitoring. The recorded position includes responses that the member has not received yet.
 func (r *readCursor) recordFetchPosition() {
 	if r.memberID != "" {
-		lag.RecordFetch(r.replica, r.reader.cfg.Tracer, lag.Fetcher{Member: r.memberID}, nil, r.nextOffset)
+		lag.RecordFetch(r.replica, r.reader.deps.Config.Tracer, lag.Fetcher{Member: r.memberID}, nil, r.nextOffset)
 	}
 }
 
@@ -513,79 +448,40 @@ func TotalBatchBytes(batches [][]byte) (n int64) {
 // on another node.
 func (s *Reader) fetchLeaderLogBounds(
 	ctx context.Context, g raftcore.GroupID, topic *metav1.Topic, partition uint32,
-) (logBounds, error) {
-	return routeToLeaderWithRetry(ctx, s.routeFinder, g,
-		func(ctx context.Context, _ *dispatch.Hosted) (logBounds, error) {
-			all, err := s.proposer.linearizableLogBounds(ctx, false, g)
+) (operation.LogBounds, error) {
+	return routing.RouteToLeaderWithRetry(ctx, s.deps.Routes, g,
+		func(ctx context.Context, _ *dispatch.Hosted) (operation.LogBounds, error) {
+			all, err := s.deps.Proposer.LinearizableLogBounds(ctx, false, g)
 			if err != nil {
-				return logBounds{}, err
+				return operation.LogBounds{}, err
 			}
 			return all[0], nil
 		},
-		func(o RequestOrigin, n raftcore.NodeID) (logBounds, error) {
-			resp, err := forwardToNode[multiraftv1.DescribeResponse](ctx, s.routeFinder, o, n, connLostSafeToRetry,
+		func(o RequestOrigin, n raftcore.NodeID) (operation.LogBounds, error) {
+			resp, err := routing.ForwardToNode[multiraftv1.DescribeResponse](ctx, s.deps.Routes, o, n,
+				routing.ConnLostSafeToRetry,
 				&multiraftv1.DescribeRequest{
 					Topic:        &multiraftv1.DescribeRequest_TopicId{TopicId: topic.GetTopicId()},
 					Linearizable: true,
 					Partitions:   []uint32{partition},
 				})
 			if err != nil {
-				return logBounds{}, err
+				return operation.LogBounds{}, err
 			}
 
 			if len(resp.GetPartitions()) != 1 {
-				return logBounds{}, reason.Errorf(reason.NoLeader,
+				return operation.LogBounds{}, reason.Errorf(reason.NoLeader,
 					"unexpected response: the leader of Raft group %d returned offsets for %d partitions, "+
 						"but the request was for one partition", g, len(resp.GetPartitions()))
 			}
 
 			p := resp.GetPartitions()[0]
-			return logBounds{
-				logStart:            raftcore.Offset(p.GetLogStart()),
-				lastStableOffset:    raftcore.Offset(p.CommittedEnd()),
-				highWatermark:       raftcore.Offset(p.GetHighWatermark()),
-				compactedUpToOffset: raftcore.Offset(p.GetCleanEnd()),
-				term:                p.GetTerm(),
+			return operation.LogBounds{
+				LogStart:            raftcore.Offset(p.GetLogStart()),
+				LastStableOffset:    raftcore.Offset(p.CommittedEnd()),
+				HighWatermark:       raftcore.Offset(p.GetHighWatermark()),
+				CompactedUpToOffset: raftcore.Offset(p.GetCleanEnd()),
+				Term:                p.GetTerm(),
 			}, nil
 		})
-}
-
-// rewindAfterDisasterRecovery adjusts the start offset of req if a disaster recovery has truncated
-// the log since the client's last read. The read restarts at the truncation point, because later
-// offsets now hold different records.
-func (r *readCursor) rewindAfterDisasterRecovery(
-	req *multiraftv1.ReadRequest, logStart raftcore.Offset,
-) (*multiraftv1.ReadRequest, error) {
-	from, byOffset := req.GetFrom().(*multiraftv1.ReadRequest_Offset)
-	if !byOffset || req.Recovery == nil || req.GetRecovery() >= r.reader.cfg.DisasterRecoveryNumber {
-		return req, nil
-	}
-
-	// The recovery is recorded in the metadata log, which this node may not have applied yet.
-	if core, ok := r.reader.backend.(interface{ CaughtUp() bool }); ok && !core.CaughtUp() {
-		return nil, reason.Errorf(reason.NoLeader,
-			"cannot read yet: node %d is still catching up with the cluster metadata after a disaster recovery",
-			r.reader.backend.Node())
-	}
-
-	offset := offsetAfterTruncations(from.Offset, int64(logStart), req.GetRecovery(),
-		r.reader.backend.Table().Meta.Cuts(r.replica.Group))
-	req = proto.CloneOf(req)
-	req.From = &multiraftv1.ReadRequest_Offset{Offset: offset}
-	return req, nil
-}
-
-// offsetAfterTruncations returns the offset at which a reader resumes after disaster recoveries
-// have truncated the log. Recoveries are numbered in order. The reader already knows of the
-// recoveries up to number lastSeenRecovery, so their truncations are ignored.
-func offsetAfterTruncations(offset, logStart int64, lastSeenRecovery uint64, truncations []*metav1.Cut) int64 {
-	for _, c := range truncations {
-		if c.GetRecovery() > lastSeenRecovery {
-			// Rewind to c.Sure, because the recovery left all records below that offset intact. If
-			// the partition lost all its replicas, its log now starts at c.End (the log end offset
-			// after the recovery). In that case rewind only to c.End.
-			offset = min(offset, max(c.GetSure(), min(logStart, c.GetEnd())))
-		}
-	}
-	return offset
 }

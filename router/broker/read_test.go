@@ -8,6 +8,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/operation"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -17,11 +18,14 @@ func TestReadFromStartUsesLeaderLogStart(t *testing.T) {
 		From:    &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_START},
 	}
 
-	for name, local := range map[string]logBounds{
+	for name, local := range map[string]operation.LogBounds{
 		"empty replica":   {},
-		"lagging replica": {logStart: 50, highWatermark: 120},
+		"lagging replica": {LogStart: 50, HighWatermark: 120},
 	} {
-		o, err := new(readCursor).resolveStartOffset(fromStart, local, logBounds{logStart: 100, highWatermark: 200})
+		o, err := new(readCursor).resolveStartOffset(fromStart, local, operation.LogBounds{
+			LogStart:      100,
+			HighWatermark: 200,
+		})
 		if o != 100 || err != nil {
 			t.Errorf("%s: resolveStartOffset(start) = %d, %v, want the leader's log start 100", name, o, err)
 		}

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"bytes"
-	"context"
 	"strconv"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
@@ -25,14 +24,14 @@ const (
 func (s *Appender) StartSpan(it *multiraftv1.AppendItem) *trace.Span {
 	parent, decision := trace.Parse(it.GetTraceparent())
 	var links []trace.Context
-	if decision == trace.Undecided && s.cfg.TraceFromRecordHeaders {
+	if decision == trace.Undecided && s.deps.Config.TraceFromRecordHeaders {
 		parent, links, decision = traceContextsInHeaders(it)
 	}
 	if decision == trace.Dropped {
 		return nil
 	}
 
-	span := s.cfg.Tracer.Start(trace.SpanAppend, parent)
+	span := s.deps.Config.Tracer.Start(trace.SpanAppend, parent)
 	if span == nil {
 		return nil
 	}
@@ -43,7 +42,7 @@ func (s *Appender) StartSpan(it *multiraftv1.AppendItem) *trace.Span {
 
 // SetSpanAttrs sets the OpenTelemetry messaging attributes and the Raft group on an append's span.
 func (s *Appender) SetSpanAttrs(span *trace.Span, it *multiraftv1.AppendItem) *trace.Span {
-	meta := s.backend.Table().Meta
+	meta := s.deps.Backend.Table().Meta
 	topic := strconv.FormatUint(it.GetTopicId(), 10)
 	if t, ok := meta.Topic(it.GetTopicId()); ok {
 		topic = t.GetName()
@@ -70,7 +69,7 @@ func (s *Appender) SetSpanAttrs(span *trace.Span, it *multiraftv1.AppendItem) *t
 // startBatchSpan starts the span of an append and sets its attributes. It returns nil if the append
 // is not sampled. It looks for a trace context in the record headers of the decompressed batch.
 func (s *Appender) startBatchSpan(it *multiraftv1.AppendItem, decompressed []byte) *trace.Span {
-	if s.cfg.Tracer == nil {
+	if s.deps.Config.Tracer == nil {
 		return nil
 	}
 	span := s.StartSpan(&multiraftv1.AppendItem{Content: &multiraftv1.AppendItem_Batch{Batch: decompressed}})
@@ -144,19 +143,4 @@ func ReceiptAttrs(r *multiraftv1.Receipt) []trace.Attr {
 		attrs = append(attrs, trace.Text(trace.AttrDuplicate, "true"))
 	}
 	return attrs
-}
-
-// spanContextKey is the context key for the span of a sampled call.
-type spanContextKey struct{}
-
-// SpanFromContext returns the span of the call that ctx belongs to, or nil if the call is not
-// sampled.
-func SpanFromContext(ctx context.Context) *trace.Span {
-	span, _ := ctx.Value(spanContextKey{}).(*trace.Span)
-	return span
-}
-
-// WithSpan returns a context that carries the span of a sampled call.
-func WithSpan(ctx context.Context, span *trace.Span) context.Context {
-	return context.WithValue(ctx, spanContextKey{}, span)
 }

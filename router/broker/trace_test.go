@@ -29,7 +29,7 @@ func TestUnsampledAppendDoesNotAllocate(t *testing.T) {
 	s := newBroker(t, Config{Tracer: &fakeTracer{}}).Appender
 	it := &multiraftv1.AppendItem{TopicId: 1, Content: &multiraftv1.AppendItem_Batch{Batch: make([]byte, 1024)}}
 	if per := testing.AllocsPerRun(100, func() {
-		if s.proposer.startDispatchSpan(s.StartSpan(it)) != nil || s.startBatchSpan(it, it.GetBatch()) != nil {
+		if s.deps.Proposer.StartDispatchSpan(s.StartSpan(it)) != nil || s.startBatchSpan(it, it.GetBatch()) != nil {
 			t.Error("an unsampled append started a span, want none")
 		}
 	}); per != 0 {

@@ -10,6 +10,8 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
+	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
@@ -125,7 +127,7 @@ func (b *validatedBatch) validateRecords(lim recordbatch.Limits) (err error) {
 // Even a batch that will be stored compressed must be decompressed here, to verify the record count
 // in its header. Offsets are assigned from that count, and a wrong count would block every reader.
 func (s *batchValidator) decompressAndValidate(b *validatedBatch, rules *settings.AppendRules) (err error) {
-	if !s.clusterSupportsCompression() {
+	if !s.ClusterSupportsCompression() {
 		return reason.Errorf(reason.UpgradeIncomplete,
 			"compressed batches require cluster version %d, but the cluster is at version %d; finish the upgrade "+
 				"with: mrctl cluster finalize", raftcore.FeatureCompression.Version(), s.backend.Version())
@@ -154,9 +156,9 @@ func (s *batchValidator) decompressAndValidate(b *validatedBatch, rules *setting
 	return err
 }
 
-// clusterSupportsCompression reports whether the cluster version allows compressed batches. Older
+// ClusterSupportsCompression reports whether the cluster version allows compressed batches. Older
 // builds would send them unchanged to clients that cannot decompress them.
-func (s *batchValidator) clusterSupportsCompression() bool {
+func (s *batchValidator) ClusterSupportsCompression() bool {
 	return s.backend.Version().Has(raftcore.FeatureCompression)
 }
 
@@ -176,9 +178,9 @@ func (s *batchValidator) sizeLimits(rules *settings.AppendRules) recordbatch.Lim
 	}
 }
 
-// recordBytesMax returns the size of the largest record that the topic accepts, assuming that the
+// RecordBytesMax returns the size of the largest record that the topic accepts, assuming that the
 // record has no headers and is alone in its batch.
-func (s *batchValidator) recordBytesMax(topic uint64) uint32 {
+func (s *batchValidator) RecordBytesMax(topic uint64) uint32 {
 	rules := s.topicAppendSettings(topic)
 	lim := s.sizeLimits(&rules)
 	alone := recordbatch.HeaderBytes + (&recordbatch.Record{}).EncodedBytesMax()
@@ -192,7 +194,7 @@ func (s *batchValidator) annotateSizeError(err error, rules *settings.AppendRule
 		return nil
 	}
 
-	f := ClassifyError(err, s.backend.Table().Meta)
+	f := clienterr.Classify(err, s.backend.Table().Meta)
 	lim := s.sizeLimits(rules)
 	switch f.Reason {
 	case reason.RecordTooLarge:
@@ -246,4 +248,27 @@ func decompressBatch(b []byte, inflate func([]byte) ([]byte, error)) ([]byte, er
 	decompressSemaphore <- struct{}{}
 	defer func() { <-decompressSemaphore }()
 	return inflate(b)
+}
+
+// setProducerFromBatch copies the producer ID and epoch from a batch's header into w. w is nil if
+// the append is not part of a transaction.
+//
+// It rejects a control batch, a transactional batch outside a transaction, and a non-transactional
+// batch inside a transaction.
+func setProducerFromBatch(w *transaction.Writer, b *validatedBatch) error {
+	switch {
+	case b.header.Control:
+		return reason.Errorf(reason.InvalidBatch, "the batch is a control batch, which only the server can write")
+	case b.header.Transactional && (w == nil || b.keepsOriginalOffsets):
+		return reason.Errorf(reason.InvalidBatch,
+			"the batch has the transactional flag, but the append is not part of a transaction")
+	case w == nil:
+		return nil
+	case !b.header.Transactional:
+		return reason.Errorf(reason.InvalidBatch,
+			"the append is part of a transaction, but its batch does not have the transactional flag")
+	}
+
+	w.Producer = transaction.Producer{ID: b.header.ProducerID, Epoch: b.header.Epoch}
+	return nil
 }

@@ -143,8 +143,48 @@ var importRules = []importRule{
 		allowedImports: "actors raftcore raftcore/partition proto/recordbatch",
 	},
 	{
+		packagePattern: "router/internal/admin",
+		allowedImports: "actors internal/quote router/access router/dispatch router/internal/audit " +
+			"router/internal/clienterr router/internal/flow router/internal/health " +
+			"router/internal/inspect router/internal/operation router/internal/routing router/reason " +
+			"router/settings raftcore/... proto/...",
+	},
+	{
+		packagePattern: "router/internal/clienterr",
+		allowedImports: "actors router/access router/dispatch router/outcome router/reason raftcore/... proto/...",
+	},
+	{
+		packagePattern: "router/internal/consumergroups",
+		allowedImports: "actors router/access router/dispatch router/internal/clienterr router/internal/lag " +
+			"router/internal/operation router/internal/routing router/reason transport/guard " +
+			"raftcore/... proto/...",
+	},
+	{
+		packagePattern: "router/internal/inspect",
+		allowedImports: "actors internal/insync router/access router/dispatch router/internal/clienterr " +
+			"router/internal/health router/internal/lag router/internal/operation " +
+			"router/internal/routing router/reason raftcore/... proto/...",
+	},
+	{
+		packagePattern: "router/internal/operation",
+		allowedImports: "actors router/access router/dispatch router/internal/audit router/internal/clienterr " +
+			"router/internal/flow router/internal/routing router/outcome router/reason raftcore/... " +
+			"proto/...",
+	},
+	{
+		packagePattern: "router/internal/routing",
+		allowedImports: "actors router/access router/dispatch router/internal/audit router/internal/clienterr " +
+			"router/outcome router/reason raftcore/... proto/...",
+	},
+	{
+		packagePattern: "router/internal/transactions",
+		allowedImports: "actors router/access router/dispatch router/internal/clienterr " +
+			"router/internal/consumergroups router/internal/operation router/internal/routing " +
+			"router/reason raftcore/... proto/...",
+	},
+	{
 		packagePattern: "router/broker",
-		allowedImports: "router/outcome internal/insync router/internal/... router/access router/outgoing " +
+		allowedImports: "router/outcome router/internal/... router/access router/outgoing " +
 			"router/dispatch router/reason router/settings actors raftcore/... proto/... transport/guard",
 	},
 	{

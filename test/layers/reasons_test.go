@@ -32,7 +32,7 @@ func healthFindingPatterns(t *testing.T, tree *sourceTree) []string {
 
 	for _, f := range tree.files {
 		lists := f.dir == "router/internal/health" || f.dir == "router/internal/lag"
-		if f.isTest || !lists && f.dir != "router/broker" && f.dir != "internal/controller" {
+		if f.isTest || !lists && f.dir != "router/internal/inspect" && f.dir != "internal/controller" {
 			continue
 		}
 

@@ -1,0 +1,35 @@
+package broker
+
+import (
+	"context"
+
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
+	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+)
+
+// Producers returns the state of the partition's producers. It includes every producer that has
+// records in an open transaction, and at most othersMax other producers.
+func (l *Led) Producers(ctx context.Context, othersMax int) (producers []partition.ProducerState, err error) {
+	r, err := l.newLinearizableCursor(ctx)
+	if err == nil {
+		err = r.withStoreView(func(v store.View, prefix []byte, _ uint64) (err error) {
+			producers, err = partition.LoadProducers(v, prefix, othersMax)
+			return err
+		})
+	}
+	return producers, clienterr.From(l.reader.deps.Backend, err)
+}
+
+// OpenTransactions returns the transactions that are open in the partition.
+func (l *Led) OpenTransactions(ctx context.Context) (open *transaction.ParticipantState, err error) {
+	r, err := l.newLinearizableCursor(ctx)
+	if err == nil {
+		err = r.withStoreView(func(v store.View, prefix []byte, _ uint64) (err error) {
+			open, err = partition.LoadTransactions(v, prefix)
+			return err
+		})
+	}
+	return open, clienterr.From(l.reader.deps.Backend, err)
+}

@@ -1,0 +1,28 @@
+package broker
+
+import (
+	"context"
+
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+)
+
+// partitionLogs implements [admin.PartitionLogs] with the fetch path.
+type partitionLogs struct{ reader *Reader }
+
+func (p partitionLogs) AwaitLinearizable(ctx context.Context, h *dispatch.Hosted) error {
+	leader := &Led{reader: p.reader, replica: h}
+	_, err := leader.newLinearizableCursor(ctx)
+	return err
+}
+
+func (p partitionLogs) WithStoreView(h *dispatch.Hosted, f func(store.View, []byte, uint64) error) error {
+	r := &readCursor{reader: p.reader, replica: h}
+	return r.withStoreView(f)
+}
+
+func (p partitionLogs) ProposeAndAwaitStored(ctx context.Context, h *dispatch.Hosted, command []byte) error {
+	leader := &Led{reader: p.reader, replica: h}
+	_, err := leader.proposeAndAwaitStored(ctx, &readCursor{reader: p.reader, ctx: ctx, replica: h}, command)
+	return err
+}

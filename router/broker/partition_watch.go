@@ -1,0 +1,84 @@
+package broker
+
+import (
+	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/lag"
+)
+
+// PartitionWatch notifies a consumer of the next change to a partition's local replica: a write, a
+// change of leader or in-sync status, a failure or a stop (see actors.Watch). It is not safe for
+// concurrent use.
+type PartitionWatch struct {
+	watch   actors.Watch
+	replica *dispatch.Hosted // nil if the watch is not in use
+	session *SessionActivity // the fetch session that was last passed to FetchedInSession
+}
+
+// WatchedReplica is the state of a partition's local replica at the time of a WatchPartition call.
+// It is the zero value if this node has no running replica.
+type WatchedReplica struct {
+	Led      *Led   // nil unless the replica is the leader and is ready to serve reads
+	Term     uint64 // the replica's Raft term
+	Electing bool   // the replica knows no leader, or has just been elected and is not ready yet
+	Failed   bool
+}
+
+// WatchPartition makes w watch the partition's local replica for its next change, and returns that
+// replica's current state. The partition must exist in the topic. The call sends no message and
+// does not read the store. The caller must eventually call w.Stop.
+func (d *Direct) WatchPartition(
+	w *PartitionWatch, watcher actors.Watcher, topic *metav1.Topic, partition int32,
+) WatchedReplica {
+	h, hosted := d.Table().Hosted(raftcore.GroupID(topic.GetPartitions()[partition].GetGroupId()))
+	if h != w.replica {
+		w.Stop()
+		w.replica = h
+		w.watch.Watcher = watcher
+	}
+
+	if !hosted {
+		return WatchedReplica{}
+	}
+
+	h.Board.Watch(&w.watch)
+	switch st, self := h.Board.Load(), d.deps.Backend.Node(); {
+	case st == nil: // the replica is still starting
+		return WatchedReplica{Electing: true}
+	case st.Failure != "":
+		return WatchedReplica{Failed: true}
+	case h.Board.Stopped():
+		return WatchedReplica{}
+	case st.Leader != self || st.AppliedTerm != st.Term:
+		return WatchedReplica{Term: st.Term, Electing: st.Leader == 0 || st.Leader == self}
+	default:
+		return WatchedReplica{
+			Term: st.Term,
+			Led: &Led{
+				reader:    d.broker.Reader,
+				appender:  d.broker.Appender,
+				replica:   h,
+				topicID:   topic.GetTopicId(),
+				partition: uint32(partition),
+				Term:      st.Term,
+			},
+		}
+	}
+}
+
+// Stop ends the watch. WatchPartition can start it again.
+func (w *PartitionWatch) Stop() {
+	if w.replica == nil {
+		return
+	}
+
+	w.replica.Board.Unwatch(&w.watch)
+	if w.session != nil {
+		lag.LeaveFetchSession(w.replica, w.session)
+	}
+
+	w.replica = nil
+	w.session = nil
+}

@@ -1,0 +1,315 @@
+package admin
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// CreateUser creates a user together with the ACLs in the request.
+func (s *AccessAdmin) CreateUser(
+	ctx context.Context, req *multiraftv1.CreateUserRequest,
+) (*multiraftv1.CreateUserResponse, error) {
+	if len(req.GetRules()) > 0 {
+		normalized, err := normalizeNewACLs(s.deps.Backend, req.GetRules())
+		if err != nil {
+			return nil, err
+		}
+		req = proto.CloneOf(req)
+		req.Rules = normalized
+	}
+
+	return runAccessChangeOnLeader(ctx, s, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateUserResponse, error) {
+			rules, err := parseACLs(req.GetRules())
+			if err != nil {
+				return nil, err
+			}
+
+			_, err = s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
+				if _, ok := a.User(req.GetName()); ok {
+					return nil, reason.Errorf(reason.UserExists, "user %.80q already exists", req.GetName())
+				}
+
+				user := &metav1.User{
+					Name:        req.GetName(),
+					Credentials: toMetadataCredentials(req.GetKeys()),
+					Quota:       toMetadataQuota(req.GetQuota()),
+				}
+				return &metav1.ChangeAccess{Users: []*metav1.User{user}, Rules: rules}, nil
+			})
+			return &multiraftv1.CreateUserResponse{}, err
+		})
+}
+
+// AlterUser changes a user's password or quota.
+func (s *AccessAdmin) AlterUser(
+	ctx context.Context, req *multiraftv1.AlterUserRequest,
+) (*multiraftv1.AlterUserResponse, error) {
+	return runAccessChangeOnLeader(ctx, s, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterUserResponse, error) {
+			if len(req.GetKeys()) == 0 && req.Quota == nil {
+				return nil, reason.InvalidField("keys",
+					"the AlterUser request changes nothing; "+
+						"set new SCRAM credentials (field keys) or a quota (field quota)")
+			}
+
+			before, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
+				return buildAlterUserChange(a, req)
+			})
+			if err != nil {
+				return nil, err
+			}
+			return &multiraftv1.AlterUserResponse{Revision: before.Revision() + 1}, nil
+		})
+}
+
+func buildAlterUserChange(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*metav1.ChangeAccess, error) {
+	if req.GetPartly() {
+		return buildUserUpsert(a, req)
+	}
+	if req.GetName() == "" && len(req.GetKeys()) == 0 {
+		return &metav1.ChangeAccess{Quota: toMetadataQuota(req.GetQuota())}, nil
+	}
+
+	known, ok := a.User(req.GetName())
+	if !ok {
+		return nil, errUnknownUser(req.GetName())
+	}
+
+	next := proto.CloneOf(known)
+	if len(req.GetKeys()) > 0 {
+		next.Credentials = toMetadataCredentials(req.GetKeys())
+	}
+	if req.Quota != nil {
+		next.Quota = toMetadataQuota(req.GetQuota())
+	}
+	return &metav1.ChangeAccess{Users: []*metav1.User{next}}, nil
+}
+
+func errUnknownUser(name string) error {
+	return reason.Errorf(reason.UnknownUser, "no user named %.80q", name)
+}
+
+func errLastAdmin() error {
+	return reason.Errorf(reason.NotAllowed,
+		"cannot remove the last administrator who can log in: the cluster could no longer be managed. "+
+			"First create another user with a password who is listed in --admins or has the alter "+
+			"permission on the cluster, "+
+			"or make the change as an administrator who logs in with a client certificate or a token")
+}
+
+// DeleteUser deletes a user and its ACLs.
+func (s *AccessAdmin) DeleteUser(
+	ctx context.Context, req *multiraftv1.DeleteUserRequest,
+) (*multiraftv1.DeleteUserResponse, error) {
+	return runAccessChangeOnLeader(ctx, s, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteUserResponse, error) {
+			before, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
+				if _, ok := a.User(req.GetName()); !ok {
+					return nil, errUnknownUser(req.GetName())
+				}
+				return &metav1.ChangeAccess{Gone: []string{req.GetName()}}, nil
+			})
+			if err != nil {
+				return nil, err
+			}
+
+			return &multiraftv1.DeleteUserResponse{
+				Rules: uint32(len(before.Rules().Of(metadata.PrincipalOf(req.GetName())))),
+			}, nil
+		})
+}
+
+// ListUsers lists users. It uses the local metadata if the metadata leader is unreachable.
+func (s *AccessAdmin) ListUsers(
+	ctx context.Context, req *multiraftv1.ListUsersRequest,
+) (*multiraftv1.ListUsersResponse, error) {
+	if req.GetWithKeys() && !s.mayReadCredentials(ctx) {
+		return nil, reason.Errorf(reason.NotAllowed,
+			"cannot read SCRAM credentials: authorization must be enabled, and you must log in (mrctl --user) as a "+
+				"user listed in --admins")
+	}
+
+	return runAccessQueryOnLeader(ctx, s, req, func(a *metadata.Access) *multiraftv1.ListUsersResponse {
+		resp := &multiraftv1.ListUsersResponse{
+			Authorization:          s.deps.Config.AccessGate.On(),
+			Quota:                  toAPIQuota(a.QuotaOf("")),
+			AuthenticationRequired: a.AuthenticationRequired(),
+			Version:                uint32(s.deps.Backend.Version()),
+		}
+		for _, u := range a.Users() {
+			one := &multiraftv1.UserSummary{
+				Name:  u.GetName(),
+				Quota: toAPIQuota(u.GetQuota()),
+				Rules: uint32(len(a.Rules().Of(metadata.PrincipalOf(u.GetName())))),
+			}
+
+			for _, c := range u.GetCredentials() {
+				one.Mechanisms = append(one.Mechanisms, c.GetMechanism())
+				one.Iterations = append(one.Iterations, c.GetIterations())
+				if req.GetWithKeys() {
+					one.Keys = append(one.Keys, &multiraftv1.PasswordKeys{
+						Mechanism:  c.GetMechanism(),
+						Salt:       c.GetSalt(),
+						Iterations: c.GetIterations(),
+						StoredKey:  c.GetStoredKey(),
+						ServerKey:  c.GetServerKey(),
+					})
+				}
+			}
+
+			resp.Users = append(resp.Users, one)
+		}
+		return resp
+	})
+}
+
+// mayReadCredentials reports whether the caller is an administrator and authorization is enabled.
+// SCRAM credentials are restricted because they allow offline password guessing.
+func (s *AccessAdmin) mayReadCredentials(ctx context.Context) bool {
+	who, _ := access.CallerFromContext(ctx)
+	return s.deps.Config.AccessGate.On() && s.deps.Config.AccessGate.IsAdmin(who)
+}
+
+// toMetadataCredentials converts SCRAM credentials from the API's type to the type that the cluster
+// metadata stores. The result is sorted by mechanism.
+func toMetadataCredentials(keys []*multiraftv1.PasswordKeys) (all []*metav1.Credential) {
+	for _, k := range keys {
+		all = append(all, &metav1.Credential{
+			Mechanism:  k.GetMechanism(),
+			Salt:       k.GetSalt(),
+			Iterations: k.GetIterations(),
+			StoredKey:  k.GetStoredKey(),
+			ServerKey:  k.GetServerKey(),
+		})
+	}
+
+	slices.SortFunc(all, func(a, b *metav1.Credential) int {
+		return strings.Compare(a.GetMechanism(), b.GetMechanism())
+	})
+	return all
+}
+
+func toMetadataQuota(q *multiraftv1.UserQuota) *metav1.Quota {
+	if q == nil {
+		return nil
+	}
+
+	return &metav1.Quota{
+		AppendBytes:  q.GetAppendBytes(),
+		ReadBytes:    q.GetReadBytes(),
+		AppendsAsAll: q.GetAppendsAsAll(),
+		ReadsAsAll:   q.GetReadsAsAll(),
+	}
+}
+
+func toAPIQuota(q *metav1.Quota) *multiraftv1.UserQuota {
+	if q == nil {
+		return nil
+	}
+
+	return &multiraftv1.UserQuota{
+		AppendBytes:  q.GetAppendBytes(),
+		ReadBytes:    q.GetReadBytes(),
+		AppendsAsAll: q.GetAppendsAsAll(),
+		ReadsAsAll:   q.GetReadsAsAll(),
+	}
+}
+
+// buildUserUpsert returns a change that updates only the credentials and quota limits that
+// req sets. The change creates the user if necessary, because Kafka's admin API has no separate
+// request for creating a user.
+func buildUserUpsert(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*metav1.ChangeAccess, error) {
+	if req.GetName() == "" && len(req.GetKeys()) == 0 {
+		all := mergeQuota(a.QuotaOf(""), req.GetQuota())
+		// An empty user name selects the default quota. The AsAll flags mean "use the default
+		// quota", which makes no sense for the default itself, so clear them. A limit that had its
+		// flag set becomes unlimited.
+		all.AppendsAsAll = false
+		all.ReadsAsAll = false
+		return &metav1.ChangeAccess{Quota: all}, nil
+	}
+
+	next := &metav1.User{Name: req.GetName()}
+	known, ok := a.User(req.GetName())
+	if ok {
+		next = proto.CloneOf(known)
+	}
+
+	for _, c := range toMetadataCredentials(req.GetKeys()) {
+		if err := putCredential(next, c); err != nil {
+			return nil, err
+		}
+	}
+
+	if req.Quota != nil {
+		own := next.GetQuota()
+		if own == nil {
+			own = &metav1.Quota{AppendsAsAll: true, ReadsAsAll: true}
+		}
+		next.Quota = mergeQuota(own, req.GetQuota())
+		if next.Quota.GetAppendsAsAll() && next.Quota.GetReadsAsAll() {
+			next.Quota = nil
+		}
+	}
+
+	if !ok && next.GetQuota() == nil && len(next.GetCredentials()) == 0 {
+		// The user does not exist and the request only removes values, so nothing changes.
+		return &metav1.ChangeAccess{}, nil
+	}
+	return &metav1.ChangeAccess{Users: []*metav1.User{next}}, nil
+}
+
+// putCredential sets a user's credential for one SASL mechanism, or deletes it if c has no stored
+// key.
+func putCredential(u *metav1.User, c *metav1.Credential) error {
+	i, ok := slices.BinarySearchFunc(u.GetCredentials(), c.GetMechanism(), func(c *metav1.Credential, m string) int {
+		return strings.Compare(c.GetMechanism(), m)
+	})
+	deleting := len(c.GetStoredKey()) == 0
+	switch {
+	case deleting && !ok:
+		return reason.Errorf(reason.UnknownUser,
+			"cannot delete the credential: user %.80q has no SCRAM credential for SASL mechanism %.40s",
+			u.GetName(), c.GetMechanism())
+	case deleting:
+		u.Credentials = slices.Delete(u.Credentials, i, i+1)
+	case ok:
+		u.Credentials[i] = c
+	default:
+		u.Credentials = slices.Insert(u.Credentials, i, c)
+	}
+	return nil
+}
+
+// mergeQuota returns a copy of q with change applied. The append limit and the read limit are
+// independent. Each keeps its old value, unless change sets it to a positive value or to "use the
+// default quota".
+func mergeQuota(q *metav1.Quota, change *multiraftv1.UserQuota) *metav1.Quota {
+	next := &metav1.Quota{
+		AppendBytes:  q.GetAppendBytes(),
+		ReadBytes:    q.GetReadBytes(),
+		AppendsAsAll: q.GetAppendsAsAll(),
+		ReadsAsAll:   q.GetReadsAsAll(),
+	}
+
+	if change.GetAppendsAsAll() || change.GetAppendBytes() > 0 {
+		next.AppendBytes = change.GetAppendBytes()
+		next.AppendsAsAll = change.GetAppendsAsAll()
+	}
+	if change.GetReadsAsAll() || change.GetReadBytes() > 0 {
+		next.ReadBytes = change.GetReadBytes()
+		next.ReadsAsAll = change.GetReadsAsAll()
+	}
+	return next
+}

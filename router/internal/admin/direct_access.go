@@ -1,0 +1,59 @@
+package admin
+
+import (
+	"context"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/access"
+)
+
+// The user and ACL operations below are forwarded to the metadata leader. A change is sent with the
+// client's identity, and the leader authorizes it. A request that only lists users or ACLs is sent
+// with this node's identity, so the caller must authorize it.
+
+// Users lists all users, without their credentials.
+func (d *Direct) Users(ctx context.Context) (*multiraftv1.ListUsersResponse, error) {
+	return d.admin.Access.ListUsers(access.ContextWithoutCaller(ctx), &multiraftv1.ListUsersRequest{})
+}
+
+// Rules lists all ACLs.
+func (d *Direct) Rules(ctx context.Context) (all []acl.Rule, err error) {
+	resp, err := d.admin.Access.ListRules(access.ContextWithoutCaller(ctx), &multiraftv1.ListRulesRequest{})
+	if err != nil {
+		return nil, err
+	}
+
+	listed, err := parseACLs(resp.GetRules())
+	for _, r := range listed {
+		all = append(all, metadata.RuleFromProto(r))
+	}
+	return all, err
+}
+
+// ChangeRules adds and removes ACLs in one atomic change.
+func (d *Direct) ChangeRules(ctx context.Context, add, remove []acl.Rule) error {
+	return d.admin.Access.changeAccessAndWait(ctx, func() (uint64, error) {
+		resp, err := d.admin.Access.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{
+			Add:    toAPIAccessRules(add),
+			Remove: toAPIAccessRules(remove),
+		})
+		return resp.GetRevision(), err
+	})
+}
+
+// AlterUser changes a user's credentials and quotas.
+func (d *Direct) AlterUser(ctx context.Context, req *multiraftv1.AlterUserRequest) error {
+	return d.admin.Access.changeAccessAndWait(ctx, func() (uint64, error) {
+		resp, err := d.admin.Access.AlterUser(ctx, req)
+		return resp.GetRevision(), err
+	})
+}
+
+func toAPIAccessRules(rules []acl.Rule) (all []*multiraftv1.AccessRule) {
+	for _, r := range rules {
+		all = append(all, toAPIAccessRule(r))
+	}
+	return all
+}

@@ -1,0 +1,89 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/audit"
+	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/routing"
+)
+
+// TransferLeader transfers a partition's leadership to another replica.
+func (s *PlacementAdmin) TransferLeader(
+	ctx context.Context, req *multiraftv1.TransferLeaderRequest,
+) (*multiraftv1.TransferLeaderResponse, error) {
+	if err := s.deps.CallTracker.BeginCall(); err != nil {
+		return nil, err
+	}
+	defer s.deps.CallTracker.EndCall()
+
+	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	defer cancel()
+
+	g, err := s.lookupPartitionRaftGroup(req.GetTopic(), req.GetPartition())
+	if err != nil {
+		return nil, clienterr.From(s.deps.Backend, err)
+	}
+
+	return routing.RunAtLeader(ctx, s.deps.Routes, g, routing.ConnLostOutcomeUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.TransferLeaderResponse, error) {
+			to, err := s.transferLeaderWhenEligible(ctx, h, raftcore.NodeID(req.GetNodeId()))
+			return &multiraftv1.TransferLeaderResponse{Leader: uint64(to)}, err
+		})
+}
+
+// leaderTransferReply delivers the result of a leadership transfer to the waiting call.
+type leaderTransferReply func(newLeader raftcore.NodeID, err error)
+
+// OnTransferResult implements actors.TransferReply.
+func (reply leaderTransferReply) OnTransferResult(to raftcore.NodeID, err error) { reply(to, err) }
+
+// eligibleLeaderWaitMax is how long a leadership transfer waits for the intended new leader to
+// become eligible to lead.
+const eligibleLeaderWaitMax = 2 * time.Second
+
+// transferLeaderWhenEligible transfers leadership to the given node. If that node is a voter but is
+// not eligible to lead, it retries briefly, and appends continue meanwhile.
+//
+// A healthy node can look ineligible for a moment. The leader learns only after a delay that a
+// follower has restarted or caught up. Also, two late heartbeats are enough to make a node look
+// unresponsive.
+func (s *PlacementAdmin) transferLeaderWhenEligible(
+	ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID,
+) (leader raftcore.NodeID, err error) {
+	wait := eligibleLeaderWaitMax
+	if deadline, ok := ctx.Deadline(); ok {
+		// Stop waiting before the client's deadline, so that the client still receives the error.
+		wait = min(wait, time.Until(deadline)/2)
+	}
+
+	waitCtx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+
+	s.deps.CallTracker.PollUntil(waitCtx, func() bool {
+		leader, err = s.transferLocalLeadership(ctx, h, to)
+		st := h.Board.Load()
+		return !errors.Is(err, actors.ErrNoEligibleNewLeader) || st == nil || !slices.Contains(st.Voters, to)
+	})
+	return leader, err
+}
+
+func (s *PlacementAdmin) transferLocalLeadership(
+	ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID,
+) (raftcore.NodeID, error) {
+	if to == s.deps.Backend.Node() {
+		audit.SetChangedNothing(ctx, true)
+		return to, nil // this node is already the leader
+	}
+	return operation.CallReplica(ctx, s.deps.Deps, h.Group, func(reply func(raftcore.NodeID, error)) any {
+		return &actors.TransferLeadership{ToNode: to, Reply: leaderTransferReply(reply)}
+	})
+}

@@ -1,0 +1,364 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// responseDeadlineMargin is the time reserved for sending a response. CreateTopic stops waiting for
+// partition leaders this long before the client's deadline.
+const responseDeadlineMargin = 250 * time.Millisecond
+
+// TopicAdmin creates, alters, describes, lists and deletes topics.
+type TopicAdmin struct{ deps *Deps }
+
+// CreateTopic creates a topic, and waits until its partitions have leaders.
+func (s *TopicAdmin) CreateTopic(
+	ctx context.Context, req *multiraftv1.CreateTopicRequest,
+) (*multiraftv1.CreateTopicResponse, error) {
+	if err := s.deps.CallTracker.BeginCall(); err != nil {
+		return nil, err
+	}
+	defer s.deps.CallTracker.EndCall()
+
+	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	defer cancel()
+
+	if err := metadata.ValidateTopic(req.GetName(), req.GetPartitions(), req.GetReplicas()); err != nil {
+		return nil, clienterr.From(s.deps.Backend, err)
+	}
+	if n := len(req.GetRequestId()); n != metadata.RequestIDBytes {
+		return nil, reason.InvalidField("request_id", "the request ID has %d bytes, but must have exactly %d bytes",
+			n, metadata.RequestIDBytes)
+	}
+	if err := s.checkAssignmentsBeforeForwarding(req.GetAssignments()); err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(s.checkSettingsSupported(req.GetSettings()), s.checkInitialLogOffsets(req)); err != nil {
+		return nil, err
+	}
+
+	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateTopicResponse, error) {
+			return s.createTopicAsLeader(ctx, h, req)
+		})
+}
+
+func (s *TopicAdmin) createTopicAsLeader(
+	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.CreateTopicRequest,
+) (*multiraftv1.CreateTopicResponse, error) {
+	if err := s.raiseClusterVersion(ctx, h); err != nil {
+		return nil, err
+	}
+	if err := s.checkAssignmentsSupported(req.GetAssignments(), s.deps.Backend.Version()); err != nil {
+		return nil, err
+	}
+
+	config, err := s.newTopicConfig(req)
+	if err != nil {
+		return nil, err
+	}
+	if len(req.GetFirstOffsets()) > 0 && !s.deps.Backend.Version().Has(raftcore.FeatureNonzeroFirstOffset) {
+		return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameCustomStartOffsets,
+			raftcore.FeatureNonzeroFirstOffset)
+	}
+
+	o, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
+		Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
+			Name:         req.GetName(),
+			Partitions:   req.GetPartitions(),
+			Replicas:     req.GetReplicas(),
+			RequestId:    req.GetRequestId(),
+			Config:       config,
+			Away:         s.nodesToAvoid(req.GetReplicas()),
+			FirstOffsets: req.GetFirstOffsets(),
+			AutoCreate:   req.GetAutoCreate(),
+			Assignments:  toMetadataAssignments(req.GetAssignments()),
+		}},
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	topic, ok := o.Value.(*metav1.Topic)
+	if !ok {
+		return nil, reason.Errorf(reason.ReplicaFailed,
+			"internal error: the metadata state machine returned %T for CreateTopic", o.Value)
+	}
+
+	return &multiraftv1.CreateTopicResponse{
+		TopicId:      topic.GetTopicId(),
+		Ready:        s.AwaitLeaders(ctx, topic),
+		FirstOffsets: topic.GetFirstOffsets(),
+	}, nil
+}
+
+// newTopicConfig validates and returns the config of a new topic.
+func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav1.TopicConfig, error) {
+	config := retentionToTopicConfig(req.GetRetention())
+	switch {
+	case len(req.GetSettings()) == 0 && !req.GetCompacting():
+		return config, nil
+	case req.GetCompacting() && !s.deps.Backend.Version().Has(raftcore.FeatureCompaction):
+		// Do not propose the command. Nodes on older builds would ignore the compaction field and
+		// create a topic without compaction.
+		return nil, clienterr.NeedsUpgrade(s.deps.Backend, "log compaction", raftcore.FeatureCompaction)
+	case !s.deps.Backend.Version().Has(raftcore.FeatureTopicSettings):
+		return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameTopicSettings, raftcore.FeatureTopicSettings)
+	}
+
+	config, _, err := applyTopicSettingChanges(s.deps, config, req.GetReplicas(),
+		toMetadataSettings(req.GetSettings()))
+	if err != nil {
+		return nil, err
+	}
+
+	// Reject a limit in the request's retention field if the cleanup policy would ignore it. Skip a
+	// limit that a Kafka config such as retention.ms overrides, because Kafka configs are accepted
+	// with any cleanup policy.
+	limitWithoutSetting := func(name string, limit int64) int64 {
+		if _, set := metadata.LookupSetting(config, name); set {
+			return 0
+		}
+		return limit
+	}
+
+	if err := checkPolicyAllowsRetention(config,
+		limitWithoutSetting(metadata.SettingRetentionMs, config.GetRetentionMs()),
+		limitWithoutSetting(metadata.SettingRetentionBytes, config.GetRetentionBytes())); err != nil {
+		return nil, err
+	}
+
+	config.Compacting = metadata.CleanupPolicyOf(config).Compact &&
+		s.deps.Backend.Version().Has(raftcore.FeatureCompaction)
+	if req.Compacting != nil {
+		config.Compacting = req.GetCompacting()
+	}
+	return config, nil
+}
+
+// unavailableNodes returns the nodes that are down or shutting down. New partitions are not placed
+// on these nodes, because the partitions would start under-replicated or leaderless.
+func (s *TopicAdmin) unavailableNodes() (nodes []uint64) {
+	live := s.deps.Backend.Liveness()
+	meta := s.deps.Backend.Table().Meta
+	for _, n := range meta.Nodes() {
+		if id := raftcore.NodeID(n.GetNodeId()); !live.Alive(id) || live.Leaving(id) {
+			nodes = append(nodes, n.GetNodeId())
+		}
+	}
+	return nodes
+}
+
+// AwaitLeaders waits until every partition has a leader and the topic is in the local metadata, so
+// that ListTopics includes it. It gives up and returns false shortly before ctx expires.
+func (s *TopicAdmin) AwaitLeaders(ctx context.Context, topic *metav1.Topic) bool {
+	if deadline, ok := ctx.Deadline(); ok {
+		left := time.Until(deadline)
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, left-min(responseDeadlineMargin, left/4))
+		defer cancel()
+	}
+
+	leaderless := map[uint64]*metav1.Partition{}
+	for _, p := range topic.GetPartitions() {
+		leaderless[p.GetGroupId()] = p
+	}
+
+	return s.deps.CallTracker.PollUntil(ctx, func() bool {
+		s.removePartitionsWithLeader(ctx, leaderless)
+		here, _ := s.deps.Backend.Table().Meta.Topic(topic.GetTopicId())
+		return len(here.GetPartitions()) >= len(topic.GetPartitions()) && len(leaderless) == 0
+	})
+}
+
+// removePartitionsWithLeader deletes from the leaderless map the partitions that now have a leader.
+func (s *TopicAdmin) removePartitionsWithLeader(ctx context.Context, leaderless map[uint64]*metav1.Partition) {
+	t := s.deps.Backend.Table()
+	unknown := map[uint64]*multiraftv1.PartitionInfo{}
+	for g, p := range leaderless {
+		if st := s.deps.Status.LocalReplicaStatus(t, raftcore.GroupID(g)); st.GetLeader() != 0 {
+			delete(leaderless, g)
+			continue
+		}
+
+		unknown[g] = &multiraftv1.PartitionInfo{GroupId: g}
+		group := metadata.RaftGroupOfPartition(p)
+		for _, m := range group.Current {
+			unknown[g].Replicas = append(unknown[g].Replicas, uint64(m.Node))
+		}
+	}
+
+	if len(unknown) == 0 {
+		return
+	}
+
+	s.deps.Status.FillLeadersFromPeers(ctx, t, unknown)
+	for g, info := range unknown {
+		if info.GetLeader() != 0 {
+			delete(leaderless, g)
+		}
+	}
+}
+
+// ListTopics lists all topics. It uses the local metadata if the metadata leader is unreachable,
+// unless req requires the leader.
+func (s *TopicAdmin) ListTopics(
+	ctx context.Context, req *multiraftv1.ListTopicsRequest,
+) (*multiraftv1.ListTopicsResponse, error) {
+	if err := s.deps.CallTracker.BeginCall(); err != nil {
+		return nil, err
+	}
+	defer s.deps.CallTracker.EndCall()
+
+	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	defer cancel()
+
+	if req.GetRequireLeader() {
+		return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostSafeToRetry, req,
+			func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.ListTopicsResponse, error) {
+				_, err := s.deps.Proposer.LinearizableLogBounds(ctx, false, raftcore.MetadataGroup)
+				if err != nil {
+					return nil, err
+				}
+
+				return s.listLocalTopics(), nil
+			})
+	}
+
+	if resp, ok := routing.QueryMetadataLeader[multiraftv1.ListTopicsResponse](ctx, s.deps.Routes, req); ok {
+		return resp, nil
+	}
+	return s.listLocalTopics(), nil
+}
+
+func (s *TopicAdmin) listLocalTopics() *multiraftv1.ListTopicsResponse {
+	resp := &multiraftv1.ListTopicsResponse{}
+	for _, t := range s.deps.Backend.Table().Meta.TopicsByName() {
+		resp.Topics = append(resp.Topics, &multiraftv1.TopicSummary{
+			Name:       t.GetName(),
+			TopicId:    t.GetTopicId(),
+			Partitions: uint32(len(t.GetPartitions())),
+			Replicas:   t.GetReplicas(),
+			Retention:  retentionToAPI(t.GetConfig()),
+			Settings:   toAPISettings(t.GetConfig().GetSettings()),
+			Compacting: t.GetConfig().GetCompacting(),
+		})
+	}
+	return resp
+}
+
+// AddPartitions increases a topic's partition count and waits until the new partitions have
+// leaders.
+func (s *TopicAdmin) AddPartitions(
+	ctx context.Context, req *multiraftv1.AddPartitionsRequest,
+) (*multiraftv1.AddPartitionsResponse, error) {
+	if err := s.deps.CallTracker.BeginCall(); err != nil {
+		return nil, err
+	}
+	defer s.deps.CallTracker.EndCall()
+
+	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	defer cancel()
+
+	if err := s.checkAssignmentsBeforeForwarding(req.GetAssignments()); err != nil {
+		return nil, err
+	}
+
+	// Every node must support adding partitions, because a metadata leader on an older build lacks
+	// this RPC.
+	if known, _ := s.deps.Backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAddPartitions) {
+		return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameAddPartitions, raftcore.FeatureAddPartitions)
+	}
+
+	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AddPartitionsResponse, error) {
+			return s.addPartitionsAsLeader(ctx, h, req)
+		})
+}
+
+func (s *TopicAdmin) addPartitionsAsLeader(
+	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.AddPartitionsRequest,
+) (*multiraftv1.AddPartitionsResponse, error) {
+	id, err := topicIDOf(s.deps.Backend.Table(), req)
+	if err != nil {
+		return nil, err
+	}
+	if !s.deps.Backend.Version().Has(raftcore.FeatureAddPartitions) {
+		return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameAddPartitions, raftcore.FeatureAddPartitions)
+	}
+	if err := s.checkAssignmentsSupported(req.GetAssignments(), s.deps.Backend.Version()); err != nil {
+		return nil, err
+	}
+
+	current, _ := s.deps.Backend.Table().Meta.Topic(id) // the state machine rejects an unknown topic
+	o, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
+		Command: &metav1.Command_AddPartitions{AddPartitions: &metav1.AddPartitions{
+			TopicId: id, Partitions: req.GetPartitions(), Away: s.nodesToAvoid(current.GetReplicas()),
+			Assignments: toMetadataAssignments(req.GetAssignments())}},
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	topic, ok := o.Value.(*metav1.Topic)
+	if !ok {
+		return nil, reason.Errorf(reason.ReplicaFailed,
+			"internal error: the metadata state machine returned %T for AddPartitions", o.Value)
+	}
+
+	return &multiraftv1.AddPartitionsResponse{
+		TopicId:    id,
+		Partitions: uint32(len(topic.GetPartitions())),
+		Ready:      s.AwaitLeaders(ctx, topic),
+		Unchanged:  o.Verdict == raftcore.Duplicate,
+	}, nil
+}
+
+// localMetadataWaitMax limits how long awaitLocalMetadata waits for a committed change to appear in
+// the local metadata. The change may never appear, because a concurrent request can undo it.
+const localMetadataWaitMax = 3 * time.Second
+
+// awaitLocalMetadata waits until this node's metadata shows a change that is already committed, so
+// that the client's next request sees the change. It returns the latest metadata even if it gives
+// up waiting.
+func awaitLocalMetadata(ctx context.Context, d *Deps, showsChange func(*metadata.State) bool) *metadata.State {
+	ctx, cancel := context.WithTimeout(ctx, localMetadataWaitMax)
+	defer cancel()
+	d.CallTracker.PollUntil(ctx, func() bool { return showsChange(d.Backend.Table().Meta) })
+	return d.Backend.Table().Meta
+}
+
+// topicNameOrID is a request that identifies a topic by name or by ID.
+type topicNameOrID interface {
+	GetName() string
+	GetTopicId() uint64
+}
+
+// topicIDOf returns the ID of the topic that req identifies. A name is resolved from the local
+// metadata. An ID is returned unchecked, because the state machine validates it.
+func topicIDOf(table *dispatch.Table, req topicNameOrID) (uint64, error) {
+	if id := req.GetTopicId(); id != 0 {
+		return id, nil
+	}
+	if req.GetName() == "" {
+		return 0, reason.InvalidField("topic", "the request must identify a topic: set the name or topic_id field")
+	}
+
+	t, ok := table.Meta.TopicByName(req.GetName())
+	if !ok {
+		return 0, clienterr.UnknownTopic(table, "no topic named %.80q", req.GetName())
+	}
+	return t.GetTopicId(), nil
+}

@@ -1,0 +1,322 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/multiraftd/multiraftd/internal/quote"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// DeleteTopic deletes a topic. If the cluster allows undeleting topics, the replicas stop but keep
+// their data. Otherwise each node removes its replicas when it applies the command.
+func (s *TopicAdmin) DeleteTopic(
+	ctx context.Context, req *multiraftv1.DeleteTopicRequest,
+) (*multiraftv1.DeleteTopicResponse, error) {
+	if err := s.deps.CallTracker.BeginCall(); err != nil {
+		return nil, err
+	}
+	defer s.deps.CallTracker.EndCall()
+
+	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	defer cancel()
+
+	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteTopicResponse, error) {
+			return s.deleteTopicAsLeader(ctx, h, req)
+		})
+}
+
+func (s *TopicAdmin) deleteTopicAsLeader(
+	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DeleteTopicRequest,
+) (*multiraftv1.DeleteTopicResponse, error) {
+	meta := s.deps.Backend.Table().Meta
+	id, err := topicIDOf(s.deps.Backend.Table(), req)
+	if err != nil {
+		return nil, err
+	}
+
+	resp := &multiraftv1.DeleteTopicResponse{TopicId: id}
+	c := &metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: id}}}
+	if _, kept := meta.DeletedTopic(id); kept && req.GetNow() {
+		c = &metav1.Command{Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: id}}}
+	} else if topic, ok := meta.Topic(id); ok && !req.GetNow() &&
+		s.deps.Backend.Version().Has(raftcore.FeatureUndeleteTopic) && meta.KeepDeletedMillis() > 0 {
+		d := c.GetDeleteTopic()
+		d.Waits, d.TimeMs, d.RecordBytes = true, s.clusterTimeMillis(), s.topicSizeBytes(ctx, topic)
+		resp.KeptMs = meta.KeepDeletedMillis()
+	}
+
+	o, err := s.deps.Proposer.ProposeCommand(ctx, h, c)
+	if err != nil {
+		return nil, err
+	}
+
+	// Wait until the local metadata shows the deletion. The client may follow up with a request to
+	// delete the topic permanently. This function handles that request correctly only if the local
+	// metadata already lists the topic as deleted.
+	awaitTopicDeleted(ctx, s.deps, id)
+	resp.WasDeleted = o.Verdict == raftcore.Duplicate
+	return resp, nil
+}
+
+func awaitTopicDeleted(ctx context.Context, d *Deps, topicID uint64) {
+	awaitLocalMetadata(ctx, d, func(meta *metadata.State) bool {
+		_, visible := meta.Topic(topicID)
+		return !visible
+	})
+}
+
+// clusterTimeMillis returns the time on which a majority of the nodes' clocks agree, in Unix
+// milliseconds. It returns 0 if no majority agrees.
+func (s *TopicAdmin) clusterTimeMillis() int64 {
+	if t := s.deps.Backend.Time(); t.Agreed {
+		return t.Millis
+	}
+	return 0
+}
+
+// topicSizeBytes returns the size of a topic's records, counting one replica per partition, or 0
+// if any partition's size is unknown. The value is only for display. Other nodes are queried only
+// for partitions without a local replica.
+func (s *TopicAdmin) topicSizeBytes(ctx context.Context, t *metav1.Topic) (bytes uint64) {
+	ask := map[raftcore.NodeID][]uint64{}
+	missing := 0
+	for _, p := range t.GetPartitions() {
+		if st, ok := s.deps.Status.RaftGroupSummary(raftcore.GroupID(p.GetGroupId())); ok {
+			bytes += uint64(st.Bytes)
+			continue
+		}
+
+		missing++
+		for _, m := range metadata.PlacedReplicas(p) {
+			if n := raftcore.NodeID(m.GetNodeId()); s.deps.Backend.Liveness().Alive(n) {
+				ask[n] = append(ask[n], p.GetGroupId())
+				break
+			}
+		}
+	}
+
+	if missing == 0 {
+		return bytes
+	}
+
+	nodes := make([]raftcore.NodeID, 0, len(ask))
+	for n := range ask { // the nodes are queried concurrently, so the order does not matter
+		nodes = append(nodes, n)
+	}
+
+	for _, resp := range s.deps.Status.QueryNodesConcurrently(ctx, nodes,
+		func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
+			return s.deps.Status.QueryNodeStatus(ctx, n, &multiraftv1.NodeStatusRequest{GroupIds: ask[n]})
+		}) {
+		for _, st := range resp.GetReplicas() {
+			bytes += uint64(st.GetRecordBytes())
+			missing--
+		}
+	}
+
+	if missing > 0 {
+		return 0
+	}
+	return bytes
+}
+
+// checkUndeleteSupported returns an error unless every node's build supports undeletion. Otherwise
+// the request could reach a metadata leader that lacks the RPC.
+func (s *TopicAdmin) checkUndeleteSupported() error {
+	if known, _ := s.deps.Backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureUndeleteTopic) {
+		return clienterr.NeedsUpgrade(s.deps.Backend, featureNameUndelete, raftcore.FeatureUndeleteTopic)
+	}
+	return nil
+}
+
+// UndeleteTopic restores a deleted topic and waits until its partitions have leaders.
+func (s *TopicAdmin) UndeleteTopic(
+	ctx context.Context, req *multiraftv1.UndeleteTopicRequest,
+) (*multiraftv1.UndeleteTopicResponse, error) {
+	if err := s.deps.CallTracker.BeginCall(); err != nil {
+		return nil, err
+	}
+	defer s.deps.CallTracker.EndCall()
+
+	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	defer cancel()
+
+	if err := s.checkUndeleteSupported(); err != nil {
+		return nil, err
+	}
+
+	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UndeleteTopicResponse, error) {
+			return s.undeleteTopicAsLeader(ctx, h, req)
+		})
+}
+
+func (s *TopicAdmin) undeleteTopicAsLeader(
+	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.UndeleteTopicRequest,
+) (*multiraftv1.UndeleteTopicResponse, error) {
+	if !s.deps.Backend.Version().Has(raftcore.FeatureUndeleteTopic) {
+		return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameUndelete, raftcore.FeatureUndeleteTopic)
+	}
+
+	table := s.deps.Backend.Table()
+	id, err := deletedTopicID(table, req)
+	if err != nil {
+		return nil, err
+	}
+
+	// If the nodes do not agree on the time, clusterTimeMillis returns 0, so use the local clock.
+	// Retention is counted again from the undelete time. An undelete time of 0 could therefore make
+	// all records expire immediately.
+	now := cmp.Or(s.clusterTimeMillis(), time.Now().UnixMilli())
+
+	// If the topic is restored under a new name, its ACLs move with it only if the caller may
+	// manage ACLs.
+	c := &metav1.UndeleteTopic{
+		TopicId: id,
+		Name:    req.GetNewName(),
+		TimeMs:  now,
+		Rules:   s.deps.Config.AccessGate.Allows(ctx, acl.Alter, acl.ClusterResource),
+	}
+
+	o, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
+		Command: &metav1.Command_UndeleteTopic{UndeleteTopic: c},
+	})
+	was, _ := table.Meta.DeletedTopic(id)
+	old := was.GetTopic().GetName()
+
+	switch {
+	case errors.Is(err, metadata.ErrTopicExists):
+		return nil, reason.Errorf(reason.TopicExists,
+			"cannot undelete the topic because another topic named %s already exists; choose a different name: %s",
+			cmp.Or(req.GetNewName(), old), quote.Command("mrctl topic undelete %s --as NEW", old))
+	case errors.Is(err, metadata.ErrUnknownDeletedTopic):
+		return nil, reason.Errorf(reason.UnknownTopic,
+			"no deleted topic with id %d is available to undelete; list deleted topics with: "+
+				"mrctl topic list --deleted", id)
+	case err != nil:
+		return nil, err
+	}
+
+	topic, ok := o.Value.(*metav1.Topic)
+	if !ok {
+		return nil, reason.Errorf(reason.ReplicaFailed,
+			"internal error: the metadata state machine returned %T for UndeleteTopic", o.Value)
+	}
+
+	resp := &multiraftv1.UndeleteTopicResponse{TopicId: id, Name: topic.GetName(), Ready: s.AwaitLeaders(ctx, topic)}
+	if was != nil && !c.GetRules() && old != topic.GetName() {
+		resp.RulesLeft = uint32(len(table.Meta.Access().RulesOn(old)))
+	}
+	return resp, nil
+}
+
+// deletedTopicID returns the ID of the deleted topic that req identifies. If several deleted topics
+// had the name, it selects the most recently deleted one.
+func deletedTopicID(table *dispatch.Table, req *multiraftv1.UndeleteTopicRequest) (uint64, error) {
+	if id := req.GetTopicId(); id != 0 {
+		return id, nil
+	}
+	if req.GetName() == "" {
+		return 0, reason.InvalidField("topic", "the request must identify a topic: set the name or topic_id field")
+	}
+
+	matches := table.Meta.DeletedNamed(req.GetName())
+	if len(matches) == 0 {
+		return 0, clienterr.UnknownTopic(table, "no deleted topic named %.80q is available to undelete; "+
+			"list deleted topics with: mrctl topic list --deleted", req.GetName())
+	}
+	return matches[0].GetTopic().GetTopicId(), nil
+}
+
+// ListDeletedTopics lists the deleted topics that can still be undeleted. It uses the local
+// metadata if the metadata leader is unreachable.
+func (s *TopicAdmin) ListDeletedTopics(
+	ctx context.Context, req *multiraftv1.ListDeletedTopicsRequest,
+) (*multiraftv1.ListDeletedTopicsResponse, error) {
+	if err := s.deps.CallTracker.BeginCall(); err != nil {
+		return nil, err
+	}
+	defer s.deps.CallTracker.EndCall()
+
+	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	defer cancel()
+
+	// Until every node supports undeletion, deleted topics are not kept, so the list is empty. Do
+	// not query the metadata leader, whose build may lack this RPC.
+	if s.checkUndeleteSupported() != nil {
+		return &multiraftv1.ListDeletedTopicsResponse{}, nil
+	}
+	if resp, ok := routing.QueryMetadataLeader[multiraftv1.ListDeletedTopicsResponse](ctx, s.deps.Routes, req); ok {
+		return resp, nil
+	}
+
+	meta := s.deps.Backend.Table().Meta
+	resp := &multiraftv1.ListDeletedTopicsResponse{}
+	if s.deps.Backend.Version().Has(raftcore.FeatureUndeleteTopic) {
+		resp.KeepMs = meta.KeepDeletedMillis()
+	}
+
+	for _, d := range slices.SortedFunc(slices.Values(meta.Deleted()), compareByNameThenNewestDeletion) {
+		t := d.GetTopic()
+		sum := &multiraftv1.DeletedTopicSummary{
+			Name:        t.GetName(),
+			TopicId:     t.GetTopicId(),
+			Partitions:  uint32(len(t.GetPartitions())),
+			Replicas:    t.GetReplicas(),
+			DeletedMs:   d.GetTimeMs(),
+			RecordBytes: d.GetRecordBytes(),
+		}
+		if sum.DeletedMs > 0 {
+			sum.EndsMs = sum.GetDeletedMs() + meta.KeepDeletedMillis()
+		}
+		resp.Topics = append(resp.Topics, sum)
+	}
+
+	return resp, nil
+}
+
+func compareByNameThenNewestDeletion(a, b *metav1.DeletedTopic) int {
+	return cmp.Or(cmp.Compare(a.GetTopic().GetName(), b.GetTopic().GetName()), metadata.CompareDeletionTime(b, a))
+}
+
+// KeepDeletedTopics sets how long deleted topics remain available for undeletion.
+func (s *TopicAdmin) KeepDeletedTopics(
+	ctx context.Context, req *multiraftv1.KeepDeletedTopicsRequest,
+) (*multiraftv1.KeepDeletedTopicsResponse, error) {
+	if err := s.deps.CallTracker.BeginCall(); err != nil {
+		return nil, err
+	}
+	defer s.deps.CallTracker.EndCall()
+
+	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	defer cancel()
+
+	if err := s.checkUndeleteSupported(); err != nil {
+		return nil, err
+	}
+
+	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.KeepDeletedTopicsResponse, error) {
+			if !s.deps.Backend.Version().Has(raftcore.FeatureUndeleteTopic) {
+				return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameUndelete, raftcore.FeatureUndeleteTopic)
+			}
+			_, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
+				Command: &metav1.Command_AlterCluster{AlterCluster: &metav1.AlterCluster{KeepDeletedMs: &req.KeepMs}},
+			})
+			return &multiraftv1.KeepDeletedTopicsResponse{}, err
+		})
+}

@@ -1,0 +1,129 @@
+package admin
+
+import (
+	"context"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/audit"
+	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// These are the feature names in the error message "FEATURE requires cluster version N".
+const (
+	featureNameAlterReplication    = "changing a topic's replication factor"
+	featureNameTopicSettings       = "setting Kafka topic configs"
+	featureNameAddPartitions       = "adding partitions to a topic"
+	featureNameCustomStartOffsets  = "creating a topic whose offsets do not start at 0"
+	featureNameUndelete            = "keeping and undeleting deleted topics"
+	featureNameAccessControl       = "managing users and ACLs"
+	featureNameTransactionalIDACLs = "an ACL on a transactional ID"
+	featureNameACLHostRanges       = "an ACL for a CIDR range"
+
+	featureNameRequiredAuthentication = "requiring authentication"
+)
+
+// checkReplicationChangeSupported rejects a replication factor change unless every node's build
+// supports it, because a metadata leader on an older build would silently ignore the change.
+//
+// The cluster version must also allow the change. The metadata leader checks that later, because
+// this node's copy of the version may be stale.
+func (s *TopicAdmin) checkReplicationChangeSupported(req *multiraftv1.AlterTopicRequest) error {
+	known, _ := s.deps.Backend.Table().Meta.KnownByAll()
+	if req.Replicas != nil && !known.Has(raftcore.FeatureAlterReplicationFactor) {
+		return clienterr.NeedsUpgrade(s.deps.Backend, featureNameAlterReplication,
+			raftcore.FeatureAlterReplicationFactor)
+	}
+	return nil
+}
+
+// checkSettingsSupported rejects Kafka topic configs unless every node's build supports them.
+func (s *TopicAdmin) checkSettingsSupported(settings []*multiraftv1.TopicSetting) error {
+	if known, _ := s.deps.Backend.Table().Meta.KnownByAll(); len(settings) > 0 &&
+		!known.Has(raftcore.FeatureTopicSettings) {
+		return clienterr.NeedsUpgrade(s.deps.Backend, featureNameTopicSettings, raftcore.FeatureTopicSettings)
+	}
+	return nil
+}
+
+// checkInitialLogOffsets validates the offsets at which the partitions of a new topic start. It
+// rejects custom start offsets unless every node's build supports them.
+func (s *TopicAdmin) checkInitialLogOffsets(req *multiraftv1.CreateTopicRequest) error {
+	known, _ := s.deps.Backend.Table().Meta.KnownByAll()
+	if len(req.GetFirstOffsets()) > 0 && !known.Has(raftcore.FeatureNonzeroFirstOffset) {
+		return clienterr.NeedsUpgrade(s.deps.Backend, featureNameCustomStartOffsets, raftcore.FeatureNonzeroFirstOffset)
+	}
+	return clienterr.From(s.deps.Backend, metadata.ValidateFirstOffsets(req.GetFirstOffsets(), req.GetPartitions()))
+}
+
+// FinalizeUpgrade raises the cluster version to the highest version that all nodes support.
+func (s *NodeAdmin) FinalizeUpgrade(
+	ctx context.Context, req *multiraftv1.FinalizeUpgradeRequest,
+) (*multiraftv1.FinalizeUpgradeResponse, error) {
+	if err := s.deps.CallTracker.BeginCall(); err != nil {
+		return nil, err
+	}
+	defer s.deps.CallTracker.EndCall()
+
+	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	defer cancel()
+
+	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.FinalizeUpgradeResponse, error) {
+			v, err := s.finalizeUpgradeAsLeader(ctx, h)
+			return &multiraftv1.FinalizeUpgradeResponse{Version: uint32(v)}, err
+		})
+}
+
+func (s *NodeAdmin) finalizeUpgradeAsLeader(ctx context.Context, h *dispatch.Hosted) (raftcore.Version, error) {
+	meta := s.deps.Backend.Table().Meta
+	known, behind := meta.KnownByAll()
+	if known <= meta.Version() && len(behind) > 0 {
+		return 0, reason.Errorf(reason.UpgradeIncomplete,
+			"cannot finalize the upgrade: nodes %v support only cluster version %d; "+
+				"restart them with the same build as the other nodes", behind, known)
+	}
+
+	// Once this node's store has the version, the controller completes the upgrade by itself.
+	if s.deps.Backend.Version() < known {
+		routing.RecordEffect(ctx)
+	}
+
+	raised := s.deps.CallTracker.PollUntil(ctx, func() bool {
+		s.deps.Backend.Raise(known)
+		return s.deps.Backend.Version() >= known
+	})
+	if !raised {
+		return 0, reason.Errorf(reason.UpgradeIncomplete,
+			"cannot finalize the upgrade: a node has just started and has not reported its build yet; "+
+				"try again in a moment")
+	}
+
+	// Propose the version even if the local metadata already has it. The local metadata may be
+	// stale, and the proposal makes a majority confirm the version.
+	_, err := s.deps.Proposer.ProposeCommand(ctx, h, metadata.NewRaiseVersionCommand(known, s.deps.Config.ClusterID))
+
+	// For the audit log, the request changed nothing if the metadata already had this version
+	// before the request. The proposal's result cannot show that: after the Raise call above, the
+	// placement controller may have proposed the same version first.
+	audit.SetChangedNothing(ctx, known <= meta.Version())
+	return known, err
+}
+
+// raiseClusterVersion records this node's cluster version in the metadata, if the metadata has a
+// lower one. The placement controller does the same, but may not have run yet. Without this call, a
+// topic that is created before then would use the old version.
+func (s *TopicAdmin) raiseClusterVersion(ctx context.Context, h *dispatch.Hosted) error {
+	v := s.deps.Backend.Version()
+	if v <= s.deps.Backend.Table().Meta.Version() {
+		return nil
+	}
+	_, err := s.deps.Proposer.ProposeCommand(routing.AsHousekeeping(ctx), h,
+		metadata.NewRaiseVersionCommand(v, s.deps.Config.ClusterID))
+	return err
+}

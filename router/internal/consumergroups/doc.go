@@ -1,0 +1,4 @@
+// Package consumergroups lists, describes and deletes consumer groups, commits their offsets,
+// serves the heartbeats of gRPC members, and measures lag. It routes requests to the coordinators,
+// which hold the state (see raftcore/coordinator).
+package consumergroups
