@@ -93,7 +93,8 @@ func committedPackBytes(m *raftpb.Message) (bytes uint64) {
 
 		// Empty entries and membership changes do not decode, and hold no pack.
 		entry, err := raftcore.DecodeEntry(e.GetData())
-		if err == nil && len(entry.Payloads) == 1 && partition.IsReplacement(entry.Payloads[0]) {
+		if err == nil && len(entry.Payloads) == 1 &&
+			partition.DecodeCommand(entry.Payloads[0], entry.Version).Kind == partition.KindReplacement {
 			bytes += uint64(len(e.GetData()))
 		}
 	}

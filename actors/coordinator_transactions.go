@@ -103,8 +103,9 @@ func (t *transactionCoordinator) serveTransactional(msg Request) {
 	}
 }
 
-func (*transactionCoordinator) encodeParticipantCommand(c *coordinatorv1.ParticipantCommand) ([]byte, error) {
-	return proto.Marshal(&coordinatorv1.Command{Command: &coordinatorv1.Command_Participant{Participant: c}})
+func (*transactionCoordinator) encodeParticipantCommand(c *coordinatorv1.ParticipantCommand) (*Propose, error) {
+	payload, err := proto.Marshal(&coordinatorv1.Command{Command: &coordinatorv1.Command_Participant{Participant: c}})
+	return &Propose{Payload: payload}, err
 }
 
 // commitOffsets commits a consumer group's offsets as part of a transaction.

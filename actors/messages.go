@@ -7,6 +7,7 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
@@ -16,6 +17,8 @@ import (
 // Propose asks the replica to replicate one payload, which the sender has validated. Reply is
 // called exactly once, on the replica's goroutine.
 type Propose struct {
+	// Command is the payload for a partition. Other Raft groups take Payload, which is stored as it is.
+	Command partition.Command
 	Payload []byte
 	Reply   ProposeReply
 	// AdmittedAtNanos is the monotonic time (Counters.Nanos) at which the node accepted the append,

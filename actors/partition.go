@@ -119,7 +119,7 @@ func (p *partitionKind) prepareProposal(m *Propose) {
 
 	// An operator's command takes a revision that a running pass counts on. One command of the pass
 	// would be refused, and the next one wrongly accepted.
-	if m.Transaction == nil && partition.IsReplacement(m.Payload) {
+	if m.Transaction == nil && m.Command.Kind == partition.KindReplacement {
 		p.compaction.cancelJob()
 	}
 }

@@ -72,7 +72,7 @@ func (j *CompactionJob) Result() (recheckAtMillis int64, finished bool) {
 // CompactionStored to the Cleaner actor, or cancels the job.
 type ProposeCompaction struct {
 	Job      *CompactionJob
-	Payloads [][]byte
+	Payloads []partition.Command
 	Cleaner  *actor.PID
 }
 
@@ -235,7 +235,7 @@ func (c *compactionScheduler) proposeIfSettingsConfirmed() {
 
 	for _, payload := range m.Payloads {
 		c.propose(&Propose{
-			Payload:             payload,
+			Command:             payload,
 			Reply:               c,
 			Term:                c.termAsLeader(),
 			isCompactionCommand: true,

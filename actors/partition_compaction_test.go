@@ -5,6 +5,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/compaction"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
 type ignoredProposalResult struct{}
@@ -26,7 +27,10 @@ func TestOperatorReplacementCancelsRunningPass(t *testing.T) {
 		t.Fatal("the leader has no running compaction job")
 	}
 
-	r.queueForReplica(&Propose{Payload: []byte("mrreplace-records\x01"), Reply: ignoredProposalResult{}})
+	r.queueForReplica(&Propose{
+		Command: partition.Command{Kind: partition.KindReplacement},
+		Reply:   ignoredProposalResult{},
+	})
 	r.runUntilIdle()
 	if !job.Canceled() {
 		t.Error("the compaction job continues after another Replacement was proposed, want it canceled")

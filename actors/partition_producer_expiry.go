@@ -64,7 +64,7 @@ func (p *producerExpiry) advanceTicks(ticks int) {
 		"group", p.cfg.Group, "before", f.ExpireSessionsBefore, "short", f.TrimDedupWindowsBefore)
 	p.expiryInFlight = true
 	p.propose(&Propose{
-		Payload: f.AppendTo(nil),
+		Command: f.Command(),
 		Reply:   producerExpiryReply{p},
 	})
 }
@@ -100,6 +100,7 @@ func (p *producerExpiry) markRetryWithEarliestOffset(m *Propose) {
 	}
 	idle := p.cfg.millisToTicks(producers.ProducerIdleMillis())
 	if ago := p.cfg.millisToTicks(m.FirstSentAgoMillis) + idle/idleTimeToRetryMarginRatio; ago >= idle {
-		m.Payload = partition.MarkAsRetry(m.Payload, p.highWatermarkHistory.highWatermarkTicksAgo(ago))
+		m.Command.Options.IsRetry = true
+		m.Command.Options.EarliestOffset = p.highWatermarkHistory.highWatermarkTicksAgo(ago)
 	}
 }

@@ -38,7 +38,11 @@ func (r *fixture) proposeFirstBatch(producer int64, ticksAgo int64) raftcore.Ver
 	}
 
 	res := &proposalResult{t: r.t}
-	r.queueForReplica(&Propose{Payload: b, FirstSentAgoMillis: ticksAgo * 60_000 / testProducerIdleTicks, Reply: res})
+	r.queueForReplica(&Propose{
+		Command:            partition.NewAppend(b, partition.AppendOptions{}),
+		FirstSentAgoMillis: ticksAgo * 60_000 / testProducerIdleTicks,
+		Reply:              res,
+	})
 	r.ackUntilIdle(r.runUntilIdle())
 	if !res.completed || res.Err != nil {
 		r.t.Fatalf("proposal of producer %d's first batch = %+v, want it completed without an error", producer, res)

@@ -72,7 +72,7 @@ func (r *retentionEnforcer) advanceTicks(ticks int) {
 	r.cfg.Counters.Truncations.Add(1)
 	r.truncationInFlight = true
 	r.propose(&Propose{
-		Payload: t.AppendTo(nil),
+		Command: t.Command(),
 		Reply:   truncationReply{r},
 	})
 }

@@ -259,7 +259,8 @@ func TestTruncationWaitsForRaftAppliedIndex(t *testing.T) {
 	r.holdStateMachineWrites = true
 	r.replicateFromNode2(5, encodeTestEntry(1, encodeTestBatch(1)), encodeTestEntry(2, encodeTestBatch(1)),
 		encodeTestEntry(3,
-			partition.Truncation{To: 1, Bytes: uint64(len(encodeTestBatch(1))), Discard: 2}.AppendTo(nil)))
+			partition.Truncation{To: 1, Bytes: uint64(len(encodeTestBatch(1))), Discard: 2}.
+				Command().AppendTo(nil, raftcore.Version2)))
 	if s := r.status(); s.LogStart != 1 || s.FirstIndex != 2 {
 		t.Fatalf("with the state machine write blocked: log start %d, first index %d, want 1 and 2",
 			s.LogStart, s.FirstIndex)
@@ -334,7 +335,7 @@ func TestTruncationWaitsForSnapshotTransfer(t *testing.T) {
 							To:      2,
 							Bytes:   uint64(2 * len(encodeTestBatch(1))),
 							Discard: 3,
-						}.AppendTo(nil)),
+						}.Command().AppendTo(nil, raftcore.Version2)),
 				}},
 			}
 

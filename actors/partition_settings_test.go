@@ -119,7 +119,7 @@ func TestSettingsRecheckPausesCompaction(t *testing.T) {
 		}
 
 		before := r.counters.Proposals.Load()
-		r.queueForReplica(&ProposeCompaction{Job: job, Payloads: [][]byte{[]byte("command")}})
+		r.queueForReplica(&ProposeCompaction{Job: job, Payloads: []partition.Command{{Kind: partition.KindTruncation}}})
 		r.queueForReplica(&RecheckRetentionSettings{Reply: &readErrorRecorder{}})
 		r.ackUntilIdle(r.runUntilIdle())
 		if r.counters.Proposals.Load() != before || job.Canceled() {

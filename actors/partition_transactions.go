@@ -44,8 +44,9 @@ func (p *partitionKind) serveTransactional(msg Request) {
 	}
 }
 
-func (*partitionKind) encodeParticipantCommand(c *coordinatorv1.ParticipantCommand) ([]byte, error) {
-	return partition.EncodeTransactionCommand(c)
+func (*partitionKind) encodeParticipantCommand(c *coordinatorv1.ParticipantCommand) (*Propose, error) {
+	command, err := partition.EncodeTransactionCommand(c)
+	return &Propose{Command: command}, err
 }
 
 func (p *partitionKind) checkOrphanedTransactionsIfDue(ticks int) {
@@ -102,7 +103,7 @@ func (t *transactionLeader) admitTransactionalAppend(m *Propose) {
 			observer.EndCoordinatorWait()
 		}
 		if span := t.traces.StartWriteSpan(m.Transaction.ID, m.proposeSpan.Above()); span != nil {
-			m.Reply = tracedWriteReply{m.Reply, span.Set(trace.Number(trace.AttrBodyBytes, len(m.Payload)))}
+			m.Reply = tracedWriteReply{m.Reply, span.Set(trace.Number(trace.AttrBodyBytes, m.Size()))}
 		}
 		t.propose(m)
 	})

@@ -158,7 +158,7 @@ func (a *proposer) completeProposals(
 func (a *proposer) rejectInvalidProposals() {
 	a.queuedProposals = slices.DeleteFunc(a.queuedProposals, func(p *Propose) bool {
 		switch {
-		case len(p.Payload) > a.payloadBytesMax(p):
+		case p.Size() > a.payloadBytesMax(p):
 			p.reject(ErrPayloadTooLarge)
 		case p.Term != 0 && p.Term != a.leaderTerm:
 			p.reject(a.notLeaderError())

@@ -21,14 +21,6 @@ const pooledBufferBytesMax = 4 << 20
 // keeps the entry's header small. The payloads are numbered from nextProposalSeq. The caller
 // advances nextProposalSeq once Raft accepts the entries.
 func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *[]byte) [][]byte {
-	var entries [][]byte
-	total := 0
-	for _, p := range proposals {
-		total += len(p.Payload)
-	}
-
-	rest := slices.Grow((*buf)[:0], total+(total/a.cfg.EntryBytesMax+2)*raftcore.EntryOverheadBytesMax(len(proposals)))
-	*buf = rest
 	e := raftcore.Entry{
 		Origin:   a.proposalOrigin,
 		FirstSeq: a.nextProposalSeq,
@@ -36,28 +28,41 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 		Version:  a.cfg.Gate.Version(),
 	}
 
+	total := 0
+	for _, p := range proposals {
+		total += p.encodedSize(e.Version)
+	}
+
+	rest := slices.Grow((*buf)[:0], total+(total/a.cfg.EntryBytesMax+2)*raftcore.EntryOverheadBytesMax(len(proposals)))
+	*buf = rest
+
+	var entries [][]byte
+	first := 0
 	size := 0
-	cut := func() {
-		encoded := e.AppendTo(rest)
+	cutBefore := func(end int) {
+		encoded := e.AppendHeader(rest, end-first)
+		for _, p := range proposals[first:end] {
+			encoded = p.appendToEntry(encoded, e.Version)
+		}
+
 		entries = append(entries, encoded)
 		rest = encoded[len(encoded):]
-		a.cfg.Counters.EntryAppends.Observe(len(e.Payloads))
-		e.FirstSeq += uint64(len(e.Payloads))
-		e.Payloads = e.Payloads[:0]
+		a.cfg.Counters.EntryAppends.Observe(end - first)
+		e.FirstSeq += uint64(end - first)
+		first = end
 		size = 0
 	}
 
 	for i, p := range proposals {
+		payloadSize := p.encodedSize(e.Version)
 		needsNewEntry := i > 0 &&
-			(partition.IsReplacement(p.Payload) || partition.IsReplacement(proposals[i-1].Payload))
-		if needsNewEntry || size > 0 && size+len(p.Payload) > a.cfg.EntryBytesMax ||
-			len(e.Payloads) == a.cfg.TurnMessagesMax {
-			cut()
+			(p.Command.Kind == partition.KindReplacement || proposals[i-1].Command.Kind == partition.KindReplacement)
+		if needsNewEntry || size > 0 && size+payloadSize > a.cfg.EntryBytesMax || i-first == a.cfg.TurnMessagesMax {
+			cutBefore(i)
 		}
-		e.Payloads = append(e.Payloads, p.Payload)
-		size += len(p.Payload)
+		size += payloadSize
 	}
 
-	cut()
+	cutBefore(len(proposals))
 	return entries
 }

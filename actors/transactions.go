@@ -36,7 +36,7 @@ type transactionOwner interface {
 	activateTransactions()
 	// serveTransactional serves or fails a request. The participant is running.
 	serveTransactional(Request)
-	encodeParticipantCommand(*coordinatorv1.ParticipantCommand) ([]byte, error)
+	encodeParticipantCommand(*coordinatorv1.ParticipantCommand) (*Propose, error)
 }
 
 // transactionLeader handles Kafka transactions on the Raft leader of a partition or a coordinator.
@@ -158,7 +158,7 @@ func (t *transactionLeader) ProposeCoordinatorCommand(
 ) {
 	payload, err := proto.Marshal(&coordinatorv1.Command{Command: &coordinatorv1.Command_Transaction{Transaction: c}})
 	span, then := t.traces.TraceCoordinatorCommand(c, then)
-	proposeTransactionCommand(t, payload, err, span, then)
+	proposeTransactionCommand(t, &Propose{Payload: payload}, err, span, then)
 }
 
 // ProposeParticipantCommand implements transaction.Replica.
@@ -166,15 +166,15 @@ func (t *transactionLeader) ProposeParticipantCommand(
 	c *coordinatorv1.ParticipantCommand, then func(transaction.Effect, error),
 ) {
 	span, then := t.traces.TraceParticipantCommand(c, then)
-	payload, err := t.owner.encodeParticipantCommand(c)
-	proposeTransactionCommand(t, payload, err, span, then)
+	p, err := t.owner.encodeParticipantCommand(c)
+	proposeTransactionCommand(t, p, err, span, then)
 }
 
-// proposeTransactionCommand proposes payload, and passes the state machine's result (Outcome.Value)
+// proposeTransactionCommand proposes p, and passes the state machine's result (Outcome.Value)
 // to the callback. If encodeErr is not nil, it proposes nothing and the callback receives
 // encodeErr. span is nil unless the command is traced.
 func proposeTransactionCommand[T any](
-	t *transactionLeader, payload []byte, encodeErr error, span *trace.Span, then func(T, error),
+	t *transactionLeader, p *Propose, encodeErr error, span *trace.Span, then func(T, error),
 ) {
 	reply := transactionCommandReply[T]{t.host, then}
 	if encodeErr != nil {
@@ -182,7 +182,8 @@ func proposeTransactionCommand[T any](
 		return
 	}
 
-	p := &Propose{Payload: payload, Term: t.termAsLeader(), Reply: reply}
+	p.Term = t.termAsLeader()
+	p.Reply = reply
 	if span != nil {
 		p.proposeSpan = t.cfg.Tracing.startSpan(trace.SpanPropose, span.At())
 	}

@@ -26,8 +26,8 @@ type Origin struct {
 }
 
 // Entry is the content of a normal Raft log entry: all payloads that were queued when the leader
-// proposed it. In a partition, the payloads are record batches. In the metadata Raft group, they
-// are commands.
+// proposed it. In a partition, the payloads are encoded partition.Commands. In the metadata Raft
+// group, they are protobuf commands.
 //
 // Payload i has the proposal ID (Origin, FirstSeq+i). The proposer matches applied entries to its
 // pending proposals by that ID. It never matches by log index, because another leader's entry may
@@ -54,6 +54,16 @@ var ErrUndecodableEntry = errors.New("cannot decode the Raft log entry")
 //     Time and the number of payloads.
 //  3. The payloads, each prefixed with its length.
 func (e *Entry) AppendTo(dst []byte) []byte {
+	dst = e.AppendHeader(dst, len(e.Payloads))
+	for _, p := range e.Payloads {
+		dst = append(AppendPayloadSize(dst, len(p)), p...)
+	}
+	return dst
+}
+
+// AppendHeader appends the part of e's encoding that precedes the payloads, and ignores e.Payloads.
+// It lets the caller encode payloads directly into the entry, each after AppendPayloadSize.
+func (e *Entry) AppendHeader(dst []byte, payloadCount int) []byte {
 	if !e.Version.Has(FeatureStoredClusterVersion) {
 		dst = append(dst, entryEncodingLegacy)
 	} else {
@@ -64,13 +74,11 @@ func (e *Entry) AppendTo(dst []byte) []byte {
 	dst = binary.AppendUvarint(dst, e.Origin.Start)
 	dst = binary.AppendUvarint(dst, e.FirstSeq)
 	dst = binary.AppendUvarint(dst, uint64(e.Time))
-	dst = binary.AppendUvarint(dst, uint64(len(e.Payloads)))
-	for _, p := range e.Payloads {
-		dst = binary.AppendUvarint(dst, uint64(len(p)))
-		dst = append(dst, p...)
-	}
-	return dst
+	return binary.AppendUvarint(dst, uint64(payloadCount))
 }
+
+// AppendPayloadSize appends the length prefix of an entry's payload.
+func AppendPayloadSize(dst []byte, size int) []byte { return binary.AppendUvarint(dst, uint64(size)) }
 
 // EntryOverheadBytesMax returns the most bytes that encoding adds to an entry with n payloads.
 func EntryOverheadBytesMax(n int) int {

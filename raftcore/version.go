@@ -93,7 +93,7 @@ const (
 	FeatureAutoCreateBlocklist = Feature(Version8)
 	// FeatureNonzeroFirstSequence lets a partition that has no state for a producer accept a first
 	// batch with a sequence number other than 0. The batch must be marked as the producer's oldest
-	// unacknowledged batch (see partition.MarkAsOldestUnacked).
+	// unacknowledged batch (see partition.AppendOptions).
 	FeatureNonzeroFirstSequence = Feature(Version8)
 	// FeatureEntryRepair lets a node send log entries to replicas whose own copies are corrupt. The
 	// feature changes no stored format, so a node that supports it sends the entries even before
@@ -140,6 +140,9 @@ const (
 	// FeatureReplicaAssignment lets a client choose the nodes of new partitions. An earlier build
 	// would place the partitions on other nodes.
 	FeatureReplicaAssignment = Feature(Version9)
+	// FeatureCommandEnvelope stores a partition's commands in a typed envelope (see
+	// partition.Command). An earlier build would reject them as invalid record batches.
+	FeatureCommandEnvelope = Feature(Version9)
 )
 
 // Version returns the cluster version that introduced f.

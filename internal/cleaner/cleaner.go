@@ -268,7 +268,7 @@ func (c *cleaner) runCompactionStep(ctx actor.Context) {
 	commands := commandsThatFit(step.Commands, c.cfg.DiskRoom(r.Board))
 	if len(commands) == 0 {
 		r.pass.Advance(0)
-		r.roomNeeded = int64(len(step.Commands[0].Payload))
+		r.roomNeeded = int64(step.Commands[0].Payload.Size())
 		return
 	}
 
@@ -282,7 +282,7 @@ func (c *cleaner) proposeCompactionCommands(ctx actor.Context, step *compaction.
 	c.lastProposalBytes = 0
 	for _, command := range step.Commands {
 		m.Payloads = append(m.Payloads, command.Payload)
-		c.lastProposalBytes += int64(len(command.Payload))
+		c.lastProposalBytes += int64(command.Payload.Size())
 	}
 
 	c.rateLimitBytesAvailable = min(c.rateLimitBytesAvailable, c.bytesPerTick()) - c.lastProposalBytes
@@ -299,7 +299,7 @@ func (c *cleaner) onCompactionResult(m *actors.CompactionStored) {
 	}
 
 	for _, command := range r.stepAwaitingCommit.Commands[:m.AcceptedCommands] {
-		c.cfg.Counters.BytesWritten.Add(uint64(len(command.Payload)))
+		c.cfg.Counters.BytesWritten.Add(uint64(command.Payload.Size()))
 		c.cfg.Counters.RecordsRemoved.Add(uint64(command.RecordsRemoved))
 	}
 

@@ -173,7 +173,8 @@ func (f *fixture) takeProposal() *actors.ProposeCompaction {
 func (f *fixture) applyProposal(p *actors.ProposeCompaction) *actors.CompactionStored {
 	response := &actors.CompactionStored{Job: p.Job}
 	for _, payload := range p.Payloads {
-		if f.appendAndApplyEntry(p.Job.Group, payload) == raftcore.Accepted {
+		if f.appendAndApplyEntry(p.Job.Group,
+			payload.AppendTo(nil, raftcore.LatestSupportedVersion)) == raftcore.Accepted {
 			response.AcceptedCommands++
 		}
 	}

@@ -38,7 +38,7 @@ func (c *cleaner) bytesPerTick() int64 {
 func commandsThatFit(commands []compaction.Command, room int64) []compaction.Command {
 	bytes := int64(0)
 	for i, command := range commands {
-		bytes += int64(len(command.Payload))
+		bytes += int64(command.Payload.Size())
 		if command.HasRecords && (bytes > room || i > 0 && bytes > room/proposalRoomDivisor) {
 			return commands[:i]
 		}

@@ -157,7 +157,7 @@ func (f *fixture) runCompactionStep(pass *Pass, meanwhile func()) {
 
 	for i, c := range step.Commands {
 		meanwhile()
-		switch o := f.appendAndApplyEntry(c.Payload)[0]; {
+		switch o := f.appendAndApplyEntry(encodeCommand(c.Payload))[0]; {
 		case o.Verdict == raftcore.Accepted && accepted == i:
 			accepted++
 		case o.Value != partition.ErrStaleCompactionStep:
@@ -220,4 +220,8 @@ func (f *fixture) expectRecords(want string) {
 	if fmt.Sprint(got) != "["+want+"]" {
 		f.t.Fatalf("the partition has %v, want [%s]", got, want)
 	}
+}
+
+func encodeCommand(c partition.Command) []byte {
+	return c.AppendTo(nil, raftcore.LatestSupportedVersion)
 }

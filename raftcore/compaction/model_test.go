@@ -99,9 +99,9 @@ func (m *model) appendWithOffsetGaps() {
 	b := must(recordbatch.Filter(must(recordbatch.Inflate(m.randomBatch())), func(r recordbatch.KeyedRecord) bool {
 		return r.Offset != 1
 	}))
-	partition.MarkToKeepOriginalOffsets(b,
-		m.machine.Summary().HighWatermark+raftcore.Offset(m.rng.Int64N(5)<<(33*m.rng.IntN(2))))
-	m.appendBatches(b)
+	base := m.machine.Summary().HighWatermark + raftcore.Offset(m.rng.Int64N(5)<<(33*m.rng.IntN(2)))
+	c := partition.NewAppend(b, partition.AppendOptions{KeepOffsets: true, BaseOffset: base})
+	m.appendBatches(c.AppendTo(nil, raftcore.Version8)) // the model takes bare batches
 }
 
 // truncate deletes records by offset, age or size.
@@ -122,7 +122,7 @@ func (m *model) truncate() {
 	if !must(ok, err) {
 		return
 	}
-	if o := m.appendAndApplyEntry(t.AppendTo(nil))[0]; o.Verdict != raftcore.Accepted {
+	if o := m.appendAndApplyEntry(encodeCommand(t.Command()))[0]; o.Verdict != raftcore.Accepted {
 		m.t.Fatalf("Apply(truncation %+v) = %v, want Accepted", t, o.Verdict)
 	}
 	if retention.Bytes > 0 && retention.Millis == 0 && m.machine.Bytes() < retention.Bytes {

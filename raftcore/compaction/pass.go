@@ -90,7 +90,7 @@ type StepResult struct {
 // Command is a compaction command to propose to the partition's Raft group. Its Payload is an
 // encoded partition.Replacement.
 type Command struct {
-	Payload        []byte
+	Payload        partition.Command
 	HasRecords     bool // the command carries batches
 	RecordsRemoved int
 }

@@ -115,7 +115,7 @@ func TestOldLeaderCompactionInvalidatesNewCommands(t *testing.T) {
 	earlier := firstCommands(Limits{PackBytes: 200})
 	later := firstCommands(Limits{PackBytes: 100})
 	for _, c := range append(earlier[:1], later...) {
-		f.appendAndApplyEntry(c.Payload)
+		f.appendAndApplyEntry(encodeCommand(c.Payload))
 	}
 	f.expectRecords("0:a=1 1:b=1 2:c=1")
 }

@@ -131,12 +131,12 @@ func (m *transactionModel) randomPayload() []byte {
 }
 
 func (p *modelProducer) transactionCommand(result coordinatorv1.TransactionResult) []byte {
-	return must(partition.EncodeTransactionCommand(&coordinatorv1.ParticipantCommand{
+	return encodeCommand(must(partition.EncodeTransactionCommand(&coordinatorv1.ParticipantCommand{
 		Id:       "id",
 		Producer: &coordinatorv1.ProducerIdentity{Id: p.ID},
 		Number:   &coordinatorv1.TransactionNumber{Sequence: p.transactionCount},
 		Result:   result,
-	}))
+	})))
 }
 
 func (m *transactionModel) endTransaction(p *modelProducer, result coordinatorv1.TransactionResult) []byte {
@@ -184,7 +184,7 @@ func (m *transactionModel) truncate() {
 	})
 
 	if must(ok, err) {
-		m.applyPayloads(t.AppendTo(nil))
+		m.applyPayloads(encodeCommand(t.Command()))
 	}
 }
 

@@ -37,19 +37,23 @@
 // A partition that starts at a non-zero offset gets an initial state (PutInitialState) in which all
 // earlier offsets appear truncated, so no other code needs a special case.
 //
-// # Control commands
+// # Commands
 //
-// A payload is either a record batch or a control command: a Truncation, a ProducerExpiry, a
-// TimeIndexBackfill, a Replacement or a transaction command. The first three are shorter than a
-// batch header, and the others lack a batch's magic byte, so a client's batch can never be mistaken
-// for a command. Each is a magic string, a version byte and fields:
+// Each payload of an entry is a Command: either the append of a record batch, with its
+// AppendOptions, or a control command. From raftcore.Version9 a command is stored in an envelope,
+// which puts the Kind and the options before the body. A client supplies only the body of an append,
+// so its batch can never be mistaken for a control command. Earlier versions use the legacy form
+// (legacy_form.go), and one log can hold both. All readers of payloads must call DecodeCommand.
 //
-//	"mrtrunc" 1   uvarints To, Bytes, Discard
-//	"mrtrunc" 2   uvarints To, Bytes, Discard, Into (from raftcore.Version4)
-//	"mrforget" 1  uvarints ExpireSessionsBefore, TrimDedupWindowsBefore (from raftcore.Version3)
-//	"mrsum" 1     uvarint EndOffset, varint MaxTimestamp (from raftcore.Version4)
-//	"mrreplace-records" 1  the fields of Replacement, then a pack if any (from raftcore.Version8)
-//	"mrtransaction-cmd" 1  a ParticipantCommand in protobuf (from raftcore.Version8)
+// The body is the same in both forms:
+//
+//	KindAppend             a record batch
+//	KindTruncation         byte 1, uvarints To, Bytes, Discard; or
+//	                       byte 2, uvarints To, Bytes, Discard, Into (from raftcore.Version4)
+//	KindProducerExpiry     uvarints ExpireSessionsBefore, TrimDedupWindowsBefore (from raftcore.Version3)
+//	KindTimeIndexBackfill  uvarint EndOffset, varint MaxTimestamp (from raftcore.Version4)
+//	KindReplacement        byte 1, the fields of Replacement, then a pack if any (from raftcore.Version8)
+//	KindTransaction        a ParticipantCommand in protobuf (from raftcore.Version8)
 //
 // # Retention and truncation
 //
@@ -81,7 +85,7 @@
 // index. Compaction never moves the log start, so an offset in a gap is not out of range. It also
 // never removes the last record, unless that is a marker or belongs to an aborted transaction.
 //
-// A batch from MarkToKeepOriginalOffsets can also leave gaps in the offset index. A batch's offsets
+// A batch with AppendOptions.KeepOffsets can also leave gaps in the offset index. A batch's offsets
 // are therefore always counted by its last offset delta, and not by its record count.
 //
 // # Transactions
@@ -128,7 +132,7 @@
 // producers are rejected until sessions have expired.
 //
 // A producer that retries a first batch can report how long ago it first sent it. The leader
-// converts that to the high watermark at that time and writes it into the batch (MarkAsRetry). If
+// converts that to the high watermark at that time and sets AppendOptions.EarliestOffset. If
 // expiry has not passed that offset, the first attempt cannot have left a session that has since
 // expired, so the batch is new. Otherwise there is no way to know, and the verdict is
 // UnknownProducer. A generic unknown outcome would make clients retry forever, whereas this verdict
@@ -139,7 +143,7 @@
 //
 // Without a session, a batch with a non-zero sequence number gets the verdict UnknownProducer,
 // because it may have overtaken an earlier batch. From raftcore.Version8, the node that admits the
-// batch can rule that out (MarkAsOldestUnacked), and the batch then starts a session.
+// batch can rule that out (AppendOptions.OldestUnacked), and the batch then starts a session.
 //
 // Before raftcore.Version3, each replica removed a session after sessionIdleMillisMax of log time
 // without a batch, or when there were more than legacySessionsMax. Entries of that version are

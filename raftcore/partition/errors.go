@@ -23,7 +23,7 @@ var ErrTooManyProducers = errors.New(
 	"partition: too many new producers in the last 15 minutes; reuse producers instead of creating one per append")
 
 // ErrOffsetInUse means that a batch had to be stored at a specific offset (see
-// MarkToKeepOriginalOffsets), but the log already extends beyond that offset.
+// AppendOptions.KeepOffsets), but the log already extends beyond that offset.
 var ErrOffsetInUse = errors.New("partition: cannot append the batch at its own offsets, " +
 	"because the partition already extends beyond its base offset")
 

@@ -8,13 +8,6 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// producerExpiryMagic is the prefix of an encoded ProducerExpiry command. A client cannot forge the
-// command as a record batch, because every batch is longer than the command.
-const (
-	producerExpiryMagic    = "mrforget\x01" // the last byte is the version
-	producerExpiryBytesMax = len(producerExpiryMagic) + 2*binary.MaxVarintLen64
-)
-
 // These constants limit the work that producer expiry does in one call.
 const (
 	expiryCommandSessionsMax = 1 << 16 // producer sessions that one ProducerExpiry may expire
@@ -33,22 +26,15 @@ type ProducerExpiry struct {
 	TrimDedupWindowsBefore raftcore.Offset
 }
 
-// AppendTo appends the encoding of f to dst.
-func (f ProducerExpiry) AppendTo(dst []byte) []byte {
-	dst = append(dst, producerExpiryMagic...)
-	dst = binary.AppendUvarint(dst, uint64(f.ExpireSessionsBefore))
-	return binary.AppendUvarint(dst, uint64(f.TrimDedupWindowsBefore))
+// Command returns f as a command to propose.
+func (f ProducerExpiry) Command() Command {
+	body := binary.AppendUvarint(nil, uint64(f.ExpireSessionsBefore))
+	body = binary.AppendUvarint(body, uint64(f.TrimDedupWindowsBefore))
+	return Command{Kind: KindProducerExpiry, Body: body}
 }
 
-// decodeProducerExpiry decodes payload, and returns false unless it is a ProducerExpiry of a known
-// version.
-func decodeProducerExpiry(payload []byte) (ProducerExpiry, bool) {
-	if len(payload) < len(producerExpiryMagic) || len(payload) > producerExpiryBytesMax ||
-		string(payload[:len(producerExpiryMagic)]) != producerExpiryMagic {
-		return ProducerExpiry{}, false
-	}
-
-	f := varintFieldDecoder{unreadBytes: payload[len(producerExpiryMagic):]}
+func decodeProducerExpiry(body []byte) (ProducerExpiry, bool) {
+	f := varintFieldDecoder{unreadBytes: body}
 	cmd := ProducerExpiry{
 		ExpireSessionsBefore:   raftcore.Offset(f.uvarintAtMost(offsetMax)),
 		TrimDedupWindowsBefore: raftcore.Offset(f.uvarintAtMost(offsetMax)),
@@ -155,29 +141,14 @@ func (m *StateMachine) dropExpiredSessions(payloads int, b *store.Batch) {
 	m.producerSessions.freeTrimmedDedupWindows(sessionsSweptPerApplyMax)
 }
 
-// MarkAsRetry returns a copy of an encoded batch, marked as a retry. earliestOffset is the lowest
-// offset at which an earlier attempt could have been stored. The mark is ^earliestOffset in the
-// batch's base offset field, which is otherwise unused until the batch is read.
-//
-// A batch that sets its own offsets (see MarkToKeepOriginalOffsets) is returned unchanged. It needs
-// no mark, because its offsets cannot be written twice.
-func MarkAsRetry(payload []byte, earliestOffset raftcore.Offset) []byte {
-	if info, err := recordbatch.ParseStoredHeader(payload); err == nil && info.LeaderEpoch == keepOriginalOffsetsFlag {
-		return payload
-	}
-	marked := append([]byte(nil), payload...)
-	recordbatch.SetBase(marked, ^int64(earliestOffset), 0)
-	return marked
-}
-
 // checkNewProducer decides whether to accept the first batch of a producer for which the partition
 // has no session (deduplication state).
-func (m *StateMachine) checkNewProducer(info *recordbatch.Info) raftcore.Outcome {
+func (m *StateMachine) checkNewProducer(info *recordbatch.Info, opts *AppendOptions) raftcore.Outcome {
 	o := raftcore.Outcome{Offset: -1, Count: uint32(info.Count)}
 	switch {
 	case !m.state.clusterVersion.Has(raftcore.FeatureProducerExpiry):
-	case info.BaseOffset < 0 && raftcore.Offset(^info.BaseOffset) < m.state.sessionExpiryCutoff:
-		// The batch is marked as a retry (see MarkAsRetry). Its first attempt may have been stored,
+	case opts.IsRetry && !opts.KeepOffsets && opts.EarliestOffset < m.state.sessionExpiryCutoff:
+		// The batch is marked as a retry. Its first attempt may have been stored,
 		// and the producer's session may have expired since. Accepting the batch could then create
 		// a duplicate.
 		o.Verdict = raftcore.UnknownProducer

@@ -23,7 +23,7 @@ func (w *fixture) applyProducerExpiryIfDue(idleBefore raftcore.Offset) bool {
 	if !ok {
 		return false
 	}
-	if o := w.applyRaftEntry(1, f.AppendTo(nil)); o[0].Verdict != raftcore.Accepted {
+	if o := w.applyRaftEntry(1, f.Command().appendLegacy(nil)); o[0].Verdict != raftcore.Accepted {
 		w.t.Fatalf("Apply(producer expiry %+v) = %v, want Accepted", f, o)
 	}
 	return true
@@ -37,7 +37,7 @@ func maybeAddProducerExpiry(t *rapid.T, w *fixture, payloads [][]byte) [][]byte 
 	}
 	_, high := w.machine.Bounds()
 	if f, ok := w.machine.BuildProducerExpiry(raftcore.Offset(rapid.Int64Range(0, int64(high)).Draw(t, "idle"))); ok {
-		payloads = append(payloads, f.AppendTo(nil))
+		payloads = append(payloads, f.Command().appendLegacy(nil))
 	}
 	return payloads
 }
@@ -96,7 +96,8 @@ func TestExpiryKeepsProducerThatWritesAgain(t *testing.T) {
 	w := newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version3)
 	w.appendFromNewProducers(1, 6)
 	f, _ := w.machine.BuildProducerExpiry(6)
-	expectOutcomes(t, w.applyRaftEntry(1, f.AppendTo(nil), producerBatch(1, 1, 1)), "accepted 2", "accepted 6")
+	expectOutcomes(t, w.applyRaftEntry(1, f.Command().appendLegacy(nil), producerBatch(1, 1, 1)), "accepted 2",
+		"accepted 6")
 	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 2, 1), producerBatch(2, 1, 1)), "accepted 7",
 		"unknown producer -1")
 }
@@ -149,7 +150,8 @@ func TestDuplicateDetectedAfterDedupWindowTrim(t *testing.T) {
 	}
 
 	expectOutcomes(t,
-		w.applyRaftEntry(1, f.AppendTo(nil), producerBatch(0, 0, 1), producerBatch(0, 1, 2), producerBatch(0, 3, 1),
+		w.applyRaftEntry(1, f.Command().appendLegacy(nil), producerBatch(0, 0, 1), producerBatch(0, 1, 2),
+			producerBatch(0, 3, 1),
 			producerBatch(0, 4, 1), producerBatch(0, 3, 1), producerBatch(0, 1, 2), producerBatch(2, 1, 2)),
 		"accepted 0", "duplicate -1", "duplicate -1", "duplicate 3", "accepted 12", "duplicate 3",
 		"duplicate -1", "duplicate 9")
@@ -199,13 +201,13 @@ func TestRetryRejectedIfSessionMayHaveExpired(t *testing.T) {
 	w.applyProducerExpiryIfDue(6) // expires producers 1 and 2
 	w.applyRaftEntry(1)
 	expectOutcomes(t,
-		w.applyRaftEntry(1, MarkAsRetry(producerBatch(1, 0, 1), 0), MarkAsRetry(producerBatch(70, 0, 1), 1),
-			MarkAsRetry(producerBatch(71, 0, 1), 2), producerBatch(1, 0, 1)),
+		w.applyRaftEntry(1, markAsRetry(producerBatch(1, 0, 1), 0), markAsRetry(producerBatch(70, 0, 1), 1),
+			markAsRetry(producerBatch(71, 0, 1), 2), producerBatch(1, 0, 1)),
 		"unknown producer -1", "unknown producer -1", "accepted 6", "accepted 7")
 
 	higher := newRecordBatch(recordbatch.Producer{ID: 71, Epoch: 1}, 1)
 	expectOutcomes(t,
-		w.applyRaftEntry(1, MarkAsRetry(higher, 0), MarkAsRetry(higher, 0), MarkAsRetry(producerBatch(71, 1, 1), 0)),
+		w.applyRaftEntry(1, markAsRetry(higher, 0), markAsRetry(higher, 0), markAsRetry(producerBatch(71, 1, 1), 0)),
 		"accepted 8", "duplicate 8", "fenced -1")
 	if c, err := w.readBatches(6, math.MaxInt); err != nil || !slices.Equal(baseOffsets(c), []int64{6, 7, 8}) {
 		t.Fatalf("Read(offset 6) = batches at %v, %v, want [6 7 8]", baseOffsets(c), err)
@@ -229,7 +231,9 @@ func TestSessionLimitRejectsNewProducers(t *testing.T) {
 func TestExpiryRejectsInvalidCommands(t *testing.T) {
 	w := newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version3)
 	w.appendFromNewProducers(1, 6)
-	order := func(before, short raftcore.Offset) []byte { return ProducerExpiry{before, short}.AppendTo(nil) }
+	order := func(before, short raftcore.Offset) []byte {
+		return ProducerExpiry{before, short}.Command().appendLegacy(nil)
+	}
 	expectOutcomes(t,
 		w.applyRaftEntry(1, order(7, 7), order(3, 2), order(2, 3), order(2, 3), order(1, 1), order(1, 4), order(3, 2)),
 		"invalid -1", "invalid -1", "accepted 2", "duplicate 2", "duplicate 2", "accepted 2", "invalid -1")
@@ -239,7 +243,7 @@ func TestExpiryRejectsInvalidCommands(t *testing.T) {
 func TestUpgradeToVersion3KeepsSessions(t *testing.T) {
 	w := newFixture(t)
 	w.applyRaftEntry(1, producerBatch(1, 0, 1), producerBatch(1, 1, 1), producerBatch(2, 0, 1))
-	order := ProducerExpiry{2, 2}.AppendTo(nil)
+	order := ProducerExpiry{2, 2}.Command().appendLegacy(nil)
 
 	// Before cluster version 3, a ProducerExpiry command must be rejected as invalid, because older
 	// builds reject it.
@@ -264,7 +268,7 @@ func TestUpgradeRejectsRetryOfExpiredProducer(t *testing.T) {
 		w.applyRaftEntry(1, producerBatch(1, 0, 1))
 		w.applyRaftEntry(2+sessionIdleMillisMax, after...)
 		w.clusterVersion = raftcore.Version3
-		got := formatOutcomes(w.applyRaftEntry(2+sessionIdleMillisMax, MarkAsRetry(producerBatch(1, 0, 1), 0)))
+		got := formatOutcomes(w.applyRaftEntry(2+sessionIdleMillisMax, markAsRetry(producerBatch(1, 0, 1), 0)))
 		if got[0] != "unknown producer -1" {
 			t.Errorf("%s: Apply(retry from an expired producer) = %v, want unknown producer", name, got)
 		}
@@ -292,7 +296,7 @@ func TestProducerExpiryNeverCausesDuplicates(t *testing.T) {
 				if s := senders[id]; s == nil {
 					senders[id] = &retryingProducer{firstAttemptOffset: high}
 				} else {
-					payload = MarkAsRetry(payload, rapid.Custom(func(t *rapid.T) raftcore.Offset {
+					payload = markAsRetry(payload, rapid.Custom(func(t *rapid.T) raftcore.Offset {
 						return raftcore.Offset(rapid.Int64Range(0, int64(s.firstAttemptOffset)).Draw(t, "offset"))
 						// A real leader may mark a retry with a lower offset than that of the first
 						// attempt, but never a higher one.
@@ -306,7 +310,7 @@ func TestProducerExpiryNeverCausesDuplicates(t *testing.T) {
 			f, ok := steady.machine.BuildProducerExpiry(raftcore.Offset(
 				rapid.Int64Range(0, int64(high)).Draw(t, "idle")))
 			if ok {
-				payloads = append(payloads, f.AppendTo(nil))
+				payloads = append(payloads, f.Command().appendLegacy(nil))
 			}
 			if rapid.Bool().Draw(t, "restart") {
 				restarting.reopenStateMachine()

@@ -83,7 +83,7 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 	defer v.Close()
 
 	to, ok, err := NewTruncationToOffset(v, testKeyPrefix, first+3)
-	if err != nil || !ok || w.applyRaftEntry(6, to.AppendTo(nil))[0].Offset != first+3 {
+	if err != nil || !ok || w.applyRaftEntry(6, to.Command().appendLegacy(nil))[0].Offset != first+3 {
 		t.Errorf("NewTruncationToOffset(%d) = %+v, %v, %v, want a command that moves the log start there",
 			first+3, to, ok, err)
 	}
@@ -99,7 +99,7 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 // therefore accept a retry that is marked as first attempted at offset 0.
 func TestRetryAcceptedWithNonzeroFirstOffset(t *testing.T) {
 	w := newFixtureAtOffset(t, 1000)
-	got := formatOutcomes(w.applyRaftEntry(5, MarkAsRetry(producerBatch(7, 0, 1), 0)))
+	got := formatOutcomes(w.applyRaftEntry(5, markAsRetry(producerBatch(7, 0, 1), 0)))
 	if !slices.Equal(got, []string{"accepted 1000"}) {
 		t.Errorf("Apply(retry first attempted at offset 0) = %q, want accepted 1000", got)
 	}

@@ -395,12 +395,12 @@ func (a *applyFuzzer) fuzzProducerExpiry(op byte) {
 			raftcore.Version3, raftcore.Version3
 	case 1:
 		if f, ok := a.neverRestartedReplica.machine.BuildProducerExpiry(o); ok {
-			a.payloads = append(a.payloads, f.AppendTo(nil))
+			a.payloads = append(a.payloads, f.Command().appendLegacy(nil))
 		}
 	case 2:
-		a.payloads = append(a.payloads, ProducerExpiry{o, raftcore.Offset(a.nextByte())}.AppendTo(nil))
+		a.payloads = append(a.payloads, ProducerExpiry{o, raftcore.Offset(a.nextByte())}.Command().appendLegacy(nil))
 	default:
-		a.payloads = append(a.payloads, MarkAsRetry(producerBatch(int64(a.nextByte()%16), 0, 1), o))
+		a.payloads = append(a.payloads, markAsRetry(producerBatch(int64(a.nextByte()%16), 0, 1), o))
 	}
 }
 
@@ -426,9 +426,9 @@ func (a *applyFuzzer) fuzzTimeIndex(op byte) {
 
 	switch {
 	case op%2 == 0 && sums:
-		a.payloads = append(a.payloads, sum.AppendTo(nil))
+		a.payloads = append(a.payloads, sum.Command().appendLegacy(nil))
 	case op%2 == 1 && truncates:
-		a.payloads = append(a.payloads, trunc.AppendTo(nil))
+		a.payloads = append(a.payloads, trunc.Command().appendLegacy(nil))
 	}
 }
 

@@ -122,7 +122,7 @@ type offsetIndexRow struct {
 	hasTimestamp          bool  // whether maxTimestamp is set; true in rows written from Version4 on
 	maxTimestamp          int64 // largest client timestamp of the row's records
 	// keepsOriginalOffsets is true if the Raft entry has a batch that is stored at the offset in
-	// its own header (see MarkToKeepOriginalOffsets).
+	// its options (see AppendOptions.KeepOffsets).
 	keepsOriginalOffsets bool
 }
 

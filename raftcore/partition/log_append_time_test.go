@@ -9,17 +9,17 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// A batch from MarkForLogAppendTime gets the append time as its timestamp. That time does not
+// A batch from markForLogAppendTime gets the append time as its timestamp. That time does not
 // decrease when the leader's clock steps back. A batch restored from a backup keeps its original
 // time.
 func TestLogAppendTimeComesFromEntry(t *testing.T) {
 	w := newFixtureWithConfig(t, Limits{}, raftcore.Version8)
 	restored := nonIdempotentBatch(1)
 	recordbatch.SetLogAppendTime(restored, 42)
-	first := MarkForLogAppendTime(producerBatch(1, 0, 2))
+	first := markForLogAppendTime(producerBatch(1, 0, 2))
 	outcomes := slices.Concat(w.applyRaftEntry(1000, restored, first),
-		w.applyRaftEntry(900, MarkForLogAppendTime(nonIdempotentBatch(1))),
-		w.applyRaftEntry(2000, first, MarkForLogAppendTime(producerBatch(1, 2, 1))))
+		w.applyRaftEntry(900, markForLogAppendTime(nonIdempotentBatch(1))),
+		w.applyRaftEntry(2000, first, markForLogAppendTime(producerBatch(1, 2, 1))))
 
 	for i, want := range []raftcore.Outcome{
 		{Offset: 0, Count: 1},
@@ -56,7 +56,7 @@ func TestLogAppendTimeComesFromEntry(t *testing.T) {
 
 func TestLogAppendTimeNeedsVersion8(t *testing.T) {
 	w := newFixtureWithConfig(t, Limits{}, raftcore.Version7)
-	if o := w.applyRaftEntry(1000, MarkForLogAppendTime(nonIdempotentBatch(1)))[0]; o.Verdict != raftcore.Invalid {
+	if o := w.applyRaftEntry(1000, markForLogAppendTime(nonIdempotentBatch(1)))[0]; o.Verdict != raftcore.Invalid {
 		t.Errorf("Apply(LogAppendTime batch) at cluster version 7 = %+v, want Invalid", o)
 	}
 }
@@ -65,7 +65,7 @@ func TestLogAppendTimeNeedsVersion8(t *testing.T) {
 // checksum must not hide that the stored batch is corrupt.
 func TestLogAppendTimeDetectsCorruption(t *testing.T) {
 	w := newFixtureWithConfig(t, Limits{}, raftcore.Version8)
-	corrupt := MarkForLogAppendTime(nonIdempotentBatch(1))
+	corrupt := markForLogAppendTime(nonIdempotentBatch(1))
 	corrupt[len(corrupt)-1]++
 	w.applyRaftEntry(1000, corrupt)
 	if _, err := w.readBatches(0, 1<<20); !errors.Is(err, ErrCorrupt) {

@@ -36,8 +36,8 @@ type StateMachine struct {
 	// commands and rejected batches.
 	skippedPayloadIndexes []uint64
 	entryMaxTimestamp     int64 // largest timestamp of the accepted records
-	// entryKeepsOriginalOffsets is true if an accepted batch is stored at the offset in its own
-	// header (see MarkToKeepOriginalOffsets).
+	// entryKeepsOriginalOffsets is true if an accepted batch is stored at its original offset (see
+	// AppendOptions.KeepOffsets).
 	entryKeepsOriginalOffsets bool
 	// offsetIndexStart is set when a truncation or compaction step is applied. The offset index
 	// rows before this offset are then deleted.
@@ -70,19 +70,17 @@ func (m *StateMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.B
 	m.entryKeepsOriginalOffsets = false
 
 	outcomes := make([]raftcore.Outcome, len(e.Payloads))
+	entry := entryContext{index: at.Index, startOffset: before.highWatermark, hasOneCommand: len(e.Payloads) == 1}
 	for i, payload := range e.Payloads {
-		var isCommand bool
-		outcomes[i], isCommand = m.applyControlCommand(payload, at.Index, before.highWatermark, len(e.Payloads) == 1, b)
-		if !isCommand {
-			outcomes[i] = m.applyRecordBatch(payload, b)
-		}
+		c := DecodeCommand(payload, m.state.clusterVersion)
+		outcomes[i] = m.applyCommand(&c, entry, b)
 
 		if outcomes[i].Count == 0 || outcomes[i].Verdict != raftcore.Accepted {
 			// The payload stored no records.
 			m.skippedPayloadIndexes = append(m.skippedPayloadIndexes, uint64(i))
 			continue
 		}
-		m.state.totalBytesWritten += uint64(len(payload))
+		m.state.totalBytesWritten += uint64(c.Size())
 	}
 
 	if m.state != before {
@@ -113,41 +111,16 @@ func (m *StateMachine) raiseClusterVersion(v raftcore.Version) {
 	m.state.clusterVersion = v
 }
 
-// applyControlCommand applies payload if it is a control command (as opposed to a record batch)
-// that the cluster version supports. Otherwise it returns false. It also returns false for a
-// Replacement, the command that stores compacted records, if the Raft entry has other payloads.
-func (m *StateMachine) applyControlCommand(
-	payload []byte, at raftcore.Index, entryStart raftcore.Offset, isOnlyPayload bool, b *store.Batch,
-) (o raftcore.Outcome, ok bool) {
-	if t, ok := decodeTruncation(payload); ok &&
-		(t.Into == 0 || m.state.clusterVersion.Has(raftcore.FeatureDeleteRecords)) {
-		return m.applyTruncation(t, at, entryStart, b), true
-	}
-	if f, ok := decodeProducerExpiry(payload); ok && m.state.clusterVersion.Has(raftcore.FeatureProducerExpiry) {
-		return m.applyProducerExpiry(f, entryStart), true
-	}
-	if s, ok := decodeTimeIndexBackfill(payload); ok && m.state.clusterVersion.Has(raftcore.FeatureTimeIndex) {
-		return m.applyTimeIndexBackfill(s, entryStart, b), true
-	}
-	if IsReplacement(payload) && isOnlyPayload && m.state.clusterVersion.Has(raftcore.FeatureCompaction) {
-		return m.applyReplacement(payload, at, b), true
-	}
-	if c, ok := decodeTransactionCommand(payload); ok && m.state.clusterVersion.Has(raftcore.FeatureTransactions) {
-		return m.applyTransactionCommand(c, b), true
-	}
-	return o, false
-}
-
-func (m *StateMachine) applyRecordBatch(payload []byte, b *store.Batch) raftcore.Outcome {
-	if len(payload) > BatchBytesMax {
+func (m *StateMachine) applyRecordBatch(batch []byte, opts *AppendOptions, b *store.Batch) raftcore.Outcome {
+	if len(batch) > BatchBytesMax {
 		return raftcore.Outcome{Verdict: raftcore.TooLarge, Offset: -1}
 	}
 
 	rules := m.state.batchRules()
-	info, err := recordbatch.ParseStoredHeader(payload)
+	info, err := recordbatch.ParseStoredHeader(batch)
 	// The outcome does not include the reason why a batch is invalid. Reporting that is left to the
 	// node that received the batch from the client.
-	if err != nil || !rules.hasValidOffsets(&info) || !rules.hasValidAttributes(&info) {
+	if err != nil || !rules.hasValidOffsets(&info, opts) || !rules.hasValidAttributes(&info, opts) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
 	}
 
@@ -164,21 +137,20 @@ func (m *StateMachine) applyRecordBatch(payload []byte, b *store.Batch) raftcore
 			o.Value = err
 			return o
 		}
-		o, session = m.checkProducerSequence(&info)
+		o, session = m.checkProducerSequence(&info, opts)
 	}
 
-	if o.Verdict == raftcore.Accepted && rules.keepsOriginalOffsets(&info) &&
-		raftcore.Offset(info.BaseOffset) < m.state.highWatermark {
+	if o.Verdict == raftcore.Accepted && opts.KeepOffsets && opts.BaseOffset < m.state.highWatermark {
 		o.Verdict = raftcore.Refused
 		o.Value = ErrOffsetInUse
 	}
 
-	if isMarkedForLogAppendTime(&info) && (o.Verdict == raftcore.Accepted || o.Verdict == raftcore.Duplicate) {
+	if needsLogAppendTime(&info, opts) && (o.Verdict == raftcore.Accepted || o.Verdict == raftcore.Duplicate) {
 		info.MaxTimestamp = m.state.logAppendTimeMillis
 		o.Value = LogAppendTime(m.state.logAppendTimeMillis)
 	}
 	if o.Verdict == raftcore.Accepted {
-		o.Offset = m.acceptBatch(&info, session)
+		o.Offset = m.acceptBatch(&info, opts, session)
 	}
 	if o.Verdict == raftcore.Accepted && info.Transactional {
 		m.transactions.RecordWrite(info.ProducerID, o.Offset, b)
@@ -187,10 +159,12 @@ func (m *StateMachine) applyRecordBatch(payload []byte, b *store.Batch) raftcore
 	return o
 }
 
-func (m *StateMachine) checkProducerSequence(info *recordbatch.Info) (o raftcore.Outcome, at slabRef) {
+func (m *StateMachine) checkProducerSequence(
+	info *recordbatch.Info, opts *AppendOptions,
+) (o raftcore.Outcome, at slabRef) {
 	s, at := m.producerSessions.find(info.ProducerID)
-	if s == nil && m.state.batchRules().canStartSession(info) {
-		return m.checkNewProducer(info), 0
+	if s == nil && m.state.batchRules().canStartSession(info, opts) {
+		return m.checkNewProducer(info, opts), 0
 	}
 	o.Count = uint32(info.Count)
 	o.Verdict, o.Offset = s.checkSequence(m.producerSessions.dedupWindowOf(s), info.Epoch,
@@ -198,10 +172,10 @@ func (m *StateMachine) checkProducerSequence(info *recordbatch.Info) (o raftcore
 	return o, at
 }
 
-func (m *StateMachine) acceptBatch(info *recordbatch.Info, session slabRef) raftcore.Offset {
+func (m *StateMachine) acceptBatch(info *recordbatch.Info, opts *AppendOptions, session slabRef) raftcore.Offset {
 	offset := m.state.highWatermark
-	if m.state.batchRules().keepsOriginalOffsets(info) {
-		offset = raftcore.Offset(info.BaseOffset)
+	if opts.KeepOffsets {
+		offset = opts.BaseOffset
 		m.entryKeepsOriginalOffsets = true
 	}
 

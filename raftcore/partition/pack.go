@@ -195,8 +195,9 @@ func readPackBody(src RaftEntrySource, p *Pack) (body []byte, batches []StoredBa
 			p.RaftIndex, len(e.Payloads), err)
 	}
 
-	r, ok := decodeReplacement(e.Payloads[0])
-	if !ok {
+	c := DecodeCommand(e.Payloads[0], e.Version)
+	r, ok := decodeReplacement(c.Body)
+	if c.Kind != KindReplacement || !ok {
 		return nil, nil, corruptErrorf("Raft entry %d does not hold compacted records", p.RaftIndex)
 	}
 

@@ -265,6 +265,7 @@ func (f *readResultBuilder) indexRowsWithinByteLimit(
 	rows []offsetIndexRow, b *partitionState, beforeRead func(int),
 ) []offsetIndexRow {
 	bytes := 0
+	batchesMax := 0
 	for i := range rows {
 		size := bytesCoveredByFirstRow(rows[i:], b)
 		if rows[i].firstOffset >= f.endOffset || (i > 0 || f.hasAddedOrSkippedBatch) && size > f.bytesLeft-bytes {
@@ -273,8 +274,13 @@ func (f *readResultBuilder) indexRowsWithinByteLimit(
 			break
 		}
 		bytes += size
+		batchesMax += int(min(rows[i].offsetCount, int64(size/recordbatch.HeaderBytes)))
 	}
 
+	// The index does not count envelopes, but the caller's buffer must have room for them.
+	if b.clusterVersion.Has(raftcore.FeatureCommandEnvelope) {
+		bytes += batchesMax * usualAppendHeaderBytes
+	}
 	if beforeRead != nil {
 		beforeRead(bytes)
 	}
@@ -312,6 +318,11 @@ func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 		return corruptErrorf("cannot read records from Raft entry %d: %v", r.raftIndex, err)
 	}
 
+	// The entry may have been applied with a later cluster version than its own.
+	if r.keepsOriginalOffsets {
+		e.Version = max(e.Version, raftcore.FeatureCompaction.Version())
+	}
+
 	offset := r.firstOffset
 	refused := r.skippedPayloadIndexes
 	for i, payload := range e.Payloads {
@@ -320,26 +331,36 @@ func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 			continue
 		}
 
-		payload = convertCommandToMarker(payload, r.logAppendTimeMillis)
-		info, err := recordbatch.ParseStoredHeader(payload)
+		c := DecodeCommand(payload, e.Version)
+		var batch []byte
+		switch c.Kind {
+		case KindAppend:
+			batch = c.Body
+		case KindTransaction:
+			batch = convertCommandToMarker(c.Body, r.logAppendTimeMillis)
+		}
+
+		info, err := recordbatch.ParseStoredHeader(batch)
 		if err != nil {
 			return corruptErrorf("Raft entry %d has an invalid header in record batch %d: %v", r.raftIndex, i, err)
 		}
 
-		if isMarkedForLogAppendTime(&info) {
-			if err := fillLogAppendTime(payload, r.logAppendTimeMillis); err != nil {
+		if needsLogAppendTime(&info, &c.Options) {
+			if err := fillLogAppendTime(batch, r.logAppendTimeMillis); err != nil {
 				return corruptErrorf("cannot read record batch %d of Raft entry %d: %v", i, r.raftIndex, err)
 			}
+			info.LogAppendTime = true
 			info.MaxTimestamp = r.logAppendTimeMillis
 		}
 
-		if !r.keepsOriginalOffsets || info.LeaderEpoch != keepOriginalOffsetsFlag {
-			info.BaseOffset = int64(offset)
+		info.BaseOffset = int64(offset)
+		if r.keepsOriginalOffsets && c.Options.KeepOffsets {
+			info.BaseOffset = int64(c.Options.BaseOffset)
 		}
 
 		info.LeaderEpoch = leaderEpochOfTerm(at.Term)
 		if err := f.addOrOmitBatch(&StoredBatch{
-			Data:             payload,
+			Data:             batch,
 			Info:             info,
 			AppendTimeMillis: r.logAppendTimeMillis,
 		}); err != nil || f.noMoreBatches {

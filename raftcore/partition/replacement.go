@@ -7,18 +7,13 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// replacementMagic is the prefix of an encoded Replacement, the command that replaces records with
-// their compacted form. A client must not be able to forge this command by sending a record batch.
-// Byte 16 prevents that: it is 2 in every valid record batch (Kafka's magic byte), but not in this
-// prefix.
 const (
-	replacementMagic      = "mrreplace-records"
 	replacementVersion    = 1
 	replacementFieldCount = 11 // number of varint fields that precede the compacted records
 )
 
 // ReplacementOverheadMax is the maximum size of an encoded Replacement that holds one batch, minus
-// the size of that batch.
+// the size of that batch. It also exceeds the envelope's overhead for any other command.
 const ReplacementOverheadMax = len(replacementMagic) + 1 +
 	(replacementFieldCount+packFieldCount)*binary.MaxVarintLen64 + packedBatchOverheadMax
 
@@ -50,16 +45,16 @@ type Replacement struct {
 	offsetIndexTruncation Truncation
 }
 
-// Encode returns r as the payload of a Raft entry.
+// Encode returns r as a command to propose.
 //
 //   - v is the store view from which r was computed, and appliedIndex is the applied index in that
 //     view.
 //   - s summarizes the partition as it will be just before r is applied. It must include the effect
 //     of earlier Replacement commands, even if v does not show them yet.
-func (r *Replacement) Encode(v store.View, prefix []byte, appliedIndex raftcore.Index, s *Summary) ([]byte, error) {
+func (r *Replacement) Encode(v store.View, prefix []byte, appliedIndex raftcore.Index, s *Summary) (Command, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil {
-		return nil, err
+		return Command{}, err
 	}
 
 	r.CompactionRevision = s.Revision
@@ -75,11 +70,13 @@ func (r *Replacement) Encode(v store.View, prefix []byte, appliedIndex raftcore.
 	if r.offsetIndexTruncation.To < b.highWatermark {
 		r.offsetIndexTruncation, err = b.truncationInUncompactedLog(v, prefix, r.offsetIndexTruncation.To)
 	}
-	return r.appendTo(make([]byte, 0, ReplacementOverheadMax+len(r.Batches.body))), err
+
+	body := r.appendTo(make([]byte, 0, ReplacementOverheadMax+len(r.Batches.body)))
+	return Command{Kind: KindReplacement, Body: body}, err
 }
 
 func (r *Replacement) appendTo(dst []byte) []byte {
-	dst = append(append(dst, replacementMagic...), replacementVersion)
+	dst = append(dst, replacementVersion)
 	for _, n := range [replacementFieldCount]uint64{
 		r.CompactionRevision, uint64(r.LogStart), uint64(r.From), uint64(r.To), uint64(r.Horizon), uint64(r.PurgedEnd),
 		uint64(r.CleanEnd),
@@ -95,19 +92,9 @@ func (r *Replacement) appendTo(dst []byte) []byte {
 	return append(r.Batches.pack.appendTo(dst), r.Batches.body...)
 }
 
-// IsReplacement reports whether payload has the prefix of a Replacement. It does not validate the
-// rest.
-func IsReplacement(payload []byte) bool {
-	return len(payload) > len(replacementMagic) && string(payload[:len(replacementMagic)]) == replacementMagic
-}
-
-// decodeReplacement decodes payload without parsing its batches, which alias payload.
-func decodeReplacement(payload []byte) (Replacement, bool) {
-	if !IsReplacement(payload) {
-		return Replacement{}, false
-	}
-
-	f := newVarintFieldDecoder(payload[len(replacementMagic):], replacementVersion, replacementVersion)
+// decodeReplacement decodes body without parsing its batches, which alias body.
+func decodeReplacement(body []byte) (Replacement, bool) {
+	f := newVarintFieldDecoder(body, replacementVersion, replacementVersion)
 	r := Replacement{
 		CompactionRevision: f.uvarint(),
 		LogStart:           f.offset(),
@@ -135,8 +122,8 @@ func decodeReplacement(payload []byte) (Replacement, bool) {
 // applyReplacement applies a Replacement command, which replaces records with their compacted form.
 // The command is in the Raft entry at the given index. If it is inconsistent with the partition's
 // state, every replica reports it as Invalid and changes nothing.
-func (m *StateMachine) applyReplacement(payload []byte, at raftcore.Index, writes *store.Batch) raftcore.Outcome {
-	r, ok := decodeReplacement(payload)
+func (m *StateMachine) applyReplacement(body []byte, at raftcore.Index, writes *store.Batch) raftcore.Outcome {
+	r, ok := decodeReplacement(body)
 	b, c := &m.state, &m.state.compaction
 	if ok && (r.CompactionRevision != c.Revision || r.LogStart != b.logStart) {
 		if c.Revision > 0 && !r.Batches.IsEmpty() {

@@ -51,7 +51,9 @@ func (w *fixture) encodeReplacement(r Replacement, keep ...int64) (payload []byt
 		}
 
 		if err == nil {
-			payload, err = r.Encode(v, testKeyPrefix, w.lastRaftIndex, new(w.machine.Summary()))
+			var c Command
+			c, err = r.Encode(v, testKeyPrefix, w.lastRaftIndex, new(w.machine.Summary()))
+			payload = c.AppendTo(nil, w.clusterVersion)
 		}
 		return err
 	})
@@ -251,7 +253,7 @@ func TestBatchKeepingItsOffsetsLeavesGaps(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		MarkToKeepOriginalOffsets(b, base)
+		markToKeepOriginalOffsets(b, base)
 		return b
 	}
 
@@ -263,7 +265,7 @@ func TestBatchKeepingItsOffsetsLeavesGaps(t *testing.T) {
 	expectOutcomes(t, w.applyRaftEntry(1, unmarked, sparse(-1, 0), sparse(BaseOffsetMax+1, 0)), "invalid -1",
 		"invalid -1", "invalid -1")
 	expectOutcomes(t,
-		w.applyRaftEntry(1, MarkAsRetry(sparse(5, 0), 0), nonIdempotentBatch(1), sparse(5, 0),
+		w.applyRaftEntry(1, markAsRetry(sparse(5, 0), 0), nonIdempotentBatch(1), sparse(5, 0),
 			sparse(8, 2), sparse(20, 2)),
 		"accepted 5", "accepted 8", "duplicate 5", "refused -1", "accepted 20")
 	w.reopenStateMachine()
@@ -294,11 +296,11 @@ func FuzzReplacement(f *testing.F) {
 		w := withPack(t)
 		payload := append([]byte(replacementMagic), fields...)
 		decodetest.Bounded(t, len(payload), decodetest.PerByte, func() {
-			r, _ := decodeReplacement(payload)
+			r, _ := decodeReplacement(fields)
 			decodePackBody(r.Batches.body)
 		})
 
-		r, _ := decodeReplacement(payload)
+		r, _ := decodeReplacement(fields)
 		correct := Replacement{To: r.To}
 		w.withView(func(v store.View) error {
 			_, err := correct.Encode(v, testKeyPrefix, w.lastRaftIndex, new(w.machine.Summary()))

@@ -115,16 +115,3 @@ func (s *producerSession) checkDuplicate(
 func (s *producerSession) distanceBehindNextSequence(base int32) int64 {
 	return int64((uint32(s.nextSequence()) - uint32(base)) & math.MaxInt32)
 }
-
-// oldestUnackedBatchFlag flags a batch as its producer's oldest unacknowledged batch.
-// MarkAsOldestUnacked writes it to the batch's base offset field. It is positive because
-// MarkAsRetry uses the negative values of that field.
-const oldestUnackedBatchFlag = 1
-
-// MarkAsOldestUnacked marks an encoded batch, in place, as its producer's oldest unacknowledged
-// batch. If the partition has no session (deduplication state) for the producer, a marked batch
-// starts one, whatever its sequence number.
-//
-// The caller must be sure that the producer will not resend an earlier batch. Once this batch is
-// acknowledged, the producer assumes that all earlier batches are stored.
-func MarkAsOldestUnacked(batch []byte) { recordbatch.SetBase(batch, oldestUnackedBatchFlag, 0) }

@@ -268,12 +268,12 @@ func dumpState(m *StateMachine) (s []string) {
 	return s
 }
 
-// A batch marked by MarkAsOldestUnacked starts a producer session at any sequence number. The
+// A batch marked by markAsOldestUnacked starts a producer session at any sequence number. The
 // session then rejects gaps and detects duplicates like any other, also after a restart.
 func TestOldestUnackedBatchStartsSession(t *testing.T) {
 	marked := func(sequence int32) []byte {
 		b := producerBatch(1, sequence, 2)
-		MarkAsOldestUnacked(b)
+		markAsOldestUnacked(b)
 		return b
 	}
 

@@ -41,13 +41,6 @@ func (o *timeIndexBlock) addOffsetIndexRow(r *offsetIndexRow, rowsMax int) (bloc
 	return blockMaxTimestamp, full
 }
 
-// timeIndexBackfillMagic is the prefix of an encoded TimeIndexBackfill command. A client's batch
-// cannot imitate the command, because the command is shorter than a batch header.
-const (
-	timeIndexBackfillMagic    = "mrsum\x01" // the last byte is the version
-	timeIndexBackfillBytesMax = len(timeIndexBackfillMagic) + 2*binary.MaxVarintLen64
-)
-
 // TimeIndexBackfill is a control command that adds one block to the time index. It covers records
 // written before cluster version 4, which were not indexed by time when they were appended. Only
 // the leader's node creates these commands, in offset order; clients cannot.
@@ -56,21 +49,15 @@ type TimeIndexBackfill struct {
 	MaxTimestamp int64           // maximum record timestamp in the block
 }
 
-// AppendTo appends the encoding of s to dst.
-func (s TimeIndexBackfill) AppendTo(dst []byte) []byte {
-	dst = append(dst, timeIndexBackfillMagic...)
-	dst = binary.AppendUvarint(dst, uint64(s.EndOffset))
-	return binary.AppendVarint(dst, s.MaxTimestamp)
+// Command returns s as a command to propose.
+func (s TimeIndexBackfill) Command() Command {
+	body := binary.AppendUvarint(nil, uint64(s.EndOffset))
+	body = binary.AppendVarint(body, s.MaxTimestamp)
+	return Command{Kind: KindTimeIndexBackfill, Body: body}
 }
 
-// decodeTimeIndexBackfill decodes payload, and returns false unless it is a TimeIndexBackfill of a
-// known version.
-func decodeTimeIndexBackfill(payload []byte) (TimeIndexBackfill, bool) {
-	if len(payload) < len(timeIndexBackfillMagic) || len(payload) > timeIndexBackfillBytesMax ||
-		string(payload[:len(timeIndexBackfillMagic)]) != timeIndexBackfillMagic {
-		return TimeIndexBackfill{}, false
-	}
-	f := varintFieldDecoder{unreadBytes: payload[len(timeIndexBackfillMagic):]}
+func decodeTimeIndexBackfill(body []byte) (TimeIndexBackfill, bool) {
+	f := varintFieldDecoder{unreadBytes: body}
 	s := TimeIndexBackfill{EndOffset: raftcore.Offset(f.uvarintAtMost(offsetMax)), MaxTimestamp: f.varint()}
 	return s, f.fullyDecoded()
 }

@@ -59,7 +59,7 @@ func (w *fixture) applyNextTimeIndexBackfill(shouldStop func() bool) bool {
 	}
 
 	if ok {
-		if o := w.applyRaftEntry(0, sum.AppendTo(nil))[0]; o.Verdict != raftcore.Accepted {
+		if o := w.applyRaftEntry(0, sum.Command().appendLegacy(nil))[0]; o.Verdict != raftcore.Accepted {
 			w.t.Fatalf("Apply(time index backfill %+v) = %+v, want Accepted", sum, o)
 		}
 	}
@@ -97,7 +97,8 @@ func (w *fixture) deleteRecordsBefore(to raftcore.Offset) {
 	}
 
 	if ok {
-		if o := w.applyRaftEntry(0, trunc.AppendTo(nil))[0]; o.Verdict != raftcore.Accepted || o.Offset != to {
+		if o := w.applyRaftEntry(0, trunc.Command().appendLegacy(nil))[0]; o.Verdict != raftcore.Accepted ||
+			o.Offset != to {
 			w.t.Fatalf("Apply(truncation %+v) = %+v, want Accepted at offset %d", trunc, o, to)
 		}
 	}
@@ -291,9 +292,9 @@ func TestInvalidTimeIndexBackfillRejected(t *testing.T) {
 	w.applyRaftEntry(1, batchWithTimestamps(3))
 	w.deleteRecordsBefore(2)
 	expectOutcomes(t,
-		w.applyRaftEntry(1, TimeIndexBackfill{EndOffset: 9, MaxTimestamp: 5}.AppendTo(nil),
-			TimeIndexBackfill{EndOffset: 2, MaxTimestamp: 5}.AppendTo(nil),
-			TimeIndexBackfill{EndOffset: -1}.AppendTo(nil)),
+		w.applyRaftEntry(1, TimeIndexBackfill{EndOffset: 9, MaxTimestamp: 5}.Command().appendLegacy(nil),
+			TimeIndexBackfill{EndOffset: 2, MaxTimestamp: 5}.Command().appendLegacy(nil),
+			TimeIndexBackfill{EndOffset: -1}.Command().appendLegacy(nil)),
 		"invalid -1", "duplicate 2", "invalid -1")
 
 	n := 0
@@ -308,6 +309,7 @@ func TestInvalidTimeIndexBackfillRejected(t *testing.T) {
 
 	early := newFixtureWithConfig(t, Limits{}, raftcore.Version3)
 	early.applyRaftEntry(1, batchWithTimestamps(1))
-	expectOutcomes(t, early.applyRaftEntry(1, TimeIndexBackfill{EndOffset: 1, MaxTimestamp: 5}.AppendTo(nil)),
+	expectOutcomes(t,
+		early.applyRaftEntry(1, TimeIndexBackfill{EndOffset: 1, MaxTimestamp: 5}.Command().appendLegacy(nil)),
 		"invalid -1")
 }

@@ -1,7 +1,6 @@
 package partition
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -16,23 +15,15 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
-// transactionMagic is the prefix of an encoded command that begins or ends a transaction. A
-// client's record batch cannot start with it: byte 16 of a batch (Kafka's magic byte) must be 2,
-// and byte 16 of this prefix is not.
-const transactionMagic = "mrtransaction-cmd\x01" // the last byte is the version
-
-// EncodeTransactionCommand returns the payload that begins or ends a transaction in a partition.
-func EncodeTransactionCommand(c *coordinatorv1.ParticipantCommand) ([]byte, error) {
-	return proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte(transactionMagic), c)
+// EncodeTransactionCommand returns the command that begins or ends a transaction in a partition.
+func EncodeTransactionCommand(c *coordinatorv1.ParticipantCommand) (Command, error) {
+	body, err := proto.MarshalOptions{Deterministic: true}.Marshal(c)
+	return Command{Kind: KindTransaction, Body: body}, err
 }
 
-func decodeTransactionCommand(payload []byte) (*coordinatorv1.ParticipantCommand, bool) {
-	encoded, ok := bytes.CutPrefix(payload, []byte(transactionMagic))
-	if !ok {
-		return nil, false
-	}
+func decodeTransactionCommand(body []byte) (*coordinatorv1.ParticipantCommand, bool) {
 	c := new(coordinatorv1.ParticipantCommand)
-	return c, proto.Unmarshal(encoded, c) == nil
+	return c, proto.Unmarshal(body, c) == nil
 }
 
 // transactionOffsets holds the offsets that a read_committed read needs. It is the zero value
@@ -154,11 +145,11 @@ func (m *StateMachine) applyTransactionCommand(c *coordinatorv1.ParticipantComma
 }
 
 // convertCommandToMarker converts a command that ends a transaction into its Kafka transaction
-// marker (a control batch). It returns a payload that is not a transaction command unchanged.
-func convertCommandToMarker(payload []byte, appendMillis int64) []byte {
-	c, ok := decodeTransactionCommand(payload)
+// marker (a control batch). It returns nil if the command's body is malformed.
+func convertCommandToMarker(body []byte, appendMillis int64) []byte {
+	c, ok := decodeTransactionCommand(body)
 	if !ok {
-		return payload
+		return nil
 	}
 	p := transaction.ProducerOf(c.GetProducer())
 	return recordbatch.NewMarker(p.ID, p.Epoch, c.GetResult() == transaction.Committed, appendMillis)

@@ -19,7 +19,7 @@ import (
 
 // transactionCommand encodes a command for the first transaction of a producer in epoch 0.
 func transactionCommand(producerID int64, result coordinatorv1.TransactionResult) []byte {
-	b, err := EncodeTransactionCommand(&coordinatorv1.ParticipantCommand{
+	c, err := EncodeTransactionCommand(&coordinatorv1.ParticipantCommand{
 		Id:       "id",
 		Producer: &coordinatorv1.ProducerIdentity{Id: producerID},
 		Number:   &coordinatorv1.TransactionNumber{Sequence: 1},
@@ -28,7 +28,7 @@ func transactionCommand(producerID int64, result coordinatorv1.TransactionResult
 	if err != nil {
 		panic(err)
 	}
-	return b
+	return c.appendLegacy(nil)
 }
 
 func transactionalBatch(p recordbatch.Producer) []byte {
@@ -78,7 +78,7 @@ func TestTruncationDeletesAbortedTxnIndex(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	w.applyRaftEntry(1, truncation.AppendTo(nil))
+	w.applyRaftEntry(1, truncation.Command().appendLegacy(nil))
 	f := abortedBatchFilter{view: w.newStoreView(), keyPrefix: testKeyPrefix}
 	if err := f.loadAbortsThroughOffset(0); err != nil || len(f.byProducerID) != 1 || len(f.byProducerID[1]) != 1 {
 		t.Errorf("aborted transactions after the truncation = %v, %v, want only producer 1's", f.byProducerID, err)

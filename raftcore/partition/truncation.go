@@ -7,15 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// truncationMagic is the prefix of an encoded Truncation command. A client controls the first bytes
-// of its record batches, so a batch could start with this prefix. The batch still cannot be
-// mistaken for the command, because the command is shorter than a batch header.
-const (
-	truncationMagic    = "mrtrunc"
-	truncationBytesMax = len(truncationMagic) + 1 + 4*binary.MaxVarintLen64
-)
-
-// Format versions of an encoded Truncation, stored in the byte after truncationMagic. Format
+// Format versions of an encoded Truncation, stored in the first byte of its body. Format
 // version 2 requires cluster version 4. Older builds treat it as an invalid record batch.
 const (
 	truncationVersion  = 1
@@ -54,31 +46,26 @@ func (m *StateMachine) RaftLogOnlyTruncation(last raftcore.Index) (Truncation, b
 		last > b.lastDeletableRaftIndex+entriesWithoutRecordsMax
 }
 
-// AppendTo appends the encoding of t to dst.
-func (t Truncation) AppendTo(dst []byte) []byte {
+// Command returns t as a command to propose.
+func (t Truncation) Command() Command {
 	version := byte(truncationVersion)
 	if t.Into > 0 {
 		version = truncationVersion2
 	}
 
-	dst = append(append(dst, truncationMagic...), version)
-	dst = binary.AppendUvarint(dst, uint64(t.To))
-	dst = binary.AppendUvarint(dst, t.Bytes)
-	dst = binary.AppendUvarint(dst, uint64(t.Discard))
+	body := []byte{version}
+	body = binary.AppendUvarint(body, uint64(t.To))
+	body = binary.AppendUvarint(body, t.Bytes)
+	body = binary.AppendUvarint(body, uint64(t.Discard))
 	if t.Into > 0 {
-		dst = binary.AppendUvarint(dst, uint64(t.Into))
+		body = binary.AppendUvarint(body, uint64(t.Into))
 	}
-	return dst
+	return Command{Kind: KindTruncation, Body: body}
 }
 
-// decodeTruncation decodes payload, and returns false unless it is a Truncation of a known version.
-func decodeTruncation(payload []byte) (Truncation, bool) {
-	if len(payload) < len(truncationMagic) || len(payload) > truncationBytesMax ||
-		string(payload[:len(truncationMagic)]) != truncationMagic {
-		return Truncation{}, false
-	}
-
-	f := newVarintFieldDecoder(payload[len(truncationMagic):], truncationVersion, truncationVersion2)
+// decodeTruncation decodes body, and returns false unless it is a Truncation of a known version.
+func decodeTruncation(body []byte) (Truncation, bool) {
+	f := newVarintFieldDecoder(body, truncationVersion, truncationVersion2)
 	t := Truncation{To: raftcore.Offset(f.uvarint()), Bytes: f.uvarint(), Discard: raftcore.Index(f.uvarint())}
 	if f.formatVersion >= truncationVersion2 {
 		t.Into = int64(f.uvarintAtMost(offsetMax))

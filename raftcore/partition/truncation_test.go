@@ -2,6 +2,7 @@ package partition
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"math"
 	"slices"
@@ -42,7 +43,7 @@ func maybeAddTruncation(t *rapid.T, w *fixture, payloads [][]byte) [][]byte {
 	if !ok {
 		return payloads
 	}
-	return slices.Insert(payloads, rapid.IntRange(0, len(payloads)).Draw(t, "place"), trunc.AppendTo(nil))
+	return slices.Insert(payloads, rapid.IntRange(0, len(payloads)).Draw(t, "place"), trunc.Command().appendLegacy(nil))
 }
 
 func TestTruncationAdvancesLogStart(t *testing.T) {
@@ -56,7 +57,8 @@ func TestTruncationAdvancesLogStart(t *testing.T) {
 		t.Fatalf("truncation for 10 ms retention = %+v, %v, want %+v", trunc, ok, want)
 	}
 
-	expectOutcomes(t, w.applyRaftEntry(31, nonIdempotentBatch(1), trunc.AppendTo(nil), nonIdempotentBatch(1)),
+	expectOutcomes(t,
+		w.applyRaftEntry(31, nonIdempotentBatch(1), trunc.Command().appendLegacy(nil), nonIdempotentBatch(1)),
 		"accepted 9", "accepted 2", "accepted 10")
 	w.reopenStateMachine()
 	if start, high := w.machine.Bounds(); start != 2 || high != 11 || w.machine.Discarded() != 4 {
@@ -96,7 +98,7 @@ func TestTruncationOfAllRecordsKeepsOffsets(t *testing.T) {
 		t.Fatalf("truncation for 1 ms retention = %+v, %v, want %+v", trunc, ok, want)
 	}
 
-	w.applyRaftEntry(1000, trunc.AppendTo(nil))
+	w.applyRaftEntry(1000, trunc.Command().appendLegacy(nil))
 	w.reopenStateMachine()
 	if start, high := w.machine.Bounds(); start != 5 || high != 5 || w.machine.Bytes() != 0 {
 		t.Fatalf("after truncating all records: Bounds() = [%d, %d), Bytes() = %d, want [5, 5) and 0",
@@ -142,7 +144,7 @@ func TestTruncationRejectedIfInvalid(t *testing.T) {
 			before := w.machine.state
 			var b store.Batch
 
-			e := raftcore.Entry{Time: 5, Payloads: [][]byte{trunc.AppendTo(nil)}}
+			e := raftcore.Entry{Time: 5, Payloads: [][]byte{trunc.Command().appendLegacy(nil)}}
 			if outcome := w.machine.Apply(raftcore.Position{Index: 9, Term: 3}, &e,
 				&b)[0]; outcome.Verdict != raftcore.Invalid {
 				t.Fatalf("Apply(truncation %+v) = %v, want Invalid", trunc, outcome)
@@ -152,7 +154,7 @@ func TestTruncationRejectedIfInvalid(t *testing.T) {
 					w.machine.state, len(b.Ops()), before)
 			}
 
-			e.Payloads[0] = first.AppendTo(nil)
+			e.Payloads[0] = first.Command().appendLegacy(nil)
 			outcome := w.machine.Apply(raftcore.Position{Index: 9, Term: 3}, &e, &b)[0]
 			if outcome.Verdict != raftcore.Duplicate || w.machine.state != before {
 				t.Fatalf("Apply(repeated truncation) = %v with state %+v, want Duplicate and %+v",
@@ -179,7 +181,8 @@ func TestTruncationDropsEntriesWithoutRecords(t *testing.T) {
 		t.Fatalf("RaftLogOnlyTruncation(%d) = %+v, %v, want %+v", before, trunc, ok, want)
 	}
 
-	expectOutcomes(t, w.applyRaftEntry(1, trunc.AppendTo(nil), trunc.AppendTo(nil)), "accepted 0", "duplicate 0")
+	expectOutcomes(t, w.applyRaftEntry(1, trunc.Command().appendLegacy(nil), trunc.Command().appendLegacy(nil)),
+		"accepted 0", "duplicate 0")
 	w.reopenStateMachine()
 	if w.machine.Discarded() != before {
 		t.Errorf("Discarded() = %d, want %d", w.machine.Discarded(), before)
@@ -196,7 +199,7 @@ func TestClientBatchCannotForgeTruncation(t *testing.T) {
 
 	// A client can put anything in the first 12 bytes of a batch, because the CRC does not cover
 	// them.
-	copy(b, Truncation{To: 1, Bytes: 1, Discard: 3}.AppendTo(nil)[:12])
+	copy(b, Truncation{To: 1, Bytes: 1, Discard: 3}.Command().appendLegacy(nil)[:12])
 	if _, err := recordbatch.Validate(b, recordbatch.Limits{RecordBytesMax: 10, BatchBytesMax: 1000}); err == nil {
 		t.Fatal("Validate(batch with an overwritten length) = nil, want an error")
 	}
@@ -207,6 +210,7 @@ func TestClientBatchCannotForgeTruncation(t *testing.T) {
 	}
 
 	expectOutcomes(t, w.applyRaftEntry(1, b), "accepted 1")
+	const truncationBytesMax = len(truncationMagic) + 1 + 4*binary.MaxVarintLen64
 	if truncationBytesMax >= recordbatch.HeaderBytes {
 		t.Fatalf("truncationBytesMax = %d, want less than a batch header (%d)",
 			truncationBytesMax, recordbatch.HeaderBytes)
@@ -297,7 +301,7 @@ func TestRetentionMatchesLinearScan(t *testing.T) {
 			}
 
 			if rapid.Bool().Draw(t, "propose") && drop < len(kept) {
-				w.applyRaftEntry(now, trunc.AppendTo(nil))
+				w.applyRaftEntry(now, trunc.Command().appendLegacy(nil))
 				kept = kept[drop:]
 				w.reopenStateMachine()
 			}
@@ -306,17 +310,21 @@ func TestRetentionMatchesLinearScan(t *testing.T) {
 }
 
 func FuzzControlCommand(f *testing.F) {
-	f.Add(Truncation{To: 2, Bytes: uint64(len(nonIdempotentBatch(2))), Discard: 4}.AppendTo(nil))
-	f.Add(Truncation{To: math.MaxInt64, Bytes: math.MaxUint64, Discard: math.MaxUint64}.AppendTo(nil))
-	f.Add(Truncation{To: 3, Bytes: uint64(len(nonIdempotentBatch(2))), Discard: 4, Into: 1}.AppendTo(nil))
-	f.Add(TimeIndexBackfill{EndOffset: 4, MaxTimestamp: -1}.AppendTo(nil))
+	f.Add(Truncation{To: 2, Bytes: uint64(len(nonIdempotentBatch(2))), Discard: 4}.Command().appendLegacy(nil))
+	f.Add(Truncation{To: math.MaxInt64, Bytes: math.MaxUint64, Discard: math.MaxUint64}.Command().appendLegacy(nil))
+	f.Add(Truncation{To: 3, Bytes: uint64(len(nonIdempotentBatch(2))), Discard: 4, Into: 1}.Command().appendLegacy(nil))
+	f.Add(TimeIndexBackfill{EndOffset: 4, MaxTimestamp: -1}.Command().appendLegacy(nil))
 	f.Add([]byte(truncationMagic))
 	f.Fuzz(func(t *testing.T, payload []byte) {
-		if order, ok := decodeTruncation(payload); ok && !bytes.Equal(order.AppendTo(nil), payload) {
-			t.Fatalf("truncation %x re-encodes as %x, want the same bytes", payload, order.AppendTo(nil))
+		c := DecodeCommand(payload, raftcore.Version4)
+		if order, ok := decodeTruncation(c.Body); ok && c.Kind == KindTruncation &&
+			!bytes.Equal(order.Command().appendLegacy(nil), payload) {
+			t.Fatalf("truncation %x re-encodes as %x, want the same bytes", payload, order.Command().appendLegacy(nil))
 		}
-		if order, ok := decodeTimeIndexBackfill(payload); ok && !bytes.Equal(order.AppendTo(nil), payload) {
-			t.Fatalf("time index backfill %x re-encodes as %x, want the same bytes", payload, order.AppendTo(nil))
+		if order, ok := decodeTimeIndexBackfill(c.Body); ok && c.Kind == KindTimeIndexBackfill &&
+			!bytes.Equal(order.Command().appendLegacy(nil), payload) {
+			t.Fatalf("time index backfill %x re-encodes as %x, want the same bytes",
+				payload, order.Command().appendLegacy(nil))
 		}
 
 		w := newFixtureWithConfig(t, Limits{}, raftcore.Version4)
@@ -407,7 +415,7 @@ func TestRetentionAfterPartialTruncation(t *testing.T) {
 	// client deletes the records before offset 7, so the command must have no effect.
 	old, _ := w.retentionTruncation(Retention{Millis: 25}, 30)
 	w.deleteRecordsBefore(7)
-	expectOutcomes(t, w.applyRaftEntry(30, old.AppendTo(nil)), "duplicate 7")
+	expectOutcomes(t, w.applyRaftEntry(30, old.Command().appendLegacy(nil)), "duplicate 7")
 	if trunc, ok := w.retentionTruncation(Retention{Millis: 20}, 30); ok {
 		t.Fatalf("truncation for 20 ms retention = %+v, want none because offset 7 has not expired", trunc)
 	}
@@ -424,7 +432,7 @@ func TestRetentionAfterPartialTruncation(t *testing.T) {
 		t.Fatalf("truncation for 1-byte retention = %+v, %v, want To 15 and Into 0", trunc, ok)
 	}
 
-	expectOutcomes(t, w.applyRaftEntry(30, trunc.AppendTo(nil)), "accepted 15")
+	expectOutcomes(t, w.applyRaftEntry(30, trunc.Command().appendLegacy(nil)), "accepted 15")
 	w.reopenStateMachine()
 }
 
@@ -438,7 +446,7 @@ func TestPartialTruncationRequiresVersion4(t *testing.T) {
 		t.Fatalf("NewTruncationToOffset(2) = %+v, %v, want Into 2", trunc, err)
 	}
 
-	expectOutcomes(t, w.applyRaftEntry(1, trunc.AppendTo(nil)), "invalid -1")
+	expectOutcomes(t, w.applyRaftEntry(1, trunc.Command().appendLegacy(nil)), "invalid -1")
 	w.clusterVersion = raftcore.Version4
-	expectOutcomes(t, w.applyRaftEntry(1, trunc.AppendTo(nil)), "accepted 2")
+	expectOutcomes(t, w.applyRaftEntry(1, trunc.Command().appendLegacy(nil)), "accepted 2")
 }

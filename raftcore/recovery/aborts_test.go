@@ -18,14 +18,14 @@ import (
 // entries that are neither applied nor committed.
 func diskWithTransactionInTail(t *testing.T, hasMarker bool) *testDisk {
 	command := func(result coordinatorv1.TransactionResult) []byte {
-		payload, err := partition.EncodeTransactionCommand(&coordinatorv1.ParticipantCommand{
+		c, err := partition.EncodeTransactionCommand(&coordinatorv1.ParticipantCommand{
 			Id:       "tail",
 			Producer: &coordinatorv1.ProducerIdentity{Id: 1},
 			Number:   &coordinatorv1.TransactionNumber{Sequence: 1},
 			Result:   result,
 		})
 		testkit.Must(t, err)
-		return payload
+		return c.AppendTo(nil, raftcore.Version8)
 	}
 
 	batch, err := recordbatch.Encode(nil, recordbatch.Producer{ID: 1}, make([]recordbatch.Record, 2))

@@ -159,10 +159,10 @@ func TestKeepOffsetsValidatesAppend(t *testing.T) {
 		}
 
 		wantRejected(newItemAtOffset(t, topic, recordbatch.Producer{ID: 7, Sequence: 2}, 12, "c"), reason.OffsetInUse)
-		// The append must ignore the header fields that MarkToKeepOriginalOffsets sets (base offset and
+		// The append must ignore the header fields of the legacy form of KeepOffsets (base offset and
 		// leader epoch), because the request does not set keep_offsets.
 		plain := encodeBatch(t, recordbatch.Producer{ID: 7, Sequence: 2}, "c")
-		partition.MarkToKeepOriginalOffsets(plain, 100)
+		recordbatch.SetBase(plain, 100, 1)
 
 		receipt, err := n.appendItem(ctx, newAppendItem(0, topic, 0, plain))
 		if err != nil || receipt.GetFirstOffset() != 13 {

@@ -122,13 +122,15 @@ func (s *Appender) validateAndAdmit(
 		return err
 	}
 
-	if batch.keepsOriginalOffsets {
-		partition.MarkToKeepOriginalOffsets(stored, batch.baseOffsetAsSent)
-	} else if a.isOldestUnackedBatch {
-		partition.MarkAsOldestUnacked(stored)
-	}
+	a.Msg.Command = partition.NewAppend(stored, partition.AppendOptions{
+		KeepOffsets:   batch.keepsOriginalOffsets,
+		BaseOffset:    batch.baseOffsetAsSent,
+		OldestUnacked: a.isOldestUnackedBatch,
+		LogAppendTime: rules.LogAppendTime && !item.GetKeepTimestamps(),
+	})
+	a.Msg.FirstSentAgoMillis = millisSinceFirstSent(item)
+	s.deps.Proposer.Prepare(&a.Proposal)
 
-	s.deps.Proposer.SetPayload(&a.Proposal, stored, millisSinceFirstSent(item))
 	if mode == blockIfOverloaded {
 		// This is a Kafka append, whose trace context is in the record headers. The span starts
 		// only here, because the headers are readable only after decompression.

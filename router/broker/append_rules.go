@@ -53,7 +53,7 @@ func (s *Appender) applyTopicRules(
 			"cannot append to a topic with LogAppendTime yet: this node is still switching to cluster version %d",
 			raftcore.FeatureLogAppendTime.Version())
 	}
-	return partition.MarkForLogAppendTime(stored), nil
+	return stored, nil
 }
 
 // authorizeExplicitOffsets returns an error unless the caller may choose the offsets of an append.

@@ -139,14 +139,14 @@ func (l *Led) buildNextTimeIndexBlock(ctx, indexCtx context.Context, r *readCurs
 		return err
 	}
 
-	_, err = l.proposeAndAwaitStored(ctx, r, sum.AppendTo(nil))
+	_, err = l.proposeAndAwaitStored(ctx, r, sum.Command())
 	return err
 }
 
 // proposeAndAwaitStored proposes an internal command, which clients cannot send, and waits until
 // its effect is visible in the store.
-func (l *Led) proposeAndAwaitStored(ctx context.Context, r *readCursor, payload []byte) (raftcore.Outcome, error) {
-	res, err := l.reader.deps.Proposer.Propose(ctx, l.replica, payload)
+func (l *Led) proposeAndAwaitStored(ctx context.Context, r *readCursor, c partition.Command) (raftcore.Outcome, error) {
+	res, err := l.reader.deps.Proposer.Propose(ctx, l.replica, actors.Propose{Command: c})
 	if err != nil {
 		return raftcore.Outcome{}, err
 	}
@@ -228,7 +228,7 @@ func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 		return before, err
 	}
 
-	o, err := l.proposeAndAwaitStored(ctx, r, t.AppendTo(nil))
+	o, err := l.proposeAndAwaitStored(ctx, r, t.Command())
 	audit.SetChangedNothing(ctx, o.Verdict == raftcore.Duplicate)
 	return o.Offset, err
 }

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
@@ -21,7 +22,7 @@ func (p partitionLogs) WithStoreView(h *dispatch.Hosted, f func(store.View, []by
 	return r.withStoreView(f)
 }
 
-func (p partitionLogs) ProposeAndAwaitStored(ctx context.Context, h *dispatch.Hosted, command []byte) error {
+func (p partitionLogs) ProposeAndAwaitStored(ctx context.Context, h *dispatch.Hosted, command partition.Command) error {
 	leader := &Led{reader: p.reader, replica: h}
 	_, err := leader.proposeAndAwaitStored(ctx, &readCursor{reader: p.reader, ctx: ctx, replica: h}, command)
 	return err

@@ -61,8 +61,8 @@ func (s *batchValidator) validateAppendItem(
 	if info, err := recordbatch.ParseStoredHeader(b.bytesAsSent); err == nil {
 		b.codec = recordbatch.Codec(info.Compression)
 		b.baseOffsetAsSent = raftcore.Offset(info.BaseOffset)
-		// Clear the base offset that the client sent. The partition uses that header field
-		// internally to mark a retried batch (see partition.MarkAsRetry).
+		// Clear the base offset that the client sent. The checks that follow number the records
+		// from 0.
 		recordbatch.SetBase(b.bytesAsSent, 0, 0)
 	}
 

@@ -375,10 +375,10 @@ func (d *compactionDriver) maybeRaceWithCompaction(n *node) {
 func (d *compactionDriver) replayOldCompactionCommand(n *node) {
 	l := d.topic.partitions[d.rnd.IntN(len(d.topic.partitions))]
 	if old := l.compactionModel.AppliedCompactionCommands(); len(old) > 0 && n == d.sim.leaderOf(l.group) {
-		payload := old[len(old)-1-d.rnd.IntN(min(len(old), 10))]
+		command := old[len(old)-1-d.rnd.IntN(min(len(old), 10))]
 		n.routerCore.Dispatch(dispatch.Routed{
 			Group: l.group,
-			Msg:   &actors.Propose{Payload: payload, Reply: proposeReplyFunc(func(actors.ProposeResult) {})},
+			Msg:   &actors.Propose{Command: command, Reply: proposeReplyFunc(func(actors.ProposeResult) {})},
 		})
 	}
 }
@@ -411,10 +411,13 @@ func (d *compactionDriver) appendOffsetGapsLoop(l *observedPartition) {
 		panic("mrsim: a batch that can't be encoded: " + err.Error())
 	}
 
-	partition.MarkToKeepOriginalOffsets(payload, n.status(l.group).HighWatermark+raftcore.Offset(d.rnd.IntN(30)))
+	command := partition.NewAppend(payload, partition.AppendOptions{
+		KeepOffsets: true,
+		BaseOffset:  n.status(l.group).HighWatermark + raftcore.Offset(d.rnd.IntN(30)),
+	})
 	n.routerCore.Dispatch(dispatch.Routed{
 		Group: l.group,
-		Msg: &actors.Propose{Payload: payload, Reply: proposeReplyFunc(func(res actors.ProposeResult) {
+		Msg: &actors.Propose{Command: command, Reply: proposeReplyFunc(func(res actors.ProposeResult) {
 			if v := res.Outcome.Verdict; res.Err == nil && v == raftcore.Accepted {
 				sim.recordFault(offsetGapBatchAppended, "")
 			} else if res.Err == nil && v != raftcore.Refused {

@@ -11,6 +11,7 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/api"
@@ -351,10 +352,11 @@ func (rc *recoveredCluster) checkPartitionsAcceptAppends() {
 			panic("mrsim: a batch that can't be encoded: " + err.Error())
 		}
 
+		command := partition.NewAppend(payload, partition.AppendOptions{})
 		asked++
 		n.routerCore.Dispatch(dispatch.Routed{
 			Group: d.Group,
-			Msg: &actors.Propose{Payload: payload, Reply: proposeReplyFunc(func(res actors.ProposeResult) {
+			Msg: &actors.Propose{Command: command, Reply: proposeReplyFunc(func(res actors.ProposeResult) {
 				if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted &&
 					res.Outcome.Offset >= d.SurvivingEndOffset {
 					stored++

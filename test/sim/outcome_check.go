@@ -12,6 +12,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/outcome"
@@ -130,6 +131,9 @@ func interceptReply(g raftcore.GroupID, msg any, observe func(error)) (key write
 			observe(res.Err)
 			reply.OnProposalResult(res)
 		})
+		if m.Command.Kind != partition.KindNone {
+			return proposalKey(g, m.Command.Body), true
+		}
 		return proposalKey(g, m.Payload), true
 	}
 
@@ -170,7 +174,11 @@ func (c *outcomeChecker) onEntryApplied(g raftcore.GroupID, m actors.Machine, a 
 		return
 	}
 
+	_, isPartition := m.(*partition.StateMachine)
 	for i, payload := range a.Entry.Payloads {
+		if isPartition {
+			payload = partition.DecodeCommand(payload, a.Entry.Version).Body
+		}
 		if a.Outcomes[i].Verdict == raftcore.Accepted {
 			c.report(c.writes.RecordEffect(keyOfPayload(g, m, payload)))
 		}

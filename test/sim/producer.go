@@ -213,7 +213,11 @@ func (p *producer) send(b *recordBatch, pipelined bool) {
 		call.incarnation = incarnation
 		call.arrivedAt = sim.eventLoop.now
 		to.pendingRequests[call] = true
-		to.dispatchRequest(p.partition.group, &actors.Propose{Payload: b.payload, FirstSentAgoMillis: ago, Reply: call})
+		to.dispatchRequest(p.partition.group, &actors.Propose{
+			Command:            partition.NewAppend(b.payload, partition.AppendOptions{}),
+			FirstSentAgoMillis: ago,
+			Reply:              call,
+		})
 	})
 }
 

@@ -383,8 +383,8 @@ func (rd *recordDeleter) proposeCommandsLoop() {
 func (rd *recordDeleter) proposePartitionCommand(n *node, l *observedPartition) {
 	sim := rd.sim
 	call := &partitionCommandCall{sim: sim, partition: l, node: n, incarnation: n.incarnation}
-	payload, err := call.buildPayload()
-	if err != nil || payload == nil {
+	command, err := call.buildCommand()
+	if err != nil || command == nil {
 		return // an injected fault, a node that is down, or nothing to do
 	}
 
@@ -392,7 +392,7 @@ func (rd *recordDeleter) proposePartitionCommand(n *node, l *observedPartition) 
 		if n.stillRunning(call.incarnation) {
 			l.retention.requestedDeleteOffset = max(l.retention.requestedDeleteOffset, call.deleteBeforeOffset)
 			n.pendingRequests[call] = true
-			n.routerCore.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.Propose{Payload: payload, Reply: call}})
+			n.routerCore.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.Propose{Command: *command, Reply: call}})
 		}
 	})
 }
@@ -409,9 +409,9 @@ type partitionCommandCall struct {
 	deleteBeforeOffset raftcore.Offset
 }
 
-// buildPayload returns an encoded command that either deletes a few of the partition's oldest
+// buildCommand returns a command that either deletes a few of the partition's oldest
 // records or updates its time index. It returns nil if there is nothing to propose.
-func (c *partitionCommandCall) buildPayload() (payload []byte, err error) {
+func (c *partitionCommandCall) buildCommand() (command *partition.Command, err error) {
 	v, err := c.node.routerCore.View()
 	if err != nil {
 		return nil, err
@@ -438,7 +438,7 @@ func (c *partitionCommandCall) buildPayload() (payload []byte, err error) {
 		if err != nil || !ok {
 			return nil, err
 		}
-		return sum.AppendTo(nil), nil
+		return new(sum.Command()), nil
 	}
 
 	start, high, err := partition.ReadBounds(v, prefix)
@@ -448,7 +448,7 @@ func (c *partitionCommandCall) buildPayload() (payload []byte, err error) {
 
 	c.deleteBeforeOffset = start + 1 + raftcore.Offset(rnd.Int64N(min(int64(high-start), recordsPerDeletionMax)))
 	t, _, err := partition.NewTruncationToOffset(v, prefix, c.deleteBeforeOffset)
-	return t.AppendTo(nil), err
+	return new(t.Command()), err
 }
 
 // OnProposalResult implements actors.ProposeReply.

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/inspect"
@@ -35,7 +36,7 @@ type PartitionLogs interface {
 	WithStoreView(h *dispatch.Hosted, f func(v store.View, prefix []byte, generation uint64) error) error
 	// ProposeAndAwaitStored proposes a partition command and waits until its effect is in the
 	// store.
-	ProposeAndAwaitStored(ctx context.Context, h *dispatch.Hosted, command []byte) error
+	ProposeAndAwaitStored(ctx context.Context, h *dispatch.Hosted, command partition.Command) error
 }
 
 // Admin holds the admin operations of a node. Each field covers one area.

@@ -163,7 +163,7 @@ func (s *PackAdmin) tryDrop(
 	}
 
 	var pack *multiraftv1.CorruptPack
-	var command []byte
+	var command *partition.Command
 	err = s.deps.Logs.WithStoreView(h, func(v store.View, _ []byte, generation uint64) (err error) {
 		pack, command, err = prepareDrop(v, h.Group, generation, req)
 		return err
@@ -177,7 +177,7 @@ func (s *PackAdmin) tryDrop(
 		return pack, err
 	}
 
-	err = s.deps.Logs.ProposeAndAwaitStored(ctx, h, command)
+	err = s.deps.Logs.ProposeAndAwaitStored(ctx, h, *command)
 	return pack, err
 }
 
@@ -185,7 +185,7 @@ func (s *PackAdmin) tryDrop(
 // the pack and the command that drops it, or nil if the offsets hold no records.
 func prepareDrop(
 	v store.View, g raftcore.GroupID, generation uint64, req *multiraftv1.DropCorruptPackRequest,
-) (pack *multiraftv1.CorruptPack, command []byte, err error) {
+) (pack *multiraftv1.CorruptPack, command *partition.Command, err error) {
 	prefix := store.StateMachineKeyPrefix(g, generation)
 	summary, err := partition.LoadSummary(v, prefix)
 	if err != nil {
@@ -228,8 +228,8 @@ func prepareDrop(
 	// PurgedEnd stays unchanged even if tombstones are lost. Raising it could make a backup start a
 	// new copy, although its current copy may be the only one with the pack's records.
 	drop := partition.Replacement{From: p.BaseOffset, To: p.EndOffset}
-	command, err = drop.Encode(v, prefix, state.AppliedIndex, &summary)
-	return pack, command, err
+	encoded, err := drop.Encode(v, prefix, state.AppliedIndex, &summary)
+	return pack, &encoded, err
 }
 
 // checkLostOnPeers returns an error unless every other replica confirms that it cannot supply the

@@ -238,6 +238,7 @@ func (p *Proposal) Admit(now time.Time) error {
 // OnProposalResult implements actors.ProposeReply.
 func (p *Proposal) OnProposalResult(res actors.ProposeResult) {
 	p.Msg.Payload = nil // the replica has copied or rejected the payload
+	p.Msg.Command.Body = nil
 	p.Release()
 	p.deliverResult(res)
 }

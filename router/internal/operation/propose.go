@@ -30,10 +30,10 @@ type Proposer struct {
 // Propose sends a payload to a local replica and waits for the result. If ctx ends first, the
 // payload may still be committed. The payload counts against the in-flight limits until the replica
 // is done with it.
-func (s *Proposer) Propose(ctx context.Context, h *dispatch.Hosted, payload []byte) (actors.ProposeResult, error) {
+func (s *Proposer) Propose(ctx context.Context, h *dispatch.Hosted, m actors.Propose) (actors.ProposeResult, error) {
 	result := make(flow.ResultChan, 1)
-	p := &flow.Proposal{ResultReceiver: result, Replica: h}
-	s.SetPayload(p, payload, 0)
+	p := &flow.Proposal{ResultReceiver: result, Replica: h, Msg: m}
+	s.Prepare(p)
 	if err := s.AdmitAndSend(p, SpanFromContext(ctx)); err != nil {
 		return actors.ProposeResult{}, err
 	}
@@ -45,12 +45,11 @@ func (s *Proposer) Propose(ctx context.Context, h *dispatch.Hosted, payload []by
 	return res, err
 }
 
-// SetPayload sets the payload of a proposal. For a retry, millisSinceFirstSend is the time since
-// the client's first attempt; otherwise it is 0.
-func (s *Proposer) SetPayload(p *flow.Proposal, payload []byte, millisSinceFirstSend int64) {
+// Prepare makes a proposal ready for admission. The caller must have set the payload in p.Msg.
+func (s *Proposer) Prepare(p *flow.Proposal) {
 	p.NodeAdmission = s.admission
-	p.Bytes = int64(len(payload))
-	p.Msg.Payload, p.Msg.Reply, p.Msg.FirstSentAgoMillis = payload, p, millisSinceFirstSend
+	p.Bytes = int64(p.Msg.Size())
+	p.Msg.Reply = p
 }
 
 // AdmitAndSend reserves in-flight capacity for a proposal and sends it to its replica. It does not
@@ -88,7 +87,7 @@ func (s *Proposer) ProposeCommand(
 		return raftcore.Outcome{}, reason.InvalidField("request", "%v", err)
 	}
 
-	res, err := s.Propose(ctx, h, payload)
+	res, err := s.Propose(ctx, h, actors.Propose{Payload: payload})
 	if err != nil {
 		return raftcore.Outcome{}, err
 	}

@@ -35,7 +35,7 @@ type Partition struct {
 	latestByKey           map[string]*modelRecord
 	state                 partition.Summary
 	latestEntryTimeMillis int64
-	compactionCommands    [][]byte
+	compactionCommands    []partition.Command
 	decodedBatches        batchCache
 
 	// kv holds the writes of the simulator's reference state machine, and entries holds the Raft
@@ -108,14 +108,15 @@ func (p *Partition) Apply(a *AppliedEntry, b RecordRemovalLimits) (effects Compa
 
 	before := p.state
 	for i, payload := range a.Entry.Payloads {
+		c := partition.DecodeCommand(payload, a.Entry.Version)
 		switch verdict := a.Outcomes[i].Verdict; {
-		case partition.IsReplacement(payload):
-			err = p.addCompactionCommand(payload, a, verdict)
+		case c.Kind == partition.KindReplacement:
+			err = p.addCompactionCommand(c, a, verdict)
 			if verdict == raftcore.Refused {
 				effects.StaleCommands++
 			}
-		case verdict == raftcore.Accepted && len(payload) >= recordbatch.HeaderBytes:
-			err = p.appendBatch(payload, a, a.Outcomes[i].Offset)
+		case verdict == raftcore.Accepted && c.Kind == partition.KindAppend:
+			err = p.appendBatch(c, a, a.Outcomes[i].Offset)
 		}
 
 		if err != nil {
@@ -144,13 +145,15 @@ func (p *Partition) Apply(a *AppliedEntry, b RecordRemovalLimits) (effects Compa
 //   - Any command may be refused as stale.
 //   - No command may be reported as invalid, except a repeated command that the simulator has put
 //     into one Raft entry with other payloads.
-func (p *Partition) addCompactionCommand(payload []byte, a *AppliedEntry, verdict raftcore.Verdict) error {
-	isRepeat := slices.ContainsFunc(p.compactionCommands, func(c []byte) bool { return bytes.Equal(c, payload) })
+func (p *Partition) addCompactionCommand(c partition.Command, a *AppliedEntry, verdict raftcore.Verdict) error {
+	isRepeat := slices.ContainsFunc(p.compactionCommands, func(old partition.Command) bool {
+		return bytes.Equal(old.Body, c.Body)
+	})
 	switch {
 	case isRepeat && verdict == raftcore.Accepted:
 		return violationf("a compaction command is applied twice", "entry %d", a.Position.Index)
 	case verdict == raftcore.Accepted:
-		p.compactionCommands = append(p.compactionCommands, payload)
+		p.compactionCommands = append(p.compactionCommands, c)
 	case verdict != raftcore.Refused && (!isRepeat || len(a.Entry.Payloads) == 1):
 		return violationf("a compaction command is invalid", "%v, in an entry of cluster version %d with %d payloads",
 			verdict, a.Entry.Version, len(a.Entry.Payloads))
@@ -159,29 +162,22 @@ func (p *Partition) addCompactionCommand(payload []byte, a *AppliedEntry, verdic
 }
 
 // AppliedCompactionCommands returns the compaction commands that were accepted, oldest first.
-func (p *Partition) AppliedCompactionCommands() [][]byte { return p.compactionCommands }
+func (p *Partition) AppliedCompactionCommands() []partition.Command { return p.compactionCommands }
 
 // appendBatch adds the records of a batch that was accepted at offset base.
-func (p *Partition) appendBatch(payload []byte, a *AppliedEntry, base raftcore.Offset) error {
-	info, err := recordbatch.ParseStoredHeader(payload)
-	if err != nil {
-		return err
-	}
-
+func (p *Partition) appendBatch(c partition.Command, a *AppliedEntry, base raftcore.Offset) error {
 	want := p.state.HighWatermark
-	if info.LeaderEpoch > 0 {
-		// The batch must be stored at the base offset in its header, which may leave a gap. The
-		// sender requests this by setting a nonzero leader epoch (see
-		// partition.MarkToKeepOriginalOffsets).
-		want = max(want, raftcore.Offset(info.BaseOffset))
+	if c.Options.KeepOffsets {
+		// The batch must be stored at the requested offset, which may leave a gap.
+		want = max(want, c.Options.BaseOffset)
 	}
 
-	if base != want || info.LeaderEpoch > 0 && int64(base) != info.BaseOffset {
-		return violationf("a batch is stored at the wrong offset", "offset %d, high watermark %d, header %+v",
-			base, p.state.HighWatermark, info)
+	if base != want || c.Options.KeepOffsets && base != c.Options.BaseOffset {
+		return violationf("a batch is stored at the wrong offset", "offset %d, high watermark %d, options %+v",
+			base, p.state.HighWatermark, c.Options)
 	}
 
-	batch := bytes.Clone(payload)
+	batch := bytes.Clone(c.Body)
 	recordbatch.SetBase(batch, int64(base), int32(a.Position.Term))
 	records, err := p.decodedBatches.decode(batch)
 	for i := range records {

@@ -164,7 +164,7 @@ func (s ReplicaView) withoutUncompactedEntries(indexes, livePacks []raftcore.Ind
 func isPackOfLaterRevision(data []byte) bool {
 	const (
 		packBytesMin     = 100 // the command's fields and one batch
-		revisionPosition = len("mrreplace-records") + 1
+		revisionPosition = 1   // after the format version
 	)
 
 	e, err := raftcore.DecodeEntry(data)
@@ -172,8 +172,8 @@ func isPackOfLaterRevision(data []byte) bool {
 		return false
 	}
 
-	command := e.Payloads[0]
-	return partition.IsReplacement(command) && len(command) >= packBytesMin && command[revisionPosition] != 0
+	c := partition.DecodeCommand(e.Payloads[0], e.Version)
+	return c.Kind == partition.KindReplacement && c.Size() >= packBytesMin && c.Body[revisionPosition] != 0
 }
 
 // CompactedEntryIndexes returns the Raft indexes of the partition's packs (entries that hold

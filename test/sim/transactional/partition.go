@@ -1,7 +1,6 @@
 package transactional
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 
@@ -47,15 +46,15 @@ func (p *Partition) failf(invariant, format string, args ...any) {
 
 // Apply adds the next entry of the partition's log to the model.
 func (p *Partition) Apply(e *raftcore.Entry, outcomes []raftcore.Outcome) error {
-	commandPrefix, err := partition.EncodeTransactionCommand(&coordinatorv1.ParticipantCommand{})
+	var err error
 	for i := 0; i < len(e.Payloads) && err == nil; i++ {
-		encoded, isCommand := bytes.CutPrefix(e.Payloads[i], commandPrefix)
+		c := partition.DecodeCommand(e.Payloads[i], e.Version)
 		switch o := outcomes[i]; {
 		case o.Verdict != raftcore.Accepted:
-		case isCommand:
-			err = p.applyCommand(encoded, o.Count > 0)
+		case c.Kind == partition.KindTransaction:
+			err = p.applyCommand(c.Body, o.Count > 0)
 		case o.Count > 0:
-			err = p.appendBatch(e.Payloads[i])
+			err = p.appendBatch(c.Body)
 		}
 	}
 	return err

@@ -10,6 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
@@ -175,7 +176,11 @@ func (in *appInstance) writeBatches(
 
 	for i, payload := range payloads {
 		callGroupLeader(in.client, g, func(_ transaction.Connection, reply func(raftcore.Verdict, error)) any {
-			return &actors.Propose{Payload: payload, Transaction: new(writer), Reply: proposeReply(reply)}
+			return &actors.Propose{
+				Command:     partition.NewAppend(payload, partition.AppendOptions{}),
+				Transaction: new(writer),
+				Reply:       proposeReply(reply),
+			}
 		}, func(v raftcore.Verdict, err error) {
 			verdicts[i] = v
 			errs[i] = err

@@ -11,6 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
@@ -113,7 +114,10 @@ func (w *Workload) nonTransactionalProduceLoop(c *client) {
 		p := w.randomPartition()
 		payload := w.encodeBatch(recordbatch.None, []*record{w.model.newRecord(nil, p, w.randomKey())})
 		callGroupLeader(c, p.group, func(_ transaction.Connection, reply func(raftcore.Verdict, error)) any {
-			return &actors.Propose{Payload: payload, Reply: proposeReply(reply)}
+			return &actors.Propose{
+				Command: partition.NewAppend(payload, partition.AppendOptions{}),
+				Reply:   proposeReply(reply),
+			}
 		}, func(raftcore.Verdict, error) { w.nonTransactionalProduceLoop(c) })
 	})
 }

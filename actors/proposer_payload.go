@@ -1,0 +1,26 @@
+package actors
+
+import (
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+)
+
+// Size returns the number of bytes that the payload counts for in limits.
+func (m *Propose) Size() int { return len(m.Payload) + m.Command.Size() }
+
+// encodedSize returns the size of the payload in a Raft entry of cluster version v.
+func (m *Propose) encodedSize(v raftcore.Version) int {
+	if m.Command.Kind == partition.KindNone {
+		return len(m.Payload)
+	}
+	return m.Command.EncodedSize(min(v, raftcore.Version8))
+}
+
+// appendToEntry appends the payload, with its length prefix, to a Raft entry of cluster version v.
+func (m *Propose) appendToEntry(entry []byte, v raftcore.Version) []byte {
+	entry = raftcore.AppendPayloadSize(entry, m.encodedSize(v))
+	if m.Command.Kind == partition.KindNone {
+		return append(entry, m.Payload...)
+	}
+	return m.Command.AppendTo(entry, min(v, raftcore.Version8))
+}

@@ -1,0 +1,64 @@
+package partition
+
+import "github.com/multiraftd/multiraftd/raftcore"
+
+// envelopeMarker is the first byte of an envelope. No payload from appendLegacy starts with it.
+//
+// The cluster version alone does not identify the form, because an entry is applied with the highest
+// version in the log so far. The marker alone does not either, because an old log may hold a batch
+// whose first bytes a client chose.
+const envelopeMarker = 'E'
+
+const (
+	envelopeHeaderBytesMax = 2 + appendOptionsBytesMax
+	usualAppendHeaderBytes = 3 // the marker, the kind and the flags
+)
+
+// AppendTo appends c to dst, encoded for a Raft entry of cluster version v.
+func (c Command) AppendTo(dst []byte, v raftcore.Version) []byte {
+	if !v.Has(raftcore.FeatureCommandEnvelope) {
+		return c.appendLegacy(dst)
+	}
+	return append(c.appendEnvelopeHeader(dst), c.Body...)
+}
+
+// EncodedSize returns the number of bytes that AppendTo appends.
+func (c Command) EncodedSize(v raftcore.Version) int {
+	if !v.Has(raftcore.FeatureCommandEnvelope) {
+		return c.Size()
+	}
+
+	var header [envelopeHeaderBytesMax]byte
+	return len(c.appendEnvelopeHeader(header[:0])) + len(c.Body)
+}
+
+func (c Command) appendEnvelopeHeader(dst []byte) []byte {
+	dst = append(dst, envelopeMarker, byte(c.Kind))
+	if c.Kind == KindAppend {
+		dst = c.Options.appendTo(dst)
+	}
+	return dst
+}
+
+// DecodeCommand decodes a payload of either form from a Raft entry of cluster version v. The body
+// aliases payload, and is not validated. A malformed envelope yields the zero Command.
+func DecodeCommand(payload []byte, v raftcore.Version) Command {
+	if !v.Has(raftcore.FeatureCommandEnvelope) || len(payload) == 0 || payload[0] != envelopeMarker {
+		return decodeLegacy(payload, v)
+	}
+	if len(payload) < 2 || Kind(payload[1]) == KindNone {
+		return Command{}
+	}
+
+	c := Command{Kind: Kind(payload[1])}
+	f := varintFieldDecoder{unreadBytes: payload[2:]}
+	if c.Kind == KindAppend {
+		c.Options = f.readAppendOptions()
+	}
+	if f.malformed {
+		return Command{}
+	}
+
+	c.Body = f.unreadBytes
+	return c
+}

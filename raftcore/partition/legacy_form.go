@@ -1,0 +1,117 @@
+package partition
+
+import (
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// This file has the form of commands from before raftcore.FeatureCommandEnvelope. Earlier releases
+// read and write it, so it gets no new commands or options.
+
+// A control command is one of these prefixes, followed by its body. A record batch is never mistaken
+// for one. The first three commands are shorter than a batch header, and the other prefixes lack a
+// batch's magic byte.
+const (
+	truncationMagic        = "mrtrunc"
+	producerExpiryMagic    = "mrforget\x01"
+	timeIndexBackfillMagic = "mrsum\x01"
+	replacementMagic       = "mrreplace-records"
+	transactionMagic       = "mrtransaction-cmd\x01"
+)
+
+var legacyPrefixes = [...]string{
+	KindTruncation:        truncationMagic,
+	KindProducerExpiry:    producerExpiryMagic,
+	KindTimeIndexBackfill: timeIndexBackfillMagic,
+	KindReplacement:       replacementMagic,
+	KindTransaction:       transactionMagic,
+}
+
+// An append is a bare record batch, with its options in header fields that are otherwise unused
+// until the batch is read. Besides these values, a negative base offset is ^EarliestOffset of a
+// retry, and LogAppendTime is that timestamp type without a timestamp.
+const (
+	keepOffsetsLeaderEpoch  = 1 // the base offset field then holds BaseOffset
+	oldestUnackedBaseOffset = 1
+)
+
+func legacyPrefix(k Kind) string {
+	if int(k) >= len(legacyPrefixes) {
+		return ""
+	}
+	return legacyPrefixes[k]
+}
+
+// appendLegacy appends c.Size() bytes to dst.
+func (c Command) appendLegacy(dst []byte) []byte {
+	if prefix := legacyPrefix(c.Kind); prefix != "" {
+		return append(append(dst, prefix...), c.Body...)
+	}
+
+	dst = append(dst, c.Body...)
+	batch := dst[len(dst)-len(c.Body):]
+	o := &c.Options
+
+	info, err := recordbatch.ParseStoredHeader(batch)
+	if c.Kind != KindAppend || err != nil || o.KeepOffsets && !o.hasValidBaseOffset() {
+		// These bytes could be decoded as a different command. Zeros get the verdict Invalid.
+		clear(batch)
+		return dst
+	}
+
+	switch {
+	case o.KeepOffsets:
+		recordbatch.SetBase(batch, int64(o.BaseOffset), keepOffsetsLeaderEpoch)
+	case o.IsRetry:
+		recordbatch.SetBase(batch, ^int64(o.EarliestOffset), 0)
+	case o.OldestUnacked:
+		recordbatch.SetBase(batch, oldestUnackedBaseOffset, 0)
+	case info.BaseOffset != 0 || info.LeaderEpoch == keepOffsetsLeaderEpoch:
+		recordbatch.SetBase(batch, 0, 0) // the sender's values must not be decoded as options
+	}
+
+	if o.LogAppendTime {
+		recordbatch.SetLogAppendTime(batch, recordbatch.NoTimestamp)
+	}
+	return dst
+}
+
+// decodeLegacy treats every payload that is not a control command as an append.
+func decodeLegacy(payload []byte, v raftcore.Version) Command {
+	if hasBatchMagic(payload) {
+		return NewAppend(payload, legacyAppendOptions(payload, v))
+	}
+
+	for kind, prefix := range legacyPrefixes {
+		if prefix != "" && len(payload) >= len(prefix) && string(payload[:len(prefix)]) == prefix {
+			return Command{Kind: Kind(kind), Body: payload[len(prefix):]}
+		}
+	}
+	return NewAppend(payload, AppendOptions{})
+}
+
+func legacyAppendOptions(batch []byte, v raftcore.Version) AppendOptions {
+	info, err := recordbatch.ParseStoredHeader(batch)
+	if err != nil {
+		return AppendOptions{} // Apply and Read parse the header too, and reject the batch.
+	}
+
+	o := AppendOptions{LogAppendTime: lacksLogAppendTime(&info)}
+	switch {
+	case info.LeaderEpoch == keepOffsetsLeaderEpoch && v.Has(raftcore.FeatureCompaction):
+		o.KeepOffsets = true
+		o.BaseOffset = raftcore.Offset(info.BaseOffset)
+	case info.BaseOffset < 0:
+		o.IsRetry = true
+		o.EarliestOffset = raftcore.Offset(^info.BaseOffset)
+	case info.BaseOffset == oldestUnackedBaseOffset:
+		o.OldestUnacked = true
+	}
+	return o
+}
+
+// hasBatchMagic reports whether payload has the minimum size and the magic byte of a record batch.
+func hasBatchMagic(payload []byte) bool {
+	const magicPosition, magic = 16, 2
+	return len(payload) >= recordbatch.HeaderBytes && payload[magicPosition] == magic
+}

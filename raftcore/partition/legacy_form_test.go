@@ -1,0 +1,73 @@
+package partition
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// The mark functions set append options as the release with cluster version 8 does. They share no
+// code with appendLegacy.
+
+func markAsRetry(batch []byte, earliestOffset raftcore.Offset) []byte {
+	if info, err := recordbatch.ParseStoredHeader(batch); err == nil && info.LeaderEpoch == 1 {
+		return batch
+	}
+
+	marked := bytes.Clone(batch)
+	recordbatch.SetBase(marked, ^int64(earliestOffset), 0)
+	return marked
+}
+
+func markAsOldestUnacked(batch []byte) { recordbatch.SetBase(batch, 1, 0) }
+
+func markToKeepOriginalOffsets(batch []byte, base raftcore.Offset) {
+	recordbatch.SetBase(batch, int64(base), 1)
+}
+
+func markForLogAppendTime(batch []byte) []byte {
+	marked := bytes.Clone(batch)
+	recordbatch.SetLogAppendTime(marked, recordbatch.NoTimestamp)
+	return marked
+}
+
+// Until an upgrade is finalized, every combination of options is written as by the earlier release.
+func TestLegacyAppendMatchesVersion8(t *testing.T) {
+	for flags := range byte(16) {
+		f := varintFieldDecoder{unreadBytes: []byte{flags, 7, 9}}
+		o := f.readAppendOptions()
+
+		want := producerBatch(1, 0, 2)
+		if o.LogAppendTime {
+			want = markForLogAppendTime(want)
+		}
+		if o.KeepOffsets {
+			markToKeepOriginalOffsets(want, o.BaseOffset)
+		} else if o.OldestUnacked {
+			markAsOldestUnacked(want)
+		}
+		if o.IsRetry {
+			want = markAsRetry(want, o.EarliestOffset)
+		}
+
+		if got := NewAppend(producerBatch(1, 0, 2), o).AppendTo(nil, raftcore.Version8); !bytes.Equal(got, want) {
+			t.Errorf("AppendTo(%+v) = %x, want %x", o, got, want)
+		}
+	}
+}
+
+// A batch in an old log stays a batch, even if its client made it start like an envelope.
+func TestLegacyBatchWithEnvelopeMarker(t *testing.T) {
+	batch := nonIdempotentBatch(2)
+	copy(batch, []byte{envelopeMarker, byte(KindTruncation)})
+
+	w := newFixture(t)
+	expectOutcomes(t, w.applyRaftEntry(1, batch), "accepted 0")
+
+	w.clusterVersion = raftcore.Version9
+	next := NewAppend(nonIdempotentBatch(1), AppendOptions{})
+	expectOutcomes(t, w.applyRaftEntry(2, next.AppendTo(nil, w.clusterVersion)), "accepted 2")
+	w.wantOffsets(0, 0, 1, 2)
+}
