@@ -24,8 +24,8 @@ type DataError struct{ Reason string }
 func (e *DataError) Error() string { return e.Reason }
 
 // bootstrapper creates a new cluster together with the other nodes in --bootstrap (invariant 26 in
-// docs/internals/invariants.md). The node saves its bootstrap state on disk. The state changes from EMPTY
-// through FOUNDING (bootstrapping) to FORMED (complete):
+// docs/internals/invariants.md). The node saves its bootstrap state on disk. The state changes from
+// EMPTY through FOUNDING (bootstrapping) to FORMED (complete):
 //
 //   - EMPTY to FOUNDING, when all nodes respond and none is FORMED. If all are EMPTY, the node with
 //     the lowest ID generates the cluster UUID. The others adopt the UUID from a FOUNDING node.

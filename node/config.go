@@ -29,8 +29,8 @@ import (
 
 // Limits of a node. Each of these must fit in the next: a record, an append, a Raft entry, a
 // transport frame (a batch of Raft messages to one peer) and a gRPC message. See invariant 2 in
-// docs/internals/invariants.md. In particular, recordBytesMaxDefault < appendBytesMax <= entryBytesMax.
-// Config.Validate checks the configurable limits.
+// docs/internals/invariants.md. In particular, recordBytesMaxDefault < appendBytesMax <=
+// entryBytesMax. Config.Validate checks the configurable limits.
 const (
 	recordBytesMaxDefault       = 4 << 20
 	configurableRecordBytesMax  = 7 << 20

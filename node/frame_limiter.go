@@ -42,8 +42,8 @@ const (
 // Each peer that is registered in the cluster metadata has its own limit on queued bytes. At the
 // limit, the node stops reading that peer's frames. The connection's flow control then slows the
 // peer down, until the peer starts to drop its AppendEntries messages (invariant 21 in
-// docs/internals/invariants.md). All unregistered peers share one limit, and are also rate limited. Large
-// frames are delivered in pieces.
+// docs/internals/invariants.md). All unregistered peers share one limit, and are also rate limited.
+// Large frames are delivered in pieces.
 type inboundFrameLimiter struct {
 	*dispatch.Core
 	// deliverFrame passes a frame to the actors and calls done once they have processed it. Tests

@@ -42,8 +42,9 @@
 // # Message validation
 //
 // etcd/raft trusts its input, so validate.go checks every message from the network (invariants 16
-// to 18 in docs/internals/invariants.md): its sender, its fields, its entries, and its consistency with the
-// local log. A rejected message changes nothing, not even the term, and is counted by Reason.
+// to 18 in docs/internals/invariants.md): its sender, its fields, its entries, and its consistency
+// with the local log. A rejected message changes nothing, not even the term, and is counted by
+// Reason.
 //
 // Validation goes beyond those invariants where etcd/raft would panic, follow the wrong leader or
 // search the whole log. It also rejects a second leader in one term, TimeoutNow from a non-leader,

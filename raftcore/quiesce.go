@@ -7,8 +7,8 @@ import (
 
 // An idle Raft group needs no ticks. When the logs of all replicas are equal, committed and
 // applied, an election could change nothing. The caller may then quiesce a replica, that is, stop
-// ticking it (invariants 30 and 31 in docs/internals/invariants.md). etcd/raft needs no support for this: it
-// only observes that no time passes.
+// ticking it (invariants 30 and 31 in docs/internals/invariants.md). etcd/raft needs no support for
+// this: it only observes that no time passes.
 
 // CanQuiesceLeader reports whether this leader may quiesce, that is, stop ticking. That requires:
 //

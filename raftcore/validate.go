@@ -16,7 +16,8 @@ type messageValidator struct {
 }
 
 // validate returns the reason to reject the peer message m, or reasonNone (invariants 16 to 18 in
-// docs/internals/invariants.md). It checks the sender, then the fields, then consistency with the local log.
+// docs/internals/invariants.md). It checks the sender, then the fields, then consistency with the
+// local log.
 //
 // The sender comes first, because the log check can permanently disable (quarantine) the replica.
 // An unknown peer must not be able to trigger that.

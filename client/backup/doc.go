@@ -30,9 +30,9 @@
 // interrupted backup is therefore never mistaken for a complete one, and the previous backup stays
 // valid until the new manifest replaces it.
 //
-// The format has six versions, which docs/internals/backup-format.md describes. A backup uses the lowest
-// version that can represent its contents, so that earlier builds can restore it where possible. A
-// build rejects versions that it does not support.
+// The format has six versions, which docs/internals/backup-format.md describes. A backup uses the
+// lowest version that can represent its contents, so that earlier builds can restore it where
+// possible. A build rejects versions that it does not support.
 //
 // # Restore points
 //

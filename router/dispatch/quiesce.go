@@ -9,8 +9,8 @@ import (
 )
 
 // Quiesced Raft groups send no heartbeats, so the Router detects node failures for them (invariant
-// 31 in docs/internals/invariants.md). It suspects a node that has restarted, has been silent for an election
-// timeout, or refuses connections (handleNodeExit).
+// 31 in docs/internals/invariants.md). It suspects a node that has restarted, has been silent for
+// an election timeout, or refuses connections (handleNodeExit).
 //
 // While a follower's node is silent, the leader does not wait for that follower to catch up. The
 // Router notifies the leader when the node comes back.

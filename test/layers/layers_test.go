@@ -7,8 +7,8 @@ import (
 
 const modulePath = "github.com/multiraftd/multiraftd"
 
-// allowedRootEntries lists the names allowed in the project's root directory. docs/internals/design.md
-// describes them.
+// allowedRootEntries lists the names allowed in the project's root directory.
+// docs/internals/design.md describes them.
 var allowedRootEntries = splitWords(
 	`go.mod go.sum Makefile README.md LICENSE CONTRIBUTING.md .ci .git .gitignore .git-blame-ignore-revs bin dist
 	proto actors router raftcore transport node client cmd internal deploy docs test`)
