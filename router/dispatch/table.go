@@ -1,6 +1,8 @@
 package dispatch
 
 import (
+	"maps"
+	"slices"
 	"sync/atomic"
 
 	"github.com/asynkron/protoactor-go/actor"
@@ -68,6 +70,18 @@ type Table struct {
 	// Deleted lists the replicas that this node has durably deleted. A replica stays in the list
 	// until the cluster metadata confirms its deletion.
 	Deleted []metadata.Removal
+}
+
+// NewTable returns a routing table that no Router has published, for a fake of Core.
+func NewTable(meta *metadata.State, replicas ...*Hosted) *Table {
+	t := &Table{Meta: meta}
+	t.replicasByGroup = make(map[raftcore.GroupID]*Hosted, len(replicas))
+	for _, h := range replicas {
+		t.replicasByGroup[h.Group] = h
+	}
+
+	t.groupIDs = slices.Sorted(maps.Keys(t.replicasByGroup))
+	return t
 }
 
 // Hosted returns this node's replica of Raft group g, or false if it has none.
