@@ -48,14 +48,14 @@ multiraftd config show --config /etc/multiraftd/multiraftd.yaml
 | Check | Examples of problems |
 |---|---|
 | Data directory | The directory is not writable, contains unrelated files, belongs to another node, has a store that does not open, or is empty while neither 'bootstrap' nor 'join' is set. |
-| Audit log | The file's directory is missing or not writable, or is the data directory. |
+| Audit log | The directory of the file is missing or not writable, or is the data directory. |
 | Listen addresses | An address is not local, is in use, or has the same port as another listener. |
 | Open file limit | 'client-connections-max' is too high for the limit of the shell that runs the check. |
 | Trace exporter | The 'OTEL_*' environment variables conflict. |
 
 Run 'config check' as the user that runs the node, because the result depends on file permissions. The command exits with code 2 if it finds a problem. To check the configuration of another machine, pass '--settings-only', which skips the checks in the table.
 
-'config check' changes no files and contacts no other node, but binds each listen address for a moment. You can run it while the node is running: the node's own ports then count as free, and the store is not opened. Before [cluster version](upgrade.md#cluster-version) 8, the check of a running node also skips the node ID, the 'bootstrap' list and ports that are in use.
+'config check' changes no files and contacts no other node, but binds each listen address for a moment. You can run it while the node is running: its own ports then count as free, and the store is not opened. Before [cluster version](upgrade.md#cluster-version) 8, the check of a running node also skips the node ID, the 'bootstrap' list and ports that are in use.
 `
 
 // configDocSections lists the sections of docs/configuration.md in order, with the settings in
