@@ -37,7 +37,7 @@ type invalidInputCase struct {
 func (c invalidInputCase) name() string { return c.rpc + ": " + c.inputDescription }
 
 var (
-	rejectionTableRowPattern = regexp.MustCompile("^\\| `([A-Za-z]+\\.[A-Za-z]+)` \\| (.+) \\| (.+) \\| (.+) \\|$")
+	rejectionTableRowPattern = regexp.MustCompile("^\\| `([A-Za-z]+\\.[A-Za-z]+|\\*)` \\| (.+) \\| (.+) \\| (.+) \\|$")
 	backtickedTextPattern    = regexp.MustCompile("`([^`]+)`")
 )
 
@@ -57,16 +57,23 @@ func loadExpectedRejections(t *testing.T) map[string]expectedRejection {
 			continue
 		}
 
-		name := cells[1] + ": " + cells[2]
-		if _, twice := rows[name]; twice {
-			t.Errorf("testdata/hostile.md has two rows for %s", name)
-		}
-
 		answer, counted, _ := strings.Cut(cells[3], "counted as")
 		row := expectedRejection{isRejectedAfterCommit: cells[4] != "-"}
 		row.code, row.reason = firstTwoBacktickedWords(answer)
 		row.counterName, row.counterLabel = firstTwoBacktickedWords(counted)
-		rows[name] = row
+
+		rpcs := []string{cells[1]}
+		if cells[1] == "*" {
+			rpcs = allRPCNames()
+		}
+
+		for _, rpc := range rpcs {
+			name := rpc + ": " + cells[2]
+			if _, twice := rows[name]; twice {
+				t.Errorf("testdata/hostile.md has two rows for %s", name)
+			}
+			rows[name] = row
+		}
 	}
 
 	return rows
@@ -257,23 +264,25 @@ var grpcServices = []struct {
 	{"AccessService", multiraftv1.AccessService_ServiceDesc, false},
 }
 
-func TestEveryRPCHasInvalidInputCases(t *testing.T) {
-	rows := loadExpectedRejections(t)
+func allRPCNames() (names []string) {
 	for _, s := range grpcServices {
-		var methods []string
 		for _, m := range s.desc.Methods {
-			methods = append(methods, m.MethodName)
+			names = append(names, s.name+"."+m.MethodName)
 		}
 
 		for _, m := range s.desc.Streams {
-			methods = append(methods, m.StreamName)
+			names = append(names, s.name+"."+m.StreamName)
 		}
+	}
+	return names
+}
 
-		for _, m := range methods {
-			for _, input := range []string{malformedInputName, oversizedInputName, compressionBombInputName} {
-				if _, ok := rows[fmt.Sprintf("%s.%s: %s", s.name, m, input)]; !ok {
-					t.Errorf("testdata/hostile.md has no row for %s.%s: %s", s.name, m, input)
-				}
+func TestEveryRPCHasInvalidInputCases(t *testing.T) {
+	rows := loadExpectedRejections(t)
+	for _, rpc := range allRPCNames() {
+		for _, input := range []string{malformedInputName, oversizedInputName, compressionBombInputName} {
+			if _, ok := rows[rpc+": "+input]; !ok {
+				t.Errorf("testdata/hostile.md has no row for %s: %s", rpc, input)
 			}
 		}
 	}
