@@ -6,11 +6,12 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/router/internal/audit"
+	"github.com/multiraftd/multiraftd/router/internal/rpcs"
 )
 
 // auditUnary authorizes and runs an authenticated call. If an administrative call is denied or
 // fails, auditUnary writes the audit event. Successful calls are audited by the broker on the node
-// that executes them. audit.ActionsForRequest defines which calls are administrative.
+// that executes them. The tables in package rpcs define which calls are administrative.
 func (ai authInterceptor) auditUnary(
 	ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
 ) (any, error) {
@@ -20,7 +21,7 @@ func (ai authInterceptor) auditUnary(
 	}
 
 	origin := audit.Origin{Gate: cfg.Gate, Node: uint64(cfg.Core.Node()), Meta: cfg.Core.Table().Meta}
-	actions := audit.ActionsForRequest(origin.Meta, req)
+	actions := rpcs.AuditActions(origin.Meta, req)
 	if actions == nil {
 		return ai.authorizeUnary(ctx, req, info, handler)
 	}

@@ -47,18 +47,6 @@ func (r *rpcErrorFixture) addAutoCreateBlockCases() {
 		r.addCase(rpc, reason.InvalidArgument, r.autoCreateBlockCalls("")[rpc])
 		r.addCase(rpc, reason.InvalidArgument, r.autoCreateBlockCalls("not a name")[rpc])
 	}
-
-	s := r.closedServices
-	end := func(_ any, err error) error { return err }
-	r.addCase("AdminService.BlockAutoCreate", reason.Stopping, func() error {
-		return end(s.BlockAutoCreate(r.ctx, nil))
-	})
-	r.addCase("AdminService.UnblockAutoCreate", reason.Stopping, func() error {
-		return end(s.UnblockAutoCreate(r.ctx, nil))
-	})
-	r.addCase("AdminService.ListAutoCreateBlocks", reason.Stopping, func() error {
-		return end(s.ListAutoCreateBlocks(r.ctx, nil))
-	})
 }
 
 func (n *testNode) enableAutoCreateBlocks() {

@@ -1,9 +1,10 @@
 // Package api is the gRPC adapter of a node. Its handlers call package broker and convert the
-// errors to gRPC statuses (errors.go).
+// errors to gRPC statuses (errors.go). The tables in package router/internal/rpcs define the
+// permissions and audit actions of each RPC, and most handlers are generated from them.
 //
 //	Server           listens on a client address and enforces the limits of package guard
 //	Services         implements the services of package multiraft.v1
-//	authInterceptor  authenticates each call and checks its ACLs (permissions.go)
+//	authInterceptor  authenticates each call and checks its ACLs (serve_auth.go)
 //	forwarder        forwards calls to other nodes, for the broker and for Append and Read streams
 //	Peers            handles the Raft RPCs that the transport receives from other nodes
 //

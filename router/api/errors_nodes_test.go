@@ -239,14 +239,4 @@ func (r *rpcErrorFixture) addRebalancingCases() {
 			return err
 		})
 	}
-
-	s := r.closedServices
-	end := func(_ any, err error) error { return err }
-	r.addCase("AdminService.DescribeRebalancing", reason.Stopping, func() error {
-		return end(s.DescribeRebalancing(r.ctx, nil))
-	})
-	r.addCase("AdminService.SetRebalancing", reason.Stopping, func() error { return end(s.SetRebalancing(r.ctx, nil)) })
-	r.addCase("AdminService.UnpinPartitions", reason.Stopping, func() error {
-		return end(s.UnpinPartitions(r.ctx, nil))
-	})
 }

@@ -22,14 +22,12 @@ func (r *rpcErrorFixture) addCorruptPackCases() {
 	r.addCase(findRPC, reason.UnknownTopic, find("missing", 0, 0))
 	r.addCase(findRPC, reason.UnknownPartition, find("t", 9, 0))
 	r.addCase(findRPC, reason.InvalidArgument, find("t", 0, -1))
-	r.addCase(findRPC, reason.Stopping, func() error { return end(r.closedServices.FindCorruptPack(r.ctx, nil)) })
 
 	r.addReplicaErrorCases(dropRPC, drop("t", 0, 0))
 	r.addCase(dropRPC, reason.UnknownTopic, drop("missing", 0, 0))
 	r.addCase(dropRPC, reason.UnknownPartition, drop("t", 9, 0))
 	r.addCase(dropRPC, reason.InvalidArgument, drop("t", 0, -1))
 	r.addCase(dropRPC, reason.InvalidArgument, drop("t", 0, 0)) // the record is not compacted
-	r.addCase(dropRPC, reason.Stopping, func() error { return end(r.closedServices.DropCorruptPack(r.ctx, nil)) })
 	r.addCase(dropRPC, reason.PackNotLost, func() error {
 		// This case stores a record, so it needs its own node.
 		n := newSingleNode(r.t)

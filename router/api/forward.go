@@ -10,10 +10,10 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/internal/rpcs"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -35,21 +35,8 @@ type forwarder struct {
 // RPCs share a request message, which buf lint enforces.
 var methodByRequestType = func() map[protoreflect.FullName]string {
 	all := map[protoreflect.FullName]string{}
-	for _, file := range []protoreflect.FileDescriptor{
-		multiraftv1.File_multiraft_v1_transaction_proto,
-		multiraftv1.File_multiraft_v1_log_proto,
-		multiraftv1.File_multiraft_v1_admin_proto,
-		multiraftv1.File_multiraft_v1_transaction_admin_proto,
-		multiraftv1.File_multiraft_v1_consumer_proto,
-		multiraftv1.File_multiraft_v1_access_proto,
-	} {
-		for i := range file.Services().Len() {
-			service := file.Services().Get(i)
-			for j := range service.Methods().Len() {
-				m := service.Methods().Get(j)
-				all[m.Input().FullName()] = "/" + string(service.FullName()) + "/" + string(m.Name())
-			}
-		}
+	for _, rpc := range rpcs.All {
+		all[rpc.RequestName()] = rpc.FullMethod()
 	}
 	return all
 }()

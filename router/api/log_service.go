@@ -7,23 +7,11 @@ import (
 	"github.com/multiraftd/multiraftd/router/broker"
 )
 
-// logService implements multiraftv1.LogServiceServer. Its two streaming RPCs are in
+// logService has the handwritten handlers of LogService. Its two streaming RPCs are in
 // append_stream.go and read_stream.go.
 type logService struct {
 	*serviceDeps
 	decodeLimiter decodeLimiter
-}
-
-func (s *logService) InitProducer(
-	ctx context.Context, req *multiraftv1.InitProducerRequest,
-) (*multiraftv1.InitProducerResponse, error) {
-	return callBroker(ctx, req, s.broker.ProducerIDAllocator.InitProducer)
-}
-
-func (s *logService) Describe(
-	ctx context.Context, req *multiraftv1.DescribeRequest,
-) (*multiraftv1.DescribeResponse, error) {
-	return callBroker(ctx, req, s.broker.TopicAdmin.Describe)
 }
 
 // AppendOnce appends a single item in a unary call.

@@ -4,24 +4,23 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
-	"flag"
 	"fmt"
-	"os"
+	"slices"
 	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/proto/scram"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/internal/rpcs"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
-
-var updateDocs = flag.Bool("update", false, "regenerate the table of RPCs in docs/permissions.md")
 
 // authFixture is a one-node cluster with authorization enabled, the admin root and the user ada.
 type authFixture struct {
@@ -116,8 +115,8 @@ func bindUnaryCall[Req, Resp any](
 	}
 }
 
-// permissionCases returns one case per RPC. An RPC whose required ACLs depend on the request has
-// several cases.
+// permissionCases returns the cases of the RPCs that defaultPermissionCase does not fit. An RPC
+// whose required ACLs depend on the request has several cases.
 func (g *authFixture) permissionCases() []permissionCase {
 	topic := "topic:orders"
 	name := &multiraftv1.AlterTopicRequest_Name{Name: "orders"}
@@ -189,8 +188,6 @@ func (g *authFixture) permissionCases() []permissionCase {
 			bindUnaryCall(g.adminClient.KeepDeletedTopics, &multiraftv1.KeepDeletedTopicsRequest{})},
 		{"AdminService.ListAutoCreateBlocks", nil,
 			bindUnaryCall(g.adminClient.ListAutoCreateBlocks, &multiraftv1.ListAutoCreateBlocksRequest{})},
-		{"AdminService.UnblockAutoCreate", []string{"alter cluster"},
-			bindUnaryCall(g.adminClient.UnblockAutoCreate, &multiraftv1.UnblockAutoCreateRequest{})},
 		{"AdminService.BlockAutoCreate", []string{"cluster-action cluster"},
 			bindUnaryCall(g.adminClient.BlockAutoCreate, &multiraftv1.BlockAutoCreateRequest{})},
 		{"AdminService.ListTopics", nil, bindUnaryCall(g.adminClient.ListTopics, &multiraftv1.ListTopicsRequest{})},
@@ -209,22 +206,8 @@ func (g *authFixture) permissionCases() []permissionCase {
 			bindUnaryCall(g.adminClient.RegisterNode, &multiraftv1.RegisterNodeRequest{})},
 		{"AdminService.JoinNode", []string{"cluster-action cluster"},
 			bindUnaryCall(g.adminClient.JoinNode, &multiraftv1.JoinNodeRequest{})},
-		{"AdminService.DrainNode", []string{"alter cluster"},
-			bindUnaryCall(g.adminClient.DrainNode, &multiraftv1.DrainNodeRequest{})},
-		{"AdminService.RemoveNode", []string{"alter cluster"},
-			bindUnaryCall(g.adminClient.RemoveNode, &multiraftv1.RemoveNodeRequest{})},
-		{"AdminService.FinalizeUpgrade", []string{"alter cluster"},
-			bindUnaryCall(g.adminClient.FinalizeUpgrade, &multiraftv1.FinalizeUpgradeRequest{})},
-		{"AdminService.MovePartition", []string{"alter cluster"},
-			bindUnaryCall(g.adminClient.MovePartition, &multiraftv1.MovePartitionRequest{})},
-		{"AdminService.TransferLeader", []string{"alter cluster"},
-			bindUnaryCall(g.adminClient.TransferLeader, &multiraftv1.TransferLeaderRequest{})},
 		{"AdminService.DescribeRebalancing", overview,
 			bindUnaryCall(g.adminClient.DescribeRebalancing, &multiraftv1.DescribeRebalancingRequest{})},
-		{"AdminService.SetRebalancing", []string{"alter cluster"},
-			bindUnaryCall(g.adminClient.SetRebalancing, &multiraftv1.SetRebalancingRequest{})},
-		{"AdminService.UnpinPartitions", []string{"alter cluster"},
-			bindUnaryCall(g.adminClient.UnpinPartitions, &multiraftv1.UnpinPartitionsRequest{})},
 		{"AdminService.FindCorruptPack", []string{"delete topic:none"},
 			bindUnaryCall(g.adminClient.FindCorruptPack, &multiraftv1.FindCorruptPackRequest{Topic: "none"})},
 		{"AdminService.DropCorruptPack", []string{"delete topic:none"},
@@ -259,16 +242,12 @@ func (g *authFixture) accessServicePermissionCases() []permissionCase {
 		{abortTransactionRPC, []string{"alter cluster"},
 			bindUnaryCall(multiraftv1.NewTransactionAdminServiceClient(g.clientConn).AbortTransaction,
 				&multiraftv1.AbortTransactionRequest{TransactionalId: "tx"})},
-		{"AccessService.CreateUser", []string{"alter cluster"},
-			bindUnaryCall(g.accessClient.CreateUser, &multiraftv1.CreateUserRequest{})},
 		{"AccessService.AlterUser", []string{"alter cluster"},
 			bindUnaryCall(g.accessClient.AlterUser, &multiraftv1.AlterUserRequest{Name: "root"})},
 		{"AccessService.DeleteUser", []string{"alter cluster"},
 			bindUnaryCall(g.accessClient.DeleteUser, &multiraftv1.DeleteUserRequest{Name: "none"})},
 		{"AccessService.ListUsers", []string{"describe cluster"},
 			bindUnaryCall(g.accessClient.ListUsers, &multiraftv1.ListUsersRequest{})},
-		{"AccessService.ChangeRules", []string{"alter cluster"},
-			bindUnaryCall(g.accessClient.ChangeRules, &multiraftv1.ChangeRulesRequest{})},
 		{"AccessService.ListRules", []string{"describe cluster"},
 			bindUnaryCall(g.accessClient.ListRules, &multiraftv1.ListRulesRequest{})},
 		{"AccessService.ExplainAccess", []string{"describe cluster"},
@@ -317,15 +296,6 @@ func (g *authFixture) checkPermissionCase(t *testing.T, a permissionCase) {
 	}
 }
 
-// extraDocRowSuffixes lists the RPCs that have two rows in docs/permissions.md. The value is the
-// text that follows the RPC name in the second row.
-var extraDocRowSuffixes = map[string]string{
-	"AdminService.AlterTopic":    " to change the replication factor",
-	"AdminService.UndeleteTopic": " with a new name",
-	"LogService.Append":          " in a transaction",
-	"LogService.AppendOnce":      " in a transaction",
-}
-
 // docResourceNameReplacer replaces the resource names of some test calls with the names that
 // docs/permissions.md uses.
 var docResourceNameReplacer = strings.NewReplacer("topic:none", "topic:orders", "group:h", "group:g")
@@ -336,72 +306,68 @@ func TestPermissionsOfEveryRPC(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := newAuthFixture(t)
 		g.enableTransactionalIDACLs()
-		var table strings.Builder
-		seen := map[string]bool{}
-
-		for _, a := range g.permissionCases() {
-			testkit.Step(t, a.rpcName, func(t *testing.T) { g.checkPermissionCase(t, a) })
-			seenBefore := seen[a.rpcName]
-			seen[a.rpcName] = true
-			needs := "none; lists only resources that the caller can describe"
-			if len(a.requiredACLs) > 0 {
-				needs = docResourceNameReplacer.Replace("`" + strings.Join(a.requiredACLs, "` `") + "`")
-			}
-
-			name := "`" + a.rpcName + "`"
-			if seenBefore {
-				name += extraDocRowSuffixes[a.rpcName]
-			}
-			fmt.Fprintf(&table, "| %s | %s |\n", name, needs)
+		cases := map[string][]permissionCase{}
+		for _, c := range g.permissionCases() {
+			cases[c.rpcName] = append(cases[c.rpcName], c)
 		}
 
-		for _, d := range []grpc.ServiceDesc{
-			multiraftv1.LogService_ServiceDesc,
-			multiraftv1.AdminService_ServiceDesc,
-			multiraftv1.ConsumerService_ServiceDesc,
-			multiraftv1.AccessService_ServiceDesc,
-			multiraftv1.TransactionService_ServiceDesc,
-			multiraftv1.TransactionAdminService_ServiceDesc,
-		} {
-			service := strings.TrimPrefix(d.ServiceName, "multiraft.v1.")
-			for _, m := range d.Methods {
-				if !seen[service+"."+m.MethodName] {
-					t.Errorf("no test checks the authorization of %s.%s", service, m.MethodName)
-				}
+		for _, rpc := range rpcs.All {
+			own := cases[rpc.String()]
+			delete(cases, rpc.String())
+			if len(own) == 0 {
+				own = append(own, g.defaultPermissionCase(rpc))
 			}
 
-			for _, m := range d.Streams {
-				if !seen[service+"."+m.StreamName] {
-					t.Errorf("no test checks the authorization of %s.%s", service, m.StreamName)
-				}
+			for _, c := range own {
+				testkit.Step(t, c.rpcName, func(t *testing.T) { g.checkPermissionCase(t, c) })
 			}
+			checkRowPermissions(t, rpc, own)
 		}
 
-		checkPermissionsDoc(t, table.String())
+		for name := range cases { // order does not matter
+			t.Errorf("permissionCases has a case for %s, which has no row", name)
+		}
 	})
 }
 
-const permissionsDocPath = "../../docs/permissions.md"
+// defaultPermissionCase expects that an empty request needs the alter permission on the cluster, as
+// most administrative requests do. It ignores the permissions in the row, so that a row with any
+// other permission fails the test until permissionCases confirms it.
+func (g *authFixture) defaultPermissionCase(rpc *rpcs.RPC) permissionCase {
+	return permissionCase{rpc.String(), []string{"alter cluster"}, func(ctx context.Context) error {
+		return g.clientConn.Invoke(ctx, rpc.FullMethod(), &emptypb.Empty{}, &emptypb.Empty{})
+	}}
+}
 
-// checkPermissionsDoc compares table with docs/permissions.md, or rewrites the page if -update is
-// set.
-func checkPermissionsDoc(t *testing.T, table string) {
+// checkRowPermissions checks that an RPC's row names the ACLs that its cases need. The first case
+// needs the unconditional ACLs, and each further case adds those of one condition.
+func checkRowPermissions(t *testing.T, rpc *rpcs.RPC, cases []permissionCase) {
 	t.Helper()
-	page, err := os.ReadFile(permissionsDocPath)
-	must(t, err)
-	const begin, end = "| RPC | Permissions |\n|---|---|\n", "\n## "
-
-	head, rest, found := strings.Cut(string(page), begin)
-	was, tail, more := strings.Cut(rest, end)
-	if !found || !more {
-		t.Fatalf("cannot find the RPC table in %s, want the table followed by a heading", permissionsDocPath)
+	format := func(acls []string) string {
+		return docResourceNameReplacer.Replace(strings.Join(slices.Sorted(slices.Values(acls)), ", "))
 	}
 
-	if *updateDocs {
-		must(t, os.WriteFile(permissionsDocPath, []byte(head+begin+table+end+tail), 0o644))
-	} else if was != table {
-		t.Errorf("%s is out of date (run go test ./router/api -run TestPermissionsOfEveryRPC -update), want table:\n%s",
-			permissionsDocPath, table)
+	var always []string
+	for _, p := range rpc.Requires {
+		if p.Condition == "" {
+			always = append(always, p.ACLs...)
+		}
+	}
+
+	listed := []string{format(always)}
+	for _, p := range rpc.Requires {
+		if p.Condition != "" {
+			listed = append(listed, format(slices.Concat(always, p.ACLs)))
+		}
+	}
+
+	var tested []string
+	for _, c := range cases {
+		tested = append(tested, format(c.requiredACLs))
+	}
+
+	if !slices.Equal(listed, tested) {
+		t.Errorf("the row of %s lists the ACLs %q, want those of its cases in permissionCases: %q", rpc, listed, tested)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/internal/rpcs"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
@@ -45,14 +46,14 @@ func (ai authInterceptor) interceptUnary(
 func (ai authInterceptor) authorizeUnary(
 	ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
 ) (any, error) {
-	a := &authorizer{ctx: ctx, deps: ai.deps}
-	if err := a.authorizeRequest(info.FullMethod, req); err != nil {
+	a := ai.deps.authorizer(ctx)
+	if err := a.AuthorizeRequest(info.FullMethod, req); err != nil {
 		return nil, ai.deps.toRPCErrorOrNil(err)
 	}
 
 	resp, err := handler(ctx, req)
 	if err == nil {
-		a.filterResponse(info.FullMethod, resp)
+		a.FilterResponse(info.FullMethod, resp)
 	}
 	return resp, err
 }
@@ -70,10 +71,20 @@ func (ai authInterceptor) interceptStream(
 func (ai authInterceptor) authorizeStream(
 	srv any, rpc grpc.ServerStream, method string, handler grpc.StreamHandler,
 ) error {
-	if err := (&authorizer{ctx: rpc.Context(), deps: ai.deps}).authorizeRequest(method, nil); err != nil {
+	if err := ai.deps.authorizer(rpc.Context()).AuthorizeRequest(method, nil); err != nil {
 		return ai.deps.toRPCErrorOrNil(err)
 	}
 	return handler(srv, rpc)
+}
+
+func (s *serviceDeps) authorizer(ctx context.Context) *rpcs.Authorizer {
+	return rpcs.NewAuthorizer(ctx, s.cfg.Gate, s.cfg.Core.Table().Meta, s.broker.AccessAdmin)
+}
+
+// MayOverview returns nil if the caller in ctx may describe the cluster, all topics and all
+// consumer groups.
+func (s *Services) MayOverview(ctx context.Context) error {
+	return s.authorizer(ctx).AuthorizeDescribeAll()
 }
 
 // authenticatedStream is a server stream whose context identifies the caller.

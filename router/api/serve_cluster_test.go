@@ -19,14 +19,7 @@ import (
 // addWrongClusterCases adds a case for every RPC in which the call names another cluster.
 func (r *rpcErrorFixture) addWrongClusterCases() {
 	ctx := metadata.AppendToOutgoingContext(r.ctx, clusterIDMetadataKey, "another")
-	for _, d := range []grpc.ServiceDesc{
-		multiraftv1.LogService_ServiceDesc,
-		multiraftv1.AdminService_ServiceDesc,
-		multiraftv1.ConsumerService_ServiceDesc,
-		multiraftv1.AccessService_ServiceDesc,
-		multiraftv1.TransactionService_ServiceDesc,
-		multiraftv1.TransactionAdminService_ServiceDesc,
-	} {
+	for _, d := range serviceDescs {
 		service := strings.TrimPrefix(d.ServiceName, "multiraft.v1.")
 		for _, m := range d.Methods {
 			r.addCase(service+"."+m.MethodName, reason.WrongCluster, func() error {

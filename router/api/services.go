@@ -93,11 +93,6 @@ type Services struct {
 	*serviceDeps
 	unimplementedServers
 	logService
-	transactionService
-	adminService
-	transactionAdminService
-	consumerService
-	accessService
 
 	closeOnce sync.Once
 }
@@ -171,16 +166,7 @@ func NewServices(cfg ServicesConfig) *Services {
 		LagMeasurementInterval:    cfg.LagInterval,
 	})
 
-	return &Services{
-		transactionService: transactionService{s},
-
-		transactionAdminService: transactionAdminService{s},
-		serviceDeps:             s,
-		logService:              logService{serviceDeps: s},
-		adminService:            adminService{s},
-		consumerService:         consumerService{s},
-		accessService:           accessService{s},
-	}
+	return &Services{serviceDeps: s, logService: logService{serviceDeps: s}}
 }
 
 // Close rejects new calls and waits briefly for the calls in flight. Calls that remain fail with

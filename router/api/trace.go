@@ -143,7 +143,7 @@ func splitMethod(fullMethod string) (service, method string) {
 }
 
 // GetTrace returns the spans of a trace that this node has stored.
-func (s *adminService) GetTrace(
+func (s *Services) GetTrace(
 	_ context.Context, req *multiraftv1.GetTraceRequest,
 ) (*multiraftv1.GetTraceResponse, error) {
 	id, ok := trace.ParseID(req.GetTraceId())
@@ -226,7 +226,7 @@ func (pi *pendingAppendItem) traceForward(n raftcore.NodeID, it *multiraftv1.App
 }
 
 // Spans collects the spans of a trace from all live nodes. The caller must check permissions first.
-func (s *adminService) Spans(ctx context.Context, id string) (found []*multiraftv1.GetTraceResponse) {
+func (s *Services) Spans(ctx context.Context, id string) (found []*multiraftv1.GetTraceResponse) {
 	ctx, cancel := context.WithTimeout(access.ContextWithoutCaller(ctx), broker.StatusTimeout)
 	defer cancel()
 
@@ -253,7 +253,7 @@ func (s *adminService) Spans(ctx context.Context, id string) (found []*multiraft
 	return found
 }
 
-func (s *adminService) getTraceFromNode(
+func (s *Services) getTraceFromNode(
 	ctx context.Context, n raftcore.NodeID, req *multiraftv1.GetTraceRequest,
 ) (*multiraftv1.GetTraceResponse, error) {
 	if n == s.cfg.Core.Node() {

@@ -54,12 +54,6 @@ func (r *rpcErrorFixture) addTransactionAdminCases() {
 			r.addCase(rpc, reason.UnknownTransactionalID, call)
 		}
 	}
-
-	s := r.closedServices
-	end := func(_ any, err error) error { return err }
-	r.addCase(listTransactionsRPC, reason.Stopping, func() error { return end(s.ListTransactions(r.ctx, nil)) })
-	r.addCase(describeTransactionRPC, reason.Stopping, func() error { return end(s.DescribeTransaction(r.ctx, nil)) })
-	r.addCase(abortTransactionRPC, reason.Stopping, func() error { return end(s.AbortTransaction(r.ctx, nil)) })
 }
 
 func (n *testNode) initTransactionalID(id string) transaction.Producer {

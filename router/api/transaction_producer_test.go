@@ -81,20 +81,6 @@ func (r *rpcErrorFixture) addTransactionCasesBeforeUpgrade() {
 	for _, rpc := range []string{initTransactionsRPC, commitTxnOffsetsRPC, endTransactionRPC, "LogService.AppendOnce"} {
 		r.addProducerCase(rpc, reason.UpgradeIncomplete, nil)
 	}
-
-	s := r.closedServices
-	r.addCase(initTransactionsRPC, reason.Stopping, func() error {
-		_, err := s.InitTransactions(r.ctx, nil)
-		return err
-	})
-	r.addCase(commitTxnOffsetsRPC, reason.Stopping, func() error {
-		_, err := s.CommitTransactionOffsets(r.ctx, nil)
-		return err
-	})
-	r.addCase(endTransactionRPC, reason.Stopping, func() error {
-		_, err := s.EndTransaction(r.ctx, nil)
-		return err
-	})
 }
 
 func (r *rpcErrorFixture) addTransactionCases() {

@@ -12,31 +12,22 @@ import (
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
-// These are the operation names in the audit log. External programs match them, so they must not
-// change.
+// These are operation names in the audit log. External programs match them, so they must not
+// change. A name that is used only once is in its row in package rpcs instead.
 const (
-	CreateTopic       = "create-topic"
-	AutoCreateTopic   = "auto-create-topic"
-	AlterTopic        = "alter-topic"
-	AddPartitions     = "add-partitions"
-	DeleteTopic       = "delete-topic"
-	UndeleteTopic     = "undelete-topic"
-	SetUndeletePeriod = "set-undelete-period"
-	BlockAutoCreate   = "block-auto-create"
-	UnblockAutoCreate = "unblock-auto-create"
-	DeleteRecords     = "delete-records"
-	MovePartition     = "move-partition"
-	CancelMove        = "cancel-move"
-	TransferLeader    = "transfer-leader"
-	SetRebalancing    = "set-rebalancing"
-	UnpinPartitions   = "unpin-partitions"
-	DropCorruptPack   = "drop-corrupt-pack"
-	RegisterNode      = "register-node"
-	JoinNode          = "join-node"
-	DrainNode         = "drain-node"
-	CancelDrain       = "cancel-drain"
-	RemoveNode        = "remove-node"
-	FinalizeUpgrade   = "finalize-upgrade"
+	CreateTopic     = "create-topic"
+	AutoCreateTopic = "auto-create-topic"
+	AlterTopic      = "alter-topic"
+	AddPartitions   = "add-partitions"
+	DeleteTopic     = "delete-topic"
+	BlockAutoCreate = "block-auto-create"
+	DeleteRecords   = "delete-records"
+	MovePartition   = "move-partition"
+	CancelMove      = "cancel-move"
+	TransferLeader  = "transfer-leader"
+	DropCorruptPack = "drop-corrupt-pack"
+	DrainNode       = "drain-node"
+	CancelDrain     = "cancel-drain"
 	// AlterConfigs changes the configs of a Kafka resource other than a topic.
 	AlterConfigs      = "alter-configs"
 	ResetOffsets      = "reset-offsets"
@@ -46,7 +37,6 @@ const (
 	CreateUser        = "create-user"
 	SetPassword       = "set-password"
 	SetQuota          = "set-quota"
-	DeleteUser        = "delete-user"
 	AddACL            = "add-acl"
 	RemoveACL         = "remove-acl"
 	SetAuthentication = "set-authentication"
@@ -100,7 +90,8 @@ func truncateName(name string) string {
 	return name[:nameBytesMax] + "..."
 }
 
-func nodeTarget(id uint64) string { return fmt.Sprint("node:", id) }
+// NodeTarget returns the audit target for a node, such as "node:3".
+func NodeTarget(id uint64) string { return fmt.Sprint("node:", id) }
 
 // Action describes one administrative action. It must not contain passwords, keys, data directory
 // IDs or record contents.

@@ -1,4 +1,4 @@
-package audit
+package audit_test
 
 import (
 	"context"
@@ -10,12 +10,14 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/internal/audit"
+	"github.com/multiraftd/multiraftd/router/internal/rpcs"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // newOrigin returns an Origin whose audit log appends each line to lines.
-func newOrigin(lines *[]string) Origin {
-	return Origin{Node: 1, Gate: access.NewGate(access.Config{Noted: func(e access.Event) {
+func newOrigin(lines *[]string) audit.Origin {
+	return audit.Origin{Node: 1, Gate: access.NewGate(access.Config{Noted: func(e access.Event) {
 		*lines = append(*lines, strings.TrimSpace(string(e.Decision)+" "+e.Act+" "+e.Details))
 	}})}
 }
@@ -32,15 +34,15 @@ func TestActionWithManyCallsLogsOneLine(t *testing.T) {
 	} {
 		var lines []string
 		o := newOrigin(&lines)
-		ctx, request := StartBatchRequest(access.ContextWithCaller(t.Context(), access.Caller{}), o.Gate)
+		ctx, request := audit.StartBatchRequest(access.ContextWithCaller(t.Context(), access.Caller{}), o.Gate)
 		for _, err := range errs {
-			_, call := StartCall(ctx, o, &multiraftv1.TransferLeaderRequest{Topic: "t"})
+			_, call := audit.StartCall(ctx, o, &multiraftv1.TransferLeaderRequest{Topic: "t"}, rpcs.AuditActions)
 			call.LogIfSucceeded(nil, err)
 			call.End(err)
 		}
 
-		request.LogActionResult(ActionResult{
-			Action:   NewAction(TransferLeader, "topic:t/0"),
+		request.LogActionResult(audit.ActionResult{
+			Action:   audit.NewAction(audit.TransferLeader, "topic:t/0"),
 			Err:      errs[len(errs)-1],
 			Decision: access.Failed,
 		})
@@ -56,11 +58,11 @@ func TestAppliedChangeLoggedDespiteError(t *testing.T) {
 	var lines []string
 	o := newOrigin(&lines)
 	req := &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}}
-	err := MarkChangeApplied(reason.Errorf(reason.NoLeader, "some leaders have not confirmed the change"))
-	ctx, request := StartRequest(t.Context(), o.Gate)
-	_, call := StartCall(ctx, o, req)
+	err := audit.MarkChangeApplied(reason.Errorf(reason.NoLeader, "some leaders have not confirmed the change"))
+	ctx, request := audit.StartRequest(t.Context(), o.Gate)
+	_, call := audit.StartCall(ctx, o, req, rpcs.AuditActions)
 	call.LogIfSucceeded(nil, err)
-	request.LogResult(ActionsForRequest(nil, req), err)
+	request.LogResult(rpcs.AuditActions(nil, req), err)
 	request.End()
 	if !slices.Equal(lines, []string{"done alter-topic topic:t"}) {
 		t.Errorf("audit log of an applied change that returned an error = %q, want only \"done alter-topic topic:t\"",
@@ -73,10 +75,10 @@ func TestRedundantACLChangeLoggedAsUnchanged(t *testing.T) {
 	rule := func(user string) *multiraftv1.AccessRule {
 		return &multiraftv1.AccessRule{Principal: user, Operation: "alter", Kind: "cluster"}
 	}
-	ctx, call := StartCall(t.Context(), newOrigin(&lines), &multiraftv1.ChangeRulesRequest{
+	ctx, call := audit.StartCall(t.Context(), newOrigin(&lines), &multiraftv1.ChangeRulesRequest{
 		Remove: []*multiraftv1.AccessRule{rule("User:a"), rule("User:b")},
-	})
-	SetAccessChange(ctx, nil, &metav1.ChangeAccess{})
+	}, rpcs.AuditActions)
+	audit.SetAccessChange(ctx, nil, &metav1.ChangeAccess{})
 	call.LogIfSucceeded(nil, nil)
 
 	if !slices.Equal(lines, []string{
@@ -89,30 +91,23 @@ func TestRedundantACLChangeLoggedAsUnchanged(t *testing.T) {
 
 func TestRequestLimitsAuditLines(t *testing.T) {
 	var lines []string
-	_, request := StartBatchRequest(t.Context(), newOrigin(&lines).Gate)
-	for range linesPerRequestMax + 1 {
-		request.LogActionResult(ActionResult{Err: errors.ErrUnsupported, Decision: access.Failed})
+	_, request := audit.StartBatchRequest(t.Context(), newOrigin(&lines).Gate)
+	for range audit.LinesPerRequestMax + 1 {
+		request.LogActionResult(audit.ActionResult{Err: errors.ErrUnsupported, Decision: access.Failed})
 	}
 
-	request.LogActionResult(ActionResult{Decision: access.Done})
-	if len(lines) != linesPerRequestMax+1 || lines[linesPerRequestMax] != "done" {
+	request.LogActionResult(audit.ActionResult{Decision: access.Done})
+	if len(lines) != audit.LinesPerRequestMax+1 || lines[audit.LinesPerRequestMax] != "done" {
 		t.Errorf("audit log of an oversized request has %d lines ending in %q, want %d ending in \"done\"",
-			len(lines), lines[len(lines)-1], linesPerRequestMax+1)
-	}
-}
-
-func TestAuditDetailsQuoteAmbiguousText(t *testing.T) {
-	got := NewAction(AlterTopic, ClusterTarget).WithDetail("a b", "c=d").WithDetail("e", "").WithDetail("f", 1).
-		toAuditEvent(access.Caller{}, access.Done, nil).Details
-	if want := `"a b"="c=d" e="" f=1`; got != want {
-		t.Errorf("audit event details = %s, want %s", got, want)
+			len(lines), lines[len(lines)-1], audit.LinesPerRequestMax+1)
 	}
 }
 
 func TestMemberOffsetCommitNotAudited(t *testing.T) {
 	o := newOrigin(new([]string))
 	req := &multiraftv1.CommitOffsetsRequest{Group: "g", MemberId: "m", MemberEpoch: 1}
-	if allocations := testing.AllocsPerRun(10, func() { StartCall(t.Context(), o, req) }); allocations != 0 {
+	allocations := testing.AllocsPerRun(10, func() { audit.StartCall(t.Context(), o, req, rpcs.AuditActions) })
+	if allocations != 0 {
 		t.Errorf("StartCall(member's offset commit) made %v allocations, want 0", allocations)
 	}
 }

@@ -62,14 +62,18 @@ type Call struct {
 
 type callContextKey struct{}
 
+// Describer returns the actions that a request consists of, or nil if the request is not
+// administrative. It is the type of rpcs.AuditActions.
+type Describer func(meta *metadata.State, req any) iter.Seq[Action]
+
 // StartCall returns the Call for req, and the context in which to execute req. The Call is nil if
 // req is not administrative or the node has no audit log. The methods of a nil Call do nothing.
-func StartCall(ctx context.Context, o Origin, req any) (context.Context, *Call) {
+func StartCall(ctx context.Context, o Origin, req any, describe Describer) (context.Context, *Call) {
 	if !o.Gate.Audits() {
 		return ctx, nil
 	}
 
-	actions := ActionsForRequest(o.Meta, req)
+	actions := describe(o.Meta, req)
 	if actions == nil {
 		return ctx, nil
 	}

@@ -14,9 +14,9 @@
 // A change is therefore logged even if the node that forwarded it has crashed. If the response is
 // lost, the log has both an unknown line and the line that resolves it.
 //
-// [ActionsForRequest] defines which gRPC requests are administrative, and describes them. To audit
-// a new request, add a case there. A successful request is logged as done, unless the metadata
-// state machine or the handler reports otherwise through [SetChangedNothing].
+// The tables in package rpcs define which gRPC requests are administrative, and describe them. A
+// successful request is logged as done, unless the metadata state machine or the handler reports
+// otherwise through [SetChangedNothing].
 //
 // The package sends its events to an access.Gate. It starts no goroutine and does no I/O.
 package audit

@@ -12,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
 	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/rpcs"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -94,7 +95,7 @@ func (s *Finder) StartAuditedCall(ctx context.Context, req any) (context.Context
 			Node:      uint64(s.backend.Node()),
 			Meta:      s.backend.Table().Meta,
 			Forwarded: OriginFromContext(ctx).ForwardedHops > 0,
-		}, req)
+		}, req, rpcs.AuditActions)
 }
 
 // RouteToLeaderWithRetry calls serveLocally if this node leads Raft group g, and otherwise calls
