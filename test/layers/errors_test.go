@@ -103,8 +103,9 @@ func TestErrorDocsUseKnownReasonsAndCodes(t *testing.T) {
 
 	for name := range rows {
 		// Every documented error reason must be listed for some RPC. LOGIN_FAILED is exempt,
-		// because docs/errors.md states that any RPC can return it.
-		if !strings.Contains(name, ".") && !used[name] && name != "LOGIN_FAILED" {
+		// because docs/errors.md states that any RPC can return it. STOPPING is exempt, because the
+		// page lists it only among the common reasons.
+		if !strings.Contains(name, ".") && !used[name] && name != "LOGIN_FAILED" && name != "STOPPING" {
 			t.Errorf("no RPC names the reason %s", name)
 		}
 	}

@@ -123,8 +123,13 @@ var importRules = []importRule{
 		allowedImports: "actors raftcore/coordinator raftcore/transaction router/dispatch router/reason",
 	},
 	{
-		packagePattern: "router/internal/audit",
-		allowedImports: "router/access router/reason router/settings raftcore/acl raftcore/metadata proto/...",
+		packagePattern:     "router/internal/audit",
+		allowedImports:     "router/access router/reason router/settings raftcore/acl raftcore/metadata proto/...",
+		allowedTestImports: "router/internal/rpcs",
+	},
+	{
+		packagePattern: "router/internal/rpcs",
+		allowedImports: "router/internal/audit router/access router/reason raftcore/acl raftcore/metadata proto/...",
 	},
 	{
 		packagePattern: "router/internal/flow",
@@ -174,7 +179,7 @@ var importRules = []importRule{
 	{
 		packagePattern: "router/internal/routing",
 		allowedImports: "actors router/access router/dispatch router/internal/audit router/internal/clienterr " +
-			"router/outcome router/reason raftcore/... proto/...",
+			"router/internal/rpcs router/outcome router/reason raftcore/... proto/...",
 	},
 	{
 		packagePattern: "router/internal/transactions",
@@ -191,7 +196,7 @@ var importRules = []importRule{
 		packagePattern: "router/api",
 		allowedImports: "router/outcome router/broker router/internal/audit router/internal/flow " +
 			"router/internal/lag router/access router/outgoing router/dispatch router/reason actors raftcore/... " +
-			"proto/... transport/dial transport/guard transport/packing transport/tlsfiles",
+			"router/internal/rpcs proto/... transport/dial transport/guard transport/packing transport/tlsfiles",
 		allowedTestImports: "transport transport/guard/guardtest transport/tlsfiles/issue",
 	},
 	{packagePattern: "router/kafka/internal/fetchsession", allowedImports: "router/access router/broker"},

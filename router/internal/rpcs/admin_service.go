@@ -237,8 +237,7 @@ var adminService = newService("AdminService", []*RPC{
 				if r.GetNodeId() == 0 {
 					return actionOn(requestedPartitionTarget(r))
 				}
-				return actionOn(requestedPartitionTarget(r)).
-					WithDetail("node", r.GetNodeId())
+				return actionOn(requestedPartitionTarget(r)).WithDetail("node", r.GetNodeId())
 			}),
 	},
 	{
@@ -276,8 +275,8 @@ var adminService = newService("AdminService", []*RPC{
 	},
 	{
 		Name: "FindCorruptPack",
-		Purpose: "Searches a compacted partition for a [corrupt " +
-			"pack](disaster-recovery.md#dropping-a-corrupt-pack). One call checks up to 32 packs.",
+		Purpose: "Searches a compacted partition for a " +
+			"[corrupt pack](disaster-recovery.md#dropping-a-corrupt-pack). One call checks up to 32 packs.",
 		HandledBy: "PackAdmin",
 		Requires:  []Permission{onTopicName(acl.Delete)}, // as for Kafka's DeleteRecords
 		Reasons: nodeReasons(reason.NotLeader, reason.NoLeader, reason.ReplicaFailed, reason.Overloaded,
