@@ -83,7 +83,7 @@ func (s *PlacementAdmin) transferLocalLeadership(
 		audit.SetChangedNothing(ctx, true)
 		return to, nil // this node is already the leader
 	}
-	return operation.CallReplica(ctx, s.deps.Deps, h.Group, func(reply func(raftcore.NodeID, error)) any {
+	return operation.CallReplica(ctx, s.deps.Deps, h.Group, func(reply func(raftcore.NodeID, error)) actors.Request {
 		return &actors.TransferLeadership{ToNode: to, Reply: leaderTransferReply(reply)}
 	})
 }

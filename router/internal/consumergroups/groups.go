@@ -245,7 +245,7 @@ func callCoordinator[T any](
 	h *dispatch.Hosted,
 	newRequest func(reply func(T, error)) coordinator.Request,
 ) (T, error) {
-	v, err := operation.CallReplica(ctx, s, h.Group, func(reply func(T, error)) any {
+	v, err := operation.CallReplica(ctx, s, h.Group, func(reply func(T, error)) actors.Request {
 		return &actors.ConsumerGroupRequest{Request: newRequest(reply)}
 	})
 	return v, MapCoordinatorError(err)

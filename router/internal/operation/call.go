@@ -3,6 +3,7 @@ package operation
 import (
 	"context"
 
+	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
@@ -13,7 +14,7 @@ import (
 // CallReplica sends the message that build returns to the local replica of g, and waits for the
 // reply. Proposals need admission control, and use Proposer.Propose instead.
 func CallReplica[T any](
-	ctx context.Context, d *Deps, g raftcore.GroupID, build func(reply func(T, error)) any,
+	ctx context.Context, d *Deps, g raftcore.GroupID, build func(reply func(T, error)) actors.Request,
 ) (T, error) {
 	type result struct {
 		value T

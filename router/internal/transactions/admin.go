@@ -60,7 +60,7 @@ func (s *LocalTransactions) List(
 func listCoordinatorTransactions(
 	ctx context.Context, d *operation.Deps, g raftcore.GroupID, filter func(transaction.Summary) bool,
 ) ([]transaction.Summary, error) {
-	return operation.CallReplica(ctx, d, g, func(reply func([]transaction.Summary, error)) any {
+	return operation.CallReplica(ctx, d, g, func(reply func([]transaction.Summary, error)) actors.Request {
 		return &actors.TransactionRequest{Request: &transaction.ListRequest{Filter: filter, Reply: reply}}
 	})
 }
@@ -99,9 +99,10 @@ func (s *LocalTransactions) Abort(ctx context.Context, id string, sequence uint6
 func describeTransaction(
 	ctx context.Context, d *operation.Deps, g raftcore.GroupID, id string,
 ) (*multiraftv1.DescribeTransactionResponse, error) {
-	states, err := operation.CallReplica(ctx, d, g, func(reply func([]*coordinatorv1.TransactionalState, error)) any {
-		return &actors.TransactionRequest{Request: &transaction.DescribeRequest{IDs: []string{id}, Reply: reply}}
-	})
+	states, err := operation.CallReplica(ctx, d, g,
+		func(reply func([]*coordinatorv1.TransactionalState, error)) actors.Request {
+			return &actors.TransactionRequest{Request: &transaction.DescribeRequest{IDs: []string{id}, Reply: reply}}
+		})
 	if err != nil || len(states) == 0 {
 		return nil, cmp.Or(err, error(transaction.ErrUnknownID))
 	}
@@ -312,7 +313,7 @@ func (s *TransactionAdmin) AbortTransaction(
 
 	return routing.RunAtLeader(ctx, s.deps.Routes, g, routing.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.AbortTransactionResponse, error) {
-			_, err := operation.CallReplica(ctx, s.deps, g, func(reply func(struct{}, error)) any {
+			_, err := operation.CallReplica(ctx, s.deps, g, func(reply func(struct{}, error)) actors.Request {
 				return &actors.TransactionRequest{
 					Request: &transaction.AbortRequest{
 						ID:       req.GetTransactionalId(),

@@ -56,7 +56,7 @@ func (s *LocalTransactions) Init(ctx context.Context, r transaction.InitRequest)
 
 // Add adds participants (partitions or consumer group coordinators) to a producer's transaction.
 func (s *LocalTransactions) Add(ctx context.Context, r transaction.AddRequest) error {
-	_, err := callCoordinatorOf(ctx, s, r.ID, func(reply func(struct{}, error)) any {
+	_, err := callCoordinatorOf(ctx, s, r.ID, func(reply func(struct{}, error)) actors.Request {
 		r.Reply = func(err error) { reply(struct{}{}, err) }
 		return &actors.TransactionRequest{Request: &r}
 	})
@@ -81,7 +81,7 @@ func (s *LocalTransactions) End(ctx context.Context, r transaction.EndRequest) (
 func (s *LocalTransactions) CommitOffsets(
 	ctx context.Context, c *actors.TransactionalOffsetCommit,
 ) (map[int]error, error) {
-	return callCoordinatorOf(ctx, s, c.Request.Group, func(reply func(map[int]error, error)) any {
+	return callCoordinatorOf(ctx, s, c.Request.Group, func(reply func(map[int]error, error)) actors.Request {
 		rejected := map[int]error{}
 		c.Request.Producer = &c.Writer.Producer
 		c.Request.OnOffsetRejected = func(i int, err error) { rejected[i] = err }
@@ -100,7 +100,7 @@ func (s *LocalTransactions) callWithProducerIDIfNeeded(
 	build func(spare *int64, reply func(transaction.Producer, error)) transaction.Request,
 ) (transaction.Producer, error) {
 	call := func(spare *int64) (transaction.Producer, error) {
-		p, err := callCoordinatorOf(ctx, s, id, func(reply func(transaction.Producer, error)) any {
+		p, err := callCoordinatorOf(ctx, s, id, func(reply func(transaction.Producer, error)) actors.Request {
 			return &actors.TransactionRequest{Request: build(spare, reply)}
 		})
 		if err != nil {
@@ -125,7 +125,7 @@ func (s *LocalTransactions) callWithProducerIDIfNeeded(
 // callCoordinatorOf sends the message that build returns to the local replica of a coordinator, and
 // waits for the reply. id is the transactional ID or consumer group that selects the coordinator.
 func callCoordinatorOf[T any](
-	ctx context.Context, s *LocalTransactions, id string, build func(reply func(T, error)) any,
+	ctx context.Context, s *LocalTransactions, id string, build func(reply func(T, error)) actors.Request,
 ) (none T, err error) {
 	g, err := s.CoordinatorGroup(id)
 	if err == nil {

@@ -77,7 +77,7 @@ func (s *TransactionalProducers) CommitTransactionOffsets(
 			// The coordinator accepts either all offsets or none. It would reject single offsets only
 			// if the request had an OnOffsetRejected callback.
 			_, err = callCoordinatorOf(ctx, s.localTransactions, commit.GetGroup(),
-				func(reply func(struct{}, error)) any {
+				func(reply func(struct{}, error)) actors.Request {
 					return &actors.TransactionalOffsetCommit{
 						Writer: transaction.Writer{
 							ID:              req.GetTransactionalId(),
