@@ -49,7 +49,7 @@ type Broker struct {
 func New(cfg Config) *Broker {
 	d := operation.NewDeps(cfg)
 	validator := &batchValidator{cfg: d.Config, backend: d.Backend}
-	reader := &Reader{deps: d}
+	reader := &Reader{deps: d, packLayouts: new(packLayoutCache)}
 
 	lagTracker := lag.NewTracker(cfg.LagMeasurementInterval)
 	groups, monitor := consumergroups.New(d, lagTracker)

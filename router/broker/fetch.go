@@ -33,7 +33,7 @@ type Reader struct {
 	lastReadWaiterID atomic.Uint64
 	RackCounters     RackCounters
 	tailCache        tailcache.Cache
-	packLayouts      packLayoutCache
+	packLayouts      *packLayoutCache // a pointer, so that Reader stays comparable
 }
 
 // RackCounters counts the bytes that gRPC clients with a rack have read from this node's replicas.
@@ -166,7 +166,7 @@ func (r *readCursor) readFromCacheOrStore(bytesMax int) (Records, error) {
 			WithAppendTimes:        r.wantsAppendTimes,
 			ReadCommitted:          r.isReadCommitted,
 			WithTransactionMarkers: r.includesTransactionMarkers,
-			PackSections:           &packSections{&r.reader.packLayouts, v, r.replica.Group, generation},
+			PackSections:           &packSections{r.reader.packLayouts, v, r.replica.Group, generation},
 			Prefetch: func(first, last raftcore.Index) error {
 				return store.PrefetchEntries(v, r.replica.Group, generation, first, last, bytesMax)
 			},
