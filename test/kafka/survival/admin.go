@@ -203,7 +203,11 @@ func (a admin) checkCommitted(ctx context.Context, group string, end int64) erro
 			committed[p.Partition] = p.Offset
 		}
 	}
+
+	// Only a recreated topic is shorter than initialRecords.
+	isStale := end < initialRecords && slices.Max(committed[:]) >= initialRecords
 	return cmp.Or(codeError("fetching the offsets of", group, resp.ErrorCode),
+		require(!isStale, "has committed an offset of the deleted topic"),
 		require(slices.Min(committed[:]) >= end, "commits no offsets"))
 }
 

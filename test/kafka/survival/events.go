@@ -150,9 +150,9 @@ func (t *trial) recreateTopics(ctx context.Context) error {
 		c.withLock(func() { c.ledger.markDeleted(slices.Concat(c.ledger.transactions...)) })
 	}
 
-	return t.feeder.replaceTopic(func(last []int) error {
+	return t.feeder.replaceTopic(func(last span) error {
 		err := waitForCells(ctx, "the consumers", t.cellsIn(consumerRoles...), func(c *cell) error {
-			return require(c.countRead(last) == len(last), "has not reached the end")
+			return t.checkProgress(ctx, c, last)
 		})
 		if err != nil {
 			return err
@@ -192,12 +192,16 @@ func (t *trial) expireProducers(ctx context.Context) error {
 		return err
 	}
 
-	// multiraftd measures a producer's idle time up to the partition's latest write.
-	sleep(ctx, t.producerExpiry*3/2)
-	if _, err := writeMarkers(ctx, t.brokerAddrs, names(t.cellsIn(producerRoles...))); err != nil {
+	// multiraftd expires producer state only in a partition that receives writes.
+	return waitFor(ctx, "the expiry", func() error {
+		sleep(ctx, settleTime)
+
+		_, err := writeMarkers(ctx, t.brokerAddrs, names(t.cellsIn(producerRoles...)))
+		for _, c := range idle {
+			err = cmp.Or(err, checkStates(c, 0))
+		}
 		return err
-	}
-	return waitForCells(ctx, "the expiry", idle, func(c *cell) error { return checkStates(c, 0) })
+	})
 }
 
 func (t *trial) deleteRecords(ctx context.Context) error {
@@ -228,6 +232,8 @@ func (t *trial) deleteRecords(ctx context.Context) error {
 		return err
 	}
 
+	// A follower of multiraftd can apply the deletion shortly after the leader has responded.
+	sleep(ctx, settleTime)
 	if err := t.signalDrivers(syscall.SIGCONT); err != nil {
 		return err
 	}

@@ -53,13 +53,14 @@ func (f *feeder) write(ctx context.Context, count int) (span, error) {
 
 // replaceTopic suspends the feeder while replace deletes and creates the input topic. The argument
 // of replace holds the last record of each partition.
-func (f *feeder) replaceTopic(replace func(last []int) error) error {
+func (f *feeder) replaceTopic(replace func(last span) error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
+	last := span{numberRange(f.next-partitions, f.next), int64(f.next-f.first) / partitions}
 	f.first = f.next
 	f.client.PurgeTopicsFromClient(inputTopic)
-	return replace(numberRange(f.next-partitions, f.next))
+	return replace(last)
 }
 
 // writeMarkers appends a record without a producer ID to each partition, and returns its value.

@@ -65,11 +65,12 @@ func (r *results) count(key cellKey, want outcome) int {
 func (r *results) regressions(control *results) []string {
 	var found []string
 	for key, runs := range r.cells { // The order does not matter, because the result is sorted.
+		stopsOnKafka := control.count(key.on(systemKafka), outcomeStops) > 0
 		for _, run := range runs {
 			if key.system != systemMultiraftd || run.outcome == outcomeOK {
 				continue
 			}
-			if run.outcome == outcomeStops && control.count(key.on(systemKafka), outcomeStops) > 0 {
+			if run.outcome == outcomeStops && (stopsOnKafka || isClientRace(key, run.detail)) {
 				continue
 			}
 

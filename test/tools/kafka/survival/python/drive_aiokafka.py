@@ -59,7 +59,14 @@ class Producer:
 
 async def consume(name: str, rack: str) -> None:
     consumer = aiokafka.AIOKafkaConsumer(
-        INPUT_TOPIC, bootstrap_servers=SEEDS, group_id=name, auto_offset_reset="earliest", client_rack=rack or None
+        INPUT_TOPIC,
+        bootstrap_servers=SEEDS,
+        group_id=name,
+        auto_offset_reset="earliest",
+        client_rack=rack or None,
+        # A consumer without partitions finds a recreated topic only at its next metadata refresh.
+        # The default of 5 minutes is longer than the test waits.
+        metadata_max_age_ms=30_000,
     )
     await consumer.start()
 

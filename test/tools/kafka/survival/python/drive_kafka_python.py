@@ -54,9 +54,10 @@ def consume(name: str, rack: str) -> None:
 
     while True:
         try:
-            for records in consumer.poll(timeout_ms=1000).values():
-                for record in records:
-                    report(name, "record", record.value.decode())
+            # The iterator has no timeout. The consumer can miss its assignment if a poll() times
+            # out during a rebalance.
+            for record in consumer:
+                report(name, "record", record.value.decode())
         except KafkaError as error:
             report(name, "warning", repr(error))
             time.sleep(ERROR_PAUSE_SECONDS)

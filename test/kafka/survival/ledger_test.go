@@ -1,0 +1,60 @@
+package main
+
+import "testing"
+
+func TestLedgerChecksTransaction(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		expected expectation
+		reads    []int
+		want     outcome
+	}{
+		{"committed", exactlyOnce, []int{0, 1}, outcomeOK},
+		{"committed and missing", exactlyOnce, nil, outcomeLoses},
+		{"committed twice", exactlyOnce, []int{0, 1, 1}, outcomeRepeats},
+		{"aborted", never, nil, outcomeOK},
+		{"aborted and visible", never, []int{0, 1}, outcomeExposes},
+		{"unknown and missing", atMostOnce, nil, outcomeOK},
+		{"unknown and visible", atMostOnce, []int{0, 1}, outcomeOK},
+		{"unknown and torn", atMostOnce, []int{0}, outcomeLoses},
+		{"unacknowledged record stored twice", never, []int{7, 7}, outcomeRepeats},
+	} {
+		l := newLedger()
+		l.beginTransaction([]int{0, 1})
+		l.expect(c.expected, 0, 1)
+		for _, number := range c.reads {
+			l.reads[number]++
+		}
+
+		if got, detail := l.check(); got != c.want {
+			t.Errorf("check(%s) = %s %q, want %s", c.name, got, detail, c.want)
+		}
+	}
+}
+
+// The consumer committed the records 0 to 2 before the event. 3, 6 and 9 are in one partition.
+func TestLedgerChecksConsumer(t *testing.T) {
+	for _, c := range []struct {
+		name           string
+		reads, deleted []int
+		want           outcome
+	}{
+		{"one partition is ahead", []int{3, 6, 9}, nil, outcomeOK},
+		{"gap", []int{3, 9}, nil, outcomeLoses},
+		{"deleted gap", []int{9}, []int{3, 6}, outcomeOK},
+		{"gap after the deleted records", []int{9}, []int{3}, outcomeLoses},
+		{"uncommitted record again", []int{3, 3}, nil, outcomeOK},
+		{"committed record again", []int{2}, nil, outcomeRepeats},
+	} {
+		l := newLedger()
+		for _, number := range append(c.reads, 0, 1, 2) {
+			l.reads[number]++
+		}
+		l.markDeleted(c.deleted)
+		l.expectConsumed(3)
+
+		if got, detail := l.check(); got != c.want {
+			t.Errorf("check(%s) = %s %q, want %s", c.name, got, detail, c.want)
+		}
+	}
+}
