@@ -57,7 +57,7 @@ func routeToLeaderAndAudit[T any](ctx context.Context, s *routeFinder, g raftcor
 	serveLocally func(context.Context, *dispatch.Hosted) (T, error), callRemote func(RequestOrigin, raftcore.NodeID) (T, error)) (T, error) {
 	ctx, call := s.startAuditedCall(ctx, req)
 	v, err := routeToLeaderWithRetry(ctx, s, g, func(ctx context.Context, h *dispatch.Hosted) (T, error) {
-		v, err := serveLocally(ctx, h)
+		v, err := runOperation(ctx, func(ctx context.Context) (T, error) { return serveLocally(ctx, h) })
 		call.LogIfSucceeded(v, err)
 		return v, err
 	}, callRemote)
@@ -71,6 +71,7 @@ func (s *routeFinder) startAuditedCall(ctx context.Context, req any) (context.Co
 
 // routeToLeaderWithRetry calls serveLocally if this node leads Raft group g, and otherwise calls
 // callRemote with the next node on the route to the leader. It retries if leadership moves.
+// If serveLocally has several steps with an effect, it must use runOperation.
 func routeToLeaderWithRetry[T any](ctx context.Context, s *routeFinder, g raftcore.GroupID,
 	serveLocally func(context.Context, *dispatch.Hosted) (T, error), callRemote func(RequestOrigin, raftcore.NodeID) (T, error)) (T, error) {
 	o := OriginFromContext(ctx)
@@ -80,9 +81,7 @@ func routeToLeaderWithRetry[T any](ctx context.Context, s *routeFinder, g raftco
 		switch {
 		case err != nil:
 		case r.LocalReplica != nil:
-			v, err = runOperation(ctx, func(ctx context.Context) (T, error) {
-				return serveLocally(ctx, r.LocalReplica)
-			})
+			v, err = serveLocally(ctx, r.LocalReplica)
 		default:
 			v, err = callRemote(o, r.RemoteNode)
 		}
