@@ -86,7 +86,11 @@ func (r *rpcErrorFixture) addPartitionMoveCases() {
 	r.addCase("AdminService.TransferLeader", reason.UnknownTopic, transfer("nobody", 0))
 	r.addCase("AdminService.TransferLeader", reason.UnknownPartition, transfer("t", 9))
 	r.addCase("AdminService.TransferLeader", reason.NoSuccessor, transfer("t", 0))
-	r.addCase("AdminService.TransferLeader", reason.OutcomeUnknown, r.withReplicaError(actors.ErrTransferTimeout, transfer("t", 0)))
+
+	// Clients must not retry these failures, because each attempt blocks appends.
+	for _, err := range []error{actors.ErrTransferTimeout, actors.ErrTransferAbandoned} {
+		r.addCase("AdminService.TransferLeader", reason.NoSuccessor, r.withReplicaError(err, transfer("t", 0)))
+	}
 }
 
 // addUpgradeCases adds the error cases for cluster upgrades. These cases finalize the upgrade, and

@@ -19,6 +19,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/rebalance"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
+	"github.com/multiraftd/multiraftd/router/outcome"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -226,8 +227,19 @@ func (s *PlacementAdmin) TransferLeader(ctx context.Context, req *multiraftv1.Tr
 	return runAtLeader(ctx, s.routeFinder, g, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.TransferLeaderResponse, error) {
 			to, err := s.transferLeaderWhenEligible(ctx, h, raftcore.NodeID(req.GetNodeId()))
-			return &multiraftv1.TransferLeaderResponse{Leader: uint64(to)}, err
+			return &multiraftv1.TransferLeaderResponse{Leader: uint64(to)}, mapIncompleteTransfer(err)
 		})
+}
+
+// mapIncompleteTransfer returns NO_SUCCESSOR if the new leader was asked to take over but has not
+// done so, and err otherwise. This is the exception to invariant 56: Go clients retry
+// OUTCOME_UNKNOWN, and each attempt would block the partition's appends for an election timeout.
+func mapIncompleteTransfer(err error) error {
+	unknown, ok := errors.AsType[*outcome.UnknownError](err)
+	if ok && matchesAnyError(unknown.Cause, []error{actors.ErrTransferTimeout, actors.ErrTransferAbandoned}) {
+		return reason.Errorf(reason.NoSuccessor, "%v; the leader may still change", unknown.Cause)
+	}
+	return err
 }
 
 // leaderTransferReply delivers the result of a leadership transfer to the waiting call.
