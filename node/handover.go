@@ -38,7 +38,8 @@ func (e *HandoverError) Unwrap() error { return e.Err }
 //
 // Handover skips Raft groups whose other voters are all unreachable or also shutting down, so
 // stopping a whole cluster does not block. The node keeps serving requests, but other nodes no
-// longer transfer leadership to it.
+// longer transfer leadership to it. If transactional Kafka producers are active, Handover can wait
+// up to 3 more seconds, so that they find their new coordinators.
 func (n *Node) Handover(ctx context.Context) error {
 	if !n.actorsStarted.Load() {
 		return nil
@@ -50,6 +51,9 @@ func (n *Node) Handover(ctx context.Context) error {
 		led := n.raftGroupsToHandOver()
 		if len(led) == 0 {
 			n.cfg.Logger.Info("leadership handed over", "node", n.ID(), "groups", moved, "took", time.Since(begin).Round(time.Millisecond))
+			if moved > 0 && n.kafkaListening.Load() {
+				n.kafkaServer.WaitForRedirects(ctx)
+			}
 			return nil
 		}
 		for len(led) > 0 && ctx.Err() == nil {

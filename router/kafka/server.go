@@ -71,6 +71,8 @@ type Server struct {
 	// lastConnID is the ID of the newest connection on any listener. IDs are assigned in increasing
 	// order.
 	lastConnID atomic.Uint64
+	// lastTransactionAt is the time of the latest version 1 EndTxn or TxnOffsetCommit, or nil.
+	lastTransactionAt atomic.Pointer[time.Time]
 
 	// mu guards lastDisconnectWarningAt. It also ensures that no goroutine is started after Close.
 	mu                      sync.Mutex

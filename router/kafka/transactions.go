@@ -183,6 +183,7 @@ func (h *transactionHandler) endTxn(ctx context.Context, c *conn, req *kmsg.EndT
 	end := transaction.EndRequest{ID: req.TransactionalID, Producer: transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, Commit: req.Commit}
 	if end.RaiseEpoch = req.Version >= endTxnMinVersionForTxnV2; !end.RaiseEpoch {
 		end.Connection = c.transactionConnection()
+		c.listener.server.noteTransaction()
 	}
 	next, err := transaction.NoProducer, h.checkTransactionalID(ctx, req, req.TransactionalID)
 	if err == nil {
@@ -207,6 +208,7 @@ func (h *transactionHandler) commitOffsets(ctx context.Context, c *conn, req *km
 	}
 	if commit.Writer.AddsParticipant = req.Version >= offsetCommitMinVersionForTxnV2; !commit.Writer.AddsParticipant {
 		commit.Connection = c.transactionConnection()
+		c.listener.server.noteTransaction()
 	}
 	resp, denied := kmsg.NewPtrTxnOffsetCommitResponse(), h.checkTxnIDAndConsumerGroup(ctx, req, req.TransactionalID, req.Group)
 	var codes []*int16 // the error code fields in resp, one for each offset to commit
