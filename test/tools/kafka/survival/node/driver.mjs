@@ -33,6 +33,8 @@ const newClient = (name) =>
   new kafkajs.Kafka({
     clientId: name,
     brokers: process.argv[2].split(","),
+    // The default of 1 s is too short while all clients start on a small machine.
+    connectionTimeout: 10_000,
     logCreator: () => (entry) => process.stderr.write(`${name} ${JSON.stringify(entry.log)}\n`),
   });
 
