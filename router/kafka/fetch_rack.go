@@ -113,6 +113,15 @@ func (f *activeFetch) redirectToLeader(r *fetchResult) {
 	}
 }
 
+// fetchRackMinVersion is the first version of Fetch with a rack, and the last that KafkaJS supports.
+const fetchRackMinVersion = 11
+
+// ignoresRedirectWithError reports whether the client may be KafkaJS. That client stays with its
+// follower after an error, and reads the preferred read replica only from a successful response.
+func (f *activeFetch) ignoresRedirectWithError() bool {
+	return f.req.Version == fetchRackMinVersion && f.conn.clientLibrary() == unnamedLibrary
+}
+
 // countFetchedBytes adds the record bytes of a Fetch response to the same-rack or other-rack
 // metric, depending on the consumer's location.
 func (c *Counters) countFetchedBytes(location consumerLocation, bytes int) {

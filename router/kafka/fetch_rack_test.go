@@ -98,6 +98,17 @@ func TestFetchFromFollower(t *testing.T) {
 			}},
 			{"an offset below the log start", records + refused + " to LEADER", func(_, r int32) string { return fetch(r, r, 0) + fetch(r, r, -1) }},
 			{"an offset beyond the end", records + refused + " to LEADER", func(_, r int32) string { return fetch(r, r, 0) + fetch(r, r, 2) }},
+			{"KafkaJS gets the redirect without an error", "error 0 to LEADER", func(_, r int32) string {
+				req := f.requestFromRack(r, -1)
+				req.Version, req.Topics[0].Topic = 11, f.name
+
+				resp := req.ResponseKind().(*kmsg.FetchResponse)
+				conn := f.dial(f.Nodes[raftcore.NodeID(r)].KafkaAddrs()[0])
+				must(t, resp.ReadFrom(conn.roundTrip(1, req)[4:])) // skip the response header
+
+				p := resp.Topics[0].Partitions[0]
+				return fmt.Sprint("error ", p.ErrorCode, " to ", p.PreferredReadReplica)
+			}},
 			{"leader epochs", records + "0:FENCED_LEADER_EPOCH" + refused + " to LEADER", func(_, r int32) (got string) {
 				for _, epoch := range []int32{f.metadata().Partitions[0].LeaderEpoch, 1, 1000} {
 					req := f.requestFromRack(r, 0)

@@ -104,6 +104,9 @@ func (f *activeFetch) responsePartition(r *fetchResult, resp *fetchResponse) kms
 	p.HighWatermark, p.LastStableOffset, p.LogStartOffset = r.highWatermark, r.lastStable, r.logStart
 	if r.preferredReplica != 0 {
 		p.PreferredReadReplica = r.preferredReplica
+		if f.ignoresRedirectWithError() {
+			p.ErrorCode = 0
+		}
 	}
 	switch {
 	case r.divergence != nil:

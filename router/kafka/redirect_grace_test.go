@@ -23,7 +23,7 @@ func TestRedirectGraceNeedsActiveProducer(t *testing.T) {
 		s.noteTransaction()
 		expectWait("after a transaction", redirectGrace)
 
-		time.Sleep(producerActiveTime)
+		s.lastTransactionAt.Store(new(time.Now().Add(-2 * producerActiveTime)))
 		expectWait("with an idle producer", 0)
 	})
 }
