@@ -112,6 +112,17 @@ func TestFetchFromFollower(t *testing.T) {
 			{"the follower refuses without a rack", refused, func(_, r int32) string {
 				return summarizeFetchWithRedirect(f.fetchFrom(r, f.request(partitionAtOffset(0, 0))))
 			}},
+			{"KafkaJS gets the redirect without an error", "error 0 to LEADER", func(_, r int32) string {
+				req := f.requestFromRack(r, -1)
+				req.Version, req.Topics[0].Topic = 11, f.name
+
+				resp := req.ResponseKind().(*kmsg.FetchResponse)
+				conn := f.dial(f.Nodes[raftcore.NodeID(r)].KafkaAddrs()[0])
+				must(t, resp.ReadFrom(conn.roundTrip(1, req)[4:])) // skip the response header
+
+				p := resp.Topics[0].Partitions[0]
+				return fmt.Sprint("error ", p.ErrorCode, " to ", p.PreferredReadReplica)
+			}},
 			{"an offset below the log start", records + refused + " to LEADER", func(_, r int32) string {
 				return fetch(r, r, 0) + fetch(r, r, -1)
 			}},

@@ -14,6 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/internal/operation"
 	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/outcome"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // TransferLeader transfers a partition's leadership to another replica.
@@ -36,8 +38,20 @@ func (s *PlacementAdmin) TransferLeader(
 	return routing.RunAtLeader(ctx, s.deps.Routes, g, routing.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.TransferLeaderResponse, error) {
 			to, err := s.transferLeaderWhenEligible(ctx, h, raftcore.NodeID(req.GetNodeId()))
-			return &multiraftv1.TransferLeaderResponse{Leader: uint64(to)}, err
+			return &multiraftv1.TransferLeaderResponse{Leader: uint64(to)}, mapIncompleteTransfer(err)
 		})
+}
+
+// mapIncompleteTransfer returns NO_SUCCESSOR if the new leader was asked to take over but has not
+// done so, and err otherwise. This is the exception to invariant 56: Go clients retry
+// OUTCOME_UNKNOWN, and each attempt would block the partition's appends for an election timeout.
+func mapIncompleteTransfer(err error) error {
+	unknown, ok := errors.AsType[*outcome.UnknownError](err)
+	if ok && (errors.Is(unknown.Cause, actors.ErrTransferTimeout) ||
+		errors.Is(unknown.Cause, actors.ErrTransferAbandoned)) {
+		return reason.Errorf(reason.NoSuccessor, "%v; the leader may still change", unknown.Cause)
+	}
+	return err
 }
 
 // leaderTransferReply delivers the result of a leadership transfer to the waiting call.

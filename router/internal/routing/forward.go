@@ -79,7 +79,7 @@ func RouteToLeaderAndAudit[T any](
 ) (T, error) {
 	ctx, call := s.StartAuditedCall(ctx, req)
 	v, err := RouteToLeaderWithRetry(ctx, s, g, func(ctx context.Context, h *dispatch.Hosted) (T, error) {
-		v, err := serveLocally(ctx, h)
+		v, err := RunOperation(ctx, func(ctx context.Context) (T, error) { return serveLocally(ctx, h) })
 		call.LogIfSucceeded(v, err)
 		return v, err
 	}, callRemote)
@@ -100,6 +100,7 @@ func (s *Finder) StartAuditedCall(ctx context.Context, req any) (context.Context
 
 // RouteToLeaderWithRetry calls serveLocally if this node leads Raft group g, and otherwise calls
 // callRemote with the next node on the route to the leader. It retries if leadership moves.
+// If serveLocally has several steps with an effect, it must use RunOperation.
 func RouteToLeaderWithRetry[T any](
 	ctx context.Context,
 	s *Finder,
@@ -114,9 +115,7 @@ func RouteToLeaderWithRetry[T any](
 		switch {
 		case err != nil:
 		case r.LocalReplica != nil:
-			v, err = RunOperation(ctx, func(ctx context.Context) (T, error) {
-				return serveLocally(ctx, r.LocalReplica)
-			})
+			v, err = serveLocally(ctx, r.LocalReplica)
 		default:
 			v, err = callRemote(o, r.RemoteNode)
 		}

@@ -23,4 +23,6 @@ type Conn interface {
 	TransactionConnection() transaction.Connection
 	// IsJavaClient reports whether the client is Apache Kafka's Java library.
 	IsJavaClient() bool
+	// NoteTransaction records an EndTxn or TxnOffsetCommit in version 1 of the transaction protocol.
+	NoteTransaction()
 }

@@ -182,6 +182,7 @@ func (h *Handler) EndTxn(ctx context.Context, c Conn, req *kmsg.EndTxnRequest) k
 	end.RaiseEpoch = req.Version >= endTxnMinVersionForTxnV2
 	if !end.RaiseEpoch {
 		end.Connection = c.TransactionConnection()
+		c.NoteTransaction()
 	}
 
 	next := transaction.NoProducer
@@ -222,6 +223,7 @@ func (h *Handler) CommitOffsets(
 	commit.Writer.AddsParticipant = req.Version >= offsetCommitMinVersionForTxnV2
 	if !commit.Writer.AddsParticipant {
 		commit.Connection = c.TransactionConnection()
+		c.NoteTransaction()
 	}
 
 	resp := kmsg.NewPtrTxnOffsetCommitResponse()
