@@ -152,7 +152,7 @@ var importRules = []importRule{
 		allowedImports: "actors internal/quote router/access router/dispatch router/internal/audit " +
 			"router/internal/clienterr router/internal/flow router/internal/health " +
 			"router/internal/inspect router/internal/operation router/internal/routing router/reason " +
-			"router/settings raftcore/... proto/...",
+			"router/outcome router/settings raftcore/... proto/...",
 	},
 	{
 		packagePattern: "router/internal/clienterr",
