@@ -179,7 +179,7 @@ test-kafka-diff: build bin/kafka/server ## compare responses with those of Apach
 	go build -o bin/kafka/diff ./test/kafkadiff
 	@exec bin/kafka/diff $(if $(SHORT),-short) $(if $(SEQUENCES),-sequences $(SEQUENCES)) $(if $(SEED),-seed $(SEED)) $(ARGS)
 
-test-survival: build survival-drivers ## check that seven Kafka clients survive what they survive on Apache Kafka (10 minutes; SHORT=1 for 1; ARGS='-h')
+test-survival: build survival-drivers ## check that seven Kafka clients survive what they survive on Apache Kafka (20 minutes; SHORT=1 for 2; ARGS='-h')
 	go build -o bin/survival/runner ./test/kafka/survival
 	@exec bin/survival/runner $(if $(SHORT),-systems multiraftd -events restart) $(ARGS)
 

@@ -148,6 +148,8 @@ func (a admin) reassign(ctx context.Context, topics []string, replicas func(part
 	return cmp.Or(err, codeError("reassigning", "partitions", resp.ErrorCode))
 }
 
+// electPreferredLeaders starts the elections, and the caller must check the leaders. multiraftd
+// returns PREFERRED_LEADER_NOT_AVAILABLE also for a slow transfer that then completes.
 func (a admin) electPreferredLeaders(ctx context.Context, topics []string) error {
 	req := kmsg.NewPtrElectLeadersRequest()
 	for _, topic := range topics {
@@ -160,7 +162,7 @@ func (a admin) electPreferredLeaders(ctx context.Context, topics []string) error
 	}
 	for _, topic := range resp.Topics {
 		for _, p := range topic.Partitions {
-			if p.ErrorCode != kerr.ElectionNotNeeded.Code {
+			if p.ErrorCode != kerr.ElectionNotNeeded.Code && p.ErrorCode != kerr.PreferredLeaderNotAvailable.Code {
 				err = cmp.Or(err, codeError("electing a leader of", topic.Topic, p.ErrorCode))
 			}
 		}

@@ -88,7 +88,7 @@ func run(o options) error {
 		return errors.Join(err, fmt.Errorf("%d cells failed:\n%s", len(worse), strings.Join(worse, "\n")))
 	}
 	if err == nil {
-		fmt.Printf("survival: %d cells ran, and none is worse than on Kafka\n", len(got.cells))
+		fmt.Printf("survival: %d cells ran; apart from known client races, none is worse than on Kafka\n", len(got.cells))
 	}
 	return err
 }
