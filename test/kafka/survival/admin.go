@@ -108,10 +108,14 @@ func (a admin) deleteTopics(ctx context.Context, topics []string) error {
 func (a admin) deleteRecords(ctx context.Context, topic string, end int64) error {
 	target := kmsg.DeleteRecordsRequestTopic{Topic: topic}
 	for _, p := range allPartitions {
-		target.Partitions = append(target.Partitions, kmsg.DeleteRecordsRequestTopicPartition{Partition: p, Offset: end})
+		target.Partitions = append(target.Partitions,
+			kmsg.DeleteRecordsRequestTopicPartition{Partition: p, Offset: end})
 	}
 
-	req := kmsg.DeleteRecordsRequest{TimeoutMillis: adminTimeoutMillis, Topics: []kmsg.DeleteRecordsRequestTopic{target}}
+	req := kmsg.DeleteRecordsRequest{
+		TimeoutMillis: adminTimeoutMillis,
+		Topics:        []kmsg.DeleteRecordsRequestTopic{target},
+	}
 	resp, err := req.RequestWith(ctx, a)
 	if err != nil {
 		return err

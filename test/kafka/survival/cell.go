@@ -64,7 +64,13 @@ type cell struct {
 }
 
 func newCell(d *driver, role string) *cell {
-	return &cell{driver: d, role: role, name: d.client + "-" + role, responses: make(chan error, 1), ledger: newLedger()}
+	return &cell{
+		driver:    d,
+		role:      role,
+		name:      d.client + "-" + role,
+		responses: make(chan error, 1),
+		ledger:    newLedger(),
+	}
 }
 
 func (c *cell) isConsumer() bool { return c.role == roleGroup || c.role == roleRack }

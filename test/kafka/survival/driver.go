@@ -31,7 +31,10 @@ func driverCommand(binDir, client string) []string {
 	case "KafkaJS":
 		return []string{"node", dir + "/node/driver.mjs"}
 	default:
-		return []string{dir + "/python/bin/python", dir + "/python/drive_" + strings.ReplaceAll(client, "-", "_") + ".py"}
+		return []string{
+			dir + "/python/bin/python",
+			dir + "/python/drive_" + strings.ReplaceAll(client, "-", "_") + ".py",
+		}
 	}
 }
 

@@ -39,7 +39,8 @@ func main() {
 	flag.StringVar(&o.logDir, "logs", "bin/survival/run", "`directory` for the logs and results of this run")
 	flag.IntVar(&o.rounds, "rounds", 1, "runs of each event; every run counts")
 	flag.IntVar(&o.parallel, "parallel", 1, "events in progress at the same time, each on its own cluster")
-	flag.BoolVar(&o.update, "update", false, "replace the published results of the cells that ran, and the manual's table")
+	flag.BoolVar(&o.update, "update", false,
+		"replace the published results of the cells that ran, and the manual's table")
 	flag.Parse()
 
 	if err := run(o); err != nil {
@@ -88,7 +89,8 @@ func run(o options) error {
 		return errors.Join(err, fmt.Errorf("%d cells failed:\n%s", len(worse), strings.Join(worse, "\n")))
 	}
 	if err == nil {
-		fmt.Printf("survival: %d cells ran; apart from known client races, none is worse than on Kafka\n", len(got.cells))
+		fmt.Printf("survival: %d cells ran; apart from known client races, none is worse than on Kafka\n",
+			len(got.cells))
 	}
 	return err
 }
@@ -103,7 +105,11 @@ func planTrials(o options) []*trial {
 
 			for _, system := range o.systems {
 				name := fmt.Sprintf("%s-%s-%d", system, e.name, round)
-				config := clusterConfig{binDir: o.binDir, dir: filepath.Join(o.logDir, name), producerExpiry: e.producerExpiry}
+				config := clusterConfig{
+					binDir:         o.binDir,
+					dir:            filepath.Join(o.logDir, name),
+					producerExpiry: e.producerExpiry,
+				}
 				logger := log.New(os.Stdout, name+": ", log.Ltime|log.Lmsgprefix)
 				trials = append(trials, &trial{clusterConfig: config, system: system, event: e, log: logger})
 			}

@@ -75,7 +75,12 @@ func writeMarkers(ctx context.Context, addrs, topics []string) (string, error) {
 	var records []*kgo.Record
 	for _, topic := range topics {
 		for _, p := range allPartitions {
-			records = append(records, &kgo.Record{Topic: topic, Partition: p, Key: []byte(markerKey), Value: []byte(value)})
+			records = append(records, &kgo.Record{
+				Topic:     topic,
+				Partition: p,
+				Key:       []byte(markerKey),
+				Value:     []byte(value),
+			})
 		}
 	}
 	return value, client.ProduceSync(ctx, records...).FirstErr()

@@ -70,7 +70,8 @@ func (p saramaProducer) sendOffset(offset int64) error {
 }
 
 func (p saramaProducer) commit() error {
-	return p.retriableUnless(sarama.ProducerTxnFlagFatalError|sarama.ProducerTxnFlagAbortableError, p.client.CommitTxn())
+	return p.retriableUnless(sarama.ProducerTxnFlagFatalError|sarama.ProducerTxnFlagAbortableError,
+		p.client.CommitTxn())
 }
 
 func (p saramaProducer) abort() error {
