@@ -356,7 +356,7 @@ var importRules = []importRule{
 	{
 		packagePattern:     "test/compat/upgrade",
 		allowedImports:     "test/testkit/localcluster",
-		allowedTestImports: "proto/...",
+		allowedTestImports: "proto/... raftcore raftcore/partition raftcore/store",
 	},
 	{packagePattern: "test/bench", allowedImports: "test/bench/internal/..."},
 	// The benchmarks share package harness, and never import each other.
