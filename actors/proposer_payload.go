@@ -13,7 +13,7 @@ func (m *Propose) encodedSize(v raftcore.Version) int {
 	if m.Command.Kind == partition.KindNone {
 		return len(m.Payload)
 	}
-	return m.Command.EncodedSize(min(v, raftcore.Version8))
+	return m.Command.EncodedSize(v)
 }
 
 // appendToEntry appends the payload, with its length prefix, to a Raft entry of cluster version v.
@@ -22,5 +22,5 @@ func (m *Propose) appendToEntry(entry []byte, v raftcore.Version) []byte {
 	if m.Command.Kind == partition.KindNone {
 		return append(entry, m.Payload...)
 	}
-	return m.Command.AppendTo(entry, min(v, raftcore.Version8))
+	return m.Command.AppendTo(entry, v)
 }
