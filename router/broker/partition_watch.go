@@ -68,6 +68,17 @@ func (d *Direct) WatchPartition(
 	}
 }
 
+// StoredOffsets returns the offsets of the watched replica, which may lag behind the leader's. It
+// returns false if this node has no replica, or the replica is still starting.
+func (w *PartitionWatch) StoredOffsets() (Offsets, bool) {
+	if w.replica == nil || w.replica.Board.Load() == nil {
+		return Offsets{}, false
+	}
+
+	b := w.replica.Board.StoredBounds()
+	return Offsets{b.LogStart, b.LastStable, b.HighWatermark}, true
+}
+
 // Stop ends the watch. WatchPartition can start it again.
 func (w *PartitionWatch) Stop() {
 	if w.replica == nil {

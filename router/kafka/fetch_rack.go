@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -121,8 +122,17 @@ func (f *activeFetch) redirectToLeader(r *fetchResult) {
 	leader := f.replicaSelector.RemoteLeaderNode(r.metadata, f.consumerLocation == sameRack)
 	node, _ := f.broker.Table().Meta.Node(leader) // an unknown node is nil and has no address
 	b, ok := f.metadataLookup.BrokerForNode(node)
-	if ok && f.conn.redirectGuard.AllowRedirectToLeader(r.metadata.GetGroupId(), time.Now()) {
-		r.preferredReplica = b.NodeID
+	if !ok || !f.conn.redirectGuard.AllowRedirectToLeader(r.metadata.GetGroupId(), time.Now()) {
+		return
+	}
+
+	r.preferredReplica = b.NodeID
+	if f.ignoresRedirectWithError() {
+		// A client may store the offsets of any response without an error.
+		r.errorCode = 0
+		if o, known := r.partition.Watch.StoredOffsets(); known {
+			r.setOffsetBounds(o.LogStart, o.LastStable, o.HighWatermark)
+		}
 	}
 }
 
@@ -131,8 +141,10 @@ const fetchRackMinVersion = 11
 
 // ignoresRedirectWithError reports whether the client may be KafkaJS. That client stays with its
 // follower after an error, and reads the preferred read replica only from a successful response.
+// aiokafka also sends no software name, but handles the error. Its default client ID identifies it.
 func (f *activeFetch) ignoresRedirectWithError() bool {
-	return f.req.Version == fetchRackMinVersion && f.conn.clientLibrary() == unnamedLibrary
+	return f.req.Version == fetchRackMinVersion && f.conn.clientLibrary() == unnamedLibrary &&
+		!strings.HasPrefix(f.fetcher.Client, "aiokafka-")
 }
 
 // countFetchedBytes adds the record bytes of a Fetch response to the same-rack or other-rack

@@ -78,6 +78,25 @@ func (f *fetchTestTopic) fetchTwiceInSession(node int32, req *kmsg.FetchRequest)
 	return strings.Join(all, ", ")
 }
 
+// fetchBelowLogStartV11 sends a version 11 Fetch that a follower refuses, from a client without a
+// software name. It returns a summary of the response.
+func (f *fetchTestTopic) fetchBelowLogStartV11(node int32, clientID string) string {
+	req := f.requestFromRack(node, -1)
+	req.Version = 11
+	req.Topics[0].Topic = f.name
+
+	conn := f.dial(f.Nodes[raftcore.NodeID(node)].KafkaAddrs()[0])
+	conn.send(kmsg.NewRequestFormatter(kmsg.FormatterClientID(clientID)).AppendRequest(nil, req, 1))
+
+	resp := req.ResponseKind().(*kmsg.FetchResponse)
+	must(f.t, resp.ReadFrom(conn.readResponse()[4:])) // skip the response header
+	must(f.t, conn.Close())
+
+	p := resp.Topics[0].Partitions[0]
+	return fmt.Sprintf("error %d, offsets %d %d %d to %d",
+		p.ErrorCode, p.LogStartOffset, p.LastStableOffset, p.HighWatermark, p.PreferredReadReplica)
+}
+
 func TestFetchFromFollower(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
@@ -112,16 +131,11 @@ func TestFetchFromFollower(t *testing.T) {
 			{"the follower refuses without a rack", refused, func(_, r int32) string {
 				return summarizeFetchWithRedirect(f.fetchFrom(r, f.request(partitionAtOffset(0, 0))))
 			}},
-			{"KafkaJS gets the redirect without an error", "error 0 to LEADER", func(_, r int32) string {
-				req := f.requestFromRack(r, -1)
-				req.Version, req.Topics[0].Topic = 11, f.name
-
-				resp := req.ResponseKind().(*kmsg.FetchResponse)
-				conn := f.dial(f.Nodes[raftcore.NodeID(r)].KafkaAddrs()[0])
-				must(t, resp.ReadFrom(conn.roundTrip(1, req)[4:])) // skip the response header
-
-				p := resp.Topics[0].Partitions[0]
-				return fmt.Sprint("error ", p.ErrorCode, " to ", p.PreferredReadReplica)
+			{"KafkaJS gets the bounds and no error", "error 0, offsets 0 1 1 to LEADER", func(_, r int32) string {
+				return f.fetchBelowLogStartV11(r, "kafkajs")
+			}},
+			{"aiokafka gets the error", "error 6, offsets -1 -1 -1 to LEADER", func(_, r int32) string {
+				return f.fetchBelowLogStartV11(r, "aiokafka-0.15.0")
 			}},
 			{"an offset below the log start", records + refused + " to LEADER", func(_, r int32) string {
 				return fetch(r, r, 0) + fetch(r, r, -1)

@@ -128,9 +128,6 @@ func (f *activeFetch) responsePartition(r *fetchResult, resp *fetchResponse) kms
 	p.LogStartOffset = r.logStart
 	if r.preferredReplica != 0 {
 		p.PreferredReadReplica = r.preferredReplica
-		if f.ignoresRedirectWithError() {
-			p.ErrorCode = 0
-		}
 	}
 
 	switch {
