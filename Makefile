@@ -182,7 +182,7 @@ test-kafka-diff: build bin/kafka/server ## compare responses with those of Apach
 
 test-survival: build survival-drivers ## check that seven Kafka clients survive what they survive on Apache Kafka (20 minutes; SHORT=1 for 2; ARGS='-h')
 	go build -o bin/survival/runner ./test/kafka/survival
-	@exec bin/survival/runner $(if $(SHORT),-systems multiraftd -events restart) $(ARGS)
+	@exec bin/survival/runner $(if $(SHORT),-systems multiraftd -events expire) $(ARGS)
 
 # Each driver's rule also runs the linter and the type checker of its language, so that `make lint`
 # needs only Go.

@@ -217,6 +217,28 @@ func (a admin) checkCommitted(ctx context.Context, group string, end int64) erro
 		require(slices.Min(committed[:]) >= end, "commits no offsets"))
 }
 
+// stableOffset returns the consumer group's offset in partition 0 of the input topic, or noOffset.
+// It fails while a transaction has a pending offset there.
+func (a admin) stableOffset(ctx context.Context, group string) (int, error) {
+	req := kmsg.OffsetFetchRequest{Group: group, RequireStable: true}
+	resp, err := req.RequestWith(ctx, a)
+	if err != nil {
+		return 0, err
+	}
+
+	offset := noOffset
+	code := resp.ErrorCode
+	for _, topic := range resp.Topics {
+		for _, p := range topic.Partitions {
+			code = cmp.Or(code, p.ErrorCode)
+			if p.Partition == 0 {
+				offset = int(p.Offset)
+			}
+		}
+	}
+	return offset, codeError("fetching the offsets of", group, code)
+}
+
 func (a admin) checkTransactionState(ctx context.Context, id, want string) error {
 	req := kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{id}}
 	resp, err := req.RequestWith(ctx, a)

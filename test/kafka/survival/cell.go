@@ -243,8 +243,13 @@ func (c *cell) fillTransaction(ctx context.Context, numbers []int) bool {
 		return false
 	}
 
-	// franz-go commits offsets in a transaction only for a member of a consumer group.
-	return c.driver.client == "franz-go" || c.call(ctx, "offset", numbers[0])
+	return !c.sendsOffsets() || c.call(ctx, "offset", numbers[0])
+}
+
+// sendsOffsets reports whether the cell runs transactions that include a consumer offset.
+// franz-go commits offsets in a transaction only for a member of a consumer group.
+func (c *cell) sendsOffsets() bool {
+	return (c.role == roleBusy || c.role == roleOpen) && c.driver.client != "franz-go"
 }
 
 func (c *cell) expect(want expectation, numbers []int) {

@@ -149,6 +149,9 @@ func (t *trial) recreateTopics(ctx context.Context) error {
 	for _, c := range t.cellsIn(roleOpen) {
 		c.withLock(func() { c.ledger.markDeleted(slices.Concat(c.ledger.transactions...)) })
 	}
+	for _, c := range t.cellsIn(transactionalRoles...) {
+		c.withLock(func() { c.ledger.oldInputTransactions = len(c.ledger.transactions) })
+	}
 
 	return t.feeder.replaceTopic(func(last span) error {
 		err := waitForCells(ctx, "the consumers", t.cellsIn(consumerRoles...), func(c *cell) error {

@@ -23,6 +23,9 @@ type ledger struct {
 	reads        map[int]int
 	transactions [][]int
 	deleted      map[int]bool // records that an event removed before they could be read
+	// oldInputTransactions is the number of transactions that began before the input topic was
+	// deleted. Their consumer offsets may have been deleted with it.
+	oldInputTransactions int
 }
 
 func newLedger() ledger {
@@ -95,4 +98,42 @@ func (l *ledger) check() (outcome, string) {
 		}
 	}
 	return outcomeOK, ""
+}
+
+// noOffset is the committed offset of a consumer group that has none.
+const noOffset = -1
+
+// allowedOffsets returns the offsets that the producer's consumer group may have, newest first. A
+// transaction commits its first number as the offset. If its outcome is unknown, its records show
+// whether it committed, unless they were deleted.
+func (l *ledger) allowedOffsets() []int {
+	var allowed []int
+	for i, numbers := range slices.Backward(l.transactions) {
+		offset := numbers[0]
+		isCommitted := l.expected[offset] == exactlyOnce || l.reads[offset] > 0
+
+		switch {
+		case isCommitted && i < l.oldInputTransactions:
+			return append(allowed, offset, noOffset)
+		case isCommitted:
+			return append(allowed, offset)
+		case l.expected[offset] == atMostOnce && l.deleted[offset]:
+			allowed = append(allowed, offset)
+		}
+	}
+	return append(allowed, noOffset)
+}
+
+// checkOffset compares the consumer group's offset with the last committed transaction.
+func (l *ledger) checkOffset(offset int) (outcome, string) {
+	allowed := l.allowedOffsets()
+	if slices.Contains(allowed, offset) {
+		return outcomeOK, ""
+	}
+
+	detail := fmt.Sprintf("the consumer offset is %d, want one of %v", offset, allowed)
+	if offset > allowed[0] {
+		return outcomeExposes, detail
+	}
+	return outcomeLoses, detail
 }

@@ -58,3 +58,36 @@ func TestLedgerChecksConsumer(t *testing.T) {
 		}
 	}
 }
+
+// The transactions with the offsets 0 and 6 committed. The cases vary the last one, with offset 12.
+func TestLedgerChecksOffset(t *testing.T) {
+	const ok, loses, exposes = outcomeOK, outcomeLoses, outcomeExposes
+	for _, c := range []struct {
+		name            string
+		last            expectation
+		reads, oldInput int
+		want            [4]outcome // for no offset, 0, 6 and 12
+	}{
+		{"committed", exactlyOnce, 1, 0, [...]outcome{loses, loses, loses, ok}},
+		{"aborted", never, 0, 0, [...]outcome{loses, loses, ok, exposes}},
+		{"unknown and visible", atMostOnce, 1, 0, [...]outcome{loses, loses, loses, ok}},
+		{"unknown and missing", atMostOnce, 0, 0, [...]outcome{loses, loses, ok, exposes}},
+		{"unknown and deleted", atMostOnce, 0, 3, [...]outcome{ok, loses, ok, ok}},
+		{"committed and deleted", exactlyOnce, 0, 3, [...]outcome{ok, loses, loses, ok}},
+		{"committed on the new topic", exactlyOnce, 1, 2, [...]outcome{loses, loses, loses, ok}},
+	} {
+		l := newLedger()
+		l.transactions = [][]int{{0}, {6}, {12}}
+		l.expect(exactlyOnce, 0, 6)
+		l.expect(c.last, 12)
+		l.reads[12] = c.reads
+		l.oldInputTransactions = c.oldInput
+		l.markDeleted(numberRange(0, 6*c.oldInput))
+
+		for i, offset := range []int{noOffset, 0, 6, 12} {
+			if got, detail := l.checkOffset(offset); got != c.want[i] {
+				t.Errorf("%s: checkOffset(%d) = %s %q, want %s", c.name, offset, got, detail, c.want[i])
+			}
+		}
+	}
+}

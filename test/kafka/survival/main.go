@@ -77,19 +77,19 @@ func run(o options) error {
 	defer stop()
 
 	got, err := runTrials(ctx, o)
+	worse := got.regressions(published)
+
 	if o.update && err == nil {
 		maps.Copy(published.versions, got.versions)
 		maps.Copy(published.cells, got.cells)
 		err = errors.Join(published.save(resultsFile), updatePage(published))
-	} else {
-		published.add(got)
 	}
 
-	if worse := got.regressions(published); worse != nil {
+	if worse != nil {
 		return errors.Join(err, fmt.Errorf("%d cells failed:\n%s", len(worse), strings.Join(worse, "\n")))
 	}
 	if err == nil {
-		fmt.Printf("survival: %d cells ran; apart from known client races, none is worse than on Kafka\n",
+		fmt.Printf("survival: %d cells ran; apart from known client races, none is worse than published\n",
 			len(got.cells))
 	}
 	return err

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 )
 
@@ -53,8 +54,18 @@ func renderTables(r *results) string {
 
 func renderCell(r *results, key cellKey) string {
 	text := r.summarize(key)
-	if text == string(outcomeOK) {
-		return text
+	switch {
+	case text != string(outcomeOK):
+		return "**" + text + "**"
+	case needsShortMetadataAge(key):
+		return "[**slower**](#a-topic-is-created-again)"
 	}
-	return "**" + text + "**"
+	return text
+}
+
+// needsShortMetadataAge reports whether a cell passes only because its driver shortens the client's
+// metadata age.
+func needsShortMetadataAge(key cellKey) bool {
+	return key.system == systemMultiraftd && key.event == "recreate" && key.client == "aiokafka" &&
+		slices.Contains(consumerRoles, key.role)
 }

@@ -61,21 +61,30 @@ func (r *results) count(key cellKey, want outcome) int {
 	return count
 }
 
-// regressions describes the runs on multiraftd that are worse than Kafka's runs in control.
-func (r *results) regressions(control *results) []string {
+// stopsWithoutRace reports whether a run of the cell stopped for a reason other than a client race.
+func (r *results) stopsWithoutRace(key cellKey) bool {
+	return slices.ContainsFunc(r.cells[key], func(run result) bool {
+		return run.outcome == outcomeStops && !isClientRace(key, run.detail)
+	})
+}
+
+// regressions describes the failed runs on multiraftd. It accepts a stop only if that is a client
+// race, or if the cell is published as stopping on both systems.
+func (r *results) regressions(published *results) []string {
 	var found []string
 	for key, runs := range r.cells { // The order does not matter, because the result is sorted.
-		stopsOnKafka := control.count(key.on(systemKafka), outcomeStops) > 0
+		onKafka := key.on(systemKafka)
+		mayStop := published.stopsWithoutRace(key) && published.count(onKafka, outcomeStops) > 0
 		for _, run := range runs {
 			if key.system != systemMultiraftd || run.outcome == outcomeOK {
 				continue
 			}
-			if run.outcome == outcomeStops && (stopsOnKafka || isClientRace(key, run.detail)) {
+			if run.outcome == outcomeStops && (mayStop || isClientRace(key, run.detail)) {
 				continue
 			}
 
-			found = append(found, fmt.Sprintf("%s: %s-%s %s (Kafka: %s): %s",
-				key.event, key.client, key.role, run.outcome, control.summarize(key.on(systemKafka)), run.detail))
+			found = append(found, fmt.Sprintf("%s: %s-%s %s (published: %s, on Kafka: %s): %s", key.event, key.client,
+				key.role, run.outcome, published.summarize(key), published.summarize(onKafka), run.detail))
 		}
 	}
 

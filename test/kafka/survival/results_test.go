@@ -34,6 +34,44 @@ func TestRegressionsCompareWithKafka(t *testing.T) {
 	}
 }
 
+// A stop on Kafka does not excuse a new stop on multiraftd.
+func TestRegressionsCompareWithPublished(t *testing.T) {
+	stop := func(firstError string) result {
+		const ended = "abort: KafkaJSNonRetriableError: Cannot continue to use transaction once ended"
+		return result{outcomeStops, "commit: " + firstError + errorSeparator + ended}
+	}
+
+	ok := result{outcome: outcomeOK}
+	closed := stop("KafkaJSConnectionClosedError: Closed connection")
+	moved := stop("KafkaJSProtocolError: This is not the correct coordinator for this group")
+	loading := stop("KafkaJSProtocolError: The coordinator is loading and hence can't process requests")
+
+	for _, c := range []struct {
+		event       string
+		before, now result
+		want        int
+	}{
+		{"kill", ok, closed, 0},
+		{"restart", ok, moved, 0},
+		{"restart", ok, loading, 1},
+		{"kill", closed, loading, 1},
+		{"expire", ok, closed, 1},
+		{"timeout", ok, stop("fenced"), 1},
+		{"timeout", stop("fenced"), stop("fenced"), 0},
+	} {
+		key := cellKey{systemMultiraftd, c.event, "KafkaJS", roleBusy}
+		published := newResults()
+		published.cells[key] = []result{c.before}
+		published.cells[key.on(systemKafka)] = []result{closed}
+
+		r := newResults()
+		r.cells[key] = []result{c.now}
+		if got := r.regressions(published); len(got) != c.want {
+			t.Errorf("regressions(%+v) = %q, want %d", c, got, c.want)
+		}
+	}
+}
+
 func TestPageShowsPublishedResults(t *testing.T) {
 	t.Chdir("../../..")
 	published, err := loadResults(resultsFile)

@@ -316,12 +316,21 @@ func (t *trial) waitForRecovery(ctx context.Context) (map[*cell]string, error) {
 	return pending, context.Cause(ctx)
 }
 
-// audit checks the records of all cells after the drivers have exited.
+// audit checks the records and transactional offsets of all cells after the drivers have exited.
 func (t *trial) audit(ctx context.Context, stopped map[*cell]string) (*results, error) {
 	if err := t.fenceProducers(ctx); err != nil {
 		return nil, err
 	}
 	if err := readBack(ctx, t.brokerAddrs, t.cellsIn(producerRoles...)); err != nil {
+		return nil, err
+	}
+
+	groupOffsets := map[*cell]int{}
+	err := waitForCells(ctx, "stable offsets", t.cellsIn(transactionalRoles...), func(c *cell) (err error) {
+		groupOffsets[c], err = t.admin.stableOffset(ctx, c.name)
+		return err
+	})
+	if err != nil {
 		return nil, err
 	}
 
@@ -332,6 +341,9 @@ func (t *trial) audit(ctx context.Context, stopped map[*cell]string) (*results, 
 		}
 
 		got, detail := c.ledger.check()
+		if got == outcomeOK && c.sendsOffsets() {
+			got, detail = c.ledger.checkOffset(groupOffsets[c])
+		}
 		if reason, ok := stopped[c]; ok && got == outcomeOK {
 			got, detail = outcomeStops, reason
 		}
