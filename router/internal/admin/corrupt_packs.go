@@ -157,28 +157,40 @@ func (s *PackAdmin) DropCorruptPack(
 func (s *PackAdmin) tryDrop(
 	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DropCorruptPackRequest,
 ) (*multiraftv1.CorruptPack, error) {
-	err := s.deps.Logs.AwaitLinearizable(ctx, h)
-	if err != nil {
-		return nil, err
+	pack, command, err := s.checkLostOnLeader(ctx, h, req)
+	if err == nil && pack != nil {
+		err = s.checkLostOnPeers(ctx, h, req, pack)
 	}
 
-	var pack *multiraftv1.CorruptPack
-	var command *partition.Command
-	err = s.deps.Logs.WithStoreView(h, func(v store.View, _ []byte, generation uint64) (err error) {
-		pack, command, err = prepareDrop(v, h.Group, generation, req)
-		return err
-	})
-	if err != nil || pack == nil {
-		return nil, err
+	// A replica also has no corrupt pack if a concurrent call has dropped it during the checks.
+	if reason.FromError(err) == reason.PackNotLost {
+		remaining, _, recheckErr := s.checkLostOnLeader(ctx, h, req)
+		if remaining == nil {
+			return nil, recheckErr
+		}
 	}
-
-	err = s.checkLostOnPeers(ctx, h, req, pack)
-	if err != nil || req.GetDryRun() {
+	if err != nil || pack == nil || req.GetDryRun() {
 		return pack, err
 	}
 
 	err = s.deps.Logs.ProposeAndAwaitStored(ctx, h, *command)
 	return pack, err
+}
+
+// checkLostOnLeader calls prepareDrop on a state that includes all committed commands.
+func (s *PackAdmin) checkLostOnLeader(
+	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DropCorruptPackRequest,
+) (pack *multiraftv1.CorruptPack, command *partition.Command, err error) {
+	err = s.deps.Logs.AwaitLinearizable(ctx, h)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	err = s.deps.Logs.WithStoreView(h, func(v store.View, _ []byte, generation uint64) (err error) {
+		pack, command, err = prepareDrop(v, h.Group, generation, req)
+		return err
+	})
+	return pack, command, err
 }
 
 // prepareDrop checks that req names exactly one pack, and that the pack is corrupt in v. It returns
