@@ -122,4 +122,8 @@ func TestLogBoundsFailForUnknownRaftGroup(t *testing.T) {
 
 // This fails to compile if the fields of Standing change. They must not change, because external
 // programs may use struct literals without field names.
-var _ = Standing{1, 1, 0, 0, 0}
+var _ Standing = struct {
+	Group             raftcore.GroupID
+	Leader            raftcore.NodeID
+	Start, End, Bytes int64
+}{}
