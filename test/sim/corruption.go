@@ -262,10 +262,18 @@ func (cr *corruptionInjector) isEntryCorruptOnAnyNode(key string) bool {
 // neither retention nor compaction has removed its records.
 func (cr *corruptionInjector) isEntryRetained(key string) bool {
 	l := cr.sim.recordChecker.partitionByGroup[groupOfKey(key)]
-	records, ok := cr.sim.stateMachineChecker.referenceByGroup[groupOfKey(key)].stateMachine.(actors.RecordStateMachine)
-	return ok && l != nil && !l.deletionRequested &&
-		(indexOfKey(key) > records.Discarded() ||
-			slices.Contains(cr.sim.compaction.compactedEntryIndexes(l.group), indexOfKey(key)))
+	reference := cr.sim.stateMachineChecker.referenceByGroup[groupOfKey(key)]
+	records, ok := reference.stateMachine.(actors.RecordStateMachine)
+	if !ok || l == nil || l.deletionRequested {
+		return false
+	}
+
+	// A compacted partition can delete an entry without records, such as a duplicate batch, before
+	// the entries that precede it.
+	index := indexOfKey(key)
+	isNeeded := reference.partitionSummary().Revision == 0 || slices.Contains(reference.recordIndexes, index)
+	return isNeeded && index > records.Discarded() ||
+		slices.Contains(cr.sim.compaction.compactedEntryIndexes(l.group), index)
 }
 
 // isIntactOnOtherDisk reports whether any disk holds an intact copy of a log entry, not counting

@@ -29,6 +29,7 @@ type referenceStateMachine struct {
 	keyValueHashSum uint64            // sum of keyValueHashes
 	hashSumByIndex  []uint64          // the value of keyValueHashSum at each applied index
 	entryHashes     []uint64          // hash of each log entry, by log index
+	recordIndexes   []raftcore.Index  // the log entries that appended records, in order
 	// nextProposalSeq holds the sequence number of the next expected proposal from each proposer. A
 	// proposer is a replica. It counts as a new proposer after each restart of its node.
 	nextProposalSeq              map[raftcore.Origin]uint64
@@ -100,6 +101,7 @@ func (m *referenceStateMachine) apply(at raftcore.Position, data []byte) (applie
 		m.nextProposalSeq[e.Origin] = e.FirstSeq + uint64(len(e.Payloads))
 		m.clusterVersion = max(m.clusterVersion, e.Version)
 		e.Version = m.clusterVersion
+		highWatermark := m.partitionSummary().HighWatermark
 		b := new(store.Batch)
 		applied = &compacted.AppliedEntry{
 			Position: at,
@@ -112,12 +114,24 @@ func (m *referenceStateMachine) apply(at raftcore.Position, data []byte) (applie
 		for _, op := range b.Ops() {
 			m.applyOp(op)
 		}
+
+		if m.partitionSummary().HighWatermark > highWatermark {
+			m.recordIndexes = append(m.recordIndexes, at.Index)
+		}
 	}
 
 	m.appliedIndex = at.Index
 	m.hashSumByIndex = append(m.hashSumByIndex, m.keyValueHashSum)
 	m.entryHashes = append(m.entryHashes, entryHash(at, data))
 	return applied
+}
+
+// partitionSummary returns the zero value unless the Raft group is a partition.
+func (m *referenceStateMachine) partitionSummary() partition.Summary {
+	if p, ok := m.stateMachine.(*partition.StateMachine); ok {
+		return p.Summary()
+	}
+	return partition.Summary{}
 }
 
 func (m *referenceStateMachine) applyOp(op store.Op) {
