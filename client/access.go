@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/internal/aclspec"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/scram"
 )
@@ -24,12 +25,9 @@ import (
 // "cluster". A trailing * in NAME matches every name with that prefix. The user "*" matches all
 // users. [multiraftv1.AccessRule] lists the operations.
 func Allow(user, operation, resource string) *multiraftv1.AccessRule {
-	kind, name, _ := strings.Cut(resource, ":")
-	r := &multiraftv1.AccessRule{Principal: "User:" + user, Operation: operation, Kind: kind, Name: name}
-	if begin, ok := strings.CutSuffix(name, "*"); ok && begin != "" {
-		r.Name = begin
-		r.Prefixed = true
-	}
+	kind, pattern, _ := strings.Cut(resource, ":")
+	r := &multiraftv1.AccessRule{Principal: "User:" + user, Operation: operation, Kind: kind}
+	r.Name, r.Prefixed = aclspec.ParsePattern(pattern)
 	return r
 }
 

@@ -81,7 +81,7 @@ func (o *options) bindFlags(f *pflag.FlagSet) {
 			"10s, unless --records or --until-eof is set)")
 	f.BoolVar(&o.stopAtStdinEOF, "until-eof", false,
 		"stop when standard input is closed (append and mixed commands only)")
-	f.IntVar(&o.valueBytes, "size", 128, "size of each record value in bytes")
+	cliutil.SizeVar(f, &o.valueBytes, "size", 128, "size of each record value in bytes")
 	f.IntVar(&o.clientCount, "clients", 16,
 		"number of producers; for the read command, the number of partitions read concurrently")
 	f.IntVar(&o.inFlightRecordsMax, "window", 16384, "maximum number of unacknowledged records, across all clients")
@@ -90,7 +90,7 @@ func (o *options) bindFlags(f *pflag.FlagSet) {
 	f.Float64Var(&o.recordsPerSecond, "rate", 0, "target records per second, across all clients; 0 means unlimited")
 	f.BoolVar(&o.verifyAfterRun, "verify", false,
 		"read the records back, and exit with code 1 if any are missing, duplicated, modified or reordered")
-	f.IntVar(&o.batchBytes, "batch-bytes", 256<<10, "maximum batch size in bytes")
+	cliutil.SizeVar(f, &o.batchBytes, "batch-bytes", 256<<10, "maximum batch size in bytes")
 	f.BoolVar(&o.useTextPayload, "text", false,
 		"fill record values with text that resembles application logs, instead of incompressible random bytes")
 	f.StringVar(&o.compressionName, "compress", "none",

@@ -279,7 +279,7 @@ const sizeSettingBytesMax = 1 << 40
 func parseByteSize(s string) (int, error) {
 	n, err := cliutil.ParseSize(s)
 	if err == nil && (n > sizeSettingBytesMax || int64(int(n)) != n) {
-		err = errors.New("the size is out of range: the maximum is 1TiB")
+		err = errors.New("the size is out of range: want at most 1TiB")
 	}
 	return int(n), err
 }

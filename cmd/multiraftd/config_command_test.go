@@ -70,7 +70,7 @@ log-level: loud
 		`--peer-addr (%s:5) 10.0.0.1:7081 is not a loopback address`,
 		`--election-timeout (%s:7) "1": want a duration`,
 		`--record-bytes-max (%s:8) 9663676416 is out of range`,
-		`--snapshot-rate (environment MULTIRAFT_SNAPSHOT_RATE) "none": the value must be a size`,
+		`--snapshot-rate (environment MULTIRAFT_SNAPSHOT_RATE) "none": the value does not start with`,
 		`--log-level (%s:12) "loud": want debug`,
 		`--log-format "xml": want text or json`,
 	} {

@@ -42,8 +42,7 @@ func (e mergedSettings) memoryLimitBytes() (int64, error) {
 
 	n, err := parseByteSize(text)
 	if err != nil {
-		return 0, fmt.Errorf("%s %q: %w; the setting must be auto, or a size of at least 256MiB",
-			e.flagNameWithSource("memory"), text, err)
+		return 0, fmt.Errorf("%s %q: %w, or auto", e.flagNameWithSource("memory"), text, err)
 	}
 	if n < memoryBytesMin {
 		return 0, fmt.Errorf("%s %q: want auto, or a size of at least 256MiB (use a unit such as MiB, GiB or GB)",

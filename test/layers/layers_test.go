@@ -26,7 +26,7 @@ type importRule struct {
 }
 
 // importsAllowedEverywhere lists the packages that all files may import.
-var importsAllowedEverywhere = splitWords("internal/quote raftcore/diskspace")
+var importsAllowedEverywhere = splitWords("internal/aclspec internal/quote internal/units raftcore/diskspace")
 
 // importsAllowedInAllTests lists the packages that all test files may import.
 var importsAllowedInAllTests = splitWords("test/testkit test/testkit/zstdinit test/testkit/ports")
@@ -39,10 +39,12 @@ const kafkaFeatureImports = "proto/... raftcore/... router/access router/broker 
 
 var importRules = []importRule{
 	{packagePattern: "proto/...", allowedImports: "proto/..."},
+	{packagePattern: "internal/aclspec", allowedImports: "proto/..."},
 	{packagePattern: "internal/insync", allowedImports: "proto/... raftcore"},
 	{packagePattern: "internal/quote", allowedImports: ""},
 	{packagePattern: "internal/recordshift", allowedImports: ""},
 	{packagePattern: "internal/topicdefaults", allowedImports: ""},
+	{packagePattern: "internal/units", allowedImports: ""},
 	{packagePattern: "raftcore", allowedImports: "proto/...", allowedTestImports: "raftcore/..."},
 	{packagePattern: "raftcore/diskspace", allowedImports: ""},
 	{packagePattern: "raftcore/measure", allowedImports: ""},

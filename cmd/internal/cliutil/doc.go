@@ -1,5 +1,5 @@
 // Package cliutil holds command-line helpers that the programs share. It reports missing arguments
-// and flags, suggests corrections for mistyped commands and flags, parses sizes and durations,
+// and flags, suggests corrections for mistyped commands and flags, defines flags with units,
 // reads passwords, and expands ~ in paths.
 //
 // Corrections are only suggested, never applied: a mistyped command is always an error.

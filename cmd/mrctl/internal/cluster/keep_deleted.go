@@ -11,6 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+	"github.com/multiraftd/multiraftd/internal/units"
 )
 
 func newUndeletePeriodCommand(o *cli.Options) *cobra.Command {
@@ -28,7 +29,7 @@ DURATION ago is purged immediately.`,
 		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			keep, err := time.ParseDuration(args[0])
+			keep, err := units.ParseDuration(args[0])
 			if err != nil || keep < 0 || keep%time.Millisecond != 0 {
 				return cli.UsageError(fmt.Errorf(
 					"invalid duration %q: want a value such as 24h, "+

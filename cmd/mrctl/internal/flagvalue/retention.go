@@ -1,48 +1,22 @@
 package flagvalue
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"strings"
 	"time"
 
-	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/internal/units"
 )
 
 // Unlimited is the flag value that removes a limit.
-const Unlimited = "unlimited"
+const Unlimited = units.Unlimited
 
-// ParseRetentionTime parses a retention time in whole milliseconds. It returns 0 for Unlimited. It
-// rejects a literal 0, which a user could mistake for "keep nothing".
-func ParseRetentionTime(s string) (time.Duration, error) {
-	if strings.EqualFold(s, Unlimited) {
-		return 0, nil
-	}
+// ParseRetentionTime parses a retention time, or returns 0 for Unlimited.
+func ParseRetentionTime(s string) (time.Duration, error) { return units.ParseRetentionTime(s) }
 
-	d, err := cliutil.ParseDuration(s)
-	switch {
-	case err != nil:
-		return 0, fmt.Errorf("%w, or %s", err, Unlimited)
-	case d < time.Millisecond || d%time.Millisecond != 0:
-		return 0, errors.New(
-			"the retention time must be " + Unlimited + " or a duration of at least 1ms, in whole milliseconds")
-	}
-
-	return d, nil
-}
-
-// ParseSize parses a size in bytes. It returns 0 for "unlimited" and rejects a literal 0.
-func ParseSize(s string) (int64, error) {
-	if strings.EqualFold(s, Unlimited) {
-		return 0, nil
-	}
-	n, err := cliutil.ParseSize(s)
-	if err != nil {
-		return 0, fmt.Errorf("%w, or %s", err, Unlimited)
-	}
-	return n, nil
-}
+// ParseSize parses a size in bytes, or returns 0 for Unlimited.
+func ParseSize(s string) (int64, error) { return units.ParseSizeLimit(s) }
 
 // FormatRetentionTime formats a retention time so that ParseRetentionTime accepts it.
 func FormatRetentionTime(millis int64) string {

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/aclspec"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -83,14 +83,12 @@ func parseACL(
 			"invalid resource %q: want topic:NAME, group:NAME, transactional-id:NAME or cluster", args[2]))
 	}
 
-	// The "User:" prefix is optional. Reject any other prefix, so that a principal such as user:ada
-	// or Group:admins is not mistaken for a user name.
-	if strings.Contains(args[0], ":") && !strings.HasPrefix(args[0], "User:") {
-		return nil, fmt.Errorf(
-			"invalid principal %q: want User:NAME (case-sensitive); other principal types are not supported", args[0])
+	user, err := aclspec.ParsePrincipal(args[0])
+	if err != nil {
+		return nil, err
 	}
 
-	r := newACL(strings.TrimPrefix(args[0], "User:"), args[1], args[2])
+	r := newACL(user, args[1], args[2])
 	r.Host = clientIP
 	return r, nil
 }
@@ -234,11 +232,8 @@ func newACLAddCommand(
 // transactional ID has a suspicious resource name. The name is suspicious if it has a "*" that does
 // not act as a wildcard, or a control character such as a CR from a Windows line ending.
 func warnIfResourceNameSuspicious(o *cli.Options, rule *multiraftv1.AccessRule) {
-	resources := map[string]string{"group": "consumer groups", "transactional-id": "transactional IDs"}[rule.GetKind()]
-	name := rule.GetName()
-	if resources != "" && name != "*" && (strings.Contains(name, "*") || quote.Printable(name) != name) {
-		fmt.Fprintf(o.Stderr, "mrctl: warning: the ACL applies only to %s with exactly the characters %q; "+
-			"a * is a wildcard only at the end of a name\n", resources, name)
+	if warning := aclspec.ResourceWarning(rule); warning != "" {
+		fmt.Fprintln(o.Stderr, "mrctl: warning: "+warning)
 	}
 }
 
@@ -248,16 +243,11 @@ func warnIfResourceNameSuspicious(o *cli.Options, rule *multiraftv1.AccessRule) 
 func warnIfPrincipalSuspicious(ctx context.Context, o *cli.Options, c *client.Client, rule *multiraftv1.AccessRule) {
 	// The ACL has been added, so a failure here must not fail the command.
 	users, err := c.ListUsers(ctx)
-	name := strings.TrimPrefix(rule.GetPrincipal(), "User:")
-	switch {
-	case name == "*" && !rule.GetDeny() && !users.GetAuthenticationRequired():
-		fmt.Fprintln(o.Stderr, "mrctl: warning: User:* includes anonymous clients, so a user who is denied can get "+
-			"this access by leaving out the password; to reject anonymous clients, run: "+
-			"mrctl cluster authentication required")
-	case name == "*" || name == "ANONYMOUS" || err != nil:
-	case !slices.ContainsFunc(users.GetUsers(), func(u *multiraftv1.UserSummary) bool { return u.GetName() == name }):
-		fmt.Fprintf(o.Stderr, "mrctl: note: there is no user named %q; until there is, the ACL applies only to a "+
-			"client certificate or an OAuth token with exactly this name\n", name)
+	if warning := aclspec.AnonymousWarning(rule, users); warning != "" {
+		fmt.Fprintln(o.Stderr, "mrctl: warning: "+warning)
+	}
+	if note := aclspec.UnknownUserNote(rule, users); note != "" && err == nil {
+		fmt.Fprintln(o.Stderr, "mrctl: note: "+note)
 	}
 }
 

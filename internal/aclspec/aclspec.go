@@ -1,0 +1,69 @@
+package aclspec
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/multiraftd/multiraftd/internal/quote"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// ParsePattern interprets a resource name. A trailing * makes the rest of the name a prefix. A
+// lone * is returned as it is, because the cluster treats that literal name as "all resources".
+func ParsePattern(pattern string) (name string, isPrefix bool) {
+	if prefix, ok := strings.CutSuffix(pattern, "*"); ok && prefix != "" {
+		return prefix, true
+	}
+	return pattern, false
+}
+
+// ParsePrincipal returns the user name in a principal. The prefix "User:" is optional. Any other
+// prefix is an error, so that user:ada or Group:admins is not mistaken for a user name.
+func ParsePrincipal(principal string) (user string, err error) {
+	user, hasPrefix := strings.CutPrefix(principal, "User:")
+	if !hasPrefix && strings.Contains(principal, ":") {
+		return "", fmt.Errorf(
+			"invalid principal %q: want User:NAME (case-sensitive); other principal types are not supported", principal)
+	}
+	return user, nil
+}
+
+// ResourceWarning returns a warning if an ACL for a consumer group or a transactional ID has a *
+// that is not a wildcard, or an unprintable character. Otherwise it returns "".
+func ResourceWarning(rule *multiraftv1.AccessRule) string {
+	resources := map[string]string{"group": "consumer groups", "transactional-id": "transactional IDs"}[rule.GetKind()]
+	name := rule.GetName()
+	if resources == "" || name == "*" || !strings.Contains(name, "*") && quote.Printable(name) == name {
+		return ""
+	}
+
+	return fmt.Sprintf("the ACL applies only to %s with exactly the characters %q; "+
+		"a * is a wildcard only at the end of a name", resources, name)
+}
+
+// AnonymousWarning returns a warning if an ACL admits anonymous clients through User:*. Otherwise
+// it returns "".
+func AnonymousWarning(rule *multiraftv1.AccessRule, users *multiraftv1.ListUsersResponse) string {
+	if rule.GetPrincipal() != "User:*" || rule.GetDeny() || users.GetAuthenticationRequired() {
+		return ""
+	}
+
+	return "User:* includes anonymous clients, so a user who is denied can get this access by leaving out the " +
+		"password; to reject anonymous clients, run: mrctl cluster authentication required"
+}
+
+// UnknownUserNote returns a note if the principal of an ACL is not among users. Otherwise it
+// returns "".
+func UnknownUserNote(rule *multiraftv1.AccessRule, users *multiraftv1.ListUsersResponse) string {
+	name := strings.TrimPrefix(rule.GetPrincipal(), "User:")
+	exists := slices.ContainsFunc(users.GetUsers(), func(u *multiraftv1.UserSummary) bool {
+		return u.GetName() == name
+	})
+	if exists || name == "*" || name == "ANONYMOUS" {
+		return ""
+	}
+
+	return fmt.Sprintf("there is no user named %q; until there is, the ACL applies only to a "+
+		"client certificate or an OAuth token with exactly this name", name)
+}

@@ -1,0 +1,51 @@
+package aclspec
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestParsePattern(t *testing.T) {
+	for _, c := range []struct {
+		pattern, name string
+		isPrefix      bool
+	}{
+		{"billing", "billing", false},
+		{"billing.*", "billing.", true},
+		{"*", "*", false},
+		{"a*b", "a*b", false},
+		{"", "", false},
+	} {
+		if name, isPrefix := ParsePattern(c.pattern); name != c.name || isPrefix != c.isPrefix {
+			t.Errorf("ParsePattern(%q) = %q, %v, want %q, %v", c.pattern, name, isPrefix, c.name, c.isPrefix)
+		}
+	}
+}
+
+func TestParsePrincipal(t *testing.T) {
+	for in, want := range map[string]string{"ada": "ada", "User:ada": "ada", "User:a:b": "a:b", "*": "*"} {
+		if got, err := ParsePrincipal(in); err != nil || got != want {
+			t.Errorf("ParsePrincipal(%q) = %q, %v, want %q", in, got, err, want)
+		}
+	}
+
+	for _, in := range []string{"user:ada", "Group:admins"} {
+		if got, err := ParsePrincipal(in); err == nil {
+			t.Errorf("ParsePrincipal(%q) = %q, want an error", in, got)
+		}
+	}
+}
+
+// Parsing loses no characters other than the wildcard and the prefix "User:".
+func FuzzParsePatternAndPrincipal(f *testing.F) {
+	f.Add("User:billing.*")
+	f.Fuzz(func(t *testing.T, s string) {
+		name, isPrefix := ParsePattern(s)
+		if isPrefix && (name == "" || name+"*" != s) || !isPrefix && name != s {
+			t.Errorf("ParsePattern(%q) = %q, %v, want the same pattern", s, name, isPrefix)
+		}
+		if user, err := ParsePrincipal(s); err == nil && user != strings.TrimPrefix(s, "User:") {
+			t.Errorf("ParsePrincipal(%q) = %q, want the text after User:", s, user)
+		}
+	})
+}
