@@ -14,6 +14,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/apply"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/backup"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cluster"
@@ -128,6 +129,7 @@ stderr.`,
 		cluster.NewRaftGroupCommand(o),
 		security.NewUserCommand(o),
 		security.NewACLCommand(o),
+		apply.NewCommand(o),
 		backup.NewCommand(o),
 		backup.NewRestoreCommand(o),
 		trace.NewCommand(o),

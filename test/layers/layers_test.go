@@ -300,6 +300,14 @@ var importRules = []importRule{
 		packagePattern: "cmd/mrctl/internal/cli",
 		allowedImports: "cmd/mrctl/internal/output cmd/internal/cliutil client transport/tlsfiles",
 	},
+	// Package apply validates a file without a cluster, with the code that the nodes use.
+	{
+		packagePattern: "cmd/mrctl/internal/apply",
+		allowedImports: "cmd/mrctl/internal/cli cmd/mrctl/internal/flagvalue cmd/mrctl/internal/output " +
+			"internal/topicdefaults cmd/internal/cliutil proto/... client " +
+			"raftcore raftcore/acl raftcore/compaction raftcore/metadata router/settings",
+		allowedTestImports: "node client/backup test/testkit/nodes",
+	},
 	// The mrctl subcommand packages share cli, flagvalue and output, and never import each other.
 	{
 		packagePattern: "cmd/mrctl/internal/...",

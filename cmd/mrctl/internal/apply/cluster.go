@@ -1,0 +1,120 @@
+package apply
+
+import (
+	"context"
+	"strings"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/topicdefaults"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// clusterState is the part of a cluster's metadata that a plan depends on.
+type clusterState struct {
+	// nodeCount includes bootstrap nodes that have not registered yet, so that a run during the
+	// cluster's first start does not choose a low replication factor.
+	nodeCount uint32
+	// usableNodeCount counts the nodes that can take new replicas, and drainingNodeCount those that
+	// are leaving.
+	usableNodeCount, drainingNodeCount uint32
+
+	topics map[string]*multiraftv1.TopicSummary
+	users  map[string]liveUser
+}
+
+// liveUser describes a principal, which can have ACLs even if no such user exists.
+type liveUser struct {
+	exists, hasQuota bool
+	permissions      []permission // sorted
+	otherACLCount    int          // ACLs that a file cannot express
+}
+
+// readTopics reads the topics and the number of nodes.
+func readTopics(ctx context.Context, c *client.Client) (*clusterState, error) {
+	topics, err := c.ListTopicsFromLeader(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	state := &clusterState{topics: map[string]*multiraftv1.TopicSummary{}}
+	for _, t := range topics {
+		state.topics[t.GetName()] = t
+	}
+	return state, state.countNodes(ctx, c)
+}
+
+func (s *clusterState) countNodes(ctx context.Context, c *client.Client) error {
+	status, err := c.ClusterStatus(ctx)
+	if err != nil {
+		return err
+	}
+
+	for _, n := range status.GetNodes() {
+		if n.GetDraining() {
+			s.drainingNodeCount++
+		} else {
+			s.usableNodeCount++
+		}
+	}
+
+	s.nodeCount = uint32(len(status.GetNodes()))
+	if s.nodeCount == 0 {
+		return errBootstrapping
+	}
+	if s.nodeCount >= topicdefaults.ReplicationFactor {
+		return nil
+	}
+
+	group, err := c.DescribeGroup(ctx, uint64(raftcore.MetadataGroup))
+	for _, replica := range group.GetReplicas() {
+		s.nodeCount = max(s.nodeCount, uint32(len(replica.GetVoters())))
+	}
+	return err
+}
+
+func readUsers(ctx context.Context, c *client.Client) (map[string]liveUser, error) {
+	list, err := c.ListUsers(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	acls, err := c.ListRules(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+
+	users := groupACLsByUser(acls)
+	for _, summary := range list.GetUsers() {
+		u := users[summary.GetName()]
+		u.exists = true
+		u.hasQuota = summary.GetQuota() != nil
+		users[summary.GetName()] = u
+	}
+	return users, nil
+}
+
+func groupACLsByUser(acls []*multiraftv1.AccessRule) map[string]liveUser {
+	users := map[string]liveUser{}
+	for _, r := range acls {
+		name := strings.TrimPrefix(r.GetPrincipal(), "User:")
+		u := users[name]
+		if p, ok := permissionOf(r); ok {
+			u.permissions = append(u.permissions, p)
+		} else {
+			u.otherACLCount++
+		}
+		users[name] = u
+	}
+
+	for name, u := range users { // order does not matter: each user is sorted separately
+		u.permissions = union(u.permissions, nil)
+		users[name] = u
+	}
+	return users
+}
+
+// hasOnly reports whether all ACLs of the user are among the given permissions.
+func (u liveUser) hasOnly(permissions []permission) bool {
+	return u.otherACLCount == 0 && len(difference(u.permissions, permissions)) == 0
+}

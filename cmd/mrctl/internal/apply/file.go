@@ -1,0 +1,261 @@
+package apply
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/settings"
+)
+
+const (
+	fileBytesMax  = 16 << 20
+	valueBytesMax = 4096
+	topicsMax     = 10_000
+	// userPermissionsMax keeps a user's entry in the record below 1 MiB.
+	userPermissionsMax = 1000
+)
+
+// File is a parsed input file. Its topics and users may still have invalid values; see Check.
+type File struct {
+	topics          []*topicSpec
+	users           []*userSpec
+	defaultReplicas uint32 // 0 if absent
+	isBlank         bool   // the file has no YAML document
+}
+
+// topicSpec is a topic in the file.
+type topicSpec struct {
+	name                 string
+	partitions, replicas uint32            // 0 if absent
+	retention            time.Duration     // 0 if absent or unlimited
+	config               map[string]string // with normalized values
+	allowRecordDeletion  bool
+	err                  error // why the values are invalid
+}
+
+// userSpec is a user in the file.
+type userSpec struct {
+	name, passwordFile string
+	permissions        []permission // sorted and distinct
+	err                error        // why the values are invalid
+}
+
+// Load reads and parses the file at path, or stdin if path is "-". An error in the file's syntax or
+// structure matches ErrRefused.
+func Load(path string, stdin io.Reader) (*File, error) {
+	input := stdin
+	if path != "-" {
+		expanded, err := cliutil.ExpandHome(path)
+		if err != nil {
+			return nil, err
+		}
+
+		f, err := os.Open(expanded)
+		if err != nil {
+			return nil, err
+		}
+		defer f.Close()
+		input = f
+	}
+
+	data, err := io.ReadAll(io.LimitReader(input, fileBytesMax+1))
+	if err != nil {
+		return nil, err
+	}
+
+	file, err := parseFile(data)
+	if err != nil {
+		if path == "-" {
+			path = "stdin"
+		}
+		return nil, refusedError{fmt.Errorf("%s: %w", path, err)}
+	}
+	return file, nil
+}
+
+// Check validates the file's values without a cluster. The error lists every invalid topic and
+// user, one per line, and matches ErrRefused.
+func (f *File) Check() error { return f.checkReport().Err() }
+
+func (f *File) checkReport() *Report {
+	report := &Report{}
+	for _, t := range f.topics {
+		report.add(Result{Kind: kindTopic, Name: t.name}, t.err)
+	}
+	for _, u := range f.users {
+		report.add(Result{Kind: kindUser, Name: u.name}, u.err)
+	}
+	return report
+}
+
+// parseFile returns an error for a mistake in the file's structure, because a misspelled key would
+// otherwise revoke permissions. An invalid value affects only its topic or user.
+func parseFile(data []byte) (*File, error) {
+	if len(data) > fileBytesMax {
+		return nil, fmt.Errorf("the file is larger than %d MiB", fileBytesMax>>20)
+	}
+
+	root, err := parseDocument(data)
+	if err != nil {
+		return nil, err
+	}
+
+	r := &fileReader{lineByItem: map[string]int{}}
+	fields := r.mapping(root, "the file", "topics", "users", "defaultReplicas")
+	f := &File{isBlank: root == nil, defaultReplicas: r.count(fields["defaultReplicas"], "defaultReplicas")}
+	if f.defaultReplicas > metadata.ReplicasMax {
+		r.failf(fields["defaultReplicas"], "defaultReplicas is %d, but must be 1 to %d", f.defaultReplicas,
+			metadata.ReplicasMax)
+	}
+
+	for _, n := range r.list(fields["topics"], "topics", topicsMax) {
+		f.topics = append(f.topics, r.readTopic(n))
+	}
+	for _, n := range r.list(fields["users"], "users", metadata.UsersMax) {
+		f.users = append(f.users, r.readUser(n))
+	}
+
+	if r.err != nil {
+		return nil, r.err
+	}
+	return f, nil
+}
+
+// fileReader reads the topics and users of one file.
+type fileReader struct {
+	nodeReader
+	lineByItem      map[string]int
+	permissionCount int
+}
+
+// readName returns the name of the topic or user in node n, and checks that the name is unique.
+func (r *fileReader) readName(n *yaml.Node, fields map[string]*yaml.Node, kind string) string {
+	name := r.text(fields["name"], "name")
+	if name == "" {
+		r.failf(n, "the %s has no name", kind)
+	}
+	if line, ok := r.lineByItem[kind+"/"+name]; ok {
+		r.failf(n, "%s %.80q is already listed on line %d", kind, name, line)
+	}
+
+	r.lineByItem[kind+"/"+name] = n.Line
+	return name
+}
+
+func (r *fileReader) readTopic(n *yaml.Node) *topicSpec {
+	fields := r.mapping(n, "a topic", "name", "partitions", "replicas", "retention", "config", "allowRecordDeletion")
+	t := &topicSpec{
+		name:                r.readName(n, fields, kindTopic),
+		partitions:          r.count(fields["partitions"], "partitions"),
+		replicas:            r.count(fields["replicas"], "replicas"),
+		allowRecordDeletion: r.boolean(fields["allowRecordDeletion"], "allowRecordDeletion"),
+		config:              map[string]string{},
+	}
+
+	config := r.mapping(fields["config"], "config")
+	for _, key := range slices.Sorted(maps.Keys(config)) {
+		t.config[key] = r.settingValue(config[key], fmt.Sprintf("the setting %.80q", key))
+	}
+
+	var retentionErr error
+	if !isAbsent(fields["retention"]) {
+		retentionErr = t.setRetention(r.text(fields["retention"], "retention"))
+	}
+
+	if err := cmp.Or(retentionErr, t.normalize()); err != nil {
+		t.err = refusedError{fmt.Errorf("line %d: %w", n.Line, err)}
+	}
+	return t
+}
+
+func (t *topicSpec) setRetention(text string) (err error) {
+	if _, ok := t.config[settings.RetentionMs]; ok {
+		return errors.New("retention and the setting retention.ms cannot be used together, " +
+			"because they set the same limit")
+	}
+
+	t.retention, err = flagvalue.ParseRetentionTime(text)
+	if err != nil {
+		return fmt.Errorf("invalid retention %.40q: %w", text, err)
+	}
+	return nil
+}
+
+// normalize validates the topic with the cluster's own code, and puts its settings in the form in
+// which the cluster stores them.
+func (t *topicSpec) normalize() error {
+	if t.name == RecordTopic {
+		return errors.New("the name is reserved for the record of mrctl apply")
+	}
+
+	// An existing topic can have any replication factor if the file gives none.
+	replicas := cmp.Or(t.replicas, metadata.ReplicasMax)
+	if err := metadata.ValidateTopic(t.name, cmp.Or(t.partitions, 1), replicas); err != nil {
+		return err
+	}
+
+	config, err := changeConfig(nil, replicas, t.config, nil)
+	if err != nil {
+		return err
+	}
+	for _, s := range config.GetSettings() {
+		t.config[s.GetName()] = s.GetValue()
+	}
+
+	if t.retention > 0 && !metadata.CleanupPolicyOf(config).Delete {
+		return errors.New("retention has no effect unless cleanup.policy includes delete: " +
+			"remove retention, or set cleanup.policy to compact,delete")
+	}
+	return nil
+}
+
+func (r *fileReader) readUser(n *yaml.Node) *userSpec {
+	fields := r.mapping(n, "a user", "name", "passwordFile", "read", "write", "groups")
+	u := &userSpec{name: r.readName(n, fields, kindUser), passwordFile: r.text(fields["passwordFile"], "passwordFile")}
+	for _, list := range permissionLists {
+		for _, pattern := range r.list(fields[list.key], list.key, userPermissionsMax) {
+			u.permissions = append(u.permissions, permission(list.prefix+r.text(pattern, "an item of "+list.key)))
+		}
+	}
+
+	r.permissionCount += len(u.permissions)
+	if r.permissionCount > metadata.RulesMax {
+		r.failf(n, "the file has more than %d permissions, which is the limit of a cluster", metadata.RulesMax)
+	}
+
+	u.permissions = union(u.permissions, nil)
+	if err := u.validate(); err != nil {
+		u.err = refusedError{fmt.Errorf("line %d: %w", n.Line, err)}
+	}
+	return u
+}
+
+func (u *userSpec) validate() error {
+	if err := metadata.ValidateUserName(u.name); err != nil {
+		return err
+	}
+	if u.passwordFile == "" {
+		return errors.New("passwordFile is missing")
+	}
+	if len(u.permissions) > userPermissionsMax {
+		return fmt.Errorf("the user has %d permissions, but the limit is %d", len(u.permissions), userPermissionsMax)
+	}
+
+	for _, p := range u.permissions {
+		if err := p.validate(u.name); err != nil {
+			return fmt.Errorf("invalid permission %.80q: %w", p, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,117 @@
+package apply
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+)
+
+// RecordTopic is the topic that stores what apply has applied. MirrorMaker does not copy topics
+// whose names start with two underscores.
+const RecordTopic = "__mrctl_apply"
+
+// DefaultName is the name of the record that apply uses without --name.
+const DefaultName = "default"
+
+// recordFormat must be raised when an earlier mrctl would misread the entries.
+const recordFormat = 1
+
+// The kinds of items. An item's entry has the key NAME/KIND/ITEM, where NAME is the record's name.
+const (
+	kindTopic = "topic"
+	kindUser  = "user"
+)
+
+// record holds what earlier runs with one --name have applied.
+type record struct {
+	// exists is true once a first run has stored its header, which it does after it has stored the
+	// entries of all items that it found in the cluster.
+	exists bool
+	topics map[string]*topicEntry
+	users  map[string]*userEntry
+}
+
+// recordHeader is stored under the key NAME/header.
+type recordHeader struct {
+	Format int `json:"format"`
+}
+
+// topicEntry is the record of one topic.
+type topicEntry struct {
+	// Values holds the result of topicSpec.values for the file that was last applied.
+	Values map[string]string `json:"values,omitempty"`
+	// Unconfirmed lists the values that an unfinished run may have changed.
+	Unconfirmed []string `json:"unconfirmed,omitempty"`
+	// AwaitsFirstRun is true if the first run skipped the topic because its values were invalid.
+	AwaitsFirstRun bool `json:"awaits_first_run,omitempty"`
+}
+
+// userEntry is the record of one user. It holds neither a password nor a hash.
+type userEntry struct {
+	// PasswordFile is the path that was last applied. It is empty while a run creates or deletes
+	// the user or sets the password, so that the next run repeats an unfinished change.
+	PasswordFile string `json:"password_file,omitempty"`
+	// Listed holds the permissions of the file that was last applied. They are not granted again.
+	Listed []permission `json:"listed,omitempty"`
+	// Owned holds the permissions that apply has granted or adopted, or may have granted.
+	Owned []permission `json:"owned,omitempty"`
+	// Created is true if apply has created the user, or may have.
+	Created bool `json:"created,omitempty"`
+	// AwaitsFirstRun is true if the first run skipped the user because its values were invalid.
+	AwaitsFirstRun bool `json:"awaits_first_run,omitempty"`
+}
+
+func headerKey(recordName string) string { return recordName + "/header" }
+
+func entryKey(recordName, kind, name string) string { return recordName + "/" + kind + "/" + name }
+
+// encodeEntry returns the stored form of an entry. A nil entry gives nil, which is a tombstone.
+func encodeEntry[T topicEntry | userEntry | recordHeader](entry *T) []byte {
+	if entry == nil {
+		return nil
+	}
+	data, _ := json.Marshal(entry) // these types hold only strings, numbers and booleans
+	return data
+}
+
+// decodeRecord returns the record with the given name from the contents of RecordTopic.
+func decodeRecord(name string, values map[string]logValue) (*record, error) {
+	r := &record{topics: map[string]*topicEntry{}, users: map[string]*userEntry{}}
+	for key, value := range values { // order does not matter: each key is a separate entry
+		var err error
+		if topic, ok := strings.CutPrefix(key, entryKey(name, kindTopic, "")); ok {
+			r.topics[topic] = &topicEntry{}
+			err = json.Unmarshal(value.data, r.topics[topic])
+		} else if user, ok := strings.CutPrefix(key, entryKey(name, kindUser, "")); ok {
+			r.users[user], err = decodeUserEntry(value.data)
+		} else if key == headerKey(name) {
+			r.exists = true
+			err = checkHeader(value.data)
+		}
+
+		if err != nil {
+			return nil, fmt.Errorf("read the key %.200q of topic %s: %w; use the mrctl release that wrote it, "+
+				"or delete the topic to start again with a first run", key, RecordTopic, err)
+		}
+	}
+	return r, nil
+}
+
+func decodeUserEntry(data []byte) (*userEntry, error) {
+	entry := &userEntry{}
+	err := json.Unmarshal(data, entry)
+	entry.Listed = union(entry.Listed, nil)
+	entry.Owned = union(entry.Owned, nil)
+	return entry, err
+}
+
+func checkHeader(data []byte) error {
+	var header recordHeader
+	if err := json.Unmarshal(data, &header); err != nil {
+		return err
+	}
+	if header.Format != recordFormat {
+		return fmt.Errorf("the record has format %d, but this mrctl supports format %d", header.Format, recordFormat)
+	}
+	return nil
+}

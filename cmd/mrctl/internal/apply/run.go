@@ -1,0 +1,268 @@
+package apply
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/multiraftd/multiraftd/client"
+)
+
+const (
+	defaultTimeout = 30 * time.Second
+	// concurrentTopicsMax lets the leader elections of new topics overlap.
+	concurrentTopicsMax = 8
+)
+
+// Options configures a run.
+type Options struct {
+	// Name selects the record. The default is DefaultName.
+	Name string
+	// LoginUser is the user that the client logs in as, or empty.
+	LoginUser string
+	// NodeCount is the number of nodes that the cluster is about to have. A dry run refuses a
+	// replication factor above both this number and the current number of nodes.
+	NodeCount uint32
+	// Timeout limits each request. The default is 30 seconds.
+	Timeout time.Duration
+}
+
+// DryRun returns the plan for a file, and changes nothing. It reads no password files.
+//
+// The error matches ErrRefused if the file is invalid or an item would be refused, and then names
+// every such item. Any other error means that the cluster could not be read, for example because it
+// is unavailable or the login failed. The report is never nil.
+func DryRun(ctx context.Context, c *client.Client, file *File, options Options) (*Report, error) {
+	report, err := newRunner(c, file, options).dryRun(ctx)
+	return report, cmp.Or(err, report.Err())
+}
+
+// runner makes one attempt to apply a file.
+type runner struct {
+	Options
+	client *client.Client
+	file   *File
+	log    *recordLog
+	lease  *lease
+
+	leaseWaitMax time.Duration
+	warn         func(message string)
+
+	// hasRequestInDoubt is true if a change to a user may still take effect.
+	hasRequestInDoubt bool
+}
+
+func newRunner(c *client.Client, file *File, options Options) *runner {
+	options.Name = cmp.Or(options.Name, DefaultName)
+	options.Timeout = cmp.Or(options.Timeout, defaultTimeout)
+	log := &recordLog{client: c, timeout: options.Timeout, values: map[string]logValue{}}
+	return &runner{Options: options, client: c, file: file, log: log, lease: newLease(log)}
+}
+
+// newPlanner reads the record and the state of the cluster.
+func (r *runner) newPlanner(ctx context.Context) (*planner, error) {
+	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
+	defer cancel()
+
+	cluster, err := readTopics(ctx, r.client)
+	if err != nil {
+		return nil, err
+	}
+
+	// The list omits a topic that the caller may not describe. Reading it then reports the denial.
+	err = r.log.refresh(ctx)
+	if err != nil && (cluster.topics[RecordTopic] != nil || !errors.Is(err, client.UnknownTopic)) {
+		return nil, err
+	}
+
+	record, err := decodeRecord(r.Name, r.log.values)
+	if err != nil {
+		return nil, err
+	}
+
+	if len(r.file.users)+len(record.users) > 0 {
+		cluster.users, err = readUsers(ctx, r.client)
+	}
+	return &planner{file: r.file, record: record, cluster: cluster, loginUser: r.LoginUser}, err
+}
+
+func (r *runner) dryRun(ctx context.Context) (*Report, error) {
+	report := &Report{DryRun: true}
+	p, err := r.newPlanner(ctx)
+	if err != nil {
+		return report, err
+	}
+
+	p.replicasMax = max(p.cluster.nodeCount, r.NodeCount)
+	items, err := p.plan()
+	for _, it := range items {
+		result := Result{Kind: it.kind, Name: it.name, Notes: it.notes}
+		for _, s := range it.steps {
+			result.Changes = append(result.Changes, s.changes...)
+		}
+		report.add(result, it.err)
+	}
+	return report, err
+}
+
+// apply applies the file. The error reports why the run stopped early; the report has the errors
+// of single items.
+func (r *runner) apply(ctx context.Context) (*Report, error) {
+	report := &Report{}
+	p, err := r.newPlanner(ctx)
+	if err != nil {
+		return report, err
+	}
+
+	items, err := p.plan()
+	if err != nil {
+		return report, err
+	}
+
+	hasWork := slices.ContainsFunc(items, (*item).hasWork)
+	if hasWork || p.record.exists {
+		replicas, err := r.prepareRecordTopic(ctx, p.cluster)
+		if err != nil {
+			return report, err
+		}
+		report.add(r.growRecordTopic(ctx, p.cluster, replicas))
+	}
+
+	if hasWork {
+		return report, r.applyWithLease(ctx, report)
+	}
+
+	for _, it := range items {
+		report.add(Result{Kind: it.kind, Name: it.name, Notes: it.notes}, it.err)
+	}
+	return report, nil
+}
+
+func (r *runner) applyWithLease(ctx context.Context, report *Report) error {
+	defer r.releaseLease(ctx)
+	err := r.lease.acquire(ctx, r.leaseWaitMax, sync.OnceFunc(func() {
+		r.warn(fmt.Sprintf("waiting for another run of mrctl apply; if it was killed, this takes %v",
+			leaseTakeoverDelay))
+	}))
+	if err != nil {
+		return err
+	}
+
+	// Plan again, because another run may have finished in the meantime.
+	p, err := r.newPlanner(ctx)
+	if err != nil {
+		return err
+	}
+
+	items, err := p.plan()
+	if err != nil {
+		return err
+	}
+
+	if err := r.storeEntriesWithoutSteps(ctx, p.record, items); err != nil {
+		return err
+	}
+	return r.executeAll(ctx, items, report)
+}
+
+func (r *runner) releaseLease(ctx context.Context) {
+	if r.hasRequestInDoubt || r.lease.renewedAt.IsZero() {
+		return
+	}
+	if err := r.lease.release(ctx); err != nil {
+		r.warn(fmt.Sprintf("warning: the next run will wait for %v: %v", leaseTakeoverDelay, err))
+	}
+}
+
+// storeEntriesWithoutSteps stores the entries that need no change to the cluster, and then the
+// header of a new record.
+func (r *runner) storeEntriesWithoutSteps(ctx context.Context, record *record, items []*item) error {
+	var writes []keyValue
+	for _, it := range items {
+		if len(it.steps) == 0 && it.hasWork() {
+			writes = append(writes, keyValue{entryKey(r.Name, it.kind, it.name), it.final})
+		}
+	}
+
+	if !record.exists {
+		writes = append(writes, keyValue{headerKey(r.Name), encodeEntry(&recordHeader{Format: recordFormat})})
+	}
+	return r.lease.put(ctx, writes...)
+}
+
+// executeAll executes the items and adds them to the report. It stops if the record cannot be
+// written. Users are changed one at a time, because the cluster serializes those changes anyway.
+func (r *runner) executeAll(ctx context.Context, items []*item, report *Report) error {
+	results := make([]Result, len(items))
+	recordErrs := make([]error, len(items))
+	slots := make(chan struct{}, concurrentTopicsMax)
+	var hasStopped atomic.Bool
+	var topics sync.WaitGroup
+
+	for i, it := range items {
+		results[i] = Result{Kind: it.kind, Name: it.name, Notes: it.notes, err: it.err}
+		execute := func() {
+			if recordErrs[i] = r.execute(ctx, it, &results[i]); recordErrs[i] != nil {
+				hasStopped.Store(true)
+			}
+		}
+
+		switch {
+		case len(it.steps) == 0 || hasStopped.Load():
+		case it.kind == kindTopic:
+			slots <- struct{}{}
+			topics.Go(func() {
+				execute()
+				<-slots
+			})
+		default:
+			execute()
+		}
+	}
+	topics.Wait()
+
+	for _, result := range results {
+		report.add(result, result.err)
+	}
+	return cmp.Or(recordErrs...)
+}
+
+// execute runs the steps of an item, and stores their outcome in result. It returns an error only
+// if the record cannot be written.
+func (r *runner) execute(ctx context.Context, it *item, result *Result) error {
+	stored := it.previous
+	store := func(entry []byte) error {
+		if bytes.Equal(entry, stored) {
+			return nil
+		}
+		stored = entry
+		return r.lease.put(ctx, keyValue{entryKey(r.Name, it.kind, it.name), entry})
+	}
+
+	if err := store(it.intent); err != nil {
+		return err
+	}
+
+	for i, s := range it.steps {
+		result.err = r.lease.do(ctx, func(ctx context.Context) error { return s.run(ctx, r.client) })
+		switch {
+		case result.err == nil:
+			result.Changes = append(result.Changes, s.changes...)
+			continue
+		case i == 0 && hadNoEffect(result.err):
+			return store(it.previous)
+		case it.kind == kindUser && !hadNoEffect(result.err):
+			r.hasRequestInDoubt = true
+		}
+
+		_, err := r.lease.renew(ctx)
+		return cmp.Or(ctx.Err(), err)
+	}
+	return store(it.final)
+}
