@@ -2,12 +2,10 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -18,7 +16,6 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
@@ -31,6 +28,7 @@ type recoverOptions struct {
 	lostNodeIDs      []string
 	applyChanges     bool
 	outputFormat     string
+	stdin            io.Reader
 }
 
 func recoverCommand() *cobra.Command {
@@ -56,9 +54,10 @@ func recoverCommand() *cobra.Command {
 
 	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "the node's data `directory`")
 	cmd.Flags().StringVar(&o.reportOutputPath, "report", "",
-		"write a report of this node's replicas to `file`; pass that file to --reports on the other surviving nodes")
+		"write a report of this node's replicas to `file`; pass that file to --reports on the other surviving "+
+			"nodes; with -, print only the report")
 	cmd.Flags().StringSliceVar(&o.peerReportPaths, "reports", nil,
-		"report `files` written by the other surviving nodes, separated by commas")
+		"report `files` written by the other surviving nodes, separated by commas; - reads standard input")
 	cmd.Flags().StringSliceVar(&o.lostNodeIDs, "lost", nil,
 		"IDs of the `nodes` whose disks are permanently lost, such as 2,3; never start these nodes again")
 	cmd.Flags().BoolVar(&o.applyChanges, "apply", false,
@@ -70,6 +69,8 @@ func recoverCommand() *cobra.Command {
 		if err := cliutil.ExpandHomeInPaths(&o.dataDir, &o.reportOutputPath); err != nil {
 			return err
 		}
+
+		o.stdin = cmd.InOrStdin()
 		return o.run(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 	}
 	return cmd
@@ -83,6 +84,10 @@ func (o *recoverOptions) run(ctx context.Context, out, stderr io.Writer) error {
 	lost, err := parseNodeIDs(o.lostNodeIDs)
 	if err != nil {
 		return err
+	}
+
+	if o.reportOutputPath == standardStream {
+		return o.printReport(out)
 	}
 
 	r := &disasterRecovery{recoverOptions: o, out: out, reportPathByNode: map[raftcore.NodeID]string{}}
@@ -129,9 +134,9 @@ func (r *disasterRecovery) prepareRecoveryPlan(ctx context.Context, lostNodes []
 	}
 	defer func() { err = errors.Join(err, kv.Close()) }()
 
-	r.localRecoveryReport, err = recovery.BuildReport(kv, partition.Limits{})
+	r.localRecoveryReport, err = r.buildReport(kv)
 	if err != nil {
-		return &node.DataError{Reason: fmt.Sprintf("cannot read the replicas in data directory %s: %v", r.dataDir, err)}
+		return err
 	}
 
 	all, err := r.collectRecoveryReports()
@@ -166,73 +171,6 @@ func parseNodeIDs(words []string) (nodes []raftcore.NodeID, err error) {
 		}
 	}
 	return nodes, nil
-}
-
-// collectRecoveryReports returns the recovery reports of this node and of the nodes given in
-// --reports. A recovery report lists the replicas on a node's disk. If --report is set,
-// collectRecoveryReports also writes this node's report to that file.
-func (r *disasterRecovery) collectRecoveryReports() (reports []*recovery.Report, err error) {
-	ownJSON, err := json.Marshal(r.localRecoveryReport)
-	if err != nil {
-		return nil, err
-	}
-
-	if r.reportOutputPath != "" {
-		if err := os.WriteFile(r.reportOutputPath, append(ownJSON, '\n'), 0o600); err != nil {
-			return nil, err
-		}
-	}
-
-	reports = append(reports, r.localRecoveryReport)
-	for _, file := range r.peerReportPaths {
-		other, err := readRecoveryReport(file)
-		if err != nil {
-			return nil, err
-		}
-
-		if other.Node != r.localRecoveryReport.Node {
-			reports = append(reports, other)
-			r.reportPathByNode[other.Node] = file
-			continue
-		}
-
-		// A report of an earlier release has no transactions, so compare only its other fields.
-		if other.Transactions == nil {
-			other.Transactions = r.localRecoveryReport.Transactions
-		}
-
-		otherJSON, err := json.Marshal(other)
-		if err != nil {
-			return nil, err
-		}
-
-		if string(otherJSON) != string(ownJSON) {
-			return nil, &node.DataError{
-				Reason: fmt.Sprintf("the recovery report %s no longer matches the data of this node (node %d): "+
-					"write a new report with --report, and copy it to the other surviving nodes",
-					file, r.localRecoveryReport.Node),
-			}
-		}
-	}
-
-	return reports, nil
-}
-
-func readRecoveryReport(file string) (*recovery.Report, error) {
-	if err := cliutil.ExpandHomeInPaths(&file); err != nil {
-		return nil, err
-	}
-
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return nil, err
-	}
-
-	r := new(recovery.Report)
-	if err := json.Unmarshal(text, r); err != nil || r.ClusterID == "" || r.Node == 0 {
-		return nil, usageErrorf("%s is not a report written by multiraftd recover --report", file)
-	}
-	return r, nil
 }
 
 // applyRecoveryPlan writes the changes of the disaster recovery plan to this node's store in one

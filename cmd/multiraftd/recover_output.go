@@ -337,7 +337,11 @@ func (r *disasterRecovery) peerReportFilesFor(runOnNode raftcore.NodeID) (files 
 		if file == "" || runOnNode != r.localRecoveryReport.Node {
 			file = recoveryReportFileName(n.ID)
 		}
-		files = append(files, quote.Word(file))
+
+		// One file can hold the reports of several nodes.
+		if word := quote.Word(file); !slices.Contains(files, word) {
+			files = append(files, word)
+		}
 	}
 	return files
 }

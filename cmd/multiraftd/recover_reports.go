@@ -1,0 +1,153 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/recovery"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// standardStream stands for standard output in --report, and for standard input in --reports. It
+// lets reports pass through "kubectl exec" or ssh.
+const standardStream = "-"
+
+// buildReport returns the node's recovery report, which lists the replicas on its disk.
+func (o *recoverOptions) buildReport(kv store.KV) (*recovery.Report, error) {
+	report, err := recovery.BuildReport(kv, partition.Limits{})
+	if err != nil {
+		return nil, &node.DataError{
+			Reason: fmt.Sprintf("cannot read the replicas in data directory %s: %v", o.dataDir, err),
+		}
+	}
+	return report, nil
+}
+
+// printReport writes the node's recovery report to out, and nothing else.
+func (o *recoverOptions) printReport(out io.Writer) (err error) {
+	if o.applyChanges || len(o.peerReportPaths) > 0 || len(o.lostNodeIDs) > 0 {
+		return usageErrorf("--report - prints only the report: it cannot be combined with --reports, --lost or --apply")
+	}
+
+	kv, err := node.OpenOffline(o.dataDir, false)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, kv.Close()) }()
+
+	report, err := o.buildReport(kv)
+	if err != nil {
+		return err
+	}
+	return json.NewEncoder(out).Encode(report)
+}
+
+// collectRecoveryReports returns the recovery reports of this node and of the nodes given in
+// --reports. If --report is set, it also writes this node's report to that file.
+func (r *disasterRecovery) collectRecoveryReports() (reports []*recovery.Report, err error) {
+	ownJSON, err := json.Marshal(r.localRecoveryReport)
+	if err != nil {
+		return nil, err
+	}
+
+	if r.reportOutputPath != "" {
+		if err := os.WriteFile(r.reportOutputPath, append(ownJSON, '\n'), 0o600); err != nil {
+			return nil, err
+		}
+	}
+
+	reports = append(reports, r.localRecoveryReport)
+	for _, file := range r.peerReportPaths {
+		others, err := r.readRecoveryReports(file)
+		if err != nil {
+			return nil, err
+		}
+
+		for _, other := range others {
+			if other.Node != r.localRecoveryReport.Node {
+				reports = append(reports, other)
+				r.reportPathByNode[other.Node] = file
+			} else if err := r.checkOwnReport(other, ownJSON, file); err != nil {
+				return nil, err
+			}
+		}
+	}
+
+	return reports, nil
+}
+
+// checkOwnReport returns an error if a report of this node, read from file, is stale. currentJSON is
+// the encoding of the node's current report.
+func (r *disasterRecovery) checkOwnReport(report *recovery.Report, currentJSON []byte, file string) error {
+	// A report of an earlier release has no transactions, so compare only its other fields.
+	if report.Transactions == nil {
+		report.Transactions = r.localRecoveryReport.Transactions
+	}
+
+	reportJSON, err := json.Marshal(report)
+	if err != nil || bytes.Equal(reportJSON, currentJSON) {
+		return err
+	}
+
+	return &node.DataError{
+		Reason: fmt.Sprintf("the recovery report in %s no longer matches the data of this node (node %d): "+
+			"write a new report with --report, and copy it to the other surviving nodes",
+			describeReportFile(file), report.Node),
+	}
+}
+
+func describeReportFile(file string) string {
+	if file == standardStream {
+		return "standard input"
+	}
+	return file
+}
+
+func (o *recoverOptions) readRecoveryReports(file string) ([]*recovery.Report, error) {
+	if file == standardStream {
+		return decodeRecoveryReports(o.stdin, file)
+	}
+	if err := cliutil.ExpandHomeInPaths(&file); err != nil {
+		return nil, err
+	}
+
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	return decodeRecoveryReports(bytes.NewReader(text), file)
+}
+
+// decodeRecoveryReports decodes one or more concatenated reports. It accepts a byte order mark and
+// UTF-16, which PowerShell writes when it redirects output to a file.
+func decodeRecoveryReports(in io.Reader, file string) (reports []*recovery.Report, err error) {
+	decoder := json.NewDecoder(transform.NewReader(in, unicode.BOMOverride(transform.Nop)))
+	for {
+		report := new(recovery.Report)
+		err := decoder.Decode(report)
+		switch {
+		case errors.Is(err, io.EOF) && len(reports) > 0:
+			return reports, nil
+		case errors.Is(err, io.EOF):
+			return nil, usageErrorf("%s is empty: want a report written by multiraftd recover --report",
+				describeReportFile(file))
+		case err != nil:
+			return nil, usageErrorf("%s is not a report written by multiraftd recover --report: %v",
+				describeReportFile(file), err)
+		case report.ClusterID == "" || report.Node == 0:
+			return nil, usageErrorf("%s is not a report written by multiraftd recover --report",
+				describeReportFile(file))
+		}
+		reports = append(reports, report)
+	}
+}
