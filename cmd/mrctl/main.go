@@ -19,6 +19,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cluster"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/consumer"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/kubernetes"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/records"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/security"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/topic"
@@ -132,6 +133,7 @@ stderr.`,
 		apply.NewCommand(o),
 		backup.NewCommand(o),
 		backup.NewRestoreCommand(o),
+		kubernetes.NewCommand(o),
 		trace.NewCommand(o),
 		security.NewCertCommand(o),
 		newVersionCommand(o),

@@ -308,7 +308,11 @@ var importRules = []importRule{
 			"raftcore raftcore/acl raftcore/compaction raftcore/metadata router/settings",
 		allowedTestImports: "node client/backup test/testkit/nodes",
 	},
-	// The mrctl subcommand packages share cli, flagvalue and output, and never import each other.
+	{
+		packagePattern: "cmd/mrctl/internal/kubernetes",
+		allowedImports: "cmd/mrctl/internal/apply cmd/mrctl/internal/cli cmd/internal/cliutil client proto/...",
+	},
+	// The other mrctl subcommand packages share cli, flagvalue and output, and never import each other.
 	{
 		packagePattern: "cmd/mrctl/internal/...",
 		allowedImports: "cmd/mrctl/internal/cli cmd/mrctl/internal/flagvalue cmd/mrctl/internal/output " +

@@ -1,0 +1,125 @@
+package kubernetes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/apply"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+)
+
+// checker runs "mrctl kubernetes check".
+type checker struct {
+	*cli.Options
+	target     scaleTarget
+	applyPath  string
+	recordName string
+}
+
+func newCheckCommand(o *cli.Options) *cobra.Command {
+	c := checker{Options: o}
+	cmd := &cobra.Command{
+		Use:   "check STATEFULSET --nodes N [--apply-file FILE]",
+		Short: "Check whether a Helm upgrade or rollback is safe; exit with code 10 if not",
+		Long: `Check whether a Helm upgrade or rollback is safe; exit with code 10 if not.
+
+The check fails if a pod numbered above --nodes holds a node that is not drained, or if
+"mrctl apply" would refuse a part of the file. If the cluster does not respond, the check
+fails only if the first such pod is running, or the file is invalid.`,
+		Example: cli.FormatExamples("mrctl kubernetes check multiraftd --nodes 3"),
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			c.target.setName = args[0]
+			return c.run(cmd)
+		},
+	}
+
+	cmd.Flags().IntVar(&c.target.pods, "nodes", 0, "`number` of pods after the change")
+	cmd.Flags().StringVar(&c.applyPath, "apply-file", "", "`file` that mrctl apply will get after the change")
+	cmd.Flags().StringVar(&c.recordName, "apply-name", apply.DefaultName, "`name` that mrctl apply will get as --name")
+	cliutil.RequireFlags(cmd, "nodes")
+	return cmd
+}
+
+func (c *checker) run(cmd *cobra.Command) (err error) {
+	if c.target.pods < 1 {
+		return cli.UsageError(errors.New("--nodes must be at least 1"))
+	}
+	if err := c.Validate(); err != nil {
+		return err
+	}
+
+	var file *apply.File
+	if c.applyPath != "" {
+		file, err = apply.Load(c.applyPath, cmd.InOrStdin())
+		if err != nil {
+			return err
+		}
+	}
+
+	problems := c.findProblems(cmd, file)
+	for _, p := range problems {
+		fmt.Fprintf(c.Stderr, "mrctl: %s\n", p)
+	}
+
+	if len(problems) > 0 {
+		return cli.ErrCheckFailed
+	}
+	return cmd.Context().Err()
+}
+
+// findProblems returns the reasons to refuse the change. file may be nil.
+func (c *checker) findProblems(cmd *cobra.Command, file *apply.File) (problems []string) {
+	var refusal error
+	if file != nil {
+		refusal = file.Check()
+	}
+
+	err := c.WithClient(cmd, func(ctx context.Context, conn *client.Client) error {
+		status, err := conn.ClusterStatus(ctx)
+		if err != nil {
+			return err
+		}
+
+		problems = c.target.findUndrainedNodes(ctx, conn, status.GetNodes())
+		if file != nil && refusal == nil {
+			refusal = c.dryRun(ctx, conn, file)
+		}
+		return nil
+	})
+
+	// The cluster may be new or broken, or the change may replace its credentials.
+	if err != nil {
+		fmt.Fprintf(c.Stderr, "mrctl: note: checking without the cluster: %v\n", err)
+		dialer := net.Dialer{Timeout: c.Timeout}
+		problems = append(problems, c.target.checkWithoutCluster(cmd.Context(), dialer.DialContext)...)
+	}
+
+	if refusal != nil {
+		problems = append(problems, strings.Split(refusal.Error(), "\n")...)
+	}
+	return problems
+}
+
+// dryRun returns an error if "mrctl apply" would refuse a part of the file. Any other failure must
+// not block an upgrade that may repair the cluster. The real run refuses the same changes.
+func (c *checker) dryRun(ctx context.Context, conn *client.Client, file *apply.File) error {
+	_, err := apply.DryRun(ctx, conn, file, apply.Options{
+		Name:      c.recordName,
+		LoginUser: c.Login.User,
+		NodeCount: uint32(c.target.pods),
+		Timeout:   c.Timeout,
+	})
+	if err != nil && !errors.Is(err, apply.ErrRefused) {
+		fmt.Fprintf(c.Stderr, "mrctl: note: cannot compare the topics and users with the cluster: %v\n", err)
+		return nil
+	}
+	return err
+}
