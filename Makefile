@@ -102,12 +102,12 @@ lint-cross: deps
 # proto/image.binpb is the compiled protobuf schema that deployed clients and nodes rely on, so gen
 # accepts only backward-compatible changes to it. To make a breaking change on purpose, delete the
 # file first and explain the change in the commit message.
-gen: deps ## regenerate the protobuf code, the wire format image, the gRPC handlers and the generated pages of docs/
+gen: deps ## regenerate the protobuf code, the wire format image, the gRPC handlers, the chart's schema and the generated pages of docs/
 	cd proto && $(BUF) lint
 	cd proto && if [ -e image.binpb ]; then $(BUF) breaking --against image.binpb; fi
 	cd proto && $(BUF) generate
 	cd proto && $(BUF) build --exclude-source-info -o image.binpb
-	go test ./router/internal/rpcs -run '^TestGenerated' -update
+	go test ./router/internal/rpcs ./cmd/multiraftd -run '^TestGenerated' -update
 	go test ./node ./cmd/multiraftd ./router/kafka ./test/kafka/diff -run '^TestThePageOn' -update
 
 gen-kubernetes: $(HELM) ## regenerate deploy/kubernetes from the Helm chart

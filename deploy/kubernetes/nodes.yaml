@@ -23,7 +23,6 @@ spec:
         app.kubernetes.io/component: founder
         app.kubernetes.io/name: multiraftd
       annotations:
-        checksum/config: 0a5afd8c42fbc24eda21ed1084d5d6b77087a2235bb54e8889823388f67da9de
         prometheus.io/port: "7090"
         prometheus.io/scrape: "true"
     spec:
@@ -41,11 +40,11 @@ spec:
           type: RuntimeDefault
       affinity:
         podAntiAffinity:
-          # Run one node per machine, so that a single machine failure cannot cause a loss of
-          # quorum.
           requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector: {matchLabels: {app.kubernetes.io/name: "multiraftd"}}
+          - labelSelector:
+              matchLabels:
+                app.kubernetes.io/name: multiraftd
+            topologyKey: kubernetes.io/hostname
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
@@ -54,9 +53,21 @@ spec:
       containers:
         - name: multiraftd
           image: "multiraftd"
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          # The settings are arguments, not a shared file, so that a pod keeps the settings of its
+          # revision when its container restarts. See docs/configuration.md.
           args:
             - start
-            - --config=/etc/multiraftd/multiraftd.yaml
+            - "--client-addr=:7070"
+            - "--data-dir=/data"
+            - "--http-addr=:7090"
+            - "--insecure=true"
+            - "--log-format=json"
+            - "--peer-addr=:7080"
+            - --rack=$(POD_ZONE)
             # Keep the process running, but not ready, after a storage failure. If it exited,
             # Kubernetes would restart the node on a disk that may have lost a write.
             - --on-storage-failure=stay
@@ -65,7 +76,6 @@ spec:
             # The listed pods create the cluster. Any other pod with an empty volume joins it.
             - --bootstrap=1=multiraftd-1.multiraftd-peers:7080,2=multiraftd-2.multiraftd-peers:7080,3=multiraftd-3.multiraftd-peers:7080
             - --bootstrap-or-join
-            - --rack=$(POD_ZONE)
             - --advertise-client=$(POD_NAME).multiraftd-peers.$(POD_NAMESPACE).svc:7070
             - --advertise-peer=$(POD_NAME).multiraftd-peers:7080
             - --kafka-addr=:9092
@@ -89,7 +99,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # A rolling update continues only when the restarted node's replicas have caught up.
+          # A rolling update or a drain continues only when this node's replicas have caught up.
           readinessProbe:
             httpGet: {path: /readyz/caught-up, port: http}
             periodSeconds: 2
@@ -104,20 +114,14 @@ spec:
             requests:
               cpu: "1"
               memory: 1Gi
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
-            - {name: config, mountPath: /etc/multiraftd, readOnly: true}
-      volumes:
-        - name: config
-          configMap: {name: "multiraftd"}
   # Keep volumes after a pod is deleted or scaled down, because they hold acknowledged records.
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   volumeClaimTemplates:
-    - metadata: {name: data}
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: {name: data}
       spec:
         accessModes: [ReadWriteOncePod]
         resources: {requests: {storage: 50Gi}}

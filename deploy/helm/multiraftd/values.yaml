@@ -1,6 +1,6 @@
 # docs/kubernetes.md explains these values. values.schema.json validates them.
 
-# Number of nodes. Drain a node before you lower this number.
+# Number of nodes. Lowering it is refused until the departing nodes are drained.
 nodes: 3
 
 # Name of the StatefulSet and the client Service, and prefix of all other names. The default is
@@ -10,6 +10,8 @@ fullnameOverride: ""
 image:
   repository: multiraftd
   tag: ""
+  # Always, IfNotPresent or Never. If it is empty, Kubernetes chooses by the tag.
+  pullPolicy: ""
   # Names of Secrets with registry credentials.
   pullSecrets: []
 
@@ -37,19 +39,31 @@ external:
 tls:
   # Secret with tls.crt, tls.key and ca.crt. Setting it enables TLS for clients and between nodes.
   existingSecret: ""
+  # Enable TLS with a certificate from cert-manager instead. Its Secret is named NAME-tls.
+  certManager:
+    enabled: false
+    # A CA or Vault issuer, such as {name: corporate, kind: ClusterIssuer}. If it is empty, the chart
+    # creates a CA of its own.
+    issuerRef: {}
+    # The highest node ID for which the certificate is valid. Every new volume uses up one ID.
+    nodeIDs: 200
 
 auth:
   # Enforce ACLs. This requires TLS, and takes full effect only on a new cluster.
   enabled: false
+  # "required" rejects clients without credentials, and "optional" gives them the ACLs of User:*. If
+  # it is empty, the cluster keeps its setting, which starts as optional.
+  authentication: ""
   # The super user. A password is the key `password` of an existing Secret.
   admin:
     name: admin
     existingSecret: ""
-  # Users that a Job creates if they do not exist.
+  # Users and their permissions. A permission that you remove is revoked.
   # Example: [{name: shop, existingSecret: shop, read: [orders], write: [orders], groups: [shop]}]
   users: []
 
-# Topics that a Job creates if they do not exist.
+# Topics to create or change. The chart never deletes a topic. A change that can delete records needs
+# `allowRecordDeletion: true` on the topic.
 # Example: [{name: orders, partitions: 12, replicas: 3, retention: 7d, config: {}}]
 topics: []
 
@@ -58,6 +72,9 @@ backup:
   schedule: "0 * * * *"
   # Number of restore points to keep.
   keep: 48
+  # Time after which a run is stopped, so that it cannot block the next one. It must exceed the
+  # duration of the first, full backup.
+  deadlineSeconds: 86400
   # Set either an object store location, such as s3://BUCKET/PATH, or a PersistentVolumeClaim.
   location: ""
   existingClaim: ""
@@ -66,6 +83,22 @@ backup:
   serviceAccountName: ""
   # Additional flags for `mrctl backup`, such as --s3-role.
   extraArgs: []
+
+# Run `mrctl restore` once, from the location and with the credentials under `backup`. Meanwhile, the
+# chart takes no backups and does not apply `topics` and `auth.users`.
+restore:
+  enabled: false
+  # Additional flags for `mrctl restore`, such as --topic=orders.
+  extraArgs: []
+
+# Disaster recovery.
+recovery:
+  # Numbers of the pods whose volumes survived. Setting it stops all nodes, and mounts each of these
+  # volumes in an idle pod named NAME-recovery-NUMBER.
+  pods: []
+  # Numbers of the pods through which a pod on an empty volume joins. Setting it keeps the first three
+  # pods from creating a new cluster when all their volumes are empty.
+  joinPods: []
 
 serviceMonitor:
   # Create a ServiceMonitor for the Prometheus Operator.
@@ -83,14 +116,22 @@ networkPolicy:
 zones:
   # Leave pods pending unless they can be spread evenly over at least three zones.
   required: false
+  # Label of the machine to use as the node's rack, such as topology.kubernetes.io/zone. Setting it
+  # creates a ClusterRole. If it is empty, nodes have a rack only on Kubernetes 1.35 and later.
+  nodeLabel: ""
 
 rollout:
   # With OnDelete, a pod is updated only when you delete it.
   strategy: RollingUpdate
   # How long a terminating pod keeps running while a Raft group needs it for a quorum.
   shutdownWaitSeconds: 300
+  # Check the settings, topics and number of nodes in a hook Job, before anything changes.
+  check: true
+  # If no pod is ready after an upgrade or rollback, replace all outdated pods together. This creates
+  # a Role.
+  replaceStuckPods: true
 
-# Kubernetes does not allow changes to these values after the installation.
+# Kubernetes rejects changes to these values. docs/kubernetes.md explains how to enlarge the volumes.
 storage:
   size: 50Gi
   className: ""
@@ -106,6 +147,24 @@ resources:
 podAnnotations: {}
 podLabels: {}
 priorityClassName: ""
+# Added to the rule of onePodPerMachine.
+affinity: {}
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# The nodes' service account. By default, they use the namespace's and mount no token.
+serviceAccount:
+  create: false
+  # An existing account, or the name of the account to create.
+  name: ""
+  annotations: {}
+
+# All Jobs.
+jobs:
+  # If it is empty, each container requests 100m of CPU and 128Mi of memory, and is limited to 1Gi.
+  resources: {}
+  podAnnotations: {}
 
 # These apply to the nodes and the Jobs.
 nodeSelector: {}

@@ -173,7 +173,7 @@ func (p *localPods) command(ctx context.Context, name string, c container) *exec
 	localize := func(s string) string {
 		s = p.substituteLocalAddrs(name, s)
 		for _, m := range c.mounts {
-			s = regexp.MustCompile(`(^|[= ])`+m.path+`\b`).ReplaceAllString(s, "${1}"+p.volumeDir(m.volume))
+			s = regexp.MustCompile(`(^|[= "])`+m.path+`\b`).ReplaceAllString(s, "${1}"+p.volumeDir(m.volume))
 		}
 		return s
 	}
@@ -181,7 +181,7 @@ func (p *localPods) command(ctx context.Context, name string, c container) *exec
 	for _, m := range c.mounts {
 		must(p.t, os.MkdirAll(p.volumeDir(m.volume), 0o700))
 		for file, text := range m.files {
-			if filepath.Ext(file) == ".yaml" {
+			if ext := filepath.Ext(file); ext == ".yaml" || ext == ".json" {
 				text = localize(text)
 			}
 			must(p.t, os.WriteFile(filepath.Join(p.volumeDir(m.volume), file), []byte(text), 0o600))

@@ -18,7 +18,11 @@ import (
 
 // kubernetesObject holds the fields of a Kubernetes object that the tests need.
 type kubernetesObject struct {
-	Kind string
+	Kind     string
+	Metadata struct {
+		Name   string
+		Labels map[string]string
+	}
 	Spec struct {
 		Replicas    int
 		Template    podTemplate
@@ -30,7 +34,8 @@ type kubernetesObject struct {
 }
 
 type podTemplate struct {
-	Spec struct {
+	Metadata struct{ Annotations map[string]string }
+	Spec     struct {
 		InitContainers []containerSpec `yaml:"initContainers"`
 		Containers     []containerSpec
 		Volumes        []volumeSpec
@@ -42,9 +47,7 @@ type containerSpec struct {
 	Env           []struct {
 		Name, Value string
 		ValueFrom   struct {
-			FieldRef struct {
-				FieldPath string `yaml:"fieldPath"`
-			} `yaml:"fieldRef"`
+			FieldRef fieldRef `yaml:"fieldRef"`
 		} `yaml:"valueFrom"`
 	}
 	VolumeMounts []struct {
@@ -57,18 +60,34 @@ type containerSpec struct {
 }
 
 type volumeSpec struct {
-	Name      string
-	ConfigMap *struct{} `yaml:"configMap"`
-	Secret    struct {
-		SecretName string `yaml:"secretName"`
-		Items      []struct{ Key, Path string }
-	}
+	Name        string
+	ConfigMap   *struct{ Name string } `yaml:"configMap"`
+	Secret      secretSpec
+	Projected   struct{ Sources []struct{ Secret secretSpec } }
+	DownwardAPI struct {
+		Items []struct {
+			Path     string
+			FieldRef fieldRef `yaml:"fieldRef"`
+		}
+	} `yaml:"downwardAPI"`
+}
+
+type fieldRef struct {
+	FieldPath string `yaml:"fieldPath"`
+}
+
+// secretSpec is a Secret volume, which sets SecretName, or a projected Secret, which sets Name.
+type secretSpec struct {
+	SecretName string `yaml:"secretName"`
+	Name       string
+	Items      []struct{ Key, Path string }
 }
 
 // helmRelease runs the Helm release "multiraftd" in the namespace "logs" as local processes.
 type helmRelease struct {
 	*localPods
-	objectByKind map[string]kubernetesObject
+	objectByKind map[string]kubernetesObject  // the only Job that it holds is the setup Job
+	configMaps   map[string]map[string]string // files of each ConfigMap
 	secrets      map[string]map[string]string // files of each Secret
 }
 
@@ -99,6 +118,7 @@ func (r *helmRelease) renderChart(ctx context.Context, flags ...string) {
 	text, err := runWithStdin(exec.CommandContext(ctx, cmp.Or(os.Getenv("HELM"), "helm"), args...), "")
 	must(r.t, err)
 	r.objectByKind = map[string]kubernetesObject{}
+	r.configMaps = map[string]map[string]string{}
 
 	for d := yaml.NewDecoder(strings.NewReader(text)); ; {
 		var o kubernetesObject
@@ -106,7 +126,13 @@ func (r *helmRelease) renderChart(ctx context.Context, flags ...string) {
 			return
 		}
 		must(r.t, err)
-		r.objectByKind[o.Kind] = o
+
+		if o.Kind == "ConfigMap" {
+			r.configMaps[o.Metadata.Name] = o.Data
+		}
+		if o.Kind != "Job" || o.Metadata.Labels["app.kubernetes.io/component"] == "setup" {
+			r.objectByKind[o.Kind] = o
+		}
 	}
 }
 
@@ -146,7 +172,7 @@ func (r *helmRelease) resolveContainer(pod, zone string, template podTemplate, s
 
 	files := map[string]map[string]string{}
 	for _, v := range template.Spec.Volumes {
-		files[v.Name] = r.volumeFiles(v)
+		files[v.Name] = r.volumeFiles(v, template)
 	}
 
 	for _, m := range spec.VolumeMounts {
@@ -155,19 +181,34 @@ func (r *helmRelease) resolveContainer(pod, zone string, template podTemplate, s
 	return c
 }
 
-func (r *helmRelease) volumeFiles(v volumeSpec) map[string]string {
+func (r *helmRelease) volumeFiles(v volumeSpec, template podTemplate) map[string]string {
 	if v.ConfigMap != nil {
-		return r.objectByKind["ConfigMap"].Data
+		return r.configMaps[v.ConfigMap.Name]
 	}
 
-	files := maps.Clone(r.secrets[v.Secret.SecretName])
-	if len(v.Secret.Items) > 0 {
-		clear(files)
-		for _, item := range v.Secret.Items {
-			files[item.Path] = r.secrets[v.Secret.SecretName][item.Key]
-		}
+	files := r.secretFiles(v.Secret)
+	for _, source := range v.Projected.Sources {
+		maps.Copy(files, r.secretFiles(source.Secret))
 	}
 
+	for _, item := range v.DownwardAPI.Items {
+		key := strings.TrimSuffix(strings.TrimPrefix(item.FieldRef.FieldPath, "metadata.annotations['"), "']")
+		files[item.Path] = template.Metadata.Annotations[key]
+	}
+
+	return files
+}
+
+func (r *helmRelease) secretFiles(s secretSpec) map[string]string {
+	secret := r.secrets[cmp.Or(s.SecretName, s.Name)]
+	files := map[string]string{}
+	if len(s.Items) == 0 {
+		maps.Copy(files, secret)
+	}
+
+	for _, item := range s.Items {
+		files[item.Path] = secret[item.Key]
+	}
 	return files
 }
 

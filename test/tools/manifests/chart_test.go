@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
-	"sigs.k8s.io/yaml"
 )
 
 const (
@@ -24,9 +24,11 @@ const (
 
 var update = flag.Bool("update", false, "regenerate deploy/kubernetes from the chart")
 
+func helmPath() string { return cmp.Or(os.Getenv("HELM"), "helm") }
+
 func runHelm(t *testing.T, args ...string) ([]byte, error) {
 	var stderr bytes.Buffer
-	cmd := exec.CommandContext(t.Context(), cmp.Or(os.Getenv("HELM"), "helm"), append(args, oldestKubernetesFlag)...)
+	cmd := exec.CommandContext(t.Context(), helmPath(), append(args, oldestKubernetesFlag)...)
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
@@ -47,7 +49,8 @@ func renderChart(t *testing.T, args ...string) *manifestObjects {
 }
 
 func TestManifestsMatchChart(t *testing.T) {
-	text, err := runHelm(t, "template", "multiraftd", chartDir)
+	// Jobs are left out, because "kubectl apply" cannot change them.
+	text, err := runHelm(t, "template", "multiraftd", chartDir, "--set=rollout.check=false,rollout.replaceStuckPods=false")
 	must(t, err)
 	files := map[string]string{}
 	for _, doc := range strings.Split(string(text), "---\n# Source: multiraftd/templates/")[1:] {
@@ -58,6 +61,9 @@ func TestManifestsMatchChart(t *testing.T) {
 		}
 		files[name] += separator + strings.TrimSpace(body) + "\n"
 	}
+
+	// "kubectl apply" keeps an existing ConfigMap for the pods that still read it.
+	delete(files, "old-config.yaml")
 
 	for name, want := range files {
 		path := filepath.Join(kubernetesDir, name)
@@ -94,11 +100,21 @@ func TestChartIsValidForEachSetOfValues(t *testing.T) {
 	}
 }
 
+// jobsOf returns the Jobs that have the given component label.
+func (c *manifestObjects) jobsOf(component string) (jobs []*batchv1.Job) {
+	for _, job := range c.jobs {
+		if job.Labels["app.kubernetes.io/component"] == component {
+			jobs = append(jobs, job)
+		}
+	}
+	return jobs
+}
+
 func TestChartRendersOptionalObjects(t *testing.T) {
 	c := renderChart(t, "log", chartDir, "--values", valuesDir+"/secure.yaml")
-	if len(c.jobs) != 1 || len(c.cronJobs) != 1 || len(c.serviceMonitors) != 1 {
-		t.Fatalf("secure.yaml rendered %d Jobs, %d CronJobs and %d ServiceMonitors, want 1 each",
-			len(c.jobs), len(c.cronJobs), len(c.serviceMonitors))
+	if len(c.jobsOf("setup")) != 1 || len(c.cronJobs) != 1 || len(c.serviceMonitors) != 1 {
+		t.Fatalf("secure.yaml rendered %d setup Jobs, %d CronJobs and %d ServiceMonitors, want 1 each",
+			len(c.jobsOf("setup")), len(c.cronJobs), len(c.serviceMonitors))
 	}
 
 	spread := c.statefulSets[0].Spec.Template.Spec.TopologySpreadConstraints[0]
@@ -106,25 +122,99 @@ func TestChartRendersOptionalObjects(t *testing.T) {
 		t.Errorf("topology spread constraint with zones.required = %+v, want DoNotSchedule", spread)
 	}
 
-	same := renderChart(t, "log", chartDir, "--values", valuesDir+"/secure.yaml")
-	changed := renderChart(t, "log", chartDir, "--values", valuesDir+"/secure.yaml", "--set=topics[0].name=other")
-	if name := c.jobs[0].Name; name != same.jobs[0].Name || name == changed.jobs[0].Name {
-		t.Errorf(
-			"Job %s is named %s with the same values and %s with another topic, "+
-				"want a new name only for the latter", name, same.jobs[0].Name, changed.jobs[0].Name)
-	}
-
 	c = renderChart(t, "log", chartDir, "--values", valuesDir+"/customized.yaml")
 	if len(c.services) != 4 || c.services[1].Spec.Ports[0].NodePort != 30002 {
 		t.Errorf("customized.yaml rendered the Services %v, want 4, the second with node port 30002", c.services)
 	}
 
-	var settings map[string]any
-	must(t, yaml.UnmarshalStrict([]byte(c.configMaps[0].Data["no-2.yaml"]), &settings))
-	if settings["oauth-issuer"] != "a\n---\nb: c" ||
-		settings["advertise-kafka"] != "no-2.no-peers.default.svc:9092,192.0.2.1:30002" {
-		t.Errorf("settings of pod 2 = %v, want the multi-line oauth-issuer intact, and its internal and external "+
-			"address in advertise-kafka", settings)
+	set := c.statefulSets[0]
+	for flag, want := range map[string]string{
+		"--oauth-issuer":           "a\n---\nb: $$(c)",
+		"--client-connections-max": "1000000",
+		"--trace-ratio":            "0.25",
+		"--kafka-auto-create":      "false",
+	} {
+		if got := flagValue(set, flag); got != want {
+			t.Errorf("customized.yaml rendered %s=%q, want %q", flag, got, want)
+		}
+	}
+
+	const wantConfig = `advertise-kafka: "no-2.no-peers.default.svc:9092,192.0.2.1:30002"`
+	if got := set.Spec.Template.Annotations["multiraftd/config-2"]; got != wantConfig {
+		t.Errorf("configuration of pod 2 = %s, want %s", got, wantConfig)
+	}
+
+	affinity := set.Spec.Template.Spec.Affinity
+	if affinity.NodeAffinity == nil || len(affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution) != 2 {
+		t.Errorf("affinity = %v, want the rules of the values and the rule of onePodPerMachine", affinity)
+	}
+}
+
+// Kubernetes rejects a change to a Job's pod template, so every such change must rename the Job. An
+// upgrade without a change must not run a Job again.
+func TestChartRenamesChangedJobs(t *testing.T) {
+	render := func(flags ...string) *manifestObjects {
+		return renderChart(t, append([]string{"log", chartDir, "--values", valuesDir + "/secure.yaml"}, flags...)...)
+	}
+	before := render()
+
+	for value, want := range map[string]string{
+		"nodes=6":                            "",
+		"topics[0].name=other":               "setup",
+		"auth.authentication=required":       "setup",
+		"settings.replace-after=10m":         "rollout",
+		"jobs.podAnnotations.a=b":            "rollout setup",
+		"jobs.resources.limits.memory=100Mi": "rollout setup",
+		"image.tag=other":                    "rollout setup",
+	} {
+		after := render("--set", value)
+		var renamed []string
+		for _, component := range []string{"rollout", "setup"} {
+			if before.jobsOf(component)[0].Name != after.jobsOf(component)[0].Name {
+				renamed = append(renamed, component)
+			}
+		}
+
+		if got := strings.Join(renamed, " "); got != want {
+			t.Errorf("--set %s renamed the Jobs %q, want %q", value, got, want)
+		}
+	}
+}
+
+// "helm upgrade --reuse-values" renders the chart without the values that an earlier chart lacked.
+func TestChartNeedsNoNewValues(t *testing.T) {
+	flags := []string{"template", "log", chartDir, "--values", valuesDir + "/secure.yaml"}
+	want, err := runHelm(t, flags...)
+	must(t, err)
+
+	for key := range strings.FieldsSeq(`image.pullPolicy tls.certManager auth.authentication backup.deadlineSeconds
+		restore recovery zones.nodeLabel rollout.check rollout.replaceStuckPods affinity extraEnv extraVolumes
+		extraVolumeMounts serviceAccount jobs`) {
+		flags = append(flags, "--set="+key+"=null")
+	}
+
+	got, err := runHelm(t, flags...)
+	must(t, err)
+	if !bytes.Equal(got, want) {
+		t.Errorf("without the new values, the chart rendered\n%s\nwant\n%s", got, want)
+	}
+}
+
+func TestChartNotesWarnAboutOpenExternalAccess(t *testing.T) {
+	const auth = "auth.enabled=true,auth.admin.existingSecret=a"
+	for values, wantWarning := range map[string]bool{
+		"nodes=3":                              true,
+		auth:                                   true,
+		auth + ",auth.authentication=optional": true,
+		auth + ",auth.authentication=required": false,
+		auth + ",external.enabled=false":       false,
+	} {
+		// Only an installation prints the notes. It takes no --kube-version.
+		out, err := exec.CommandContext(t.Context(), helmPath(), "install", "log", chartDir, "--dry-run=client",
+			"--values", valuesDir+"/external.yaml", "--set", values).CombinedOutput()
+		if err != nil || bytes.Contains(out, []byte("WARNING: external access")) != wantWarning {
+			t.Errorf("helm install --set %s = %v\n%s\nwant a warning: %t", values, err, out, wantWarning)
+		}
 	}
 }
 
@@ -170,6 +260,9 @@ func TestChartRejectsInvalidValues(t *testing.T) {
 		"replicas=3":                      schemaError,
 		"tls.secret=a":                    schemaError,
 		"settings.data-dir=/tmp":          schemaError,
+		"settings.replace-afer=10m":       schemaError,
+		"auth.authentication=yes":         schemaError,
+		"recovery.pods[0]=0":              schemaError,
 		"storage.size=50":                 schemaError,
 		"fullnameOverride=Not_DNS":        schemaError,
 		"topics[0].name=a b":              schemaError,
@@ -179,11 +272,15 @@ func TestChartRejectsInvalidValues(t *testing.T) {
 
 		"auth.enabled=true": "requires tls.existingSecret",
 		"auth.users[0].name=a,auth.users[0].existingSecret=a": "requires auth.enabled",
-		"backup.enabled=true":                   "exactly one of",
-		"topics[0].name=a,topics[0].replicas=4": "more replicas",
-		oneAddress:                              "one address for each",
-		oneAddress + ",nodes=1":                 "without TLS",
-		oneAddress + ",kafka.enabled=false":     "requires kafka.enabled",
+		"auth.authentication=required":                        "requires auth.enabled",
+		"recovery.pods[0]=4":                                  "lists pod 4",
+		"restore.enabled=true":                                "exactly one of",
+		"tls.existingSecret=a,tls.certManager.enabled=true":   "only one of",
+		"backup.enabled=true":                                 "exactly one of",
+		"topics[0].name=a,topics[0].replicas=4":               "more replicas",
+		oneAddress:                                            "one address for each",
+		oneAddress + ",nodes=1":                               "without TLS",
+		oneAddress + ",kafka.enabled=false":                   "requires kafka.enabled",
 		oneAddress + ",nodes=2,external.addresses[1].host=a,external.addresses[1].port=9094": "twice",
 	} {
 		_, err := runHelm(t, "template", "log", chartDir, "--set", values)

@@ -15,12 +15,14 @@ import (
 	"testing"
 	"time"
 
+	certmanagerv1 "github.com/cert-manager/cert-manager/pkg/apis/certmanager/v1"
 	monitoringv1 "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/intstr"
@@ -49,6 +51,7 @@ type manifestObjects struct {
 	jobs              []*batchv1.Job
 	cronJobs          []*batchv1.CronJob
 	serviceMonitors   []*monitoringv1.ServiceMonitor
+	pods              []*corev1.Pod
 }
 
 // decodeObject decodes one object into c. It rejects unknown and duplicate fields.
@@ -57,7 +60,12 @@ func (c *manifestObjects) decodeObject(doc []byte) error {
 	if err := yaml.Unmarshal(doc, &kind); err != nil {
 		return err
 	}
-	if problems := validation.IsDNS1035Label(kind.Name); len(problems) > 0 {
+
+	checkName := validation.IsDNS1035Label
+	if strings.HasPrefix(kind.Kind, "ClusterRole") {
+		checkName = validation.IsDNS1123Subdomain
+	}
+	if problems := checkName(kind.Name); len(problems) > 0 {
 		return fmt.Errorf("%s %q: %v", kind.Kind, kind.Name, problems)
 	}
 
@@ -78,6 +86,22 @@ func (c *manifestObjects) decodeObject(doc []byte) error {
 		return decodeAndAppend(doc, &c.cronJobs)
 	case "monitoring.coreos.com/v1 ServiceMonitor":
 		return decodeAndAppend(doc, &c.serviceMonitors)
+	case "v1 Pod":
+		return decodeAndAppend(doc, &c.pods)
+	case "v1 ServiceAccount":
+		return decodeAndAppend(doc, new([]*corev1.ServiceAccount))
+	case "rbac.authorization.k8s.io/v1 Role":
+		return decodeAndAppend(doc, new([]*rbacv1.Role))
+	case "rbac.authorization.k8s.io/v1 RoleBinding":
+		return decodeAndAppend(doc, new([]*rbacv1.RoleBinding))
+	case "rbac.authorization.k8s.io/v1 ClusterRole":
+		return decodeAndAppend(doc, new([]*rbacv1.ClusterRole))
+	case "rbac.authorization.k8s.io/v1 ClusterRoleBinding":
+		return decodeAndAppend(doc, new([]*rbacv1.ClusterRoleBinding))
+	case "cert-manager.io/v1 Certificate":
+		return decodeAndAppend(doc, new([]*certmanagerv1.Certificate))
+	case "cert-manager.io/v1 Issuer":
+		return decodeAndAppend(doc, new([]*certmanagerv1.Issuer))
 	}
 
 	return fmt.Errorf("no type for %+v", kind.TypeMeta)
@@ -135,11 +159,8 @@ func loadManifests(t *testing.T) *manifestObjects {
 		c.decodeDocuments(t, text)
 	}
 
-	if len(c.statefulSets) != 1 || len(c.services) != 2 || len(c.configMaps) != 1 || len(c.disruptionBudgets) != 1 ||
-		len(c.networkPolicies) != 1 {
-		t.Fatalf(
-			"manifests = %+v, want 1 StatefulSet, 2 Services, 1 ConfigMap, "+
-				"1 PodDisruptionBudget and 1 NetworkPolicy", c)
+	if len(c.statefulSets) != 1 || len(c.services) != 2 || len(c.disruptionBudgets) != 1 || len(c.networkPolicies) != 1 {
+		t.Fatalf("manifests = %+v, want 1 StatefulSet, 2 Services, 1 PodDisruptionBudget and 1 NetworkPolicy", c)
 	}
 
 	return c
@@ -166,7 +187,10 @@ serviceName: multiraftd-peers
 podManagementPolicy: Parallel
 selector: {matchLabels: {app.kubernetes.io/name: multiraftd, app.kubernetes.io/component: founder}}
 volumeClaimTemplates:
-  - {metadata: {name: data}, spec: {accessModes: [ReadWriteOncePod], resources: {requests: {storage: 50Gi}}}}
+  - apiVersion: v1 # The API server adds this field and the next one if they are missing.
+    kind: PersistentVolumeClaim
+    metadata: {name: data}
+    spec: {accessModes: [ReadWriteOncePod], resources: {requests: {storage: 50Gi}}}
 `), &want))
 
 	got := appsv1.StatefulSetSpec{
@@ -210,7 +234,7 @@ func (c *manifestObjects) check(t *testing.T) {
 	checkSelectorMatchesPods(t, parseSelector(t, set.Spec.Selector), set)
 	checkSelectorMatchesPods(t, parseSelector(t, c.disruptionBudgets[0].Spec.Selector), set)
 	c.checkNetwork(t, set)
-	c.checkConfigFiles(t, set)
+	c.checkConfigMaps(t, set)
 	c.checkShutdown(t, set)
 	checkPod(t, set.Spec.Template.Spec, "data")
 
@@ -221,6 +245,10 @@ func (c *manifestObjects) check(t *testing.T) {
 
 	for _, job := range c.cronJobs {
 		jobPods = append(jobPods, job.Spec.JobTemplate.Spec.Template)
+	}
+
+	for _, pod := range c.pods {
+		jobPods = append(jobPods, corev1.PodTemplateSpec{ObjectMeta: pod.ObjectMeta, Spec: pod.Spec})
 	}
 
 	for _, pod := range jobPods {
@@ -298,16 +326,23 @@ func flagValue(set *appsv1.StatefulSet, flag string) string {
 	return ""
 }
 
-// checkConfigFiles verifies that the ConfigMap has a configuration file for every pod.
-func (c *manifestObjects) checkConfigFiles(t *testing.T, set *appsv1.StatefulSet) {
+// checkConfigMaps verifies that only Jobs read the release's ConfigMaps. A node that read one would
+// get the settings of a later revision when its container restarts.
+func (c *manifestObjects) checkConfigMaps(t *testing.T, set *appsv1.StatefulSet) {
 	t.Helper()
-	for i := range *set.Spec.Replicas {
-		file := strings.ReplaceAll(filepath.Base(flagValue(set, "--config")), "$(POD_NAME)",
-			fmt.Sprint(set.Name, "-", i+1))
-		var settings map[string]any
-		must(t, yaml.UnmarshalStrict([]byte(c.configMaps[0].Data[file]), &settings))
-		if settings["data-dir"] != "/data" {
-			t.Errorf("ConfigMap file %s = %v, want data-dir /data", file, settings)
+	isRendered := func(v corev1.Volume) bool {
+		return v.ConfigMap != nil &&
+			slices.ContainsFunc(c.configMaps, func(m *corev1.ConfigMap) bool { return m.Name == v.ConfigMap.Name })
+	}
+	if slices.ContainsFunc(set.Spec.Template.Spec.Volumes, isRendered) {
+		t.Errorf("the nodes mount the volumes %v, want no ConfigMap of the release", set.Spec.Template.Spec.Volumes)
+	}
+
+	for _, job := range c.jobs {
+		for _, v := range job.Spec.Template.Spec.Volumes {
+			if v.ConfigMap != nil && !isRendered(v) {
+				t.Errorf("Job %s mounts the undefined ConfigMap %s", job.Name, v.ConfigMap.Name)
+			}
 		}
 	}
 }
@@ -347,6 +382,10 @@ func checkPod(t *testing.T, pod corev1.PodSpec, claims ...string) {
 			t.Errorf("container %s has security contexts %+v and %+v, want non-root, no privilege escalation, "+
 				"a read-only root, no capabilities and no service account token",
 				container.Name, pod.SecurityContext, own)
+		}
+
+		if container.Resources.Limits.Memory().IsZero() {
+			t.Errorf("container %s has no memory limit, which a namespace with a quota requires", container.Name)
 		}
 
 		for _, m := range container.VolumeMounts {

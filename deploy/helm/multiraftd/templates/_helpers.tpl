@@ -1,3 +1,8 @@
+{{/*
+"helm upgrade --reuse-values" does not apply the defaults of values.yaml. The templates must therefore
+work without any value that chart 0.1.0 lacked, which the form (.Values.a).b allows.
+*/}}
+
 {{/* The name of the StatefulSet. 45 characters leave room for the suffix of the CronJob. */}}
 {{- define "multiraftd.name" -}}
 {{- $name := .Release.Name -}}
@@ -10,8 +15,15 @@
 app.kubernetes.io/name: {{ include "multiraftd.name" . | quote }}
 {{- end -}}
 
-{{- define "multiraftd.image" -}}
-{{ list .Values.image.repository .Values.image.tag | compact | join ":" | quote }}
+{{/* The Secret with the nodes' certificate, or nothing if TLS is off. */}}
+{{- define "multiraftd.tlsSecret" -}}
+{{- if (.Values.tls.certManager).enabled }}{{ include "multiraftd.name" . }}-tls{{ else }}{{ .Values.tls.existingSecret }}{{ end -}}
+{{- end -}}
+
+{{/* The service account of the nodes, or nothing for the namespace's default. */}}
+{{- define "multiraftd.serviceAccount" -}}
+{{- if (.Values.serviceAccount).name }}{{ .Values.serviceAccount.name }}
+{{- else if or (.Values.serviceAccount).create .Values.zones.nodeLabel }}{{ include "multiraftd.name" . }}{{ end -}}
 {{- end -}}
 
 {{/* Quotes a container argument or variable, and keeps Kubernetes from expanding $(NAME) in it. */}}
@@ -19,50 +31,27 @@ app.kubernetes.io/name: {{ include "multiraftd.name" . | quote }}
 {{ . | replace "$" "$$" | quote }}
 {{- end -}}
 
-{{/* Rejects combinations of values. The schema's messages for these would be hard to read. */}}
-{{- define "multiraftd.validate" -}}
-{{- $v := .Values -}}
-{{- if and $v.auth.enabled (not (and $v.tls.existingSecret $v.auth.admin.existingSecret)) -}}
-{{- fail "auth.enabled requires tls.existingSecret and auth.admin.existingSecret" -}}
-{{- end -}}
-{{- if and $v.auth.users (not $v.auth.enabled) -}}
-{{- fail "auth.users requires auth.enabled" -}}
-{{- end -}}
-{{- if $v.external.enabled -}}
-{{- if not $v.kafka.enabled -}}
-{{- fail "external.enabled requires kafka.enabled" -}}
-{{- end -}}
-{{- if lt (len $v.external.addresses) (int $v.nodes) -}}
-{{- fail (printf "external.addresses needs one address for each of the %d nodes" (int $v.nodes)) -}}
-{{- end -}}
-{{- $seen := dict -}}
-{{- range $v.external.addresses -}}
-{{- $address := printf "%s:%d" .host (int .port) -}}
-{{- if hasKey $seen $address -}}
-{{- fail (printf "external.addresses lists %s twice: Kafka clients must reach each node separately" $address) -}}
-{{- end -}}
-{{- $_ := set $seen $address true -}}
-{{- end -}}
-{{- if not (or $v.tls.existingSecret $v.external.insecure) -}}
-{{- fail "external.enabled without TLS gives every client full access: set tls.existingSecret or external.insecure" -}}
-{{- end -}}
-{{- end -}}
-{{- if and $v.backup.enabled (eq (empty $v.backup.location) (empty $v.backup.existingClaim)) -}}
-{{- fail "backup.enabled requires exactly one of backup.location and backup.existingClaim" -}}
-{{- end -}}
-{{- range $v.topics -}}
-{{- if gt (int .replicas) (int $v.nodes) -}}
-{{- fail (printf "topic %s has more replicas than the cluster has nodes" .name) -}}
-{{- end -}}
-{{- end -}}
-{{- end -}}
-
 {{/* The settings that all nodes share. */}}
 {{- define "multiraftd.settings" -}}
 {{- $s := dict "data-dir" "/data" "client-addr" ":7070" "peer-addr" ":7080" "http-addr" ":7090" "log-format" "json" -}}
-{{- if not .Values.tls.existingSecret }}{{ $_ := set $s "insecure" true }}{{ end -}}
+{{- if not (include "multiraftd.tlsSecret" .) }}{{ $_ := set $s "insecure" true }}{{ end -}}
 {{- range $key, $value := .Values.settings }}{{ $_ := set $s $key $value }}{{ end -}}
 {{- toYaml $s -}}
+{{- end -}}
+
+{{/* Turns a map of settings into container arguments. toJson prints 1000000, not 1e+06. */}}
+{{- define "multiraftd.flags" -}}
+{{- range $key, $value := . }}
+- {{ include "multiraftd.literal" (printf "--%s=%s" $key (ternary $value (toJson $value) (kindIs "string" $value))) }}
+{{- end }}
+{{- end -}}
+
+{{/* The advertised Kafka addresses of one pod with external access. The argument is [ROOT, INDEX]. */}}
+{{- define "multiraftd.advertiseKafka" -}}
+{{- $root := index . 0 -}}
+{{- $name := include "multiraftd.name" $root -}}
+{{- $address := index $root.Values.external.addresses (index . 1) -}}
+advertise-kafka: "{{ $name }}-{{ add1 (index . 1) }}.{{ $name }}-peers.{{ $root.Release.Namespace }}.svc:9092,{{ $address.host }}:{{ int $address.port }}"
 {{- end -}}
 
 {{/* The pod fields that the nodes and the Jobs share. */}}
@@ -86,7 +75,12 @@ tolerations: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end -}}
 
-{{- define "multiraftd.containerSecurity" -}}
+{{/* The fields that all containers share. */}}
+{{- define "multiraftd.containerDefaults" -}}
+image: {{ list .Values.image.repository .Values.image.tag | compact | join ":" | quote }}
+{{- with .Values.image.pullPolicy }}
+imagePullPolicy: {{ . }}
+{{- end }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
@@ -98,7 +92,7 @@ The variables with which mrctl authenticates: the super user's password if autho
 and otherwise the nodes' certificate. multiraftd reads the same user and password.
 */}}
 {{- define "multiraftd.credentials" -}}
-{{- if .Values.tls.existingSecret }}
+{{- if include "multiraftd.tlsSecret" . }}
 - {name: MULTIRAFT_TLS_CA, value: /tls/ca.crt}
 - {name: MULTIRAFT_TLS_SERVER_NAME, value: {{ include "multiraftd.name" . | quote }}}
 {{- if .Values.auth.enabled }}
@@ -111,39 +105,16 @@ and otherwise the nodes' certificate. multiraftd reads the same user and passwor
 {{- end }}
 {{- end -}}
 
-{{/* The fields of a Job's mrctl container, except name and args. It ends in the volume mounts. */}}
-{{- define "multiraftd.mrctl" -}}
-image: {{ include "multiraftd.image" . }}
-command: [/mrctl]
-env:
-  - {name: MULTIRAFT_ADDR, value: "{{ include "multiraftd.name" . }}:7070"}
-  {{- with include "multiraftd.credentials" . | trim }}{{ nindent 2 . }}{{ end }}
-resources:
-  requests: {cpu: 100m, memory: 128Mi}
-{{ include "multiraftd.containerSecurity" . }}
-volumeMounts:
-  - {name: tmp, mountPath: /data}
-  {{- if .Values.tls.existingSecret }}
-  - {name: tls, mountPath: /tls, readOnly: true}
-  {{- end }}
-  {{- if .Values.auth.enabled }}
-  - {name: admin, mountPath: /admin, readOnly: true}
-  {{- end }}
+{{/* A volume with the service account's token, for a container that calls the API server. */}}
+{{- define "multiraftd.apiVolume" -}}
+- name: kubernetes-api
+  projected:
+    sources:
+      - serviceAccountToken: {path: token}
+      - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+      - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
 {{- end -}}
 
-{{/* The volumes for multiraftd.mrctl. A Job that has a password does not get the nodes' key. */}}
-{{- define "multiraftd.mrctlVolumes" -}}
-- {name: tmp, emptyDir: {}}
-{{- with .Values.tls.existingSecret }}
-- name: tls
-  secret:
-    secretName: {{ quote . }}
-    {{- if $.Values.auth.enabled }}
-    items: [{key: ca.crt, path: ca.crt}]
-    {{- end }}
-{{- end }}
-{{- if .Values.auth.enabled }}
-- name: admin
-  secret: {secretName: {{ quote .Values.auth.admin.existingSecret }}}
-{{- end }}
+{{- define "multiraftd.apiMount" -}}
+- {name: kubernetes-api, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
 {{- end -}}

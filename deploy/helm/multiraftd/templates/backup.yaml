@@ -1,47 +1,21 @@
 {{- if .Values.backup.enabled -}}
-{{- $name := include "multiraftd.name" . -}}
 {{- $backup := .Values.backup -}}
+{{- $flags := prepend $backup.extraArgs (printf "--keep=%d" (int $backup.keep)) -}}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: {{ $name }}-backup
+  name: {{ include "multiraftd.name" . }}-backup
   labels: { {{- include "multiraftd.label" . -}} }
 spec:
   schedule: {{ quote $backup.schedule }}
+  {{- if or (.Values.restore).enabled (.Values.recovery).pods }}
+  suspend: true
+  {{- end }}
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
       backoffLimit: 2
-      template:
-        metadata:
-          labels: {app.kubernetes.io/name: {{ $name }}-backup}
-        spec:
-          restartPolicy: Never
-          {{- include "multiraftd.podDefaults" . | nindent 10 }}
-          {{- with $backup.serviceAccountName }}
-          serviceAccountName: {{ quote . }}
-          {{- end }}
-          containers:
-            - name: backup
-              args:
-                - backup
-                - {{ include "multiraftd.literal" ($backup.location | default "/backup") }}
-                - --keep={{ int $backup.keep }}
-                {{- range $backup.extraArgs }}
-                - {{ include "multiraftd.literal" . }}
-                {{- end }}
-              {{- with $backup.existingSecret }}
-              envFrom:
-                - secretRef: {name: {{ quote . }}}
-              {{- end }}
-              {{- include "multiraftd.mrctl" . | nindent 14 }}
-                {{- if $backup.existingClaim }}
-                - {name: backup, mountPath: /backup}
-                {{- end }}
-          volumes:
-            {{- include "multiraftd.mrctlVolumes" . | nindent 12 }}
-            {{- with $backup.existingClaim }}
-            - name: backup
-              persistentVolumeClaim: {claimName: {{ quote . }}}
-            {{- end }}
+      # Without a deadline, a pod that never starts would block all later backups.
+      activeDeadlineSeconds: {{ $backup.deadlineSeconds | default 86400 | int }}
+      template: {{- include "multiraftd.backupPod" (list . "backup" $flags) | nindent 8 }}
 {{- end }}

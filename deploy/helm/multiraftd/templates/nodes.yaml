@@ -2,16 +2,34 @@
 {{- $name := include "multiraftd.name" . -}}
 {{- $label := include "multiraftd.label" . -}}
 {{- $v := .Values -}}
+{{- $tls := include "multiraftd.tlsSecret" . -}}
 {{- $bootstrap := list -}}
 {{- range $i := until (min $v.nodes 3 | int) -}}
 {{- $bootstrap = append $bootstrap (printf "%d=%s-%d.%s-peers:7080" (add1 $i) $name (add1 $i) $name) -}}
+{{- end -}}
+{{- $join := list -}}
+{{- range ($v.recovery).joinPods -}}
+{{- $join = append $join (printf "%s-%d.%s-peers:7080" $name (int .) $name) -}}
 {{- end -}}
 {{- /*
 The selector's component label applies to all nodes. It cannot be renamed, because Kubernetes rejects
 a change to the selector of an installed StatefulSet.
 */ -}}
 {{- $selector := dict "app.kubernetes.io/name" $name "app.kubernetes.io/component" "founder" -}}
-{{- $annotations := dict "prometheus.io/scrape" "true" "prometheus.io/port" "7090" "checksum/config" (include (print .Template.BasePath "/config.yaml") . | sha256sum) -}}
+{{- $annotations := dict "prometheus.io/scrape" "true" "prometheus.io/port" "7090" -}}
+{{- /* Each pod advertises its own external address, and reads it from an annotation of its own. */ -}}
+{{- $addresses := ternary $v.external.addresses list $v.external.enabled -}}
+{{- range $i, $_ := $addresses -}}
+{{- $_ := set $annotations (printf "multiraftd/config-%d" (add1 $i)) (include "multiraftd.advertiseKafka" (list $ $i)) -}}
+{{- end -}}
+{{- $affinity := deepCopy ($v.affinity | default dict) -}}
+{{- if $v.onePodPerMachine -}}
+{{- /* With one node per machine, a single machine failure cannot cause a loss of quorum. */ -}}
+{{- $key := "requiredDuringSchedulingIgnoredDuringExecution" -}}
+{{- $anti := $affinity.podAntiAffinity | default dict -}}
+{{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (fromYaml $label)) -}}
+{{- $_ := set $affinity "podAntiAffinity" (set $anti $key (append (get $anti $key | default list) $term)) -}}
+{{- end -}}
 # All nodes are in one StatefulSet, so that a rolling update restarts one node at a time. Drain a
 # node before you scale down; see docs/kubernetes.md.
 apiVersion: apps/v1
@@ -20,7 +38,7 @@ metadata:
   name: {{ quote $name }}
   labels: { {{- $label -}} }
 spec:
-  replicas: {{ int $v.nodes }}
+  replicas: {{ if ($v.recovery).pods }}0{{ else }}{{ int $v.nodes }}{{ end }}
   serviceName: {{ $name }}-peers
   ordinals: {start: 1}
   # Start the pods in parallel, because no pod becomes ready without a quorum.
@@ -39,14 +57,11 @@ spec:
       {{- with $v.priorityClassName }}
       priorityClassName: {{ quote . }}
       {{- end }}
-      {{- if $v.onePodPerMachine }}
-      affinity:
-        podAntiAffinity:
-          # Run one node per machine, so that a single machine failure cannot cause a loss of
-          # quorum.
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector: {matchLabels: { {{- $label -}} }}
+      {{- with include "multiraftd.serviceAccount" . }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
+      {{- with $affinity }}
+      affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
@@ -58,21 +73,62 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           {{- end }}
           labelSelector: {matchLabels: { {{- $label -}} }}
+      {{- with $v.zones.nodeLabel }}
+      initContainers:
+        - name: rack
+          {{- include "multiraftd.containerDefaults" $ | nindent 10 }}
+          command: [/mrctl]
+          args:
+            - kubernetes
+            - rack
+            - $(MACHINE)
+            - --label={{ . }}
+            - --write=/rack/multiraftd.yaml
+            {{- if $addresses }}
+            - --base=/etc/multiraftd/$(POD_NAME).yaml
+            {{- end }}
+          env:
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: MACHINE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+          {{- with $v.resources }}
+          resources: {{- toYaml . | nindent 12 }}
+          {{- end }}
+          volumeMounts:
+            - {name: rack, mountPath: /rack}
+            {{- include "multiraftd.apiMount" $ | nindent 12 }}
+            {{- if $addresses }}
+            - {name: config, mountPath: /etc/multiraftd, readOnly: true}
+            {{- end }}
+      {{- end }}
       containers:
         - name: multiraftd
-          image: {{ include "multiraftd.image" . }}
+          {{- include "multiraftd.containerDefaults" . | nindent 10 }}
+          # The settings are arguments, not a shared file, so that a pod keeps the settings of its
+          # revision when its container restarts. See docs/configuration.md.
           args:
             - start
-            - --config=/etc/multiraftd/{{ ternary "$(POD_NAME)" "multiraftd" $v.external.enabled }}.yaml
+            {{- include "multiraftd.flags" (include "multiraftd.settings" . | fromYaml) | trim | nindent 12 }}
+            {{- if $v.zones.nodeLabel }}
+            - --config=/rack/multiraftd.yaml
+            {{- else }}
+            - --rack=$(POD_ZONE)
+            {{- if $addresses }}
+            - --config=/etc/multiraftd/$(POD_NAME).yaml
+            {{- end }}
+            {{- end }}
             # Keep the process running, but not ready, after a storage failure. If it exited,
             # Kubernetes would restart the node on a disk that may have lost a write.
             - --on-storage-failure=stay
             # Kubernetes may delete this pod while another one is still down.
             - --shutdown-wait={{ int $v.rollout.shutdownWaitSeconds }}s
+            {{- if $join }}
+            # Never create a cluster. A pod with an empty volume joins the listed pods.
+            - --join={{ join "," $join }}
+            {{- else }}
             # The listed pods create the cluster. Any other pod with an empty volume joins it.
             - --bootstrap={{ join "," $bootstrap }}
             - --bootstrap-or-join
-            - --rack=$(POD_ZONE)
+            {{- end }}
             - --advertise-client=$(POD_NAME).{{ $name }}-peers.$(POD_NAMESPACE).svc:7070
             - --advertise-peer=$(POD_NAME).{{ $name }}-peers:7080
             {{- if $v.external.enabled }}
@@ -81,7 +137,7 @@ spec:
             - --kafka-addr=:9092
             - --advertise-kafka=$(POD_NAME).{{ $name }}-peers.$(POD_NAMESPACE).svc:9092
             {{- end }}
-            {{- if $v.tls.existingSecret }}
+            {{- if $tls }}
             {{- range list "client" "peer" }}
             - --{{ . }}-tls-cert=/tls/tls.crt
             - --{{ . }}-tls-key=/tls/tls.key
@@ -103,6 +159,7 @@ spec:
             # Default address for `kubectl exec POD -- /mrctl ...`.
             - {name: MULTIRAFT_ADDR, value: "127.0.0.1:7070"}
             {{- with include "multiraftd.credentials" . | trim }}{{ nindent 12 . }}{{ end }}
+            {{- with $v.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - {name: client, containerPort: 7070}
             - {name: peer, containerPort: 7080}
@@ -120,7 +177,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # A rolling update continues only when the restarted node's replicas have caught up.
+          # A rolling update or a drain continues only when this node's replicas have caught up.
           readinessProbe:
             httpGet: {path: /readyz/caught-up, port: http}
             periodSeconds: 2
@@ -132,20 +189,36 @@ spec:
           {{- with $v.resources }}
           resources: {{- toYaml . | nindent 12 }}
           {{- end }}
-          {{- include "multiraftd.containerSecurity" . | nindent 10 }}
           volumeMounts:
             - {name: data, mountPath: /data}
+            {{- if $v.zones.nodeLabel }}
+            - {name: rack, mountPath: /rack, readOnly: true}
+            {{- else if $addresses }}
             - {name: config, mountPath: /etc/multiraftd, readOnly: true}
-            {{- if $v.tls.existingSecret }}
+            {{- end }}
+            {{- if $tls }}
             - {name: tls, mountPath: /tls, readOnly: true}
             {{- end }}
             {{- if $v.auth.enabled }}
             - {name: admin, mountPath: /admin, readOnly: true}
             {{- end }}
+            {{- with $v.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
+      {{- if or $addresses $v.zones.nodeLabel $tls $v.extraVolumes }}
       volumes:
+        {{- if $addresses }}
         - name: config
-          configMap: {name: {{ quote $name }}}
-        {{- with $v.tls.existingSecret }}
+          downwardAPI:
+            items:
+              {{- range $i, $_ := $addresses }}
+              - path: {{ $name }}-{{ add1 $i }}.yaml
+                fieldRef: {fieldPath: "metadata.annotations['multiraftd/config-{{ add1 $i }}']"}
+              {{- end }}
+        {{- end }}
+        {{- if $v.zones.nodeLabel }}
+        - {name: rack, emptyDir: {}}
+        {{- include "multiraftd.apiVolume" . | nindent 8 }}
+        {{- end }}
+        {{- with $tls }}
         - name: tls
           secret: {secretName: {{ quote . }}}
         {{- end }}
@@ -153,10 +226,14 @@ spec:
         - name: admin
           secret: {secretName: {{ quote $v.auth.admin.existingSecret }}}
         {{- end }}
+        {{- with $v.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
+      {{- end }}
   # Keep volumes after a pod is deleted or scaled down, because they hold acknowledged records.
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   volumeClaimTemplates:
-    - metadata: {name: data}
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: {name: data}
       spec:
         accessModes: [{{ $v.storage.accessMode }}]
         {{- with $v.storage.className }}

@@ -1,72 +1,54 @@
-{{/* The image has no shell, so each mrctl command is an init container. These run in order. */}}
 {{- define "multiraftd.setupPod" -}}
-metadata:
-  labels: {app.kubernetes.io/name: {{ include "multiraftd.name" . }}-setup}
-spec:
-  restartPolicy: OnFailure
-  {{- include "multiraftd.podDefaults" . | nindent 2 }}
-  initContainers:
-    {{- range $i, $topic := .Values.topics }}
-    - name: topic-{{ $i }}
-      args:
-        - topic
-        - create
-        - --if-not-exists
-        {{- with .partitions }}
-        - --partitions={{ int . }}
-        {{- end }}
-        - --replicas={{ .replicas | default (min $.Values.nodes 3) | int }}
-        {{- with .retention }}
-        - {{ include "multiraftd.literal" (print "--retention=" .) }}
-        {{- end }}
-        {{- range $key, $value := .config }}
-        {{- /* Helm parses numbers as floats, and would print 604800000 as 6.048e+08. */}}
-        - {{ include "multiraftd.literal" (printf "--config=%s=%v" $key (ternary (int64 $value) $value (kindIs "float64" $value))) }}
-        {{- end }}
-        - --
-        - {{ include "multiraftd.literal" .name }}
-      {{- include "multiraftd.mrctl" $ | nindent 6 }}
-    {{- end }}
-    {{- range $i, $user := .Values.auth.users }}
-    - name: user-{{ $i }}
-      args:
-        - user
-        - create
-        - --if-not-exists
-        - --new-password-file=/user/password
-        {{- range $flag, $patterns := dict "read" .read "write" .write "group" .groups }}
-        {{- range $patterns }}
-        - {{ include "multiraftd.literal" (printf "--%s=%s" $flag .) }}
-        {{- end }}
-        {{- end }}
-        - --
-        - {{ include "multiraftd.literal" .name }}
-      {{- include "multiraftd.mrctl" $ | nindent 6 }}
-        - {name: user-{{ $i }}, mountPath: /user, readOnly: true}
-    {{- end }}
+{{ include "multiraftd.jobPod" (list . "setup") }}
+  initContainers: {{- include "multiraftd.waitContainer" . | nindent 4 }}
   containers:
-    - name: list
-      args: [topic, list]
+    - name: apply
+      args: [apply, /setup/setup.json, --name=helm, --wait=10m]
       {{- include "multiraftd.mrctl" . | nindent 6 }}
+        - {name: setup, mountPath: /setup, readOnly: true}
+        {{- if .Values.auth.users }}
+        - {name: users, mountPath: /users, readOnly: true}
+        {{- end }}
+    {{- with .Values.auth.authentication }}
+    - name: authentication
+      args: [cluster, authentication, {{ . }}]
+      {{- include "multiraftd.mrctl" $ | nindent 6 }}
+    {{- end }}
   volumes:
-    {{- include "multiraftd.mrctlVolumes" . | nindent 4 }}
-    {{- range $i, $user := .Values.auth.users }}
-    - name: user-{{ $i }}
-      secret: {secretName: {{ quote .existingSecret }}}
+    {{- include "multiraftd.mrctlVolumes" (list . false) | nindent 4 }}
+    {{- with .Values.auth.users }}
+    {{- $secrets := list }}
+    {{- range . }}{{ $secrets = append $secrets .existingSecret }}{{ end }}
+    - name: users
+      projected:
+        sources:
+          {{- range uniq $secrets }}
+          - secret: {name: {{ quote . }}, items: [{key: password, path: {{ quote . }}}]}
+          {{- end }}
     {{- end }}
 {{- end -}}
 
-{{- if or .Values.topics .Values.auth.users }}
-{{- $pod := include "multiraftd.setupPod" . }}
-# Creates the topics and users. A Job is immutable, so its name changes with its contents. It is not
+{{- with $file := include "multiraftd.applyFile" . }}
+{{- $pod := include "multiraftd.setupPod" $ }}
+{{- $name := printf "%s-setup-%s" (include "multiraftd.name" $) (print $pod $file | sha256sum | trunc 8) }}
+# Applies the topics and users. A Job is immutable, so its name changes with its contents. It is not
 # a Helm hook, because `helm install --wait` would then hang on applications that need the topics.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ include "multiraftd.name" . }}-setup-{{ sha256sum $pod | trunc 8 }}
-  labels: { {{- include "multiraftd.label" . -}} }
+  name: {{ $name }}
+  labels: { {{- include "multiraftd.label" $ }}, app.kubernetes.io/component: setup}
 spec:
-  # The commands fail until the cluster is ready.
-  backoffLimit: 100
-  template: {{- $pod | nindent 4 }}
+  {{- include "multiraftd.jobRetries" $ | nindent 2 }}
+  template:
+    {{- $pod | nindent 4 }}
+        - {name: setup, configMap: {name: {{ $name }}}}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}
+  labels: { {{- include "multiraftd.label" $ -}} }
+data:
+  setup.json: {{ toJson $file }}
 {{- end }}

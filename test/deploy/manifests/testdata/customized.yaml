@@ -1,7 +1,14 @@
 nodes: 2
 fullnameOverride: "no"
-image: {repository: team/multiraftd, tag: "1.10", pullSecrets: [pull]}
-settings: {replace-after: 10m, kafka-auto-create: false, client-connections-max: 1000000, oauth-issuer: "a\n---\nb: c"}
+image: {repository: team/multiraftd, tag: "1.10", pullPolicy: Always, pullSecrets: [pull]}
+settings:
+  replace-after: 10m
+  kafka-auto-create: false
+  client-connections-max: 1000000
+  trace-ratio: 0.25
+  oauth-issuer: "a\n---\nb: $(c)"
+tls: {certManager: {enabled: true, issuerRef: {name: corporate, kind: ClusterIssuer}}}
+zones: {nodeLabel: example.com/rack}
 external:
   enabled: true
   insecure: true
@@ -17,3 +24,15 @@ podLabels: {team: "1", app.kubernetes.io/name: ignored}
 priorityClassName: high
 nodeSelector: {disk: ssd}
 tolerations: [{key: dedicated, operator: Exists}]
+affinity:
+  nodeAffinity:
+    requiredDuringSchedulingIgnoredDuringExecution:
+      nodeSelectorTerms: [{matchExpressions: [{key: pool, operator: In, values: [logs]}]}]
+  podAntiAffinity:
+    requiredDuringSchedulingIgnoredDuringExecution:
+      - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: database}}}
+extraEnv: [{name: OTEL_SERVICE_NAME, value: logs}]
+extraVolumes: [{name: oauth, configMap: {name: oauth-keys}}]
+extraVolumeMounts: [{name: oauth, mountPath: /oauth}]
+serviceAccount: {create: true, annotations: {example.com/role: logs}}
+jobs: {resources: {limits: {memory: 2Gi}}, podAnnotations: {sidecar.istio.io/inject: "false"}}

@@ -1,0 +1,131 @@
+{{/* The start of a Job's pod template, up to the fields of its spec. The argument is [ROOT, ROLE]. */}}
+{{- define "multiraftd.jobPod" -}}
+{{- $root := index . 0 -}}
+metadata:
+  labels: {app.kubernetes.io/name: {{ include "multiraftd.name" $root }}-{{ index . 1 }}}
+  {{- with ($root.Values.jobs).podAnnotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  restartPolicy: Never
+  {{- include "multiraftd.podDefaults" $root | nindent 2 }}
+{{- end -}}
+
+{{/* The fields that the containers of all Jobs share. */}}
+{{- define "multiraftd.jobContainer" -}}
+{{ include "multiraftd.containerDefaults" . }}
+resources:
+  {{- with (.Values.jobs).resources }}
+  {{- toYaml . | nindent 2 }}
+  {{- else }}
+  requests: {cpu: 100m, memory: 128Mi}
+  limits: {memory: 1Gi}
+  {{- end }}
+{{- end -}}
+
+{{/* Retries a Job twice. An eviction does not count as a failure. */}}
+{{- define "multiraftd.jobRetries" -}}
+backoffLimit: 2
+podFailurePolicy:
+  rules: [{action: Ignore, onPodConditions: [{type: DisruptionTarget, status: "True"}]}]
+{{- end -}}
+
+{{/* The fields of a Job's mrctl container, except name and args. It ends in the volume mounts. */}}
+{{- define "multiraftd.mrctl" -}}
+{{ include "multiraftd.jobContainer" . }}
+command: [/mrctl]
+env:
+  - {name: MULTIRAFT_ADDR, value: "{{ include "multiraftd.name" . }}:7070"}
+  {{- with include "multiraftd.credentials" . | trim }}{{ nindent 2 . }}{{ end }}
+volumeMounts:
+  - {name: tmp, mountPath: /data}
+  {{- if include "multiraftd.tlsSecret" . }}
+  - {name: tls, mountPath: /tls, readOnly: true}
+  {{- end }}
+  {{- if .Values.auth.enabled }}
+  - {name: admin, mountPath: /admin, readOnly: true}
+  {{- end }}
+{{- end -}}
+
+{{/*
+The volumes for multiraftd.mrctl. A Job that has a password does not get the nodes' key. The argument
+is [ROOT, OPTIONAL]. If OPTIONAL is true, the pod starts even if a Secret does not exist.
+*/}}
+{{- define "multiraftd.mrctlVolumes" -}}
+{{- $root := index . 0 -}}
+- {name: tmp, emptyDir: {}}
+{{- with include "multiraftd.tlsSecret" $root }}
+- name: tls
+  secret:
+    secretName: {{ quote . }}
+    optional: {{ index $ 1 }}
+    {{- if $root.Values.auth.enabled }}
+    items: [{key: ca.crt, path: ca.crt}]
+    {{- end }}
+{{- end }}
+{{- if $root.Values.auth.enabled }}
+- name: admin
+  secret: {secretName: {{ quote $root.Values.auth.admin.existingSecret }}, optional: {{ index . 1 }}}
+{{- end }}
+{{- end -}}
+
+{{/* An init container that waits until the cluster can create topics. */}}
+{{- define "multiraftd.waitContainer" -}}
+{{- $nodes := min .Values.nodes 3 -}}
+{{- range .Values.topics }}{{ $nodes = max $nodes .replicas }}{{ end -}}
+- name: wait
+  args: [kubernetes, wait, --nodes={{ $nodes }}]
+  {{- include "multiraftd.mrctl" . | nindent 2 }}
+{{- end -}}
+
+{{/*
+The pod template of a Job that runs mrctl on the backup location. The argument is
+[ROOT, COMMAND, FLAGS].
+*/}}
+{{- define "multiraftd.backupPod" -}}
+{{- $root := index . 0 -}}
+{{- $command := index . 1 -}}
+{{- $backup := $root.Values.backup -}}
+{{ include "multiraftd.jobPod" (list $root $command) }}
+  {{- with $backup.serviceAccountName }}
+  serviceAccountName: {{ quote . }}
+  {{- end }}
+  {{- if eq $command "restore" }}
+  initContainers: {{- include "multiraftd.waitContainer" $root | nindent 4 }}
+  {{- end }}
+  containers:
+    - name: {{ $command }}
+      args:
+        - {{ $command }}
+        {{- range prepend (index . 2) ($backup.location | default "/backup") }}
+        - {{ include "multiraftd.literal" . }}
+        {{- end }}
+      {{- with $backup.existingSecret }}
+      envFrom:
+        - secretRef: {name: {{ quote . }}}
+      {{- end }}
+      {{- include "multiraftd.mrctl" $root | nindent 6 }}
+        {{- if $backup.existingClaim }}
+        - {name: backup, mountPath: /backup}
+        {{- end }}
+  volumes:
+    {{- include "multiraftd.mrctlVolumes" (list $root false) | nindent 4 }}
+    {{- with $backup.existingClaim }}
+    - name: backup
+      persistentVolumeClaim: {claimName: {{ quote . }}}
+    {{- end }}
+{{- end -}}
+
+{{/*
+The file for "mrctl apply", or nothing if the values cannot list anything to apply or to revoke. The
+path of a password contains the name of its Secret, so that a new Secret sets the password again.
+*/}}
+{{- define "multiraftd.applyFile" -}}
+{{- if and (or .Values.topics .Values.auth.enabled) (not (.Values.restore).enabled) (not (.Values.recovery).pods) -}}
+{{- $users := list -}}
+{{- range .Values.auth.users -}}
+{{- $users = append $users (set (omit . "existingSecret") "passwordFile" (printf "/users/%s" .existingSecret)) -}}
+{{- end -}}
+{{- dict "defaultReplicas" (min .Values.nodes 3) "topics" (.Values.topics | default list) "users" $users | toJson -}}
+{{- end -}}
+{{- end -}}

@@ -1,0 +1,51 @@
+{{/* Rejects combinations of values. The schema's messages for these would be hard to read. */}}
+{{- define "multiraftd.validate" -}}
+{{- $v := .Values -}}
+{{- $tls := include "multiraftd.tlsSecret" . -}}
+{{- if and $v.tls.existingSecret ($v.tls.certManager).enabled -}}
+{{- fail "set only one of tls.existingSecret and tls.certManager.enabled" -}}
+{{- end -}}
+{{- if and $v.auth.enabled (not (and $tls $v.auth.admin.existingSecret)) -}}
+{{- fail "auth.enabled requires tls.existingSecret or tls.certManager.enabled, and auth.admin.existingSecret" -}}
+{{- end -}}
+{{- if and $v.auth.authentication (not $v.auth.enabled) -}}
+{{- fail "auth.authentication requires auth.enabled" -}}
+{{- end -}}
+{{- if and $v.auth.users (not $v.auth.enabled) -}}
+{{- fail "auth.users requires auth.enabled" -}}
+{{- end -}}
+{{- if $v.external.enabled -}}
+{{- if not $v.kafka.enabled -}}
+{{- fail "external.enabled requires kafka.enabled" -}}
+{{- end -}}
+{{- if lt (len $v.external.addresses) (int $v.nodes) -}}
+{{- fail (printf "external.addresses needs one address for each of the %d nodes" (int $v.nodes)) -}}
+{{- end -}}
+{{- $seen := dict -}}
+{{- range $v.external.addresses -}}
+{{- $address := printf "%s:%d" .host (int .port) -}}
+{{- if hasKey $seen $address -}}
+{{- fail (printf "external.addresses lists %s twice: Kafka clients must reach each node separately" $address) -}}
+{{- end -}}
+{{- $_ := set $seen $address true -}}
+{{- end -}}
+{{- if not (or $tls $v.external.insecure) -}}
+{{- fail "external.enabled without TLS gives every client full access: set tls.existingSecret, tls.certManager.enabled or external.insecure" -}}
+{{- end -}}
+{{- end -}}
+{{- range $key := list "backup" "restore" -}}
+{{- if and (index $v $key | default dict).enabled (eq (empty $v.backup.location) (empty $v.backup.existingClaim)) -}}
+{{- fail (printf "%s.enabled requires exactly one of backup.location and backup.existingClaim" $key) -}}
+{{- end -}}
+{{- end -}}
+{{- range concat (($v.recovery).pods | default list) (($v.recovery).joinPods | default list) -}}
+{{- if gt (int .) (int $v.nodes) -}}
+{{- fail (printf "recovery lists pod %d, but nodes is %d" (int .) (int $v.nodes)) -}}
+{{- end -}}
+{{- end -}}
+{{- range $v.topics -}}
+{{- if gt (int .replicas) (int $v.nodes) -}}
+{{- fail (printf "topic %s has more replicas than the cluster has nodes" .name) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}

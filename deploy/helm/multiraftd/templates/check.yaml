@@ -1,0 +1,76 @@
+{{- if ne (toString .Values.rollout.check) "false" -}}
+{{- $name := include "multiraftd.name" . -}}
+{{- $file := include "multiraftd.applyFile" . -}}
+{{- /* A parent chart may create the pull Secrets, which would not exist before its installation. */ -}}
+{{- $upgrade := ternary "pre-install,pre-upgrade" "pre-upgrade" .Chart.IsRoot -}}
+{{- /* These settings can be checked only with files that may not exist yet. */ -}}
+{{- $settings := omit (.Values.settings | default dict) "tls-optional" "insecure" "oauth-keys" "oauth-issuer" "oauth-audience" "oauth-user-claim" -}}
+{{- $jobs := dict "check" $upgrade "rollback" "pre-rollback" -}}
+{{- range $role, $events := $jobs }}
+{{- $isUpgrade := eq $role "check" }}
+---
+# Refuses a harmful change before Helm applies it. A rollback is refused only if it would remove a
+# node that is not drained.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-check{{ if not $isUpgrade }}-{{ $role }}{{ end }}
+  labels: { {{- include "multiraftd.label" $ }}, app.kubernetes.io/component: check}
+  annotations:
+    helm.sh/hook: {{ $events }}
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-output-log-policy: hook-failed
+spec:
+  backoffLimit: 0
+  ttlSecondsAfterFinished: 86400
+  template:
+    {{- include "multiraftd.jobPod" (list $ "check") | nindent 4 }}
+      containers:
+        {{- if $isUpgrade }}
+        - name: settings
+          {{- include "multiraftd.jobContainer" $ | nindent 10 }}
+          args:
+            - config
+            - check
+            - --settings-only
+            - --data-dir=/data
+            - --client-addr=127.0.0.1:7070
+            - --peer-addr=127.0.0.1:7080
+            - --http-addr=127.0.0.1:7090
+            {{- with include "multiraftd.flags" $settings | trim }}{{ nindent 12 . }}{{ end }}
+        {{- end }}
+        - name: cluster
+          args:
+            - kubernetes
+            - check
+            - {{ quote $name }}
+            - --nodes={{ int $.Values.nodes }}
+            {{- if and $isUpgrade $file }}
+            - --apply-file=/setup/setup.json
+            - --apply-name=helm
+            {{- end }}
+          {{- include "multiraftd.mrctl" $ | nindent 10 }}
+            {{- if and $isUpgrade $file }}
+            - {name: setup, mountPath: /setup, readOnly: true}
+            {{- end }}
+      volumes:
+        {{- include "multiraftd.mrctlVolumes" (list $ true) | nindent 8 }}
+        {{- if and $isUpgrade $file }}
+        - {name: setup, configMap: {name: {{ $name }}-check}}
+        {{- end }}
+{{- end }}
+{{- if $file }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-check
+  labels: { {{- include "multiraftd.label" . -}} }
+  annotations:
+    helm.sh/hook: {{ $upgrade }}
+    helm.sh/hook-weight: "-1"
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+data:
+  setup.json: {{ toJson $file }}
+{{- end }}
+{{- end }}
