@@ -4,7 +4,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help build run test test-integration test-long test-race test-real-time test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-survival survival-drivers test-console kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench power-cut test-bench chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
+.PHONY: help build run test test-integration test-long test-race test-real-time test-deploy test-kubernetes test-jaeger test-s3 test-kafka test-kafka-diff test-survival survival-drivers test-console kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench power-cut test-bench chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
 
 export PATH := $(PATH):/usr/local/go/bin
 # Tests, tools and releases use the same build flags, so shared packages are compiled only once.
@@ -257,6 +257,22 @@ $(HELM):
 		GOBIN=$(@D) go install $(UNOPTIMIZED) helm.sh/helm/v4/cmd/helm@v$(HELM_VERSION); \
 	fi
 
+# The scenarios mostly wait, so more of them run at a time than there are CPUs.
+test-kubernetes: build bin/kubernetes $(HELM) $(if $(SHORT),,bin/v8/multiraftd bin/v8/chart) ## test the Helm chart on a real Kubernetes control plane (root; 8 minutes; SHORT=1 for one scenario; ARGS='-run X -artifacts')
+	@[ "$$(id -u)" = 0 ] || { echo "test-kubernetes needs root, to run containers as other users" >&2; exit 1; }
+	@test/tools/need unshare=util-linux ip=iproute2
+	go -C test/tools/kubernetes vet ./...
+	go -C test/tools/kubernetes test ./internal/...
+	cd test/tools/kubernetes && KUBERNETES_TEST_BIN=$(CURDIR)/bin go test -exec ../alone -outputdir $(CURDIR)/bin \
+		-vet=off -count=1 -v -parallel 6 -timeout 30m $(if $(SHORT),-short -run '^TestRollingUpgrade$$') $(ARGS)
+
+KUBERNETES_VERSION := 1.34.3
+ETCD_VERSION := 3.4.16
+bin/kubernetes:
+	@command -v micromamba >/dev/null || { echo "missing: micromamba, to fetch Kubernetes with (https://mamba.readthedocs.io)" >&2; exit 1; }
+	micromamba create -q -y -p $(CURDIR)/$@ --override-channels -c conda-forge \
+		kubernetes-server=$(KUBERNETES_VERSION) kubernetes-client=$(KUBERNETES_VERSION) etcd=$(ETCD_VERSION)
+
 test-jaeger: build deps bin/jaeger ## check the traces of three processes in a real Jaeger
 	JAEGER_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 5m -v ./test/e2e/jaeger $(ARGS)
 
@@ -298,6 +314,10 @@ bin/v%/multiraftd: export GIT_DIR = $(shell git rev-parse --absolute-git-dir)
 bin/v%/multiraftd: deps
 	@source=$$(mktemp -d); trap 'rm -rf "$$source"' EXIT; mkdir -p $(@D); \
 	git archive $(v$*) | tar -x -C "$$source"; go -C "$$source" build -o $(CURDIR)/$(@D)/ ./cmd/mrctl ./cmd/multiraftd
+
+bin/v%/chart:
+	@rm -rf $@.new && mkdir -p $@.new
+	git archive $(v$*):deploy/helm/multiraftd | tar -x -C $@.new && mv $@.new $@
 
 test-s3: build deps bin/seaweedfs ## back up a cluster under load to a real object store while both are stopped and killed
 	S3_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 10m -v ./test/e2e/objectstore $(ARGS)
