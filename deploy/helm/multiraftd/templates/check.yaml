@@ -38,6 +38,8 @@ spec:
             - --peer-addr=127.0.0.1:7080
             - --http-addr=127.0.0.1:7090
             {{- with include "multiraftd.flags" $settings | trim }}{{ nindent 12 . }}{{ end }}
+          volumeMounts:
+            - {name: tmp, mountPath: /data}
         {{- end }}
         - name: cluster
           args:
