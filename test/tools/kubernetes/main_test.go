@@ -1,12 +1,24 @@
 package kubernetes
 
 import (
+	"flag"
+	"log"
 	"os"
 	"testing"
 )
 
 func TestMain(m *testing.M) {
-	os.Exit(Main(m))
+	code := Main(m)
+
+	ranAll := !testing.Short() && flag.Lookup("test.run").Value.String() == "" &&
+		flag.Lookup("test.skip").Value.String() == ""
+	if code == 0 && ranAll {
+		if err := checkManualWasRun(); err != nil {
+			log.Print(err)
+			code = 1
+		}
+	}
+	os.Exit(code)
 }
 
 const (

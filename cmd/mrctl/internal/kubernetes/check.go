@@ -21,6 +21,7 @@ type checker struct {
 	target     scaleTarget
 	applyPath  string
 	recordName string
+	advice     string
 }
 
 func newCheckCommand(o *cli.Options) *cobra.Command {
@@ -44,6 +45,7 @@ fails only if the first such pod is running, or the file is invalid.`,
 	cmd.Flags().IntVar(&c.target.pods, "nodes", 0, "`number` of pods after the change")
 	cmd.Flags().StringVar(&c.applyPath, "apply-file", "", "`file` that mrctl apply will get after the change")
 	cmd.Flags().StringVar(&c.recordName, "apply-name", apply.DefaultName, "`name` that mrctl apply will get as --name")
+	cmd.Flags().StringVar(&c.advice, "advice", "", "`text` to print after the problems")
 	cliutil.RequireFlags(cmd, "nodes")
 	return cmd
 }
@@ -65,14 +67,17 @@ func (c *checker) run(cmd *cobra.Command) (err error) {
 	}
 
 	problems := c.findProblems(cmd, file)
+	if len(problems) == 0 {
+		return cmd.Context().Err()
+	}
+
+	if c.advice != "" {
+		problems = append(problems, c.advice)
+	}
 	for _, p := range problems {
 		fmt.Fprintf(c.Stderr, "mrctl: %s\n", p)
 	}
-
-	if len(problems) > 0 {
-		return cli.ErrCheckFailed
-	}
-	return cmd.Context().Err()
+	return cli.ErrCheckFailed
 }
 
 // findProblems returns the reasons to refuse the change. file may be nil.

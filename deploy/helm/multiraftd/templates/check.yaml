@@ -51,6 +51,11 @@ spec:
             - --apply-file=/setup/setup.json
             - --apply-name=helm
             {{- end }}
+            {{- if not $isUpgrade }}
+            - >-
+              --advice=Helm refuses upgrades while this rollback is pending. To cancel it, run kubectl delete secret
+              --namespace {{ $.Release.Namespace }} --selector owner=helm,name={{ $.Release.Name }},status=pending-rollback
+            {{- end }}
           {{- include "multiraftd.mrctl" $ | nindent 10 }}
             {{- if and $isUpgrade $file }}
             - {name: setup, mountPath: /setup, readOnly: true}

@@ -1,0 +1,140 @@
+package kubernetes
+
+import (
+	"crypto/tls"
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// certManagerCRD declares a kind of cert-manager without its schema, which make test-deploy checks.
+const certManagerCRD = `---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: %[2]s.cert-manager.io}
+spec:
+  group: cert-manager.io
+  scope: Namespaced
+  names: {kind: %[1]s, plural: %[2]s}
+  versions:
+    - name: v1
+      served: true
+      storage: true
+      schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
+`
+
+// simulateCertManager creates the Secret of the chart's Certificate once that object exists.
+func (c *Cluster) simulateCertManager(extraHosts ...string) *tls.Config {
+	c.t.Helper()
+
+	crds := fmt.Sprintf(certManagerCRD, "Certificate", "certificates") + fmt.Sprintf(certManagerCRD, "Issuer", "issuers")
+	file := c.WriteFile("crds.yaml", crds)
+	c.Run("kubectl apply -f " + file + "; kubectl wait --for=condition=Established -f " + file)
+
+	config := c.CreateTLSSecret("unused", extraHosts...)
+	c.Background(`kubectl wait certificate/multiraftd --for=create --timeout=5m
+		name=$(kubectl get certificate multiraftd -o jsonpath={.spec.secretName})
+		kubectl create secret generic $name --from-file=$SCRATCH/{ca.crt,tls.crt,tls.key}`)
+	return config
+}
+
+// The examples for zones, TLS, users and external access work together, in a namespace with a quota.
+// Later changes to topics and permissions are applied or refused.
+func TestSecureRelease(t *testing.T) {
+	t.Parallel()
+	r := startReader(t, 3)
+	r.Run("kubectl create quota memory --hard=limits.memory=64Gi")
+	hosts := []string{"kafka-1.example.com", "kafka-2.example.com", "kafka-3.example.com"}
+	tlsConfig := r.simulateCertManager(hosts...)
+
+	for _, heading := range []string{"Zones", "TLS", "External access", "Topics and users"} {
+		r.follow(heading)
+	}
+
+	// The simulated certificate must have exactly the names that the chart requests.
+	r.Run(`diff <(kubectl get certificate multiraftd -o jsonpath='{.spec.dnsNames[*]}' | xargs -n 1 | sort) \
+		<(openssl x509 -in $SCRATCH/tls.crt -noout -text | grep -o 'DNS:[^,]*' | cut -c 5- | sort)`)
+	r.mustContain(r.Run(mrctl+"node list -o json"), `"rack":"a"`, `"rack":"b"`, `"rack":"c"`)
+	r.mustContain(r.Run(mrctl+"cluster status -o json"), `"authentication_required":true`)
+	r.mustContain(r.Try("kubectl exec multiraftd-2 -- /multiraftd config show --config /rack/multiraftd.yaml").Stdout,
+		hosts[1]+":9094")
+
+	password := r.Run("kubectl get secret shop-password -o jsonpath={.data.password} | base64 -d")
+	load := r.StartLoad(LoadOptions{Topic: "orders", TLS: tlsConfig, User: "shop", Password: password})
+	checkPods := r.unchanged(listPodIDs)
+	checkTopicChanges(r)
+	checkPermissionChanges(r)
+	checkPods()
+	load.Verify()
+}
+
+func checkTopicChanges(r *reader) {
+	r.t.Helper()
+
+	checkTopics := r.unchanged(mrctl + "topic list")
+	r.set("topics: [{name: orders, partitions: 6, retention: 1d}, {name: audit}]")
+	r.mustFail(upgradeWithValues, "orders", "allowRecordDeletion")
+	r.set("topics: [{name: orders, partitions: 6, retention: 7d}, {name: audit, retention: a fortnight}]")
+	r.mustFail(upgradeWithValues, "audit", "a fortnight")
+	checkTopics()
+
+	r.set("topics: [{name: orders, partitions: 8, retention: 1d, allowRecordDeletion: true}, {name: audit}]")
+	r.Run(upgradeWithValues)
+	r.Run(mrctl + "topic list | grep -E '^orders +8 +3 +(24h|1d|1 day)'")
+	r.Run(mrctl + "topic describe audit")
+}
+
+func checkPermissionChanges(r *reader) {
+	r.t.Helper()
+
+	const users = "auth: {users: [{name: shop, existingSecret: shop-password, read: [%s], write: [orders]}]}"
+	r.Run(mrctl + "acl allow User:shop read topic:by-hand")
+	r.set(fmt.Sprintf(users, "orders, audit"))
+	r.Run(upgradeWithValues)
+	r.mustContain(r.Run(mrctl+"acl list"), "audit")
+
+	r.set(fmt.Sprintf(users, "orders"))
+	r.set("topics: [{name: orders, partitions: 8, retention: 1d}]")
+	r.Run(upgradeWithValues)
+	r.Run(mrctl + "topic describe audit")
+	acls := r.Run(mrctl + "acl list")
+	if strings.Contains(acls, "audit") || strings.Contains(acls, "group:") || !strings.Contains(acls, "by-hand") {
+		r.t.Errorf("ACLs after removing permissions:\n%s\nwant by-hand, and neither audit nor a consumer group", acls)
+	}
+}
+
+// An upgrade from the previous release with unchanged values keeps what an operator changed by hand.
+// Afterwards, a permission that the previous chart granted can be revoked.
+func TestUpgradeKeepsTopicsAndUsers(t *testing.T) {
+	t.Parallel()
+	r := startReader(t, 3)
+	tlsConfig := r.CreateTLSSecret("tls")
+	r.Run("kubectl create secret generic password --from-literal=password=correct-horse-battery")
+
+	const users = "auth: {users: [{name: shop, existingSecret: password, read: [%s], write: [load]}]}"
+	r.set(`{tls: {existingSecret: tls}, auth: {enabled: true, admin: {existingSecret: password}},
+		topics: [{name: load, partitions: 3, retention: 7d}]}`)
+	r.set(fmt.Sprintf(users, "load, old"))
+	r.Run(helmUpgrade("$PREVIOUS_CHART", "previous") + " --values $SCRATCH/values.yaml --wait-for-jobs")
+	load := r.StartLoad(LoadOptions{TLS: tlsConfig, User: "shop", Password: "correct-horse-battery"})
+
+	r.Run(mrctl + "topic alter load --retention 30d")
+	checkTopic := r.unchanged(mrctl + "topic list -o json | grep -o '{[^{]*\"load\"[^}]*}' | grep -o 'retention_ms[^,]*'")
+	checkACLs := r.unchanged(mrctl + "acl list")
+	r.Run(helmUpgrade("$CHART", "1") + " --reuse-values --wait-for-jobs")
+	checkRolledOut(t, r.Cluster, "1")
+	checkTopic()
+	checkACLs()
+
+	checkPods := r.unchanged(listPodIDs)
+	checkJobs := r.unchanged("kubectl get job -o jsonpath={.items[*].metadata.uid}")
+	r.Run(upgradeWithValues)
+	checkPods()
+	checkJobs()
+
+	r.set(fmt.Sprintf(users, "load"))
+	r.Run(upgradeWithValues)
+	r.mustFail(mrctl + "acl list | grep old")
+	checkTopic()
+	load.Verify()
+}
