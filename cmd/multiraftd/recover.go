@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -114,8 +115,13 @@ func (o *recoverOptions) run(ctx context.Context, out, stderr io.Writer) error {
 }
 
 // chownContentsToDirOwner gives everything under dir the same owner as dir. The command may run as
-// root while the node runs as another user.
+// root while the node runs as another user. Any other user can neither give files away nor read all
+// of a volume that root owns, as on Kubernetes.
 func chownContentsToDirOwner(dir string) error {
+	if os.Geteuid() != 0 {
+		return nil
+	}
+
 	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		if err != nil {
 			return err
