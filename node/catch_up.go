@@ -87,12 +87,17 @@ func catchUpStageOf(st *actors.Status) int {
 	return 1
 }
 
-// checkNodeCaughtUp implements the /readyz/caught-up probe. It returns nil if the node is ready
-// and its voting replicas have caught up with their leaders since the node started.
+// checkNodeCaughtUp implements the /readyz/caught-up probe. It returns nil if the node is ready,
+// the replicas of any node that it replaces are rebuilt, and its voting replicas have caught up
+// with their leaders since the node started.
 func (p *httpHandlers) checkNodeCaughtUp(ctx context.Context) error {
 	if err := p.registration.readinessProbeError(); err != nil {
 		return err
 	}
+	if err := p.checkLostReplicasRebuilt(); err != nil {
+		return err
+	}
+
 	// Finish the check even if the HTTP client disconnects. The check remembers which replicas have
 	// caught up, which saves work for the next probe.
 	return p.catchUpTracker.Check(context.WithoutCancel(ctx), p.clusterViewForRollingRestart)

@@ -92,22 +92,23 @@ type sharedNodeState struct {
 	core               *dispatch.Core
 	// storeOpened is set once the kv and peerTransport fields may be used. HTTP handlers must check
 	// it, because the HTTP server starts before the store opens.
-	storeOpened      atomic.Bool
-	actorsStarted    atomic.Bool // set once the core field may be used
-	kafkaListening   atomic.Bool
-	authorizer       *access.Gate
-	passwordVerifier *access.Passwords
-	auditLog         *auditLog // nil if the audit log is disabled
-	quotas           *access.Quotas
-	grpcServices     *api.Services
-	httpAPIOnce      sync.Once
-	httpAPI          *httpapi.Handler
-	catchUpTracker   rollout.CatchUpTracker
-	meterProvider    *sdkmetric.MeterProvider
-	ready            chan struct{}
-	failOnce         sync.Once
-	done             chan struct{}
-	failureErr       error // why the node failed; valid once done is closed
+	storeOpened        atomic.Bool
+	actorsStarted      atomic.Bool // set once the core field may be used
+	kafkaListening     atomic.Bool
+	authorizer         *access.Gate
+	passwordVerifier   *access.Passwords
+	auditLog           *auditLog // nil if the audit log is disabled
+	quotas             *access.Quotas
+	grpcServices       *api.Services
+	httpAPIOnce        sync.Once
+	httpAPI            *httpapi.Handler
+	catchUpTracker     rollout.CatchUpTracker
+	replacementTracker rollout.ReplacementTracker
+	meterProvider      *sdkmetric.MeterProvider
+	ready              chan struct{}
+	failOnce           sync.Once
+	done               chan struct{}
+	failureErr         error // why the node failed; valid once done is closed
 }
 
 // newNode allocates a Node and links its parts to each other.
@@ -396,8 +397,8 @@ func (o *clusterSetup) newBootstrapStep() (func(context.Context) error, error) {
 
 		// The cluster already exists, so join it and get a new node ID. The ID in the --bootstrap
 		// list must not be reused, because it may belong to a member that has lost its data.
-		o.cfg.Logger.Warn("the cluster already exists, so this node joins it with a new ID. " +
-			"If the node has lost its data directory, remove its old ID with mrctl node remove --force")
+		o.cfg.Logger.Warn("the cluster already exists, so this node joins it with a new ID. If an earlier " +
+			"node had the same peer address, the cluster rebuilds that node's replicas and removes it")
 
 		self := o.identity()
 		self.NodeID = 0

@@ -100,6 +100,9 @@ func (r *registration) notReadyReason() error {
 	if !hasLiveLeader(h.Board.Load(), r.core.Liveness()) {
 		return errors.New("no leader of the metadata Raft group is in contact with this node")
 	}
+	if isLearnerWithoutQuorum(h.Board.Load(), r.core.Liveness()) {
+		return errors.New("no majority of the metadata Raft group's voters is in contact with this node")
+	}
 	if !r.isRegistered(t.Meta) {
 		return errors.New("this node is not registered in the cluster metadata yet")
 	}
@@ -143,6 +146,7 @@ func (r *registration) registrationLoop(ctx context.Context) {
 	var seen *metadata.State
 	ready := false
 	catchUp := newLearnerCatchUpTracker(r.logReplicaCatchUpStage)
+	rebuild := rebuildWatcher{registration: r}
 	leaderSeenAt := time.Now()
 
 	for {
@@ -153,6 +157,7 @@ func (r *registration) registrationLoop(ctx context.Context) {
 
 		r.refreshPeerAddrs(ctx)
 		catchUp.reportStageChanges(r.core.Table())
+		rebuild.poll()
 		if r.hasMetadataLeader() {
 			leaderSeenAt = time.Now()
 		}
@@ -201,6 +206,13 @@ func (r *registration) metadataLeaderContact() (live, connected bool) {
 // st.Leader is not enough, because a learner keeps its last known leader forever.
 func hasLiveLeader(st *actors.Status, live *dispatch.Liveness) bool {
 	return st != nil && st.Leader != 0 && live.Alive(st.Leader)
+}
+
+// isLearnerWithoutQuorum reports whether a replica is a learner, and most voters of its Raft group
+// are down. The leader has then stepped down, but no election informs the learner of that.
+func isLearnerWithoutQuorum(st *actors.Status, live *dispatch.Liveness) bool {
+	down := slices.DeleteFunc(slices.Clone(st.Voters), live.Alive)
+	return slices.Contains(st.Learners, st.Node) && 2*len(down) >= len(st.Voters)
 }
 
 func (r *registration) logReplicaCatchUpStage(stage string, g raftcore.GroupID) {

@@ -409,6 +409,8 @@ func (c *controller) evictionReason(g raftcore.GroupID, m metadata.Member) strin
 		return "the node was removed from the cluster"
 	case n.GetState() == metav1.NodeState_NODE_STATE_DRAINING:
 		return "the node is being drained"
+	case c.successorOf(m.Node) != nil:
+		return "another node has taken over its peer address"
 	case replace > 0 && m.Node != c.cfg.Node && c.latestClusterTick.TicksSinceLastMessage[m.Node] >= replace:
 		return "the node has been unreachable for too long"
 	case replace > 0 && failed && c.nowTicks-f.firstReportedTick >= replace:

@@ -2,6 +2,7 @@
 // replicas and leaders. The controller:
 //
 //   - drains nodes, and replaces dead and corrupt replicas
+//   - empties and removes a node whose peer address another node has taken over
 //   - applies replication factors
 //   - balances replicas (see package rebalance) and leaders
 //   - chooses the voters of the metadata Raft group

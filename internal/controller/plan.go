@@ -107,6 +107,7 @@ func (p *planningRound) runPlanners() {
 		return len(p.metadataCommands) < p.controller.cfg.Plan.Commands
 	})
 
+	p.planReplacedNodeRemovals()
 	p.planAutomaticMoves()
 	p.balanceLeaders()
 	p.collectHealthFindings()

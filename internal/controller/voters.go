@@ -52,7 +52,8 @@ func (v *metadataVoterPlanner) planMetadataVoters() {
 //   - A voter on a draining node is removed. A non-voter replaces it if one is available.
 //   - If that removal would leave fewer than three voters, it waits until the node's other replicas
 //     have moved. A stuck drain therefore does not reduce fault tolerance.
-//   - A voter that has been dead for too long is removed only if a non-voter can replace it.
+//   - A voter that was replaced or has been dead for too long is removed only if a non-voter can
+//     take its place.
 //   - A voter that is only briefly unreachable stays, because it has the data.
 func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftcore.NodeID {
 	keep := slices.DeleteFunc(slices.Clone(current), v.shouldRemoveVoter)
@@ -159,10 +160,10 @@ func withoutNode(nodes []raftcore.NodeID, n raftcore.NodeID) []raftcore.NodeID {
 	return slices.DeleteFunc(slices.Clone(nodes), func(other raftcore.NodeID) bool { return other == n })
 }
 
-// shouldRemoveVoter reports whether a voter is draining or has been dead for too long.
+// shouldRemoveVoter reports whether a voter is draining, was replaced or has been dead for too long.
 func (v *metadataVoterPlanner) shouldRemoveVoter(n raftcore.NodeID) bool {
 	after := v.controller.cfg.ReplaceAfterTicks
-	return v.isDraining(n) ||
+	return v.isDraining(n) || v.controller.successorOf(n) != nil ||
 		after > 0 && n != v.controller.cfg.Node && v.controller.latestClusterTick.TicksSinceLastMessage[n] >= after
 }
 

@@ -39,6 +39,7 @@ type Liveness struct {
 	// unresponsiveNodes lists the nodes that may be down and must not receive leadership.
 	// recentlyRecoveredNodes lists those that came back less than an election timeout ago.
 	unresponsiveNodes, recentlyRecoveredNodes []raftcore.NodeID // both in ascending order
+	unseenNodes                               []raftcore.NodeID // nodes that have sent no message since this node started
 	clockOffsets                              wallClockOffsets
 	compactionRoomByNode                      map[raftcore.NodeID]uint64
 }
@@ -66,6 +67,13 @@ func (l *Liveness) Silence(n raftcore.NodeID) (ticks int, known bool) {
 func (l *Liveness) Alive(n raftcore.NodeID) bool {
 	ticks, known := l.Silence(n)
 	return !known || ticks < l.deadAfterTicks
+}
+
+// IsConfirmedAlive is like Alive, but returns false for a node that has not sent any message yet,
+// and for unknown nodes and the local node.
+func (l *Liveness) IsConfirmedAlive(n raftcore.NodeID) bool {
+	ticks, known := l.Silence(n)
+	return known && ticks < l.deadAfterTicks && !slices.Contains(l.unseenNodes, n)
 }
 
 // Hears reports whether a message from node n arrived within the last half election timeout.
@@ -203,6 +211,10 @@ func (r *Router) tick(ctx actor.Context, m *actors.ClockTick) {
 		if !ok { // a newly registered node counts as seen at this tick
 			last = r.liveness.currentTick
 			r.liveness.lastSeenTick[id] = last
+		}
+
+		if _, seen := r.liveness.peerRestartCounts[id]; !seen {
+			live.unseenNodes = append(live.unseenNodes, id)
 		}
 
 		live.ticksSinceLastMessage[id] = r.liveness.currentTick - last

@@ -1,0 +1,300 @@
+package node
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// replacementFixture is a cluster of three nodes that never replaces a node because of its
+// downtime. Its topic has one record in each partition.
+type replacementFixture struct {
+	*testCluster
+	t *testing.T
+}
+
+const replacementPartitions = 12
+
+func withReplacementFixture(t *testing.T, test func(*testing.T, *replacementFixture), options ...func(*Config)) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		options = append(options, func(cfg *Config) { cfg.ReplaceAfter = -1 })
+		f := &replacementFixture{startCluster(t, 3, options...), t}
+		f.createTopic("orders", 3)
+		testkit.Eventually(t, "the coordinators exist", func() bool {
+			return f.Nodes[1].core.Table().Meta.Coordinators() != nil
+		})
+
+		f.waitHealthy()
+		test(t, f)
+	})
+}
+
+// newClient returns a client of the running nodes.
+func (f *replacementFixture) newClient() *client.Client {
+	var addrs []string
+	for _, id := range f.IDs() {
+		if f.Nodes[id] != nil {
+			addrs = append(addrs, f.Configs[id].ClientAddr)
+		}
+	}
+	return openClient(f.t, client.Config{Addrs: addrs})
+}
+
+func (f *replacementFixture) createTopic(name string, replicas uint32) {
+	c := f.newClient()
+	_, _, err := c.CreateTopic(f.t.Context(), name, replacementPartitions, replicas)
+	must(f.t, err)
+
+	for p := range replacementPartitions {
+		_, err := c.AppendOnce(f.t.Context(), name, p, client.Record{Value: fmt.Append(nil, p)})
+		must(f.t, err)
+	}
+}
+
+// join starts the next node on an empty store, with the configuration of node old.
+func (f *replacementFixture) join(old raftcore.NodeID, options ...func(*Config)) raftcore.NodeID {
+	cfg := f.Configs[old]
+	cfg.ID = 0
+	cfg.KV = store.NewMem()
+	cfg.BootstrapOrJoin = len(cfg.Bootstrap) > 0
+	for _, option := range options {
+		option(&cfg)
+	}
+
+	id := raftcore.NodeID(len(f.Configs) + 1)
+	f.Configs[id] = cfg
+	f.Start(id)
+	return id
+}
+
+// atNewAddress makes a node start at new addresses and find the cluster through node 2.
+func (f *replacementFixture) atNewAddress(cfg *Config) {
+	fresh := testConfig(f.t)
+	cfg.ClientAddr, cfg.PeerAddr, cfg.HTTPAddr = fresh.ClientAddr, fresh.PeerAddr, fresh.HTTPAddr
+	cfg.Bootstrap, cfg.BootstrapOrJoin = nil, false
+	cfg.Join = []string{f.Configs[2].PeerAddr}
+}
+
+func (f *replacementFixture) probe(id raftcore.NodeID) error {
+	if status, body := httpGetFromNode(f.t, f.Nodes[id], "/readyz/caught-up"); status != http.StatusOK {
+		return fmt.Errorf("status %d: %s", status, body)
+	}
+	return nil
+}
+
+func (f *replacementFixture) waitCaughtUp(ids ...raftcore.NodeID) {
+	f.t.Helper()
+	for _, id := range ids {
+		testkit.Eventually(f.t, fmt.Sprintf("node %d is caught up", id), func() error { return f.probe(id) })
+	}
+}
+
+// wantWaiting checks that node id fails the probe for 20 seconds, and ends with the given reason.
+func (f *replacementFixture) wantWaiting(id raftcore.NodeID, texts ...string) {
+	f.t.Helper()
+	var err error
+	for range 40 {
+		time.Sleep(500 * time.Millisecond)
+		if err = f.probe(id); err == nil {
+			f.t.Fatalf("node %d is caught up, want it to wait with %q", id, texts)
+		}
+	}
+
+	for _, text := range texts {
+		if !strings.Contains(err.Error(), text) {
+			f.t.Errorf("probe of node %d = %v, want it to contain %q", id, err, text)
+		}
+	}
+}
+
+func (f *replacementFixture) wantCanStop(id raftcore.NodeID) {
+	f.t.Helper()
+	resp, err := f.newClient().CanStop(f.t.Context(), uint64(id))
+	if err != nil || len(resp.GetReasons()) > 0 {
+		f.t.Fatalf("CanStop(%d) = %v, %v, want no reason against it", id, resp, err)
+	}
+}
+
+func (f *replacementFixture) waitHealthy() {
+	f.t.Helper()
+	c := f.newClient()
+	testkit.Eventually(f.t, "the cluster is healthy", func() error {
+		resp, err := c.ClusterHealth(f.t.Context())
+		if err == nil && !resp.GetHealthy() {
+			return fmt.Errorf("%v", resp.GetReasons())
+		}
+		return err
+	})
+}
+
+func (f *replacementFixture) waitForMembers(want ...raftcore.NodeID) {
+	f.t.Helper()
+	testkit.Eventually(f.t, fmt.Sprintf("the members are %v", want), func() error {
+		var got []raftcore.NodeID
+		for _, n := range f.Nodes[want[0]].core.Table().Meta.Nodes() {
+			got = append(got, raftcore.NodeID(n.GetNodeId()))
+		}
+
+		if !slices.Equal(got, want) {
+			return fmt.Errorf("the members are %v", got)
+		}
+		return nil
+	})
+}
+
+func (f *replacementFixture) wantAllRecords() {
+	f.t.Helper()
+	c := f.newClient()
+	for p := range uint32(replacementPartitions) {
+		r, err := c.NewReader(f.t.Context(), "orders", client.ReadConfig{Partition: p})
+		must(f.t, err)
+
+		record, err := r.Next(testkit.Context(f.t))
+		if err != nil || string(record.Value) != fmt.Sprint(p) {
+			f.t.Errorf("first record of partition %d = %q, %v, want %d", p, record.Value, err, p)
+		}
+		must(f.t, r.Close())
+	}
+}
+
+// fakeDisk returns an option that gives a node a disk which is full while isFull is true.
+func fakeDisk(isFull *atomic.Bool) func(*Config) {
+	return func(cfg *Config) {
+		cfg.FreeSpace = func(string) (free, total uint64, err error) {
+			if isFull.Load() {
+				return 1 << 20, 100 << 30, nil
+			}
+			return 90 << 30, 100 << 30, nil
+		}
+	}
+}
+
+// Each node is replaced as soon as the previous replacement passes the probe, without any command.
+func TestReplaceAllNodesInTurn(t *testing.T) {
+	withReplacementFixture(t, func(t *testing.T, f *replacementFixture) {
+		for _, old := range f.IDs() {
+			f.wantCanStop(old)
+			f.Stop(old)
+			f.waitCaughtUp(f.join(old))
+		}
+
+		f.waitHealthy()
+		f.waitForMembers(4, 5, 6)
+		f.wantAllRecords()
+	}, func(cfg *Config) { cfg.Rack = fmt.Sprint("rack-", cfg.ID) })
+}
+
+// The rebuild waits for disk space. Meanwhile the replacement restarts, and is then replaced itself.
+func TestReplacementRestartsAndIsReplaced(t *testing.T) {
+	withReplacementFixture(t, func(t *testing.T, f *replacementFixture) {
+		var isFull atomic.Bool
+		isFull.Store(true)
+		f.Stop(1)
+		f.join(1, fakeDisk(&isFull))
+		f.wantWaiting(4, "this node has replaced node 1", "too little disk space")
+
+		f.Stop(4)
+		f.Start(4)
+		f.wantWaiting(4, "this node has replaced node 1")
+		f.waitCaughtUp(2, 3)
+
+		f.Stop(4)
+		f.waitCaughtUp(f.join(1))
+		f.wantCanStop(2)
+		f.waitForMembers(2, 3, 5)
+		f.waitHealthy()
+	})
+}
+
+// The old volume returns in place of the replacement, which then counts as replaced.
+func TestReplacedNodeReturns(t *testing.T) {
+	withReplacementFixture(t, func(t *testing.T, f *replacementFixture) {
+		f.createTopic("single", 1)
+		f.Stop(1)
+		f.join(1)
+		f.wantWaiting(4, "4 Raft groups cannot be rebuilt", "mrctl node remove 1 --force")
+
+		f.Stop(4)
+		f.Start(1)
+		f.waitCaughtUp(1)
+		f.wantAllRecords()
+		if use := f.Nodes[1].core.Table().Meta.UseOfNode(4); use.Partitions+use.Coordinators > 0 {
+			t.Errorf("node 1 is caught up while node 4 is needed for %+v, want it to wait", use)
+		}
+	})
+}
+
+func TestReplacementWithoutQuorumWaits(t *testing.T) {
+	withReplacementFixture(t, func(t *testing.T, f *replacementFixture) {
+		f.createTopic("pairs", 2)
+		f.Stop(1)
+		f.join(1)
+		f.wantWaiting(4, "8 Raft groups cannot be rebuilt", "delete the affected topics")
+
+		// A node that restarts in the meantime must keep serving clients.
+		f.Stop(3)
+		f.Start(3)
+		f.waitCaughtUp(2, 3)
+
+		must(t, f.newClient().RemoveNode(t.Context(), 1, true))
+		f.waitCaughtUp(4)
+	})
+}
+
+func TestReplacementAtNewAddressWaits(t *testing.T) {
+	withReplacementFixture(t, func(t *testing.T, f *replacementFixture) {
+		f.Stop(1)
+		f.join(1, f.atNewAddress)
+		f.wantWaiting(4, "node 1, which is down", "--replace-after is 0", "mrctl node remove 1 --force")
+
+		f.Stop(4)
+		f.Start(4)
+		f.wantWaiting(4, "node 1, which is down")
+
+		must(t, f.newClient().RemoveNode(t.Context(), 1, true))
+		f.waitCaughtUp(4)
+		f.wantCanStop(2)
+	})
+}
+
+// Removing the node first shrinks the coordinators and the metadata Raft group to two voters.
+func TestReplacementAfterRemovalWaits(t *testing.T) {
+	withReplacementFixture(t, func(t *testing.T, f *replacementFixture) {
+		f.Stop(1)
+		must(t, f.newClient().RemoveNode(t.Context(), 1, true))
+		time.Sleep(20 * time.Second)
+
+		f.waitCaughtUp(f.join(1))
+		f.wantCanStop(2)
+	})
+}
+
+func TestLearnerIsUnreadyWithoutQuorum(t *testing.T) {
+	withReplacementFixture(t, func(t *testing.T, f *replacementFixture) {
+		f.waitCaughtUp(f.join(1, f.atNewAddress))
+
+		status, err := f.newClient().ClusterStatus(t.Context())
+		must(t, err)
+
+		followers := slices.DeleteFunc([]raftcore.NodeID{1, 2, 3}, func(id raftcore.NodeID) bool {
+			return uint64(id) == status.GetMetadataLeader()
+		})
+		f.Stop(followers...)
+		time.Sleep(3 * time.Second)
+		f.wantWaiting(4, "metadata Raft group")
+
+		f.Start(followers...)
+		f.waitCaughtUp(4)
+	})
+}
