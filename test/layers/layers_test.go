@@ -306,7 +306,7 @@ var importRules = []importRule{
 		allowedImports: "cmd/mrctl/internal/cli cmd/mrctl/internal/flagvalue cmd/mrctl/internal/output " +
 			"internal/topicdefaults cmd/internal/cliutil proto/... client " +
 			"raftcore raftcore/acl raftcore/compaction raftcore/metadata router/settings",
-		allowedTestImports: "node client/backup test/testkit/nodes",
+		allowedTestImports: "node test/testkit/nodes",
 	},
 	{
 		packagePattern: "cmd/mrctl/internal/kubernetes",

@@ -12,6 +12,7 @@ import (
 
 // clusterState is the part of a cluster's metadata that a plan depends on.
 type clusterState struct {
+	version raftcore.Version
 	// nodeCount includes bootstrap nodes that have not registered yet, so that a run during the
 	// cluster's first start does not choose a low replication factor.
 	nodeCount uint32
@@ -41,15 +42,16 @@ func readTopics(ctx context.Context, c *client.Client) (*clusterState, error) {
 	for _, t := range topics {
 		state.topics[t.GetName()] = t
 	}
-	return state, state.countNodes(ctx, c)
+	return state, state.readStatus(ctx, c)
 }
 
-func (s *clusterState) countNodes(ctx context.Context, c *client.Client) error {
+func (s *clusterState) readStatus(ctx context.Context, c *client.Client) error {
 	status, err := c.ClusterStatus(ctx)
 	if err != nil {
 		return err
 	}
 
+	s.version = raftcore.Version(status.GetVersion())
 	for _, n := range status.GetNodes() {
 		if n.GetDraining() {
 			s.drainingNodeCount++

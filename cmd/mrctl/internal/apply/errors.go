@@ -43,9 +43,11 @@ func isTransient(err error) bool {
 		}
 	}
 
+	// A new cluster reports UpgradeIncomplete until all its nodes have registered.
 	return isConflict(err) || isAnyOf(err, client.ErrUnreachable, context.DeadlineExceeded, client.NotLeader,
 		client.NoLeader, client.Stopping, client.ReplicaFailed, client.Overloaded, client.OutcomeUnknown,
-		client.NotEnoughNodes, client.MoveUnderWay, errBootstrapping, errLeaseHeld, errLeaseExpired)
+		client.NotEnoughNodes, client.MoveUnderWay, client.UpgradeIncomplete, errBootstrapping,
+		errLeaseHeld, errLeaseExpired)
 }
 
 // hadNoEffect reports whether a step that failed with err is known to have changed nothing.

@@ -165,7 +165,7 @@ func (r *fileReader) readTopic(n *yaml.Node) *topicSpec {
 
 	config := r.mapping(fields["config"], "config")
 	for _, key := range slices.Sorted(maps.Keys(config)) {
-		t.config[key] = r.settingValue(config[key], fmt.Sprintf("the setting %.80q", key))
+		t.config[key] = r.value(config[key], fmt.Sprintf("the setting %.80q", key))
 	}
 
 	var retentionErr error

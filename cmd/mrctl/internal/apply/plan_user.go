@@ -2,11 +2,11 @@ package apply
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/internal/aclspec"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
@@ -24,6 +24,12 @@ func (p *planner) planUser(u *userSpec) *item {
 			it.final = encodeEntry(entry)
 		}
 		return it
+	}
+
+	for _, permission := range difference(u.permissions, entry.Listed) {
+		if warning := aclspec.ResourceWarning(permission.toACL(u.name)); warning != "" {
+			it.notef("%s", warning)
+		}
 	}
 
 	if entry.AwaitsFirstRun {
@@ -192,7 +198,7 @@ func describeACLChanges(grant, revoke []permission) (changes []string) {
 
 func setPassword(u *userSpec) step {
 	return step{
-		changes: []string{fmt.Sprintf("set the password from %s", u.passwordFile)},
+		changes: []string{"set the password from " + u.passwordFile},
 		run: func(ctx context.Context, c *client.Client) error {
 			password, err := cliutil.ReadPasswordFile(u.passwordFile)
 			if err != nil {

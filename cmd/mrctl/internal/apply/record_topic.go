@@ -8,6 +8,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
@@ -34,10 +35,14 @@ func (r *runner) prepareRecordTopic(ctx context.Context, cluster *clusterState) 
 		return replicas, err
 	}
 
-	if metadata.CleanupPolicyOf(liveConfig(live)).Delete {
+	switch {
+	case metadata.CleanupPolicyOf(liveConfig(live)) != metadata.CleanupPolicies{Compact: true}:
 		config[settings.RetentionMs] = formatLimit(0)
 		config[settings.RetentionBytes] = formatLimit(0)
 		_, err = r.client.AlterTopicWith(ctx, RecordTopic, client.TopicChange{Settings: config})
+	case !live.GetCompacting() && cluster.version.Has(raftcore.FeatureCompaction):
+		// The topic was created before the cluster supported compaction.
+		err = r.client.SetCompaction(ctx, RecordTopic, true)
 	}
 	return live.GetReplicas(), err
 }

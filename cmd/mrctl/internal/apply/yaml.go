@@ -2,11 +2,13 @@ package apply
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"math"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,7 +23,7 @@ const mappingKeysMax = 256
 
 // parseDocument returns the root of the only YAML document in data, or nil if there is none.
 func parseDocument(data []byte) (root *yaml.Node, err error) {
-	decoder := yaml.NewDecoder(bytes.NewReader(data))
+	decoder := yaml.NewDecoder(bytes.NewReader(replaceSurrogatePairs(data)))
 	for {
 		var document yaml.Node
 		err := decoder.Decode(&document)
@@ -29,8 +31,7 @@ func parseDocument(data []byte) (root *yaml.Node, err error) {
 		case errors.Is(err, io.EOF):
 			return root, checkMappingSizes(root)
 		case err != nil:
-			return nil, fmt.Errorf("the file is not YAML or JSON in UTF-8: %s",
-				strings.TrimPrefix(err.Error(), "yaml: "))
+			return nil, explainSyntaxError(err, data)
 		case isAbsent(document.Content[0]):
 		case root != nil:
 			return nil, fmt.Errorf("line %d: the file has more than one YAML document", document.Line)
@@ -38,6 +39,37 @@ func parseDocument(data []byte) (root *yaml.Node, err error) {
 			root = document.Content[0]
 		}
 	}
+}
+
+// jsonEscapePattern also matches an escaped backslash, which does not start an escape.
+var jsonEscapePattern = regexp.MustCompile(`\\\\|\\u[dD][89abAB]..\\u[dD][c-fC-F]..`)
+
+// replaceSurrogatePairs decodes JSON escapes such as \ud83d\ude00, which the YAML library rejects.
+func replaceSurrogatePairs(data []byte) []byte {
+	if !json.Valid(data) {
+		return data
+	}
+
+	return jsonEscapePattern.ReplaceAllFunc(data, func(escape []byte) []byte {
+		var text string
+		if err := json.Unmarshal([]byte(`"`+string(escape)+`"`), &text); err != nil || text == `\` {
+			return escape
+		}
+		return []byte(text)
+	})
+}
+
+func explainSyntaxError(err error, data []byte) error {
+	message := strings.TrimPrefix(err.Error(), "yaml: ")
+	switch {
+	case strings.Contains(message, "alphabetic or numeric character"):
+		message += "; put a pattern that starts with * in quotes"
+	case strings.Contains(message, "cannot start any token"):
+		message += "; check for indentation with tabs, and for a stray `, @ or %"
+	case bytes.ContainsRune(data, '\u00a0'):
+		message += "; the file contains a non-breaking space"
+	}
+	return fmt.Errorf("the file is not YAML or JSON in UTF-8: %s", message)
 }
 
 func checkMappingSizes(n *yaml.Node) error {
@@ -149,9 +181,9 @@ func (r *nodeReader) text(n *yaml.Node, what string) string {
 	return n.Value
 }
 
-// settingValue is like text, but expands a whole number with an exponent. Tools that hold numbers
-// as floats, such as Helm, can write 604800000 as 6.048e+08.
-func (r *nodeReader) settingValue(n *yaml.Node, what string) string {
+// value is like text, but requires a value and writes a whole number as an integer. Tools that hold
+// numbers as floats, such as Helm, can write 604800000 as 6.048e+08.
+func (r *nodeReader) value(n *yaml.Node, what string) string {
 	if isAbsent(n) {
 		r.failf(n, "%s has no value", what)
 	}
@@ -170,7 +202,7 @@ func (r *nodeReader) count(n *yaml.Node, what string) uint32 {
 		return 0
 	}
 
-	text := r.text(n, what)
+	text := r.value(n, what)
 	count, err := strconv.ParseUint(text, 10, 32)
 	if err != nil || count == 0 {
 		r.failf(n, "%s must be a whole number of at least 1, not %.40q", what, text)
