@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/spf13/cobra"
@@ -136,6 +137,19 @@ func isWrite(method string) bool {
 	name := method[strings.LastIndex(method, "/")+1:]
 	return slices.ContainsFunc([]string{"Append", "Create", "Alter", "Add", "Change", "Delete"},
 		func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+}
+
+// signalAtCall returns a hook for beforeCall, and a channel that is closed at the nth call of a
+// method.
+func signalAtCall(method string, n int64) (hook func(string) error, reached <-chan struct{}) {
+	var count atomic.Int64
+	signal := make(chan struct{})
+	return func(called string) error {
+		if called == method && count.Add(1) == n {
+			close(signal)
+		}
+		return nil
+	}, signal
 }
 
 // beforeCall returns an interceptor that calls hook before each call, and fails the call if hook

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -98,12 +97,25 @@ func TestStalledRunLeavesNoPermission(t *testing.T) {
 	clusterTest(t, func(t *testing.T) {
 		f := startFixture(t, 1)
 		f.mustApply(without, "create")
-		for _, stall := range []time.Duration{3 * time.Second, 2 * leaseTakeoverDelay} {
-			var runs sync.WaitGroup
+		for _, losesLease := range []bool{false, true} {
+			// The second run describes the record topic each time that it checks the lease.
+			hook, hasPolled := signalAtCall(multiraftv1.LogService_Describe_FullMethodName, 4)
+			if losesLease {
+				hasPolled = nil
+			}
+
 			var second runResult
+			secondDone := make(chan struct{})
 			stallOnce := sync.OnceFunc(func() {
-				runs.Go(func() { second = f.run(without) })
-				time.Sleep(stall)
+				go func() {
+					defer close(secondDone)
+					second = f.runWith(t.Context(), beforeCall(hook), without)
+				}()
+
+				select {
+				case <-hasPolled:
+				case <-secondDone:
+				}
 			})
 
 			first := f.runWith(t.Context(), beforeCall(func(method string) error {
@@ -112,13 +124,13 @@ func TestStalledRunLeavesNoPermission(t *testing.T) {
 				}
 				return nil
 			}), with, "--timeout", "10m")
-			runs.Wait()
+			<-secondDone
 
 			if second.err != nil || !strings.Contains(second.stderr, "waiting for another run") {
 				t.Errorf("the second run = %+v, want success after waiting", second)
 			}
-			if (first.err == nil) != (stall < leaseValidity) {
-				t.Errorf("the run that stalled for %v = %+v, want success only within its lease", stall, first)
+			if (first.err != nil) != losesLease {
+				t.Errorf("the stalled run = %+v, want an error: %t", first, losesLease)
 			}
 			f.checkPermissions("u")
 		}

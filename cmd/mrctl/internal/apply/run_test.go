@@ -11,6 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/node"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -154,10 +155,14 @@ func TestApplyWaitsForClusterAndNodes(t *testing.T) {
 		}
 
 		done := make(chan runResult)
-		go func() { done <- f.run(file, "--wait", "5m") }()
-		time.Sleep(5 * time.Second)
+		listing, hasListed := signalAtCall(multiraftv1.AdminService_ListTopics_FullMethodName, 2)
+		creating, hasRetriedCreation := signalAtCall(multiraftv1.AdminService_CreateTopic_FullMethodName, 2)
+		intercept := beforeCall(func(method string) error { return errors.Join(listing(method), creating(method)) })
+		go func() { done <- f.runWith(t.Context(), intercept, file, "--wait", "5m") }()
+
+		<-hasListed
 		f.cluster.Start(1)
-		time.Sleep(5 * time.Second)
+		<-hasRetriedCreation
 		f.cluster.AddNode()
 		f.cluster.AddNode()
 
