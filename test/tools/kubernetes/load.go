@@ -64,11 +64,15 @@ type progress struct {
 }
 
 func (p *progress) add(record *kgo.Record) {
+	p.endPause()
+	p.records = append(p.records, recordOf(record))
+}
+
+func (p *progress) endPause() {
 	if !p.last.IsZero() {
 		p.longestPause = max(p.longestPause, time.Since(p.last).Round(time.Millisecond))
 	}
 	p.last = time.Now()
-	p.records = append(p.records, recordOf(record))
 }
 
 func recordOf(record *kgo.Record) Record {
@@ -103,6 +107,12 @@ func (c *Cluster) StartLoad(options LoadOptions) *Load {
 		l.producer.Close()
 		l.consumer.Close()
 		reader.Wait()
+
+		// A client that never recovered has been pausing until now.
+		l.mu.Lock()
+		l.acked.endPause()
+		l.read.endPause()
+		l.mu.Unlock()
 		c.logf("load: %s", l)
 	})
 	c.t.Cleanup(l.stop)
