@@ -69,7 +69,8 @@ func TestDisasterRecovery(t *testing.T) {
 
 // recoveredPartitionPattern matches a row in the output of "multiraftd recover". It captures the
 // partition, and the offset below which all records are intact.
-var recoveredPartitionPattern = regexp.MustCompile(`(?m)^\d+ +topic load partition (\d+) .*? (\d+) +\d+ +(-|all|\d+ to \d+)$`)
+var recoveredPartitionPattern = regexp.MustCompile(
+	`(?m)^\d+ +topic load partition (\d+) .*? (\d+) +\d+ +(-|all|\d+ to \d+)$`)
 
 func checkLossWasReported(t *testing.T, lost []Record, output string) {
 	t.Helper()

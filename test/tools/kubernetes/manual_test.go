@@ -151,7 +151,8 @@ func mergeValues(into, from map[string]any) {
 }
 
 // upgradeWithValues installs or upgrades the release with a reader's values.yaml.
-const upgradeWithValues = "helm upgrade --install multiraftd $CHART --values $SCRATCH/values.yaml --wait --wait-for-jobs"
+const upgradeWithValues = "helm upgrade --install multiraftd $CHART --values $SCRATCH/values.yaml" +
+	" --wait --wait-for-jobs"
 
 // mustFail runs a command line that must fail and print each of the texts.
 func (c *Cluster) mustFail(line string, texts ...string) {

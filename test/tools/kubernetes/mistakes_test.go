@@ -2,7 +2,6 @@ package kubernetes
 
 import "testing"
 
-
 // An invalid value is refused before it reaches a pod. With the checks off, it stops at one pod, and
 // the others keep their settings when they restart.
 func TestMistakeHarmsOnePod(t *testing.T) {

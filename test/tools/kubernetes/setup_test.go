@@ -27,7 +27,8 @@ spec:
 func (c *Cluster) simulateCertManager(extraHosts ...string) *tls.Config {
 	c.t.Helper()
 
-	crds := fmt.Sprintf(certManagerCRD, "Certificate", "certificates") + fmt.Sprintf(certManagerCRD, "Issuer", "issuers")
+	crds := fmt.Sprintf(certManagerCRD, "Certificate", "certificates") +
+		fmt.Sprintf(certManagerCRD, "Issuer", "issuers")
 	file := c.WriteFile("crds.yaml", crds)
 	c.Run("kubectl apply -f " + file + "; kubectl wait --for=condition=Established -f " + file)
 
@@ -119,7 +120,7 @@ func TestUpgradeKeepsTopicsAndUsers(t *testing.T) {
 	load := r.StartLoad(LoadOptions{TLS: tlsConfig, User: "shop", Password: "correct-horse-battery"})
 
 	r.Run(mrctl + "topic alter load --retention 30d")
-	checkTopic := r.unchanged(mrctl + "topic list -o json | grep -o '{[^{]*\"load\"[^}]*}' | grep -o 'retention_ms[^,]*'")
+	checkTopic := r.unchanged(mrctl + "topic list | grep '^load '")
 	checkACLs := r.unchanged(mrctl + "acl list")
 	r.Run(helmUpgrade("$CHART", "1") + " --reuse-values --wait-for-jobs")
 	checkRolledOut(t, r.Cluster, "1")
