@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/multiraftd/multiraftd/internal/namecheck"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -29,17 +30,42 @@ func ParsePrincipal(principal string) (user string, err error) {
 	return user, nil
 }
 
-// ResourceWarning returns a warning if an ACL for a consumer group or a transactional ID has a *
-// that is not a wildcard, or an unprintable character. Otherwise it returns "".
+// CheckLineEnding rejects a new ACL whose resource name ends in a carriage return. The cluster
+// accepts such a name for a consumer group or a transactional ID, but it comes from a file with
+// Windows line endings, and a deny ACL with that name would deny nothing.
+func CheckLineEnding(rule *multiraftv1.AccessRule) error {
+	if !strings.HasSuffix(rule.GetName(), "\r") {
+		return nil
+	}
+
+	return fmt.Errorf("cannot add the ACL: the %s name %.80q %s; convert the file, for example with tr -d '\\r'",
+		rule.GetKind(), rule.GetName(), namecheck.Mistake("\r"))
+}
+
+// ResourceWarning returns a warning if an ACL for a consumer group or a transactional ID probably
+// matches other names than intended. Otherwise it returns "".
 func ResourceWarning(rule *multiraftv1.AccessRule) string {
 	resources := map[string]string{"group": "consumer groups", "transactional-id": "transactional IDs"}[rule.GetKind()]
 	name := rule.GetName()
-	if resources == "" || name == "*" || !strings.Contains(name, "*") && quote.Printable(name) == name {
+	if resources == "" || name == "*" && !rule.GetPrefixed() {
 		return ""
 	}
 
-	return fmt.Sprintf("the ACL applies only to %s with exactly the characters %q; "+
-		"a * is a wildcard only at the end of a name", resources, name)
+	cause := namecheck.Mistake(name)
+	switch {
+	case cause != "":
+		cause = "the name " + cause
+	case name != strings.TrimSpace(name):
+		cause = "the name starts or ends with white space"
+	case quote.Printable(name) != name:
+		cause = "the name contains an unprintable character"
+	case strings.Contains(name, "*"):
+		cause = "a * is a wildcard only at the end of a name"
+	default:
+		return ""
+	}
+
+	return fmt.Sprintf("the ACL applies only to %s with exactly the characters %q; %s", resources, name, cause)
 }
 
 // AnonymousWarning returns a warning if an ACL admits anonymous clients through User:*. Otherwise

@@ -26,7 +26,8 @@ type importRule struct {
 }
 
 // importsAllowedEverywhere lists the packages that all files may import.
-var importsAllowedEverywhere = splitWords("internal/aclspec internal/quote internal/units raftcore/diskspace")
+var importsAllowedEverywhere = splitWords(
+	"internal/aclspec internal/namecheck internal/quote internal/units raftcore/diskspace")
 
 // importsAllowedInAllTests lists the packages that all test files may import.
 var importsAllowedInAllTests = splitWords("test/testkit test/testkit/zstdinit test/testkit/ports")
@@ -41,6 +42,7 @@ var importRules = []importRule{
 	{packagePattern: "proto/...", allowedImports: "proto/..."},
 	{packagePattern: "internal/aclspec", allowedImports: "proto/..."},
 	{packagePattern: "internal/insync", allowedImports: "proto/... raftcore"},
+	{packagePattern: "internal/namecheck", allowedImports: ""},
 	{packagePattern: "internal/quote", allowedImports: ""},
 	{packagePattern: "internal/recordshift", allowedImports: ""},
 	{packagePattern: "internal/topicdefaults", allowedImports: ""},
