@@ -54,6 +54,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Wri
 	addHelpAndCompletionCommands(root)
 	configureUsageErrors(root)
 
+	warnAboutMistakenArgs(o.Stderr, args)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return cli.ExitOK

@@ -73,6 +73,8 @@ func TestAppendWarnsButStoresBytesUnchanged(t *testing.T) {
 		{"\xef\xbb\xbfa\n", "stdin begins with a byte-order mark, which is stored in the first record"},
 		{encodeUTF16("some\ntext\n", "\xff\xfe"), "stdin looks like UTF-16"},
 		{encodeUTF16("some\r\ntext\r\n", ""), "stdin looks like UTF-16"},
+		{"\x1f\x8b\x08\x00\n\x03", "stdin looks like gzip data"},
+		{"\x28\xb5\x2f\xfd\x04\n", "stdin looks like zstd data"},
 		{"\x00some\n", ""},
 		// Binary data that ends in CR LF must not cause a warning about Windows line endings.
 		{"\x00\r\xff\r\n", ""},

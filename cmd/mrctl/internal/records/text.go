@@ -143,8 +143,8 @@ func (s *stdinRecordReader) warnAboutCarriageReturn(line []byte) {
 	fmt.Fprintf(s.stderr, "mrctl: line %d is stored as one record; %s\n", s.lineNumber, strayCarriageReturnHint)
 }
 
-// encodingChecker warns about input bytes that are probably unintended: UTF-16, a byte-order mark
-// or CR LF line endings. It prints each warning once.
+// encodingChecker warns about input bytes that are probably unintended: compressed data, UTF-16,
+// a byte-order mark or CR LF line endings. It prints each warning once.
 type encodingChecker struct {
 	stderr          io.Writer
 	isUTF16Input    bool
@@ -179,9 +179,14 @@ func (d *encodingChecker) checkLine(line []byte, lineNumber int, hasKeySeparator
 func (d *encodingChecker) checkFirstLine(line []byte, hasKeySeparator bool) error {
 	marked := bytes.HasPrefix(line, bomUTF16LE) || bytes.HasPrefix(line, bomUTF16BE)
 	d.isUTF16Input = marked || looksLikeUTF16(line)
+	compression := compressionOf(line)
+
 	switch {
 	case marked && hasKeySeparator && bytes.IndexByte(line, 0) >= 0:
 		return errKeySeparatorWithUTF16
+	case compression != "":
+		d.warn("stdin looks like %s data, which is split at every newline byte and stored without decompressing; "+
+			"decompress it first, or use --input bytes to silence this warning", compression)
 	case d.isUTF16Input:
 		d.warn("stdin looks like UTF-16, so records will be split in the middle of characters; %s", inputEncodingHint)
 	case bytes.HasPrefix(line, bomUTF8) && hasKeySeparator:
@@ -196,6 +201,26 @@ func (d *encodingChecker) checkFirstLine(line []byte, hasKeySeparator bool) erro
 
 func (d *encodingChecker) warn(format string, args ...any) {
 	fmt.Fprintf(d.stderr, "mrctl: "+format+"\n", args...)
+}
+
+// compressionMagics lists the bytes with which compressed files start.
+var compressionMagics = []struct{ format, magic string }{
+	{"gzip", "\x1f\x8b\x08"},
+	{"zstd", "\x28\xb5\x2f\xfd"},
+	{"xz", "\xfd7zXZ\x00"},
+	{"bzip2", "BZh91AY&SY"},
+	{"lz4", "\x04\x22\x4d\x18"},
+	{"zip", "PK\x03\x04"},
+}
+
+// compressionOf returns the format of the compressed file that starts with firstLine, or "".
+func compressionOf(firstLine []byte) string {
+	for _, c := range compressionMagics {
+		if bytes.HasPrefix(firstLine, []byte(c.magic)) {
+			return c.format
+		}
+	}
+	return ""
 }
 
 // looksLikeUTF16 reports whether every other byte of line is 0, as in Latin text encoded as UTF-16.

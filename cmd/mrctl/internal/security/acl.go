@@ -204,6 +204,9 @@ func newACLAddCommand(
 			if err != nil {
 				return err
 			}
+			if err := aclspec.CheckLineEnding(rule); err != nil {
+				return err
+			}
 
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.ChangeRules(ctx, []*multiraftv1.AccessRule{rule}, nil)

@@ -11,6 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
+	"github.com/multiraftd/multiraftd/internal/aclspec"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -95,6 +96,12 @@ password.`,
 			rules := append(newAllowACLs(args[0], "read", "topic", *patterns["read"]),
 				newAllowACLs(args[0], "write", "topic", *patterns["write"])...)
 			rules = append(rules, newAllowACLs(args[0], "read", "group", *patterns["group"])...)
+			for _, rule := range rules {
+				if err := aclspec.CheckLineEnding(rule); err != nil {
+					return err
+				}
+			}
+
 			return createUser(o, cmd, args[0], &password, rules, ifNotExists)
 		},
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/units"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -29,8 +30,8 @@ func (f *topicSettingsFlags) defineFlags(cmd *cobra.Command) {
 		"set a Kafka topic setting, given as `NAME=VALUE`, such as cleanup.policy=compact; can be repeated")
 }
 
-// parse returns the topic settings that the --config flags assign. The cluster, not mrctl,
-// validates the settings' names and values.
+// parse returns the topic settings that the --config flags assign. It converts durations and
+// sizes to plain numbers. The cluster validates the names and values.
 func (f *topicSettingsFlags) parse(cmd *cobra.Command) (topicSettings, error) {
 	settings := topicSettings{}
 	names := slices.Clone(f.settingsToReset)
@@ -40,6 +41,12 @@ func (f *topicSettingsFlags) parse(cmd *cobra.Command) (topicSettings, error) {
 			return nil, cli.UsageError(fmt.Errorf("invalid --config %q: the value must have the form NAME=VALUE",
 				assignment))
 		}
+
+		value, err := units.ParseSetting(name, value)
+		if err != nil {
+			return nil, cli.UsageError(err)
+		}
+
 		settings[name] = value
 		names = append(names, name)
 	}
