@@ -39,6 +39,7 @@ func configCheckCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, _, err := loadConfig(cmd.Flags(), io.Discard)
+			err = addLikelyMistakes(err, cmd.Flags())
 			if err == nil && !settingsOnly {
 				err = addSettingSources(cfg.CheckStart(cmd.Context()), cmd.Flags())
 			}
@@ -56,6 +57,19 @@ func configCheckCommand() *cobra.Command {
 		"skip the checks of the data directory, audit log, ports and limits; "+
 			"use this to check the configuration of another machine")
 	return cmd
+}
+
+// addLikelyMistakes adds the likely mistakes in the settings to err, which may be nil.
+func addLikelyMistakes(err error, flags *pflag.FlagSet) error {
+	// Ignore errors: loadConfig has already reported them.
+	settings, _, _ := collectSettings(flags)
+	mistakes := settings.likelyMistakes()
+
+	usage := &node.UsageError{}
+	if len(mistakes) == 0 || err != nil && !errors.As(err, &usage) {
+		return err
+	}
+	return &node.UsageError{Faults: append(usage.Faults, mistakes...)}
 }
 
 // addSettingSources adds the source of the setting, such as a file and line, to each problem in a

@@ -12,6 +12,9 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
+// propertyPattern matches the key of a line in a Java properties file.
+var propertyPattern = regexp.MustCompile(`(?:^|\s)([a-z][a-z.]*)=`)
+
 // applyConfigFile applies the settings in the named configuration file. If the file cannot be read
 // or parsed, fileErr holds the error message.
 func (e mergedSettings) applyConfigFile(name string) (problems []string, fileErr string) {
@@ -33,6 +36,14 @@ func (e mergedSettings) applyConfigFile(name string) (problems []string, fileErr
 		return problems, ""
 	case root.Kind != yaml.MappingNode:
 		bad(root.Line, "the configuration file must have one setting per line, such as rack: r1")
+
+		// YAML reads a Java properties file, such as Kafka's server.properties, as a single string.
+		for _, match := range propertyPattern.FindAllStringSubmatch(root.Value, -1) {
+			if !isSetting(match[1]) {
+				problems = append(problems,
+					fmt.Sprintf("%s: unknown key %q%s", name, match[1], suggestSimilarConfigKeys(match[1])))
+			}
+		}
 		return problems, ""
 	}
 

@@ -29,10 +29,11 @@ A node reads its settings at startup. The node refuses to start if the configura
 
 ## Value formats
 
-- Sizes are a number of bytes with an optional unit: '4MiB', '500MB', '1000'. A one-letter unit, as in '2G', is rejected because it could mean 'GB' or 'GiB'.
-- Durations need a unit: '500ms', '90m', '7d'.
+- Sizes are a number of bytes with an optional unit: '4MiB', '4Mi' as in Kubernetes, '500MB', '1000'. A one-letter unit, as in '2G', is rejected because it could mean 'GB' or 'GiB'.
+- Durations need a unit: '500ms', '90m', '7d', '7 days'.
 - List values are separated by commas. In the configuration file, you can write a list value as a YAML list instead.
 - A '~' at the start of a path stands for the home directory.
+- Variables such as '${ZONE}' are not expanded. Set the setting's environment variable instead.
 
 ## Validation
 
@@ -42,6 +43,8 @@ A node reads its settings at startup. The node refuses to start if the configura
 multiraftd config check --config /etc/multiraftd/multiraftd.yaml
 multiraftd config show --config /etc/multiraftd/multiraftd.yaml
 '''
+
+'config check' also fails for a value that is valid but probably not what you meant. Such a value has typographic quotes, quotes that are part of the value, a no-break space, surrounding white space, an invisible character or an unexpanded variable. A path that exists is not reported. 'multiraftd start' logs a warning for such a value and uses it as it is.
 
 'config check' reads the TLS, password and OAuth key files. If all settings are valid, it also checks that the node could start on this machine:
 

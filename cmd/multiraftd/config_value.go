@@ -10,6 +10,10 @@ import (
 
 // suggestSimilarConfigKeys returns a suffix for an "unknown key" error that lists similar keys.
 func suggestSimilarConfigKeys(key string) string {
+	if hint := kafkaKeyHint(key, func(setting string) string { return setting }); hint != "" {
+		return hint
+	}
+
 	var names []string
 	for _, s := range allSettings {
 		names = append(names, s.name)
@@ -23,6 +27,10 @@ func suggestSimilarConfigKeys(key string) string {
 // suggestSimilarEnvVars returns a suffix for an "unknown environment variable" error that lists
 // similar variables.
 func suggestSimilarEnvVars(name string) string {
+	if hint := kafkaKeyHint(strings.TrimPrefix(name, envPrefix), envVarName); hint != "" {
+		return hint
+	}
+
 	var names []string
 	for _, s := range allSettings {
 		names = append(names, envVarName(s.name))

@@ -128,7 +128,7 @@ func newRootCommand() *cobra.Command {
 
 	root.SetVersionTemplate("multiraftd {{.Version}} " + runtime.Version() + "\n")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return &node.UsageError{Faults: []string{cliutil.ExplainFlagError(cmd, err).Error()}}
+		return &node.UsageError{Faults: []string{explainFlagError(cmd, err)}}
 	})
 	root.AddCommand(startCommand(), devCommand(), remoteAccessCommand(), joinCommand(), recoverCommand(),
 		configCommand(), versionCommand())

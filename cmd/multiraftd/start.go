@@ -47,7 +47,7 @@ func startCommand() *cobra.Command {
 		configureSIGPIPEAndPanics()
 		cfg, logger, err := loadConfig(cmd.Flags(), cmd.ErrOrStderr())
 		if err != nil {
-			return err
+			return addLikelyMistakes(err, cmd.Flags())
 		}
 
 		cfg.LogLinesLost = droppedLinesCounter(cmd.ErrOrStderr())
@@ -57,6 +57,10 @@ func startCommand() *cobra.Command {
 		// Errors in the settings can be ignored, because loadConfig has validated them.
 		settings, _, _ := collectSettings(cmd.Flags())
 		shutdownWait, _ := settings.shutdownWait()
+		for _, mistake := range settings.likelyMistakes() {
+			logger.Warn("a setting probably has a mistake, and is used as it is", "problem", mistake)
+		}
+
 		err = runNode(cmd.Context(), cfg, shutdownWait, logger)
 		var failure *node.StorageError
 

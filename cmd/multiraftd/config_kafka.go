@@ -1,0 +1,85 @@
+package main
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+)
+
+// settingsByKafkaKey maps Kafka's broker settings to the settings that replace them.
+var settingsByKafkaKey = map[string]string{
+	"advertised.listeners":                "advertise-kafka",
+	"authorizer.class.name":               "authorization",
+	"auto.create.topics.enable":           "kafka-auto-create",
+	"broker.id":                           "node-id",
+	"broker.rack":                         "rack",
+	"broker.session.timeout.ms":           "election-timeout",
+	"controller.listener.names":           "peer-addr",
+	"controller.quorum.voters":            "bootstrap join",
+	"inter.broker.listener.name":          "peer-addr",
+	"kafka.heap.opts":                     "memory",
+	"leader.replication.throttled.rate":   "snapshot-rate",
+	"listeners":                           "kafka-addr",
+	"log.cleaner.io.max.bytes.per.second": "compaction-rate",
+	"log.dir":                             "data-dir",
+	"log.dirs":                            "data-dir",
+	"max.connections":                     "client-connections-max",
+	"message.max.bytes":                   "record-bytes-max",
+	"node.id":                             "node-id",
+	"producer.id.expiration.ms":           "producer-expiry",
+	"ssl.client.auth":                     "client-tls-ca",
+	"ssl.keystore.location":               "client-tls-cert client-tls-key",
+	"ssl.truststore.location":             "client-tls-ca",
+	"super.users":                         "admins",
+}
+
+// adviceByKafkaKeyPrefix covers Kafka's broker settings that no setting replaces.
+var adviceByKafkaKeyPrefix = []struct{ prefixes, advice string }{
+	{"log.retention. log.cleanup. log.cleaner. log.message. log.segment. log.roll. compression.type",
+		"set it for each topic with mrctl topic alter --config"},
+	{"num.partitions default.replication.factor", "set it for each topic with mrctl topic create"},
+	{"delete.topic.enable", "topics can always be deleted; see mrctl cluster keep-deleted"},
+	{"sasl.", "authorization enables SCRAM and PLAIN, and oauth-keys enables OAUTHBEARER"},
+	{"process.roles replica.selector.class min.insync.replicas unclean.leader. auto.leader. log.flush. offsets. " +
+		"group.initial. num.network.threads num.io.threads zookeeper.", "multiraftd has no such setting, so remove it"},
+}
+
+// kafkaKeyHint returns a suffix for an "unknown key" error if key is one of Kafka's broker settings,
+// and otherwise "". The key may be spelled as a flag or a variable. spell converts the name of a
+// setting to the same spelling.
+func kafkaKeyHint(key string, spell func(setting string) string) string {
+	key = strings.NewReplacer("-", ".", "_", ".").Replace(strings.ToLower(key))
+	if settings, ok := settingsByKafkaKey[key]; ok {
+		names := strings.Fields(settings)
+		for i, name := range names {
+			names[i] = spell(name)
+		}
+		return ": this is a Kafka broker setting; see " + strings.Join(names, " and ") + " instead"
+	}
+
+	for _, row := range adviceByKafkaKeyPrefix {
+		for prefix := range strings.FieldsSeq(row.prefixes) {
+			if strings.HasPrefix(key, prefix) {
+				return ": this is a Kafka broker setting; " + row.advice
+			}
+		}
+	}
+	return ""
+}
+
+// explainFlagError adds a hint to the error for an unknown flag: the equivalent of a Kafka broker
+// setting if the command takes a node's settings, and otherwise a similar flag.
+func explainFlagError(cmd *cobra.Command, err error) string {
+	unknown, ok := errors.AsType[*pflag.NotExistError](err)
+	if ok && cmd.Flags().Lookup("advertise-peer") != nil {
+		hint := kafkaKeyHint(unknown.GetSpecifiedName(), func(setting string) string { return "--" + setting })
+		if hint != "" {
+			return err.Error() + hint
+		}
+	}
+	return cliutil.ExplainFlagError(cmd, err).Error()
+}
