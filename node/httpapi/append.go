@@ -81,6 +81,19 @@ func (h *Handler) serveAppend(w http.ResponseWriter, r *http.Request, q url.Valu
 	writeJSON(w, appendResponse{got.GetPartition(), got.GetFirstOffset(), got.GetCount()})
 }
 
+// checkSplittable rejects a file whose lines do not end at its newline bytes.
+func checkSplittable(body []byte) error {
+	hasUTF16Mark := bytes.HasPrefix(body, []byte("\xff\xfe")) || bytes.HasPrefix(body, []byte("\xfe\xff"))
+	switch {
+	case hasUTF16Mark && bytes.IndexByte(body, 0) >= 0:
+		return errors.New("split=lines cannot split UTF-16 text; convert the body first, " +
+			"for example with iconv -f UTF-16 -t UTF-8")
+	case bytes.HasPrefix(body, []byte("\x1f\x8b\x08")):
+		return errors.New("split=lines cannot split gzip data; send the header Content-Encoding: gzip")
+	}
+	return nil
+}
+
 // encodeBatch returns a record batch with the values in body: one record, or one per line if split
 // is "lines". Every record repeats the key, headers and timestamp of template, so a small body can
 // expand to a huge batch. encodeBatch therefore fails as soon as the batch exceeds batchBytesMax.
@@ -91,6 +104,11 @@ func encodeBatch(template recordbatch.Record, body []byte, split string) ([]byte
 		template.Value = body
 		batch.Add(&template)
 	case "lines":
+		if err := checkSplittable(body); err != nil {
+			return nil, err
+		}
+
+		body = bytes.TrimPrefix(body, []byte("\ufeff"))
 		body = bytes.TrimSuffix(body, []byte("\n"))
 		if len(body) == 0 {
 			return nil, errors.New("the request body is empty, but split=lines requires at least one line")

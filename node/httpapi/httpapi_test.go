@@ -316,6 +316,8 @@ func TestAppendDecodesBodyAndHeaders(t *testing.T) {
 			{"", "gzip", gzipped(t, "a"), `"key":null,"value":"a"}`},
 			{"key=", "X-GZIP", gzipped(t, ""), `"key":"","value":""}`},
 			{"split=lines", "identity, gzip", gzipped(t, "a\nb") + gzipped(t, "c\n"), `"value":"bc"}`},
+			{"split=lines", "", "\ufeffa\r\n", `"value":"a"}`},
+			{"", "", "\ufeffa", "\"value\":\"\ufeffa\"}"},
 			{"split=lines", "UTF-8", "a\n\n", `"value":""}`},
 			{"split=lines&header=a:b:c&header=a:&header=n:%FF", "", "x\ny",
 				`"value":"y","headers":[{"key":"a","value":"b:c"},{"key":"a","value":""},{"key":"n","value_base64":"/w=="}]}`},
@@ -324,6 +326,9 @@ func TestAppendDecodesBodyAndHeaders(t *testing.T) {
 				"Content-Encoding", c.encoding)
 			s.assertResponse("GET", "/v1/topics/t/records?partition=0&from=-1", "", 200, c.want)
 		}
+
+		s.assertResponse("POST", "/v1/topics/t/records?split=lines", "\xff\xfea\x00\n\x00", 400, "UTF-16")
+		s.assertResponse("POST", "/v1/topics/t/records?split=lines", gzipped(t, "a"), 400, "Content-Encoding: gzip")
 		s.assertResponse("GET", "/v1/topics/t/records?follow=True&from=start&limit=1", "", 200, "data: ")
 	})
 }
